@@ -17,7 +17,7 @@ type Cluster struct {
 
 // Health summarizes the health of the cluster, as printed by `sidelock status`.
 type Health struct {
-	State     string   `json:"state"`     // healthy, degraded, full, stopped
+	State     string   `json:"state"`     // healthy, degraded, full, unavailable
 	Message   string   `json:"message"`   // one sentence on the state and its effect on locks
 	Available bool     `json:"available"` // the responding node can currently grant locks
 	Causes    []string `json:"causes"`    // problems and their remedies, most severe first
@@ -30,14 +30,14 @@ type NodeInfo struct {
 	ID      string   `json:"id"`
 	Role    *string  `json:"role"` // null until the node has joined the cluster
 	Version *string  `json:"version"`
-	DataDir *string  `json:"data_dir"` // for administrative commands run on that machine
-	Alarms  []string `json:"alarms"`
+	DataDir *string  `json:"data_dir"` // lets administrative commands on that host find the directory
+	Alarms  []string `json:"alarms"`   // problems of this node that need an operator's attention
 }
 
 // Member describes one node of the cluster.
 type Member struct {
 	MemberRef
-	Role        string        `json:"role"` // "voter", "non-voter" (non-voter) or "proxy" (proxy)
+	Role        string        `json:"role"` // "voter", "non-voter" or "proxy"
 	Zone        *string       `json:"zone"`
 	Healthy     bool          `json:"healthy"`
 	LastContact *Milliseconds `json:"last_contact_ms"`
@@ -60,7 +60,7 @@ type RaftLeaderResponse struct {
 // Limits holds the cluster-wide limits that an administrator can change.
 type Limits struct {
 	MaxLeases   uint64       `json:"max_leases"`
-	MaxStateMiB uint64       `json:"max_state_mib"` // total size of names, owners, metadata and values
+	MaxStateMiB uint64       `json:"max_state_mib"` // limit on names, owners, metadata and candidates' values
 	MinTTL      Milliseconds `json:"min_ttl_ms"`    // applies to new leases
 }
 

@@ -1,8 +1,8 @@
 // Package api defines the JSON types of the sidelock HTTP API: response bodies, stream messages and error codes.
 //
 // The types mirror the schemas in openapi.yaml, and a test checks that they match. If a type covers several schemas,
-// its comment lists them. A pointer field is either nullable, or optional with zero as a valid value. To call a
-// sidecar from Go, use [Client] in package client.
+// its comment lists them. A field is a pointer if it can be null, or if it is optional and its zero value must be
+// distinguishable from its absence. To call a sidecar from Go, use [Client] in package client.
 //
 // [Client]: https://pkg.go.dev/github.com/sidelock/sidelock/client#Client
 package api

@@ -15,8 +15,8 @@ type Candidacy struct {
 	Position int          `json:"position"` // 1-based queue position; zero for the leader
 }
 
-// Election is the state of an election. In a list (schema ElectionSummary), it carries the number of candidates
-// instead of the candidates themselves.
+// Election is the state of an election. In a list of elections (schema ElectionSummary), CandidateCount is set instead
+// of Candidates.
 type Election struct {
 	Name           string      `json:"name"`
 	Leader         *Leader     `json:"leader"`
@@ -55,7 +55,8 @@ type Candidate struct {
 	ViaNode  string            `json:"via_node"`
 }
 
-// LeaderHealthResponse is the response to /health/leader/NAME on the sidecar through which the leader campaigned.
+// LeaderHealthResponse is the successful response to /health/leader/NAME. A sidecar sends it only if the current leader
+// of the election campaigned through that sidecar.
 type LeaderHealthResponse struct {
 	Name     string       `json:"name"`
 	Leading  bool         `json:"leading"` // always true

@@ -9,7 +9,8 @@ type LeaseGrant struct {
 	Claims
 }
 
-// Lease is the state of a lease. It has no valid_for_ms, because a read does not renew the lease.
+// Lease is the state of a lease, as returned by a read. Unlike [LeaseGrant], it has no ValidFor, because reading a
+// lease does not renew it.
 type Lease struct {
 	Lease     string            `json:"lease"`
 	Explicit  bool              `json:"explicit"`
@@ -62,7 +63,7 @@ type ConnectedClient struct {
 	Name     string        `json:"name"`
 	Owner    string        `json:"owner"`
 	State    string        `json:"state"`  // held, leading, queued, standby
-	Stream   bool          `json:"stream"` // false for a waiting request
+	Stream   bool          `json:"stream"` // true for a hold, false for a request that is only waiting
 	Position int           `json:"position"`
 	Token    *uint64       `json:"token"`
 	TTL      Milliseconds  `json:"ttl_ms"`
@@ -71,7 +72,7 @@ type ConnectedClient struct {
 	Reason   *string       `json:"reason"` // error code of the last renewal, if it failed
 }
 
-// LostGrant describes a lost hold.
+// LostGrant describes a lock or a leadership that a client lost while the sidecar was renewing it as a hold.
 type LostGrant struct {
 	Kind       string       `json:"kind"` // lock, election
 	Name       string       `json:"name"`

@@ -19,7 +19,9 @@ type Problem struct {
 	Reason      string        `json:"reason,omitzero"` // why the lease is no longer valid
 	EndedAgo    *Milliseconds `json:"ended_ago_ms,omitzero"`
 	Message     string        `json:"message,omitzero"` // message given with a forced release
-	Version     uint64        `json:"version,omitzero"` // current version after a version mismatch; zero if there is no value
+	// Version is the current version of the lock's value after a version mismatch, or zero if there is no
+	// value.
+	Version uint64 `json:"version,omitzero"`
 	// Deleted reports that the value was deleted during the caller's grant. Version then identifies the deletion.
 	Deleted bool `json:"deleted,omitzero"`
 }

@@ -4,7 +4,9 @@ import "time"
 
 // HoldEvent is a message on a hold stream. It covers the schemas LockHoldEvent and ElectionHoldEvent.
 type HoldEvent struct {
-	Event    string        `json:"event"`             // queued, held; standby, leading; alive, jeopardy, lost
+	// Event is queued or held for a lock, standby or leading for an election, or keepalive, jeopardy or lost for
+	// either.
+	Event    string        `json:"event"`
 	Position int           `json:"position,omitzero"` // 1-based queue position
 	Lease    string        `json:"lease,omitzero"`
 	Token    uint64        `json:"token,omitzero"`

@@ -56,7 +56,7 @@ func splitHostPort(text string) (string, uint16, error) {
 
 // addrsConflict reports whether listening on a would prevent listening on b.
 func addrsConflict(a, b netip.AddrPort) bool {
-	return a.Port() != 0 && a.Port() == b.Port() && (config.Covers(a.Addr(), b.Addr()) || config.Covers(b.Addr(), a.Addr()))
+	return a.Port() != 0 && a.Port() == b.Port() && (config.ListenAddrCovers(a.Addr(), b.Addr()) || config.ListenAddrCovers(b.Addr(), a.Addr()))
 }
 
 // isLoopback reports whether host is a loopback address, which other machines cannot dial.
@@ -68,8 +68,9 @@ func isLoopback(host string) bool {
 	return err == nil && addr.Unmap().IsLoopback()
 }
 
-// isAssigned reports whether addr is assigned to this machine. It returns true if it cannot tell.
-func isAssigned(addr netip.Addr) bool {
+// isLocalAddr reports whether addr is assigned to this machine, by trying to listen on it. If listening fails for
+// an unrelated reason, it returns true.
+func isLocalAddr(addr netip.Addr) bool {
 	l, err := net.ListenTCP("tcp", net.TCPAddrFromAddrPort(netip.AddrPortFrom(addr, 0)))
 	if err == nil {
 		l.Close()
@@ -80,11 +81,14 @@ func isAssigned(addr netip.Addr) bool {
 // outgoingAddr returns the address of the interface that this machine uses to reach other machines.
 func outgoingAddr(join []string) (netip.Addr, error) { return localAddrToward(join, nil) }
 
-// localAddrToward returns this machine's address on the route to the first remote peer in --join. The route matters
-// because a machine may be attached to several networks. Connecting a UDP socket sends no packets; it only consults
-// the routing table. The fallback targets are documentation addresses (RFC 5737, RFC 3849).
+// localAddrToward returns the source address that this machine would use to reach the first remote peer in
+// --join. The destination matters because a machine may be attached to several networks. If no peer is remote and
+// routable, the destination is an address reserved for documentation (RFC 5737, RFC 3849), which selects the
+// default route.
+//
+// The function connects a UDP socket, which consults the routing table but sends no packets.
 func localAddrToward(join []string, r discover.Resolver) (netip.Addr, error) {
-	for target := range routeTargets(join, r) {
+	for target := range routeLookupTargets(join, r) {
 		conn, err := net.Dial("udp", target)
 		if err != nil {
 			continue
@@ -98,10 +102,10 @@ func localAddrToward(join []string, r discover.Resolver) (netip.Addr, error) {
 	return netip.Addr{}, errors.New("no network route to other machines")
 }
 
-// routeTargets yields the addresses that the --join entries resolve to, in order, followed by two documentation
-// addresses. Entries are resolved lazily, and those not resolved within discover.LookupTimeout are skipped. A nil r
-// selects the system resolver.
-func routeTargets(join []string, r discover.Resolver) iter.Seq[string] {
+// routeLookupTargets yields the destinations that localAddrToward tries: first the addresses that the --join entries
+// resolve to, and then two addresses reserved for documentation. An entry is resolved only when it is needed, and
+// is skipped once discover.LookupTimeout has passed. If r is nil, the system resolver is used.
+func routeLookupTargets(join []string, r discover.Resolver) iter.Seq[string] {
 	return func(yield func(string) bool) {
 		ctx, cancel := context.WithTimeout(context.Background(), discover.LookupTimeout)
 		defer cancel()

@@ -24,18 +24,18 @@ import (
 // Exit codes. Scripts rely on these values. Like a shell, a command that runs a child process exits with the child's
 // exit code.
 const (
-	ExitOK       = 0
-	ExitFailed   = 1
-	ExitUsage    = 2  // usage error; nothing was started
-	ExitDegraded = 3  // status: available, but needs an operator's attention
-	ExitNoLeader = 4  // leader: the election has no leader
-	ExitUnknown  = 74 // a response was lost, so the change may or may not have been made
-	ExitHeld     = 75 // held by another client (EX_TEMPFAIL in sysexits.h)
-	ExitLost     = 76 // lost while held; the child was terminated
+	ExitOK             = 0
+	ExitFailed         = 1
+	ExitUsage          = 2  // usage error; nothing was started
+	ExitDegraded       = 3  // status: available, but needs an operator's attention
+	ExitNoLeader       = 4  // leader: the election has no leader
+	ExitOutcomeUnknown = 74 // a response was lost, so the change may or may not have been made
+	ExitLockHeld       = 75 // held by another client (EX_TEMPFAIL in sysexits.h)
+	ExitLockLost       = 76 // lost while held; the child was terminated
 
-	ExitNotExecutable = 126 // the command was found but cannot be executed
-	ExitNotFound      = 127 // the command was not found
-	ExitSignal        = 128 // plus the number of the signal that killed the child or interrupted the wait
+	ExitNotExecutable   = 126 // the command was found but cannot be executed
+	ExitCommandNotFound = 127 // the command was not found
+	ExitSignalBase      = 128 // plus the number of the signal that killed the child or interrupted the wait
 )
 
 // App holds the functions that run or modify a node. Package main supplies them, and tests substitute fakes.
@@ -43,35 +43,35 @@ type App struct {
 	// Serve runs a node until ctx is done, then shuts it down gracefully and returns nil. An error means that the
 	// node failed to start or was forced to stop.
 	Serve func(ctx context.Context, cfg config.Serve, log *slog.Logger) error
-	// Recover turns the data directory of a stopped node into a single-node cluster. It first calls ask with a
-	// description of the directory's contents, and aborts if ask returns an error.
-	Recover func(dir, release string, ask func(raftnode.RecoverySource) error) (raftnode.RecoveryResult, error)
+	// Recover turns the data directory of a stopped node into a single-node cluster. It first calls confirm with
+	// a description of the directory's contents, and aborts if confirm returns an error.
+	Recover func(dir, version string, confirm func(raftnode.RecoverySource) error) (raftnode.RecoveryResult, error)
 }
 
 // invocation holds the state of one run of the program.
 type invocation struct {
-	app            App
-	name           string // for example, "sidelock serve"
-	env            environment
-	host           hostEnv
-	stdin          *os.File // passed to child processes; may be nil
-	stdout, stderr io.Writer
-	out            *printer // writes to stdout
-	signals        <-chan os.Signal
-	exit           func(code int)    // exits the process immediately
-	origin         map[string]string // source of each flag that is set: a variable, file:line, or "" for the command line
-	command        []string          // the arguments after --; nil if there is no --
-	warnings       []string          // not yet printed
-	server         string            // URL of the sidecar, for messages
+	app             App
+	commandPath     string // for example, "sidelock serve"
+	env             environment
+	host            hostEnv
+	stdin           *os.File // passed to child processes; may be nil
+	stdout, stderr  io.Writer
+	out             *printer // writes to stdout
+	shutdownSignals <-chan os.Signal
+	exit            func(code int)    // exits the process immediately
+	flagOrigins     map[string]string // by flag: the variable or file:line that set it; "" for the command line
+	childArgs       []string          // the arguments after --; nil if there is no --
+	warnings        []string          // not yet printed
+	serverURL       string            // URL of the sidecar, for messages
 }
 
 // hostEnv holds everything that depends on the host machine, so that tests can replace it.
 type hostEnv struct {
 	hostname      func() (string, error)
 	outgoingAddr  func(join []string) (netip.Addr, error)
-	hasAddr       func(netip.Addr) bool // reports whether the address is assigned to this machine
+	isLocalAddr   func(netip.Addr) bool // reports whether the address is assigned to this machine
 	isTerminal    func(io.Writer) bool  // reports whether the writer is a terminal
-	zone          *time.Location        // time zone for output
+	timeZone      *time.Location        // time zone for output
 	clientOptions []client.Option       // test overrides applied to every client
 }
 
@@ -80,29 +80,30 @@ type hostEnv struct {
 // the process immediately.
 func Main(args, env []string, stdout, stderr io.Writer, app App) int {
 	cobra.EnableCommandSorting = false // --help lists the most useful commands first
-	signals, stopDelivery := stopSignals()
+	signals, stopDelivery := notifyShutdownSignals()
 	defer stopDelivery()
-	return run(args, &invocation{
+	return runCommandLine(args, &invocation{
 		app: app, env: newEnvironment(env), stdin: os.Stdin,
-		host:   hostEnv{hostname: os.Hostname, outgoingAddr: outgoingAddr, hasAddr: isAssigned, isTerminal: isTerminal, zone: time.Local},
-		stdout: stdout, stderr: stderr, signals: signals, exit: os.Exit,
+		host:   hostEnv{hostname: os.Hostname, outgoingAddr: outgoingAddr, isLocalAddr: isLocalAddr, isTerminal: isTerminal, timeZone: time.Local},
+		stdout: stdout, stderr: stderr, shutdownSignals: signals, exit: os.Exit,
 	})
 }
 
-func run(args []string, c *invocation) int {
-	c.origin, c.out = map[string]string{}, &printer{w: c.stdout}
+// runCommandLine parses args, executes the command that they select, prints any error, and returns the exit code.
+func runCommandLine(args []string, c *invocation) int {
+	c.flagOrigins, c.out = map[string]string{}, &printer{w: c.stdout}
 	if dash := slices.Index(args, "--"); dash >= 0 {
-		c.command = args[dash+1:]
+		c.childArgs = args[dash+1:]
 	}
 	root := newRootCommand(c)
 	root.SetArgs(append([]string{}, args...)) // given nil, cobra would use os.Args
-	c.warnings = unknownVariables(root, c.env)
+	c.warnings = unknownEnvVarWarnings(root, c.env)
 	command, err := root.ExecuteC()
 	err = cmp.Or(err, c.out.err)
-	if err != nil && c.name == "" { // no command was started
+	if err != nil && c.commandPath == "" { // no command was started
 		err = usageError(err.Error())
 	}
-	c.name = command.CommandPath()
+	c.commandPath = command.CommandPath()
 	return c.reportError(err)
 }
 
@@ -115,10 +116,10 @@ func newRootCommand(c *invocation) *cobra.Command {
 			"Run one next to each instance of your application and call it over HTTP.",
 
 		Version:                    version.Get().Version,
-		Args:                       checkCommand,
+		Args:                       rejectUnknownCommand,
 		RunE:                       func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 		SuggestionsMinimumDistance: 2,
-		SilenceErrors:              true, // run reports errors itself
+		SilenceErrors:              true, // reportError prints them
 		SilenceUsage:               true,
 		DisableAutoGenTag:          true,
 	}
@@ -141,8 +142,8 @@ func newRootCommand(c *invocation) *cobra.Command {
 	add(&setValueCommand{}, "set NAME VALUE", "Set the value of a lock; - reads it from standard input", "")
 	add(&deleteValueCommand{}, "delete NAME", "Delete the value of a lock", "")
 	add(&listValuesCommand{}, "list", "List the locks that have a value", "")
-	add(&exportCommand{}, "export", "Print all values as JSON, for import", "")
-	add(&importCommand{}, "import", "Import exported values from standard input", importHelp)
+	add(&exportValuesCommand{}, "export", "Print all values as JSON, for import", "")
+	add(&importValuesCommand{}, "import", "Import exported values from standard input", importHelp)
 	parent = root
 	add(&serveCommand{}, "serve", "Run a sidecar (by default, a single-node cluster)", serveHelp)
 	add(&devCommand{}, "dev", "Run a local cluster for development", "")
@@ -167,31 +168,34 @@ func newRootCommand(c *invocation) *cobra.Command {
 	return root
 }
 
-// newCommand binds cmd to command, a pointer to a struct whose fields are the flags and which has a Run method. If
-// Run takes a context, the first SIGINT or SIGTERM cancels it. Positional arguments are passed to its
-// setArguments method. A command without that method takes at most one, which is stored in the struct's first field.
+// newCommand makes the cobra command cmd execute command, and returns cmd. command is a pointer to a struct that
+// has a Run method and whose tagged fields are the flags. If Run takes a context, the first SIGINT or SIGTERM
+// cancels that context.
+//
+// If the struct has a setArguments method, that method receives the positional arguments. Otherwise the command
+// takes at most one argument, which is stored in the struct's first field.
 func (c *invocation) newCommand(command any, cmd *cobra.Command) *cobra.Command {
 	fields := reflect.ValueOf(command).Elem()
 	addFlags(cmd, fields)
-	if !runsCommand(cmd) {
+	if !takesChildCommand(cmd) {
 		cmd.ValidArgsFunction = cobra.NoFileCompletions
 	}
-	cmd.Args = checkArguments
+	cmd.Args = validateArguments
 	cmd.PreRunE = func(*cobra.Command, []string) error { return c.loadEnvAndConfig(cmd.Flags()) }
 	cmd.RunE = func(_ *cobra.Command, args []string) error {
-		c.name = cmd.CommandPath()
-		if cmd.Name() != "serve" && cmd.Name() != "doctor" { // these two report warnings in their own format
+		c.commandPath = cmd.CommandPath()
+		if cmd.Name() != "serve" && cmd.Name() != "doctor" { // these two print warnings in their own format
 			c.flushWarnings()
 		}
 		if command, ok := command.(interface{ setArguments([]string) }); ok {
-			command.setArguments(ownArguments(cmd, args))
-		} else if len(ownArguments(cmd, args)) > 0 {
+			command.setArguments(argumentsBeforeDash(cmd, args))
+		} else if len(argumentsBeforeDash(cmd, args)) > 0 {
 			fields.Field(0).SetString(args[0])
 		}
 		if command, ok := command.(interface{ Run(*invocation) error }); ok {
 			return command.Run(c)
 		}
-		ctx, stop := withSignalCancel(context.Background(), c.signals, func() { c.exit(ExitFailed) })
+		ctx, stop := withSignalCancel(context.Background(), c.shutdownSignals, func() { c.exit(ExitFailed) })
 		defer stop()
 		return command.(interface {
 			Run(context.Context, *invocation) error
@@ -228,17 +232,17 @@ func (c *invocation) reportError(err error) int {
 	code := ExitFailed
 	if exit, ok := errors.AsType[*exitError](err); ok {
 		code = exit.code
-		if exit.text == "" {
+		if exit.message == "" {
 			return code
 		}
 	}
 	var usage usageError
 	if !errors.As(err, &usage) {
-		fmt.Fprintf(c.stderr, "%s: %s\n", c.name, c.explain(err))
+		fmt.Fprintf(c.stderr, "%s: %s\n", c.commandPath, c.describeError(err))
 		return code
 	}
 	for line := range strings.SplitSeq(err.Error(), "\n") { // joined errors have one line each
-		fmt.Fprintf(c.stderr, "%s: %s\n", c.name, line)
+		fmt.Fprintf(c.stderr, "%s: %s\n", c.commandPath, line)
 	}
 	c.flushWarnings() // a misspelled variable may be the cause
 	return ExitUsage
@@ -246,19 +250,20 @@ func (c *invocation) reportError(err error) int {
 
 // exitError is an error that carries a specific exit code.
 type exitError struct {
-	code int
-	text string // what failed and what to do; empty if already printed
+	code    int
+	message string // what failed and what to do; empty if nothing is left to print
 }
 
-func (e *exitError) Error() string { return e.text }
+func (e *exitError) Error() string { return e.message }
 
-// unknownOutcome returns the error for a command that cannot tell whether its change was applied.
-func unknownOutcome(format string, args ...any) error {
-	return &exitError{code: ExitUnknown, text: fmt.Sprintf(format, args...)}
+// unknownOutcomeError returns the error for a command that cannot tell whether its change was applied.
+func unknownOutcomeError(format string, args ...any) error {
+	return &exitError{code: ExitOutcomeUnknown, message: fmt.Sprintf(format, args...)}
 }
 
-// exitWith returns an error that only sets the exit code.
-func exitWith(code int) error {
+// silentExitError returns an error that makes the program exit with code without printing a message. It returns nil for
+// ExitOK.
+func silentExitError(code int) error {
 	if code == ExitOK {
 		return nil
 	}
@@ -268,7 +273,7 @@ func exitWith(code int) error {
 // flushWarnings prints the pending warnings and clears them.
 func (c *invocation) flushWarnings() {
 	for _, w := range c.warnings {
-		fmt.Fprintf(c.stderr, "%s: warning: %s\n", c.name, w)
+		fmt.Fprintf(c.stderr, "%s: warning: %s\n", c.commandPath, w)
 	}
 	c.warnings = nil
 }

@@ -29,12 +29,12 @@ func (g *gatedWriter) Write(b []byte) (int, error) {
 }
 
 func TestAsyncWriter_BlockedReader_DropsAndCounts(t *testing.T) {
-	to := &gatedWriter{started: make(chan struct{}, 1), open: make(chan struct{}), got: make(chan string, maxBacklog+10)}
+	to := &gatedWriter{started: make(chan struct{}, 1), open: make(chan struct{}), got: make(chan string, maxPendingLogLines+10)}
 	lost := make(chan int, 1)
-	q := newAsyncWriter(to, maxBacklog, func(n int) { lost <- n })
+	q := newAsyncWriter(to, maxPendingLogLines, func(n int) { lost <- n })
 	fmt.Fprint(q, "first\n")
 	<-to.started
-	const written = maxBacklog + 100
+	const written = maxPendingLogLines + 100
 	for range written {
 		fmt.Fprint(q, "line\n") // never blocks
 	}
@@ -53,7 +53,7 @@ func TestAsyncWriter_BlockedReader_DropsAndCounts(t *testing.T) {
 func TestAsyncWriter_ReaderGone_FlushReturns(t *testing.T) {
 	to := &gatedWriter{open: make(chan struct{}), err: errors.New("broken pipe")}
 	close(to.open)
-	q := newAsyncWriter(to, maxBacklog, func(int) { t.Error("drop callback was called after the log's reader had gone") })
-	newLogger(q, "info", LogJSON).Info("last")
+	q := newAsyncWriter(to, maxPendingLogLines, func(int) { t.Error("drop callback was called after the log's reader had gone") })
+	newLogger(q, "info", LogFormatJSON).Info("last")
 	q.flush()
 }

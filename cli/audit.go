@@ -7,6 +7,9 @@ import (
 	"syscall"
 )
 
+// maxPendingAuditRecords is how many audit records may wait to be written. It covers about 3 seconds of heavy locking.
+const maxPendingAuditRecords = 16000
+
 // openAuditLog opens the audit log, if one is configured. A slow disk never delays a lock operation: lines are
 // buffered in memory, and those that overflow the buffer are dropped and counted. The returned function flushes the
 // buffer.
@@ -14,22 +17,22 @@ func (s *serveCommand) openAuditLog(c *invocation, log *slog.Logger) (close func
 	if s.AuditLog == "" {
 		return func() {}, nil
 	}
-	var to io.Writer = c.stdout
-	torn := false // a partial last line means a full disk or a crash
+	var dst io.Writer = c.stdout
+	partialLine := false // a full disk or a crash has left a partial last line, so records were lost
 	if s.AuditLog != "-" {
 		f := &auditFile{path: s.AuditLog, log: log}
 		if err := f.open(); err != nil {
 			return nil, c.flagError("audit-log", "%v: specify a writable file, or - for standard output", err)
 		}
-		to, torn = f, f.torn
+		dst, partialLine = f, f.hasPartialLine
 	}
-	lines := newAsyncWriter(to, auditBacklog, func(lost int) {
+	lines := newAsyncWriter(dst, maxPendingAuditRecords, func(lost int) {
 		log.Error("dropped audit log lines", "lines", lost)
-		s.Audit.Error("records_dropped", "count", lost)
+		s.AuditLogger.Error("records_dropped", "count", lost)
 	})
-	s.Audit, s.AuditDropped = newLogger(lines, "info", LogJSON).With("node", s.Node), lines.totalDropped.Load
-	if torn {
-		s.Audit.Error("records_dropped")
+	s.AuditLogger, s.AuditRecordsDropped = newLogger(lines, "info", LogFormatJSON).With("node", s.Node), lines.totalDropped.Load
+	if partialLine {
+		s.AuditLogger.Error("records_dropped")
 	}
 	return lines.flush, nil
 }
@@ -40,7 +43,7 @@ type auditFile struct {
 	path string
 	log  *slog.Logger
 	*os.File
-	torn bool // the file ends with a partial line
+	hasPartialLine bool // the file ends with a partial line
 }
 
 // open opens or reopens the file. It fails for a named pipe that has no reader.
@@ -52,7 +55,7 @@ func (f *auditFile) open() error {
 	if f.File != nil {
 		f.File.Close()
 	}
-	f.File, f.torn = file, endsMidLine(f.path)
+	f.File, f.hasPartialLine = file, endsMidLine(f.path)
 	return nil
 }
 
@@ -69,7 +72,8 @@ func endsMidLine(path string) bool {
 	return last[0] != '\n'
 }
 
-// Write appends a line.
+// Write appends a line to the file, which it first reopens if it has been rotated. If the file has a partial last
+// line, Write terminates that line so that the new one remains readable.
 func (f *auditFile) Write(line []byte) (n int, err error) {
 	onDisk, statErr := os.Stat(f.path)
 	if opened, err := f.Stat(); statErr != nil || err != nil || !os.SameFile(onDisk, opened) {
@@ -77,12 +81,12 @@ func (f *auditFile) Write(line []byte) (n int, err error) {
 			f.log.Error("failed to reopen rotated audit log; still writing to the old file", "err", err)
 		}
 	}
-	if f.torn {
+	if f.hasPartialLine {
 		line = append([]byte("\n"), line...)
 	}
 	if n, err = f.File.Write(line); err != nil {
 		f.log.Error("failed to write audit log; dropping lines", "err", err)
 	}
-	f.torn = err != nil && (f.torn || n > 0)
+	f.hasPartialLine = err != nil && (f.hasPartialLine || n > 0)
 	return n, err
 }

@@ -15,16 +15,16 @@ func TestAuditLog_Rotated_ContinuesInNewFile(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "audit")
 	s := serveCommand{Serve: config.Serve{AuditLog: path, Node: "n1"}}
 	var log bytes.Buffer
-	flush, err := s.openAuditLog(&invocation{}, newLogger(&log, "info", LogText))
+	flush, err := s.openAuditLog(&invocation{}, newLogger(&log, "info", LogFormatText))
 	if err != nil {
 		t.Fatal(err)
 	}
-	s.Audit.Info("first")
+	s.AuditLogger.Info("first")
 	flush()
 	if err := os.Rename(path, path+".1"); err != nil {
 		t.Fatal(err)
 	}
-	s.Audit.Info("second")
+	s.AuditLogger.Info("second")
 	flush()
 	for file, want := range map[string]string{path + ".1": "first", path: "second"} {
 		if text, err := os.ReadFile(file); err != nil || strings.Count(string(text), "\n") != 1 ||
@@ -41,11 +41,11 @@ func TestAuditLog_Rotated_ContinuesInNewFile(t *testing.T) {
 func TestAuditLog_PartialLastLine_StartsNewLine(t *testing.T) {
 	path := writeTempFile(t, "audit", `{"msg":"gra`)
 	s := serveCommand{Serve: config.Serve{AuditLog: path}}
-	flush, err := s.openAuditLog(&invocation{}, newLogger(io.Discard, "info", LogText))
+	flush, err := s.openAuditLog(&invocation{}, newLogger(io.Discard, "info", LogFormatText))
 	if err != nil {
 		t.Fatal(err)
 	}
-	s.Audit.Info("granted")
+	s.AuditLogger.Info("granted")
 	flush()
 	text, err := os.ReadFile(path)
 	lines := strings.Split(string(text), "\n")
@@ -58,14 +58,14 @@ func TestAuditLog_PartialLastLine_StartsNewLine(t *testing.T) {
 func TestAuditLog_WriteFails_IsLoggedAndCounted(t *testing.T) {
 	s := serveCommand{Serve: config.Serve{AuditLog: "/dev/full"}}
 	var log bytes.Buffer
-	flush, err := s.openAuditLog(&invocation{}, newLogger(&log, "info", LogText))
+	flush, err := s.openAuditLog(&invocation{}, newLogger(&log, "info", LogFormatText))
 	if err != nil {
 		t.Fatal(err)
 	}
-	s.Audit.Info("granted")
+	s.AuditLogger.Info("granted")
 	flush()
-	if !strings.Contains(log.String(), "failed to write audit log") || s.AuditDropped() != 1 {
-		t.Errorf("%d lost: %s", s.AuditDropped(), log.String())
+	if !strings.Contains(log.String(), "failed to write audit log") || s.AuditRecordsDropped() != 1 {
+		t.Errorf("%d lost: %s", s.AuditRecordsDropped(), log.String())
 	}
 }
 

@@ -19,9 +19,9 @@ import (
 // Environment variables passed to a command that runs under a lock or leadership. FENCING_TOKEN has no SIDELOCK_
 // prefix because the command sends it to the system that the lock protects.
 const (
-	tokenVar    = "FENCING_TOKEN"
-	lockVar     = "SIDELOCK_LOCK"
-	electionVar = "SIDELOCK_ELECTION"
+	fencingTokenEnvVar = "FENCING_TOKEN"
+	lockEnvVar         = "SIDELOCK_LOCK"
+	electionEnvVar     = "SIDELOCK_ELECTION"
 )
 
 // resolvedCommand is a command line whose executable has been found.
@@ -45,9 +45,9 @@ func resolveCommand(args []string) (resolvedCommand, error) {
 // execError returns an error that explains why the named command cannot be run.
 func execError(name string, err error) error {
 	missing := errors.Is(err, exec.ErrNotFound) || errors.Is(err, fs.ErrNotExist)
-	code, text := ExitNotFound, ""
+	code, text := ExitCommandNotFound, ""
 	switch {
-	case missing && envAssignment.MatchString(name):
+	case missing && envAssignmentPattern.MatchString(name):
 		text = fmt.Sprintf("command %q not found; to set a variable, use: -- env %s …", name, name)
 	case missing && strings.ContainsAny(name, " ;|&$<>"):
 		text = fmt.Sprintf("command %q not found; to run a shell command line, use: -- sh -c %q", name, name)
@@ -65,11 +65,11 @@ func execError(name string, err error) error {
 	default:
 		code, text = ExitNotExecutable, fmt.Sprintf("failed to run %q: %v", name, err)
 	}
-	return &exitError{code: code, text: text}
+	return &exitError{code: code, message: text}
 }
 
-// envAssignment matches the shell syntax that sets a variable for one command.
-var envAssignment = regexp.MustCompile(`^[A-Za-z_]\w*=`)
+// envAssignmentPattern matches the shell syntax that sets a variable for one command.
+var envAssignmentPattern = regexp.MustCompile(`^[A-Za-z_]\w*=`)
 
 // asShellScript returns a command that runs p with /bin/sh. It is used for scripts without a shebang line, which the
 // kernel will not execute. ok is false if the file is not text.
@@ -90,8 +90,8 @@ type childProcess struct {
 	cmd  *exec.Cmd
 	pgid int // process group ID, equal to the command's PID
 	// exited receives one value when the command itself exits. Its descendants may still be running.
-	exited  chan exitStatus
-	stopped chan syscall.Signal // signaled each time job control stops the command
+	exited      chan exitStatus
+	stopSignals chan syscall.Signal // signaled each time job control stops the command
 
 	sendSignal   func(pid int, s syscall.Signal) error // syscall.Kill, except in tests
 	signalDenied bool                                  // signaling the command or a descendant failed with EPERM
@@ -112,10 +112,12 @@ func startChild(p resolvedCommand, env []string, c *invocation) (*childProcess, 
 	return ch, nil
 }
 
-// withSystemdPIDs wraps p so that it inherits the sockets and the watchdog that systemd set up for this process.
-// LISTEN_PID and WATCHDOG_PID name the process that owns them (see sd_listen_fds(3) and sd_watchdog_enabled(3)), and
-// only the new process knows its own PID. The wrapper is therefore a shell that sets both variables and then execs
-// the command.
+// withSystemdPIDs wraps p so that the command can use the sockets and the watchdog that systemd set up for this
+// process. It returns p unchanged if there are none.
+//
+// A process uses them only if LISTEN_PID or WATCHDOG_PID holds its own PID (see sd_listen_fds(3) and
+// sd_watchdog_enabled(3)). The command's PID is not known before it starts. The wrapper is therefore a shell that
+// sets the variables to its own PID and then execs the command, which keeps that PID.
 func (p resolvedCommand) withSystemdPIDs(env []string) resolvedCommand {
 	script := ""
 	for _, name := range []string{"LISTEN_PID", "WATCHDOG_PID"} {
@@ -130,11 +132,13 @@ func (p resolvedCommand) withSystemdPIDs(env []string) resolvedCommand {
 	return resolvedCommand{"/bin/sh", append([]string{"sh", "-c", script, p.path}, p.args[1:]...)}
 }
 
+// startProcess starts p, along with a goroutine that waits for it and sends its exit status on the exited
+// channel.
 func startProcess(p resolvedCommand, env []string, c *invocation) (*childProcess, error) {
-	ch := &childProcess{exited: make(chan exitStatus, 1), stopped: make(chan syscall.Signal, 1)}
-	ch.prepare()
+	ch := &childProcess{exited: make(chan exitStatus, 1), stopSignals: make(chan syscall.Signal, 1)}
+	ch.initProcessTracking()
 	ch.cmd = &exec.Cmd{Path: p.path, Args: p.args, Env: env, Stdout: c.stdout, Stderr: c.stderr,
-		SysProcAttr: childAttributes()}
+		SysProcAttr: childSysProcAttr()}
 	if c.stdin != nil {
 		ch.cmd.Stdin = c.stdin
 	}
@@ -165,7 +169,7 @@ type exitStatus struct {
 	signal string // name of the fatal signal; empty after a normal exit
 }
 
-// describe returns a human-readable description of the status.
+// describe returns a phrase that follows the command's name in a message, such as "exited with code 1".
 func (e exitStatus) describe() string {
 	if e.signal != "" {
 		return "was terminated by " + e.signal

@@ -12,17 +12,21 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// waitTarget returns the PID argument for wait4, which is -1 for any child. After adoptOrphans, orphaned descendants
-// become children of this process and remain zombies until it reaps them. `run` and `elect` start no other process,
-// so os/exec does not lose an exit status.
-func waitTarget(*childProcess) int { return -1 }
+// waitPIDArgument returns the PID argument for wait4. On Linux it is -1, which means any child.
+//
+// After adoptOrphans, the command's orphaned descendants become children of this process, and they remain zombies
+// unless this process reaps them. Waiting for any child does not take an exit status away from os/exec, because
+// `run` and `elect` start no unrelated processes.
+func waitPIDArgument(*childProcess) int { return -1 }
 
-// adoptOrphans makes this process the subreaper of its descendants, so that escapedPIDs can find all of the command's
-// processes. If the kernel does not allow that, escapedPIDs still finds those whose parent is alive.
+// adoptOrphans makes this process a subreaper: a descendant whose parent exits becomes a child of this process
+// instead of init. That lets escapedPIDs find all of the command's processes. If the kernel rejects the request,
+// escapedPIDs finds only the processes whose parent is still running.
 func adoptOrphans() { _ = unix.Prctl(unix.PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0) }
 
-// escapedPIDs returns the command's live processes that have left its process group, as those started by timeout(1)
-// or by a shell with set -m do. Processes in their own session are excluded because they detached deliberately.
+// escapedPIDs returns the running descendants of the command that have left its process group, and that a signal
+// to the process group would therefore miss. timeout(1) and shells with set -m create such processes. Processes
+// that have started their own session (setsid) are excluded, because they detached deliberately.
 func (ch *childProcess) escapedPIDs() []int {
 	session, err := unix.Getsid(0)
 	if err != nil {
@@ -31,24 +35,27 @@ func (ch *childProcess) escapedPIDs() []int {
 	var found []int
 	procs := listProcesses()
 	for pid, p := range procs {
-		if p.alive && p.session == session && p.pgid != ch.pgid && ch.ownsProcess(pid, procs) {
+		if p.alive && p.sessionID == session && p.pgid != ch.pgid && ch.isSelfOrDescendant(pid, procs) {
 			found = append(found, pid)
 		}
 	}
 	return found
 }
 
-// ownsProcess reports whether pid is the command or one of its descendants. This process may have unrelated children,
-// because a container's entry point may start some before it execs sidelock.
-func (ch *childProcess) ownsProcess(pid int, procs map[int]procInfo) bool {
+// isSelfOrDescendant reports whether pid is the command or one of its descendants, by following the chain of parents.
+//
+// The chain of an adopted orphan leads to this process without passing through the command. So does the chain of
+// an unrelated child, which a container's entry point may have started before it execed sidelock. inheritedGrantEnv
+// distinguishes the two.
+func (ch *childProcess) isSelfOrDescendant(pid int, procs map[int]procInfo) bool {
 	for range procs { // bounded, because reused PIDs can form a cycle
-		switch parent := procs[pid].parent; {
+		switch parent := procs[pid].parentPID; {
 		case pid == ch.pgid:
 			return true
 		case parent == 0:
 			return false
 		case parent == os.Getpid():
-			return ch.hasMarkerEnv(pid)
+			return ch.inheritedGrantEnv(pid)
 		default:
 			pid = parent
 		}
@@ -56,44 +63,44 @@ func (ch *childProcess) ownsProcess(pid int, procs map[int]procInfo) bool {
 	return false
 }
 
-// hasMarkerEnv reports whether the process was started with the command's value of [heldVar], which identifies the
-// grant.
-func (ch *childProcess) hasMarkerEnv(pid int) bool {
+// inheritedGrantEnv reports whether the process was started with the same value of [heldGrantsEnvVar] as the command. The value
+// includes the grant's fencing token, so a process that has it must have inherited it from the command.
+func (ch *childProcess) inheritedGrantEnv(pid int) bool {
 	environ, err := os.ReadFile(fmt.Sprintf("/proc/%d/environ", pid))
 	return err == nil && slices.ContainsFunc(ch.cmd.Env, func(pair string) bool {
-		return strings.HasPrefix(pair, heldVar+"=") && bytes.Contains(environ, []byte(pair))
+		return strings.HasPrefix(pair, heldGrantsEnvVar+"=") && bytes.Contains(environ, []byte(pair))
 	})
 }
 
-// noneEscaped reports whether escapedPIDs finds no process, and reaps any zombies that the command left behind. It
+// escapedProcessesExited reports whether escapedPIDs finds no process, and reaps any zombies that the command left behind. It
 // must be called only after the command has exited, when ch.wait is no longer running.
-func (ch *childProcess) noneEscaped() bool {
+func (ch *childProcess) escapedProcessesExited() bool {
 	if unix.Waitid(unix.P_ALL, 0, nil, unix.WEXITED|unix.WNOHANG|unix.WNOWAIT, nil) == unix.ECHILD {
 		return true // no children at all, the usual case
 	}
-	for range 2 { // scan twice, as in onlyZombies
+	for range 2 { // scan twice, as in groupHasOnlyZombies
 		if len(ch.escapedPIDs()) > 0 {
 			return false
 		}
 	}
 	for pid, p := range listProcesses() {
-		if !p.alive && p.parent == os.Getpid() {
+		if !p.alive && p.parentPID == os.Getpid() {
 			_, _ = syscall.Wait4(pid, nil, syscall.WNOHANG, nil)
 		}
 	}
 	return true
 }
 
-// onlyZombies reports whether a process group contains no live process. Zombies remain forever in a container whose
+// groupHasOnlyZombies reports whether a process group contains no live process. Zombies remain forever in a container whose
 // init process does not reap them.
-func onlyZombies(group int) bool {
+func groupHasOnlyZombies(pgid int) bool {
 	for range 2 { // the second scan finds a process that was forked during the first
 		procs := listProcesses()
 		if len(procs) == 0 {
 			return false
 		}
 		for _, p := range procs {
-			if p.alive && p.pgid == group {
+			if p.alive && p.pgid == pgid {
 				return false
 			}
 		}
@@ -103,8 +110,8 @@ func onlyZombies(group int) bool {
 
 // procInfo holds the parent, process group and session of a process.
 type procInfo struct {
-	parent, pgid, session int
-	alive                 bool // not a zombie
+	parentPID, pgid, sessionID int
+	alive                      bool // not a zombie
 }
 
 // listProcesses returns all visible processes by PID, or nil if /proc cannot be read.
@@ -135,14 +142,14 @@ func listProcesses() map[int]procInfo {
 	return procs
 }
 
-// threadsField is the index of the thread count in /proc/PID/stat, counting from the state field.
-const threadsField = 17
+// procStatThreadsIndex is the index of the thread count in /proc/PID/stat, counting from the state field.
+const procStatThreadsIndex = 17
 
 // parseProcStat parses the contents of /proc/PID/stat, which have the form "pid (name) state ppid pgrp session …".
 // The name may contain any character.
 func parseProcStat(stat []byte) (procInfo, bool) {
 	fields := bytes.Fields(stat[bytes.LastIndexByte(stat, ')')+1:])
-	if len(fields) <= threadsField {
+	if len(fields) <= procStatThreadsIndex {
 		return procInfo{}, false
 	}
 	number := func(i int) int {
@@ -150,13 +157,16 @@ func parseProcStat(stat []byte) (procInfo, bool) {
 		return n
 	}
 	// The state is that of the main thread, which may have exited before the other threads.
-	exited := (fields[0][0] == 'Z' || fields[0][0] == 'X') && number(threadsField) <= 1
-	return procInfo{parent: number(1), pgid: number(2), session: number(3), alive: !exited}, true
+	exited := (fields[0][0] == 'Z' || fields[0][0] == 'X') && number(procStatThreadsIndex) <= 1
+	return procInfo{parentPID: number(1), pgid: number(2), sessionID: number(3), alive: !exited}, true
 }
 
-// childAttributes starts a child in its own process group. The group can then be terminated as a whole, and Ctrl-C
-// reaches it only once, through this process. The kernel kills the child when the *thread* that started it exits, so
-// the caller must keep that thread alive.
-func childAttributes() *syscall.SysProcAttr {
+// childSysProcAttr returns the attributes that start a child in its own process group. The child and its
+// descendants can then be signaled together. The terminal does not send Ctrl-C to that process group, so the
+// child receives it only once, when this process forwards it.
+//
+// The attributes also make the kernel kill the child when the *thread* that started it exits, so the caller must
+// keep that thread alive.
+func childSysProcAttr() *syscall.SysProcAttr {
 	return &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
 }

@@ -6,17 +6,20 @@ import "syscall"
 
 // These systems do not reveal which processes have left the command's process group, so only the group is terminated.
 
-func waitTarget(ch *childProcess) int { return ch.pgid }
+func waitPIDArgument(ch *childProcess) int { return ch.pgid }
 
 func adoptOrphans() {}
 
 func (*childProcess) escapedPIDs() []int { return nil }
 
-func (*childProcess) noneEscaped() bool { return true }
+func (*childProcess) escapedProcessesExited() bool { return true }
 
-// onlyZombies always returns false, because init reaps zombies promptly on these systems.
-func onlyZombies(int) bool { return false }
+// groupHasOnlyZombies always returns false, because init reaps zombies promptly on these systems.
+func groupHasOnlyZombies(int) bool { return false }
 
-// childAttributes starts a child in its own process group. The group can then be terminated as a whole, and Ctrl-C
-// reaches it only once, through this process. If this process is killed, the child keeps running.
-func childAttributes() *syscall.SysProcAttr { return &syscall.SysProcAttr{Setpgid: true} }
+// childSysProcAttr returns the attributes that start a child in its own process group. The child and its
+// descendants can then be signaled together. The terminal does not send Ctrl-C to that process group, so the
+// child receives it only once, when this process forwards it.
+//
+// Unlike on Linux, the child keeps running if this process is killed.
+func childSysProcAttr() *syscall.SysProcAttr { return &syscall.SysProcAttr{Setpgid: true} }

@@ -10,9 +10,9 @@ import (
 
 // This system has no process groups, so the command's descendants cannot be terminated.
 
-func killGroup(leader *os.Process) error { return leader.Kill() }
+func killProcessGroup(process *os.Process) error { return process.Kill() }
 
-func (*childProcess) prepare() {}
+func (*childProcess) initProcessTracking() {}
 
 func (ch *childProcess) wait() exitStatus {
 	_ = ch.cmd.Wait() // ProcessState has the result
@@ -31,19 +31,21 @@ func (ch *childProcess) kill() { _ = ch.cmd.Process.Kill() }
 
 func (*childProcess) allExited() bool { return true }
 
-func (*childProcess) permissionDenied() bool { return false }
+func (*childProcess) lacksSignalPermission() bool { return false }
 
-func (ch *childProcess) describeRemaining() string { return fmt.Sprintf("process %d", ch.pgid) }
+func (ch *childProcess) describeRemainingProcesses() string {
+	return fmt.Sprintf("process %d", ch.pgid)
+}
 
-func childAttributes() *syscall.SysProcAttr { return nil }
+func childSysProcAttr() *syscall.SysProcAttr { return nil }
 
-// forwardedSignals returns no signals on this system.
-func forwardedSignals() (<-chan os.Signal, func()) { return nil, func() {} }
+// notifyForwardedSignals returns no signals on this system.
+func notifyForwardedSignals() (<-chan os.Signal, func()) { return nil, func() {} }
 
-// suspendSignals returns no signals on this system.
-func suspendSignals() (<-chan os.Signal, func()) { return nil, func() {} }
+// notifySuspendSignals returns no signals on this system.
+func notifySuspendSignals() (<-chan os.Signal, func()) { return nil, func() {} }
 
-func suspendOwnGroup() {}
+func suspendOwnProcessGroup() {}
 
 func catchSIGTTOU() {}
 
@@ -58,4 +60,4 @@ func (*jobControl) close() {}
 
 func (*supervisor) forwardSignal(ch *childProcess, s os.Signal) { ch.signal(s) }
 
-func (*supervisor) handleChildStop(*childProcess, syscall.Signal) {}
+func (*supervisor) resumeOrSuspendJob(*childProcess, syscall.Signal) {}

@@ -11,20 +11,23 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// killGroup kills the process group led by leader.
-func killGroup(leader *os.Process) error { return syscall.Kill(-leader.Pid, syscall.SIGKILL) }
+// killProcessGroup kills the process group led by leader.
+func killProcessGroup(leader *os.Process) error { return syscall.Kill(-leader.Pid, syscall.SIGKILL) }
 
-func (ch *childProcess) prepare() {
+// initProcessTracking sets up what is needed to signal the command and to track its descendants. It is called before the
+// command starts.
+func (ch *childProcess) initProcessTracking() {
 	ch.sendSignal = syscall.Kill
 	adoptOrphans()
 }
 
-// wait waits for the command to exit and returns its status. Unlike os/exec, it also reports each time the command is
-// stopped.
+// wait waits for the command to exit and returns its status. Each time a signal suspends the command in the
+// meantime, wait sends that signal on [childProcess.stopSignals]. It calls wait4 directly because os/exec cannot
+// report suspensions.
 func (ch *childProcess) wait() exitStatus {
 	for {
 		var status syscall.WaitStatus
-		pid, err := syscall.Wait4(waitTarget(ch), &status, syscall.WUNTRACED, nil)
+		pid, err := syscall.Wait4(waitPIDArgument(ch), &status, syscall.WUNTRACED, nil)
 		switch {
 		case errors.Is(err, syscall.EINTR):
 		case err != nil: // reaped elsewhere, so the status is unknown
@@ -32,11 +35,11 @@ func (ch *childProcess) wait() exitStatus {
 		case pid != ch.pgid: // an adopted orphan
 		case status.Stopped():
 			select {
-			case ch.stopped <- status.StopSignal():
+			case ch.stopSignals <- status.StopSignal():
 			default: // already reported
 			}
 		case status.Signaled():
-			return exitStatus{code: ExitSignal + int(status.Signal()), signal: unix.SignalName(status.Signal())}
+			return exitStatus{code: ExitSignalBase + int(status.Signal()), signal: unix.SignalName(status.Signal())}
 		case status.Exited():
 			return exitStatus{code: status.ExitStatus()}
 		}
@@ -71,8 +74,8 @@ func (ch *childProcess) recordSignalError(err error) {
 	ch.signalDenied = ch.signalDenied || errors.Is(err, syscall.EPERM)
 }
 
-// permissionDenied reports whether this process is not permitted to signal the command or one of its descendants.
-func (ch *childProcess) permissionDenied() bool {
+// lacksSignalPermission reports whether this process is not permitted to signal the command or one of its descendants.
+func (ch *childProcess) lacksSignalPermission() bool {
 	ch.recordSignalError(ch.sendSignal(ch.pgid, 0))
 	return ch.signalDenied
 }
@@ -86,14 +89,14 @@ func (ch *childProcess) terminate() {
 // kill sends SIGKILL to all processes of the command.
 func (ch *childProcess) kill() { ch.signalAll(syscall.SIGKILL) }
 
-// allExited reports whether all of the command's processes have exited, ignoring those in their own session. It must
-// be called only after receiving from ch.exited.
+// allExited reports whether the command and all of its descendants have exited. Descendants that have started
+// their own session (setsid) are ignored. It must be called only after receiving from ch.exited.
 func (ch *childProcess) allExited() bool {
-	return (errors.Is(ch.sendSignal(-ch.pgid, 0), syscall.ESRCH) || onlyZombies(ch.pgid)) && ch.noneEscaped()
+	return (errors.Is(ch.sendSignal(-ch.pgid, 0), syscall.ESRCH) || groupHasOnlyZombies(ch.pgid)) && ch.escapedProcessesExited()
 }
 
-// describeRemaining lists the command's remaining processes.
-func (ch *childProcess) describeRemaining() string {
+// describeRemainingProcesses lists the command's remaining processes.
+func (ch *childProcess) describeRemainingProcesses() string {
 	if escaped := ch.escapedPIDs(); len(escaped) > 0 {
 		return fmt.Sprintf("process group %d and processes %v", ch.pgid, escaped)
 	}

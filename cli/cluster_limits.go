@@ -27,8 +27,8 @@ usage falls below the limit.`
 // Run changes the limits given as flags and then prints all limits.
 func (v *limitsCommand) Run(ctx context.Context, c *invocation) error {
 	minTTL := api.MillisecondsOf(v.MinTTL)
-	if c.isSet("max-leases") && v.MaxLeases == 0 || c.isSet("max-state-mib") && v.MaxStateMiB == 0 ||
-		c.isSet("min-ttl") && minTTL == 0 {
+	if c.isFlagSet("max-leases") && v.MaxLeases == 0 || c.isFlagSet("max-state-mib") && v.MaxStateMiB == 0 ||
+		c.isFlagSet("min-ttl") && minTTL == 0 {
 		return usageError("0 is not a valid limit: omit the flag to keep the current value")
 	}
 	cl, err := v.adminClient(ctx, c)
@@ -38,13 +38,13 @@ func (v *limitsCommand) Run(ctx context.Context, c *invocation) error {
 	current, err := cl.ChangeLimits(ctx, api.Limits{MaxLeases: v.MaxLeases, MaxStateMiB: v.MaxStateMiB, MinTTL: minTTL})
 	switch {
 	case errors.Is(err, client.ErrOutcomeUnknown):
-		return unknownOutcome("%s; `sidelock limits` shows the limits in effect", errorText(err))
+		return unknownOutcomeError("%s; `sidelock limits` shows the limits in effect", errorText(err))
 	case err != nil:
 		return err
-	case v.json():
-		c.out.json(current)
+	case v.wantsJSON():
+		c.out.printJSON(current)
 	default:
-		c.out.table([][]string{{"LIMIT", "VALUE"}, {"max-leases", strconv.FormatUint(current.MaxLeases, 10)},
+		c.out.printTable([][]string{{"LIMIT", "VALUE"}, {"max-leases", strconv.FormatUint(current.MaxLeases, 10)},
 			{"max-state-mib", strconv.FormatUint(current.MaxStateMiB, 10)},
 			{"min-ttl", formatDuration(current.MinTTL.Duration())}})
 	}

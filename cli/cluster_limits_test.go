@@ -9,7 +9,7 @@ import (
 
 func TestLimits_ChangesGivenLimitsAndPrintsAll(t *testing.T) {
 	s, dir := newFakeSidecar(t), t.TempDir()
-	s.listenUnix(t, dir+"/"+config.AdminSocket)
+	s.listenUnix(t, dir+"/"+config.AdminSocketName)
 	response := `{"max_leases":200000,"max_state_mib":32,"min_ttl_ms":1500}`
 	s.on("PUT /v1/cluster/limits", 200, response)
 	// The environment variables for `serve` must not change the limits.

@@ -20,6 +20,18 @@ import (
 // defaultServer is the default of --server.
 const defaultServer = "http://localhost:5625"
 
+const (
+	// oneShotRetryTimeout is how long a one-shot command retries a failed request. It is short because the sidecar also
+	// retries internally.
+	oneShotRetryTimeout = time.Second
+	// localReadTimeout bounds a request that the sidecar serves from its own memory.
+	localReadTimeout = oneShotRetryTimeout + 500*time.Millisecond
+	// stableClusterTimeout is how long a command waits for a Raft leader change or a membership change to complete
+	// before it reports the state of the cluster.
+	stableClusterTimeout      = time.Second
+	stableClusterPollInterval = 100 * time.Millisecond
+)
+
 // clientFlags holds the flags shared by all commands that talk to a sidecar.
 type clientFlags struct {
 	Server     string `flag:"server" env:"" placeholder:"URL" default:"http://localhost:5625" help:"Sidecar to connect to: http://host:port, https://host:port or unix:///path/to/socket."`
@@ -27,12 +39,12 @@ type clientFlags struct {
 	APICA      string `flag:"api-ca" env:"" placeholder:"FILE" help:"CA certificates for https, in PEM. Default: the system's trusted CAs."`
 }
 
-// apiKeyVar names the variable that holds the API key itself. There is no corresponding flag, because every user on
+// apiKeyEnvVar names the variable that holds the API key itself. There is no corresponding flag, because every user on
 // the machine can read a command line.
-const apiKeyVar = envPrefix + "API_KEY"
+const apiKeyEnvVar = envPrefix + "API_KEY"
 
-// url returns the sidecar's URL. --server may also be given as host:port or as just a host.
-func (s *clientFlags) url() string {
+// serverURL returns the sidecar's URL. --server may also be given as host:port or as just a host.
+func (s *clientFlags) serverURL() string {
 	address := s.Server
 	if strings.Contains(address, "://") {
 		return address
@@ -46,12 +58,12 @@ func (s *clientFlags) url() string {
 	return "http://" + address
 }
 
-// client returns a client for the sidecar.
-func (s *clientFlags) client(c *invocation, options ...client.Option) (*client.Client, error) {
-	c.server = s.url()
-	switch key := c.env[apiKeyVar]; {
-	case s.APIKeyFile != "" && key != "" && c.origin["api-key-file"] != "":
-		return nil, c.flagError("api-key-file", "%s is set too: unset one of them", apiKeyVar)
+// newClient returns a client for the sidecar.
+func (s *clientFlags) newClient(c *invocation, options ...client.Option) (*client.Client, error) {
+	c.serverURL = s.serverURL()
+	switch key := c.env[apiKeyEnvVar]; {
+	case s.APIKeyFile != "" && key != "" && c.flagOrigins["api-key-file"] != "":
+		return nil, c.flagError("api-key-file", "%s is set too: unset one of them", apiKeyEnvVar)
 	case s.APIKeyFile != "":
 		options = append(options, client.WithAPIKeyFile(s.APIKeyFile))
 	case key != "":
@@ -64,72 +76,77 @@ func (s *clientFlags) client(c *invocation, options ...client.Option) (*client.C
 		}
 		options = append(options, client.WithCA(pem))
 	}
-	if u, err := url.Parse(s.url()); err == nil && u.Scheme == "http" && !isLoopback(u.Hostname()) && s.hasKey(c) {
+	if u, err := url.Parse(s.serverURL()); err == nil && u.Scheme == "http" && !isLoopback(u.Hostname()) && s.hasAPIKey(c) {
 		c.warnings = append(c.warnings, fmt.Sprintf(
 			"the API key is sent to %s in plain text: use https://, or a sidecar on this machine", u.Host))
 		c.flushWarnings()
 	}
-	cl, err := client.New(s.url(), append(options, c.host.clientOptions...)...)
+	cl, err := client.New(s.serverURL(), append(options, c.host.clientOptions...)...)
 	if err != nil {
 		return nil, usageError(errorText(err))
 	}
 	return cl, nil
 }
 
-// hasKey reports whether an API key was given.
-func (s *clientFlags) hasKey(c *invocation) bool { return s.APIKeyFile != "" || c.env[apiKeyVar] != "" }
+// hasAPIKey reports whether an API key was given.
+func (s *clientFlags) hasAPIKey(c *invocation) bool {
+	return s.APIKeyFile != "" || c.env[apiKeyEnvVar] != ""
+}
 
 // retryingClient returns a client for a command that waits for its sidecar to become available. Failed attempts are
 // reported through m.
 func (s *clientFlags) retryingClient(m *progressReporter, options ...client.Option) (*client.Client, error) {
-	return s.client(m.c, append(options, client.WithOnRetry(m.reportFailure))...)
+	return s.newClient(m.invocation, append(options, client.WithOnRetry(m.reportFailure))...)
 }
 
-// admin returns a client for a one-shot command. It retries only briefly: the sidecar itself retries across a Raft
-// leader change, so an error usually means that no sidecar is running.
-func (s *clientFlags) admin(c *invocation) (*admin.Admin, error) {
-	cl, err := s.client(c, client.WithRetryTimeout(readRetryTimeout))
+// newOneShotClient returns a client for a one-shot command, such as `sidelock locks`. The client retries only briefly. The
+// sidecar itself retries across a Raft leader change, so an error usually means that no sidecar is running.
+func (s *clientFlags) newOneShotClient(c *invocation) (*admin.Admin, error) {
+	cl, err := s.newClient(c, client.WithRetryTimeout(oneShotRetryTimeout))
 	return admin.New(cl), err
 }
 
-// connect is like admin, but first checks that the sidecar responds. This fails fast, whereas the requests that
-// follow may have longer timeouts.
-func (s *clientFlags) connect(ctx context.Context, c *invocation) (*admin.Admin, error) {
-	cl, err := s.admin(c)
+// connectAndPing is like [clientFlags.newOneShotClient], but first checks that the sidecar responds. If the sidecar is hung, the
+// command then fails quickly instead of waiting for the longer timeout of its actual request.
+func (s *clientFlags) connectAndPing(ctx context.Context, c *invocation) (*admin.Admin, error) {
+	cl, err := s.newOneShotClient(c)
 	if err != nil {
 		return nil, err
 	}
-	return cl, c.checkResponsive(ctx, cl)
+	return cl, c.pingSidecar(ctx, cl)
 }
 
-// readFlags holds the flags of the commands that display locks and elections.
-type readFlags struct {
+// queryFlags holds the flags of the commands that display locks and elections.
+type queryFlags struct {
 	clientFlags
 	outputFlag
 }
 
-// readClient returns a client for reads, along with the sidecar's view of the cluster. If the cluster has no quorum,
-// the client reads the sidecar's last known state. JSON output never falls back in this way, because programs must
-// request stale data explicitly.
-func (r *readFlags) readClient(ctx context.Context, c *invocation) (*admin.Admin, *api.Cluster, error) {
-	cl, err := r.admin(c)
+// newQueryClient returns a client for reads, along with the sidecar's view of the cluster.
+//
+// If the cluster has no quorum, the client reads the sidecar's last known state, which may be stale. With
+// --output json it does not, and the reads fail instead, so that a script cannot mistake stale data for current
+// data.
+func (r *queryFlags) newQueryClient(ctx context.Context, c *invocation) (*admin.Admin, *api.Cluster, error) {
+	cl, err := r.newOneShotClient(c)
 	if err != nil {
 		return nil, nil, err
 	}
-	cluster, err := c.getStableCluster(ctx, cl, func(g *api.Cluster) bool { return g.Health.State != stateUnavailable || r.json() })
+	cluster, err := c.getStableCluster(ctx, cl, func(g *api.Cluster) bool { return g.Health.State != stateUnavailable || r.wantsJSON() })
 	switch {
 	case errors.As(err, new(*client.Error)): // the API key may be allowed to read locks but not the cluster
 		return cl, &api.Cluster{}, nil
-	case err == nil && cluster.Health.State == stateUnavailable && !r.json():
+	case err == nil && cluster.Health.State == stateUnavailable && !r.wantsJSON():
 		cl = cl.Local()
 	}
 	return cl, cluster, err
 }
 
-// reportOutage warns that the preceding output may be stale if the cluster has no quorum.
-func (c *invocation) reportOutage(cluster *api.Cluster) {
+// warnIfStale prints a warning if the cluster has no quorum, because the output that precedes it may then be
+// stale.
+func (c *invocation) warnIfStale(cluster *api.Cluster) {
 	if cluster.Health.State == stateUnavailable {
-		c.out.line("\nshowing the sidecar's last known state because the cluster is unavailable: %s; "+
+		c.out.printLine("\nshowing the sidecar's last known state because the cluster is unavailable: %s; "+
 			"run `sidelock status` for details", sanitize(cluster.Health.Message))
 	}
 }
@@ -145,24 +162,24 @@ func (c *invocation) getCluster(ctx context.Context, sidecar *admin.Admin) (*api
 	defer cancel()
 	cluster, err := sidecar.Cluster(reqCtx)
 	if err != nil && reqCtx.Err() != nil && ctx.Err() == nil && !dialFailed(err) {
-		err = fmt.Errorf("%s %w", c.server, errUnresponsive)
+		err = fmt.Errorf("%s %w", c.serverURL, errUnresponsive)
 	}
 	return cluster, err
 }
 
-// getStableCluster polls the sidecar's view of the cluster until stable returns true or stabilizeTimeout has passed.
+// getStableCluster polls the sidecar's view of the cluster until stable returns true or stableClusterTimeout has passed.
 func (c *invocation) getStableCluster(ctx context.Context, sidecar *admin.Admin,
 	stable func(*api.Cluster) bool) (cluster *api.Cluster, err error) {
 	start := time.Now()
-	pollUntil(ctx, stabilizePollInterval, func() bool {
+	pollUntil(ctx, stableClusterPollInterval, func() bool {
 		cluster, err = c.getCluster(ctx, sidecar)
-		return err != nil || time.Since(start) > stabilizeTimeout || stable(cluster)
+		return err != nil || time.Since(start) > stableClusterTimeout || stable(cluster)
 	})
 	return cluster, err
 }
 
-// checkResponsive returns an error if the sidecar does not respond. An error response counts as a response.
-func (c *invocation) checkResponsive(ctx context.Context, sidecar *admin.Admin) error {
+// pingSidecar returns an error if the sidecar does not respond. An error response counts as a response.
+func (c *invocation) pingSidecar(ctx context.Context, sidecar *admin.Admin) error {
 	_, err := c.getCluster(ctx, sidecar)
 	if errors.As(err, new(*client.Error)) {
 		return nil
@@ -177,15 +194,18 @@ type adminFlags struct {
 	clientFlags
 }
 
-// adminClient returns a client for administrative requests. It uses the API if --api-key-file is on the command line,
-// or if an API key is configured and --data-dir is not. Otherwise it uses the admin socket.
+// adminClient returns a client for administrative requests, which connects either to the API or to the admin
+// socket in the data directory.
+//
+// It uses the API if --api-key-file is on the command line. It also uses the API if a key comes from the
+// environment and --data-dir is not set. In all other cases it uses the admin socket.
 func (a *adminFlags) adminClient(ctx context.Context, c *invocation) (*admin.Admin, error) {
-	if a.hasKey(c) && (c.onCommandLine("api-key-file") || !c.isSet("data-dir")) {
-		return a.connect(ctx, c)
+	if a.hasAPIKey(c) && (c.isFlagOnCommandLine("api-key-file") || !c.isFlagSet("data-dir")) {
+		return a.connectAndPing(ctx, c)
 	}
 	dir := a.DataDir
 	if dir == "" {
-		apiClient, err := a.admin(c)
+		apiClient, err := a.newOneShotClient(c)
 		if err != nil {
 			return nil, err
 		}
@@ -195,26 +215,28 @@ func (a *adminFlags) adminClient(ctx context.Context, c *invocation) (*admin.Adm
 		}
 		dir = orZero(orZero(cluster).Node.DataDir)
 	}
-	dir, err := c.dataDir(dir)
+	dir, err := c.resolveDataDir(dir)
 	if err != nil {
 		return nil, err
 	}
-	path, err := filepath.Abs(filepath.Join(dir, config.AdminSocket))
+	path, err := filepath.Abs(filepath.Join(dir, config.AdminSocketName))
 	if err != nil {
 		return nil, err
 	}
-	c.server = "unix://" + path
-	cl, err := client.New(c.server, append([]client.Option{client.WithRetryTimeout(readRetryTimeout)}, c.host.clientOptions...)...)
+	c.serverURL = "unix://" + path
+	cl, err := client.New(c.serverURL, append([]client.Option{client.WithRetryTimeout(oneShotRetryTimeout)}, c.host.clientOptions...)...)
 	if err != nil {
 		return nil, err
 	}
-	if err := c.checkResponsive(ctx, admin.New(cl)); err != nil {
+	if err := c.pingSidecar(ctx, admin.New(cl)); err != nil {
 		return nil, errors.New(errorText(err) + ". Run this as the sidecar's user or root, on its machine (in a " +
 			"container: inside it), with its --data-dir; or use an API key with admin permission")
 	}
 	return admin.New(cl), nil
 }
 
-// onCommandLine reports whether the flag was set on the command line, rather than by a variable or the configuration
+// isFlagOnCommandLine reports whether the flag was set on the command line, rather than by a variable or the configuration
 // file.
-func (c *invocation) onCommandLine(flag string) bool { return c.isSet(flag) && c.origin[flag] == "" }
+func (c *invocation) isFlagOnCommandLine(flag string) bool {
+	return c.isFlagSet(flag) && c.flagOrigins[flag] == ""
+}

@@ -85,7 +85,7 @@ func TestAPIKey_SentByEveryCommand(t *testing.T) {
 		args []string
 		code int
 	}{
-		"locks": {[]string{"locks"}, ExitOK}, "status": {[]string{"status"}, ExitOK}, "run": {[]string{"run", "nightly", "--no-wait", "--", "true"}, ExitHeld},
+		"locks": {[]string{"locks"}, ExitOK}, "status": {[]string{"status"}, ExitOK}, "run": {[]string{"run", "nightly", "--no-wait", "--", "true"}, ExitLockHeld},
 		"watch": {[]string{"watch"}, ExitFailed},
 		"force": {[]string{"release", "nightly", "--force", "--token", "42", "--message", "stuck"}, ExitOK},
 	} {
@@ -121,7 +121,7 @@ func TestServerFlag_NoPort_UsesDefault(t *testing.T) {
 		"http://web":       "http://web",
 		"unix:///sidelock": "unix:///sidelock",
 	} {
-		if got := (&clientFlags{Server: server}).url(); got != want {
+		if got := (&clientFlags{Server: server}).serverURL(); got != want {
 			t.Errorf("%s: %s, want %s", server, got, want)
 		}
 	}
@@ -201,7 +201,7 @@ func TestAPIKey_OverPlainHTTP_Warns(t *testing.T) {
 	} {
 		for _, key := range []string{testKey, ""} {
 			var stderr strings.Builder
-			if _, err := (&clientFlags{Server: server}).client(&invocation{env: environment{apiKeyVar: key},
+			if _, err := (&clientFlags{Server: server}).newClient(&invocation{env: environment{apiKeyEnvVar: key},
 				stderr: &stderr}); err != nil {
 				t.Fatalf("%s: %v", server, err)
 			}

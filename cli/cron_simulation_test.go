@@ -30,7 +30,7 @@ func TestCronSimulation_FiveMachines_RunsEachRoundOnce(t *testing.T) {
 			if line.everyHour && len(zones) > 1 {
 				continue // India's half-hour offset puts its hourly runs at different times
 			}
-			if (seed+i)%4 >= testenv.Cases(1, 4) {
+			if (seed+i)%4 >= testenv.NumCases(1, 4) {
 				continue // the default suite runs each line in only one of the four sets of zones
 			}
 			t.Run(fmt.Sprint(line.fields, " in ", zones), func(t *testing.T) {
@@ -54,9 +54,9 @@ type cronSim struct {
 
 	state       *lease.State
 	index       uint64
-	command     lease.CommandID // identity of the last command
-	lastApplied lease.Time      // when that command was applied
-	clock       lease.Time      // cluster time; stops without quorum
+	command     lease.CommandID   // identity of the last command
+	lastApplied lease.ClusterTime // when that command was applied
+	clock       lease.ClusterTime // cluster time; stops without quorum
 	hasQuorum   bool
 
 	active []*simRun // runs that have not exited
@@ -194,7 +194,7 @@ func (y *cronSim) updateQuorum() {
 		s, since := y.working, y.clock
 		y.after(s.TTL, func() {
 			if y.clock == since && s.exit == nil && !s.exited {
-				y.exitRun(s, ExitLost)
+				y.exitRun(s, ExitLockLost)
 			}
 		})
 	}
@@ -208,7 +208,7 @@ func (y *cronSim) startRun(h *cronHost, minute *int64, retries int) {
 	}
 	y.serial++
 	s := &simRun{host: h, retries: retries, lease: lease.ID(fmt.Sprintf("start-%032d", y.serial))}
-	s.Names, s.OncePer, s.MaxAttempts = []string{"nightly"}, y.line.fields, 1
+	s.LockNames, s.OncePer, s.MaxAttempts = []string{"nightly"}, y.line.fields, 1
 	now := h.localTime(y.now)
 	if err := s.chooseRound(&invocation{}, now); err != nil {
 		y.t.Fatal(err)
@@ -232,7 +232,7 @@ func (y *cronSim) sendRequest(s *simRun) {
 	switch {
 	case !y.hasQuorum || s.exited:
 	case s.exit != nil:
-		y.apply(lease.Command{Op: lease.OpRelease, Space: lease.Locks, Name: s.Names[0], Lease: s.lease, ExitCode: s.exit})
+		y.apply(lease.Command{Op: lease.OpRelease, Kind: lease.KindLock, Name: s.LockNames[0], Lease: s.lease, ExitCode: s.exit})
 		y.exitRun(s, int(*s.exit))
 	default:
 		y.handleRejection(s, y.acquire(s).Code)
@@ -240,8 +240,8 @@ func (y *cronSim) sendRequest(s *simRun) {
 }
 
 func (y *cronSim) acquire(s *simRun) lease.Result {
-	return y.apply(lease.Command{Op: lease.OpAcquire, Space: lease.Locks, Name: s.Names[0], Lease: s.lease, Owner: s.host.name,
-		TTL: s.TTL, Limit: 1, Wait: true, Attempt: 1, Round: &lease.RoundRequest{Name: s.round.name, MaxRuns: uint32(s.MaxAttempts)}})
+	return y.apply(lease.Command{Op: lease.OpAcquire, Kind: lease.KindLock, Name: s.LockNames[0], Lease: s.lease, Owner: s.host.name,
+		TTL: s.TTL, HolderLimit: 1, Wait: true, AcquireAttemptID: 1, Round: &lease.RoundRequest{Name: s.round.name, MaxAttempts: uint32(s.MaxAttempts)}})
 }
 
 // handleRejection makes a run exit if its round has already finished.
@@ -260,8 +260,8 @@ func (y *cronSim) handleRejection(s *simRun, code lease.Code) {
 // apply applies a command and delivers the resulting events to the runs.
 func (y *cronSim) apply(c lease.Command) lease.Result {
 	y.index++
-	e := lease.Entry{Term: 1, Now: y.clock, Wall: y.now.UnixMicro()}
-	if y.clock.Sub(y.lastApplied) > lease.SessionTimeout/2 || y.command.Session == 0 && c.Op != lease.OpConfigure {
+	e := lease.Entry{Term: 1, Now: y.clock, WallMicros: y.now.UnixMicro()}
+	if y.clock.Sub(y.lastApplied) > lease.SessionIdleTimeout/2 || y.command.Session == 0 && c.Op != lease.OpConfigure {
 		e.Commands = append(e.Commands, lease.Command{Op: lease.OpOpenSession})
 		y.command = lease.CommandID{Session: y.command.Session + 1}
 	}
@@ -274,10 +274,10 @@ func (y *cronSim) apply(c lease.Command) lease.Result {
 		i := slices.IndexFunc(y.active, func(s *simRun) bool { return s.lease == e.Lease })
 		switch {
 		case i < 0:
-		case e.Kind == lease.EventGranted:
+		case e.Type == lease.EventGranted:
 			y.runJob(y.active[i], e.Token)
-		case e.Kind == lease.EventDequeued:
-			y.handleRejection(y.active[i], lease.Code(e.Reason.String()))
+		case e.Type == lease.EventDequeued:
+			y.handleRejection(y.active[i], lease.Code(e.EndReason.String()))
 		}
 	}
 	return results[len(results)-1]
@@ -286,7 +286,7 @@ func (y *cronSim) apply(c lease.Command) lease.Result {
 func (y *cronSim) renew() {
 	var renewals []lease.Renewal
 	for _, s := range y.active {
-		renewals = append(renewals, lease.Renewal{Space: lease.Locks, Name: s.Names[0], Lease: s.lease, Attempt: 1, Hold: true})
+		renewals = append(renewals, lease.Renewal{Kind: lease.KindLock, Name: s.LockNames[0], Lease: s.lease, AcquireAttemptID: 1, IsHold: true})
 	}
 	y.apply(lease.Command{Op: lease.OpKeepAlive, Renewals: renewals})
 }
@@ -301,7 +301,7 @@ func (y *cronSim) runJob(s *simRun, token lease.Token) {
 	y.acquire(s) // the sidecar claims the grant before it notifies the client
 	longest := 2 * time.Minute
 	if y.random.IntN(50) == 0 {
-		longest = min(s.round.length*3/2, 2*day)
+		longest = min(s.round.period*3/2, 2*day)
 	}
 	y.after(time.Duration(y.random.Int64N(int64(longest))), func() {
 		if s.exited {
@@ -326,14 +326,14 @@ func (y *cronSim) giveUp(s *simRun) {
 		y.skipRound(s, client.ErrUnavailable)
 	default:
 		y.skipRound(s, client.ErrHeld)
-		y.apply(lease.Command{Op: lease.OpRelease, Space: lease.Locks, Name: s.Names[0], Lease: s.lease, NotStarted: true})
+		y.apply(lease.Command{Op: lease.OpRelease, Kind: lease.KindLock, Name: s.LockNames[0], Lease: s.lease, JobNotStarted: true})
 	}
 }
 
 // skipRound makes a run exit without running the job, with the exit code that `run` would choose.
 func (y *cronSim) skipRound(s *simRun, cause error) {
 	latest := &api.Round{} // unknown without quorum
-	if r := y.state.Query(lease.Query{Kind: lease.QueryResource, Space: lease.Locks, Name: s.Names[0]}).Info.Round; r != nil && y.hasQuorum {
+	if r := y.state.Query(lease.Query{Type: lease.QueryResource, Kind: lease.KindLock, Name: s.LockNames[0]}).Resource.Round; r != nil && y.hasQuorum {
 		latest = &api.Round{Name: r.Name, State: r.State.String(), Owner: r.Owner}
 	}
 	_, code := s.describeRoundOutcome(cause, latest, func(time.Time) string { return "" })

@@ -21,6 +21,17 @@ import (
 	"github.com/sidelock/sidelock/client/admin"
 )
 
+// Limits and timing of `sidelock dev`.
+const (
+	maxDevNodes = 9
+	devPortStep = 10 // offset between the ports of consecutive nodes
+	// devReadyTimeout bounds the cluster bootstrap, which takes a few seconds for three nodes on one machine.
+	devReadyTimeout = 60 * time.Second
+	// devDrainTimeout overrides serve's drain timeout so that Ctrl-C does not wait for leases.
+	devDrainTimeout = time.Second
+	devPollInterval = 100 * time.Millisecond
+)
+
 // devCommand implements `sidelock dev`, which runs a cluster of real processes on one machine for experimentation.
 type devCommand struct {
 	Nodes        int           `flag:"nodes" placeholder:"N" default:"3" help:"Number of sidecars."`
@@ -32,17 +43,17 @@ type devCommand struct {
 
 // Run starts the cluster, prints how to use it, and stops it on Ctrl-C.
 func (d *devCommand) Run(c *invocation) error {
-	if err := checkRange(c, "nodes", d.Nodes, 1, maxDevNodes); err != nil {
+	if err := validateRange(c, "nodes", d.Nodes, 1, maxDevNodes); err != nil {
 		return err
 	}
-	if err := checkRange(c, "base-port", d.BasePort, 0, 65535-(d.Nodes-1)*devPortStep-1); err != nil {
+	if err := validateRange(c, "base-port", d.BasePort, 0, 65535-(d.Nodes-1)*devPortStep-1); err != nil {
 		return err
 	}
 	ports, err := allocateDevPorts(d.BasePort, d.Nodes)
 	if err != nil {
 		return err
 	}
-	g := &devCluster{devCommand: *d, listenOnAll: inContainerNetwork(), env: devEnv(c.env), stdout: c.stdout, stderr: c.stderr}
+	g := &devCluster{devCommand: *d, listenOnAllInterfaces: inContainerNetwork(), env: devEnv(c.env), stdout: c.stdout, stderr: c.stderr}
 	for i, p := range ports {
 		g.nodes = append(g.nodes, &devNode{name: "n" + strconv.Itoa(i+1), ports: p})
 	}
@@ -50,10 +61,10 @@ func (d *devCommand) Run(c *invocation) error {
 		if g.DataDir, err = os.MkdirTemp("", "sidelock-dev-"); err != nil {
 			return fmt.Errorf("failed to create a temporary directory (set --data-dir): %w", err)
 		}
-		g.temporary = true
+		g.dataDirIsTemporary = true
 		defer os.RemoveAll(g.DataDir)
 	}
-	ctx, release := withSignalCancel(context.Background(), c.signals, g.kill)
+	ctx, release := withSignalCancel(context.Background(), c.shutdownSignals, g.kill)
 	defer release()
 	return g.run(ctx)
 }
@@ -72,12 +83,12 @@ func devEnv(env environment) []string {
 // devCluster is a running development cluster.
 type devCluster struct {
 	devCommand
-	nodes          []*devNode
-	temporary      bool // DataDir is removed on exit
-	listenOnAll    bool // the API listens on all interfaces, for `docker run -p`
-	env            []string
-	stdout, stderr io.Writer
-	bootstrapped   atomic.Bool
+	nodes                 []*devNode
+	dataDirIsTemporary    bool // DataDir is removed on exit
+	listenOnAllInterfaces bool // the API listens on all interfaces, for `docker run -p`
+	env                   []string
+	stdout, stderr        io.Writer
+	bootstrapped          atomic.Bool
 }
 
 // run runs all nodes until ctx is done. It fails if a node exits before the cluster has bootstrapped.
@@ -121,8 +132,8 @@ func (g *devCluster) serveArgs(n *devNode) []string {
 	args := []string{
 		"serve", "--node", n.name, "--data-dir", filepath.Join(g.DataDir, n.name),
 		"--cluster-name", "dev", "--bootstrap-expect", strconv.Itoa(len(g.nodes)),
-		"--voters", strconv.Itoa(devVoters(len(g.nodes))), "--bootstrap-immediately",
-		"--drain-timeout", devDrainTimeout.String(), "--log-level", g.LogLevel, "--log-format", LogText,
+		"--voters", strconv.Itoa(devVoterCount(len(g.nodes))), "--bootstrap-immediately",
+		"--drain-timeout", devDrainTimeout.String(), "--log-level", g.LogLevel, "--log-format", LogFormatText,
 	}
 	if len(g.nodes) > 1 {
 		for _, peer := range g.nodes {
@@ -132,24 +143,26 @@ func (g *devCluster) serveArgs(n *devNode) []string {
 	return append(args, g.listenArgs(n.ports)...)
 }
 
-// listenArgs returns the address flags of a node. For `docker run -p`, the API listens on all interfaces, and the
-// first node serves its probes where the image's health check expects them.
+// listenArgs returns the flags that set a node's listen addresses. In a container, the API listens on all
+// interfaces so that `docker run -p` can reach it. Each node then also opens an ops port, which for the first
+// node is the one that the image's health check probes.
 func (g *devCluster) listenArgs(p nodePorts) []string {
-	if !g.listenOnAll {
+	if !g.listenOnAllInterfaces {
 		return []string{"--peer-addr", p.peerAddr(), "--api-addr", p.apiAddr()}
 	}
 	return []string{"--peer-addr", p.peerAddr(), "--api-addr", ":" + strconv.Itoa(p.api), "--api-insecure-no-tls",
 		"--api-insecure-no-auth", "--ops-addr", "127.0.0.1:" + strconv.Itoa(p.api+2)}
 }
 
-// devVoters returns the largest useful number of voters, so that killing nodes demonstrates how many failures the
-// cluster tolerates.
-func devVoters(nodes int) int { return min(max(nodes-1+nodes%2, 3), maxVoters) }
+// devVoterCount returns the number of voters for a development cluster of the given size: the largest odd number that
+// does not exceed the size, but at least 3 and at most maxVoters. As many nodes as possible vote, so that killing
+// nodes demonstrates how many failures a cluster tolerates.
+func devVoterCount(nodes int) int { return min(max(nodes-1+nodes%2, 3), maxVoters) }
 
-// hasQuorum reports whether the given number of live nodes is a quorum. It assumes that all nodes that exited were
-// voters.
-func (g *devCluster) hasQuorum(alive int) bool {
-	return alive > min(len(g.nodes), devVoters(len(g.nodes)))/2
+// hasQuorum reports whether the cluster has a quorum while the given number of nodes are running. It is an
+// estimate, which counts each running node as a voter.
+func (g *devCluster) hasQuorum(running int) bool {
+	return running > min(len(g.nodes), devVoterCount(len(g.nodes)))/2
 }
 
 // awaitReady waits until the node at url is ready. If ctx is done first, it returns the node's last error.
@@ -190,33 +203,33 @@ func pollNode(ctx context.Context, url string, check func(*admin.Admin) error) e
 
 // printWelcome lists the nodes and suggests what to try first.
 func (g *devCluster) printWelcome(view *api.Cluster) {
-	p, kept, leader := &printer{w: g.stdout}, "kept", ""
-	if g.temporary {
-		kept = "removed on exit"
+	p, retention, leaderPID := &printer{w: g.stdout}, "kept", ""
+	if g.dataDirIsTemporary {
+		retention = "removed on exit"
 	}
 	nodes := [][]string{{"NODE", "API", "PID", "ROLE"}}
 	for _, n := range g.nodes {
 		pid := strconv.FormatInt(n.pid.Load(), 10)
 		if n.name == view.RaftLeader.Name {
-			leader = pid
+			leaderPID = pid
 		}
-		nodes = append(nodes, []string{n.name, "http://" + n.ports.host(), pid, describeRole(view, n.name)})
+		nodes = append(nodes, []string{n.name, "http://" + n.ports.displayAddr(), pid, describeRole(view, n.name)})
 	}
-	first, last := g.nodes[0].ports.host(), g.nodes[len(g.nodes)-1].ports.host()
-	p.line("Started a %d-node cluster on this machine, data in %s (%s)\n", len(g.nodes), g.DataDir, kept)
-	p.table(nodes)
-	p.line("\nWatch the cluster in a browser:\n  http://%s/ui", first)
-	p.line("Acquire a lock and read it through another sidecar:")
-	p.line("  curl -d ttl=60s %s/v1/locks/hello", first)
-	p.line("  curl %s/v1/locks/hello", last)
+	first, last := g.nodes[0].ports.displayAddr(), g.nodes[len(g.nodes)-1].ports.displayAddr()
+	p.printLine("Started a %d-node cluster on this machine, data in %s (%s)\n", len(g.nodes), g.DataDir, retention)
+	p.printTable(nodes)
+	p.printLine("\nWatch the cluster in a browser:\n  http://%s/ui", first)
+	p.printLine("Acquire a lock and read it through another sidecar:")
+	p.printLine("  curl -d ttl=60s %s/v1/locks/hello", first)
+	p.printLine("  curl %s/v1/locks/hello", last)
 	switch {
-	case leader == "" || !g.hasQuorum(len(g.nodes)-1):
+	case leaderPID == "" || !g.hasQuorum(len(g.nodes)-1):
 	case os.Getpid() == 1: // these PIDs belong to a container, which has no kill program
-		p.line("To kill a sidecar, add --pid host to `docker run`. Then use: sudo kill -9 PID")
+		p.printLine("To kill a sidecar, add --pid host to `docker run`. Then use: sudo kill -9 PID")
 	default:
-		p.line("Kill the Raft leader and look again:\n  kill -9 %s", leader)
+		p.printLine("Kill the Raft leader and look again:\n  kill -9 %s", leaderPID)
 	}
-	p.line("Ctrl-C stops everything.")
+	p.printLine("Ctrl-C stops everything.")
 }
 
 // describeRole returns the human-readable role of the named node.
@@ -239,17 +252,17 @@ func (p nodePorts) apiAddr() string  { return "127.0.0.1:" + strconv.Itoa(p.api)
 func (p nodePorts) peerAddr() string { return "127.0.0.1:" + strconv.Itoa(p.peer) }
 func (p nodePorts) url() string      { return "http://" + p.apiAddr() }
 
-// host returns the address for curl.
-func (p nodePorts) host() string { return "localhost:" + strconv.Itoa(p.api) }
+// displayAddr returns the API address in the form that is shown to the user, localhost:PORT.
+func (p nodePorts) displayAddr() string { return "localhost:" + strconv.Itoa(p.api) }
 
 // inContainerNetwork reports whether this process runs in a container with its own network namespace. `docker run -p`
 // forwards connections to the container's external interface, not to its loopback interface.
 func inContainerNetwork() bool {
-	_, docker := os.Stat("/.dockerenv")
+	_, dockerErr := os.Stat("/.dockerenv")
 	const settings = "/proc/sys/net/core"
-	_, linux := os.Stat(settings)
-	_, machine := os.Stat(settings + "/netdev_max_backlog") // exists only in the initial network namespace
-	return (os.Getpid() == 1 || docker == nil) && linux == nil && errors.Is(machine, fs.ErrNotExist)
+	_, settingsErr := os.Stat(settings)
+	_, hostOnlyErr := os.Stat(settings + "/netdev_max_backlog") // exists only in the initial network namespace
+	return (os.Getpid() == 1 || dockerErr == nil) && settingsErr == nil && errors.Is(hostOnlyErr, fs.ErrNotExist)
 }
 
 // allocateDevPorts chooses the ports for count nodes. If base is 0, the kernel chooses them. The ports are released

@@ -12,7 +12,11 @@ import (
 	"strings"
 	"sync/atomic"
 	"syscall"
+	"time"
 )
+
+// devStopTimeout is how long a node of `sidelock dev` may take to shut down before it is killed.
+const devStopTimeout = 15 * time.Second
 
 // devNode is one node of `sidelock dev`.
 type devNode struct {
@@ -40,7 +44,7 @@ func (g *devCluster) superviseNode(ctx context.Context, n *devNode, fail context
 			return
 		}
 		untilRestart, cancel := context.WithTimeout(ctx, g.RestartAfter)
-		g.reportExit(untilRestart, n, err)
+		g.reportNodeExit(untilRestart, n, err)
 		<-untilRestart.Done()
 		cancel()
 	}
@@ -55,7 +59,7 @@ func (g *devCluster) runNode(ctx context.Context, n *devNode) error {
 	}
 	cmd := exec.CommandContext(ctx, executable, g.serveArgs(n)...)
 	cmd.Env = g.env
-	cmd.SysProcAttr = childAttributes()
+	cmd.SysProcAttr = childSysProcAttr()
 	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) }
 	cmd.WaitDelay = devStopTimeout
 	output, err := cmd.StderrPipe()
@@ -71,7 +75,7 @@ func (g *devCluster) runNode(ctx context.Context, n *devNode) error {
 	if g.bootstrapped.Load() {
 		fmt.Fprintf(g.stdout, "%s restarted.\n", n)
 	}
-	copyLines(g.stderr, n.name+" | ", output)
+	copyLinesWithPrefix(g.stderr, n.name+" | ", output)
 	return cmd.Wait()
 }
 
@@ -84,27 +88,27 @@ func (g *devCluster) kill() {
 	}
 }
 
-// reportExit reports that a node has exited, and then which node is the Raft leader.
-func (g *devCluster) reportExit(ctx context.Context, n *devNode, err error) {
-	var alive []*devNode
+// reportNodeExit reports that a node has exited, and then which node is the Raft leader.
+func (g *devCluster) reportNodeExit(ctx context.Context, n *devNode, err error) {
+	var running []*devNode
 	for _, other := range g.nodes {
 		if other.running.Load() {
-			alive = append(alive, other)
+			running = append(running, other)
 		}
 	}
-	fmt.Fprintf(g.stdout, "%s exited: %v; %d of %d nodes running. Restarting in %s.\n", n, err, len(alive), len(g.nodes),
+	fmt.Fprintf(g.stdout, "%s exited: %v; %d of %d nodes running. Restarting in %s.\n", n, err, len(running), len(g.nodes),
 		formatDuration(g.RestartAfter))
-	if !g.hasQuorum(len(alive)) {
+	if !g.hasQuorum(len(running)) {
 		fmt.Fprintln(g.stdout, "Quorum lost: requests are rejected until it is restored.")
 		return
 	}
-	if view, err := awaitLeader(ctx, alive[0].ports.url(), n.name); err == nil {
+	if view, err := awaitLeader(ctx, running[0].ports.url(), n.name); err == nil {
 		fmt.Fprintf(g.stdout, "%s is Raft leader.\n", view.RaftLeader.Name)
 	}
 }
 
-// copyLines copies lines until EOF. Each line is prefixed and written with a single call.
-func copyLines(to io.Writer, prefix string, from io.Reader) {
+// copyLinesWithPrefix copies lines until EOF. Each line is prefixed and written with a single call.
+func copyLinesWithPrefix(to io.Writer, prefix string, from io.Reader) {
 	lines, out := bufio.NewReader(from), log.New(to, prefix, 0)
 	for {
 		line, err := lines.ReadString('\n')

@@ -76,8 +76,8 @@ func startDev(t *testing.T, mode string, args ...string) *devRun {
 	env := []string{fakeServeVar + "=" + mode, "HOME=" + t.TempDir(), "TMPDIR=" + t.TempDir(),
 		// None of these variables may reach the nodes.
 		"SIDELOCK_JOIN=10.0.0.1:1", "SIDELOCK_VOTERS=x", "KUBERNETES_SERVICE_HOST=10.96.0.1"}
-	c := &invocation{env: newEnvironment(env), stdout: d.out, stderr: d.log, signals: d.signals, exit: os.Exit}
-	go func() { d.code <- run(append([]string{"dev", "--base-port", "0"}, args...), c) }()
+	c := &invocation{env: newEnvironment(env), stdout: d.out, stderr: d.log, shutdownSignals: d.signals, exit: os.Exit}
+	go func() { d.code <- runCommandLine(append([]string{"dev", "--base-port", "0"}, args...), c) }()
 	return d
 }
 
@@ -121,8 +121,8 @@ func TestDev_ListsNodesAndStopsThemOnCtrlC(t *testing.T) {
 			t.Errorf("process %d is left", pid)
 		}
 	}
-	if strings.Contains(d.out.String(), "ended") {
-		t.Errorf("an orderly stop is no news:\n%s", d.out)
+	if strings.Contains(d.out.String(), "exited") {
+		t.Errorf("a graceful shutdown was reported as a node exit:\n%s", d.out)
 	}
 }
 
@@ -231,7 +231,7 @@ func TestAllocateDevPorts_AreTenApart(t *testing.T) {
 
 func TestDevVoters_IsOdd(t *testing.T) {
 	for nodes, want := range map[int]int{1: 3, 2: 3, 3: 3, 4: 3, 5: 5, 6: 5, 7: 7, 8: 7, 9: 7} {
-		if got := devVoters(nodes); got != want {
+		if got := devVoterCount(nodes); got != want {
 			t.Errorf("%d nodes: %d voters, want %d", nodes, got, want)
 		}
 	}
@@ -296,7 +296,7 @@ func TestAwaitLeader_IgnoresOldLeader(t *testing.T) {
 func TestCopyLines_LongAndUnfinishedLines_KeepsThemWhole(t *testing.T) {
 	var out strings.Builder
 	long := strings.Repeat("z", 100_000)
-	copyLines(&out, "a | ", strings.NewReader("one\n\n"+long+"\nlast"))
+	copyLinesWithPrefix(&out, "a | ", strings.NewReader("one\n\n"+long+"\nlast"))
 	if want := "a | one\na | \na | " + long + "\na | last\n"; out.String() != want {
 		t.Errorf("%.200q", out.String())
 	}

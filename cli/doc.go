@@ -8,8 +8,8 @@
 // in [App].
 //
 // Each setting of `serve` is a field of [config.Serve], with its default and help text, plus a rule in
-// serve_validate.go. `serve` and `doctor` apply the same rules. A test checks docs/reference/configuration.md against the
-// flags.
+// serve_validate.go or serve_listen.go. `serve` and `doctor` apply the same rules. A test checks
+// docs/reference/configuration.md against the flags.
 //
 // Commands that query a sidecar (list.go, show.go, watch.go, release.go, status.go) connect through connect.go and
 // print through output.go. They present an election as a lock whose holder is the leader (resource.go). They return
@@ -18,5 +18,5 @@
 //
 // `run` and `elect` wait for a lock or leadership in hold.go and run the child command under the supervisor in
 // supervisor.go. The supervisor terminates the command and its whole process group before another client can acquire
-// the lock. Code specific to an operating system is in child_*.go and job_*.go.
+// the lock. Code specific to an operating system is in child_*.go and jobcontrol_unix.go.
 package cli

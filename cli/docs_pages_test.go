@@ -11,12 +11,12 @@ import (
 
 const cliPage = "../docs/reference/cli.md"
 
-// TestPages_QuotedMessages_ExistInCode checks that every message quoted in the first column of a table in
+// TestTroubleshootingPage_QuotedMessages_ExistInCode checks that every message quoted in the first column of a table in
 // docs/operations/troubleshooting.md exists in the code.
-func TestPages_QuotedMessages_ExistInCode(t *testing.T) {
+func TestTroubleshootingPage_QuotedMessages_ExistInCode(t *testing.T) {
 	code := nonTestCode(t)
 	for _, title := range []string{"Cluster problems", "Log messages"} {
-		messages := quotedMessages(onCallSection(t, title))
+		messages := quotedMessages(troubleshootingSection(t, title))
 		if len(messages) == 0 {
 			t.Errorf("%q quotes no message", title)
 		}

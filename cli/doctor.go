@@ -23,13 +23,13 @@ func (v *doctorCommand) Run(ctx context.Context, c *invocation) error {
 		count[f.Severity]++
 		printFinding(c.out, f)
 	})
-	c.out.line("\n%s, %s, %d passed", plural(count[doctor.Fail], "failure"), plural(count[doctor.Warn], "warning"),
-		count[doctor.OK])
+	c.out.printLine("\n%s, %s, %d passed", formatCount(count[doctor.SeverityFail], "failure"), formatCount(count[doctor.SeverityWarn], "warning"),
+		count[doctor.SeverityOK])
 	switch {
 	case ctx.Err() != nil:
-		return &exitError{code: ExitFailed, text: "interrupted: not all checks were run"}
-	case count[doctor.Fail] > 0:
-		return exitWith(ExitFailed)
+		return &exitError{code: ExitFailed, message: "interrupted: not all checks were run"}
+	case count[doctor.SeverityFail] > 0:
+		return silentExitError(ExitFailed)
 	}
 	return nil
 }
@@ -37,20 +37,20 @@ func (v *doctorCommand) Run(ctx context.Context, c *invocation) error {
 // runChecks validates the configuration as serve does and, if it is valid, checks the machine and the peers.
 func (v *doctorCommand) runChecks(ctx context.Context, c *invocation, add func(doctor.Finding)) {
 	configuration := func(severity doctor.Severity, found string) {
-		add(doctor.Finding{Check: doctor.Configuration, Severity: severity, Message: found})
+		add(doctor.Finding{Check: doctor.CheckConfiguration, Severity: severity, Message: found})
 	}
-	err := errors.Join(v.check(c), v.routeErr)
+	err := errors.Join(v.validate(c), v.advertiseErr)
 	for _, w := range v.Warnings {
-		configuration(doctor.Warn, w)
+		configuration(doctor.SeverityWarn, w)
 	}
 	if err != nil {
 		for line := range strings.SplitSeq(err.Error(), "\n") {
-			configuration(doctor.Fail, line)
+			configuration(doctor.SeverityFail, line)
 		}
-		configuration(doctor.Warn, "remaining checks are skipped until the configuration is valid")
+		configuration(doctor.SeverityWarn, "remaining checks are skipped until the configuration is valid")
 		return
 	}
-	configuration(doctor.OK, "node "+v.Node+", peers dial "+v.PeerAdvertise+", data in "+v.DataDir)
+	configuration(doctor.SeverityOK, "node "+v.Node+", peers dial "+v.PeerAdvertise+", data in "+v.DataDir)
 	doctor.Run(ctx, v.Serve, version.Get().Version, add)
 }
 
@@ -60,8 +60,8 @@ func printFinding(p *printer, f doctor.Finding) {
 		text = f.Subject + ": " + text
 	}
 	if f.Advice != "" {
-		text += ". What to do: " + f.Advice
+		text += ". To fix: " + f.Advice
 	}
 	// Errors from libraries may span several lines.
-	p.line("%-4s  %-15s  %s", f.Severity, f.Check, sanitize(strings.Join(strings.Fields(text), " ")))
+	p.printLine("%-4s  %-15s  %s", f.Severity, f.Check, sanitize(strings.Join(strings.Fields(text), " ")))
 }

@@ -28,21 +28,21 @@ Without CMD: print a line when leadership is acquired or lost. Resign on exit.`
 
 // Run campaigns until it receives a signal or the command exits on its own.
 func (e *electCommand) Run(c *invocation) error {
-	if err := e.check(c); err != nil {
+	if err := e.validate(c); err != nil {
 		return err
 	}
-	h, err := e.prepare(c, client.KindElection, []string{e.Name}, client.LockOptions{})
+	h, err := e.newHoldRunner(c, client.KindElection, []string{e.Name}, client.LockOptions{})
 	if err != nil {
 		return err
 	}
 	defer h.progress.out.flush()
 	lead := e.leadWithoutCommand
-	if c.command != nil {
+	if c.childArgs != nil {
 		lead = e.runWhileLeading
 	}
 	for {
 		leadership, err := h.acquire(func(ctx context.Context) (grant, error) {
-			return h.client.Campaign(ctx, e.Name, e.Value, h.holdOptions())
+			return h.client.Campaign(ctx, e.Name, e.Value, h.leaseOptions())
 		})
 		if errors.As(err, new(*signalError)) {
 			return nil // a signal while on standby is not a failure
@@ -56,30 +56,30 @@ func (e *electCommand) Run(c *invocation) error {
 	}
 }
 
-// check returns an error if a flag is out of range or if no command follows --.
-func (e *electCommand) check(c *invocation) error {
-	if len(e.Value) > lease.MaxValueBytes {
-		return c.flagError("value", "has %d bytes, at most %d are allowed", len(e.Value), lease.MaxValueBytes)
+// validate returns an error if a flag is out of range, or if -- is given without a command after it.
+func (e *electCommand) validate(c *invocation) error {
+	if len(e.Value) > lease.MaxClaimValueBytes {
+		return c.flagError("value", "has %d bytes, at most %d are allowed", len(e.Value), lease.MaxClaimValueBytes)
 	}
-	if c.command != nil {
-		if err := c.requireCommand(); err != nil {
+	if c.childArgs != nil {
+		if err := c.requireChildCommand(); err != nil {
 			return err
 		}
 	}
-	return e.holdFlags.check(c)
+	return e.holdFlags.validate(c)
 }
 
 // runWhileLeading runs the command for as long as the leadership lasts. done reports whether to stop campaigning, as
 // when the command exited on its own.
 func (e *electCommand) runWhileLeading(h *holdRunner, leadership grant) (done bool, err error) {
 	h.progress.print("leading %s, token %d", e.Name, leadership.Token())
-	v, err := h.run(leadership)
+	v, err := h.runAndRelease(leadership)
 	switch {
 	case err != nil:
 		return true, err
-	case v.lost == nil, v.stopRequested: // do not restart the command after SIGINT or SIGTERM
-		return true, exitWith(v.status.code)
-	case v.started:
+	case v.lossCause == nil, v.stopRequested: // do not restart the command after SIGINT or SIGTERM
+		return true, silentExitError(v.status.code)
+	case v.commandStarted:
 		h.progress.print("%s %s; campaigning for %s again", h.command.name(), v.status.describe(), e.Name)
 	}
 	return false, nil
@@ -88,12 +88,12 @@ func (e *electCommand) runWhileLeading(h *holdRunner, leadership grant) (done bo
 // leadWithoutCommand prints one line when leadership is acquired and another when it is lost or released. done
 // reports whether to stop campaigning, as after a signal.
 func (e *electCommand) leadWithoutCommand(h *holdRunner, leadership grant) (done bool, err error) {
-	suspended, stopDelivery := suspendSignals()
+	suspended, stopDelivery := notifySuspendSignals()
 	defer stopDelivery()
 	ctx, stopFeeding := context.WithCancel(context.Background())
 	defer stopFeeding()
-	go feedWatchdog(ctx, h.c.env)
-	if err := e.printTransition(h.c, "leading", leadership, ""); err != nil {
+	go feedWatchdog(ctx, h.invocation.env)
+	if err := e.printLeadershipChange(h.invocation, "leading", leadership, ""); err != nil {
 		h.release(leadership, runResult{})
 		return true, err
 	}
@@ -102,7 +102,7 @@ func (e *electCommand) leadWithoutCommand(h *holdRunner, leadership grant) (done
 	select {
 	case <-suspended:
 		suspend = true // a suspended process must not keep others from leading
-	case <-h.c.signals:
+	case <-h.invocation.shutdownSignals:
 		done = true
 	case <-leadership.Context().Done():
 		lost = context.Cause(leadership.Context())
@@ -110,16 +110,16 @@ func (e *electCommand) leadWithoutCommand(h *holdRunner, leadership grant) (done
 		_, reason, _ = strings.Cut(describeLoss(lost), ": ") // the line already names the election
 	}
 	// Print before releasing, because another candidate may take over soon and the release may be slow.
-	err = e.printTransition(h.c, event, leadership, reason)
-	h.release(leadership, runResult{lost: lost, started: true})
+	err = e.printLeadershipChange(h.invocation, event, leadership, reason)
+	h.release(leadership, runResult{lossCause: lost, commandStarted: true})
 	if suspend {
-		suspendOwnGroup()
+		suspendOwnProcessGroup()
 	}
 	return done, err
 }
 
-// printTransition prints a line for a change in leadership: leading, lost or released.
-func (e *electCommand) printTransition(c *invocation, event string, leadership grant, reason string) error {
+// printLeadershipChange prints a line for a change in leadership: leading, lost or released.
+func (e *electCommand) printLeadershipChange(c *invocation, event string, leadership grant, reason string) error {
 	now := time.Now()
 	line := fmt.Sprintf("%s  %-8s  %s  token %d  %s", c.formatTime(now, now), event, e.Name, leadership.Token(),
 		sanitize(reason))

@@ -148,7 +148,7 @@ func TestElect_LostAfterSignal_DoesNotCampaignAgain(t *testing.T) {
 	p.signal(syscall.SIGTERM)
 	p.out.await(t, "stopping")
 	h.send(`{"event":"lost","reason":"expired"}`)
-	if code := p.awaitExit(); code != ExitSignal+int(syscall.SIGKILL) {
+	if code := p.awaitExit(); code != ExitSignalBase+int(syscall.SIGKILL) {
 		t.Errorf("exit code %d", code)
 	}
 	if len(s.streams) > 0 {

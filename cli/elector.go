@@ -17,20 +17,27 @@ import (
 	"github.com/sidelock/sidelock/raftnode"
 )
 
+const (
+	// maxElectorResponseTimeout is the longest time that the elector may take to find out who the leader is.
+	maxElectorResponseTimeout = 500 * time.Millisecond
+	// electorWriteTimeout is how long an application may take to read the elector's response.
+	electorWriteTimeout = 5 * time.Second
+)
+
 // electorCommand implements `sidelock kubernetes-elector`. It accepts the flags of the leader-elector image.
 type electorCommand struct {
 	Election          string        `flag:"election" required:"" placeholder:"NAME" help:"Name of the election."`
 	ElectionNamespace string        `flag:"election-namespace" placeholder:"NAME" default:"default" help:"Prefix of the election's name in sidelock, which is NAMESPACE.NAME."`
 	ID                string        `flag:"id" placeholder:"TEXT" help:"Name of this candidate, unique in the election. Default: the host name."`
-	HTTP              string        `flag:"http" placeholder:"HOST:PORT" help:"Address on which to serve the leader's name, such as 0.0.0.0:4040. Default: none."`
+	HTTPAddr          string        `flag:"http" placeholder:"HOST:PORT" help:"Address on which to serve the leader's name, such as 0.0.0.0:4040. Default: none."`
 	TTL               time.Duration `flag:"ttl" placeholder:"TIME" default:"10s" help:"Time until others can take over if this machine fails."`
-	Poll              time.Duration `flag:"poll" placeholder:"TIME" help:"Longest interval at which an application polls. Default and maximum: half of the TTL."`
+	PollInterval      time.Duration `flag:"poll" placeholder:"TIME" help:"Longest interval at which an application polls. Default and maximum: half of the TTL."`
 	clientFlags
 
 	// These flags configure the Kubernetes API client in the original image. They are accepted and ignored, because
 	// existing manifests still pass them.
-	Kubectl  []string `flag:"v,kubeconfig,api-version,certificate-authority,client-certificate,client-key,cluster,context,namespace,password,token,user,username,stderrthreshold,vmodule" hidden:"" help:"Ignored."`
-	Kubectls bool     `flag:"use-cluster-credentials,alsologtostderr,insecure-skip-tls-verify,logtostderr,match-server-version" hidden:"" help:"Ignored."`
+	IgnoredValueFlags []string `flag:"v,kubeconfig,api-version,certificate-authority,client-certificate,client-key,cluster,context,namespace,password,token,user,username,stderrthreshold,vmodule" hidden:"" help:"Ignored."`
+	IgnoredBoolFlags  bool     `flag:"use-cluster-credentials,alsologtostderr,insecure-skip-tls-verify,logtostderr,match-server-version" hidden:"" help:"Ignored."`
 }
 
 const electorHelp = `Campaign in an election and respond to GET / with the leader's {"name":"ID"},
@@ -39,7 +46,7 @@ no leader, or if the leader could change before the next poll.`
 
 // Run campaigns until it receives a signal.
 func (e *electorCommand) Run(ctx context.Context, c *invocation) error {
-	if err := e.check(c); err != nil {
+	if err := e.validate(c); err != nil {
 		return err
 	}
 	m := newProgressReporter(c, nil)
@@ -52,43 +59,43 @@ func (e *electorCommand) Run(ctx context.Context, c *invocation) error {
 	if err != nil {
 		return err
 	}
-	cand := candidate.Campaign(cl, candidate.Options{Election: e.name(), Value: e.ID, Owner: e.ID, TTL: e.TTL,
-		Clock: raftnode.SystemClock{}.Boot, Report: m.reportFailure})
-	return e.serveLeader(ctx, cand, listener, m)
+	cand := candidate.Campaign(cl, candidate.Options{Election: e.electionName(), Value: e.ID, Owner: e.ID, TTL: e.TTL,
+		Clock: raftnode.SystemClock{}.Boot, OnError: m.reportFailure})
+	return e.serveLeaderName(ctx, cand, listener, m)
 }
 
-// name returns the election's name in sidelock.
-func (e *electorCommand) name() string { return e.ElectionNamespace + "." + e.Election }
+// electionName returns the election's name in sidelock.
+func (e *electorCommand) electionName() string { return e.ElectionNamespace + "." + e.Election }
 
-// serveLeader serves the leader's name to applications until ctx is done, and then resigns.
-func (e *electorCommand) serveLeader(ctx context.Context, cand *candidate.Candidate, l net.Listener, m *progressReporter) error {
+// serveLeaderName serves the leader's name to applications until ctx is done, and then resigns.
+func (e *electorCommand) serveLeaderName(ctx context.Context, cand *candidate.Candidate, l net.Listener, m *progressReporter) error {
 	responseTimeout := min(maxElectorResponseTimeout, e.TTL/20)
-	a := &leaderHandler{leader: cand.Leader, timeout: responseTimeout, validity: e.Poll + responseTimeout}
-	log := newLogger(m.out, slog.LevelWarn.String(), LogText)
-	server := httpapi.NewServer(a, log, admission.NewConnLimit(httpapi.MaxOpsConnections, log))
+	a := &leaderNameHandler{lookupLeader: cand.Leader, timeout: responseTimeout, minLeaderValidity: e.PollInterval + responseTimeout}
+	log := newLogger(m.out, slog.LevelWarn.String(), LogFormatText)
+	server := httpapi.NewServer(a, log, admission.NewConnLimiter(httpapi.MaxOpsConnections, log))
 	server.WriteTimeout = electorWriteTimeout // responses are small; only a client that is not reading takes longer
 	defer server.Close()
 	if l != nil {
-		m.print("listening on %s; applications must poll at least every %s", l.Addr(), e.Poll)
+		m.print("listening on %s; applications must poll at least every %s", l.Addr(), e.PollInterval)
 		go func() { _ = server.Serve(l) }() // returns on Close
 	}
 	<-ctx.Done()
-	return resignWithNotice(cand, a.validity)
+	return resignWithNotice(cand, a.minLeaderValidity)
 }
 
-// check returns an error if a flag is out of range. It sets ID and Poll if they were not given.
-func (e *electorCommand) check(c *invocation) error {
-	if err := c.checkName("election", e.name()); err != nil {
+// validate returns an error if a flag is out of range. It fills in the defaults of --id and --poll.
+func (e *electorCommand) validate(c *invocation) error {
+	if err := c.validateNameFlag("election", e.electionName()); err != nil {
 		return err
 	}
-	if err := checkRange(c, "ttl", e.TTL, lease.MinTTL, lease.MaxTTL); err != nil {
+	if err := validateRange(c, "ttl", e.TTL, lease.MinTTL, lease.MaxTTL); err != nil {
 		return err
 	}
-	if !c.isSet("poll") {
-		e.Poll = e.TTL / 2
+	if !c.isFlagSet("poll") {
+		e.PollInterval = e.TTL / 2
 	}
-	if e.Poll < 0 || e.Poll > e.TTL/2 {
-		return c.flagError("poll", "%s is not between 0s and half of the TTL, %s: raise --ttl", e.Poll, e.TTL/2)
+	if e.PollInterval < 0 || e.PollInterval > e.TTL/2 {
+		return c.flagError("poll", "%s is not between 0s and half of the TTL, %s: raise --ttl", e.PollInterval, e.TTL/2)
 	}
 	if e.ID == "" {
 		host, err := c.host.hostname()
@@ -105,10 +112,10 @@ func (e *electorCommand) check(c *invocation) error {
 
 // listen listens on the --http address. It returns nil if the flag is not set.
 func (e *electorCommand) listen(c *invocation) (net.Listener, error) {
-	if e.HTTP == "" {
+	if e.HTTPAddr == "" {
 		return nil, nil
 	}
-	addr, err := parseListenAddr(e.HTTP)
+	addr, err := parseListenAddr(e.HTTPAddr)
 	if err != nil {
 		return nil, c.flagError("http", "%v", err)
 	}
@@ -119,8 +126,9 @@ func (e *electorCommand) listen(c *invocation) (net.Listener, error) {
 	return l, nil
 }
 
-// resignWithNotice withdraws the candidate and returns once the notice period has passed. That gives every
-// application time to poll once more and learn that there is no leader.
+// resignWithNotice withdraws the candidate from the election, and returns no earlier than after the notice
+// period. The elector keeps serving during that period, so every application polls once more and learns that
+// there is no leader.
 func resignWithNotice(cand *candidate.Candidate, notice time.Duration) error {
 	ctx, cancel := context.WithTimeout(context.Background(), notice+releaseTimeout)
 	defer cancel()
@@ -134,18 +142,23 @@ func resignWithNotice(cand *candidate.Candidate, notice time.Duration) error {
 	return nil
 }
 
-// leaderHandler responds to applications byte for byte as the leader-elector image does. No header may contain the
-// host name, because readiness probes search all of curl's output for it.
-type leaderHandler struct {
-	leader   func(ctx context.Context, lasting time.Duration) string
-	timeout  time.Duration // maximum time to serve a request
-	validity time.Duration // how long a response must remain true
+// leaderNameHandler is the HTTP handler that applications poll for the name of the leader. Its responses are
+// identical to those of the Kubernetes leader-elector image, which it replaces: {"name":"ID"}, or just a status
+// code for /health.
+//
+// Existing readiness probes decide whether their pod is the leader by searching curl's whole output for the pod's
+// host name. A response header that contained the host name would make every pod look like the leader.
+type leaderNameHandler struct {
+	// lookupLeader returns the name of the leader, or "" unless it is certain to remain the leader for validity.
+	lookupLeader      func(ctx context.Context, validity time.Duration) string
+	timeout           time.Duration // maximum time to serve a request
+	minLeaderValidity time.Duration // how long the reported leader must remain the leader
 }
 
-func (a *leaderHandler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+func (a *leaderNameHandler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	ctx, cancel := context.WithTimeout(r.Context(), a.timeout)
 	defer cancel()
-	leader := a.leader(ctx, a.validity)
+	leader := a.lookupLeader(ctx, a.minLeaderValidity)
 	if r.URL.Path == "/health" {
 		if leader == "" {
 			w.WriteHeader(http.StatusInternalServerError)

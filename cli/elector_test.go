@@ -22,7 +22,7 @@ const exampleLed = `{"name":"default.example","state":"leading","ttl_ms":2000,"v
 // newLeaderServer starts a server that always reports the given leader.
 func newLeaderServer(t *testing.T, leader string) *httptest.Server {
 	t.Helper()
-	s := httptest.NewServer(&leaderHandler{leader: func(context.Context, time.Duration) string { return leader }})
+	s := httptest.NewServer(&leaderNameHandler{lookupLeader: func(context.Context, time.Duration) string { return leader }})
 	t.Cleanup(s.Close)
 	return s
 }

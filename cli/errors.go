@@ -32,46 +32,46 @@ func (e usageError) Error() string { return string(e) }
 // that source.
 func (c *invocation) flagError(flag, format string, args ...any) error {
 	where := "--" + flag + ": "
-	if origin := c.origin[flag]; origin != "" {
+	if origin := c.flagOrigins[flag]; origin != "" {
 		where += origin + ": "
 	}
 	return usageError(where + fmt.Sprintf(format, args...))
 }
 
-// checkRange returns an error if a flag's value is outside the inclusive range from low to high.
-func checkRange[T int | time.Duration](c *invocation, flag string, value, low, high T) error {
+// validateRange returns an error if a flag's value is outside the inclusive range from low to high.
+func validateRange[T int | time.Duration](c *invocation, flag string, value, low, high T) error {
 	if value < low || value > high {
-		return c.flagError(flag, "%s is not between %s and %s", formatValue(value), formatValue(low), formatValue(high))
+		return c.flagError(flag, "%s is not between %s and %s", formatFlagValue(value), formatFlagValue(low), formatFlagValue(high))
 	}
 	return nil
 }
 
-// checkName returns an error if a flag's value is not a valid name.
-func (c *invocation) checkName(flag, name string) error {
-	if err := checkArgument(name); err != nil {
+// validateNameFlag returns an error if a flag's value is not a valid name.
+func (c *invocation) validateNameFlag(flag, name string) error {
+	if err := validateResourceName(name); err != nil {
 		return c.flagError(flag, "%v", err)
 	}
 	return nil
 }
 
-// checkArgument returns an error if a positional argument is not a valid name.
-func checkArgument(name string) error {
+// validateResourceName returns an error if a positional argument is not a valid name.
+func validateResourceName(name string) error {
 	if err := lease.ValidateName(name); err != nil {
 		return usageError(fmt.Sprintf("%q is not a valid name: %s", name, err.Detail))
 	}
 	return nil
 }
 
-// isSet reports whether the flag was set on the command line, by a variable or by the configuration
+// isFlagSet reports whether the flag was set on the command line, by a variable or by the configuration
 // file.
-func (c *invocation) isSet(flag string) bool {
-	_, ok := c.origin[flag]
+func (c *invocation) isFlagSet(flag string) bool {
+	_, ok := c.flagOrigins[flag]
 	return ok
 }
 
-// checkArguments returns an error if the arguments do not match the command's usage line.
-func checkArguments(cmd *cobra.Command, args []string) error {
-	args, placeholders := ownArguments(cmd, args), argumentPlaceholders(cmd)
+// validateArguments returns an error if the arguments do not match the command's usage line.
+func validateArguments(cmd *cobra.Command, args []string) error {
+	args, placeholders := argumentsBeforeDash(cmd, args), argumentPlaceholders(cmd)
 	variadic := len(placeholders) > 0 && strings.HasSuffix(placeholders[len(placeholders)-1], "…")
 	switch {
 	case variadic && len(args) > 1 && cmd.ArgsLenAtDash() < 0: // the later arguments are probably the command
@@ -85,7 +85,7 @@ func checkArguments(cmd *cobra.Command, args []string) error {
 		if placeholders[min(i, len(placeholders)-1)] == "VALUE" {
 			continue
 		}
-		if err := checkArgument(arg); err != nil {
+		if err := validateResourceName(arg); err != nil {
 			return err
 		}
 	}
@@ -95,9 +95,9 @@ func checkArguments(cmd *cobra.Command, args []string) error {
 // errMissingCommand is the usage error for a command line that should end with -- CMD and does not.
 const errMissingCommand = usageError("the command to run is missing: put it after --")
 
-// ownArguments returns the positional arguments without the child command that follows --.
-func ownArguments(cmd *cobra.Command, args []string) []string {
-	if dash := cmd.ArgsLenAtDash(); dash >= 0 && runsCommand(cmd) {
+// argumentsBeforeDash returns the positional arguments without the child command that follows --.
+func argumentsBeforeDash(cmd *cobra.Command, args []string) []string {
+	if dash := cmd.ArgsLenAtDash(); dash >= 0 && takesChildCommand(cmd) {
 		return args[:dash]
 	}
 	return args
@@ -113,8 +113,8 @@ func argumentPlaceholders(cmd *cobra.Command) []string {
 	return words
 }
 
-// runsCommand reports whether cmd runs a child command given after --.
-func runsCommand(cmd *cobra.Command) bool { return strings.Contains(cmd.Use, "-- CMD") }
+// takesChildCommand reports whether cmd runs a child command given after --.
+func takesChildCommand(cmd *cobra.Command) bool { return strings.Contains(cmd.Use, "-- CMD") }
 
 // explainFlagError rewrites a pflag parse error into a more helpful message.
 func (c *invocation) explainFlagError(cmd *cobra.Command, err error) error {
@@ -140,8 +140,8 @@ func (c *invocation) explainValueError(err error) error {
 	return err
 }
 
-// checkCommand returns an error if args names an unknown command.
-func checkCommand(parent *cobra.Command, args []string) error {
+// rejectUnknownCommand returns an error if args names an unknown command.
+func rejectUnknownCommand(parent *cobra.Command, args []string) error {
 	if len(args) == 0 {
 		return nil
 	}
@@ -154,28 +154,28 @@ func checkCommand(parent *cobra.Command, args []string) error {
 	return fmt.Errorf("unknown command %s; see `%s --help`", args[0], parent.CommandPath())
 }
 
-// explain returns the message for err: what failed, why, and, for a client error, one piece of advice.
-func (c *invocation) explain(err error) string {
+// describeError returns the message to print for err. For a client error, it appends advice on how to fix the problem.
+func (c *invocation) describeError(err error) string {
 	text := errorText(err)
-	if advice := c.advise(err); advice != "" && c.server != "" {
+	if advice := c.adviceForError(err); advice != "" && c.serverURL != "" {
 		text += "; " + advice
 	}
 	return text
 }
 
-// advise returns advice for a client error, or "" if the error needs none.
-func (c *invocation) advise(err error) string {
+// adviceForError returns advice for a client error, or "" if the error needs none.
+func (c *invocation) adviceForError(err error) string {
 	_, responded := errors.AsType[*client.Error](err)
 	_, untrusted := errors.AsType[*tls.CertificateVerificationError](err)
 	unavailable := errors.Is(err, client.ErrUnavailable)
 	switch {
 	case errorCode(err) == api.CodeUnauthenticated:
 		return "pass a key file with --api-key-file (also to any enclosing `sidelock run`), or set $" +
-			apiKeyVar
+			apiKeyEnvVar
 	case errors.Is(err, http.ErrSchemeMismatch):
 		return ""
 	case errors.Is(err, client.ErrUnexpectedResponse):
-		return "check --server, which is " + c.server
+		return "check --server, which is " + c.serverURL
 	case unavailable && responded:
 		return "`sidelock status` shows what is wrong with the cluster"
 	case untrusted:
@@ -183,19 +183,19 @@ func (c *invocation) advise(err error) string {
 	case unavailable && !dialFailed(err) && errors.As(err, new(waitTimeoutError)):
 		return "`sidelock status` shows whether the sidecar is hung or the cluster has no Raft leader"
 	case unavailable && !dialFailed(err): // possibly the wrong port: a TLS peer port just closes the connection
-		return "see the sidecar's log, and check --server, which is " + c.server
+		return "see the sidecar's log, and check --server, which is " + c.serverURL
 	case unavailable && c.serverIsLocal() && (errors.Is(err, syscall.ECONNREFUSED) || errors.Is(err, fs.ErrNotExist)):
-		return "no sidecar is running at " + c.server + ": read the end of its log, start it (`sidelock serve --help`), or " +
+		return "no sidecar is running at " + c.serverURL + ": read the end of its log, start it (`sidelock serve --help`), or " +
 			"run `sidelock status` on another machine"
 	case unavailable:
-		return "check --server, which is " + c.server
+		return "check --server, which is " + c.serverURL
 	}
 	return ""
 }
 
 // serverIsLocal reports whether the sidecar is on this machine.
 func (c *invocation) serverIsLocal() bool {
-	u, err := url.Parse(c.server)
+	u, err := url.Parse(c.serverURL)
 	return err == nil && (u.Scheme == "unix" || isLoopback(u.Hostname()))
 }
 
@@ -213,20 +213,21 @@ func dialFailed(err error) bool {
 	return errors.As(err, &op) && op.Op == "dial"
 }
 
-// codesWithCLIAdvice lists the error codes for which advise replaces the sidecar's own advice, which is written for
-// API callers.
+// codesWithCLIAdvice lists the error codes whose detail text the command line omits. The sidecar writes that text
+// for callers of the HTTP API, so [invocation.adviceForError] supplies advice in terms of flags and commands instead.
 var codesWithCLIAdvice = []string{api.CodeNoLeader, api.CodeNoQuorum, api.CodeUnauthenticated}
 
-// errorText returns the message of err without the "sidelock: " prefix of client errors, because reportError prints
-// the program name itself. The prefix is also removed from the embedded errors of earlier attempts, but not from file
-// paths.
+// errorText returns the message of err without the "sidelock: " prefix that the client package adds, because
+// reportError prints the program name itself. A message may quote the errors of earlier attempts, and their
+// prefixes are removed too. A file path that ends in "sidelock" is left intact.
 func errorText(err error) string {
 	if apiErr, ok := err.(*client.Error); ok && slices.Contains(codesWithCLIAdvice, apiErr.Code) {
 		short := *apiErr
 		short.Detail = ""
 		err = &short
 	}
-	return programPrefix.ReplaceAllString(err.Error(), "$1")
+	return programPrefixPattern.ReplaceAllString(err.Error(), "$1")
 }
 
-var programPrefix = regexp.MustCompile(`(^|\n|[:;(] ?)sidelock: `)
+// programPrefixPattern matches "sidelock: " at the start of an error message, or of a message nested in it.
+var programPrefixPattern = regexp.MustCompile(`(^|\n|[:;(] ?)sidelock: `)

@@ -25,7 +25,7 @@ func mustNotContain(t *testing.T, text string, parts ...string) {
 
 func TestAdvise_SuggestsStartingSidecarOnlyIfLocalAndDown(t *testing.T) {
 	refused := fmt.Errorf("%w: %w", client.ErrUnavailable, &net.OpError{Op: "dial", Err: syscall.ECONNREFUSED})
-	advise := func(err error, server string) string { return (&invocation{server: server}).advise(err) }
+	advise := func(err error, server string) string { return (&invocation{serverURL: server}).adviceForError(err) }
 	const steps = ": read the end of its log, start it (`sidelock serve --help`), or run `sidelock status` on another machine"
 	for server, where := range map[string]string{defaultServer: "at " + defaultServer, "http://127.0.0.1:15625": "at http://127.0.0.1:15625",
 		"https://[::1]:5625": "at https://[::1]:5625", "unix:///run/s": "at unix:///run/s"} {
@@ -50,7 +50,7 @@ func TestExplain_PathEndsInSidelock_KeepsPath(t *testing.T) {
 		"open sidelock: no such file":                  "open sidelock: no such file",
 		"sidelock: get: ended; then: sidelock: closed": "get: ended; then: closed",
 	} {
-		if got := (&invocation{}).explain(errors.New(text)); got != want {
+		if got := (&invocation{}).describeError(errors.New(text)); got != want {
 			t.Errorf("%q became %q", text, got)
 		}
 	}
@@ -112,7 +112,7 @@ func TestShow_ElectionName_NeedsNoKindFlag(t *testing.T) {
 }
 
 func TestServe_AdminSocketPathTooLong_Warns(t *testing.T) {
-	long := "/" + strings.Repeat("x", maxSocketPath-len("/"+config.AdminSocket))
+	long := "/" + strings.Repeat("x", maxSocketPathLen-len("/"+config.AdminSocketName))
 	cfg := mustServe(t, nil, "--data-dir", long)
 	mustContain(t, strings.Join(cfg.Warnings, "\n"), "is too long for a socket", "choose a shorter --data-dir")
 	if w := mustServe(t, nil, "--bootstrap-expect", "1", "--data-dir", long[:len(long)-1]).Warnings; len(w) > 0 {

@@ -62,7 +62,7 @@ func (s *fakeSidecar) pipeline(w http.ResponseWriter, r *http.Request) {
 
 // newFakeStream returns the hold stream that is equivalent to a pipeline request.
 func newFakeStream(c *api.PipelineRequest) *fakeStream {
-	req := pipelinecall.ToRequest(c)
+	req := pipelinecall.ToHTTPRequest(c)
 	return &fakeStream{path: req.Path, lease: c.Lease, form: req.Form, arrived: time.Now(), lines: make(chan string)}
 }
 
@@ -121,7 +121,7 @@ func (p *fakePipeline) validity(id uint64) *api.PipelineKeepAlive {
 
 // release passes a release request to the test, and responds once the test allows it.
 func (p *fakePipeline) release(r *http.Request, c *api.PipelineRequest) {
-	req := pipelinecall.ToRequest(c)
+	req := pipelinecall.ToHTTPRequest(c)
 	d := fakeRelease{path: req.Path, lease: c.Lease, form: req.Query, proceed: make(chan struct{})}
 	p.s.deletes <- d
 	select {

@@ -26,7 +26,7 @@ import (
 //	enum         the allowed values
 //	required     the flag must be set
 //	env          a variable can set the flag; on an embedded struct, all of its flags
-//	secure       an empty variable is an error, so that it cannot disable security
+//	secure       an empty variable is an error, because treating it as unset would disable a security feature
 //	hidden       the flag is omitted from --help
 func addFlags(cmd *cobra.Command, fields reflect.Value) {
 	cmd.Flags().SortFlags = false // keep the order of the fields
@@ -38,18 +38,18 @@ func addFlags(cmd *cobra.Command, fields reflect.Value) {
 		v := &flagValue{field: fields.FieldByIndex(field.Index), StructTag: field.Tag}
 		for depth := range field.Index {
 			_, env := fields.Type().FieldByIndex(field.Index[:depth+1]).Tag.Lookup("env")
-			v.env = v.env || env
+			v.settableFromEnv = v.settableFromEnv || env
 		}
 		defaultValue, enum := v.Get("default"), v.Get("enum")
 		if defaultValue != "" {
 			if err := v.Set(defaultValue); err != nil {
 				panic(fmt.Sprintf("default of --%s: %v", names, err))
 			}
-			v.changed = false
+			v.defaultCleared = false
 		}
 		for name := range strings.SplitSeq(names, ",") {
 			f := &pflag.Flag{Name: name, Usage: v.Get("help"), Value: v, DefValue: defaultValue, Hidden: v.hasTag("hidden")}
-			if isConfigurable(f) {
+			if isSettableFromEnv(f) {
 				f.Usage += " ($" + envName(name) + ")"
 			}
 			if v.Type() == "bool" {
@@ -67,20 +67,20 @@ func addFlags(cmd *cobra.Command, fields reflect.Value) {
 	}
 }
 
-// isConfigurable reports whether the flag may be set by an environment variable or the configuration file. Only flags
-// that describe a sidecar or how to reach it are configurable. Per-invocation options have no variable, because
-// sidelock commands nested inside a job would inherit it.
-func isConfigurable(f *pflag.Flag) bool {
+// isSettableFromEnv reports whether the flag may be set by an environment variable or the configuration file. That
+// is true only of flags that describe a sidecar or how to reach it. An option for a single invocation, such as
+// --ttl, has no variable, because every sidelock command that the job runs would inherit the setting.
+func isSettableFromEnv(f *pflag.Flag) bool {
 	v, ours := f.Value.(*flagValue)
-	return ours && v.env
+	return ours && v.settableFromEnv
 }
 
 // flagValue implements pflag.Value for a field of a command struct.
 type flagValue struct {
 	field reflect.Value
 	reflect.StructTag
-	env     bool // an environment variable can set the flag
-	changed bool // a list's default has been replaced
+	settableFromEnv bool // an environment variable can set the flag
+	defaultCleared  bool // Set has discarded the default items of a list, so further calls append
 }
 
 func (v *flagValue) hasTag(tag string) bool {
@@ -118,10 +118,10 @@ func (v *flagValue) Set(text string) (err error) {
 	case *string:
 		*p = text
 	case *[]string:
-		if !v.changed {
-			*p, v.changed = nil, true
+		if !v.defaultCleared {
+			*p, v.defaultCleared = nil, true
 		}
-		return addItems(p, text)
+		return appendCommaSeparated(p, text)
 	case *bool:
 		*p, wanted = slices.Contains([]string{"true", "yes", "1"}, strings.ToLower(text)), "true or false"
 		if !*p && !slices.Contains([]string{"false", "no", "0"}, strings.ToLower(text)) {
@@ -143,8 +143,8 @@ func (v *flagValue) Set(text string) (err error) {
 	return nil
 }
 
-// addItems appends the comma-separated items in text to list, trimming spaces and skipping duplicates.
-func addItems(list *[]string, text string) error {
+// appendCommaSeparated appends the comma-separated items in text to list, trimming spaces and skipping duplicates.
+func appendCommaSeparated(list *[]string, text string) error {
 	for item := range strings.SplitSeq(text, ",") {
 		item = strings.TrimSpace(item)
 		if item == "" {
@@ -186,19 +186,20 @@ type flagSetting struct {
 // loadEnvAndConfig fills in the flags that are not set on the command line, first from the environment and then from
 // the configuration file. It records the origin of each flag.
 func (c *invocation) loadEnvAndConfig(flags *pflag.FlagSet) error {
-	flags.Visit(func(f *pflag.Flag) { c.origin[f.Name] = "" })
+	flags.Visit(func(f *pflag.Flag) { c.flagOrigins[f.Name] = "" })
 	variables := map[string]flagSetting{}
 	flags.VisitAll(func(f *pflag.Flag) {
-		// An empty variable counts as unset, because Compose files and Helm charts write X=${X}.
+		// An empty variable counts as unset, because Compose files and Helm charts pass variables on as X=${X}, which
+		// turns an unset variable into an empty one.
 		name := envName(f.Name)
-		if value, set := c.env[name]; set && isConfigurable(f) && (value != "" || f.Value.(*flagValue).hasTag("secure")) {
+		if value, set := c.env[name]; set && isSettableFromEnv(f) && (value != "" || f.Value.(*flagValue).hasTag("secure")) {
 			variables[f.Name] = flagSetting{value, name}
 		}
 	})
 	if err := c.applySettings(variables, flags); err != nil {
 		return err
 	}
-	if !c.isSet("config") {
+	if !c.isFlagSet("config") {
 		return nil
 	}
 	file, err := readConfigFile(flags.Lookup("config").Value.String(), flags)
@@ -213,7 +214,7 @@ func (c *invocation) applySettings(settings map[string]flagSetting, flags *pflag
 	var errs []error
 	flags.VisitAll(func(f *pflag.Flag) {
 		if s, ok := settings[f.Name]; ok && !f.Changed {
-			c.origin[f.Name] = s.origin
+			c.flagOrigins[f.Name] = s.origin
 			errs = append(errs, c.explainValueError(flags.Set(f.Name, s.value)))
 		}
 	})
@@ -238,7 +239,7 @@ func readConfigFile(path string, flags *pflag.FlagSet) (map[string]flagSetting, 
 	for key, value := range keys {
 		origin := fmt.Sprintf("%s:%d", path, value.Line)
 		flag := flags.Lookup(key)
-		if flag == nil || key == "config" || !isConfigurable(flag) {
+		if flag == nil || key == "config" || !isSettableFromEnv(flag) {
 			return nil, fmt.Errorf("%s: unknown key %q: keys are the flags of this command, without dashes", origin,
 				key)
 		}
@@ -256,14 +257,14 @@ func readConfigFile(path string, flags *pflag.FlagSet) (map[string]flagSetting, 
 	return settings, nil
 }
 
-// unknownVariables returns a warning for each SIDELOCK_* variable that no command reads. This is not an error,
+// unknownEnvVarWarnings returns a warning for each SIDELOCK_* variable that no command reads. This is not an error,
 // because other programs or releases may read the variable. SIDELOCK_SERVICE_* and SIDELOCK_PORT* are exempt, because
 // Kubernetes sets them for a service named sidelock.
-func unknownVariables(root *cobra.Command, env environment) (warnings []string) {
-	known := []string{lockVar, electionVar, heldVar, roundVar, apiKeyVar}
+func unknownEnvVarWarnings(root *cobra.Command, env environment) (warnings []string) {
+	known := []string{lockEnvVar, electionEnvVar, heldGrantsEnvVar, roundEnvVar, apiKeyEnvVar}
 	for _, command := range root.Commands() {
 		command.Flags().VisitAll(func(f *pflag.Flag) {
-			if isConfigurable(f) {
+			if isSettableFromEnv(f) {
 				known = append(known, envName(f.Name))
 			}
 		})

@@ -4,9 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
-	"slices"
-	"strconv"
 	"strings"
 	"sync"
 	"time"
@@ -16,74 +13,92 @@ import (
 	"github.com/sidelock/sidelock/lease"
 )
 
+const (
+	// maxKillAfter is the upper bound on the default of --kill-after.
+	maxKillAfter = 10 * time.Second
+	// holderLookupTimeout bounds a request that asks the sidecar who holds a resource.
+	holderLookupTimeout = time.Second
+	// releaseTimeout bounds the release of a grant that is still held.
+	releaseTimeout = 10 * time.Second
+	// shortReleaseTimeout bounds a release that is not worth a long wait, because the grant is already lost or the
+	// user has interrupted the program.
+	shortReleaseTimeout = time.Second
+	// roundResultTimeout bounds a release that reports the exit code of a round. It equals the longest time for which
+	// the client retries.
+	roundResultTimeout = time.Hour
+)
+
 // holdFlags holds the flags shared by `run` and `elect`.
 type holdFlags struct {
-	TTL       time.Duration `flag:"ttl" placeholder:"TIME" default:"15s" help:"Time until others can take over if this machine fails. CMD survives shorter outages of its sidecar."`
-	Owner     string        `flag:"owner" placeholder:"TEXT" help:"Owner name shown to other clients. Default: host name and process ID."`
-	KillAfter time.Duration `flag:"kill-after" placeholder:"TIME" help:"Time from SIGTERM to SIGKILL for CMD. Default: a fifth of the TTL, at most 10s."`
-	OnLost    string        `flag:"on-lost" placeholder:"LINE" help:"Shell command that stops work elsewhere if the lock is lost, before others can acquire it: 'docker kill NAME' if CMD is docker run."`
+	TTL           time.Duration `flag:"ttl" placeholder:"TIME" default:"15s" help:"Time until others can take over if this machine fails. A longer TTL lets CMD survive a longer outage of its sidecar."`
+	Owner         string        `flag:"owner" placeholder:"TEXT" help:"Owner name shown to other clients. Default: host name and process ID."`
+	KillAfter     time.Duration `flag:"kill-after" placeholder:"TIME" help:"Time from SIGTERM to SIGKILL for CMD. Default: a fifth of the TTL, at most 10s."`
+	OnLostCommand string        `flag:"on-lost" placeholder:"LINE" help:"Shell command to run if the lock is lost, before others can acquire it. Use it to stop work that CMD started elsewhere, such as 'docker kill NAME' if CMD is docker run."`
 	clientFlags
 }
 
-// safetyMargin returns how long before the safe deadline the work must have stopped.
-func safetyMargin(ttl time.Duration) time.Duration { return max(50*time.Millisecond, ttl/50) }
+// killSafetyMargin returns how long before the lease's deadline the command must be killed. The margin allows for the
+// time that SIGKILL takes to be sent and to take effect.
+func killSafetyMargin(ttl time.Duration) time.Duration { return max(50*time.Millisecond, ttl/50) }
 
-// check returns an error if a flag is out of range, and fills in the defaults that depend on other flags.
-func (f *holdFlags) check(c *invocation) error {
+// validate returns an error if a flag is out of range, and fills in the defaults that depend on other flags.
+func (f *holdFlags) validate(c *invocation) error {
 	if len(f.Owner) > lease.MaxOwnerLen || f.Owner != sanitize(f.Owner) {
 		return c.flagError("owner", "must be at most %d bytes of printable characters", lease.MaxOwnerLen)
 	}
-	if err := checkRange(c, "ttl", f.TTL, lease.MinTTL, lease.MaxTTL); err != nil {
+	if err := validateRange(c, "ttl", f.TTL, lease.MinTTL, lease.MaxTTL); err != nil {
 		return err
 	}
-	if !c.isSet("kill-after") {
+	if !c.isFlagSet("kill-after") {
 		f.KillAfter = min(f.TTL/5, maxKillAfter)
 	}
-	if maxDelay := (f.TTL/2 - safetyMargin(f.TTL)).Truncate(time.Millisecond); f.KillAfter < 0 || f.KillAfter > maxDelay {
-		return c.flagError("kill-after", "%s is not between 0s and %s: a TTL of %s needs the rest for renewals",
-			formatValue(f.KillAfter), formatValue(maxDelay), formatValue(f.TTL))
+	if maxDelay := (f.TTL/2 - killSafetyMargin(f.TTL)).Truncate(time.Millisecond); f.KillAfter < 0 || f.KillAfter > maxDelay {
+		return c.flagError("kill-after", "%s is not between 0s and %s: the rest of the %s TTL is needed to renew the lease",
+			formatFlagValue(f.KillAfter), formatFlagValue(maxDelay), formatFlagValue(f.TTL))
 	}
 	return nil
 }
 
 // holdRunner acquires a lock or leadership, runs a command under it, and releases it.
 type holdRunner struct {
-	c             *invocation
-	kind          client.Kind
-	names         []string
-	options       client.LockOptions // converted by holdOptions for multi-lock requests and elections
-	command       resolvedCommand    // zero if there is no command
-	killAfter     time.Duration
-	onLost        string
-	server        clientFlags
-	client        *client.Client
-	progress      *progressReporter
-	sidecarCtx    context.Context // canceled if no sidecar is found; see progressReporter
-	roundDeadline time.Time       // when to give up in favor of the next round; zero means never
+	invocation     *invocation
+	kind           client.Kind
+	names          []string
+	options        client.LockOptions // for a single lock; see also leaseOptions
+	command        resolvedCommand    // zero if there is no command
+	killAfter      time.Duration
+	onLostCommand  string
+	clientFlags    clientFlags
+	client         *client.Client
+	progress       *progressReporter
+	sidecarWaitCtx context.Context // canceled if no sidecar is found; see progressReporter
+	roundDeadline  time.Time       // shortly before the next round is due; zero if there is none
 }
 
-// commandKey is the metadata key that names the command running under a grant. If it is present, the grant's owner is
-// the sidelock process, which terminates the command when the grant is lost.
-const commandKey = "command"
+// commandMetadataKey is the metadata key under which `run` and `elect` record the name of their command. The key also
+// shows `sidelock release` that the holder is a sidelock process, which terminates the command itself when the
+// grant is lost.
+const commandMetadataKey = "command"
 
-// prepare resolves the command, creates the client, and checks that waiting for the lock or leadership would not
+// newHoldRunner returns a holdRunner for the named resources. It looks up the command's executable and creates the
+// client. It fails if an enclosing command already holds one of the resources, because waiting would then
 // deadlock.
-func (f *holdFlags) prepare(c *invocation, kind client.Kind, names []string, o client.LockOptions) (h *holdRunner, err error) {
+func (f *holdFlags) newHoldRunner(c *invocation, kind client.Kind, names []string, o client.LockOptions) (h *holdRunner, err error) {
 	sidecarCtx, giveUp := context.WithCancelCause(context.Background())
-	h = &holdRunner{c: c, kind: kind, names: names, options: o, killAfter: f.KillAfter, onLost: f.OnLost,
-		server: f.clientFlags, progress: newProgressReporter(c, giveUp), sidecarCtx: sidecarCtx}
+	h = &holdRunner{invocation: c, kind: kind, names: names, options: o, killAfter: f.KillAfter, onLostCommand: f.OnLostCommand,
+		clientFlags: f.clientFlags, progress: newProgressReporter(c, giveUp), sidecarWaitCtx: sidecarCtx}
 	h.options.TTL, h.options.Owner = f.TTL, f.Owner
 	h.options.OnJeopardy = h.reportJeopardy
-	if c.command != nil {
-		if h.command, err = resolveCommand(c.command); err != nil {
+	if c.childArgs != nil {
+		if h.command, err = resolveCommand(c.childArgs); err != nil {
 			return nil, err
 		}
-		if f.OnLost == "" && startsRemoteWork(c.command) {
+		if f.OnLostCommand == "" && startsRemoteWork(c.childArgs) {
 			h.progress.print("%s starts work in another process, which keeps running alongside the next holder "+
 				"if the %s is lost. Stop that work with --on-lost, such as 'docker kill NAME'", h.command.name(), kind)
 		}
-		h.options.Metadata = map[string]string{commandKey: h.command.name()}
-		h.options.Grace = f.KillAfter + safetyMargin(f.TTL)
+		h.options.Metadata = map[string]string{commandMetadataKey: h.command.name()}
+		h.options.Grace = f.KillAfter + killSafetyMargin(f.TTL)
 	}
 	if h.client, err = f.retryingClient(h.progress, client.WithRetryTimeout(sidecarWaitTimeout)); err != nil {
 		return nil, err
@@ -91,20 +106,21 @@ func (f *holdFlags) prepare(c *invocation, kind client.Kind, names []string, o c
 	return h, h.checkNestedDeadlock()
 }
 
-// holdOptions returns the options for a multi-lock request or an election.
-func (h *holdRunner) holdOptions() client.LeaseOptions {
+// leaseOptions returns the options for a multi-lock request or an election.
+func (h *holdRunner) leaseOptions() client.LeaseOptions {
 	o := h.options
 	return client.LeaseOptions{TTL: o.TTL, Grace: o.Grace, Owner: o.Owner, Metadata: o.Metadata, OnQueued: o.OnQueued,
 		OnJeopardy: o.OnJeopardy}
 }
 
 // String returns the kind and the name, such as "lock nightly".
-func (h *holdRunner) String() string { return string(h.kind) + " " + h.name() }
+func (h *holdRunner) String() string { return string(h.kind) + " " + h.joinedNames() }
 
-// name returns the resource name. Multiple locks are separated by commas, as in $SIDELOCK_LOCK.
-func (h *holdRunner) name() string { return strings.Join(h.names, ",") }
+// joinedNames returns the resource name. Multiple locks are separated by commas, as in $SIDELOCK_LOCK.
+func (h *holdRunner) joinedNames() string { return strings.Join(h.names, ",") }
 
-// reportJeopardy is the OnJeopardy callback.
+// reportJeopardy warns that the sidecar cannot renew the grant, which remains valid for validFor. It is the
+// client's OnJeopardy callback.
 func (h *holdRunner) reportJeopardy(validFor time.Duration, reason string) {
 	if !h.progress.shouldReport(failureKind{code: "jeopardy"}) {
 		return
@@ -116,79 +132,50 @@ func (h *holdRunner) reportJeopardy(validFor time.Duration, reason string) {
 		formatDuration(validFor))
 }
 
-// reportRecovery prints a line whenever the grant is renewed after a reported failure. It runs until the grant is
-// released or lost.
-func (h *holdRunner) reportRecovery(g grant) {
-	before := lease.MaxTTL // time to the deadline at the previous check, if already failing then
+// reportRenewalRecovery prints a line whenever renewals succeed again after a reported failure. It detects a renewal by
+// polling: the time until the deadline grows only when the lease is renewed. It runs until the grant is released
+// or lost.
+func (h *holdRunner) reportRenewalRecovery(g grant) {
+	previousLeft := lease.MaxTTL // at the previous poll; MaxTTL if renewals were not failing then
 	pollUntil(g.Context(), superviseInterval, func() bool {
 		left := g.UntilDeadline()
 		switch {
 		case !h.progress.isFailing():
 			left = lease.MaxTTL
-		case left > before:
+		case left > previousLeft:
 			h.progress.recordSuccess()
 			h.progress.print("%s is being renewed again", h)
 		}
-		before = left
+		previousLeft = left
 		return false
 	})
-}
-
-// heldVar names the variable that lists all enclosing grants of a command, such as "lock/nightly/17
-// election/boss/18". It contains tokens because, unlike lease IDs, they are not secret.
-const heldVar = envPrefix + "HELD"
-
-// grantKey returns the entry for a grant in [heldVar].
-func (h *holdRunner) grantKey(name string, token uint64) string {
-	return fmt.Sprintf("%s/%s/%d", h.kind, name, token)
-}
-
-// checkNestedDeadlock returns an error if this process runs under a grant that conflicts with the requested one, in
-// which case each would wait for the other forever.
-func (h *holdRunner) checkNestedDeadlock() error {
-	enclosing := strings.Fields(h.c.env[heldVar])
-	if len(enclosing) == 0 {
-		return nil
-	}
-	for _, name := range h.names {
-		for _, other := range h.lookup(context.Background(), name).Holders { // if the lookup fails, the wait reports the holders
-			exclusive := orZero(other.Limit) == 1 || h.options.Limit == 0 || h.options.Limit == 1
-			if exclusive && slices.Contains(enclosing, h.grantKey(name, other.Token)) {
-				text := fmt.Sprintf(
-					"%s %s is held by an enclosing command (token %d), so waiting for it would deadlock; "+
-						"use another name, or omit this %s", h.kind, name, other.Token, h.c.name)
-				return &exitError{code: ExitUsage, text: text}
-			}
-		}
-	}
-	return nil
 }
 
 // describeFirstHolder describes the holder of the first resource that has one. It returns "" if there is none or the
 // sidecar does not respond.
 func (h *holdRunner) describeFirstHolder(ctx context.Context) string {
 	for _, name := range h.names {
-		if holders := h.lookup(ctx, name).Holders; len(holders) > 0 {
+		if holders := h.lookupResource(ctx, name).Holders; len(holders) > 0 {
 			return describeHolder(h.kind, holders[0])
 		}
 	}
 	return ""
 }
 
-// lookup returns the state of a resource. The state is empty if the sidecar does not respond within
+// lookupResource returns the state of a resource. The state is empty if the sidecar does not respond within
 // holderLookupTimeout.
-func (h *holdRunner) lookup(ctx context.Context, name string) *resourceView {
+func (h *holdRunner) lookupResource(ctx context.Context, name string) *resourceView {
 	ctx, cancel := context.WithTimeout(ctx, holderLookupTimeout)
 	defer cancel()
 	e, _ := getResource(ctx, admin.New(h.client), h.kind, name)
 	return e
 }
 
-// reportWait prints the queue position and the current holder, unless ctx is done.
-func (h *holdRunner) reportWait(ctx context.Context, position int) {
+// reportQueuePosition prints the queue position and the current holder, unless ctx is done.
+func (h *holdRunner) reportQueuePosition(ctx context.Context, position int) {
 	if h.options.Round != "" {
 		if latest := h.latestRound(); latest != nil && latest.State == "running" && latest.Name == h.options.Round {
-			h.progress.print("%s is running this round; waiting for the result", ownerHost(latest.Owner))
+			h.progress.print("%s is running this round; waiting for the result", printableOwnerHost(latest.Owner))
 			return
 		}
 	}
@@ -207,45 +194,48 @@ const dequeueDelay = 100 * time.Millisecond
 // errSuspended interrupts a wait when job control suspends the program.
 var errSuspended = errors.New("suspended")
 
-// acquire calls request and returns its result. SIGINT or SIGTERM aborts the wait with a [signalError]. When the
-// program is suspended, it leaves the queue so that it does not block other waiters, and it rejoins when it is
-// resumed. The context passed to request is canceled when acquire returns.
+// acquire calls request, which waits for a grant, and returns its result. The context passed to request is
+// canceled when acquire returns. SIGINT or SIGTERM aborts the wait with a [signalError].
+//
+// On Ctrl-Z, acquire leaves the queue before it suspends the program, because a suspended waiter would block
+// those behind it. It calls request again when the program is resumed.
 func (h *holdRunner) acquire(request func(context.Context) (grant, error)) (grant, error) {
 	for {
 		g, err := h.acquireOnce(request)
 		if !errors.Is(err, errSuspended) {
 			h.progress.recordSuccess()
 			if err == nil {
-				go h.reportRecovery(g)
+				go h.reportRenewalRecovery(g)
 			}
 			return g, err
 		}
 		time.Sleep(dequeueDelay) // a suspended process cannot send anything
-		suspendOwnGroup()
+		suspendOwnProcessGroup()
 	}
 }
 
-// acquireOnce calls request, and cancels it on the first signal or when the search for a sidecar is abandoned. A
-// grant that request obtains after that is released.
+// acquireOnce calls request once. It cancels the request if a signal arrives, or if the progress reporter gives
+// up waiting for a sidecar. If the request obtains a grant despite being canceled, acquireOnce releases the
+// grant.
 func (h *holdRunner) acquireOnce(request func(context.Context) (grant, error)) (grant, error) {
-	suspended, stopDelivery := suspendSignals()
+	suspended, stopDelivery := notifySuspendSignals()
 	defer stopDelivery()
-	ctx, cancel := context.WithCancel(h.sidecarCtx)
+	ctx, cancel := context.WithCancel(h.sidecarWaitCtx)
 	reported := false
 	h.options.OnQueued = func(position int) {
 		h.progress.recordSuccess()
-		// A user at a terminal wants to see progress, but a log needs only one line. A round prints none, because
-		// cron mails all output.
-		if h.c.host.isTerminal(h.c.stderr) || !reported && h.options.Round == "" {
+		// A user at a terminal wants to see every change of position, but a log needs only the first. A scheduled
+		// job that runs without a terminal prints nothing, because cron would mail the output.
+		if h.invocation.host.isTerminal(h.invocation.stderr) || !reported && h.options.Round == "" {
 			reported = true
-			h.reportWait(ctx, position)
+			h.reportQueuePosition(ctx, position)
 		}
 	}
 	var cause error // why the wait was aborted
 	var wg sync.WaitGroup
 	wg.Go(func() {
 		select {
-		case s := <-h.c.signals:
+		case s := <-h.invocation.shutdownSignals:
 			cause = &signalError{s}
 		case <-suspended:
 			cause = errSuspended
@@ -253,12 +243,12 @@ func (h *holdRunner) acquireOnce(request func(context.Context) (grant, error)) (
 		}
 		cancel()
 	})
-	wg.Go(func() { feedWatchdog(ctx, h.c.env) })
+	wg.Go(func() { feedWatchdog(ctx, h.invocation.env) })
 	g, err := request(ctx)
 	cancel()
 	wg.Wait()
 	if cause == nil {
-		cause = context.Cause(h.sidecarCtx)
+		cause = context.Cause(h.sidecarWaitCtx)
 	}
 	if cause != nil && err == nil {
 		h.release(g, runResult{})
@@ -269,22 +259,23 @@ func (h *holdRunner) acquireOnce(request func(context.Context) (grant, error)) (
 	return g, err
 }
 
-// run runs the command under a grant, and then releases the grant.
-func (h *holdRunner) run(held grant) (runResult, error) {
-	g := supervisor{c: h.c, held: held, killAfter: h.killAfter, onLost: h.onLost, margin: safetyMargin(h.options.TTL),
+// runAndRelease runs the command under a grant, and then releases the grant.
+func (h *holdRunner) runAndRelease(held grant) (runResult, error) {
+	g := supervisor{invocation: h.invocation, grant: held, killAfter: h.killAfter, onLostCommand: h.onLostCommand, killSafetyMargin: killSafetyMargin(h.options.TTL),
 		printf: h.progress.print}
 	v, err := g.run(h.command, h.childEnv(held.Token()))
 	h.release(held, v)
 	return v, err
 }
 
-// release releases g and, for a round, reports the command's exit code to the cluster. The exit code is omitted if g
-// was lost, because the command was then terminated and its code does not reflect the work. A failure to release is
-// printed unless g was already lost.
+// release releases g, and prints a message if that fails while g is still held.
+//
+// For a round, the release also reports the command's exit code to the cluster. It does not if g was lost,
+// because the supervisor then terminated the command, and the exit code says nothing about the job.
 func (h *holdRunner) release(g grant, v runResult) {
-	release, lost, timeout := g.Release, v.lost, releaseTimeout
+	release, lost, timeout := g.Release, v.lossCause, releaseTimeout
 	switch l, isLock := g.(*client.Lock); {
-	case isLock && !v.started:
+	case isLock && !v.commandStarted:
 		release = l.ReleaseNotStarted
 	case isLock && h.options.Round != "" && lost == nil:
 		release = func(ctx context.Context) error {
@@ -297,64 +288,36 @@ func (h *holdRunner) release(g grant, v runResult) {
 		}
 	}
 	if lost != nil {
-		timeout = lostReleaseTimeout
+		timeout = shortReleaseTimeout
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
-	go feedWatchdog(ctx, h.c.env)
+	go feedWatchdog(ctx, h.invocation.env)
 	switch err := release(ctx); {
 	case err == nil || lost != nil:
 	case errors.Is(err, client.ErrLost):
 		h.progress.print("%s was lost before it was released: the command may have finished without holding it", h)
 	case timeout > releaseTimeout:
-		h.progress.print("%s: failed to report that %s exited with code %d; the cluster records it as lost (%s)",
-			h.name(), h.options.Round, v.status.code, errorText(err))
+		h.progress.print("%s: failed to report that round %s finished with exit code %d; "+
+			"the cluster will record the round as lost (%s)",
+			h.joinedNames(), h.options.Round, v.status.code, errorText(err))
 	default:
 		h.progress.print("%s could not be released (%s); it expires within %s", h, errorText(err),
 			formatDuration(h.options.TTL))
 	}
 }
 
-// cancelOnSignal returns a context that is canceled shortly after the first signal, leaving enough time for a release
-// on a healthy cluster. Without it, reporting the result of a round could block for an hour.
+// cancelOnSignal returns a context that is canceled shortly after the next SIGINT or SIGTERM. It lets the user
+// interrupt the report of a round's result, which is otherwise retried for up to an hour. The short delay gives a
+// healthy cluster time to record the result anyway.
 func (h *holdRunner) cancelOnSignal(parent context.Context) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancel(parent)
 	go func() {
 		select {
-		case <-h.c.signals:
-			time.AfterFunc(lostReleaseTimeout, cancel)
+		case <-h.invocation.shutdownSignals:
+			time.AfterFunc(shortReleaseTimeout, cancel)
 		case <-ctx.Done():
 		}
 	}()
 	return ctx, cancel
-}
-
-// childEnv returns this process's environment plus the variables that describe the grant and its sidecar. The sidecar
-// is passed on because a different one might belong to another cluster, where the lock has a different value.
-func (h *holdRunner) childEnv(token uint64) (list []string) {
-	env := maps.Clone(h.c.env)
-	delete(env, lockVar)
-	delete(env, electionVar)
-	delete(env, apiKeyVar) // a command that needs the key can read --api-key-file
-	nameVar := lockVar
-	if h.kind == client.KindElection {
-		nameVar = electionVar
-	}
-	env[tokenVar], env[nameVar] = strconv.FormatUint(token, 10), h.name()
-	if h.options.Round != "" {
-		env[roundVar] = h.options.Round
-	}
-	for flag, value := range map[string]string{"server": h.server.url(), "api-key-file": h.server.APIKeyFile,
-		"api-ca": h.server.APICA} {
-		if h.c.onCommandLine(flag) {
-			env[envName(flag)] = value
-		}
-	}
-	for _, name := range h.names {
-		env[heldVar] = strings.TrimSpace(env[heldVar] + " " + h.grantKey(name, token))
-	}
-	for name, value := range env {
-		list = append(list, name+"="+value)
-	}
-	return list
 }

@@ -28,14 +28,14 @@ func TestRun_NoSidecarInTime_Fails(t *testing.T) {
 	}{{false, sidecarWaitTimeout, true}, {true, sidecarWaitTimeout, false}, {false, 2 * sidecarWaitTimeout, false}} {
 		s := newFakeSidecar(t)
 		s.Close()
-		c := &invocation{name: "sidelock run", stderr: io.Discard, host: hostEnv{isTerminal: func(io.Writer) bool { return false }}}
+		c := &invocation{commandPath: "sidelock run", stderr: io.Discard, host: hostEnv{isTerminal: func(io.Writer) bool { return false }}}
 		flags := holdFlags{TTL: 15 * time.Second, clientFlags: clientFlags{Server: s.URL}}
-		h, err := flags.prepare(c, client.KindLock, []string{"nightly"}, client.LockOptions{})
+		h, err := flags.newHoldRunner(c, client.KindLock, []string{"nightly"}, client.LockOptions{})
 		if err != nil {
 			t.Fatal(err)
 		}
 		h.progress.start = time.Now().Add(-sidecarWaitTimeout)
-		h.progress.reached, h.progress.sidecarTimeout = tc.reached, tc.within
+		h.progress.sidecarReached, h.progress.sidecarTimeout = tc.reached, tc.within
 		_, err = h.acquire(func(ctx context.Context) (grant, error) {
 			ctx, cancel := context.WithTimeoutCause(ctx, shortWait, waitTimeoutError(shortWait))
 			defer cancel()
@@ -60,7 +60,7 @@ func (g *renewableGrant) UntilDeadline() time.Duration { return time.Until(*g.de
 // Without the report, the last line of the log would be the failure even though the lock is still held.
 func TestHold_RenewedAfterFailure_ReportsRecoveryOnce(t *testing.T) {
 	var log strings.Builder
-	h := &holdRunner{kind: client.KindLock, names: []string{"a"}, progress: newProgressReporter(&invocation{stderr: &log, name: "run"}, nil)}
+	h := &holdRunner{kind: client.KindLock, names: []string{"a"}, progress: newProgressReporter(&invocation{stderr: &log, commandPath: "run"}, nil)}
 	synctest.Test(t, func(t *testing.T) {
 		ctx, end := context.WithCancel(t.Context())
 		g := &renewableGrant{ctx: ctx}
@@ -69,7 +69,7 @@ func TestHold_RenewedAfterFailure_ReportsRecoveryOnce(t *testing.T) {
 			time.Sleep(5 * time.Second)
 		}
 		renew()
-		go h.reportRecovery(g)
+		go h.reportRenewalRecovery(g)
 		renew()
 		h.progress.reportFailure(io.EOF)
 		time.Sleep(time.Second)
@@ -92,9 +92,9 @@ func TestWait_OnTerminal_ShowsProgress(t *testing.T) {
 	t.Parallel()
 	s := newFakeSidecar(t)
 	log := newOutputBuffer()
-	c := &invocation{name: "sidelock run", stderr: log, host: hostEnv{isTerminal: func(io.Writer) bool { return true }}}
+	c := &invocation{commandPath: "sidelock run", stderr: log, host: hostEnv{isTerminal: func(io.Writer) bool { return true }}}
 	flags := holdFlags{TTL: 15 * time.Second, clientFlags: clientFlags{Server: s.URL}}
-	h, err := flags.prepare(c, client.KindLock, []string{"nightly"}, client.LockOptions{})
+	h, err := flags.newHoldRunner(c, client.KindLock, []string{"nightly"}, client.LockOptions{})
 	if err != nil {
 		t.Fatal(err)
 	}

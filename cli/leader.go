@@ -8,7 +8,7 @@ import (
 // leaderCommand implements `sidelock leader NAME`.
 type leaderCommand struct {
 	Name string
-	readFlags
+	queryFlags
 }
 
 const leaderHelp = `Print the owner and the value of an election's leader on one line, separated by
@@ -23,7 +23,7 @@ quorum. If the election has no leader, the exit code is 4.`
 // Run prints the leader. Unlike show, it never falls back to the sidecar's last known state, because scripts act on
 // its output.
 func (l *leaderCommand) Run(ctx context.Context, c *invocation) error {
-	cl, err := l.admin(c)
+	cl, err := l.newOneShotClient(c)
 	if err != nil {
 		return err
 	}
@@ -31,15 +31,15 @@ func (l *leaderCommand) Run(ctx context.Context, c *invocation) error {
 	if err != nil {
 		return err
 	}
-	if l.json() {
-		c.out.json(election)
+	if l.wantsJSON() {
+		c.out.printJSON(election)
 	}
 	leader := election.Leader
 	// A force-released leader is listed until it has stopped, but it no longer leads.
 	if leader == nil || leader.EndReason != "" {
-		return &exitError{code: ExitNoLeader, text: fmt.Sprintf("election %s has no leader", l.Name)}
+		return &exitError{code: ExitNoLeader, message: fmt.Sprintf("election %s has no leader", l.Name)}
 	}
-	if !l.json() {
+	if !l.wantsJSON() {
 		c.out.write(sanitize(leader.Owner) + "\t" + sanitize(leader.Value) + "\n")
 	}
 	return nil

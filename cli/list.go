@@ -19,13 +19,13 @@ import (
 type listCommand struct {
 	kind   client.Kind
 	Prefix string `flag:"prefix" placeholder:"TEXT" help:"List only names with this prefix."`
-	All    bool   `flag:"all" help:"Include free names that have a history."`
-	readFlags
+	All    bool   `flag:"all" help:"Also list resources that are free but have a history."`
+	queryFlags
 }
 
 // Run prints a table, or the API's JSON.
 func (l *listCommand) Run(ctx context.Context, c *invocation) error {
-	cl, cluster, err := l.readClient(ctx, c)
+	cl, cluster, err := l.newQueryClient(ctx, c)
 	if err != nil {
 		return err
 	}
@@ -33,12 +33,12 @@ func (l *listCommand) Run(ctx context.Context, c *invocation) error {
 	if err != nil {
 		return err
 	}
-	if l.json() {
+	if l.wantsJSON() {
 		responses := []any{}
 		for _, e := range views {
 			responses = append(responses, e.response)
 		}
-		c.out.json(map[string]any{string(l.kind) + "s": responses, "next": nil})
+		c.out.printJSON(map[string]any{string(l.kind) + "s": responses, "next": nil})
 		return nil
 	}
 	switch {
@@ -46,11 +46,11 @@ func (l *listCommand) Run(ctx context.Context, c *invocation) error {
 		printResources(c.out, views)
 		printSummaries(c.out, views)
 	case l.Prefix != "":
-		c.out.line("no %ss in use with prefix %q", l.kind, l.Prefix)
+		c.out.printLine("no %ss in use with prefix %q", l.kind, l.Prefix)
 	default:
-		c.out.line("no %ss in use", l.kind)
+		c.out.printLine("no %ss in use", l.kind)
 	}
-	c.reportOutage(cluster)
+	c.warnIfStale(cluster)
 	return nil
 }
 
@@ -72,13 +72,13 @@ func printResources(p *printer, views []*resourceView) {
 		if e.holderCount > 1 {
 			owner += fmt.Sprintf(" and %d more", e.holderCount-1)
 		}
-		if e.value != "" {
-			owner += " (" + e.value + ")"
+		if e.leaderValue != "" {
+			owner += " (" + e.leaderValue + ")"
 		}
 		rows = append(rows, []string{e.Name, cmp.Or(h.EndReason, e.State), owner, formatToken(h.Token),
 			formatDuration(h.HeldFor.Duration()), formatTimeLeft(h), waiting})
 	}
-	p.table(rows)
+	p.printTable(rows)
 }
 
 // formatToken formats a fencing token. Zero means no token.
@@ -110,12 +110,20 @@ func describeHolder(kind client.Kind, h api.Holder) string {
 	return fmt.Sprintf("held by %s for %s (token %d)", owner, heldFor, h.Token)
 }
 
-// tally counts the items of a long list by key.
-type tally map[string]int
+const (
+	// maxDetailRows is the largest number of holders or waiters that are listed without a summary.
+	maxDetailRows = 10
+	// maxSummaryEntries is the largest number of hosts or resources that a summary names.
+	maxSummaryEntries = 5
+)
 
-// print prints the total and the largest counts, such as "97 holders: 90 of web-1, 5 of report, 2 of others". It
-// prints nothing for a short list.
-func (t tally) print(p *printer, what, of string) {
+// summaryCounts counts holders or waiters by host or by resource name, to summarize a list that is too long to read.
+type summaryCounts map[string]int
+
+// print prints the total and the largest counts, such as "97 holders: 90 of web-1, 5 of report, 2 of others". In
+// this example, noun is "holders" and preposition is "of". It prints nothing if the total is at most
+// maxDetailRows.
+func (t summaryCounts) print(p *printer, noun, preposition string) {
 	total, named, shown := 0, 0, []string{}
 	for _, n := range t {
 		total += n
@@ -124,32 +132,32 @@ func (t tally) print(p *printer, what, of string) {
 		return
 	}
 	keys := slices.SortedFunc(maps.Keys(t), func(a, b string) int { return cmp.Or(t[b]-t[a], strings.Compare(a, b)) })
-	for _, key := range keys[:min(len(keys), maxSummaryKeys)] {
+	for _, key := range keys[:min(len(keys), maxSummaryEntries)] {
 		named += t[key]
-		shown = append(shown, fmt.Sprintf("%d %s %s", t[key], of, sanitize(key)))
+		shown = append(shown, fmt.Sprintf("%d %s %s", t[key], preposition, sanitize(key)))
 	}
 	if total > named {
-		shown = append(shown, fmt.Sprintf("%d %s others", total-named, of))
+		shown = append(shown, fmt.Sprintf("%d %s others", total-named, preposition))
 	}
-	p.line("%d %s: %s", total, what, strings.Join(shown, ", "))
+	p.printLine("%d %s: %s", total, noun, strings.Join(shown, ", "))
 }
 
 // printSummaries summarizes a long list by the hosts that hold the most and the resources with the most waiters.
 func printSummaries(p *printer, views []*resourceView) {
-	held, waiting := tally{}, tally{}
+	held, waiting := summaryCounts{}, summaryCounts{}
 	for _, e := range views {
 		waiting[e.Name] += e.waiterCount
 		for _, h := range e.Holders {
-			held[hostOf(h.Owner)]++
+			held[hostOfOwner(h.Owner)]++
 		}
 	}
 	held.print(p, "holders", "of")
 	waiting.print(p, "waiting", "for")
 }
 
-// processOwnerPattern matches the default owner of `sidelock run` and the Go client, host:PID. In a container the PID
-// may be 1, on which `kill` has no effect.
+// processOwnerPattern matches an owner of the form host:PID, which is the default of `sidelock run` and the Go
+// client. Its submatches are the host and the PID.
 var processOwnerPattern = regexp.MustCompile(`^([A-Za-z0-9][A-Za-z0-9._-]*):([1-9][0-9]{0,6})$`)
 
-// hostOf returns the host part of a host:PID owner. Any other owner is returned unchanged.
-func hostOf(owner string) string { return processOwnerPattern.ReplaceAllString(owner, "$1") }
+// hostOfOwner returns the host part of a host:PID owner. Any other owner is returned unchanged.
+func hostOfOwner(owner string) string { return processOwnerPattern.ReplaceAllString(owner, "$1") }

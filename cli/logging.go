@@ -12,8 +12,8 @@ import (
 
 // Log formats.
 const (
-	LogText = "text"
-	LogJSON = "json"
+	LogFormatText = "text"
+	LogFormatJSON = "json"
 )
 
 // newLogger returns a logger that writes records at or above level, one per line. Repeated warnings and errors are
@@ -21,15 +21,15 @@ const (
 func newLogger(w io.Writer, level, format string) *slog.Logger {
 	var minLevel slog.Level
 	_ = minLevel.UnmarshalText([]byte(level)) // --log-level accepts only slog's level names
-	options := &slog.HandlerOptions{Level: minLevel, ReplaceAttr: replaceAttr}
-	if format == LogJSON {
-		return slog.New(limitRepeats(slog.NewJSONHandler(w, options)))
+	options := &slog.HandlerOptions{Level: minLevel, ReplaceAttr: normalizeLogAttr}
+	if format == LogFormatJSON {
+		return slog.New(newRateLimitedLogHandler(slog.NewJSONHandler(w, options)))
 	}
-	return slog.New(limitRepeats(slog.NewTextHandler(w, options)))
+	return slog.New(newRateLimitedLogHandler(slog.NewTextHandler(w, options)))
 }
 
-// replaceAttr drops empty strings and joins the lines of a multiline error with semicolons.
-func replaceAttr(_ []string, a slog.Attr) slog.Attr {
+// normalizeLogAttr drops empty strings and joins the lines of a multiline error with semicolons.
+func normalizeLogAttr(_ []string, a slog.Attr) slog.Attr {
 	switch v := a.Value.Any().(type) {
 	case string:
 		if v == "" {
@@ -43,39 +43,40 @@ func replaceAttr(_ []string, a slog.Attr) slog.Attr {
 
 // Rate limits for repeated warnings and errors. A retry loop may fail many times per second.
 const (
-	maxRepeats    = 10 // lines per key in each repeatWindow
-	repeatWindow  = time.Minute
-	maxRepeatKeys = 1000 // distinct keys tracked
+	maxLogRepeats    = 10 // lines per key in each logRepeatWindow
+	logRepeatWindow  = time.Minute
+	maxLogRepeatKeys = 1000 // distinct keys tracked
 )
 
-// rateLimitedHandler logs at most maxRepeats identical warnings or errors per repeatWindow. The next such line that
+// rateLimitedLogHandler logs at most maxLogRepeats identical warnings or errors per logRepeatWindow. The next such line that
 // is logged reports how many were suppressed.
-type rateLimitedHandler struct {
+type rateLimitedLogHandler struct {
 	slog.Handler
-	counter *repeatCounter
-	caller  string // from the attributes given to With; see callerKey
+	counter        *logRepeatCounter
+	callerIdentity string // from the attributes given to With; see callerIdentityFromAttrs
 }
 
-// repeatCounter counts log lines by key. It is safe for concurrent use.
-type repeatCounter struct {
+// logRepeatCounter counts log lines by key. It is safe for concurrent use.
+type logRepeatCounter struct {
 	mu      sync.Mutex
-	windows map[string]*logWindow
+	windows map[string]*logRateWindow
 }
 
-type logWindow struct {
+// logRateWindow counts the records with one key during the current logRepeatWindow.
+type logRateWindow struct {
 	start             time.Time
 	lines, suppressed int
 }
 
-func limitRepeats(h slog.Handler) slog.Handler {
-	return rateLimitedHandler{Handler: h, counter: &repeatCounter{windows: map[string]*logWindow{}}}
+func newRateLimitedLogHandler(h slog.Handler) slog.Handler {
+	return rateLimitedLogHandler{Handler: h, counter: &logRepeatCounter{windows: map[string]*logRateWindow{}}}
 }
 
-func (h rateLimitedHandler) Handle(ctx context.Context, r slog.Record) error {
+func (h rateLimitedLogHandler) Handle(ctx context.Context, r slog.Record) error {
 	if r.Level < slog.LevelWarn {
 		return h.Handler.Handle(ctx, r)
 	}
-	pass, suppressed := h.counter.count(dedupKey(r)+h.caller, r.Time)
+	pass, suppressed := h.counter.allow(logDedupKey(r)+h.callerIdentity, r.Time)
 	if !pass {
 		return nil
 	}
@@ -86,23 +87,25 @@ func (h rateLimitedHandler) Handle(ctx context.Context, r slog.Record) error {
 	return h.Handler.Handle(ctx, r)
 }
 
-// dedupKey returns the key under which log lines count as identical. It consists of the message, code and error, plus
-// the caller. Digits are removed from the first three so that ports and counts may differ.
-func dedupKey(r slog.Record) string {
+// logDedupKey returns the key by which repeated log records are recognized. It consists of the message, the "code"
+// and "err" attributes, and the attributes that identify the caller (see callerIdentityFromAttrs). Digits are removed from all
+// but the caller, so that records that differ only in a port or a count have the same key.
+func logDedupKey(r slog.Record) string {
 	text, caller := r.Message, ""
 	r.Attrs(func(a slog.Attr) bool {
 		if a.Key == "code" || a.Key == "err" {
 			text += " " + a.Value.String()
 		}
-		caller += callerKey(a)
+		caller += callerIdentityFromAttrs(a)
 		return true
 	})
-	return digits.ReplaceAllString(text, "") + caller
+	return digitsPattern.ReplaceAllString(text, "") + caller
 }
 
-// callerKey returns the API key, address and user ID found in attrs. Including them in the key prevents one
-// frequently rejected caller from hiding the others.
-func callerKey(attrs ...slog.Attr) (text string) {
+// callerIdentityFromAttrs returns the attributes that identify who made a request: the name of the API key, the remote address
+// and the user ID. They are part of the logDedupKey, so each caller is rate limited separately. Otherwise a caller
+// that is rejected often would suppress the records about all others.
+func callerIdentityFromAttrs(attrs ...slog.Attr) (text string) {
 	for _, a := range attrs {
 		if a.Key == "key" || a.Key == "from" || a.Key == "uid" {
 			text += " " + a.Value.String()
@@ -111,33 +114,34 @@ func callerKey(attrs ...slog.Attr) (text string) {
 	return text
 }
 
-var digits = regexp.MustCompile("[0-9]+")
+var digitsPattern = regexp.MustCompile("[0-9]+")
 
-// count reports whether a line should be logged now, and how many identical lines were suppressed before it.
-func (l *repeatCounter) count(key string, now time.Time) (pass bool, suppressed int) {
+// allow records an occurrence of key and reports whether the line should be logged. For the first line of a new
+// window, it also returns how many lines with that key were suppressed in the previous window.
+func (l *logRepeatCounter) allow(key string, now time.Time) (pass bool, suppressed int) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	w := l.windows[key]
-	if w == nil || now.Sub(w.start) >= repeatWindow {
+	if w == nil || now.Sub(w.start) >= logRepeatWindow {
 		if w != nil {
 			suppressed = w.suppressed
-		} else if len(l.windows) >= maxRepeatKeys {
+		} else if len(l.windows) >= maxLogRepeatKeys {
 			clear(l.windows)
 		}
-		l.windows[key] = &logWindow{start: now, lines: 1}
+		l.windows[key] = &logRateWindow{start: now, lines: 1}
 		return true, suppressed
 	}
-	if w.lines++; w.lines > maxRepeats {
+	if w.lines++; w.lines > maxLogRepeats {
 		w.suppressed++
 		return false, 0
 	}
 	return true, 0
 }
 
-func (h rateLimitedHandler) WithAttrs(attrs []slog.Attr) slog.Handler {
-	return rateLimitedHandler{h.Handler.WithAttrs(attrs), h.counter, h.caller + callerKey(attrs...)}
+func (h rateLimitedLogHandler) WithAttrs(attrs []slog.Attr) slog.Handler {
+	return rateLimitedLogHandler{h.Handler.WithAttrs(attrs), h.counter, h.callerIdentity + callerIdentityFromAttrs(attrs...)}
 }
 
-func (h rateLimitedHandler) WithGroup(name string) slog.Handler {
-	return rateLimitedHandler{h.Handler.WithGroup(name), h.counter, h.caller}
+func (h rateLimitedLogHandler) WithGroup(name string) slog.Handler {
+	return rateLimitedLogHandler{h.Handler.WithGroup(name), h.counter, h.callerIdentity}
 }

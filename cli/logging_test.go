@@ -14,16 +14,16 @@ import (
 func TestLog_RetryLoop_IsRateLimited(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var out bytes.Buffer
-		log := newLogger(&out, "info", LogText)
+		log := newLogger(&out, "info", LogFormatText)
 		for i := range 532 {
 			log.With("node", "n1").Warn("cannot reach the peer", "try", i, "err", fmt.Errorf("port %d is closed", i))
 		}
 		log.Warn("cannot reach the peer", "code", "wrong_cluster")
 		log.Info("forced release")
-		if lines := strings.Count(out.String(), "\n"); lines != maxRepeats+2 {
+		if lines := strings.Count(out.String(), "\n"); lines != maxLogRepeats+2 {
 			t.Errorf("%d lines:\n%s", lines, out.String())
 		}
-		time.Sleep(repeatWindow)
+		time.Sleep(logRepeatWindow)
 		log.Warn("cannot reach the peer", "err", "port 1 is closed")
 		if !strings.Contains(out.String(), "not_logged=522") {
 			t.Errorf("the missing lines are not counted:\n%s", out.String())
@@ -33,29 +33,29 @@ func TestLog_RetryLoop_IsRateLimited(t *testing.T) {
 
 func TestLog_NoisyCaller_DoesNotHideOthers(t *testing.T) {
 	var out bytes.Buffer
-	log := newLogger(&out, "info", LogJSON)
-	for range maxRepeats + 1 {
-		log.With("key", "intern", "from", "10.0.0.7").Warn("refused", "code", "forbidden")
+	log := newLogger(&out, "info", LogFormatJSON)
+	for range maxLogRepeats + 1 {
+		log.With("key", "intern", "from", "10.0.0.7").Warn("rejected", "code", "forbidden")
 	}
-	log.With("key", "payroll", "from", "10.0.0.7").Warn("refused", "code", "forbidden")
-	log.With("from", "10.0.0.8").Warn("refused", "code", "forbidden")
-	if lines := strings.Count(out.String(), "\n"); lines != maxRepeats+2 {
+	log.With("key", "payroll", "from", "10.0.0.7").Warn("rejected", "code", "forbidden")
+	log.With("from", "10.0.0.8").Warn("rejected", "code", "forbidden")
+	if lines := strings.Count(out.String(), "\n"); lines != maxLogRepeats+2 {
 		t.Errorf("%d lines:\n%s", lines, out.String())
 	}
 }
 
 func TestLog_ManyDistinctMessages_BoundsMemory(t *testing.T) {
-	l := repeatCounter{windows: map[string]*logWindow{}}
-	for i := range 3 * maxRepeatKeys {
-		l.count(strings.Repeat("m", i), time.Time{})
+	l := logRepeatCounter{windows: map[string]*logRateWindow{}}
+	for i := range 3 * maxLogRepeatKeys {
+		l.allow(strings.Repeat("m", i), time.Time{})
 	}
-	if len(l.windows) > maxRepeatKeys {
+	if len(l.windows) > maxLogRepeatKeys {
 		t.Errorf("%d messages are remembered", len(l.windows))
 	}
 }
 
 func TestLog_JoinedErrors_AreOneLine(t *testing.T) {
-	for _, format := range []string{LogText, LogJSON} {
+	for _, format := range []string{LogFormatText, LogFormatJSON} {
 		var out bytes.Buffer
 		newLogger(&out, "info", format).Info("stopping", "err", errors.Join(errors.New("no disk"), errors.New("no peer")))
 		if !strings.Contains(out.String(), `"no disk; no peer"`) {

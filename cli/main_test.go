@@ -35,7 +35,7 @@ func TestMain(m *testing.M) {
 	}
 	// The jobs in these tests are shell scripts that use sh, sleep and timeout.
 	os.Setenv("PATH", os.Getenv("PATH")+":/usr/bin:/bin")
-	testenv.RestoreSignals()
+	testenv.RestoreIgnoredSignals()
 	cobra.EnableCommandSorting = false // as Main does
 	testenv.SetParallel(10)
 	os.Exit(m.Run())
@@ -103,16 +103,16 @@ func invoke(t *testing.T, env []string, args ...string) invocationResult {
 		env: newEnvironment(append([]string{"HOME=/h"}, env...)),
 		host: hostEnv{
 			hostname:      func() (string, error) { return "box", nil },
-			hasAddr:       func(netip.Addr) bool { return true },
+			isLocalAddr:   func(netip.Addr) bool { return true },
 			outgoingAddr:  func([]string) (netip.Addr, error) { return netip.MustParseAddr("10.1.2.3"), nil },
 			isTerminal:    func(io.Writer) bool { return false },
-			zone:          time.UTC,
+			timeZone:      time.UTC,
 			clientOptions: []client.Option{client.WithRetryTimeout(testRetryTimeout)},
 		},
-		stdout: &stdout, stderr: &stderr, signals: make(chan os.Signal),
+		stdout: &stdout, stderr: &stderr, shutdownSignals: make(chan os.Signal),
 		exit: func(code int) { t.Errorf("unexpected call to exit(%d)", code) },
 	}
-	out.code = run(args, c)
+	out.code = runCommandLine(args, c)
 	out.stdout, out.stderr = stdout.String(), stderr.String()
 	return out
 }

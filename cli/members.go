@@ -16,7 +16,7 @@ type membersCommand struct {
 
 // Run prints the cluster's nodes as last seen by the sidecar at --server.
 func (m *membersCommand) Run(ctx context.Context, c *invocation) error {
-	cl, err := m.admin(c)
+	cl, err := m.newOneShotClient(c)
 	if err != nil {
 		return err
 	}
@@ -24,21 +24,21 @@ func (m *membersCommand) Run(ctx context.Context, c *invocation) error {
 	if err != nil {
 		return err
 	}
-	if m.json() {
-		c.out.json(cluster)
+	if m.wantsJSON() {
+		c.out.printJSON(cluster)
 		return nil
 	}
 	if len(cluster.Members) == 0 {
-		c.out.line("no known members: the cluster has not formed yet, or this node has not joined it")
+		c.out.printLine("no known members: the cluster has not formed yet, or this node has not joined it")
 		return nil
 	}
 	rows := [][]string{{"NAME", "ID", "ROLE", "ZONE", "HEALTHY", "LAST CONTACT", "VERSION", "ADDRESS"}}
 	for _, member := range sortedMembers(cluster.Members) {
-		role, healthy, contact := memberCells(cluster, member)
-		rows = append(rows, []string{displayName(member.MemberRef), member.ID, role, orZero(member.Zone), healthy, contact,
+		role, healthy, contact := formatMemberColumns(cluster, member)
+		rows = append(rows, []string{memberDisplayName(member.MemberRef), member.ID, role, orZero(member.Zone), healthy, contact,
 			orZero(member.Version), orZero(member.Address)})
 	}
-	c.out.table(rows)
+	c.out.printTable(rows)
 	return nil
 }
 
@@ -46,12 +46,12 @@ func (m *membersCommand) Run(ctx context.Context, c *invocation) error {
 func sortedMembers(members []api.Member) []api.Member {
 	rank := func(m api.Member) int { return slices.Index([]string{"voter", "non-voter", "proxy"}, m.Role) }
 	return slices.SortedStableFunc(slices.Values(members), func(a, b api.Member) int {
-		return cmp.Or(cmp.Compare(rank(a), rank(b)), cmp.Compare(displayName(a.MemberRef), displayName(b.MemberRef)))
+		return cmp.Or(cmp.Compare(rank(a), rank(b)), cmp.Compare(memberDisplayName(a.MemberRef), memberDisplayName(b.MemberRef)))
 	})
 }
 
-// memberCells returns the table cells for a member's role, health and time since last contact.
-func memberCells(g *api.Cluster, m api.Member) (role, healthy, contact string) {
+// formatMemberColumns returns the table cells for a member's role, health and time since last contact.
+func formatMemberColumns(g *api.Cluster, m api.Member) (role, healthy, contact string) {
 	role, healthy = m.Role, "yes"
 	if g.RaftLeader != nil && m.ID == g.RaftLeader.ID {
 		role += ", Raft leader"

@@ -126,7 +126,7 @@ func TestRemove_RejectedOrUnknown_ExplainsOutcome(t *testing.T) {
 		g.status, g.rejection = status,
 			fmt.Sprintf(`{"code":%q,"title":"It cannot be","status":%d,"detail":"bring others back first"}`, code, status)
 		out := g.remove(t, "n2")
-		if want := map[bool]int{false: ExitFailed, true: ExitUnknown}[code == api.CodeOutcomeUnknown]; out.code != want {
+		if want := map[bool]int{false: ExitFailed, true: ExitOutcomeUnknown}[code == api.CodeOutcomeUnknown]; out.code != want {
 			t.Errorf("%s: exit code %d", code, out.code)
 		}
 		return out.stderr

@@ -23,12 +23,12 @@ func TestCommand_ResponseLost_DoesNotDenyTheChange(t *testing.T) {
 		code               int
 		output             string
 	}{
-		{"value set a --version 7 x", "version_mismatch", 2, ExitUnknown, "possibly through this command"},
-		{"value delete a --version 7", "version_mismatch", 2, ExitUnknown, "possibly through this command"},
-		{"value set a --token 5 x", "stale_token", 2, ExitUnknown, "may have been changed before that"},
+		{"value set a --version 7 x", "version_mismatch", 2, ExitOutcomeUnknown, "possibly through this command"},
+		{"value delete a --version 7", "version_mismatch", 2, ExitOutcomeUnknown, "possibly through this command"},
+		{"value set a --token 5 x", "stale_token", 2, ExitOutcomeUnknown, "may have been changed before that"},
 		// Nothing would stop a delayed copy of this write, so there must not be a second one.
-		{"value set a x", "version_mismatch", 1, ExitUnknown, "check the value"},
-		{"release a --force --token 5 --message test --immediate", "stale_token", 2, ExitUnknown, "a response was lost"},
+		{"value set a x", "version_mismatch", 1, ExitOutcomeUnknown, "check the value"},
+		{"release a --force --token 5 --message test --immediate", "stale_token", 2, ExitOutcomeUnknown, "a response was lost"},
 		{"transfer-leader a", "stale_token", 2, ExitOK, "web-1 took over from web-0"},
 	} {
 		t.Run(c.command, func(t *testing.T) {

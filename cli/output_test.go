@@ -112,20 +112,20 @@ func TestShow_PrintsHoldersQueueAndHistory(t *testing.T) {
 		HOLDER                          TOKEN  SINCE                FOR    TIME LEFT  RENEWED   VIA
 		web-0 (commit=4f2a job=report)  42     2026-01-05 03:12:05  8m12s  9.1s       3.1s ago  n1
 
-		WAITING  OWNER   WANTS      FOR
+		WAITING  OWNER   MODE       WAITED
 		1        web-1   exclusive  12s
 		2        reader  shared     700ms
 
-		WHEN                 AGO     WHAT            WHO    TOKEN  VIA  DETAIL
+		TIME                 AGO     EVENT           OWNER  TOKEN  VIA  DETAIL
 		2026-01-05 03:00:01  20m16s  expired         web-2  40     n3   held 1m1s, last renewed 15s before
 		2026-01-05 03:01:00  19m17s  force_released  web-3  41     n3   held 5s, because: stuck�since noon
 		2026-01-05 03:12:05  8m12s   granted         web-0  42     n1   waited 4m
 
-		the last 21m17s; one character is 21s
+		timeline of the last 21m17s; one character is 21s
 		web-2  ==x
 		web-3       !
 		web-0                           ...........========================>
-		. waited  = held, then: | released  x expired  ! forced  ? lost  > still held
+		. waited  = held, then: | released  x expired  ! force-released  ? lost  > still held
 	`)
 	s.on("GET /v1/locks/report", 200, reportInLockDelay)
 	s.on("GET /v1/locks/report/history", 200, bossHistory)
@@ -162,8 +162,8 @@ func TestShow_Election_PrintsLeader(t *testing.T) {
 		HOLDER  TOKEN  SINCE                FOR  TIME LEFT  RENEWED  VIA
 		web-0   48     2026-01-05 03:12:05  1m   14s        1s ago   n1
 
-		WAITING  OWNER  WANTS    FOR
-		1        web-1  to lead  3s
+		WAITING  OWNER  MODE     WAITED
+		1        web-1  standby  3s
 
 		no history is available
 	`)
@@ -225,7 +225,7 @@ func TestIsTerminal_DevNull_IsFalse(t *testing.T) {
 
 func TestProgress_NewFailureKind_IsReported(t *testing.T) {
 	var log strings.Builder
-	m := newProgressReporter(&invocation{stderr: &log, name: "run"}, nil)
+	m := newProgressReporter(&invocation{stderr: &log, commandPath: "run"}, nil)
 	refusal := func(code string) error { return &client.Error{Code: code} }
 	dial := &net.OpError{Op: "dial", Err: syscall.ECONNREFUSED}
 	for i := range 10 {
@@ -357,7 +357,7 @@ func TestShow_NoQuorum_PrintsLocalState(t *testing.T) {
 	began := time.Now()
 	mustContain(t, invokeOn(t, s, ExitOK, "show", "nightly").stdout, "lock nightly is held, exclusive\n",
 		"web-0", "showing the sidecar's last known state because the cluster is unavailable: unavailable: no majority; run `sidelock status` for details")
-	if took := time.Since(began); took > 3*stabilizeTimeout {
+	if took := time.Since(began); took > 3*stableClusterTimeout {
 		t.Errorf("it took %s", took)
 	}
 	s.onDelayed("GET /v1/locks", nil, "")
@@ -378,7 +378,7 @@ func TestShow_SlowHealthyCluster_WaitsForLinearizableRead(t *testing.T) {
 	t.Parallel()
 	s := newFakeSidecar(t)
 	s.on("GET /v1/locks/nightly", 200, nightlyHeld)
-	s.onDelayed("GET /v1/locks/nightly/history", time.After(stabilizeTimeout), nightlyHistory)
+	s.onDelayed("GET /v1/locks/nightly/history", time.After(stableClusterTimeout), nightlyHistory)
 	s.on("GET /v1/cluster", 200, clusterJSON("null", "1"))
 	mustContain(t, invokeOn(t, s, ExitOK, "show", "nightly").stdout, "lock nightly is held, exclusive\n")
 }
@@ -433,7 +433,7 @@ func TestShow_LongQueue_IsSummarized(t *testing.T) {
 	s.on("GET /v1/locks/nightly", 200, strings.Replace(nightlyHeld, `"queue":[`, `"queue":[`+strings.Join(queue, ",")+`,`, 1))
 	s.on("GET /v1/locks/nightly/history", 200, nightlyHistory)
 	shown := invokeOn(t, s, ExitOK, "show", "nightly").stdout
-	mustContain(t, shown, "\n10       web-2:109  exclusive  12s\n14 waiting: 6 of web-0, 5 of web-1, 2 of web-2, 1 of reader\n\nWHEN")
+	mustContain(t, shown, "\n10       web-2:109  exclusive  12s\n14 waiting: 6 of web-0, 5 of web-1, 2 of web-2, 1 of reader\n\nTIME")
 	s.on("GET /v1/elections/boss", 200, strings.Replace(bossLed, `"candidates":[`, `"candidates":[`+strings.Join(candidates, ",")+`,`, 1))
 	s.on("GET /v1/elections/boss/history", 200, bossHistory)
 	shown = invokeOn(t, s, ExitOK, "show", "--kind", "election", "boss").stdout

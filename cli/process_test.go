@@ -170,7 +170,7 @@ func (p *testProcess) commandPID() int {
 
 // groupAlive reports whether the process group has a live process.
 func groupAlive(group int) bool {
-	return !errors.Is(syscall.Kill(-group, 0), syscall.ESRCH) && !onlyZombies(group)
+	return !errors.Is(syscall.Kill(-group, 0), syscall.ESRCH) && !groupHasOnlyZombies(group)
 }
 
 // writeProgram writes a temporary file with the given mode and returns its path.

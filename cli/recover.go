@@ -16,8 +16,8 @@ import (
 // recoverCommand implements `sidelock recover`, the last resort for a cluster that has permanently lost its quorum.
 type recoverCommand struct {
 	DataDir             string `flag:"data-dir" env:"" placeholder:"DIR" help:"Data directory of the sidecar, which must be stopped. Default: as for serve."`
-	Show                bool   `flag:"show" help:"Only show what the directory contains."`
-	Yes                 bool   `flag:"yes" help:"Do not ask for confirmation."`
+	ShowOnly            bool   `flag:"show" help:"Only show what the directory contains."`
+	SkipConfirmation    bool   `flag:"yes" help:"Do not ask for confirmation."`
 	OtherClusterStopped bool   `flag:"other-cluster-stopped" help:"Recover even though another cluster replaced this one. All of its nodes must be stopped."`
 }
 
@@ -26,33 +26,33 @@ var errShowOnly = errors.New("shown")
 
 // Run describes the data directory, asks for confirmation, and performs the recovery.
 func (v *recoverCommand) Run(ctx context.Context, c *invocation) error {
-	if v.Show && v.Yes {
+	if v.ShowOnly && v.SkipConfirmation {
 		return c.flagError("yes", "contradicts --show, which changes nothing")
 	}
-	dir, err := c.dataDir(v.DataDir)
+	dir, err := c.resolveDataDir(v.DataDir)
 	if err != nil {
 		return err
 	}
-	if v.Yes {
+	if v.SkipConfirmation {
 		signal.Ignore(syscall.SIGPIPE) // a reader such as head may exit before the recovery is done
 	}
 	result, err := c.app.Recover(dir, version.Get().Version, func(s raftnode.RecoverySource) error {
 		c.printRecoverySource(s)
 		switch {
-		case v.Show && s.Err != nil:
-			c.out.line("\n`sidelock recover` would reject this directory: %v", s.Err)
+		case v.ShowOnly && s.UnrecoverableErr != nil:
+			c.out.printLine("\n`sidelock recover` would reject this directory: %v", s.UnrecoverableErr)
 			return errShowOnly
-		case v.Show:
+		case v.ShowOnly:
 			return errShowOnly
-		case s.Err != nil:
-			return s.Err
-		case s.OtherCluster != "" && !v.OtherClusterStopped:
+		case s.UnrecoverableErr != nil:
+			return s.UnrecoverableErr
+		case s.CompetingClusterID != "" && !v.OtherClusterStopped:
 			return fmt.Errorf("nothing was done: cluster %s has replaced this one, and both would grant "+
 				"the same locks. To join that cluster, move %s away and start the sidecar again. To continue with this "+
-				"directory instead, stop all nodes of that cluster and add --other-cluster-stopped", s.OtherCluster, s.Dir)
+				"directory instead, stop all nodes of that cluster and add --other-cluster-stopped", s.CompetingClusterID, s.Dir)
 		}
-		c.out.line(recoveryWarning, s.ClusterID)
-		if v.Yes {
+		c.out.printLine(recoveryWarning, s.ClusterID)
+		if v.SkipConfirmation {
 			return nil
 		}
 		return c.confirm(ctx, "\nType the cluster ID or yes to continue; anything else aborts: ", "yes", s.ClusterID)
@@ -63,11 +63,11 @@ func (v *recoverCommand) Run(ctx context.Context, c *invocation) error {
 	case err != nil:
 		return err
 	}
-	c.out.line("\nRecovered: this directory is now single-node cluster %s, which replaces %s. Every fencing token "+
+	c.out.printLine("\nRecovered: this directory is now single-node cluster %s, which replaces %s. Every fencing token "+
 		"from now on is above %d.\nNext: start its sidecar as before. Then move the data directories of the other members "+
 		"away, and start those with --cluster-state existing: they join as new members.",
-		result.ClusterID, result.Replaced, result.Token)
-	if v.Yes {
+		result.ClusterID, result.OldClusterID, result.TokenFloor)
+	if v.SkipConfirmation {
 		c.out.err = nil // the recovery succeeded even if its output was not read
 	}
 	return nil
@@ -75,31 +75,31 @@ func (v *recoverCommand) Run(ctx context.Context, c *invocation) error {
 
 func (c *invocation) printRecoverySource(s raftnode.RecoverySource) {
 	written := "write time unknown"
-	if !s.Written.IsZero() {
+	if !s.LastEntryTime.IsZero() {
 		now := time.Now()
-		written = fmt.Sprintf("written %s (%s)", c.formatTime(s.Written, now), formatAgo(now.Sub(s.Written)))
+		written = fmt.Sprintf("written %s (%s)", c.formatTime(s.LastEntryTime, now), formatAgo(now.Sub(s.LastEntryTime)))
 	}
-	line := func(name, text string) { c.out.line("%-15s %s", name, text) }
+	line := func(name, text string) { c.out.printLine("%-15s %s", name, text) }
 	line("data directory", s.Dir)
-	line("node", s.ID)
+	line("node", s.NodeID)
 	line("cluster", s.ClusterID)
-	if len(s.Replaced) > 0 {
-		line("", "which has replaced "+strings.Join(s.Replaced, ", "))
+	if len(s.PreviousClusterIDs) > 0 {
+		line("", "which has replaced "+strings.Join(s.PreviousClusterIDs, ", "))
 	}
-	line("last entry", fmt.Sprintf("term %d, index %d, %s", s.Term, s.Index, written))
-	line("holds", fmt.Sprintf("%s, %s, %s, %s; last fencing token %d\n", plural(s.Counts.Leases, "lease"),
-		plural(s.Counts.LocksHeld, "held lock"), plural(s.Counts.ElectionsWithLeader, "led election"),
-		plural(s.Counts.Waiters, "waiter"), s.Token))
+	line("last entry", fmt.Sprintf("term %d, index %d, %s", s.LastTerm, s.LastIndex, written))
+	line("contents", fmt.Sprintf("%s, %s, %s, %s; last fencing token %d\n", formatCount(s.Counts.Leases, "lease"),
+		formatCount(s.Counts.LocksHeld, "held lock"), formatCount(s.Counts.ElectionsWithLeader, "led election"),
+		formatCount(s.Counts.Waiters, "waiter"), s.LastToken))
 	members := [][]string{{"MEMBER", "ROLE", "ADDRESS", "ID"}}
 	for _, m := range s.Members {
-		if m.ID == s.ID {
+		if m.ID == s.NodeID {
 			m.Name, m.Address = "this one", ""
 		}
 		members = append(members, []string{m.Name, string(m.Role), m.Address, m.ID})
 	}
-	c.out.table(members)
-	if s.Unfinished {
-		c.out.line("\nAn earlier recovery of this directory was interrupted; it will be resumed.")
+	c.out.printTable(members)
+	if s.RecoveryInterrupted {
+		c.out.printLine("\nAn earlier recovery of this directory was interrupted; it will be resumed.")
 	}
 }
 

@@ -14,10 +14,10 @@ import (
 )
 
 var survivorOfThree = raftnode.RecoverySource{
-	Dir: "/var/lib/sidelock", ID: "n_me", ClusterID: "cluster-a", Replaced: []string{"cluster-z"}, Term: 7, Index: 914,
-	Token:   48,
-	Written: time.Date(2026, 1, 5, 3, 12, 5, 0, time.UTC),
-	Members: []raftnode.Sidecar{{ID: "n_me", Role: raftnode.Voter}, {ID: "n_b", Name: "web-1", Address: "10.0.0.2:5626",
+	Dir: "/var/lib/sidelock", NodeID: "n_me", ClusterID: "cluster-a", PreviousClusterIDs: []string{"cluster-z"}, LastTerm: 7, LastIndex: 914,
+	LastToken:     48,
+	LastEntryTime: time.Date(2026, 1, 5, 3, 12, 5, 0, time.UTC),
+	Members: []raftnode.NodeInfo{{ID: "n_me", Role: raftnode.Voter}, {ID: "n_b", Name: "web-1", Address: "10.0.0.2:5626",
 		Role: raftnode.Voter}, {ID: "n_c", Role: raftnode.NonVoter}},
 	Counts: lease.Counts{Leases: 3, LocksHeld: 1, ElectionsWithLeader: 2},
 }
@@ -59,13 +59,13 @@ func recoverFrom(t *testing.T, s raftnode.RecoverySource, terminal bool, typed s
 				return raftnode.RecoveryResult{}, r.err
 			}
 			r.proceeded = true
-			return raftnode.RecoveryResult{ClusterID: "cluster-b", Replaced: "cluster-a", Token: 4711}, nil
+			return raftnode.RecoveryResult{ClusterID: "cluster-b", OldClusterID: "cluster-a", TokenFloor: 4711}, nil
 		}},
 		env:   newEnvironment([]string{"HOME=/h"}),
-		host:  hostEnv{isTerminal: func(w io.Writer) bool { return terminal && w == in }, zone: time.UTC},
-		stdin: in, stdout: &stdout, stderr: &stderr, signals: make(chan os.Signal), exit: func(int) {},
+		host:  hostEnv{isTerminal: func(w io.Writer) bool { return terminal && w == in }, timeZone: time.UTC},
+		stdin: in, stdout: &stdout, stderr: &stderr, shutdownSignals: make(chan os.Signal), exit: func(int) {},
 	}
-	r.code = run(append([]string{"recover"}, args...), c)
+	r.code = runCommandLine(append([]string{"recover"}, args...), c)
 	r.stdout, r.stderr = stdout.String(), stderr.String()
 	return r
 }
@@ -123,9 +123,9 @@ func TestRecoverShow_ChangesNothing(t *testing.T) {
 
 func TestRecoverShow_NothingToRecover_ShowsContent(t *testing.T) {
 	s := survivorOfThree
-	s.Err = errors.New("it has lost nobody")
+	s.UnrecoverableErr = errors.New("no member is missing")
 	r := recoverFrom(t, s, false, "", "--show")
-	if r.code != ExitOK || !strings.Contains(r.stdout, "term 7, index 914") || !strings.Contains(r.stdout, "lost nobody") {
+	if r.code != ExitOK || !strings.Contains(r.stdout, "term 7, index 914") || !strings.Contains(r.stdout, "no member is missing") {
 		t.Errorf("--show: %+v", r)
 	}
 	if r = recoverFrom(t, s, false, "", "--yes"); r.proceeded || r.code != ExitFailed || strings.Contains(r.stdout, "WARNING") {
@@ -136,7 +136,7 @@ func TestRecoverShow_NothingToRecover_ShowsContent(t *testing.T) {
 // Following the advice given during an outage must not cause split brain.
 func TestRecover_SplitBrainRisk_RequiresOverride(t *testing.T) {
 	s := survivorOfThree
-	s.OtherCluster = "cluster-n"
+	s.CompetingClusterID = "cluster-n"
 	r := recoverFrom(t, s, false, "", "--yes")
 	if r.proceeded || r.code != ExitFailed || !strings.Contains(r.stderr, "cluster-n has replaced this one") {
 		t.Errorf("without --other-cluster-stopped: %+v", r)

@@ -18,8 +18,8 @@ type releaseCommand struct {
 	Name      string
 	Force     bool   `flag:"force" required:"" help:"Required, because this revokes the grants of other clients. To release your own, use the API with your lease ID."`
 	Kind      string `flag:"kind" placeholder:"KIND" enum:"lock,election" default:"lock" help:"Kind of resource: lock or election."`
-	Token     uint64 `flag:"token" placeholder:"T" help:"Fencing token of the grant. Required with NAME. Without it, only show the holders."`
-	Message   string `flag:"message" placeholder:"TEXT" help:"Reason, which is sent to the holder and recorded in the history. Without it, only show the holders."`
+	Token     uint64 `flag:"token" placeholder:"T" help:"Fencing token of the grant. Required with NAME. Without it, the command only lists the holders."`
+	Message   string `flag:"message" placeholder:"TEXT" help:"Reason, which is sent to the holder and recorded in the history. Without it, the command only lists the holders."`
 	Immediate bool   `flag:"immediate" help:"Free the lock immediately. Unsafe unless the holder is known to be dead."`
 	Prefix    string `flag:"prefix" placeholder:"TEXT" help:"Instead of NAME: revoke the grants of all names with this prefix."`
 	Owner     string `flag:"owner" placeholder:"OWNER" help:"Instead of NAME: revoke the grants of this owner, or of all processes of this host."`
@@ -27,8 +27,8 @@ type releaseCommand struct {
 	adminFlags
 }
 
-// Run force-releases the selected grants. If the reason is missing, or NAME is given without a token, it only lists
-// them.
+// Run force-releases the selected grants. If --message is missing, or NAME is given without --token, it only
+// lists them.
 func (l *releaseCommand) Run(ctx context.Context, c *invocation) error {
 	if !l.Force {
 		return c.flagError("force", "is required, because this revokes the grants of other clients")
@@ -45,35 +45,35 @@ func (l *releaseCommand) Run(ctx context.Context, c *invocation) error {
 	case err != nil:
 		return err
 	case len(grants) == 0:
-		return l.noSuchGrant()
+		return l.noSuchGrantError()
 	case l.Message == "" || l.Name != "" && l.Token == 0:
 		return l.dryRunError(grants)
 	}
 	released, longest, err := l.releaseAll(ctx, cl, grants)
 	switch {
 	case errors.Is(err, client.ErrOutcomeUnknown) && errors.Is(err, client.ErrStaleToken):
-		return unknownOutcome("no selected grant is active any more; this command revoked %d of %d, and possibly "+
-			"more, because a response was lost", released, len(grants))
+		return unknownOutcomeError("none of the selected grants is still active. This command revoked %d of %d; it may "+
+			"also have revoked others, but the responses were lost", released, len(grants))
 	case errors.Is(err, client.ErrOutcomeUnknown):
-		return unknownOutcome("%d of %d grants were revoked before an error: %s; repeat the command", released, len(grants),
-			c.explain(err))
+		return unknownOutcomeError("%d of %d grants were revoked before an error: %s; repeat the command", released, len(grants),
+			c.describeError(err))
 	case err != nil:
 		return fmt.Errorf("%d of %d grants were revoked before an error: %w; repeat the command", released, len(grants), err)
 	case released == 0:
-		return l.noSuchGrant()
+		return l.noSuchGrantError()
 	case longest == 0:
-		c.out.line("revoked %s; free now", plural(released, "grant"))
+		c.out.printLine("revoked %s; free now", formatCount(released, "grant"))
 		return nil
 	case l.Name != "":
-		c.out.line("%s, repeat with `--immediate`.", stopAdvice(grants[0].Holder))
+		c.out.printLine("%s, repeat with `--immediate`.", stopHolderAdvice(grants[0].Holder))
 	}
-	c.out.line("revoked %s; free when the holder releases it, in %s at the latest", plural(released, "grant"),
+	c.out.printLine("revoked %s; free when the holder releases it, in %s at the latest", formatCount(released, "grant"),
 		formatDuration(longest.Duration()))
 	return nil
 }
 
-func (l *releaseCommand) noSuchGrant() error {
-	return fmt.Errorf("nothing was done: there is no such grant; `sidelock %ss` shows who holds what", l.Kind)
+func (l *releaseCommand) noSuchGrantError() error {
+	return fmt.Errorf("nothing was done: there is no such grant; `sidelock %ss` lists the current holders", l.Kind)
 }
 
 // namedGrant is a grant together with the name of its resource.
@@ -91,18 +91,19 @@ func (l *releaseCommand) selectGrants(ctx context.Context, cl *admin.Admin) (sel
 		views, err = listResources(ctx, cl, kind, admin.ListOptions{Prefix: l.Prefix})
 	}
 	for _, e := range views {
-		if e.holderCount > len(e.Holders) && err == nil { // lists truncate the holders
+		if e.holderCount > len(e.Holders) && err == nil { // a list response includes only the first holders
 			e, err = getResource(ctx, cl, kind, e.Name)
 		}
 		for _, h := range e.Holders {
-			ofOwner := l.Owner == "" || l.Owner == h.Owner || l.Owner == hostOf(h.Owner)
-			alreadyForced := h.EndReason == "force_released" && !l.Immediate && l.Name == ""
-			if ofOwner && !alreadyForced && cmp.Or(l.Token, h.Token) == h.Token {
+			ofOwner := l.Owner == "" || l.Owner == h.Owner || l.Owner == hostOfOwner(h.Owner)
+			alreadyRevoked := h.EndReason == "force_released" && !l.Immediate && l.Name == ""
+			if ofOwner && !alreadyRevoked && cmp.Or(l.Token, h.Token) == h.Token {
 				selected = append(selected, namedGrant{e.Name, h})
 			}
 		}
 	}
-	if len(selected) == 0 && l.Token != 0 && l.Message != "" { // a single resource's holders may be truncated too
+	// Even the response for a single resource may omit some holders, so try a token that it does not list.
+	if len(selected) == 0 && l.Token != 0 && l.Message != "" {
 		selected = []namedGrant{{l.Name, api.Holder{Token: l.Token}}}
 	}
 	return selected, err
@@ -110,21 +111,24 @@ func (l *releaseCommand) selectGrants(ctx context.Context, cl *admin.Admin) (sel
 
 // dryRunError returns an error that lists the first few grants and the flags needed to release them.
 func (l *releaseCommand) dryRunError(grants []namedGrant) error {
-	text, add := fmt.Sprintf("nothing was done. This selects %s:", plural(len(grants), "grant")), "--message '…'"
+	text, add := fmt.Sprintf("nothing was done. This selects %s:", formatCount(len(grants), "grant")), "--message '…'"
 	for _, g := range grants[:min(len(grants), maxDetailRows)] {
 		text += "\n  " + sanitize(g.name+": "+describeHolder(client.KindLock, g.Holder))
 	}
 	if l.Name != "" {
 		add = fmt.Sprintf("--token %d %s", grants[0].Token, add)
 	}
-	return &exitError{code: ExitUsage, text: text + "\nTo release it add: " + add}
+	return &exitError{code: ExitUsage, message: text + "\nTo release, repeat the command with: " + add}
 }
 
-// stopAdvice explains how to stop a holder that may still be running. It never suggests killing a `sidelock run`
-// process, which is busy terminating its command; the command would otherwise survive it.
-func stopAdvice(h api.Holder) string {
+// stopHolderAdvice returns advice on how to stop a force-released holder that may still be running. The text ends with
+// a condition, and the caller completes the sentence.
+//
+// It never suggests killing a `sidelock run` process. That process is already terminating its command, and the
+// command's processes could survive if it were killed.
+func stopHolderAdvice(h api.Holder) string {
 	process := processOwnerPattern.FindStringSubmatch(h.Owner)
-	switch command := h.Metadata[commandKey]; {
+	switch command := h.Metadata[commandMetadataKey]; {
 	case command != "":
 		return fmt.Sprintf("sidelock is terminating %s of %s; wait for it. Do not kill sidelock, or the job will "+
 			"overlap with the next one. If its machine is certainly dead", sanitize(command), sanitize(h.Owner))
@@ -135,9 +139,15 @@ func stopAdvice(h api.Holder) string {
 	return "The job may still be running: stop it. If it is certainly dead"
 }
 
-// releaseAll force-releases grants concurrently. It returns how many it released and the longest time until one of
-// the resources becomes free. Grants that were already gone are not counted. If this command may itself have released
-// such a grant, the error matches both ErrStaleToken and ErrOutcomeUnknown.
+// maxConcurrentReleases is how many force-release requests the command has in flight at a time.
+const maxConcurrentReleases = 32
+
+// releaseAll force-releases grants concurrently. It returns how many it released, and how long it can take until
+// all of their resources are free.
+//
+// A grant that no longer exists is not counted and is normally not an error. But if a response was lost, an
+// earlier attempt of this command may have released the grant. The error then matches both ErrStaleToken and
+// ErrOutcomeUnknown.
 func (l *releaseCommand) releaseAll(ctx context.Context, cl *admin.Admin, grants []namedGrant) (released int,
 	longest api.Milliseconds, failed error) {
 	ctx, cancel := context.WithCancelCause(ctx)

@@ -29,7 +29,7 @@ func TestRelease_NoToken_OnlyListsGrants(t *testing.T) {
 	s.on("GET /v1/locks/report", 200, reportInLockDelay)
 	out = invokeOn(t, s, ExitUsage, "release", "--force", "report", "--data-dir", dir)
 	mustContain(t, out.stderr, "\n  report: unavailable for another 9m59s after a forced release of n1 (token 9)",
-		"To release it add: --token 9 --message")
+		"repeat the command with: --token 9 --message")
 	out = invokeOn(t, s, ExitFailed, "release", "--force", "idle", "--data-dir", dir)
 	mustContain(t, out.stderr, "nothing was done: there is no such grant; `sidelock locks` shows")
 	for _, asked := range s.requests() {
@@ -71,7 +71,7 @@ func TestRelease_UsesAdminSocket(t *testing.T) {
 // A response lists only the first holders.
 func TestRelease_HolderNotListed_ReleasesByToken(t *testing.T) {
 	s, dir := newAdminSidecar(t)
-	s.on("DELETE /v1/locks/nightly/holders/1042", 200, forcedResponse("web-9", 0))
+	s.on("DELETE /v1/locks/nightly/holders/1042", 200, forceReleaseResponse("web-9", 0))
 	args := []string{"release", "nightly", "--token", "1042", "--message", "stuck", "--data-dir", dir}
 	wantText(t, invokeOn(t, s, ExitOK, append(args, "--force")...).stdout, "revoked 1 grant; free now")
 	invokeOn(t, s, ExitUsage, append(args, "--force=false")...)
@@ -93,7 +93,7 @@ func TestRelease_HolderIsProcess_SuggestsKill(t *testing.T) {
 		"web-2:30728; rm -rf /tmp": "stop it",
 	} {
 		want := "The job may still be running: " + how + ". If it is certainly dead"
-		if got := stopAdvice(api.Holder{Owner: owner, Metadata: map[string]string{"job": "report"}}); got != want {
+		if got := stopHolderAdvice(api.Holder{Owner: owner, Metadata: map[string]string{"job": "report"}}); got != want {
 			t.Errorf("%s: got %q, want %q", owner, got, want)
 		}
 	}
@@ -103,14 +103,14 @@ func TestRelease_HolderIsProcess_SuggestsKill(t *testing.T) {
 func TestRelease_HolderIsSidelockRun_DoesNotSuggestKill(t *testing.T) {
 	s, dir := newAdminSidecar(t)
 	s.on("GET /v1/locks/nightly", 200, strings.Replace(nightlyHeld, `"job":"report"`, `"command":"job.sh"`, 1))
-	s.on("DELETE /v1/locks/nightly/holders/42", 200, forcedResponse("web-0:30728", 8000))
+	s.on("DELETE /v1/locks/nightly/holders/42", 200, forceReleaseResponse("web-0:30728", 8000))
 	out := invokeOn(t, s, ExitOK, "release", "--force", "nightly", "--token", "42", "--message", "stuck", "--data-dir", dir)
 	mustContain(t, out.stdout, "sidelock is terminating job.sh of web-0; wait for it. Do not kill sidelock")
 	mustNotContain(t, out.stdout, "kill -9")
 }
 
-// forcedResponse returns the response to a forced release.
-func forcedResponse(owner string, freeIn int) string {
+// forceReleaseResponse returns the response to a forced release.
+func forceReleaseResponse(owner string, freeIn int) string {
 	return fmt.Sprintf(`{"name":"nightly","state":"force_released","owner":%q,"token":42,"free_in_ms":%d}`, owner, freeIn)
 }
 
@@ -149,7 +149,7 @@ func newSidecarWithManyLocks(t *testing.T) (*fakeSidecar, string) {
 		name, owner := fmt.Sprint("web.", i), fmt.Sprint("web-1:", 70+i%2)
 		locks = append(locks, fmt.Sprintf(`{"name":%q,"state":"held","holders":[%s],"holder_count":1,"queue_length":%d}`, name,
 			holder(owner, 100+i), i))
-		s.on(fmt.Sprintf("DELETE /v1/locks/%s/holders/%d", name, 100+i), 200, forcedResponse(owner, i*1000))
+		s.on(fmt.Sprintf("DELETE /v1/locks/%s/holders/%d", name, 100+i), 200, forceReleaseResponse(owner, i*1000))
 	}
 	two := holder("report", 200) + "," + holder("web-1:70", 201)
 	locks = append(locks, `{"name":"web.shared","state":"held","holders":[`+holder("report", 200)+`],"holder_count":2}`,
@@ -171,7 +171,7 @@ func TestRelease_ByPrefixAndOwner_ReleasesMatches(t *testing.T) {
 	s, dir := newSidecarWithManyLocks(t)
 	selected := []string{"release", "--force", "--prefix", "web.", "--owner", "web-1", "--data-dir", dir}
 	out := invokeOn(t, s, ExitUsage, selected...)
-	mustContain(t, out.stderr, "nothing was done. This selects 13 grants:\n  web.0: held by web-1:70", "add: --message")
+	mustContain(t, out.stderr, "nothing was done. This selects 13 grants:\n  web.0: held by web-1:70", "repeat the command with: --message")
 	for _, asked := range s.requests() {
 		if !strings.HasPrefix(asked, "GET ") {
 			t.Errorf("asked %s", asked)

@@ -32,16 +32,16 @@ func (v *removeCommand) Run(ctx context.Context, c *invocation) error {
 	found := slices.DeleteFunc(cluster.Members, func(m api.Member) bool { return m.ID != v.Name && m.Name != v.Name })
 	if len(found) != 1 {
 		return fmt.Errorf("nothing was done: the cluster has %s named %s; `sidelock members` shows names and IDs",
-			plural(len(found), "member"), v.Name)
+			formatCount(len(found), "member"), v.Name)
 	}
 	_, err = cl.RemoveMember(ctx, found[0].ID)
 	switch {
 	case errors.Is(err, client.ErrOutcomeUnknown):
-		return unknownOutcome("%s; `sidelock members` shows whether it was removed", errorText(err))
+		return unknownOutcomeError("%s; `sidelock members` shows whether it was removed", errorText(err))
 	case err != nil:
-		return errors.New("nothing was done: " + c.explain(err))
+		return errors.New("nothing was done: " + c.describeError(err))
 	}
-	c.out.line("%s (%s) was removed from the cluster. If still running, it is now a proxy and may rejoin after "+
-		"a minute or a restart, so stop it.", sanitize(displayName(found[0].MemberRef)), sanitize(found[0].ID))
+	c.out.printLine("%s (%s) was removed from the cluster. If still running, it is now a proxy and may rejoin after "+
+		"a minute or a restart, so stop it.", sanitize(memberDisplayName(found[0].MemberRef)), sanitize(found[0].ID))
 	return nil
 }

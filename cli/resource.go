@@ -12,8 +12,8 @@ import (
 type resourceView struct {
 	api.Lock
 	kind        client.Kind
-	value       string // the leader's value
-	holderCount int    // may exceed len(Holders), which lists truncate
+	leaderValue string // the leader's value
+	holderCount int    // may exceed len(Holders), because list responses omit some holders
 	waiterCount int
 	response    any // the original API response, for --output json
 }
@@ -27,7 +27,7 @@ func electionView(e api.Election) *resourceView {
 	view := &resourceView{kind: client.KindElection, response: e, waiterCount: max(orZero(e.CandidateCount), len(e.Candidates)),
 		Lock: api.Lock{Name: e.Name, State: "free", Index: e.Index, Staleness: e.Staleness}}
 	if l := e.Leader; l != nil {
-		view.State, view.value, view.holderCount = "led", l.Value, 1
+		view.State, view.leaderValue, view.holderCount = "led", l.Value, 1
 		view.Holders = []api.Holder{{Owner: l.Owner, Token: l.Token, HeldFor: l.HeldFor, ExpiresIn: l.ExpiresIn,
 			Metadata: l.Metadata, GrantInfo: &l.GrantInfo, EndReason: l.EndReason}}
 	}

@@ -12,15 +12,19 @@ import (
 	"github.com/sidelock/sidelock/lease"
 )
 
-// roundVar names the variable that holds the round of a command run with --once-per or --round.
-const roundVar = envPrefix + "ROUND"
+// roundEnvVar names the variable that holds the round of a command run with --once-per or --round.
+const roundEnvVar = envPrefix + "ROUND"
 
-// chooseRound validates --once-per, --round and --max-attempts, and determines the round that this invocation belongs to.
+// maxDefaultRoundTTL is the upper bound on the TTL that a round gets if --ttl is not set.
+const maxDefaultRoundTTL = 5 * time.Minute
+
+// chooseRound validates --once-per, --round and --max-attempts, and sets r.round to the round that this
+// invocation belongs to. For a round, it also raises the default TTL.
 func (r *runCommand) chooseRound(c *invocation, now time.Time) error {
 	flag := "round"
 	switch {
 	case r.OncePer != "" && r.Round != "":
-		return c.flagError("round", "contradicts --once-per, which names the round itself")
+		return c.flagError("round", "contradicts --once-per, which derives the name of the round from its schedule")
 	case r.OncePer != "":
 		flag = "once-per"
 		times, err := parseSchedule(r.OncePer)
@@ -33,34 +37,34 @@ func (r *runCommand) chooseRound(c *invocation, now time.Time) error {
 		}
 		r.round = times.roundAt(now)
 	case r.Round != "":
-		if f := lease.ValidateRound(r.Round); f != nil {
+		if f := lease.ValidateRoundName(r.Round); f != nil {
 			return c.flagError(flag, "%s", f.Detail)
 		}
 		r.round.name = r.Round
-	case c.isSet("max-attempts"):
+	case c.isFlagSet("max-attempts"):
 		return c.flagError("max-attempts", "requires --once-per or --round")
 	default:
 		return nil
 	}
 	for _, other := range []string{"shared", "limit"} {
-		if c.isSet(other) {
+		if c.isFlagSet(other) {
 			return c.flagError(flag, "contradicts --%s", other)
 		}
 	}
-	if !c.isSet("ttl") { // a longer TTL lets the job survive a sidecar restart
+	if !c.isFlagSet("ttl") { // a longer TTL lets the job survive a sidecar restart
 		longest := maxDefaultRoundTTL
-		if r.round.length > 0 {
-			longest = min(maxDefaultRoundTTL, r.round.length/10)
+		if r.round.period > 0 {
+			longest = min(maxDefaultRoundTTL, r.round.period/10)
 		}
 		r.TTL = max(r.TTL, longest)
 	}
-	return checkRange(c, "max-attempts", r.MaxAttempts, 1, lease.MaxRuns)
+	return validateRange(c, "max-attempts", r.MaxAttempts, 1, lease.MaxRoundAttempts)
 }
 
 // maxWait returns how long to wait for the lock, or 0 for no limit. A round waits until shortly before the next one
 // is due.
 func (r *runCommand) maxWait(now time.Time) time.Duration {
-	if r.round.next.IsZero() {
+	if r.round.nextDueAt.IsZero() {
 		return r.Wait
 	}
 	left := r.round.waitDeadline(now).Sub(now)
@@ -70,68 +74,73 @@ func (r *runCommand) maxWait(now time.Time) time.Duration {
 	return left
 }
 
-// warnScheduleMismatch warns if the crontab entry seems to have a different schedule than --once-per. Each run then
-// starts shortly before the end of its round, and the next run is rejected.
+// warnScheduleMismatch warns if this invocation starts shortly before the next round is due. That suggests that
+// the crontab entry has a different schedule than --once-per. With mismatched schedules, two invocations can fall
+// into the same round, and the second one is then rejected.
 func (r *runCommand) warnScheduleMismatch(h *holdRunner, now time.Time) {
-	if next := r.round.next; !next.IsZero() && r.round.startsSuspiciouslyLate(now) {
-		h.progress.print("warning: starts %s before %s: does the crontab schedule differ from --once-per?",
-			formatDuration(next.Sub(now).Round(time.Second)), h.c.formatClock(next))
+	if next := r.round.nextDueAt; !next.IsZero() && r.round.startsSuspiciouslyLate(now) {
+		h.progress.print("warning: this job started only %s before the next round is due at %s; "+
+			"check that --once-per has the same schedule as the crontab entry",
+			formatDuration(next.Sub(now).Round(time.Second)), h.invocation.formatTimeOfDay(next))
 	}
 }
 
-// formatClock formats t as hours and minutes.
-func (c *invocation) formatClock(t time.Time) string { return t.In(c.host.zone).Format("15:04") }
+// formatTimeOfDay formats t as hours and minutes.
+func (c *invocation) formatTimeOfDay(t time.Time) string {
+	return t.In(c.host.timeZone).Format("15:04")
+}
 
 // latestRound returns the lock's running or most recent round, or nil if it is unknown.
 func (h *holdRunner) latestRound() *api.Round {
-	return h.lookup(context.Background(), h.names[0]).Round
+	return h.lookupResource(context.Background(), h.names[0]).Round
 }
 
-// ownerHost returns the host part of a host:PID owner, sanitized for printing.
-func ownerHost(owner string) string { return sanitize(hostOf(owner)) }
+// printableOwnerHost returns the host part of a host:PID owner, sanitized for printing.
+func printableOwnerHost(owner string) string { return sanitize(hostOfOwner(owner)) }
 
-// skippedRoundError returns the result for a round that this invocation does not run, which is nil if the round is
-// already done. err is the reason why the lock was not acquired. The message is a single line because cron mails it.
+// skippedRoundError returns the command's result when it did not acquire the lock for its round, for the reason
+// err. If the round has already succeeded elsewhere, it prints that and returns nil. Otherwise it returns an
+// error with the exit code. Either message is a single line, because cron mails it.
 func (r *runCommand) skippedRoundError(h *holdRunner, err error) error {
-	latest, interactive := h.latestRound(), h.c.host.isTerminal(h.c.stderr)
-	text, code := r.describeRoundOutcome(err, cmp.Or(latest, &api.Round{}), h.c.formatClock)
+	latest, interactive := h.latestRound(), h.invocation.host.isTerminal(h.invocation.stderr)
+	text, code := r.describeRoundOutcome(err, cmp.Or(latest, &api.Round{}), h.invocation.formatTimeOfDay)
 	if code == ExitFailed {
-		text += ": " + h.c.explain(err)
+		text += ": " + h.invocation.describeError(err)
 	}
 	if code == ExitOK && interactive {
 		text += ". To run it anyway, omit --once-per"
 	}
-	text = fmt.Sprintf("%s: %s %s", r.Names[0], sanitize(r.round.name), text)
+	text = fmt.Sprintf("%s: %s %s", r.LockNames[0], sanitize(r.round.name), text)
 	if code == ExitOK {
 		h.progress.print("%s", text)
 		return nil
 	}
-	return &exitError{code: code, text: text}
+	return &exitError{code: code, message: text}
 }
 
 // describeRoundOutcome describes what happened to this invocation's round and returns the matching exit code. latest
 // is the lock's running or most recent round.
 func (r *runCommand) describeRoundOutcome(err error, latest *api.Round, clock func(time.Time) string) (text string, code int) {
-	where, same := ownerHost(latest.Owner), latest.Name == r.round.name
+	where, same := printableOwnerHost(latest.Owner), latest.Name == r.round.name
 	switch {
 	case same && latest.State == "done": // it may have finished just after the wait
 		return fmt.Sprintf("is done (%s, %s)", where, clock(latest.StartedAt.Add(latest.Duration.Duration()))), ExitOK
 	case errors.Is(err, client.ErrRoundDone):
 		return "is done", ExitOK
 	case errors.Is(err, client.ErrRoundFailed) && same && latest.State == "lost":
-		return fmt.Sprintf("started on %s but did not finish", where), ExitHeld
+		return fmt.Sprintf("started on %s but did not finish", where), ExitLockHeld
 	case errors.Is(err, client.ErrRoundFailed) && same:
-		return fmt.Sprintf("failed on %s (exit code %d) and will not be retried", where, orZero(latest.ExitCode)), ExitHeld
+		return fmt.Sprintf("failed on %s (exit code %d) and will not be retried", where, orZero(latest.ExitCode)), ExitLockHeld
 	case errors.Is(err, client.ErrRoundFailed):
-		return "failed and will not be retried", ExitHeld
+		return "failed and will not be retried", ExitLockHeld
 	case !errors.Is(err, client.ErrHeld):
 		return "was not run on this machine", ExitFailed
 	case same && latest.State == "running" && r.NoWait:
-		return "is running on " + where, ExitHeld
+		return "is running on " + where, ExitLockHeld
 	case same && latest.State == "running":
-		return fmt.Sprintf("is still running on %s; the next round is due", where), ExitHeld
+		return fmt.Sprintf("is still running on %s; the next round is due", where), ExitLockHeld
 	case latest.State == "running":
-		return fmt.Sprintf("was skipped: %s is still running %s", where, sanitize(latest.Name)), ExitHeld
+		return fmt.Sprintf("was skipped: %s is still running %s", where, sanitize(latest.Name)), ExitLockHeld
 	}
-	return "was skipped: the lock is held", ExitHeld
+	return "was skipped: the lock is held", ExitLockHeld
 }

@@ -28,13 +28,13 @@ func TestRound_NotRunHere_DescribesOutcome(t *testing.T) {
 	}{
 		{client.ErrRoundDone, last(mine, "done", new(0)), false, "is done (web-0, 03:12)", ExitOK},
 		{client.ErrRoundDone, last("2026-12-23T03:00", "running", nil), false, "is done", ExitOK},
-		{client.ErrRoundFailed, last(mine, "failed", &three), false, "failed on web-0 (exit code 3) and will not be retried", ExitHeld},
-		{client.ErrRoundFailed, last(mine, "lost", nil), false, "started on web-0 but did not finish", ExitHeld},
-		{client.ErrRoundFailed, api.Round{}, false, "failed and will not be retried", ExitHeld},
-		{client.ErrHeld, last(mine, "running", nil), false, "is still running on web-0; the next round is due", ExitHeld},
-		{client.ErrHeld, last(mine, "running", nil), true, "is running on web-0", ExitHeld},
-		{client.ErrHeld, last("2026-12-21T03:00", "running", nil), false, "was skipped: web-0 is still running 2026-12-21T03:00", ExitHeld},
-		{client.ErrHeld, last("2026-12-21T03:00", "done", new(0)), false, "was skipped: the lock is held", ExitHeld},
+		{client.ErrRoundFailed, last(mine, "failed", &three), false, "failed on web-0 (exit code 3) and will not be retried", ExitLockHeld},
+		{client.ErrRoundFailed, last(mine, "lost", nil), false, "started on web-0 but did not finish", ExitLockHeld},
+		{client.ErrRoundFailed, api.Round{}, false, "failed and will not be retried", ExitLockHeld},
+		{client.ErrHeld, last(mine, "running", nil), false, "is still running on web-0; the next round is due", ExitLockHeld},
+		{client.ErrHeld, last(mine, "running", nil), true, "is running on web-0", ExitLockHeld},
+		{client.ErrHeld, last("2026-12-21T03:00", "running", nil), false, "was skipped: web-0 is still running 2026-12-21T03:00", ExitLockHeld},
+		{client.ErrHeld, last("2026-12-21T03:00", "done", new(0)), false, "was skipped: the lock is held", ExitLockHeld},
 		{client.ErrHeld, last(mine, "done", new(0)), false, "is done (web-0, 03:12)", ExitOK}, // finished just as the wait expired
 		{client.ErrUnavailable, api.Round{}, false, "was not run on this machine", ExitFailed},
 	} {
@@ -48,7 +48,7 @@ func TestRound_NotRunHere_DescribesOutcome(t *testing.T) {
 func TestOwnerHost_StripsPID(t *testing.T) {
 	for owner, want := range map[string]string{"web-0:4711": "web-0", "nightly report": "nightly report", "a:b": "a:b", ":1": ":1",
 		"red\x1b": "red\uFFFD"} {
-		if got := ownerHost(owner); got != want {
+		if got := printableOwnerHost(owner); got != want {
 			t.Errorf("%q: %q", owner, got)
 		}
 	}
@@ -56,15 +56,15 @@ func TestOwnerHost_StripsPID(t *testing.T) {
 
 func TestProgress_RoundWaitsForQuorum_ReportsOnce(t *testing.T) {
 	log := newOutputBuffer()
-	m := newProgressReporter(&invocation{name: "sidelock run", stderr: log}, func(error) { t.Error("given up") })
+	m := newProgressReporter(&invocation{commandPath: "sidelock run", stderr: log}, func(error) { t.Error("given up") })
 	m.sidecarTimeout = time.Hour
 	m.setWaitDeadline("02:59")
 	for range 3 {
 		m.reportFailure(&client.Error{Status: 503, Code: api.CodeNoQuorum})
 	}
-	m.reportFailure(errors.New("no sidecar answers"))
+	m.reportFailure(errors.New("no sidecar responds"))
 	m.out.flush()
-	want := "sidelock run: no quorum; waiting until 02:59\nsidelock run: no sidecar answers; waiting until 02:59\n"
+	want := "sidelock run: no quorum; waiting until 02:59\nsidelock run: no sidecar responds; waiting until 02:59\n"
 	if got := log.String(); got != want {
 		t.Errorf("got %q, want %q", got, want)
 	}
@@ -135,7 +135,7 @@ func TestRunOncePer_LostWhileJobRuns_OmitsExitCode(t *testing.T) {
 		t.Errorf("released with %v", d.form)
 	}
 	close(d.proceed)
-	p.wantExit(ExitLost)
+	p.wantExit(ExitLockLost)
 }
 
 func TestRunOncePer_SignalDuringOutage_CancelsRelease(t *testing.T) {

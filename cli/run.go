@@ -14,11 +14,11 @@ import (
 
 // runCommand implements `sidelock run NAME… -- CMD…`.
 type runCommand struct {
-	Names       []string      // the locks, which are acquired atomically
+	LockNames   []string      // the locks, which are acquired atomically
 	Wait        time.Duration `flag:"wait" placeholder:"TIME" help:"Maximum time to wait for the lock. Default: no limit."`
 	NoWait      bool          `flag:"no-wait" help:"Do not wait: exit with 75 if the lock is held."`
 	Shared      bool          `flag:"shared" help:"Hold the lock together with other shared holders."`
-	Limit       int           `flag:"limit" placeholder:"N" help:"Maximum number of holders, including this one. Default: 1."`
+	MaxHolders  int           `flag:"limit" placeholder:"N" help:"Maximum number of holders, including this one. Default: 1."`
 	OncePer     string        `flag:"once-per" placeholder:"'0 3 * * *'" help:"Run CMD once per scheduled time, even if cron starts it on several machines. Use the same schedule as the crontab entry: five fields, or an alias such as @daily. Raises the default --ttl to at most 5m."`
 	Round       string        `flag:"round" placeholder:"NAME" help:"Run CMD once for this name, such as 2026-12-22. For schedulers other than cron."`
 	MaxAttempts int           `flag:"max-attempts" placeholder:"N" default:"1" help:"Maximum number of attempts per round, across all machines."`
@@ -57,90 +57,90 @@ use sudo sidelock run …, not sidelock run … sudo. If sidelock is killed with
 SIGKILL, the lock is released immediately. CMD is then killed only on Linux, and
 its child processes keep running.`
 
-func (r *runCommand) setArguments(args []string) { r.Names = args }
+func (r *runCommand) setArguments(args []string) { r.LockNames = args }
 
 // Run holds the lock while the command runs.
 func (r *runCommand) Run(c *invocation) error {
-	if err := r.check(c); err != nil {
+	if err := r.validate(c); err != nil {
 		return err
 	}
-	now, options := time.Now(), client.LockOptions{Limit: r.Limit}
+	now, options := time.Now(), client.LockOptions{Limit: r.MaxHolders}
 	if r.Shared {
 		options.Limit = client.NoLimit
 	}
 	if r.round.name != "" {
 		options.Round, options.MaxAttempts = r.round.name, r.MaxAttempts
 	}
-	if !r.round.next.IsZero() {
-		options.NextRunIn = r.round.next.Sub(now)
+	if !r.round.nextDueAt.IsZero() {
+		options.NextRunIn = r.round.nextDueAt.Sub(now)
 	}
-	h, err := r.prepare(c, client.KindLock, r.Names, options)
+	h, err := r.newHoldRunner(c, client.KindLock, r.LockNames, options)
 	if err != nil {
 		return err
 	}
 	defer h.progress.out.flush()
 	maxWait := r.maxWait(now)
 	h.progress.sidecarTimeout = max(sidecarWaitTimeout, maxWait) // --wait 10m also waits for a sidecar that starts late
-	if !r.round.next.IsZero() {
+	if !r.round.nextDueAt.IsZero() {
 		h.roundDeadline = r.round.waitDeadline(now)
-		h.progress.setWaitDeadline(c.formatClock(now.Add(maxWait)))
+		h.progress.setWaitDeadline(c.formatTimeOfDay(now.Add(maxWait)))
 	}
 	r.warnScheduleMismatch(h, now)
 	lock, err := h.acquire(func(ctx context.Context) (grant, error) {
-		if r.NoWait || c.isSet("wait") && r.Wait == 0 {
-			if len(r.Names) > 1 {
-				return h.client.TryLockAll(ctx, r.Names, h.holdOptions())
+		if r.NoWait || c.isFlagSet("wait") && r.Wait == 0 {
+			if len(r.LockNames) > 1 {
+				return h.client.TryLockAll(ctx, r.LockNames, h.leaseOptions())
 			}
-			return h.client.TryLock(ctx, r.Names[0], h.options)
+			return h.client.TryLock(ctx, r.LockNames[0], h.options)
 		}
 		if maxWait > 0 {
 			var cancel context.CancelFunc
 			ctx, cancel = context.WithTimeoutCause(ctx, maxWait, waitTimeoutError(maxWait))
 			defer cancel()
 		}
-		if len(r.Names) > 1 {
-			return h.client.LockAll(ctx, r.Names, h.holdOptions())
+		if len(r.LockNames) > 1 {
+			return h.client.LockAll(ctx, r.LockNames, h.leaseOptions())
 		}
-		return h.client.Lock(ctx, r.Names[0], h.options)
+		return h.client.Lock(ctx, r.LockNames[0], h.options)
 	})
 	if err != nil {
 		return r.acquireError(h, err)
 	}
 	h.progress.setWaitDeadline("")
-	v, err := h.run(lock)
+	v, err := h.runAndRelease(lock)
 	switch {
 	case err != nil:
 		return err
-	case v.lost != nil:
-		return r.lostError(v, h.command.name())
+	case v.lossCause != nil:
+		return r.lockLostError(v, h.command.name())
 	}
-	return exitWith(v.status.code)
+	return silentExitError(v.status.code)
 }
 
-// check returns an error if the flags contradict each other or are out of range.
-func (r *runCommand) check(c *invocation) error {
+// validate returns an error if the flags contradict each other or are out of range.
+func (r *runCommand) validate(c *invocation) error {
 	for _, flag := range []string{"once-per", "round", "limit", "shared"} {
-		if len(r.Names) > 1 && c.isSet(flag) {
+		if len(r.LockNames) > 1 && c.isFlagSet(flag) {
 			return c.flagError(flag, "cannot be used with multiple locks")
 		}
 	}
 	switch {
-	case len(r.Names) > lease.MaxMultiLock:
-		return usageError(fmt.Sprintf("got %d lock names; at most %d can be acquired together", len(r.Names), lease.MaxMultiLock))
-	case r.NoWait && c.isSet("wait"):
+	case len(r.LockNames) > lease.MaxLocksPerAcquire:
+		return usageError(fmt.Sprintf("got %d lock names; at most %d can be acquired together", len(r.LockNames), lease.MaxLocksPerAcquire))
+	case r.NoWait && c.isFlagSet("wait"):
 		return c.flagError("no-wait", "contradicts --wait")
-	case r.Shared && c.isSet("limit"):
+	case r.Shared && c.isFlagSet("limit"):
 		return c.flagError("limit", "contradicts --shared, which has no limit")
-	case c.isSet("limit"):
-		if err := checkRange(c, "limit", r.Limit, 1, lease.MaxHolders); err != nil {
+	case c.isFlagSet("limit"):
+		if err := validateRange(c, "limit", r.MaxHolders, 1, lease.MaxHolders); err != nil {
 			return err
 		}
 	}
 	return errors.Join(
 		r.chooseRound(c, time.Now()),
-		checkRange(c, "wait", r.Wait, 0, lease.MaxWait),
-		r.holdFlags.check(c),
-		c.requireCommand(),
+		validateRange(c, "wait", r.Wait, 0, lease.MaxWait),
+		r.holdFlags.validate(c),
+		c.requireChildCommand(),
 	)
 }
 
@@ -164,28 +164,28 @@ func (r *runCommand) acquireError(h *holdRunner, err error) error {
 	if r.Wait > 0 {
 		text += fmt.Sprintf("; waited %s", formatDuration(r.Wait))
 	}
-	return &exitError{code: ExitHeld, text: sanitize(text)}
+	return &exitError{code: ExitLockHeld, message: sanitize(text)}
 }
 
-// lostError returns the error for a run whose lock was lost. If the command was started, the supervisor has already
-// printed the reason.
-func (r *runCommand) lostError(v runResult, command string) error {
-	what := fmt.Sprintf("lock %s was lost while %s ran; it %s, and its work may be incomplete", strings.Join(r.Names, ","),
+// lockLostError returns the error for a run whose lock was lost. It includes the reason for the loss only if the
+// command never started, because the supervisor has otherwise printed the reason already.
+func (r *runCommand) lockLostError(v runResult, command string) error {
+	what := fmt.Sprintf("lock %s was lost while %s ran; it %s, and its work may be incomplete", strings.Join(r.LockNames, ","),
 		command, v.status.describe())
-	if !v.started {
-		what = fmt.Sprintf("%s; it was lost before %s was started", describeLoss(v.lost), command)
+	if !v.commandStarted {
+		what = fmt.Sprintf("%s; it was lost before %s was started", describeLoss(v.lossCause), command)
 	}
 	again := "run it again once that is fixed"
-	if r.round.name != "" && v.started { // rerunning the same command would find the round lost
+	if r.round.name != "" && v.commandStarted { // rerunning the same command would find the round lost
 		again += ", without --once-per and --round"
 	}
-	return &exitError{code: ExitLost,
-		text: fmt.Sprintf("%s. `sidelock show %s` shows why; %s", what, r.Names[0], again)}
+	return &exitError{code: ExitLockLost,
+		message: fmt.Sprintf("%s. `sidelock show %s` shows why; %s", what, r.LockNames[0], again)}
 }
 
-// requireCommand returns an error if no command follows --.
-func (c *invocation) requireCommand() error {
-	if len(c.command) == 0 || c.command[0] == "" {
+// requireChildCommand returns an error if no command follows --.
+func (c *invocation) requireChildCommand() error {
+	if len(c.childArgs) == 0 || c.childArgs[0] == "" {
 		return errMissingCommand
 	}
 	return nil

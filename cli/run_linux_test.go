@@ -201,7 +201,7 @@ func TestRun_LockLostWhileSuspended_DoesNotResumeCommand(t *testing.T) {
 	t.Parallel()
 	// If the command were resumed, it would print a line on SIGTERM.
 	s, p, keyboard, h := runOnTerminal(t, 3*time.Second,
-		append([]string{"--kill-after", "100ms"}, shellArgs("trap 'echo went on' TERM; echo ready; while :; do sleep 0.1; done")...))
+		append([]string{"--kill-after", "100ms"}, shellArgs("trap 'echo continued' TERM; echo ready; while :; do sleep 0.1; done")...))
 	p.out.await(t, "ready")
 	typeKeys(t, keyboard, ctrlZ)
 	awaitState(t, p.programPID(), 'T')
@@ -210,8 +210,8 @@ func TestRun_LockLostWhileSuspended_DoesNotResumeCommand(t *testing.T) {
 	p.signal(syscall.SIGCONT)
 	p.awaitCommandDead()
 	expectRelease(t, s, h, p)
-	p.wantExit(ExitLost)
-	if strings.Contains(p.out.String(), "went on") {
+	p.wantExit(ExitLockLost)
+	if strings.Contains(p.out.String(), "continued") {
 		t.Errorf("command continued to run:\n%s", p.out)
 	}
 }
@@ -234,7 +234,7 @@ func TestRun_EscapedProcess_IsKilledBeforeRelease(t *testing.T) {
 		t.Errorf("the work lived %s longer than the lock", late)
 	}
 	close(d.proceed)
-	p.wantExit(ExitLost)
+	p.wantExit(ExitLockLost)
 }
 
 func TestRun_ProcessInOwnSession_IsLeftAlone(t *testing.T) {
@@ -361,11 +361,11 @@ func TestRun_CtrlZWithoutShell_Resumes(t *testing.T) {
 	t.Parallel()
 	s := newFakeSidecar(t)
 	p, keyboard := startOnTerminal(t, s, append([]string{"run", "nightly", "--ttl", longTTL.String()},
-		shellArgs(`trap 'echo went on' CONT; echo ready; while :; do sleep 0.1; [ -e "$ALIVE.go" ] && exit 8; done`)...)...)
+		shellArgs(`trap 'echo continued' CONT; echo ready; while :; do sleep 0.1; [ -e "$ALIVE.go" ] && exit 8; done`)...)...)
 	s.nextStream(t).grantLock(17, longTTL, longTTL)
 	p.out.await(t, "ready")
 	typeKeys(t, keyboard, ctrlZ)
-	p.out.await(t, "went on")
+	p.out.await(t, "continued")
 	if err := os.WriteFile(p.fifo+".go", nil, 0o600); err != nil {
 		t.Fatal(err)
 	}

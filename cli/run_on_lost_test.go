@@ -21,7 +21,7 @@ func TestRun_LockLost_OnLostFinishesBeforeRelease(t *testing.T) {
 		t.Errorf("lock was released before --on-lost finished: %v", err)
 	}
 	close(d.proceed)
-	p.wantExit(ExitLost)
+	p.wantExit(ExitLockLost)
 }
 
 func TestRun_OnLostHangs_IsKilled(t *testing.T) {
@@ -29,7 +29,7 @@ func TestRun_OnLostHangs_IsKilled(t *testing.T) {
 	_, p, h, _ := runNightly(t, 2*time.Second, 2*time.Second,
 		append([]string{"--on-lost", "sleep 1000 & wait"}, shellArgs("exec sleep 1000")...)...)
 	h.send(`{"event":"lost","reason":"expired"}`)
-	p.wantExit(ExitLost)
+	p.wantExit(ExitLockLost)
 	mustContain(t, p.log.String(), "--on-lost was killed after")
 }
 

@@ -77,7 +77,7 @@ func TestRun_ExportsTokenAndLockName(t *testing.T) {
 func TestRun_APIKey_IsNotPassedToCommand(t *testing.T) {
 	t.Parallel()
 	s := newFakeSidecar(t)
-	cmd := &exec.Cmd{Env: append(os.Environ(), apiKeyVar+"="+testKey)}
+	cmd := &exec.Cmd{Env: append(os.Environ(), apiKeyEnvVar+"="+testKey)}
 	p := startSidelockWith(t, cmd, s, append([]string{"run", "nightly"}, shellArgs("echo key: ${SIDELOCK_API_KEY-none}")...)...)
 	s.nextStream(t).grantLock(17, longTTL, longTTL)
 	p.out.await(t, `key: none\n`)
@@ -191,7 +191,7 @@ func TestRun_SignalIgnoredAtStart_StaysIgnored(t *testing.T) {
 	p.out.await(t, "usr2")
 	p.signal(syscall.SIGTERM)
 	expectRelease(t, s, h, p)
-	if code := p.awaitExit(); code != ExitSignal+int(syscall.SIGTERM) {
+	if code := p.awaitExit(); code != ExitSignalBase+int(syscall.SIGTERM) {
 		t.Errorf("exit code %d", code)
 	}
 }
@@ -220,11 +220,11 @@ func TestRun_NoRenewals_KillsCommandBeforeDeadline(t *testing.T) {
 		t.Errorf("the command lived %s longer than the lock", late)
 	}
 	expectRelease(t, s, h, p)
-	p.wantExit(ExitLost)
+	p.wantExit(ExitLockLost)
 	if groupAlive(pid) {
 		t.Error("something of the command is left")
 	}
-	mustContain(t, p.log.String(), "lock nightly (token 17) is in doubt: it could not be renewed", "terminating sh",
+	mustContain(t, p.log.String(), "lock nightly (token 17) is considered lost: it could not be renewed", "terminating sh",
 		"was terminated by SIGKILL", "sidelock show nightly")
 }
 
@@ -251,7 +251,7 @@ func TestRun_StderrBlocked_KillsCommandBeforeDeadline(t *testing.T) {
 	}
 	expectRelease(t, s, h, p)
 	go func() { _, _ = io.Copy(io.Discard, reading) }() // unblock stderr
-	p.wantExit(ExitLost)
+	p.wantExit(ExitLockLost)
 }
 
 // fillPipe writes to a pipe until its buffer is full.
@@ -273,7 +273,7 @@ func TestRun_CommandExitsOnSIGTERM_IsNotKilled(t *testing.T) {
 		append([]string{"--kill-after", "3s"},
 			shellArgs("trap 'echo cleaning; exit 9' TERM; echo ready; while :; do sleep 0.1; done")...)...)
 	expectRelease(t, s, h, p)
-	p.wantExit(ExitLost)
+	p.wantExit(ExitLockLost)
 	mustContain(t, p.out.String(), "cleaning")
 	mustContain(t, p.log.String(), "it exited with code 9")
 }
@@ -285,7 +285,7 @@ func TestRun_LockExpired_KillsCommandImmediately(t *testing.T) {
 	p.out.await(t, "ready")
 	h.send(`{"event":"lost","reason":"expired"}`)
 	p.awaitCommandDead() // long before kill-after
-	p.wantExit(ExitLost)
+	p.wantExit(ExitLockLost)
 	mustContain(t, p.log.String(), "is lost: expired")
 }
 
@@ -297,7 +297,7 @@ func TestRun_ForceReleased_AllowsGracefulExit(t *testing.T) {
 	p.out.await(t, "ready")
 	h.send(`{"event":"lost","reason":"force_released","message":"stuck since noon"}`)
 	expectRelease(t, s, h, p)
-	p.wantExit(ExitLost)
+	p.wantExit(ExitLockLost)
 	mustContain(t, p.out.String(), "cleaning")
 	mustContain(t, p.log.String(), "force_released: stuck since noon")
 }
@@ -320,7 +320,7 @@ func TestRun_LockHeld_Exits75AndNamesHolder(t *testing.T) {
 	s.on("GET /v1/locks/nightly", 200, `{"name":"nightly","state":"held","limit":1,"index":9,`+holders)
 	p := startSidelock(t, s, append([]string{"run", "nightly", "--no-wait"}, shellArgs("echo ran")...)...)
 	s.nextStream(t).send("%s", refusal)
-	p.wantExit(ExitHeld)
+	p.wantExit(ExitLockHeld)
 	p.log.await(t, `sidelock run: lock nightly: held by web-1 for 8m12s \(token 16\)\n`)
 	if strings.Contains(p.out.String(), "pid") {
 		t.Error("the command was run")
@@ -335,7 +335,7 @@ func TestRun_WaitTimeout_Exits75(t *testing.T) {
 	p := startSidelock(t, s, append([]string{"run", "nightly", "--wait", "1s"}, shellArgs("echo ran")...)...)
 	h := s.nextStream(t)
 	h.send(`{"event":"queued","position":1,"lease":%q}`, h.lease)
-	p.wantExit(ExitHeld)
+	p.wantExit(ExitLockHeld)
 	mustContain(t, p.log.String(), "held by web-1", "; waited 1s")
 	if strings.Contains(p.out.String(), "pid") {
 		t.Error("the command was run")
@@ -424,11 +424,11 @@ func TestRun_InvalidCommand_FailsBeforeWaiting(t *testing.T) {
 		code int
 		says string
 	}{
-		"no-such-command-here":                {ExitNotFound, `command "no-such-command-here" not found in $PATH`},
-		"./no-such-command":                   {ExitNotFound, `"./no-such-command" does not exist`},
-		"cd / && ls":                          {ExitNotFound, `-- sh -c "cd / && ls"`},
+		"no-such-command-here":                {ExitCommandNotFound, `command "no-such-command-here" not found in $PATH`},
+		"./no-such-command":                   {ExitCommandNotFound, `"./no-such-command" does not exist`},
+		"cd / && ls":                          {ExitCommandNotFound, `-- sh -c "cd / && ls"`},
 		writeProgram(t, 0o600, "#!/bin/sh\n"): {ExitNotExecutable, "no permission to execute"},
-		"LANG=C":                              {ExitNotFound, "-- env LANG=C …"},
+		"LANG=C":                              {ExitCommandNotFound, "-- env LANG=C …"},
 		writeProgram(t, 0o700, "\x00\x01"):    {ExitNotExecutable, "neither a script nor an executable"},
 	} {
 		s := newFakeSidecar(t)

@@ -14,14 +14,15 @@ import (
 // disturb the search for the next or previous match.
 type cronSchedule struct {
 	minute, hour, day, month, weekday uint64
-	eitherDay                         bool // matching either the day of the month or the weekday suffices
+	matchDayOrWeekday                 bool // matching either the day of the month or the weekday suffices
 }
 
 // scheduleAliases holds the schedules that anacron and systemd have names for.
 var scheduleAliases = map[string]string{"@hourly": "0 * * * *", "@daily": "0 0 * * *", "@midnight": "0 0 * * *",
 	"@weekly": "0 0 * * 0", "@monthly": "0 0 1 * *", "@yearly": "0 0 1 1 *", "@annually": "0 0 1 1 *"}
 
-const everyHour = 1<<24 - 1
+// allHoursMask is the bit set of an hour field that allows all 24 hours.
+const allHoursMask = 1<<24 - 1
 
 // cronFields describes the fields of a crontab entry, in order.
 var cronFields = []struct {
@@ -46,7 +47,7 @@ func parseSchedule(text string) (s cronSchedule, err error) {
 		}
 	}
 	s.weekday |= s.weekday >> 7 & 1 // 7 is Sunday too
-	s.eitherDay = fields[2][0] != '*' && fields[4][0] != '*'
+	s.matchDayOrWeekday = fields[2][0] != '*' && fields[4][0] != '*'
 	if s.nearestMatch(time.Unix(0, 0).UTC(), time.Minute).IsZero() {
 		return s, fmt.Errorf("%q never matches any date", text)
 	}
@@ -97,7 +98,7 @@ func hasBit(set uint64, value int) bool { return set>>value&1 == 1 }
 
 func (s *cronSchedule) matchesDay(t time.Time) bool {
 	day, weekday := hasBit(s.day, t.Day()), hasBit(s.weekday, int(t.Weekday()))
-	return hasBit(s.month, int(t.Month())) && (day && weekday || s.eitherDay && (day || weekday))
+	return hasBit(s.month, int(t.Month())) && (day && weekday || s.matchDayOrWeekday && (day || weekday))
 }
 
 // nearestMatch returns the first matching time, starting at t and moving by step, which is one minute forward or
@@ -125,8 +126,9 @@ func wallClock(t time.Time) time.Time {
 	return t.UTC().Add(time.Duration(offset) * time.Second)
 }
 
-// fromWallClock is the inverse of wallClock. It returns the instant at which clocks in zone first show t, or at which
-// they skip over it.
+// fromWallClock is the inverse of wallClock. It returns the instant at which clocks in zone show the time t. If
+// they show it twice because they are set back, it returns the first instant. If they skip it because they are
+// set forward, it returns the instant of the change.
 func fromWallClock(t time.Time, zone *time.Location) time.Time {
 	at := time.Date(t.Year(), t.Month(), t.Day(), t.Hour(), t.Minute(), 0, 0, zone)
 	since, until := at.ZoneBounds()
@@ -145,28 +147,32 @@ func fromWallClock(t time.Time, zone *time.Location) time.Time {
 
 // scheduledRound identifies the occurrence of a periodic job that an invocation belongs to.
 type scheduledRound struct {
-	name   string
-	next   time.Time     // when the next round is due; zero if unknown
-	length time.Duration // time from this round to the next
+	name      string
+	nextDueAt time.Time     // when the next round is due; zero if unknown
+	period    time.Duration // time from this round to the next
 }
 
-// earlyStartTolerance is how early an invocation may start and still count for a scheduled time, in case the clock is
-// set back at just that moment.
+// earlyStartTolerance is how long before a scheduled time an invocation may start and still belong to that time's
+// round. The clock may be set back slightly just after cron has started the job, which would otherwise put the
+// job in the previous round.
 const earlyStartTolerance = 2 * time.Second
 
-// maxSameDayGap is the longest gap between two runs on the same day of a job that runs every hour.
+// maxSameDayGap applies to schedules whose hour field is *. Within a day, their scheduled times are never further
+// apart than this. A longer gap means that the schedule skips whole days, during which the UTC offset may change.
 const maxSameDayGap = 2 * time.Hour
 
-// roundAt returns the round of an invocation that starts at now, which is the most recent scheduled time in this
-// machine's time zone. A time that daylight saving time skips counts as reached at the transition, and a time that it
-// repeats counts only once.
+// roundAt returns the round of an invocation that starts at now. That round is the most recent scheduled time in
+// this machine's time zone.
 //
-// Machines in different time zones agree on the round's name: a daily job is named by its wall-clock time, and a job
-// that runs every hour by its time in UTC.
+// If daylight saving time skips a scheduled time, its round starts when the clocks change. If it repeats a
+// scheduled time, there is only one round for both occurrences, unless the job runs every hour.
+//
+// Rounds are named so that machines in different time zones agree on the name. A job that runs every hour is
+// named by its time in UTC, and any other job by its wall-clock time.
 func (s *cronSchedule) roundAt(now time.Time) scheduledRound {
 	now = now.Add(earlyStartTolerance)
 	shown := wallClock(now)
-	if s.hour == everyHour {
+	if s.hour == allHoursMask {
 		last, next := s.nearestMatch(shown, -time.Minute), s.nearestMatch(shown.Add(time.Minute), time.Minute)
 		start, due := now.Add(last.Sub(shown)), now.Add(next.Sub(shown))
 		if shown.Sub(last) > maxSameDayGap { // the UTC offset may have changed since then
@@ -186,14 +192,15 @@ func (s *cronSchedule) roundAt(now time.Time) scheduledRound {
 	return scheduledRound{last.Format("2006-01-02T15:04"), fromWallClock(next, now.Location()), next.Sub(last)}
 }
 
-// waitDeadline returns when an invocation stops waiting. That is shortly before the next round, because systemd skips
-// a timer while its service is still active.
+// waitDeadline returns when an invocation stops waiting for the lock, which is shortly before the next round is
+// due. The invocation must have exited by then, because systemd does not start a timer's service while it is
+// still active.
 func (r *scheduledRound) waitDeadline(now time.Time) time.Time {
-	return r.next.Add(-min(time.Minute, r.length/10, r.next.Sub(now)/2))
+	return r.nextDueAt.Add(-min(time.Minute, r.period/10, r.nextDueAt.Sub(now)/2))
 }
 
 // startsSuspiciouslyLate reports whether now is so close to the next round that the crontab entry probably has a
 // different schedule than --once-per.
 func (r *scheduledRound) startsSuspiciouslyLate(now time.Time) bool {
-	return r.next.Sub(now) < min(r.length/10, time.Hour)
+	return r.nextDueAt.Sub(now) < min(r.period/10, time.Hour)
 }

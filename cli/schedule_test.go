@@ -59,8 +59,8 @@ func TestSchedule_MapsStartTimeToRound(t *testing.T) {
 			t.Fatal(err)
 		}
 		now := parseInZone(t, c.zone, c.now)
-		if got := s.roundAt(now); got.name != c.name || !got.next.Equal(parseInZone(t, c.zone, c.next)) {
-			t.Errorf("%q at %s: round %s, next at %s; want %s, %s", c.line, c.now, got.name, got.next, c.name, c.next)
+		if got := s.roundAt(now); got.name != c.name || !got.nextDueAt.Equal(parseInZone(t, c.zone, c.next)) {
+			t.Errorf("%q at %s: round %s, next at %s; want %s, %s", c.line, c.now, got.name, got.nextDueAt, c.name, c.next)
 		}
 	}
 }
@@ -137,8 +137,8 @@ func TestSchedule_RoundNameChangesAtNextTime(t *testing.T) {
 					now = changed.Add(time.Duration(r.IntN(6*3600)-3*3600) * time.Second)
 				}
 				here := s.roundAt(now)
-				if here.next.Sub(now) <= earlyStartTolerance || s.roundAt(here.next).name == here.name || s.roundAt(here.next.Add(-earlyStartTolerance-time.Second)).name != here.name {
-					t.Errorf("%q at %s: round %s until %s, then %s", line, now, here.name, here.next, s.roundAt(here.next).name)
+				if here.nextDueAt.Sub(now) <= earlyStartTolerance || s.roundAt(here.nextDueAt).name == here.name || s.roundAt(here.nextDueAt.Add(-earlyStartTolerance-time.Second)).name != here.name {
+					t.Errorf("%q at %s: round %s until %s, then %s", line, now, here.name, here.nextDueAt, s.roundAt(here.nextDueAt).name)
 					break
 				}
 			}

@@ -18,7 +18,7 @@ import (
 // serveCommand implements `sidelock serve`.
 type serveCommand struct {
 	config.Serve `env:""`
-	routeErr     error // why PeerAdvertise could not be derived yet
+	advertiseErr error // why PeerAdvertise could not be derived yet
 }
 
 const serveHelp = `Run a sidecar, typically one next to each instance of the application. Without
@@ -39,11 +39,11 @@ To try a cluster on one machine, run "sidelock dev".`
 
 // Run validates the configuration and serves until it receives a signal.
 func (s *serveCommand) Run(c *invocation) error {
-	if err := s.check(c); err != nil {
+	if err := s.validate(c); err != nil {
 		return err
 	}
 	var log *slog.Logger
-	lines := newAsyncWriter(c.stderr, maxBacklog, func(lost int) {
+	lines := newAsyncWriter(c.stderr, maxPendingLogLines, func(lost int) {
 		log.Warn("dropped log lines because the log output was blocked", "lines", lost)
 	})
 	defer lines.flush()
@@ -56,9 +56,10 @@ func (s *serveCommand) Run(c *invocation) error {
 		return err
 	}
 	defer closeAudit()
-	// SIGPIPE is raised when the log's reader has exited. SIGHUP conventionally asks a daemon to reload its files,
-	// which a sidecar does automatically. Only when there is a terminal does SIGHUP mean that the terminal was
-	// closed.
+	// Neither SIGPIPE nor SIGHUP may terminate a sidecar. SIGPIPE only means that the reader of the log has
+	// exited. SIGHUP conventionally asks a daemon to reload its files, which a sidecar does automatically. The
+	// exception is a sidecar that runs in a terminal: there SIGHUP means that the terminal was closed, and the
+	// sidecar shuts down.
 	ignored := make(chan os.Signal, 1)
 	signal.Notify(ignored, syscall.SIGHUP, syscall.SIGPIPE)
 	defer signal.Stop(ignored)
@@ -68,7 +69,7 @@ func (s *serveCommand) Run(c *invocation) error {
 		attached, stop = signal.NotifyContext(attached, syscall.SIGHUP)
 		defer stop()
 	}
-	ctx, stopWatching := withSignalCancel(attached, c.signals, func() {
+	ctx, stopWatching := withSignalCancel(attached, c.shutdownSignals, func() {
 		log.Warn("received second signal; exiting without draining")
 		closeAudit()
 		lines.flush()
@@ -79,9 +80,9 @@ func (s *serveCommand) Run(c *invocation) error {
 		return nil
 	}
 	err = c.app.Serve(ctx, s.Serve, log)
-	if err != nil && s.LogFormat == LogJSON { // so that log parsers see the reason
+	if err != nil && s.LogFormat == LogFormatJSON { // so that log parsers see the reason
 		log.Error("exiting on fatal error", "err", err)
-		return exitWith(ExitFailed)
+		return silentExitError(ExitFailed)
 	}
 	return err
 }
@@ -93,38 +94,38 @@ const networkPollInterval = time.Second
 // first. It waits rather than fails because the network may come up late during boot, and systemd stops restarting a
 // unit that fails too often.
 func (s *serveCommand) awaitNetwork(ctx context.Context, h hostEnv, log *slog.Logger) bool {
-	reason := s.checkNetwork(h)
+	reason := s.checkNetworkReady(h)
 	if reason == nil {
 		return true
 	}
 	log.Warn("waiting for the network", "reason", reason)
 	_ = systemd.Notify("STATUS=waiting for the network: " + reason.Error()) // also logged above
 	pollUntil(ctx, networkPollInterval, func() bool {
-		reason = s.checkNetwork(h)
+		reason = s.checkNetworkReady(h)
 		return reason == nil
 	})
 	return reason == nil
 }
 
-// checkNetwork returns an error if this machine has no address to advertise yet, or if a listen address is not
+// checkNetworkReady returns an error if this machine has no address to advertise yet, or if a listen address is not
 // assigned to it. It sets PeerAdvertise as soon as there is a route to other machines.
-func (s *serveCommand) checkNetwork(h hostEnv) error {
+func (s *serveCommand) checkNetworkReady(h hostEnv) error {
 	for _, l := range s.listenAddrs() {
-		addr, err := netip.ParseAddrPort(*l.text)
-		if err == nil && !addr.Addr().IsLoopback() && !h.hasAddr(addr.Addr()) { // an empty host (all interfaces) does not parse
+		addr, err := netip.ParseAddrPort(*l.configured)
+		if err == nil && !addr.Addr().IsLoopback() && !h.isLocalAddr(addr.Addr()) { // an empty host (all interfaces) does not parse
 			return fmt.Errorf("this machine does not have the address of --%s %s; if it is wrong, correct it", l.flag, addr)
 		}
 	}
-	if s.routeErr != nil {
-		s.advertiseOutgoing(h)
+	if s.advertiseErr != nil {
+		s.advertiseOutgoingAddr(h)
 	}
-	return s.routeErr
+	return s.advertiseErr
 }
 
-// dataDir returns the directory given by --data-dir, or the default in the XDG state directory.
-func (c *invocation) dataDir(named string) (string, error) {
-	if named != "" {
-		return filepath.Clean(named), nil
+// resolveDataDir returns the directory given by --data-dir, or the default in the XDG state directory.
+func (c *invocation) resolveDataDir(flagDir string) (string, error) {
+	if flagDir != "" {
+		return filepath.Clean(flagDir), nil
 	}
 	if dir := c.env["XDG_STATE_HOME"]; filepath.IsAbs(dir) { // the XDG specification requires ignoring relative paths
 		return filepath.Join(dir, "sidelock"), nil

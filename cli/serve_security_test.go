@@ -64,8 +64,8 @@ func TestServe_SingleNodeWithKeys_ClosesPeerPort(t *testing.T) {
 		"--api-auth-file FILE --peer-insecure": false,
 		"--api-auth-file FILE --peer-secret-file FILE": false,
 	} {
-		if cfg := mustServe(t, nil, argsWithFile(t, args)...); cfg.PeersClosed != closed {
-			t.Errorf("serve %s: the peer port stays closed: %v", args, cfg.PeersClosed)
+		if cfg := mustServe(t, nil, argsWithFile(t, args)...); cfg.PeerPortDisabled != closed {
+			t.Errorf("serve %s: the peer port stays closed: %v", args, cfg.PeerPortDisabled)
 		}
 	}
 }

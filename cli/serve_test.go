@@ -34,7 +34,7 @@ func TestServe_NoFlags_IsSingleNodeOnLoopback(t *testing.T) {
 }
 
 // An explicit --bootstrap-expect 1 means that a single node is intended.
-func TestServe_ClusterSizeOne_HasNoWarning(t *testing.T) {
+func TestServe_BootstrapExpectOne_HasNoWarning(t *testing.T) {
 	if got := mustServe(t, nil, "--bootstrap-expect", "1").Warnings; len(got) > 0 {
 		t.Errorf("%q", got)
 	}
@@ -59,7 +59,7 @@ func TestServe_EveryFlag_ReachesConfiguration(t *testing.T) {
 		ClusterName: "prod", BootstrapExpect: 5, ClusterState: "existing", Voters: 5, NonVoters: 0, Role: "proxy", Ephemeral: true, Zone: "eu-1a",
 		PeerInsecure: true,
 		RaftTiming:   "wan", MaxLeases: 500, MaxStateMiB: 7, MetricsNames: []string{"nightly", "scheduler"},
-		DrainTimeout: 90 * time.Second, DrainAlone: true, LogLevel: "debug", LogFormat: "json",
+		DrainTimeout: 90 * time.Second, DrainSingleNode: true, LogLevel: "debug", LogFormat: "json",
 	}
 	if !reflect.DeepEqual(got, want) {
 		t.Errorf("got  %+v\nwant %+v", got, want)
@@ -185,7 +185,7 @@ func TestServe_WildcardPeerAddr_AdvertisesOutgoingInterface(t *testing.T) {
 }
 
 func TestServe_NoHostName_NamesFlag(t *testing.T) {
-	err := (&serveCommand{}).checkNode(&invocation{host: hostEnv{
+	err := (&serveCommand{}).validateNodeName(&invocation{host: hostEnv{
 		hostname: func() (string, error) { return "", errors.New("no name") }}})
 	if err == nil {
 		t.Fatal("no error")
@@ -204,12 +204,12 @@ func TestServe_NoRoute_WaitsForNetwork(t *testing.T) {
 			return netip.MustParseAddr("10.1.2.3"), nil
 		}}
 		cfg := serveCommand{Serve: config.Serve{PeerAddr: ":5626"}}
-		cfg.advertiseOutgoing(h)
-		if cfg.routeErr == nil || cfg.PeerAdvertise != "" {
+		cfg.advertiseOutgoingAddr(h)
+		if cfg.advertiseErr == nil || cfg.PeerAdvertise != "" {
 			t.Fatalf("%+v", cfg)
 		}
 		var logged strings.Builder
-		log := newLogger(&logged, "info", LogText)
+		log := newLogger(&logged, "info", LogFormatText)
 		stopped, stop := context.WithCancel(t.Context())
 		stop()
 		if cfg.awaitNetwork(stopped, h, log) {
@@ -227,12 +227,12 @@ func TestServe_AddressAssignedLate_Waits(t *testing.T) {
 		{PeerAddr: "127.0.0.1:5626", APIAddr: []string{"127.0.0.1:5625", "10.0.0.1:5625"}}} {
 		synctest.Test(t, func(t *testing.T) {
 			booted := time.Now()
-			h := hostEnv{hasAddr: func(a netip.Addr) bool {
+			h := hostEnv{isLocalAddr: func(a netip.Addr) bool {
 				return a == netip.MustParseAddr("10.0.0.1") && time.Since(booted) >= time.Minute
 			}}
 			var logged strings.Builder
 			cfg := serveCommand{Serve: late}
-			if !cfg.awaitNetwork(t.Context(), h, newLogger(&logged, "info", LogText)) || time.Since(booted) != time.Minute {
+			if !cfg.awaitNetwork(t.Context(), h, newLogger(&logged, "info", LogFormatText)) || time.Since(booted) != time.Minute {
 				t.Errorf("%+v: awaitNetwork returned %s after boot, want true after 1m", late, time.Since(booted))
 			}
 			mustContain(t, logged.String(), "does not have the address", "-addr 10.0.0.1:")
@@ -240,9 +240,9 @@ func TestServe_AddressAssignedLate_Waits(t *testing.T) {
 	}
 }
 
-func TestIsAssigned_OnlyOwnAddresses(t *testing.T) {
+func TestIsLocalAddr_AcceptsOnlyOwnAddresses(t *testing.T) {
 	for addr, want := range map[string]bool{"127.0.0.1": true, "192.0.2.1": false, "0.0.0.0": true} {
-		if isAssigned(netip.MustParseAddr(addr)) != want {
+		if isLocalAddr(netip.MustParseAddr(addr)) != want {
 			t.Errorf("%s: want %v", addr, want)
 		}
 	}

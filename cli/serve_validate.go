@@ -8,62 +8,82 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strconv"
 	"strings"
+	"time"
 
+	"github.com/sidelock/sidelock/internal/bootstrap"
 	"github.com/sidelock/sidelock/internal/discover"
 	"github.com/sidelock/sidelock/lease"
 	"github.com/sidelock/sidelock/metrics"
 	"github.com/sidelock/sidelock/server/config"
 )
 
-// check fills in derived settings and validates the configuration. The returned error has one line for each mistake.
+// Upper bounds for configuration values. They are far above any sensible setting, and exist so that a typo produces
+// an error message instead of hanging the machine.
+const (
+	maxClusterSize  = bootstrap.MaxInitialMembers
+	maxVoters       = 7 // more voters slow down every commit and add little safety
+	maxNonVoters    = 10
+	maxDrainTimeout = time.Hour
+)
+
+const (
+	// maxSocketPathLen is the length, in bytes, of the longest Unix socket path that every system accepts.
+	maxSocketPathLen = 103
+	// maxSocketDirLen is the maximum length, in bytes, of the path of the socket's directory. The socket is first
+	// created in a temporary directory next to its final path, and that longer path must fit too.
+	maxSocketDirLen = 89
+)
+
+// validate fills in derived settings and validates the configuration. The returned error has one line for each mistake.
 // `serve` does not start if there is an error; `doctor` reports it.
-func (s *serveCommand) check(c *invocation) error {
+func (s *serveCommand) validate(c *invocation) error {
 	s.Warnings = c.warnings
-	if !c.isSet("bootstrap-expect") {
+	if !c.isFlagSet("bootstrap-expect") {
 		s.BootstrapExpect = 1
 	}
-	s.DrainAlone = c.isSet("drain-timeout")
-	peer, listeners := s.checkListeners(c)
+	s.DrainSingleNode = c.isFlagSet("drain-timeout")
+	peer, listeners := s.validateListenAddrs(c)
 	return errors.Join(
-		s.checkNode(c),
-		s.checkDataDir(c),
-		s.checkNumbers(c),
-		s.checkNames(c),
+		s.validateNodeName(c),
+		s.validateDataDir(c),
+		s.validateNumericFlags(c),
+		s.validateNameFlags(c),
 		listeners,
-		s.checkAPIFiles(c),
-		s.checkPeerAuth(c),
-		s.checkLocalPeerAccess(c, peer),
-		s.checkAdvertise(c, peer),
-		s.checkJoin(c),
-		s.checkBootstrap(c, peer),
+		s.validateAPIFilePaths(c),
+		s.validatePeerAuth(c),
+		s.restrictLoopbackPeerPort(c, peer),
+		s.resolveAdvertiseAddr(c, peer),
+		s.validateJoinAddrs(c),
+		s.validateBootstrapFlags(c, peer),
 	)
 }
 
-func (s *serveCommand) checkNode(c *invocation) error {
+// validateNodeName validates the node name, which defaults to the host name.
+func (s *serveCommand) validateNodeName(c *invocation) error {
 	if s.Node == "" {
 		var err error
 		if s.Node, err = c.host.hostname(); err != nil {
 			return c.flagError("node", "failed to get the host name (%v): specify a node name", err)
 		}
 	}
-	return c.checkName("node", s.Node)
+	return c.validateNameFlag("node", s.Node)
 }
 
-func (s *serveCommand) checkDataDir(c *invocation) (err error) {
-	if s.DataDir, err = c.dataDir(s.DataDir); err != nil {
+// validateDataDir fills in the default data directory, and warns if its path is too long for the admin socket.
+func (s *serveCommand) validateDataDir(c *invocation) (err error) {
+	if s.DataDir, err = c.resolveDataDir(s.DataDir); err != nil {
 		return err
 	}
-	if socket, err := filepath.Abs(filepath.Join(s.DataDir, config.AdminSocket)); err == nil && len(socket) > maxSocketPath {
+	if socket, err := filepath.Abs(filepath.Join(s.DataDir, config.AdminSocketName)); err == nil && len(socket) > maxSocketPathLen {
 		s.Warnings = append(s.Warnings, "admin socket is disabled because the path "+socket+
-			" is too long for a socket: choose a shorter --data-dir, or use an API key with admin")
+			" is too long for a socket: choose a shorter --data-dir, or use an API key with admin permission")
 	}
 	return nil
 }
 
-func (s *serveCommand) checkNumbers(c *invocation) error {
-	voters := checkRange(c, "voters", s.Voters, 1, maxVoters)
+func (s *serveCommand) validateNumericFlags(c *invocation) error {
+	voters := validateRange(c, "voters", s.Voters, 1, maxVoters)
 	if voters == nil && s.Voters%2 == 0 {
 		voters = c.flagError("voters",
 			"%d voters tolerate no more failures than %d but need a larger quorum: use an odd number", s.Voters,
@@ -71,48 +91,48 @@ func (s *serveCommand) checkNumbers(c *invocation) error {
 	}
 	return errors.Join(
 		voters,
-		checkRange(c, "bootstrap-expect", s.BootstrapExpect, 1, maxClusterSize),
-		checkRange(c, "non-voters", s.NonVoters, 0, maxNonVoters),
-		checkRange(c, "max-leases", s.MaxLeases, lease.MinLeaseLimit, lease.MaxLeaseLimit),
-		checkRange(c, "max-state-mib", s.MaxStateMiB, 1, lease.MaxStateMiB),
-		checkRange(c, "drain-timeout", s.DrainTimeout, 0, maxDrainTimeout),
+		validateRange(c, "bootstrap-expect", s.BootstrapExpect, 1, maxClusterSize),
+		validateRange(c, "non-voters", s.NonVoters, 0, maxNonVoters),
+		validateRange(c, "max-leases", s.MaxLeases, lease.MaxLeasesLowerBound, lease.MaxLeasesUpperBound),
+		validateRange(c, "max-state-mib", s.MaxStateMiB, 1, lease.MaxStateMiB),
+		validateRange(c, "drain-timeout", s.DrainTimeout, 0, maxDrainTimeout),
 	)
 }
 
-func (s *serveCommand) checkNames(c *invocation) error {
+func (s *serveCommand) validateNameFlags(c *invocation) error {
 	var errs []error
 	if s.Zone != "" {
-		errs = append(errs, c.checkName("zone", s.Zone))
+		errs = append(errs, c.validateNameFlag("zone", s.Zone))
 	}
 	if s.ClusterName != "" {
-		errs = append(errs, c.checkName("cluster-name", s.ClusterName))
+		errs = append(errs, c.validateNameFlag("cluster-name", s.ClusterName))
 	}
 	for _, host := range s.AllowHost {
-		if strings.HasSuffix(host, ".") || discover.CheckHost(host) != nil {
+		if strings.HasSuffix(host, ".") || discover.ValidateHost(host) != nil {
 			errs = append(errs, c.flagError("allow-host",
 				"%q is not a host name: ports, wildcards and trailing dots are not allowed", host))
 		}
 	}
 	for _, name := range s.MetricsNames {
-		errs = append(errs, c.checkName("metrics-names", name))
+		errs = append(errs, c.validateNameFlag("metrics-names", name))
 	}
-	if n := len(s.MetricsNames); n > metrics.MaxNames {
-		errs = append(errs, c.flagError("metrics-names", "has %d items, at most %d are allowed", n, metrics.MaxNames))
+	if n := len(s.MetricsNames); n > metrics.MaxLabeledResources {
+		errs = append(errs, c.flagError("metrics-names", "has %d items, at most %d are allowed", n, metrics.MaxLabeledResources))
 	}
 	return errors.Join(errs...)
 }
 
-// checkAllOrNone returns an error if only some of the flags are set.
-func (c *invocation) checkAllOrNone(flags ...string) error {
-	missing := slices.IndexFunc(flags, func(flag string) bool { return !c.isSet(flag) })
-	if missing >= 0 && slices.ContainsFunc(flags, c.isSet) {
+// requireFlagsTogether returns an error if only some of the flags are set.
+func (c *invocation) requireFlagsTogether(flags ...string) error {
+	missing := slices.IndexFunc(flags, func(flag string) bool { return !c.isFlagSet(flag) })
+	if missing >= 0 && slices.ContainsFunc(flags, c.isFlagSet) {
 		return c.flagError(flags[missing], "is missing: use --%s together", strings.Join(flags, " and --"))
 	}
 	return nil
 }
 
-// checkPeerAuth checks that exactly one peer authentication mode is selected: a shared secret, certificates, or none.
-func (s *serveCommand) checkPeerAuth(c *invocation) error {
+// validatePeerAuth checks that exactly one peer authentication mode is selected: a shared secret, certificates, or none.
+func (s *serveCommand) validatePeerAuth(c *invocation) error {
 	certificates := s.PeerTLSCA != "" || s.PeerTLSCert != "" || s.PeerTLSKey != ""
 	switch {
 	case s.PeerInsecure && s.peersUseTLS():
@@ -121,7 +141,7 @@ func (s *serveCommand) checkPeerAuth(c *invocation) error {
 		return c.flagError("peer-secret-file",
 			"cannot be combined with --peer-tls-ca, --peer-tls-cert or --peer-tls-key: use either a secret or certificates")
 	}
-	return c.checkAllOrNone("peer-tls-ca", "peer-tls-cert", "peer-tls-key")
+	return c.requireFlagsTogether("peer-tls-ca", "peer-tls-cert", "peer-tls-key")
 }
 
 // peersUseTLS reports whether peers use TLS and therefore authenticate each other.
@@ -129,14 +149,17 @@ func (s *serveCommand) peersUseTLS() bool {
 	return s.PeerSecretFile != "" || s.PeerTLSCA != "" || s.PeerTLSCert != "" || s.PeerTLSKey != ""
 }
 
-// checkLocalPeerAccess prevents other users of this machine from joining a cluster that is protected by API keys,
-// since a member can read every lock without a key.
-func (s *serveCommand) checkLocalPeerAccess(c *invocation, peer netip.AddrPort) error {
+// restrictLoopbackPeerPort keeps other users of this machine from bypassing the API keys through an unauthenticated
+// peer port on loopback. They could join the cluster there, and a member can read every lock without a key.
+//
+// A single-node cluster does not need its peer port, so the function disables it. For any other cluster, it
+// returns an error unless --peer-insecure accepts the risk.
+func (s *serveCommand) restrictLoopbackPeerPort(c *invocation, peer netip.AddrPort) error {
 	if s.APIAuthFile == "" || !peer.Addr().IsLoopback() || s.PeerInsecure || s.peersUseTLS() {
 		return nil
 	}
 	if s.BootstrapExpect == 1 && len(s.Join) == 0 {
-		s.PeersClosed = true
+		s.PeerPortDisabled = true
 		return nil
 	}
 	return c.flagError("peer-addr",
@@ -144,7 +167,7 @@ func (s *serveCommand) checkLocalPeerAccess(c *invocation, peer netip.AddrPort) 
 			"--peer-tls-ca, --peer-tls-cert and --peer-tls-key; or --peer-insecure to accept the risk", peer)
 }
 
-func (s *serveCommand) checkJoin(c *invocation) error {
+func (s *serveCommand) validateJoinAddrs(c *invocation) error {
 	var errs []error
 	for _, item := range s.Join {
 		if _, err := discover.Parse([]string{item}); err != nil {
@@ -162,34 +185,34 @@ func (s *serveCommand) checkJoin(c *invocation) error {
 	return nil
 }
 
-// checkBootstrap checks the flags that control how the cluster is bootstrapped. It guards against split brain: if the
+// validateBootstrapFlags checks the flags that control how the cluster is bootstrapped. It guards against split brain: if the
 // flags are omitted, three nodes must not become three single-node clusters that all grant the same lock.
-func (s *serveCommand) checkBootstrap(c *invocation, peer netip.AddrPort) error {
-	joins, sized := c.isSet("join"), c.isSet("bootstrap-expect")
-	if joins && s.BootstrapExpect == 2 {
+func (s *serveCommand) validateBootstrapFlags(c *invocation, peer netip.AddrPort) error {
+	hasJoin, hasExpect := c.isFlagSet("join"), c.isFlagSet("bootstrap-expect")
+	if hasJoin && s.BootstrapExpect == 2 {
 		s.Warnings = append(s.Warnings,
 			"a two-node cluster tolerates no failures and is less available than a single node; use three nodes")
 	}
-	if joins && s.ClusterName == "" && s.PeerTLSCert == "" {
+	if hasJoin && s.ClusterName == "" && s.PeerTLSCert == "" {
 		s.Warnings = append(s.Warnings,
 			"cluster has no name: set the same --cluster-name on all nodes with a rolling restart; otherwise another "+
 				"deployment that reuses an address can mix with this cluster")
 	}
-	if !joins && !sized {
+	if !hasJoin && !hasExpect {
 		s.Warnings = append(s.Warnings,
 			"running standalone; locks are not shared with other nodes: jobs on several machines need a cluster, see "+
 				"`sidelock serve --help`; if this is intended, pass --bootstrap-expect 1")
 	}
 	switch {
-	case joins && !sized:
+	case hasJoin && !hasExpect:
 		return c.flagError("bootstrap-expect", "is missing: --join needs the number of nodes required to bootstrap the cluster")
-	case s.IsProxy() && !joins:
+	case s.IsProxy() && !hasJoin:
 		return c.flagError("join", "is missing: --role proxy needs the addresses of a cluster to connect to")
-	case s.JoinOnly() && !joins:
+	case s.JoinOnly() && !hasJoin:
 		return c.flagError("join", "is missing: --cluster-state existing needs the addresses of the existing cluster")
-	case s.BootstrapExpect > 1 && !joins:
+	case s.BootstrapExpect > 1 && !hasJoin:
 		return c.flagError("join", "is missing: --bootstrap-expect %d needs the addresses of the other nodes", s.BootstrapExpect)
-	case !sized:
+	case !hasExpect:
 		if reason := reasonToExpectCluster(c.env, peer); reason != "" {
 			return c.flagError("bootstrap-expect",
 				"is missing, and %s, so a standalone node is probably a mistake: pass --bootstrap-expect 1 for a "+
@@ -199,9 +222,9 @@ func (s *serveCommand) checkBootstrap(c *invocation, peer netip.AddrPort) error 
 	return nil
 }
 
-// unreachableJoinEntry returns a --join entry on another machine if this node advertises a loopback address, which
-// that machine cannot dial. Otherwise it returns "". Addresses from files and SRV records are not known at this
-// point.
+// unreachableJoinEntry finds a peer that could not connect back to this node. If this node advertises a loopback
+// address, it returns the first --join entry that is on another machine. Otherwise it returns "". Entries that
+// refer to files or SRV records are skipped, because their addresses are not known yet.
 func (s *serveCommand) unreachableJoinEntry() string {
 	host, _, err := net.SplitHostPort(s.PeerAdvertise)
 	if err != nil || !isLoopback(host) {
@@ -231,129 +254,21 @@ func reasonToExpectCluster(env environment, peer netip.AddrPort) string {
 	return ""
 }
 
-// listenAddr is a configured listen address and the flag that it came from.
-type listenAddr struct {
-	flag string
-	text *string
-	addr netip.AddrPort
-}
-
-// listenAddrs returns the configured listen addresses. The last one is the peer address.
-func (s *serveCommand) listenAddrs() (addrs []listenAddr) {
-	for i := range s.APIAddr {
-		addrs = append(addrs, listenAddr{flag: "api-addr", text: &s.APIAddr[i]})
-	}
-	if s.OpsAddr != "" {
-		addrs = append(addrs, listenAddr{flag: "ops-addr", text: &s.OpsAddr})
-	}
-	return append(addrs, listenAddr{flag: "peer-addr", text: &s.PeerAddr})
-}
-
-// checkListeners validates the listen addresses and normalizes them for net.Listen. Each needs its own port, and must
-// be protected unless it is a loopback address. It returns the peer address, which is zero if it could not be parsed.
-func (s *serveCommand) checkListeners(c *invocation) (peer netip.AddrPort, err error) {
-	addrs := s.listenAddrs()
-	var errs []error
-	for i := range addrs {
-		l := &addrs[i]
-		if l.addr, err = parseListenAddr(*l.text); err != nil {
-			errs = append(errs, c.flagError(l.flag, "%v", err))
-			continue
-		}
-		if at := slices.IndexFunc(addrs[:i], func(other listenAddr) bool { return addrsConflict(other.addr, l.addr) }); at >= 0 {
-			errs = append(errs, c.flagError(l.flag, "%s conflicts with --%s %s: give each its own port", l.addr, addrs[at].flag,
-				addrs[at].addr))
-		}
-		if reason := s.describeExposure(l.flag); reason != "" && !l.addr.Addr().IsLoopback() {
-			errs = append(errs, c.flagError(l.flag, "%s is not loopback, and anyone who can reach it %s", l.addr, reason))
-		}
-		*l.text = formatListenAddr(l.addr)
-	}
-	return addrs[len(addrs)-1].addr, errors.Join(errs...)
-}
-
-// describeExposure describes the risk of exposing the flag's listener beyond loopback, along with the flags that
-// would secure it or accept the risk. It returns "" if exposing the listener is allowed.
-func (s *serveCommand) describeExposure(flag string) string {
-	switch flag {
-	case "api-addr":
-		var add []string
-		// checkAPIFiles reports a certificate without a key, and vice versa.
-		if s.APITLSCert == "" && s.APITLSKey == "" && !s.APIInsecureNoTLS {
-			add = append(add, "--api-tls-cert and --api-tls-key, or --api-insecure-no-tls")
-		}
-		if s.APIAuthFile == "" && !s.APIInsecureNoAuth {
-			add = append(add, "--api-auth-file, or --api-insecure-no-auth")
-		}
-		if len(add) > 0 {
-			return "could acquire and release any lock: add " + strings.Join(add, "; and ")
-		}
-	case "peer-addr":
-		if !s.PeerInsecure && !s.peersUseTLS() {
-			return "would be trusted: add --peer-secret-file, or --peer-tls-ca, --peer-tls-cert and --peer-tls-key; " +
-				"or --peer-insecure to accept the risk"
-		}
-	}
-	return ""
-}
-
-func (s *serveCommand) checkAPIFiles(c *invocation) error {
-	errs := []error{c.checkAllOrNone("api-tls-cert", "api-tls-key")}
+func (s *serveCommand) validateAPIFilePaths(c *invocation) error {
+	errs := []error{c.requireFlagsTogether("api-tls-cert", "api-tls-key")}
 	if _, err := os.Stat(filepath.Dir(s.AuditLog)); err != nil {
 		errs = append(errs, c.flagError("audit-log", "%v: create the directory, or choose another file", err))
 	}
 	if s.APISocket != "" {
 		s.APISocket = filepath.Clean(s.APISocket)
-		if len(s.APISocket) > maxSocketPath || len(filepath.Dir(s.APISocket)) > maxSocketDir {
+		if len(s.APISocket) > maxSocketPathLen || len(filepath.Dir(s.APISocket)) > maxSocketDirLen {
 			errs = append(errs, c.flagError("api-socket", "%s is too long: a socket path is limited to %d bytes, and its "+
-				"directory to %d", s.APISocket, maxSocketPath, maxSocketDir))
+				"directory to %d", s.APISocket, maxSocketPathLen, maxSocketDirLen))
 		}
-		if s.APISocket == filepath.Join(s.DataDir, config.AdminSocket) {
+		if s.APISocket == filepath.Join(s.DataDir, config.AdminSocketName) {
 			errs = append(errs, c.flagError("api-socket", "%s is reserved for the admin socket: choose another path",
 				s.APISocket))
 		}
 	}
 	return errors.Join(errs...)
-}
-
-// checkAdvertise checks the address that peers dial, or derives it if --peer-advertise is not set.
-func (s *serveCommand) checkAdvertise(c *invocation, peer netip.AddrPort) error {
-	text := s.PeerAdvertise
-	switch {
-	case !peer.IsValid():
-		return nil // already reported
-	case text == "" && peer.Addr().IsUnspecified():
-		s.advertiseOutgoing(c.host)
-		return nil
-	case text == "":
-		s.PeerAdvertise = peer.String()
-		return nil
-	}
-	host, port := strings.Trim(text, "[]"), peer.Port()
-	if _, err := netip.ParseAddr(host); err != nil && strings.Contains(text, ":") {
-		if host, port, err = splitHostPort(text); err != nil {
-			return c.flagError("peer-advertise", "%v", err)
-		}
-		if port == 0 {
-			return c.flagError("peer-advertise", "%q: port 0 cannot be dialed", text)
-		}
-	}
-	if err := discover.CheckHost(host); err != nil {
-		return c.flagError("peer-advertise", "%v", err)
-	}
-	s.PeerAdvertise = net.JoinHostPort(host, strconv.Itoa(int(port)))
-	return nil
-}
-
-// advertiseOutgoing advertises the address of the outgoing interface, or sets routeErr if there is none.
-func (s *serveCommand) advertiseOutgoing(h hostEnv) {
-	addr, err := h.outgoingAddr(s.Join)
-	if err != nil {
-		s.routeErr = fmt.Errorf(
-			"--peer-addr %s listens on all interfaces, and %w: set --peer-advertise to the address that peers should dial",
-			s.PeerAddr, err)
-		return
-	}
-	_, port, _ := splitHostPort(s.PeerAddr) // validated by checkListeners
-	s.PeerAdvertise, s.routeErr = netip.AddrPortFrom(addr, port).String(), nil
 }

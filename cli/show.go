@@ -17,39 +17,47 @@ import (
 	"github.com/sidelock/sidelock/client/admin"
 )
 
+const (
+	// minReportedLeaderlessTime is the shortest period without a Raft leader that the history mentions. A shorter one may be
+	// only the difference between the clocks of two Raft leaders.
+	minReportedLeaderlessTime = time.Second
+	// timelineWidth is the width of the timeline, in characters.
+	timelineWidth = 60
+)
+
 // showCommand implements `sidelock show NAME`.
 type showCommand struct {
 	Name string
-	Kind string `flag:"kind" placeholder:"KIND" enum:"lock,election" help:"Kind of resource: lock or election. Default: a lock, or else an election."`
-	readFlags
+	Kind string `flag:"kind" placeholder:"KIND" enum:"lock,election" help:"Kind of resource: lock or election. Default: lock, unless only an election of this name has a history."`
+	queryFlags
 }
 
 // Run prints the holders, the queue and the history of a lock or an election.
 func (s *showCommand) Run(ctx context.Context, c *invocation) error {
-	cl, cluster, err := s.readClient(ctx, c)
+	cl, cluster, err := s.newQueryClient(ctx, c)
 	if err != nil {
 		return err
 	}
-	e, history, err := s.find(ctx, cl)
+	e, history, err := s.fetchStateAndHistory(ctx, cl)
 	if err != nil {
 		return err
 	}
-	if s.json() {
-		c.out.json(map[string]any{string(e.kind): e.response, "history": history})
+	if s.wantsJSON() {
+		c.out.printJSON(map[string]any{string(e.kind): e.response, "history": history})
 		return nil
 	}
 	now := time.Now()
 	c.showResource(e, cluster, now)
 	if e.Index > 0 || e.Round != nil {
-		c.showHistory(annotateLosses(ctx, cl, e, mergeHistory(history)), now)
+		c.showHistory(addRenewalFailures(ctx, cl, e, mergeHistory(history)), now)
 	}
-	c.reportOutage(cluster)
+	c.warnIfStale(cluster)
 	return nil
 }
 
-// find fetches the resource's state and history. Without --kind, the name is taken to be a lock unless only the
+// fetchStateAndHistory fetches the resource's state and history. Without --kind, the name is taken to be a lock unless only the
 // election of that name has a history.
-func (s *showCommand) find(ctx context.Context, cl *admin.Admin) (e *resourceView, history *api.History, err error) {
+func (s *showCommand) fetchStateAndHistory(ctx context.Context, cl *admin.Admin) (e *resourceView, history *api.History, err error) {
 	kind := client.Kind(cmp.Or(s.Kind, string(client.KindLock)))
 	history, err = cl.History(ctx, kind, s.Name)
 	if err == nil && s.Kind == "" && len(history.Events) == 0 {
@@ -71,41 +79,41 @@ func (c *invocation) showResource(e *resourceView, cluster *api.Cluster, now tim
 		state += ": this name was never used, or is no longer remembered"
 	case len(e.Holders) > 0 && !slices.ContainsFunc(e.Holders, func(h api.Holder) bool { return h.EndReason == "" }):
 		state = "not held, but not yet available"
-	case e.value != "":
-		state += ", value " + e.value
+	case e.leaderValue != "":
+		state += ", value " + e.leaderValue
 	case len(e.Holders) > 0 && e.kind == client.KindLock:
-		state += ", " + formatLimit(orZero(e.Limit))
+		state += ", " + formatHolderLimit(orZero(e.Limit))
 	}
 	if e.Staleness > 0 {
 		state += fmt.Sprintf(", as last seen by this sidecar %s ago", formatDuration(e.Staleness))
 	}
-	c.out.line("%s %s is %s", e.kind, e.Name, sanitize(state))
+	c.out.printLine("%s %s is %s", e.kind, e.Name, sanitize(state))
 	if r := e.Round; r != nil {
-		c.out.line("")
-		c.out.table([][]string{{"ROUND", "RESULT", "WHO", "BEGAN", "TOOK", "NEXT"}, c.roundRow(r, now)})
+		c.out.printLine("")
+		c.out.printTable([][]string{{"ROUND", "RESULT", "OWNER", "STARTED", "DURATION", "NEXT RUN"}, c.roundTableRow(r, now)})
 	}
 	if len(e.Holders) > 0 {
-		c.out.line("")
+		c.out.printLine("")
 		c.showHolders(e.Holders, cluster, now)
 	}
 	if len(e.Queue) > 0 {
-		rows, owners := [][]string{{"WAITING", "OWNER", "WANTS", "FOR"}}, tally{}
+		rows, owners := [][]string{{"WAITING", "OWNER", "MODE", "WAITED"}}, summaryCounts{}
 		for i, w := range e.Queue {
-			wants := "to lead"
+			mode := "standby"
 			if e.kind == client.KindLock {
-				wants = formatLimit(orZero(w.Limit))
+				mode = formatHolderLimit(orZero(w.Limit))
 			}
-			rows = append(rows, []string{strconv.Itoa(i + 1), w.Owner, wants, formatDuration(w.Waited.Duration())})
-			owners[hostOf(w.Owner)]++
+			rows = append(rows, []string{strconv.Itoa(i + 1), w.Owner, mode, formatDuration(w.Waited.Duration())})
+			owners[hostOfOwner(w.Owner)]++
 		}
-		c.out.line("")
-		c.out.table(rows[:min(len(rows), 1+maxDetailRows)])
+		c.out.printLine("")
+		c.out.printTable(rows[:min(len(rows), 1+maxDetailRows)])
 		owners.print(c.out, "waiting", "of")
 	}
 }
 
 func (c *invocation) showHolders(holders []api.Holder, cluster *api.Cluster, now time.Time) {
-	rows, owners := [][]string{{"HOLDER", "TOKEN", "SINCE", "FOR", "TIME LEFT", "RENEWED", "VIA"}}, tally{}
+	rows, owners := [][]string{{"HOLDER", "TOKEN", "SINCE", "FOR", "TIME LEFT", "RENEWED", "VIA"}}, summaryCounts{}
 	for _, h := range holders {
 		from, renewed := orZero(h.GrantInfo), ""
 		if h.EndReason == "" {
@@ -118,20 +126,20 @@ func (c *invocation) showHolders(holders []api.Holder, cluster *api.Cluster, now
 		}
 		rows = append(rows, []string{h.Owner + formatMetadata(h.Metadata), formatToken(h.Token),
 			c.formatTime(from.GrantedAt, now), formatDuration(h.HeldFor.Duration()), formatTimeLeft(h), renewed, via})
-		owners[hostOf(h.Owner)]++
+		owners[hostOfOwner(h.Owner)]++
 	}
-	c.out.table(rows[:min(len(rows), 1+maxDetailRows)])
+	c.out.printTable(rows[:min(len(rows), 1+maxDetailRows)])
 	owners.print(c.out, "holders", "of")
 }
 
-// roundRow returns the table row for the running or most recent round.
-func (c *invocation) roundRow(r *api.Round, now time.Time) []string {
+// roundTableRow returns the table row for the running or most recent round.
+func (c *invocation) roundTableRow(r *api.Round, now time.Time) []string {
 	result, next := r.State, ""
 	if r.State == "failed" {
 		result += fmt.Sprintf(" (exit code %d)", orZero(r.ExitCode))
 	}
 	if r.Attempt > 1 {
-		result += fmt.Sprintf(", run %d", r.Attempt)
+		result += fmt.Sprintf(", attempt %d", r.Attempt)
 	}
 	if r.NextRunAt != nil {
 		next = c.formatTime(*r.NextRunAt, now)
@@ -154,9 +162,10 @@ func formatMetadata(metadata map[string]string) string {
 	return " (" + strings.Join(pairs, " ") + ")"
 }
 
-// annotateLosses adds to events the reasons why this sidecar failed to renew grants in time, which the cluster does
-// not know. If the cluster has not yet recorded the end of such a grant, a "lost" event is appended.
-func annotateLosses(ctx context.Context, cl *admin.Admin, e *resourceView, events []api.HistoryEvent) []api.HistoryEvent {
+// addRenewalFailures adds to the history what only this sidecar knows: why it failed to renew a grant in time. The
+// reason becomes the message of the event that terminated the grant. If the cluster has not recorded such an
+// event yet, a "lost" event is appended.
+func addRenewalFailures(ctx context.Context, cl *admin.Admin, e *resourceView, events []api.HistoryEvent) []api.HistoryEvent {
 	var clients api.ClientList
 	body, _ := cl.GetJSON(ctx, "/v1/clients", url.Values{"prefix": {e.Name}, "page_size": {"1"}})
 	_ = json.Unmarshal(body, &clients) // best effort: on failure, no loss is annotated
@@ -168,7 +177,7 @@ func annotateLosses(ctx context.Context, cl *admin.Admin, e *resourceView, event
 		if l.RenewError != nil {
 			reason += fmt.Sprintf(" (%s)", *l.RenewError)
 		}
-		end := slices.IndexFunc(events, func(e api.HistoryEvent) bool { return e.Token == l.Token && endMarks[e.Event] != "" })
+		end := slices.IndexFunc(events, func(e api.HistoryEvent) bool { return e.Token == l.Token && timelineEndMarks[e.Event] != "" })
 		if end < 0 {
 			end = len(events)
 			events = append(events, api.HistoryEvent{Event: "lost", Owner: l.Owner, Token: l.Token, Ago: l.LostAgo,
@@ -181,12 +190,12 @@ func annotateLosses(ctx context.Context, cl *admin.Admin, e *resourceView, event
 
 // showHistory prints the history of a lock or an election, oldest event first.
 func (c *invocation) showHistory(events []api.HistoryEvent, now time.Time) {
-	c.out.line("")
+	c.out.printLine("")
 	if len(events) == 0 {
-		c.out.line("no history is available")
+		c.out.printLine("no history is available")
 		return
 	}
-	rows := [][]string{{"WHEN", "AGO", "WHAT", "WHO", "TOKEN", "VIA", "DETAIL"}}
+	rows := [][]string{{"TIME", "AGO", "EVENT", "OWNER", "TOKEN", "VIA", "DETAIL"}}
 	granted := map[uint64]time.Time{} // by token
 	for _, e := range events {
 		if e.Event == "granted" {
@@ -195,11 +204,12 @@ func (c *invocation) showHistory(events []api.HistoryEvent, now time.Time) {
 		rows = append(rows, []string{c.formatTime(e.At, now), formatDuration(e.Ago.Duration()), e.Event, e.Owner,
 			formatToken(e.Token), e.ViaNode, eventDetail(e, granted[e.Token])})
 	}
-	c.out.table(rows)
+	c.out.printTable(rows)
 	showTimeline(c.out, events)
 }
 
-// mergeHistory merges the most recent events with the notable ones, which the cluster retains for longer.
+// mergeHistory returns the recent events and the abnormal events of h as one list without duplicates, oldest
+// first. The cluster retains abnormal events for longer, so some of them may no longer be among the recent ones.
 func mergeHistory(h *api.History) []api.HistoryEvent {
 	merged := slices.Clone(h.Events)
 	for _, e := range h.AbnormalEvents {
@@ -214,8 +224,8 @@ func mergeHistory(h *api.History) []api.HistoryEvent {
 	return merged
 }
 
-// eventDetail describes an event beyond its type, owner and token. granted is the start of the grant that the event
-// terminates, or zero if that is no longer in the history.
+// eventDetail returns the DETAIL column of a history event. For an event that terminates a grant, granted is the
+// time at which that grant started. It is zero if the start is no longer in the history.
 func eventDetail(e api.HistoryEvent, granted time.Time) string {
 	var parts []string
 	switch e.Event {
@@ -228,7 +238,9 @@ func eventDetail(e api.HistoryEvent, granted time.Time) string {
 		return ""
 	}
 	held := orZero(e.HeldFor).Duration()
-	if stalled := e.At.Sub(granted) - held; held > 0 && !granted.IsZero() && stalled > minReportedStall {
+	// Lease time stands still while there is no Raft leader, so the excess of wall-clock time over held is that
+	// period.
+	if stalled := e.At.Sub(granted) - held; held > 0 && !granted.IsZero() && stalled > minReportedLeaderlessTime {
 		parts = append(parts, fmt.Sprintf("held %s, %s of that without a Raft leader", formatDuration(held+stalled),
 			formatDuration(stalled)))
 	} else if held > 0 {
@@ -250,12 +262,12 @@ type timelineRow struct {
 	endEvent                        string // the event that terminated the grant; "" if still held
 }
 
-// endMarks maps the event that terminated a grant to the last character of its timeline row.
-var endMarks = map[string]string{
+// timelineEndMarks maps the event that terminated a grant to the last character of its timeline row.
+var timelineEndMarks = map[string]string{
 	"": ">", "released": "|", "expired": "x", "force_released": "!", "disconnected": "?",
 }
 
-const timelineLegend = ". waited  = held, then: | released  x expired  ! forced  ? lost  > still held"
+const timelineLegend = ". waited  = held, then: | released  x expired  ! force-released  ? lost  > still held"
 
 // timelineRows returns the grants in a history, oldest first.
 func timelineRows(events []api.HistoryEvent) (lines []timelineRow) {
@@ -265,7 +277,7 @@ func timelineRows(events []api.HistoryEvent) (lines []timelineRow) {
 		if !known {
 			g = timelineRow{owner: e.Owner, grantedAgo: e.Ago.Duration() + orZero(e.HeldFor).Duration()}
 		}
-		if _, ends := endMarks[e.Event]; ends {
+		if _, ends := timelineEndMarks[e.Event]; ends {
 			g.endedAgo, g.endEvent = e.Ago.Duration(), e.Event
 		} else if e.Event != "granted" {
 			continue
@@ -295,9 +307,9 @@ func showTimeline(p *printer, events []api.HistoryEvent) {
 	for _, l := range lines {
 		since, from, end := at(l.queuedAgo), at(l.grantedAgo), at(l.endedAgo)
 		rows = append(rows, []string{l.owner, strings.Repeat(" ", since) + strings.Repeat(".", max(0, from-since)) +
-			strings.Repeat("=", max(0, end-from)) + endMarks[l.endEvent]})
+			strings.Repeat("=", max(0, end-from)) + timelineEndMarks[l.endEvent]})
 	}
-	p.line("\nthe last %s; one character is %s", formatDuration(oldest), formatDuration(column))
-	p.table(rows)
-	p.line(timelineLegend)
+	p.printLine("\ntimeline of the last %s; one character is %s", formatDuration(oldest), formatDuration(column))
+	p.printTable(rows)
+	p.printLine(timelineLegend)
 }

@@ -8,9 +8,9 @@ import (
 	"time"
 )
 
-// stopSignals returns a channel that receives SIGINT and SIGTERM, and a function that stops the
+// notifyShutdownSignals returns a channel that receives SIGINT and SIGTERM, and a function that stops the
 // delivery.
-func stopSignals() (<-chan os.Signal, func()) {
+func notifyShutdownSignals() (<-chan os.Signal, func()) {
 	// Buffer two signals: the first shuts down gracefully, the second immediately.
 	ch := make(chan os.Signal, 2)
 	for _, s := range []os.Signal{os.Interrupt, syscall.SIGTERM} {
@@ -46,9 +46,12 @@ func withSignalCancel(parent context.Context, signals <-chan os.Signal, onSecond
 	}
 }
 
+// duplicateSignalWindow is how long a repeat of the same signal is ignored; see awaitSecondSignal.
+const duplicateSignalWindow = 100 * time.Millisecond
+
 // awaitSecondSignal waits for a second signal, and returns false if quit is closed first. A repeat of the first
-// signal within duplicateSignalWindow is ignored, because timeout(1) signals its child and then its whole process
-// group.
+// signal within duplicateSignalWindow does not count. timeout(1) signals its child and then the whole process
+// group, so a single timeout delivers the same signal twice.
 func awaitSecondSignal(first os.Signal, signals <-chan os.Signal, quit <-chan struct{}) bool {
 	for start := time.Now(); ; {
 		select {
@@ -65,7 +68,7 @@ func awaitSecondSignal(first os.Signal, signals <-chan os.Signal, quit <-chan st
 // signalError indicates that a command was interrupted by a signal.
 type signalError struct{ signal os.Signal }
 
-// Error names the signal, which is one of those from [stopSignals].
+// Error names the signal, which is one of those from [notifyShutdownSignals].
 func (i *signalError) Error() string {
 	if i.signal == os.Interrupt {
 		return "got SIGINT"
@@ -79,7 +82,7 @@ func (i *signalError) Unwrap() error { return context.Canceled }
 // toExitError returns an error that carries the exit code of a program killed by the signal.
 func (i *signalError) toExitError() error {
 	if s, ok := i.signal.(syscall.Signal); ok {
-		return exitWith(ExitSignal + int(s))
+		return silentExitError(ExitSignalBase + int(s))
 	}
-	return exitWith(ExitFailed)
+	return silentExitError(ExitFailed)
 }

@@ -12,32 +12,32 @@ import (
 type statusCommand struct {
 	clientFlags
 	outputFlag
-	Ready bool `flag:"ready" help:"Only check whether this sidecar is ready. Intended for health checks."`
+	ReadinessOnly bool `flag:"ready" help:"Only check whether this sidecar is ready. Intended for health checks."`
 }
 
 // Run prints the sidecar's view of the cluster. The exit code indicates whether this sidecar can grant locks and
 // whether the cluster can tolerate a failure.
 func (s *statusCommand) Run(ctx context.Context, c *invocation) error {
-	cl, err := s.admin(c)
+	cl, err := s.newOneShotClient(c)
 	if err != nil {
 		return err
 	}
-	if s.Ready {
-		if err := c.checkResponsive(ctx, cl); err != nil {
+	if s.ReadinessOnly {
+		if err := c.pingSidecar(ctx, cl); err != nil {
 			return err
 		}
 		if _, err := cl.GetJSON(ctx, "/readyz", nil); err != nil {
 			return err
 		}
-		c.out.line("ready")
+		c.out.printLine("ready")
 		return nil
 	}
-	cluster, err := c.getStableCluster(ctx, cl, isStable)
+	cluster, err := c.getStableCluster(ctx, cl, isClusterStable)
 	if err != nil {
 		return err
 	}
-	if s.json() {
-		c.out.json(cluster)
+	if s.wantsJSON() {
+		c.out.printJSON(cluster)
 	} else {
 		printStatus(c.out, cluster)
 	}
@@ -45,9 +45,9 @@ func (s *statusCommand) Run(ctx context.Context, c *invocation) error {
 	case cluster.Health.State == stateHealthy:
 		return nil
 	case cluster.Health.Available:
-		return exitWith(ExitDegraded)
+		return silentExitError(ExitDegraded)
 	}
-	return exitWith(ExitFailed)
+	return silentExitError(ExitFailed)
 }
 
 // Cluster health states, as reported in api.Health.
@@ -57,44 +57,44 @@ const (
 )
 
 func printStatus(p *printer, g *api.Cluster) {
-	p.line("%s", sanitize(g.Health.Message))
+	p.printLine("%s", sanitize(g.Health.Message))
 	for _, cause := range g.Health.Causes {
-		p.line("  %s", sanitize(cause))
+		p.printLine("  %s", sanitize(cause))
 	}
 	for _, note := range g.Health.Notes {
-		p.line("note: %s", sanitize(note))
+		p.printLine("note: %s", sanitize(note))
 	}
 	leader := "none known"
 	if g.RaftLeader != nil {
-		leader = sanitize(displayName(*g.RaftLeader))
+		leader = sanitize(memberDisplayName(*g.RaftLeader))
 	}
-	p.line("")
-	p.line("Raft leader  %s, term %d", leader, g.Term)
+	p.printLine("")
+	p.printLine("Raft leader  %s, term %d", leader, g.Term)
 	lag := ""
 	if g.CommitIndex > g.AppliedIndex {
 		lag = fmt.Sprintf(" (%d behind)", g.CommitIndex-g.AppliedIndex)
 	}
-	p.line("log          committed %d, applied here %d%s", g.CommitIndex, g.AppliedIndex, lag)
+	p.printLine("log          committed %d, applied here %d%s", g.CommitIndex, g.AppliedIndex, lag)
 	if g.Name != nil {
-		p.line("name         %s", sanitize(*g.Name))
+		p.printLine("name         %s", sanitize(*g.Name))
 	}
 	if g.ID != nil {
-		p.line("cluster      %s", sanitize(*g.ID))
+		p.printLine("cluster      %s", sanitize(*g.ID))
 	}
 	if len(g.Members) == 0 {
 		return
 	}
 	rows := [][]string{{"MEMBER", "ROLE", "HEALTHY", "LAST CONTACT", "ADDRESS", "VERSION"}}
 	for _, m := range sortedMembers(g.Members) {
-		role, healthy, contact := memberCells(g, m)
-		rows = append(rows, []string{displayName(m.MemberRef), role, healthy, contact, orZero(m.Address), orZero(m.Version)})
+		role, healthy, contact := formatMemberColumns(g, m)
+		rows = append(rows, []string{memberDisplayName(m.MemberRef), role, healthy, contact, orZero(m.Address), orZero(m.Version)})
 	}
-	p.line("")
-	p.table(rows)
+	p.printLine("")
+	p.printTable(rows)
 }
 
-// displayName returns a member's name, falling back to its address and then its ID.
-func displayName(m api.MemberRef) string {
+// memberDisplayName returns a member's name, falling back to its address and then its ID.
+func memberDisplayName(m api.MemberRef) string {
 	switch {
 	case m.Name != "":
 		return m.Name
@@ -104,9 +104,10 @@ func displayName(m api.MemberRef) string {
 	return m.ID
 }
 
-// isStable reports whether polling again is unlikely to change the status. A member that has just joined or restarted
-// may briefly appear unreachable, as may a new Raft leader.
-func isStable(g *api.Cluster) bool {
+// isClusterStable reports whether the status is worth printing now, rather than after polling again. It returns false if
+// the cluster has a Raft leader and a quorum, yet a member looks unhealthy or the cluster looks unavailable. That
+// often lasts only a moment after a member has joined or restarted, or after a Raft leader change.
+func isClusterStable(g *api.Cluster) bool {
 	return g.RaftLeader == nil || g.FailureTolerance < 0 ||
 		g.Health.State != stateUnavailable && !slices.ContainsFunc(g.Members, func(m api.Member) bool { return !m.Healthy })
 }

@@ -16,13 +16,23 @@ import (
 	"github.com/sidelock/sidelock/internal/systemd"
 )
 
+const (
+	// superviseInterval is how often `run` and `elect` check that they may still signal the command, and whether a
+	// failing renewal has recovered.
+	superviseInterval = 250 * time.Millisecond
+	// exitPollInterval is how often the supervisor checks whether a terminated command has exited.
+	exitPollInterval = 20 * time.Millisecond
+	// unkillableReportInterval is the time between warnings about a process that survives SIGKILL.
+	unkillableReportInterval = 10 * time.Second
+)
+
 // grant is a held lock or leadership.
 type grant interface {
-	// Context returns a context that is canceled when the grant is lost, and at the latest one grace period before
-	// the safe deadline.
+	// Context returns a context that is canceled when the grant is lost. If renewals fail, it is canceled one
+	// grace period before the deadline, which leaves time to stop the work.
 	Context() context.Context
-	// UntilDeadline returns the time until the safe deadline itself, or 0 if another client may already hold the
-	// resource.
+	// UntilDeadline returns the time until the deadline, after which another client may hold the resource. It
+	// returns 0 once the deadline has passed.
 	UntilDeadline() time.Duration
 	Token() uint64
 	Release(context.Context) error
@@ -30,8 +40,8 @@ type grant interface {
 
 // Reasons of a [client.LostError].
 const (
-	reasonDeadline      = "deadline"
-	reasonForceReleased = "force_released"
+	lossReasonDeadline      = "deadline"
+	lossReasonForceReleased = "force_released"
 )
 
 var (
@@ -42,46 +52,46 @@ var (
 // supervisor runs a command under a grant. It terminates the command and all of its descendants before the resource
 // can be granted again. Its methods must be called from a single goroutine.
 type supervisor struct {
-	c         *invocation
-	held      grant
-	killAfter time.Duration // delay between SIGTERM and SIGKILL
-	margin    time.Duration // SIGKILL is sent at least this long before the safe deadline
-	onLost    string        // optional shell command that stops remote work if the grant is lost
-	printf    func(format string, args ...any)
+	invocation       *invocation
+	grant            grant
+	killAfter        time.Duration // delay between SIGTERM and SIGKILL
+	killSafetyMargin time.Duration // SIGKILL is sent at least this long before the grant's deadline
+	onLostCommand    string        // optional shell command that stops remote work if the grant is lost
+	printf           func(format string, args ...any)
 
-	forwarded          <-chan os.Signal // signals to forward, in addition to c.signals
-	job                jobControl
+	signalsToForward   <-chan os.Signal // signals to forward, in addition to SIGINT and SIGTERM
+	jobControl         jobControl
 	stopRequested      bool          // SIGINT or SIGTERM was received
-	permissionReported bool          // the failure to signal the command has been reported
+	warnedCannotSignal bool          // the failure to signal the command has been reported
 	suspendedFor       time.Duration // how long this process was suspended, if the grant was lost meanwhile
 }
 
 // runResult is the outcome of a supervised command.
 type runResult struct {
-	status        exitStatus
-	lost          error // why the grant was lost; nil if it was held throughout
-	started       bool
-	stopRequested bool // SIGINT or SIGTERM was received
+	status         exitStatus
+	lossCause      error // why the grant was lost; nil if it was held throughout
+	commandStarted bool
+	stopRequested  bool // SIGINT or SIGTERM was received
 }
 
 // run starts the command and returns once all of its processes have exited. It returns an error if the command could
 // not be started.
 func (g *supervisor) run(p resolvedCommand, env []string) (runResult, error) {
-	forwarded, stopDelivery := forwardedSignals()
+	forwarded, stopDelivery := notifyForwardedSignals()
 	defer stopDelivery()
-	g.forwarded = forwarded
-	g.job = openJobControl()
-	defer g.job.close()
+	g.signalsToForward = forwarded
+	g.jobControl = openJobControl()
+	defer g.jobControl.close()
 	if lost := g.lossCause(); lost != nil {
-		return runResult{lost: lost}, nil
+		return runResult{lossCause: lost}, nil
 	}
 	select {
-	case s := <-g.c.signals:
+	case s := <-g.invocation.shutdownSignals:
 		return runResult{}, (&signalError{s}).toExitError()
 	default:
 	}
 	catchSIGTTOU()
-	ch, err := startChild(p, env, g.c)
+	ch, err := startChild(p, env, g.invocation)
 	ignoreSIGTTOU()
 	if err != nil {
 		return runResult{}, err
@@ -99,65 +109,66 @@ func (g *supervisor) supervise(ch *childProcess, name string) runResult {
 	for {
 		if lost := g.lossCause(); lost != nil {
 			g.printf("%s; terminating %s", g.describeLoss(lost), name)
-			awaitOnLost := g.startOnLost()
+			awaitOnLost := g.startOnLostCommand()
 			if !g.deadlineNear() {
 				ch.terminate()
 			}
 			status := g.awaitExit(ch, nil, name)
 			awaitOnLost()
-			return runResult{status: status, lost: lost, started: true}
+			return runResult{status: status, lossCause: lost, commandStarted: true}
 		}
 		select {
-		case <-g.held.Context().Done():
+		case <-g.grant.Context().Done():
 		case status := <-ch.exited:
-			return g.handleExit(ch, status, name)
-		case s := <-ch.stopped:
-			g.handleChildStop(ch, s)
-		case s := <-g.c.signals:
+			return g.cleanUpAfterExit(ch, status, name)
+		case s := <-ch.stopSignals:
+			g.resumeOrSuspendJob(ch, s)
+		case s := <-g.invocation.shutdownSignals:
 			g.stopRequested = true
 			ch.signal(s)
-		case s := <-g.forwarded:
+		case s := <-g.signalsToForward:
 			g.forwardSignal(ch, s)
 		case <-ticker.C:
-			g.checkPermission(ch, name)
+			g.warnIfCannotSignal(ch, name)
 		}
 	}
 }
 
-// checkPermission warns once if this process is not permitted to signal the command. It is called periodically so
+// warnIfCannotSignal warns once if this process is not permitted to signal the command. It is called periodically so
 // that the warning appears before the command has to be terminated.
-func (g *supervisor) checkPermission(ch *childProcess, name string) {
-	if !g.permissionReported && ch.permissionDenied() {
-		g.permissionReported = true
+func (g *supervisor) warnIfCannotSignal(ch *childProcess, name string) {
+	if !g.warnedCannotSignal && ch.lacksSignalPermission() {
+		g.warnedCannotSignal = true
 		g.printf(
-			"%s or one of its child processes runs as another user, so sidelock cannot terminate it; "+
-				"run sidelock under sudo, not sudo under sidelock", name)
+			"%s or one of its child processes runs as another user, so sidelock cannot terminate it. "+
+				"To fix: use `sudo sidelock run …` instead of `sidelock run … -- sudo …`", name)
 	}
 }
 
-// handleExit handles a command that exited on its own. It terminates any processes that the command left behind,
-// which would otherwise run without the lock. If the lock was lost in the meantime, the result reports that, because
-// the command may not have noticed.
-func (g *supervisor) handleExit(ch *childProcess, status exitStatus, name string) runResult {
-	v := runResult{status: status, started: true}
+// cleanUpAfterExit cleans up after a command that exited on its own, and returns the result. It terminates any
+// processes that the command left behind, which would otherwise run without the lock. It then checks the grant
+// once more, because the command may have finished its work just after the lock was lost.
+func (g *supervisor) cleanUpAfterExit(ch *childProcess, status exitStatus, name string) runResult {
+	v := runResult{status: status, commandStarted: true}
 	if !ch.allExited() {
 		g.printf("%s exited and left processes behind; terminating them", name)
 		ch.terminate()
 		g.awaitExit(ch, &status, name)
 	}
-	if v.lost = g.lossCause(); v.lost != nil {
-		g.printf("%s, just as %s exited", g.describeLoss(v.lost), name)
-		g.startOnLost()()
+	if v.lossCause = g.lossCause(); v.lossCause != nil {
+		g.printf("%s, just as %s exited", g.describeLoss(v.lossCause), name)
+		g.startOnLostCommand()()
 	}
 	return v
 }
 
-// awaitExit waits until the command and all of its descendants have exited, and returns the command's exit status.
-// status is nil if the command itself is still running. SIGKILL is sent after killAfter, or earlier if the deadline
-// is near. There is no timeout, because a process blocked on a disk or a network file system can survive SIGKILL and
-// run again later.
+// awaitExit waits until the command and all of its descendants have exited, and returns the command's exit
+// status. The caller passes that status if the command itself has already exited, and nil otherwise.
+//
+// awaitExit sends SIGKILL after killAfter, or earlier if the deadline is near. It then waits without a timeout. A
+// process that is blocked on a disk or a network file system can survive SIGKILL and run again later.
 func (g *supervisor) awaitExit(ch *childProcess, status *exitStatus, name string) exitStatus {
-	ticker := time.NewTicker(min(exitPollInterval, g.margin/4))
+	ticker := time.NewTicker(min(exitPollInterval, g.killSafetyMargin/4))
 	defer ticker.Stop()
 	start := time.Now()
 	var killed, reported time.Time
@@ -169,39 +180,39 @@ func (g *supervisor) awaitExit(ch *childProcess, status *exitStatus, name string
 		if killed.IsZero() && (now.Sub(start) >= g.killAfter || g.deadlineNear()) {
 			killed, reported = now, now
 		}
-		g.checkPermission(ch, name)
+		g.warnIfCannotSignal(ch, name)
 		if !killed.IsZero() {
 			ch.kill() // on every tick, because the command may have been forking
 			if now.Sub(reported) >= unkillableReportInterval {
 				reported = now
 				g.printf("%s or one of its child processes is still running after SIGKILL: check %s", name,
-					ch.describeRemaining())
+					ch.describeRemainingProcesses())
 			}
 		}
 		select {
 		case e := <-ch.exited:
 			status = &e
-		case s := <-g.c.signals:
+		case s := <-g.invocation.shutdownSignals:
 			g.stopRequested = true
 			if status == nil {
 				ch.signal(s)
 			}
-		case <-g.forwarded:
-		case <-ch.stopped:
+		case <-g.signalsToForward:
+		case <-ch.stopSignals:
 		case <-ticker.C:
 		}
 	}
 }
 
-// deadlineNear reports whether there is no time left for SIGTERM, because the safe deadline is near or the lock may
-// already have been granted to another client.
+// deadlineNear reports whether the grant's deadline is at most the safety margin away, or has passed. There is
+// then no time for a graceful exit, and the command must be killed immediately.
 func (g *supervisor) deadlineNear() bool {
-	return g.held.UntilDeadline() <= g.margin
+	return g.grant.UntilDeadline() <= g.killSafetyMargin
 }
 
 // lossCause returns the reason why the grant was lost, or nil if it is still held.
 func (g *supervisor) lossCause() error {
-	ctx := g.held.Context()
+	ctx := g.grant.Context()
 	if ctx.Err() == nil {
 		return nil
 	}
@@ -212,8 +223,8 @@ func (g *supervisor) lossCause() error {
 // suspended.
 func (g *supervisor) describeLoss(err error) string {
 	var lost *client.LostError
-	if g.suspendedFor > 0 && errors.As(err, &lost) && lost.Reason == reasonDeadline {
-		return fmt.Sprintf("%s %s (token %d) is in doubt: it was not renewed while this job was suspended for %s",
+	if g.suspendedFor > 0 && errors.As(err, &lost) && lost.Reason == lossReasonDeadline {
+		return fmt.Sprintf("%s %s (token %d) is considered lost: it was not renewed while this job was suspended for %s",
 			lost.Kind, lost.Name, lost.Token, formatDuration(g.suspendedFor))
 	}
 	return describeLoss(err)
@@ -221,46 +232,47 @@ func (g *supervisor) describeLoss(err error) string {
 
 // describeLoss returns a human-readable reason for the loss of a grant.
 func describeLoss(err error) string {
-	if lost, ok := errors.AsType[*client.LostError](err); ok && lost.Reason == reasonDeadline {
-		return fmt.Sprintf("%s %s (token %d) is in doubt: it could not be renewed, and the deadline is near", lost.Kind,
-			lost.Name, lost.Token)
+	if lost, ok := errors.AsType[*client.LostError](err); ok && lost.Reason == lossReasonDeadline {
+		return fmt.Sprintf("%s %s (token %d) is considered lost: it could not be renewed and is about to expire",
+			lost.Kind, lost.Name, lost.Token)
 	}
 	return errorText(err)
 }
 
-// remoteClients maps programs that start work in a daemon or on another machine to the subcommands that do so; nil
-// means every invocation. The supervisor can terminate such a client, but not the work that it started.
-var remoteClients = map[string][]string{
+// remoteWorkCommands lists programs, such as docker and ssh, that start work in a daemon or on another machine.
+// Terminating such a program does not stop that work. Each entry holds the subcommands that start work, or nil if
+// every invocation does.
+var remoteWorkCommands = map[string][]string{
 	"docker": {"run", "exec", "start", "compose"}, "podman": {"run", "exec", "start"}, "nerdctl": {"run", "exec", "start"},
 	"docker-compose": {"run", "exec", "up", "start"}, "kubectl": {"exec", "run"}, "ssh": nil,
 	"systemctl": {"start", "restart"}, "systemd-run": nil,
 }
 
-// startsRemoteWork reports whether command matches an entry in remoteClients.
+// startsRemoteWork reports whether command matches an entry in remoteWorkCommands.
 func startsRemoteWork(command []string) bool {
-	starts, known := remoteClients[filepath.Base(command[0])]
+	starts, known := remoteWorkCommands[filepath.Base(command[0])]
 	return known && (starts == nil || slices.ContainsFunc(command[1:], func(word string) bool {
 		return slices.Contains(starts, word)
 	}))
 }
 
-// startOnLost starts the --on-lost command and returns a function that waits for it to exit. The command is killed at
-// the safe deadline or after killAfter, whichever is later.
-func (g *supervisor) startOnLost() (wait func()) {
-	if g.onLost == "" {
+// startOnLostCommand starts the --on-lost command and returns a function that waits for it to exit. The command is killed at
+// the grant's deadline or after killAfter, whichever is later.
+func (g *supervisor) startOnLostCommand() (wait func()) {
+	if g.onLostCommand == "" {
 		return func() {}
 	}
-	limit := max(g.killAfter, g.held.UntilDeadline())
+	limit := max(g.killAfter, g.grant.UntilDeadline())
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		runtime.LockOSThread() // see childAttributes
+		runtime.LockOSThread() // see childSysProcAttr
 		defer runtime.UnlockOSThread()
 		ctx, cancel := context.WithTimeout(context.Background(), limit)
 		defer cancel()
-		cmd := exec.CommandContext(ctx, "/bin/sh", "-c", g.onLost)
-		cmd.Stdout, cmd.Stderr, cmd.SysProcAttr = g.c.stderr, g.c.stderr, childAttributes()
-		cmd.Cancel = func() error { return killGroup(cmd.Process) }
+		cmd := exec.CommandContext(ctx, "/bin/sh", "-c", g.onLostCommand)
+		cmd.Stdout, cmd.Stderr, cmd.SysProcAttr = g.invocation.stderr, g.invocation.stderr, childSysProcAttr()
+		cmd.Cancel = func() error { return killProcessGroup(cmd.Process) }
 		cmd.WaitDelay = exitPollInterval
 		err := cmd.Run()
 		switch {
@@ -274,8 +286,9 @@ func (g *supervisor) startOnLost() (wait func()) {
 	return func() { <-done }
 }
 
-// feedWatchdog pings systemd's watchdog until ctx is done, if the watchdog is enabled for this process. `run` and
-// `elect` use it only while there is no running command to send the pings.
+// feedWatchdog pings systemd's watchdog until ctx is done. It does nothing unless the watchdog is enabled for
+// this process. While a command runs, the pings are the command's responsibility, so `run` and `elect` call
+// feedWatchdog only while none is running.
 func feedWatchdog(ctx context.Context, env environment) {
 	interval, err := strconv.Atoi(env["WATCHDOG_USEC"])
 	if pid := env["WATCHDOG_PID"]; err != nil || interval <= 0 || pid != "" && pid != strconv.Itoa(os.Getpid()) {

@@ -27,7 +27,7 @@ func (permanentGrant) Release(context.Context) error { return nil }
 func TestSupervisor_CommandOfOtherUser_WarnsEarly(t *testing.T) {
 	t.Parallel()
 	printed := make(chan string, 10)
-	g := supervisor{c: &invocation{}, held: permanentGrant{}, printf: func(format string, args ...any) {
+	g := supervisor{invocation: &invocation{}, grant: permanentGrant{}, printf: func(format string, args ...any) {
 		printed <- fmt.Sprintf(format, args...)
 		runtime.Goexit() // there is no command to supervise
 	}}
@@ -39,21 +39,21 @@ func TestSupervisor_CommandOfOtherUser_WarnsEarly(t *testing.T) {
 	}()
 	select {
 	case line := <-printed:
-		mustContain(t, line, "sudo or one of its child processes runs as another user", "run sidelock under sudo")
+		mustContain(t, line, "sudo or one of its child processes runs as another user", "To fix: use `sudo sidelock run")
 	case <-time.After(testTimeout):
 		t.Fatal("nothing was said")
 	}
 	<-done
 	g.printf = t.Errorf
-	g.checkPermission(ch, "said again: sudo")
+	g.warnIfCannotSignal(ch, "said again: sudo")
 }
 
 func TestSupervisor_SignalBeforeStart_StartsNothing(t *testing.T) {
 	signals := make(chan os.Signal, 1)
 	signals <- syscall.SIGTERM
-	g := supervisor{c: &invocation{signals: signals}, held: permanentGrant{}, printf: t.Errorf}
+	g := supervisor{invocation: &invocation{shutdownSignals: signals}, grant: permanentGrant{}, printf: t.Errorf}
 	v, err := g.run(resolvedCommand{path: "/bin/sh", args: []string{"sh", "-c", "exit 7"}}, nil)
-	if exit, ok := errors.AsType[*exitError](err); !ok || exit.code != ExitSignal+int(syscall.SIGTERM) || v.started {
+	if exit, ok := errors.AsType[*exitError](err); !ok || exit.code != ExitSignalBase+int(syscall.SIGTERM) || v.commandStarted {
 		t.Errorf("%+v, %v", v, err)
 	}
 }

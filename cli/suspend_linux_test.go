@@ -97,7 +97,7 @@ func TestSuspendedJob_LockLost_PrintsReason(t *testing.T) {
 	t.Parallel()
 	for name, tc := range map[string]struct{ said, why string }{
 		"force_released": {`{"event":"lost","reason":"force_released","message":"stuck since noon"}`, "is lost: force_released: stuck since noon"},
-		"not a word":     {"", "it was not renewed while this job was suspended for ([3-9]|[1-9][0-9])(\\.[1-9])?s"},
+		"no event":       {"", "it was not renewed while this job was suspended for ([3-9]|[1-9][0-9])(\\.[1-9])?s"},
 		"disconnected":   {`{"event":"lost","reason":"disconnected"}`, "is lost: disconnected"},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -106,7 +106,7 @@ func TestSuspendedJob_LockLost_PrintsReason(t *testing.T) {
 			if tc.said == "" || strings.Contains(tc.said, "force_released") {
 				close(s.nextRelease(t).proceed)
 			}
-			p.wantExit(ExitLost)
+			p.wantExit(ExitLockLost)
 			p.out.await(t, tc.why) // the terminal's output may arrive late
 		})
 	}

@@ -37,15 +37,15 @@ func (h *transferLeaderCommand) Run(ctx context.Context, c *invocation) error {
 	case len(before.Candidates) == 0:
 		return fmt.Errorf("nothing was done: %s is the only candidate in election %s", sanitize(before.Leader.Owner), h.Name)
 	}
-	released, err := cl.ForceRelease(ctx, client.KindElection, h.Name, before.Leader.Token, "handed over to the next candidate",
-		false)
+	released, err := cl.ForceRelease(ctx, client.KindElection, h.Name, before.Leader.Token,
+		"leadership was transferred to the next candidate", false)
 	switch stale, unknown := errors.Is(err, client.ErrStaleToken), errors.Is(err, client.ErrOutcomeUnknown); {
 	case stale && unknown: // probably released by an attempt whose response was lost
 		released = &api.ForceReleaseResponse{Owner: before.Leader.Owner, Token: before.Leader.Token}
 	case stale:
 		return fmt.Errorf("nothing was done: the leader of election %s has just changed", h.Name)
 	case unknown:
-		return unknownOutcome("%s; `sidelock show %s` shows the current leader", c.explain(err), h.Name)
+		return unknownOutcomeError("%s; `sidelock show %s` shows the current leader", c.describeError(err), h.Name)
 	case err != nil:
 		return err
 	}
@@ -61,7 +61,7 @@ func (h *transferLeaderCommand) Run(ctx context.Context, c *invocation) error {
 	if ctx.Err() != nil {
 		return context.Cause(ctx)
 	}
-	c.out.line("election %s: %s took over from %s", h.Name, sanitize(after.Leader.Owner), sanitize(released.Owner))
+	c.out.printLine("election %s: %s took over from %s", h.Name, sanitize(after.Leader.Owner), sanitize(released.Owner))
 	return nil
 }
 

@@ -36,13 +36,15 @@ type valueFlags struct {
 
 func (v *valueFlags) setArguments(args []string) { v.Name = args[0] }
 
-// enclosingLocks returns the resource names of the innermost grant that this process runs under.
+// enclosingLocks returns the names of the resources that the nearest enclosing `sidelock run` or `sidelock elect`
+// holds, according to the environment.
 func (c *invocation) enclosingLocks() []string {
-	return strings.FieldsFunc(cmp.Or(c.env[lockVar], c.env[electionVar]), func(r rune) bool { return r == ',' })
+	return strings.FieldsFunc(cmp.Or(c.env[lockEnvVar], c.env[electionEnvVar]), func(r rune) bool { return r == ',' })
 }
 
-// admin returns a client that waits for a restarting sidecar, since the job can outlive the restart.
-func (v *valueFlags) admin(m *progressReporter) (*admin.Admin, error) {
+// newValueClient returns a client that keeps retrying while the sidecar restarts. A job's lock survives a short restart,
+// so reading or saving the job's progress should not fail because of one.
+func (v *valueFlags) newValueClient(m *progressReporter) (*admin.Admin, error) {
 	cl, err := v.retryingClient(m, client.WithRetryTimeout(sidecarWaitTimeout))
 	return admin.New(cl), err
 }
@@ -57,7 +59,7 @@ type getValueCommand struct {
 func (g *getValueCommand) Run(ctx context.Context, c *invocation) error {
 	m := newProgressReporter(c, nil)
 	defer m.out.flush()
-	cl, err := g.admin(m)
+	cl, err := g.newValueClient(m)
 	if err != nil {
 		return err
 	}
@@ -65,8 +67,8 @@ func (g *getValueCommand) Run(ctx context.Context, c *invocation) error {
 	switch {
 	case err != nil:
 		return err
-	case g.json():
-		c.out.json(v)
+	case g.wantsJSON():
+		c.out.printJSON(v)
 	case v != nil:
 		c.out.write(string(v.Data()))
 		if c.host.isTerminal(c.stdout) {
@@ -85,7 +87,7 @@ type valueWriteFlags struct {
 
 // write calls change with the conditions given by the flags.
 func (w *valueWriteFlags) write(ctx context.Context, c *invocation, change func(*admin.Admin, admin.Condition) error) error {
-	if c.isSet("token") && w.Token == 0 {
+	if c.isFlagSet("token") && w.Token == 0 {
 		return c.flagError("token", "0 is not a valid fencing token: tokens start at 1")
 	}
 	var err error
@@ -96,17 +98,20 @@ func (w *valueWriteFlags) write(ctx context.Context, c *invocation, change func(
 	}
 	m := newProgressReporter(c, nil)
 	defer m.out.flush()
-	cl, err := w.admin(m)
+	cl, err := w.newValueClient(m)
 	if err != nil {
 		return err
 	}
 	cond := admin.Condition{Token: w.Token, Version: &w.Version}
 	err = change(cl, cond)
 	unknown := errors.Is(err, client.ErrOutcomeUnknown)
-	// Without --version any version may be replaced, but each request names one, so that a delayed copy
-	// cannot undo a later change. Only a holder repeats a write that may have succeeded: without a token,
-	// the conflicting version may belong to another client that has already seen ours.
-	for !c.isSet("version") && errorCode(err) == api.CodeVersionMismatch && (!unknown || w.Token != 0) {
+	// Every request names the version that it replaces, so that a delayed duplicate cannot undo a later change.
+	// Without --version the user accepts any version, so a mismatch is retried with the current one.
+	//
+	// If an earlier attempt may have succeeded, only a holder of the lock retries. Without a fencing token, the
+	// current version may come from another client that has already read our value, and a retry would undo that
+	// client's change.
+	for !c.isFlagSet("version") && errorCode(err) == api.CodeVersionMismatch && (!unknown || w.Token != 0) {
 		rejected, _ := errors.AsType[*client.Error](err)
 		if rejected.Version == *cond.Version {
 			break
@@ -125,19 +130,19 @@ func (w *valueWriteFlags) explainError(c *invocation, err error, unknown bool) e
 	case err == nil:
 		return nil
 	case unknown && errors.Is(err, client.ErrStaleToken):
-		return unknownOutcome("lock %s is no longer held with token %d, so stop this work; "+
+		return unknownOutcomeError("lock %s is no longer held with token %d, so stop this work; "+
 			"a response was lost, and the value may have been changed before that", w.Name, w.Token)
 	case unknown && errorCode(err) == api.CodeVersionMismatch:
-		return unknownOutcome("a response was lost, and the value of lock %s has changed, possibly through this "+
+		return unknownOutcomeError("a response was lost, and the value of lock %s has changed, possibly through this "+
 			"command; check it with `sidelock value get` before you retry", w.Name)
 	case unknown:
-		return unknownOutcome("%s; check the value with `sidelock value get` before you retry", c.explain(err))
+		return unknownOutcomeError("%s; check the value with `sidelock value get` before you retry", c.describeError(err))
 	case errors.Is(err, client.ErrStaleToken):
-		return &exitError{code: ExitLost, text: fmt.Sprintf(
+		return &exitError{code: ExitLockLost, message: fmt.Sprintf(
 			"nothing was written: lock %s is no longer held with token %d, and the value now belongs to the next holder. "+
 				"Stop this work", w.Name, w.Token)}
 	case errorCode(err) == api.CodeVersionMismatch:
-		return &exitError{code: ExitHeld, text: fmt.Sprintf(
+		return &exitError{code: ExitLockHeld, message: fmt.Sprintf(
 			"nothing was written: the value of lock %s has changed since version %d; read it again", w.Name, w.Version)}
 	}
 	return err
@@ -147,9 +152,9 @@ func (w *valueWriteFlags) explainError(c *invocation, err error, unknown bool) e
 func (c *invocation) enclosingToken(lock string) (uint64, error) {
 	text := ""
 	if slices.Contains(c.enclosingLocks(), lock) {
-		text = cmp.Or(c.env[tokenVar], "missing")
+		text = cmp.Or(c.env[fencingTokenEnvVar], "missing")
 	}
-	for _, held := range strings.Fields(c.env[heldVar]) { // includes the outer grants
+	for _, held := range strings.Fields(c.env[heldGrantsEnvVar]) { // includes the outer grants
 		if parts := strings.Split(held, "/"); text == "" && len(parts) == 3 && parts[1] == lock {
 			text = parts[2]
 		}
@@ -159,8 +164,8 @@ func (c *invocation) enclosingToken(lock string) (uint64, error) {
 	}
 	token, err := strconv.ParseUint(text, 10, 64)
 	if err != nil {
-		return 0, usageError(fmt.Sprintf("the variable %s is missing or invalid: pass it along with %s", tokenVar,
-			lockVar))
+		return 0, usageError(fmt.Sprintf("the environment variable %s is missing or invalid. "+
+			"To fix: pass it to this command together with %s", fencingTokenEnvVar, lockEnvVar))
 	}
 	return token, nil
 }
@@ -175,7 +180,7 @@ func (s *setValueCommand) setArguments(args []string) { s.Name, s.Value = args[0
 
 // Run writes the value. It prints nothing, because scripts call it often.
 func (s *setValueCommand) Run(ctx context.Context, c *invocation) error {
-	data, err := s.data(c)
+	data, err := s.readValue(c)
 	if err != nil {
 		return err
 	}
@@ -185,9 +190,9 @@ func (s *setValueCommand) Run(ctx context.Context, c *invocation) error {
 	})
 }
 
-// data returns the argument, or the contents of standard input if the argument is "-". An empty value is rejected,
+// readValue returns the argument, or the contents of standard input if the argument is "-". An empty value is rejected,
 // because it may mean that an earlier program in the pipeline failed.
-func (s *setValueCommand) data(c *invocation) ([]byte, error) {
+func (s *setValueCommand) readValue(c *invocation) ([]byte, error) {
 	data := []byte(s.Value)
 	if s.Value == "-" {
 		var err error
@@ -216,12 +221,12 @@ func (d *deleteValueCommand) Run(ctx context.Context, c *invocation) error {
 
 // valueListFlags holds the flags of the commands that read many values.
 type valueListFlags struct {
-	Prefix string `flag:"prefix" placeholder:"TEXT" help:"Only names with this prefix."`
+	Prefix string `flag:"prefix" placeholder:"TEXT" help:"Include only names with this prefix."`
 	clientFlags
 }
 
-func (v *valueListFlags) read(ctx context.Context, c *invocation) ([]api.Value, error) {
-	cl, err := v.connect(ctx, c)
+func (v *valueListFlags) fetchValues(ctx context.Context, c *invocation) ([]api.Value, error) {
+	cl, err := v.connectAndPing(ctx, c)
 	if err != nil {
 		return nil, err
 	}
@@ -243,16 +248,16 @@ type listValuesCommand struct {
 
 // Run prints a table of values, truncating long ones.
 func (l *listValuesCommand) Run(ctx context.Context, c *invocation) error {
-	values, err := l.read(ctx, c)
+	values, err := l.fetchValues(ctx, c)
 	if err != nil {
 		return err
 	}
-	if l.json() {
-		c.out.json(api.ValueList{Values: values})
+	if l.wantsJSON() {
+		c.out.printJSON(api.ValueList{Values: values})
 		return nil
 	}
 	if len(values) == 0 {
-		c.out.line("no lock has a value")
+		c.out.printLine("no lock has a value")
 		return nil
 	}
 	now := time.Now()
@@ -264,7 +269,7 @@ func (l *listValuesCommand) Run(ctx context.Context, c *invocation) error {
 		}
 		rows = append(rows, []string{v.Name, string(text), fmt.Sprint(v.Size), formatToken(v.Version), c.formatTime(v.WrittenAt, now)})
 	}
-	c.out.table(rows)
+	c.out.printTable(rows)
 	return nil
 }
 

@@ -14,15 +14,16 @@ import (
 	"github.com/sidelock/sidelock/lease"
 )
 
-// exportCommand implements `sidelock value export`.
-type exportCommand struct{ valueListFlags }
+// exportValuesCommand implements `sidelock value export`.
+type exportValuesCommand struct{ valueListFlags }
 
-// Run prints the values in the format of `sidelock value list --output json`. It omits ephemeral values, which would
-// become permanent without their sessions.
-func (e *exportCommand) Run(ctx context.Context, c *invocation) error {
-	values, err := e.read(ctx, c)
+// Run prints the values in the format of `sidelock value list --output json`. It omits ephemeral values, which
+// are deleted along with their Consul session. Sessions are not exported, so an import would make those values
+// permanent.
+func (e *exportValuesCommand) Run(ctx context.Context, c *invocation) error {
+	values, err := e.fetchValues(ctx, c)
 	if err == nil {
-		c.out.json(api.ValueList{Values: slices.DeleteFunc(values, isEphemeral)})
+		c.out.printJSON(api.ValueList{Values: slices.DeleteFunc(values, isEphemeral)})
 	}
 	return err
 }
@@ -37,14 +38,14 @@ const importHelp = `Import previously exported values from standard input:
 Values that are newer than those in the export are kept unless --overwrite is
 given.`
 
-// importCommand implements `sidelock value import`.
-type importCommand struct {
+// importValuesCommand implements `sidelock value import`.
+type importValuesCommand struct {
 	Overwrite bool `flag:"overwrite" help:"Also replace values that were written after those in the export."`
 	clientFlags
 }
 
 // Run validates all values before it writes any.
-func (i *importCommand) Run(ctx context.Context, c *invocation) error {
+func (i *importValuesCommand) Run(ctx context.Context, c *invocation) error {
 	var export api.ValueList
 	decoder := json.NewDecoder(c.stdin)
 	err := decoder.Decode(&export)
@@ -65,33 +66,33 @@ func (i *importCommand) Run(ctx context.Context, c *invocation) error {
 	if err != nil {
 		return fmt.Errorf("nothing was written: standard input is not the output of `sidelock value export`: %v", err)
 	}
-	cl, err := i.connect(ctx, c)
+	cl, err := i.connectAndPing(ctx, c)
 	if err != nil {
 		return err
 	}
 	written := 0
 	for _, v := range slices.DeleteFunc(export.Values, isEphemeral) { // the input may come from `value list`
-		wrote, err := i.write(ctx, cl, &v)
+		wrote, err := i.importValue(ctx, cl, &v)
 		switch {
 		case errors.Is(err, client.ErrOutcomeUnknown):
-			return unknownOutcome("%s: %s; %s written before it; repeat the command to continue", v.Name, errorText(err),
-				plural(written, "value"))
+			return unknownOutcomeError("failed to import %s: %s; %s written so far; repeat the command to continue", v.Name,
+				errorText(err), formatCount(written, "value"))
 		case err != nil:
-			return fmt.Errorf("%s: %w; %s written before it; repeat the command to continue", v.Name, err,
-				plural(written, "value"))
+			return fmt.Errorf("failed to import %s: %w; %s written so far; repeat the command to continue", v.Name, err,
+				formatCount(written, "value"))
 		case wrote:
 			written++
 		default:
-			c.out.line("%s: kept, because it was written after the export, by a job or an earlier import; "+
+			c.out.printLine("%s: kept, because it was written after the export, by a job or an earlier import; "+
 				"--overwrite replaces it", v.Name)
 		}
 	}
-	c.out.line("%s written", plural(written, "value"))
+	c.out.printLine("%s written", formatCount(written, "value"))
 	return nil
 }
 
-// write imports one value. It returns false if it kept the existing value because that one is newer.
-func (i *importCommand) write(ctx context.Context, cl *admin.Admin, v *api.Value) (bool, error) {
+// importValue imports one value. It returns false if it kept the existing value because that one is newer.
+func (i *importValuesCommand) importValue(ctx context.Context, cl *admin.Admin, v *api.Value) (bool, error) {
 	for {
 		existing, err := cl.GetValue(ctx, v.Name)
 		if err != nil {

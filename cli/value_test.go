@@ -85,7 +85,7 @@ func TestValue_UnderLock_UsesEnclosingToken(t *testing.T) {
 	}
 	for _, words := range [][]string{{lock, fence, "set", "import", "row 6"}, {lock, fence, "delete", "import"},
 		{"SIDELOCK_LOCK=other", "FENCING_TOKEN=1", held, "set", "import", "row 6"}} {
-		_, stderr := v.run("", ExitLost, words...)
+		_, stderr := v.run("", ExitLockLost, words...)
 		mustContain(t, stderr, "nothing was written: lock import is no longer held with token "+formatToken(l.Token()))
 	}
 	v.wantOutput("row 5", "get", "import")
@@ -105,8 +105,8 @@ func TestValue_Set_RejectsEmptyOversizedOrChanged(t *testing.T) {
 		{strings.Repeat("a", 32<<10+1), ExitUsage, "set a -", "exceeds the limit of 32768 bytes"},
 		{"a\x00\xff\n", ExitOK, "set a --version 0 -", ""},
 		{"", ExitUsage, "set a -5", "an argument that begins with - needs -- before it"},
-		{"", ExitHeld, "set a --version 0 -- -5", "has changed since version 0"},
-		{"", ExitHeld, "delete a --version 7", "has changed since version 7"},
+		{"", ExitLockHeld, "set a --version 0 -- -5", "has changed since version 0"},
+		{"", ExitLockHeld, "delete a --version 7", "has changed since version 7"},
 	} {
 		_, stderr := v.run(c.stdin, c.code, strings.Fields(c.words)...)
 		mustContain(t, stderr, c.stderr)

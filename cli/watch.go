@@ -13,16 +13,16 @@ import (
 
 // watchCommand implements `sidelock watch`.
 type watchCommand struct {
-	Prefix string `flag:"prefix" placeholder:"TEXT" help:"Only names with this prefix."`
-	Kind   string `flag:"kind" placeholder:"KIND" enum:"lock,election" help:"Only lock or election. Default: both."`
-	After  string `flag:"after" placeholder:"ID" help:"Continue after the event with this ID, which --output json shows."`
+	Prefix       string `flag:"prefix" placeholder:"TEXT" help:"Show only names with this prefix."`
+	Kind         string `flag:"kind" placeholder:"KIND" enum:"lock,election" help:"Show only this kind of resource: lock or election. Default: both."`
+	AfterEventID string `flag:"after" placeholder:"ID" help:"Continue after the event with this ID, which --output json shows."`
 	clientFlags
 	outputFlag
 }
 
 // Run prints the current state and then each event, until it receives a signal.
 func (w *watchCommand) Run(ctx context.Context, c *invocation) error {
-	o := admin.EventsOptions{Prefix: w.Prefix, After: w.After, Kind: client.Kind(w.Kind)}
+	o := admin.EventsOptions{Prefix: w.Prefix, After: w.AfterEventID, Kind: client.Kind(w.Kind)}
 	ctx, giveUp := context.WithCancelCause(ctx)
 	defer giveUp(nil)
 	m := newProgressReporter(c, giveUp)
@@ -37,10 +37,10 @@ func (w *watchCommand) Run(ctx context.Context, c *invocation) error {
 		}
 		m.recordSuccess()
 		switch {
-		case w.json():
+		case w.wantsJSON():
 			c.out.write(string(e.Raw) + "\n")
 		case e.Event == "state":
-			printState(c.out, e)
+			printStateEvent(c.out, e)
 		default:
 			printEvent(c.out, c.formatTime(e.At, time.Now()), e)
 		}
@@ -54,9 +54,9 @@ func (w *watchCommand) Run(ctx context.Context, c *invocation) error {
 	return nil
 }
 
-// printState prints the active locks and elections in the format of the list commands. The state may arrive in
+// printStateEvent prints the active locks and elections in the format of the list commands. The state may arrive in
 // several parts.
-func printState(p *printer, e admin.Event) {
+func printStateEvent(p *printer, e admin.Event) {
 	var locks, elections []*resourceView
 	for _, l := range e.Locks {
 		locks = append(locks, lockView(l))
@@ -67,7 +67,7 @@ func printState(p *printer, e admin.Event) {
 	printResources(p, locks)
 	printResources(p, elections)
 	if !e.More {
-		p.line("end of state at index %d; changes follow", e.Index)
+		p.printLine("end of state at index %d; changes follow", e.Index)
 	}
 }
 
@@ -95,5 +95,5 @@ func printEvent(p *printer, at string, e admin.Event) {
 	if e.Message != "" {
 		parts = append(parts, "because: "+e.Message)
 	}
-	p.line("%-8s  %-14s  %-8s  %s  %s", at, sanitize(e.Event), e.Kind, sanitize(e.Name), sanitize(strings.Join(parts, ", ")))
+	p.printLine("%-8s  %-14s  %-8s  %s  %s", at, sanitize(e.Event), e.Kind, sanitize(e.Name), sanitize(strings.Join(parts, ", ")))
 }

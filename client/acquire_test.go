@@ -169,7 +169,7 @@ func TestLock_LeaseExpiresInQueue_RetriesWithNewLease(t *testing.T) {
 				}
 				again.sendHeld(9, 15000)
 				h, err := a.result(t)
-				if err != nil || h.lease != again.lease {
+				if err != nil || h.leaseID != again.lease {
 					t.Fatal(err)
 				}
 				s.releaseLock(h)
@@ -447,7 +447,7 @@ func TestDuration_WithoutUnit_ErrorSuggestsSeconds(t *testing.T) {
 		for name, ask := range map[string]func() error{
 			"the TTL of a lock":     func() error { _, err := c.TryLock(background, "a", LockOptions{TTL: 60}); return err },
 			"Grace":                 func() error { _, err := c.TryLock(background, "a", LockOptions{Grace: 60}); return err },
-			"Next":                  func() error { _, err := c.TryLock(background, "a", LockOptions{NextRunIn: 60}); return err },
+			"NextRunIn":             func() error { _, err := c.TryLock(background, "a", LockOptions{NextRunIn: 60}); return err },
 			"the TTL of a campaign": func() error { _, err := c.Campaign(background, "a", "", LeaseOptions{TTL: 60}); return err },
 			"WithRetryTimeout":      func() error { _, err := New("", WithRetryTimeout(60)); return err },
 		} {

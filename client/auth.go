@@ -11,6 +11,9 @@ import (
 	"strings"
 )
 
+// maxKeyFileBytes is the maximum size of a file that contains an API key.
+const maxKeyFileBytes = 1 << 10
+
 // WithAPIKey sends an API key with every request. A sidecar started with --api-auth-file requires one. The key is
 // sent to whichever address the client is configured with, so over plain HTTP to another machine it is visible to
 // anyone on the network path.
@@ -18,7 +21,7 @@ func WithAPIKey(key string) Option {
 	key = strings.TrimSpace(key) // keys read from a file usually have a trailing newline
 	return func(c *Client) {
 		c.optionErr = errors.Join(c.optionErr, validateAPIKey(key))
-		c.key = func() (string, error) { return key, nil }
+		c.apiKey = func() (string, error) { return key, nil }
 	}
 }
 
@@ -27,8 +30,8 @@ func WithAPIKey(key string) Option {
 // running. Locks acquired with the old key remain held under the new one.
 func WithAPIKeyFile(path string) Option {
 	return func(c *Client) {
-		c.key = func() (string, error) { return readAPIKey(path) }
-		_, err := c.key()
+		c.apiKey = func() (string, error) { return readAPIKey(path) }
+		_, err := c.apiKey()
 		c.optionErr = errors.Join(c.optionErr, err)
 	}
 }
@@ -42,7 +45,7 @@ func WithCA(pem []byte) Option {
 			c.optionErr = errors.Join(c.optionErr, errors.New("no PEM-encoded CA certificate found"))
 			return
 		}
-		c.tls = &tls.Config{RootCAs: pool}
+		c.tlsConfig = &tls.Config{RootCAs: pool}
 	}
 }
 
@@ -70,10 +73,10 @@ func readAPIKey(path string) (string, error) {
 }
 
 func (c *Client) setAuthHeader(req *http.Request) error {
-	if c.key == nil {
+	if c.apiKey == nil {
 		return nil
 	}
-	key, err := c.key()
+	key, err := c.apiKey()
 	if err != nil {
 		return err
 	}

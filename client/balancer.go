@@ -11,13 +11,24 @@ import (
 	"time"
 )
 
+const (
+	// dialTimeout limits each attempt to connect to an address, and each TLS handshake.
+	dialTimeout = 5 * time.Second
+	// dialFallbackDelay is how long to wait for a connection before also dialing the next address.
+	dialFallbackDelay = 300 * time.Millisecond
+	// tcpKeepAliveInterval is the time between TCP keepalive probes on an idle connection.
+	tcpKeepAliveInterval = 5 * time.Second
+	// maxHeaderBytes limits the size of the headers of a response.
+	maxHeaderBytes = 64 << 10
+)
+
 // balancer chooses the sidecar that a client connects to. If the host name resolves to several addresses, each is a
 // sidecar. The client sticks to one, initially chosen at random, and fails over to the next when that one is
 // unreachable, overloaded, draining or partitioned from its cluster.
 type balancer struct {
 	net.Dialer
 	transport  http.Transport
-	socket     string // path of the Unix socket, if any
+	socketPath string // path of the Unix socket, if any
 	lookupHost func(ctx context.Context, host string) ([]string, error)
 	addrs      atomic.Pointer[[]string] // resolved addresses, current one first; empty if unknown
 }
@@ -28,7 +39,7 @@ type balancer struct {
 // when it closes. The transport ignores proxy environment variables, because a sidecar releases a lock when its
 // connection closes, and an HTTP proxy may close connections at any time.
 func newBalancer(socket string) *balancer {
-	lb := &balancer{socket: socket, lookupHost: net.DefaultResolver.LookupHost}
+	lb := &balancer{socketPath: socket, lookupHost: net.DefaultResolver.LookupHost}
 	lb.addrs.Store(new([]string))
 	lb.Timeout = dialTimeout
 	lb.KeepAliveConfig = net.KeepAliveConfig{Enable: true, Idle: tcpKeepAliveInterval, Interval: tcpKeepAliveInterval, Count: 3}
@@ -44,10 +55,10 @@ func newBalancer(socket string) *balancer {
 }
 
 // dial returns the first successful connection to any of the host's addresses. It starts dialing the next address
-// when an attempt fails or has not connected within dialFallbackTimeout.
+// when an attempt fails or has not connected within dialFallbackDelay.
 func (lb *balancer) dial(ctx context.Context, network, address string) (net.Conn, error) {
-	if lb.socket != "" {
-		return lb.DialContext(ctx, "unix", lb.socket)
+	if lb.socketPath != "" {
+		return lb.DialContext(ctx, "unix", lb.socketPath)
 	}
 	host, port, _ := net.SplitHostPort(address) // net/http always includes the port
 	addresses, err := lb.resolve(ctx, host)
@@ -76,11 +87,11 @@ func (lb *balancer) dial(ctx context.Context, network, address string) (net.Conn
 		case failure := <-failures:
 			failed++
 			err = cmp.Or(err, failure)
-		case <-time.After(dialFallbackTimeout):
+		case <-time.After(dialFallbackDelay):
 		}
-		lb.rotate(lb.addrs.Load())
+		lb.rotateAddrs(lb.addrs.Load())
 	}
-	lb.addrs.Store(new([]string)) // allow the next lookup more time
+	lb.addrs.Store(new([]string)) // without known addresses, the next lookup gets a longer timeout
 	return nil, err
 }
 
@@ -90,7 +101,7 @@ func (lb *balancer) resolve(ctx context.Context, host string) ([]string, error) 
 	if host == "localhost" { // without /etc/hosts, a lookup would query DNS
 		return []string{"127.0.0.1", "::1"}, nil
 	}
-	known, timeout := lb.addrs.Load(), dialFallbackTimeout
+	known, timeout := lb.addrs.Load(), dialFallbackDelay
 	if len(*known) == 0 {
 		timeout = 3 * dialTimeout // resolvers try the second DNS server after 5 s
 	}
@@ -108,9 +119,11 @@ func (lb *balancer) resolve(ctx context.Context, host string) ([]string, error) 
 	return found, nil
 }
 
-// rotate moves on to the next sidecar and closes idle connections to the previous one. addrs is the address order
-// that the caller used. If the order has changed since then, rotate does nothing.
-func (lb *balancer) rotate(addrs *[]string) {
+// rotateAddrs makes the next address the current one, and closes idle connections to the previous sidecar.
+//
+// addrs is the address list that was in effect when the caller sent its failed request. If the list has changed since
+// then, nothing happens, so that concurrent failures of one sidecar cause only one failover.
+func (lb *balancer) rotateAddrs(addrs *[]string) {
 	if len(*addrs) > 0 {
 		next := slices.Concat((*addrs)[1:], (*addrs)[:1])
 		if lb.addrs.CompareAndSwap(addrs, &next) {

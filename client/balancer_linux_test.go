@@ -49,7 +49,7 @@ func (s *balancer) dialedAddress(t *testing.T, port string) string {
 	return conn.RemoteAddr().String()
 }
 
-// The dial tests depend on dialFallbackTimeout in real time, so they do not run in parallel with this package's
+// The dial tests depend on dialFallbackDelay in real time, so they do not run in parallel with this package's
 // CPU-bound simulations, which can delay a goroutine for longer than that.
 func TestDial_MultipleAddresses_SpreadsClients(t *testing.T) {
 	port, s, _ := listenOnAddresses(t, -1)
@@ -81,7 +81,7 @@ func TestDial_AddressUnreachable_FailsOverQuickly(t *testing.T) {
 		if got := s.dialedAddress(t, port); got == dead {
 			t.Errorf("a connection leads to the dead address")
 		}
-		if took := time.Since(began); took > 3*dialFallbackTimeout {
+		if took := time.Since(began); took > 3*dialFallbackDelay {
 			t.Errorf("it took %v", took)
 		}
 	}

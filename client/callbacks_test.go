@@ -11,9 +11,9 @@ import (
 func TestOnRetry_Blocks_LockIsResumed(t *testing.T) {
 	t.Parallel()
 	runWithFakeSidecar(t, func(t *testing.T, s *fakeSidecar) {
-		goOn := make(chan struct{})
-		defer close(goOn)
-		h, stream := s.acquireLock(background, s.newClient(WithOnRetry(func(error) { <-goOn })), LockOptions{})
+		proceed := make(chan struct{})
+		defer close(proceed)
+		h, stream := s.acquireLock(background, s.newClient(WithOnRetry(func(error) { <-proceed })), LockOptions{})
 		for range 3 {
 			time.Sleep(5 * time.Second)
 			s.down.Store(true)
@@ -23,7 +23,7 @@ func TestOnRetry_Blocks_LockIsResumed(t *testing.T) {
 			stream = s.expect("POST /v1/locks/nightly/hold")
 			stream.sendHeld(7, 15000)
 		}
-		wantAlive(t, h.Context())
+		wantNotCanceled(t, h.Context())
 		s.releaseLock(h)
 	})
 }
@@ -50,7 +50,7 @@ func TestOnQueued_Slow_LockWaitsForCallback(t *testing.T) {
 		if !slices.Equal(told, []int{4, 1}) {
 			t.Errorf("got positions %v, want the first and the latest", told)
 		}
-		wantAlive(t, h.Context())
+		wantNotCanceled(t, h.Context())
 		s.releaseLock(h)
 	})
 }
@@ -59,8 +59,8 @@ func TestOnQueued_Slow_LockWaitsForCallback(t *testing.T) {
 func TestOnQueued_Blocks_CanceledLockLeavesQueue(t *testing.T) {
 	t.Parallel()
 	runWithFakeSidecar(t, func(t *testing.T, s *fakeSidecar) {
-		goOn := make(chan struct{})
-		a := s.startLock(s.newClient(), LockOptions{OnQueued: func(int) { <-goOn }})
+		proceed := make(chan struct{})
+		a := s.startLock(s.newClient(), LockOptions{OnQueued: func(int) { <-proceed }})
 		stream := s.expect("POST /v1/locks/nightly/hold")
 		stream.sendQueued(1)
 		a.cancel(nil)
@@ -68,7 +68,7 @@ func TestOnQueued_Blocks_CanceledLockLeavesQueue(t *testing.T) {
 		if !stream.isClosed() {
 			t.Error("the call is still in the queue")
 		}
-		close(goOn)
+		close(proceed)
 		if _, err := a.result(t); err == nil {
 			t.Error("no error")
 		}

@@ -41,13 +41,13 @@ func TestLock_SidecarRestarts_StaysHeld(t *testing.T) {
 		stop(n)
 		n.Start()
 		n.AwaitReady()
-		chaos.Until(t, 10*time.Second, "the hold to be resumed", func() error {
+		chaos.Eventually(t, 10*time.Second, "the hold to be resumed", func() error {
 			if v := h.validFor(); v < 13*time.Second {
 				return fmt.Errorf("valid for %s, %v", v, context.Cause(h.Context()))
 			}
 			return nil
 		})
-		state, err := getLock(t.Context(), newNodeClient(t, g.Others(n)[0]), lock)
+		state, err := getLock(t.Context(), newNodeClient(t, g.NodesExcept(n)[0]), lock)
 		if err != nil || len(state.Holders) != 1 || state.Holders[0].Token != h.Token() {
 			t.Errorf("%s: %+v, %v; want token %d", name, state, err, h.Token())
 		}
@@ -111,15 +111,15 @@ func forceRelease(t *testing.T, n *chaos.Node, lock string, token uint64) (force
 	return forced, err
 }
 
-// The session's sidecar restarts, and then one of the session's two locks is force-released.
-func TestSession_SidecarRestarts_KeepsLocks(t *testing.T) {
+// The lock group's sidecar restarts, and then one of the group's two locks is force-released.
+func TestLockGroup_SidecarRestarts_KeepsLocks(t *testing.T) {
 	t.Parallel()
 	g := chaos.Start(t, 3)
 	n := g.Leader()
-	session := newNodeClient(t, n).NewLockGroup(t.Context())
+	group := newNodeClient(t, n).NewLockGroup(t.Context())
 	var locks []*Lock
 	for _, name := range []string{"disk-a", "disk-b"} {
-		l, err := session.Lock(t.Context(), name, LockOptions{TTL: 9 * time.Second})
+		l, err := group.Lock(t.Context(), name, LockOptions{TTL: 9 * time.Second})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -128,9 +128,9 @@ func TestSession_SidecarRestarts_KeepsLocks(t *testing.T) {
 	n.Kill()
 	n.Start()
 	n.AwaitReady()
-	other := newNodeClient(t, g.Others(n)[0])
+	other := newNodeClient(t, g.NodesExcept(n)[0])
 	for _, l := range locks {
-		chaos.Until(t, 9*time.Second, "the lock to be resumed", func() error {
+		chaos.Eventually(t, 9*time.Second, "the lock to be resumed", func() error {
 			if v := l.validFor(); v < 7*time.Second {
 				return fmt.Errorf("valid for %s, %v", v, context.Cause(l.Context()))
 			}
@@ -144,13 +144,13 @@ func TestSession_SidecarRestarts_KeepsLocks(t *testing.T) {
 	if _, err := forceRelease(t, n, "disk-a", locks[0].Token()); err != nil {
 		t.Fatal(err)
 	}
-	<-session.Context().Done()
+	<-group.Context().Done()
 	<-locks[1].Context().Done()
 	var lost *LostError
 	if err := context.Cause(locks[1].Context()); !errors.As(err, &lost) || lost.Reason != reasonForceReleased || lost.Name != "disk-a" {
 		t.Errorf("the other lock: %v", err)
 	}
-	if err := session.Release(t.Context()); !errors.Is(err, ErrLost) {
+	if err := group.Release(t.Context()); !errors.Is(err, ErrLost) {
 		t.Errorf("release: %v", err)
 	}
 	for _, l := range locks {
@@ -200,8 +200,8 @@ func TestLock_Contended_IsExclusiveWithIncreasingTokens(t *testing.T) {
 func TestLock_QuorumLost_CancelsBeforeNextGrant(t *testing.T) {
 	t.Parallel()
 	g := chaos.Start(t, 3)
-	n := g.Others(g.Leader())[0]
-	others := g.Others(n)
+	n := g.NodesExcept(g.Leader())[0]
+	others := g.NodesExcept(n)
 	jeopardy := make(chan string, 100)
 	h := mustHold(t, newNodeClient(t, n), "cut", LockOptions{TTL: 4 * time.Second, OnJeopardy: func(_ time.Duration, reason string) {
 		jeopardy <- reason
@@ -326,7 +326,7 @@ func TestRead_QuorumLost_OnlyLocalReadsSucceed(t *testing.T) {
 		l := new(api.Lock)
 		return l, c.Do(t.Context(), http.MethodGet, "/v1/locks/nightly", url.Values{"consistency": {"local"}}, l)
 	}
-	chaos.Until(t, 10*time.Second, "the replica to catch up", func() error {
+	chaos.Eventually(t, 10*time.Second, "the replica to catch up", func() error {
 		if l, err := readLocal(); err != nil || len(l.Holders) == 0 {
 			return fmt.Errorf("%+v, %v", l, err)
 		}
@@ -355,8 +355,8 @@ func TestLock_DelayedResponses_CancelsBeforeNextGrant(t *testing.T) {
 	t.Parallel()
 	const ttl = 8 * time.Second
 	g := chaos.Start(t, 3)
-	n := g.Others(g.Leader())[0]
-	link := n.LinkAPI()
+	n := g.NodesExcept(g.Leader())[0]
+	link := n.StartAPILink()
 	c, err := New("http://" + link.Addr)
 	if err != nil {
 		t.Fatal(err)

@@ -14,15 +14,17 @@ const (
 	clockBoottime     = 7
 )
 
-// bootClock returns a clock reading that keeps advancing while the machine is suspended. It uses the wall clock in t
-// only as a fallback, so setting the system time normally has no effect. The result corresponds to some moment
-// between the first and last system call.
+// bootClock returns a clock reading that keeps advancing while the machine is suspended. The reading is the raw
+// monotonic clock plus the total time spent in suspend, so neither NTP nor setting the system time affects it. It
+// corresponds to some moment between the first and the last system call.
+//
+// If the clocks cannot be read, bootClock falls back to the wall clock time in t.
 func bootClock(t time.Time) time.Duration {
 	boot, ok := readClock(clockBoottime)
 	monotonic, ok2 := readClock(clockMonotonic)
 	raw, ok3 := readClock(clockMonotonicRaw)
 	if !ok || !ok2 || !ok3 {
-		return time.Duration(t.UnixNano()) // the system call is blocked, which is permanent
+		return time.Duration(t.UnixNano()) // a blocked system call stays blocked, so the clocks are never mixed
 	}
 	return boot - monotonic + raw
 }

@@ -19,7 +19,7 @@ func TestClose_LockHeld_ReturnsError(t *testing.T) {
 			t.Errorf("Close: %v", err)
 		}
 		time.Sleep(time.Second)
-		wantAlive(t, h.Context())
+		wantNotCanceled(t, h.Context())
 		s.releaseLock(h)
 		if err := c.Close(); err != nil {
 			t.Errorf("after the release: %v", err)
@@ -68,6 +68,6 @@ func TestWithTransport_FewConnections_LockIsRenewed(t *testing.T) {
 		}
 		s.expect("PUT /v1/locks/nightly").respondGranted(200, 7)
 		time.Sleep(time.Second)
-		wantAlive(t, h.Context())
+		wantNotCanceled(t, h.Context())
 	})
 }

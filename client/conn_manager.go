@@ -11,6 +11,30 @@ import (
 	"time"
 )
 
+const (
+	// keepAlivesPerTTL is the number of keepalives that the client sends during the shortest TTL of its holds.
+	keepAlivesPerTTL = 12
+	// maxKeepAliveInterval is the longest time between two keepalives from the client.
+	maxKeepAliveInterval = 2 * time.Second
+	// maxMissedKeepAlives is the number of keepalives that may go unacknowledged before the client presumes that the
+	// pipeline is dead and opens a second one.
+	maxMissedKeepAlives = 4
+	// maxSidecarSilence is the longest gap between two messages from a healthy sidecar. A pipeline that is
+	// silent for longer is presumed dead, whatever the TTLs of its holds.
+	maxSidecarSilence = 5 * time.Second
+	// minStablePipelineAge is how long a pipeline must have been open for the client to reconnect without a backoff
+	// when it breaks.
+	minStablePipelineAge = time.Second
+	// failoverDelayPerHold limits how often holds move between sidecars. Before a failover, the pipeline must have been
+	// open for this long for each hold that it carries.
+	failoverDelayPerHold = time.Millisecond
+	// maxOverloadedSidecars is how often the client tries another remote sidecar when its pipeline is rejected because
+	// of overload. After that, it falls back to unary mode.
+	maxOverloadedSidecars = 3
+	// maxUnaryFallbackDuration is the longest time that the client stays in unary mode before it tries full duplex again.
+	maxUnaryFallbackDuration = time.Minute
+)
+
 // connManager maintains the locks and leaderships of a [Client]. They all share one [pipeline] to the sidecar. If
 // that pipeline closes or is unresponsive for too long, the manager opens another and resumes the holds on it as soon
 // as it responds.
@@ -18,32 +42,32 @@ import (
 // Holds have no goroutines of their own. A single monitor goroutine checks all of their deadlines, and runs only
 // while it is needed.
 type connManager struct {
-	c      *Client
-	wakeup notifier // wakes the monitor goroutine
+	client      *Client
+	wakeMonitor notifier // wakes the monitor goroutine
 
-	mu         sync.Mutex
-	holds      map[*hold]struct{}
-	active     *pipeline // carries all new requests; nil until a pipeline responds
-	pending    *pipeline // opened but not yet active
-	monitoring bool      // the monitor goroutine is running
+	mu              sync.Mutex
+	holds           map[*hold]struct{}
+	activePipeline  *pipeline // carries all new requests; nil until a pipeline responds
+	pendingPipeline *pipeline // opened but not yet active
+	monitorRunning  bool      // the monitor goroutine is running
 
-	failures     int           // consecutive pipeline failures
-	retryAt      time.Time     // earliest time to open another pipeline
-	unaryBackoff time.Duration // length of the latest unary fallback period
-	unaryUntil   time.Time     // use unary requests until this time
+	consecutiveFailures   int           // consecutive pipeline failures
+	reconnectAt           time.Time     // earliest time to open another pipeline
+	unaryFallbackDuration time.Duration // length of the latest unary fallback period
+	unaryFallbackUntil    time.Time     // use unary requests until this time
 
 	// State of the monitor goroutine.
-	keepAliveInterval time.Duration // derived from the shortest TTL
-	checkedAt         instant       // when the deadlines were last checked
-	checkInterval     time.Duration // time from checkedAt to the next check
-	resumedAt         instant       // when the process last resumed from a pause
-	resyncTimeout     time.Duration // how long to wait for a response after resumedAt
-	resyncing         bool          // waiting to learn whether the sidecar renewed the leases during a pause
-	checked           chan struct{} // closed after the next deadline check
+	keepAliveInterval     time.Duration // derived from the shortest TTL
+	deadlinesCheckedAt    instant       // when the deadlines were last checked
+	deadlineCheckInterval time.Duration // time from deadlinesCheckedAt to the next check
+	pauseEndedAt          instant       // when the process last resumed from a pause
+	pauseResyncTimeout    time.Duration // how long to wait for a response after pauseEndedAt
+	resyncingAfterPause   bool          // waiting to learn whether the sidecar renewed the leases during a pause
+	deadlineCheckDone     chan struct{} // closed after the next deadline check
 }
 
 func newConnManager(c *Client) *connManager {
-	return &connManager{c: c, wakeup: make(notifier, 1), holds: map[*hold]struct{}{}, checked: make(chan struct{}),
+	return &connManager{client: c, wakeMonitor: make(notifier, 1), holds: map[*hold]struct{}{}, deadlineCheckDone: make(chan struct{}),
 		keepAliveInterval: maxKeepAliveInterval}
 }
 
@@ -52,60 +76,67 @@ func (cm *connManager) addHold(h *hold) {
 	cm.mu.Lock()
 	defer cm.mu.Unlock()
 	cm.holds[h] = struct{}{}
-	cm.adjustIntervals(h.ttl)
-	h.sendRequest()
-	cm.connect()
-	if !cm.monitoring {
-		cm.monitoring = true
-		go cm.monitor()
+	cm.shortenIntervalsForTTL(h.ttl)
+	h.sendAcquireOrResume()
+	cm.maybeOpenPipeline()
+	if !cm.monitorRunning {
+		cm.monitorRunning = true
+		go cm.runMonitor()
 	}
 }
 
-// adjustIntervals makes keepalives and deadline checks frequent enough for ttl. The caller must hold mu.
-func (cm *connManager) adjustIntervals(ttl time.Duration) {
+// shortenIntervalsForTTL shortens the intervals between keepalives and between deadline checks, if they are too long for a
+// lease with the given TTL. The caller must hold mu.
+func (cm *connManager) shortenIntervalsForTTL(ttl time.Duration) {
 	cm.keepAliveInterval = min(cm.keepAliveInterval, ttl/keepAlivesPerTTL)
-	cm.checkInterval = min(cm.checkInterval, cm.keepAliveInterval)
+	cm.deadlineCheckInterval = min(cm.deadlineCheckInterval, cm.keepAliveInterval)
 }
 
-// connect opens a pipeline if there is none, or if the active one is unresponsive or due to be replaced. The caller
+// maybeOpenPipeline opens a pipeline if there is none, or if the active one is unresponsive or due to be replaced. The caller
 // must hold mu.
-func (cm *connManager) connect() {
+func (cm *connManager) maybeOpenPipeline() {
 	now := time.Now()
-	if cm.pending == nil && len(cm.holds) > 0 && !now.Before(cm.retryAt) &&
-		(cm.active == nil || cm.isUnresponsive() || cm.active.draining && !now.Before(cm.unaryUntil)) {
-		if cm.active != nil {
-			cm.c.balancer.rotate(cm.active.addrs)
+	if cm.pendingPipeline == nil && len(cm.holds) > 0 && !now.Before(cm.reconnectAt) &&
+		(cm.activePipeline == nil || cm.isPipelineUnresponsive() || cm.activePipeline.needsReplacement && !now.Before(cm.unaryFallbackUntil)) {
+		if cm.activePipeline != nil {
+			cm.client.balancer.rotateAddrs(cm.activePipeline.balancerAddrs)
 		}
-		cm.pending = cm.openPipeline(now.Before(cm.unaryUntil))
+		cm.pendingPipeline = cm.openPipeline(now.Before(cm.unaryFallbackUntil))
 	}
 }
 
-// isUnresponsive reports whether the active pipeline has gone without a response for so long that a lock is at risk.
+// isPipelineUnresponsive reports whether the active pipeline has gone without a response for so long that a lock is at risk.
 // The caller must hold mu.
-func (cm *connManager) isUnresponsive() bool {
-	limit := min(sidecarKeepAliveInterval, maxMissedKeepAlives*cm.keepAliveInterval)
-	return cm.active.unresponsiveTime > limit || cm.c.remote && cm.active.unresponsiveTime > limit/2 // fail over sooner if another sidecar may respond
+func (cm *connManager) isPipelineUnresponsive() bool {
+	limit := min(maxSidecarSilence, maxMissedKeepAlives*cm.keepAliveInterval)
+	// Give up on a remote sidecar sooner, because there may be another one to fail over to.
+	return cm.activePipeline.unresponsiveTime > limit || cm.client.sidecarIsRemote && cm.activePipeline.unresponsiveTime > limit/2
 }
 
-// failOver starts moving the holds on p to another sidecar, because the current one is overloaded, draining or
-// partitioned from its cluster. The more holds p carries, the longer it must have been open before they move. The
+// failOver starts moving the holds on p to another sidecar. It is called when the current sidecar is overloaded,
+// draining or partitioned from its cluster.
+//
+// It does nothing if the sidecar is local, because there is no other. It also does nothing if p was opened only
+// recently, so that a large number of holds does not keep moving between sidecars; see [failoverDelayPerHold]. The
 // caller must hold mu.
 func (cm *connManager) failOver(p *pipeline) {
-	if p == cm.active && cm.c.remote && cm.c.now().since(p.openedAt) > time.Duration(p.holdCount)*failoverDelayPerHold {
-		p.draining = true
-		cm.connect()
+	if p == cm.activePipeline && cm.client.sidecarIsRemote && cm.client.now().since(p.openedAt) > time.Duration(p.holdCount)*failoverDelayPerHold {
+		p.needsReplacement = true
+		cm.maybeOpenPipeline()
 	}
 }
 
-// maybeSwitchPipeline activates the pending pipeline if it has responded. An unresponsive active pipeline first gets
-// a short time to recover: when a sidecar resumes from a stall, both pipelines respond together and no lock has to
-// move. The caller must hold mu.
+// maybeSwitchPipeline replaces the active pipeline with the pending one, once the sidecar has responded on the pending
+// one. If the active pipeline has recovered in the meantime, the pending one is closed instead.
+//
+// An unresponsive active pipeline gets a short time to recover before it is replaced. If the sidecar was merely
+// stalled, it responds on both pipelines at about the same time, and no lock has to move. The caller must hold mu.
 func (cm *connManager) maybeSwitchPipeline(now instant) {
-	switch next := cm.pending; {
-	case next == nil || !next.responded:
-	case cm.active != nil && !cm.active.draining && !cm.isUnresponsive():
+	switch next := cm.pendingPipeline; {
+	case next == nil || !next.hasResponded:
+	case cm.activePipeline != nil && !cm.activePipeline.needsReplacement && !cm.isPipelineUnresponsive():
 		next.close()
-	case cm.active == nil || cm.active.draining || now.since(next.respondedAt) >= cm.keepAliveInterval/2:
+	case cm.activePipeline == nil || cm.activePipeline.needsReplacement || now.since(next.firstResponseAt) >= cm.keepAliveInterval/2:
 		cm.activatePipeline(next)
 	}
 }
@@ -113,12 +144,12 @@ func (cm *connManager) maybeSwitchPipeline(now instant) {
 // activatePipeline makes p the active pipeline and resumes all holds on it, nearest deadline first. The caller must
 // hold mu.
 func (cm *connManager) activatePipeline(p *pipeline) {
-	old, now := cm.active, cm.c.now()
-	cm.active, cm.pending = p, nil
+	old, now := cm.activePipeline, cm.client.now()
+	cm.activePipeline, cm.pendingPipeline = p, nil
 	for _, h := range slices.SortedFunc(maps.Keys(cm.holds), func(a, b *hold) int {
-		return cmp.Compare(a.resumeOrder(now), b.resumeOrder(now))
+		return cmp.Compare(a.resumeSortKey(now), b.resumeSortKey(now))
 	}) {
-		h.sendRequest()
+		h.sendAcquireOrResume()
 	}
 	if old != nil && old.holdCount == 0 {
 		old.close()
@@ -140,40 +171,40 @@ func (cm *connManager) handlePipelineClosed(p *pipeline, err error) {
 			req.onResponse(nil)
 		}
 	}
-	cm.resyncing = cm.resyncing && cm.active != nil
-	if errors.Is(err, errPipelineUnsupported) || errors.Is(err, ErrTooManyRequests) && (!cm.c.remote || cm.failures >= maxOverloadedSidecars) {
-		cm.unaryBackoff = min(maxUnaryBackoff, max(time.Second, 2*cm.unaryBackoff))
-		cm.unaryUntil, cm.retryAt = time.Now().Add(cm.unaryBackoff), time.Time{}
+	cm.resyncingAfterPause = cm.resyncingAfterPause && cm.activePipeline != nil
+	if errors.Is(err, errPipelineUnsupported) || errors.Is(err, ErrTooManyRequests) && (!cm.client.sidecarIsRemote || cm.consecutiveFailures >= maxOverloadedSidecars) {
+		cm.unaryFallbackDuration = min(maxUnaryFallbackDuration, max(time.Second, 2*cm.unaryFallbackDuration))
+		cm.unaryFallbackUntil, cm.reconnectAt = time.Now().Add(cm.unaryFallbackDuration), time.Time{}
 	} else if !unused {
 		cm.scheduleReconnect(p, err)
 	}
-	cm.maybeSwitchPipeline(cm.c.now())
-	cm.connect()
-	cm.wakeup.notify()
+	cm.maybeSwitchPipeline(cm.client.now())
+	cm.maybeOpenPipeline()
+	cm.wakeMonitor.notify()
 }
 
 // scheduleReconnect notifies the holds that p has failed and sets the time of the next connection attempt. The caller
 // must hold mu.
 func (cm *connManager) scheduleReconnect(p *pipeline, err error) {
-	cm.c.balancer.rotate(p.addrs)
-	limit, reported := forever, cm.active != nil
+	cm.client.balancer.rotateAddrs(p.balancerAddrs)
+	limit, reported := forever, cm.activePipeline != nil
 	for h := range cm.holds {
-		if cm.active == nil && (h.phase == phaseWaiting || !reported && h.phase == phaseHeld) {
-			if holdErr := h.pipelineError(err); h.handleFailure(holdErr) && !reported {
+		if cm.activePipeline == nil && (h.phase == phaseWaiting || !reported && h.phase == phaseHeld) {
+			if holdErr := h.wrapPipelineError(err); h.failUnlessRetryable(holdErr) && !reported {
 				reported = true
-				cm.c.reportRetry(holdErr)
+				cm.client.reportRetry(holdErr)
 			}
 		}
-		limit = min(limit, h.backoffLimit(p.responded))
+		limit = min(limit, h.maxRetryDelay(p.hasResponded))
 	}
-	if cm.failures++; p.responded && cm.c.now().since(p.openedAt) >= minStablePipelineAge {
-		cm.failures, limit = 0, 0
+	if cm.consecutiveFailures++; p.hasResponded && cm.client.now().since(p.openedAt) >= minStablePipelineAge {
+		cm.consecutiveFailures, limit = 0, 0
 	}
-	cm.retryAt = time.Now().Add(min(limit, retryBackoff(max(1, cm.failures), err)))
+	cm.reconnectAt = time.Now().Add(min(limit, retryBackoff(max(1, cm.consecutiveFailures), err)))
 }
 
-// dispatch routes a message to the request that it belongs to.
-func (cm *connManager) dispatch(p *pipeline, msg *pipelineMessage) {
+// dispatchMessage routes a message to the request that it belongs to.
+func (cm *connManager) dispatchMessage(p *pipeline, msg *pipelineMessage) {
 	cm.mu.Lock()
 	defer cm.mu.Unlock()
 	req := p.requests[msg.ID]
@@ -183,7 +214,7 @@ func (cm *connManager) dispatch(p *pipeline, msg *pipelineMessage) {
 	if msg.sentAt.mono.IsZero() {
 		msg.sentAt = req.sentAt
 	}
-	p.releaseSlot(req)
+	p.freeInFlightSlot(req)
 	h := req.hold
 	if h == nil {
 		p.removeRequest(req)
@@ -197,9 +228,9 @@ func (cm *connManager) dispatch(p *pipeline, msg *pipelineMessage) {
 	h.handleMessage(req, msg)
 }
 
-// handleKeepAlive extends the deadlines of the holds on p from the response to [pipeline.sendKeepAlive]. The caller
-// must hold mu.
-func (cm *connManager) handleKeepAlive(p *pipeline, msg *pipelineMessage) {
+// handleKeepAliveResponse processes the response to [pipeline.sendKeepAlive]. It marks p as responsive, and extends the
+// deadline of each hold that the response lists. The caller must hold mu.
+func (cm *connManager) handleKeepAliveResponse(p *pipeline, msg *pipelineMessage) {
 	if msg == nil {
 		return
 	}
@@ -208,24 +239,25 @@ func (cm *connManager) handleKeepAlive(p *pipeline, msg *pipelineMessage) {
 	for _, valid := range msg.Holds {
 		for _, id := range valid.RequestIDs {
 			if req := p.requests[id]; req != nil && req.granted {
-				req.hold.confirmUntil(deadline{msg.sentAt, min(valid.ValidFor.Duration(), req.hold.ttl)})
+				req.hold.confirmValidUntil(deadline{msg.sentAt, min(valid.ValidFor.Duration(), req.hold.ttl)})
 			}
 		}
 	}
-	if !p.responded {
-		p.responded, p.respondedAt, p.addrs = true, cm.c.now(), cm.c.balancer.addrs.Load()
-		cm.maybeSwitchPipeline(p.respondedAt)
+	if !p.hasResponded {
+		p.hasResponded, p.firstResponseAt, p.balancerAddrs = true, cm.client.now(), cm.client.balancer.addrs.Load()
+		cm.maybeSwitchPipeline(p.firstResponseAt)
 	}
 	if msg.Draining {
 		cm.failOver(p)
 	}
-	if cm.resyncing && p == cm.active && msg.sentAt.since(cm.resumedAt) >= 0 && !msg.sentAt.mono.Before(cm.resumedAt.mono) {
-		cm.resyncing, cm.checkInterval = false, 0
-		cm.wakeup.notify()
+	if cm.resyncingAfterPause && p == cm.activePipeline && msg.sentAt.since(cm.pauseEndedAt) >= 0 && !msg.sentAt.mono.Before(cm.pauseEndedAt.mono) {
+		cm.resyncingAfterPause, cm.deadlineCheckInterval = false, 0
+		cm.wakeMonitor.notify()
 	}
 }
 
-// notifier is a wakeup channel that coalesces notifications until one is received.
+// notifier is a channel that wakes a goroutine. Sending never blocks, and several notifications that have not been
+// received yet count as one.
 type notifier chan struct{}
 
 func (n notifier) notify() {
@@ -235,12 +267,13 @@ func (n notifier) notify() {
 	}
 }
 
-// usablePipeline returns the pipeline to use for a request with a single response, or nil if the request must be sent
-// on its own.
-func (cm *connManager) usablePipeline() *pipeline {
+// responsivePipeline returns the active pipeline, so that a release can be sent on it. It returns nil if there is no active
+// pipeline, if the pipeline is in unary mode, or if a response on it is overdue. The caller must then send a separate
+// HTTP request.
+func (cm *connManager) responsivePipeline() *pipeline {
 	cm.mu.Lock()
 	defer cm.mu.Unlock()
-	if p := cm.active; p != nil && !p.unary && p.unresponsiveTime == 0 {
+	if p := cm.activePipeline; p != nil && !p.unaryMode && p.unresponsiveTime == 0 {
 		return p
 	}
 	return nil
@@ -253,7 +286,7 @@ func (cm *connManager) close() error {
 	for h := range cm.holds {
 		return fmt.Errorf("sidelock: close: %s %s is still in use: release it first", h.kind, h.name)
 	}
-	for _, p := range []*pipeline{cm.active, cm.pending} {
+	for _, p := range []*pipeline{cm.activePipeline, cm.pendingPipeline} {
 		if p != nil && p.holdCount == 0 { // otherwise a release is in progress
 			p.close()
 		}
@@ -261,15 +294,15 @@ func (cm *connManager) close() error {
 	return nil
 }
 
-// pipelineError converts the error that closed a pipeline into an error for this hold.
-func (h *hold) pipelineError(err error) error {
+// wrapPipelineError converts the error that closed a pipeline into an error for this hold.
+func (h *hold) wrapPipelineError(err error) error {
 	if apiErr, ok := errors.AsType[*Error](err); ok {
 		own := *apiErr
-		own.op = h.opName()
+		own.op = h.describeOperation()
 		return &own
 	}
-	if !isDialError(err) && !isConfigError(err) {
+	if !isDialError(err) && !isPermissionOrTLSError(err) {
 		err = fmt.Errorf("stream interrupted: %w", err)
 	}
-	return &unreachableError{h.opName(), err}
+	return &unreachableError{h.describeOperation(), err}
 }

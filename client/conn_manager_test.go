@@ -25,7 +25,7 @@ func TestLock_ManyPendingRequests_HeldLockSurvives(t *testing.T) {
 			others.Go(func() { _, _ = c.TryLock(ctx, fmt.Sprint("order-", i), LockOptions{Owner: "slow"}) })
 		}
 		others.Wait()
-		wantAlive(t, l.Context())
+		wantNotCanceled(t, l.Context())
 		mustRelease(t, l)
 	})
 }
@@ -37,7 +37,7 @@ func TestLock_PipelineWasIdle_ShortTTLStaysHeld(t *testing.T) {
 		for i := range 100 {
 			l := mustHold(t, c, "nightly", LockOptions{TTL: time.Second})
 			time.Sleep(2 * time.Second)
-			wantAlive(t, l.Context())
+			wantNotCanceled(t, l.Context())
 			mustRelease(t, l)
 			time.Sleep(time.Duration(i) * 5 * time.Millisecond) // the monitor ticks during this time
 		}
@@ -52,7 +52,7 @@ func TestLock_SidecarStalls_OnlyShortTTLResumes(t *testing.T) {
 		c := f.newClient(s)
 		short := mustHold(t, c, "short", LockOptions{TTL: time.Second})
 		long := holdMany(t, c, 20, 15*time.Second)
-		first := c.conns.usablePipeline()
+		first := c.connManager.responsivePipeline()
 		for range 5 {
 			time.Sleep(5 * time.Second)
 			f.holds.Store(0)
@@ -61,12 +61,12 @@ func TestLock_SidecarStalls_OnlyShortTTLResumes(t *testing.T) {
 			if resumed := f.holds.Load(); resumed > 1 {
 				t.Errorf("%d locks were resumed, want at most 1", resumed)
 			}
-			if c.conns.usablePipeline() != first {
+			if c.connManager.responsivePipeline() != first {
 				t.Error("new locks get another pipe after each stall")
 			}
 		}
 		for _, l := range append(long, short) {
-			wantAlive(t, l.Context())
+			wantNotCanceled(t, l.Context())
 			mustRelease(t, l)
 		}
 	})
@@ -89,7 +89,7 @@ func TestLock_PausedAndPipelineUnresponsive_CancelsPromptly(t *testing.T) {
 			t.Error("a context has no error after its deadline")
 		}
 		<-second.Context().Done()
-		if took := time.Since(began); took > maxTickInterval+2*maxResyncTimeout {
+		if took := time.Since(began); took > maxTickInterval+2*maxPauseResyncTimeout {
 			t.Errorf("second context was canceled too late, after %v", took)
 		}
 		time.Sleep(time.Minute)
@@ -98,7 +98,7 @@ func TestLock_PausedAndPipelineUnresponsive_CancelsPromptly(t *testing.T) {
 }
 
 // Reaching a sidecar limit must not cost a lock that is already held.
-func TestLock_SidecarFullOnResume_IsRenewed(t *testing.T) {
+func TestLock_SidecarOverloadedOnResume_IsRenewed(t *testing.T) {
 	t.Parallel()
 	for _, names := range [][]string{{"nightly"}, {"a", "b"}} {
 		runWithFakeSidecar(t, func(t *testing.T, s *fakeSidecar) {
@@ -111,11 +111,11 @@ func TestLock_SidecarFullOnResume_IsRenewed(t *testing.T) {
 			f.full.Store(true)
 			c.breakPipeline()
 			time.Sleep(time.Minute)
-			wantAlive(t, l.Context())
+			wantNotCanceled(t, l.Context())
 			f.full.Store(false)
 			f.holds.Store(0)
 			time.Sleep(time.Minute)
-			wantAlive(t, l.Context())
+			wantNotCanceled(t, l.Context())
 			if tries := f.holds.Load(); tries != 1 {
 				t.Errorf("%d tries to resume the lock once there was room", tries)
 			}
@@ -160,17 +160,17 @@ func TestLock_SidecarSlowAfterDisconnect_ReopensPipeline(t *testing.T) {
 		if streams := f.rejected.Load(); streams != 1 {
 			t.Errorf("%d locks have asked for a stream, want 1", streams)
 		}
-		wantAllAlive(t, held)
+		wantAllHeld(t, held)
 	})
 }
 
 // The first sidecar has no capacity for a pipeline, and the second has none for another lock.
-func TestFailover_CentralSidecarsFull_TriesNext(t *testing.T) {
+func TestFailover_CentralSidecarsOverloaded_TriesNext(t *testing.T) {
 	t.Parallel()
 	runWithFakeSidecar(t, func(t *testing.T, s *fakeSidecar) {
 		f := &grantingSidecar{t: t}
 		c := f.newClient(s)
-		c.remote = true
+		c.sidecarIsRemote = true
 		var pipes atomic.Int64
 		s.server.Handler = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			switch {

@@ -2,24 +2,35 @@ package client
 
 import "time"
 
-// monitor drives keepalives, reconnects and deadline checks until no hold or pipeline remains.
-func (cm *connManager) monitor() {
-	last, wait := cm.c.now(), time.Duration(0)
+const (
+	// maxTickInterval is the longest time for which the monitor goroutine sleeps.
+	maxTickInterval = 150 * time.Millisecond
+	// processPauseThreshold is how late a tick must be for the client to conclude that the process was paused or starved of
+	// CPU.
+	processPauseThreshold = 50 * time.Millisecond
+	// maxPauseResyncTimeout limits how long the client waits for a keepalive response after a process pause, before it
+	// enforces the deadlines of its holds.
+	maxPauseResyncTimeout = 500 * time.Millisecond
+)
+
+// runMonitor drives keepalives, reconnects and deadline checks until no hold or pipeline remains.
+func (cm *connManager) runMonitor() {
+	last, wait := cm.client.now(), time.Duration(0)
 	for {
 		cm.mu.Lock()
-		if cm.active == nil && cm.pending == nil && len(cm.holds) == 0 {
-			cm.monitoring = false
+		if cm.activePipeline == nil && cm.pendingPipeline == nil && len(cm.holds) == 0 {
+			cm.monitorRunning = false
 			cm.mu.Unlock()
 			return
 		}
-		now := cm.c.now()
+		now := cm.client.now()
 		elapsed := now.since(last)
 		last = now
 		wait = max(minBackoff, cm.tick(now, min(elapsed, wait), elapsed-wait))
 		cm.mu.Unlock()
 		select {
 		case <-time.After(wait):
-		case <-cm.wakeup:
+		case <-cm.wakeMonitor:
 		}
 	}
 }
@@ -27,44 +38,46 @@ func (cm *connManager) monitor() {
 // tick performs all work that is due and returns the time until the next tick. runTime and pauseTime are how long the
 // process was running and paused since the previous tick. The caller must hold mu.
 //
-// The process or its machine may have been paused for longer than a TTL. The sidecar may have kept renewing the
-// locks, but the client's deadlines are then out of date. So after a pause, tick waits for the response to a new
-// keepalive before it checks them. It waits no longer than the pause lasted, so that a short pause does not use up
-// the grace period. This is safe because the validity in a response is measured from when the request was sent, on a
-// clock that keeps running during a pause.
+// The process or its machine may have been paused for longer than a TTL. The client's deadlines have then passed,
+// although the sidecar may have kept renewing the locks. After a pause, tick therefore resynchronizes: it sends a
+// keepalive and waits for the response before it checks the deadlines. It waits no longer than the pause lasted, so
+// that a short pause does not use up the grace period.
+//
+// It is safe to trust that response. Its validity counts from when the keepalive was sent, on a clock that keeps
+// running during a pause.
 func (cm *connManager) tick(now instant, runTime, pauseTime time.Duration) (wait time.Duration) {
-	paused := pauseTime > pauseThreshold
-	if paused && !cm.resyncing { // repeated pauses must not postpone the deadline check forever
-		cm.resumedAt, cm.resyncing = now, cm.active != nil
-		cm.resyncTimeout = min(pauseTime, maxResyncTimeout)
+	paused := pauseTime > processPauseThreshold
+	if paused && !cm.resyncingAfterPause { // repeated pauses must not postpone the deadline check forever
+		cm.pauseEndedAt, cm.resyncingAfterPause = now, cm.activePipeline != nil
+		cm.pauseResyncTimeout = min(pauseTime, maxPauseResyncTimeout)
 	}
 	wait = maxTickInterval
-	if cm.active != nil {
-		wait = min(wait, cm.active.tick(now, runTime, paused))
+	if cm.activePipeline != nil {
+		wait = min(wait, cm.activePipeline.tick(now, runTime, paused))
 	}
 	cm.maybeSwitchPipeline(now)
-	cm.connect()
-	switch next := cm.pending; {
-	case next != nil && !next.responded:
+	cm.maybeOpenPipeline()
+	switch next := cm.pendingPipeline; {
+	case next != nil && !next.hasResponded:
 		wait = initialBackoff
 		if now.since(next.keepAliveSentAt) >= initialBackoff {
-			next.sendKeepAlive() // before a response, net/http detects a broken connection only on a write
+			next.sendKeepAlive() // until a response starts, net/http notices a broken connection only when it writes
 		}
-	case cm.active == nil:
-		wait = min(wait, time.Until(cm.retryAt))
+	case cm.activePipeline == nil:
+		wait = min(wait, time.Until(cm.reconnectAt))
 	}
-	if remaining := cm.resyncTimeout - now.since(cm.resumedAt); cm.resyncing && remaining > 0 {
+	if remaining := cm.pauseResyncTimeout - now.since(cm.pauseEndedAt); cm.resyncingAfterPause && remaining > 0 {
 		return min(wait, remaining)
 	}
-	if cm.resyncing || now.since(cm.checkedAt) >= cm.checkInterval {
-		cm.resyncing = false
-		cm.checkDeadlines(now)
+	if cm.resyncingAfterPause || now.since(cm.deadlinesCheckedAt) >= cm.deadlineCheckInterval {
+		cm.resyncingAfterPause = false
+		cm.enforceDeadlines(now)
 	}
-	return min(wait, cm.checkInterval-now.since(cm.checkedAt))
+	return min(wait, cm.deadlineCheckInterval-now.since(cm.deadlinesCheckedAt))
 }
 
-// checkDeadlines checks the deadline of every hold. The caller must hold mu.
-func (cm *connManager) checkDeadlines(now instant) {
+// enforceDeadlines checks the deadline of every hold. The caller must hold mu.
+func (cm *connManager) enforceDeadlines(now instant) {
 	cm.keepAliveInterval = maxKeepAliveInterval
 	nearest := maxKeepAliveInterval
 	for h := range cm.holds {
@@ -72,33 +85,33 @@ func (cm *connManager) checkDeadlines(now instant) {
 			continue
 		}
 		cm.keepAliveInterval = min(cm.keepAliveInterval, h.ttl/keepAlivesPerTTL)
-		if remaining := h.checkDeadline(now); remaining > 0 {
+		if remaining := h.enforceDeadline(now); remaining > 0 {
 			nearest = min(nearest, remaining)
 		}
 	}
-	cm.checkedAt, cm.checkInterval = now, min(nearest, cm.keepAliveInterval)
-	close(cm.checked)
-	cm.checked = make(chan struct{})
+	cm.deadlinesCheckedAt, cm.deadlineCheckInterval = now, min(nearest, cm.keepAliveInterval)
+	close(cm.deadlineCheckDone)
+	cm.deadlineCheckDone = make(chan struct{})
 }
 
 // scheduleDeadlineCheck ensures that the next deadline check happens no later than remaining from now. The caller
 // must hold mu.
 func (cm *connManager) scheduleDeadlineCheck(remaining time.Duration, now instant) {
-	if elapsed := now.since(cm.checkedAt); remaining < cm.checkInterval-elapsed {
-		cm.checkInterval = elapsed + remaining
-		cm.wakeup.notify()
+	if elapsed := now.since(cm.deadlinesCheckedAt); remaining < cm.deadlineCheckInterval-elapsed {
+		cm.deadlineCheckInterval = elapsed + remaining
+		cm.wakeMonitor.notify()
 	}
 }
 
-// awaitDeadlineCheck requests a deadline check and waits for it, for at most [maxResyncTimeout].
+// awaitDeadlineCheck requests a deadline check and waits for it, for at most [maxPauseResyncTimeout].
 func (cm *connManager) awaitDeadlineCheck() {
 	cm.mu.Lock()
-	checked := cm.checked
-	cm.checkInterval = 0
-	cm.wakeup.notify()
+	checked := cm.deadlineCheckDone
+	cm.deadlineCheckInterval = 0
+	cm.wakeMonitor.notify()
 	cm.mu.Unlock()
 	select {
 	case <-checked:
-	case <-time.After(maxResyncTimeout):
+	case <-time.After(maxPauseResyncTimeout):
 	}
 }

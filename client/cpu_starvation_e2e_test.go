@@ -68,7 +68,7 @@ const busyTTL = 4 * time.Second // ten scheduler rounds; a busy machine may doub
 func TestLock_BusyProgram_StopsBeforeNextGrant(t *testing.T) {
 	t.Parallel()
 	g := chaos.Start(t, 3)
-	n := g.Others(g.Leader())[0]
+	n := g.NodesExcept(g.Leader())[0]
 	_, lines := startRole(t, busyRole, "http://"+n.API)
 	if !lines.Scan() || lines.Text() != "held" {
 		t.Fatalf("busy process printed %q, want held", lines.Text())

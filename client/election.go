@@ -38,8 +38,8 @@ func (l *Leadership) SetValue(ctx context.Context, value string) error {
 	ctx, cancel := mergeCancel(ctx, l.ctx)
 	defer cancel()
 	r := newRequest("set value of", http.MethodPut, KindElection, l.name)
-	r.lease, r.form = l.lease, url.Values{"value": {value}}
-	return l.c.do(ctx, &r, new(api.Candidacy), forever)
+	r.leaseID, r.form = l.leaseID, url.Values{"value": {value}}
+	return l.client.doWithRetries(ctx, &r, new(api.Candidacy), forever)
 }
 
 // Observe returns an iterator that yields the current state of an election and then its state after each change.
@@ -52,7 +52,7 @@ func (c *Client) Observe(ctx context.Context, election string) iter.Seq2[Electio
 		for index := ""; ; {
 			start := c.now()
 			var e api.Election
-			err := c.do(ctx, &r, &e, forever)
+			err := c.doWithRetries(ctx, &r, &e, forever)
 			switch current := strconv.FormatUint(e.Index, 10); {
 			case ctx.Err() != nil:
 				return
@@ -91,8 +91,8 @@ type Holder struct {
 	ExpiresIn time.Duration // time until the lease expires unless it is renewed
 	Metadata  map[string]string
 
-	// EndReason is empty for a current holder. Otherwise it is the reason why the grant was revoked: an administrator
-	// force-released it, and the lock remains unavailable while the former holder stops its work.
+	// EndReason is empty for a current holder. It is set if an administrator has force-released the grant. The former
+	// holder is then still listed, and the lock remains unavailable, until that holder has had time to stop its work.
 	EndReason string
 }
 
@@ -116,7 +116,7 @@ func electionStateFromAPI(e *api.Election) *ElectionState {
 func (c *Client) GetElection(ctx context.Context, name string) (*ElectionState, error) {
 	r := newRequest("get", http.MethodGet, KindElection, name)
 	var e api.Election
-	if err := c.do(ctx, &r, &e, c.retryTimeout); err != nil {
+	if err := c.doWithRetries(ctx, &r, &e, c.retryTimeout); err != nil {
 		return nil, err
 	}
 	return electionStateFromAPI(&e), nil

@@ -41,7 +41,7 @@ func TestCampaign_BlocksUntilElected(t *testing.T) {
 		if f := stream.form; f.Get("value") != "10.0.0.1:80" || f.Has("wait") {
 			t.Errorf("asked with %v", f)
 		}
-		if l.Token() != 7 || l.lease != stream.lease || l.Name() != "scheduler" || fmt.Sprint(positions) != "[1]" ||
+		if l.Token() != 7 || l.leaseID != stream.lease || l.Name() != "scheduler" || fmt.Sprint(positions) != "[1]" ||
 			l.validFor() < 14*time.Second {
 			t.Errorf("%v, valid for %s, positions %v", l, l.validFor(), positions)
 		}
@@ -60,7 +60,7 @@ func TestCampaign_Resumed_DoesNotResetValue(t *testing.T) {
 		done := make(chan error, 1)
 		go func() { done <- l.SetValue(background, "10.0.0.2:80") }()
 		put := s.expect("PUT /v1/elections/scheduler")
-		if put.lease != l.lease || put.form.Get("value") != "10.0.0.2:80" {
+		if put.lease != l.leaseID || put.form.Get("value") != "10.0.0.2:80" {
 			t.Errorf("set with %v", put.form)
 		}
 		put.respond(200,
@@ -75,7 +75,7 @@ func TestCampaign_Resumed_DoesNotResetValue(t *testing.T) {
 			t.Errorf("resumed with %v", again.form)
 		}
 		again.sendLeading(7)
-		wantAlive(t, l.Context())
+		wantNotCanceled(t, l.Context())
 		go func() { done <- l.Release(background) }()
 		s.expect("DELETE /v1/elections/scheduler").respondReleased()
 		<-done

@@ -17,27 +17,30 @@ import (
 
 // Sentinel errors for use with errors.Is. For details, use errors.As with [*Error] or [*LostError].
 var (
-	// ErrHeld indicates that the lock is held by another client, and that the call was non-blocking or its context is
-	// done (lock_held, wait_timeout).
+	// ErrHeld indicates that a lock could not be acquired because another client holds it. TryLock returns it
+	// immediately. Lock returns it if its context is done while it is still waiting in the queue. The corresponding API
+	// error codes are lock_held and wait_timeout.
 	ErrHeld = errors.New("held by another client")
-	// ErrRoundDone indicates that the round has already completed successfully (round_done), so there is nothing to
-	// do.
+	// ErrRoundDone indicates that the round has already completed successfully, so there is nothing to do. The
+	// corresponding API error code is round_done.
 	ErrRoundDone = errors.New("round is already done")
-	// ErrRoundFailed indicates that the round failed or its holder was lost, and that no attempts remain
-	// (round_failed).
+	// ErrRoundFailed indicates that a round has used up all of its attempts without succeeding. Each attempt either
+	// failed or lost the lock. The corresponding API error code is round_failed.
 	ErrRoundFailed = errors.New("round has failed")
-	// ErrLost indicates that the lock or leadership is no longer held (not_holder, lease_ended, or a [*LostError]).
-	// The caller must stop its work.
+	// ErrLost indicates that the lock or leadership is no longer held, so the caller must stop its work. It matches
+	// every [*LostError], and the API error codes not_holder and lease_ended.
 	ErrLost = errors.New("no longer held")
 	// ErrStaleToken indicates that the fencing token does not belong to a current holder.
 	ErrStaleToken = errors.New("stale token")
 	// ErrUnavailable indicates that no sidecar could serve the request before the client stopped retrying: either
 	// none responded, or the status was 502, 503 or 504. The same request may succeed later.
 	ErrUnavailable = errors.New("unavailable")
-	// ErrOutcomeUnknown indicates that the request may have taken effect. Either a sidecar reported an unknown
-	// outcome, or the connection broke or the context was done before a response arrived. A lease that is left unused
-	// expires on its own. Test for this error first, because the error also matches the result of the last attempt,
-	// such as [ErrStaleToken], which an earlier attempt of the same call may have caused.
+	// ErrOutcomeUnknown indicates that the request may have taken effect. Either a sidecar reported an unknown outcome,
+	// or no response arrived before the connection broke or the context was done. If the request created a lease, that
+	// lease expires on its own.
+	//
+	// Test for this error before the others, because the same error also matches the result of the last attempt. For
+	// example, a retry can fail with [ErrStaleToken] precisely because the first attempt succeeded.
 	ErrOutcomeUnknown = errors.New("the request may have taken effect")
 	// ErrTooManyRequests indicates that the sidecar or its cluster has reached a limit (429).
 	ErrTooManyRequests = errors.New("limit exceeded")
@@ -57,7 +60,7 @@ type Error struct {
 	Code       string        // error code, such as "lock_held"; empty if the response was not from a sidecar
 	Status     int           // HTTP status code, such as 423
 	Reason     string        // why the lease is no longer valid, if applicable; see [LostError]
-	Message    string        // the administrator's message for a forced release, if any
+	Message    string        // the administrator's message for a force release, if any
 	Detail     string        // human-readable advice
 	Holders    []Holder      // current holders of the lock, without metadata
 	Version    uint64        // current version of the value after a version mismatch; zero if there is no value
@@ -68,6 +71,7 @@ type Error struct {
 	endedAgo  time.Duration
 }
 
+// errorCode returns the API error code of err, or "" if err is not an error response.
 func errorCode(err error) string {
 	if apiErr, ok := errors.AsType[*Error](err); ok {
 		return apiErr.Code
@@ -161,12 +165,12 @@ const (
 // Reason is one of the following, although newer sidecars may add others:
 //
 //	deadline          no sidecar confirmed the lease before the safe deadline; it may still be held briefly
-//	expired           the lease was not renewed in time; Why may have details
-//	forced            an administrator force-released it; Why has their message
+//	expired           the lease was not renewed in time; Message may have details
+//	force_released    an administrator force-released it; Message has their explanation
 //	released          another caller released it using its lease ID
 //	disconnected      the connection was closed
 //	cluster_replaced  the cluster was replaced by another one
-//	stale_node     the sidecar stopped because its data is an old copy or its cluster was replaced
+//	stale_node        the sidecar stopped because its data is an old copy or its cluster was replaced
 type LostError struct {
 	Kind    Kind
 	Name    string // comma-separated for locks acquired together
@@ -237,7 +241,7 @@ func tlsErrorHint(err error) string {
 }
 
 func (e *unreachableError) Is(target error) bool {
-	return target == ErrUnavailable && !isConfigError(e.err)
+	return target == ErrUnavailable && !isPermissionOrTLSError(e.err)
 }
 
 func (e *unreachableError) Unwrap() error { return e.err }
@@ -254,16 +258,18 @@ func unexpectedResponseError(op, detail string) error {
 	return fmt.Errorf("sidelock: %s: %w (%s)", op, ErrUnexpectedResponse, detail)
 }
 
-// markOutcomeUnknown wraps err so that it matches [ErrOutcomeUnknown].
-func markOutcomeUnknown(err error) error {
+// wrapOutcomeUnknown wraps err so that it matches [ErrOutcomeUnknown].
+func wrapOutcomeUnknown(err error) error {
 	if errors.Is(err, ErrOutcomeUnknown) {
 		return err
 	}
 	return fmt.Errorf("%w; %w", err, ErrOutcomeUnknown)
 }
 
-// contextError returns the error for a call whose context is done. last is the error of the last attempt, if any. If
-// the context timed out inside this package, last is returned unwrapped.
+// contextError returns the error for a call whose context is done. last is the error of the last attempt, if any.
+//
+// Normally the result combines the context's cause with last. If the cause is one of this package's own timeouts, it
+// means nothing to the caller, so the result is just last.
 func contextError(ctx context.Context, op string, last error) error {
 	switch cause := context.Cause(ctx); {
 	case cause == errTimeout && last != nil:
@@ -279,14 +285,15 @@ func contextError(ctx context.Context, op string, last error) error {
 
 // interruptedError reports that a call's context was done after one or more failed attempts.
 type interruptedError struct {
-	op          string
-	cause, last error
+	op             string
+	cause, lastErr error
 }
 
-// Error returns a message that mentions the operation only once.
+// Error returns the cause followed by the last error. It strips the operation from the last error to avoid repeating
+// it.
 func (e *interruptedError) Error() string {
-	last := strings.TrimPrefix(e.last.Error(), "sidelock: "+e.op+": ")
+	last := strings.TrimPrefix(e.lastErr.Error(), "sidelock: "+e.op+": ")
 	return fmt.Sprintf("sidelock: %s: %v; last error: %s", e.op, e.cause, last)
 }
 
-func (e *interruptedError) Unwrap() []error { return []error{e.cause, e.last} }
+func (e *interruptedError) Unwrap() []error { return []error{e.cause, e.lastErr} }

@@ -10,32 +10,33 @@ import (
 	"github.com/sidelock/sidelock/client"
 )
 
-// This example ensures that only one instance of a program makes the report at a time.
+// This example ensures that only one instance of a program generates the report at a time.
 func Example() {
 	c, err := client.New("") // the sidecar on http://localhost:5625
 	if err != nil {
 		log.Fatal(err)
 	}
-	lock, err := c.Lock(context.Background(), "nightly", client.LockOptions{}) // waits in line
+	lock, err := c.Lock(context.Background(), "nightly", client.LockOptions{}) // blocks until the lock is granted
 	if err != nil {
 		log.Fatal(err)
 	}
 	defer lock.Release(context.Background())
 
-	makeReport(lock.Context()) // ends by itself if the lock is lost
-	// Output: the report is made
+	generateReport(lock.Context()) // the context is canceled if the lock is lost
+	// Output: report generated
 }
 
-func makeReport(ctx context.Context) {
+func generateReport(ctx context.Context) {
 	select {
-	case <-time.After(10 * time.Millisecond): // hard work
-		fmt.Println("the report is made")
+	case <-time.After(10 * time.Millisecond): // simulate the work
+		fmt.Println("report generated")
 	case <-ctx.Done():
-		fmt.Println("unavailable:", context.Cause(ctx))
+		fmt.Println("report canceled:", context.Cause(ctx))
 	}
 }
 
-// This example acquires an exclusive lock with explicit options. The context bounds only the wait.
+// This example acquires an exclusive lock with explicit options. The timeout of the context limits how long Lock waits,
+// not how long the lock is held.
 func ExampleClient_Lock() {
 	c, err := client.New("", client.WithOwner("web-0"), client.WithOnRetry(func(err error) { log.Print(err) }))
 	if err != nil {
@@ -44,20 +45,20 @@ func ExampleClient_Lock() {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
 	lock, err := c.Lock(ctx, "deploy", client.LockOptions{
-		TTL:        10 * time.Second, // how long others wait if this machine dies
-		OnQueued:   func(position int) { log.Printf("number %d in line", position) },
-		OnJeopardy: func(left time.Duration, reason string) { log.Printf("in doubt: %s; %s left", reason, left) },
+		TTL:        10 * time.Second, // how long others wait if this machine fails
+		OnQueued:   func(position int) { log.Printf("queued at position %d", position) },
+		OnJeopardy: func(left time.Duration, reason string) { log.Printf("lock at risk: %s; %s left", reason, left) },
 	})
 	switch {
 	case errors.Is(err, client.ErrHeld):
-		log.Fatal("somebody else deploys: ", err)
+		log.Fatal("another deployment is in progress: ", err)
 	case err != nil:
 		log.Fatal(err)
 	}
 
 	deploy(lock.Context())
 
-	// The answer says whether the lock was held to the end.
+	// Release returns ErrLost if the lock was lost during the deployment.
 	fmt.Println("lost:", errors.Is(lock.Release(context.Background()), client.ErrLost))
 	// Output: lost: false
 }
@@ -78,27 +79,28 @@ func ExampleClient_TryLock() {
 	defer lock.Release(ctx)
 
 	_, err = c.TryLock(ctx, "migration", client.LockOptions{Owner: "web-1"})
-	var refused *client.Error
-	if errors.Is(err, client.ErrHeld) && errors.As(err, &refused) {
-		fmt.Println("held by", refused.Holders[0].Owner)
+	var apiErr *client.Error
+	if errors.Is(err, client.ErrHeld) && errors.As(err, &apiErr) {
+		fmt.Println("held by", apiErr.Holders[0].Owner)
 	}
 	// Output: held by web-0
 }
 
-// With is the simplest way to use a lock: it releases the lock when the function returns.
+// This example runs a function while holding a lock. With releases the lock when the function returns, which makes it
+// the simplest way to use a lock.
 func ExampleClient_With() {
 	c, err := client.New("")
 	if err != nil {
 		log.Fatal(err)
 	}
 	err = c.With(context.Background(), "cleanup", client.LockOptions{}, func(ctx context.Context, l *client.Lock) error {
-		makeReport(ctx) // ctx ends if the lock is lost
+		generateReport(ctx) // ctx is canceled if the lock is lost
 		return nil
 	})
 	if err != nil {
 		log.Fatal(err)
 	}
-	// Output: the report is made
+	// Output: report generated
 }
 
 // This example acquires two locks, one after the other, for work that depends on both.
@@ -108,16 +110,16 @@ func ExampleClient_NewLockGroup() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	session := c.NewLockGroup(ctx)
-	defer session.Release(ctx) // releases all its locks
+	group := c.NewLockGroup(ctx)
+	defer group.Release(ctx) // releases all its locks
 
 	for _, disk := range []string{"disk-a", "disk-b"} {
-		if _, err := session.Lock(ctx, disk, client.LockOptions{}); err != nil {
+		if _, err := group.Lock(ctx, disk, client.LockOptions{}); err != nil {
 			log.Fatal(err)
 		}
 	}
-	makeReport(session.Context()) // ends if one of the locks is lost
-	// Output: the report is made
+	generateReport(group.Context()) // the context is canceled if one of the locks is lost
+	// Output: report generated
 }
 
 // This example wins an election and publishes the leader's address to observers.
@@ -137,63 +139,67 @@ func ExampleClient_Campaign() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	fmt.Println(e.Leader.Owner, "leads at", e.Value)
+	fmt.Println(e.Leader.Owner, "is the leader at", e.Value)
 
 	if err := leadership.SetValue(ctx, "10.0.0.1:9090"); err != nil {
 		log.Fatal(err)
 	}
-	for e, err := range c.Observe(ctx, "scheduler") { // goes on with each change
+	for e, err := range c.Observe(ctx, "scheduler") { // yields the current state, then each change
 		if err != nil {
 			log.Fatal(err)
 		}
-		fmt.Println(e.Leader.Owner, "leads at", e.Value)
+		fmt.Println(e.Leader.Owner, "is the leader at", e.Value)
 		break
 	}
 	// Output:
-	// web-0 leads at 10.0.0.1:8080
-	// web-0 leads at 10.0.0.1:9090
+	// web-0 is the leader at 10.0.0.1:8080
+	// web-0 is the leader at 10.0.0.1:9090
 }
 
 // fencedStore represents the system that a lock protects, such as a database or a bucket. It rejects any token lower
-// than the highest it has seen, because a lock alone cannot stop a process that was paused and does not yet know that
-// it has lost the lock.
-type fencedStore struct{ highest uint64 }
+// than the highest it has seen.
+//
+// The lock alone is not enough: a process that was paused may resume and write before it learns that it has lost the
+// lock.
+type fencedStore struct{ highestToken uint64 }
 
-func (l *fencedStore) write(token uint64, what string) error {
-	if token < l.highest {
-		return fmt.Errorf("%s is refused: its token is stale", what)
+func (s *fencedStore) write(token uint64, entry string) error {
+	if token < s.highestToken {
+		return fmt.Errorf("%s rejected: stale fencing token", entry)
 	}
-	l.highest = token
+	s.highestToken = token
 	return nil
 }
 
-// This example uses fencing: every write carries the token of its grant.
+// This example shows how fencing tokens protect a store from a former lock holder. Each holder sends its token with
+// every write. After the second holder has written, the store rejects a late write from the first holder, whose token
+// is lower.
 func Example_fencing() {
 	ctx := context.Background()
 	c, err := client.New("")
 	if err != nil {
 		log.Fatal(err)
 	}
-	books := &fencedStore{}
+	ledger := &fencedStore{}
 
-	first, err := c.Lock(ctx, "books", client.LockOptions{})
+	first, err := c.Lock(ctx, "ledger", client.LockOptions{})
 	if err != nil {
 		log.Fatal(err)
 	}
-	fmt.Println("first:", books.write(first.Token(), "entry 1"))
+	fmt.Println("first:", ledger.write(first.Token(), "entry 1"))
 	if err := first.Release(ctx); err != nil {
 		log.Fatal(err)
 	}
 
-	second, err := c.Lock(ctx, "books", client.LockOptions{})
+	second, err := c.Lock(ctx, "ledger", client.LockOptions{})
 	if err != nil {
 		log.Fatal(err)
 	}
 	defer second.Release(ctx)
-	fmt.Println("second:", books.write(second.Token(), "entry 2"))
-	fmt.Println("first, late:", books.write(first.Token(), "entry 3"))
+	fmt.Println("second:", ledger.write(second.Token(), "entry 2"))
+	fmt.Println("former holder:", ledger.write(first.Token(), "entry 3"))
 	// Output:
 	// first: <nil>
 	// second: <nil>
-	// first, late: entry 3 is refused: its token is stale
+	// former holder: entry 3 rejected: stale fencing token
 }

@@ -18,7 +18,7 @@ import (
 // all of them.
 func startCentralCluster(t *testing.T) (*chaos.Cluster, *Client) {
 	t.Helper()
-	g := chaos.PlanLinked(t, 3, "--allow-host", "locks.example.com", "--drain-timeout", "1m")
+	g := chaos.NewUnstartedWithLinks(t, 3, "--allow-host", "locks.example.com", "--drain-timeout", "1m")
 	_, port, _ := net.SplitHostPort(g.Nodes[0].API)
 	var addresses []string
 	for _, n := range g.Nodes {
@@ -42,7 +42,7 @@ func startCentralCluster(t *testing.T) (*chaos.Cluster, *Client) {
 // findHoldingSidecar returns the only sidecar that holds the lock for a client.
 func findHoldingSidecar(g *chaos.Cluster, name string) (keeper *chaos.Node, err error) {
 	for _, n := range g.Nodes {
-		if !n.Answers() || !strings.Contains(n.Get("/v1/clients", "prefix", name).Raw, `"state":"held"`) {
+		if !n.Responsive() || !strings.Contains(n.Get("/v1/clients", "prefix", name).RawBody, `"state":"held"`) {
 			continue
 		}
 		if keeper != nil {
@@ -72,13 +72,13 @@ func TestFailover_CentralSidecarFails_LockMovesBeforeDeadline(t *testing.T) {
 		{"is cut off", func(n *chaos.Node) { g.Links.Isolate(n.Name) }, func(*chaos.Node) { g.Links.HealAll() }},
 	} {
 		var first *chaos.Node
-		chaos.Until(t, ttl, "one sidecar to keep the lock", func() (err error) {
+		chaos.Eventually(t, ttl, "one sidecar to keep the lock", func() (err error) {
 			first, err = findHoldingSidecar(g, "job")
 			return err
 		})
 		fault.begin(first)
 		began := time.Now()
-		chaos.Until(t, ttl, "another sidecar to renew", func() error {
+		chaos.Eventually(t, ttl, "another sidecar to renew", func() error {
 			if n, err := findHoldingSidecar(g, "job"); err != nil || n == first {
 				return fmt.Errorf("%v, %v", n, err)
 			}

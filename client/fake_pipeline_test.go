@@ -15,7 +15,7 @@ import (
 	"github.com/sidelock/sidelock/test/support/pipelinecall"
 )
 
-// fakePipeline is a pipeline served by a [fakeSidecar]. It handles alive and cancel itself, and hands every other
+// fakePipeline is a pipeline served by a [fakeSidecar]. It handles keepalive and cancel itself, and hands every other
 // request to the test as the equivalent unary request.
 type fakePipeline struct {
 	s  *fakeSidecar
@@ -92,7 +92,7 @@ func (p *fakePipeline) handleRequest(l *api.PipelineRequest) {
 		p.write(fmt.Sprintf(`{"id":%d,"status":410,"code":"lease_ended","title":"a title"}`, l.ID))
 		return
 	}
-	req := pipelinecall.ToRequest(l)
+	req := pipelinecall.ToHTTPRequest(l)
 	c := &fakeRequest{s: p.s, arrived: p.s.now(), r: p.r, w: p.w, form: req.Form, query: req.Query, lease: l.Lease,
 		route: req.Method + " " + req.Path, op: l.Op, pipeline: p, id: l.ID, ops: make(chan func())}
 	p.mu.Lock()

@@ -293,9 +293,9 @@ func heldLine(lease string, token, validFor int) string {
 	return fmt.Sprintf(`{"event":"held","lease":%q,"token":%d,"ttl_ms":15000,"valid_for_ms":%d}`, lease, token, validFor)
 }
 
-func (c *fakeRequest) sendAlive(validFor int) { c.sendLines(aliveLine(validFor)) }
+func (c *fakeRequest) sendKeepAliveEvent(validFor int) { c.sendLines(keepAliveLine(validFor)) }
 
-func aliveLine(validFor int) string {
+func keepAliveLine(validFor int) string {
 	return fmt.Sprintf(`{"event":"keepalive","valid_for_ms":%d}`, validFor)
 }
 
@@ -339,7 +339,7 @@ func (g *grant) validFor() time.Duration {
 	if g.ctx.Err() != nil {
 		return 0
 	}
-	return max(0, g.remaining(g.c.now())-g.grace)
+	return max(0, g.remainingValidity(g.client.now())-g.gracePeriod)
 }
 
 // releaseLock releases a lock and checks that the release succeeds.
@@ -381,7 +381,7 @@ func wantLost(t *testing.T, ctx context.Context, want LostError) {
 	}
 }
 
-func wantAlive(t *testing.T, ctx context.Context) {
+func wantNotCanceled(t *testing.T, ctx context.Context) {
 	t.Helper()
 	synctest.Wait()
 	if ctx.Err() != nil {

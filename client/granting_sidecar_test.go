@@ -139,8 +139,8 @@ func holdMany(t *testing.T, c *Client, n int, ttl time.Duration) []*Lock {
 	return held
 }
 
-// wantAllAlive checks that no lock is lost, and releases them.
-func wantAllAlive(t *testing.T, held []*Lock) {
+// wantAllHeld checks that no lock is lost, and releases them.
+func wantAllHeld(t *testing.T, held []*Lock) {
 	t.Helper()
 	lost := 0
 	for _, l := range held {
@@ -158,8 +158,8 @@ func wantAllAlive(t *testing.T, held []*Lock) {
 
 // breakPipeline closes the connection that the client's locks share.
 func (c *Client) breakPipeline() {
-	c.conns.mu.Lock()
-	p := c.conns.active
-	c.conns.mu.Unlock()
+	c.connManager.mu.Lock()
+	p := c.connManager.activePipeline
+	c.connManager.mu.Unlock()
 	p.cancel(io.EOF)
 }

@@ -11,94 +11,104 @@ import (
 	"github.com/sidelock/sidelock/api"
 )
 
-// cancelIfLost marks the hold as lost if err, the error from a request that carried its lease ID, shows that the
-// resource is no longer held. It reports whether it did so.
+// acquireCleanupTimeout is how long a failed acquire waits for the release of its lease before it returns.
+const acquireCleanupTimeout = time.Second
+
+// cancelIfLost cancels and discards the hold if err shows that the resource is no longer held, and reports whether it
+// did so. err must come from a request that carried the hold's lease ID.
 func (h *hold) cancelIfLost(err error) bool {
 	lost := h.asLostError(err)
 	if errors.Is(err, ErrHeld) {
-		// The cluster treated the request as a new lease, so the old lease has expired and its tombstone is gone.
-		lost = h.lostError(reasonExpired, "")
+		// The cluster treated the request as a new acquire. The lease must have expired so long ago that the cluster
+		// no longer remembers its ID.
+		lost = h.newLostError(reasonExpired, "")
 	}
 	if lost == nil {
 		return false
 	}
-	h.markLost(lost)
-	h.markLeaseGone()
+	h.cancelAsLost(lost)
+	h.discardWithoutRelease()
 	return true
 }
 
-// handleReplacedLease handles a message that reports a new queue position or a new grant for a resource that was
-// already held. The cluster no longer knew the lease and treated the request as a new acquire, which must be
-// released.
-func (h *hold) handleReplacedLease() {
-	h.markLost(h.lostError(reasonExpired, ""))
-	go h.finish()
+// releaseRecreatedLease reports the grant as lost and releases its lease in the background.
+//
+// It is called when the sidecar reports a queue position or a different fencing token for a resource that the client
+// believed it held. This means that the original lease has expired, and that the cluster took the request for a new
+// acquire and created another lease with the same ID.
+func (h *hold) releaseRecreatedLease() {
+	h.cancelAsLost(h.newLostError(reasonExpired, ""))
+	go h.releaseAndClose()
 }
 
-func (h *hold) handleLost(msg *pipelineMessage) {
+// handleLostEvent handles a "lost" event. A waiting hold has lost its position in the queue, which counts as a failed
+// request. A granted hold is canceled.
+func (h *hold) handleLostEvent(msg *pipelineMessage) {
 	switch h.phase {
 	case phaseWaiting:
-		h.handleRequestError(nil, errorFromProblem(h.opName(), api.Problem{
-			Status: http.StatusGone, Code: api.CodeLeaseEnded, Title: "queue position lost", Reason: msg.Reason, Message: msg.Message,
+		h.retryOrFail(nil, errorFromProblem(h.describeOperation(), api.Problem{
+			Status: http.StatusGone, Code: api.CodeLeaseEnded, Title: "request was removed from the queue", Reason: msg.Reason, Message: msg.Message,
 		}))
 		return
 	case phaseHeld:
-		h.markLost(h.lostError(msg.Reason, msg.Message))
+		h.cancelAsLost(h.newLostError(msg.Reason, msg.Message))
 	}
 	if msg.Reason != reasonForceReleased { // a force-released claim remains until Release
-		h.markLeaseGone()
+		h.discardWithoutRelease()
 	}
 }
 
-// markLost cancels the grant's context. The lease may still be valid, and its requests stay open until Release, so
-// that a program that resumes late has time to finish its current step.
-func (h *hold) markLost(lost *LostError) {
+// cancelAsLost cancels the grant's context with lost as the cause. It does not release the lease, which may still be valid,
+// and it leaves the hold's requests open until Release. That gives a program that notices the cancellation late time to
+// finish its current step.
+func (h *hold) cancelAsLost(lost *LostError) {
 	if lost.Reason != reasonDeadline && lost.Reason != reasonForceReleased {
-		h.freed.Store(true)
+		h.resourceFreed.Store(true)
 	}
 	h.cancel(lost)
 	h.phase = phaseCanceled
 }
 
-// markLeaseGone discards a hold whose lease no longer exists.
-func (h *hold) markLeaseGone() {
+// discardWithoutRelease discards a hold whose lease no longer exists.
+func (h *hold) discardWithoutRelease() {
 	h.leaseGone, h.phase = true, phaseDone
 	h.cancelRequests()
-	delete(h.conns.holds, h)
+	delete(h.connManager.holds, h)
 }
 
 // cancelRequests cancels all of the hold's requests, with the same effect as closing their connections. The caller
 // must hold connManager.mu.
 func (h *hold) cancelRequests() { h.dropRequests((*pipeline).cancelRequest) }
 
+// dropRequests removes all of the hold's requests, and calls drop for each of them.
 func (h *hold) dropRequests(drop func(*pipeline, *pipelineRequest)) {
 	reqs := h.requests
 	h.requests = nil
 	for _, req := range reqs {
-		drop(req.p, req)
+		drop(req.pipeline, req)
 	}
 }
 
 // cancelAcquire fails a pending acquire because the caller's context is done.
 func (h *hold) cancelAcquire(ctx context.Context) {
-	h.conns.mu.Lock()
-	defer h.conns.mu.Unlock()
+	h.connManager.mu.Lock()
+	defer h.connManager.mu.Unlock()
 	if h.phase != phaseWaiting {
 		return
 	}
 	last := h.lastErr
 	switch {
 	case last != nil:
-	case h.position > 0:
-		last = errorFromProblem(h.request.op, api.Problem{
+	case h.queuePosition > 0:
+		last = errorFromProblem(h.requestTemplate.op, api.Problem{
 			Status: http.StatusLocked, Code: api.CodeWaitTimeout, Title: "held by another client", Retryable: true,
-			Detail: fmt.Sprintf("request was queued at position %d", h.position),
+			Detail: fmt.Sprintf("request was queued at position %d", h.queuePosition),
 		})
 	default:
-		last = &unreachableError{h.request.op, errNoResponse}
+		last = &unreachableError{h.requestTemplate.op, errNoResponse}
 	}
-	h.failAcquire(contextError(ctx, h.request.op, last))
-	h.leaseGone = false // an earlier rejection does not determine the outcome of the last attempt
+	h.failAcquire(contextError(ctx, h.requestTemplate.op, last))
+	h.leaseGone = false // even if an earlier attempt was rejected, the last one may have created a lease
 }
 
 // failAcquire completes a pending acquire with err. The caller must hold connManager.mu.
@@ -113,26 +123,32 @@ func (h *hold) failAcquire(err error) {
 	close(h.acquireDone)
 }
 
-// cleanUpFailedAcquire withdraws a failed acquire. Canceling the request is enough if the sidecar has acknowledged
-// it, except that a grant may already be in flight. In that case a remote sidecar sees a connection reset, which
-// releases nothing, and a round would count as lost. Those cases and unacknowledged requests need an explicit
-// release.
+// cleanUpFailedAcquire makes sure that a failed acquire leaves no queue entry or grant behind.
 //
-// The caller may be about to exit, so if a request was in flight, cleanUpFailedAcquire waits up to [abandonTimeout]
-// for the release to complete.
+// Usually it is enough to cancel the request, because the sidecar then releases the lease. An explicit release is also
+// needed in these cases:
+//
+//   - The sidecar has not acknowledged the request, or the request has been resent on another connection.
+//   - The pipeline is in unary mode, in which the lease is not tied to a connection.
+//   - The sidecar is remote. If a grant is already on its way, the sidecar sees a connection reset, and a reset does
+//     not release anything.
+//   - The acquire is for a round. If a grant is already on its way, canceling would record the round as lost.
+//
+// The program may be about to exit. If a request was in flight, cleanUpFailedAcquire therefore waits up to
+// [acquireCleanupTimeout] for the release to complete.
 func (h *hold) cleanUpFailedAcquire() {
-	h.conns.mu.Lock()
+	h.connManager.mu.Lock()
 	inFlight := len(h.requests) > 0
-	mayBeGranted := !inFlight || h.moved || !h.requests[0].responded ||
-		h.requests[len(h.requests)-1].p.unary || h.c.remote || h.request.form.Has("round")
-	if !h.request.form.Has("round") {
+	mayBeGranted := !inFlight || h.hasSupersededRequest || !h.requests[0].gotResponse ||
+		h.requests[len(h.requests)-1].pipeline.unaryMode || h.client.sidecarIsRemote || h.requestTemplate.form.Has("round")
+	if !h.requestTemplate.form.Has("round") {
 		h.cancelRequests()
 	}
-	delete(h.conns.holds, h)
-	h.conns.mu.Unlock()
-	defer func() { // cancel only after reporting that no work ran under the grant
-		h.conns.mu.Lock()
-		defer h.conns.mu.Unlock()
+	delete(h.connManager.holds, h)
+	h.connManager.mu.Unlock()
+	defer func() { // for a round, cancel only after the release has reported that the work never started
+		h.connManager.mu.Lock()
+		defer h.connManager.mu.Unlock()
 		h.cancelRequests()
 	}()
 	if !mayBeGranted || h.leaseGone {
@@ -141,29 +157,29 @@ func (h *hold) cleanUpFailedAcquire() {
 	released := make(chan struct{})
 	go func() {
 		defer close(released)
-		h.c.abandon(h.kind, h.firstName, h.lease, h.ttl)
+		h.client.releaseFailedAcquire(h.kind, h.firstResourceName, h.leaseID, h.ttl)
 	}()
 	if inFlight {
 		select {
 		case <-released:
-		case <-time.After(abandonTimeout):
+		case <-time.After(acquireCleanupTimeout):
 		}
 	}
 }
 
-// finish releases the lease if it may still exist, and closes all of the hold's requests.
-func (h *hold) finish() {
-	if h.finishing.Swap(true) {
+// releaseAndClose releases the lease if it may still exist, and closes all of the hold's requests.
+func (h *hold) releaseAndClose() {
+	if h.releaseStarted.Swap(true) {
 		return
 	}
-	h.conns.mu.Lock()
+	h.connManager.mu.Lock()
 	h.phase = phaseDone
-	delete(h.conns.holds, h)
+	delete(h.connManager.holds, h)
 	gone := h.leaseGone
-	h.conns.mu.Unlock()
+	h.connManager.mu.Unlock()
 	cancelAll := func() {
-		h.conns.mu.Lock()
-		defer h.conns.mu.Unlock()
+		h.connManager.mu.Lock()
+		defer h.connManager.mu.Unlock()
 		h.cancelRequests()
 	}
 	ctx, cancel := backgroundReleaseContext(h.ttl)
@@ -173,30 +189,31 @@ func (h *hold) finish() {
 	if !h.hasExitCode() {
 		defer time.AfterFunc(time.Second, cancelAll).Stop()
 	}
-	h.runRelease(ctx, h.ttl, func(ctx context.Context, c *Client) (err error) {
+	h.releaseWithRetries(ctx, h.ttl, func(ctx context.Context, c *Client) (err error) {
 		if !gone {
-			err = c.sendRelease(ctx, h.kind, h.firstName, h.lease, h.loadReleaseParams())
+			err = c.sendRelease(ctx, h.kind, h.firstResourceName, h.leaseID, h.loadReleaseParams())
 		}
 		if err != nil {
 			cancelAll()
 			return err
 		}
-		h.conns.mu.Lock()
-		defer h.conns.mu.Unlock()
+		h.connManager.mu.Lock()
+		defer h.connManager.mu.Unlock()
 		h.dropRequests((*pipeline).removeRequest)
 		return nil
 	})
 }
 
-// isWaitTimeout reports whether err means that the request was dequeued because a multi-lock acquire may wait for
-// only a minute. The hold then re-enters the queue after [requeueBackoff].
+// isWaitTimeout reports whether err means that the request was removed from the queue because its wait timed out. The
+// sidecar lets an acquire of several locks wait for only a minute. The hold then reenters the queue after
+// [requeueBackoff].
 func isWaitTimeout(err error) bool {
 	apiErr, ok := errors.AsType[*Error](err)
 	return ok && api.CodeWaitTimeout == cmp.Or(apiErr.Reason, apiErr.Code)
 }
 
-// isExplicitRelease reports whether err means that another caller released the lease using its ID.
-func isExplicitRelease(err error) bool {
+// isLeaseReleasedError reports whether err means that another caller released the lease using its ID.
+func isLeaseReleasedError(err error) bool {
 	apiErr, ok := errors.AsType[*Error](err)
 	return ok && apiErr.Reason == reasonReleased
 }

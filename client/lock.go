@@ -12,21 +12,26 @@ import (
 	"github.com/sidelock/sidelock/api"
 )
 
+// defaultTTL is the TTL of a lease whose options do not set one. It matches the default of the sidecar.
+const defaultTTL = 15 * time.Second
+
 // NoLimit is the [LockOptions].Limit that acquires a lock in shared mode, like a read lock.
 const NoLimit = -1
 
 // LockOptions configures a lock. The zero value requests an exclusive lock with a TTL of 15 s.
 type LockOptions struct {
-	// Limit is the maximum number of concurrent holders, including this one. Zero means 1. The limits set by the
-	// current holders also apply. With [NoLimit] the lock is shared, and only holders that set a limit can exclude
-	// this one.
+	// Limit is the maximum number of concurrent holders, including this one. Zero means 1. Each holder sets its own
+	// limit, and the lock is granted only if neither this limit nor that of any current holder would be exceeded.
+	//
+	// [NoLimit] acquires the lock in shared mode: any number of holders that also use NoLimit can hold it together.
 	Limit int
 
-	// Round identifies one scheduled run of a recurring job, such as "2026-12-22". The lock is granted for a round
-	// only until that round is done (see [Lock.ReleaseWithExitCode]). After that, calls fail with [ErrRoundDone], including
-	// those that are already waiting. The cluster retains the last 16 rounds of a lock for 400 days.
+	// Round identifies one scheduled run of a recurring job, such as "2026-12-22". Once a holder has marked the round
+	// as done with [Lock.ReleaseWithExitCode], the lock is not granted for that round again. Calls for the round then
+	// fail with [ErrRoundDone], including those that are already waiting. The cluster retains the last 16 rounds of a
+	// lock for 400 days.
 	Round       string
-	MaxAttempts int           // maximum number of runs of the round; zero means 1
+	MaxAttempts int           // how many times the round may be attempted; zero means 1
 	NextRunIn   time.Duration // time until the next round is due; used only for display and alerts
 
 	// TTL is how long the lock remains held after the holder's machine fails. It must be between 1 s and 24 h; zero
@@ -64,8 +69,8 @@ func (o *LeaseOptions) params(owner string) url.Values {
 	return buildParams("ttl", o.TTL, "owner", cmp.Or(o.Owner, owner), "metadata", o.Metadata)
 }
 
-// split returns the options that are shared with [LeaseOptions], and the remaining ones as HTTP API parameters.
-func (o *LockOptions) split() (LeaseOptions, url.Values) {
+// leaseOptionsAndParams returns the options that are shared with [LeaseOptions], and the remaining ones as HTTP API parameters.
+func (o *LockOptions) leaseOptionsAndParams() (LeaseOptions, url.Values) {
 	form := buildParams("limit", o.Limit, "round", o.Round, "max_attempts", o.MaxAttempts, "next_run_in", o.NextRunIn)
 	if o.Limit == NoLimit {
 		form.Del("limit")
@@ -82,15 +87,18 @@ func defaultGrace(ttl time.Duration) time.Duration { return max(50*time.Millisec
 // multiple goroutines.
 type Lock struct{ *grant }
 
-// ReleaseNotStarted is like Release, but does not count this run against the round's attempts. Call it if the work never
-// started, for example because a program could not be executed.
+// ReleaseNotStarted is like Release, but also reports that the work never started, for example because a program could
+// not be executed. The grant then does not count toward the MaxAttempts of its round.
 func (l *Lock) ReleaseNotStarted(ctx context.Context) error {
 	return l.releaseWithParams(ctx, notStartedParams)
 }
 
-// ReleaseWithExitCode is like Release, but also records the result of the round: code 0 marks it as done, and 1 to 255 as
-// failed. A round that is released with Release counts as lost. During an outage, ReleaseWithExitCode waits for the cluster
-// until ctx is done, for at most an hour, unless the lock has already been lost.
+// ReleaseWithExitCode is like Release, but also records the result of the round. Code 0 marks the round as done, and
+// any other code marks it as failed. In contrast, a plain Release reports no result, and the cluster records the round
+// as lost.
+//
+// During an outage, ReleaseWithExitCode waits up to an hour for the cluster to record the result, or until ctx is done.
+// If the lock has already been lost, it waits only as long as Release does.
 func (l *Lock) ReleaseWithExitCode(ctx context.Context, code uint8) error {
 	return l.releaseWithParams(ctx, url.Values{"exit_code": {strconv.Itoa(int(code))}})
 }
@@ -120,10 +128,10 @@ func (c *Client) TryLock(ctx context.Context, name string, o LockOptions) (*Lock
 }
 
 func (c *Client) lock(ctx context.Context, name string, o LockOptions, noWait bool) (*Lock, error) {
-	if msg := checkDurationUnit("Next", o.NextRunIn); msg != "" {
+	if msg := missingUnitMessage("NextRunIn", o.NextRunIn); msg != "" {
 		return nil, newInvalidError("acquire lock "+name, api.CodeInvalidRound, msg)
 	}
-	options, form := o.split()
+	options, form := o.leaseOptionsAndParams()
 	return asLock(c.acquire(ctx, KindLock, []string{name}, form, options, noWait))
 }
 
@@ -151,9 +159,11 @@ func (c *Client) With(
 // while it waits, so programs that acquire all their locks in a single call cannot deadlock.
 //
 // The locks are represented by a single [Lock]. They share one holder and one fencing token, and are released or lost
-// together. After each minute of waiting, the call leaves the queues for a second so that it does not block other
-// clients from the locks that are free. As a result, if the wait for one of the locks always exceeds a minute, the
-// call blocks until ctx is done.
+// together.
+//
+// While the call waits for one lock, its queue entries keep other clients from acquiring the locks that are free. To
+// limit that effect, it leaves all queues after each minute of waiting, and reenters them a second later. If the wait
+// for one of the locks always exceeds a minute, the call therefore never succeeds, and blocks until ctx is done.
 func (c *Client) LockAll(ctx context.Context, names []string, o LeaseOptions) (*Lock, error) {
 	return asLock(c.acquire(ctx, KindLock, names, url.Values{}, o, false))
 }
@@ -173,21 +183,21 @@ func asLock(g *grant, err error) (*Lock, error) {
 
 // validate returns an error if a duration appears to be missing its unit, or if the grace period leaves too little
 // time for renewals.
-func (o *LeaseOptions) validate(call string) error {
+func (o *LeaseOptions) validate(op string) error {
 	ttl := cmp.Or(o.TTL, defaultTTL)
-	msg := cmp.Or(checkDurationUnit("TTL", o.TTL), checkDurationUnit("Grace", o.Grace))
+	msg := cmp.Or(missingUnitMessage("TTL", o.TTL), missingUnitMessage("Grace", o.Grace))
 	if msg == "" && (o.Grace < 0 || o.Grace > ttl/2) {
 		msg = fmt.Sprintf("Grace must be between 0 and half of the TTL (the TTL is %s)", ttl)
 	}
 	if msg != "" {
-		return newInvalidError(call, api.CodeInvalidTTL, msg)
+		return newInvalidError(op, api.CodeInvalidTTL, msg)
 	}
 	return nil
 }
 
-// checkDurationUnit returns an error message if d is so small that the caller probably forgot the unit (30 means 30
+// missingUnitMessage returns an error message if d is so small that the caller probably forgot the unit (30 means 30
 // ns). Otherwise it returns "".
-func checkDurationUnit(name string, d time.Duration) string {
+func missingUnitMessage(name string, d time.Duration) string {
 	if d <= 0 || d >= time.Microsecond {
 		return ""
 	}

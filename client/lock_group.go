@@ -11,9 +11,10 @@ import (
 // on all of them: if one is lost, the contexts of all are canceled. It is safe for concurrent use by multiple
 // goroutines.
 //
-// If the locks are known in advance, use [Client.LockAll], which unlike a session cannot deadlock.
+// Programs that acquire the same locks in a different order can deadlock. If the locks are known in advance, use
+// [Client.LockAll] instead, which cannot deadlock.
 type LockGroup struct {
-	c      *Client
+	client *Client
 	ctx    context.Context
 	cancel context.CancelCauseFunc
 
@@ -21,86 +22,90 @@ type LockGroup struct {
 	locks []*Lock // may include released locks
 }
 
-// NewLockGroup returns an empty session. The contexts of the session and its locks are canceled when ctx is done.
-// NewLockGroup does not contact the sidecar. Always call [LockGroup.Release]; until then, ctx keeps the session from
-// being garbage collected.
+// NewLockGroup returns an empty lock group. It does not contact the sidecar. When ctx is done, the contexts of the
+// group and of all its locks are canceled.
+//
+// Always call [LockGroup.Release]. Until then, ctx refers to the group and keeps it from being garbage collected.
 func (c *Client) NewLockGroup(ctx context.Context) *LockGroup {
-	s := &LockGroup{c: c}
-	s.ctx, s.cancel = context.WithCancelCause(ctx)
-	return s
+	g := &LockGroup{client: c}
+	g.ctx, g.cancel = context.WithCancelCause(ctx)
+	return g
 }
 
-// Lock is like [Client.Lock], but the lock's context is also canceled with the session's. ctx bounds only the wait,
-// which is also interrupted if the session is canceled.
-func (s *LockGroup) Lock(ctx context.Context, name string, o LockOptions) (*Lock, error) {
-	return s.lock(ctx, name, o, false)
+// Lock acquires a lock as [Client.Lock] does, and adds it to the group. The lock's context is canceled whenever the
+// group's context is. ctx bounds only the wait. Canceling the group also interrupts the wait.
+func (g *LockGroup) Lock(ctx context.Context, name string, o LockOptions) (*Lock, error) {
+	return g.lock(ctx, name, o, false)
 }
 
-// TryLock is like [LockGroup.Lock] but does not wait. If the lock is held, even by this session, it returns [ErrHeld]
+// TryLock is like [LockGroup.Lock] but does not wait. If the lock is held, even by this group, it returns [ErrHeld]
 // immediately.
-func (s *LockGroup) TryLock(ctx context.Context, name string, o LockOptions) (*Lock, error) {
-	return s.lock(ctx, name, o, true)
+func (g *LockGroup) TryLock(ctx context.Context, name string, o LockOptions) (*Lock, error) {
+	return g.lock(ctx, name, o, true)
 }
 
-func (s *LockGroup) lock(ctx context.Context, name string, o LockOptions, noWait bool) (*Lock, error) {
-	ctx, cancel := mergeCancel(ctx, s.ctx)
+func (g *LockGroup) lock(ctx context.Context, name string, o LockOptions, noWait bool) (*Lock, error) {
+	ctx, cancel := mergeCancel(ctx, g.ctx)
 	defer cancel()
-	l, err := s.c.lock(ctx, name, o, noWait)
+	l, err := g.client.lock(ctx, name, o, noWait)
 	if err != nil {
 		return nil, err
 	}
-	s.mu.Lock()
-	s.locks = append(slices.DeleteFunc(s.locks, isReleased), l)
-	s.mu.Unlock()
-	l.cancelWhenDone(s.ctx)
-	context.AfterFunc(l.ctx, func() { s.cancelIfLost(l) })
-	if s.ctx.Err() != nil { // Release may have missed this lock
+	g.mu.Lock()
+	g.locks = append(slices.DeleteFunc(g.locks, isReleased), l)
+	g.mu.Unlock()
+	l.cancelWhenDone(g.ctx)
+	context.AfterFunc(l.ctx, func() { g.cancelIfLost(l) })
+	if g.ctx.Err() != nil { // a concurrent Release may have run before l was added
 		_ = l.ReleaseNotStarted(ctx)
-		return nil, contextError(s.ctx, "acquire lock "+name, nil)
+		return nil, contextError(g.ctx, "acquire lock "+name, nil)
 	}
 	return l, nil
 }
 
-// cancelIfLost cancels the session if l has been lost.
-func (s *LockGroup) cancelIfLost(l *Lock) {
+// cancelIfLost cancels the group if l has been lost.
+func (g *LockGroup) cancelIfLost(l *Lock) {
 	if cause := context.Cause(l.ctx); errors.Is(cause, ErrLost) {
-		s.cancel(cause)
+		g.cancel(cause)
 	}
 }
 
 // heldLocks returns the locks that have not been released.
-func (s *LockGroup) heldLocks() []*Lock {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return slices.DeleteFunc(slices.Clone(s.locks), isReleased)
+func (g *LockGroup) heldLocks() []*Lock {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return slices.DeleteFunc(slices.Clone(g.locks), isReleased)
 }
 
 func isReleased(l *Lock) bool { return l.releaseParams.Load() != nil }
 
-// Context returns the context for work that depends on all of the session's locks. It is canceled when the context
-// passed to [Client.NewLockGroup] is done, when Release is called (cause [ErrReleased]), or when any of the locks is
-// lost (cause [*LostError]). As with [Lock.Context], its Err method is never late.
-func (s *LockGroup) Context() context.Context { return sessionContext{s.ctx, s} }
+// Context returns the context for work that depends on all of the group's locks. It is canceled when the context passed
+// to [Client.NewLockGroup] is done, when Release is called (cause [ErrReleased]), or when any of the locks is lost
+// (cause [*LostError]). As with [Lock.Context], its Err method checks the deadlines against the clock, so it reports a
+// loss even before Done is closed.
+func (g *LockGroup) Context() context.Context { return lockGroupContext{g.ctx, g} }
 
-type sessionContext struct {
+// lockGroupContext is the context returned by [LockGroup.Context]. Its Err method checks the deadline of every lock in
+// the group.
+type lockGroupContext struct {
 	context.Context
-	s *LockGroup
+	group *LockGroup
 }
 
-func (sc sessionContext) Err() error {
-	for _, l := range sc.s.heldLocks() {
+func (gc lockGroupContext) Err() error {
+	for _, l := range gc.group.heldLocks() {
 		if l.Context().Err() != nil {
-			sc.s.cancelIfLost(l)
+			gc.group.cancelIfLost(l)
 		}
 	}
-	return sc.Context.Err()
+	return gc.Context.Err()
 }
 
-// Release releases all of the session's locks. It treats ctx and reports errors as [Lock.Release] does.
-func (s *LockGroup) Release(ctx context.Context) error {
-	_ = s.Context().Err() // detect a missed deadline
-	s.cancel(ErrReleased)
-	locks := s.heldLocks()
+// Release releases all of the group's locks. It treats ctx and reports errors as [Lock.Release] does.
+func (g *LockGroup) Release(ctx context.Context) error {
+	_ = g.Context().Err() // detect a missed deadline
+	g.cancel(ErrReleased)
+	locks := g.heldLocks()
 	errs := make(chan error, len(locks))
 	for _, l := range locks {
 		go func() { errs <- l.Release(ctx) }()

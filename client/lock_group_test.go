@@ -7,10 +7,10 @@ import (
 	"time"
 )
 
-// acquireInSession acquires the lock nightly in a session, and returns its stream.
-func (s *fakeSidecar) acquireInSession(session *LockGroup, token int) (*Lock, *fakeRequest) {
+// acquireInGroup acquires the lock nightly in a lock group, and returns its stream.
+func (s *fakeSidecar) acquireInGroup(group *LockGroup, token int) (*Lock, *fakeRequest) {
 	s.t.Helper()
-	a := startAcquire(func(ctx context.Context) (*Lock, error) { return session.Lock(ctx, "nightly", LockOptions{}) })
+	a := startAcquire(func(ctx context.Context) (*Lock, error) { return group.Lock(ctx, "nightly", LockOptions{}) })
 	stream := s.expect("POST /v1/locks/nightly/hold")
 	stream.sendHeld(token, 15000)
 	l, err := a.result(s.t)
@@ -21,22 +21,22 @@ func (s *fakeSidecar) acquireInSession(session *LockGroup, token int) (*Lock, *f
 	return l, stream
 }
 
-func TestSession_OneLockLost_CancelsAll(t *testing.T) {
+func TestLockGroup_OneLockLost_CancelsAll(t *testing.T) {
 	runWithFakeSidecar(t, func(t *testing.T, s *fakeSidecar) {
-		session := s.newClient().NewLockGroup(background)
-		first, stream := s.acquireInSession(session, 7)
-		second, _ := s.acquireInSession(session, 8)
-		wantAlive(t, session.Context())
+		group := s.newClient().NewLockGroup(background)
+		first, stream := s.acquireInGroup(group, 7)
+		second, _ := s.acquireInGroup(group, 8)
+		wantNotCanceled(t, group.Context())
 		stream.sendLines(`{"event":"lost","reason":"force_released","message":"stuck"}`)
-		for _, ctx := range []context.Context{session.Context(), first.Context(), second.Context()} {
+		for _, ctx := range []context.Context{group.Context(), first.Context(), second.Context()} {
 			wantLost(t, ctx, LostError{Token: 7, Reason: reasonForceReleased, Message: "stuck"})
 		}
-		if _, err := session.TryLock(background, "other", LockOptions{}); !errors.Is(err, ErrLost) {
+		if _, err := group.TryLock(background, "other", LockOptions{}); !errors.Is(err, ErrLost) {
 			t.Errorf("TryLock after the loss: %v", err)
 		}
 		s.expectNoRequest() // the second lock is kept, because the work may still be stopping
 		done := make(chan error, 1)
-		go func() { done <- session.Release(background) }()
+		go func() { done <- group.Release(background) }()
 		for range 2 {
 			s.expect("DELETE /v1/locks/nightly").respondReleased()
 		}
@@ -47,33 +47,33 @@ func TestSession_OneLockLost_CancelsAll(t *testing.T) {
 }
 
 // The monitor goroutine has not noticed the suspend yet.
-func TestSession_MachineSuspended_ErrReportsLoss(t *testing.T) {
+func TestLockGroup_MachineSuspended_ErrReportsLoss(t *testing.T) {
 	runWithFakeSidecar(t, func(t *testing.T, s *fakeSidecar) {
 		c, clock := s.newClient(), &skewedClock{}
 		c.now = clock.now
-		session := c.NewLockGroup(background)
-		_, stream := s.acquireInSession(session, 7)
+		group := c.NewLockGroup(background)
+		_, stream := s.acquireInGroup(group, 7)
 		stream.mute(true)
 		clock.suspend(20 * time.Second)
-		if session.Context().Err() == nil {
+		if group.Context().Err() == nil {
 			t.Error("the context has no error")
 		}
 	})
 }
 
-func TestSession_LockReleased_OthersStayHeld(t *testing.T) {
+func TestLockGroup_LockReleased_OthersStayHeld(t *testing.T) {
 	runWithFakeSidecar(t, func(t *testing.T, s *fakeSidecar) {
-		session := s.newClient().NewLockGroup(background)
-		first, _ := s.acquireInSession(session, 7)
-		second, _ := s.acquireInSession(session, 8)
+		group := s.newClient().NewLockGroup(background)
+		first, _ := s.acquireInGroup(group, 7)
+		second, _ := s.acquireInGroup(group, 8)
 		s.releaseLock(first)
-		wantAlive(t, session.Context())
-		wantAlive(t, second.Context())
-		if n := len(session.heldLocks()); n != 1 {
-			t.Errorf("the session has %d locks", n)
+		wantNotCanceled(t, group.Context())
+		wantNotCanceled(t, second.Context())
+		if n := len(group.heldLocks()); n != 1 {
+			t.Errorf("the group has %d locks", n)
 		}
 		done := make(chan error, 1)
-		go func() { done <- session.Release(background) }()
+		go func() { done <- group.Release(background) }()
 		s.expect("DELETE /v1/locks/nightly").respondReleased()
 		if err := <-done; err != nil {
 			t.Error(err)
@@ -84,7 +84,7 @@ func TestSession_LockReleased_OthersStayHeld(t *testing.T) {
 	})
 }
 
-func TestSession_Canceled_InterruptsWaitingCalls(t *testing.T) {
+func TestLockGroup_Canceled_InterruptsWaitingCalls(t *testing.T) {
 	cause := errors.New("the program stops")
 	for want, end := range map[error]func(*LockGroup, context.CancelCauseFunc){
 		ErrReleased: func(s *LockGroup, _ context.CancelCauseFunc) { _ = s.Release(background) },
@@ -92,11 +92,11 @@ func TestSession_Canceled_InterruptsWaitingCalls(t *testing.T) {
 	} {
 		runWithFakeSidecar(t, func(t *testing.T, s *fakeSidecar) {
 			ctx, cancel := context.WithCancelCause(background)
-			session := s.newClient().NewLockGroup(ctx)
-			a := startAcquire(func(ctx context.Context) (*Lock, error) { return session.Lock(ctx, "nightly", LockOptions{}) })
+			group := s.newClient().NewLockGroup(ctx)
+			a := startAcquire(func(ctx context.Context) (*Lock, error) { return group.Lock(ctx, "nightly", LockOptions{}) })
 			stream := s.expect("POST /v1/locks/nightly/hold")
 			stream.sendQueued(1)
-			end(session, cancel)
+			end(group, cancel)
 			if _, err := a.result(t); !errors.Is(err, want) {
 				t.Errorf("%v, want %v", err, want)
 			}
@@ -108,19 +108,19 @@ func TestSession_Canceled_InterruptsWaitingCalls(t *testing.T) {
 }
 
 // Release cannot see a lock that has just been granted but not yet returned.
-func TestSession_ReleasedDuringGrant_ReleasesLock(t *testing.T) {
+func TestLockGroup_ReleasedDuringGrant_ReleasesLock(t *testing.T) {
 	runWithFakeSidecar(t, func(t *testing.T, s *fakeSidecar) {
-		session, goOn := s.newClient().NewLockGroup(background), make(chan struct{})
+		group, proceed := s.newClient().NewLockGroup(background), make(chan struct{})
 		a := startAcquire(func(ctx context.Context) (*Lock, error) {
-			return session.Lock(ctx, "nightly", LockOptions{OnQueued: func(int) { <-goOn }})
+			return group.Lock(ctx, "nightly", LockOptions{OnQueued: func(int) { <-proceed }})
 		})
 		stream := s.expect("POST /v1/locks/nightly/hold")
 		stream.sendQueued(1)
 		stream.sendHeld(7, 15000)
-		if err := session.Release(background); err != nil {
+		if err := group.Release(background); err != nil {
 			t.Errorf("Release: %v", err)
 		}
-		close(goOn)
+		close(proceed)
 		release := s.expect("DELETE /v1/locks/nightly")
 		if !release.query.Has("not_started") {
 			t.Errorf("released with %v", release.query)

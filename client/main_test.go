@@ -24,7 +24,7 @@ func TestMain(m *testing.M) {
 		}
 	}
 	testenv.SetParallel(6)
-	os.Exit(chaos.Around(func() int {
+	os.Exit(chaos.BuildAndRun(func() int {
 		s := &suiteTB{}
 		defer s.runCleanups()
 		defaultBaseURL = "http://" + chaos.Start(s, 1).Nodes[0].API

@@ -29,8 +29,8 @@ func (m *modelSidecar) handlePipeline(w http.ResponseWriter, r *http.Request) {
 	var waiters sync.WaitGroup
 	defer waiters.Wait() // they write to the connection
 	defer m.closeConn(c)
-	m.debug("%v pipeline begins", m.now())
-	defer func() { m.debug("%v pipeline ends: %v", m.now(), r.Context().Err()) }()
+	m.debug("%v pipeline opened", m.now())
+	defer func() { m.debug("%v pipeline closed: %v", m.now(), r.Context().Err()) }()
 	_ = control.Flush()
 	for lines := json.NewDecoder(r.Body); ; {
 		var call api.PipelineRequest

@@ -25,7 +25,7 @@ func startObserver(c *Client) (seen *[]string, stop func()) {
 			case err != nil:
 				*seen = append(*seen, err.Error())
 			case e.Leader == nil:
-				*seen = append(*seen, "nobody")
+				*seen = append(*seen, "none")
 			default:
 				*seen = append(*seen, e.Leader.Owner)
 			}
@@ -63,7 +63,7 @@ func TestObserve_YieldsStateThenChanges(t *testing.T) {
 		if !last.isClosed() {
 			t.Error("last request is still open")
 		}
-		if want := "[a nobody b c end]"; fmt.Sprint(*seen) != want {
+		if want := "[a none b c end]"; fmt.Sprint(*seen) != want {
 			t.Errorf("%v, want %s", *seen, want)
 		}
 	})

@@ -50,7 +50,7 @@ func TestOutcomeUnknown_OnlyIfRequestWasSent(t *testing.T) {
 		"a proxy's 502": {callDelete, func(s *fakeSidecar, _ context.CancelFunc) {
 			s.expect("DELETE /v1/cluster/members/n_1").respond(502, "bad gateway", "Content-Type", "text/plain")
 		}, true},
-		"refused": {callDelete, func(s *fakeSidecar, _ context.CancelFunc) {
+		"rejected": {callDelete, func(s *fakeSidecar, _ context.CancelFunc) {
 			s.expect("DELETE /v1/cluster/members/n_1").reject(503, "no_leader")
 		}, false},
 		"no connection":      {callDelete, func(s *fakeSidecar, _ context.CancelFunc) {}, false},
@@ -92,13 +92,13 @@ func TestLock_DeadlinePassed_KeepsLeaseUntilRelease(t *testing.T) {
 
 // The grant may be in flight when the caller gives up. The sidecar considers it delivered, so only the client can
 // report that no work ran under it, and it must do so before the caller exits.
-func TestLock_CanceledWithGrantInFlight_ReleasesAsUnused(t *testing.T) {
+func TestLock_CanceledWithGrantInFlight_ReleasesAsNotStarted(t *testing.T) {
 	wait := func(ctx context.Context, c *Client) error {
 		_, err := c.Lock(ctx, "nightly", LockOptions{Round: "tonight"})
 		return err
 	}
 	remote := func(ctx context.Context, c *Client) error {
-		c.remote = true
+		c.sidecarIsRemote = true
 		_, err := c.Lock(ctx, "nightly", LockOptions{})
 		return err
 	}

@@ -14,53 +14,65 @@ import (
 	"github.com/sidelock/sidelock/api"
 )
 
-// pipeline multiplexes the requests of a [connManager] over one full-duplex POST /v1/pipeline. Each request is one
-// line of JSON in the request body, and is matched by ID to one or more lines in the response body. In unary mode, it
-// sends a separate HTTP request for each instead; see pipeline_conn.go. All fields after ready are guarded by
-// connManager.mu.
-type pipeline struct {
-	conns  *connManager
-	unary  bool
-	addrs  *[]string // the balancer's address order while this pipeline's sidecar is current
-	ctx    context.Context
-	cancel context.CancelCauseFunc
-	out    []byte   // encoded requests not yet written; used only by Read
-	ready  notifier // signaled when there are requests to send
+const (
+	// maxInFlightRequests is the maximum number of concurrent requests on a pipeline. It must stay below the sidecar's limits
+	// of 512 per pipeline and 768 per user. At those limits the sidecar stops reading from the pipeline, so it would
+	// not see keepalives either.
+	maxInFlightRequests = 128
+	// pipelineIdleTimeout is how long a pipeline stays open while it is not in use.
+	pipelineIdleTimeout = 30 * time.Second
+)
 
-	unsent    [numPriorities][]*pipelineRequest
-	inFlight  int // sent requests that count toward maxInFlight
-	requests  map[uint64]*pipelineRequest
-	lastID    uint64 // most recently assigned request ID
-	holdCount int    // number of requests that belong to holds
-	openedAt  instant
-	draining  bool // to be replaced as soon as another pipeline responds
+// pipeline multiplexes the requests of a [connManager] over one full-duplex POST /v1/pipeline. Each request is one line
+// of JSON in the request body. Its responses are lines in the response body that carry the same ID.
+//
+// If full duplex is not available, the pipeline runs in unary mode and sends a separate HTTP request for each of its
+// requests. See pipeline_conn.go.
+type pipeline struct {
+	connManager   *connManager
+	unaryMode     bool
+	balancerAddrs *[]string // the balancer's address list when this pipeline connected; see [balancer.rotateAddrs]
+	ctx           context.Context
+	cancel        context.CancelCauseFunc
+	unsentBytes   []byte   // encoded requests not yet written; used only by Read
+	requestsReady notifier // signaled when there are requests to send
+
+	// The remaining fields are guarded by connManager.mu.
+	sendQueues       [numPriorities][]*pipelineRequest
+	inFlight         int // sent requests that count toward maxInFlightRequests
+	requests         map[uint64]*pipelineRequest
+	lastRequestID    uint64 // most recently assigned request ID
+	holdCount        int    // number of requests that belong to holds
+	openedAt         instant
+	needsReplacement bool // to be replaced as soon as another pipeline responds
 
 	// Keepalive state.
-	responded         bool // at least one keepalive got a response
-	respondedAt       instant
+	hasResponded      bool // at least one keepalive got a response
+	firstResponseAt   instant
 	keepAliveSentAt   instant       // when the last keepalive was sent
 	pendingKeepAlives int           // keepalives awaiting a response
 	unresponsiveTime  time.Duration // time spent awaiting a response, excluding process pauses
 	idleTime          time.Duration // time without any request
 }
 
-// pipelineRequest is a request on a pipeline. It completes with its first response unless it belongs to a hold.
+// pipelineRequest is a request on a pipeline. An ordinary request is complete after its first response. The request of
+// a hold stays open, and keeps receiving events for as long as the resource is awaited or held.
 type pipelineRequest struct {
-	p          *pipeline
-	id         uint64
-	payload    api.PipelineRequest
-	priority   sendPriority
-	hold       *hold                  // nil if onResponse is set
-	onResponse func(*pipelineMessage) // called with connManager.mu held; gets nil if the pipeline closes first
-	request    *request               // the hold's HTTP request, in unary mode
-	cancel     context.CancelFunc     // cancels that HTTP request
-	createdAt  instant                // when the request was enqueued
-	sentAt     instant                // no later than the actual send time
-	written    bool
-	inFlight   bool // counted in pipeline.inFlight
-	responded  bool // a message for this request has arrived
-	wasQueued  bool // the request waited in the lock's queue
-	granted    bool // the request was granted and the hold knows the token
+	pipeline           *pipeline
+	id                 uint64
+	payload            api.PipelineRequest
+	priority           sendPriority
+	hold               *hold                  // nil if onResponse is set
+	onResponse         func(*pipelineMessage) // called with connManager.mu held; gets nil if the pipeline closes first
+	unaryRequest       *request               // the hold's HTTP request, in unary mode
+	cancelUnaryRequest context.CancelFunc     // cancels that HTTP request
+	createdAt          instant                // when the request was enqueued
+	sentAt             instant                // no later than the actual send time
+	written            bool
+	inFlight           bool // counted in pipeline.inFlight
+	gotResponse        bool // a message for this request has arrived
+	waitedInLockQueue  bool // the request waited in the lock's queue
+	granted            bool // the request was granted and the hold knows the token
 }
 
 // sendPriority determines the order in which requests are sent, so that new acquires never delay locks that are
@@ -68,9 +80,9 @@ type pipelineRequest struct {
 type sendPriority int
 
 const (
-	priorityHigh   sendPriority = iota // alive, cancel and resume; exempt from maxInFlight
+	priorityHigh   sendPriority = iota // keepalive, cancel and resume; exempt from maxInFlightRequests
 	priorityNormal                     // release and renew
-	priorityLow
+	priorityLow                        // acquire
 	numPriorities
 )
 
@@ -108,7 +120,7 @@ var (
 
 // Read implements the HTTP request body. It blocks until there are requests to send.
 func (p *pipeline) Read(b []byte) (int, error) {
-	for len(p.out) == 0 {
+	for len(p.unsentBytes) == 0 {
 		reqs, closed := p.nextBatch()
 		if closed {
 			return 0, io.EOF
@@ -119,24 +131,24 @@ func (p *pipeline) Read(b []byte) (int, error) {
 		for _, req := range reqs {
 			_ = enc.Encode(&req.payload) // cannot fail for these field types
 		}
-		p.out = buf.Bytes()
+		p.unsentBytes = buf.Bytes()
 	}
-	n := copy(b, p.out)
-	p.out = p.out[n:]
+	n := copy(b, p.unsentBytes)
+	p.unsentBytes = p.unsentBytes[n:]
 	return n, nil
 }
 
 // nextBatch blocks until there are requests to send. The second result is true if the pipeline has closed.
 func (p *pipeline) nextBatch() ([]*pipelineRequest, bool) {
 	for {
-		p.conns.mu.Lock()
+		p.connManager.mu.Lock()
 		reqs, closed := p.dequeueBatch(), p.ctx.Err() != nil
-		p.conns.mu.Unlock()
+		p.connManager.mu.Unlock()
 		if closed || len(reqs) > 0 {
 			return reqs, closed
 		}
 		select {
-		case <-p.ready:
+		case <-p.requestsReady:
 			runtime.Gosched() // let runnable goroutines add requests to the same write
 		case <-p.ctx.Done():
 		}
@@ -145,11 +157,11 @@ func (p *pipeline) nextBatch() ([]*pipelineRequest, bool) {
 
 // dequeueBatch removes and returns the requests that may be sent now. The caller must hold connManager.mu.
 func (p *pipeline) dequeueBatch() (reqs []*pipelineRequest) {
-	now := p.conns.c.now()
-	for prio := range p.unsent {
-		for len(p.unsent[prio]) > 0 && (sendPriority(prio) == priorityHigh || p.inFlight < maxInFlight) {
-			req := p.unsent[prio][0]
-			p.unsent[prio] = p.unsent[prio][1:]
+	now := p.connManager.client.now()
+	for prio := range p.sendQueues {
+		for len(p.sendQueues[prio]) > 0 && (sendPriority(prio) == priorityHigh || p.inFlight < maxInFlightRequests) {
+			req := p.sendQueues[prio][0]
+			p.sendQueues[prio] = p.sendQueues[prio][1:]
 			if p.requests[req.id] != req { // canceled before it was sent
 				continue
 			}
@@ -167,30 +179,30 @@ func (p *pipeline) dequeueBatch() (reqs []*pipelineRequest) {
 // enqueue assigns an ID to req and queues it for sending. The caller must hold connManager.mu, and the pipeline must
 // be open.
 func (p *pipeline) enqueue(req *pipelineRequest) *pipelineRequest {
-	p.lastID++
-	req.p, req.id, req.payload.ID, req.createdAt = p, p.lastID, p.lastID, p.conns.c.now()
+	p.lastRequestID++
+	req.pipeline, req.id, req.payload.ID, req.createdAt = p, p.lastRequestID, p.lastRequestID, p.connManager.client.now()
 	p.requests[req.id] = req
 	if req.hold != nil {
 		p.holdCount++
 	}
-	p.unsent[req.priority] = append(p.unsent[req.priority], req)
-	p.ready.notify()
+	p.sendQueues[req.priority] = append(p.sendQueues[req.priority], req)
+	p.requestsReady.notify()
 	return req
 }
 
 // sendKeepAlive asks the sidecar for the remaining validity of the holds. The caller must hold connManager.mu.
 func (p *pipeline) sendKeepAlive() {
 	p.pendingKeepAlives++
-	p.keepAliveSentAt = p.conns.c.now()
-	p.enqueue(&pipelineRequest{payload: api.PipelineRequest{Op: "keepalive"}, onResponse: func(msg *pipelineMessage) { p.conns.handleKeepAlive(p, msg) }})
+	p.keepAliveSentAt = p.connManager.client.now()
+	p.enqueue(&pipelineRequest{payload: api.PipelineRequest{Op: "keepalive"}, onResponse: func(msg *pipelineMessage) { p.connManager.handleKeepAliveResponse(p, msg) }})
 }
 
-// releaseSlot frees the in-flight slot of req, if it has one. The caller must hold connManager.mu.
-func (p *pipeline) releaseSlot(req *pipelineRequest) {
+// freeInFlightSlot frees the in-flight slot of req, if it has one. The caller must hold connManager.mu.
+func (p *pipeline) freeInFlightSlot(req *pipelineRequest) {
 	if req.inFlight {
 		req.inFlight = false
 		p.inFlight--
-		p.ready.notify()
+		p.requestsReady.notify()
 	}
 }
 
@@ -201,13 +213,13 @@ func (p *pipeline) removeRequest(req *pipelineRequest) {
 		return
 	}
 	delete(p.requests, req.id)
-	p.releaseSlot(req)
-	if req.cancel != nil {
-		req.cancel()
+	p.freeInFlightSlot(req)
+	if req.cancelUnaryRequest != nil {
+		req.cancelUnaryRequest()
 	}
 	if req.hold != nil {
 		p.holdCount--
-		if p.holdCount == 0 && p != p.conns.active && p != p.conns.pending {
+		if p.holdCount == 0 && p != p.connManager.activePipeline && p != p.connManager.pendingPipeline {
 			p.close()
 		}
 	}
@@ -216,15 +228,17 @@ func (p *pipeline) removeRequest(req *pipelineRequest) {
 // cancelRequest cancels a hold's request, with the same effect as closing its connection. The caller must hold
 // connManager.mu.
 func (p *pipeline) cancelRequest(req *pipelineRequest) {
-	if p.requests[req.id] == req && req.written && !p.unary {
+	if p.requests[req.id] == req && req.written && !p.unaryMode {
 		p.enqueue(&pipelineRequest{payload: api.PipelineRequest{Op: "cancel", RequestID: req.id}, onResponse: func(*pipelineMessage) {}})
 	}
 	p.removeRequest(req)
 }
 
-// tick sends a keepalive if one is due and returns the time until the next. It also closes the pipeline if it has
-// been idle for too long. runTime is how long the process has been running since the previous tick. The caller must
-// hold connManager.mu.
+// tick sends a keepalive if one is due, and returns the time until the next one. It also closes the pipeline if it has
+// been idle for too long.
+//
+// runTime is how long the process has been running since the previous tick. paused tells whether the process was also
+// paused in that time, in which case a keepalive is sent immediately. The caller must hold connManager.mu.
 func (p *pipeline) tick(now instant, runTime time.Duration, paused bool) time.Duration {
 	if p.pendingKeepAlives > 0 {
 		p.unresponsiveTime += runTime
@@ -237,27 +251,27 @@ func (p *pipeline) tick(now instant, runTime time.Duration, paused bool) time.Du
 	if p.holdCount == 0 {
 		return maxTickInterval
 	}
-	if paused || now.since(p.keepAliveSentAt) >= p.conns.keepAliveInterval {
+	if paused || now.since(p.keepAliveSentAt) >= p.connManager.keepAliveInterval {
 		p.sendKeepAlive()
 	}
-	return p.conns.keepAliveInterval - now.since(p.keepAliveSentAt)
+	return p.connManager.keepAliveInterval - now.since(p.keepAliveSentAt)
 }
 
 // close closes a pipeline that is no longer needed. The sidecar releases its holds unless they were resumed on
 // another connection. The caller must hold connManager.mu.
 func (p *pipeline) close() {
 	p.cancel(errPipelineUnused)
-	if p.conns.active == p {
-		p.conns.active = nil
+	if p.connManager.activePipeline == p {
+		p.connManager.activePipeline = nil
 	}
-	if p.conns.pending == p {
-		p.conns.pending = nil
+	if p.connManager.pendingPipeline == p {
+		p.connManager.pendingPipeline = nil
 	}
 }
 
 // roundTrip sends a request that has a single response and waits for that response.
 func (p *pipeline) roundTrip(ctx context.Context, r *request) error {
-	cm, respCh := p.conns, make(chan *pipelineMessage, 1)
+	cm, respCh := p.connManager, make(chan *pipelineMessage, 1)
 	cm.mu.Lock()
 	if p.ctx.Err() != nil {
 		cm.mu.Unlock()
@@ -276,17 +290,18 @@ func (p *pipeline) roundTrip(ctx context.Context, r *request) error {
 		return nil
 	case <-ctx.Done():
 		cm.mu.Lock()
-		if p.unresponsiveTime++; p.pendingKeepAlives == 0 && p.ctx.Err() == nil { // bypass the pipeline until it responds again
+		// A nonzero unresponsiveTime makes further releases bypass the pipeline until it responds to a keepalive.
+		if p.unresponsiveTime++; p.pendingKeepAlives == 0 && p.ctx.Err() == nil {
 			p.sendKeepAlive()
 		}
 		cm.mu.Unlock()
-		return &unreachableError{r.op, transportError(ctx, ctx.Err())}
+		return &unreachableError{r.op, unwrapTransportError(ctx, ctx.Err())}
 	}
 }
 
 // pipelinePayload converts r to its pipeline representation.
 func (r *request) pipelinePayload() api.PipelineRequest {
-	payload := api.PipelineRequest{Op: r.pipelineOp, Lease: r.lease, Owner: r.form.Get("owner"), TTL: r.form.Get("ttl"),
+	payload := api.PipelineRequest{Op: r.pipelineOp, Lease: r.leaseID, Owner: r.form.Get("owner"), TTL: r.form.Get("ttl"),
 		Wait: r.form.Get("wait"), Mode: r.form.Get("mode"), Round: r.form.Get("round"), NextRunIn: r.form.Get("next_run_in"),
 		NotStarted: r.query.Has("not_started"),
 		Value:      r.form.Get("value")}

@@ -15,10 +15,14 @@ import (
 	"github.com/sidelock/sidelock/api"
 )
 
+// pipelineOpenTimeout is how long a new pipeline waits for its first response. If none arrives, there may be an HTTP
+// proxy in between that does not support full duplex.
+const pipelineOpenTimeout = 2 * time.Second
+
 // openPipeline starts opening a pipeline in the background. The caller must hold mu.
 func (cm *connManager) openPipeline(unary bool) *pipeline {
-	p := &pipeline{conns: cm, unary: unary, draining: unary, ready: make(notifier, 1), requests: map[uint64]*pipelineRequest{},
-		openedAt: cm.c.now(), addrs: cm.c.balancer.addrs.Load()}
+	p := &pipeline{connManager: cm, unaryMode: unary, needsReplacement: unary, requestsReady: make(notifier, 1), requests: map[uint64]*pipelineRequest{},
+		openedAt: cm.client.now(), balancerAddrs: cm.client.balancer.addrs.Load()}
 	p.ctx, p.cancel = context.WithCancelCause(context.Background())
 	p.sendKeepAlive()
 	run := p.runStream
@@ -29,11 +33,13 @@ func (cm *connManager) openPipeline(unary bool) *pipeline {
 	return p
 }
 
-// runStream sends requests and dispatches responses until the connection closes. If no response arrives, either an
-// HTTP proxy does not support full duplex or the sidecar is hung. A liveness probe distinguishes the two, because a
-// hung sidecar does not respond to it either.
+// runStream sends requests and dispatches responses until the connection closes.
+//
+// If the first response does not arrive in time, either the sidecar is hung or an HTTP proxy does not support full
+// duplex. runStream tells the two apart with a liveness probe. If the probe succeeds, the sidecar is not hung, and
+// runStream returns errPipelineUnsupported.
 func (p *pipeline) runStream() error {
-	c := p.conns.c
+	c := p.connManager.client
 	req, err := http.NewRequestWithContext(p.ctx, http.MethodPost, c.baseURL+"/v1/pipeline", p)
 	if err == nil {
 		err = c.setAuthHeader(req)
@@ -45,24 +51,24 @@ func (p *pipeline) runStream() error {
 	req.Close = true // otherwise a sidecar without this endpoint waits for the whole body before responding
 	timer := time.AfterFunc(pipelineOpenTimeout, p.cancelIfNoResponse)
 	defer timer.Stop()
-	resp, err := c.http.Do(req)
+	resp, err := c.httpClient.Do(req)
 	if err == nil {
 		defer resp.Body.Close()
 		switch {
 		case resp.StatusCode >= http.StatusInternalServerError, resp.StatusCode == http.StatusTooManyRequests:
-			return readProblem("open pipeline", resp)
+			return readErrorResponse("open pipeline", resp)
 		case resp.StatusCode != http.StatusOK || mediaType(resp) != "application/x-ndjson":
 			return errPipelineUnsupported // a unary request will surface the exact error
 		}
 		err = p.readMessages(resp.Body)
 	}
 	switch {
-	case err != nil && strings.Contains(err.Error(), "malformed HTTP"): // see [Client.send]
+	case err != nil && strings.Contains(err.Error(), "malformed HTTP"): // see [Client.sendHTTP]
 		return errPipelineUnsupported
 	case context.Cause(p.ctx) == errTimeout && c.probeLiveness():
 		return errPipelineUnsupported
 	}
-	return transportError(p.ctx, err)
+	return unwrapTransportError(p.ctx, err)
 }
 
 // readMessages dispatches each response line until the connection closes. It skips malformed lines, leaving their
@@ -74,17 +80,17 @@ func (p *pipeline) readMessages(body io.Reader) error {
 			return err
 		}
 		if msg := new(pipelineMessage); json.Unmarshal(line, msg) == nil {
-			p.conns.dispatch(p, msg)
+			p.connManager.dispatchMessage(p, msg)
 		}
 	}
 }
 
-// cancelIfNoResponse cancels the pipeline if it has never responded. Once it has, it may carry holds, which closing
-// the connection would release.
+// cancelIfNoResponse cancels the pipeline if the sidecar has never responded on it. A pipeline that has had a response
+// is left open, because it may carry holds, and closing the connection would release them.
 func (p *pipeline) cancelIfNoResponse() {
-	p.conns.mu.Lock()
-	defer p.conns.mu.Unlock()
-	if !p.responded {
+	p.connManager.mu.Lock()
+	defer p.connManager.mu.Unlock()
+	if !p.hasResponded {
 		p.cancel(errTimeout)
 	}
 }
@@ -93,7 +99,7 @@ func (p *pipeline) cancelIfNoResponse() {
 func (c *Client) probeLiveness() bool {
 	ctx, cancel := context.WithTimeoutCause(context.Background(), time.Second, errTimeout)
 	defer cancel()
-	resp, err := c.send(ctx, &request{op: "probe", method: http.MethodGet, path: "/livez"}, "application/json")
+	resp, err := c.sendHTTP(ctx, &request{op: "probe", method: http.MethodGet, path: "/livez"}, "application/json")
 	if err != nil {
 		return false
 	}
@@ -113,17 +119,17 @@ func (p *pipeline) runUnary() error {
 			return context.Cause(p.ctx)
 		}
 		for _, req := range reqs {
-			if req.hold == nil { // a keepalive; in this mode each renewal extends its own deadline
-				p.conns.dispatch(p, &pipelineMessage{PipelineProblem: api.PipelineProblem{ID: req.id, Status: http.StatusOK}})
+			if req.hold == nil { // a keepalive; acknowledge it locally, because each hold renews itself
+				p.connManager.dispatchMessage(p, &pipelineMessage{PipelineProblem: api.PipelineProblem{ID: req.id, Status: http.StatusOK}})
 				continue
 			}
 			ctx, cancel := context.WithCancel(p.ctx)
-			p.conns.mu.Lock()
-			req.cancel = cancel
+			p.connManager.mu.Lock()
+			req.cancelUnaryRequest = cancel
 			if p.requests[req.id] != req {
 				cancel()
 			}
-			p.conns.mu.Unlock()
+			p.connManager.mu.Unlock()
 			go p.runUnaryHold(ctx, req)
 		}
 	}
@@ -131,19 +137,19 @@ func (p *pipeline) runUnary() error {
 
 // runUnaryHold acquires a resource and renews it until ctx is done.
 func (p *pipeline) runUnaryHold(ctx context.Context, req *pipelineRequest) {
-	c, r := p.conns.c, *req.request
+	c, r := p.connManager.client, *req.unaryRequest
 	deliver := func(msg *pipelineMessage) {
 		msg.ID = req.id
-		p.conns.dispatch(p, msg)
+		p.connManager.dispatchMessage(p, msg)
 	}
 	r.form = maps.Clone(r.form)
-	waits := r.form.Get("wait") != "0s"
-	if waits && r.kind == KindLock && !r.form.Has("names") {
+	blocking := r.form.Get("wait") != "0s"
+	if blocking && r.kind == KindLock && !r.form.Has("names") {
 		r.wait = maxWaitTimeout
 		r.form.Set("wait", maxWaitTimeout.String())
 	}
 	if r.pipelineOp == "resume" { // already held, so only renew
-		waits = false
+		blocking = false
 		r.method, r.path, r.form = http.MethodPut, "/v1/"+string(r.kind)+"s/"+r.name, url.Values{}
 	}
 	for failures := 0; ctx.Err() == nil; {
@@ -160,7 +166,7 @@ func (p *pipeline) runUnaryHold(ctx context.Context, req *pipelineRequest) {
 		case err != nil:
 			deliver(unaryErrorMessage(err))
 			return
-		case resp.Lease != r.lease || resp.TTL <= 0:
+		case resp.Lease != r.leaseID || resp.TTL <= 0:
 			deliver(unaryErrorMessage(unexpectedResponseError(r.op, "grant does not match the request")))
 			return
 		case resp.State == "standby":
@@ -168,10 +174,10 @@ func (p *pipeline) runUnaryHold(ctx context.Context, req *pipelineRequest) {
 			delay = initialBackoff - c.now().since(sent) // a draining sidecar responds without blocking
 		default:
 			failures = 0
-			if waits && c.now().since(sent) > resp.TTL.Duration()/3 {
-				break // validity is measured from the old send time, so renew immediately
+			if blocking && c.now().since(sent) > resp.TTL.Duration()/3 {
+				break // the wait in the queue has used up much of the validity, so renew before reporting the grant
 			}
-			waits = false
+			blocking = false
 			resp.Status, resp.sentAt = http.StatusOK, sent
 			deliver(&resp)
 			delay = resp.TTL.Duration()/3 - c.now().since(sent)

@@ -45,7 +45,7 @@ func TestLock_ManyLocks_ShareOneStream(t *testing.T) {
 	const locks, ttl = 1500, 3 * time.Second // more than a sidecar's stream limit
 	began := time.Now()
 	held := holdMany(t, c, locks, ttl)
-	chaos.Until(t, time.Minute, "all locks to be held beyond their TTL", func() error {
+	chaos.Eventually(t, time.Minute, "all locks to be held beyond their TTL", func() error {
 		for _, l := range held {
 			if err := l.Context().Err(); err != nil {
 				t.Fatalf("%v: %v", l, err)
@@ -146,7 +146,7 @@ func stopBeyondTTL(t *testing.T, n *chaos.Node) string {
 		t.Fatal(err)
 	}
 	for _, h := range l.Holders {
-		if a := n.Admin("DELETE", fmt.Sprintf("/v1/locks/nightly/holders/%d", h.Token), "message", "a test"); a.Status != 200 {
+		if a := n.AdminRequest("DELETE", fmt.Sprintf("/v1/locks/nightly/holders/%d", h.Token), "message", "a test"); a.Status != 200 {
 			t.Fatalf("%+v", a)
 		}
 	}
@@ -191,7 +191,7 @@ func TestLock_ManyWaiters_OtherLocksAreGranted(t *testing.T) {
 	first := mustHold(t, c, "nightly", LockOptions{})
 	ctx, cancel := context.WithCancel(t.Context())
 	var waiters sync.WaitGroup
-	queued := make(chan int, 2*maxInFlight)
+	queued := make(chan int, 2*maxInFlightRequests)
 	for range cap(queued) {
 		waiters.Go(func() {
 			var once sync.Once
@@ -220,7 +220,7 @@ func TestTryLock_ConcurrentOnNewClient_ShareOnePipeline(t *testing.T) {
 	n := chaos.Start(t, 1).Nodes[0]
 	c := newNodeClient(t, n)
 	var dials atomic.Int32
-	transport := c.http.Transport.(*http.Transport)
+	transport := c.httpClient.Transport.(*http.Transport)
 	dial := transport.DialContext
 	transport.DialContext = func(ctx context.Context, network, address string) (net.Conn, error) {
 		dials.Add(1)

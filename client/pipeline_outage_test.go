@@ -79,6 +79,6 @@ func TestLock_APIKeyBrieflyRejected_ReturnsToPipeline(t *testing.T) {
 		time.Sleep(time.Second)
 		revoked.Store(false)
 		time.Sleep(30 * time.Second)
-		wantAllAlive(t, held)
+		wantAllHeld(t, held)
 	})
 }

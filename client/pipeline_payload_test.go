@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-// A Client sends its acquires through a pipeline, so an option that [LockOptions.split] or [request.pipelinePayload]
+// A Client sends its acquires through a pipeline, so an option that [LockOptions.leaseOptionsAndParams] or [request.pipelinePayload]
 // does not copy would be dropped silently.
 func TestPipelinePayload_IncludesEveryOption(t *testing.T) {
 	o, sent := LockOptions{Metadata: map[string]string{"k": "v"}}, []string{}
@@ -23,7 +23,7 @@ func TestPipelinePayload_IncludesEveryOption(t *testing.T) {
 		}
 		sent = append(sent, strings.ToLower(field.Name))
 	}
-	rest, form := o.split()
+	rest, form := o.leaseOptionsAndParams()
 	maps.Copy(form, rest.params(""))
 	r := newHoldRequest(KindLock, []string{"a"}, form)
 	raw, err := json.Marshal(r.pipelinePayload())

@@ -104,7 +104,7 @@ func TestLock_PipelineUnresponsive_ResumesBeforeDeadline(t *testing.T) {
 				c := f.newClient(s)
 				l := mustHold(t, c, "nightly", LockOptions{TTL: ttl})
 				time.Sleep(ttl)
-				wantAlive(t, l.Context())
+				wantNotCanceled(t, l.Context())
 				f.mu.Lock()
 				f.deadFrom = time.Now().Add(after + ttl/100)
 				f.mu.Unlock()
@@ -197,10 +197,10 @@ func TestPipeline_MalformedResponse_StaysOpenWhileLocksHeld(t *testing.T) {
 		f := &renewingSidecar{}
 		c := f.newClient(s)
 		l := mustHold(t, c, "nightly", LockOptions{TTL: 15 * time.Second})
-		p := c.conns.usablePipeline()
+		p := c.connManager.responsivePipeline()
 		f.garbage.Store(true)
 		time.Sleep(time.Minute)
-		wantAlive(t, l.Context())
+		wantNotCanceled(t, l.Context())
 		mustRelease(t, l)
 		time.Sleep(time.Hour)
 		if p.ctx.Err() == nil {

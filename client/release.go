@@ -10,16 +10,30 @@ import (
 	"github.com/sidelock/sidelock/api"
 )
 
-// notStartedParams marks a release as one under which no work ran, so that its round may run again.
+const (
+	// releaseTimeout is how long Release waits for a response.
+	releaseTimeout = 5 * time.Second
+	// maxOutageDuration is the longest outage through which a release is retried. Waiting for the lease to expire is no
+	// alternative: cluster time stops while there is no Raft leader, so after an outage of any length, an unreleased
+	// lease can still last for its full TTL.
+	maxOutageDuration = time.Hour
+	// maxConcurrentReleases limits the number of background release requests in flight.
+	maxConcurrentReleases = 8
+	// maxAcquireCleanups limits the number of failed acquires that are cleaned up concurrently.
+	maxAcquireCleanups = 1000
+)
+
+// notStartedParams are the parameters of a release that reports that the work never started. Such a grant does not
+// count as an attempt of its round.
 var notStartedParams = url.Values{"not_started": {"true"}}
 
 // sendRelease releases a resource, retrying until ctx is done. query describes the outcome of the work, as in
 // [notStartedParams].
 func (c *Client) sendRelease(ctx context.Context, kind Kind, name, lease string, query url.Values) error {
 	r := newRequest("release", http.MethodDelete, kind, name)
-	r.lease, r.query, r.pipelineOp = lease, query, "release"
+	r.leaseID, r.query, r.pipelineOp = lease, query, "release"
 	r.timeout = releaseTimeout / 2 // leave time to try another connection if this one is dead
-	err := c.do(ctx, &r, new(api.ReleaseResponse), forever)
+	err := c.doWithRetries(ctx, &r, new(api.ReleaseResponse), forever)
 	if !errors.Is(err, ErrUnavailable) {
 		c.releaseTimedOutAt.Store(nil)
 	}
@@ -70,45 +84,50 @@ func backgroundReleaseContext(ttl time.Duration) (context.Context, context.Cance
 	return context.WithTimeoutCause(context.Background(), maxOutageDuration+ttl, errTimeout)
 }
 
-// runRelease releases a lease and unblocks the callers of [grant.Release]. They wait for at most [releaseTimeout], or
-// [maxOutageDuration] if the release carries the exit code of a round that is not lost. If there is no response by
-// then, runRelease keeps retrying until ctx is done. Otherwise the resource could remain held for a TTL of hours,
-// even against this program.
+// releaseWithRetries calls release, and then unblocks the callers of [grant.Release]. If the cluster has not responded by then,
+// releaseWithRetries keeps retrying until ctx is done. Otherwise the resource could stay locked for the rest of its TTL, which
+// may be hours, and not even this program could acquire it again.
 //
-// A program that is shutting down may release thousands of locks sequentially, so only the first release waits when
-// there is no Raft leader.
-func (g *grant) runRelease(ctx context.Context, ttl time.Duration, release func(context.Context, *Client) error) {
+// The callers normally wait for at most [releaseTimeout]. If the release carries the exit code of a round and the lock
+// has not been lost, they wait for up to [maxOutageDuration].
+//
+// The callers do not wait at all if another release has just timed out. A program that shuts down during an outage may
+// release thousands of locks one after another, and should not wait for each of them.
+func (g *grant) releaseWithRetries(ctx context.Context, ttl time.Duration, release func(context.Context, *Client) error) {
 	timeout := releaseTimeout
-	if last := g.c.releaseTimedOutAt.Load(); g.hasExitCode() && !errors.Is(context.Cause(g.ctx), ErrLost) {
+	if last := g.client.releaseTimedOutAt.Load(); g.hasExitCode() && !errors.Is(context.Cause(g.ctx), ErrLost) {
 		timeout = maxOutageDuration
-	} else if last != nil && g.c.now().since(*last) < releaseTimeout {
+	} else if last != nil && g.client.now().since(*last) < releaseTimeout {
 		timeout = 0
 	}
 	firstCtx, cancel := context.WithTimeoutCause(ctx, timeout, errTimeout)
-	err := release(firstCtx, g.c)
+	err := release(firstCtx, g.client)
 	cancel()
-	if now := g.c.now(); timeout > 0 && errors.Is(err, ErrUnavailable) {
-		g.c.releaseTimedOutAt.Store(&now)
+	if now := g.client.now(); timeout > 0 && errors.Is(err, ErrUnavailable) {
+		g.client.releaseTimedOutAt.Store(&now)
 	}
 	if g.releaseErr = err; g.asLostError(err) != nil {
 		g.releaseErr = g.asLostError(err)
 	}
 	close(g.releaseDone)
 	if !isFinalReleaseResult(err) {
-		g.c.retryRelease(ctx, ttl, release)
+		g.client.retryRelease(ctx, ttl, release)
 	}
 }
 
-// abandon releases, in the background, whatever a failed acquire may have been granted, which would otherwise remain
-// held for a TTL. Since every call may fail during an outage, at most [maxAbandoned] are handled concurrently and
-// later ones are dropped: the earliest are the most likely to have reached the cluster.
-func (c *Client) abandon(kind Kind, name, lease string, ttl time.Duration) {
+// releaseFailedAcquire releases the lease of an acquire that has failed. The cluster may have granted the request even though the
+// client saw no response, and the resource would then stay locked until its TTL expires.
+//
+// During an outage every acquire may fail, so at most [maxAcquireCleanups] leases are released concurrently. Further leases
+// are left to expire. The earliest ones take precedence because their requests are the most likely to have reached the
+// cluster.
+func (c *Client) releaseFailedAcquire(kind Kind, name, lease string, ttl time.Duration) {
 	select {
-	case c.abandonSem <- struct{}{}:
+	case c.acquireCleanupSem <- struct{}{}:
 	default:
 		return
 	}
-	defer func() { <-c.abandonSem }()
+	defer func() { <-c.acquireCleanupSem }()
 	ctx, cancel := backgroundReleaseContext(ttl)
 	defer cancel()
 	c.retryRelease(ctx, ttl, func(ctx context.Context, c *Client) error {

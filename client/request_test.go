@@ -56,7 +56,7 @@ func TestGetElection_Leader_HasValue(t *testing.T) {
 	})
 }
 
-func TestCall_LeaseParameter_IsNotInURL(t *testing.T) {
+func TestDo_LeaseParameter_IsNotInURL(t *testing.T) {
 	for method, inQuery := range map[string]bool{http.MethodGet: true, http.MethodDelete: true, http.MethodPost: false} {
 		runWithFakeSidecar(t, func(t *testing.T, s *fakeSidecar) {
 			parameters := url.Values{"lease": {"secret"}, "token": {"7"}}
@@ -75,7 +75,7 @@ func TestCall_LeaseParameter_IsNotInURL(t *testing.T) {
 	}
 }
 
-func TestCall_PathWithQuery_IsRejected(t *testing.T) {
+func TestDo_PathWithQuery_IsRejected(t *testing.T) {
 	runWithFakeSidecar(t, func(t *testing.T, s *fakeSidecar) {
 		for _, path := range []string{"v1", "/v1?x", "/v1#x", ""} {
 			if err := s.newClient().Do(background, http.MethodGet, path, nil, new(any)); !errors.Is(err, ErrInvalid) {
@@ -91,7 +91,7 @@ type chanWriter chan string
 
 func (w chanWriter) Write(b []byte) (int, error) { w <- string(b); return len(b), nil }
 
-func TestCall_Writer_GetsStreamAsItArrives(t *testing.T) {
+func TestDo_Writer_GetsStreamAsItArrives(t *testing.T) {
 	runWithFakeSidecar(t, func(t *testing.T, s *fakeSidecar) {
 		got, done := make(chanWriter, 1), make(chan error, 1)
 		go func() { done <- s.newClient().Do(background, http.MethodGet, "/v1/events", nil, got) }()

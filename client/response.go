@@ -13,13 +13,20 @@ import (
 	"github.com/sidelock/sidelock/api"
 )
 
+const (
+	// maxResponseBytes limits the body of a successful response. One page of a list can contain hundreds of locks.
+	maxResponseBytes = 64 << 20
+	// maxErrorResponseBytes limits the body of an error response.
+	maxErrorResponseBytes = 1 << 20
+)
+
 // The functions in this file read HTTP responses. They limit the body size and validate the media type and the JSON.
 // Unknown fields are ignored, because a newer sidecar may add some.
 
 // decodeResponse decodes the body of a successful response into result. It returns any other response as an [*Error].
 func decodeResponse(op string, resp *http.Response, result any) error {
 	if resp.StatusCode < 200 || resp.StatusCode > 299 {
-		return readProblem(op, resp)
+		return readErrorResponse(op, resp)
 	}
 	body, err := readBody(op, resp, maxResponseBytes)
 	if err != nil {
@@ -28,7 +35,8 @@ func decodeResponse(op string, resp *http.Response, result any) error {
 	if media := mediaType(resp); media != "application/json" {
 		return unexpectedResponseError(op, fmt.Sprintf("unexpected content type %.60q", media))
 	}
-	if json.Unmarshal(body, result) != nil || isEmptyAPIResponse(result) { // the JSON error is dropped because it may quote the body
+	if json.Unmarshal(body, result) != nil || isEmptyAPIResponse(result) {
+		// Omit the error from json.Unmarshal, because it may quote the body.
 		return unexpectedResponseError(op, "invalid JSON")
 	}
 	setStaleness(result, resp)
@@ -38,7 +46,7 @@ func decodeResponse(op string, resp *http.Response, result any) error {
 func readBody(op string, resp *http.Response, limit int64) ([]byte, error) {
 	body, err := io.ReadAll(io.LimitReader(resp.Body, limit+1))
 	if err != nil {
-		return nil, &unreachableError{op, fmt.Errorf("failed to read response: %w", transportError(resp.Request.Context(), err))}
+		return nil, &unreachableError{op, fmt.Errorf("failed to read response: %w", unwrapTransportError(resp.Request.Context(), err))}
 	}
 	if int64(len(body)) > limit {
 		return nil, unexpectedResponseError(op, fmt.Sprintf("body exceeds %d bytes", limit))
@@ -52,10 +60,10 @@ func mediaType(resp *http.Response) string {
 	return strings.ToLower(strings.TrimSpace(media))
 }
 
-// readProblem converts an error response to an [*Error]. A response without a problem document comes from an HTTP
+// readErrorResponse converts an error response to an [*Error]. A response without a problem document comes from an HTTP
 // proxy or some other server.
-func readProblem(op string, resp *http.Response) error {
-	body, err := readBody(op, resp, maxProblemBytes)
+func readErrorResponse(op string, resp *http.Response) error {
+	body, err := readBody(op, resp, maxErrorResponseBytes)
 	if err != nil {
 		return err
 	}
@@ -71,7 +79,8 @@ func readProblem(op string, resp *http.Response) error {
 	return e
 }
 
-// setStaleness copies the staleness header of a local read into a lock or election result.
+// setStaleness sets the Staleness field of result from the Sidelock-Staleness-Ms header, if result is a lock or an
+// election. A sidecar sends that header when it serves a read from its local replica.
 func setStaleness(result any, resp *http.Response) {
 	n, _ := strconv.ParseUint(resp.Header.Get("Sidelock-Staleness-Ms"), 10, 53) // zero if absent
 	age := api.Milliseconds(n).Duration()

@@ -12,7 +12,7 @@ import (
 )
 
 // A unary renewal does not take over the hold, so closing the unresponsive pipeline would release the lock.
-func TestPipeline_UnresponsiveAndSidecarFull_StaysOpen(t *testing.T) {
+func TestPipeline_UnresponsiveAndSidecarOverloaded_StaysOpen(t *testing.T) {
 	t.Parallel()
 	runWithFakeSidecar(t, func(t *testing.T, s *fakeSidecar) {
 		h, first := s.acquireLock(background, s.newClient(), LockOptions{})
@@ -34,7 +34,7 @@ func TestPipeline_UnresponsiveAndSidecarFull_StaysOpen(t *testing.T) {
 		if !first.isClosed() {
 			t.Error("the silent pipe is still open")
 		}
-		wantAlive(t, h.Context())
+		wantNotCanceled(t, h.Context())
 		s.releaseLock(h)
 	})
 }

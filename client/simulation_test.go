@@ -54,13 +54,13 @@ func (m *modelSidecar) injectFault(c *Client) {
 }
 
 var (
-	searchRounds = flag.Int("simulate", 1, "rounds of TestLock_RandomFaults_HeldMeansHeld")
+	searchRounds = flag.Int("simulate", 1, "rounds of TestLock_RandomFaults_ActiveContextImpliesHeldLock")
 	searchSeed   = flag.Int("simulate-seed", 1, "the seed of its first round")
 	searchLog    = flag.Bool("simulate-log", false, "log its faults")
 )
 
-// TestLock_RandomFaults_HeldMeansHeld checks that whenever the client reports a lock as held, the cluster agrees.
-func TestLock_RandomFaults_HeldMeansHeld(t *testing.T) {
+// TestLock_RandomFaults_ActiveContextImpliesHeldLock checks that whenever the client reports a lock as held, the cluster agrees.
+func TestLock_RandomFaults_ActiveContextImpliesHeldLock(t *testing.T) {
 	for seed := *searchSeed; seed < *searchSeed+*searchRounds && !t.Failed(); seed++ {
 		runWithFakeSidecar(t, func(t *testing.T, s *fakeSidecar) { runSimulation(t, s, seed) })
 	}
@@ -130,7 +130,7 @@ func useLock(t *testing.T, m *modelSidecar, c *Client, rnd *rand.Rand, name stri
 			m.lost.Add(1)
 			break
 		}
-		now, actual := m.state(l.lease)
+		now, actual := m.state(l.leaseID)
 		paused := epoch%2 == 1 || m.epoch.Load() != epoch // since Err checked the clock
 		if !paused && (actual.endReason != "" || actual.until <= now || actual.token != l.Token()) {
 			t.Errorf("%v: client reports holding %s for %v, but the cluster state is %+v", now, name,
@@ -140,7 +140,7 @@ func useLock(t *testing.T, m *modelSidecar, c *Client, rnd *rand.Rand, name stri
 		time.Sleep(time.Duration(rnd.Intn(200)) * time.Millisecond)
 	}
 	err = l.Release(t.Context())
-	if _, actual := m.state(l.lease); err == nil && actual.endReason == "" {
+	if _, actual := m.state(l.leaseID); err == nil && actual.endReason == "" {
 		t.Errorf("Release succeeded, but the cluster state is %+v", actual)
 	}
 }

@@ -22,7 +22,7 @@ func (g *grant) Load(ctx context.Context) ([]byte, error) {
 	if err := g.doValueRequest(ctx, "load", http.MethodGet, nil, &v); err != nil && errorCode(err) != api.CodeNoValue {
 		return nil, err
 	}
-	g.version.Store(v.Version) // zero if there is no value
+	g.valueVersion.Store(v.Version) // zero if there is no value
 	return v.Data(), nil
 }
 
@@ -30,15 +30,15 @@ func (g *grant) Load(ctx context.Context) ([]byte, error) {
 // data is nil, Save deletes the value.
 //
 // The cluster accepts the write only while this grant is held. Save returns a [*LostError] after the grant is lost,
-// and [ErrReleased] after Release. During an outage it retries until ctx is done or the grant is lost. Save continues
-// to work until Release even if the work's context was canceled for another reason, such as a signal.
+// and [ErrReleased] after Release. During an outage it retries until ctx is done or the grant is lost. If the lock's
+// context was canceled for another reason, such as a shutdown signal, Save still works until Release is called.
 //
 // If Save returns an error, the value is unchanged unless the error also matches [ErrOutcomeUnknown]. In that case,
 // an attempt whose response was lost may have written the value while the grant was still held.
 func (g *grant) Save(ctx context.Context, data []byte) error {
 	for unknown := false; ; {
 		// Every write is a compare-and-swap on the version, so a delayed duplicate cannot overwrite a later write.
-		version := g.version.Load()
+		version := g.valueVersion.Load()
 		p := url.Values{"token": {strconv.FormatUint(g.token, 10)}, "version": {strconv.FormatUint(version, 10)}}
 		method, stored := http.MethodDelete, api.PutValueResponse{}
 		if data != nil {
@@ -48,13 +48,13 @@ func (g *grant) Save(ctx context.Context, data []byte) error {
 		err := g.doValueRequest(ctx, "save", method, p, &stored)
 		unknown = unknown || errors.Is(err, ErrOutcomeUnknown)
 		if apiErr, ok := errors.AsType[*Error](err); ok && apiErr.Code == api.CodeVersionMismatch && apiErr.Version != version {
-			g.version.Store(apiErr.Version)
+			g.valueVersion.Store(apiErr.Version)
 			continue
 		}
 		if err == nil {
-			g.version.Store(stored.Version)
+			g.valueVersion.Store(stored.Version)
 		} else if unknown {
-			err = markOutcomeUnknown(err)
+			err = wrapOutcomeUnknown(err)
 		}
 		return err
 	}
@@ -63,42 +63,42 @@ func (g *grant) Save(ctx context.Context, data []byte) error {
 // doValueRequest sends a request for the resource's value. It retries until ctx is done or the grant is lost.
 func (g *grant) doValueRequest(ctx context.Context, verb, method string, params url.Values, result any) error {
 	_ = g.Context().Err() // detect a missed deadline
-	if err := g.checkHeld(); err != nil {
+	if err := g.errIfNotHeld(); err != nil {
 		return err
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	defer context.AfterFunc(g.ctx, func() {
-		if err := g.checkHeld(); err != nil {
+		if err := g.errIfNotHeld(); err != nil {
 			cancel(err)
 		}
 	})()
 	r := newRequest(verb+" value of", method, g.kind, g.name)
 	if strings.Contains(g.name, ",") {
-		r.err = newInvalidError(r.op, api.CodeInvalidName, "each lock has its own value; acquire a single lock to use one")
+		r.validationErr = newInvalidError(r.op, api.CodeInvalidName, "Save and Load require a single lock, not several acquired together")
 	}
 	if r.path = "/v1/values/" + g.name; method == http.MethodPut {
 		r.form = params
 	} else {
 		r.query = params
 	}
-	err := g.c.do(ctx, &r, result, g.remaining(g.c.now()))
+	err := g.client.doWithRetries(ctx, &r, result, g.remainingValidity(g.client.now()))
 	if err == nil {
 		return nil
 	}
 	unknown := errors.Is(err, ErrOutcomeUnknown)
 	if errors.Is(err, ErrStaleToken) {
-		err = g.lostError(reasonExpired, "")
+		err = g.newLostError(reasonExpired, "")
 		g.cancel(err)
 	}
-	if err = cmp.Or(g.checkHeld(), err); unknown {
-		return markOutcomeUnknown(err)
+	if err = cmp.Or(g.errIfNotHeld(), err); unknown {
+		return wrapOutcomeUnknown(err)
 	}
 	return err
 }
 
-// checkHeld returns a [*LostError] or [ErrReleased] if the grant is no longer held, and nil otherwise.
-func (g *grant) checkHeld() error {
+// errIfNotHeld returns a [*LostError] or [ErrReleased] if the grant is no longer held, and nil otherwise.
+func (g *grant) errIfNotHeld() error {
 	if cause := context.Cause(g.ctx); errors.Is(cause, ErrLost) || errors.Is(cause, ErrReleased) {
 		return cause
 	}

@@ -73,8 +73,8 @@ func TestSave_GrantLost_CancelsContext(t *testing.T) {
 func TestSave_DuringShutdown_Succeeds(t *testing.T) {
 	runWithFakeSidecar(t, func(t *testing.T, s *fakeSidecar) {
 		ctx, stop := context.WithCancel(background)
-		session := s.newClient().NewLockGroup(ctx)
-		l, _ := s.acquireInSession(session, 7)
+		group := s.newClient().NewLockGroup(ctx)
+		l, _ := s.acquireInGroup(group, 7)
 		done := startSave(l, "row 4")
 		put := s.wantPut("row 4", 0)
 		stop()

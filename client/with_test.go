@@ -26,7 +26,7 @@ func TestWith_FunctionReturns_LockIsReleased(t *testing.T) {
 	for _, want := range []error{nil, errors.New("the disk is full")} {
 		runWithFakeSidecar(t, func(t *testing.T, s *fakeSidecar) {
 			work, _, end, done := s.startWith(background)
-			wantAlive(t, work)
+			wantNotCanceled(t, work)
 			end <- want
 			s.expect("DELETE /v1/locks/nightly").respondReleased()
 			if err := <-done; err != want {

@@ -23,18 +23,18 @@ import (
 func snapshotWithNames(names ...string) *lease.Snapshot {
 	s, settings := lease.New(), lease.DefaultSettings()
 	commands := []lease.Command{{Op: lease.OpConfigure, MinToken: 1000, Settings: &settings},
-		{Op: lease.OpOpenSession, Node: "n1"}}
+		{Op: lease.OpOpenSession, NodeName: "n1"}}
 	for i, n := range names {
-		for j, space := range []lease.Space{lease.Locks, lease.Elections} {
+		for j, space := range []lease.ResourceKind{lease.KindLock, lease.KindElection} {
 			seq := uint64(3*i + j + 1)
 			commands = append(commands, lease.Command{CommandID: lease.CommandID{Session: 1, Seq: seq}, Op: lease.OpAcquire,
-				Space: space, Name: n, Owner: "web-0",
-				Lease: lease.ID(fmt.Sprintf("lease-of-a-test-%08d", seq)), TTL: time.Minute, Limit: 1})
+				Kind: space, Name: n, Owner: "web-0",
+				Lease: lease.ID(fmt.Sprintf("lease-of-a-test-%08d", seq)), TTL: time.Minute, HolderLimit: 1})
 		}
 		commands = append(commands, lease.Command{CommandID: lease.CommandID{Session: 1, Seq: uint64(3*i + 3)},
-			Op: lease.OpStore, Name: n, Write: &lease.Write{Data: "v"}})
+			Op: lease.OpStoreLockValue, Name: n, NewLockValue: &lease.LockValueWrite{Data: "v"}})
 	}
-	s.Apply(913, 1, lease.Entry{Term: 1, Now: 1, Wall: wall, Commands: commands})
+	s.Apply(913, 1, lease.Entry{Term: 1, Now: 1, WallMicros: wall, Commands: commands})
 	snap := s.Snapshot()
 	return &snap
 }
@@ -59,7 +59,7 @@ var everyName = []string{
 func TestACL_Lists_ShowOnlyAllowedNames(t *testing.T) {
 	asked := 0
 	h := httpapi.New(httpapi.Config{Node: nodeWithState(snapshotWithNames(everyName...), &asked),
-		Keys: newKeyring(t, apitest.KeysFile)}).Handler()
+		Keys: newKeyring(t, apitest.AuthFile)}).Handler()
 	teamA := []string{"team-a", "team-a.1", "team-a.2", "team-a.3", "team-a:1"}
 	for _, c := range []struct {
 		key, query string
@@ -87,7 +87,7 @@ func TestACL_Lists_ShowOnlyAllowedNames(t *testing.T) {
 		}
 	}
 	unused := httpapi.New(httpapi.Config{Node: nodeWithState(snapshotWithNames("team-a-x", "team-a.1", "team-a.2"), new(int)),
-		Keys: newKeyring(t, apitest.KeysFile)}).Handler()
+		Keys: newKeyring(t, apitest.AuthFile)}).Handler()
 	if got, want := listAll(t, unused, "locks", apitest.ReadKey, "", 1),
 		[]string{"team-a.1", "team-a.2"}; !slices.Equal(got, want) {
 		t.Errorf("where the name itself is not in use:\n got %v\nwant %v", got, want)
@@ -146,16 +146,16 @@ func listAll(t *testing.T, h http.Handler, space, key, query string, limit int) 
 
 func TestACL_PageAcrossManyRanges_IsBoundedInBytes(t *testing.T) {
 	node := newFakeNode()
-	large := lease.Holder{Owner: "web-0", Token: 1, Metadata: []lease.Pair{{Key: "k", Value: strings.Repeat("v", 4000)}}}
+	large := lease.Holder{Owner: "web-0", Token: 1, Metadata: []lease.MetadataPair{{Key: "k", Value: strings.Repeat("v", 4000)}}}
 	node.query = func(_ context.Context, q lease.Query, _ locks.Consistency) (lease.QueryResult, locks.ReadInfo, error) {
 		var a lease.QueryResult
-		for i := range min(q.Limit, 200) {
-			a.Infos = append(a.Infos, lease.ResourceInfo{Name: fmt.Sprintf("%s%03d", q.Prefix, i),
+		for i := range min(q.PageSize, 200) {
+			a.Resources = append(a.Resources, lease.ResourceInfo{Name: fmt.Sprintf("%s%03d", q.Prefix, i),
 				Holders: []lease.Holder{large, large, large}})
 		}
 		return a, locks.ReadInfo{Index: 1}, nil
 	}
-	h := httpapi.New(httpapi.Config{Node: node, Keys: newKeyring(t, apitest.KeysFile)}).Handler()
+	h := httpapi.New(httpapi.Config{Node: node, Keys: newKeyring(t, apitest.AuthFile)}).Handler()
 	w := httptest.NewRecorder()
 	h.ServeHTTP(w, withKey(formRequest("GET", "/v1/locks?page_size=1000", ""), apitest.TeamKey))
 	var page struct{ Next string }
@@ -168,11 +168,11 @@ func TestACL_PageAcrossManyRanges_IsBoundedInBytes(t *testing.T) {
 func TestACL_Events_ShowOnlyAllowedNames(t *testing.T) {
 	event := func(ordinal uint32, name string) events.Event {
 		return events.Event{ID: events.ID{Index: 915, Ordinal: ordinal},
-			Event: lease.Event{Kind: lease.EventGranted, Space: lease.Locks, Name: name, Owner: "o", Token: 5}}
+			Event: lease.Event{Type: lease.EventGranted, Kind: lease.KindLock, Name: name, Owner: "o", Token: 5}}
 	}
 	var filter events.Filter
 	deliveries := []events.Delivery{
-		{State: snapshotWithNames(everyName...), ID: events.ID{Index: 914}},
+		{Snapshot: snapshotWithNames(everyName...), Position: events.ID{Index: 914}},
 		{Events: []events.Event{event(1, "team-b"), event(2, "team-a-x")}},
 		{Events: []events.Event{event(3, "team-b"), event(4, "team-a.9"), event(5, "z"), event(6, "team-a")}},
 	}
@@ -184,7 +184,7 @@ func TestACL_Events_ShowOnlyAllowedNames(t *testing.T) {
 			return inner(ctx, after, f)
 		}
 		w := httptest.NewRecorder()
-		httpapi.New(httpapi.Config{Node: through(t, node), Keys: newKeyring(t, apitest.KeysFile)}).Handler().ServeHTTP(w,
+		httpapi.New(httpapi.Config{Node: through(t, node), Keys: newKeyring(t, apitest.AuthFile)}).Handler().ServeHTTP(w,
 			withKey(formRequest("GET", "/v1/events?"+query, ""), key))
 		return w.Body.String()
 	}

@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
+	"time"
 
 	"github.com/gin-gonic/gin"
 
@@ -14,23 +15,38 @@ import (
 	"github.com/sidelock/sidelock/raftnode"
 )
 
+const (
+	// MaxHeaderBytes is the maximum size of the request line and the headers together.
+	MaxHeaderBytes = 16 << 10
+	// ReadHeaderTimeout is the time allowed for a client to send the request headers.
+	ReadHeaderTimeout = 5 * time.Second
+	// ReadTimeout is the time allowed for a client to send a whole request, including the body.
+	ReadTimeout = 10 * time.Second
+	// IdleTimeout is how long a connection may stay idle between two requests.
+	IdleTimeout = 2 * time.Minute
+)
+
 // Config is the configuration of an API. Only Node is required.
 type Config struct {
 	Node     Node
 	Recorder Recorder     // nil disables metrics
 	Logger   *slog.Logger // nil disables logging
-	Audit    *slog.Logger // records changes by clients and denied requests; nil disables the audit log
+	// AuditLogger receives the audit log, which records the changes that clients make and the requests that were
+	// denied. nil disables it.
+	AuditLogger *slog.Logger
 	// AllowHosts lists additional names that are accepted in the Host header, without a port or trailing dot.
 	// Localhost and IP literals are always accepted.
 	AllowHosts     []string
-	MetricsHandler http.Handler  // serves /metrics; if nil, that path returns 404
-	Keys           *keys.Keyring // API keys for Handler and SocketHandler; nil disables authentication
-	Version        string        // version of the program, for display
-	DataDir        string        // absolute path of the directory with the admin socket, for display
-	DisableConsul  bool          // omits the Consul-compatible endpoints
-	// Connections is the combined connection limit of the servers for Handler and SocketHandler. Zero means
-	// MaxConnections.
-	Connections int
+	MetricsHandler http.Handler // serves /metrics; if nil, that path returns 404
+	// Keys holds the API keys that Handler and UnixSocketHandler accept. nil disables authentication.
+	Keys    *keys.Keyring
+	Version string // version of the program, for display
+	// DataDir is the absolute path of the directory that contains the admin socket. It is only displayed.
+	DataDir       string
+	DisableConsul bool // omits the Consul-compatible endpoints
+	// ConnectionLimit is the maximum number of connections that the servers for Handler and UnixSocketHandler accept
+	// together. Zero means MaxConnections.
+	ConnectionLimit int
 	// Clock is the clock of Node. nil means the system clock.
 	Clock raftnode.Clock
 }
@@ -61,74 +77,77 @@ func New(c Config) *API {
 		routes:        enabledRoutes(!c.DisableConsul),
 		nodeName:      []string{c.Node.Status().Name},
 	}
-	// Connections beyond the Requests limit are reserved for renewals, releases and probes.
-	connections := cmp.Or(c.Connections, MaxConnections)
+	// The request limit is lower than the connection limit, so that some connections always remain for renewals,
+	// releases and probes.
+	connections := cmp.Or(c.ConnectionLimit, MaxConnections)
 	a.limits = admission.New(admission.Config{
-		Requests:       connections - connections/reservedDivisor,
-		Watches:        min(MaxWatches, connections/4),
-		Streams:        MaxStreams - MaxStreams/reservedDivisor,
-		ResumedStreams: MaxStreams / reservedDivisor,
-		Running:        MaxRunningRequests,
-		Waiting:        MaxWaitingRequests,
-		Held:           MaxPipelineHolds,
-		ResponseBytes:  MaxInFlightBytes,
-		BodyBytes:      BodyBudgetBytes,
-		WriteBytes:     WriteBudgetBytes,
-		Logger:         a.log,
+		MaxRequests:            connections - connections/reservedSlotsDivisor,
+		MaxWatches:             min(MaxWatches, connections/4),
+		MaxStreams:             MaxStreams - MaxStreams/reservedSlotsDivisor,
+		ReservedStreams:        MaxStreams / reservedSlotsDivisor,
+		MaxPipelineRunning:     MaxPipelineRunningRequests,
+		MaxPipelineWaiting:     MaxPipelineWaitingRequests,
+		MaxPipelineHolds:       MaxPipelineHolds,
+		ResponseBudgetBytes:    ResponseBudgetBytes,
+		RequestBodyBudgetBytes: RequestBodyBudgetBytes,
+		ValueWriteBudgetBytes:  ValueWriteBudgetBytes,
+		Logger:                 a.log,
 	})
 	return a
 }
 
 // Handler returns the handler of the whole API for the API listener.
 func (a *API) Handler() http.Handler {
-	return a.newEngine(anyRoute, listenerPolicy{checkOrigin: a.originChecker.check, keys: a.config.Keys, limited: true})
+	return a.newRouter(includeAllRoutes, listenerPolicy{checkOrigin: a.originChecker.checkHostAndOrigin, keyring: a.config.Keys, enforceRequestLimit: true})
 }
 
-// SocketHandler is like Handler, but for a Unix socket. It does not check Host, because DNS
-// rebinding cannot reach a Unix socket.
-func (a *API) SocketHandler() http.Handler {
-	return a.newEngine(anyRoute, listenerPolicy{checkOrigin: checkSameOrigin, keys: a.config.Keys, limited: true})
+// UnixSocketHandler is like Handler, but for a Unix socket. It does not check the Host header: that check defends
+// against DNS rebinding, which cannot reach a Unix socket.
+func (a *API) UnixSocketHandler() http.Handler {
+	return a.newRouter(includeAllRoutes, listenerPolicy{checkOrigin: checkSameOrigin, keyring: a.config.Keys, enforceRequestLimit: true})
 }
 
-// AdminHandler returns the handler of the whole API for administrators, without API keys. Use it
-// only on a Unix socket that only administrators can open. It does not check Host.
+// AdminHandler returns a handler for the whole API that treats every caller as an administrator and requires no API
+// key. Use it only on a Unix socket that only administrators can open. It does not check the Host header.
 func (a *API) AdminHandler() http.Handler {
-	return a.newEngine(anyRoute, listenerPolicy{checkOrigin: checkSameOrigin, admin: true})
+	return a.newRouter(includeAllRoutes, listenerPolicy{checkOrigin: checkSameOrigin, callersAreAdmins: true})
 }
 
 // OpsHandler returns the handler for --ops-addr. It only serves /livez, /readyz, /health/leader and
-// /metrics, and does not check Host.
+// /metrics, and does not check the Host header.
 func (a *API) OpsHandler() http.Handler {
-	return a.newEngine(func(r *route) bool { return r.hasFlag(opsEndpoint) }, listenerPolicy{opsOnly: true})
+	return a.newRouter(func(r *route) bool { return r.hasFlag(servedOnOpsAddr) }, listenerPolicy{opsOnly: true})
 }
 
-// PeerHandler returns the handler that serves event streams to proxy nodes. Use it with raftnode's EventListener.
-func (a *API) PeerHandler() http.Handler {
-	return a.newEngine(func(r *route) bool { return r.op == "events" }, listenerPolicy{peers: true})
+// EventRelayHandler returns the handler that serves event streams to proxy nodes. Use it with raftnode's EventListener.
+func (a *API) EventRelayHandler() http.Handler {
+	return a.newRouter(func(r *route) bool { return r.operationID == "events" }, listenerPolicy{callersAreProxyNodes: true})
 }
 
-func anyRoute(*route) bool { return true }
+func includeAllRoutes(*route) bool { return true }
 
-// Streams returns the number of open streams.
-func (a *API) Streams() int { return a.limits.Streams.InUse() }
+// OpenStreams returns the number of open streams.
+func (a *API) OpenStreams() int { return a.limits.StreamLimiter.InUse() }
 
-// PipelineStats returns the number of pipelined requests that are running, waiting in a queue, and holding a lock.
+// PipelineStats returns three counts of pipelined requests: those that are running, those that are waiting for a lock,
+// and those that hold a lock.
 func (a *API) PipelineStats() (running, waiting, held int) {
-	return a.limits.Running.InUse(), a.limits.Waiting.InUse(), a.limits.Held.InUse()
+	return a.limits.PipelineRunningLimiter.InUse(), a.limits.PipelineWaitingLimiter.InUse(), a.limits.PipelineHoldLimiter.InUse()
 }
 
 // listenerPolicy holds the rules that apply to all requests on one listener.
 type listenerPolicy struct {
-	checkOrigin func(*http.Request) *problem // runs before the body is read; may be nil
-	keys        *keys.Keyring                // accepted API keys; nil disables authentication
-	admin       bool                         // all callers are administrators
+	checkOrigin      func(*http.Request) *problem // runs before the body is read; may be nil
+	keyring          *keys.Keyring                // accepted API keys; nil disables authentication
+	callersAreAdmins bool                         // all callers are administrators
 
-	peers   bool // callers are proxy nodes acting for clients they have authorized
-	opsOnly bool // the listener serves only probes and metrics
-	limited bool // requests count against the Requests limiter
+	callersAreProxyNodes bool // callers are proxy nodes, which have already authorized their clients
+	opsOnly              bool // the listener serves only probes and metrics
+	enforceRequestLimit  bool // requests count against the limit on concurrent requests
 }
 
-func (a *API) newEngine(include func(*route) bool, policy listenerPolicy) *gin.Engine {
+// newRouter returns a router that serves the routes for which include returns true, under the given policy.
+func (a *API) newRouter(include func(*route) bool, policy listenerPolicy) *gin.Engine {
 	gin.SetMode(gin.ReleaseMode)
 	e := gin.New()
 	e.HandleMethodNotAllowed = true
@@ -141,7 +160,7 @@ func (a *API) newEngine(include func(*route) bool, policy listenerPolicy) *gin.E
 			if r.method == http.MethodGet {
 				e.HEAD(r.path, a.routeHandler(r, policy))
 			}
-			if r.hasFlag(opsEndpoint) { // HAProxy's `option httpchk` sends OPTIONS
+			if r.hasFlag(servedOnOpsAddr) { // HAProxy's `option httpchk` sends OPTIONS
 				e.OPTIONS(r.path, a.routeHandler(r, policy))
 			}
 		}
@@ -150,19 +169,20 @@ func (a *API) newEngine(include func(*route) bool, policy listenerPolicy) *gin.E
 	if policy.opsOnly {
 		noRoute = notFoundOnOpsAddr
 	}
-	e.NoRoute(a.routeHandler(&route{op: opOther, requiredVerbs: needsAnyVerb, flags: ignoreParams, handle: noRoute}, policy))
-	e.NoMethod(a.routeHandler(&route{op: opOther, requiredVerbs: needsAnyVerb, flags: ignoreParams, handle: methodNotAllowed}, policy))
+	e.NoRoute(a.routeHandler(&route{operationID: opUnmatchedRoute, requiredVerbs: needsAnyVerb, flags: ignoreParams, handler: noRoute}, policy))
+	e.NoMethod(a.routeHandler(&route{operationID: opUnmatchedRoute, requiredVerbs: needsAnyVerb, flags: ignoreParams, handler: methodNotAllowed}, policy))
 	return e
 }
 
-// NewServer returns an HTTP server configured with this package's limits. It sets no write timeout, because that
-// would abort blocking requests. Instead, connections from Listen and TrackingListener set a deadline for each write.
-// limit may be nil.
-func NewServer(h http.Handler, log *slog.Logger, limit *admission.ConnLimit) *http.Server {
+// NewServer returns an HTTP server configured with this package's limits. limit may be nil.
+//
+// The server has no write timeout, because that would abort blocking requests. Instead, connections from Listen and
+// NewCloseTrackingListener set a deadline for each write.
+func NewServer(h http.Handler, log *slog.Logger, limit *admission.ConnLimiter) *http.Server {
 	const slack = 4096 // net/http adds this to the configured limit
 	s := &http.Server{
 		Handler:                      h,
-		ReadHeaderTimeout:            HeaderTimeout,
+		ReadHeaderTimeout:            ReadHeaderTimeout,
 		ReadTimeout:                  ReadTimeout, // applies until the request's last byte
 		IdleTimeout:                  IdleTimeout,
 		MaxHeaderBytes:               MaxHeaderBytes - slack,
@@ -173,7 +193,7 @@ func NewServer(h http.Handler, log *slog.Logger, limit *admission.ConnLimit) *ht
 	s.Protocols.SetHTTP1(true)
 	if limit != nil {
 		s.ConnState = limit.ConnState
-		limited := context.WithValue(context.Background(), connLimitKey{}, limit)
+		limited := context.WithValue(context.Background(), connLimiterContextKey{}, limit)
 		s.BaseContext = func(net.Listener) context.Context { return limited }
 	}
 	if log != nil {
@@ -184,17 +204,21 @@ func NewServer(h http.Handler, log *slog.Logger, limit *admission.ConnLimit) *ht
 
 // Recorder records request metrics.
 type Recorder interface {
-	Request(op, code string, seconds float64)
-	Jeopardy() // a client was notified that its hold is in jeopardy
-	PipelineRequest()
-	PipelineRejected() // a pipelined request was rejected at a node or per-caller limit
+	// RecordRequest records a completed request with its operation, result code and latency.
+	RecordRequest(op, code string, seconds float64)
+	// RecordJeopardy records that a client was warned that its hold has not been renewed and may be lost.
+	RecordJeopardy()
+	// RecordPipelineRequest records that a request was read from a pipeline.
+	RecordPipelineRequest()
+	// RecordPipelineRejection records that a pipelined request was rejected because the node or the caller was at a limit.
+	RecordPipelineRejection()
 }
 
 type nopRecorder struct{}
 
-func (nopRecorder) Request(string, string, float64) {}
-func (nopRecorder) Jeopardy()                       {}
-func (nopRecorder) PipelineRequest()                {}
-func (nopRecorder) PipelineRejected()               {}
+func (nopRecorder) RecordRequest(string, string, float64) {}
+func (nopRecorder) RecordJeopardy()                       {}
+func (nopRecorder) RecordPipelineRequest()                {}
+func (nopRecorder) RecordPipelineRejection()              {}
 
 var _ Recorder = nopRecorder{}

@@ -16,17 +16,17 @@ import (
 // auditEventByOp maps each audited operation to its event name in the audit log. Operations that are not listed have
 // no effect on other clients.
 var auditEventByOp = map[lease.Op]string{
-	lease.OpAcquire:      "granted",
-	lease.OpRenew:        "granted", // to a candidate that was waiting
-	lease.OpRelease:      "released",
-	lease.OpRevokeLease:  "released",
-	lease.OpForceRelease: "force_released",
-	lease.OpStore:        "value_stored",
-	lease.OpConfigure:    "limits_changed",
+	lease.OpAcquire:        "granted",
+	lease.OpRenew:          "granted", // a standby learns from a renewal that it has become the leader
+	lease.OpRelease:        "released",
+	lease.OpRevokeLease:    "released",
+	lease.OpForceRelease:   "force_released",
+	lease.OpStoreLockValue: "value_stored",
+	lease.OpConfigure:      "limits_changed",
 }
 
-// callerAttrs returns log attributes that identify the caller: its API key, and its address or user ID.
-func (req *request) callerAttrs() (attrs []any) {
+// callerLogAttrs returns log attributes that identify the caller: its API key, and its address or user ID.
+func (req *request) callerLogAttrs() (attrs []any) {
 	if req.key.Name != "" {
 		attrs = append(attrs, "key", req.key.Name)
 	}
@@ -44,40 +44,45 @@ func (req *request) callerAttrs() (attrs []any) {
 // auditDenial records p in the audit log if it is an authentication or authorization failure. name is the requested
 // resource, or "" if there is none.
 func (req *request) auditDenial(op, name string, p *problem) {
-	info := codeInfos[p.code]
-	if req.api.config.Audit != nil && (info.status == http.StatusUnauthorized || info.status == http.StatusForbidden) {
+	info := errorCodeTable[p.code]
+	if req.api.config.AuditLogger != nil && (info.status == http.StatusUnauthorized || info.status == http.StatusForbidden) {
 		if lease.ValidateName(name) != nil {
 			name = ""
 		}
-		req.api.config.Audit.With(req.callerAttrs()...).Warn("rejected", "op", op, "name", name, "code", string(p.code),
+		req.api.config.AuditLogger.With(req.callerLogAttrs()...).Warn("rejected", "op", op, "name", name, "code", string(p.code),
 			"message", p.message(info))
 	}
 }
 
-// auditEntry is the audit record of a command whose result is pending. [request.authorizeCommand] creates it, so no
-// handler can pass a command to the node without one. A nil entry records nothing.
+// auditEntry holds what the audit log needs to know about a command until its result arrives. A nil entry records
+// nothing.
+//
+// The entry is created by [request.authorizeCommand], which precedes every command, so that a handler cannot forget to
+// create it.
 type auditEntry struct {
-	log          *slog.Logger // carries the caller's attributes
-	command      lease.Command
-	claims       []lease.Claim // claims that the command affects
-	currentToken lease.Token   // for OpRenew, the token under which the candidate already leads
+	log     *slog.Logger // carries the caller's attributes
+	command lease.Command
+	claims  []lease.Claim // claims that the command affects
+	// priorLeaderToken applies to OpRenew. It is the fencing token that the leader on this sidecar had before the
+	// renewal. A renewal that returns the same token is not a new grant.
+	priorLeaderToken lease.Token
 }
 
 // newAuditEntry returns the entry for a command, or nil if the command is not audited.
 func (req *request) newAuditEntry(c *lease.Command) *auditEntry {
-	if req.auditLog == nil || auditEventByOp[c.Op] == "" || c.Op == lease.OpRenew && c.Space != lease.Elections ||
+	if req.auditLog == nil || auditEventByOp[c.Op] == "" || c.Op == lease.OpRenew && c.Kind != lease.KindElection ||
 		c.Op == lease.OpConfigure && *c.Settings == (lease.Settings{}) { // the caller only reads the limits
 		return nil
 	}
 	e := &auditEntry{log: req.auditLog, command: *c,
-		claims: []lease.Claim{{Space: c.Space, Name: strings.Join(c.Names(), ","), Token: c.Token}}}
+		claims: []lease.Claim{{Kind: c.Kind, Name: strings.Join(c.Names(), ","), Token: c.Token}}}
 	switch c.Op {
 	case lease.OpRenew:
-		e.currentToken, _, _ = req.api.node.IsLeader(c.Name)
+		e.priorLeaderToken, _, _ = req.api.node.IsLeader(c.Name)
 	case lease.OpRevokeLease:
-		ctx, cancel := req.context()
+		ctx, cancel := req.newTimeoutContext()
 		defer cancel()
-		held, _, err := req.api.node.Query(ctx, lease.Query{Kind: lease.QueryLease, Lease: c.Lease}, locks.Linearizable)
+		held, _, err := req.api.node.Query(ctx, lease.Query{Type: lease.QueryLease, Lease: c.Lease}, locks.Linearizable)
 		if err == nil { // on error, the record omits the resource names
 			e.claims = cmp.Or(held.Lease, &lease.Result{}).Claims
 		}
@@ -85,46 +90,47 @@ func (req *request) newAuditEntry(c *lease.Command) *auditEntry {
 	return e
 }
 
-// record writes the audit records for the command's result. Rejected commands are not recorded, because they change
+// logResult writes the audit records for the command's result. Rejected commands are not recorded, because they change
 // nothing.
-func (e *auditEntry) record(out *locks.TimedResult, err error) {
+func (e *auditEntry) logResult(out *locks.TimedResult, err error) {
 	if e == nil {
 		return
 	}
 	c := &e.command
 	failure, failed := errors.AsType[*raftnode.Error](err)
-	if out.Code != lease.OK || out.State == lease.Waiting || failed && failure.Code != raftnode.OutcomeUnknown ||
-		c.Op == lease.OpRenew && (err != nil || out.Token == e.currentToken) {
+	if out.Code != lease.OK || out.State == lease.ClaimWaiting || failed && failure.Code != raftnode.OutcomeUnknown ||
+		c.Op == lease.OpRenew && (err != nil || out.Token == e.priorLeaderToken) {
 		return
 	}
-	write := func(event string, space lease.Space, name, owner string, token lease.Token, attrs ...any) {
+	write := func(event string, space lease.ResourceKind, name, owner string, token lease.Token, attrs ...any) {
 		log := e.log
 		if err != nil {
-			log, event = log.With("perhaps", event), string(raftnode.OutcomeUnknown)
+			log, event = log.With("possible_event", event), string(raftnode.OutcomeUnknown)
 		}
-		log.With(kindOf(space).name, name, "owner", owner, "token", uint64(token)).Info(event, attrs...)
+		log.With(resourceKindOf(space).name, name, "owner", owner, "token", uint64(token)).Info(event, attrs...)
 	}
 	owner := cmp.Or(out.Owner, c.Owner)
 	for i := range e.claims {
-		if p := &e.claims[i]; p.State != lease.Waiting && c.Op != lease.OpStore {
-			write(auditEventByOp[c.Op], p.Space, p.Name, owner, cmp.Or(out.Token, p.Token), "message", c.Message)
+		if p := &e.claims[i]; p.State != lease.ClaimWaiting && c.Op != lease.OpStoreLockValue {
+			write(auditEventByOp[c.Op], p.Kind, p.Name, owner, cmp.Or(out.Token, p.Token), "message", c.Message)
 		}
 	}
 	switch {
-	case c.Write != nil:
-		write(auditEventByOp[lease.OpStore], c.Space, c.Name, owner, cmp.Or(out.Token, c.Token), "version", uint64(out.Version))
-	case err == nil && !out.Deleted:
-	case c.Op == lease.OpStore:
-		write("value_deleted", c.Space, c.Name, "", c.Token)
-	case c.DeleteValue: // the caller is not the holder
-		write("value_deleted", c.Space, c.Name, "", 0)
+	case c.NewLockValue != nil:
+		write(auditEventByOp[lease.OpStoreLockValue], c.Kind, c.Name, owner, cmp.Or(out.Token, c.Token), "version", uint64(out.ValueVersion))
+	case err == nil && !out.ValueDeleted:
+	case c.Op == lease.OpStoreLockValue:
+		write("value_deleted", c.Kind, c.Name, "", c.Token)
+	case c.DeleteLockValue: // the caller is not the holder
+		write("value_deleted", c.Kind, c.Name, "", 0)
 	}
 }
 
-// holdLogger returns the logger that records the grant and release of the hold that the command created.
-func (e *auditEntry) holdLogger(out *locks.TimedResult) *slog.Logger {
+// loggerForHold returns an audit logger for the hold that the command created. The hold uses it later to record its
+// grant and release. It returns nil if e is nil.
+func (e *auditEntry) loggerForHold(out *locks.TimedResult) *slog.Logger {
 	if e == nil {
 		return nil
 	}
-	return e.log.With(kindOf(e.command.Space).name, e.claims[0].Name, "owner", out.Owner)
+	return e.log.With(resourceKindOf(e.command.Kind).name, e.claims[0].Name, "owner", out.Owner)
 }

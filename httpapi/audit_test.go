@@ -29,8 +29,8 @@ func auditEvents(t *testing.T, log *safeBuffer, key string) (all string) {
 
 func TestAudit_QueuedHold_RecordsGrantAndDisconnect(t *testing.T) {
 	h, log := newFakeHold(waiting), &safeBuffer{}
-	addr := serve(t, httpapi.Config{Node: nodeWithHold(h), Keys: newKeyring(t, apitest.KeysFile),
-		Audit: slog.New(slog.NewTextHandler(log, nil))})
+	addr := serve(t, httpapi.Config{Node: nodeWithHold(h), Keys: newKeyring(t, apitest.AuthFile),
+		AuditLogger: slog.New(slog.NewTextHandler(log, nil))})
 	s := dialStream(t, addr, rawPost("/v1/locks/team-a/hold", "Authorization: Bearer "+apitest.TeamKey))
 	s.line()
 	if got := auditEvents(t, log, "team"); got != "" {
@@ -50,8 +50,8 @@ func TestAudit_QueuedHold_RecordsGrantAndDisconnect(t *testing.T) {
 
 func TestAudit_PollingCandidate_RecordsLeadershipOnce(t *testing.T) {
 	node, log := newFakeNode(), &safeBuffer{}
-	h := httpapi.New(httpapi.Config{Node: node, Keys: newKeyring(t, apitest.KeysFile),
-		Audit: slog.New(slog.NewTextHandler(log, nil))}).Handler()
+	h := httpapi.New(httpapi.Config{Node: node, Keys: newKeyring(t, apitest.AuthFile),
+		AuditLogger: slog.New(slog.NewTextHandler(log, nil))}).Handler()
 	for _, leads := range []string{"", "team-a"} { // this sidecar learns it from the first renewal
 		node.leads = leads
 		r := withKey(formRequest("PUT", "/v1/elections/team-a?lease="+clientLeaseID, ""), apitest.TeamKey)
@@ -68,15 +68,15 @@ func TestAudit_Write_RecordsWriterTokenAndVersion(t *testing.T) {
 	node, log := newFakeNode(), &safeBuffer{}
 	node.do = func(_ context.Context, c lease.Command) (locks.TimedResult, error) {
 		out := grantedResult(c)
-		out.Version = 43
+		out.ValueVersion = 43
 		return out, nil
 	}
 	node.query = func(context.Context, lease.Query, locks.Consistency) (lease.QueryResult, locks.ReadInfo, error) {
 		session := consul.Session{ID: consulSession, TTL: "15s"}
-		return lease.QueryResult{Lease: &lease.Result{Remaining: time.Minute, Metadata: session.Metadata(keys.Unrestricted)}},
+		return lease.QueryResult{Lease: &lease.Result{RemainingTTL: time.Minute, Metadata: session.ToLeaseMetadata(keys.Unrestricted)}},
 			locks.ReadInfo{}, nil
 	}
-	h := httpapi.New(httpapi.Config{Node: node, Clock: new(manualClock), Audit: slog.New(slog.NewTextHandler(log, nil))}).Handler()
+	h := httpapi.New(httpapi.Config{Node: node, Clock: new(manualClock), AuditLogger: slog.New(slog.NewTextHandler(log, nil))}).Handler()
 	doRequest(t, h, formRequest("PUT", "/v1/values/job", "value=1&token=17"))
 	doRequest(t, h, formRequest("PUT", "/v1/kv/config?acquire="+consulSession, "new"))
 	for _, want := range []string{
@@ -94,10 +94,10 @@ func TestAudit_DeleteOfMissingValue_IsNotRecorded(t *testing.T) {
 	for deleted, want := range map[bool]string{false: "", true: "value_deleted "} {
 		node, log := newFakeNode(), &safeBuffer{}
 		node.do = func(context.Context, lease.Command) (locks.TimedResult, error) {
-			return locks.TimedResult{Result: lease.Result{Deleted: deleted}}, nil
+			return locks.TimedResult{Result: lease.Result{ValueDeleted: deleted}}, nil
 		}
-		h := httpapi.New(httpapi.Config{Node: node, Keys: newKeyring(t, apitest.KeysFile),
-			Audit: slog.New(slog.NewTextHandler(log, nil))}).Handler()
+		h := httpapi.New(httpapi.Config{Node: node, Keys: newKeyring(t, apitest.AuthFile),
+			AuditLogger: slog.New(slog.NewTextHandler(log, nil))}).Handler()
 		doRequest(t, h, withKey(formRequest("DELETE", "/v1/values/team-a", ""), apitest.TeamKey))
 		if got := auditEvents(t, log, "team"); got != want {
 			t.Errorf("deleted %v: recorded %q", deleted, got)

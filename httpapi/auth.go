@@ -14,11 +14,12 @@ import (
 
 // permissions describes what the caller of a request is allowed to do.
 type permissions struct {
-	keyRequired bool      // the listener requires an API key, except on public routes
-	key         *keys.Key // the caller's key, or keys.Unrestricted if none is required
-	admin       bool      // the caller is an administrator
+	apiKeyRequired bool      // the listener requires an API key, except on public routes
+	key            *keys.Key // the caller's key, or keys.Unrestricted if none is required
+	isAdmin        bool      // the caller is an administrator
 }
 
+// requireVerb returns a problem unless the caller's API key has at least one of the given verbs.
 func (a *permissions) requireVerb(oneOf keys.Verb) *problem {
 	if a.key.HasAnyVerb(oneOf) {
 		return nil
@@ -27,6 +28,8 @@ func (a *permissions) requireVerb(oneOf keys.Verb) *problem {
 		a.key.Name, strings.ReplaceAll(oneOf.String(), ", ", " or "), a.key.Verbs))
 }
 
+// outOfScopeProblem returns the problem for a request that reaches beyond the name prefixes of the caller's API key.
+// what describes the object of the request.
 func (a *permissions) outOfScopeProblem(what string) *problem {
 	return forbiddenProblem(fmt.Sprintf("API key %s has no access to the %s: its prefixes are %s", a.key.Name, what,
 		a.key.DescribePrefixes()))
@@ -36,8 +39,8 @@ func forbiddenProblem(detail string) *problem {
 	return &problem{code: api.CodeForbidden, detail: detail}
 }
 
-// visibleRanges returns the ranges of names with the given prefix that the caller may see.
-func (a *permissions) visibleRanges(prefix string) ([]keys.NameRange, *problem) {
+// visibleNameRanges returns the ranges of names with the given prefix that the caller may see.
+func (a *permissions) visibleNameRanges(prefix string) ([]keys.NameRange, *problem) {
 	spans := a.key.NameRanges(prefix)
 	if len(spans) == 0 {
 		return nil, a.outOfScopeProblem("names with prefix " + quoteInput(prefix))
@@ -45,15 +48,16 @@ func (a *permissions) visibleRanges(prefix string) ([]keys.NameRange, *problem) 
 	return spans, nil
 }
 
-func (a *permissions) keyRevoked() bool { return a.key.Context.Err() != nil }
+func (a *permissions) apiKeyRevoked() bool { return a.key.Context.Err() != nil }
 
-// identifyCaller returns the identity under which the request counts against per-caller limits.
+// identifyCaller returns the identity to which per-caller limits apply: the API key if there is one, and otherwise the
+// IP address. Local clients of an API without keys all get the zero Caller.
 func (a *permissions) identifyCaller(r *http.Request) admission.Caller {
 	if a.key != keys.Unrestricted {
 		return admission.Caller{Key: a.key}
 	}
 	from, _ := netip.ParseAddrPort(r.RemoteAddr) // fails for a Unix socket
-	if addr := from.Addr().Unmap(); a.keyRequired || !addr.IsLoopback() {
+	if addr := from.Addr().Unmap(); a.apiKeyRequired || !addr.IsLoopback() {
 		return admission.Caller{Addr: addr}
 	}
 	return admission.Caller{}
@@ -69,7 +73,7 @@ func (req *request) authorize(ring *keys.Keyring) *problem {
 	}
 	key := ring.Find(sent)
 	if key == nil {
-		req.api.log.Debug("rejected request with unknown API key", "op", req.route.op, "from", req.httpReq.RemoteAddr)
+		req.api.log.Debug("rejected request with unknown API key", "op", req.route.operationID, "from", req.httpReq.RemoteAddr)
 		return &problem{code: api.CodeUnauthenticated,
 			detail: "unknown API key: it is mistyped or no longer in this sidecar's auth file"}
 	}
@@ -78,11 +82,11 @@ func (req *request) authorize(ring *keys.Keyring) *problem {
 		return &problem{code: api.CodeUnauthenticated, detail: fmt.Sprintf("API key %s expired at %s; use another key, "+
 			"or change `expires` in the sidecar's auth file", key.Name, expires.UTC().Format(time.RFC3339))}
 	}
-	req.admin = key.HasAnyVerb(keys.Admin)
+	req.isAdmin = key.HasAnyVerb(keys.Admin)
 	if p := req.requireVerb(req.route.requiredVerbs); p != nil {
 		return p
 	}
-	if name, given := dialect.resourceName(req.gin.Params); given && !req.key.AllowsName(name) {
+	if name, given := dialect.resourceName(req.ginCtx.Params); given && !req.key.AllowsName(name) {
 		return req.outOfScopeProblem("name " + quoteInput(name))
 	}
 	return nil

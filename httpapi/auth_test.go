@@ -56,28 +56,28 @@ var scrape = http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 // This test sends a table of requests to a server with API keys, over TCP and TLS, and checks that no key appears in
 // the logs.
 func TestAuth_AccessMatrix_ReturnsExpectedResponses(t *testing.T) {
-	if n := len(apitest.KeyCases()); n < 100 {
+	if n := len(apitest.AuthCases()); n < 100 {
 		t.Errorf("the table has only %d cases", n)
 	}
 	ca := testca.New(t)
 	cert := new(httpapi.Certificate)
-	if err := cert.Load(ca.Server(t)); err != nil {
+	if err := cert.Load(ca.IssueServerCert(t)); err != nil {
 		t.Fatal(err)
 	}
 	secret := &tls.Config{RootCAs: ca.Pool(), ServerName: "localhost"}
 	for name, door := range map[string]struct {
 		listen func(net.Listener, *slog.Logger) net.Listener
-		dial   func(addr string) apitest.Dial
+		dial   func(addr string) apitest.DialFunc
 	}{
-		"tcp": {func(l net.Listener, _ *slog.Logger) net.Listener { return l }, apitest.To},
-		"tls": {cert.WrapListener, func(addr string) apitest.Dial {
+		"tcp": {func(l net.Listener, _ *slog.Logger) net.Listener { return l }, apitest.TCPDialer},
+		"tls": {cert.WrapListener, func(addr string) apitest.DialFunc {
 			return func() (net.Conn, error) { return tls.Dial("tcp", addr, secret) }
 		}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			node, log := newFakeNode(), &safeBuffer{}
 			logger := slog.New(slog.NewTextHandler(log, &slog.HandlerOptions{Level: slog.LevelDebug}))
-			api := httpapi.New(httpapi.Config{Node: node, Keys: newKeyring(t, apitest.KeysFile), Logger: logger,
+			api := httpapi.New(httpapi.Config{Node: node, Keys: newKeyring(t, apitest.AuthFile), Logger: logger,
 				MetricsHandler: scrape})
 			l, err := httpapi.Listen(t.Context(), "tcp", "127.0.0.1:0")
 			if err != nil {
@@ -86,10 +86,10 @@ func TestAuth_AccessMatrix_ReturnsExpectedResponses(t *testing.T) {
 			server := httpapi.NewServer(api.Handler(), logger, nil)
 			go func() { _ = server.Serve(door.listen(l, logger)) }()
 			defer server.Close()
-			apitest.KeyInput(t, door.dial(l.Addr().String()), openAPIChecker(t))
+			apitest.RunAuthCases(t, door.dial(l.Addr().String()), openAPIChecker(t))
 			accepted := 0
-			for _, c := range apitest.KeyCases() {
-				if c.Status == 201 {
+			for _, c := range apitest.AuthCases() {
+				if c.WantStatus == 201 {
 					accepted++
 				}
 			}
@@ -115,7 +115,7 @@ func withKey(r *http.Request, key string) *http.Request {
 }
 
 func TestAuth_Forbidden_NamesMissingPermission(t *testing.T) {
-	h := httpapi.New(httpapi.Config{Node: newFakeNode(), Keys: newKeyring(t, apitest.KeysFile)}).Handler()
+	h := httpapi.New(httpapi.Config{Node: newFakeNode(), Keys: newKeyring(t, apitest.AuthFile)}).Handler()
 	for _, c := range []struct{ key, method, target, body, want string }{
 		{apitest.ReadKey, "POST", "/v1/locks/team-a", "", "API key reader does not have the required verb write (it has: read)"},
 		{apitest.ReadKey, "DELETE", "/v1/locks/team-a", "lease=" + clientLeaseID, "API key reader does not have the required verb write (it has: read)"},
@@ -150,13 +150,13 @@ func TestAuth_AdminKey_CanForceRelease(t *testing.T) {
 	node.do = func(_ context.Context, c lease.Command) (locks.TimedResult, error) {
 		return locks.TimedResult{Result: lease.Result{Owner: "web-0", Token: c.Token}}, nil
 	}
-	h := httpapi.New(httpapi.Config{Node: node, Keys: newKeyring(t, apitest.KeysFile),
+	h := httpapi.New(httpapi.Config{Node: node, Keys: newKeyring(t, apitest.AuthFile),
 		Logger: slog.New(slog.NewTextHandler(log, nil))}).Handler()
 	resp := doRequest(t, h, withKey(formRequest("DELETE", "/v1/locks/any-name/holders/5", "message=stuck"), apitest.AdminKey))
 	if resp.StatusCode != 200 || node.lastCommand(t).Op != lease.OpForceRelease {
 		t.Errorf("status %d", resp.StatusCode)
 	}
-	if text := log.String(); !strings.Contains(text, "forced release") || !strings.Contains(text, "key=operator") ||
+	if text := log.String(); !strings.Contains(text, "grant force-released") || !strings.Contains(text, "key=operator") ||
 		strings.Contains(text, apitest.AdminKey) {
 		t.Errorf("the log does not say with which key it was forced: %s", text)
 	}
@@ -169,7 +169,7 @@ func TestAuth_KeysRequiredOnlyOnAPIListener(t *testing.T) {
 		h.ServeHTTP(w, formRequest(method, target, ""))
 		return w.Code
 	}
-	ring := newKeyring(t, apitest.KeysFile)
+	ring := newKeyring(t, apitest.AuthFile)
 	keyed, free := httpapi.New(httpapi.Config{Node: newFakeNode(), Keys: ring, MetricsHandler: scrape}),
 		httpapi.New(httpapi.Config{Node: newFakeNode()})
 	for name, c := range map[string]struct {
@@ -178,14 +178,14 @@ func TestAuth_KeysRequiredOnlyOnAPIListener(t *testing.T) {
 		want           int
 	}{
 		"the API":                    {keyed.Handler(), "POST", "/v1/locks/a", 401},
-		"the API's socket":           {keyed.SocketHandler(), "POST", "/v1/locks/a", 401},
+		"the API's socket":           {keyed.UnixSocketHandler(), "POST", "/v1/locks/a", 401},
 		"the administrators' socket": {keyed.AdminHandler(), "POST", "/v1/locks/a", 201},
 		"a forced release there":     {keyed.AdminHandler(), "DELETE", "/v1/locks/a/holders/5?message=stuck", 200},
 		"metrics for operators":      {keyed.OpsHandler(), "GET", "/metrics", 200},
 		"leadership for balancers":   {keyed.OpsHandler(), "GET", "/health/leader/a", 503},
 		"an API without keys":        {free.Handler(), "POST", "/v1/locks/a", 201},
-		"its socket":                 {free.SocketHandler(), "POST", "/v1/locks/a", 201},
-		"its administrators' calls":  {free.SocketHandler(), "DELETE", "/v1/locks/a/holders/5?message=stuck", 403},
+		"its socket":                 {free.UnixSocketHandler(), "POST", "/v1/locks/a", 201},
+		"its administrators' calls":  {free.UnixSocketHandler(), "DELETE", "/v1/locks/a/holders/5?message=stuck", 403},
 	} {
 		if got := call(c.h, c.method, c.target); got != c.want {
 			t.Errorf("%s: %d, want %d", name, got, c.want)
@@ -193,11 +193,11 @@ func TestAuth_KeysRequiredOnlyOnAPIListener(t *testing.T) {
 	}
 	r := withKey(formRequest("GET", "/v1/locks/team-a", ""), apitest.TeamKey)
 	r.Host = "whatever.example"
-	if resp := doRequest(t, keyed.SocketHandler(), r); resp.StatusCode != 200 {
+	if resp := doRequest(t, keyed.UnixSocketHandler(), r); resp.StatusCode != 200 {
 		t.Errorf("the socket looks at Host: %d", resp.StatusCode)
 	}
 	r.Header.Set("Origin", "http://evil.example")
-	if resp := doRequest(t, keyed.SocketHandler(), r); resp.StatusCode != 403 {
+	if resp := doRequest(t, keyed.UnixSocketHandler(), r); resp.StatusCode != 403 {
 		t.Errorf("cross-origin request on the socket: got status %d, want 403", resp.StatusCode)
 	}
 }
@@ -207,11 +207,11 @@ func TestAuth_KeysRequiredOnlyOnAPIListener(t *testing.T) {
 func TestAuth_LeaseIDIsCapability_NamesStillChecked(t *testing.T) {
 	node := newFakeNode()
 	node.query = func(context.Context, lease.Query, locks.Consistency) (lease.QueryResult, locks.ReadInfo, error) {
-		return lease.QueryResult{Lease: &lease.Result{Explicit: true, Owner: "o",
-				Claims: []lease.Claim{{Space: lease.Locks, Name: "team-b", State: lease.Holding, Token: 5}}}},
+		return lease.QueryResult{Lease: &lease.Result{ExplicitLease: true, Owner: "o",
+				Claims: []lease.Claim{{Kind: lease.KindLock, Name: "team-b", State: lease.ClaimHolding, Token: 5}}}},
 			locks.ReadInfo{Index: 1}, nil
 	}
-	h := httpapi.New(httpapi.Config{Node: node, Keys: newKeyring(t, apitest.KeysFile)}).Handler()
+	h := httpapi.New(httpapi.Config{Node: node, Keys: newKeyring(t, apitest.AuthFile)}).Handler()
 	for call, want := range map[string]int{"PUT /v1/leases/" + clientLeaseID: 200, "GET /v1/leases/" + clientLeaseID: 200,
 		"DELETE /v1/leases/" + clientLeaseID: 200} {
 		method, target, _ := strings.Cut(call, " ")
@@ -240,16 +240,16 @@ func TestQuota_KeyWithMaxLeases_IsSentWithCommand(t *testing.T) {
 			method = "PUT"
 		}
 		doRequest(t, h, withKey(formRequest(method, path, ""), apitest.TeamKey))
-		if c := node.lastCommand(t); c.KeyName != "web" || c.Quota != 5 {
-			t.Errorf("%s: a quota of %d for %q", path, c.Quota, c.KeyName)
+		if c := node.lastCommand(t); c.APIKeyName != "web" || c.APIKeyQuota != 5 {
+			t.Errorf("%s: a quota of %d for %q", path, c.APIKeyQuota, c.APIKeyName)
 		}
 		doRequest(t, h, withKey(formRequest(method, path, ""), apitest.AdminKey))
-		if c := node.lastCommand(t); c.KeyName != "" || c.Quota != 0 {
-			t.Errorf("%s without a quota: %d for %q", path, c.Quota, c.KeyName)
+		if c := node.lastCommand(t); c.APIKeyName != "" || c.APIKeyQuota != 0 {
+			t.Errorf("%s without a quota: %d for %q", path, c.APIKeyQuota, c.APIKeyName)
 		}
 	}
 	node.do = func(context.Context, lease.Command) (locks.TimedResult, error) {
-		return locks.TimedResult{Result: lease.Result{Code: lease.QuotaExceeded, Detail: lease.DetailKeyTombstones}}, nil
+		return locks.TimedResult{Result: lease.Result{Code: lease.QuotaExceeded, Detail: lease.DetailAPIKeyTombstoneQuota}}, nil
 	}
 	resp := doRequest(t, h, withKey(formRequest("POST", "/v1/leases", ""), apitest.TeamKey))
 	if d := decodeProblem(t, resp); resp.StatusCode != 429 || d.Code != "quota_exceeded" || !strings.Contains(d.Detail, "too many leases of this API key") {

@@ -26,7 +26,7 @@ import (
 func BenchmarkCycle(b *testing.B) {
 	meters := metrics.New(prometheus.NewRegistry(), nil, nil)
 	api := httpapi.New(httpapi.Config{Node: &benchNode{newFakeNode()}, Recorder: meters}).Handler()
-	limit := admission.NewConnLimit(100, slog.New(slog.DiscardHandler))
+	limit := admission.NewConnLimiter(100, slog.New(slog.DiscardHandler))
 	b.Run("sidelock", func(b *testing.B) { runCycles(b, serveHandler(b, api, limit)) })
 	empty := gin.New()
 	empty.Any("/v1/locks/:name", func(c *gin.Context) { c.Status(http.StatusOK) })

@@ -32,7 +32,7 @@ func TestCertificate_Reload_KeepsOpenConnections(t *testing.T) {
 	}
 	asks()
 	before, until := servedSerial(t, server), time.Now().Add(30*time.Minute).Truncate(time.Second).UTC()
-	chain, key := server.ca.Server(t, testca.Until(until))
+	chain, key := server.ca.IssueServerCert(t, testca.ExpiresAt(until))
 	if err := server.cert.Load(chain, key); err != nil {
 		t.Fatal(err)
 	}
@@ -55,10 +55,10 @@ func servedSerial(t *testing.T, server *tlsServer) string {
 func TestCertificate_InvalidReload_KeepsPrevious(t *testing.T) {
 	server := serveTLS(t, httpapi.Config{Node: newFakeNode()})
 	before := servedSerial(t, server)
-	chain, key := server.ca.Server(t)
-	_, otherKey := server.ca.Server(t)
-	expired, expiredKey := server.ca.Server(t, testca.Until(time.Now().Add(-time.Hour)))
-	clients, clientsKey := server.ca.Server(t, func(c *x509.Certificate) {
+	chain, key := server.ca.IssueServerCert(t)
+	_, otherKey := server.ca.IssueServerCert(t)
+	expired, expiredKey := server.ca.IssueServerCert(t, testca.ExpiresAt(time.Now().Add(-time.Hour)))
+	clients, clientsKey := server.ca.IssueServerCert(t, func(c *x509.Certificate) {
 		c.ExtKeyUsage = []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}
 	})
 	for name, pair := range map[string][2][]byte{

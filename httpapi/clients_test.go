@@ -17,14 +17,14 @@ import (
 func TestListClients_SortsJeopardyFirst(t *testing.T) {
 	node := newFakeNode()
 	node.clients = []locks.ActiveClient{
-		{Kind: lease.Locks, Name: "job.a", Owner: "web-0", HoldState: locks.HoldState{ClaimState: lease.Holding, Token: 7, TTL: 10 * time.Second, ValidFor: 8 * time.Second}},
-		{Kind: lease.Locks, Name: "job.b", Owner: "web-1", IsRequest: true, HoldState: locks.HoldState{ClaimState: lease.Waiting, Position: 2, TTL: 10 * time.Second}},
-		{Kind: lease.Elections, Name: "job.c", Owner: "web-2", HoldState: locks.HoldState{ClaimState: lease.Holding, Token: 8, TTL: 10 * time.Second, ValidFor: 4 * time.Second}},
-		{Kind: lease.Locks, Name: "other", Owner: "web-3", HoldState: locks.HoldState{ClaimState: lease.Holding, Token: 9, TTL: 10 * time.Second, ValidFor: time.Second, RenewErr: raftnode.NoLeader}},
+		{Space: lease.KindLock, Name: "job.a", Owner: "web-0", HoldState: locks.HoldState{ClaimState: lease.ClaimHolding, Token: 7, TTL: 10 * time.Second, ValidFor: 8 * time.Second}},
+		{Space: lease.KindLock, Name: "job.b", Owner: "web-1", IsWaitingRequest: true, HoldState: locks.HoldState{ClaimState: lease.ClaimWaiting, QueuePosition: 2, TTL: 10 * time.Second}},
+		{Space: lease.KindElection, Name: "job.c", Owner: "web-2", HoldState: locks.HoldState{ClaimState: lease.ClaimHolding, Token: 8, TTL: 10 * time.Second, ValidFor: 4 * time.Second}},
+		{Space: lease.KindLock, Name: "other", Owner: "web-3", HoldState: locks.HoldState{ClaimState: lease.ClaimHolding, Token: 9, TTL: 10 * time.Second, ValidFor: time.Second, RenewErr: raftnode.NoLeader}},
 	}
-	node.losses = []locks.Loss{
-		{Kind: lease.Locks, Name: "job.d", Owner: "web-4", Token: 6, Reason: "expired", RenewErr: raftnode.NoQuorum, Ago: 1500 * time.Millisecond},
-		{Kind: lease.Elections, Name: "other.2", Owner: "web-5", Token: 5, Reason: "force_released", Message: "it hung", Ago: time.Minute},
+	node.losses = []locks.LostGrant{
+		{Space: lease.KindLock, Name: "job.d", Owner: "web-4", Token: 6, Reason: "expired", RenewErr: raftnode.NoQuorum, SinceLoss: 1500 * time.Millisecond},
+		{Space: lease.KindElection, Name: "other.2", Owner: "web-5", Token: 5, Reason: "force_released", Message: "it hung", SinceLoss: time.Minute},
 	}
 	ring := newKeyring(t, "keys:\n  - {name: job, key: "+apitest.TeamKey+", verbs: [read], prefixes: [job]}\n")
 	for _, tc := range []struct {

@@ -41,7 +41,7 @@ func TestErrorCodes_HaveDocumentedStatus(t *testing.T) {
 		504: {raftnode.OutcomeUnknown},
 	}
 	for _, code := range allCodes() {
-		c, ok := codeInfos[code]
+		c, ok := errorCodeTable[code]
 		if !ok {
 			t.Errorf("%s has no status", code)
 			continue
@@ -62,7 +62,7 @@ func TestErrorCodes_HaveDocumentedStatus(t *testing.T) {
 			t.Errorf("%s does not say what to do", code)
 		}
 	}
-	if len(codeInfos) != len(allCodes()) {
-		t.Errorf("the table has %d codes, there are %d", len(codeInfos), len(allCodes()))
+	if len(errorCodeTable) != len(allCodes()) {
+		t.Errorf("the table has %d codes, there are %d", len(errorCodeTable), len(allCodes()))
 	}
 }

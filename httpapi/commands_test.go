@@ -26,37 +26,37 @@ func formRequest(method, target, body string) *http.Request {
 }
 
 func TestRequests_MapToCommands(t *testing.T) {
-	pairs := []lease.Pair{{Key: "a", Value: "1"}, {Key: "b", Value: "2"}}
+	pairs := []lease.MetadataPair{{Key: "a", Value: "1"}, {Key: "b", Value: "2"}}
 	for _, tc := range []struct {
 		method, target, body string
 		want                 lease.Command // a generated Lease and the Attempt are checked separately
 	}{
-		{"POST", "/v1/locks/deploy", "", lease.Command{Op: lease.OpAcquire, Space: lease.Locks, Name: "deploy", Owner: "n1", TTL: 15 * time.Second, Limit: 1}},
-		{"POST", "/v1/locks/deploy", "owner=web-0&ttl=1m&limit=1&round=mon&max_attempts=2&metadata.b=2&metadata.a=1&lease=" + clientLeaseID, lease.Command{Op: lease.OpAcquire, Space: lease.Locks,
-			Name: "deploy", Lease: clientLeaseID, Owner: "web-0", TTL: time.Minute, Limit: 1, Round: &lease.RoundRequest{Name: "mon", MaxRuns: 2}, Metadata: pairs,
-			Fields: lease.FieldLease | lease.FieldOwner | lease.FieldTTL | lease.FieldLimit | lease.FieldRound | lease.FieldMetadata}},
-		{"POST", "/v1/locks/deploy", "mode=shared", lease.Command{Op: lease.OpAcquire, Space: lease.Locks, Name: "deploy", Owner: "n1", TTL: 15 * time.Second, Fields: lease.FieldLimit}},
-		{"POST", "/v1/locks/deploy", "mode=exclusive", lease.Command{Op: lease.OpAcquire, Space: lease.Locks, Name: "deploy", Owner: "n1", TTL: 15 * time.Second, Limit: 1, Fields: lease.FieldLimit}},
-		{"POST", "/v1/locks/deploy", "wait=30s", lease.Command{Op: lease.OpAcquire, Space: lease.Locks, Name: "deploy", Owner: "n1", TTL: 15 * time.Second, Limit: 1, Wait: true}},
-		{"PUT", "/v1/locks/deploy", "lease=" + clientLeaseID, lease.Command{Op: lease.OpRenew, Space: lease.Locks, Name: "deploy", Lease: clientLeaseID}},
-		{"DELETE", "/v1/locks/deploy", "lease=" + clientLeaseID, lease.Command{Op: lease.OpRelease, Space: lease.Locks, Name: "deploy", Lease: clientLeaseID}},
-		{"DELETE", "/v1/locks/deploy?token=42", "lease=" + clientLeaseID, lease.Command{Op: lease.OpRelease, Space: lease.Locks, Name: "deploy", Lease: clientLeaseID, Token: 42}},
-		{"DELETE", "/v1/locks/deploy?not_started=true", "lease=" + clientLeaseID, lease.Command{Op: lease.OpRelease, Space: lease.Locks, Name: "deploy", Lease: clientLeaseID, NotStarted: true}},
-		{"DELETE", "/v1/locks/deploy?exit_code=0", "lease=" + clientLeaseID, lease.Command{Op: lease.OpRelease, Space: lease.Locks, Name: "deploy", Lease: clientLeaseID, ExitCode: new(uint8(0))}},
-		{"PUT", "/v1/values/deploy", "value=row+4%0A", lease.Command{Op: lease.OpStore, Name: "deploy", Write: &lease.Write{Data: "row 4\n"}}},
-		{"PUT", "/v1/values/deploy?token=42&version=0", "value=", lease.Command{Op: lease.OpStore, Name: "deploy", Token: 42, IfVersion: new(lease.Version(0)), Write: &lease.Write{}}},
-		{"DELETE", "/v1/values/deploy?version=7", "", lease.Command{Op: lease.OpStore, Name: "deploy", IfVersion: new(lease.Version(7))}},
+		{"POST", "/v1/locks/deploy", "", lease.Command{Op: lease.OpAcquire, Kind: lease.KindLock, Name: "deploy", Owner: "n1", TTL: 15 * time.Second, HolderLimit: 1}},
+		{"POST", "/v1/locks/deploy", "owner=web-0&ttl=1m&limit=1&round=mon&max_attempts=2&metadata.b=2&metadata.a=1&lease=" + clientLeaseID, lease.Command{Op: lease.OpAcquire, Kind: lease.KindLock,
+			Name: "deploy", Lease: clientLeaseID, Owner: "web-0", TTL: time.Minute, HolderLimit: 1, Round: &lease.RoundRequest{Name: "mon", MaxAttempts: 2}, Metadata: pairs,
+			SpecifiedFields: lease.FieldLease | lease.FieldOwner | lease.FieldTTL | lease.FieldLimit | lease.FieldRound | lease.FieldMetadata}},
+		{"POST", "/v1/locks/deploy", "mode=shared", lease.Command{Op: lease.OpAcquire, Kind: lease.KindLock, Name: "deploy", Owner: "n1", TTL: 15 * time.Second, SpecifiedFields: lease.FieldLimit}},
+		{"POST", "/v1/locks/deploy", "mode=exclusive", lease.Command{Op: lease.OpAcquire, Kind: lease.KindLock, Name: "deploy", Owner: "n1", TTL: 15 * time.Second, HolderLimit: 1, SpecifiedFields: lease.FieldLimit}},
+		{"POST", "/v1/locks/deploy", "wait=30s", lease.Command{Op: lease.OpAcquire, Kind: lease.KindLock, Name: "deploy", Owner: "n1", TTL: 15 * time.Second, HolderLimit: 1, Wait: true}},
+		{"PUT", "/v1/locks/deploy", "lease=" + clientLeaseID, lease.Command{Op: lease.OpRenew, Kind: lease.KindLock, Name: "deploy", Lease: clientLeaseID}},
+		{"DELETE", "/v1/locks/deploy", "lease=" + clientLeaseID, lease.Command{Op: lease.OpRelease, Kind: lease.KindLock, Name: "deploy", Lease: clientLeaseID}},
+		{"DELETE", "/v1/locks/deploy?token=42", "lease=" + clientLeaseID, lease.Command{Op: lease.OpRelease, Kind: lease.KindLock, Name: "deploy", Lease: clientLeaseID, Token: 42}},
+		{"DELETE", "/v1/locks/deploy?not_started=true", "lease=" + clientLeaseID, lease.Command{Op: lease.OpRelease, Kind: lease.KindLock, Name: "deploy", Lease: clientLeaseID, JobNotStarted: true}},
+		{"DELETE", "/v1/locks/deploy?exit_code=0", "lease=" + clientLeaseID, lease.Command{Op: lease.OpRelease, Kind: lease.KindLock, Name: "deploy", Lease: clientLeaseID, ExitCode: new(uint8(0))}},
+		{"PUT", "/v1/values/deploy", "value=row+4%0A", lease.Command{Op: lease.OpStoreLockValue, Name: "deploy", NewLockValue: &lease.LockValueWrite{Data: "row 4\n"}}},
+		{"PUT", "/v1/values/deploy?token=42&version=0", "value=", lease.Command{Op: lease.OpStoreLockValue, Name: "deploy", Token: 42, IfVersion: new(lease.ValueVersion(0)), NewLockValue: &lease.LockValueWrite{}}},
+		{"DELETE", "/v1/values/deploy?version=7", "", lease.Command{Op: lease.OpStoreLockValue, Name: "deploy", IfVersion: new(lease.ValueVersion(7))}},
 		{"POST", "/v1/leases", "", lease.Command{Op: lease.OpCreateLease, Owner: "n1", TTL: 15 * time.Second}},
 		{"POST", "/v1/leases", "ttl=1h&owner=x&lease=" + clientLeaseID, lease.Command{Op: lease.OpCreateLease, Lease: clientLeaseID, Owner: "x", TTL: time.Hour,
-			Fields: lease.FieldLease | lease.FieldOwner | lease.FieldTTL}},
+			SpecifiedFields: lease.FieldLease | lease.FieldOwner | lease.FieldTTL}},
 		{"PUT", "/v1/leases/" + clientLeaseID, "", lease.Command{Op: lease.OpRenewLease, Lease: clientLeaseID}},
 		{"DELETE", "/v1/leases/" + clientLeaseID, "", lease.Command{Op: lease.OpRevokeLease, Lease: clientLeaseID}},
-		{"POST", "/v1/elections/boss", "", lease.Command{Op: lease.OpAcquire, Space: lease.Elections, Name: "boss", Owner: "n1", TTL: 15 * time.Second, Limit: 1, Wait: true}},
-		{"POST", "/v1/elections/boss", "value=", lease.Command{Op: lease.OpAcquire, Space: lease.Elections, Name: "boss", Owner: "n1", TTL: 15 * time.Second, Limit: 1, Wait: true,
-			Fields: lease.FieldValue}},
-		{"PUT", "/v1/elections/boss", "lease=" + clientLeaseID, lease.Command{Op: lease.OpRenew, Space: lease.Elections, Name: "boss", Lease: clientLeaseID}},
-		{"PUT", "/v1/elections/boss", "value=v2&lease=" + clientLeaseID, lease.Command{Op: lease.OpRenew, Space: lease.Elections, Name: "boss", Lease: clientLeaseID, Value: "v2", Fields: lease.FieldValue}},
-		{"DELETE", "/v1/elections/boss", "lease=" + clientLeaseID, lease.Command{Op: lease.OpRelease, Space: lease.Elections, Name: "boss", Lease: clientLeaseID}},
+		{"POST", "/v1/elections/boss", "", lease.Command{Op: lease.OpAcquire, Kind: lease.KindElection, Name: "boss", Owner: "n1", TTL: 15 * time.Second, HolderLimit: 1, Wait: true}},
+		{"POST", "/v1/elections/boss", "value=", lease.Command{Op: lease.OpAcquire, Kind: lease.KindElection, Name: "boss", Owner: "n1", TTL: 15 * time.Second, HolderLimit: 1, Wait: true,
+			SpecifiedFields: lease.FieldClaimValue}},
+		{"PUT", "/v1/elections/boss", "lease=" + clientLeaseID, lease.Command{Op: lease.OpRenew, Kind: lease.KindElection, Name: "boss", Lease: clientLeaseID}},
+		{"PUT", "/v1/elections/boss", "value=v2&lease=" + clientLeaseID, lease.Command{Op: lease.OpRenew, Kind: lease.KindElection, Name: "boss", Lease: clientLeaseID, ClaimValue: "v2", SpecifiedFields: lease.FieldClaimValue}},
+		{"DELETE", "/v1/elections/boss", "lease=" + clientLeaseID, lease.Command{Op: lease.OpRelease, Kind: lease.KindElection, Name: "boss", Lease: clientLeaseID}},
 	} {
 		t.Run(tc.method+" "+tc.target+" "+tc.body, func(t *testing.T) {
 			node := newFakeNode()
@@ -65,11 +65,11 @@ func TestRequests_MapToCommands(t *testing.T) {
 				t.Fatalf("status %d", resp.StatusCode)
 			}
 			got := node.lastCommand(t)
-			if got.Op == lease.OpAcquire && got.Attempt == 0 {
+			if got.Op == lease.OpAcquire && got.AcquireAttemptID == 0 {
 				t.Error("the attempt has no number")
 			}
-			got.Attempt = 0
-			if tc.want.Lease == "" && got.Op != lease.OpStore {
+			got.AcquireAttemptID = 0
+			if tc.want.Lease == "" && got.Op != lease.OpStoreLockValue {
 				if !regexp.MustCompile(`^sl_[A-Z2-7]{26}$`).MatchString(string(got.Lease)) || lease.ValidateLeaseID(got.Lease) != nil {
 					t.Errorf("drawn lease ID: %q", got.Lease)
 				}
@@ -116,15 +116,15 @@ func TestRequestDeadline_IsTimeoutPlusWait(t *testing.T) {
 
 func TestRequests_MapToQueries(t *testing.T) {
 	for target, want := range map[string]lease.Query{
-		"/v1/locks/a":                 {Kind: lease.QueryResource, Space: lease.Locks, Name: "a"},
-		"/v1/locks/a/holders/7":       {Kind: lease.QueryResource, Space: lease.Locks, Name: "a", Token: 7},
-		"/v1/locks":                   {Kind: lease.QueryList, Space: lease.Locks, Limit: lease.DefaultListLimit, InUse: true},
-		"/v1/locks?all=1":             {Kind: lease.QueryList, Space: lease.Locks, Limit: lease.DefaultListLimit},
-		"/v1/values?prefix=a":         {Kind: lease.QueryList, Space: lease.Locks, Limit: lease.DefaultListLimit, Prefix: "a", Values: true},
-		"/v1/elections/a":             {Kind: lease.QueryResource, Space: lease.Elections, Name: "a"},
-		"/v1/leases/" + clientLeaseID: {Kind: lease.QueryLease, Lease: clientLeaseID},
-		"/v1/elections?page_size=2":   {Kind: lease.QueryList, Space: lease.Elections, Limit: 2, InUse: true},
-		"/v1/locks?prefix=app.&after=app.b&page_size=1000": {Kind: lease.QueryList, Space: lease.Locks, Prefix: "app.", After: "app.b", Limit: 1000, InUse: true},
+		"/v1/locks/a":                 {Type: lease.QueryResource, Kind: lease.KindLock, Name: "a"},
+		"/v1/locks/a/holders/7":       {Type: lease.QueryResource, Kind: lease.KindLock, Name: "a", Token: 7},
+		"/v1/locks":                   {Type: lease.QueryList, Kind: lease.KindLock, PageSize: lease.DefaultListLimit, OnlyInUse: true},
+		"/v1/locks?all=1":             {Type: lease.QueryList, Kind: lease.KindLock, PageSize: lease.DefaultListLimit},
+		"/v1/values?prefix=a":         {Type: lease.QueryList, Kind: lease.KindLock, PageSize: lease.DefaultListLimit, Prefix: "a", WithLockValues: true},
+		"/v1/elections/a":             {Type: lease.QueryResource, Kind: lease.KindElection, Name: "a"},
+		"/v1/leases/" + clientLeaseID: {Type: lease.QueryLease, Lease: clientLeaseID},
+		"/v1/elections?page_size=2":   {Type: lease.QueryList, Kind: lease.KindElection, PageSize: 2, OnlyInUse: true},
+		"/v1/locks?prefix=app.&after=app.b&page_size=1000": {Type: lease.QueryList, Kind: lease.KindLock, Prefix: "app.", StartAfter: "app.b", PageSize: 1000, OnlyInUse: true},
 	} {
 		for _, local := range []bool{false, true} {
 			node := newFakeNode()

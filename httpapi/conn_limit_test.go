@@ -39,7 +39,7 @@ func TestConnectionLimit_IdleConnections_AreEvicted(t *testing.T) {
 		return locks.TimedResult{}, ctx.Err()
 	}
 	h := httpapi.New(httpapi.Config{Node: node}).Handler()
-	s, done := httpapi.NewServer(h, nil, admission.NewConnLimit(most, slog.New(slog.DiscardHandler))), make(chan struct{})
+	s, done := httpapi.NewServer(h, nil, admission.NewConnLimiter(most, slog.New(slog.DiscardHandler))), make(chan struct{})
 	follow, rests := s.ConnState, make(chan struct{}, most) // the server sees a connection go idle slightly after its client does
 	s.ConnState = func(c net.Conn, now http.ConnState) {
 		if follow(c, now); now == http.StateIdle {
@@ -91,7 +91,7 @@ func TestConnectionLimit_AllBlocked_RenewalsSucceed(t *testing.T) {
 		<-ctx.Done()
 		return locks.TimedResult{}, ctx.Err()
 	}
-	api := httpapi.New(httpapi.Config{Node: node, Connections: most + 1}).Handler()
+	api := httpapi.New(httpapi.Config{Node: node, ConnectionLimit: most + 1}).Handler()
 	ctx, stop := context.WithCancel(t.Context())
 	var all sync.WaitGroup
 	for i := range most {
@@ -147,7 +147,7 @@ func testPartialRequestsEvicted(t *testing.T, half string) {
 	}
 	handled := make(fakeRecorder, most+1)
 	api := httpapi.New(httpapi.Config{Node: newFakeNode(), Recorder: handled}).Handler()
-	s, done := httpapi.NewServer(api, nil, admission.NewConnLimit(most, slog.New(slog.DiscardHandler))), make(chan struct{})
+	s, done := httpapi.NewServer(api, nil, admission.NewConnLimiter(most, slog.New(slog.DiscardHandler))), make(chan struct{})
 	s.ReadHeaderTimeout, s.ReadTimeout = 0, 0 // only the connection limit may close a connection
 	counts := http.StateNew                   // the state from which the connection counts as idle
 	if strings.Contains(half, "\r\n\r\n") {
@@ -235,9 +235,9 @@ func TestRequest_BodyNeverArrives_RespondsAndCloses(t *testing.T) {
 	t.Cleanup(func() { _ = s.Close(); <-done })
 	addr := l.Addr().String()
 	for name, request := range map[string]string{
-		"a probe":    "GET /livez HTTP/1.1\r\nHost: localhost\r\nContent-Length: 10\r\n\r\n",
-		"a stranger": "POST /v1/locks/a HTTP/1.1\r\nHost: evil.example\r\nContent-Length: 10\r\n\r\n",
-		"half of it": "POST /v1/locks/a HTTP/1.1\r\nHost: localhost\r\nContent-Type: application/x-www-form-urlencoded\r\nContent-Length: 10\r\n\r\nttl=",
+		"a probe":        "GET /livez HTTP/1.1\r\nHost: localhost\r\nContent-Length: 10\r\n\r\n",
+		"a foreign host": "POST /v1/locks/a HTTP/1.1\r\nHost: evil.example\r\nContent-Length: 10\r\n\r\n",
+		"half of it":     "POST /v1/locks/a HTTP/1.1\r\nHost: localhost\r\nContent-Type: application/x-www-form-urlencoded\r\nContent-Length: 10\r\n\r\nttl=",
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -277,8 +277,8 @@ func TestWait_LongerThanReadTimeout_Continues(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		s := httpapi.NewServer(httpapi.New(httpapi.Config{Node: node}).SocketHandler(), nil, nil)
-		go func() { _ = s.Serve(httpapi.TrackingListener(l)) }()
+		s := httpapi.NewServer(httpapi.New(httpapi.Config{Node: node}).UnixSocketHandler(), nil, nil)
+		go func() { _ = s.Serve(httpapi.NewCloseTrackingListener(l)) }()
 		defer s.Close()
 		conn, err := network.Host("client").Dial(t.Context(), "n1:80")
 		if err != nil {
@@ -311,9 +311,9 @@ func TestConnectionLimit_ConnectBurst_EachGetsGracePeriod(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		s := httpapi.NewServer(httpapi.New(httpapi.Config{Node: newFakeNode()}).SocketHandler(), nil,
-			admission.NewConnLimit(most, slog.New(slog.DiscardHandler)))
-		go func() { _ = s.Serve(httpapi.TrackingListener(l)) }()
+		s := httpapi.NewServer(httpapi.New(httpapi.Config{Node: newFakeNode()}).UnixSocketHandler(), nil,
+			admission.NewConnLimiter(most, slog.New(slog.DiscardHandler)))
+		go func() { _ = s.Serve(httpapi.NewCloseTrackingListener(l)) }()
 		defer s.Close()
 		var clients []net.Conn
 		for range most + 1 {
@@ -342,7 +342,7 @@ func TestConnectionLimit_SeveralListeners_EvictConcurrently(t *testing.T) {
 		defer network.Close()
 		busy := make(chan struct{})
 		s := httpapi.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { <-busy }), nil,
-			admission.NewConnLimit(1, slog.New(slog.DiscardHandler)))
+			admission.NewConnLimiter(1, slog.New(slog.DiscardHandler)))
 		defer s.Close()
 		defer close(busy)
 		const listeners = 8
@@ -351,7 +351,7 @@ func TestConnectionLimit_SeveralListeners_EvictConcurrently(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			go func() { _ = s.Serve(httpapi.TrackingListener(l)) }()
+			go func() { _ = s.Serve(httpapi.NewCloseTrackingListener(l)) }()
 		}
 		for range 20 { // the order of the listeners varies
 			for i := range listeners {
@@ -385,8 +385,8 @@ func (pipeListener) Addr() net.Addr { return &net.UnixAddr{Name: "pipe"} }
 // A client that does not read its responses must not lock others out.
 func TestConnectionLimit_ResponseNotRead_IsEvicted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := httpapi.NewServer(httpapi.New(httpapi.Config{Node: newFakeNode()}).SocketHandler(), nil,
-			admission.NewConnLimit(1, slog.New(slog.DiscardHandler)))
+		s := httpapi.NewServer(httpapi.New(httpapi.Config{Node: newFakeNode()}).UnixSocketHandler(), nil,
+			admission.NewConnLimiter(1, slog.New(slog.DiscardHandler)))
 		l := make(pipeListener)
 		go func() { _ = s.Serve(l) }()
 		defer s.Close()
@@ -421,8 +421,8 @@ func TestConnectionLimit_ResponseNotRead_IsEvicted(t *testing.T) {
 // The client with an API key has been idle longer than all the others.
 func TestConnectionLimit_Unauthenticated_EvictedFirst(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		api := httpapi.New(httpapi.Config{Node: newFakeNode(), Keys: newKeyring(t, apitest.KeysFile)})
-		s := httpapi.NewServer(api.SocketHandler(), nil, admission.NewConnLimit(3, slog.New(slog.DiscardHandler)))
+		api := httpapi.New(httpapi.Config{Node: newFakeNode(), Keys: newKeyring(t, apitest.AuthFile)})
+		s := httpapi.NewServer(api.UnixSocketHandler(), nil, admission.NewConnLimiter(3, slog.New(slog.DiscardHandler)))
 		l := make(pipeListener)
 		go func() { _ = s.Serve(l) }()
 		defer s.Close()
@@ -449,11 +449,11 @@ func TestConnectionLimit_Unauthenticated_EvictedFirst(t *testing.T) {
 			t.Fatal(got)
 		}
 		for range 5 {
-			stranger := dial()
-			defer stranger.Close()
+			anonymous := dial()
+			defer anonymous.Close()
 			for range 3 { // it is never idle for long
 				time.Sleep(100 * time.Millisecond)
-				if got := ask(stranger, "/livez", ""); got != http.StatusOK {
+				if got := ask(anonymous, "/livez", ""); got != http.StatusOK {
 					t.Fatal(got)
 				}
 			}
@@ -466,7 +466,7 @@ func TestConnectionLimit_Unauthenticated_EvictedFirst(t *testing.T) {
 
 // Further requests that an unauthenticated caller has sent ahead get no response.
 func TestUnauthenticated_MoreRequests_AreDropped(t *testing.T) {
-	addr := serve(t, httpapi.Config{Node: newFakeNode(), Keys: newKeyring(t, apitest.KeysFile)})
+	addr := serve(t, httpapi.Config{Node: newFakeNode(), Keys: newKeyring(t, apitest.AuthFile)})
 	c, err := net.Dial("tcp", addr)
 	if err != nil {
 		t.Fatal(err)
@@ -495,7 +495,7 @@ func TestMetrics_ResponsesNotRead_HandlerDoesNotBlock(t *testing.T) {
 		api := httpapi.New(httpapi.Config{Node: newFakeNode(), MetricsHandler: h})
 		s := httpapi.NewServer(api.OpsHandler(), nil, nil)
 		l := make(pipeListener)
-		go func() { _ = s.Serve(httpapi.TrackingListener(l)) }()
+		go func() { _ = s.Serve(httpapi.NewCloseTrackingListener(l)) }()
 		defer s.Close()
 		client, server := net.Pipe()
 		defer client.Close()
@@ -511,9 +511,9 @@ func TestMetrics_ResponsesNotRead_HandlerDoesNotBlock(t *testing.T) {
 
 func TestResponse_ClientNeverReads_IsDisconnected(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := httpapi.NewServer(httpapi.New(httpapi.Config{Node: newFakeNode()}).SocketHandler(), nil, nil)
+		s := httpapi.NewServer(httpapi.New(httpapi.Config{Node: newFakeNode()}).UnixSocketHandler(), nil, nil)
 		l := make(pipeListener)
-		go func() { _ = s.Serve(httpapi.TrackingListener(l)) }()
+		go func() { _ = s.Serve(httpapi.NewCloseTrackingListener(l)) }()
 		defer s.Close()
 		for _, path := range []string{"/livez", "/openapi.yaml", "/nothing"} {
 			client, server := net.Pipe()

@@ -15,117 +15,137 @@ import (
 	"github.com/sidelock/sidelock/httpapi/admission"
 )
 
-// A hold is released only when its client closes the connection. net/http reports that a connection is gone but not
-// why, so each connection records the cause. A client that has merely lost connectivity may still be running and
-// relying on the last deadline it received, so its hold must not be released early.
+const (
+	// DeadClientTimeout is how long a client's host may be unreachable before TCP closes the connection.
+	DeadClientTimeout = 15 * time.Second
+	// ResponseWriteTimeout is the default time allowed for each write to a client.
+	ResponseWriteTimeout = 5 * time.Second
+	// MaxSocketUnsentBytes is how much response data the kernel buffers while the client's receive window is full.
+	MaxSocketUnsentBytes = 32 << 10
+	// MaxSocketUnreadBytes is the size of the receive buffer of a connection. It holds data that the server has not
+	// read yet, such as requests sent behind a blocking one. The kernel may use twice as much memory.
+	MaxSocketUnreadBytes = 8 << 10
+	// maxUnreadBytesWhileBlocking is how much further data a client may send while its request is blocking. If it
+	// sends more, the request is canceled.
+	maxUnreadBytesWhileBlocking = MaxSocketUnreadBytes / 2
+	// disconnectPollInterval is how often a blocking request checks whether its client has disconnected.
+	disconnectPollInterval = time.Second
+)
+
+// The lock of a hold is released only if the client itself closes the connection. A client that has merely lost
+// connectivity may still be running, and it relies on the lock until the last deadline that it received.
+//
+// net/http reports that a connection is gone, but not why. The connections in this file therefore record the cause.
 
 // Listen opens a listener for use with NewServer. Its connections detect an unreachable client host within
-// DeadPeerTimeout.
+// DeadClientTimeout.
 func Listen(ctx context.Context, network, addr string) (net.Listener, error) {
 	config := net.ListenConfig{
-		KeepAliveConfig: net.KeepAliveConfig{Enable: true, Idle: DeadPeerTimeout / 3, Interval: DeadPeerTimeout / 3, Count: 2},
+		KeepAliveConfig: net.KeepAliveConfig{Enable: true, Idle: DeadClientTimeout / 3, Interval: DeadClientTimeout / 3, Count: 2},
 		Control:         setSocketOptions,
 	}
 	l, err := config.Listen(ctx, network, addr)
 	if err != nil {
 		return nil, err
 	}
-	return TrackingListener(l), nil
+	return NewCloseTrackingListener(l), nil
 }
 
-// TrackingListener wraps l so that its connections record how they were closed. A connection from any other listener
+// NewCloseTrackingListener wraps l so that its connections record how they were closed. A connection from any other listener
 // is never considered to have been closed by its client.
-func TrackingListener(l net.Listener) net.Listener { return trackingListener{Listener: l} }
+func NewCloseTrackingListener(l net.Listener) net.Listener { return closeTrackingListener{Listener: l} }
 
-type trackingListener struct {
+type closeTrackingListener struct {
 	net.Listener
 	cert *Certificate // nil disables TLS
 	log  *slog.Logger // for failed TLS handshakes
 }
 
-func (l trackingListener) Accept() (net.Conn, error) {
+func (l closeTrackingListener) Accept() (net.Conn, error) {
 	socket, err := l.Listener.Accept()
 	if err != nil {
 		return nil, err
 	}
-	c := &trackedConn{Conn: socket}
+	c := &closeTrackingConn{Conn: socket}
 	if l.cert == nil {
 		return c, nil
 	}
-	return &tlsConn{tls.Server(c, l.cert.config()), c, l.log}, nil
+	return &tlsConn{tls.Server(c, l.cert.tlsConfig()), c, l.log}, nil
 }
 
-// trackedConn is a connection that records how it was closed.
-type trackedConn struct {
+// closeTrackingConn is a connection that records how it was closed.
+type closeTrackingConn struct {
 	net.Conn
 	firstErr         atomic.Pointer[error]
 	hasWriteDeadline atomic.Bool // set by SetWriteDeadline
 }
 
 // SetWriteDeadline overrides the default deadline that Write sets for each call.
-func (c *trackedConn) SetWriteDeadline(t time.Time) error {
+func (c *closeTrackingConn) SetWriteDeadline(t time.Time) error {
 	c.hasWriteDeadline.Store(!t.IsZero())
 	return c.Conn.SetWriteDeadline(t)
 }
 
-func (c *trackedConn) Read(b []byte) (int, error) {
+func (c *closeTrackingConn) Read(b []byte) (int, error) {
 	n, err := c.Conn.Read(b)
 	if errors.Is(err, io.EOF) {
-		c.pollClosed() // the EOF may have been caused by a reset
+		c.pollPeerClosed() // the EOF may have been caused by a reset
 	}
-	c.recordErr(err)
+	c.recordFirstErr(err)
 	return n, err
 }
 
-func (c *trackedConn) Write(b []byte) (int, error) {
+func (c *closeTrackingConn) Write(b []byte) (int, error) {
 	if !c.hasWriteDeadline.Load() {
 		_ = c.Conn.SetWriteDeadline(time.Now().Add(ResponseWriteTimeout)) // if it fails, so does Write
 	}
 	n, err := c.Conn.Write(b)
-	c.recordErr(err)
+	c.recordFirstErr(err)
 	if err != nil {
 		c.discardUnsentOnClose()
 	}
 	return n, err
 }
 
-// discardUnsentOnClose makes Close discard the data that the kernel has buffered for the client. Otherwise the data
-// would stay as long as the client's host acknowledges probes, and would count toward the memory limit of the
-// sidecar's container. The client can still read whatever it has already received.
-func (c *trackedConn) discardUnsentOnClose() {
+// discardUnsentOnClose makes Close discard the data that the kernel has not yet sent to the client. The client can
+// still read whatever it has already received.
+//
+// By default, the kernel keeps that data after Close for as long as the client's host responds to TCP probes. The data
+// would count toward the memory limit of the sidecar's container.
+func (c *closeTrackingConn) discardUnsentOnClose() {
 	if tcp, ok := c.Conn.(*net.TCPConn); ok {
 		_ = tcp.SetLinger(0) // fails only if the connection is closed already
 	}
 }
 
-// CloseWrite shuts down the sending side. net/http needs it to deliver the response to a request that it has not read
-// completely.
-func (c *trackedConn) CloseWrite() error {
+// CloseWrite shuts down the sending side of the connection. net/http calls it when it responds to a request that it
+// has not read completely, so that the client receives the response before the connection is reset.
+func (c *closeTrackingConn) CloseWrite() error {
 	if half, ok := c.Conn.(interface{ CloseWrite() error }); ok {
 		return half.CloseWrite()
 	}
 	return nil
 }
 
-// recordErr records the connection's first error. It ignores deadline errors, because net/http sets deadlines to wake
+// recordFirstErr records the connection's first error. It ignores deadline errors, because net/http sets deadlines to wake
 // up its own reader.
-func (c *trackedConn) recordErr(err error) {
+func (c *closeTrackingConn) recordFirstErr(err error) {
 	if err != nil && !errors.Is(err, os.ErrDeadlineExceeded) {
 		first := err // taking the address of err would allocate on every Read and Write
 		c.firstErr.CompareAndSwap(nil, &first)
 	}
 }
 
-type connKey struct{}
+type connContextKey struct{}
 
 func contextWithConn(ctx context.Context, c net.Conn) context.Context {
-	return context.WithValue(ctx, connKey{}, c)
+	return context.WithValue(ctx, connContextKey{}, c)
 }
 
 // connFromContext returns the connection of a request, or nil if the connection is not tracked.
-func connFromContext(ctx context.Context) *trackedConn {
-	switch c := ctx.Value(connKey{}).(type) {
-	case *trackedConn:
+func connFromContext(ctx context.Context) *closeTrackingConn {
+	switch c := ctx.Value(connContextKey{}).(type) {
+	case *closeTrackingConn:
 		return c
 	case *tlsConn:
 		return c.socket
@@ -133,14 +153,15 @@ func connFromContext(ctx context.Context) *trackedConn {
 	return nil
 }
 
-// disconnect closes a request's connection in the background, which makes all reads and writes on it fail. A write
-// deadline would not be enough: net/http reads the rest of a request before it writes, and TLS sets its own deadline
-// for its close message.
-func disconnect(ctx context.Context) {
+// disconnectClient closes a request's connection in the background, which makes all reads and writes on it fail.
+//
+// Setting a write deadline would not reliably unblock the handler, for two reasons. net/http reads the rest of a
+// request before it writes the response, and TLS sets its own deadline when it sends close_notify.
+func disconnectClient(ctx context.Context) {
 	if c := connFromContext(ctx); c != nil {
 		c.discardUnsentOnClose()
 		go c.Close()
-	} else if c, served := ctx.Value(connKey{}).(net.Conn); served {
+	} else if c, served := ctx.Value(connContextKey{}).(net.Conn); served {
 		go c.Close()
 	}
 }
@@ -150,16 +171,18 @@ func disconnect(ctx context.Context) {
 // was read.
 func isConnClosed(ctx context.Context) bool {
 	c := connFromContext(ctx)
-	return c != nil && (c.firstErr.Load() != nil || c.pollClosed())
+	return c != nil && (c.firstErr.Load() != nil || c.pollPeerClosed())
 }
 
-// watchDisconnect cancels the context of a blocking request when the client closes the connection. net/http does the
-// same, and sooner, but only if the client has sent nothing after its request. The watcher exits when the request
-// completes and net/http cancels its context.
+// cancelOnDisconnect cancels the context of a blocking request when the client closes the connection. It polls the
+// socket in a goroutine, which exits when the request completes.
 //
-// A client that sends more than maxBytesAhead further bytes is treated as disconnected, because a close cannot be
-// delivered once the receive buffer is full.
-func (req *request) watchDisconnect() {
+// net/http usually cancels the context first. However, it stops watching the connection once the client has sent any
+// data after its request.
+//
+// A client that sends more than maxUnreadBytesWhileBlocking of such data is treated as disconnected. If it filled the
+// receive buffer, its close could no longer reach this side.
+func (req *request) cancelOnDisconnect() {
 	if connFromContext(req.httpReq.Context()) == nil {
 		return
 	}
@@ -174,7 +197,7 @@ func (req *request) watchDisconnect() {
 			case <-ctx.Done():
 				return
 			case <-ticker.C:
-				if isConnClosed(ctx) || unreadBytes(connFromContext(ctx).Conn) > maxBytesAhead {
+				if isConnClosed(ctx) || unreadBytes(connFromContext(ctx).Conn) > maxUnreadBytesWhileBlocking {
 					return
 				}
 			}
@@ -182,11 +205,11 @@ func (req *request) watchDisconnect() {
 	}()
 }
 
-// pollClosed reports whether the peer has closed the connection, even if unread data remains, and records the cause.
-func (c *trackedConn) pollClosed() bool {
+// pollPeerClosed reports whether the peer has closed the connection, even if unread data remains, and records the cause.
+func (c *closeTrackingConn) pollPeerClosed() bool {
 	closed, cause := pollHangup(c.Conn)
 	if closed {
-		c.recordErr(cause)
+		c.recordFirstErr(cause)
 	}
 	return closed
 }
@@ -195,24 +218,25 @@ func (c *trackedConn) pollClosed() bool {
 // HTTP proxy closed it, if the client is unreachable, or if the connection is not tracked. In those cases the client
 // may still be running. local indicates that the client is on this host.
 func closedByClient(ctx context.Context, local bool) bool {
-	return isConnClosed(ctx) && isPeerClose(*connFromContext(ctx).firstErr.Load(), local)
+	return isConnClosed(ctx) && isPeerCloseErr(*connFromContext(ctx).firstErr.Load(), local)
 }
 
-// isPeerClose reports whether err means that the peer closed the connection. A reset counts only for a local client,
-// where it means that the process was killed. For a remote client it may come from a firewall while the client keeps
-// working.
-func isPeerClose(err error, local bool) bool {
+// isPeerCloseErr reports whether err means that the client closed the connection. EOF always does. A TCP reset does
+// only if the client is on this host, where it means that the process was killed. On a remote connection, a firewall
+// may send a reset while the client keeps working.
+func isPeerCloseErr(err error, local bool) bool {
 	return errors.Is(err, io.EOF) || local && (errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE))
 }
 
-type connLimitKey struct{}
+type connLimiterContextKey struct{}
 
-// setActive reports to the server's connection limit, if any, whether the sidecar is doing work for the caller.
-// Sending a response does not count as work, because the sidecar is only waiting for the client.
-func (req *request) setActive(active bool) {
+// setConnActive reports to the server's connection limiter, if there is one, whether the sidecar is working on this
+// request. The limiter never evicts an active connection. Sending the response does not count as work, so that a
+// client that reads slowly can be evicted.
+func (req *request) setConnActive(active bool) {
 	ctx := req.httpReq.Context()
-	if limit, ok := ctx.Value(connLimitKey{}).(*admission.ConnLimit); ok {
-		c, _ := ctx.Value(connKey{}).(net.Conn)
+	if limit, ok := ctx.Value(connLimiterContextKey{}).(*admission.ConnLimiter); ok {
+		c, _ := ctx.Value(connContextKey{}).(net.Conn)
 		limit.SetActive(c, active)
 	}
 }

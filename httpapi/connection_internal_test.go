@@ -28,9 +28,9 @@ func TestIsPeerClose_ClassifiesErrors(t *testing.T) {
 	} {
 		near, far := net.Pipe()
 		defer far.Close()
-		conn := &trackedConn{Conn: near}
-		conn.recordErr(c.err)
-		conn.recordErr(errors.New("what came later"))
+		conn := &closeTrackingConn{Conn: near}
+		conn.recordFirstErr(c.err)
+		conn.recordFirstErr(errors.New("what came later"))
 		ctx := contextWithConn(context.Background(), conn)
 		if near, far := closedByClient(ctx, true), closedByClient(ctx, false); near != c.near || far != c.far {
 			t.Errorf("%v: closed by a client on this host: %v, by one elsewhere: %v", c.err, near, far)
@@ -84,8 +84,8 @@ func TestConnection_Closed_DetectedBeforeRead(t *testing.T) {
 }
 
 func TestConnection_ReadWithoutError_AllocatesNothing(t *testing.T) {
-	c := &trackedConn{}
-	if n := testing.AllocsPerRun(100, func() { c.recordErr(nil) }); n > 0 {
+	c := &closeTrackingConn{}
+	if n := testing.AllocsPerRun(100, func() { c.recordFirstErr(nil) }); n > 0 {
 		t.Errorf("each Read and Write allocates %v times", n)
 	}
 }

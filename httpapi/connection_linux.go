@@ -11,11 +11,11 @@ import (
 )
 
 // setSocketOptions sets socket options that accepted connections inherit:
-//   - Sent data may remain unacknowledged for at most DeadPeerTimeout. Otherwise a connection to a failed host would
+//   - Sent data may remain unacknowledged for at most DeadClientTimeout. Otherwise a connection to a failed host would
 //     last as long as TCP retransmits, about 15 minutes.
-//   - The kernel buffers at most MaxUnsentBytes beyond the client's receive window. Otherwise it would buffer
+//   - The kernel buffers at most MaxSocketUnsentBytes beyond the client's receive window. Otherwise it would buffer
 //     megabytes for each slow client, which count toward the memory limit of the sidecar's container.
-//   - For the same reason, it buffers at most MaxUnreadBytes of received data.
+//   - For the same reason, it buffers at most MaxSocketUnreadBytes of received data.
 func setSocketOptions(network, _ string, raw syscall.RawConn) error {
 	if network == "unix" {
 		return nil
@@ -23,9 +23,9 @@ func setSocketOptions(network, _ string, raw syscall.RawConn) error {
 	var optErr error
 	err := raw.Control(func(fd uintptr) {
 		optErr = errors.Join(
-			unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_USER_TIMEOUT, int(DeadPeerTimeout.Milliseconds())),
-			unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_NOTSENT_LOWAT, MaxUnsentBytes),
-			unix.SetsockoptInt(int(fd), unix.SOL_SOCKET, unix.SO_RCVBUF, MaxUnreadBytes))
+			unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_USER_TIMEOUT, int(DeadClientTimeout.Milliseconds())),
+			unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_NOTSENT_LOWAT, MaxSocketUnsentBytes),
+			unix.SetsockoptInt(int(fd), unix.SOL_SOCKET, unix.SO_RCVBUF, MaxSocketUnreadBytes))
 	})
 	if err != nil {
 		return err
@@ -68,12 +68,13 @@ func pollHangup(c net.Conn) (closed bool, cause error) {
 			return
 		}
 		closed, cause = true, io.EOF
-		// A reset or a timeout also closes the connection, and only SO_ERROR distinguishes them. The kernel reports
-		// that error only once.
+		// A reset or a timeout raises the same poll event as a normal close. Only SO_ERROR distinguishes them, and the
+		// kernel reports that error only once.
 		if code, err := unix.GetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_ERROR); err == nil && code != 0 {
 			cause = os.NewSyscallError("read", syscall.Errno(code))
 		} else if _, tcp := c.(*net.TCPConn); tcp && poll[0].Revents&unix.POLLHUP != 0 {
-			// A write has already consumed the error. After a normal close, this side would still be open.
+			// POLLHUP means that both directions are closed, whereas a normal close leaves our sending side open. The
+			// connection was therefore reset, and an earlier write has consumed the error.
 			cause = os.NewSyscallError("read", syscall.ECONNRESET)
 		}
 	})

@@ -42,7 +42,7 @@ func TestListen_ClientDoesNotRead_SendBufferIsBounded(t *testing.T) {
 		n, err = served.Write(make([]byte, 4<<10))
 		taken += n
 	}
-	if !errors.Is(err, os.ErrDeadlineExceeded) || taken > 8*httpapi.MaxUnsentBytes {
+	if !errors.Is(err, os.ErrDeadlineExceeded) || taken > 8*httpapi.MaxSocketUnsentBytes {
 		t.Errorf("%d bytes were taken: %v", taken, err)
 	}
 }
@@ -66,7 +66,7 @@ func TestListen_ClientSendsAhead_ReceiveBufferIsBounded(t *testing.T) {
 		t.Fatal(err)
 	}
 	taken, err := client.Write(make([]byte, 1<<20))
-	if !errors.Is(err, os.ErrDeadlineExceeded) || taken > 4*httpapi.MaxUnreadBytes {
+	if !errors.Is(err, os.ErrDeadlineExceeded) || taken > 4*httpapi.MaxSocketUnreadBytes {
 		t.Errorf("%d bytes were taken: %v", taken, err)
 	}
 }
@@ -85,7 +85,7 @@ func TestAcquire_ClientSendsTooMuchAhead_IsCanceled(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer client.Close()
-	ahead := make([]byte, 2*httpapi.MaxUnreadBytes)
+	ahead := make([]byte, 2*httpapi.MaxSocketUnreadBytes)
 	if _, err := client.Write(append([]byte("POST /v1/locks/a?wait=1h HTTP/1.1\r\nHost: localhost\r\n\r\n"), ahead...)); err != nil {
 		t.Fatal(err)
 	}

@@ -108,18 +108,18 @@ type fakeRecorder chan string
 
 var _ httpapi.Recorder = fakeRecorder(nil)
 
-func (r fakeRecorder) Request(op, code string, seconds float64) {
+func (r fakeRecorder) RecordRequest(op, code string, seconds float64) {
 	if seconds < 0 {
 		code = "negative time"
 	}
 	r <- op + " " + code
 }
 
-func (r fakeRecorder) Jeopardy() { r <- "jeopardy" }
+func (r fakeRecorder) RecordJeopardy() { r <- "jeopardy" }
 
-func (r fakeRecorder) PipelineRequest() { r <- "line" }
+func (r fakeRecorder) RecordPipelineRequest() { r <- "line" }
 
-func (r fakeRecorder) PipelineRejected() { r <- "refusal" }
+func (r fakeRecorder) RecordPipelineRejection() { r <- "rejection" }
 
 func TestMetrics_CountRequestsByOpAndCode(t *testing.T) {
 	r := make(fakeRecorder, 1)
@@ -148,7 +148,7 @@ func TestConnection_SurvivesLargeResponsesAndLongWaits(t *testing.T) {
 		infos[i] = lease.ResourceInfo{Name: fmt.Sprintf("lock-%d", i), Holders: []lease.Holder{holder}}
 	}
 	node.query = func(context.Context, lease.Query, locks.Consistency) (lease.QueryResult, locks.ReadInfo, error) {
-		return lease.QueryResult{Infos: infos}, locks.ReadInfo{Index: 1}, nil
+		return lease.QueryResult{Resources: infos}, locks.ReadInfo{Index: 1}, nil
 	}
 	conn, err := net.Dial("tcp", serve(t, httpapi.Config{Node: node}))
 	if err != nil {

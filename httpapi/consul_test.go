@@ -33,13 +33,13 @@ func TestConsul_Disabled_RoutesAreAbsent(t *testing.T) {
 func TestConsul_Keys_MatchOpenAPI(t *testing.T) {
 	node := newFakeNode()
 	node.query = func(_ context.Context, q lease.Query, _ locks.Consistency) (lease.QueryResult, locks.ReadInfo, error) {
-		grant := consul.Grant{Session: consulSession, LockDelay: consul.MinLockDelay}
-		holder := lease.Holder{Token: 17, Value: grant.Encode(), ExpiresIn: time.Minute}
-		in := lease.ResourceInfo{Name: "app:lock", Index: 900, Holders: []lease.Holder{holder}, Value: &lease.StoredValue{Data: "me", CreateIndex: 700}}
-		if q.Kind == lease.QueryList {
-			return lease.QueryResult{ValuesIndex: 900, Infos: []lease.ResourceInfo{in, {Name: "app:next", Index: 800, Value: in.Value}}}, locks.ReadInfo{}, nil
+		grant := consul.HolderInfo{Session: consulSession, LockDelay: consul.MinLockDelay}
+		holder := lease.Holder{Token: 17, ClaimValue: grant.Encode(), ExpiresIn: time.Minute}
+		in := lease.ResourceInfo{Name: "app:lock", Index: 900, Holders: []lease.Holder{holder}, LockValue: &lease.LockValue{Data: "me", CreateIndex: 700}}
+		if q.Type == lease.QueryList {
+			return lease.QueryResult{LockValuesIndex: 900, Resources: []lease.ResourceInfo{in, {Name: "app:next", Index: 800, LockValue: in.LockValue}}}, locks.ReadInfo{}, nil
 		}
-		return lease.QueryResult{Info: &in}, locks.ReadInfo{}, nil
+		return lease.QueryResult{Resource: &in}, locks.ReadInfo{}, nil
 	}
 	h := httpapi.New(httpapi.Config{Node: node, Clock: new(manualClock)}).Handler()
 	const entry = `{"LockIndex":17,"Key":"app/lock","Flags":0,"Value":"bWU=","Session":"` + consulSession +
@@ -66,7 +66,7 @@ func TestConsul_StatusCodes_MatchOpenAPI(t *testing.T) {
 				<-ctx.Done()
 				return lease.QueryResult{}, locks.ReadInfo{}, &raftnode.Error{Code: raftnode.NoLeader}
 			}
-			return lease.QueryResult{Info: new(lease.ResourceInfo)}, locks.ReadInfo{}, nil
+			return lease.QueryResult{Resource: new(lease.ResourceInfo)}, locks.ReadInfo{}, nil
 		}
 		h := httpapi.New(httpapi.Config{Node: node, Clock: synctestClock{time.Now()}}).Handler()
 		for _, c := range []struct {

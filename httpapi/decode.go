@@ -26,16 +26,27 @@ import (
 )
 
 const (
-	formType = "application/x-www-form-urlencoded"
-	jsonType = "application/json"
+	// MaxBodyBytes is the maximum size of an ordinary request body.
+	MaxBodyBytes = 64 << 10
+	// MaxValueBodyBytes is the maximum size of a body that carries a lock's value. JSON may need six bytes for each
+	// byte of the value, as in \u0000.
+	MaxValueBodyBytes = 6*lease.MaxLockValueBytes + 4<<10
+	// maxSmallBodyBytes is the size of the largest body that is read without reserving memory first. A larger body is
+	// also not kept in memory while its request blocks.
+	maxSmallBodyBytes = 4 << 10
+)
+
+const (
+	formMediaType = "application/x-www-form-urlencoded"
+	jsonMediaType = "application/json"
 )
 
 // readBody reads the whole request body. A large body must first reserve memory. If the body carries a lock's value,
 // the reservation is kept until the value is stored.
 func (req *request) readBody() ([]byte, *problem) {
-	maxBytes, budget := int64(MaxBodyBytes), req.api.limits.Bodies
-	if req.route.hasFlag(largeBody) {
-		maxBytes, budget = MaxValueBodyBytes, req.api.limits.Writes
+	maxBytes, budget := int64(MaxBodyBytes), req.api.limits.RequestBodyBudget
+	if req.route.hasFlag(allowsLargeBody) {
+		maxBytes, budget = MaxValueBodyBytes, req.api.limits.ValueWriteBudget
 	}
 	if size := req.httpReq.ContentLength; size > maxSmallBodyBytes && size <= maxBytes || size < 0 {
 		if size < 0 {
@@ -44,28 +55,28 @@ func (req *request) readBody() ([]byte, *problem) {
 		abort := func() { _ = req.responseController().SetReadDeadline(time.Now()) }
 		reservation := budget.Reserve(req.httpReq.Context(), int(max(size, MaxBodyBytes)), abort)
 		if reservation == nil {
-			req.gin.Writer.Header().Set("Connection", "close")
+			req.ginCtx.Writer.Header().Set("Connection", "close")
 			return nil, &problem{code: raftnode.Overloaded,
 				detail: "request was not applied: this sidecar has reached its memory limit for large requests; " +
 					"retry later"}
 		}
-		if req.route.hasFlag(largeBody) {
-			req.reservation = reservation
-			defer reservation.Pin()
+		if req.route.hasFlag(allowsLargeBody) {
+			req.memoryReservation = reservation
+			defer reservation.DisableEviction()
 		} else {
 			defer reservation.Release()
 		}
 	}
-	return readBodyLimited(req.gin.Writer, req.httpReq, maxBytes)
+	return readBodyLimited(req.ginCtx.Writer, req.httpReq, maxBytes)
 }
 
-// readBodyLimited reads a body of at most maxBytes. It always reads to EOF, because only then does net/http start
-// watching the connection, and a blocking request must notice when its client disconnects.
+// readBodyLimited reads a body of at most maxBytes. It always reads to EOF, because net/http watches a connection for
+// a disconnect only after the whole body has been read. Blocking requests depend on that.
 func readBodyLimited(w http.ResponseWriter, r *http.Request, maxBytes int64) ([]byte, *problem) {
 	if r.ContentLength == 0 {
 		return nil, nil
 	}
-	if r.ContentLength > maxBytes { // reject early: the client may be waiting before it sends the body
+	if r.ContentLength > maxBytes { // reject without reading: the client may be waiting for 100 Continue
 		w.Header().Set("Connection", "close")
 		return nil, bodyTooLargeProblem(maxBytes)
 	}
@@ -94,11 +105,11 @@ func bodyTooLargeProblem(maxBytes int64) *problem {
 	return &problem{code: api.CodeBodyTooLarge, detail: fmt.Sprintf("request body exceeds the limit of %d bytes", maxBytes)}
 }
 
-// mediaType returns the media type of the body, either formType or jsonType.
-func mediaType(h http.Header) (string, *problem) {
+// parseBodyMediaType returns the media type of the body, either formMediaType or jsonMediaType.
+func parseBodyMediaType(h http.Header) (string, *problem) {
 	media, args, err := mime.ParseMediaType(h.Get("Content-Type"))
 	charset, given := args["charset"]
-	if err != nil || media != formType && media != jsonType || given && !strings.EqualFold(charset, "utf-8") ||
+	if err != nil || media != formMediaType && media != jsonMediaType || given && !strings.EqualFold(charset, "utf-8") ||
 		len(h["Content-Encoding"]) > 0 {
 		return "", &problem{code: api.CodeUnsupportedMediaType}
 	}
@@ -108,14 +119,14 @@ func mediaType(h http.Header) (string, *problem) {
 // paramDecoder collects a request's parameters from the query string, the headers and the body. A parameter that
 // appears in more than one of them is rejected as a duplicate.
 type paramDecoder struct {
-	allowed  paramSet
-	params   *paramValues
-	seen     paramSet // parameters found so far; metadata keys are checked separately
-	metaSize int
+	allowedParams paramSet
+	params        *paramValues
+	seenParams    paramSet // parameters found so far; metadata keys are checked separately
+	metadataBytes int
 }
 
 func decodeParams(r *http.Request, body []byte, allowed paramSet, v *paramValues) *problem {
-	d := paramDecoder{allowed: allowed, params: v}
+	d := paramDecoder{allowedParams: allowed, params: v}
 	if p := d.decodeForm(r.URL.RawQuery, "query string"); p != nil {
 		return p
 	}
@@ -129,32 +140,33 @@ func decodeParams(r *http.Request, body []byte, allowed paramSet, v *paramValues
 			return p
 		}
 	}
-	return d.finish()
+	return d.validateCombination()
 }
 
 func (d *paramDecoder) decodeBody(h http.Header, body []byte) *problem {
-	media, p := mediaType(h)
+	media, p := parseBodyMediaType(h)
 	if p != nil {
 		return p
 	}
-	if media == jsonType {
+	if media == jsonMediaType {
 		return d.decodeJSON(body)
 	}
 	if bytes.HasPrefix(bytes.TrimSpace(body), []byte("{")) { // curl -d labels every body as a form
-		return invalidRequest("", "request body is JSON but was sent as a form; add the header Content-Type: %s", jsonType)
+		return invalidRequest("", "request body is JSON but was sent as a form; add the header Content-Type: %s", jsonMediaType)
 	}
 	return d.decodeForm(string(body), "form")
 }
 
-// lookup finds a parameter that the current route accepts and marks it as given.
-func (d *paramDecoder) lookup(name string) (*param, *problem) {
+// lookupAndMarkSeen returns the definition of the named parameter and marks it as given. It returns a problem if the
+// route does not accept the parameter, or if it was already given.
+func (d *paramDecoder) lookupAndMarkSeen(name string) (*param, *problem) {
 	for _, p := range paramRegistry {
-		if p.name == name && d.allowed.has(p) {
-			if d.seen.has(p) {
+		if p.name == name && d.allowedParams.has(p) {
+			if d.seenParams.has(p) {
 				return p, invalidRequest(name, "duplicate parameter %s", name)
 			}
-			d.seen |= p.bit
-			d.params.given |= p.bit
+			d.seenParams |= p.bitMask
+			d.params.given |= p.bitMask
 			return p, nil
 		}
 	}
@@ -162,48 +174,49 @@ func (d *paramDecoder) lookup(name string) (*param, *problem) {
 }
 
 func (d *paramDecoder) setParam(name, value string) *problem {
-	if key, ok := strings.CutPrefix(name, "metadata."); ok && d.allowed.has(pMetadata) {
+	if key, ok := strings.CutPrefix(name, "metadata."); ok && d.allowedParams.has(paramMetadata) {
 		return d.addMetadata(key, value)
 	}
-	def, p := d.lookup(name)
+	def, p := d.lookupAndMarkSeen(name)
 	if p != nil {
 		return p
 	}
-	return d.params.set(def, value)
+	return d.params.parseAndSet(def, value)
 }
 
 func (d *paramDecoder) addMetadata(key, value string) *problem {
-	d.params.given |= pMetadata.bit
+	d.params.given |= paramMetadata.bitMask
 	for _, p := range d.params.metadata {
 		if p.Key == key {
 			return invalidRequest("metadata", "duplicate parameter metadata.%s", quoteInput(key))
 		}
 	}
-	// Check the size here as well as in finish, because it also bounds the loop above.
-	if d.metaSize += len(key) + len(value); d.metaSize > lease.MaxMetadataBytes {
-		return invalidParam(pMetadata, fmt.Sprintf("keys and values must not exceed %d bytes in total", lease.MaxMetadataBytes))
+	// ValidateMetadata checks the total size again later. Checking it here bounds the number of keys, and thus the
+	// cost of the duplicate search above.
+	if d.metadataBytes += len(key) + len(value); d.metadataBytes > lease.MaxMetadataBytes {
+		return invalidParam(paramMetadata, fmt.Sprintf("keys and values must not exceed %d bytes in total", lease.MaxMetadataBytes))
 	}
-	d.params.metadata = append(d.params.metadata, lease.Pair{Key: key, Value: value})
+	d.params.metadata = append(d.params.metadata, lease.MetadataPair{Key: key, Value: value})
 	return nil
 }
 
-// finish validates the combination of parameters after all of them have been read.
-func (d *paramDecoder) finish() *problem {
-	if d.params.given.has(pLimit) && d.params.given.has(pMode) {
-		return invalidParam(pLimit, "pass limit or mode, not both: exclusive means limit=1, and shared means no limit")
+// validateCombination validates the combination of parameters after all of them have been read.
+func (d *paramDecoder) validateCombination() *problem {
+	if d.params.given.has(paramLimit) && d.params.given.has(paramMode) {
+		return invalidParam(paramLimit, "pass limit or mode, not both: exclusive means limit=1, and shared means no limit")
 	}
-	if d.params.given&newParamSet(pMaxAttempts, pNext) != 0 && !d.params.given.has(pRound) {
-		return invalidParam(pRound, "attempts and next require a round; also pass round=NAME")
+	if d.params.given&newParamSet(paramMaxAttempts, paramNextRunIn) != 0 && !d.params.given.has(paramRound) {
+		return invalidParam(paramRound, "max_attempts and next_run_in require a round; also pass round=NAME")
 	}
-	if d.params.given.has(pRound) && d.params.given&newParamSet(pLimit, pMode) != 0 && d.params.limit != 1 {
-		return invalidParam(pRound, "a round requires an exclusive lock; omit limit and mode")
+	if d.params.given.has(paramRound) && d.params.given&newParamSet(paramLimit, paramMode) != 0 && d.params.holderLimit != 1 {
+		return invalidParam(paramRound, "a round requires an exclusive lock; omit limit and mode")
 	}
-	if d.params.given.has(pExit) && d.params.trueFlags.has(pNotStarted) {
-		return invalidParam(pExit, "pass exit or unused, not both: an exit code means that the job has run")
+	if d.params.given.has(paramExitCode) && d.params.trueBooleans.has(paramNotStarted) {
+		return invalidParam(paramExitCode, "pass exit_code or not_started, not both: an exit code means that the job has run")
 	}
-	slices.SortFunc(d.params.metadata, func(a, b lease.Pair) int { return strings.Compare(a.Key, b.Key) })
+	slices.SortFunc(d.params.metadata, func(a, b lease.MetadataPair) int { return strings.Compare(a.Key, b.Key) })
 	if f := lease.ValidateMetadata(d.params.metadata); f != nil {
-		return invalidParam(pMetadata, f.Detail)
+		return invalidParam(paramMetadata, f.Detail)
 	}
 	return nil
 }
@@ -218,7 +231,8 @@ func (d *paramDecoder) decodeForm(s, where string) *problem {
 			if !utf8.ValidString(name) || !utf8.ValidString(value) {
 				return invalidRequest("", "the %s has a parameter that is not valid UTF-8", where)
 			}
-			if len(s) > maxSmallBodyBytes { // do not let a substring pin the whole text in memory while the request blocks
+			// name and value may be substrings of s. Copy them, so that a blocking request does not retain all of s.
+			if len(s) > maxSmallBodyBytes {
 				name, value = strings.Clone(name), strings.Clone(value)
 			}
 			if p := d.setParam(name, value); p != nil {
@@ -230,15 +244,15 @@ func (d *paramDecoder) decodeForm(s, where string) *problem {
 }
 
 func (d *paramDecoder) unknownParamProblem(name string) *problem {
-	known := strings.Join(d.allowed.names(), ", ")
+	known := strings.Join(d.allowedParams.names(), ", ")
 	return invalidRequest(truncateInput(name), "unknown parameter %s; this endpoint accepts %s",
 		quoteInput(name), cmp.Or(known, "none"))
 }
 
 func quoteInput(s string) string { return strconv.QuoteToGraphic(truncateInput(s)) }
 
-func (v *paramValues) set(p *param, value string) *problem {
-	if msg := p.set(v, value); msg != "" {
+func (v *paramValues) parseAndSet(p *param, value string) *problem {
+	if msg := p.parseInto(v, value); msg != "" {
 		return invalidParam(p, msg)
 	}
 	return nil
@@ -248,14 +262,14 @@ func invalidParam(p *param, msg string) *problem {
 	if !strings.HasPrefix(msg, p.name) {
 		msg = p.name + ": " + msg
 	}
-	return &problem{code: p.code, param: p.name, detail: msg}
+	return &problem{code: p.errorCode, param: p.name, detail: msg}
 }
 
 func invalidRequest(param, format string, args ...any) *problem {
 	return &problem{code: lease.InvalidRequest, param: param, detail: fmt.Sprintf(format, args...)}
 }
 
-var jsonDecoders = sync.Pool{New: func() any { return new(jsontext.Decoder) }}
+var jsonDecoderPool = sync.Pool{New: func() any { return new(jsontext.Decoder) }}
 
 // decodeJSON decodes one JSON object. Duplicate member names make the JSON invalid.
 func (d *paramDecoder) decodeJSON(body []byte) *problem {
@@ -267,8 +281,8 @@ func (d *paramDecoder) decodeJSON(body []byte) *problem {
 		err := json.Unmarshal(body, new(any))
 		return invalidRequest("", "the body is not valid JSON: %.200v", err)
 	}
-	dec := jsonDecoders.Get().(*jsontext.Decoder)
-	defer jsonDecoders.Put(dec)
+	dec := jsonDecoderPool.Get().(*jsontext.Decoder)
+	defer jsonDecoderPool.Put(dec)
 	dec.Reset(bytes.NewBuffer(body))
 	_, _ = dec.ReadToken() // cannot fail: the JSON has been validated
 	for dec.PeekKind() != '}' {
@@ -283,7 +297,7 @@ func (d *paramDecoder) decodeJSON(body []byte) *problem {
 }
 
 func (d *paramDecoder) decodeJSONMember(name string, value jsontext.Value) *problem {
-	def, p := d.lookup(name)
+	def, p := d.lookupAndMarkSeen(name)
 	if p != nil {
 		return p
 	}
@@ -291,24 +305,24 @@ func (d *paramDecoder) decodeJSONMember(name string, value jsontext.Value) *prob
 	switch {
 	case kind == 'n':
 		return invalidRequest(name, "parameter %s is null; omit it instead", name)
-	case strings.IndexByte(def.shape.kinds, byte(kind)) < 0:
-		return invalidParam(def, def.shape.want)
-	case def == pMetadata:
+	case strings.IndexByte(def.jsonType.allowedKinds, byte(kind)) < 0:
+		return invalidParam(def, def.jsonType.mismatchMessage)
+	case def == paramMetadata:
 		return d.decodeMetadata(value)
-	case def == pNames:
-		return d.decodeNames(value)
+	case def == paramNames:
+		return d.decodeLockNames(value)
 	case kind != '"':
-		return d.params.set(def, string(value))
+		return d.params.parseAndSet(def, string(value))
 	}
 	var short [64]byte
 	text, _ := jsontext.AppendUnquote(short[:0], value)
-	return d.params.set(def, string(text))
+	return d.params.parseAndSet(def, string(text))
 }
 
 func (d *paramDecoder) decodeMetadata(object jsontext.Value) *problem {
 	var pairs map[string]*string
 	if json.Unmarshal(object, &pairs) != nil {
-		return invalidParam(pMetadata, pMetadata.shape.want)
+		return invalidParam(paramMetadata, paramMetadata.jsonType.mismatchMessage)
 	}
 	for key, value := range pairs {
 		if value == nil {
@@ -321,15 +335,15 @@ func (d *paramDecoder) decodeMetadata(object jsontext.Value) *problem {
 	return nil
 }
 
-// decodeNames decodes the list of names of a multi-lock request.
-func (d *paramDecoder) decodeNames(list jsontext.Value) (p *problem) {
+// decodeLockNames decodes the list of names of a multi-lock request.
+func (d *paramDecoder) decodeLockNames(list jsontext.Value) (p *problem) {
 	var names []string
-	msg := pNames.shape.want
+	msg := paramNames.jsonType.mismatchMessage
 	if json.Unmarshal(list, &names) == nil {
-		d.params.names, msg = checkNames(names)
+		d.params.lockNames, msg = validateAndSortNames(names)
 	}
 	if msg != "" {
-		return invalidParam(pNames, msg)
+		return invalidParam(paramNames, msg)
 	}
 	return nil
 }

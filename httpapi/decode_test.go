@@ -11,7 +11,7 @@ import (
 	"github.com/sidelock/sidelock/lease"
 )
 
-var allParams = pQuorum.bit<<1 - 1
+var allParams = paramQuorum.bitMask<<1 - 1
 
 func decodeString(query, contentType, body string, allowed paramSet) (paramValues, *problem) {
 	r := httptest.NewRequest(http.MethodPost, "/v1/locks/a", strings.NewReader(body))
@@ -27,14 +27,14 @@ func TestDecode_QueryFormAndJSON_AreEquivalent(t *testing.T) {
 	const asJSON = `{"owner":"web-0 é","ttl":"1m30s","wait":"500ms","lease":"0123456789012345678901","limit":1,"round":"mon 1","max_attempts":2,
 		"metadata":{"b":"2","a":"=&"},"token":1763846400000042,"value":"http:\/\/x:1/"}`
 	want := paramValues{
-		given: newParamSet(pOwner, pTTL, pWait, pLease, pLimit, pRound, pMaxAttempts, pMetadata, pToken, pValue), owner: "web-0 é",
+		given: newParamSet(paramOwner, paramTTL, paramWait, paramLease, paramLimit, paramRound, paramMaxAttempts, paramMetadata, paramToken, paramCandidateValue), owner: "web-0 é",
 		ttl:  90 * time.Second,
-		wait: 500 * time.Millisecond, lease: "0123456789012345678901", limit: 1, round: lease.RoundRequest{Name: "mon 1", MaxRuns: 2},
-		metadata: []lease.Pair{{Key: "a", Value: "=&"}, {Key: "b", Value: "2"}},
-		token:    1763846400000042, value: "http://x:1/",
+		wait: 500 * time.Millisecond, lease: "0123456789012345678901", holderLimit: 1, round: lease.RoundRequest{Name: "mon 1", MaxAttempts: 2},
+		metadata: []lease.MetadataPair{{Key: "a", Value: "=&"}, {Key: "b", Value: "2"}},
+		token:    1763846400000042, candidateValue: "http://x:1/",
 	}
 	for name, in := range map[string][3]string{
-		"query": {asForm, "", ""}, "form": {"", formType, asForm}, "JSON": {"", jsonType, asJSON},
+		"query": {asForm, "", ""}, "form": {"", formMediaType, asForm}, "JSON": {"", jsonMediaType, asJSON},
 		"JSON with charset": {"", "application/json;charset=\"utf-8\"", asJSON},
 	} {
 		got, p := decodeString(in[0], in[1], in[2], allParams)
@@ -63,7 +63,7 @@ func TestDecode_InvalidParameter_IsNamed(t *testing.T) {
 		{"metadata.a=1&metadata.a=1", "", "metadata", "duplicate parameter metadata.\"a\""},
 		{"limit=1&mode=shared", "", "limit", "not both"},
 	} {
-		_, p := decodeString(tc.query, jsonType, tc.body, allParams)
+		_, p := decodeString(tc.query, jsonMediaType, tc.body, allParams)
 		if p == nil {
 			t.Errorf("%s %s: accepted", tc.query, tc.body)
 			continue
@@ -77,7 +77,7 @@ func TestDecode_InvalidParameter_IsNamed(t *testing.T) {
 // curl -d '{"ttl":"60s"}' sends a form.
 func TestDecode_JSONAsForm_NamesTheHeader(t *testing.T) {
 	for _, body := range []string{`{"ttl":"60s"}`, " \n{\"value\":\"a=b\"}", "{"} {
-		if _, p := decodeString("", formType, body, allParams); p == nil || !strings.Contains(p.detail, "Content-Type: "+jsonType) {
+		if _, p := decodeString("", formMediaType, body, allParams); p == nil || !strings.Contains(p.detail, "Content-Type: "+jsonMediaType) {
 			t.Errorf("%s: %+v", body, p)
 		}
 	}
@@ -89,7 +89,7 @@ func TestDecode_Errors_OmitLeaseIDs(t *testing.T) {
 		{"lease=" + secret + "!", ""}, {"lease=" + secret + "&lease=" + secret, ""}, {"lease=" + secret, `{"lease":"` + secret + `"}`},
 		{"", `{"lease":"` + secret + "\xff" + `"}`}, {"", `{"lease":"` + secret}, {"lease=" + secret + "%zz", ""}, {"lease=" + secret + ";", ""},
 	} {
-		_, p := decodeString(in[0], jsonType, in[1], allParams)
+		_, p := decodeString(in[0], jsonMediaType, in[1], allParams)
 		if p == nil || strings.Contains(p.detail, secret) || strings.Contains(p.param, secret) {
 			t.Errorf("%v: %+v", in, p)
 		}
@@ -101,22 +101,22 @@ func FuzzDecode(f *testing.F) {
 	f.Add("metadata.a=%41&mode=shared", "ttl=1m&lease=0123456789012345678901", false)
 	f.Add("a;b", `{"ttl":null}`, true)
 	f.Fuzz(func(t *testing.T, query, body string, asJSON bool) {
-		media := formType
+		media := formMediaType
 		if asJSON {
-			media = jsonType
+			media = jsonMediaType
 		}
 		v, p := decodeString(query, media, body, allParams)
 		if p != nil {
-			if _, ok := codeInfos[p.code]; !ok || p.detail == "" {
+			if _, ok := errorCodeTable[p.code]; !ok || p.detail == "" {
 				t.Fatalf("got problem %+v, want a known code and a detail", p)
 			}
 			return
 		}
 		// Whatever the input, accepted values must be within their bounds.
-		if v.given.has(pTTL) && lease.ValidateTTL(v.ttl) != nil || v.wait < 0 || v.wait > lease.MaxWait ||
-			v.given.has(pOwner) && lease.ValidateOwner(v.owner) != nil || lease.ValidateMetadata(v.metadata) != nil ||
-			v.given.has(pLease) && lease.ValidateLeaseID(v.lease) != nil || lease.ValidateLimit(v.limit) != nil ||
-			v.token > MaxInteger {
+		if v.given.has(paramTTL) && lease.ValidateTTL(v.ttl) != nil || v.wait < 0 || v.wait > lease.MaxWait ||
+			v.given.has(paramOwner) && lease.ValidateOwner(v.owner) != nil || lease.ValidateMetadata(v.metadata) != nil ||
+			v.given.has(paramLease) && lease.ValidateLeaseID(v.lease) != nil || lease.ValidateHolderLimit(v.holderLimit) != nil ||
+			v.token > MaxSafeJSONInteger {
 			t.Fatalf("accepted: %+v", v)
 		}
 	})

@@ -78,7 +78,7 @@ func TestConnection_UnreadData_CloseCauseIsDetected(t *testing.T) {
 			if _, err := client.Write([]byte("unread")); err != nil {
 				t.Fatal(err)
 			}
-			c := &trackedConn{Conn: server}
+			c := &closeTrackingConn{Conn: server}
 			ctx := contextWithConn(t.Context(), c)
 			if isConnClosed(ctx) || closedByClient(ctx, true) {
 				t.Fatal("an open connection is over")
@@ -115,12 +115,12 @@ func TestConnection_ResetConsumedByWrite_IsNotClientClose(t *testing.T) {
 			break
 		}
 	}
-	c := &trackedConn{Conn: server}
+	c := &closeTrackingConn{Conn: server}
 	ctx := contextWithConn(t.Context(), c)
 	if !isConnClosed(ctx) || closedByClient(ctx, false) {
 		t.Errorf("seen at the socket, a firewall's reset is a close: %v", *c.firstErr.Load())
 	}
-	c = &trackedConn{Conn: server}
+	c = &closeTrackingConn{Conn: server}
 	ctx = contextWithConn(t.Context(), c)
 	if _, err := c.Read(make([]byte, 1)); err == nil || closedByClient(ctx, false) {
 		t.Errorf("read, a firewall's reset is a close: %v", *c.firstErr.Load())
@@ -130,7 +130,7 @@ func TestConnection_ResetConsumedByWrite_IsNotClientClose(t *testing.T) {
 // The kernel must not keep the unsent data of a client that is too slow.
 func TestConnection_ClientIsTooSlow_CloseDropsUnsentData(t *testing.T) {
 	server, client := tcpPair(t)
-	c := &trackedConn{Conn: server}
+	c := &closeTrackingConn{Conn: server}
 	if err := c.SetWriteDeadline(time.Now().Add(50 * time.Millisecond)); err != nil {
 		t.Fatal(err)
 	}
@@ -157,11 +157,11 @@ func (l singleConnListener) Accept() (net.Conn, error) { return l.conn, nil }
 func TestTLS_ResetAfterCloseNotify_IsClientClose(t *testing.T) {
 	ca := testca.New(t)
 	cert := new(Certificate)
-	if err := cert.Load(ca.Server(t)); err != nil {
+	if err := cert.Load(ca.IssueServerCert(t)); err != nil {
 		t.Fatal(err)
 	}
 	socket, clientSocket := tcpPair(t)
-	server, err := cert.WrapListener(TrackingListener(singleConnListener{conn: socket}), nil).Accept()
+	server, err := cert.WrapListener(NewCloseTrackingListener(singleConnListener{conn: socket}), nil).Accept()
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -1,16 +1,18 @@
 // Package httpapi implements a sidecar's HTTP API: routing, strict request decoding, error responses and access
 // control. It is not intended for use by other modules, and any release may change it.
 //
-// The package makes no locking decisions. Every request passes through request.run, whose last step is the handler of
-// the matching route. See docs/internals/design.md for the path of a request and a guide to making changes.
+// The package makes no locking decisions. Every request passes through [request.serve], whose last step is
+// the handler of the matching route. See docs/internals/architecture.md for the path of a request, and
+// docs/internals/design.md for a guide to making changes.
 //
-// A hold is released when its client closes the connection, so connection.go records how each connection was closed.
-// tls.go adds TLS and preserves that information.
+// A hold is a lock that the sidecar renews for as long as the client's connection stays open. The lock is released
+// only if the client itself closes that connection, so connection.go records how each connection was closed. tls.go
+// adds TLS and preserves that information.
 //
 // The API contract is openapi.yaml in package api. Sidecars serve that file, and the tests validate every response
 // against it.
 //
-// Two invariants are essential. First, a request that this package rejects never produces a Raft log entry. Second,
-// an error either guarantees that nothing happened or has the code outcome_unknown. If a handler fails after it has
+// Two invariants are essential. First, a request that this package rejects never produces a Raft log entry. Second, an
+// error either guarantees that nothing happened or has the code outcome_unknown. If a handler fails after it has
 // passed a command to the node, the response is always outcome_unknown.
 package httpapi

@@ -9,20 +9,20 @@ import (
 	"github.com/sidelock/sidelock/lease"
 )
 
-func FuzzAnswersAreJSONWhateverTheyCarry(f *testing.F) {
+func FuzzEncode_AnyText_IsValidJSON(f *testing.F) {
 	for _, s := range []string{"", "web-0", `"`, `\`, "a\nb", "\x00", "\x1b[31m", "\x7f", "é", "\u2028", "\xff",
 		"</script>"} {
 		f.Add(s)
 	}
 	f.Fuzz(func(t *testing.T, s string) {
 		var e jsonBuffer
-		e.encode(api.Candidate{Owner: s, Metadata: toMetadata([]lease.Pair{{Key: s, Value: s}, {Key: s + "\xff"}})})
+		e.encode(api.Candidate{Owner: s, Metadata: toMetadata([]lease.MetadataPair{{Key: s, Value: s}, {Key: s + "\xff"}})})
 		var got api.Candidate
-		if err := json.Unmarshal(e.b, &got); err != nil {
-			t.Fatalf("%v: %s", err, e.b)
+		if err := json.Unmarshal(e.data, &got); err != nil {
+			t.Fatalf("%v: %s", err, e.data)
 		}
 		if utf8.ValidString(s) && (got.Owner != s || got.Metadata[s] != s) {
-			t.Fatalf("%q became %s", s, e.b)
+			t.Fatalf("%q became %s", s, e.data)
 		}
 	})
 }

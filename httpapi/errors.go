@@ -11,22 +11,31 @@ import (
 	"github.com/sidelock/sidelock/raftnode"
 )
 
-// clientGone appears only in metrics, because the client has disconnected and receives no response.
-const clientGone lease.Code = "client_gone"
+const (
+	// DefaultRetryAfter is the Retry-After value if the state machine does not suggest one.
+	DefaultRetryAfter = 1 * time.Second
+	// MaxRetryAfter caps the Retry-After value, because a holder may release its lock long before its lease expires.
+	MaxRetryAfter = 15 * time.Second
+)
 
-type codeInfo struct {
+// codeClientGone is the result code of a request whose client has disconnected. It appears in metrics, but never in a
+// response.
+const codeClientGone lease.Code = "client_gone"
+
+// errorCodeInfo describes how an error code is reported over HTTP.
+type errorCodeInfo struct {
 	status int
 	hint   string // what to do next; used if the problem has no detail of its own
 }
 
 // retryable reports whether the same request may succeed later.
-func (c codeInfo) retryable() bool {
+func (c errorCodeInfo) retryable() bool {
 	return c.status == 423 || c.status == 429 || c.status > 500
 }
 
-// codeInfos maps each error code to its HTTP status and hint. A test checks that it covers every code that a client
+// errorCodeTable maps each error code to its HTTP status and hint. A test checks that it covers every code that a client
 // can receive.
-var codeInfos = map[lease.Code]codeInfo{
+var errorCodeTable = map[lease.Code]errorCodeInfo{
 	lease.InvalidRequest:       {400, ""},
 	lease.InvalidName:          {400, ""},
 	lease.InvalidTTL:           {400, ""},
@@ -49,7 +58,7 @@ var codeInfos = map[lease.Code]codeInfo{
 	api.CodeNoValue:            {404, "no value has been written under this name, or it was deleted"},
 	api.CodeMethodNotAllowed:   {405, "see the Allow header for the methods that this path supports"},
 	lease.NotHolder:            {409, "the lease is active but does not hold this name; stop the work that relied on it"},
-	lease.TokenRequired:        {409, "the lease is explicit; pass the token of the grant to release"},
+	lease.TokenRequired:        {409, "this lease was created with POST /v1/leases; pass the token of the grant to release"},
 	api.CodeNoSuchMember: {404,
 		"member not found, or already removed; GET /v1/cluster lists the members and their IDs"},
 	api.CodeNotAMember: {409, "a proxy is not a cluster member; to remove it, just stop it"},
@@ -66,7 +75,7 @@ var codeInfos = map[lease.Code]codeInfo{
 	lease.StaleToken:             {412, "no current holder has this token"},
 	lease.VersionMismatch:        {412, "the value has since been changed or deleted; read it again before retrying"},
 	api.CodeBodyTooLarge:         {413, "send a smaller request body"},
-	api.CodeUnsupportedMediaType: {415, "the request body must be " + formType + " or " + jsonType + ", in UTF-8"},
+	api.CodeUnsupportedMediaType: {415, "the request body must be " + formMediaType + " or " + jsonMediaType + ", in UTF-8"},
 	lease.LeaseMismatch: {422,
 		"this lease was created with different parameters or for another name; retry the original request unchanged, or " +
 			"use a new lease ID"},
@@ -89,32 +98,33 @@ var codeInfos = map[lease.Code]codeInfo{
 		"request may have been applied; retry with the same lease ID to resolve its outcome"},
 }
 
-// codeLabel returns the value of the "code" label in metrics.
-func codeLabel(c lease.Code) string { return cmp.Or(string(c), "ok") }
+// codeMetricLabel returns the value of the "code" label in metrics.
+func codeMetricLabel(c lease.Code) string { return cmp.Or(string(c), "ok") }
 
-// problem is an error to be returned to the caller. Only code is required.
+// problem is an error to be returned to the caller. The native API sends it as application/problem+json. Only code is
+// required.
 type problem struct {
 	code           lease.Code
 	detail         string
 	param          string
 	lease          lease.ID      // for outcome_unknown, the lease ID with which to retry
 	result         *lease.Result // result of the state machine, if any
-	names          []string      // lock names of a multi-lock request
-	reason         string        // for lease_ended without a result, why the lease was terminated
+	lockNames      []string      // lock names of a multi-lock request
+	leaseEndReason string        // for lease_ended without a result, why the lease was terminated
 	releaseMessage string        // free text that accompanies reason
 
 	consulStatus int // overrides the status in Consul's API; 0 keeps the default
 }
 
-func (p *problem) toAPI(c codeInfo) *api.Problem {
+func (p *problem) toResponseBody(c errorCodeInfo) *api.Problem {
 	out := &api.Problem{
-		Type: api.ProblemTypePrefix + string(p.code), Code: string(p.code), Title: codeTitle(p.code), Status: c.status,
+		Type: api.ProblemTypePrefix + string(p.code), Code: string(p.code), Title: errorCodeTitle(p.code), Status: c.status,
 		Retryable: c.retryable(),
 		Detail:    p.message(c), Param: p.param, Lease: string(p.lease),
 	}
 	r := p.result
 	if r == nil {
-		out.Reason, out.Message = p.reason, p.releaseMessage
+		out.Reason, out.Message = p.leaseEndReason, p.releaseMessage
 		return out
 	}
 	switch p.code {
@@ -125,17 +135,17 @@ func (p *problem) toAPI(c codeInfo) *api.Problem {
 	case lease.StaleToken:
 		out.Holders = mapSlice(r.Holders, toHolderSummary)
 	case lease.VersionMismatch:
-		out.Version, out.Deleted = uint64(r.Version), r.Detail == lease.DetailValueDeleted
+		out.Version, out.Deleted = uint64(r.ValueVersion), r.Detail == lease.DetailValueDeleted
 	case lease.LeaseEnded:
-		if r.Reason != lease.NotEnded {
-			out.Reason, out.EndedAgo = r.Reason.String(), new(millis(r.EndedAgo))
+		if r.EndReason != lease.NotEnded {
+			out.Reason, out.EndedAgo = r.EndReason.String(), new(millis(r.EndedAgo))
 		}
 		out.Message = r.Message
 	}
 	return out
 }
 
-func (p *problem) message(c codeInfo) string {
+func (p *problem) message(c errorCodeInfo) string {
 	if p.detail != "" {
 		return p.detail
 	}
@@ -145,13 +155,13 @@ func (p *problem) message(c codeInfo) string {
 	if c.hint != "" {
 		return c.hint
 	}
-	return codeTitle(p.code) + "; see /openapi.yaml"
+	return errorCodeTitle(p.code) + "; see /openapi.yaml"
 }
 
-func codeTitle(c lease.Code) string { return strings.ReplaceAll(string(c), "_", " ") }
+func errorCodeTitle(c lease.Code) string { return strings.ReplaceAll(string(c), "_", " ") }
 
-// retryAfter returns the value of the Retry-After header in whole seconds, or 0 if the header should be omitted.
-func (p *problem) retryAfter(status int) int64 {
+// retryAfterSeconds returns the value of the Retry-After header in whole seconds, or 0 if the header should be omitted.
+func (p *problem) retryAfterSeconds(status int) int64 {
 	switch status {
 	case 423, 429, 503:
 	default:
@@ -172,61 +182,61 @@ func (p *problem) rejectionMessage() string {
 		return ""
 	}
 	switch r.Detail {
-	case lease.DetailOtherResource:
+	case lease.DetailLeaseForOtherResource:
 		return "this lease belongs to another name; to hold several names, create a lease with POST /v1/leases"
-	case lease.DetailExplicitLease:
+	case lease.DetailImplicitLeaseRequired:
 		return "holds and multi-lock requests require their own lease, not one created with POST /v1/leases"
 	case lease.DetailMaxClaims:
-		return fmt.Sprintf("a lease can hold or wait for at most %d names; create another lease", lease.MaxClaims)
+		return fmt.Sprintf("a lease can hold or wait for at most %d names; create another lease", lease.MaxClaimsPerLease)
 	case lease.DetailMaxLeases, lease.DetailMaxBytes:
-		return "the cluster has reached its limit of " + lease.DescribeLimit(r.Detail, r.Max)
+		return "the cluster has reached its limit of " + lease.DescribeClusterLimit(r.Detail, r.ExceededLimit)
 	case lease.DetailMaxTombstones:
-		return "the cluster has reached its limit of " + lease.DescribeLimit(r.Detail, r.Max) +
+		return "the cluster has reached its limit of " + lease.DescribeClusterLimit(r.Detail, r.ExceededLimit) +
 			"; retry later, or use one lease for many locks"
-	case lease.DetailKeyTombstones:
+	case lease.DetailAPIKeyTombstoneQuota:
 		return "too many leases of this API key were released or expired in the last minute; " +
 			"retry later, or use one lease for many locks"
-	case lease.DetailKeyRounds:
+	case lease.DetailAPIKeyRoundQuota:
 		return "this API key has used too many locks for rounds, which are retained for 400 days each; " +
 			"use one lock for all rounds of a job"
-	case lease.DetailMaxRounds:
+	case lease.DetailMaxRoundHistories:
 		return fmt.Sprintf("the cluster has reached its limit of %d locks with rounds, which are retained for 400 days each; "+
-			"use one lock for all rounds of a job", r.Max)
+			"use one lock for all rounds of a job", r.ExceededLimit)
 	case lease.DetailValueDeleted:
 		return fmt.Sprintf("the value was deleted during this grant, so this write was rejected as a possible "+
-			"delayed duplicate; to write a new value, pass version=%d", r.Version)
-	case lease.DetailKeyValueBytes:
+			"delayed duplicate; to write a new value, pass version=%d", r.ValueVersion)
+	case lease.DetailAPIKeyValueQuota:
 		return "this API key's values use as much space as remains for all other keys; delete unused values"
 	}
 	name := "the lock"
-	if r.NameIndex < len(p.names) {
-		name = p.names[r.NameIndex]
+	if r.UnavailableNameIndex < len(p.lockNames) {
+		name = p.lockNames[r.UnavailableNameIndex]
 	}
 	switch {
 	case r.Code == lease.LockHeld && len(r.Holders) == 0:
 		return name + " is free, but an earlier multi-lock request is queued for it"
-	case r.Code == lease.LockHeld && len(p.names) > 1:
+	case r.Code == lease.LockHeld && len(p.lockNames) > 1:
 		return name + " is held, and the request must acquire all of its locks atomically"
-	case r.Code == lease.NotHolder && r.State == lease.Waiting:
+	case r.Code == lease.NotHolder && r.State == lease.ClaimWaiting:
 		return "this lease is still queued"
 	case r.Code == lease.StaleToken && r.Token != 0:
 		return "this lease holds the name under a different token, or is queued for it"
-	case r.Code == lease.VersionMismatch && r.Version == 0:
+	case r.Code == lease.VersionMismatch && r.ValueVersion == 0:
 		return "request was not applied: the lock currently has no value; pass version=0 to create one"
 	case r.Code == lease.VersionMismatch:
-		return fmt.Sprintf("request was not applied: the value is now at version %d; read it again before retrying", r.Version)
+		return fmt.Sprintf("request was not applied: the value is now at version %d; read it again before retrying", r.ValueVersion)
 	case r.Code == lease.ValueQuotaExceeded:
 		return fmt.Sprintf("lock values are limited to %d bytes in total; delete unused values, "+
-			"or raise max_state_mib (values may use a quarter of it)", r.Max)
-	case len(p.names) > 1 && r.Code == lease.InvalidLimit:
-		return "multi-lock requests are always exclusive; omit " + r.Param
+			"or raise max_state_mib (values may use a quarter of it)", r.ExceededLimit)
+	case len(p.lockNames) > 1 && r.Code == lease.InvalidLimit:
+		return "multi-lock requests are always exclusive; omit " + r.InvalidParam
 	case r.Code == lease.InvalidRound:
 		return "a round requires a single exclusive lock; omit names, limit and mode"
 	case r.Code == lease.InvalidTTL && r.MinTTL > 0:
 		return fmt.Sprintf("ttl must be at least %v in this cluster", r.MinTTL)
-	case r.Code == lease.LeaseMismatch && r.Param != "":
-		return "this lease was created with a different " + r.Param
-	case r.Code == lease.LeaseEnded && r.Reason == lease.NotEnded:
+	case r.Code == lease.LeaseMismatch && r.InvalidParam != "":
+		return "this lease was created with a different " + r.InvalidParam
+	case r.Code == lease.LeaseEnded && r.EndReason == lease.NotEnded:
 		return "lease not found; it never existed, or it expired or was released long ago"
 	}
 	return ""

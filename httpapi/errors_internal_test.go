@@ -9,9 +9,9 @@ import (
 // The state machine stores numeric details rather than messages, because all replicas must agree on its results and a
 // stored message could never be corrected.
 func TestRejectionMessage_EveryDetail_HasMessage(t *testing.T) {
-	seen := map[string]lease.Detail{}
-	for d := lease.DetailOtherResource; d <= lease.DetailKeyValueBytes; d++ {
-		text := (&problem{result: &lease.Result{Detail: d, Max: 1}}).rejectionMessage()
+	seen := map[string]lease.RejectionDetail{}
+	for d := lease.DetailLeaseForOtherResource; d <= lease.DetailAPIKeyValueQuota; d++ {
+		text := (&problem{result: &lease.Result{Detail: d, ExceededLimit: 1}}).rejectionMessage()
 		if before, again := seen[text]; text == "" || again {
 			t.Errorf("details %d and %d have the sentence %q", before, d, text)
 		}
@@ -20,7 +20,7 @@ func TestRejectionMessage_EveryDetail_HasMessage(t *testing.T) {
 }
 
 func TestRejectionMessage_MultiLock_NamesHeldLock(t *testing.T) {
-	p := &problem{result: &lease.Result{Code: lease.LockHeld, NameIndex: 1}, names: []string{"a", "b"}}
+	p := &problem{result: &lease.Result{Code: lease.LockHeld, UnavailableNameIndex: 1}, lockNames: []string{"a", "b"}}
 	if got, want := p.rejectionMessage(), "b is free, but an earlier multi-lock request is queued for it"; got != want {
 		t.Errorf("%q", got)
 	}
@@ -31,7 +31,7 @@ func TestRejectionMessage_MultiLock_NamesHeldLock(t *testing.T) {
 }
 
 func TestRejectionMessage_MultiLockWithLimit_NamesParameter(t *testing.T) {
-	p := &problem{result: &lease.Result{Code: lease.InvalidLimit, Param: "limit"}, names: []string{"a", "b"}}
+	p := &problem{result: &lease.Result{Code: lease.InvalidLimit, InvalidParam: "limit"}, lockNames: []string{"a", "b"}}
 	if got, want := p.rejectionMessage(), "multi-lock requests are always exclusive; omit limit"; got != want {
 		t.Errorf("%q", got)
 	}

@@ -21,11 +21,11 @@ import (
 
 type problemDocument struct {
 	Type, Code, Title, Detail, Param, Lease, Reason, Message string
-	Status                                               int
-	Retryable                                            bool
-	QueueLength                                          int              `json:"queue_length"`
-	EndedAgo                                             int              `json:"ended_ago_ms"`
-	Holders                                              []map[string]any `json:"holders"`
+	Status                                                   int
+	Retryable                                                bool
+	QueueLength                                              int              `json:"queue_length"`
+	EndedAgo                                                 int              `json:"ended_ago_ms"`
+	Holders                                                  []map[string]any `json:"holders"`
 }
 
 func decodeProblem(t *testing.T, resp *http.Response) problemDocument {
@@ -57,7 +57,7 @@ func TestProblem_StateMachineRejections(t *testing.T) {
 		}
 		node := newFakeNode()
 		node.do = func(context.Context, lease.Command) (locks.TimedResult, error) {
-			return locks.TimedResult{Result: lease.Result{Code: code, Index: 7, Param: "owner", QueueLength: 1,
+			return locks.TimedResult{Result: lease.Result{Code: code, Index: 7, InvalidParam: "owner", QueueLength: 1,
 				Holders: []lease.Holder{holder}, RetryAfter: 1100 * time.Millisecond}}, nil
 		}
 		// A release can fail with the most codes, but not with lock_held. An acquire cannot fail because of a token.
@@ -105,11 +105,11 @@ func TestProblem_LockHeld_ListsHoldersWithoutLeaseIDs(t *testing.T) {
 func TestProblem_LeaseEnded_ReportsReasonAndTime(t *testing.T) {
 	node := newFakeNode()
 	node.do = func(context.Context, lease.Command) (locks.TimedResult, error) {
-		return locks.TimedResult{Result: lease.Result{Code: lease.LeaseEnded, Reason: lease.ForceReleased,
+		return locks.TimedResult{Result: lease.Result{Code: lease.LeaseEnded, EndReason: lease.ReasonForceReleased,
 			EndedAgo: 1500 * time.Millisecond, Message: "stuck"}}, nil
 	}
 	node.query = func(context.Context, lease.Query, locks.Consistency) (lease.QueryResult, locks.ReadInfo, error) {
-		ended := lease.Result{Code: lease.LeaseEnded, Reason: lease.ForceReleased, EndedAgo: 1500 * time.Millisecond, Message: "stuck"}
+		ended := lease.Result{Code: lease.LeaseEnded, EndReason: lease.ReasonForceReleased, EndedAgo: 1500 * time.Millisecond, Message: "stuck"}
 		return lease.QueryResult{Code: lease.LeaseEnded, Lease: &ended, Index: 7}, locks.ReadInfo{Index: 7}, nil
 	}
 	h := httpapi.New(httpapi.Config{Node: node}).Handler()
@@ -126,7 +126,7 @@ func TestProblem_LeaseEnded_ReportsReasonAndTime(t *testing.T) {
 func TestProblem_StaleTokenOnRead_Is412(t *testing.T) {
 	node := newFakeNode()
 	node.query = func(context.Context, lease.Query, locks.Consistency) (lease.QueryResult, locks.ReadInfo, error) {
-		return lease.QueryResult{Code: lease.StaleToken, Info: &lease.ResourceInfo{Name: "a", Holders: []lease.Holder{holder}}},
+		return lease.QueryResult{Code: lease.StaleToken, Resource: &lease.ResourceInfo{Name: "a", Holders: []lease.Holder{holder}}},
 			locks.ReadInfo{Index: 7}, nil
 	}
 	resp := doRequest(t, httpapi.New(httpapi.Config{Node: node}).Handler(), formRequest("GET", "/v1/locks/a/holders/5", ""))

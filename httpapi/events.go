@@ -16,51 +16,62 @@ import (
 	"github.com/sidelock/sidelock/raftnode/events"
 )
 
-const lastEventHeader = "Last-Event-Id"
+const (
+	// EventsKeepAliveInterval is how long an event stream or pipeline may be idle before a keepalive is sent.
+	EventsKeepAliveInterval = 15 * time.Second
+	// FullStateWriteTimeout is the time allowed for a client to receive the full state with which an event stream
+	// starts. The state stays in memory until then, so slower clients are disconnected.
+	FullStateWriteTimeout = 30 * time.Second
+	// maxStateFrameBytes is the approximate amount of lock and election data in one frame of a full state. The JSON
+	// encoding is about twice as large.
+	maxStateFrameBytes = 128 << 10
+)
 
-// streamEvents serves an event stream. It starts with the current state or the missed events, and continues with new
-// events.
+const lastEventIDHeader = "Last-Event-Id"
+
+// streamEvents serves an event stream. A new stream starts with the current state, and a resumed stream starts with
+// the events that the client missed. Both continue with new events.
 func streamEvents(req *request) *problem {
-	after, p := resumePosition(req)
+	after, p := parseResumeEventID(req)
 	if p != nil {
 		return p
 	}
-	spans, p := req.visibleRanges(req.params.prefix)
+	spans, p := req.visibleNameRanges(req.params.prefix)
 	if p != nil {
 		return p
 	}
-	watch, p := req.acquireSlot(req.api.limits.Watches, tooManyWatches)
+	watch, p := req.acquireLimiterSlot(req.api.limits.WatchLimiter, detailTooManyWatches)
 	if p != nil {
 		return p
 	}
 	defer watch.Release()
-	slot, p := req.acquireSlot(req.api.limits.Streams, "")
+	slot, p := req.acquireLimiterSlot(req.api.limits.StreamLimiter, "")
 	if p != nil {
 		return p
 	}
 	defer slot.Release()
-	ctx, cancel := streamContext(req)
+	ctx, cancel := newStreamContext(req)
 	defer cancel()
 	f := events.Filter{Space: req.params.kind, Prefix: keys.CommonPrefix(spans), AllowsName: req.key.AllowsName}
-	subscribeCtx, cancelSubscribe := req.context()
+	subscribeCtx, cancelSubscribe := req.newTimeoutContext()
 	sub, err := req.api.node.Subscribe(subscribeCtx, after, f)
 	cancelSubscribe()
 	switch {
-	case errors.Is(err, raftnode.ErrNoReplica) && req.relayed:
+	case errors.Is(err, raftnode.ErrNoReplica) && req.fromProxyNode:
 		return &problem{code: raftnode.NotReady, detail: "this sidecar is no longer a member of the cluster"}
 	case errors.Is(err, raftnode.ErrNoReplica):
 		return relayEvents(req, ctx)
 	case err != nil:
 		return req.errToProblem(err)
 	}
-	s := req.openStream(sub.Index())
+	s := req.openStream(sub.StartIndex())
 	if req.httpReq.Method == http.MethodHead {
 		return nil
 	}
-	s.lastFrame = time.Now()
-	for s.sendNext(ctx, sub, f) == nil {
-		s.lastFrame = time.Now()
-		if s.staleness > relayMaxStaleness && (req.relayed || len(req.api.node.EventSources()) > 0) {
+	s.lastFrameAt = time.Now()
+	for s.sendNextEvents(ctx, sub, f) == nil {
+		s.lastFrameAt = time.Now()
+		if s.replicaStaleness > relayMaxStaleness && (req.fromProxyNode || len(req.api.node.EventSourceMembers()) > 0) {
 			// This member has lost contact with the cluster. When the client resumes, another member will supply the
 			// events.
 			return nil
@@ -69,9 +80,9 @@ func streamEvents(req *request) *problem {
 	return nil
 }
 
-// streamContext returns a context that is canceled when the request completes, the caller's key is revoked, or this
+// newStreamContext returns a context that is canceled when the request completes, the caller's key is revoked, or this
 // sidecar shuts down its streams.
-func streamContext(req *request) (context.Context, context.CancelFunc) {
+func newStreamContext(req *request) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancel(req.httpReq.Context())
 	go func() {
 		defer cancel()
@@ -84,58 +95,61 @@ func streamContext(req *request) (context.Context, context.CancelFunc) {
 	return ctx, cancel
 }
 
-// resumePosition returns the position after which the caller wants to resume, or nil for a new stream. The header
-// takes precedence over the parameter, because a browser that reconnects sends the header along with the original
-// URL.
-func resumePosition(req *request) (*events.ID, *problem) {
-	for _, id := range req.httpReq.Header[lastEventHeader] {
-		if p := req.params.set(pSince, id); p != nil {
+// parseResumeEventID returns the ID of the event after which the client wants to resume, or nil for a new stream. The
+// Last-Event-ID header takes precedence over the "after" parameter, because a browser that reconnects sends the header
+// but reuses its original URL.
+func parseResumeEventID(req *request) (*events.ID, *problem) {
+	for _, id := range req.httpReq.Header[lastEventIDHeader] {
+		if p := req.params.parseAndSet(paramAfterEventID, id); p != nil {
 			return nil, p
 		}
-		req.params.given |= pSince.bit
+		req.params.given |= paramAfterEventID.bitMask
 	}
-	if !req.params.given.has(pSince) {
+	if !req.params.given.has(paramAfterEventID) {
 		return nil, nil
 	}
-	return &req.params.since, nil
+	return &req.params.afterEventID, nil
 }
 
-// sendNext waits for the next delivery and sends it, or sends a keepalive frame if the stream is idle. An error
-// terminates the stream: the client has disconnected or is too slow, or this sidecar is shutting down.
-func (s *responseStream) sendNext(ctx context.Context, sub events.Subscription, f events.Filter) error {
-	wait, cancel := context.WithDeadline(ctx, s.lastFrame.Add(EventsKeepAliveInterval))
+// sendNextEvents waits for the next events or full state from the subscription, and sends them. If nothing arrives in
+// time, it sends a keepalive frame. It returns an error if the client has disconnected or is too slow, or if this
+// sidecar is shutting down. The caller must then close the stream.
+func (s *responseStream) sendNextEvents(ctx context.Context, sub events.Subscription, f events.Filter) error {
+	wait, cancel := context.WithDeadline(ctx, s.lastFrameAt.Add(EventsKeepAliveInterval))
 	defer cancel()
 	d, err := sub.Next(wait)
 	switch {
 	case err != nil && (ctx.Err() != nil || !errors.Is(err, context.DeadlineExceeded)):
 		return err
-	case d.State != nil:
-		return s.sendState(ctx, d, f)
+	case d.Snapshot != nil:
+		return s.sendFullState(ctx, d, f)
 	}
 	for i := range d.Events {
 		s.encodeEvent(&d.Events[i])
 	}
 	if len(d.Events) == 0 {
 		id := sub.Position().String()
-		s.staleness = sub.Age()
-		s.encodeFrame("keepalive", id, &api.KeepAliveEvent{Event: "keepalive", ID: id, Staleness: millis(s.staleness)})
+		s.replicaStaleness = sub.Staleness()
+		s.encodeFrame("keepalive", id, &api.KeepAliveEvent{Event: "keepalive", ID: id, Staleness: millis(s.replicaStaleness)})
 	}
-	return s.send()
+	return s.flushFrames()
 }
 
-// sendState sends a complete state as a sequence of frames. Only the last frame has an ID, so a client that
-// reconnects before receiving it starts over. The client must receive all frames within StateWriteTimeout, not
-// counting time spent waiting for other streams.
-func (s *responseStream) sendState(ctx context.Context, d events.Delivery, f events.Filter) error {
-	next, stop := iter.Pull(s.req.stateFrames(d, f))
+// sendFullState sends the full state of the matching locks and elections as a sequence of frames. Only the last frame
+// has an event ID, so a client that reconnects midway receives the whole state again.
+//
+// The client must receive all frames within FullStateWriteTimeout. Time spent waiting for the shared encoder or for
+// memory does not count.
+func (s *responseStream) sendFullState(ctx context.Context, d events.Delivery, f events.Filter) error {
+	next, stop := iter.Pull(s.req.splitStateIntoFrames(d, f))
 	defer stop()
-	for remaining := StateWriteTimeout; remaining > 0; {
+	for remaining := FullStateWriteTimeout; remaining > 0; {
 		frame, inFlight, more, err := s.encodeStateFrame(ctx, next)
 		if err != nil {
 			return err
 		}
 		start := time.Now()
-		if err := s.sendCounted(frame, inFlight); err != nil || !more {
+		if err := s.sendReservedFrame(frame, inFlight); err != nil || !more {
 			return err
 		}
 		remaining -= time.Since(start)
@@ -143,50 +157,52 @@ func (s *responseStream) sendState(ctx context.Context, d events.Delivery, f eve
 	return os.ErrDeadlineExceeded
 }
 
-// sendCounted sends a frame that already counts against MaxInFlightBytes, and then releases its reservation.
-func (s *responseStream) sendCounted(frame []byte, inFlight *admission.Reservation) error {
+// sendReservedFrame sends a frame whose memory has already been reserved, and then releases the reservation.
+func (s *responseStream) sendReservedFrame(frame []byte, inFlight *admission.Reservation) error {
 	defer inFlight.Release()
-	return s.req.flush(frame, StreamWriteTimeout)
+	return s.req.writeAndFlush(frame, StreamWriteTimeout)
 }
 
-// errNoMemory terminates an event stream whose state cannot be sent within the memory budget.
-var errNoMemory = errors.New("no memory available for the state of an event stream")
+// errMemoryBudgetExhausted terminates an event stream whose state cannot be sent within the memory budget.
+var errMemoryBudgetExhausted = errors.New("no memory available for the state of an event stream")
 
-// encodeStateFrame waits for the shared encoder and for memory, and encodes the next frame of a state. The frame is
-// counted against MaxInFlightBytes before another stream may use the encoder. The caller must pass the frame and its
-// reservation to sendCounted.
+// encodeStateFrame encodes the next frame of a full state. It first waits for the encoder that all streams share, and
+// for free memory. It reserves the frame's memory before it releases the encoder, so that the next stream sees an
+// accurate total.
+//
+// The caller must pass the frame and its reservation to sendReservedFrame.
 func (s *responseStream) encodeStateFrame(ctx context.Context, next func() (*api.StateEvent, bool)) (
 	frame []byte, inFlight *admission.Reservation, more bool, err error) {
 	a := s.req.api
-	done, err := a.limits.AwaitEncoder(ctx)
+	done, err := a.limits.AcquireStateEncoder(ctx)
 	if err != nil {
 		return nil, nil, false, err
 	}
 	defer done()
-	if !a.limits.AwaitMemory(ctx) {
+	if !a.limits.AwaitResponseMemory(ctx) {
 		if ctx.Err() == nil {
 			a.log.Warn("closing event stream because unsent responses exceed the memory budget",
-				"limit_bytes", MaxInFlightBytes)
+				"limit_bytes", ResponseBudgetBytes)
 		}
-		return nil, nil, false, errNoMemory
+		return nil, nil, false, errMemoryBudgetExhausted
 	}
-	event, _ := next() // there is always a frame until one has More unset
+	event, _ := next() // cannot be exhausted: the caller stops at the frame whose More is false
 	s.encodeFrame("state", event.ID, event)
 	more, *event = event.More, api.StateEvent{} // do not retain the names while the client reads
-	frame = s.req.out.take()
-	return frame, s.req.countInFlight(frame), more, nil
+	frame = s.req.responseBuf.takeBytes()
+	return frame, s.req.chargeResponseBudget(frame), more, nil
 }
 
-// stateFrames splits a state into events of about maxStateFrameBytes each. It yields at least one event.
-func (req *request) stateFrames(d events.Delivery, f events.Filter) iter.Seq[*api.StateEvent] {
+// splitStateIntoFrames splits a state into events of about maxStateFrameBytes each. It yields at least one event.
+func (req *request) splitStateIntoFrames(d events.Delivery, f events.Filter) iter.Seq[*api.StateEvent] {
 	newEvent := func() *api.StateEvent {
 		return &api.StateEvent{
-			Event: "state", Index: d.State.Index(), Locks: []api.Lock{}, Elections: []api.Election{}, More: true,
+			Event: "state", Index: d.Snapshot.Index(), Locks: []api.Lock{}, Elections: []api.Election{}, More: true,
 		}
 	}
 	return func(yield func(*api.StateEvent) bool) {
 		event, size := newEvent(), 0
-		for space, info := range req.resourcesInUse(d.State, f) {
+		for space, info := range req.resourcesInUse(d.Snapshot, f) {
 			if size >= maxStateFrameBytes {
 				if !yield(event) {
 					return
@@ -194,34 +210,34 @@ func (req *request) stateFrames(d events.Delivery, f events.Filter) iter.Seq[*ap
 				event, size = newEvent(), 0
 			}
 			size += info.Size()
-			if space == lease.Locks {
+			if space == lease.KindLock {
 				event.Locks = append(event.Locks, toLock(info))
 			} else {
 				event.Elections = append(event.Elections, toElection(info))
 			}
 		}
-		event.More, event.ID = false, d.ID.String()
+		event.More, event.ID = false, d.Position.String()
 		yield(event)
 	}
 }
 
 // resourcesInUse iterates over the locks and elections in state that match the filter and are visible to the caller.
-func (req *request) resourcesInUse(state *lease.Snapshot, f events.Filter) iter.Seq2[lease.Space, *lease.ResourceInfo] {
-	return func(yield func(lease.Space, *lease.ResourceInfo) bool) {
-		for _, space := range []lease.Space{lease.Locks, lease.Elections} {
+func (req *request) resourcesInUse(state *lease.Snapshot, f events.Filter) iter.Seq2[lease.ResourceKind, *lease.ResourceInfo] {
+	return func(yield func(lease.ResourceKind, *lease.ResourceInfo) bool) {
+		for _, space := range []lease.ResourceKind{lease.KindLock, lease.KindElection} {
 			var page lease.QueryResult
-			for more := f.Space == 0 || f.Space == space; more; more = page.Next != "" {
+			for more := f.Space == 0 || f.Space == space; more; more = page.NextPageCursor != "" {
 				page = state.Query(lease.Query{
-					Kind: lease.QueryList, Space: space, Prefix: f.Prefix, After: page.Next,
-					Limit: lease.DefaultListLimit, InUse: true,
+					Type: lease.QueryList, Kind: space, Prefix: f.Prefix, StartAfter: page.NextPageCursor,
+					PageSize: lease.DefaultListLimit, OnlyInUse: true,
 				})
-				for i := range page.Infos {
-					name := page.Infos[i].Name
+				for i := range page.Resources {
+					name := page.Resources[i].Name
 					if !f.AllowsName(name) {
 						continue
 					}
-					whole := state.Query(lease.Query{Kind: lease.QueryResource, Space: space, Name: name})
-					if !yield(space, whole.Info) {
+					whole := state.Query(lease.Query{Type: lease.QueryResource, Kind: space, Name: name})
+					if !yield(space, whole.Resource) {
 						return
 					}
 				}
@@ -233,21 +249,21 @@ func (req *request) resourcesInUse(state *lease.Snapshot, f events.Filter) iter.
 func (s *responseStream) encodeEvent(h *events.Event) {
 	ev := &h.Event
 	line := &api.ChangeEvent{
-		Event: ev.Kind.String(), ID: h.ID.String(), Kind: kindOf(ev.Space).name, Name: ev.Name, Owner: ev.Owner,
-		Token: orNull(uint64(ev.Token)),
-		At:    time.UnixMicro(ev.Wall), ViaNode: ev.Via, Message: ev.Message,
-		ValueInfo: toValueInfo(ev.Version, ev.Size),
+		Event: ev.Type.String(), ID: h.ID.String(), Kind: resourceKindOf(ev.Kind).name, Name: ev.Name, Owner: ev.Owner,
+		Token: nilIfZero(uint64(ev.Token)),
+		At:    time.UnixMicro(ev.WallMicros), ViaNode: ev.ViaNode, Message: ev.Message,
+		ValueInfo: toValueInfo(ev.LockValueVersion, ev.LockValueSize),
 	}
-	if ev.Space == lease.Elections {
-		line.Value = &ev.Value
+	if ev.Kind == lease.KindElection {
+		line.Value = &ev.ClaimValue
 	}
-	switch ev.Kind {
+	switch ev.Type {
 	case lease.EventGranted:
-		line.Waited = new(millis(ev.Waited))
+		line.Waited = new(millis(ev.WaitedFor))
 	case lease.EventExpired:
 		line.ExpiryDelay = new(millis(ev.ExpiryDelay))
 	case lease.EventDequeued:
-		line.Reason = ev.Reason.String()
+		line.Reason = ev.EndReason.String()
 	}
 	s.encodeFrame(line.Event, line.ID, line)
 }

@@ -36,9 +36,9 @@ func (s fakeSubscription) Next(ctx context.Context) (events.Delivery, error) {
 	}
 }
 
-func (fakeSubscription) Position() events.ID { return events.ID{Index: 930} }
-func (fakeSubscription) Index() uint64       { return 928 }
-func (fakeSubscription) Age() time.Duration  { return 7 * time.Millisecond }
+func (fakeSubscription) Position() events.ID      { return events.ID{Index: 930} }
+func (fakeSubscription) StartIndex() uint64       { return 928 }
+func (fakeSubscription) Staleness() time.Duration { return 7 * time.Millisecond }
 
 // nodeWithDeliveries returns a node whose subscribers receive the deliveries that match their filter, and are then
 // dropped as too slow.
@@ -49,7 +49,7 @@ func nodeWithDeliveries(deliveries ...events.Delivery) *fakeNode {
 		for _, d := range deliveries {
 			excluded := func(e events.Event) bool { return !f.Matches(&e.Event) }
 			d.Events = slices.DeleteFunc(slices.Clone(d.Events), excluded)
-			if d.State != nil || len(d.Events) > 0 {
+			if d.Snapshot != nil || len(d.Events) > 0 {
 				s.deliveries <- d
 			}
 		}
@@ -61,24 +61,24 @@ func nodeWithDeliveries(deliveries ...events.Delivery) *fakeNode {
 
 // snapshotWithLocks returns a state with the given number of held locks, each with the given metadata. One lock has a
 // queue, and one election has a leader.
-func snapshotWithLocks(t *testing.T, locks int, metadata ...lease.Pair) *lease.Snapshot {
+func snapshotWithLocks(t *testing.T, locks int, metadata ...lease.MetadataPair) *lease.Snapshot {
 	t.Helper()
 	s, settings := lease.New(), lease.DefaultSettings()
 	commands := []lease.Command{{Op: lease.OpConfigure, MinToken: 1000, Settings: &settings},
-		{Op: lease.OpOpenSession, Node: "n1"}}
+		{Op: lease.OpOpenSession, NodeName: "n1"}}
 	seq := uint64(0)
 	add := func(c lease.Command) {
 		seq++
-		c.CommandID, c.Op, c.TTL, c.Limit = lease.CommandID{Session: 1, Seq: seq}, lease.OpAcquire, time.Minute, 1
+		c.CommandID, c.Op, c.TTL, c.HolderLimit = lease.CommandID{Session: 1, Seq: seq}, lease.OpAcquire, time.Minute, 1
 		c.Owner, c.Lease = "web-0", lease.ID(fmt.Sprintf("lease-of-a-test-%08d", seq))
 		commands = append(commands, c)
 	}
 	for i := range locks {
-		add(lease.Command{Space: lease.Locks, Name: fmt.Sprintf("lock-%05d", i), Metadata: metadata})
+		add(lease.Command{Kind: lease.KindLock, Name: fmt.Sprintf("lock-%05d", i), Metadata: metadata})
 	}
-	add(lease.Command{Space: lease.Locks, Name: "lock-00000", Wait: true})
-	add(lease.Command{Space: lease.Elections, Name: "boss", Value: "10.0.0.1:80"})
-	s.Apply(913, 1, lease.Entry{Term: 1, Now: 1, Wall: wall, Commands: commands})
+	add(lease.Command{Kind: lease.KindLock, Name: "lock-00000", Wait: true})
+	add(lease.Command{Kind: lease.KindElection, Name: "boss", ClaimValue: "10.0.0.1:80"})
+	s.Apply(913, 1, lease.Entry{Term: 1, Now: 1, WallMicros: wall, Commands: commands})
 	snap := s.Snapshot()
 	return &snap
 }
@@ -87,12 +87,12 @@ func TestEventStream_StartsWithFullStateInFrames(t *testing.T) {
 	t.Run("many small ones", func(t *testing.T) { wantStateInFrames(t, 5000) })
 	t.Run("with metadata", func(t *testing.T) {
 		wantStateInFrames(t, 1000,
-			lease.Pair{Key: "k", Value: strings.Repeat("v", 4000)})
+			lease.MetadataPair{Key: "k", Value: strings.Repeat("v", 4000)})
 	})
 }
 
-func wantStateInFrames(t *testing.T, locks int, metadata ...lease.Pair) {
-	state := events.Delivery{State: snapshotWithLocks(t, locks, metadata...), ID: events.ID{Index: 914}}
+func wantStateInFrames(t *testing.T, locks int, metadata ...lease.MetadataPair) {
+	state := events.Delivery{Snapshot: snapshotWithLocks(t, locks, metadata...), Position: events.ID{Index: 914}}
 	s := dialStream(t, serve(t, httpapi.Config{Node: nodeWithDeliveries(state)}), "GET /v1/events HTTP/1.1\r\nHost: localhost\r\n\r\n")
 	var names []string
 	parts, queued, elections := 0, 0, 0
@@ -149,12 +149,12 @@ func (w *slowWriter) Write(b []byte) (int, error) {
 
 // Each individual frame is received in time, but the state as a whole is not.
 func TestEventStream_SlowStateReader_TimesOut(t *testing.T) {
-	state := events.Delivery{State: snapshotWithLocks(t, 40_000), ID: events.ID{Index: 914}}
+	state := events.Delivery{Snapshot: snapshotWithLocks(t, 40_000), Position: events.ID{Index: 914}}
 	synctest.Test(t, func(t *testing.T) {
 		w := &slowWriter{ResponseRecorder: httptest.NewRecorder()}
 		begin := time.Now()
 		httpapi.New(httpapi.Config{Node: nodeWithDeliveries(state)}).Handler().ServeHTTP(w, formRequest("GET", "/v1/events", ""))
-		if took := time.Since(begin); took > httpapi.StateWriteTimeout+httpapi.StreamWriteTimeout || took < httpapi.StateWriteTimeout {
+		if took := time.Since(begin); took > httpapi.FullStateWriteTimeout+httpapi.StreamWriteTimeout || took < httpapi.FullStateWriteTimeout {
 			t.Errorf("cut off after %v and %d frames", took, w.frames)
 		}
 	})
@@ -163,17 +163,17 @@ func TestEventStream_SlowStateReader_TimesOut(t *testing.T) {
 func TestEventStream_DeliversEvents(t *testing.T) {
 	at := time.Date(2026, 11, 24, 9, 30, 0, 0, time.UTC).UnixMicro()
 	event := func(ordinal uint32, e lease.Event) events.Event {
-		e.Owner, e.Wall, e.Via, e.Lease = "web-0", at, "n1", clientLeaseID
+		e.Owner, e.WallMicros, e.ViaNode, e.Lease = "web-0", at, "n1", clientLeaseID
 		return events.Event{Event: e, ID: events.ID{Index: 915, Ordinal: ordinal}}
 	}
 	d := events.Delivery{Events: []events.Event{
-		event(1, lease.Event{Kind: lease.EventGranted, Space: lease.Locks, Name: "a", Token: 17,
-			Waited: 1200 * time.Millisecond}),
-		event(2, lease.Event{Kind: lease.EventForceReleased, Space: lease.Elections, Name: "b", Token: 16, Value: "v",
+		event(1, lease.Event{Type: lease.EventGranted, Kind: lease.KindLock, Name: "a", Token: 17,
+			WaitedFor: 1200 * time.Millisecond}),
+		event(2, lease.Event{Type: lease.EventForceReleased, Kind: lease.KindElection, Name: "b", Token: 16, ClaimValue: "v",
 			Message: "stuck"}),
-		event(3, lease.Event{Kind: lease.EventExpired, Space: lease.Locks, Name: "c", Token: 15,
+		event(3, lease.Event{Type: lease.EventExpired, Kind: lease.KindLock, Name: "c", Token: 15,
 			ExpiryDelay: 30 * time.Millisecond}),
-		event(4, lease.Event{Kind: lease.EventDequeued, Space: lease.Locks, Name: "a", Reason: lease.Disconnected}),
+		event(4, lease.Event{Type: lease.EventDequeued, Kind: lease.KindLock, Name: "a", EndReason: lease.ReasonDisconnected}),
 	}}
 	common := func(kind, name string) string {
 		return `"kind":"` + kind + `","name":"` + name + `","owner":"web-0","token":`
@@ -205,10 +205,10 @@ func TestEventStream_DeliversEvents(t *testing.T) {
 // The subscription delivers the state a second time, as it does when the sidecar has missed events.
 func TestEventStream_SnapshotInstalled_SendsStateAgain(t *testing.T) {
 	state := func(index uint64) events.Delivery {
-		return events.Delivery{State: snapshotWithLocks(t, 1), ID: events.ID{Index: index}}
+		return events.Delivery{Snapshot: snapshotWithLocks(t, 1), Position: events.ID{Index: index}}
 	}
 	granted := events.Delivery{Events: []events.Event{{
-		Event: lease.Event{Kind: lease.EventGranted, Space: lease.Locks, Name: "a", Token: 17},
+		Event: lease.Event{Type: lease.EventGranted, Kind: lease.KindLock, Name: "a", Token: 17},
 		ID:    events.ID{Index: 915, Ordinal: 1},
 	}}}
 	node := nodeWithDeliveries(state(914), granted, state(9000))
@@ -230,8 +230,8 @@ func TestEventStream_ResumesFromRequestedPosition(t *testing.T) {
 	}{
 		{"/v1/events", "", "", events.Filter{}},
 		{"/v1/events?after=913.2", "", "913.2", events.Filter{}},
-		{"/v1/events?after=1.1&kind=lock&prefix=app.", "913.0", "913.0", events.Filter{Space: lease.Locks, Prefix: "app."}}, // as when a browser reconnects
-		{"/v1/events?kind=election", "", "", events.Filter{Space: lease.Elections}},
+		{"/v1/events?after=1.1&kind=lock&prefix=app.", "913.0", "913.0", events.Filter{Space: lease.KindLock, Prefix: "app."}}, // as when a browser reconnects
+		{"/v1/events?kind=election", "", "", events.Filter{Space: lease.KindElection}},
 	} {
 		n := nodeWithDeliveries()
 		var after *events.ID
@@ -285,13 +285,13 @@ func TestHistory_ReportsOwnerTimeAndReason(t *testing.T) {
 	n := newFakeNode()
 	n.query = func(_ context.Context, q lease.Query, _ locks.Consistency) (lease.QueryResult, locks.ReadInfo, error) {
 		past := []lease.Event{
-			{Kind: lease.EventGranted, Owner: "web-0", Token: 17, Via: "n1", Wall: time.Now().Add(-time.Hour).UnixMicro()},
-			{Kind: lease.EventForceReleased, Owner: "web-0", Token: 17, Via: "n1", Waited: 2 * time.Second, Held: 59 * time.Second, SinceRenewal: 4 * time.Second, Message: "stuck"},
+			{Type: lease.EventGranted, Owner: "web-0", Token: 17, ViaNode: "n1", WallMicros: time.Now().Add(-time.Hour).UnixMicro()},
+			{Type: lease.EventForceReleased, Owner: "web-0", Token: 17, ViaNode: "n1", WaitedFor: 2 * time.Second, HeldFor: 59 * time.Second, LastRenewedAgo: 4 * time.Second, Message: "stuck"},
 		}
-		if q.Kind != lease.QueryHistory || q.Space != lease.Elections || q.Name != "boss" {
+		if q.Type != lease.QueryHistory || q.Kind != lease.KindElection || q.Name != "boss" {
 			t.Errorf("asked %+v", q)
 		}
-		return lease.QueryResult{Index: 913, Info: &lease.ResourceInfo{Name: q.Name, Index: 912}, History: past, Abnormal: past[1:]},
+		return lease.QueryResult{Index: 913, Resource: &lease.ResourceInfo{Name: q.Name, Index: 912}, History: past, AbnormalEvents: past[1:]},
 			locks.ReadInfo{Index: 913}, nil
 	}
 	resp := doRequest(t, httpapi.New(httpapi.Config{Node: n}).Handler(), formRequest("GET", "/v1/elections/boss/history", ""))
@@ -333,7 +333,7 @@ func TestForceRelease_RequiresAdmin(t *testing.T) {
 			t.Errorf("%s: status %d %s", path, resp.StatusCode, got)
 		}
 		if c := n.lastCommand(t); c.Op != lease.OpForceRelease || c.Name != "a" || c.Token != 17 || c.Message != "stuck" ||
-			!c.Immediate || c.Lease != "" {
+			!c.FreeImmediately || c.Lease != "" {
 			t.Errorf("%s: %+v", path, c)
 		}
 		n.mu.Lock()

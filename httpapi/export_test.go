@@ -8,7 +8,7 @@ import (
 )
 
 // RequiredLevel lets tests add parameters and operations of a higher feature level.
-var RequiredLevel = requiredLevel
+var RequiredLevel = requiredFeatureLevel
 
 // Routes exposes the route table to tests.
 var Routes = routes

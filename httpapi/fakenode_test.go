@@ -38,7 +38,7 @@ type fakeNode struct {
 	members   []string // members that send events to this proxy
 	dial      func(ctx context.Context, member string) (net.Conn, error)
 	clients   []locks.ActiveClient
-	losses    []locks.Loss
+	losses    []locks.LostGrant
 	leads     string        // the election that a candidate of this sidecar leads
 	shutdown  chan struct{} // nil if the node never shuts down
 	after     uint64        // index passed to the last BlockingQuery
@@ -53,18 +53,18 @@ type fakeNode struct {
 var _ httpapi.Node = (*fakeNode)(nil)
 
 func newFakeNode() *fakeNode {
-	n1 := raftnode.Member{Healthy: true, Node: raftnode.Sidecar{ID: "id-1", Name: "n1", Address: "127.0.0.1:5626",
+	n1 := raftnode.Member{Healthy: true, Node: raftnode.NodeInfo{ID: "id-1", Name: "n1", Address: "127.0.0.1:5626",
 		Role: raftnode.Voter, Zone: "a", Release: "1.0.0"}}
-	n2 := raftnode.Member{Node: raftnode.Sidecar{ID: "id-2", Name: "n2", Role: raftnode.Voter}, LastContact: -1}
+	n2 := raftnode.Member{Node: raftnode.NodeInfo{ID: "id-2", Name: "n2", Role: raftnode.Voter}, LastContact: -1}
 	return &fakeNode{withdrawn: make(chan lease.Command, 16), status: raftnode.Status{
 		ID: "id-1", Name: "n1", Role: raftnode.Voter, ClusterID: "c-1", Members: []raftnode.Member{n1, n2}, Leader: &n1,
 		IsRaftLeader: true,
-		Term:         3, CommitIndex: 913, AppliedIndex: 912, HealthyVoters: 1, FailureTolerance: 0, Level: lease.NewestLevel(), Ready: true,
-		Health: raftnode.Health{State: raftnode.Degraded, Message: "at risk", Available: true, Causes: []string{"n2 is away"}},
+		Term:         3, CommitIndex: 913, AppliedIndex: 912, HealthyVoters: 1, FailureTolerance: 0, FeatureLevel: lease.NewestLevel(), Ready: true,
+		Health: raftnode.Health{State: raftnode.Degraded, Message: "at risk", Available: true, Problems: []string{"n2 is away"}},
 	}}
 }
 
-func (n *fakeNode) EventSources() []string { return n.members }
+func (n *fakeNode) EventSourceMembers() []string { return n.members }
 
 func (n *fakeNode) DialEvents(ctx context.Context, member string) (net.Conn, error) {
 	return n.dial(ctx, member)
@@ -155,14 +155,14 @@ func (n *fakeNode) Query(ctx context.Context, q lease.Query, c locks.Consistency
 		return n.query(ctx, q, c)
 	}
 	a := lease.QueryResult{Index: 913}
-	switch q.Kind {
+	switch q.Type {
 	case lease.QueryResource:
-		a.Info = &lease.ResourceInfo{Space: q.Space, Name: q.Name}
+		a.Resource = &lease.ResourceInfo{Kind: q.Kind, Name: q.Name}
 		if q.Token != 0 {
-			a.Info.Holders = []lease.Holder{{Owner: "web-0", Token: q.Token}}
+			a.Resource.Holders = []lease.Holder{{Owner: "web-0", Token: q.Token}}
 		}
 	case lease.QueryLease:
-		a.Lease = &lease.Result{Explicit: true, Owner: "web-0", TTL: 15 * time.Second, Remaining: time.Second}
+		a.Lease = &lease.Result{ExplicitLease: true, Owner: "web-0", TTL: 15 * time.Second, RemainingTTL: time.Second}
 	}
 	return a, locks.ReadInfo{Index: 913, Staleness: 7 * time.Millisecond}, nil
 }
@@ -207,13 +207,13 @@ func (n *fakeNode) IsLeader(election string) (lease.Token, time.Duration, bool) 
 }
 
 func (n *fakeNode) ActiveClients() []locks.ActiveClient { return n.clients }
-func (n *fakeNode) Losses() []locks.Loss                { return n.losses }
+func (n *fakeNode) Losses() []locks.LostGrant           { return n.losses }
 
 func (n *fakeNode) ShutdownCh() <-chan struct{} { return n.shutdown }
 
 func (n *fakeNode) Status() raftnode.Status { return n.status }
 
-func (n *fakeNode) Index() uint64 { return n.status.AppliedIndex }
+func (n *fakeNode) AppliedIndex() uint64 { return n.status.AppliedIndex }
 
 func (n *fakeNode) Draining() bool { return n.status.Draining }
 
@@ -226,9 +226,9 @@ func (n *fakeNode) RemoveMember(ctx context.Context, id string) error {
 	return raftnode.ErrNoSuchMember
 }
 
-func (n *fakeNode) Level() lease.Level { return n.status.Level }
+func (n *fakeNode) FeatureLevel() lease.FeatureLevel { return n.status.FeatureLevel }
 
-func (n *fakeNode) Confirm(ctx context.Context) error {
+func (n *fakeNode) VerifyQuorum(ctx context.Context) error {
 	if n.confirm != nil {
 		return n.confirm(ctx)
 	}
@@ -237,13 +237,13 @@ func (n *fakeNode) Confirm(ctx context.Context) error {
 
 // grantedResult returns the result of a successful command.
 func grantedResult(c lease.Command) locks.TimedResult {
-	r := lease.Result{Index: 913, Lease: c.Lease, Owner: c.Owner, TTL: c.TTL, Limit: c.Limit, Value: c.Value,
+	r := lease.Result{Index: 913, Lease: c.Lease, Owner: c.Owner, TTL: c.TTL, HolderLimit: c.HolderLimit, ClaimValue: c.ClaimValue,
 		Metadata: c.Metadata}
 	switch c.Op {
 	case lease.OpAcquire:
-		r.Created, r.State, r.Token = true, lease.Holding, 1763846400000042
+		r.Created, r.State, r.Token = true, lease.ClaimHolding, 1763846400000042
 	case lease.OpRenew:
-		r.State, r.Token, r.Owner, r.TTL, r.Limit = lease.Holding, 1763846400000042, "web-0", 15*time.Second, 1
+		r.State, r.Token, r.Owner, r.TTL, r.HolderLimit = lease.ClaimHolding, 1763846400000042, "web-0", 15*time.Second, 1
 	case lease.OpCreateLease:
 		r.Created = true
 	case lease.OpRenewLease:
@@ -269,7 +269,7 @@ func serve(t testing.TB, c httpapi.Config) (addr string) {
 	return serveHandler(t, httpapi.New(c).Handler(), nil)
 }
 
-func serveHandler(t testing.TB, h http.Handler, limit *admission.ConnLimit) string {
+func serveHandler(t testing.TB, h http.Handler, limit *admission.ConnLimiter) string {
 	t.Helper()
 	l, err := httpapi.Listen(context.Background(), "tcp", "127.0.0.1:0")
 	if err != nil {

@@ -24,13 +24,13 @@ func listedEndpoints(t *testing.T, handler http.Handler) []api.Endpoint {
 	return index.Endpoints
 }
 
-// An endpoint or parameter without an entry in requiredLevel could be used before all nodes understand it. Until a
+// An endpoint or parameter without an entry in requiredFeatureLevel could be used before all nodes understand it. Until a
 // level is released, -update may rewrite its golden file.
 func TestFeatureLevel_EndpointsAndParameters_MatchGolden(t *testing.T) {
 	node := newFakeNode()
 	handler := httpapi.New(httpapi.Config{Node: node}).Handler()
-	for level := lease.Level(1); level <= lease.NewestLevel(); level++ {
-		node.status.Level = level
+	for level := lease.FeatureLevel(1); level <= lease.NewestLevel(); level++ {
+		node.status.FeatureLevel = level
 		var calls []string
 		for _, c := range listedEndpoints(t, handler) {
 			slices.Sort(c.Params)
@@ -38,9 +38,9 @@ func TestFeatureLevel_EndpointsAndParameters_MatchGolden(t *testing.T) {
 		}
 		slices.Sort(calls)
 		file := fmt.Sprintf("calls-%d.txt", level)
-		if !slices.Equal(golden.Lines(t, file, calls), calls) {
+		if !slices.Equal(golden.CheckLines(t, file, calls), calls) {
 			t.Errorf("%s differs: if %s is released, new calls and parameters need a later level in since: see docs/internals/design.md",
-				file, level.Release())
+				file, level.FirstRelease())
 		}
 	}
 }
@@ -76,7 +76,7 @@ func TestFeatureLevel_NewerParameterOrEndpoint_IsRejected(t *testing.T) {
 			t.Errorf("%d, and the index lists %+v", want, calls)
 		}
 	}
-	node.status.Level = 1
+	node.status.FeatureLevel = 1
 	later(400)
 	pipe.send(line)
 	pipe.wantResponse(1, 400, "code", "invalid_request", "param", "round")
@@ -86,7 +86,7 @@ func TestFeatureLevel_NewerParameterOrEndpoint_IsRejected(t *testing.T) {
 	if resp := doRequest(t, handler, formRequest("POST", "/v1/locks/a", "")); resp.StatusCode != 201 {
 		t.Errorf("without the parameter: %d", resp.StatusCode)
 	}
-	node.status.Level = 2
+	node.status.FeatureLevel = 2
 	later(200)
 	pipe.send(line)
 	pipe.wantResponse(1, 201)

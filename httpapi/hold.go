@@ -16,12 +16,18 @@ import (
 	"github.com/sidelock/sidelock/raftnode/locks"
 )
 
-// hold serves a hold stream for as long as the client keeps the connection open. Only a close by the client releases
-// the claim. A client that has closed only its sending side may still be reading, so the stream sends a "lost" event
-// first.
-func (k *resourceKind) hold(req *request) *problem {
-	c := k.acquireCommand(req)
-	wait := req.holdWait()
+// HoldKeepAliveInterval is the maximum time between two frames of a hold stream. If a third of the lease's TTL is
+// shorter, that is used instead.
+const HoldKeepAliveInterval = 5 * time.Second
+
+// serveHold acquires a lock or campaigns in an election, and then streams the status of that claim for as long as the
+// client keeps the connection open. The claim is released only if the client itself closes the connection.
+//
+// A client may close only its sending side and keep reading. The handler therefore sends a "lost" event before it
+// releases the claim.
+func (k *resourceKind) serveHold(req *request) *problem {
+	c := k.newAcquireCommand(req)
+	wait := req.holdWaitTimeout()
 	req.params.wait = 0 // the timeouts below do not include the wait in the queue
 	slot, ok := k.acquireStreamSlot(req)
 	if !ok {
@@ -29,7 +35,7 @@ func (k *resourceKind) hold(req *request) *problem {
 	}
 	defer slot.Release()
 	arrived := req.api.clock.Boot()
-	ctx, cancel := req.context()
+	ctx, cancel := req.newTimeoutContext()
 	defer cancel()
 	if p := req.authorizeCommand(&c); p != nil {
 		return p
@@ -40,36 +46,37 @@ func (k *resourceKind) hold(req *request) *problem {
 		return p
 	}
 	h := holdStream{clientHold: hold, kind: k, lease: out.Lease, arrivedAt: arrived, keepAliveInterval: min(out.TTL/3, HoldKeepAliveInterval)}
-	reason := holdDetached // after a panic, the client may still rely on the hold
-	defer func() { h.finish(reason) }()
+	reason := closeNotByClient // after a panic, the client may still rely on the hold
+	defer func() { h.closeAndAudit(reason) }()
 	if h.isClientGone() {
 		reason = req.connCloseReason()
-		return &problem{code: clientGone}
+		return &problem{code: codeClientGone}
 	}
-	h.connected, h.stream = true, req.openStream(out.Index)
-	if reason = h.run(); h.closeOptions(reason).Release {
-		_ = h.send(&api.HoldEvent{Event: "lost", Reason: lease.Disconnected.String()})
+	h.connectedAfterClaim, h.stream = true, req.openStream(out.Index)
+	if reason = h.streamUntilClosed(); h.closeOptions(reason).Release {
+		_ = h.sendFrame(&api.HoldEvent{Event: "lost", Reason: lease.ReasonDisconnected.String()})
 	}
 	return nil
 }
 
-// acquireStreamSlot acquires a slot for a hold stream. A client that has lost its stream must resume before its lease
-// expires, so it may use the reserved slots.
+// acquireStreamSlot acquires a slot in the stream limiter for a hold. If the ordinary slots are taken, a client that
+// already holds the resource may use a reserved slot. Such a client is reconnecting, and would lose its lock if it
+// could not resume before its lease expires.
 func (k *resourceKind) acquireStreamSlot(req *request) (admission.Ticket, bool) {
-	slot, ok := req.api.limits.Streams.Acquire(req.caller)
-	if ok || !req.params.given.has(pLease) || !k.isHeld(req) {
+	slot, ok := req.api.limits.StreamLimiter.Acquire(req.caller)
+	if ok || !req.params.given.has(paramLease) || !k.leaseHoldsResource(req) {
 		return slot, ok
 	}
-	return req.api.limits.Streams.AcquireReserved(req.caller)
+	return req.api.limits.StreamLimiter.AcquireReserved(req.caller)
 }
 
-// isHeld reports whether the request's lease currently holds the resource.
-func (k *resourceKind) isHeld(req *request) bool {
-	ctx, cancel := req.context()
+// leaseHoldsResource reports whether the request's lease currently holds the resource.
+func (k *resourceKind) leaseHoldsResource(req *request) bool {
+	ctx, cancel := req.newTimeoutContext()
 	defer cancel()
-	a, _, err := req.api.node.Query(ctx, lease.Query{Kind: lease.QueryLease, Lease: req.params.lease}, locks.Linearizable)
+	a, _, err := req.api.node.Query(ctx, lease.Query{Type: lease.QueryLease, Lease: req.params.lease}, locks.Linearizable)
 	return err == nil && a.Lease != nil && slices.ContainsFunc(a.Lease.Claims, func(p lease.Claim) bool {
-		return p.Space == k.space && p.Name == req.name && p.State == lease.Holding
+		return p.Kind == k.space && p.Name == req.resourceName && p.State == lease.ClaimHolding
 	})
 }
 
@@ -81,10 +88,10 @@ type holdStream struct {
 	lease             lease.ID
 	keepAliveInterval time.Duration // maximum time between two frames
 
-	arrivedAt time.Duration // when the request arrived, by the boot clock
-	elapsed   time.Duration // time from arrivedAt until the current state was read
+	arrivedAt    time.Duration // when the request arrived, by the boot clock
+	sinceArrival time.Duration // time from arrivedAt until the current state was read
 
-	lastFrame        time.Time
+	lastFrameAt      time.Time
 	reportedDeadline time.Time // when the most recently sent validity runs out
 }
 
@@ -92,13 +99,17 @@ func (h *holdStream) isClientGone() bool {
 	return h.req.httpReq.Context().Err() != nil || isConnClosed(h.req.httpReq.Context())
 }
 
-// mayRetry reports whether the client of a blocking request might retry with the same lease after its connection is
-// closed, since a load balancer may have closed it. In that case the claim stays in the queue until the lease
-// expires, as it would after a crash of this sidecar.
-func (req *request) mayRetry() bool { return req.params.given.has(pLease) && !isLocal(req.httpReq) }
+// clientMayRetry reports whether the client of a blocking request might retry with the same lease after its connection
+// is closed. That is the case for a remote client that chose its own lease ID, because a load balancer may have closed
+// the connection.
+//
+// The claim of such a client stays in the queue until its lease expires, as it would after a crash of this sidecar.
+func (req *request) clientMayRetry() bool {
+	return req.params.given.has(paramLease) && !isLocalClient(req.httpReq)
+}
 
-// isForwarded reports whether the request's headers show that it came through an HTTP proxy.
-func isForwarded(r *http.Request) bool {
+// isViaHTTPProxy reports whether the request's headers show that it came through an HTTP proxy.
+func isViaHTTPProxy(r *http.Request) bool {
 	for _, name := range [...]string{"Via", "Forwarded", "X-Forwarded-For"} {
 		if len(r.Header[name]) > 0 {
 			return true
@@ -107,10 +118,12 @@ func isForwarded(r *http.Request) bool {
 	return false
 }
 
-// isLocal reports whether the client is on this host, in which case an earlier close is visible immediately. A remote
-// client's close may still be in transit, so an open connection proves nothing, and neither does a reset.
-func isLocal(r *http.Request) bool {
-	if isForwarded(r) {
+// isLocalClient reports whether the client is on this host and connected directly.
+//
+// Only for such a client is the state of the connection reliable. A remote client's close may still be in transit
+// while the connection looks open, and a reset may come from a firewall instead of the client.
+func isLocalClient(r *http.Request) bool {
+	if isViaHTTPProxy(r) {
 		return false
 	}
 	if addr, ok := r.Context().Value(http.LocalAddrContextKey).(net.Addr); ok && addr.Network() == "unix" {
@@ -120,70 +133,70 @@ func isLocal(r *http.Request) bool {
 	return err == nil && addr.Addr().Unmap().IsLoopback()
 }
 
-// run sends frames until the hold is lost or the connection is closed, and returns the reason.
-func (h *holdStream) run() holdCloseReason {
+// streamUntilClosed sends frames until the hold is lost or the connection is closed, and returns the reason.
+func (h *holdStream) streamUntilClosed() holdCloseReason {
 	timer := time.NewTimer(0)
 	defer timer.Stop()
 	for {
 		// Read the clock before the state, so that a pause in between cannot extend the reported validity.
-		h.elapsed = h.req.api.clock.Boot() - h.arrivedAt
+		h.sinceArrival = h.req.api.clock.Boot() - h.arrivedAt
 		state := h.State()
-		if state.Closing {
-			return holdDetached
+		if state.SidecarClosing {
+			return closeNotByClient
 		}
-		if state.ClaimState == lease.Holding && !h.notified && h.isClientGone() {
+		if state.ClaimState == lease.ClaimHolding && !h.grantReported && h.isClientGone() {
 			return h.req.connCloseReason() // the client was never notified of the grant
 		}
 		if event := h.nextFrame(&state); event != nil {
-			h.lastFrame = time.Now()
-			h.reportedDeadline = h.lastFrame.Add(state.ValidFor)
-			if h.send(event) != nil {
+			h.lastFrameAt = time.Now()
+			h.reportedDeadline = h.lastFrameAt.Add(state.ValidFor)
+			if h.sendFrame(event) != nil {
 				return h.req.connCloseReason()
 			}
 		}
-		if state.Lost != "" {
-			return holdDetached
+		if state.LostReason != "" {
+			return closeNotByClient
 		}
-		timer.Reset(h.untilNextFrame(&state))
+		timer.Reset(h.timeUntilNextFrame(&state))
 		select {
 		case <-h.Changed():
 		case <-timer.C:
 		case <-h.req.key.Context.Done():
-			return holdDetached // as in a drain, the lock lasts until its TTL expires and can be resumed with another key
+			return closeNotByClient // as in a drain, the lock lasts until its TTL expires and can be resumed with another key
 		case <-h.req.httpReq.Context().Done():
 			return h.req.connCloseReason()
 		}
 	}
 }
 
-func (h *holdStream) send(event *api.HoldEvent) error {
+func (h *holdStream) sendFrame(event *api.HoldEvent) error {
 	h.stream.encodeFrame(event.Event, "", event)
-	return h.stream.send()
+	return h.stream.flushFrames()
 }
 
-// nextFrame returns the next frame, or nil if none is due.
+// nextFrame returns the next frame to send, or nil if none is due. A frame is due when the hold's state has changed,
+// when the lease has been renewed, or when keepAliveInterval has passed since the last frame.
 //
-// In addition to transitions, it repeats the state at least every keepAliveInterval and reports a successful renewal
-// immediately. Otherwise a client with a short TTL would soon have to stop, because it would know only the previous
-// deadline.
+// Renewals are reported immediately because the client stops working at the last deadline that it knows. With a short
+// TTL, that deadline could pass before the next periodic frame.
 func (h *holdStream) nextFrame(state *locks.HoldState) *api.HoldEvent {
-	switch h.advance(state) {
+	switch h.takeNextTransition(state) {
 	case holdLost:
-		return &api.HoldEvent{Event: "lost", Reason: string(state.Lost), Message: state.Message}
+		return &api.HoldEvent{Event: "lost", Reason: string(state.LostReason), Message: state.Message}
 	case holdGranted:
 		return h.withValidity(state, &api.HoldEvent{
-			Event: h.kind.holding, Lease: string(h.lease), Token: uint64(state.Token), TTL: millis(state.TTL),
+			Event: h.kind.holdingStateName, Lease: string(h.lease), Token: uint64(state.Token), TTL: millis(state.TTL),
 		})
 	case holdUnchanged:
-		renewed := h.notified && state.ValidFor > time.Until(h.reportedDeadline)+h.keepAliveInterval/2
-		if !renewed && time.Since(h.lastFrame) < h.keepAliveInterval {
+		renewed := h.grantReported && state.ValidFor > time.Until(h.reportedDeadline)+h.keepAliveInterval/2
+		if !renewed && time.Since(h.lastFrameAt) < h.keepAliveInterval {
 			return nil
 		}
 	}
 	switch {
-	case state.ClaimState == lease.Waiting:
-		return &api.HoldEvent{Event: h.kind.waiting, Position: state.Position, Lease: string(h.lease)}
-	case h.inJeopardy:
+	case state.ClaimState == lease.ClaimWaiting:
+		return &api.HoldEvent{Event: h.kind.waitingStateName, Position: state.QueuePosition, Lease: string(h.lease)}
+	case h.jeopardyReported:
 		return h.withValidity(state, &api.HoldEvent{Event: "jeopardy", Reason: string(jeopardyReason(state.RenewErr))})
 	}
 	return h.withValidity(state, &api.HoldEvent{Event: "keepalive"})
@@ -193,31 +206,33 @@ func (h *holdStream) nextFrame(state *locks.HoldState) *api.HoldEvent {
 // that renewal has had no response yet.
 func jeopardyReason(last lease.Code) lease.Code { return cmp.Or(last, raftnode.NoQuorum) }
 
-// withValidity sets the hold's validity and at_ms, the offset from the request's arrival at which the validity
-// starts. The client adds both to the time at which it sent the request, so a frame that is delayed or read late
-// cannot extend the validity.
+// withValidity sets the two fields from which the client computes its deadline. at_ms is the time from the arrival of
+// the request until the state was read. valid_for_ms is how long the lease was valid from then on.
+//
+// The client adds both to the time at which it sent the request. The deadline thus does not depend on when the frame
+// arrives, so a delayed frame cannot extend it.
 func (h *holdStream) withValidity(state *locks.HoldState, l *api.HoldEvent) *api.HoldEvent {
-	l.At, l.ValidFor = new(millis(h.elapsed)), new(millis(state.ValidFor))
+	l.At, l.ValidFor = new(millis(h.sinceArrival)), new(millis(state.ValidFor))
 	return l
 }
 
-// untilNextFrame returns the time until the next frame is due if nothing changes.
-func (h *holdStream) untilNextFrame(state *locks.HoldState) time.Duration {
-	d := h.keepAliveInterval - time.Since(h.lastFrame)
-	if state.ClaimState == lease.Holding {
-		d = min(d, untilNextTransition(state))
+// timeUntilNextFrame returns the time until the next frame is due if nothing changes.
+func (h *holdStream) timeUntilNextFrame(state *locks.HoldState) time.Duration {
+	d := h.keepAliveInterval - time.Since(h.lastFrameAt)
+	if state.ClaimState == lease.ClaimHolding {
+		d = min(d, timeUntilNextTransition(state))
 	}
 	return max(d, 0)
 }
 
 // listClients lists the clients that hold or wait for a resource through this sidecar. It does not contact the
-// cluster, so it also works during an outage, when it is needed most. Clients in jeopardy come first, and those
-// beyond the page size are only counted.
+// cluster, so it also works during an outage. Clients whose lease is in jeopardy are listed first. Clients beyond the
+// page size are counted but not listed.
 //
-// The response also lists recent losses, because only this sidecar knows about a hold that was lost while the cluster
-// was unavailable.
+// The response also lists recently lost grants. If a hold was lost while the cluster was unavailable, only this
+// sidecar knows about it.
 func listClients(req *request) *problem {
-	if _, p := req.visibleRanges(req.params.prefix); p != nil {
+	if _, p := req.visibleNameRanges(req.params.prefix); p != nil {
 		return p
 	}
 	var inJeopardy, healthy []locks.ActiveClient
@@ -235,30 +250,30 @@ func listClients(req *request) *problem {
 	list := &api.ClientList{Clients: mapSlice(clients[:n], toConnectedClient), Total: len(clients), InJeopardy: len(inJeopardy)}
 	for _, l := range req.api.node.Losses() {
 		if strings.HasPrefix(l.Name, req.params.prefix) && req.key.AllowsName(l.Name) {
-			list.Lost = append(list.Lost, toLoss(&l))
+			list.Lost = append(list.Lost, toLostGrant(&l))
 		}
 	}
-	return req.reply(list)
+	return req.sendOK(list)
 }
 
 func toConnectedClient(k *locks.ActiveClient) api.ConnectedClient {
-	kind := kindOf(k.Kind)
+	kind := resourceKindOf(k.Space)
 	out := api.ConnectedClient{
-		Kind: kind.name, Name: k.Name, Owner: k.Owner, State: kind.waiting, Stream: !k.IsRequest, Position: k.Position,
-		Token: orNull(uint64(k.Token)), TTL: millis(k.TTL), Jeopardy: k.InJeopardy(), Reason: orNull(string(k.RenewErr)),
+		Kind: kind.name, Name: k.Name, Owner: k.Owner, State: kind.waitingStateName, Stream: !k.IsWaitingRequest, Position: k.QueuePosition,
+		Token: nilIfZero(uint64(k.Token)), TTL: millis(k.TTL), Jeopardy: k.InJeopardy(), Reason: nilIfZero(string(k.RenewErr)),
 	}
 	if k.InJeopardy() {
 		out.Reason = new(string(jeopardyReason(k.RenewErr)))
 	}
-	if k.ClaimState == lease.Holding {
-		out.State, out.ValidFor = kind.holding, new(millis(k.ValidFor))
+	if k.ClaimState == lease.ClaimHolding {
+		out.State, out.ValidFor = kind.holdingStateName, new(millis(k.ValidFor))
 	}
 	return out
 }
 
-func toLoss(l *locks.Loss) api.LostGrant {
+func toLostGrant(l *locks.LostGrant) api.LostGrant {
 	return api.LostGrant{
-		Kind: kindOf(l.Kind).name, Name: l.Name, Owner: l.Owner, Token: uint64(l.Token), Reason: string(l.Reason),
-		Message: orNull(l.Message), RenewError: orNull(string(l.RenewErr)), LostAgo: millis(l.Ago),
+		Kind: resourceKindOf(l.Space).name, Name: l.Name, Owner: l.Owner, Token: uint64(l.Token), Reason: string(l.Reason),
+		Message: nilIfZero(l.Message), RenewError: nilIfZero(string(l.RenewErr)), LostAgo: millis(l.SinceLoss),
 	}
 }

@@ -8,20 +8,21 @@ import (
 	"github.com/sidelock/sidelock/raftnode/locks"
 )
 
-// clientHold tracks what a client knows about its hold. It decides which transition to report next and what closing
-// the hold means for the lock. Hold streams and pipelines only encode the transitions.
+// clientHold wraps a hold and tracks what its client has been notified of. It decides which state change to report
+// next, and whether closing the hold releases the lock. Hold streams and pipelines share this logic, and differ only
+// in how they encode the changes.
 //
 // Only the goroutine that writes to the client may use it.
 type clientHold struct {
 	locks.Hold
-	req   *request
-	audit *slog.Logger // nil if auditing is disabled
+	req      *request
+	auditLog *slog.Logger // nil if auditing is disabled
 
-	connected  bool // the client was still connected after its claim was created
-	notified   bool // the client was notified of the grant
-	position   int  // last reported queue position; 0 if it never waited
-	inJeopardy bool
-	token      lease.Token // grant recorded in the audit log; 0 if there is none
+	connectedAfterClaim   bool // the client was still connected after its claim was created
+	grantReported         bool // the client was notified of the grant
+	reportedQueuePosition int  // last reported queue position; 0 if it never waited
+	jeopardyReported      bool
+	auditedToken          lease.Token // token of the grant that was written to the audit log, or 0
 }
 
 // holdTransition is a change in a hold's state that has not yet been reported to the client.
@@ -32,7 +33,7 @@ const (
 	holdQueued                   // entered the queue, or moved within it
 	holdGranted
 	holdInJeopardy
-	holdRecovered // renewed after being in jeopardy
+	holdJeopardyCleared // renewed after being in jeopardy
 	holdLost
 )
 
@@ -40,19 +41,23 @@ const (
 type holdCloseReason int
 
 const (
-	holdDetached     holdCloseReason = iota // the sidecar or an HTTP proxy closed the connection, or the hold was lost
-	holdDisconnected                        // the client closed the connection
-	holdCanceled                            // the client canceled the hold, or replaced it with another request
+	// closeNotByClient means that the client did not ask for the close: the sidecar or an HTTP proxy closed the
+	// connection, or the hold was lost. The claim is not released.
+	closeNotByClient holdCloseReason = iota
+	// closeByClientDisconnect means that the client closed the connection.
+	closeByClientDisconnect
+	// closeByClientCancel means that the client canceled the hold, or replaced it with another request.
+	closeByClientCancel
 )
 
 // newClientHold converts the result of a hold request into either a clientHold or a problem.
 func (req *request) newClientHold(h locks.Hold, out *locks.TimedResult, err error) (*clientHold, *problem) {
 	if p := req.resultToProblem(out, err); p != nil {
-		req.audit.record(out, err)
+		req.pendingAudit.logResult(out, err)
 		return nil, p
 	}
-	c := &clientHold{Hold: h, req: req, audit: req.audit.holdLogger(out)}
-	if c.audit != nil {
+	c := &clientHold{Hold: h, req: req, auditLog: req.pendingAudit.loggerForHold(out)}
+	if c.auditLog != nil {
 		c.State() // audits the grant even if the client disconnects before it is notified
 	}
 	return c, nil
@@ -62,76 +67,82 @@ func (req *request) newClientHold(h locks.Hold, out *locks.TimedResult, err erro
 func (h *clientHold) State() locks.HoldState {
 	state := h.Hold.State()
 	switch {
-	case h.audit == nil:
-	case state.ClaimState != lease.Holding:
-		h.token = 0
-	case h.token == 0:
-		h.token = state.Token
-		h.audit.Info("granted", "token", uint64(h.token))
+	case h.auditLog == nil:
+	case state.ClaimState != lease.ClaimHolding:
+		h.auditedToken = 0
+	case h.auditedToken == 0:
+		h.auditedToken = state.Token
+		h.auditLog.Info("granted", "token", uint64(h.auditedToken))
 	}
 	return state
 }
 
-// advance returns the next transition toward state, and from then on treats the client as notified of it.
+// takeNextTransition compares state with what the client has been notified of, and returns the next change to report.
+// It records that change as reported, so the caller must send it.
 //
-// A renewal is due after a third of the TTL. If half of the TTL passes without one, the hold is in jeopardy.
-func (h *clientHold) advance(state *locks.HoldState) holdTransition {
+// A lease is normally renewed after a third of its TTL. If half of the TTL passes without a renewal, the hold is in
+// jeopardy.
+func (h *clientHold) takeNextTransition(state *locks.HoldState) holdTransition {
 	switch {
-	case state.Lost != "":
+	case state.LostReason != "":
 		return holdLost
-	case state.ClaimState == lease.Waiting && state.Position == h.position:
+	case state.ClaimState == lease.ClaimWaiting && state.QueuePosition == h.reportedQueuePosition:
 		return holdUnchanged
-	case state.ClaimState == lease.Waiting:
-		h.connected, h.position = true, state.Position
+	case state.ClaimState == lease.ClaimWaiting:
+		h.connectedAfterClaim, h.reportedQueuePosition = true, state.QueuePosition
 		return holdQueued
-	case !h.notified:
-		h.connected, h.notified = true, true
+	case !h.grantReported:
+		h.connectedAfterClaim, h.grantReported = true, true
 		return holdGranted
-	case state.InJeopardy() == h.inJeopardy:
+	case state.InJeopardy() == h.jeopardyReported:
 		return holdUnchanged
 	}
-	if h.inJeopardy = !h.inJeopardy; !h.inJeopardy {
-		return holdRecovered
+	if h.jeopardyReported = !h.jeopardyReported; !h.jeopardyReported {
+		return holdJeopardyCleared
 	}
-	h.req.api.recorder.Jeopardy()
+	h.req.api.recorder.RecordJeopardy()
 	return holdInJeopardy
 }
 
-// untilNextTransition returns how long a granted hold can go without a renewal before it is in jeopardy, or lost.
-func untilNextTransition(state *locks.HoldState) time.Duration {
+// timeUntilNextTransition returns the time until a granted hold changes state if it is not renewed. A healthy hold
+// then enters jeopardy, and a hold that is already in jeopardy is lost.
+func timeUntilNextTransition(state *locks.HoldState) time.Duration {
 	if state.InJeopardy() {
 		return state.ValidFor
 	}
 	return state.ValidFor - state.TTL/2 + time.Millisecond
 }
 
-// closeOptions decides what happens to the claim when the hold is closed.
+// closeOptions decides whether closing the hold releases its claim.
 //
-// Only the client can release the claim. If anything else closed the connection, the client may still be working. A
-// remote client that chose its own lease ID and is still waiting may be reconnecting through a load balancer, so its
-// claim stays in the queue.
+// The claim is released only if the client canceled the hold or closed the connection. If anything else closed the
+// connection, the client may still be working under the lock.
+//
+// There is one exception. If a remote client that chose its own lease ID disconnects while it is still waiting, its
+// claim stays in the queue. A load balancer may have closed the connection, and the client may be about to reconnect.
 func (h *clientHold) closeOptions(reason holdCloseReason) locks.CloseOptions {
 	return locks.CloseOptions{
-		Release:           reason == holdCanceled || reason == holdDisconnected && (h.notified || !h.req.mayRetry()),
-		GrantDelivered:    h.notified,
-		SupersedesEarlier: (h.connected || reason == holdCanceled) && isLocal(h.req.httpReq),
+		Release:           reason == closeByClientCancel || reason == closeByClientDisconnect && (h.grantReported || !h.req.clientMayRetry()),
+		GrantDelivered:    h.grantReported,
+		SupersedesEarlier: (h.connectedAfterClaim || reason == closeByClientCancel) && isLocalClient(h.req.httpReq),
 	}
 }
 
-// finish closes the hold and records any release in the audit log. It may block on the cluster.
-func (h *clientHold) finish(reason holdCloseReason) {
+// closeAndAudit closes the hold and records any release in the audit log. It may block on the cluster.
+func (h *clientHold) closeAndAudit(reason holdCloseReason) {
 	opts := h.closeOptions(reason)
-	if opts.Release && h.token != 0 {
-		h.audit.Info("released", "token", uint64(h.token))
+	if opts.Release && h.auditedToken != 0 {
+		h.auditLog.Info("released", "token", uint64(h.auditedToken))
 	}
 	h.Close(opts)
 }
 
-// connCloseReason classifies why a request's connection was closed or its client stopped receiving data. A close by
-// an HTTP proxy does not count as a close by the client, which may still be relying on the last frame.
+// connCloseReason determines whether the client itself closed the request's connection. It is called after the
+// connection was closed or a write failed. A close by an HTTP proxy does not count, because the client behind it may
+// still be relying on its lock.
 func (req *request) connCloseReason() holdCloseReason {
-	if !isForwarded(req.httpReq) && closedByClient(req.httpReq.Context(), isLocal(req.httpReq)) {
-		return holdDisconnected
+	if !isViaHTTPProxy(req.httpReq) && closedByClient(req.httpReq.Context(), isLocalClient(req.httpReq)) {
+		return closeByClientDisconnect
 	}
-	return holdDetached
+	return closeNotByClient
 }

@@ -46,7 +46,7 @@ func (h *fakeHold) State() locks.HoldState {
 
 func (h *fakeHold) Close(e locks.CloseOptions) {
 	who := map[bool]string{true: "client", false: "sidecar"}[e.Release]
-	h.ended <- fmt.Sprintf("by %s, told %v, latest %v", who, e.GrantDelivered, e.SupersedesEarlier)
+	h.ended <- fmt.Sprintf("by %s, delivered %v, supersedes %v", who, e.GrantDelivered, e.SupersedesEarlier)
 }
 
 func (h *fakeHold) CancelWait() { h.ended <- "no longer waiting" }
@@ -67,7 +67,7 @@ func (h *fakeHold) update(change func(*locks.HoldState)) {
 func (h *fakeHold) keepChanging(stop <-chan struct{}) {
 	for {
 		h.mu.Lock()
-		h.now.Position++
+		h.now.QueuePosition++
 		h.mu.Unlock()
 		select {
 		case h.changed <- struct{}{}:
@@ -89,8 +89,8 @@ func nodeWithHold(h *fakeHold) *fakeNode {
 }
 
 var (
-	waiting = locks.HoldState{ClaimState: lease.Waiting, Position: 2, TTL: 15 * time.Second}
-	holding = locks.HoldState{ClaimState: lease.Holding, Token: 17, TTL: 15 * time.Second,
+	waiting = locks.HoldState{ClaimState: lease.ClaimWaiting, QueuePosition: 2, TTL: 15 * time.Second}
+	holding = locks.HoldState{ClaimState: lease.ClaimHolding, Token: 17, TTL: 15 * time.Second,
 		ValidFor: 14960 * time.Millisecond}
 )
 
@@ -170,7 +170,7 @@ func TestHoldStream_ReportsStateTransitions(t *testing.T) {
 			t.Errorf("%d %v", s.resp.StatusCode, s.resp.Header)
 		}
 		s.want(`{"event":"` + c.waits + `","position":2,"lease":"` + clientLeaseID + `"}`)
-		h.update(func(s *locks.HoldState) { s.Position = 1 })
+		h.update(func(s *locks.HoldState) { s.QueuePosition = 1 })
 		s.want(`{"event":"` + c.waits + `","position":1,"lease":"` + clientLeaseID + `"}`)
 		clock.advance(9 * time.Second)
 		h.update(func(s *locks.HoldState) { *s = holding })
@@ -184,12 +184,12 @@ func TestHoldStream_ReportsStateTransitions(t *testing.T) {
 		s.want(`{"event":"keepalive","at_ms":16461,"valid_for_ms":14000}`)
 		h.update(func(s *locks.HoldState) { s.ValidFor, s.RenewErr = 6*time.Second, raftnode.NoLeader })
 		s.want(`{"event":"jeopardy","at_ms":16461,"valid_for_ms":6000,"reason":"no_leader"}`)
-		h.update(func(s *locks.HoldState) { *s = locks.HoldState{Lost: "force_released", Message: "stuck \"job\""} })
+		h.update(func(s *locks.HoldState) { *s = locks.HoldState{LostReason: "force_released", Message: "stuck \"job\""} })
 		s.want(`{"event":"lost","reason":"force_released","message":"stuck \"job\""}`)
 		if rest, err := io.ReadAll(s.in); err != nil || len(rest) > 0 {
 			t.Errorf("after the loss: %q %v", rest, err)
 		}
-		if got := receive(t, h.ended); got != "by sidecar, told true, latest true" {
+		if got := receive(t, h.ended); got != "by sidecar, delivered true, supersedes true" {
 			t.Errorf("unexpected hold termination: %s", got)
 		}
 		for i := range 2 { // once each time the hold enters jeopardy, not once per frame
@@ -243,7 +243,7 @@ func TestHoldStream_Renewal_ReportedImmediately(t *testing.T) {
 // The test uses a short TTL, so the interval is a third of it. The default of five seconds would take too long.
 func TestHoldStream_Idle_SendsKeepAlives(t *testing.T) {
 	t.Parallel()
-	h := newFakeHold(locks.HoldState{ClaimState: lease.Holding, Token: 17, TTL: time.Second,
+	h := newFakeHold(locks.HoldState{ClaimState: lease.ClaimHolding, Token: 17, TTL: time.Second,
 		ValidFor: 990 * time.Millisecond})
 	n := nodeWithHold(h)
 	n.hold = func(context.Context, lease.Command, time.Duration) (locks.Hold, locks.TimedResult, error) {
@@ -279,21 +279,21 @@ func TestHoldStream_Closed_ReleaseDependsOnCause(t *testing.T) {
 		end   func(*streamClient, *fakeHold)
 		want  string
 	}{
-		{"the client closes", holding, func(s *streamClient, _ *fakeHold) { s.conn.Close() }, "by client, told true, latest true"},
-		{"the client is killed with bytes unread", holding, func(s *streamClient, _ *fakeHold) { _ = s.conn.(*net.TCPConn).SetLinger(0); s.conn.Close() }, "by client, told true, latest true"},
-		{"the client closes its half", holding, func(s *streamClient, _ *fakeHold) { _ = s.conn.(*net.TCPConn).CloseWrite() }, "by client, told true, latest true"},
-		{"the client leaves the queue", waiting, func(s *streamClient, _ *fakeHold) { s.conn.Close() }, "by client, told false, latest true"},
-		{"a proxy in between closes", holding, func(s *streamClient, _ *fakeHold) { s.conn.Close() }, "by sidecar, told true, latest false"},
-		{"the sidecar drains", holding, func(_ *streamClient, h *fakeHold) { h.update(func(s *locks.HoldState) { s.Closing = true }) }, "by sidecar, told true, latest true"},
+		{"the client closes", holding, func(s *streamClient, _ *fakeHold) { s.conn.Close() }, "by client, delivered true, supersedes true"},
+		{"the client is killed with bytes unread", holding, func(s *streamClient, _ *fakeHold) { _ = s.conn.(*net.TCPConn).SetLinger(0); s.conn.Close() }, "by client, delivered true, supersedes true"},
+		{"the client closes its half", holding, func(s *streamClient, _ *fakeHold) { _ = s.conn.(*net.TCPConn).CloseWrite() }, "by client, delivered true, supersedes true"},
+		{"the client leaves the queue", waiting, func(s *streamClient, _ *fakeHold) { s.conn.Close() }, "by client, delivered false, supersedes true"},
+		{"a proxy in between closes", holding, func(s *streamClient, _ *fakeHold) { s.conn.Close() }, "by sidecar, delivered true, supersedes false"},
+		{"the sidecar drains", holding, func(_ *streamClient, h *fakeHold) { h.update(func(s *locks.HoldState) { s.SidecarClosing = true }) }, "by sidecar, delivered true, supersedes true"},
 		{"it is lost", waiting, func(_ *streamClient, h *fakeHold) {
-			h.update(func(s *locks.HoldState) { *s = locks.HoldState{Lost: locks.WaitTimeout} })
-		}, "by sidecar, told false, latest true"},
+			h.update(func(s *locks.HoldState) { *s = locks.HoldState{LostReason: locks.WaitTimeout} })
+		}, "by sidecar, delivered false, supersedes true"},
 	} {
 		t.Run(c.what, func(t *testing.T) {
 			h := newFakeHold(c.begin)
 			var headers []string
 			if strings.Contains(c.what, "proxy") {
-				headers = []string{"Via: 1.1 somebody"}
+				headers = []string{"Via: 1.1 proxy"}
 			}
 			s := dialStream(t, serve(t, httpapi.Config{Node: nodeWithHold(h)}), rawPost("/v1/locks/a/hold", headers...))
 			s.line()
@@ -352,7 +352,7 @@ func TestHoldStream_EarlyDisconnect_WithdrawsOnlyOwnRequest(t *testing.T) {
 				t.Fatal(err)
 			}
 			close(goOn)
-			if got := receive(t, h.ended); got != "by client, told false, latest false" {
+			if got := receive(t, h.ended); got != "by client, delivered false, supersedes false" {
 				t.Errorf("unexpected hold termination: %s", got)
 			}
 		})
@@ -361,7 +361,7 @@ func TestHoldStream_EarlyDisconnect_WithdrawsOnlyOwnRequest(t *testing.T) {
 
 func TestHoldStream_ServerClosed_ReleasesNothing(t *testing.T) {
 	for what, watch := range map[string]func(net.Listener) net.Listener{
-		"watched": httpapi.TrackingListener, "not watched": func(l net.Listener) net.Listener { return l },
+		"watched": httpapi.NewCloseTrackingListener, "not watched": func(l net.Listener) net.Listener { return l },
 	} {
 		t.Run(what, func(t *testing.T) { closeServer(t, watch) })
 	}
@@ -379,7 +379,7 @@ func closeServer(t *testing.T, watch func(net.Listener) net.Listener) {
 	s := dialStream(t, l.Addr().String(), rawPost("/v1/locks/a/hold"))
 	s.line()
 	server.Close()
-	if got := receive(t, h.ended); got != "by sidecar, told true, latest true" {
+	if got := receive(t, h.ended); got != "by sidecar, delivered true, supersedes true" {
 		t.Errorf("unexpected hold termination: %s", got)
 	}
 }
@@ -405,7 +405,7 @@ func TestHoldStream_SlowReader_DisconnectedButKeepsLock(t *testing.T) {
 	stop := make(chan struct{})
 	defer close(stop)
 	go h.keepChanging(stop)
-	if got := receive(t, h.ended); got != "by sidecar, told false, latest true" {
+	if got := receive(t, h.ended); got != "by sidecar, delivered false, supersedes true" {
 		t.Errorf("unexpected hold termination: %s", got)
 	}
 	s.conn.Close()
@@ -423,8 +423,8 @@ func TestHoldStream_Rejected_ReturnsOrdinaryProblem(t *testing.T) {
 		t.Errorf("waits %v, and without limit by default", n.waited)
 	}
 	doRequest(t, h, formRequest("POST", "/v1/elections/a/hold", "wait=3s&value=v"))
-	if c := n.lastCommand(t); n.waited != 3*time.Second || c.Space != lease.Elections || c.Value != "v" || c.Limit != 1 ||
-		c.Attempt == 0 {
+	if c := n.lastCommand(t); n.waited != 3*time.Second || c.Kind != lease.KindElection || c.ClaimValue != "v" || c.HolderLimit != 1 ||
+		c.AcquireAttemptID == 0 {
 		t.Errorf("waits %v: %+v", n.waited, c)
 	}
 	n.hold = func(context.Context, lease.Command, time.Duration) (locks.Hold, locks.TimedResult, error) {
@@ -484,9 +484,9 @@ func TestStreams_Full_HolderResumes(t *testing.T) {
 	h.ended = make(chan string, httpapi.MaxStreams+1)
 	node := nodeWithHold(h)
 	node.query = func(_ context.Context, ask lease.Query, _ locks.Consistency) (lease.QueryResult, locks.ReadInfo, error) {
-		held := lease.Claim{Space: lease.Locks, Name: "a", State: lease.Holding}
+		held := lease.Claim{Kind: lease.KindLock, Name: "a", State: lease.ClaimHolding}
 		if ask.Lease != clientLeaseID {
-			held.State = lease.Waiting
+			held.State = lease.ClaimWaiting
 		}
 		return lease.QueryResult{Lease: &lease.Result{Claims: []lease.Claim{held}}}, locks.ReadInfo{}, nil
 	}
@@ -513,18 +513,18 @@ func TestStreams_OneCaller_CannotExhaustLimit(t *testing.T) {
 	h.ended = make(chan string, httpapi.MaxStreams+1)
 	api := httpapi.New(httpapi.Config{Node: nodeWithHold(h)}).Handler()
 	ctx, cancel := context.WithCancel(t.Context())
-	begun, refused := make(chan struct{}, httpapi.MaxStreams), make(chan int, httpapi.MaxStreams)
+	begun, rejected := make(chan struct{}, httpapi.MaxStreams), make(chan int, httpapi.MaxStreams)
 	var all sync.WaitGroup
 	for range httpapi.MaxStreams {
 		all.Go(func() {
 			w := &notifyingWriter{ResponseRecorder: httptest.NewRecorder(), first: begun}
 			api.ServeHTTP(w, formRequest("POST", "/v1/locks/a/hold", "").WithContext(ctx))
 			if w.Code == 429 {
-				refused <- w.Code
+				rejected <- w.Code
 			}
 		})
 	}
-	receive(t, refused)
+	receive(t, rejected)
 	answered := make(chan struct{}, 1)
 	other := &notifyingWriter{ResponseRecorder: httptest.NewRecorder(), first: answered}
 	all.Go(func() {
@@ -541,7 +541,7 @@ func TestStreams_OneCaller_CannotExhaustLimit(t *testing.T) {
 // Event streams and blocking queries must not prevent other clients from acquiring locks.
 func TestWatches_AtLimit_HoldsStillAdmitted(t *testing.T) {
 	const connections = 64
-	n, begun := nodeWithHold(newFakeHold(locks.HoldState{Lost: "force_released"})), make(chan struct{}, connections)
+	n, begun := nodeWithHold(newFakeHold(locks.HoldState{LostReason: "force_released"})), make(chan struct{}, connections)
 	n.subscribe = func(context.Context, *events.ID, events.Filter) (events.Subscription, error) {
 		begun <- struct{}{}
 		return fakeSubscription{make(chan events.Delivery)}, nil
@@ -549,9 +549,9 @@ func TestWatches_AtLimit_HoldsStillAdmitted(t *testing.T) {
 	n.query = func(ctx context.Context, q lease.Query, _ locks.Consistency) (lease.QueryResult, locks.ReadInfo, error) {
 		begun <- struct{}{}
 		<-ctx.Done()
-		return lease.QueryResult{Info: &lease.ResourceInfo{Name: q.Name}}, locks.ReadInfo{}, nil
+		return lease.QueryResult{Resource: &lease.ResourceInfo{Name: q.Name}}, locks.ReadInfo{}, nil
 	}
-	api := httpapi.New(httpapi.Config{Node: n, Connections: connections}).Handler()
+	api := httpapi.New(httpapi.Config{Node: n, ConnectionLimit: connections}).Handler()
 	ctx, stop := context.WithCancel(t.Context())
 	var all sync.WaitGroup
 	ask := func(ctx context.Context, from, method, target string) int {

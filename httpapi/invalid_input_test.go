@@ -8,14 +8,14 @@ import (
 )
 
 func TestInvalidInput_ReturnsExpectedErrors(t *testing.T) {
-	if n := len(apitest.Cases()); n < 150 {
+	if n := len(apitest.InvalidInputCases()); n < 150 {
 		t.Errorf("the table has only %d cases", n)
 	}
 	node := newFakeNode()
-	apitest.BadInput(t, serve(t, httpapi.Config{Node: node}), openAPIChecker(t))
+	apitest.RunInvalidInputCases(t, serve(t, httpapi.Config{Node: node}), openAPIChecker(t))
 	accepted := 0
-	for _, c := range apitest.Cases() {
-		if c.Status == 201 {
+	for _, c := range apitest.InvalidInputCases() {
+		if c.WantStatus == 201 {
 			accepted++
 		}
 	}

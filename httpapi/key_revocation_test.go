@@ -22,17 +22,17 @@ import (
 	"github.com/sidelock/sidelock/test/support/apitest"
 )
 
-// keysFileWithout returns apitest.KeysFile without the named key.
+// keysFileWithout returns apitest.AuthFile without the named key.
 func keysFileWithout(t *testing.T, name string) []byte {
 	t.Helper()
 	var lines []string
-	for line := range strings.Lines(apitest.KeysFile) {
+	for line := range strings.Lines(apitest.AuthFile) {
 		if !strings.Contains(line, "name: "+name+",") {
 			lines = append(lines, line)
 		}
 	}
 	file := strings.Join(lines, "")
-	if file == apitest.KeysFile {
+	if file == apitest.AuthFile {
 		t.Fatalf("there is no key %s", name)
 	}
 	return []byte(file)
@@ -50,17 +50,17 @@ func TestKeyRevoked_Streams_CloseWithoutRelease(t *testing.T) {
 	for what, after := range map[string]func(*testing.T) []byte{
 		"removed": func(t *testing.T) []byte { return keysFileWithout(t, "team") },
 		"given less": func(*testing.T) []byte {
-			return []byte(strings.Replace(apitest.KeysFile, "[read, write]", "[read]", 1))
+			return []byte(strings.Replace(apitest.AuthFile, "[read, write]", "[read]", 1))
 		},
 		"given one name": func(*testing.T) []byte {
-			return []byte(strings.Replace(apitest.KeysFile, "team-a, shared.config", "team-a.x", 1))
+			return []byte(strings.Replace(apitest.AuthFile, "team-a, shared.config", "team-a.x", 1))
 		},
 		"another's place": func(*testing.T) []byte {
-			return []byte(strings.Replace(apitest.KeysFile, apitest.TeamKey, apitest.TeamKey+"x", 1))
+			return []byte(strings.Replace(apitest.AuthFile, apitest.TeamKey, apitest.TeamKey+"x", 1))
 		},
 	} {
 		t.Run(what, func(t *testing.T) {
-			ring := newKeyring(t, apitest.KeysFile)
+			ring := newKeyring(t, apitest.AuthFile)
 			h := newFakeHold(holding)
 			node := nodeWithHold(h)
 			node.subscribe = func(context.Context, *events.ID, events.Filter) (events.Subscription, error) {
@@ -71,9 +71,9 @@ func TestKeyRevoked_Streams_CloseWithoutRelease(t *testing.T) {
 			others := dialStream(t, addr, rawGet("/v1/events", apitest.EveryKey))
 			s := dialStream(t, addr, rawPost("/v1/locks/team-a/hold", "Authorization: Bearer "+apitest.TeamKey))
 			s.line()
-			loadKeys(t, ring, []byte(apitest.KeysFile+"# nothing else\n"))
+			loadKeys(t, ring, []byte(apitest.AuthFile+"# nothing else\n"))
 			loadKeys(t, ring, after(t))
-			if got := receive(t, h.ended); got != "by sidecar, told true, latest true" {
+			if got := receive(t, h.ended); got != "by sidecar, delivered true, supersedes true" {
 				t.Errorf("unexpected hold termination: %s", got)
 			}
 			for _, ended := range []*streamClient{s, events} {
@@ -125,7 +125,7 @@ func TestKeyRevoked_BlockingRequests_AreCanceled(t *testing.T) {
 		{"a local long poll, which gets a response", "GET", "/v1/locks/team-a?index=5&wait=24h&consistency=local", true, 401, "unauthenticated"},
 	} {
 		t.Run(c.what, func(t *testing.T) {
-			ring := newKeyring(t, apitest.KeysFile)
+			ring := newKeyring(t, apitest.AuthFile)
 			waits, causes := make(chan struct{}), make(chan error, 1)
 			wait := func(ctx context.Context) error {
 				close(waits)
@@ -150,7 +150,7 @@ func TestKeyRevoked_BlockingRequests_AreCanceled(t *testing.T) {
 				if c.granted {
 					err = nil
 				}
-				return lease.QueryResult{Index: 9, Info: &lease.ResourceInfo{Name: "team-a"}}, locks.ReadInfo{Index: 9}, err
+				return lease.QueryResult{Index: 9, Resource: &lease.ResourceInfo{Name: "team-a"}}, locks.ReadInfo{Index: 9}, err
 			}
 			h := httpapi.New(httpapi.Config{Node: node, Keys: ring}).Handler()
 			w, done := httptest.NewRecorder(), make(chan struct{})
@@ -181,11 +181,11 @@ func TestKeyRevoked_BlockingRequests_AreCanceled(t *testing.T) {
 
 func TestKey_Expired_IsRejectedAndClosesStreams(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) { // fake time starts at 2000-01-01
-		file := strings.Replace(apitest.KeysFile, "{name: team,", "{name: team, expires: 2000-01-03,", 1)
+		file := strings.Replace(apitest.AuthFile, "{name: team,", "{name: team, expires: 2000-01-03,", 1)
 		ring := newKeyring(t, file)
 		var audit bytes.Buffer
 		h := httpapi.New(httpapi.Config{Node: newFakeNode(), Keys: ring,
-			Audit: slog.New(slog.NewTextHandler(&audit, nil))}).Handler()
+			AuditLogger: slog.New(slog.NewTextHandler(&audit, nil))}).Handler()
 		life := ring.Find(apitest.TeamKey).Context
 		request := func() *http.Response {
 			return doRequest(t, h, withKey(formRequest("GET", "/v1/locks/team-a", ""), apitest.TeamKey))
@@ -220,7 +220,7 @@ func TestKeyReload_AppliesNewKeysAndIgnoresInvalidFile(t *testing.T) {
 	if got := status(); got != 401 {
 		t.Errorf("before: %d", got)
 	}
-	loadKeys(t, ring, []byte(apitest.KeysFile))
+	loadKeys(t, ring, []byte(apitest.AuthFile))
 	if got := status(); got != 200 {
 		t.Errorf("a new key: %d", got)
 	}

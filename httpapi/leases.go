@@ -4,69 +4,74 @@ import (
 	"cmp"
 	"crypto/rand"
 	"net/http"
+	"time"
 
 	"github.com/sidelock/sidelock/api"
 	"github.com/sidelock/sidelock/lease"
 	"github.com/sidelock/sidelock/raftnode/locks"
 )
 
+// DefaultTTL is the TTL of a lease whose request does not specify one.
+const DefaultTTL = 15 * time.Second
+
 func createLease(req *request) *problem {
-	out, p := req.execute(newLeaseCommand(req, lease.OpCreateLease))
+	out, p := req.executeCommand(newLeaseCommand(req, lease.OpCreateLease))
 	if p != nil {
 		return p
 	}
-	req.out.encode(toLeaseGrant(&out))
-	return req.sendJSON(successStatus(&out))
+	req.responseBuf.encode(toLeaseGrant(&out))
+	return req.sendBufferedJSON(createdOrOKStatus(&out))
 }
 
 func renewLease(req *request) *problem {
-	out, p := req.execute(lease.Command{Op: lease.OpRenewLease, Lease: req.params.lease})
+	out, p := req.executeCommand(lease.Command{Op: lease.OpRenewLease, Lease: req.params.lease})
 	if p != nil {
 		return p
 	}
-	return req.reply(toLeaseGrant(&out))
+	return req.sendOK(toLeaseGrant(&out))
 }
 
 func releaseLease(req *request) *problem {
-	if _, p := req.execute(lease.Command{Op: lease.OpRevokeLease, Lease: req.params.lease}); p != nil {
+	if _, p := req.executeCommand(lease.Command{Op: lease.OpRevokeLease, Lease: req.params.lease}); p != nil {
 		return p
 	}
-	return req.reply(&api.LeaseReleaseResponse{Lease: string(req.params.lease), State: "released"})
+	return req.sendOK(&api.LeaseReleaseResponse{Lease: string(req.params.lease), State: "released"})
 }
 
 func getLease(req *request) *problem {
-	result, p := req.query(lease.Query{Kind: lease.QueryLease, Lease: req.params.lease})
+	result, p := req.executeQuery(lease.Query{Type: lease.QueryLease, Lease: req.params.lease})
 	if p != nil {
 		return p
 	}
-	return req.reply(toLease(req.params.lease, result.Lease))
+	return req.sendOK(toLease(req.params.lease, result.Lease))
 }
 
-// newLeaseCommand returns a command that creates a lease, or retries its creation.
+// newLeaseCommand returns a command with the lease parameters of the request, and defaults for those that were
+// omitted. If the request has no lease ID, a random one is generated.
 func newLeaseCommand(req *request, op lease.Op) lease.Command {
 	c := lease.Command{
 		Op: op, Lease: req.params.lease, Metadata: req.params.metadata,
 		Owner: cmp.Or(req.params.owner, req.api.nodeName[0]),
 		TTL:   cmp.Or(req.params.ttl, DefaultTTL),
 	}
-	for _, g := range [...]struct {
-		p *param
-		g lease.FieldMask
-	}{{pLease, lease.FieldLease}, {pOwner, lease.FieldOwner}, {pTTL, lease.FieldTTL}, {pMetadata, lease.FieldMetadata},
-		{pRound, lease.FieldRound}, {pValue, lease.FieldValue}} {
-		if req.params.given.has(g.p) {
-			c.Fields |= g.g
+	for _, field := range [...]struct {
+		param *param
+		mask  lease.FieldMask
+	}{{paramLease, lease.FieldLease}, {paramOwner, lease.FieldOwner}, {paramTTL, lease.FieldTTL}, {paramMetadata, lease.FieldMetadata},
+		{paramRound, lease.FieldRound}, {paramCandidateValue, lease.FieldClaimValue}} {
+		if req.params.given.has(field.param) {
+			c.SpecifiedFields |= field.mask
 		}
 	}
-	c.KeyName, c.Quota = req.key.Quota()
+	c.APIKeyName, c.APIKeyQuota = req.key.LeaseQuota()
 	if c.Lease == "" {
 		c.Lease = lease.ID(lease.GeneratedIDPrefix + rand.Text()) // 130 random bits
 	}
 	return c
 }
 
-// successStatus returns 201 if the command created something, and 200 otherwise.
-func successStatus(out *locks.TimedResult) int {
+// createdOrOKStatus returns 201 if the command created something, and 200 otherwise.
+func createdOrOKStatus(out *locks.TimedResult) int {
 	if out.Created {
 		return http.StatusCreated
 	}

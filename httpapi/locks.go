@@ -14,190 +14,198 @@ import (
 	"github.com/sidelock/sidelock/raftnode/locks"
 )
 
+// DefaultHolderLimit is the maximum number of holders if a request specifies neither limit nor mode. It makes the lock
+// exclusive.
+const DefaultHolderLimit = 1
+
 // resourceKind describes a kind of resource, either locks or elections. Its methods are the handlers that both kinds
 // share, and its fields capture how their responses differ.
 type resourceKind struct {
-	name    string
-	space   lease.Space
-	waiting string // hold stream event names for waiting and holding
-	holding string
-	grant   func(name string, out locks.TimedResult) any // response for a grant or a queued claim
-	state   func(*lease.ResourceInfo) any
-	page    func(*lease.QueryResult) any // one page of a list
+	name             string
+	space            lease.ResourceKind
+	waitingStateName string // what responses and events call a claim that is waiting
+	holdingStateName string // what they call a claim that has been granted
+
+	// These functions build the response bodies.
+	toGrantResponse func(name string, out locks.TimedResult) any // for an acquire or a renewal
+	toGetResponse   func(*lease.ResourceInfo) any                // for a read of one resource
+	toListResponse  func(*lease.QueryResult) any                 // for one page of a list
 }
 
 var lockKind = &resourceKind{
-	name: "lock", space: lease.Locks, waiting: "queued", holding: "held", grant: toLockGrant,
-	state: func(in *lease.ResourceInfo) any { return new(toLock(in)) },
-	page: func(page *lease.QueryResult) any {
-		return &api.LockList{Locks: mapSlice(page.Infos, toLockSummary), Next: orNull(page.Next)}
+	name: "lock", space: lease.KindLock, waitingStateName: "queued", holdingStateName: "held", toGrantResponse: toLockGrant,
+	toGetResponse: func(in *lease.ResourceInfo) any { return new(toLock(in)) },
+	toListResponse: func(page *lease.QueryResult) any {
+		return &api.LockList{Locks: mapSlice(page.Resources, toLockSummary), Next: nilIfZero(page.NextPageCursor)}
 	},
 }
 
 var electionKind = &resourceKind{
-	name: "election", space: lease.Elections, waiting: "standby", holding: "leading",
-	grant: toCandidacy,
-	state: func(in *lease.ResourceInfo) any { return new(toElection(in)) },
-	page: func(page *lease.QueryResult) any {
-		return &api.ElectionList{Elections: mapSlice(page.Infos, toElectionSummary), Next: orNull(page.Next)}
+	name: "election", space: lease.KindElection, waitingStateName: "standby", holdingStateName: "leading",
+	toGrantResponse: toCandidacy,
+	toGetResponse:   func(in *lease.ResourceInfo) any { return new(toElection(in)) },
+	toListResponse: func(page *lease.QueryResult) any {
+		return &api.ElectionList{Elections: mapSlice(page.Resources, toElectionSummary), Next: nilIfZero(page.NextPageCursor)}
 	},
 }
 
-func kindOf(s lease.Space) *resourceKind {
-	if s == lease.Elections {
+func resourceKindOf(s lease.ResourceKind) *resourceKind {
+	if s == lease.KindElection {
 		return electionKind
 	}
 	return lockKind
 }
 
-func (k *resourceKind) acquire(req *request) *problem {
-	c := k.acquireCommand(req)
-	out, p := req.execute(c)
+func (k *resourceKind) serveAcquire(req *request) *problem {
+	c := k.newAcquireCommand(req)
+	out, p := req.executeCommand(c)
 	if p != nil {
 		return p
 	}
-	grant := k.grant(c.Name, out)
+	grant := k.toGrantResponse(c.Name, out)
 	if l, ok := grant.(*api.LockGrant); ok {
-		l.Names = req.params.names
+		l.Names = req.params.lockNames
 	}
-	req.out.encode(grant)
-	return req.sendJSON(successStatus(&out))
+	req.responseBuf.encode(grant)
+	return req.sendBufferedJSON(createdOrOKStatus(&out))
 }
 
-// acquireCommand returns the command that acquires a lock or campaigns in an election. An election command always
+// newAcquireCommand returns the command that acquires a lock or campaigns in an election. An election command always
 // queues, because becoming a standby counts as success.
-func (k *resourceKind) acquireCommand(req *request) lease.Command {
+func (k *resourceKind) newAcquireCommand(req *request) lease.Command {
 	c := newLeaseCommand(req, lease.OpAcquire)
-	c.Space, c.Name, c.Attempt = k.space, req.name, rand.Uint64()
-	c.Limit, c.Value = DefaultLimit, req.params.value
-	if req.params.given.has(pRound) {
+	c.Kind, c.Name, c.AcquireAttemptID = k.space, req.resourceName, rand.Uint64()
+	c.HolderLimit, c.ClaimValue = DefaultHolderLimit, req.params.candidateValue
+	if req.params.given.has(paramRound) {
 		c.Round = &req.params.round
 	}
-	if req.params.given.has(pLimit) || req.params.given.has(pMode) {
-		c.Limit = req.params.limit
-		c.Fields |= lease.FieldLimit
+	if req.params.given.has(paramLimit) || req.params.given.has(paramMode) {
+		c.HolderLimit = req.params.holderLimit
+		c.SpecifiedFields |= lease.FieldLimit
 	}
-	if len(req.params.names) > 1 {
-		c.ExtraNames = req.params.names[1:]
+	if len(req.params.lockNames) > 1 {
+		c.ExtraNames = req.params.lockNames[1:]
 	}
 	c.Wait = req.params.wait > 0 || k == electionKind
 	return c
 }
 
-// renew renews the lease behind a claim.
-func (k *resourceKind) renew(req *request) *problem {
-	c, p := k.claimCommand(req, lease.OpRenew)
+// serveRenew renews the lease that holds or waits for the resource in the path.
+func (k *resourceKind) serveRenew(req *request) *problem {
+	c, p := k.newRenewOrReleaseCommand(req, lease.OpRenew)
 	if p != nil {
 		return p
 	}
-	out, p := req.execute(c)
+	out, p := req.executeCommand(c)
 	if p != nil {
 		return p
 	}
-	return req.reply(k.grant(c.Name, out))
+	return req.sendOK(k.toGrantResponse(c.Name, out))
 }
 
-// get returns the state of a resource. With an index parameter, it blocks until the state changes.
-func (k *resourceKind) get(req *request) *problem {
-	if req.params.given.has(pWait) && !req.params.given.has(pIndex) {
-		return invalidParam(pIndex,
+// serveGet returns the state of a resource. With an index parameter, it blocks until the state changes.
+func (k *resourceKind) serveGet(req *request) *problem {
+	if req.params.given.has(paramWait) && !req.params.given.has(paramIndex) {
+		return invalidParam(paramIndex,
 			"wait requires index; pass the index of the last response so that no change is missed")
 	}
 	result, p := k.queryResource(req, lease.QueryResource)
 	if p != nil {
 		return p
 	}
-	return req.reply(k.state(result.Info))
+	return req.sendOK(k.toGetResponse(result.Resource))
 }
 
-// getHolder returns the lock holder that has the fencing token in the path. It is meant for storage systems that
-// cannot compare tokens themselves.
+// getHolder returns the lock holder that has the fencing token in the path, or fails if that token is stale. A storage
+// system that cannot compare tokens itself can use it to validate a token.
 func getHolder(req *request) *problem {
 	result, p := lockKind.queryResource(req, lease.QueryResource)
 	if p != nil {
 		return p
 	}
-	return req.reply(new(toHolderDetail(&result.Info.Holders[0])))
+	return req.sendOK(new(toHolderDetail(&result.Resource.Holders[0])))
 }
 
-// history returns the recent events of a resource, with the notable ones in a separate list.
-func (k *resourceKind) history(req *request) *problem {
+// serveHistory returns the recent events of a resource. Abnormal events are returned in a separate list.
+func (k *resourceKind) serveHistory(req *request) *problem {
 	result, p := k.queryResource(req, lease.QueryHistory)
 	if p != nil {
 		return p
 	}
-	return req.reply(&api.History{
-		Name: result.Info.Name, Events: mapSlice(result.History, toHistoryEvent), AbnormalEvents: mapSlice(result.Abnormal, toHistoryEvent),
-		Index: result.Info.Index,
+	return req.sendOK(&api.History{
+		Name: result.Resource.Name, Events: mapSlice(result.History, toHistoryEvent), AbnormalEvents: mapSlice(result.AbnormalEvents, toHistoryEvent),
+		Index: result.Resource.Index,
 	})
 }
 
 // queryResource queries the resource named in the path.
-func (k *resourceKind) queryResource(req *request, query lease.QueryKind) (lease.QueryResult, *problem) {
-	return req.query(lease.Query{Kind: query, Space: k.space, Name: req.name, Token: req.params.token})
+func (k *resourceKind) queryResource(req *request, query lease.QueryType) (lease.QueryResult, *problem) {
+	return req.executeQuery(lease.Query{Type: query, Kind: k.space, Name: req.resourceName, Token: req.params.token})
 }
 
-// claimCommand returns the command that renews or releases a lease's claim on a resource.
-func (k *resourceKind) claimCommand(req *request, op lease.Op) (lease.Command, *problem) {
+// newRenewOrReleaseCommand returns the command that renews or releases a lease's claim on a resource.
+func (k *resourceKind) newRenewOrReleaseCommand(req *request, op lease.Op) (lease.Command, *problem) {
 	if req.params.lease == "" {
-		return lease.Command{}, invalidParam(pLease,
+		return lease.Command{}, invalidParam(paramLease,
 			"lease is required; pass the ID returned by acquire as lease=… or in the header "+leaseHeader)
 	}
-	c := lease.Command{Op: op, Space: k.space, Name: req.name, Lease: req.params.lease, Token: req.params.token,
-		NotStarted: req.params.trueFlags.has(pNotStarted)}
-	if req.params.given.has(pValue) {
-		c.Value, c.Fields = req.params.value, lease.FieldValue
+	c := lease.Command{Op: op, Kind: k.space, Name: req.resourceName, Lease: req.params.lease, Token: req.params.token,
+		JobNotStarted: req.params.trueBooleans.has(paramNotStarted)}
+	if req.params.given.has(paramCandidateValue) {
+		c.ClaimValue, c.SpecifiedFields = req.params.candidateValue, lease.FieldClaimValue
 	}
-	if req.params.given.has(pExit) {
+	if req.params.given.has(paramExitCode) {
 		c.ExitCode = &req.params.exitCode
 	}
 	return c, nil
 }
 
-// release releases a lease's claim on a resource.
-func (k *resourceKind) release(req *request) *problem {
-	c, p := k.claimCommand(req, lease.OpRelease)
+// serveRelease releases a lease's claim on a resource.
+func (k *resourceKind) serveRelease(req *request) *problem {
+	c, p := k.newRenewOrReleaseCommand(req, lease.OpRelease)
 	if p != nil {
 		return p
 	}
-	if _, p := req.execute(c); p != nil {
+	if _, p := req.executeCommand(c); p != nil {
 		return p
 	}
-	return req.reply(&api.ReleaseResponse{Name: c.Name, State: "released"})
+	return req.sendOK(&api.ReleaseResponse{Name: c.Name, State: "released"})
 }
 
-// forceRelease revokes the grant that has the token in the path, at an administrator's request. The former holder is
-// notified immediately, with the reason. The resource becomes available when that holder releases it or its old
-// deadline passes. With the immediate parameter it is available right away, which is unsafe.
-func (k *resourceKind) forceRelease(req *request) *problem {
-	if !req.admin && !req.keyRequired {
+// serveForceRelease revokes the grant that has the token in the path, at an administrator's request. The former holder
+// is notified immediately, and receives the administrator's message.
+//
+// By default, the resource stays unavailable until that holder releases it or its lease would have expired. With the
+// "immediate" parameter, it becomes available right away. That is unsafe, because the holder may still be working.
+func (k *resourceKind) serveForceRelease(req *request) *problem {
+	if !req.isAdmin && !req.apiKeyRequired {
 		return &problem{code: api.CodeForbidden,
 			detail: "only administrators can release another client's grant; " +
 				"use the admin.sock socket in the sidecar's data directory, or sidelock release --force"}
 	}
-	if !req.params.given.has(pMessage) {
-		return invalidParam(pMessage, "reason is required and is reported to the former holder; pass reason=…")
+	if !req.params.given.has(paramMessage) {
+		return invalidParam(paramMessage, "message is required and is reported to the former holder; pass message=…")
 	}
-	out, p := req.execute(lease.Command{Op: lease.OpForceRelease, Space: k.space, Name: req.name, Token: req.params.token,
-		Message: req.params.message, Immediate: req.params.trueFlags.has(pImmediate)})
+	out, p := req.executeCommand(lease.Command{Op: lease.OpForceRelease, Kind: k.space, Name: req.resourceName, Token: req.params.token,
+		Message: req.params.releaseMessage, FreeImmediately: req.params.trueBooleans.has(paramImmediate)})
 	if p != nil {
 		return p
 	}
-	return req.reply(toForceReleased(req.name, &out))
+	return req.sendOK(toForceReleaseResponse(req.resourceName, &out))
 }
 
-func (k *resourceKind) list(req *request) *problem {
-	page, p := req.queryPage(lease.Query{Space: k.space, InUse: !req.params.trueFlags.has(pAll)})
+func (k *resourceKind) serveList(req *request) *problem {
+	page, p := req.queryPage(lease.Query{Kind: k.space, OnlyInUse: !req.params.trueBooleans.has(paramAll)})
 	if p != nil {
 		return p
 	}
-	return req.reply(k.page(&page))
+	return req.sendOK(k.toListResponse(&page))
 }
 
-// queryPage returns one page of resources. If the caller may see only some names, the page is assembled from one
-// query per visible range.
+// queryPage returns one page of a list of resources. If the caller's API key is limited to some prefixes, the page is
+// assembled from one query for each range of names that the key may see.
 func (req *request) queryPage(query lease.Query) (page lease.QueryResult, p *problem) {
-	spans, p := req.visibleRanges(req.params.prefix)
+	spans, p := req.visibleNameRanges(req.params.prefix)
 	if p != nil {
 		return page, p
 	}
@@ -206,48 +214,50 @@ func (req *request) queryPage(query lease.Query) (page lease.QueryResult, p *pro
 	}
 	limit, bytesLeft := cmp.Or(req.params.pageSize, lease.DefaultListLimit), lease.MaxPageBytes
 	for _, span := range spans {
-		query.Kind, query.After, query.Limit = lease.QueryList, req.params.after, limit-len(page.Infos)
-		if !restrictToRange(&query, span) {
+		query.Type, query.StartAfter, query.PageSize = lease.QueryList, req.params.afterName, limit-len(page.Resources)
+		if !restrictQueryToRange(&query, span) {
 			continue
 		}
-		if len(page.Infos) == limit || bytesLeft < 0 {
-			page.Next = page.Infos[len(page.Infos)-1].Name // later ranges may contain more names
+		if len(page.Resources) == limit || bytesLeft < 0 {
+			page.NextPageCursor = page.Resources[len(page.Resources)-1].Name // later ranges may contain more names
 			break
 		}
-		result, p := req.query(query)
+		result, p := req.executeQuery(query)
 		if p != nil {
 			return page, p
 		}
-		for i := range result.Infos {
-			if in := &result.Infos[i]; !span.Exact || in.Name == span.Prefix {
-				page.Infos = append(page.Infos, *in)
+		for i := range result.Resources {
+			if in := &result.Resources[i]; !span.Exact || in.Name == span.Prefix {
+				page.Resources = append(page.Resources, *in)
 				bytesLeft -= in.Size()
 			}
 		}
-		if result.Next != "" && !span.Exact {
-			page.Next = result.Next
+		if result.NextPageCursor != "" && !span.Exact {
+			page.NextPageCursor = result.NextPageCursor
 			break
 		}
 	}
 	return page, nil
 }
 
-// restrictToRange limits query to a range of names. It returns false if the whole range precedes query.After.
-func restrictToRange(query *lease.Query, span keys.NameRange) bool {
+// restrictQueryToRange limits query to a range of names. It returns false if the whole range precedes query.After.
+func restrictQueryToRange(query *lease.Query, span keys.NameRange) bool {
 	query.Prefix = span.Prefix
 	if span.Exact {
-		query.Limit = 1
+		query.PageSize = 1
 	}
-	if query.After < span.Prefix {
-		query.After = "" // has no effect in this range
+	if query.StartAfter < span.Prefix {
+		query.StartAfter = "" // the whole range follows the cursor
 		return true
 	}
-	return !span.Exact && strings.HasPrefix(query.After, span.Prefix)
+	return !span.Exact && strings.HasPrefix(query.StartAfter, span.Prefix)
 }
 
-func checkNames(names []string) (sorted []string, msg string) {
-	if len(names) > lease.MaxMultiLock {
-		return nil, fmt.Sprintf("at most %d locks can be acquired in one request", lease.MaxMultiLock)
+// validateAndSortNames validates the lock names of a multi-lock request and sorts them in place. msg describes the
+// first error, and is empty if there is none.
+func validateAndSortNames(names []string) (sorted []string, msg string) {
+	if len(names) > lease.MaxLocksPerAcquire {
+		return nil, fmt.Sprintf("at most %d locks can be acquired in one request", lease.MaxLocksPerAcquire)
 	}
 	for _, name := range names {
 		if f := lease.ValidateName(name); f != nil {
@@ -261,38 +271,38 @@ func checkNames(names []string) (sorted []string, msg string) {
 	return names, ""
 }
 
-// acquireMulti acquires several locks atomically. The names come from a parameter rather than the path.
-func acquireMulti(req *request) *problem {
+// acquireMultipleLocks acquires several locks atomically. The names come from a parameter rather than the path.
+func acquireMultipleLocks(req *request) *problem {
 	if p := req.prepareMultiLock(); p != nil {
 		return p
 	}
-	return lockKind.acquire(req)
+	return lockKind.serveAcquire(req)
 }
 
 // prepareMultiLock validates a multi-lock request and makes the first lock the request's resource name.
 func (req *request) prepareMultiLock() *problem {
-	if len(req.params.names) == 0 {
-		return invalidParam(pNames, "names is required; list the locks to acquire as names=a,b")
+	if len(req.params.lockNames) == 0 {
+		return invalidParam(paramNames, "names is required; list the locks to acquire as names=a,b")
 	}
-	for _, name := range req.params.names {
+	for _, name := range req.params.lockNames {
 		if !req.key.AllowsName(name) {
 			return req.outOfScopeProblem("name " + name)
 		}
 	}
 	if req.params.wait > lease.MaxMultiLockWait {
-		return invalidParam(pWait, fmt.Sprintf("must be from 0s to %v for a multi-lock request, "+
+		return invalidParam(paramWait, fmt.Sprintf("must be from 0s to %v for a multi-lock request, "+
 			"because it blocks all of its locks while it is queued for any of them", lease.MaxMultiLockWait))
 	}
-	req.name = req.params.names[0]
+	req.resourceName = req.params.lockNames[0]
 	return nil
 }
 
-// holdWait returns how long a hold may wait in the queue. A negative value means no limit.
-func (req *request) holdWait() time.Duration {
+// holdWaitTimeout returns how long a hold may wait in the queue. A negative value means no limit.
+func (req *request) holdWaitTimeout() time.Duration {
 	switch {
-	case req.params.given.has(pWait):
+	case req.params.given.has(paramWait):
 		return req.params.wait
-	case len(req.params.names) > 1:
+	case len(req.params.lockNames) > 1:
 		return lease.MaxMultiLockWait
 	}
 	return -1

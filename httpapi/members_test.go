@@ -62,7 +62,7 @@ func TestRemoveMember_Admin_Succeeds(t *testing.T) {
 	if strings.Join(removed, " ") != "id-2 n_unknown.here" {
 		t.Errorf("removed %v", removed)
 	}
-	for _, h := range []http.Handler{api.Handler(), api.SocketHandler()} {
+	for _, h := range []http.Handler{api.Handler(), api.UnixSocketHandler()} {
 		wantRejection(t, doRequest(t, h, formRequest("DELETE", "/v1/cluster/members/id-2", "")), 403, "forbidden")
 	}
 	if len(removed) != 2 {
@@ -82,7 +82,7 @@ func TestRemoveMember_Rejected_ReportsReason(t *testing.T) {
 		{raftnode.ErrIsProxy, 409, "not_a_member"},
 		{raftnode.ErrLastVoter, 409, "last_voter"},
 		{raftnode.ErrWouldLoseQuorum, 409, "would_lose_quorum"},
-		{&raftnode.Error{Code: raftnode.NoLeader, Detail: "nobody leads"}, 503, "no_leader"},
+		{&raftnode.Error{Code: raftnode.NoLeader, Detail: "no Raft leader"}, 503, "no_leader"},
 		{&raftnode.Error{Code: raftnode.NoQuorum, Detail: "not in time"}, 503, "no_quorum"},
 		{&raftnode.Error{Code: raftnode.OutcomeUnknown, Detail: "perhaps"}, 504, "outcome_unknown"},
 		{errors.New("never seen before"), 504, "outcome_unknown"},
@@ -105,7 +105,7 @@ func TestRemoveMember_Rejected_ReportsReason(t *testing.T) {
 // The cluster is shared by all clients, so a key that is limited to some prefixes cannot change it.
 func TestRemoveMember_PrefixScopedKey_IsForbidden(t *testing.T) {
 	const teamAdmin = "team-admin-0f1e2d3c4b5a69788796a5b4c3d2"
-	ring := newKeyring(t, apitest.KeysFile+"  - {name: team-admin, key: "+teamAdmin+", verbs: [admin], prefixes: [team-a]}\n")
+	ring := newKeyring(t, apitest.AuthFile+"  - {name: team-admin, key: "+teamAdmin+", verbs: [admin], prefixes: [team-a]}\n")
 	node := newFakeNode()
 	removed := 0
 	node.remove = func(context.Context, string) error { removed++; return nil }

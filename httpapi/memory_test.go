@@ -85,16 +85,16 @@ func (c stuckConn) Close() error {
 func TestInFlight_SlowReaders_EvictsSlowest(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		node := nodeWithDeliveries()
-		state := snapshotWithLocks(t, 200, lease.Pair{Key: "k", Value: strings.Repeat("v", 4000)})
+		state := snapshotWithLocks(t, 200, lease.MetadataPair{Key: "k", Value: strings.Repeat("v", 4000)})
 		node.subscribe = func(context.Context, *events.ID, events.Filter) (events.Subscription, error) {
 			s := fakeSubscription{make(chan events.Delivery, 1)}
-			s.deliveries <- events.Delivery{State: state}
+			s.deliveries <- events.Delivery{Snapshot: state}
 			return s, nil
 		}
 		large := holder
-		large.Metadata = []lease.Pair{{Key: "k", Value: strings.Repeat("v", 1<<20)}}
+		large.Metadata = []lease.MetadataPair{{Key: "k", Value: strings.Repeat("v", 1<<20)}}
 		node.query = func(context.Context, lease.Query, locks.Consistency) (lease.QueryResult, locks.ReadInfo, error) {
-			return lease.QueryResult{Info: &lease.ResourceInfo{Name: "a", Holders: []lease.Holder{large}}}, locks.ReadInfo{Index: 1}, nil
+			return lease.QueryResult{Resource: &lease.ResourceInfo{Name: "a", Holders: []lease.Holder{large}}}, locks.ReadInfo{Index: 1}, nil
 		}
 		api := httpapi.New(httpapi.Config{Node: node}).Handler()
 		const readers = 200
@@ -112,7 +112,7 @@ func TestInFlight_SlowReaders_EvictsSlowest(t *testing.T) {
 			done.Go(func() { api.ServeHTTP(w, w.get(target)) })
 			<-w.started
 			synctest.Wait()
-			if now := untaken.Load(); now > httpapi.MaxInFlightBytes {
+			if now := untaken.Load(); now > httpapi.ResponseBudgetBytes {
 				t.Fatalf("%d clients have not taken %d bytes", i+1, now)
 			}
 		}
@@ -141,11 +141,11 @@ func TestInFlight_EvictedResponsesLinger_ListsWait(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const size = 1 << 20
 		large := holder
-		large.Metadata = []lease.Pair{{Key: "k", Value: strings.Repeat("v", size)}}
+		large.Metadata = []lease.MetadataPair{{Key: "k", Value: strings.Repeat("v", size)}}
 		info := lease.ResourceInfo{Name: "a", Holders: []lease.Holder{large}}
 		node := newFakeNode()
 		node.query = func(context.Context, lease.Query, locks.Consistency) (lease.QueryResult, locks.ReadInfo, error) {
-			return lease.QueryResult{Info: &info, Infos: []lease.ResourceInfo{info}}, locks.ReadInfo{Index: 1}, nil
+			return lease.QueryResult{Resource: &info, Resources: []lease.ResourceInfo{info}}, locks.ReadInfo{Index: 1}, nil
 		}
 		h := httpapi.New(httpapi.Config{Node: node}).Handler()
 		var untaken atomic.Int64
@@ -158,9 +158,9 @@ func TestInFlight_EvictedResponsesLinger_ListsWait(t *testing.T) {
 			done.Go(func() { h.ServeHTTP(w, w.get(target)) })
 			return <-w.started
 		}
-		const enough = 3 * httpapi.MaxInFlightBytes / size
+		const enough = 3 * httpapi.ResponseBudgetBytes / size
 		for range enough {
-			if now := read("/v1/locks"); now > 2*httpapi.MaxInFlightBytes+2*size {
+			if now := read("/v1/locks"); now > 2*httpapi.ResponseBudgetBytes+2*size {
 				t.Errorf("lists take %d bytes", now)
 			}
 		}
@@ -200,7 +200,7 @@ func TestInFlight_StuckClients_DisconnectImmediately(t *testing.T) {
 					return conn
 				}
 				began := time.Now()
-				for range httpapi.MaxInFlightBytes / httpapi.LargeResponseBytes {
+				for range httpapi.ResponseBudgetBytes / httpapi.LargeResponseBytes {
 					send(request + c.end)
 				}
 				resp, err := http.ReadResponse(bufio.NewReader(send("GET /v1/locks HTTP/1.1\r\nHost: localhost\r\n\r\n")), nil)
@@ -216,10 +216,10 @@ func TestInFlight_StuckClients_DisconnectImmediately(t *testing.T) {
 func servePipes(t *testing.T, secure bool) (dial func() net.Conn) {
 	t.Helper()
 	ca, cert, accepted := testca.New(t), new(httpapi.Certificate), make(pipeListener)
-	if err := cert.Load(ca.Server(t)); err != nil {
+	if err := cert.Load(ca.IssueServerCert(t)); err != nil {
 		t.Fatal(err)
 	}
-	l := httpapi.TrackingListener(accepted)
+	l := httpapi.NewCloseTrackingListener(accepted)
 	if secure {
 		l = cert.WrapListener(l, nil)
 	}
@@ -318,13 +318,13 @@ func TestInFlight_PendingLists_EvictNoClients(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		node, goOn := newFakeNode(), make(chan struct{})
 		large := holder
-		large.Metadata = []lease.Pair{{Key: "k", Value: strings.Repeat("v", 1<<20)}}
+		large.Metadata = []lease.MetadataPair{{Key: "k", Value: strings.Repeat("v", 1<<20)}}
 		node.query = func(_ context.Context, q lease.Query, _ locks.Consistency) (lease.QueryResult, locks.ReadInfo, error) {
-			if q.Kind == lease.QueryList {
+			if q.Type == lease.QueryList {
 				<-goOn
 				return lease.QueryResult{}, locks.ReadInfo{Index: 1}, nil
 			}
-			return lease.QueryResult{Info: &lease.ResourceInfo{Name: "a", Holders: []lease.Holder{large}}}, locks.ReadInfo{Index: 1}, nil
+			return lease.QueryResult{Resource: &lease.ResourceInfo{Name: "a", Holders: []lease.Holder{large}}}, locks.ReadInfo{Index: 1}, nil
 		}
 		h := httpapi.New(httpapi.Config{Node: node}).Handler()
 		var all sync.WaitGroup
@@ -370,7 +370,7 @@ func TestBody_StalledLargeUploads_AreEvicted(t *testing.T) {
 		h := httpapi.New(httpapi.Config{Node: newFakeNode()}).Handler()
 		var all sync.WaitGroup
 		defer all.Wait()
-		for range httpapi.BodyBudgetBytes / httpapi.MaxBodyBytes {
+		for range httpapi.RequestBodyBudgetBytes / httpapi.MaxBodyBytes {
 			body, client := io.Pipe()
 			defer client.Close()
 			r := httptest.NewRequest("POST", "http://localhost/v1/locks/a", body)
@@ -389,8 +389,8 @@ func TestBody_StalledLargeUploads_AreEvicted(t *testing.T) {
 // While its client reads, a stream retains only the encoded state frame.
 func TestState_SlowReaders_UseLittleMemory(t *testing.T) {
 	const streams, most = 40, 150 << 10 // bytes per stream
-	state := snapshotWithLocks(t, 4000, lease.Pair{Key: "k", Value: strings.Repeat("v", 100)})
-	h := httpapi.New(httpapi.Config{Node: nodeWithDeliveries(events.Delivery{State: state})}).Handler()
+	state := snapshotWithLocks(t, 4000, lease.MetadataPair{Key: "k", Value: strings.Repeat("v", 100)})
+	h := httpapi.New(httpapi.Config{Node: nodeWithDeliveries(events.Delivery{Snapshot: state})}).Handler()
 	var untaken atomic.Int64
 	var done sync.WaitGroup
 	h.ServeHTTP(httptest.NewRecorder(), formRequest("GET", "/v1/events", ""))
@@ -411,8 +411,8 @@ func TestState_SlowReaders_UseLittleMemory(t *testing.T) {
 func TestState_DisconnectedClientsLinger_StreamsWait(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const streams = 360
-		state := snapshotWithLocks(t, 200, lease.Pair{Key: "k", Value: strings.Repeat("v", 4000)})
-		h := httpapi.New(httpapi.Config{Node: nodeWithDeliveries(events.Delivery{State: state})}).Handler()
+		state := snapshotWithLocks(t, 200, lease.MetadataPair{Key: "k", Value: strings.Repeat("v", 4000)})
+		h := httpapi.New(httpapi.Config{Node: nodeWithDeliveries(events.Delivery{Snapshot: state})}).Handler()
 		var unsent atomic.Int64
 		var done sync.WaitGroup
 		inMemory := make(chan int64, streams)
@@ -427,7 +427,7 @@ func TestState_DisconnectedClientsLinger_StreamsWait(t *testing.T) {
 		for range streams {
 			peak = max(peak, <-inMemory)
 		}
-		if limit := int64(2*httpapi.MaxInFlightBytes + 1<<20); peak > limit {
+		if limit := int64(2*httpapi.ResponseBudgetBytes + 1<<20); peak > limit {
 			t.Errorf("unsent frames took %d MiB, want at most %d MiB", peak>>20, limit>>20)
 		}
 		disconnectAll(clients)
@@ -454,8 +454,8 @@ func (w heapSampler) Write(b []byte) (int, error) {
 
 // The collector can fall behind on a busy machine. Here it never starts on its own.
 func TestBulkResponses_CollectorFallsBehind_HeapStaysBounded(t *testing.T) {
-	state := snapshotWithLocks(t, 200, lease.Pair{Key: "k", Value: strings.Repeat("v", 4000)})
-	node := nodeWithDeliveries(events.Delivery{State: state})
+	state := snapshotWithLocks(t, 200, lease.MetadataPair{Key: "k", Value: strings.Repeat("v", 4000)})
+	node := nodeWithDeliveries(events.Delivery{Snapshot: state})
 	node.query = func(_ context.Context, q lease.Query, _ locks.Consistency) (lease.QueryResult, locks.ReadInfo, error) {
 		return state.Query(q), locks.ReadInfo{Index: 1}, nil
 	}

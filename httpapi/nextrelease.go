@@ -5,14 +5,16 @@ package httpapi
 import "github.com/sidelock/sidelock/lease"
 
 func init() {
-	requiredLevel["next"] = lease.NewestLevel()
-	routes = append(routes, route{"PUT", "/v1/next/:lease", "next", "the operation of the next release", needsWrite, 0, 0, callNext})
+	requiredFeatureLevel["next"] = lease.NewestLevel()
+	routes = append(routes, route{"PUT", "/v1/next/:lease", "next", "the operation of the next release", needsWrite, 0, 0, serveNextReleaseOp})
 }
 
-func callNext(q *request) *problem {
-	out, p := q.execute(lease.Command{Op: lease.OpNext, Lease: q.params.lease})
+// serveNextReleaseOp serves an operation that exists only with the nextrelease build tag. Tests use that build to
+// simulate a rolling upgrade.
+func serveNextReleaseOp(req *request) *problem {
+	result, p := req.executeCommand(lease.Command{Op: lease.OpNext, Lease: req.params.lease})
 	if p != nil {
 		return p
 	}
-	return q.reply(toLeaseGrant(&out))
+	return req.sendOK(toLeaseGrant(&result))
 }

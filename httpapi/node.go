@@ -17,7 +17,7 @@ import (
 type Node interface {
 	LockService
 	EventSource
-	Cluster
+	ClusterService
 }
 
 var _ Node = (*raftnode.Node)(nil)
@@ -26,7 +26,7 @@ var _ Node = (*raftnode.Node)(nil)
 type LockService interface {
 	Do(ctx context.Context, c lease.Command) (locks.TimedResult, error)
 	RenewUntilChange(ctx context.Context, c lease.Command, wait time.Duration) (locks.TimedResult, error)
-	AcquireUntil(ctx context.Context, c lease.Command, wait time.Duration, over <-chan struct{}) (locks.TimedResult, error)
+	AcquireUntil(ctx context.Context, c lease.Command, wait time.Duration, stopWaiting <-chan struct{}) (locks.TimedResult, error)
 	Hold(ctx context.Context, c lease.Command, wait time.Duration) (locks.Hold, locks.TimedResult, error)
 	Query(ctx context.Context, q lease.Query, c locks.Consistency) (lease.QueryResult, locks.ReadInfo, error)
 	BlockingQuery(ctx context.Context, q lease.Query, c locks.Consistency, after uint64,
@@ -41,9 +41,9 @@ type LockService interface {
 	Withdraw(c lease.Command)
 
 	// These methods use only local state.
-	IsLeader(election string) (token lease.Token, validFor time.Duration, yes bool)
+	IsLeader(election string) (token lease.Token, validFor time.Duration, ok bool)
 	ActiveClients() []locks.ActiveClient
-	Losses() []locks.Loss
+	Losses() []locks.LostGrant
 	Draining() bool
 	ShutdownCh() <-chan struct{}
 }
@@ -51,18 +51,18 @@ type LockService interface {
 // EventSource provides event streams, from the local replica or from another member.
 type EventSource interface {
 	Subscribe(ctx context.Context, after *events.ID, f events.Filter) (events.Subscription, error)
-	EventSources() []string
+	EventSourceMembers() []string
 	DialEvents(ctx context.Context, member string) (net.Conn, error)
 }
 
-// Cluster reports on the cluster and changes its membership.
-type Cluster interface {
-	Confirm(ctx context.Context) error // applies its own timeout
+// ClusterService reports on the cluster and changes its membership.
+type ClusterService interface {
+	VerifyQuorum(ctx context.Context) error // applies its own timeout
 	RemoveMember(ctx context.Context, id string) error
 
 	// These methods use only local state.
 	Status() raftnode.Status
-	Index() uint64
+	AppliedIndex() uint64
 	MinTTL() time.Duration
-	Level() lease.Level
+	FeatureLevel() lease.FeatureLevel
 }

@@ -11,84 +11,87 @@ import (
 
 // livez reports that the process is responsive. It checks nothing else, so that a cluster problem does not cause
 // sidecars to be restarted.
-func livez(req *request) *problem { return req.reply(api.LivenessResponse{Live: true}) }
+func livez(req *request) *problem { return req.sendOK(api.LivenessResponse{Live: true}) }
 
-// readyz reports whether this sidecar can grant locks. Unless quorum=1 is given, it succeeds even during a cluster
-// outage, which would otherwise remove the application from its load balancer. The parameter settled=1 paces a
-// rolling update; see raftnode.Status for the conditions it waits for.
+// readyz reports whether this sidecar is ready to serve lock requests.
+//
+// By default it succeeds even during a cluster outage, because a failure would remove the application from its load
+// balancer. With quorum=1, it also requires a quorum to confirm the Raft leader. With stable=1, it also fails while a
+// rolling update should not proceed; see raftnode.Status for the conditions.
 func readyz(req *request) *problem {
 	s := req.api.node.Status()
-	req.setIndex(s.AppliedIndex)
+	req.setIndexHeader(s.AppliedIndex)
 	switch {
 	case s.Draining:
 		return &problem{code: raftnode.Draining, detail: "this sidecar is shutting down"}
 	case !s.Ready:
 		return &problem{code: raftnode.NotReady, detail: s.NotReadyReason}
-	case req.params.trueFlags.has(pStable) && s.RolloutBlocker != "":
-		return &problem{code: raftnode.NotReady, detail: "not settled yet: " + s.RolloutBlocker}
+	case req.params.trueBooleans.has(paramStable) && s.RolloutBlocker != "":
+		return &problem{code: raftnode.NotReady, detail: "cluster is not stable yet: " + s.RolloutBlocker}
 	}
-	if req.params.trueFlags.has(pQuorum) {
-		if err := req.api.node.Confirm(req.httpReq.Context()); err != nil {
+	if req.params.trueBooleans.has(paramQuorum) {
+		if err := req.api.node.VerifyQuorum(req.httpReq.Context()); err != nil {
 			return req.errToProblem(err)
 		}
 	}
-	return req.reply(api.ReadinessResponse{Ready: true})
+	return req.sendOK(api.ReadinessResponse{Ready: true})
 }
 
-// leaderHealth reports to load balancers whether a candidate on this sidecar leads the election. It does not contact
-// other nodes. A partitioned sidecar starts failing the check before another candidate can become the leader.
-func leaderHealth(req *request) *problem {
-	token, validFor, leads := req.api.node.IsLeader(req.name)
+// serveLeaderHealthCheck is a health check for load balancers. It succeeds if a candidate connected to this sidecar
+// leads the election in the path. It does not contact other nodes. If this sidecar is partitioned, the check starts to
+// fail before another candidate can become the leader.
+func serveLeaderHealthCheck(req *request) *problem {
+	token, validFor, leads := req.api.node.IsLeader(req.resourceName)
 	if !leads {
 		return &problem{code: api.CodeNotLeader}
 	}
-	return req.reply(&api.LeaderHealthResponse{Name: req.name, Leading: true, Token: uint64(token), ValidFor: millis(validFor)})
+	return req.sendOK(&api.LeaderHealthResponse{Name: req.resourceName, Leading: true, Token: uint64(token), ValidFor: millis(validFor)})
 }
 
-func metricsPage(req *request) *problem {
+func serveMetrics(req *request) *problem {
 	if !req.key.AllowsAllNames() {
 		return req.outOfScopeProblem("metrics, which can include any lock name")
 	}
 	if req.api.config.MetricsHandler == nil {
 		return notFound(req)
 	}
-	req.setIndex(req.api.node.Index())
-	page := responseBuffer{req.gin.Writer, &req.out, http.StatusOK}
+	req.setIndexHeader(req.api.node.AppliedIndex())
+	page := bufferedResponseWriter{req.ginCtx.Writer, &req.responseBuf, http.StatusOK}
 	req.api.config.MetricsHandler.ServeHTTP(&page, req.httpReq)
-	req.send(page.status, page.Header()["Content-Type"])
+	req.sendResponse(page.status, page.Header()["Content-Type"])
 	return nil
 }
 
-// responseBuffer buffers another handler's response, so that a slow client cannot block that handler.
-type responseBuffer struct {
+// bufferedResponseWriter buffers another handler's response, so that a slow client cannot block that handler.
+type bufferedResponseWriter struct {
 	http.ResponseWriter
 	out    *jsonBuffer
 	status int
 }
 
-func (c *responseBuffer) WriteHeader(status int)      { c.status = status }
-func (c *responseBuffer) Write(b []byte) (int, error) { return c.out.Write(b) }
+func (c *bufferedResponseWriter) WriteHeader(status int)      { c.status = status }
+func (c *bufferedResponseWriter) Write(b []byte) (int, error) { return c.out.Write(b) }
 
-func openapiPage(req *request) *problem {
-	req.out.b = append(req.out.b, api.OpenAPI()...)
-	req.send(http.StatusOK, []string{"application/yaml"})
+func serveOpenAPI(req *request) *problem {
+	req.responseBuf.data = append(req.responseBuf.data, api.OpenAPI()...)
+	req.sendResponse(http.StatusOK, []string{"application/yaml"})
 	return nil
 }
 
-// indexPage lists the currently available endpoints, for new users and for clients from a later release. It redirects
-// browsers to /ui.
-func indexPage(req *request) *problem {
-	if accepts(req.httpReq, "text/html") {
-		req.gin.Writer.Header()["Location"] = []string{"ui"}
-		req.send(http.StatusSeeOther, nil)
+// serveIndex lists the endpoints that are currently available. It helps new users explore the API, and lets newer
+// clients find out what this cluster supports. Browsers are redirected to /ui.
+func serveIndex(req *request) *problem {
+	if acceptsMediaType(req.httpReq, "text/html") {
+		req.ginCtx.Writer.Header()["Location"] = []string{"ui"}
+		req.sendResponse(http.StatusSeeOther, nil)
 		return nil
 	}
-	return req.reply(&api.IndexResponse{
+	return req.sendOK(&api.IndexResponse{
 		Service: "sidelock", Version: req.api.config.Version, Node: req.api.nodeName[0], Docs: "/openapi.yaml",
 		Example: exampleCurl(req),
-		Endpoints: mapSlice(req.api.availableRoutes(), func(r *route) api.Endpoint {
-			return api.Endpoint{Method: r.method, Path: pathParameter.ReplaceAllString(r.path, "{$1}"), Description: r.description,
-				Params: slices.DeleteFunc(r.params.names(), req.api.needsHigherLevel)}
+		Endpoints: mapSlice(req.api.routesAtFeatureLevel(), func(r *route) api.Endpoint {
+			return api.Endpoint{Method: r.method, Path: pathParamPattern.ReplaceAllString(r.path, "{$1}"), Description: r.description,
+				Params: slices.DeleteFunc(r.params.names(), req.api.needsHigherFeatureLevel)}
 		}),
 	})
 }
@@ -99,14 +102,14 @@ func exampleCurl(req *request) string {
 	if req.httpReq.TLS != nil {
 		scheme = "https"
 	}
-	if req.keyRequired {
+	if req.apiKeyRequired {
 		key = " -H 'Authorization: Bearer KEY'"
 	}
 	return "curl -d ttl=15s" + key + " " + scheme + "://" + req.httpReq.Host + "/v1/locks/my-lock"
 }
 
-// pathParameter matches a parameter in a gin route pattern.
-var pathParameter = regexp.MustCompile(`[:*](\w+)`)
+// pathParamPattern matches a parameter in a gin route pattern.
+var pathParamPattern = regexp.MustCompile(`[:*](\w+)`)
 
 func notFound(req *request) *problem { return &problem{code: api.CodeNotFound} }
 

@@ -20,7 +20,7 @@ func TestDraining_RejectsOnlyNewWork(t *testing.T) {
 	lease := "lease=" + clientLeaseID // the node decides whether this lease already has a claim
 	for _, tc := range []struct {
 		method, target, body string
-		refused              bool
+		rejected             bool
 	}{
 		{"POST", "/v1/locks/a", "", true}, {"POST", "/v1/locks/a", "wait=5s", true}, {"POST", "/v1/locks/a", lease, false},
 		{"POST", "/v1/elections/a", "", true}, {"POST", "/v1/leases", "", true},
@@ -30,7 +30,7 @@ func TestDraining_RejectsOnlyNewWork(t *testing.T) {
 	} {
 		before := node.proposed()
 		resp := doRequest(t, h, formRequest(tc.method, tc.target, tc.body))
-		if !tc.refused {
+		if !tc.rejected {
 			if resp.StatusCode/100 != 2 {
 				t.Errorf("%s %s: %d", tc.method, tc.target, resp.StatusCode)
 			}
@@ -52,7 +52,7 @@ func TestReadyz_QuorumLost_FailsOnlyWithQuorumParam(t *testing.T) {
 }
 
 func readiness(t *testing.T) {
-	noQuorum := func(context.Context) error { return &raftnode.Error{Code: raftnode.NoLeader, Detail: "nobody leads"} }
+	noQuorum := func(context.Context) error { return &raftnode.Error{Code: raftnode.NoLeader, Detail: "no Raft leader"} }
 	for name, tc := range map[string]struct {
 		change func(*fakeNode)
 		target string
@@ -66,8 +66,8 @@ func readiness(t *testing.T) {
 		"no majority, asked":      {func(n *fakeNode) { n.confirm = noQuorum }, "/readyz?quorum=1", 503, "no_leader"},
 		"slow majority, asked":    {func(n *fakeNode) { n.confirm = func(context.Context) error { return context.DeadlineExceeded } }, "/readyz?quorum=true", 503, "no_quorum"},
 		"not joined":              {func(n *fakeNode) { n.status.Ready, n.status.NotReadyReason = false, "not joined yet" }, "/readyz", 503, "not_ready"},
-		"not settled, not asked":  {func(n *fakeNode) { n.status.RolloutBlocker = "n2 was lost" }, "/readyz", 200, ""},
-		"not settled, asked":      {func(n *fakeNode) { n.status.RolloutBlocker = "n2 was lost" }, "/readyz?stable=1", 503, "not_ready"},
+		"unstable, default":       {func(n *fakeNode) { n.status.RolloutBlocker = "n2 was lost" }, "/readyz", 200, ""},
+		"unstable, stable=1":      {func(n *fakeNode) { n.status.RolloutBlocker = "n2 was lost" }, "/readyz?stable=1", 503, "not_ready"},
 		"stable":                  {func(*fakeNode) {}, "/readyz?stable=1", 200, ""},
 		"draining, though joined": {func(n *fakeNode) { n.status.Draining = true }, "/readyz", 503, "draining"},
 	} {

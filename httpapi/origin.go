@@ -9,22 +9,26 @@ import (
 	"github.com/sidelock/sidelock/api"
 )
 
-// originChecker rejects requests that a web page may have made. Two checks are needed. With DNS rebinding, a request
-// is same-origin, but its Host header reveals the foreign name. A page from another origin may use any Host, but
-// Origin or Sec-Fetch-Site reveals its origin. The X-Forwarded-* and Forwarded headers are ignored.
+// originChecker rejects requests that a foreign web page may have made through the user's browser. It defends against
+// two attacks:
+//   - In DNS rebinding, the attacker's host name resolves to this server. The request looks same-origin, but its Host
+//     header contains the attacker's name.
+//   - In a cross-origin request, the Host header is valid, but the Origin or Sec-Fetch-Site header reveals the page.
+//
+// The X-Forwarded-* and Forwarded headers are ignored.
 type originChecker struct {
-	hosts map[string]bool // lower case, without port
+	allowedHosts map[string]bool // lower case, without port
 }
 
 func newOriginChecker(names []string) originChecker {
-	g := originChecker{hosts: map[string]bool{"localhost": true}}
+	g := originChecker{allowedHosts: map[string]bool{"localhost": true}}
 	for _, n := range names {
-		g.hosts[strings.ToLower(n)] = true
+		g.allowedHosts[strings.ToLower(n)] = true
 	}
 	return g
 }
 
-func (g originChecker) check(r *http.Request) *problem {
+func (g originChecker) checkHostAndOrigin(r *http.Request) *problem {
 	if !g.hostAllowed(r.Host) {
 		return &problem{code: api.CodeHostNotAllowed}
 	}
@@ -38,20 +42,21 @@ func checkSameOrigin(r *http.Request) *problem {
 	return nil
 }
 
-// hostAllowed checks the Host header without its port. IP literals are always allowed, because
-// rebinding needs a name. A trailing dot is never allowed.
+// hostAllowed reports whether a Host header is acceptable, ignoring its port. IP addresses are always allowed, because
+// DNS rebinding requires a host name. A name with a trailing dot is never allowed.
 func (g originChecker) hostAllowed(host string) bool {
 	if name, _, err := net.SplitHostPort(host); err == nil {
 		host = name
 	}
 	_, err := netip.ParseAddr(strings.Trim(host, "[]"))
-	return err == nil || g.hosts[strings.ToLower(host)]
+	return err == nil || g.allowedHosts[strings.ToLower(host)]
 }
 
 var crossOriginProtection = http.NewCrossOriginProtection()
 
-// isCrossOrigin applies the cross-origin check of net/http. That check allows all GET and HEAD requests, but under
-// /v1 they are checked too, because even a read would leak data to a foreign page.
+// isCrossOrigin reports whether r is a cross-origin browser request, using [http.CrossOriginProtection]. That check
+// exempts GET and HEAD requests. Under /v1 they are checked like POST requests, because even a read would leak data to
+// a foreign page.
 func isCrossOrigin(r *http.Request) bool {
 	site, origin := r.Header["Sec-Fetch-Site"], r.Header["Origin"]
 	if len(site) == 0 && len(origin) == 0 {

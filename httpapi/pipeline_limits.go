@@ -5,98 +5,115 @@ import (
 	"github.com/sidelock/sidelock/raftnode"
 )
 
-// A pipelined request counts against up to two limits. It is running until its response is written, and it is tracked
-// for as long as it waits for or holds a lock.
+const (
+	// MaxRunningPerPipeline is the number of non-blocking requests of each concurrency class that one pipeline may
+	// have in progress.
+	MaxRunningPerPipeline = 512
+	// guaranteedRunningPerPipeline is the number of renewals and releases that a pipeline may have in progress even if
+	// the sidecar has reached MaxPipelineRunningRequests.
+	guaranteedRunningPerPipeline = 16
+)
 
-// tooManyRunning is the error detail for a new lock request that exceeds MaxRunningPerPipeline or the Running limit.
-const tooManyRunning = "request was not applied: too many acquire requests are in flight; " +
+// A pipelined request is "running" from when it is read until its response is written. It is "tracked" for as long as
+// it waits for or holds a lock. Each of these two states has its own limits, and a request can be in both.
+
+// detailTooManyAcquires is the error detail for an acquire that exceeds the limit on running requests, either of its
+// pipeline or of the whole sidecar.
+const detailTooManyAcquires = "request was not applied: too many acquire requests are in flight; " +
 	"wait for some responses before sending more"
 
-// tooManyTracked is the error detail for a request that exceeds the Waiting or Held limit.
-const tooManyTracked = "request was not applied: this sidecar has reached its total or per-caller limit on " +
+// detailTooManyPipelineLocks is the error detail for a pipelined request that exceeds the sidecar's limit on waiting
+// requests or on held locks.
+const detailTooManyPipelineLocks = "request was not applied: this sidecar has reached its total or per-caller limit on " +
 	"locks held or queued through pipelines"
 
-// acquireRunning counts a request as running. If the pipeline is at its limit, a request for a new lock is rejected
-// rather than blocked, so that the reader can reach any renewals behind it. Other requests block until a slot is
-// free. While the sidecar or the caller is over the Running limit, each pipeline gets only a few slots.
-func (p *pipeline) acquireRunning(pr *pipelineRequest) (prob *problem) {
-	pr.class = pr.operation.class
+// acquireRunningSlot counts a request against the limits on running requests.
+//
+// If the pipeline is at its limit, most requests block until a slot is free. An acquire is rejected instead. Blocking
+// on it would stop the reader goroutine, and renewals later in the body would not be read in time.
+//
+// While the sidecar or the caller is over MaxPipelineRunningRequests or its share of it, each pipeline gets only a few
+// slots.
+func (p *pipeline) acquireRunningSlot(pr *pipelineRequest) (prob *problem) {
+	pr.concurrencyClass = pr.operation.concurrencyClass
 	limit, limitNew := MaxRunningPerPipeline, MaxRunningPerPipeline
-	ticket, withinLimit := p.req.api.limits.Running.Force(p.req.caller)
+	ticket, withinLimit := p.req.api.limits.PipelineRunningLimiter.ForceAcquire(p.req.caller)
 	if !withinLimit {
-		limit, limitNew = minRunningPerPipeline, 1
+		limit, limitNew = guaranteedRunningPerPipeline, 1
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if pr.class == classNewLock && p.running[classNewLock] >= limitNew {
-		prob = p.recordRejection(&problem{code: raftnode.Overloaded, detail: tooManyRunning})
-		pr.class = classRespondOnly
+	if pr.concurrencyClass == classAcquire && p.runningByClass[classAcquire] >= limitNew {
+		prob = p.recordLimitRejection(&problem{code: raftnode.Overloaded, detail: detailTooManyAcquires})
+		pr.concurrencyClass = classNoCommand
 	}
-	for pr.class != classNewLock && p.running[pr.class] >= limit && !p.stopped {
+	for pr.concurrencyClass != classAcquire && p.runningByClass[pr.concurrencyClass] >= limit && !p.stopped {
 		p.slotFreed.Wait()
 	}
-	p.running[pr.class]++
-	pr.ticket = ticket
+	p.runningByClass[pr.concurrencyClass]++
+	pr.limiterTicket = ticket
 	return prob
 }
 
-// releaseRunning releases the slots of requests that are no longer running.
-func (p *pipeline) releaseRunning(reqs []*pipelineRequest) {
+// releaseRunningSlots releases the slots of requests that are no longer running.
+func (p *pipeline) releaseRunningSlots(reqs []*pipelineRequest) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for _, pr := range reqs {
-		if pr.ticket.Limiter() != nil {
-			pr.ticket.Release()
-			p.running[pr.class]--
+		if pr.limiterTicket.Limiter() != nil {
+			pr.limiterTicket.Release()
+			p.runningByClass[pr.concurrencyClass]--
 		}
 	}
 	p.slotFreed.Signal()
 }
 
-// track registers a request that may wait in a queue or hold a lock, and counts it against limit.
-func (p *pipeline) track(pr *pipelineRequest, limit *admission.Limiter) *problem {
-	ticket, prob := pr.acquireSlot(limit, tooManyTracked)
+// trackRequest registers a request that may wait in a queue or hold a lock, and counts it against limit.
+func (p *pipeline) trackRequest(pr *pipelineRequest, limit *admission.Limiter) *problem {
+	ticket, prob := pr.acquireLimiterSlot(limit, detailTooManyPipelineLocks)
 	if prob != nil {
-		return p.recordRejection(prob)
+		return p.recordLimitRejection(prob)
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.tracked[pr.params.id] != nil {
+	if p.trackedByID[pr.params.pipelineRequestID] != nil {
 		ticket.Release()
 		return invalidRequest("id", "a request with this id is still queued or holding its lock; use a unique id for each request")
 	}
-	p.tracked[pr.params.id] = pr
-	pr.trackedTicket = ticket
+	p.trackedByID[pr.params.pipelineRequestID] = pr
+	pr.waitingOrHeldTicket = ticket
 	return nil
 }
 
-// countHeld moves a request that has been granted its lock to the Held limiter.
-func (p *pipeline) countHeld(pr *pipelineRequest) {
+// moveToHoldLimiter moves a request that has been granted its lock from the limiter for waiting requests to the
+// limiter for held locks.
+func (p *pipeline) moveToHoldLimiter(pr *pipelineRequest) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if held := p.req.api.limits.Held; pr.trackedTicket.Limiter() != held {
-		pr.trackedTicket.Release()
-		pr.trackedTicket, _ = held.Force(p.req.caller) // even above the limit, because it already has the lock
+	if held := p.req.api.limits.PipelineHoldLimiter; pr.waitingOrHeldTicket.Limiter() != held {
+		pr.waitingOrHeldTicket.Release()
+		pr.waitingOrHeldTicket, _ = held.ForceAcquire(p.req.caller) // even above the limit, because it already has the lock
 	}
 }
 
-// untrack unregisters a tracked request. It does nothing if the request is not tracked.
-func (p *pipeline) untrack(pr *pipelineRequest) {
+// untrackRequest unregisters a tracked request. It does nothing if the request is not tracked.
+func (p *pipeline) untrackRequest(pr *pipelineRequest) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if pr.trackedTicket.Limiter() == nil {
+	if pr.waitingOrHeldTicket.Limiter() == nil {
 		return
 	}
-	pr.trackedTicket.Release()
-	delete(p.tracked, pr.params.id)
-	delete(p.renewed, pr)
-	if p.holds[pr.params.lease] == pr {
-		delete(p.holds, pr.params.lease)
+	pr.waitingOrHeldTicket.Release()
+	delete(p.trackedByID, pr.params.pipelineRequestID)
+	delete(p.renewedHolds, pr)
+	if p.latestHoldByLease[pr.params.lease] == pr {
+		delete(p.latestHoldByLease, pr.params.lease)
 	}
 }
 
-// recordRejection counts a request that was rejected at a limit, and returns its problem.
-func (p *pipeline) recordRejection(prob *problem) *problem {
-	p.req.api.recorder.PipelineRejected()
+// recordLimitRejection increments the metric for pipelined requests that were rejected at a limit. It returns prob
+// unchanged.
+func (p *pipeline) recordLimitRejection(prob *problem) *problem {
+	p.req.api.recorder.RecordPipelineRejection()
 	return prob
 }

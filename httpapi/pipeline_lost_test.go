@@ -19,6 +19,6 @@ func TestPipeline_WaiterReleased_ReportsReason(t *testing.T) {
 	c := openPipeline(t, serve(t, httpapi.Config{Node: n}))
 	c.send(`{"id":1,"op":"hold","name":"a","lease":"` + clientLeaseID + `"}`)
 	c.wantResponse(1, "queued")
-	hold.update(func(s *locks.HoldState) { s.ClaimState, s.Lost = lease.Absent, "released" })
+	hold.update(func(s *locks.HoldState) { s.ClaimState, s.LostReason = lease.ClaimAbsent, "released" })
 	c.wantResponse(1, 410, "code", "lease_ended", "reason", "released")
 }

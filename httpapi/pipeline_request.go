@@ -6,6 +6,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"io"
 	"runtime"
 	"strings"
@@ -18,76 +19,86 @@ import (
 	"github.com/sidelock/sidelock/raftnode/locks"
 )
 
+const (
+	// maxPipelineLineBytes is the maximum size of one pipelined request.
+	maxPipelineLineBytes = 16 << 10
+	// pipelineLinesPerYield is the number of requests that a pipeline starts before it yields the CPU to other
+	// goroutines.
+	pipelineLinesPerYield = 16
+)
+
 // pipelineRequest is one request within a pipeline, decoded from one line of the body.
 type pipelineRequest struct {
 	request
-	seq              int // position in the body
+	lineNumber       int // line of the body that contained the request
 	operation        *pipelineOperation
-	resourceKind     *resourceKind // locks or elections
-	class            requestClass  // the class it counts against while running
-	attempt          uint64        // identifies an acquire request
+	resourceKind     *resourceKind    // locks or elections
+	concurrencyClass concurrencyClass // selects the limit that applies while it runs
+	acquireAttemptID uint64           // identifies an acquire request
 	problem          *problem
-	waitLimitProblem *problem // set if a hold may not wait because too many others are waiting
+	// waitLimitProblem is set if a hold may not wait because too many other requests are waiting. It becomes the
+	// response if the lock turns out to be held.
+	waitLimitProblem *problem
 	result           locks.TimedResult
-	cancelWait       chan struct{} // for a blocking acquire; closed by cancel
+	cancelWait       chan struct{} // closed to cancel a blocking acquire; nil for other requests
 
-	// These fields, like request.ticket, are guarded by pipeline.mu.
-	trackedTicket admission.Ticket // slot in Waiting or Held; empty unless the request is in pipeline.tracked
-	inReady       bool             // the request is in pipeline.ready
-	completed     bool             // the first result is available: result, problem and hold are set
+	// These fields, like the embedded request's limiter ticket, are guarded by pipeline.mu.
+	waitingOrHeldTicket admission.Ticket // empty unless the request waits for or holds a lock
+	inReadyList         bool             // the request is in the pipeline's ready list
+	hasResult           bool             // the fields result, problem and hold have been set
 
 	// These fields apply to holds and are owned by the handler goroutine.
-	hold         *clientHold
-	canceled     bool          // the client has canceled the request
-	safeDeadline time.Duration // by the API's clock
+	hold       *clientHold
+	canceled   bool          // the client has canceled the request
+	validUntil time.Duration // boot clock time until which the client may rely on the lock
 }
 
-// requestClass is a category of pipelined requests that has its own concurrency limit.
-type requestClass int
+// concurrencyClass is a category of pipelined requests that has its own concurrency limit.
+type concurrencyClass int
 
 const (
-	classRespondOnly  requestClass = iota // needs no command
-	classExistingLock                     // renews or releases a lock
-	classNewLock
-	numRequestClasses int = iota
+	classNoCommand        concurrencyClass = iota // sends no command to the cluster
+	classRenewOrRelease                           // renews or releases a lock
+	classAcquire                                  // acquires a lock
+	numConcurrencyClasses int              = iota
 
-	classResume requestClass = -1 // already holds its lock; limited only by the Held limiter
+	classResume concurrencyClass = -1 // resumes a hold; only the limit on held locks applies
 )
 
 // pipelineOperation describes an operation that a pipelined request can name in its "op" field.
 type pipelineOperation struct {
-	class   requestClass
-	op      string                                     // op of the equivalent unary request, for metrics
-	params  paramSet                                   // accepted in addition to "id" and "op"
-	start   func(*pipeline, *pipelineRequest) *problem // nil if the operation only needs a response
-	respond func(*pipeline, *pipelineRequest)          // writes the success response; nil if writeHold does
+	concurrencyClass concurrencyClass
+	operationID      string                                     // of the equivalent endpoint, for metrics
+	params           paramSet                                   // accepted in addition to "id" and "op"
+	start            func(*pipeline, *pipelineRequest) *problem // nil if the operation only needs a response
+	respond          func(*pipeline, *pipelineRequest)          // writes the success response; nil for holds
 }
 
 var pipelineOperations = map[string]*pipelineOperation{
-	"acquire":   {classNewLock, "lock_acquire", acquireParams | newParamSet(pKind, pName, pNames), (*pipeline).startAcquire, (*pipeline).respondGrant},
-	"hold":      {classNewLock, "lock_hold", acquireParams | newParamSet(pKind, pName, pNames, pValue), (*pipeline).startHold, nil},
-	"resume":    {classResume, "lock_hold", newParamSet(pKind, pName, pNames, pLease, pOwner), (*pipeline).addResume, nil},
-	"renew":     {classExistingLock, "lock_renew", renewParams | newParamSet(pKind, pName), claimCommandStarter(lease.OpRenew), (*pipeline).respondGrant},
-	"release":   {classExistingLock, "lock_release", releaseParams | newParamSet(pKind, pName), claimCommandStarter(lease.OpRelease), (*pipeline).respondRelease},
-	"keepalive": {classRespondOnly, pipelineOp, 0, nil, (*pipeline).respondKeepAlive},
-	"cancel":    {classRespondOnly, pipelineOp, newParamSet(pCall), nil, (*pipeline).respondCancel},
+	"acquire":   {classAcquire, "lock_acquire", acquireParams | newParamSet(paramKind, paramName, paramNames), (*pipeline).startAcquire, (*pipeline).respondWithGrant},
+	"hold":      {classAcquire, "lock_hold", acquireParams | newParamSet(paramKind, paramName, paramNames, paramCandidateValue), (*pipeline).startHold, nil},
+	"resume":    {classResume, "lock_hold", newParamSet(paramKind, paramName, paramNames, paramLease, paramOwner), (*pipeline).addToResumeBatch, nil},
+	"renew":     {classRenewOrRelease, "lock_renew", renewParams | newParamSet(paramKind, paramName), newRenewOrReleaseStarter(lease.OpRenew), (*pipeline).respondWithGrant},
+	"release":   {classRenewOrRelease, "lock_release", releaseParams | newParamSet(paramKind, paramName), newRenewOrReleaseStarter(lease.OpRelease), (*pipeline).respondToRelease},
+	"keepalive": {classNoCommand, opPipeline, 0, nil, (*pipeline).respondToKeepAlive},
+	"cancel":    {classNoCommand, opPipeline, newParamSet(paramRequestID), nil, (*pipeline).respondToCancel},
 }
 
-const pipelineOp = "pipeline"
+const opPipeline = "pipeline"
 
 // pipelineParams is the union of the parameters of all pipeline operations.
-var pipelineParams = acquireParams | renewParams | releaseParams | newParamSet(pID, pDo, pKind, pName, pNames, pCall, pValue)
+var pipelineParams = acquireParams | renewParams | releaseParams | newParamSet(paramID, paramOp, paramKind, paramName, paramNames, paramRequestID, paramCandidateValue)
 
 // unknownOperation is the placeholder for a request that does not name a valid operation.
-var unknownOperation = &pipelineOperation{op: pipelineOp}
+var unknownOperation = &pipelineOperation{operationID: opPipeline}
 
-// readRequests starts a request for each line until the body is exhausted. Lines read after stop has been called have
-// no effect.
+// readRequests reads the body line by line and starts a request for each line. It returns when the body is exhausted
+// or a read fails. Once the pipeline has stopped, no further request is started.
 func (p *pipeline) readRequests(body io.Reader) error {
-	in := bufio.NewReaderSize(body, maxLineBytes)
-	defer p.flushResumes()
+	in := bufio.NewReaderSize(body, maxPipelineLineBytes)
+	defer p.submitResumeBatch()
 	for count := 1; ; count++ {
-		if count%linesPerYield == 0 {
+		if count%pipelineLinesPerYield == 0 {
 			runtime.Gosched() // otherwise many busy pipelines would delay all other requests
 		}
 		line, err := in.ReadSlice('\n')
@@ -102,7 +113,7 @@ func (p *pipeline) readRequests(body io.Reader) error {
 			return io.EOF
 		}
 		if ahead, _ := in.Peek(in.Buffered()); !bytes.Contains(ahead, []byte("\n")) {
-			p.flushResumes() // batch the resumes that arrived together
+			p.submitResumeBatch() // batch the resumes that arrived together
 		}
 		if err != nil {
 			return err
@@ -112,17 +123,18 @@ func (p *pipeline) readRequests(body io.Reader) error {
 
 // startRequest parses one line and starts its request. It returns false if the pipeline has stopped.
 func (p *pipeline) startRequest(seq int, line []byte, tooLong bool) bool {
-	p.req.api.recorder.PipelineRequest()
-	pr := &pipelineRequest{request: request{api: p.req.api, route: p.req.route, gin: p.req.gin, httpReq: p.req.httpReq, permissions: p.req.permissions, caller: p.req.caller,
-		auditLog: p.req.auditLog, start: time.Now()}, seq: seq, operation: unknownOperation, resourceKind: lockKind}
+	p.req.api.recorder.RecordPipelineRequest()
+	pr := &pipelineRequest{request: request{api: p.req.api, route: p.req.route, ginCtx: p.req.ginCtx, httpReq: p.req.httpReq, permissions: p.req.permissions, caller: p.req.caller,
+		auditLog: p.req.auditLog, startTime: time.Now()}, lineNumber: seq, operation: unknownOperation, resourceKind: lockKind}
 	var prob *problem
 	if tooLong {
-		prob = &problem{code: api.CodeBodyTooLarge, detail: "request was not applied: line is too long"}
+		prob = &problem{code: api.CodeBodyTooLarge,
+			detail: fmt.Sprintf("request was not applied: a pipelined request must not exceed %d bytes", maxPipelineLineBytes)}
 	} else {
-		prob = pr.parse(line)
+		prob = pr.parseLine(line)
 	}
-	if pr.operation.class != classResume {
-		if limitProb := p.acquireRunning(pr); prob == nil {
+	if pr.operation.concurrencyClass != classResume {
+		if limitProb := p.acquireRunningSlot(pr); prob == nil {
 			prob = limitProb
 		}
 	}
@@ -138,101 +150,101 @@ func (p *pipeline) startRequest(seq int, line []byte, tooLong bool) bool {
 		}
 	}
 	pr.problem = prob
-	p.markCompleted(pr)
+	p.enqueueCompleted(pr)
 	return !stopped
 }
 
-func (pr *pipelineRequest) parse(line []byte) *problem {
-	d := paramDecoder{allowed: pipelineParams, params: &pr.params}
+func (pr *pipelineRequest) parseLine(line []byte) *problem {
+	d := paramDecoder{allowedParams: pipelineParams, params: &pr.params}
 	p := d.decodeJSON(line)
 	if p == nil {
-		p = d.finish()
+		p = d.validateCombination()
 	}
 	if p != nil {
-		if pr.params.id == 0 { // the ID may follow the invalid field
+		if pr.params.pipelineRequestID == 0 { // the ID may follow the invalid field
 			var whole struct{ ID uint64 }
 			_ = json.Unmarshal(line, &whole)
-			pr.params.id = min(whole.ID, MaxInteger)
+			pr.params.pipelineRequestID = min(whole.ID, MaxSafeJSONInteger)
 		}
 		return p
 	}
-	operation, known := pipelineOperations[pr.params.op]
+	operation, known := pipelineOperations[pr.params.pipelineOp]
 	switch {
-	case pr.params.id == 0:
+	case pr.params.pipelineRequestID == 0:
 		return invalidRequest("id", "id is required and must be a positive integer; the response carries the same id")
 	case !known:
 		return invalidRequest("op", "op must be one of acquire, hold, resume, renew, release, keepalive or cancel")
 	}
 	pr.operation = operation
-	return pr.checkParams()
+	return pr.validateParams()
 }
 
-// checkParams rejects parameters that belong to another operation or a higher feature level, and locks that the
-// caller's key does not cover.
-func (pr *pipelineRequest) checkParams() *problem {
-	if p := pr.api.checkFeatureLevel("", pr.params.given); p != nil {
+// validateParams validates the parameters against the requested operation. It rejects parameters that the operation
+// does not accept or that need a higher feature level, and names that the caller's API key may not access.
+func (pr *pipelineRequest) validateParams() *problem {
+	if p := pr.api.requireFeatureLevel("", pr.params.given); p != nil {
 		return p
 	}
-	allowed := pr.operation.params | newParamSet(pID, pDo)
+	allowed := pr.operation.params | newParamSet(paramID, paramOp)
 	if pr.params.given&^allowed != 0 {
 		return invalidRequest("", "this operation accepts only %s", strings.Join(allowed.names(), ", "))
 	}
-	if pr.name = pr.params.name; !pr.operation.params.has(pName) {
+	if pr.resourceName = pr.params.resourceName; !pr.operation.params.has(paramName) {
 		return nil
 	}
-	if pr.resourceKind = kindOf(pr.params.kind); pr.resourceKind == electionKind {
-		if pr.params.given&newParamSet(pNames, pLimit, pMode, pRound) != 0 {
+	if pr.resourceKind = resourceKindOf(pr.params.kind); pr.resourceKind == electionKind {
+		if pr.params.given&newParamSet(paramNames, paramLimit, paramMode, paramRound) != 0 {
 			return invalidRequest("kind", "election requests do not accept names, limit, mode or round")
 		}
-		if pr.operation.class == classNewLock && !pr.operation.params.has(pValue) {
+		if pr.operation.concurrencyClass == classAcquire && !pr.operation.params.has(paramCandidateValue) {
 			return invalidRequest("op", "use \"op\":\"hold\" to campaign in an election")
 		}
-	} else if pr.params.given.has(pValue) {
-		return invalidParam(pValue, "value is only valid for a candidate in an election")
+	} else if pr.params.given.has(paramCandidateValue) {
+		return invalidParam(paramCandidateValue, "value is only valid for a candidate in an election")
 	}
-	if len(pr.params.names) > 0 {
-		if pr.name != "" {
+	if len(pr.params.lockNames) > 0 {
+		if pr.resourceName != "" {
 			return invalidRequest("names", "pass name or names, not both")
 		}
 		return pr.prepareMultiLock()
 	}
-	if pr.name == "" {
+	if pr.resourceName == "" {
 		return invalidRequest("name", "name is required; specify the lock or election as \"name\":\"NAME\"")
 	}
-	if !pr.key.AllowsName(pr.name) {
-		return pr.outOfScopeProblem("name " + quoteInput(pr.name))
+	if !pr.key.AllowsName(pr.resourceName) {
+		return pr.outOfScopeProblem("name " + quoteInput(pr.resourceName))
 	}
 	return nil
 }
 
-// startAcquire starts an acquire. One that may wait in the queue runs in its own goroutine.
+// startAcquire starts an acquire request. If the request may wait for the lock, it runs in its own goroutine.
 func (p *pipeline) startAcquire(pr *pipelineRequest) *problem {
 	if pr.params.wait == 0 {
-		return p.startCommand(pr, lockKind.acquireCommand(&pr.request))
+		return p.startCommand(pr, lockKind.newAcquireCommand(&pr.request))
 	}
 	pr.cancelWait = make(chan struct{})
-	if prob := p.track(pr, pr.api.limits.Waiting); prob != nil {
+	if prob := p.trackRequest(pr, pr.api.limits.PipelineWaitingLimiter); prob != nil {
 		return prob
 	}
-	p.releaseRunning([]*pipelineRequest{pr}) // let other requests run while this one waits
-	c := lockKind.acquireCommand(&pr.request)
+	p.releaseRunningSlots([]*pipelineRequest{pr}) // let other requests run while this one waits
+	c := lockKind.newAcquireCommand(&pr.request)
 	if prob := pr.authorizeCommand(&c); prob != nil {
 		return prob
 	}
-	pr.attempt = c.Attempt
+	pr.acquireAttemptID = c.AcquireAttemptID
 	go func() {
 		ctx, cancel := context.WithTimeout(p.ctx, RequestTimeout+pr.params.wait)
 		defer cancel()
 		out, err := pr.api.node.AcquireUntil(ctx, c, pr.params.wait, pr.cancelWait)
-		p.complete(pr, &out, err)
+		p.completeCommand(pr, &out, err)
 	}()
 	return nil
 }
 
-// claimCommandStarter returns a function that starts a renewal or a release.
-func claimCommandStarter(op lease.Op) func(*pipeline, *pipelineRequest) *problem {
+// newRenewOrReleaseStarter returns a function that starts a renewal or a release.
+func newRenewOrReleaseStarter(op lease.Op) func(*pipeline, *pipelineRequest) *problem {
 	return func(p *pipeline, pr *pipelineRequest) *problem {
-		c, prob := pr.resourceKind.claimCommand(&pr.request, op)
+		c, prob := pr.resourceKind.newRenewOrReleaseCommand(&pr.request, op)
 		if prob == nil {
 			prob = p.startCommand(pr, c)
 		}
@@ -245,18 +257,18 @@ func (p *pipeline) startCommand(pr *pipelineRequest, c lease.Command) *problem {
 	if prob := pr.authorizeCommand(&c); prob != nil {
 		return prob
 	}
-	pr.attempt = c.Attempt
-	pr.api.node.Start(p.ctx, c, func(out locks.TimedResult, err error) { p.complete(pr, &out, err) })
+	pr.acquireAttemptID = c.AcquireAttemptID
+	pr.api.node.Start(p.ctx, c, func(out locks.TimedResult, err error) { p.completeCommand(pr, &out, err) })
 	return nil
 }
 
-// complete records the outcome of a command that creates no hold.
-func (p *pipeline) complete(pr *pipelineRequest, out *locks.TimedResult, err error) {
-	pr.audit.record(out, err)
+// completeCommand records the outcome of a command that creates no hold.
+func (p *pipeline) completeCommand(pr *pipelineRequest, out *locks.TimedResult, err error) {
+	pr.pendingAudit.logResult(out, err)
 	if pr.problem = pr.resultToProblem(out, err); pr.problem == nil {
 		pr.result = *out
 	}
-	p.markCompleted(pr)
+	p.enqueueCompleted(pr)
 }
 
 // completeHold records the outcome of a hold request.
@@ -266,61 +278,61 @@ func (p *pipeline) completeHold(pr *pipelineRequest, h locks.Hold, out *locks.Ti
 	} else if pr.problem.code == lease.LockHeld && pr.waitLimitProblem != nil {
 		pr.problem = pr.waitLimitProblem
 	}
-	p.markCompleted(pr)
+	p.enqueueCompleted(pr)
 }
 
 // startHold starts a hold. Without a wait parameter, the hold waits indefinitely.
 func (p *pipeline) startHold(pr *pipelineRequest) *problem {
-	wait, limit := pr.holdWait(), pr.api.limits.Waiting
+	wait, limit := pr.holdWaitTimeout(), pr.api.limits.PipelineWaitingLimiter
 	if wait == 0 {
-		limit = pr.api.limits.Held
+		limit = pr.api.limits.PipelineHoldLimiter
 	}
-	prob := p.track(pr, limit)
+	prob := p.trackRequest(pr, limit)
 	if prob != nil && prob.code == api.CodeTooManyRequests && wait != 0 { // a free lock can be acquired without queueing
 		pr.waitLimitProblem, wait = prob, 0
-		prob = p.track(pr, pr.api.limits.Held)
+		prob = p.trackRequest(pr, pr.api.limits.PipelineHoldLimiter)
 	}
 	if prob != nil {
 		return prob
 	}
-	c := pr.resourceKind.acquireCommand(&pr.request)
-	pr.params.wait = 0 // the wait must not affect how errors of the first command are reported
+	c := pr.resourceKind.newAcquireCommand(&pr.request)
+	pr.params.wait = 0 // the hold does the waiting; report errors as for a non-blocking request
 	if prob := pr.authorizeCommand(&c); prob != nil {
 		return prob
 	}
 	pr.params.lease = c.Lease
-	pr.api.node.StartHold(p.ctx, c, wait, func() { p.markChanged(pr) }, func(h locks.Hold, out locks.TimedResult, err error) {
+	pr.api.node.StartHold(p.ctx, c, wait, func() { p.enqueueChangedHold(pr) }, func(h locks.Hold, out locks.TimedResult, err error) {
 		p.completeHold(pr, h, &out, err)
 	})
 	return nil
 }
 
-// addResume adds a hold to the pending batch of resumes.
-func (p *pipeline) addResume(pr *pipelineRequest) *problem {
+// addToResumeBatch adds a hold to the pending batch of resumes.
+func (p *pipeline) addToResumeBatch(pr *pipelineRequest) *problem {
 	if pr.params.lease == "" {
 		return invalidRequest("lease", "lease is required; pass the lease that holds the lock or leads the election")
 	}
-	c := pr.resourceKind.acquireCommand(&pr.request)
+	c := pr.resourceKind.newAcquireCommand(&pr.request)
 	if prob := pr.authorizeCommand(&c); prob != nil {
 		return prob
 	}
-	if prob := p.track(pr, pr.api.limits.Held); prob != nil {
+	if prob := p.trackRequest(pr, pr.api.limits.PipelineHoldLimiter); prob != nil {
 		return prob
 	}
-	p.resumes, p.resumeCommands = append(p.resumes, pr), append(p.resumeCommands, c)
-	if len(p.resumes) == lease.MaxKeepAlive {
-		p.flushResumes()
+	p.pendingResumes, p.pendingResumeCommands = append(p.pendingResumes, pr), append(p.pendingResumeCommands, c)
+	if len(p.pendingResumes) == lease.MaxRenewalsPerCommand {
+		p.submitResumeBatch()
 	}
 	return nil
 }
 
-// flushResumes resumes all pending holds with a single command, so that clients can quickly recover thousands of
+// submitResumeBatch resumes all pending holds with a single command, so that clients can quickly recover thousands of
 // locks after the sidecar restarts.
-func (p *pipeline) flushResumes() {
-	reqs, commands := p.resumes, p.resumeCommands
-	p.resumes, p.resumeCommands = nil, nil
+func (p *pipeline) submitResumeBatch() {
+	reqs, commands := p.pendingResumes, p.pendingResumeCommands
+	p.pendingResumes, p.pendingResumeCommands = nil, nil
 	if len(commands) > 0 {
-		p.req.api.node.Resume(p.ctx, commands, func(i int) { p.markChanged(reqs[i]) },
+		p.req.api.node.Resume(p.ctx, commands, func(i int) { p.enqueueChangedHold(reqs[i]) },
 			func(i int, h locks.Hold, out locks.TimedResult, err error) { p.completeHold(reqs[i], h, &out, err) })
 	}
 }

@@ -13,55 +13,59 @@ import (
 	"github.com/sidelock/sidelock/raftnode/locks"
 )
 
-// writeUpdate writes whatever has not yet been reported about a request.
-func (p *pipeline) writeUpdate(pr *pipelineRequest) {
+// validityGroupingMillis is how much the remaining validities of holds may differ for a keepalive response to report
+// them in one entry. The entry reports the shortest of them.
+const validityGroupingMillis = 10
+
+// writePendingUpdate writes whatever has not yet been reported about a request.
+func (p *pipeline) writePendingUpdate(pr *pipelineRequest) {
 	switch {
 	case pr.hold != nil:
-		p.writeHold(pr)
+		p.writeHoldUpdates(pr)
 		return
 	case pr.problem != nil:
 		p.writeProblem(pr, pr.problem)
 	default:
 		pr.operation.respond(p, pr)
 	}
-	p.untrack(pr)
+	p.untrackRequest(pr)
 }
 
-func (p *pipeline) respondGrant(pr *pipelineRequest) {
-	if pr.result.State == lease.Waiting { // a candidate that is not the leader
+func (p *pipeline) respondWithGrant(pr *pipelineRequest) {
+	if pr.result.State == lease.ClaimWaiting { // a candidate that is not the leader
 		p.writeProblem(pr, &problem{code: lease.NotHolder})
 		return
 	}
-	p.writeGrant(pr, pr.result.ValidForAt(p.now))
+	p.writeGrant(pr, pr.result.ValidForAt(p.batchTime))
 }
 
-func (p *pipeline) respondKeepAlive(pr *pipelineRequest) {
-	p.writeResponse(pr, &api.PipelineKeepAlive{ID: pr.params.id, Status: http.StatusOK, Holds: p.takeValidities(),
+func (p *pipeline) respondToKeepAlive(pr *pipelineRequest) {
+	p.writeResponse(pr, &api.PipelineKeepAlive{ID: pr.params.pipelineRequestID, Status: http.StatusOK, Holds: p.takeRenewedValidities(),
 		Draining: p.req.api.node.Draining()})
 }
 
-func (p *pipeline) respondCancel(pr *pipelineRequest) {
-	p.writeResponse(pr, &api.PipelineCancelResponse{ID: pr.params.id, Status: http.StatusOK, Found: p.cancel(pr.params.requestID)})
+func (p *pipeline) respondToCancel(pr *pipelineRequest) {
+	p.writeResponse(pr, &api.PipelineCancelResponse{ID: pr.params.pipelineRequestID, Status: http.StatusOK, Found: p.cancelRequest(pr.params.requestIDToCancel)})
 }
 
-func (p *pipeline) respondRelease(pr *pipelineRequest) {
-	held := p.holds[pr.params.lease]
-	if held != nil && held.hold.notified && (held.name == pr.name || slices.Contains(held.params.names, pr.name)) {
+func (p *pipeline) respondToRelease(pr *pipelineRequest) {
+	held := p.latestHoldByLease[pr.params.lease]
+	if held != nil && held.hold.grantReported && (held.resourceName == pr.resourceName || slices.Contains(held.params.lockNames, pr.resourceName)) {
 		held.hold.MarkReleased()
-		p.untrack(held)
+		p.untrackRequest(held)
 	}
-	p.writeResponse(pr, &api.PipelineReleaseResponse{ID: pr.params.id, Status: http.StatusOK,
-		ReleaseResponse: api.ReleaseResponse{Name: pr.name, State: "released"}})
+	p.writeResponse(pr, &api.PipelineReleaseResponse{ID: pr.params.pipelineRequestID, Status: http.StatusOK,
+		ReleaseResponse: api.ReleaseResponse{Name: pr.resourceName, State: "released"}})
 }
 
 // writeResponse writes the success response to a request and records its metrics.
 func (p *pipeline) writeResponse(pr *pipelineRequest, resp any) {
-	p.out.encode(resp)
-	p.req.api.recorder.Request(pr.operation.op, codeLabel(lease.OK), time.Since(pr.start).Seconds())
+	p.responseBuf.encode(resp)
+	p.req.api.recorder.RecordRequest(pr.operation.operationID, codeMetricLabel(lease.OK), time.Since(pr.startTime).Seconds())
 }
 
-// writeGrant writes the response to a request that holds its lock. If the safe deadline has passed, another client
-// may have the lock by now, so it reports an unknown outcome instead.
+// writeGrant writes the response to a request that was granted its lock. If the lease's validity has already run out,
+// another client may hold the lock by now, so the response is outcome_unknown instead.
 func (p *pipeline) writeGrant(pr *pipelineRequest, validFor time.Duration) {
 	if validFor <= 0 {
 		p.writeProblem(pr, &problem{code: raftnode.OutcomeUnknown, lease: pr.lease,
@@ -70,170 +74,176 @@ func (p *pipeline) writeGrant(pr *pipelineRequest, validFor time.Duration) {
 	}
 	out := pr.result
 	out.ValidFor = validFor
-	grant := *toLockGrant(pr.name, out).(*api.LockGrant)
-	grant.Names, grant.State = pr.params.names, pr.resourceKind.holding
-	p.writeResponse(pr, &api.PipelineGrant{ID: pr.params.id, Status: successStatus(&out), LockGrant: grant})
+	grant := *toLockGrant(pr.resourceName, out).(*api.LockGrant)
+	grant.Names, grant.State = pr.params.lockNames, pr.resourceKind.holdingStateName
+	p.writeResponse(pr, &api.PipelineGrant{ID: pr.params.pipelineRequestID, Status: createdOrOKStatus(&out), LockGrant: grant})
 }
 
 func (p *pipeline) writeProblem(pr *pipelineRequest, prob *problem) {
-	if prob.code == clientGone {
+	if prob.code == codeClientGone {
 		return
 	}
-	pr.auditDenial(pr.operation.op, pr.name, prob)
-	c := codeInfos[prob.code]
-	p.out.encode(&api.PipelineProblem{ID: pr.params.id, Status: c.status, RetryAfter: prob.retryAfter(c.status),
-		Problem: *prob.toAPI(c)})
-	p.req.api.recorder.Request(pr.operation.op, string(prob.code), time.Since(pr.start).Seconds())
+	pr.auditDenial(pr.operation.operationID, pr.resourceName, prob)
+	c := errorCodeTable[prob.code]
+	p.responseBuf.encode(&api.PipelineProblem{ID: pr.params.pipelineRequestID, Status: c.status, RetryAfter: prob.retryAfterSeconds(c.status),
+		Problem: *prob.toResponseBody(c)})
+	p.req.api.recorder.RecordRequest(pr.operation.operationID, string(prob.code), time.Since(pr.startTime).Seconds())
 }
 
 // writeEvent writes an event about a request that is waiting for or holding its lock.
-func (p *pipeline) writeEvent(pr *pipelineRequest, event string, position int, reason, why string) {
-	p.out.encode(&api.PipelineEvent{ID: pr.params.id, Event: event, Position: position, Reason: reason, Message: why})
+func (p *pipeline) writeEvent(pr *pipelineRequest, event string, position int, reason, message string) {
+	p.responseBuf.encode(&api.PipelineEvent{ID: pr.params.pipelineRequestID, Event: event, Position: position, Reason: reason, Message: message})
 }
 
-// writeHold writes whatever has not yet been reported about a hold. If several requests use the same lease, only the
-// latest keeps its hold. Closing an earlier one withdraws only that request, so the lock stays held.
-func (p *pipeline) writeHold(pr *pipelineRequest) {
-	if pr.trackedTicket.Limiter() == nil { // already released or canceled
+// writeHoldUpdates writes the changes to a hold that the client has not been notified of.
+//
+// If several hold requests use the same lease, only the latest one stays open, and the others are canceled. Canceling
+// them does not release the lock, because the latest request still holds it.
+func (p *pipeline) writeHoldUpdates(pr *pipelineRequest) {
+	if pr.waitingOrHeldTicket.Limiter() == nil { // already released or canceled
 		return
 	}
-	state, latest := pr.hold.State(), p.holds[pr.params.lease]
+	state, latest := pr.hold.State(), p.latestHoldByLease[pr.params.lease]
 	switch {
-	case state.Lost != "":
-		p.writeLoss(pr, &state)
-	case state.Closing && !pr.hold.notified:
-		p.detachSuperseded(pr)
-	case pr.canceled && state.ClaimState == lease.Waiting:
+	case state.LostReason != "":
+		p.writeHoldLost(pr, &state)
+	case state.SidecarClosing && !pr.hold.grantReported:
+		p.closeSupersededHold(pr)
+	case pr.canceled && state.ClaimState == lease.ClaimWaiting:
 		pr.hold.CancelWait() // the response will report that the lease has left the queue
-	case pr.canceled, latest != nil && latest.seq > pr.seq:
+	case pr.canceled, latest != nil && latest.lineNumber > pr.lineNumber:
 		p.cancelHold(pr)
 	default:
-		p.holds[pr.params.lease] = pr
-		p.writeState(pr, &state)
+		p.latestHoldByLease[pr.params.lease] = pr
+		p.writeHoldTransitions(pr, &state)
 		if latest != nil && latest != pr {
-			p.cancelHold(latest) // after the first response to the request that replaces it
+			p.cancelHold(latest) // only now, so that the client sees the new request's response first
 		}
 	}
 }
 
-// detachSuperseded responds to a hold that has stopped waiting because another connection now waits with the same
-// lease. If the sidecar is shutting down, closing the pipeline serves as the response.
-func (p *pipeline) detachSuperseded(pr *pipelineRequest) {
+// closeSupersededHold responds to a waiting hold that the node has closed, and closes it in the pipeline too. This
+// happens when another connection starts to wait with the same lease. It also happens during a shutdown, in which case
+// nothing is written, because the whole pipeline is about to close.
+func (p *pipeline) closeSupersededHold(pr *pipelineRequest) {
 	select {
 	case <-p.req.api.node.ShutdownCh():
 	default:
 		p.writeOutcomeUnknown(pr)
-		p.closeHold(pr, holdDetached)
+		p.closeHold(pr, closeNotByClient)
 	}
 }
 
-// writeOutcomeUnknown responds to a hold whose lease may still be waiting for the lock or holding it.
+// writeOutcomeUnknown responds to a hold request with outcome_unknown. It is used when the request is closed although
+// its lease may still be waiting for the lock or holding it.
 func (p *pipeline) writeOutcomeUnknown(pr *pipelineRequest) {
 	p.writeProblem(pr, &problem{code: raftnode.OutcomeUnknown, lease: pr.lease,
 		detail: "another request with this lease is queued or holds the lock, or this request is being closed; " +
 			"retry with the same lease ID"})
 }
 
-// writeState writes the transitions of a hold that is not lost.
-func (p *pipeline) writeState(pr *pipelineRequest, state *locks.HoldState) {
+// writeHoldTransitions writes a response or event for each unreported state change of a hold. The hold must not be
+// lost.
+func (p *pipeline) writeHoldTransitions(pr *pipelineRequest, state *locks.HoldState) {
 	for {
-		switch pr.hold.advance(state) {
+		switch pr.hold.takeNextTransition(state) {
 		case holdQueued:
-			p.writeEvent(pr, lockKind.waiting, state.Position, "", "")
+			p.writeEvent(pr, lockKind.waitingStateName, state.QueuePosition, "", "")
 		case holdGranted:
-			p.countHeld(pr)
+			p.moveToHoldLimiter(pr)
 			pr.result.Token, pr.result.TTL = state.Token, state.TTL
-			pr.result.Created = pr.result.Created || pr.hold.position > 0
+			pr.result.Created = pr.result.Created || pr.hold.reportedQueuePosition > 0
 			p.writeGrant(pr, state.ValidFor)
 		case holdInJeopardy:
 			p.writeEvent(pr, "jeopardy", 0, string(jeopardyReason(state.RenewErr)), "")
-		case holdRecovered: // reported by the next keepalive response
+		case holdJeopardyCleared: // reported by the next keepalive response
 		case holdUnchanged, holdLost:
-			if state.ClaimState == lease.Holding {
-				p.trackValidity(pr, state)
+			if state.ClaimState == lease.ClaimHolding {
+				p.recordHoldValidity(pr, state)
 			}
 			return
 		}
 	}
 }
 
-func (p *pipeline) writeLoss(pr *pipelineRequest, state *locks.HoldState) {
+func (p *pipeline) writeHoldLost(pr *pipelineRequest, state *locks.HoldState) {
 	switch {
-	case pr.hold.notified:
-		p.writeEvent(pr, "lost", 0, string(state.Lost), state.Message)
-	case state.Lost == locks.WaitTimeout:
+	case pr.hold.grantReported:
+		p.writeEvent(pr, "lost", 0, string(state.LostReason), state.Message)
+	case state.LostReason == locks.WaitTimeout:
 		p.writeProblem(pr, &problem{code: lease.WaitTimeout})
-	case lease.Code(state.Lost) == lease.RoundDone, lease.Code(state.Lost) == lease.RoundFailed:
-		p.writeProblem(pr, &problem{code: lease.Code(state.Lost)})
+	case lease.Code(state.LostReason) == lease.RoundDone, lease.Code(state.LostReason) == lease.RoundFailed:
+		p.writeProblem(pr, &problem{code: lease.Code(state.LostReason)})
 	default:
-		p.writeProblem(pr, &problem{code: lease.LeaseEnded, reason: string(state.Lost), releaseMessage: state.Message,
+		p.writeProblem(pr, &problem{code: lease.LeaseEnded, leaseEndReason: string(state.LostReason), releaseMessage: state.Message,
 			detail: "the lease was terminated before the lock was granted"})
 	}
-	p.closeHold(pr, holdDetached)
+	p.closeHold(pr, closeNotByClient)
 }
 
 // closeHold closes a hold. A hold that was ever queued is closed in the background, because it may still be leaving
 // the queue, which can take a while.
 func (p *pipeline) closeHold(pr *pipelineRequest, reason holdCloseReason) {
-	if pr.hold.notified && pr.hold.position == 0 {
-		pr.hold.finish(reason)
+	if pr.hold.grantReported && pr.hold.reportedQueuePosition == 0 {
+		pr.hold.closeAndAudit(reason)
 	} else {
-		p.closingHolds.Go(func() { pr.hold.finish(reason) })
+		p.closingHolds.Go(func() { pr.hold.closeAndAudit(reason) })
 	}
-	p.untrack(pr)
+	p.untrackRequest(pr)
 }
 
-// trackValidity records a renewed hold for the next keepalive response, and schedules a check for its next
-// transition.
-func (p *pipeline) trackValidity(pr *pipelineRequest, state *locks.HoldState) {
+// recordHoldValidity records how long a granted hold remains valid, so that the next keepalive response can report it.
+// It also schedules a check for the time at which the hold would enter jeopardy or be lost without another renewal.
+func (p *pipeline) recordHoldValidity(pr *pipelineRequest, state *locks.HoldState) {
 	if state.RenewErr == lease.OK {
-		pr.safeDeadline = p.now + state.ValidFor
-		p.renewed[pr] = struct{}{}
+		pr.validUntil = p.batchTime + state.ValidFor
+		p.renewedHolds[pr] = struct{}{}
 	}
-	p.scheduleCheck(untilNextTransition(state) + time.Millisecond)
+	p.scheduleJeopardyCheck(timeUntilNextTransition(state) + time.Millisecond)
 }
 
-// scheduleCheck ensures that all holds are checked within d. The check is for holds that are not being renewed; a
-// renewal triggers an update by itself.
-func (p *pipeline) scheduleCheck(d time.Duration) {
-	if at := time.Now().Add(d); p.checkAt.IsZero() || at.Before(p.checkAt) {
-		p.checkAt = at
-		p.checkTimer.Reset(d)
-	}
-}
-
-func (p *pipeline) checkHolds() {
-	p.checkAt = time.Time{}
-	for _, pr := range p.holds {
-		p.writeHold(pr)
+// scheduleJeopardyCheck ensures that reportOverdueHolds runs within d. A renewal wakes up the pipeline by itself, but
+// a missing renewal does not, so a timer is needed to report it.
+func (p *pipeline) scheduleJeopardyCheck(d time.Duration) {
+	if at := time.Now().Add(d); p.jeopardyCheckAt.IsZero() || at.Before(p.jeopardyCheckAt) {
+		p.jeopardyCheckAt = at
+		p.jeopardyTimer.Reset(d)
 	}
 }
 
-// takeValidities returns the remaining validity of the holds that were renewed since the previous call. Holds with
+// reportOverdueHolds examines every hold, and notifies the client of those that have entered jeopardy or been lost.
+func (p *pipeline) reportOverdueHolds() {
+	p.jeopardyCheckAt = time.Time{}
+	for _, pr := range p.latestHoldByLease {
+		p.writeHoldUpdates(pr)
+	}
+}
+
+// takeRenewedValidities returns the remaining validity of the holds that were renewed since the previous call. Holds with
 // nearly the same validity share one entry.
-func (p *pipeline) takeValidities() []api.LeaseValidity {
+func (p *pipeline) takeRenewedValidities() []api.LeaseValidity {
 	groups := []api.LeaseValidity{}
-	byValidity := func(a, b *pipelineRequest) int { return cmp.Compare(a.safeDeadline, b.safeDeadline) }
-	for _, pr := range slices.SortedFunc(maps.Keys(p.renewed), byValidity) {
-		if pr.safeDeadline <= p.now {
+	byValidity := func(a, b *pipelineRequest) int { return cmp.Compare(a.validUntil, b.validUntil) }
+	for _, pr := range slices.SortedFunc(maps.Keys(p.renewedHolds), byValidity) {
+		if pr.validUntil <= p.batchTime {
 			continue
 		}
-		valid := millis(pr.safeDeadline - p.now)
-		if last := len(groups) - 1; last < 0 || valid > groups[last].ValidFor+validityToleranceMillis {
+		valid := millis(pr.validUntil - p.batchTime)
+		if last := len(groups) - 1; last < 0 || valid > groups[last].ValidFor+validityGroupingMillis {
 			groups = append(groups, api.LeaseValidity{ValidFor: valid})
 		}
 		last := &groups[len(groups)-1]
-		last.RequestIDs = append(last.RequestIDs, pr.params.id)
+		last.RequestIDs = append(last.RequestIDs, pr.params.pipelineRequestID)
 	}
-	clear(p.renewed)
+	clear(p.renewedHolds)
 	return groups
 }
 
-// cancel cancels a waiting request or a hold. It returns false if there is no such request.
-func (p *pipeline) cancel(id uint64) bool {
+// cancelRequest cancels a waiting request or a hold. It returns false if there is no such request.
+func (p *pipeline) cancelRequest(id uint64) bool {
 	p.mu.Lock()
-	pr := p.tracked[id]
-	completed := pr != nil && pr.completed
+	pr := p.trackedByID[id]
+	completed := pr != nil && pr.hasResult
 	p.mu.Unlock()
 	switch {
 	case pr == nil:
@@ -245,18 +255,19 @@ func (p *pipeline) cancel(id uint64) bool {
 	default:
 		pr.canceled = true
 		if completed && pr.hold != nil {
-			p.writeHold(pr)
+			p.writeHoldUpdates(pr)
 		}
 	}
 	return true
 }
 
-// cancelHold closes a hold as if its client had closed a dedicated connection.
+// cancelHold notifies the client that a hold is over, and closes the hold. The effect on the lock is the same as if
+// the client had closed the connection of a hold stream.
 func (p *pipeline) cancelHold(pr *pipelineRequest) {
-	if pr.hold.notified {
-		p.writeEvent(pr, "lost", 0, lease.Disconnected.String(), "")
+	if pr.hold.grantReported {
+		p.writeEvent(pr, "lost", 0, lease.ReasonDisconnected.String(), "")
 	} else {
 		p.writeOutcomeUnknown(pr)
 	}
-	p.closeHold(pr, holdCanceled)
+	p.closeHold(pr, closeByClientCancel)
 }

@@ -92,7 +92,7 @@ func TestPipeline_EachOperation_MatchesUnaryResponse(t *testing.T) {
 	c.wantResponse(2, 200, "state", "held")
 	c.send(`{"id":3,"op":"release","name":"order-7","lease":"` + clientLeaseID + `","not_started":true}`)
 	c.wantResponse(3, 200, "state", "released")
-	if got := n.lastCommand(t); got.Op != lease.OpRelease || !got.NotStarted {
+	if got := n.lastCommand(t); got.Op != lease.OpRelease || !got.JobNotStarted {
 		t.Errorf("%+v", got)
 	}
 	c.send(`{"id":4,"op":"cancel","request_id":1}`)
@@ -153,7 +153,7 @@ func TestPipeline_FullOfWaiters_StillReleases(t *testing.T) {
 	api := httpapi.New(httpapi.Config{Node: n, Recorder: counted})
 	c := openPipeline(t, serveHandler(t, api.Handler(), nil))
 	go func() {
-		for i := range httpapi.MaxWaitingRequests + 1 {
+		for i := range httpapi.MaxPipelineWaitingRequests + 1 {
 			line := fmt.Sprintf(`{"id":%d,"op":"acquire","name":"a","wait":"1h"}`, i+1)
 			if _, err := fmt.Fprintf(c.conn, "%x\r\n%s\n\r\n", len(line)+1, line); err != nil {
 				t.Error(err)
@@ -161,8 +161,8 @@ func TestPipeline_FullOfWaiters_StillReleases(t *testing.T) {
 			}
 		}
 	}()
-	c.wantResponse(httpapi.MaxWaitingRequests+1, 429, "code", "too_many_requests", "retry_after", 1)
-	if _, waiting, held := api.PipelineStats(); waiting != httpapi.MaxWaitingRequests || held != 0 {
+	c.wantResponse(httpapi.MaxPipelineWaitingRequests+1, 429, "code", "too_many_requests", "retry_after", 1)
+	if _, waiting, held := api.PipelineStats(); waiting != httpapi.MaxPipelineWaitingRequests || held != 0 {
 		t.Errorf("%d calls wait, and %d locks are held", waiting, held)
 	}
 	c.send(`{"id":99999,"op":"release","name":"b","lease":"` + clientLeaseID + `"}`)
@@ -180,12 +180,12 @@ func TestPipeline_FullOfWaiters_StillReleases(t *testing.T) {
 	c.conn.Close()
 	refusals := 0
 	for refusals < 3 {
-		if receive(t, counted) == "refusal" {
+		if receive(t, counted) == "rejection" {
 			refusals++
 		}
 	}
 	for {
-		if running, waiting, _ := api.PipelineStats(); running == 0 && waiting == 0 && api.Streams() == 0 {
+		if running, waiting, _ := api.PipelineStats(); running == 0 && waiting == 0 && api.OpenStreams() == 0 {
 			return
 		}
 		receive(t, counted)
@@ -269,7 +269,7 @@ func TestPipeline_GrantNotSent_IsWithdrawn(t *testing.T) {
 	c.send(`{"id":1,"op":"acquire","name":"a","ttl":"1h"}`)
 	want := receive(t, begun)
 	c.conn.Close()
-	if got := receive(t, n.withdrawn); got.Name != "a" || got.Lease != want.Lease || got.Attempt != want.Attempt ||
+	if got := receive(t, n.withdrawn); got.Name != "a" || got.Lease != want.Lease || got.AcquireAttemptID != want.AcquireAttemptID ||
 		got.TTL != time.Hour {
 		t.Errorf("%+v, not %+v", got, want)
 	}
@@ -292,7 +292,7 @@ func TestPipeline_HeldLock_FollowsItsLease(t *testing.T) {
 	c := openPipeline(t, serve(t, httpapi.Config{Node: nodeWithHold(h), Clock: clock}))
 	c.send(`{"id":1,"op":"hold","name":"a","lease":"` + clientLeaseID + `"}`)
 	c.wantResponse(1, "queued", "position", 2)
-	h.update(func(s *locks.HoldState) { s.Position = 1 })
+	h.update(func(s *locks.HoldState) { s.QueuePosition = 1 })
 	c.wantResponse(1, "queued", "position", 1)
 	h.update(func(s *locks.HoldState) { *s = holding })
 	c.wantResponse(1, 201, "token", 17, "valid_for_ms", 14960)
@@ -304,7 +304,9 @@ func TestPipeline_HeldLock_FollowsItsLease(t *testing.T) {
 	h.update(func(s *locks.HoldState) { s.ValidFor, s.RenewErr = 7*time.Second, raftnode.NoQuorum })
 	c.wantResponse(1, "jeopardy", "reason", "no_quorum")
 	h.update(func(s *locks.HoldState) { s.ValidFor, s.RenewErr = 14*time.Second, lease.OK })
-	h.update(func(s *locks.HoldState) { s.ClaimState, s.Lost, s.Message = lease.Absent, "force_released", "repairs" })
+	h.update(func(s *locks.HoldState) {
+		s.ClaimState, s.LostReason, s.Message = lease.ClaimAbsent, "force_released", "repairs"
+	})
 	c.wantResponse(1, "lost", "reason", "force_released", "message", "repairs")
 	c.send(`{"id":4,"op":"cancel","request_id":1}`)
 	c.wantResponse(4, 200, "found", false)
@@ -316,19 +318,19 @@ func TestPipeline_Candidate_BehavesLikeLockHold(t *testing.T) {
 	c := openPipeline(t, serve(t, httpapi.Config{Node: n}))
 	c.send(`{"id":1,"op":"hold","kind":"election","name":"boss","value":"10.0.0.1:80","lease":"` + clientLeaseID + `"}`)
 	c.wantResponse(1, "queued", "position", 2)
-	if got := n.lastCommand(t); got.Space != lease.Elections || got.Name != "boss" || got.Value != "10.0.0.1:80" {
+	if got := n.lastCommand(t); got.Kind != lease.KindElection || got.Name != "boss" || got.ClaimValue != "10.0.0.1:80" {
 		t.Errorf("%+v", got)
 	}
 	h.update(func(s *locks.HoldState) { *s = holding })
 	c.wantResponse(1, 201, "state", "leading", "token", 17)
 	c.send(`{"id":4,"op":"renew","kind":"election","name":"boss","lease":"` + clientLeaseID + `"}`) // as when there is no capacity to resume it
 	c.wantResponse(4, 200, "state", "leading")
-	if got := n.lastCommand(t); got.Space != lease.Elections || got.Op != lease.OpRenew {
+	if got := n.lastCommand(t); got.Kind != lease.KindElection || got.Op != lease.OpRenew {
 		t.Errorf("%+v", got)
 	}
 	c.send(`{"id":2,"op":"release","kind":"election","name":"boss","lease":"` + clientLeaseID + `"}`)
 	c.wantResponse(2, 200, "state", "released")
-	if got := n.lastCommand(t); got.Space != lease.Elections || got.Op != lease.OpRelease {
+	if got := n.lastCommand(t); got.Kind != lease.KindElection || got.Op != lease.OpRelease {
 		t.Errorf("%+v", got)
 	}
 	receive(t, h.ended)
@@ -422,7 +424,7 @@ func TestPipeline_WaitLimitReached_FreeLockIsGranted(t *testing.T) {
 	}
 	addr := serve(t, httpapi.Config{Node: n})
 	c := openPipeline(t, addr)
-	for i := range httpapi.MaxWaitingRequests {
+	for i := range httpapi.MaxPipelineWaitingRequests {
 		c.send(fmt.Sprintf(`{"id":%d,"op":"hold","name":"hot","lease":"%s%d"}`, i+1, clientLeaseID, i))
 		c.wantResponse(i+1, "queued")
 	}
@@ -439,24 +441,24 @@ func TestPipeline_HoldClosed_ReleaseDependsOnCause(t *testing.T) {
 		want string
 	}{
 		"closed by the client": {func(_ *testing.T, c pipelineClient, _ *fakeNode) { c.conn.Close() },
-			"by client, told true, latest true"},
+			"by client, delivered true, supersedes true"},
 		"reset, as after kill -9": {func(t *testing.T, c pipelineClient, _ *fakeNode) {
 			if err := c.conn.(*net.TCPConn).SetLinger(0); err != nil {
 				t.Fatal(err)
 			}
 			c.conn.Close()
-		}, "by client, told true, latest true"},
+		}, "by client, delivered true, supersedes true"},
 		"closed after the last line": {func(_ *testing.T, c pipelineClient, _ *fakeNode) {
 			c.closeBody()
 			c.conn.Close()
-		}, "by client, told true, latest true"},
+		}, "by client, delivered true, supersedes true"},
 		"the sidecar stops": {func(_ *testing.T, _ pipelineClient, n *fakeNode) { close(n.shutdown) },
-			"by sidecar, told true, latest true"},
+			"by sidecar, delivered true, supersedes true"},
 		"cancelled": {func(_ *testing.T, c pipelineClient, _ *fakeNode) {
 			c.send(`{"id":2,"op":"cancel","request_id":1}`)
 			c.wantResponse(1, "lost", "reason", "disconnected")
 			c.wantResponse(2, 200, "found", true)
-		}, "by client, told true, latest true"},
+		}, "by client, delivered true, supersedes true"},
 		"released": {func(_ *testing.T, c pipelineClient, _ *fakeNode) {
 			c.send(`{"id":2,"op":"release","name":"a","lease":"` + clientLeaseID + `"}`)
 			c.wantResponse(2, 200)
@@ -484,7 +486,7 @@ func TestPipeline_ClosedByLoadBalancer_WaiterStaysQueued(t *testing.T) {
 	c.send(`{"id":1,"op":"hold","name":"a","lease":"` + clientLeaseID + `"}`)
 	c.wantResponse(1, "queued")
 	c.conn.Close()
-	if got, want := receive(t, h.ended), "by sidecar, told false, latest false"; got != want {
+	if got, want := receive(t, h.ended), "by sidecar, delivered false, supersedes false"; got != want {
 		t.Errorf("hold termination = %s, want %s", got, want)
 	}
 }
@@ -502,7 +504,7 @@ func TestPipeline_DisconnectBeforeGrant_WithdrawsOnlyOwnRequest(t *testing.T) {
 		c.send(`{"id":1,"op":"hold","name":"a","lease":"` + clientLeaseID + `"}`)
 		receive(t, begun)
 		c.conn.Close()
-		if got, want := receive(t, h.ended), "by client, told false, latest false"; got != want {
+		if got, want := receive(t, h.ended), "by client, delivered false, supersedes false"; got != want {
 			t.Errorf("hold termination = %s, want %s", got, want)
 		}
 	}
@@ -558,7 +560,7 @@ func TestPipeline_Shutdown_WaiterStaysQueued(t *testing.T) {
 	c.send(`{"id":1,"op":"hold","name":"a"}`)
 	c.wantResponse(1, "queued")
 	close(n.shutdown)
-	if got := receive(t, h.ended); got != "by sidecar, told false, latest true" {
+	if got := receive(t, h.ended); got != "by sidecar, delivered false, supersedes true" {
 		t.Errorf("unexpected hold termination: %s", got)
 	}
 	if rest, err := io.ReadAll(c.in); err != nil || len(rest) > 0 {
@@ -569,7 +571,7 @@ func TestPipeline_Shutdown_WaiterStaysQueued(t *testing.T) {
 // A pipeline does not count as idle, even though its request body is incomplete.
 func TestPipeline_TooManyConnections_StaysOpen(t *testing.T) {
 	api := httpapi.New(httpapi.Config{Node: newFakeNode()})
-	addr := serveHandler(t, api.Handler(), admission.NewConnLimit(2, slog.New(slog.DiscardHandler)))
+	addr := serveHandler(t, api.Handler(), admission.NewConnLimiter(2, slog.New(slog.DiscardHandler)))
 	c := openPipeline(t, addr)
 	for range 4 {
 		other, err := net.Dial("tcp", addr)
@@ -585,7 +587,7 @@ func TestPipeline_TooManyConnections_StaysOpen(t *testing.T) {
 }
 
 func TestPipeline_KeyRevoked_ClosesWithoutRelease(t *testing.T) {
-	ring, h := newKeyring(t, apitest.KeysFile), newFakeHold(holding)
+	ring, h := newKeyring(t, apitest.AuthFile), newFakeHold(holding)
 	addr := serve(t, httpapi.Config{Node: nodeWithHold(h), Keys: ring})
 	c := openPipeline(t, addr, "Authorization: Bearer "+apitest.TeamKey)
 	c.send(`{"id":1,"op":"hold","name":"team-a"}`, `{"id":2,"op":"acquire","name":"another"}`)
@@ -595,7 +597,7 @@ func TestPipeline_KeyRevoked_ClosesWithoutRelease(t *testing.T) {
 		t.Errorf("%s", all)
 	}
 	loadKeys(t, ring, keysFileWithout(t, "team"))
-	if got := receive(t, h.ended); got != "by sidecar, told true, latest true" {
+	if got := receive(t, h.ended); got != "by sidecar, delivered true, supersedes true" {
 		t.Errorf("unexpected hold termination: %s", got)
 	}
 	if rest, err := io.ReadAll(c.in); err != nil || len(rest) > 0 {
@@ -622,7 +624,7 @@ func TestPipeline_SameLeaseAgain_LatestRequestHolds(t *testing.T) {
 	c.send(`{"id":2,"op":"hold","name":"a","lease":"` + clientLeaseID + `"}`)
 	c.wantResponse(2, "queued")
 	c.wantResponse(1, 504, "code", "outcome_unknown")
-	if got := receive(t, first.ended); got != "by client, told false, latest true" {
+	if got := receive(t, first.ended); got != "by client, delivered false, supersedes true" {
 		t.Errorf("unexpected termination of the first hold: %s", got)
 	}
 	first.update(func(s *locks.HoldState) { *s = holding })
@@ -669,7 +671,7 @@ func TestPipeline_HoldCanceled_RespondsAfterDequeue(t *testing.T) {
 	if got := receive(t, h.ended); got != "no longer waiting" {
 		t.Errorf("unexpected hold termination: %s", got)
 	}
-	h.update(func(s *locks.HoldState) { s.ClaimState, s.Lost = lease.Absent, locks.WaitTimeout })
+	h.update(func(s *locks.HoldState) { s.ClaimState, s.LostReason = lease.ClaimAbsent, locks.WaitTimeout })
 	c.wantResponse(1, 423, "code", "wait_timeout")
 }
 
@@ -679,9 +681,9 @@ func TestPipeline_SupersededByOtherConnection_Responds(t *testing.T) {
 	c := openPipeline(t, serve(t, httpapi.Config{Node: nodeWithHold(h)}))
 	c.send(`{"id":1,"op":"hold","name":"a","lease":"` + clientLeaseID + `"}`)
 	c.wantResponse(1, "queued")
-	h.update(func(s *locks.HoldState) { s.Closing = true })
+	h.update(func(s *locks.HoldState) { s.SidecarClosing = true })
 	c.wantResponse(1, 504, "code", "outcome_unknown", "lease", clientLeaseID)
-	if got := receive(t, h.ended); !strings.HasPrefix(got, "by sidecar, told false") {
+	if got := receive(t, h.ended); !strings.HasPrefix(got, "by sidecar, delivered false") {
 		t.Errorf("unexpected hold termination: %s", got)
 	}
 }

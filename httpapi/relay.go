@@ -10,14 +10,28 @@ import (
 	"github.com/sidelock/sidelock/raftnode"
 )
 
+const (
+	// relayResponseTimeout is how long a proxy node waits for a member to start an event stream.
+	relayResponseTimeout = 3 * time.Second
+	// relayIdleTimeout is how long a relayed stream may be idle before the member is considered to have failed.
+	relayIdleTimeout = EventsKeepAliveInterval + 5*time.Second
+	// relayMaxStaleness is how stale a member's replica may become before it closes its event streams, so that their
+	// clients resume from another member.
+	relayMaxStaleness = 5 * time.Second
+	// relayBufferSize is the size in bytes of the buffer through which a stream is copied.
+	relayBufferSize = 16 << 10
+)
+
 // A proxy node has no replica, so it relays a member's event stream over the peer port. The member sends the stream
 // in the client's format, and the proxy copies it unchanged. If the member stops, the stream is closed and the client
 // resumes it.
 
-// scopeHeader limits a relayed stream to the names that the client's API key covers. It is sent once for each of the
-// key's prefixes, and omitted if the key covers every name. Do not rename it or restrict streams with a different
-// header: a member running an earlier release would then send every name.
-const scopeHeader = "Sidelock-Scope"
+// keyPrefixesHeader carries the name prefixes of the client's API key from a proxy node to a member, which then sends
+// only events for those names. The header is repeated for each prefix, and omitted if the key covers every name.
+//
+// Do not rename the header or replace it with another. During an upgrade, an older member would ignore the new header
+// and send events for every name.
+const keyPrefixesHeader = "Sidelock-Scope"
 
 // relayEvents relays a member's event stream to the client. It tries the members in turn for at most RequestTimeout.
 func relayEvents(req *request, ctx context.Context) *problem {
@@ -25,12 +39,12 @@ func relayEvents(req *request, ctx context.Context) *problem {
 		detail: "this sidecar is a proxy and could not reach a cluster member to relay events from; " +
 			"try another sidecar, or retry shortly"}
 	deadline := time.Now().Add(RequestTimeout)
-	for _, member := range req.api.node.EventSources() {
+	for _, member := range req.api.node.EventSourceMembers() {
 		timeout := min(relayResponseTimeout, time.Until(deadline))
 		if timeout <= 0 {
 			break
 		}
-		status, err := relayFrom(req, ctx, member, time.Now().Add(timeout))
+		status, err := relayFromMember(req, ctx, member, time.Now().Add(timeout))
 		switch {
 		case err != nil:
 			req.api.log.Debug("failed to relay events from member", "member", member, "err", err)
@@ -45,10 +59,10 @@ func relayEvents(req *request, ctx context.Context) *problem {
 	return p
 }
 
-// relayFrom forwards the client's request to a member, which must start responding before deadline. If the response
-// is a stream, relayFrom copies it to the client until either side closes it, ctx is done, or the stream is idle for
+// relayFromMember forwards the client's request to a member, which must start responding before deadline. If the response
+// is a stream, relayFromMember copies it to the client until either side closes it, ctx is done, or the stream is idle for
 // too long.
-func relayFrom(req *request, ctx context.Context, member string, deadline time.Time) (status int, err error) {
+func relayFromMember(req *request, ctx context.Context, member string, deadline time.Time) (status int, err error) {
 	dialCtx, cancel := context.WithDeadline(ctx, deadline)
 	defer cancel()
 	conn, err := req.api.node.DialEvents(dialCtx, member)
@@ -59,7 +73,7 @@ func relayFrom(req *request, ctx context.Context, member string, deadline time.T
 	defer context.AfterFunc(ctx, func() { conn.Close() })()
 	_ = conn.SetDeadline(deadline) // if it fails, so does what follows
 	r := &http.Request{Method: req.httpReq.Method, URL: req.httpReq.URL, Host: "member", Header: http.Header{
-		"Accept": req.httpReq.Header["Accept"], lastEventHeader: req.httpReq.Header[lastEventHeader], scopeHeader: req.key.Scope()}}
+		"Accept": req.httpReq.Header["Accept"], lastEventIDHeader: req.httpReq.Header[lastEventIDHeader], keyPrefixesHeader: req.key.Prefixes()}}
 	if err := r.Write(conn); err != nil {
 		return 0, err
 	}
@@ -75,7 +89,7 @@ func relayFrom(req *request, ctx context.Context, member string, deadline time.T
 	for buf := make([]byte, relayBufferSize); ; {
 		_ = conn.SetDeadline(time.Now().Add(relayIdleTimeout))
 		n, err := resp.Body.Read(buf)
-		if n > 0 && req.write(buf[:n], StreamWriteTimeout) != nil || err != nil {
+		if n > 0 && req.writeWithinBudget(buf[:n], StreamWriteTimeout) != nil || err != nil {
 			return resp.StatusCode, nil
 		}
 	}

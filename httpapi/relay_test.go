@@ -32,7 +32,7 @@ func newProxyNode(dial func(ctx context.Context, member string) (net.Conn, error
 
 // proxyFor returns a proxy node that relays a member's events over a real connection.
 func proxyFor(t *testing.T, member *fakeNode) *fakeNode {
-	s := httptest.NewServer(httpapi.New(httpapi.Config{Node: member}).PeerHandler())
+	s := httptest.NewServer(httpapi.New(httpapi.Config{Node: member}).EventRelayHandler())
 	t.Cleanup(s.Close)
 	return newProxyNode(func(ctx context.Context, member string) (net.Conn, error) {
 		if member == "gone" {
@@ -55,8 +55,8 @@ func TestEvents_Proxy_RespondsLikeMember(t *testing.T) {
 	for _, accept := range []string{"*/*", "text/event-stream"} {
 		var after atomic.Pointer[events.ID]
 		event := events.Event{ID: events.ID{Index: 915, Ordinal: 1},
-			Event: lease.Event{Kind: lease.EventGranted, Space: lease.Locks, Name: "a", Owner: "o", Token: 5}}
-		member := nodeWithDeliveries(events.Delivery{State: snapshotWithLocks(t, 3000), ID: events.ID{Index: 914}},
+			Event: lease.Event{Type: lease.EventGranted, Kind: lease.KindLock, Name: "a", Owner: "o", Token: 5}}
+		member := nodeWithDeliveries(events.Delivery{Snapshot: snapshotWithLocks(t, 3000), Position: events.ID{Index: 914}},
 			events.Delivery{Events: []events.Event{event}})
 		inner := member.subscribe
 		member.subscribe = func(ctx context.Context, id *events.ID, f events.Filter) (events.Subscription, error) {
@@ -67,7 +67,7 @@ func TestEvents_Proxy_RespondsLikeMember(t *testing.T) {
 		if id := after.Load(); id == nil || id.String() != "913.1" {
 			t.Errorf("the member resumes after %v", id)
 		}
-		want := getEvents(nodeWithDeliveries(events.Delivery{State: snapshotWithLocks(t, 3000), ID: events.ID{Index: 914}},
+		want := getEvents(nodeWithDeliveries(events.Delivery{Snapshot: snapshotWithLocks(t, 3000), Position: events.ID{Index: 914}},
 			events.Delivery{Events: []events.Event{event}}), "Accept", accept)
 		if got.Code != 200 || got.Body.String() != want.Body.String() || !strings.Contains(got.Body.String(), `"915.1"`) {
 			t.Errorf("%s: proxy responded %d with %d bytes, want the member's %d bytes", accept, got.Code, got.Body.Len(),
@@ -123,7 +123,7 @@ func withSimulatedProxy(t *testing.T, sub func() events.Subscription,
 		member.subscribe = func(context.Context, *events.ID, events.Filter) (events.Subscription, error) {
 			return sub(), nil
 		}
-		s := httpapi.NewServer(httpapi.New(httpapi.Config{Node: member}).PeerHandler(), nil, nil)
+		s := httpapi.NewServer(httpapi.New(httpapi.Config{Node: member}).EventRelayHandler(), nil, nil)
 		go func() { _ = s.Serve(l) }()
 		defer s.Close()
 		f(t, newProxyNode(func(ctx context.Context, _ string) (net.Conn, error) {
@@ -135,7 +135,7 @@ func withSimulatedProxy(t *testing.T, sub func() events.Subscription,
 // staleSubscription is a subscription on a member that is partitioned from its cluster.
 type staleSubscription struct{ fakeSubscription }
 
-func (staleSubscription) Age() time.Duration { return time.Hour }
+func (staleSubscription) Staleness() time.Duration { return time.Hour }
 
 // This test also checks that the client receives the events that the member does have.
 func TestEvents_StaleMember_ClosesProxyStream(t *testing.T) {
@@ -143,7 +143,7 @@ func TestEvents_StaleMember_ClosesProxyStream(t *testing.T) {
 		s := staleSubscription{fakeSubscription{make(chan events.Delivery, 3)}}
 		for i := range uint32(3) {
 			s.deliveries <- events.Delivery{Events: []events.Event{{ID: events.ID{Index: 915, Ordinal: i + 1},
-				Event: lease.Event{Kind: lease.EventGranted, Space: lease.Locks, Name: "a"}}}}
+				Event: lease.Event{Type: lease.EventGranted, Kind: lease.KindLock, Name: "a"}}}}
 		}
 		return s
 	}

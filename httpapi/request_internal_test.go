@@ -22,10 +22,10 @@ func TestPropose_KeyMissingVerb_SubmitsNothing(t *testing.T) {
 		{needsRead | needsWrite, lease.Command{Op: lease.OpForceRelease, Token: 5}},
 		{needsRead | needsAdmin, lease.Command{Op: lease.OpForceRelease, Token: 5, Lease: "of-the-holder"}},
 	} {
-		q := &request{api: &API{}, permissions: permissions{keyRequired: true, key: &keys.Key{Verbs: c.has}}}
-		_, err := q.propose(t.Context(), c.command)
-		refused, ok := errors.AsType[*raftnode.Error](err)
-		if !ok || refused.Code != api.CodeForbidden || q.proposed {
+		q := &request{api: &API{}, permissions: permissions{apiKeyRequired: true, key: &keys.Key{Verbs: c.has}}}
+		_, err := q.proposeCommand(t.Context(), c.command)
+		rejected, ok := errors.AsType[*raftnode.Error](err)
+		if !ok || rejected.Code != api.CodeForbidden || q.commandProposed {
 			t.Errorf("operation %d with %s: %v", c.command.Op, c.has, err)
 		}
 	}

@@ -17,22 +17,22 @@ import (
 const generatedLeaseID = lease.ID("sl_ABCDEFGHIJKLMNOPQRSTUVWXYZ")
 
 var (
-	pairs = []lease.Pair{{Key: "build", Value: `7"é`}}
+	pairs = []lease.MetadataPair{{Key: "build", Value: `7"é`}}
 	// wall is in the future, so that held_ms does not depend on the time of the test.
 	wall   = time.Date(2125, 11, 22, 21, 0, 0, 42_000_000, time.UTC).UnixMicro()
-	holder = lease.Holder{Owner: "web-1", Token: 41, Limit: 1, Held: 8200 * time.Millisecond,
-		ExpiresIn: 9100*time.Millisecond + 999, LastRenewed: 3100 * time.Millisecond, GrantedWall: wall, Via: "n1",
-		Value: "http://x"}
-	shared = lease.Holder{Owner: "web-3", Token: 43, Metadata: pairs, GrantedWall: wall, Via: "n2"}
-	gone   = lease.Holder{Owner: "cron", Token: 44, Limit: 1, EndReason: lease.ForceReleased, ExpiresIn: time.Minute,
-		GrantedWall: wall, Via: "n2"}
-	waiter   = lease.Holder{Owner: "web-2", Limit: 1, Waiting: 1200 * time.Millisecond, Value: "http://y", Via: "n3"}
+	holder = lease.Holder{Owner: "web-1", Token: 41, HolderLimit: 1, HeldFor: 8200 * time.Millisecond,
+		ExpiresIn: 9100*time.Millisecond + 999, LastRenewedAgo: 3100 * time.Millisecond, GrantedAtMicros: wall, ViaNode: "n1",
+		ClaimValue: "http://x"}
+	shared = lease.Holder{Owner: "web-3", Token: 43, Metadata: pairs, GrantedAtMicros: wall, ViaNode: "n2"}
+	gone   = lease.Holder{Owner: "cron", Token: 44, HolderLimit: 1, EndReason: lease.ReasonForceReleased, ExpiresIn: time.Minute,
+		GrantedAtMicros: wall, ViaNode: "n2"}
+	waiter   = lease.Holder{Owner: "web-2", HolderLimit: 1, WaitedFor: 1200 * time.Millisecond, ClaimValue: "http://y", ViaNode: "n3"}
 	sharedW  = lease.Holder{Owner: "web-4"}
-	standing = lease.Result{Index: 7, Lease: generatedLeaseID, Owner: "web-0", TTL: 15 * time.Second, Value: "v",
-		State: lease.Waiting, Position: 2}
+	standing = lease.Result{Index: 7, Lease: generatedLeaseID, Owner: "web-0", TTL: 15 * time.Second, ClaimValue: "v",
+		State: lease.ClaimWaiting, QueuePosition: 2}
 	sampleClaims = []lease.Claim{
-		{Space: lease.Locks, Name: "a", State: lease.Holding, Token: 1}, {Space: lease.Elections, Name: "b", State: lease.Holding, Token: 2},
-		{Space: lease.Locks, Name: "c", State: lease.Waiting, Position: 3}, {Space: lease.Elections, Name: "d", State: lease.Waiting, Position: 1},
+		{Kind: lease.KindLock, Name: "a", State: lease.ClaimHolding, Token: 1}, {Kind: lease.KindElection, Name: "b", State: lease.ClaimHolding, Token: 2},
+		{Kind: lease.KindLock, Name: "c", State: lease.ClaimWaiting, QueuePosition: 3}, {Kind: lease.KindElection, Name: "d", State: lease.ClaimWaiting, QueuePosition: 1},
 	}
 )
 
@@ -47,12 +47,12 @@ func responseTo(t *testing.T, node *fakeNode, r *http.Request) (*http.Response, 
 }
 
 func TestResponses_Commands_MatchDocumentation(t *testing.T) {
-	held := lease.Result{Index: 7, Created: true, State: lease.Holding, Lease: generatedLeaseID, Owner: "web-0", Token: 42,
-		Limit: 1, TTL: 15 * time.Second}
+	held := lease.Result{Index: 7, Created: true, State: lease.ClaimHolding, Lease: generatedLeaseID, Owner: "web-0", Token: 42,
+		HolderLimit: 1, TTL: 15 * time.Second}
 	again := held
-	again.Created, again.Limit = false, 0
+	again.Created, again.HolderLimit = false, 0
 	leading := held
-	leading.Value = "http://x"
+	leading.ClaimValue = "http://x"
 	kept := lease.Result{Index: 7, Created: true, Lease: generatedLeaseID, Owner: "web-0", TTL: 15 * time.Second}
 	full := kept
 	full.Created, full.Claims = false, sampleClaims
@@ -95,12 +95,12 @@ func TestResponses_Commands_MatchDocumentation(t *testing.T) {
 }
 
 func TestResponses_Queries_MatchDocumentation(t *testing.T) {
-	lock := &lease.ResourceInfo{Space: lease.Locks, Name: "deploy", Index: 913, Limit: 1,
+	lock := &lease.ResourceInfo{Kind: lease.KindLock, Name: "deploy", Index: 913, HolderLimit: 1,
 		Holders: []lease.Holder{holder, shared, gone}, Queue: []lease.Holder{waiter, sharedW}, HolderCount: 3, QueueLength: 2}
-	free := &lease.ResourceInfo{Space: lease.Locks, Name: "deploy"}
-	job := &lease.ResourceInfo{Name: "job", Round: &lease.Round{RoundRequest: lease.RoundRequest{Name: "mon", NextDue: wall}, State: lease.Failed,
-		ExitCode: 3, Run: 2, Owner: "web-1", Via: "n1", StartedAt: wall, EndedAt: wall + 5000, PreviousOwner: "web-0"}}
-	election := &lease.ResourceInfo{Space: lease.Elections, Name: "boss", Index: 913, Limit: 1, Holders: []lease.Holder{holder},
+	free := &lease.ResourceInfo{Kind: lease.KindLock, Name: "deploy"}
+	job := &lease.ResourceInfo{Name: "job", Round: &lease.Round{RoundRequest: lease.RoundRequest{Name: "mon", NextRunAtMicros: wall}, State: lease.RoundStateFailed,
+		ExitCode: 3, Attempt: 2, Owner: "web-1", ViaNode: "n1", StartedAt: wall, EndedAt: wall + 5000, PreviousOwner: "web-0"}}
+	election := &lease.ResourceInfo{Kind: lease.KindElection, Name: "boss", Index: 913, HolderLimit: 1, Holders: []lease.Holder{holder},
 		Queue: []lease.Holder{waiter}, HolderCount: 1, QueueLength: 1}
 	const (
 		h1 = `{"owner":"web-1","token":41,"limit":1,"held_ms":8200,"expires_in_ms":9100,"metadata":{},"granted_at":"2125-11-22T21:00:00.042Z","last_renewed_ago_ms":3100,"via_node":"n1"}`
@@ -114,16 +114,16 @@ func TestResponses_Queries_MatchDocumentation(t *testing.T) {
 		answer lease.QueryResult
 		want   string
 	}{
-		{"/v1/locks/deploy", lease.QueryResult{Info: lock}, `{"name":"deploy","state":"held","limit":1,"holders":[` + h1 + "," + h2 + "," + h3 + `],` + q + `,"index":913}`},
-		{"/v1/locks/deploy/holders/41", lease.QueryResult{Info: lock}, h1},
-		{"/v1/locks/deploy", lease.QueryResult{Info: free}, `{"name":"deploy","state":"free","limit":null,"holders":[],"queue":[],"index":0}`},
-		{"/v1/locks", lease.QueryResult{Infos: []lease.ResourceInfo{*lock, *free}, Next: "deploy"}, `{"locks":[{"name":"deploy","state":"held","limit":1,"holders":[` + h1 + "," + h2 + "," + h3 + `],"holder_count":3,"queue_length":2,"index":913},{"name":"deploy","state":"free","limit":null,"holders":[],"holder_count":0,"queue_length":0,"index":0}],"next":"deploy"}`},
-		{"/v1/locks/job", lease.QueryResult{Info: job}, `{"name":"job","state":"free","limit":null,"holders":[],"queue":[],"round":{"name":"mon","state":"failed","exit_code":3,"attempt":2,"owner":"web-1","via_node":"n1","started_at":"2125-11-22T21:00:00.042Z","duration_ms":5,"next_run_at":"2125-11-22T21:00:00.042Z","previous_owner":"web-0"},"index":0}`},
+		{"/v1/locks/deploy", lease.QueryResult{Resource: lock}, `{"name":"deploy","state":"held","limit":1,"holders":[` + h1 + "," + h2 + "," + h3 + `],` + q + `,"index":913}`},
+		{"/v1/locks/deploy/holders/41", lease.QueryResult{Resource: lock}, h1},
+		{"/v1/locks/deploy", lease.QueryResult{Resource: free}, `{"name":"deploy","state":"free","limit":null,"holders":[],"queue":[],"index":0}`},
+		{"/v1/locks", lease.QueryResult{Resources: []lease.ResourceInfo{*lock, *free}, NextPageCursor: "deploy"}, `{"locks":[{"name":"deploy","state":"held","limit":1,"holders":[` + h1 + "," + h2 + "," + h3 + `],"holder_count":3,"queue_length":2,"index":913},{"name":"deploy","state":"free","limit":null,"holders":[],"holder_count":0,"queue_length":0,"index":0}],"next":"deploy"}`},
+		{"/v1/locks/job", lease.QueryResult{Resource: job}, `{"name":"job","state":"free","limit":null,"holders":[],"queue":[],"round":{"name":"mon","state":"failed","exit_code":3,"attempt":2,"owner":"web-1","via_node":"n1","started_at":"2125-11-22T21:00:00.042Z","duration_ms":5,"next_run_at":"2125-11-22T21:00:00.042Z","previous_owner":"web-0"},"index":0}`},
 		{"/v1/locks", lease.QueryResult{}, `{"locks":[],"next":null}`},
-		{"/v1/elections/boss", lease.QueryResult{Info: election}, `{"name":"boss","leader":` + l + `,"candidates":[{"owner":"web-2","value":"http://y","waited_ms":1200,"metadata":{},"via_node":"n3"}],"index":913}`},
-		{"/v1/elections/boss", lease.QueryResult{Info: &lease.ResourceInfo{Name: "boss"}}, `{"name":"boss","leader":null,"candidates":[],"index":0}`},
-		{"/v1/elections", lease.QueryResult{Infos: []lease.ResourceInfo{*election}}, `{"elections":[{"name":"boss","leader":` + l + `,"candidate_count":1,"index":913}],"next":null}`},
-		{"/v1/leases/" + string(generatedLeaseID), lease.QueryResult{Lease: &lease.Result{Explicit: true, Owner: "web-0", TTL: 15 * time.Second, Remaining: 9 * time.Second, Metadata: pairs, Claims: sampleClaims}},
+		{"/v1/elections/boss", lease.QueryResult{Resource: election}, `{"name":"boss","leader":` + l + `,"candidates":[{"owner":"web-2","value":"http://y","waited_ms":1200,"metadata":{},"via_node":"n3"}],"index":913}`},
+		{"/v1/elections/boss", lease.QueryResult{Resource: &lease.ResourceInfo{Name: "boss"}}, `{"name":"boss","leader":null,"candidates":[],"index":0}`},
+		{"/v1/elections", lease.QueryResult{Resources: []lease.ResourceInfo{*election}}, `{"elections":[{"name":"boss","leader":` + l + `,"candidate_count":1,"index":913}],"next":null}`},
+		{"/v1/leases/" + string(generatedLeaseID), lease.QueryResult{Lease: &lease.Result{ExplicitLease: true, Owner: "web-0", TTL: 15 * time.Second, RemainingTTL: 9 * time.Second, Metadata: pairs, Claims: sampleClaims}},
 			`{"lease":"sl_ABCDEFGHIJKLMNOPQRSTUVWXYZ","explicit":true,"owner":"web-0","ttl_ms":15000,"expires_in_ms":9000,"metadata":{"build":"7\"é"},"locks":[{"name":"a","token":1}],"elections":[{"name":"b","token":2}],"waiting":[{"kind":"lock","name":"c","position":3},{"kind":"election","name":"d","position":1}]}`},
 	} {
 		node := newFakeNode()
@@ -178,10 +178,10 @@ func TestOpenAPI_IsServed(t *testing.T) {
 
 // Cluster time stands still while there is no Raft leader.
 func TestHeldFor_AfterOutage_UsesWallClock(t *testing.T) {
-	h := lease.Holder{Owner: "web-0", Token: 17, Held: time.Second, GrantedWall: time.Now().Add(-time.Hour).UnixMicro()}
+	h := lease.Holder{Owner: "web-0", Token: 17, HeldFor: time.Second, GrantedAtMicros: time.Now().Add(-time.Hour).UnixMicro()}
 	node := newFakeNode()
 	node.query = func(_ context.Context, q lease.Query, _ locks.Consistency) (lease.QueryResult, locks.ReadInfo, error) {
-		return lease.QueryResult{Info: &lease.ResourceInfo{Space: q.Space, Name: q.Name, Holders: []lease.Holder{h}}}, locks.ReadInfo{},
+		return lease.QueryResult{Resource: &lease.ResourceInfo{Kind: q.Kind, Name: q.Name, Holders: []lease.Holder{h}}}, locks.ReadInfo{},
 			nil
 	}
 	for _, path := range []string{"/v1/locks/a", "/v1/elections/a"} {

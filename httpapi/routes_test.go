@@ -66,7 +66,7 @@ func TestOpenAPI_MatchesRoutes(t *testing.T) {
 	}
 	for i := range routes {
 		r := &routes[i]
-		path := strings.Replace(pathParameter.ReplaceAllString(r.path, "{$1}"), "{lease}", "{id}", 1)
+		path := strings.Replace(pathParamPattern.ReplaceAllString(r.path, "{$1}"), "{lease}", "{id}", 1)
 		node, ok := d.Paths[path][strings.ToLower(r.method)]
 		if !ok {
 			t.Errorf("%s %s is not described", r.method, path)
@@ -76,22 +76,22 @@ func TestOpenAPI_MatchesRoutes(t *testing.T) {
 		if err := node.Decode(&op); err != nil {
 			t.Fatal(err)
 		}
-		if op.OperationID != r.op {
-			t.Errorf("%s %s is called %s, not %s", r.method, path, op.OperationID, r.op)
+		if op.OperationID != r.operationID {
+			t.Errorf("%s %s is called %s, not %s", r.method, path, op.OperationID, r.operationID)
 		}
 		if got, want := d.parameters(op), slices.Sorted(slices.Values(r.params.names())); !slices.Equal(got, want) {
-			t.Errorf("%s: parameters described %v, taken %v", r.op, got, want)
+			t.Errorf("%s: parameters described %v, taken %v", r.operationID, got, want)
 		}
 		var verbs []string
 		for _, alternative := range op.Security {
 			verbs = append(verbs, alternative.APIKey...)
 		}
 		if got := strings.Join(verbs, ", "); got != r.requiredVerbs.String() {
-			t.Errorf("%s: described to take the verbs %q, takes %q", r.op, got, r.requiredVerbs)
+			t.Errorf("%s: described to take the verbs %q, takes %q", r.operationID, got, r.requiredVerbs)
 		}
-		if _, refuses := op.Responses["401"]; refuses != (r.requiredVerbs != public) || len(op.Security) == len(verbs) &&
-			r.requiredVerbs != public {
-			t.Errorf("%s: documented 401 response (%v) or security requirements do not match the route", r.op, refuses)
+		if _, refuses := op.Responses["401"]; refuses != (r.requiredVerbs != needsNoKey) || len(op.Security) == len(verbs) &&
+			r.requiredVerbs != needsNoKey {
+			t.Errorf("%s: documented 401 response (%v) or security requirements do not match the route", r.operationID, refuses)
 		}
 	}
 }
@@ -140,29 +140,29 @@ func TestOpenAPI_MatchesErrorCodes(t *testing.T) {
 			}
 		}
 	}
-	for code, c := range codeInfos {
+	for code, c := range errorCodeTable {
 		if found[string(code)] != c.status {
 			t.Errorf("%s is described as %d, and is %d", code, found[string(code)], c.status)
 		}
 	}
-	if len(found) != len(codeInfos) {
-		t.Errorf("%d codes are described, there are %d", len(found), len(codeInfos))
+	if len(found) != len(errorCodeTable) {
+		t.Errorf("%d codes are described, there are %d", len(found), len(errorCodeTable))
 	}
 }
 
 func TestParams_DefinitionsAreComplete(t *testing.T) {
 	for _, p := range paramRegistry {
-		if new(paramValues).set(p, "\x00") == nil && p != pData && p != pDo {
+		if new(paramValues).parseAndSet(p, "\x00") == nil && p != paramLockValue && p != paramOp {
 			t.Errorf("%s: every value is accepted", p.name)
 		}
-		if _, ok := codeInfos[p.code]; !ok {
-			t.Errorf("%s: code %s is in no table", p.name, p.code)
+		if _, ok := errorCodeTable[p.errorCode]; !ok {
+			t.Errorf("%s: code %s is in no table", p.name, p.errorCode)
 		}
 	}
 	for i := range routes {
 		names := slices.Sorted(slices.Values(routes[i].params.names()))
 		if n := len(slices.Compact(slices.Clone(names))); n != len(names) {
-			t.Errorf("%s takes two parameters of one name: %v", routes[i].op, names)
+			t.Errorf("%s takes two parameters of one name: %v", routes[i].operationID, names)
 		}
 	}
 }
@@ -181,12 +181,12 @@ func TestRoutes_ConsulPaths_AreReserved(t *testing.T) {
 }
 
 func TestRoutes_Operations_AreUnique(t *testing.T) {
-	seen := map[string]bool{opOther: true}
+	seen := map[string]bool{opUnmatchedRoute: true}
 	for _, r := range routes {
-		if seen[r.op] {
-			t.Errorf("two routes share the name %s", r.op)
+		if seen[r.operationID] {
+			t.Errorf("two routes share the name %s", r.operationID)
 		}
-		seen[r.op] = true
+		seen[r.operationID] = true
 	}
 }
 

@@ -6,20 +6,23 @@ import (
 	"time"
 )
 
+// StreamWriteTimeout is the time allowed for a client to receive one frame of a stream.
+const StreamWriteTimeout = 5 * time.Second
+
 // responseStream is a streaming response. It consists of frames, which are sent as newline-delimited JSON or as
 // server-sent events. It is not safe for concurrent use.
 type responseStream struct {
-	req       *request
-	sse       bool
-	lastFrame time.Time // event streams only: when the last frame was sent
+	req         *request
+	useSSE      bool
+	lastFrameAt time.Time // event streams only: when the last frame was sent
 
-	staleness time.Duration // event streams only: replica staleness in the last keepalive frame
+	replicaStaleness time.Duration // event streams only: replica staleness in the last keepalive frame
 }
 
 func (req *request) openStream(index uint64) *responseStream {
-	s := &responseStream{req: req, sse: accepts(req.httpReq, "text/event-stream")}
+	s := &responseStream{req: req, useSSE: acceptsMediaType(req.httpReq, "text/event-stream")}
 	media := "application/x-ndjson"
-	if s.sse {
+	if s.useSSE {
 		media = "text/event-stream"
 	}
 	req.writeStreamHeader(media, index)
@@ -28,20 +31,20 @@ func (req *request) openStream(index uint64) *responseStream {
 
 // writeStreamHeader sends the status line and headers of a streaming response.
 func (req *request) writeStreamHeader(media string, index uint64) {
-	h := req.gin.Writer.Header()
+	h := req.ginCtx.Writer.Header()
 	h["Content-Type"] = []string{media}
 	h["X-Accel-Buffering"] = []string{"no"} // a buffering HTTP proxy would delay frames
-	req.setIndex(index)
-	req.gin.Writer.WriteHeader(http.StatusOK)
-	req.gin.Writer.WriteHeaderNow()
+	req.setIndexHeader(index)
+	req.ginCtx.Writer.WriteHeader(http.StatusOK)
+	req.ginCtx.Writer.WriteHeaderNow()
 	// The client is waiting for the headers, and the first frame may come much later. If Flush fails, so will the
 	// first frame.
 	_ = req.responseController().Flush()
-	req.latency = time.Since(req.start)
+	req.latency = time.Since(req.startTime)
 }
 
-// accepts reports whether the Accept header lists the given media type. Wildcards do not match.
-func accepts(r *http.Request, wanted string) bool {
+// acceptsMediaType reports whether the Accept header lists the given media type. Wildcards do not match.
+func acceptsMediaType(r *http.Request, wanted string) bool {
 	for _, accept := range r.Header["Accept"] {
 		for part := range strings.SplitSeq(accept, ",") {
 			media, _, _ := strings.Cut(part, ";")
@@ -53,23 +56,25 @@ func accepts(r *http.Request, wanted string) bool {
 	return false
 }
 
-// encodeFrame encodes one frame. line is a value of a type in package api that has the same event and id. id may be
-// empty.
-func (s *responseStream) encodeFrame(event, id string, line any) {
-	e := &s.req.out
-	if s.sse {
-		// An empty ID clears the client's last event ID, so the client starts over if the stream breaks in the middle
-		// of a state.
+// encodeFrame appends one frame to the response buffer. payload is a type of package api, and is encoded as JSON. For
+// server-sent events, event and id are also written as SSE fields, so they must match the payload. id may be empty.
+func (s *responseStream) encodeFrame(event, id string, payload any) {
+	e := &s.req.responseBuf
+	if s.useSSE {
+		// All but the last frame of a full state have an empty ID, which clears the browser's last event ID. If the
+		// stream breaks between those frames, the browser then requests the whole state again.
 		if id != "" || event == "state" {
-			e.b = append(append(append(e.b, "id: "...), id...), '\n')
+			e.data = append(append(append(e.data, "id: "...), id...), '\n')
 		}
-		e.b = append(append(append(e.b, "event: "...), event...), "\ndata: "...)
+		e.data = append(append(append(e.data, "event: "...), event...), "\ndata: "...)
 	}
-	e.encode(line)
-	if s.sse {
-		e.b = append(e.b, '\n')
+	e.encode(payload)
+	if s.useSSE {
+		e.data = append(e.data, '\n')
 	}
 }
 
-// send writes the encoded frames. It fails if the client does not receive them in time.
-func (s *responseStream) send() error { return s.req.write(s.req.out.take(), StreamWriteTimeout) }
+// flushFrames writes the encoded frames. It fails if the client does not receive them in time.
+func (s *responseStream) flushFrames() error {
+	return s.req.writeWithinBudget(s.req.responseBuf.takeBytes(), StreamWriteTimeout)
+}

@@ -26,9 +26,10 @@ type Certificate struct {
 }
 
 // Load sets the certificate from a PEM-encoded chain, leaf first, and its PEM-encoded private key. On error, the
-// previous certificate stays in use. Load does not replace a valid certificate with an expired one. The initial
-// certificate may be expired, because the sidecar has other functions that do not need it, so callers should check
-// NotAfter.
+// previous certificate stays in use.
+//
+// Load does not replace a valid certificate with an expired one. It does accept an expired certificate on the first
+// call, so that the sidecar can still start and perform the duties that do not need it. Callers should check NotAfter.
 func (c *Certificate) Load(chain, key []byte) error {
 	pair, err := tls.X509KeyPair(chain, key)
 	if err != nil {
@@ -54,9 +55,9 @@ func (c *Certificate) Lifetime() time.Duration {
 	return c.NotAfter().Sub(c.current.Load().Leaf.NotBefore)
 }
 
-// config returns the TLS configuration for a listener. It allows only HTTP/1.1. HTTP/2 would multiplex requests over
+// tlsConfig returns the TLS configuration for a listener. It allows only HTTP/1.1. HTTP/2 would multiplex requests over
 // one connection, so closing the connection would not show which hold the client gave up.
-func (c *Certificate) config() *tls.Config {
+func (c *Certificate) tlsConfig() *tls.Config {
 	return &tls.Config{
 		MinVersion: tls.VersionTLS12,
 		NextProtos: []string{"http/1.1"},
@@ -67,41 +68,44 @@ func (c *Certificate) config() *tls.Config {
 }
 
 // WrapListener returns a listener that serves TLS on the connections of l, which must come from Listen or
-// TrackingListener. Failed handshakes are logged at debug level.
+// NewCloseTrackingListener. Failed handshakes are logged at debug level.
 func (c *Certificate) WrapListener(l net.Listener, log *slog.Logger) net.Listener {
-	return trackingListener{l.(trackingListener).Listener, c, cmp.Or(log, slog.New(slog.DiscardHandler))}
+	return closeTrackingListener{l.(closeTrackingListener).Listener, c, cmp.Or(log, slog.New(slog.DiscardHandler))}
 }
 
-// tlsConn is a TLS connection whose errors are recorded on the underlying trackedConn. A client closes it by sending
-// a TLS close message and then closing the socket. Either one counts as a close by the client, so both are recorded.
-// If the client has unread data, its kernel resets the connection right after the message.
+// tlsConn is a TLS connection that records its errors on the underlying closeTrackingConn, so that a close by the
+// client can be recognized.
 //
-// Given a bare tls.Conn, net/http would perform the handshake itself and hide its errors. Here the first Read
-// performs the handshake, within the header timeout.
+// A client closes a TLS connection by sending close_notify and then closing the socket. Either step counts as a close
+// by the client. Watching the socket alone would not be enough: if the client has unread data, its kernel resets the
+// connection right after close_notify.
+//
+// net/http performs the handshake of a bare tls.Conn itself and hides any error. With this wrapper, the first Read
+// performs the handshake, within the timeout for the request headers.
 type tlsConn struct {
 	*tls.Conn
-	socket *trackedConn
+	socket *closeTrackingConn
 	log    *slog.Logger
 }
 
 func (s *tlsConn) Read(b []byte) (int, error) {
 	n, err := s.Conn.Read(b)
-	s.socket.recordErr(err)
+	s.socket.recordFirstErr(err)
 	if err != nil && !s.ConnectionState().HandshakeComplete {
-		s.handshakeFailed(err)
+		s.reportHandshakeFailure(err)
 	}
 	return n, err
 }
 
 func (s *tlsConn) Write(b []byte) (int, error) {
 	n, err := s.Conn.Write(b)
-	s.socket.recordErr(err)
+	s.socket.recordFirstErr(err)
 	return n, err
 }
 
-// handshakeFailed logs a failed handshake. A client that does not speak TLS is probably using plain HTTP, so it
+// reportHandshakeFailure logs a failed handshake. A client that does not speak TLS is probably using plain HTTP, so it
 // receives a plain HTTP error response.
-func (s *tlsConn) handshakeFailed(err error) {
+func (s *tlsConn) reportHandshakeFailure(err error) {
 	if record, ok := errors.AsType[tls.RecordHeaderError](err); ok && record.Conn != nil {
 		writeTLSRequired(record.Conn)
 		err = errors.New("client is not using TLS")
@@ -112,11 +116,11 @@ func (s *tlsConn) handshakeFailed(err error) {
 func writeTLSRequired(client io.Writer) {
 	var e jsonBuffer
 	p := problem{code: lease.InvalidRequest, detail: "this address requires TLS; use an https:// URL"}
-	e.encode(p.toAPI(codeInfos[p.code]))
+	e.encode(p.toResponseBody(errorCodeTable[p.code]))
 	resp := http.Response{
 		StatusCode: http.StatusBadRequest, ProtoMajor: 1, ProtoMinor: 1, Close: true,
-		Header:        http.Header{"Content-Type": typeProblem, "Cache-Control": noStore},
-		ContentLength: int64(len(e.b)), Body: io.NopCloser(bytes.NewReader(e.b)),
+		Header:        http.Header{"Content-Type": contentTypeProblem, "Cache-Control": cacheControlNoStore},
+		ContentLength: int64(len(e.data)), Body: io.NopCloser(bytes.NewReader(e.data)),
 	}
 	_ = resp.Write(client)
 }

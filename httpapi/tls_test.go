@@ -35,7 +35,7 @@ type tlsServer struct {
 func serveTLS(t *testing.T, c httpapi.Config) *tlsServer {
 	t.Helper()
 	s := &tlsServer{ca: testca.New(t), cert: new(httpapi.Certificate), log: &safeBuffer{}}
-	if err := s.cert.Load(s.ca.Server(t)); err != nil {
+	if err := s.cert.Load(s.ca.IssueServerCert(t)); err != nil {
 		t.Fatal(err)
 	}
 	l, err := httpapi.Listen(t.Context(), "tcp", "127.0.0.1:0")
@@ -91,7 +91,7 @@ func TestTLS_ClientClose_DetectedImmediately(t *testing.T) {
 				if err := end(s.conn); err != nil {
 					t.Fatal(err)
 				}
-				if got := receive(t, h.ended); got != "by client, told true, latest true" {
+				if got := receive(t, h.ended); got != "by client, delivered true, supersedes true" {
 					t.Errorf("unexpected hold termination: %s", got)
 				}
 				if took := time.Since(begin); took > time.Second {
@@ -128,7 +128,7 @@ func TestTLS_EarlyDisconnect_WithdrawsOnlyOwnRequest(t *testing.T) {
 					t.Fatal(err)
 				}
 				close(goOn)
-				if got := receive(t, h.ended); got != "by client, told false, latest false" {
+				if got := receive(t, h.ended); got != "by client, delivered false, supersedes false" {
 					t.Errorf("unexpected hold termination: %s", got)
 				}
 			})
@@ -169,7 +169,7 @@ func (c *failingConn) Read(b []byte) (int, error) {
 func TestTLS_UnreachableClient_IsNotClientClose(t *testing.T) {
 	ca := testca.New(t)
 	cert := new(httpapi.Certificate)
-	if err := cert.Load(ca.Server(t)); err != nil {
+	if err := cert.Load(ca.IssueServerCert(t)); err != nil {
 		t.Fatal(err)
 	}
 	bare, err := net.Listen("tcp", "127.0.0.1:0")
@@ -178,7 +178,7 @@ func TestTLS_UnreachableClient_IsNotClientClose(t *testing.T) {
 	}
 	h, l := newFakeHold(holding), failingListener{bare, make(chan *failingConn, 1)}
 	server := httpapi.NewServer(httpapi.New(httpapi.Config{Node: nodeWithHold(h)}).Handler(), nil, nil)
-	go func() { _ = server.Serve(cert.WrapListener(httpapi.TrackingListener(l), nil)) }()
+	go func() { _ = server.Serve(cert.WrapListener(httpapi.NewCloseTrackingListener(l), nil)) }()
 	defer server.Close()
 	s := (&tlsServer{addr: bare.Addr().String(), ca: ca}).open(t, tls.VersionTLS13, rawPost("/v1/locks/a/hold"))
 	s.line()
@@ -187,7 +187,7 @@ func TestTLS_UnreachableClient_IsNotClientClose(t *testing.T) {
 	if err := c.SetReadDeadline(time.Unix(1, 0)); err != nil { // wakes the reader
 		t.Fatal(err)
 	}
-	if got := receive(t, h.ended); got != "by sidecar, told true, latest true" {
+	if got := receive(t, h.ended); got != "by sidecar, delivered true, supersedes true" {
 		t.Errorf("unexpected hold termination: %s", got)
 	}
 }
@@ -196,8 +196,8 @@ func TestTLS_StreamClosedBySidecar_ReleasesNothing(t *testing.T) {
 	h := newFakeHold(holding)
 	s := serveTLS(t, httpapi.Config{Node: nodeWithHold(h)}).open(t, tls.VersionTLS13, rawPost("/v1/locks/a/hold"))
 	s.line()
-	h.update(func(s *locks.HoldState) { s.Closing = true })
-	if got := receive(t, h.ended); got != "by sidecar, told true, latest true" {
+	h.update(func(s *locks.HoldState) { s.SidecarClosing = true })
+	if got := receive(t, h.ended); got != "by sidecar, delivered true, supersedes true" {
 		t.Errorf("unexpected hold termination: %s", got)
 	}
 }
@@ -210,7 +210,7 @@ func TestTLS_SlowReader_DisconnectedButKeepsLock(t *testing.T) {
 	stop := make(chan struct{})
 	defer close(stop)
 	go h.keepChanging(stop)
-	if got := receive(t, h.ended); got != "by sidecar, told false, latest true" {
+	if got := receive(t, h.ended); got != "by sidecar, delivered false, supersedes true" {
 		t.Errorf("unexpected hold termination: %s", got)
 	}
 	tcpOf(s.conn).Close()
@@ -293,7 +293,7 @@ func TestTLS_StalledHandshake_TimesOut(t *testing.T) {
 		t.Fatal(err)
 	}
 	begin := time.Now()
-	_ = conn.SetReadDeadline(begin.Add(4 * httpapi.HeaderTimeout))
+	_ = conn.SetReadDeadline(begin.Add(4 * httpapi.ReadHeaderTimeout))
 	if _, err := io.ReadAll(conn); err != nil {
 		t.Errorf("still open after %s: %v", time.Since(begin), err)
 	}

@@ -13,17 +13,18 @@ import (
 //go:embed ui
 var uiFiles embed.FS
 
-// uiTypes are the media types of the page's files. Files of other types are not served.
-var uiTypes = map[string][]string{
+// uiMediaTypes are the media types of the page's files. Files of other types are not served.
+var uiMediaTypes = map[string][]string{
 	".html": {"text/html; charset=utf-8"},
 	".css":  {"text/css; charset=utf-8"},
 	".js":   {"text/javascript; charset=utf-8"},
 	".svg":  {"image/svg+xml"},
 }
 
-// uiHeaders restrict the page. It displays untrusted text: owners, values and reasons. If such text
-// were ever interpreted as markup, no script in it would run, and no data would be sent elsewhere.
-var uiHeaders = http.Header{
+// uiSecurityHeaders are the security headers of the web UI, which displays untrusted text such as owners, values and
+// messages. Even if that text were interpreted as HTML, the headers would prevent it from running scripts or sending
+// data elsewhere.
+var uiSecurityHeaders = http.Header{
 	"Content-Security-Policy": {
 		"default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; img-src 'self'; " +
 			"base-uri 'none'; form-action 'none'; frame-ancestors 'none'"},
@@ -32,10 +33,10 @@ var uiHeaders = http.Header{
 	"Referrer-Policy":              {"no-referrer"},
 }
 
-func uiPage(req *request) *problem { return serveUIFile(req, "index.html") }
+func serveUIIndex(req *request) *problem { return serveUIFile(req, "index.html") }
 
-func uiFile(req *request) *problem {
-	name := req.gin.Param("file")
+func serveUIAsset(req *request) *problem {
+	name := req.ginCtx.Param("file")
 	if name == "index.html" { // served only at /ui, because its links are relative
 		return notFound(req)
 	}
@@ -43,16 +44,16 @@ func uiFile(req *request) *problem {
 }
 
 func serveUIFile(req *request, name string) *problem {
-	media, known := uiTypes[path.Ext(name)]
+	media, known := uiMediaTypes[path.Ext(name)]
 	content, err := fs.ReadFile(uiFiles, "ui/"+name)
 	if !known || err != nil {
 		return notFound(req)
 	}
-	h := req.gin.Writer.Header()
-	for k, v := range uiHeaders {
+	h := req.ginCtx.Writer.Header()
+	for k, v := range uiSecurityHeaders {
 		h[k] = v
 	}
-	req.out.b = append(req.out.b, content...)
-	req.send(http.StatusOK, media)
+	req.responseBuf.data = append(req.responseBuf.data, content...)
+	req.sendResponse(http.StatusOK, media)
 	return nil
 }

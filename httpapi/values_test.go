@@ -15,17 +15,17 @@ import (
 )
 
 // nodeWithValue returns a node on which the lock "a" has the given value.
-func nodeWithValue(value *lease.StoredValue) *fakeNode {
+func nodeWithValue(value *lease.LockValue) *fakeNode {
 	node := newFakeNode()
 	node.query = func(_ context.Context, q lease.Query, _ locks.Consistency) (lease.QueryResult, locks.ReadInfo, error) {
-		info := lease.ResourceInfo{Space: q.Space, Name: "a", Index: 912, Value: value}
-		return lease.QueryResult{Index: 913, Info: &info, Infos: []lease.ResourceInfo{info}}, locks.ReadInfo{Index: 913}, nil
+		info := lease.ResourceInfo{Kind: q.Kind, Name: "a", Index: 912, LockValue: value}
+		return lease.QueryResult{Index: 913, Resource: &info, Resources: []lease.ResourceInfo{info}}, locks.ReadInfo{Index: 913}, nil
 	}
 	return node
 }
 
 func TestValue_Read_IsTextOrBase64(t *testing.T) {
-	value := lease.StoredValue{Version: 42, Size: 5, Wall: wall}
+	value := lease.LockValue{Version: 42, Size: 5, WrittenAtMicros: wall}
 	h := httpapi.New(httpapi.Config{Node: nodeWithValue(&value)}).Handler()
 	for data, want := range map[string]string{"row 4": `"value":"row 4"`, "": `"value":""`, "\xff\x00": `"value_base64":"/wA="`} {
 		value.Data = data
@@ -55,20 +55,20 @@ func TestValue_None_IsNotFound(t *testing.T) {
 func TestValue_OnlyLockChanges_KeepsBlocking(t *testing.T) {
 	openAPIChecker(t)
 	synctest.Test(t, func(t *testing.T) {
-		value, node := lease.StoredValue{Version: 42, Wall: wall}, newFakeNode()
+		value, node := lease.LockValue{Version: 42, WrittenAtMicros: wall}, newFakeNode()
 		changes := 0
 		node.query = func(_ context.Context, q lease.Query, _ locks.Consistency) (lease.QueryResult, locks.ReadInfo, error) {
-			if changes++; q.Values != (value.Version == 43) {
-				t.Errorf("query %d asks for the content: %v", changes, q.Values)
+			if changes++; q.WithLockValues != (value.Version == 43) {
+				t.Errorf("query %d asks for the content: %v", changes, q.WithLockValues)
 			}
-			if !q.Values && node.waited > 0 {
+			if !q.WithLockValues && node.waited > 0 {
 				time.Sleep(time.Second) // the lock changes then
 			}
 			if changes == 6 {
 				value.Version = 43
 			}
-			info := lease.ResourceInfo{Name: "a", Index: uint64(changes), Value: &value}
-			return lease.QueryResult{Index: 913, Info: &info}, locks.ReadInfo{Index: 913}, nil
+			info := lease.ResourceInfo{Name: "a", Index: uint64(changes), LockValue: &value}
+			return lease.QueryResult{Index: 913, Resource: &info}, locks.ReadInfo{Index: 913}, nil
 		}
 		h, began := httpapi.New(httpapi.Config{Node: node}).Handler(), time.Now()
 		got := bodyOf(t, doRequest(t, h, formRequest("GET", "/v1/values/a?version=42&wait=30s", "")))
@@ -81,10 +81,10 @@ func TestValue_OnlyLockChanges_KeepsBlocking(t *testing.T) {
 func TestValue_WaitTimesOut_ReturnsSameVersion(t *testing.T) {
 	openAPIChecker(t)
 	synctest.Test(t, func(t *testing.T) {
-		node := nodeWithValue(&lease.StoredValue{Version: 42, Wall: wall})
+		node := nodeWithValue(&lease.LockValue{Version: 42, WrittenAtMicros: wall})
 		answer := node.query
 		node.query = func(ctx context.Context, q lease.Query, c locks.Consistency) (lease.QueryResult, locks.ReadInfo, error) {
-			if !q.Values {
+			if !q.WithLockValues {
 				time.Sleep(node.waited)
 			}
 			return answer(ctx, q, c)
@@ -111,7 +111,7 @@ func TestValue_Largest_IsStoredInEachEncoding(t *testing.T) {
 		r.Header.Set("Content-Type", c.media)
 		if resp := doRequest(t, httpapi.New(httpapi.Config{Node: node}).Handler(), r); resp.StatusCode != 200 {
 			t.Errorf("%s: %s", name, bodyOf(t, resp))
-		} else if got := node.lastCommand(t).Write.Data; got != c.data {
+		} else if got := node.lastCommand(t).NewLockValue.Data; got != c.data {
 			t.Errorf("%s: %d bytes", name, len(got))
 		}
 	}
@@ -125,25 +125,25 @@ func TestValue_ManyConcurrentWrites_DoNotStarveLocks(t *testing.T) {
 }
 
 // testManyValues expects half of the requests to be rejected with the given status.
-func testManyValues(t *testing.T, path, parameter string, refusal int) {
+func testManyValues(t *testing.T, path, parameter string, rejectStatus int) {
 	synctest.Test(t, func(t *testing.T) {
 		node, goOn := newFakeNode(), make(chan struct{})
 		node.do = func(_ context.Context, c lease.Command) (locks.TimedResult, error) {
-			if c.Op == lease.OpStore {
+			if c.Op == lease.OpStoreLockValue {
 				<-goOn
 			}
 			return grantedResult(c), nil
 		}
 		h := httpapi.New(httpapi.Config{Node: node}).Handler()
-		codes := make(chan int, 2*httpapi.WriteBudgetBytes/httpapi.MaxBodyBytes)
+		codes := make(chan int, 2*httpapi.ValueWriteBudgetBytes/httpapi.MaxBodyBytes)
 		for range cap(codes) {
 			go func() {
 				codes <- doRequest(t, h, formRequest("PUT", path, parameter+strings.Repeat("x", lease.MaxLockValueBytes))).StatusCode
 			}()
 		}
 		time.Sleep(3 * time.Second)
-		if refused := len(codes); refused != cap(codes)/2 {
-			t.Errorf("%s: %d of %d values were rejected, want half", path, refused, cap(codes))
+		if rejected := len(codes); rejected != cap(codes)/2 {
+			t.Errorf("%s: %d of %d values were rejected, want half", path, rejected, cap(codes))
 		}
 		large := formRequest("POST", "/v1/locks/b", "metadata.k="+strings.Repeat("x", 4000)+strings.Repeat("&", 1000))
 		if resp := doRequest(t, h, large); resp.StatusCode != 201 {
@@ -154,7 +154,7 @@ func testManyValues(t *testing.T, path, parameter string, refusal int) {
 		for range cap(codes) {
 			got[<-codes]++
 		}
-		if want := map[int]int{200: cap(codes) / 2, refusal: cap(codes) / 2}; !reflect.DeepEqual(got, want) {
+		if want := map[int]int{200: cap(codes) / 2, rejectStatus: cap(codes) / 2}; !reflect.DeepEqual(got, want) {
 			t.Errorf("%s: unexpected response counts by status: %v", path, got)
 		}
 	})
@@ -164,8 +164,8 @@ func TestValue_ConsulFlags_SurviveJSON(t *testing.T) {
 	const flags = 0xe0f69a2baa414de0
 	node := newFakeNode()
 	node.query = func(context.Context, lease.Query, locks.Consistency) (lease.QueryResult, locks.ReadInfo, error) {
-		stored := &lease.StoredValue{Version: 1, Flags: flags, Ephemeral: true}
-		return lease.QueryResult{Info: &lease.ResourceInfo{Name: "a", Value: stored}}, locks.ReadInfo{}, nil
+		stored := &lease.LockValue{Version: 1, Flags: flags, Ephemeral: true}
+		return lease.QueryResult{Resource: &lease.ResourceInfo{Name: "a", LockValue: stored}}, locks.ReadInfo{}, nil
 	}
 	h := httpapi.New(httpapi.Config{Node: node}).Handler()
 	body, _ := io.ReadAll(doRequest(t, h, formRequest("GET", "/v1/values/a", "")).Body)
@@ -173,7 +173,7 @@ func TestValue_ConsulFlags_SurviveJSON(t *testing.T) {
 		t.Errorf("got %s", body)
 	}
 	doRequest(t, h, formRequest("PUT", "/v1/values/a", "value=x&flags=16210313421097356768"))
-	if got := node.lastCommand(t).Write.Flags; got != flags {
+	if got := node.lastCommand(t).NewLockValue.Flags; got != flags {
 		t.Errorf("wrote flags %#x", got)
 	}
 }

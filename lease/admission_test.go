@@ -102,8 +102,8 @@ func TestAdmission_Waiters_GrantedInFIFOOrder(t *testing.T) {
 	r.do(release("db", "c")) // leaves the queue
 	r.wantQueued(r.do(acquire("db", "e", wait)), 3)
 	for _, next := range []string{"b", "d", "e"} {
-		holder, _ := r.s.claims.Get(r.s.resource(resourceKey{Locks, "db"}).firstHolder)
-		r.want(r.do(Command{Op: OpRelease, Space: Locks, Name: "db", Lease: holder.lease}), OK)
+		holder, _ := r.s.claims.Get(r.s.resource(resourceKey{KindLock, "db"}).firstHolder)
+		r.want(r.do(Command{Op: OpRelease, Kind: KindLock, Name: "db", Lease: holder.lease}), OK)
 		r.wantHolders("db", next)
 	}
 }

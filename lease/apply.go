@@ -1,11 +1,12 @@
 package lease
 
-// Apply applies one committed log entry, given its index and term. It returns one result per command and the
-// resulting events in order.
+// Apply applies one committed log entry, given its index and term. It returns one result per command and the resulting
+// events in order.
 //
-// If the entry was stamped in a different term, Apply ignores it and its commands: it only updates the index and
-// returns nil results. Otherwise a Raft leader that is deposed and re-elected could stamp entries using the time base
-// of its old term, which may be seconds ahead.
+// If the entry was stamped in a term other than the one in which it was appended, Apply ignores it: it only updates the
+// index and returns nil results. This can happen when a Raft leader stamps an entry, loses its leadership and is
+// re-elected before it appends the entry. The timestamp then comes from the clock of the old term, which may be seconds
+// ahead.
 //
 // Results and events may share memory with the state and must not be modified.
 func (s *State) Apply(index, term uint64, e Entry) ([]Result, []Event) {
@@ -13,25 +14,27 @@ func (s *State) Apply(index, term uint64, e Entry) ([]Result, []Event) {
 	if e.Term != term {
 		return nil, nil
 	}
-	s.events = make([]Event, 0, s.eventsCap)
-	if e.Wall != 0 { // may move backward, so that a leader with a wrong clock does not affect later timestamps
-		s.wall = e.Wall
+	s.events = make([]Event, 0, s.eventsCapacity)
+	// Unlike cluster time, the wall time may move backward. Otherwise one Raft leader whose clock is far ahead would
+	// distort all later timestamps.
+	if e.WallMicros != 0 {
+		s.wallMicros = e.WallMicros
 	}
 	s.advanceClock(e.Now)
 	results := make([]Result, len(e.Commands))
 	for i := range e.Commands {
 		results[i] = s.applyDeduplicated(&e.Commands[i])
-		s.grantWaiters()
-		s.evict() // after each command, so that results do not depend on batching
+		s.grantToWaiters()
+		s.evictRetainedData() // after each command, so that results do not depend on batching
 	}
 	events := s.events
-	s.events, s.eventsCap = nil, min(len(events), maxEventsCap)
+	s.events, s.eventsCapacity = nil, min(len(events), maxEventsCapacity)
 	return results, events
 }
 
 // advanceClock sets the clock, expires every lease and claim whose deadline has passed, and then grants resources to
 // waiters. This order ensures that a waiter whose lease expires in the same step is not granted.
-func (s *State) advanceClock(now Time) {
+func (s *State) advanceClock(now ClusterTime) {
 	s.clock = max(s.clock, min(now, maxClock))
 	for {
 		d, ok := s.deadlines.Min()
@@ -40,22 +43,23 @@ func (s *State) advanceClock(now Time) {
 		}
 		switch r, _ := s.leases.Get(d.lease); {
 		case d.lease == "":
-			s.expireClaim(d.claim)
-		case d.claim == lockDelayMarker:
+			s.expireClaim(d.claimID)
+		case d.claimID == lockDelayMarker:
 			s.startLockDelay(&r)
 		default:
-			s.endLease(r, Expired, "")
+			s.endLease(r, ReasonExpired, "")
 		}
 	}
-	s.grantWaiters()
-	s.evict()
-	s.sweepSessions()
+	s.grantToWaiters()
+	s.evictRetainedData()
+	s.expireIdleSessions()
 }
 
 // applyDeduplicated executes a command and caches its result. For a duplicate it returns the cached result.
 //
-// Renewals are deduplicated too. Otherwise a delayed copy of a renewal could arrive after a grant that the caller has
-// not seen, and would wrongly mark the caller as notified of it.
+// Even renewals need deduplication, because a renewal records that the caller has learned of the lease's grants. A
+// delayed copy could arrive after a later grant and mark that grant as reported, although no caller receives the copy's
+// result.
 func (s *State) applyDeduplicated(c *Command) Result {
 	if c.Op == OpOpenSession || c.Op == OpConfigure && c.Session == 0 {
 		result := s.execute(c)
@@ -79,9 +83,9 @@ func (s *State) applyDeduplicated(c *Command) Result {
 		return result
 	}
 	sess.lastUsed = s.clock
-	sess.evictBelow(c.MinPendingSeq)
+	sess.evictResultsBelow(c.MinPendingSeq)
 	if c.CancelSeq != 0 {
-		s.cancel(sess, c.CancelSeq)
+		s.cancelCommand(sess, c.CancelSeq)
 	}
 	result := s.execute(c)
 	result.Index = s.index
@@ -89,65 +93,67 @@ func (s *State) applyDeduplicated(c *Command) Result {
 	return result
 }
 
-// configure applies the limits in c.Settings and raises the feature level to at least c.Level and the fencing token
-// to at least c.MinToken. At bootstrap, which sets all limits, and at recovery, MinToken is the wall clock in
-// microseconds, so that tokens keep increasing even if the cluster is rebuilt.
-func (s *applier) configure(c *Command) Result {
-	s.token, s.level = max(s.token, c.MinToken), max(s.level, c.Level, 1)
+// configure applies the limits in c.Settings. It also raises the feature level to at least c.FeatureLevel, and the
+// fencing token counter to at least c.MinToken.
+//
+// When a cluster is bootstrapped or recovered, MinToken is the Unix time in microseconds. Tokens therefore keep
+// increasing even if the cluster is rebuilt from scratch.
+func (s *commandExecutor) configure(c *Command) Result {
+	s.lastToken, s.featureLevel = max(s.lastToken, c.MinToken), max(s.featureLevel, c.FeatureLevel, 1)
 	if _, bootstrapped := s.Settings(); !bootstrapped {
-		s.salt, s.tombstones.salt = c.Salt, c.Salt
+		s.tombstoneSalt, s.tombstones.salt = c.TombstoneSalt, c.TombstoneSalt
 	}
 	if c.Settings != nil {
-		s.settings = s.settings.With(*c.Settings)
+		s.settings = s.settings.WithOverrides(*c.Settings)
 	}
 	return Result{Settings: new(s.settings)}
 }
 
-// operation describes one type of command.
-type operation struct {
-	check func(*Command) *ValidationError
-	run   func(*applier, *Command) Result
+// opHandler holds the functions that validate and execute the commands of one Op.
+type opHandler struct {
+	validate func(*Command) *ValidationError
+	execute  func(*commandExecutor, *Command) Result
 }
 
-// operations is indexed by Op.
-var operations = []operation{
-	OpOpenSession:  {(*Command).checkOpenSession, (*applier).openSession},
-	OpConfigure:    {(*Command).checkConfigure, (*applier).configure},
-	OpCreateLease:  {(*Command).checkCreateLease, (*applier).createLease},
-	OpRenewLease:   {(*Command).checkLease, (*applier).renewLease},
-	OpRevokeLease:  {(*Command).checkLease, (*applier).revokeLease},
-	OpAcquire:      {(*Command).checkAcquire, (*applier).acquireAndStore},
-	OpRenew:        {(*Command).checkClaim, (*applier).renew},
-	OpRelease:      {(*Command).checkClaim, (*applier).release},
-	OpForceRelease: {(*Command).checkForceRelease, (*applier).forceRelease},
-	OpKeepAlive:    {(*Command).checkRenewals, (*applier).keepAlive},
-	OpEndWait:      {(*Command).checkClaim, (*applier).endWait},
-	OpDisconnect:   {(*Command).checkClaim, (*applier).disconnect},
-	OpDetach:       {(*Command).checkClaim, (*applier).detach},
-	OpStore:        {(*Command).checkStore, (*applier).store},
-	OpResume:       {(*Command).checkRenewals, (*applier).resume},
+// opHandlers is indexed by Op.
+var opHandlers = []opHandler{
+	OpOpenSession:    {(*Command).validateOpenSession, (*commandExecutor).openSession},
+	OpConfigure:      {(*Command).validateConfigure, (*commandExecutor).configure},
+	OpCreateLease:    {(*Command).validateCreateLease, (*commandExecutor).createLease},
+	OpRenewLease:     {(*Command).validateLeaseOp, (*commandExecutor).renewLease},
+	OpRevokeLease:    {(*Command).validateLeaseOp, (*commandExecutor).revokeLease},
+	OpAcquire:        {(*Command).validateAcquire, (*commandExecutor).acquireAndWriteValue},
+	OpRenew:          {(*Command).validateClaimOp, (*commandExecutor).renewClaim},
+	OpRelease:        {(*Command).validateClaimOp, (*commandExecutor).release},
+	OpForceRelease:   {(*Command).validateForceRelease, (*commandExecutor).forceRelease},
+	OpKeepAlive:      {(*Command).validateRenewals, (*commandExecutor).keepAlive},
+	OpEndWait:        {(*Command).validateClaimOp, (*commandExecutor).withdrawOnWaitTimeout},
+	OpDisconnect:     {(*Command).validateClaimOp, (*commandExecutor).withdrawOnDisconnect},
+	OpDetach:         {(*Command).validateClaimOp, (*commandExecutor).withdrawOnDetach},
+	OpStoreLockValue: {(*Command).validateStoreLockValue, (*commandExecutor).storeLockValue},
+	OpResume:         {(*Command).validateRenewals, (*commandExecutor).resumeHolds},
 }
 
-// known reports whether this build implements the operation.
-func (o Op) known() bool { return int(o) < len(operations) && operations[o].run != nil }
+// isSupported reports whether this build implements the operation.
+func (o Op) isSupported() bool { return int(o) < len(opHandlers) && opHandlers[o].execute != nil }
 
-// applier is the layer that provides a handler for each operation.
-type applier struct{ admission }
+// commandExecutor is the layer that provides a handler for each operation.
+type commandExecutor struct{ admissionController }
 
 // execute validates and executes a command that is not a duplicate.
-func (s *applier) execute(c *Command) Result {
+func (s *commandExecutor) execute(c *Command) Result {
 	if err := c.validate(); err != nil {
-		return Result{Code: err.Code, Param: err.Param}
+		return Result{Code: err.Code, InvalidParam: err.Param}
 	}
-	return operations[c.Op].run(s, c)
+	return opHandlers[c.Op].execute(s, c)
 }
 
 // validate checks a command read from the log. Callers already validate commands before proposing them; this second
 // check keeps the state within its bounds regardless of which version proposed the command. Its errors need no
 // human-readable detail.
 func (c *Command) validate() *ValidationError {
-	if !c.Op.known() {
+	if !c.Op.isSupported() {
 		return &ValidationError{Code: InvalidRequest}
 	}
-	return operations[c.Op].check(c)
+	return opHandlers[c.Op].validate(c)
 }

@@ -14,7 +14,7 @@ import (
 type loadGenerator struct {
 	s       *State
 	random  *rand.ChaCha8
-	now     Time
+	now     ClusterTime
 	clients []loadClient
 	turn    int
 	seq     [3]uint64 // last sequence number of each node
@@ -39,7 +39,7 @@ func newLoadGenerator() *loadGenerator {
 	settings := DefaultSettings()
 	commands := []Command{{Op: OpConfigure, Settings: &settings, MinToken: 1_700_000_000_000_000}}
 	for i := range l.seq {
-		commands = append(commands, Command{Op: OpOpenSession, Node: fmt.Sprint("sidecar-", i)})
+		commands = append(commands, Command{Op: OpOpenSession, NodeName: fmt.Sprint("sidecar-", i)})
 	}
 	l.apply([][]byte{l.entry(commands)})
 	for i := range l.clients {
@@ -72,13 +72,13 @@ func (l *loadGenerator) assignID(i int, c Command) Command {
 func (l *loadGenerator) acquire(name string, id ID) Command {
 	var b [8]byte
 	l.random.Read(b[:])
-	return l.assignID(l.turn, Command{Op: OpAcquire, Space: Locks, Name: name, Lease: id, Owner: "127.0.0.1:40712",
-		TTL: 30 * time.Second, Limit: 1, Attempt: binary.BigEndian.Uint64(b[:])})
+	return l.assignID(l.turn, Command{Op: OpAcquire, Kind: KindLock, Name: name, Lease: id, Owner: "127.0.0.1:40712",
+		TTL: 30 * time.Second, HolderLimit: 1, AcquireAttemptID: binary.BigEndian.Uint64(b[:])})
 }
 
 func (l *loadGenerator) entry(commands []Command) []byte {
-	l.now += Time(4 * time.Millisecond)
-	return AppendEntry(nil, &Entry{Term: 1, Now: l.now, Wall: 1_700_000_000_000_000 + int64(l.now)/1000, Commands: commands})
+	l.now += ClusterTime(4 * time.Millisecond)
+	return AppendEntry(nil, &Entry{Term: 1, Now: l.now, WallMicros: 1_700_000_000_000_000 + int64(l.now)/1000, Commands: commands})
 }
 
 // entries returns encoded entries. Each client acquires its own lock, and releases it in its next
@@ -95,7 +95,7 @@ func (l *loadGenerator) entries(count int) [][]byte {
 				commands[j] = l.acquire(c.name, c.lease)
 				continue
 			}
-			commands[j] = l.assignID(l.turn, Command{Op: OpRelease, Space: Locks, Name: c.name, Lease: c.lease})
+			commands[j] = l.assignID(l.turn, Command{Op: OpRelease, Kind: KindLock, Name: c.name, Lease: c.lease})
 			c.lease = ""
 		}
 		list[i] = l.entry(commands)
@@ -111,7 +111,7 @@ func (l *loadGenerator) renewals(count int) [][]byte {
 		for j := range commands {
 			l.turn++
 			n := int(l.random.Uint64() % loadHeld)
-			commands[j] = l.assignID(l.turn, Command{Op: OpRenew, Space: Locks, Name: fmt.Sprint("held-", n), Lease: l.held[n]})
+			commands[j] = l.assignID(l.turn, Command{Op: OpRenew, Kind: KindLock, Name: fmt.Sprint("held-", n), Lease: l.held[n]})
 		}
 		list[i] = l.entry(commands)
 	}
@@ -133,7 +133,7 @@ func (l *loadGenerator) apply(entries [][]byte) {
 			}
 		}
 		for i := range events {
-			l.buffer = Append(l.buffer[:0], &events[i])
+			l.buffer = AppendMessage(l.buffer[:0], &events[i])
 			loadFeed = string(l.buffer)
 		}
 	}

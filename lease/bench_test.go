@@ -16,12 +16,12 @@ func newStateWithLeases(b testing.TB, count int) (*State, []ID) {
 	s := New()
 	settings := DefaultSettings()
 	s.Apply(1, 1, Entry{Term: 1, Commands: []Command{{Op: OpConfigure, Settings: &settings},
-		{Op: OpOpenSession, Node: "n1"}}})
+		{Op: OpOpenSession, NodeName: "n1"}}})
 	ids := make([]ID, count)
 	for i := range ids {
 		ids[i] = id(fmt.Sprintf("lease-%d", i))
-		c := Command{Op: OpAcquire, Space: Locks, Name: fmt.Sprintf("lock-%d", i), Lease: ids[i], Owner: "owner",
-			TTL: time.Hour, Limit: 1}
+		c := Command{Op: OpAcquire, Kind: KindLock, Name: fmt.Sprintf("lock-%d", i), Lease: ids[i], Owner: "owner",
+			TTL: time.Hour, HolderLimit: 1}
 		apply(s, uint64(i+1), c)
 	}
 	return s, ids
@@ -55,11 +55,11 @@ func BenchmarkAcquireRelease(b *testing.B) {
 			b.StartTimer()
 		}
 		lease := names[i%len(names)]
-		if r := apply(s, seq+1, Command{Op: OpAcquire, Space: Locks, Name: "hot", Lease: lease, Owner: "o", TTL: time.Minute,
-			Limit: 1}); r.Code != OK {
+		if r := apply(s, seq+1, Command{Op: OpAcquire, Kind: KindLock, Name: "hot", Lease: lease, Owner: "o", TTL: time.Minute,
+			HolderLimit: 1}); r.Code != OK {
 			b.Fatal(r.Code)
 		}
-		if r := apply(s, seq+2, Command{Op: OpRelease, Space: Locks, Name: "hot", Lease: lease}); r.Code != OK {
+		if r := apply(s, seq+2, Command{Op: OpRelease, Kind: KindLock, Name: "hot", Lease: lease}); r.Code != OK {
 			b.Fatal(r.Code)
 		}
 		seq += 2
@@ -81,8 +81,8 @@ func BenchmarkRenew(b *testing.B) {
 	for i := 0; b.Loop(); i++ {
 		seq++
 		commands = append(commands, Command{CommandID: CommandID{Session: 1, Seq: seq, MinPendingSeq: seq - min(seq, batch)}, Op: OpRenew,
-			Space: Locks,
-			Name:  names[i%len(ids)], Lease: ids[i%len(ids)]})
+			Kind: KindLock,
+			Name: names[i%len(ids)], Lease: ids[i%len(ids)]})
 		if len(commands) < batch {
 			continue
 		}
@@ -149,10 +149,10 @@ func BenchmarkRestore(b *testing.B) {
 
 // BenchmarkDecodeEntry decodes a batch of 512 renewals, as each follower does.
 func BenchmarkDecodeEntry(b *testing.B) {
-	e := Entry{Term: 3, Now: 5, Wall: 1_763_846_400_000_000}
+	e := Entry{Term: 3, Now: 5, WallMicros: 1_763_846_400_000_000}
 	for i := range uint64(512) {
 		e.Commands = append(e.Commands, Command{CommandID: CommandID{Session: 7, Seq: 1_000_000 + i, MinPendingSeq: 999_000}, Op: OpRenew,
-			Space: Locks, Name: "orders:nightly", Lease: id("lease")})
+			Kind: KindLock, Name: "orders:nightly", Lease: id("lease")})
 	}
 	encoded := AppendEntry(nil, &e)
 	b.SetBytes(int64(len(encoded)))

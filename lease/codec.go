@@ -10,28 +10,28 @@ import (
 // ErrCorrupt means that data is not in a format that this package writes.
 var ErrCorrupt = errors.New("corrupt data")
 
-// ErrNewer means that a newer version of sidelock wrote the data. The node must stop: if it skipped
+// ErrNewerVersion means that a newer version of sidelock wrote the data. The node must stop: if it skipped
 // what it does not understand, its state would diverge from the other replicas.
-var ErrNewer = errors.New("written by a newer version of sidelock; upgrade this node")
+var ErrNewerVersion = errors.New("written by a newer version of sidelock; upgrade this node")
 
-// checkVersion returns an error unless an entry or snapshot has the format version that this build supports.
-func checkVersion(format, supported uint8) error {
+// checkFormatVersion returns an error unless an entry or snapshot has the format version that this build supports.
+func checkFormatVersion(format, supported uint8) error {
 	switch {
 	case format > supported:
-		return fmt.Errorf("format %d: %w", format, ErrNewer)
+		return fmt.Errorf("unsupported format version %d: %w", format, ErrNewerVersion)
 	case format < supported:
 		return fmt.Errorf(
-			"format %d predates the first release and is no longer supported; move the data directory away: %w",
-			format, ErrCorrupt)
+			"%w: format version %d predates the first release and is not supported. To fix: move the data directory away",
+			ErrCorrupt, format)
 	}
 	return nil
 }
 
 // codec encodes or decodes values. Each type has a single method that lists its fields and serves both directions:
 //
-//	func (c *codec) pair(p *Pair) {
-//		str(c, &p.Key)
-//		str(c, &p.Value)
+//	func (c *codec) pair(p *MetadataPair) {
+//		codecString(c, &p.Key)
+//		codecString(c, &p.Value)
 //	}
 //
 // Encoding appends to out and does not modify the value. Decoding consumes in and sets each field. After the first
@@ -64,8 +64,8 @@ func (c *codec) finish(what string) error {
 	return nil
 }
 
-// uvarint encodes or decodes an unsigned integer as a varint.
-func uvarint[T ~uint64 | ~uint32 | ~int](c *codec, v *T) {
+// codecUvarint encodes or decodes an unsigned integer as a varint.
+func codecUvarint[T ~uint64 | ~uint32 | ~int](c *codec, v *T) {
 	if !c.decoding {
 		c.out = binary.AppendUvarint(c.out, uint64(*v))
 		return
@@ -76,8 +76,8 @@ func uvarint[T ~uint64 | ~uint32 | ~int](c *codec, v *T) {
 	}
 }
 
-// varint encodes or decodes a signed integer as a zigzag varint.
-func varint[T ~int64](c *codec, v *T) {
+// codecVarint encodes or decodes a signed integer as a zigzag varint.
+func codecVarint[T ~int64](c *codec, v *T) {
 	if !c.decoding {
 		c.out = binary.AppendVarint(c.out, int64(*v))
 		return
@@ -104,8 +104,8 @@ func (c *codec) readUvarint() uint64 {
 	return 0
 }
 
-// u8 encodes or decodes a single byte.
-func u8[T ~uint8](c *codec, v *T) {
+// codecByte encodes or decodes a single byte.
+func codecByte[T ~uint8](c *codec, v *T) {
 	switch {
 	case !c.decoding:
 		c.out = append(c.out, byte(*v))
@@ -118,12 +118,12 @@ func u8[T ~uint8](c *codec, v *T) {
 	}
 }
 
-func (c *codec) flag(v *bool) {
+func (c *codec) boolean(v *bool) {
 	b := uint8(0)
 	if *v {
 		b = 1
 	}
-	u8(c, &b)
+	codecByte(c, &b)
 	if !c.decoding {
 		return
 	}
@@ -135,7 +135,7 @@ func (c *codec) flag(v *bool) {
 // length encodes or decodes the length of a string or list. Every element takes at least one byte, so a length that
 // exceeds the remaining input is rejected and cannot cause a large allocation.
 func (c *codec) length(n int) int {
-	uvarint(c, &n)
+	codecUvarint(c, &n)
 	if c.decoding && (n < 0 || n > len(c.in)) {
 		c.fail(ErrCorrupt)
 		return 0
@@ -143,8 +143,8 @@ func (c *codec) length(n int) int {
 	return n
 }
 
-// str encodes or decodes a length-prefixed string.
-func str[T ~string](c *codec, v *T) {
+// codecString encodes or decodes a length-prefixed string.
+func codecString[T ~string](c *codec, v *T) {
 	n := c.length(len(*v))
 	if !c.decoding {
 		c.out = append(c.out, *v...)
@@ -158,8 +158,8 @@ func str[T ~string](c *codec, v *T) {
 	*v = T(s)
 }
 
-// list encodes or decodes a length-prefixed list. An empty list is decoded as nil.
-func list[T any](c *codec, v *[]T, element func(*T)) {
+// codecList encodes or decodes a length-prefixed list. An empty list is decoded as nil.
+func codecList[T any](c *codec, v *[]T, element func(*T)) {
 	n := c.length(len(*v))
 	if c.decoding {
 		*v = nil
@@ -172,16 +172,16 @@ func list[T any](c *codec, v *[]T, element func(*T)) {
 	}
 }
 
-// optional encodes or decodes a pointer that may be nil.
-func optional[T any](c *codec, v **T, value func(*T)) {
+// codecOptional encodes or decodes a pointer that may be nil.
+func codecOptional[T any](c *codec, v **T, value func(*T)) {
 	present := *v != nil
-	if c.flag(&present); present {
-		pointer(c, v, value)
+	if c.boolean(&present); present {
+		codecPointer(c, v, value)
 	}
 }
 
-// pointer encodes or decodes a non-nil pointer.
-func pointer[T any](c *codec, v **T, value func(*T)) {
+// codecPointer encodes or decodes a non-nil pointer.
+func codecPointer[T any](c *codec, v **T, value func(*T)) {
 	if c.decoding {
 		*v = new(T)
 	}
@@ -189,16 +189,16 @@ func pointer[T any](c *codec, v **T, value func(*T)) {
 }
 
 func (c *codec) uint64List(v *uint64List) {
-	str(c, v)
+	codecString(c, v)
 	if len(*v)%uint64Size != 0 {
 		c.fail(ErrCorrupt)
 		*v = ""
 	}
 }
 
-func (c *codec) pairs(v *[]Pair) {
-	list(c, v, func(p *Pair) {
-		str(c, &p.Key)
-		str(c, &p.Value)
+func (c *codec) metadata(v *[]MetadataPair) {
+	codecList(c, v, func(p *MetadataPair) {
+		codecString(c, &p.Key)
+		codecString(c, &p.Value)
 	})
 }

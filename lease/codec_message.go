@@ -6,46 +6,47 @@ import (
 	"slices"
 )
 
-// entryVersion is the version of the entry format. New fields and operations do not change it.
-const entryVersion = 10
+// entryFormatVersion is the version of the entry format. New fields and operations do not change it.
+const entryFormatVersion = 10
 
 // AppendEntry appends the encoding of an entry to b.
 func AppendEntry(b []byte, e *Entry) []byte {
-	c := codec{out: AppendEntryHeader(b, e.Term, e.Now, e.Wall, len(e.Commands))}
+	c := codec{out: AppendEntryHeader(b, e.Term, e.Now, e.WallMicros, len(e.Commands))}
 	for i := range e.Commands {
 		c.command(&e.Commands[i])
 	}
 	return c.out
 }
 
-// AppendEntryHeader appends the header of an entry with n commands. Exactly n commands from
-// [Append] must follow. A batch can thus be built from encoded commands without decoding them.
-func AppendEntryHeader(b []byte, term uint64, now Time, wall int64, n int) []byte {
-	c := codec{out: append(b, entryVersion)}
-	c.entryHeader(&Entry{Term: term, Now: now, Wall: wall})
+// AppendEntryHeader appends the header of an entry with n commands to b. The caller must then append exactly n
+// commands, each encoded by [AppendMessage]. This lets the caller build an entry from commands that are already
+// encoded.
+func AppendEntryHeader(b []byte, term uint64, now ClusterTime, wall int64, n int) []byte {
+	c := codec{out: append(b, entryFormatVersion)}
+	c.entryHeader(&Entry{Term: term, Now: now, WallMicros: wall})
 	c.length(n)
 	return c.out
 }
 
 func (c *codec) entryHeader(e *Entry) {
-	uvarint(c, &e.Term)
-	varint(c, &e.Now)
-	varint(c, &e.Wall)
+	codecUvarint(c, &e.Term)
+	codecVarint(c, &e.Now)
+	codecVarint(c, &e.WallMicros)
 }
 
-// DecodeEntry decodes an entry. It returns [ErrNewer] for a format, an operation or a field that
+// DecodeEntry decodes an entry. It returns [ErrNewerVersion] for a format, an operation or a field that
 // this build does not know, and [ErrCorrupt] for invalid data.
 func DecodeEntry(b []byte) (Entry, error) {
 	c := newDecoder(string(b))
 	c.cloneStrings = true // so that a retained string does not pin the whole entry in memory
 	var version uint8
-	u8(&c, &version)
-	if err := checkVersion(version, entryVersion); err != nil {
+	codecByte(&c, &version)
+	if err := checkFormatVersion(version, entryFormatVersion); err != nil {
 		c.fail(err)
 	}
 	var e Entry
 	c.entryHeader(&e)
-	list(&c, &e.Commands, func(m *Command) { c.command(m) })
+	codecList(&c, &e.Commands, func(m *Command) { c.command(m) })
 	if err := c.finish("entry"); err != nil {
 		return Entry{}, err
 	}
@@ -55,10 +56,10 @@ func DecodeEntry(b []byte) (Entry, error) {
 // command encodes or decodes the operation and command ID, a varint bitmap of the optional fields that are set, and
 // the values of those fields. New fields must be added at the end.
 func (c *codec) command(m *Command) {
-	u8(c, &m.Op)
-	uvarint(c, &m.Session)
-	uvarint(c, &m.Seq)
-	uvarint(c, &m.MinPendingSeq)
+	codecByte(c, &m.Op)
+	codecUvarint(c, &m.Session)
+	codecUvarint(c, &m.Seq)
+	codecUvarint(c, &m.MinPendingSeq)
 	start, set, bit := len(c.out), uint64(0), uint64(1)
 	if c.decoding {
 		set = c.readUvarint()
@@ -79,104 +80,106 @@ func (c *codec) command(m *Command) {
 			}
 		})
 	}
-	value(m.Level != 0, func() { c.level(&m.Level) })
-	value(m.Space != 0, func() { u8(c, &m.Space) })
-	value(m.Name != "", func() { str(c, &m.Name) })
-	value(m.Lease != "", func() { str(c, &m.Lease) })
-	value(m.Owner != "", func() { str(c, &m.Owner) })
-	value(m.TTL != 0, func() { varint(c, &m.TTL) })
-	value(m.Limit != 0, func() { uvarint(c, &m.Limit) })
-	value(m.Attempt != 0, func() { uvarint(c, &m.Attempt) })
-	value(m.Fields != 0, func() { uvarint(c, &m.Fields) })
+	value(m.FeatureLevel != 0, func() { c.featureLevel(&m.FeatureLevel) })
+	value(m.Kind != 0, func() { codecByte(c, &m.Kind) })
+	value(m.Name != "", func() { codecString(c, &m.Name) })
+	value(m.Lease != "", func() { codecString(c, &m.Lease) })
+	value(m.Owner != "", func() { codecString(c, &m.Owner) })
+	value(m.TTL != 0, func() { codecVarint(c, &m.TTL) })
+	value(m.HolderLimit != 0, func() { codecUvarint(c, &m.HolderLimit) })
+	value(m.AcquireAttemptID != 0, func() { codecUvarint(c, &m.AcquireAttemptID) })
+	value(m.SpecifiedFields != 0, func() { codecUvarint(c, &m.SpecifiedFields) })
 	flag(&m.Wait)
-	value(m.Token != 0, func() { uvarint(c, &m.Token) })
-	value(m.Value != "", func() { str(c, &m.Value) })
+	value(m.Token != 0, func() { codecUvarint(c, &m.Token) })
+	value(m.ClaimValue != "", func() { codecString(c, &m.ClaimValue) })
 	value(len(m.Renewals) > 0, func() { c.renewals(&m.Renewals) })
-	value(m.KeyName != "", func() { str(c, &m.KeyName) })
-	value(m.Quota != 0, func() { uvarint(c, &m.Quota) })
-	value(m.Round != nil, func() { pointer(c, &m.Round, c.roundRequest) })
-	value(len(m.Metadata) > 0, func() { c.pairs(&m.Metadata) })
-	flag(&m.Hold)
+	value(m.APIKeyName != "", func() { codecString(c, &m.APIKeyName) })
+	value(m.APIKeyQuota != 0, func() { codecUvarint(c, &m.APIKeyQuota) })
+	value(m.Round != nil, func() { codecPointer(c, &m.Round, c.roundRequest) })
+	value(len(m.Metadata) > 0, func() { c.metadata(&m.Metadata) })
+	flag(&m.IsHold)
 	flag(&m.GrantDelivered)
-	flag(&m.SupersedesEarlier)
-	value(m.CancelSeq != 0, func() { uvarint(c, &m.CancelSeq) })
-	value(m.Message != "", func() { str(c, &m.Message) })
-	flag(&m.Immediate)
-	flag(&m.NotStarted)
-	value(m.Node != "", func() { str(c, &m.Node) })
-	value(m.Settings != nil, func() { pointer(c, &m.Settings, c.settings) })
+	flag(&m.SupersedesEarlierAttempts)
+	value(m.CancelSeq != 0, func() { codecUvarint(c, &m.CancelSeq) })
+	value(m.Message != "", func() { codecString(c, &m.Message) })
+	flag(&m.FreeImmediately)
+	flag(&m.JobNotStarted)
+	value(m.NodeName != "", func() { codecString(c, &m.NodeName) })
+	value(m.Settings != nil, func() { codecPointer(c, &m.Settings, c.settings) })
 	value(len(m.ExtraNames) > 0, func() { c.names(&m.ExtraNames) })
-	value(m.ExitCode != nil, func() { pointer(c, &m.ExitCode, func(code *uint8) { u8(c, code) }) })
-	value(m.IfVersion != nil, func() { pointer(c, &m.IfVersion, func(v *Version) { uvarint(c, v) }) })
-	value(m.Write != nil, func() { pointer(c, &m.Write, c.write) })
-	value(m.IfIndex != nil, func() { pointer(c, &m.IfIndex, func(index *uint64) { uvarint(c, index) }) })
-	flag(&m.Force)
-	flag(&m.DeleteValue)
-	flag(&m.Reclaim)
-	value(m.LockDelay != 0, func() { varint(c, &m.LockDelay) })
-	value(m.Nonce != 0, func() { uvarint(c, &m.Nonce) })
-	value(m.MinToken != 0, func() { uvarint(c, &m.MinToken) })
-	value(m.Salt != 0, func() { uvarint(c, &m.Salt) })
+	value(m.ExitCode != nil, func() { codecPointer(c, &m.ExitCode, func(code *uint8) { codecByte(c, code) }) })
+	value(m.IfVersion != nil, func() { codecPointer(c, &m.IfVersion, func(v *ValueVersion) { codecUvarint(c, v) }) })
+	value(m.NewLockValue != nil, func() { codecPointer(c, &m.NewLockValue, c.lockValueWrite) })
+	value(m.IfIndex != nil, func() { codecPointer(c, &m.IfIndex, func(index *uint64) { codecUvarint(c, index) }) })
+	flag(&m.ForceRelease)
+	flag(&m.DeleteLockValue)
+	flag(&m.ReclaimRevoked)
+	value(m.LockDelay != 0, func() { codecVarint(c, &m.LockDelay) })
+	value(m.SessionNonce != 0, func() { codecUvarint(c, &m.SessionNonce) })
+	value(m.MinToken != 0, func() { codecUvarint(c, &m.MinToken) })
+	value(m.TombstoneSalt != 0, func() { codecUvarint(c, &m.TombstoneSalt) })
 	if !c.decoding {
 		var buf [binary.MaxVarintLen64]byte
 		c.out = slices.Insert(c.out, start, binary.AppendUvarint(buf[:0], set)...)
-	} else if c.err == nil && (set >= bit || !m.Op.known()) {
-		c.fail(fmt.Errorf("operation %d with fields %#x: %w", m.Op, set, ErrNewer))
+	} else if c.err == nil && (set >= bit || !m.Op.isSupported()) {
+		c.fail(fmt.Errorf("command has an unknown operation or field (operation %d, field bitmap %#x): %w",
+			m.Op, set, ErrNewerVersion))
 	}
 }
 
-func (c *codec) names(v *[]string) { list(c, v, func(name *string) { str(c, name) }) }
+func (c *codec) names(v *[]string) { codecList(c, v, func(name *string) { codecString(c, name) }) }
 
-func (c *codec) write(w *Write) {
-	str(c, &w.Data)
-	uvarint(c, &w.Flags)
-	c.flag(&w.Ephemeral)
+func (c *codec) lockValueWrite(w *LockValueWrite) {
+	codecString(c, &w.Data)
+	codecUvarint(c, &w.Flags)
+	c.boolean(&w.Ephemeral)
 	c.extensionFields()
 }
 
 func (c *codec) roundRequest(q *RoundRequest) {
-	str(c, &q.Name)
-	uvarint(c, &q.MaxRuns)
-	varint(c, &q.NextDue)
+	codecString(c, &q.Name)
+	codecUvarint(c, &q.MaxAttempts)
+	codecVarint(c, &q.NextRunAtMicros)
 	c.extensionFields()
 }
 
 func (c *codec) renewals(v *[]Renewal) {
-	list(c, v, func(r *Renewal) {
-		u8(c, &r.Space)
-		str(c, &r.Name)
+	codecList(c, v, func(r *Renewal) {
+		codecByte(c, &r.Kind)
+		codecString(c, &r.Name)
 		c.names(&r.ExtraNames)
-		str(c, &r.Lease)
-		uvarint(c, &r.Attempt)
-		c.flag(&r.Hold)
+		codecString(c, &r.Lease)
+		codecUvarint(c, &r.AcquireAttemptID)
+		c.boolean(&r.IsHold)
 		c.extensionFields()
 	})
 }
 
 func (c *codec) settings(s *Settings) {
-	varint(c, &s.MinTTL)
-	uvarint(c, &s.MaxLeases)
-	uvarint(c, &s.MaxBytes)
-	uvarint(c, &s.MaxWaiters)
-	uvarint(c, &s.MaxIdle)
-	uvarint(c, &s.MaxTombstones)
+	codecVarint(c, &s.MinTTL)
+	codecUvarint(c, &s.MaxLeases)
+	codecUvarint(c, &s.MaxStateBytes)
+	codecUvarint(c, &s.MaxWaiters)
+	codecUvarint(c, &s.MaxIdleResources)
+	codecUvarint(c, &s.MaxTombstones)
 	c.extensionFields()
 }
 
-// Message is the set of types that nodes send to each other, plus Event.
+// Message is the set of types that [AppendMessage] and [DecodeMessage] accept: those that nodes send to each other, and
+// Event.
 type Message interface {
 	*Command | *Result | *Query | *QueryResult | *Event
 }
 
-// Append appends the encoding of a message to b.
-func Append[M Message](b []byte, m M) []byte {
+// AppendMessage appends the encoding of a message to b.
+func AppendMessage[M Message](b []byte, m M) []byte {
 	c := codec{out: b}
 	c.message(m)
 	return c.out
 }
 
-// Decode decodes a message. It returns an error if bytes are left over.
-func Decode[M Message](b []byte, m M) error {
+// DecodeMessage decodes a message. It returns an error if bytes are left over.
+func DecodeMessage[M Message](b []byte, m M) error {
 	c := newDecoder(string(b))
 	c.message(m)
 	return c.finish("message")
@@ -198,132 +201,132 @@ func (c *codec) message(m any) {
 }
 
 func (c *codec) result(r *Result) {
-	str(c, &r.Code)
-	uvarint(c, &r.Index)
-	c.flag(&r.Created)
-	u8(c, &r.State)
-	str(c, &r.Lease)
-	str(c, &r.Owner)
-	uvarint(c, &r.Token)
-	uvarint(c, &r.Limit)
-	varint(c, &r.TTL)
-	varint(c, &r.Remaining)
-	str(c, &r.Value)
-	c.pairs(&r.Metadata)
-	uvarint(c, &r.Position)
-	c.flag(&r.Explicit)
+	codecString(c, &r.Code)
+	codecUvarint(c, &r.Index)
+	c.boolean(&r.Created)
+	codecByte(c, &r.State)
+	codecString(c, &r.Lease)
+	codecString(c, &r.Owner)
+	codecUvarint(c, &r.Token)
+	codecUvarint(c, &r.HolderLimit)
+	codecVarint(c, &r.TTL)
+	codecVarint(c, &r.RemainingTTL)
+	codecString(c, &r.ClaimValue)
+	c.metadata(&r.Metadata)
+	codecUvarint(c, &r.QueuePosition)
+	c.boolean(&r.ExplicitLease)
 	c.claimList(&r.Claims)
-	u8(c, &r.Reason)
-	varint(c, &r.EndedAgo)
-	str(c, &r.Message)
+	codecByte(c, &r.EndReason)
+	codecVarint(c, &r.EndedAgo)
+	codecString(c, &r.Message)
 	c.holders(&r.Holders)
-	uvarint(c, &r.QueueLength)
-	varint(c, &r.RetryAfter)
-	str(c, &r.Param)
-	u8(c, &r.Detail)
-	uvarint(c, &r.Max)
-	varint(c, &r.MinTTL)
-	uvarint(c, &r.NameIndex)
-	uvarint(c, &r.Version)
-	c.flag(&r.Deleted)
-	varint(c, &r.FreeIn)
-	uvarint(c, &r.Session)
-	optional(c, &r.Settings, c.settings)
-	varint(c, &r.RemainingBefore)
-	list(c, &r.Renewals, func(k *RenewalResult) {
-		str(c, &k.Code)
-		u8(c, &k.State)
-		uvarint(c, &k.Token)
-		varint(c, &k.Remaining)
-		uvarint(c, &k.Position)
-		u8(c, &k.Reason)
-		str(c, &k.Message)
-		str(c, &k.Owner)
-		uvarint(c, &k.Limit)
+	codecUvarint(c, &r.QueueLength)
+	codecVarint(c, &r.RetryAfter)
+	codecString(c, &r.InvalidParam)
+	codecByte(c, &r.Detail)
+	codecUvarint(c, &r.ExceededLimit)
+	codecVarint(c, &r.MinTTL)
+	codecUvarint(c, &r.UnavailableNameIndex)
+	codecUvarint(c, &r.ValueVersion)
+	c.boolean(&r.ValueDeleted)
+	codecVarint(c, &r.FreeIn)
+	codecUvarint(c, &r.Session)
+	codecOptional(c, &r.Settings, c.settings)
+	codecVarint(c, &r.RemainingBeforeRenewal)
+	codecList(c, &r.Renewals, func(k *RenewalResult) {
+		codecString(c, &k.Code)
+		codecByte(c, &k.State)
+		codecUvarint(c, &k.Token)
+		codecVarint(c, &k.RemainingTTL)
+		codecUvarint(c, &k.QueuePosition)
+		codecByte(c, &k.EndReason)
+		codecString(c, &k.Message)
+		codecString(c, &k.Owner)
+		codecUvarint(c, &k.HolderLimit)
 		c.extensionFields()
 	})
 	c.extensionFields()
 }
 
 func (c *codec) claimList(v *[]Claim) {
-	list(c, v, func(p *Claim) {
-		u8(c, &p.Space)
-		str(c, &p.Name)
-		u8(c, &p.State)
-		uvarint(c, &p.Token)
-		uvarint(c, &p.Position)
+	codecList(c, v, func(p *Claim) {
+		codecByte(c, &p.Kind)
+		codecString(c, &p.Name)
+		codecByte(c, &p.State)
+		codecUvarint(c, &p.Token)
+		codecUvarint(c, &p.QueuePosition)
 		c.extensionFields()
 	})
 }
 
 func (c *codec) holders(v *[]Holder) {
-	list(c, v, func(h *Holder) {
-		str(c, &h.Owner)
-		uvarint(c, &h.Token)
-		uvarint(c, &h.Limit)
-		varint(c, &h.Held)
-		varint(c, &h.Waiting)
-		varint(c, &h.ExpiresIn)
-		varint(c, &h.LastRenewed)
-		varint(c, &h.GrantedWall)
-		uvarint(c, &h.GrantIndex)
-		str(c, &h.Via)
-		str(c, &h.Value)
-		c.pairs(&h.Metadata)
-		u8(c, &h.EndReason)
+	codecList(c, v, func(h *Holder) {
+		codecString(c, &h.Owner)
+		codecUvarint(c, &h.Token)
+		codecUvarint(c, &h.HolderLimit)
+		codecVarint(c, &h.HeldFor)
+		codecVarint(c, &h.WaitedFor)
+		codecVarint(c, &h.ExpiresIn)
+		codecVarint(c, &h.LastRenewedAgo)
+		codecVarint(c, &h.GrantedAtMicros)
+		codecUvarint(c, &h.GrantIndex)
+		codecString(c, &h.ViaNode)
+		codecString(c, &h.ClaimValue)
+		c.metadata(&h.Metadata)
+		codecByte(c, &h.EndReason)
 		c.extensionFields()
 	})
 }
 
 func (c *codec) query(q *Query) {
-	u8(c, &q.Kind)
-	u8(c, &q.Space)
-	str(c, &q.Name)
-	str(c, &q.Lease)
-	uvarint(c, &q.Token)
-	str(c, &q.Prefix)
-	str(c, &q.After)
-	uvarint(c, &q.Limit)
-	c.flag(&q.InUse)
-	c.flag(&q.Rounds)
-	c.flag(&q.Values)
-	c.flag(&q.Tagged)
+	codecByte(c, &q.Type)
+	codecByte(c, &q.Kind)
+	codecString(c, &q.Name)
+	codecString(c, &q.Lease)
+	codecUvarint(c, &q.Token)
+	codecString(c, &q.Prefix)
+	codecString(c, &q.StartAfter)
+	codecUvarint(c, &q.PageSize)
+	c.boolean(&q.OnlyInUse)
+	c.boolean(&q.OnlyWithRounds)
+	c.boolean(&q.WithLockValues)
+	c.boolean(&q.WithTaggedHolders)
 	c.extensionFields()
 }
 
 func (c *codec) queryResult(r *QueryResult) {
-	str(c, &r.Code)
-	uvarint(c, &r.Index)
-	varint(c, &r.Now)
-	optional(c, &r.Info, c.resourceInfo)
-	list(c, &r.Infos, c.resourceInfo)
-	str(c, &r.Next)
-	optional(c, &r.Lease, c.result)
-	list(c, &r.History, c.event)
-	list(c, &r.Abnormal, c.event)
-	uvarint(c, &r.ClaimCount)
-	uvarint(c, &r.ValuesIndex)
+	codecString(c, &r.Code)
+	codecUvarint(c, &r.Index)
+	codecVarint(c, &r.Now)
+	codecOptional(c, &r.Resource, c.resourceInfo)
+	codecList(c, &r.Resources, c.resourceInfo)
+	codecString(c, &r.NextPageCursor)
+	codecOptional(c, &r.Lease, c.result)
+	codecList(c, &r.History, c.event)
+	codecList(c, &r.AbnormalEvents, c.event)
+	codecUvarint(c, &r.ClaimCount)
+	codecUvarint(c, &r.LockValuesIndex)
 	c.extensionFields()
 }
 
 func (c *codec) resourceInfo(in *ResourceInfo) {
-	u8(c, &in.Space)
-	str(c, &in.Name)
-	uvarint(c, &in.Index)
-	uvarint(c, &in.Limit)
+	codecByte(c, &in.Kind)
+	codecString(c, &in.Name)
+	codecUvarint(c, &in.Index)
+	codecUvarint(c, &in.HolderLimit)
 	c.holders(&in.Holders)
 	c.holders(&in.Queue)
-	uvarint(c, &in.HolderCount)
-	uvarint(c, &in.QueueLength)
-	optional(c, &in.Round, c.round)
-	optional(c, &in.Value, func(v *StoredValue) {
-		str(c, &v.Data)
-		uvarint(c, &v.Size)
-		uvarint(c, &v.Flags)
-		uvarint(c, &v.Version)
-		varint(c, &v.Wall)
-		uvarint(c, &v.CreateIndex)
-		c.flag(&v.Ephemeral)
+	codecUvarint(c, &in.HolderCount)
+	codecUvarint(c, &in.QueueLength)
+	codecOptional(c, &in.Round, c.round)
+	codecOptional(c, &in.LockValue, func(v *LockValue) {
+		codecString(c, &v.Data)
+		codecUvarint(c, &v.Size)
+		codecUvarint(c, &v.Flags)
+		codecUvarint(c, &v.Version)
+		codecVarint(c, &v.WrittenAtMicros)
+		codecUvarint(c, &v.CreateIndex)
+		c.boolean(&v.Ephemeral)
 		c.extensionFields()
 	})
 	c.extensionFields()
@@ -331,14 +334,14 @@ func (c *codec) resourceInfo(in *ResourceInfo) {
 
 func (c *codec) round(r *Round) {
 	c.roundRequest(&r.RoundRequest)
-	u8(c, &r.State)
-	u8(c, &r.ExitCode)
-	uvarint(c, &r.Run)
-	str(c, &r.Owner)
-	str(c, &r.Via)
-	varint(c, &r.StartedAt)
-	varint(c, &r.EndedAt)
-	str(c, &r.PreviousOwner)
+	codecByte(c, &r.State)
+	codecByte(c, &r.ExitCode)
+	codecUvarint(c, &r.Attempt)
+	codecString(c, &r.Owner)
+	codecString(c, &r.ViaNode)
+	codecVarint(c, &r.StartedAt)
+	codecVarint(c, &r.EndedAt)
+	codecString(c, &r.PreviousOwner)
 	c.extensionFields()
 }
 
@@ -351,27 +354,27 @@ func DecodeEvent(encoded string) (e Event) {
 
 func (c *codec) event(e *Event) {
 	c.historyEvent(e)
-	u8(c, &e.Space)
-	str(c, &e.Name)
-	str(c, &e.Lease)
-	str(c, &e.Value)
-	u8(c, &e.Reason)
-	varint(c, &e.ExpiryDelay)
+	codecByte(c, &e.Kind)
+	codecString(c, &e.Name)
+	codecString(c, &e.Lease)
+	codecString(c, &e.ClaimValue)
+	codecByte(c, &e.EndReason)
+	codecVarint(c, &e.ExpiryDelay)
 }
 
 // historyEvent encodes or decodes the fields of an event that are retained in a resource's history.
 func (c *codec) historyEvent(e *Event) {
-	u8(c, &e.Kind)
-	uvarint(c, &e.Token)
-	str(c, &e.Owner)
-	str(c, &e.Via)
-	varint(c, &e.At)
-	varint(c, &e.Wall)
-	varint(c, &e.Waited)
-	varint(c, &e.Held)
-	varint(c, &e.SinceRenewal)
-	str(c, &e.Message)
-	uvarint(c, &e.Version)
-	uvarint(c, &e.Size)
+	codecByte(c, &e.Type)
+	codecUvarint(c, &e.Token)
+	codecString(c, &e.Owner)
+	codecString(c, &e.ViaNode)
+	codecVarint(c, &e.At)
+	codecVarint(c, &e.WallMicros)
+	codecVarint(c, &e.WaitedFor)
+	codecVarint(c, &e.HeldFor)
+	codecVarint(c, &e.LastRenewedAgo)
+	codecString(c, &e.Message)
+	codecUvarint(c, &e.LockValueVersion)
+	codecUvarint(c, &e.LockValueSize)
 	c.extensionFields()
 }

@@ -33,7 +33,7 @@ func fill(v reflect.Value, name string) {
 	case reflect.Int, reflect.Int64:
 		v.SetInt(int64(n))
 	case reflect.Uint64, reflect.Uint32:
-		if v.SetUint(uint64(n)); v.Type() == reflect.TypeFor[Level]() {
+		if v.SetUint(uint64(n)); v.Type() == reflect.TypeFor[FeatureLevel]() {
 			v.SetUint(1) // a higher level is rejected
 		}
 	case reflect.Uint8:
@@ -88,7 +88,7 @@ func TestCodec_DistinguishesNewerFromCorrupt(t *testing.T) {
 	whole := AppendEntry(nil, &e)
 	newer := bytes.Clone(whole)
 	newer[0]++
-	if _, err := DecodeEntry(newer); !errors.Is(err, ErrNewer) {
+	if _, err := DecodeEntry(newer); !errors.Is(err, ErrNewerVersion) {
 		t.Errorf("a later format: %v", err)
 	}
 	older := bytes.Clone(whole)
@@ -97,22 +97,22 @@ func TestCodec_DistinguishesNewerFromCorrupt(t *testing.T) {
 		t.Errorf("an earlier format: %v", err)
 	}
 	unknown := Entry{Commands: []Command{{Op: 200}}}
-	if _, err := DecodeEntry(AppendEntry(nil, &unknown)); !errors.Is(err, ErrNewer) {
+	if _, err := DecodeEntry(AppendEntry(nil, &unknown)); !errors.Is(err, ErrNewerVersion) {
 		t.Errorf("another operation: %v", err)
 	}
 	field := AppendEntry(nil, &Entry{})
 	field = append(field[:len(field)-1], 1, byte(OpKeepAlive), 1, 1, 0) // one command
 	field = binary.AppendUvarint(field, 1<<62)                          // no build has 63 fields yet
-	if _, err := DecodeEntry(field); !errors.Is(err, ErrNewer) {
+	if _, err := DecodeEntry(field); !errors.Is(err, ErrNewerVersion) {
 		t.Errorf("another field: %v", err)
 	}
 	for i := range whole {
 		if _, err := DecodeEntry(whole[:i]); !errors.Is(err, ErrCorrupt) {
-			t.Errorf("cut at %d: %v", i, err)
+			t.Errorf("truncated at %d: %v", i, err)
 		}
 	}
 	if _, err := DecodeEntry(append(bytes.Clone(whole), 0)); !errors.Is(err, ErrCorrupt) {
-		t.Errorf("more behind: %v", err)
+		t.Errorf("trailing data: %v", err)
 	}
 }
 
@@ -131,7 +131,7 @@ func TestCodec_CorruptLength_AllocatesLittle(t *testing.T) {
 }
 
 func TestString_EveryReasonAndEvent_HasName(t *testing.T) {
-	for r := Expired; r <= WaitTimedOut; r++ {
+	for r := ReasonExpired; r <= ReasonWaitTimeout; r++ {
 		if r.String() == "" || r.String() == "unknown" {
 			t.Errorf("reason %d has no name", r)
 		}
@@ -141,11 +141,11 @@ func TestString_EveryReasonAndEvent_HasName(t *testing.T) {
 			t.Errorf("event %d has no name", k)
 		}
 	}
-	if Locks.String() != "locks" || Elections.String() != "elections" || Space(9).String() != "unknown" ||
-		EndReason(99).String() != "unknown" || EventKind(99).String() != "unknown" {
-		t.Error("names of spaces")
+	if KindLock.String() != "locks" || KindElection.String() != "elections" || ResourceKind(9).String() != "unknown" ||
+		EndReason(99).String() != "unknown" || EventType(99).String() != "unknown" {
+		t.Error("wrong name for a resource kind or an unknown constant")
 	}
-	if Time(5).Add(time.Second).Sub(5) != time.Second {
+	if ClusterTime(5).Add(time.Second).Sub(5) != time.Second {
 		t.Error("times do not add up")
 	}
 }

@@ -83,7 +83,7 @@ func TestApply_ManyHoldersOfOneResource_ConstantCostEach(t *testing.T) {
 		}, entry: func(n int) []Command {
 			return makeCommands(n, func(i int) Command { return release("db", numbered("h", i)) })
 		}},
-		{name: "withdrawals by a lease whose grants were ended by force", before: kept, entry: func(n int) []Command {
+		{name: "withdrawals by a lease whose grants were force-released", before: kept, entry: func(n int) []Command {
 			return makeCommands(n, func(int) Command { return disconnect("db", "s", 1) })
 		}},
 		{name: "the same at the election with the name of the lock", before: kept, entry: func(n int) []Command {
@@ -142,7 +142,7 @@ func TestQuery_TokenAmongManyHolders_ReadsFewClaims(t *testing.T) {
 	const holders, most = 1000, 50 // claims
 	r := newFixture(t)
 	r.doBatch(makeCommands(holders, func(i int) Command { return acquire("db", fmt.Sprint(i), shared) })...)
-	query := Query{Kind: QueryResource, Space: Locks, Name: "db"}
+	query := Query{Type: QueryResource, Kind: KindLock, Name: "db"}
 	cost := func(token Token) int {
 		query.Token = token
 		count := r.countBytes()
@@ -156,22 +156,22 @@ func TestQuery_TokenAmongManyHolders_ReadsFewClaims(t *testing.T) {
 	}
 }
 
-// Computing a queue position is expensive, and a client can repeatedly renew a lease that waits for [MaxClaims]
+// Computing a queue position is expensive, and a client can repeatedly renew a lease that waits for [MaxClaimsPerLease]
 // resources.
 func TestRenew_LeaseWaitsForMany_SearchesNoQueue(t *testing.T) {
 	r := newFixture(t)
 	r.do(create("s", longTTL))
-	for i := range MaxClaims {
+	for i := range MaxClaimsPerLease {
 		name := fmt.Sprint("n", i)
 		r.doBatch(acquire(name, name, longTTL), acquire(name, "s", wait, longTTL))
 	}
 	renewed := r.do(onLease(OpRenewLease, "s"))
 	for _, p := range renewed.Claims {
-		if p.State != Waiting || p.Position != 0 {
+		if p.State != ClaimWaiting || p.QueuePosition != 0 {
 			t.Fatalf("%+v", p)
 		}
 	}
-	if len(renewed.Claims) != MaxClaims {
+	if len(renewed.Claims) != MaxClaimsPerLease {
 		t.Errorf("%d places", len(renewed.Claims))
 	}
 }
@@ -180,7 +180,7 @@ func TestRenew_LeaseWaitsForMany_SearchesNoQueue(t *testing.T) {
 func TestRenew_StandbyInManyElections_ReadsFewBytes(t *testing.T) {
 	r := newFixture(t)
 	r.do(create("s", longTTL))
-	for i := range MaxClaims {
+	for i := range MaxClaimsPerLease {
 		name := fmt.Sprint("n", i)
 		r.doBatch(campaign(name, name, longTTL), campaign(name, "s", longTTL))
 	}
@@ -199,7 +199,7 @@ func TestTombstones_AdversarialLeaseIDs_ChainsStayShort(t *testing.T) {
 	list := tombstoneTable{salt: 0x9e3779b97f4a7c15}
 	for i := 0; list.len() < 512; i++ {
 		if lease := hashLease(ID(fmt.Sprintf("chosen-%017d", i))); binary.BigEndian.Uint64(lease[:])&alike == 0 {
-			list.add(tombstone{lease: lease, reason: Released})
+			list.add(tombstone{lease: lease, reason: ReasonReleased})
 		}
 	}
 	for _, number := range list.buckets {
@@ -214,10 +214,10 @@ func TestTombstones_AdversarialLeaseIDs_ChainsStayShort(t *testing.T) {
 	}
 }
 
-// The cluster retains a tombstone for each ended lease for a minute.
+// The cluster retains a tombstone for a minute after each lease expires or is released.
 func TestTombstones_KeyWithQuota_CannotExhaustTable(t *testing.T) {
 	r := newFixture(t, func(s *Settings) { s.MaxTombstones = 100 })
-	key := func(name string) option { return func(c *Command) { c.KeyName, c.Quota = name, 1 } }
+	key := func(name string) option { return func(c *Command) { c.APIKeyName, c.APIKeyQuota = name, 1 } }
 	cycles := func(name string) (n int) {
 		for ; r.do(acquire(name, fmt.Sprint(name, n), key(name))).Code == OK; n++ {
 			r.want(r.do(release(name, fmt.Sprint(name, n))), OK)

@@ -21,7 +21,7 @@ func TestConfigure_LowerLimits_KeepsExistingLeases(t *testing.T) {
 	r.wantHeld(r.do(first))
 	r.wantQueued(r.do(second), 1)
 
-	lowest := Settings{MinTTL: 10 * time.Second, MaxLeases: 1, MaxBytes: 1000, MaxWaiters: 1}
+	lowest := Settings{MinTTL: 10 * time.Second, MaxLeases: 1, MaxStateBytes: 1000, MaxWaiters: 1}
 	r.want(r.do(configure(lowest)), OK)
 	r.restore()
 	for range 3 { // the leases outlive their TTL
@@ -32,7 +32,7 @@ func TestConfigure_LowerLimits_KeepsExistingLeases(t *testing.T) {
 		r.wantHeld(r.do(first))
 		r.wantQueued(r.do(second), 1)
 		r.want(r.do(renew("boss", "leader", election, value("b"))), OK)
-		leader.Value = "b"
+		leader.ClaimValue = "b"
 	}
 	r.want(r.do(release("db", "first")), OK)
 	r.wantHeld(r.do(second))
@@ -42,7 +42,7 @@ func TestConfigure_LowerLimits_KeepsExistingLeases(t *testing.T) {
 	r.want(r.do(acquire("new", "new")), TooManyLeases)
 	r.want(r.do(create("new")), TooManyLeases)
 	r.want(r.do(acquire("new", "session")), TooManyLeases) // its claim needs additional bytes
-	r.want(r.do(configure(Settings{MinTTL: MinTTL, MaxLeases: 100, MaxBytes: 1 << 20})), OK)
+	r.want(r.do(configure(Settings{MinTTL: MinTTL, MaxLeases: 100, MaxStateBytes: 1 << 20})), OK)
 	r.wantHeld(r.do(acquire("new", "new", short)))
 }
 
@@ -56,7 +56,7 @@ func TestConfigure_PartialUpdate_KeepsOtherLimits(t *testing.T) {
 		{Settings{}, func() {}},
 		{Settings{MaxLeases: 200}, func() { want.MaxLeases = 200 }},
 		{Settings{MinTTL: 5 * time.Second}, func() { want.MinTTL = 5 * time.Second }},
-		{Settings{MaxBytes: 32 << 20}, func() { want.MaxBytes, want.MaxTombstones = 32<<20, 299_593 }}, // docs/operations/planning.md
+		{Settings{MaxStateBytes: 32 << 20}, func() { want.MaxStateBytes, want.MaxTombstones = 32<<20, 299_593 }}, // docs/operations/planning.md
 	} {
 		step.expect()
 		if got := r.want(r.do(configure(step.change)), OK).Settings; got == nil || *got != want {

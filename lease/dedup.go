@@ -2,18 +2,29 @@ package lease
 
 import (
 	"strings"
+	"time"
 
 	"github.com/tidwall/btree"
 )
 
+// Limits on deduplication sessions.
+const (
+	SessionIdleTimeout = 60 * time.Second // cluster time after which an unused session expires
+	MaxSessions        = 1024             // opening one more evicts the least recently used session
+	MaxSessionResults  = 1 << 14          // cached results per session
+	// MaxSessionResultBytes limits the total size of a session's cached results. It is more than the connections of one
+	// node can request at a time.
+	MaxSessionResultBytes = 16 << 20
+)
+
 // dedupSession holds the deduplication state for the commands of one node.
 type dedupSession struct {
-	node          string // name of the node, for display
-	minPendingSeq uint64 // lower commands have been completed or abandoned
-	lastUsed      Time   // time of the last command
-	nonce         uint64 // nonce of the command that opened the session
+	node          string      // name of the node, for display
+	minPendingSeq uint64      // the node has completed or abandoned all commands below this number
+	lastUsed      ClusterTime // time of the last command
+	nonce         uint64      // nonce of the command that opened the session
 	results       *btree.Map[uint64, string]
-	bytes         int // total size of results
+	resultBytes   int // total size of results
 }
 
 // copySessions returns copies that are not affected by later changes.
@@ -27,35 +38,37 @@ func copySessions(sessions *btree.Map[SessionID, *dedupSession]) *btree.Map[Sess
 	return copies
 }
 
-// dedup is the layer that caches the encoded result of each command until the proposing node has received it, so that
+// deduplicator is the layer that caches the encoded result of each command until the proposing node has received it, so that
 // duplicate commands have no effect. It implements the sessions of the Raft dissertation, section 6.3.
-type dedup struct {
-	reader
+type deduplicator struct {
+	stateReader
 	scratch codec
 }
 
-// cancel prevents an abandoned command from executing later by caching a StaleCommand result for it, unless it has
-// already been executed.
-func (s *dedup) cancel(sess *dedupSession, seq uint64) {
+// cancelCommand ensures that a command that its node has abandoned is not executed if it reaches the log later. It
+// caches a StaleCommand result for the command, which is then treated as a duplicate. If the command has already been
+// executed, cancelCommand does nothing.
+func (s *deduplicator) cancelCommand(sess *dedupSession, seq uint64) {
 	if _, ran := sess.results.Get(seq); !ran && seq >= sess.minPendingSeq {
 		s.cacheResult(sess, seq, &Result{Code: StaleCommand, Index: s.index})
 	}
 }
 
-func (s *dedup) cacheResult(sess *dedupSession, seq uint64, result *Result) {
+func (s *deduplicator) cacheResult(sess *dedupSession, seq uint64, result *Result) {
 	s.scratch.out = s.scratch.out[:0]
 	s.scratch.result(result)
 	sess.results.Set(seq, string(s.scratch.out))
-	sess.bytes += len(s.scratch.out)
-	for sess.results.Len() > MaxSessionWindow || sess.bytes > MaxSessionBytes {
+	sess.resultBytes += len(s.scratch.out)
+	for sess.results.Len() > MaxSessionResults || sess.resultBytes > MaxSessionResultBytes {
 		first, encoded, _ := sess.results.PopMin()
-		sess.bytes -= len(encoded)
-		sess.minPendingSeq = max(sess.minPendingSeq, first+1) // first can be below the window after a late command
+		sess.resultBytes -= len(encoded)
+		// A delayed command can leave a result below minPendingSeq, which must not move backward.
+		sess.minPendingSeq = max(sess.minPendingSeq, first+1)
 	}
 }
 
-// evictBelow deletes the cached results of all commands with a sequence number below seq.
-func (sess *dedupSession) evictBelow(seq uint64) {
+// evictResultsBelow deletes the cached results of all commands with a sequence number below seq.
+func (sess *dedupSession) evictResultsBelow(seq uint64) {
 	if seq <= sess.minPendingSeq {
 		return
 	}
@@ -66,26 +79,27 @@ func (sess *dedupSession) evictBelow(seq uint64) {
 			return
 		}
 		sess.results.Delete(first)
-		sess.bytes -= len(encoded)
+		sess.resultBytes -= len(encoded)
 	}
 }
 
 // openSession opens a session. If it is repeated with the same nonce, it returns the existing session.
-func (s *dedup) openSession(c *Command) Result {
-	if existing := s.findSessionByNonce(c.Nonce); existing != 0 {
+func (s *deduplicator) openSession(c *Command) Result {
+	if existing := s.findSessionByNonce(c.SessionNonce); existing != 0 {
 		return Result{Session: existing}
 	}
 	for s.sessions.Len() >= MaxSessions {
 		s.evictOldestSession()
 	}
-	s.lastSession++
-	s.sessions.Set(s.lastSession, &dedupSession{node: strings.Clone(c.Node), lastUsed: s.clock, nonce: c.Nonce,
-		results: new(btree.Map[uint64, string])})
-	return Result{Session: s.lastSession}
+	s.lastSessionID++
+	s.sessions.Set(s.lastSessionID,
+		&dedupSession{node: strings.Clone(c.NodeName), lastUsed: s.clock, nonce: c.SessionNonce,
+			results: new(btree.Map[uint64, string])})
+	return Result{Session: s.lastSessionID}
 }
 
 // findSessionByNonce returns the live session that was opened with the given nonce, or 0 if there is none.
-func (s *dedup) findSessionByNonce(nonce uint64) SessionID {
+func (s *deduplicator) findSessionByNonce(nonce uint64) SessionID {
 	for id, sess := range s.sessions.Scan {
 		if nonce != 0 && sess.nonce == nonce {
 			return id
@@ -94,9 +108,9 @@ func (s *dedup) findSessionByNonce(nonce uint64) SessionID {
 	return 0
 }
 
-func (s *dedup) evictOldestSession() {
+func (s *deduplicator) evictOldestSession() {
 	var oldest SessionID
-	var lastUsed Time
+	var lastUsed ClusterTime
 	for id, sess := range s.sessions.Scan {
 		if oldest == 0 || sess.lastUsed < lastUsed {
 			oldest, lastUsed = id, sess.lastUsed
@@ -105,17 +119,18 @@ func (s *dedup) evictOldestSession() {
 	s.sessions.Delete(oldest)
 }
 
-// sweepSessions expires the sessions that have been idle for longer than SessionTimeout. It checks at most once per
-// second of cluster time. Sessions have no deadlines, so idle ones do not cause tick entries.
-func (s *dedup) sweepSessions() {
+// expireIdleSessions deletes the sessions that have been idle for longer than SessionIdleTimeout. It scans the sessions
+// at most once per second of cluster time. Sessions are deliberately not in the set of deadlines, so the Raft leader
+// never appends an entry just to expire one.
+func (s *deduplicator) expireIdleSessions() {
 	second := int64(s.clock) / 1e9
-	if second == s.lastSweep {
+	if second == s.lastSessionSweep {
 		return
 	}
-	s.lastSweep = second
+	s.lastSessionSweep = second
 	var idle []SessionID
 	for id, sess := range s.sessions.Scan {
-		if s.elapsed(sess.lastUsed) > SessionTimeout {
+		if s.elapsedSince(sess.lastUsed) > SessionIdleTimeout {
 			idle = append(idle, id)
 		}
 	}

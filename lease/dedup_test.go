@@ -15,11 +15,11 @@ func TestSession_Unknown_CommandHasNoEffect(t *testing.T) {
 func TestApply_BeforeBootstrap_RejectsCommands(t *testing.T) {
 	s := New()
 	results, _ := s.Apply(1, 1, Entry{Term: 1, Commands: []Command{
-		{Op: OpOpenSession, Node: "n1"},
+		{Op: OpOpenSession, NodeName: "n1"},
 		with(acquire("db", "a"), []option{from(1)}),
 		{Op: OpConfigure},
 		{Op: OpConfigure, Settings: &Settings{MinTTL: time.Second}, MinToken: 1 << 53},
-		{Op: OpOpenSession, Node: "\x00"},
+		{Op: OpOpenSession, NodeName: "\x00"},
 	}})
 	want := []Code{OK, NotBootstrapped, OK, InvalidToken, InvalidRequest}
 	for i, code := range want {
@@ -55,12 +55,12 @@ func TestSession_CachedResults_AreBounded(t *testing.T) {
 	settings := DefaultSettings()
 	s.Apply(1, 1, Entry{Term: 1, Commands: []Command{{Op: OpConfigure, Settings: &settings}, {Op: OpOpenSession}}})
 	e := Entry{Term: 1}
-	for i := range uint64(MaxSessionWindow + 10) {
-		e.Commands = append(e.Commands, Command{Op: OpRelease, Space: Locks, Name: "a", Lease: id("a"),
+	for i := range uint64(MaxSessionResults + 10) {
+		e.Commands = append(e.Commands, Command{Op: OpRelease, Kind: KindLock, Name: "a", Lease: id("a"),
 			CommandID: CommandID{Session: 1, Seq: i + 1}})
 	}
 	s.Apply(2, 1, e)
-	if n := countCachedResults(s); n != MaxSessionWindow {
+	if n := countCachedResults(s); n != MaxSessionResults {
 		t.Fatalf("got %d cached results, want MaxSessionWindow", n)
 	}
 	if err := s.CheckInvariants(); err != nil {
@@ -76,12 +76,12 @@ func TestSession_CachedResults_AreBounded(t *testing.T) {
 // evicted, and a duplicate of it must not be executed.
 func TestSession_FullWindow_RejectsOldDuplicate(t *testing.T) {
 	r := newFixture(t)
-	first := disconnect("a", "a", 1, from(r.session), canceling(MaxSessionWindow+100))
+	first := disconnect("a", "a", 1, from(r.session), canceling(MaxSessionResults+100))
 	first.Seq = 1
 	second := acquire("b", "b", from(r.session))
 	second.Seq = 2
 	list := []Command{second}
-	for i := range uint64(MaxSessionWindow - 1) {
+	for i := range uint64(MaxSessionResults - 1) {
 		list = append(list, Command{Op: OpKeepAlive, CommandID: CommandID{Session: r.session, Seq: i + 3}})
 	}
 	r.apply(list...)
@@ -97,11 +97,11 @@ func TestSession_Idle_ExpiresAfterTimeout(t *testing.T) {
 	r.advance(30 * time.Second)
 	r.do(Command{Op: OpKeepAlive, CommandID: CommandID{Session: busy}})
 	r.tick(30 * time.Second)
-	if n := r.s.Counts().Sessions; n != 2 {
+	if n := r.s.Counts().DedupSessions; n != 2 {
 		t.Fatalf("%d sessions after exactly the timeout", n)
 	}
 	r.tick(time.Second)
-	if n := r.s.Counts().Sessions; n != 1 {
+	if n := r.s.Counts().DedupSessions; n != 1 {
 		t.Fatalf("%d sessions", n)
 	}
 	r.want(r.apply(grant)[0], UnknownSession)
@@ -114,11 +114,11 @@ func TestSession_LimitReached_EvictsLeastRecentlyUsed(t *testing.T) {
 	for i := range MaxSessions - 1 {
 		r.index++
 		r.advance(time.Millisecond)
-		r.s.Apply(r.index, 1, Entry{Term: 1, Now: r.now, Commands: []Command{{Op: OpOpenSession, Node: fmt.Sprint(i)}}})
+		r.s.Apply(r.index, 1, Entry{Term: 1, Now: r.now, Commands: []Command{{Op: OpOpenSession, NodeName: fmt.Sprint(i)}}})
 	}
 	r.do(Command{Op: OpKeepAlive}) // the first session is now the most recently used
 	r.openSession("one more")
-	if n := r.s.Counts().Sessions; n != MaxSessions {
+	if n := r.s.Counts().DedupSessions; n != MaxSessions {
 		t.Fatalf("%d sessions", n)
 	}
 	r.want(r.do(Command{Op: OpKeepAlive}), OK)
@@ -134,7 +134,7 @@ func TestSession_UnusualSequenceNumbers_KeepInvariants(t *testing.T) {
 		for _, cancel := range []uint64{identity.Seq, most, 1} {
 			r.apply(Command{Op: OpKeepAlive, CommandID: identity, CancelSeq: cancel})
 		}
-		r.tick(2 * SessionTimeout)
+		r.tick(2 * SessionIdleTimeout)
 		if n := countCachedResults(r.s); n != 0 {
 			t.Errorf("%+v: %d cached results outlive their session", identity, n)
 		}

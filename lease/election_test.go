@@ -7,7 +7,7 @@ import (
 
 func leader(r *fixture, name string) Holder {
 	r.t.Helper()
-	info := r.s.Query(Query{Kind: QueryResource, Space: Elections, Name: name}).Info
+	info := r.s.Query(Query{Type: QueryResource, Kind: KindElection, Name: name}).Resource
 	if len(info.Holders) != 1 {
 		r.t.Fatalf("%d leaders", len(info.Holders))
 	}
@@ -22,7 +22,7 @@ func TestElection_OneLeaderPerToken_TokensIncrease(t *testing.T) {
 	first := leader(r, "sched")
 	r.want(r.do(release("sched", "a", election)), OK) // resigns
 	second := leader(r, "sched")
-	if second.Value != "b:80" || second.Token <= first.Token {
+	if second.ClaimValue != "b:80" || second.Token <= first.Token {
 		t.Fatalf("%+v after %+v", second, first)
 	}
 	r.want(r.do(campaign("sched", "c", shared)), InvalidLimit) // an election never has two leaders
@@ -31,12 +31,12 @@ func TestElection_OneLeaderPerToken_TokensIncrease(t *testing.T) {
 func TestElection_Standby_KeepsFullTTLAndRenews(t *testing.T) {
 	r := newFixture(t)
 	r.do(campaign("sched", "a", ttl(time.Minute)))
-	if got := r.wantQueued(r.do(campaign("sched", "b", ttl(time.Minute))), 1); got.Remaining != time.Minute {
-		t.Fatalf("stands by with %v", got.Remaining)
+	if got := r.wantQueued(r.do(campaign("sched", "b", ttl(time.Minute))), 1); got.RemainingTTL != time.Minute {
+		t.Fatalf("stands by with %v", got.RemainingTTL)
 	}
 	r.advance(30 * time.Second)
-	if got := r.wantQueued(r.do(renew("sched", "b", election)), 1); got.Remaining != time.Minute {
-		t.Fatalf("renewed to %v", got.Remaining)
+	if got := r.wantQueued(r.do(renew("sched", "b", election)), 1); got.RemainingTTL != time.Minute {
+		t.Fatalf("renewed to %v", got.RemainingTTL)
 	}
 	r.tick(30 * time.Second)
 	if leader(r, "sched").Owner != "b" {
@@ -50,26 +50,26 @@ func TestElection_Standby_KeepsFullTTLAndRenews(t *testing.T) {
 func TestElection_Renewal_UpdatesCandidateValue(t *testing.T) {
 	r := newFixture(t)
 	r.do(campaign("sched", "a", value("old")))
-	before := r.s.Query(Query{Kind: QueryResource, Space: Elections, Name: "sched"}).Info.Index
+	before := r.s.Query(Query{Type: QueryResource, Kind: KindElection, Name: "sched"}).Resource.Index
 	r.do(renew("sched", "a", election))
-	if now := r.s.Query(Query{Kind: QueryResource, Space: Elections, Name: "sched"}).Info; now.Index != before {
+	if now := r.s.Query(Query{Type: QueryResource, Kind: KindElection, Name: "sched"}).Resource; now.Index != before {
 		t.Fatal("a plain renewal counts as a change")
 	}
 	r.do(renew("sched", "a", election, value("new")))
-	info := r.s.Query(Query{Kind: QueryResource, Space: Elections, Name: "sched"}).Info
-	if info.Holders[0].Value != "new" || info.Index != r.index || len(r.events) != 1 ||
-		r.events[0].Kind != EventValueChanged {
+	info := r.s.Query(Query{Type: QueryResource, Kind: KindElection, Name: "sched"}).Resource
+	if info.Holders[0].ClaimValue != "new" || info.Index != r.index || len(r.events) != 1 ||
+		r.events[0].Type != EventClaimValueChanged {
 		t.Fatalf("%+v, events %+v", info, r.events)
 	}
 	r.do(campaign("sched", "b", value("standby")))
 	r.do(renew("sched", "b", election, value("standby2")))
 	r.want(r.do(renew("sched", "b", election)), OK)
 	r.do(release("sched", "a", election))
-	if got := leader(r, "sched").Value; got != "standby2" {
+	if got := leader(r, "sched").ClaimValue; got != "standby2" {
 		t.Fatalf("value %q", got)
 	}
 	r.do(renew("sched", "b", election, value("")))
-	if got := leader(r, "sched").Value; got != "" {
+	if got := leader(r, "sched").ClaimValue; got != "" {
 		t.Fatalf("value %q", got)
 	}
 }

@@ -11,15 +11,15 @@ func TestExpiry_HappensExactlyAtDeadline(t *testing.T) {
 	r.do(acquire("db", "a", ttl(10*time.Second)))
 	r.advance(10*time.Second - 1)
 	got := r.wantHeld(r.do(renew("db", "a")))
-	if got.Remaining != 10*time.Second {
-		t.Fatalf("a renewal gives %v", got.Remaining)
+	if got.RemainingTTL != 10*time.Second {
+		t.Fatalf("a renewal gives %v", got.RemainingTTL)
 	}
 	r.advance(10 * time.Second)
 	over := r.want(r.do(renew("db", "a")), LeaseEnded)
-	if over.Reason != Expired || over.EndedAgo != 0 {
-		t.Fatalf("%v %v ago", over.Reason, over.EndedAgo)
+	if over.EndReason != ReasonExpired || over.EndedAgo != 0 {
+		t.Fatalf("%v %v ago", over.EndReason, over.EndedAgo)
 	}
-	if len(r.events) != 1 || r.events[0].Kind != EventExpired || r.events[0].ExpiryDelay != 0 {
+	if len(r.events) != 1 || r.events[0].Type != EventExpired || r.events[0].ExpiryDelay != 0 {
 		t.Fatalf("events %+v", r.events)
 	}
 }
@@ -28,7 +28,7 @@ func TestExpiry_EventReportsDelay(t *testing.T) {
 	r := newFixture(t)
 	r.do(acquire("db", "a", ttl(10*time.Second)))
 	r.tick(10*time.Second + 300*time.Millisecond)
-	if r.events[0].Kind != EventExpired || r.events[0].ExpiryDelay != 300*time.Millisecond {
+	if r.events[0].Type != EventExpired || r.events[0].ExpiryDelay != 300*time.Millisecond {
 		t.Fatalf("events %+v", r.events)
 	}
 }
@@ -45,7 +45,7 @@ func TestExpiry_ExpiredWaiter_IsNeverGranted(t *testing.T) {
 	r.tick(4 * time.Second) // a expired at 8s and b at 10s; c lives until 16s
 	r.wantHolders("db", "c")
 	for _, e := range r.events {
-		if e.Kind == EventGranted && e.Lease == id("b") {
+		if e.Type == EventGranted && e.Lease == id("b") {
 			t.Fatal("an expired waiter was granted")
 		}
 	}
@@ -68,17 +68,17 @@ func TestExpiry_ExplicitLease_IsDequeuedBeforeGrants(t *testing.T) {
 func TestExpiry_WaitingImplicitLease_UsesWaitingTTL(t *testing.T) {
 	r := newFixture(t)
 	r.do(acquire("db", "a", ttl(time.Hour)))
-	if got := r.wantQueued(r.do(acquire("db", "b", wait, ttl(time.Hour))), 1); got.Remaining != WaitingTTL ||
+	if got := r.wantQueued(r.do(acquire("db", "b", wait, ttl(time.Hour))), 1); got.RemainingTTL != WaiterTTL ||
 		got.TTL != time.Hour {
-		t.Fatalf("waits with %v of %v", got.Remaining, got.TTL)
+		t.Fatalf("waits with %v of %v", got.RemainingTTL, got.TTL)
 	}
-	if got := r.wantQueued(r.do(acquire("db", "c", wait, ttl(2*time.Second))), 2); got.Remaining != 2*time.Second {
-		t.Fatalf("waits with %v", got.Remaining)
+	if got := r.wantQueued(r.do(acquire("db", "c", wait, ttl(2*time.Second))), 2); got.RemainingTTL != 2*time.Second {
+		t.Fatalf("waits with %v", got.RemainingTTL)
 	}
 	r.advance(2 * time.Second)
-	r.do(Command{Op: OpKeepAlive, Renewals: []Renewal{renewal("db", "b"), renewal("db", "c"), renewal("db", "nobody")}})
+	r.do(Command{Op: OpKeepAlive, Renewals: []Renewal{renewal("db", "b"), renewal("db", "c"), renewal("db", "unknown")}})
 	r.wantQueue("db", "b")
-	r.tick(WaitingTTL - 1)
+	r.tick(WaiterTTL - 1)
 	r.wantQueue("db", "b")
 	r.tick(1)
 	r.wantQueue("db")
@@ -95,8 +95,8 @@ func TestExpiry_UndeliveredGrant_UsesWaitingTTL(t *testing.T) {
 	r.wantHolders("db", "dead")
 	r.advance(6 * time.Second)
 	claimed := r.wantHeld(r.do(acquire("db", "c", wait, ttl(time.Hour), attempt(1))))
-	if claimed.Remaining != time.Hour || claimed.Created {
-		t.Fatalf("got remaining %v, created %v; want 1h, false", claimed.Remaining, claimed.Created)
+	if claimed.RemainingTTL != time.Hour || claimed.Created {
+		t.Fatalf("got remaining %v, created %v; want 1h, false", claimed.RemainingTTL, claimed.Created)
 	}
 	r.tick(time.Hour - 1)
 	r.wantHolders("db", "c")
@@ -109,7 +109,7 @@ func keepAliveWaiter(name, who string) Command {
 
 func renewal(name, who string, options ...option) Renewal {
 	c := acquire(name, who, options...)
-	return Renewal{Space: c.Space, Name: c.Name, Lease: c.Lease, Attempt: c.Attempt, Hold: c.Hold}
+	return Renewal{Kind: c.Kind, Name: c.Name, Lease: c.Lease, AcquireAttemptID: c.AcquireAttemptID, IsHold: c.IsHold}
 }
 
 // The lease may last for a day, and its caller may keep renewing it for other resources.
@@ -122,14 +122,14 @@ func TestQueue_ExplicitLeaseOfDeadWaiter_IsSkippedWithin10s(t *testing.T) {
 		r.wantQueued(r.do(acquire("db", "s", wait, attempt(1))), 1)
 		r.wantQueued(r.do(acquire("other", "s", wait, attempt(2))), 1)
 		r.wantQueued(r.do(acquire("db", "alive", wait, ttl(time.Hour), attempt(3))), 2)
-		for at := time.Duration(0); at < WaitingTTL; at += time.Second {
+		for at := time.Duration(0); at < WaiterTTL; at += time.Second {
 			if at == freed {
 				r.do(release("db", "holder"))
 			}
 			r.advance(time.Second)
 			r.doBatch(keepAliveWaiter("db", "alive"), keepAliveWaiter("other", "s"), onLease(OpRenewLease, "s"))
 		}
-		if freed > WaitingTTL {
+		if freed > WaiterTTL {
 			r.wantQueue("db", "alive")
 			continue
 		}
@@ -148,7 +148,7 @@ func TestQueue_ExplicitLeaseFailover_KeepsWaiter(t *testing.T) {
 		r.wantQueued(r.do(acquire("db", "next", wait, ttl(time.Hour))), 2)
 		if freed == 0 {
 			r.do(release("db", "holder"))
-			if got := r.do(onLease(OpRenewLease, "s")).Claims; got[0].State != Waiting || got[0].Token != 0 {
+			if got := r.do(onLease(OpRenewLease, "s")).Claims; got[0].State != ClaimWaiting || got[0].Token != 0 {
 				t.Errorf("a grant that may end soon is reported as %+v", got)
 			}
 		}
@@ -166,7 +166,7 @@ func TestQueue_ExplicitLeaseFailover_KeepsWaiter(t *testing.T) {
 			r.do(keepAliveWaiter("db", "s"))
 		}
 		r.wantHolders("db", "s")
-		if got := r.do(onLease(OpRenewLease, "s")).Claims; got[0].State != Holding {
+		if got := r.do(onLease(OpRenewLease, "s")).Claims; got[0].State != ClaimHolding {
 			t.Errorf("the lock is reported as %+v", got)
 		}
 	}
@@ -192,12 +192,12 @@ func TestExpiry_WaitingExplicitLease_KeepsFullTTL(t *testing.T) {
 	r := newFixture(t)
 	r.do(create("s", ttl(time.Minute)))
 	r.do(acquire("db", "a", ttl(time.Hour)))
-	if got := r.wantQueued(r.do(acquire("db", "s", wait)), 1); got.Remaining != time.Minute {
-		t.Fatalf("%v remain", got.Remaining)
+	if got := r.wantQueued(r.do(acquire("db", "s", wait)), 1); got.RemainingTTL != time.Minute {
+		t.Fatalf("%v remain", got.RemainingTTL)
 	}
 	r.advance(20 * time.Second)
-	if got := r.wantQueued(r.do(acquire("db", "s", wait)), 1); got.Remaining != 40*time.Second {
-		t.Fatalf("an acquire renewed an explicit lease: %v remain", got.Remaining)
+	if got := r.wantQueued(r.do(acquire("db", "s", wait)), 1); got.RemainingTTL != 40*time.Second {
+		t.Fatalf("an acquire renewed an explicit lease: %v remain", got.RemainingTTL)
 	}
 }
 
@@ -223,11 +223,11 @@ func TestApply_EntryFromOtherTerm_IsIgnored(t *testing.T) {
 func TestClock_IsMonotonic(t *testing.T) {
 	r := newFixture(t)
 	r.tick(time.Minute)
-	r.now -= Time(30 * time.Second) // a new Raft leader's time base may lag
-	if got := r.wantHeld(r.do(acquire("db", "a"))); got.Remaining != 15*time.Second {
-		t.Fatalf("%v remain", got.Remaining)
+	r.now -= ClusterTime(30 * time.Second) // a new Raft leader's time base may lag
+	if got := r.wantHeld(r.do(acquire("db", "a"))); got.RemainingTTL != 15*time.Second {
+		t.Fatalf("%v remain", got.RemainingTTL)
 	}
-	if r.s.Now() != Time(time.Minute) {
+	if r.s.Now() != ClusterTime(time.Minute) {
 		t.Fatalf("the clock stands at %v", r.s.Now())
 	}
 	r.apply() // nothing has expired early
@@ -248,7 +248,7 @@ func TestNextDeadline_ReturnsEarliest(t *testing.T) {
 	r.do(forceRelease("c", r.wantHeld(r.do(acquire("c", "c", ttl(12*time.Second)))).Token))
 	for _, want := range []time.Duration{9 * time.Second, 12 * time.Second, 20 * time.Second} {
 		at, ok := r.s.NextDeadline()
-		if !ok || at != Time(want) {
+		if !ok || at != ClusterTime(want) {
 			t.Fatalf("next deadline %v, want %v", at, want)
 		}
 		r.now = at

@@ -2,27 +2,28 @@
 
 package lease
 
-// Level returns the cluster's feature level, or 0 if the cluster has not been bootstrapped.
-func (s *reader) Level() Level { return s.level }
+// FeatureLevel returns the cluster's feature level, or 0 if the cluster has not been bootstrapped.
+func (s *stateReader) FeatureLevel() FeatureLevel { return s.featureLevel }
 
-// extensionFields encodes or decodes a bitmap of the optional fields that are set, and returns it. It must be the
-// last call for every type that is stored or sent, so that any type can gain fields later:
+// extensionFields encodes or decodes a bitmap that says which of a type's optional fields are present, and returns the
+// bitmap. Each argument reports whether one optional field is set. The codec method of every type that is stored or
+// sent must call it after the fixed fields, so that a later release can add fields to that type:
 //
-//	if has := c.extensionFields(cl.keyName != "", cl.priority != 0); has != 0 {
+//	if has := c.extensionFields(cl.apiKeyName != "", cl.priority != 0); has != 0 {
 //		...
 //	}
 //
 // Fields are listed in the order in which they were introduced. A field may be set only once the cluster's feature
-// level includes it; see [levels]. Until then, a release writes the same bytes as its predecessor.
+// level includes it; see [firstReleaseByLevel]. Until then, a release writes the same bytes as its predecessor.
 func (c *codec) extensionFields(fields ...bool) (has uint64) {
 	for i, set := range fields {
 		if set {
 			has |= 1 << i
 		}
 	}
-	uvarint(c, &has)
+	codecUvarint(c, &has)
 	if has>>len(fields) != 0 {
-		c.fail(ErrNewer)
+		c.fail(ErrNewerVersion)
 	}
 	return has
 }

@@ -16,10 +16,10 @@ type fixture struct {
 	s               *State
 	index           uint64
 	term            uint64
-	now             Time
+	now             ClusterTime
 	wall            int64
 	session         SessionID
-	sessionLastUsed Time // time of the session's last command
+	sessionLastUsed ClusterTime // time of the session's last command
 	seq             uint64
 	events          []Event // events of the last entry
 }
@@ -40,7 +40,7 @@ func newFixture(t testing.TB, change ...func(*Settings)) *fixture {
 
 func (r *fixture) openSession(node string) SessionID {
 	r.t.Helper()
-	return r.apply(Command{Op: OpOpenSession, Node: node})[0].Session
+	return r.apply(Command{Op: OpOpenSession, NodeName: node})[0].Session
 }
 
 // apply applies one entry with the given commands, unmodified.
@@ -55,7 +55,7 @@ func (r *fixture) apply(commands ...Command) []Result {
 // the size of the state. A test that builds a large state calls check once at the end.
 func (r *fixture) applyUnchecked(commands ...Command) []Result {
 	r.index++
-	results, events := r.s.Apply(r.index, r.term, Entry{Term: r.term, Now: r.now, Wall: r.wall, Commands: commands})
+	results, events := r.s.Apply(r.index, r.term, Entry{Term: r.term, Now: r.now, WallMicros: r.wall, Commands: commands})
 	r.events = events
 	return results
 }
@@ -73,7 +73,7 @@ func (r *fixture) assignID(c Command) Command {
 	r.t.Helper()
 	r.seq++
 	if c.Session == 0 {
-		if r.now.Sub(r.sessionLastUsed) > SessionTimeout {
+		if r.now.Sub(r.sessionLastUsed) > SessionIdleTimeout {
 			r.session = r.openSession("n1")
 		}
 		c.Session, r.sessionLastUsed = r.session, r.now
@@ -148,7 +148,7 @@ func (r *fixture) want(got Result, code Code) Result {
 func (r *fixture) wantHeld(got Result) Result {
 	r.t.Helper()
 	r.want(got, OK)
-	if got.State != Holding || got.Token == 0 {
+	if got.State != ClaimHolding || got.Token == 0 {
 		r.t.Fatalf("not held: %+v", got)
 	}
 	return got
@@ -158,15 +158,15 @@ func (r *fixture) wantHeld(got Result) Result {
 func (r *fixture) wantQueued(got Result, position int) Result {
 	r.t.Helper()
 	r.want(got, OK)
-	if got.State != Waiting || got.Position != position {
-		r.t.Fatalf("standing %d at position %d, want to wait at %d", got.State, got.Position, position)
+	if got.State != ClaimWaiting || got.QueuePosition != position {
+		r.t.Fatalf("standing %d at position %d, want to wait at %d", got.State, got.QueuePosition, position)
 	}
 	return got
 }
 
 // holders returns the claims that hold a lock.
 func (r *fixture) holders(name string) iter.Seq[uint64] {
-	k := resourceKey{Locks, name}
+	k := resourceKey{KindLock, name}
 	n := r.s.resource(k)
 	return r.s.holdersOf(k, &n)
 }
@@ -180,7 +180,7 @@ func (r *fixture) wantHolders(name string, want ...string) {
 // wantQueue fails unless these leases wait for the lock, in order.
 func (r *fixture) wantQueue(name string, want ...string) {
 	r.t.Helper()
-	r.wantClaims("queue", r.s.queue.forResource(resourceKey{Locks, name}), want)
+	r.wantClaims("queue", r.s.waiters.forResource(resourceKey{KindLock, name}), want)
 }
 
 func (r *fixture) wantClaims(what string, places iter.Seq[uint64], want []string) {
@@ -206,13 +206,13 @@ func (s *State) Digest() uint64 {
 type option func(*Command)
 
 func acquire(name, lease string, options ...option) Command {
-	return with(Command{Op: OpAcquire, Space: Locks, Name: name, Lease: id(lease), Owner: lease, TTL: 15 * time.Second,
-		Limit: 1}, options)
+	return with(Command{Op: OpAcquire, Kind: KindLock, Name: name, Lease: id(lease), Owner: lease, TTL: 15 * time.Second,
+		HolderLimit: 1}, options)
 }
 
 func campaign(name, lease string, options ...option) Command {
 	c := acquire(name, lease, options...)
-	c.Space, c.Wait = Elections, true
+	c.Kind, c.Wait = KindElection, true
 	return c
 }
 
@@ -221,27 +221,27 @@ func create(lease string, options ...option) Command {
 }
 
 func renew(name, lease string, options ...option) Command {
-	return with(Command{Op: OpRenew, Space: Locks, Name: name, Lease: id(lease)}, options)
+	return with(Command{Op: OpRenew, Kind: KindLock, Name: name, Lease: id(lease)}, options)
 }
 
 func release(name, lease string, options ...option) Command {
-	return with(Command{Op: OpRelease, Space: Locks, Name: name, Lease: id(lease)}, options)
+	return with(Command{Op: OpRelease, Kind: KindLock, Name: name, Lease: id(lease)}, options)
 }
 
 func endWait(name, lease string, attempt uint64, options ...option) Command {
-	return with(Command{Op: OpEndWait, Space: Locks, Name: name, Lease: id(lease), Attempt: attempt}, options)
+	return with(Command{Op: OpEndWait, Kind: KindLock, Name: name, Lease: id(lease), AcquireAttemptID: attempt}, options)
 }
 
 func disconnect(name, lease string, attempt uint64, options ...option) Command {
-	return with(Command{Op: OpDisconnect, Space: Locks, Name: name, Lease: id(lease), Attempt: attempt}, options)
+	return with(Command{Op: OpDisconnect, Kind: KindLock, Name: name, Lease: id(lease), AcquireAttemptID: attempt}, options)
 }
 
 func detach(name, lease string, attempt uint64) Command {
-	return Command{Op: OpDetach, Space: Locks, Name: name, Lease: id(lease), Attempt: attempt}
+	return Command{Op: OpDetach, Kind: KindLock, Name: name, Lease: id(lease), AcquireAttemptID: attempt}
 }
 
 func forceRelease(name string, token Token, options ...option) Command {
-	return with(Command{Op: OpForceRelease, Space: Locks, Name: name, Token: token}, options)
+	return with(Command{Op: OpForceRelease, Kind: KindLock, Name: name, Token: token}, options)
 }
 
 func onLease(op Op, lease string) Command { return Command{Op: op, Lease: id(lease)} }
@@ -254,26 +254,32 @@ func with(c Command, options []option) Command {
 }
 
 func wait(c *Command)           { c.Wait = true }
-func shared(c *Command)         { c.Limit = 0 }
-func forcibly(c *Command)       { c.Force = true }
-func immediate(c *Command)      { c.Immediate = true }
-func election(c *Command)       { c.Space = Elections }
-func callerChosenID(c *Command) { c.Fields |= FieldLease }
+func shared(c *Command)         { c.HolderLimit = 0 }
+func forcibly(c *Command)       { c.ForceRelease = true }
+func immediate(c *Command)      { c.FreeImmediately = true }
+func election(c *Command)       { c.Kind = KindElection }
+func callerChosenID(c *Command) { c.SpecifiedFields |= FieldLease }
 
-func limit(n uint32) option      { return func(c *Command) { c.Limit = n; c.Fields |= FieldLimit } }
-func ttl(d time.Duration) option { return func(c *Command) { c.TTL = d; c.Fields |= FieldTTL } }
-func round(name string) option {
-	return func(c *Command) { c.Round = &RoundRequest{Name: name}; c.Fields |= FieldRound }
+func limit(n uint32) option {
+	return func(c *Command) { c.HolderLimit = n; c.SpecifiedFields |= FieldLimit }
 }
-func runs(n uint32) option             { return func(c *Command) { c.Round.MaxRuns = n } }
-func exit(code uint8) option           { return func(c *Command) { c.ExitCode = &code } }
-func attempt(n uint64) option          { return func(c *Command) { c.Attempt = n } }
-func token(t Token) option             { return func(c *Command) { c.Token = t } }
-func value(v string) option            { return func(c *Command) { c.Value = v; c.Fields |= FieldValue } }
-func owner(o string) option            { return func(c *Command) { c.Owner = o; c.Fields |= FieldOwner } }
+func ttl(d time.Duration) option {
+	return func(c *Command) { c.TTL = d; c.SpecifiedFields |= FieldTTL }
+}
+func round(name string) option {
+	return func(c *Command) { c.Round = &RoundRequest{Name: name}; c.SpecifiedFields |= FieldRound }
+}
+func runs(n uint32) option    { return func(c *Command) { c.Round.MaxAttempts = n } }
+func exit(code uint8) option  { return func(c *Command) { c.ExitCode = &code } }
+func attempt(n uint64) option { return func(c *Command) { c.AcquireAttemptID = n } }
+func token(t Token) option    { return func(c *Command) { c.Token = t } }
+func value(v string) option {
+	return func(c *Command) { c.ClaimValue = v; c.SpecifiedFields |= FieldClaimValue }
+}
+func owner(o string) option            { return func(c *Command) { c.Owner = o; c.SpecifiedFields |= FieldOwner } }
 func from(session SessionID) option    { return func(c *Command) { c.Session = session } }
 func canceling(seq uint64) option      { return func(c *Command) { c.CancelSeq = seq } }
 func withMessage(reason string) option { return func(c *Command) { c.Message = reason } }
-func metadata(pairs ...Pair) option {
-	return func(c *Command) { c.Metadata = pairs; c.Fields |= FieldMetadata }
+func metadata(pairs ...MetadataPair) option {
+	return func(c *Command) { c.Metadata = pairs; c.SpecifiedFields |= FieldMetadata }
 }

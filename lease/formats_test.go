@@ -45,7 +45,7 @@ func countExtensionPoints(v reflect.Value) (n int) {
 		}
 	case reflect.Struct:
 		switch v.Type() {
-		case reflect.TypeFor[Command](), reflect.TypeFor[CommandID](), reflect.TypeFor[Pair](), reflect.TypeFor[leaseEnd]():
+		case reflect.TypeFor[Command](), reflect.TypeFor[CommandID](), reflect.TypeFor[MetadataPair](), reflect.TypeFor[leaseEndInfo]():
 		default:
 			n++
 		}
@@ -68,13 +68,13 @@ func messages() []format {
 
 func rows() []format {
 	return []format{
-		formatOf("head", header{level: 1}, (*codec).header),
+		formatOf("header", stateHeader{featureLevel: 1}, (*codec).stateHeader),
 		formatOf("lease", leaseRecord{id: "x"}, (*codec).leaseRecord),
-		formatOf("ended lease", leaseRecord{id: "x", end: leaseEnd{reason: Expired}}, (*codec).leaseRecord),
-		formatOf("recent end", tombstone{}, (*codec).tombstone),
-		formatOf("place", claim{attempts: make([]acquireAttempt, 1)}, (*codec).claim),
-		formatOf("name", resource{}, (*codec).resource),
-		formatOf("value", lockValue{}, (*codec).lockValue),
+		formatOf("ended lease", leaseRecord{id: "x", endInfo: leaseEndInfo{reason: ReasonExpired}}, (*codec).leaseRecord),
+		formatOf("tombstone", tombstone{}, (*codec).tombstone),
+		formatOf("claim", claim{acquireAttempts: make([]acquireAttempt, 1)}, (*codec).claim),
+		formatOf("resource", resource{}, (*codec).resource),
+		formatOf("value", lockValueRecord{}, (*codec).lockValueRecord),
 		formatOf("session", dedupSession{}, (*codec).session),
 	}
 }
@@ -87,7 +87,7 @@ func TestFormats_EveryType_IsExtensible(t *testing.T) {
 		for i := range f.value {
 			unknown := func(set []byte) bool {
 				_, err := f.roundTrip(slices.Concat(f.value[:i], set))
-				return errors.Unwrap(err) == ErrNewer
+				return errors.Unwrap(err) == ErrNewerVersion
 			}
 			if unknown(set) && !unknown(append([]byte{0x80}, set...)) { // too long for a bitmap at i, but not for one after i
 				found++
@@ -107,8 +107,8 @@ func TestFormats_MatchGoldenFile(t *testing.T) {
 	for _, f := range messages() {
 		now += f.name + " " + strconv.QuoteToASCII(string(f.value)) + "\n"
 	}
-	for n := range uint8(len(operations)) {
-		now += fmt.Sprintf("%d: %v, %v, %v\n", n, Space(n), EndReason(n), EventKind(n))
+	for n := range uint8(len(opHandlers)) {
+		now += fmt.Sprintf("%d: %v, %v, %v\n", n, ResourceKind(n), EndReason(n), EventType(n))
 	}
 	if *update {
 		if err := os.WriteFile(file, []byte(now), 0o644); err != nil {

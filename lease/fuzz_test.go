@@ -10,9 +10,9 @@ import (
 	"time"
 )
 
-// checkDecoded fails the test if err is anything other than nil, ErrCorrupt or ErrNewer.
+// checkDecoded fails the test if err is anything other than nil, ErrCorrupt or ErrNewerVersion.
 func checkDecoded(t *testing.T, err error) bool {
-	if err != nil && !errors.Is(err, ErrCorrupt) && !errors.Is(err, ErrNewer) {
+	if err != nil && !errors.Is(err, ErrCorrupt) && !errors.Is(err, ErrNewerVersion) {
 		t.Fatalf("neither corrupt nor newer: %v", err)
 	}
 	return err == nil
@@ -22,9 +22,9 @@ func checkDecoded(t *testing.T, err error) bool {
 // re-encoding.
 func FuzzDecode(f *testing.F) {
 	entry, result, answer, query := filled[Entry](), filled[Result](), filled[QueryResult](), filled[Query]()
-	for _, seed := range [][]byte{AppendEntry(nil, &entry), Append(nil, &entry.Commands[0]),
-		Append(nil, &result),
-		Append(nil, &answer), Append(nil, &query), AppendEntry(nil, &Entry{}), {entryVersion + 1}, {}} {
+	for _, seed := range [][]byte{AppendEntry(nil, &entry), AppendMessage(nil, &entry.Commands[0]),
+		AppendMessage(nil, &result),
+		AppendMessage(nil, &answer), AppendMessage(nil, &query), AppendEntry(nil, &Entry{}), {entryFormatVersion + 1}, {}} {
 		f.Add(seed)
 	}
 	f.Fuzz(func(t *testing.T, b []byte) {
@@ -83,7 +83,7 @@ func withChecksum(b []byte) []byte {
 		if n <= 0 || size > uint64(len(b)) {
 			return b
 		}
-		if body := at + 1 + n; b[at] == recChecksum && size == 4 && body+4 <= len(b) {
+		if body := at + 1 + n; b[at] == recordChecksum && size == 4 && body+4 <= len(b) {
 			binary.BigEndian.PutUint32(b[body:], crc32.Checksum(b[:at], castagnoli))
 			return b
 		}
@@ -115,9 +115,9 @@ func exercise(t *testing.T, s *State) {
 		step(time.Second, c)
 	}
 	for _, k := range allNames {
-		s.Query(Query{Kind: QueryResource, Space: k.space, Name: k.name})
+		s.Query(Query{Type: QueryResource, Kind: k.kind, Name: k.name})
 	}
-	s.Query(Query{Kind: QueryList, Space: Locks, Limit: MaxListLimit})
+	s.Query(Query{Type: QueryList, Kind: KindLock, PageSize: MaxListLimit})
 	step(20 * time.Second)
 	step(25 * time.Hour)
 	if s.deadlines.Len() != 0 {
@@ -136,10 +136,10 @@ func FuzzApply(f *testing.F) {
 		{acquire("a", "x", extraNames("b"), ttl(MaxTTL), wait), forceRelease("a", next, withMessage("why"))},
 		{create("s"), acquire("db", "s"), release("db", "s", token(firstToken+1)), onLease(OpRenewLease, "s"), onLease(OpRevokeLease, "s")},
 		{campaign("e", "a", value("v")), campaign("e", "b"), renew("e", "a", election, value("w")), forceRelease("e", firstToken+1, immediate)},
-		{acquire("db", "a", withWrite("1", true)), store("db", "2", token(firstToken+1)), deleteValue("db", version(Version(next))), release("db", "a")},
+		{acquire("db", "a", withWrite("1", true)), store("db", "2", token(firstToken+1)), deleteValue("db", version(ValueVersion(next))), release("db", "a")},
 		{acquire("db", "a", round("mon")), forceRelease("db", firstToken+1), acquire("db", "b", wait, round("mon"), runs(2)), keepAliveWaiter("db", "b")},
 	} {
-		e := Entry{Term: 1, Now: Time(time.Second), Wall: 5}
+		e := Entry{Term: 1, Now: ClusterTime(time.Second), WallMicros: 5}
 		for i, c := range commands {
 			c.Session, c.Seq = 1, uint64(i+1)
 			e.Commands = append(e.Commands, c)
@@ -147,7 +147,7 @@ func FuzzApply(f *testing.F) {
 		f.Add(AppendEntry(nil, &e), uint8(0))
 		f.Add(AppendEntry(nil, &e), uint8(61))
 	}
-	for op := OpOpenSession; op.known(); op++ {
+	for op := OpOpenSession; op.isSupported(); op++ {
 		e := filled[Entry]()
 		e.Commands[0].Op, e.Commands[0].Session = op, 1
 		f.Add(AppendEntry(nil, &e), uint8(op))

@@ -5,27 +5,34 @@ import (
 	"iter"
 )
 
-// history is a list of encoded events of one resource, oldest first. Each event is prefixed with its size in two
+// encodedHistory is a list of encoded events of one resource, oldest first. Each event is prefixed with its size in two
 // bytes.
 //
-// Abnormal events are retained longer than others, so the events that followed one may be missing. Such an event has
-// pinnedFlag set in its first byte.
+// The list retains a window of the most recent events, and in addition some abnormal events from before that window.
+// Such an older event has outsideWindowFlag set in its first byte, because the events that followed it may be missing.
 //
-// Because every change rewrites a resource's whole row, the row holds only the most recent events. Once there are
-// maxInlineEvents of them, they move to the resource's archive.
-type history string
+// Every change to a resource rewrites its whole table row, so the row holds only the last few events. When there are
+// maxInlineEvents of them, they move to the resource's archive, which is stored separately.
+type encodedHistory string
 
 const (
-	maxInlineEvents = 8
-	eventSizeBytes  = 2
-	pinnedFlag      = 0x80
+	maxInlineEvents    = 8
+	eventSizePrefixLen = 2
+	outsideWindowFlag  = 0x80
+)
+
+// The history of a resource retains its last HistoryLength events, and also its last HistoryLength abnormal events.
+// While the histories of all resources together exceed their byte budget, ReducedHistoryLength applies instead.
+const (
+	HistoryLength        = 32
+	ReducedHistoryLength = 4
 )
 
 // all iterates over the events, each still encoded and with its size prefix.
-func (h history) all() iter.Seq[history] {
-	return func(yield func(history) bool) {
-		for len(h) > eventSizeBytes {
-			size := eventSizeBytes + int(h[0]&^pinnedFlag)<<8 + int(h[1])
+func (h encodedHistory) all() iter.Seq[encodedHistory] {
+	return func(yield func(encodedHistory) bool) {
+		for len(h) > eventSizePrefixLen {
+			size := eventSizePrefixLen + int(h[0]&^outsideWindowFlag)<<8 + int(h[1])
 			if size > len(h) || !yield(h[:size]) {
 				return
 			}
@@ -34,7 +41,7 @@ func (h history) all() iter.Seq[history] {
 	}
 }
 
-func (h history) len() (n int) {
+func (h encodedHistory) len() (n int) {
 	for range h.all() {
 		n++
 	}
@@ -42,41 +49,43 @@ func (h history) len() (n int) {
 }
 
 // decodeEvent decodes the single event in h.
-func (h history) decodeEvent() (e Event, err error) {
-	c := newDecoder(string(h[eventSizeBytes:]))
+func (h encodedHistory) decodeEvent() (e Event, err error) {
+	c := newDecoder(string(h[eventSizePrefixLen:]))
 	c.historyEvent(&e)
 	return e, c.finish("event")
 }
 
-func (h history) kind() EventKind { return EventKind(h[eventSizeBytes]) }
+func (h encodedHistory) eventType() EventType { return EventType(h[eventSizePrefixLen]) }
 
 // isAbnormal reports whether the single event in h is anything other than an ordinary grant, release, write or
 // deletion.
-func (h history) isAbnormal() bool {
-	switch h.kind() {
-	case EventGranted, EventReleased, EventValueStored, EventValueDeleted:
+func (h encodedHistory) isAbnormal() bool {
+	switch h.eventType() {
+	case EventGranted, EventReleased, EventLockValueStored, EventLockValueDeleted:
 		return false
 	}
 	return true
 }
 
-// withoutLastWrite returns h without its last event if that event is a write. It is used to collapse consecutive
-// writes into the latest one.
-func (h history) withoutLastWrite() history {
-	var last history
+// withoutLastWrite returns h without its last event if that event is a write of the lock's value. It is used to keep
+// only the latest of several consecutive writes.
+func (h encodedHistory) withoutLastWrite() encodedHistory {
+	var last encodedHistory
 	for last = range h.all() {
 	}
-	if last != "" && last.kind() == EventValueStored {
+	if last != "" && last.eventType() == EventLockValueStored {
 		return h[:len(h)-len(last)]
 	}
 	return h
 }
 
-// isPinned reports whether the single event in h is retained only because it is abnormal.
-func (h history) isPinned() bool { return h[0]&pinnedFlag != 0 }
+// isOutsideWindow reports whether the single event in h is older than the window of recent events, and is retained only
+// because it is abnormal.
+func (h encodedHistory) isOutsideWindow() bool { return h[0]&outsideWindowFlag != 0 }
 
-// trim appends the last keep events and the last keep abnormal events to b.
-func (h history) trim(b []byte, keep int) []byte {
+// appendTrimmed appends to b the events of h that should be retained: the most recent ones and the most recent abnormal
+// ones, up to keep of each.
+func (h encodedHistory) appendTrimmed(b []byte, keep int) []byte {
 	events, abnormal := 0, 0
 	for e := range h.all() {
 		events++
@@ -90,7 +99,7 @@ func (h history) trim(b []byte, keep int) []byte {
 			b = append(b, e...)
 		case e.isAbnormal() && abnormal <= keep:
 			b = append(b, e...)
-			b[len(b)-len(e)] |= pinnedFlag
+			b[len(b)-len(e)] |= outsideWindowFlag
 		}
 		events--
 		if e.isAbnormal() {
@@ -101,7 +110,7 @@ func (h history) trim(b []byte, keep int) []byte {
 }
 
 // isValid reports whether h is in the format that this package writes.
-func (h history) isValid() bool {
+func (h encodedHistory) isValid() bool {
 	size := 0
 	for e := range h.all() {
 		if _, err := e.decodeEvent(); err != nil {
@@ -113,54 +122,57 @@ func (h history) isValid() bool {
 }
 
 // fullHistory returns a resource's archived events followed by its recent ones.
-func (t *tables) fullHistory(res *resource) history {
-	archive, _ := t.archives.Get(res.archive)
-	return archive + res.recent
+func (t *tables) fullHistory(res *resource) encodedHistory {
+	archive, _ := t.historyArchives.Get(res.archiveID)
+	return archive + res.recentHistory
 }
 
 // appendHistory adds an event to a resource's history. The caller must store the resource.
-func (s *writer) appendHistory(res *resource, e *Event) {
-	if e.Kind == EventValueStored {
-		res.recent = res.recent.withoutLastWrite()
+func (s *stateWriter) appendHistory(res *resource, e *Event) {
+	if e.Type == EventLockValueStored {
+		res.recentHistory = res.recentHistory.withoutLastWrite()
 	}
 	c := &s.scratch
-	c.out = append(c.out[:0], res.recent...)
+	c.out = append(c.out[:0], res.recentHistory...)
 	at := len(c.out)
-	c.out = append(c.out, make([]byte, eventSizeBytes)...)
+	c.out = append(c.out, make([]byte, eventSizePrefixLen)...)
 	c.historyEvent(e)
-	binary.BigEndian.PutUint16(c.out[at:], uint16(len(c.out)-at-eventSizeBytes))
-	res.recent = history(c.out)
+	binary.BigEndian.PutUint16(c.out[at:], uint16(len(c.out)-at-eventSizePrefixLen))
+	res.recentHistory = encodedHistory(c.out)
 
-	overBudget := s.used.historyBytes > s.settings.maxHistoryBytes() // evict found no idle resource to delete
-	if res.recent.len() < maxInlineEvents && !overBudget {
+	// Histories stay over their budget only if there are no idle resources left to evict.
+	overBudget := s.totals.historyBytes > s.settings.maxHistoryBytes()
+	if res.recentHistory.len() < maxInlineEvents && !overBudget {
 		return
 	}
 	keep := HistoryLength
 	if overBudget {
 		keep = ReducedHistoryLength
 	}
-	if res.archive == 0 {
-		res.archive = s.nextSerial()
+	if res.archiveID == 0 {
+		res.archiveID = s.nextSerial()
 	}
-	c.out = s.fullHistory(res).trim(c.out[:0], keep)
-	before, _ := s.archives.Set(res.archive, history(c.out))
-	s.used.historyBytes += uint64(len(c.out)) - uint64(len(before))
-	res.recent = ""
+	c.out = s.fullHistory(res).appendTrimmed(c.out[:0], keep)
+	before, _ := s.historyArchives.Set(res.archiveID, encodedHistory(c.out))
+	s.totals.historyBytes += uint64(len(c.out)) - uint64(len(before))
+	res.recentHistory = ""
 }
 
-// evictResource deletes an idle resource and its history. A lock's value outlives the resource, so it inherits the
-// resource's index. Otherwise the index would decrease and a blocking query could miss a release.
-func (s *writer) evictResource(k resourceKey) {
-	resources := s.resourcesIn(k.space)
+// evictResource deletes an idle resource and its history.
+//
+// If the resource is a lock with a value, the value remains, and the log index of the lock's last change is copied to
+// it. Otherwise the index that queries report for the lock would decrease, and a blocking query could miss a release.
+func (s *stateWriter) evictResource(k resourceKey) {
+	resources := s.resourcesOfKind(k.kind)
 	res := resources.decodeRow(k.name, resources.Delete(k.name))
-	s.used.count(k.space, &res, -1)
-	archive, _ := s.archives.Delete(res.archive)
-	s.used.historyBytes -= uint64(len(archive))
-	if k.space != Locks {
+	s.totals.addResource(k.kind, &res, -1)
+	archive, _ := s.historyArchives.Delete(res.archiveID)
+	s.totals.historyBytes -= uint64(len(archive))
+	if k.kind != KindLock {
 		return
 	}
-	if v, found := s.values.Get(k.name); found && v.index < res.index {
+	if v, found := s.lockValues.Get(k.name); found && v.index < res.index {
 		v.index = res.index
-		s.values.Set(k.name, v)
+		s.lockValues.Set(k.name, v)
 	}
 }

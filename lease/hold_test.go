@@ -7,11 +7,11 @@ import (
 	"time"
 )
 
-func hold(c *Command)       { c.Hold = true }
+func hold(c *Command)       { c.IsHold = true }
 func delivered(c *Command)  { c.GrantDelivered = true }
-func notStarted(c *Command) { c.NotStarted = true }
+func notStarted(c *Command) { c.JobNotStarted = true }
 
-func supersedesEarlier(c *Command) { c.SupersedesEarlier = true }
+func supersedesEarlier(c *Command) { c.SupersedesEarlierAttempts = true }
 
 func TestKeepAlive_ReportsStateOfEachLease(t *testing.T) {
 	r := newFixture(t)
@@ -23,12 +23,12 @@ func TestKeepAlive_ReportsStateOfEachLease(t *testing.T) {
 	r.tick(5 * time.Second)
 	got := r.do(Command{Op: OpKeepAlive, Renewals: []Renewal{
 		renewal("db", "holder", hold), renewal("db", "waiter"), renewal("other", "force_released", hold),
-		renewal("explicit", "explicit", hold), renewal("db", "nobody", hold), renewal("other", "holder", hold),
+		renewal("explicit", "explicit", hold), renewal("db", "unknown", hold), renewal("other", "holder", hold),
 	}}).Renewals
 	want := []RenewalResult{
-		{State: Holding, Token: firstToken + 1, Remaining: time.Minute},
-		{State: Waiting, Remaining: WaitingTTL, Position: 1},
-		{Code: LeaseEnded, Reason: ForceReleased, Message: "why"},
+		{State: ClaimHolding, Token: firstToken + 1, RemainingTTL: time.Minute},
+		{State: ClaimWaiting, RemainingTTL: WaiterTTL, QueuePosition: 1},
+		{Code: LeaseEnded, EndReason: ReasonForceReleased, Message: "why"},
 		{Code: LeaseMismatch},
 		{Code: LeaseEnded},
 		{Code: LeaseMismatch},
@@ -51,10 +51,10 @@ func TestKeepAlive_WithoutHold_DoesNotRenewHolder(t *testing.T) {
 		for range 3 {
 			r.tick(8 * time.Second)
 			renewed := renewal("db", "a")
-			renewed.Hold = isHold
+			renewed.IsHold = isHold
 			r.do(Command{Op: OpKeepAlive, Renewals: []Renewal{renewed}})
 		}
-		if _, alive := r.s.ClaimStateOf(Locks, "db", id("a")); alive != isHold {
+		if _, alive := r.s.ClaimStateOf(KindLock, "db", id("a")); alive != isHold {
 			t.Errorf("hold %v: alive %v", isHold, alive)
 		}
 	}
@@ -89,7 +89,7 @@ func TestDisconnect_LatestAttempt_SupersedesEarlierOnes(t *testing.T) {
 		for _, w := range c.end {
 			r.do(w)
 		}
-		if standing, _ := r.s.ClaimStateOf(Locks, "db", id("a")); (standing == Holding) != c.want {
+		if standing, _ := r.s.ClaimStateOf(KindLock, "db", id("a")); (standing == ClaimHolding) != c.want {
 			t.Errorf("%s: standing %d", c.what, standing)
 		}
 	}
@@ -116,7 +116,7 @@ func TestDetach_NewerStreamClosedFirst_KeepsLock(t *testing.T) {
 	r.want(r.do(acquire("db", "b")), LockHeld)
 }
 
-// The event that ends the grant also records the wait, because it is retained longer than the grant event.
+// The release or expiry event also records the wait, because it is retained longer than the grant event.
 func TestHistory_GrantAfterWait_RecordsWaitInBothEvents(t *testing.T) {
 	r := newFixture(t)
 	r.wantHeld(r.do(acquire("db", "a")))
@@ -127,8 +127,8 @@ func TestHistory_GrantAfterWait_RecordsWaitInBothEvents(t *testing.T) {
 	r.do(release("db", "b"))
 	r.restore()
 	var got []string
-	for _, e := range r.s.Query(Query{Kind: QueryHistory, Space: Locks, Name: "db"}).History {
-		got = append(got, fmt.Sprintf("%s %s %v", e.Owner, e.Kind, e.Waited))
+	for _, e := range r.s.Query(Query{Type: QueryHistory, Kind: KindLock, Name: "db"}).History {
+		got = append(got, fmt.Sprintf("%s %s %v", e.Owner, e.Type, e.WaitedFor))
 	}
 	if want := []string{"a granted 0s", "a released 0s", "b granted 3s", "b released 3s"}; !slices.Equal(got, want) {
 		t.Errorf("%q, want %q", got, want)
@@ -139,25 +139,25 @@ func TestHistory_RecordsOwnerTimeAndReason(t *testing.T) {
 	r := newFixture(t)
 	r.do(acquire("db", "a", ttl(10*time.Second)))
 	r.tick(4 * time.Second)
-	r.do(Command{Op: OpRenew, Space: Locks, Name: "db", Lease: id("a")})
+	r.do(Command{Op: OpRenew, Kind: KindLock, Name: "db", Lease: id("a")})
 	r.tick(11 * time.Second)
 	r.do(acquire("db", "b"))
 	r.do(forceRelease("db", firstToken+2, withMessage("stuck"), immediate))
 	r.tick(time.Second)
 	r.restore()
-	a := r.s.Query(Query{Kind: QueryHistory, Space: Locks, Name: "db"})
-	if a.Code != OK || a.Info == nil || len(a.History) != 4 || len(a.Abnormal) != 2 {
+	a := r.s.Query(Query{Type: QueryHistory, Kind: KindLock, Name: "db"})
+	if a.Code != OK || a.Resource == nil || len(a.History) != 4 || len(a.AbnormalEvents) != 2 {
 		t.Fatalf("%+v", a)
 	}
-	expired, forced := a.Abnormal[0], a.Abnormal[1]
-	if expired.Kind != EventExpired || expired.Token != firstToken+1 || expired.Owner != "a" || expired.Via != "n1" ||
-		expired.Held != 15*time.Second || expired.SinceRenewal != 11*time.Second || a.Now.Sub(expired.At) != time.Second {
+	expired, forced := a.AbnormalEvents[0], a.AbnormalEvents[1]
+	if expired.Type != EventExpired || expired.Token != firstToken+1 || expired.Owner != "a" || expired.ViaNode != "n1" ||
+		expired.HeldFor != 15*time.Second || expired.LastRenewedAgo != 11*time.Second || a.Now.Sub(expired.At) != time.Second {
 		t.Errorf("the expiry: %+v", expired)
 	}
-	if forced.Kind != EventForceReleased || forced.Message != "stuck" || forced.Owner != "b" {
+	if forced.Type != EventForceReleased || forced.Message != "stuck" || forced.Owner != "b" {
 		t.Errorf("the forced release: %+v", forced)
 	}
-	if a := r.s.Query(Query{Kind: QueryHistory, Space: 9, Name: "db"}); a.Code != InvalidRequest {
+	if a := r.s.Query(Query{Type: QueryHistory, Kind: 9, Name: "db"}); a.Code != InvalidRequest {
 		t.Errorf("a space that is none: %+v", a)
 	}
 }
@@ -167,14 +167,14 @@ func TestSnapshot_Query_ReflectsSnapshotIndex(t *testing.T) {
 	r.do(acquire("db", "a"))
 	then := r.s.Snapshot()
 	r.do(release("db", "a"))
-	if a := then.Query(Query{Kind: QueryResource, Space: Locks, Name: "db"}); a.Info == nil || len(a.Info.Holders) != 1 ||
+	if a := then.Query(Query{Type: QueryResource, Kind: KindLock, Name: "db"}); a.Resource == nil || len(a.Resource.Holders) != 1 ||
 		a.Index != then.Index() {
 		t.Errorf("the snapshot: %+v", a)
 	}
-	if a := r.s.Query(Query{Kind: QueryResource, Space: Locks, Name: "db"}); len(a.Info.Holders) != 0 {
+	if a := r.s.Query(Query{Type: QueryResource, Kind: KindLock, Name: "db"}); len(a.Resource.Holders) != 0 {
 		t.Errorf("the state: %+v", a)
 	}
-	if r.s.IndexOf(Locks, "db") != r.index || r.s.IndexOf(Locks, "nobody") != 0 {
+	if r.s.LastChangeIndex(KindLock, "db") != r.index || r.s.LastChangeIndex(KindLock, "unknown") != 0 {
 		t.Error("the index of a name")
 	}
 }
@@ -185,10 +185,10 @@ func TestDetach_SidecarShutsDown_ReleasesNothing(t *testing.T) {
 	r.do(acquire("db", "b", hold, wait, attempt(2)))
 	r.do(detach("db", "a", 1))
 	r.do(detach("db", "b", 2))
-	if s, _ := r.s.ClaimStateOf(Locks, "db", id("a")); s != Holding {
+	if s, _ := r.s.ClaimStateOf(KindLock, "db", id("a")); s != ClaimHolding {
 		t.Errorf("the holder stands %d", s)
 	}
-	if s, _ := r.s.ClaimStateOf(Locks, "db", id("b")); s != Waiting {
+	if s, _ := r.s.ClaimStateOf(KindLock, "db", id("b")); s != ClaimWaiting {
 		t.Errorf("the waiter stands %d", s)
 	}
 }
@@ -197,14 +197,14 @@ func TestDetach_SidecarShutsDown_ReleasesNothing(t *testing.T) {
 // act on the first response (P3, P21).
 func TestDisconnect_EarlierAttemptNotified_KeepsGrant(t *testing.T) {
 	for what, before := range map[string]func(r *fixture){
-		"its sidecar drained":             func(r *fixture) { r.do(detach("db", "a", 1)) },
-		"its sidecar crashed":             func(r *fixture) {},
-		"it was answered a plain acquire": func(r *fixture) { r.do(acquire("db", "a", attempt(1))) },
+		"its sidecar drained":                func(r *fixture) { r.do(detach("db", "a", 1)) },
+		"its sidecar crashed":                func(r *fixture) {},
+		"a plain acquire returned the grant": func(r *fixture) { r.do(acquire("db", "a", attempt(1))) },
 		"it came back many times": func(r *fixture) {
-			for n := range uint64(MaxAttempts) {
+			for n := range uint64(MaxAcquireAttemptsPerClaim) {
 				r.do(acquire("db", "a", hold, attempt(10+n)))
 			}
-			for n := range uint64(MaxAttempts) {
+			for n := range uint64(MaxAcquireAttemptsPerClaim) {
 				r.do(disconnect("db", "a", 10+n))
 			}
 		},
@@ -213,7 +213,7 @@ func TestDisconnect_EarlierAttemptNotified_KeepsGrant(t *testing.T) {
 			r := newFixture(t)
 			r.wantHeld(r.do(acquire("db", "a", hold, attempt(1), ttl(time.Hour), round("mon"))))
 			before(r)
-			r.tick(2 * SessionTimeout)
+			r.tick(2 * SessionIdleTimeout)
 			r.restore()
 			r.wantHeld(r.do(acquire("db", "a", hold, attempt(2))))
 			if seen {
@@ -221,12 +221,12 @@ func TestDisconnect_EarlierAttemptNotified_KeepsGrant(t *testing.T) {
 			} else {
 				r.do(disconnect("db", "a", 2))
 			}
-			if standing, _ := r.s.ClaimStateOf(Locks, "db", id("a")); standing != Holding {
+			if standing, _ := r.s.ClaimStateOf(KindLock, "db", id("a")); standing != ClaimHolding {
 				t.Errorf("%s, connection seen %v: the lock was given away", what, seen)
 			}
 			r.wantHeld(r.do(acquire("db", "a", hold, attempt(3))))
 			r.do(disconnect("db", "a", 3, supersedesEarlier, delivered))
-			if standing, alive := r.s.ClaimStateOf(Locks, "db", id("a")); alive || standing == Holding {
+			if standing, alive := r.s.ClaimStateOf(KindLock, "db", id("a")); alive || standing == ClaimHolding {
 				t.Errorf("%s, connection seen %v: it cannot let go any more", what, seen)
 			}
 			r.want(r.do(acquire("db", "b", round("mon"))), RoundFailed)
@@ -250,11 +250,11 @@ func TestApply_DoesNotDependOnUnicodeTables(t *testing.T) {
 // Blocking queries are woken by events, so every change of a resource's index must emit one.
 func TestApply_ResourceIndexChanges_EmitsEvent(t *testing.T) {
 	r := newFixture(t)
-	index := r.s.IndexOf(Elections, "e")
+	index := r.s.LastChangeIndex(KindElection, "e")
 	step := func(what string, c Command) {
 		t.Helper()
 		r.do(c)
-		if now := r.s.IndexOf(Elections, "e"); now == index || len(r.events) == 0 {
+		if now := r.s.LastChangeIndex(KindElection, "e"); now == index || len(r.events) == 0 {
 			t.Errorf("%s: index %d to %d, %d events", what, index, now, len(r.events))
 		} else {
 			index = now
@@ -262,9 +262,9 @@ func TestApply_ResourceIndexChanges_EmitsEvent(t *testing.T) {
 	}
 	step("a leader", acquire("e", "a", election, wait))
 	step("a standby", acquire("e", "b", election, wait))
-	step("a standby's value", with(Command{Op: OpRenew, Space: Elections, Name: "e", Lease: id("b")},
+	step("a standby's value", with(Command{Op: OpRenew, Kind: KindElection, Name: "e", Lease: id("b")},
 		[]option{value("v")}))
-	step("a leader's value", with(Command{Op: OpRenew, Space: Elections, Name: "e", Lease: id("a")}, []option{value("v")}))
+	step("a leader's value", with(Command{Op: OpRenew, Kind: KindElection, Name: "e", Lease: id("a")}, []option{value("v")}))
 	step("a forced release", forceRelease("e", firstToken+1, election))
 	step("the former leader lets go", release("e", "a", election))
 	step("a standby leaves", release("e", "b", election))
@@ -276,7 +276,7 @@ func TestDetach_ExplicitLease_KeepsGrant(t *testing.T) {
 	r.do(create("session"))
 	r.wantHeld(r.do(acquire("db", "session", attempt(1))))
 	r.do(detach("db", "session", 1))
-	r.tick(WaitingTTL + time.Second)
+	r.tick(WaiterTTL + time.Second)
 	r.want(r.do(acquire("db", "other")), LockHeld)
 	r.wantHeld(r.do(acquire("db", "session", attempt(2))))
 }

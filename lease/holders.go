@@ -14,10 +14,10 @@ import (
 // holdersOf iterates over the claims that hold a resource in grant order, which is also their order of arrival.
 func (t *tables) holdersOf(k resourceKey, res *resource) iter.Seq[uint64] {
 	return func(yield func(uint64) bool) {
-		if res.holders == 0 || !yield(res.firstHolder) || res.holders == 1 {
+		if res.holderCount == 0 || !yield(res.firstHolder) || res.holderCount == 1 {
 			return
 		}
-		t.holders.forResource(k)(yield)
+		t.extraHolders.forResource(k)(yield)
 	}
 }
 
@@ -31,19 +31,19 @@ func (t *tables) hasCurrentGrant(k resourceKey, res *resource) bool {
 	return false
 }
 
-// holderByToken returns the holding claim with the given token, or the zero value. It uses binary search, because
-// later claims have greater tokens.
+// holderByToken returns the claim that holds resource k with the given token, or the zero value if there is none.
+// Holders are ordered by arrival and therefore also by token, so it can use binary search.
 func (t *tables) holderByToken(k resourceKey, token Token) claim {
 	res := t.resource(k)
 	cl, _ := t.claims.Get(res.firstHolder)
-	if res.holders > 1 && cl.token < token {
-		first := t.holders.rank(claimRef{k, 0})
+	if res.holderCount > 1 && cl.token < token {
+		first := t.extraHolders.rank(claimRef{k, 0})
 		at := func(i int) claim {
-			found, _ := t.holders.GetAt(first + i)
-			cl, _ := t.claims.Get(found.claim)
+			found, _ := t.extraHolders.GetAt(first + i)
+			cl, _ := t.claims.Get(found.claimID)
 			return cl
 		}
-		last := res.holders - 2
+		last := res.holderCount - 2
 		cl = at(sort.Search(last, func(i int) bool { return at(i).token >= token }))
 	}
 	if cl.token != token {
@@ -52,69 +52,72 @@ func (t *tables) holderByToken(k resourceKey, token Token) claim {
 	return cl
 }
 
-// addHolder adds a claim to the holders of a resource. The caller must store both.
-func (s *writer) addHolder(k resourceKey, res *resource, cl *claim) {
-	if res.holders++; res.holders == 1 {
+// addHolder adds a claim to the holders of a resource. The caller must store the claim and the resource.
+func (s *stateWriter) addHolder(k resourceKey, res *resource, cl *claim) {
+	if res.holderCount++; res.holderCount == 1 {
 		res.firstHolder = cl.id
 	} else {
-		s.holders.Set(claimRef{k, cl.id})
+		s.extraHolders.Set(claimRef{k, cl.id})
 	}
-	s.limits.add(k, res, cl)
+	s.holderLimits.add(k, res, cl)
 }
 
 // removeHolder deletes a holding claim. The caller must store the resource.
-func (s *writer) removeHolder(k resourceKey, res *resource, cl claim) {
-	res.holders--
+func (s *stateWriter) removeHolder(k resourceKey, res *resource, cl claim) {
+	res.holderCount--
 	switch {
-	case res.holders == 0:
+	case res.holderCount == 0:
 		res.firstHolder = 0
 	case cl.id == res.firstHolder: // move the next holder into the row
-		res.firstHolder = s.holders.first(k)
-		s.holders.Delete(claimRef{k, res.firstHolder})
+		res.firstHolder = s.extraHolders.first(k)
+		s.extraHolders.Delete(claimRef{k, res.firstHolder})
 	default:
-		s.holders.Delete(claimRef{k, cl.id})
+		s.extraHolders.Delete(claimRef{k, cl.id})
 	}
-	s.limits.remove(k, res, &cl)
+	s.holderLimits.remove(k, res, &cl)
 	s.deleteClaim(cl)
 }
 
-// limitIndex orders the holders of each shared resource by their limit.
-type limitIndex struct{ *btree.BTreeG[holderLimit] }
-
-type holderLimit struct {
-	resourceKey
-	limit uint32
-	claim uint64
+// holderLimitIndex orders the holders of each semaphore by their holder limit, so that the smallest remaining limit can
+// be found quickly when a holder leaves.
+type holderLimitIndex struct {
+	*btree.BTreeG[holderLimitEntry]
 }
 
-func newLimitIndex() limitIndex {
-	less := func(a, b holderLimit) bool {
+type holderLimitEntry struct {
+	resourceKey
+	limit   uint32
+	claimID uint64
+}
+
+func newHolderLimitIndex() holderLimitIndex {
+	less := func(a, b holderLimitEntry) bool {
 		if a.resourceKey != b.resourceKey {
 			return a.resourceKey.less(b.resourceKey)
 		}
-		return cmp.Or(cmp.Compare(a.limit, b.limit), cmp.Compare(a.claim, b.claim)) < 0
+		return cmp.Or(cmp.Compare(a.limit, b.limit), cmp.Compare(a.claimID, b.claimID)) < 0
 	}
-	return limitIndex{btree.NewBTreeGOptions(less, btree.Options{NoLocks: true})}
+	return holderLimitIndex{btree.NewBTreeGOptions(less, btree.Options{NoLocks: true})}
 }
 
-// add records the limit of a new holder and updates the resource's minLimit. Limits 0 and 1 need no entry: 0 allows
-// any number of holders, and an exclusive holder is the only one.
-func (l limitIndex) add(k resourceKey, res *resource, cl *claim) {
-	if cl.limit > 1 {
-		l.Set(holderLimit{k, cl.limit, cl.id})
+// add records the limit of a new holder and updates the resource's minHolderLimit. Only limits above 1 are indexed. A
+// limit of 0 does not restrict the number of holders, and a holder with limit 1 is the only holder.
+func (l holderLimitIndex) add(k resourceKey, res *resource, cl *claim) {
+	if cl.holderLimit > 1 {
+		l.Set(holderLimitEntry{k, cl.holderLimit, cl.id})
 	}
-	if cl.limit > 0 && (res.minLimit == 0 || cl.limit < res.minLimit) {
-		res.minLimit = cl.limit
+	if cl.holderLimit > 0 && (res.minHolderLimit == 0 || cl.holderLimit < res.minHolderLimit) {
+		res.minHolderLimit = cl.holderLimit
 	}
 }
 
-// remove undoes add.
-func (l limitIndex) remove(k resourceKey, res *resource, cl *claim) {
-	l.Delete(holderLimit{k, cl.limit, cl.id})
-	res.minLimit = 0
-	l.Ascend(holderLimit{resourceKey: k}, func(first holderLimit) bool {
+// remove deletes the limit of a departing holder and recomputes the resource's minHolderLimit.
+func (l holderLimitIndex) remove(k resourceKey, res *resource, cl *claim) {
+	l.Delete(holderLimitEntry{k, cl.holderLimit, cl.id})
+	res.minHolderLimit = 0
+	l.Ascend(holderLimitEntry{resourceKey: k}, func(first holderLimitEntry) bool {
 		if first.resourceKey == k {
-			res.minLimit = first.limit
+			res.minHolderLimit = first.limit
 		}
 		return false
 	})

@@ -15,7 +15,7 @@ func TestAcquire_Retried_IsIdempotent(t *testing.T) {
 	first := r.wantHeld(r.do(acquire("db", "a", callerChosenID)))
 	r.advance(4 * time.Second)
 	again := r.wantHeld(r.do(acquire("db", "a", callerChosenID, from(other))))
-	if !first.Created || again.Created || again.Token != first.Token || again.Remaining != 15*time.Second {
+	if !first.Created || again.Created || again.Token != first.Token || again.RemainingTTL != 15*time.Second {
 		t.Fatalf("first %+v\nagain %+v", first, again)
 	}
 	r.do(acquire("db", "b", wait))
@@ -44,7 +44,7 @@ func TestApply_DuplicateCommand_IsIdempotent(t *testing.T) {
 }
 
 func TestAcquire_Retried_ComparesOnlySpecifiedFields(t *testing.T) {
-	pair := Pair{"k", "v"}
+	pair := MetadataPair{"k", "v"}
 	for _, c := range []struct {
 		option option
 		param  string
@@ -60,11 +60,11 @@ func TestAcquire_Retried_ComparesOnlySpecifiedFields(t *testing.T) {
 			r := newFixture(t)
 			r.wantHeld(r.do(acquire("db", "a")))
 			got := r.want(r.do(acquire("db", "a", c.option)), LeaseMismatch)
-			if got.Param != c.param {
-				t.Fatalf("blames %q", got.Param)
+			if got.InvalidParam != c.param {
+				t.Fatalf("blames %q", got.InvalidParam)
 			}
 			different := acquire("db", "a", c.option)
-			different.Fields = 0
+			different.SpecifiedFields = 0
 			r.wantHeld(r.do(different)) // unspecified fields are not compared
 			r.do(acquire("web", "b", c.option))
 			r.wantHeld(r.do(acquire("web", "b", c.option)))
@@ -88,8 +88,8 @@ func TestEndWait_JustGranted_KeepsGrant(t *testing.T) {
 	r.do(acquire("db", "a"))
 	r.do(acquire("db", "b", wait, ttl(time.Hour), attempt(1)))
 	got := r.doBatch(release("db", "a"), endWait("db", "b", 1))
-	if kept := r.wantHeld(got[1]); kept.Remaining != time.Hour {
-		t.Fatalf("kept with %v", kept.Remaining)
+	if kept := r.wantHeld(got[1]); kept.RemainingTTL != time.Hour {
+		t.Fatalf("kept with %v", kept.RemainingTTL)
 	}
 }
 
@@ -104,7 +104,7 @@ func TestEndWait_Timeout_DequeuesWithoutTombstone(t *testing.T) {
 	r.wantQueue("db")
 	r.do(release("db", "a"))
 	r.wantHolders("db")
-	if ended := r.want(r.do(onLease(OpRenewLease, "b")), LeaseEnded); ended.Reason != NotEnded {
+	if ended := r.want(r.do(onLease(OpRenewLease, "b")), LeaseEnded); ended.EndReason != NotEnded {
 		t.Fatalf("remembered: %+v", ended)
 	}
 	r.wantHeld(r.do(acquire("db", "b", attempt(2), callerChosenID, ttl(time.Minute)))) // a new lease with different parameters
@@ -173,14 +173,14 @@ func TestApply_CanceledCommand_NeverRuns(t *testing.T) {
 
 func TestAcquire_AttemptsPerClaim_AreBounded(t *testing.T) {
 	r := newFixture(t)
-	for i := range uint64(MaxAttempts + 3) {
+	for i := range uint64(MaxAcquireAttemptsPerClaim + 3) {
 		r.wantHeld(r.do(acquire("db", "a", attempt(i+1))))
 	}
-	p, _ := r.s.claims.Get(r.s.resource(resourceKey{Locks, "db"}).firstHolder)
-	if len(p.attempts) != MaxAttempts || p.attempts[0].id != 4 {
-		t.Fatalf("attempts %v", p.attempts)
+	p, _ := r.s.claims.Get(r.s.resource(resourceKey{KindLock, "db"}).firstHolder)
+	if len(p.acquireAttempts) != MaxAcquireAttemptsPerClaim || p.acquireAttempts[0].id != 4 {
+		t.Fatalf("attempts %v", p.acquireAttempts)
 	}
-	for i := range uint64(MaxAttempts) {
+	for i := range uint64(MaxAcquireAttemptsPerClaim) {
 		r.wantHolders("db", "a")
 		r.do(disconnect("db", "a", i+4))
 	}

@@ -12,97 +12,107 @@ import (
 // CheckInvariants verifies every invariant of the state and returns the violations. It takes time proportional to the
 // size of the state and is meant for tests and recovery.
 func (s *State) CheckInvariants() error {
-	c := &checker{s: s}
-	c.checkTables()
-	c.checkDerived()
+	c := &invariantChecker{state: s}
+	c.verifyTables()
+	c.verifyDerivedData()
 	return errors.Join(c.violations...)
 }
 
 const maxViolations = 8 // maximum number of violations reported
 
-type checker struct {
-	s          *State
+type invariantChecker struct {
+	state      *State
 	violations []error
 
-	name string // name and id identify the row being checked
-	id   uint64
+	rowName string // with rowID, identifies the table row being verified
+	rowID   uint64
 }
 
-// require records a violation unless ok is true. Calls made once per row pass no args, to keep them cheap.
-func (c *checker) require(ok bool, format string, args ...any) {
+// require records a violation unless ok is true. Callers that run for every table row should pass no args, because
+// evaluating them would slow down the check.
+func (c *invariantChecker) require(ok bool, format string, args ...any) {
 	if !ok && len(c.violations) < maxViolations {
-		c.violations = append(c.violations, fmt.Errorf("%q, %d: "+format, append([]any{c.name, c.id}, args...)...))
+		c.violations = append(c.violations,
+			fmt.Errorf("state invariant violated (name %q, claim %d): "+format,
+				append([]any{c.rowName, c.rowID}, args...)...))
 	}
 }
 
-// checkTables verifies the tables and the references between them. Restore also runs it.
-func (c *checker) checkTables() {
-	s := c.s
-	c.require(s.clock >= 0 && s.clock <= maxClock && s.token <= 2*maxToken, "clock %d or token %d out of bounds", s.clock,
-		s.token)
-	latest := Time(0)
+// verifyTables verifies the tables and the references between them. Restore also runs it.
+func (c *invariantChecker) verifyTables() {
+	s := c.state
+	c.require(s.clock >= 0 && s.clock <= maxClock && s.lastToken <= 2*maxToken, "clock %d or token %d out of bounds",
+		s.clock, s.lastToken)
+	latest := ClusterTime(0)
 	for e := range s.tombstones.all() {
-		c.require(e.reason != NotEnded && e.at >= latest && e.at <= s.clock, "tombstones are out of order")
-		latest = e.at
+		c.require(e.reason != NotEnded && e.endedAt >= latest && e.endedAt <= s.clock, "tombstones are out of order")
+		latest = e.endedAt
 	}
 	liveClaims, resourceClaims, archives := 0, 0, map[uint64]bool{} // claims counted by lease and by resource
 	for _, cl := range s.claims.Scan {
-		c.checkClaim(&cl)
+		c.verifyClaim(&cl)
 		if cl.endReason == NotEnded {
 			liveClaims++
 		}
 	}
 	for r := range s.leases.Scan {
-		c.checkLease(&r)
+		c.verifyLease(&r)
 		liveClaims -= r.claims.len()
 	}
 	for i, resources := range s.resources {
 		for key, res := range resources.Scan {
-			c.checkResource(resourceKey{Locks + Space(i), key}, &res)
-			resourceClaims += res.holders + res.waiting
-			archives[res.archive] = true
+			c.verifyResource(resourceKey{KindLock + ResourceKind(i), key}, &res)
+			resourceClaims += res.holderCount + res.waiterCount
+			archives[res.archiveID] = true
 		}
 	}
-	c.require(liveClaims == 0 && resourceClaims == s.claims.Len(), "%d claims have no lease; resources have %d of %d claims",
+	c.require(liveClaims == 0 && resourceClaims == s.claims.Len(),
+		"%d claims have no lease, and resources account for %d of the %d claims",
 		liveClaims, resourceClaims, s.claims.Len())
 	delete(archives, 0)
-	c.require(len(archives) == s.archives.Len(), "resource archives do not match the archive table")
-	for lock, r := range s.rounds.Scan {
-		c.name = lock
-		c.require(r.expiresAt > s.clock && r.expiresAt <= s.clock.Add(RoundHistoryTTL), "round history expiry is out of range")
-		c.require(r.earlier.len() < MaxRetainedRounds && (r.latest.Name == "" || r.latest.State != Running),
-			"too many rounds, or a running round is in the history")
+	c.require(len(archives) == s.historyArchives.Len(), "resource archives do not match the archive table")
+	for lock, r := range s.roundHistories.Scan {
+		c.rowName = lock
+		c.require(r.expiresAt > s.clock && r.expiresAt <= s.clock.Add(RoundHistoryTTL),
+			"round history expiry is out of range")
+		c.require(r.earlierRounds.len() < MaxRetainedRounds &&
+			(r.latestRound.Name == "" || r.latestRound.State != RoundStateRunning),
+			"round history has too many rounds or contains a round that is still running")
 	}
-	for name, v := range s.values.Scan {
-		c.name = name
-		c.require(v.version != 0 && v.version <= Version(s.token) && v.index <= s.index && len(v.data) <= MaxLockValueBytes,
-			"a value is too large, or has a version or index from the future")
-		c.require(v.grantToken == 0 || s.currentGrant(name, v.grantToken).id != 0,
-			"a value outlived its grant")
+	for name, v := range s.lockValues.Scan {
+		c.rowName = name
+		c.require(v.version != 0 && v.version <= ValueVersion(s.lastToken) && v.index <= s.index &&
+			len(v.data) <= MaxLockValueBytes,
+			"lock value is too large, or has a version or log index that has not been reached yet")
+		c.require(v.ephemeralToken == 0 || s.currentHolderByToken(name, v.ephemeralToken).id != 0,
+			"ephemeral lock value still exists although its grant is no longer held")
 	}
 	for id, sess := range s.sessions.Scan {
-		c.require(id <= s.lastSession && sess.lastUsed <= s.clock, "session %d is from the future", id)
+		c.require(id <= s.lastSessionID && sess.lastUsed <= s.clock,
+			"session %d has an unassigned ID or was last used in the future", id)
 	}
 }
 
-func (c *checker) checkClaim(cl *claim) {
-	s := c.s
-	c.name, c.id = cl.name, cl.id
-	c.require(cl.space.valid() && cl.token <= s.token && cl.id <= s.serial && max(cl.grantedAt, cl.enqueuedAt, cl.endedAt) <= s.clock,
-		"a claim has an invalid space, or a token, serial or time from the future")
-	c.require(cl.expiresAt == 0 || cl.expiresAt > s.clock && cl.expiresAt <= s.clock.Add(MaxTTL), "claim expiry is out of range")
+func (c *invariantChecker) verifyClaim(cl *claim) {
+	s := c.state
+	c.rowName, c.rowID = cl.name, cl.id
+	c.require(cl.kind.isValid() && cl.token <= s.lastToken && cl.id <= s.lastSerial &&
+		max(cl.grantedAt, cl.enqueuedAt, cl.endedAt) <= s.clock,
+		"claim has an invalid resource kind, an unassigned token or serial number, or a time in the future")
+	c.require(cl.expiresAt == 0 || cl.expiresAt > s.clock && cl.expiresAt <= s.clock.Add(MaxTTL),
+		"claim expiry is out of range")
 	if cl.endReason != NotEnded {
 		c.require(cl.token > 0 && cl.expiresAt > 0, "a revoked claim has no token or never expires")
 	} else {
-		c.require(cl.expiresAt == 0 || cl.space == Locks && !cl.anyNotified(),
-			"a claim expires before its lease, but is not an unacknowledged lock claim")
+		c.require(cl.expiresAt == 0 || cl.kind == KindLock && !cl.grantReportedToAny(),
+			"claim has its own deadline although it is not on a lock or its grant was already reported")
 	}
 }
 
-// checkLease checks a lease and its references to its claims.
-func (c *checker) checkLease(r *leaseRecord) {
-	s := c.s
-	c.name, c.id = r.owner, 0
+// verifyLease verifies a lease and its references to its claims.
+func (c *invariantChecker) verifyLease(r *leaseRecord) {
+	s := c.state
+	c.rowName, c.rowID = r.owner, 0
 	c.require(r.ttl > 0 && r.ttl <= MaxTTL && r.renewedAt <= s.clock && r.deadline > s.clock &&
 		r.deadline <= s.clock.Add(r.ttl), "lease deadline is out of range")
 	c.require(r.lockDelay == 0 || r.explicit && r.lockDelay > 0 && r.lockDelay < r.ttl, "lock delay is out of range")
@@ -114,89 +124,97 @@ func (c *checker) checkLease(r *leaseRecord) {
 		if last.id == 0 {
 			first = cl
 		}
-		linked = linked && found && cl.lease == r.id && cl.endReason == NotEnded && id > last.id && cl.multiLock == multiLock &&
-			(!multiLock || cl.space == Locks && cl.token == first.token && cl.via == first.via && cl.expiresAt == 0)
+		linked = linked && found && cl.lease == r.id && cl.endReason == NotEnded && id > last.id &&
+			cl.multiLock == multiLock &&
+			(!multiLock || cl.kind == KindLock && cl.token == first.token && cl.viaNode == first.viaNode &&
+				cl.expiresAt == 0)
 		last = cl
 	}
 	c.require(linked, "claims are inconsistent with their lease or with each other")
 	if linked && multiLock && first.token == 0 {
-		c.require(!s.canGrant(s.siblings(&first)), "a grantable multi-lock waiter is still queued")
+		c.require(!s.canGrant(s.siblingClaims(&first)), "a grantable multi-lock waiter is still queued")
 	}
 }
 
-// checkResource checks the admission rule (property P1), the order of the queue (P6), and that the first waiter
-// cannot be granted (P7).
-func (c *checker) checkResource(k resourceKey, res *resource) {
-	s := c.s
-	c.name, c.id = k.name, 0
+// verifyResource verifies that a resource has no more holders than their limits allow, that its holders are in the
+// order in which they arrived, and that its first waiter cannot be granted. These are properties P1, P6 and P7.
+func (c *invariantChecker) verifyResource(k resourceKey, res *resource) {
+	s := c.state
+	c.rowName, c.rowID = k.name, 0
 	holders, waiting, minLimit, last := 0, 0, uint32(0), Token(0)
 	for id := range s.holdersOf(k, res) {
 		cl, _ := s.claims.Get(id)
-		c.require(cl.space == k.space && cl.name == k.name && cl.token > last,
+		c.require(cl.kind == k.kind && cl.name == k.name && cl.token > last,
 			"holders belong to another resource, or their tokens are not increasing")
 		holders, last = holders+1, cl.token
-		if cl.limit > 0 && (minLimit == 0 || cl.limit < minLimit) {
-			minLimit = cl.limit
+		if cl.holderLimit > 0 && (minLimit == 0 || cl.holderLimit < minLimit) {
+			minLimit = cl.holderLimit
 		}
 	}
-	c.require(holders == res.holders && (holders > 0 || res.firstHolder == 0), "holder count mismatch")
-	c.require(holders <= effectiveLimit(minLimit) && minLimit == res.minLimit, "too many holders, or limit mismatch")
-	for id := range s.queue.forResource(k) {
+	c.require(holders == res.holderCount && (holders > 0 || res.firstHolder == 0), "holder count mismatch")
+	c.require(holders <= effectiveHolderLimit(minLimit) && minLimit == res.minHolderLimit,
+		"resource has more holders than its limit allows, or its cached limit is wrong")
+	for id := range s.waiters.forResource(k) {
 		if cl, _ := s.claims.Get(id); waiting == 0 && !cl.multiLock {
-			c.require(!res.hasCapacity(cl.limit), "a grantable waiter is still queued")
+			c.require(!res.hasCapacity(cl.holderLimit), "a grantable waiter is still queued")
 		}
 		waiting++
 	}
-	c.require(waiting == res.waiting, "waiter count mismatch")
-	_, archived := s.archives.Get(res.archive)
-	c.require((res.idleSerial == 0) == res.inUse() && max(res.idleSerial, res.archive) <= s.serial && archived == (res.archive != 0),
+	c.require(waiting == res.waiterCount, "waiter count mismatch")
+	_, archived := s.historyArchives.Get(res.archiveID)
+	c.require((res.idleSerial == 0) == res.inUse() && max(res.idleSerial, res.archiveID) <= s.lastSerial &&
+		archived == (res.archiveID != 0),
 		"a resource has an inconsistent idle state, or its archive is missing")
 }
 
-// checkDerived compares the derived data, which snapshots omit, with what a restored state would contain.
-func (c *checker) checkDerived() {
-	b, s := newBuilder(), c.s
-	b.s.clock = s.clock
+// verifyDerivedData verifies the indexes and totals that are derived from the tables. It rebuilds them as Restore would
+// and compares the result with the current ones.
+func (c *invariantChecker) verifyDerivedData() {
+	b, s := newSnapshotRestorer(), c.state
+	b.state.clock = s.clock
 	for r := range s.leases.Scan {
 		b.indexLease(&r)
 	}
 	for _, cl := range s.claims.Scan {
 		b.indexClaim(&cl)
 	}
-	for _, list := range s.archives.Scan {
-		b.countArchive(list)
+	for _, list := range s.historyArchives.Scan {
+		b.addArchiveUsage(list)
 	}
 	for i, resources := range s.resources {
 		for key, res := range resources.Scan {
-			b.indexResource(resourceKey{Locks + Space(i), key}, &res)
+			b.indexResource(resourceKey{KindLock + ResourceKind(i), key}, &res)
 		}
 	}
-	for lock, r := range s.rounds.Scan {
-		b.indexRounds(lock, &r)
+	for lock, r := range s.roundHistories.Scan {
+		b.indexRoundHistory(lock, &r)
 	}
-	for name, v := range s.values.Scan {
-		b.countValue(name, &v)
+	for name, v := range s.lockValues.Scan {
+		b.addLockValueUsage(name, &v)
 	}
 	b.addDeadlines()
-	want := b.s
+	want := b.state
 	for e := range s.tombstones.all() {
 		c.require(s.tombstones.find(e.lease) != nil, "a tombstone is missing from the index")
 	}
-	c.require(s.used == want.used, "totals are %+v and should be %+v", s.used, want.used)
-	c.require(maps.Equal(s.claimsByKey, want.claimsByKey) && maps.Equal(s.roundsByKey, want.roundsByKey) &&
-		maps.Equal(s.valueBytesByKey, want.valueBytesByKey), "API keys have %v, %v and %v, not %v, %v and %v", s.claimsByKey, s.roundsByKey,
-		s.valueBytesByKey, want.claimsByKey, want.roundsByKey, want.valueBytesByKey)
+	c.require(s.totals == want.totals, "usage totals are %+v, want %+v", s.totals, want.totals)
+	c.require(maps.Equal(s.claimsByAPIKey, want.claimsByAPIKey) && maps.Equal(s.roundsByAPIKey, want.roundsByAPIKey) &&
+		maps.Equal(s.valueBytesByAPIKey, want.valueBytesByAPIKey),
+		"usage per API key is claims %v, rounds %v, value bytes %v; want %v, %v, %v",
+		s.claimsByAPIKey, s.roundsByAPIKey, s.valueBytesByAPIKey,
+		want.claimsByAPIKey, want.roundsByAPIKey, want.valueBytesByAPIKey)
 	requireSameItems(c, "deadlines", s.deadlines, want.deadlines)
-	requireSameItems(c, "queues", s.queue.BTreeG, want.queue.BTreeG)
-	requireSameItems(c, "holders", s.holders.BTreeG, want.holders.BTreeG)
-	requireSameItems(c, "tagged holders", s.tagged.BTreeG, want.tagged.BTreeG)
-	requireSameItems(c, "limits", s.limits.BTreeG, want.limits.BTreeG)
-	requireSameItems(c, "revoked claims", s.revoked, want.revoked)
+	requireSameItems(c, "queues", s.waiters.BTreeG, want.waiters.BTreeG)
+	requireSameItems(c, "holders", s.extraHolders.BTreeG, want.extraHolders.BTreeG)
+	requireSameItems(c, "tagged holders", s.taggedHolders.BTreeG, want.taggedHolders.BTreeG)
+	requireSameItems(c, "limits", s.holderLimits.BTreeG, want.holderLimits.BTreeG)
+	requireSameItems(c, "revoked claims", s.revokedClaims, want.revokedClaims)
 	requireSameItems(c, "rounds", s.roundExpiries, want.roundExpiries)
-	c.require(slices.Equal(s.idle.Keys(), want.idle.Keys()) && slices.Equal(s.idle.Values(), want.idle.Values()),
+	c.require(slices.Equal(s.idleResources.Keys(), want.idleResources.Keys()) &&
+		slices.Equal(s.idleResources.Values(), want.idleResources.Values()),
 		"index of idle resources is inconsistent")
 }
 
-func requireSameItems[T comparable](c *checker, what string, got, want *btree.BTreeG[T]) {
+func requireSameItems[T comparable](c *invariantChecker, what string, got, want *btree.BTreeG[T]) {
 	c.require(slices.Equal(got.Items(), want.Items()), "index of %s is inconsistent", what)
 }

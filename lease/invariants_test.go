@@ -23,17 +23,17 @@ func TestCheckInvariants_DetectsEachViolation(t *testing.T) {
 		}
 		return claim{}
 	}
-	doc := resourceKey{Locks, "doc"}
+	doc := resourceKey{KindLock, "doc"}
 	for _, c := range []struct {
 		name string
 		harm func(*State)
 	}{
 		{"clock below zero", func(s *State) { s.clock = -1 }},
-		{"token out of bounds", func(s *State) { s.token = 1 << 60 }},
-		{"lease past its deadline", func(s *State) { s.clock += Time(20 * time.Second) }},
-		{"lease under another ID", func(s *State) { r := firstLease(s); r.id = id("stranger"); s.leases.Set(r) }},
+		{"token out of bounds", func(s *State) { s.lastToken = 1 << 60 }},
+		{"lease past its deadline", func(s *State) { s.clock += ClusterTime(20 * time.Second) }},
+		{"lease under another ID", func(s *State) { r := firstLease(s); r.id = id("other"); s.leases.Set(r) }},
 		{"lease without a deadline in the order", func(s *State) { r := firstLease(s); s.deadlines.Delete(deadline{at: r.deadline, lease: r.id}) }},
-		{"lease that outlives its ttl", func(s *State) { r := firstLease(s); s.extend(&r, r.ttl+1) }},
+		{"lease that outlives its ttl", func(s *State) { r := firstLease(s); s.extendLease(&r, r.ttl+1) }},
 		{"lease without a ttl", func(s *State) { r := firstLease(s); r.ttl = 0; s.leases.Set(r) }},
 		{"lease deleted but its deadline kept", func(s *State) { s.leases.Delete(firstLease(s).id) }},
 		{"lease with a nonexistent claim", func(s *State) {
@@ -48,62 +48,66 @@ func TestCheckInvariants_DetectsEachViolation(t *testing.T) {
 		}},
 		{"implicit lease without a claim", func(s *State) { r := firstLease(s); r.claims = ""; s.leases.Set(r) }},
 		{"place kept under another number", func(s *State) { s.claims.Set(1<<40, firstPlace(s)) }},
-		{"place from the future", func(s *State) { s.serial = 0 }},
-		{"token from the future", func(s *State) { s.token = firstToken }},
+		{"place from the future", func(s *State) { s.lastSerial = 0 }},
+		{"token from the future", func(s *State) { s.lastToken = firstToken }},
 		{"place at another name", func(s *State) { p := firstPlace(s); p.name = "elsewhere"; s.claims.Set(p.id, p) }},
-		{"place in no space", func(s *State) { p := firstPlace(s); p.space = 9; s.claims.Set(p.id, p) }},
+		{"place in no space", func(s *State) { p := firstPlace(s); p.kind = 9; s.claims.Set(p.id, p) }},
 		{"place taken for ever", func(s *State) { p := firstPlace(s); p.expiresAt = maxClock; s.claims.Set(p.id, p) }},
 		{"place of another lease", func(s *State) {
 			p := s.nextWaiter(doc)
 			p.lease = id("a")
 			s.claims.Set(p.id, p)
 		}},
-		{"deadline of nothing", func(s *State) { s.deadlines.Set(deadline{at: maxClock, claim: 77}) }},
-		{"holder lost", func(s *State) { n := s.resource(doc); n.holders--; s.storeResource(doc, n) }},
+		{"deadline of nothing", func(s *State) { s.deadlines.Set(deadline{at: maxClock, claimID: 77}) }},
+		{"holder lost", func(s *State) { n := s.resource(doc); n.holderCount--; s.storeResource(doc, n) }},
 		{"free name with the holder of another", func(s *State) {
-			s.storeResource(resourceKey{Locks, "nowhere"}, resource{firstHolder: s.resource(doc).firstHolder})
+			s.storeResource(resourceKey{KindLock, "nowhere"}, resource{firstHolder: s.resource(doc).firstHolder})
 		}},
 		{"holder twice", func(s *State) {
-			s.holders.Set(claimRef{doc, s.resource(doc).firstHolder})
+			s.extraHolders.Set(claimRef{doc, s.resource(doc).firstHolder})
 		}},
 		{"holders out of order", func(s *State) {
 			n := s.resource(doc)
-			second := s.holders.first(doc)
-			s.holders.Delete(claimRef{doc, second})
-			s.holders.Set(claimRef{doc, n.firstHolder})
+			second := s.extraHolders.first(doc)
+			s.extraHolders.Delete(claimRef{doc, second})
+			s.extraHolders.Set(claimRef{doc, n.firstHolder})
 			n.firstHolder = second
 			s.storeResource(doc, n)
 		}},
-		{"holder beyond a limit", func(s *State) { p, _ := s.claims.Get(s.resource(doc).firstHolder); p.limit = 1; s.claims.Set(p.id, p) }},
-		{"strictest limit forgotten", func(s *State) { n := s.resource(doc); n.minLimit = 0; s.storeResource(doc, n) }},
-		{"looser limit forgotten", func(s *State) { s.limits.PopMin() }},
-		{"kept place forgotten", func(s *State) { s.revoked.PopMin() }},
-		{"waiter lost", func(s *State) { n := s.resource(doc); n.waiting = 0; s.storeResource(doc, n) }},
-		{"waiter that could hold", func(s *State) {
-			p := s.nextWaiter(doc)
-			p.limit = 0
+		{"holder beyond a limit", func(s *State) {
+			p, _ := s.claims.Get(s.resource(doc).firstHolder)
+			p.holderLimit = 1
 			s.claims.Set(p.id, p)
 		}},
-		{"waiter in no queue", func(s *State) { p := s.nextWaiter(doc); s.queue.Delete(claimRef{doc, p.id}) }},
-		{"waiter for an unknown name", func(s *State) { s.queue.Set(claimRef{resourceKey{Locks, "nowhere"}, 1}) }},
-		{"free name in use", func(s *State) { s.idle.Set(1, doc) }},
-		{"free name lost", func(s *State) { s.idle.PopMin() }},
-		{"counts", func(s *State) { s.used.waiting++ }},
-		{"bytes", func(s *State) { s.used.bytes++ }},
-		{"recent end from the future", func(s *State) { s.tombstones.add(tombstone{at: s.clock + 1, reason: Expired}) }},
-		{"tombstones out of order", func(s *State) { s.tombstones.add(tombstone{reason: Expired}) }},
+		{"strictest limit forgotten", func(s *State) { n := s.resource(doc); n.minHolderLimit = 0; s.storeResource(doc, n) }},
+		{"looser limit forgotten", func(s *State) { s.holderLimits.PopMin() }},
+		{"kept place forgotten", func(s *State) { s.revokedClaims.PopMin() }},
+		{"waiter lost", func(s *State) { n := s.resource(doc); n.waiterCount = 0; s.storeResource(doc, n) }},
+		{"waiter that could hold", func(s *State) {
+			p := s.nextWaiter(doc)
+			p.holderLimit = 0
+			s.claims.Set(p.id, p)
+		}},
+		{"waiter in no queue", func(s *State) { p := s.nextWaiter(doc); s.waiters.Delete(claimRef{doc, p.id}) }},
+		{"waiter for an unknown name", func(s *State) { s.waiters.Set(claimRef{resourceKey{KindLock, "nowhere"}, 1}) }},
+		{"free name in use", func(s *State) { s.idleResources.Set(1, doc) }},
+		{"free name lost", func(s *State) { s.idleResources.PopMin() }},
+		{"counts", func(s *State) { s.totals.waiterCount++ }},
+		{"bytes", func(s *State) { s.totals.stateBytes++ }},
+		{"recent end from the future", func(s *State) { s.tombstones.add(tombstone{endedAt: s.clock + 1, reason: ReasonExpired}) }},
+		{"tombstones out of order", func(s *State) { s.tombstones.add(tombstone{reason: ReasonExpired}) }},
 		{"recent end in no chain", func(s *State) { clear(s.tombstones.buckets) }},
 		{"multi-lock with only one lock held", func(s *State) {
-			s.grant([]claim{s.nextWaiter(resourceKey{Locks, "further"})})
+			s.grant([]claim{s.nextWaiter(resourceKey{KindLock, "further"})})
 		}},
 		{"multi-lock with one lock missing", func(s *State) {
-			p := s.nextWaiter(resourceKey{Locks, "further"})
+			p := s.nextWaiter(resourceKey{KindLock, "further"})
 			p.multiLock = false
 			s.claims.Set(p.id, p)
 		}},
-		{"session from the future", func(s *State) { s.lastSession = 0 }},
-		{"archive lost", func(s *State) { s.archives.PopMin() }},
-		{"archive of no name", func(s *State) { s.archives.Set(1, "") }},
+		{"session from the future", func(s *State) { s.lastSessionID = 0 }},
+		{"archive lost", func(s *State) { s.historyArchives.PopMin() }},
+		{"archive of no name", func(s *State) { s.historyArchives.Set(1, "") }},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			r := newFixture(t)

@@ -5,60 +5,61 @@ import (
 	"time"
 )
 
-// revokeLease ends a lease and releases all its claims. With c.Force, every resource that the lease holds is
-// force-released.
-func (s *applier) revokeLease(c *Command) Result {
+// revokeLease terminates a lease and releases all its claims. If c.ForceRelease is set, the resources that the lease
+// holds are force-released, so they stay blocked until the lease's deadline.
+func (s *commandExecutor) revokeLease(c *Command) Result {
 	r, alive := s.lease(c.Lease)
 	switch {
-	case r.end.reason == Released:
-		return Result{Lease: c.Lease, Reason: Released}
+	case r.endInfo.reason == ReasonReleased:
+		return Result{Lease: c.Lease, EndReason: ReasonReleased}
 	case !alive:
-		return s.leaseEndedResult(&r.end)
+		return s.leaseEndedResult(&r.endInfo)
 	}
-	reason := Released
-	if c.Force {
-		reason = ForceReleased
+	reason := ReasonReleased
+	if c.ForceRelease {
+		reason = ReasonForceReleased
 	}
 	s.endLease(r, reason, c.Message)
-	return Result{Lease: c.Lease, Owner: r.owner, Reason: reason}
+	return Result{Lease: c.Lease, Owner: r.owner, EndReason: reason}
 }
 
 // createLease creates an explicit lease. If it is repeated with the same ID, it renews the lease.
-func (s *applier) createLease(c *Command) Result {
+func (s *commandExecutor) createLease(c *Command) Result {
 	r, alive := s.lease(c.Lease)
 	if !alive {
-		if rejected := s.checkCreate(c, &r); rejected.Code != OK {
+		if rejected := s.checkLeaseCreation(c, &r); rejected.Code != OK {
 			return rejected
 		}
-		r = leaseRecord{id: c.Lease, explicit: true, owner: c.Owner, ttl: c.TTL, metadata: c.Metadata, keyName: c.KeyName,
-			lockDelay: c.LockDelay}
-		if rejected, full := s.checkQuota(c, true, r.bytes()); full {
+		r = leaseRecord{id: c.Lease, explicit: true, owner: c.Owner, ttl: c.TTL, metadata: c.Metadata,
+			apiKeyName: c.APIKeyName,
+			lockDelay:  c.LockDelay}
+		if rejected, full := s.checkQuota(c, true, r.accountedBytes()); full {
 			return rejected
 		}
-		s.used.bytes += r.bytes()
-		s.claimsByKey.add(r.keyName, +1)
+		s.totals.stateBytes += r.accountedBytes()
+		s.claimsByAPIKey.add(r.apiKeyName, +1)
 		s.storeLease(&r, r.ttl)
 		result := s.leaseResult(&r)
 		result.Created = true
 		return result
 	}
 	if !r.explicit {
-		return leaseMismatch(DetailOtherResource)
+		return leaseMismatchResult(DetailLeaseForOtherResource)
 	}
 	if param := mismatchedLeaseParam(c, &r); param != "" {
-		return Result{Code: LeaseMismatch, Param: param}
+		return Result{Code: LeaseMismatch, InvalidParam: param}
 	}
-	if c.Fields&FieldMetadata != 0 && !slices.Equal(c.Metadata, r.metadata) {
-		return Result{Code: LeaseMismatch, Param: "metadata"}
+	if c.SpecifiedFields&FieldMetadata != 0 && !slices.Equal(c.Metadata, r.metadata) {
+		return Result{Code: LeaseMismatch, InvalidParam: "metadata"}
 	}
 	return s.renewAndListClaims(&r, r.ttl)
 }
 
 // renewLease renews an explicit or implicit lease and returns all its claims.
-func (s *applier) renewLease(c *Command) Result {
+func (s *commandExecutor) renewLease(c *Command) Result {
 	r, alive := s.lease(c.Lease)
 	if !alive {
-		return s.leaseEndedResult(&r.end)
+		return s.leaseEndedResult(&r.endInfo)
 	}
 	d := r.ttl
 	if !r.explicit {
@@ -68,122 +69,129 @@ func (s *applier) renewLease(c *Command) Result {
 	return s.renewAndListClaims(&r, d)
 }
 
-// renewAndListClaims renews a lease to expire d from now and returns all its claims. This notifies the caller of
-// every grant that claimsOf does not report as waiting.
-func (s *applier) renewAndListClaims(r *leaseRecord, d time.Duration) Result {
-	if s.inLockDelay(r) { // its ephemeral values have already been deleted
-		return s.leaseEndedResult(&leaseEnd{reason: Expired, at: r.lockDelayStart().at})
+// renewAndListClaims renews a lease to expire d from now and returns all its claims. The caller learns of the lease's
+// grants from that list, so they are marked as reported. The exception is a grant that a waiting request has yet to
+// pick up, which claimsOf lists as still waiting.
+func (s *commandExecutor) renewAndListClaims(r *leaseRecord, d time.Duration) Result {
+	if s.inLockDelay(r) { // too late to renew: the lease's ephemeral lock values are already deleted
+		return s.leaseEndedResult(&leaseEndInfo{reason: ReasonExpired, at: r.lockDelayStart().at})
 	}
 	for id := range r.claims.all() {
-		if cl := s.claimHeader(id); cl.token > 0 && !cl.notified && cl.expiresAt == 0 {
+		if cl := s.claimHeader(id); cl.token > 0 && !cl.grantReported && cl.expiresAt == 0 {
 			cl, _ = s.claims.Get(id)
-			s.markCallerNotified(r, &cl)
+			s.markGrantReportedByRenewal(r, &cl)
 		}
 	}
 	remaining := r.deadline.Sub(s.clock)
-	s.extend(r, d)
+	s.extendLease(r, d)
 	result := s.leaseResult(r)
-	result.RemainingBefore = remaining
+	result.RemainingBeforeRenewal = remaining
 	return result
 }
 
-// renew renews the lease that holds a lock, or that leads or waits in an election. It may also
+// renewClaim renews the lease that holds a lock, or that leads or waits in an election. It may also
 // change the value of a candidate.
-func (s *applier) renew(c *Command) Result {
+func (s *commandExecutor) renewClaim(c *Command) Result {
 	r, alive := s.lease(c.Lease)
 	if !alive {
-		return s.leaseEndedResult(&r.end)
+		return s.leaseEndedResult(&r.endInfo)
 	}
-	cl, ok := s.findClaim(&r, resourceKey{c.Space, c.Name})
+	cl, ok := s.findClaim(&r, resourceKey{c.Kind, c.Name})
 	if !ok {
 		return s.notHolderResult(&r, c)
 	}
-	if cl.state() == Waiting && cl.space == Locks {
-		return Result{Code: NotHolder, Lease: r.id, State: Waiting}
+	if cl.state() == ClaimWaiting && cl.kind == KindLock {
+		return Result{Code: NotHolder, Lease: r.id, State: ClaimWaiting}
 	}
-	if c.Fields&FieldValue != 0 && c.Value != cl.value {
-		if rejected, full := s.checkQuota(c, false, uint64(max(0, len(c.Value)-len(cl.value)))); full {
+	if c.SpecifiedFields&FieldClaimValue != 0 && c.ClaimValue != cl.value {
+		if rejected, full := s.checkQuota(c, false, uint64(max(0, len(c.ClaimValue)-len(cl.value)))); full {
 			return rejected
 		}
-		s.setCandidateValue(&cl, c.Value)
+		s.setCandidateValue(&cl, c.ClaimValue)
 	}
-	s.markCallerNotified(&r, &cl)
+	s.markGrantReportedByRenewal(&r, &cl)
 	remaining := r.deadline.Sub(s.clock)
-	s.extend(&r, s.renewalTTL(&r, &cl))
+	s.extendLease(&r, s.renewalTTL(&r, &cl))
 	result := s.claimResult(&r, &cl)
-	result.RemainingBefore = remaining
+	result.RemainingBeforeRenewal = remaining
 	return result
 }
 
-// markCallerNotified records that a renewal is reporting the grant to a caller that is not one of the attached
-// attempts.
-func (s *applier) markCallerNotified(r *leaseRecord, cl *claim) {
-	if cl.state() == Holding && !cl.notified {
-		cl.notified = true
-		s.refreshClaim(r, cl)
+// markGrantReportedByRenewal records that the result of a renewal reveals the grant to the client. A renewal is not an
+// acquire attempt, so this is recorded on the claim itself.
+func (s *commandExecutor) markGrantReportedByRenewal(r *leaseRecord, cl *claim) {
+	if cl.state() == ClaimHolding && !cl.grantReported {
+		cl.grantReported = true
+		s.refreshClaimDeadline(r, cl)
 	}
 }
 
-// keepAlive renews the leases that a sidecar maintains on behalf of its clients and returns the state of each. It
-// does not renew leases that callers renew themselves. For an explicit lease it renews only the claim of a request
-// that is waiting for a lock.
-func (s *applier) keepAlive(c *Command) Result {
+// keepAlive renews the leases that a sidecar maintains on behalf of its clients, which are those of holds and of
+// requests that wait for a lock. It returns the state of each lease.
+//
+// An explicit lease is never extended here, because its client renews it. If such a lease is waiting for a lock, only
+// the deadline of the waiting claim is extended.
+func (s *commandExecutor) keepAlive(c *Command) Result {
 	results := make([]RenewalResult, len(c.Renewals))
 	for i := range c.Renewals {
-		results[i] = s.keepAliveOne(&c.Renewals[i])
+		results[i] = s.keepLeaseAlive(&c.Renewals[i])
 	}
 	return Result{Renewals: results}
 }
 
-// resume moves holds to the command's sidecar after their clients lost the connection to the previous
+// resumeHolds moves holds to the command's sidecar after their clients lost the connection to the previous
 // one. It returns one result per renewal, like keepAlive.
-func (s *applier) resume(c *Command) Result {
+func (s *commandExecutor) resumeHolds(c *Command) Result {
 	results := make([]RenewalResult, len(c.Renewals))
 	for i := range c.Renewals {
-		results[i] = s.resumeOne(c, &c.Renewals[i])
+		results[i] = s.resumeHold(c, &c.Renewals[i])
 	}
 	return Result{Renewals: results}
 }
 
-// resumeOne attaches an attempt to a grant, as a repeated acquire does. The lease must be implicit and
-// hold exactly the names of the renewal, because the result confirms all of them to the client.
-func (s *applier) resumeOne(c *Command, req *Renewal) RenewalResult {
+// resumeHold moves one hold to the command's sidecar by attaching a new acquire attempt to its claim. The lease must be
+// implicit and must hold exactly the resources that req names, because a successful result tells the client that it
+// still holds all of them.
+func (s *commandExecutor) resumeHold(c *Command, req *Renewal) RenewalResult {
 	r, alive := s.lease(req.Lease)
 	if !alive {
-		return s.keepAliveOne(req)
+		return s.keepLeaseAlive(req)
 	}
-	cl, found := s.findClaim(&r, resourceKey{req.Space, req.Name})
-	if !found || r.explicit || cl.state() != Holding || !s.hasExactNames(&r, append([]string{req.Name}, req.ExtraNames...)) {
+	cl, found := s.findClaim(&r, resourceKey{req.Kind, req.Name})
+	if !found || r.explicit ||
+		cl.state() != ClaimHolding || !s.claimsExactly(&r, append([]string{req.Name}, req.ExtraNames...)) {
 		return RenewalResult{Code: LeaseMismatch}
 	}
-	s.attachAndRenew(&Command{CommandID: c.CommandID, Attempt: req.Attempt}, r, cl)
-	result := s.keepAliveOne(req)
-	result.Owner, result.Limit = cl.owner, cl.limit
+	s.attachAndRenew(&Command{CommandID: c.CommandID, AcquireAttemptID: req.AcquireAttemptID}, r, cl)
+	result := s.keepLeaseAlive(req)
+	result.Owner, result.HolderLimit = cl.owner, cl.holderLimit
 	return result
 }
 
-func (s *applier) keepAliveOne(req *Renewal) RenewalResult {
+// keepLeaseAlive performs one renewal of an OpKeepAlive or OpResume command.
+func (s *commandExecutor) keepLeaseAlive(req *Renewal) RenewalResult {
 	r, alive := s.lease(req.Lease)
 	if !alive {
-		return RenewalResult{Code: LeaseEnded, Reason: r.end.reason, Message: r.end.message}
+		return RenewalResult{Code: LeaseEnded, EndReason: r.endInfo.reason, Message: r.endInfo.message}
 	}
-	cl, found := s.findClaim(&r, resourceKey{req.Space, req.Name})
-	if !found || r.explicit && req.Hold || req.Attempt != 0 && cl.attemptIndex(req.Attempt) < 0 {
+	cl, found := s.findClaim(&r, resourceKey{req.Kind, req.Name})
+	if !found || r.explicit &&
+		req.IsHold || req.AcquireAttemptID != 0 && cl.acquireAttemptIndex(req.AcquireAttemptID) < 0 {
 		return RenewalResult{Code: LeaseMismatch}
 	}
-	if req.Hold && cl.state() == Holding && !cl.wasNotified(req.Attempt) {
-		cl.markNotified(req.Attempt, true)
+	if req.IsHold && cl.state() == ClaimHolding && !cl.grantReportedTo(req.AcquireAttemptID) {
+		cl.markGrantReported(req.AcquireAttemptID, true)
 		s.claims.Set(cl.id, cl)
 	}
-	switch waiting := cl.space == Locks && cl.state() == Waiting; {
+	switch waiting := cl.kind == KindLock && cl.state() == ClaimWaiting; {
 	case waiting && r.explicit:
-		s.refreshClaim(&r, &cl)
-	case waiting || req.Hold:
-		s.extend(&r, s.renewalTTL(&r, &cl))
+		s.refreshClaimDeadline(&r, &cl)
+	case waiting || req.IsHold:
+		s.extendLease(&r, s.renewalTTL(&r, &cl))
 	}
-	result := RenewalResult{State: cl.state(), Token: cl.token, Remaining: r.deadline.Sub(s.clock)}
-	if result.State == Waiting {
-		result.Position = s.position(&cl)
+	result := RenewalResult{State: cl.state(), Token: cl.token, RemainingTTL: r.deadline.Sub(s.clock)}
+	if result.State == ClaimWaiting {
+		result.QueuePosition = s.queuePosition(&cl)
 	}
 	return result
 }

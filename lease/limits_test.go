@@ -35,7 +35,7 @@ func TestLimits_ComeFromClusterSettings(t *testing.T) {
 		r.want(r.do(release("a", "a")), OK)
 		r.wantHeld(r.do(acquire("a", "c")))
 	})
-	t.Run("recently ended leases", func(t *testing.T) {
+	t.Run("tombstones", func(t *testing.T) {
 		r := newFixture(t, func(s *Settings) { s.MaxTombstones = 3 })
 		r.do(create("s"))
 		for _, lease := range []string{"a", "b"} {
@@ -56,44 +56,44 @@ func TestLimits_ComeFromClusterSettings(t *testing.T) {
 	t.Run("names of a lease", func(t *testing.T) {
 		r := newFixture(t)
 		r.do(create("s"))
-		r.doBatch(makeCommands(MaxClaims, func(i int) Command { return acquire(fmt.Sprint("n", i), "s") })...)
+		r.doBatch(makeCommands(MaxClaimsPerLease, func(i int) Command { return acquire(fmt.Sprint("n", i), "s") })...)
 		r.want(r.do(acquire("more", "s")), LeaseMismatch) // a permanent error, so that clients do not retry
 		r.wantHeld(r.do(acquire("n0", "s")))              // no new claim
 		r.want(r.do(release("n0", "s", token(firstToken+1))), OK)
 		r.wantHeld(r.do(acquire("more", "s")))
 	})
 	t.Run("bytes", func(t *testing.T) {
-		r := newFixture(t, func(s *Settings) { s.MaxBytes = 2000 })
-		big := Pair{"k", strings.Repeat("v", 1000)}
+		r := newFixture(t, func(s *Settings) { s.MaxStateBytes = 2000 })
+		big := MetadataPair{"k", strings.Repeat("v", 1000)}
 		r.wantHeld(r.do(acquire("a", "a", metadata(big))))
 		r.want(r.do(acquire("b", "b", metadata(big))), TooManyLeases)
 		r.want(r.do(create("b", metadata(big))), TooManyLeases)
 		r.do(release("a", "a"))
-		if b := r.s.Counts().Bytes; b != 0 {
+		if b := r.s.Counts().StateBytes; b != 0 {
 			t.Fatalf("%d bytes are left", b)
 		}
 		r.wantHeld(r.do(acquire("b", "b", metadata(big))))
 	})
 	t.Run("bytes of values", func(t *testing.T) {
 		const most = 5000
-		r := newFixture(t, func(s *Settings) { s.MaxBytes = most })
+		r := newFixture(t, func(s *Settings) { s.MaxStateBytes = most })
 		elections := 0
 		for r.do(campaign(fmt.Sprint(elections), "a"+fmt.Sprint(elections))).Code == OK {
 			elections++
 		}
 		for i := range elections {
 			c := renew(fmt.Sprint(i), "a"+fmt.Sprint(i), election)
-			r.want(r.do(with(c, []option{value(strings.Repeat("v", MaxValueBytes))})), TooManyLeases)
+			r.want(r.do(with(c, []option{value(strings.Repeat("v", MaxClaimValueBytes))})), TooManyLeases)
 			r.want(r.do(c), OK)
 		}
-		if b := r.s.Counts().Bytes; b > most {
+		if b := r.s.Counts().StateBytes; b > most {
 			t.Errorf("%d bytes", b)
 		}
 	})
 	t.Run("free names", func(t *testing.T) {
-		r := newFixture(t, func(s *Settings) { s.MaxIdle = 3 })
+		r := newFixture(t, func(s *Settings) { s.MaxIdleResources = 3 })
 		r.do(acquire("cron", "cron"))
-		r.do(forceRelease("cron", r.s.token))
+		r.do(forceRelease("cron", r.s.lastToken))
 		for i := range 5 {
 			n := fmt.Sprint("n", i)
 			r.do(acquire(n, n))
@@ -101,9 +101,9 @@ func TestLimits_ComeFromClusterSettings(t *testing.T) {
 		}
 		r.do(acquire("n2", "again"))
 		r.do(release("n2", "again"))
-		list := r.s.Query(Query{Kind: QueryList, Space: Locks, Limit: 10})
+		list := r.s.Query(Query{Type: QueryList, Kind: KindLock, PageSize: 10})
 		var names []string
-		for _, in := range list.Infos {
+		for _, in := range list.Resources {
 			names = append(names, in.Name)
 		}
 		if got := strings.Join(names, " "); got != "cron n2 n3 n4" {
@@ -135,22 +135,22 @@ func TestApply_InvalidCommand_ChangesNothing(t *testing.T) {
 		{acquire("db", "a", ttl(MaxTTL+1)), InvalidTTL},
 		{acquire("db", "a", limit(MaxHolders+1)), InvalidLimit},
 		{acquire("db", "a", round("")), InvalidRound},
-		{acquire("db", "a", round(long[:MaxRoundLen+1])), InvalidRound},
+		{acquire("db", "a", round(long[:MaxRoundNameLen+1])), InvalidRound},
 		{acquire("db", "a", round("a\n")), InvalidRound},
-		{acquire("db", "a", round("mon"), runs(MaxRuns+1)), InvalidRound},
+		{acquire("db", "a", round("mon"), runs(MaxRoundAttempts+1)), InvalidRound},
 		{acquire("db", "a", round("mon"), shared), InvalidRound},
 		{acquire("db", "a", round("mon"), extraNames("web")), InvalidRound},
 		{campaign("db", "a", round("mon")), InvalidRound},
-		{acquire("db", "a", metadata(Pair{"b", ""}, Pair{"a", ""})), InvalidMetadata},
-		{acquire("db", "a", metadata(Pair{"a", ""}, Pair{"a", ""})), InvalidMetadata},
-		{acquire("db", "a", metadata(Pair{"", "x"})), InvalidMetadata},
-		{acquire("db", "a", metadata(Pair{"a", long})), InvalidMetadata},
+		{acquire("db", "a", metadata(MetadataPair{"b", ""}, MetadataPair{"a", ""})), InvalidMetadata},
+		{acquire("db", "a", metadata(MetadataPair{"a", ""}, MetadataPair{"a", ""})), InvalidMetadata},
+		{acquire("db", "a", metadata(MetadataPair{"", "x"})), InvalidMetadata},
+		{acquire("db", "a", metadata(MetadataPair{"a", long})), InvalidMetadata},
 		{acquire("db", "a", value(long)), InvalidValue},
-		{acquire("db", "a", func(c *Command) { c.Space = 9 }), InvalidRequest},
+		{acquire("db", "a", func(c *Command) { c.Kind = 9 }), InvalidRequest},
 		{renew("db", "a", election, value("\x07")), InvalidValue},
 		{renew("db", "a", value("tag")), InvalidRequest},
 		{forceRelease("db", 1, withMessage(long)), InvalidMessage},
-		{Command{Op: OpKeepAlive, Renewals: make([]Renewal, MaxKeepAlive+1)}, InvalidRequest},
+		{Command{Op: OpKeepAlive, Renewals: make([]Renewal, MaxRenewalsPerCommand+1)}, InvalidRequest},
 		{onLease(OpRevokeLease, "white space"), InvalidLease},
 		{Command{Op: 99}, InvalidRequest},
 	} {
@@ -173,18 +173,18 @@ func TestHistory_ManyEvents_IsBoundedAndKeepsAbnormal(t *testing.T) {
 		r.do(acquire("db", n))
 		r.do(release("db", n))
 	}
-	a := r.s.Query(Query{Kind: QueryHistory, Space: Locks, Name: "db"})
-	if got := a.History; len(got) != HistoryLength || got[HistoryLength-1].Kind != EventReleased {
+	a := r.s.Query(Query{Type: QueryHistory, Kind: KindLock, Name: "db"})
+	if got := a.History; len(got) != HistoryLength || got[HistoryLength-1].Type != EventReleased {
 		t.Fatalf("history of %d", len(got))
 	}
-	if got := a.Abnormal; len(got) != 1 || got[0].Kind != EventExpired || got[0].Owner != "lost" {
+	if got := a.AbnormalEvents; len(got) != 1 || got[0].Type != EventExpired || got[0].Owner != "lost" {
 		t.Fatalf("notable %+v", got)
 	}
 }
 
 func TestEvict_HistoryOverBudget_EvictsIdleResourcesFirst(t *testing.T) {
 	const budget = 50_000
-	r := newFixture(t, func(s *Settings) { s.MaxBytes = 4 * budget })
+	r := newFixture(t, func(s *Settings) { s.MaxStateBytes = 4 * budget })
 	cycle := func(name string, i int) {
 		l := fmt.Sprint(name, i)
 		r.wantHeld(r.do(acquire(name, l, limit(2), owner(strings.Repeat("o", MaxOwnerLen)))))
@@ -198,7 +198,7 @@ func TestEvict_HistoryOverBudget_EvictsIdleResourcesFirst(t *testing.T) {
 		cycle(fmt.Sprint("free", i), 0)
 	}
 	length := func(name string) int {
-		return len(r.s.Query(Query{Kind: QueryHistory, Space: Locks, Name: name}).History)
+		return len(r.s.Query(Query{Type: QueryHistory, Kind: KindLock, Name: name}).History)
 	}
 	if length("free0") != 0 || length("free199") != 2 || length("used") != HistoryLength {
 		t.Errorf("histories of %d, %d and %d events", length("free0"), length("free199"), length("used"))
@@ -211,38 +211,38 @@ func TestEvict_HistoryOverBudget_EvictsIdleResourcesFirst(t *testing.T) {
 		}
 		r.restore()
 	}
-	if r.s.idle.Len() > 0 || length("busy39-") > ReducedHistoryLength || length("busy00-") != HistoryLength {
-		t.Errorf("%d free names are left, and histories of %d and %d events", r.s.idle.Len(), length("busy39-"),
+	if r.s.idleResources.Len() > 0 || length("busy39-") > ReducedHistoryLength || length("busy00-") != HistoryLength {
+		t.Errorf("%d free names are left, and histories of %d and %d events", r.s.idleResources.Len(), length("busy39-"),
 			length("busy00-"))
 	}
-	if r.s.used.historyBytes > budget+41*ReducedHistoryLength*(64+MaxOwnerLen) {
-		t.Errorf("histories take %d bytes", r.s.used.historyBytes)
+	if r.s.totals.historyBytes > budget+41*ReducedHistoryLength*(64+MaxOwnerLen) {
+		t.Errorf("histories take %d bytes", r.s.totals.historyBytes)
 	}
 }
 
 // Forced releases are retained longer than the grants between them. The list of recent events must omit them in that
 // case, or it would have gaps.
 func TestHistory_OverBudget_HasNoGap(t *testing.T) {
-	r := newFixture(t, func(s *Settings) { s.MaxBytes = 10_000 })
+	r := newFixture(t, func(s *Settings) { s.MaxStateBytes = 10_000 })
 	r.wantHeld(r.do(acquire("db", "holder", limit(2)))) // retains the resource, and thus its history
 	for i := range 10 {
 		l := fmt.Sprint("force_released", i)
 		r.wantHeld(r.do(acquire("db", l, limit(2), owner(strings.Repeat("o", MaxOwnerLen)))))
-		r.want(r.do(forceRelease("db", r.s.token, immediate, withMessage(strings.Repeat("w", MaxMessageLen)))), OK)
+		r.want(r.do(forceRelease("db", r.s.lastToken, immediate, withMessage(strings.Repeat("w", MaxMessageLen)))), OK)
 	}
 	for i := range 5 {
 		l := fmt.Sprint("released", i)
 		r.wantHeld(r.do(acquire("db", l, limit(2))))
 		r.want(r.do(release("db", l)), OK)
 	}
-	a := r.s.Query(Query{Kind: QueryHistory, Space: Locks, Name: "db"})
-	if len(a.History) < ReducedHistoryLength || len(a.Abnormal) != ReducedHistoryLength {
-		t.Errorf("%d events and %d notable ones", len(a.History), len(a.Abnormal))
+	a := r.s.Query(Query{Type: QueryHistory, Kind: KindLock, Name: "db"})
+	if len(a.History) < ReducedHistoryLength || len(a.AbnormalEvents) != ReducedHistoryLength {
+		t.Errorf("%d events and %d notable ones", len(a.History), len(a.AbnormalEvents))
 	}
 	for i := 1; i < len(a.History); i++ {
 		before, e := &a.History[i-1], &a.History[i]
-		if (before.Kind == EventGranted) == (e.Kind == EventGranted) {
-			t.Errorf("nothing between %v of %d and %v of %d", before.Kind, before.Token, e.Kind, e.Token)
+		if (before.Type == EventGranted) == (e.Type == EventGranted) {
+			t.Errorf("nothing between %v of %d and %v of %d", before.Type, before.Token, e.Type, e.Token)
 		}
 	}
 }
@@ -251,18 +251,18 @@ func TestLimitReached_EachLimit_MatchesRejection(t *testing.T) {
 	for want, limit := range map[string]func(*Settings){
 		"3 leases": func(s *Settings) { s.MaxLeases = 3 },
 		"4 leases that are active or ended within the last minute": func(s *Settings) { s.MaxTombstones = 4 },
-		"2800 bytes": func(s *Settings) { s.MaxBytes = 2800 },
+		"2800 bytes": func(s *Settings) { s.MaxStateBytes = 2800 },
 	} {
 		r := newFixture(t, limit)
-		ended := r.do(acquire("ended", "ended"))
+		ended := r.do(acquire("released", "released"))
 		r.want(ended, OK)
-		r.want(r.do(release("ended", "ended")), OK)
-		for i := 0; r.s.LimitReached() == ""; i++ {
+		r.want(r.do(release("released", "released")), OK)
+		for i := 0; r.s.ReachedLimitDescription() == ""; i++ {
 			r.wantHeld(r.do(acquire(fmt.Sprint(i), fmt.Sprint(i))))
 		}
 		refused := r.do(acquire("more", "more", func(c *Command) { c.Owner = strings.Repeat("o", MaxOwnerLen) }))
 		r.want(refused, TooManyLeases)
-		if got := r.s.LimitReached(); got != want || DescribeLimit(refused.Detail, refused.Max) != want {
+		if got := r.s.ReachedLimitDescription(); got != want || DescribeClusterLimit(refused.Detail, refused.ExceededLimit) != want {
 			t.Errorf("got %q, want %q; rejected with %+v", got, want, refused)
 		}
 	}

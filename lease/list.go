@@ -2,54 +2,63 @@ package lease
 
 import "strings"
 
-// queryList lists resources in name order. It includes retained idle resources unless q.InUse is set. With q.Rounds
-// it lists the locks that have rounds, even if their resources have been evicted.
-func (s *reader) queryList(q Query, result *QueryResult) {
-	if !q.Space.valid() || q.Limit < 1 || q.Limit > MaxListLimit {
+// Limits on one page of a list of resources.
+const (
+	DefaultListLimit = 100     // resources per page, unless the client asks for another number
+	MaxListLimit     = 1000    // resources per page
+	MaxPageBytes     = 1 << 20 // approximate size of a page
+	MaxListedHolders = 16      // holders per resource; also applies to the holders in a rejection
+)
+
+// queryList lists resources in name order. It includes idle resources that are retained for their history, unless
+// q.OnlyInUse is set. With q.OnlyWithRounds it lists the locks that have a round history, even those that have been
+// evicted from the resource table.
+func (s *stateReader) queryList(q Query, result *QueryResult) {
+	if !q.Kind.isValid() || q.PageSize < 1 || q.PageSize > MaxListLimit {
 		result.Code = InvalidRequest
 		return
 	}
-	if q.Values {
-		result.ValuesIndex = max(1, s.valuesIndex)
+	if q.WithLockValues {
+		result.LockValuesIndex = max(1, s.lockValuesIndex)
 	}
 	size := 0
 	add := func(key string, res resource) bool {
 		switch {
-		case q.After != "" && key <= q.After:
+		case q.StartAfter != "" && key <= q.StartAfter:
 			return true
 		case !strings.HasPrefix(key, q.Prefix):
 			return key < q.Prefix
-		case q.InUse && !res.inUse():
+		case q.OnlyInUse && !res.inUse():
 			return true
-		case len(result.Infos) == q.Limit || size > MaxPageBytes:
-			result.Next = result.Infos[len(result.Infos)-1].Name
+		case len(result.Resources) == q.PageSize || size > MaxPageBytes:
+			result.NextPageCursor = result.Resources[len(result.Resources)-1].Name
 			return false
 		}
-		info := s.resourceInfo(resourceKey{q.Space, key}, &res, MaxListedHolders, q.Values)
+		info := s.resourceInfo(resourceKey{q.Kind, key}, &res, MaxListedHolders, q.WithLockValues)
 		size += info.Size()
-		result.Infos = append(result.Infos, info)
+		result.Resources = append(result.Resources, info)
 		return true
 	}
-	addLock := func(lock, _ string) bool { return add(lock, s.resource(resourceKey{Locks, lock})) }
-	switch from := max(q.Prefix, q.After); {
-	case q.Rounds:
-		s.rounds.rows.Ascend(from, addLock)
-	case q.Values && q.Tagged:
-		s.ascendValuesAndTagged(from, addLock)
-	case q.Values:
-		s.values.rows.Ascend(from, addLock)
+	addLock := func(lock, _ string) bool { return add(lock, s.resource(resourceKey{KindLock, lock})) }
+	switch from := max(q.Prefix, q.StartAfter); {
+	case q.OnlyWithRounds:
+		s.roundHistories.rows.Ascend(from, addLock)
+	case q.WithLockValues && q.WithTaggedHolders:
+		s.ascendLocksWithValueOrTag(from, addLock)
+	case q.WithLockValues:
+		s.lockValues.rows.Ascend(from, addLock)
 	default:
-		s.resourcesIn(q.Space).Ascend(from, add)
+		s.resourcesOfKind(q.Kind).Ascend(from, add)
 	}
 }
 
-// ascendValuesAndTagged merges the locks that have a value with those that have a tagged holder. It calls
-// yield once for each name, in order and starting at from, until yield returns false.
-func (s *reader) ascendValuesAndTagged(from string, yield func(lock, _ string) bool) {
+// ascendLocksWithValueOrTag iterates over the locks that have a value, a tagged holder or both. It calls yield once for
+// each name that is not less than from, in ascending order, until yield returns false.
+func (s *stateReader) ascendLocksWithValueOrTag(from string, yield func(lock, _ string) bool) {
 	for {
 		next := ""
-		s.values.rows.Ascend(from, func(lock, _ string) bool { next = lock; return false })
-		s.tagged.Ascend(claimRef{resourceKey: resourceKey{Locks, from}}, func(p claimRef) bool {
+		s.lockValues.rows.Ascend(from, func(lock, _ string) bool { next = lock; return false })
+		s.taggedHolders.Ascend(claimRef{resourceKey: resourceKey{KindLock, from}}, func(p claimRef) bool {
 			if next == "" || p.name < next {
 				next = p.name
 			}

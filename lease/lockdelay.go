@@ -2,25 +2,30 @@ package lease
 
 import "math"
 
-// A Consul session expires before its lease does, and its locks stay blocked in between (docs/adr/0017). The start of
-// this lock-delay is a separate deadline, so that the session's ephemeral values are deleted by a log entry. If each
-// node merely hid them according to its own clock, writers and readers could disagree on whether a value exists.
+// When a Consul session expires, its locks stay blocked for a further period, the lock-delay. To emulate this, the
+// lease behind the session outlives the session by that period (docs/adr/0017).
+//
+// The session's ephemeral lock values must disappear as soon as the session expires. The start of the lock-delay is
+// therefore a deadline of its own, at which a log entry deletes them. If each node merely hid the values according to
+// its own clock, writers and readers could disagree on whether a value exists.
 
-// lockDelayMarker is the claim field of a deadline that starts a lock-delay. No claim has this serial number.
+// lockDelayMarker takes the place of a claim ID in a deadline to mark it as the start of a lock-delay. No claim has
+// this ID.
 const lockDelayMarker = math.MaxUint64
 
 // lockDelayStart returns the deadline at which the lease's lock-delay starts.
 func (r *leaseRecord) lockDelayStart() deadline {
-	return deadline{at: r.deadline.Add(-r.lockDelay), lease: r.id, claim: lockDelayMarker}
+	return deadline{at: r.deadline.Add(-r.lockDelay), lease: r.id, claimID: lockDelayMarker}
 }
 
 // inLockDelay reports whether the lock-delay of a live lease has started.
-func (s *reader) inLockDelay(r *leaseRecord) bool {
+func (s *stateReader) inLockDelay(r *leaseRecord) bool {
 	return r.lockDelay > 0 && r.lockDelayStart().at <= s.clock
 }
 
-// startLockDelay deletes the ephemeral values of a lease's grants.
-func (s *admission) startLockDelay(r *leaseRecord) {
+// startLockDelay runs when the lock-delay of a lease starts. It deletes the ephemeral values of the locks that the
+// lease holds.
+func (s *admissionController) startLockDelay(r *leaseRecord) {
 	s.deadlines.Delete(r.lockDelayStart())
 	for id := range r.claims.all() {
 		cl, _ := s.claims.Get(id)
@@ -29,7 +34,7 @@ func (s *admission) startLockDelay(r *leaseRecord) {
 }
 
 // clearDeadlines removes the deadlines of a lease.
-func (s *writer) clearDeadlines(r *leaseRecord) {
+func (s *stateWriter) clearDeadlines(r *leaseRecord) {
 	s.deadlines.Delete(deadline{at: r.deadline, lease: r.id})
 	if r.lockDelay > 0 {
 		s.deadlines.Delete(r.lockDelayStart())

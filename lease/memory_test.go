@@ -35,10 +35,10 @@ func TestRevokedClaim_TakesLittleMemory(t *testing.T) {
 	for i := range uint64(count) {
 		name := fmt.Sprintf("%0*d", MaxNameLen, i)
 		apply(s, 2*i+1, acquire(name, fmt.Sprint(i), ttl(MaxTTL)))
-		apply(s, 2*i+2, forceRelease(name, s.token))
+		apply(s, 2*i+2, forceRelease(name, s.lastToken))
 	}
-	s.Apply(s.Index()+1, 1, Entry{Term: 1, Now: s.Now() + Time(2*TombstoneTTL)})
-	if n := s.revoked.Len(); n != count {
+	s.Apply(s.Index()+1, 1, Entry{Term: 1, Now: s.Now() + ClusterTime(2*TombstoneTTL)})
+	if n := s.revokedClaims.Len(); n != count {
 		t.Fatalf("%d places are kept", n)
 	}
 	if each := (memoryInUse() - before) / count; each > most {
@@ -50,22 +50,22 @@ func TestRevokedClaim_TakesLittleMemory(t *testing.T) {
 func TestRounds_OfOneLock_TakeLittleMemory(t *testing.T) {
 	const count = 2000
 	s, _ := newStateWithLeases(t, 0)
-	before, bytes := memoryInUse(), s.Counts().Bytes
+	before, bytes := memoryInUse(), s.Counts().StateBytes
 	seq := uint64(0)
 	for i := range uint64(count) {
 		name := fmt.Sprintf("%0*d", MaxNameLen, i)
 		for r := range MaxRetainedRounds + 1 {
 			seq += 2
 			l := fmt.Sprint(i, "-", r)
-			apply(s, seq, acquire(name, l, round(fmt.Sprintf("%0*d", MaxRoundLen, r)), owner(strings.Repeat("o", MaxOwnerLen))))
+			apply(s, seq, acquire(name, l, round(fmt.Sprintf("%0*d", MaxRoundNameLen, r)), owner(strings.Repeat("o", MaxOwnerLen))))
 			if got := apply(s, seq+1, release(name, l, exit(0))); got.Code != OK {
 				t.Fatal(got.Code)
 			}
 		}
 	}
-	s.settings.MaxIdle = 0
-	s.Apply(s.Index()+1, 1, Entry{Term: 1, Now: s.Now() + Time(2*TombstoneTTL)})
-	counted := (s.Counts().Bytes - bytes) / count
+	s.settings.MaxIdleResources = 0
+	s.Apply(s.Index()+1, 1, Entry{Term: 1, Now: s.Now() + ClusterTime(2*TombstoneTTL)})
+	counted := (s.Counts().StateBytes - bytes) / count
 	if each := (memoryInUse() - before) / count; each > counted || counted != roundHistoryBytes {
 		t.Errorf("the rounds of a lock take %d bytes, and count as %d", each, counted)
 	}
@@ -84,9 +84,9 @@ func TestAcquireAndRelease_AllocateLittle(t *testing.T) {
 		l := leases[0]
 		leases = leases[1:]
 		seq += 2
-		took := apply(s, seq-1, Command{Op: OpAcquire, Space: Locks, Name: "hot", Lease: l, Owner: "o", TTL: time.Minute,
-			Limit: 1})
-		gave := apply(s, seq, Command{Op: OpRelease, Space: Locks, Name: "hot", Lease: l})
+		took := apply(s, seq-1, Command{Op: OpAcquire, Kind: KindLock, Name: "hot", Lease: l, Owner: "o", TTL: time.Minute,
+			HolderLimit: 1})
+		gave := apply(s, seq, Command{Op: OpRelease, Kind: KindLock, Name: "hot", Lease: l})
 		if took.Code != OK || gave.Code != OK {
 			t.Fatal(took.Code, gave.Code)
 		}
@@ -110,13 +110,13 @@ func TestIdleResource_DoesNotRetainHolderMemory(t *testing.T) {
 		return apply(s, seq, entry.Commands[0])
 	}
 	before := memoryInUse()
-	large := metadata(Pair{"k", strings.Repeat("x", MaxMetadataBytes-1)})
+	large := metadata(MetadataPair{"k", strings.Repeat("x", MaxMetadataBytes-1)})
 	for i := range count {
 		name := fmt.Sprint("name-", i)
 		do(acquire(name, "a"+name))
 		do(acquire(name, "b"+name, wait, large))
 		do(release(name, "a"+name))
-		if got := do(forceRelease(name, s.token, immediate)); got.Code != OK {
+		if got := do(forceRelease(name, s.lastToken, immediate)); got.Code != OK {
 			t.Fatal(got.Code)
 		}
 	}
@@ -139,8 +139,8 @@ func TestQueue_TenThousandWaiters_IsNotCopied(t *testing.T) {
 	joined := apply(s, waiters+1, acquire("db", "last", wait))
 	left := apply(s, waiters+2, release("db", "last"))
 	runtime.ReadMemStats(&after)
-	if joined.Position != waiters || left.Code != OK {
-		t.Errorf("position %d, then %s", joined.Position, left.Code)
+	if joined.QueuePosition != waiters || left.Code != OK {
+		t.Errorf("position %d, then %s", joined.QueuePosition, left.Code)
 	}
 	if n := after.TotalAlloc - before.TotalAlloc; n > most {
 		t.Errorf("to join and to leave takes %d bytes, at most %d are expected", n, most)

@@ -17,7 +17,7 @@ import (
 // defaultChecks is the number of histories that each half of the test runs by default. For a long run:
 //
 //	go test ./lease -run TestStateMachine_RandomHistory_MatchesReferenceModel -rapid.checks=1000000
-var defaultChecks = testenv.Cases(1_000, 3_000)
+var defaultChecks = testenv.NumCases(1_000, 3_000)
 
 // This test applies random histories to a State and to the reference model. It compares every result and, after every
 // entry, their entire contents. With the same history it shows that batching, duplicating commands and restarting
@@ -56,7 +56,7 @@ type modelRunner struct {
 	other *State // applies each command alone and twice, and restarts occasionally
 	twin  *refModel
 	index uint64
-	now   Time
+	now   ClusterTime
 	seq   uint64
 	last  Token     // token of the last grant seen
 	owner ID        // lease of that grant; a multi-lock acquire has one token
@@ -86,7 +86,7 @@ func newWorkload(t *rapid.T) workload {
 			allNames[:2], together, []time.Duration{MaxTTL}, []time.Duration{TombstoneTTL + time.Minute}, allRounds[:2]}
 	}
 	return workload{append(drawSubset(t, "ops", allOps), OpAcquire, OpAcquire), drawSubset(t, "leases", allIDs),
-		drawSubset(t, "names", allNames), drawSubset(t, "groups", together), drawSubset(t, "ttls", allTTLs), drawSubset(t, "pauses", pauses), drawSubset(t, "rounds", allRounds)}
+		drawSubset(t, "names", allNames), drawSubset(t, "lock sets", together), drawSubset(t, "ttls", allTTLs), drawSubset(t, "pauses", pauses), drawSubset(t, "rounds", allRounds)}
 }
 
 // drawSubset draws one to four elements of a list, or the whole list.
@@ -102,14 +102,14 @@ func drawSubset[T any](t *rapid.T, label string, list []T) (part []T) {
 
 func newModelRunner(t *rapid.T) *modelRunner {
 	settings := DefaultSettings()
-	settings.MaxWaiters, settings.MaxLeases, settings.MaxIdle = 3, 6, 2
+	settings.MaxWaiters, settings.MaxLeases, settings.MaxIdleResources = 3, 6, 2
 	settings.MaxTombstones = uint64(rapid.IntRange(4, 9).Draw(t, "most recent leases"))
 	g := &modelRunner{t: t, s: New(), other: New(), twin: newRefModel(settings), last: firstToken, style: newWorkload(t)}
 	boot := Entry{Term: 1, Commands: []Command{{Op: OpConfigure, MinToken: firstToken, Settings: &settings}}}
 	g.index++
 	g.s.Apply(g.index, 1, boot)
 	g.other.Apply(g.index, 1, boot)
-	first := []Command{{Op: OpOpenSession, Node: "n1"}, {Op: OpOpenSession, Node: "n2"}}
+	first := []Command{{Op: OpOpenSession, NodeName: "n1"}, {Op: OpOpenSession, NodeName: "n2"}}
 	if rapid.Bool().Draw(t, "explicit leases") {
 		for i, lease := range allIDs[:2] {
 			identity := CommandID{Session: 1, Seq: uint64(i) + 1}
@@ -145,8 +145,8 @@ func (g *modelRunner) step() {
 	case 1:
 		g.now = max(g.now, pick(g, "moment", append(moments, g.now)))
 	}
-	if g.now.Sub(before) > SessionTimeout {
-		g.applyEntry([]Command{{Op: OpOpenSession, Node: "n1"}}) // the earlier sessions have expired
+	if g.now.Sub(before) > SessionIdleTimeout {
+		g.applyEntry([]Command{{Op: OpOpenSession, NodeName: "n1"}}) // the earlier sessions have expired
 	}
 	var commands []Command
 	for range max(1, draw(g.t, "commands", 7)-2) {
@@ -158,7 +158,7 @@ func (g *modelRunner) step() {
 // applyEntry applies commands to both states and the model, and compares them.
 func (g *modelRunner) applyEntry(commands []Command) {
 	g.index++
-	e := Entry{Term: 1, Now: g.now, Wall: int64(g.now) / 1000, Commands: commands}
+	e := Entry{Term: 1, Now: g.now, WallMicros: int64(g.now) / 1000, Commands: commands}
 	g.past = append(g.past, e)
 	results, events := g.s.Apply(g.index, 1, e)
 	g.twin.advance(g.now)
@@ -167,7 +167,7 @@ func (g *modelRunner) applyEntry(commands []Command) {
 		if diff := diffResults(&results[i], &want); diff != "" {
 			g.fatalf("at %v %s\n got %+v\nwant %+v\n%s", g.now, formatCommand(&c), results[i], want, diff)
 		}
-		one := Entry{Term: 1, Now: e.Now, Wall: e.Wall, Commands: []Command{c}}
+		one := Entry{Term: 1, Now: e.Now, WallMicros: e.WallMicros, Commands: []Command{c}}
 		for range 2 {
 			alone, _ := g.other.Apply(g.index, 1, one)
 			if err := g.other.CheckInvariants(); err != nil {
@@ -182,7 +182,7 @@ func (g *modelRunner) applyEntry(commands []Command) {
 		}
 	}
 	for i := range events {
-		if e := &events[i]; e.Kind == EventGranted {
+		if e := &events[i]; e.Type == EventGranted {
 			if e.Token < g.last || e.Token == g.last && e.Lease != g.owner {
 				g.fatalf("token %d after %d", e.Token, g.last)
 			}
@@ -208,10 +208,10 @@ func (g *modelRunner) fatalf(format string, args ...any) {
 // compareState compares the contents of the state with those of the model.
 func (g *modelRunner) compareState() {
 	s, w := g.s, g.twin
-	if s.token != w.token || s.clock != w.clock || s.leases.Len() != len(w.leases) || s.claims.Len() != len(w.claims) ||
+	if s.lastToken != w.token || s.clock != w.clock || s.leases.Len() != len(w.leases) || s.claims.Len() != len(w.claims) ||
 		s.tombstones.len() != len(w.tombstones) || s.sessions.Len() != len(w.sessions) {
 		g.fatalf("%+v: %d claims, token %d; the model has %d leases, %d claims, %d tombstones, %d sessions, token %d", s.Counts(),
-			s.claims.Len(), s.token, len(w.leases), len(w.claims), len(w.tombstones), len(w.sessions), w.token)
+			s.claims.Len(), s.lastToken, len(w.leases), len(w.claims), len(w.tombstones), len(w.sessions), w.token)
 	}
 	for _, l := range w.leases {
 		if r, ok := s.leases.Get(l.id); !ok || r.deadline != l.deadline || r.explicit != l.explicit {
@@ -221,20 +221,20 @@ func (g *modelRunner) compareState() {
 	for _, k := range allNames {
 		n := s.resource(k)
 		g.compareClaims(k, slices.Collect(s.holdersOf(k, &n)), w.claimsAt(k, true))
-		g.compareClaims(k, slices.Collect(s.queue.forResource(k)), w.claimsAt(k, false))
+		g.compareClaims(k, slices.Collect(s.waiters.forResource(k)), w.claimsAt(k, false))
 	}
-	if len(w.values) != s.values.Len() {
-		g.fatalf("got %d values, model has %d", s.values.Len(), len(w.values))
+	if len(w.values) != s.lockValues.Len() {
+		g.fatalf("got %d values, model has %d", s.lockValues.Len(), len(w.values))
 	}
 	for name, want := range w.values {
-		if v, _ := s.values.Get(name); v.data != want.data || v.version != want.version || v.grantToken != want.grantToken {
+		if v, _ := s.lockValues.Get(name); v.data != want.data || v.version != want.version || v.ephemeralToken != want.grantToken {
 			g.fatalf("%s: got value %+v, model has %+v", name, v, want)
 		}
 	}
 	for lock, all := range w.rounds {
-		known, _ := s.rounds.Get(lock)
+		known, _ := s.roundHistories.Get(lock)
 		last := all[len(all)-1]
-		if l := known.latest; l.Name != last.name || l.State != last.how {
+		if l := known.latestRound; l.Name != last.name || l.State != last.how {
 			g.fatalf("%s: got last round %+v, model has %+v", lock, l, last)
 		}
 	}
@@ -247,8 +247,8 @@ func (g *modelRunner) compareClaims(k resourceKey, got []uint64, want []*modelCl
 	for i, t := range want {
 		p, _ := g.s.claims.Get(got[i])
 		if p.lease != t.lease || p.token != t.token || p.expiresAt != max(t.until, t.abandonedAt) || p.endReason != t.ended || p.value != t.value ||
-			!slices.EqualFunc(p.attempts, t.attempts, func(a acquireAttempt, id uint64) bool { return a.id == id }) ||
-			p.anyNotified() != t.anyNotified() || p.notified != t.permanentlyNotified() || p.round.name() != t.round {
+			!slices.EqualFunc(p.acquireAttempts, t.attempts, func(a acquireAttempt, id uint64) bool { return a.id == id }) ||
+			p.grantReportedToAny() != t.grantReportedToAny() || p.grantReported != t.permanentlyNotified() || p.round.name() != t.round {
 			g.fatalf("%s: got claim %+v, model has %+v", k.name, p, *t)
 		}
 	}
@@ -290,16 +290,16 @@ func (g *modelRunner) bytes(snap Snapshot) []byte {
 }
 
 var (
-	allNames = []resourceKey{{Locks, "a"}, {Locks, "b"}, {Locks, "c"}, {Elections, "a"}}
+	allNames = []resourceKey{{KindLock, "a"}, {KindLock, "b"}, {KindLock, "c"}, {KindElection, "a"}}
 	together = [][]string{{"a", "b"}, {"a", "c"}, {"b", "c"}, {"a", "b", "c"}}
 	allIDs   = []ID{id("s1"), id("s2"), id("i1"), id("i2"), id("i3"), id("i4"), id("i5"), id("sl_1")}
 	allOps   = []Op{OpAcquire, OpAcquire, OpAcquire, OpAcquire, OpAcquire, OpRelease, OpRelease, OpRelease, OpRenew,
 		OpEndWait, OpDisconnect, OpDisconnect, OpDetach,
-		OpCreateLease, OpCreateLease, OpRenewLease, OpRevokeLease, OpForceRelease, OpForceRelease, OpKeepAlive, OpOpenSession, OpConfigure, OpStore, OpStore}
+		OpCreateLease, OpCreateLease, OpRenewLease, OpRevokeLease, OpForceRelease, OpForceRelease, OpKeepAlive, OpOpenSession, OpConfigure, OpStoreLockValue, OpStoreLockValue}
 	allTTLs   = []time.Duration{15 * time.Second, 15 * time.Second, time.Second, 5 * time.Second, time.Minute, MaxTTL, MaxTTL, MaxTTL}
 	allRounds = []string{"", "", "mon", "mon", "tue", "wed"}
 	changes   = []Settings{{MinTTL: MinTTL}, {MinTTL: 10 * time.Second}, {MinTTL: time.Hour}, {MaxLeases: 1}, {MaxLeases: 6},
-		{MaxWaiters: 1}, {MaxWaiters: 3, MinTTL: MinTTL}, {MaxTombstones: 1}, {MaxTombstones: 9, MaxLeases: 3}, {MaxIdle: 1}}
+		{MaxWaiters: 1}, {MaxWaiters: 3, MinTTL: MinTTL}, {MaxTombstones: 1}, {MaxTombstones: 9, MaxLeases: 3}, {MaxIdleResources: 1}}
 )
 
 func pick[T any](g *modelRunner, label string, list []T) T {
@@ -323,7 +323,7 @@ func (g *modelRunner) command() Command {
 		return pick(g, "which", g.made)
 	}
 	if len(g.twin.sessions) == 0 {
-		return Command{Op: OpOpenSession, Node: "n3"}
+		return Command{Op: OpOpenSession, NodeName: "n3"}
 	}
 	c := g.newCommand()
 	if len(g.made) > 0 && g.oneIn("repeat", 6) {
@@ -340,7 +340,7 @@ func (g *modelRunner) command() Command {
 	}
 	if slices.Contains([]Op{OpEndWait, OpDisconnect, OpDetach}, c.Op) && len(g.made) > 0 && g.oneIn("cancel", 3) {
 		victim := pick(g, "victim", g.made)
-		c.Session, c.CancelSeq, c.Attempt = victim.Session, victim.Seq, victim.Attempt
+		c.Session, c.CancelSeq, c.AcquireAttemptID = victim.Session, victim.Seq, victim.AcquireAttemptID
 	}
 	g.made = append(g.made, c)
 	if g.oneIn("late", 10) { // delay it and let another command overtake
@@ -352,19 +352,19 @@ func (g *modelRunner) command() Command {
 }
 
 func (g *modelRunner) renewal() Renewal {
-	r := Renewal{Lease: pick(g, "renewed", g.style.leases), Hold: rapid.Bool().Draw(g.t, "hold")}
+	r := Renewal{Lease: pick(g, "renewed", g.style.leases), IsHold: rapid.Bool().Draw(g.t, "hold")}
 	k := pick(g, "renewed name", g.style.names)
-	r.Space, r.Name = k.space, k.name
-	r.Attempt = pick(g, "attempt", attempts)
+	r.Kind, r.Name = k.kind, k.name
+	r.AcquireAttemptID = pick(g, "attempt", attempts)
 	if l := g.twin.lease(r.Lease); l != nil && len(g.twin.claimsOf(l)) > 0 && !g.oneIn("another name", 4) {
 		p := pick(g, "renewed place", g.twin.claimsOf(l))
-		r.Space, r.Name = p.at.space, p.at.name
+		r.Kind, r.Name = p.at.kind, p.at.name
 		if p.multiLock && !g.oneIn("one of several names", 4) {
 			for _, q := range g.twin.siblings(p)[1:] {
 				r.ExtraNames = append(r.ExtraNames, q.at.name)
 			}
 		}
-		r.Attempt = pick(g, "its attempt", append(slices.Clone(g.twin.siblings(p)[0].attempts), 0))
+		r.AcquireAttemptID = pick(g, "its attempt", append(slices.Clone(g.twin.siblings(p)[0].attempts), 0))
 	}
 	return r
 }
@@ -374,12 +374,12 @@ func (g *modelRunner) newCommand() Command {
 	k, tries := pick(g, "name", g.style.names), attempts
 	switch c.Op {
 	case OpOpenSession:
-		return Command{Op: OpOpenSession, Node: "n3"}
+		return Command{Op: OpOpenSession, NodeName: "n3"}
 	case OpConfigure:
 		return Command{Op: OpConfigure, Settings: new(pick(g, "limits", changes))}
 	case OpCreateLease:
 		c.Owner, c.TTL = "o", pick(g, "ttl", g.style.ttls)
-		c.Fields = FieldMask(rapid.IntRange(0, 7).Draw(g.t, "given"))
+		c.SpecifiedFields = FieldMask(rapid.IntRange(0, 7).Draw(g.t, "given"))
 		if rapid.Bool().Draw(g.t, "explicit") {
 			c.Lease = pick(g, "explicit lease", allIDs[:2])
 		}
@@ -387,7 +387,7 @@ func (g *modelRunner) newCommand() Command {
 		return c
 	case OpRenewLease, OpRevokeLease:
 		if c.Op == OpRevokeLease && g.oneIn("force_released", 3) {
-			c.Force, c.Message = true, "why"
+			c.ForceRelease, c.Message = true, "why"
 		}
 		return c
 	case OpKeepAlive:
@@ -397,65 +397,65 @@ func (g *modelRunner) newCommand() Command {
 		}
 		return c
 	}
-	if len(g.twin.claims) > 0 && !g.oneIn("stranger", 4) && (c.Op != OpAcquire || g.oneIn("again", 3)) {
+	if len(g.twin.claims) > 0 && !g.oneIn("unrelated lease", 4) && (c.Op != OpAcquire || g.oneIn("again", 3)) {
 		p := pick(g, "place", g.twin.claims)
 		c.Lease, k = p.lease, p.at // use a lease that has a claim on the resource
 		tries = append(slices.Clone(p.attempts), 0)
 	}
-	if c.Op == OpStore {
+	if c.Op == OpStoreLockValue {
 		return g.store(k)
 	}
-	c.Space, c.Name = k.space, k.name
+	c.Kind, c.Name = k.kind, k.name
 	switch c.Op {
 	case OpAcquire:
 		c.Owner, c.TTL = "o", pick(g, "ttl", g.style.ttls)
-		c.Limit, c.Wait = 1, rapid.IntRange(0, 3).Draw(g.t, "wait") > 0
-		c.Hold = g.oneIn("hold", 4)
-		if c.Space == Locks || g.oneIn("several leaders", 30) {
-			c.Limit = uint32(rapid.IntRange(0, 3).Draw(g.t, "limit"))
+		c.HolderLimit, c.Wait = 1, rapid.IntRange(0, 3).Draw(g.t, "wait") > 0
+		c.IsHold = g.oneIn("hold", 4)
+		if c.Kind == KindLock || g.oneIn("several leaders", 30) {
+			c.HolderLimit = uint32(rapid.IntRange(0, 3).Draw(g.t, "limit"))
 		}
-		if c.Space == Elections {
-			c.Value = pick(g, "value", []string{"", "x", "y"})
+		if c.Kind == KindElection {
+			c.ClaimValue = pick(g, "value", []string{"", "x", "y"})
 		} else if g.oneIn("together", 3) {
 			names := pick(g, "names", g.style.groups)
-			c.Name, c.ExtraNames, c.Limit = names[0], names[1:], 1
+			c.Name, c.ExtraNames, c.HolderLimit = names[0], names[1:], 1
 		} else if round := pick(g, "round", g.style.rounds); round != "" {
-			c.Limit, c.Round = 1, &RoundRequest{Name: round, MaxRuns: uint32(rapid.IntRange(0, 3).Draw(g.t, "runs"))}
+			c.HolderLimit, c.Round = 1, &RoundRequest{Name: round, MaxAttempts: uint32(rapid.IntRange(0, 3).Draw(g.t, "runs"))}
 		}
-		c.Attempt = pick(g, "attempt", attempts)
-		if !c.Wait && c.Space == Locks && len(c.ExtraNames) == 0 && g.oneIn("writes", 2) {
-			c.Write = &Write{Data: pick(g, "data", []string{"", "1", "2"}), Ephemeral: g.oneIn("ends", 2)}
+		c.AcquireAttemptID = pick(g, "attempt", attempts)
+		if !c.Wait && c.Kind == KindLock && len(c.ExtraNames) == 0 && g.oneIn("writes", 2) {
+			c.NewLockValue = &LockValueWrite{Data: pick(g, "data", []string{"", "1", "2"}), Ephemeral: g.oneIn("ephemeral", 2)}
 		}
-		if c.Space == Locks && c.Round == nil && len(c.ExtraNames) == 0 && g.oneIn("consul", 3) {
-			c.Value, c.Reclaim = "tag", true
+		if c.Kind == KindLock && c.Round == nil && len(c.ExtraNames) == 0 && g.oneIn("consul", 3) {
+			c.ClaimValue, c.ReclaimRevoked = "tag", true
 		}
 		if g.oneIn("gives parameters", 3) {
-			c.Fields = FieldMask(rapid.IntRange(0, 127).Draw(g.t, "given"))
+			c.SpecifiedFields = FieldMask(rapid.IntRange(0, 127).Draw(g.t, "given"))
 		}
 		g.charge(&c)
 	case OpRelease, OpForceRelease:
-		if c.Op == OpForceRelease && g.oneIn("by anybody", 2) {
+		if c.Op == OpForceRelease && g.oneIn("without lease", 2) {
 			c.Lease = ""
 		}
-		c.Token, c.NotStarted = g.drawToken(k, c.Lease), c.Op == OpRelease && g.oneIn("not_started", 3)
-		if c.Op == OpRelease && !c.NotStarted && g.oneIn("exit", 2) {
+		c.Token, c.JobNotStarted = g.drawToken(k, c.Lease), c.Op == OpRelease && g.oneIn("not_started", 3)
+		if c.Op == OpRelease && !c.JobNotStarted && g.oneIn("exit", 2) {
 			c.ExitCode = new(uint8(rapid.IntRange(0, 1).Draw(g.t, "exit code")))
 		}
 		if c.Op == OpForceRelease {
-			c.Message, c.Immediate = "why", g.oneIn("immediate", 4)
-			c.DeleteValue = c.Space == Locks && g.oneIn("deletes value", 4)
+			c.Message, c.FreeImmediately = "why", g.oneIn("immediate", 4)
+			c.DeleteLockValue = c.Kind == KindLock && g.oneIn("deletes value", 4)
 		}
 	case OpEndWait, OpDisconnect, OpDetach:
-		c.Attempt = pick(g, "attempt", tries)
+		c.AcquireAttemptID = pick(g, "attempt", tries)
 		if c.Op == OpDisconnect {
-			c.GrantDelivered, c.SupersedesEarlier = rapid.Bool().Draw(g.t, "told"), rapid.Bool().Draw(g.t, "latest")
+			c.GrantDelivered, c.SupersedesEarlierAttempts = rapid.Bool().Draw(g.t, "grant delivered"), rapid.Bool().Draw(g.t, "latest")
 		}
-		if l := g.twin.lease(c.Lease); l != nil && c.Space == Locks && !l.explicit {
+		if l := g.twin.lease(c.Lease); l != nil && c.Kind == KindLock && !l.explicit {
 			c.Name = pick(g, "its name", g.twin.claimsOf(l)).at.name
 		}
 	case OpRenew:
-		if c.Space == Elections && rapid.Bool().Draw(g.t, "new value") {
-			c.Value, c.Fields = "z", FieldValue
+		if c.Kind == KindElection && rapid.Bool().Draw(g.t, "new value") {
+			c.ClaimValue, c.SpecifiedFields = "z", FieldClaimValue
 		}
 	}
 	return c
@@ -463,12 +463,12 @@ func (g *modelRunner) newCommand() Command {
 
 // store returns a command that writes or deletes a value, often with a precondition.
 func (g *modelRunner) store(k resourceKey) Command {
-	c := Command{Op: OpStore, Name: k.name, Token: g.drawToken(k, "")}
+	c := Command{Op: OpStoreLockValue, Name: k.name, Token: g.drawToken(k, "")}
 	if g.oneIn("version", 2) {
-		c.IfVersion = new(pick(g, "which version", []Version{0, g.twin.values[k.name].version, g.twin.deleted[k.name], Version(g.twin.token)}))
+		c.IfVersion = new(pick(g, "which version", []ValueVersion{0, g.twin.values[k.name].version, g.twin.deleted[k.name], ValueVersion(g.twin.token)}))
 	}
 	if !g.oneIn("deletes", 4) {
-		c.Write = &Write{Data: pick(g, "data", []string{"", "1", "2"})}
+		c.NewLockValue = &LockValueWrite{Data: pick(g, "data", []string{"", "1", "2"})}
 	}
 	return c
 }
@@ -476,7 +476,7 @@ func (g *modelRunner) store(k resourceKey) Command {
 // charge assigns some commands to an API key with a quota. Different nodes may be configured with different quotas.
 func (g *modelRunner) charge(c *Command) {
 	if g.oneIn("quota", 3) {
-		c.KeyName, c.Quota = pick(g, "key", []string{"web", "jobs"}), uint32(rapid.IntRange(1, 3).Draw(g.t, "quota of it"))
+		c.APIKeyName, c.APIKeyQuota = pick(g, "key", []string{"web", "jobs"}), uint32(rapid.IntRange(1, 3).Draw(g.t, "quota of it"))
 	}
 }
 
@@ -508,7 +508,7 @@ func diffResults(got, want *Result) string {
 	case got.Session != want.Session:
 		return "session"
 	case want.Code == LeaseEnded || want.Code == NotHolder:
-		if got.Reason != want.Reason || got.EndedAgo != want.EndedAgo || got.Message != want.Message {
+		if got.EndReason != want.EndReason || got.EndedAgo != want.EndedAgo || got.Message != want.Message {
 			return "reason"
 		}
 		return ""
@@ -523,17 +523,17 @@ func diffResults(got, want *Result) string {
 			}
 		}
 		return ""
-	case got.Version != want.Version:
+	case got.ValueVersion != want.ValueVersion:
 		return "version"
 	case want.Code != OK:
 		return ""
 	case want.Token != 0 && got.Token != want.Token:
 		return "token"
-	case got.Created != want.Created || got.State != want.State || got.Position != want.Position:
+	case got.Created != want.Created || got.State != want.State || got.QueuePosition != want.QueuePosition:
 		return "created, standing or position"
 	case !slices.Equal(got.Renewals, want.Renewals):
 		return "kept"
-	case got.Remaining != want.Remaining || got.FreeIn != want.FreeIn:
+	case got.RemainingTTL != want.RemainingTTL || got.FreeIn != want.FreeIn:
 		return "remaining"
 	case !slices.Equal(got.Claims, want.Claims):
 		return "places"

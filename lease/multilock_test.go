@@ -15,7 +15,7 @@ func extraNames(names ...string) option { return func(c *Command) { c.ExtraNames
 
 // maxMultiLockNames has as many names as one request may contain.
 var maxMultiLockNames = func() (names []string) {
-	for i := range MaxMultiLock {
+	for i := range MaxLocksPerAcquire {
 		names = append(names, fmt.Sprintf("n%02d", i))
 	}
 	return names
@@ -23,10 +23,10 @@ var maxMultiLockNames = func() (names []string) {
 
 // countQueueComparisons counts the comparisons made in the queues from now on.
 func (r *fixture) countQueueComparisons() *int {
-	steps, before := new(int), r.s.queue
+	steps, before := new(int), r.s.waiters
 	less := func(a, b claimRef) bool { *steps++; return claimRefLess(a, b) }
-	r.s.queue = claimSet{btree.NewBTreeGOptions(less, btree.Options{NoLocks: true})}
-	before.Scan(func(p claimRef) bool { r.s.queue.Set(p); return true })
+	r.s.waiters = claimSet{btree.NewBTreeGOptions(less, btree.Options{NoLocks: true})}
+	before.Scan(func(p claimRef) bool { r.s.waiters.Set(p); return true })
 	*steps = 0
 	return steps
 }
@@ -37,7 +37,7 @@ func TestMultiLock_WaitTimeout_ReportsHeldLock(t *testing.T) {
 	r.wantHeld(r.do(acquire("b", "other")))
 	r.wantQueued(r.do(acquire("a", "x", extraNames("b", "c"), wait, attempt(1))), 1)
 	for _, c := range []Command{acquire("a", "x", extraNames("b", "c")), endWait("a", "x", 1)} {
-		if got := r.do(c); got.NameIndex != 1 || len(got.Holders) != 1 {
+		if got := r.do(c); got.UnavailableNameIndex != 1 || len(got.Holders) != 1 {
 			t.Errorf("%+v", got)
 		}
 	}
@@ -63,7 +63,7 @@ func TestMultiLock_OneLockHeld_GrantsNone(t *testing.T) {
 	}
 	grant := r.wantHeld(r.do(acquire("a", "x", extraNames("b", "c"), wait)))
 	for _, p := range r.do(onLease(OpRenewLease, "x")).Claims {
-		if p.Token != grant.Token || p.State != Holding {
+		if p.Token != grant.Token || p.State != ClaimHolding {
 			t.Errorf("%+v has another grant than %d", p, grant.Token)
 		}
 	}
@@ -95,7 +95,7 @@ func TestMultiLock_ForceRelease_RevokesAll(t *testing.T) {
 	r := newFixture(t)
 	token := r.wantHeld(r.do(acquire("a", "x", extraNames("b"), ttl(time.Minute)))).Token
 	r.want(r.do(forceRelease("b", token, withMessage("why"))), OK)
-	if got := r.want(r.do(renew("a", "x")), LeaseEnded); got.Reason != ForceReleased {
+	if got := r.want(r.do(renew("a", "x")), LeaseEnded); got.EndReason != ReasonForceReleased {
 		t.Errorf("%+v", got)
 	}
 	r.wantHolders("a", "x") // until its deadline, or its own release
@@ -116,18 +116,18 @@ func TestMultiLock_InvalidRequest_IsRejected(t *testing.T) {
 		{acquire("a", "y", extraNames("a")), InvalidName},
 		{acquire("b", "y", extraNames("a")), InvalidName},
 		{acquire("c", "y", extraNames("not/a/name")), InvalidName},
-		{acquire("c", "y", extraNames(slices.Repeat([]string{"d"}, MaxMultiLock)...)), InvalidName},
+		{acquire("c", "y", extraNames(slices.Repeat([]string{"d"}, MaxLocksPerAcquire)...)), InvalidName},
 		{acquire("c", "y", extraNames("d"), round("mon")), InvalidRound},
 		{acquire("c", "y", extraNames("d"), shared), InvalidLimit},
 		{campaign("c", "y", extraNames("d")), InvalidRequest},
 		{acquire("c", "s", extraNames("d")), LeaseMismatch},
 		{acquire("a", "x"), LeaseMismatch},
 		{acquire("a", "x", extraNames("c")), LeaseMismatch},
-		{acquire("c", "y", extraNames("d", "e"), func(c *Command) { c.KeyName, c.Quota = "web", 2 }), QuotaExceeded},
+		{acquire("c", "y", extraNames("d", "e"), func(c *Command) { c.APIKeyName, c.APIKeyQuota = "web", 2 }), QuotaExceeded},
 	} {
 		r.want(r.do(c.command), c.code)
 	}
-	r.wantHeld(r.do(acquire("c", "y", extraNames("d", "e"), func(c *Command) { c.KeyName, c.Quota = "web", 3 })))
+	r.wantHeld(r.do(acquire("c", "y", extraNames("d", "e"), func(c *Command) { c.APIKeyName, c.APIKeyQuota = "web", 3 })))
 }
 
 // A client uses one lease for a and b, and then for a alone. Neither the timeout of its first wait nor the sidecar of
@@ -139,11 +139,11 @@ func TestMultiLock_LeaseHoldsOnlyOne_ReportsNoGrant(t *testing.T) {
 	r.wantQueued(r.do(acquire("a", "x", extraNames("b"), wait, attempt(2))), 1)
 	r.want(r.do(endWait("a", "x", 2)), WaitTimeout)
 	r.wantHeld(r.do(acquire("a", "x", attempt(3))))
-	if got := r.want(r.do(endWait("a", "x", 1)), OK); got.State != Waiting || got.Token != 0 {
+	if got := r.want(r.do(endWait("a", "x", 1)), OK); got.State != ClaimWaiting || got.Token != 0 {
 		t.Errorf("the end of the first wait: %+v", got)
 	}
 	c := Command{Op: OpKeepAlive, Renewals: []Renewal{renewal("a", "x", attempt(1), hold), renewal("a", "x", attempt(3), hold)}}
-	if got := r.do(c).Renewals; got[0].Code != LeaseMismatch || got[1].State != Holding {
+	if got := r.do(c).Renewals; got[0].Code != LeaseMismatch || got[1].State != ClaimHolding {
 		t.Errorf("%+v", got)
 	}
 }
@@ -173,7 +173,7 @@ func TestMultiLock_Failover_MovesAllClaimsToNewNode(t *testing.T) {
 	r := newFixture(t)
 	r.wantHeld(r.do(acquire("a", "x", extraNames("b", "c"), attempt(1))))
 	r.wantHeld(r.do(acquire("a", "x", extraNames("b", "c"), attempt(2), from(r.openSession("n2")))))
-	if before, after := r.s.countClaimsVia("n1"), r.s.countClaimsVia("n2"); before != 0 || after != 3 {
+	if before, after := r.s.countClaimsViaNode("n1"), r.s.countClaimsViaNode("n2"); before != 0 || after != 3 {
 		t.Errorf("%d places through the first sidecar, %d through the second", before, after)
 	}
 }
@@ -233,7 +233,7 @@ func TestMultiLock_ContendedLocks_IsNotStarved(t *testing.T) {
 	r.want(r.do(acquire("a", "x", extraNames("b"), wait, ttl(time.Hour))), OK)
 	before := made
 	for turn := 0; ; turn++ {
-		if p, _ := r.s.ClaimStateOf(Locks, "a", id("x")); p == Holding {
+		if p, _ := r.s.ClaimStateOf(KindLock, "a", id("x")); p == ClaimHolding {
 			break
 		}
 		if turn > before {
@@ -241,7 +241,7 @@ func TestMultiLock_ContendedLocks_IsNotStarved(t *testing.T) {
 		}
 		for _, name := range names {
 			enter(name)
-			if first := queues[name][0]; r.s.resource(resourceKey{Locks, name}).holders > 0 {
+			if first := queues[name][0]; r.s.resource(resourceKey{KindLock, name}).holderCount > 0 {
 				r.want(r.do(release(name, first)), OK)
 				queues[name] = queues[name][1:]
 			}
@@ -367,9 +367,9 @@ func TestResume_OtherNames_IsRejected(t *testing.T) {
 		{"x", "a", LeaseMismatch, 0}, {"x", "b", LeaseMismatch, 0}, {"x", "a c", LeaseMismatch, 0}, {"y", "c d", LeaseMismatch, 0},
 	} {
 		names := strings.Fields(c.names)
-		k := Renewal{Space: Locks, Name: names[0], ExtraNames: names[1:], Lease: id(c.lease), Attempt: 2, Hold: true}
+		k := Renewal{Kind: KindLock, Name: names[0], ExtraNames: names[1:], Lease: id(c.lease), AcquireAttemptID: 2, IsHold: true}
 		got := r.do(Command{Op: OpResume, Renewals: []Renewal{k}}).Renewals[0]
-		if got.Code != c.want || got.Limit != c.limit || (got.Owner == c.lease) != (c.want == OK) {
+		if got.Code != c.want || got.HolderLimit != c.limit || (got.Owner == c.lease) != (c.want == OK) {
 			t.Errorf("lease %s resumes %v: %+v", c.lease, names, got)
 		}
 	}

@@ -15,7 +15,7 @@ import (
 // receive. Unlike the reference model of [TestStateMachine_RandomHistory_MatchesReferenceModel], it knows nothing
 // about how the state machine works, so the two cannot share a misconception.
 func TestMutualExclusion_RandomHistory_HoldsForCallers(t *testing.T) {
-	for range testenv.Cases(500, 3000) {
+	for range testenv.NumCases(500, 3000) {
 		seed := rand.Uint64()
 		if b := newExclusionChecker(t, seed); !b.run() {
 			for _, line := range b.log {
@@ -44,7 +44,7 @@ type grantKey struct {
 
 type observedGrant struct {
 	token Token
-	until Time
+	until ClusterTime
 	limit uint32
 }
 
@@ -70,7 +70,7 @@ func (b *exclusionChecker) run() bool {
 		}
 		got := b.do(c)
 		b.log = append(b.log, fmt.Sprintf("%v %s -> %q standing %d token %d left %v", time.Duration(b.now), formatCommand(&c), got.Code,
-			got.State, got.Token, got.Remaining))
+			got.State, got.Token, got.RemainingTTL))
 		b.observe(&c, &got)
 		for _, name := range []string{"a", "b", "c"} {
 			if n, allowed := b.countHolders(name); n > allowed {
@@ -84,7 +84,7 @@ func (b *exclusionChecker) run() bool {
 	}
 	b.tick(25 * time.Hour)
 	b.tick(25 * time.Hour)
-	return b.s.claims.Len()+b.s.deadlines.Len()+b.s.queue.Len() == 0
+	return b.s.claims.Len()+b.s.deadlines.Len()+b.s.waiters.Len() == 0
 }
 
 // nextCommand returns a random command, or the zero value to skip a step.
@@ -98,12 +98,12 @@ func (b *exclusionChecker) nextCommand() Command {
 		c := acquire(names[0], lease, extraNames(names[1:]...), attempt(try))
 		c.TTL, c.Wait = oneOf(b, b.ttls...), b.random.IntN(4) > 0
 		if len(names) == 1 {
-			c.Limit = oneOf[uint32](b, 1, 1, 1, 0, 2)
+			c.HolderLimit = oneOf[uint32](b, 1, 1, 1, 0, 2)
 		}
 		return c
 	case 4, 5: // the caller retries
 		c := b.lastAcquire[id(lease)]
-		c.Attempt = try
+		c.AcquireAttemptID = try
 		return c
 	case 6, 7:
 		c := release(names[len(names)-1], lease)
@@ -112,7 +112,7 @@ func (b *exclusionChecker) nextCommand() Command {
 				c.Token = p.token
 			}
 		}
-		c.NotStarted = !b.assumesHeld(c.Lease) && b.random.IntN(3) == 0
+		c.JobNotStarted = !b.assumesHeld(c.Lease) && b.random.IntN(3) == 0
 		return c
 	case 8, 9:
 		last, asked := b.lastAcquire[id(lease)]
@@ -126,7 +126,7 @@ func (b *exclusionChecker) nextCommand() Command {
 			return detach(last.Name, lease, try)
 		}
 		c := disconnect(last.Name, lease, try)
-		c.GrantDelivered, c.SupersedesEarlier = b.assumesHeld(c.Lease), oneOf(b, false, true)
+		c.GrantDelivered, c.SupersedesEarlierAttempts = b.assumesHeld(c.Lease), oneOf(b, false, true)
 		return c
 	case 10, 11, 12:
 		holders := slices.Collect(b.holders(names[0]))
@@ -134,23 +134,23 @@ func (b *exclusionChecker) nextCommand() Command {
 			return Command{}
 		}
 		p, _ := b.s.claims.Get(oneOf(b, holders...))
-		return forceRelease(names[0], p.token, withMessage("why"), func(c *Command) { c.Immediate = oneOf(b, false, false, true) })
+		return forceRelease(names[0], p.token, withMessage("why"), func(c *Command) { c.FreeImmediately = oneOf(b, false, false, true) })
 	case 13:
 		return onLease(OpRenewLease, lease)
 	case 14:
 		c := onLease(OpRevokeLease, lease)
-		c.Force = oneOf(b, false, true)
+		c.ForceRelease = oneOf(b, false, true)
 		return c
 	}
 	if lease == "explicit" {
 		return create(lease, ttl(MaxTTL))
 	}
 	last, asked := b.lastAcquire[id(lease)]
-	if !asked || last.Attempt == 0 {
+	if !asked || last.AcquireAttemptID == 0 {
 		return Command{}
 	}
-	renewed := renewal(last.Name, lease, attempt(last.Attempt))
-	renewed.Hold = oneOf(b, false, true)
+	renewed := renewal(last.Name, lease, attempt(last.AcquireAttemptID))
+	renewed.IsHold = oneOf(b, false, true)
 	return Command{Op: OpKeepAlive, Renewals: []Renewal{renewed}}
 }
 
@@ -159,41 +159,41 @@ func (b *exclusionChecker) observe(c *Command, got *Result) {
 	if c.Op == OpAcquire && got.Code != LeaseMismatch { // a caller withdraws only what it requested
 		b.lastAcquire[c.Lease] = *c
 	}
-	holds := got.Code == OK && got.State == Holding
+	holds := got.Code == OK && got.State == ClaimHolding
 	switch {
 	case got.Code == OK && c.Op == OpRelease:
 		b.dropGrants(func(k grantKey, t observedGrant) bool {
 			return k.lease == c.Lease && (k.name == c.Name || got.Token == 0 || t.token == got.Token)
 		})
-	case c.Op == OpForceRelease && c.Immediate: // unsafe: the holder may not know yet
+	case c.Op == OpForceRelease && c.FreeImmediately: // unsafe: the holder may not know yet
 		b.dropGrants(func(_ grantKey, t observedGrant) bool { return t.token == c.Token })
-	case c.Op == OpRevokeLease && !c.Force, c.Op == OpDisconnect && c.GrantDelivered:
+	case c.Op == OpRevokeLease && !c.ForceRelease, c.Op == OpDisconnect && c.GrantDelivered:
 		b.dropGrants(func(k grantKey, _ observedGrant) bool { return k.lease == c.Lease })
 	case holds && (c.Op == OpAcquire || c.Op == OpEndWait):
 		asked := b.lastAcquire[c.Lease]
 		for _, name := range asked.Names() {
-			b.held[grantKey{c.Lease, name}] = observedGrant{got.Token, b.s.clock.Add(got.Remaining), got.Limit}
+			b.held[grantKey{c.Lease, name}] = observedGrant{got.Token, b.s.clock.Add(got.RemainingTTL), got.HolderLimit}
 		}
 	case got.Code == OK && c.Op == OpRenewLease:
 		for _, p := range got.Claims {
-			if k := (grantKey{c.Lease, p.Name}); p.State == Holding && b.held[k].token > 0 {
-				b.held[k] = observedGrant{p.Token, b.s.clock.Add(got.Remaining), b.held[k].limit}
+			if k := (grantKey{c.Lease, p.Name}); p.State == ClaimHolding && b.held[k].token > 0 {
+				b.held[k] = observedGrant{p.Token, b.s.clock.Add(got.RemainingTTL), b.held[k].limit}
 			}
 		}
-	case c.Op == OpKeepAlive && c.Renewals[0].Hold && got.Renewals[0].State == Holding: // the sidecar notifies its client
+	case c.Op == OpKeepAlive && c.Renewals[0].IsHold && got.Renewals[0].State == ClaimHolding: // the sidecar notifies its client
 		kept := got.Renewals[0]
 		last := b.lastAcquire[c.Renewals[0].Lease]
 		for _, name := range last.Names() {
-			b.held[grantKey{last.Lease, name}] = observedGrant{kept.Token, b.s.clock.Add(kept.Remaining), b.limitOf(name, kept.Token)}
+			b.held[grantKey{last.Lease, name}] = observedGrant{kept.Token, b.s.clock.Add(kept.RemainingTTL), b.limitOf(name, kept.Token)}
 		}
 	}
 }
 
 // limitOf returns the limit of the holder with a token.
 func (b *exclusionChecker) limitOf(name string, token Token) uint32 {
-	for _, h := range b.s.Query(Query{Kind: QueryResource, Space: Locks, Name: name}).Info.Holders {
+	for _, h := range b.s.Query(Query{Type: QueryResource, Kind: KindLock, Name: name}).Resource.Holders {
 		if h.Token == token {
-			return h.Limit
+			return h.HolderLimit
 		}
 	}
 	return 1
@@ -217,7 +217,7 @@ func (b *exclusionChecker) countHolders(name string) (n, allowed int) {
 	allowed = MaxHolders
 	for k, t := range b.held {
 		if k.name == name && t.until > b.s.clock {
-			n, allowed = n+1, min(allowed, effectiveLimit(t.limit))
+			n, allowed = n+1, min(allowed, effectiveHolderLimit(t.limit))
 		}
 	}
 	return n, allowed

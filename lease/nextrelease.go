@@ -6,39 +6,39 @@ package lease
 // level, an operation, and a field in every type that is stored or sent.
 
 // OpNext is the operation that the simulated release adds. It renews a lease.
-var OpNext = Op(len(operations))
+var OpNext = Op(len(opHandlers))
 
 func init() {
-	levels = append(levels, "v99.0.0")
-	operations = append(operations, operation{(*Command).checkLease, (*applier).renewLease})
+	firstReleaseByLevel = append(firstReleaseByLevel, "v99.0.0")
+	opHandlers = append(opHandlers, opHandler{(*Command).validateLeaseOp, (*commandExecutor).renewLease})
 }
 
-// raised is true while this process's cluster is at the simulated release's feature level. A reader may observe a
-// change late, which only a test could notice.
-var raised bool
+// atNextReleaseLevel is true while this process's cluster is at the simulated release's feature level. It is not
+// synchronized, so another goroutine may see a change late. That is acceptable in a build that exists only for a test.
+var atNextReleaseLevel bool
 
-// Level returns the cluster's feature level and updates raised. Every replica calls it after each entry and each
-// snapshot.
-func (s *reader) Level() Level {
-	raised = s.level == NewestLevel()
-	return s.level
+// FeatureLevel returns the cluster's feature level. As a side effect it updates atNextReleaseLevel, which stays current
+// because every replica calls this method after each entry and each snapshot.
+func (s *stateReader) FeatureLevel() FeatureLevel {
+	atNextReleaseLevel = s.featureLevel == NewestLevel()
+	return s.featureLevel
 }
 
 func (c *codec) extensionFields(fields ...bool) (has uint64) {
-	for i, set := range append(fields, raised) {
+	for i, set := range append(fields, atNextReleaseLevel) {
 		if set && !c.decoding {
 			has |= 1 << i
 		}
 	}
-	uvarint(c, &has)
-	known := uint64(1)<<len(fields) - 1
-	switch has &^ known {
+	codecUvarint(c, &has)
+	knownBits := uint64(1)<<len(fields) - 1
+	switch has &^ knownBits {
 	case 0:
-	case known + 1:
+	case knownBits + 1:
 		field := "next"
-		str(c, &field)
+		codecString(c, &field)
 	default:
-		c.fail(ErrNewer)
+		c.fail(ErrNewerVersion)
 	}
-	return has & known
+	return has & knownBits
 }

@@ -9,30 +9,30 @@ import (
 
 func TestQueryResource_ReturnsHoldersAndQueue(t *testing.T) {
 	r := newFixture(t)
-	free := r.s.Query(Query{Kind: QueryResource, Space: Locks, Name: "db"})
-	if free.Code != OK || len(free.Info.Holders) != 0 || free.Info.Index != 0 {
-		t.Fatalf("%+v", free.Info) // an unused resource is free, not unknown
+	free := r.s.Query(Query{Type: QueryResource, Kind: KindLock, Name: "db"})
+	if free.Code != OK || len(free.Resource.Holders) != 0 || free.Resource.Index != 0 {
+		t.Fatalf("%+v", free.Resource) // an unused resource is free, not unknown
 	}
-	grant := r.do(acquire("db", "a", limit(2), metadata(Pair{"k", "v"})))
+	grant := r.do(acquire("db", "a", limit(2), metadata(MetadataPair{"k", "v"})))
 	r.do(acquire("db", "b", shared))
 	r.advance(2 * time.Second)
 	r.do(acquire("db", "c", wait))
 	r.advance(time.Second)
 	r.do(renew("db", "a"))
-	got := r.s.Query(Query{Kind: QueryResource, Space: Locks, Name: "db", Token: grant.Token})
-	in := got.Info
-	if got.Code != OK || len(in.Holders) != 1 || in.Limit != 2 || in.HolderCount != 2 || in.QueueLength != 1 || in.Index != 5 {
+	got := r.s.Query(Query{Type: QueryResource, Kind: KindLock, Name: "db", Token: grant.Token})
+	in := got.Resource
+	if got.Code != OK || len(in.Holders) != 1 || in.HolderLimit != 2 || in.HolderCount != 2 || in.QueueLength != 1 || in.Index != 5 {
 		t.Fatalf("%+v", in)
 	}
 	h := in.Holders[0]
-	if h.Owner != "a" || h.Held != 3*time.Second || h.ExpiresIn != 15*time.Second || h.LastRenewed != 0 ||
-		h.Via != "n1" || h.Metadata[0].Value != "v" || h.GrantedWall == 0 {
+	if h.Owner != "a" || h.HeldFor != 3*time.Second || h.ExpiresIn != 15*time.Second || h.LastRenewedAgo != 0 ||
+		h.ViaNode != "n1" || h.Metadata[0].Value != "v" || h.GrantedAtMicros == 0 {
 		t.Fatalf("%+v", h)
 	}
-	if w := in.Queue[0]; w.Owner != "c" || w.Waiting != time.Second || w.Limit != 1 || w.Via != "n1" {
+	if w := in.Queue[0]; w.Owner != "c" || w.WaitedFor != time.Second || w.HolderLimit != 1 || w.ViaNode != "n1" {
 		t.Fatalf("%+v", w)
 	}
-	if r.s.Query(Query{Kind: QueryResource, Space: Locks, Name: "db", Token: grant.Token + 9}).Code != StaleToken {
+	if r.s.Query(Query{Type: QueryResource, Kind: KindLock, Name: "db", Token: grant.Token + 9}).Code != StaleToken {
 		t.Fatal("a token that was never granted is not reported as stale")
 	}
 }
@@ -56,13 +56,13 @@ func TestQueryList_IsSortedAndPaginated(t *testing.T) {
 		{"web:", "z", 10, "", ""},
 		{"nothing", "", 10, "", ""},
 	} {
-		got := r.s.Query(Query{Kind: QueryList, Space: Locks, Prefix: c.prefix, After: c.after, Limit: c.limit})
+		got := r.s.Query(Query{Type: QueryList, Kind: KindLock, Prefix: c.prefix, StartAfter: c.after, PageSize: c.limit})
 		var names []string
-		for _, in := range got.Infos {
+		for _, in := range got.Resources {
 			names = append(names, in.Name)
 		}
-		if strings.Join(names, " ") != c.want || got.Next != c.next {
-			t.Errorf("%+v: %v, next %q", c, names, got.Next)
+		if strings.Join(names, " ") != c.want || got.NextPageCursor != c.next {
+			t.Errorf("%+v: %v, next %q", c, names, got.NextPageCursor)
 		}
 	}
 }
@@ -77,11 +77,11 @@ func TestQueryList_InUseWithManyIdle_PagesAreFull(t *testing.T) {
 		r.do(release(n, "l-"+n))
 	}
 	list := func(after string, inUse bool) (names, next string) {
-		got := r.s.Query(Query{Kind: QueryList, Space: Locks, After: after, Limit: 2, InUse: inUse})
-		for _, in := range got.Infos {
+		got := r.s.Query(Query{Type: QueryList, Kind: KindLock, StartAfter: after, PageSize: 2, OnlyInUse: inUse})
+		for _, in := range got.Resources {
 			names += in.Name
 		}
-		return names, got.Next
+		return names, got.NextPageCursor
 	}
 	for _, c := range []struct {
 		after       string
@@ -96,8 +96,8 @@ func TestQueryList_InUseWithManyIdle_PagesAreFull(t *testing.T) {
 
 func TestQuery_Invalid_IsRejected(t *testing.T) {
 	s := New()
-	for _, q := range []Query{{}, {Kind: QueryResource}, {Kind: QueryResource, Space: Locks}, {Kind: QueryList, Space: Locks},
-		{Kind: QueryList, Limit: 5}, {Kind: QueryList, Space: Locks, Limit: MaxListLimit + 1}, {Kind: QueryLease}, {Kind: 77}} {
+	for _, q := range []Query{{}, {Type: QueryResource}, {Type: QueryResource, Kind: KindLock}, {Type: QueryList, Kind: KindLock},
+		{Type: QueryList, PageSize: 5}, {Type: QueryList, Kind: KindLock, PageSize: MaxListLimit + 1}, {Type: QueryLease}, {Type: 77}} {
 		if s.Query(q).Code == OK {
 			t.Errorf("query %+v succeeded, want an error", q)
 		}
@@ -107,11 +107,11 @@ func TestQuery_Invalid_IsRejected(t *testing.T) {
 func TestQueryAt_NoRecentEntry_UsesGivenTime(t *testing.T) {
 	r := newFixture(t)
 	ttl := r.do(campaign("boss", "a")).TTL
-	q := Query{Kind: QueryResource, Space: Elections, Name: "boss"}
+	q := Query{Type: QueryResource, Kind: KindElection, Name: "boss"}
 	for pause, want := range map[time.Duration]time.Duration{
 		-time.Second: ttl, 0: ttl, time.Second: ttl - time.Second, 2 * ttl: 0,
 	} {
-		if got := r.s.QueryAt(q, r.now.Add(pause)).Info.Holders[0].ExpiresIn; got != want {
+		if got := r.s.QueryAt(q, r.now.Add(pause)).Resource.Holders[0].ExpiresIn; got != want {
 			t.Errorf("%s after the last entry the lease expires in %s, want %s", pause, got, want)
 		}
 	}
@@ -125,8 +125,8 @@ func TestClaimStateOf_ReportsEachState(t *testing.T) {
 		name, lease string
 		want        ClaimState
 		alive       bool
-	}{{"db", "a", Holding, true}, {"db", "b", Waiting, true}, {"web", "b", Absent, true}, {"db", "c", Absent, false}} {
-		if got, alive := r.s.ClaimStateOf(Locks, c.name, id(c.lease)); got != c.want || alive != c.alive {
+	}{{"db", "a", ClaimHolding, true}, {"db", "b", ClaimWaiting, true}, {"web", "b", ClaimAbsent, true}, {"db", "c", ClaimAbsent, false}} {
+		if got, alive := r.s.ClaimStateOf(KindLock, c.name, id(c.lease)); got != c.want || alive != c.alive {
 			t.Errorf("%s at %s: %v, alive %v", c.lease, c.name, got, alive)
 		}
 	}
@@ -134,10 +134,10 @@ func TestClaimStateOf_ReportsEachState(t *testing.T) {
 
 func TestQueryLease_ReturnsClaims(t *testing.T) {
 	r := newFixture(t)
-	r.do(create("s", metadata(Pair{"pod", "x"})))
+	r.do(create("s", metadata(MetadataPair{"pod", "x"})))
 	r.do(acquire("db", "s"))
-	got := r.s.Query(Query{Kind: QueryLease, Lease: id("s")})
-	if got.Code != OK || !got.Lease.Explicit || got.Lease.Metadata[0].Value != "x" || len(got.Lease.Claims) != 1 ||
+	got := r.s.Query(Query{Type: QueryLease, Lease: id("s")})
+	if got.Code != OK || !got.Lease.ExplicitLease || got.Lease.Metadata[0].Value != "x" || len(got.Lease.Claims) != 1 ||
 		got.Lease.Claims[0].Token == 0 {
 		t.Fatalf("%+v", got.Lease)
 	}
@@ -145,16 +145,16 @@ func TestQueryLease_ReturnsClaims(t *testing.T) {
 
 func TestQueryResource_LargeMetadata_BoundsResultSize(t *testing.T) {
 	r := newFixture(t)
-	big := Pair{"k", strings.Repeat("v", MaxMetadataBytes-1)}
+	big := MetadataPair{"k", strings.Repeat("v", MaxMetadataBytes-1)}
 	const candidates = 1000
 	for i := range candidates {
 		c := acquire("boss", fmt.Sprintf("c%d", i), wait, metadata(big))
-		c.Space = Elections
+		c.Kind = KindElection
 		r.do(c)
 	}
-	in := r.s.Query(Query{Kind: QueryResource, Space: Elections, Name: "boss"}).Info
+	in := r.s.Query(Query{Type: QueryResource, Kind: KindElection, Name: "boss"}).Resource
 	size := in.Size()
-	if in.QueueLength != candidates-1 || len(in.Queue) == 0 || size > 2*(MaxReturnedBytes+2*MaxMetadataBytes) {
+	if in.QueueLength != candidates-1 || len(in.Queue) == 0 || size > 2*(MaxReturnedClaimBytes+2*MaxMetadataBytes) {
 		t.Errorf("%d of %d waiters are shown, with %d bytes", len(in.Queue), in.QueueLength, size)
 	}
 }
@@ -167,7 +167,7 @@ func TestQueryClaimsVia_CountsClaimsPerNode(t *testing.T) {
 	r.do(acquire("web", "c", from(other)))
 	want := func(node string, places int) {
 		t.Helper()
-		if got := r.s.Query(Query{Kind: QueryClaimsVia, Name: node}).ClaimCount; got != places {
+		if got := r.s.Query(Query{Type: QueryClaimsViaNode, Name: node}).ClaimCount; got != places {
 			t.Errorf("%s: %d places, want %d", node, got, places)
 		}
 	}

@@ -13,14 +13,14 @@ type claimSet struct{ *btree.BTreeG[claimRef] }
 
 type claimRef struct {
 	resourceKey
-	claim uint64
+	claimID uint64
 }
 
 func claimRefLess(a, b claimRef) bool {
 	if a.resourceKey != b.resourceKey {
 		return a.resourceKey.less(b.resourceKey)
 	}
-	return a.claim < b.claim
+	return a.claimID < b.claimID
 }
 
 func newClaimSet() claimSet {
@@ -30,7 +30,7 @@ func newClaimSet() claimSet {
 // forResource iterates over the claims of a resource in order of arrival.
 func (s claimSet) forResource(k resourceKey) iter.Seq[uint64] {
 	return func(yield func(uint64) bool) {
-		s.Ascend(claimRef{k, 0}, func(ref claimRef) bool { return ref.resourceKey == k && yield(ref.claim) })
+		s.Ascend(claimRef{k, 0}, func(ref claimRef) bool { return ref.resourceKey == k && yield(ref.claimID) })
 	}
 }
 
@@ -52,13 +52,14 @@ func (s claimSet) rank(ref claimRef) int {
 
 // nextWaiter returns the claim at the head of a resource's queue, or the zero value.
 func (t *tables) nextWaiter(k resourceKey) claim {
-	cl, _ := t.claims.Get(t.queue.first(k))
+	cl, _ := t.claims.Get(t.waiters.first(k))
 	return cl
 }
 
-// position returns a waiter's 1-based position in its queue. This takes a few microseconds and a sidecar renews up to
-// [MaxKeepAlive] waiters in one command, so a multi-lock request reports only the position of its first claim.
-func (t *tables) position(cl *claim) int {
+// queuePosition returns a waiter's 1-based position in its queue. Each call takes a few microseconds, which adds up
+// when one command renews [MaxRenewalsPerCommand] waiters. For a request that waits for several locks, callers
+// therefore compute only the position of the first claim.
+func (t *tables) queuePosition(cl *claim) int {
 	k := cl.key()
-	return t.queue.rank(claimRef{k, cl.id}) - t.queue.rank(claimRef{k, 0}) + 1
+	return t.waiters.rank(claimRef{k, cl.id}) - t.waiters.rank(claimRef{k, 0}) + 1
 }

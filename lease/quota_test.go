@@ -7,8 +7,8 @@ import (
 
 func TestQuota_LeaseOrClaimEnds_FreesQuota(t *testing.T) {
 	r := newFixture(t)
-	quota := func(c *Command) { c.KeyName, c.Quota = "web", 3 }
-	other := func(c *Command) { c.KeyName, c.Quota = "jobs", 1 }
+	quota := func(c *Command) { c.APIKeyName, c.APIKeyQuota = "web", 3 }
+	other := func(c *Command) { c.APIKeyName, c.APIKeyQuota = "jobs", 1 }
 	grant := r.wantHeld(r.do(acquire("a", "a", quota)))
 	r.wantQueued(r.do(acquire("a", "waiting", quota, wait)), 1)
 	r.want(r.do(create("explicit", quota)), OK)
@@ -26,7 +26,7 @@ func TestQuota_LeaseOrClaimEnds_FreesQuota(t *testing.T) {
 	r.want(r.do(onLease(OpRevokeLease, "explicit")), OK)
 	r.wantHeld(r.do(acquire("b", "b", quota)))
 	r.tick(time.Minute) // all leases expire
-	if len(r.s.claimsByKey) != 0 {
-		t.Errorf("%v is still counted", r.s.claimsByKey)
+	if len(r.s.claimsByAPIKey) != 0 {
+		t.Errorf("%v is still counted", r.s.claimsByAPIKey)
 	}
 }

@@ -9,7 +9,7 @@ import (
 // refModel is a second implementation of the state machine, written from the API documentation alone. It uses lists
 // and linear scans and ignores speed, memory and snapshots. If it and State disagree, one of them is wrong.
 type refModel struct {
-	clock      Time
+	clock      ClusterTime
 	token      Token
 	settings   Settings
 	leases     []*modelLease
@@ -18,16 +18,16 @@ type refModel struct {
 	sessions   []*modelSession
 	opened     SessionID
 	lastSweep  time.Duration // second of the last sweep for idle sessions
-	vacated    []resourceKey // resources that lost a claim since the last grantWaiters
+	vacated    []resourceKey // resources that lost a claim since the last grantToWaiters
 	rounds     map[string][]modelRound
 	values     map[string]modelValue
-	deleted    map[string]Version // latest deletion of each value
+	deleted    map[string]ValueVersion // latest deletion of each value
 }
 
 // modelValue is the value of a lock.
 type modelValue struct {
 	data       string
-	version    Version
+	version    ValueVersion
 	grantToken Token // the grant that an ephemeral value is tied to
 }
 
@@ -42,8 +42,8 @@ type modelLease struct {
 	explicit bool
 	owner    string
 	ttl      time.Duration
-	metadata []Pair
-	deadline Time
+	metadata []MetadataPair
+	deadline ClusterTime
 	gaveUp   []Token
 	account  string
 }
@@ -54,21 +54,21 @@ type modelClaim struct {
 	limit       uint32
 	round       string // empty if there is none
 	runs        int    // maximum that the request allows
-	metadata    []Pair
+	metadata    []MetadataPair
 	value       string
 	attempts    []uint64
 	detached    []uint64 // attempts whose sidecar has closed the connection
 	notified    []uint64 // attempts that were notified of the grant; 0 is a caller without one
 	token       Token
-	granted     Time
-	until       Time // when a revoked claim is freed
-	abandonedAt Time // when a waiting or unnotified request expires
+	granted     ClusterTime
+	until       ClusterTime // when a revoked claim is freed
+	abandonedAt ClusterTime // when a waiting or unnotified request expires
 	ended       EndReason
-	endedAt     Time
+	endedAt     ClusterTime
 	why         string
 	account     string
 	multiLock   bool // part of a multi-lock acquire
-	came        Time
+	came        ClusterTime
 }
 
 // modelTombstone records the end of a lease, or the release of one grant of an explicit lease.
@@ -77,13 +77,13 @@ type modelTombstone struct {
 	grant   bool
 	name    string // set for a grant
 	reason  EndReason
-	when    Time
+	when    ClusterTime
 	token   Token
 	keyName string // API key
 }
 
 // deadlines lists the times at which something happens without any command.
-func (w *refModel) deadlines() (all []Time) {
+func (w *refModel) deadlines() (all []ClusterTime) {
 	for _, l := range w.leases {
 		all = append(all, l.deadline)
 	}
@@ -101,17 +101,17 @@ func (w *refModel) deadlines() (all []Time) {
 type modelSession struct {
 	id      SessionID
 	low     uint64
-	used    Time
+	used    ClusterTime
 	answers map[uint64]Result
 }
 
 func newRefModel(settings Settings) *refModel {
 	return &refModel{token: firstToken, settings: settings, rounds: map[string][]modelRound{},
-		values: map[string]modelValue{}, deleted: map[string]Version{}}
+		values: map[string]modelValue{}, deleted: map[string]ValueVersion{}}
 }
 
 // advance moves the clock, expires leases and claims in deadline order, and then grants waiters.
-func (w *refModel) advance(now Time) {
+func (w *refModel) advance(now ClusterTime) {
 	w.clock = max(w.clock, now)
 	for {
 		var lease *modelLease
@@ -130,12 +130,12 @@ func (w *refModel) advance(now Time) {
 		if place != nil {
 			w.drop(place)
 		} else if lease != nil {
-			w.endLease(lease, Expired, "")
+			w.endLease(lease, ReasonExpired, "")
 		} else {
 			break
 		}
 	}
-	w.grantWaiters()
+	w.grantToWaiters()
 	w.evictTombstones()
 	if second := time.Duration(w.clock) / time.Second; second != w.lastSweep {
 		w.lastSweep = second
@@ -170,12 +170,12 @@ func (w *refModel) hasCapacity(k resourceKey, limit uint32) bool {
 	return limit == 0 || len(holders)+1 <= int(limit)
 }
 
-func (w *refModel) grantWaiters() {
+func (w *refModel) grantToWaiters() {
 	for i := 0; i < len(w.vacated); i++ {
 		k := w.vacated[i]
 		for queue := w.claimsAt(k, false); len(queue) > 0; queue = w.claimsAt(k, false) {
 			p := queue[0]
-			if over := w.roundEndReason(k, p.round, p.runs); over != NotEnded {
+			if over := w.roundRejectionReason(k, p.round, p.runs); over != NotEnded {
 				if l := w.lease(p.lease); l.explicit {
 					w.drop(p)
 				} else {
@@ -218,9 +218,9 @@ func (w *refModel) grant(all []*modelClaim) {
 	}
 }
 
-// markNotified records that a caller may have been notified of the grant, either through an attempt that is still
+// markGrantReported records that a caller may have been notified of the grant, either through an attempt that is still
 // attached or else permanently.
-func (p *modelClaim) markNotified(attempt uint64) {
+func (p *modelClaim) markGrantReported(attempt uint64) {
 	if p.token == 0 {
 		return
 	}
@@ -230,8 +230,8 @@ func (p *modelClaim) markNotified(attempt uint64) {
 	p.notified = append(p.notified, attempt)
 }
 
-// anyNotified reports whether any caller may act on the grant.
-func (p *modelClaim) anyNotified() bool {
+// grantReportedToAny reports whether any caller may act on the grant.
+func (p *modelClaim) grantReportedToAny() bool {
 	return slices.ContainsFunc(p.notified, func(a uint64) bool { return a == 0 || slices.Contains(p.attempts, a) })
 }
 
@@ -239,9 +239,9 @@ func (p *modelClaim) anyNotified() bool {
 // withdrawn.
 func (p *modelClaim) permanentlyNotified() bool { return slices.Contains(p.notified, 0) }
 
-// roundEndReason returns the reason why a round may no longer run. While the round is running, other requests wait
+// roundRejectionReason returns the reason why a round may no longer run. While the round is running, other requests wait
 // for it to finish.
-func (w *refModel) roundEndReason(k resourceKey, round string, runs int) EndReason {
+func (w *refModel) roundRejectionReason(k resourceKey, round string, runs int) EndReason {
 	if round == "" || slices.ContainsFunc(w.claimsAt(k, true), func(p *modelClaim) bool { return p.round == round }) {
 		return NotEnded
 	}
@@ -250,23 +250,23 @@ func (w *refModel) roundEndReason(k resourceKey, round string, runs int) EndReas
 		switch {
 		case r.name != round:
 			latest = false
-		case r.how == Done:
-			return RoundAlreadyDone
+		case r.how == RoundStateDone:
+			return ReasonRoundDone
 		case !latest:
-			return RoundAlreadyFailed
+			return ReasonRoundFailed
 		default:
 			ran++
 		}
 	}
 	if ran > 0 && ran >= runs {
-		return RoundAlreadyFailed
+		return ReasonRoundFailed
 	}
 	return NotEnded
 }
 
 // recordRun records the outcome of a holder's round, unless the job cannot have started.
 func (w *refModel) recordRun(p *modelClaim, how RoundState) {
-	if p.round != "" && p.token > 0 && (p.anyNotified() || how != Lost) {
+	if p.round != "" && p.token > 0 && (p.grantReportedToAny() || how != RoundStateLost) {
 		w.rounds[p.at.name] = append(w.rounds[p.at.name], modelRound{p.round, how})
 	}
 	p.round = ""
@@ -285,25 +285,25 @@ func (w *refModel) drop(p *modelClaim) {
 // deleteEphemeralValue deletes the value that is tied to the grant of p.
 func (w *refModel) deleteEphemeralValue(p *modelClaim) {
 	if v := w.values[p.at.name]; v.grantToken != 0 && v.grantToken == p.token {
-		w.deleteValue(p.at.name)
+		w.deleteLockValue(p.at.name)
 	}
 }
 
-// deleteValue returns the version of the deletion. A deletion gets a version only if some holder could write with a
+// deleteLockValue returns the version of the deletion. A deletion gets a version only if some holder could write with a
 // token.
-func (w *refModel) deleteValue(name string) Version {
+func (w *refModel) deleteLockValue(name string) ValueVersion {
 	delete(w.values, name)
 	if !slices.ContainsFunc(w.claims, func(p *modelClaim) bool { return p.at.name == name && p.token > 0 && p.ended == NotEnded }) {
 		return 0
 	}
 	w.token++
-	w.deleted[name] = Version(w.token)
-	return Version(w.token)
+	w.deleted[name] = ValueVersion(w.token)
+	return ValueVersion(w.token)
 }
 
-// vacate ends a claim. A holder's claim may remain as a revoked claim.
-func (w *refModel) vacate(p *modelClaim, reason EndReason, why string, until Time) {
-	w.recordRun(p, Lost)
+// vacate terminates a claim. A holder's claim may remain as a revoked claim.
+func (w *refModel) vacate(p *modelClaim, reason EndReason, why string, until ClusterTime) {
+	w.recordRun(p, RoundStateLost)
 	if p.token > 0 && until > w.clock {
 		p.until, p.abandonedAt, p.ended, p.endedAt, p.why = until, 0, reason, w.clock, why
 		w.deleteEphemeralValue(p)
@@ -318,8 +318,8 @@ func (w *refModel) endLease(l *modelLease, reason EndReason, why string) {
 		if !l.explicit {
 			e.token, e.keyName = p.token, p.account
 		}
-		until := Time(0)
-		if reason == ForceReleased && p.token > 0 {
+		until := ClusterTime(0)
+		if reason == ReasonForceReleased && p.token > 0 {
 			until = p.deadline(l)
 		}
 		w.vacate(p, reason, why, until)
@@ -342,8 +342,8 @@ func (w *refModel) claimsOf(l *modelLease) (list []*modelClaim) {
 	return list
 }
 
-// hasExactNames reports whether an implicit lease has claims on exactly these names.
-func (w *refModel) hasExactNames(l *modelLease, name string, more []string) bool {
+// claimsExactly reports whether an implicit lease has claims on exactly these names.
+func (w *refModel) claimsExactly(l *modelLease, name string, more []string) bool {
 	return l.explicit || slices.EqualFunc(append([]string{name}, more...), w.claimsOf(l),
 		func(name string, p *modelClaim) bool { return name == p.at.name })
 }
@@ -406,13 +406,13 @@ func (w *refModel) leaseEndedResult(id ID) Result {
 	case e == nil && last == nil:
 		return Result{Code: LeaseEnded}
 	case e == nil:
-		return Result{Code: LeaseEnded, Reason: last.ended, Message: last.why, EndedAgo: w.clock.Sub(last.endedAt)}
+		return Result{Code: LeaseEnded, EndReason: last.ended, Message: last.why, EndedAgo: w.clock.Sub(last.endedAt)}
 	}
-	out := Result{Code: LeaseEnded, Reason: e.reason, EndedAgo: w.clock.Sub(e.when)}
+	out := Result{Code: LeaseEnded, EndReason: e.reason, EndedAgo: w.clock.Sub(e.when)}
 	switch {
-	case e.reason == RoundAlreadyDone || e.reason == RoundAlreadyFailed:
+	case e.reason == ReasonRoundDone || e.reason == ReasonRoundFailed:
 		out.Code = Code(e.reason.String())
-	case e.reason == ForceReleased && last != nil && last.endedAt == e.when:
+	case e.reason == ReasonForceReleased && last != nil && last.endedAt == e.when:
 		out.Message = last.why
 	}
 	return out
@@ -435,7 +435,7 @@ func (w *refModel) lockHeldResult(k resourceKey) Result {
 
 // blockedResult reports the first lock of a request that has a holder, or else the last lock.
 func (w *refModel) blockedResult(c *Command) Result {
-	k := resourceKey{c.Space, c.Name}
+	k := resourceKey{c.Kind, c.Name}
 	for _, more := range c.ExtraNames {
 		if len(w.claimsAt(k, true)) == 0 {
 			k.name = more
@@ -445,36 +445,36 @@ func (w *refModel) blockedResult(c *Command) Result {
 }
 
 func (w *refModel) claimResult(l *modelLease, p *modelClaim) Result {
-	out := Result{Token: p.token, State: Holding, Remaining: l.deadline.Sub(w.clock)}
+	out := Result{Token: p.token, State: ClaimHolding, RemainingTTL: l.deadline.Sub(w.clock)}
 	if p.token == 0 {
-		out.State, out.Position = Waiting, slices.Index(w.claimsAt(p.at, false), p)+1
+		out.State, out.QueuePosition = ClaimWaiting, slices.Index(w.claimsAt(p.at, false), p)+1
 	}
 	return out
 }
 
 func (w *refModel) leaseResult(l *modelLease) Result {
-	out := Result{Remaining: l.deadline.Sub(w.clock)}
+	out := Result{RemainingTTL: l.deadline.Sub(w.clock)}
 	for _, p := range w.claimsOf(l) {
 		r := w.claimResult(l, p)
 		if p.abandonedAt > 0 && p.token > 0 { // granted, but no caller was notified
-			r.State, r.Token = Waiting, 0
+			r.State, r.Token = ClaimWaiting, 0
 		}
-		out.Claims = append(out.Claims, Claim{Space: p.at.space, Name: p.at.name, State: r.State, Token: r.Token})
+		out.Claims = append(out.Claims, Claim{Kind: p.at.kind, Name: p.at.name, State: r.State, Token: r.Token})
 	}
 	return out
 }
 
-// refreshClaim records that the request behind an explicit lease's claim is alive. Once a caller has been notified of
+// refreshClaimDeadline records that the request behind an explicit lease's claim is alive. Once a caller has been notified of
 // the grant, the claim no longer needs a request.
-func (w *refModel) refreshClaim(l *modelLease, p *modelClaim) {
+func (w *refModel) refreshClaimDeadline(l *modelLease, p *modelClaim) {
 	p.abandonedAt = 0
-	if l.explicit && p.at.space == Locks && !p.anyNotified() {
+	if l.explicit && p.at.kind == KindLock && !p.grantReportedToAny() {
 		p.abandonedAt = w.clock.Add(10 * time.Second)
 	}
 }
 
 // deadline returns when the claim expires unless it is renewed.
-func (p *modelClaim) deadline(l *modelLease) Time {
+func (p *modelClaim) deadline(l *modelLease) ClusterTime {
 	if p.abandonedAt > 0 {
 		return min(p.abandonedAt, l.deadline)
 	}
@@ -485,7 +485,7 @@ func (p *modelClaim) deadline(l *modelLease) Time {
 func (w *refModel) renew(l *modelLease) {
 	d := l.ttl
 	if !l.explicit {
-		if p := w.claimsOf(l)[0]; p.at.space == Locks && p.token == 0 {
+		if p := w.claimsOf(l)[0]; p.at.kind == KindLock && p.token == 0 {
 			d = min(d, 10*time.Second)
 			if p.multiLock {
 				d = min(d, p.came.Add(70*time.Second).Sub(w.clock))
@@ -519,12 +519,12 @@ func (w *refModel) do(c Command) Result {
 	}
 	out := w.run(&c)
 	s.answers[c.Seq] = out
-	w.grantWaiters()
+	w.grantToWaiters()
 	return out
 }
 
 func (w *refModel) run(c *Command) Result {
-	k := resourceKey{c.Space, c.Name}
+	k := resourceKey{c.Kind, c.Name}
 	switch c.Op {
 	case OpConfigure:
 		return w.configure(c.Settings)
@@ -532,16 +532,16 @@ func (w *refModel) run(c *Command) Result {
 		return w.create(c)
 	case OpAcquire:
 		out := w.acquire(c, k)
-		if out.Code == OK && c.Write != nil {
+		if out.Code == OK && c.NewLockValue != nil {
 			ends := Token(0)
-			if c.Write.Ephemeral {
+			if c.NewLockValue.Ephemeral {
 				ends = out.Token
 			}
 			w.write(c, ends)
-			out.Version = Version(w.token)
+			out.ValueVersion = ValueVersion(w.token)
 		}
 		return out
-	case OpStore:
+	case OpStoreLockValue:
 		return w.store(c)
 	case OpForceRelease:
 		return w.forceRelease(c, k)
@@ -551,12 +551,12 @@ func (w *refModel) run(c *Command) Result {
 		return w.keepAlive(c)
 	}
 	l := w.lease(c.Lease)
-	if attached := l != nil && w.findClaim(l, k) != nil && slices.Contains(w.findClaim(l, k).attempts, c.Attempt); c.Op == OpDisconnect && !attached {
-		defer w.detachFromRevoked(c, k)
+	if attached := l != nil && w.findClaim(l, k) != nil && slices.Contains(w.findClaim(l, k).attempts, c.AcquireAttemptID); c.Op == OpDisconnect && !attached {
+		defer w.withdrawFromRevokedClaim(c, k)
 	}
 	if l == nil {
-		if e := w.findTombstone(c.Lease); c.Op == OpRevokeLease && e != nil && e.reason == Released {
-			return Result{Reason: Released}
+		if e := w.findTombstone(c.Lease); c.Op == OpRevokeLease && e != nil && e.reason == ReasonReleased {
+			return Result{EndReason: ReasonReleased}
 		}
 		return w.leaseEndedResult(c.Lease)
 	}
@@ -564,25 +564,25 @@ func (w *refModel) run(c *Command) Result {
 	case OpRenewLease:
 		return w.renewAll(l)
 	case OpRevokeLease:
-		reason := Released
-		if c.Force {
-			reason = ForceReleased
+		reason := ReasonReleased
+		if c.ForceRelease {
+			reason = ReasonForceReleased
 		}
 		w.endLease(l, reason, c.Message)
-		return Result{Reason: reason}
+		return Result{EndReason: reason}
 	case OpRenew:
 		p := w.findClaim(l, k)
 		if p == nil {
 			return w.notHolderResult(l, k, 0)
 		}
-		if p.token == 0 && k.space == Locks {
+		if p.token == 0 && k.kind == KindLock {
 			return Result{Code: NotHolder}
 		}
-		if c.Fields&FieldValue != 0 {
-			p.value = c.Value
+		if c.SpecifiedFields&FieldClaimValue != 0 {
+			p.value = c.ClaimValue
 		}
-		p.markNotified(0)
-		w.refreshClaim(l, p)
+		p.markGrantReported(0)
+		w.refreshClaimDeadline(l, p)
 		w.renew(l)
 		return w.claimResult(l, p)
 	case OpEndWait, OpDisconnect, OpDetach:
@@ -598,30 +598,30 @@ func (w *refModel) run(c *Command) Result {
 func (w *refModel) store(c *Command) Result {
 	holds := func(p *modelClaim) bool { return p.at.name == c.Name && p.token == c.Token && p.ended == NotEnded }
 	v := w.values[c.Name]
-	if deleted := w.deleted[c.Name]; v.version == 0 && c.Token != 0 && deleted > Version(c.Token) {
+	if deleted := w.deleted[c.Name]; v.version == 0 && c.Token != 0 && deleted > ValueVersion(c.Token) {
 		v.version = deleted
 	}
 	switch _, found := w.values[c.Name]; {
 	case c.Token != 0 && !slices.ContainsFunc(w.claims, holds):
 		return Result{Code: StaleToken}
 	case c.IfVersion != nil && *c.IfVersion != v.version:
-		return Result{Code: VersionMismatch, Version: v.version}
-	case c.Write == nil:
+		return Result{Code: VersionMismatch, ValueVersion: v.version}
+	case c.NewLockValue == nil:
 		if !found && c.Token == 0 {
 			return Result{}
 		}
-		return Result{Version: w.deleteValue(c.Name)}
+		return Result{ValueVersion: w.deleteLockValue(c.Name)}
 	}
 	if !slices.ContainsFunc(w.claims, func(p *modelClaim) bool { return p.token == v.grantToken && p.ended == NotEnded }) {
 		v.grantToken = 0
 	}
 	w.write(c, v.grantToken)
-	return Result{Version: Version(w.token)}
+	return Result{ValueVersion: ValueVersion(w.token)}
 }
 
 func (w *refModel) write(c *Command, ends Token) {
 	w.token++
-	w.values[c.Name] = modelValue{c.Write.Data, Version(w.token), ends}
+	w.values[c.Name] = modelValue{c.NewLockValue.Data, ValueVersion(w.token), ends}
 }
 
 func (w *refModel) keepAlive(c *Command) (out Result) {
@@ -629,39 +629,39 @@ func (w *refModel) keepAlive(c *Command) (out Result) {
 		l := w.lease(k.Lease)
 		if l == nil {
 			over := w.leaseEndedResult(k.Lease)
-			out.Renewals = append(out.Renewals, RenewalResult{Code: LeaseEnded, Reason: over.Reason, Message: over.Message})
+			out.Renewals = append(out.Renewals, RenewalResult{Code: LeaseEnded, EndReason: over.EndReason, Message: over.Message})
 			continue
 		}
-		p := w.findClaim(l, resourceKey{k.Space, k.Name})
+		p := w.findClaim(l, resourceKey{k.Kind, k.Name})
 		if c.Op == OpResume {
-			if l.explicit || p == nil || p.token == 0 || !w.hasExactNames(l, k.Name, k.ExtraNames) {
+			if l.explicit || p == nil || p.token == 0 || !w.claimsExactly(l, k.Name, k.ExtraNames) {
 				out.Renewals = append(out.Renewals, RenewalResult{Code: LeaseMismatch})
 				continue
 			}
-			if k.Attempt != 0 && !slices.Contains(p.attempts, k.Attempt) {
-				p.attempts = append(p.attempts, k.Attempt)
+			if k.AcquireAttemptID != 0 && !slices.Contains(p.attempts, k.AcquireAttemptID) {
+				p.attempts = append(p.attempts, k.AcquireAttemptID)
 			}
-			p.markNotified(k.Attempt)
-			w.refreshClaim(l, p)
+			p.markGrantReported(k.AcquireAttemptID)
+			w.refreshClaimDeadline(l, p)
 			w.renew(l)
 		}
-		if p == nil || l.explicit && k.Hold || k.Attempt != 0 && !slices.Contains(p.attempts, k.Attempt) {
+		if p == nil || l.explicit && k.IsHold || k.AcquireAttemptID != 0 && !slices.Contains(p.attempts, k.AcquireAttemptID) {
 			out.Renewals = append(out.Renewals, RenewalResult{Code: LeaseMismatch})
 			continue
 		}
-		if k.Hold {
-			p.markNotified(k.Attempt)
+		if k.IsHold {
+			p.markGrantReported(k.AcquireAttemptID)
 		}
-		switch waits := p.token == 0 && p.at.space == Locks; {
+		switch waits := p.token == 0 && p.at.kind == KindLock; {
 		case waits && l.explicit:
-			w.refreshClaim(l, p)
-		case waits || k.Hold:
+			w.refreshClaimDeadline(l, p)
+		case waits || k.IsHold:
 			w.renew(l)
 		}
 		r := w.claimResult(l, p)
-		kept := RenewalResult{State: r.State, Token: r.Token, Remaining: r.Remaining, Position: r.Position}
+		kept := RenewalResult{State: r.State, Token: r.Token, RemainingTTL: r.RemainingTTL, QueuePosition: r.QueuePosition}
 		if c.Op == OpResume {
-			kept.Owner, kept.Limit = l.owner, p.limit
+			kept.Owner, kept.HolderLimit = l.owner, p.limit
 		}
 		out.Renewals = append(out.Renewals, kept)
 	}
@@ -673,29 +673,29 @@ func (w *refModel) notHolderResult(l *modelLease, k resourceKey, t Token) Result
 		return Result{Code: LeaseMismatch}
 	}
 	if p := w.findRevokedClaim(l.id, k, t); p != nil {
-		return Result{Code: NotHolder, Reason: p.ended, Message: p.why}
+		return Result{Code: NotHolder, EndReason: p.ended, Message: p.why}
 	}
 	return Result{Code: NotHolder}
 }
 
 func (w *refModel) unusable(c *Command) bool {
 	keeps := slices.ContainsFunc(w.claims, func(p *modelClaim) bool { return p.lease == c.Lease && p.ended != NotEnded })
-	return keeps || w.findTombstone(c.Lease) != nil || c.Fields&FieldLease != 0 && strings.HasPrefix(string(c.Lease), "sl_")
+	return keeps || w.findTombstone(c.Lease) != nil || c.SpecifiedFields&FieldLease != 0 && strings.HasPrefix(string(c.Lease), "sl_")
 }
 
 func (w *refModel) exceeds(c *Command) bool {
 	has := len(c.ExtraNames)
 	for _, p := range w.claims {
-		if p.account == c.KeyName {
+		if p.account == c.APIKeyName {
 			has++
 		}
 	}
 	for _, l := range w.leases {
-		if l.explicit && l.account == c.KeyName {
+		if l.explicit && l.account == c.APIKeyName {
 			has++
 		}
 	}
-	return c.KeyName != "" && has >= int(c.Quota)
+	return c.APIKeyName != "" && has >= int(c.APIKeyQuota)
 }
 
 // configure changes the specified limits. It does not affect existing leases.
@@ -717,7 +717,7 @@ func (w *refModel) configure(change *Settings) Result {
 func (w *refModel) checkQuota(c *Command, newLease bool) Code {
 	left, own := int(w.settings.MaxTombstones)-len(w.leases)-len(w.tombstones), 0
 	for _, e := range w.tombstones {
-		if c.KeyName != "" && e.keyName == c.KeyName {
+		if c.APIKeyName != "" && e.keyName == c.APIKeyName {
 			own++
 		}
 	}
@@ -731,7 +731,7 @@ func (w *refModel) checkQuota(c *Command, newLease bool) Code {
 }
 
 func paramsDiffer(c *Command, l *modelLease) bool {
-	return c.Fields&FieldOwner != 0 && c.Owner != l.owner || c.Fields&FieldTTL != 0 && c.TTL != l.ttl
+	return c.SpecifiedFields&FieldOwner != 0 && c.Owner != l.owner || c.SpecifiedFields&FieldTTL != 0 && c.TTL != l.ttl
 }
 
 func (w *refModel) create(c *Command) Result {
@@ -746,13 +746,13 @@ func (w *refModel) create(c *Command) Result {
 	case l == nil && w.checkQuota(c, true) != OK:
 		return Result{Code: w.checkQuota(c, true)}
 	case l == nil:
-		l = &modelLease{id: c.Lease, explicit: true, owner: c.Owner, ttl: c.TTL, metadata: c.Metadata, account: c.KeyName}
+		l = &modelLease{id: c.Lease, explicit: true, owner: c.Owner, ttl: c.TTL, metadata: c.Metadata, account: c.APIKeyName}
 		w.leases = append(w.leases, l)
 		w.renew(l)
 		out := w.leaseResult(l)
 		out.Created = true
 		return out
-	case !l.explicit || paramsDiffer(c, l) || c.Fields&FieldMetadata != 0 && !slices.Equal(c.Metadata, l.metadata):
+	case !l.explicit || paramsDiffer(c, l) || c.SpecifiedFields&FieldMetadata != 0 && !slices.Equal(c.Metadata, l.metadata):
 		return Result{Code: LeaseMismatch}
 	}
 	return w.renewAll(l)
@@ -763,7 +763,7 @@ func (w *refModel) create(c *Command) Result {
 func (w *refModel) renewAll(l *modelLease) Result {
 	for _, p := range w.claimsOf(l) {
 		if p.abandonedAt == 0 {
-			p.markNotified(0)
+			p.markGrantReported(0)
 		}
 	}
 	w.renew(l)
@@ -771,7 +771,7 @@ func (w *refModel) renewAll(l *modelLease) Result {
 }
 
 func (w *refModel) acquire(c *Command, k resourceKey) Result {
-	if (c.Space == Elections || len(c.ExtraNames) > 0) && c.Limit != 1 {
+	if (c.Kind == KindElection || len(c.ExtraNames) > 0) && c.HolderLimit != 1 {
 		return Result{Code: InvalidLimit}
 	}
 	l := w.lease(c.Lease)
@@ -785,11 +785,11 @@ func (w *refModel) acquire(c *Command, k resourceKey) Result {
 		if p := w.findClaim(l, k); p != nil {
 			return w.reacquire(c, l, p)
 		}
-		if !l.explicit || c.Hold || len(c.ExtraNames) > 0 || paramsDiffer(c, l) {
+		if !l.explicit || c.IsHold || len(c.ExtraNames) > 0 || paramsDiffer(c, l) {
 			return Result{Code: LeaseMismatch}
 		}
 	}
-	if former := w.findRevokedClaim(c.Lease, k, 0); c.Reclaim && former != nil && len(w.claimsAt(k, true)) == 1 && len(w.claimsAt(k, false)) == 0 {
+	if former := w.findRevokedClaim(c.Lease, k, 0); c.ReclaimRevoked && former != nil && len(w.claimsAt(k, true)) == 1 && len(w.claimsAt(k, false)) == 0 {
 		w.claims = slices.DeleteFunc(w.claims, func(p *modelClaim) bool { return p == former })
 		defer func() {
 			if w.findClaim(l, k) == nil { // the acquire was rejected, so the lock stays blocked
@@ -799,18 +799,18 @@ func (w *refModel) acquire(c *Command, k resourceKey) Result {
 	}
 	round, runs := "", 1
 	if c.Round != nil {
-		round, runs = c.Round.Name, int(c.Round.MaxRuns)
-		if over := w.roundEndReason(k, round, runs); over != NotEnded {
+		round, runs = c.Round.Name, int(c.Round.MaxAttempts)
+		if over := w.roundRejectionReason(k, round, runs); over != NotEnded {
 			return Result{Code: Code(over.String())}
 		}
 	}
 	now, names := true, []resourceKey{k}
 	for _, more := range c.ExtraNames {
-		names = append(names, resourceKey{k.space, more})
+		names = append(names, resourceKey{k.kind, more})
 	}
 	for _, k := range names {
 		waiting := len(w.claimsAt(k, false))
-		switch free := waiting == 0 && w.hasCapacity(k, c.Limit); {
+		switch free := waiting == 0 && w.hasCapacity(k, c.HolderLimit); {
 		case free:
 		case !c.Wait:
 			return w.lockHeldResult(k)
@@ -828,24 +828,24 @@ func (w *refModel) acquire(c *Command, k resourceKey) Result {
 	}
 	var all []*modelClaim
 	for _, k := range names {
-		all = append(all, &modelClaim{at: k, lease: c.Lease, limit: c.Limit, round: round, runs: runs, metadata: c.Metadata,
-			value: c.Value, account: c.KeyName, multiLock: len(names) > 1, came: w.clock})
+		all = append(all, &modelClaim{at: k, lease: c.Lease, limit: c.HolderLimit, round: round, runs: runs, metadata: c.Metadata,
+			value: c.ClaimValue, account: c.APIKeyName, multiLock: len(names) > 1, came: w.clock})
 	}
 	p := all[0]
-	if c.Attempt != 0 {
-		p.attempts = []uint64{c.Attempt}
+	if c.AcquireAttemptID != 0 {
+		p.attempts = []uint64{c.AcquireAttemptID}
 	}
 	w.claims = append(w.claims, all...)
 	if now {
 		w.grant(all)
-		p.markNotified(c.Attempt)
+		p.markGrantReported(c.AcquireAttemptID)
 	}
 	if l == nil {
 		l = &modelLease{id: c.Lease, owner: c.Owner, ttl: c.TTL}
 		w.leases = append(w.leases, l)
 		w.renew(l)
 	}
-	w.refreshClaim(l, p)
+	w.refreshClaimDeadline(l, p)
 	out := w.claimResult(l, p)
 	out.Created = true
 	return out
@@ -853,23 +853,23 @@ func (w *refModel) acquire(c *Command, k resourceKey) Result {
 
 // reacquire handles an acquire by a lease that already has a claim.
 func (w *refModel) reacquire(c *Command, l *modelLease, p *modelClaim) Result {
-	g := c.Fields
-	if (c.Hold || len(c.ExtraNames) > 0) && l.explicit || paramsDiffer(c, l) || g&FieldLimit != 0 && c.Limit != p.limit || g&FieldRound != 0 &&
+	g := c.SpecifiedFields
+	if (c.IsHold || len(c.ExtraNames) > 0) && l.explicit || paramsDiffer(c, l) || g&FieldLimit != 0 && c.HolderLimit != p.limit || g&FieldRound != 0 &&
 		c.Round.name() != p.round ||
-		g&FieldMetadata != 0 && !slices.Equal(c.Metadata, p.metadata) || g&FieldValue != 0 && c.Value != p.value {
+		g&FieldMetadata != 0 && !slices.Equal(c.Metadata, p.metadata) || g&FieldClaimValue != 0 && c.ClaimValue != p.value {
 		return Result{Code: LeaseMismatch}
 	}
-	if !w.hasExactNames(l, c.Name, c.ExtraNames) {
+	if !w.claimsExactly(l, c.Name, c.ExtraNames) {
 		return Result{Code: LeaseMismatch}
 	}
 	if p.token == 0 && !c.Wait {
 		return w.blockedResult(c)
 	}
-	if c.Attempt != 0 && !slices.Contains(p.attempts, c.Attempt) {
-		p.attempts = append(p.attempts, c.Attempt) // the generator stays below MaxAttempts
+	if c.AcquireAttemptID != 0 && !slices.Contains(p.attempts, c.AcquireAttemptID) {
+		p.attempts = append(p.attempts, c.AcquireAttemptID) // the generator stays below MaxAcquireAttemptsPerClaim
 	}
-	p.markNotified(c.Attempt)
-	w.refreshClaim(l, p)
+	p.markGrantReported(c.AcquireAttemptID)
+	w.refreshClaimDeadline(l, p)
 	if !l.explicit {
 		w.renew(l)
 	}
@@ -879,7 +879,7 @@ func (w *refModel) reacquire(c *Command, l *modelLease, p *modelClaim) Result {
 // recordRelease notes that an explicit lease has released a grant.
 func (w *refModel) recordRelease(l *modelLease, p *modelClaim) {
 	l.gaveUp = append(l.gaveUp, p.token)
-	w.tombstones = append(w.tombstones, modelTombstone{id: l.id, grant: true, name: p.at.name, reason: Released, when: w.clock, token: p.token, keyName: p.account})
+	w.tombstones = append(w.tombstones, modelTombstone{id: l.id, grant: true, name: p.at.name, reason: ReasonReleased, when: w.clock, token: p.token, keyName: p.account})
 }
 
 func (w *refModel) release(c *Command, k resourceKey) Result {
@@ -889,13 +889,13 @@ func (w *refModel) release(c *Command, k resourceKey) Result {
 	if l == nil {
 		switch {
 		case former != nil:
-			if e == nil || e.reason != Released {
-				w.tombstones = append(w.tombstones, modelTombstone{id: c.Lease, reason: Released, when: w.clock, token: former.token, keyName: former.account})
+			if e == nil || e.reason != ReasonReleased {
+				w.tombstones = append(w.tombstones, modelTombstone{id: c.Lease, reason: ReasonReleased, when: w.clock, token: former.token, keyName: former.account})
 			}
 			w.dropAll(former)
-			return Result{Token: former.token, Reason: Released}
-		case e != nil && e.reason == Released:
-			return Result{Reason: Released}
+			return Result{Token: former.token, EndReason: ReasonReleased}
+		case e != nil && e.reason == ReasonReleased:
+			return Result{EndReason: ReasonReleased}
 		}
 		return w.leaseEndedResult(c.Lease)
 	}
@@ -904,23 +904,23 @@ func (w *refModel) release(c *Command, k resourceKey) Result {
 		if p.token > 0 && l.explicit && c.Token == 0 {
 			return Result{Code: TokenRequired}
 		}
-		if c.NotStarted {
+		if c.JobNotStarted {
 			p.attempts, p.notified = nil, nil
 		}
-		if how := Done; c.ExitCode != nil {
+		if how := RoundStateDone; c.ExitCode != nil {
 			if *c.ExitCode != 0 {
-				how = Failed
+				how = RoundStateFailed
 			}
 			w.recordRun(p, how)
 		}
 		if !l.explicit {
-			w.endLease(l, Released, "")
+			w.endLease(l, ReasonReleased, "")
 			return Result{Token: p.token}
 		}
 		if p.token > 0 {
 			w.recordRelease(l, p)
 		}
-		w.vacate(p, Released, "", 0)
+		w.vacate(p, ReasonReleased, "", 0)
 		return Result{Token: p.token}
 	}
 	switch {
@@ -944,29 +944,29 @@ func (w *refModel) release(c *Command, k resourceKey) Result {
 //   - Mutual exclusion: a grant that a caller may have seen is never undone by an operation that cannot know whether
 //     it did.
 func (w *refModel) endAttempt(c *Command, l *modelLease, p *modelClaim) Result {
-	i := slices.Index(p.attempts, c.Attempt)
+	i := slices.Index(p.attempts, c.AcquireAttemptID)
 	switch {
 	case i < 0 && c.Op == OpEndWait:
-		return Result{State: Waiting}
+		return Result{State: ClaimWaiting}
 	case i < 0:
 		return Result{}
 	case c.Op == OpDetach:
 		p.attempts = slices.Delete(p.attempts, i, i+1)
-		if p.token > 0 && slices.Contains(p.notified, c.Attempt) { // the client's current attempts do not resume this one
-			p.attempts, p.detached = append(p.attempts, c.Attempt), append(p.detached, c.Attempt)
+		if p.token > 0 && slices.Contains(p.notified, c.AcquireAttemptID) { // the client's current attempts do not resume this one
+			p.attempts, p.detached = append(p.attempts, c.AcquireAttemptID), append(p.detached, c.AcquireAttemptID)
 		}
 		w.shorten(l, p)
 		return Result{}
 	case c.Op == OpEndWait && p.token > 0:
-		p.markNotified(c.Attempt)
-		w.refreshClaim(l, p)
+		p.markGrantReported(c.AcquireAttemptID)
+		w.refreshClaimDeadline(l, p)
 		if !l.explicit {
 			w.renew(l)
 		}
 		return w.claimResult(l, p)
 	case c.Op == OpEndWait:
 		if p.attempts = p.attempts[i+1:]; len(p.attempts) > 0 {
-			return Result{State: Waiting}
+			return Result{State: ClaimWaiting}
 		}
 		all := w.siblings(p)
 		w.abandonClaim(l, p)
@@ -988,7 +988,7 @@ func (w *refModel) disconnect(c *Command, l *modelLease, p *modelClaim, i int) {
 	others := p.token > 0 && !c.GrantDelivered && slices.Contains(p.notified, 0)
 	var still []uint64
 	for at, id := range p.attempts {
-		before := at < i && c.SupersedesEarlier && (p.token == 0 || c.GrantDelivered) && id>>32 == c.Attempt>>32 // its own, through the same sidecar
+		before := at < i && c.SupersedesEarlierAttempts && (p.token == 0 || c.GrantDelivered) && id>>32 == c.AcquireAttemptID>>32 // its own, through the same sidecar
 		resumed := at < i && c.GrantDelivered && slices.Contains(p.detached, id)
 		if at != i && !before && !resumed {
 			still = append(still, id)
@@ -996,13 +996,13 @@ func (w *refModel) disconnect(c *Command, l *modelLease, p *modelClaim, i int) {
 	}
 	p.attempts = still
 	if c.GrantDelivered {
-		p.markNotified(0)
+		p.markGrantReported(0)
 	}
 	switch {
 	case len(still) > 0 || others:
 		w.shorten(l, p)
 	case c.GrantDelivered && p.token > 0 && !l.explicit:
-		w.endLease(l, Disconnected, "")
+		w.endLease(l, ReasonDisconnected, "")
 	default:
 		w.abandonClaim(l, p)
 	}
@@ -1010,7 +1010,7 @@ func (w *refModel) disconnect(c *Command, l *modelLease, p *modelClaim, i int) {
 
 func (w *refModel) abandonClaim(l *modelLease, p *modelClaim) {
 	for _, q := range w.siblings(p) {
-		w.vacate(q, Disconnected, "", 0)
+		w.vacate(q, ReasonDisconnected, "", 0)
 	}
 	if !l.explicit {
 		w.remove(l)
@@ -1020,23 +1020,23 @@ func (w *refModel) abandonClaim(l *modelLease, p *modelClaim) {
 // shorten makes a grant that no caller was notified of expire as soon as a waiter would.
 func (w *refModel) shorten(l *modelLease, p *modelClaim) {
 	short := w.clock.Add(min(l.ttl, 10*time.Second))
-	if p.token > 0 && !p.anyNotified() && !l.explicit && p.at.space == Locks && l.deadline > short {
+	if p.token > 0 && !p.grantReportedToAny() && !l.explicit && p.at.kind == KindLock && l.deadline > short {
 		l.deadline = short
 	}
-	if p.token > 0 && (p.abandonedAt == 0 || p.anyNotified()) {
-		w.refreshClaim(l, p)
+	if p.token > 0 && (p.abandonedAt == 0 || p.grantReportedToAny()) {
+		w.refreshClaimDeadline(l, p)
 	}
 }
 
-// detachFromRevoked handles a caller that disconnects after its lease has lost the grant. If no caller was notified
+// withdrawFromRevokedClaim handles a caller that disconnects after its lease has lost the grant. If no caller was notified
 // of that grant, no work ran, and the claim is freed.
-func (w *refModel) detachFromRevoked(c *Command, k resourceKey) {
+func (w *refModel) withdrawFromRevokedClaim(c *Command, k resourceKey) {
 	p := w.findRevokedClaim(c.Lease, k, 0)
-	if p == nil || c.GrantDelivered || !slices.Contains(p.attempts, c.Attempt) {
+	if p == nil || c.GrantDelivered || !slices.Contains(p.attempts, c.AcquireAttemptID) {
 		return
 	}
-	p.attempts = slices.DeleteFunc(p.attempts, func(id uint64) bool { return id == c.Attempt })
-	if !p.anyNotified() {
+	p.attempts = slices.DeleteFunc(p.attempts, func(id uint64) bool { return id == c.AcquireAttemptID })
+	if !p.grantReportedToAny() {
 		w.dropAll(p)
 	}
 }
@@ -1046,15 +1046,15 @@ func (w *refModel) forceRelease(c *Command, k resourceKey) Result {
 		if p.token != c.Token || c.Lease != "" && c.Lease != p.lease {
 			continue
 		}
-		if c.DeleteValue {
+		if c.DeleteLockValue {
 			defer func() {
 				if _, found := w.values[c.Name]; found {
-					w.deleteValue(c.Name)
+					w.deleteLockValue(c.Name)
 				}
 			}()
 		}
 		if p.until > 0 {
-			if c.Immediate {
+			if c.FreeImmediately {
 				w.dropAll(p)
 				return Result{Token: p.token}
 			}
@@ -1062,16 +1062,16 @@ func (w *refModel) forceRelease(c *Command, k resourceKey) Result {
 		}
 		l := w.lease(p.lease)
 		until := p.deadline(l)
-		if c.Immediate {
+		if c.FreeImmediately {
 			until = 0
 		}
 		out := Result{Token: p.token, FreeIn: max(0, until.Sub(w.clock))}
 		all := w.siblings(p)
 		for _, q := range all {
-			w.vacate(q, ForceReleased, c.Message, until)
+			w.vacate(q, ReasonForceReleased, c.Message, until)
 		}
 		if !l.explicit {
-			w.tombstones = append(w.tombstones, modelTombstone{id: l.id, reason: ForceReleased, when: w.clock, token: p.token, keyName: p.account})
+			w.tombstones = append(w.tombstones, modelTombstone{id: l.id, reason: ReasonForceReleased, when: w.clock, token: p.token, keyName: p.account})
 			w.remove(l)
 		}
 		return out

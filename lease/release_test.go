@@ -11,7 +11,7 @@ func TestRelease_Retried_IsIdempotent(t *testing.T) {
 	r := newFixture(t)
 	grant := r.wantHeld(r.do(acquire("db", "a")))
 	for range 3 {
-		if got := r.want(r.do(release("db", "a")), OK); got.Token != grant.Token || got.State != Absent {
+		if got := r.want(r.do(release("db", "a")), OK); got.Token != grant.Token || got.State != ClaimAbsent {
 			t.Fatalf("%+v", got)
 		}
 		r.advance(5 * time.Second)
@@ -27,7 +27,7 @@ func TestRelease_AfterExpiry_ReportsLoss(t *testing.T) {
 	r.tick(0)
 	r.advance(3 * time.Second)
 	got := r.want(r.do(release("db", "a")), LeaseEnded)
-	if got.Reason != Expired || got.EndedAgo != 3*time.Second || got.Token != grant.Token {
+	if got.EndReason != ReasonExpired || got.EndedAgo != 3*time.Second || got.Token != grant.Token {
 		t.Fatalf("%+v", got)
 	}
 }
@@ -152,17 +152,17 @@ func TestRevokeLease_ReleasesAllClaims(t *testing.T) {
 	r.do(campaign("e", "s"))
 	r.do(acquire("a", "next", wait))
 	got := r.do(onLease(OpRenewLease, "s"))
-	if len(got.Claims) != 3 || got.Claims[1].State != Waiting || got.Claims[2].Space != Elections {
+	if len(got.Claims) != 3 || got.Claims[1].State != ClaimWaiting || got.Claims[2].Kind != KindElection {
 		t.Fatalf("places %+v", got.Claims)
 	}
-	if a := r.s.Query(Query{Kind: QueryLease, Lease: id("s")}); a.Lease.Claims[1].Position != 1 {
+	if a := r.s.Query(Query{Type: QueryLease, Lease: id("s")}); a.Lease.Claims[1].QueuePosition != 1 {
 		t.Fatalf("places %+v", a.Lease.Claims)
 	}
 	r.want(r.do(onLease(OpRevokeLease, "s")), OK)
 	r.wantHolders("a", "next")
 	r.wantQueue("b")
 	r.want(r.do(onLease(OpRevokeLease, "s")), OK) // retry
-	if got := r.want(r.do(renew("a", "s")), LeaseEnded); got.Reason != Released {
+	if got := r.want(r.do(renew("a", "s")), LeaseEnded); got.EndReason != ReasonReleased {
 		t.Fatalf("%+v", got)
 	}
 }
@@ -173,12 +173,12 @@ func TestRevokeLease_Forced_BlocksLocksUntilDeadline(t *testing.T) {
 	r.do(acquire("a", "s"))
 	r.tick(5 * time.Second)
 	c := onLease(OpRevokeLease, "s")
-	c.Force, c.Message = true, "its holder may not know"
+	c.ForceRelease, c.Message = true, "its holder may not know"
 	r.want(r.do(c), OK)
 	if got := r.want(r.do(acquire("a", "next")), LockHeld); got.RetryAfter != 10*time.Second {
 		t.Errorf("%+v", got)
 	}
-	if got := r.want(r.do(onLease(OpRenewLease, "s")), LeaseEnded); got.Reason != ForceReleased || got.Message != c.Message {
+	if got := r.want(r.do(onLease(OpRenewLease, "s")), LeaseEnded); got.EndReason != ReasonForceReleased || got.Message != c.Message {
 		t.Errorf("%+v", got)
 	}
 	r.tick(10 * time.Second)
@@ -191,10 +191,10 @@ func TestTombstones_RecordEndReason(t *testing.T) {
 		reason EndReason
 		end    func(*fixture, Token)
 	}{
-		{Expired, func(r *fixture, _ Token) { r.tick(15 * time.Second) }},
-		{Released, func(r *fixture, _ Token) { r.do(release("db", "a")) }},
-		{Released, func(r *fixture, _ Token) { r.do(onLease(OpRevokeLease, "a")) }},
-		{ForceReleased, func(r *fixture, grant Token) { r.do(forceRelease("db", grant, withMessage("broken"))) }},
+		{ReasonExpired, func(r *fixture, _ Token) { r.tick(15 * time.Second) }},
+		{ReasonReleased, func(r *fixture, _ Token) { r.do(release("db", "a")) }},
+		{ReasonReleased, func(r *fixture, _ Token) { r.do(onLease(OpRevokeLease, "a")) }},
+		{ReasonForceReleased, func(r *fixture, grant Token) { r.do(forceRelease("db", grant, withMessage("broken"))) }},
 	} {
 		t.Run(c.reason.String(), func(t *testing.T) {
 			r := newFixture(t)
@@ -202,17 +202,17 @@ func TestTombstones_RecordEndReason(t *testing.T) {
 			c.end(r, grant.Token)
 			for _, again := range []Command{renew("db", "a"), onLease(OpRenewLease, "a"), acquire("db", "a", wait)} {
 				got := r.want(r.do(again), LeaseEnded)
-				if got.Reason != c.reason || (c.reason == ForceReleased) != (got.Message == "broken") {
+				if got.EndReason != c.reason || (c.reason == ReasonForceReleased) != (got.Message == "broken") {
 					t.Fatalf("%+v", got)
 				}
 			}
 			r.tick(TombstoneTTL)
-			ended := r.s.Query(Query{Kind: QueryLease, Lease: id("a")})
-			if ended.Code != LeaseEnded || ended.Lease.Reason != c.reason || ended.Lease.EndedAgo != TombstoneTTL {
+			ended := r.s.Query(Query{Type: QueryLease, Lease: id("a")})
+			if ended.Code != LeaseEnded || ended.Lease.EndReason != c.reason || ended.Lease.EndedAgo != TombstoneTTL {
 				t.Fatalf("after a minute: %+v", ended)
 			}
 			r.tick(1)
-			if got := r.s.Query(Query{Kind: QueryLease, Lease: id("a")}); got.Code != LeaseEnded || got.Lease.Reason != NotEnded {
+			if got := r.s.Query(Query{Type: QueryLease, Lease: id("a")}); got.Code != LeaseEnded || got.Lease.EndReason != NotEnded {
 				t.Fatalf("remembered too long: %+v", got)
 			}
 		})
@@ -228,10 +228,10 @@ func TestForceRelease_FreesLockAtOldDeadline(t *testing.T) {
 	r.do(keepAliveWaiter("db", "b"))
 	r.want(r.do(forceRelease("db", grant.Token, withMessage("stuck"))), OK)
 	got := r.want(r.do(renew("db", "a")), LeaseEnded)
-	if got.Reason != ForceReleased || got.Message != "stuck" {
+	if got.EndReason != ReasonForceReleased || got.Message != "stuck" {
 		t.Fatalf("%+v", got)
 	}
-	if a := r.s.Query(Query{Kind: QueryResource, Space: Locks, Name: "db", Token: grant.Token}); a.Code != StaleToken {
+	if a := r.s.Query(Query{Type: QueryResource, Kind: KindLock, Name: "db", Token: grant.Token}); a.Code != StaleToken {
 		t.Fatalf("the token is current: %+v", a)
 	}
 	r.tick(6*time.Second - 1)
@@ -264,7 +264,7 @@ func TestForceRelease_HolderReleases_FreesLock(t *testing.T) {
 		r.do(create("s"))
 		grant := r.wantHeld(r.do(acquire("db", "s")))
 		r.do(forceRelease("db", grant.Token, withMessage("stuck")))
-		if got := r.want(r.do(renew("db", "s")), NotHolder); got.Reason != ForceReleased || got.Message != "stuck" {
+		if got := r.want(r.do(renew("db", "s")), NotHolder); got.EndReason != ReasonForceReleased || got.Message != "stuck" {
 			t.Fatalf("%+v", got)
 		}
 		r.wantQueued(r.do(acquire("db", "s", wait)), 1)
@@ -281,7 +281,7 @@ func TestForceRelease_HolderReleases_FreesLock(t *testing.T) {
 		r.wantHeld(r.do(acquire("db", "s", limit(2))))
 		r.want(r.do(release("db", "s", token(old.Token))), OK)
 		r.wantHolders("db", "s")
-		if h := r.s.Query(Query{Kind: QueryResource, Space: Locks, Name: "db"}).Info.Holders; len(h) != 1 ||
+		if h := r.s.Query(Query{Type: QueryResource, Kind: KindLock, Name: "db"}).Resource.Holders; len(h) != 1 ||
 			h[0].EndReason != NotEnded {
 			t.Fatalf("%+v", h)
 		}
@@ -344,7 +344,7 @@ func TestRelease_BatchRetriedAfterFailover_IsIdempotent(t *testing.T) {
 	r.do(create("s", ttl(time.Minute)))
 	var tokens []Token
 	for i := range 20 {
-		tokens = append(tokens, r.wantHeld(r.do(acquire(fmt.Sprint("disk-", i), "s", owner("s"), func(c *Command) { c.Fields = 0 }))).Token)
+		tokens = append(tokens, r.wantHeld(r.do(acquire(fmt.Sprint("disk-", i), "s", owner("s"), func(c *Command) { c.SpecifiedFields = 0 }))).Token)
 	}
 	for i := range 20 {
 		r.want(r.do(release(fmt.Sprint("disk-", i), "s", token(tokens[i]))), OK)
@@ -358,7 +358,7 @@ func TestRelease_BatchRetriedAfterFailover_IsIdempotent(t *testing.T) {
 }
 
 func TestAcquire_Reclaim_FreesOnlyOwnRevokedClaim(t *testing.T) {
-	reclaim := func(c *Command) { c.Reclaim = true }
+	reclaim := func(c *Command) { c.ReclaimRevoked = true }
 	closed := func(t *testing.T) *fixture {
 		r := newFixture(t)
 		r.doBatch(create("s"), create("other"))

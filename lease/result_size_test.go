@@ -11,7 +11,7 @@ import (
 // cached by every replica.
 func TestRejection_HoldersWithMetadata_TakesLittleMemory(t *testing.T) {
 	r := newFixture(t)
-	big := []Pair{{"k", strings.Repeat("x", MaxMetadataBytes-1)}}
+	big := []MetadataPair{{"k", strings.Repeat("x", MaxMetadataBytes-1)}}
 	for i := range 16 {
 		r.wantHeld(r.do(acquire("slots", fmt.Sprintf("h%d", i), limit(16), metadata(big...), ttl(time.Hour))))
 	}
@@ -26,8 +26,8 @@ func TestRejection_HoldersWithMetadata_TakesLittleMemory(t *testing.T) {
 			}
 		}
 		live, _ := r.s.sessions.Get(id)
-		if live.results.Len() != 2000 || live.bytes > 3<<20 {
-			t.Errorf("%d stored results take %d bytes", live.results.Len(), live.bytes)
+		if live.results.Len() != 2000 || live.resultBytes > 3<<20 {
+			t.Errorf("%d stored results take %d bytes", live.results.Len(), live.resultBytes)
 		}
 	}
 }
@@ -36,15 +36,15 @@ func TestRejection_HoldersWithMetadata_TakesLittleMemory(t *testing.T) {
 func TestSession_LargeResults_AreBounded(t *testing.T) {
 	r := newFixture(t)
 	id := r.openSession("n1")
-	big := []Pair{{"k", strings.Repeat("x", MaxMetadataBytes-1)}}
-	last := uint64(MaxSessionBytes/MaxMetadataBytes + 10)
+	big := []MetadataPair{{"k", strings.Repeat("x", MaxMetadataBytes-1)}}
+	last := uint64(MaxSessionResultBytes/MaxMetadataBytes + 10)
 	for i := range last {
 		c := acquire(fmt.Sprint("l", i), fmt.Sprint("o", i), metadata(big...))
 		c.CommandID = CommandID{Session: id, Seq: i + 1, MinPendingSeq: 1}
 		r.wantHeld(r.applyUnchecked(c)[0])
 	}
 	r.check()
-	if live, _ := r.s.sessions.Get(id); live.bytes > MaxSessionBytes || live.minPendingSeq < 2 || live.results.Len() < int(last)/2 {
-		t.Errorf("%d results take %d bytes", live.results.Len(), live.bytes)
+	if live, _ := r.s.sessions.Get(id); live.resultBytes > MaxSessionResultBytes || live.minPendingSeq < 2 || live.results.Len() < int(last)/2 {
+		t.Errorf("%d results take %d bytes", live.results.Len(), live.resultBytes)
 	}
 }

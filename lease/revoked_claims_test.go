@@ -12,8 +12,8 @@ func TestRenew_ForceReleasedTwice_ReportsLatestMessage(t *testing.T) {
 	for _, why := range []string{"first", "second"} {
 		r.want(r.do(forceRelease("slots", r.wantHeld(r.do(slot)).Token, withMessage(why))), OK)
 	}
-	if got := r.want(r.do(renew("slots", "s")), NotHolder); got.Reason != ForceReleased || got.Message != "second" {
-		t.Errorf("%v %q", got.Reason, got.Message)
+	if got := r.want(r.do(renew("slots", "s")), NotHolder); got.EndReason != ReasonForceReleased || got.Message != "second" {
+		t.Errorf("%v %q", got.EndReason, got.Message)
 	}
 }
 
@@ -38,7 +38,7 @@ func TestLease_TombstoneEvicted_RevokedClaimReportsReason(t *testing.T) {
 	r.tick(20 * time.Minute)
 	r.restore()
 	got := r.want(r.do(renew("db", "x")), LeaseEnded)
-	if got.Reason != ForceReleased || got.Message != "stuck" || got.EndedAgo != 20*time.Minute || got.Token != grant.Token {
+	if got.EndReason != ReasonForceReleased || got.Message != "stuck" || got.EndedAgo != 20*time.Minute || got.Token != grant.Token {
 		t.Errorf("%+v", got)
 	}
 }
@@ -51,8 +51,8 @@ func TestLease_RevokedAfterForceRelease_ReportsRevocation(t *testing.T) {
 		r.wantHeld(r.do(acquire(names[1], "s")))
 		r.advance(time.Second)
 		r.want(r.do(with(onLease(OpRevokeLease, "s"), []option{forcibly, withMessage("second")})), OK)
-		if got := r.want(r.do(onLease(OpRenewLease, "s")), LeaseEnded); got.Reason != ForceReleased || got.Message != "second" {
-			t.Errorf("%v: %v %q", names, got.Reason, got.Message)
+		if got := r.want(r.do(onLease(OpRenewLease, "s")), LeaseEnded); got.EndReason != ReasonForceReleased || got.Message != "second" {
+			t.Errorf("%v: %v %q", names, got.EndReason, got.Message)
 		}
 	}
 }

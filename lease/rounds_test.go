@@ -15,8 +15,8 @@ func TestRound_Outcome_DeterminesWhetherItRunsAgain(t *testing.T) {
 		{"done", func(r *fixture, _ Token) { r.do(release("job", "a", exit(0))) }, RoundDone, RoundDone},
 		{"failed", func(r *fixture, _ Token) { r.do(release("job", "a", exit(3))) }, RoundFailed, OK},
 		{"no result", func(r *fixture, _ Token) { r.do(release("job", "a")) }, RoundFailed, OK},
-		{"not begun", func(r *fixture, _ Token) { r.do(release("job", "a", notStarted)) }, OK, OK},
-		{"machine died", func(r *fixture, _ Token) { r.tick(Time(15 * time.Second).Sub(r.now)) }, RoundFailed, OK},
+		{"not started", func(r *fixture, _ Token) { r.do(release("job", "a", notStarted)) }, OK, OK},
+		{"machine died", func(r *fixture, _ Token) { r.tick(ClusterTime(15 * time.Second).Sub(r.now)) }, RoundFailed, OK},
 		{"force_released", func(r *fixture, t Token) { r.do(forceRelease("job", t, immediate)) }, RoundFailed, OK},
 		{"revoked", func(r *fixture, _ Token) { r.do(onLease(OpRevokeLease, "a")) }, RoundFailed, OK},
 	} {
@@ -57,7 +57,7 @@ func TestRound_SecondRunInProgress_OthersWait(t *testing.T) {
 	r.do(release("job", "a", exit(1)))
 	r.wantHeld(r.do(acquire("job", "b", round("mon"), runs(2))))
 	r.wantQueued(r.do(acquire("job", "c", round("mon"), wait)), 1)
-	if got := r.s.Query(Query{Kind: QueryResource, Space: Locks, Name: "job"}).Info.Round; got.Run != 2 || got.State != Running || got.Owner != "b" {
+	if got := r.s.Query(Query{Type: QueryResource, Kind: KindLock, Name: "job"}).Resource.Round; got.Attempt != 2 || got.State != RoundStateRunning || got.Owner != "b" {
 		t.Errorf("%+v", got)
 	}
 	r.do(release("job", "b", exit(0)))
@@ -86,7 +86,7 @@ func TestRounds_YearlyJob_IsRetainedThenEvicted(t *testing.T) {
 	r.restore()
 	r.want(r.do(acquire("job", "b", round("2026"))), RoundDone)
 	r.tick(1)
-	if b := r.s.Counts().Bytes; b != 0 {
+	if b := r.s.Counts().StateBytes; b != 0 {
 		t.Errorf("%d bytes are left", b)
 	}
 	r.wantHeld(r.do(acquire("job", "b", round("2026"))))
@@ -94,7 +94,7 @@ func TestRounds_YearlyJob_IsRetainedThenEvicted(t *testing.T) {
 
 func TestRounds_TooManyLocks_RejectsOnlyNewLocks(t *testing.T) {
 	const most = 10
-	r := newFixture(t, func(s *Settings) { s.MaxBytes = 2 * most * roundHistoryBytes })
+	r := newFixture(t, func(s *Settings) { s.MaxStateBytes = 2 * most * roundHistoryBytes })
 	job := func(i int, name string) Result {
 		l := fmt.Sprint(i, name)
 		got := r.do(acquire(fmt.Sprint("job", i), l, round(name)))
@@ -104,7 +104,7 @@ func TestRounds_TooManyLocks_RejectsOnlyNewLocks(t *testing.T) {
 	for i := range most {
 		r.wantHeld(job(i, "mon"))
 	}
-	if got := r.want(job(most, "mon"), TooManyLeases); got.Detail != DetailMaxRounds || got.Max != most {
+	if got := r.want(job(most, "mon"), TooManyLeases); got.Detail != DetailMaxRoundHistories || got.ExceededLimit != most {
 		t.Errorf("%+v", got)
 	}
 	r.wantHeld(job(0, "tue"))
@@ -115,16 +115,16 @@ func TestRounds_TooManyLocks_RejectsOnlyNewLocks(t *testing.T) {
 // A lock's rounds are retained for 400 days, far longer than the claims that a quota counts.
 func TestRounds_KeyWithQuota_CannotExhaustTable(t *testing.T) {
 	const most = 10
-	r := newFixture(t, func(s *Settings) { s.MaxBytes = 2 * most * roundHistoryBytes })
+	r := newFixture(t, func(s *Settings) { s.MaxStateBytes = 2 * most * roundHistoryBytes })
 	run := func(key, lock string) Result {
-		got := r.do(acquire(lock, lock, round("mon"), func(c *Command) { c.KeyName, c.Quota = key, 1 }))
+		got := r.do(acquire(lock, lock, round("mon"), func(c *Command) { c.APIKeyName, c.APIKeyQuota = key, 1 }))
 		r.do(release(lock, lock, exit(0)))
 		return got
 	}
 	for i := range most / 2 {
 		r.wantHeld(run("busy", fmt.Sprint("busy", i)))
 	}
-	if got := r.want(run("busy", "more"), QuotaExceeded); got.Detail != DetailKeyRounds {
+	if got := r.want(run("busy", "more"), QuotaExceeded); got.Detail != DetailAPIKeyRoundQuota {
 		t.Errorf("%+v", got)
 	}
 	r.restore()

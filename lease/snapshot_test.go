@@ -16,7 +16,7 @@ import (
 // populate fills the state with every kind of data.
 func populate(r *fixture) {
 	r.t.Helper()
-	r.do(create("s", metadata(Pair{"pod", "x"})))
+	r.do(create("s", metadata(MetadataPair{"pod", "x"})))
 	old := r.do(acquire("db", "s")).Token
 	r.do(acquire("db", "b", wait, attempt(1)))
 	r.do(forceRelease("db", old))
@@ -42,7 +42,7 @@ func populate(r *fixture) {
 		r.do(release("often", l))
 	}
 	r.do(acquire("lost", "l", ttl(time.Second)))
-	r.do(disconnect("lost", "nobody", 3, canceling(r.seq+100)))
+	r.do(disconnect("lost", "unknown", 3, canceling(r.seq+100)))
 	r.tick(2 * time.Second)
 }
 
@@ -61,7 +61,7 @@ func TestRestore_BehavesLikeOriginalState(t *testing.T) {
 		n := fmt.Sprint("new", step)
 		c := r.assignID(acquire("db", n, wait))
 		results := r.apply(c)
-		want, _ := original.Apply(r.index, r.term, Entry{Term: r.term, Now: r.now, Wall: r.wall, Commands: []Command{c}})
+		want, _ := original.Apply(r.index, r.term, Entry{Term: r.term, Now: r.now, WallMicros: r.wall, Commands: []Command{c}})
 		if fmt.Sprint(results) != fmt.Sprint(want) || original.Digest() != r.s.Digest() {
 			t.Fatalf("step %d: %+v, want %+v", step, results, want)
 		}
@@ -85,7 +85,7 @@ func TestSnapshot_IsIsolatedFromLaterChanges(t *testing.T) {
 		})
 		for i := range 50 {
 			n := fmt.Sprint("x", r.index, "-", i)
-			r.do(acquire("db", n, wait, metadata(Pair{"k", n})))
+			r.do(acquire("db", n, wait, metadata(MetadataPair{"k", n})))
 			r.do(renew("sched", "a", election, value(n)))
 			r.tick(time.Second)
 		}
@@ -120,7 +120,7 @@ func TestRestore_CorruptSnapshot_IsRejected(t *testing.T) {
 		}
 		damaged := bytes.Clone(whole)
 		damaged[i] ^= 1 << (i % 8)
-		if _, err := Restore(bytes.NewReader(damaged)); !errors.Is(err, ErrCorrupt) && !errors.Is(err, ErrNewer) {
+		if _, err := Restore(bytes.NewReader(damaged)); !errors.Is(err, ErrCorrupt) && !errors.Is(err, ErrNewerVersion) {
 			t.Fatalf("bit flipped at %d: %v", i, err)
 		}
 	}
@@ -129,7 +129,7 @@ func TestRestore_CorruptSnapshot_IsRejected(t *testing.T) {
 func TestRestore_NewerFormat_IsNotReportedAsCorrupt(t *testing.T) {
 	whole := snapshotBytes(t, New().Snapshot())
 	whole[len(snapshotMagic)-1]++
-	if _, err := Restore(bytes.NewReader(whole)); !errors.Is(err, ErrNewer) {
+	if _, err := Restore(bytes.NewReader(whole)); !errors.Is(err, ErrNewerVersion) {
 		t.Fatal(err)
 	}
 }
@@ -168,9 +168,9 @@ func TestRestore_DuplicateRecord_IsRejectedOrHarmless(t *testing.T) {
 		size, n := binary.Uvarint(whole[at+1:])
 		end := at + 1 + n + int(size)
 		b := slices.Concat(whole[:end], whole[at:last])
-		b = binary.BigEndian.AppendUint32(append(b, recChecksum, 4), crc32.Checksum(b, castagnoli))
+		b = binary.BigEndian.AppendUint32(append(b, recordChecksum, 4), crc32.Checksum(b, castagnoli))
 		s, err := Restore(bytes.NewReader(b))
-		if err == nil && (s.used != r.s.used || s.Digest() != r.s.Digest()) || err != nil && !errors.Is(err, ErrCorrupt) {
+		if err == nil && (s.totals != r.s.totals || s.Digest() != r.s.Digest()) || err != nil && !errors.Is(err, ErrCorrupt) {
 			t.Errorf("record %q at %d twice: %v", whole[at], at, err)
 		}
 		at = end
@@ -184,10 +184,10 @@ func TestRestore_InvariantViolated_IsRejected(t *testing.T) {
 		harm func(s *State)
 	}{
 		{"an archive of two names", func(s *State) {
-			n := s.resource(resourceKey{Locks, "free"})
-			n.archive = s.resource(resourceKey{Locks, "often"}).archive
+			n := s.resource(resourceKey{KindLock, "free"})
+			n.archiveID = s.resource(resourceKey{KindLock, "often"}).archiveID
 			s.resources[0].Set("free", n)
-			s.archives.Set(1, "")
+			s.historyArchives.Set(1, "")
 		}},
 		{"a lease that is missing one of its names", func(s *State) {
 			r, _ := s.leases.Get(id("pair"))
@@ -218,7 +218,7 @@ func TestSnapshot_RejectedCommands_ContainsNoErrorText(t *testing.T) {
 	r.wantHeld(r.do(acquire("a", "x")))
 	r.do(create("s"))
 	for _, c := range []Command{acquire("bad name", "x"), acquire("b", "x"), acquire("a", "y"), release("a", "s"), renew("a", "s"),
-		forceRelease("a", 1), acquire("a", "z", extraNames("b")), onLease(OpRenewLease, "nobody"), acquire("a", "x", ttl(MaxTTL))} {
+		forceRelease("a", 1), acquire("a", "z", extraNames("b")), onLease(OpRenewLease, "unknown"), acquire("a", "x", ttl(MaxTTL))} {
 		if got := r.do(c); got.Code == OK {
 			t.Errorf("not rejected: %+v", c)
 		}

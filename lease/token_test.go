@@ -7,7 +7,7 @@ import (
 
 // This test checks property P2 within one cluster, across everything that can happen to a state.
 func TestTokens_IncreaseMonotonically(t *testing.T) {
-	r := newFixture(t, func(s *Settings) { s.MaxIdle = 1 })
+	r := newFixture(t, func(s *Settings) { s.MaxIdleResources = 1 })
 	last := firstToken
 	grant := func(name, lease string) {
 		t.Helper()

@@ -8,37 +8,42 @@ import (
 	"math/bits"
 	"slices"
 	"strconv"
+	"time"
 )
 
-// tombstoneTable holds a tombstone for every lease that ended within the last [TombstoneTTL], and for every grant
-// that an explicit lease released in that time, oldest first. It is compact because a busy cluster releases thousands
-// of leases per second.
+// TombstoneTTL is how long a tombstone is retained, in cluster time. Tombstones are never evicted early, even
+// under load.
+const TombstoneTTL = 60 * time.Second
+
+// tombstoneTable holds the tombstones of the last [TombstoneTTL], oldest first. There is one for every lease that was
+// terminated, and one for every grant that an explicit lease released. The representation is compact because a busy
+// cluster releases thousands of leases per second.
 //
-// Lookups use a hash table with chaining. Each chain runs from the newest tombstone to the oldest, so evicting the
-// oldest tombstone does not modify any chain.
+// Lookups use a hash table with chaining. Each chain runs from the newest tombstone to the oldest, and a lookup stops
+// at the first evicted one. Evicting a tombstone therefore does not need to modify any chain.
 type tombstoneTable struct {
-	chunks     []*tombstoneChunk
-	evicted    uint64                // tombstones are numbered from 1; those up to this one are evicted
-	added      uint64                // number of the newest tombstone
-	buckets    []uint64              // head of each chain; the length is a power of 2; nil in snapshots
-	salt       uint64                // prevents clients from choosing lease IDs that share a chain
-	countByKey keyUsage[keyNameHash] // number of tombstones per API key that has a quota
+	chunks        []*tombstoneChunk
+	evictedCount  uint64                  // tombstones are numbered from 1; those up to this number are gone
+	addedCount    uint64                  // number of the newest tombstone
+	buckets       []uint64                // head of each chain; the length is a power of 2; nil in snapshots
+	salt          uint64                  // prevents clients from choosing lease IDs that share a chain
+	countByAPIKey apiKeyUsage[apiKeyHash] // number of tombstones per API key that has a quota
 }
 
 const tombstonesPerChunk = 64
 
 type tombstoneChunk struct {
-	entries [tombstonesPerChunk]tombstone // immutable once written, so snapshots share them
-	next    [tombstonesPerChunk]uint64    // number of the next older tombstone in the chain
+	entries     [tombstonesPerChunk]tombstone // immutable once written, so snapshots share them
+	nextInChain [tombstonesPerChunk]uint64    // number of the next older tombstone in the chain
 }
 
 // tombstone records how a lease or a grant ended.
 type tombstone struct {
-	lease  leaseHash
-	at     Time
-	token  Token
-	key    keyNameHash
-	reason EndReason
+	lease   leaseHash
+	endedAt ClusterTime
+	token   Token
+	apiKey  apiKeyHash
+	reason  EndReason
 }
 
 // tombstoneBytes is the maximum memory used by one tombstone, including its share of the hash table.
@@ -53,29 +58,31 @@ func hashLease(id ID) leaseHash {
 	return leaseHash(sum[:len(leaseHash{})])
 }
 
-// hashGrant identifies a grant of an explicit lease.
+// hashGrant returns the key of the tombstone that records the release of one grant of an explicit lease.
 func hashGrant(id ID, name string, token Token) leaseHash {
 	return hashLease(id + ID("/"+name+"/"+strconv.FormatUint(uint64(token), 10)))
 }
 
-// keyNameHash identifies an API key with a quota. 0 means that there is none.
-type keyNameHash uint32
+// apiKeyHash identifies an API key with a quota. 0 means that there is none.
+type apiKeyHash uint32
 
-func hashKeyName(keyName string) keyNameHash { return keyNameHash(crc32.ChecksumIEEE([]byte(keyName))) }
+func hashAPIKeyName(keyName string) apiKeyHash {
+	return apiKeyHash(crc32.ChecksumIEEE([]byte(keyName)))
+}
 
-func (t *tombstoneTable) len() int { return int(t.added - t.evicted) }
+func (t *tombstoneTable) len() int { return int(t.addedCount - t.evictedCount) }
 
 // at returns the tombstone with the given number and the link to the next one in its chain.
 func (t *tombstoneTable) at(seq uint64) (*tombstone, *uint64) {
-	chunk := t.chunks[(seq-1)/tombstonesPerChunk-t.evicted/tombstonesPerChunk]
+	chunk := t.chunks[(seq-1)/tombstonesPerChunk-t.evictedCount/tombstonesPerChunk]
 	i := (seq - 1) % tombstonesPerChunk
-	return &chunk.entries[i], &chunk.next[i]
+	return &chunk.entries[i], &chunk.nextInChain[i]
 }
 
 // all iterates over the tombstones, oldest first.
 func (t *tombstoneTable) all() iter.Seq[*tombstone] {
 	return func(yield func(*tombstone) bool) {
-		for seq := t.evicted + 1; seq <= t.added; seq++ {
+		for seq := t.evictedCount + 1; seq <= t.addedCount; seq++ {
 			if e, _ := t.at(seq); !yield(e) {
 				return
 			}
@@ -88,7 +95,7 @@ func (t *tombstoneTable) find(lease leaseHash) *tombstone {
 	if len(t.buckets) == 0 {
 		return nil
 	}
-	for seq := *t.bucket(lease); seq > t.evicted; {
+	for seq := *t.bucket(lease); seq > t.evictedCount; {
 		e, next := t.at(seq)
 		if e.lease == lease {
 			return e
@@ -104,42 +111,42 @@ func (t *tombstoneTable) bucket(lease leaseHash) *uint64 {
 }
 
 func (t *tombstoneTable) add(e tombstone) {
-	if t.added%tombstonesPerChunk == 0 {
+	if t.addedCount%tombstonesPerChunk == 0 {
 		t.chunks = append(t.chunks, new(tombstoneChunk))
 	}
-	t.added++
-	added, _ := t.at(t.added)
+	t.addedCount++
+	added, _ := t.at(t.addedCount)
 	*added = e
-	if t.countByKey == nil {
-		t.countByKey = keyUsage[keyNameHash]{}
+	if t.countByAPIKey == nil {
+		t.countByAPIKey = apiKeyUsage[apiKeyHash]{}
 	}
-	t.countByKey.add(e.key, +1)
+	t.countByAPIKey.add(e.apiKey, +1)
 	if t.len() <= 2*len(t.buckets) {
-		t.link(t.added)
+		t.linkIntoChain(t.addedCount)
 		return
 	}
 	t.buckets = make([]uint64, max(tombstonesPerChunk, 2*len(t.buckets)))
-	for seq := t.evicted + 1; seq <= t.added; seq++ {
-		t.link(seq)
+	for seq := t.evictedCount + 1; seq <= t.addedCount; seq++ {
+		t.linkIntoChain(seq)
 	}
 }
 
-// link inserts a tombstone at the head of its chain.
-func (t *tombstoneTable) link(seq uint64) {
+// linkIntoChain inserts a tombstone at the head of its chain.
+func (t *tombstoneTable) linkIntoChain(seq uint64) {
 	e, next := t.at(seq)
 	head := t.bucket(e.lease)
 	*next, *head = *head, seq
 }
 
 // evictBefore deletes the tombstones that were created before the given time.
-func (t *tombstoneTable) evictBefore(at Time) {
-	for t.evicted < t.added {
-		oldest, _ := t.at(t.evicted + 1)
-		if oldest.at >= at {
+func (t *tombstoneTable) evictBefore(at ClusterTime) {
+	for t.evictedCount < t.addedCount {
+		oldest, _ := t.at(t.evictedCount + 1)
+		if oldest.endedAt >= at {
 			return
 		}
-		t.countByKey.add(oldest.key, -1)
-		if t.evicted++; t.evicted%tombstonesPerChunk == 0 {
+		t.countByAPIKey.add(oldest.apiKey, -1)
+		if t.evictedCount++; t.evictedCount%tombstonesPerChunk == 0 {
 			t.chunks[0] = nil
 			t.chunks = t.chunks[1:]
 		}
@@ -149,5 +156,5 @@ func (t *tombstoneTable) evictBefore(at Time) {
 
 // clone returns a copy for a snapshot. The copy has no hash table, so [tombstoneTable.find] always returns nil on it.
 func (t *tombstoneTable) clone() tombstoneTable {
-	return tombstoneTable{chunks: slices.Clone(t.chunks), evicted: t.evicted, added: t.added}
+	return tombstoneTable{chunks: slices.Clone(t.chunks), evictedCount: t.evictedCount, addedCount: t.addedCount}
 }

@@ -12,7 +12,7 @@ func TestTombstones_HighLoad_RetainsEveryLease(t *testing.T) {
 	const cycles = 50_000
 	r := &fixture{t: t, s: New()}
 	settings := DefaultSettings()
-	settings.MaxBytes = 4 << 20
+	settings.MaxStateBytes = 4 << 20
 	r.s.Apply(1, 1, Entry{Term: 1, Commands: []Command{{Op: OpConfigure, Settings: &settings}, {Op: OpOpenSession}}})
 	do := func(c Command) Result {
 		r.seq++
@@ -41,10 +41,10 @@ func TestTombstones_TakeLittleMemory(t *testing.T) {
 	var list tombstoneTable
 	fill := func(from, to int) {
 		for i := from; i < to; i++ {
-			list.add(tombstone{lease: hashLease(id(fmt.Sprint(i))), at: Time(i), reason: Released})
+			list.add(tombstone{lease: hashLease(id(fmt.Sprint(i))), endedAt: ClusterTime(i), reason: ReasonReleased})
 		}
 	}
-	if a := DefaultSettings().With(Settings{MaxBytes: 32 << 20}).MaxTombstones / uint64(TombstoneTTL/time.Second); a < 4900 { // docs/operations/planning.md
+	if a := DefaultSettings().WithOverrides(Settings{MaxStateBytes: 32 << 20}).MaxTombstones / uint64(TombstoneTTL/time.Second); a < 4900 { // docs/operations/planning.md
 		t.Errorf("a cluster sustains %d leases per second, want at least 4900", a)
 	}
 	before := memoryInUse()
@@ -58,7 +58,7 @@ func TestTombstones_TakeLittleMemory(t *testing.T) {
 	}
 	for i := 500_000; i < 1_500_000; i++ { // as in a busy cluster
 		fill(i, i+1)
-		list.evictBefore(Time(i - 499_999))
+		list.evictBefore(ClusterTime(i - 499_999))
 	}
 	if each := (memoryInUse() - before) / uint64(list.len()); list.len() != 500_000 || each > tombstoneBytes {
 		t.Errorf("each of %d tombstones takes %d bytes", list.len(), each)
@@ -66,7 +66,7 @@ func TestTombstones_TakeLittleMemory(t *testing.T) {
 	if list.find(hashLease(id("1000000"))) == nil || list.find(hashLease(id("999999"))) != nil {
 		t.Error("the wrong tombstones were evicted")
 	}
-	list.evictBefore(Time(time.Hour))
+	list.evictBefore(ClusterTime(time.Hour))
 	if left := memoryInUse() - before; int64(left) > 100_000 {
 		t.Errorf("%d bytes are left", left)
 	}

@@ -147,7 +147,7 @@ func (s *scriptRunner) applyAndDescribe(c Command) []string {
 
 // parse reads a command: VERB [NAME] by=LEASE and parameters.
 func (s *scriptRunner) parse(words []string) (Command, error) {
-	c := Command{Space: Locks, TTL: 15 * time.Second, Limit: 1}
+	c := Command{Kind: KindLock, TTL: 15 * time.Second, HolderLimit: 1}
 	verbs := map[string]Op{"acquire": OpAcquire, "campaign": OpAcquire, "renew": OpRenew, "release": OpRelease,
 		"resign":  OpRelease,
 		"endwait": OpEndWait, "disconnect": OpDisconnect, "detach": OpDetach, "force": OpForceRelease, "lease": OpCreateLease, "heartbeat": OpRenewLease, "revoke": OpRevokeLease,
@@ -159,7 +159,7 @@ func (s *scriptRunner) parse(words []string) (Command, error) {
 	}
 	c.Op = op
 	if verb == "campaign" || verb == "resign" {
-		c.Space, c.Wait = Elections, verb == "campaign"
+		c.Kind, c.Wait = KindElection, verb == "campaign"
 	}
 	sidecar := "n1"
 	for _, w := range words[1:] {
@@ -169,7 +169,7 @@ func (s *scriptRunner) parse(words []string) (Command, error) {
 		}
 	}
 	if c.Op == OpKeepAlive {
-		c = Command{Op: op, Renewals: []Renewal{{Space: c.Space, Name: c.Name, Lease: c.Lease, Attempt: c.Attempt, Hold: c.Hold}}}
+		c = Command{Op: op, Renewals: []Renewal{{Kind: c.Kind, Name: c.Name, Lease: c.Lease, AcquireAttemptID: c.AcquireAttemptID, IsHold: c.IsHold}}}
 	}
 	if _, ok := s.sidecars[sidecar]; !ok {
 		s.sidecars[sidecar] = s.openSession(sidecar)
@@ -191,39 +191,39 @@ func (s *scriptRunner) parameter(c *Command, key, arg string, given bool, sideca
 	case !given && key == "wait":
 		c.Wait = true
 	case !given && key == "hold":
-		c.Hold = true
+		c.IsHold = true
 	case !given && key == "told":
 		c.GrantDelivered = true
 	case !given && key == "not_started":
-		c.NotStarted = true
+		c.JobNotStarted = true
 	case !given && key == "latest":
-		c.SupersedesEarlier = true
+		c.SupersedesEarlierAttempts = true
 	case !given && key == "immediate":
-		c.Immediate = true
+		c.FreeImmediately = true
 	case !given && key == "shared":
-		c.Limit, c.Fields = 0, c.Fields|FieldLimit
+		c.HolderLimit, c.SpecifiedFields = 0, c.SpecifiedFields|FieldLimit
 	case !given && key == "election":
-		c.Space = Elections
+		c.Kind = KindElection
 	case !given && c.Name == "":
 		c.Name = key
 	case key == "by":
 		c.Lease, c.Owner = id(arg), arg
 	case key == "ttl":
-		c.Fields |= FieldTTL
+		c.SpecifiedFields |= FieldTTL
 		return duration(&c.TTL)
 	case key == "round":
-		c.Fields |= FieldRound
+		c.SpecifiedFields |= FieldRound
 		c.Round = &RoundRequest{Name: arg}
 	case key == "max_attempts":
-		c.Round.MaxRuns = uint32(number())
+		c.Round.MaxAttempts = uint32(number())
 	case key == "exit_code":
 		c.ExitCode = new(uint8(number()))
 	case key == "limit":
-		c.Limit, c.Fields = uint32(number()), c.Fields|FieldLimit
+		c.HolderLimit, c.SpecifiedFields = uint32(number()), c.SpecifiedFields|FieldLimit
 	case key == "value":
-		c.Value, c.Fields = arg, c.Fields|FieldValue
+		c.ClaimValue, c.SpecifiedFields = arg, c.SpecifiedFields|FieldClaimValue
 	case key == "attempt":
-		c.Attempt = number()
+		c.AcquireAttemptID = number()
 	case key == "token":
 		c.Token = Token(number())
 	case key == "reason":
@@ -247,10 +247,10 @@ func describeResult(r *Result) string {
 				parts = append(parts, fmt.Sprintf(format, args...))
 			}
 		}
-		add("%v %v ago", r.Reason != NotEnded && r.Code == LeaseEnded, r.Reason, r.EndedAgo)
-		add("%v", r.Reason != NotEnded && r.Code != LeaseEnded, r.Reason)
+		add("%v %v ago", r.EndReason != NotEnded && r.Code == LeaseEnded, r.EndReason, r.EndedAgo)
+		add("%v", r.EndReason != NotEnded && r.Code != LeaseEnded, r.EndReason)
 		add("because %s", r.Message != "", r.Message)
-		add("wrong: %s", r.Param != "", r.Param)
+		add("wrong: %s", r.InvalidParam != "", r.InvalidParam)
 		for i := range r.Holders {
 			parts = append(parts, describeHolder(&r.Holders[i]))
 		}
@@ -259,22 +259,22 @@ func describeResult(r *Result) string {
 		return strings.Join(parts, ", ")
 	}
 	switch {
-	case r.State == Holding:
-		return fmt.Sprintf("holds: token %d, %v left%s", r.Token, r.Remaining, describeCreated(r))
-	case r.State == Waiting:
-		return fmt.Sprintf("waits: number %d in line, %v left", r.Position, r.Remaining)
+	case r.State == ClaimHolding:
+		return fmt.Sprintf("holds: token %d, %v left%s", r.Token, r.RemainingTTL, describeCreated(r))
+	case r.State == ClaimWaiting:
+		return fmt.Sprintf("waits: number %d in line, %v left", r.QueuePosition, r.RemainingTTL)
 	case len(r.Claims) > 0:
 		var list []string
 		for _, p := range r.Claims {
-			if p.State == Holding {
+			if p.State == ClaimHolding {
 				list = append(list, fmt.Sprintf("holds %s with %d", p.Name, p.Token))
 			} else {
-				list = append(list, fmt.Sprintf("waits for %s at %d", p.Name, p.Position))
+				list = append(list, fmt.Sprintf("waits for %s at %d", p.Name, p.QueuePosition))
 			}
 		}
-		return fmt.Sprintf("lease: %v left, %s", r.Remaining, strings.Join(list, ", "))
-	case r.Remaining > 0 && r.Token == 0:
-		return fmt.Sprintf("lease: %v left%s", r.Remaining, describeCreated(r))
+		return fmt.Sprintf("lease: %v left, %s", r.RemainingTTL, strings.Join(list, ", "))
+	case r.RemainingTTL > 0 && r.Token == 0:
+		return fmt.Sprintf("lease: %v left%s", r.RemainingTTL, describeCreated(r))
 	case r.Token != 0:
 		return fmt.Sprintf("done: token %d", r.Token)
 	}
@@ -290,23 +290,23 @@ func describeCreated(r *Result) string {
 
 func describeHolder(h *Holder) string {
 	switch {
-	case h.EndReason == ForceReleased:
+	case h.EndReason == ReasonForceReleased:
 		return fmt.Sprintf("%s was forced out and may believe for %v more", h.Owner, h.ExpiresIn)
 	case h.EndReason != NotEnded:
 		return fmt.Sprintf("%s has ended and its place is taken for %v more", h.Owner, h.ExpiresIn)
 	}
-	return fmt.Sprintf("held by %s for %v, %v left", h.Owner, h.Held, h.ExpiresIn)
+	return fmt.Sprintf("held by %s for %v, %v left", h.Owner, h.HeldFor, h.ExpiresIn)
 }
 
 // appendEvents appends descriptions of the last entry's events to list.
 func (s *scriptRunner) appendEvents(list []string) []string {
 	for i := range s.events {
 		e := &s.events[i]
-		text := fmt.Sprintf("* %s: %s %s", e.Name, e.Owner, e.Kind)
-		if e.Kind == EventGranted {
+		text := fmt.Sprintf("* %s: %s %s", e.Name, e.Owner, e.Type)
+		if e.Type == EventGranted {
 			text += fmt.Sprintf(" token %d", e.Token)
-			if e.Waited > 0 {
-				text += fmt.Sprintf(" after %v in line", e.Waited)
+			if e.WaitedFor > 0 {
+				text += fmt.Sprintf(" after %v in line", e.WaitedFor)
 			}
 		}
 		if e.ExpiryDelay > 0 {
@@ -321,28 +321,28 @@ func (s *scriptRunner) appendEvents(list []string) []string {
 }
 
 func (s *scriptRunner) show(kind, name string) ([]string, error) {
-	space := map[string]Space{"lock": Locks, "election": Elections}[kind]
-	a := s.s.Query(Query{Kind: QueryResource, Space: space, Name: name})
+	space := map[string]ResourceKind{"lock": KindLock, "election": KindElection}[kind]
+	a := s.s.Query(Query{Type: QueryResource, Kind: space, Name: name})
 	if a.Code != OK {
 		return nil, fmt.Errorf("%s", a.Code)
 	}
 	var list []string
-	for i := range a.Info.Holders {
-		h := &a.Info.Holders[i]
+	for i := range a.Resource.Holders {
+		h := &a.Resource.Holders[i]
 		text := fmt.Sprintf("%s, token %d", describeHolder(h), h.Token)
-		if h.Value != "" {
-			text += ", value " + h.Value
+		if h.ClaimValue != "" {
+			text += ", value " + h.ClaimValue
 		}
 		list = append(list, text)
 	}
-	for i, w := range a.Info.Queue {
-		list = append(list, fmt.Sprintf("%d. %s, waiting for %v", i+1, w.Owner, w.Waiting))
+	for i, w := range a.Resource.Queue {
+		list = append(list, fmt.Sprintf("%d. %s, waiting for %v", i+1, w.Owner, w.WaitedFor))
 	}
 	if len(list) == 0 {
 		list = []string{"free"}
 	}
-	if r := a.Info.Round; r != nil {
-		list = append(list, fmt.Sprintf("round %s: run %d by %s is %v, exit code %d", r.Name, r.Run, r.Owner, r.State, r.ExitCode))
+	if r := a.Resource.Round; r != nil {
+		list = append(list, fmt.Sprintf("round %s: run %d by %s is %v, exit code %d", r.Name, r.Attempt, r.Owner, r.State, r.ExitCode))
 	}
 	return slices.Clip(list), nil
 }

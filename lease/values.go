@@ -10,281 +10,300 @@ import (
 // succeeds only while that grant is current. The check happens when the write's log entry is applied, so a delayed
 // write by a former holder never takes effect.
 
-// Write is a new value for a lock.
-type Write struct {
+// LockValueWrite is a new value for a lock.
+type LockValueWrite struct {
 	Data      string // arbitrary bytes
 	Flags     uint64 // opaque flags for the Consul API
 	Ephemeral bool   // OpAcquire only: delete the value when the grant ends or the lease's lock-delay starts
 }
 
-// lockValue is the stored value of a lock.
-type lockValue struct {
-	data        string
-	flags       uint64
-	version     Version // greater than that of any earlier write, even after a recovery
-	index       uint64  // log index of the last write or later change to the lock; see evictResource
-	createIndex uint64  // see StoredValue.CreateIndex
-	wall        int64
-	grantToken  Token  // the grant that an ephemeral value is tied to; 0 if persistent
-	keyName     string // API key with a quota that wrote it, or ""
+// lockValueRecord is the stored value of a lock.
+type lockValueRecord struct {
+	data            string
+	flags           uint64
+	version         ValueVersion // greater than that of any earlier write, even after a recovery
+	index           uint64       // log index of the last write, or of a later change; see evictResource
+	createIndex     uint64       // see [LockValue.CreateIndex]
+	writtenAtMicros int64
+	ephemeralToken  Token  // the grant that an ephemeral value is tied to; 0 if persistent
+	apiKeyName      string // API key with a quota that wrote it, or ""
 }
 
-// valueOverhead is the accounted size of a value, excluding its name and data. Replicas must agree on it.
-const valueOverhead = 200
+// lockValueOverheadBytes is the accounted size of a value, excluding its name and data. Replicas must agree on it.
+const lockValueOverheadBytes = 200
 
-func (v *lockValue) bytes(name string) int { return valueOverhead + len(name) + len(v.data) }
+func (v *lockValueRecord) accountedBytes(name string) int {
+	return lockValueOverheadBytes + len(name) + len(v.data)
+}
 
-// chargedToLock reports whether the value counts toward the byte limit for locks instead of the one for values, which
-// is the case if it is small and ephemeral. Consul's lock clients write such values, and this lets them acquire locks
-// even when the value storage is full.
-func (v *lockValue) chargedToLock() bool { return v.grantToken != 0 && len(v.data) <= MaxValueBytes }
+// countsAsStateBytes reports whether the value counts toward the byte limit for leases and claims instead of the limit
+// for lock values. That is the case for small ephemeral values. Consul's lock clients write such a value whenever they
+// acquire a lock, and they must be able to do so even when the storage for lock values is full.
+func (v *lockValueRecord) countsAsStateBytes() bool {
+	return v.ephemeralToken != 0 && len(v.data) <= MaxClaimValueBytes
+}
 
-// MaxTotalValueBytes returns the byte limit for all lock values. Values have their own budget, so locks are still
+// MaxTotalLockValueBytes returns the byte limit for all lock values. Values have their own budget, so locks are still
 // granted when it is exhausted.
-func (s *Settings) MaxTotalValueBytes() int { return int(s.MaxBytes / 4) }
+func (s *Settings) MaxTotalLockValueBytes() int { return int(s.MaxStateBytes / 4) }
 
-// store writes or deletes a value if the preconditions of the command hold.
-func (s *applier) store(c *Command) Result {
-	before, found := s.values.Get(c.Name)
-	by := claim{name: c.Name, via: s.nodeOf(c.Session)}
+// storeLockValue writes or deletes a lock's value if the preconditions of the command hold.
+func (s *commandExecutor) storeLockValue(c *Command) Result {
+	before, found := s.lockValues.Get(c.Name)
+	by := claim{name: c.Name, viaNode: s.nodeOfSession(c.Session)}
 	if c.Token != 0 {
-		if by = s.currentGrant(c.Name, c.Token); by.id == 0 {
-			return Result{Code: StaleToken, Param: "token"}
+		if by = s.currentHolderByToken(c.Name, c.Token); by.id == 0 {
+			return Result{Code: StaleToken, InvalidParam: "token"}
 		}
 	}
-	if rejected := s.checkPreconditions(c, &before, &by); rejected.Code != OK {
+	if rejected := s.checkWritePreconditions(c, &before, &by); rejected.Code != OK {
 		return rejected
 	}
-	if c.Write == nil {
+	if c.NewLockValue == nil {
 		switch {
 		case found:
-			return Result{Version: s.deleteValue(&by), Deleted: true}
-		case c.Token != 0: // the holder's first write may still be in flight
-			return Result{Version: s.recordDeletion(c.Name)}
+			return Result{ValueVersion: s.deleteLockValue(&by), ValueDeleted: true}
+		case c.Token != 0: // record the deletion anyway, to reject a conditional write that is still in flight
+			return Result{ValueVersion: s.recordValueDeletion(c.Name)}
 		}
 		return Result{}
 	}
-	next := lockValue{grantToken: before.grantToken}
-	if rejected := s.checkValueQuota(c, next.grantToken != 0); rejected.Code != OK {
+	next := lockValueRecord{ephemeralToken: before.ephemeralToken}
+	if rejected := s.checkValueQuota(c, next.ephemeralToken != 0); rejected.Code != OK {
 		return rejected
 	}
-	s.writeValue(c, &by, &next)
-	return Result{Version: next.version}
+	s.writeLockValue(c, &by, &next)
+	return Result{ValueVersion: next.version}
 }
 
-// checkPreconditions compares IfIndex and IfVersion with the state. by is the writer's claim if the command has a
-// token.
+// checkWritePreconditions returns a rejection unless the command's IfIndex and IfVersion match the state. If the
+// command has a fencing token, by is the claim that holds that token.
 //
-// A missing value has version 0, except for a holder during whose grant the value was deleted: that holder must
-// specify the version of the deletion. Otherwise a delayed copy of its first write would match again and resurrect
-// the value (the ABA problem).
-func (s *reader) checkPreconditions(c *Command, current *lockValue, by *claim) Result {
-	if c.IfIndex != nil && *c.IfIndex != s.IndexOf(Locks, c.Name) {
-		return Result{Code: VersionMismatch, Param: "index", Version: current.version}
+// A missing value normally has version 0, so a holder creates a value by writing with IfVersion 0. If the value is then
+// deleted, a delayed copy of that write would match again and bring the value back (the ABA problem). To prevent this,
+// a holder during whose grant the value was deleted must specify the version of the deletion instead of 0.
+func (s *stateReader) checkWritePreconditions(c *Command, current *lockValueRecord, by *claim) Result {
+	if c.IfIndex != nil && *c.IfIndex != s.LastChangeIndex(KindLock, c.Name) {
+		return Result{Code: VersionMismatch, InvalidParam: "index", ValueVersion: current.version}
 	}
 	if c.IfVersion == nil {
 		return Result{}
 	}
-	version, detail := current.version, Detail(0)
+	version, detail := current.version, RejectionDetail(0)
 	if version == 0 && by.id != 0 {
-		if deletion := s.resource(by.key()).deletionVersion; deletion > Version(by.token) {
+		if deletion := s.resource(by.key()).valueDeletionVersion; deletion > ValueVersion(by.token) {
 			version, detail = deletion, DetailValueDeleted
 		}
 	}
 	if *c.IfVersion != version {
-		return Result{Code: VersionMismatch, Param: "version", Version: version, Detail: detail}
+		return Result{Code: VersionMismatch, InvalidParam: "version", ValueVersion: version,
+			Detail: detail}
 	}
 	return Result{}
 }
 
-// recordDeletion assigns a version to a deletion and stores it in the lock and the election of that name, if they
-// have a current grant. It returns 0 if neither has one, because no write with an earlier token can succeed then.
-func (s *writer) recordDeletion(name string) (version Version) {
-	for _, space := range []Space{Locks, Elections} {
-		k := resourceKey{space, name}
+// recordValueDeletion assigns a version to the deletion of a lock's value and returns it; see checkWritePreconditions.
+// Both the holder of the lock and the leader of the election with the same name may write the value, so the version is
+// stored in each of these resources that is currently held.
+//
+// If neither is held, it returns 0. No version is needed then, because any delayed write with a fencing token is
+// rejected as stale.
+func (s *stateWriter) recordValueDeletion(name string) (version ValueVersion) {
+	for _, kind := range []ResourceKind{KindLock, KindElection} {
+		k := resourceKey{kind, name}
 		if res := s.resource(k); s.hasCurrentGrant(k, &res) {
 			if version == 0 {
-				s.token++
-				version = Version(s.token)
+				s.lastToken++
+				version = ValueVersion(s.lastToken)
 			}
-			res.deletionVersion = version
-			s.resourcesIn(space).Set(name, res)
+			res.valueDeletionVersion = version
+			s.resourcesOfKind(kind).Set(name, res)
 		}
 	}
 	return version
 }
 
-// acquireAndStore acquires a lock, and then writes its value if the command has one.
-func (s *applier) acquireAndStore(c *Command) Result {
-	if c.Write == nil {
+// acquireAndWriteValue acquires a lock, and then writes its value if the command has one.
+func (s *commandExecutor) acquireAndWriteValue(c *Command) Result {
+	if c.NewLockValue == nil {
 		return s.acquire(c)
 	}
-	if rejected := s.checkValueQuota(c, c.Write.Ephemeral); rejected.Code != OK {
+	if rejected := s.checkValueQuota(c, c.NewLockValue.Ephemeral); rejected.Code != OK {
 		return rejected
 	}
 	result := s.acquire(c)
 	if result.Code == OK {
-		by, next := s.currentGrant(c.Name, result.Token), lockValue{}
-		if c.Write.Ephemeral {
-			next.grantToken = result.Token
+		by, next := s.currentHolderByToken(c.Name, result.Token), lockValueRecord{}
+		if c.NewLockValue.Ephemeral {
+			next.ephemeralToken = result.Token
 		}
-		s.writeValue(c, &by, &next)
-		result.Version = next.version
+		s.writeLockValue(c, &by, &next)
+		result.ValueVersion = next.version
 	}
 	return result
 }
 
-// currentGrant returns the claim that holds the named lock, or leads the election of the same name, with the given
-// token. It returns the zero value if that grant is no longer held.
-func (s *reader) currentGrant(name string, token Token) claim {
-	for _, space := range []Space{Locks, Elections} {
-		if cl := s.holderByToken(resourceKey{space, name}, token); cl.id != 0 && cl.endReason == NotEnded {
+// currentHolderByToken returns the claim that holds the named lock, or leads the election of the same name, with the
+// given token. It returns the zero value if that grant is no longer held.
+func (s *stateReader) currentHolderByToken(name string, token Token) claim {
+	for _, kind := range []ResourceKind{KindLock, KindElection} {
+		if cl := s.holderByToken(resourceKey{kind, name}, token); cl.id != 0 && cl.endReason == NotEnded {
 			return cl
 		}
 	}
 	return claim{}
 }
 
-// checkValueQuota rejects a write that would exceed the byte limit for values, or the one for locks if the value is
-// charged to its lock. As in checkQuota, an API key with a quota may use no more bytes than remain free.
-func (s *applier) checkValueQuota(c *Command, ephemeral bool) Result {
-	next := lockValue{data: c.Write.Data}
+// checkValueQuota rejects a write that would exceed the byte limit for lock values. A small ephemeral value is checked
+// against the limit for leases and claims instead; see countsAsStateBytes. In addition, an API key with a quota may not
+// use more bytes for values than remain free in the cluster, so that it cannot take all of them.
+func (s *commandExecutor) checkValueQuota(c *Command, ephemeral bool) Result {
+	next := lockValueRecord{data: c.NewLockValue.Data}
 	if ephemeral {
-		next.grantToken = s.token
+		next.ephemeralToken = s.lastToken
 	}
-	before, found := s.values.Get(c.Name)
-	size, replaced := next.bytes(c.Name), 0
-	if found && before.chargedToLock() == next.chargedToLock() {
-		replaced = before.bytes(c.Name)
+	before, found := s.lockValues.Get(c.Name)
+	size, replaced := next.accountedBytes(c.Name), 0
+	if found && before.countsAsStateBytes() == next.countsAsStateBytes() {
+		replaced = before.accountedBytes(c.Name)
 	}
-	limit, used, usedByKey := s.settings.MaxTotalValueBytes(), s.used.valueBytes-replaced, s.valueBytesByKey[c.KeyName]
-	if before.keyName == c.KeyName {
+	limit, used, usedByKey := s.settings.MaxTotalLockValueBytes(), s.totals.valueBytes-replaced,
+		s.valueBytesByAPIKey[c.APIKeyName]
+	if before.apiKeyName == c.APIKeyName {
 		usedByKey -= replaced
 	}
 	switch {
-	case size <= replaced && (next.chargedToLock() || before.keyName == c.KeyName):
-	case next.chargedToLock():
-		if s.used.bytes+uint64(size-replaced) > s.settings.MaxBytes {
-			return Result{Code: TooManyLeases, Detail: DetailMaxBytes, Max: s.settings.MaxBytes}
+	case size <= replaced && (next.countsAsStateBytes() || before.apiKeyName == c.APIKeyName):
+	case next.countsAsStateBytes():
+		if s.totals.stateBytes+uint64(size-replaced) > s.settings.MaxStateBytes {
+			return Result{Code: TooManyLeases, Detail: DetailMaxBytes, ExceededLimit: s.settings.MaxStateBytes}
 		}
 	case size > limit-used:
-		return Result{Code: ValueQuotaExceeded, Max: uint64(limit)}
-	case c.KeyName != "" && usedByKey+size > limit-used:
-		return Result{Code: ValueQuotaExceeded, Detail: DetailKeyValueBytes} // unlike with leases, waiting does not help
+		return Result{Code: ValueQuotaExceeded, ExceededLimit: uint64(limit)}
+	case c.APIKeyName != "" && usedByKey+size > limit-used:
+		// This is not QuotaExceeded, because values do not expire like leases and a retry would not help.
+		return Result{Code: ValueQuotaExceeded, Detail: DetailAPIKeyValueQuota}
 	}
 	return Result{}
 }
 
-// writeValue fills in v from the command and stores it. by is the writer's claim.
-func (s *admission) writeValue(c *Command, by *claim, v *lockValue) {
-	if v.createIndex = s.removeValue(c.Name).createIndex; v.createIndex == 0 {
-		holder, _ := s.claims.Get(s.tagged.first(resourceKey{Locks, c.Name}))
+// writeLockValue fills in v from the command and stores it. by is the writer's claim.
+func (s *admissionController) writeLockValue(c *Command, by *claim, v *lockValueRecord) {
+	if v.createIndex = s.removeLockValueRow(c.Name).createIndex; v.createIndex == 0 {
+		holder, _ := s.claims.Get(s.taggedHolders.first(resourceKey{KindLock, c.Name}))
 		v.createIndex = cmp.Or(holder.grantIndex, s.index)
 	}
-	s.token++
-	v.data, v.flags, v.keyName = c.Write.Data, c.Write.Flags, c.KeyName
-	v.version, v.index, v.wall = Version(s.token), s.index, s.wall
-	s.values.Set(c.Name, *v)
-	s.used.countValue(c.Name, v, s.valueBytesByKey, +1)
-	s.emitValueEvent(EventValueStored, by)
+	s.lastToken++
+	v.data, v.flags, v.apiKeyName = c.NewLockValue.Data, c.NewLockValue.Flags, c.APIKeyName
+	v.version, v.index, v.writtenAtMicros = ValueVersion(s.lastToken), s.index, s.wallMicros
+	s.lockValues.Set(c.Name, *v)
+	s.totals.addLockValue(c.Name, v, s.valueBytesByAPIKey, +1)
+	s.emitLockValueEvent(EventLockValueStored, by)
 }
 
 // deleteEphemeralValue deletes the lock's value if it is tied to the grant of cl.
-func (s *admission) deleteEphemeralValue(cl *claim) {
-	if s.values.Len() == 0 || cl.space != Locks {
+func (s *admissionController) deleteEphemeralValue(cl *claim) {
+	if s.lockValues.Len() == 0 || cl.kind != KindLock {
 		return
 	}
-	if v, _ := s.values.Get(cl.name); v.grantToken == cl.token && v.grantToken != 0 {
-		s.deleteValue(cl)
+	if v, _ := s.lockValues.Get(cl.name); v.ephemeralToken == cl.token && v.ephemeralToken != 0 {
+		s.deleteLockValue(cl)
 	}
 }
 
-// deleteValue deletes an existing value, and returns the result of recordDeletion.
-func (s *admission) deleteValue(by *claim) Version {
-	s.emitValueEvent(EventValueDeleted, by) // first, so that the event has the value's version and size
-	s.removeValue(by.name)
-	return s.recordDeletion(by.name)
+// deleteLockValue deletes the existing value of the lock that by names. It returns the version of the deletion, or 0 if
+// none is needed; see recordValueDeletion.
+func (s *admissionController) deleteLockValue(by *claim) ValueVersion {
+	s.emitLockValueEvent(EventLockValueDeleted, by) // first, so that the event has the value's version and size
+	s.removeLockValueRow(by.name)
+	return s.recordValueDeletion(by.name)
 }
 
-// emitValueEvent emits an event about a lock's value. by is the writer's claim, or a placeholder that only identifies
-// the lock. A write is recorded in the history only if the lock is in use or still retained. A deletion is always
-// recorded, because the value's row disappears and the resource's index must not decrease.
-func (s *admission) emitValueEvent(kind EventKind, by *claim) {
+// emitLockValueEvent emits an event about a lock's value. by is the writer's claim, or a placeholder that only names
+// the lock.
+//
+// A write is added to the lock's history only if the lock is in the resource table. A deletion is always added, which
+// creates the resource if necessary. The resource then keeps the log index of the lock's last change, which would
+// otherwise be lost together with the value.
+func (s *admissionController) emitLockValueEvent(eventType EventType, by *claim) {
 	subject := *by
-	subject.space, subject.value, subject.endReason, subject.message = Locks, "", NotEnded, ""
-	e, k := s.emit(kind, &subject), resourceKey{Locks, by.name}
-	if res, known := s.resourcesIn(Locks).Get(by.name); known || kind == EventValueDeleted {
+	subject.kind, subject.value, subject.endReason, subject.message = KindLock, "", NotEnded, ""
+	e, k := s.emitEvent(eventType, &subject), resourceKey{KindLock, by.name}
+	if res, known := s.resourcesOfKind(KindLock).Get(by.name); known || eventType == EventLockValueDeleted {
 		s.appendHistory(&res, e)
 		s.storeResource(k, res)
 	}
 }
 
-// removeValue removes the value of a lock and returns it. It returns the zero value if there is none.
-func (s *writer) removeValue(name string) (v lockValue) {
-	if row := s.values.Delete(name); row != "" {
-		v = s.values.decodeRow(name, row)
-		s.used.countValue(name, &v, s.valueBytesByKey, -1)
+// removeLockValueRow removes the value of a lock and returns it. It returns the zero value if there is none.
+func (s *stateWriter) removeLockValueRow(name string) (v lockValueRecord) {
+	if row := s.lockValues.Delete(name); row != "" {
+		v = s.lockValues.decodeRow(name, row)
+		s.totals.addLockValue(name, &v, s.valueBytesByAPIKey, -1)
 	}
 	return v
 }
 
-// countValue adds a value to the totals and to its API key's usage, or subtracts it if sign is -1.
-func (u *usage) countValue(name string, v *lockValue, byKey keyUsage[string], sign int) {
-	size := sign * v.bytes(name)
-	if v.chargedToLock() {
-		u.bytes += uint64(size) // a negative size wraps around, which subtracts
+// addLockValue adds a value to the totals and to its API key's usage, or subtracts it if sign is -1.
+func (u *usageTotals) addLockValue(name string, v *lockValueRecord, byKey apiKeyUsage[string], sign int) {
+	size := sign * v.accountedBytes(name)
+	if v.countsAsStateBytes() {
+		u.stateBytes += uint64(size) // a negative size wraps around, which subtracts
 		return
 	}
 	u.valueBytes += size
-	byKey.add(v.keyName, size)
+	byKey.add(v.apiKeyName, size)
 }
 
-// StoredValue describes the value of a lock.
-type StoredValue struct {
-	Data    string // set only if Query.Values is true
-	Size    int    // length of the data in bytes
-	Flags   uint64
-	Version Version
-	Wall    int64 // time of the last write, in Unix microseconds
-	// CreateIndex is the log index of the first write since the last deletion. If the lock had a tagged
-	// holder then, it is the index of that grant.
+// LockValue describes the value of a lock.
+type LockValue struct {
+	Data            string // set only if Query.WithLockValues is true
+	Size            int    // length of the data in bytes
+	Flags           uint64
+	Version         ValueVersion
+	WrittenAtMicros int64 // time of the last write, in Unix microseconds
+	// CreateIndex is the log index of the write that created the value. If a tagged holder held the lock at that time,
+	// it is the log index of that holder's grant instead, because the Consul key has been visible since then.
 	CreateIndex uint64
 	Ephemeral   bool // the value is deleted when the current grant ends
 }
 
-// valueOf returns a lock's value and the log index of its last write, or nil if it has no value.
-func (s *reader) valueOf(k resourceKey, withData bool) (*StoredValue, uint64) {
-	if k.space != Locks {
+// lockValueOf returns a lock's value and the log index of its last write, or nil if it has no value.
+func (s *stateReader) lockValueOf(k resourceKey, withData bool) (*LockValue, uint64) {
+	if k.kind != KindLock {
 		return nil, 0
 	}
-	v, found := s.values.Get(k.name)
+	v, found := s.lockValues.Get(k.name)
 	if !found {
 		return nil, 0
 	}
-	out := StoredValue{Size: len(v.data), Flags: v.flags, Version: v.version, Wall: v.wall,
-		CreateIndex: v.createIndex, Ephemeral: v.grantToken != 0}
+	out := LockValue{Size: len(v.data), Flags: v.flags, Version: v.version,
+		WrittenAtMicros: v.writtenAtMicros,
+		CreateIndex:     v.createIndex, Ephemeral: v.ephemeralToken != 0}
 	if withData {
 		out.Data = v.data
 	}
 	return &out, v.index
 }
 
-func (c *Command) checkStore() *ValidationError {
-	if c.Write != nil && c.Write.Ephemeral {
+func (c *Command) validateStoreLockValue() *ValidationError {
+	if c.NewLockValue != nil && c.NewLockValue.Ephemeral {
 		return &ValidationError{Code: InvalidRequest, Param: "value"}
 	}
-	return cmp.Or(ValidateName(c.Name), c.checkWrite(), keyNameRule.check(c.KeyName, wellFormed))
+	return cmp.Or(ValidateName(c.Name), c.validateNewLockValue(),
+		apiKeyNameRule.validate(c.APIKeyName, isControlFreeUTF8))
 }
 
-// checkWrite checks the value of a command.
-func (c *Command) checkWrite() *ValidationError {
-	if c.Write == nil {
+// validateNewLockValue validates the lock value that a command writes, if any. An acquire may write a value only if it
+// is for a single lock and does not wait.
+func (c *Command) validateNewLockValue() *ValidationError {
+	if c.NewLockValue == nil {
 		return nil
 	}
-	if c.Op == OpAcquire && (c.Space != Locks || c.Wait || len(c.ExtraNames) > 0) {
+	if c.Op == OpAcquire && (c.Kind != KindLock || c.Wait || len(c.ExtraNames) > 0) {
 		return &ValidationError{Code: InvalidRequest, Param: "value"}
 	}
-	return ValidateLockValue(c.Write.Data)
+	return ValidateLockValue(c.NewLockValue.Data)
 }
 
 // ValidateLockValue checks the size of a lock's value.

@@ -8,26 +8,26 @@ import (
 )
 
 func store(name, data string, options ...option) Command {
-	return with(Command{Op: OpStore, Name: name, Write: &Write{Data: data}}, options)
+	return with(Command{Op: OpStoreLockValue, Name: name, NewLockValue: &LockValueWrite{Data: data}}, options)
 }
 
 func deleteValue(name string, options ...option) Command {
-	return with(Command{Op: OpStore, Name: name}, options)
+	return with(Command{Op: OpStoreLockValue, Name: name}, options)
 }
 
-func version(v Version) option { return func(c *Command) { c.IfVersion = &v } }
+func version(v ValueVersion) option { return func(c *Command) { c.IfVersion = &v } }
 
 func withWrite(data string, ends bool) option {
-	return func(c *Command) { c.Write = &Write{Data: data, Ephemeral: ends} }
+	return func(c *Command) { c.NewLockValue = &LockValueWrite{Data: data, Ephemeral: ends} }
 }
 
-func byKey(key string) option { return func(c *Command) { c.KeyName, c.Quota = key, 100 } }
+func byKey(key string) option { return func(c *Command) { c.APIKeyName, c.APIKeyQuota = key, 100 } }
 
 // wantValue checks the value of a lock. If data is omitted, the lock must have no value.
-func (r *fixture) wantValue(name string, data ...string) *StoredValue {
+func (r *fixture) wantValue(name string, data ...string) *LockValue {
 	r.t.Helper()
 	r.restore()
-	v := r.s.Query(Query{Kind: QueryResource, Space: Locks, Name: name, Values: true}).Info.Value
+	v := r.s.Query(Query{Type: QueryResource, Kind: KindLock, Name: name, WithLockValues: true}).Resource.LockValue
 	if (v != nil) != (len(data) == 1) || v != nil && (v.Data != data[0] || v.Size != len(data[0])) {
 		r.t.Fatalf("%s has the value %+v, want %q", name, v, data)
 	}
@@ -75,18 +75,18 @@ func TestStore_ElectionLeader_CanWrite(t *testing.T) {
 func TestStore_IfVersion_ComparesAndSwaps(t *testing.T) {
 	r := newFixture(t)
 	r.want(r.do(store("a", "1", version(7))), VersionMismatch)
-	first := r.want(r.do(store("a", "1", version(0))), OK).Version
-	if got := r.want(r.do(store("a", "2", version(0))), VersionMismatch); got.Version != first {
-		t.Errorf("the present version is %d, not %d", got.Version, first)
+	first := r.want(r.do(store("a", "1", version(0))), OK).ValueVersion
+	if got := r.want(r.do(store("a", "2", version(0))), VersionMismatch); got.ValueVersion != first {
+		t.Errorf("the present version is %d, not %d", got.ValueVersion, first)
 	}
 	both := r.doBatch(store("a", "2", version(first)), store("a", "3", version(first)))
 	r.want(both[0], OK)
 	r.want(both[1], VersionMismatch)
 	r.wantValue("a", "2")
 	r.want(r.do(deleteValue("a", version(first))), VersionMismatch)
-	r.want(r.do(deleteValue("a", version(both[0].Version))), OK)
+	r.want(r.do(deleteValue("a", version(both[0].ValueVersion))), OK)
 	r.want(r.do(deleteValue("a")), OK) // retry
-	if again := r.want(r.do(store("a", "1")), OK).Version; again <= both[0].Version {
+	if again := r.want(r.do(store("a", "1")), OK).ValueVersion; again <= both[0].ValueVersion {
 		t.Errorf("version %d comes back after a deletion", again)
 	}
 }
@@ -98,7 +98,7 @@ func TestAcquire_WithValue_IsEphemeralOrPersistent(t *testing.T) {
 		"expired":        func(r *fixture, _ Token) { r.tick(15 * time.Second) },
 		"revoked":        func(r *fixture, _ Token) { r.do(onLease(OpRevokeLease, "a")) },
 		"force_released": func(r *fixture, t Token) { r.do(forceRelease("leader", t)); r.tick(15 * time.Second) },
-		"at once":        func(r *fixture, t Token) { r.do(forceRelease("leader", t, immediate)) },
+		"immediately":    func(r *fixture, t Token) { r.do(forceRelease("leader", t, immediate)) },
 	} {
 		for _, ends := range []bool{false, true} {
 			r := newFixture(t)
@@ -131,12 +131,12 @@ func TestStore_AfterForceRelease_ValuePersists(t *testing.T) {
 }
 
 func TestStore_ValuesFull_LocksAreStillGranted(t *testing.T) {
-	r := newFixture(t, func(s *Settings) { s.MaxBytes = 4 * 100_000 })
+	r := newFixture(t, func(s *Settings) { s.MaxStateBytes = 4 * 100_000 })
 	data := strings.Repeat("x", 30_000)
 	for _, name := range []string{"a", "b", "c"} {
 		r.want(r.do(store(name, data)), OK)
 	}
-	if got := r.want(r.do(store("d", data)), ValueQuotaExceeded); got.Max != 100_000 {
+	if got := r.want(r.do(store("d", data)), ValueQuotaExceeded); got.ExceededLimit != 100_000 {
 		t.Errorf("%+v", got)
 	}
 	r.want(r.do(acquire("d", "x", withWrite(data, true))), ValueQuotaExceeded)
@@ -151,11 +151,11 @@ func TestStore_ValuesFull_LocksAreStillGranted(t *testing.T) {
 }
 
 func TestStore_KeyWithQuota_CannotExhaustStorage(t *testing.T) {
-	r := newFixture(t, func(s *Settings) { s.MaxBytes = 4 * 100_000 })
+	r := newFixture(t, func(s *Settings) { s.MaxStateBytes = 4 * 100_000 })
 	data := strings.Repeat("x", 24_000)
 	r.want(r.do(store("a", data, byKey("web"))), OK)
 	r.want(r.do(store("b", data, byKey("web"))), OK)
-	if got := r.want(r.do(store("c", data, byKey("web"))), ValueQuotaExceeded); got.Detail != DetailKeyValueBytes {
+	if got := r.want(r.do(store("c", data, byKey("web"))), ValueQuotaExceeded); got.Detail != DetailAPIKeyValueQuota {
 		t.Errorf("%+v", got)
 	}
 	r.want(r.do(store("b", data, byKey("web"))), OK)
@@ -176,15 +176,15 @@ func TestHistory_ManyWrites_KeepsGrants(t *testing.T) {
 		}
 		r.do(release("import", l))
 	}
-	answer, kinds := r.s.Query(Query{Kind: QueryHistory, Space: Locks, Name: "import"}), map[EventKind]int{}
+	answer, kinds := r.s.Query(Query{Type: QueryHistory, Kind: KindLock, Name: "import"}), map[EventType]int{}
 	for _, e := range answer.History {
-		kinds[e.Kind]++
-		if e.Kind == EventValueStored && (e.Version == 0 || e.Size != 3 || e.Owner != "o") {
+		kinds[e.Type]++
+		if e.Type == EventLockValueStored && (e.LockValueVersion == 0 || e.LockValueSize != 3 || e.Owner != "o") {
 			t.Errorf("%+v", e)
 		}
 	}
-	if kinds[EventGranted] != 3 || kinds[EventReleased] != 3 || kinds[EventValueStored] < 3 || len(answer.Abnormal) > 0 {
-		t.Errorf("%v, notable %v", kinds, answer.Abnormal)
+	if kinds[EventGranted] != 3 || kinds[EventReleased] != 3 || kinds[EventLockValueStored] < 3 || len(answer.AbnormalEvents) > 0 {
+		t.Errorf("%v, notable %v", kinds, answer.AbnormalEvents)
 	}
 }
 
@@ -192,10 +192,10 @@ func TestHistory_ManyWrites_KeepsGrants(t *testing.T) {
 func TestQueryList_Values_ReportsLastChange(t *testing.T) {
 	r := newFixture(t)
 	list := func() (QueryResult, uint64) {
-		a := r.s.Query(Query{Kind: QueryList, Space: Locks, Prefix: "sem:", Limit: 9, Values: true})
-		last, waits := a.LastChange()
-		if !waits || last != r.s.IndexOf(Locks, "") {
-			t.Errorf("last change %d, %v, index %d", last, waits, r.s.IndexOf(Locks, ""))
+		a := r.s.Query(Query{Type: QueryList, Kind: KindLock, Prefix: "sem:", PageSize: 9, WithLockValues: true})
+		last, waits := a.LastChangeIndex()
+		if !waits || last != r.s.LastChangeIndex(KindLock, "") {
+			t.Errorf("last change %d, %v, index %d", last, waits, r.s.LastChangeIndex(KindLock, ""))
 		}
 		return a, last
 	}
@@ -203,8 +203,8 @@ func TestQueryList_Values_ReportsLastChange(t *testing.T) {
 	for _, change := range []Command{store("sem:a", "1"), acquire("sem:a", "x")} {
 		r.do(change)
 		a, now := list()
-		if now <= before || len(a.Infos) != 1 || a.Infos[0].Value.Data != "1" {
-			t.Errorf("operation %d: last change %d after %d, %+v", change.Op, now, before, a.Infos)
+		if now <= before || len(a.Resources) != 1 || a.Resources[0].LockValue.Data != "1" {
+			t.Errorf("operation %d: last change %d after %d, %+v", change.Op, now, before, a.Resources)
 		}
 		before = now
 	}
@@ -214,14 +214,14 @@ func TestQueryList_Values_ReportsLastChange(t *testing.T) {
 	}
 	r.do(release("sem:a", "x"))
 	r.do(deleteValue("sem:a"))
-	if a, now := list(); now <= before || len(a.Infos) != 0 {
-		t.Errorf("last change %d after %d, %+v", now, before, a.Infos)
+	if a, now := list(); now <= before || len(a.Resources) != 0 {
+		t.Errorf("last change %d after %d, %+v", now, before, a.Resources)
 	}
 }
 
 // An ephemeral value counts toward the byte limit for locks, whoever writes it.
 func TestStore_EphemeralValue_IsChargedToLocks(t *testing.T) {
-	r := newFixture(t, func(s *Settings) { s.MaxBytes = 4 * 4_000 })
+	r := newFixture(t, func(s *Settings) { s.MaxStateBytes = 4 * 4_000 })
 	data := strings.Repeat("x", 500)
 	r.wantHeld(r.do(acquire("leader", "a", withWrite("pg1", true))))
 	r.want(r.do(store("full", strings.Repeat("x", 3_700))), OK)
@@ -231,7 +231,7 @@ func TestStore_EphemeralValue_IsChargedToLocks(t *testing.T) {
 	for i := 0; r.do(acquire(fmt.Sprint("lock", i), fmt.Sprint("l", i))).Code == OK; i++ {
 	}
 	r.wantHeld(r.do(acquire("leader", "a", withWrite(data, true)))) // needs no additional space
-	r.want(r.do(store("leader", strings.Repeat("x", MaxValueBytes))), TooManyLeases)
+	r.want(r.do(store("leader", strings.Repeat("x", MaxClaimValueBytes))), TooManyLeases)
 	r.wantValue("leader", data)
 }
 
@@ -248,7 +248,7 @@ func TestStore_DelayedFirstWrite_DoesNotResurrectValue(t *testing.T) {
 		"holder of a shared lock":   {acquire("job", "a", shared), true, false},
 	} {
 		t.Run(name, func(t *testing.T) {
-			r := newFixture(t, func(s *Settings) { s.MaxIdle = 1 })
+			r := newFixture(t, func(s *Settings) { s.MaxIdleResources = 1 })
 			held := token(r.wantHeld(r.do(c.grant)).Token)
 			first := store("job", "row 500", held, version(0))
 			if c.wrote {
@@ -258,10 +258,10 @@ func TestStore_DelayedFirstWrite_DoesNotResurrectValue(t *testing.T) {
 			if c.byOther {
 				deletion = deleteValue("job")
 			}
-			deleted := r.want(r.do(deletion), OK).Version
+			deleted := r.want(r.do(deletion), OK).ValueVersion
 			r.churnResources(2)
 			r.restore()
-			if got := r.want(r.do(first), VersionMismatch); got.Version != deleted || got.Detail != DetailValueDeleted {
+			if got := r.want(r.do(first), VersionMismatch); got.ValueVersion != deleted || got.Detail != DetailValueDeleted {
 				t.Errorf("got %+v, want the version of the deletion, %d", got, deleted)
 			}
 			r.wantValue("job")
@@ -290,15 +290,15 @@ func (r *fixture) churnResources(n int) {
 
 // A blocking query compares indexes, so it would miss a change if the index decreased.
 func TestIndexOf_LockWithValue_IsMonotonic(t *testing.T) {
-	r := newFixture(t, func(s *Settings) { s.MaxIdle = 1 })
+	r := newFixture(t, func(s *Settings) { s.MaxIdleResources = 1 })
 	last := uint64(0)
 	for _, c := range []Command{store("job", "1"), acquire("job", "a"), release("job", "a"), deleteValue("job")} {
 		r.churnResources(2)
-		if got := r.s.IndexOf(Locks, "job"); got != last {
+		if got := r.s.LastChangeIndex(KindLock, "job"); got != last {
 			t.Errorf("index %d after other names were used, want %d", got, last)
 		}
 		last = r.do(c).Index
-		if got := r.s.IndexOf(Locks, "job"); got != last {
+		if got := r.s.LastChangeIndex(KindLock, "job"); got != last {
 			t.Errorf("index %d after operation %d, want %d", got, c.Op, last)
 		}
 	}
@@ -311,7 +311,7 @@ func TestStore_AfterLeaderWithWrongClock_HasCorrectTime(t *testing.T) {
 	r.apply()
 	r.wall = correct
 	r.do(store("job", "1"))
-	if got := r.wantValue("job", "1").Wall; got != correct {
+	if got := r.wantValue("job", "1").WrittenAtMicros; got != correct {
 		t.Errorf("written at %v, want %v", time.UnixMicro(got), time.UnixMicro(correct))
 	}
 }
@@ -323,10 +323,10 @@ func TestQueryList_Tagged_PagesThroughValuesAndHolders(t *testing.T) {
 	r.do(forceRelease("e", r.wantHeld(r.do(acquire("e", "4", value("tag")))).Token))
 	r.restore()
 	var got []string
-	for q := (Query{Kind: QueryList, Space: Locks, Limit: 1, Values: true, Tagged: true}); ; {
+	for q := (Query{Type: QueryList, Kind: KindLock, PageSize: 1, WithLockValues: true, WithTaggedHolders: true}); ; {
 		page := r.s.Query(q)
-		got = append(got, page.Infos[0].Name)
-		if q.After = page.Next; q.After == "" {
+		got = append(got, page.Resources[0].Name)
+		if q.StartAfter = page.NextPageCursor; q.StartAfter == "" {
 			break
 		}
 	}

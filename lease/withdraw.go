@@ -6,66 +6,75 @@ import (
 	"slices"
 )
 
-// NewAttemptID builds an attempt ID from a random number. The upper half of the ID is a hash of the sidecar's name.
-func NewAttemptID(sidecar string, random uint64) uint64 {
+// MaxAcquireAttemptsPerClaim is the maximum number of acquire attempts attached to one claim. Attaching
+// another one drops the oldest.
+const MaxAcquireAttemptsPerClaim = 8
+
+// NewAcquireAttemptID returns an ID for an acquire attempt. The lower 32 bits come from random. The upper 32 bits are a
+// hash of the sidecar's name, so that Apply can tell whether two attempts came through the same sidecar.
+func NewAcquireAttemptID(sidecar string, random uint64) uint64 {
 	return uint64(crc32.ChecksumIEEE([]byte(sidecar)))<<32 | random&math.MaxUint32
 }
 
-// acquireAttempt is one acquire request attached to a claim. It remains attached until it is withdrawn.
+// acquireAttempt is one acquire request that is attached to a claim. A claim has several if its client retried the
+// request. An attempt remains attached until it is withdrawn.
 type acquireAttempt struct {
-	id       uint64 // random
-	notified bool   // a response to this attempt may have reported the grant
-	detached bool   // the sidecar closed the connection, and the client may resume the hold
+	id            uint64 // see NewAcquireAttemptID
+	grantReported bool   // a response to this attempt may have reported the grant
+	detached      bool   // the sidecar closed the connection, and the client may resume the hold
 }
 
-func (cl *claim) attemptIndex(id uint64) int {
-	return slices.IndexFunc(cl.attempts, func(a acquireAttempt) bool { return a.id == id })
+func (cl *claim) acquireAttemptIndex(id uint64) int {
+	return slices.IndexFunc(cl.acquireAttempts, func(a acquireAttempt) bool { return a.id == id })
 }
 
-// attach adds an attempt to a claim. granted is true if the response reports a grant. An attempt without an ID is
-// never withdrawn, so its notification is recorded on the claim itself.
+// attachAcquireAttempt adds an acquire attempt to a claim. granted is true if the response to the attempt reports a
+// grant. An attempt with ID 0 cannot be withdrawn and is not added; if it is granted, that is recorded on the claim
+// itself.
 //
-// The claim is abandoned when its set of attempts becomes empty, rather than when the newest attempt is withdrawn,
-// because the log may order a caller's second attempt before its first.
-func (cl *claim) attach(id uint64, granted bool) {
-	if id == 0 || cl.attemptIndex(id) >= 0 {
-		cl.markNotified(id, granted)
+// A claim keeps a set of attempts, and not just the latest one, because a client's retry may reach the log before its
+// original request. The claim is abandoned only when the set becomes empty.
+func (cl *claim) attachAcquireAttempt(id uint64, granted bool) {
+	if id == 0 || cl.acquireAttemptIndex(id) >= 0 {
+		cl.markGrantReported(id, granted)
 		return
 	}
-	if len(cl.attempts) >= MaxAttempts {
-		cl.notified = cl.notified || cl.attempts[0].notified
-		cl.attempts = cl.attempts[1:]
+	if len(cl.acquireAttempts) >= MaxAcquireAttemptsPerClaim {
+		cl.grantReported = cl.grantReported || cl.acquireAttempts[0].grantReported
+		cl.acquireAttempts = cl.acquireAttempts[1:]
 	}
-	cl.attempts = append(cl.attempts[:len(cl.attempts):len(cl.attempts)], acquireAttempt{id: id, notified: granted})
+	cl.acquireAttempts = append(cl.acquireAttempts[:len(cl.acquireAttempts):len(cl.acquireAttempts)],
+		acquireAttempt{id: id, grantReported: granted})
 }
 
-// markNotified records that a response reports the grant, if granted is true. If the attempt is not attached, the
-// notification is recorded on the claim itself.
-func (cl *claim) markNotified(id uint64, granted bool) {
-	switch i := cl.attemptIndex(id); {
+// markGrantReported records that the response to the given acquire attempt reports the grant. It does nothing unless
+// granted is true. If the attempt is not attached, the report is recorded on the claim itself.
+func (cl *claim) markGrantReported(id uint64, granted bool) {
+	switch i := cl.acquireAttemptIndex(id); {
 	case granted && i >= 0:
-		cl.attempts[i].notified = true
+		cl.acquireAttempts[i].grantReported = true
 	case granted:
-		cl.notified = true
+		cl.grantReported = true
 	}
 }
 
-// wasNotified reports whether the grant was reported to the given attempt. If the attempt is not attached, it returns
-// the claim's own notified flag.
-func (cl *claim) wasNotified(id uint64) bool {
-	if i := cl.attemptIndex(id); i >= 0 {
-		return cl.attempts[i].notified
+// grantReportedTo reports whether the grant was reported to the given acquire attempt. If that attempt is not attached,
+// it returns the claim's own grantReported flag.
+func (cl *claim) grantReportedTo(id uint64) bool {
+	if i := cl.acquireAttemptIndex(id); i >= 0 {
+		return cl.acquireAttempts[i].grantReported
 	}
-	return cl.notified
+	return cl.grantReported
 }
 
-// anyNotified reports whether any caller may have been notified of the grant and may therefore rely on it.
-func (cl *claim) anyNotified() bool {
-	return cl.notified || slices.ContainsFunc(cl.attempts, func(a acquireAttempt) bool { return a.notified })
+// grantReportedToAny reports whether the grant may have been reported to any client, which may then be relying on it.
+func (cl *claim) grantReportedToAny() bool {
+	return cl.grantReported || slices.ContainsFunc(cl.acquireAttempts,
+		func(a acquireAttempt) bool { return a.grantReported })
 }
 
 // effectiveDeadline returns the time at which the claim expires unless it is renewed. r is its lease.
-func (cl *claim) effectiveDeadline(r *leaseRecord) Time {
+func (cl *claim) effectiveDeadline(r *leaseRecord) ClusterTime {
 	if cl.expiresAt > 0 {
 		return min(cl.expiresAt, r.deadline)
 	}
@@ -74,95 +83,102 @@ func (cl *claim) effectiveDeadline(r *leaseRecord) Time {
 
 // An acquire attempt is withdrawn by one of three operations:
 //
-//	endWait     the wait timed out; the caller is connected and receives the response
-//	disconnect  the caller has disconnected
-//	detach      the sidecar has closed the connection; the caller may resume its hold
+//	OpEndWait     the wait timed out; the caller is connected and receives the response
+//	OpDisconnect  the caller has disconnected
+//	OpDetach      the sidecar has closed the connection; the caller may resume its hold
 //
-// Only disconnect can undo a grant, because only then does the sidecar know whether the caller was notified of it.
-// While a wait is timing out, a concurrent renewal can observe the grant and notify the caller.
+// Only OpDisconnect can undo a grant, because only after a disconnect does the sidecar know for certain whether it sent
+// the grant to the caller. When a wait times out, the caller is still connected, and a concurrent renewal may be
+// reporting the grant to it at that moment.
 
-// endWait withdraws a caller's attempt along with all its earlier attempts. If the lease has been granted the
-// resource in the meantime, the caller receives the grant. The code WaitTimeout means that the lease was dequeued. A
-// result with the state Waiting means that the claim now belongs to a later attempt by the caller.
-func (s *applier) endWait(c *Command) Result {
-	r, cl, rejected, found := s.lookupAttempt(c)
-	i := cl.attemptIndex(c.Attempt)
+// withdrawOnWaitTimeout handles an acquire attempt whose wait has timed out. There are three outcomes:
+//   - If the resource has been granted in the meantime, the caller receives the grant.
+//   - If the claim now belongs to a later attempt, it remains and the result has the state ClaimWaiting. The
+//     attempt that timed out and all earlier ones are withdrawn.
+//   - Otherwise the claim is dequeued and the result has the code WaitTimeout.
+func (s *commandExecutor) withdrawOnWaitTimeout(c *Command) Result {
+	r, cl, rejected, found := s.lookupLeaseAndClaim(c)
+	i := cl.acquireAttemptIndex(c.AcquireAttemptID)
 	switch {
 	case !found:
 		return rejected
-	case i >= 0 && cl.state() == Holding:
+	case i >= 0 && cl.state() == ClaimHolding:
 		return s.attachAndRenew(c, r, cl)
-	case i < 0 || i+1 < len(cl.attempts):
-		cl.attempts = cl.attempts[i+1:]
+	case i < 0 || i+1 < len(cl.acquireAttempts):
+		cl.acquireAttempts = cl.acquireAttempts[i+1:]
 		s.claims.Set(cl.id, cl)
-		return Result{Lease: r.id, State: Waiting}
+		return Result{Lease: r.id, State: ClaimWaiting}
 	}
-	k, nameIndex := s.blockingResource(s.siblings(&cl))
-	s.abandonClaim(r, cl, WaitTimedOut)
+	k, nameIndex := s.blockingResource(s.siblingClaims(&cl))
+	s.abandonClaim(r, cl, ReasonWaitTimeout)
 	rejected = s.lockHeldResult(k, nameIndex)
 	rejected.Code = WaitTimeout
 	return rejected
 }
 
-// lookupAttempt returns the lease and the claim that an attempt targets, or a rejection if the lease has no such
-// claim.
-func (s *applier) lookupAttempt(c *Command) (r leaseRecord, cl claim, rejected Result, found bool) {
+// lookupLeaseAndClaim returns the lease and the claim that a command targets. If the lease is not alive or has no such
+// claim, it returns a rejection and false.
+func (s *commandExecutor) lookupLeaseAndClaim(c *Command) (r leaseRecord, cl claim, rejected Result, found bool) {
 	r, alive := s.lease(c.Lease)
 	if !alive {
-		return r, cl, s.leaseEndedResult(&r.end), false
+		return r, cl, s.leaseEndedResult(&r.endInfo), false
 	}
-	if cl, found = s.findClaim(&r, resourceKey{c.Space, c.Name}); !found {
+	if cl, found = s.findClaim(&r, resourceKey{c.Kind, c.Name}); !found {
 		rejected = s.notHolderResult(&r, c)
 	}
 	return r, cl, rejected, found
 }
 
-// disconnect withdraws the attempt of a caller that has disconnected. The claim is removed unless another caller may
-// rely on it. If the caller was not notified of the grant, the effect is as if the request had never been made.
-func (s *applier) disconnect(c *Command) Result {
-	r, cl, rejected, _ := s.lookupAttempt(c)
-	i := cl.attemptIndex(c.Attempt)
+// withdrawOnDisconnect withdraws the acquire attempt of a caller that has disconnected. The claim is removed unless
+// another attempt is still attached or another client may rely on the grant. If the grant was never sent to the caller,
+// the effect is as if the request had never been made.
+func (s *commandExecutor) withdrawOnDisconnect(c *Command) Result {
+	r, cl, rejected, _ := s.lookupLeaseAndClaim(c)
+	i := cl.acquireAttemptIndex(c.AcquireAttemptID)
 	if i < 0 {
 		if !c.GrantDelivered {
-			s.detachFromRevoked(c)
+			s.withdrawFromRevokedClaim(c)
 		}
 		return rejected
 	}
-	holding := cl.state() == Holding
-	earlier := slices.DeleteFunc(cl.attempts[:i], func(a acquireAttempt) bool {
-		return a.detached && c.GrantDelivered || c.supersedes(a.id, holding) // a notified client has resumed the hold
+	holding := cl.state() == ClaimHolding
+	earlier := slices.DeleteFunc(cl.acquireAttempts[:i], func(a acquireAttempt) bool {
+		// If this attempt delivered the grant, it has taken over the hold from any earlier, detached attempt.
+		return a.detached && c.GrantDelivered || c.supersedesAttempt(a.id, holding)
 	})
-	cl.attempts = append(earlier, cl.attempts[i+1:]...)
-	stillNeeded := len(cl.attempts) > 0 || holding && !c.GrantDelivered && cl.notified
-	cl.notified = cl.notified || holding && c.GrantDelivered
+	cl.acquireAttempts = append(earlier, cl.acquireAttempts[i+1:]...)
+	stillNeeded := len(cl.acquireAttempts) > 0 || holding && !c.GrantDelivered && cl.grantReported
+	cl.grantReported = cl.grantReported || holding && c.GrantDelivered
 	s.claims.Set(cl.id, cl)
 	switch {
 	case stillNeeded:
 		s.shortenUndeliveredGrant(&r, &cl)
 	case holding && c.GrantDelivered && !r.explicit:
-		s.endLease(r, Disconnected, "")
+		s.endLease(r, ReasonDisconnected, "")
 	default:
-		s.abandonClaim(r, cl, Disconnected)
+		s.abandonClaim(r, cl, ReasonDisconnected)
 	}
 	return Result{}
 }
 
-// supersedes reports whether a disconnect also withdraws an attempt that precedes its own in the log.
-func (c *Command) supersedes(earlier uint64, holding bool) bool {
+// supersedesAttempt reports whether the OpDisconnect command c also withdraws another acquire attempt, which precedes
+// the command's own attempt in the log. holding reports whether the claim has been granted.
+func (c *Command) supersedesAttempt(earlier uint64, holding bool) bool {
 	switch {
-	case !c.SupersedesEarlier: // the preceding attempt may actually be the caller's later one
+	case !c.SupersedesEarlierAttempts: // the other attempt may be a retry that overtook this one
 		return false
-	case holding && !c.GrantDelivered: // the earlier attempt may have been notified of the grant
+	case holding && !c.GrantDelivered: // the client may have received the grant through the other attempt
 		return false
 	}
-	// Withdraw attempts made through the same sidecar, because it would never withdraw them itself if it has crashed
-	// since. An attempt through another sidecar may still be in use.
-	return earlier>>32 == c.Attempt>>32
+	// Withdraw the other attempt only if it came through the same sidecar, whose hash is in the upper half of the ID.
+	// That sidecar may have restarted and forgotten the attempt, which would then never be withdrawn. An attempt
+	// through another sidecar may still be in use.
+	return earlier>>32 == c.AcquireAttemptID>>32
 }
 
 // abandonClaim removes a claim, and its lease if that is implicit, as if the request had never been made.
-func (s *applier) abandonClaim(r leaseRecord, cl claim, reason EndReason) {
-	for _, sibling := range s.siblings(&cl) {
+func (s *commandExecutor) abandonClaim(r leaseRecord, cl claim, reason EndReason) {
+	for _, sibling := range s.siblingClaims(&cl) {
 		s.endClaim(&r, sibling, reason, "")
 	}
 	if !r.explicit {
@@ -170,49 +186,54 @@ func (s *applier) abandonClaim(r leaseRecord, cl claim, reason EndReason) {
 	}
 }
 
-// detach withdraws an attempt whose connection the sidecar has closed. The caller may resume: a waiter keeps its
-// position in the queue, and a holder that was notified of its grant keeps relying on it until it resumes the hold.
-func (s *applier) detach(c *Command) Result {
-	r, cl, rejected, _ := s.lookupAttempt(c)
-	i := cl.attemptIndex(c.Attempt)
+// withdrawOnDetach withdraws an acquire attempt whose connection the sidecar has closed, for example during a shutdown.
+// The claim remains so that the client can resume it over another connection. A waiter keeps its position in the queue,
+// and a holder keeps the lock.
+func (s *commandExecutor) withdrawOnDetach(c *Command) Result {
+	r, cl, rejected, _ := s.lookupLeaseAndClaim(c)
+	i := cl.acquireAttemptIndex(c.AcquireAttemptID)
 	if i < 0 {
 		return rejected
 	}
-	detached := cl.attempts[i]
-	cl.attempts = slices.Delete(cl.attempts, i, i+1)
-	if detached.notified { // move it to the end, so that only a later attempt resumes the hold
+	detached := cl.acquireAttempts[i]
+	cl.acquireAttempts = slices.Delete(cl.acquireAttempts, i, i+1)
+	// If the client knows of the grant, keep the attempt as a placeholder until the hold is resumed. It moves to the
+	// end of the list, so that only an attempt that is attached from now on can replace it.
+	if detached.grantReported {
 		detached.detached = true
-		cl.attempts = append(cl.attempts, detached)
+		cl.acquireAttempts = append(cl.acquireAttempts, detached)
 	}
 	s.claims.Set(cl.id, cl)
 	s.shortenUndeliveredGrant(&r, &cl)
 	return Result{}
 }
 
-// shortenUndeliveredGrant reduces the lifetime of a grant that no caller was notified of to the TTL of a waiter. A
-// caller that is still waiting picks up the grant immediately.
-func (s *applier) shortenUndeliveredGrant(r *leaseRecord, cl *claim) {
-	switch d := effectiveTTL(r, cl.space, false); {
-	case cl.state() != Holding:
-	case r.explicit && cl.anyNotified() == (cl.expiresAt > 0): // otherwise the claim already has the right deadline
-		s.refreshClaim(r, cl)
-	case !r.explicit && !cl.anyNotified() && r.deadline.Sub(s.clock) > d:
-		s.extend(r, d)
+// shortenUndeliveredGrant makes a grant expire within WaiterTTL if it has not been reported to any client, so that an
+// abandoned grant does not block the lock for a full TTL. This does not harm a client that is still waiting, because
+// that client picks up the grant immediately.
+func (s *commandExecutor) shortenUndeliveredGrant(r *leaseRecord, cl *claim) {
+	switch d := effectiveTTL(r, cl.kind, false); {
+	case cl.state() != ClaimHolding:
+	case r.explicit && cl.grantReportedToAny() == (cl.expiresAt > 0): // the claim's own deadline is out of date
+		s.refreshClaimDeadline(r, cl)
+	case !r.explicit && !cl.grantReportedToAny() && r.deadline.Sub(s.clock) > d:
+		s.extendLease(r, d)
 	}
 }
 
-// detachFromRevoked removes an attempt from a revoked claim, and frees all claims of the grant if no caller was
-// notified of it. This is needed because a client that gives up may release the lease before its sidecar notices the
-// disconnect.
-func (s *applier) detachFromRevoked(c *Command) {
+// withdrawFromRevokedClaim removes an acquire attempt from a revoked claim. If no client can have learned of the grant,
+// it also frees the claim and its siblings, because there is no former holder to wait for.
+//
+// This case arises when a client gives up and revokes its own grant before its sidecar notices the disconnect.
+func (s *commandExecutor) withdrawFromRevokedClaim(c *Command) {
 	cl, found := s.findRevokedClaim(c)
-	i := cl.attemptIndex(c.Attempt)
+	i := cl.acquireAttemptIndex(c.AcquireAttemptID)
 	if !found || i < 0 {
 		return
 	}
-	cl.attempts = slices.Delete(cl.attempts, i, i+1)
+	cl.acquireAttempts = slices.Delete(cl.acquireAttempts, i, i+1)
 	s.claims.Set(cl.id, cl)
-	if !cl.anyNotified() {
+	if !cl.grantReportedToAny() {
 		s.freeWithSiblings(&cl)
 	}
 }

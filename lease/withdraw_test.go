@@ -35,7 +35,7 @@ func TestEndWait_LaterAttemptWaits_KeepsClaim(t *testing.T) {
 	r.wantHeld(r.do(acquire("db", "x")))
 	r.wantQueued(r.do(acquire("db", "a", wait, attempt(1))), 1)
 	r.wantQueued(r.do(acquire("db", "a", wait, attempt(2))), 1)
-	if got := r.want(r.do(endWait("db", "a", 1)), OK); got.State != Waiting {
+	if got := r.want(r.do(endWait("db", "a", 1)), OK); got.State != ClaimWaiting {
 		t.Errorf("%+v", got)
 	}
 	r.wantQueue("db", "a")
@@ -49,10 +49,10 @@ func TestAcquire_WithoutWaitWhileQueued_ReportsWaiting(t *testing.T) {
 	r := newFixture(t)
 	r.wantHeld(r.do(acquire("db", "x")))
 	r.wantQueued(r.do(acquire("db", "a", wait, attempt(1))), 1)
-	if got := r.want(r.do(acquire("db", "a", attempt(2))), LockHeld); got.State != Waiting {
+	if got := r.want(r.do(acquire("db", "a", attempt(2))), LockHeld); got.State != ClaimWaiting {
 		t.Errorf("standing %d", got.State)
 	}
-	if got := r.want(r.do(acquire("db", "b", attempt(3))), LockHeld); got.State != Absent {
+	if got := r.want(r.do(acquire("db", "b", attempt(3))), LockHeld); got.State != ClaimAbsent {
 		t.Errorf("standing %d of a lease that is not in the queue", got.State)
 	}
 }
@@ -134,7 +134,7 @@ func TestWithdraw_NoNotifiedAttemptLeft_ShortensLease(t *testing.T) {
 	r.wantHeld(r.do(acquire("db", "a", wait, attempt(2))))
 	r.do(disconnect("db", "a", 2))
 	r.wantHolders("db", "a")
-	r.tick(WaitingTTL)
+	r.tick(WaiterTTL)
 	r.wantHeld(r.do(acquire("db", "b", round("mon"))))
 }
 
@@ -156,7 +156,7 @@ func TestWithdraw_AfterRenewal_KeepsGrant(t *testing.T) {
 // the disconnect after the release.
 func TestRelease_NotStarted_RoundMayRun(t *testing.T) {
 	for what, before := range map[string]Command{
-		"at once":         {},
+		"immediately":     {},
 		"after a renewal": renew("db", "a"),
 	} {
 		r := newFixture(t)
@@ -182,7 +182,7 @@ func TestEndWait_LaterAttemptHolds_LeavesGrantToIt(t *testing.T) {
 	r.want(r.do(endWait("db", "a", 2)), WaitTimeout) // withdraws both attempts
 	r.wantQueued(r.do(acquire("db", "a", wait, attempt(3))), 1)
 	r.want(r.do(release("db", "other")), OK)
-	if got := r.want(r.do(endWait("db", "a", 1)), OK); got.State != Waiting {
+	if got := r.want(r.do(endWait("db", "a", 1)), OK); got.State != ClaimWaiting {
 		t.Errorf("%+v", got)
 	}
 	r.do(disconnect("db", "a", 3, delivered))
@@ -206,7 +206,7 @@ func TestEndWait_RenewalReportedGrant_UndoesNothing(t *testing.T) {
 		r.wantQueued(r.do(acquire("db", "a", hold, wait, attempt(1), round("mon"))), 1)
 		r.want(r.do(release("db", "other")), OK)
 		kept := r.do(Command{Op: OpKeepAlive, Renewals: []Renewal{renewal("db", "a", attempt(1), hold)}}).Renewals[0]
-		if kept.State != Holding {
+		if kept.State != ClaimHolding {
 			t.Fatalf("%+v", kept)
 		}
 		r.want(r.do(c.end), OK)

@@ -1,6 +1,8 @@
-// Package metrics defines sidelock's Prometheus metrics. It imports no other sidelock package. Packages that count
-// events declare a small recorder interface, which [Metrics] implements, and values read at scrape time are [Gauges].
-// It is not intended for use by other modules, and any release may change it.
+// Package metrics defines sidelock's Prometheus metrics. It imports no other sidelock package. It is not intended for use
+// by other modules, and any release may change it.
+//
+// Each package that counts events declares a small recorder interface, which [Metrics] implements. Values that are read
+// at scrape time are collected in [Gauges].
 //
 // Create the metrics with [New], pass a gauge source to [Metrics.SetGaugeSource], and mount [Metrics.Handler].
 //
@@ -18,5 +20,5 @@
 //
 // Clients cannot choose label values: owners and lease IDs are never labels, and resource names are labels only if an
 // operator has selected them (see [New]). The exception is the round series, which are labeled by lock name and
-// limited to [MaxNames] locks.
+// limited to [MaxLabeledResources] locks.
 package metrics

@@ -40,7 +40,7 @@ func metricsTable(t *testing.T) string {
 	m, reg := newMetrics(t)
 	setGauges(m, sampleGauges)
 	recordAllEvents(m)
-	m.MembershipChange("added")
+	m.RecordMembershipChange("added")
 	families, err := reg.Gather()
 	if err != nil {
 		t.Fatal(err)
@@ -59,11 +59,11 @@ func metricsTable(t *testing.T) string {
 		if len(labels) > 0 {
 			name += "{" + strings.Join(labels, ",") + "}"
 		}
-		meaning, nodes := strings.CutSuffix(f.GetHelp(), helpUseMax)
+		meaning, nodes := strings.CutSuffix(f.GetHelp(), helpSuffixMax)
 		over := "each"
 		if nodes {
 			over = "max"
-		} else if meaning, nodes = strings.CutSuffix(meaning, helpUseSum); nodes {
+		} else if meaning, nodes = strings.CutSuffix(meaning, helpSuffixSum); nodes {
 			over = "sum"
 		}
 		fmt.Fprintf(&table, "| `%s` | %s | %s |\n", name, over, meaning)

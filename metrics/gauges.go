@@ -7,28 +7,29 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// Unknown marks a value that the node does not know. The series is then omitted, because a 0 would trigger alerts.
-// For limits, 0 means unknown.
-const Unknown = -1
+// UnknownValue is the value to store in a field of Gauges if the node does not know the real value. The series is then
+// omitted, because reporting 0 could trigger alerts. The series of a limit is also omitted if its field is 0.
+const UnknownValue = -1
 
-// Gauges is a snapshot of a node's gauge values. Each field with a gauge tag is exported as a series of that name,
-// which is typed as a counter if the name ends in _total.
-// The tag nodes:"max" marks values that are the same on every node.
+// Gauges is a snapshot of a node's gauge values.
+//
+// Each field with a gauge tag is exported as a series of that name. A name with the suffix _total is exported as a
+// counter. The tag nodes:"max" marks a value that is the same on every node, and adds a note to its help text.
 type Gauges struct {
-	Ready            bool    `gauge:"ready" help:"1 if this node has joined, has caught up, is not shutting down and needs no operator action."`
-	HasLeader        bool    `gauge:"raft_has_leader" help:"1 if this node knows a Raft leader."`
-	IsRaftLeader     bool    `gauge:"raft_is_leader" help:"1 if this node is the Raft leader."`
-	HealthyVoters    int     `gauge:"raft_healthy_voters" help:"Voters that are alive and caught up. Absent if unknown." nodes:"max"`
-	FailureTolerance int     `gauge:"raft_failure_tolerance" help:"Number of additional voters that can fail before the cluster loses quorum. Absent if unknown." nodes:"max"`
-	Term             uint64  `gauge:"raft_term" help:"Raft term." nodes:"max"`
-	LastIndex        uint64  `gauge:"raft_last_index" help:"Index of the last log entry."`
-	CommitIndex      uint64  `gauge:"raft_commit_index" help:"Highest log index that this node knows to be committed."`
-	AppliedIndex     uint64  `gauge:"raft_applied_index" help:"Highest log index that this node has applied."`
-	CommitWait       float64 `gauge:"raft_commit_wait_seconds" help:"Age of the oldest log entry that this node, as Raft leader, has not committed, in seconds. 0 if there is none."`
-	ReplicaStaleness float64 `gauge:"replica_staleness_seconds" help:"Age of the data that a local read returns, in seconds."`
+	Ready                    bool    `gauge:"ready" help:"1 if this node has joined, has caught up, is not shutting down and needs no operator action."`
+	HasRaftLeader            bool    `gauge:"raft_has_leader" help:"1 if this node knows a Raft leader."`
+	IsRaftLeader             bool    `gauge:"raft_is_leader" help:"1 if this node is the Raft leader."`
+	HealthyVoters            int     `gauge:"raft_healthy_voters" help:"Voters that are alive and caught up. Absent if unknown." nodes:"max"`
+	FailureTolerance         int     `gauge:"raft_failure_tolerance" help:"Number of additional voters that can fail before the cluster loses quorum. Absent if unknown." nodes:"max"`
+	Term                     uint64  `gauge:"raft_term" help:"Raft term." nodes:"max"`
+	LastIndex                uint64  `gauge:"raft_last_index" help:"Index of the last log entry."`
+	CommitIndex              uint64  `gauge:"raft_commit_index" help:"Highest log index that this node knows to be committed."`
+	AppliedIndex             uint64  `gauge:"raft_applied_index" help:"Highest log index that this node has applied."`
+	OldestUncommittedSeconds float64 `gauge:"raft_commit_wait_seconds" help:"Age of the oldest log entry that this node, as Raft leader, has not committed, in seconds. 0 if there is none."`
+	ReplicaStaleness         float64 `gauge:"replica_staleness_seconds" help:"Age of the data that a local read returns, in seconds."`
 
-	Streams    int `gauge:"streams" help:"Open streams: holds and events."`
-	MaxStreams int `gauge:"streams_limit" help:"Maximum number of open streams."`
+	OpenStreams int `gauge:"streams" help:"Open hold streams and event streams."`
+	MaxStreams  int `gauge:"streams_limit" help:"Maximum number of open streams."`
 
 	RequestsInFlight     int `gauge:"pipeline_requests_in_flight" help:"Pipelined requests in progress."`
 	MaxRequestsInFlight  int `gauge:"pipeline_requests_in_flight_limit" help:"Limit on sidelock_pipeline_requests_in_flight."`
@@ -49,9 +50,9 @@ type Gauges struct {
 	StateBytes          uint64 `gauge:"state_bytes" help:"Size of names, owners, metadata and candidates' values in bytes, including overhead." nodes:"max"`
 	MaxStateBytes       uint64 `gauge:"state_limit_bytes" help:"Limit on sidelock_state_bytes." nodes:"max"`
 
-	Values        int    `gauge:"values" help:"Locks that have a value." nodes:"max"`
-	ValueBytes    uint64 `gauge:"value_bytes" help:"Size of lock values in bytes, including overhead." nodes:"max"`
-	MaxValueBytes uint64 `gauge:"value_limit_bytes" help:"Limit on sidelock_value_bytes: a quarter of sidelock_state_limit_bytes." nodes:"max"`
+	LockValues        int    `gauge:"values" help:"Locks that have a value." nodes:"max"`
+	LockValueBytes    uint64 `gauge:"value_bytes" help:"Size of lock values in bytes, including overhead." nodes:"max"`
+	MaxLockValueBytes uint64 `gauge:"value_limit_bytes" help:"Limit on sidelock_value_bytes: a quarter of sidelock_state_limit_bytes." nodes:"max"`
 
 	FeatureLevel uint32 `gauge:"feature_level" help:"Feature level of the cluster. It increases one day after all nodes are upgraded." nodes:"max"`
 
@@ -59,35 +60,35 @@ type Gauges struct {
 	FilesystemFreeBytes int64 `gauge:"filesystem_free_bytes" help:"Free bytes on the file system of the data directory."`
 	FilesystemSizeBytes int64 `gauge:"filesystem_size_bytes" help:"Size of the file system of the data directory in bytes."`
 
-	AuditDropped int64 `gauge:"audit_records_dropped_total" help:"Audit log records dropped because they could not be written. Absent without --audit-log."`
+	AuditRecordsDropped int64 `gauge:"audit_records_dropped_total" help:"Audit log records dropped because they could not be written. Absent without --audit-log."`
 
 	// The remaining fields are exported as labeled series.
-	ClusterID    string                 // empty, and not exported, until the node has a cluster
+	ClusterID    string                 // empty until the node has a cluster; the series is omitted until then
 	Role         string                 // "voter", "non-voter" or "proxy"; empty until the node has joined
 	NodesByRole  map[string]int         // nil if unknown
 	Certificates map[string]Certificate // by use: "peer", "ca" or "api"
-	Holds        Holds                  // holds open on this node
+	Holds        HoldCounts             // holds open on this node
 	Resources    []Resource             // resources selected for their own series
-	Rounds       []Round                // for up to MaxNames locks
+	Rounds       []Round                // for up to MaxLabeledResources locks
 }
 
 // Certificate holds the times at which a certificate expires and should be renewed, in Unix seconds.
 type Certificate struct{ ExpiresAt, RenewAt float64 }
 
-// Holds counts the open holds on a node by state.
-type Holds struct {
-	Waiting  int // queued
-	Holding  int // held and renewed on time
-	Jeopardy int // held, but not renewed for half of the TTL
+// HoldCounts counts the open holds on a node by state.
+type HoldCounts struct {
+	Waiting    int // queued
+	Holding    int // held and renewed on time
+	InJeopardy int // held, but not renewed for half of the TTL
 }
 
 // Round describes the current or most recent round of a periodic job that runs under a lock.
 type Round struct {
-	Lock, Node string  // Node is the sidecar that the round was started through
-	StartedAt  float64 // Unix seconds
-	Duration   float64 // seconds; the time so far if still running
-	NextAt     float64 // Unix seconds when the next round is due; 0 if unknown
-	Overdue    float64 // seconds since an outstanding round became due or failed; 0 if none
+	LockName, ViaNode string  // Node is the sidecar that the round was started through
+	StartedAt         float64 // Unix seconds
+	DurationSeconds   float64 // seconds; the time so far if still running
+	NextRunAt         float64 // Unix seconds when the next round is due; 0 if unknown
+	OverdueSeconds    float64 // seconds since the round failed or the next one became due; otherwise 0
 }
 
 // Resource holds the number of holders and waiters of a lock or an election.
@@ -97,7 +98,7 @@ type Resource struct {
 }
 
 // gaugeCollector collects all gauges from a single call to the source, so that they are consistent with each other.
-type gaugeCollector struct{ m *Metrics }
+type gaugeCollector struct{ metrics *Metrics }
 
 var _ prometheus.Collector = gaugeCollector{}
 
@@ -106,7 +107,7 @@ func (gaugeCollector) Describe(chan<- *prometheus.Desc) {}
 
 // Collect calls the source once and exports its values.
 func (gc gaugeCollector) Collect(ch chan<- prometheus.Metric) {
-	source := gc.m.source.Load()
+	source := gc.metrics.gaugeSource.Load()
 	if source == nil {
 		return
 	}
@@ -122,15 +123,15 @@ func (gc gaugeCollector) Collect(ch chan<- prometheus.Metric) {
 	for field, value := range reflect.ValueOf(g).Fields() {
 		name, help := field.Tag.Get("gauge"), field.Tag.Get("help")
 		if field.Tag.Get("nodes") == "max" {
-			help += helpUseMax
+			help += helpSuffixMax
 		}
-		if v := gaugeValue(value); name != "" && v != Unknown && (v != 0 || !strings.Contains(name, "_limit")) {
+		if v := gaugeValue(value); name != "" && v != UnknownValue && (v != 0 || !strings.Contains(name, "_limit")) {
 			emit(name, v, nil, help)
 		}
 	}
 	if g.ClusterID != "" {
 		emit("cluster_info", 1, prometheus.Labels{"cluster_id": g.ClusterID},
-			"Cluster ID; the value is always 1."+helpUseMax)
+			"Cluster ID; the value is always 1."+helpSuffixMax)
 	}
 	for _, role := range []string{"voter", "non-voter", "proxy"} {
 		has := 0.0
@@ -143,35 +144,37 @@ func (gc gaugeCollector) Collect(ch chan<- prometheus.Metric) {
 	}
 	for role, count := range g.NodesByRole {
 		emit("nodes", float64(count), prometheus.Labels{"role": role},
-			"Nodes in the cluster, by role. Absent if unknown."+helpUseMax)
+			"Nodes in the cluster, by role. Absent if unknown."+helpSuffixMax)
 	}
 	for use, c := range g.Certificates {
 		emit("certificate_expiry_timestamp_seconds", c.ExpiresAt, prometheus.Labels{"use": use},
-			"Unix time when the certificate for peer, ca or api expires.")
+			"Unix time when a certificate expires, by use: peer, ca or api.")
 		emit("certificate_renewal_timestamp_seconds", c.RenewAt, prometheus.Labels{"use": use},
-			"Unix time from which the certificate for peer, ca or api should be replaced.")
+			"Unix time after which a certificate should be replaced, by use: peer, ca or api.")
 	}
 	for state, count := range map[string]int{
-		"waiting": g.Holds.Waiting, "holding": g.Holds.Holding, "jeopardy": g.Holds.Jeopardy,
+		"waiting": g.Holds.Waiting, "holding": g.Holds.Holding, "jeopardy": g.Holds.InJeopardy,
 	} {
 		emit("holds", float64(count), prometheus.Labels{"state": state},
 			"Open hold streams, by state: waiting, holding, or jeopardy (not renewed for half of the TTL).")
 	}
 	for _, r := range g.Rounds {
-		lock := prometheus.Labels{"name": r.Lock}
-		emit("round_start_timestamp_seconds", r.StartedAt, prometheus.Labels{"name": r.Lock, "node": r.Node},
-			"Unix time when a job's last round started, labeled with the node that it was started through."+helpUseMax)
-		emit("round_duration_seconds", r.Duration, lock, "Duration of a job's last or running round, in seconds."+helpUseMax)
-		emit("round_overdue_seconds", r.Overdue, lock,
-			"Seconds since a job's outstanding round became due or failed. 0 if there is none."+helpUseMax)
-		if r.NextAt != 0 {
-			emit("round_next_timestamp_seconds", r.NextAt, lock, "Unix time when the next round of a job is due."+helpUseMax)
+		lock := prometheus.Labels{"name": r.LockName}
+		emit("round_start_timestamp_seconds", r.StartedAt, prometheus.Labels{"name": r.LockName, "node": r.ViaNode},
+			"Unix time when a job's last round started, labeled with the node that it was started through."+helpSuffixMax)
+		emit("round_duration_seconds", r.DurationSeconds, lock, "Duration of a job's last or running round, in seconds."+helpSuffixMax)
+		emit("round_overdue_seconds", r.OverdueSeconds, lock,
+			"Seconds since a job's last round failed or its next round became due. 0 if neither is the case."+helpSuffixMax)
+		if r.NextRunAt != 0 {
+			emit("round_next_timestamp_seconds", r.NextRunAt, lock, "Unix time when the next round of a job is due."+helpSuffixMax)
 		}
 	}
 	for _, n := range g.Resources {
 		labels := prometheus.Labels{"kind": n.Kind, "name": n.Name}
-		emit("resource_holders", float64(n.Holders), labels, "Holders of each name in --metrics-names."+helpUseMax)
-		emit("resource_waiters", float64(n.Waiters), labels, "Waiters for each name in --metrics-names."+helpUseMax)
+		emit("resource_holders", float64(n.Holders), labels,
+			"Holders of each lock or election listed in --metrics-names."+helpSuffixMax)
+		emit("resource_waiters", float64(n.Waiters), labels,
+			"Waiters for each lock or election listed in --metrics-names."+helpSuffixMax)
 	}
 }
 

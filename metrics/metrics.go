@@ -13,35 +13,39 @@ import (
 // Metrics holds the metrics of one node. Its methods are safe for concurrent use and do not block. Methods that
 // record an event allocate only for new label values.
 type Metrics struct {
-	registry *prometheus.Registry
-	source   atomic.Pointer[func() Gauges]
-	names    map[string]bool // resource names used as labels; read-only
+	registry         *prometheus.Registry
+	gaugeSource      atomic.Pointer[func() Gauges]
+	labeledResources map[string]bool // resource names used as labels; read-only
 
 	requests            *prometheus.CounterVec
 	requestSeconds      *prometheus.HistogramVec
 	commitSeconds       prometheus.Histogram
-	batchCommands       prometheus.Histogram
+	commandsPerBatch    prometheus.Histogram
 	fsyncSeconds        prometheus.Histogram
 	leaderChanges       prometheus.Counter
-	membership          *prometheus.CounterVec
+	membershipChanges   *prometheus.CounterVec
 	grants              *prometheus.CounterVec
-	grantWait           prometheus.Histogram
+	grantWaitSeconds    prometheus.Histogram
 	grantsEnded         *prometheus.CounterVec
 	renewalMargin       prometheus.Histogram
-	expiryDelay         prometheus.Histogram
-	jeopardy            prometheus.Counter
-	relayed             prometheus.Counter
+	expiryDelaySeconds  prometheus.Histogram
+	holdsInJeopardy     prometheus.Counter
+	relayedRequests     prometheus.Counter
 	pipelineRequests    prometheus.Counter
-	pipelineRejected    prometheus.Counter
+	pipelineRejections  prometheus.Counter
 	resourceGrants      *prometheus.CounterVec
 	resourceGrantsEnded *prometheus.CounterVec
 }
+
+// MaxLabeledResources bounds the number of series that are labeled with a resource name. An operator may select at most
+// this many resources for their own series. Separately, the round series cover at most this many locks.
+const MaxLabeledResources = 100
 
 // New creates the metrics and registers them with reg, along with the Go runtime and process collectors. versions
 // provides the labels of sidelock_build_info, and names lists the locks and elections that get their own series. New
 // panics if reg already has a metric with the same name, so each node needs its own registry.
 func New(reg *prometheus.Registry, versions map[string]string, names []string) *Metrics {
-	m := newInstruments(reg)
+	m := newEventMetrics(reg)
 	reg.MustRegister(
 		collectors.NewGoCollector(),
 		collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}),
@@ -51,31 +55,36 @@ func New(reg *prometheus.Registry, versions map[string]string, names []string) *
 		}, func() float64 { return 1 }),
 		gaugeCollector{m},
 	)
-	m.initSeries(names)
+	m.initSeriesAtZero(names)
 	return m
 }
 
 // SetGaugeSource sets the function that provides the gauges for subsequent scrapes. source must return promptly using
 // only local data, and may be called concurrently. Until a source is set, the gauge series are absent rather than
 // zero, because a node that is still opening its storage does not know whether there is a Raft leader.
-func (m *Metrics) SetGaugeSource(source func() Gauges) { m.source.Store(&source) }
+func (m *Metrics) SetGaugeSource(source func() Gauges) { m.gaugeSource.Store(&source) }
+
+// maxConcurrentScrapes is the maximum number of concurrent scrapes; further ones get status 503. It bounds the memory
+// that a misconfigured scraper can consume. One or two Prometheus servers never reach it.
+const maxConcurrentScrapes = 8
 
 // Handler serves the registry in the Prometheus text format, or in OpenMetrics on request.
 func (m *Metrics) Handler() http.Handler {
 	return promhttp.HandlerFor(m.registry, promhttp.HandlerOpts{
-		// If one collector fails, the others are served, because they matter in an incident. The
+		// If one collector fails, still serve the other metrics, which operators need most during an incident. The
 		// failure is counted in promhttp_metric_handler_errors_total.
 		ErrorHandling:       promhttp.ContinueOnError,
 		Registry:            m.registry,
-		MaxRequestsInFlight: maxScrapes,
+		MaxRequestsInFlight: maxConcurrentScrapes,
 		EnableOpenMetrics:   true,
 	})
 }
 
-// initSeries creates the series with known labels at 0, so that rates include the first event.
-func (m *Metrics) initSeries(names []string) {
+// initSeriesAtZero creates, with the value 0, every series whose labels are known in advance. Prometheus would
+// otherwise first see such a series at 1, and rate() would miss its first event.
+func (m *Metrics) initSeriesAtZero(names []string) {
 	for _, change := range []string{"added", "promoted", "demoted", "removed"} {
-		m.membership.WithLabelValues(change)
+		m.membershipChanges.WithLabelValues(change)
 	}
 	reasons := []string{"expired", "released", "disconnected", "force_released"}
 	for _, reason := range reasons {
@@ -84,7 +93,7 @@ func (m *Metrics) initSeries(names []string) {
 	for _, kind := range []string{"lock", "election"} {
 		m.grants.WithLabelValues(kind)
 		for _, name := range names {
-			m.names[name] = true
+			m.labeledResources[name] = true
 			m.resourceGrants.WithLabelValues(kind, name)
 			for _, reason := range reasons {
 				m.resourceGrantsEnded.WithLabelValues(kind, name, reason)
@@ -98,15 +107,15 @@ const namespace = "sidelock"
 // These help text suffixes explain how to aggregate a series across nodes. A series with neither describes a single
 // node.
 const (
-	helpUseMax = " The same on every node: take max, not sum."
-	helpUseSum = " Counted by the Raft leader only: sum over nodes."
+	helpSuffixMax = " The same on every node: take max, not sum."
+	helpSuffixSum = " Counted by the Raft leader only: sum over nodes."
 )
 
-func newInstruments(reg *prometheus.Registry) *Metrics {
+func newEventMetrics(reg *prometheus.Registry) *Metrics {
 	factory := promauto.With(reg)
 	return &Metrics{
-		registry: reg,
-		names:    map[string]bool{},
+		registry:         reg,
+		labeledResources: map[string]bool{},
 
 		requests: factory.NewCounterVec(counterOpts("requests_total",
 			"API requests, by operation and result code. `client_gone`: the client disconnected before the response."),
@@ -116,36 +125,38 @@ func newInstruments(reg *prometheus.Registry) *Metrics {
 			[]string{"op"}),
 		commitSeconds: factory.NewHistogram(histogramOpts("commit_duration_seconds",
 			"Seconds to commit and apply a batch, on the Raft leader.", commitBuckets)),
-		batchCommands: factory.NewHistogram(histogramOpts("batch_commands",
-			"Commands per log entry, on the Raft leader.", batchBuckets)),
+		commandsPerBatch: factory.NewHistogram(histogramOpts("batch_commands",
+			"Commands per log entry, on the Raft leader.", batchSizeBuckets)),
 		fsyncSeconds: factory.NewHistogram(histogramOpts("fsync_duration_seconds",
 			"Seconds per synced disk write.", fsyncBuckets)),
 		leaderChanges: factory.NewCounter(counterOpts("raft_leader_changes_total",
 			"Raft leader changes seen by this node. Losing a leader and electing a new one count as two changes. "+
 				"A node that sees more changes than its peers has an unreliable network link.")),
-		membership: factory.NewCounterVec(counterOpts("membership_changes_total",
+		membershipChanges: factory.NewCounterVec(counterOpts("membership_changes_total",
 			"Members that this node, as Raft leader, added, promoted, demoted or removed."), []string{"change"}),
 		grants: factory.NewCounterVec(counterOpts("grants_total",
-			"Grants of locks and elections."+helpUseSum), []string{"kind"}),
-		grantWait: factory.NewHistogram(histogramOpts("grant_wait_seconds",
-			"Seconds that clients waited for a lock or an election, if it was not free."+helpUseSum, grantWaitBuckets)),
+			"Grants of locks and elections."+helpSuffixSum), []string{"kind"}),
+		grantWaitSeconds: factory.NewHistogram(histogramOpts("grant_wait_seconds",
+			"Seconds that clients waited for a lock or an election, if it was not free."+helpSuffixSum, grantWaitBuckets)),
 		grantsEnded: factory.NewCounterVec(counterOpts("grants_ended_total",
-			"Lock and election grants that have ended, by reason."+helpUseSum), []string{"reason"}),
+			"Lock and election grants that have ended, by reason."+helpSuffixSum), []string{"reason"}),
 		renewalMargin: factory.NewHistogram(histogramOpts("renewal_margin_ratio",
-			"Fraction of the TTL remaining at renewal. Near 0, the lease had almost expired."+helpUseSum, marginBuckets)),
-		expiryDelay: factory.NewHistogram(histogramOpts("expiry_delay_seconds",
-			"Seconds between a lease's deadline and its actual expiry."+helpUseSum, expiryDelayBuckets)),
-		jeopardy: factory.NewCounter(counterOpts("jeopardy_total",
+			"Fraction of the TTL remaining at renewal. Near 0, the lease had almost expired."+helpSuffixSum, renewalMarginBuckets)),
+		expiryDelaySeconds: factory.NewHistogram(histogramOpts("expiry_delay_seconds",
+			"Seconds between a lease's deadline and its actual expiry."+helpSuffixSum, expiryDelayBuckets)),
+		holdsInJeopardy: factory.NewCounter(counterOpts("jeopardy_total",
 			"Number of times that a hold went unrenewed for half of its TTL.")),
-		pipelineRequests: factory.NewCounter(counterOpts("pipeline_requests_total", "Lines that clients sent through pipelines.")),
-		pipelineRejected: factory.NewCounter(counterOpts("pipeline_requests_rejected_total",
+		pipelineRequests: factory.NewCounter(counterOpts("pipeline_requests_total",
+			"Requests that clients sent through pipelines.")),
+		pipelineRejections: factory.NewCounter(counterOpts("pipeline_requests_rejected_total",
 			"Pipelined requests rejected because this node or the caller had too many outstanding.")),
-		relayed: factory.NewCounter(counterOpts("relayed_requests_total",
+		relayedRequests: factory.NewCounter(counterOpts("relayed_requests_total",
 			"Requests relayed through another member because the Raft leader was unreachable from this node.")),
 		resourceGrants: factory.NewCounterVec(counterOpts("resource_grants_total",
-			"Grants of names in --metrics-names."+helpUseSum), []string{"kind", "name"}),
+			"Grants of each lock or election listed in --metrics-names."+helpSuffixSum), []string{"kind", "name"}),
 		resourceGrantsEnded: factory.NewCounterVec(counterOpts("resource_grants_ended_total",
-			"Ended grants of names in --metrics-names, by reason."+helpUseSum), []string{"kind", "name", "reason"}),
+			"Terminated grants of each lock or election listed in --metrics-names, by reason."+helpSuffixSum),
+			[]string{"kind", "name", "reason"}),
 	}
 }
 

@@ -17,18 +17,18 @@ import (
 )
 
 var sampleGauges = Gauges{
-	ClusterID: "5f0c", HasLeader: true, IsRaftLeader: true, HealthyVoters: 3, FailureTolerance: 1,
+	ClusterID: "5f0c", HasRaftLeader: true, IsRaftLeader: true, HealthyVoters: 3, FailureTolerance: 1,
 	Term: 7, LastIndex: 120, CommitIndex: 119, AppliedIndex: 118, ReplicaStaleness: 0.25,
 	Ready: true, Role: "voter", NodesByRole: map[string]int{"voter": 3, "non-voter": 2, "proxy": 7},
 	Certificates: map[string]Certificate{"peer": {ExpiresAt: 1.8e9, RenewAt: 1.7e9}},
-	Holds:        Holds{Waiting: 1, Holding: 5, Jeopardy: 2}, Streams: 11, MaxStreams: 1000,
+	Holds:        HoldCounts{Waiting: 1, Holding: 5, InJeopardy: 2}, OpenStreams: 11, MaxStreams: 1000,
 	RequestsInFlight: 3, MaxRequestsInFlight: 1024, RequestsWaiting: 2, MaxRequestsWaiting: 2048, PipelineLocksHeld: 7, MaxPipelineLocksHeld: 16384,
 	Connections: 300, MaxConnections: 2048,
 	Leases: 12, LocksHeld: 9, ElectionsWithLeader: 2, Waiters: 4, StateBytes: 2048, MaxLeases: 1_000_000, MaxStateBytes: 1 << 30,
-	Values: 5, ValueBytes: 512, MaxValueBytes: 1 << 28,
+	LockValues: 5, LockValueBytes: 512, MaxLockValueBytes: 1 << 28,
 	DataDirBytes: 4096, FilesystemFreeBytes: 8192, FilesystemSizeBytes: 16384,
 	Resources: []Resource{{Kind: "lock", Name: "nightly", Holders: 1, Waiters: 3}},
-	Rounds:    []Round{{Lock: "nightly", Node: "n1", StartedAt: 1.7e9, Duration: 720, NextAt: 1.8e9, Overdue: 60}},
+	Rounds:    []Round{{LockName: "nightly", ViaNode: "n1", StartedAt: 1.7e9, DurationSeconds: 720, NextRunAt: 1.8e9, OverdueSeconds: 60}},
 }
 
 func setGauges(m *Metrics, g Gauges) { m.SetGaugeSource(func() Gauges { return g }) }
@@ -85,19 +85,19 @@ func grep(text, word string) string {
 
 // recordAllEvents records each kind of event once, except membership changes.
 func recordAllEvents(m *Metrics) {
-	m.Request("lock_acquire", "ok", 0.004)
-	m.Commit(0.001)
-	m.Batch(3)
-	m.Fsync(0.0003)
-	m.LeaderChange()
-	m.Granted("lock", "nightly", 2)
-	m.GrantEnded("lock", "nightly", "expired")
-	m.Jeopardy()
-	m.PipelineRequest()
-	m.PipelineRejected()
-	m.Relayed()
-	m.RenewalMargin(0.66)
-	m.ExpiryDelay(0.2)
+	m.RecordRequest("lock_acquire", "ok", 0.004)
+	m.RecordCommitDuration(0.001)
+	m.RecordBatchSize(3)
+	m.RecordFsyncDuration(0.0003)
+	m.RecordLeaderChange()
+	m.RecordGrant("lock", "nightly", 2)
+	m.RecordGrantEnd("lock", "nightly", "expired")
+	m.RecordJeopardy()
+	m.RecordPipelineRequest()
+	m.RecordPipelineRejection()
+	m.RecordRelayedRequest()
+	m.RecordRenewalMargin(0.66)
+	m.RecordExpiryDelay(0.2)
 }
 
 func TestGauges_ReflectSourceAtScrapeTime(t *testing.T) {
@@ -127,8 +127,8 @@ func TestGauges_UnknownValue_IsOmitted(t *testing.T) {
 		strings.Contains(text, "sidelock_leases ") {
 		t.Errorf("gauges are exposed before there is a source:\n%s", grep(text, "sidelock_"))
 	}
-	setGauges(m, Gauges{HealthyVoters: Unknown, FailureTolerance: Unknown, ReplicaStaleness: Unknown, FilesystemFreeBytes: Unknown,
-		FilesystemSizeBytes: Unknown})
+	setGauges(m, Gauges{HealthyVoters: UnknownValue, FailureTolerance: UnknownValue, ReplicaStaleness: UnknownValue, FilesystemFreeBytes: UnknownValue,
+		FilesystemSizeBytes: UnknownValue})
 	text := scrapeText(t, m, "")
 	for _, name := range []string{"raft_healthy_voters", "raft_failure_tolerance", "cluster_info", "role",
 		"replica_staleness_seconds",
@@ -167,8 +167,8 @@ func TestNew_KnownLabels_StartAtZero(t *testing.T) {
 
 func TestGranted_UnselectedName_IsNotALabel(t *testing.T) {
 	m, _ := newMetrics(t)
-	m.Granted("lock", "nightly-2", 0)
-	m.GrantEnded("lock", "nightly-2", "released")
+	m.RecordGrant("lock", "nightly-2", 0)
+	m.RecordGrantEnd("lock", "nightly-2", "released")
 	text := scrapeText(t, m, "")
 	wantLines(t, text, `sidelock_grants_total{kind="lock"} 1`, `sidelock_resource_grants_total{kind="lock",name="nightly"} 0`)
 	if strings.Contains(text, "nightly-2") {

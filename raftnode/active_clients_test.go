@@ -24,7 +24,7 @@ func TestActiveClients_ListsClaimsRenewedBySidecar(t *testing.T) {
 
 		type seen struct {
 			name, owner string
-			space       lease.Space
+			space       lease.ResourceKind
 			standing    lease.ClaimState
 			request     bool
 			position    int
@@ -32,16 +32,16 @@ func TestActiveClients_ListsClaimsRenewedBySidecar(t *testing.T) {
 		}
 		var got []seen
 		for _, k := range h.runningNode().ActiveClients() {
-			got = append(got, seen{k.Name, k.Owner, k.Kind, k.ClaimState, k.IsRequest, k.Position, k.InJeopardy()})
-			if holding := k.ClaimState == lease.Holding; holding != (k.Token > 0) || holding != (k.ValidFor > 9*time.Second) {
+			got = append(got, seen{k.Name, k.Owner, k.Space, k.ClaimState, k.IsWaitingRequest, k.QueuePosition, k.InJeopardy()})
+			if holding := k.ClaimState == lease.ClaimHolding; holding != (k.Token > 0) || holding != (k.ValidFor > 9*time.Second) {
 				t.Errorf("%+v", k)
 			}
 		}
 		want := []seen{
-			{"a", "chief", lease.Elections, lease.Holding, false, 0, false},
-			{"b", "holder", lease.Locks, lease.Holding, false, 0, false},
-			{"b", "next", lease.Locks, lease.Waiting, false, 1, false},
-			{"own", "waiting", lease.Locks, lease.Waiting, true, 1, false},
+			{"a", "chief", lease.KindElection, lease.ClaimHolding, false, 0, false},
+			{"b", "holder", lease.KindLock, lease.ClaimHolding, false, 0, false},
+			{"b", "next", lease.KindLock, lease.ClaimWaiting, false, 1, false},
+			{"own", "waiting", lease.KindLock, lease.ClaimWaiting, true, 1, false},
 		}
 		if len(got) != len(want) {
 			t.Fatalf("%+v", got)
@@ -64,9 +64,9 @@ func TestActiveClients_ListsClaimsRenewedBySidecar(t *testing.T) {
 		tc.sleep(time.Second)
 		l := h.runningNode().Losses()
 		for _, name := range []string{"a", "b"} {
-			at := slices.IndexFunc(l, func(l locks.Loss) bool { return l.Name == name })
-			if at < 0 || l[at].Reason != "expired" || l[at].RenewErr == lease.OK || l[at].Token == 0 || l[at].Ago < time.Second ||
-				l[at].Ago > 11*time.Second {
+			at := slices.IndexFunc(l, func(l locks.LostGrant) bool { return l.Name == name })
+			if at < 0 || l[at].Reason != "expired" || l[at].RenewErr == lease.OK || l[at].Token == 0 || l[at].SinceLoss < time.Second ||
+				l[at].SinceLoss > 11*time.Second {
 				t.Errorf("what was lost at %s: %+v", name, l)
 			}
 		}

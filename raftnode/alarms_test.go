@@ -51,20 +51,20 @@ func TestStatus_CertificateExpires_WarnsThenRaisesAlarm(t *testing.T) {
 		h.stop()
 		var ended, soon atomic.Value
 		ended.Store("")
-		soon.Store("the certificate ends soon")
+		soon.Store("the certificate expires soon")
 		h.configureDeps = func(d *Deps) {
-			d.Certificates = func() (string, string) { return ended.Load().(string), soon.Load().(string) }
+			d.CertificateProblems = func() (string, string) { return ended.Load().(string), soon.Load().(string) }
 		}
 		h.start()
 		other := tc.hosts[1]
 		tc.eventually(30*time.Second, "another node to name the certificate", func() bool {
 			st := other.runningNode().Status()
-			return st.Health.State == Healthy && slices.Contains(st.Health.Notes, h.name+": the certificate ends soon")
+			return st.Health.State == Healthy && slices.Contains(st.Health.Notes, h.name+": the certificate expires soon")
 		})
-		ended.Store("the certificate has ended")
-		tc.eventually(30*time.Second, "another node to report the end", func() bool {
+		ended.Store("the certificate has expired")
+		tc.eventually(30*time.Second, "another node to report the expiry", func() bool {
 			st := other.runningNode().Status()
-			return st.Health.State == Degraded && slices.Contains(st.Health.Causes, h.name+": the certificate has ended")
+			return st.Health.State == Degraded && slices.Contains(st.Health.Problems, h.name+": the certificate has expired")
 		})
 	})
 }
@@ -105,7 +105,7 @@ func TestStatus_DiskHangs_ReportsNoOtherCause(t *testing.T) {
 			tc.sleep(time.Second)
 			for _, o := range tc.hosts {
 				says := o.runningNode().Status().Health
-				if len(says.Causes) != 1 || !strings.HasPrefix(says.Causes[0], h.name+": the disk containing "+h.dir+" is stalled") {
+				if len(says.Problems) != 1 || !strings.HasPrefix(says.Problems[0], h.name+": the disk containing "+h.dir+" is stalled") {
 					t.Fatalf("%s: got health %+v, want a stalled disk as the only cause", o.name, says)
 				}
 			}

@@ -55,7 +55,7 @@ func (l *appliedLog) recordEntry(host string, log *raft.Log, s *lease.State) {
 		l.t.Errorf("%s applied another entry than the rest at index %d", host, log.Index)
 	}
 	l.mu.Unlock()
-	if log.Index%(entriesPerDigest*(1+s.Counts().Bytes/20_000)) == 0 {
+	if log.Index%(entriesPerDigest*(1+s.Counts().StateBytes/20_000)) == 0 {
 		l.checkDigest(host, s)
 	}
 }
@@ -215,7 +215,7 @@ func (r *logReplay) checkResponse(op *clientOp) error {
 // clientVisibleResult returns the result that a sidecar reports for an acquire whose last command had result r. The
 // commands that cancel a request are mapped to another code; see acquisition in package locks.
 func clientVisibleResult(op lease.Op, r lease.Result, waits bool) lease.Result {
-	neverQueued := r.Code == lease.LeaseEnded && r.Reason == lease.NotEnded
+	neverQueued := r.Code == lease.LeaseEnded && r.EndReason == lease.NotEnded
 	if op == lease.OpDisconnect || op == lease.OpEndWait && neverQueued {
 		r.Code = lease.WaitTimeout
 	}

@@ -28,7 +28,7 @@ func TestCommit_LeaderSyncsLast_WaitsForSync(t *testing.T) {
 		slow, latency := tc.hosts[0], time.Millisecond
 		tc.makeLeaderWithSimDisk(slow, &latency)
 		latency = 3 * time.Second
-		index, status := slow.runningNode().replica.Applied(), slow.runningNode().Status()
+		index, status := slow.runningNode().replica.LastCommandIndex(), slow.runningNode().Status()
 		result := make(chan locks.TimedResult, 1)
 		go func() {
 			out, err := slow.runningNode().Acquire(timeoutCtx(10*time.Second), lockCommand("a", "holder", time.Minute, 1), 0)
@@ -44,7 +44,7 @@ func TestCommit_LeaderSyncsLast_WaitsForSync(t *testing.T) {
 		default:
 		}
 		for _, h := range tc.hosts {
-			if h.runningNode().replica.Applied() != index {
+			if h.runningNode().replica.LastCommandIndex() != index {
 				t.Errorf("%s has applied the entry before the sync", h.name)
 			}
 		}
@@ -54,7 +54,7 @@ func TestCommit_LeaderSyncsLast_WaitsForSync(t *testing.T) {
 		tc.sleep(20 * time.Millisecond)
 		select {
 		case out := <-result:
-			if out.State != lease.Holding {
+			if out.State != lease.ClaimHolding {
 				t.Errorf("%+v", out)
 			}
 		default:

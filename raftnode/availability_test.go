@@ -177,7 +177,7 @@ func (tc *testCluster) checkReplicasConverge() {
 		clear(digests)
 		at := map[uint64]bool{}
 		for _, h := range tc.hosts {
-			h.runningNode().replica.Read(func(s *lease.State) {
+			h.runningNode().replica.ReadState(func(s *lease.State) {
 				at[s.Index()] = true
 				digests[h.name] = stateDigest(s)
 			})
@@ -225,7 +225,7 @@ func TestWaiter_Faults_NoLostWakeup(t *testing.T) {
 							for _, h := range tc.hosts {
 								if n := h.runningNode(); n != nil && h != waiter {
 									ctx := timeoutCtx(time.Second)
-									if _, err := n.Do(ctx, lease.Command{Op: lease.OpRelease, Space: lease.Locks, Name: name,
+									if _, err := n.Do(ctx, lease.Command{Op: lease.OpRelease, Kind: lease.KindLock, Name: name,
 										Lease: leaseIDFor("holder-" + name)}); err == nil {
 										return
 									}
@@ -238,7 +238,7 @@ func TestWaiter_Faults_NoLostWakeup(t *testing.T) {
 					tc.awaitReady()
 					limit := time.Second
 					if what == cutOff { // its connection to the Raft leader has to time out first
-						limit += waiter.runningNode().forwarder.LeaderTimeout()
+						limit += waiter.runningNode().forwarder.LeaderContactTimeout()
 					}
 					tc.wantGrant(back, limit, "the waiter")
 				}
@@ -271,11 +271,11 @@ func TestWipedNode_DoesNotVoteUnderOldID(t *testing.T) {
 			t.Error("the wiped node takes part")
 		}
 		l.start()
-		tc.eventually(5*time.Second, "the two that know go on", func() bool { return tc.leader() != nil })
-		a, _, err := other.runningNode().Query(timeoutCtx(5*time.Second), lease.Query{Kind: lease.QueryResource, Space: lease.Locks,
+		tc.eventually(5*time.Second, "the cluster has a Raft leader", func() bool { return tc.leader() != nil })
+		a, _, err := other.runningNode().Query(timeoutCtx(5*time.Second), lease.Query{Type: lease.QueryResource, Kind: lease.KindLock,
 			Name: "l"}, locks.Linearizable)
-		if err != nil || a.Info.HolderCount != 1 {
-			t.Errorf("an acknowledged grant: %+v %v", a.Info, err)
+		if err != nil || a.Resource.HolderCount != 1 {
+			t.Errorf("an acknowledged grant: %+v %v", a.Resource, err)
 		}
 	})
 }

@@ -26,7 +26,7 @@ func TestQueryChange_ReturnsOnChangeButNotOnRenewal(t *testing.T) {
 				polls = append(polls, back)
 				n := h.runningNode()
 				go func() {
-					q := lease.Query{Kind: lease.QueryResource, Space: lease.Locks, Name: name}
+					q := lease.Query{Type: lease.QueryResource, Kind: lease.KindLock, Name: name}
 					a, _, err := n.BlockingQuery(timeoutCtx(40*time.Second), q, how, index, 30*time.Second)
 					back <- polled{a, time.Now(), err}
 				}()
@@ -39,33 +39,33 @@ func TestQueryChange_ReturnsOnChangeButNotOnRenewal(t *testing.T) {
 			tc.mustRelease(tc.hosts[2], name, "holder"+name)
 			for i, back := range polls {
 				p := <-back
-				if p.err != nil || p.a.Info == nil || p.a.Info.Index <= index || p.a.Info.HolderCount != 0 {
-					t.Fatalf("%s: %+v %v", tc.hosts[i].name, p.a.Info, p.err)
+				if p.err != nil || p.a.Resource == nil || p.a.Resource.Index <= index || p.a.Resource.HolderCount != 0 {
+					t.Fatalf("%s: %+v %v", tc.hosts[i].name, p.a.Resource, p.err)
 				}
 				if took := p.back.Sub(changed); took < 0 || took > 200*time.Millisecond {
 					t.Errorf("%s, consistency %d: responded %v after the change, want within 200ms", tc.hosts[i].name, how, took)
 				}
 			}
 		}
-		q := lease.Query{Kind: lease.QueryResource, Space: lease.Locks, Name: "l"}
+		q := lease.Query{Type: lease.QueryResource, Kind: lease.KindLock, Name: "l"}
 		index := tc.lockInfo("l").Index
 		// A query with an old index returns immediately, and one with the current index returns after the wait. Both
 		// include the body.
 		begin := time.Now()
 		if a, _, err := tc.hosts[0].runningNode().BlockingQuery(timeoutCtx(time.Minute), q, locks.Linearizable, index-1,
-			30*time.Second); err != nil || a.Info == nil || time.Since(begin) > time.Second {
+			30*time.Second); err != nil || a.Resource == nil || time.Since(begin) > time.Second {
 			t.Errorf("an old index: %v %v", time.Since(begin), err)
 		}
 		begin = time.Now()
 		if a, _, err := tc.hosts[0].runningNode().BlockingQuery(timeoutCtx(time.Minute), q, locks.Linearizable, index+1000,
-			30*time.Second); err != nil || a.Info == nil || time.Since(begin) > time.Second {
+			30*time.Second); err != nil || a.Resource == nil || time.Since(begin) > time.Second {
 			t.Errorf("query with an index from another cluster: took %v, error %v", time.Since(begin), err)
 		}
 		begin = time.Now()
 		a, _, err := tc.hosts[0].runningNode().BlockingQuery(timeoutCtx(time.Minute), q, locks.Linearizable, index, 30*time.Second)
-		if took := time.Since(begin); err != nil || a.Info == nil || a.Info.Index != index || took < 30*time.Second ||
+		if took := time.Since(begin); err != nil || a.Resource == nil || a.Resource.Index != index || took < 30*time.Second ||
 			took > 31*time.Second {
-			t.Errorf("no change: after %v, %+v %v", took, a.Info, err)
+			t.Errorf("no change: after %v, %+v %v", took, a.Resource, err)
 		}
 	})
 }
@@ -73,12 +73,12 @@ func TestQueryChange_ReturnsOnChangeButNotOnRenewal(t *testing.T) {
 // On every node, a blocking query for the locks that have values returns when any of them changes.
 func TestQueryChange_ValueList_ReturnsOnAnyChange(t *testing.T) {
 	runCluster(t, 3, func(tc *testCluster) {
-		q := lease.Query{Kind: lease.QueryList, Space: lease.Locks, Limit: 9, Values: true}
+		q := lease.Query{Type: lease.QueryList, Kind: lease.KindLock, PageSize: 9, WithLockValues: true}
 		last := uint64(0)
 		for i, change := range []lease.Command{
-			{Op: lease.OpStore, Name: "a", Write: &lease.Write{Data: "1"}},
+			{Op: lease.OpStoreLockValue, Name: "a", NewLockValue: &lease.LockValueWrite{Data: "1"}},
 			lockCommand("a", "holder", time.Hour, 1),
-			{Op: lease.OpStore, Name: "a"},
+			{Op: lease.OpStoreLockValue, Name: "a"},
 		} {
 			n, start := tc.hosts[i].runningNode(), time.Now()
 			if _, _, err := n.BlockingQuery(timeoutCtx(time.Minute), q, locks.Linearizable, max(1, last), 5*time.Second); err != nil ||
@@ -97,7 +97,7 @@ func TestQueryChange_ValueList_ReturnsOnAnyChange(t *testing.T) {
 			if late := time.Since(<-changed); err != nil || late > 200*time.Millisecond {
 				t.Errorf("change %d: responded %v later, error %v; want success within 200ms", i, late, err)
 			}
-			last, _ = a.LastChange()
+			last, _ = a.LastChangeIndex()
 		}
 	})
 }
@@ -113,14 +113,14 @@ func TestRenewUntilChange_Standby_ReturnsWhenElected(t *testing.T) {
 				c.Wait = true
 				return c
 			}())
-			if err != nil || out.State != lease.Waiting {
+			if err != nil || out.State != lease.ClaimWaiting {
 				t.Fatalf("%+v %v", out, err)
 			}
-			renew := lease.Command{Op: lease.OpRenew, Space: lease.Elections, Name: name, Lease: leaseIDFor("second" + name),
-				Value: "v", Fields: lease.FieldValue}
+			renew := lease.Command{Op: lease.OpRenew, Kind: lease.KindElection, Name: name, Lease: leaseIDFor("second" + name),
+				ClaimValue: "v", SpecifiedFields: lease.FieldClaimValue}
 			begin := time.Now()
 			out, err = h.runningNode().RenewUntilChange(timeoutCtx(10*time.Second), renew, 5*time.Second)
-			if took := time.Since(begin); err != nil || out.State != lease.Waiting || took < 5*time.Second ||
+			if took := time.Since(begin); err != nil || out.State != lease.ClaimWaiting || took < 5*time.Second ||
 				took > 6*time.Second || out.ValidFor < 500*time.Millisecond {
 				t.Fatalf("no change: after %v %+v %v", took, out, err)
 			}
@@ -131,13 +131,13 @@ func TestRenewUntilChange_Standby_ReturnsWhenElected(t *testing.T) {
 			}()
 			tc.sleep(10 * time.Second)
 			resigned := time.Now()
-			resign := lease.Command{Op: lease.OpRelease, Space: lease.Elections, Name: name, Lease: leaseIDFor("first" + name)}
+			resign := lease.Command{Op: lease.OpRelease, Kind: lease.KindElection, Name: name, Lease: leaseIDFor("first" + name)}
 			if out, err := tc.hosts[(i+2)%3].runningNode().Do(timeoutCtx(time.Second), resign); err != nil || out.Code != lease.OK {
 				t.Fatalf("%+v %v", out, err)
 			}
 			a := <-back
-			if a.err != nil || a.out.State != lease.Holding || a.returnedAt.Sub(resigned) > 200*time.Millisecond ||
-				a.out.Value != "v" {
+			if a.err != nil || a.out.State != lease.ClaimHolding || a.returnedAt.Sub(resigned) > 200*time.Millisecond ||
+				a.out.ClaimValue != "v" {
 				t.Errorf("%s: %v after the resignation: %+v %v", h.name, a.returnedAt.Sub(resigned), a.out, a.err)
 			}
 			if _, valid, ok := h.runningNode().IsLeader(name); !ok || valid < 500*time.Millisecond {
@@ -163,7 +163,7 @@ func TestIsLeader_AfterResignation_IsFalse(t *testing.T) {
 		tc.isolate(h) // the resignation cannot even be sent
 		ctx, cancel := context.WithTimeout(context.Background(), 100*time.Millisecond)
 		defer cancel()
-		resign := lease.Command{Op: lease.OpRelease, Space: lease.Elections, Name: "e", Lease: leaseIDFor("chief")}
+		resign := lease.Command{Op: lease.OpRelease, Kind: lease.KindElection, Name: "e", Lease: leaseIDFor("chief")}
 		if _, err := h.runningNode().Do(ctx, resign); err == nil {
 			t.Fatal("it was carried")
 		}
@@ -193,11 +193,11 @@ func TestRenewUntilChange_Partition_OutcomeIsUnknown(t *testing.T) {
 		tc.mustAcquire(tc.leader(), candidateCommand("e", "chief", time.Hour, 1))
 		c := candidateCommand("e", "standby", 3*time.Second, 2)
 		c.Wait = true
-		if out, err := h.runningNode().Do(timeoutCtx(time.Second), c); err != nil || out.State != lease.Waiting {
+		if out, err := h.runningNode().Do(timeoutCtx(time.Second), c); err != nil || out.State != lease.ClaimWaiting {
 			t.Fatalf("%+v %v", out, err)
 		}
-		renew := lease.Command{Op: lease.OpRenew, Space: lease.Elections, Name: "e", Lease: leaseIDFor("standby"), Value: "new",
-			Fields: lease.FieldValue}
+		renew := lease.Command{Op: lease.OpRenew, Kind: lease.KindElection, Name: "e", Lease: leaseIDFor("standby"), ClaimValue: "new",
+			SpecifiedFields: lease.FieldClaimValue}
 		back := make(chan acquireResult, 1)
 		go func() {
 			out, err := h.runningNode().RenewUntilChange(timeoutCtx(25*time.Second), renew, 20*time.Second)
@@ -218,11 +218,11 @@ func TestRenewUntilChange_Leader_ReturnsBeforeExpiry(t *testing.T) {
 	runCluster(t, 3, func(tc *testCluster) {
 		h := tc.follower()
 		tc.mustAcquire(h, candidateCommand("e", "chief", 6*time.Second, 1))
-		renew := lease.Command{Op: lease.OpRenew, Space: lease.Elections, Name: "e", Lease: leaseIDFor("chief")}
+		renew := lease.Command{Op: lease.OpRenew, Kind: lease.KindElection, Name: "e", Lease: leaseIDFor("chief")}
 		for range 5 {
 			begin := time.Now()
 			out, err := h.runningNode().RenewUntilChange(timeoutCtx(25*time.Second), renew, 20*time.Second)
-			if took := time.Since(begin); err != nil || out.State != lease.Holding || took > 3*time.Second ||
+			if took := time.Since(begin); err != nil || out.State != lease.ClaimHolding || took > 3*time.Second ||
 				out.ValidFor < 5*time.Second {
 				t.Fatalf("after %v: %+v %v", took, out, err)
 			}

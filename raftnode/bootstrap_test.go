@@ -22,7 +22,7 @@ func TestBootstrap_PowerLossMidway_Restarts(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if err := dir.SetPromise(store.Promise{Nodes: []string{dir.NodeID()}, Voters: 1}); err != nil {
+		if err := dir.SetPromise(store.Promise{NodeIDs: []string{dir.NodeID()}, Voters: 1}); err != nil {
 			t.Fatal(err)
 		}
 		_, stable, _ := dir.RaftStores()
@@ -35,7 +35,7 @@ func TestBootstrap_PowerLossMidway_Restarts(t *testing.T) {
 		n := openSingleNode(t, root)
 		time.Sleep(5 * time.Second)
 		if out, err := n.Do(context.Background(), lockCommand("a", "first", time.Minute, 1)); err != nil ||
-			out.State != lease.Holding {
+			out.State != lease.ClaimHolding {
 			t.Errorf("%v %v: %s", out.State, err, n.Status().NotReadyReason)
 		}
 		if err := n.Close(context.Background()); err != nil {
@@ -54,14 +54,14 @@ func TestBootstrap_DowngradeBeforeFirstLeader_Serves(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		promise := store.Promise{Nodes: []string{dir.NodeID()}, Voters: 1, Level: uint32(lease.NewestLevel()) + 1}
+		promise := store.Promise{NodeIDs: []string{dir.NodeID()}, Voters: 1, FeatureLevel: uint32(lease.NewestLevel()) + 1}
 		if err := errors.Join(dir.SetPromise(promise), dir.Close()); err != nil {
 			t.Fatal(err)
 		}
 		n := openSingleNode(t, root)
 		time.Sleep(5 * time.Second)
-		if n.Level() != lease.NewestLevel() {
-			t.Errorf("got feature level %d, want the newest: %s", n.Level(), n.Status().NotReadyReason)
+		if n.FeatureLevel() != lease.NewestLevel() {
+			t.Errorf("got feature level %d, want the newest: %s", n.FeatureLevel(), n.Status().NotReadyReason)
 		}
 		if err := n.Close(context.Background()); err != nil {
 			t.Error(err)
@@ -73,7 +73,7 @@ func TestBootstrap_DowngradeBeforeFirstLeader_Serves(t *testing.T) {
 func openSingleNode(t *testing.T, root string) *Node {
 	net := simnet.New()
 	t.Cleanup(net.Close)
-	n, err := Open(Config{DataDir: root, Name: "n1", PeerAddr: "n1:1", Advertise: "n1:1", BootstrapExpect: 1, Voters: 1},
+	n, err := Open(Config{DataDir: root, Name: "n1", PeerAddr: "n1:1", AdvertiseAddr: "n1:1", BootstrapExpect: 1, MaxVoters: 1},
 		Deps{Logger: (&testCluster{t: t}).logger(), Recorder: nopRecorder{}, Clock: fakeClock{}, Network: net.Host("n1"),
 			Fatal: func(err error) { t.Errorf("fatal: %v", err) }})
 	if err != nil {

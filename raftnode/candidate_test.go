@@ -25,7 +25,7 @@ func (tc *testCluster) startCandidate(name string, h *testHost, ttl time.Duratio
 	tc.t.Cleanup(transport.CloseIdleConnections)
 	start := time.Now()
 	return candidate.Campaign(c, candidate.Options{Election: "boss", Value: name, Owner: name, TTL: ttl,
-		Clock: func() time.Duration { return time.Since(start) }, Report: func(error) {}})
+		Clock: func() time.Duration { return time.Since(start) }, OnError: func(error) {}})
 }
 
 // A program campaigns and exits before it receives the response, so its sidecar releases the leadership immediately.

@@ -44,8 +44,8 @@ func (c *testClient) recordRelease(id lease.ID, through *testHost) {
 func (v *historyChecker) checkLeaderReports() {
 	ends := map[lease.Token]replayedEvent{}
 	for _, e := range v.replay.events {
-		if e.Space == lease.Elections && (e.Kind == lease.EventExpired || e.Kind == lease.EventReleased ||
-			e.Kind == lease.EventDisconnected) {
+		if e.Kind == lease.KindElection && (e.Type == lease.EventExpired || e.Type == lease.EventReleased ||
+			e.Type == lease.EventDisconnected) {
 			ends[e.Token] = e
 		}
 	}
@@ -53,10 +53,10 @@ func (v *historyChecker) checkLeaderReports() {
 		e, ended := ends[c.token]
 		switch {
 		case !ended:
-		case e.Kind == lease.EventExpired && e.at.Before(c.at.Add(c.valid)):
+		case e.Type == lease.EventExpired && e.at.Before(c.at.Add(c.valid)):
 			v.t.Errorf("%s said at %s that token %d leads for %v; it expired before\n%s", c.host, formatTime(c.at), c.token, c.valid,
 				v.describeLease(e.Lease))
-		case e.Kind != lease.EventExpired && e.at.Before(c.at) && v.history.releasedVia[e.Lease][c.host]:
+		case e.Type != lease.EventExpired && e.at.Before(c.at) && v.history.releasedVia[e.Lease][c.host]:
 			v.t.Errorf("%s said at %s that token %d leads; it was given up through this sidecar\n%s", c.host, formatTime(c.at),
 				c.token, v.describeLease(e.Lease))
 		}

@@ -61,7 +61,7 @@ type clientRead struct {
 // newInterval returns the interval during which a client relies on a grant that it requested with cmd.
 func newInterval(cmd lease.Command, token lease.Token, start, end time.Time) *history.Interval {
 	return &history.Interval{Name: cmd.Name, Holder: string(cmd.Lease), Token: uint64(token), Start: start, End: end,
-		Limit: cmp.Or(int(cmd.Limit), math.MaxInt)} // in a command, 0 means no limit
+		Limit: cmp.Or(int(cmd.HolderLimit), math.MaxInt)} // in a command, 0 means no limit
 }
 
 // clientHistory records everything that the clients observed.
@@ -125,11 +125,11 @@ func (c *testClient) sendVia(h *testHost, n *Node, cmd lease.Command, wait, canc
 	mark := fmt.Sprintf("m%d", c.history.nextMarker.Add(1))
 	switch cmd.Op {
 	case lease.OpAcquire:
-		cmd.Attempt, cmd.Owner = c.history.nextMarker.Load(), mark
+		cmd.AcquireAttemptID, cmd.Owner = c.history.nextMarker.Load(), mark
 	case lease.OpRenew:
-		cmd.Value = mark // ignored, because the field mask omits it
+		cmd.ClaimValue = mark // ignored, because the field mask omits it
 	}
-	op := &clientOp{op: cmd.Op, host: h.name, name: cmd.Name, lease: cmd.Lease, marker: mark, attempt: cmd.Attempt,
+	op := &clientOp{op: cmd.Op, host: h.name, name: cmd.Name, lease: cmd.Lease, marker: mark, attempt: cmd.AcquireAttemptID,
 		ttl: cmd.TTL, waits: wait > 0, sentAt: time.Now()}
 	ctx, cancel := context.WithTimeout(context.Background(), wait+4*time.Second)
 	defer cancel()
@@ -143,7 +143,7 @@ func (c *testClient) sendVia(h *testHost, n *Node, cmd lease.Command, wait, canc
 		})
 		defer stop.Stop()
 	}
-	if cmd.Op == lease.OpAcquire && cmd.Space == lease.Locks {
+	if cmd.Op == lease.OpAcquire && cmd.Kind == lease.KindLock {
 		op.out, op.err = n.Acquire(ctx, cmd, wait)
 	} else {
 		op.out, op.err = n.Do(ctx, cmd)
@@ -164,7 +164,7 @@ func (c *testClient) query(name string, local bool) {
 	if n == nil {
 		return
 	}
-	r := &clientRead{host: h.name, local: local, query: lease.Query{Kind: lease.QueryResource, Space: lease.Locks, Name: name},
+	r := &clientRead{host: h.name, local: local, query: lease.Query{Type: lease.QueryResource, Kind: lease.KindLock, Name: name},
 		sentAt: time.Now()}
 	how := locks.Linearizable
 	if local {
@@ -191,8 +191,8 @@ func (c *testClient) run(until time.Time) {
 // connection at about the time that the response arrives.
 func (c *testClient) campaign() {
 	ttl := time.Duration(1000+c.rng.IntN(2000)) * time.Millisecond
-	cmd := lease.Command{Op: lease.OpAcquire, Space: lease.Elections, Name: "election", Lease: c.newLeaseID(), TTL: ttl,
-		Limit: 1, Wait: true, Value: c.name}
+	cmd := lease.Command{Op: lease.OpAcquire, Kind: lease.KindElection, Name: "election", Lease: c.newLeaseID(), TTL: ttl,
+		HolderLimit: 1, Wait: true, ClaimValue: c.name}
 	if c.rng.IntN(3) == 0 {
 		c.recordGrant(cmd, c.send(cmd, 0, time.Duration(1+c.rng.IntN(8))*time.Millisecond))
 		return
@@ -202,7 +202,7 @@ func (c *testClient) campaign() {
 		switch {
 		case got.err == nil && got.out.Code != lease.OK:
 			return
-		case got.err == nil && got.out.State == lease.Holding:
+		case got.err == nil && got.out.State == lease.ClaimHolding:
 			c.renewAndRelease(cmd, got)
 			return
 		case got.code() == OutcomeUnknown && got.op == lease.OpAcquire:
@@ -210,7 +210,7 @@ func (c *testClient) campaign() {
 			continue
 		}
 		time.Sleep(ttl / 4)
-		got = c.send(lease.Command{Op: lease.OpRenew, Space: cmd.Space, Name: cmd.Name, Lease: cmd.Lease}, 0, 0)
+		got = c.send(lease.Command{Op: lease.OpRenew, Kind: cmd.Kind, Name: cmd.Name, Lease: cmd.Lease}, 0, 0)
 	}
 }
 
@@ -234,7 +234,7 @@ func (c *testClient) runRandomOp() {
 		name, limit = "shared", uint32(c.rng.IntN(2)) // readers (no limit) and writers
 	}
 	ttl := time.Duration(1000+c.rng.IntN(2000)) * time.Millisecond
-	cmd := lease.Command{Op: lease.OpAcquire, Space: lease.Locks, Name: name, Lease: c.newLeaseID(), TTL: ttl, Limit: limit}
+	cmd := lease.Command{Op: lease.OpAcquire, Kind: lease.KindLock, Name: name, Lease: c.newLeaseID(), TTL: ttl, HolderLimit: limit}
 	var wait, cancelAfter time.Duration
 	if c.rng.IntN(4) > 0 {
 		wait = time.Duration(200+c.rng.IntN(6000)) * time.Millisecond
@@ -246,7 +246,7 @@ func (c *testClient) runRandomOp() {
 	for tries := 0; got.code() == OutcomeUnknown && !got.disconnected && tries < 4; tries++ {
 		got = c.send(cmd, wait, 0) // retry with the same lease, since it may have been applied
 	}
-	if got.err != nil || got.out.Code != lease.OK || got.out.State != lease.Holding {
+	if got.err != nil || got.out.Code != lease.OK || got.out.State != lease.ClaimHolding {
 		return
 	}
 	if got.disconnected { // after a half-close, the client can still read its grant
@@ -260,10 +260,10 @@ func (c *testClient) runRandomOp() {
 // sidecar does, the client may resume through another one.
 func (c *testClient) runHold() {
 	name := fmt.Sprintf("hot-%d", c.rng.IntN(2))
-	cmd := lease.Command{Op: lease.OpAcquire, Space: lease.Locks, Name: name, Lease: c.newLeaseID(), Owner: c.name, Limit: 1,
+	cmd := lease.Command{Op: lease.OpAcquire, Kind: lease.KindLock, Name: name, Lease: c.newLeaseID(), Owner: c.name, HolderLimit: 1,
 		TTL: time.Duration(1000+c.rng.IntN(4000)) * time.Millisecond}
 	if c.rng.IntN(3) == 0 {
-		cmd.Space, cmd.Name = lease.Elections, "election"
+		cmd.Kind, cmd.Name = lease.KindElection, "election"
 	}
 	var interval *history.Interval
 	for range 1 + c.rng.IntN(3) {
@@ -271,7 +271,7 @@ func (c *testClient) runHold() {
 		if n == nil {
 			return
 		}
-		cmd.Attempt = c.history.nextMarker.Add(1)
+		cmd.AcquireAttemptID = c.history.nextMarker.Add(1)
 		ctx, cancel := context.WithTimeout(context.Background(), 4*time.Second)
 		h, _, err := n.Hold(ctx, cmd, time.Duration(c.rng.IntN(8000)-1000)*time.Millisecond)
 		cancel()
@@ -300,20 +300,20 @@ func (c *testClient) trackHold(h locks.Hold, interval **history.Interval, cmd le
 		safe := time.Now().Add(now.ValidFor)
 		c.history.mu.Lock()
 		switch {
-		case now.ClaimState == lease.Holding && *interval == nil:
+		case now.ClaimState == lease.ClaimHolding && *interval == nil:
 			*interval = newInterval(cmd, now.Token, time.Now(), safe)
 			c.history.intervals = append(c.history.intervals, *interval)
 			c.history.grantedHolds++
-		case now.ClaimState == lease.Holding && (*interval).Token != uint64(now.Token):
+		case now.ClaimState == lease.ClaimHolding && (*interval).Token != uint64(now.Token):
 			c.cluster.t.Errorf("a hold changed its token from %d to %d", (*interval).Token, now.Token)
-		case now.ClaimState == lease.Holding && safe.After((*interval).End):
+		case now.ClaimState == lease.ClaimHolding && safe.After((*interval).End):
 			(*interval).End = safe
 		}
-		if now.ClaimState == lease.Holding && safe.After(c.history.safeUntil[cmd.Lease]) {
+		if now.ClaimState == lease.ClaimHolding && safe.After(c.history.safeUntil[cmd.Lease]) {
 			c.history.safeUntil[cmd.Lease] = safe
 		}
 		c.history.mu.Unlock()
-		if now.Lost != "" {
+		if now.LostReason != "" {
 			return true
 		}
 		select {
@@ -343,7 +343,7 @@ func (c *testClient) renewAndRelease(cmd lease.Command, got *clientOp) {
 		if time.Now().After(interval.End) {
 			return
 		}
-		r := c.send(lease.Command{Op: lease.OpRenew, Space: cmd.Space, Name: cmd.Name, Lease: cmd.Lease}, 0, 0)
+		r := c.send(lease.Command{Op: lease.OpRenew, Kind: cmd.Kind, Name: cmd.Name, Lease: cmd.Lease}, 0, 0)
 		switch {
 		case r.err == nil && r.out.Code == lease.OK:
 			setValidUntil(r.returnedAt.Add(r.out.ValidFor))
@@ -357,7 +357,7 @@ func (c *testClient) renewAndRelease(cmd lease.Command, got *clientOp) {
 	}
 	setValidUntil(minTime(interval.End, time.Now()))
 	for range 3 {
-		r := c.send(lease.Command{Op: lease.OpRelease, Space: cmd.Space, Name: cmd.Name, Lease: cmd.Lease}, 0, 0)
+		r := c.send(lease.Command{Op: lease.OpRelease, Kind: cmd.Kind, Name: cmd.Name, Lease: cmd.Lease}, 0, 0)
 		if r.err == nil {
 			return
 		}
@@ -396,7 +396,7 @@ func (h *clientHistory) check(t *testing.T, l *appliedLog) *historyChecker {
 	replayed := l.replay(func(index uint64, s *lease.State) {
 		for _, r := range states[index] {
 			if want := s.QueryAt(r.query, r.result.Now); !reflect.DeepEqual(formatQueryResult(want), formatQueryResult(r.result)) {
-				t.Errorf("%s: got %+v at index %d, want %+v", r.host, r.result.Info, index, want.Info)
+				t.Errorf("%s: got %+v at index %d, want %+v", r.host, r.result.Resource, index, want.Resource)
 			}
 		}
 		delete(states, index)
@@ -422,15 +422,15 @@ func (h *clientHistory) check(t *testing.T, l *appliedLog) *historyChecker {
 }
 
 func formatQueryResult(a lease.QueryResult) string {
-	if a.Info == nil {
+	if a.Resource == nil {
 		return fmt.Sprint(a.Code)
 	}
-	s := fmt.Sprint(a.Code, a.Info.Index, a.Info.Limit, a.Info.HolderCount, a.Info.QueueLength)
-	for _, h := range a.Info.Holders {
-		s += fmt.Sprint(" ", h.Owner, h.Token, h.ExpiresIn, h.LastRenewed)
+	s := fmt.Sprint(a.Code, a.Resource.Index, a.Resource.HolderLimit, a.Resource.HolderCount, a.Resource.QueueLength)
+	for _, h := range a.Resource.Holders {
+		s += fmt.Sprint(" ", h.Owner, h.Token, h.ExpiresIn, h.LastRenewedAgo)
 	}
-	for _, q := range a.Info.Queue {
-		s += fmt.Sprint(" ", q.Owner, q.Waiting)
+	for _, q := range a.Resource.Queue {
+		s += fmt.Sprint(" ", q.Owner, q.WaitedFor)
 	}
 	return s
 }
@@ -444,7 +444,7 @@ func (v *historyChecker) checkResponsesMatchLog() {
 			continue
 		}
 		margin := max(5*time.Millisecond, c.out.TTL/500)
-		if c.out.Code == lease.OK && c.out.State == lease.Holding && c.out.ValidFor == 0 && c.out.Remaining > margin {
+		if c.out.Code == lease.OK && c.out.State == lease.ClaimHolding && c.out.ValidFor == 0 && c.out.RemainingTTL > margin {
 			v.t.Errorf("%v of %s on %s at %s: reported as held when its lease could have expired\n%s", c.op, c.lease, c.name,
 				c.host, v.describeLease(c.lease))
 		}
@@ -469,7 +469,7 @@ func (v *historyChecker) checkFailedOpsHadNoEffect() {
 			case lease.OpAcquire:
 				applied[c.Owner] = res
 			case lease.OpRenew:
-				applied[c.Value] = res
+				applied[c.ClaimValue] = res
 			case lease.OpRelease:
 				released[c.CommandID] = c.Lease
 			}
@@ -507,7 +507,7 @@ func (v *historyChecker) checkFailedOpsHadNoEffect() {
 func (v *historyChecker) checkTokensIncrease() {
 	var last lease.Token
 	for _, e := range v.replay.events {
-		if e.Kind != lease.EventGranted {
+		if e.Type != lease.EventGranted {
 			continue
 		}
 		if e.Token <= last {
@@ -519,7 +519,7 @@ func (v *historyChecker) checkTokensIncrease() {
 	for _, c := range v.history.calls {
 		if c.err == nil && c.out.Created && c.out.Token > 0 {
 			grants = append(grants, history.Interval{Name: c.name, Holder: string(c.lease), Token: uint64(c.out.Token),
-				Requested: c.sentAt, Start: c.returnedAt})
+				RequestedAt: c.sentAt, Start: c.returnedAt})
 		}
 	}
 	v.report(history.CheckTokenOrder(grants))
@@ -530,12 +530,12 @@ func (v *historyChecker) checkTokensIncrease() {
 func (v *historyChecker) checkNoEarlyExpiry() {
 	acked := map[lease.ID][]*clientOp{}
 	for _, c := range v.history.calls {
-		if c.err == nil && c.out.Code == lease.OK && c.out.State == lease.Holding {
+		if c.err == nil && c.out.Code == lease.OK && c.out.State == lease.ClaimHolding {
 			acked[c.lease] = append(acked[c.lease], c)
 		}
 	}
 	for _, e := range v.replay.events {
-		if e.Kind != lease.EventExpired {
+		if e.Type != lease.EventExpired {
 			continue
 		}
 		v.expiries++
@@ -561,7 +561,7 @@ func (v *historyChecker) checkNoEarlyExpiry() {
 // describeGrant calls describeLease for the lease that was granted the token.
 func (v *historyChecker) describeGrant(token lease.Token) string {
 	for _, e := range v.replay.events {
-		if e.Kind == lease.EventGranted && e.Token == token {
+		if e.Type == lease.EventGranted && e.Token == token {
 			return v.describeLease(e.Lease)
 		}
 	}
@@ -575,7 +575,7 @@ func (v *historyChecker) describeLease(id lease.ID) string {
 		if c.lease == id {
 			fmt.Fprintf(&s,
 				"  call %s-%s op %d at %s, waits %v: index %d code %q standing %d remaining %v valid for %v, error %v\n", formatTime(c.sentAt), formatTime(c.returnedAt),
-				c.op, c.host, c.waits, c.out.Index, c.out.Code, c.out.State, c.out.Remaining, c.out.ValidFor, c.err)
+				c.op, c.host, c.waits, c.out.Index, c.out.Code, c.out.State, c.out.RemainingTTL, c.out.ValidFor, c.err)
 		}
 	}
 	for _, i := range slices.Sorted(maps.Keys(v.replay.entries)) {
@@ -585,13 +585,13 @@ func (v *historyChecker) describeLease(id lease.ID) string {
 				func(r lease.Renewal) bool { return r.Lease == id }) {
 				fmt.Fprintf(&s,
 					"  log %d at %s, term %d now %v: op %d session %d seq %d attempt %d cancel %d: %q standing %d remaining %v\n", i, formatTime(v.replay.appliedAt[i]), e.Term,
-					time.Duration(e.Now), c.Op, c.Session, c.Seq, c.Attempt, c.CancelSeq, res.Code, res.State, res.Remaining)
+					time.Duration(e.Now), c.Op, c.Session, c.Seq, c.AcquireAttemptID, c.CancelSeq, res.Code, res.State, res.RemainingTTL)
 			}
 		}
 	}
 	for _, e := range v.replay.events {
 		if e.Lease == id {
-			fmt.Fprintf(&s, "  event %d at %s, now %v: %v\n", e.index, formatTime(e.at), time.Duration(e.At), e.Kind)
+			fmt.Fprintf(&s, "  event %d at %s, now %v: %v\n", e.index, formatTime(e.at), time.Duration(e.At), e.Type)
 		}
 	}
 	return s.String()
@@ -623,7 +623,7 @@ func (v *historyChecker) checkFIFO() {
 	queues := map[string][]lease.ID{}
 	for _, e := range v.replay.events {
 		queue := queues[e.Name]
-		switch e.Kind {
+		switch e.Type {
 		case lease.EventQueued:
 			queues[e.Name] = append(queue, e.Lease)
 		case lease.EventDequeued:
@@ -653,7 +653,7 @@ func (v *historyChecker) checkIdempotentAcquire() {
 		}
 	}
 	for _, e := range v.replay.events {
-		switch e.Kind {
+		switch e.Type {
 		case lease.EventGranted:
 			if before, ok := granted[e.Lease]; ok && !undone[e.Lease] && !forMany[e.Lease] {
 				v.t.Errorf("%s was granted twice: tokens %d and %d\n%s", e.Lease, before, e.Token, v.replay.describeLease(e.Lease))
@@ -683,9 +683,9 @@ func (v *historyChecker) checkReleaseIsFinal() {
 	}
 	for _, e := range v.replay.events {
 		if at, ok := done[e.Lease]; ok && e.index > at {
-			v.t.Errorf("%s was released at index %d, and then %v at %d", e.Lease, at, e.Kind, e.index)
+			v.t.Errorf("%s was released at index %d, and then %v at %d", e.Lease, at, e.Type, e.index)
 		}
-		if e.Kind != lease.EventReleased && e.Kind != lease.EventDisconnected {
+		if e.Type != lease.EventReleased && e.Type != lease.EventDisconnected {
 			continue
 		}
 		own := slices.ContainsFunc(v.replay.entries[e.index].Commands, func(c lease.Command) bool {
@@ -707,7 +707,7 @@ func (v *historyChecker) checkNoGrantAfterTimeout() {
 		}
 	}
 	for _, e := range v.replay.events {
-		if at, ok := out[e.Lease]; ok && at > 0 && e.index > at && e.Kind == lease.EventGranted {
+		if at, ok := out[e.Lease]; ok && at > 0 && e.index > at && e.Type == lease.EventGranted {
 			v.t.Errorf("%s: wait was reported as over at index %d, but the lock was granted at %d\n%s", e.Lease, at, e.index,
 				v.replay.describeLease(e.Lease))
 		}

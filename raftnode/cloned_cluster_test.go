@@ -106,7 +106,7 @@ func TestClonedCluster_DifferentName_BothKeepRunning(t *testing.T) {
 		tc.sleep(30 * time.Second)
 		for _, side := range []*testCluster{tc, other} {
 			out, err := side.leader().runningNode().Acquire(timeoutCtx(5*time.Second), lockCommand("l", "l", time.Hour, 1), 0)
-			if err != nil || out.State != lease.Holding {
+			if err != nil || out.State != lease.ClaimHolding {
 				t.Errorf("%+v, %v", out, err)
 			}
 		}

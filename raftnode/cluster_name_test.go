@@ -33,7 +33,7 @@ func (tc *testCluster) startNeighborCluster(clusterName string, hosts ...string)
 		other.hosts = append(other.hosts, &testHost{cluster: other, name: name, clock: newSkewedClock(1),
 			dir: filepath.Join(tc.root, fmt.Sprint(clusterName, i)), configure: func(c *Config) {
 				c.Name, c.ClusterName = fmt.Sprint(clusterName, "-", i), clusterName
-				c.BootstrapExpect, c.Voters, c.Join = len(hosts), len(hosts), join
+				c.BootstrapExpect, c.MaxVoters, c.JoinAddrs = len(hosts), len(hosts), join
 			}})
 	}
 	for _, h := range other.hosts {

@@ -18,14 +18,14 @@ func TestClusterReplaced_WhileRaftStarts_NodeExits(t *testing.T) {
 		agent := tc.hostWithRole(Proxy)
 		agent.fatalErrs = make(chan error, 1)
 		n := agent.runningNode()
-		mine := n.self.Cluster()
+		mine := n.self.ClusterID()
 		slow.Store(true)
 		tc.hostWithRole(Voter).crash()
 		tc.eventually(time.Minute, "raft starts on the proxy", func() bool { return !slow.Load() })
-		n.membership.ReplacedBy(mine, peer.Hello{Identity: peer.Identity{ClusterID: "other", Ancestors: []string{mine}}})
+		n.membership.ReportClusterReplaced(mine, peer.Hello{Identity: peer.Identity{ClusterID: "other", ReplacedClusterIDs: []string{mine}}})
 		tc.sleep(5 * time.Second)
-		if n.replica.Instance() != nil && n.self.Cluster() != mine {
-			t.Errorf("a member with a log from cluster %s reports cluster %s", mine, n.self.Cluster())
+		if n.replica.Instance() != nil && n.self.ClusterID() != mine {
+			t.Errorf("a member with a log from cluster %s reports cluster %s", mine, n.self.ClusterID())
 		}
 		if len(agent.fatalErrs) != 1 {
 			t.Error("the node did not exit with exactly one fatal error")
@@ -55,11 +55,11 @@ func TestClusterReplaced_NonVoterKilledAfterFirstEntries_Exits(t *testing.T) {
 		n := spare.start()
 		spare.fatalErrs = make(chan error, 1)
 		tc.eventually(time.Second, "the start", n.self.Joined.Load)
-		mine := n.self.Cluster()
-		n.membership.ReplacedBy(mine, peer.Hello{Identity: peer.Identity{ClusterID: "other", Ancestors: []string{mine}}})
+		mine := n.self.ClusterID()
+		n.membership.ReportClusterReplaced(mine, peer.Hello{Identity: peer.Identity{ClusterID: "other", ReplacedClusterIDs: []string{mine}}})
 		tc.sleep(time.Millisecond)
-		if n.self.Cluster() != mine || len(spare.fatalErrs) != 1 {
-			t.Errorf("a node with a log from cluster %s kept running in cluster %s", mine, n.self.Cluster())
+		if n.self.ClusterID() != mine || len(spare.fatalErrs) != 1 {
+			t.Errorf("a node with a log from cluster %s kept running in cluster %s", mine, n.self.ClusterID())
 		}
 	}, withThreeVoters(1))
 }
@@ -70,12 +70,12 @@ func TestClusterReplaced_ReportOfFormerCluster_IsIgnored(t *testing.T) {
 	runCluster(t, 4, func(tc *testCluster) {
 		tc.awaitRoles(20*time.Second, 3, 0, 1)
 		n := tc.hostWithRole(Proxy).runningNode()
-		mine := n.self.Cluster()
+		mine := n.self.ClusterID()
 		for _, other := range []string{"second", "third"} {
-			n.membership.ReplacedBy(mine, peer.Hello{Identity: peer.Identity{ClusterID: other, Ancestors: []string{mine}}})
+			n.membership.ReportClusterReplaced(mine, peer.Hello{Identity: peer.Identity{ClusterID: other, ReplacedClusterIDs: []string{mine}}})
 			tc.sleep(time.Millisecond)
 		}
-		if now := n.self.Cluster(); now != "second" {
+		if now := n.self.ClusterID(); now != "second" {
 			t.Errorf("the proxy has turned to the cluster %s", now)
 		}
 	}, withThreeVoters(0))

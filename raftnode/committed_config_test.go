@@ -49,7 +49,7 @@ func TestMembership_CompactedLog_ReplacesDeadVoters(t *testing.T) {
 		tc.awaitReady()
 		for _, h := range tc.hosts {
 			if m := h.runningNode().replica.Instance(); m != nil {
-				if _, index := m.Configuration(); index == replica.PendingIndex {
+				if _, index := m.Configuration(); index == replica.UncommittedConfigIndex {
 					t.Errorf("%s, started from a snapshot, does not know that its configuration is committed", h.name)
 				}
 			}
@@ -60,7 +60,7 @@ func TestMembership_CompactedLog_ReplacesDeadVoters(t *testing.T) {
 		dead.crash()
 		tc.awaitRoles(20*time.Second, 3, 0, 0)
 
-		logs, _, _ := fresh.runningNode().dir.RaftStores()
+		logs, _, _ := fresh.runningNode().dataDir.RaftStores()
 		if first, err := logs.FirstIndex(); err != nil || first < 10 {
 			t.Fatalf("the new member's log starts at %d (%v), so it received no snapshot", first, err)
 		}

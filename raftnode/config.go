@@ -13,22 +13,25 @@ import (
 
 // Config is the configuration of one node.
 type Config struct {
-	DataDir   string
-	Name      string // for logs and responses; the node ID is in DataDir
-	PeerAddr  string // host:port on which to listen for peers; port 0 lets the system choose
-	Advertise string // host:port advertised to peers; if empty or port 0, filled in from the listener
+	DataDir       string
+	Name          string // node name shown in logs and responses; the node ID is stored in DataDir
+	PeerAddr      string // host:port on which to listen for peers; port 0 lets the system choose
+	AdvertiseAddr string // host:port advertised to peers; if empty or port 0, filled in from the listener
 
-	ClusterName          string   // reject nodes with another cluster name; if empty, the certificate's name, or any
+	// ClusterName makes this node reject peers that have a different cluster name. A cluster name in the peer
+	// certificate takes precedence. If neither is set, this node accepts any name.
+	ClusterName string
+
 	BootstrapExpect      int      // number of nodes that bootstrap the cluster together
-	BootstrapImmediately bool     // bootstrap as soon as all nodes are present; safe if no other cluster can exist
-	Voters               int      // maximum number of voters
+	BootstrapImmediately bool     // do not wait for further nodes to appear; safe if no other cluster can exist
+	MaxVoters            int      // maximum number of voters
 	NonVoters            int      // number of non-voters
-	Join                 []string // where to discover peers; see discover.Parse
+	JoinAddrs            []string // where to discover peers; see discover.Parse
 	JoinOnly             bool     // join an existing cluster and never bootstrap one
 
-	Proxy     bool   // remain a proxy and never become a member
-	Ephemeral bool   // the disk does not outlive the process
-	Zone      string // voters are spread across zones
+	ProxyOnly bool   // remain a proxy and never become a member
+	Ephemeral bool   // this node's data is lost when the process exits
+	Zone      string // this node's failure domain; the cluster spreads its voters across zones
 
 	MaxPeerConns int // connection limit of the peer port; 0 means peer.DefaultMaxConns
 
@@ -36,7 +39,7 @@ type Config struct {
 	Settings lease.Settings // initial settings of a new cluster
 	Version  string
 
-	instance string // overrides the process identity in tests, to simulate a VM restored with its memory
+	instanceID string // overrides the process identity in tests, to simulate a VM restored with its memory
 }
 
 // Deps holds the dependencies of a node.
@@ -46,11 +49,13 @@ type Deps struct {
 	Clock    Clock    // nil means SystemClock
 	Network  Network  // nil means TCP
 	Security Security // nil means no authentication or encryption
-	// Certificates describes the certificates that have expired and those that expire soon, including what to do
-	// about them. If it is nil, no certificate expires.
-	Certificates func() (ended, soon string)
-	// Fatal is called at most once, when the node cannot continue, for example because its disk has failed or a log
-	// entry is unknown to this release. It must exit the process. If it returns, the node rejects all requests.
+	// CertificateProblems returns two messages for the operator. The first describes the certificates that have
+	// expired, and the second those that expire soon. A message is empty if there are no such certificates. If
+	// the function is nil, no certificate is reported.
+	CertificateProblems func() (expired, expiring string)
+	// Fatal is called at most once, when the node cannot continue. For example, its disk has failed, or the log
+	// contains an entry that this release cannot decode. Fatal must exit the process. If it returns, the node
+	// rejects all requests.
 	Fatal func(error)
 
 	tuneRaft  func(*raft.Config)   // lets tests make snapshots more frequent
@@ -60,13 +65,13 @@ type Deps struct {
 
 // setDefaults fills in the unset fields of c and d. Package cli has validated the other fields.
 func setDefaults(c *Config, d *Deps) {
-	c.Timing = cmp.Or(c.Timing, LAN)
+	c.Timing = cmp.Or(c.Timing, LANTiming)
 	if c.Settings == (lease.Settings{}) {
 		c.Settings = lease.DefaultSettings()
 		c.Settings.MinTTL = c.Timing.MinTTL
 	}
-	d.Clock, d.Security = cmp.Or[Clock](d.Clock, SystemClock{}), cmp.Or[Security](d.Security, peer.Plain{})
-	if d.Certificates == nil {
-		d.Certificates = func() (expired, expiring string) { return "", "" }
+	d.Clock, d.Security = cmp.Or[Clock](d.Clock, SystemClock{}), cmp.Or[Security](d.Security, peer.PlaintextSecurity{})
+	if d.CertificateProblems == nil {
+		d.CertificateProblems = func() (expired, expiring string) { return "", "" }
 	}
 }

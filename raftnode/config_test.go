@@ -3,12 +3,12 @@ package raftnode
 import "testing"
 
 func TestTimingProfiles_AreConsistentWithMinTTL(t *testing.T) {
-	for _, timing := range []Timing{Fast, LAN, WAN} {
+	for _, timing := range []Timing{FastTiming, LANTiming, WANTiming} {
 		got, err := TimingByName(timing.Name)
 		if err != nil || got != timing {
 			t.Errorf("%s: %v %v", timing.Name, got, err)
 		}
-		if timing.MinTTL < 2*timing.Election || timing.LeaderLease > timing.Heartbeat || timing.Election < timing.Heartbeat {
+		if timing.MinTTL < 2*timing.ElectionTimeout || timing.LeaderLeaseTimeout > timing.HeartbeatTimeout || timing.ElectionTimeout < timing.HeartbeatTimeout {
 			t.Errorf("%s: %+v", timing.Name, timing)
 		}
 	}

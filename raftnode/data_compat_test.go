@@ -119,11 +119,11 @@ func (tc *testCluster) mustDo(c lease.Command) {
 // tokenOf returns the token of the only holder of a lock.
 func (tc *testCluster) tokenOf(lock string) lease.Token {
 	tc.t.Helper()
-	a := tc.mustQuery(tc.hosts[0], lease.Query{Kind: lease.QueryResource, Space: lease.Locks, Name: lock})
-	if len(a.Info.Holders) != 1 {
-		tc.t.Fatalf("%s has %d holders", lock, len(a.Info.Holders))
+	a := tc.mustQuery(tc.hosts[0], lease.Query{Type: lease.QueryResource, Kind: lease.KindLock, Name: lock})
+	if len(a.Resource.Holders) != 1 {
+		tc.t.Fatalf("%s has %d holders", lock, len(a.Resource.Holders))
 	}
-	return a.Info.Holders[0].Token
+	return a.Resource.Holders[0].Token
 }
 
 // populateState creates every kind of state, both in a snapshot and in the log that follows it.
@@ -136,12 +136,12 @@ func (tc *testCluster) populateState() {
 	}
 	plain := func(*lease.Command) {}
 	release := func(name, who string) lease.Command {
-		return lease.Command{Op: lease.OpRelease, Space: lease.Locks, Name: name, Lease: leaseIDFor(who)}
+		return lease.Command{Op: lease.OpRelease, Kind: lease.KindLock, Name: name, Lease: leaseIDFor(who)}
 	}
-	ofTeam := func(c *lease.Command) { c.Limit, c.KeyName, c.Quota = 2, "team", 2 }
+	ofTeam := func(c *lease.Command) { c.HolderLimit, c.APIKeyName, c.APIKeyQuota = 2, "team", 2 }
 
 	lock("deploy", "web", func(c *lease.Command) {
-		c.Metadata, c.Write = []lease.Pair{{Key: "build", Value: "17"}}, &lease.Write{Data: "step 1", Flags: 7}
+		c.Metadata, c.NewLockValue = []lease.MetadataPair{{Key: "build", Value: "17"}}, &lease.LockValueWrite{Data: "step 1", Flags: 7}
 	})
 	lock("pool", "one", ofTeam)
 	lock("nightly", "monday", func(c *lease.Command) { c.Round = &lease.RoundRequest{Name: "monday"} })
@@ -151,20 +151,20 @@ func (tc *testCluster) populateState() {
 	tc.mustDo(lease.Command{Op: lease.OpCreateLease, Lease: leaseIDFor("batch"), Owner: "batch", TTL: time.Hour})
 	lock("table.a", "batch", plain)
 	for i := range 40 {
-		tc.mustDo(lease.Command{Op: lease.OpStore, Name: "config", Write: &lease.Write{Data: fmt.Sprint("version ", i)}})
+		tc.mustDo(lease.Command{Op: lease.OpStoreLockValue, Name: "config", NewLockValue: &lease.LockValueWrite{Data: fmt.Sprint("version ", i)}})
 	}
 	tc.sleep(3 * time.Second) // a snapshot is written
 
 	lock("table.b", "batch", plain)
 	lock("pool", "two", ofTeam)
-	lock("nightly", "tuesday", func(c *lease.Command) { c.Round = &lease.RoundRequest{Name: "tuesday", MaxRuns: 3} })
+	lock("nightly", "tuesday", func(c *lease.Command) { c.Round = &lease.RoundRequest{Name: "tuesday", MaxAttempts: 3} })
 	lock("stuck", "lost", plain)
-	tc.mustDo(lease.Command{Op: lease.OpForceRelease, Space: lease.Locks, Name: "stuck", Token: tc.tokenOf("stuck"),
+	tc.mustDo(lease.Command{Op: lease.OpForceRelease, Kind: lease.KindLock, Name: "stuck", Token: tc.tokenOf("stuck"),
 		Message: "hangs"})
 	lock("short", "gone", plain)
 	tc.mustDo(release("short", "gone"))
 	for _, who := range []string{"chief", "standby"} {
-		lock("leader", who, func(c *lease.Command) { c.Space, c.Wait, c.Value = lease.Elections, true, who+":80" })
+		lock("leader", who, func(c *lease.Command) { c.Kind, c.Wait, c.ClaimValue = lease.KindElection, true, who+":80" })
 	}
 	lock("deploy", "next", func(c *lease.Command) { c.Wait = true })
 }
@@ -184,15 +184,15 @@ func (tc *testCluster) exercisePopulatedState() {
 			tc.t.Errorf("%+v: %+v, want %s", c, out, want)
 		}
 	}
-	late := &lease.Write{Data: "late"}
-	wantRejection(lease.StaleToken, lease.Command{Op: lease.OpStore, Name: "deploy", Token: old, Write: late})
+	late := &lease.LockValueWrite{Data: "late"}
+	wantRejection(lease.StaleToken, lease.Command{Op: lease.OpStoreLockValue, Name: "deploy", Token: old, NewLockValue: late})
 	c := lockCommand("other", "three", time.Hour, 1)
-	c.KeyName, c.Quota = "team", 2
+	c.APIKeyName, c.APIKeyQuota = "team", 2
 	wantRejection(lease.QuotaExceeded, c)
 	c = lockCommand("nightly", "again", time.Hour, 1)
 	c.Round = &lease.RoundRequest{Name: "monday"}
 	wantRejection(lease.RoundDone, c)
-	if a := tc.mustQuery(h, lease.Query{Kind: lease.QueryLease, Lease: leaseIDFor("gone")}); a.Lease.Reason != lease.Released {
+	if a := tc.mustQuery(h, lease.Query{Type: lease.QueryLease, Lease: leaseIDFor("gone")}); a.Lease.EndReason != lease.ReasonReleased {
 		tc.t.Errorf("a released lease: %+v", a)
 	}
 }
@@ -200,27 +200,27 @@ func (tc *testCluster) exercisePopulatedState() {
 // dumpState formats the client-visible state of every resource.
 func (tc *testCluster) dumpState() string {
 	var b strings.Builder
-	for _, space := range []lease.Space{lease.Locks, lease.Elections} {
-		all := tc.mustQuery(tc.hosts[0], lease.Query{Kind: lease.QueryList, Space: space, Limit: lease.MaxListLimit})
-		for _, name := range all.Infos {
-			a := tc.mustQuery(tc.hosts[0], lease.Query{Kind: lease.QueryHistory, Space: space, Name: name.Name, Values: true})
+	for _, space := range []lease.ResourceKind{lease.KindLock, lease.KindElection} {
+		all := tc.mustQuery(tc.hosts[0], lease.Query{Type: lease.QueryList, Kind: space, PageSize: lease.MaxListLimit})
+		for _, name := range all.Resources {
+			a := tc.mustQuery(tc.hosts[0], lease.Query{Type: lease.QueryHistory, Kind: space, Name: name.Name, WithLockValues: true})
 			fmt.Fprintf(&b, "%v %s\n", space, name.Name)
-			for _, h := range a.Info.Holders {
-				fmt.Fprintf(&b, "  %s via %s has token %d, limit %d, value %q, metadata %v, ended %q\n", h.Owner, h.Via, h.Token,
-					h.Limit, h.Value, h.Metadata, h.EndReason)
+			for _, h := range a.Resource.Holders {
+				fmt.Fprintf(&b, "  %s via %s has token %d, limit %d, value %q, metadata %v, ended %q\n", h.Owner, h.ViaNode, h.Token,
+					h.HolderLimit, h.ClaimValue, h.Metadata, h.EndReason)
 			}
-			for _, q := range a.Info.Queue {
-				fmt.Fprintf(&b, "  %s via %s waits, limit %d, value %q\n", q.Owner, q.Via, q.Limit, q.Value)
+			for _, q := range a.Resource.Queue {
+				fmt.Fprintf(&b, "  %s via %s waits, limit %d, value %q\n", q.Owner, q.ViaNode, q.HolderLimit, q.ClaimValue)
 			}
-			if r := a.Info.Round; r != nil {
-				fmt.Fprintf(&b, "  round %s: run %d of %d by %s is %v, exit code %d\n", r.Name, r.Run, r.MaxRuns, r.Owner,
+			if r := a.Resource.Round; r != nil {
+				fmt.Fprintf(&b, "  round %s: run %d of %d by %s is %v, exit code %d\n", r.Name, r.Attempt, r.MaxAttempts, r.Owner,
 					r.State, r.ExitCode)
 			}
-			if v := a.Info.Value; v != nil {
+			if v := a.Resource.LockValue; v != nil {
 				fmt.Fprintf(&b, "  value %q, flags %d, version %d\n", v.Data, v.Flags, v.Version)
 			}
 			for _, e := range a.History[max(0, len(a.History)-3):] {
-				fmt.Fprintf(&b, "  %v: %s, token %d, reason %q\n", e.Kind, e.Owner, e.Token, e.Message)
+				fmt.Fprintf(&b, "  %v: %s, token %d, reason %q\n", e.Type, e.Owner, e.Token, e.Message)
 			}
 		}
 	}

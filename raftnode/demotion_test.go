@@ -59,7 +59,7 @@ func TestRaftElection_OthersAreTermsAhead_DemotedVoterLeads(t *testing.T) {
 		tc.sleep(time.Second)
 		for _, h := range tc.hosts { // an election without a quorum
 			if h != leader && h != leaves {
-				h.runningNode().replica.Instance().Transport.Campaign()
+				h.runningNode().replica.Instance().Transport.StartElection()
 				tc.sleep(50 * time.Millisecond)
 			}
 		}

@@ -34,7 +34,7 @@ func TestDiskRollback_SingleNodeBackup_IsDetectedByPeers(t *testing.T) {
 				for i := 2; i <= 3; i++ {
 					h := &testHost{cluster: tc, name: fmt.Sprint("n", i), clock: newSkewedClock(1),
 						dir: filepath.Join(tc.root, fmt.Sprint("n", i)), configure: func(c *Config) {
-							c.BootstrapExpect, c.Voters, c.JoinOnly = 3, 3, true
+							c.BootstrapExpect, c.MaxVoters, c.JoinOnly = 3, 3, true
 						}}
 					tc.hosts = append(tc.hosts, h)
 					h.start()
@@ -49,8 +49,8 @@ func TestDiskRollback_SingleNodeBackup_IsDetectedByPeers(t *testing.T) {
 				}
 				h.dir, h.fatalErrs = backup, make(chan error, 1)
 				h.configure = func(c *Config) {
-					if c.BootstrapExpect, c.Voters = 1, 3; !v.join {
-						c.Join = nil
+					if c.BootstrapExpect, c.MaxVoters = 1, 3; !v.join {
+						c.JoinAddrs = nil
 					}
 				}
 				n := h.start()
@@ -64,7 +64,7 @@ func TestDiskRollback_SingleNodeBackup_IsDetectedByPeers(t *testing.T) {
 				if <-granted {
 					t.Error("the node granted a lock independently of the cluster")
 				}
-			}, func(tc *testCluster) { tc.configure = func(c *Config) { c.Voters = 3 } })
+			}, func(tc *testCluster) { tc.configure = func(c *Config) { c.MaxVoters = 3 } })
 		})
 	}
 }
@@ -104,7 +104,7 @@ func TestDiskRollback_VMRevertedWithMemory_IsRejected(t *testing.T) {
 		backup := tc.copyDisk(reverted, "backup")
 		reverted.start()
 		tc.awaitReady()
-		instance, boot := reverted.runningNode().self.Instance, reverted.runningNode().dir.BootCount()
+		instance, boot := reverted.runningNode().self.InstanceID, reverted.runningNode().dataDir.BootCount()
 		for i := range 3 {
 			tc.mustAcquire(tc.leader(), lockCommand(fmt.Sprint("before", i), fmt.Sprint("b", i), time.Hour, 1))
 		}
@@ -121,11 +121,11 @@ func TestDiskRollback_VMRevertedWithMemory_IsRejected(t *testing.T) {
 		tc.sleep(time.Second)
 		reverted.crash()
 		reverted.dir, reverted.fatalErrs = backup, make(chan error, 1)
-		reverted.configure = func(c *Config) { c.instance = instance }
+		reverted.configure = func(c *Config) { c.instanceID = instance }
 		leader.crash()
 		tc.net.HealAll()
-		if n := reverted.start(); n.dir.BootCount() != boot {
-			t.Fatalf("boot %d, then %d: this is another process", boot, n.dir.BootCount())
+		if n := reverted.start(); n.dataDir.BootCount() != boot {
+			t.Fatalf("boot %d, then %d: this is another process", boot, n.dataDir.BootCount())
 		}
 		reverted.wantRollbackError()
 		if tc.leader() != nil {

@@ -19,14 +19,14 @@ import (
 // ErrNoReplica is returned when this node is a proxy, which has no replica of the state.
 var ErrNoReplica = errors.New("this node has no replica of the cluster state")
 
-// Subscribe subscribes to the events that this node's replica applies after the given position, or from now on if
-// after is nil. The first delivery is a snapshot of the state if after is nil or if a later event has already been
-// evicted. The context applies only to this call, not to the subscription.
+// Subscribe returns a subscription to the events that follow the position after. If after is nil, the
+// subscription starts with a snapshot of the current state. It also starts with a snapshot if some of the
+// requested events are no longer buffered. The context applies only to this call, not to the subscription.
 //
-// The error is an *Error or ErrNoReplica. In the latter case, the caller can subscribe through a member instead; see
-// [Node.EventSources].
+// The error is an *Error or ErrNoReplica. In the latter case, the caller can subscribe through a member instead;
+// see [Node.EventSourceMembers].
 func (n *Node) Subscribe(ctx context.Context, after *events.ID, f events.Filter) (events.Subscription, error) {
-	if err := n.checkJoined(); err != nil {
+	if err := n.requireJoined(); err != nil {
 		return nil, err
 	}
 	m := n.replica.Instance()
@@ -38,52 +38,60 @@ func (n *Node) Subscribe(ctx context.Context, after *events.ID, f events.Filter)
 			Detail: "this replica has not caught up since it started; retry shortly or use another sidecar"}
 	}
 	if after != nil {
-		if err := n.awaitPosition(ctx, *after); err != nil {
+		if err := n.awaitEventPosition(ctx, *after); err != nil {
 			return nil, err
 		}
 	}
-	return n.feed.Subscribe(memberReplica{n.replica, m}, after, f), nil
+	return n.eventFeed.Subscribe(memberReplica{n.replica, m}, after, f), nil
 }
 
-// awaitPosition waits until this node's replica has reached the given position, because an older snapshot would
-// replay events that the subscriber has already seen. It returns an error if ctx is done first. It does not wait if
-// the cluster has not reached the position either, which means that the position belongs to another cluster.
-func (n *Node) awaitPosition(ctx context.Context, id events.ID) error {
-	if !n.feed.Head().Before(id) {
+// awaitEventPosition waits until this node's replica has applied the event with the given ID. It returns an error if
+// ctx is done first.
+//
+// A subscriber may resume here after reading from a node that is further ahead. Without the wait, the subscriber
+// would get an older snapshot, followed by events that it has already seen.
+//
+// If even the Raft leader has not reached the ID, the ID comes from another cluster, and awaitEventPosition returns
+// nil without waiting.
+func (n *Node) awaitEventPosition(ctx context.Context, id events.ID) error {
+	if !n.eventFeed.Head().Before(id) {
 		return nil
 	}
-	a, _, err := n.Query(ctx, lease.Query{Kind: lease.QueryBarrier}, locks.Linearizable)
+	a, _, err := n.Query(ctx, lease.Query{Type: lease.QueryBarrier}, locks.Linearizable)
 	if err != nil || (events.ID{Index: a.Index + 1}).Before(id) {
 		return err
 	}
-	if membership.Poll(ctx, func() bool { return !n.feed.Head().Before(id) }) != nil {
+	if membership.Poll(ctx, func() bool { return !n.eventFeed.Head().Before(id) }) != nil {
 		return &Error{Code: NotReady, Detail: "this replica has not yet reached the event to resume from; " +
 			"retry shortly or use another sidecar"}
 	}
 	return nil
 }
 
-// memberReplica adapts this node's replica to [events.Replica] for as long as the Raft instance m is running.
+// memberReplica adapts this node's replica to [events.Replica]. It is valid until the Raft instance that it
+// refers to stops.
 type memberReplica struct {
 	*replica.Replica
-	m *replica.Instance
+	raftInstance *replica.Instance
 }
 
 var _ events.Replica = memberReplica{}
 
-func (r memberReplica) Snapshot(read func()) lease.Snapshot { return r.Copy(read) }
+func (r memberReplica) Snapshot(read func()) lease.Snapshot { return r.CopyState(read) }
 
-func (r memberReplica) Down() <-chan struct{} { return r.m.Down() }
+func (r memberReplica) Down() <-chan struct{} { return r.raftInstance.Done() }
 
-// EventSources returns the IDs of the members from which this node can stream events, in order of preference: healthy
-// followers in random order, then the Raft leader, which is the busiest member, and then unhealthy members. It
-// returns nil if this node has its own replica that follows the Raft leader.
-func (n *Node) EventSources() []string {
+// EventSourceMembers returns the IDs of the members from which this node can stream events. It returns nil if this
+// node is replicating the log itself and therefore needs no other source.
+//
+// The members are in order of preference. Healthy followers come first, in random order. The Raft leader comes
+// next, because it is the busiest member. Unhealthy members come last.
+func (n *Node) EventSourceMembers() []string {
 	view := n.peers.View()
 	if view == nil || n.forwarder.IsReplicating() {
 		return nil
 	}
-	leader := n.forwarder.Leader()
+	leader := n.forwarder.LeaderID()
 	var preferred, others []string
 	for _, m := range view.Nodes {
 		switch {
@@ -102,14 +110,14 @@ func (n *Node) EventSources() []string {
 
 // DialEvents connects to the event server of a member. See [Node.EventListener].
 func (n *Node) DialEvents(ctx context.Context, member string) (net.Conn, error) {
-	conn, _, err := n.port.Dial(ctx, peer.KindEvents, member)
+	conn, _, err := n.peerPort.Dial(ctx, peer.KindEvents, member)
 	return conn, err
 }
 
 // EventListener returns a listener for the connections that proxies open with DialEvents. The connections arrive
 // through the peer port, so the peer's identity has already been verified. It must be called only once. Accept fails
 // after the listener or the node has been closed.
-func (n *Node) EventListener() net.Listener { return n.eventConns }
+func (n *Node) EventListener() net.Listener { return n.eventListener }
 
 // connListener is a net.Listener for connections that the peer port has accepted.
 type connListener struct {
@@ -125,12 +133,12 @@ func newConnListener(nodeCtx context.Context, addr net.Addr) *connListener {
 	return l
 }
 
-// serve hands a connection to Accept and blocks until the caller of Accept has closed it.
-func (l *connListener) serve(c net.Conn, _ peer.Hello) {
+// handOffConn hands a connection to Accept and blocks until the caller of Accept has closed it.
+func (l *connListener) handOffConn(c net.Conn, _ peer.Hello) {
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
 	select {
-	case l.conns <- &notifyingConn{c, cancel}:
+	case l.conns <- &closeNotifyingConn{c, cancel}:
 		<-ctx.Done()
 	case <-l.ctx.Done():
 	}
@@ -152,13 +160,13 @@ func (l *connListener) Close() error {
 
 func (l *connListener) Addr() net.Addr { return l.addr }
 
-// notifyingConn is a net.Conn that calls onClose when it is closed.
-type notifyingConn struct {
+// closeNotifyingConn is a net.Conn that calls onClose when it is closed.
+type closeNotifyingConn struct {
 	net.Conn
 	onClose func()
 }
 
-func (c *notifyingConn) Close() error {
+func (c *closeNotifyingConn) Close() error {
 	defer c.onClose()
 	return c.Conn.Close()
 }

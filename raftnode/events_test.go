@@ -60,15 +60,15 @@ func (f *eventWatcher) run(until time.Time) {
 }
 
 func (f *eventWatcher) recordDelivery(d events.Delivery) {
-	id := d.ID
+	id := d.Position
 	f.position = &id
-	if d.State != nil {
+	if d.Snapshot != nil {
 		f.stats["state"]++
-		f.spans = append(f.spans, eventSpan{state: d.State, from: d.ID, to: d.ID})
+		f.spans = append(f.spans, eventSpan{state: d.Snapshot, from: d.Position, to: d.Position})
 		return
 	}
 	last := &f.spans[len(f.spans)-1]
-	last.events, last.to = append(last.events, d.Events...), d.ID
+	last.events, last.to = append(last.events, d.Events...), d.Position
 }
 
 // Subscribers see every event exactly once across restarts, power losses, failovers and snapshot installs, whichever
@@ -112,7 +112,7 @@ func checkWatchers(tc *testCluster, watchers []*eventWatcher) {
 			asked[f.spans[i].state.Index()] = append(asked[f.spans[i].state.Index()], &f.spans[i])
 		}
 	}
-	list := lease.Query{Kind: lease.QueryList, Space: lease.Locks, Limit: lease.MaxListLimit}
+	list := lease.Query{Type: lease.QueryList, Kind: lease.KindLock, PageSize: lease.MaxListLimit}
 	replayed := tc.appliedLog.replay(func(index uint64, s *lease.State) {
 		for _, sp := range asked[index] {
 			if got, want := fmt.Sprintf("%+v", sp.state.Query(list)), fmt.Sprintf("%+v", s.Query(list)); got != want {
@@ -152,12 +152,12 @@ func checkSpan(t *testing.T, s *eventSpan, replayed *logReplay) {
 		ordinal++
 		id := events.ID{Index: e.index, Ordinal: ordinal}
 		if !id.Before(s.from) && (id.Before(s.to) || id == s.to) {
-			want = append(want, fmt.Sprintf("%v %v %s %d %s", id, e.Kind, e.Name, e.Token, e.Lease))
+			want = append(want, fmt.Sprintf("%v %v %s %d %s", id, e.Type, e.Name, e.Token, e.Lease))
 		}
 	}
 	var got []string
 	for _, e := range s.events {
-		got = append(got, fmt.Sprintf("%v %v %s %d %s", e.ID, e.Kind, e.Name, e.Token, e.Lease))
+		got = append(got, fmt.Sprintf("%v %v %s %d %s", e.ID, e.Type, e.Name, e.Token, e.Lease))
 	}
 	for i := range max(len(got), len(want)) {
 		if i >= len(got) || i >= len(want) || got[i] != want[i] {
@@ -177,7 +177,7 @@ func TestSubscribe_ForeignPosition_StartsWithSnapshot(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			if d, err := sub.Next(timeoutCtx(time.Second)); err != nil || d.State == nil {
+			if d, err := sub.Next(timeoutCtx(time.Second)); err != nil || d.Snapshot == nil {
 				t.Errorf("%s: %+v %v", h.name, d, err)
 			}
 		}
@@ -199,7 +199,7 @@ func TestSubscribe_PartitionedBeforePosition_IsRejected(t *testing.T) {
 		at := sub.Position()
 		if sub, err := h.runningNode().Subscribe(timeoutCtx(time.Second), &at, events.Filter{}); err == nil {
 			d, err := sub.Next(timeoutCtx(time.Second))
-			t.Errorf("resumed after %v at %v: %v", at, d.ID, err)
+			t.Errorf("resumed after %v at %v: %v", at, d.Position, err)
 		}
 	})
 }
@@ -218,7 +218,7 @@ func TestSubscription_Partition_ReportsAge(t *testing.T) {
 			if _, err := sub.Next(timeoutCtx(500 * time.Millisecond)); err != nil && !errors.Is(err, context.DeadlineExceeded) {
 				t.Fatal(err)
 			}
-			if age := sub.Age(); age < 2*time.Minute || age > 3*time.Minute {
+			if age := sub.Staleness(); age < 2*time.Minute || age > 3*time.Minute {
 				t.Errorf("cut off for two minutes, and %v old", age)
 			}
 		}
@@ -227,18 +227,18 @@ func TestSubscription_Partition_ReportsAge(t *testing.T) {
 
 func TestSubscribe_Filter_DeliversOnlyMatchingEvents(t *testing.T) {
 	runCluster(t, 3, func(tc *testCluster) {
-		sub, err := tc.follower().runningNode().Subscribe(timeoutCtx(time.Second), nil, events.Filter{Space: lease.Elections, Prefix: "app."})
+		sub, err := tc.follower().runningNode().Subscribe(timeoutCtx(time.Second), nil, events.Filter{Space: lease.KindElection, Prefix: "app."})
 		if err != nil {
 			t.Fatal(err)
 		}
-		if d, err := sub.Next(timeoutCtx(time.Second)); err != nil || d.State == nil {
+		if d, err := sub.Next(timeoutCtx(time.Second)); err != nil || d.Snapshot == nil {
 			t.Fatalf("%+v %v", d, err)
 		}
 		tc.mustAcquire(tc.hosts[0], lockCommand("app.l", "a", time.Hour, 1))
 		tc.mustAcquire(tc.hosts[0], candidateCommand("other", "b", time.Hour, 2))
 		tc.mustAcquire(tc.hosts[0], candidateCommand("app.e", "c", time.Hour, 3))
 		d, err := sub.Next(timeoutCtx(time.Second))
-		if err != nil || len(d.Events) != 1 || d.Events[0].Name != "app.e" || d.Events[0].Kind != lease.EventGranted {
+		if err != nil || len(d.Events) != 1 || d.Events[0].Name != "app.e" || d.Events[0].Type != lease.EventGranted {
 			t.Errorf("%+v %v", d, err)
 		}
 		if _, err := sub.Next(timeoutCtx(time.Second)); !errors.Is(err, context.DeadlineExceeded) {

@@ -35,7 +35,7 @@ func ExampleOpen() {
 	}
 	defer security.Close()
 	node, err := raftnode.Open(raftnode.Config{
-		DataDir: filepath.Join(dir, "data"), Name: "n1", PeerAddr: "127.0.0.1:0", BootstrapExpect: 1, Voters: 3,
+		DataDir: filepath.Join(dir, "data"), Name: "n1", PeerAddr: "127.0.0.1:0", BootstrapExpect: 1, MaxVoters: 3,
 	}, raftnode.Deps{
 		Logger: log, Recorder: metrics.New(prometheus.NewRegistry(), nil, nil), Security: security,
 		Fatal: func(err error) { panic(err) },
@@ -47,8 +47,8 @@ func ExampleOpen() {
 	for !node.Status().Ready {
 		<-time.After(time.Millisecond)
 	}
-	granted, err := node.AcquireUntil(ctx, lease.Command{Op: lease.OpAcquire, Space: lease.Locks, Name: "nightly",
-		Lease: "3q2-7wEjRWeJqrvM3e7_AA", Owner: "worker-1", TTL: 15 * time.Second, Limit: 1}, 0, nil)
-	fmt.Println(granted.State == lease.Holding, err)
+	granted, err := node.AcquireUntil(ctx, lease.Command{Op: lease.OpAcquire, Kind: lease.KindLock, Name: "nightly",
+		Lease: "3q2-7wEjRWeJqrvM3e7_AA", Owner: "worker-1", TTL: 15 * time.Second, HolderLimit: 1}, 0, nil)
+	fmt.Println(granted.State == lease.ClaimHolding, err)
 	// Output: true <nil>
 }

@@ -14,7 +14,7 @@ import (
 // expiredAt returns the time, on the test's clock, at which the first replica applied the expiry of a lease.
 func (tc *testCluster) expiredAt(id lease.ID) (time.Time, bool) {
 	for _, e := range tc.appliedLog.replay(nil).events {
-		if e.Kind == lease.EventExpired && e.Lease == id {
+		if e.Type == lease.EventExpired && e.Lease == id {
 			return e.at, true
 		}
 	}
@@ -76,7 +76,7 @@ func TestExpiry_RepeatedFailovers_DoNotRestartTTL(t *testing.T) {
 				}
 				d.changes++
 			}
-			tc.eventually(ttl, "the lease expires", func() bool { l := tc.leader(); return l != nil && l.runningNode().Counts().Leases == 0 })
+			tc.eventually(ttl, "the lease expires", func() bool { l := tc.leader(); return l != nil && l.runningNode().StateCounts().Leases == 0 })
 			close(stop)
 			d.without = <-without
 			all = append(all, d)
@@ -84,7 +84,7 @@ func TestExpiry_RepeatedFailovers_DoNotRestartTTL(t *testing.T) {
 		}
 		ends := map[lease.ID]time.Time{}
 		for _, e := range tc.appliedLog.replay(nil).events {
-			if e.Kind == lease.EventExpired {
+			if e.Type == lease.EventExpired {
 				ends[e.Lease] = e.at
 			}
 		}
@@ -133,10 +133,10 @@ func TestExpiry_LeaderStalls_KeepsRenewedLeases(t *testing.T) {
 			tc.mustAcquire(h, lockCommand(who, who, ttl, 1))
 			renewers.Go(func() {
 				for {
-					out, err := h.runningNode().Do(timeoutCtx(4*time.Second), lease.Command{Op: lease.OpRenew, Space: lease.Locks, Name: who,
+					out, err := h.runningNode().Do(timeoutCtx(4*time.Second), lease.Command{Op: lease.OpRenew, Kind: lease.KindLock, Name: who,
 						Lease: leaseIDFor(who)})
 					if err == nil && out.Code != lease.OK {
-						t.Errorf("%s lost its lock: %v %v", who, out.Code, out.Reason)
+						t.Errorf("%s lost its lock: %v %v", who, out.Code, out.EndReason)
 						return
 					}
 					if err != nil {
@@ -199,7 +199,7 @@ func TestValidFor_ClockSkew_NeverOutlivesLease(t *testing.T) {
 func TestApply_EntryStampedInOtherTerm_IsIgnored(t *testing.T) {
 	runCluster(t, 3, func(tc *testCluster) {
 		l := tc.leader()
-		old := l.runningNode().replica.Leading()
+		old := l.runningNode().replica.ActiveLeaderTerm()
 		for tc.leader() == l {
 			tc.transferLeadership()
 		}
@@ -207,13 +207,13 @@ func TestApply_EntryStampedInOtherTerm_IsIgnored(t *testing.T) {
 			tc.transferLeadership()
 		}
 		tc.awaitReady()
-		if l.runningNode().replica.Leading() == old {
+		if l.runningNode().replica.ActiveLeaderTerm() == old {
 			t.Fatal("the same leadership")
 		}
 		tc.mustAcquire(l, lockCommand("l", "holder", 3*time.Second, 1))
-		release := lease.Command{Op: lease.OpRelease, Space: lease.Locks, Name: "l", Lease: leaseIDFor("holder")}
+		release := lease.Command{Op: lease.OpRelease, Kind: lease.KindLock, Name: "l", Lease: leaseIDFor("holder")}
 		release.CommandID = lease.CommandID{Session: 1, Seq: 1000}
-		entry := lease.Entry{Term: old.Term, Now: lease.Time(time.Hour), Commands: []lease.Command{release}}
+		entry := lease.Entry{Term: old.Term, Now: lease.ClusterTime(time.Hour), Commands: []lease.Command{release}}
 		future := l.runningNode().replica.Instance().Raft.Apply(lease.AppendEntry(nil, &entry), time.Second)
 		if err := future.Error(); err != nil {
 			t.Fatal(err)
@@ -255,11 +255,11 @@ func TestApply_WallClockJumps_DoNotAffectResults(t *testing.T) {
 				t.Fatal(err)
 			}
 			jumped := e
-			jumped.Wall += int64(i%5) * int64(time.Hour/time.Microsecond) * int64(1-2*(i%2))
+			jumped.WallMicros += int64(i%5) * int64(time.Hour/time.Microsecond) * int64(1-2*(i%2))
 			a, _ := right.Apply(i, p.term, e)
 			b, _ := wrong.Apply(i, p.term, jumped)
 			for k := range a {
-				if a[k].Code != b[k].Code || a[k].Token != b[k].Token || a[k].Remaining != b[k].Remaining {
+				if a[k].Code != b[k].Code || a[k].Token != b[k].Token || a[k].RemainingTTL != b[k].RemainingTTL {
 					t.Errorf("index %d: %+v with other wall clocks, %+v", i, b[k], a[k])
 				}
 			}

@@ -28,8 +28,8 @@ func (tc *testCluster) mustFailOver(f func(leader *testHost)) {
 	leader, term, start := tc.leader(), tc.highestTerm(), time.Now()
 	f(leader)
 	tc.mustAcquire(tc.follower(), lockCommand("after", fmt.Sprint("client-", term), time.Second, 1))
-	if took := time.Since(start); took >= tc.timing.Heartbeat || tc.highestTerm() != term+1 {
-		tc.t.Errorf("acquired after %v, want less than %v; %d elections, want 1", took, tc.timing.Heartbeat, tc.highestTerm()-term)
+	if took := time.Since(start); took >= tc.timing.HeartbeatTimeout || tc.highestTerm() != term+1 {
+		tc.t.Errorf("acquired after %v, want less than %v; %d elections, want 1", took, tc.timing.HeartbeatTimeout, tc.highestTerm()-term)
 	}
 }
 
@@ -62,7 +62,7 @@ func TestFailover_LeaderRestarts_ElectsImmediately(t *testing.T) {
 			leader.kill()
 			leader.start()
 			tc.mustAcquire(follower, lockCommand("after", fmt.Sprint("client-", term), time.Second, 1))
-			if took := time.Since(start); took >= tc.timing.Heartbeat/2 || tc.highestTerm() != term+1 {
+			if took := time.Since(start); took >= tc.timing.HeartbeatTimeout/2 || tc.highestTerm() != term+1 {
 				t.Errorf("acquired after %v; %d elections, want 1", took, tc.highestTerm()-term)
 			}
 			tc.awaitReady()
@@ -75,9 +75,9 @@ func TestFailover_LeaderKilled_OpensFewConnections(t *testing.T) {
 	runCluster(t, 5, func(tc *testCluster) {
 		for _, idle := range []time.Duration{3 * time.Second, 3 * time.Second, 11 * time.Minute} {
 			tc.sleep(idle)
-			leader, before := tc.leader(), tc.net.Dials()
+			leader, before := tc.leader(), tc.net.DialCount()
 			tc.mustFailOver((*testHost).kill)
-			if n := tc.net.Dials() - before; n > 4*5 {
+			if n := tc.net.DialCount() - before; n > 4*5 {
 				t.Errorf("%d dials by 4 survivors after %v", n, idle)
 			}
 			leader.start()
@@ -145,7 +145,7 @@ func TestFailover_VoterWithLongestLog_IsElected(t *testing.T) {
 func TestFailover_OneLinkRefused_NoElection(t *testing.T) {
 	runCluster(t, 3, func(tc *testCluster) {
 		leader, follower, term := tc.leader(), tc.follower(), tc.highestTerm()
-		tc.net.Refuse(follower.name, leader.name)
+		tc.net.RejectDials(follower.name, leader.name)
 		for range 20 {
 			tc.net.ResetConns(follower.name, leader.name)
 			tc.sleep(100 * time.Millisecond)
@@ -173,7 +173,7 @@ func TestFailover_UnnoticedRestart_WaitsForHeartbeatTimeout(t *testing.T) {
 		}
 		leader.kill()
 		leader.start()
-		tc.sleep(tc.timing.Heartbeat / 2)
+		tc.sleep(tc.timing.HeartbeatTimeout / 2)
 		if tc.highestTerm() != term {
 			t.Errorf("an election before the heartbeat timeout: term %d became %d", term, tc.highestTerm())
 		}

@@ -13,7 +13,7 @@ func TestGroupCommit_RepeatedCallers_ShareEntries(t *testing.T) {
 	runCluster(t, 3, func(tc *testCluster) {
 		const callers, calls = 32, 50
 		l := tc.leader()
-		before := l.runningNode().Index()
+		before := l.runningNode().AppliedIndex()
 		var all sync.WaitGroup
 		for i := range callers {
 			all.Go(func() {
@@ -24,7 +24,7 @@ func TestGroupCommit_RepeatedCallers_ShareEntries(t *testing.T) {
 			})
 		}
 		all.Wait()
-		if entries := l.runningNode().Index() - before; entries > callers*calls/2 {
+		if entries := l.runningNode().AppliedIndex() - before; entries > callers*calls/2 {
 			t.Errorf("%d calls took %d log entries", callers*calls, entries)
 		}
 	})

@@ -66,7 +66,7 @@ func TestReady_VoterLostSinceStart_BlocksRolloutForOneMinute(t *testing.T) {
 		if st := fresh.runningNode().Status(); !st.Ready || !strings.HasPrefix(st.RolloutBlocker, lost.name) {
 			t.Errorf("ready %v, it waits for %q", st.Ready, st.RolloutBlocker)
 		}
-		tc.sleep(stabilizeTimeout - time.Since(begun))
+		tc.sleep(rolloutBlockTimeout - time.Since(begun))
 		if st := fresh.runningNode().Status(); st.RolloutBlocker != "" {
 			t.Errorf("after a minute it waits for %q", st.RolloutBlocker)
 		}
@@ -90,7 +90,7 @@ func TestReady_DataLost_BlocksRolloutUntilPromoted(t *testing.T) {
 				t.Fatalf("round %d: it is a %s", round, role)
 			}
 		}
-	}, withThreeVoters(0), func(tc *testCluster) { tc.timing = LAN })
+	}, withThreeVoters(0), func(tc *testCluster) { tc.timing = LANTiming })
 }
 
 func TestDescribeMissingVoter_CountsVotersAliveAtStartup(t *testing.T) {
@@ -98,13 +98,13 @@ func TestDescribeMissingVoter_CountsVotersAliveAtStartup(t *testing.T) {
 		member Member
 		waits  bool
 	}{
-		"healthy":             {Member{Node: Sidecar{Role: Voter}, Healthy: true}, false},
-		"lost since":          {Member{Node: Sidecar{Role: Voter}, LastContact: 5 * time.Second}, true},
-		"dead before":         {Member{Node: Sidecar{Role: Voter}, LastContact: time.Minute}, false},
-		"never heard of":      {Member{Node: Sidecar{Role: Voter}, LastContact: -1}, false},
-		"a non-voter":         {Member{Node: Sidecar{Role: NonVoter}, LastContact: 5 * time.Second}, false},
-		"its own earlier one": {Member{Node: Sidecar{ID: "old", Name: "n1", Role: Voter}, LastContact: time.Minute}, true},
-		"itself, behind":      {Member{Node: Sidecar{ID: "new", Name: "n1", Role: Voter}}, true},
+		"healthy":             {Member{Node: NodeInfo{Role: Voter}, Healthy: true}, false},
+		"lost since":          {Member{Node: NodeInfo{Role: Voter}, LastContact: 5 * time.Second}, true},
+		"dead before":         {Member{Node: NodeInfo{Role: Voter}, LastContact: time.Minute}, false},
+		"never contacted":     {Member{Node: NodeInfo{Role: Voter}, LastContact: -1}, false},
+		"a non-voter":         {Member{Node: NodeInfo{Role: NonVoter}, LastContact: 5 * time.Second}, false},
+		"its own earlier one": {Member{Node: NodeInfo{ID: "old", Name: "n1", Role: Voter}, LastContact: time.Minute}, true},
+		"itself, behind":      {Member{Node: NodeInfo{ID: "new", Name: "n1", Role: Voter}}, true},
 	} {
 		st := &Status{ID: "new", Name: "n1", Members: []Member{c.member}}
 		if why := describeMissingVoter(10*time.Second, st); (why != "") != c.waits {
@@ -126,7 +126,7 @@ func (h *testHost) killWithoutData() {
 // startWithEmptyDisk starts a node on an empty directory.
 func (h *testHost) startWithEmptyDisk() {
 	h.cluster.net.Restart(h.name)
-	h.dir += "-anew"
+	h.dir += "-new"
 	h.start()
 }
 
@@ -242,7 +242,7 @@ func TestDisksUnmounted_TwoOfThree_KeepLocksAfterRemount(t *testing.T) {
 			h.start()
 		}
 		tc.eventually(20*time.Second, "the advice", func() bool {
-			causes := tc.hosts[2].runningNode().Status().Health.Causes
+			causes := tc.hosts[2].runningNode().Status().Health.Problems
 			return len(causes) > 0 && strings.HasPrefix(causes[0], "is the data disk mounted on n1 and n2?")
 		})
 		for h, dir := range mounted {
@@ -282,7 +282,7 @@ func TestHealth_GracefulShutdown_IsOnlyNoted(t *testing.T) {
 		rest := tc.follower()
 		tc.eventually(20*time.Second, "the note", func() bool {
 			h := rest.runningNode().Status().Health
-			return h.State == Healthy && len(h.Causes) == 0 && strings.Contains(strings.Join(h.Notes, " "),
+			return h.State == Healthy && len(h.Problems) == 0 && strings.Contains(strings.Join(h.Notes, " "),
 				stopped.name+" was shut down gracefully")
 		})
 		if crashed == rest {
@@ -291,7 +291,7 @@ func TestHealth_GracefulShutdown_IsOnlyNoted(t *testing.T) {
 		crashed.crash()
 		tc.eventually(20*time.Second, "the fault", func() bool {
 			h := rest.runningNode().Status().Health
-			return h.State == Degraded && strings.HasPrefix(strings.Join(h.Causes, " "), crashed.name+" is unreachable")
+			return h.State == Degraded && strings.HasPrefix(strings.Join(h.Problems, " "), crashed.name+" is unreachable")
 		})
 	})
 }
@@ -300,15 +300,15 @@ func TestHealth_GracefulShutdown_IsOnlyNoted(t *testing.T) {
 func TestStatus_LimitReached_ReportsFull(t *testing.T) {
 	runCluster(t, 4, func(tc *testCluster) {
 		tc.awaitRoles(time.Minute, 3, 0, 1)
-		tc.acquireLocks("full", lease.MinLeaseLimit)
-		tc.mustSubmit(tc.hosts[0], lease.Command{Op: lease.OpConfigure, Settings: &lease.Settings{MaxLeases: lease.MinLeaseLimit}})
-		for _, want := range []health.State{Full, Healthy} {
+		tc.acquireLocks("full", lease.MaxLeasesLowerBound)
+		tc.mustSubmit(tc.hosts[0], lease.Command{Op: lease.OpConfigure, Settings: &lease.Settings{MaxLeases: lease.MaxLeasesLowerBound}})
+		for _, want := range []health.State{LimitReached, Healthy} {
 			for _, h := range tc.hosts {
 				tc.eventually(5*time.Second, h.name+" reports "+string(want), func() bool {
 					return h.runningNode().Status().Health.State == want
 				})
 			}
-			if want == Full {
+			if want == LimitReached {
 				tc.mustRelease(tc.hosts[0], "full0", "full0")
 			}
 		}
@@ -325,7 +325,7 @@ func TestStatus_FlappingLink_IsReported(t *testing.T) {
 			tc.net.HealAll()
 			tc.eventually(10*time.Second, "it is back", func() bool { return leader.runningNode().Status().HealthyVoters == 3 })
 		}
-		want := other.name + " was lost 3 times in the last 15 minutes; fix the network between " + other.name + " and " + leader.name
+		want := other.name + " became unreachable 3 times in the last 15 minutes; fix the network between " + other.name + " and " + leader.name
 		for _, h := range tc.hosts {
 			tc.eventually(5*time.Second, h.name+" remembers", func() bool {
 				st := h.runningNode().Status()

@@ -38,7 +38,7 @@ func (tc *testCluster) awaitHoldState(h locks.Hold, standing lease.ClaimState, l
 
 func candidateCommand(name, who string, ttl time.Duration, attempt uint64) lease.Command {
 	c := lockCommand(name, who, ttl, attempt)
-	c.Space = lease.Elections
+	c.Kind = lease.KindElection
 	return c
 }
 
@@ -47,13 +47,13 @@ func TestHold_LastsUntilClientDisconnects(t *testing.T) {
 		for i, h := range tc.hosts {
 			name := fmt.Sprintf("l%d", i)
 			hold := tc.mustOpenHold(h, lockCommand(name, "holder"+name, 2*time.Second, 1), -1)
-			first := tc.awaitHoldState(hold, lease.Holding, 0, "a free lock")
+			first := tc.awaitHoldState(hold, lease.ClaimHolding, 0, "a free lock")
 			next := tc.hosts[(i+1)%3].acquireAsync(context.Background(), lockCommand(name, "next"+name, time.Minute, 2), time.Hour)
 			for range 4 { // many TTLs, with leadership transfers
 				tc.transferLeadership()
 				tc.sleep(3 * time.Second)
 				now := hold.State()
-				if now.ClaimState != lease.Holding || now.Token != first.Token || now.ValidFor < time.Second ||
+				if now.ClaimState != lease.ClaimHolding || now.Token != first.Token || now.ValidFor < time.Second ||
 					now.ValidFor > 2*time.Second {
 					t.Fatalf("%s: %+v", h.name, now)
 				}
@@ -76,11 +76,11 @@ func TestHold_Queue_IsFIFOAndReportsPosition(t *testing.T) {
 				-1))
 		}
 		for i := range holds {
-			if now := tc.awaitHoldState(holds[i], lease.Holding, time.Second, "its turn"); now.ValidFor < 2*time.Second {
+			if now := tc.awaitHoldState(holds[i], lease.ClaimHolding, time.Second, "its turn"); now.ValidFor < 2*time.Second {
 				t.Errorf("%d was granted for %v: the grant was not claimed", i, now.ValidFor)
 			}
 			for k := i + 1; k < len(holds); k++ {
-				tc.eventually(5*time.Second, "the position", func() bool { return holds[k].State().Position == k-i })
+				tc.eventually(5*time.Second, "the position", func() bool { return holds[k].State().QueuePosition == k-i })
 			}
 			tc.sleep(12 * time.Second) // longer than any waiter's lease
 			holds[i].Close(disconnectWhileHolding)
@@ -96,7 +96,7 @@ func TestHold_NoWaitOrTimeout_LeavesQueueEmpty(t *testing.T) {
 			t.Fatalf("%+v %v", out, err)
 		}
 		waited := tc.mustOpenHold(tc.hosts[2], lockCommand("l", "patient", time.Minute, 3), 3*time.Second)
-		if now := tc.awaitHoldState(waited, lease.Absent, 4*time.Second, "the end of its wait"); now.Lost != locks.WaitTimeout {
+		if now := tc.awaitHoldState(waited, lease.ClaimAbsent, 4*time.Second, "the end of its wait"); now.LostReason != locks.WaitTimeout {
 			t.Errorf("%+v", now)
 		}
 		waited.Close(disconnectWhileWaiting)
@@ -135,18 +135,18 @@ func TestHold_Partition_IsLostBeforeNextGrant(t *testing.T) {
 				var lost, deposed, granted, led time.Time
 				for granted.IsZero() || led.IsZero() || lost.IsZero() || deposed.IsZero() {
 					now := hold.State()
-					if now.ClaimState == lease.Absent && lost.IsZero() {
+					if now.ClaimState == lease.ClaimAbsent && lost.IsZero() {
 						lost = time.Now()
-						if now.Lost != "expired" {
-							t.Errorf("lost for %q", now.Lost)
+						if now.LostReason != "expired" {
+							t.Errorf("lost for %q", now.LostReason)
 						}
 					}
-					jeopardy = jeopardy || now.ClaimState == lease.Holding && now.ValidFor < 5*time.Second && now.RenewErr != lease.OK
-					inJeopardy = max(inJeopardy, cut.runningNode().HoldCounts().Jeopardy)
+					jeopardy = jeopardy || now.ClaimState == lease.ClaimHolding && now.ValidFor < 5*time.Second && now.RenewErr != lease.OK
+					inJeopardy = max(inJeopardy, cut.runningNode().HoldCounts().InJeopardy)
 					if _, _, leads := cut.runningNode().IsLeader("e"); !leads && deposed.IsZero() {
 						deposed = time.Now()
 					}
-					if successor.State().ClaimState == lease.Holding && led.IsZero() {
+					if successor.State().ClaimState == lease.ClaimHolding && led.IsZero() {
 						led = time.Now()
 					}
 					select {
@@ -185,7 +185,7 @@ func TestHold_SidecarSuspended_Expires(t *testing.T) {
 		if _, valid, ok := h.runningNode().IsLeader("e"); ok {
 			t.Errorf("leads for %v more after a suspension", valid)
 		}
-		if now := hold.State(); now.ClaimState != lease.Absent || now.Lost != "expired" {
+		if now := hold.State(); now.ClaimState != lease.ClaimAbsent || now.LostReason != "expired" {
 			t.Errorf("after a suspension %+v", now)
 		}
 		hold.Close(disconnectWhileHolding)
@@ -210,15 +210,15 @@ func TestHold_ClosedBySidecar_IsNotReleased(t *testing.T) {
 				t.Fatalf("%s: the sidecar's end released something: %+v", h.name, info)
 			}
 			resumed := tc.mustOpenHold(tc.hosts[(i+1)%3], lockCommand(name, "holder"+name, time.Minute, 4), -1)
-			if now := resumed.State(); now.ClaimState != lease.Holding || now.Token != token {
+			if now := resumed.State(); now.ClaimState != lease.ClaimHolding || now.Token != token {
 				t.Errorf("resumed as %+v", now)
 			}
 			again := tc.mustOpenHold(tc.hosts[(i+1)%3], lockCommand(name, "second"+name, time.Minute, 5), -1)
-			if now := again.State(); now.ClaimState != lease.Waiting || now.Position != 1 {
+			if now := again.State(); now.ClaimState != lease.ClaimWaiting || now.QueuePosition != 1 {
 				t.Errorf("got state %+v, want waiting at position 1", now)
 			}
 			resumed.Close(disconnectWhileHolding)
-			tc.awaitHoldState(again, lease.Holding, time.Second, "the second's turn")
+			tc.awaitHoldState(again, lease.ClaimHolding, time.Second, "the second's turn")
 			again.Close(disconnectWhileHolding)
 			tc.wantGrant(last, time.Second, "the last waiter")
 		}
@@ -233,15 +233,15 @@ func TestHold_DrainingSidecar_IsResumed(t *testing.T) {
 			name := fmt.Sprintf("l%d", i)
 			c, newcomer := lockCommand(name, "holder"+name, 10*time.Second, 1), lockCommand(name, "stranger"+name, time.Minute,
 				1)
-			c.Fields, newcomer.Fields = lease.FieldLease, lease.FieldLease
+			c.SpecifiedFields, newcomer.SpecifiedFields = lease.FieldLease, lease.FieldLease
 			hold := tc.mustOpenHold(h, c, -1)
 			token := hold.State().Token
 			h.runningNode().Drain()
 			hold.Close(locks.CloseOptions{GrantDelivered: true, SupersedesEarlier: true})
-			c.Attempt = 2
+			c.AcquireAttemptID = 2
 			resumed := tc.mustOpenHold(h, c, -1)
 			tc.sleep(time.Minute)
-			if now := resumed.State(); now.ClaimState != lease.Holding || now.Token != token {
+			if now := resumed.State(); now.ClaimState != lease.ClaimHolding || now.Token != token {
 				t.Errorf("%s: resumed as %+v", h.name, now)
 			}
 			if _, _, err := h.runningNode().Hold(timeoutCtx(time.Second), newcomer, -1); errorCode(err) != Draining {
@@ -266,9 +266,9 @@ func TestHold_ResumedAfterCrash_ReleasesImmediately(t *testing.T) {
 		tc.sleep(5 * time.Second)
 		dead.start()
 		tc.awaitReady()
-		c.Attempt = 2
+		c.AcquireAttemptID = 2
 		resumed := tc.mustOpenHold(dead, c, -1)
-		if now := resumed.State(); now.Token != token || now.ClaimState != lease.Holding {
+		if now := resumed.State(); now.Token != token || now.ClaimState != lease.ClaimHolding {
 			t.Fatalf("resumed as %+v", now)
 		}
 		resumed.Close(disconnectWhileHolding)
@@ -284,14 +284,14 @@ func TestHold_ResumedElsewhere_OutlivesFirstStream(t *testing.T) {
 		c := lockCommand("l", "holder", time.Hour, 1)
 		tc.mustOpenHold(first, c, -1)
 		first.crash()
-		c.Attempt = 2
+		c.AcquireAttemptID = 2
 		resumed := tc.mustOpenHold(other, c, -1)
 		first.start()
 		tc.awaitReady()
-		c.Attempt = 3
+		c.AcquireAttemptID = 3
 		tc.mustOpenHold(first, c, -1).Close(disconnectWhileHolding)
 		tc.sleep(time.Second)
-		if now := resumed.State(); now.ClaimState != lease.Holding || tc.lockInfo("l").HolderCount != 1 {
+		if now := resumed.State(); now.ClaimState != lease.ClaimHolding || tc.lockInfo("l").HolderCount != 1 {
 			t.Errorf("after another sidecar's stream closed: got hold %+v, want it to be the only holder", now)
 		}
 		resumed.Close(disconnectWhileHolding)
@@ -306,11 +306,11 @@ func TestHold_UndeliveredGrant_IsUndone(t *testing.T) {
 		hold := tc.mustOpenHold(tc.follower(), c, -1)
 		hold.Close(disconnectWhileWaiting)
 		tc.eventually(time.Second, "the lock is free", func() bool { return tc.lockInfo("l").HolderCount == 0 })
-		c.Attempt = 2
+		c.AcquireAttemptID = 2
 		heard := tc.mustOpenHold(tc.follower(), c, -1) // the same lease can be used again, as if nothing had happened
 		heard.Close(disconnectWhileHolding)
 		tc.sleep(time.Second)
-		if last := tc.lockInfo("l").Round; last == nil || last.State != lease.Lost || last.Run != 1 {
+		if last := tc.lockInfo("l").Round; last == nil || last.State != lease.RoundStateLost || last.Attempt != 1 {
 			t.Errorf("one run was lost, not %+v", last)
 		}
 	})
@@ -323,13 +323,13 @@ func TestHold_ForceRelease_NotifiesHolderImmediately(t *testing.T) {
 			hold := tc.mustOpenHold(h, lockCommand(name, "holder"+name, time.Minute, 1), -1)
 			next := tc.hosts[(i+1)%3].acquireAsync(context.Background(), lockCommand(name, "next"+name, time.Minute, 2), time.Hour)
 			tc.awaitQueueLength(name, 1)
-			force := lease.Command{Op: lease.OpForceRelease, Space: lease.Locks, Name: name, Token: hold.State().Token,
+			force := lease.Command{Op: lease.OpForceRelease, Kind: lease.KindLock, Name: name, Token: hold.State().Token,
 				Message: "message"}
 			if out, err := tc.hosts[(i+2)%3].runningNode().Do(timeoutCtx(time.Second), force); err != nil || out.Code != lease.OK {
 				t.Fatalf("%+v %v", out, err)
 			}
-			now := tc.awaitHoldState(hold, lease.Absent, 200*time.Millisecond, "the news")
-			if now.Lost != "force_released" || now.Message != "message" {
+			now := tc.awaitHoldState(hold, lease.ClaimAbsent, 200*time.Millisecond, "the news")
+			if now.LostReason != "force_released" || now.Message != "message" {
 				t.Errorf("%+v", now)
 			}
 			hold.Close(disconnectWhileHolding) // sends no command; the lock becomes free at the old deadline
@@ -354,7 +354,7 @@ func TestHold_LocalDeadlinePasses_DoesNotRelease(t *testing.T) {
 		tc.isolate(cut)
 		tc.sleep(5 * time.Second)
 		tc.mustRenew(other, "l", "holder")
-		tc.awaitHoldState(hold, lease.Absent, 10*time.Second, "its deadline")
+		tc.awaitHoldState(hold, lease.ClaimAbsent, 10*time.Second, "its deadline")
 		hold.Close(locks.CloseOptions{Release: true, GrantDelivered: true, SupersedesEarlier: true})
 		tc.net.HealAll()
 		tc.awaitReady()
@@ -390,7 +390,7 @@ func TestHold_UndeliveredResume_KeepsEarlierGrant(t *testing.T) {
 		c := lockCommand("l", "holder", time.Minute, 1)
 		tc.mustOpenHold(first, c, -1).Close(locks.CloseOptions{GrantDelivered: true, SupersedesEarlier: true}) // drained
 		for n, e := range []locks.CloseOptions{{Release: true}, {Release: true, SupersedesEarlier: true}} {
-			c.Attempt = uint64(2 + n)
+			c.AcquireAttemptID = uint64(2 + n)
 			tc.mustOpenHold(second, c, -1).Close(e)
 			tc.sleep(time.Second)
 			if tc.lockInfo("l").HolderCount != 1 {
@@ -410,20 +410,20 @@ func TestHold_ManyHolds_RenewsInBatches(t *testing.T) {
 			all = append(all, tc.mustOpenHold(h, lockCommand(fmt.Sprintf("l%d", i), fmt.Sprintf("h%d", i), 15*time.Second, 1), -1))
 		}
 		tc.sleep(10 * time.Second)
-		before := tc.leader().runningNode().replica.Applied()
+		before := tc.leader().runningNode().replica.LastCommandIndex()
 		const minute = 60
 		tc.sleep(minute * time.Second)
 		ticks := uint64(minute * 4)
-		if grew := tc.leader().runningNode().replica.Applied() - before; grew > ticks+minute*4 {
+		if grew := tc.leader().runningNode().replica.LastCommandIndex() - before; grew > ticks+minute*4 {
 			t.Errorf("%d entries in a minute, for %d holds", grew, holds)
 		}
 		for _, one := range all {
-			if now := one.State(); now.ClaimState != lease.Holding || now.ValidFor < 9*time.Second {
+			if now := one.State(); now.ClaimState != lease.ClaimHolding || now.ValidFor < 9*time.Second {
 				t.Fatalf("%+v", now)
 			}
 			one.Close(disconnectWhileHolding)
 		}
-		tc.eventually(5*time.Second, "all are released", func() bool { return tc.leader().runningNode().Counts().Leases == 0 })
+		tc.eventually(5*time.Second, "all are released", func() bool { return tc.leader().runningNode().StateCounts().Leases == 0 })
 	})
 }
 
@@ -433,7 +433,7 @@ func TestHold_OlderStreamCloses_KeepsLeadership(t *testing.T) {
 		h := tc.follower()
 		c := candidateCommand("e", "chief", 30*time.Second, 1)
 		first := tc.mustOpenHold(h, c, -1)
-		c.Attempt = 2
+		c.AcquireAttemptID = 2
 		second := tc.mustOpenHold(h, c, -1)
 		first.Close(disconnectWhileHolding)
 		for range 20 {
@@ -455,11 +455,11 @@ func TestHold_TwoStreams_LastsUntilBothAreClosed(t *testing.T) {
 		h := tc.follower()
 		c := lockCommand("l", "holder", time.Hour, 1)
 		older := tc.mustOpenHold(h, c, -1)
-		c.Attempt = 2
+		c.AcquireAttemptID = 2
 		newer := tc.mustOpenHold(h, c, -1)
 		newer.Close(disconnectWhileHolding)
 		tc.sleep(time.Second)
-		if now := older.State(); now.ClaimState != lease.Holding || tc.lockInfo("l").HolderCount != 1 {
+		if now := older.State(); now.ClaimState != lease.ClaimHolding || tc.lockInfo("l").HolderCount != 1 {
 			t.Errorf("the other stream is open, and the hold is %+v", now)
 		}
 		older.Close(disconnectWhileHolding)
@@ -473,17 +473,17 @@ func TestHold_WaitsThroughTwoSidecars_KeepsOneClaim(t *testing.T) {
 		tc.mustAcquire(tc.hosts[0], lockCommand("l", "holder", time.Hour, 1))
 		c := lockCommand("l", "waiter", time.Minute, 2)
 		paused := tc.mustOpenHold(tc.hosts[1], c, -1)
-		c.Attempt = 3
+		c.AcquireAttemptID = 3
 		tc.mustOpenHold(tc.hosts[2], c, -1).Close(disconnectWhileWaiting)
 		tc.awaitQueueLength("l", 1) // still queued through the paused sidecar
-		c.Attempt = 4
+		c.AcquireAttemptID = 4
 		again := tc.mustOpenHold(tc.hosts[2], c, -1)
 		tc.sleep(5 * time.Second)
 		paused.Close(disconnectWhileWaiting)
 		tc.sleep(time.Second)
 		tc.awaitQueueLength("l", 1)
 		tc.mustRelease(tc.hosts[0], "l", "holder")
-		tc.awaitHoldState(again, lease.Holding, time.Second, "its turn")
+		tc.awaitHoldState(again, lease.ClaimHolding, time.Second, "its turn")
 		again.Close(disconnectWhileHolding)
 	})
 }

@@ -14,19 +14,19 @@ func TestIdempotent_DelayedDuplicate_HasNoEffect(t *testing.T) {
 		for i, h := range tc.hosts {
 			ctx, group := timeoutCtx(20*time.Second), h.runningNode().replicatedState()
 			propose := func(c lease.Command) (lease.Result, error) {
-				p := replica.Proposal{Command: lease.Append(nil, &c)}
-				return p.Await(ctx, func(p *replica.Proposal) error {
-					return group.Propose(group.Cluster(), p, replica.QueueOptionsFor(&c))
+				p := replica.Proposal{Command: lease.AppendMessage(nil, &c)}
+				return p.SubmitAndWait(ctx, func(p *replica.Proposal) error {
+					return group.Propose(group.ClusterID(), p, replica.QueueOptionsFor(&c))
 				})
 			}
-			session, err := propose(lease.Command{Op: lease.OpOpenSession, Node: "test", Nonce: uint64(i + 1)})
+			session, err := propose(lease.Command{Op: lease.OpOpenSession, NodeName: "test", SessionNonce: uint64(i + 1)})
 			if err != nil || session.Code != lease.OK {
 				t.Fatalf("%+v %v", session, err)
 			}
 			c := lockCommand("l", h.name, 30*time.Second, 1)
 			c.CommandID = lease.CommandID{Session: session.Session, Seq: 1, MinPendingSeq: 1}
 			first, err := propose(c)
-			if err != nil || first.State != lease.Holding {
+			if err != nil || first.State != lease.ClaimHolding {
 				t.Fatalf("%+v %v", first, err)
 			}
 			again, err := propose(c)
@@ -39,10 +39,10 @@ func TestIdempotent_DelayedDuplicate_HasNoEffect(t *testing.T) {
 				again, err = propose(c)
 				return err == nil
 			})
-			if again.Index != first.Index || again.Remaining != first.Remaining {
+			if again.Index != first.Index || again.RemainingTTL != first.RemainingTTL {
 				t.Errorf("doubled at the next leader: %+v", again)
 			}
-			release := lease.Command{Op: lease.OpRelease, Space: lease.Locks, Name: "l", Lease: c.Lease}
+			release := lease.Command{Op: lease.OpRelease, Kind: lease.KindLock, Name: "l", Lease: c.Lease}
 			release.CommandID = lease.CommandID{Session: session.Session, Seq: 2, MinPendingSeq: 2} // acknowledges the first response
 			if out, err := propose(release); err != nil || out.Code != lease.OK {
 				t.Fatalf("%+v %v", out, err)
@@ -80,7 +80,7 @@ func TestIdempotent_RetryAfterUnknownOutcome_AppliesOnce(t *testing.T) {
 		}
 		grants := 0
 		for _, e := range tc.appliedLog.replay(nil).events {
-			if e.Kind == lease.EventGranted && e.Name == "l" {
+			if e.Type == lease.EventGranted && e.Name == "l" {
 				grants++
 			}
 		}
@@ -96,12 +96,12 @@ func TestDedupSession_Expired_IsReopenedTransparently(t *testing.T) {
 		l, f := tc.leader(), tc.follower()
 		tc.mustAcquire(f, lockCommand("a", "before", time.Hour, 1))
 		tc.mustAcquire(l, lockCommand("b", "busy", 30*time.Second, 1))
-		before := l.runningNode().Counts().Sessions
+		before := l.runningNode().StateCounts().DedupSessions
 		for range 13 { // advance cluster time
 			tc.sleep(5 * time.Second)
 			tc.mustRenew(l, "b", "busy")
 		}
-		if l.runningNode().Counts().Sessions >= before {
+		if l.runningNode().StateCounts().DedupSessions >= before {
 			t.Error("the session outlived its time")
 		}
 		tc.mustAcquire(f, lockCommand("c", "after", time.Minute, 1))

@@ -17,12 +17,12 @@ func TestIsLeader_ResignedDuringFirstRenewal_IsFalse(t *testing.T) {
 		deputy := candidateCommand("e", "deputy", time.Hour, 2)
 		deputy.Wait = true
 		tc.mustSubmit(l, deputy)
-		tc.mustSubmit(l, lease.Command{Op: lease.OpRelease, Space: lease.Elections, Name: "e", Lease: leaseIDFor("chief")})
+		tc.mustSubmit(l, lease.Command{Op: lease.OpRelease, Kind: lease.KindElection, Name: "e", Lease: leaseIDFor("chief")})
 		l.clock.freeze() // put both commands in one entry
 		var calls sync.WaitGroup
 		for _, op := range []lease.Op{lease.OpRenew, lease.OpRelease} {
 			calls.Go(func() {
-				tc.mustSubmit(l, lease.Command{Op: op, Space: lease.Elections, Name: "e", Lease: leaseIDFor("deputy")})
+				tc.mustSubmit(l, lease.Command{Op: op, Kind: lease.KindElection, Name: "e", Lease: leaseIDFor("deputy")})
 			})
 			tc.sleep(time.Millisecond)
 		}
@@ -41,7 +41,7 @@ func TestIsLeader_BothStreamsClosed_IsFalse(t *testing.T) {
 		l, f := tc.leader(), tc.follower()
 		c := candidateCommand("e", "chief", time.Minute, 1)
 		older := tc.mustOpenHold(f, c, -1)
-		c.Attempt = 2
+		c.AcquireAttemptID = 2
 		newer := tc.mustOpenHold(f, c, -1)
 		tc.net.Cut(l.name, f.name)
 		newer.Close(disconnectWhileHolding)
@@ -51,7 +51,7 @@ func TestIsLeader_BothStreamsClosed_IsFalse(t *testing.T) {
 		older.Close(disconnectWhileHolding)
 		tc.eventually(time.Second, "another candidate leads", func() bool {
 			out, err := l.runningNode().Do(timeoutCtx(time.Second), candidateCommand("e", "next", time.Minute, 3))
-			return err == nil && out.State == lease.Holding
+			return err == nil && out.State == lease.ClaimHolding
 		})
 		if _, valid, leads := f.runningNode().IsLeader("e"); leads {
 			t.Errorf("a candidate that has hung up leads for %v", valid)

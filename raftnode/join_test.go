@@ -24,7 +24,7 @@ func (tc *testCluster) joinClusterWithoutQuorum(configureDeps func(*Deps)) (fres
 	}
 	tc.configureDeps = configureDeps
 	fresh = tc.joinNode("n4", nil)
-	tc.eventually(5*time.Second, "the new sidecar discovers the cluster", func() bool { return fresh.runningNode().self.Cluster() != "" })
+	tc.eventually(5*time.Second, "the new sidecar discovers the cluster", func() bool { return fresh.runningNode().self.ClusterID() != "" })
 	return fresh, survivor
 }
 
@@ -32,10 +32,10 @@ func TestJoin_ClusterReplacedDuringJoin_JoinsNewCluster(t *testing.T) {
 	runCluster(t, 3, func(tc *testCluster) {
 		fresh, survivor := tc.joinClusterWithoutQuorum(nil)
 		_, done := survivor.mustRecover()
-		tc.sleep(splitbrain.GracePeriod) // give the survivor time to respond in the old cluster
+		tc.sleep(splitbrain.UnresponsiveGracePeriod) // give the survivor time to respond in the old cluster
 		survivor.start()
 		tc.eventually(5*time.Second, "the new sidecar has joined", fresh.runningNode().self.Joined.Load)
-		if got := fresh.runningNode().self.Cluster(); got != done.ClusterID {
+		if got := fresh.runningNode().self.ClusterID(); got != done.ClusterID {
 			t.Errorf("it is of cluster %s, want %s", got, done.ClusterID)
 		}
 	})

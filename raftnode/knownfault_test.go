@@ -23,11 +23,11 @@ func TestKnownFault_PausedVM_ClocksStop_HoldIsLostInTime(t *testing.T) {
 		tc.wantGrant(next, time.Second, "the next waiter")
 		paused.clock.setRate(1)
 		begin := time.Now()
-		if now := hold.State(); now.ClaimState == lease.Holding {
+		if now := hold.State(); now.ClaimState == lease.ClaimHolding {
 			t.Errorf("another client holds the lock, but this sidecar reports it as held for %v", now.ValidFor)
 		}
 		tc.net.HealAll()
-		for hold.State().ClaimState == lease.Holding && time.Since(begin) < time.Minute {
+		for hold.State().ClaimState == lease.ClaimHolding && time.Since(begin) < time.Minute {
 			tc.sleep(time.Millisecond)
 		}
 		t.Logf("two holders for %v after the machine resumed", time.Since(begin))

@@ -12,7 +12,7 @@ import (
 
 // withPodConfig gives all hosts the settings of a Kubernetes deployment.
 func withPodConfig(dns *podDNS) func(*testCluster) {
-	return func(tc *testCluster) { tc.timing, tc.configure = LAN, dns.configure }
+	return func(tc *testCluster) { tc.timing, tc.configure = LANTiming, dns.configure }
 }
 
 // startThreePods starts three new pods.
@@ -115,7 +115,7 @@ func TestPods_AllReplacedWhileJobRuns_BootstrapsNewCluster(t *testing.T) {
 				tc.wantLeader(limit, fresh)
 				tc.eventually(30*time.Second, "the job uses the new cluster", func() bool {
 					out, err := job.runningNode().Acquire(timeoutCtx(time.Second), lockCommand("nightly", "job", time.Hour, 1), 0)
-					return err == nil && out.State == lease.Holding
+					return err == nil && out.State == lease.ClaimHolding
 				})
 			}, withPodConfig(dns))
 		})
@@ -132,13 +132,13 @@ func TestProxy_LongPartitionFromEphemeralCluster_KeepsHold(t *testing.T) {
 		hold := tc.mustOpenHold(proxy, lockCommand("l", "proxy", time.Hour, 1), -1)
 		tc.isolate(proxy)
 		tc.sleep(2 * time.Minute)
-		if now := hold.State(); now.ClaimState != lease.Holding {
+		if now := hold.State(); now.ClaimState != lease.ClaimHolding {
 			t.Errorf("while it is cut off: %+v", now)
 		}
 		tc.net.HealAll()
 		tc.eventually(time.Minute, "the proxy is back", func() bool { return proxy.runningNode().Status().Leader != nil })
 		tc.sleep(10 * time.Second)
-		if now := hold.State(); now.ClaimState != lease.Holding || tc.holderCount(proxy, "l") != 1 {
+		if now := hold.State(); now.ClaimState != lease.ClaimHolding || tc.holderCount(proxy, "l") != 1 {
 			t.Errorf("after that: %+v", now)
 		}
 		hold.Close(disconnectWhileHolding)
@@ -164,8 +164,8 @@ func TestLeave_LastVoter_WaitsForRestartingNonVoter(t *testing.T) {
 			t.Errorf("%d hold the lock", n)
 		}
 	}, func(tc *testCluster) {
-		tc.timing = LAN
-		tc.configure = func(c *Config) { c.Voters, c.NonVoters, c.Ephemeral = 3, 2, true }
+		tc.timing = LANTiming
+		tc.configure = func(c *Config) { c.MaxVoters, c.NonVoters, c.Ephemeral = 3, 2, true }
 	})
 }
 
@@ -176,14 +176,14 @@ func TestPods_DNSOmitsCluster_NewPodsJoinIt(t *testing.T) {
 			dns := newPodDNS(t, 3)
 			runCluster(t, 3, func(tc *testCluster) {
 				tc.sleep(after)
-				old := tc.hosts[0].runningNode().self.Cluster()
+				old := tc.hosts[0].runningNode().self.ClusterID()
 				for _, h := range tc.hosts {
 					dns.set(h.name, false)
 				}
 				fresh := tc.startThreePods(dns)
 				tc.sleep(10 * time.Second)
 				for _, h := range fresh {
-					if now := h.runningNode().self.Cluster(); now != old || !h.runningNode().self.Joined.Load() {
+					if now := h.runningNode().self.ClusterID(); now != old || !h.runningNode().self.Joined.Load() {
 						t.Errorf("%s is of cluster %.8s, not of %.8s: %s", h.name, now, old, h.runningNode().Status().NotReadyReason)
 					}
 				}
@@ -201,12 +201,12 @@ func TestPods_DiscoveredOnlyByProxy_JoinItsCluster(t *testing.T) {
 				job := tc.startPod(known, "job")
 				tc.eventually(10*time.Second, "the proxy is taken in", func() bool { return job.runningNode().self.Joined.Load() })
 				job.stop()
-				job.configure = func(c *Config) { known.configure(c); c.Join = append(c.Join, "file:"+others.path) }
+				job.configure = func(c *Config) { known.configure(c); c.JoinAddrs = append(c.JoinAddrs, "file:"+others.path) }
 				job.start()
 				tc.sleep(10*time.Second + after)
 				for _, h := range tc.startThreePods(others) {
 					tc.eventually(10*time.Second, h.name+" joins the cluster", func() bool {
-						return h.runningNode().self.Cluster() == job.runningNode().self.Cluster() && h.runningNode().self.Joined.Load()
+						return h.runningNode().self.ClusterID() == job.runningNode().self.ClusterID() && h.runningNode().self.Joined.Load()
 					})
 				}
 			}, withPodConfig(known))

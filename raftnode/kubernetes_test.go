@@ -49,9 +49,9 @@ func (p *podDNS) set(name string, present bool) {
 
 // configure applies the settings of deploy/kubernetes/deployment.
 func (p *podDNS) configure(c *Config) {
-	c.BootstrapExpect, c.Voters, c.NonVoters, c.Ephemeral = 3, 3, 2, true
-	c.Join = []string{"file:" + p.path}
-	c.Proxy = c.Name == "job" // a pod that only uses the deployment's cluster
+	c.BootstrapExpect, c.MaxVoters, c.NonVoters, c.Ephemeral = 3, 3, 2, true
+	c.JoinAddrs = []string{"file:" + p.path}
+	c.ProxyOnly = c.Name == "job" // a pod that only uses the deployment's cluster
 }
 
 // withoutLogCheck excludes a host from the applied-log check, because it may belong to another cluster.
@@ -109,7 +109,7 @@ func (tc *testCluster) cloneCluster(dns *podDNS, of []*testHost) *testCluster {
 		name := h.runningNode().cfg.Name
 		other.hosts = append(other.hosts, &testHost{cluster: other, name: fmt.Sprint("c", i), clock: newSkewedClock(1),
 			dir: dir, configureDeps: withoutLogCheck, fatalErrs: make(chan error, 4), configure: func(c *Config) {
-				c.Name, c.BootstrapExpect, c.Voters, c.NonVoters, c.Join = name, 3, 3, 0, []string{"file:" + dns.path}
+				c.Name, c.BootstrapExpect, c.MaxVoters, c.NonVoters, c.JoinAddrs = name, 3, 3, 0, []string{"file:" + dns.path}
 			}})
 	}
 	return other
@@ -205,7 +205,7 @@ func TestMembership_AddressesSwapped_ClusterRecovers(t *testing.T) {
 		for i, h := range tc.hosts {
 			k := (i + 1) % 3
 			h.dir = dirs[k]
-			h.configure = func(c *Config) { c.Name = names[k]; c.BootstrapExpect, c.Voters = 3, 3 }
+			h.configure = func(c *Config) { c.Name = names[k]; c.BootstrapExpect, c.MaxVoters = 3, 3 }
 		}
 		for _, h := range tc.hosts {
 			h.start()
@@ -214,7 +214,7 @@ func TestMembership_AddressesSwapped_ClusterRecovers(t *testing.T) {
 		if n := tc.holderCount(tc.hosts[0], "nightly"); n != 1 {
 			t.Errorf("%d hold the lock", n)
 		}
-	}, withThreeVoters(0), func(tc *testCluster) { tc.timing = LAN })
+	}, withThreeVoters(0), func(tc *testCluster) { tc.timing = LANTiming })
 }
 
 // Every machine has been replaced. Then all old machines are restored from one night's backup.
@@ -227,7 +227,7 @@ func TestSplitBrain_AllOldMembersRestored_OnlyOneClusterGrants(t *testing.T) {
 		defer other.stopHosts()
 		tc.mustAcquire(tc.leader(), lockCommand("nightly", "first", time.Hour, 1))
 		for i, h := range old {
-			n := tc.joinNode(fmt.Sprint("m", i), func(c *Config) { c.NonVoters, c.Join = 0, []string{"file:" + dns.path} })
+			n := tc.joinNode(fmt.Sprint("m", i), func(c *Config) { c.NonVoters, c.JoinAddrs = 0, []string{"file:" + dns.path} })
 			dns.set(n.name, true)
 			tc.sleep(5 * time.Second)
 			if err := n.runningNode().RemoveMember(timeoutCtx(20*time.Second), h.runningNode().self.ID); err != nil {
@@ -249,7 +249,7 @@ func TestSplitBrain_AllOldMembersRestored_OnlyOneClusterGrants(t *testing.T) {
 				continue
 			}
 			out, err := h.runningNode().Acquire(timeoutCtx(10*time.Second), lockCommand("nightly", "second", time.Hour, 1), 0)
-			if err == nil && out.State == lease.Holding {
+			if err == nil && out.State == lease.ClaimHolding {
 				t.Errorf("%s granted a lock that the cluster had already granted", h.name)
 			}
 		}
@@ -257,9 +257,9 @@ func TestSplitBrain_AllOldMembersRestored_OnlyOneClusterGrants(t *testing.T) {
 			t.Error("the cluster has no leader")
 		}
 	}, func(tc *testCluster) {
-		tc.timing = LAN
+		tc.timing = LANTiming
 		tc.configure = func(c *Config) {
-			c.BootstrapExpect, c.Voters, c.NonVoters, c.Join = 3, 3, 0, []string{"file:" + dns.path}
+			c.BootstrapExpect, c.MaxVoters, c.NonVoters, c.JoinAddrs = 3, 3, 0, []string{"file:" + dns.path}
 		}
 	})
 }

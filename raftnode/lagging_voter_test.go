@@ -20,7 +20,7 @@ func (tc *testCluster) startWriteLoad() (stop func()) {
 		defer close(ended)
 		for n := 0; ctx.Err() == nil; n++ {
 			c := lockCommand("large", fmt.Sprint("w", n), time.Second, 1)
-			c.Metadata = []lease.Pair{{Key: "k", Value: strings.Repeat("x", 4000)}}
+			c.Metadata = []lease.MetadataPair{{Key: "k", Value: strings.Repeat("x", 4000)}}
 			_, _ = leader.runningNode().Do(timeoutCtx(5*time.Second), c)
 			time.Sleep(15 * time.Millisecond)
 		}
@@ -181,5 +181,5 @@ func TestLaggingVoter_NewLeaderNotReady_NoNodeReportsAvailable(t *testing.T) {
 		if unled < 20 {
 			t.Errorf("another one led after %d00 ms", unled)
 		}
-	}, func(tc *testCluster) { tc.timing = LAN })
+	}, func(tc *testCluster) { tc.timing = LANTiming })
 }

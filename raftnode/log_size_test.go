@@ -20,7 +20,7 @@ func TestSnapshot_FewLargeEntries_KeepsDiskSmall(t *testing.T) {
 		for i := range commands { // the session does not exist, so the commands change nothing
 			commands[i] = lockCommand("a", "one", time.Minute, 1)
 			commands[i].CommandID = lease.CommandID{Session: 1 << 40, Seq: uint64(i + 1)}
-			commands[i].Metadata = []lease.Pair{{Key: "k", Value: strings.Repeat("x", lease.MaxMetadataBytes-1)}}
+			commands[i].Metadata = []lease.MetadataPair{{Key: "k", Value: strings.Repeat("x", lease.MaxMetadataBytes-1)}}
 		}
 		for range 80 { // 320 MB
 			entry := lease.AppendEntry(nil, &lease.Entry{Term: m.Raft.CurrentTerm(), Commands: commands})

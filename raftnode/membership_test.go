@@ -20,7 +20,7 @@ import (
 // hosts join it.
 func withThreeVoters(nonVoters int) func(*testCluster) {
 	return func(tc *testCluster) {
-		tc.configure = func(c *Config) { c.BootstrapExpect, c.Voters, c.NonVoters = 3, 3, nonVoters }
+		tc.configure = func(c *Config) { c.BootstrapExpect, c.MaxVoters, c.NonVoters = 3, 3, nonVoters }
 	}
 }
 
@@ -92,11 +92,11 @@ func TestRoles_EveryRole_ServesLocks(t *testing.T) {
 	runCluster(t, 6, func(tc *testCluster) {
 		tc.awaitRoles(20*time.Second, 3, 1, 2)
 		proxy, nonVoter := tc.hostWithRole(Proxy), tc.hostWithRole(NonVoter)
-		if proxy.runningNode().replica.Instance() != nil || proxy.runningNode().dir.Membership().LogInitialized {
+		if proxy.runningNode().replica.Instance() != nil || proxy.runningNode().dataDir.Membership().LogInitialized {
 			t.Error("a proxy takes part in Raft")
 		}
 		out, err := proxy.runningNode().Do(timeoutCtx(time.Minute), lockCommand("a", "proxy", time.Minute, 1))
-		if err != nil || out.State != lease.Holding {
+		if err != nil || out.State != lease.ClaimHolding {
 			t.Fatalf("%+v, %v", out, err)
 		}
 		got := make(chan locks.TimedResult, 1)
@@ -108,14 +108,14 @@ func TestRoles_EveryRole_ServesLocks(t *testing.T) {
 			got <- out
 		}()
 		tc.sleep(time.Second)
-		if out, err := proxy.runningNode().Do(timeoutCtx(time.Minute), lease.Command{Op: lease.OpRelease, Space: lease.Locks, Name: "a",
+		if out, err := proxy.runningNode().Do(timeoutCtx(time.Minute), lease.Command{Op: lease.OpRelease, Kind: lease.KindLock, Name: "a",
 			Lease: leaseIDFor("proxy")}); err != nil || out.Code != lease.OK {
 			t.Fatalf("%+v, %v", out, err)
 		}
-		if second := <-got; second.Token <= out.Token || second.State != lease.Holding {
+		if second := <-got; second.Token <= out.Token || second.State != lease.ClaimHolding {
 			t.Errorf("%+v after %d", second, out.Token)
 		}
-		if _, _, err := proxy.runningNode().Query(timeoutCtx(time.Second), lease.Query{Kind: lease.QueryBarrier}, locks.Local); err == nil ||
+		if _, _, err := proxy.runningNode().Query(timeoutCtx(time.Second), lease.Query{Type: lease.QueryBarrier}, locks.Local); err == nil ||
 			!strings.Contains(err.Error(), "proxy") {
 			t.Errorf("a local read of a proxy: %v", err)
 		}
@@ -145,7 +145,7 @@ func TestMembership_DeadVoter_PromotesNonVoterAndProxy(t *testing.T) {
 				}
 				h.start()
 				tc.awaitRoles(20*time.Second, 3, 1, 1)
-				if s := hold.State(); s.ClaimState != lease.Holding || s.Token != out.Token {
+				if s := hold.State(); s.ClaimState != lease.ClaimHolding || s.Token != out.Token {
 					t.Errorf("held through it all: %+v", s)
 				}
 			}, withThreeVoters(1))
@@ -170,7 +170,7 @@ func TestMembership_WipedNode_RejoinsAsNewMember(t *testing.T) {
 		tc.awaitRoles(10*time.Second, 3, 0, 0)
 		tc.eventually(10*time.Second, "the old identity is gone", func() bool {
 			c, _ := tc.leader().runningNode().replica.Instance().Configuration()
-			return !replica.Contains(c, old) && replica.Contains(c, n.raftID())
+			return !replica.ContainsServer(c, old) && replica.ContainsServer(c, n.raftID())
 		})
 		if last := tc.leader().lastIndex(); last > 50 {
 			t.Errorf("the log has %d entries: the new member was added and removed again and again", last)
@@ -272,7 +272,7 @@ func TestLeave_Voter_IsReplacedBeforeShutdown(t *testing.T) {
 					t.Fatal(err)
 				}
 				tc.eventually(time.Second, "a leader without it", func() bool { return tc.leader() != nil && tc.leader() != h })
-				if c, _ := tc.leader().runningNode().replica.Instance().Configuration(); replica.Contains(c, id) ||
+				if c, _ := tc.leader().runningNode().replica.Instance().Configuration(); replica.ContainsServer(c, id) ||
 					replica.CountVoters(c) != 3 {
 					t.Errorf("after it left: %+v", c)
 				}
@@ -308,7 +308,7 @@ func TestRemoveMember_RunningNode_BecomesProxyAndRejoins(t *testing.T) {
 			out.Code != lease.OK {
 			t.Errorf("%+v, %v", out, err)
 		}
-		tc.sleep(membership.RemoveTimeout + time.Minute) // long enough that a member would have been removed
+		tc.sleep(membership.DeadNonVoterTimeout + time.Minute) // long enough that a member would have been removed
 		proxy.stop()
 		last := tc.roles()[h.name]
 		tc.eventually(2*time.Minute, "it is a voter again", func() bool {
@@ -335,7 +335,7 @@ func TestMembership_SingleNode_GrowsToThree(t *testing.T) {
 		for i := 2; i <= 3; i++ {
 			h := &testHost{cluster: tc, name: fmt.Sprint("n", i), clock: newSkewedClock(1), dir: filepath.Join(tc.root, fmt.Sprint("n", i)),
 				configure: func(c *Config) {
-					c.BootstrapExpect, c.Voters, c.JoinOnly = 3, 3, true
+					c.BootstrapExpect, c.MaxVoters, c.JoinOnly = 3, 3, true
 				}}
 			tc.hosts = append(tc.hosts, h)
 			h.start()
@@ -344,13 +344,13 @@ func TestMembership_SingleNode_GrowsToThree(t *testing.T) {
 		tc.hosts[0].crash()
 		tc.awaitNewLeader(nil)
 		tc.eventually(5*time.Second, "the lock is known", func() bool {
-			a, _, err := tc.hosts[1].runningNode().Query(timeoutCtx(time.Second), lease.Query{Kind: lease.QueryResource, Space: lease.Locks,
+			a, _, err := tc.hosts[1].runningNode().Query(timeoutCtx(time.Second), lease.Query{Type: lease.QueryResource, Kind: lease.KindLock,
 				Name: "a"}, locks.Linearizable)
-			return err == nil && a.Info != nil && len(a.Info.Holders) == 1
+			return err == nil && a.Resource != nil && len(a.Resource.Holders) == 1
 		})
 		h := tc.hosts[0]
-		h.configure = func(c *Config) { c.BootstrapExpect, c.Voters = 3, 3 } // the cluster has grown, so this size is now valid
+		h.configure = func(c *Config) { c.BootstrapExpect, c.MaxVoters = 3, 3 } // the cluster has grown, so this size is now valid
 		h.start()
 		tc.awaitRoles(20*time.Second, 3, 0, 0)
-	}, func(tc *testCluster) { tc.configure = func(c *Config) { c.Voters = 3 } })
+	}, func(tc *testCluster) { tc.configure = func(c *Config) { c.MaxVoters = 3 } })
 }

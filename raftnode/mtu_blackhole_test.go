@@ -33,7 +33,7 @@ func (tc *testCluster) checkHoldsLast(all []locks.Hold, lasts time.Duration) {
 	tc.t.Helper()
 	for end := time.Now().Add(lasts); time.Now().Before(end); tc.sleep(100 * time.Millisecond) {
 		for _, h := range all {
-			if now := h.State(); now.ClaimState != lease.Holding || now.ValidFor == 0 {
+			if now := h.State(); now.ClaimState != lease.ClaimHolding || now.ValidFor == 0 {
 				tc.t.Fatalf("%v before the end: %+v", time.Until(end), now)
 			}
 		}
@@ -42,11 +42,11 @@ func (tc *testCluster) checkHoldsLast(all []locks.Hold, lasts time.Duration) {
 
 func (h *testHost) relayID(t *testing.T) string {
 	t.Helper()
-	conn, err := h.runningNode().forwarder.Conn()
+	conn, err := h.runningNode().forwarder.LeaderConn()
 	if err != nil {
 		t.Fatalf("%s has no connection to the Raft leader: %v", h.name, err)
 	}
-	return conn.Via
+	return conn.RelayID
 }
 
 func TestMTUBlackHole_ToLeader_KeepsLocks(t *testing.T) {
@@ -121,8 +121,8 @@ func TestMTUBlackHole_Failover_ConnectsDirectly(t *testing.T) {
 		leader.kill()
 		if next := tc.awaitNewLeader(leader); next != victim {
 			tc.eventually(time.Second, "a direct connection to the next leader", func() bool {
-				conn, err := victim.runningNode().forwarder.Conn()
-				return err == nil && conn.Via == ""
+				conn, err := victim.runningNode().forwarder.LeaderConn()
+				return err == nil && conn.RelayID == ""
 			})
 		}
 		tc.checkHoldsLast(holds, 30*time.Second)
@@ -152,5 +152,5 @@ func TestRoute_SlowLinks_ProbeDoesNotDelayHeartbeats(t *testing.T) {
 		if now := tc.highestTerm(); now != term {
 			t.Errorf("the term rose from %d to %d", term, now)
 		}
-	}, func(tc *testCluster) { tc.timing = replica.LAN })
+	}, func(tc *testCluster) { tc.timing = replica.LANTiming })
 }

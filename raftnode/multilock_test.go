@@ -20,14 +20,14 @@ func TestMultiLock_Hold_ReleasesAllAtomically(t *testing.T) {
 		hold := tc.mustOpenHold(tc.hosts[1], multiLockCommand("batch", 2, "a", "b", "c"), -1)
 		next := tc.hosts[2].acquireAsync(context.Background(), lockCommand("c", "next", time.Minute, 3), time.Hour)
 		tc.sleep(30 * time.Second) // longer than any waiter's lease
-		if now := hold.State(); now.ClaimState != lease.Waiting {
+		if now := hold.State(); now.ClaimState != lease.ClaimWaiting {
 			t.Fatalf("%+v", now)
 		}
 		tc.mustRelease(tc.hosts[2], "b", "other")
-		first := tc.awaitHoldState(hold, lease.Holding, time.Second, "all of its locks")
+		first := tc.awaitHoldState(hold, lease.ClaimHolding, time.Second, "all of its locks")
 		tc.transferLeadership()
 		tc.sleep(30 * time.Second)
-		if now := hold.State(); now.ClaimState != lease.Holding || now.Token != first.Token {
+		if now := hold.State(); now.ClaimState != lease.ClaimHolding || now.Token != first.Token {
 			t.Fatalf("%+v", now)
 		}
 		if keeps := tc.hosts[1].runningNode().ActiveClients(); len(keeps) != 3 || keeps[2].Name != "c" || tc.hosts[1].runningNode().HoldCounts().Holding != 1 {

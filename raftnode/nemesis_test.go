@@ -58,7 +58,7 @@ func runNemesis(tc *testCluster, seed uint64, length time.Duration) {
 		if l == nil {
 			return false
 		}
-		c := l.runningNode().Counts()
+		c := l.runningNode().StateCounts()
 		return c.Leases == 0 && c.LocksHeld == 0
 	})
 	v := h.check(tc.t, tc.appliedLog)

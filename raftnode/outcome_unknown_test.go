@@ -76,7 +76,7 @@ func TestCampaign_ResponseAfterDeadline_IsRetried(t *testing.T) {
 	runClusterWithProxies(t, func(tc *testCluster, proxy, _ *testHost) {
 		campaign := func(who string, ttl time.Duration) lease.Command {
 			c := lockCommand("e", who, ttl, 0)
-			c.Space, c.Wait = lease.Elections, true
+			c.Kind, c.Wait = lease.KindElection, true
 			return c
 		}
 		leader := tc.leader()

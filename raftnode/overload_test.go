@@ -13,11 +13,11 @@ func TestBackpressure_QueueFull_RejectsAsOverloaded(t *testing.T) {
 		l, f := tc.leader(), tc.follower()
 		tc.mustAcquire(l, lockCommand("l", "holder", tc.timing.MinTTL*60, 1))
 		tc.mustAcquire(f, lockCommand("m", "other", tc.timing.MinTTL*60, 1))
-		r := l.runningNode().replica.Leading()
+		r := l.runningNode().replica.ActiveLeaderTerm()
 		l.clock.freeze() // stall the batcher
 		tc.sleep(500 * time.Millisecond)
 		filling := func() *replica.Proposal {
-			return &replica.Proposal{Command: []byte{0}, Done: func(lease.Result, error) {}}
+			return &replica.Proposal{Command: []byte{0}, OnResult: func(lease.Result, error) {}}
 		}
 		var all []*replica.Proposal
 		for p := filling(); r.Push(p, replica.QueueOptions{}) == nil; p = filling() {
@@ -31,13 +31,13 @@ func TestBackpressure_QueueFull_RejectsAsOverloaded(t *testing.T) {
 		}
 		back := make(chan error, 1)
 		go func() {
-			_, err := f.runningNode().Do(timeoutCtx(10*time.Second), lease.Command{Op: lease.OpRenew, Space: lease.Locks, Name: "m",
+			_, err := f.runningNode().Do(timeoutCtx(10*time.Second), lease.Command{Op: lease.OpRenew, Kind: lease.KindLock, Name: "m",
 				Lease: leaseIDFor("other")})
 			back <- err
 		}()
 		tc.sleep(250 * time.Millisecond)
 		for _, p := range all { // the filler proposals are not valid commands
-			p.Claim()
+			p.TryTakeOwnership()
 		}
 		l.clock.thaw()
 		if err := <-back; err != nil {

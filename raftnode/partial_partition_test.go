@@ -34,8 +34,8 @@ func TestPartialPartition_FromLeader_RelaysRequests(t *testing.T) {
 				}
 				lock := tc.mustOpenHold(victim, lockCommand("l", "holder", 10*time.Second, 1), -1)
 				chief := tc.mustOpenHold(victim, candidateCommand("e", "chief", 10*time.Second, 1), -1)
-				token := tc.awaitHoldState(lock, lease.Holding, time.Second, "a free lock").Token
-				tc.awaitHoldState(chief, lease.Holding, time.Second, "a free election")
+				token := tc.awaitHoldState(lock, lease.ClaimHolding, time.Second, "a free lock").Token
+				tc.awaitHoldState(chief, lease.ClaimHolding, time.Second, "a free election")
 				tc.mustAcquire(victim, lockCommand("m", "renews", 10*time.Second, 1))
 				next := victim.acquireAsync(context.Background(), lockCommand("l", "next", time.Minute, 2), time.Hour)
 				tc.sleep(time.Second)
@@ -51,7 +51,7 @@ func TestPartialPartition_FromLeader_RelaysRequests(t *testing.T) {
 				for range 30 {
 					tc.sleep(time.Second)
 					tc.mustRenew(victim, "m", "renews")
-					if now := lock.State(); now.ClaimState != lease.Holding || now.Token != token || now.ValidFor < 2*time.Second {
+					if now := lock.State(); now.ClaimState != lease.ClaimHolding || now.Token != token || now.ValidFor < 2*time.Second {
 						t.Fatalf("the lock from before: %+v", now)
 					}
 					if _, _, yes := victim.runningNode().IsLeader("e"); !yes {
@@ -74,8 +74,8 @@ func TestPartialPartition_FromLeader_RelaysRequests(t *testing.T) {
 
 				tc.net.HealAll()
 				tc.eventually(10*time.Second, "a direct connection", func() bool {
-					conn, err := victim.runningNode().forwarder.Conn()
-					return err == nil && conn.Via == ""
+					conn, err := victim.runningNode().forwarder.LeaderConn()
+					return err == nil && conn.RelayID == ""
 				})
 				tc.mustRenew(victim, "m", "renews")
 			})
@@ -89,11 +89,11 @@ func TestPartialPartition_FurtherFaults_KeepsLocks(t *testing.T) {
 		victim := tc.follower()
 		tc.partitionFromLeader(victim)
 		lock := tc.mustOpenHold(victim, lockCommand("l", "holder", 15*time.Second, 1), -1)
-		token := tc.awaitHoldState(lock, lease.Holding, rerouteTimeout, "a free lock").Token
+		token := tc.awaitHoldState(lock, lease.ClaimHolding, rerouteTimeout, "a free lock").Token
 		through := func() *testHost {
-			conn, err := victim.runningNode().forwarder.Conn()
+			conn, err := victim.runningNode().forwarder.LeaderConn()
 			for _, h := range tc.hosts {
-				if err == nil && h.runningNode() != nil && h.runningNode().self.ID == conn.Via {
+				if err == nil && h.runningNode() != nil && h.runningNode().self.ID == conn.RelayID {
 					return h
 				}
 			}
@@ -102,7 +102,7 @@ func TestPartialPartition_FurtherFaults_KeepsLocks(t *testing.T) {
 		check := func(after string) {
 			t.Helper()
 			for end := time.Now().Add(20 * time.Second); time.Now().Before(end); tc.sleep(100 * time.Millisecond) {
-				if now := lock.State(); now.ClaimState != lease.Holding || now.Token != token || now.ValidFor == 0 {
+				if now := lock.State(); now.ClaimState != lease.ClaimHolding || now.Token != token || now.ValidFor == 0 {
 					t.Fatalf("%s: %+v", after, now)
 				}
 			}
@@ -140,7 +140,7 @@ func TestPartialPartition_Asymmetric_KeepsServing(t *testing.T) {
 		"to the leader":   func(tc *testCluster, victim, leader string) { tc.net.Cut(victim, leader) },
 		"from the leader": func(tc *testCluster, victim, leader string) { tc.net.Cut(leader, victim) },
 		"refused": func(tc *testCluster, victim, leader string) {
-			tc.net.Refuse(victim, leader)
+			tc.net.RejectDials(victim, leader)
 			tc.net.ResetConns(victim, leader)
 		},
 	} {
@@ -175,20 +175,20 @@ type relayCounter struct {
 	requests *atomic.Int64
 }
 
-func (r relayCounter) Relayed() { r.requests.Add(1) }
+func (r relayCounter) RecordRelayedRequest() { r.requests.Add(1) }
 
 // Several short faults must not be mistaken for one long fault.
 func TestPartialPartition_Transient_DoesNotRelay(t *testing.T) {
 	runCluster(t, 3, func(tc *testCluster) {
 		victim, leader := tc.follower(), tc.leader()
 		for i := range 3 {
-			tc.net.Refuse(victim.name, leader.name)
+			tc.net.RejectDials(victim.name, leader.name)
 			tc.net.ResetConns(victim.name, leader.name)
 			tc.sleep(300 * time.Millisecond)
 			tc.net.HealAll()
 			tc.sleep(time.Second)
-			if conn, err := victim.runningNode().forwarder.Conn(); err != nil || conn.Via != "" {
-				t.Fatalf("after fault %d: connected through %q, %v", i+1, tc.leader().runningNode().peers.NameOf(conn.Via), err)
+			if conn, err := victim.runningNode().forwarder.LeaderConn(); err != nil || conn.RelayID != "" {
+				t.Fatalf("after fault %d: connected through %q, %v", i+1, tc.leader().runningNode().peers.NameOf(conn.RelayID), err)
 			}
 			tc.sleep(time.Minute)
 		}
@@ -240,10 +240,10 @@ func TestPartialPartition_Proxy_IsNotPromoted(t *testing.T) {
 // The Raft leader's port stops accepting connections, and then all other nodes restart.
 func TestPartialPartition_LeaderPortClosed_AllServe(t *testing.T) {
 	runCluster(t, 3, func(tc *testCluster) {
-		proxy := tc.joinNode("proxy", func(c *Config) { c.Proxy = true })
+		proxy := tc.joinNode("proxy", func(c *Config) { c.ProxyOnly = true })
 		leader, term := tc.leader(), tc.highestTerm()
 		for _, name := range tc.otherHostNames(leader) {
-			tc.net.Refuse(name, leader.name)
+			tc.net.RejectDials(name, leader.name)
 		}
 		names := func() bool {
 			for _, h := range tc.hosts {
@@ -265,7 +265,7 @@ func TestPartialPartition_LeaderPortClosed_AllServe(t *testing.T) {
 			tc.mustAcquire(h, lockCommand(h.name, h.name, time.Minute, 1))
 			t.Logf("%s granted %v after its start", h.name, time.Since(begun))
 		}
-		if conn, err := proxy.runningNode().forwarder.Conn(); err != nil || conn.Via == "" {
+		if conn, err := proxy.runningNode().forwarder.LeaderConn(); err != nil || conn.RelayID == "" {
 			t.Errorf("the proxy goes through no member: %v", err)
 		}
 		if tc.leader() != leader || tc.highestTerm() != term {

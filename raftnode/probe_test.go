@@ -15,7 +15,7 @@ import (
 func newProbePort(tc *testCluster, host string, who peer.Identity) *peer.Mux {
 	tc.t.Helper()
 	who.Name = host
-	port, err := peer.Listen(peer.Config{Network: tc.net.Host(host), Listen: host + ":5626",
+	port, err := peer.Listen(peer.Config{Network: tc.net.Host(host), ListenAddr: host + ":5626",
 		Identity: func() peer.Identity { return who }})
 	if err != nil {
 		tc.t.Fatal(err)
@@ -34,8 +34,8 @@ func TestProbe_DescribesClusterWithoutSideEffects(t *testing.T) {
 				t.Fatal(v.Err)
 			}
 			n := h.runningNode()
-			if v.Hello.NodeID != n.self.ID || v.Hello.ClusterID != n.self.Cluster() || v.Hello.Meta.Release != "test" ||
-				v.Report.Phase != bootstrap.Joined || len(v.Report.Members) != 3 {
+			if v.Hello.NodeID != n.self.ID || v.Hello.ClusterID != n.self.ClusterID() || v.Hello.Meta.ReleaseVersion != "test" ||
+				v.Report.Phase != bootstrap.PhaseJoined || len(v.Report.Members) != 3 {
 				t.Errorf("%s: unexpected probe result %+v", h.name, v)
 			}
 			for id, e := range n.peers.All() {
@@ -45,18 +45,18 @@ func TestProbe_DescribesClusterWithoutSideEffects(t *testing.T) {
 			}
 		}
 		alone := &testHost{cluster: tc, name: "n9", clock: newSkewedClock(1), dir: tc.root + "/n9",
-			configure: func(c *Config) { c.BootstrapExpect, c.Join = 3, []string{"n8:5626"} }}
+			configure: func(c *Config) { c.BootstrapExpect, c.JoinAddrs = 3, []string{"n8:5626"} }}
 		defer alone.stop()
 		alone.start()
 		tc.sleep(time.Second) // let its own lookup finish
 		v := probe.Send(context.Background(), port, alone.addr(), bootstrap.Status{})
-		if v.Err != nil || v.Report.Phase != bootstrap.Fresh {
+		if v.Err != nil || v.Report.Phase != bootstrap.PhaseFresh {
 			t.Errorf("of one that waits for others: %+v", v)
 		}
 		tc.sleep(time.Second)
-		if again := probe.Send(context.Background(), port, alone.addr(), bootstrap.Status{}); !slices.Equal(again.Report.Union,
-			v.Report.Union) {
-			t.Errorf("the visitor counts as a candidate: %v, before %v", again.Report.Union, v.Report.Union)
+		if again := probe.Send(context.Background(), port, alone.addr(), bootstrap.Status{}); !slices.Equal(again.Report.AddressUnion,
+			v.Report.AddressUnion) {
+			t.Errorf("the visitor counts as a candidate: %v, before %v", again.Report.AddressUnion, v.Report.AddressUnion)
 		}
 	})
 }

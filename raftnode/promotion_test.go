@@ -50,7 +50,7 @@ func TestPromotion_MixedClusterUpgraded_PersistentNodesVote(t *testing.T) {
 		if took := time.Since(begin); took > 100*time.Millisecond {
 			t.Errorf("a lock is granted after %v", took)
 		}
-	}, withThreeVoters(2), func(tc *testCluster) { tc.timing = LAN })
+	}, withThreeVoters(2), func(tc *testCluster) { tc.timing = LANTiming })
 }
 
 // Twelve nodes can reach the cluster, but a firewall or NAT keeps the cluster from reaching them. One more node is
@@ -61,25 +61,25 @@ func TestPromotion_ProxiesBehindFirewall_AreNotPromoted(t *testing.T) {
 		for i := range 12 {
 			name := fmt.Sprint("nat", i)
 			for _, h := range core {
-				tc.net.Refuse(h.name, name)
+				tc.net.RejectDials(h.name, name)
 			}
 			for k := range 12 {
-				tc.net.Refuse(fmt.Sprint("nat", k), name)
+				tc.net.RejectDials(fmt.Sprint("nat", k), name)
 			}
 			tc.joinNode(name, func(c *Config) { c.NonVoters = 2 })
 		}
 		tc.joinNode("open", func(c *Config) { c.NonVoters = 2 })
 		tc.awaitRoles(30*time.Second, 3, 1, 12)
-		dials := tc.net.Dials()
+		dials := tc.net.DialCount()
 		tc.sleep(time.Minute)
-		if n := (tc.net.Dials() - dials) / 60; n > 5 {
+		if n := (tc.net.DialCount() - dials) / 60; n > 5 {
 			t.Errorf("%d dials a second", n)
 		}
 		tc.awaitRoles(time.Second, 3, 1, 12)
 		if tc.roles()["open"] != NonVoter {
 			t.Errorf("got roles %v, want the reachable node to be a non-voter", tc.roles())
 		}
-	}, withThreeVoters(2), func(tc *testCluster) { tc.timing = LAN })
+	}, withThreeVoters(2), func(tc *testCluster) { tc.timing = LANTiming })
 }
 
 // A new node's peer port opens late, as happens with the network policy of a new pod. Until the node replaces a dead
@@ -88,7 +88,7 @@ func TestPromotion_PeerPortOpensLate_PromotesQuickly(t *testing.T) {
 	runCluster(t, 3, func(tc *testCluster) {
 		tc.follower().crash()
 		for _, h := range slices.Clone(tc.hosts) {
-			tc.net.Refuse(h.name, "late")
+			tc.net.RejectDials(h.name, "late")
 		}
 		tc.joinNode("late", nil)
 		tc.sleep(10 * time.Second) // by now the dead voter is due to be replaced
@@ -97,7 +97,7 @@ func TestPromotion_PeerPortOpensLate_PromotesQuickly(t *testing.T) {
 		}
 		tc.net.HealAll()
 		tc.eventually(15*time.Second, "it votes", func() bool { return tc.roles()["late"] == Voter })
-	}, func(tc *testCluster) { tc.timing = LAN })
+	}, func(tc *testCluster) { tc.timing = LANTiming })
 }
 
 // blackHoleNAT is a network on which dials to nodes behind NAT hang instead of being refused.
@@ -124,8 +124,8 @@ func TestPromotion_DialsHang_DoNotDelayOtherNodes(t *testing.T) {
 		tc.follower().crash()
 		tc.eventually(7*time.Second, "it votes in place of a dead voter", func() bool { return tc.roles()["open"] == Voter })
 	}, func(tc *testCluster) {
-		tc.timing = LAN
-		tc.configure = func(c *Config) { c.Voters, c.NonVoters, c.Zone = 3, 1, "a" }
+		tc.timing = LANTiming
+		tc.configure = func(c *Config) { c.MaxVoters, c.NonVoters, c.Zone = 3, 1, "a" }
 		tc.configureDeps = func(d *Deps) { d.Network = blackHoleNAT{d.Network} }
 	})
 }
@@ -139,13 +139,13 @@ func TestMembership_InboundConnectionsRefused_StaysMember(t *testing.T) {
 				tc.sleep(time.Second) // let a new non-voter receive the configuration
 				cut := tc.hostWithRole(role)
 				for _, name := range tc.otherHostNames(cut) {
-					tc.net.Refuse(name, cut.name)
+					tc.net.RejectDials(name, cut.name)
 					tc.net.ResetConns(name, cut.name)
 				}
 				tc.sleep(10 * time.Second)
-				dials := tc.net.Dials()
+				dials := tc.net.DialCount()
 				tc.sleep(time.Minute)
-				if n := tc.net.Dials() - dials; n > 300 {
+				if n := tc.net.DialCount() - dials; n > 300 {
 					t.Errorf("%d dials a minute", n)
 				}
 				tc.awaitRoles(time.Second, 3, 2, 3)
@@ -154,8 +154,8 @@ func TestMembership_InboundConnectionsRefused_StaysMember(t *testing.T) {
 				}
 				tc.mustAcquire(cut, lockCommand("l", "new", time.Minute, 1))
 			}, withThreeVoters(2), func(tc *testCluster) {
-				tc.timing = LAN
-				tc.configure = func(c *Config) { c.Voters, c.NonVoters = 3, 2 }
+				tc.timing = LANTiming
+				tc.configure = func(c *Config) { c.MaxVoters, c.NonVoters = 3, 2 }
 			})
 		})
 	}

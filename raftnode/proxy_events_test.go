@@ -106,7 +106,7 @@ func (tc *testCluster) eventsAfter(after string) (all []string) {
 		}
 		ordinal++
 		if id := (events.ID{Index: e.index, Ordinal: ordinal}); !id.Before(from) {
-			all = append(all, fmt.Sprintf("%v %v %s", id, e.Kind, e.Name))
+			all = append(all, fmt.Sprintf("%v %v %s", id, e.Type, e.Name))
 		}
 	}
 	return all
@@ -142,7 +142,7 @@ func TestProxyEvents_MembersFail_ResumesWithoutGap(t *testing.T) {
 					owner := fmt.Sprintf("owner%d", acts)
 					tc.eventually(20*time.Second, "a lock is granted", func() bool {
 						out, err := proxy.runningNode().Do(timeoutCtx(time.Second), lockCommand(owner, owner, time.Hour, 1))
-						return err == nil && out.State == lease.Holding
+						return err == nil && out.State == lease.ClaimHolding
 					})
 					tc.eventually(limit, "the stream reports the grant to "+owner, func() bool { return r.sawGrant(owner) })
 				}

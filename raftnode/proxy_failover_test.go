@@ -59,7 +59,7 @@ func TestProxy_UnreachableVoter_DoesNotDelayLeaderDiscovery(t *testing.T) {
 			tc.awaitNewLeader(nil)
 		}
 	}, func(tc *testCluster) {
-		tc.configure = func(c *Config) { c.BootstrapExpect, c.Voters, c.Proxy = 5, 5, c.Name == "n6" }
+		tc.configure = func(c *Config) { c.BootstrapExpect, c.MaxVoters, c.ProxyOnly = 5, 5, c.Name == "n6" }
 	})
 }
 
@@ -78,13 +78,13 @@ func TestProxy_MembersFailInTurn_KeepsHolds(t *testing.T) {
 		}
 		tokens := map[locks.Hold]lease.Token{}
 		for _, h := range holds {
-			tokens[h] = tc.awaitHoldState(h, lease.Holding, time.Second, "a free name").Token
+			tokens[h] = tc.awaitHoldState(h, lease.ClaimHolding, time.Second, "a free name").Token
 		}
 		waits := tc.mustOpenHold(proxy, lockCommand("h1-0", "waiting", 4*time.Second, 9), -1)
 		check := func() {
 			t.Helper()
 			for _, h := range holds {
-				if now := h.State(); now.ClaimState != lease.Holding || now.Token != tokens[h] {
+				if now := h.State(); now.ClaimState != lease.ClaimHolding || now.Token != tokens[h] {
 					t.Fatalf("lost: %+v", now)
 				}
 			}
@@ -125,11 +125,11 @@ func TestProxy_MembersFailInTurn_KeepsHolds(t *testing.T) {
 			tc.transferLeadership()
 			pass(time.Second)
 		}
-		if now := waits.State(); now.ClaimState != lease.Waiting || now.Position != 1 {
+		if now := waits.State(); now.ClaimState != lease.ClaimWaiting || now.QueuePosition != 1 {
 			t.Errorf("who waits: %+v", now)
 		}
 		holds[11].Close(disconnectWhileHolding)
-		tc.awaitHoldState(waits, lease.Holding, 200*time.Millisecond, "its turn")
+		tc.awaitHoldState(waits, lease.ClaimHolding, 200*time.Millisecond, "its turn")
 	})
 }
 
@@ -160,7 +160,7 @@ func TestProxy_PromotedToVoter_KeepsLeaderships(t *testing.T) {
 			t.Error("the node did not start from a snapshot")
 		}
 		// The node still learns of resignations after it has become a member.
-		tc.mustSubmit(tc.leader(), lease.Command{Op: lease.OpRelease, Space: lease.Elections, Name: "e0", Lease: leaseIDFor("chief0")})
+		tc.mustSubmit(tc.leader(), lease.Command{Op: lease.OpRelease, Kind: lease.KindElection, Name: "e0", Lease: leaseIDFor("chief0")})
 		tc.eventually(200*time.Millisecond, "the news of a resignation", func() bool {
 			_, _, yes := proxy.runningNode().IsLeader("e0")
 			return !yes

@@ -34,7 +34,7 @@ func testProxyOfLostCluster(t *testing.T, announced bool, loseCluster func(tc *t
 			t.Fatalf("%+v, %v", out, err)
 		}
 		defer hold.Close(locks.CloseOptions{Release: true})
-		old := proxy.runningNode().self.Cluster()
+		old := proxy.runningNode().self.ClusterID()
 		// Send many commands and leave one in flight. The new cluster may assign their session number to another
 		// node.
 		for i := range 100 {
@@ -45,7 +45,7 @@ func testProxyOfLostCluster(t *testing.T, announced bool, loseCluster func(tc *t
 		tc.awaitQueueLength("a", 1)
 		defer func() { hangUp(); <-waiting }()
 		loseCluster(tc, members)
-		took := tc.eventually(40*time.Second, "the hold is lost", func() bool { return hold.State().Lost == locks.ClusterReplaced })
+		took := tc.eventually(40*time.Second, "the hold is lost", func() bool { return hold.State().LostReason == locks.ClusterReplaced })
 		if announced && took > 5*time.Second {
 			t.Errorf("lost after %v", took)
 		}
@@ -56,7 +56,7 @@ func testProxyOfLostCluster(t *testing.T, announced bool, loseCluster func(tc *t
 			})
 		}
 		again, err := proxy.runningNode().Do(timeoutCtx(10*time.Second), lockCommand("b", "new", time.Minute, 1))
-		if err != nil || again.State != lease.Holding || again.Token <= out.Token {
+		if err != nil || again.State != lease.ClaimHolding || again.Token <= out.Token {
 			t.Errorf("%+v after %d, %v", again, out.Token, err)
 		}
 		for i := range 50 {
@@ -66,7 +66,7 @@ func testProxyOfLostCluster(t *testing.T, announced bool, loseCluster func(tc *t
 				}
 			}
 		}
-		if m := proxy.runningNode().dir.Membership(); m.ClusterID == old || m.ClusterID != proxy.runningNode().self.Cluster() {
+		if m := proxy.runningNode().dataDir.Membership(); m.ClusterID == old || m.ClusterID != proxy.runningNode().self.ClusterID() {
 			t.Errorf("written down: %+v", m)
 		}
 	}, withThreeVoters(0), withClusterName("web"))
@@ -78,7 +78,7 @@ func TestProxy_ClusterRecovered_JoinsNewCluster(t *testing.T) {
 		for _, h := range members {
 			h.crash()
 		}
-		tc.sleep(splitbrain.GracePeriod) // an operator would take longer to recover
+		tc.sleep(splitbrain.UnresponsiveGracePeriod) // an operator would take longer to recover
 		members[0].mustRecover()
 		members[0].start()
 	})
@@ -107,7 +107,7 @@ func TestProxy_ClusterRecreated_JoinsNewCluster(t *testing.T) {
 		}
 		for _, h := range members {
 			also := h.configure
-			h.configure = func(c *Config) { also(c); c.Join = join }
+			h.configure = func(c *Config) { also(c); c.JoinAddrs = join }
 			h.start()
 		}
 		tc.eventually(20*time.Second, "the new cluster has a leader", func() bool { return tc.leader() != nil })

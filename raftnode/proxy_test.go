@@ -80,36 +80,36 @@ func TestProxy_Hold_ReportsStateChanges(t *testing.T) {
 		second := tc.mustOpenHold(proxy, lockCommand("l", "second", 5*time.Second, 2), -1)
 		third := tc.mustOpenHold(proxy, lockCommand("l", "third", 5*time.Second, 3), -1)
 		tc.eventually(5*time.Second, "the positions", func() bool {
-			return second.State().Position == 1 &&
-				third.State().Position == 2
+			return second.State().QueuePosition == 1 &&
+				third.State().QueuePosition == 2
 		})
 		tc.sleep(30 * time.Second)
-		if now := first.State(); now.ClaimState != lease.Holding || now.ValidFor < 2*time.Second {
+		if now := first.State(); now.ClaimState != lease.ClaimHolding || now.ValidFor < 2*time.Second {
 			t.Errorf("%+v", now)
 		}
 		first.Close(disconnectWhileHolding)
-		now := tc.awaitHoldState(second, lease.Holding, 200*time.Millisecond, "its turn")
+		now := tc.awaitHoldState(second, lease.ClaimHolding, 200*time.Millisecond, "its turn")
 		if now.ValidFor < 4*time.Second {
 			t.Errorf("%+v", now)
 		}
 		// A forced release through any node notifies the holder immediately, and the next waiter is granted.
-		force := lease.Command{Op: lease.OpForceRelease, Space: lease.Locks, Name: "l", Token: now.Token, Message: "stuck"}
+		force := lease.Command{Op: lease.OpForceRelease, Kind: lease.KindLock, Name: "l", Token: now.Token, Message: "stuck"}
 		if out := tc.mustSubmit(other, force); out.Code != lease.OK {
 			t.Fatalf("%+v", out)
 		}
-		if now := tc.awaitHoldState(second, lease.Absent, 200*time.Millisecond, "the news"); now.Lost != "force_released" ||
+		if now := tc.awaitHoldState(second, lease.ClaimAbsent, 200*time.Millisecond, "the news"); now.LostReason != "force_released" ||
 			now.Message != "stuck" {
 			t.Errorf("%+v", now)
 		}
 		second.Close(disconnectWhileHolding)
-		tc.awaitHoldState(third, lease.Holding, 6*time.Second, "the next")
+		tc.awaitHoldState(third, lease.ClaimHolding, 6*time.Second, "the next")
 
 		// After a partition, the hold is in jeopardy and is lost before the lock can be granted again.
 		next := other.acquireAsync(context.Background(), lockCommand("l", "next", time.Minute, 5), time.Hour)
 		tc.awaitQueueLength("l", 1)
 		tc.isolate(proxy)
 		tc.eventually(5*time.Second, "doubt", func() bool { return third.State().RenewErr != lease.OK })
-		if now := tc.awaitHoldState(third, lease.Absent, 6*time.Second, "its deadline"); now.Lost != "expired" {
+		if now := tc.awaitHoldState(third, lease.ClaimAbsent, 6*time.Second, "its deadline"); now.LostReason != "expired" {
 			t.Errorf("%+v", now)
 		}
 		select {
@@ -129,7 +129,7 @@ func TestProxy_ServesElections(t *testing.T) {
 		tc.mustAcquire(proxy, candidateCommand("e", "chief", 30*time.Second, 1))
 		standby := candidateCommand("e", "standby", 30*time.Second, 2)
 		standby.Wait = true
-		if out := tc.mustSubmit(other, standby); out.State != lease.Waiting {
+		if out := tc.mustSubmit(other, standby); out.State != lease.ClaimWaiting {
 			t.Fatalf("%+v", out)
 		}
 		if !leads(proxy) || leads(other) {
@@ -138,17 +138,17 @@ func TestProxy_ServesElections(t *testing.T) {
 		// A blocking renewal returns when the standby becomes the leader.
 		back := make(chan acquireResult, 1)
 		go func() {
-			renew := lease.Command{Op: lease.OpRenew, Space: lease.Elections, Name: "e", Lease: leaseIDFor("standby"), Value: "v",
-				Fields: lease.FieldValue}
+			renew := lease.Command{Op: lease.OpRenew, Kind: lease.KindElection, Name: "e", Lease: leaseIDFor("standby"), ClaimValue: "v",
+				SpecifiedFields: lease.FieldClaimValue}
 			out, err := other.runningNode().RenewUntilChange(timeoutCtx(time.Minute), renew, 30*time.Second)
 			back <- acquireResult{out, err, time.Now()}
 		}()
 		tc.sleep(5 * time.Second)
-		tc.mustSubmit(tc.leader(), lease.Command{Op: lease.OpRelease, Space: lease.Elections, Name: "e", Lease: leaseIDFor("chief")})
+		tc.mustSubmit(tc.leader(), lease.Command{Op: lease.OpRelease, Kind: lease.KindElection, Name: "e", Lease: leaseIDFor("chief")})
 		resigned := time.Now()
 		a := <-back
-		if a.err != nil || a.out.State != lease.Holding || a.returnedAt.Sub(resigned) > 200*time.Millisecond ||
-			a.out.Value != "v" {
+		if a.err != nil || a.out.State != lease.ClaimHolding || a.returnedAt.Sub(resigned) > 200*time.Millisecond ||
+			a.out.ClaimValue != "v" {
 			t.Errorf("after %v: %+v %v", a.returnedAt.Sub(resigned), a.out, a.err)
 		}
 		tc.eventually(200*time.Millisecond-time.Since(resigned), "the news of a resignation through another sidecar",
@@ -157,8 +157,8 @@ func TestProxy_ServesElections(t *testing.T) {
 			t.Error("the new leader's sidecar does not report leadership")
 		}
 		// Changing the value does not affect leadership, but a forced release revokes it immediately.
-		renew := lease.Command{Op: lease.OpRenew, Space: lease.Elections, Name: "e", Lease: leaseIDFor("standby"), Value: "w",
-			Fields: lease.FieldValue}
+		renew := lease.Command{Op: lease.OpRenew, Kind: lease.KindElection, Name: "e", Lease: leaseIDFor("standby"), ClaimValue: "w",
+			SpecifiedFields: lease.FieldClaimValue}
 		if out := tc.mustSubmit(tc.leader(), renew); out.Code != lease.OK {
 			t.Fatalf("%+v", out)
 		}
@@ -171,7 +171,7 @@ func TestProxy_ServesElections(t *testing.T) {
 		if !leads(other) {
 			t.Error("leadership was lost after a Raft leader change")
 		}
-		tc.mustSubmit(proxy, lease.Command{Op: lease.OpForceRelease, Space: lease.Elections, Name: "e", Token: a.out.Token,
+		tc.mustSubmit(proxy, lease.Command{Op: lease.OpForceRelease, Kind: lease.KindElection, Name: "e", Token: a.out.Token,
 			Message: "stuck"})
 		tc.eventually(200*time.Millisecond, "the news of a forced release through another sidecar",
 			func() bool { return !leads(other) })
@@ -183,7 +183,7 @@ func TestProxy_ServesExplicitLeases(t *testing.T) {
 		id := leaseIDFor("explicit")
 		tc.mustSubmit(proxy, lease.Command{Op: lease.OpCreateLease, Lease: id, Owner: "o", TTL: 10 * time.Second})
 		for _, name := range []string{"a", "b"} {
-			if out := tc.mustSubmit(other, lockCommand(name, "explicit", 10*time.Second, 1)); out.State != lease.Holding {
+			if out := tc.mustSubmit(other, lockCommand(name, "explicit", 10*time.Second, 1)); out.State != lease.ClaimHolding {
 				t.Fatalf("%+v", out)
 			}
 		}
@@ -199,15 +199,15 @@ func TestProxy_ServesExplicitLeases(t *testing.T) {
 		}
 		tc.mustRelease(other, "c", "holder")
 		tc.wantGrant(waits, time.Second, "the explicit lease")
-		if a := tc.mustQuery(other, lease.Query{Kind: lease.QueryLease, Lease: id}); a.Lease == nil || len(a.Lease.Claims) != 3 ||
-			!a.Lease.Explicit {
+		if a := tc.mustQuery(other, lease.Query{Type: lease.QueryLease, Lease: id}); a.Lease == nil || len(a.Lease.Claims) != 3 ||
+			!a.Lease.ExplicitLease {
 			t.Errorf("%+v", a)
 		}
 		if out := tc.mustSubmit(other, lease.Command{Op: lease.OpRevokeLease, Lease: id}); out.Code != lease.OK {
 			t.Errorf("%+v", out)
 		}
-		if a := tc.mustQuery(proxy, lease.Query{Kind: lease.QueryLease, Lease: id}); a.Code != lease.LeaseEnded ||
-			a.Lease.Reason != lease.Released {
+		if a := tc.mustQuery(proxy, lease.Query{Type: lease.QueryLease, Lease: id}); a.Code != lease.LeaseEnded ||
+			a.Lease.EndReason != lease.ReasonReleased {
 			t.Errorf("%+v", a)
 		}
 	})
@@ -219,12 +219,12 @@ func TestProxy_ServesQueries(t *testing.T) {
 			tc.mustAcquire(other, lockCommand(fmt.Sprintf("app.%d", i), fmt.Sprintf("holder%d", i), time.Hour, 1))
 		}
 		out := tc.mustAcquire(other, lockCommand("l", "holder", time.Hour, 1))
-		q := lease.Query{Kind: lease.QueryResource, Space: lease.Locks, Name: "l", Token: out.Token}
-		if a := tc.mustQuery(proxy, q); a.Code != lease.OK || a.Info.HolderCount != 1 {
+		q := lease.Query{Type: lease.QueryResource, Kind: lease.KindLock, Name: "l", Token: out.Token}
+		if a := tc.mustQuery(proxy, q); a.Code != lease.OK || a.Resource.HolderCount != 1 {
 			t.Errorf("%+v", a)
 		}
-		if a := tc.mustQuery(proxy, lease.Query{Kind: lease.QueryList, Space: lease.Locks, Prefix: "app.", Limit: 3}); len(
-			a.Infos) != 3 || a.Next != "app.2" {
+		if a := tc.mustQuery(proxy, lease.Query{Type: lease.QueryList, Kind: lease.KindLock, Prefix: "app.", PageSize: 3}); len(
+			a.Resources) != 3 || a.NextPageCursor != "app.2" {
 			t.Errorf("%+v", a)
 		}
 		polled := make(chan lease.QueryResult, 1)
@@ -241,17 +241,17 @@ func TestProxy_ServesQueries(t *testing.T) {
 		tc.sleep(time.Second)
 		changed := time.Now()
 		tc.mustRelease(tc.leader(), "l", "holder")
-		if a := <-polled; time.Since(changed) > 200*time.Millisecond || a.Code != lease.StaleToken || a.Info.Index <= index {
+		if a := <-polled; time.Since(changed) > 200*time.Millisecond || a.Code != lease.StaleToken || a.Resource.Index <= index {
 			t.Errorf("responded after %v with %+v, want StaleToken within 200ms", time.Since(changed), a)
 		}
-		a := tc.mustQuery(proxy, lease.Query{Kind: lease.QueryHistory, Space: lease.Locks, Name: "l"})
-		if len(a.History) != 2 || a.History[1].Kind != lease.EventReleased || a.History[0].Via != other.name {
+		a := tc.mustQuery(proxy, lease.Query{Type: lease.QueryHistory, Kind: lease.KindLock, Name: "l"})
+		if len(a.History) != 2 || a.History[1].Type != lease.EventReleased || a.History[0].ViaNode != other.name {
 			t.Errorf("%+v", a.History)
 		}
 		if _, _, err := proxy.runningNode().BlockingQuery(timeoutCtx(time.Second), q, locks.Local, 0, time.Second); errorCode(err) != NotReady {
 			t.Errorf("a local read: %v", err)
 		}
-		if err := proxy.runningNode().Confirm(timeoutCtx(time.Second)); err != nil {
+		if err := proxy.runningNode().VerifyQuorum(timeoutCtx(time.Second)); err != nil {
 			t.Errorf("is there a Raft leader? %v", err)
 		}
 	})
@@ -268,7 +268,7 @@ func TestMinTTL_ProxyWithOtherTiming_UsesLeaderValue(t *testing.T) {
 		all := tc.configure
 		tc.configure = func(c *Config) {
 			if all(c); c.Name == "n4" {
-				c.Proxy, c.Timing = true, WAN
+				c.ProxyOnly, c.Timing = true, WANTiming
 			}
 		}
 	})

@@ -44,9 +44,9 @@ func TestRaftElection_DistantVoters_NoSplitVote(t *testing.T) {
 		tc.sleep(5 * time.Second)
 		if tc.highestTerm() != term+1 {
 			t.Errorf("%d elections, want 1; a new leader after %v, and raft's heartbeat timeout is %v", tc.highestTerm()-term, took,
-				tc.timing.Heartbeat)
+				tc.timing.HeartbeatTimeout)
 		}
-	}, func(tc *testCluster) { tc.timing = WAN })
+	}, func(tc *testCluster) { tc.timing = WANTiming })
 }
 
 // slowLogHandler is a log handler that is slow to write one particular message.

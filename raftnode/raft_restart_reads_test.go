@@ -28,10 +28,10 @@ func (c *pausedContext) Done() <-chan struct{} {
 func (tc *testCluster) restartRaft(n *Node) {
 	tc.t.Helper()
 	old := n.replica.Instance()
-	n.membership.Restart("test")
+	n.membership.RequestRaftRestart("test")
 	tc.eventually(10*time.Second, "an empty state", func() bool {
 		m := n.replica.Instance()
-		return m != nil && m != old && n.replica.Applied() == 0
+		return m != nil && m != old && n.replica.LastCommandIndex() == 0
 	})
 }
 
@@ -45,10 +45,10 @@ func TestQuery_RaftRestartsAfterReadIndex_ReturnsHeldLock(t *testing.T) {
 			tc.sleep(100 * time.Millisecond) // time for the leadership check
 			tc.restartRaft(leader.runningNode())
 		}}
-		a, _, err := leader.runningNode().Query(ctx, lease.Query{Kind: lease.QueryResource, Space: lease.Locks, Name: "held"},
+		a, _, err := leader.runningNode().Query(ctx, lease.Query{Type: lease.QueryResource, Kind: lease.KindLock, Name: "held"},
 			locks.Linearizable)
-		if err != nil || a.Info == nil || a.Info.HolderCount != 1 {
-			t.Errorf("read of a held lock: got %+v at index %d, error %v; want one holder", a.Info, a.Index, err)
+		if err != nil || a.Resource == nil || a.Resource.HolderCount != 1 {
+			t.Errorf("read of a held lock: got %+v at index %d, error %v; want one holder", a.Resource, a.Index, err)
 		}
 	})
 }
@@ -58,15 +58,15 @@ func TestReadUntil_RaftStopped_DoesNotReadState(t *testing.T) {
 	runCluster(t, 3, func(tc *testCluster) {
 		n := tc.follower().runningNode()
 		m := n.replica.Instance()
-		if !n.replica.ReadUnlessClosed(m.Down(), func(*lease.State) {}) {
+		if !n.replica.ReadStateUnlessDone(m.Done(), func(*lease.State) {}) {
 			t.Error("a running member's state is not read")
 		}
-		n.membership.Restart("test")
+		n.membership.RequestRaftRestart("test")
 		tc.eventually(10*time.Second, "raft runs again", func() bool {
 			return n.replica.Instance() != nil &&
 				n.replica.Instance() != m
 		})
-		if n.replica.ReadUnlessClosed(m.Down(), func(*lease.State) { t.Error("the state of a stopped member is read") }) {
+		if n.replica.ReadStateUnlessDone(m.Done(), func(*lease.State) { t.Error("the state of a stopped member is read") }) {
 			t.Error("a stopped member's state counts as read")
 		}
 	})

@@ -14,7 +14,7 @@ import (
 
 // withWANTiming selects a timing whose leader lease is long enough for a deposed leader to consider itself the leader
 // for a while.
-func withWANTiming(tc *testCluster) { tc.timing = WAN }
+func withWANTiming(tc *testCluster) { tc.timing = WANTiming }
 
 // A leader that is partitioned in one or both directions serves no linearizable reads. Every later read reflects what
 // was acknowledged during the partition (P11).
@@ -32,7 +32,7 @@ func TestLinearizableRead_DeposedLeader_IsNeverStale(t *testing.T) {
 			}
 		},
 		// Responses that are still in flight keep the leader from noticing until another one has been elected.
-		"dumb, with late answers": func(tc *testCluster, l *testHost) {
+		"dumb, with late responses": func(tc *testCluster, l *testHost) {
 			for _, o := range tc.otherHostNames(l) {
 				tc.net.Delay(o, l.name, 1900*time.Millisecond)
 			}
@@ -55,7 +55,7 @@ func TestLinearizableRead_DeposedLeader_IsNeverStale(t *testing.T) {
 
 func checkDeposedLeaderReads(tc *testCluster, cut func(*testCluster, *testHost), name string) {
 	tc.t.Helper()
-	q := lease.Query{Kind: lease.QueryResource, Space: lease.Locks, Name: name}
+	q := lease.Query{Type: lease.QueryResource, Kind: lease.KindLock, Name: name}
 	old := tc.leader()
 	n := old.runningNode()
 	cut(tc, old)
@@ -76,7 +76,7 @@ func checkDeposedLeaderReads(tc *testCluster, cut func(*testCluster, *testHost),
 			a, _, err := n.Query(c, q, locks.Linearizable)
 			cancel()
 			if err == nil {
-				got = append(got, answered{sent, a.Index, a.Info.HolderCount})
+				got = append(got, answered{sent, a.Index, a.Resource.HolderCount})
 			}
 			time.Sleep(10 * time.Millisecond)
 		}
@@ -124,7 +124,7 @@ func checkDeposedLeaderReads(tc *testCluster, cut func(*testCluster, *testHost),
 // Local reads report their staleness and never go backward on one node, even across a restart (P11).
 func TestLocalRead_ReportsStalenessAndIsMonotonic(t *testing.T) {
 	runCluster(t, 3, func(tc *testCluster) {
-		q := lease.Query{Kind: lease.QueryResource, Space: lease.Locks, Name: "l"}
+		q := lease.Query{Type: lease.QueryResource, Kind: lease.KindLock, Name: "l"}
 		f := tc.follower()
 		last := map[string]uint64{}
 		readLocal := func(h *testHost) (locks.ReadInfo, error) {
@@ -182,13 +182,13 @@ func TestLinearizableRead_LeaderWithoutQuorum_IsRejected(t *testing.T) {
 	runCluster(t, 3, func(tc *testCluster) {
 		l := tc.leader()
 		tc.isolate(l)
-		_, _, err := l.runningNode().Query(timeoutCtx(1500*time.Millisecond), lease.Query{Kind: lease.QueryList, Space: lease.Locks,
-			Limit: 1}, locks.Linearizable)
+		_, _, err := l.runningNode().Query(timeoutCtx(1500*time.Millisecond), lease.Query{Type: lease.QueryList, Kind: lease.KindLock,
+			PageSize: 1}, locks.Linearizable)
 		if c := errorCode(err); c != NoQuorum && c != NoLeader {
 			t.Errorf("got %v, want NoQuorum or NoLeader", err)
 		}
-		start, limit := time.Now(), l.runningNode().port.WithRTT(time.Second)
-		c := errorCode(l.runningNode().Confirm(context.Background()))
+		start, limit := time.Now(), l.runningNode().peerPort.WithRTTAllowance(time.Second)
+		c := errorCode(l.runningNode().VerifyQuorum(context.Background()))
 		if took := time.Since(start); c != NoQuorum && c != NoLeader || took > limit {
 			t.Errorf("confirmed after %v: %v", took, c)
 		}
@@ -201,7 +201,7 @@ func TestLocalRead_MachineSuspended_ReportsStaleness(t *testing.T) {
 		for name, h := range map[string]*testHost{"follower": tc.follower(), "leader": tc.leader()} {
 			tc.isolate(h)
 			h.clock.suspend(time.Hour)
-			q := lease.Query{Kind: lease.QueryResource, Space: lease.Locks, Name: "job"}
+			q := lease.Query{Type: lease.QueryResource, Kind: lease.KindLock, Name: "job"}
 			for range 3 {
 				_, info, err := h.runningNode().Query(timeoutCtx(time.Second), q, locks.Local)
 				if err != nil || info.Staleness < time.Hour {
@@ -231,7 +231,7 @@ func TestLocalRead_LeaderAndFollowerSuspended_ReportsStaleness(t *testing.T) {
 		}
 		for range 3 {
 			for _, h := range suspended {
-				q := lease.Query{Kind: lease.QueryResource, Space: lease.Locks, Name: "job"}
+				q := lease.Query{Type: lease.QueryResource, Kind: lease.KindLock, Name: "job"}
 				_, info, err := h.runningNode().Query(timeoutCtx(time.Second), q, locks.Local)
 				if err != nil || info.Staleness < time.Hour {
 					t.Errorf("%s: an hour after its last contact with a quorum, got staleness %v (%v), want at least 1h", h.name,
@@ -257,7 +257,7 @@ func TestLocalRead_SuspendedWithResponsesInFlight_ReportsStaleness(t *testing.T)
 			}
 			h.clock.suspend(time.Hour)
 			for range 10 {
-				q := lease.Query{Kind: lease.QueryResource, Space: lease.Locks, Name: "job"}
+				q := lease.Query{Type: lease.QueryResource, Kind: lease.KindLock, Name: "job"}
 				_, info, err := h.runningNode().Query(timeoutCtx(time.Second), q, locks.Local)
 				if err != nil || info.Staleness < time.Hour {
 					t.Errorf("%s: an hour after its last query, got staleness %v (%v), want at least 1h", name, info.Staleness, err)

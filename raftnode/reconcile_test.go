@@ -22,7 +22,7 @@ import (
 func (tc *testCluster) checkGrantsLock(h *testHost, after string) {
 	tc.t.Helper()
 	out, err := h.runningNode().Acquire(timeoutCtx(10*time.Second), lockCommand("free", "next", time.Hour, 1), 0)
-	if err != nil || out.State != lease.Holding {
+	if err != nil || out.State != lease.ClaimHolding {
 		c, _ := h.runningNode().replica.Instance().Configuration()
 		tc.t.Errorf("%s: no lock is granted: %v, %v; by the log %d vote: %+v", after, out.Code, err, replica.CountVoters(c),
 			c.Servers)
@@ -42,8 +42,8 @@ func TestReconcile_VoterDiesDuringReplacement_ClusterSurvives(t *testing.T) {
 		timing         Timing
 		from, to, step time.Duration
 	}{
-		{LAN, 4800 * time.Millisecond, 5200 * time.Millisecond, 100 * time.Millisecond},
-		{WAN, 5400 * time.Millisecond, 6400 * time.Millisecond, 500 * time.Millisecond},
+		{LANTiming, 4800 * time.Millisecond, 5200 * time.Millisecond, 100 * time.Millisecond},
+		{WANTiming, 5400 * time.Millisecond, 6400 * time.Millisecond, 500 * time.Millisecond},
 	} {
 		forEachDelay(t, c.from, c.to, c.step, func(t *testing.T, delay time.Duration) {
 			runCluster(t, 4, func(tc *testCluster) {
@@ -83,7 +83,7 @@ func TestReconcile_NonVoterLostBeforePromotion_IsNotPromoted(t *testing.T) {
 				t.Fatal("no leader a minute after the non-voter vanished")
 			}
 			tc.checkGrantsLock(tc.leader(), "a minute after the non-voter vanished")
-		}, withThreeVoters(1), func(tc *testCluster) { tc.timing = LAN })
+		}, withThreeVoters(1), func(tc *testCluster) { tc.timing = LANTiming })
 	})
 }
 
@@ -93,7 +93,7 @@ type stallRecorder struct {
 	stallNext *atomic.Bool
 }
 
-func (s stallRecorder) Fsync(float64) {
+func (s stallRecorder) RecordFsyncDuration(float64) {
 	if s.stallNext.Swap(false) {
 		time.Sleep(2500 * time.Millisecond)
 	}
@@ -116,7 +116,7 @@ func TestReconcile_NonVoterLostWhileLeaderStalls_IsNotPromoted(t *testing.T) {
 			tc.sleep(time.Minute)
 			tc.checkGrantsLock(leader, "a minute after the non-voter vanished")
 		}, withThreeVoters(1), func(tc *testCluster) {
-			tc.timing = LAN
+			tc.timing = LANTiming
 			tc.configureDeps = func(d *Deps) {
 				next := &atomic.Bool{}
 				slow[d.Network.(*simnet.Host).Name()], d.Recorder = next, stallRecorder{stallNext: next}
@@ -128,7 +128,7 @@ func TestReconcile_NonVoterLostWhileLeaderStalls_IsNotPromoted(t *testing.T) {
 // One of three voters crashes. A moment later, an administrator tries to remove one that is running. That is
 // rejected, because both remaining voters are needed for a quorum.
 func TestRemoveMember_RightAfterCrash_KeepsQuorum(t *testing.T) {
-	for timing, to := range map[Timing]time.Duration{LAN: time.Second, WAN: 2100 * time.Millisecond} {
+	for timing, to := range map[Timing]time.Duration{LANTiming: time.Second, WANTiming: 2100 * time.Millisecond} {
 		forEachDelay(t, 100*time.Millisecond, to, 450*time.Millisecond, func(t *testing.T, delay time.Duration) {
 			runCluster(t, 3, func(tc *testCluster) {
 				leader := tc.leader()
@@ -168,14 +168,14 @@ func TestReconcile_NewMemberDies_ClusterSurvives(t *testing.T) {
 			dies.crash()
 			tc.sleep(time.Minute)
 			tc.checkGrantsLock(first, "a minute after a new sidecar died")
-		}, func(tc *testCluster) { tc.timing = LAN; tc.configure = func(c *Config) { c.Voters = 3 } })
+		}, func(tc *testCluster) { tc.timing = LANTiming; tc.configure = func(c *Config) { c.MaxVoters = 3 } })
 	})
 }
 
 // joinNode starts a new node that requests to join a cluster of three voters.
 func (tc *testCluster) joinNode(name string, configure func(*Config)) *testHost {
 	h := &testHost{cluster: tc, name: name, clock: newSkewedClock(1), dir: filepath.Join(tc.root, name), configureDeps: tc.configureDeps, configure: func(c *Config) {
-		c.BootstrapExpect, c.Voters, c.JoinOnly = 3, 3, true
+		c.BootstrapExpect, c.MaxVoters, c.JoinOnly = 3, 3, true
 		if configure != nil {
 			configure(c)
 		}
@@ -221,7 +221,7 @@ func TestReconcile_IdleNonVoterWithSnapshot_ReplacesVoter(t *testing.T) {
 
 // If the Raft leader is stable despite slow responses, membership changes must succeed too.
 func TestRemoveMember_SlowNetwork_Succeeds(t *testing.T) {
-	for timing, delay := range map[Timing]time.Duration{LAN: 100 * time.Millisecond, WAN: 450 * time.Millisecond} {
+	for timing, delay := range map[Timing]time.Duration{LANTiming: 100 * time.Millisecond, WANTiming: 450 * time.Millisecond} {
 		t.Run(timing.Name, func(t *testing.T) {
 			runCluster(t, 3, func(tc *testCluster) {
 				for _, from := range tc.hosts {
@@ -246,7 +246,7 @@ func TestRemoveMember_SlowNetwork_Succeeds(t *testing.T) {
 func TestReconcile_NonVoterLost_AnotherIsPromoted(t *testing.T) {
 	runCluster(t, 5, func(tc *testCluster) {
 		tc.awaitRoles(20*time.Second, 3, 2, 0)
-		tc.sleep(2 * membership.StablePeriod)
+		tc.sleep(2 * membership.PromotionStablePeriod)
 		var gone *testHost
 		for _, h := range tc.hosts { // promotion prefers the lowest ID
 			if tc.roles()[h.name] == NonVoter && (gone == nil || h.runningNode().raftID() < gone.runningNode().raftID()) {
@@ -261,5 +261,5 @@ func TestReconcile_NonVoterLost_AnotherIsPromoted(t *testing.T) {
 		if c, _ := tc.leader().runningNode().replica.Instance().Configuration(); replica.IsVoter(c, gone.runningNode().raftID()) {
 			t.Errorf("the one that vanished votes in place of the one that left: %+v", c.Servers)
 		}
-	}, withThreeVoters(2), func(tc *testCluster) { tc.timing = LAN })
+	}, withThreeVoters(2), func(tc *testCluster) { tc.timing = LANTiming })
 }

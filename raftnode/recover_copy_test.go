@@ -37,7 +37,7 @@ func (tc *testCluster) cloneToTestMachine(h *testHost) *testHost {
 	dir := tc.copyDisk(h, "copy")
 	return &testHost{cluster: tc.newEmptyCluster(), name: "n9", clock: newSkewedClock(1), dir: dir, fatalErrs: make(chan error, 1),
 		configure: func(c *Config) {
-			c.BootstrapExpect, c.Voters, c.Join = 1, 1, nil
+			c.BootstrapExpect, c.MaxVoters, c.JoinAddrs = 1, 1, nil
 		}}
 }
 
@@ -50,7 +50,7 @@ func (tc *testCluster) addTestMachineToJoinList() {
 			if also != nil {
 				also(c)
 			}
-			c.Join = append(c.Join, "n9:5626")
+			c.JoinAddrs = append(c.JoinAddrs, "n9:5626")
 		}
 		h.start()
 		tc.awaitReady()
@@ -86,7 +86,7 @@ func (tc *testCluster) startRecoveredCopy(h *testHost) *testHost {
 	}
 	tc.isolate(clone)
 	clone.start()
-	tc.eventually(10*time.Second, "the copy serves", func() bool { return clone.runningNode().replica.Leading() != nil })
+	tc.eventually(10*time.Second, "the copy serves", func() bool { return clone.runningNode().replica.ActiveLeaderTerm() != nil })
 	clone.cluster.mustAcquire(clone, lockCommand("a", "tester", time.Hour, 1))
 	return clone
 }
@@ -99,18 +99,18 @@ func TestSplitBrain_RecoveredCopyReachesCluster_CopyExits(t *testing.T) {
 		tc.addTestMachineToJoinList()
 		tc.awaitRoles(20*time.Second, 3, 0, 1)
 		proxy := tc.hostWithRole(Proxy)
-		cluster := proxy.runningNode().self.Cluster()
+		cluster := proxy.runningNode().self.ClusterID()
 		original := tc.hostWithRole(Voter)
 		clone := tc.startRecoveredCopy(original)
 		defer clone.stop()
 		original.stop()
 		tc.net.HealAll()
-		tc.sleep(membership.SearchInterval + time.Second)
+		tc.sleep(membership.DiscoveryInterval + time.Second)
 		original.start()
 		select {
 		case err := <-clone.fatalErrs:
 			if !strings.Contains(err.Error(), "has a Raft leader") ||
-				!strings.Contains(err.Error(), "Move the data directory away") {
+				!strings.Contains(err.Error(), "To fix: move the data directory away") {
 				t.Errorf("the copy exited with an unexpected error: %v", err)
 			}
 		case <-time.After(30 * time.Second):
@@ -124,7 +124,7 @@ func TestSplitBrain_RecoveredCopyReachesCluster_CopyExits(t *testing.T) {
 			tc.awaitReady()
 		}
 		tc.mustAcquire(tc.leader(), lockCommand("b", "second", time.Hour, 1))
-		if now := proxy.runningNode().self.Cluster(); now != cluster {
+		if now := proxy.runningNode().self.ClusterID(); now != cluster {
 			t.Errorf("the proxy turned from cluster %s to %s", cluster, now)
 		}
 	}, withThreeVoters(0))
@@ -136,7 +136,7 @@ func TestSplitBrain_RecoveredCopyDuringElection_ClusterContinues(t *testing.T) {
 		tc.addTestMachineToJoinList()
 		clone := tc.startRecoveredCopy(tc.leader())
 		defer clone.stop()
-		tc.sleep(2 * splitbrain.GracePeriod)
+		tc.sleep(2 * splitbrain.UnresponsiveGracePeriod)
 		starts := tc.follower()
 		for _, h := range tc.hosts {
 			tc.isolate(h)

@@ -48,7 +48,7 @@ func TestSplitBrain_OldQuorumReturns_IsStopped(t *testing.T) {
 						t.Errorf("%s is still running", h.name)
 					}
 					out, err := h.runningNode().Acquire(timeoutCtx(5*time.Second), lockCommand("a", "old", time.Hour, 1), 0)
-					if err == nil && out.State == lease.Holding {
+					if err == nil && out.State == lease.ClaimHolding {
 						t.Errorf("split brain: %s granted a lock that the recovered cluster had already granted", h.name)
 					}
 				}
@@ -96,9 +96,9 @@ func (tc *testCluster) oldCluster(survivor *testHost) *testCluster {
 		join := append(tc.otherHostNames(h), "n4", "n5")
 		old.hosts = append(old.hosts, &testHost{cluster: old, name: h.name, clock: newSkewedClock(1), dir: h.dir,
 			fatalErrs: make(chan error, 1), configure: func(c *Config) {
-				c.BootstrapExpect, c.Voters, c.Join = 3, 3, nil
+				c.BootstrapExpect, c.MaxVoters, c.JoinAddrs = 3, 3, nil
 				for _, name := range join {
-					c.Join = append(c.Join, name+":5626")
+					c.JoinAddrs = append(c.JoinAddrs, name+":5626")
 				}
 			}})
 	}
@@ -122,8 +122,8 @@ func TestRecover_LaterMember_ListsAllReplacedClusters(t *testing.T) {
 		_, second := last.mustRecover()
 		last.start()
 		tc.eventually(10*time.Second, "a Raft leader of one", func() bool { return tc.leader() == last })
-		want := []string{second.Replaced, first.Replaced}
-		if got := last.runningNode().self.Replaced(); !slices.Equal(got, want) {
+		want := []string{second.OldClusterID, first.OldClusterID}
+		if got := last.runningNode().self.ReplacedClusterIDs(); !slices.Equal(got, want) {
 			t.Errorf("it names %v, want %v", got, want)
 		}
 	})
@@ -139,7 +139,7 @@ func TestSplitBrain_PartitionHeals_OldClusterStops(t *testing.T) {
 		newcomer := tc.joinNode("n4", nil)
 		tc.joinNode("n5", nil)
 		tc.awaitRoles(30*time.Second, 3, 0, 0)
-		newcomer.runningNode().self.SetCluster(survivor.runningNode().self.Cluster(), nil)
+		newcomer.runningNode().self.SetCluster(survivor.runningNode().self.ClusterID(), nil)
 		for _, h := range old.hosts {
 			tc.net.Partition(h.name, tc.otherHostNames(nil)...)
 			tc.net.Delay(newcomer.name, h.name, 50*time.Millisecond)
@@ -172,13 +172,13 @@ func TestJoin_ReplacedClustersUnknown_LearnsThem(t *testing.T) {
 		n := tc.joinNode("n4", nil).runningNode()
 		tc.awaitRoles(30*time.Second, 1, 0, 1)
 		tc.eventually(time.Second, "the newcomer has joined", n.self.Joined.Load)
-		if err := n.dir.UpdateMembership(func(m *store.Membership) { m.Replaced = nil }); err != nil {
+		if err := n.dataDir.UpdateMembership(func(m *store.Membership) { m.PreviousClusterIDs = nil }); err != nil {
 			t.Fatal(err)
 		}
-		n.self.SetCluster(n.self.Cluster(), nil)
+		n.self.SetCluster(n.self.ClusterID(), nil)
 		tc.sleep(2 * time.Second)
-		if got := n.self.Replaced(); !slices.Equal(got, []string{done.Replaced}) {
-			t.Errorf("it names %v, want %v", got, done.Replaced)
+		if got := n.self.ReplacedClusterIDs(); !slices.Equal(got, []string{done.OldClusterID}) {
+			t.Errorf("it names %v, want %v", got, done.OldClusterID)
 		}
 	})
 }
@@ -197,7 +197,7 @@ func TestSplitBrain_PartitionHeals_RecoveredNodeContinues(t *testing.T) {
 		tc.eventually(30*time.Second, "the old cluster has a leader", func() bool { return old.leader() != nil })
 		tc.sleep(time.Minute)
 		tc.net.HealAll()
-		tc.sleep(membership.SearchInterval + splitbrain.GracePeriod + time.Second) // the last node waits for the others to elect a leader
+		tc.sleep(membership.DiscoveryInterval + splitbrain.UnresponsiveGracePeriod + time.Second) // the last node waits for the others to elect a leader
 		for _, h := range old.hosts {
 			if len(h.fatalErrs) == 0 {
 				t.Errorf("%s is still running", h.name)

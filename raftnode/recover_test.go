@@ -16,7 +16,7 @@ import (
 	"github.com/sidelock/sidelock/raftnode/locks"
 )
 
-var errDeclined = errors.New("the operator says no")
+var errDeclined = errors.New("the operator declined")
 
 func confirmRecovery(RecoverySource) error { return nil }
 
@@ -59,7 +59,7 @@ func (h *testHost) offlineState() *lease.State {
 		h.cluster.t.Fatal(err)
 	}
 	defer d.Close()
-	log, err := recovery.Replay(d)
+	log, err := recovery.ReplayLog(d)
 	if err != nil {
 		h.cluster.t.Fatal(err)
 	}
@@ -73,15 +73,15 @@ func TestRecover_KeepsLeasesAndRaisesTokens(t *testing.T) {
 		survivor, greatest := tc.loseQuorum()
 		before := survivor.offlineState()
 		s, done := survivor.mustRecover()
-		if len(s.Members) != 3 || s.Term == 0 || s.Index < before.Index() || s.Counts.LocksHeld != 1 || s.Token >= greatest ||
-			time.Since(s.Written) < 0 || time.Since(s.Written) > time.Minute || s.Unfinished {
+		if len(s.Members) != 3 || s.LastTerm == 0 || s.LastIndex < before.Index() || s.Counts.LocksHeld != 1 || s.LastToken >= greatest ||
+			time.Since(s.LastEntryTime) < 0 || time.Since(s.LastEntryTime) > time.Minute || s.RecoveryInterrupted {
 			t.Errorf("the operator was shown %+v", s)
 		}
-		if done.Replaced != s.ClusterID || done.ClusterID == s.ClusterID || done.Token <= greatest {
+		if done.OldClusterID != s.ClusterID || done.ClusterID == s.ClusterID || done.TokenFloor <= greatest {
 			t.Errorf("recovered as %+v; the greatest token was %d", done, greatest)
 		}
 		after := survivor.offlineState()
-		if after.Now() != before.Now() || after.LastToken() != done.Token || after.Counts() != before.Counts() {
+		if after.Now() != before.Now() || after.LastToken() != done.TokenFloor || after.Counts() != before.Counts() {
 			t.Errorf("the state was at %v with %+v, and is at %v with %+v", before.Now(), before.Counts(), after.Now(),
 				after.Counts())
 		}
@@ -89,11 +89,11 @@ func TestRecover_KeepsLeasesAndRaisesTokens(t *testing.T) {
 		survivor.start() // still configured for a cluster of three
 		begin := time.Now()
 		tc.eventually(5*time.Second, "a Raft leader of one", func() bool { return tc.leader() == survivor })
-		if n := survivor.runningNode(); n.self.Cluster() != done.ClusterID || n.Status().ClusterID != done.ClusterID {
-			t.Errorf("it is of cluster %s", n.self.Cluster())
+		if n := survivor.runningNode(); n.self.ClusterID() != done.ClusterID || n.Status().ClusterID != done.ClusterID {
+			t.Errorf("it is of cluster %s", n.self.ClusterID())
 		}
 		if out := tc.mustAcquire(survivor, lockCommand("new", "newcomer", time.Minute, 1)); out.Token <= greatest ||
-			out.Token <= done.Token {
+			out.Token <= done.TokenFloor {
 			t.Errorf("token %d was granted after %d", out.Token, greatest)
 		}
 		for i := range 40 {
@@ -101,15 +101,15 @@ func TestRecover_KeepsLeasesAndRaisesTokens(t *testing.T) {
 			tc.mustAcquire(survivor, lockCommand(fmt.Sprintf("lost%d", i), fmt.Sprintf("another%d", i), time.Minute, 1))
 		}
 		if out, err := survivor.runningNode().Acquire(timeoutCtx(50*time.Second), lockCommand("kept", "heir", time.Minute, 1),
-			49*time.Second); err == nil && out.State == lease.Holding {
+			49*time.Second); err == nil && out.State == lease.ClaimHolding {
 			t.Errorf("a lease of a minute was over %v after the recovery", time.Since(begin))
 		}
 		if out, err := survivor.runningNode().Acquire(timeoutCtx(30*time.Second), lockCommand("kept", "heir", time.Minute, 2),
-			20*time.Second); err != nil || out.State != lease.Holding {
+			20*time.Second); err != nil || out.State != lease.ClaimHolding {
 			t.Errorf("a lease of a minute is not over %v after the recovery: %+v %v", time.Since(begin), out, err)
 		}
 		survivor.stop()
-		// The replay also checks the digests that the node recorded along the way.
+		// The replay also checks the digests that the node recorded as it ran.
 		if stateDigest(survivor.offlineState()) != stateDigest(tc.appliedLog.replay(nil).state) {
 			t.Error("what the directory holds is not what the node applied")
 		}
@@ -126,11 +126,11 @@ func TestRecover_CompactedLog_UsesSnapshot(t *testing.T) {
 		survivor, greatest := tc.loseQuorum()
 		before := survivor.offlineState()
 		s, done := survivor.mustRecover()
-		if s.Counts.LocksHeld != 91 || len(s.Members) != 3 || done.Token <= greatest {
+		if s.Counts.LocksHeld != 91 || len(s.Members) != 3 || done.TokenFloor <= greatest {
 			t.Errorf("shown %+v, recovered as %+v", s, done)
 		}
 		if after := survivor.offlineState(); after.Counts() != before.Counts() || after.Now() != before.Now() ||
-			after.LastToken() != done.Token {
+			after.LastToken() != done.TokenFloor {
 			t.Errorf("the state was %+v and is %+v", before.Counts(), after.Counts())
 		}
 		survivor.start()
@@ -140,8 +140,8 @@ func TestRecover_CompactedLog_UsesSnapshot(t *testing.T) {
 		}
 		for i := range 90 { // continue until the new cluster takes its own snapshot
 			name := fmt.Sprintf("m%d", i)
-			if out := tc.mustAcquire(survivor, lockCommand(name, name, time.Hour, 1)); out.Token <= done.Token {
-				t.Fatalf("token %d after %d", out.Token, done.Token)
+			if out := tc.mustAcquire(survivor, lockCommand(name, name, time.Hour, 1)); out.Token <= done.TokenFloor {
+				t.Fatalf("token %d after %d", out.Token, done.TokenFloor)
 			}
 		}
 		tc.sleep(3 * time.Second)
@@ -157,12 +157,12 @@ func TestRecover_CompactedLog_UsesSnapshot(t *testing.T) {
 // holderCount queries a host for the number of holders of a lock.
 func (tc *testCluster) holderCount(h *testHost, name string) int {
 	tc.t.Helper()
-	a, _, err := h.runningNode().Query(timeoutCtx(5*time.Second), lease.Query{Kind: lease.QueryResource, Space: lease.Locks, Name: name},
+	a, _, err := h.runningNode().Query(timeoutCtx(5*time.Second), lease.Query{Type: lease.QueryResource, Kind: lease.KindLock, Name: name},
 		locks.Linearizable)
-	if err != nil || a.Info == nil {
+	if err != nil || a.Resource == nil {
 		tc.t.Fatalf("look at %s: %v %v", name, a.Code, err)
 	}
-	return a.Info.HolderCount
+	return a.Resource.HolderCount
 }
 
 // After a recovery, a member of the old cluster is rejected by its cluster ID with an explanation, and it exits
@@ -182,17 +182,17 @@ func TestRecover_OldMember_IsRejected(t *testing.T) {
 		old.fatalErrs = make(chan error, 1)
 		old.start()
 		tc.eventually(5*time.Second, "an old member that belongs to its cluster",
-			func() bool { return old.runningNode().self.Cluster() != "" })
-		_, _, err := old.runningNode().port.Dial(timeoutCtx(5*time.Second), peer.KindRaft, survivor.runningNode().self.ID)
+			func() bool { return old.runningNode().self.ClusterID() != "" })
+		_, _, err := old.runningNode().peerPort.Dial(timeoutCtx(5*time.Second), peer.KindRaft, survivor.runningNode().self.ID)
 		var refused *peer.HelloError
 		if !errors.As(err, &refused) || refused.Code != peer.CodeForeignCluster ||
-			!strings.Contains(err.Error(), done.Replaced) ||
+			!strings.Contains(err.Error(), done.OldClusterID) ||
 			!strings.Contains(err.Error(), fmt.Sprintf("was replaced by recovery as %q", done.ClusterID)) {
 			t.Errorf("an old member calls: %v", err)
 		}
 		select {
 		case err := <-old.fatalErrs:
-			if !strings.Contains(err.Error(), "Move the data directory away") {
+			if !strings.Contains(err.Error(), "To fix: move the data directory away") {
 				t.Errorf("an old member exited with an unexpected error: %v", err)
 			}
 		case <-time.After(time.Minute):
@@ -202,7 +202,7 @@ func TestRecover_OldMember_IsRejected(t *testing.T) {
 		// recovered into a second cluster.
 		old.stop()
 		survivor.crash()
-		if n, err := Open(Config{DataDir: old.dir, Name: old.name, PeerAddr: old.addr(), Join: []string{survivor.addr()},
+		if n, err := Open(Config{DataDir: old.dir, Name: old.name, PeerAddr: old.addr(), JoinAddrs: []string{survivor.addr()},
 			BootstrapExpect: 3},
 			Deps{Logger: tc.logger(), Recorder: nopRecorder{}, Network: tc.net.Host(old.name),
 				Fatal: func(error) {}}); err == nil || !strings.Contains(err.Error(), "was replaced by cluster "+done.ClusterID) {
@@ -252,7 +252,7 @@ func TestRecover_NothingToRecover_IsRejected(t *testing.T) {
 		wantRejection("does not need recovery")
 		shown := errors.New("shown")
 		if _, err := Recover(h.dir, "test", func(s RecoverySource) error {
-			if s.Index == 0 || s.Err == nil {
+			if s.LastIndex == 0 || s.UnrecoverableErr == nil {
 				t.Errorf("shown: %+v", s)
 			}
 			return shown
@@ -280,7 +280,7 @@ func addMemberOffline(t *testing.T, dir string) {
 		t.Fatal(err)
 	}
 	defer d.Close()
-	term, index, err := d.LastEntry()
+	term, index, err := d.LastTermAndIndex()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -303,13 +303,13 @@ func TestRecover_Twice_RaisesTokensAgain(t *testing.T) {
 		addMemberOffline(t, survivor.dir)
 		tc.sleep(time.Minute)
 		s, second := survivor.mustRecover()
-		if second.Token < first.Token+lease.Token(time.Minute.Microseconds()) ||
-			!slices.Equal(s.Replaced, []string{first.Replaced}) || second.Replaced != first.ClusterID {
+		if second.TokenFloor < first.TokenFloor+lease.Token(time.Minute.Microseconds()) ||
+			!slices.Equal(s.PreviousClusterIDs, []string{first.OldClusterID}) || second.OldClusterID != first.ClusterID {
 			t.Errorf("first %+v, second %+v, shown %+v", first, second, s)
 		}
 		survivor.start()
 		tc.eventually(5*time.Second, "a Raft leader of one", func() bool { return tc.leader() == survivor })
-		if got := survivor.runningNode().self.Replaced(); !slices.Equal(got, []string{first.ClusterID, first.Replaced}) {
+		if got := survivor.runningNode().self.ReplacedClusterIDs(); !slices.Equal(got, []string{first.ClusterID, first.OldClusterID}) {
 			t.Errorf("ancestors %v", got)
 		}
 	})

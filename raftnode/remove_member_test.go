@@ -22,7 +22,7 @@ func TestRemoveMember_FailoverMidway_ReportsSuccess(t *testing.T) {
 		go func() { removed <- leader.runningNode().RemoveMember(timeoutCtx(time.Minute), string(id)) }()
 		tc.eventually(20*time.Second, "the removal is in the log", func() bool {
 			c, _ := leader.runningNode().replica.Instance().Configuration()
-			return !replica.Contains(c, id)
+			return !replica.ContainsServer(c, id)
 		})
 		for _, o := range tc.otherHostNames(leader) {
 			tc.net.Cut(o, leader.name)
@@ -31,9 +31,9 @@ func TestRemoveMember_FailoverMidway_ReportsSuccess(t *testing.T) {
 		tc.net.HealAll()
 		if err := <-removed; err != nil {
 			c, _ := tc.leader().runningNode().replica.Instance().Configuration()
-			t.Errorf("%v; the configuration has it: %v", err, replica.Contains(c, id))
+			t.Errorf("%v; the configuration has it: %v", err, replica.ContainsServer(c, id))
 		}
-	}, withThreeVoters(1), func(tc *testCluster) { tc.timing = LAN })
+	}, withThreeVoters(1), func(tc *testCluster) { tc.timing = LANTiming })
 }
 
 // A voter fails while another one is being removed, so the removal waits. The leader resumes it when the voter
@@ -56,9 +56,9 @@ func TestRemoveMember_VoterFailsMidway_OutcomeIsUnknown(t *testing.T) {
 		tc.sleep(20 * time.Second)
 		c, _ := leader.runningNode().replica.Instance().Configuration()
 		if e, ok := errors.AsType[*Error](err); !ok || e.Code != OutcomeUnknown {
-			t.Errorf("%v; the configuration has it: %v", err, replica.Contains(c, id))
+			t.Errorf("%v; the configuration has it: %v", err, replica.ContainsServer(c, id))
 		}
-	}, withThreeVoters(0), func(tc *testCluster) { tc.timing = LAN })
+	}, withThreeVoters(0), func(tc *testCluster) { tc.timing = LANTiming })
 }
 
 // A removal applies only to the process that was running at the time.
@@ -88,5 +88,5 @@ func TestRemoveMember_NodeRestarts_IsPromotedImmediately(t *testing.T) {
 		tc.awaitRoles(10*time.Second, 3, 0, 0)
 		tc.sleep(time.Minute)
 		tc.awaitRoles(time.Second, 3, 0, 0)
-	}, withThreeVoters(0), func(tc *testCluster) { tc.timing = LAN })
+	}, withThreeVoters(0), func(tc *testCluster) { tc.timing = LANTiming })
 }

@@ -12,7 +12,7 @@ import (
 // queue up behind it.
 type slowSyncRecorder struct{ nopRecorder }
 
-func (slowSyncRecorder) Fsync(float64) { time.Sleep(time.Millisecond) }
+func (slowSyncRecorder) RecordFsyncDuration(float64) { time.Sleep(time.Millisecond) }
 
 // The disk cost of a renewal falls as the load rises.
 func TestRenewals_Concurrent_ShareLogEntries(t *testing.T) {
@@ -20,19 +20,19 @@ func TestRenewals_Concurrent_ShareLogEntries(t *testing.T) {
 	runCluster(t, 3, func(tc *testCluster) {
 		l := tc.leader()
 		tc.mustAcquire(l, lockCommand("l", "holder", tc.timing.MinTTL*60, 1))
-		before := l.runningNode().Index()
+		before := l.runningNode().AppliedIndex()
 		var all sync.WaitGroup
 		for i := range renewals {
 			through := tc.hosts[i%len(tc.hosts)].runningNode()
 			all.Go(func() {
-				c := lease.Command{Op: lease.OpRenew, Space: lease.Locks, Name: "l", Lease: leaseIDFor("holder")}
+				c := lease.Command{Op: lease.OpRenew, Kind: lease.KindLock, Name: "l", Lease: leaseIDFor("holder")}
 				if out, err := through.Do(timeoutCtx(tc.timing.MinTTL), c); err != nil || out.Code != lease.OK {
 					t.Errorf("%s, %v", out.Code, err)
 				}
 			})
 		}
 		all.Wait()
-		if n := l.runningNode().Index() - before; n > maxEntries {
+		if n := l.runningNode().AppliedIndex() - before; n > maxEntries {
 			t.Errorf("%d renewals took %d log entries, at most %d are expected", renewals, n, maxEntries)
 		}
 	}, func(tc *testCluster) { tc.configureDeps = func(d *Deps) { d.Recorder = slowSyncRecorder{} } })

@@ -51,7 +51,7 @@ func (tc *testCluster) followersByPrecedence() []*testHost {
 func (tc *testCluster) fillLog() {
 	leader := tc.leader()
 	for range replayEntries {
-		tc.mustSubmit(leader, lease.Command{Op: lease.OpStore, Name: "filler", Write: &lease.Write{Data: "x"}})
+		tc.mustSubmit(leader, lease.Command{Op: lease.OpStoreLockValue, Name: "filler", NewLockValue: &lease.LockValueWrite{Data: "x"}})
 	}
 	tc.sleep(time.Second)
 }
@@ -63,7 +63,7 @@ func (tc *testCluster) startReplaying(h *testHost, total time.Duration) {
 	slow.perEntry.Store(int64(total / replayEntries))
 	slow.install(h)
 	n := h.start()
-	tc.eventually(3*time.Second+total/10, "the replay starts", func() bool { return n.replica.Applied() > 10 })
+	tc.eventually(3*time.Second+total/10, "the replay starts", func() bool { return n.replica.LastCommandIndex() > 10 })
 }
 
 // timeToGrant returns how long it takes until a lock is granted through h.
@@ -83,10 +83,10 @@ func TestReplay_RestartedVoter_IsNeitherReadyNorHealthy(t *testing.T) {
 				h, _ := tc.restartReplaying(downtime)
 				n, leader := h.runningNode(), tc.leader().runningNode()
 				tc.sleep(time.Second)
-				for end := leader.replica.Applied(); n.replica.Applied() < end; tc.sleep(50 * time.Millisecond) {
+				for end := leader.replica.LastCommandIndex(); n.replica.LastCommandIndex() < end; tc.sleep(50 * time.Millisecond) {
 					own, seen := n.Status(), leader.Status()
-					if n.replica.Applied() < end && (own.Ready || own.AppliedIndex >= end || seen.HealthyVoters != 2) {
-						t.Fatalf("at entry %d of %d: ready %v, applied index %d, %d healthy voters", n.replica.Applied(), end,
+					if n.replica.LastCommandIndex() < end && (own.Ready || own.AppliedIndex >= end || seen.HealthyVoters != 2) {
+						t.Fatalf("at entry %d of %d: ready %v, applied index %d, %d healthy voters", n.replica.LastCommandIndex(), end,
 							own.Ready, own.AppliedIndex, seen.HealthyVoters)
 					}
 				}
@@ -104,14 +104,14 @@ func TestReplay_LeaderStops_UpToDateVoterTakesOver(t *testing.T) {
 			t.Run(fmt.Sprint(name, size), func(t *testing.T) {
 				runCluster(t, size, func(tc *testCluster) {
 					replaying, upToDate := tc.restartReplaying(0)
-					tc.sleep(LAN.Heartbeat)
+					tc.sleep(LANTiming.HeartbeatTimeout)
 					term := tc.leader().runningNode().Status().Term
 					end(tc.leader())
 					took := tc.timeToGrant(upToDate)
-					if now := tc.leader(); took > LAN.Heartbeat/2 || now == replaying || now.runningNode().Status().Term != term+1 {
+					if now := tc.leader(); took > LANTiming.HeartbeatTimeout/2 || now == replaying || now.runningNode().Status().Term != term+1 {
 						t.Errorf("%s leads after %v, in term %d after %d", now.name, took, now.runningNode().Status().Term, term)
 					}
-				}, func(tc *testCluster) { tc.timing = LAN })
+				}, func(tc *testCluster) { tc.timing = LANTiming })
 			})
 		}
 	}
@@ -126,10 +126,10 @@ func TestReplay_ReplayingVoterElected_TransfersLeadership(t *testing.T) {
 			t.Fatal(err)
 		}
 		tc.eventually(time.Second, "the replaying voter is elected", replaying.runningNode().replica.IsRaftLeader)
-		if took := tc.timeToGrant(upToDate); took > 2*LAN.Election {
+		if took := tc.timeToGrant(upToDate); took > 2*LANTiming.ElectionTimeout {
 			t.Errorf("granted after %v", took)
 		}
-	}, func(tc *testCluster) { tc.timing = LAN })
+	}, func(tc *testCluster) { tc.timing = LANTiming })
 }
 
 // A follower receives entries without backpressure, so it can fall behind without a restart.
@@ -147,7 +147,7 @@ func TestHealth_StateMachineLags_VoterIsUnhealthy(t *testing.T) {
 		tc.eventually(5*time.Second, "all voters are healthy", healthy(3))
 		slow.perEntry.Store(int64(replayTime / replayEntries))
 		for range replayEntries {
-			tc.mustSubmit(leader, lease.Command{Op: lease.OpStore, Name: "filler", Write: &lease.Write{Data: "x"}})
+			tc.mustSubmit(leader, lease.Command{Op: lease.OpStoreLockValue, Name: "filler", NewLockValue: &lease.LockValueWrite{Data: "x"}})
 		}
 		tc.eventually(5*time.Second, "the slow voter is unhealthy", healthy(2))
 		tc.eventually(replayTime, "it is healthy again", healthy(3))
@@ -164,20 +164,20 @@ func TestReplay_BothSurvivorsReplay_OneIsElected(t *testing.T) {
 			h.kill()
 			tc.startReplaying(h, replayTime)
 		}
-		tc.sleep(LAN.Heartbeat)
+		tc.sleep(LANTiming.HeartbeatTimeout)
 		term := leader.runningNode().Status().Term
 		leader.kill()
-		tc.eventually(LAN.Heartbeat/2, "the greater ID is elected", followers[0].runningNode().replica.IsRaftLeader)
+		tc.eventually(LANTiming.HeartbeatTimeout/2, "the greater ID is elected", followers[0].runningNode().replica.IsRaftLeader)
 		if now := followers[0].runningNode().Status().Term; now != term+1 {
 			t.Errorf("term %d after %d", now, term)
 		}
 		tc.sleep(replayTime)
-	}, func(tc *testCluster) { tc.timing = LAN })
+	}, func(tc *testCluster) { tc.timing = LANTiming })
 }
 
-// Only a replay costs a voter its precedence. If waiting did, both survivors could campaign at once.
+// Only a replay costs a voter its precedence. If waiting did, both survivors could campaign simultaneously.
 func TestFailover_GreaterIDNoticesLate_NoSplitVote(t *testing.T) {
-	for late := LAN.Heartbeat / 4; late < LAN.Heartbeat/4+16*time.Millisecond; late += 2 * time.Millisecond {
+	for late := LANTiming.HeartbeatTimeout / 4; late < LANTiming.HeartbeatTimeout/4+16*time.Millisecond; late += 2 * time.Millisecond {
 		t.Run(late.String(), func(t *testing.T) {
 			runCluster(t, 3, func(tc *testCluster) {
 				leader, followers := tc.leader(), tc.followersByPrecedence()
@@ -191,7 +191,7 @@ func TestFailover_GreaterIDNoticesLate_NoSplitVote(t *testing.T) {
 				if now := tc.leader().runningNode().Status().Term; now != term+1 {
 					t.Errorf("granted after %v, in term %d after %d", took, now, term)
 				}
-			}, func(tc *testCluster) { tc.timing = LAN })
+			}, func(tc *testCluster) { tc.timing = LANTiming })
 		})
 	}
 }
@@ -212,13 +212,13 @@ func TestReplay_EntriesMissedWhileDown_NotReadyBeforeApplied(t *testing.T) {
 				}
 			}
 		}
-		n, end := h.start(), leader.runningNode().replica.Applied()
+		n, end := h.start(), leader.runningNode().replica.LastCommandIndex()
 		tc.eventually(2*replayTime, "ready", func() bool { return n.Status().Ready })
-		if applied := n.replica.Applied(); applied < end {
+		if applied := n.replica.LastCommandIndex(); applied < end {
 			t.Errorf("ready at entry %d of %d", applied, end)
 			tc.sleep(replayTime)
 		}
-	}, func(tc *testCluster) { tc.timing = LAN })
+	}, func(tc *testCluster) { tc.timing = LANTiming })
 }
 
 func TestReplay_LongButAdvancing_VoterIsNotReplaced(t *testing.T) {
@@ -230,12 +230,12 @@ func TestReplay_LongButAdvancing_VoterIsNotReplaced(t *testing.T) {
 		h.kill()
 		tc.startReplaying(h, total)
 		n := h.runningNode()
-		for end := leader.replica.Applied(); n.replica.Applied() < end; tc.sleep(250 * time.Millisecond) {
+		for end := leader.replica.LastCommandIndex(); n.replica.LastCommandIndex() < end; tc.sleep(250 * time.Millisecond) {
 			for _, m := range leader.Status().Members {
 				if m.ID == n.self.ID && m.Role != Voter && !t.Failed() {
-					t.Errorf("%s at entry %d of %d", m.Role, n.replica.Applied(), end)
+					t.Errorf("%s at entry %d of %d", m.Role, n.replica.LastCommandIndex(), end)
 				}
 			}
 		}
-	}, func(tc *testCluster) { tc.timing = LAN })
+	}, func(tc *testCluster) { tc.timing = LANTiming })
 }

@@ -20,7 +20,7 @@ func TestClose_WhileRaftRestarts_StartsNothing(t *testing.T) {
 		h := tc.follower()
 		n := h.runningNode()
 		hangTransfer(n.replica.Instance())
-		n.membership.Restart("test")
+		n.membership.RequestRaftRestart("test")
 		tc.eventually(time.Second, "raft stops", func() bool { return n.replica.Instance() == nil })
 		h.stop()
 		if got := starts.Load(); got != 3 {
@@ -35,9 +35,9 @@ func TestRaftRestart_RequestedTwice_RestartsOnce(t *testing.T) {
 	runCluster(t, 3, func(tc *testCluster) {
 		n := tc.follower().runningNode()
 		hangTransfer(n.replica.Instance())
-		n.membership.Restart("one")
+		n.membership.RequestRaftRestart("one")
 		tc.eventually(time.Second, "raft stops", func() bool { return n.replica.Instance() == nil })
-		n.membership.Restart("another")
+		n.membership.RequestRaftRestart("another")
 		tc.sleep(10 * time.Second)
 		if got := starts.Load(); got != 4 {
 			t.Errorf("raft was started %d times on three nodes", got)
@@ -56,7 +56,7 @@ func TestDiscovery_AllAddressesChange_FindsMembersQuickly(t *testing.T) {
 		}
 		for i, h := range tc.hosts {
 			h.configure = func(c *Config) {
-				c.PeerAddr, c.Advertise, c.Join = addresses[i], addresses[i], []string{"file:" + join}
+				c.PeerAddr, c.AdvertiseAddr, c.JoinAddrs = addresses[i], addresses[i], []string{"file:" + join}
 			}
 			h.start()
 		}
@@ -73,7 +73,7 @@ func TestDiscovery_AllAddressesChange_FindsMembersQuickly(t *testing.T) {
 			}
 			return true
 		})
-	}, func(tc *testCluster) { tc.timing = WAN })
+	}, func(tc *testCluster) { tc.timing = WANTiming })
 }
 
 // All members get new addresses, and --join resolves only to a proxy.
@@ -91,7 +91,7 @@ func TestDiscovery_MembersKnowOnlyProxy_FindEachOther(t *testing.T) {
 					if h != proxy {
 						h.configure = func(c *Config) {
 							tc.configure(c)
-							c.PeerAddr, c.Advertise, c.Join = h.name+":7000", h.name+":7000", []string{proxy.addr()}
+							c.PeerAddr, c.AdvertiseAddr, c.JoinAddrs = h.name+":7000", h.name+":7000", []string{proxy.addr()}
 						}
 					}
 				}

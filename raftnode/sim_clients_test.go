@@ -28,7 +28,7 @@ func (s *simulation) runClient(c *testClient, until time.Time) {
 // lock right afterward.
 func (s *simulation) acquireAndHalfClose(c *testClient) {
 	for range 5 {
-		cmd := lease.Command{Op: lease.OpAcquire, Space: lease.Locks, Lease: c.newLeaseID(), TTL: 2 * time.Second, Limit: 1}
+		cmd := lease.Command{Op: lease.OpAcquire, Kind: lease.KindLock, Lease: c.newLeaseID(), TTL: 2 * time.Second, HolderLimit: 1}
 		cmd.Name = "early-" + string(cmd.Lease)
 		c.yieldsBeforeCancel = c.rng.IntN(60)
 		c.recordGrant(cmd, c.send(cmd, 0, time.Duration(1+c.rng.IntN(6))*time.Millisecond))
@@ -40,7 +40,7 @@ func (s *simulation) acquireAndHalfClose(c *testClient) {
 
 // recordGrant records that the client relies on the grant in a response, if there is one.
 func (c *testClient) recordGrant(cmd lease.Command, got *clientOp) {
-	if got.err == nil && got.out.Code == lease.OK && got.out.State == lease.Holding {
+	if got.err == nil && got.out.Code == lease.OK && got.out.State == lease.ClaimHolding {
 		c.history.mu.Lock()
 		defer c.history.mu.Unlock()
 		c.history.intervals = append(c.history.intervals, newInterval(cmd, got.out.Token, got.returnedAt, got.returnedAt.Add(got.out.ValidFor)))
@@ -50,9 +50,9 @@ func (c *testClient) recordGrant(cmd lease.Command, got *clientOp) {
 // waitAndGiveUp waits for a held lock in order to run a round. A client that never received a grant must leave
 // nothing behind, not even a run of the round.
 func (s *simulation) waitAndGiveUp(c *testClient) {
-	holder := lease.Command{Op: lease.OpAcquire, Space: lease.Locks,
+	holder := lease.Command{Op: lease.OpAcquire, Kind: lease.KindLock,
 		Name: fmt.Sprintf("vain-%d-%d", time.Since(s.startedAt)/time.Millisecond, c.history.nextMarker.Add(1)), Lease: c.newLeaseID(),
-		TTL: time.Duration(1+c.rng.IntN(8)) * time.Second, Limit: 1}
+		TTL: time.Duration(1+c.rng.IntN(8)) * time.Second, HolderLimit: 1}
 	if got := c.send(holder, 0, 0); got.err != nil {
 		return
 	}
@@ -61,7 +61,7 @@ func (s *simulation) waitAndGiveUp(c *testClient) {
 	wait := time.Duration(500+c.rng.IntN(5000)) * time.Millisecond
 	for range 1 + c.rng.IntN(2) {
 		got := c.send(waiter, wait, 0)
-		if got.err == nil && got.out.State == lease.Holding {
+		if got.err == nil && got.out.State == lease.ClaimHolding {
 			return
 		}
 		if got.code() != OutcomeUnknown {
@@ -99,7 +99,7 @@ func (s *simulation) mustBeFree() {
 		next := lockCommand(c.Name, "next-"+c.Name, time.Second, 1)
 		next.Round = c.Round
 		out, err := l.runningNode().Acquire(timeoutCtx(40*time.Second), next, 20*time.Second)
-		if (err != nil || out.State != lease.Holding) && !s.grantInLog(c.Lease) {
+		if (err != nil || out.State != lease.ClaimHolding) && !s.grantInLog(c.Lease) {
 			s.errorf("UNTOLD GRANT: no client was notified that it holds %s, but it is not free: %s, %v %+v", c.Name, out.Code, err,
 				out.Holders)
 		}
@@ -113,5 +113,5 @@ func (s *simulation) grantInLog(id lease.ID) bool {
 	found := s.cluster.appliedLog.replay(nil).filterResults(func(c *lease.Command) bool {
 		return (c.Op == lease.OpAcquire || c.Op == lease.OpEndWait) && c.Lease == id
 	})
-	return slices.ContainsFunc(found, func(r lease.Result) bool { return r.State == lease.Holding })
+	return slices.ContainsFunc(found, func(r lease.Result) bool { return r.State == lease.ClaimHolding })
 }

@@ -39,7 +39,7 @@ func (s *simulation) backUpVoterDisk() *simHost {
 		b.shutDown()
 		dir := b.cluster.copyDisk(b.testHost, b.name+"-copy-"+time.Now().Format("150405.000"))
 		b.ensureRunning()
-		b.backup = &diskBackup{dir: dir, instance: b.testHost.runningNode().self.Instance}
+		b.backup = &diskBackup{dir: dir, instance: b.testHost.runningNode().self.InstanceID}
 		s.tracef("the disk of %s was copied before its start", b.name)
 		for range 5 {
 			s.mustServe("with a copied disk", 20*time.Second)
@@ -55,7 +55,7 @@ func (s *simulation) backUpVoterDisk() *simHost {
 // as though its memory had been reverted too.
 func (b *simHost) rollBackDisk(same bool) {
 	b.powerCut()
-	b.sim.tracef("%s goes on from the copy of its disk; the same process: %v", b.name, same)
+	b.sim.tracef("%s continues from the copy of its disk; the same process: %v", b.name, same)
 	b.sim.stats.add("disks reverted", 1)
 	b.sim.mu.Lock()
 	b.dir, b.rolledBack, b.backup.sameProcess = b.backup.dir, true, same
@@ -141,14 +141,14 @@ func (s *simulation) restartOldMembers() {
 	}
 	for _, b := range old {
 		n := b.testHost.runningNode()
-		if n == nil || !b.obsolete || n.self.Cluster() == s.recoveredClusterID { // a node that had no log yet joins the current cluster
+		if n == nil || !b.obsolete || n.self.ClusterID() == s.recoveredClusterID { // a node that had no log yet joins the current cluster
 			continue
 		}
 		probe := lockCommand("beside", b.name, time.Minute, 1)
 		out, err := n.Acquire(timeoutCtx(3*time.Second), probe, 0)
 		// A proxy may join the current cluster late.
-		if err == nil && out.State == lease.Holding && !s.grantInLog(probe.Lease) {
-			s.errorf("TWO GROUPS: %s of a replaced cluster grants locks 10 s after it reached the new cluster\n%s",
+		if err == nil && out.State == lease.ClaimHolding && !s.grantInLog(probe.Lease) {
+			s.errorf("SPLIT BRAIN: %s of a replaced cluster grants locks 10 s after it reached the new cluster\n%s",
 				b.name, s.describeHosts())
 		}
 	}

@@ -25,13 +25,13 @@ var simFaults = []simFault{
 		s.partition(b)
 		time.AfterFunc(duration, func() { s.reconnect(b) })
 	}},
-	{"not heard by others", true, func(s *simulation, b *simHost, duration time.Duration) {
+	{"not received by others", true, func(s *simulation, b *simHost, duration time.Duration) {
 		for _, o := range s.cluster.otherHostNames(b.testHost) {
 			s.cluster.net.Cut(b.name, o)
 			time.AfterFunc(duration, func() { s.cluster.net.Heal(b.name, o) })
 		}
 	}},
-	{"late answers", true, func(s *simulation, b *simHost, duration time.Duration) {
+	{"late responses", true, func(s *simulation, b *simHost, duration time.Duration) {
 		for _, o := range s.cluster.otherHostNames(b.testHost) {
 			s.cluster.net.Delay(b.name, o, duration/2)
 			time.AfterFunc(duration, func() { s.cluster.net.Delay(b.name, o, time.Millisecond) })

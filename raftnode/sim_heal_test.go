@@ -90,7 +90,7 @@ func (s *simulation) restartIfQuorumLossExcused() bool {
 		}
 		c, index := n.replica.Instance().Configuration()
 		s.mu.Lock()
-		replaced, how := index != replica.PendingIndex && index < s.committedIndex, s.configOrigins[fmt.Sprint(c.Servers)]
+		replaced, how := index != replica.UncommittedConfigIndex && index < s.committedIndex, s.configOrigins[fmt.Sprint(c.Servers)]
 		s.mu.Unlock()
 		if replaced || hasQuorum(c, alive) {
 			continue
@@ -155,7 +155,7 @@ func (s *simulation) mustCatchUp(limit time.Duration) bool {
 				break
 			}
 			if n.replica.Instance() != nil {
-				at[n.replica.Applied()] = true
+				at[n.replica.LastCommandIndex()] = true
 			}
 		}
 		if len(at) == 1 {

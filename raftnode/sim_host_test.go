@@ -34,7 +34,7 @@ func (b *simHost) ensureRunning() {
 			b.sim.errorf("START: %s does not start again: %v", b.name, err)
 			return
 		}
-		b.sim.tracef("%s is refused: %v", b.name, err)
+		b.sim.tracef("%s is rejected: %v", b.name, err)
 		b.wipe()
 		return
 	}
@@ -48,7 +48,7 @@ func (b *simHost) ensureRunning() {
 // markDown records that the host is about to go down.
 func (b *simHost) markDown(how string) {
 	n := b.testHost.runningNode()
-	b.hasLog = n.replica.Instance() != nil || n.dir.Membership().LogInitialized
+	b.hasLog = n.replica.Instance() != nil || n.dataDir.Membership().LogInitialized
 	b.sim.mu.Lock()
 	b.downSince = time.Now()
 	b.sim.mu.Unlock()
@@ -99,7 +99,7 @@ func (s *simulation) reapFailedHosts() {
 		select {
 		case err := <-b.fatalErrs:
 			if b.rolledBack || b.obsolete {
-				s.tracef("%s ends, as it should: %v", b.name, err)
+				s.tracef("%s exits, as expected: %v", b.name, err)
 				b.wipe()
 				continue
 			}
@@ -126,8 +126,8 @@ func (s *simulation) committedConfig() raft.Configuration {
 func (b *simHost) installHooks(d *Deps) {
 	d.Recorder = triggerRecorder{b: b}
 	d.testHooks = replica.TestHooks{
-		Applied: func(l *raft.Log, st *lease.State) { b.recordApplied(b.appliedLog, l, st) },
-		Restored: func(st *lease.State) {
+		AfterApply: func(l *raft.Log, st *lease.State) { b.recordApplied(b.appliedLog, l, st) },
+		AfterRestore: func(st *lease.State) {
 			b.cluster.mu.Lock()
 			b.cluster.restores++
 			b.cluster.mu.Unlock()
@@ -167,7 +167,7 @@ func (s *simulation) watchConfigurations() {
 						b.name, s.formatConfig(c), len(s.recentlyReachable())))
 				}
 			}
-			if index != replica.PendingIndex && index > s.committedIndex {
+			if index != replica.UncommittedConfigIndex && index > s.committedIndex {
 				s.committedIndex, s.committed = index, c
 			}
 			s.mu.Unlock()
@@ -178,7 +178,7 @@ func (s *simulation) watchConfigurations() {
 // recentlyReachable returns the nodes that are reachable now or were while the leader checked the future voters. The
 // caller must hold s.mu.
 func (s *simulation) recentlyReachable() map[raft.ServerID]bool {
-	alive, within := map[raft.ServerID]bool{}, 2*s.cluster.timing.LeaderLease+50*time.Millisecond
+	alive, within := map[raft.ServerID]bool{}, 2*s.cluster.timing.LeaderLeaseTimeout+50*time.Millisecond
 	for _, b := range s.hosts {
 		if b.wasReachableWithin(within) {
 			alive[b.id] = true
@@ -248,13 +248,13 @@ func (s *simulation) describeHosts() string {
 			fmt.Fprintf(&t, "  %s: no member; ready %v %s\n", b.name, n.Status().Ready, n.Status().NotReadyReason)
 			continue
 		}
-		logs, _, _ := n.dir.RaftStores()
+		logs, _, _ := n.dataDir.RaftStores()
 		first, _ := logs.FirstIndex()
 		last, _ := logs.LastIndex()
 		c, _ := m.Configuration()
 		fmt.Fprintf(&t,
 			"  %s: %s, term %d, last index %d, commit %d, applied %d; on disk: snapshot %s, log %d to %d; %s; %s\n", b.name, m.Raft.State(),
-			m.Raft.CurrentTerm(), m.Raft.LastIndex(), m.Raft.CommitIndex(), n.replica.Applied(),
+			m.Raft.CurrentTerm(), m.Raft.LastIndex(), m.Raft.CommitIndex(), n.replica.LastCommandIndex(),
 			m.Raft.Stats()["last_snapshot_index"], first, last, s.formatConfig(c), n.Status().NotReadyReason)
 	}
 	return t.String()

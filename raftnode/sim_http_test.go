@@ -20,8 +20,8 @@ func serveHTTPAPI(n *raftnode.Node, clock raftnode.Clock, l net.Listener) (stop 
 	api := httpapi.New(httpapi.Config{Node: n, Clock: clock})
 	process := &processListener{Listener: l}
 	server := httpapi.NewServer(api.Handler(), nil, nil)
-	events := httpapi.NewServer(api.PeerHandler(), nil, nil)
-	go func() { _ = server.Serve(httpapi.TrackingListener(process)) }()
+	events := httpapi.NewServer(api.EventRelayHandler(), nil, nil)
+	go func() { _ = server.Serve(httpapi.NewCloseTrackingListener(process)) }()
 	go func() { _ = events.Serve(n.EventListener()) }()
 	return func() {
 		process.exited.Store(true)
@@ -53,7 +53,7 @@ type processConn struct {
 	process *processListener
 }
 
-var errProcessExited = errors.New("the process has ended")
+var errProcessExited = errors.New("the process has exited")
 
 func (c *processConn) Read(b []byte) (int, error) {
 	n, err := c.Conn.Read(b)

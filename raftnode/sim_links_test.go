@@ -20,7 +20,7 @@ const (
 // largeLockCommand returns an acquire whose log entry is larger than blackHoleMTU.
 func largeLockCommand(name string) lease.Command {
 	c := lockCommand(name, name, time.Second, 1)
-	c.Metadata = []lease.Pair{{Key: "k", Value: strings.Repeat("x", 4000)}}
+	c.Metadata = []lease.MetadataPair{{Key: "k", Value: strings.Repeat("x", 4000)}}
 	return c
 }
 
@@ -80,9 +80,9 @@ func (s *simulation) closedPortScenario() {
 	k := max(0, s.rng.IntN(5)-2)
 	shut := voters[k]
 	for _, o := range s.cluster.otherHostNames(shut.testHost) {
-		s.cluster.net.Refuse(o, shut.name)
+		s.cluster.net.RejectDials(o, shut.name)
 	}
-	when := "nobody can connect to " + shut.name
+	when := "no node can connect to " + shut.name
 	s.tracef("%s", when)
 	for i, b := range slices.Concat(slices.Delete(voters, k, k+1), nonVoters) {
 		if i == 0 || s.rng.IntN(3) > 0 { // the fault goes unnoticed for a while unless a node reconnects

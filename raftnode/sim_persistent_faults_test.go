@@ -23,7 +23,7 @@ var persistentFaultScenarios = []scenario{
 	{"a machine stays dead, and others start again", false, (*simulation).deadMachineScenario},
 	{"a link to the Raft leader stays cut", false, (*simulation).cutLinkScenario},
 	{"a disk stays slow", false, (*simulation).slowDiskScenario},
-	{"a member returns to a busy group", false, (*simulation).busyCatchUpScenario},
+	{"a member returns to a busy cluster", false, (*simulation).busyCatchUpScenario},
 	{"links to the Raft leader pass small messages only", false, (*simulation).mtuBlackHoleScenario},
 	{"a peer port takes no connections", false, (*simulation).closedPortScenario},
 	{"the log does not reach a voter", true, (*simulation).blockedReplicationScenario},
@@ -43,7 +43,7 @@ func (s *simulation) mustServeOnEveryNode(when string, isAccurate func(message s
 			missing := func() (missing []string) {
 				name := fmt.Sprintf("partial-%s-%d", b.name, time.Now().UnixNano())
 				out, err := n.Acquire(timeoutCtx(5*time.Second), lockCommand(name, name, time.Second, 1), 0)
-				if err != nil || out.State != lease.Holding {
+				if err != nil || out.State != lease.ClaimHolding {
 					missing = append(missing, fmt.Sprintf("grants no lock (%s, %v)", out.Code, err))
 				}
 				st := n.Status()
@@ -51,7 +51,7 @@ func (s *simulation) mustServeOnEveryNode(when string, isAccurate func(message s
 					missing = append(missing, "is not ready")
 				}
 				if message := strings.Join(append(st.Health.Notes, st.Health.Text()), "; "); !isAccurate(message) {
-					missing = append(missing, "says: "+message)
+					missing = append(missing, "message: "+message)
 				}
 				return missing
 			}
@@ -143,8 +143,8 @@ func (s *simulation) busyCatchUpScenario() {
 	begin := time.Now()
 	for ; time.Since(begin) < busyCatchUpTimeout; time.Sleep(10 * time.Millisecond) {
 		l := s.cluster.leader()
-		if l != nil && behind.testHost.runningNode().replica.Applied()+50 > l.runningNode().replica.Applied() {
-			s.tracef("%s has caught up with a busy group after %v", behind.name, time.Since(begin))
+		if l != nil && behind.testHost.runningNode().replica.LastCommandIndex()+50 > l.runningNode().replica.LastCommandIndex() {
+			s.tracef("%s has caught up with a busy cluster after %v", behind.name, time.Since(begin))
 			return
 		}
 	}

@@ -92,11 +92,11 @@ func (tc *testCluster) replacePods(rng *rand.Rand, dns *podDNS, old []*testHost,
 func (tc *testCluster) waitForPodsServing(pods []*testHost, limit time.Duration) bool {
 	serves := func(h *testHost) bool {
 		n, name := h.runningNode(), fmt.Sprintf("serves-%s-%d", h.name, time.Now().UnixNano())
-		if !n.Status().Ready || n.self.Cluster() != pods[0].runningNode().self.Cluster() {
+		if !n.Status().Ready || n.self.ClusterID() != pods[0].runningNode().self.ClusterID() {
 			return false
 		}
 		out, err := n.Acquire(timeoutCtx(2*time.Second), lockCommand(name, name, time.Second, 1), 0)
-		return err == nil && out.State == lease.Holding
+		return err == nil && out.State == lease.ClaimHolding
 	}
 	for begin := time.Now(); time.Since(begin) < limit; time.Sleep(200 * time.Millisecond) {
 		if !slices.ContainsFunc(pods, func(h *testHost) bool { return !serves(h) }) {

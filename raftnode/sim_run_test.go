@@ -73,7 +73,7 @@ const (
 
 func newSimulation(t *testing.T, root string, seed uint64, sum *simStats) *simulation {
 	rng := rand.New(rand.NewPCG(seed, 1))
-	tc := &testCluster{t: t, net: simnet.New(), root: root, timing: []Timing{Fast, LAN}[rng.IntN(2)], appliedLog: newAppliedLog(t)}
+	tc := &testCluster{t: t, net: simnet.New(), root: root, timing: []Timing{FastTiming, LANTiming}[rng.IntN(2)], appliedLog: newAppliedLog(t)}
 	nonVoters := []int{0, 1, 1}[rng.IntN(3)]
 	if *simScenarioFlag != "" {
 		nonVoters = 0 // a non-voter would replace the member that some scenarios need
@@ -97,12 +97,12 @@ func newSimulation(t *testing.T, root string, seed uint64, sum *simStats) *simul
 		b.testHost = &testHost{cluster: tc, name: name, clock: newSkewedClock(1 + 0.001*float64(i%3-1)), dir: filepath.Join(root, name),
 			fatalErrs: make(chan error, 8)}
 		b.configure = func(c *Config) {
-			c.BootstrapExpect, c.Voters, c.NonVoters = simVoters, simVoters, nonVoters
+			c.BootstrapExpect, c.MaxVoters, c.NonVoters = simVoters, simVoters, nonVoters
 			if c.JoinOnly = s.isBootstrapped(); !c.JoinOnly {
-				c.Join = peerAddresses(tc.hosts[:size])
+				c.JoinAddrs = peerAddresses(tc.hosts[:size])
 			}
 			if b.backup != nil && b.backup.sameProcess {
-				c.instance = b.backup.instance
+				c.instanceID = b.backup.instance
 			}
 		}
 		b.configureDeps, b.serve, b.disk = b.installHooks, b.serveAPI, newSimDisk(seed+uint64(i))
@@ -231,7 +231,7 @@ func (s *simulation) mustServe(when string, limit time.Duration) bool {
 		return true
 	}
 	if s.needsRecovery {
-		s.tracef("given up: a disk was lost while the group shrank")
+		s.tracef("given up: a disk was lost while the cluster shrank")
 		s.stats.add("shrunk and lost", 1)
 		return false
 	}
@@ -267,7 +267,7 @@ func (s *simulation) waitForGrant(when string, limit time.Duration) bool {
 		}
 		name := fmt.Sprintf("probe-%d", time.Now().UnixNano())
 		out, err := n.Acquire(timeoutCtx(2*time.Second), lockCommand(name, name, time.Second, 1), 0)
-		if err == nil && out.State == lease.Holding {
+		if err == nil && out.State == lease.ClaimHolding {
 			s.tracef("serves %s, after %v", when, time.Since(begin))
 			return true
 		}

@@ -26,7 +26,7 @@ var scenarios = []scenario{
 	{"a member is removed right after another died", false, (*simulation).removalAfterCrashScenario},
 	{"a voter returns after a replacement, without the leader", true, (*simulation).staleVoterScenario},
 	{"a machine is reverted while another node is cut off", false, (*simulation).rollbackDuringPartitionScenario},
-	{"a non-voter returns to an idle group, and a voter dies", true, (*simulation).idleCrashScenario},
+	{"a non-voter returns to an idle cluster, and a voter dies", true, (*simulation).idleCrashScenario},
 	{"a waiter's sidecar dies, and the caller gives up elsewhere", false, (*simulation).abandonedWaitScenario},
 	{"clients close free locks early", false, (*simulation).halfCloseScenario},
 }
@@ -72,7 +72,7 @@ func (s *simulation) waitForStableCluster(limit time.Duration) bool {
 			stable = stable && alive[server.ID]
 		}
 		if stable {
-			time.Sleep(2 * membership.StablePeriod) // otherwise a non-voter does not count as caught up
+			time.Sleep(2 * membership.PromotionStablePeriod) // otherwise a non-voter does not count as caught up
 			return true
 		}
 	}
@@ -88,7 +88,7 @@ func (s *simulation) membersByRole() (leader *simHost, others, nonVoters []*simH
 			leader = b
 		case replica.IsVoter(c, b.id):
 			others = append(others, b)
-		case replica.Contains(c, b.id):
+		case replica.ContainsServer(c, b.id):
 			nonVoters = append(nonVoters, b)
 		}
 	}
@@ -217,7 +217,7 @@ func (s *simulation) writeEntries(b *simHost, n int) {
 			out.Code != lease.OK {
 			return
 		}
-		if _, err := b.testHost.runningNode().Do(timeoutCtx(5*time.Second), lease.Command{Op: lease.OpRelease, Space: lease.Locks,
+		if _, err := b.testHost.runningNode().Do(timeoutCtx(5*time.Second), lease.Command{Op: lease.OpRelease, Kind: lease.KindLock,
 			Name: "write", Lease: lockCommand("write", name, 0, 1).Lease}); err != nil {
 			return
 		}
@@ -234,8 +234,8 @@ func (s *simulation) newClient(name string) *testClient {
 // receives wait_timeout or gives up. Then the lock is released.
 func (s *simulation) abandonedWaitScenario() {
 	c := s.newClient("elsewhere")
-	holder := lease.Command{Op: lease.OpAcquire, Space: lease.Locks, Name: c.name, Lease: c.newLeaseID(), TTL: time.Minute,
-		Limit: 1}
+	holder := lease.Command{Op: lease.OpAcquire, Kind: lease.KindLock, Name: c.name, Lease: c.newLeaseID(), TTL: time.Minute,
+		HolderLimit: 1}
 	if got := c.send(holder, 0, 0); got.err != nil {
 		return
 	}
@@ -252,7 +252,7 @@ func (s *simulation) abandonedWaitScenario() {
 	<-first
 	for range s.rng.IntN(5) {
 		got := c.send(waiter, s.randomBetween(0, 2*time.Second), 0)
-		if got.err == nil && got.out.State == lease.Holding {
+		if got.err == nil && got.out.State == lease.ClaimHolding {
 			return
 		}
 		if got.code() == lease.WaitTimeout {
@@ -267,7 +267,7 @@ func (s *simulation) abandonedWaitScenario() {
 		return
 	}
 	for range 10 { // the Raft leader may have been lost
-		if got := c.send(lease.Command{Op: lease.OpRelease, Space: holder.Space, Name: holder.Name, Lease: holder.Lease}, 0,
+		if got := c.send(lease.Command{Op: lease.OpRelease, Kind: holder.Kind, Name: holder.Name, Lease: holder.Lease}, 0,
 			0); got.err == nil {
 			break
 		}
@@ -280,8 +280,8 @@ func (s *simulation) abandonedWaitScenario() {
 func (s *simulation) mustBeDequeued(c *testClient, waiter lease.Command) {
 	other := waiter
 	other.Lease, other.Round = c.newLeaseID(), nil
-	if got := c.send(other, 0, 0); got.err == nil && got.out.State != lease.Holding && got.out.QueueLength > 0 {
-		s.errorf("STILL IN LINE: the wait for %s is over, and %d wait for it", waiter.Name, got.out.QueueLength)
+	if got := c.send(other, 0, 0); got.err == nil && got.out.State != lease.ClaimHolding && got.out.QueueLength > 0 {
+		s.errorf("STILL QUEUED: the wait for %s is over, and %d wait for it", waiter.Name, got.out.QueueLength)
 	}
 }
 

@@ -141,15 +141,15 @@ type triggerRecorder struct {
 	b *simHost
 }
 
-func (i triggerRecorder) Fsync(float64) {
+func (i triggerRecorder) RecordFsyncDuration(float64) {
 	i.b.sim.fireTrigger(onWrite, i.b)
 	if i.b.stallNextWrite.Swap(false) {
 		time.Sleep(2500 * time.Millisecond)
 	}
 }
-func (i triggerRecorder) LeaderChange()                   { i.b.sim.fireTrigger(onLeader, i.b) }
-func (i triggerRecorder) Granted(string, string, float64) { i.b.sim.fireTrigger(onGrant, i.b) }
-func (i triggerRecorder) MembershipChange(kind string) {
+func (i triggerRecorder) RecordLeaderChange()                 { i.b.sim.fireTrigger(onLeader, i.b) }
+func (i triggerRecorder) RecordGrant(string, string, float64) { i.b.sim.fireTrigger(onGrant, i.b) }
+func (i triggerRecorder) RecordMembershipChange(kind string) {
 	switch kind {
 	case "promoted":
 		i.b.sim.fireTrigger(onPromotion, i.b)

@@ -24,7 +24,7 @@ var (
 )
 
 // defaultSimSeeds is the number of simulations that TestSimulation runs without flags.
-var defaultSimSeeds = uint64(testenv.Cases(1, 3))
+var defaultSimSeeds = uint64(testenv.NumCases(1, 3))
 
 // TestSimulation runs randomized simulations of a cluster, one per seed. Each has clients, faults that are injected at
 // the moment of an event, and heal phases in which the cluster must serve again.

@@ -144,7 +144,7 @@ func (p *simProgram) work(name string, held ownership) {
 	if held.Context().Err() != nil {
 		return
 	}
-	extend := p.recorder.Begin(name, p.name, held.Token())
+	extend := p.recorder.StartInterval(name, p.name, held.Token())
 	for range p.rng.IntN(6) {
 		if !p.colocated && p.rng.IntN(3) == 0 {
 			p.partition(time.Duration(p.rng.IntN(9000)) * time.Millisecond)

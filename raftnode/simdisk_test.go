@@ -40,7 +40,7 @@ func newSimDisk(seed uint64) *simDisk {
 
 // install configures a store to use the disk.
 func (d *simDisk) install(o *store.Options) {
-	o.LogDir = func(inner wal.Dir) wal.Dir { return simDiskDir{inner, d} }
+	o.WrapLogDir = func(inner wal.Dir) wal.Dir { return simDiskDir{inner, d} }
 	o.BeforeSync = func(later bool) {
 		time.Sleep(time.Duration(d.extraLatency.Load()))
 		if !later && !d.delayAllSyncs {

@@ -22,7 +22,7 @@ func TestElection_SlowDisks_LeaderWithinTenSeconds(t *testing.T) {
 		took := tc.eventually(10*time.Second, "a Raft leader", func() bool { return tc.leader() != nil })
 		t.Logf("a leader after %v", took)
 		tc.awaitReady()
-	}, func(tc *testCluster) { tc.timing = replica.LAN })
+	}, func(tc *testCluster) { tc.timing = replica.LANTiming })
 }
 
 // The Raft leader's disk is as slow as a cloud volume that is out of burst credits, and clients use other locks
@@ -61,7 +61,7 @@ func (h *testHost) runLockLoad(ctx context.Context, name string, pause time.Dura
 	for n := 0; ctx.Err() == nil; n++ {
 		who := fmt.Sprint(name, "-", n)
 		h.runningNode().Acquire(timeoutCtx(5*time.Second), lockCommand(name, who, time.Minute, 1), 0)
-		h.runningNode().Do(timeoutCtx(5*time.Second), lease.Command{Op: lease.OpRelease, Space: lease.Locks, Name: name, Lease: leaseIDFor(who)})
+		h.runningNode().Do(timeoutCtx(5*time.Second), lease.Command{Op: lease.OpRelease, Kind: lease.KindLock, Name: name, Lease: leaseIDFor(who)})
 		time.Sleep(pause)
 	}
 }

@@ -20,8 +20,8 @@ func (tc *testCluster) fillWithLargeLocks(n int, ttl time.Duration) uint64 {
 		wg.Go(func() {
 			name := fmt.Sprintf("big-%d-%d", now, i)
 			c := lockCommand(name, name, ttl, 1)
-			c.Metadata = []lease.Pair{{Key: "k", Value: strings.Repeat("x", 4000)}}
-			if out, err := leader.runningNode().Do(timeoutCtx(time.Minute), c); err != nil || out.State != lease.Holding {
+			c.Metadata = []lease.MetadataPair{{Key: "k", Value: strings.Repeat("x", 4000)}}
+			if out, err := leader.runningNode().Do(timeoutCtx(time.Minute), c); err != nil || out.State != lease.ClaimHolding {
 				tc.t.Errorf("%+v, %v", out, err)
 			}
 		})
@@ -62,7 +62,7 @@ func TestInstallSnapshot_SlowLink_CatchesUp(t *testing.T) {
 		full := tc.fillWithLargeLocks(500, time.Hour)
 		tc.acquireAndRelease(tc.leader(), 100) // raft keeps the last 100 entries
 		tc.eventually(time.Minute, "the log is compacted", func() bool {
-			logs, _, _ := tc.leader().runningNode().dir.RaftStores()
+			logs, _, _ := tc.leader().runningNode().dataDir.RaftStores()
 			first, err := logs.FirstIndex()
 			return err == nil && first > full
 		})

@@ -31,7 +31,7 @@ func TestInstallSnapshot_BusyCluster_MemberCatchesUp(t *testing.T) {
 		tc.sleep(20 * time.Second)
 		tc.net.HealAll()
 		took := tc.eventually(30*time.Second, "it catches up", func() bool {
-			return lagging.runningNode().replica.Applied()+50 > leader.runningNode().replica.Applied()
+			return lagging.runningNode().replica.LastCommandIndex()+50 > leader.runningNode().replica.LastCommandIndex()
 		})
 		t.Logf("it has caught up after %v", took)
 	}, func(tc *testCluster) {

@@ -75,7 +75,7 @@ func mustFailToStart(t *testing.T, dir, want string) {
 	net := simnet.New()
 	defer net.Close()
 	fatalErrs := make(chan error, 1)
-	n, err := Open(Config{DataDir: dir, Name: "n1", PeerAddr: "n1:1", Advertise: "n1:1", BootstrapExpect: 1, Voters: 1},
+	n, err := Open(Config{DataDir: dir, Name: "n1", PeerAddr: "n1:1", AdvertiseAddr: "n1:1", BootstrapExpect: 1, MaxVoters: 1},
 		Deps{Logger: slog.New(slog.DiscardHandler), Recorder: nopRecorder{}, Network: net.Host("n1"), Fatal: func(err error) {
 			select {
 			case fatalErrs <- err:

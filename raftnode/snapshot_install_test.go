@@ -39,7 +39,7 @@ func (tc *testCluster) installSnapshotThen(fault func(leader, follower *testHost
 	if tc.leader() != leader {
 		tc.t.Fatal("the leader changed")
 	}
-	_, _, log := follower.runningNode().dir.RaftStores()
+	_, _, log := follower.runningNode().dataDir.RaftStores()
 	var once atomic.Bool
 	member := follower.runningNode().replica.Instance()
 	log.OnBusy(func() {
@@ -64,12 +64,12 @@ func (tc *testCluster) logRaftState(when string) {
 			continue
 		}
 		r := node.replica.Instance().Raft
-		logs, _, _ := node.dir.RaftStores()
+		logs, _, _ := node.dataDir.RaftStores()
 		first, _ := logs.FirstIndex()
 		last, _ := logs.LastIndex()
 		tc.t.Logf("  %s: %s, raft's last index %d, commit %d, applied %d; on disk: snapshot %s, log %d to %d", h.name,
 			r.State(),
-			r.LastIndex(), r.CommitIndex(), node.replica.Applied(), r.Stats()["last_snapshot_index"], first, last)
+			r.LastIndex(), r.CommitIndex(), node.replica.LastCommandIndex(), r.Stats()["last_snapshot_index"], first, last)
 	}
 }
 
@@ -118,7 +118,7 @@ func TestAfterSnapshotInstall_FailoverToFollower_KeepsEntries(t *testing.T) {
 		tc.sleep(time.Second)
 		tc.isolate(leader)
 		tc.sleep(200 * time.Millisecond)
-		follower.runningNode().replica.Instance().Transport.Campaign()
+		follower.runningNode().replica.Instance().Transport.StartElection()
 		tc.sleep(3 * time.Second)
 		tc.net.HealAll()
 		tc.sleep(3 * time.Second)

@@ -41,8 +41,8 @@ func TestInstallSnapshot_MemberRemovedMidway_CanRejoin(t *testing.T) {
 	}, func(tc *testCluster) {
 		tc.tune = frequentSnapshots
 		tc.configureDeps = func(d *Deps) {
-			restored := d.testHooks.Restored
-			d.testHooks.Restored = func(s *lease.State) {
+			restored := d.testHooks.AfterRestore
+			d.testHooks.AfterRestore = func(s *lease.State) {
 				restored(s)
 				if f := during.Swap(nil); f != nil {
 					(*f)()

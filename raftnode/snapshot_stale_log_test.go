@@ -25,7 +25,7 @@ func TestInstallSnapshot_DiscardsUncommittedEntries(t *testing.T) {
 		tc.net.HealAll()
 		tc.checkReplicasConverge()
 
-		logs, _, _ := old.runningNode().dir.RaftStores()
+		logs, _, _ := old.runningNode().dataDir.RaftStores()
 		var entry raft.Log
 		if err := logs.GetLog(stale, &entry); err == nil && entry.Term == term {
 			t.Errorf("entry %d of term %d, which was never committed, is in the log still", stale, term)

@@ -18,7 +18,7 @@ func (tc *testCluster) rebootstrapOnEmptyDisks() (old string) {
 	old = tc.hosts[0].dir
 	tc.appliedLog = newAppliedLog(tc.t) // a new log starts here
 	for _, h := range tc.hosts {
-		h.dir += "-anew"
+		h.dir += "-new"
 		h.start()
 	}
 	tc.awaitReady()
@@ -53,8 +53,8 @@ func TestRecover_OtherClusterHasLeader_DoesNotStart(t *testing.T) {
 		restored.start()
 		tc.sleep(startupGracePeriod)
 		restored.stop()
-		if s, _ := restored.mustRecover(); s.OtherCluster != tc.hosts[1].runningNode().self.Cluster() {
-			t.Errorf("the operator was shown the wrong other cluster %q", s.OtherCluster)
+		if s, _ := restored.mustRecover(); s.CompetingClusterID != tc.hosts[1].runningNode().self.ClusterID() {
+			t.Errorf("the operator was shown the wrong other cluster %q", s.CompetingClusterID)
 		}
 		restored.fatalErrs = make(chan error, 1)
 		restored.start()
@@ -116,15 +116,15 @@ func TestSplitBrain_NodeBootstrapsAlone_BothReportSmallerCluster(t *testing.T) {
 		lone := tc.hostWithRole(Proxy)
 		lone.stop()
 		tc.sleep(time.Second)
-		lone.dir += "-anew"
+		lone.dir += "-new"
 		lone.cluster = tc.newEmptyCluster() // it has a separate log
-		lone.configure = func(c *Config) { c.BootstrapExpect, c.Voters, c.Join = 1, 1, nil }
+		lone.configure = func(c *Config) { c.BootstrapExpect, c.MaxVoters, c.JoinAddrs = 1, 1, nil }
 		lone.start()
 		for _, h := range tc.hosts {
 			tc.eventually(15*time.Second, h.name+" reports the other cluster", func() bool {
 				report := h.runningNode().Status().Health
-				return report.State == Degraded && report.Available && len(report.Causes) == 1 &&
-					strings.Contains(report.Causes[0], "Abandon the smaller cluster, which contains "+lone.name+": stop its nodes, move")
+				return report.State == Degraded && report.Available && len(report.Problems) == 1 &&
+					strings.Contains(report.Problems[0], "Abandon the smaller cluster, which contains "+lone.name+": stop its nodes, move")
 			})
 		}
 		lone.stop()

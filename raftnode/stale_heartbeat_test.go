@@ -31,7 +31,7 @@ func (s dialOnlyStreamLayer) Close() error {
 }
 
 func (s dialOnlyStreamLayer) Dial(to raft.ServerAddress, timeout time.Duration) (net.Conn, error) {
-	c, _, err := s.from.runningNode().port.Dial(timeoutCtx(timeout), peer.KindRaft, string(to))
+	c, _, err := s.from.runningNode().peerPort.Dial(timeoutCtx(timeout), peer.KindRaft, string(to))
 	return c, err
 }
 
@@ -51,7 +51,7 @@ func newRawRaftClient(t *testing.T, from, to *testHost) rawRaftClient {
 }
 
 // sendHeartbeat sends a heartbeat as if from a Raft leader.
-func (r rawRaftClient) sendHeartbeat(term uint64, now lease.Time) {
+func (r rawRaftClient) sendHeartbeat(term uint64, now lease.ClusterTime) {
 	r.t.Helper()
 	//nolint:staticcheck // SA1019: it carries cluster time
 	req := &raft.AppendEntriesRequest{Term: term, Leader: binary.AppendVarint(nil, int64(now)), RPCHeader: r.header}
@@ -132,11 +132,11 @@ func TestExpiry_LateHeartbeatBeforeNewLeaderIsReady_IsNotEarly(t *testing.T) {
 			tc.net.Delay(next.name, o, 40*time.Millisecond)
 		}
 		member := next.runningNode().replica.Instance()
-		member.Transport.Campaign()
+		member.Transport.StartElection()
 		tc.eventually(time.Second, "another node is elected", member.IsRaftLeader)
 		tc.sleep(10 * time.Millisecond)
 		former.sendHeartbeat(term, 0)
-		tc.eventually(time.Second, "it is ready", func() bool { return next.runningNode().replica.Leading() != nil })
+		tc.eventually(time.Second, "it is ready", func() bool { return next.runningNode().replica.ActiveLeaderTerm() != nil })
 		sent := time.Now()
 		tc.mustAcquire(next, lockCommand("b", "b", ttl, 1))
 		next.kill()

@@ -43,7 +43,7 @@ func TestElection_VoterWithOldConfiguration_ElectsFormerNonVoter(t *testing.T) {
 				t.Logf("%s leads after %v", tc.leader().name, took)
 				leader.start()
 				tc.awaitReady()
-			}, withThreeVoters(1), func(tc *testCluster) { tc.timing = LAN })
+			}, withThreeVoters(1), func(tc *testCluster) { tc.timing = LANTiming })
 		})
 	}
 }

@@ -98,7 +98,7 @@ func runClusterRealTime(t *testing.T, size int, f func(*testCluster), options ..
 }
 
 func runClusterIn(t *testing.T, root string, size int, f func(*testCluster), options []func(*testCluster)) {
-	tc := &testCluster{t: t, net: simnet.New(), root: root, timing: Fast, appliedLog: newAppliedLog(t)}
+	tc := &testCluster{t: t, net: simnet.New(), root: root, timing: FastTiming, appliedLog: newAppliedLog(t)}
 	for _, o := range options {
 		o(tc)
 	}
@@ -161,8 +161,8 @@ func (h *testHost) tryStart() (*Node, error) {
 			join = append(join, other.addr())
 		}
 	}
-	cfg := Config{DataDir: h.dir, Name: h.name, PeerAddr: h.addr(), Advertise: h.addr(),
-		BootstrapExpect: len(tc.hosts), Voters: len(tc.hosts), Join: join, Timing: tc.timing, Version: "test"}
+	cfg := Config{DataDir: h.dir, Name: h.name, PeerAddr: h.addr(), AdvertiseAddr: h.addr(),
+		BootstrapExpect: len(tc.hosts), MaxVoters: len(tc.hosts), JoinAddrs: join, Timing: tc.timing, Version: "test"}
 	if h.configure != nil {
 		h.configure(&cfg)
 	}
@@ -207,8 +207,8 @@ func (tc *testCluster) logger() *slog.Logger {
 
 func (tc *testCluster) testHooksFor(h *testHost) replica.TestHooks {
 	return replica.TestHooks{
-		Applied: func(l *raft.Log, s *lease.State) { h.recordApplied(tc.appliedLog, l, s) },
-		Restored: func(s *lease.State) {
+		AfterApply: func(l *raft.Log, s *lease.State) { h.recordApplied(tc.appliedLog, l, s) },
+		AfterRestore: func(s *lease.State) {
 			tc.mu.Lock()
 			tc.restores++
 			tc.mu.Unlock()
@@ -237,7 +237,7 @@ func (n *Node) raftID() raft.ServerID { return raft.ServerID(n.self.ID) }
 
 // replicatedState returns the view of the replicated state that the node's lock service uses.
 func (n *Node) replicatedState() replicatedState {
-	return replicatedState{n.self, n.replica, n.forwarder, n.checkJoined}
+	return replicatedState{n.self, n.replica, n.forwarder, n.requireJoined}
 }
 
 func (h *testHost) detachNode() *Node {
@@ -366,7 +366,7 @@ func (tc *testCluster) leader() *testHost {
 	var term uint64
 	for _, h := range tc.hosts {
 		if n := h.runningNode(); n != nil {
-			if r := n.replica.Leading(); r != nil && r.Term >= term {
+			if r := n.replica.ActiveLeaderTerm(); r != nil && r.Term >= term {
 				best, term = h, r.Term
 			}
 		}
@@ -501,16 +501,16 @@ type nopRecorder struct{}
 
 var _ Recorder = nopRecorder{}
 
-func (nopRecorder) Commit(float64)                    {}
-func (nopRecorder) Batch(int)                         {}
-func (nopRecorder) Fsync(float64)                     {}
-func (nopRecorder) LeaderChange()                     {}
-func (nopRecorder) MembershipChange(string)           {}
-func (nopRecorder) Relayed()                          {}
-func (nopRecorder) Granted(string, string, float64)   {}
-func (nopRecorder) GrantEnded(string, string, string) {}
-func (nopRecorder) RenewalMargin(float64)             {}
-func (nopRecorder) ExpiryDelay(float64)               {}
+func (nopRecorder) RecordCommitDuration(float64)          {}
+func (nopRecorder) RecordBatchSize(int)                   {}
+func (nopRecorder) RecordFsyncDuration(float64)           {}
+func (nopRecorder) RecordLeaderChange()                   {}
+func (nopRecorder) RecordMembershipChange(string)         {}
+func (nopRecorder) RecordRelayedRequest()                 {}
+func (nopRecorder) RecordGrant(string, string, float64)   {}
+func (nopRecorder) RecordGrantEnd(string, string, string) {}
+func (nopRecorder) RecordRenewalMargin(float64)           {}
+func (nopRecorder) RecordExpiryDelay(float64)             {}
 
 // Acquire calls AcquireUntil with no additional condition that stops the wait.
 func (n *Node) Acquire(ctx context.Context, c lease.Command, wait time.Duration) (locks.TimedResult, error) {

@@ -15,15 +15,15 @@ type (
 	Clock       = replica.Clock
 	SystemClock = replica.SystemClock
 	Timing      = replica.Timing
-	Error       = replica.Error // nothing was applied, unless Code is OutcomeUnknown
+	Error       = replica.Error // a failed request, which had no effect unless Code is OutcomeUnknown
 
 	Network        = peer.Network  // listens on the peer port and dials other nodes
 	Security       = peer.Security // secures the connections between peers
 	Role           = peers.Role
-	Sidecar        = peers.Node
+	NodeInfo       = peers.Node
 	Member         = health.MemberStatus
 	Health         = health.Report
-	RecoverySource = recovery.Source
+	RecoverySource = recovery.SourceDir
 	RecoveryResult = recovery.Result
 )
 
@@ -33,10 +33,10 @@ const (
 	NonVoter = peers.NonVoter
 	Proxy    = peers.Proxy
 
-	Healthy     = health.Healthy
-	Degraded    = health.Degraded
-	Full        = health.Full
-	Unavailable = health.Unavailable
+	Healthy      = health.Healthy
+	Degraded     = health.Degraded
+	LimitReached = health.LimitReached
+	Unavailable  = health.Unavailable
 
 	// These error codes come from replication. Package lease defines the others.
 	NoLeader       = replica.NoLeader
@@ -55,17 +55,19 @@ const (
 
 var (
 	// These are the predefined timing profiles.
-	Fast = replica.Fast
-	LAN  = replica.LAN
-	WAN  = replica.WAN
+	FastTiming = replica.FastTiming
+	LANTiming  = replica.LANTiming
+	WANTiming  = replica.WANTiming
 )
 
 // TimingByName returns the timing profile named "fast", "lan" or "wan".
 func TimingByName(name string) (Timing, error) { return replica.TimingByName(name) }
 
 // Recover turns the data directory of a stopped node into a single-node cluster, after the original cluster has
-// permanently lost its quorum. It calls confirm with a description of the directory, and changes nothing if confirm
-// returns an error. The release argument is the version of this build. See docs/operations/deployment.md for when to use it.
+// permanently lost its quorum. It calls confirm with a description of the directory, and changes nothing if
+// confirm returns an error. The release argument is the version of this build.
+//
+// See docs/operations/quorum-loss.md for when to use it.
 func Recover(dir, release string, confirm func(RecoverySource) error) (RecoveryResult, error) {
 	return recovery.Run(dir, release, confirm)
 }
@@ -73,9 +75,9 @@ func Recover(dir, release string, confirm func(RecoverySource) error) (RecoveryR
 // Recorder records metrics. Its methods are safe for concurrent use and do not block.
 type Recorder interface {
 	replica.Recorder
-	Fsync(seconds float64)
-	MembershipChange(kind string) // this node, as Raft leader, added, promoted, demoted or removed a member
-	Relayed()                     // a request to the Raft leader was relayed through another member
+	RecordFsyncDuration(seconds float64)
+	RecordMembershipChange(kind string) // this node, as Raft leader, added, promoted, demoted or removed a member
+	RecordRelayedRequest()              // a request to the Raft leader was relayed through another member
 }
 
 // Status is this node's local view of its cluster. Computing it sends no requests.
@@ -89,15 +91,15 @@ type Status struct {
 	Term             uint64
 	LastIndex        uint64
 	CommitIndex      uint64
-	AppliedIndex     uint64 // applied by the state machine
+	AppliedIndex     uint64 // last log index that the state machine has applied
 	Voters           int
 	HealthyVoters    int
-	Role             Role        // this node's role; empty until it has joined
-	FailureTolerance int         // how many more voters may fail; negative without a quorum
-	Level            lease.Level // the cluster's feature level, or 0 if unknown
-	Ready            bool        // the node can grant locks, or could until the cluster lost its quorum
-	NotReadyReason   string      // human-readable reason if not Ready
-	RolloutBlocker   string      // if Ready, what a rolling update should wait for, if anything
+	Role             Role               // this node's role; empty until it has joined
+	FailureTolerance int                // how many more voters may fail; negative without a quorum
+	FeatureLevel     lease.FeatureLevel // the cluster's feature level, or 0 if unknown
+	Ready            bool               // the node has caught up and can serve; stays true during a quorum loss
+	NotReadyReason   string             // human-readable reason if not Ready
+	RolloutBlocker   string             // why a rolling update should not stop the next node yet; set only if Ready
 	Health           Health
 	Alarms           []string // local problems that need an operator
 	Draining         bool

@@ -19,16 +19,16 @@ func TestHold_MachineReverted_IsLostBeforeNodeStops(t *testing.T) {
 		defer hold.Close(disconnectWhileHolding)
 		n := reverted.runningNode()
 		future := n.self.Identity(n.replica.Incarnation()).Incarnation
-		future.Committed, future.LastIndex = future.Committed+1000, future.LastIndex+1000
+		future.CommitIndex, future.LastIndex = future.CommitIndex+1000, future.LastIndex+1000
 		for _, h := range tc.hosts {
 			if h != reverted {
-				h.runningNode().peers.RecordProgress(n.self.ID, future)
+				h.runningNode().peers.RecordIncarnation(n.self.ID, future)
 			}
 		}
 		tc.net.ResetConns(reverted.name, tc.leader().name) // the next connection starts with a hello
 		select {
 		case err := <-reverted.fatalErrs:
-			if now := hold.State(); now.ClaimState != lease.Absent || now.Lost != locks.StaleNode {
+			if now := hold.State(); now.ClaimState != lease.ClaimAbsent || now.LostReason != locks.StaleNode {
 				t.Errorf("the node stops (%v), and its client has %+v", err, now)
 			}
 		case <-time.After(20 * time.Second):
@@ -43,10 +43,10 @@ func TestPing_MemberWithHold_IsFrequent(t *testing.T) {
 		tc.sleep(5 * time.Second)
 		l, f := tc.leader().runningNode(), tc.follower()
 		count := func() (pings int) {
-			last := l.peers.Get(f.runningNode().self.ID).Conn.LastPing
+			last := l.peers.Get(f.runningNode().self.ID).ForwardConn.LastPing
 			for range 5000 {
 				tc.sleep(time.Millisecond)
-				if c := l.peers.Get(f.runningNode().self.ID).Conn; c.LastPing.After(last) {
+				if c := l.peers.Get(f.runningNode().self.ID).ForwardConn; c.LastPing.After(last) {
 					pings, last = pings+1, c.LastPing
 				}
 			}

@@ -27,7 +27,7 @@ func TestWaitTimeout_AfterSidecarCrash_LeavesQueue(t *testing.T) {
 				first.acquireAsync(timeoutCtx(time.Minute), gone, 30*time.Second)
 				tc.awaitQueueLength("a", 1)
 				first.crash()
-				gone.Attempt = 12
+				gone.AcquireAttemptID = 12
 				out, err := tc.leader().runningNode().Acquire(timeoutCtx(time.Minute), gone, c.wait)
 				if err != nil || out.Code != c.want {
 					t.Fatalf("%+v, %v", out, err)
@@ -114,14 +114,14 @@ func (c halfClosedContext) Err() error {
 func TestDisconnect_DuringGrant_IsNotReportedAsHeld(t *testing.T) {
 	runCluster(t, 3, func(tc *testCluster) {
 		n := tc.leader().runningNode()
-		for _, space := range []lease.Space{lease.Locks, lease.Elections} {
+		for _, space := range []lease.ResourceKind{lease.KindLock, lease.KindElection} {
 			closed := new(atomic.Bool)
 			n.replica.Watchers.Add(replica.Watch{WatchKey: replica.WatchKey{Space: space, Name: "l"}}, func() { closed.Store(true) })
 			ctx := halfClosedContext{timeoutCtx(5 * time.Second), closed}
 			c := lockCommand("l", "first-"+space.String(), time.Minute, 1)
-			c.Space, c.Wait = space, space == lease.Elections
+			c.Kind, c.Wait = space, space == lease.KindElection
 			acquire := n.Do
-			if space == lease.Locks {
+			if space == lease.KindLock {
 				acquire = func(ctx context.Context, c lease.Command) (locks.TimedResult, error) { return n.Acquire(ctx, c, 0) }
 			}
 			var nodeErr *Error
@@ -130,8 +130,8 @@ func TestDisconnect_DuringGrant_IsNotReportedAsHeld(t *testing.T) {
 			}
 			tc.sleep(time.Second)
 			c = lockCommand("l", "second-"+space.String(), time.Minute, 2)
-			c.Space = space
-			if second, err := n.Do(timeoutCtx(5*time.Second), c); err != nil || second.State != lease.Holding {
+			c.Kind = space
+			if second, err := n.Do(timeoutCtx(5*time.Second), c); err != nil || second.State != lease.ClaimHolding {
 				t.Errorf("%v: the grant was not given back: %+v, %v", space, second, err)
 			}
 		}

@@ -15,8 +15,8 @@ import (
 
 // lockCommand returns a command that acquires a lock, with a lease ID derived from who.
 func lockCommand(name, who string, ttl time.Duration, attempt uint64) lease.Command {
-	return lease.Command{Op: lease.OpAcquire, Space: lease.Locks, Name: name, Lease: leaseIDFor(who), Owner: who, TTL: ttl,
-		Limit: 1, Attempt: attempt}
+	return lease.Command{Op: lease.OpAcquire, Kind: lease.KindLock, Name: name, Lease: leaseIDFor(who), Owner: who, TTL: ttl,
+		HolderLimit: 1, AcquireAttemptID: attempt}
 }
 
 func leaseIDFor(who string) lease.ID {
@@ -44,7 +44,7 @@ func (h *testHost) acquireAsync(ctx context.Context, c lease.Command, wait time.
 func (tc *testCluster) mustAcquire(h *testHost, c lease.Command) locks.TimedResult {
 	tc.t.Helper()
 	out, err := h.runningNode().Acquire(timeoutCtx(5*time.Second), c, 0)
-	if err != nil || out.Code != lease.OK || out.State != lease.Holding {
+	if err != nil || out.Code != lease.OK || out.State != lease.ClaimHolding {
 		tc.t.Fatalf("%s does not get %s: %+v %v", c.Owner, c.Name, out, err)
 	}
 	return out
@@ -52,7 +52,7 @@ func (tc *testCluster) mustAcquire(h *testHost, c lease.Command) locks.TimedResu
 
 func (tc *testCluster) mustRelease(h *testHost, name, who string) {
 	tc.t.Helper()
-	out, err := h.runningNode().Do(timeoutCtx(5*time.Second), lease.Command{Op: lease.OpRelease, Space: lease.Locks, Name: name,
+	out, err := h.runningNode().Do(timeoutCtx(5*time.Second), lease.Command{Op: lease.OpRelease, Kind: lease.KindLock, Name: name,
 		Lease: leaseIDFor(who)})
 	if err != nil || out.Code != lease.OK {
 		tc.t.Fatalf("%s cannot release %s: %+v %v", who, name, out, err)
@@ -61,7 +61,7 @@ func (tc *testCluster) mustRelease(h *testHost, name, who string) {
 
 func (tc *testCluster) mustRenew(h *testHost, name, who string) {
 	tc.t.Helper()
-	out, err := h.runningNode().Do(timeoutCtx(5*time.Second), lease.Command{Op: lease.OpRenew, Space: lease.Locks, Name: name,
+	out, err := h.runningNode().Do(timeoutCtx(5*time.Second), lease.Command{Op: lease.OpRenew, Kind: lease.KindLock, Name: name,
 		Lease: leaseIDFor(who)})
 	if err != nil || out.Code != lease.OK {
 		tc.t.Fatalf("%s cannot renew %s: %+v %v", who, name, out, err)
@@ -71,12 +71,12 @@ func (tc *testCluster) mustRenew(h *testHost, name, who string) {
 // lockInfo queries the Raft leader for the state of a lock.
 func (tc *testCluster) lockInfo(name string) *lease.ResourceInfo {
 	tc.t.Helper()
-	a, _, err := tc.follower().runningNode().Query(timeoutCtx(5*time.Second), lease.Query{Kind: lease.QueryResource, Space: lease.Locks,
+	a, _, err := tc.follower().runningNode().Query(timeoutCtx(5*time.Second), lease.Query{Type: lease.QueryResource, Kind: lease.KindLock,
 		Name: name}, locks.Linearizable)
-	if err != nil || a.Info == nil {
+	if err != nil || a.Resource == nil {
 		tc.t.Fatalf("look at %s: %v %v", name, a.Code, err)
 	}
-	return a.Info
+	return a.Resource
 }
 
 // awaitQueueLength waits until a lock has n waiters.
@@ -90,7 +90,7 @@ func (tc *testCluster) wantGrant(results <-chan acquireResult, limit time.Durati
 	tc.t.Helper()
 	select {
 	case a := <-results:
-		if a.err != nil || a.out.Code != lease.OK || a.out.State != lease.Holding {
+		if a.err != nil || a.out.Code != lease.OK || a.out.State != lease.ClaimHolding {
 			tc.t.Fatalf("%s: %+v %v", what, a.out, a.err)
 		}
 		return a.out
@@ -235,8 +235,8 @@ func TestWaiter_Disconnect_LeavesQueue(t *testing.T) {
 			}
 			tc.awaitQueueLength("l", 0)
 			a, _, err := tc.leader().runningNode().Query(timeoutCtx(time.Second),
-				lease.Query{Kind: lease.QueryLease, Lease: leaseIDFor("waiter")}, locks.Linearizable)
-			if err != nil || a.Code != lease.LeaseEnded || a.Lease.Reason != lease.NotEnded {
+				lease.Query{Type: lease.QueryLease, Lease: leaseIDFor("waiter")}, locks.Linearizable)
+			if err != nil || a.Code != lease.LeaseEnded || a.Lease.EndReason != lease.NotEnded {
 				t.Errorf("the lease of who hung up: %+v %v", a, err)
 			}
 		}
@@ -267,9 +267,9 @@ func TestCampaign_Disconnect_IsUndone(t *testing.T) {
 	runCluster(t, 3, func(tc *testCluster) {
 		f, l := tc.follower(), tc.leader()
 		leads := func(name string) bool {
-			a, _, err := l.runningNode().Query(timeoutCtx(5*time.Second), lease.Query{Kind: lease.QueryResource, Space: lease.Elections,
+			a, _, err := l.runningNode().Query(timeoutCtx(5*time.Second), lease.Query{Type: lease.QueryResource, Kind: lease.KindElection,
 				Name: name}, locks.Linearizable)
-			return err == nil && a.Info != nil && a.Info.HolderCount == 1
+			return err == nil && a.Resource != nil && a.Resource.HolderCount == 1
 		}
 		hangUp := func(c lease.Command) {
 			ctx, cancel := context.WithCancel(context.Background())
@@ -314,10 +314,10 @@ func TestWaiter_LateDisconnect_KeepsGrantOfRetry(t *testing.T) {
 		cancel()
 		<-one
 		tc.sleep(8 * time.Second)
-		a, _, err := l.runningNode().Query(timeoutCtx(5*time.Second), lease.Query{Kind: lease.QueryResource, Space: lease.Locks, Name: "l"},
+		a, _, err := l.runningNode().Query(timeoutCtx(5*time.Second), lease.Query{Type: lease.QueryResource, Kind: lease.KindLock, Name: "l"},
 			locks.Linearizable)
-		if err != nil || a.Info.HolderCount != 1 || a.Info.Holders[0].Token != out.Token {
-			t.Errorf("the grant is gone: %+v %v", a.Info, err)
+		if err != nil || a.Resource.HolderCount != 1 || a.Resource.Holders[0].Token != out.Token {
+			t.Errorf("the grant is gone: %+v %v", a.Resource, err)
 		}
 	})
 }
@@ -332,10 +332,10 @@ func TestWaiter_SidecarCrashes_ExpiresAfterWaitingTTL(t *testing.T) {
 		tc.mustRelease(l, "l", "holder")
 		begin := time.Now()
 		out, err := l.runningNode().Acquire(timeoutCtx(time.Minute), lockCommand("l", "next", time.Minute, 3), 30*time.Second)
-		if err != nil || out.State != lease.Holding {
+		if err != nil || out.State != lease.ClaimHolding {
 			t.Fatalf("the next one does not get it: %+v %v", out, err)
 		}
-		if took := time.Since(begin); took > lease.WaitingTTL+time.Second {
+		if took := time.Since(begin); took > lease.WaiterTTL+time.Second {
 			t.Errorf("a dead sidecar's waiter kept the lock for %v", took)
 		}
 	})
@@ -404,9 +404,9 @@ func TestClose_RequestsInFlight_DoesNotHang(t *testing.T) {
 								time.AfterFunc(time.Duration(i)*time.Millisecond, cancel)
 								n.Acquire(ctx, lockCommand("l", fmt.Sprintf("fleeting%d", i), time.Hour, uint64(i+2)), time.Hour)
 							case 2:
-								n.Do(ctx, lease.Command{Op: lease.OpRenew, Space: lease.Locks, Name: "l", Lease: leaseIDFor("holder")})
+								n.Do(ctx, lease.Command{Op: lease.OpRenew, Kind: lease.KindLock, Name: "l", Lease: leaseIDFor("holder")})
 							default:
-								n.Query(ctx, lease.Query{Kind: lease.QueryResource, Space: lease.Locks, Name: "l"}, locks.Linearizable)
+								n.Query(ctx, lease.Query{Type: lease.QueryResource, Kind: lease.KindLock, Name: "l"}, locks.Linearizable)
 							}
 						})
 					}
@@ -436,13 +436,13 @@ func TestWatch_GrantBeforeRegistration_IsNotMissed(t *testing.T) {
 			tc.mustAcquire(h, lockCommand(name, "holder-"+name, time.Minute, 1))
 			c := lockCommand(name, "waiter-"+name, time.Minute, 2)
 			c.Wait = true
-			if out := tc.mustSubmit(h, c); out.State != lease.Waiting {
+			if out := tc.mustSubmit(h, c); out.State != lease.ClaimWaiting {
 				t.Fatalf("%+v", out)
 			}
 			tc.mustRelease(h, name, "holder-"+name)
 			tc.sleep(time.Second) // all nodes apply the grant before the watch is registered
 			granted := replica.NewNotifier()
-			waiting := replica.Watch{WatchKey: replica.WatchKey{Space: lease.Locks, Name: name, Lease: c.Lease}, Standing: lease.Waiting}
+			waiting := replica.Watch{WatchKey: replica.WatchKey{Space: lease.KindLock, Name: name, Lease: c.Lease}, LastSeenState: lease.ClaimWaiting}
 			stop := h.runningNode().replicatedState().Watch(waiting, locks.Linearizable, granted.Notify)
 			select {
 			case <-granted:

@@ -35,7 +35,7 @@ func forEachTimingProfile(t *testing.T, f func(t *testing.T, profile, addLatency
 }
 
 // fakeTLS is a handshake that takes one round trip, like TLS. Its messages are too large to pass an MTU black hole.
-type fakeTLS struct{ peer.Plain }
+type fakeTLS struct{ peer.PlaintextSecurity }
 
 const handshakeSize = 5000
 

@@ -21,59 +21,71 @@ import (
 	"github.com/sidelock/sidelock/server/config"
 )
 
-// frontend runs the HTTP servers for the API and the admin, ops and peer endpoints.
-type frontend struct {
-	cfg     config.Serve
-	log     *slog.Logger
-	api     *httpapi.API
-	keys    *keys.Keyring        // nil if authentication is disabled
-	cert    *httpapi.Certificate // nil if the API does not use TLS
-	stop    context.CancelCauseFunc
-	servers []*http.Server
+const (
+	// apiSocketMode lets the sidecar's user and group connect to the API socket.
+	apiSocketMode = 0o660
+	// adminSocketMode lets only the sidecar's user connect to the admin socket.
+	adminSocketMode = 0o600
+)
+
+// httpFrontend runs the HTTP servers for the API and the admin, ops and peer endpoints.
+type httpFrontend struct {
+	cfg      config.Serve
+	log      *slog.Logger
+	api      *httpapi.API
+	keys     *keys.Keyring        // nil if authentication is disabled
+	cert     *httpapi.Certificate // nil if the API does not use TLS
+	stopNode context.CancelCauseFunc
+	servers  []*http.Server
 }
 
-// listen opens and serves the API's addresses and Unix socket, the admin socket and the ops address. It also serves
-// the events listener for other nodes. It returns the URL of the API. After an error, the caller must shut down the
-// servers that have already started.
-func (f *frontend) listen(events net.Listener, clients *admission.ConnLimit, ops int) (url string, err error) {
+// listenAndServe starts all of the node's HTTP servers, and returns the URL of the API. The servers listen on the API
+// addresses, the API socket, the admin socket and the ops address. Another one serves requests from other nodes on the
+// events listener.
+//
+// clients limits the connections to the API, and maxOpsConns those to the ops address. After an error, the caller must
+// shut down the servers that have already started.
+func (f *httpFrontend) listenAndServe(events net.Listener, clients *admission.ConnLimiter, maxOpsConns int) (url string, err error) {
 	addresses, err := f.listenAPI()
 	f.serve(f.api.Handler(), clients, addresses...)
 	if err != nil {
 		return "", err
 	}
 	if socket := f.cfg.APISocket; socket != "" {
-		l, err := listenSocket(socket, apiSocketMode)
+		l, err := listenUnixSocket(socket, apiSocketMode)
 		if err != nil {
-			return "", fmt.Errorf("listen on API socket: %w; choose another path with --api-socket", err)
+			return "", fmt.Errorf(
+				"failed to listen on the API socket: %w. To fix: choose another path with --api-socket", err)
 		}
 		f.log.Info("serving the API", "socket", socket, "keys", f.keys.Len())
-		f.serve(f.api.SocketHandler(), clients, httpapi.TrackingListener(l))
+		f.serve(f.api.UnixSocketHandler(), clients, httpapi.NewCloseTrackingListener(l))
 	}
-	f.serve(f.api.PeerHandler(), nil, events)
-	if l, err := listenSocket(filepath.Join(f.cfg.DataDir, config.AdminSocket), adminSocketMode); err != nil {
+	f.serve(f.api.EventRelayHandler(), nil, events)
+	if l, err := listenUnixSocket(filepath.Join(f.cfg.DataDir, config.AdminSocketName), adminSocketMode); err != nil {
 		f.log.Warn("failed to create admin socket", "err", err, "hint", "admin requests are unavailable on this node")
 	} else {
-		f.serve(f.api.AdminHandler(), nil, httpapi.TrackingListener(l))
+		f.serve(f.api.AdminHandler(), nil, httpapi.NewCloseTrackingListener(l))
 	}
 	if addr := f.cfg.OpsAddr; addr != "" {
-		l, err := httpapi.Listen(context.Background(), peer.ListenNetwork(addr), addr)
+		l, err := httpapi.Listen(context.Background(), peer.ListenNetworkType(addr), addr)
 		if err != nil {
-			return "", fmt.Errorf("listen on ops address: %w; choose another with --ops-addr", err)
+			return "", fmt.Errorf(
+				"failed to listen on the address for probes and metrics: %w. To fix: choose another with --ops-addr", err)
 		}
 		f.log.Info("serving probes and metrics", "addr", l.Addr().String())
-		f.serve(f.api.OpsHandler(), admission.NewConnLimit(ops, f.log), l)
+		f.serve(f.api.OpsHandler(), admission.NewConnLimiter(maxOpsConns, f.log), l)
 	}
 	return displayURL(addresses[0].Addr(), f.cert != nil), nil
 }
 
 // serve serves h on the listeners in the background. Any error other than a shutdown stops the node.
-func (f *frontend) serve(h http.Handler, limit *admission.ConnLimit, listeners ...net.Listener) {
+func (f *httpFrontend) serve(h http.Handler, limit *admission.ConnLimiter, listeners ...net.Listener) {
 	s := httpapi.NewServer(h, f.log, limit)
 	f.servers = append(f.servers, s)
 	for _, l := range listeners {
 		go func() {
 			if err := s.Serve(l); !errors.Is(err, http.ErrServerClosed) {
-				f.stop(fatalError{fmt.Errorf("serve HTTP on %s: %w", l.Addr(), err)})
+				f.stopNode(fatalError{fmt.Errorf("serve HTTP on %s: %w", l.Addr(), err)})
 			}
 		}()
 	}
@@ -92,13 +104,13 @@ func displayURL(addr net.Addr, secure bool) string {
 	return "http://" + net.JoinHostPort(host, port)
 }
 
-// listenAPI opens the API's addresses. On error it also returns the listeners opened so far, which their server
-// closes.
-func (f *frontend) listenAPI() (listeners []net.Listener, err error) {
+// listenAPI opens a listener on each API address. If an address covers only one of 127.0.0.1 and ::1, it also listens
+// on the other. On error, it still returns the listeners opened so far, so that the caller can close them.
+func (f *httpFrontend) listenAPI() (listeners []net.Listener, err error) {
 	listen := func(addr string) error {
-		l, err := httpapi.Listen(context.Background(), peer.ListenNetwork(addr), addr)
+		l, err := httpapi.Listen(context.Background(), peer.ListenNetworkType(addr), addr)
 		if err != nil {
-			return fmt.Errorf("listen on API address: %w; choose another with --api-addr", err)
+			return fmt.Errorf("failed to listen on the API address: %w. To fix: choose another with --api-addr", err)
 		}
 		f.log.Info("serving the API", "addr", l.Addr().String(), "tls", f.cert != nil, "keys", f.keys.Len())
 		if f.cert != nil {
@@ -123,16 +135,17 @@ func (f *frontend) listenAPI() (listeners []net.Listener, err error) {
 			continue // a host without IPv6 has no ::1
 		}
 		if err != nil {
-			return listeners, fmt.Errorf("%w; this address is required because clients that use localhost may connect to it", err)
+			return listeners, fmt.Errorf(
+				"%w (the API must listen on both 127.0.0.1 and ::1, because localhost can resolve to either)", err)
 		}
 	}
 	return listeners, nil
 }
 
-// listenSocket opens a Unix socket at path, replacing a stale socket left by an exited process. The socket is created
+// listenUnixSocket opens a Unix socket at path, replacing a stale socket left by an exited process. The socket is created
 // in a private directory and moved to path only after its mode is set, so that other users cannot connect in between.
 // The socket file is not removed at shutdown.
-func listenSocket(path string, mode os.FileMode) (net.Listener, error) {
+func listenUnixSocket(path string, mode os.FileMode) (net.Listener, error) {
 	if info, err := os.Lstat(path); err == nil && info.Mode().Type() != fs.ModeSocket {
 		return nil, fmt.Errorf("%s exists and is not a socket; not replacing it", path)
 	}
@@ -143,7 +156,7 @@ func listenSocket(path string, mode os.FileMode) (net.Listener, error) {
 			fmt.Errorf("socket %s is in use by another sidecar, or by a previous process that is still shutting down", path),
 			conn.Close())
 	case !errors.Is(err, syscall.ECONNREFUSED) && !errors.Is(err, fs.ErrNotExist):
-		return nil, fmt.Errorf("check whether socket %s is in use: %w", path, err)
+		return nil, fmt.Errorf("failed to check whether socket %s is in use: %w", path, err)
 	}
 	setName := os.Rename
 	if errors.Is(err, fs.ErrNotExist) {

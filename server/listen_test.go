@@ -14,7 +14,7 @@ import (
 // API keys.
 func TestListenAPI_OneLoopbackAddress_BindsBoth(t *testing.T) {
 	listen := func(addr string) ([]net.Listener, error) {
-		f := frontend{cfg: config.Serve{APIAddr: []string{addr}}, log: slog.New(slog.DiscardHandler)}
+		f := httpFrontend{cfg: config.Serve{APIAddr: []string{addr}}, log: slog.New(slog.DiscardHandler)}
 		open, err := f.listenAPI()
 		t.Cleanup(func() {
 			for _, l := range open {

@@ -25,6 +25,14 @@ import (
 	"github.com/sidelock/sidelock/server/fdlimit"
 )
 
+const (
+	// gcPercent is the garbage collection target percentage used unless GOGC is set. Lock state contains few pointers,
+	// so collections are cheap.
+	gcPercent = 75
+	// readyPollInterval is how often the node's readiness is checked during startup.
+	readyPollInterval = 50 * time.Millisecond
+)
+
 var _ raftnode.Recorder = (*metrics.Metrics)(nil)
 var _ httpapi.Recorder = (*metrics.Metrics)(nil)
 
@@ -42,30 +50,30 @@ func Serve(ctx context.Context, cfg config.Serve, log *slog.Logger) error {
 	ctx, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
 	recorder := newMetrics(cfg.MetricsNames)
-	peerTrust, err := cfg.PeerTrust(watchCtx, log)
+	peerTrust, err := cfg.LoadPeerCredentials(watchCtx, log)
 	if err != nil {
 		return err
 	}
-	keys, err := cfg.APIKeys(watchCtx, log)
+	keys, err := cfg.LoadAPIKeys(watchCtx, log)
 	if err != nil {
 		return err
 	}
-	cert, err := cfg.APICertificate(watchCtx, log)
+	cert, err := cfg.LoadAPICertificate(watchCtx, log)
 	if err != nil {
 		return err
 	}
-	security, expiries := peer.Security(peer.Plain{}), func() []mtls.Expiry { return cfg.APIExpiry(cert) }
+	security, expiries := peer.Security(peer.PlaintextSecurity{}), func() []mtls.CertExpiry { return cfg.APICertExpiry(cert) }
 	if peerTrust != nil {
-		security, expiries = peerTrust, func() []mtls.Expiry { return append(peerTrust.Expiries(), cfg.APIExpiry(cert)...) }
+		security, expiries = peerTrust, func() []mtls.CertExpiry { return append(peerTrust.Expiries(), cfg.APICertExpiry(cert)...) }
 	}
 	dataDir, err := filepath.Abs(cfg.DataDir)
 	if err != nil {
 		return err
 	}
-	files := fdlimit.Allocate(fdlimit.Limit())
-	node, err := openNode(cfg, files, raftnode.Deps{
-		Logger: log, Recorder: recorder, Security: security, Fatal: func(err error) { stopFatally(log, stop, err) },
-		Certificates: func() (expired, soon string) {
+	budget := fdlimit.AllocateBudget(fdlimit.ProcessLimit())
+	node, err := openNode(cfg, budget, raftnode.Deps{
+		Logger: log, Recorder: recorder, Security: security, Fatal: func(err error) { stopAfterFatalError(log, stop, err) },
+		CertificateProblems: func() (expired, soon string) {
 			expired, soon = mtls.DescribeExpiries(time.Now(), expiries())
 			return expired, cmp.Or(soon, keys.ExpiryWarning(time.Now()))
 		},
@@ -73,13 +81,13 @@ func Serve(ctx context.Context, cfg config.Serve, log *slog.Logger) error {
 	if err != nil {
 		return err
 	}
-	api := httpapi.New(httpapi.Config{Node: node, Recorder: recorder, Logger: log, Audit: cfg.Audit, AllowHosts: cfg.AllowHost,
+	api := httpapi.New(httpapi.Config{Node: node, Recorder: recorder, Logger: log, AuditLogger: cfg.AuditLogger, AllowHosts: cfg.AllowHost,
 		MetricsHandler: recorder.Handler(), Keys: keys, Version: version.Get().Version, DataDir: dataDir,
-		Connections: files.Clients, DisableConsul: cfg.DisableConsulAPI})
-	clients := admission.NewConnLimit(files.Clients, log)
-	recorder.SetGaugeSource(gaugeSource{node, api, clients, files.Clients, cfg, expiries}.read)
-	f := frontend{cfg: cfg, log: log, api: api, keys: keys, cert: cert, stop: stop}
-	url, err := f.listen(node.EventListener(), clients, files.Ops)
+		ConnectionLimit: budget.ClientConns, DisableConsul: cfg.DisableConsulAPI})
+	clients := admission.NewConnLimiter(budget.ClientConns, log)
+	recorder.SetGaugeSource(gaugeSource{node, api, clients, budget.ClientConns, cfg, expiries}.read)
+	f := httpFrontend{cfg: cfg, log: log, api: api, keys: keys, cert: cert, stopNode: stop}
+	url, err := f.listenAndServe(node.EventListener(), clients, budget.OpsConns)
 	if err == nil {
 		reportReadiness(ctx, log, url, node.Status)
 		log.Info("stopping", "cause", context.Cause(ctx))
@@ -94,38 +102,39 @@ func Serve(ctx context.Context, cfg config.Serve, log *slog.Logger) error {
 	return shutdown(node, f.servers)
 }
 
-// openNode opens the data directory and starts the node. If the peer port is disabled, it sets deps.Network
-// accordingly.
-func openNode(cfg config.Serve, files fdlimit.Budget, deps raftnode.Deps) (*raftnode.Node, error) {
+// openNode opens the data directory and starts the Raft node. If the peer port is disabled, the node gets a network
+// that makes no peer connections.
+func openNode(cfg config.Serve, budget fdlimit.Budget, deps raftnode.Deps) (*raftnode.Node, error) {
 	timing, err := raftnode.TimingByName(cfg.RaftTiming)
 	if err != nil {
 		return nil, err
 	}
-	if cfg.PeersClosed {
+	if cfg.PeerPortDisabled {
 		deps.Network = peer.DisabledNetwork{}
 		deps.Logger.Info("peer port is disabled", "hint",
-			"without a peer secret, any local user could join and bypass API keys; set --peer-secret-file to enable it")
+			"without a peer secret, any local user could join and bypass API keys; set --peer-secret-file to enable the port")
 	}
-	settings := lease.DefaultSettings().With(lease.Settings{MinTTL: timing.MinTTL, MaxLeases: uint64(cfg.MaxLeases),
-		MaxBytes: uint64(cfg.MaxStateMiB) << 20})
+	settings := lease.DefaultSettings().WithOverrides(lease.Settings{MinTTL: timing.MinTTL, MaxLeases: uint64(cfg.MaxLeases),
+		MaxStateBytes: uint64(cfg.MaxStateMiB) << 20})
 	return raftnode.Open(raftnode.Config{
-		DataDir: cfg.DataDir, Name: cfg.Node, PeerAddr: cfg.PeerAddr, Advertise: cfg.PeerAdvertise, Join: cfg.Join,
+		DataDir: cfg.DataDir, Name: cfg.Node, PeerAddr: cfg.PeerAddr, AdvertiseAddr: cfg.PeerAdvertise, JoinAddrs: cfg.Join,
 		ClusterName: cfg.ClusterName, BootstrapExpect: cfg.BootstrapExpect, BootstrapImmediately: cfg.BootstrapImmediately, JoinOnly: cfg.JoinOnly(),
-		Voters: cfg.Voters, NonVoters: cfg.NonVoters, Proxy: cfg.IsProxy(),
+		MaxVoters: cfg.Voters, NonVoters: cfg.NonVoters, ProxyOnly: cfg.IsProxy(),
 		Ephemeral: cfg.Ephemeral, Zone: cfg.Zone, Timing: timing, Version: version.Get().Version,
-		MaxPeerConns: files.Peers, Settings: settings,
+		MaxPeerConns: budget.PeerConns, Settings: settings,
 	}, deps)
 }
 
 func newMetrics(names []string) *metrics.Metrics {
 	v := version.Get()
 	return metrics.New(prometheus.NewRegistry(), map[string]string{"version": v.Version, "commit": v.Commit,
-		"goversion": v.Go, "raft": v.Raft}, names)
+		"goversion": v.GoVersion, "raft": v.RaftVersion}, names)
 }
 
-// reportReadiness reports the node's progress to systemd: what it is waiting for, that it is ready (as defined by
-// /readyz), and finally that it is stopping. It logs url, the URL of the API, once the node is ready, and blocks
-// until ctx is done.
+// reportReadiness keeps systemd informed of the node's state, and blocks until ctx is done.
+//
+// During startup, it reports what the node is waiting for. Once the node is ready, as defined by /readyz, it reports
+// that and logs url, the URL of the API. When ctx is done, it reports that the node is stopping.
 func reportReadiness(ctx context.Context, log *slog.Logger, url string, status func() raftnode.Status) {
 	defer notifySystemd(log, "STOPPING=1")
 	ticker := time.NewTicker(readyPollInterval)
@@ -151,9 +160,11 @@ func reportReadiness(ctx context.Context, log *slog.Logger, url string, status f
 	}
 }
 
-// notifySystemd sends the node's state to a service manager that expects it (Type=notify). Errors are only logged,
-// because the node works without systemd. No watchdog messages (WatchdogSec=) are sent: they would only prove that
-// goroutines are running, and a hung disk already makes the process exit.
+// notifySystemd sends the node's state to systemd, if the node runs as a service of Type=notify. Errors are only
+// logged, because the node works without systemd.
+//
+// The node does not support the systemd watchdog (WatchdogSec=). Watchdog messages would only prove that goroutines are
+// running, and the process already exits by itself if its disk hangs.
 func notifySystemd(log *slog.Logger, state string) {
 	if err := systemd.Notify(state); err != nil {
 		log.Warn("failed to notify systemd", "err", err)

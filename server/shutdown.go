@@ -14,18 +14,34 @@ import (
 	"github.com/sidelock/sidelock/server/config"
 )
 
-// exitFatal is the exit status after a fatal error. It matches that of any other failed command.
-const exitFatal = 1
+const (
+	// drainLogDelay is how long a drain runs before it logs what it is waiting for. It is also the interval at which
+	// the drain checks for quorum loss.
+	drainLogDelay = 300 * time.Millisecond
+	// quorumLossTimeout is how long a quorum must have been unreachable before a drain gives up.
+	quorumLossTimeout = 5 * time.Second
+	// leaveTimeout is how long an ephemeral node waits at shutdown for a non-voter to replace it.
+	leaveTimeout = 15 * time.Second
+	// httpShutdownTimeout is how long shutdown waits for in-flight requests.
+	httpShutdownTimeout = 2 * time.Second
+	// closeTimeout is how long shutdown waits for the node to transfer Raft leadership and close.
+	closeTimeout = 5 * time.Second
+	// fatalExitTimeout is how long after a fatal error the process exits, even if the graceful shutdown hangs.
+	fatalExitTimeout = 2 * time.Second
+)
+
+// fatalExitCode is the exit status after a fatal error. It matches that of any other failed command.
+const fatalExitCode = 1
 
 // fatalError is the cause of a shutdown after an error.
 type fatalError struct{ error }
 
-// stopFatally starts a graceful shutdown after a fatal error. The process exits after fatalExitTimeout at the latest,
+// stopAfterFatalError starts a graceful shutdown after a fatal error. The process exits after fatalExitTimeout at the latest,
 // because the shutdown may hang on a failed disk.
-func stopFatally(log *slog.Logger, stop context.CancelCauseFunc, err error) {
+func stopAfterFatalError(log *slog.Logger, stop context.CancelCauseFunc, err error) {
 	log.Error("shutting down after fatal error", "err", err)
 	stop(fatalError{err})
-	time.AfterFunc(fatalExitTimeout, func() { os.Exit(exitFatal) })
+	time.AfterFunc(fatalExitTimeout, func() { os.Exit(fatalExitCode) })
 }
 
 // fatalCause returns the fatal error that canceled ctx, or nil if ctx is still active or was canceled for another
@@ -37,15 +53,18 @@ func fatalCause(ctx context.Context) error {
 	return nil
 }
 
-// drain rejects new acquires and keeps serving clients until they hold nothing through this sidecar, for at most
-// timeout. It gives up early if the quorum is lost, as happens when all nodes are stopped together, because clients
-// can then neither renew nor release. It releases nothing: a lock that is still held expires after its TTL.
+// drain gives clients time to release their locks before the node shuts down. It rejects new acquires, and waits for at
+// most timeout until no client holds anything through this node. It does not release locks itself: a lock that is still
+// held afterward expires after its TTL.
+//
+// The drain stops early if the cluster loses its quorum, as happens when all nodes are stopped together. Clients can
+// then neither renew nor release their locks, so there is no point in waiting.
 func drain(node *raftnode.Node, timeout time.Duration, log *slog.Logger) {
 	node.Drain()
 	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
 	notice := time.AfterFunc(drainLogDelay, func() {
-		log.Info("waiting for clients to release their locks", "at_most", timeout,
+		log.Info("waiting for clients to release their locks", "timeout", timeout,
 			"hint", "send a second signal (Ctrl-C) to stop immediately")
 	})
 	defer notice.Stop()
@@ -61,7 +80,7 @@ func drain(node *raftnode.Node, timeout time.Duration, log *slog.Logger) {
 		log.Info("aborting drain after quorum loss", "hint", "clients cannot release locks without a quorum")
 	}()
 	if remaining := node.AwaitIdle(ctx); remaining > 0 {
-		log.Info("clients still hold or are waiting for locks", "places", remaining,
+		log.Info("clients still hold or are waiting for locks", "claims", remaining,
 			"hint", "locks that are still held expire after their TTL")
 	}
 }
@@ -86,10 +105,11 @@ func sinceQuorumContact(members []raftnode.Member) time.Duration {
 	return ages[len(ages)/2]
 }
 
-// drainTimeout returns how long to drain. A single-node cluster does not drain by default, because no other sidecar
-// can serve its clients in the meantime and their locks survive a restart.
+// drainTimeout returns how long to drain. A single-node cluster does not drain unless --drain-timeout is set. Draining
+// would only prolong the outage, because no other node can accept new acquires, and held locks survive a restart
+// anyway.
 func drainTimeout(members int, cfg config.Serve) time.Duration {
-	if members == 1 && !cfg.DrainAlone {
+	if members == 1 && !cfg.DrainSingleNode {
 		return 0
 	}
 	return cfg.DrainTimeout
@@ -99,7 +119,7 @@ func drainTimeout(members int, cfg config.Serve) time.Duration {
 func leaveCluster(node *raftnode.Node, log *slog.Logger) {
 	ctx, cancel := context.WithTimeout(context.Background(), leaveTimeout)
 	defer cancel()
-	log.Info("leaving cluster", "at_most", leaveTimeout)
+	log.Info("leaving cluster", "timeout", leaveTimeout)
 	if err := node.Leave(ctx); err != nil {
 		log.Warn("failed to leave cluster gracefully", "err", err)
 	}

@@ -15,19 +15,19 @@ func TestDrainTimeout_SingleNode_IsZeroUnlessSet(t *testing.T) {
 		set     bool
 		want    time.Duration
 	}{{1, false, 0}, {1, true, given}, {3, false, given}, {3, true, given}} {
-		if got := drainTimeout(c.members, config.Serve{DrainTimeout: given, DrainAlone: c.set}); got != c.want {
+		if got := drainTimeout(c.members, config.Serve{DrainTimeout: given, DrainSingleNode: c.set}); got != c.want {
 			t.Errorf("%d members, set %t: %s, want %s", c.members, c.set, got, c.want)
 		}
 	}
 }
 
 func TestSinceQuorumContact_VotersDown_CountsFromQuorumLoss(t *testing.T) {
-	voter := raftnode.Sidecar{Role: raftnode.Voter}
+	voter := raftnode.NodeInfo{Role: raftnode.Voter}
 	self := raftnode.Member{Node: voter, Healthy: true}
 	unreachable := func(d time.Duration) raftnode.Member { return raftnode.Member{Node: voter, LastContact: d} }
 	ended := unreachable(time.Second)
 	ended.Stopped = true
-	nonVoter := raftnode.Member{Node: raftnode.Sidecar{Role: raftnode.NonVoter}, LastContact: time.Hour}
+	nonVoter := raftnode.Member{Node: raftnode.NodeInfo{Role: raftnode.NonVoter}, LastContact: time.Hour}
 	for name, c := range map[string]struct {
 		members []raftnode.Member
 		gone    bool

@@ -13,15 +13,15 @@ import (
 // A server may close its listener after the next process has taken over the path.
 func TestListenSocket_CloseOldListener_KeepsNewSocket(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "s")
-	l, err := listenSocket(path, apiSocketMode)
+	l, err := listenUnixSocket(path, apiSocketMode)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := listenSocket(path, apiSocketMode); err == nil {
+	if _, err := listenUnixSocket(path, apiSocketMode); err == nil {
 		t.Error("two processes have one socket")
 	}
 	_ = l.Close()
-	next, err := listenSocket(path, apiSocketMode)
+	next, err := listenUnixSocket(path, apiSocketMode)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -38,7 +38,7 @@ func TestListenSocket_ConcurrentStart_ExactlyOneSucceeds(t *testing.T) {
 		path, opened := filepath.Join(t.TempDir(), "s"), make(chan net.Listener, 2)
 		for range 2 {
 			go func() {
-				l, err := listenSocket(path, apiSocketMode)
+				l, err := listenUnixSocket(path, apiSocketMode)
 				if err != nil {
 					l = nil
 				}
@@ -59,14 +59,14 @@ func TestListenSocket_ConcurrentStart_ExactlyOneSucceeds(t *testing.T) {
 
 func TestAdminSocket_ReplacesStaleSocket_OwnerOnly(t *testing.T) {
 	dir := t.TempDir()
-	path := filepath.Join(dir, config.AdminSocket)
+	path := filepath.Join(dir, config.AdminSocketName)
 	old, err := net.ListenUnix("unix", &net.UnixAddr{Name: path, Net: "unix"})
 	if err != nil {
 		t.Fatal(err)
 	}
 	old.SetUnlinkOnClose(false)
 	old.Close()
-	l, err := listenSocket(path, adminSocketMode)
+	l, err := listenUnixSocket(path, adminSocketMode)
 	if err != nil {
 		t.Fatal(err)
 	}

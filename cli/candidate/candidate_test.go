@@ -37,25 +37,25 @@ func (c *fakeClock) now() time.Duration {
 // startCandidate starts a candidate with the value "me".
 func startCandidate(s *fakesidecar.Sidecar, c *fakeClock) *Candidate {
 	c.start = time.Now()
-	return Campaign(s.Client(), Options{Election: "boss", Value: "me", Owner: "me", TTL: ttl, Clock: c.now, Report: func(error) {}})
+	return Campaign(s.Client(), Options{Election: "boss", Value: "me", Owner: "me", TTL: ttl, Clock: c.now, OnError: func(error) {}})
 }
 
 // respond responds to a campaign or renewal request with the given state.
-func respond(c *fakesidecar.Call, state string) {
-	c.Answer(200, fmt.Sprintf(`{"name":"boss","state":%q,"ttl_ms":10000,"valid_for_ms":10000}`, state))
+func respond(c *fakesidecar.Request, state string) {
+	c.Respond(200, fmt.Sprintf(`{"name":"boss","state":%q,"ttl_ms":10000,"valid_for_ms":10000}`, state))
 }
 
 // completeEnrollment responds to a candidate's first two requests, which join the election and publish the value.
 func completeEnrollment(t *testing.T, s *fakesidecar.Sidecar, state string) {
 	t.Helper()
-	post := s.Next(campaignRoute)
-	if post.Values.Has("value") {
-		t.Errorf("campaign request = %v, want no value published before the response", post.Values)
+	post := s.Expect(campaignRoute)
+	if post.Params.Has("value") {
+		t.Errorf("campaign request = %v, want no value published before the response", post.Params)
 	}
 	respond(post, state)
-	put := s.Next(renewRoute)
-	if put.Values.Get("value") != "me" {
-		t.Errorf("it does not publish its value: %v", put.Values)
+	put := s.Expect(renewRoute)
+	if put.Params.Get("value") != "me" {
+		t.Errorf("it does not publish its value: %v", put.Params)
 	}
 	respond(put, state)
 }
@@ -79,7 +79,7 @@ func TestCandidate_SlowRenewals_LeadsContinuously(t *testing.T) {
 		x := startCandidate(s, &fakeClock{})
 		completeEnrollment(t, s, "leading")
 		for range 100 {
-			put := s.Next(renewRoute)
+			put := s.Expect(renewRoute)
 			for range 23 { // a renewal takes 2.3 s
 				wantLeader(t, x, "me")
 				time.Sleep(100 * time.Millisecond)
@@ -125,13 +125,13 @@ func TestCandidate_LateGrant_CountsFromRequest(t *testing.T) {
 	fakesidecar.Run(t, func(t *testing.T, s *fakesidecar.Sidecar) {
 		x := startCandidate(s, &fakeClock{})
 		completeEnrollment(t, s, "standby")
-		put := s.Next(renewRoute)
-		if put.Values.Get("wait") == "" {
+		put := s.Expect(renewRoute)
+		if put.Params.Get("wait") == "" {
 			t.Error("a standby does not wait for the lead")
 		}
 		time.Sleep(pollInterval)
 		respond(put, "leading")
-		put = s.Next(renewRoute)
+		put = s.Expect(renewRoute)
 		wantLeader(t, x, "")
 		respond(put, "leading")
 		wantLeader(t, x, "me")
@@ -143,11 +143,11 @@ func TestCandidate_LeaseLost_CampaignsAgain(t *testing.T) {
 	fakesidecar.Run(t, func(t *testing.T, s *fakesidecar.Sidecar) {
 		x := startCandidate(s, &fakeClock{})
 		completeEnrollment(t, s, "leading")
-		put := s.Next(renewRoute)
-		put.Refuse(410, "lease_ended", `"reason":"force_released"`)
-		post := s.Next(campaignRoute)
-		if post.Lease == put.Lease || x.timeLeft() != 0 {
-			t.Errorf("lease %q after %q, leads for %s", post.Lease, put.Lease, x.timeLeft())
+		put := s.Expect(renewRoute)
+		put.Reject(410, "lease_ended", `"reason":"force_released"`)
+		post := s.Expect(campaignRoute)
+		if post.Lease == put.Lease || x.leadershipTimeLeft() != 0 {
+			t.Errorf("lease %q after %q, leads for %s", post.Lease, put.Lease, x.leadershipTimeLeft())
 		}
 		abandon(x)
 	})
@@ -173,12 +173,12 @@ func TestCandidate_OtherLeader_ReportedWhileCertain(t *testing.T) {
 			fakesidecar.Run(t, func(t *testing.T, s *fakesidecar.Sidecar) {
 				x := startCandidate(s, &fakeClock{})
 				completeEnrollment(t, s, "standby")
-				s.Next(renewRoute)
+				s.Expect(renewRoute)
 				got := make(chan string, 1)
 				go func() { got <- x.Leader(background, pollInterval) }()
-				get := s.Next(getRoute)
+				get := s.Expect(getRoute)
 				time.Sleep(tc.takes)
-				get.Answer(200, fmt.Sprintf(
+				get.Respond(200, fmt.Sprintf(
 					`{"name":"boss","leader":{"owner":"x","value":%q,"token":7,"expires_in_ms":%d%s},"index":1}`, tc.value,
 					tc.expiresIn.Milliseconds(), tc.more))
 				if leader := <-got; leader != tc.want {
@@ -191,13 +191,13 @@ func TestCandidate_OtherLeader_ReportedWhileCertain(t *testing.T) {
 }
 
 // startRelease calls Release in the background and returns the request that withdraws the value.
-func startRelease(t *testing.T, s *fakesidecar.Sidecar, x *Candidate) (put *fakesidecar.Call, done <-chan error) {
+func startRelease(t *testing.T, s *fakesidecar.Sidecar, x *Candidate) (put *fakesidecar.Request, done <-chan error) {
 	t.Helper()
 	released := make(chan error, 1)
 	go func() { released <- x.Release(background, pollInterval) }()
-	put = s.Next(renewRoute)
-	if value, given := put.Values["value"]; !given || value[0] != "" {
-		t.Errorf("the value is not withdrawn: %v", put.Values)
+	put = s.Expect(renewRoute)
+	if value, given := put.Params["value"]; !given || value[0] != "" {
+		t.Errorf("the value is not withdrawn: %v", put.Params)
 	}
 	return put, released
 }
@@ -208,17 +208,17 @@ func TestCandidate_Release_WaitsForNoticePeriod(t *testing.T) {
 			x := startCandidate(s, &fakeClock{})
 			completeEnrollment(t, s, state)
 			if state == "standby" {
-				s.Next(renewRoute)
+				s.Expect(renewRoute)
 			}
 			put, done := startRelease(t, s, x)
 			wantLeader(t, x, "")
 			respond(put, "leading")
 			began := time.Now()
-			del := s.Next(releaseRoute)
+			del := s.Expect(releaseRoute)
 			if took := time.Since(began); took != pollInterval {
 				t.Errorf("%s: it gave up the lead after %s", state, took)
 			}
-			del.Released()
+			del.RespondReleased()
 			if err := <-done; err != nil {
 				t.Error(err)
 			}
@@ -230,11 +230,11 @@ func TestCandidate_StandbyRelease_IsImmediate(t *testing.T) {
 	fakesidecar.Run(t, func(t *testing.T, s *fakesidecar.Sidecar) {
 		x := startCandidate(s, &fakeClock{})
 		completeEnrollment(t, s, "standby")
-		s.Next(renewRoute)
+		s.Expect(renewRoute)
 		began := time.Now()
 		put, _ := startRelease(t, s, x)
 		respond(put, "standby")
-		s.Next(releaseRoute).Released()
+		s.Expect(releaseRoute).RespondReleased()
 		if took := time.Since(began); took != 0 {
 			t.Errorf("left the queue after %s", took)
 		}
@@ -247,7 +247,7 @@ func TestCandidate_LongPollReturnsEarly_BacksOff(t *testing.T) {
 		completeEnrollment(t, s, "standby")
 		began := time.Now()
 		for range 20 { // a sidecar that is shutting down responds immediately
-			respond(s.Next(renewRoute), "standby")
+			respond(s.Expect(renewRoute), "standby")
 		}
 		if took := time.Since(began); took < 19*minBackoff {
 			t.Errorf("20 requests within %s", took)
@@ -260,16 +260,16 @@ func TestCandidate_LongPollReturnsEarly_BacksOff(t *testing.T) {
 func TestCandidate_ReleasedWhilePublishing_Waits(t *testing.T) {
 	fakesidecar.Run(t, func(t *testing.T, s *fakesidecar.Sidecar) {
 		x := startCandidate(s, &fakeClock{})
-		respond(s.Next(campaignRoute), "leading")
-		put := s.Next(renewRoute)
+		respond(s.Expect(campaignRoute), "leading")
+		put := s.Expect(renewRoute)
 		go func() { _ = x.Release(background, pollInterval) }()
-		s.Quiet()
+		s.ExpectNoRequest()
 		respond(put, "leading")
-		if put = s.Next(renewRoute); put.Values.Get("value") != "" {
-			t.Errorf("asked with %v", put.Values)
+		if put = s.Expect(renewRoute); put.Params.Get("value") != "" {
+			t.Errorf("asked with %v", put.Params)
 		}
 		respond(put, "leading")
-		s.Next(releaseRoute).Released()
+		s.Expect(releaseRoute).RespondReleased()
 	})
 }
 
@@ -277,8 +277,8 @@ func TestCandidate_Rejected_ReportsError(t *testing.T) {
 	fakesidecar.Run(t, func(t *testing.T, s *fakesidecar.Sidecar) {
 		reported := make(chan error, 1)
 		c := &fakeClock{start: time.Now()}
-		x := Campaign(s.Client(), Options{Election: "boss", Value: "me", TTL: ttl, Clock: c.now, Report: func(err error) { reported <- err }})
-		s.Next(campaignRoute).Refuse(403, "forbidden")
+		x := Campaign(s.Client(), Options{Election: "boss", Value: "me", TTL: ttl, Clock: c.now, OnError: func(err error) { reported <- err }})
+		s.Expect(campaignRoute).Reject(403, "forbidden")
 		if err := <-reported; !errors.Is(err, client.ErrForbidden) {
 			t.Errorf("reported %v", err)
 		}

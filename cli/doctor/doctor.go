@@ -22,32 +22,32 @@ type Severity string
 
 // Severities of a finding.
 const (
-	OK   Severity = "ok"
-	Warn Severity = "warn" // the node works, but something needs attention
-	Fail Severity = "fail" // the node does not work
+	SeverityOK   Severity = "ok"
+	SeverityWarn Severity = "warn" // the node works, but something needs attention
+	SeverityFail Severity = "fail" // the node does not work
 )
 
-// Check identifies what was checked.
-type Check string
+// CheckName identifies what was checked.
+type CheckName string
 
 // The checks, in the order in which they run. Package cli performs the first.
 const (
-	Configuration  Check = "configuration"
-	DataDir        Check = "data-dir"
-	Disk           Check = "disk"
-	OpenFiles      Check = "open-files"
-	PeerTrust      Check = "peer-trust"
-	APICertificate Check = "api-certificate"
-	APIKeys        Check = "api-keys"
-	Port           Check = "port"
-	Join           Check = "join"
-	Peer           Check = "peer"
-	Cluster        Check = "cluster" // a peer's view of the cluster, as in `sidelock status`
+	CheckConfiguration  CheckName = "configuration"
+	CheckDataDir        CheckName = "data-dir"
+	CheckDisk           CheckName = "disk"
+	CheckOpenFiles      CheckName = "open-files"
+	CheckPeerTrust      CheckName = "peer-trust"
+	CheckAPICertificate CheckName = "api-certificate"
+	CheckAPIKeys        CheckName = "api-keys"
+	CheckPort           CheckName = "port"
+	CheckJoin           CheckName = "join"
+	CheckPeer           CheckName = "peer"
+	CheckCluster        CheckName = "cluster" // a peer's view of the cluster, as in `sidelock status`
 )
 
 // Finding is the outcome of one check.
 type Finding struct {
-	Check    Check
+	Check    CheckName
 	Subject  string // an address or flag, for checks with several findings
 	Severity Severity
 	Message  string
@@ -56,13 +56,13 @@ type Finding struct {
 
 // checker runs the checks and holds the state that they share.
 type checker struct {
-	cfg     config.Serve
-	release string // this program's version
-	report  func(Finding)
+	cfg            config.Serve
+	programVersion string // this program's version
+	report         func(Finding)
 
-	data         store.Inspection // the data directory; InUse means that a node is running
-	clusterSizes map[string]int   // member count by cluster ID, as reported by the peers
-	security     peer.Security    // nil if the secret or certificates are unusable; no peer is probed then
+	dataDirState store.DirStatus // state of the data directory; InUse means that a node is running
+	clusterSizes map[string]int  // member count by cluster ID, as reported by the peers
+	peerSecurity peer.Security   // nil if the secret or certificates are unusable; no peer is probed then
 }
 
 // Run runs all checks for cfg, which must be valid, and calls report with each finding from a single goroutine. It
@@ -70,23 +70,23 @@ type checker struct {
 func Run(ctx context.Context, cfg config.Serve, release string, report func(Finding)) {
 	ctx, stop := context.WithCancel(ctx) // stops the file watchers that checkPeerTLS starts
 	defer stop()
-	d := &checker{cfg: cfg, release: release, report: report}
-	for _, check := range []func(context.Context){d.checkDataDir, d.checkDisk, d.checkOpenFiles, d.checkPeerTLS, d.checkAPICertificate, d.checkAPIKeys,
-		d.checkPorts, d.checkPeers} {
+	d := &checker{cfg: cfg, programVersion: release, report: report}
+	for _, check := range []func(context.Context){d.checkDataDir, d.checkDisk, d.checkOpenFiles, d.checkPeerTLS,
+		d.checkAPICertificate, d.checkAPIKeys, d.checkPorts, d.checkPeers} {
 		if ctx.Err() == nil {
 			check(ctx)
 		}
 	}
 }
 
-func (d *checker) ok(c Check, subject, format string, args ...any) {
-	d.report(Finding{Check: c, Subject: subject, Severity: OK, Message: fmt.Sprintf(format, args...)})
+func (d *checker) reportOK(c CheckName, subject, format string, args ...any) {
+	d.report(Finding{Check: c, Subject: subject, Severity: SeverityOK, Message: fmt.Sprintf(format, args...)})
 }
 
-func (d *checker) warn(c Check, advice, format string, args ...any) {
-	d.report(Finding{Check: c, Severity: Warn, Message: fmt.Sprintf(format, args...), Advice: advice})
+func (d *checker) reportWarning(c CheckName, advice, format string, args ...any) {
+	d.report(Finding{Check: c, Severity: SeverityWarn, Message: fmt.Sprintf(format, args...), Advice: advice})
 }
 
-func (d *checker) fail(c Check, subject, advice, format string, args ...any) {
-	d.report(Finding{Check: c, Subject: subject, Severity: Fail, Message: fmt.Sprintf(format, args...), Advice: advice})
+func (d *checker) reportFailure(c CheckName, subject, advice, format string, args ...any) {
+	d.report(Finding{Check: c, Subject: subject, Severity: SeverityFail, Message: fmt.Sprintf(format, args...), Advice: advice})
 }

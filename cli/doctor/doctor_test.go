@@ -20,7 +20,7 @@ import (
 
 // diagnosis is the parsed output of `sidelock doctor`.
 type diagnosis struct {
-	chaos.Ran
+	chaos.CommandResult
 	Findings []doctor.Finding // each finding's full text is in Message
 }
 
@@ -29,18 +29,18 @@ var findingLine = regexp.MustCompile(`(?m)^(ok|warn|fail) +(\S+) +(.*)$`)
 // runDoctor runs `sidelock doctor` with the node's own settings plus any extra arguments.
 func runDoctor(t *testing.T, n *chaos.Node, more ...string) diagnosis {
 	t.Helper()
-	d := diagnosis{Ran: n.Command("doctor", more...)}
+	d := diagnosis{CommandResult: n.RunWithNodeFlags("doctor", more...)}
 	for _, m := range findingLine.FindAllStringSubmatch(d.Stdout, -1) {
-		d.Findings = append(d.Findings, doctor.Finding{Severity: doctor.Severity(m[1]), Check: doctor.Check(m[2]), Message: m[3]})
+		d.Findings = append(d.Findings, doctor.Finding{Severity: doctor.Severity(m[1]), Check: doctor.CheckName(m[2]), Message: m[3]})
 	}
-	if (d.Code == 0) == slices.ContainsFunc(d.Findings, func(f doctor.Finding) bool { return f.Severity == doctor.Fail }) {
-		t.Errorf("exit code %d: %s\n%s", d.Code, d.Stdout, d.Stderr)
+	if (d.ExitCode == 0) == slices.ContainsFunc(d.Findings, func(f doctor.Finding) bool { return f.Severity == doctor.SeverityFail }) {
+		t.Errorf("exit code %d: %s\n%s", d.ExitCode, d.Stdout, d.Stderr)
 	}
 	return d
 }
 
 // want fails the test unless the check has a finding with the given severity that contains all of parts.
-func (d diagnosis) want(t *testing.T, v doctor.Severity, c doctor.Check, parts ...string) {
+func (d diagnosis) want(t *testing.T, v doctor.Severity, c doctor.CheckName, parts ...string) {
 	t.Helper()
 	for _, f := range d.Findings {
 		if f.Check == c && f.Severity == v && !slices.ContainsFunc(parts,
@@ -55,7 +55,7 @@ func (d diagnosis) want(t *testing.T, v doctor.Severity, c doctor.Check, parts .
 func (d diagnosis) wantAllOK(t *testing.T) {
 	t.Helper()
 	for _, f := range d.Findings {
-		if f.Severity != doctor.OK && f.Check != doctor.Disk {
+		if f.Severity != doctor.SeverityOK && f.Check != doctor.CheckDisk {
 			t.Errorf("%+v", f)
 		}
 	}
@@ -108,7 +108,7 @@ func TestDoctor_HealthyCluster_PassesWithoutSideEffects(t *testing.T) {
 	t.Parallel()
 	g := chaos.Start(t, 3, "--peer-secret-file", writeSecret(t, "secret", ourSecret), "--ops-addr", "127.0.0.1:0",
 		"--cluster-name", "prod")
-	n, stopped := g.Others(g.Leader())[0], g.Others(g.Leader())[1]
+	n, stopped := g.NodesExcept(g.Leader())[0], g.NodesExcept(g.Leader())[1]
 	held := n.Post("/v1/locks/nightly", "ttl", "5m").Want(t, 201).Body
 	logs := map[*chaos.Node]int{}
 	for _, n := range g.Nodes {
@@ -118,10 +118,10 @@ func TestDoctor_HealthyCluster_PassesWithoutSideEffects(t *testing.T) {
 	for _, n := range g.Nodes {
 		d := runDoctor(t, n)
 		d.wantAllOK(t)
-		d.want(t, doctor.OK, doctor.DataDir, "a sidecar is already running on "+n.Dir+" (PID ", "`sidelock status` shows its state")
-		d.want(t, doctor.OK, doctor.Port, "--peer-addr "+n.Peer, "by the running sidecar")
-		for _, other := range g.Others(n) {
-			d.want(t, doctor.OK, doctor.Peer, other.Peer, other.Name)
+		d.want(t, doctor.SeverityOK, doctor.CheckDataDir, "a sidecar is already running on "+n.Dir+" (PID ", "`sidelock status` shows its state")
+		d.want(t, doctor.SeverityOK, doctor.CheckPort, "--peer-addr "+n.Peer, "by the running sidecar")
+		for _, other := range g.NodesExcept(n) {
+			d.want(t, doctor.SeverityOK, doctor.CheckPeer, other.Peer, other.Name)
 		}
 	}
 	for _, n := range g.Nodes {
@@ -140,28 +140,28 @@ func TestDoctor_HealthyCluster_PassesWithoutSideEffects(t *testing.T) {
 	}
 	before := snapshotDir(t, stopped.Dir)
 	var d diagnosis
-	chaos.Until(t, 10*time.Second, "the other nodes to warn about the stopped member", func() error {
+	chaos.Eventually(t, 10*time.Second, "the other nodes to warn about the stopped member", func() error {
 		d = runDoctor(t, stopped)
 		for _, f := range d.Findings {
-			if f.Check == doctor.Cluster && f.Severity == doctor.Warn {
+			if f.Check == doctor.CheckCluster && f.Severity == doctor.SeverityWarn {
 				return nil
 			}
 		}
 		return fmt.Errorf("%+v", d.Findings)
 	})
-	if d.Code != 0 {
+	if d.ExitCode != 0 {
 		t.Errorf("%+v", d.Findings)
 	}
-	d.want(t, doctor.OK, doctor.DataDir, "belongs to node")
-	d.want(t, doctor.Warn, doctor.DataDir, "no sidecar is running on "+stopped.Dir, "start it")
+	d.want(t, doctor.SeverityOK, doctor.CheckDataDir, "belongs to node")
+	d.want(t, doctor.SeverityWarn, doctor.CheckDataDir, "no sidecar is running on "+stopped.Dir, "start the sidecar")
 	if after := snapshotDir(t, stopped.Dir); after != before {
 		t.Errorf("the data directory was\n%.3000s\nand is\n%.3000s", before, after)
 	}
 	stopped.Start()
 	g.AwaitReady()
 	// n learns within one ping that the member is back.
-	chaos.Until(t, 10*time.Second, "the cluster to recover", func() error {
-		if now := n.Get("/v1/cluster").Want(t, 200).Body; now.Tolerance != 1 || len(now.Members) != 3 {
+	chaos.Eventually(t, 10*time.Second, "the cluster to recover", func() error {
+		if now := n.Get("/v1/cluster").Want(t, 200).Body; now.FailureTolerance != 1 || len(now.Members) != 3 {
 			return fmt.Errorf("%+v", now)
 		}
 		return nil
@@ -171,30 +171,30 @@ func TestDoctor_HealthyCluster_PassesWithoutSideEffects(t *testing.T) {
 func TestDoctor_WrongPeerSecret_FailsPeerChecks(t *testing.T) {
 	t.Parallel()
 	g := chaos.Start(t, 3, "--peer-secret-file", writeSecret(t, "secret", ourSecret))
-	n := g.Others(g.Leader())[0]
+	n := g.NodesExcept(g.Leader())[0]
 	n.Kill()
 	d := runDoctor(t, n, "--peer-secret-file", writeSecret(t, "other", otherSecret))
-	for _, other := range g.Others(n) {
-		d.want(t, doctor.Fail, doctor.Peer, other.Peer, "secret")
+	for _, other := range g.NodesExcept(n) {
+		d.want(t, doctor.SeverityFail, doctor.CheckPeer, other.Peer, "secret")
 	}
 	d = runDoctor(t, n, "--peer-secret-file", writeSecret(t, "short", "too short"))
-	d.want(t, doctor.Fail, doctor.PeerTrust, "at least 32")
-	d.want(t, doctor.Warn, doctor.Peer, "peer checks were skipped")
+	d.want(t, doctor.SeverityFail, doctor.CheckPeerTrust, "at least 32")
+	d.want(t, doctor.SeverityWarn, doctor.CheckPeer, "peer checks were skipped")
 }
 
 func TestPeers_DownOrInOtherCluster_AreReported(t *testing.T) {
 	t.Parallel()
 	g := chaos.Start(t, 3)
 	other := chaos.Start(t, 1).Nodes[0]
-	n := g.Others(g.Leader())[0]
-	gone := g.Others(n)[0]
+	n := g.NodesExcept(g.Leader())[0]
+	gone := g.NodesExcept(n)[0]
 	gone.Kill()
 	d := runDoctor(t, n, "--join", other.Peer)
-	d.want(t, doctor.Fail, doctor.Peer, gone.Peer, "is unreachable", "start the sidecar there")
-	d.want(t, doctor.Fail, doctor.Peer, other.Peer, "belongs to cluster "+other.Get("/v1/cluster").Want(t, 200).Body.ID,
+	d.want(t, doctor.SeverityFail, doctor.CheckPeer, gone.Peer, "is unreachable", "start the sidecar there")
+	d.want(t, doctor.SeverityFail, doctor.CheckPeer, other.Peer, "belongs to cluster "+other.Get("/v1/cluster").Want(t, 200).Body.ID,
 		"correct --join")
-	fresh := chaos.Empty(t).Add("n9", "--bootstrap-expect", "3", "--join", other.Peer)
-	runDoctor(t, fresh).want(t, doctor.OK, doctor.Peer, other.Peer, "responded in", "belongs to cluster ")
+	fresh := chaos.NewEmptyCluster(t).AddNode("n9", "--bootstrap-expect", "3", "--join", other.Peer)
+	runDoctor(t, fresh).want(t, doctor.SeverityOK, doctor.CheckPeer, other.Peer, "responded in", "belongs to cluster ")
 }
 
 func TestDoctor_CorruptDataDir_IsReportedButNotModified(t *testing.T) {
@@ -202,11 +202,11 @@ func TestDoctor_CorruptDataDir_IsReportedButNotModified(t *testing.T) {
 	n := chaos.Start(t, 1).Nodes[0]
 	n.Post("/v1/locks/nightly", "ttl", "5m").Want(t, 201)
 	d := runDoctor(t, n, "--bootstrap-expect", "3", "--join", n.Peer)
-	d.want(t, doctor.OK, doctor.DataDir, "a sidecar is already running on "+n.Dir)
+	d.want(t, doctor.SeverityOK, doctor.CheckDataDir, "a sidecar is already running on "+n.Dir)
 	n.Terminate()
 	n.Wait()
 	d = runDoctor(t, n, "--bootstrap-expect", "3", "--join", n.Peer)
-	d.want(t, doctor.Fail, doctor.DataDir, "belongs to a single-node cluster, but --bootstrap-expect is 3",
+	d.want(t, doctor.SeverityFail, doctor.CheckDataDir, "belongs to a single-node cluster, but --bootstrap-expect is 3",
 		"start it with --bootstrap-expect 1 and let the others join it (--cluster-state existing)")
 	file := filepath.Join(n.Dir, "membership.json")
 	content, err := os.ReadFile(file)
@@ -218,12 +218,12 @@ func TestDoctor_CorruptDataDir_IsReportedButNotModified(t *testing.T) {
 	}
 	before := snapshotDir(t, n.Dir)
 	d = runDoctor(t, n)
-	d.want(t, doctor.Fail, doctor.DataDir, file, "corrupt or truncated", "To fix")
+	d.want(t, doctor.SeverityFail, doctor.CheckDataDir, file, "corrupt or truncated", "To fix")
 	if snapshotDir(t, n.Dir) != before {
 		t.Error("the damaged directory was changed")
 	}
 	if err := errors.Join(os.WriteFile(file, content, 0o600), os.Chmod(n.Dir, 0o755)); err != nil {
 		t.Fatal(err)
 	}
-	runDoctor(t, n).want(t, doctor.Warn, doctor.DataDir, "chmod 700")
+	runDoctor(t, n).want(t, doctor.SeverityWarn, doctor.CheckDataDir, "chmod 700")
 }

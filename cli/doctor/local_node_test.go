@@ -18,31 +18,31 @@ func TestDoctor_CopiedDataDir_ReportsDuplicateNode(t *testing.T) {
 	t.Parallel()
 	n := chaos.Start(t, 1).Nodes[0]
 	n.Pause()
-	duplicate := chaos.Empty(t).Add(n.Name, "--bootstrap-expect", "1", "--join", n.Peer)
-	n.CopyTo(duplicate.Dir)
+	duplicate := chaos.NewEmptyCluster(t).AddNode(n.Name, "--bootstrap-expect", "1", "--join", n.Peer)
+	n.CopyDataTo(duplicate.Dir)
 	n.Resume()
-	runDoctor(t, duplicate).want(t, doctor.Fail, doctor.Peer, n.Peer, "another process with this directory's identity",
+	runDoctor(t, duplicate).want(t, doctor.SeverityFail, doctor.CheckPeer, n.Peer, "another process with this directory's identity",
 		"is a copy")
 }
 
 func TestDoctor_DuplicateNodeName_Fails(t *testing.T) {
 	t.Parallel()
 	n := chaos.Start(t, 1).Nodes[0]
-	other := chaos.Empty(t).Add(n.Name, "--bootstrap-expect", "1", "--join", n.Peer)
+	other := chaos.NewEmptyCluster(t).AddNode(n.Name, "--bootstrap-expect", "1", "--join", n.Peer)
 	other.Start()
-	chaos.Until(t, 10*time.Second, "the sidecar to be rejected", func() error {
+	chaos.Eventually(t, 10*time.Second, "the sidecar to be rejected", func() error {
 		if !strings.Contains(other.Log(), "give each sidecar its own --node") {
 			return errors.New("it is not")
 		}
 		return nil
 	})
-	runDoctor(t, other).want(t, doctor.Fail, doctor.Peer, n.Peer, "has the same name as this node", "--node")
+	runDoctor(t, other).want(t, doctor.SeverityFail, doctor.CheckPeer, n.Peer, "has the same name as this node", "--node")
 }
 
 // The ports belong to the paused node itself, so doctor must not advise stopping the program that uses them.
 func TestPorts_LocalNodePaused_Pass(t *testing.T) {
 	t.Parallel()
-	n := chaos.Empty(t).Add("n1", "--bootstrap-expect", "1")
+	n := chaos.NewEmptyCluster(t).AddNode("n1", "--bootstrap-expect", "1")
 	n.Start()
 	n.AwaitReady()
 	n.Pause()
@@ -53,15 +53,15 @@ func TestPorts_LocalNodePaused_Pass(t *testing.T) {
 		t.Fatal(err)
 	}
 	wake := "kill -CONT " + strings.TrimSpace(string(pid))
-	d.want(t, doctor.Fail, doctor.DataDir, "the sidecar using "+n.Dir+" is paused", wake)
+	d.want(t, doctor.SeverityFail, doctor.CheckDataDir, "the sidecar using "+n.Dir+" is paused", wake)
 	for _, flag := range []string{"--api-addr " + n.API, "--peer-addr " + n.Peer} {
-		d.want(t, doctor.OK, doctor.Port, flag, "by the running sidecar")
+		d.want(t, doctor.SeverityOK, doctor.CheckPort, flag, "by the running sidecar")
 	}
 	for _, command := range []string{"status", "locks --output json", "release --force nightly"} {
 		began := time.Now()
 		asked := n.Run(strings.Fields(command + " --server " + n.API)...)
-		if asked.Code != 1 || !strings.Contains(asked.Stderr, "is not responding: it is paused") {
-			t.Errorf("exit code %d: %s", asked.Code, asked.Stderr)
+		if asked.ExitCode != 1 || !strings.Contains(asked.Stderr, "is not responding: it is paused") {
+			t.Errorf("exit code %d: %s", asked.ExitCode, asked.Stderr)
 		}
 		if took := time.Since(began); took > 8*time.Second { // the client's default timeout would take 10 s
 			t.Errorf("%s took %s", command, took)
@@ -76,11 +76,11 @@ func TestDoctor_SplitBrainSeenByLocalNode_Warns(t *testing.T) {
 	other := chaos.Start(t, 1).Nodes[0]
 	other.Terminate()
 	other.Wait()
-	other.Tell("--bootstrap-expect", "1", "--join", lone.Peer)
+	other.SetArgs("--bootstrap-expect", "1", "--join", lone.Peer)
 	other.Start()
-	chaos.Until(t, 20*time.Second, "doctor to warn about the other cluster", func() error {
+	chaos.Eventually(t, 20*time.Second, "doctor to warn about the other cluster", func() error {
 		for _, f := range runDoctor(t, lone).Findings {
-			if f.Check == doctor.Cluster && f.Severity == doctor.Warn &&
+			if f.Check == doctor.CheckCluster && f.Severity == doctor.SeverityWarn &&
 				strings.Contains(f.Message, "another cluster grants the same locks; "+other.Name+" at "+other.Peer) {
 				return nil
 			}

@@ -16,51 +16,53 @@ import (
 )
 
 const (
-	lowDiskBytes = 1 << 30 // the log grows in 16 MiB steps, and a new snapshot coexists with the old one
+	// lowDiskThresholdBytes is the free space below which the disk check warns. A node needs headroom because its log grows in
+	// 16 MiB steps, and because it writes a new snapshot before it deletes the old one.
+	lowDiskThresholdBytes = 1 << 30
 
 	// slowFsyncThreshold is the fsync latency above which every acquire is slow. Above 100 ms, the cluster may lose
 	// its Raft leader.
 	slowFsyncThreshold = 10 * time.Millisecond
-	fsyncWrites        = 100
+	fsyncProbeWrites   = 100
 	fsyncProbeTimeout  = 3 * time.Second // for all writes together
 )
 
-// checkDataDir checks that the data directory matches this configuration. Its contents are verified each time the
-// node starts.
+// checkDataDir checks that the data directory matches this configuration, and reports whether a node is running
+// on it. It does not verify the log and the snapshots, because the node does that each time it starts.
 func (d *checker) checkDataDir(context.Context) {
 	dir := d.cfg.DataDir
-	in, err := store.Inspect(dir, d.release)
-	d.data = in
-	vote := in.Membership.Promise
+	inspection, err := store.Inspect(dir, d.programVersion)
+	d.dataDirState = inspection
+	promise := inspection.Membership.BootstrapPromise
 	switch {
 	case errors.Is(err, fs.ErrPermission):
-		d.fail(DataDir, "", "run this command as the same user as the sidecar", "%v", err)
+		d.reportFailure(CheckDataDir, "", "run this command as the same user as the sidecar", "%v", err)
 		return
 	case err != nil:
-		d.fail(DataDir, "", "", "%v", err)
+		d.reportFailure(CheckDataDir, "", "", "%v", err)
 		return
-	case in.Fresh:
-		d.ok(DataDir, "", "%s is new; a node will be initialized there on first start", dir)
+	case inspection.Uninitialized:
+		d.reportOK(CheckDataDir, "", "%s is new; a node will be initialized there on first start", dir)
 		return
-	case in.InUse && isPaused(in.Holder):
-		d.fail(DataDir, "", fmt.Sprintf("kill -CONT %d", in.Holder), "the sidecar using %s is paused", dir)
-	case in.InUse:
-		d.ok(DataDir, "", "a sidecar is already running on %s (PID %d); `sidelock status` shows its state", dir, in.Holder)
-	case vote != nil && len(vote.Nodes) == 1 && !in.Membership.HadPeers && d.cfg.BootstrapExpect > 1:
-		d.fail(DataDir, "",
+	case inspection.InUse && isProcessPaused(inspection.HolderPID):
+		d.reportFailure(CheckDataDir, "", fmt.Sprintf("kill -CONT %d", inspection.HolderPID), "the sidecar using %s is paused", dir)
+	case inspection.InUse:
+		d.reportOK(CheckDataDir, "", "a sidecar is already running on %s (PID %d); `sidelock status` shows its state", dir, inspection.HolderPID)
+	case promise != nil && len(promise.NodeIDs) == 1 && !inspection.Membership.HadPeers && d.cfg.BootstrapExpect > 1:
+		d.reportFailure(CheckDataDir, "",
 			"move the directory away, or start it with --bootstrap-expect 1 and let the others join it (--cluster-state existing)",
 			"%s belongs to a single-node cluster, but --bootstrap-expect is %d", dir, d.cfg.BootstrapExpect)
 	default:
-		d.ok(DataDir, "", "%s belongs to node %s, cluster %q", dir, in.NodeID, in.Membership.ClusterID)
-		d.warn(DataDir, "start it", "no sidecar is running on %s", dir)
+		d.reportOK(CheckDataDir, "", "%s belongs to node %s, cluster %q", dir, inspection.NodeID, inspection.Membership.ClusterID)
+		d.reportWarning(CheckDataDir, "start the sidecar", "no sidecar is running on %s", dir)
 	}
 	if info, err := os.Stat(dir); err == nil && info.Mode()&0o077 != 0 {
-		d.warn(DataDir, "chmod 700 "+dir, "%s is accessible to other users (mode %v)", dir, info.Mode().Perm())
+		d.reportWarning(CheckDataDir, "chmod 700 "+dir, "%s is accessible to other users (mode %v)", dir, info.Mode().Perm())
 	}
 }
 
-// isPaused reports whether a process has been stopped, for example by `kill -STOP`. It works only on Linux.
-func isPaused(pid int) bool {
+// isProcessPaused reports whether a process has been stopped, for example by `kill -STOP`. It works only on Linux.
+func isProcessPaused(pid int) bool {
 	// The format is "pid (name) state …", and the name may contain any character.
 	stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
 	return err == nil && bytes.HasPrefix(stat[bytes.LastIndexByte(stat, ')')+1:], []byte(" T"))
@@ -71,18 +73,18 @@ func (d *checker) checkDisk(context.Context) {
 	dir := nearestExistingDir(d.cfg.DataDir)
 	p99, err := measureFsync(dir)
 	if err != nil {
-		d.fail(Disk, "", store.Remedy(err, d.data.NodeID == ""), "%s is not writable: %v", dir, err)
+		d.reportFailure(CheckDisk, "", store.SuggestFix(err, d.dataDirState.NodeID == ""), "%s is not writable: %v", dir, err)
 		return
 	}
-	if free, _, err := store.Space(dir); err == nil && free < lowDiskBytes {
-		d.warn(Disk, "free up disk space; a node exits if it cannot write", "only %d MiB free at %s", free>>20, dir)
+	if free, _, err := store.DiskSpace(dir); err == nil && free < lowDiskThresholdBytes {
+		d.reportWarning(CheckDisk, "free up disk space; a node exits if it cannot write", "only %d MiB free at %s", free>>20, dir)
 	}
 	if p99 > slowFsyncThreshold {
-		d.warn(Disk, "check what else is writing to this disk, or use a faster one",
+		d.reportWarning(CheckDisk, "check what else is writing to this disk, or use a faster one",
 			"p99 fsync latency at %s is %s; above %s, every acquire is slow", dir, p99, slowFsyncThreshold)
 		return
 	}
-	d.ok(Disk, "", "p99 fsync latency at %s is %s", dir, p99)
+	d.reportOK(CheckDisk, "", "p99 fsync latency at %s is %s", dir, p99)
 }
 
 // nearestExistingDir returns dir if it exists, and otherwise its nearest existing ancestor.
@@ -103,11 +105,11 @@ func measureFsync(dir string) (time.Duration, error) {
 		return 0, err
 	}
 	defer f.Close()
-	if err := errors.Join(os.Remove(f.Name()), store.CheckMap(f)); err != nil {
+	if err := errors.Join(os.Remove(f.Name()), store.CheckMmapSupport(f)); err != nil {
 		return 0, err
 	}
 	var latencies []time.Duration
-	for start := time.Now(); len(latencies) < fsyncWrites && time.Since(start) < fsyncProbeTimeout; {
+	for start := time.Now(); len(latencies) < fsyncProbeWrites && time.Since(start) < fsyncProbeTimeout; {
 		writeStart := time.Now()
 		if _, err := f.WriteAt(make([]byte, 4<<10), 0); err != nil {
 			return 0, err
@@ -125,17 +127,17 @@ func measureFsync(dir string) (time.Duration, error) {
 // than this process.
 func (d *checker) checkOpenFiles(context.Context) {
 	const raise = "raise the limit: LimitNOFILE= in a systemd unit, --ulimit nofile= for a container, ulimit -Hn in a shell"
-	limit := fdlimit.Limit()
-	switch clients := fdlimit.Allocate(limit).Clients; {
+	limit := fdlimit.ProcessLimit()
+	switch clients := fdlimit.AllocateBudget(limit).ClientConns; {
 	case limit == 0:
-		d.ok(OpenFiles, "", "no open file limit")
+		d.reportOK(CheckOpenFiles, "", "no open file limit")
 	case limit < fdlimit.MinLimit:
-		d.fail(OpenFiles, "", raise, "open file limit in this environment is %d, but a sidecar needs %d", limit,
+		d.reportFailure(CheckOpenFiles, "", raise, "open file limit in this environment is %d, but a sidecar needs %d", limit,
 			fdlimit.MinLimit)
 	case limit < fdlimit.RecommendedLimit:
-		d.warn(OpenFiles, raise, "open file limit in this environment is %d, enough for only %d client connections",
+		d.reportWarning(CheckOpenFiles, raise, "open file limit in this environment is %d, enough for only %d client connections",
 			limit, clients)
 	default:
-		d.ok(OpenFiles, "", "open file limit in this environment is %d", limit)
+		d.reportOK(CheckOpenFiles, "", "open file limit in this environment is %d", limit)
 	}
 }

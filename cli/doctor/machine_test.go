@@ -17,7 +17,7 @@ import (
 type findings []Finding
 
 // forCheck returns the findings of one check.
-func (f findings) forCheck(c Check) (matches findings) {
+func (f findings) forCheck(c CheckName) (matches findings) {
 	for _, finding := range f {
 		if finding.Check == c {
 			matches = append(matches, finding)
@@ -27,7 +27,7 @@ func (f findings) forCheck(c Check) (matches findings) {
 }
 
 // want fails the test unless the check has a finding with the given severity that contains all of parts.
-func (f findings) want(t *testing.T, v Severity, c Check, parts ...string) {
+func (f findings) want(t *testing.T, v Severity, c CheckName, parts ...string) {
 	t.Helper()
 	for _, finding := range f.forCheck(c) {
 		text := finding.Subject + ": " + finding.Message + ". " + finding.Advice
@@ -66,7 +66,7 @@ func runChecks(t *testing.T, cfg config.Serve) (all findings) {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
 	Run(ctx, cfg, "1.0.0", func(f Finding) {
-		if f.Severity == OK && f.Advice != "" {
+		if f.Severity == SeverityOK && f.Advice != "" {
 			t.Errorf("nothing is wrong, and something is to be done: %+v", f)
 		}
 		all = append(all, f)
@@ -77,7 +77,7 @@ func runChecks(t *testing.T, cfg config.Serve) (all findings) {
 func TestRun_HealthyMachine_PassesAndLeavesNoFiles(t *testing.T) {
 	cfg := validConfig(t)
 	for _, f := range runChecks(t, cfg) {
-		if f.Severity != OK && f.Check != Disk && f.Check != OpenFiles { // these depend on the machine
+		if f.Severity != SeverityOK && f.Check != CheckDisk && f.Check != CheckOpenFiles { // these depend on the machine
 			t.Errorf("%+v", f)
 		}
 	}
@@ -103,8 +103,8 @@ func TestDataDir_CannotBeCreated_Fails(t *testing.T) {
 	}
 	file := cfg.DataDir
 	cfg.DataDir = file + "/below"
-	runChecks(t, cfg).want(t, Fail, DataDir, file, "not a directory")
-	runChecks(t, cfg).want(t, Fail, Disk, file+" is not writable")
+	runChecks(t, cfg).want(t, SeverityFail, CheckDataDir, file, "not a directory")
+	runChecks(t, cfg).want(t, SeverityFail, CheckDisk, file+" is not writable")
 	locked := t.TempDir()
 	if err := os.Chmod(locked, 0o500); err != nil {
 		t.Fatal(err)
@@ -113,7 +113,7 @@ func TestDataDir_CannotBeCreated_Fails(t *testing.T) {
 		locked = "/proc" // root ignores permissions, but cannot create files here either
 	}
 	cfg.DataDir = locked + "/new"
-	runChecks(t, cfg).want(t, Fail, Disk, locked+" is not writable")
+	runChecks(t, cfg).want(t, SeverityFail, CheckDisk, locked+" is not writable")
 }
 
 func TestPorts_InUse_Fail(t *testing.T) {
@@ -130,16 +130,16 @@ func TestPorts_InUse_Fail(t *testing.T) {
 	cfg.APIAddr, cfg.OpsAddr, cfg.PeerAddr = []string{taken()}, taken(), taken()
 	got := runChecks(t, cfg)
 	for _, flag := range []string{"--api-addr " + cfg.APIAddr[0], "--ops-addr", "--peer-addr"} {
-		got.want(t, Fail, Port, flag, "in use by another process", "ss -ltnp")
+		got.want(t, SeverityFail, CheckPort, flag, "in use by another process", "ss -ltnp")
 	}
 	cfg.APIAddr = []string{"192.0.2.1:5625"} // a documentation address, assigned to no machine
-	runChecks(t, cfg).want(t, Fail, Port, "192.0.2.1:5625", "is not assigned to this machine")
+	runChecks(t, cfg).want(t, SeverityFail, CheckPort, "192.0.2.1:5625", "is not assigned to this machine")
 }
 
 func TestJoin_UnknownName_Fails(t *testing.T) {
 	cfg := validConfig(t)
 	cfg.Join, cfg.BootstrapExpect = []string{"dns:sidelock.invalid:5626", "file:" + cfg.DataDir + "/none"}, 3
 	got := runChecks(t, cfg)
-	got.want(t, Fail, Join, "dns:sidelock.invalid:5626: ", "correct --join")
-	got.want(t, Fail, Join, "file:", "no such file")
+	got.want(t, SeverityFail, CheckJoin, "dns:sidelock.invalid:5626: ", "correct --join")
+	got.want(t, SeverityFail, CheckJoin, "file:", "no such file")
 }

@@ -27,29 +27,30 @@ func (d *checker) checkPorts(ctx context.Context) {
 	if d.cfg.OpsAddr != "" {
 		d.checkPort(ctx, "--ops-addr", d.cfg.OpsAddr, false)
 	}
-	if !d.cfg.PeersClosed {
+	if !d.cfg.PeerPortDisabled {
 		d.checkPort(ctx, "--peer-addr", d.cfg.PeerAddr, false)
 	}
 }
 
-// checkPort checks one address. If optional is true, it is not an error for the machine not to have the address.
+// checkPort checks that a node could listen on addr, which comes from the given flag. If optional is true, an
+// address that is not assigned to this machine is skipped instead of reported as a failure.
 func (d *checker) checkPort(ctx context.Context, flag, addr string, optional bool) {
 	subject := flag + " " + addr
-	l, err := (&net.ListenConfig{}).Listen(ctx, peer.ListenNetwork(addr), addr)
+	l, err := (&net.ListenConfig{}).Listen(ctx, peer.ListenNetworkType(addr), addr)
 	switch {
 	case err == nil:
 		l.Close()
-		d.ok(Port, subject, "available")
-	case errors.Is(err, syscall.EADDRINUSE) && d.data.InUse:
-		d.ok(Port, subject, "in use, presumably by the running sidecar")
+		d.reportOK(CheckPort, subject, "available")
+	case errors.Is(err, syscall.EADDRINUSE) && d.dataDirState.InUse:
+		d.reportOK(CheckPort, subject, "in use, presumably by the running sidecar")
 	case errors.Is(err, syscall.EADDRINUSE):
-		d.fail(Port, subject, "find the process with ss -ltnp. If it is a sidecar, rerun this command with its flags. "+
+		d.reportFailure(CheckPort, subject, "find the process with ss -ltnp. If it is a sidecar, rerun this command with its flags. "+
 			"Otherwise stop it, or choose another address with "+flag, "in use by another process")
 	case errors.Is(err, syscall.EADDRNOTAVAIL), errors.Is(err, syscall.EAFNOSUPPORT):
 		if !optional {
-			d.fail(Port, subject, "use a local address, or 0.0.0.0 for all interfaces", "address is not assigned to this machine")
+			d.reportFailure(CheckPort, subject, "use a local address, or 0.0.0.0 for all interfaces", "address is not assigned to this machine")
 		}
 	default:
-		d.fail(Port, subject, "", "%v", err)
+		d.reportFailure(CheckPort, subject, "", "%v", err)
 	}
 }

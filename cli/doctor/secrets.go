@@ -12,72 +12,72 @@ import (
 // checkPeerTLS loads the peer secret or certificates in the same way as a node does.
 func (d *checker) checkPeerTLS(ctx context.Context) {
 	c := &d.cfg
-	t, err := c.PeerTrust(ctx, slog.New(slog.DiscardHandler))
+	t, err := c.LoadPeerCredentials(ctx, slog.New(slog.DiscardHandler))
 	switch {
 	case err != nil:
-		d.fail(PeerTrust, "", "", "%v", err)
+		d.reportFailure(CheckPeerTrust, "", "", "%v", err)
 		return
 	case t != nil:
-		d.security = t
-		d.warnWorldReadable(PeerTrust, c.PeerSecretFile, c.PeerTLSKey)
+		d.peerSecurity = t
+		d.warnWorldReadable(CheckPeerTrust, c.PeerSecretFile, c.PeerTLSKey)
 		for _, e := range t.Expiries() {
-			d.checkExpiry(PeerTrust, e.File, e.NotAfter)
+			d.checkCertificateExpiry(CheckPeerTrust, e.File, e.NotAfter)
 		}
-		d.ok(PeerTrust, "", "the peer secret or certificates are valid")
+		d.reportOK(CheckPeerTrust, "", "the peer secret or certificates are valid")
 		return
 	}
-	d.security = peer.Plain{}
+	d.peerSecurity = peer.PlaintextSecurity{}
 	switch {
 	case c.PeerInsecure:
-		d.warn(PeerTrust, "give all sidecars the same --peer-secret-file, or certificates",
+		d.reportWarning(CheckPeerTrust, "give all sidecars the same --peer-secret-file, or certificates",
 			"peer traffic is unencrypted, and anyone who can reach the peer port is trusted")
-	case c.PeersClosed:
-		d.ok(PeerTrust, "", "the peer port stays closed, so no node can join this single-node cluster")
+	case c.PeerPortDisabled:
+		d.reportOK(CheckPeerTrust, "", "the peer port stays closed, so no node can join this single-node cluster")
 	default:
-		d.ok(PeerTrust, "", "peer traffic is unencrypted on loopback, so all local users are trusted")
+		d.reportOK(CheckPeerTrust, "", "peer traffic is unencrypted on loopback, so all local users are trusted")
 	}
 }
 
 // checkAPICertificate checks that the API certificate is usable.
 func (d *checker) checkAPICertificate(ctx context.Context) {
-	cert, err := d.cfg.APICertificate(ctx, slog.New(slog.DiscardHandler))
+	cert, err := d.cfg.LoadAPICertificate(ctx, slog.New(slog.DiscardHandler))
 	switch {
 	case err != nil:
-		d.fail(APICertificate, "", "correct --api-tls-cert and --api-tls-key", "the certificate cannot be used: %v", err)
+		d.reportFailure(CheckAPICertificate, "", "correct --api-tls-cert and --api-tls-key", "the certificate cannot be used: %v", err)
 	case cert != nil:
-		d.warnWorldReadable(APICertificate, d.cfg.APITLSKey)
-		d.checkExpiry(APICertificate, d.cfg.APITLSCert, cert.NotAfter())
+		d.warnWorldReadable(CheckAPICertificate, d.cfg.APITLSKey)
+		d.checkCertificateExpiry(CheckAPICertificate, d.cfg.APITLSCert, cert.NotAfter())
 	}
 }
 
-// checkAPIKeys checks the API key file.
+// checkAPIKeys checks that the auth file, which lists the API keys, can be loaded.
 func (d *checker) checkAPIKeys(ctx context.Context) {
-	ring, err := d.cfg.APIKeys(ctx, slog.New(slog.DiscardHandler))
+	ring, err := d.cfg.LoadAPIKeys(ctx, slog.New(slog.DiscardHandler))
 	switch {
 	case err != nil:
-		d.fail(APIKeys, "", "", "the file cannot be used: %v", err)
+		d.reportFailure(CheckAPIKeys, "", "", "the auth file cannot be used: %v", err)
 	case ring != nil:
-		d.warnWorldReadable(APIKeys, d.cfg.APIAuthFile)
-		d.ok(APIKeys, "", "API keys in %s: %d", d.cfg.APIAuthFile, ring.Len())
+		d.warnWorldReadable(CheckAPIKeys, d.cfg.APIAuthFile)
+		d.reportOK(CheckAPIKeys, "", "API keys in %s: %d", d.cfg.APIAuthFile, ring.Len())
 	}
 }
 
-// checkExpiry checks a certificate's expiration time.
-func (d *checker) checkExpiry(c Check, file string, notAfter time.Time) {
+// checkCertificateExpiry checks a certificate's expiration time.
+func (d *checker) checkCertificateExpiry(c CheckName, file string, notAfter time.Time) {
 	const replace = "replace the file; it is reloaded without a restart"
 	date := notAfter.UTC().Format(time.DateTime)
 	switch left := time.Until(notAfter); {
 	case left < 0:
-		d.fail(c, "", replace, "%s has a certificate that expired at %s", file, date)
-	case left < mtls.ExpiryWarning:
-		d.warn(c, replace, "%s has a certificate that expires soon, at %s", file, date)
+		d.reportFailure(c, "", replace, "%s has a certificate that expired at %s", file, date)
+	case left < mtls.ExpiryWarningPeriod:
+		d.reportWarning(c, replace, "%s has a certificate that expires soon, at %s", file, date)
 	default:
-		d.ok(c, "", "%s has a certificate that is valid until %s", file, date)
+		d.reportOK(c, "", "%s has a certificate that is valid until %s", file, date)
 	}
 }
 
-func (d *checker) warnWorldReadable(c Check, files ...string) {
-	for _, file := range mtls.WorldReadable(files...) {
-		d.warn(c, "chmod 600 "+file, "%s is world-readable", file)
+func (d *checker) warnWorldReadable(c CheckName, files ...string) {
+	for _, file := range mtls.WorldReadableFiles(files...) {
+		d.reportWarning(c, "chmod 600 "+file, "%s is world-readable", file)
 	}
 }

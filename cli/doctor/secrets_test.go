@@ -24,7 +24,7 @@ func issueCert(t *testing.T, name string, notAfter time.Time) certFiles {
 	dir := t.TempDir()
 	files := certFiles{filepath.Join(dir, "ca.pem"), filepath.Join(dir, "cert.pem"), filepath.Join(dir, "key.pem")}
 	ca := testca.New(t)
-	cert, key := ca.Server(t, func(c *x509.Certificate) {
+	cert, key := ca.IssueServerCert(t, func(c *x509.Certificate) {
 		u, err := url.Parse(name)
 		if err != nil {
 			t.Fatal(err)
@@ -51,32 +51,32 @@ func (c certFiles) apiFlags() []string {
 
 func TestDoctor_PeerCertificates_AreChecked(t *testing.T) {
 	t.Parallel()
-	n := chaos.Plan(t, 1).Nodes[0]
+	n := chaos.NewUnstarted(t, 1).Nodes[0]
 	now := time.Now()
-	runDoctor(t, n, issueCert(t, "sidelock://c", now.Add(-time.Hour)).peerFlags()...).want(t, doctor.Fail, doctor.PeerTrust,
+	runDoctor(t, n, issueCert(t, "sidelock://c", now.Add(-time.Hour)).peerFlags()...).want(t, doctor.SeverityFail, doctor.CheckPeerTrust,
 		"expired")
-	runDoctor(t, n, issueCert(t, "https://c/n1", now.AddDate(1, 0, 0)).peerFlags()...).want(t, doctor.Fail, doctor.PeerTrust,
+	runDoctor(t, n, issueCert(t, "https://c/n1", now.AddDate(1, 0, 0)).peerFlags()...).want(t, doctor.SeverityFail, doctor.CheckPeerTrust,
 		"URI SAN, sidelock://CLUSTER")
 	soon := issueCert(t, "sidelock://c/n1", now.Add(75*time.Hour))
-	runDoctor(t, n, soon.peerFlags()...).want(t, doctor.Warn, doctor.PeerTrust, "expires soon", soon.cert)
+	runDoctor(t, n, soon.peerFlags()...).want(t, doctor.SeverityWarn, doctor.CheckPeerTrust, "expires soon", soon.cert)
 	if err := os.Chmod(soon.key, 0o644); err != nil {
 		t.Fatal(err)
 	}
-	runDoctor(t, n, soon.peerFlags()...).want(t, doctor.Warn, doctor.PeerTrust, soon.key+" is world-readable")
+	runDoctor(t, n, soon.peerFlags()...).want(t, doctor.SeverityWarn, doctor.CheckPeerTrust, soon.key+" is world-readable")
 }
 
 func TestDoctor_APICertificateAndKeys_AreChecked(t *testing.T) {
 	t.Parallel()
-	n := chaos.Plan(t, 1).Nodes[0]
+	n := chaos.NewUnstarted(t, 1).Nodes[0]
 	now := time.Now()
-	runDoctor(t, n, issueCert(t, "x://y", now.Add(-50*time.Hour)).apiFlags()...).want(t, doctor.Fail, doctor.APICertificate,
+	runDoctor(t, n, issueCert(t, "x://y", now.Add(-50*time.Hour)).apiFlags()...).want(t, doctor.SeverityFail, doctor.CheckAPICertificate,
 		"expired at "+now.Add(-50*time.Hour).UTC().Format(time.DateOnly))
-	runDoctor(t, n, issueCert(t, "x://y", now.Add(75*time.Hour)).apiFlags()...).want(t, doctor.Warn, doctor.APICertificate,
+	runDoctor(t, n, issueCert(t, "x://y", now.Add(75*time.Hour)).apiFlags()...).want(t, doctor.SeverityWarn, doctor.CheckAPICertificate,
 		"expires soon, at "+now.Add(75*time.Hour).UTC().Format(time.DateOnly))
 	good := issueCert(t, "x://y", now.AddDate(1, 0, 0))
-	runDoctor(t, n, good.apiFlags()...).want(t, doctor.OK, doctor.APICertificate, "is valid until ")
+	runDoctor(t, n, good.apiFlags()...).want(t, doctor.SeverityOK, doctor.CheckAPICertificate, "is valid until ")
 	other := certFiles{cert: good.cert, key: issueCert(t, "x://y", now.AddDate(1, 0, 0)).key}
-	runDoctor(t, n, other.apiFlags()...).want(t, doctor.Fail, doctor.APICertificate, "cannot be used", "--api-tls-key")
+	runDoctor(t, n, other.apiFlags()...).want(t, doctor.SeverityFail, doctor.CheckAPICertificate, "cannot be used", "--api-tls-key")
 
 	keysFile := filepath.Join(t.TempDir(), "keys.yaml")
 	const key = "a-key-of-a-test-5c1d8e0f3a7b4926d1c8"
@@ -87,10 +87,10 @@ func TestDoctor_APICertificateAndKeys_AreChecked(t *testing.T) {
 		}
 	}
 	write("keys:\n  - {name: web, key: "+key+", verbs: [read], prefixes: [web]}\n", 0o600)
-	runDoctor(t, n, "--api-auth-file", keysFile).want(t, doctor.OK, doctor.APIKeys, ": 1")
+	runDoctor(t, n, "--api-auth-file", keysFile).want(t, doctor.SeverityOK, doctor.CheckAPIKeys, ": 1")
 	write("keys:\n  - {name: web, key: "+key+", verbs: [fly], prefixes: [web]}\n", 0o644)
 	d := runDoctor(t, n, "--api-auth-file", keysFile)
-	d.want(t, doctor.Fail, doctor.APIKeys, "key 1 (\"web\"): verb must be read, write or admin")
+	d.want(t, doctor.SeverityFail, doctor.CheckAPIKeys, "key 1 (\"web\"): verb must be read, write or admin")
 	write("keys:\n  - {name: web, key: "+key+", verbs: [read], prefixes: [web]}\n", 0o644)
-	runDoctor(t, n, "--api-auth-file", keysFile).want(t, doctor.Warn, doctor.APIKeys, "is world-readable")
+	runDoctor(t, n, "--api-auth-file", keysFile).want(t, doctor.SeverityWarn, doctor.CheckAPIKeys, "is world-readable")
 }

@@ -26,16 +26,16 @@ import (
 // Admin sends administrative requests through a [client.Client]. It is safe for concurrent use by multiple
 // goroutines.
 type Admin struct {
-	c     *client.Client
-	local bool
+	client     *client.Client
+	localReads bool
 }
 
 // New returns an Admin that sends its requests through c.
-func New(c *client.Client) *Admin { return &Admin{c: c} }
+func New(c *client.Client) *Admin { return &Admin{client: c} }
 
 // Local returns an Admin that reads from the sidecar's own replica without consulting a quorum. Local reads work
 // during an outage but may be stale; the Staleness field of a returned lock is an upper bound on its age.
-func (a *Admin) Local() *Admin { return &Admin{a.c, true} }
+func (a *Admin) Local() *Admin { return &Admin{a.client, true} }
 
 // buildParams builds request parameters from alternating names and values, omitting empty values.
 func buildParams(pairs ...string) url.Values {
@@ -53,7 +53,7 @@ func resourcePath(kind client.Kind, name, suffix string) string {
 }
 
 func get[T any](ctx context.Context, a *Admin, path string, query url.Values) (*T, error) {
-	if a.local {
+	if a.localReads {
 		query.Set("consistency", "local")
 	}
 	return doRequest[T](ctx, a, http.MethodGet, path, query)
@@ -61,7 +61,7 @@ func get[T any](ctx context.Context, a *Admin, path string, query url.Values) (*
 
 func doRequest[T any](ctx context.Context, a *Admin, method, path string, params url.Values) (*T, error) {
 	resp := new(T)
-	if err := a.c.Do(ctx, method, path, params, resp); err != nil {
+	if err := a.client.Do(ctx, method, path, params, resp); err != nil {
 		return nil, err
 	}
 	return resp, nil
@@ -109,16 +109,18 @@ type ListOptions struct {
 // Locks returns an iterator over the locks that have holders or waiters, sorted by name. It fetches pages as needed,
 // and stops after yielding an error.
 func (a *Admin) Locks(ctx context.Context, o ListOptions) iter.Seq2[api.Lock, error] {
-	return list(ctx, a, "/v1/locks", o, func(p *api.LockList) ([]api.Lock, *string) { return p.Locks, p.Next })
+	return listAllPages(ctx, a, "/v1/locks", o, func(p *api.LockList) ([]api.Lock, *string) { return p.Locks, p.Next })
 }
 
 // Elections is like [Admin.Locks], but for elections.
 func (a *Admin) Elections(ctx context.Context, o ListOptions) iter.Seq2[api.Election, error] {
-	return list(ctx, a, "/v1/elections", o,
+	return listAllPages(ctx, a, "/v1/elections", o,
 		func(p *api.ElectionList) ([]api.Election, *string) { return p.Elections, p.Next })
 }
 
-func list[P, T any](ctx context.Context, a *Admin, path string, o ListOptions,
+// listAllPages returns an iterator over the entries of a paginated list. unpack returns the entries of a page and the cursor of
+// the next page.
+func listAllPages[P, T any](ctx context.Context, a *Admin, path string, o ListOptions,
 	unpack func(*P) ([]T, *string)) iter.Seq2[T, error] {
 	return func(yield func(T, error) bool) {
 		query := buildParams("prefix", o.Prefix, "after", o.After, "page_size", "200")
@@ -146,7 +148,7 @@ func list[P, T any](ctx context.Context, a *Admin, path string, o ListOptions,
 	}
 }
 
-// ForceRelease revokes another holder's grant, identified by its fencing token. reason is shown to that holder. The
+// ForceRelease revokes another holder's grant, identified by its fencing token. message is shown to that holder. The
 // error matches [client.ErrStaleToken] if the token is not current. If it also matches [client.ErrOutcomeUnknown], an
 // earlier attempt of this call may have revoked the grant.
 //
@@ -155,9 +157,9 @@ func list[P, T any](ctx context.Context, a *Admin, path string, o ListOptions,
 //
 // The lock becomes available when its holder releases it or its deadline passes. If immediate is true, it becomes
 // available immediately, which is unsafe because the holder may still be working.
-func (a *Admin) ForceRelease(ctx context.Context, kind client.Kind, name string, token uint64, reason string,
+func (a *Admin) ForceRelease(ctx context.Context, kind client.Kind, name string, token uint64, message string,
 	immediate bool) (*api.ForceReleaseResponse, error) {
-	p := buildParams("message", reason)
+	p := buildParams("message", message)
 	if immediate {
 		p.Set("immediate", "true")
 	}
@@ -201,11 +203,11 @@ func (a *Admin) RemoveMember(ctx context.Context, id string) (*api.RemoveMemberR
 // Condition is a precondition for writing a value. The zero value makes the write unconditional. A lock's holder
 // should call Save on its [client.Lock] instead.
 type Condition struct {
-	// Token, if nonzero, is the fencing token of a grant that must currently hold the lock or lead the election of
-	// the same name. Otherwise the write fails with [client.ErrStaleToken].
+	// Token, if nonzero, is a fencing token. The write succeeds only if the grant with this token currently holds the
+	// lock, or leads the election, that has the same name as the value. Otherwise it fails with [client.ErrStaleToken].
 	Token uint64
-	// Version, if not nil, is the version that the current value must have, where zero means that no value may exist.
-	// Otherwise the write fails with a [client.Error] whose code is value_changed.
+	// Version, if not nil, is the version that the current value must have. Zero requires that no value exists. If the
+	// version differs, the write fails with a [client.Error] whose code is version_mismatch.
 	Version *uint64
 }
 
@@ -251,7 +253,7 @@ func (a *Admin) RestoreValue(ctx context.Context, v *api.Value, cond Condition) 
 
 func (a *Admin) putValue(ctx context.Context, name string, data []byte, p url.Values) (uint64, error) {
 	p.Set("value_base64", base64.StdEncoding.EncodeToString(data))
-	stored, err := changeValue[api.PutValueResponse](ctx, a, http.MethodPut, name, p)
+	stored, err := writeOrDeleteValue[api.PutValueResponse](ctx, a, http.MethodPut, name, p)
 	if err != nil {
 		return 0, err
 	}
@@ -261,13 +263,16 @@ func (a *Admin) putValue(ctx context.Context, name string, data []byte, p url.Va
 // DeleteValue deletes the value of a lock. It succeeds if there is no value. Errors are the same as for
 // [Admin.PutValue].
 func (a *Admin) DeleteValue(ctx context.Context, name string, cond Condition) error {
-	_, err := changeValue[api.DeleteValueResponse](ctx, a, http.MethodDelete, name, cond.params())
+	_, err := writeOrDeleteValue[api.DeleteValueResponse](ctx, a, http.MethodDelete, name, cond.params())
 	return err
 }
 
-// changeValue writes or deletes a value. Version 0 is meant to match any missing value, so if the value was deleted
-// during the caller's grant, changeValue retries with the version of that deletion.
-func changeValue[T any](ctx context.Context, a *Admin, method, name string, p url.Values) (*T, error) {
+// writeOrDeleteValue writes or deletes a value.
+//
+// A caller passes version 0 to require that no value exists. However, if the value was deleted during the caller's
+// grant, the cluster expects the version of that deletion and rejects version 0. In that case, writeOrDeleteValue retries with
+// the expected version.
+func writeOrDeleteValue[T any](ctx context.Context, a *Admin, method, name string, p url.Values) (*T, error) {
 	resp, err := doRequest[T](ctx, a, method, valuePath(name), p)
 	rejected, ok := errors.AsType[*client.Error](err)
 	if !ok || !rejected.Deleted || p.Get("version") != "0" || errors.Is(err, client.ErrOutcomeUnknown) {
@@ -281,5 +286,5 @@ func changeValue[T any](ctx context.Context, a *Admin, method, name string, p ur
 // o.All.
 func (a *Admin) Values(ctx context.Context, o ListOptions) iter.Seq2[api.Value, error] {
 	o.All = false
-	return list(ctx, a, "/v1/values", o, func(p *api.ValueList) ([]api.Value, *string) { return p.Values, p.Next })
+	return listAllPages(ctx, a, "/v1/values", o, func(p *api.ValueList) ([]api.Value, *string) { return p.Values, p.Next })
 }

@@ -17,14 +17,14 @@ import (
 var background = context.Background()
 
 // runWithResponse runs f while the sidecar sends one response, and returns the request.
-func runWithResponse[T any](t *testing.T, s *fakesidecar.Sidecar, what, answer string, f func() (T, error)) (T, *fakesidecar.Call) {
+func runWithResponse[T any](t *testing.T, s *fakesidecar.Sidecar, what, answer string, f func() (T, error)) (T, *fakesidecar.Request) {
 	t.Helper()
 	done := make(chan struct{})
 	var got T
 	var err error
 	go func() { defer close(done); got, err = f() }()
-	c := s.Next(what)
-	c.Answer(200, answer, "Sidelock-Staleness-Ms", "12")
+	c := s.Expect(what)
+	c.Respond(200, answer, "Sidelock-Staleness-Ms", "12")
 	<-done
 	if err != nil {
 		t.Fatal(err)
@@ -44,8 +44,8 @@ func TestGetLock_Local_ReportsStaleness(t *testing.T) {
 		got, c := runWithResponse(t, s, "GET /v1/locks/deploy",
 			`{"name":"deploy","state":"held","limit":null,"holders":[{"owner":"web-1","token":41,"held_ms":8200}],"index":913}`,
 			func() (*api.Lock, error) { return New(s.Client()).Local().GetLock(background, "deploy") })
-		if c.Values.Get("consistency") != "local" {
-			t.Errorf("asked with %v", c.Values)
+		if c.Params.Get("consistency") != "local" {
+			t.Errorf("asked with %v", c.Params)
 		}
 		wantEqual(t, got, &api.Lock{
 			Name: "deploy", State: "held", Index: 913, Holders: []api.Holder{{Owner: "web-1", Token: 41, HeldFor: 8200}},
@@ -74,25 +74,25 @@ func TestLocks_ManyPages_YieldsAll(t *testing.T) {
 		for range 2 { // the iterator can be reused
 			names = make(chan string)
 			go list()
-			c := s.Next("GET /v1/locks")
-			if v := c.Values; v.Get("prefix") != "a" || v.Get("after") != "a0" || v.Get("consistency") != "local" {
+			c := s.Expect("GET /v1/locks")
+			if v := c.Params; v.Get("prefix") != "a" || v.Get("after") != "a0" || v.Get("consistency") != "local" {
 				t.Errorf("asked with %v", v)
 			}
-			c.Answer(200, `{"locks":[`+entry("a1")+`,`+entry("a2")+`],"next":"a2"}`)
+			c.Respond(200, `{"locks":[`+entry("a1")+`,`+entry("a2")+`],"next":"a2"}`)
 			for _, want := range []string{"a1 20", "a2 20"} {
 				if got := <-names; got != want {
 					t.Errorf("%s, want %s", got, want)
 				}
 			}
-			c = s.Next("GET /v1/locks")
-			if c.Values.Get("after") != "a2" {
-				t.Errorf("then asked with %v", c.Values)
+			c = s.Expect("GET /v1/locks")
+			if c.Params.Get("after") != "a2" {
+				t.Errorf("then asked with %v", c.Params)
 			}
-			c.Answer(200, `{"locks":[],"next":"a2"}`) // the cursor does not advance
+			c.Respond(200, `{"locks":[],"next":"a2"}`) // the cursor does not advance
 			for got := range names {
 				t.Errorf("%s", got)
 			}
-			s.Quiet()
+			s.ExpectNoRequest()
 		}
 	})
 }
@@ -109,21 +109,21 @@ func TestElections_Rejected_YieldsError(t *testing.T) {
 			}
 			done <- n
 		}()
-		s.Next("GET /v1/elections").Refuse(403, "forbidden")
+		s.Expect("GET /v1/elections").Reject(403, "forbidden")
 		if n := <-done; n != 1 {
 			t.Errorf("%d errors", n)
 		}
 	})
 }
 
-func TestForceRelease_TokenAndReason_AreSent(t *testing.T) {
+func TestForceRelease_TokenAndMessage_AreSent(t *testing.T) {
 	fakesidecar.Run(t, func(t *testing.T, s *fakesidecar.Sidecar) {
 		got, c := runWithResponse(t, s, "DELETE /v1/locks/nightly/holders/17",
 			`{"name":"nightly","state":"force_released","owner":"web-0","token":17,"free_in_ms":8000}`,
 			func() (*api.ForceReleaseResponse, error) {
 				return New(s.Client()).ForceRelease(background, client.KindLock, "nightly", 17, "stuck since noon", true)
 			})
-		if v := c.Values; v.Get("message") != "stuck since noon" || v.Get("immediate") != "true" ||
+		if v := c.Params; v.Get("message") != "stuck since noon" || v.Get("immediate") != "true" ||
 			c.Lease != "" {
 			t.Errorf("asked with %v", v)
 		}
@@ -147,7 +147,7 @@ func TestChangeLimits_SendsOnlyNonzeroLimits(t *testing.T) {
 		_, c := runWithResponse(t, s, "PUT /v1/cluster/limits", `{"max_leases":5,"max_state_mib":9,"min_ttl_ms":1000}`, func() (*api.Limits, error) {
 			return New(s.Client()).ChangeLimits(background, api.Limits{MaxLeases: 5, MinTTL: 1000})
 		})
-		if v := c.Values; len(v) != 2 || v.Get("max_leases") != "5" || v.Get("min_ttl") != "1s" {
+		if v := c.Params; len(v) != 2 || v.Get("max_leases") != "5" || v.Get("min_ttl") != "1s" {
 			t.Errorf("asked with %v", v)
 		}
 	})
@@ -165,17 +165,17 @@ func TestRemoveMember_NoResponse_IsRetried(t *testing.T) {
 				removed, err := New(s.Client()).RemoveMember(background, "n_abc")
 				done <- result{removed, err}
 			}()
-			s.Next("GET /v1/cluster").Answer(200, `{"term":1,"members":[`+members+`]}`)
+			s.Expect("GET /v1/cluster").Respond(200, `{"term":1,"members":[`+members+`]}`)
 		}
 		const path, present = "DELETE /v1/cluster/members/n_abc", `{"id":"n_abc"}`
 		remove(present)
-		s.Next(path).Answer(200, `{"state":"removed","name":"n3","id":"n_abc","address":"c:1","role":"voter","healthy":true}`)
+		s.Expect(path).Respond(200, `{"state":"removed","name":"n3","id":"n_abc","address":"c:1","role":"voter","healthy":true}`)
 		wantEqual(t, (<-done).removed, &api.RemoveMemberResponse{State: "removed", MemberRef: api.MemberRef{Name: "n3", ID: "n_abc",
 			Address: new("c:1")}, Role: new("voter"), Healthy: true})
 
 		remove(present)
-		s.Next(path).Refuse(504, "outcome_unknown")
-		s.Next(path).Refuse(404, "no_such_member")
+		s.Expect(path).Reject(504, "outcome_unknown")
+		s.Expect(path).Reject(404, "no_such_member")
 		got := <-done
 		if got.err != nil {
 			t.Errorf("got error %v, want nil: an attempt whose response was lost removed the member", got.err)
@@ -184,7 +184,7 @@ func TestRemoveMember_NoResponse_IsRetried(t *testing.T) {
 
 		for status, code := range map[int]string{404: "no_such_member", 409: "would_lose_quorum", 403: "forbidden"} {
 			remove("")
-			s.Next(path).Refuse(status, code)
+			s.Expect(path).Reject(status, code)
 			var refused *client.Error
 			if got = <-done; !errors.As(got.err, &refused) || refused.Code != code {
 				t.Errorf("%v", got.err)

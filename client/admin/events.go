@@ -26,9 +26,12 @@ type EventsOptions struct {
 type Event struct {
 	api.ChangeEvent
 
-	// The following fields are set for "state" events. A snapshot is sent first, and again whenever missed events are
-	// no longer retained, in which case it replaces all earlier state. It may be split into several events with the
-	// same Index, and More is true in all but the last. An event with a different Index starts a new snapshot.
+	// The following fields are set only in "state" events, which carry a snapshot. The stream starts with a snapshot.
+	// The sidecar sends another one if the reader has missed events that are no longer retained. Each snapshot replaces
+	// all earlier state.
+	//
+	// A large snapshot is split into several events with the same Index, and More is true in all but the last. An event
+	// with a different Index starts a new snapshot.
 	Index     uint64         `json:"index"`
 	Locks     []api.Lock     `json:"locks"`
 	Elections []api.Election `json:"elections"`
@@ -91,7 +94,7 @@ func (a *Admin) streamEvents(ctx context.Context, o *EventsOptions, yield func(E
 	body, stream := io.Pipe()
 	defer body.Close()
 	query := buildParams("kind", string(o.Kind), "prefix", o.Prefix, "after", o.After)
-	go func() { stream.CloseWithError(a.c.Do(ctx, http.MethodGet, "/v1/events", query, stream)) }()
+	go func() { stream.CloseWithError(a.client.Do(ctx, http.MethodGet, "/v1/events", query, stream)) }()
 	for dec := json.NewDecoder(body); ; {
 		var e Event
 		switch err := dec.Decode(&e); {

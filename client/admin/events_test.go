@@ -38,35 +38,35 @@ const (
 func TestEvents_StreamBreaks_ResumesAfterLastEvent(t *testing.T) {
 	fakesidecar.Run(t, func(t *testing.T, s *fakesidecar.Sidecar) {
 		seen, stop := collectEvents(s.Client(), EventsOptions{Kind: client.KindLock, Prefix: "n", After: "3.0"})
-		c := s.Next(events)
-		if v := c.Values; v.Get("kind") != "lock" || v.Get("prefix") != "n" || v.Get("after") != "3.0" {
+		c := s.Expect(events)
+		if v := c.Params; v.Get("kind") != "lock" || v.Get("prefix") != "n" || v.Get("after") != "3.0" {
 			t.Errorf("asked with %v", v)
 		}
-		c.Say(`{"event":"state","index":7,"locks":[`+aLock+`],"elections":[],"more":true}`,
+		c.WriteLines(`{"event":"state","index":7,"locks":[`+aLock+`],"elections":[],"more":true}`,
 			`{"event":"state","id":"7.0","index":7,"locks":[`+aLock+`],"elections":[],"more":false}`,
 			`{"event":"granted","id":"8.1","kind":"lock","name":"nightly","owner":"a","token":9,"at":"2026-01-02T03:04:05.006Z","waited_ms":3}`)
-		c.Break()
-		c = s.Next(events)
-		if c.Values.Get("after") != "8.1" {
-			t.Errorf("continues after %s", c.Values.Get("after"))
+		c.AbortStream()
+		c = s.Expect(events)
+		if c.Params.Get("after") != "8.1" {
+			t.Errorf("continues after %s", c.Params.Get("after"))
 		}
-		c.Say(`{"event":"keepalive","id":"20.0"}`)
-		c.Break()
-		c = s.Next(events)
-		if c.Values.Get("after") != "20.0" {
-			t.Errorf("continues after %s", c.Values.Get("after"))
+		c.WriteLines(`{"event":"keepalive","id":"20.0"}`)
+		c.AbortStream()
+		c = s.Expect(events)
+		if c.Params.Get("after") != "20.0" {
+			t.Errorf("continues after %s", c.Params.Get("after"))
 		}
 		// A partial snapshot invalidates the earlier state, so the client requests a complete new snapshot.
-		c.Say(`{"event":"state","index":30,"locks":[],"elections":[],"more":true}`)
-		c.Break()
-		c = s.Next(events)
-		if c.Values.Has("after") {
-			t.Errorf("continues after %s", c.Values.Get("after"))
+		c.WriteLines(`{"event":"state","index":30,"locks":[],"elections":[],"more":true}`)
+		c.AbortStream()
+		c = s.Expect(events)
+		if c.Params.Has("after") {
+			t.Errorf("continues after %s", c.Params.Get("after"))
 		}
-		c.Say(`{"event":"state","id":"31.0","index":31,"locks":[],"elections":[],"more":false}`,
+		c.WriteLines(`{"event":"state","id":"31.0","index":31,"locks":[],"elections":[],"more":false}`,
 			`{"event":"available","id":"31.0","kind":"lock","name":"nightly"}`)
 		stop()
-		if !c.Gone() {
+		if !c.Canceled() {
 			t.Error("the stream is still open")
 		}
 		want := "[ state  1 0 7.0 state  1 0 8.1 granted nightly 0 0  state  0 0 31.0 state  0 0 31.0 available nightly 0 0 end]"
@@ -85,13 +85,13 @@ func TestEvents_Raw_PreservesOriginalJSON(t *testing.T) {
 				return
 			}
 		}()
-		c := s.Next(events)
+		c := s.Expect(events)
 		const line = `{"event":"expired","id":"8.1","kind":"election","name":"e","token":9,"expiry_delay_ms":5,"unknown":6}`
-		c.Say(line)
+		c.WriteLines(line)
 		if e := <-got; string(e.Raw) != line || e.Event != "expired" || *e.Token != 9 || *e.ExpiryDelay != 5 {
 			t.Errorf("%+v, as it came: %s", e, e.Raw)
 		}
-		if !c.Gone() {
+		if !c.Canceled() {
 			t.Error("the stream of a sequence that was left is still open")
 		}
 	})
@@ -102,12 +102,12 @@ func TestEvents_IdleTimeout_Reconnects(t *testing.T) {
 		_, stop := collectEvents(s.Client(), EventsOptions{})
 		defer stop()
 		began := time.Now()
-		first := s.Next(events)
-		first.Say(`{"event":"keepalive","id":"1.0"}`)
-		again := s.Next(events)
-		if took := time.Since(began); took < streamIdleTimeout || took > streamIdleTimeout+5*time.Second || !first.Gone() ||
-			again.Values.Get("after") != "1.0" {
-			t.Errorf("after %s, closed: %v, continues after %s", took, first.Gone(), again.Values.Get("after"))
+		first := s.Expect(events)
+		first.WriteLines(`{"event":"keepalive","id":"1.0"}`)
+		again := s.Expect(events)
+		if took := time.Since(began); took < streamIdleTimeout || took > streamIdleTimeout+5*time.Second || !first.Canceled() ||
+			again.Params.Get("after") != "1.0" {
+			t.Errorf("after %s, closed: %v, continues after %s", took, first.Canceled(), again.Params.Get("after"))
 		}
 	})
 }
@@ -118,7 +118,7 @@ func TestEvents_InitialOutage_Retries(t *testing.T) {
 		seen, stop := collectEvents(s.Client(), EventsOptions{})
 		time.Sleep(5 * time.Minute)
 		s.Down.Store(false)
-		s.Next(events).Say(`{"event":"state","id":"7.0","index":7,"locks":[],"elections":[],"more":false}`)
+		s.Expect(events).WriteLines(`{"event":"state","id":"7.0","index":7,"locks":[],"elections":[],"more":false}`)
 		stop()
 		if want := "[7.0 state  0 0 end]"; fmt.Sprint(*seen) != want {
 			t.Errorf("%v, want %s", *seen, want)
@@ -128,9 +128,9 @@ func TestEvents_InitialOutage_Retries(t *testing.T) {
 
 func TestEvents_Rejected_YieldsError(t *testing.T) {
 	fakesidecar.Run(t, func(t *testing.T, s *fakesidecar.Sidecar) {
-		for want, refuse := range map[error]func(*fakesidecar.Call){
-			client.ErrInvalid:            func(c *fakesidecar.Call) { c.Refuse(400, "invalid_request") },
-			client.ErrUnexpectedResponse: func(c *fakesidecar.Call) { c.Answer(200, "<html>") },
+		for want, refuse := range map[error]func(*fakesidecar.Request){
+			client.ErrInvalid:            func(c *fakesidecar.Request) { c.Reject(400, "invalid_request") },
+			client.ErrUnexpectedResponse: func(c *fakesidecar.Request) { c.Respond(200, "<html>") },
 		} {
 			got, done := []error{}, make(chan struct{})
 			go func() {
@@ -139,8 +139,8 @@ func TestEvents_Rejected_YieldsError(t *testing.T) {
 					got = append(got, err)
 				}
 			}()
-			s.Next(events).Refuse(429, "too_many_requests") // retryable
-			refuse(s.Next(events))
+			s.Expect(events).Reject(429, "too_many_requests") // retryable
+			refuse(s.Expect(events))
 			<-done
 			if len(got) != 1 || !errors.Is(got[0], want) {
 				t.Errorf("%v, want %v", got, want)

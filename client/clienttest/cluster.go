@@ -12,17 +12,17 @@ import (
 
 // cluster holds the locks and elections that a set of sidecars share.
 type cluster struct {
-	mu         sync.Mutex
-	claims     []*claim          // in order of arrival
-	tombstones map[string]string // lease ID to the reason why the lease no longer exists
-	conns      map[*pipelineConn]struct{}
-	rounds     map[roundKey]*roundState
-	values     map[string]*api.Value // by lock name
-	token      uint64
-	index      uint64
-	indexes    map[resourceKey]uint64 // index of each resource's last change
-	changed    chan struct{}          // closed and replaced on every update
-	timer      *time.Timer            // fires when the next claim expires
+	mu              sync.Mutex
+	claims          []*claim          // in order of arrival
+	tombstones      map[string]string // lease ID to the reason why the lease no longer exists
+	conns           map[*pipelineConn]struct{}
+	rounds          map[roundKey]*roundState
+	values          map[string]*api.Value // by lock name
+	lastToken       uint64
+	lastIndex       uint64
+	resourceIndexes map[resourceKey]uint64 // index of each resource's last change
+	changed         chan struct{}          // closed and replaced on every update
+	expiryTimer     *time.Timer            // fires when the next claim expires
 }
 
 // resourceKey identifies a lock or an election.
@@ -33,88 +33,89 @@ type roundKey struct{ lock, name string }
 
 // roundState records how often a round has run and whether it is done.
 type roundState struct {
-	count int
-	done  bool
+	attempts int
+	done     bool
 }
 
-// claim is a lease's slot at one or more resources, as holder or waiter.
+// claim represents a lease that holds, or is waiting for, one or more resources.
 type claim struct {
-	req       api.PipelineRequest
-	names     []string
-	ttl       time.Duration
-	token     uint64 // zero while waiting
-	grantedAt time.Time
-	conn      *pipelineConn // receives the claim's messages; nil if detached
-	expiresAt time.Time     // zero while a sidecar is renewing the claim
-	forced    bool
-	position  int
+	req           api.PipelineRequest
+	names         []string
+	ttl           time.Duration
+	token         uint64 // zero while waiting
+	grantedAt     time.Time
+	conn          *pipelineConn // receives the claim's messages; nil if detached
+	expiresAt     time.Time     // zero while a sidecar is renewing the claim
+	forceReleased bool
+	queuePosition int
 }
 
 func newCluster() *cluster {
-	g := &cluster{tombstones: map[string]string{}, indexes: map[resourceKey]uint64{}, conns: map[*pipelineConn]struct{}{},
-		rounds: map[roundKey]*roundState{}, values: map[string]*api.Value{}, token: uint64(time.Now().UnixMicro()),
+	cl := &cluster{tombstones: map[string]string{}, resourceIndexes: map[resourceKey]uint64{}, conns: map[*pipelineConn]struct{}{},
+		rounds: map[roundKey]*roundState{}, values: map[string]*api.Value{}, lastToken: uint64(time.Now().UnixMicro()),
 		changed: make(chan struct{})}
-	g.timer = time.AfterFunc(time.Hour, func() { g.update(func() {}) })
-	g.timer.Stop()
-	return g
+	cl.expiryTimer = time.AfterFunc(time.Hour, func() { cl.update(func() {}) })
+	cl.expiryTimer.Stop()
+	return cl
 }
 
-// update calls f with the cluster locked, and then expires and grants claims.
-func (g *cluster) update(f func()) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
+// update calls f with the cluster locked. It then removes expired claims, grants the waiting claims that can be
+// granted, and wakes blocking queries.
+func (cl *cluster) update(f func()) {
+	cl.mu.Lock()
+	defer cl.mu.Unlock()
 	f()
-	for _, p := range slices.Clone(g.claims) {
+	for _, p := range slices.Clone(cl.claims) {
 		if !p.expiresAt.IsZero() && !time.Now().Before(p.expiresAt) {
 			p.send(&api.PipelineEvent{ID: p.req.ID, Event: "lost", Reason: "expired"})
-			g.removeClaim(p, "expired")
+			cl.removeClaim(p, "expired")
 		}
 	}
-	for _, p := range slices.Clone(g.claims) {
-		if code := g.checkRound(p); p.token == 0 && code != "" {
-			g.rejectWaiter(p, http.StatusConflict, code)
+	for _, p := range slices.Clone(cl.claims) {
+		if code := cl.roundRejectionCode(p); p.token == 0 && code != "" {
+			cl.rejectWaiter(p, http.StatusConflict, code)
 		}
 	}
 	next := time.Hour
-	for i, p := range g.claims {
-		if p.token == 0 && g.canGrant(i) {
-			g.token++
-			p.token, p.grantedAt = g.token, time.Now()
-			g.roundOf(p).count++
-			g.bumpIndex(p)
+	for i, p := range cl.claims {
+		if p.token == 0 && cl.canGrant(i) {
+			cl.lastToken++
+			p.token, p.grantedAt = cl.lastToken, time.Now()
+			cl.roundOf(p).attempts++
+			cl.bumpIndex(p)
 			p.send(p.grantMessage(201))
 		} else if p.token == 0 {
-			g.notifyPosition(i)
+			cl.sendQueuePosition(i)
 		}
 		if !p.expiresAt.IsZero() {
 			next = min(next, time.Until(p.expiresAt))
 		}
 	}
-	g.timer.Reset(next)
-	close(g.changed)
-	g.changed = make(chan struct{})
+	cl.expiryTimer.Reset(next)
+	close(cl.changed)
+	cl.changed = make(chan struct{})
 }
 
 // bumpIndex records a change to the resources of p.
-func (g *cluster) bumpIndex(p *claim) {
-	g.index++
+func (cl *cluster) bumpIndex(p *claim) {
+	cl.lastIndex++
 	for _, name := range p.names {
-		g.indexes[resourceKey{p.req.Kind, name}] = g.index
+		cl.resourceIndexes[resourceKey{p.req.Kind, name}] = cl.lastIndex
 	}
 }
 
 // canGrant reports whether the waiting claim at index i can be granted all of its resources.
-func (g *cluster) canGrant(i int) bool {
-	for _, name := range g.claims[i].names {
-		limits, holders := []int{g.claims[i].limit()}, 1
-		for j, q := range g.claims {
-			if j == i || q.req.Kind != g.claims[i].req.Kind || !q.covers(name) {
+func (cl *cluster) canGrant(i int) bool {
+	for _, name := range cl.claims[i].names {
+		limits, holders := []int{cl.claims[i].holderLimit()}, 1
+		for j, q := range cl.claims {
+			if j == i || q.req.Kind != cl.claims[i].req.Kind || !q.includesResource(name) {
 				continue
 			}
 			if q.token == 0 && j < i {
 				return false
 			} else if q.token != 0 {
-				limits, holders = append(limits, q.limit()), holders+1
+				limits, holders = append(limits, q.holderLimit()), holders+1
 			}
 		}
 		if holders > slices.Min(limits) {
@@ -124,104 +125,105 @@ func (g *cluster) canGrant(i int) bool {
 	return true
 }
 
-func (g *cluster) roundOf(p *claim) *roundState {
+func (cl *cluster) roundOf(p *claim) *roundState {
 	key := roundKey{p.names[0], p.req.Round}
-	if g.rounds[key] == nil {
-		g.rounds[key] = &roundState{}
+	if cl.rounds[key] == nil {
+		cl.rounds[key] = &roundState{}
 	}
-	return g.rounds[key]
+	return cl.rounds[key]
 }
 
-// checkRound returns an error code if the round of p may not run again, and "" otherwise.
-func (g *cluster) checkRound(p *claim) string {
-	state := g.roundOf(p)
-	running := slices.ContainsFunc(g.claims, func(q *claim) bool {
-		return q.token != 0 && q.covers(p.names[0]) && q.req.Round == p.req.Round
+// roundRejectionCode returns an error code if the round of p may not run again, and "" otherwise.
+func (cl *cluster) roundRejectionCode(p *claim) string {
+	state := cl.roundOf(p)
+	running := slices.ContainsFunc(cl.claims, func(q *claim) bool {
+		return q.token != 0 && q.includesResource(p.names[0]) && q.req.Round == p.req.Round
 	})
 	switch {
 	case p.req.Round == "" || running:
 		return ""
 	case state.done:
 		return api.CodeRoundDone
-	case state.count >= max(1, p.req.MaxAttempts):
+	case state.attempts >= max(1, p.req.MaxAttempts):
 		return api.CodeRoundFailed
 	}
 	return ""
 }
 
-// notifyPosition sends the claim at index i its queue position if that has changed.
-func (g *cluster) notifyPosition(i int) {
-	p, position := g.claims[i], 1
-	for _, q := range g.claims[:i] {
-		if q.token == 0 && q.req.Kind == p.req.Kind && q.covers(p.names[0]) {
+// sendQueuePosition sends the claim at index i its queue position if that has changed.
+func (cl *cluster) sendQueuePosition(i int) {
+	p, position := cl.claims[i], 1
+	for _, q := range cl.claims[:i] {
+		if q.token == 0 && q.req.Kind == p.req.Kind && q.includesResource(p.names[0]) {
 			position++
 		}
 	}
-	if position != p.position {
-		p.position = position
+	if position != p.queuePosition {
+		p.queuePosition = position
 		p.send(&api.PipelineEvent{ID: p.req.ID, Event: "queued", Position: position})
 	}
 }
 
 // findClaim returns the claim of a lease, or nil.
-func (g *cluster) findClaim(lease string) *claim {
-	if i := slices.IndexFunc(g.claims, func(p *claim) bool { return p.req.Lease == lease }); i >= 0 {
-		return g.claims[i]
+func (cl *cluster) findClaim(lease string) *claim {
+	if i := slices.IndexFunc(cl.claims, func(p *claim) bool { return p.req.Lease == lease }); i >= 0 {
+		return cl.claims[i]
 	}
 	return nil
 }
 
-func (g *cluster) removeClaim(p *claim, reason string) {
-	g.claims = slices.DeleteFunc(g.claims, func(q *claim) bool { return p == q })
-	g.tombstones[p.req.Lease] = reason
-	g.bumpIndex(p)
+func (cl *cluster) removeClaim(p *claim, reason string) {
+	cl.claims = slices.DeleteFunc(cl.claims, func(q *claim) bool { return p == q })
+	cl.tombstones[p.req.Lease] = reason
+	cl.bumpIndex(p)
 }
 
 // rejectWaiter removes a waiting claim and sends it an error that lists the current holders.
-func (g *cluster) rejectWaiter(p *claim, status int, code string) {
+func (cl *cluster) rejectWaiter(p *claim, status int, code string) {
 	prob := newProblem(status, code, "")
-	for _, q := range g.claims {
-		if q.token != 0 && q.req.Kind == p.req.Kind && q.covers(p.names[0]) {
-			prob.Holders = append(prob.Holders, q.holder())
+	for _, q := range cl.claims {
+		if q.token != 0 && q.req.Kind == p.req.Kind && q.includesResource(p.names[0]) {
+			prob.Holders = append(prob.Holders, q.toAPIHolder())
 		}
 	}
-	g.removeClaim(p, code)
+	cl.removeClaim(p, code)
 	p.send(&api.PipelineProblem{ID: p.req.ID, Status: status, Problem: *prob})
 }
 
-// release releases a lease. It is idempotent. exit is the exit code of the lease's round, and unused means that no
-// work ran.
-func (g *cluster) release(lease, exit string, unused bool) *api.Problem {
-	if p := g.findClaim(lease); p != nil {
-		state := g.roundOf(p)
-		if state.done = exit == "0"; unused && p.token != 0 {
-			state.count--
+// release releases a lease. It is idempotent. exitCode is the result of the lease's round. If notStarted is true, the
+// grant does not count as an attempt of that round.
+func (cl *cluster) release(lease, exitCode string, notStarted bool) *api.Problem {
+	if p := cl.findClaim(lease); p != nil {
+		state := cl.roundOf(p)
+		if state.done = exitCode == "0"; notStarted && p.token != 0 {
+			state.attempts--
 		}
-		g.removeClaim(p, "released")
+		cl.removeClaim(p, "released")
 	}
-	if g.tombstones[lease] != "released" {
-		return g.leaseEndedProblem(lease)
+	if cl.tombstones[lease] != "released" {
+		return cl.leaseEndedProblem(lease)
 	}
 	return nil
 }
 
-func (g *cluster) leaseEndedProblem(lease string) *api.Problem {
+func (cl *cluster) leaseEndedProblem(lease string) *api.Problem {
 	p := newProblem(http.StatusGone, api.CodeLeaseEnded, "lease is no longer valid")
-	p.Reason = cmp.Or(g.tombstones[lease], "expired")
+	p.Reason = cmp.Or(cl.tombstones[lease], "expired")
 	return p
 }
 
-// stopRenewals makes the claims that s was renewing expire after their TTL, and calls each on every one of them.
-func (g *cluster) stopRenewals(s *Sidecar, each func(*claim)) {
-	for _, p := range g.claims {
+// stopRenewals stops renewing the claims that are attached to s, so that they expire after their TTL. It calls f for
+// each of those claims.
+func (cl *cluster) stopRenewals(s *Sidecar, f func(*claim)) {
+	for _, p := range cl.claims {
 		if p.conn != nil && p.conn.sidecar == s {
 			p.expiresAt = time.Now().Add(p.ttl)
-			each(p)
+			f(p)
 		}
 	}
 }
 
-func (p *claim) covers(name string) bool { return slices.Contains(p.names, name) }
+func (p *claim) includesResource(name string) bool { return slices.Contains(p.names, name) }
 
 func (p *claim) send(line any) {
 	if p.conn != nil {
@@ -229,8 +231,8 @@ func (p *claim) send(line any) {
 	}
 }
 
-// limit returns the maximum number of holders that the claim allows.
-func (p *claim) limit() int {
+// holderLimit returns the maximum number of holders that the claim allows.
+func (p *claim) holderLimit() int {
 	switch {
 	case p.req.Mode == "shared":
 		return 1 << 30
@@ -248,48 +250,48 @@ func (p *claim) validFor() api.Milliseconds {
 }
 
 func (p *claim) grantMessage(status int) *api.PipelineGrant {
-	g := &api.PipelineGrant{ID: p.req.ID, Status: status, LockGrant: api.LockGrant{Name: p.names[0], State: "held",
+	msg := &api.PipelineGrant{ID: p.req.ID, Status: status, LockGrant: api.LockGrant{Name: p.names[0], State: "held",
 		Lease: p.req.Lease, Owner: p.req.Owner, Token: p.token, TTL: api.MillisecondsOf(p.ttl), ValidFor: p.validFor()}}
 	if p.req.Kind == "election" {
-		g.State = "leading"
+		msg.State = "leading"
 	}
-	return g
+	return msg
 }
 
-func (p *claim) holder() api.Holder {
+func (p *claim) toAPIHolder() api.Holder {
 	h := api.Holder{Owner: p.req.Owner, Token: p.token, HeldFor: api.MillisecondsOf(time.Since(p.grantedAt)),
 		ExpiresIn: p.validFor(), Metadata: p.req.Metadata}
-	if p.forced {
+	if p.forceReleased {
 		h.EndReason = "force_released"
 	}
 	return h
 }
 
 // lockState returns the response to GET /v1/locks/NAME and its index.
-func (g *cluster) lockState(name string) (any, uint64) {
-	l := &api.Lock{Name: name, State: "free", Holders: []api.Holder{}, Queue: []api.Waiter{}, Index: g.indexes[resourceKey{"lock", name}]}
-	for _, p := range g.claims {
-		if p.req.Kind != "lock" || !p.covers(name) {
+func (cl *cluster) lockState(name string) (any, uint64) {
+	l := &api.Lock{Name: name, State: "free", Holders: []api.Holder{}, Queue: []api.Waiter{}, Index: cl.resourceIndexes[resourceKey{"lock", name}]}
+	for _, p := range cl.claims {
+		if p.req.Kind != "lock" || !p.includesResource(name) {
 			continue
 		}
 		if p.token == 0 {
 			l.Queue = append(l.Queue, api.Waiter{Owner: p.req.Owner})
 		} else {
-			l.State, l.Holders = "held", append(l.Holders, p.holder())
+			l.State, l.Holders = "held", append(l.Holders, p.toAPIHolder())
 		}
 	}
 	return l, l.Index
 }
 
 // electionState returns the response to GET /v1/elections/NAME and its index.
-func (g *cluster) electionState(name string) (any, uint64) {
+func (cl *cluster) electionState(name string) (any, uint64) {
 	e := &api.Election{Name: name, Candidates: []api.Candidate{},
-		Index: g.indexes[resourceKey{"election", name}]}
-	for _, p := range g.claims {
-		if p.req.Kind != "election" || !p.covers(name) {
+		Index: cl.resourceIndexes[resourceKey{"election", name}]}
+	for _, p := range cl.claims {
+		if p.req.Kind != "election" || !p.includesResource(name) {
 			continue
 		}
-		if h := p.holder(); p.token == 0 {
+		if h := p.toAPIHolder(); p.token == 0 {
 			e.Candidates = append(e.Candidates, api.Candidate{Owner: h.Owner, Value: p.req.Value, Metadata: h.Metadata})
 		} else {
 			e.Leader = &api.Leader{Owner: h.Owner, Value: p.req.Value, Token: h.Token, HeldFor: h.HeldFor,

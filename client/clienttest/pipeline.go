@@ -33,12 +33,12 @@ func (c *pipelineConn) stop() {
 
 // handlePipeline serves a pipeline until the client closes it, and then releases its claims.
 func (s *Sidecar) handlePipeline(w http.ResponseWriter, r *http.Request) {
-	g, c := s.cluster, &pipelineConn{sidecar: s, wake: make(chan struct{}, 1), stopped: make(chan struct{})}
+	cl, c := s.cluster, &pipelineConn{sidecar: s, wake: make(chan struct{}, 1), stopped: make(chan struct{})}
 	control := http.NewResponseController(w)
 	_ = control.EnableFullDuplex()
 	w.Header().Set("Content-Type", "application/x-ndjson")
 	_ = control.Flush()
-	g.update(func() { g.conns[c] = struct{}{} })
+	cl.update(func() { cl.conns[c] = struct{}{} })
 	closed := make(chan struct{})
 	go func() {
 		defer close(closed)
@@ -47,24 +47,24 @@ func (s *Sidecar) handlePipeline(w http.ResponseWriter, r *http.Request) {
 			if dec.Decode(&req) != nil || !s.waitUntilResponsive() {
 				return
 			}
-			g.update(func() { c.handleRequest(&req) })
+			cl.update(func() { c.handleRequest(&req) })
 		}
 	}()
 	for enc := json.NewEncoder(w); ; {
 		select {
 		case <-c.wake:
 			s.waitUntilResponsive()
-			g.mu.Lock()
+			cl.mu.Lock()
 			pending := c.outbox
 			c.outbox = nil
-			g.mu.Unlock()
+			cl.mu.Unlock()
 			for _, line := range pending {
 				_ = enc.Encode(line) // a broken connection is detected through closed
 			}
 			_ = control.Flush()
 		case <-closed:
 			s.waitUntilResponsive()
-			g.update(c.close)
+			cl.update(c.close)
 			return
 		case <-c.stopped:
 			panic(http.ErrAbortHandler)
@@ -74,31 +74,31 @@ func (s *Sidecar) handlePipeline(w http.ResponseWriter, r *http.Request) {
 
 // close releases all claims that are attached to the connection.
 func (c *pipelineConn) close() {
-	g := c.sidecar.cluster
-	delete(g.conns, c)
-	for _, p := range append([]*claim(nil), g.claims...) {
+	cl := c.sidecar.cluster
+	delete(cl.conns, c)
+	for _, p := range append([]*claim(nil), cl.claims...) {
 		if p.conn == c {
-			g.removeClaim(p, "disconnected")
+			cl.removeClaim(p, "disconnected")
 		}
 	}
 }
 
 // handleRequest handles one pipeline request.
 func (c *pipelineConn) handleRequest(req *api.PipelineRequest) {
-	g, p := c.sidecar.cluster, c.sidecar.cluster.findClaim(req.Lease)
+	cl, p := c.sidecar.cluster, c.sidecar.cluster.findClaim(req.Lease)
 	switch req.Op {
 	case "keepalive":
-		alive := &api.PipelineKeepAlive{ID: req.ID, Status: http.StatusOK, Holds: []api.LeaseValidity{}}
-		for _, p := range g.claims {
-			if p.conn == c && p.token != 0 && !p.forced {
-				alive.Holds = append(alive.Holds, api.LeaseValidity{ValidFor: p.validFor(), RequestIDs: []uint64{p.req.ID}})
+		resp := &api.PipelineKeepAlive{ID: req.ID, Status: http.StatusOK, Holds: []api.LeaseValidity{}}
+		for _, p := range cl.claims {
+			if p.conn == c && p.token != 0 && !p.forceReleased {
+				resp.Holds = append(resp.Holds, api.LeaseValidity{ValidFor: p.validFor(), RequestIDs: []uint64{p.req.ID}})
 			}
 		}
-		c.send(alive)
+		c.send(resp)
 	case "cancel":
-		for _, p := range g.claims {
+		for _, p := range cl.claims {
 			if p.conn == c && p.req.ID == req.RequestID {
-				g.removeClaim(p, "disconnected")
+				cl.removeClaim(p, "disconnected")
 				break
 			}
 		}
@@ -108,7 +108,7 @@ func (c *pipelineConn) handleRequest(req *api.PipelineRequest) {
 		if req.ExitCode != nil {
 			exit = strconv.Itoa(*req.ExitCode)
 		}
-		if prob := g.release(req.Lease, exit, req.NotStarted); prob != nil {
+		if prob := cl.release(req.Lease, exit, req.NotStarted); prob != nil {
 			c.reject(req.ID, prob)
 			return
 		}
@@ -117,10 +117,10 @@ func (c *pipelineConn) handleRequest(req *api.PipelineRequest) {
 		switch {
 		case p != nil && (p.token != 0 || req.Op == "hold"):
 			c.renewClaim(p, req)
-		case req.Op == "hold" && g.tombstones[req.Lease] == "":
+		case req.Op == "hold" && cl.tombstones[req.Lease] == "":
 			c.addClaim(req)
 		default:
-			c.reject(req.ID, g.leaseEndedProblem(req.Lease))
+			c.reject(req.ID, cl.leaseEndedProblem(req.Lease))
 		}
 	default:
 		c.reject(req.ID, newProblem(http.StatusBadRequest, api.CodeInvalidRequest, "clienttest does not support "+req.Op))
@@ -139,8 +139,8 @@ func (c *pipelineConn) renewClaim(p *claim, req *api.PipelineRequest) {
 		c.send(resp)
 		return
 	}
-	p.conn, p.req.ID, p.position = c, req.ID, 0
-	if !p.forced {
+	p.conn, p.req.ID, p.queuePosition = c, req.ID, 0
+	if !p.forceReleased {
 		p.expiresAt = time.Time{}
 	}
 	if p.token != 0 {
@@ -150,7 +150,7 @@ func (c *pipelineConn) renewClaim(p *claim, req *api.PipelineRequest) {
 
 // addClaim enqueues a claim. The enclosing [cluster.update] then grants it or reports its position.
 func (c *pipelineConn) addClaim(req *api.PipelineRequest) {
-	g, p := c.sidecar.cluster, &claim{req: *req, conn: c, names: req.Names, ttl: 15 * time.Second}
+	cl, p := c.sidecar.cluster, &claim{req: *req, conn: c, names: req.Names, ttl: 15 * time.Second}
 	if len(p.names) == 0 {
 		p.names = []string{req.Name}
 	}
@@ -158,20 +158,20 @@ func (c *pipelineConn) addClaim(req *api.PipelineRequest) {
 		p.ttl, _ = time.ParseDuration(req.TTL)
 	}
 	p.req.Kind = cmp.Or(req.Kind, "lock")
-	g.claims = append(g.claims, p)
-	g.bumpIndex(p)
+	cl.claims = append(cl.claims, p)
+	cl.bumpIndex(p)
 	if req.Wait == "" {
 		return
 	}
 	wait, _ := time.ParseDuration(req.Wait)
-	if wait == 0 && !g.canGrant(len(g.claims)-1) {
-		g.rejectWaiter(p, http.StatusLocked, api.CodeLockHeld)
+	if wait == 0 && !cl.canGrant(len(cl.claims)-1) {
+		cl.rejectWaiter(p, http.StatusLocked, api.CodeLockHeld)
 		return
 	}
 	time.AfterFunc(wait, func() {
-		g.update(func() {
-			if p.token == 0 && g.findClaim(req.Lease) == p {
-				g.rejectWaiter(p, http.StatusLocked, api.CodeWaitTimeout)
+		cl.update(func() {
+			if p.token == 0 && cl.findClaim(req.Lease) == p {
+				cl.rejectWaiter(p, http.StatusLocked, api.CodeWaitTimeout)
 			}
 		})
 	})

@@ -28,10 +28,10 @@ import (
 // it can also serve programs in other languages through httptest.NewServer. It is safe for concurrent use by multiple
 // goroutines.
 type Sidecar struct {
-	t       testing.TB
-	cluster *cluster
-	conns   chan net.Conn
-	closed  chan struct{} // closed when the test finishes
+	t           testing.TB
+	cluster     *cluster
+	acceptQueue chan net.Conn
+	closed      chan struct{} // closed when the test finishes
 
 	// The remaining fields are guarded by cluster.mu.
 	stopped    bool
@@ -44,8 +44,8 @@ func New(t testing.TB) *Sidecar { return newSidecar(t, newCluster()) }
 // NewPeer returns an additional sidecar in the same cluster. It continues to grant locks while s is stopped.
 func (s *Sidecar) NewPeer() *Sidecar { return newSidecar(s.t, s.cluster) }
 
-func newSidecar(t testing.TB, g *cluster) *Sidecar {
-	s := &Sidecar{t: t, cluster: g, conns: make(chan net.Conn), closed: make(chan struct{}), responsive: make(chan struct{})}
+func newSidecar(t testing.TB, cl *cluster) *Sidecar {
+	s := &Sidecar{t: t, cluster: cl, acceptQueue: make(chan net.Conn), closed: make(chan struct{}), responsive: make(chan struct{})}
 	close(s.responsive)
 	server := &http.Server{Handler: s}
 	go func() { _ = server.Serve(memListener{s}) }()
@@ -78,8 +78,8 @@ func (s *Sidecar) Client(options ...client.Option) *client.Client {
 func (s *Sidecar) ForceRelease(name string) {
 	s.cluster.update(func() {
 		for _, p := range s.cluster.claims {
-			if p.token != 0 && p.covers(name) && !p.forced {
-				p.forced, p.expiresAt = true, time.Now().Add(p.ttl)
+			if p.token != 0 && p.includesResource(name) && !p.forceReleased {
+				p.forceReleased, p.expiresAt = true, time.Now().Add(p.ttl)
 				s.cluster.bumpIndex(p)
 				p.send(&api.PipelineEvent{ID: p.req.ID, Event: "lost", Reason: "force_released"})
 			}
@@ -124,7 +124,7 @@ func (s *Sidecar) Start() {
 		}
 		close(s.responsive)
 		for _, p := range s.cluster.claims {
-			if p.conn != nil && p.conn.sidecar == s && !p.forced {
+			if p.conn != nil && p.conn.sidecar == s && !p.forceReleased {
 				p.expiresAt = time.Time{}
 			}
 		}
@@ -149,9 +149,9 @@ func (s *Sidecar) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	routes := http.NewServeMux()
 	routes.HandleFunc("POST /v1/pipeline", s.handlePipeline)
-	routes.HandleFunc("GET /v1/locks/{name}", func(w http.ResponseWriter, r *http.Request) { s.handleRead(w, r, s.cluster.lockState) })
-	routes.HandleFunc("GET /v1/elections/{name}", func(w http.ResponseWriter, r *http.Request) { s.handleRead(w, r, s.cluster.electionState) })
-	routes.HandleFunc("PUT /v1/elections/{name}", s.handleSetValue)
+	routes.HandleFunc("GET /v1/locks/{name}", func(w http.ResponseWriter, r *http.Request) { s.handleBlockingQuery(w, r, s.cluster.lockState) })
+	routes.HandleFunc("GET /v1/elections/{name}", func(w http.ResponseWriter, r *http.Request) { s.handleBlockingQuery(w, r, s.cluster.electionState) })
+	routes.HandleFunc("PUT /v1/elections/{name}", s.handleSetCandidateValue)
 	routes.HandleFunc("GET /v1/values", s.handleListValues)
 	routes.HandleFunc("GET /v1/values/{name}", s.handleGetValue)
 	routes.HandleFunc("PUT /v1/values/{name}", s.handleWriteValue)
@@ -178,9 +178,9 @@ func newProblem(status int, code, detail string) *api.Problem {
 		Retryable: status == http.StatusLocked}
 }
 
-// handleRead responds with the state of a resource. If the request has index and wait parameters, it blocks until the
+// handleBlockingQuery responds with the state of a resource. If the request has index and wait parameters, it blocks until the
 // index changes or the wait elapses.
-func (s *Sidecar) handleRead(w http.ResponseWriter, r *http.Request, state func(name string) (any, uint64)) {
+func (s *Sidecar) handleBlockingQuery(w http.ResponseWriter, r *http.Request, state func(name string) (any, uint64)) {
 	wait, _ := time.ParseDuration(r.FormValue("wait"))
 	known, _ := strconv.ParseUint(r.FormValue("index"), 10, 64)
 	timer := time.NewTimer(wait)
@@ -204,7 +204,7 @@ func (s *Sidecar) handleRead(w http.ResponseWriter, r *http.Request, state func(
 	}
 }
 
-func (s *Sidecar) handleSetValue(w http.ResponseWriter, r *http.Request) {
+func (s *Sidecar) handleSetCandidateValue(w http.ResponseWriter, r *http.Request) {
 	s.cluster.update(func() {
 		p := s.cluster.findClaim(leaseFromRequest(r))
 		if p == nil {
@@ -241,7 +241,7 @@ type memListener struct{ *Sidecar }
 
 func (l memListener) Accept() (net.Conn, error) {
 	select {
-	case c := <-l.conns:
+	case c := <-l.acceptQueue:
 		return c, nil
 	case <-l.closed:
 		return nil, net.ErrClosed
@@ -262,7 +262,7 @@ func (s *Sidecar) dial(ctx context.Context, _, _ string) (net.Conn, error) {
 	}
 	clientConn, serverConn := net.Pipe()
 	select {
-	case s.conns <- serverConn:
+	case s.acceptQueue <- serverConn:
 		return clientConn, nil
 	case <-s.closed:
 		return nil, net.ErrClosed

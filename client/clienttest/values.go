@@ -47,37 +47,37 @@ func (s *Sidecar) handleWriteValue(w http.ResponseWriter, r *http.Request) {
 		data, _ = base64.StdEncoding.DecodeString(encoded) // package client always sends valid base64
 	}
 	s.cluster.update(func() {
-		g := s.cluster
-		if prob := g.checkWrite(name, r.FormValue("token"), r.FormValue("version")); prob != nil {
+		cl := s.cluster
+		if prob := cl.checkWritePreconditions(name, r.FormValue("token"), r.FormValue("version")); prob != nil {
 			writeJSON(w, prob.Status, prob)
 			return
 		}
-		delete(g.values, name)
+		delete(cl.values, name)
 		if r.Method == http.MethodDelete {
 			writeJSON(w, http.StatusOK, &api.DeleteValueResponse{Name: name, State: "deleted"})
 			return
 		}
-		g.token++
-		v := &api.Value{Name: name, Base64: data, Version: g.token, Size: len(data), WrittenAt: time.Now(),
+		cl.lastToken++
+		v := &api.Value{Name: name, Base64: data, Version: cl.lastToken, Size: len(data), WrittenAt: time.Now(),
 			Holders: []api.Holder{}}
 		if utf8.Valid(data) {
 			v.Value, v.Base64 = new(string(data)), nil
 		}
-		g.values[name] = v
-		writeJSON(w, http.StatusOK, &api.PutValueResponse{Name: name, State: "stored", Version: g.token, Size: len(data)})
+		cl.values[name] = v
+		writeJSON(w, http.StatusOK, &api.PutValueResponse{Name: name, State: "stored", Version: cl.lastToken, Size: len(data)})
 	})
 }
 
-// checkWrite rejects a write whose token or version is not current.
-func (g *cluster) checkWrite(name, token, version string) *api.Problem {
+// checkWritePreconditions rejects a write whose token or version is not current.
+func (cl *cluster) checkWritePreconditions(name, token, version string) *api.Problem {
 	holds := func(p *claim) bool {
-		return p.covers(name) && !p.forced && p.token != 0 && strconv.FormatUint(p.token, 10) == token
+		return p.includesResource(name) && !p.forceReleased && p.token != 0 && strconv.FormatUint(p.token, 10) == token
 	}
-	if token != "" && !slices.ContainsFunc(g.claims, holds) {
+	if token != "" && !slices.ContainsFunc(cl.claims, holds) {
 		return newProblem(http.StatusPreconditionFailed, api.CodeStaleToken, "")
 	}
 	prob := newProblem(http.StatusPreconditionFailed, api.CodeVersionMismatch, "")
-	if v := g.values[name]; v != nil {
+	if v := cl.values[name]; v != nil {
 		prob.Version = v.Version
 	}
 	if version == "" || version == strconv.FormatUint(prob.Version, 10) {

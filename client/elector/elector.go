@@ -26,14 +26,14 @@ import (
 // Elector participates in an election until [Elector.Release] is called, and campaigns again whenever it loses the
 // leadership. It is safe for concurrent use by multiple goroutines.
 type Elector struct {
-	election string
-	campaign func(context.Context) (*client.Leadership, error)
-	grace    time.Duration
+	electionName string
+	campaign     func(context.Context) (*client.Leadership, error)
+	gracePeriod  time.Duration
 
-	latest     atomic.Pointer[campaignResult]
-	stop       context.CancelFunc
-	done       chan struct{} // closed when the last leadership has been released
-	releaseErr error         // set before done is closed
+	latestResult    atomic.Pointer[campaignResult]
+	stopCampaigning context.CancelFunc
+	done            chan struct{} // closed when the last leadership has been released
+	releaseErr      error         // set before done is closed
 }
 
 // campaignResult is the result of a campaign.
@@ -42,22 +42,23 @@ type campaignResult struct {
 	err        error // why there is no leadership
 }
 
-var errStandby = errors.New("not elected yet")
+var errNotElected = errors.New("not elected yet")
 
 // Start enters an election in the background. Its parameters are the same as for [client.Client.Campaign]. Start does
 // not wait for a sidecar, and returns an error only if the parameters are invalid.
 func Start(c *client.Client, election, value string, o client.LeaseOptions) (*Elector, error) {
 	o.Grace = cmp.Or(o.Grace, max(50*time.Millisecond, cmp.Or(o.TTL, 15*time.Second)/50))
 	ctx, stop := context.WithCancel(context.Background())
-	e := &Elector{election: election, grace: o.Grace, stop: stop, done: make(chan struct{})}
+	e := &Elector{electionName: election, gracePeriod: o.Grace, stopCampaigning: stop, done: make(chan struct{})}
 	e.campaign = func(ctx context.Context) (*client.Leadership, error) { return c.Campaign(ctx, election, value, o) }
+	// Campaign validates its parameters before it looks at the context, so a canceled context makes it a dry run.
 	canceled, cancel := context.WithCancel(ctx)
 	cancel()
 	if _, err := e.campaign(canceled); errors.Is(err, client.ErrInvalid) {
 		stop()
 		return nil, err
 	}
-	e.latest.Store(&campaignResult{err: errStandby})
+	e.latestResult.Store(&campaignResult{err: errNotElected})
 	go e.run(ctx)
 	return e, nil
 }
@@ -77,13 +78,13 @@ func (e *Elector) IsLeader(context.Context) error {
 // Leadership returns the current leadership, for jobs that need its context or fencing token. If this program is not
 // the leader, the error explains why. Releasing the returned leadership resigns and starts a new campaign.
 func (e *Elector) Leadership() (*client.Leadership, error) {
-	latest := e.latest.Load()
+	latest := e.latestResult.Load()
 	err := latest.err
 	if err == nil && latest.leadership.Context().Err() != nil {
 		err = context.Cause(latest.leadership.Context())
 	}
 	if err != nil {
-		return nil, fmt.Errorf("sidelock: this process is not the leader of election %s: %w", e.election, err)
+		return nil, fmt.Errorf("sidelock: this process is not the leader of election %s: %w", e.electionName, err)
 	}
 	return latest.leadership, nil
 }
@@ -94,12 +95,12 @@ func (e *Elector) Release(ctx context.Context) error {
 	if ctx.Err() != nil {
 		ctx = context.Background()
 	}
-	e.stop()
+	e.stopCampaigning()
 	select {
 	case <-e.done:
 		return e.releaseErr
 	case <-ctx.Done():
-		return fmt.Errorf("sidelock: release election %s: %w", e.election, context.Cause(ctx))
+		return fmt.Errorf("sidelock: release election %s: %w", e.electionName, context.Cause(ctx))
 	}
 }
 
@@ -111,10 +112,10 @@ func (e *Elector) run(ctx context.Context) {
 		l, err := e.campaign(ctx)
 		switch {
 		case err == nil:
-			e.latest.Store(&campaignResult{leadership: l})
+			e.latestResult.Store(&campaignResult{leadership: l})
 			e.releaseErr = e.holdLeadership(ctx, l)
 		case ctx.Err() == nil: // rejected, for example because of the API key
-			e.latest.Store(&campaignResult{err: err})
+			e.latestResult.Store(&campaignResult{err: err})
 			sleep(ctx, retryInterval)
 		}
 	}
@@ -123,12 +124,12 @@ func (e *Elector) run(ctx context.Context) {
 // retryInterval is the delay before a rejected campaign is retried.
 const retryInterval = 2 * time.Second
 
-// holdLeadership blocks until l is lost or ctx is done, and then releases l. After a loss it first waits for the
-// grace period, so that jobs admitted by [Elector.IsLeader] can finish.
+// holdLeadership blocks until l is lost or ctx is done, and then releases l. After a loss it first waits for the grace
+// period, because a job may have started just after [Elector.IsLeader] returned nil and needs time to finish.
 func (e *Elector) holdLeadership(ctx context.Context, l *client.Leadership) error {
 	select {
 	case <-l.Context().Done():
-		sleep(ctx, min(e.grace, l.UntilDeadline()))
+		sleep(ctx, min(e.gracePeriod, l.UntilDeadline()))
 	case <-ctx.Done():
 	}
 	return l.Release(context.Background())

@@ -31,11 +31,11 @@ func startElector(t *testing.T, s *fakesidecar.Sidecar, o client.LeaseOptions) *
 func startLeader(t *testing.T, s *fakesidecar.Sidecar, o client.LeaseOptions) *Elector {
 	t.Helper()
 	e := startElector(t, s, o)
-	asked := s.Next(campaign)
+	asked := s.Expect(campaign)
 	if err := e.IsLeader(background); err == nil {
 		t.Error("it leads before it is elected")
 	}
-	asked.Grant(7)
+	asked.RespondGranted(7)
 	if err := e.IsLeader(background); err != nil {
 		t.Errorf("elected: %v", err)
 	}
@@ -47,7 +47,7 @@ func releaseElector(t *testing.T, s *fakesidecar.Sidecar, e *Elector) {
 	t.Helper()
 	done := make(chan error, 1)
 	go func() { done <- e.Release(background) }()
-	s.Next(release).Released()
+	s.Expect(release).RespondReleased()
 	if err := <-done; err != nil {
 		t.Errorf("Release: %v", err)
 	}
@@ -75,12 +75,12 @@ func TestElector_SidecarDown_LeadsUntilGracePeriod(t *testing.T) {
 func TestElector_LeadershipLost_CampaignsAfterGrace(t *testing.T) {
 	fakesidecar.Run(t, func(t *testing.T, s *fakesidecar.Sidecar) {
 		e := startLeader(t, s, client.LeaseOptions{Grace: 2 * time.Second})
-		s.Next(renewal).Refuse(410, "lease_ended", `"reason":"force_released"`)
+		s.Expect(renewal).Reject(410, "lease_ended", `"reason":"force_released"`)
 		lost := time.Now()
 		if err := e.IsLeader(background); !errors.Is(err, client.ErrLost) {
 			t.Errorf("after the loss: %v", err)
 		}
-		s.Next(campaign).Grant(8)
+		s.Expect(campaign).RespondGranted(8)
 		if took := time.Since(lost); took != 2*time.Second {
 			t.Errorf("it campaigned again after %s, while a job may run", took)
 		}
@@ -94,12 +94,12 @@ func TestElector_LeadershipLost_CampaignsAfterGrace(t *testing.T) {
 func TestElector_Rejected_ReportsErrorAndRetries(t *testing.T) {
 	fakesidecar.Run(t, func(t *testing.T, s *fakesidecar.Sidecar) {
 		e := startElector(t, s, client.LeaseOptions{})
-		s.Next(campaign).Refuse(403, "forbidden")
-		again := s.Next(campaign)
+		s.Expect(campaign).Reject(403, "forbidden")
+		again := s.Expect(campaign)
 		if err := e.IsLeader(background); !errors.Is(err, client.ErrForbidden) {
 			t.Errorf("IsLeader() = %v, want ErrForbidden", err)
 		}
-		again.Grant(7)
+		again.RespondGranted(7)
 		if err := e.IsLeader(background); err != nil {
 			t.Errorf("elected: %v", err)
 		}
@@ -110,10 +110,10 @@ func TestElector_Rejected_ReportsErrorAndRetries(t *testing.T) {
 func TestElector_ReleasedInQueue_LeavesQueue(t *testing.T) {
 	fakesidecar.Run(t, func(t *testing.T, s *fakesidecar.Sidecar) {
 		e := startElector(t, s, client.LeaseOptions{})
-		s.Next(campaign).Standby()
-		waits := s.Next(renewal)
+		s.Expect(campaign).RespondStandby()
+		waits := s.Expect(renewal)
 		releaseElector(t, s, e)
-		if !waits.Gone() {
+		if !waits.Canceled() {
 			t.Error("it still waits in the queue")
 		}
 	})
@@ -127,11 +127,11 @@ func TestElector_LeadershipReleased_CampaignsAgain(t *testing.T) {
 			t.Fatal(err)
 		}
 		go func() { _ = l.Release(background) }()
-		s.Next(release).Released()
+		s.Expect(release).RespondReleased()
 		if err := e.IsLeader(background); err == nil {
 			t.Error("it leads after it has resigned")
 		}
-		s.Next(campaign).Grant(8)
+		s.Expect(campaign).RespondGranted(8)
 		if err := e.IsLeader(background); err != nil {
 			t.Errorf("elected again: %v", err)
 		}

@@ -21,22 +21,23 @@ import (
 
 // Locker locks and unlocks by name. It is safe for concurrent use by multiple goroutines.
 type Locker struct {
-	c       *client.Client
+	client  *client.Client
 	prefix  string
 	options client.LockOptions
 	entries sync.Map // name to *lockEntry, for locks that are held or being acquired
 }
 
-// lockEntry tracks one use of a name. A name has at most one entry at a time, so that a late release of one grant
-// cannot affect the next.
+// lockEntry is the state of a lock that the Locker holds or is acquiring. There is at most one entry per name, and it
+// is removed only after the release has completed. A slow Unlock therefore cannot affect the next Lock of the same
+// name.
 type lockEntry struct {
 	lock     atomic.Pointer[client.Lock] // nil before it is acquired and after Unlock
-	renewing chan struct{}               // semaphore held by RenewLockLease
-	done     chan struct{}               // closed when another call may use the name
+	renewSem chan struct{}               // semaphore held by RenewLockLease
+	removed  chan struct{}               // closed when another call may use the name
 }
 
 func newLockEntry() *lockEntry {
-	return &lockEntry{renewing: make(chan struct{}, 1), done: make(chan struct{})}
+	return &lockEntry{renewSem: make(chan struct{}, 1), removed: make(chan struct{})}
 }
 
 // New returns a Locker that acquires locks with the options o. The sidelock name of each lock is prefix followed by
@@ -46,21 +47,21 @@ func newLockEntry() *lockEntry {
 // so "*.example.com" becomes ":2A.example.com". A name that is too long is truncated and suffixed with "::" and a
 // hash of the full name. Different names never map to the same lock.
 func New(c *client.Client, prefix string, o client.LockOptions) *Locker {
-	return &Locker{c: c, prefix: prefix, options: o}
+	return &Locker{client: c, prefix: prefix, options: o}
 }
 
 // Lock blocks until it acquires the lock or ctx is done. The lock is renewed until [Locker.Unlock] is called. It is
 // not reentrant: a second call for the same name blocks, even in the same program.
 func (l *Locker) Lock(ctx context.Context, name string) error {
-	name = lockName(l.prefix, name)
+	name = escapeLockName(l.prefix, name)
 	e := newLockEntry()
 	for {
 		other, used := l.entries.LoadOrStore(name, e)
 		if !used {
-			return l.acquire(ctx, name, e, l.c.Lock)
+			return l.acquire(ctx, name, e, l.client.Lock)
 		}
 		select {
-		case <-other.(*lockEntry).done:
+		case <-other.(*lockEntry).removed:
 		case <-ctx.Done():
 			return fmt.Errorf("sidelock: acquire lock %s: already in use by this process: %w", name, context.Cause(ctx))
 		}
@@ -69,12 +70,12 @@ func (l *Locker) Lock(ctx context.Context, name string) error {
 
 // TryLock is like [Locker.Lock] but does not wait. It returns false if the lock is already held.
 func (l *Locker) TryLock(ctx context.Context, name string) (bool, error) {
-	name = lockName(l.prefix, name)
+	name = escapeLockName(l.prefix, name)
 	e := newLockEntry()
 	if _, used := l.entries.LoadOrStore(name, e); used {
 		return false, nil
 	}
-	err := l.acquire(ctx, name, e, l.c.TryLock)
+	err := l.acquire(ctx, name, e, l.client.TryLock)
 	if errors.Is(err, client.ErrHeld) {
 		return false, nil
 	}
@@ -95,13 +96,13 @@ func (l *Locker) acquire(ctx context.Context, name string, e *lockEntry,
 // removeEntry makes the name available to other calls.
 func (l *Locker) removeEntry(name string, e *lockEntry) {
 	l.entries.Delete(name)
-	close(e.done)
+	close(e.removed)
 }
 
 // Unlock releases a lock. It treats ctx and reports errors as [client.Lock.Release] does: the lock is released even
 // if ctx is already done, and the error matches [client.ErrLost] if the lock had been lost.
 func (l *Locker) Unlock(ctx context.Context, name string) error {
-	name = lockName(l.prefix, name)
+	name = escapeLockName(l.prefix, name)
 	if e, found := l.entries.Load(name); found {
 		if held := e.(*lockEntry).lock.Swap(nil); held != nil {
 			defer l.removeEntry(name, e.(*lockEntry))
@@ -115,15 +116,15 @@ func (l *Locker) Unlock(ctx context.Context, name string) error {
 // the work must then restart from scratch, as it does in certmagic. The duration is ignored, because a Locker renews
 // its locks automatically.
 func (l *Locker) RenewLockLease(ctx context.Context, name string, _ time.Duration) error {
-	name = lockName(l.prefix, name)
+	name = escapeLockName(l.prefix, name)
 	found, _ := l.entries.Load(name)
 	e, ok := found.(*lockEntry)
 	if !ok {
 		return notLockedError("renew", name)
 	}
 	select {
-	case e.renewing <- struct{}{}:
-		defer func() { <-e.renewing }()
+	case e.renewSem <- struct{}{}:
+		defer func() { <-e.renewSem }()
 	case <-ctx.Done():
 		return fmt.Errorf("sidelock: renew lock %s: %w", name, context.Cause(ctx))
 	}
@@ -135,7 +136,7 @@ func (l *Locker) RenewLockLease(ctx context.Context, name string, _ time.Duratio
 		return nil
 	}
 	_ = held.Release(ctx) // the error only reports the loss that is already known
-	reacquired, err := l.c.TryLock(ctx, name, l.options)
+	reacquired, err := l.client.TryLock(ctx, name, l.options)
 	if err != nil {
 		return err
 	}
@@ -154,8 +155,8 @@ const maxNameLength = 128 // bytes
 
 var validCharPattern = regexp.MustCompile(`^[A-Za-z0-9._-]$`)
 
-// lockName returns the escaped sidelock name of a lock. The sequence "::" appears only in truncated names.
-func lockName(prefix, name string) string {
+// escapeLockName returns the escaped sidelock name of a lock. The sequence "::" appears only in truncated names.
+func escapeLockName(prefix, name string) string {
 	var b strings.Builder
 	b.WriteString(prefix)
 	for _, c := range []byte(name) {

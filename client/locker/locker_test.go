@@ -40,7 +40,7 @@ func newLockedLocker(t *testing.T, s *fakesidecar.Sidecar) *Locker {
 	t.Helper()
 	l := New(s.Client(), "certs.", client.LockOptions{})
 	done := startLock(l)
-	s.Next(acquire).Grant(7)
+	s.Expect(acquire).RespondGranted(7)
 	if err := <-done; err != nil {
 		t.Fatal(err)
 	}
@@ -50,13 +50,13 @@ func newLockedLocker(t *testing.T, s *fakesidecar.Sidecar) *Locker {
 // unlock calls Unlock and returns its error.
 func unlock(s *fakesidecar.Sidecar, l *Locker) error {
 	done := runAsync(func() error { return l.Unlock(background, "a") })
-	s.Next(release).Released()
+	s.Expect(release).RespondReleased()
 	return <-done
 }
 
 // expireLock makes the sidecar report that the lock has expired.
 func expireLock(s *fakesidecar.Sidecar) {
-	s.Next(renewal).Refuse(410, "lease_ended", `"reason":"expired"`)
+	s.Expect(renewal).Reject(410, "lease_ended", `"reason":"expired"`)
 }
 
 func TestLocker_NameTaken_SecondCallWaits(t *testing.T) {
@@ -71,11 +71,11 @@ func TestLocker_NameTaken_SecondCallWaits(t *testing.T) {
 			t.Errorf("Lock: %v", err)
 		}
 		second := startLock(l)
-		s.Quiet()
+		s.ExpectNoRequest()
 		if err := unlock(s, l); err != nil {
 			t.Error(err)
 		}
-		s.Next(acquire).Grant(8)
+		s.Expect(acquire).RespondGranted(8)
 		if err := <-second; err != nil {
 			t.Error(err)
 		}
@@ -96,13 +96,13 @@ func TestLocker_HeldByOthers_TryLockReturnsFalse(t *testing.T) {
 				}
 				return err
 			})
-			s.Next(acquire).Refuse(map[string]int{"lock_held": 423, "forbidden": 403}[code], code)
+			s.Expect(acquire).Reject(map[string]int{"lock_held": 423, "forbidden": 403}[code], code)
 			if err := <-done; !errors.Is(err, want) {
 				t.Errorf("%s: %v", code, err)
 			}
 		}
 		done := startLock(l) // the failed calls left no entry behind
-		s.Next(acquire).Grant(7)
+		s.Expect(acquire).RespondGranted(7)
 		if err := <-done; err != nil {
 			t.Error(err)
 		}
@@ -135,12 +135,12 @@ func TestLocker_RenewLockLease_ReacquiresLostLock(t *testing.T) {
 		}
 		expireLock(s)
 		renewed := startRenew(l)
-		s.Next(acquire).Refuse(423, "lock_held")
+		s.Expect(acquire).Reject(423, "lock_held")
 		if err := <-renewed; !errors.Is(err, client.ErrHeld) {
 			t.Errorf("while others have it: %v", err)
 		}
 		renewed = startRenew(l)
-		s.Next(acquire).Grant(8)
+		s.Expect(acquire).RespondGranted(8)
 		if err := <-renewed; err != nil {
 			t.Errorf("when it is free: %v", err)
 		}
@@ -155,12 +155,12 @@ func TestLocker_UnlockWhileRenewing_LockIsFree(t *testing.T) {
 		l := newLockedLocker(t, s)
 		expireLock(s)
 		renewed := startRenew(l)
-		again := s.Next(acquire)
+		again := s.Expect(acquire)
 		if err := l.Unlock(background, "a"); !errors.Is(err, client.ErrLost) {
 			t.Errorf("Unlock: %v", err)
 		}
-		again.Grant(8)
-		s.Next(release).Released()
+		again.RespondGranted(8)
+		s.Expect(release).RespondReleased()
 		if err := <-renewed; !errors.Is(err, client.ErrLost) {
 			t.Errorf("RenewLockLease of what was unlocked: %v", err)
 		}
@@ -172,10 +172,10 @@ func TestLocker_ConcurrentRenewals_ShareOneLock(t *testing.T) {
 		l := newLockedLocker(t, s)
 		expireLock(s)
 		first := startRenew(l)
-		again := s.Next(acquire)
+		again := s.Expect(acquire)
 		second := startRenew(l)
-		s.Quiet()
-		again.Grant(8)
+		s.ExpectNoRequest()
+		again.RespondGranted(8)
 		for _, renewed := range []<-chan error{first, second} {
 			if err := <-renewed; err != nil {
 				t.Error(err)
@@ -195,7 +195,7 @@ func TestLockName(t *testing.T) {
 		"a/ü":                              "certs.a:2F:C3:BC",
 		"":                                 "certs.",
 	} {
-		if got := lockName("certs.", name); got != want {
+		if got := escapeLockName("certs.", name); got != want {
 			t.Errorf("%q becomes %q, want %q", name, got, want)
 		}
 	}
@@ -204,7 +204,7 @@ func TestLockName(t *testing.T) {
 	for _, name := range []string{
 		long, long + "b", long + "c", long + ":", strings.Repeat("*", 200), strings.Repeat("*", 201),
 	} {
-		got := lockName("certs.", name)
+		got := escapeLockName("certs.", name)
 		if !valid.MatchString(got) {
 			t.Errorf("%q becomes %q, which is no valid name", name, got)
 		}
@@ -213,7 +213,7 @@ func TestLockName(t *testing.T) {
 		}
 		seen[got] = name
 	}
-	if got := lockName("certs.", long); got != "certs."+long {
+	if got := escapeLockName("certs.", long); got != "certs."+long {
 		t.Errorf("a name that just fits becomes %q", got)
 	}
 }

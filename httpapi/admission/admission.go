@@ -1,9 +1,9 @@
 // Package admission protects a sidecar from its clients. It limits concurrent requests ([Limiter]), the memory of
-// large requests and responses ([Budget]), and open connections ([ConnLimit]). It is not intended for use by other
+// large requests and responses ([MemoryBudget]), and open connections ([ConnLimiter]). It is not intended for use by other
 // modules, and any release may change it.
 //
-// The package decides only whether work may proceed. Package httpapi turns a rejection into a response. All types
-// are safe for concurrent use, unless noted otherwise. Waiters are woken by events and deadlines; none polls.
+// The package decides only whether work may proceed. Package httpapi turns a rejection into a response. All types are
+// safe for concurrent use, unless noted otherwise. Blocked callers are woken by events or timers, without polling.
 package admission
 
 import (
@@ -11,75 +11,86 @@ import (
 	"log/slog"
 )
 
-// Config holds the limits of a [Controller]. See the Controller fields of the same names.
+// Config holds the limits of a [Controller].
 type Config struct {
-	Requests, Watches, Streams int
-	ResumedStreams             int // streams beyond Streams, for clients that resume a hold
-	Running, Waiting, Held     int
+	MaxRequests     int // concurrent requests
+	MaxWatches      int // event streams and blocking queries
+	MaxStreams      int // hold streams, event streams and pipelines
+	ReservedStreams int // additional streams that only clients resuming a hold may use
 
-	ResponseBytes, BodyBytes, WriteBytes int // ResponseBytes applies to Lists and to Responses
+	MaxPipelineRunning int // non-blocking pipelined requests
+	MaxPipelineWaiting int // pipelined requests that wait for a lock
+	MaxPipelineHolds   int // locks held through pipelines
+
+	ResponseBudgetBytes    int // applies separately to lists being built and to responses being sent
+	RequestBodyBudgetBytes int // large request bodies being read
+	ValueWriteBudgetBytes  int // large values waiting to be stored
 
 	Logger *slog.Logger // must not be nil
 }
 
 // Controller holds all limiters and memory budgets of one API.
 type Controller struct {
-	Requests *Limiter // all requests except those of administrators
-	Watches  *Limiter // event streams and blocking queries
-	Streams  *Limiter // hold streams, event streams and pipelines
-	Running  *Limiter // pipelined requests that complete by themselves
-	Waiting  *Limiter // pipelined requests that wait in a queue
-	Held     *Limiter // locks that pipelines hold
+	RequestLimiter         *Limiter // all requests except those of administrators
+	WatchLimiter           *Limiter // event streams and blocking queries
+	StreamLimiter          *Limiter // hold streams, event streams and pipelines
+	PipelineRunningLimiter *Limiter // non-blocking pipelined requests
+	PipelineWaitingLimiter *Limiter // pipelined requests that wait for a lock
+	PipelineHoldLimiter    *Limiter // locks that pipelines hold
 
-	Lists     *Budget // lists, while they are being built
-	Responses *Budget // large responses and frames, while clients receive them
-	Bodies    *Budget // large request bodies
-	Writes    *Budget // large values, until they are stored
+	ListBudget        *MemoryBudget // lists, while they are being built
+	ResponseBudget    *MemoryBudget // large responses and frames, while clients receive them
+	RequestBodyBudget *MemoryBudget // large request bodies
+	ValueWriteBudget  *MemoryBudget // large values, until they are stored
 
-	garbage garbageLimiter
-	encoder chan struct{} // semaphore, see AwaitEncoder
+	garbageLimiter   garbageLimiter
+	encoderSemaphore chan struct{} // semaphore, see AcquireStateEncoder
 }
 
 // New returns a controller with the given limits.
 func New(c Config) *Controller {
 	return &Controller{
-		Requests: NewLimiter(c.Requests, 0),
-		Watches:  NewLimiter(c.Watches, 0),
-		Streams:  NewLimiter(c.Streams, c.ResumedStreams),
-		Running:  NewLimiter(c.Running, 0),
-		Waiting:  NewLimiter(c.Waiting, 0),
-		Held:     NewLimiter(c.Held, 0),
+		RequestLimiter:         NewLimiter(c.MaxRequests, 0),
+		WatchLimiter:           NewLimiter(c.MaxWatches, 0),
+		StreamLimiter:          NewLimiter(c.MaxStreams, c.ReservedStreams),
+		PipelineRunningLimiter: NewLimiter(c.MaxPipelineRunning, 0),
+		PipelineWaitingLimiter: NewLimiter(c.MaxPipelineWaiting, 0),
+		PipelineHoldLimiter:    NewLimiter(c.MaxPipelineHolds, 0),
 
-		Lists:     NewBudget(c.ResponseBytes, c.Logger),
-		Responses: NewBudget(c.ResponseBytes, c.Logger),
-		Bodies:    NewBudget(c.BodyBytes, c.Logger),
-		Writes:    NewBudget(c.WriteBytes, c.Logger),
+		ListBudget:        NewMemoryBudget(c.ResponseBudgetBytes, c.Logger),
+		ResponseBudget:    NewMemoryBudget(c.ResponseBudgetBytes, c.Logger),
+		RequestBodyBudget: NewMemoryBudget(c.RequestBodyBudgetBytes, c.Logger),
+		ValueWriteBudget:  NewMemoryBudget(c.ValueWriteBudgetBytes, c.Logger),
 
-		encoder: make(chan struct{}, 1),
+		encoderSemaphore: make(chan struct{}, 1),
 	}
 }
 
-// AwaitMemory waits until earlier bulk responses have been freed, so that another one may be built. On a busy
-// machine, both garbage and the responses of disconnected clients can linger. It returns false if those responses
-// outlast ctx or [ReserveTimeout]. The wait for a garbage collection has no time limit.
-func (c *Controller) AwaitMemory(ctx context.Context) bool {
-	if !c.Responses.drain(ctx) {
+// AwaitResponseMemory waits until the memory of earlier large responses has been freed, so that another one may be
+// built. On a busy machine, that memory can linger in two forms: as responses to clients that are still being
+// disconnected, and as uncollected garbage.
+//
+// It first waits for the responses, and returns false if ctx is done or [ReserveTimeout] passes. It then runs a
+// garbage collection if necessary, which has no time limit.
+func (c *Controller) AwaitResponseMemory(ctx context.Context) bool {
+	if !c.ResponseBudget.waitUntilBelowTwiceLimit(ctx) {
 		return false
 	}
-	c.garbage.wait()
+	c.garbageLimiter.collectIfNeeded()
 	return true
 }
 
-// AwaitEncoder waits until no other event stream is encoding a frame of its initial state. Hundreds of streams
-// encoding concurrently would delay all other requests for seconds. It returns either ctx's error or a function that
-// releases the encoder.
-func (c *Controller) AwaitEncoder(ctx context.Context) (done func(), err error) {
+// AcquireStateEncoder waits until no other event stream is encoding a frame of its initial state. The caller must call
+// done when it has encoded its own frame. If ctx is done first, its error is returned.
+//
+// Streams take turns because hundreds of them encoding concurrently would delay all other requests for seconds.
+func (c *Controller) AcquireStateEncoder(ctx context.Context) (done func(), err error) {
 	if err := ctx.Err(); err != nil {
 		return nil, err
 	}
 	select {
-	case c.encoder <- struct{}{}:
-		return func() { <-c.encoder }, nil
+	case c.encoderSemaphore <- struct{}{}:
+		return func() { <-c.encoderSemaphore }, nil
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}

@@ -9,88 +9,98 @@ import (
 )
 
 const (
-	// SlowClientTimeout is how long a client may delay its transfer while others wait for its memory.
+	// SlowClientTimeout is how long a client may take to send a request or receive a response before it can be
+	// disconnected to free memory for others.
 	SlowClientTimeout = time.Second
-	// ReserveTimeout is the longest wait for memory. It leaves time to evict slow clients.
+	// ReserveTimeout is the maximum time to wait for memory. It exceeds SlowClientTimeout, so that slow clients can be
+	// evicted before the wait times out.
 	ReserveTimeout = 2 * SlowClientTimeout
 )
 
-// Budget limits the memory used by large requests or responses. When it is exhausted, it evicts the clients that have
-// delayed their transfers the longest.
-type Budget struct {
-	limit int // bytes
-	log   *slog.Logger
+// MemoryBudget limits the total memory used by large requests or responses. When it is exhausted, it frees memory by
+// evicting clients, that is, by disconnecting them. It starts with the client whose transfer has been in progress the
+// longest.
+type MemoryBudget struct {
+	limitBytes int // bytes
+	log        *slog.Logger
 
-	mu           sync.Mutex
-	used         int
-	reservations list.List   // of *Reservation, oldest first
-	waiters      list.List   // of *waiter, oldest first
-	recheck      *time.Timer // runs dispatch when a slow client becomes evictable; nil if not armed
+	mu            sync.Mutex
+	usedBytes     int
+	reservations  list.List   // of *Reservation, oldest first
+	waiters       list.List   // of *waiter, oldest first
+	evictionTimer *time.Timer // fires when the next slow client may be evicted; nil if not armed
 }
 
-// waiter is a goroutine that waits for memory.
-type waiter struct {
+// memoryWaiter is a goroutine that waits for memory.
+type memoryWaiter struct {
 	size       int           // bytes that it needs
-	tryReserve func() bool   // reserves the memory if it is available; called with Budget.mu held
+	tryReserve func() bool   // reserves the memory if it is available; called with the budget's mutex held
 	admitted   chan struct{} // closed after tryReserve succeeds
 }
 
-// Reservation is the memory of one request or response.
+// Reservation is the share of a [MemoryBudget] that one request or response occupies.
 type Reservation struct {
-	budget  *Budget
-	element *list.Element // nil after Release
-	size    int
-	since   time.Time
-	evict   func() // disconnects the client; nil if the transfer is not waiting on a client
-	evicted bool   // the memory will be released soon
+	budget    *MemoryBudget
+	element   *list.Element // nil after Release
+	size      int
+	createdAt time.Time
+	evict     func() // disconnects the client; nil if the reservation cannot be evicted
+	evicted   bool   // the memory will be released soon
 }
 
-// NewBudget returns a budget of limit bytes.
-func NewBudget(limit int, log *slog.Logger) *Budget {
-	return &Budget{limit: limit, log: log}
+// NewMemoryBudget returns a budget of limit bytes.
+func NewMemoryBudget(limit int, log *slog.Logger) *MemoryBudget {
+	return &MemoryBudget{limitBytes: limit, log: log}
 }
 
-// Charge accounts for a response that is already in memory, so it never waits. Above the limit, it evicts the
-// oldest clients. evict must make the write to the client fail, and must not block. The caller must call Release
-// after the write.
-func (b *Budget) Charge(size int, evict func()) *Reservation {
+// ForceReserve reserves memory for a response that has already been built. It never waits or fails. If the budget is
+// exceeded, it evicts the clients with the oldest reservations.
+//
+// evict is called if this reservation is evicted in turn. It must make the write to the client fail, and must not
+// block. The caller must call Release after the write.
+func (b *MemoryBudget) ForceReserve(size int, evict func()) *Reservation {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.evictFor(size, 0)
-	return b.add(size, evict)
+	b.evictSlowClientsLocked(size, 0)
+	return b.addReservationLocked(size, evict)
 }
 
-// Reserve reserves memory before a request is read or a response is built. It evicts clients that have delayed
-// their transfers for [SlowClientTimeout], and returns nil after [ReserveTimeout] or when ctx is done. evict may be
-// nil. The caller must call Release.
-func (b *Budget) Reserve(ctx context.Context, size int, evict func()) (r *Reservation) {
-	b.await(ctx, size, func() bool {
-		if b.used+size <= b.limit {
-			r = b.add(size, evict)
+// Reserve reserves memory before a request is read or a response is built. If the budget is exhausted, it waits, and
+// evicts clients whose transfers have taken longer than [SlowClientTimeout]. It returns nil after [ReserveTimeout] or
+// when ctx is done.
+//
+// evict is called if this reservation is evicted in turn. If it is nil, the reservation is never evicted. The caller
+// must call Release.
+func (b *MemoryBudget) Reserve(ctx context.Context, size int, evict func()) (r *Reservation) {
+	b.waitForMemory(ctx, size, func() bool {
+		if b.usedBytes+size <= b.limitBytes {
+			r = b.addReservationLocked(size, evict)
 		}
 		return r != nil
 	})
 	return r
 }
 
-// drain blocks while usage, including evicted transfers, is at least twice the limit. It returns false after
-// ReserveTimeout or when ctx is done.
-func (b *Budget) drain(ctx context.Context) bool {
-	return b.await(ctx, 0, func() bool { return b.used < 2*b.limit })
+// waitUntilBelowTwiceLimit blocks until less than twice the limit is in use. Usage can exceed the limit because the
+// memory of an evicted client stays in use until its write has failed. It returns false after ReserveTimeout or when
+// ctx is done.
+func (b *MemoryBudget) waitUntilBelowTwiceLimit(ctx context.Context) bool {
+	return b.waitForMemory(ctx, 0, func() bool { return b.usedBytes < 2*b.limitBytes })
 }
 
-// await calls try with b.mu held, first immediately and then whenever memory is released, and reports whether it
-// succeeded in time. Meanwhile, slow clients are evicted to free size bytes.
-func (b *Budget) await(ctx context.Context, size int, try func() bool) bool {
+// waitForMemory blocks until try returns true. It calls try with b.mu held, first immediately and then whenever memory
+// is released. While it waits, slow clients are evicted to free size bytes. It returns false after ReserveTimeout or
+// when ctx is done.
+func (b *MemoryBudget) waitForMemory(ctx context.Context, size int, try func() bool) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if try() {
 		return true
 	}
-	w := &waiter{size: size, tryReserve: try, admitted: make(chan struct{})}
+	w := &memoryWaiter{size: size, tryReserve: try, admitted: make(chan struct{})}
 	element := b.waiters.PushBack(w)
 	if b.waiters.Len() == 1 {
-		b.dispatch()
+		b.admitWaitersLocked()
 	}
 
 	b.mu.Unlock()
@@ -109,50 +119,51 @@ func (b *Budget) await(ctx context.Context, size int, try func() bool) bool {
 	oldest := element == b.waiters.Front()
 	b.waiters.Remove(element)
 	if oldest {
-		b.dispatch()
+		b.admitWaitersLocked()
 	}
 	return false
 }
 
-// dispatch admits every waiter that fits, oldest first, so a large one does not hold up smaller ones. It evicts
-// slow clients for the oldest waiter that remains. b.mu must be held.
-func (b *Budget) dispatch() {
+// admitWaitersLocked gives memory to every waiter whose request fits, oldest first. A waiter that does not fit is
+// skipped, so that it does not block smaller ones. If any waiters remain, slow clients are evicted to free memory for
+// the oldest. b.mu must be held.
+func (b *MemoryBudget) admitWaitersLocked() {
 	for e := b.waiters.Front(); e != nil; {
-		w, next := e.Value.(*waiter), e.Next()
+		w, next := e.Value.(*memoryWaiter), e.Next()
 		if w.tryReserve() {
 			b.waiters.Remove(e)
 			close(w.admitted)
 		}
 		e = next
 	}
-	if b.recheck != nil {
-		b.recheck.Stop()
-		b.recheck = nil
+	if b.evictionTimer != nil {
+		b.evictionTimer.Stop()
+		b.evictionTimer = nil
 	}
 	if oldest := b.waiters.Front(); oldest != nil {
-		b.recheck = time.AfterFunc(b.evictFor(oldest.Value.(*waiter).size, SlowClientTimeout), func() {
+		b.evictionTimer = time.AfterFunc(b.evictSlowClientsLocked(oldest.Value.(*memoryWaiter).size, SlowClientTimeout), func() {
 			b.mu.Lock()
 			defer b.mu.Unlock()
-			b.dispatch()
+			b.admitWaitersLocked()
 		})
 	}
 }
 
-// evictFor evicts clients that have delayed their transfers for at least minAge, oldest first, until another size
-// bytes will fit. It returns the time until the next client becomes evictable, which is at most minAge. b.mu must be
-// held.
-func (b *Budget) evictFor(size int, minAge time.Duration) (retry time.Duration) {
-	shortfall, retry := b.used+size-b.limit, minAge
+// evictUntilSlotFreeLocked evicts clients, oldest reservation first, until another size bytes will fit in the budget.
+// It skips reservations that are younger than minAge. It returns how long to wait before trying again, which is at
+// most minAge. b.mu must be held.
+func (b *MemoryBudget) evictSlowClientsLocked(size int, minAge time.Duration) (retry time.Duration) {
+	shortfall, retry := b.usedBytes+size-b.limitBytes, minAge
 	for e := b.reservations.Front(); e != nil && shortfall > 0; e = e.Next() {
 		r := e.Value.(*Reservation)
 		if r.evict != nil && !r.evicted {
-			if age := time.Since(r.since); age < minAge {
+			if age := time.Since(r.createdAt); age < minAge {
 				retry = min(retry, minAge-age)
 				continue
 			}
 			r.evicted = true
 			r.evict()
-			b.log.Warn("disconnecting slow client to free memory", "limit_bytes", b.limit)
+			b.log.Warn("disconnecting slow client to free memory", "limit_bytes", b.limitBytes)
 		}
 		if r.evicted {
 			shortfall -= r.size
@@ -161,16 +172,16 @@ func (b *Budget) evictFor(size int, minAge time.Duration) (retry time.Duration) 
 	return retry
 }
 
-// add adds a reservation. b.mu must be held.
-func (b *Budget) add(size int, evict func()) *Reservation {
-	r := &Reservation{budget: b, size: size, since: time.Now(), evict: evict}
-	b.used += size
+// addReservationLocked adds a reservation. b.mu must be held.
+func (b *MemoryBudget) addReservationLocked(size int, evict func()) *Reservation {
+	r := &Reservation{budget: b, size: size, createdAt: time.Now(), evict: evict}
+	b.usedBytes += size
 	r.element = b.reservations.PushBack(r)
 	return r
 }
 
-// Pin protects the reservation from eviction. Call it once the transfer no longer depends on the client.
-func (r *Reservation) Pin() {
+// DisableEviction protects the reservation from eviction. Call it once the transfer no longer depends on the client.
+func (r *Reservation) DisableEviction() {
 	r.budget.mu.Lock()
 	defer r.budget.mu.Unlock()
 	r.evict = nil
@@ -187,7 +198,7 @@ func (r *Reservation) Release() {
 	if r.element != nil {
 		b.reservations.Remove(r.element)
 		r.element = nil
-		b.used -= r.size
-		b.dispatch()
+		b.usedBytes -= r.size
+		b.admitWaitersLocked()
 	}
 }

@@ -9,32 +9,32 @@ import (
 	"time"
 )
 
-func newTestBudget() *Budget { return NewBudget(10, slog.New(slog.DiscardHandler)) }
+func newTestBudget() *MemoryBudget { return NewMemoryBudget(10, slog.New(slog.DiscardHandler)) }
 
 // Durations are exact in fake time, so the test would detect polling.
 func TestBudget_Reserve_WakesWhenMemoryIsFree(t *testing.T) {
 	for name, c := range map[string]struct {
-		occupy func(*testing.T, *Budget)
+		occupy func(*testing.T, *MemoryBudget)
 		after  time.Duration
 		ok     bool
 	}{
-		"released": {func(t *testing.T, b *Budget) {
+		"released": {func(t *testing.T, b *MemoryBudget) {
 			time.AfterFunc(123*time.Microsecond, b.Reserve(t.Context(), 10, nil).Release)
 		}, 123 * time.Microsecond, true},
-		"slow client": {func(t *testing.T, b *Budget) {
+		"slow client": {func(t *testing.T, b *MemoryBudget) {
 			var r *Reservation
 			r = b.Reserve(t.Context(), 10, func() { go r.Release() })
 			time.Sleep(time.Millisecond)
 		}, SlowClientTimeout - time.Millisecond, true},
-		"slow client that arrives later": {func(t *testing.T, b *Budget) {
+		"slow client that arrives later": {func(t *testing.T, b *MemoryBudget) {
 			time.AfterFunc(2*time.Millisecond, b.Reserve(t.Context(), 6, nil).Release)
 			time.AfterFunc(time.Millisecond, func() {
 				var r *Reservation
 				r = b.Reserve(t.Context(), 4, func() { go r.Release() })
 			})
 		}, SlowClientTimeout + time.Millisecond, true},
-		"pinned": {func(t *testing.T, b *Budget) {
-			b.Reserve(t.Context(), 10, func() { t.Error("a pinned reservation was evicted") }).Pin()
+		"pinned": {func(t *testing.T, b *MemoryBudget) {
+			b.Reserve(t.Context(), 10, func() { t.Error("a pinned reservation was evicted") }).DisableEviction()
 		}, ReserveTimeout, false},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -77,7 +77,7 @@ func TestBudget_ChargeAboveLimit_EvictsOldestOnly(t *testing.T) {
 	b := newTestBudget()
 	var evicted []int
 	for i := range 4 {
-		b.Charge(4, func() { evicted = append(evicted, i) })
+		b.ForceReserve(4, func() { evicted = append(evicted, i) })
 	}
 	if !slices.Equal(evicted, []int{0, 1}) {
 		t.Errorf("evicted %v", evicted)
@@ -86,7 +86,7 @@ func TestBudget_ChargeAboveLimit_EvictsOldestOnly(t *testing.T) {
 
 func TestBudget_SmallWaiterBehindLargeOne_GetsFreeMemory(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := NewBudget(100, slog.New(slog.DiscardHandler))
+		b := NewMemoryBudget(100, slog.New(slog.DiscardHandler))
 		b.Reserve(t.Context(), 60, nil)
 		time.AfterFunc(10*time.Millisecond, b.Reserve(t.Context(), 40, nil).Release)
 		go b.Reserve(t.Context(), 50, nil)

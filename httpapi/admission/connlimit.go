@@ -8,102 +8,105 @@ import (
 	"time"
 )
 
-// idleGrace is how long a connection may stay idle even if others need its slot. Without it, clients that connect in
-// quick succession would evict each other before any request is served.
-const idleGrace = 200 * time.Millisecond
+// minIdleBeforeEviction is how long a connection must have been idle before it may be evicted. Without this minimum,
+// clients that connect in quick succession would evict each other before any of them could send a request.
+const minIdleBeforeEviction = 200 * time.Millisecond
 
-// ConnLimit limits the open connections of several servers together, because each uses a file descriptor. At the
-// limit, accepting a connection evicts an idle one: first one that never completed an authorized request, otherwise
-// the least recently used.
-type ConnLimit struct {
+// ConnLimiter limits the total number of open connections of several HTTP servers, so that the process does not run
+// out of file descriptors.
+//
+// At the limit, accepting a new connection closes an idle one. Connections that have never completed an authorized
+// request are closed first, and then the least recently used.
+type ConnLimiter struct {
 	limit int
 	log   *slog.Logger
 
-	mu      sync.Mutex
-	open    int
-	idle    map[net.Conn]idleConn // connections that may be evicted
-	changed chan struct{}         // closed when a connection is closed or evicted; nil if there are no waiters
+	mu          sync.Mutex
+	openCount   int
+	idleConns   map[net.Conn]idleConn // connections that may be evicted
+	connRemoved chan struct{}         // closed when a connection is closed or evicted; nil if there are no waiters
 }
 
 // idleConn describes a connection that may be evicted.
 type idleConn struct {
-	since  time.Time
-	unused bool // it has never sent a complete, authorized request
+	idleSince time.Time
+	neverUsed bool // it has never sent a complete, authorized request
 }
 
-// NewConnLimit returns a limit of the given number of connections.
-func NewConnLimit(limit int, log *slog.Logger) *ConnLimit {
-	return &ConnLimit{limit: limit, log: log, idle: map[net.Conn]idleConn{}}
+// NewConnLimiter returns a ConnLimiter that allows limit open connections.
+func NewConnLimiter(limit int, log *slog.Logger) *ConnLimiter {
+	return &ConnLimiter{limit: limit, log: log, idleConns: map[net.Conn]idleConn{}}
 }
 
-// Open returns the number of open connections.
-func (l *ConnLimit) Open() int {
+// OpenCount returns the number of open connections.
+func (l *ConnLimiter) OpenCount() int {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.open
+	return l.openCount
 }
 
 // ConnState is the [http.Server.ConnState] hook of a server. At the limit it blocks the server's accept loop until
 // a connection has been evicted.
-func (l *ConnLimit) ConnState(c net.Conn, state http.ConnState) {
+func (l *ConnLimiter) ConnState(c net.Conn, state http.ConnState) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	switch state {
 	case http.StateNew:
-		l.open++
-		l.idle[c] = idleConn{time.Now(), true}
-		if l.open > l.limit {
-			l.evictFor(c)
+		l.openCount++
+		l.idleConns[c] = idleConn{time.Now(), true}
+		if l.openCount > l.limit {
+			l.evictUntilSlotFreeLocked(c)
 		}
 	case http.StateClosed:
-		l.open--
-		l.remove(c)
+		l.openCount--
+		l.forgetConnLocked(c)
 	}
 }
 
-// SetActive records whether the server is doing work for the client of c, which protects c from eviction. The states
-// of net/http are not sufficient: it considers a connection active after half a request, and while a client is slow
-// to read.
-func (l *ConnLimit) SetActive(c net.Conn, active bool) {
+// SetActive records whether the server is working on a request from c. An active connection is never evicted.
+//
+// [http.StateActive] cannot serve this purpose. net/http also considers a connection active while its client stalls in
+// the middle of a request, or is slow to read the response.
+func (l *ConnLimiter) SetActive(c net.Conn, active bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if active {
-		delete(l.idle, c)
+		delete(l.idleConns, c)
 	} else if !l.isIdle(c) {
-		l.idle[c] = idleConn{since: time.Now()}
+		l.idleConns[c] = idleConn{idleSince: time.Now()}
 	}
 }
 
-func (l *ConnLimit) isIdle(c net.Conn) bool {
-	_, idle := l.idle[c]
+func (l *ConnLimiter) isIdle(c net.Conn) bool {
+	_, idle := l.idleConns[c]
 	return idle
 }
 
-// remove stops tracking a connection and wakes any blocked accept loops. l.mu must be held.
-func (l *ConnLimit) remove(c net.Conn) {
-	delete(l.idle, c)
-	if l.changed != nil {
-		close(l.changed)
-		l.changed = nil
+// forgetConnLocked stops tracking a connection and wakes any blocked accept loops. l.mu must be held.
+func (l *ConnLimiter) forgetConnLocked(c net.Conn) {
+	delete(l.idleConns, c)
+	if l.connRemoved != nil {
+		close(l.connRemoved)
+		l.connRemoved = nil
 	}
 }
 
-// evictFor blocks until there is a slot for the new connection c, or until c itself is evicted. An evicted connection
+// evictUntilSlotFreeLocked blocks until there is a slot for the new connection c, or until c itself is evicted. An evicted connection
 // counts as open until net/http notices that it is closed. l.mu must be held, and is released while waiting.
-func (l *ConnLimit) evictFor(c net.Conn) {
+func (l *ConnLimiter) evictUntilSlotFreeLocked(c net.Conn) {
 	l.log.Warn("too many client connections; closing idle connections", "limit", l.limit,
 		"hint", "check that clients reuse their connections")
-	for l.open > l.limit && l.isIdle(c) { // otherwise another listener has evicted c
-		victim, grace := l.nextVictim(c)
+	for l.openCount > l.limit && l.isIdle(c) { // otherwise another listener has evicted c
+		victim, grace := l.chooseConnToEvictLocked(c)
 		if grace <= 0 {
-			l.remove(victim)
+			l.forgetConnLocked(victim)
 			go victim.Close() // TLS sends a close message, which may take a while
 			break
 		}
-		if l.changed == nil {
-			l.changed = make(chan struct{})
+		if l.connRemoved == nil {
+			l.connRemoved = make(chan struct{})
 		}
-		changed := l.changed
+		changed := l.connRemoved
 		l.mu.Unlock()
 		select {
 		case <-changed:
@@ -112,19 +115,20 @@ func (l *ConnLimit) evictFor(c net.Conn) {
 		l.mu.Lock()
 	}
 	if l.isIdle(c) {
-		l.idle[c] = idleConn{time.Now(), true} // its client has had no chance to send a request
+		l.idleConns[c] = idleConn{time.Now(), true} // restart the idle time: the server has not read from c yet
 	}
 }
 
-// nextVictim returns the connection to evict for c, which can be c itself, and how much longer it may stay open.
-// l.mu must be held.
-func (l *ConnLimit) nextVictim(c net.Conn) (victim net.Conn, grace time.Duration) {
-	victim, oldest := c, idleConn{since: l.idle[c].since}
-	for conn, idle := range l.idle {
-		idle.unused = idle.unused && time.Since(idle.since) >= idleGrace
-		if conn != c && (idle.unused && !oldest.unused || idle.unused == oldest.unused && !idle.since.After(oldest.since)) {
+// chooseConnToEvictLocked chooses the connection to evict so that the new connection c can be served. If no other
+// connection is idle, it chooses c itself. grace is how long the caller must wait before it may evict the victim. l.mu
+// must be held.
+func (l *ConnLimiter) chooseConnToEvictLocked(c net.Conn) (victim net.Conn, grace time.Duration) {
+	victim, oldest := c, idleConn{idleSince: l.idleConns[c].idleSince}
+	for conn, idle := range l.idleConns {
+		idle.neverUsed = idle.neverUsed && time.Since(idle.idleSince) >= minIdleBeforeEviction
+		if conn != c && (idle.neverUsed && !oldest.neverUsed || idle.neverUsed == oldest.neverUsed && !idle.idleSince.After(oldest.idleSince)) {
 			victim, oldest = conn, idle
 		}
 	}
-	return victim, idleGrace - time.Since(oldest.since)
+	return victim, minIdleBeforeEviction - time.Since(oldest.idleSince)
 }

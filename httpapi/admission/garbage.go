@@ -6,9 +6,8 @@ import (
 	"sync"
 )
 
-// minGarbageLimit is the minimum amount of uncollected garbage, in bytes, at which bulk responses wait for a
-// collection.
-const minGarbageLimit = 32 << 20
+// minGarbageBytesBeforeGC is the heap growth, in bytes, below which a garbage collection is never forced.
+const minGarbageBytesBeforeGC = 32 << 20
 
 // garbageLimiter applies backpressure to bulk responses (lists, and the initial state of an event
 // stream), so that their garbage is bounded however late the collector runs.
@@ -23,17 +22,18 @@ type garbageLimiter struct {
 	mu sync.Mutex // lets concurrent callers share one collection
 }
 
-// wait runs a collection if the heap has grown since the last one by more than minGarbageLimit and
-// by more than half. That is deliberately less than the server's GOGC of 75 allows, so that a full
-// cluster stays within its memory limit. Other bulk responses wait for the collection too; all
-// remaining requests continue.
-func (g *garbageLimiter) wait() {
+// collectIfNeeded runs a garbage collection if the heap has grown too much since the last one. The growth must exceed
+// both minGarbageBytesBeforeGC and 50% of the live heap. That threshold is deliberately below the server's GOGC of
+// 75%, so that a node of a full cluster stays within its memory limit.
+//
+// Concurrent callers block until the collection is done. Requests that do not call this method are not delayed.
+func (g *garbageLimiter) collectIfNeeded() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	samples := []metrics.Sample{{Name: "/memory/classes/heap/objects:bytes"}, {Name: "/gc/heap/live:bytes"}}
 	metrics.Read(samples)
 	heap, live := samples[0].Value.Uint64(), samples[1].Value.Uint64()
-	if heap > live+max(minGarbageLimit, live/2) {
+	if heap > live+max(minGarbageBytesBeforeGC, live/2) {
 		runtime.GC()
 	}
 }

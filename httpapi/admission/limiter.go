@@ -7,8 +7,9 @@ import (
 	"github.com/sidelock/sidelock/httpapi/keys"
 )
 
-// Caller identifies a client by its API key or, without one, by its address. The zero value stands for all local
-// clients of an API without keys. They cannot be distinguished, so no per-caller limit applies to them.
+// Caller identifies a client for per-caller limits: by its API key or, if it has none, by its address. The zero value
+// represents all local clients of an API that requires no keys. Those clients cannot be distinguished, so no
+// per-caller limit applies to them.
 type Caller struct {
 	Key  *keys.Key
 	Addr netip.Addr
@@ -17,17 +18,18 @@ type Caller struct {
 // Limiter limits the number of concurrent requests of one kind. A single caller may use up to three quarters of
 // the limit.
 type Limiter struct {
-	limit   int
-	reserve int // slots beyond limit, see AcquireReserved
+	limit         int
+	reservedSlots int // slots beyond limit, see AcquireReserved
 
-	mu       sync.Mutex
-	inUse    int
-	byCaller map[Caller]int
+	mu            sync.Mutex
+	inUse         int
+	inUseByCaller map[Caller]int
 }
 
-// NewLimiter returns a limiter with limit ordinary slots, and reserve more for [Limiter.AcquireReserved].
+// NewLimiter returns a limiter with limit ordinary slots. It has another reserve slots that only
+// [Limiter.AcquireReserved] can use.
 func NewLimiter(limit, reserve int) *Limiter {
-	return &Limiter{limit: limit, reserve: reserve, byCaller: map[Caller]int{}}
+	return &Limiter{limit: limit, reservedSlots: reserve, inUseByCaller: map[Caller]int{}}
 }
 
 // Ticket is one slot of a Limiter. The zero value holds none. A Ticket must not be copied while it holds a slot, nor
@@ -41,30 +43,30 @@ type Ticket struct {
 func (l *Limiter) Acquire(c Caller) (Ticket, bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if !l.hasSlot(c) {
+	if !l.hasFreeSlotLocked(c) {
 		return Ticket{}, false
 	}
-	return l.issue(c), true
+	return l.issueTicketLocked(c), true
 }
 
-// AcquireReserved is like Acquire, but for a request that resumes something the caller already had. It may use the
-// reserved slots, regardless of the caller's share.
+// AcquireReserved is like Acquire, but may also use the reserved slots, and ignores the per-caller limit. It is for a
+// client that reconnects to resume a hold.
 func (l *Limiter) AcquireReserved(c Caller) (Ticket, bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.inUse >= l.limit+l.reserve {
+	if l.inUse >= l.limit+l.reservedSlots {
 		return Ticket{}, false
 	}
-	return l.issue(c), true
+	return l.issueTicketLocked(c), true
 }
 
-// Force always returns a ticket, and reports whether Acquire would have succeeded. It is for requests that must be
+// ForceAcquire always returns a ticket, and reports whether Acquire would have succeeded. It is for requests that must be
 // served even above the limit, such as renewals.
-func (l *Limiter) Force(c Caller) (t Ticket, withinLimit bool) {
+func (l *Limiter) ForceAcquire(c Caller) (t Ticket, withinLimit bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	withinLimit = l.hasSlot(c)
-	return l.issue(c), withinLimit
+	withinLimit = l.hasFreeSlotLocked(c)
+	return l.issueTicketLocked(c), withinLimit
 }
 
 // InUse returns the number of tickets that have not been released.
@@ -74,15 +76,15 @@ func (l *Limiter) InUse() int {
 	return l.inUse
 }
 
-// hasSlot reports whether c may have another ticket. l.mu must be held.
-func (l *Limiter) hasSlot(c Caller) bool {
-	return l.inUse < l.limit && (c == Caller{} || l.byCaller[c] < l.limit-l.limit/4)
+// hasFreeSlotLocked reports whether c may have another ticket. l.mu must be held.
+func (l *Limiter) hasFreeSlotLocked(c Caller) bool {
+	return l.inUse < l.limit && (c == Caller{} || l.inUseByCaller[c] < l.limit-l.limit/4)
 }
 
-// issue counts a new ticket. l.mu must be held.
-func (l *Limiter) issue(c Caller) Ticket {
+// issueTicketLocked counts a new ticket. l.mu must be held.
+func (l *Limiter) issueTicketLocked(c Caller) Ticket {
 	l.inUse++
-	l.byCaller[c]++
+	l.inUseByCaller[c]++
 	return Ticket{l, c}
 }
 
@@ -99,7 +101,7 @@ func (t *Ticket) Release() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.inUse--
-	if l.byCaller[t.caller]--; l.byCaller[t.caller] == 0 {
-		delete(l.byCaller, t.caller)
+	if l.inUseByCaller[t.caller]--; l.inUseByCaller[t.caller] == 0 {
+		delete(l.inUseByCaller, t.caller)
 	}
 }

@@ -18,7 +18,7 @@ func TestLimiter_OneCaller_LeavesAQuarterForOthers(t *testing.T) {
 	if got := [3]int{fill(l.Acquire, greedy), fill(l.Acquire, other), fill(l.AcquireReserved, greedy)}; got != [3]int{6, 2, 1} {
 		t.Errorf("got %v tickets", got)
 	}
-	forced, withinLimit := l.Force(other)
+	forced, withinLimit := l.ForceAcquire(other)
 	if withinLimit || l.InUse() != 10 {
 		t.Errorf("forced: within the limit %v, %d in use", withinLimit, l.InUse())
 	}
@@ -26,7 +26,7 @@ func TestLimiter_OneCaller_LeavesAQuarterForOthers(t *testing.T) {
 		ticket.Release()
 		ticket.Release()
 	}
-	if l.InUse() != 0 || len(l.byCaller) != 0 {
-		t.Errorf("%d in use by %d callers after all were released", l.InUse(), len(l.byCaller))
+	if l.InUse() != 0 || len(l.inUseByCaller) != 0 {
+		t.Errorf("%d in use by %d callers after all were released", l.InUse(), len(l.inUseByCaller))
 	}
 }

@@ -11,79 +11,94 @@ import (
 	"github.com/sidelock/sidelock/raftnode/locks"
 )
 
-// A Consul client learns that it has lost a lock only from a blocking GET on the key. The client does not track a
-// deadline, so this sidecar does, and completes the request when the deadline arrives. The response is the key's
-// state, or errUnconfirmed if there is no quorum.
+const (
+	// keyReadTimeout is the time allowed to read who holds a key. It is less than MinLockDelay.
+	keyReadTimeout = 3 * time.Second
+	// finalReadGracePeriod is the extra time allowed for a last read of a session after it has expired for its client.
+	// It includes one clockPollInterval.
+	finalReadGracePeriod = 750 * time.Millisecond
+	// clockPollInterval is how often a blocking query compares the boot clock with its deadline.
+	clockPollInterval = 250 * time.Millisecond
+	// sessionPollInterval is how often a session is read while a client waits for it to be invalidated.
+	sessionPollInterval = time.Second
+)
 
-// errUnconfirmed is the response to a read of a key or session that no quorum confirmed in time. It must not be
-// 404, which a reader would take for a deleted key. Nor can it be 500, the only status that Consul's clients
-// retry: a holder would keep working while it retries.
-var errUnconfirmed = &Error{Result: lease.Result{Code: raftnode.NoQuorum}, Status: http.StatusServiceUnavailable,
+// A Consul client learns that it has lost a lock only from a blocking GET on the key. The client does not track when
+// its session expires, so this sidecar tracks it, and completes the GET at that time. The response is the key's state,
+// or errReadUnconfirmed if there is no quorum.
+
+// errReadUnconfirmed is the error for a read of a key or session that a quorum did not confirm in time.
+//
+// Its status is 503, because the alternatives are unsafe. A client would take 404 to mean that the key was deleted. It
+// would retry after 500, and a lock holder would keep working during those retries.
+var errReadUnconfirmed = &Error{Result: lease.Result{Code: raftnode.NoQuorum}, Status: http.StatusServiceUnavailable,
 	Text: "no quorum confirmed this read in time; a session that held a lock must treat it as lost"}
 
 // keyState is the state of a key as reported to Consul clients.
 type keyState struct {
-	held       bool
-	grant      Grant
-	token      lease.Token
-	grantIndex uint64             // log index of the grant
-	stored     *lease.StoredValue // nil if the key has no value
-	index      uint64             // ModifyIndex, the last change that a client can see; see [Index]
-	expiresAt  time.Duration      // boot time at which the session expires for its client
+	held             bool
+	holder           HolderInfo
+	token            lease.Token
+	grantIndex       uint64           // log index of the grant
+	storedValue      *lease.LockValue // nil if the key has no value
+	modifyIndex      uint64           // Consul index of the last change that clients can see
+	sessionExpiresAt time.Duration    // boot time at which the session expires for its client
 
-	logIndex uint64 // last change in the replicated state; 0 if there is none
+	logIndex uint64 // Raft log index of the last change to the lock; 0 if there is none
 }
 
-func (s *keyState) exists() bool { return s.held || s.stored != nil }
+func (s *keyState) exists() bool { return s.held || s.storedValue != nil }
 
-// matchesCAS reports whether the key still has the index that the client last saw. An index of 0 requires that the
-// key does not exist, and nil always matches.
+// matchesCAS reports whether the key satisfies the cas parameter of a request. A nonzero cas must equal the key's
+// ModifyIndex, and 0 requires that the key does not exist. A nil cas always matches.
 func (s *keyState) matchesCAS(cas *uint64) bool {
-	return cas == nil || s.exists() && *cas == s.index || !s.exists() && *cas == 0
+	return cas == nil || s.exists() && *cas == s.modifyIndex || !s.exists() && *cas == 0
 }
 
-// entry returns the API representation of an existing key.
-func (s *keyState) entry(key string) KeyEntry {
-	e := KeyEntry{Key: key, CreateIndex: Index(s.grantIndex), ModifyIndex: s.index}
+// toKeyEntry returns the API representation of an existing key.
+func (s *keyState) toKeyEntry(key string) KeyEntry {
+	e := KeyEntry{Key: key, CreateIndex: IndexFromLogIndex(s.grantIndex), ModifyIndex: s.modifyIndex}
 	if s.held {
-		e.Session, e.LockIndex, e.Flags = s.grant.Session, uint64(s.token), s.grant.Flags
+		e.Session, e.LockIndex, e.Flags = s.holder.Session, uint64(s.token), s.holder.Flags
 	}
-	if s.stored != nil {
-		e.Flags, e.CreateIndex = s.stored.Flags, Index(s.stored.CreateIndex)
-		e.Value = append([]byte(nil), s.stored.Data...) // an empty value is null, as in Consul
+	if s.storedValue != nil {
+		e.Flags, e.CreateIndex = s.storedValue.Flags, IndexFromLogIndex(s.storedValue.CreateIndex)
+		e.Value = append([]byte(nil), s.storedValue.Data...) // an empty value is null, as in Consul
 	}
 	return e
 }
 
 // keyStateOf derives a key's state from a query result. sentAt is when the query was sent, by the boot clock.
 //
-// A holder that uses the native API is not shown. To Consul clients, its key appears to be in its lock-delay.
+// If a client of the native API holds the lock, the key is reported without a session. Consul clients see a key that
+// is free but cannot be acquired, just as during a lock-delay.
 func keyStateOf(in *lease.ResourceInfo, sentAt time.Duration) keyState {
-	s := keyState{stored: in.Value, index: Index(in.Index), logIndex: in.Index}
+	s := keyState{storedValue: in.LockValue, modifyIndex: IndexFromLogIndex(in.Index), logIndex: in.Index}
 	if len(in.Holders) == 0 || in.Holders[0].EndReason != lease.NotEnded {
 		return s
 	}
 	h := &in.Holders[0]
-	if grant, ok := parseGrant(h.Value); ok {
-		s.held, s.grant, s.token, s.expiresAt = true, grant, h.Token, sentAt+grant.VisibleFor(h.ExpiresIn)
+	if grant, ok := parseHolderInfo(h.ClaimValue); ok {
+		s.held, s.holder, s.token, s.sessionExpiresAt = true, grant, h.Token, sentAt+grant.RemainingClientTTL(h.ExpiresIn)
 		s.grantIndex = h.GrantIndex
 	}
 	return s
 }
 
-// expire marks the session as expired for its client if expiresAt has passed. The client sees this as a change,
-// although the replicated state is unchanged.
-func (s *keyState) expire(now time.Duration) {
-	if s.held && s.expiresAt <= now {
+// expireSessionIfDue marks the key as no longer held if its session has expired for the client by now. The replicated
+// state does not change at that moment, so it also increments the key's ModifyIndex to make blocking queries return.
+func (s *keyState) expireSessionIfDue(now time.Duration) {
+	if s.held && s.sessionExpiresAt <= now {
 		s.held = false
-		s.index++
+		s.modifyIndex++
 	}
 }
 
-// await calls next until it returns true, the wait times out, or this sidecar shuts down. Meanwhile the request
-// counts against the limit on blocking queries.
-func (c *RequestContext) await(wait time.Duration, next func(deadline time.Duration) (bool, error)) error {
-	ctx, done, err := c.Wait()
+// blockUntil calls step repeatedly until it returns true or an error, until wait has passed, or until this sidecar
+// shuts down. step receives the deadline by the boot clock. The request counts against the limit on blocking queries
+// meanwhile.
+func (c *RequestContext) blockUntil(wait time.Duration, step func(deadline time.Duration) (bool, error)) error {
+	ctx, done, err := c.AdmitBlockingQuery()
 	if err != nil {
 		return err
 	}
@@ -95,33 +110,35 @@ func (c *RequestContext) await(wait time.Duration, next func(deadline time.Durat
 		case <-c.ShutdownCh():
 			return nil
 		default:
-			finished, err = next(deadline)
+			finished, err = step(deadline)
 		}
 	}
 	return err
 }
 
-// awaitKey returns the state of a key, either immediately or once its index differs from the client's.
-func (c *RequestContext) awaitKey(r *keyRequest) (keyState, error) {
-	query := keyQuery(r.lock)
-	s, err := c.firstKeyState(query)
-	if err != nil || r.Index == 0 || r.Index != s.index {
+// readKeyBlocking returns the state of a key. If the request has the key's current index, it first blocks until the
+// key changes or the wait times out.
+func (c *RequestContext) readKeyBlocking(r *kvRequest) (keyState, error) {
+	query := keyQuery(r.lockName)
+	s, err := c.readKeyWithTimeout(query)
+	if err != nil || r.Index == 0 || r.Index != s.modifyIndex {
 		return s, err
 	}
-	err = c.await(r.Wait, func(deadline time.Duration) (bool, error) {
-		s, err = c.nextKeyState(query, s, deadline)
-		return r.Index != s.index, err
+	err = c.blockUntil(r.Wait, func(deadline time.Duration) (bool, error) {
+		s, err = c.waitForKeyChange(query, s, deadline)
+		return r.Index != s.modifyIndex, err
 	})
 	return s, err
 }
 
-// awaitMissingKey responds to a read of a key that can never exist, either immediately or when the wait times out.
-func (c *RequestContext) awaitMissingKey(w blockingOptions) (*Response, error) {
+// respondToInvalidKeyRead responds with "not found" to a read of a key that is not a valid lock name. Such a key can
+// never be created, so a blocking query for it simply sleeps until its wait times out.
+func (c *RequestContext) respondToInvalidKeyRead(w blockingOptions) (*Response, error) {
 	none := &Response{Index: 1}
 	if w.Index != none.Index {
 		return none, nil
 	}
-	return none, c.await(w.Wait, func(time.Duration) (bool, error) {
+	return none, c.blockUntil(w.Wait, func(time.Duration) (bool, error) {
 		c.sleep(w.Wait)
 		return true, nil
 	})
@@ -137,33 +154,35 @@ func (c *RequestContext) sleep(d time.Duration) {
 	}
 }
 
-// awaitSession returns a session, either immediately or once it has been invalidated. The cluster sends no
-// notification for that, so this sidecar polls. Without a quorum, it returns errUnconfirmed at the time when the
-// session would expire.
-func (c *RequestContext) awaitSession(w blockingOptions) (sessionState, error) {
-	found, err := c.findSession(c.Request.Context(), c.Session)
+// readSessionBlocking returns the session in the request path. If the request has the session's current index, it
+// first blocks until the session is invalidated or the wait times out. It polls, because the cluster sends no
+// notification when a session is invalidated.
+//
+// If there is no quorum, it returns errReadUnconfirmed at the time when the session would expire.
+func (c *RequestContext) readSessionBlocking(w blockingOptions) (sessionState, error) {
+	found, err := c.findSession(c.Request.Context(), c.SessionID)
 	if err != nil || w.Index != found.ModifyIndex {
 		return found, err
 	}
-	err = c.await(w.Wait, func(deadline time.Duration) (bool, error) {
+	err = c.blockUntil(w.Wait, func(deadline time.Duration) (bool, error) {
 		now := c.Boot()
 		pause := min(sessionPollInterval, deadline-now)
-		if found.alive {
+		if found.active {
 			pause = min(pause, found.expiresAt-now)
 		}
 		c.sleep(pause)
 		switch {
 		case c.APIKey.Context.Err() != nil:
-			return true, ErrRevoked
+			return true, ErrAPIKeyRevoked
 		case c.Request.Context().Err() != nil:
 			return true, c.Request.Context().Err()
-		case found.alive: // an invalidated session never comes back
-			ctx, cancel := c.withBootDeadline(confirmDeadline(found.expiresAt, found.EffectiveLockDelay()))
+		case found.active: // an invalidated session never comes back
+			ctx, cancel := c.withBootClockDeadline(quorumReadDeadline(found.expiresAt, found.EffectiveLockDelay()))
 			defer cancel()
-			if latest, err := c.findSession(ctx, c.Session); err == nil {
+			if latest, err := c.findSession(ctx, c.SessionID); err == nil {
 				found = latest
 			} else if c.Boot() >= found.expiresAt {
-				return true, errUnconfirmed
+				return true, errReadUnconfirmed
 			}
 		}
 		return w.Index != found.ModifyIndex, nil
@@ -171,24 +190,25 @@ func (c *RequestContext) awaitSession(w blockingOptions) (sessionState, error) {
 	return found, err
 }
 
-// ErrRevoked indicates that the request's API key was removed, or its permissions changed, while the request was
+// ErrAPIKeyRevoked indicates that the request's API key was removed, or its permissions changed, while the request was
 // blocking.
-var ErrRevoked = errors.New("the API key was revoked")
+var ErrAPIKeyRevoked = errors.New("the API key was revoked")
 
-// firstKeyState reads the state of a key. It returns errUnconfirmed after keyReadTimeout.
-func (c *RequestContext) firstKeyState(query lease.Query) (keyState, error) {
-	ctx, cancel := c.withBootDeadline(c.Boot() + keyReadTimeout)
+// readKeyWithTimeout reads the current state of a key. It returns errReadUnconfirmed if the read takes longer than
+// keyReadTimeout.
+func (c *RequestContext) readKeyWithTimeout(query lease.Query) (keyState, error) {
+	ctx, cancel := c.withBootClockDeadline(c.Boot() + keyReadTimeout)
 	defer cancel()
 	s, err := c.readKey(ctx, query)
 	switch {
 	case err == nil:
 		return s, nil
 	case c.APIKey.Context.Err() != nil:
-		return keyState{}, ErrRevoked
+		return keyState{}, ErrAPIKeyRevoked
 	case ctx.Err() == nil || c.Request.Context().Err() != nil:
 		return keyState{}, err
 	}
-	return keyState{}, errUnconfirmed
+	return keyState{}, errReadUnconfirmed
 }
 
 func (c *RequestContext) readKey(ctx context.Context, query lease.Query) (keyState, error) {
@@ -196,29 +216,32 @@ func (c *RequestContext) readKey(ctx context.Context, query lease.Query) (keySta
 	if err != nil {
 		return keyState{}, err
 	}
-	s := keyStateOf(result.Info, info.SentAt)
-	s.expire(c.Boot())
+	s := keyStateOf(result.Resource, info.SentAt)
+	s.expireSessionIfDue(c.Boot())
 	return s, nil
 }
 
-// nextKeyState returns the state of a key after a change, at deadline, or earlier if the holder may have renewed its
-// session. Without a quorum, it returns errUnconfirmed at the time when the holder's session would expire.
-func (c *RequestContext) nextKeyState(query lease.Query, s keyState, deadline time.Duration) (keyState, error) {
+// waitForKeyChange waits for the key to change from state s, and returns its new state. It waits at most until
+// deadline, so the state may be unchanged.
+//
+// If the key is held, it returns after half of the session's remaining time, so that the caller learns whether the
+// session was renewed. If there is no quorum, it returns errReadUnconfirmed at the time when the session would expire.
+func (c *RequestContext) waitForKeyChange(query lease.Query, s keyState, deadline time.Duration) (keyState, error) {
 	now := c.Boot()
 	wait, readDeadline := deadline-now, deadline+keyReadTimeout
 	if s.held {
-		wait, readDeadline = min(wait, max((s.expiresAt-now)/2, clockPollInterval)), confirmDeadline(s.expiresAt, s.grant.LockDelay)
+		wait, readDeadline = min(wait, max((s.sessionExpiresAt-now)/2, clockPollInterval)), quorumReadDeadline(s.sessionExpiresAt, s.holder.LockDelay)
 	}
-	ctx, cancel := c.withBootDeadline(readDeadline)
+	ctx, cancel := c.withBootClockDeadline(readDeadline)
 	defer cancel()
 	result, info, err := c.BlockingQuery(ctx, query, locks.Linearizable, s.logIndex, wait)
 	switch {
 	case err == nil:
-		next := keyStateOf(result.Info, info.SentAt)
-		next.expire(c.Boot())
+		next := keyStateOf(result.Resource, info.SentAt)
+		next.expireSessionIfDue(c.Boot())
 		return next, nil
 	case c.APIKey.Context.Err() != nil:
-		return s, ErrRevoked
+		return s, ErrAPIKeyRevoked
 	case c.Request.Context().Err() != nil, !s.held && ctx.Err() == nil:
 		return s, err
 	}
@@ -226,21 +249,23 @@ func (c *RequestContext) nextKeyState(query lease.Query, s keyState, deadline ti
 	case <-ctx.Done():
 	case <-time.After(clockPollInterval):
 	}
-	if !s.held || c.Boot() >= s.expiresAt {
-		return s, errUnconfirmed
+	if !s.held || c.Boot() >= s.sessionExpiresAt {
+		return s, errReadUnconfirmed
 	}
 	return s, nil
 }
 
-// confirmDeadline returns the time by which a read must confirm the state of a session that expires at expiresAt.
-// Part of the lock-delay is spent on that read, so that a wait fails only if there is no quorum.
-func confirmDeadline(expiresAt, delay time.Duration) time.Duration {
-	return expiresAt + min(delay, confirmGrace)
+// quorumReadDeadline returns the deadline for a linearizable read of a session that expires at sessionExpiresAt.
+//
+// The deadline extends slightly into the lock-delay. Otherwise a read that starts just before the expiry would time
+// out, and the client would get an error even though the cluster has a quorum.
+func quorumReadDeadline(expiresAt, delay time.Duration) time.Duration {
+	return expiresAt + min(delay, finalReadGracePeriod)
 }
 
-// withBootDeadline returns a context that is canceled at the given boot clock time, or when the caller's key is
+// withBootClockDeadline returns a context that is canceled at the given boot clock time, or when the caller's key is
 // revoked. It polls the clock, because Go's timers do not count time during which the machine is suspended.
-func (c *RequestContext) withBootDeadline(deadline time.Duration) (context.Context, context.CancelFunc) {
+func (c *RequestContext) withBootClockDeadline(deadline time.Duration) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancel(c.Request.Context())
 	go func() {
 		defer cancel()

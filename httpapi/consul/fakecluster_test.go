@@ -18,7 +18,7 @@ import (
 
 // fakeCluster is a sidecar of a single-replica cluster that runs in fake time.
 type fakeCluster struct {
-	Sidecar           // nil, because no test needs the other methods
+	Backend           // nil, because no test needs the other methods
 	t                 *testing.T
 	start             time.Time
 	beforeNextCommand func()            // if not nil, runs once before the next command
@@ -40,17 +40,20 @@ func newFakeCluster(t *testing.T) *fakeCluster {
 
 func (g *fakeCluster) apply(c ...lease.Command) lease.Result {
 	g.index++
-	results, _ := g.state.Apply(g.index, 1, lease.Entry{Term: 1, Now: lease.Time(g.Boot()), Commands: c})
+	results, _ := g.state.Apply(g.index, 1, lease.Entry{Term: 1, Now: lease.ClusterTime(g.Boot()), Commands: c})
 	return append(results, lease.Result{})[0]
 }
 
 func (g *fakeCluster) Boot() time.Duration         { return time.Since(g.start) }
 func (g *fakeCluster) Status() raftnode.Status     { return raftnode.Status{Name: "n1"} }
 func (g *fakeCluster) ShutdownCh() <-chan struct{} { return nil }
-func (g *fakeCluster) Wait() (context.Context, func(), error) {
+func (g *fakeCluster) AdmitBlockingQuery() (context.Context, func(), error) {
 	return context.Background(), func() {}, nil
 }
-func (g *fakeCluster) Reserve() (func(), error) { g.lists++; return func() { g.lists-- }, nil }
+func (g *fakeCluster) ReserveListMemory() (func(), error) {
+	g.lists++
+	return func() { g.lists-- }, nil
+}
 func (g *fakeCluster) Do(ctx context.Context, c lease.Command) (locks.TimedResult, error) {
 	if f := g.beforeNextCommand; f != nil {
 		g.beforeNextCommand = nil
@@ -61,9 +64,9 @@ func (g *fakeCluster) Do(ctx context.Context, c lease.Command) (locks.TimedResul
 	}
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	c.Session, c.Seq = g.apply(lease.Command{Op: lease.OpOpenSession, Node: "n1"}).Session, 1
+	c.Session, c.Seq = g.apply(lease.Command{Op: lease.OpOpenSession, NodeName: "n1"}).Session, 1
 	out := locks.TimedResult{Result: g.apply(c)}
-	if out.ValidFor = out.Remaining; out.Code != lease.OK {
+	if out.ValidFor = out.RemainingTTL; out.Code != lease.OK {
 		return out, &Error{Result: out.Result}
 	}
 	return out, ctx.Err()
@@ -78,14 +81,14 @@ func (g *fakeCluster) Query(ctx context.Context, q lease.Query, _ locks.Consiste
 		g.mu.Lock()
 		return lease.QueryResult{}, locks.ReadInfo{}, ctx.Err()
 	}
-	return g.state.QueryAt(q, lease.Time(g.Boot())), locks.ReadInfo{SentAt: g.Boot()}, nil
+	return g.state.QueryAt(q, lease.ClusterTime(g.Boot())), locks.ReadInfo{SentAt: g.Boot()}, nil
 }
 
 func (g *fakeCluster) BlockingQuery(ctx context.Context, q lease.Query, c locks.Consistency, after uint64,
 	wait time.Duration) (lease.QueryResult, locks.ReadInfo, error) {
 	for end := g.Boot() + wait; ; {
 		answer, info, err := g.Query(ctx, q, c)
-		if last, _ := answer.LastChange(); err != nil || last > after || g.Boot() >= end {
+		if last, _ := answer.LastChangeIndex(); err != nil || last > after || g.Boot() >= end {
 			return answer, info, err
 		}
 		select {
@@ -123,7 +126,7 @@ func (g *fakeCluster) newRequest(method, target, body string) *RequestContext {
 	if err != nil {
 		g.t.Fatal(err)
 	}
-	return &RequestContext{Sidecar: g, Request: httptest.NewRequest(method, "/?"+u.RawQuery, nil), Body: []byte(body), Key: u.Path[1:],
+	return &RequestContext{Backend: g, Request: httptest.NewRequest(method, "/?"+u.RawQuery, nil), Body: []byte(body), KVKey: u.Path[1:],
 		APIKey: keys.Unrestricted}
 }
 

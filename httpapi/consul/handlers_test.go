@@ -20,7 +20,7 @@ const sessionID1 = "0a0a0a0a-0000-4000-8000-000000000000"
 
 // fakeSidecar responds to queries as the test configures it to, and accepts every command by default.
 type fakeSidecar struct {
-	Sidecar    // nil, because no test needs the other methods
+	Backend    // nil, because no test needs the other methods
 	query      func(context.Context) (lease.QueryResult, error)
 	clock      atomic.Int64
 	start      time.Time // when the clock started; zero if it stands still
@@ -36,10 +36,10 @@ func (s *fakeSidecar) Do(ctx context.Context, c lease.Command) (locks.TimedResul
 	s.cause = context.Cause(ctx)
 	s.commands = append(s.commands, c)
 	if s.rejectCode != lease.OK {
-		refused := lease.Result{Code: s.rejectCode}
-		return locks.TimedResult{Result: refused}, &Error{Result: refused}
+		rejected := lease.Result{Code: s.rejectCode}
+		return locks.TimedResult{Result: rejected}, &Error{Result: rejected}
 	}
-	return locks.TimedResult{Result: lease.Result{Value: c.Value}, ValidFor: 24 * time.Second}, nil
+	return locks.TimedResult{Result: lease.Result{ClaimValue: c.ClaimValue}, ValidFor: 24 * time.Second}, nil
 }
 
 func (s *fakeSidecar) Query(ctx context.Context, _ lease.Query, _ locks.Consistency) (lease.QueryResult,
@@ -57,7 +57,7 @@ func (s *fakeSidecar) Boot() time.Duration {
 }
 
 func (s *fakeSidecar) ShutdownCh() <-chan struct{} { return nil }
-func (s *fakeSidecar) Wait() (context.Context, func(), error) {
+func (s *fakeSidecar) AdmitBlockingQuery() (context.Context, func(), error) {
 	return context.Background(), func() {}, nil
 }
 
@@ -65,8 +65,8 @@ func (s *fakeSidecar) Wait() (context.Context, func(), error) {
 func (s *fakeSidecar) newRequest(method, query string) *RequestContext {
 	ctx, disconnect := context.WithCancel(context.Background())
 	s.disconnect = disconnect
-	return &RequestContext{Sidecar: s, Request: httptest.NewRequestWithContext(ctx, method, "/?"+query, nil),
-		Key: "app/lock", Session: sessionID1, APIKey: keys.Unrestricted}
+	return &RequestContext{Backend: s, Request: httptest.NewRequestWithContext(ctx, method, "/?"+query, nil),
+		KVKey: "app/lock", SessionID: sessionID1, APIKey: keys.Unrestricted}
 }
 
 // withSession returns a sidecar with one live session that holds the given locks.
@@ -75,9 +75,9 @@ func withSession(held ...string) *fakeSidecar { return withSessionOf(keys.Unrest
 // withSessionOf is like withSession, but the session was created with the given API key.
 func withSessionOf(k *keys.Key, held ...string) *fakeSidecar {
 	stored := Session{ID: sessionID1, Node: "web-0", LockDelay: 15 * time.Second}
-	found := &lease.Result{Remaining: 25 * time.Second, Metadata: stored.Metadata(k)}
+	found := &lease.Result{RemainingTTL: 25 * time.Second, Metadata: stored.ToLeaseMetadata(k)}
 	for _, name := range held {
-		found.Claims = append(found.Claims, lease.Claim{Space: lease.Locks, Name: name, Token: 17})
+		found.Claims = append(found.Claims, lease.Claim{Kind: lease.KindLock, Name: name, Token: 17})
 	}
 	return &fakeSidecar{query: func(context.Context) (lease.QueryResult, error) {
 		return lease.QueryResult{Lease: found}, nil
@@ -91,8 +91,8 @@ func TestAcquireKey_CallerDisconnects_KeepsGrant(t *testing.T) {
 		t.Fatalf("%+v, %v after %+v; command's cancellation cause = %v", answer, err, s.commands, s.cause)
 	}
 	c := s.commands[0]
-	if c.Name != "app:lock" || c.Lease != "sl_consul-"+sessionID1 || c.Fields != lease.FieldLease ||
-		c.Limit != 1 || c.Wait || !strings.HasPrefix(c.Value, sessionID1) {
+	if c.Name != "app:lock" || c.Lease != "sl_consul-"+sessionID1 || c.SpecifiedFields != lease.FieldLease ||
+		c.HolderLimit != 1 || c.Wait || !strings.HasPrefix(c.ClaimValue, sessionID1) {
 		t.Errorf("%+v", c)
 	}
 }
@@ -101,8 +101,8 @@ func TestAcquireKey_SessionIsFull_IsInvalid(t *testing.T) {
 	s := withSession()
 	s.rejectCode = lease.LeaseMismatch
 	_, err := HandleKV(s.newRequest("PUT", "acquire="+sessionID1))
-	refused, ok := errors.AsType[*Error](err)
-	if !ok || refused.Code != lease.InvalidRequest || !strings.Contains(refused.Text, "256 locks") {
+	rejected, ok := errors.AsType[*Error](err)
+	if !ok || rejected.Code != lease.InvalidRequest || !strings.Contains(rejected.Text, "256 locks") {
 		t.Error(err)
 	}
 }
@@ -121,7 +121,7 @@ func TestDestroySession_HeldLocks_LockDelayStartsAtomically(t *testing.T) {
 	for _, held := range [][]string{nil, {"a", "b"}} {
 		s := withSession(held...)
 		_, err := DestroySession(s.newRequest("PUT", ""))
-		if err != nil || len(s.commands) != 1 || s.commands[0].Op != lease.OpRevokeLease || !s.commands[0].Force {
+		if err != nil || len(s.commands) != 1 || s.commands[0].Op != lease.OpRevokeLease || !s.commands[0].ForceRelease {
 			t.Errorf("%+v, %v", s.commands, err)
 		}
 	}
@@ -130,7 +130,7 @@ func TestDestroySession_HeldLocks_LockDelayStartsAtomically(t *testing.T) {
 // All keys in this test cover the requested lock.
 func TestSession_OtherAPIKey_CannotUseIt(t *testing.T) {
 	key := func(name string, prefixes ...string) *keys.Key {
-		k := keys.Scoped(prefixes)
+		k := keys.NewReadOnlyKey(prefixes)
 		k.Name = name
 		return k
 	}
@@ -163,17 +163,17 @@ func TestSession_OtherAPIKey_CannotUseIt(t *testing.T) {
 }
 
 func TestDeleteKey_WithoutAdmin_NamesUsableSession(t *testing.T) {
-	creator, other, admin := keys.Scoped([]string{"app"}), keys.Scoped([]string{"app", "web"}), keys.Scoped([]string{"a"})
+	creator, other, admin := keys.NewReadOnlyKey([]string{"app"}), keys.NewReadOnlyKey([]string{"app", "web"}), keys.NewReadOnlyKey([]string{"a"})
 	creator.Name, other.Name, admin.Name, admin.Verbs = "app", "web", "admin", keys.Admin
 	for _, c := range []struct {
 		caller *keys.Key
 		want   []lease.ID // leases of the submitted commands
-	}{{creator, []lease.ID{LeasePrefix + sessionID1}}, {other, nil}, {admin, []lease.ID{""}}} {
+	}{{creator, []lease.ID{SessionLeasePrefix + sessionID1}}, {other, nil}, {admin, []lease.ID{""}}} {
 		s := withSessionOf(creator, "app:lock")
-		session, grant := s.query, Grant{Session: sessionID1, LockDelay: MinLockDelay}
+		session, grant := s.query, HolderInfo{Session: sessionID1, LockDelay: MinLockDelay}
 		s.query = func(ctx context.Context) (lease.QueryResult, error) {
 			answer, err := session(ctx)
-			answer.Info = &lease.ResourceInfo{Holders: []lease.Holder{{Token: 17, Value: grant.Encode(), ExpiresIn: time.Minute}}}
+			answer.Resource = &lease.ResourceInfo{Holders: []lease.Holder{{Token: 17, ClaimValue: grant.Encode(), ExpiresIn: time.Minute}}}
 			return answer, err
 		}
 		call := s.newRequest("DELETE", "")
@@ -190,13 +190,13 @@ func TestDeleteKey_WithoutAdmin_NamesUsableSession(t *testing.T) {
 }
 
 func TestGetKey_ResponseAfterExpiry_ShowsNoHolder(t *testing.T) {
-	grant := Grant{Session: sessionID1, LockDelay: MinLockDelay}
-	holder := lease.Holder{Token: 17, Value: grant.Encode(), ExpiresIn: MinLockDelay + time.Second}
+	grant := HolderInfo{Session: sessionID1, LockDelay: MinLockDelay}
+	holder := lease.Holder{Token: 17, ClaimValue: grant.Encode(), ExpiresIn: MinLockDelay + time.Second}
 	for late, held := range map[time.Duration]bool{100 * time.Millisecond: true, 2 * time.Second: false} {
 		s := new(fakeSidecar)
 		s.query = func(context.Context) (lease.QueryResult, error) {
 			s.clock.Add(int64(late))
-			return lease.QueryResult{Info: &lease.ResourceInfo{Index: 900, Holders: []lease.Holder{holder}}}, nil
+			return lease.QueryResult{Resource: &lease.ResourceInfo{Index: 900, Holders: []lease.Holder{holder}}}, nil
 		}
 		if answer, err := HandleKV(s.newRequest("GET", "")); err != nil || (answer.Body != nil) != held {
 			t.Errorf("read with a latency of %v: got %+v, %v", late, answer, err)
@@ -214,7 +214,7 @@ func TestGetKey_MachineSuspended_RespondsImmediately(t *testing.T) {
 		}
 		began := time.Now()
 		answer, err := HandleKV(s.newRequest("GET", ""))
-		if after := time.Since(began); !errors.Is(err, errUnconfirmed) || after > time.Second {
+		if after := time.Since(began); !errors.Is(err, errReadUnconfirmed) || after > time.Second {
 			t.Errorf("%+v, %v after %v", answer, err, after)
 		}
 	})
@@ -228,13 +228,13 @@ func TestGetSession_WithIndex_BlocksUntilInvalidated(t *testing.T) {
 		after time.Duration
 		alive bool
 	}{
-		"no index":          {"", nil, 0, true},
-		"other index":       {"index=7&wait=5s", nil, 0, true},
-		"nothing happens":   {"index=1&wait=5s", nil, 5 * time.Second, true},
-		"destroyed":         {"index=1&wait=8s", func(context.Context) error { return nil }, 4 * time.Second, false},
-		"expires":           {"index=1", nil, 10 * time.Second, false},
-		"ended before":      {"index=2&wait=5s", nil, 0, true},
-		"nobody can answer": {"index=1", func(ctx context.Context) error { <-ctx.Done(); return ctx.Err() }, 11 * time.Second, false},
+		"no index":        {"", nil, 0, true},
+		"other index":     {"index=7&wait=5s", nil, 0, true},
+		"nothing happens": {"index=1&wait=5s", nil, 5 * time.Second, true},
+		"destroyed":       {"index=1&wait=8s", func(context.Context) error { return nil }, 4 * time.Second, false},
+		"expires":         {"index=1", nil, 10 * time.Second, false},
+		"ended before":    {"index=2&wait=5s", nil, 0, true},
+		"no quorum":       {"index=1", func(ctx context.Context) error { <-ctx.Done(); return ctx.Err() }, 11 * time.Second, false},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			s := withSession()
@@ -247,12 +247,12 @@ func TestGetSession_WithIndex_BlocksUntilInvalidated(t *testing.T) {
 				}
 				answer, err := alive(ctx)
 				info := *answer.Lease
-				info.Remaining = 25050*time.Millisecond - s.Boot()
+				info.RemainingTTL = 25050*time.Millisecond - s.Boot()
 				return lease.QueryResult{Lease: &info}, err
 			}
 			answer, err := GetSession(s.newRequest("GET", c.query))
-			if name == "nobody can answer" {
-				if took := s.Boot().Round(time.Second); !errors.Is(err, errUnconfirmed) || took != c.after {
+			if name == "no quorum" {
+				if took := s.Boot().Round(time.Second); !errors.Is(err, errReadUnconfirmed) || took != c.after {
 					t.Errorf("%s: %+v, %v after %v", name, answer, err, took)
 				}
 				return
@@ -262,7 +262,7 @@ func TestGetSession_WithIndex_BlocksUntilInvalidated(t *testing.T) {
 			}
 			list := answer.Body.([]Session)
 			if took := s.Boot().Round(time.Second); took != c.after || len(list) == 1 != c.alive || asked > 15 ||
-				answer.Index != map[bool]uint64{true: aliveIndex, false: invalidatedIndex}[c.alive] {
+				answer.Index != map[bool]uint64{true: activeSessionIndex, false: invalidatedSessionIndex}[c.alive] {
 				t.Errorf("%s: %+v after %v and %d questions", name, answer, took, asked)
 			}
 		})

@@ -14,24 +14,24 @@ import (
 
 // HandleKV handles all requests for a key or a key prefix.
 func HandleKV(c *RequestContext) (*Response, error) {
-	r, err := parseKeyRequest(c.Request.Method, c.Request.URL.RawQuery)
+	r, err := parseKVRequest(c.Request.Method, c.Request.URL.RawQuery)
 	if err != nil {
 		return nil, err
 	}
 	var valid bool
-	if r.lock, valid = LockName(c.Key); r.List {
-		valid = !strings.Contains(c.Key, ":") // a prefix need not be a valid name
+	if r.lockName, valid = LockNameForKey(c.KVKey); r.ByPrefix {
+		valid = !strings.Contains(c.KVKey, ":") // a prefix need not be a valid name
 	}
 	reads := c.Request.Method != http.MethodPut && c.Request.Method != http.MethodDelete
 	switch {
 	case !valid && reads: // Traefik reads such a key to check that the store responds
-		return c.awaitMissingKey(r.blockingOptions)
+		return c.respondToInvalidKeyRead(r.blockingOptions)
 	case !valid:
 		return nil, errInvalidKey
-	case r.List && reads:
+	case r.ByPrefix && reads:
 		return c.listKeys(&r)
-	case r.List:
-		return c.deleteKeys(&r)
+	case r.ByPrefix:
+		return c.deleteKeysWithPrefix(&r)
 	case reads:
 		return c.getKey(&r)
 	case c.Request.Method == http.MethodDelete:
@@ -53,118 +53,124 @@ func HandleKV(c *RequestContext) (*Response, error) {
 var errInvalidKey = newError(lease.InvalidName,
 	"key must be a letter or digit followed by up to 127 characters from A-Z a-z 0-9 . _ - /")
 
-// These flags mark the keys of Consul's own lock and semaphore clients, which Vault and consul lock also use. Those
-// clients never read the value of a key that is not held.
+// Consul's own lock and semaphore clients, which Vault and `consul lock` also use, set these values as the Flags of
+// their keys. Those clients never read the value of a key that is not held, so the value can be deleted on release.
 const (
-	lockFlag      = 0x2ddccbc058a50c18
-	semaphoreFlag = 0xe0f69a2baa414de0
+	lockClientFlag      = 0x2ddccbc058a50c18
+	semaphoreClientFlag = 0xe0f69a2baa414de0
 )
 
-// valueToWrite returns the value that the session writes along with a key, or nil if the value should stay unchanged.
-// A client that only locks must not leave a value behind, because nothing would ever delete it.
-func (s *Session) valueToWrite(r *keyRequest, body []byte) *lease.Write {
-	ephemeral := s.Behavior == behaviorDelete || r.Flags == lockFlag || r.Flags == semaphoreFlag
+// valueToWrite returns the value to store when the session acquires or releases a key, or nil if the value should stay
+// unchanged.
+//
+// A client that uses the key only as a lock never deletes it. To avoid leaking values, an empty body is not stored,
+// and the values of Consul's lock and semaphore clients are ephemeral: they are deleted with the grant.
+func (s *Session) valueToWrite(r *kvRequest, body []byte) *lease.LockValueWrite {
+	ephemeral := s.Behavior == behaviorDelete || r.Flags == lockClientFlag || r.Flags == semaphoreClientFlag
 	if len(body) == 0 && !ephemeral {
 		return nil
 	}
-	return &lease.Write{Data: string(body), Flags: r.Flags, Ephemeral: ephemeral}
+	return &lease.LockValueWrite{Data: string(body), Flags: r.Flags, Ephemeral: ephemeral}
 }
 
-// acquireKey responds with true if the session now holds the key. Repeating the request replaces the value.
+// acquireKey acquires a key for a session, and responds with true if the session now holds it. Repeating the request
+// replaces the value.
 //
-// Unlike the native API, it does not withdraw a grant whose caller has disconnected: the session still holds the key,
-// and its client may observe that and proceed. However, a command that is still waiting for a Raft leader is
-// abandoned, because it could otherwise overwrite the value of a later request.
-func (c *RequestContext) acquireKey(r *keyRequest) (*Response, error) {
+// If the caller disconnects, a grant that was already made is kept, unlike in the native API. The client may later
+// read the key, see that its session holds it, and proceed. A command that is still waiting for a Raft leader is
+// abandoned, however, because it could otherwise overwrite the value of a later request.
+func (c *RequestContext) acquireKey(r *kvRequest) (*Response, error) {
 	c.Request = c.Request.WithContext(locks.WithRetryableCancel(c.Request.Context()))
 	session, err := c.authorizeSession(r.Acquire)
 	if err != nil {
 		return nil, err
 	}
-	if !session.alive {
+	if !session.active {
 		return nil, errInvalidSession
 	}
-	grant := Grant{Session: session.ID, LockDelay: session.EffectiveLockDelay(), Flags: r.Flags}
+	grant := HolderInfo{Session: session.ID, LockDelay: session.EffectiveLockDelay(), Flags: r.Flags}
 	acquire := c.leaseCommand(lease.OpAcquire, &session.Session)
-	acquire.Space, acquire.Name, acquire.Attempt = lease.Locks, r.lock, rand.Uint64()
-	acquire.Limit, acquire.Value, acquire.Fields = 1, grant.Encode(), lease.FieldLease
-	acquire.Write, acquire.Reclaim = session.valueToWrite(r, c.Body), true
+	acquire.Kind, acquire.Name, acquire.AcquireAttemptID = lease.KindLock, r.lockName, rand.Uint64()
+	acquire.HolderLimit, acquire.ClaimValue, acquire.SpecifiedFields = 1, grant.Encode(), lease.FieldLease
+	acquire.NewLockValue, acquire.ReclaimRevoked = session.valueToWrite(r, c.Body), true
 	if session.Name != "" {
-		acquire.Metadata = []lease.Pair{{Key: "session", Value: session.Name}}
+		acquire.Metadata = []lease.MetadataPair{{Key: "session", Value: session.Name}}
 	}
 	out, err := c.Do(c.Request.Context(), acquire)
 	switch {
 	case err == nil:
-		return &Response{Index: Index(out.Index), Body: grant.VisibleFor(out.ValidFor) > 0}, nil
+		return &Response{Index: IndexFromLogIndex(out.Index), Body: grant.RemainingClientTTL(out.ValidFor) > 0}, nil
 	case out.Code == lease.LockHeld:
-		return &Response{Index: Index(out.Index), Body: false}, nil
+		return &Response{Index: IndexFromLogIndex(out.Index), Body: false}, nil
 	case out.Code == lease.LeaseEnded:
 		return nil, errInvalidSession
 	case out.Code == lease.LeaseMismatch:
-		return nil, invalidRequest("a session can hold at most %d locks; create another session", lease.MaxClaims)
+		return nil, invalidRequest("a session can hold at most %d locks; create another session", lease.MaxClaimsPerLease)
 	}
 	return nil, err
 }
 
-// errInvalidSession contains the phrase by which clients recognize that they need a new session.
+// errInvalidSession rejects an acquire with a session that no longer exists. Its text must contain "invalid session",
+// because Consul clients match that phrase to decide that they need a new session.
 var errInvalidSession = newError(lease.LeaseEnded,
 	"invalid session: it has expired, was destroyed, or never existed; create a new one")
 
-// releaseKey responds with false if the session does not hold the key. It releases the key only if the session is
-// alive; the lock-delay of an expired session continues.
-func (c *RequestContext) releaseKey(r *keyRequest) (*Response, error) {
+// releaseKey releases a key, and responds with false if the session does not hold it. A session that has expired for
+// its client cannot release its keys, so their lock-delay runs in full.
+func (c *RequestContext) releaseKey(r *kvRequest) (*Response, error) {
 	session, err := c.authorizeSession(r.Release)
 	if err != nil {
 		return nil, err
 	}
-	token := session.tokenFor(r.lock)
+	token := session.fencingTokenFor(r.lockName)
 	if token == 0 {
 		return &Response{Index: session.ModifyIndex, Body: false}, nil
 	}
 	var out locks.TimedResult
 	var quotaErr error // the value exceeds the quota, but the key is still released
 	if w := session.valueToWrite(r, c.Body); w != nil && !w.Ephemeral {
-		store := c.storeCommand(r.lock, w)
+		store := c.storeCommand(r.lockName, w)
 		store.Token = token
 		if out, err = c.Do(c.Request.Context(), store); out.Code == lease.ValueQuotaExceeded {
 			quotaErr, err = err, nil
 		}
 	}
 	if err == nil {
-		out, err = c.Do(c.Request.Context(), lease.Command{Op: lease.OpRelease, Space: lease.Locks,
-			Name: r.lock, Lease: session.lease, Token: token})
+		out, err = c.Do(c.Request.Context(), lease.Command{Op: lease.OpRelease, Kind: lease.KindLock,
+			Name: r.lockName, Lease: session.lease, Token: token})
 	}
 	switch {
 	case err == nil:
-		return &Response{Index: Index(out.Index), Body: true}, quotaErr
+		return &Response{Index: IndexFromLogIndex(out.Index), Body: true}, quotaErr
 	case out.Code == lease.NotHolder, out.Code == lease.StaleToken, out.Code == lease.LeaseEnded: // changed since the session was read
-		return &Response{Index: Index(out.Index), Body: false}, nil
+		return &Response{Index: IndexFromLogIndex(out.Index), Body: false}, nil
 	}
 	return nil, err
 }
 
 // storeCommand returns a command that writes a lock's value, or deletes it if w is nil.
-func (c *RequestContext) storeCommand(lock string, w *lease.Write) lease.Command {
-	store := lease.Command{Op: lease.OpStore, Name: lock, Write: w}
-	store.KeyName, store.Quota = c.APIKey.Quota()
+func (c *RequestContext) storeCommand(lock string, w *lease.LockValueWrite) lease.Command {
+	store := lease.Command{Op: lease.OpStoreLockValue, Name: lock, NewLockValue: w}
+	store.APIKeyName, store.APIKeyQuota = c.APIKey.LeaseQuota()
 	return store
 }
 
 // putKey writes a value, regardless of who holds the key. With cas, it responds with false if the key has changed.
-func (c *RequestContext) putKey(r *keyRequest) (*Response, error) {
-	result, err := c.writeKey(r.lock, &lease.Write{Data: string(c.Body), Flags: r.Flags}, r.CAS)
+func (c *RequestContext) putKey(r *kvRequest) (*Response, error) {
+	result, err := c.writeKey(r.lockName, &lease.LockValueWrite{Data: string(c.Body), Flags: r.Flags}, r.CAS)
 	if err != nil {
 		return nil, err
 	}
-	return &Response{Index: Index(result.Index), Body: result.Code == lease.OK}, nil
+	return &Response{Index: IndexFromLogIndex(result.Index), Body: result.Code == lease.OK}, nil
 }
 
-// writeKey writes a value. If cas is not nil and is not the key's ModifyIndex, the code of the result is
-// ValueChanged.
+// writeKey writes a value. If cas is not nil and does not match the key's ModifyIndex, nothing is written and the
+// result has the code VersionMismatch.
 //
-// ModifyIndex depends on this node's clock (see [keyState.expire]), so the state machine cannot compare it.
-// writeKey compares it after a read, and makes the write conditional on the lock not having changed since.
-func (c *RequestContext) writeKey(lock string, w *lease.Write, cas *uint64) (lease.Result, error) {
+// The state machine cannot compare ModifyIndex, because that index depends on this node's clock (see
+// [keyState.expireSessionIfDue]). Instead, writeKey reads the key and compares the index itself. It then makes the
+// write conditional on the lock not having changed since that read.
+func (c *RequestContext) writeKey(lock string, w *lease.LockValueWrite, cas *uint64) (lease.Result, error) {
 	for {
 		store := c.storeCommand(lock, w)
 		if cas != nil {
@@ -186,16 +192,16 @@ func (c *RequestContext) writeKey(lock string, w *lease.Write, cas *uint64) (lea
 
 // deleteKey revokes a key from its holder and deletes its value in one command. With cas, it responds with false if
 // the key has changed.
-func (c *RequestContext) deleteKey(r *keyRequest) (*Response, error) {
+func (c *RequestContext) deleteKey(r *kvRequest) (*Response, error) {
 	for {
-		s, err := c.readKey(c.Request.Context(), keyQuery(r.lock))
+		s, err := c.readKey(c.Request.Context(), keyQuery(r.lockName))
 		if err != nil {
 			return nil, err
 		}
 		if !s.exists() || !s.matchesCAS(r.CAS) {
-			return &Response{Index: s.index, Body: !s.exists()}, nil
+			return &Response{Index: s.modifyIndex, Body: !s.exists()}, nil
 		}
-		remove, err := c.deleteCommand(r.lock, &s)
+		remove, err := c.deleteCommand(r.lockName, &s)
 		if err != nil {
 			return nil, err
 		}
@@ -204,7 +210,7 @@ func (c *RequestContext) deleteKey(r *keyRequest) (*Response, error) {
 		}
 		switch out, err := c.Do(c.Request.Context(), remove); {
 		case err == nil:
-			return &Response{Index: Index(out.Index), Body: true}, nil
+			return &Response{Index: IndexFromLogIndex(out.Index), Body: true}, nil
 		case out.Code != lease.VersionMismatch && out.Code != lease.StaleToken:
 			return nil, err
 		}
@@ -214,42 +220,42 @@ func (c *RequestContext) deleteKey(r *keyRequest) (*Response, error) {
 
 // deleteCommand returns the command that deletes a key in state s.
 //
-// The holder may not know about the deletion yet, so the lock stays unavailable to other sessions until the lease
-// would have expired, unless the session is ephemeral. Only an administrator, or a caller that may use the holder's
-// session, can delete a held key.
+// Deleting a held key force-releases its lock. Only an administrator, or a caller that may use the holder's session,
+// is allowed to do that. The holder may not notice the deletion right away, so the lock stays unavailable until its
+// lease would have expired. The exception is a session whose effective lock-delay is zero.
 func (c *RequestContext) deleteCommand(lock string, s *keyState) (lease.Command, error) {
 	if !s.held {
 		remove := c.storeCommand(lock, nil)
-		remove.IfVersion = &s.stored.Version // a session may have acquired the key since, with a new value
+		remove.IfVersion = &s.storedValue.Version // a session may have acquired the key since, with a new value
 		return remove, nil
 	}
-	force := lease.Command{Op: lease.OpForceRelease, Space: lease.Locks, Name: lock, Token: s.token,
-		Message: "its key was deleted through Consul's API", Immediate: s.grant.LockDelay == 0,
-		DeleteValue: c.APIKey.HasAnyVerb(keys.Write)} // the admin verb alone allows no writes
+	force := lease.Command{Op: lease.OpForceRelease, Kind: lease.KindLock, Name: lock, Token: s.token,
+		Message: "its key was deleted through Consul's API", FreeImmediately: s.holder.LockDelay == 0,
+		DeleteLockValue: c.APIKey.HasAnyVerb(keys.Write)} // the admin verb alone allows no writes
 	if !c.APIKey.HasAnyVerb(keys.Admin) {
-		if _, err := c.authorizeSession(s.grant.Session); err != nil {
+		if _, err := c.authorizeSession(s.holder.Session); err != nil {
 			return force, err
 		}
-		force.Lease, _ = leaseID(s.grant.Session)
+		force.Lease, _ = leaseIDForSession(s.holder.Session)
 	}
 	return force, nil
 }
 
 func keyQuery(lock string) lease.Query {
-	return lease.Query{Kind: lease.QueryResource, Space: lease.Locks, Name: lock, Values: true}
+	return lease.Query{Type: lease.QueryResource, Kind: lease.KindLock, Name: lock, WithLockValues: true}
 }
 
 // getKey returns a key. With an index parameter, it blocks until the key changes.
-func (c *RequestContext) getKey(r *keyRequest) (*Response, error) {
-	s, err := c.awaitKey(r)
+func (c *RequestContext) getKey(r *kvRequest) (*Response, error) {
+	s, err := c.readKeyBlocking(r)
 	if err != nil {
 		return nil, err
 	}
-	resp := &Response{Index: s.index}
+	resp := &Response{Index: s.modifyIndex}
 	if s.exists() {
-		entry := s.entry(c.Key)
+		entry := s.toKeyEntry(c.KVKey)
 		if resp.Body = []KeyEntry{entry}; r.Raw {
-			resp.Body = Raw(entry.Value)
+			resp.Body = RawBody(entry.Value)
 		}
 	}
 	return resp, nil

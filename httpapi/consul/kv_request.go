@@ -12,38 +12,45 @@ import (
 	"github.com/sidelock/sidelock/lease"
 )
 
-// keyRequest holds the parameters of a KV request. The HTTP method determines which fields apply.
-type keyRequest struct {
+const (
+	// DefaultBlockingWait is how long a blocking query waits if it does not specify a time, as in Consul.
+	DefaultBlockingWait = 5 * time.Minute
+	// MaxBlockingWait caps the wait of a blocking query, as in Consul.
+	MaxBlockingWait = 10 * time.Minute
+)
+
+// kvRequest holds the parameters of a KV request. The HTTP method determines which fields apply.
+type kvRequest struct {
 	blockingOptions         // GET
 	Acquire         string  // PUT: a session ID
 	Release         string  // PUT: a session ID
 	Flags           uint64  // PUT
 	CAS             *uint64 // PUT, DELETE: the required ModifyIndex; 0 means that the key must not exist
-	List            bool    // GET, DELETE: all keys with the given prefix
+	ByPrefix        bool    // GET, DELETE: all keys with the given prefix
 	KeysOnly        bool    // GET with List: omit the values
 	Separator       string  // with KeysOnly: truncate keys after the first separator that follows the prefix
 	Raw             bool    // GET: only the value
 
-	lock string // name of the lock that the key maps to
+	lockName string // name of the lock that the key maps to
 }
 
-// parseKeyRequest parses the query string of a KV request. Like Consul, it ignores unknown parameters.
-func parseKeyRequest(method, query string) (keyRequest, error) {
-	var r keyRequest
+// parseKVRequest parses the query string of a KV request. Like Consul, it ignores unknown parameters.
+func parseKVRequest(method, query string) (kvRequest, error) {
+	var r kvRequest
 	values, err := url.ParseQuery(query)
 	if err != nil {
 		return r, errBadQueryString
 	}
 	r.Acquire, r.Release, r.Separator = values.Get("acquire"), values.Get("release"), values.Get("separator")
 	r.KeysOnly, r.Raw = values.Has("keys") && method != http.MethodDelete, values.Has("raw")
-	r.List = (values.Has("recurse") || r.KeysOnly) && method != http.MethodPut
+	r.ByPrefix = (values.Has("recurse") || r.KeysOnly) && method != http.MethodPut
 	if r.blockingOptions, err = parseBlockingOptions(values); err != nil {
 		return r, err
 	}
-	if r.Flags, err = parseNumber(values, "flags"); err != nil {
+	if r.Flags, err = parseUintParam(values, "flags"); err != nil {
 		return r, err
 	}
-	cas, err := parseNumber(values, "cas")
+	cas, err := parseUintParam(values, "cas")
 	if err != nil {
 		return r, err
 	}
@@ -64,7 +71,7 @@ func parseKeyRequest(method, query string) (keyRequest, error) {
 
 var errBadQueryString = invalidRequest("invalid escaping in query string")
 
-func parseNumber(values url.Values, name string) (uint64, error) {
+func parseUintParam(values url.Values, name string) (uint64, error) {
 	n, err := strconv.ParseUint(cmp.Or(values.Get(name), "0"), 10, 64)
 	if err != nil {
 		return 0, invalidRequest("%s must be an integer from 0 to 2^64-1", name)
@@ -79,7 +86,7 @@ type blockingOptions struct {
 }
 
 func parseBlockingOptions(values url.Values) (w blockingOptions, err error) {
-	if w.Index, err = parseNumber(values, "index"); err != nil {
+	if w.Index, err = parseUintParam(values, "index"); err != nil {
 		return w, err
 	}
 	if text := values.Get("wait"); text != "" {
@@ -87,21 +94,21 @@ func parseBlockingOptions(values url.Values) (w blockingOptions, err error) {
 			return w, invalidRequest("wait must be a duration such as 15s")
 		}
 	}
-	if w.Wait = min(w.Wait, MaxWait); w.Wait == 0 { // as in Consul
-		w.Wait = DefaultWait
+	if w.Wait = min(w.Wait, MaxBlockingWait); w.Wait == 0 { // as in Consul
+		w.Wait = DefaultBlockingWait
 	}
 	return w, nil
 }
 
-// LockName maps a key to a lock name by replacing each slash with a colon. ok is false if the key does not map to a
+// LockNameForKey maps a key to a lock name by replacing each slash with a colon. ok is false if the key does not map to a
 // valid lock name.
-func LockName(key string) (name string, ok bool) {
+func LockNameForKey(key string) (name string, ok bool) {
 	name = strings.ReplaceAll(key, "/", ":")
 	return name, !strings.Contains(key, ":") && lease.ValidateName(name) == nil
 }
 
-// APIKeyFromRequest returns the request's API key, which Consul clients send in one of three forms, or "" if there is
-// none.
+// APIKeyFromRequest returns the request's API key, or "" if there is none. Consul clients send it in the
+// X-Consul-Token header, as a bearer token, or in the "token" query parameter.
 func APIKeyFromRequest(r *http.Request) string {
 	if token := r.Header.Get("X-Consul-Token"); token != "" {
 		return token
@@ -124,28 +131,30 @@ type KeyEntry struct {
 	ModifyIndex uint64
 }
 
-// Grant is the Consul-specific data of a session's claim on a lock. It is stored as the claim's value, which clients
-// of the native API can neither set nor read on a lock.
-type Grant struct {
+// HolderInfo identifies the Consul session that holds a lock, with the settings that apply to its key. It is encoded
+// into the value field of the lease's claim. The native API exposes that field only for elections, so its clients can
+// neither read nor forge this data.
+type HolderInfo struct {
 	Session   string
 	LockDelay time.Duration // see Session.EffectiveLockDelay
 	Flags     uint64        // used if the key has no value
 }
 
 // Encode returns the grant as printable text.
-func (g *Grant) Encode() string {
+func (g *HolderInfo) Encode() string {
 	return fmt.Sprintf("%s %d %d", g.Session, g.LockDelay.Milliseconds(), g.Flags)
 }
 
-// parseGrant parses the output of Encode. ok is false if the lock is held by a client of the native API.
-func parseGrant(text string) (g Grant, ok bool) {
-	var closed int64
-	_, err := fmt.Sscanf(text, "%s %d %d", &g.Session, &closed, &g.Flags)
-	g.LockDelay = time.Duration(closed) * time.Millisecond
+// parseHolderInfo parses the output of Encode. ok is false if the lock is held by a client of the native API.
+func parseHolderInfo(text string) (g HolderInfo, ok bool) {
+	var delayMillis int64
+	_, err := fmt.Sscanf(text, "%s %d %d", &g.Session, &delayMillis, &g.Flags)
+	g.LockDelay = time.Duration(delayMillis) * time.Millisecond
 	return g, err == nil
 }
 
-// VisibleFor returns how much longer the key is reported as held, given that its lease expires after remaining.
-func (g *Grant) VisibleFor(remaining time.Duration) time.Duration {
-	return visibleFor(remaining, g.LockDelay)
+// RemainingClientTTL returns how much longer Consul clients see the key as held. remaining is the time until the
+// holder's lease expires.
+func (g *HolderInfo) RemainingClientTTL(remaining time.Duration) time.Duration {
+	return remainingClientTTL(remaining, g.LockDelay)
 }

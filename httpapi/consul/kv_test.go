@@ -30,7 +30,7 @@ func (g *fakeCluster) destroy(name string) {
 	c := g.newRequest("PUT", "", "")
 	for id := range g.names {
 		if g.names[id] == name {
-			c.Session = id
+			c.SessionID = id
 		}
 	}
 	if _, err := DestroySession(c); err != nil {
@@ -197,7 +197,7 @@ func TestTransaction_SingleSetOrCAS_ReturnsIndexes(t *testing.T) {
 		run := func(verb string, index uint64) (*Response, txnResponse) {
 			t.Helper()
 			op := fmt.Sprintf(`[{"KV": {"Verb": %q, "Key": "tf/state", "Value": "e30=", "Index": %d}}]`, verb, index)
-			resp, err := Transaction(g.newRequest("PUT", "", op))
+			resp, err := HandleTransaction(g.newRequest("PUT", "", op))
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -230,8 +230,8 @@ func TestTransaction_UnsupportedOrOutOfScope_WritesNothing(t *testing.T) {
 			set: "not valid JSON",
 		} {
 			c := g.newRequest("PUT", "", body)
-			c.APIKey = keys.Scoped([]string{"app"})
-			if _, err := Transaction(c); err == nil || !strings.Contains(err.Error(), want) {
+			c.APIKey = keys.NewReadOnlyKey([]string{"app"})
+			if _, err := HandleTransaction(c); err == nil || !strings.Contains(err.Error(), want) {
 				t.Errorf("%s: %v, want %q", body, err, want)
 			}
 		}
@@ -239,11 +239,11 @@ func TestTransaction_UnsupportedOrOutOfScope_WritesNothing(t *testing.T) {
 	})
 }
 
-func TestCheckScope_OtherDatacenterOrNamespace_IsRejected(t *testing.T) {
+func TestRequest_OtherDatacenterOrNamespace_IsRejected(t *testing.T) {
 	g := newFakeCluster(t)
 	for query, accepted := range map[string]bool{"": true, "dc=dc1": true, "ns=default&partition=default": true,
 		"dc=elsewhere": false, "datacenter=elsewhere": false, "ns=team": false, "partition=team": false} {
-		err := g.newRequest("PUT", "k?"+query, "").CheckScope()
+		err := g.newRequest("PUT", "k?"+query, "").RequireLocalDatacenterAndNamespace()
 		if _, rejected := errors.AsType[*Error](err); rejected == accepted {
 			t.Errorf("%q: %v", query, err)
 		}
@@ -272,7 +272,7 @@ func TestKey_ChangeAfterExpiry_HasNewIndex(t *testing.T) {
 		g.doKV("PUT", "k", "one")
 		seen := g.indexOf("k")
 		time.Sleep(time.Second)
-		write := lease.Command{Op: lease.OpStore, Name: "k", Write: &lease.Write{Data: "two"}}
+		write := lease.Command{Op: lease.OpStoreLockValue, Name: "k", NewLockValue: &lease.LockValueWrite{Data: "two"}}
 		write.Session, write.Seq = 1, 2
 		g.apply(write) // the very next entry, which also expires the lease
 		g.expect("PUT", fmt.Sprintf("k?cas=%d", seen), "stale", "false")
@@ -294,17 +294,17 @@ func TestGetKey_QuorumLostJustBeforeExpiry_IsUnconfirmed(t *testing.T) {
 	withSessions(t, plain, func(g *fakeCluster) {
 		g.doKV("PUT", "k?acquire=S1", "")
 		time.AfterFunc(14*time.Second, func() { g.mu.Lock(); g.unreachable = true; g.mu.Unlock() })
-		g.expect("GET", fmt.Sprintf("k?wait=1m&index=%d", g.indexOf("k")), "", errUnconfirmed.Error())
+		g.expect("GET", fmt.Sprintf("k?wait=1m&index=%d", g.indexOf("k")), "", errReadUnconfirmed.Error())
 	})
 }
 
 func TestTransaction_ReplacedInSameEntry_ReturnsStaleIndex(t *testing.T) {
 	withSessions(t, plain, func(g *fakeCluster) {
-		mine := lease.Command{Op: lease.OpStore, Name: "k", Write: &lease.Write{Data: "mine"}}
-		theirs := lease.Command{Op: lease.OpStore, Name: "k", Write: &lease.Write{Data: "theirs"}}
+		mine := lease.Command{Op: lease.OpStoreLockValue, Name: "k", NewLockValue: &lease.LockValueWrite{Data: "mine"}}
+		theirs := lease.Command{Op: lease.OpStoreLockValue, Name: "k", NewLockValue: &lease.LockValueWrite{Data: "theirs"}}
 		mine.CommandID, theirs.CommandID = lease.CommandID{Session: 1, Seq: 2}, lease.CommandID{Session: 1, Seq: 3}
 		result := g.apply(mine, theirs)
-		entry := g.newRequest("PUT", "", "").writtenEntry("k", &result)
+		entry := g.newRequest("PUT", "", "").entryAfterWrite("k", &result)
 		g.expect("PUT", fmt.Sprintf("k?cas=%d", entry.ModifyIndex), "unseen", "false")
 		g.expect("GET", "k", "", "k=theirs@")
 	})

@@ -31,7 +31,7 @@ func TestKey_Requests_MatchConsul(t *testing.T) {
 			{"PUT", "app/config?cas=1", "two", "false"},
 			{"PUT", "app/config?flags=7", "three", "true"},
 			{"GET", "app/config", "", "app/config=three@"},
-			{"GET", "app/config?raw", "", fmt.Sprint(Raw("three"))},
+			{"GET", "app/config?raw", "", fmt.Sprint(RawBody("three"))},
 			{"GET", "app/none?raw", "", "<nil>"},
 
 			// The values of such sessions are deleted when the lock is released.
@@ -171,10 +171,10 @@ func TestGetKey_NoQuorum_IsUnconfirmedInTime(t *testing.T) {
 		want   string
 		after  time.Duration
 	}{
-		{"held", errUnconfirmed.Error(), 3 * time.Second},
-		{"config", errUnconfirmed.Error(), 3 * time.Second},
-		{"missing", errUnconfirmed.Error(), 3 * time.Second},
-		{"held?wait=1m&index=%d", errUnconfirmed.Error(), 16 * time.Second},
+		{"held", errReadUnconfirmed.Error(), 3 * time.Second},
+		{"config", errReadUnconfirmed.Error(), 3 * time.Second},
+		{"missing", errReadUnconfirmed.Error(), 3 * time.Second},
+		{"held?wait=1m&index=%d", errReadUnconfirmed.Error(), 16 * time.Second},
 		{"held?recurse&wait=1m&index=%d", "context canceled", 15 * time.Second},
 	} {
 		synctest.Test(t, func(t *testing.T) {
@@ -311,7 +311,7 @@ func TestListKeys_ManyLargeValues_OnlyNames(t *testing.T) {
 func TestReleaseKey_ValueQuotaExceeded_StillReleases(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := newFakeCluster(t)
-		g.apply(lease.Command{Op: lease.OpConfigure, Settings: &lease.Settings{MaxBytes: 8000}})
+		g.apply(lease.Command{Op: lease.OpConfigure, Settings: &lease.Settings{MaxStateBytes: 8000}})
 		g.createSession("a", `{"TTL": "15s"}`)
 		g.createSession("b", `{"TTL": "15s"}`)
 		if got := g.doKV("PUT", "job?acquire=a", ""); got != "true" {

@@ -19,9 +19,9 @@ func CreateSession(c *RequestContext) (*Response, error) {
 	}
 	s.ID, s.Node = newSessionID(), cmp.Or(s.Node, c.Status().Name)
 	create := c.leaseCommand(lease.OpCreateLease, &s)
-	create.Metadata, create.LockDelay = s.Metadata(c.APIKey), s.EffectiveLockDelay()
+	create.Metadata, create.LockDelay = s.ToLeaseMetadata(c.APIKey), s.EffectiveLockDelay()
 	for _, f := range []*lease.ValidationError{
-		lease.ValidateOwner(create.Owner), lease.ValidateMetadata([]lease.Pair{{Key: "name", Value: s.Name}}),
+		lease.ValidateOwner(create.Owner), lease.ValidateMetadata([]lease.MetadataPair{{Key: "name", Value: s.Name}}),
 		lease.ValidateMetadata(create.Metadata), lease.ValidateTTL(create.TTL),
 	} {
 		if f != nil {
@@ -32,38 +32,38 @@ func CreateSession(c *RequestContext) (*Response, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Response{Index: Index(out.Index), Body: map[string]string{"ID": s.ID}}, nil
+	return &Response{Index: IndexFromLogIndex(out.Index), Body: map[string]string{"ID": s.ID}}, nil
 }
 
 // leaseCommand returns a command that creates or uses a session's lease.
 func (c *RequestContext) leaseCommand(op lease.Op, s *Session) lease.Command {
 	command := lease.Command{Op: op, Owner: s.Node, TTL: s.LeaseTTL()}
-	command.Lease, _ = leaseID(s.ID)
-	command.KeyName, command.Quota = c.APIKey.Quota()
+	command.Lease, _ = leaseIDForSession(s.ID)
+	command.APIKeyName, command.APIKeyQuota = c.APIKey.LeaseQuota()
 	return command
 }
 
-// RenewSession renews a session. It does not revive a session that has expired for its client, even though the lease
-// still exists, because the client may already have been notified.
+// RenewSession renews a session. A session that has expired for its client cannot be renewed, even though its lease
+// still exists during the lock-delay. The client may already have been notified that it lost its locks.
 func RenewSession(c *RequestContext) (*Response, error) {
-	found, err := c.authorizeSession(c.Session)
+	found, err := c.authorizeSession(c.SessionID)
 	if err != nil {
 		return nil, err
 	}
-	if !found.alive {
-		return nil, errNoSession
+	if !found.active {
+		return nil, errSessionNotFound
 	}
 	out, err := c.Do(c.Request.Context(), lease.Command{Op: lease.OpRenewLease, Lease: found.lease})
 	switch {
 	case out.Code == lease.LeaseEnded:
-		return nil, errNoSession
+		return nil, errSessionNotFound
 	case err != nil:
 		return nil, err
 	}
-	return &Response{Index: Index(out.Index), Body: []Session{found.Session}}, nil
+	return &Response{Index: IndexFromLogIndex(out.Index), Body: []Session{found.Session}}, nil
 }
 
-var errNoSession = newError(api.CodeNotFound, "session has expired, was destroyed, or never existed")
+var errSessionNotFound = newError(api.CodeNotFound, "session has expired, was destroyed, or never existed")
 
 // GetSession returns a session. With an index parameter, it blocks until the session is invalidated.
 func GetSession(c *RequestContext) (*Response, error) {
@@ -75,34 +75,36 @@ func GetSession(c *RequestContext) (*Response, error) {
 	if err != nil {
 		return nil, err
 	}
-	found, err := c.awaitSession(w)
+	found, err := c.readSessionBlocking(w)
 	if err != nil {
 		return nil, err
 	}
 	list := []Session{}
-	if found.alive {
+	if found.active {
 		list = append(list, found.Session)
 	}
 	return &Response{Index: found.ModifyIndex, Body: list}, nil
 }
 
-// DestroySession invalidates a session. Consul keeps the session's keys unavailable for the lock-delay, because the
-// holder may not know yet. Here they stay unavailable until the lease would have expired.
+// DestroySession invalidates a session. As in Consul, the session's keys do not become available right away, because
+// their holder may not have noticed yet. They stay unavailable until the lease would have expired, unless the session
+// has no lock-delay.
 //
-// A single command both invalidates the session and starts the lock-delay. With two commands, a lock acquired in
-// between would become available immediately. For the same reason, a session that has already expired for its client
-// is left to run out.
+// A single command both invalidates the session and blocks its keys. With two commands, the session could acquire
+// another lock in between, and that lock would be freed without a delay.
+//
+// A session that has already expired for its client is left alone, so that its lock-delay runs in full.
 func DestroySession(c *RequestContext) (*Response, error) {
-	found, err := c.authorizeSession(c.Session)
+	found, err := c.authorizeSession(c.SessionID)
 	if err != nil {
 		return nil, err
 	}
-	if !found.alive {
+	if !found.active {
 		return &Response{Index: found.ModifyIndex, Body: true}, nil
 	}
 	revoke := lease.Command{Op: lease.OpRevokeLease, Lease: found.lease}
-	if !found.noLockDelay() {
-		revoke.Force, revoke.Message = true, "its Consul session was destroyed"
+	if !found.hasNoLockDelay() {
+		revoke.ForceRelease, revoke.Message = true, "its Consul session was destroyed"
 	}
 	if out, err := c.Do(c.Request.Context(), revoke); err != nil && out.Code != lease.LeaseEnded {
 		return nil, err
@@ -116,28 +118,28 @@ type sessionState struct {
 	lease     lease.ID
 	claims    []lease.Claim // locks that it holds
 	expiresAt time.Duration // boot time at which it expires for its client
-	alive     bool          // from the client's point of view
+	active    bool          // it exists and has not expired for its client
 	creator   sessionCreator
 }
 
 // The indexes of a session. A session never changes until it is invalidated, so a client that waits for a different
 // index is waiting for the invalidation.
 const (
-	aliveIndex       = 1
-	invalidatedIndex = 2
+	activeSessionIndex      = 1
+	invalidatedSessionIndex = 2
 )
 
-// expireIfDue marks the session as expired for its client if expiresAt has passed.
+// expireIfDue marks the session as expired for its client if sessionExpiresAt has passed.
 func (s *sessionState) expireIfDue(now time.Duration) {
-	if s.alive = s.expiresAt > now; !s.alive {
-		s.ModifyIndex = invalidatedIndex
+	if s.active = s.expiresAt > now; !s.active {
+		s.ModifyIndex = invalidatedSessionIndex
 	}
 }
 
-// tokenFor returns the fencing token with which the session holds the named lock, or 0 if it does not hold it.
-func (s *sessionState) tokenFor(name string) lease.Token {
+// fencingTokenFor returns the fencing token with which the session holds the named lock, or 0 if it does not hold it.
+func (s *sessionState) fencingTokenFor(name string) lease.Token {
 	for _, p := range s.claims {
-		if s.alive && p.Name == name {
+		if s.active && p.Name == name {
 			return p.Token
 		}
 	}
@@ -149,27 +151,27 @@ func (s *sessionState) tokenFor(name string) lease.Token {
 // see its ID.
 func (c *RequestContext) authorizeSession(session string) (sessionState, error) {
 	found, err := c.findSession(c.Request.Context(), session)
-	if err == nil && !found.creator.allows(c.APIKey) {
+	if err == nil && !found.creator.permitsAPIKey(c.APIKey) {
 		err = newError(api.CodeForbidden,
 			"session was created by another API key; create a new one with the key "+c.APIKey.Name)
 	}
 	return found, err
 }
 
-// findSession looks up a session. An unknown or expired session is returned with alive set to false.
+// findSession looks up a session. An unknown or expired session is not an error; it is returned as inactive.
 func (c *RequestContext) findSession(ctx context.Context, session string) (found sessionState, err error) {
-	found.ModifyIndex = invalidatedIndex
-	id, ok := leaseID(session)
+	found.ModifyIndex = invalidatedSessionIndex
+	id, ok := leaseIDForSession(session)
 	if !ok {
 		return found, nil
 	}
-	query := lease.Query{Kind: lease.QueryLease, Lease: id}
+	query := lease.Query{Type: lease.QueryLease, Lease: id}
 	result, info, err := c.Query(ctx, query, locks.Linearizable)
 	if in := result.Lease; in != nil && in.Code == lease.OK {
 		found = sessionState{lease: id, claims: in.Claims}
 		found.Session, found.creator = sessionFromMetadata(in.Metadata)
-		found.CreateIndex, found.ModifyIndex = aliveIndex, aliveIndex
-		found.expiresAt = info.SentAt + visibleFor(in.Remaining, found.EffectiveLockDelay())
+		found.CreateIndex, found.ModifyIndex = activeSessionIndex, activeSessionIndex
+		found.expiresAt = info.SentAt + remainingClientTTL(in.RemainingTTL, found.EffectiveLockDelay())
 		found.expireIfDue(c.Boot())
 	}
 	return found, err

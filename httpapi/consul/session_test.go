@@ -39,7 +39,7 @@ func TestSession_Lease_OutlivesTTLByLockDelay(t *testing.T) {
 		if err != nil || s.LeaseTTL() != want {
 			t.Errorf("%s: %v, %v, want %v", body, s.LeaseTTL(), err, want)
 		}
-		full, over := visibleFor(s.LeaseTTL(), s.EffectiveLockDelay()), visibleFor(s.EffectiveLockDelay(), s.EffectiveLockDelay())
+		full, over := remainingClientTTL(s.LeaseTTL(), s.EffectiveLockDelay()), remainingClientTTL(s.EffectiveLockDelay(), s.EffectiveLockDelay())
 		if full <= 0 || over > 0 && s.EffectiveLockDelay() > 0 {
 			t.Errorf("%s: alive for %v with a full lease, for %v with the lock-delay left", body, full, over)
 		}
@@ -56,7 +56,7 @@ func TestSession_Metadata_RoundTrips(t *testing.T) {
 			t.Fatal(err)
 		}
 		want.ID = newSessionID()
-		stored := want.Metadata(keys.Unrestricted)
+		stored := want.ToLeaseMetadata(keys.Unrestricted)
 		if f := lease.ValidateMetadata(stored); f != nil {
 			t.Error(f)
 		}
@@ -66,26 +66,26 @@ func TestSession_Metadata_RoundTrips(t *testing.T) {
 	}
 }
 
-func TestGrant_Encode_RoundTrips(t *testing.T) {
-	want := Grant{Session: newSessionID(), LockDelay: MaxLockDelay, Flags: math.MaxUint64}
-	if f := lease.ValidateValue(want.Encode()); f != nil {
+func TestHolderInfo_Encode_RoundTrips(t *testing.T) {
+	want := HolderInfo{Session: newSessionID(), LockDelay: MaxLockDelay, Flags: math.MaxUint64}
+	if f := lease.ValidateClaimValue(want.Encode()); f != nil {
 		t.Error(f)
 	}
-	if got, ok := parseGrant(want.Encode()); !ok || got != want {
+	if got, ok := parseHolderInfo(want.Encode()); !ok || got != want {
 		t.Errorf("%+v, %v, want %+v", got, ok, want)
 	}
-	if g, ok := parseGrant(""); ok {
+	if g, ok := parseHolderInfo(""); ok {
 		t.Errorf("no grant is read as %+v", g)
 	}
 }
 
 func TestLeaseID_SessionIDs_AreValidAndPrefixed(t *testing.T) {
-	id, ok := leaseID(newSessionID())
+	id, ok := leaseIDForSession(newSessionID())
 	if f := lease.ValidateLeaseID(id); !ok || f != nil {
 		t.Errorf("%s: %v, %v", id, ok, f)
 	}
 	for _, bad := range []string{"", "x", "00000000-0000-0000-0000-00000000000G", "000000000000000000000000000000000000"} {
-		if id, ok := leaseID(bad); ok {
+		if id, ok := leaseIDForSession(bad); ok {
 			t.Errorf("%q has the lease %s", bad, id)
 		}
 	}

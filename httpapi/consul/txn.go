@@ -35,9 +35,9 @@ type txnError struct {
 var errUnsupportedTxn = invalidRequest("sidelock supports only transactions that consist of a single KV operation " +
 	"with the verb set or cas; change one key at a time, with cas=INDEX if it must not have changed")
 
-// Transaction executes a transaction that consists of a single set or cas. OpenTofu and Terraform write their state
+// HandleTransaction executes a transaction that consists of a single set or cas. OpenTofu and Terraform write their state
 // with such a transaction in order to learn the new index. All other transactions are rejected.
-func Transaction(c *RequestContext) (*Response, error) {
+func HandleTransaction(c *RequestContext) (*Response, error) {
 	var ops []txnOp
 	if err := json.Unmarshal(c.Body, &ops); err != nil {
 		return nil, invalidRequest("the transaction is not valid JSON: %v", err)
@@ -46,10 +46,10 @@ func Transaction(c *RequestContext) (*Response, error) {
 		return nil, errUnsupportedTxn
 	}
 	op := ops[0].KV
-	if err := checkDefaultScope(op.Namespace, op.Partition); err != nil {
+	if err := requireDefaultNamespace(op.Namespace, op.Partition); err != nil {
 		return nil, err
 	}
-	lock, ok := LockName(op.Key)
+	lock, ok := LockNameForKey(op.Key)
 	if !ok {
 		return nil, errInvalidKey
 	}
@@ -63,27 +63,29 @@ func Transaction(c *RequestContext) (*Response, error) {
 	if op.Verb == "cas" {
 		cas = &op.Index
 	}
-	result, err := c.writeKey(lock, &lease.Write{Data: string(op.Value), Flags: op.Flags}, cas)
+	result, err := c.writeKey(lock, &lease.LockValueWrite{Data: string(op.Value), Flags: op.Flags}, cas)
 	if err != nil {
 		return nil, err
 	}
 	if result.Code != lease.OK {
 		stale := txnError{What: fmt.Sprintf("failed to set key %q, index is stale", op.Key)}
-		return &Response{Index: Index(result.Index), Body: txnResponse{Errors: []txnError{stale}}, Status: http.StatusConflict}, nil
+		return &Response{Index: IndexFromLogIndex(result.Index), Body: txnResponse{Errors: []txnError{stale}}, Status: http.StatusConflict}, nil
 	}
-	entry := c.writtenEntry(lock, &result)
+	entry := c.entryAfterWrite(lock, &result)
 	entry.Key, entry.Flags, entry.Value = op.Key, op.Flags, nil
-	return &Response{Index: Index(result.Index), Body: txnResponse{Results: []txnResult{{entry}}}}, nil
+	return &Response{Index: IndexFromLogIndex(result.Index), Body: txnResponse{Results: []txnResult{{entry}}}}, nil
 }
 
-// writtenEntry returns the indexes of a key after a write. One log entry can hold several writes, so the log index
-// does not identify this one. If the value has been replaced, or cannot be read, the indexes are stale: a cas
-// with them fails instead of overwriting a write that the client has not seen.
-func (c *RequestContext) writtenEntry(lock string, write *lease.Result) KeyEntry {
+// entryAfterWrite returns the entry that a transaction reports for the key that it has just written.
+//
+// It reads the key back, because one Raft log entry can contain several writes, so the log index alone does not
+// identify this one. If the read fails or shows a different write, it deliberately returns outdated indexes. The
+// client's next cas then fails, instead of overwriting a value that the client has not seen.
+func (c *RequestContext) entryAfterWrite(lock string, write *lease.Result) KeyEntry {
 	s, err := c.readKey(c.Request.Context(), keyQuery(lock))
-	if err == nil && s.stored != nil && s.stored.Version == write.Version {
-		return s.entry("")
+	if err == nil && s.storedValue != nil && s.storedValue.Version == write.ValueVersion {
+		return s.toKeyEntry("")
 	}
-	stale := Index(write.Index - 1)
+	stale := IndexFromLogIndex(write.Index - 1)
 	return KeyEntry{CreateIndex: stale, ModifyIndex: stale}
 }

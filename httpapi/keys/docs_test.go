@@ -10,7 +10,7 @@ import (
 )
 
 // The example in the HTTP API guide must load once the reader's key is filled in, and behave as its comments describe.
-func TestDocs_ExampleAccessFile_IsValid(t *testing.T) {
+func TestDocs_ExampleAuthFile_IsValid(t *testing.T) {
 	page, err := os.ReadFile(filepath.Join("..", "..", "docs", "guides", "http-api.md"))
 	if err != nil {
 		t.Fatal(err)

@@ -19,9 +19,9 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-// fileEntry is one key in the auth file. The limits are yaml.Nodes so that a field without a value can be
-// distinguished from an omitted one.
-type fileEntry struct {
+// authFileEntry is one key in the auth file. MaxLeases and Expires are yaml.Nodes, so that a field with an empty value
+// can be rejected instead of being treated as omitted.
+type authFileEntry struct {
 	Name      string
 	Key       string
 	SHA256    string
@@ -31,14 +31,15 @@ type fileEntry struct {
 	Expires   yaml.Node
 }
 
-// parseFile strictly parses an auth file and reports the first error of each key.
-func parseFile(file []byte) ([]*Key, error) {
+// parseAuthFile parses an auth file, rejecting unknown fields. If several keys are invalid, the error describes the
+// first problem of each.
+func parseAuthFile(file []byte) ([]*Key, error) {
 	if len(file) > MaxFileBytes {
 		return nil, fmt.Errorf("the file is larger than %d bytes", MaxFileBytes)
 	}
 	decoder := yaml.NewDecoder(bytes.NewReader(file))
 	decoder.KnownFields(true)
-	var content struct{ Keys []fileEntry }
+	var content struct{ Keys []authFileEntry }
 	if err := decoder.Decode(&content); err != nil && !errors.Is(err, io.EOF) {
 		return nil, redactYAMLError(err)
 	}
@@ -51,12 +52,12 @@ func parseFile(file []byte) ([]*Key, error) {
 	}
 	keys, errs := make([]*Key, 0, len(content.Keys)), []error{}
 	for i, e := range content.Keys {
-		k, err := e.parse()
+		k, err := e.toKey()
 		if err == nil {
 			err = checkUnique(k, keys)
 		}
 		if err != nil {
-			errs = append(errs, fmt.Errorf("key %d%s: %w", i+1, quoteIfSafe(e.Name), err))
+			errs = append(errs, fmt.Errorf("key %d%s: %w", i+1, quoteUnlessSecret(e.Name), err))
 			continue
 		}
 		keys = append(keys, k)
@@ -76,17 +77,17 @@ func redactYAMLError(err error) error {
 func checkUnique(k *Key, others []*Key) error {
 	for _, other := range others {
 		if k.Name == other.Name || k.digest == other.digest {
-			return fmt.Errorf("has the same name or secret as another key%s", quoteIfSafe(other.Name))
+			return fmt.Errorf("has the same name or secret as another key%s", quoteUnlessSecret(other.Name))
 		}
 	}
 	return nil
 }
 
-func (e *fileEntry) parse() (k *Key, err error) {
+func (e *authFileEntry) toKey() (k *Key, err error) {
 	k = &Key{Name: e.Name}
-	if len(e.Name) > MaxNameBytes || lease.ValidateName(e.Name) != nil {
+	if len(e.Name) > MaxKeyNameBytes || lease.ValidateName(e.Name) != nil {
 		return nil, fmt.Errorf("`name` must be 1 to %d characters from A-Z a-z 0-9 . _ : - and start with a letter or digit",
-			MaxNameBytes)
+			MaxKeyNameBytes)
 	}
 	if k.digest, err = e.digest(); err != nil {
 		return nil, err
@@ -110,10 +111,10 @@ func (e *fileEntry) parse() (k *Key, err error) {
 	return k, err
 }
 
-// keyPattern matches a valid bearer token (RFC 6750).
-var keyPattern = regexp.MustCompile(`^[A-Za-z0-9._~+/-]+=*$`)
+// bearerTokenPattern matches a valid bearer token (RFC 6750).
+var bearerTokenPattern = regexp.MustCompile(`^[A-Za-z0-9._~+/-]+=*$`)
 
-func (e *fileEntry) digest() (sum [sha256.Size]byte, err error) {
+func (e *authFileEntry) digest() (sum [sha256.Size]byte, err error) {
 	if (e.Key == "") == (e.SHA256 == "") {
 		return sum, errors.New("specify exactly one of `key` and `sha256` (its hex-encoded SHA-256)")
 	}
@@ -125,11 +126,11 @@ func (e *fileEntry) digest() (sum [sha256.Size]byte, err error) {
 		}
 		return [sha256.Size]byte(raw), nil
 	}
-	if len(e.Key) < MinKeyBytes || len(e.Key) > MaxKeyBytes || !keyPattern.MatchString(e.Key) {
+	if len(e.Key) < MinKeyBytes || len(e.Key) > MaxKeyBytes || !bearerTokenPattern.MatchString(e.Key) {
 		return sum, fmt.Errorf("`key` must be %d to %d random characters from A-Z a-z 0-9 . _ ~ + / - (and trailing =); "+
 			"generate one with `openssl rand -hex 32`", MinKeyBytes, MaxKeyBytes)
 	}
-	if weakness := mtls.Weakness(e.Key); weakness != "" {
+	if weakness := mtls.DescribeWeakSecret(e.Key); weakness != "" {
 		return sum, fmt.Errorf("`key` %s; generate one with `openssl rand -hex 32`", weakness)
 	}
 	return sha256.Sum256([]byte(e.Key)), nil
@@ -137,11 +138,11 @@ func (e *fileEntry) digest() (sum [sha256.Size]byte, err error) {
 
 func parseVerbs(words []string) (set Verb, err error) {
 	for _, word := range words {
-		i := slices.IndexFunc(verbs, func(known namedVerb) bool { return known.name == word })
+		i := slices.IndexFunc(verbNames, func(known namedVerb) bool { return known.name == word })
 		if i < 0 {
-			return 0, fmt.Errorf("verb must be read, write or admin%s", quoteIfSafe(word))
+			return 0, fmt.Errorf("verb must be read, write or admin%s", quoteUnlessSecret(word))
 		}
-		set |= verbs[i].verb
+		set |= verbNames[i].verb
 	}
 	if set == 0 {
 		return 0, errors.New("`verbs` must list what the key may do: [read], [read, write] or [read, write, admin]")
@@ -155,20 +156,20 @@ func parsePrefixes(list []string) ([]string, error) {
 		return nil, fmt.Errorf("`prefixes` must list the names that the key may access (at most %d), "+
 			`such as [web, jobs.nightly], or ["*"] for every name`, MaxPrefixes)
 	}
-	if len(list) == 1 && list[0] == wildcard {
+	if len(list) == 1 && list[0] == wildcardPrefix {
 		return nil, nil
 	}
 	for _, p := range list {
-		if lease.ValidateName(p) != nil || strings.IndexByte(delimiters, p[len(p)-1]) >= 0 {
+		if lease.ValidateName(p) != nil || strings.IndexByte(prefixDelimiters, p[len(p)-1]) >= 0 {
 			return nil, fmt.Errorf("prefix must be the start of a name, without a trailing . or :%s; "+
-				`"*" matches every name and must be the only prefix`, quoteIfSafe(p))
+				`"*" matches every name and must be the only prefix`, quoteUnlessSecret(p))
 		}
 	}
-	return minimalPrefixes(list), nil
+	return removeRedundantPrefixes(list), nil
 }
 
-// minimalPrefixes sorts prefixes and removes those that another prefix covers.
-func minimalPrefixes(prefixes []string) []string {
+// removeRedundantPrefixes sorts prefixes and removes those that another prefix covers.
+func removeRedundantPrefixes(prefixes []string) []string {
 	slices.Sort(prefixes)
 	prefixes = slices.Compact(prefixes)
 	return slices.DeleteFunc(slices.Clone(prefixes), func(p string) bool {
@@ -188,9 +189,10 @@ func parseExpiry(s string) (expires time.Time, err error) {
 	return expires, nil
 }
 
-// quoteIfSafe quotes a word from the file for an error message. It returns "" if the word is long enough to be a key.
-func quoteIfSafe(word string) string {
-	if word == "" || len(word) > MaxNameBytes {
+// quoteUnlessSecret quotes a word from the auth file for use in an error message. It returns "" if the word is long
+// enough to be a secret key, which must not appear in logs.
+func quoteUnlessSecret(word string) string {
+	if word == "" || len(word) > MaxKeyNameBytes {
 		return ""
 	}
 	return " (" + strconv.QuoteToGraphic(word) + ")"

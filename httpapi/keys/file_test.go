@@ -22,7 +22,7 @@ func digest(key string) string {
 	return hex.EncodeToString(sum[:])
 }
 
-func fileEntry(name, key, verbs, prefixes string) string {
+func authFileEntry(name, key, verbs, prefixes string) string {
 	return fmt.Sprintf("  - name: %s\n    key: %s\n    verbs: %s\n    prefixes: %s\n", name, key, verbs, prefixes)
 }
 
@@ -32,7 +32,7 @@ func load(file []byte) (*keys.Keyring, error) {
 }
 
 func TestLoad_ValidFile_LoadsAllKeys(t *testing.T) {
-	ring, err := load([]byte("# who may call\nkeys:\n" + fileEntry("web", webKey, "[read, write]", "[web, shared.config]") +
+	ring, err := load([]byte("# who may call\nkeys:\n" + authFileEntry("web", webKey, "[read, write]", "[web, shared.config]") +
 		"  - name: ops\n    sha256: " + strings.ToUpper(digest(opsKey)) + "\n    verbs: [admin]\n    prefixes: [\"*\"]\n"))
 	if err != nil {
 		t.Fatal(err)
@@ -57,7 +57,7 @@ func TestLoad_ValidFile_LoadsAllKeys(t *testing.T) {
 }
 
 func TestLoad_InvalidFile_NamesEntryWithoutLeakingKey(t *testing.T) {
-	good := fileEntry("web", webKey, "[read]", "[web]")
+	good := authFileEntry("web", webKey, "[read]", "[web]")
 	long := strings.Repeat("k", keys.MaxKeyBytes+1)
 	for name, tc := range map[string]struct{ file, want string }{
 		"nothing":               {"", "the file has 0 keys under `keys:`"},
@@ -76,29 +76,29 @@ func TestLoad_InvalidFile_NamesEntryWithoutLeakingKey(t *testing.T) {
 		"a key for a field":     {"keys:\n" + good + "    " + otherKey + ": 1\n", "line 6: invalid YAML"},
 		"a field twice":         {"keys:\n" + good + "    key: " + otherKey + "\n", "line 6: invalid YAML, an unknown or duplicate field"},
 		"no name":               {"keys:\n  - key: " + webKey + "\n    verbs: [read]\n    prefixes: [web]\n", "key 1: `name` must be 1 to 31 characters"},
-		"a bad name":            {"keys:\n" + fileEntry("'a b'", webKey, "[read]", "[web]"), "key 1 (\"a b\"): `name` must be 1 to 31 characters"},
-		"name and key swapped":  {"keys:\n" + fileEntry(webKey, "web", "[read]", "[web]"), "key 1: `name` must be 1 to 31 characters"},
+		"a bad name":            {"keys:\n" + authFileEntry("'a b'", webKey, "[read]", "[web]"), "key 1 (\"a b\"): `name` must be 1 to 31 characters"},
+		"name and key swapped":  {"keys:\n" + authFileEntry(webKey, "web", "[read]", "[web]"), "key 1: `name` must be 1 to 31 characters"},
 		"no key":                {"keys:\n  - name: web\n    verbs: [read]\n    prefixes: [web]\n", "key 1 (\"web\"): specify exactly one of `key` and `sha256`"},
-		"an empty key":          {"keys:\n" + fileEntry("web", "''", "[read]", "[web]"), "specify exactly one of `key` and `sha256`"},
-		"a short key":           {"keys:\n" + fileEntry("web", webKey[:31], "[read]", "[web]"), "`key` must be 32 to 256"},
-		"a long key":            {"keys:\n" + fileEntry("web", long, "[read]", "[web]"), "`key` must be 32 to 256"},
-		"a key with a space":    {"keys:\n" + fileEntry("web", webKey+" x", "[read]", "[web]"), "`key` must be 32 to 256"},
-		"a key that is a list":  {"keys:\n" + fileEntry("web", "["+webKey+"]", "[read]", "[web]"), "line 3: invalid YAML"},
+		"an empty key":          {"keys:\n" + authFileEntry("web", "''", "[read]", "[web]"), "specify exactly one of `key` and `sha256`"},
+		"a short key":           {"keys:\n" + authFileEntry("web", webKey[:31], "[read]", "[web]"), "`key` must be 32 to 256"},
+		"a long key":            {"keys:\n" + authFileEntry("web", long, "[read]", "[web]"), "`key` must be 32 to 256"},
+		"a key with a space":    {"keys:\n" + authFileEntry("web", webKey+" x", "[read]", "[web]"), "`key` must be 32 to 256"},
+		"a key that is a list":  {"keys:\n" + authFileEntry("web", "["+webKey+"]", "[read]", "[web]"), "line 3: invalid YAML"},
 		"both":                  {"keys:\n" + good + "    sha256: " + digest(webKey) + "\n", "specify exactly one of `key` and `sha256`"},
 		"a short digest":        {"keys:\n  - {name: web, sha256: " + digest(webKey)[2:] + ", verbs: [read], prefixes: [web]}\n", "`sha256` must be the 64 hex digits"},
 		"a digest of no digits": {"keys:\n  - {name: web, sha256: " + strings.Repeat("xy", 32) + ", verbs: [read], prefixes: [web]}\n", "`sha256` must be the 64 hex digits"},
 		"no verbs":              {"keys:\n  - {name: web, key: " + webKey + ", prefixes: [web]}\n", "`verbs` must list what the key may do"},
-		"verbs as a word":       {"keys:\n" + fileEntry("web", webKey, "read", "[web]"), "line 4: invalid YAML"},
-		"no verb":               {"keys:\n" + fileEntry("web", webKey, "[]", "[web]"), "`verbs` must list"},
-		"an unknown verb":       {"keys:\n" + fileEntry("web", webKey, "[read, delete]", "[web]"), "verb must be read, write or admin (\"delete\")"},
-		"a verb in capitals":    {"keys:\n" + fileEntry("web", webKey, "[Read]", "[web]"), "verb must be read, write or admin (\"Read\")"},
+		"verbs as a word":       {"keys:\n" + authFileEntry("web", webKey, "read", "[web]"), "line 4: invalid YAML"},
+		"no verb":               {"keys:\n" + authFileEntry("web", webKey, "[]", "[web]"), "`verbs` must list"},
+		"an unknown verb":       {"keys:\n" + authFileEntry("web", webKey, "[read, delete]", "[web]"), "verb must be read, write or admin (\"delete\")"},
+		"a verb in capitals":    {"keys:\n" + authFileEntry("web", webKey, "[Read]", "[web]"), "verb must be read, write or admin (\"Read\")"},
 		"no prefixes":           {"keys:\n  - {name: web, key: " + webKey + ", verbs: [read]}\n", "`prefixes` must list the names that the key may access"},
-		"no prefix":             {"keys:\n" + fileEntry("web", webKey, "[read]", "[]"), "`prefixes` must list"},
-		"an empty prefix":       {"keys:\n" + fileEntry("web", webKey, "[read]", "['']"), "prefix must be the start of a name"},
-		"a prefix of nothing":   {"keys:\n" + fileEntry("web", webKey, "[read]", "[~]"), "`prefixes` must list"},
-		"all and more":          {"keys:\n" + fileEntry("web", webKey, "[read]", "['*', web]"), "(\"*\"); \"*\" matches every name and must be the only prefix"},
-		"a pattern":             {"keys:\n" + fileEntry("web", webKey, "[read]", "['web.*']"), "prefix must be the start of a name"},
-		"a prefix with its dot": {"keys:\n" + fileEntry("web", webKey, "[read]", "['web.']"), "prefix must be the start of a name, without a trailing . or :"},
+		"no prefix":             {"keys:\n" + authFileEntry("web", webKey, "[read]", "[]"), "`prefixes` must list"},
+		"an empty prefix":       {"keys:\n" + authFileEntry("web", webKey, "[read]", "['']"), "prefix must be the start of a name"},
+		"a prefix of nothing":   {"keys:\n" + authFileEntry("web", webKey, "[read]", "[~]"), "`prefixes` must list"},
+		"all and more":          {"keys:\n" + authFileEntry("web", webKey, "[read]", "['*', web]"), "(\"*\"); \"*\" matches every name and must be the only prefix"},
+		"a pattern":             {"keys:\n" + authFileEntry("web", webKey, "[read]", "['web.*']"), "prefix must be the start of a name"},
+		"a prefix with its dot": {"keys:\n" + authFileEntry("web", webKey, "[read]", "['web.']"), "prefix must be the start of a name, without a trailing . or :"},
 		"no leases":             {"keys:\n" + good + "    max_leases: 0\n", "`max_leases` must be a positive integer"},
 		"a quota of words":      {"keys:\n" + good + "    max_leases: many\n", "`max_leases` must be a positive integer"},
 		"too many leases":       {"keys:\n" + good + "    max_leases: 4294967296\n", "`max_leases` must be a positive integer"},
@@ -108,8 +108,8 @@ func TestLoad_InvalidFile_NamesEntryWithoutLeakingKey(t *testing.T) {
 		"an end of no words":    {"keys:\n" + good + "    expires: ''\n", "`expires` must be the first day"},
 		"an end at zero":        {"keys:\n" + good + "    expires: 0001-01-01\n", "`expires` must be the first day"},
 		"an end in words":       {"keys:\n" + good + "    expires: tomorrow\n", "`expires` must be the first day"},
-		"a typed key":           {"keys:\n" + fileEntry("web", strings.Repeat("k", 31)+"1", "[read]", "[web]"), "`key` has only 2 different characters"},
-		"one name for two":      {"keys:\n" + good + fileEntry("web", otherKey, "[read]", "[web]"), "key 2 (\"web\"): has the same name or secret as another key"},
+		"a typed key":           {"keys:\n" + authFileEntry("web", strings.Repeat("k", 31)+"1", "[read]", "[web]"), "`key` has only 2 different characters"},
+		"one name for two":      {"keys:\n" + good + authFileEntry("web", otherKey, "[read]", "[web]"), "key 2 (\"web\"): has the same name or secret as another key"},
 		"one key for two":       {"keys:\n" + good + "  - {name: b, sha256: " + digest(webKey) + ", verbs: [read], prefixes: [web]}\n", "key 2 (\"b\"): has the same name or secret as another key (\"web\")"},
 	} {
 		_, err := load([]byte(tc.file))
@@ -139,19 +139,19 @@ func TestLoad_EnforcesSizeLimits(t *testing.T) {
 	many := &strings.Builder{}
 	many.WriteString("keys:\n")
 	for i := range keys.MaxKeys + 1 {
-		many.WriteString(fileEntry(fmt.Sprint("k", i), fmt.Sprintf("%s-%d", webKey, i), "[read]", "[web]"))
+		many.WriteString(authFileEntry(fmt.Sprint("k", i), fmt.Sprintf("%s-%d", webKey, i), "[read]", "[web]"))
 	}
 	prefixes := "[p" + strings.Repeat(", p", keys.MaxPrefixes) + "]"
 	for want, file := range map[string]string{
 		"larger than 1048576 bytes": "#" + strings.Repeat("x", keys.MaxFileBytes),
 		"the file has 257 keys":     many.String(),
-		"`prefixes` must list":      "keys:\n" + fileEntry("web", webKey, "[read]", prefixes),
+		"`prefixes` must list":      "keys:\n" + authFileEntry("web", webKey, "[read]", prefixes),
 	} {
 		if _, err := load([]byte(file)); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v", want, err)
 		}
 	}
-	all := strings.TrimSuffix(many.String(), fileEntry(fmt.Sprint("k", keys.MaxKeys),
+	all := strings.TrimSuffix(many.String(), authFileEntry(fmt.Sprint("k", keys.MaxKeys),
 		fmt.Sprintf("%s-%d", webKey, keys.MaxKeys), "[read]", "[web]"))
 	ring, err := load([]byte(all))
 	if err != nil || ring.Len() != keys.MaxKeys {

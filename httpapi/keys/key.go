@@ -25,12 +25,12 @@ type namedVerb struct {
 	name string
 }
 
-var verbs = []namedVerb{{Read, "read"}, {Write, "write"}, {Admin, "admin"}}
+var verbNames = []namedVerb{{Read, "read"}, {Write, "write"}, {Admin, "admin"}}
 
 // String returns the verbs of a set, separated by commas.
 func (v Verb) String() string {
 	var words []string
-	for _, known := range verbs {
+	for _, known := range verbNames {
 		if v&known.verb != 0 {
 			words = append(words, known.name)
 		}
@@ -38,11 +38,11 @@ func (v Verb) String() string {
 	return strings.Join(words, ", ")
 }
 
-// wildcard is the prefix that covers every name.
-const wildcard = "*"
+// wildcardPrefix is the prefix that covers every name.
+const wildcardPrefix = "*"
 
-// delimiters are the characters that may follow a prefix in a name.
-const delimiters = ".:"
+// prefixDelimiters are the characters that may follow a prefix in a name.
+const prefixDelimiters = ".:"
 
 // Key is one API key, as defined in the auth file. It is immutable except for its quota, and safe for concurrent
 // use.
@@ -53,30 +53,30 @@ type Key struct {
 	// Context is canceled when the key expires, or when a new file omits it or changes its permissions.
 	Context context.Context
 
-	maxLeases atomic.Uint32 // concurrent leases; 0 means unlimited
-	digest    [sha256.Size]byte
-	prefixes  []string // sorted, with none covering another; nil means every name
-	cancel    context.CancelFunc
+	maxLeases     atomic.Uint32 // concurrent leases; 0 means unlimited
+	digest        [sha256.Size]byte
+	prefixes      []string // sorted, with none covering another; nil means every name
+	cancelContext context.CancelFunc
 }
 
 // Unrestricted is the key of a caller that does not need one. It has every verb and covers every name.
 var Unrestricted = &Key{Verbs: Read | Write | Admin, Context: context.Background()}
 
-// Scoped returns a key that may read the names covered by prefixes, or all names if there are none. It represents a
-// caller that another node has already authorized.
-func Scoped(prefixes []string) *Key {
+// NewReadOnlyKey returns a read-only key for the names under prefixes, or for all names if prefixes is empty. A member
+// uses it for an event stream that a proxy node relays, because the proxy has already authenticated the client.
+func NewReadOnlyKey(prefixes []string) *Key {
 	return &Key{Verbs: Read, prefixes: prefixes, Context: context.Background()}
 }
 
-// Scope returns the key's prefixes in the form that Scoped accepts.
-func (k *Key) Scope() []string { return k.prefixes }
+// Prefixes returns the name prefixes that the key may access, or nil if it may access every name.
+func (k *Key) Prefixes() []string { return k.prefixes }
 
 // HasAnyVerb reports whether the key has at least one of the verbs.
 func (k *Key) HasAnyVerb(oneOf Verb) bool { return k.Verbs&oneOf != 0 }
 
-// Quota returns the account that the key's leases are charged to, and the maximum number of leases. Both are zero if
-// the number is unlimited.
-func (k *Key) Quota() (account string, leases uint32) {
+// LeaseQuota returns the name under which the cluster counts this key's leases, and the maximum number of them. If the
+// key has no lease quota, both results are zero values.
+func (k *Key) LeaseQuota() (account string, leases uint32) {
 	if leases = k.maxLeases.Load(); leases > 0 {
 		account = k.Name
 	}
@@ -86,8 +86,8 @@ func (k *Key) Quota() (account string, leases uint32) {
 // AllowsAllNames reports whether the key covers every name.
 func (k *Key) AllowsAllNames() bool { return k.prefixes == nil }
 
-// AllowsName reports whether the key covers name, that is, whether one of its prefixes equals name or is followed in
-// name by a delimiter.
+// AllowsName reports whether the key may access the named resource. A prefix matches a name that equals it, or that
+// continues with "." or ":". For example, the prefix web matches web and web.7, but not web-7.
 func (k *Key) AllowsName(name string) bool {
 	if k.prefixes == nil {
 		return true
@@ -97,13 +97,16 @@ func (k *Key) AllowsName(name string) bool {
 
 func prefixCovers(prefix, name string) bool {
 	rest, ok := strings.CutPrefix(name, prefix)
-	return ok && (rest == "" || strings.IndexByte(delimiters, rest[0]) >= 0)
+	return ok && (rest == "" || strings.IndexByte(prefixDelimiters, rest[0]) >= 0)
 }
+
+// maxPrefixesShown is the number of prefixes that an error message lists. The rest are only counted.
+const maxPrefixesShown = 8
 
 // DescribePrefixes formats the key's prefixes for use in messages.
 func (k *Key) DescribePrefixes() string {
 	if k.prefixes == nil {
-		return wildcard
+		return wildcardPrefix
 	}
 	if more := len(k.prefixes) - maxPrefixesShown; more > 0 {
 		return fmt.Sprintf("%s and %d more", strings.Join(k.prefixes[:maxPrefixesShown], ", "), more)
@@ -129,8 +132,8 @@ func (k *Key) NameRanges(prefix string) []NameRange {
 		switch {
 		case strings.HasPrefix(own, prefix):
 			ranges = append(ranges, NameRange{Prefix: own, Exact: true})
-			for i := range len(delimiters) {
-				ranges = append(ranges, NameRange{Prefix: own + delimiters[i:i+1]})
+			for i := range len(prefixDelimiters) {
+				ranges = append(ranges, NameRange{Prefix: own + prefixDelimiters[i:i+1]})
 			}
 		case prefixCovers(own, prefix):
 			ranges = append(ranges, NameRange{Prefix: prefix})
@@ -154,8 +157,8 @@ func CommonPrefix(ranges []NameRange) string {
 	return common
 }
 
-// equal reports whether two entries are the same key with the same name and permissions.
-func (k *Key) equal(other *Key) bool {
+// sameSecretAndPermissions reports whether two entries are the same key with the same name and permissions.
+func (k *Key) sameSecretAndPermissions(other *Key) bool {
 	return k.Name == other.Name && k.digest == other.digest && k.Verbs == other.Verbs && k.Expires.Equal(other.Expires) &&
 		slices.Equal(k.prefixes, other.prefixes) && k.AllowsAllNames() == other.AllowsAllNames()
 }

@@ -11,7 +11,7 @@ import (
 
 func keyFor(t *testing.T, prefixes string) *keys.Key {
 	t.Helper()
-	ring, err := load([]byte("keys:\n" + fileEntry("web", webKey, "[read]", prefixes)))
+	ring, err := load([]byte("keys:\n" + authFileEntry("web", webKey, "[read]", prefixes)))
 	if err != nil {
 		t.Fatal(err)
 	}

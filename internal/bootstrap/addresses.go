@@ -8,28 +8,41 @@ import (
 	"time"
 )
 
+const (
+	// MaxKnownAddresses is the maximum number of addresses that a node tracks during bootstrap. A node that learns of
+	// more reports its candidates as incomplete, which blocks the bootstrap.
+	MaxKnownAddresses = 256
+
+	// AddressTTL is how long an address remains a candidate after it was last reported. Other nodes keep the
+	// addresses that they learn from this node for another AddressTTL.
+	//
+	// Retaining addresses keeps the set stable when one is missing from a single discovery result. They must expire
+	// eventually, however, or one wrong address would block the bootstrap until all nodes restart.
+	AddressTTL = 15 * time.Second
+)
+
 // addrSource is how this node learned of an address.
 type addrSource int
 
 const (
-	sourceDiscovery  addrSource = iota // returned by Config.Find
-	sourceContact                      // a node at this address was in contact with this node
-	sourcePeerReport                   // reported by another node as its candidate
-	sourceDialedSelf                   // another node reached this node at this address
+	sourceDiscovery     addrSource = iota // returned by Config.DiscoverAddresses
+	sourceDirectContact                   // a node at this address was in contact with this node
+	sourcePeerReport                      // reported by another node as its candidate
+	sourceOwnAddress                      // another node reached this node at this address
 	numSources
 )
 
 // addressSet is the set of addresses at which this node looks for peers. It is guarded by Bootstrapper.mu.
 type addressSet struct {
-	expiry        map[string][numSources]time.Time // per address, when each source's last report expires
-	overflowUntil time.Time                        // report a dropped address until this time
-	lastLookup    lookupResult
+	expiry              map[string][numSources]time.Time // per address, when each source's last report expires
+	reportOverflowUntil time.Time                        // until then, the set counts as incomplete because it was full
+	lastLookup          lookupResult
 }
 
-// lookupResult describes one call to Config.Find.
+// lookupResult describes one call to Config.DiscoverAddresses.
 type lookupResult struct {
-	started time.Time // zero if no lookup has completed
-	errs    []string
+	startedAt time.Time // zero if no lookup has completed
+	errs      []string
 }
 
 // neverExpires is the expiry time of addresses that must be retained.
@@ -46,8 +59,8 @@ func (a *addressSet) addUntil(addr string, from addrSource, expiry time.Time) {
 		return
 	}
 	reports, known := a.expiry[addr]
-	if !known && len(a.expiry) >= MaxUnion {
-		a.overflowUntil = time.Now().Add(AddressTTL)
+	if !known && len(a.expiry) >= MaxKnownAddresses {
+		a.reportOverflowUntil = time.Now().Add(AddressTTL)
 		return
 	}
 	if expiry.After(reports[from]) {
@@ -56,13 +69,13 @@ func (a *addressSet) addUntil(addr string, from addrSource, expiry time.Time) {
 	}
 }
 
-// addLookup records the result of a lookup. If the lookup had errors, the absence of an address proves nothing, so
+// recordLookup records the result of a lookup. If the lookup had errors, the absence of an address proves nothing, so
 // the addresses from earlier lookups are retained.
-func (a *addressSet) addLookup(started time.Time, addrs []string, errs []error) {
+func (a *addressSet) recordLookup(started time.Time, addrs []string, errs []error) {
 	for _, addr := range addrs {
 		a.add(addr, sourceDiscovery)
 	}
-	a.lastLookup = lookupResult{started: started}
+	a.lastLookup = lookupResult{startedAt: started}
 	for _, err := range errs {
 		a.lastLookup.errs = append(a.lastLookup.errs, err.Error())
 	}
@@ -76,20 +89,22 @@ func (a *addressSet) addLookup(started time.Time, addrs []string, errs []error) 
 	}
 }
 
-// pinCluster retains the addresses of a cluster until unpinCluster is called, so that fresh nodes that know this node
-// also find the cluster.
-func (a *addressSet) pinCluster(g Result) {
-	for _, addr := range g.Addresses {
+// retainClusterAddresses adds the addresses of a discovered cluster to the set, and keeps them from expiring until
+// releaseClusterAddresses is called. This node advertises its addresses to other nodes, so a fresh node that knows only
+// this node will find the cluster too, instead of bootstrapping a second one.
+func (a *addressSet) retainClusterAddresses(cluster Result) {
+	for _, addr := range cluster.Addresses {
 		a.addUntil(addr, sourceDiscovery, neverExpires)
 	}
-	for _, id := range slices.Sorted(maps.Keys(g.Members)) {
-		a.addUntil(g.Members[id].Address, sourceDiscovery, neverExpires)
+	for _, id := range slices.Sorted(maps.Keys(cluster.Members)) {
+		a.addUntil(cluster.Members[id].Address, sourceDiscovery, neverExpires)
 	}
 }
 
-// unpinCluster lets pinned addresses expire as if a lookup had just returned them. It also discards the last lookup,
-// so that a new one is required.
-func (a *addressSet) unpinCluster() {
+// releaseClusterAddresses reverses retainClusterAddresses: the pinned addresses now expire after AddressTTL like any
+// others. It also forgets the last discovery lookup, so that this node cannot propose a member list before a new lookup
+// has completed.
+func (a *addressSet) releaseClusterAddresses() {
 	for addr, reports := range a.expiry {
 		if reports[sourceDiscovery].Equal(neverExpires) {
 			reports[sourceDiscovery] = time.Now().Add(AddressTTL)
@@ -99,21 +114,27 @@ func (a *addressSet) unpinCluster() {
 	a.lastLookup = lookupResult{}
 }
 
-// candidates returns the sorted addresses that this node knows first-hand.
-func (a *addressSet) candidates() []string { return a.fromSources(sourceDiscovery, sourceContact) }
-
-// isOwn reports whether other nodes reach this node at addr. The node itself may be unable to: many hosts map their
-// own name to a loopback address, and many routers do not support hairpinning.
-func (a *addressSet) isOwn(addr string) bool { return isFuture(a.expiry[addr][sourceDialedSelf]) }
-
-// union returns the sorted candidates of this node and its peers.
-func (a *addressSet) union() []string {
-	return a.fromSources(sourceDiscovery, sourceContact, sourcePeerReport)
+// firstHandAddresses returns, in sorted order, the addresses that this node knows first-hand: its own, those from
+// discovery, and those of nodes that it has been in contact with.
+func (a *addressSet) firstHandAddresses() []string {
+	return a.addressesFromSources(sourceDiscovery, sourceDirectContact)
 }
 
-// fromSources returns the sorted addresses that have an unexpired report from one of the wanted sources. It also
-// removes addresses whose reports have all expired.
-func (a *addressSet) fromSources(wanted ...addrSource) (addrs []string) {
+// isOwnAddress reports whether addr belongs to this node, which it knows if another node has reached it by dialing
+// addr. This node may be unable to reach itself there, because many hosts map their own name to a loopback address and
+// many routers do not support NAT hairpinning.
+func (a *addressSet) isOwnAddress(addr string) bool {
+	return isFuture(a.expiry[addr][sourceOwnAddress])
+}
+
+// allAddresses returns the sorted candidates of this node and its peers.
+func (a *addressSet) allAddresses() []string {
+	return a.addressesFromSources(sourceDiscovery, sourceDirectContact, sourcePeerReport)
+}
+
+// addressesFromSources returns the sorted addresses that have an unexpired report from one of the wanted sources. It
+// also removes addresses whose reports have all expired.
+func (a *addressSet) addressesFromSources(wanted ...addrSource) (addrs []string) {
 	maps.DeleteFunc(a.expiry, func(_ string, reports [numSources]time.Time) bool {
 		return !slices.ContainsFunc(reports[:], isFuture)
 	})
@@ -128,13 +149,14 @@ func (a *addressSet) fromSources(wanted ...addrSource) (addrs []string) {
 
 func isFuture(t time.Time) bool { return time.Until(t) > 0 }
 
-// incompleteReason explains why this node's candidates may be incomplete, or returns "" if they are complete. A node
-// that receives such a reason does not propose a list, but other nodes may still find, count and follow this node.
+// incompleteReason explains why this node may not know all addresses yet, or returns "" if its discovery has
+// succeeded. The reason is sent in this node's status. It keeps the nodes that receive it from proposing a member
+// list, but not from adopting an existing promise or joining a cluster.
 func (a *addressSet) incompleteReason() string {
 	switch {
-	case isFuture(a.overflowUntil):
-		return fmt.Sprintf("has more than %d addresses to probe; list fewer in --join", MaxUnion)
-	case a.lastLookup.started.IsZero():
+	case isFuture(a.reportOverflowUntil):
+		return fmt.Sprintf("has more than %d addresses to probe; list fewer in --join", MaxKnownAddresses)
+	case a.lastLookup.startedAt.IsZero():
 		return "has not resolved --join yet"
 	case len(a.lastLookup.errs) > 0:
 		return "failed to resolve --join: " + strings.Join(a.lastLookup.errs, "; ")

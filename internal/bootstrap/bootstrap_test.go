@@ -54,7 +54,7 @@ func TestBootstrap_ThreeNodesStartTogether_CompletesQuickly(t *testing.T) {
 		if !maps.Equal(r.Members, want) {
 			t.Errorf("members are %+v, want %+v", r.Members, want)
 		}
-		if p := w.nodes[1].storedPromises()[0]; !p.Equal(Promise{Nodes: []string{"n_a", "n_b", "n_c"}, Voters: 2}) {
+		if p := w.nodes[1].storedPromises()[0]; !p.Equal(Promise{NodeIDs: []string{"n_a", "n_b", "n_c"}, Voters: 2}) {
 			t.Errorf("promised %+v", p)
 		}
 		if !regexp.MustCompile(`^[0-9a-f]{8}-[0-9a-f]{4}-8[0-9a-f]{3}-[89ab][0-9a-f]{3}-[0-9a-f]{12}$`).MatchString(
@@ -193,7 +193,7 @@ func TestBootstrap_NodeArrivesBetweenPromises_Completes(t *testing.T) {
 }
 
 func TestBootstrap_SettingsMismatch_WaitsAndReportsIt(t *testing.T) {
-	for _, change := range []func(*Config){func(c *Config) { c.Expect = 2 }, func(c *Config) { c.Voters = 3 }} {
+	for _, change := range []func(*Config){func(c *Config) { c.ExpectedNodes = 2 }, func(c *Config) { c.Voters = 3 }} {
 		runSim(t, func(t *testing.T, w *simNetwork) {
 			addThreeNodes(w)
 			change(&w.nodes[1].cfg)
@@ -277,8 +277,8 @@ func TestBootstrap_WrongAddressExpires_Completes(t *testing.T) {
 func TestBootstrap_ConflictingPromises_ErrorNamesBoth(t *testing.T) {
 	runSim(t, func(t *testing.T, w *simNetwork) {
 		addThreeNodes(w)
-		w.nodes[0].promises = []Promise{{Nodes: []string{"n_b", "n_c"}, Voters: 2}}
-		w.nodes[2].promises = []Promise{{Nodes: []string{"n_a", "n_x"}, Voters: 2}}
+		w.nodes[0].promises = []Promise{{NodeIDs: []string{"n_b", "n_c"}, Voters: 2}}
+		w.nodes[2].promises = []Promise{{NodeIDs: []string{"n_a", "n_x"}, Voters: 2}}
 		startAll(t, w)
 		time.Sleep(10 * time.Second)
 		var conflict *ConflictError
@@ -298,7 +298,7 @@ func TestPromise_ClusterExists_IsRetracted(t *testing.T) {
 		cluster := startCluster(t, w, "n_a")
 		for _, id := range []string{"n_b", "n_c"} {
 			n := w.add(id, 3, 3, addrsOf(0, 1, 2, 3)...)
-			n.promises = []Promise{{Nodes: []string{"n_b", "n_c", "n_d"}, Voters: 3}}
+			n.promises = []Promise{{NodeIDs: []string{"n_b", "n_c", "n_d"}, Voters: 3}}
 			n.start(t)
 		}
 		time.Sleep(10 * time.Second)
@@ -370,8 +370,8 @@ func TestBootstrap_RestartAfterJoin_NeedsNoPeers(t *testing.T) {
 
 func TestClusterID_DependsOnNodesAndVoters(t *testing.T) {
 	ids := map[string]Promise{}
-	for _, p := range []Promise{{Nodes: []string{"a"}, Voters: 1}, {Nodes: []string{"b"}, Voters: 1},
-		{Nodes: []string{"a", "b"}, Voters: 1}, {Nodes: []string{"a", "b"}, Voters: 2}} {
+	for _, p := range []Promise{{NodeIDs: []string{"a"}, Voters: 1}, {NodeIDs: []string{"b"}, Voters: 1},
+		{NodeIDs: []string{"a", "b"}, Voters: 1}, {NodeIDs: []string{"a", "b"}, Voters: 2}} {
 		if other, twice := ids[p.ClusterID()]; twice || p.Validate() != nil {
 			t.Errorf("%v and %v have one cluster ID", p, other)
 		}
@@ -384,27 +384,27 @@ func TestClusterID_DependsOnNodesAndVoters(t *testing.T) {
 }
 
 func TestStatusValidate_Invalid_IsRejected(t *testing.T) {
-	good := Status{Protocol: ProtocolVersion, ID: "n_a", Address: "a:1", Phase: Fresh}
+	good := Status{ProtocolVersion: ProtocolVersion, ID: "n_a", Address: "a:1", Phase: PhaseFresh}
 	if err := good.Validate(); err != nil {
 		t.Fatal(err)
 	}
-	p := Promise{Nodes: []string{"n_a"}, Voters: 1}
+	p := Promise{NodeIDs: []string{"n_a"}, Voters: 1}
 	for what, change := range map[string]func(*Status){
-		"protocol":      func(s *Status) { s.Protocol = 1 },
+		"protocol":      func(s *Status) { s.ProtocolVersion = 1 },
 		"no ID":         func(s *Status) { s.ID = "" },
 		"no address":    func(s *Status) { s.Address = "" },
-		"union":         func(s *Status) { s.Union = make([]string, MaxUnion+1) },
+		"union":         func(s *Status) { s.AddressUnion = make([]string, MaxKnownAddresses+1) },
 		"phase":         func(s *Status) { s.Phase = "tired" },
 		"fresh promise": func(s *Status) { s.Promise = &p },
-		"no promise":    func(s *Status) { s.Phase = Promised },
+		"no promise":    func(s *Status) { s.Phase = PhasePromised },
 		"order": func(s *Status) {
-			q := Promise{Nodes: []string{"b", "a"}, Voters: 1}
-			s.Phase, s.Promise = Promised, &q
+			q := Promise{NodeIDs: []string{"b", "a"}, Voters: 1}
+			s.Phase, s.Promise = PhasePromised, &q
 		},
-		"no cluster":      func(s *Status) { s.Phase = Joined },
-		"joining nothing": func(s *Status) { s.Phase = Joining },
+		"no cluster":      func(s *Status) { s.Phase = PhaseJoined },
+		"joining nothing": func(s *Status) { s.Phase = PhaseJoining },
 		"joining, bound": func(s *Status) {
-			s.Phase, s.ClusterID, s.Promise = Joining, p.ClusterID(), &p
+			s.Phase, s.ClusterID, s.Promise = PhaseJoining, p.ClusterID(), &p
 		},
 		"fresh cluster": func(s *Status) { s.ClusterID = "x" },
 	} {

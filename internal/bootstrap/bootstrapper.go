@@ -11,8 +11,17 @@ import (
 	"time"
 )
 
-// ErrClusterNameMismatch is returned by a probe of a node that has a different cluster name. Such a node can never be
-// in the same cluster as this one, so the agreement ignores its address.
+const (
+	// DefaultStabilityWindow is the default for Config.StabilityWindow. A running cluster must discover new nodes
+	// within this time, or they could bootstrap a second cluster.
+	DefaultStabilityWindow = 2 * time.Second
+
+	// DefaultProbeTimeout is the default for Config.ProbeTimeout.
+	DefaultProbeTimeout = time.Second
+)
+
+// ErrClusterNameMismatch is returned by a Prober if the probed node has a different cluster name. Such a node can
+// never be in the same cluster as this one, so bootstrap does not wait for it to agree.
 var ErrClusterNameMismatch = errors.New("has a different cluster name")
 
 // A Prober sends this node's status to the node at an address and returns that node's status.
@@ -25,33 +34,36 @@ type Prober interface {
 type Store interface {
 	// Load returns the stored promise, or nil, and the ID of the joined cluster, or "".
 	Load() (*Promise, string, error)
-	// SavePromise stores a promise. It is called at most once, and again only after the promise has been removed.
-	// members holds the listed nodes and their addresses, which should be passed in Config.KnownAddrs after a restart
-	// if possible.
+	// SavePromise stores a promise. It is not called again unless the promise has been removed in between. members
+	// holds the names and addresses of the listed nodes. If possible, the addresses should be stored too, and
+	// passed in Config.KnownAddrs after a restart.
 	SavePromise(p Promise, members map[string]NodeInfo) error
 	// SaveJoined makes this node a member. It writes the initial Raft configuration if there is none, and then
 	// records that the node has joined. After a crash between the two steps, it is called again with the same list.
 	SaveJoined(Promise) error
-	// Unbind removes the promise and the joined cluster.
-	Unbind() error
+	// ClearMembership removes the promise and the joined cluster.
+	ClearMembership() error
 }
 
+// Config is the configuration of a Bootstrapper.
 type Config struct {
-	ID         string   // node ID
-	Name       string   // node name, used in messages
-	Address    string   // advertised host:port
-	KnownAddrs []string // last known member addresses; used only after a promise
-	Expect     int      // 1 to MaxSize
-	Voters     int      // at least 1; capped at Expect
-	Level      uint32   // highest feature level that this build supports
-	JoinOnly   bool     // never promise; wait for an existing cluster
+	ID            string   // node ID
+	Name          string   // node name, used in messages
+	Address       string   // advertised host:port
+	KnownAddrs    []string // last known member addresses; used only after a promise
+	ExpectedNodes int      // number of initial members (--bootstrap-expect), from 1 to MaxInitialMembers
+	Voters        int      // number of initial members that become voters; at least 1, and capped at their total
+	FeatureLevel  uint32   // highest feature level that this build supports
+	JoinOnly      bool     // never promise; wait for an existing cluster
 
-	// Find looks up the host:port addresses of other nodes. Any error means that addresses may be missing. While Run
-	// is active, a single goroutine calls Find twice per StabilityWindow. Find must have a timeout and must return
-	// promptly when its context is done.
-	Find func(context.Context) (addresses []string, faults []error)
+	// DiscoverAddresses looks up the host:port addresses of other nodes. Any error means that addresses may be missing.
+	// While Run is active, a single goroutine calls DiscoverAddresses twice per StabilityWindow. DiscoverAddresses must
+	// have a timeout and must return promptly when its context is done.
+	DiscoverAddresses func(context.Context) (addresses []string, errs []error)
 
-	StabilityWindow time.Duration // required time of agreement; 0 means DefaultStabilityWindow
+	// StabilityWindow is how long all nodes must agree on the set of addresses before this node promises a member
+	// list. Zero means DefaultStabilityWindow.
+	StabilityWindow time.Duration
 	ProbeTimeout    time.Duration // limits one probe; 0 means DefaultProbeTimeout
 	Logger          *slog.Logger  // nil disables logging
 }
@@ -63,21 +75,21 @@ type Bootstrapper struct {
 	store  Store
 	prober Prober
 
-	logged   string    // last wait reason logged; used only by Run
-	loggedAt time.Time // used only by Run
+	lastLoggedReason string    // last wait reason logged; used only by Run
+	lastLoggedAt     time.Time // used only by Run
 
-	mu         sync.Mutex
-	status     Status              // snapshot adds Candidates, Union, Incomplete and Members
-	addrs      addressSet          // where to look for peers
-	labels     map[string]NodeInfo // latest label by node ID
-	agreed     agreement           // from the last round
-	waitReason string              // why there is no cluster yet
+	mu            sync.Mutex
+	status        Status              // without the address lists and members, which are filled in on demand
+	addrs         addressSet          // where to look for peers
+	nodeInfo      map[string]NodeInfo // latest name and address, by node ID
+	lastAgreement addressAgreement    // as of the last round of probes
+	waitReason    string              // why there is no cluster yet
 }
 
 // Result describes the cluster that Run bootstrapped or discovered.
 type Result struct {
 	ClusterID string
-	Members   map[string]NodeInfo // latest label by node ID; may be incomplete
+	Members   map[string]NodeInfo // latest name and address, by node ID; may be incomplete
 
 	MustJoin  bool     // the cluster already exists and has yet to admit this node
 	Address   string   // address of one discovered node
@@ -89,28 +101,28 @@ func New(cfg Config, store Store, prober Prober) (*Bootstrapper, error) {
 	cfg.StabilityWindow = cmp.Or(cfg.StabilityWindow, DefaultStabilityWindow)
 	cfg.ProbeTimeout = cmp.Or(cfg.ProbeTimeout, DefaultProbeTimeout)
 	cfg.Logger = cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
-	cfg.Voters = min(cfg.Voters, cfg.Expect)
+	cfg.Voters = min(cfg.Voters, cfg.ExpectedNodes)
 	promise, cluster, err := store.Load()
 	if err != nil {
 		return nil, fmt.Errorf("bootstrap cluster: %w", err)
 	}
-	if promise != nil && !promise.Has(cfg.ID) {
+	if promise != nil && !promise.HasNode(cfg.ID) {
 		return nil,
 			fmt.Errorf(
-				"bootstrap cluster: the promise in the data directory (%s) does not list this node, %s; "+
-					"move the data directory away and restart", formatPromise(*promise), cfg.ID)
+				"bootstrap cluster: the promise in the data directory (%s) does not list this node, %s. "+
+					"To fix: move the data directory away and restart", formatPromise(*promise), cfg.ID)
 	}
 	b := &Bootstrapper{
 		cfg: cfg, store: store, prober: prober,
-		loggedAt: time.Now(), // waiting is expected in the first rounds
-		addrs:    addressSet{expiry: map[string][numSources]time.Time{}},
-		labels:   map[string]NodeInfo{cfg.ID: {Name: cfg.Name, Address: cfg.Address}},
+		lastLoggedAt: time.Now(), // waiting is expected in the first rounds
+		addrs:        addressSet{expiry: map[string][numSources]time.Time{}},
+		nodeInfo:     map[string]NodeInfo{cfg.ID: {Name: cfg.Name, Address: cfg.Address}},
 		status: Status{
-			Protocol: ProtocolVersion, ID: cfg.ID, Instance: rand.Text(), Name: cfg.Name, Address: cfg.Address,
-			Expect: cfg.Expect, Voters: cfg.Voters, Level: cfg.Level, JoinOnly: cfg.JoinOnly, Phase: Fresh,
+			ProtocolVersion: ProtocolVersion, ID: cfg.ID, InstanceID: rand.Text(), Name: cfg.Name, Address: cfg.Address,
+			ExpectedNodes: cfg.ExpectedNodes, Voters: cfg.Voters, FeatureLevel: cfg.FeatureLevel, JoinOnly: cfg.JoinOnly, Phase: PhaseFresh,
 		},
 	}
-	b.addrs.addUntil(cfg.Address, sourceContact, neverExpires)
+	b.addrs.addUntil(cfg.Address, sourceDirectContact, neverExpires)
 	if promise != nil {
 		b.setPromise(*promise)
 		for _, addr := range cfg.KnownAddrs { // peers that have already joined do not probe this node
@@ -124,10 +136,10 @@ func New(cfg Config, store Store, prober Prober) (*Bootstrapper, error) {
 }
 
 // setPromise publishes a promise that has been persisted. The caller must hold b.mu.
-func (b *Bootstrapper) setPromise(p Promise) { b.status.Phase, b.status.Promise = Promised, &p }
+func (b *Bootstrapper) setPromise(p Promise) { b.status.Phase, b.status.Promise = PhasePromised, &p }
 
 func (b *Bootstrapper) setJoined(cluster string) {
-	b.status.Phase, b.status.ClusterID = Joined, cluster
+	b.status.Phase, b.status.ClusterID = PhaseJoined, cluster
 }
 
 // HandleProbe records the status of the probing node and then returns this node's status.
@@ -135,16 +147,16 @@ func (b *Bootstrapper) HandleProbe(remote Status) Status {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if remote.Validate() == nil {
-		b.addrs.add(remote.DialedAddr, sourceDialedSelf)
-		b.recordStatus(remote, true)
+		b.addrs.add(remote.DialedAddr, sourceOwnAddress)
+		b.recordPeerStatus(remote, true)
 	}
-	return b.snapshot()
+	return b.statusLocked()
 }
 
 func (b *Bootstrapper) Status() Status {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	return b.snapshot()
+	return b.statusLocked()
 }
 
 // WaitReason explains in one sentence why there is no cluster yet. It returns "" once there is one.
@@ -154,9 +166,9 @@ func (b *Bootstrapper) WaitReason() string {
 	return b.waitReason
 }
 
-// MarkJoined records that this node belongs to a cluster, for example because the cluster that Run discovered has
-// admitted it. Subsequent probe responses report the membership. The caller must already have persisted the cluster
-// ID, so that Store.Load returns it after a restart.
+// MarkJoined records that this node is now a member of a cluster, so that its probe responses report the
+// membership. Call it when the cluster that Run discovered has admitted the node. The cluster ID must already be
+// persisted, so that Store.Load returns it after a restart.
 func (b *Bootstrapper) MarkJoined(cluster string) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -164,33 +176,37 @@ func (b *Bootstrapper) MarkJoined(cluster string) {
 	b.waitReason = ""
 }
 
-// snapshot returns this node's status. The result shares no mutable memory with b. The caller must hold b.mu.
-func (b *Bootstrapper) snapshot() Status {
+// statusLocked returns this node's status. The result shares no mutable memory with b. The caller must hold b.mu.
+func (b *Bootstrapper) statusLocked() Status {
 	s := b.status
-	s.Candidates, s.Union, s.Incomplete = b.addrs.candidates(), b.addrs.union(), b.addrs.incompleteReason()
-	if s.Phase == Joined && s.Promise != nil {
-		s.Members = s.Promise.labels(b.labels)
+	s.CandidateAddresses, s.AddressUnion, s.IncompleteReason = b.addrs.firstHandAddresses(), b.addrs.allAddresses(), b.addrs.incompleteReason()
+	if s.Phase == PhaseJoined && s.Promise != nil {
+		s.Members = s.Promise.memberInfo(b.nodeInfo)
 	}
 	return s
 }
 
-// recordStatus records the candidates and label from a validated status. inbound reports whether the other node
-// initiated the contact. After a promise, the addresses of unlisted nodes are ignored; otherwise their join addresses
-// could lead the listed nodes to another cluster. The caller must hold b.mu.
-func (b *Bootstrapper) recordStatus(s Status, inbound bool) {
-	if _, known := b.labels[s.ID]; known || len(b.labels) < MaxMembers {
-		b.labels[s.ID] = NodeInfo{Name: s.Name, Address: s.Address}
+// recordPeerStatus records the name, address and candidate addresses from another node's validated status. inbound is
+// true if that node probed this one, and false if it responded to a probe.
+//
+// Once this node has promised a member list, it ignores the candidates of nodes that are not on the list. Their
+// addresses could otherwise lead the listed nodes to a different cluster. The caller must hold b.mu.
+func (b *Bootstrapper) recordPeerStatus(s Status, inbound bool) {
+	if _, known := b.nodeInfo[s.ID]; known || len(b.nodeInfo) < MaxStatusMembers {
+		b.nodeInfo[s.ID] = NodeInfo{Name: s.Name, Address: s.Address}
 	}
-	if b.status.Phase == Joining || b.status.Phase == Joined || b.status.Promise != nil && !b.status.Promise.Has(s.ID) {
+	if b.status.Phase == PhaseJoining || b.status.Phase == PhaseJoined || b.status.Promise != nil && !b.status.Promise.HasNode(s.ID) {
 		return
 	}
-	if s.ID != b.cfg.ID && (inbound || s.Phase != Joined) {
-		b.addrs.add(s.Address, sourceContact)
+	if s.ID != b.cfg.ID && (inbound || s.Phase != PhaseJoined) {
+		b.addrs.add(s.Address, sourceDirectContact)
 	}
-	if s.Phase == Joined {
-		return // skip its candidates, so that a cluster that discovery has dropped expires
+	if s.Phase == PhaseJoined {
+		// Ignore the candidates of a cluster member, so that the cluster's addresses can expire once discovery no
+		// longer returns them.
+		return
 	}
-	for _, a := range s.Candidates {
+	for _, a := range s.CandidateAddresses {
 		b.addrs.add(a, sourcePeerReport)
 	}
 }

@@ -9,63 +9,65 @@ import (
 	"time"
 )
 
-// observations holds everything that a node knows after a round of probes, and is the input to decide. decide
-// modifies nothing else, performs no I/O and reads no clock.
+// observations holds everything that a node knows after a round of probes. Its methods choose the node's next
+// action from this data alone. They perform no I/O and read no clock, which makes the decision easy to test.
 type observations struct {
 	self            Status                 // current status of this node
 	probes          map[string]probeResult // by address, including this node's own
-	labels          map[string]NodeInfo    // by node ID
-	lookupStarted   time.Time              // start of the last completed lookup; zero if none
-	agreed          agreement              // from the previous round
+	nodeInfo        map[string]NodeInfo    // by node ID
+	lookupStartedAt time.Time              // start of the last completed lookup; zero if none
+	lastAgreement   addressAgreement       // from the previous round
 	stabilityWindow time.Duration          // how long an agreement must remain unchanged
 	now             time.Time
 
-	nodes    map[string]Status // by node ID, including this node; set by indexProbes
-	foreign  []string          // nodes with another cluster name; set by indexProbes
-	problems []string          // probe failures, sorted by address; set by indexProbes
+	nodes                 map[string]Status // by node ID, including this node; set by classifyProbeResults
+	clusterNameMismatches []string          // messages about nodes with another cluster name; set by classifyProbeResults
+	probeFailures         []string          // probe failures, sorted by address; set by classifyProbeResults
 }
 
-// agreement is the state that all candidates agree on: the addresses, and the node and process at each. It must
-// remain unchanged for the stability window before a node may promise.
-type agreement struct {
+// addressAgreement records that all nodes report the same set of addresses, and since when. Its fingerprint covers the
+// addresses as well as the node and process at each of them. A node may promise a member list only after the
+// fingerprint has stayed the same for the stability window.
+type addressAgreement struct {
 	fingerprint string // empty if there is no agreement
 	since       time.Time
 }
 
 // action is what a node does after a round of probes. At most one of the first five fields is set.
 type action struct {
-	promise    *Promise  // persist this promise
-	bootstrap  bool      // every listed node has promised; create the cluster
-	retract    bool      // retract the promise, whose list can never become a cluster
-	join       *Result   // join this existing cluster
-	waitReason string    // keep waiting, for this reason
-	agreed     agreement // carried over to the next round
+	promiseToSave  *Promise         // persist this promise
+	createCluster  bool             // every listed node has promised; create the cluster
+	retractPromise bool             // retract the promise, whose list can never become a cluster
+	clusterToJoin  *Result          // join this existing cluster
+	waitReason     string           // keep waiting, for this reason
+	agreement      addressAgreement // carried over to the next round
 }
 
-// decide returns this node's next action. An error aborts the bootstrap.
-func (o *observations) decide() (action, error) {
-	o.indexProbes()
+// nextAction returns this node's next action. An error aborts the bootstrap.
+func (o *observations) nextAction() (action, error) {
+	o.classifyProbeResults()
 	if o.self.Promise != nil {
 		return o.decideAfterPromise()
 	}
 	return o.decideBeforePromise()
 }
 
-// indexProbes fills in nodes, foreign and problems from the probe results.
-func (o *observations) indexProbes() {
+// classifyProbeResults sorts the probe results into the statuses of nodes that responded, the nodes that have another
+// cluster name, and the probes that failed.
+func (o *observations) classifyProbeResults() {
 	o.nodes = map[string]Status{o.self.ID: o.self}
 	for _, addr := range slices.Sorted(maps.Keys(o.probes)) {
 		a := o.probes[addr]
 		if errors.Is(a.err, ErrClusterNameMismatch) {
-			o.foreign = append(o.foreign, fmt.Sprintf("%s %v", addr, a.err))
+			o.clusterNameMismatches = append(o.clusterNameMismatches, fmt.Sprintf("%s %v", addr, a.err))
 			continue
 		}
 		if a.err != nil {
-			o.problems = append(o.problems, fmt.Sprintf("%s: %v", addr, a.err))
+			o.probeFailures = append(o.probeFailures, fmt.Sprintf("%s: %v", addr, a.err))
 			continue
 		}
-		if other, duplicate := o.nodes[a.status.ID]; duplicate && other.Instance != a.status.Instance {
-			o.problems = append(o.problems,
+		if other, duplicate := o.nodes[a.status.ID]; duplicate && other.InstanceID != a.status.InstanceID {
+			o.probeFailures = append(o.probeFailures,
 				fmt.Sprintf("%s: two processes share node ID %s because a data directory was copied; remove the copy", addr,
 					a.status.ID))
 			continue
@@ -76,9 +78,10 @@ func (o *observations) indexProbes() {
 	}
 }
 
-// decideAfterPromise returns the action for a node that has promised. The node waits until every listed node has
-// promised too, or until one of them belongs to another cluster. Such a node will never promise this list, so the
-// list can never become a cluster.
+// decideAfterPromise returns the next action for a node that has promised a member list. The node creates the
+// cluster once every listed node has made the same promise. It retracts its promise if a listed node has joined
+// another cluster instead, because the list can then never be completed. Otherwise it keeps waiting, or fails with
+// a *ConflictError if another node is committed to a conflicting list.
 func (o *observations) decideAfterPromise() (action, error) {
 	promise := *o.self.Promise
 	var s action
@@ -87,29 +90,29 @@ func (o *observations) decideAfterPromise() (action, error) {
 		n := o.nodes[id]
 		same := n.Promise != nil && n.Promise.Equal(promise)
 		switch {
-		case n.Phase == Joined && n.ClusterID == promise.ClusterID():
-			return action{bootstrap: true}, nil // every listed node has promised
-		case n.Phase == Joined && promise.Has(id) && !same:
-			s.retract = true
-		case n.Phase == Joined && !same:
+		case n.Phase == PhaseJoined && n.ClusterID == promise.ClusterID():
+			return action{createCluster: true}, nil // every listed node has promised
+		case n.Phase == PhaseJoined && promise.HasNode(id) && !same:
+			s.retractPromise = true
+		case n.Phase == PhaseJoined && !same:
 			s.waitReason = fmt.Sprintf("this node promised to bootstrap a cluster of %s, but %s at %s %s; waiting for a "+
 				"listed node to join that cluster. If none does, move the data directories of all listed nodes away and restart",
-				formatPromise(promise), id, n.Address, describeBinding(n))
-		case n.Phase == Joined, n.Promise != nil && !same:
-			conflict = &ConflictError{Mine: promise, Theirs: describeBinding(n), ID: id, Address: n.Address}
+				formatPromise(promise), id, n.Address, describeCommitment(n))
+		case n.Phase == PhaseJoined, n.Promise != nil && !same:
+			conflict = &ConflictError{LocalPromise: promise, PeerCommitment: describeCommitment(n), PeerID: id, Address: n.Address}
 		}
 	}
-	if s.retract || conflict != nil || s.waitReason != "" {
+	if s.retractPromise || conflict != nil || s.waitReason != "" {
 		return s, conflict
 	}
 	var missing []string
-	for _, id := range promise.Nodes {
+	for _, id := range promise.NodeIDs {
 		if n, ok := o.nodes[id]; !ok || n.Promise == nil {
 			missing = append(missing, o.describeNode(id))
 		}
 	}
 	if len(missing) == 0 {
-		return action{bootstrap: true}, nil
+		return action{createCluster: true}, nil
 	}
 	return action{waitReason: "this node promised to bootstrap; waiting for the same promise from " + strings.Join(missing, ", ") +
 		". If one of them is permanently lost, move the data directories of all nodes away and restart"}, nil
@@ -118,120 +121,128 @@ func (o *observations) decideAfterPromise() (action, error) {
 // decideBeforePromise returns the action for a node that has not promised. The node joins an existing cluster,
 // follows another node's promise, or proposes a list.
 func (o *observations) decideBeforePromise() (action, error) {
-	bound, conflict, err := o.findBoundNode()
+	bound, conflict, err := o.findPromisedOrJoinedNode()
 	if err != nil || conflict != "" {
 		return action{waitReason: conflict}, err
 	}
 	switch {
 	case bound == nil:
-	case bound.Phase == Joined && !o.probedAll():
+	case bound.Phase == PhaseJoined && !o.probedAllAddresses():
 		return action{waitReason: fmt.Sprintf("discovered cluster %s at %s; probing the remaining addresses for other clusters",
 			bound.ClusterID, bound.Address)}, nil
-	case bound.Phase == Joined:
-		return action{join: o.existingCluster(*bound)}, nil
-	case !bound.Promise.Has(o.self.ID):
+	case bound.Phase == PhaseJoined:
+		return action{clusterToJoin: o.existingCluster(*bound)}, nil
+	case !bound.Promise.HasNode(o.self.ID):
 		return action{waitReason: fmt.Sprintf("a cluster of %s is bootstrapping without this node; waiting to join it",
 			formatPromise(*bound.Promise))}, nil
 	}
 	if o.self.JoinOnly {
 		return action{waitReason: o.joinOnlyWaitReason()}, nil
 	}
-	if bound != nil && o.probedAll() && o.mayFollow(*bound.Promise) {
-		return action{promise: bound.Promise}, nil
+	if bound != nil && o.probedAllAddresses() && o.canAdoptPromise(*bound.Promise) {
+		return action{promiseToSave: bound.Promise}, nil
 	}
-	if reason := o.agreementBlocker(); reason != "" {
+	if reason := o.noAgreementReason(); reason != "" {
 		return action{waitReason: reason}, nil
 	}
 	if bound != nil {
 		return action{waitReason: "another node promised to bootstrap a cluster of " + formatPromise(*bound.Promise) +
 			", which is incompatible with this node"}, nil
 	}
-	return o.propose(), nil
+	return o.proposeMemberList(), nil
 }
 
-// propose computes a member list and promises it once the agreement has been stable for long enough.
-func (o *observations) propose() action {
-	s := action{agreed: o.agreed}
-	if fingerprint := o.fingerprint(); s.agreed.fingerprint != fingerprint {
-		s.agreed = agreement{fingerprint: fingerprint, since: o.now}
+// proposeMemberList computes a member list and promises it once the agreement has been stable for long enough.
+func (o *observations) proposeMemberList() action {
+	s := action{agreement: o.lastAgreement}
+	if fingerprint := o.agreementFingerprint(); s.agreement.fingerprint != fingerprint {
+		s.agreement = addressAgreement{fingerprint: fingerprint, since: o.now}
 	}
-	promise := lowestIDList(o.nodes, o.self.Expect, o.self.Voters)
+	promise := promiseForLowestIDs(o.nodes, o.self.ExpectedNodes, o.self.Voters)
 	switch {
-	case o.now.Sub(s.agreed.since) < o.stabilityWindow:
+	case o.now.Sub(s.agreement.since) < o.stabilityWindow:
 		s.waitReason = "all candidates agree; waiting for the agreement to remain stable for " + o.stabilityWindow.String()
-	case !o.lookupStarted.After(s.agreed.since):
+	case !o.lookupStartedAt.After(s.agreement.since):
 		s.waitReason = "all candidates agree; waiting for --join to be resolved again"
-	case !promise.Has(o.self.ID):
-		s.waitReason = fmt.Sprintf("%s are enough for cluster size %d; this node will join after they bootstrap",
-			strings.Join(promise.Nodes, ", "), o.self.Expect)
+	case !promise.HasNode(o.self.ID):
+		s.waitReason = fmt.Sprintf("nodes %s are enough for --bootstrap-expect %d; this node will join after they bootstrap",
+			strings.Join(promise.NodeIDs, ", "), o.self.ExpectedNodes)
 	default:
-		s.promise = &promise
+		s.promiseToSave = &promise
 	}
 	return s
 }
 
-// fingerprint encodes the union, with the node and process at each address, as a comparable string.
-func (o *observations) fingerprint() string {
+// agreementFingerprint encodes the union, with the node and process at each address, as a comparable string.
+func (o *observations) agreementFingerprint() string {
 	var b strings.Builder
-	for _, addr := range o.self.Union {
-		fmt.Fprintf(&b, "%q %q %q\n", addr, o.probes[addr].status.ID, o.probes[addr].status.Instance)
+	for _, addr := range o.self.AddressUnion {
+		fmt.Fprintf(&b, "%q %q %q\n", addr, o.probes[addr].status.ID, o.probes[addr].status.InstanceID)
 	}
 	return b.String()
 }
 
-// findBoundNode returns a node that has joined a cluster or, failing that, one that has promised. It returns nil if
-// there is neither, and a description of the conflict if such nodes belong to different clusters. Once a cluster has
-// been found, promises that list this node are ignored, because they cannot complete without it.
-func (o *observations) findBoundNode() (first *Status, conflict string, err error) {
-	anyJoined := slices.ContainsFunc(slices.Collect(maps.Values(o.nodes)), func(n Status) bool { return n.Phase == Joined })
+// findPromisedOrJoinedNode looks among the probed nodes for one that is committed to a cluster. It prefers a node that
+// has joined a cluster to one that has only promised, and returns nil if there is neither. If the nodes are committed
+// to different clusters, it returns a description of the conflict instead.
+//
+// If any node has joined a cluster, promises that list this node are ignored. This node will join the existing
+// cluster, so those promises can never be completed.
+//
+// The error is a *LostPromiseError if a cluster was bootstrapped with a promise that this node no longer has.
+func (o *observations) findPromisedOrJoinedNode() (first *Status, conflict string, err error) {
+	anyJoined := slices.ContainsFunc(slices.Collect(maps.Values(o.nodes)), func(n Status) bool { return n.Phase == PhaseJoined })
 	for _, id := range slices.Sorted(maps.Keys(o.nodes)) {
 		n := o.nodes[id]
 		switch {
-		case n.Phase != Promised && n.Phase != Joined, anyJoined && n.Phase == Promised && n.Promise.Has(o.self.ID):
-		case n.Phase == Joined && n.Promise != nil && n.Promise.Has(o.self.ID):
+		case n.Phase != PhasePromised && n.Phase != PhaseJoined, anyJoined && n.Phase == PhasePromised && n.Promise.HasNode(o.self.ID):
+		case n.Phase == PhaseJoined && n.Promise != nil && n.Promise.HasNode(o.self.ID):
 			return nil, "", &LostPromiseError{ID: o.self.ID, ClusterID: n.ClusterID, Address: n.Address}
-		case first != nil && boundClusterID(n) != boundClusterID(*first):
+		case first != nil && promisedOrJoinedClusterID(n) != promisedOrJoinedClusterID(*first):
 			return nil, fmt.Sprintf(
-				"the join addresses lead to different clusters: %s at %s %s, but %s at %s %s; remove the wrong one from --join",
-				first.ID, first.Address, describeBinding(*first), n.ID, n.Address, describeBinding(n)), nil
-		case first == nil || first.Phase == Promised:
+				"the join addresses lead to different clusters: %s at %s %s, but %s at %s %s. "+
+					"To fix: remove the wrong one from --join",
+				first.ID, first.Address, describeCommitment(*first), n.ID, n.Address, describeCommitment(n)), nil
+		case first == nil || first.Phase == PhasePromised:
 			first = &n
 		}
 	}
 	return first, "", nil
 }
 
-// boundClusterID returns the ID of the cluster that a node has promised or joined.
-func boundClusterID(s Status) string {
-	if s.Phase == Joined {
+// promisedOrJoinedClusterID returns the ID of the cluster that a node has promised or joined.
+func promisedOrJoinedClusterID(s Status) string {
+	if s.Phase == PhaseJoined {
 		return s.ClusterID
 	}
 	return s.Promise.ClusterID()
 }
 
-// existingCluster describes the existing cluster that first belongs to.
+// existingCluster returns the Result for joining the cluster that the node first belongs to. It merges the
+// addresses and member lists of all probed nodes that have joined that cluster.
 func (o *observations) existingCluster(first Status) *Result {
-	g := &Result{MustJoin: true, ClusterID: first.ClusterID, Address: first.Address, Members: map[string]NodeInfo{}}
+	cluster := &Result{MustJoin: true, ClusterID: first.ClusterID, Address: first.Address, Members: map[string]NodeInfo{}}
 	for _, id := range slices.Sorted(maps.Keys(o.nodes)) {
 		n := o.nodes[id]
-		if n.Phase != Joined {
+		if n.Phase != PhaseJoined {
 			continue
 		}
-		g.Addresses = append(g.Addresses, n.Address)
+		cluster.Addresses = append(cluster.Addresses, n.Address)
 		for member, l := range n.Members {
-			if _, known := g.Members[member]; !known && len(g.Members) < MaxMembers {
-				g.Members[member] = l
+			if _, known := cluster.Members[member]; !known && len(cluster.Members) < MaxStatusMembers {
+				cluster.Members[member] = l
 			}
 		}
 	}
-	slices.Sort(g.Addresses)
-	g.Addresses = slices.Compact(g.Addresses)
-	return g
+	slices.Sort(cluster.Addresses)
+	cluster.Addresses = slices.Compact(cluster.Addresses)
+	return cluster
 }
 
-// probedAll reports whether this node has looked up --join and has probed every address of its union in this round.
-func (o *observations) probedAll() bool {
-	return !o.lookupStarted.IsZero() && !slices.ContainsFunc(o.self.Union, func(addr string) bool {
+// probedAllAddresses reports whether this node has looked up --join and has probed every address of its union in this
+// round.
+func (o *observations) probedAllAddresses() bool {
+	return !o.lookupStartedAt.IsZero() && !slices.ContainsFunc(o.self.AddressUnion, func(addr string) bool {
 		_, probed := o.probes[addr]
 		return !probed
 	})
@@ -242,9 +253,9 @@ func (o *observations) joinOnlyWaitReason() string {
 	reason := fmt.Sprintf(
 		"waiting for an existing cluster (--cluster-state existing or --role proxy): "+
 			"%d other nodes found, none of which belongs to a cluster", len(o.nodes)-1)
-	problems := append(o.problems, o.foreign...)
-	if o.self.Incomplete != "" {
-		problems = append(problems, "this node "+o.self.Incomplete)
+	problems := append(o.probeFailures, o.clusterNameMismatches...)
+	if o.self.IncompleteReason != "" {
+		problems = append(problems, "this node "+o.self.IncompleteReason)
 	}
 	if len(problems) > 0 {
 		reason += "; " + strings.Join(problems, "; ")
@@ -256,22 +267,24 @@ func (o *observations) joinOnlyWaitReason() string {
 	return reason
 }
 
-// mayFollow reports whether this node may adopt p, another node's promise that lists this node. The cluster size and
-// number of voters must match, and this node must support the feature level. Every listed node must be present and
-// either fresh or bound to this list. findBoundNode has already checked that there is no conflicting promise.
-func (o *observations) mayFollow(p Promise) bool {
+// canAdoptPromise reports whether this node may adopt p, a promise by another node that lists this node. The cluster
+// size and number of voters must match this node's configuration, and this node must support the feature level. Every
+// listed node must have responded, and must be fresh or have a promise. findPromisedOrJoinedNode has already checked
+// that all promises are for the same list.
+func (o *observations) canAdoptPromise(p Promise) bool {
 	absent := func(id string) bool {
 		n, found := o.nodes[id]
-		return !found || n.Phase != Fresh && n.Promise == nil
+		return !found || n.Phase != PhaseFresh && n.Promise == nil
 	}
-	return len(p.Nodes) == o.self.Expect && p.Voters == o.self.Voters && p.Level <= o.self.Level &&
-		!slices.ContainsFunc(p.Nodes, absent)
+	return len(p.NodeIDs) == o.self.ExpectedNodes && p.Voters == o.self.Voters && p.FeatureLevel <= o.self.FeatureLevel &&
+		!slices.ContainsFunc(p.NodeIDs, absent)
 }
 
-// agreementBlocker explains why the candidates have not reached agreement, or returns "" if they have.
-func (o *observations) agreementBlocker() string {
-	problems := o.problems
-	for _, addr := range o.self.Union {
+// noAgreementReason explains why this node cannot propose a member list yet. It returns "" if every known address
+// has responded, all nodes agree with this one, and there are enough of them.
+func (o *observations) noAgreementReason() string {
+	problems := o.probeFailures
+	for _, addr := range o.self.AddressUnion {
 		if _, ok := o.probes[addr]; !ok {
 			problems = append(problems, addr+": not probed yet")
 		}
@@ -287,7 +300,7 @@ func (o *observations) agreementBlocker() string {
 			}
 			idByName[n.Name] = id
 		}
-		if reason := o.disagreement(n); reason != "" {
+		if reason := o.disagreementReason(n); reason != "" {
 			problems = append(problems, o.describeNode(id)+": "+reason)
 		}
 	}
@@ -296,17 +309,17 @@ func (o *observations) agreementBlocker() string {
 		for addr, a := range o.probes {
 			reachable[addr] = a.err == nil
 		}
-		if reason := UnreachableFamilyHint(reachable); reason != "" {
+		if reason := UnreachableIPFamilyHint(reachable); reason != "" {
 			problems = slices.Insert(problems, 0, reason)
 		}
 		return "not all candidates agree: " + strings.Join(problems, "; ")
 	}
-	if eligible < o.self.Expect {
+	if eligible < o.self.ExpectedNodes {
 		advice := "add the remaining nodes to --join"
-		if len(o.foreign) > 0 {
-			advice = strings.Join(o.foreign, "; ") + "; set the same --cluster-name on all nodes, or correct --join"
+		if len(o.clusterNameMismatches) > 0 {
+			advice = strings.Join(o.clusterNameMismatches, "; ") + "; set the same --cluster-name on all nodes, or correct --join"
 		}
-		reason := fmt.Sprintf("%d of %d nodes found; %s", eligible, o.self.Expect, advice)
+		reason := fmt.Sprintf("%d of %d nodes found; %s", eligible, o.self.ExpectedNodes, advice)
 		if others := len(o.nodes) - eligible; others > 0 {
 			reason += fmt.Sprintf("; %d more waiting for an existing cluster (--cluster-state existing or --role proxy)", others)
 		}
@@ -315,27 +328,28 @@ func (o *observations) agreementBlocker() string {
 	return ""
 }
 
-// disagreement explains why n disagrees with this node, or returns "" if it agrees.
-func (o *observations) disagreement(n Status) string {
+// disagreementReason explains why the status of node n prevents an agreement, for example because n has different
+// settings or knows different addresses. It returns "" if n agrees with this node.
+func (o *observations) disagreementReason(n Status) string {
 	switch {
-	case n.Phase == Joining:
-		return describeBinding(n)
-	case n.Incomplete != "":
-		return n.Incomplete
-	case !n.JoinOnly && (n.Expect != o.self.Expect || n.Voters != o.self.Voters):
+	case n.Phase == PhaseJoining:
+		return describeCommitment(n)
+	case n.IncompleteReason != "":
+		return n.IncompleteReason
+	case !n.JoinOnly && (n.ExpectedNodes != o.self.ExpectedNodes || n.Voters != o.self.Voters):
 		return fmt.Sprintf("has --bootstrap-expect %d and %d voters, but this node has %d and %d; use the same values on all nodes",
-			n.Expect, n.Voters, o.self.Expect, o.self.Voters)
-	case n.Phase == Writing:
+			n.ExpectedNodes, n.Voters, o.self.ExpectedNodes, o.self.Voters)
+	case n.Phase == PhaseSavingPromise:
 		return "is writing a promise"
-	case !slices.Equal(n.Union, o.self.Union):
-		return "has a different candidate list: " + strings.Join(n.Union, ", ")
+	case !slices.Equal(n.AddressUnion, o.self.AddressUnion):
+		return "has a different candidate list: " + strings.Join(n.AddressUnion, ", ")
 	}
 	return ""
 }
 
 // describeNode formats a node's ID, name and address for messages.
 func (o *observations) describeNode(id string) string {
-	l, ok := o.labels[id]
+	l, ok := o.nodeInfo[id]
 	switch {
 	case id == o.self.ID:
 		return "this node"

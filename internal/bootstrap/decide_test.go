@@ -27,7 +27,7 @@ func (c stubProber) Probe(_ context.Context, addr string, _ Status) (Status, err
 }
 
 // foreignNode is a node with a different cluster name.
-var foreignNode = Status{ID: "stranger"}
+var foreignNode = Status{ID: "foreign"}
 
 // recordingStore is a Store that only records promises.
 type recordingStore struct{ promises []Promise }
@@ -40,16 +40,16 @@ func (p *recordingStore) SavePromise(q Promise, _ map[string]NodeInfo) error {
 	return nil
 }
 func (p *recordingStore) SaveJoined(Promise) error { return nil }
-func (p *recordingStore) Unbind() error            { return nil }
+func (p *recordingStore) ClearMembership() error   { return nil }
 
 func freshStatus(id string, union ...string) Status {
-	return Status{Protocol: ProtocolVersion, ID: id, Instance: id, Name: id, Address: id + ":1", Expect: 3, Voters: 3,
-		Phase: Fresh, Candidates: []string{id + ":1"}, Union: union}
+	return Status{ProtocolVersion: ProtocolVersion, ID: id, InstanceID: id, Name: id, Address: id + ":1", ExpectedNodes: 3, Voters: 3,
+		Phase: PhaseFresh, CandidateAddresses: []string{id + ":1"}, AddressUnion: union}
 }
 
 func withPromise(s Status, nodes ...string) Status {
-	p := Promise{Nodes: nodes, Voters: 3}
-	s.Phase, s.Promise = Promised, &p
+	p := Promise{NodeIDs: nodes, Voters: 3}
+	s.Phase, s.Promise = PhasePromised, &p
 	return s
 }
 
@@ -58,37 +58,37 @@ func TestDecide_AnyRuleViolated_NoPromise(t *testing.T) {
 	all := []string{"a:1", "b:1", "c:1"}
 	b, c := freshStatus("b", all...), freshStatus("c", all...)
 	writing := c
-	writing.Phase = Writing
+	writing.Phase = PhaseSavingPromise
 	bigger := c
-	bigger.Expect = 4
+	bigger.ExpectedNodes = 4
 	older := c
-	older.Protocol = 1
+	older.ProtocolVersion = 1
 	existing, partial, joining := c, c, c
 	existing.JoinOnly = true
 	namesake := c
 	namesake.Name = "b"
-	partial.Incomplete = "failed to resolve --join: no such host"
-	joining.Phase, joining.ClusterID = Joining, "another"
+	partial.IncompleteReason = "failed to resolve --join: no such host"
+	joining.Phase, joining.ClusterID = PhaseJoining, "another"
 	later := withPromise(b, "a", "b", "c")
-	later.Promise.Level = 1
+	later.Promise.FeatureLevel = 1
 	for what, tc := range map[string]struct {
 		net   stubProber
 		why   string
 		allow bool
 	}{
-		"all agree":             {net: stubProber{"b:1": b, "c:1": c}, allow: true, why: "waiting for the same promise from b"},
-		"one has promised it":   {net: stubProber{"b:1": withPromise(b, "a", "b", "c"), "c:1": c}, allow: true, why: "promise from c"},
-		"unreachable":           {net: stubProber{"b:1": b}, why: "c:1"},
-		"other union":           {net: stubProber{"b:1": b, "c:1": freshStatus("c", append(all, "d:1")...)}, why: "c (c at c:1): has a different candidate list: a:1, b:1, c:1, d:1"},
-		"writing":               {net: stubProber{"b:1": b, "c:1": writing}, why: "is writing"},
-		"other size":            {net: stubProber{"b:1": b, "c:1": bigger}, why: "--bootstrap-expect"},
-		"two of one name":       {net: stubProber{"b:1": b, "c:1": namesake}, why: "b (b at b:1) and c (b at c:1) have the same name; set a unique --node on each"},
-		"other protocol":        {net: stubProber{"b:1": b, "c:1": older}, why: "version 1"},
-		"one waits for a group": {net: stubProber{"b:1": b, "c:1": existing}, why: "2 of 3 nodes found; add the remaining nodes to --join; 1 more wait"},
+		"all agree":           {net: stubProber{"b:1": b, "c:1": c}, allow: true, why: "waiting for the same promise from b"},
+		"one has promised it": {net: stubProber{"b:1": withPromise(b, "a", "b", "c"), "c:1": c}, allow: true, why: "promise from c"},
+		"unreachable":         {net: stubProber{"b:1": b}, why: "c:1"},
+		"other union":         {net: stubProber{"b:1": b, "c:1": freshStatus("c", append(all, "d:1")...)}, why: "c (c at c:1): has a different candidate list: a:1, b:1, c:1, d:1"},
+		"writing":             {net: stubProber{"b:1": b, "c:1": writing}, why: "is writing"},
+		"other size":          {net: stubProber{"b:1": b, "c:1": bigger}, why: "--bootstrap-expect"},
+		"duplicate name":      {net: stubProber{"b:1": b, "c:1": namesake}, why: "b (b at b:1) and c (b at c:1) have the same name; set a unique --node on each"},
+		"other protocol":      {net: stubProber{"b:1": b, "c:1": older}, why: "version 1"},
+		"one is join-only":    {net: stubProber{"b:1": b, "c:1": existing}, why: "2 of 3 nodes found; add the remaining nodes to --join; 1 more wait"},
 		"other cluster name": {net: stubProber{"b:1": b, "c:1": foreignNode},
 			why: "2 of 3 nodes found; c:1 has a different cluster name; set the same --cluster-name"},
-		"one knows not all":     {net: stubProber{"b:1": b, "c:1": partial}, why: "c (c at c:1): failed to resolve --join: no such host"},
-		"one has met a group":   {net: stubProber{"b:1": b, "c:1": joining}, why: "is joining cluster another"},
+		"one lookup failed":     {net: stubProber{"b:1": b, "c:1": partial}, why: "c (c at c:1): failed to resolve --join: no such host"},
+		"one is joining":        {net: stubProber{"b:1": b, "c:1": joining}, why: "is joining cluster another"},
 		"too few":               {net: stubProber{"b:1": b, "c:1": b}, why: "2 of 3"},
 		"copied":                {net: stubProber{"b:1": b, "c:1": freshStatus("a", all...)}, why: "copied"},
 		"promised another list": {net: stubProber{"b:1": withPromise(b, "a", "b", "z"), "c:1": c}, why: "is incompatible"},
@@ -99,7 +99,7 @@ func TestDecide_AnyRuleViolated_NoPromise(t *testing.T) {
 		t.Run(what, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				k := &recordingStore{}
-				f, err := New(Config{ID: "a", Address: "a:1", Find: staticFind(all...), Expect: 3, Voters: 3}, k, tc.net)
+				f, err := New(Config{ID: "a", Address: "a:1", DiscoverAddresses: staticFind(all...), ExpectedNodes: 3, Voters: 3}, k, tc.net)
 				if err != nil {
 					t.Fatal(err)
 				}
@@ -130,7 +130,7 @@ func TestDecide_PeerWritingPromise_IsNotFresh(t *testing.T) {
 		w.nodes[0].start(t)
 		w.nodes[1].start(t)
 		time.Sleep(DefaultStabilityWindow + 500*time.Millisecond)
-		if w.nodes[0].running().Status().Phase != Writing && w.nodes[1].running().Status().Phase != Writing {
+		if w.nodes[0].running().Status().Phase != PhaseSavingPromise && w.nodes[1].running().Status().Phase != PhaseSavingPromise {
 			t.Fatalf("no node is in the Writing phase: %s; %s", w.nodes[0].waitReason(), w.nodes[1].waitReason())
 		}
 		w.nodes[2].start(t)
@@ -144,14 +144,14 @@ func TestDecide_PeerWritingPromise_IsNotFresh(t *testing.T) {
 }
 
 func TestUnion_ManyPeers_IsBounded(t *testing.T) {
-	f, err := New(Config{ID: "a", Address: "a:1", Expect: 3, Voters: 3, Find: staticFind()}, &recordingStore{}, stubProber{})
+	f, err := New(Config{ID: "a", Address: "a:1", ExpectedNodes: 3, Voters: 3, DiscoverAddresses: staticFind()}, &recordingStore{}, stubProber{})
 	if err != nil {
 		t.Fatal(err)
 	}
-	for i := range 3 * MaxUnion {
+	for i := range 3 * MaxKnownAddresses {
 		s := f.HandleProbe(freshStatus(fmt.Sprintf("n%d", i)))
-		if err := s.Validate(); err != nil || len(s.Union) > MaxUnion {
-			t.Fatalf("after %d: %v, union of %d", i, err, len(s.Union))
+		if err := s.Validate(); err != nil || len(s.AddressUnion) > MaxKnownAddresses {
+			t.Fatalf("after %d: %v, union of %d", i, err, len(s.AddressUnion))
 		}
 	}
 }
@@ -165,7 +165,7 @@ func (refusingProber) Probe(_ context.Context, addr string, _ Status) (Status, e
 
 func TestWaitReason_UnreachableAddress_AppearsOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f, err := New(Config{ID: "a", Address: "a:1", Find: staticFind("a:1", "b:1"), Expect: 2, Voters: 2}, &recordingStore{},
+		f, err := New(Config{ID: "a", Address: "a:1", DiscoverAddresses: staticFind("a:1", "b:1"), ExpectedNodes: 2, Voters: 2}, &recordingStore{},
 			refusingProber{})
 		if err != nil {
 			t.Fatal(err)
@@ -184,8 +184,8 @@ func TestPromise_ReleasesDiffer_HasLowestLevel(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		all := []string{"a:1", "b:1", "c:1"}
 		b, c, k := freshStatus("b", all...), freshStatus("c", all...), &recordingStore{}
-		b.Level, c.Level = 4, 2
-		f, err := New(Config{ID: "a", Address: "a:1", Find: staticFind(all...), Expect: 3, Voters: 3, Level: 3}, k,
+		b.FeatureLevel, c.FeatureLevel = 4, 2
+		f, err := New(Config{ID: "a", Address: "a:1", DiscoverAddresses: staticFind(all...), ExpectedNodes: 3, Voters: 3, FeatureLevel: 3}, k,
 			stubProber{"b:1": b, "c:1": c})
 		if err != nil {
 			t.Fatal(err)
@@ -193,7 +193,7 @@ func TestPromise_ReleasesDiffer_HasLowestLevel(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
 		_, _ = f.Run(ctx) // b and c never promise
-		if len(k.promises) != 1 || k.promises[0].Level != 2 {
+		if len(k.promises) != 1 || k.promises[0].FeatureLevel != 2 {
 			t.Errorf("promised %+v", k.promises)
 		}
 	})

@@ -53,7 +53,7 @@ func (d *fakeDiscovery) setDelay(long time.Duration) {
 // useDiscovery replaces the node's join addresses with a fakeDiscovery.
 func (n *simNode) useDiscovery(addrs ...string) *fakeDiscovery {
 	d := &fakeDiscovery{addrs: addrs}
-	n.cfg.Find = d.find
+	n.cfg.DiscoverAddresses = d.find
 	return d
 }
 
@@ -128,7 +128,7 @@ func TestDiscovery_FirstLookupPending_NoPromise(t *testing.T) {
 		if why := w.nodes[0].waitReason(); !strings.Contains(why, "has not resolved --join yet") {
 			t.Errorf("waiting: %s", why)
 		}
-		if u := w.nodes[2].running().Status().Union; len(u) != 3 {
+		if u := w.nodes[2].running().Status().AddressUnion; len(u) != 3 {
 			t.Errorf("while its lookup hangs, a node knows only of %v", u)
 		}
 		time.Sleep(9 * time.Minute)
@@ -194,16 +194,16 @@ func TestDiscovery_LookupFails_RetainsAddresses(t *testing.T) {
 		time.Sleep(time.Second)
 		d.set(errLookup)
 		time.Sleep(10 * AddressTTL)
-		if u := n.running().Status().Union; !slices.Equal(u, addrsOf(0, 1)) {
+		if u := n.running().Status().AddressUnion; !slices.Equal(u, addrsOf(0, 1)) {
 			t.Errorf("only %v is left", u)
 		}
 		d.set(nil)
 		time.Sleep(AddressTTL - 2*time.Second)
-		if u := n.running().Status().Candidates; !slices.Equal(u, addrsOf(0, 1)) {
+		if u := n.running().Status().CandidateAddresses; !slices.Equal(u, addrsOf(0, 1)) {
 			t.Errorf("got candidates %v right after a lookup that omitted one, want both", u)
 		}
 		time.Sleep(4 * time.Second)
-		if u := n.running().Status().Union; !slices.Equal(u, addrsOf(0)) {
+		if u := n.running().Status().AddressUnion; !slices.Equal(u, addrsOf(0)) {
 			t.Errorf("%v is left", u)
 		}
 	})
@@ -212,7 +212,7 @@ func TestDiscovery_LookupFails_RetainsAddresses(t *testing.T) {
 func TestDiscovery_RunReturns_StopsLookups(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := &fakeDiscovery{}
-		f, err := New(Config{ID: "a", Address: "a:1", Expect: 1, Voters: 1, Find: d.find}, &recordingStore{}, stubProber{})
+		f, err := New(Config{ID: "a", Address: "a:1", ExpectedNodes: 1, Voters: 1, DiscoverAddresses: d.find}, &recordingStore{}, stubProber{})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -229,17 +229,17 @@ func TestDiscovery_RunReturns_StopsLookups(t *testing.T) {
 
 // Addresses that do not fit into the union must not be dropped silently.
 func TestDiscovery_TooManyAddresses_ReportsIncomplete(t *testing.T) {
-	f, err := New(Config{ID: "a", Address: "a:1", Expect: 3, Voters: 3, Find: staticFind()}, &recordingStore{}, stubProber{})
+	f, err := New(Config{ID: "a", Address: "a:1", ExpectedNodes: 3, Voters: 3, DiscoverAddresses: staticFind()}, &recordingStore{}, stubProber{})
 	if err != nil {
 		t.Fatal(err)
 	}
-	f.addrs.addLookup(time.Now(), nil, nil)
-	for i := range MaxUnion - 1 {
-		if why := f.HandleProbe(freshStatus(fmt.Sprintf("n%d", i))).Incomplete; why != "" {
+	f.addrs.recordLookup(time.Now(), nil, nil)
+	for i := range MaxKnownAddresses - 1 {
+		if why := f.HandleProbe(freshStatus(fmt.Sprintf("n%d", i))).IncompleteReason; why != "" {
 			t.Fatalf("after %d: %s", i, why)
 		}
 	}
-	if s := f.HandleProbe(freshStatus("late")); !strings.Contains(s.Incomplete, "256") || s.Validate() != nil {
-		t.Errorf("%q, %v", s.Incomplete, s.Validate())
+	if s := f.HandleProbe(freshStatus("late")); !strings.Contains(s.IncompleteReason, "256") || s.Validate() != nil {
+		t.Errorf("%q, %v", s.IncompleteReason, s.Validate())
 	}
 }

@@ -24,16 +24,17 @@
 //     and number of voters. Each of those nodes must be fresh or have promised the same list. These conditions must
 //     hold unchanged for StabilityWindow, and a discovery lookup must start and finish within that time.
 //   - The list consists of the N lowest node IDs found, and the lowest of those become voters. Only nodes on the list
-//     promise it. A node that waits for an existing cluster is never listed and delays no list.
+//     promise it. A node that may only join an existing cluster (Config.JoinOnly) is never listed.
 //   - A promise is persisted before it is revealed to any other node, and it never changes. While a node is
 //     persisting its promise, it counts as neither fresh nor promised.
-//   - A node retracts its promise only if another node on the list has joined a different cluster without making the
-//     same promise. That node will never promise the list, so the list can never become a cluster. For the same
-//     reason, a node without a promise may join a cluster even if it appears on a list.
-//   - After the first promise, the other listed nodes follow it and no longer need to agree on the union. They follow
-//     only if they see no other promise or cluster, and every listed node is present and either fresh or bound to
-//     this list. Without this rule, a node that arrives or leaves between two promises would block the first one
-//     forever.
+//   - A node retracts its promise only if another node on the list has joined a different cluster without making
+//     the same promise. That other node will never promise the list, so the list can never become a cluster. This
+//     rule makes it safe for a node without a promise to join an existing cluster even if it appears on someone's
+//     list.
+//   - Once one node has promised a list, the other listed nodes may adopt that promise without agreeing on the
+//     union. Otherwise a node that arrives or leaves at that moment could block the first promise forever. A node
+//     adopts a promise only if it sees no other promise or cluster, and every listed node is present and is either
+//     fresh or has promised the same list.
 //   - Bootstrap is complete when every listed node has reported the same promise. All nodes derive the same cluster
 //     ID from the list.
 //   - A node without a promise that finds exactly one existing cluster after probing all of its addresses joins that
@@ -65,7 +66,7 @@
 //     This holds regardless of what discovery returns and what nodes lose in a crash. If no cluster can be
 //     bootstrapped, a *ConflictError explains why.
 //
-// The tests in schedule_test.go and ten_test.go check both conditions with randomized schedules.
+// The tests in schedule_test.go and ten_nodes_test.go check both conditions with randomized schedules.
 //
 // # Existing clusters
 //
@@ -74,11 +75,12 @@
 // StabilityWindow, and so does every node during the first minute after it is admitted. This also protects a newly
 // bootstrapped cluster, in which the one node that all others discover might restart and forget its peers.
 //
-// A probe adds the cluster's address to the candidates of the probed node. The candidates must agree for
-// StabilityWindow before the first promise, so the cluster will have probed one of them by then. If some nodes have
-// promised anyway, one that has not joins the cluster, and the others retract their promises. The test in
-// running_test.go checks this with randomized schedules. The mechanism does not help if the cluster and the new nodes
-// cannot reach each other, or if the cluster's lookups are older than StabilityWindow.
+// When a member probes a new node, its address becomes one of that node's candidates. New nodes must agree for
+// StabilityWindow before the first of them promises, so the cluster will have probed one of them by then. If some
+// nodes have promised anyway, a listed node that has not yet promised joins the cluster, and the others then
+// retract their promises. The test in running_cluster_test.go checks this with randomized schedules. The mechanism
+// does not help if the cluster and the new nodes cannot reach each other, or if the cluster's lookups are older
+// than StabilityWindow.
 //
 // A [Bootstrapper] needs a [Prober] to query other nodes and a [Store] to persist its decisions.
 package bootstrap

@@ -2,10 +2,10 @@ package bootstrap
 
 import "net/netip"
 
-// UnreachableFamilyHint returns advice for the operator if all addresses of one IP family are unreachable and all
+// UnreachableIPFamilyHint returns advice for the operator if all addresses of one IP family are unreachable and all
 // addresses of the other are reachable. That happens when a DNS name has addresses of both families but the nodes
 // listen on only one. In any other case it returns "". reachable records whether each address responded.
-func UnreachableFamilyHint(reachable map[string]bool) string {
+func UnreachableIPFamilyHint(reachable map[string]bool) string {
 	var up, down [2]int // IPv4, IPv6
 	for addr, responded := range reachable {
 		at, err := netip.ParseAddrPort(addr)

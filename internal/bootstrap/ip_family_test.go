@@ -17,18 +17,18 @@ func TestUnreachableFamilyHint_OneFamilyFails_GivesAdvice(t *testing.T) {
 		{map[string]bool{"10.0.0.1:1": false, "10.0.0.2:1": false}, ""},
 		{map[string]bool{"10.0.0.1:1": true, "web:1": false}, ""},
 	} {
-		if got := UnreachableFamilyHint(tc.answers); got != tc.want && (tc.want == "" || !strings.HasPrefix(got, tc.want)) {
+		if got := UnreachableIPFamilyHint(tc.answers); got != tc.want && (tc.want == "" || !strings.HasPrefix(got, tc.want)) {
 			t.Errorf("%v: %q, want %q", tc.answers, got, tc.want)
 		}
 	}
 }
 
 func TestAgreementBlocker_OneFamilyFails_ReportsItFirst(t *testing.T) {
-	f := &observations{self: Status{ID: "a", Expect: 2}, probes: map[string]probeResult{
+	f := &observations{self: Status{ID: "a", ExpectedNodes: 2}, probes: map[string]probeResult{
 		"10.0.0.1:1": {status: Status{ID: "a"}}, "[fd00::1]:1": {err: errNet},
 	}}
-	f.indexProbes()
-	if why := f.agreementBlocker(); !strings.HasPrefix(why, "not all candidates agree: no IPv6 address is reachable") {
+	f.classifyProbeResults()
+	if why := f.noAgreementReason(); !strings.HasPrefix(why, "not all candidates agree: no IPv6 address is reachable") {
 		t.Error(why)
 	}
 }

@@ -62,7 +62,7 @@ func TestJoinOnly_NeitherCountsNorBlocksBootstrap(t *testing.T) {
 			w.add(id, 3, 3, join...)
 		}
 		for _, n := range w.nodes[:2] {
-			n.cfg.JoinOnly, n.cfg.Expect = true, 1
+			n.cfg.JoinOnly, n.cfg.ExpectedNodes = true, 1
 		}
 		for _, n := range w.nodes[:4] {
 			n.start(t)
@@ -206,7 +206,7 @@ func TestJoin_ClusterUnreachable_RunCanBeRetried(t *testing.T) {
 		n.useDiscovery(addrOf(0))
 		n.start(t)
 		assertDiscovers(t, n, cluster, 5*time.Second)
-		if s := n.running().Status(); s.Validate() != nil || s.Phase != Joining || s.ClusterID != cluster {
+		if s := n.running().Status(); s.Validate() != nil || s.Phase != PhaseJoining || s.ClusterID != cluster {
 			t.Errorf("got phase %s, cluster %q; want a valid Joining status", s.Phase, s.ClusterID)
 		}
 		for _, gone := range w.nodes[:2] {
@@ -215,7 +215,7 @@ func TestJoin_ClusterUnreachable_RunCanBeRetried(t *testing.T) {
 		if r, err := n.runAgain(5 * time.Minute); err == nil || len(n.storedPromises()) > 0 {
 			t.Errorf("formed %+v, promised %v", r, n.storedPromises())
 		}
-		if s := n.running().Status(); s.Validate() != nil || s.Phase != Fresh {
+		if s := n.running().Status(); s.Validate() != nil || s.Phase != PhaseFresh {
 			t.Errorf("got phase %s, cluster %q; want a valid Fresh status", s.Phase, s.ClusterID)
 		}
 		w.nodes[0].start(t)
@@ -247,7 +247,7 @@ func TestJoin_LostClusterExpires_AllowsNewBootstrap(t *testing.T) {
 		d.set(nil)
 		time.Sleep(time.Minute) // no address expires while the node is joining
 		d.setDelay(time.Hour)
-		if r, err := n.runAgain(time.Second); err == nil || !strings.Contains(n.running().Status().Incomplete, "not resolved") {
+		if r, err := n.runAgain(time.Second); err == nil || !strings.Contains(n.running().Status().IncompleteReason, "not resolved") {
 			t.Errorf("what was looked up before still counts: %+v, %+v", r, n.running().Status())
 		}
 		d.setDelay(0)
@@ -272,7 +272,7 @@ func TestJoin_AdmittedNode_AdvertisesCluster(t *testing.T) {
 		late := w.add("n_c", 1, 1, addrOf(1))
 		late.start(t)
 		assertDiscovers(t, late, cluster, 5*time.Second)
-		if s := w.nodes[1].running().Status(); s.Validate() != nil || s.Phase != Joined || w.nodes[1].waitReason() != "" {
+		if s := w.nodes[1].running().Status(); s.Validate() != nil || s.Phase != PhaseJoined || w.nodes[1].waitReason() != "" {
 			t.Errorf("%+v: %v; %s", s, s.Validate(), w.nodes[1].waitReason())
 		}
 	})
@@ -280,11 +280,11 @@ func TestJoin_AdmittedNode_AdvertisesCluster(t *testing.T) {
 
 // Bootstrap requires matching protocol versions, but an existing cluster may run a different release.
 func TestJoin_OtherProtocolVersion_DiscoversCluster(t *testing.T) {
-	p := Promise{Nodes: []string{"b", "c", "d"}, Voters: 3}
-	other := withPromise(freshStatus("b", "b:1"), p.Nodes...)
-	other.Phase, other.ClusterID, other.Protocol = Joined, p.ClusterID(), ProtocolVersion+1
+	p := Promise{NodeIDs: []string{"b", "c", "d"}, Voters: 3}
+	other := withPromise(freshStatus("b", "b:1"), p.NodeIDs...)
+	other.Phase, other.ClusterID, other.ProtocolVersion = PhaseJoined, p.ClusterID(), ProtocolVersion+1
 	runSim(t, func(t *testing.T, _ *simNetwork) {
-		f, err := New(Config{ID: "a", Address: "a:1", Find: staticFind("b:1"), Expect: 3, Voters: 3}, &recordingStore{},
+		f, err := New(Config{ID: "a", Address: "a:1", DiscoverAddresses: staticFind("b:1"), ExpectedNodes: 3, Voters: 3}, &recordingStore{},
 			stubProber{"b:1": other})
 		if err != nil {
 			t.Fatal(err)

@@ -14,7 +14,7 @@ import (
 func TestLogWaitReason_Startup_SkipsTransientReasons(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var log bytes.Buffer
-		f, err := New(Config{ID: "a", Address: "a:1", Find: staticFind("a:1", "b:1"), Expect: 2, Voters: 2,
+		f, err := New(Config{ID: "a", Address: "a:1", DiscoverAddresses: staticFind("a:1", "b:1"), ExpectedNodes: 2, Voters: 2,
 			Logger: slog.New(slog.NewTextHandler(&log, nil))}, &recordingStore{}, stubProber{})
 		if err != nil {
 			t.Fatal(err)

@@ -10,26 +10,28 @@ import (
 	"strings"
 )
 
-// Promise is the list of initial members that a node has durably agreed to.
+// A Promise is a node's durable vote for the list of initial members. The cluster is created once every node on the
+// list has made the same promise.
 type Promise struct {
-	Nodes  []string `json:"nodes"`  // node IDs, sorted and unique
-	Voters int      `json:"voters"` // the first Voters entries of Nodes are voters
-	Level  uint32   `json:"level"`  // initial feature level, which all Nodes support
+	NodeIDs      []string `json:"nodes"`  // node IDs, sorted and unique
+	Voters       int      `json:"voters"` // number of voters; they are the first nodes in the list
+	FeatureLevel uint32   `json:"level"`  // initial feature level, which all listed nodes support
 }
 
 func (p Promise) Equal(q Promise) bool {
-	return p.Voters == q.Voters && p.Level == q.Level && slices.Equal(p.Nodes, q.Nodes)
+	return p.Voters == q.Voters && p.FeatureLevel == q.FeatureLevel && slices.Equal(p.NodeIDs, q.NodeIDs)
 }
 
-func (p Promise) Has(id string) bool { return slices.Contains(p.Nodes, id) }
+func (p Promise) HasNode(id string) bool { return slices.Contains(p.NodeIDs, id) }
 
-// Validate returns an error if p could not have resulted from an agreement.
+// Validate returns an error if p is malformed: the number of nodes or voters is out of range, or the node IDs are
+// not nonempty, sorted and unique.
 func (p Promise) Validate() error {
-	if n := len(p.Nodes); n == 0 || n > MaxSize || p.Voters < 1 || p.Voters > n {
+	if n := len(p.NodeIDs); n == 0 || n > MaxInitialMembers || p.Voters < 1 || p.Voters > n {
 		return fmt.Errorf("invalid promise: %d voters out of %d nodes", p.Voters, n)
 	}
-	for i, id := range p.Nodes {
-		if id == "" || (i > 0 && p.Nodes[i-1] >= id) {
+	for i, id := range p.NodeIDs {
+		if id == "" || (i > 0 && p.NodeIDs[i-1] >= id) {
 			return fmt.Errorf("invalid promise: node ID %.40q is empty, duplicated or out of order", id)
 		}
 	}
@@ -40,7 +42,7 @@ func (p Promise) Validate() error {
 // different lists never produce the same hash input.
 func (p Promise) ClusterID() string {
 	b := binary.AppendUvarint([]byte("sidelock cluster v1\n"), uint64(p.Voters))
-	for _, id := range p.Nodes {
+	for _, id := range p.NodeIDs {
 		b = append(binary.AppendUvarint(b, uint64(len(id))), id...)
 	}
 	s := sha256.Sum256(b)
@@ -49,10 +51,10 @@ func (p Promise) ClusterID() string {
 	return fmt.Sprintf("%x-%x-%x-%x-%x", s[0:4], s[4:6], s[6:8], s[8:10], s[10:16])
 }
 
-// labels returns the labels of the nodes on the list.
-func (p Promise) labels(known map[string]NodeInfo) map[string]NodeInfo {
+// memberInfo returns the entries of known that belong to the nodes on the promised list.
+func (p Promise) memberInfo(known map[string]NodeInfo) map[string]NodeInfo {
 	listed := map[string]NodeInfo{}
-	for _, id := range p.Nodes {
+	for _, id := range p.NodeIDs {
 		if l, ok := known[id]; ok {
 			listed[id] = l
 		}
@@ -60,32 +62,33 @@ func (p Promise) labels(known map[string]NodeInfo) map[string]NodeInfo {
 	return listed
 }
 
-// lowestIDList returns a promise that lists the size lowest node IDs, skipping nodes that only join an existing
-// cluster.
-func lowestIDList(nodes map[string]Status, size, voters int) Promise {
-	p := Promise{Voters: min(voters, size), Level: math.MaxUint32}
+// promiseForLowestIDs builds the promise that this node proposes. It lists the nodes with the lowest IDs, up to size of
+// them, and skips nodes that may only join an existing cluster. The feature level is the highest that all listed
+// nodes support.
+func promiseForLowestIDs(nodes map[string]Status, size, voters int) Promise {
+	p := Promise{Voters: min(voters, size), FeatureLevel: math.MaxUint32}
 	for _, id := range slices.Sorted(maps.Keys(nodes)) {
-		if !nodes[id].JoinOnly && len(p.Nodes) < size {
-			p.Nodes, p.Level = append(p.Nodes, id), min(p.Level, nodes[id].Level)
+		if !nodes[id].JoinOnly && len(p.NodeIDs) < size {
+			p.NodeIDs, p.FeatureLevel = append(p.NodeIDs, id), min(p.FeatureLevel, nodes[id].FeatureLevel)
 		}
 	}
 	return p
 }
 
-// ConflictError reports that this node has promised one list while another node has promised or joined a different
-// one. Neither can be undone automatically.
+// ConflictError reports that this node has promised one member list, while another node has promised a different
+// list or belongs to a different cluster. An operator must resolve the conflict.
 type ConflictError struct {
-	Mine    Promise
-	Theirs  string // description of the other node's promise or cluster
-	ID      string // ID of the other node
-	Address string
+	LocalPromise   Promise
+	PeerCommitment string // description of the other node's promise or cluster
+	PeerID         string // ID of the other node
+	Address        string
 }
 
 func (e *ConflictError) Error() string {
 	return fmt.Sprintf(
-		"this node promised to bootstrap a cluster of %s (cluster %s), but %s at %s %s. To recover, decide which cluster "+
+		"this node promised to bootstrap a cluster of %s (cluster %s), but %s at %s %s. To fix: decide which cluster "+
 			"to keep; on each node outside it, stop sidelock, move the data directory away and restart",
-		formatPromise(e.Mine), e.Mine.ClusterID(), e.ID, e.Address, e.Theirs)
+		formatPromise(e.LocalPromise), e.LocalPromise.ClusterID(), e.PeerID, e.Address, e.PeerCommitment)
 }
 
 // LostPromiseError reports that a cluster relies on a promise that is missing from this node's data directory.
@@ -98,20 +101,20 @@ type LostPromiseError struct {
 func (e *LostPromiseError) Error() string {
 	return fmt.Sprintf(
 		"cluster %s (seen at %s) lists this node, %s, as an initial member, but the promise is missing from its data directory, "+
-			"which was partially lost. To recover, stop this node, move its data directory away and restart; "+
+			"which was partially lost. To fix: stop this node, move its data directory away and restart; "+
 			"it will join the cluster as a new node", e.ClusterID, e.Address, e.ID)
 }
 
 func formatPromise(p Promise) string {
-	return fmt.Sprintf("%s with %d voters", strings.Join(p.Nodes, ", "), p.Voters)
+	return fmt.Sprintf("%s with %d voters", strings.Join(p.NodeIDs, ", "), p.Voters)
 }
 
-// describeBinding describes a node's promise or cluster for messages.
-func describeBinding(s Status) string {
+// describeCommitment describes a node's promise or cluster for messages.
+func describeCommitment(s Status) string {
 	switch {
-	case s.Phase == Joined:
+	case s.Phase == PhaseJoined:
 		return "belongs to cluster " + s.ClusterID
-	case s.Phase == Joining:
+	case s.Phase == PhaseJoining:
 		return "is joining cluster " + s.ClusterID
 	case s.Promise != nil:
 		return "promised to bootstrap a cluster of " + formatPromise(*s.Promise)

@@ -11,6 +11,24 @@ import (
 	"time"
 )
 
+const (
+	// ProbeInterval is the normal delay between rounds of probes.
+	ProbeInterval = 100 * time.Millisecond
+
+	// MaxProbeInterval is the delay between rounds of probes once nothing has changed for ProbeBackoffThreshold.
+	MaxProbeInterval = time.Second
+
+	// ProbeBackoffThreshold is how long the reason for waiting must stay the same before probing slows down to
+	// MaxProbeInterval.
+	ProbeBackoffThreshold = 10 * time.Second
+
+	// WaitReasonLogInterval is the minimum time between two log messages that explain why the node is still waiting.
+	WaitReasonLogInterval = time.Second
+
+	// maxConcurrentProbes is the maximum number of probes that are in flight at the same time.
+	maxConcurrentProbes = 32
+)
+
 // Run runs the bootstrap protocol until this node has a cluster, and returns that cluster. It returns immediately if
 // the node has already joined one.
 //
@@ -19,7 +37,7 @@ import (
 //
 // Run fails with an error from the context or the store, a *ConflictError, or a *LostPromiseError.
 func (b *Bootstrapper) Run(ctx context.Context) (Result, error) {
-	if s := b.Status(); s.Phase == Joined {
+	if s := b.Status(); s.Phase == PhaseJoined {
 		return Result{ClusterID: s.ClusterID, Members: s.Members}, nil
 	}
 	b.resetJoining()
@@ -37,27 +55,27 @@ func (b *Bootstrapper) Run(ctx context.Context) (Result, error) {
 		if time.Since(start) > b.maxRoundDuration(len(probes)) {
 			continue // the process was suspended, so the results are stale
 		}
-		next, err := b.decide(probes)
+		next, err := b.decideNextAction(probes)
 		if err != nil {
 			return Result{}, err
 		}
 		switch {
-		case next.promise != nil:
-			if err := b.makePromise(*next.promise); err != nil {
+		case next.promiseToSave != nil:
+			if err := b.savePromise(*next.promiseToSave); err != nil {
 				return Result{}, err
 			}
 			changed = time.Now()
 			continue // no delay: other nodes are waiting for this promise
-		case next.retract:
+		case next.retractPromise:
 			b.cfg.Logger.Info("listed node joined another cluster; retracting bootstrap promise")
-			if err := b.Retract(); err != nil {
+			if err := b.RetractPromise(); err != nil {
 				return Result{}, err
 			}
 			continue
-		case next.bootstrap:
+		case next.createCluster:
 			return b.completeBootstrap()
-		case next.join != nil:
-			return *next.join, nil
+		case next.clusterToJoin != nil:
+			return *next.clusterToJoin, nil
 		}
 		if next.waitReason != last {
 			last, changed = next.waitReason, time.Now()
@@ -67,83 +85,89 @@ func (b *Bootstrapper) Run(ctx context.Context) (Result, error) {
 	}
 }
 
-// decide evaluates one round of probes. It holds the same mutex as HandleProbe, so it sees the candidates of every
-// node to which this node has reported itself fresh.
-func (b *Bootstrapper) decide(probes map[string]probeResult) (action, error) {
+// decideNextAction chooses this node's next action from one round of probe results, and updates the node's phase
+// accordingly.
+//
+// It holds the same mutex as HandleProbe, which is essential for safety. If this node has told another node that it
+// is fresh, it has also recorded that node's addresses, and the decision takes them into account.
+func (b *Bootstrapper) decideNextAction(probes map[string]probeResult) (action, error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	obs := observations{self: b.snapshot(), probes: probes, labels: b.labels, lookupStarted: b.addrs.lastLookup.started,
-		agreed: b.agreed, stabilityWindow: b.cfg.StabilityWindow, now: time.Now()}
-	s, err := obs.decide()
+	obs := observations{self: b.statusLocked(), probes: probes, nodeInfo: b.nodeInfo, lookupStartedAt: b.addrs.lastLookup.startedAt,
+		lastAgreement: b.lastAgreement, stabilityWindow: b.cfg.StabilityWindow, now: time.Now()}
+	s, err := obs.nextAction()
 	switch {
-	case s.promise != nil:
-		b.status.Phase = Writing
-	case s.join != nil:
-		b.cfg.Logger.Info("discovered existing cluster; requesting to join", "cluster_id", s.join.ClusterID, "address",
-			s.join.Address)
-		b.status.Phase, b.status.ClusterID = Joining, s.join.ClusterID // so that others do not list this node
-		b.addrs.pinCluster(*s.join)
+	case s.promiseToSave != nil:
+		b.status.Phase = PhaseSavingPromise
+	case s.clusterToJoin != nil:
+		b.cfg.Logger.Info("discovered existing cluster; requesting to join", "cluster_id", s.clusterToJoin.ClusterID, "address",
+			s.clusterToJoin.Address)
+		b.status.Phase, b.status.ClusterID = PhaseJoining, s.clusterToJoin.ClusterID // so that others do not list this node
+		b.addrs.retainClusterAddresses(*s.clusterToJoin)
 	}
-	b.waitReason, b.agreed = s.waitReason, s.agreed
+	b.waitReason, b.lastAgreement = s.waitReason, s.agreement
 	return s, err
 }
 
-// resetJoining returns a node from the Joining phase to Fresh, because the cluster that it discovered may have lost
-// its quorum.
+// resetJoining makes the node fresh again if an earlier call to Run discovered a cluster that then did not admit
+// it. That cluster may have lost its quorum, so the search starts over.
 func (b *Bootstrapper) resetJoining() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if b.status.Phase == Joining {
-		b.status.Phase, b.status.ClusterID = Fresh, ""
-		b.addrs.unpinCluster()
+	if b.status.Phase == PhaseJoining {
+		b.status.Phase, b.status.ClusterID = PhaseFresh, ""
+		b.addrs.releaseClusterAddresses()
 	}
 }
 
-// Retract discards this node's promise and cluster and makes it fresh again. Call it only if the cluster that the
-// node has joined or promised can no longer exist.
-func (b *Bootstrapper) Retract() error {
-	if err := b.store.Unbind(); err != nil {
-		return fmt.Errorf("leave defunct cluster: %w", err)
+// RetractPromise discards this node's promise and cluster and makes it fresh again. Call it only if the cluster that
+// the node has joined or promised can no longer exist.
+func (b *Bootstrapper) RetractPromise() error {
+	if err := b.store.ClearMembership(); err != nil {
+		return fmt.Errorf("remove the bootstrap promise and cluster ID from the data directory: %w", err)
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.status.Phase, b.status.Promise, b.status.ClusterID = Fresh, nil, ""
-	b.addrs.unpinCluster()
+	b.status.Phase, b.status.Promise, b.status.ClusterID = PhaseFresh, nil, ""
+	b.addrs.releaseClusterAddresses()
 	return nil
 }
 
-// runDiscovery calls Config.Find at least once per StabilityWindow until ctx is done. It runs concurrently with the
-// probe rounds, because a hanging lookup would otherwise make their results stale.
+// runDiscovery calls Config.DiscoverAddresses at least once per StabilityWindow until ctx is done. It runs concurrently
+// with the probe rounds, because a hanging lookup would otherwise make their results stale.
 func (b *Bootstrapper) runDiscovery(ctx context.Context) {
 	for ctx.Err() == nil {
 		started := time.Now()
-		addrs, errs := b.cfg.Find(ctx)
+		addrs, errs := b.cfg.DiscoverAddresses(ctx)
 		if ctx.Err() != nil {
 			return
 		}
 		b.mu.Lock()
-		b.addrs.addLookup(started, addrs, errs)
+		b.addrs.recordLookup(started, addrs, errs)
 		b.mu.Unlock()
 		sleep(ctx, b.cfg.StabilityWindow/2)
 	}
 }
 
-// logWaitReason logs the reason when it changes, but at most once per LogInterval, because the text of a network
-// error may differ on every attempt.
+// logWaitReason logs the reason when it changes, but at most once per WaitReasonLogInterval, because the text of a
+// network error may differ on every attempt.
 func (b *Bootstrapper) logWaitReason(reason string) {
-	if reason == b.logged || time.Since(b.loggedAt) < LogInterval {
+	if reason == b.lastLoggedReason || time.Since(b.lastLoggedAt) < WaitReasonLogInterval {
 		return
 	}
-	b.logged, b.loggedAt = reason, time.Now()
+	b.lastLoggedReason, b.lastLoggedAt = reason, time.Now()
 	b.cfg.Logger.Info("waiting to bootstrap or join a cluster", "reason", reason)
 }
 
-// waitForNextRound sleeps for PollInterval, or longer if nothing has changed for a while. The delay is capped at the
-// stability window, which is shorter for a node that needs no peers, so that such a node starts quickly.
+// waitForNextRound sleeps until the next round of probes. unchanged is the time since the last change in the node's
+// situation. The delay is normally ProbeInterval, and MaxProbeInterval once unchanged exceeds ProbeBackoffThreshold.
+//
+// The normal delay is capped at the stability window. A node that needs no peers has a very short window, and the
+// cap lets it start quickly.
 func (b *Bootstrapper) waitForNextRound(ctx context.Context, unchanged time.Duration) {
-	d := min(PollInterval, b.cfg.StabilityWindow)
-	if unchanged > PollBackoffThreshold {
-		d = MaxPollInterval
+	d := min(ProbeInterval, b.cfg.StabilityWindow)
+	if unchanged > ProbeBackoffThreshold {
+		d = MaxProbeInterval
 	}
 	sleep(ctx, d)
 }
@@ -155,11 +179,11 @@ func sleep(ctx context.Context, d time.Duration) {
 	}
 }
 
-// makePromise persists a promise and then publishes it.
-func (b *Bootstrapper) makePromise(p Promise) error {
-	b.cfg.Logger.Info("promising to bootstrap cluster", "nodes", p.Nodes, "voters", p.Voters, "cluster_id", p.ClusterID())
+// savePromise writes a promise to the store, and only then makes it visible to other nodes in this node's status.
+func (b *Bootstrapper) savePromise(p Promise) error {
+	b.cfg.Logger.Info("promising to bootstrap cluster", "nodes", p.NodeIDs, "voters", p.Voters, "cluster_id", p.ClusterID())
 	b.mu.Lock()
-	members := p.labels(b.labels)
+	members := p.memberInfo(b.nodeInfo)
 	b.mu.Unlock()
 	if err := b.store.SavePromise(p, members); err != nil {
 		return fmt.Errorf("save bootstrap promise: %w", err)
@@ -170,7 +194,8 @@ func (b *Bootstrapper) makePromise(p Promise) error {
 	return nil
 }
 
-// completeBootstrap persists this node's membership and then publishes it.
+// completeBootstrap makes this node a member of the promised cluster. It writes the membership to the store before
+// it reports it to other nodes.
 func (b *Bootstrapper) completeBootstrap() (Result, error) {
 	p := *b.Status().Promise
 	cluster := p.ClusterID()
@@ -178,7 +203,7 @@ func (b *Bootstrapper) completeBootstrap() (Result, error) {
 		return Result{}, fmt.Errorf("save membership of cluster %s: %w", cluster, err)
 	}
 	b.MarkJoined(cluster)
-	b.cfg.Logger.Info("bootstrapped cluster", "cluster_id", cluster, "members", len(p.Nodes))
+	b.cfg.Logger.Info("bootstrapped cluster", "cluster_id", cluster, "members", len(p.NodeIDs))
 	return Result{ClusterID: cluster, Members: b.Status().Members}, nil
 }
 
@@ -190,8 +215,8 @@ func (b *Bootstrapper) probeRound(ctx context.Context) map[string]probeResult {
 	defer b.mu.Unlock()
 	for _, addr := range slices.Sorted(maps.Keys(probes)) {
 		if probes[addr].err == nil {
-			b.recordStatus(probes[addr].status, false)
-		} else if b.addrs.isOwn(addr) {
+			b.recordPeerStatus(probes[addr].status, false)
+		} else if b.addrs.isOwnAddress(addr) {
 			probes[addr] = probeResult{status: self}
 		}
 	}
@@ -207,7 +232,7 @@ type probeResult struct {
 
 // probeAll probes every address in this node's union except its own, and returns the results by address.
 func (b *Bootstrapper) probeAll(ctx context.Context, self Status) map[string]probeResult {
-	addrs := slices.DeleteFunc(slices.Clone(self.Union), func(a string) bool { return a == self.Address })
+	addrs := slices.DeleteFunc(slices.Clone(self.AddressUnion), func(a string) bool { return a == self.Address })
 	results := make([]probeResult, len(addrs))
 	slots := make(chan struct{}, maxConcurrentProbes)
 	var wg sync.WaitGroup

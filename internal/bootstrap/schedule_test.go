@@ -22,8 +22,8 @@ var rapidChecksSet bool
 // These are the numbers of random cases per property, for small and for ten-node simulations. -rapid.checks overrides
 // them.
 var (
-	numSchedules   = testenv.Cases(100, 400)
-	numTenNodeRuns = testenv.Cases(3, 10)
+	numSchedules   = testenv.NumCases(100, 400)
+	numTenNodeRuns = testenv.NumCases(3, 10)
 )
 
 func TestMain(m *testing.M) {

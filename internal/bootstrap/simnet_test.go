@@ -50,7 +50,7 @@ func newSimNetwork(seed uint64) *simNetwork {
 	return w
 }
 
-// staticFind returns a Config.Find function that always returns addrs.
+// staticFind returns a Config.DiscoverAddresses function that always returns addrs.
 func staticFind(addrs ...string) func(context.Context) ([]string, []error) {
 	return func(context.Context) ([]string, []error) { return addrs, nil }
 }
@@ -62,7 +62,7 @@ func (w *simNetwork) add(id string, size, voters int, join ...string) *simNode {
 	defer w.mu.Unlock()
 	i := len(w.nodes)
 	n := &simNode{w: w, i: i, addr: addrOf(i), cfg: Config{ID: id, Name: "node-" + id, Address: addrOf(i),
-		Find: staticFind(join...), Expect: size, Voters: voters}}
+		DiscoverAddresses: staticFind(join...), ExpectedNodes: size, Voters: voters}}
 	w.nodes = append(w.nodes, n)
 	return n
 }
@@ -130,7 +130,7 @@ func (n *simNode) probeForNewNodes(ctx context.Context, f *Bootstrapper, incarna
 		if ctx.Err() != nil {
 			return
 		}
-		addrs, _ := n.cfg.Find(ctx)
+		addrs, _ := n.cfg.DiscoverAddresses(ctx)
 		for _, addr := range addrs {
 			n.w.wg.Go(func() { f.probe(ctx, addr, f.Status()) })
 		}
@@ -256,7 +256,7 @@ func (k simStore) SaveJoined(p Promise) error {
 	return k.write(func() { k.n.cluster = p.ClusterID() })
 }
 
-func (k simStore) Unbind() error {
+func (k simStore) ClearMembership() error {
 	return k.write(func() { k.n.promises, k.n.cluster = nil, "" })
 }
 
@@ -362,7 +362,7 @@ func (w *simNetwork) checkSingleCluster() error {
 		}
 		if n.cluster != "" {
 			ids[n.cluster]++
-			if !n.promises[0].Has(n.cfg.ID) {
+			if !n.promises[0].HasNode(n.cfg.ID) {
 				defer n.mu.Unlock()
 				return fmt.Errorf("%s joined %v without being on it", n.cfg.ID, n.promises[0])
 			}

@@ -3,24 +3,28 @@ package bootstrap
 import "fmt"
 
 // ProtocolVersion is the version of the bootstrap protocol. Nodes with different versions do not bootstrap a cluster
-// together. Version 2 added JoinOnly and Incomplete to Status.
+// together. Version 2 added the join_only and incomplete fields to Status.
 const ProtocolVersion = 2
+
+const (
+	MaxInitialMembers = 64   // maximum number of initial members of a cluster, including non-voters
+	MaxStatusMembers  = 1024 // maximum number of members in a Status
+)
 
 // Phase is a node's progress in the bootstrap protocol.
 type Phase string
 
-// A node that bootstraps a cluster goes through Fresh, Writing, Promised and Joined. A node that joins an existing
-// cluster goes through Fresh, Joining and Joined. Writing is the brief phase in which a node persists its promise and
-// counts as neither fresh nor promised. In Joining, the node has discovered a cluster and is requesting admission.
+// The phases of the bootstrap protocol. A node that bootstraps a cluster goes through the first three and then
+// becomes a member. A node that finds an existing cluster goes from fresh to joining to joined.
 const (
-	Fresh    Phase = "fresh"
-	Writing  Phase = "writing"
-	Promised Phase = "promised"
-	Joining  Phase = "joining"
-	Joined   Phase = "joined"
+	PhaseFresh         Phase = "fresh"    // the node has neither a promise nor a cluster
+	PhaseSavingPromise Phase = "writing"  // the node is persisting its promise, and counts as neither fresh nor promised
+	PhasePromised      Phase = "promised" // the node waits for the other listed nodes to make the same promise
+	PhaseJoining       Phase = "joining"  // the node has discovered a cluster and is requesting admission
+	PhaseJoined        Phase = "joined"   // the node belongs to a cluster
 )
 
-// NodeInfo is the name and the last known address of a member. Neither identifies it.
+// NodeInfo is the name and last known address of a node. Both can change; only the node ID identifies a node.
 type NodeInfo struct {
 	Name    string `json:"name"`
 	Address string `json:"address"`
@@ -28,37 +32,40 @@ type NodeInfo struct {
 
 // Status is the bootstrap state of a node. It is sent in both probes and probe responses.
 type Status struct {
-	Protocol   int      `json:"protocol"`
-	ID         string   `json:"id"`
-	Instance   string   `json:"instance"` // random per process; detects a copied data directory
-	Name       string   `json:"name"`
-	Address    string   `json:"address"`                  // advertised host:port
-	DialedAddr string   `json:"dialed_address,omitempty"` // in a probe, the address that was dialed
-	Expect     int      `json:"bootstrap_expect"`
-	Voters     int      `json:"voters"`
-	Level      uint32   `json:"feature_level"`       // highest supported feature level
-	JoinOnly   bool     `json:"join_only,omitempty"` // the node only joins an existing cluster
-	Phase      Phase    `json:"phase"`
-	Candidates []string `json:"candidates"` // first-hand addresses: --join, its own and callers'; sorted
-	// Union is the sorted union of Candidates and the candidates reported by other nodes.
-	Union      []string            `json:"union"`
-	Incomplete string              `json:"incomplete,omitempty"` // why Candidates may be incomplete, if so
-	Promise    *Promise            `json:"bootstrap_vote,omitempty"`
-	ClusterID  string              `json:"cluster_id,omitempty"` // when joining or joined
-	Members    map[string]NodeInfo `json:"members,omitempty"`    // by node ID, when joined
+	ProtocolVersion int    `json:"protocol"`
+	ID              string `json:"id"`
+	InstanceID      string `json:"instance"` // random per process; detects a copied data directory
+	Name            string `json:"name"`
+	Address         string `json:"address"`                  // advertised host:port
+	DialedAddr      string `json:"dialed_address,omitempty"` // in a probe, the address that was dialed
+	ExpectedNodes   int    `json:"bootstrap_expect"`
+	Voters          int    `json:"voters"`
+	FeatureLevel    uint32 `json:"feature_level"`       // highest supported feature level
+	JoinOnly        bool   `json:"join_only,omitempty"` // the node only joins an existing cluster
+	Phase           Phase  `json:"phase"`
+	// CandidateAddresses lists the addresses that the node knows first-hand, in sorted order: its own, those from
+	// --join, and those of nodes that have contacted it.
+	CandidateAddresses []string `json:"candidates"`
+	// AddressUnion lists the node's own candidates together with those that other nodes have reported to it, in sorted
+	// order.
+	AddressUnion     []string            `json:"union"`
+	IncompleteReason string              `json:"incomplete,omitempty"` // why addresses may be missing; empty if none are
+	Promise          *Promise            `json:"bootstrap_vote,omitempty"`
+	ClusterID        string              `json:"cluster_id,omitempty"` // when joining or joined
+	Members          map[string]NodeInfo `json:"members,omitempty"`    // by node ID, when joined
 }
 
 // Validate returns an error if a status received from another node must not be used. The status of a node that has
 // joined a cluster is accepted in any protocol version.
 func (s Status) Validate() error {
-	if s.Protocol != ProtocolVersion && s.Phase != Joined {
+	if s.ProtocolVersion != ProtocolVersion && s.Phase != PhaseJoined {
 		return fmt.Errorf(
-			"uses bootstrap protocol version %d, but this node uses version %d; "+
-				"run the same sidelock version on all nodes until the cluster is bootstrapped", s.Protocol, ProtocolVersion)
+			"uses bootstrap protocol version %d, but this node uses version %d. "+
+				"To fix: run the same sidelock version on all nodes until the cluster is bootstrapped", s.ProtocolVersion, ProtocolVersion)
 	}
-	if len(s.Candidates) > MaxUnion || len(s.Union) > MaxUnion || len(s.Members) > MaxMembers {
-		return fmt.Errorf("status too large: %d candidates, union of %d, %d members", len(s.Candidates), len(s.Union),
-			len(s.Members))
+	if len(s.CandidateAddresses) > MaxKnownAddresses || len(s.AddressUnion) > MaxKnownAddresses || len(s.Members) > MaxStatusMembers {
+		return fmt.Errorf("bootstrap status too large: it lists %d discovered addresses, %d addresses in total and %d members",
+			len(s.CandidateAddresses), len(s.AddressUnion), len(s.Members))
 	}
 	if s.ID == "" || s.Address == "" {
 		return fmt.Errorf("status is missing a node ID or address: ID %.40q, address %.40q", s.ID, s.Address)
@@ -68,22 +75,22 @@ func (s Status) Validate() error {
 
 // validatePhase returns an error if the promise or cluster ID is inconsistent with the phase.
 func (s Status) validatePhase() error {
-	bound, member := s.Promise != nil, s.ClusterID != ""
+	promised, hasCluster := s.Promise != nil, s.ClusterID != ""
 	valid := false
 	switch s.Phase {
-	case Fresh, Writing:
-		valid = !bound && !member
-	case Promised:
-		valid = bound && !member
-	case Joining:
-		valid = !bound && member
-	case Joined: // a node that joined later has no promise
-		valid = member
+	case PhaseFresh, PhaseSavingPromise:
+		valid = !promised && !hasCluster
+	case PhasePromised:
+		valid = promised && !hasCluster
+	case PhaseJoining:
+		valid = !promised && hasCluster
+	case PhaseJoined: // a node that joined later has no promise
+		valid = hasCluster
 	}
 	if !valid {
 		return fmt.Errorf("status has phase %.40q, which is inconsistent with its promise or cluster ID", s.Phase)
 	}
-	if bound {
+	if promised {
 		return s.Promise.Validate()
 	}
 	return nil

@@ -29,7 +29,7 @@ type flakyDiscovery struct {
 	gaps    []lookupOutage // outages that are not reported as errors
 }
 
-var errSlow = errors.New("no answer within 3s")
+var errSlow = errors.New("no response within 3s")
 
 // find follows the contract of discover.Finder: it has a timeout and reports every failed lookup.
 func (p *flakyDiscovery) find(ctx context.Context) ([]string, []error) {
@@ -150,7 +150,7 @@ func (h tenNodeScenario) run(t *testing.T, check func(*simNetwork) error) (err e
 		for i := range numNodes {
 			n := w.add(fmt.Sprintf("n_%d", h.ids[i]), h.size, 3)
 			h.finds[i].begin = time.Now()
-			n.cfg.Find = h.finds[i].find
+			n.cfg.DiscoverAddresses = h.finds[i].find
 		}
 		s := schedule{faults: h.faults}
 		for i := range numNodes {

@@ -9,6 +9,20 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+	"time"
+)
+
+const (
+	// LookupTimeout limits the lookup of one --join entry, including all of its DNS queries. It must be well above
+	// the 5 s after which a resolver falls back to its second DNS server.
+	LookupTimeout = 15 * time.Second
+
+	// MaxAddresses is the maximum number of addresses that Find returns from all sources together. Exceeding it is
+	// an error.
+	MaxAddresses = 200
+
+	// maxErrorsPerSource is the maximum number of errors listed for one source. Further errors are only counted.
+	maxErrorsPerSource = 8
 )
 
 // Resolver looks up DNS names. It is implemented by *net.Resolver. For the network "ip", LookupNetIP must fail if the
@@ -27,11 +41,11 @@ type Finder struct {
 	// to Find.
 	Resolver Resolver
 
-	sources []source
+	sources []addressSource
 }
 
-// A source looks up one --join entry, or a part of one.
-type source func(ctx context.Context, r Resolver) lookupResult
+// A addressSource looks up one --join entry, or a part of one.
+type addressSource func(ctx context.Context, r Resolver) lookupResult
 
 // lookupResult is the result of a lookup. The addresses are valid even if there are errors.
 type lookupResult struct {
@@ -39,10 +53,11 @@ type lookupResult struct {
 	errs      []error
 }
 
-// Find repeats all lookups and returns the host:port addresses, sorted and deduplicated, along with the errors of the
-// lookups that failed or outlasted ctx. If there are no errors, the addresses are complete. A source that finds
-// nothing contributes the addresses from its previous lookup. Find returns within LookupTimeout, or shortly after ctx
-// is done.
+// Find looks up every --join entry and returns the host:port addresses, sorted and deduplicated. errs describes the
+// lookups that failed or did not finish in time; the addresses are complete only if errs is empty. If the lookup of
+// an entry finds nothing, the addresses from its previous lookup are returned instead.
+//
+// Find returns within LookupTimeout, or shortly after ctx is done.
 func (f *Finder) Find(ctx context.Context) (addresses []string, errs []error) {
 	ctx, cancel := context.WithTimeout(ctx, LookupTimeout)
 	defer cancel()
@@ -62,7 +77,7 @@ func (f *Finder) Find(ctx context.Context) (addresses []string, errs []error) {
 }
 
 // lookupAll queries all sources concurrently and merges their results.
-func lookupAll(ctx context.Context, r Resolver, sources ...source) (merged lookupResult) {
+func lookupAll(ctx context.Context, r Resolver, sources ...addressSource) (merged lookupResult) {
 	results := make([]lookupResult, len(sources))
 	var wg sync.WaitGroup
 	for i, lookup := range sources {
@@ -75,13 +90,14 @@ func lookupAll(ctx context.Context, r Resolver, sources ...source) (merged looku
 	return merged
 }
 
-// withTimeout wraps lookup in a source that returns when ctx is done, even if lookup does not.
-//
-// lookup gets five sixths of LookupTimeout, so that it can still return partial results if some of its queries hang.
-// Only one call runs at a time, so that hanging lookups do not accumulate. If ctx has an earlier deadline, lookup
-// continues in the background. A result without addresses inherits those of the last lookup that found any. Errors
-// are prefixed with spec.
-func withTimeout(spec string, lookup source) source {
+// withTimeout wraps lookup in a source that returns as soon as ctx is done, even if lookup hangs. The lookup then
+// continues in the background. The wrapper also has these properties:
+//   - lookup has its own deadline of five sixths of LookupTimeout. If some of its queries hang, it can thus still
+//     return a partial result before Find gives up.
+//   - Only one lookup runs at a time, so that hanging lookups do not accumulate.
+//   - If a lookup finds no addresses or times out, the last addresses that were found are returned instead.
+//   - Errors are prefixed with spec, the --join entry.
+func withTimeout(spec string, lookup addressSource) addressSource {
 	busy := make(chan struct{}, 1)
 	var last atomic.Pointer[lookupResult]
 	last.Store(&lookupResult{})
@@ -122,8 +138,8 @@ func withTimeout(spec string, lookup source) source {
 
 // annotateErrors prefixes each error with its --join entry and limits the number of errors.
 func annotateErrors(spec string, errs []error) []error {
-	if n := len(errs); n > maxErrors {
-		errs = append(errs[:maxErrors:maxErrors], fmt.Errorf("%d more errors", n-maxErrors))
+	if n := len(errs); n > maxErrorsPerSource {
+		errs = append(errs[:maxErrorsPerSource:maxErrorsPerSource], fmt.Errorf("%d more errors", n-maxErrorsPerSource))
 	}
 	for i, err := range errs {
 		errs[i] = fmt.Errorf("%s: %w", spec, err)

@@ -88,10 +88,10 @@ func TestFind_LookupFails_ReturnsError(t *testing.T) {
 		spec, found string
 		faults      []string
 	}{
-		{"dns:nobody:1", "", []string{"dns:nobody:1: nobody has no addresses"}},
+		{"dns:missing:1", "", []string{"dns:missing:1: missing has no addresses"}},
 		{"dns:half:1", "10.0.0.1:1", []string{"dns:half:1: server misbehaving"}},
 		{"dns:broken:1", "", []string{"i/o timeout"}},
-		{"srv:nobody", "", []string{"srv:nobody: lookup nobody: no such host"}},
+		{"srv:missing", "", []string{"srv:missing: lookup missing: no such host"}},
 		{"srv:none", "", []string{"no SRV records"}},
 		{"srv:off", "", []string{"unusable SRV record"}},
 		{"srv:lame", "10.0.0.1:1", []string{"gone. has no addresses", "unusable SRV record"}},
@@ -144,8 +144,8 @@ func TestFind_TooManyResults_TruncatesWithError(t *testing.T) {
 	if len(got) != MaxAddresses || len(faults) != 1 || !strings.Contains(faults[0].Error(), "201 addresses") {
 		t.Errorf("%d addresses, faults %v", len(got), faults)
 	}
-	if _, faults := newFinder(t, z, "srv:many").Find(t.Context()); len(faults) != maxErrors+1 ||
-		!strings.Contains(faults[maxErrors].Error(), "more errors") {
+	if _, faults := newFinder(t, z, "srv:many").Find(t.Context()); len(faults) != maxErrorsPerSource+1 ||
+		!strings.Contains(faults[maxErrorsPerSource].Error(), "more errors") {
 		t.Errorf("%d faults: %v", len(faults), faults)
 	}
 }

@@ -12,18 +12,20 @@ import (
 )
 
 // staticSource returns a source for an address that needs no lookup.
-func staticSource(addr string) source {
+func staticSource(addr string) addressSource {
 	return func(context.Context, Resolver) lookupResult { return lookupResult{addresses: []string{addr}} }
 }
 
-// hostSource returns a source for all IPv4 and IPv6 addresses of a name. It is not an error if the name has addresses
-// of only one family.
+// hostNameSource returns a source for all IPv4 and IPv6 addresses of a name. It is not an error if the name has
+// addresses of only one family.
 //
-// The source first requests both families in one lookup, which stops at the first name in the search list that has
-// any address. A single-family lookup would continue to names outside the cluster and fail if those cannot be
-// resolved. However, the combined lookup returns nothing if either family fails, so the source then queries each
-// family separately: a running cluster can use a partial result.
-func hostSource(name string, port uint16) source {
+// The source first requests both families in one lookup, which stops at the first domain in the DNS search list
+// that yields any address. Separate lookups would be less reliable: the one for a missing family would continue
+// through the search list to external domains, and fail if those cannot be resolved.
+//
+// The combined lookup, however, returns nothing if either family fails. In that case the source queries each family
+// separately and returns what it finds along with the error, because a running cluster can use a partial result.
+func hostNameSource(name string, port uint16) addressSource {
 	lookup := func(ctx context.Context, r Resolver, network string) (addresses []string, err error) {
 		addrs, err := r.LookupNetIP(ctx, network, name)
 		for _, addr := range addrs {
@@ -31,7 +33,7 @@ func hostSource(name string, port uint16) source {
 		}
 		return addresses, err
 	}
-	singleFamily := func(network string) source {
+	singleFamily := func(network string) addressSource {
 		return func(ctx context.Context, r Resolver) lookupResult {
 			addresses, _ := lookup(ctx, r, network)
 			return lookupResult{addresses: addresses}
@@ -57,7 +59,7 @@ func hostSource(name string, port uint16) source {
 
 // srvSource returns a source for the SRV records of a name. Priorities and weights are ignored, because every target
 // is a potential peer.
-func srvSource(name string) source {
+func srvSource(name string) addressSource {
 	return func(ctx context.Context, r Resolver) lookupResult {
 		var errs []error
 		_, records, err := r.LookupSRV(ctx, "", "", name)
@@ -71,14 +73,14 @@ func srvSource(name string) source {
 			records = records[:MaxAddresses]
 			errs = append(errs, fmt.Errorf("found %d SRV records, but the limit is %d", n, MaxAddresses))
 		}
-		var targets []source
+		var targets []addressSource
 		for _, record := range records {
 			if record.Target == "." || record.Target == "" || record.Port == 0 {
 				errs = append(errs, fmt.Errorf("unusable SRV record with target %q and port %d", record.Target,
 					record.Port))
 				continue
 			}
-			targets = append(targets, hostSource(record.Target, record.Port))
+			targets = append(targets, hostNameSource(record.Target, record.Port))
 		}
 		found := lookupAll(ctx, r, targets...)
 		return lookupResult{found.addresses, append(found.errs, errs...)}
@@ -86,7 +88,7 @@ func srvSource(name string) source {
 }
 
 // fileSource returns a source for a file with one host:port per line.
-func fileSource(path string) source {
+func fileSource(path string) addressSource {
 	return func(context.Context, Resolver) (found lookupResult) {
 		content, err := os.ReadFile(path)
 		if err != nil {
@@ -99,7 +101,7 @@ func fileSource(path string) source {
 			if line = strings.TrimSpace(line); line == "" {
 				continue
 			}
-			if err := checkAddress(line); err != nil {
+			if err := validateAddress(line); err != nil {
 				found.errs = append(found.errs, fmt.Errorf("line %d: %w", lineNum, err))
 				continue
 			}

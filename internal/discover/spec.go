@@ -22,18 +22,18 @@ func Parse(specs []string) (*Finder, error) {
 	f := &Finder{}
 	var errs []error
 	for _, spec := range specs {
-		s, err := parseSpec(spec)
+		s, err := parseJoinEntry(spec)
 		errs = append(errs, err) // errors.Join ignores nil
 		f.sources = append(f.sources, withTimeout(spec, s))
 	}
 	return f, errors.Join(errs...)
 }
 
-func parseSpec(spec string) (source, error) {
+func parseJoinEntry(spec string) (addressSource, error) {
 	scheme, rest, _ := strings.Cut(spec, ":")
 	switch scheme {
 	case "dns":
-		return parseDNS(spec, rest)
+		return parseDNSEntry(spec, rest)
 	case "srv":
 		if !isHostName(rest) || isIPAddress(rest) {
 			return nil, fmt.Errorf("%q is not srv:name, such as srv:_peer._tcp.sidelock.example", spec)
@@ -45,13 +45,13 @@ func parseSpec(spec string) (source, error) {
 		}
 		return fileSource(rest), nil
 	}
-	if err := checkAddress(spec); err != nil {
+	if err := validateAddress(spec); err != nil {
 		return nil, err
 	}
 	return staticSource(spec), nil
 }
 
-func parseDNS(spec, rest string) (source, error) {
+func parseDNSEntry(spec, rest string) (addressSource, error) {
 	name, port, err := splitHostPort(rest)
 	switch {
 	case err != nil || name == "":
@@ -63,11 +63,11 @@ func parseDNS(spec, rest string) (source, error) {
 	case port == 0:
 		return nil, fmt.Errorf("%q: cannot dial port 0", spec)
 	}
-	return hostSource(name, port), nil
+	return hostNameSource(name, port), nil
 }
 
-// checkAddress returns an error if addr is not a host:port that can be dialed.
-func checkAddress(addr string) error {
+// validateAddress returns an error if addr is not a host:port that can be dialed.
+func validateAddress(addr string) error {
 	host, port, err := splitHostPort(addr)
 	switch {
 	case err != nil:
@@ -75,7 +75,7 @@ func checkAddress(addr string) error {
 	case port == 0:
 		return fmt.Errorf("%q: cannot dial port 0", addr)
 	}
-	return CheckHost(host)
+	return ValidateHost(host)
 }
 
 // splitHostPort is net.SplitHostPort for numeric ports.
@@ -88,8 +88,8 @@ func splitHostPort(addr string) (string, uint16, error) {
 	return host, uint16(port), err
 }
 
-// CheckHost returns an error if host cannot be dialed by other nodes.
-func CheckHost(host string) error {
+// ValidateHost returns an error if host cannot be dialed by other nodes.
+func ValidateHost(host string) error {
 	if addr, err := netip.ParseAddr(host); err == nil {
 		if addr.IsUnspecified() {
 			return fmt.Errorf("%s is a wildcard address, which other nodes cannot dial", host)
@@ -101,6 +101,9 @@ func CheckHost(host string) error {
 	}
 	return nil
 }
+
+// maxHostLen is the maximum length of a DNS name in bytes.
+const maxHostLen = 253
 
 // hostNameRE matches a DNS name made of letters, digits, hyphens and underscores. Underscores occur in container
 // networks and SRV records. A trailing dot disables the search list.

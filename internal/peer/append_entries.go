@@ -7,22 +7,44 @@ import (
 	"github.com/hashicorp/raft"
 )
 
+const (
+	// MaxAppendBytes is the maximum total size of the entries in one AppendEntries request. An entry that exceeds
+	// the limit by itself is sent alone.
+	MaxAppendBytes = 256 << 10
+
+	// StoreStallTimeout is how long a write to the Raft log may take before the disk is considered hung. A follower
+	// with a hung disk stops responding to heartbeats. A leader with a hung disk stops sending AppendEntries, so
+	// that another node can win an election.
+	StoreStallTimeout = 5 * time.Second
+
+	// RetryBackoff is the initial delay between attempts to send log entries or a snapshot. It doubles after each
+	// failure, up to MaxRetryBackoff.
+	RetryBackoff = 25 * time.Millisecond
+
+	// MaxRetryBackoff is the longest delay between attempts to send log entries or a snapshot. It is short so that
+	// a member receives the log soon after it restarts. A member that stays down costs the leader four dials a
+	// second.
+	MaxRetryBackoff = 250 * time.Millisecond
+)
+
 // AppendEntries implements raft.Transport and adds the following safeguards.
 //
 // Request size. Raft limits a request only by its number of entries, which can add up to 16 MiB, more than a slow
 // link can carry before the timeout. The entries are therefore sent in consecutive chunks of up to MaxAppendBytes.
 //
-// Commit index. A hashicorp/raft follower commits up to min(leader's commit index, its own last index) rather than up
-// to the last entry in the request, so a follower with a stale tail that the leader has not yet overwritten would
-// apply the wrong entries. To prevent this, the commit index in a request never exceeds the entries that the request
-// carries or builds on. It also never exceeds what is durable on this node; see canSyncAsync in package replica.
+// Commit index. A hashicorp/raft follower commits up to min(leader's commit index, its own last index) rather than
+// up to the last entry in the request. If its log ends with stale entries that the leader has not yet overwritten,
+// it would apply them. To prevent this, the commit index in a request never exceeds the request's last entry, or
+// its PrevLogEntry if it has no entries. The commit index also never exceeds what is durable on this node; see
+// canSyncAsync in package replica.
 //
 // Replaced log. Raft reads the entries of a request while its main thread may be replacing the log with that of a new
 // leader. A request could then mix old and new entries, and the peer would keep both. The log cannot have been
 // replaced if this node is still the leader in the request's term, so the request is sent only in that case.
 //
-// Sequence numbers. Each request is numbered just before it is sent, and the number is passed to SuccessFunc. Only
-// the response to a request that was sent after a read started can confirm that read.
+// Sequence numbers. Each request is numbered just before it is sent, and the number is passed to AppendSuccessFunc. A
+// linearizable read must confirm leadership with requests that were sent after the read started, and it recognizes
+// those requests by their numbers.
 //
 // Retries. After failures, raft backs off for up to 10 s. Replication requests are therefore retried here, without
 // logging, until the request succeeds, this node is no longer the leader in the request's term, or the peer is
@@ -30,34 +52,34 @@ import (
 // delay its tracking of the last contact.
 //
 // Stalled leader. Nothing is sent while this node's own log write hangs or its entries do not reach a quorum (see
-// commitMonitor). Even an empty request counts as contact, and would keep a leader in office that cannot commit
+// commitStallMonitor). Even an empty request counts as contact, and would keep a leader in office that cannot commit
 // anything.
-func (s *sender) AppendEntries(id raft.ServerID, _ raft.ServerAddress, args *raft.AppendEntriesRequest,
+func (s *rpcSender) AppendEntries(id raft.ServerID, _ raft.ServerAddress, args *raft.AppendEntriesRequest,
 	resp *raft.AppendEntriesResponse) error {
 	for rest := args; ; {
 		if !isHeartbeat(args) && !s.isLeaderInTerm(args.Term) {
 			return raft.ErrNotLeader
 		}
-		chunk := firstChunk(rest)
-		if err := s.appendChunk(id, chunk, resp); err != nil || !resp.Success || len(chunk.Entries) == len(rest.Entries) {
+		chunk := firstEntryChunk(rest)
+		if err := s.sendChunkWithRetry(id, chunk, resp); err != nil || !resp.Success || len(chunk.Entries) == len(rest.Entries) {
 			return err
 		}
-		rest = remainingAfter(chunk, rest)
+		rest = entriesAfterChunk(chunk, rest)
 	}
 }
 
-// appendChunk sends one request. Unless it is a heartbeat, the request is retried on failure.
-func (s *sender) appendChunk(id raft.ServerID, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
-	req := clampCommit(args, s.cfg.Store.Durable())
+// sendChunkWithRetry sends one request. Unless it is a heartbeat, the request is retried on failure.
+func (s *rpcSender) sendChunkWithRetry(id raft.ServerID, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
+	req := clampCommitIndex(args, s.cfg.Store.DurableIndex())
 	if len(args.Entries) > 0 {
-		s.commitMonitor.recordSend(id, args.Entries)
+		s.commitMonitor.recordEntriesSent(id, args.Entries)
 	}
 	for failures := 1; ; failures++ {
-		err := s.checkStalled()
+		err := s.leaderStallError()
 		if err == nil {
-			err = s.appendOnce(id, address(id), req, resp)
+			err = s.sendAppendEntries(id, raftAddress(id), req, resp)
 		}
-		if err == nil && isHeartbeat(args) && s.commitMonitor.recordHeartbeat(id, s.raftView()) {
+		if err == nil && isHeartbeat(args) && s.commitMonitor.recordHeartbeatResponse(id, s.raftView()) {
 			s.cfg.Log.Error(ErrCommitStalled.Error())
 		}
 		if err == nil || isHeartbeat(args) || !s.waitToRetry(id, args.Term, failures) {
@@ -66,8 +88,8 @@ func (s *sender) appendChunk(id raft.ServerID, args *raft.AppendEntriesRequest, 
 	}
 }
 
-// firstChunk returns req with as many of its entries as fit in MaxAppendBytes, but at least one.
-func firstChunk(req *raft.AppendEntriesRequest) *raft.AppendEntriesRequest {
+// firstEntryChunk returns req with as many of its entries as fit in MaxAppendBytes, but at least one.
+func firstEntryChunk(req *raft.AppendEntriesRequest) *raft.AppendEntriesRequest {
 	size := 0
 	for i, e := range req.Entries {
 		if size += len(e.Data); size > MaxAppendBytes && i > 0 {
@@ -79,58 +101,61 @@ func firstChunk(req *raft.AppendEntriesRequest) *raft.AppendEntriesRequest {
 	return req
 }
 
-// remainingAfter returns req with only the entries that follow those in chunk.
-func remainingAfter(chunk, req *raft.AppendEntriesRequest) *raft.AppendEntriesRequest {
+// entriesAfterChunk returns req with only the entries that follow those in chunk.
+func entriesAfterChunk(chunk, req *raft.AppendEntriesRequest) *raft.AppendEntriesRequest {
 	n := len(chunk.Entries)
 	rest := *req
 	rest.PrevLogEntry, rest.PrevLogTerm, rest.Entries = req.Entries[n-1].Index, req.Entries[n-1].Term, req.Entries[n:]
 	return &rest
 }
 
-// appendOnce numbers and sends one request, and reports a success to the SuccessFunc.
-func (s *sender) appendOnce(id raft.ServerID, to raft.ServerAddress, req *raft.AppendEntriesRequest,
+// sendAppendEntries assigns the next sequence number to an AppendEntries request and sends it. If the peer accepts the
+// request, sendAppendEntries calls the registered AppendSuccessFunc.
+func (s *rpcSender) sendAppendEntries(id raft.ServerID, to raft.ServerAddress, req *raft.AppendEntriesRequest,
 	resp *raft.AppendEntriesResponse) error {
 	if s.cfg.ClusterTime != nil {
 		//nolint:staticcheck // SA1019: raft itself does not use this field any more, because the header names the leader
 		req.Leader = binary.AppendVarint(nil, s.cfg.ClusterTime(req.Term))
 	}
-	number, at := s.lastSent.Add(1), s.cfg.BootTime()
+	number, at := s.lastAppendSeq.Add(1), s.cfg.TimeSinceBoot()
 	// Raft reuses resp, so decode into a new value to avoid keeping fields of an earlier response.
 	var got raft.AppendEntriesResponse
-	if err := s.call(to, func() error { return s.inner.AppendEntries(id, to, req, &got) }); err != nil {
+	if err := s.sendWithRedial(to, func() error { return s.netTransport.AppendEntries(id, to, req, &got) }); err != nil {
 		return err
 	}
 	*resp = got
 	if got.Success && len(req.Entries) > 0 {
 		s.recordAck(id, req.Entries[len(req.Entries)-1].Index)
 	}
-	if f := s.onSuccess.Load(); f != nil && got.Success && got.Term == req.Term {
+	if f := s.onAppendSuccess.Load(); f != nil && got.Success && got.Term == req.Term {
 		(*f)(id, got.Term, number, at)
 	}
 	return nil
 }
 
-// SendCommit notifies a peer that the entry at index is committed and waits for the response. The entry must be from
-// the given term, in which this node is the leader. SendCommit does nothing if the peer has not acknowledged the
-// entry or if an earlier call for the same peer is still in flight.
-func (s *sender) SendCommit(id raft.ServerID, term, index uint64) {
+// SendCommitIndex tells a follower that the entry at index is committed, by sending it an empty AppendEntries request
+// and waiting for the response. This node must be the leader in term, and the entry must be from that term.
+//
+// SendCommitIndex does nothing if the follower has not yet acknowledged the entry, or if an earlier SendCommitIndex to
+// the same follower is still in flight.
+func (s *rpcSender) SendCommitIndex(id raft.ServerID, term, index uint64) {
 	if last, ok := s.peerProgress.Load(id); !ok || last.(followerProgress).lastIndex < index {
-		return // raft would log a rejection
+		return // the follower may not have the entry, and would log its rejection of the request
 	}
-	if _, inFlight := s.commitsInFlight.LoadOrStore(id, nil); inFlight {
+	if _, inFlight := s.commitSendsInFlight.LoadOrStore(id, nil); inFlight {
 		return
 	}
-	defer s.commitsInFlight.Delete(id)
-	if s.checkStalled() != nil || !s.isLeaderOf(id, term) {
+	defer s.commitSendsInFlight.Delete(id)
+	if s.leaderStallError() != nil || !s.isLeaderOfPeer(id, term) {
 		return
 	}
-	_ = s.appendOnce(id, dedicatedAddress(id, "commit"), &raft.AppendEntriesRequest{RPCHeader: s.Header(), Term: term,
+	_ = s.sendAppendEntries(id, dedicatedPoolAddress(id, "commit"), &raft.AppendEntriesRequest{RPCHeader: s.RPCHeader(), Term: term,
 		PrevLogEntry: index, PrevLogTerm: term, LeaderCommitIndex: index}, new(raft.AppendEntriesResponse))
 }
 
-// clampCommit returns the request with its commit index limited to its last entry and to the durable index. It
-// returns a copy because raft still uses the original.
-func clampCommit(args *raft.AppendEntriesRequest, durable uint64) *raft.AppendEntriesRequest {
+// clampCommitIndex returns a copy of the request whose commit index exceeds neither the request's last entry nor
+// durable, the last index that is synced to this node's disk. It makes a copy because raft still uses the original.
+func clampCommitIndex(args *raft.AppendEntriesRequest, durable uint64) *raft.AppendEntriesRequest {
 	req := *args
 	req.LeaderCommitIndex = min(req.LeaderCommitIndex, req.PrevLogEntry+uint64(len(req.Entries)), durable)
 	return &req
@@ -142,11 +167,14 @@ func isHeartbeat(r *raft.AppendEntriesRequest) bool {
 	return r.Term != 0 && r.PrevLogEntry == 0 && r.PrevLogTerm == 0 && len(r.Entries) == 0 && r.LeaderCommitIndex == 0
 }
 
-// waitToRetry backs off after a failure and reports whether the leader of this term should retry. The backoff grows
-// with each failure because a peer may be down for days. Raft closes its transport only after its goroutines have
-// exited, so retries must also stop when raft's state is Shutdown.
-func (s *sender) waitToRetry(id raft.ServerID, term uint64, failures int) bool {
-	if !s.isLeaderOf(id, term) {
+// waitToRetry sleeps after a failed request and then reports whether the request should be retried. The delay grows
+// with the number of failures, because a peer may be down for days.
+//
+// It returns false if the peer has been removed or this node is no longer the leader in term. The latter includes
+// raft's Shutdown state. That case matters because raft waits for its goroutines before it closes the transport, so
+// a goroutine that kept retrying would block the shutdown.
+func (s *rpcSender) waitToRetry(id raft.ServerID, term uint64, failures int) bool {
+	if !s.isLeaderOfPeer(id, term) {
 		return false
 	}
 	timer := time.NewTimer(min(RetryBackoff<<min(failures-1, 4), MaxRetryBackoff))
@@ -156,25 +184,25 @@ func (s *sender) waitToRetry(id raft.ServerID, term uint64, failures int) bool {
 	case <-s.ctx.Done():
 		return false
 	}
-	return s.isLeaderOf(id, term)
+	return s.isLeaderOfPeer(id, term)
 }
 
-// isLeaderOf reports whether this node is the leader in term and the peer is in the configuration.
-func (s *sender) isLeaderOf(id raft.ServerID, term uint64) bool {
+// isLeaderOfPeer reports whether this node is the leader in term and the peer is in the configuration.
+func (s *rpcSender) isLeaderOfPeer(id raft.ServerID, term uint64) bool {
 	return s.isLeaderInTerm(term) && s.raftView().IsMember(id)
 }
 
 // isLeaderInTerm reports whether this node is the leader in term.
-func (s *sender) isLeaderInTerm(term uint64) bool {
+func (s *rpcSender) isLeaderInTerm(term uint64) bool {
 	v := s.raftView()
 	return v != nil && s.ctx.Err() == nil && v.State() == raft.Leader && v.CurrentTerm() == term
 }
 
-// checkStalled returns an error while this node must not act as leader, either because a log write or sync hangs or
+// stepDownError returns an error while this node must not act as leader, either because a log write or sync hangs or
 // because its entries do not reach a quorum.
-func (s *sender) checkStalled() error {
-	if since, writing := s.cfg.Store.Writing(); writing && time.Since(since) > StoreStallTimeout {
+func (s *rpcSender) leaderStallError() error {
+	if since, writing := s.cfg.Store.WriteInProgress(); writing && time.Since(since) > StoreStallTimeout {
 		return ErrStoreStalled
 	}
-	return s.commitMonitor.checkStalled()
+	return s.commitMonitor.stepDownError()
 }

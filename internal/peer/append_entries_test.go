@@ -13,7 +13,7 @@ import (
 func TestAppendEntries_LargeRequest_SentInChunks(t *testing.T) {
 	runSimulated(t, func(t *testing.T, n *simnet.Net) {
 		a, b := newNodePair(t, n)
-		a.trans.Bind(&fakeRaftView{state: raft.Leader, term: 4})
+		a.trans.BindRaft(&fakeRaftView{state: raft.Leader, term: 4})
 		last, requests := uint64(9), 0
 		respond(b, func(cmd any) (any, error) {
 			req, size := cmd.(*raft.AppendEntriesRequest), 0
@@ -34,7 +34,7 @@ func TestAppendEntries_LargeRequest_SentInChunks(t *testing.T) {
 		}
 		req.Entries[7].Data = make([]byte, 2*MaxAppendBytes)
 		var resp raft.AppendEntriesResponse
-		if err := a.trans.AppendEntries(b.id, address(b.id), req, &resp); err != nil || !resp.Success || last != 73 {
+		if err := a.trans.AppendEntries(b.id, raftAddress(b.id), req, &resp); err != nil || !resp.Success || last != 73 {
 			t.Errorf("%v, success %v, sent up to %d", err, resp.Success, last)
 		}
 		if requests != 15 { // five entries fit into one
@@ -51,7 +51,7 @@ func TestAppendEntries_LogReplacedWhileRead_IsNotSent(t *testing.T) {
 		old, f, next := newTestNode("n1"), newTestNode("n2"), newTestNode("n3")
 		var conf raft.Configuration
 		for _, nd := range []*testNode{old, f, next} {
-			conf.Servers = append(conf.Servers, raft.Server{ID: nd.id, Address: address(nd.id)})
+			conf.Servers = append(conf.Servers, raft.Server{ID: nd.id, Address: raftAddress(nd.id)})
 			nd.open(t, n)
 			defer nd.close()
 		}
@@ -66,13 +66,13 @@ func TestAppendEntries_LogReplacedWhileRead_IsNotSent(t *testing.T) {
 		f.startRaft(t)
 		send := func(from *testNode, term, prev, prevTerm uint64, entries ...*raft.Log) bool {
 			var resp raft.AppendEntriesResponse
-			err := from.trans.AppendEntries(f.id, address(f.id), &raft.AppendEntriesRequest{RPCHeader: from.trans.Header(),
+			err := from.trans.AppendEntries(f.id, raftAddress(f.id), &raft.AppendEntriesRequest{RPCHeader: from.trans.RPCHeader(),
 				Term: term, PrevLogEntry: prev, PrevLogTerm: prevTerm, Entries: entries, LeaderCommitIndex: 3}, &resp)
 			return err == nil && resp.Success
 		}
-		old.trans.Bind(&fakeRaftView{state: raft.Follower, term: 3}) // it was the leader in term 2
+		old.trans.BindRaft(&fakeRaftView{state: raft.Follower, term: 3}) // it was the leader in term 2
 		send(old, 2, 2, 2, command(3, 3, "second"))
-		next.trans.Bind(&fakeRaftView{state: raft.Leader, term: 3})
+		next.trans.BindRaft(&fakeRaftView{state: raft.Leader, term: 3})
 		if !send(next, 3, 3, 3) {
 			send(next, 3, 1, 1, command(2, 3, "first"), command(3, 3, "second"))
 		}

@@ -79,9 +79,9 @@ func TestFailover_LeaderDiskHangs_ElectsNewLeader(t *testing.T) {
 		if d := time.Since(start); d < StoreStallTimeout {
 			t.Fatalf("replaced after %v already", d)
 		}
-		g.apply(next, "goes on")
+		g.apply(next, "after failover")
 		l.store.setDelay(0)
-		g.waitForApplied(l, "goes on", 2*time.Minute)
+		g.waitForApplied(l, "after failover", 2*time.Minute)
 	})
 }
 
@@ -172,7 +172,7 @@ func leaderAndFollower(t *testing.T, n *simnet.Net, entries ...*raft.Log) (lead,
 	t.Helper()
 	lead, f = newTestNode("n1"), newTestNode("n2")
 	for _, nd := range []*testNode{lead, f} {
-		conf.Servers = append(conf.Servers, raft.Server{ID: nd.id, Address: address(nd.id)})
+		conf.Servers = append(conf.Servers, raft.Server{ID: nd.id, Address: raftAddress(nd.id)})
 	}
 	first := &raft.Log{Index: 1, Term: 1, Type: raft.LogConfiguration, Data: raft.EncodeConfiguration(conf)}
 	f.store.StoreLogs(append([]*raft.Log{first}, entries...))
@@ -180,7 +180,7 @@ func leaderAndFollower(t *testing.T, n *simnet.Net, entries ...*raft.Log) (lead,
 	lead.open(t, n)
 	f.open(t, n)
 	f.startRaft(t)
-	lead.trans.Bind(&fakeRaftView{state: raft.Leader, term: 3, peerRemoved: true})
+	lead.trans.BindRaft(&fakeRaftView{state: raft.Leader, term: 3, peerRemoved: true})
 	return lead, f, conf
 }
 
@@ -198,7 +198,7 @@ func TestAppendEntries_StaleTail_IsNotCommitted(t *testing.T) {
 			Term:      3, PrevLogEntry: 2, PrevLogTerm: 1, LeaderCommitIndex: 3,
 		}
 		var resp raft.AppendEntriesResponse
-		if err := lead.trans.AppendEntries(f.id, address(f.id), req, &resp); err != nil || !resp.Success {
+		if err := lead.trans.AppendEntries(f.id, raftAddress(f.id), req, &resp); err != nil || !resp.Success {
 			t.Fatalf("%+v %v", resp, err)
 		}
 		time.Sleep(100 * time.Millisecond)
@@ -206,7 +206,7 @@ func TestAppendEntries_StaleTail_IsNotCommitted(t *testing.T) {
 			t.Fatalf("applied %v", got)
 		}
 		req.Entries = []*raft.Log{{Index: 3, Term: 3, Type: raft.LogCommand, Data: []byte("true")}}
-		if err := lead.trans.AppendEntries(f.id, address(f.id), req, &resp); err != nil || !resp.Success {
+		if err := lead.trans.AppendEntries(f.id, raftAddress(f.id), req, &resp); err != nil || !resp.Success {
 			t.Fatalf("%+v %v", resp, err)
 		}
 		time.Sleep(100 * time.Millisecond)

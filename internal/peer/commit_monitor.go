@@ -7,26 +7,42 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// commitMonitor detects that this node is the leader but commits nothing although the other voters respond. For
-// example, if the network drops large packets, heartbeats arrive but log entries do not, and Raft would keep such a
-// leader. As with a hung disk, the node then stops sending heartbeats, here for stepDownInterval, so that another
-// voter with possibly better links takes over. It also stops requesting votes, because its log is longer and it would
-// win again.
+const (
+	// CommitStallTimeout is how long a Raft leader may fail to commit entries before it steps down in favor of
+	// another voter. It is the sum of the time allowed for a follower's disk write and the time allowed for its
+	// response.
+	CommitStallTimeout = StoreStallTimeout + DefaultIOTimeout
+
+	// stepDownDuration is how long a leader that failed to commit entries refrains from sending heartbeats and
+	// requesting votes. The other voters need this long to elect a new leader if their disks are slow.
+	stepDownDuration = 10 * time.Second
+
+	// voterLivenessTimeout is how long a voter counts as alive after its last response to a heartbeat.
+	voterLivenessTimeout = 2 * time.Second
+)
+
+// commitStallMonitor makes a Raft leader step down if it cannot commit entries even though the other voters respond to
+// its heartbeats. This happens, for example, if the network drops large packets: heartbeats arrive, but log entries
+// do not. Raft itself would keep such a leader indefinitely.
+//
+// To step down, the node stops sending heartbeats for stepDownDuration, so that the other voters elect a leader
+// whose links may be better. It also stops requesting votes during that time, because it has the longest log and
+// would win the election again.
 //
 // An election interrupts the cluster, so time counts toward CommitStallTimeout only while all of the following hold:
 //   - An entry is pending and the commit index does not advance.
 //   - The responding voters form a quorum without this node, so they can elect another leader.
-//   - Each of them has had twice the time that its pending entries take at MinBandwidth.
+//   - Each responding voter has had twice the time needed to receive its pending entries at MinBandwidth.
 //   - This process is not paused.
-type commitMonitor struct {
-	rttAllowance time.Duration // added to every timeout; see Mux.WithRTT
+type commitStallMonitor struct {
+	rttAllowance time.Duration // added to every timeout; see Mux.WithRTTAllowance
 
-	mu            sync.Mutex
-	peers         map[raft.ServerID]*followerTiming
-	commit        uint64    // the commit index
-	lastCheck     time.Time // time of the last heartbeat response from any peer
-	stalledSince  time.Time // when CommitStallTimeout started to count
-	stepDownUntil time.Time // until when this node yields leadership
+	mu                    sync.Mutex
+	peers                 map[raft.ServerID]*followerTiming
+	commitIndex           uint64    // the commit index at the last heartbeat response
+	lastHeartbeatResponse time.Time // time of the last heartbeat response from any peer
+	stalledSince          time.Time // start of the stall that is measured against CommitStallTimeout
+	stepDownUntil         time.Time // end of the period in which this node must not act as leader
 }
 
 // followerTiming is the timing information that a leader tracks for a peer.
@@ -35,7 +51,8 @@ type followerTiming struct {
 	transferDeadline time.Time // when the entries being sent to it should have arrived
 }
 
-func (w *commitMonitor) peer(id raft.ServerID) *followerTiming {
+// timingForPeerLocked returns the timing information for a peer, creating it if necessary. w.mu must be held.
+func (w *commitStallMonitor) timingForPeerLocked(id raft.ServerID) *followerTiming {
 	if w.peers == nil {
 		w.peers = make(map[raft.ServerID]*followerTiming)
 	}
@@ -45,41 +62,43 @@ func (w *commitMonitor) peer(id raft.ServerID) *followerTiming {
 	return w.peers[id]
 }
 
-func (w *commitMonitor) removePeer(id raft.ServerID) {
+func (w *commitStallMonitor) removePeer(id raft.ServerID) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	delete(w.peers, id)
 }
 
-// recordSend records that entries are being sent to a peer for the first time.
-func (w *commitMonitor) recordSend(id raft.ServerID, entries []*raft.Log) {
+// recordEntriesSent computes the time by which entries should have reached a peer. It is called before the first
+// attempt to send them, but not for retries.
+func (w *commitStallMonitor) recordEntriesSent(id raft.ServerID, entries []*raft.Log) {
 	size := 0
 	for _, e := range entries {
 		size += len(e.Data)
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.peer(id).transferDeadline = time.Now().Add(2 * time.Duration(size) * time.Second / MinBandwidth)
+	w.timingForPeerLocked(id).transferDeadline = time.Now().Add(2 * time.Duration(size) * time.Second / MinBandwidth)
 }
 
-// recordHeartbeat records that a peer has responded to a heartbeat. It reports whether this node must now step down.
-func (w *commitMonitor) recordHeartbeat(id raft.ServerID, v RaftView) bool {
+// recordHeartbeatResponse records that a peer has responded to a heartbeat. It reports whether this node must now step
+// down.
+func (w *commitStallMonitor) recordHeartbeatResponse(id raft.ServerID, v RaftView) bool {
 	if v == nil {
 		return false
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	now := time.Now()
-	w.peer(id).lastHeartbeat = now
-	paused := now.Sub(w.lastCheck) > contactTimeout+w.rttAllowance
-	w.lastCheck = now
-	if commit := v.CommitIndex(); paused || commit != w.commit || commit == v.LastIndex() {
-		w.commit, w.stalledSince = commit, now
+	w.timingForPeerLocked(id).lastHeartbeat = now
+	paused := now.Sub(w.lastHeartbeatResponse) > voterLivenessTimeout+w.rttAllowance
+	w.lastHeartbeatResponse = now
+	if commit := v.CommitIndex(); paused || commit != w.commitIndex || commit == v.LastIndex() {
+		w.commitIndex, w.stalledSince = commit, now
 		return false
 	}
 	voters, alive := v.Voters(), 0
 	for _, voter := range voters {
-		if p := w.peers[voter]; p != nil && now.Sub(p.lastHeartbeat) <= contactTimeout+w.rttAllowance {
+		if p := w.peers[voter]; p != nil && now.Sub(p.lastHeartbeat) <= voterLivenessTimeout+w.rttAllowance {
 			alive++
 			if p.transferDeadline.After(w.stalledSince) {
 				w.stalledSince = p.transferDeadline
@@ -92,12 +111,12 @@ func (w *commitMonitor) recordHeartbeat(id raft.ServerID, v RaftView) bool {
 	if now.Sub(w.stalledSince) <= CommitStallTimeout+w.rttAllowance {
 		return false
 	}
-	w.stalledSince, w.stepDownUntil = now, now.Add(stepDownInterval)
+	w.stalledSince, w.stepDownUntil = now, now.Add(stepDownDuration)
 	return true
 }
 
-// checkStalled returns an error while this node yields leadership to another voter.
-func (w *commitMonitor) checkStalled() error {
+// stepDownError returns ErrCommitStalled for stepDownDuration after this node has stepped down, and nil otherwise.
+func (w *commitStallMonitor) stepDownError() error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if time.Now().Before(w.stepDownUntil) {

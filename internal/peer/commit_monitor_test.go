@@ -108,36 +108,36 @@ func (*stuckView) LastIndex() uint64       { return 2 }
 func (*stuckView) Voters() []raft.ServerID { return []raft.ServerID{"a", "b", "c"} }
 
 func TestCommitMonitor_TimeoutRunsOnlyWhileElectionHelps(t *testing.T) {
-	heartbeat := func(w *commitMonitor, length time.Duration, from ...raft.ServerID) (stalled bool) {
+	heartbeat := func(w *commitStallMonitor, length time.Duration, from ...raft.ServerID) (stalled bool) {
 		for end := time.Now().Add(length); time.Now().Before(end); time.Sleep(100 * time.Millisecond) {
 			for _, id := range from {
-				stalled = w.recordHeartbeat(id, &stuckView{}) || stalled
+				stalled = w.recordHeartbeatResponse(id, &stuckView{}) || stalled
 			}
 		}
 		return stalled
 	}
 	const most, more = CommitStallTimeout - time.Second, 2 * time.Second
-	for name, before := range map[string]func(*commitMonitor){
-		"this process was paused":         func(w *commitMonitor) { heartbeat(w, most, "b", "c"); time.Sleep(time.Minute) },
-		"a dead voter has returned":       func(w *commitMonitor) { heartbeat(w, time.Minute, "b") },
-		"a voter and a non-voter respond": func(w *commitMonitor) { heartbeat(w, time.Minute, "b", "non-voter") },
-		"a voter gets a larger entry": func(w *commitMonitor) {
+	for name, before := range map[string]func(*commitStallMonitor){
+		"this process was paused":         func(w *commitStallMonitor) { heartbeat(w, most, "b", "c"); time.Sleep(time.Minute) },
+		"a dead voter has returned":       func(w *commitStallMonitor) { heartbeat(w, time.Minute, "b") },
+		"a voter and a non-voter respond": func(w *commitStallMonitor) { heartbeat(w, time.Minute, "b", "non-voter") },
+		"a voter gets a larger entry": func(w *commitStallMonitor) {
 			heartbeat(w, most, "b", "c")
-			w.recordSend("c", []*raft.Log{{Data: make([]byte, MinBandwidth/4)}})
+			w.recordEntriesSent("c", []*raft.Log{{Data: make([]byte, MinBandwidth/4)}})
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				w := &commitMonitor{}
+				w := &commitStallMonitor{}
 				before(w)
-				if w.checkStalled() != nil || heartbeat(w, most, "b", "c") {
+				if w.stepDownError() != nil || heartbeat(w, most, "b", "c") {
 					t.Error("it stopped leading too soon")
 				}
-				if !heartbeat(w, more, "b", "c") || w.checkStalled() == nil {
+				if !heartbeat(w, more, "b", "c") || w.stepDownError() == nil {
 					t.Error("the stalled leader was not detected")
 				}
-				time.Sleep(stepDownInterval)
-				if w.checkStalled() != nil {
+				time.Sleep(stepDownDuration)
+				if w.stepDownError() != nil {
 					t.Error("it may never lead again")
 				}
 			})

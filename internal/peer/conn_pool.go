@@ -11,35 +11,41 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// connPool tracks the open connections to one address for [streamLayer.Dial]. Raft's transport keeps its own pool of
-// idle connections but cannot detect that they are broken.
+// maxIdleConnsPerPeer is the maximum number of idle connections that raft's transport keeps to each peer.
+const maxIdleConnsPerPeer = 3
+
+// connPool tracks the open connections that [streamLayer.Dial] has made to one address. Raft's transport keeps its
+// own pool of idle connections but cannot detect that they are broken. When one connection fails, connPool
+// therefore closes the other idle ones.
 type connPool struct {
-	dials  atomic.Uint64 // number of dials started
-	broken atomic.Uint64 // number of connections found to be broken
+	dialCount       atomic.Uint64 // number of dials started
+	brokenConnCount atomic.Uint64 // number of connections found to be broken
 
 	mu    sync.Mutex
 	conns map[*pooledConn]struct{}
 }
 
-// call runs one request on raft's transport. If the request fails only because an idle connection was broken, as all
-// of them are after the peer restarts, call retries it immediately. A request on a new connection is not retried.
-// Raft's requests are idempotent.
-func (s *sender) call(to raft.ServerAddress, request func() error) error {
-	p, err := s.stream.pool(to)
+// sendWithRedial sends one request through raft's transport by calling request.
+//
+// The transport may pick an idle connection that is broken, as all of them are after the peer restarts. In that
+// case sendWithRedial retries immediately, which is safe because Raft's requests are idempotent. A request that fails
+// on a newly dialed connection is not retried.
+func (s *rpcSender) sendWithRedial(to raft.ServerAddress, request func() error) error {
+	p, err := s.streamLayer.poolForAddress(to)
 	if err != nil {
 		return err
 	}
 	for attempt := 0; ; attempt++ {
-		dials, broken := p.dials.Load(), p.broken.Load()
+		dials, broken := p.dialCount.Load(), p.brokenConnCount.Load()
 		err := request()
-		if err == nil || attempt == maxPool || p.dials.Load() != dials || p.broken.Load() == broken {
+		if err == nil || attempt == maxIdleConnsPerPeer || p.dialCount.Load() != dials || p.brokenConnCount.Load() == broken {
 			return err
 		}
 	}
 }
 
 func (p *connPool) add(c net.Conn, cfg TransportConfig) net.Conn {
-	o := &pooledConn{Conn: c, pool: p, timeout: cfg.IOTimeout, beforeSend: cfg.BeforeSend}
+	o := &pooledConn{Conn: c, pool: p, responseTimeout: cfg.IOTimeout, beforeSend: cfg.BeforeSend}
 	o.inUse.Store(true)
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -69,13 +75,13 @@ func (p *connPool) closeAll() { p.closeMatching(func(*pooledConn) bool { return 
 // connection at a time.
 type pooledConn struct {
 	net.Conn
-	pool       *connPool
-	beforeSend func() error  // see TransportConfig.BeforeSend
-	timeout    time.Duration // response timeout for a small request
-	size       int           // bytes written of the current request
+	pool            *connPool
+	beforeSend      func() error  // see TransportConfig.BeforeSend
+	responseTimeout time.Duration // response timeout for a small request
+	requestBytes    int           // bytes written of the current request
 
-	inUse  atomic.Bool // true until a response has arrived
-	failed atomic.Bool
+	inUse  atomic.Bool // a request is in flight, and its response has not yet arrived
+	failed atomic.Bool // a read or write has failed
 }
 
 func (o *pooledConn) Read(b []byte) (int, error) {
@@ -83,28 +89,28 @@ func (o *pooledConn) Read(b []byte) (int, error) {
 	if n > 0 {
 		o.inUse.Store(false)
 	}
-	o.handleError(err)
+	o.closeIdleConnsOnError(err)
 	return n, err
 }
 
 // SetDeadline implements net.Conn. Raft's transport calls it at the start of each request.
 func (o *pooledConn) SetDeadline(t time.Time) error {
-	o.size = 0
+	o.requestBytes = 0
 	return o.Conn.SetDeadline(t)
 }
 
-// Write implements net.Conn. Each write may take up to progressTimeout. The read deadline allows for sending the
+// Write implements net.Conn. Each write may take up to transferStallTimeout. The read deadline allows for sending the
 // whole request at MinBandwidth.
 func (o *pooledConn) Write(b []byte) (int, error) {
 	o.inUse.Store(true)
 	if err := o.beforeSend(); err != nil {
 		return 0, err
 	}
-	o.size += len(b)
-	o.Conn.SetWriteDeadline(time.Now().Add(progressTimeout))
+	o.requestBytes += len(b)
+	o.Conn.SetWriteDeadline(time.Now().Add(transferStallTimeout))
 	n, err := o.Conn.Write(b)
-	o.Conn.SetReadDeadline(time.Now().Add(o.timeout + time.Duration(o.size)*time.Second/MinBandwidth))
-	o.handleError(err)
+	o.Conn.SetReadDeadline(time.Now().Add(o.responseTimeout + time.Duration(o.requestBytes)*time.Second/MinBandwidth))
+	o.closeIdleConnsOnError(err)
 	return n, err
 }
 
@@ -115,14 +121,15 @@ func (o *pooledConn) Close() error {
 	return o.Conn.Close()
 }
 
-// handleError handles the first error on the connection by closing the pool's idle connections, so that they fail
-// immediately instead of timing out. Connections with a request in flight stay open.
-func (o *pooledConn) handleError(err error) {
+// closeIdleConnsOnError closes the pool's idle connections if err is the first error on this connection. They lead to
+// the same peer and are probably broken too. Once they are closed, a request that picks one of them fails immediately
+// instead of timing out. Connections with a request in flight stay open.
+func (o *pooledConn) closeIdleConnsOnError(err error) {
 	if err == nil || o.failed.Swap(true) {
 		return
 	}
 	o.pool.closeMatching(func(c *pooledConn) bool { return !c.inUse.Load() })
 	if !errors.Is(err, os.ErrDeadlineExceeded) {
-		o.pool.broken.Add(1)
+		o.pool.brokenConnCount.Add(1)
 	}
 }

@@ -13,12 +13,12 @@ import (
 // Dial connects to the node with the given ID at its address in the registry and returns that node's hello. The error
 // is ErrNoAddress if no address is known, and a *HelloError if the node rejects the connection or a different node
 // responds. Dial reports every failure to Config.OnDialError. Mux.Close closes the connection if the caller has not.
-func (p *Mux) Dial(ctx context.Context, k Kind, nodeID string) (net.Conn, Hello, error) {
-	return p.dialTimeout(ctx, 0, k, nodeID)
+func (p *Mux) Dial(ctx context.Context, k ConnKind, nodeID string) (net.Conn, Hello, error) {
+	return p.dialWithTimeout(ctx, 0, k, nodeID)
 }
 
-// dialTimeout is like Dial with a separate timeout for establishing the connection. Zero means no timeout.
-func (p *Mux) dialTimeout(ctx context.Context, connectTimeout time.Duration, k Kind, nodeID string) (conn net.Conn, h Hello,
+// dialWithTimeout is like Dial with a separate timeout for establishing the connection. Zero means no timeout.
+func (p *Mux) dialWithTimeout(ctx context.Context, connectTimeout time.Duration, k ConnKind, nodeID string) (conn net.Conn, h Hello,
 	err error) {
 	if address := p.cfg.Registry.Get(nodeID).Address; address != "" {
 		conn, h, err = p.dialAddr(ctx, connectTimeout, k, address, nodeID)
@@ -31,36 +31,36 @@ func (p *Mux) dialTimeout(ctx context.Context, connectTimeout time.Duration, k K
 	return conn, h, err
 }
 
-// DialAddr connects to whichever node listens at host:port. It is meant for probes: the other side rejects KindRaft
-// and KindForward, which require a target.
-func (p *Mux) DialAddr(ctx context.Context, k Kind, addr string) (net.Conn, Hello, error) {
+// DialAddr connects to whichever node listens at host:port, without naming a target node in the hello. It is meant
+// for KindProbe. The remote node rejects all other kinds of connection if they name no target.
+func (p *Mux) DialAddr(ctx context.Context, k ConnKind, addr string) (net.Conn, Hello, error) {
 	return p.dialAddr(ctx, 0, k, addr, "")
 }
 
-func (p *Mux) dialAddr(ctx context.Context, connectTimeout time.Duration, k Kind, addr, target string) (net.Conn, Hello,
+func (p *Mux) dialAddr(ctx context.Context, connectTimeout time.Duration, k ConnKind, addr, target string) (net.Conn, Hello,
 	error) {
 	connecting, cancel := ctx, context.CancelFunc(func() {})
 	if connectTimeout > 0 {
 		connecting, cancel = context.WithTimeout(ctx, connectTimeout)
 	}
-	rawConn, err := p.connect(connecting, addr, target)
+	rawConn, err := p.dialDirectOrReverse(connecting, addr, target)
 	cancel()
 	if err != nil {
 		p.clearDialStatus(addr)
 		return nil, Hello{}, fmt.Errorf("peer %s is unreachable: %w", addr, err)
 	}
 	start := time.Now()
-	conn, h, err := p.handshake(ctx, rawConn, k, addr, target, "")
-	if status, known := classifyHandshake(err, time.Since(start)-p.cfg.RTTAllowance); known {
+	conn, h, err := p.clientHandshake(ctx, rawConn, k, addr, target, "")
+	if status, known := dialStatusFromHandshake(err, time.Since(start)-p.cfg.RTTAllowance); known {
 		p.setDialStatus(addr, k, status)
 	}
 	return conn, h, err
 }
 
-// handshake secures a new connection and exchanges hellos over it. It closes the connection on error. via is the name
-// of the relay, or empty for a direct connection.
-func (p *Mux) handshake(ctx context.Context, rawConn net.Conn, k Kind, addr, target, via string) (net.Conn, Hello, error) {
-	tracked, err := p.track(rawConn)
+// clientHandshake secures a new connection and exchanges hellos over it. It closes the connection on error. via is the
+// name of the relay, or empty for a direct connection.
+func (p *Mux) clientHandshake(ctx context.Context, rawConn net.Conn, k ConnKind, addr, target, via string) (net.Conn, Hello, error) {
+	tracked, err := p.trackDialedConn(rawConn)
 	if err != nil {
 		return nil, Hello{}, err
 	}
@@ -71,7 +71,7 @@ func (p *Mux) handshake(ctx context.Context, rawConn net.Conn, k Kind, addr, tar
 		switch {
 		case errors.Is(err, os.ErrDeadlineExceeded): // exchangeHellos sets the deadline when ctx is done
 			err = fmt.Errorf("%w (%w)", err, cmp.Or(ctx.Err(), context.DeadlineExceeded))
-		case ctx.Err() == nil && (!isHelloErr || helloErr.Code == CodeCertificate):
+		case ctx.Err() == nil && (!isHelloErr || helloErr.Code == CodeBadCertificate):
 			p.logHandshakeError(rawConn.RemoteAddr(), err)
 		}
 		return nil, Hello{}, err
@@ -80,18 +80,18 @@ func (p *Mux) handshake(ctx context.Context, rawConn net.Conn, k Kind, addr, tar
 }
 
 // exchangeHellos sends this node's hello, reads the response and verifies the responder.
-func (p *Mux) exchangeHellos(ctx context.Context, c net.Conn, k Kind, addr, target, via string) (net.Conn, Hello, error) {
-	ctx, cancel := context.WithTimeout(ctx, p.WithRTT(HelloTimeout))
+func (p *Mux) exchangeHellos(ctx context.Context, c net.Conn, k ConnKind, addr, target, via string) (net.Conn, Hello, error) {
+	ctx, cancel := context.WithTimeout(ctx, p.WithRTTAllowance(HelloTimeout))
 	defer cancel()
 	stop := context.AfterFunc(ctx, func() { c.SetDeadline(time.Unix(1, 0)) })
 	defer stop()
-	conn, err := p.secure(ctx, c, addr)
+	conn, err := p.secureConn(ctx, c, addr)
 	if err != nil {
 		return nil, Hello{}, err
 	}
 	self := p.cfg.Identity()
-	hello := self.hello(k, target)
-	hello.PeerIncarnation, hello.Via = p.cfg.Registry.Get(target).Incarnation, via
+	hello := self.newHello(k, target)
+	hello.PeerIncarnation, hello.RelayName = p.cfg.Registry.Get(target).Incarnation, via
 	if err := writeFrame(conn, hello); err != nil {
 		return nil, Hello{}, p.cfg.Security.ExplainError(conn, addr, fmt.Errorf("sending the hello: %w", err))
 	}
@@ -99,10 +99,10 @@ func (p *Mux) exchangeHellos(ctx context.Context, c net.Conn, k Kind, addr, targ
 	if err := readFrame(conn, &resp); err != nil {
 		return nil, Hello{}, p.cfg.Security.ExplainError(conn, addr, err)
 	}
-	if err := p.verifyResponse(conn, self, k, addr, target, resp); err != nil {
+	if err := p.verifyHelloResponse(conn, self, k, addr, target, resp); err != nil {
 		return nil, Hello{}, err
 	}
-	if k != KindProbe || target == "" && p.acceptsProbeIdentity(self, resp.Hello, addr) {
+	if k != KindProbe || target == "" && p.isProbeFromGenuineNode(self, resp.Hello, addr) {
 		p.recordEndpoint(self, resp.Hello)
 	}
 	if !stop() {
@@ -112,37 +112,38 @@ func (p *Mux) exchangeHellos(ctx context.Context, c net.Conn, k Kind, addr, targ
 	return conn, resp.Hello, nil
 }
 
-// verifyResponse returns an error unless the responder accepted the hello and is the node that was dialed. Both sides
-// verify each other, so the responder's acceptance alone is not enough.
-func (p *Mux) verifyResponse(conn net.Conn, self Identity, k Kind, addr, target string, resp helloResponse) error {
+// verifyHelloResponse checks the response to this node's hello. It returns an error if the remote node rejected the
+// hello. It also verifies the remote node in turn, and returns an error if that is not the node that was dialed or
+// if its identity is not acceptable.
+func (p *Mux) verifyHelloResponse(conn net.Conn, self Identity, k ConnKind, addr, target string, resp helloResponse) error {
 	remote := resp.Hello.Identity
-	reject := func(code Code, message string, ours bool) error {
-		return &HelloError{Address: addr, Code: code, Message: message, Peer: resp.Hello, RejectedLocally: ours}
+	reject := func(code RejectionCode, message string, locally bool) error {
+		return &HelloError{Address: addr, Code: code, Message: message, PeerHello: resp.Hello, RejectedLocally: locally}
 	}
 	isMember := self.ClusterID != "" && remote.ClusterID == self.ClusterID
 	switch {
 	case !resp.OK:
 		return reject(resp.Code, resp.Message, false)
 	case clusterNamesDiffer(self, remote):
-		return reject(CodeClusterName, clusterNameMessage(remote, self), true)
+		return reject(CodeClusterNameMismatch, clusterNameMismatchMessage(remote, self), true)
 	case k != KindProbe && !isMember:
 		return reject(CodeForeignCluster, foreignClusterMessage(remote, self), false)
 	case target != "" && remote.NodeID != target:
-		return reject(CodeWrongTarget, wrongTargetMessage(target, remote), true)
+		return reject(CodeWrongTargetNode, wrongTargetMessage(target, remote), true)
 	}
 	if err := p.cfg.Security.VerifyIdentity(conn, resp.Hello); err != nil {
-		return reject(CodeCertificate, err.Error(), false)
+		return reject(CodeBadCertificate, err.Error(), false)
 	}
 	if reason := detectRollback(p.cfg.Identity(), resp.Hello); isMember && reason != "" {
 		switch copied := p.IsFromClone(resp.Hello); {
 		case !copied:
-			return reject(CodeRolledBack, reason, false)
+			return reject(CodeDataRolledBack, reason, false)
 		case k != KindProbe:
 			return reject(CodeDuplicateNode, clonedClusterMessage(resp.Hello), true)
 		}
 	}
 	if k != KindProbe {
-		if code, message := p.checkIncarnation(resp.Hello, addr); code != "" {
+		if code, message := p.verifyNodeNotCopied(resp.Hello, addr); code != "" {
 			return reject(code, message, true)
 		}
 	}
@@ -155,7 +156,9 @@ type dialedConn struct {
 	mux *Mux
 }
 
-func (p *Mux) track(c net.Conn) (net.Conn, error) {
+// trackDialedConn registers an outbound connection so that Mux.Close closes it. If the Mux is already closed,
+// trackDialedConn closes the connection and returns ErrClosed.
+func (p *Mux) trackDialedConn(c net.Conn) (net.Conn, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.closed {

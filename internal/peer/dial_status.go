@@ -10,12 +10,12 @@ import (
 // DialStatus describes what is wrong with the process that accepts connections at a peer's address. The zero value
 // means that no problem is known or that no process listens there.
 type DialStatus struct {
-	Unresponsive bool   // it does not respond because it is paused or hung
-	Rejection    string // why the handshake was rejected, and what to do
-	Issuer       string // its certificate's issuer, if that secret or CA is unknown here
+	Unresponsive     bool   // the process accepts connections but does not respond; it is paused or hung
+	RejectionMessage string // error message from a rejected handshake, including the remedy
+	UntrustedIssuer  string // issuer of the peer's certificate, if this node does not trust that issuer
 
-	OtherCluster bool // the rejection is because it belongs to another cluster
-	fromProbe    bool // the rejected connection was a probe
+	InOtherCluster bool // the handshake was rejected because the peer belongs to another cluster
+	fromProbe      bool // the rejected connection was a probe
 }
 
 // unresponsiveTimeout is how long a process must fail to respond on a new connection before it counts as
@@ -36,13 +36,14 @@ func (p *Mux) clearDialStatus(addr string) {
 	delete(p.dialStatuses, addr)
 }
 
-// setDialStatus records the result of dialing addr with kind k. A node that rejects other kinds still accepts probes,
-// so a successful probe does not clear such a rejection.
-func (p *Mux) setDialStatus(addr string, k Kind, f DialStatus) {
+// setDialStatus records the result of dialing addr with a connection of kind k. A successful dial normally clears
+// the recorded problem. A successful probe, however, does not clear the rejection of another kind of connection,
+// because nodes accept probes even from callers that they otherwise reject.
+func (p *Mux) setDialStatus(addr string, k ConnKind, f DialStatus) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if f == (DialStatus{}) {
-		if old := p.dialStatuses[addr]; k != KindProbe || old.Rejection == "" || old.fromProbe {
+		if old := p.dialStatuses[addr]; k != KindProbe || old.RejectionMessage == "" || old.fromProbe {
 			delete(p.dialStatuses, addr)
 		}
 		return
@@ -54,23 +55,23 @@ func (p *Mux) setDialStatus(addr string, k Kind, f DialStatus) {
 	p.dialStatuses[addr] = f
 }
 
-// classifyHandshake converts the result of a handshake to a DialStatus. It returns false if the result is
-// inconclusive because the caller gave up too early.
-func classifyHandshake(err error, elapsed time.Duration) (DialStatus, bool) {
+// dialStatusFromHandshake converts the result of a handshake to a DialStatus. It returns false if the handshake timed
+// out or was canceled in less than unresponsiveTimeout, which is too soon to conclude that the peer is unresponsive.
+func dialStatusFromHandshake(err error, elapsed time.Duration) (DialStatus, bool) {
 	helloErr, isHelloErr := errors.AsType[*HelloError](err)
 	switch {
 	case isHelloErr && helloErr.Code.isTemporary():
 		return DialStatus{}, true
 	case isHelloErr:
-		return DialStatus{Rejection: err.Error(), OtherCluster: helloErr.Code == CodeForeignCluster}, true
+		return DialStatus{RejectionMessage: err.Error(), InOtherCluster: helloErr.Code == CodeForeignCluster}, true
 	case errors.Is(err, os.ErrDeadlineExceeded), errors.Is(err, context.DeadlineExceeded), errors.Is(err, context.Canceled):
 		return DialStatus{Unresponsive: true}, elapsed >= unresponsiveTimeout
-	case err == nil, errors.Is(err, ErrClosed), isDisconnect(err): // it may be shutting down
+	case err == nil, errors.Is(err, ErrClosed), isDisconnectError(err): // the peer may be shutting down
 		return DialStatus{}, true
 	}
-	status := DialStatus{Rejection: err.Error()}
-	if verifyErr, ok := errors.AsType[VerifyError](err); ok {
-		status.Issuer = verifyErr.UnknownIssuer()
+	status := DialStatus{RejectionMessage: err.Error()}
+	if verifyErr, ok := errors.AsType[CertificateError](err); ok {
+		status.UntrustedIssuer = verifyErr.UnknownIssuer()
 	}
 	return status, true
 }

@@ -26,7 +26,7 @@ func TestDialStatus_ProbeSucceedsAfterRejection_KeepsRejection(t *testing.T) {
 			c.Close()
 		}
 		probe()
-		if f := a.DialStatus("b:5626"); f.Rejection == "" || !f.OtherCluster {
+		if f := a.DialStatus("b:5626"); f.RejectionMessage == "" || !f.InOtherCluster {
 			t.Errorf("after a probe: %+v", f)
 		}
 		b.Close()

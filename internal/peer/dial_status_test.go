@@ -21,12 +21,12 @@ func TestClassifyHandshake_MapsErrorsToStatus(t *testing.T) {
 		"hangs":         {context.DeadlineExceeded, 2 * time.Second, DialStatus{Unresponsive: true}, true},
 		"given up soon": {context.Canceled, time.Millisecond, DialStatus{}, false},
 		"stopping":      {fmt.Errorf("closed: %w", io.EOF), 0, DialStatus{}, true},
-		"starting":      {&HelloError{Code: CodeNotServed}, 0, DialStatus{}, true},
-		"distrusted":    {distrust, 0, DialStatus{Rejection: distrust.Error()}, true},
-		"other group": {&HelloError{Address: "a:1", Code: CodeForeignCluster, Message: "correct --join"}, 0,
-			DialStatus{Rejection: "peer a:1 rejected the connection: correct --join (foreign_cluster)", OtherCluster: true}, true},
+		"starting":      {&HelloError{Code: CodeUnavailable}, 0, DialStatus{}, true},
+		"distrusted":    {distrust, 0, DialStatus{RejectionMessage: distrust.Error()}, true},
+		"other cluster": {&HelloError{Address: "a:1", Code: CodeForeignCluster, Message: "correct --join"}, 0,
+			DialStatus{RejectionMessage: "peer a:1 rejected the connection: correct --join (foreign_cluster)", InOtherCluster: true}, true},
 	} {
-		got, known := classifyHandshake(c.err, c.took)
+		got, known := dialStatusFromHandshake(c.err, c.took)
 		if known != c.known || known && got != c.want {
 			t.Errorf("%s: %+v, %v", name, got, known)
 		}

@@ -2,14 +2,19 @@ package peer
 
 import "fmt"
 
-// A whole cluster can be cloned along with its disks, for example in a restore drill. Each side then has its own
-// quorum, and all identities are the same. When the two come into contact, rollback detection would stop the side
-// with the lower boot counts, which is the original. The nodes therefore also track the cluster's epoch, the period
-// during which a quorum has been continuously alive. Two live epochs of one cluster are clones of each other. They
-// reject each other, and the younger side shuts down (raftnode/internal/splitbrain).
+// This file detects clones of a whole cluster.
+//
+// A cluster can be cloned along with its disks, for example in a restore drill. The original and the clone then
+// each have a quorum, and their nodes have the same IDs. Starting the clone has incremented its boot counts. If the
+// two came into contact, rollback detection (incarnation.go) would therefore stop the original, whose boot counts
+// are lower.
+//
+// To prevent this, nodes also track the cluster's epoch, the period during which a quorum has been continuously
+// alive. If two running nodes have the same cluster ID but different epochs, one of them belongs to a clone. They
+// reject each other, and the side with the younger epoch shuts down (raftnode/internal/splitbrain).
 
-// An Epoch identifies a period in which the cluster has been running continuously. A Raft leader starts one if none
-// is known. Nodes keep it only in memory, so it lasts until they have all stopped.
+// An Epoch identifies a period in which the cluster has been running continuously. A Raft leader starts a new epoch
+// if it knows of none. Nodes keep the epoch only in memory, so it ends when all nodes have stopped.
 type Epoch struct {
 	ID        string `json:"id"`
 	StartedAt int64  `json:"started_at"` // Unix milliseconds on the clock of the leader that started it
@@ -26,21 +31,23 @@ func (e Epoch) IsOlder(o Epoch) bool {
 
 func clonedClusterMessage(h Hello) string {
 	return fmt.Sprintf(
-		"%s belongs to a clone of this cluster that has its own Raft leader: stop the clone, "+
+		"%s belongs to a clone of this cluster that has its own Raft leader. To fix: stop the clone, "+
 			"or start its sidecars with a different --cluster-name",
-		h.label())
+		h.displayName())
 }
 
-// IsFromClone reports whether a node with this cluster's ID belongs to a clone of the cluster or is itself a copy. In
-// that case, what it knows about this node refers to a different process.
+// IsFromClone reports whether the sender of h, which has this cluster's ID, is a copy: either its whole cluster was
+// cloned, or another live process has its node ID. Such a sender may have been talking to a copy of this node, so
+// the progress that it remembers for this node is no evidence of a rollback.
 func (p *Mux) IsFromClone(h Hello) bool {
-	return p.cfg.Identity().Epoch.Differs(h.Epoch) || p.cfg.Registry.isDuplicate(h)
+	return p.cfg.Identity().Epoch.Differs(h.Epoch) || p.cfg.Registry.isDuplicateProcess(h)
 }
 
-// isDuplicate reports whether another process of the node is known to be alive.
-func (reg *Registry) isDuplicate(h Hello) bool {
+// isDuplicateProcess reports whether the node ID in h is in use by another process that is known to be alive.
+func (reg *Registry) isDuplicateProcess(h Hello) bool {
 	reg.mu.Lock()
 	defer reg.mu.Unlock()
 	r := reg.entries[h.NodeID]
-	return r != nil && r.Incarnation.Instance != "" && r.Incarnation.Instance != h.Incarnation.Instance && r.hasOtherLiveProcess(h.Incarnation.Instance)
+	return r != nil && r.Incarnation.InstanceID != "" && r.Incarnation.InstanceID != h.Incarnation.InstanceID &&
+		r.hasOtherLiveProcess(h.Incarnation.InstanceID)
 }

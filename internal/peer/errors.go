@@ -11,12 +11,12 @@ var ErrClosed = errors.New("peer port is closed")
 
 // ErrStoreStalled is returned instead of sending AppendEntries while this node's own log write has been running for
 // longer than StoreStallTimeout.
-var ErrStoreStalled = errors.New("local log write is stalled; giving up leadership: check this node's disk")
+var ErrStoreStalled = errors.New("local log write is stalled; giving up leadership. To fix: check this node's disk")
 
-// ErrCommitStalled is returned instead of sending AppendEntries and vote requests while this node yields leadership
-// to other voters. See commitMonitor.
+// ErrCommitStalled is returned for AppendEntries and vote requests after this node has stepped down as Raft leader
+// because it could not commit entries. The requests are not sent. See commitStallMonitor.
 var ErrCommitStalled = errors.New("the other voters respond, but no quorum accepts log entries from this node: yielding " +
-	"Raft leadership to another voter; check the network between them, especially its MTU")
+	"Raft leadership to another voter. To fix: check the network between the voters, especially its MTU")
 
 // ErrNoAddress is returned by Mux.Dial if the registry has no address for the node. To find the node, probe the
 // addresses from discovery and then call Registry.SetEndpoint.
@@ -25,9 +25,9 @@ var ErrNoAddress = errors.New("no address is known")
 // HelloError reports that a connection was rejected during the hello exchange.
 type HelloError struct {
 	Address         string
-	Code            Code
+	Code            RejectionCode
 	Message         string // human-readable cause and remedy
-	Peer            Hello  // the responder; may be empty if it could not read the hello
+	PeerHello       Hello  // the remote node's hello; empty if that node could not read this node's hello
 	RejectedLocally bool   // this node rejected the responder, rather than the reverse
 }
 
@@ -38,23 +38,25 @@ func (e *HelloError) Error() string {
 	return fmt.Sprintf("peer %s rejected the connection: %s (%s)", e.Address, e.Message, e.Code)
 }
 
-// foreignClusterMessage returns the error message, including the remedy, for two nodes of different clusters. If a
-// recovery has replaced one cluster with the other, the member of the old cluster must rejoin as a new node: it is
-// unaware of the recovery and must not participate with its old log.
+// foreignClusterMessage returns the error message, including the remedy, for two nodes with different cluster IDs.
+//
+// The message is more specific if one cluster has replaced the other through a recovery. The node of the old
+// cluster missed the recovery and still has its old log, so it must discard its data and join as a new node.
 func foreignClusterMessage(a, b Identity) string {
 	for _, pair := range [][2]Identity{{a, b}, {b, a}} {
 		old, recovered := pair[0], pair[1]
-		if old.ClusterID != "" && slices.Contains(recovered.Ancestors, old.ClusterID) {
+		if old.ClusterID != "" && slices.Contains(recovered.ReplacedClusterIDs, old.ClusterID) {
 			return fmt.Sprintf(
-				"cluster %q, to which %s belongs, was replaced by recovery as %q, to which %s belongs: "+
-					"move the data directory of the former away and restart it; it will join as a new member",
-				old.ClusterID, old.label(), recovered.ClusterID, recovered.label())
+				"%s belongs to cluster %q, which was replaced by recovery as %q; %s belongs to the new cluster. "+
+					"To fix: move the data directory of %[1]s away and restart it; it will join as a new member",
+				old.displayName(), old.ClusterID, recovered.ClusterID, recovered.displayName())
 		}
 	}
 	return fmt.Sprintf(
-		"%s belongs to cluster %q, but %s belongs to cluster %q: correct --join, "+
+		"%s belongs to cluster %q, but %s belongs to cluster %q. To fix: correct --join, "+
 			"or move away the data directory of the node that is in the wrong cluster",
-		a.label(), a.ClusterID, b.label(), b.ClusterID)
+		a.displayName(), a.ClusterID, b.displayName(), b.ClusterID)
 }
 
-func (i Identity) label() string { return fmt.Sprintf("node %s (%s)", i.NodeID, i.Name) }
+// displayName formats the ID and name of a node for messages.
+func (i Identity) displayName() string { return fmt.Sprintf("node %s (%s)", i.NodeID, i.Name) }

@@ -14,12 +14,12 @@ import (
 	"github.com/sidelock/sidelock/test/support/simnet"
 )
 
-// alwaysDurable implements the durability methods of a Store whose entries are immediately durable.
+// alwaysDurable implements the durability methods of a log store whose entries are immediately durable.
 type alwaysDurable struct{}
 
-func (alwaysDurable) Writing() (time.Time, bool) { return time.Time{}, false }
-func (alwaysDurable) Durable() uint64            { return math.MaxUint64 }
-func (alwaysDurable) AwaitDurable(uint64) error  { return nil }
+func (alwaysDurable) WriteInProgress() (time.Time, bool) { return time.Time{}, false }
+func (alwaysDurable) DurableIndex() uint64               { return math.MaxUint64 }
+func (alwaysDurable) AwaitDurable(uint64) error          { return nil }
 
 // slowStore is an in-memory log store whose StoreLogs has a configurable delay.
 type slowStore struct {
@@ -33,9 +33,9 @@ type slowStore struct {
 	onBusy []func()
 }
 
-var _ Store = (*slowStore)(nil)
+var _ LogWriteStatus = (*slowStore)(nil)
 
-func (s *slowStore) Writing() (time.Time, bool) {
+func (s *slowStore) WriteInProgress() (time.Time, bool) {
 	_, since, busy := s.Busy()
 	return since, busy
 }
@@ -142,7 +142,7 @@ type testNode struct {
 	snaps      *raft.InmemSnapshotStore
 	fsm        *recordingFSM
 	raft       *raft.Raft
-	stale      chan string // reasons passed to OnStaleRaft
+	stale      chan string // reasons passed to OnRaftRestartNeeded
 	beforeSend func() error
 }
 
@@ -160,7 +160,7 @@ func (nd *testNode) open(t *testing.T, n *simnet.Net) {
 	}
 	var err error
 	nd.trans, err = NewTransport(TransportConfig{Mux: nd.port, ID: nd.id, Store: nd.store, BeforeSend: nd.beforeSend,
-		ConnectTimeout: electionTimeout / 2, IOTimeout: time.Second, OnStaleRaft: func(why string) { nd.stale <- why }})
+		ConnectTimeout: electionTimeout / 2, IOTimeout: time.Second, OnRaftRestartNeeded: func(why string) { nd.stale <- why }})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -186,8 +186,8 @@ func newNodePair(t *testing.T, n *simnet.Net) (*testNode, *testNode) {
 	a, b := newTestNode("n1"), newTestNode("n2")
 	a.open(t, n)
 	b.open(t, n)
-	a.trans.Bind(&fakeRaftView{peerRemoved: true})
-	b.trans.Bind(&fakeRaftView{peerRemoved: true})
+	a.trans.BindRaft(&fakeRaftView{peerRemoved: true})
+	b.trans.BindRaft(&fakeRaftView{peerRemoved: true})
 	t.Cleanup(a.close)
 	t.Cleanup(b.close)
 	return a, b
@@ -205,7 +205,7 @@ func (nd *testNode) startRaft(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	nd.trans.Bind(MemberView{nd.raft})
+	nd.trans.BindRaft(RaftViewAdapter{nd.raft})
 }
 
 // testCluster is a cluster of three real Raft members.

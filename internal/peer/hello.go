@@ -7,131 +7,148 @@ import (
 	"fmt"
 	"io"
 	"slices"
+	"time"
 )
 
-// ProtocolVersion is the version of the hello and of the protocols that follow it. A build supports all versions from
-// MinProtocol up, so that adjacent releases can share a cluster during a rolling upgrade.
 const (
-	ProtocolVersion = 4
-	MinProtocol     = 4
+	// MaxHelloBytes is the maximum size of an encoded hello or hello response.
+	MaxHelloBytes = 4 << 10
+
+	// HelloTimeout limits how long the listener waits for a hello and how long the dialer waits for the response.
+	HelloTimeout = 2 * time.Second
 )
 
-// Kind is the purpose of a connection.
-type Kind string
+// ProtocolVersion is the version of the hello and of the protocols that follow it on a connection. A build supports
+// all versions from MinProtocolVersion to ProtocolVersion, so that adjacent releases can share a cluster during a
+// rolling upgrade.
+const (
+	ProtocolVersion    = 4
+	MinProtocolVersion = 4
+)
+
+// ConnKind is the purpose of a connection.
+type ConnKind string
 
 // The kinds of connection.
 const (
-	KindRaft    Kind = "raft"    // hashicorp/raft's own protocol
-	KindForward Kind = "forward" // commands for the Raft leader
-	KindEvents  Kind = "events"  // events from a member to a proxy
-	KindRelay   Kind = "relay"   // a tunnel to a third node that the caller cannot reach
-	KindReverse Kind = "reverse" // a connection that the callee may use as if it had dialed the caller
-	KindProbe   Kind = "probe"   // requests a node's identity; allowed before it has a cluster
+	KindRaft    ConnKind = "raft"    // hashicorp/raft's own protocol
+	KindForward ConnKind = "forward" // commands for the Raft leader
+	KindEvents  ConnKind = "events"  // events from a member to a proxy
+	KindRelay   ConnKind = "relay"   // a tunnel to a third node that the caller cannot reach
+	KindReverse ConnKind = "reverse" // a connection that the callee may use as if it had dialed the caller
+	KindProbe   ConnKind = "probe"   // a status request; also allowed before bootstrap and between clusters
 )
 
 // Hello is the first message of each side of a connection. It describes the sender.
 type Hello struct {
 	Identity
 
-	Version         int         `json:"version"`
-	MinVersion      int         `json:"min_version"` // the oldest protocol version that it supports
-	Kind            Kind        `json:"kind"`
-	Target          string      `json:"target"`                    // ID of the node that the caller wants to reach; empty in probes by address
-	PeerIncarnation Incarnation `json:"peer_incarnation,omitzero"` // the receiver's latest progress known to the sender
-	Via             string      `json:"via,omitempty"`             // name of the relay that the caller uses; empty if direct
+	Version    int      `json:"version"`
+	MinVersion int      `json:"min_version"` // oldest protocol version that the sender supports
+	Kind       ConnKind `json:"kind"`
+	// TargetNodeID is the ID of the node that the sender wants to reach. It is empty in a probe of an address.
+	TargetNodeID string `json:"target"`
+	// PeerIncarnation is the receiver's incarnation as the sender last saw it. The receiver compares it with its
+	// actual state to detect that its own data directory was rolled back.
+	PeerIncarnation Incarnation `json:"peer_incarnation,omitzero"`
+	// RelayName is the name of the node that relays this connection. It is empty for a direct connection.
+	RelayName string `json:"via,omitempty"`
 }
 
 // Identity identifies a node and describes it to its peers.
 type Identity struct {
-	ClusterName string      `json:"cluster_name,omitempty"` // from --cluster-name or its certificate; empty matches any name
-	ClusterID   string      `json:"cluster_id"`             // "" before the node belongs to a cluster
+	// ClusterName comes from --cluster-name or from the node's certificate. An empty name matches any name.
+	ClusterName string      `json:"cluster_name,omitempty"`
+	ClusterID   string      `json:"cluster_id"` // "" before the node belongs to a cluster
 	NodeID      string      `json:"node_id"`
 	Name        string      `json:"name"`
 	Address     string      `json:"address"` // advertised host:port of its peer port
 	Meta        NodeMeta    `json:"node_meta"`
 	Incarnation Incarnation `json:"incarnation"`
 	Epoch       Epoch       `json:"epoch,omitzero"`
-	Ancestors   []string    `json:"ancestors,omitempty"` // cluster IDs that ClusterID replaced through recovery, newest first
+	// ReplacedClusterIDs lists the IDs of the earlier clusters that this cluster has replaced through recovery, newest
+	// first.
+	ReplacedClusterIDs []string `json:"ancestors,omitempty"`
 }
 
 // NodeMeta is the configuration of a node, from which the Raft leader chooses the node's role.
 type NodeMeta struct {
-	Release      string `json:"release"`             // human-readable build version
-	Zone         string `json:"zone,omitempty"`      // nodes in the same zone can fail together
-	Proxy        bool   `json:"proxy,omitempty"`     // it must never become a member (--role proxy)
-	Ephemeral    bool   `json:"ephemeral,omitempty"` // its disk does not outlive the process
-	Voters       int    `json:"voters"`              // configured maximum number of voters
-	NonVoters    int    `json:"non_voters"`          // configured number of non-voters
-	FeatureLevel uint32 `json:"feature_level"`       // the highest feature level that it supports
+	ReleaseVersion string `json:"release"`             // human-readable build version
+	Zone           string `json:"zone,omitempty"`      // nodes in the same zone can fail together
+	ProxyOnly      bool   `json:"proxy,omitempty"`     // the node never becomes a member (--role proxy)
+	Ephemeral      bool   `json:"ephemeral,omitempty"` // the node keeps its state only in memory
+	MaxVoters      int    `json:"voters"`              // configured maximum number of voters
+	NonVoters      int    `json:"non_voters"`          // configured number of non-voters
+	FeatureLevel   uint32 `json:"feature_level"`       // highest feature level that the node supports
 }
 
-// Incarnation identifies a node's process and its progress, either as stored on its disk or as known to a peer. It is
-// used to detect copied and rolled-back data directories: the counters never decrease, and only one process at a time
-// has a given node ID.
+// Incarnation identifies one process of a node and records how far that node's Raft state has advanced. A node
+// sends its own incarnation in every hello, and its peers remember it. If a counter later goes backward, or two
+// processes use the same node ID, the node's data directory was rolled back or copied.
 type Incarnation struct {
-	Instance  string `json:"instance"`   // chosen at random when the process starts
-	BootCount uint64 `json:"boot_count"` // number of times the data directory has been opened
-	Term      uint64 `json:"term"`       // current Raft term
-	LastIndex uint64 `json:"last_index"` // last index of its log
-	Committed uint64 `json:"committed"`  // the last index that it knows to be committed; at most LastIndex
+	InstanceID  string `json:"instance"`   // chosen at random when the process starts
+	BootCount   uint64 `json:"boot_count"` // number of times the data directory has been opened
+	Term        uint64 `json:"term"`       // current Raft term
+	LastIndex   uint64 `json:"last_index"` // last index of the node's log
+	CommitIndex uint64 `json:"committed"`  // commit index known to the node; at most LastIndex
 }
 
-func (i Identity) hello(k Kind, target string) Hello {
-	return Hello{Identity: i, Version: ProtocolVersion, MinVersion: MinProtocol, Kind: k, Target: target}
+func (i Identity) newHello(k ConnKind, target string) Hello {
+	return Hello{Identity: i, Version: ProtocolVersion, MinVersion: MinProtocolVersion, Kind: k, TargetNodeID: target}
 }
 
-// Code is a reason for rejecting a connection.
-type Code string
+// RejectionCode is a reason for rejecting a connection.
+type RejectionCode string
 
 // The reasons for rejecting a connection. An unknown code from a later release is treated as permanent.
 const (
-	CodeBadHello        Code = "bad_hello"
-	CodeVersion         Code = "protocol_version"
-	CodeClusterName     Code = "cluster_name" // the two clusters have different names
-	CodeNotBootstrapped Code = "not_bootstrapped"
-	CodeForeignCluster  Code = "foreign_cluster"
-	CodeWrongTarget     Code = "wrong_target"
-	CodeSameIdentity    Code = "same_identity"
-	CodeNotServed       Code = "not_served"
-	CodeCertificate     Code = "certificate"
-	CodeDuplicateNode   Code = "duplicate_node" // two processes have the same node ID
-	CodeSuperseded      Code = "superseded"     // the node has since been restarted
-	CodeRolledBack      Code = "rolled_back"    // the disk was rolled back
-	CodeNameInUse       Code = "name_in_use"    // another live node has the name
-	CodeClusterFull     Code = "cluster_full"   // the cluster has reached its maximum number of nodes
+	CodeBadHello            RejectionCode = "bad_hello"
+	CodeVersionMismatch     RejectionCode = "protocol_version"
+	CodeClusterNameMismatch RejectionCode = "cluster_name" // the two clusters have different names
+	CodeNotBootstrapped     RejectionCode = "not_bootstrapped"
+	CodeForeignCluster      RejectionCode = "foreign_cluster"
+	CodeWrongTargetNode     RejectionCode = "wrong_target"
+	CodeSameNodeID          RejectionCode = "same_identity"
+	CodeUnavailable         RejectionCode = "not_served"
+	CodeBadCertificate      RejectionCode = "certificate"
+	CodeDuplicateNode       RejectionCode = "duplicate_node" // two processes have the same node ID
+	CodeProcessSuperseded   RejectionCode = "superseded"     // a later process of the same node has been seen
+	CodeDataRolledBack      RejectionCode = "rolled_back"    // the disk was rolled back
+	CodeNameInUse           RejectionCode = "name_in_use"    // another live node has the name
+	CodeClusterFull         RejectionCode = "cluster_full"   // the cluster has reached its maximum number of nodes
 )
 
 // isTemporary reports whether a rejection resolves by itself because the node is starting, is stopping or has moved.
-func (c Code) isTemporary() bool {
-	return c == CodeWrongTarget || c == CodeNotBootstrapped || c == CodeNotServed
+func (c RejectionCode) isTemporary() bool {
+	return c == CodeWrongTargetNode || c == CodeNotBootstrapped || c == CodeUnavailable
 }
 
 // helloResponse is the response to a hello.
 type helloResponse struct {
-	OK      bool   `json:"ok"`
-	Code    Code   `json:"code,omitempty"`
-	Message string `json:"message,omitempty"`
-	Hello   Hello  `json:"hello"`
+	OK      bool          `json:"ok"`
+	Code    RejectionCode `json:"code,omitempty"`
+	Message string        `json:"message,omitempty"`
+	Hello   Hello         `json:"hello"`
 }
 
-// validateHello returns the reason why the node self rejects a caller's hello, or an empty code if it accepts the
-// hello.
-func validateHello(self Identity, h Hello) (Code, string) {
+// validateHello checks a caller's hello against self, the identity of this node. It returns a rejection code and
+// message, or an empty code if the versions, the cluster and the target all match.
+func validateHello(self Identity, h Hello) (RejectionCode, string) {
 	if h.MinVersion == 0 {
 		h.MinVersion = h.Version // not set: the caller supports only this version
 	}
 	switch {
-	case h.Version < MinProtocol || h.MinVersion > ProtocolVersion:
-		return CodeVersion,
+	case h.Version < MinProtocolVersion || h.MinVersion > ProtocolVersion:
+		return CodeVersionMismatch,
 			fmt.Sprintf(
-				"the caller (release %q) supports peer protocols %d to %d, but node %s (release %q) supports %d to %d: "+
-					"upgrade the older node, one release at a time",
-				h.Meta.Release, h.MinVersion, h.Version, self.NodeID, self.Meta.Release, MinProtocol, ProtocolVersion)
+				"the caller (release %q) supports peer protocols %d to %d, but node %s (release %q) supports %d to %d. "+
+					"To fix: upgrade the older node, one release at a time",
+				h.Meta.ReleaseVersion, h.MinVersion, h.Version, self.NodeID, self.Meta.ReleaseVersion, MinProtocolVersion, ProtocolVersion)
 	case clusterNamesDiffer(self, h.Identity):
-		return CodeClusterName, clusterNameMessage(h.Identity, self)
+		return CodeClusterNameMismatch, clusterNameMismatchMessage(h.Identity, self)
 	case h.Kind == KindProbe:
 		return "", ""
-	case !slices.Contains([]Kind{KindRaft, KindForward, KindEvents, KindRelay, KindReverse}, h.Kind):
+	case !slices.Contains([]ConnKind{KindRaft, KindForward, KindEvents, KindRelay, KindReverse}, h.Kind):
 		return CodeBadHello, fmt.Sprintf("unknown connection kind %q: is the caller running a newer release?", h.Kind)
 	case h.NodeID == "":
 		return CodeBadHello, "the caller sent no node ID: is it a sidelock peer?"
@@ -141,13 +158,13 @@ func validateHello(self Identity, h Hello) (Code, string) {
 		return CodeForeignCluster, foreignClusterMessage(h.Identity, self)
 	case self.Epoch.HasLeader && h.Epoch.HasLeader && self.Epoch.Differs(h.Epoch):
 		return CodeDuplicateNode, clonedClusterMessage(h)
-	case h.Target != self.NodeID:
-		return CodeWrongTarget, wrongTargetMessage(h.Target, self)
+	case h.TargetNodeID != self.NodeID:
+		return CodeWrongTargetNode, wrongTargetMessage(h.TargetNodeID, self)
 	case h.NodeID == self.NodeID:
-		return CodeSameIdentity,
+		return CodeSameNodeID,
 			fmt.Sprintf(
-				"the caller has the same ID as this node, %s: two processes may be using copies of one data directory; "+
-					"stop one of them",
+				"the caller has the same ID as this node, %s: two processes may be using copies of one data directory. "+
+					"To fix: stop one of them",
 				self.NodeID)
 	}
 	return "", ""
@@ -159,15 +176,15 @@ func clusterNamesDiffer(a, b Identity) bool {
 	return a.ClusterName != "" && b.ClusterName != "" && a.ClusterName != b.ClusterName
 }
 
-func clusterNameMessage(a, b Identity) string {
+func clusterNameMismatchMessage(a, b Identity) string {
 	return fmt.Sprintf(
-		"%s has cluster name %q, but %s has %q: correct --join, or give both the same --cluster-name",
-		a.label(), a.ClusterName, b.label(), b.ClusterName)
+		"%s has cluster name %q, but %s has %q. To fix: correct --join, or give both the same --cluster-name",
+		a.displayName(), a.ClusterName, b.displayName(), b.ClusterName)
 }
 
 func wrongTargetMessage(target string, remote Identity) string {
 	return fmt.Sprintf("expected node %s, but %s now has this address: wait until the expected node is rediscovered",
-		target, remote.label())
+		target, remote.displayName())
 }
 
 // writeFrame writes v as length-prefixed JSON.
@@ -177,7 +194,8 @@ func writeFrame(w io.Writer, v any) error {
 		return err
 	}
 	if len(body) > MaxHelloBytes {
-		return fmt.Errorf("hello of %d bytes exceeds the limit of %d: shorten --name or --advertise", len(body), MaxHelloBytes)
+		return fmt.Errorf("peer handshake message of %d bytes exceeds the limit of %d. To fix: shorten --node or --advertise",
+			len(body), MaxHelloBytes)
 	}
 	// Use a single write so that the frame travels in one packet.
 	_, err = w.Write(append(binary.BigEndian.AppendUint32(nil, uint32(len(body))), body...))

@@ -11,48 +11,51 @@ import (
 	"github.com/hashicorp/raft"
 )
 
+// MaxQueuedRPCs is the maximum number of requests from peers that may wait for Raft's main thread.
+const MaxQueuedRPCs = 256
+
 var (
-	errQueueFull  = errors.New("too many pending raft requests: the node is overloaded or its disk is stalled")
-	errSuperseded = errors.New("superseded by a later request from the same leader")
+	errRPCQueueFull      = errors.New("too many pending raft requests: the node is overloaded or its disk is stalled")
+	errRequestSuperseded = errors.New("superseded by a later request from the same leader")
 )
 
-// inbox is the receiving half of a Transport. It passes requests from peers to Raft and applies the necessary
-// workarounds. See sender for the other half.
-type inbox struct {
-	ctx           context.Context
-	cfg           TransportConfig
-	received      <-chan raft.RPC // from the inner transport
-	consumer      chan raft.RPC   // to Raft's main thread
-	raftView      func() RaftView // returns nil before Transport.Bind
-	leaderDown    func() bool
-	bound         chan struct{} // signaled by Transport.Bind
-	storeBusy     chan struct{} // signaled when a StoreLogs call starts
-	snapshotBytes atomic.Int64  // bytes received of the snapshot being installed
-	wg            sync.WaitGroup
+// rpcInbox is the receiving half of a Transport. It passes requests from peers to Raft and applies the necessary
+// workarounds. See rpcSender for the other half.
+type rpcInbox struct {
+	ctx                   context.Context
+	cfg                   TransportConfig
+	receivedRPCs          <-chan raft.RPC // from the inner transport
+	raftConsumer          chan raft.RPC   // to Raft's main thread
+	raftView              func() RaftView // returns nil before Transport.BindRaft
+	isLeaderDown          func() bool
+	raftBound             chan struct{} // signaled by Transport.BindRaft
+	logWriteStarted       chan struct{} // signaled when a StoreLogs call starts
+	snapshotBytesReceived atomic.Int64  // bytes received of the snapshot being installed
+	wg                    sync.WaitGroup
 }
 
 // start receives requests in the background until ctx is canceled.
-func (in *inbox) start() {
+func (in *rpcInbox) start() {
 	in.cfg.Store.OnBusy(func() {
 		select {
-		case in.storeBusy <- struct{}{}:
+		case in.logWriteStarted <- struct{}{}:
 		default:
 		}
 	})
 	in.wg.Go(in.dispatchLoop)
 }
 
-// dispatchLoop passes requests to Raft's main thread in order. Requests are held until Bind has been called, because
-// the workarounds need raft's state. They are also held while a snapshot is being installed, because later requests
-// depend on its outcome.
-func (in *inbox) dispatchLoop() {
+// dispatchLoop queues the requests from peers and passes them to Raft's main thread in order. It passes none before
+// Transport.BindRaft has been called, because the workarounds need to read raft's state. It also pauses while a
+// snapshot is being installed, because the handling of later requests depends on the outcome.
+func (in *rpcInbox) dispatchLoop() {
 	var q rpcQueue
 	var installed chan struct{} // closed when the current snapshot request finishes; nil if there is none
 	for {
 		var out chan raft.RPC
 		var head raft.RPC
 		if len(q) > 0 && installed == nil && in.raftView() != nil {
-			if head = q[0]; isSnapshot(head) {
+			if head = q[0]; isSnapshotRequest(head) {
 				q = q[1:]
 				installed = make(chan struct{})
 				in.wg.Go(func() {
@@ -61,24 +64,24 @@ func (in *inbox) dispatchLoop() {
 				})
 				continue
 			}
-			out, head.Command = in.consumer, in.rewriteRequest(head.Command)
+			out, head.Command = in.raftConsumer, in.rewriteRequest(head.Command)
 		}
 		select {
-		case rpc := <-in.received:
+		case rpc := <-in.receivedRPCs:
 			in.observeClusterTime(rpc.Command)
-			if req, ok := rpc.Command.(*raft.RequestPreVoteRequest); ok && req.Term == 0 { // from IsReplaying
-				rpc.Respond(&raft.RequestPreVoteResponse{Granted: in.cfg.Replaying != nil && in.cfg.Replaying()}, nil)
-			} else if !in.respondWhileBusy(rpc) {
-				q.add(in.respondAfterSync(rpc))
+			if req, ok := rpc.Command.(*raft.RequestPreVoteRequest); ok && req.Term == 0 { // from IsPeerReplayingLog
+				rpc.Respond(&raft.RequestPreVoteResponse{Granted: in.cfg.IsReplayingLog != nil && in.cfg.IsReplayingLog()}, nil)
+			} else if !in.ackHeartbeatDuringLogWrite(rpc) {
+				q.add(in.delayResponseUntilDurable(rpc))
 			}
 		case out <- head:
 			q[0] = raft.RPC{}
 			q = q[1:]
-		case <-in.bound:
+		case <-in.raftBound:
 		case <-installed:
 			installed = nil
-		case <-in.storeBusy:
-			q.removeFunc(in.respondWhileBusy)
+		case <-in.logWriteStarted:
+			q.removeFunc(in.ackHeartbeatDuringLogWrite)
 		case <-in.ctx.Done():
 			q.removeFunc(func(rpc raft.RPC) bool {
 				rpc.Respond(nil, raft.ErrTransportShutdown)
@@ -89,31 +92,35 @@ func (in *inbox) dispatchLoop() {
 	}
 }
 
-// observeClusterTime reports the Raft leader's cluster time, which is carried by AppendEntries. A snapshot carries no
-// time, but it can also reveal a new term.
-func (in *inbox) observeClusterTime(command any) {
+// observeClusterTime passes the term and cluster time in a request from the Raft leader to
+// TransportConfig.OnClusterTime. Only AppendEntries carries a time. InstallSnapshot is reported with time 0,
+// because it may be the first request of a new term.
+func (in *rpcInbox) observeClusterTime(command any) {
 	if in.cfg.OnClusterTime == nil {
 		return
 	}
 	switch req := command.(type) {
 	case *raft.AppendEntriesRequest:
-		now, _ := binary.Varint(req.Leader) //nolint:staticcheck // SA1019: appendOnce sets it
+		now, _ := binary.Varint(req.Leader) //nolint:staticcheck // SA1019: sendAppendEntries sets it
 		in.cfg.OnClusterTime(req.Term, now)
 	case *raft.InstallSnapshotRequest:
 		in.cfg.OnClusterTime(req.Term, 0)
 	}
 }
 
-// respondAfterSync returns rpc with its response delayed until the entries are durable on this node. Only a former
-// Raft leader can have entries that are not: those that it wrote itself and whose sync has not finished (see
-// canSyncAsync in package replica). Raft would acknowledge them immediately.
-func (in *inbox) respondAfterSync(rpc raft.RPC) raft.RPC {
+// delayResponseUntilDurable wraps an AppendEntries RPC so that its response is delayed until its entries are durable on
+// this node.
+//
+// This matters only on a former Raft leader. A leader may sync its own entries in the background (see canSyncAsync
+// in package replica). If the new leader sends the same entries, raft finds them in the log and would acknowledge
+// them immediately, even if the sync has not finished.
+func (in *rpcInbox) delayResponseUntilDurable(rpc raft.RPC) raft.RPC {
 	req, ok := rpc.Command.(*raft.AppendEntriesRequest)
 	if !ok || len(req.Entries) == 0 {
 		return rpc
 	}
 	last := req.Entries[len(req.Entries)-1].Index
-	if last <= in.cfg.Store.Durable() {
+	if last <= in.cfg.Store.DurableIndex() {
 		return rpc
 	}
 	raftResp, respCh := make(chan raft.RPCResponse, 1), rpc.RespChan
@@ -132,15 +139,16 @@ func (in *inbox) respondAfterSync(rpc raft.RPC) raft.RPC {
 	return rpc
 }
 
-// rewriteRequest returns the command as Raft's main thread should see it. Raft may process the command much later,
-// after writing other entries, and the result must still be correct then.
-func (in *inbox) rewriteRequest(command any) any {
+// rewriteRequest applies the workarounds for AppendEntries and vote requests, and returns the request to pass to
+// Raft's main thread. That thread may write other entries before it gets to the request, so a rewrite must not
+// depend on state that such writes can invalidate.
+func (in *rpcInbox) rewriteRequest(command any) any {
 	view := in.raftView()
 	switch req := command.(type) {
 	case *raft.AppendEntriesRequest:
-		return skipCommitted(req, knownCommitIndex(view))
+		return dropCommittedEntries(req, knownCommitIndex(view))
 	case *raft.RequestVoteRequest, *raft.RequestPreVoteRequest:
-		return rewriteVoteRequest(command, view, in.leaderDown())
+		return rewriteVoteRequest(command, view, in.isLeaderDown())
 	}
 	return command
 }
@@ -148,24 +156,29 @@ func (in *inbox) rewriteRequest(command any) any {
 // rpcQueue holds the requests that are waiting for Raft's main thread, oldest first.
 type rpcQueue []raft.RPC
 
-// add appends a request. A leader has at most one heartbeat and one other AppendEntries in flight per peer, so if an
-// older request of the same kind is still queued, its sender has given up on it and add fails it with an error. This
-// frees its connection and keeps requests from accumulating while the disk hangs. Only SendCommit can displace a
-// request that is still wanted, and the leader retries that request.
+// add appends a request to the queue, or fails it with errRPCQueueFull if the queue is full.
+//
+// An AppendEntries request supersedes a queued one from the same leader and term if both are heartbeats or neither
+// is. A leader has at most one of each in flight per peer, so it must have given up on the older request. add fails
+// that request with errRequestSuperseded, which frees its connection and keeps requests from accumulating while the
+// disk hangs.
+//
+// The exception is rpcSender.SendCommitIndex, which runs concurrently with replication. It can supersede a request that
+// the leader is still waiting for, in which case the leader retries that request.
 func (q *rpcQueue) add(rpc raft.RPC) {
 	if req, ok := rpc.Command.(*raft.AppendEntriesRequest); ok {
 		q.removeFunc(func(old raft.RPC) bool {
 			o, ok := old.Command.(*raft.AppendEntriesRequest)
 			same := ok && o.Term == req.Term && string(o.ID) == string(req.ID) && isHeartbeat(o) == isHeartbeat(req)
 			if same {
-				old.Respond(nil, errSuperseded)
+				old.Respond(nil, errRequestSuperseded)
 			}
 			return same
 		})
 	}
 	// Always accept a snapshot request: its data follows on the connection and must be read.
-	if !isSnapshot(rpc) && len(*q) >= MaxQueuedRPCs {
-		rpc.Respond(nil, errQueueFull)
+	if !isSnapshotRequest(rpc) && len(*q) >= MaxQueuedRPCs {
+		rpc.Respond(nil, errRPCQueueFull)
 		return
 	}
 	*q = append(*q, rpc)
@@ -182,20 +195,24 @@ func (q *rpcQueue) removeFunc(done func(raft.RPC) bool) {
 	*q = kept
 }
 
-func isSnapshot(rpc raft.RPC) bool {
+func isSnapshotRequest(rpc raft.RPC) bool {
 	_, ok := rpc.Command.(*raft.InstallSnapshotRequest)
 	return ok
 }
 
-// rewriteVoteRequest returns a vote request that raft decides on term and log alone.
+// rewriteVoteRequest returns a copy of a vote or pre-vote request, changed so that raft grants or denies the vote
+// by comparing only terms and logs. It bypasses two additional checks in hashicorp/raft.
 //
-// hashicorp/raft rejects a candidate that is not a voter in the receiver's latest configuration. But a voter that was
-// disconnected may not have the latest configuration, and would reject a non-voter that has since been promoted even
-// though the candidate's log is longer. Two of three voters could then never elect a leader. In the Raft paper
-// (section 6), a server votes regardless of its own configuration. A removed voter does no harm: it is missing
-// entries that a quorum has, and pre-vote keeps it from raising the term.
+// First, raft rejects a candidate that is not a voter in the receiver's latest configuration. That configuration
+// can be out of date. Suppose that a non-voter is promoted while the receiver is disconnected, and the leader then
+// fails. The receiver would reject the promoted node, and could not win itself because its log is shorter. Two of
+// three voters would be running, yet they could never elect a leader. The rewritten request therefore hides the
+// candidate's ID. This follows section 6 of the Raft paper, in which a server votes regardless of its own
+// configuration. A voter that was removed cannot take advantage of this: it lacks entries that a quorum has, so it
+// loses the pre-vote and does not raise the term.
 //
-// Raft also rejects every candidate while it has a leader. If leaderDown is set, that leader is disregarded.
+// Second, raft rejects every candidate while it believes that it has a leader. If isLeaderDown is true, that leader
+// is known to be down, and the request is changed so that raft skips this check too.
 func rewriteVoteRequest(command any, view RaftView, leaderDown bool) any {
 	switch req := command.(type) {
 	case *raft.RequestVoteRequest:
@@ -209,26 +226,28 @@ func rewriteVoteRequest(command any, view RaftView, leaderDown bool) any {
 			return command
 		}
 		rewritten := *req
-		rewritten.ID = []byte(voters[0]) // raft always looks up this ID; the address identifies the candidate
+		rewritten.ID = []byte(voters[0]) // raft always looks up the ID, so substitute that of a known voter
 		if leaderDown {
-			rewritten.Addr = []byte(view.Leader()) // raft never rejects the leader and does not store a pre-vote
+			// Raft skips the check for a request from its current leader, so use that leader's address. This has no
+			// lasting effect, because pre-votes are not stored.
+			rewritten.Addr = []byte(view.Leader())
 		}
 		return &rewritten
 	}
 	return command
 }
 
-// respondWhileBusy responds to a heartbeat on behalf of Raft's main thread while that thread is in StoreLogs, and
-// reports whether it did. Without it, a leader would lose contact with a follower that has a slow disk.
+// ackHeartbeatDuringLogWrite responds to a heartbeat on behalf of Raft's main thread while that thread is in StoreLogs,
+// and reports whether it did. Without it, a leader would lose contact with a follower that has a slow disk.
 //
-// The response confirms leadership just as well as one from the main thread. Only the main thread changes term and
-// state, and this node grants no vote while the main thread is busy. If the same StoreLogs call is running before and
-// after respondWhileBusy reads term and state, they cannot have changed in between. The response does not acknowledge
-// any entry.
+// Responding here is safe because the main thread would give the same response. Only that thread changes the term
+// and state or grants votes, and it does none of these during StoreLogs. ackHeartbeatDuringLogWrite verifies that the
+// same StoreLogs call is running before and after it reads the term and state, so they cannot have changed in between.
+// The response does not acknowledge any entry.
 //
-// After StoreStallTimeout the disk is considered hung and respondWhileBusy stops responding. Otherwise two hung
-// followers could keep a leader in office that can never commit.
-func (in *inbox) respondWhileBusy(rpc raft.RPC) bool {
+// After StoreStallTimeout the disk is considered hung and ackHeartbeatDuringLogWrite stops responding. Otherwise two
+// hung followers could keep a leader in office that can never commit.
+func (in *rpcInbox) ackHeartbeatDuringLogWrite(rpc raft.RPC) bool {
 	req, ok := rpc.Command.(*raft.AppendEntriesRequest)
 	view := in.raftView()
 	if !ok || view == nil || in.cfg.Store == nil || !isHeartbeat(req) {

@@ -54,7 +54,7 @@ func (s stalledStore) Busy() (uint64, time.Time, bool) { return 1, s.since, true
 func TestRespondWhileBusy_OnlyIfRaftWouldAccept(t *testing.T) {
 	busy := &scriptedStore{results: []bool{true}}
 	for name, c := range map[string]struct {
-		store Store
+		store LogWriteStatus
 		view  *fakeRaftView
 		req   any
 		want  bool
@@ -76,14 +76,14 @@ func TestRespondWhileBusy_OnlyIfRaftWouldAccept(t *testing.T) {
 		"no store":                  {nil, &fakeRaftView{state: raft.Follower, term: 3}, newHeartbeat("l", 3), false},
 	} {
 		t.Run(name, func(t *testing.T) {
-			in := &inbox{cfg: TransportConfig{ID: "me", Store: c.store}, raftView: func() RaftView {
+			in := &rpcInbox{cfg: TransportConfig{ID: "me", Store: c.store}, raftView: func() RaftView {
 				if c.view == nil {
 					return nil
 				}
 				return c.view
 			}}
 			ch := make(chan raft.RPCResponse, 1)
-			if got := in.respondWhileBusy(raft.RPC{Command: c.req, RespChan: ch}); got != c.want {
+			if got := in.ackHeartbeatDuringLogWrite(raft.RPC{Command: c.req, RespChan: ch}); got != c.want {
 				t.Fatalf("respondWhileBusy = %v, want the opposite", got)
 			}
 			if !c.want {
@@ -103,7 +103,7 @@ func TestHeartbeat_GoesThroughRaftMainThread(t *testing.T) {
 		b.trans.SetHeartbeatHandler(func(raft.RPC) { t.Error("a heartbeat passed by the main thread") })
 		errs := make(chan error, 1)
 		var resp raft.AppendEntriesResponse
-		go func() { errs <- a.trans.AppendEntries(b.id, address(b.id), newHeartbeat(a.id, 1), &resp) }()
+		go func() { errs <- a.trans.AppendEntries(b.id, raftAddress(b.id), newHeartbeat(a.id, 1), &resp) }()
 		rpc := <-b.trans.Consumer()
 		rpc.Respond(&raft.AppendEntriesResponse{Term: 1, Success: true}, nil)
 		if err := <-errs; err != nil || !resp.Success {
@@ -115,11 +115,11 @@ func TestHeartbeat_GoesThroughRaftMainThread(t *testing.T) {
 func TestHeartbeat_Queued_GetsResponseWhenStoreLogsStarts(t *testing.T) {
 	runSimulated(t, func(t *testing.T, n *simnet.Net) {
 		a, b := newNodePair(t, n)
-		b.trans.Bind(&fakeRaftView{state: raft.Follower, term: 1})
+		b.trans.BindRaft(&fakeRaftView{state: raft.Follower, term: 1})
 		errs := make(chan error, 1)
 		go func() {
 			var resp raft.AppendEntriesResponse
-			errs <- a.trans.AppendEntries(b.id, address(b.id), newHeartbeat(a.id, 1), &resp)
+			errs <- a.trans.AppendEntries(b.id, raftAddress(b.id), newHeartbeat(a.id, 1), &resp)
 		}()
 		synctest.Wait() // the heartbeat is now queued, since nothing reads Consumer
 		select {
@@ -173,20 +173,20 @@ type deferredSyncStore struct {
 
 func (s deferredSyncStore) OnBusy(func())                   {}
 func (s deferredSyncStore) Busy() (uint64, time.Time, bool) { return 0, time.Time{}, false }
-func (s deferredSyncStore) Durable() uint64                 { return 4 }
+func (s deferredSyncStore) DurableIndex() uint64            { return 4 }
 func (s deferredSyncStore) AwaitDurable(uint64) error       { <-s.done; return nil }
 
 // This happens when a former Raft leader has written the entry itself.
 func TestAppendEntries_EntryNotSynced_IsAcknowledgedLater(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		in := &inbox{ctx: t.Context(), cfg: TransportConfig{Store: deferredSyncStore{done: make(chan struct{})}}}
+		in := &rpcInbox{ctx: t.Context(), cfg: TransportConfig{Store: deferredSyncStore{done: make(chan struct{})}}}
 		for _, c := range []struct {
 			last  uint64
 			waits bool
 		}{{4, false}, {5, true}, {6, true}} {
 			answer := make(chan raft.RPCResponse, 1)
 			req := &raft.AppendEntriesRequest{Entries: []*raft.Log{{Index: 3}, {Index: c.last}}}
-			rpc := in.respondAfterSync(raft.RPC{Command: req, RespChan: answer})
+			rpc := in.delayResponseUntilDurable(raft.RPC{Command: req, RespChan: answer})
 			rpc.Respond(&raft.AppendEntriesResponse{Success: true}, nil)
 			synctest.Wait()
 			if waits := len(answer) == 0; waits != c.waits {

@@ -8,77 +8,90 @@ import (
 	"time"
 )
 
-// A data directory that was copied or rolled back can vote twice in a term and can be missing acknowledged entries,
-// yet it looks valid by itself. Every node therefore reports its progress in its hello, and its peers remember it:
-// the boot count, term and commit index never decrease, and each boot corresponds to one process. Both sides of a
-// connection reject a node whose progress has gone backward, or whose identity is in use by another live process.
+// This file detects data directories that were copied or rolled back, for example by restoring a disk snapshot. A
+// node that runs on such a directory has forgotten some of its votes and log entries. It could vote twice in one
+// term, or lose entries that it has acknowledged. The directory itself looks valid, so only the node's peers can
+// notice the problem.
 //
-// A copy of a stopped node that is started instead of the original counts as that node and is accepted. Two cases go
-// undetected: a rollback that loses only progress the peers have not yet seen (a boot is reported immediately, an
-// index within one ping), and a node that none of its peers remembers.
+// Every node therefore sends its [Incarnation] in each hello: a random ID of its process, its boot count, its term
+// and its log position. Its peers remember the highest values that they have seen. Both sides of a connection
+// reject the other node in these cases:
+//   - Its boot count or term is lower than before, or its log ends before an index that it had reported as
+//     committed.
+//   - It has the same boot count as before but is a different process, so two copies of the directory were started.
+//   - Another process with the same node ID is still alive.
+//
+// It is fine to stop a node, copy its directory and start the copy instead of the original, because no state is
+// lost.
+//
+// Two cases go undetected. The first is a rollback that loses only changes that the peers have not yet heard of.
+// That window is short, because a node reports a new boot count immediately and a new index with its next ping. The
+// second is the rollback of a node that none of its peers remembers.
 
-// duplicateIdleTimeout is how long a process must be idle before another process with the same identity may replace
-// it while its connections are still open, as they are after a power loss.
-const duplicateIdleTimeout = 2 * time.Second
+// processLivenessTimeout is how long a peer's process counts as alive after it last sent data. Until then, a new
+// process with the same node ID is rejected as a duplicate. An open connection alone does not prove that the old
+// process is alive, because connections remain open after the remote machine loses power.
+const processLivenessTimeout = 2 * time.Second
 
-// activityConn is an accepted connection that records when data last arrived and which process of the node it belongs
-// to.
-type activityConn struct {
+// idleTrackingConn is an accepted connection that records when data last arrived on it. It also identifies the remote
+// process, so that the Registry can tell whether that process is still alive.
+type idleTrackingConn struct {
 	net.Conn
-	instance  string
-	bootCount uint64
-	opened    time.Time
-	lastRead  atomic.Int64 // nanoseconds from opened to the last data; monotonic, so unaffected by clock changes
+	instanceID    string
+	bootCount     uint64
+	openedAt      time.Time
+	lastReadNanos atomic.Int64 // nanoseconds from opened to the last data; monotonic, so unaffected by clock changes
 }
 
-func (h *activityConn) Read(b []byte) (int, error) {
+func (h *idleTrackingConn) Read(b []byte) (int, error) {
 	n, err := h.Conn.Read(b)
 	if n > 0 {
-		h.lastRead.Store(int64(time.Since(h.opened)))
+		h.lastReadNanos.Store(int64(time.Since(h.openedAt)))
 	}
 	return n, err
 }
 
 // idleTime returns the time since data last arrived.
-func (h *activityConn) idleTime() time.Duration {
-	return time.Since(h.opened) - time.Duration(h.lastRead.Load())
+func (h *idleTrackingConn) idleTime() time.Duration {
+	return time.Since(h.openedAt) - time.Duration(h.lastReadNanos.Load())
 }
 
-// verifyIncarnation returns the reason for rejecting a node of this cluster based on its hello. If the node is
-// accepted, it records the node's progress and returns an empty code.
-func (reg *Registry) verifyIncarnation(h Hello) (Code, string) {
+// verifyIncarnation compares the incarnation in h with the one that the registry remembers for the same node. It
+// returns a rejection code and message if the sender is a duplicate process or its data directory was rolled back.
+// Otherwise it records the new incarnation and returns an empty code.
+func (reg *Registry) verifyIncarnation(h Hello) (RejectionCode, string) {
 	reg.mu.Lock()
 	defer reg.mu.Unlock()
 	r := reg.entryLocked(h.NodeID)
 	prev, cur := r.Incarnation, h.Incarnation
-	isOtherProcess := prev.Instance != "" && prev.Instance != cur.Instance
+	isOtherProcess := prev.InstanceID != "" && prev.InstanceID != cur.InstanceID
 	switch {
-	case isOtherProcess && r.hasOtherLiveProcess(cur.Instance):
+	case isOtherProcess && r.hasOtherLiveProcess(cur.InstanceID):
 		return CodeDuplicateNode, duplicateNodeMessage(h)
 	case cur.BootCount < prev.BootCount, cur.BootCount == prev.BootCount && isOtherProcess:
-		return CodeSuperseded,
+		return CodeProcessSuperseded,
 			fmt.Sprintf(
 				"node %s (%s) has been superseded by a later start (last seen at boot %d, this is boot %d): "+
-					"its data directory was copied or rolled back, so it could vote twice. Stop this process; "+
+					"its data directory was copied or rolled back, so it could vote twice. To fix: stop that process; "+
 					"if no other copy is running, move its data directory away and restart it to join as a new member",
 				h.NodeID, h.Name, prev.BootCount, cur.BootCount)
 	// Compare progress only across processes, because hellos from one process may arrive out of order.
-	case isOtherProcess && (r.rolledBack == cur.Instance || cur.Term < prev.Term || cur.LastIndex < prev.Committed):
-		r.rolledBack = cur.Instance
-		return CodeRolledBack,
+	case isOtherProcess && (r.rolledBackInstanceID == cur.InstanceID || cur.Term < prev.Term || cur.LastIndex < prev.CommitIndex):
+		r.rolledBackInstanceID = cur.InstanceID
+		return CodeDataRolledBack,
 			fmt.Sprintf(
 				"the data directory of node %s (%s) is behind what that node reported earlier (now term %d and index %d, "+
-					"earlier %d and %d): it was rolled back and has lost votes or entries. "+
-					"Move it away and restart the node to join as a new member",
-				h.NodeID, h.Name, cur.Term, cur.LastIndex, prev.Term, prev.Committed)
+					"earlier term %d and index %d): it was rolled back and has lost votes or entries. "+
+					"To fix: move the directory away and restart the node to join as a new member",
+				h.NodeID, h.Name, cur.Term, cur.LastIndex, prev.Term, prev.CommitIndex)
 	}
-	r.recordProgress(cur)
+	r.mergeIncarnation(cur)
 	return "", ""
 }
 
 func duplicateNodeMessage(h Hello) string {
 	return fmt.Sprintf(
-		"another running process uses the same data (node %s, %s): stop the copy and move its data directory away; "+
+		"another running process uses the same data (node %s, %s). To fix: stop the copy and move its data directory away; "+
 			"when restarted, it will join as a new node",
 		h.NodeID, h.Name)
 }
@@ -90,38 +103,40 @@ func (r *registryEntry) hasOtherLiveProcess(instance string) bool {
 		return true
 	}
 	for c := range r.conns {
-		if c.instance != instance && c.idleTime() < duplicateIdleTimeout {
+		if c.instanceID != instance && c.idleTime() < processLivenessTimeout {
 			return true
 		}
 	}
 	return false
 }
 
-// RecordProgress records the progress of a node, as reported by a trusted member.
-func (reg *Registry) RecordProgress(id string, cur Incarnation) {
+// RecordIncarnation updates the remembered incarnation of a node with one that a trusted member has reported. The
+// remembered boot count, term and commit index never decrease.
+func (reg *Registry) RecordIncarnation(id string, cur Incarnation) {
 	reg.mu.Lock()
 	defer reg.mu.Unlock()
-	reg.entryLocked(id).recordProgress(cur)
+	reg.entryLocked(id).mergeIncarnation(cur)
 }
 
-// recordProgress records the progress of the node. Registry.mu must be held.
-func (r *registryEntry) recordProgress(cur Incarnation) {
+// mergeIncarnation merges cur into the remembered incarnation of the node. It ignores an incarnation from an earlier
+// boot and never lowers the term or commit index. Registry.mu must be held.
+func (r *registryEntry) mergeIncarnation(cur Incarnation) {
 	prev := r.Incarnation
 	if cur.BootCount < prev.BootCount {
 		return
 	}
-	if cur.BootCount == prev.BootCount && prev.Instance != "" {
-		cur.Instance = prev.Instance
+	if cur.BootCount == prev.BootCount && prev.InstanceID != "" {
+		cur.InstanceID = prev.InstanceID
 	}
-	cur.Term, cur.Committed = max(prev.Term, cur.Term), max(prev.Committed, cur.Committed)
+	cur.Term, cur.CommitIndex = max(prev.Term, cur.Term), max(prev.CommitIndex, cur.CommitIndex)
 	r.Incarnation = cur
 }
 
-// trackConn registers a connection whose hello was accepted. It returns the connection to use and the connections of
-// earlier processes of the same node, which the caller must close. The caller must call done when the connection has
-// closed.
+// trackConn registers a connection whose hello was accepted, so that the registry can tell when the remote process
+// last sent data. The caller must use tracked instead of c, and call done when the connection has closed. stale
+// lists the connections from earlier processes of the same node, which the caller must close.
 func (reg *Registry) trackConn(c net.Conn, h Hello) (tracked net.Conn, stale []net.Conn, done func()) {
-	conn := &activityConn{Conn: c, instance: h.Incarnation.Instance, bootCount: h.Incarnation.BootCount, opened: time.Now()}
+	conn := &idleTrackingConn{Conn: c, instanceID: h.Incarnation.InstanceID, bootCount: h.Incarnation.BootCount, openedAt: time.Now()}
 	reg.mu.Lock()
 	defer reg.mu.Unlock()
 	r := reg.entryLocked(h.NodeID)
@@ -138,38 +153,43 @@ func (reg *Registry) trackConn(c net.Conn, h Hello) (tracked net.Conn, stale []n
 	}
 }
 
-// acceptsProbeIdentity reports whether the sender of a probe is the node that it claims to be, rather than a copy of
-// its data directory. Only then is its address recorded in the registry. A probe gets a response either way.
-func (p *Mux) acceptsProbeIdentity(self Identity, h Hello, dialedAddr string) bool {
+// isProbeFromGenuineNode reports whether the hello of a probe comes from a genuine node of this cluster, rather than
+// from another cluster or a copied data directory. The result determines only whether the node's address is
+// recorded in the registry. The probe itself proceeds either way.
+func (p *Mux) isProbeFromGenuineNode(self Identity, h Hello, dialedAddr string) bool {
 	if self.ClusterID == "" || h.ClusterID != self.ClusterID || self.Epoch.Differs(h.Epoch) {
 		return false
 	}
-	code, _ := p.checkIncarnation(h, dialedAddr)
+	code, _ := p.verifyNodeNotCopied(h, dialedAddr)
 	return code == ""
 }
 
-// detectRollback returns the reason why this node must stop because a peer remembers more of its progress than it
-// has, or "" if it can continue. self is the current state, read after the hello h arrived. Within one process, term
-// and log go backward only if the whole machine was reverted to a snapshot of its disk and memory. Only the node
-// itself can detect that, because a peer may receive hellos out of order.
+// detectRollback checks whether this node's own state was rolled back. It compares self with h.PeerIncarnation,
+// which is what the sender of h remembers about this node. If the sender remembers a later state, detectRollback
+// returns a message that explains why this node must stop. Otherwise it returns "". The caller must read self after
+// h has arrived.
+//
+// The term and log are compared even if the sender remembers this very process, because a virtual machine can be
+// reverted to a snapshot that includes its memory. Peers cannot detect that case themselves, since hellos from one
+// process may reach them out of order.
 func detectRollback(self Identity, h Hello) string {
 	cur, seen := self.Incarnation, h.PeerIncarnation
 	switch {
-	case h.Target != self.NodeID || seen.Instance == "":
+	case h.TargetNodeID != self.NodeID || seen.InstanceID == "":
 		return ""
-	case seen.Instance != cur.Instance && seen.BootCount >= cur.BootCount:
+	case seen.InstanceID != cur.InstanceID && seen.BootCount >= cur.BootCount:
 		return fmt.Sprintf(
 			"node %s (%s) reports that this node, %s, has been superseded by a later start (last seen at boot %d, "+
 				"this is boot %d): the data directory was copied or rolled back, so this node could vote twice. "+
-				"If no other copy is running, move the data directory away and restart to join as a new member",
+				"To fix: if no other copy is running, move the data directory away and restart to join as a new member",
 			h.NodeID, h.Name, self.NodeID, seen.BootCount, cur.BootCount)
-	case seen.Term > cur.Term || seen.Committed > cur.LastIndex:
+	case seen.Term > cur.Term || seen.CommitIndex > cur.LastIndex:
 		return fmt.Sprintf(
 			"node %s (%s) reports that this node, %s, was once ahead of its current state (earlier term %d and index %d, "+
-				"now %d and %d): the data directory was copied or rolled back, or the machine was reverted to a snapshot, "+
-				"so votes or entries were lost. If no other copy is running, "+
+				"now term %d and index %d): the data directory was copied or rolled back, or the machine was reverted to a snapshot, "+
+				"so votes or entries were lost. To fix: if no other copy is running, "+
 				"move the data directory away and restart to join as a new member",
-			h.NodeID, h.Name, self.NodeID, seen.Term, seen.Committed, cur.Term, cur.LastIndex)
+			h.NodeID, h.Name, self.NodeID, seen.Term, seen.CommitIndex, cur.Term, cur.LastIndex)
 	}
 	return ""
 }
@@ -178,29 +198,32 @@ func detectRollback(self Identity, h Hello) string {
 // process of a known node, and takes the full time only if the machine at the last known address is down.
 const duplicateProbeTimeout = 500 * time.Millisecond
 
-// checkIncarnation returns the reason for rejecting a node of this cluster, or an empty code if it is accepted. If
-// the process is new to this node, it first probes the node's last known address; if another process responds there,
-// the new one is a duplicate. dialedAddr is empty for an inbound connection.
-func (p *Mux) checkIncarnation(h Hello, dialedAddr string) (Code, string) {
+// verifyNodeNotCopied returns a rejection code and message if the sender of h is a duplicate process or its data
+// directory was rolled back. Otherwise it returns an empty code. Unlike Registry.verifyIncarnation, it also probes
+// the node's last known address for another process. dialedAddr is the address that this node dialed, or empty for
+// an inbound connection.
+func (p *Mux) verifyNodeNotCopied(h Hello, dialedAddr string) (RejectionCode, string) {
 	if p.probeForDuplicate(h, dialedAddr) {
 		return CodeDuplicateNode, duplicateNodeMessage(h)
 	}
 	return p.cfg.Registry.verifyIncarnation(h)
 }
 
+// probeForDuplicate reports whether a different process with the node ID in h responds at that node's last known
+// address. It sends a probe only if the process that sent h is new to this node.
 func (p *Mux) probeForDuplicate(h Hello, dialedAddr string) bool {
 	last := p.cfg.Registry.Get(h.NodeID)
-	if last.Address == "" || last.Address == dialedAddr || last.Incarnation.Instance == h.Incarnation.Instance {
+	if last.Address == "" || last.Address == dialedAddr || last.Incarnation.InstanceID == h.Incarnation.InstanceID {
 		return false
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), p.WithRTT(duplicateProbeTimeout))
+	ctx, cancel := context.WithTimeout(context.Background(), p.WithRTTAllowance(duplicateProbeTimeout))
 	defer cancel()
-	// A probe with a target only requests the identity. The responder does not probe the caller in turn, or two nodes
-	// could probe each other forever.
+	// Name the target in the probe. A node that receives a probe with a target does not check the caller for
+	// duplicates. If it did, two nodes could keep probing each other forever.
 	conn, remote, err := p.dialAddr(ctx, 0, KindProbe, last.Address, h.NodeID)
 	if err != nil {
 		return false
 	}
 	conn.Close()
-	return remote.ClusterID == h.ClusterID && remote.Incarnation.Instance != h.Incarnation.Instance
+	return remote.ClusterID == h.ClusterID && remote.Incarnation.InstanceID != h.Incarnation.InstanceID
 }

@@ -11,19 +11,19 @@ import (
 // This tests rollback detection using only the remembered state of a node: which hellos may follow an earlier one,
 // and which may not.
 func TestVerifyIncarnation_ProgressGoesBackward_IsRejected(t *testing.T) {
-	was := Incarnation{Instance: "first", BootCount: 3, Term: 7, LastIndex: 50, Committed: 40}
+	was := Incarnation{InstanceID: "first", BootCount: 3, Term: 7, LastIndex: 50, CommitIndex: 40}
 	for name, c := range map[string]struct {
 		now  Incarnation
-		want Code
+		want RejectionCode
 	}{
-		"the same process":                      {Incarnation{Instance: "first", BootCount: 3, Term: 7, LastIndex: 50, Committed: 40}, ""},
-		"a hello of it that overtook another":   {Incarnation{Instance: "first", BootCount: 3, Term: 6, LastIndex: 30, Committed: 20}, ""},
-		"started again":                         {Incarnation{Instance: "second", BootCount: 4, Term: 7, LastIndex: 50, Committed: 40}, ""},
-		"without what was never committed":      {Incarnation{Instance: "second", BootCount: 4, Term: 7, LastIndex: 40, Committed: 35}, ""},
-		"an earlier start":                      {Incarnation{Instance: "second", BootCount: 2, Term: 7, LastIndex: 50, Committed: 40}, CodeSuperseded},
-		"another process of the same start":     {Incarnation{Instance: "second", BootCount: 3, Term: 7, LastIndex: 50, Committed: 40}, CodeSuperseded},
-		"a term that it has forgotten":          {Incarnation{Instance: "second", BootCount: 4, Term: 6, LastIndex: 50, Committed: 40}, CodeRolledBack},
-		"an acknowledged entry that is missing": {Incarnation{Instance: "second", BootCount: 4, Term: 7, LastIndex: 39, Committed: 39}, CodeRolledBack},
+		"the same process":                      {Incarnation{InstanceID: "first", BootCount: 3, Term: 7, LastIndex: 50, CommitIndex: 40}, ""},
+		"a hello of it that overtook another":   {Incarnation{InstanceID: "first", BootCount: 3, Term: 6, LastIndex: 30, CommitIndex: 20}, ""},
+		"started again":                         {Incarnation{InstanceID: "second", BootCount: 4, Term: 7, LastIndex: 50, CommitIndex: 40}, ""},
+		"without what was never committed":      {Incarnation{InstanceID: "second", BootCount: 4, Term: 7, LastIndex: 40, CommitIndex: 35}, ""},
+		"an earlier start":                      {Incarnation{InstanceID: "second", BootCount: 2, Term: 7, LastIndex: 50, CommitIndex: 40}, CodeProcessSuperseded},
+		"another process of the same start":     {Incarnation{InstanceID: "second", BootCount: 3, Term: 7, LastIndex: 50, CommitIndex: 40}, CodeProcessSuperseded},
+		"a term that it has forgotten":          {Incarnation{InstanceID: "second", BootCount: 4, Term: 6, LastIndex: 50, CommitIndex: 40}, CodeDataRolledBack},
+		"an acknowledged entry that is missing": {Incarnation{InstanceID: "second", BootCount: 4, Term: 7, LastIndex: 39, CommitIndex: 39}, CodeDataRolledBack},
 	} {
 		t.Run(name, func(t *testing.T) {
 			l := NewRegistry(nil)
@@ -36,12 +36,12 @@ func TestVerifyIncarnation_ProgressGoesBackward_IsRejected(t *testing.T) {
 			if code, reason := l.verifyIncarnation(hello(c.now)); code != c.want {
 				t.Errorf("%s (%s), want %q", code, reason, c.want)
 			}
-			if c.want != CodeRolledBack {
+			if c.want != CodeDataRolledBack {
 				return
 			}
 			// No matter how far that process advances, it has forgotten a vote or an acknowledged entry.
 			c.now.Term, c.now.LastIndex = 99, 999
-			if code, _ := l.verifyIncarnation(hello(c.now)); code != CodeRolledBack {
+			if code, _ := l.verifyIncarnation(hello(c.now)); code != CodeDataRolledBack {
 				t.Errorf("later it is %q", code)
 			}
 		})
@@ -55,8 +55,8 @@ func TestVerifyIncarnation_DuplicateLiveProcess_IsRejected(t *testing.T) {
 		near, far := net.Pipe()
 		defer near.Close()
 		defer far.Close()
-		first := Hello{Identity: Identity{NodeID: "n", Incarnation: Incarnation{Instance: "first", BootCount: 1}}}
-		second := Hello{Identity: Identity{NodeID: "n", Incarnation: Incarnation{Instance: "second", BootCount: 2}}}
+		first := Hello{Identity: Identity{NodeID: "n", Incarnation: Incarnation{InstanceID: "first", BootCount: 1}}}
+		second := Hello{Identity: Identity{NodeID: "n", Incarnation: Incarnation{InstanceID: "second", BootCount: 2}}}
 
 		direct := NewRegistry(nil)
 		direct.verifyIncarnation(first)
@@ -64,7 +64,7 @@ func TestVerifyIncarnation_DuplicateLiveProcess_IsRejected(t *testing.T) {
 		if code, _ := direct.verifyIncarnation(second); code != CodeDuplicateNode {
 			t.Errorf("duplicate of a directly connected node: got %q, want CodeDuplicateNode", code)
 		}
-		time.Sleep(2 * duplicateIdleTimeout)
+		time.Sleep(2 * processLivenessTimeout)
 		if code, _ := direct.verifyIncarnation(second); code != "" {
 			t.Errorf("in place of one that fell silent: %q", code)
 		}
@@ -85,7 +85,7 @@ func TestProbe_FromDuplicateNode_KeepsOriginalAddress(t *testing.T) {
 	runSimulated(t, func(t *testing.T, n *simnet.Net) {
 		alive := func(instance string, boot uint64) func(*Config, *Identity) {
 			return func(_ *Config, id *Identity) {
-				id.NodeID, id.Incarnation = "id-a", Incarnation{Instance: instance, BootCount: boot}
+				id.NodeID, id.Incarnation = "id-a", Incarnation{InstanceID: instance, BootCount: boot}
 			}
 		}
 		b := openMux(t, n, "b", nil)

@@ -20,13 +20,14 @@ import (
 //     5.4.3), so it does not need to be compared. etcd's raft does the same.
 //   - A snapshot whose last entry is in the log changes nothing (Figure 13, step 6).
 
-// knownCommitIndex returns the highest index that this node knows to be committed. A snapshot raises the
-// applied index before raft learns the commit index.
+// knownCommitIndex returns the highest index that this node knows to be committed. It also considers the applied
+// index, because installing a snapshot raises that index before raft learns the new commit index.
 func knownCommitIndex(v RaftView) uint64 { return max(v.CommitIndex(), v.AppliedIndex()) }
 
-// skipCommitted returns the request without the entries up to and including index, which this node
-// has committed. It does not change req.
-func skipCommitted(req *raft.AppendEntriesRequest, index uint64) *raft.AppendEntriesRequest {
+// dropCommittedEntries removes the entries that this node has already committed from an AppendEntries request. index is
+// this node's commit index. If the entry that precedes the request is committed, the result also makes raft skip
+// the consistency check for that entry. req itself is not modified.
+func dropCommittedEntries(req *raft.AppendEntriesRequest, index uint64) *raft.AppendEntriesRequest {
 	if req.PrevLogEntry > index || req.PrevLogEntry == 0 && len(req.Entries) == 0 {
 		return req
 	}
@@ -38,13 +39,15 @@ func skipCommitted(req *raft.AppendEntriesRequest, index uint64) *raft.AppendEnt
 	return &trimmed
 }
 
-// installSnapshot has raft install a snapshot and responds to the request.
+// installSnapshot passes an InstallSnapshot request to raft and responds to it. There are two special cases.
 //
-// If the log contains the snapshot's last entry, the snapshot is not installed. The response is then sent after
-// installSnapshot has returned, because draining the unneeded snapshot must not delay heartbeats. If the log reaches
-// the snapshot's last index but conflicts with it, raft must be restarted afterward. Otherwise it would keep counting
-// the removed entries and compare the last of them with the logs of candidates.
-func (in *inbox) installSnapshot(rpc raft.RPC) {
+// If the log already contains the snapshot's last entry, the snapshot is not installed. Its data must still be read
+// before the response is sent. That happens in the background, so that it does not delay heartbeats.
+//
+// If the log has a conflicting entry at the snapshot's last index, the installation removes log entries from the
+// disk. Raft still remembers the last of them in memory and would compare it with the logs of candidates.
+// installSnapshot then calls TransportConfig.OnRaftRestartNeeded to have raft restarted.
+func (in *rpcInbox) installSnapshot(rpc raft.RPC) {
 	req := rpc.Command.(*raft.InstallSnapshotRequest)
 	view := in.raftView()
 	logReachesSnapshot := view.LastIndex() >= req.LastLogIndex
@@ -58,18 +61,18 @@ func (in *inbox) installSnapshot(rpc raft.RPC) {
 			return
 		}
 	}
-	defer in.snapshotBytes.Store(0)
-	response := in.callRaft(raft.RPC{Command: req, Reader: io.TeeReader(rpc.Reader, byteCounter{&in.snapshotBytes})})
+	defer in.snapshotBytesReceived.Store(0)
+	response := in.callRaft(raft.RPC{Command: req, Reader: io.TeeReader(rpc.Reader, byteCounter{&in.snapshotBytesReceived})})
 	got, ok := response.Response.(*raft.InstallSnapshotResponse)
-	if ok && got.Success && (logReachesSnapshot || view.LastIndex() > req.LastLogIndex) && in.cfg.OnStaleRaft != nil {
-		in.cfg.OnStaleRaft("its last index refers to entries that the installed snapshot removed")
+	if ok && got.Success && (logReachesSnapshot || view.LastIndex() > req.LastLogIndex) && in.cfg.OnRaftRestartNeeded != nil {
+		in.cfg.OnRaftRestartNeeded("its last index refers to entries that the installed snapshot removed")
 	}
 	rpc.Respond(response.Response, response.Error)
 }
 
 // SnapshotBytesReceived returns the number of bytes received of the snapshot being installed, or 0 if there is none.
 // Raft does not respond to heartbeats during an installation.
-func (t *Transport) SnapshotBytesReceived() int64 { return t.inbox.snapshotBytes.Load() }
+func (t *Transport) SnapshotBytesReceived() int64 { return t.inbox.snapshotBytesReceived.Load() }
 
 // byteCounter counts the bytes that are written to it.
 type byteCounter struct{ *atomic.Int64 }
@@ -79,10 +82,12 @@ func (a byteCounter) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// logContainsSnapshot asks raft whether the log has the last entry of a snapshot, using the empty AppendEntries that
-// a leader sends before entries. Raft also checks the leader's term and counts the request as contact with the
-// leader.
-func (in *inbox) logContainsSnapshot(req *raft.InstallSnapshotRequest) (*raft.InstallSnapshotResponse, bool) {
+// logContainsSnapshot reports whether this node's log contains the last entry of the snapshot in req. If so, it
+// also returns the response to send to the leader.
+//
+// It finds out by passing raft an empty AppendEntries request that names this entry as the previous one. As a side
+// effect, raft checks the leader's term and counts the request as contact with the leader.
+func (in *rpcInbox) logContainsSnapshot(req *raft.InstallSnapshotRequest) (*raft.InstallSnapshotResponse, bool) {
 	probe := &raft.AppendEntriesRequest{RPCHeader: req.RPCHeader, Term: req.Term,
 		PrevLogEntry: req.LastLogIndex, PrevLogTerm: req.LastLogTerm}
 	resp, ok := in.callRaft(raft.RPC{Command: in.rewriteRequest(probe)}).Response.(*raft.AppendEntriesResponse)
@@ -93,11 +98,11 @@ func (in *inbox) logContainsSnapshot(req *raft.InstallSnapshotRequest) (*raft.In
 }
 
 // callRaft passes a request to Raft's main thread and waits for the response.
-func (in *inbox) callRaft(rpc raft.RPC) raft.RPCResponse {
+func (in *rpcInbox) callRaft(rpc raft.RPC) raft.RPCResponse {
 	respCh := make(chan raft.RPCResponse, 1)
 	rpc.RespChan = respCh
 	select {
-	case in.consumer <- rpc:
+	case in.raftConsumer <- rpc:
 	case <-in.ctx.Done():
 		return raft.RPCResponse{Error: raft.ErrTransportShutdown}
 	}

@@ -32,7 +32,7 @@ func TestSkipCommitted_DropsCommittedEntries(t *testing.T) {
 		{"from the first entry on", request(0, 1, 2, 11), request(0, 11)},
 	} {
 		before := fmt.Sprintf("%+v", *c.in)
-		got := skipCommitted(c.in, 10)
+		got := dropCommittedEntries(c.in, 10)
 		same := slices.EqualFunc(got.Entries, c.want.Entries, func(a, b *raft.Log) bool { return a.Index == b.Index })
 		if got.PrevLogEntry != c.want.PrevLogEntry || got.PrevLogTerm != c.want.PrevLogTerm || !same {
 			t.Errorf("%s: %+v", c.name, got)
@@ -46,7 +46,7 @@ func TestSkipCommitted_DropsCommittedEntries(t *testing.T) {
 // fakeFollower responds to the requests of inbox.installSnapshot like a Raft member whose log has been compacted up
 // to its last entry.
 func fakeFollower(nd *testNode, v *fakeRaftView, installed *[]uint64) {
-	nd.trans.Bind(v)
+	nd.trans.BindRaft(v)
 	respond(nd, func(cmd any) (any, error) {
 		switch req := cmd.(type) {
 		case *raft.AppendEntriesRequest:
@@ -77,7 +77,7 @@ func TestInstallSnapshot_KnownEntries_AreKept(t *testing.T) {
 				fakeFollower(b, &fakeRaftView{state: raft.Follower, term: 1, last: c.committed}, &installed)
 				var resp raft.InstallSnapshotResponse
 				req := &raft.InstallSnapshotRequest{Term: 1, Size: 5, LastLogIndex: c.index, LastLogTerm: 1}
-				if err := a.trans.InstallSnapshot(b.id, address(b.id), req, &resp, strings.NewReader("state")); err != nil ||
+				if err := a.trans.InstallSnapshot(b.id, raftAddress(b.id), req, &resp, strings.NewReader("state")); err != nil ||
 					!resp.Success {
 					t.Fatalf("%+v, %v", resp, err)
 				}
@@ -104,7 +104,7 @@ func TestInstallSnapshot_BelowStaleTail_ReportsStaleRaft(t *testing.T) {
 			req := &raft.InstallSnapshotRequest{RPCHeader: header, SnapshotVersion: 1, Term: 3, Size: 5, LastLogIndex: 2,
 				LastLogTerm:   3,
 				Configuration: raft.EncodeConfiguration(conf), ConfigurationIndex: 1}
-			if err := lead.trans.InstallSnapshot(f.id, address(f.id), req, &resp, strings.NewReader("state")); err != nil ||
+			if err := lead.trans.InstallSnapshot(f.id, raftAddress(f.id), req, &resp, strings.NewReader("state")); err != nil ||
 				!resp.Success {
 				t.Fatalf("%+v, %v", resp, err)
 			}
@@ -121,7 +121,7 @@ func TestInstallSnapshot_BelowStaleTail_ReportsStaleRaft(t *testing.T) {
 		var resp raft.AppendEntriesResponse
 		req := &raft.AppendEntriesRequest{RPCHeader: header, Term: 3, PrevLogEntry: 2, PrevLogTerm: 3,
 			Entries: []*raft.Log{{Index: 3, Term: 3, Type: raft.LogCommand, Data: []byte("true")}}}
-		if err := lead.trans.AppendEntries(f.id, address(f.id), req, &resp); err != nil || !resp.Success {
+		if err := lead.trans.AppendEntries(f.id, raftAddress(f.id), req, &resp); err != nil || !resp.Success {
 			t.Errorf("after a restart: %+v, %v", resp, err)
 		}
 	})
@@ -136,9 +136,9 @@ func TestInstallSnapshot_ConflictingLastEntry_VotesBySnapshot(t *testing.T) {
 		defer lead.close()
 		defer f.close()
 		var installed raft.InstallSnapshotResponse
-		req := &raft.InstallSnapshotRequest{RPCHeader: lead.trans.Header(), SnapshotVersion: 1, Term: 3, Size: 5,
+		req := &raft.InstallSnapshotRequest{RPCHeader: lead.trans.RPCHeader(), SnapshotVersion: 1, Term: 3, Size: 5,
 			LastLogIndex: 2, LastLogTerm: 3, Configuration: raft.EncodeConfiguration(conf), ConfigurationIndex: 1}
-		if err := lead.trans.InstallSnapshot(f.id, address(f.id), req, &installed, strings.NewReader("state")); err != nil ||
+		if err := lead.trans.InstallSnapshot(f.id, raftAddress(f.id), req, &installed, strings.NewReader("state")); err != nil ||
 			!installed.Success {
 			t.Fatalf("%+v, %v", installed, err)
 		}
@@ -148,9 +148,9 @@ func TestInstallSnapshot_ConflictingLastEntry_VotesBySnapshot(t *testing.T) {
 			f.startRaft(t)
 		}
 		var vote raft.RequestVoteResponse
-		ask := &raft.RequestVoteRequest{RPCHeader: lead.trans.Header(), Term: 4, LastLogIndex: 2, LastLogTerm: 2,
+		ask := &raft.RequestVoteRequest{RPCHeader: lead.trans.RPCHeader(), Term: 4, LastLogIndex: 2, LastLogTerm: 2,
 			LeadershipTransfer: true}
-		if err := lead.trans.RequestVote(f.id, address(f.id), ask, &vote); err != nil || vote.Granted {
+		if err := lead.trans.RequestVote(f.id, raftAddress(f.id), ask, &vote); err != nil || vote.Granted {
 			t.Errorf("a candidate without the snapshot's last entry: %+v, %v", vote, err)
 		}
 	})

@@ -22,12 +22,12 @@ type snapshotFixture struct {
 func newSnapshotFixture(t *testing.T, n *simnet.Net) *snapshotFixture {
 	s := &snapshotFixture{t: t, lead: newTestNode("n1"), f: newTestNode("n2")}
 	for _, nd := range []*testNode{s.lead, s.f} {
-		s.conf.Servers = append(s.conf.Servers, raft.Server{ID: nd.id, Address: address(nd.id)})
+		s.conf.Servers = append(s.conf.Servers, raft.Server{ID: nd.id, Address: raftAddress(nd.id)})
 		nd.open(t, n)
 	}
 	s.header = raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(s.lead.id), Addr: []byte(s.lead.id)}
 	s.f.startRaft(t)
-	s.lead.trans.Bind(&fakeRaftView{state: raft.Leader, term: 3, peerRemoved: true})
+	s.lead.trans.BindRaft(&fakeRaftView{state: raft.Leader, term: 3, peerRemoved: true})
 	if err := s.sendSnapshot(); err != nil {
 		t.Fatal(err)
 	}
@@ -43,14 +43,14 @@ func (s *snapshotFixture) sendSnapshot() error { return s.sendSnapshotFrom(strin
 
 func (s *snapshotFixture) sendSnapshotFrom(data io.Reader) error {
 	var resp raft.InstallSnapshotResponse
-	return s.lead.trans.InstallSnapshot(s.f.id, address(s.f.id), &raft.InstallSnapshotRequest{RPCHeader: s.header,
+	return s.lead.trans.InstallSnapshot(s.f.id, raftAddress(s.f.id), &raft.InstallSnapshotRequest{RPCHeader: s.header,
 		SnapshotVersion: 1, Term: 3, Size: 5, LastLogIndex: 100, LastLogTerm: 3,
 		Configuration: raft.EncodeConfiguration(s.conf), ConfigurationIndex: 1}, &resp, data)
 }
 
 // sendFirstEntry sends the first entry after the snapshot.
 func (s *snapshotFixture) sendFirstEntry() (resp raft.AppendEntriesResponse, err error) {
-	err = s.lead.trans.AppendEntries(s.f.id, address(s.f.id), &raft.AppendEntriesRequest{RPCHeader: s.header, Term: 3,
+	err = s.lead.trans.AppendEntries(s.f.id, raftAddress(s.f.id), &raft.AppendEntriesRequest{RPCHeader: s.header, Term: 3,
 		PrevLogEntry: 100, PrevLogTerm: 3, Entries: []*raft.Log{{Index: 101, Term: 3, Data: []byte("acked")}}}, &resp)
 	return resp, err
 }
@@ -115,7 +115,7 @@ func TestInstallSnapshot_RedundantAndSlow_DoesNotBlockHeartbeats(t *testing.T) {
 		time.Sleep(100 * time.Millisecond)
 		began := time.Now()
 		var resp raft.AppendEntriesResponse
-		err := s.lead.trans.AppendEntries(s.f.id, address(s.f.id), &raft.AppendEntriesRequest{RPCHeader: s.header, Term: 3},
+		err := s.lead.trans.AppendEntries(s.f.id, raftAddress(s.f.id), &raft.AppendEntriesRequest{RPCHeader: s.header, Term: 3},
 			&resp)
 		if took := time.Since(began); err != nil || !resp.Success || took > leaseTimeout {
 			t.Errorf("a heartbeat: %+v, %v after %v", resp, err, took)

@@ -12,30 +12,37 @@ import (
 // still waits for the heartbeat timeout. To fail over sooner, Transport dials the Raft leader when the last Raft
 // connection from it closes. If the connection is refused, the leader is considered down until it connects again.
 //
-// A refused connection is only a hint, because the refusal may come from a single network path. It has two effects:
-// this node starts an election if the other voters grant it their pre-votes (replica/campaign.go), and it grants
-// votes as if it had no leader.
+// A refused connection is only a hint, because the leader may still be reachable from other nodes. The hint has two
+// effects. This node starts an election early, provided that the other voters grant it their pre-votes
+// (replica/campaign.go). It also grants votes to other candidates as if it had no leader.
+
+// leaderRedialBackoff is the initial delay between dials to a Raft leader that has closed its connections. It
+// doubles after each attempt.
+const leaderRedialBackoff = 2 * time.Millisecond
 
 // LeaderDown reports whether the Raft leader that this node follows is down.
 func (t *Transport) LeaderDown() bool {
 	v := t.raftView()
-	t.stream.mu.Lock()
-	defer t.stream.mu.Unlock()
-	return v != nil && t.stream.downPeer != "" && t.stream.downPeer == v.Leader()
+	t.streamLayer.mu.Lock()
+	defer t.streamLayer.mu.Unlock()
+	return v != nil && t.streamLayer.downPeer != "" && t.streamLayer.downPeer == v.Leader()
 }
 
-// checkLeader dials a peer whose last connection has closed, if that peer is the Raft leader. An exiting process may
-// close its listener after its connections, so checkLeader retries after any failure other than a refused connection.
-func (t *Transport) checkLeader(id raft.ServerID) {
+// detectLeaderExit finds out whether the Raft leader's process has exited. It is called when the last connection from a
+// peer closes, and does nothing unless that peer is the leader.
+//
+// It dials the leader and marks it as down if the connection is refused. After any other error it dials again,
+// because an exiting process may close its connections before it closes its listener.
+func (t *Transport) detectLeaderExit(id raft.ServerID) {
 	v := t.raftView()
-	for backoff := leaderCheckBackoff; v != nil && v.Leader() == id && !t.stream.isConnected(id); backoff *= 2 {
-		conn, _, err := t.cfg.Mux.dialTimeout(t.ctx, t.cfg.ConnectTimeout, KindRaft, string(id))
+	for backoff := leaderRedialBackoff; v != nil && v.Leader() == id && !t.streamLayer.isConnected(id); backoff *= 2 {
+		conn, _, err := t.cfg.Mux.dialWithTimeout(t.ctx, t.cfg.ConnectTimeout, KindRaft, string(id))
 		if err == nil {
 			conn.Close()
 			return
 		}
 		if errors.Is(err, syscall.ECONNREFUSED) {
-			if t.stream.markDown(id) && t.cfg.OnLeaderDown != nil {
+			if t.streamLayer.markPeerDown(id) && t.cfg.OnLeaderDown != nil {
 				t.cfg.OnLeaderDown()
 			}
 			return
@@ -48,9 +55,10 @@ func (t *Transport) checkLeader(id raft.ServerID) {
 	}
 }
 
-// addConnLocked counts a connection from a peer and clears the peer's down mark. s.mu must be held.
+// addConnLocked increments the number of connections from a peer. If the peer was marked as down, it clears that
+// mark. s.mu must be held.
 func (s *streamLayer) addConnLocked(id raft.ServerID) {
-	s.open[id]++
+	s.inboundConnCounts[id]++
 	if s.downPeer == id {
 		s.downPeer = ""
 	}
@@ -60,7 +68,7 @@ func (s *streamLayer) addConnLocked(id raft.ServerID) {
 func (s *streamLayer) isConnected(id raft.ServerID) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.open[id] > 0
+	return s.inboundConnCounts[id] > 0
 }
 
 // removeConn decrements the connection count of a peer. It reports whether that was the peer's last connection and
@@ -68,19 +76,19 @@ func (s *streamLayer) isConnected(id raft.ServerID) bool {
 func (s *streamLayer) removeConn(id raft.ServerID) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.open[id]--; s.open[id] > 0 {
+	if s.inboundConnCounts[id]--; s.inboundConnCounts[id] > 0 {
 		return false
 	}
-	delete(s.open, id)
+	delete(s.inboundConnCounts, id)
 	return !s.closed
 }
 
-// markDown records that a peer is down, unless it has reconnected in the meantime. It reports whether the peer was
+// markPeerDown records that a peer is down, unless it has reconnected in the meantime. It reports whether the peer was
 // marked.
-func (s *streamLayer) markDown(id raft.ServerID) bool {
+func (s *streamLayer) markPeerDown(id raft.ServerID) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.open[id] > 0 {
+	if s.inboundConnCounts[id] > 0 {
 		return false
 	}
 	s.downPeer = id

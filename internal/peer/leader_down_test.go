@@ -15,10 +15,10 @@ type followerView struct{ *fakeRaftView }
 func (followerView) Leader() raft.ServerID { return "id-n1" }
 
 // The leader accepts no Raft connections (for example, because it is at its limit), but it reconnects each time.
-func TestCheckLeader_LeaderReconnects_StopsDialing(t *testing.T) {
+func TestDetectLeaderExit_LeaderReconnects_StopsDialing(t *testing.T) {
 	runSimulated(t, func(t *testing.T, n *simnet.Net) {
 		a, b := newNodePair(t, n)
-		b.trans.Bind(followerView{&fakeRaftView{}})
+		b.trans.BindRaft(followerView{&fakeRaftView{}})
 		a.port.Handle(KindRaft, nil)
 		for range 20 {
 			c, _, err := a.port.Dial(t.Context(), KindRaft, "id-n2")
@@ -34,9 +34,9 @@ func TestCheckLeader_LeaderReconnects_StopsDialing(t *testing.T) {
 		}
 		defer c.Close()
 		time.Sleep(time.Second)
-		before := n.Dials()
+		before := n.DialCount()
 		time.Sleep(4 * time.Minute)
-		if d := n.Dials() - before; d > 0 {
+		if d := n.DialCount() - before; d > 0 {
 			t.Errorf("%d dials to a leader that is connected", d)
 		}
 	})

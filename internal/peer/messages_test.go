@@ -7,5 +7,5 @@ import (
 )
 
 func TestMessages_Format_IsUnchanged(t *testing.T) {
-	golden.Messages(t, Hello{}, helloResponse{}, relayRequest{})
+	golden.CheckMessages(t, Hello{}, helloResponse{}, relayRequest{})
 }

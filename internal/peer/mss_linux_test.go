@@ -7,13 +7,13 @@ import (
 )
 
 func TestDial_LargeMTU_LimitsSegmentsBothWays(t *testing.T) {
-	l, err := new(TCP).Listen("127.0.0.1:0")
+	l, err := new(TCPNetwork).Listen("127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer l.Close()
 	d := net.Dialer{Control: func(network, _ string, c syscall.RawConn) error {
-		return limitSegmentSize(network, "192.0.2.1:5626", c) // loopback itself has no limit
+		return limitTCPSegmentSize(network, "192.0.2.1:5626", c) // loopback itself has no limit
 	}}
 	dialed, err := d.DialContext(t.Context(), "tcp", l.Addr().String())
 	if err != nil {

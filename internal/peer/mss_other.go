@@ -4,4 +4,4 @@ package peer
 
 import "syscall"
 
-func limitSegmentSize(_, _ string, _ syscall.RawConn) error { return nil }
+func limitTCPSegmentSize(_, _ string, _ syscall.RawConn) error { return nil }

@@ -14,49 +14,67 @@ import (
 	"time"
 )
 
-// Config is the configuration of a Port.
+const (
+	// DefaultMaxConns is the default for Config.MaxConns, the maximum number of accepted connections. Further
+	// connections are closed immediately.
+	DefaultMaxConns = 1024
+
+	// DefaultMaxPendingHellos is the default for Config.MaxPendingHellos, the maximum number of accepted
+	// connections that have not completed their hello. It keeps callers that send nothing from using up all
+	// connections.
+	DefaultMaxPendingHellos = 128
+
+	// acceptBackoff is the delay after a failed Accept, for example when file descriptors have run out.
+	acceptBackoff = 50 * time.Millisecond
+
+	// rejectionLogInterval is the minimum time between two warnings about rejecting the same node.
+	rejectionLogInterval = 10 * time.Minute
+)
+
+// Config is the configuration of a Mux.
 type Config struct {
-	Network Network // defaults to TCP
-	Listen  string  // host:port; port 0 lets the system choose
+	Network    Network // defaults to TCPNetwork
+	ListenAddr string  // host:port; port 0 lets the system choose
 	// Identity returns the current identity of this node, whose cluster ID is known only after bootstrap. It is
 	// called for every hello, must be safe for concurrent use, and must not block.
 	Identity func() Identity
 	Registry *Registry // defaults to an empty registry
 	Log      *slog.Logger
-	// OnDialError, if not nil, is called after each failed Mux.Dial so that the owner can search for the node. It
-	// must not block.
+	// OnDialError, if not nil, is called after each failed Mux.Dial. The node may have moved, so the callback can
+	// start a search for its new address. It must not block.
 	OnDialError func(nodeID string, err error)
-	// Admit, if not nil, is called for each KindForward connection from a node of this cluster. It returns the reason
-	// why that node may not forward requests to this one, or an empty code if it may. It must not block.
-	Admit func(Hello) (Code, string)
-	// OnRollback, if not nil, is called when a peer remembers more of this node's progress than its disk has, which
-	// means that the disk was rolled back.
+	// AdmitForwardConn, if not nil, decides whether a node of this cluster may open a KindForward connection, over
+	// which it forwards requests to this node. It returns a rejection code and message, or an empty code to accept the
+	// connection. It must not block.
+	AdmitForwardConn func(Hello) (RejectionCode, string)
+	// OnRollback, if not nil, is called when this node finds that its own data directory was rolled back, because a
+	// peer remembers a later boot count, term or commit index for it.
 	OnRollback func(reason string)
-	Security   Security // defaults to Plain
+	Security   Security // defaults to PlaintextSecurity
 
-	// RTTAllowance is added to every timeout for a response from another node. See Mux.WithRTT.
+	// RTTAllowance is added to every timeout for a response from another node. See Mux.WithRTTAllowance.
 	RTTAllowance time.Duration
 
 	MaxConns         int // defaults to DefaultMaxConns
 	MaxPendingHellos int // defaults to DefaultMaxPendingHellos
 }
 
-// Mux listens on a node's peer port, dispatches incoming connections by Kind, and dials other nodes. All methods are
+// Mux listens on a node's peer port, dispatches incoming connections by kind, and dials other nodes. All methods are
 // safe for concurrent use.
 type Mux struct {
 	cfg Config
 	ln  net.Listener
 	wg  sync.WaitGroup // the accept loop and every connection's goroutine
 
-	mu              sync.Mutex
-	handlers        map[Kind]func(net.Conn, Hello)
-	conns           map[net.Conn]net.Conn // maps every raw connection to its secured one, which is nil before the handshake
-	accepted        int
-	pending         int // accepted connections that have not completed their hello
-	closed          bool
-	done            chan struct{}
-	rejectionLogged map[string]time.Time  // when a rejection was last logged, by peer and code
-	dialStatuses    map[string]DialStatus // by address
+	mu                sync.Mutex
+	handlers          map[ConnKind]func(net.Conn, Hello)
+	conns             map[net.Conn]net.Conn // raw connection to secured connection; nil before the handshake
+	acceptedConnCount int                   // accepted connections that are still open
+	pendingHelloCount int                   // accepted connections that have not completed their hello
+	closed            bool
+	done              chan struct{}
+	rejectionLoggedAt map[string]time.Time  // when a rejection was last logged, by peer and code
+	dialStatuses      map[string]DialStatus // by address
 }
 
 // Listen opens the peer port and starts responding to hellos. Connections of a kind are rejected until Handle has
@@ -65,19 +83,19 @@ func Listen(cfg Config) (*Mux, error) {
 	if cfg.Identity == nil {
 		return nil, errors.New("peer: Config.Identity is missing")
 	}
-	cfg.Network = cmp.Or[Network](cfg.Network, &TCP{})
-	cfg.Security = cmp.Or[Security](cfg.Security, Plain{})
+	cfg.Network = cmp.Or[Network](cfg.Network, &TCPNetwork{})
+	cfg.Security = cmp.Or[Security](cfg.Security, PlaintextSecurity{})
 	cfg.Registry = cmp.Or(cfg.Registry, NewRegistry(nil))
 	cfg.Log = cmp.Or(cfg.Log, slog.New(slog.DiscardHandler))
 	cfg.MaxConns = cmp.Or(cfg.MaxConns, DefaultMaxConns)
 	cfg.MaxPendingHellos = cmp.Or(cfg.MaxPendingHellos, DefaultMaxPendingHellos)
-	ln, err := cfg.Network.Listen(cfg.Listen)
+	ln, err := cfg.Network.Listen(cfg.ListenAddr)
 	if err != nil {
 		return nil, err
 	}
-	p := &Mux{cfg: cfg, ln: ln, handlers: make(map[Kind]func(net.Conn, Hello)),
+	p := &Mux{cfg: cfg, ln: ln, handlers: make(map[ConnKind]func(net.Conn, Hello)),
 		conns: make(map[net.Conn]net.Conn), done: make(chan struct{}),
-		rejectionLogged: make(map[string]time.Time), dialStatuses: make(map[string]DialStatus)}
+		rejectionLoggedAt: make(map[string]time.Time), dialStatuses: make(map[string]DialStatus)}
 	p.handlers[KindReverse] = p.handleReverseConn
 	cfg.Security.OnChange(p.revalidateConns)
 	p.wg.Add(1)
@@ -88,18 +106,22 @@ func Listen(cfg Config) (*Mux, error) {
 // Addr returns the address on which the Mux listens.
 func (p *Mux) Addr() net.Addr { return p.ln.Addr() }
 
-// WithRTT adds the round-trip allowance to a timeout that is sufficient within one data center. Every timeout that
-// covers a response from another node must use WithRTT, or a multi-region cluster cannot bootstrap or fail over.
-func (p *Mux) WithRTT(timeout time.Duration) time.Duration { return timeout + p.cfg.RTTAllowance }
+// WithRTTAllowance returns timeout plus Config.RTTAllowance. The timeouts in the code assume that all nodes are in one
+// data center. Every timeout that waits for another node must therefore be extended with WithRTTAllowance, or a
+// multi-region cluster could neither bootstrap nor fail over.
+func (p *Mux) WithRTTAllowance(timeout time.Duration) time.Duration {
+	return timeout + p.cfg.RTTAllowance
+}
 
 // Registry returns the node registry of the Mux.
 func (p *Mux) Registry() *Registry { return p.cfg.Registry }
 
-// Handle registers the handler for a kind, replacing any previous one. A nil handler removes it. A handler runs in a
-// goroutine of the Mux and owns the connection until it returns, after which the Mux closes the connection. Close
-// closes the connection and waits for the handler, so the handler must return promptly when a read or write fails.
-// The hello has been verified, except that the identity in a probe is unverified.
-func (p *Mux) Handle(k Kind, f func(net.Conn, Hello)) {
+// Handle registers the handler for connections of kind k, replacing any previous handler. A nil handler removes it.
+//
+// The handler runs in its own goroutine, and the Mux closes the connection when the handler returns. The hello that
+// the handler receives has been verified, unless the connection is a probe. The handler must return promptly when a
+// read or write fails, because Mux.Close closes all connections and then waits for their handlers.
+func (p *Mux) Handle(k ConnKind, f func(net.Conn, Hello)) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.handlers[k] = f
@@ -125,9 +147,9 @@ func (p *Mux) Close() error {
 	return err
 }
 
-// secure wraps a new connection using Config.Security before any data is sent. addr is the dialed address, or empty
+// secureConn wraps a new connection using Config.Security before any data is sent. addr is the dialed address, or empty
 // for an accepted connection.
-func (p *Mux) secure(ctx context.Context, c net.Conn, addr string) (conn net.Conn, err error) {
+func (p *Mux) secureConn(ctx context.Context, c net.Conn, addr string) (conn net.Conn, err error) {
 	if addr == "" {
 		conn, err = p.cfg.Security.Server(ctx, c)
 	} else {
@@ -167,32 +189,33 @@ func (p *Mux) acceptLoop() {
 func (p *Mux) acceptConn(c net.Conn) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.closed || p.accepted >= p.cfg.MaxConns || p.pending >= p.cfg.MaxPendingHellos {
+	if p.closed || p.acceptedConnCount >= p.cfg.MaxConns || p.pendingHelloCount >= p.cfg.MaxPendingHellos {
 		c.Close()
 		if !p.closed {
-			p.cfg.Log.Warn("peer port is full; closing new connections", "connections", p.accepted, "hellos", p.pending)
+			p.cfg.Log.Warn("peer port is full; closing new connections", "connections", p.acceptedConnCount,
+				"pending_handshakes", p.pendingHelloCount)
 		}
 		return
 	}
-	p.accepted++
-	p.pending++
+	p.acceptedConnCount++
+	p.pendingHelloCount++
 	p.conns[c] = nil
 	p.wg.Add(1)
-	go p.serve(c)
+	go p.serveConn(c)
 }
 
-func (p *Mux) serve(c net.Conn) {
+func (p *Mux) serveConn(c net.Conn) {
 	defer p.wg.Done()
 	defer func() {
 		c.Close()
 		p.mu.Lock()
 		defer p.mu.Unlock()
-		p.accepted--
+		p.acceptedConnCount--
 		delete(p.conns, c)
 	}()
 	conn, h, handler := p.serverHandshake(c)
 	p.mu.Lock()
-	p.pending--
+	p.pendingHelloCount--
 	p.mu.Unlock()
 	if handler != nil {
 		defer conn.Close()
@@ -209,10 +232,12 @@ func (p *Mux) serve(c net.Conn) {
 	}
 }
 
-// verifyHello returns the reason for rejecting a well-formed hello, or an empty code if it is accepted.
-func (p *Mux) verifyHello(conn net.Conn, self Identity, h Hello) (Code, string) {
+// verifyHello performs the checks that follow validateHello. It verifies the caller's certificate, looks for a
+// copied or rolled-back data directory on either side, and calls Config.AdmitForwardConn. It returns a rejection code
+// and message, or an empty code if the hello is accepted.
+func (p *Mux) verifyHello(conn net.Conn, self Identity, h Hello) (RejectionCode, string) {
 	if err := p.cfg.Security.VerifyIdentity(conn, h); err != nil {
-		return CodeCertificate, err.Error()
+		return CodeBadCertificate, err.Error()
 	}
 	if h.Kind == KindProbe || self.ClusterID == "" || h.ClusterID != self.ClusterID {
 		return "", ""
@@ -222,24 +247,24 @@ func (p *Mux) verifyHello(conn net.Conn, self Identity, h Hello) (Code, string) 
 			return CodeDuplicateNode, clonedClusterMessage(h)
 		}
 		p.cfg.OnRollback(reason)
-		return CodeNotServed, "remote node detected a rollback of its data directory and is shutting down"
+		return CodeUnavailable, "remote node detected a rollback of its data directory and is shutting down"
 	}
-	if code, message := p.checkIncarnation(h, ""); code != "" {
+	if code, message := p.verifyNodeNotCopied(h, ""); code != "" {
 		return code, message
 	}
-	if h.Kind == KindForward && p.cfg.Admit != nil {
-		return p.cfg.Admit(h)
+	if h.Kind == KindForward && p.cfg.AdmitForwardConn != nil {
+		return p.cfg.AdmitForwardConn(h)
 	}
 	return "", ""
 }
 
 // serverHandshake reads a hello and responds to it. If it returns no handler, the caller must close the connection.
 func (p *Mux) serverHandshake(c net.Conn) (net.Conn, Hello, func(net.Conn, Hello)) {
-	ctx, cancel := context.WithTimeout(context.Background(), p.WithRTT(HelloTimeout))
+	ctx, cancel := context.WithTimeout(context.Background(), p.WithRTTAllowance(HelloTimeout))
 	defer cancel()
 	deadline, _ := ctx.Deadline()
 	c.SetDeadline(deadline)
-	conn, err := p.secure(ctx, c, "")
+	conn, err := p.secureConn(ctx, c, "")
 	if err != nil {
 		p.logHandshakeError(c.RemoteAddr(), err)
 		return nil, Hello{}, nil
@@ -249,7 +274,7 @@ func (p *Mux) serverHandshake(c net.Conn) (net.Conn, Hello, func(net.Conn, Hello
 		if fe, ok := errors.AsType[*frameError](err); ok {
 			// Do not reveal this node's identity to a caller without a valid hello.
 			writeFrame(conn, helloResponse{Code: CodeBadHello, Message: fe.msg})
-			Linger(conn)
+			DiscardUnreadInput(conn)
 		}
 		p.cfg.Log.Debug("failed to read hello from peer", "remote", c.RemoteAddr(), "err", err)
 		return nil, Hello{}, nil
@@ -263,7 +288,7 @@ func (p *Mux) serverHandshake(c net.Conn) (net.Conn, Hello, func(net.Conn, Hello
 	handler := p.handlers[h.Kind]
 	p.mu.Unlock()
 	if code == "" && handler == nil && h.Kind != KindProbe {
-		code, message = CodeNotServed, "the node is starting or stopping: try again"
+		code, message = CodeUnavailable, "the node is starting or stopping: try again"
 	}
 	if code != "" {
 		level := slog.LevelWarn
@@ -275,10 +300,10 @@ func (p *Mux) serverHandshake(c net.Conn) (net.Conn, Hello, func(net.Conn, Hello
 		p.cfg.Log.Log(context.Background(), level, "peer connection rejected", "remote", c.RemoteAddr(), "kind", h.Kind,
 			"peer", h.NodeID, "code", code, "reason", message)
 		handler = nil
-	} else if h.Kind != KindProbe || h.Target == "" && p.acceptsProbeIdentity(self, h, "") {
+	} else if h.Kind != KindProbe || h.TargetNodeID == "" && p.isProbeFromGenuineNode(self, h, "") {
 		p.recordEndpoint(self, h)
 	}
-	hello := self.hello(h.Kind, h.NodeID)
+	hello := self.newHello(h.Kind, h.NodeID)
 	hello.PeerIncarnation = p.cfg.Registry.Get(h.NodeID).Incarnation
 	if err := writeFrame(conn, helloResponse{OK: code == "", Code: code, Message: message, Hello: hello}); err != nil {
 		return nil, Hello{}, nil
@@ -293,31 +318,32 @@ func (p *Mux) serverHandshake(c net.Conn) (net.Conn, Hello, func(net.Conn, Hello
 func (p *Mux) logHandshakeError(remote net.Addr, err error) {
 	level := slog.LevelWarn
 	host, _, _ := net.SplitHostPort(remote.String())
-	if isDisconnect(err) || p.isRepeatedRejection(host, CodeCertificate) {
+	if isDisconnectError(err) || p.isRepeatedRejection(host, CodeBadCertificate) {
 		level = slog.LevelDebug
 	}
 	p.cfg.Log.Log(context.Background(), level, "failed to secure peer connection", "remote", remote, "err", err)
 }
 
-// isDisconnect reports whether err only means that the connection was closed.
-func isDisconnect(err error) bool {
+// isDisconnectError reports whether err only means that the connection was closed.
+func isDisconnectError(err error) bool {
 	return errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE) ||
 		errors.Is(err, net.ErrClosed)
 }
 
-// isRepeatedRejection reports whether the same rejection of peer, which is a node ID or a host, was logged within
-// rejectionLogInterval. A rejected node retries indefinitely.
-func (p *Mux) isRepeatedRejection(peer string, code Code) bool {
+// isRepeatedRejection reports whether peer, which is a node ID or a host, was already rejected with the same code
+// within rejectionLogInterval. If not, it records the rejection. A rejected node retries indefinitely, so this
+// check keeps it from flooding the log.
+func (p *Mux) isRepeatedRejection(peer string, code RejectionCode) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	key, now := peer+" "+string(code), time.Now()
-	if last, ok := p.rejectionLogged[key]; ok && now.Sub(last) < rejectionLogInterval {
+	if last, ok := p.rejectionLoggedAt[key]; ok && now.Sub(last) < rejectionLogInterval {
 		return true
 	}
-	if len(p.rejectionLogged) >= MaxRegistrySize {
-		clear(p.rejectionLogged)
+	if len(p.rejectionLoggedAt) >= MaxRegistrySize {
+		clear(p.rejectionLoggedAt)
 	}
-	p.rejectionLogged[key] = now
+	p.rejectionLoggedAt[key] = now
 	return false
 }
 

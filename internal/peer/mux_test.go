@@ -30,7 +30,7 @@ func runSimulated(t *testing.T, f func(*testing.T, *simnet.Net)) {
 func openMux(t *testing.T, n *simnet.Net, host string, change func(*Config, *Identity)) *Mux {
 	t.Helper()
 	id := Identity{ClusterID: "c1", NodeID: "id-" + host, Name: host, Address: host + ":5626"}
-	cfg := Config{Network: n.Host(host), Listen: ":5626"}
+	cfg := Config{Network: n.Host(host), ListenAddr: ":5626"}
 	if change != nil {
 		change(&cfg, &id)
 	}
@@ -80,7 +80,7 @@ func TestDial_ByNodeID_UpdatesBothRegistries(t *testing.T) {
 		if _, err := io.ReadFull(c, buf); err != nil || string(buf) != "ping" {
 			t.Fatalf("%q %v", buf, err)
 		}
-		if from.NodeID != "id-a" || from.Target != "id-b" || from.ClusterID != "c1" {
+		if from.NodeID != "id-a" || from.TargetNodeID != "id-b" || from.ClusterID != "c1" {
 			t.Fatalf("handler saw %+v", from)
 		}
 		if e := b.Registry().Get("id-a").Endpoint; e != (Endpoint{"a:5626", "a"}) {
@@ -126,7 +126,7 @@ func TestMux_ForeignCluster_IsRejectedWithBothIDs(t *testing.T) {
 				a.Registry().SetEndpoint("id-b", Endpoint{Address: "b:5626"})
 				_, _, err := a.Dial(timeoutContext(t, time.Second), KindForward, "id-b")
 				he, ok := errors.AsType[*HelloError](err)
-				if !ok || he.Code != CodeForeignCluster || he.Peer.ClusterID != "c1" {
+				if !ok || he.Code != CodeForeignCluster || he.PeerHello.ClusterID != "c1" {
 					t.Fatalf("%v", err)
 				}
 				if !strings.Contains(err.Error(), `"c1"`) || !strings.Contains(err.Error(), fmt.Sprintf("%q", cluster)) {
@@ -164,13 +164,13 @@ func TestDial_AddressReusedByOtherNode_IsRejected(t *testing.T) {
 			c.OnDialError = func(id string, err error) { failed = id + ": " + err.Error() }
 		})
 		b := openMux(t, n, "b", func(_ *Config, id *Identity) { id.NodeID = "another" })
-		for _, k := range []Kind{KindRaft, KindForward, KindEvents} {
+		for _, k := range []ConnKind{KindRaft, KindForward, KindEvents} {
 			b.Handle(k, func(net.Conn, Hello) { t.Error("taken for the old node") })
 			a.Registry().SetEndpoint("id-b", Endpoint{Address: "b:5626"})
 			_, _, err := a.Dial(timeoutContext(t, time.Second), k, "id-b")
 			wrong, ok := errors.AsType[*HelloError](err)
-			if !ok || wrong.Code != CodeWrongTarget || !strings.Contains(wrong.Message, "id-b") ||
-				wrong.Peer.NodeID != "another" {
+			if !ok || wrong.Code != CodeWrongTargetNode || !strings.Contains(wrong.Message, "id-b") ||
+				wrong.PeerHello.NodeID != "another" {
 				t.Fatalf("%v", err)
 			}
 			if failed != "id-b: "+err.Error() {
@@ -228,7 +228,7 @@ func TestMux_MalformedHello_RespondsAndCloses(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			runSimulated(t, func(t *testing.T, n *simnet.Net) {
 				b := openMux(t, n, "b", nil)
-				for _, k := range []Kind{KindRaft, KindForward, KindEvents, KindProbe} {
+				for _, k := range []ConnKind{KindRaft, KindForward, KindEvents, KindProbe} {
 					b.Handle(k, func(net.Conn, Hello) { t.Error("got in") })
 				}
 				c, err := n.Host("a").Dial(t.Context(), "b:5626")
@@ -342,7 +342,7 @@ func TestMux_Close_ClosesConnectionsAndWaitsForHandlers(t *testing.T) {
 
 func TestMux_WorksOverTCP(t *testing.T) {
 	open := func(id string) *Mux {
-		p, err := Listen(Config{Listen: "127.0.0.1:0",
+		p, err := Listen(Config{ListenAddr: "127.0.0.1:0",
 			Identity: func() Identity { return Identity{ClusterID: "c", NodeID: id} }})
 		if err != nil {
 			t.Fatal(err)
@@ -400,7 +400,7 @@ func TestRegistry_SetEndpointAndRemove(t *testing.T) {
 
 func FuzzReadFrame(f *testing.F) {
 	var buf bytes.Buffer
-	writeFrame(&buf, Identity{ClusterID: "c", NodeID: "n"}.hello(KindRaft, "t"))
+	writeFrame(&buf, Identity{ClusterID: "c", NodeID: "n"}.newHello(KindRaft, "t"))
 	f.Add(buf.Bytes())
 	f.Add([]byte{0, 0, 16, 1})
 	f.Fuzz(func(t *testing.T, in []byte) {
@@ -415,7 +415,7 @@ func FuzzReadFrame(f *testing.F) {
 func TestListenNetwork_IPv4Wildcard_IsIPv4Only(t *testing.T) {
 	for addr, want := range map[string]string{"0.0.0.0:5626": "tcp4", "127.0.0.1:5626": "tcp4", ":5626": "tcp",
 		"[::]:5626": "tcp", "[::1]:5626": "tcp"} {
-		if got := ListenNetwork(addr); got != want {
+		if got := ListenNetworkType(addr); got != want {
 			t.Errorf("%s is listened at on %s, want %s", addr, got, want)
 		}
 	}

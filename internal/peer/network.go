@@ -11,6 +11,15 @@ import (
 	"github.com/sidelock/sidelock/internal/discover"
 )
 
+const (
+	// staleDNSFallbackDelay is how long a dial waits for a DNS lookup before it falls back to the result of the
+	// previous lookup.
+	staleDNSFallbackDelay = 100 * time.Millisecond
+
+	// nextAddressDialDelay is how long a dial waits for one address of a host before it also tries the next (RFC 8305).
+	nextAddressDialDelay = 300 * time.Millisecond
+)
+
 // Network listens and dials for a Mux. Connections must support deadlines. Both methods must be safe for concurrent
 // use.
 type Network interface {
@@ -20,41 +29,42 @@ type Network interface {
 	Dial(ctx context.Context, addr string) (net.Conn, error)
 }
 
-// TCP is the real Network. It caches the results of host name lookups. The zero value is ready to use.
-type TCP struct {
+// TCPNetwork is the real Network. It caches the results of host name lookups. The zero value is ready to use.
+type TCPNetwork struct {
 	mu      sync.Mutex
 	lookups map[string]*dnsLookup // latest lookup for each host:port
 }
 
 // dnsLookup is one lookup of a host name, shared by concurrent dials.
 type dnsLookup struct {
-	previous []string      // result of earlier lookups
-	done     chan struct{} // closed when the fields below are valid
-	addrs    []string
-	err      error
+	previousAddrs []string      // result of earlier lookups
+	done          chan struct{} // closed when the fields below are valid
+	addrs         []string
+	err           error
 }
 
-var _ Network = (*TCP)(nil)
+var _ Network = (*TCPNetwork)(nil)
 
-// tcpKeepAlive detects a dead peer machine after 5 + 3×2 s on connections that have no deadline.
+// tcpKeepAlive configures TCP keepalives, which detect a dead peer machine on connections that have no deadline.
+// Detection takes 11 s: 5 s of idle time, followed by three probes at intervals of 2 s.
 var tcpKeepAlive = net.KeepAliveConfig{Enable: true, Idle: 5 * time.Second, Interval: 2 * time.Second, Count: 3}
 
-func (*TCP) Listen(addr string) (net.Listener, error) {
+func (*TCPNetwork) Listen(addr string) (net.Listener, error) {
 	lc := net.ListenConfig{KeepAliveConfig: tcpKeepAlive}
-	return lc.Listen(context.Background(), ListenNetwork(addr), addr)
+	return lc.Listen(context.Background(), ListenNetworkType(addr), addr)
 }
 
-// ListenNetwork returns the network on which to listen at addr: "tcp4" for an IPv4 address,
-// otherwise "tcp". With "tcp", 0.0.0.0 would include IPv6.
-func ListenNetwork(addr string) string {
+// ListenNetworkType returns the network argument for net.Listen: "tcp4" if addr is an IPv4 address, and "tcp"
+// otherwise. With "tcp", a listener on 0.0.0.0 would also accept IPv6 connections.
+func ListenNetworkType(addr string) string {
 	if at, err := netip.ParseAddrPort(addr); err == nil && at.Addr().Is4() {
 		return "tcp4"
 	}
 	return "tcp"
 }
 
-func (t *TCP) Dial(ctx context.Context, addr string) (net.Conn, error) {
-	d := net.Dialer{KeepAliveConfig: tcpKeepAlive, Control: limitSegmentSize}
+func (t *TCPNetwork) Dial(ctx context.Context, addr string) (net.Conn, error) {
+	d := net.Dialer{KeepAliveConfig: tcpKeepAlive, Control: limitTCPSegmentSize}
 	dial := func(ctx context.Context, addr string) (net.Conn, error) { return d.DialContext(ctx, "tcp", addr) }
 	if _, err := netip.ParseAddrPort(addr); err == nil {
 		return dial(ctx, addr)
@@ -63,36 +73,37 @@ func (t *TCP) Dial(ctx context.Context, addr string) (net.Conn, error) {
 	if err != nil {
 		return nil, &net.OpError{Op: "dial", Net: "tcp", Err: err}
 	}
-	return dialFirst(ctx, addrs, dial)
+	return dialFirstReachable(ctx, addrs, dial)
 }
 
-// resolve returns the addresses of a host name. A lookup that outlasts the dial continues in the background. In the
-// meantime, or if no DNS server responds, the previous result is used.
-func (t *TCP) resolve(ctx context.Context, addr string, r discover.Resolver) ([]string, error) {
+// resolve returns the addresses of a host name. If the lookup takes longer than staleDNSFallbackDelay or finds
+// nothing, resolve returns the result of the previous lookup, if there is one. A slow lookup continues in the
+// background so that later dials can use its result.
+func (t *TCPNetwork) resolve(ctx context.Context, addr string, r discover.Resolver) ([]string, error) {
 	l := t.startLookup(addr, r)
 	var useStale <-chan time.Time
-	if len(l.previous) > 0 {
-		useStale = time.After(staleLookupTimeout)
+	if len(l.previousAddrs) > 0 {
+		useStale = time.After(staleDNSFallbackDelay)
 	}
 	select {
 	case <-l.done:
 		return l.addrs, l.err
 	case <-useStale:
-		return l.previous, nil
+		return l.previousAddrs, nil
 	case <-ctx.Done():
 		return nil, &net.DNSError{Err: "no response yet", Name: addr, IsTimeout: true}
 	}
 }
 
 // startLookup starts a lookup of a host name, or returns the one that is already in progress.
-func (t *TCP) startLookup(addr string, r discover.Resolver) *dnsLookup {
+func (t *TCPNetwork) startLookup(addr string, r discover.Resolver) *dnsLookup {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	next := &dnsLookup{done: make(chan struct{})}
 	if last := t.lookups[addr]; last != nil {
 		select {
 		case <-last.done:
-			next.previous = last.addrs
+			next.previousAddrs = last.addrs
 		default:
 			return last
 		}
@@ -115,16 +126,17 @@ func (l *dnsLookup) run(addr string, r discover.Resolver) {
 	f.Resolver = r
 	found, errs := f.Find(context.Background())
 	if l.addrs = found; len(found) == 0 {
-		l.addrs = l.previous
+		l.addrs = l.previousAddrs
 	}
 	if len(l.addrs) == 0 {
 		l.err = errors.Join(errs...)
 	}
 }
 
-// dialFirst dials the addresses of one host and returns the first connection to succeed. It tries the next address
-// when a dial fails or after fallbackDelay, or sooner if the deadline of ctx leaves less time per address.
-func dialFirst(ctx context.Context, addrs []string,
+// dialFirstReachable dials the addresses of one host in order and returns the first connection that succeeds. It starts
+// the next dial when a dial fails or after nextAddressDialDelay, without canceling the earlier ones. If ctx has a
+// deadline, the delay is shortened as necessary to try every address in time.
+func dialFirstReachable(ctx context.Context, addrs []string,
 	dial func(context.Context, string) (net.Conn, error)) (net.Conn, error) {
 	type result struct {
 		conn net.Conn
@@ -132,7 +144,7 @@ func dialFirst(ctx context.Context, addrs []string,
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	delay := fallbackDelay
+	delay := nextAddressDialDelay
 	if deadline, has := ctx.Deadline(); has {
 		delay = min(delay, time.Until(deadline)/time.Duration(len(addrs)))
 	}
@@ -142,7 +154,7 @@ func dialFirst(ctx context.Context, addrs []string,
 		conn, err := dial(ctx, addr)
 		select {
 		case results <- result{conn, err}:
-		case <-returned: // not ctx.Done, because dialFirst waits for every result
+		case <-returned: // not ctx.Done, because dialFirstReachable waits for every result
 			if err == nil {
 				conn.Close()
 			}

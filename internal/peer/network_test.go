@@ -40,7 +40,7 @@ func (*slowResolver) LookupSRV(context.Context, string, string, string) (string,
 // A resolver falls back to the second DNS server after 5 s, which is longer than a dial may take.
 func TestResolve_FirstDNSServerDown_LaterDialsSucceed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r, n := &slowResolver{delay: 5 * time.Second, addr: netip.MustParseAddr("10.0.0.1")}, TCP{}
+		r, n := &slowResolver{delay: 5 * time.Second, addr: netip.MustParseAddr("10.0.0.1")}, TCPNetwork{}
 		find := func() (string, time.Duration) {
 			began := time.Now()
 			found, err := n.resolve(timeoutContext(t, time.Second), "n1:5626", r)
@@ -55,7 +55,7 @@ func TestResolve_FirstDNSServerDown_LaterDialsSucceed(t *testing.T) {
 				t.Fatalf("after %v: %s", time.Since(began), got)
 			}
 		}
-		if got, took := find(); got != "10.0.0.1:5626" || took > staleLookupTimeout {
+		if got, took := find(); got != "10.0.0.1:5626" || took > staleDNSFallbackDelay {
 			t.Errorf("the next dial: %s after %v", got, took)
 		}
 		time.Sleep(10 * time.Second)
@@ -65,7 +65,7 @@ func TestResolve_FirstDNSServerDown_LaterDialsSucceed(t *testing.T) {
 		}
 		r.delay = time.Hour
 		for range 30 {
-			if got, took := find(); got != "10.0.0.2:5626" || took > staleLookupTimeout {
+			if got, took := find(); got != "10.0.0.2:5626" || took > staleDNSFallbackDelay {
 				t.Fatalf("without DNS: %s after %v", got, took)
 			}
 			time.Sleep(time.Second)
@@ -77,7 +77,7 @@ func TestResolve_FirstDNSServerDown_LaterDialsSucceed(t *testing.T) {
 // Many dials have a timeout of half a second, and a starting node dials a peer several times concurrently.
 func TestResolve_SlowDNSServer_FirstDialsSucceed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r, n := &slowResolver{delay: 300 * time.Millisecond, addr: netip.MustParseAddr("10.0.0.1")}, TCP{}
+		r, n := &slowResolver{delay: 300 * time.Millisecond, addr: netip.MustParseAddr("10.0.0.1")}, TCPNetwork{}
 		var dials sync.WaitGroup
 		for range 4 {
 			dials.Go(func() {
@@ -114,11 +114,11 @@ func TestDialFirst_FirstAddressUnreachable_UsesNext(t *testing.T) {
 			return ours, nil
 		}
 		began := time.Now()
-		conn, err := dialFirst(timeoutContext(t, time.Second), []string{"refuses", "silent", "works"}, dial)
-		if conn != ours || err != nil || time.Since(began) != fallbackDelay {
+		conn, err := dialFirstReachable(timeoutContext(t, time.Second), []string{"refuses", "silent", "works"}, dial)
+		if conn != ours || err != nil || time.Since(began) != nextAddressDialDelay {
 			t.Errorf("%v %v after %v", conn, err, time.Since(began))
 		}
-		if _, err = dialFirst(timeoutContext(t, time.Second), []string{"refuses", "refuses"}, dial); !errors.Is(err, refused) {
+		if _, err = dialFirstReachable(timeoutContext(t, time.Second), []string{"refuses", "refuses"}, dial); !errors.Is(err, refused) {
 			t.Error(err)
 		}
 	})
@@ -136,13 +136,13 @@ func TestDialFirst_ShortDeadline_TriesEveryAddress(t *testing.T) {
 			<-ctx.Done()
 			return nil, ctx.Err()
 		}
-		if conn, err := dialFirst(timeoutContext(t, 225*time.Millisecond), []string{"silent", "silent", "works"}, dial); conn != ours {
+		if conn, err := dialFirstReachable(timeoutContext(t, 225*time.Millisecond), []string{"silent", "silent", "works"}, dial); conn != ours {
 			t.Error(err)
 		}
 	})
 }
 
-// A dial that fails because ctx is done must also be reported, or dialFirst would wait for it forever.
+// A dial that fails because ctx is done must also be reported, or dialFirstReachable would wait for it forever.
 func TestDialFirst_AllUnreachable_ReturnsAtDeadline(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		silent := func(ctx context.Context, _ string) (net.Conn, error) {
@@ -150,7 +150,7 @@ func TestDialFirst_AllUnreachable_ReturnsAtDeadline(t *testing.T) {
 			return nil, ctx.Err()
 		}
 		for range 30 {
-			if _, err := dialFirst(timeoutContext(t, time.Second), []string{"a", "b"}, silent); !errors.Is(err, context.DeadlineExceeded) {
+			if _, err := dialFirstReachable(timeoutContext(t, time.Second), []string{"a", "b"}, silent); !errors.Is(err, context.DeadlineExceeded) {
 				t.Error(err)
 			}
 		}

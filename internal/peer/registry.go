@@ -7,6 +7,16 @@ import (
 	"time"
 )
 
+const (
+	// MaxRegistrySize is the maximum number of nodes in a Registry.
+	MaxRegistrySize = 4096
+
+	// blockedAddressReportDelay is how long dials to a live node must keep failing before Registry.BlockedAddresses
+	// reports its address. A node that has exited stops counting as alive sooner than that, so it is not mistaken for
+	// one behind a firewall.
+	blockedAddressReportDelay = 5 * time.Second
+)
+
 // Endpoint is the name and address of a node.
 type Endpoint struct {
 	Address string `json:"address"` // host:port of its peer port
@@ -16,104 +26,114 @@ type Endpoint struct {
 // PersistedPeer is the information about another node that survives a restart.
 type PersistedPeer struct {
 	Endpoint
-	Incarnation Incarnation `json:"incarnation,omitzero"` // latest known progress, for rollback detection
+	Incarnation Incarnation `json:"incarnation,omitzero"` // last known incarnation, for rollback detection
 }
 
-// State is what this node knows about another node. Unknown fields are zero.
-type State struct {
+// NodeState is what this node knows about another node. Unknown fields are zero.
+type NodeState struct {
 	PersistedPeer
-	LastContact       time.Time   // when Raft or the Raft leader last knew it to be alive
-	LastProbe         time.Time   // its last probe response while this node had no Raft leader
-	Conn              ForwardConn // the connection over which it forwards requests to this node
-	LeaderConnectedAt time.Time   // when the Raft leader last reported a connection to it
-	BlockedSince      time.Time   // since when dials have failed although it is alive; zero if they succeed
+	LastContact         time.Time   // when Raft or the Raft leader last knew the node to be alive
+	LastProbeResponse   time.Time   // when it last responded to a probe, while this node had no Raft leader
+	ForwardConn         ForwardConn // the connection over which it forwards requests to this node
+	ConnectedToLeaderAt time.Time   // when the Raft leader last listed it as connected
+	DialsFailingSince   time.Time   // when dials to it began to fail although it is alive; zero if they succeed
 }
 
-// ForwardConn describes a node's forwarding connection to this node. Every node keeps such a connection to the Raft
-// leader and pings over it, so a new leader has this information within one ping interval.
+// ForwardConn describes the connection over which another node forwards requests to this node, along with the state
+// that the other node reported in its last ping. Every node keeps such a connection to the Raft leader, so a new
+// leader has this information within one ping interval.
 type ForwardConn struct {
-	Meta     NodeMeta  // the node's configuration
-	Open     int       // number of open connections
-	Since    time.Time // when the node connected or reconnected
-	LastPing time.Time // when it last pinged or connected
-	Leaving  bool      // it has announced that it is leaving the cluster
-	Log      LogPosition
-	Via      string // name of the node that relayed its last ping; empty if direct
+	Meta        NodeMeta  // the node's configuration
+	OpenConns   int       // number of open connections
+	ConnectedAt time.Time // when the node connected or reconnected
+	LastPing    time.Time // when it last pinged or connected
+	Leaving     bool      // it has announced that it is leaving the cluster
+	LogPosition LogPosition
+	RelayName   string // name of the node that relayed its last ping; empty if direct
 	NodeStatus
 
-	instance string // identifies the process
+	instanceID string // identifies the process
 }
 
 // NodeStatus is the status that a node reports about itself, for other nodes to show to an operator.
 type NodeStatus struct {
-	Stopped  bool               `json:"stopped,omitempty"`            // it shut down gracefully; cleared by a new process
-	DataLost bool               `json:"data_lost,omitempty"`          // its data directory was deleted while it was running
-	Failure  string             `json:"failure,omitempty"`            // why it had to stop
-	Alarm    string             `json:"alarm,omitempty"`              // what an operator must fix on that node
-	Warning  string             `json:"warning,omitempty"`            // what an operator will soon have to fix on that node
-	Blocked  string             `json:"blocked,omitempty"`            // addresses of members that it cannot dial; see Registry.BlockedAddresses
-	Conflict ConflictingCluster `json:"conflicting_cluster,omitzero"` // another cluster that grants the same locks (split brain)
+	// Stopped means that the node has shut down gracefully. It is cleared when a new process of the node starts.
+	Stopped bool `json:"stopped,omitempty"`
+	// DataLost means that the node's data directory was deleted while the node was running.
+	DataLost bool `json:"data_lost,omitempty"`
+	// FatalError describes the error that forced the node to stop.
+	FatalError string `json:"failure,omitempty"`
+	// Alarm describes a problem on the node that an operator must fix now.
+	Alarm string `json:"alarm,omitempty"`
+	// Warning describes a problem on the node that an operator will soon have to fix.
+	Warning string `json:"warning,omitempty"`
+	// BlockedAddresses lists the addresses of live members that the node cannot dial. See Registry.BlockedAddresses.
+	BlockedAddresses string `json:"blocked,omitempty"`
+	// ConflictingCluster describes another cluster that grants the same locks (split brain), if the node has found one.
+	ConflictingCluster ConflictingCluster `json:"conflicting_cluster,omitzero"`
 }
 
-// ConflictingCluster describes another cluster by one of its nodes and its number of members.
+// ConflictingCluster describes the other cluster in a split brain. It holds that cluster's ID, the name and address
+// of one of its nodes, and its number of members.
 type ConflictingCluster struct {
-	Cluster string `json:"cluster"`
-	Name    string `json:"name"`
-	Address string `json:"address"`
-	Size    int    `json:"size"`
+	ClusterID   string `json:"cluster"`
+	NodeName    string `json:"name"`
+	Address     string `json:"address"`
+	MemberCount int    `json:"size"`
 }
 
+// LogPosition describes how much of the Raft log a node has received and applied.
 type LogPosition struct {
 	Index uint64 `json:"index"`
 	Term  uint64 `json:"term"`
 
-	SnapshotBytes int64 `json:"snapshot_bytes,omitempty"` // bytes received of an incoming snapshot; 0 if there is none
+	SnapshotBytesReceived int64 `json:"snapshot_bytes,omitempty"` // bytes received of an incoming snapshot; 0 if there is none
 
-	Applied   uint64 `json:"applied"`             // index up to which the state machine has applied the log
-	Replaying bool   `json:"replaying,omitempty"` // it is still applying the log with which it started
+	AppliedIndex uint64 `json:"applied"`             // index up to which the state machine has applied the log
+	Replaying    bool   `json:"replaying,omitempty"` // the node is still applying its log after a restart
 }
 
-// connectedTTL is how long a connection counts as alive without a ping, and how long the Raft leader's list of
-// connected nodes stays valid. Nodes ping once a second and whenever their state changes.
-const connectedTTL = 1500 * time.Millisecond
+// pingLivenessTimeout is how long a node counts as alive after its last ping, or after the Raft leader last listed it
+// as connected. Nodes ping once a second and whenever their state changes.
+const pingLivenessTimeout = 1500 * time.Millisecond
 
 // IsConnected reports whether a process of the node is currently alive, that is, connected to this node or to the
 // Raft leader.
-func (r *State) IsConnected() bool {
-	return r.Conn.Open > 0 && time.Since(r.Conn.LastPing) < connectedTTL || time.Since(r.LeaderConnectedAt) < connectedTTL
+func (r *NodeState) IsConnected() bool {
+	return r.ForwardConn.OpenConns > 0 && time.Since(r.ForwardConn.LastPing) < pingLivenessTimeout || time.Since(r.ConnectedToLeaderAt) < pingLivenessTimeout
 }
 
-// disconnectedTTL is how long the connection details of a disconnected node are retained.
-const disconnectedTTL = 30 * time.Second
+// disconnectedNodeRetention is how long the connection details of a disconnected node are retained.
+const disconnectedNodeRetention = 30 * time.Second
 
-// IsRecentlyConnected reports whether the node is connected to this one or has pinged within disconnectedTTL.
-func (r *State) IsRecentlyConnected() bool {
-	return r.Conn.Open > 0 || time.Since(r.Conn.LastPing) < disconnectedTTL
+// IsRecentlyConnected reports whether the node is connected to this one or has pinged within disconnectedNodeRetention.
+func (r *NodeState) IsRecentlyConnected() bool {
+	return r.ForwardConn.OpenConns > 0 || time.Since(r.ForwardConn.LastPing) < disconnectedNodeRetention
 }
 
 // SinceLastContact returns the time since the last contact, or about 292 years if there was none.
-func (r *State) SinceLastContact() time.Duration { return time.Since(r.LastContact) }
+func (r *NodeState) SinceLastContact() time.Duration { return time.Since(r.LastContact) }
 
-// Registry holds the [State] of every known node by ID. Because it resolves addresses, a Raft configuration can
+// Registry holds the [NodeState] of every known node by ID. Because it resolves addresses, a Raft configuration can
 // identify nodes by ID alone. All methods are safe for concurrent use.
 type Registry struct {
 	mu      sync.Mutex
 	entries map[string]*registryEntry
 }
 
-// registryEntry is a State plus the fields that are private to the Mux.
+// registryEntry is a [NodeState] plus the fields that are private to the Mux.
 type registryEntry struct {
-	State
-	rolledBack   string                     // instance that was found to be rolled back; it stays rejected
-	conns        map[*activityConn]struct{} // accepted connections of all kinds
-	reverseConns chan *reverseConn          // delivers its reverse connections; created on first use
+	NodeState
+	rolledBackInstanceID string                         // the process whose data was rolled back; it stays rejected
+	conns                map[*idleTrackingConn]struct{} // accepted connections of all kinds
+	reverseConns         chan *reverseConn              // reverse connections that the node offers; created lazily
 }
 
 // NewRegistry returns a registry that contains the peers persisted by an earlier process.
 func NewRegistry(known map[string]PersistedPeer) *Registry {
 	reg := &Registry{entries: make(map[string]*registryEntry, len(known))}
 	for id, k := range known {
-		reg.entries[id] = &registryEntry{State: State{PersistedPeer: k}, conns: map[*activityConn]struct{}{}}
+		reg.entries[id] = &registryEntry{NodeState: NodeState{PersistedPeer: k}, conns: map[*idleTrackingConn]struct{}{}}
 	}
 	return reg
 }
@@ -123,7 +143,7 @@ func NewRegistry(known map[string]PersistedPeer) *Registry {
 func (reg *Registry) entryLocked(id string) *registryEntry {
 	r := reg.entries[id]
 	if r == nil {
-		r = &registryEntry{conns: map[*activityConn]struct{}{}}
+		r = &registryEntry{conns: map[*idleTrackingConn]struct{}{}}
 		if len(reg.entries) < MaxRegistrySize {
 			reg.entries[id] = r
 		}
@@ -151,31 +171,32 @@ func (reg *Registry) SetEndpoint(id string, e Endpoint) bool {
 	return true
 }
 
-// currentState returns the State, omitting a connection that closed long ago. The node may since have restarted and
+// currentState returns a copy of the entry's state. It omits the forwarding connection unless that is open or was
+// used within disconnectedNodeRetention. Older details may be wrong, because the node may since have restarted and
 // connected to another Raft leader.
-func (r *registryEntry) currentState() State {
-	state := r.State
+func (r *registryEntry) currentState() NodeState {
+	state := r.NodeState
 	if !state.IsRecentlyConnected() {
-		state.Conn = ForwardConn{}
+		state.ForwardConn = ForwardConn{}
 	}
 	return state
 }
 
-// Get returns the state of a node, or the zero State if the node is unknown.
-func (reg *Registry) Get(id string) State {
+// Get returns the state of a node, or the zero value if the node is unknown.
+func (reg *Registry) Get(id string) NodeState {
 	reg.mu.Lock()
 	defer reg.mu.Unlock()
 	if r := reg.entries[id]; r != nil {
 		return r.currentState()
 	}
-	return State{}
+	return NodeState{}
 }
 
 // All returns a copy of the state of every node.
-func (reg *Registry) All() map[string]State {
+func (reg *Registry) All() map[string]NodeState {
 	reg.mu.Lock()
 	defer reg.mu.Unlock()
-	states := make(map[string]State, len(reg.entries))
+	states := make(map[string]NodeState, len(reg.entries))
 	for id, r := range reg.entries {
 		states[id] = r.currentState()
 	}
@@ -186,7 +207,7 @@ func (reg *Registry) All() map[string]State {
 func (reg *Registry) Remove(id string) {
 	reg.mu.Lock()
 	defer reg.mu.Unlock()
-	if r := reg.entries[id]; r != nil && len(r.conns) == 0 && r.Conn.Open == 0 {
+	if r := reg.entries[id]; r != nil && len(r.conns) == 0 && r.ForwardConn.OpenConns == 0 {
 		delete(reg.entries, id)
 	}
 }
@@ -200,13 +221,13 @@ func (reg *Registry) RecordContact(id string, at time.Time) {
 	}
 }
 
-// RecordProbe records that a node responded to a probe that was sent at the given time, while this node had no Raft
-// leader. The node may be following any leader, or none.
-func (reg *Registry) RecordProbe(id string, at time.Time) {
+// RecordProbeResponse records that a node responded to a probe that was sent at the given time. Such probes are sent
+// while this node has no Raft leader. A response shows that the other node is alive, but not whether it has a leader.
+func (reg *Registry) RecordProbeResponse(id string, at time.Time) {
 	reg.mu.Lock()
 	defer reg.mu.Unlock()
-	if r := reg.entryLocked(id); at.After(r.LastProbe) {
-		r.LastProbe = at
+	if r := reg.entryLocked(id); at.After(r.LastProbeResponse) {
+		r.LastProbeResponse = at
 	}
 }
 
@@ -214,23 +235,23 @@ func (reg *Registry) RecordProbe(id string, at time.Time) {
 func (reg *Registry) RecordConnect(h Hello) {
 	reg.mu.Lock()
 	defer reg.mu.Unlock()
-	c := &reg.entryLocked(h.NodeID).Conn
-	if c.instance != h.Incarnation.Instance {
-		*c = ForwardConn{instance: h.Incarnation.Instance}
+	c := &reg.entryLocked(h.NodeID).ForwardConn
+	if c.instanceID != h.Incarnation.InstanceID {
+		*c = ForwardConn{instanceID: h.Incarnation.InstanceID}
 	}
-	if c.Open == 0 {
-		c.Since = time.Now()
+	if c.OpenConns == 0 {
+		c.ConnectedAt = time.Now()
 	}
 	c.Meta, c.LastPing = h.Meta, time.Now()
-	c.Open++
+	c.OpenConns++
 }
 
 // RecordDisconnect records that a forwarding connection has closed.
 func (reg *Registry) RecordDisconnect(h Hello) {
 	reg.mu.Lock()
 	defer reg.mu.Unlock()
-	if c := &reg.entryLocked(h.NodeID).Conn; c.instance == h.Incarnation.Instance && c.Open > 0 {
-		c.Open--
+	if c := &reg.entryLocked(h.NodeID).ForwardConn; c.instanceID == h.Incarnation.InstanceID && c.OpenConns > 0 {
+		c.OpenConns--
 	}
 }
 
@@ -239,7 +260,7 @@ func (reg *Registry) CountConnected() (n int) {
 	reg.mu.Lock()
 	defer reg.mu.Unlock()
 	for _, r := range reg.entries {
-		if r.Conn.Open > 0 {
+		if r.ForwardConn.OpenConns > 0 {
 			n++
 		}
 	}
@@ -250,8 +271,8 @@ func (reg *Registry) CountConnected() (n int) {
 func (reg *Registry) RecordPing(h Hello, leaving bool, log LogPosition, status NodeStatus) {
 	reg.mu.Lock()
 	defer reg.mu.Unlock()
-	if c := &reg.entryLocked(h.NodeID).Conn; c.instance == h.Incarnation.Instance {
-		c.LastPing, c.Via, c.Leaving, c.Log, c.NodeStatus = time.Now(), h.Via, leaving, log, status
+	if c := &reg.entryLocked(h.NodeID).ForwardConn; c.instanceID == h.Incarnation.InstanceID {
+		c.LastPing, c.RelayName, c.Leaving, c.LogPosition, c.NodeStatus = time.Now(), h.RelayName, leaving, log, status
 	}
 }
 
@@ -260,10 +281,10 @@ func (reg *Registry) SetConnectedToLeader(ids ...string) {
 	reg.mu.Lock()
 	defer reg.mu.Unlock()
 	for _, r := range reg.entries {
-		r.LeaderConnectedAt = time.Time{}
+		r.ConnectedToLeaderAt = time.Time{}
 	}
 	for _, id := range ids {
-		reg.entryLocked(id).LeaderConnectedAt = time.Now()
+		reg.entryLocked(id).ConnectedToLeaderAt = time.Now()
 	}
 }
 
@@ -278,15 +299,15 @@ func (reg *Registry) reverseConns(id string) chan *reverseConn {
 	return r.reverseConns
 }
 
-// recordDial records whether an attempt to dial a node succeeded.
-func (reg *Registry) recordDial(id string, connected bool) {
+// recordDialResult records whether an attempt to dial a node succeeded.
+func (reg *Registry) recordDialResult(id string, connected bool) {
 	reg.mu.Lock()
 	defer reg.mu.Unlock()
 	switch r := reg.entryLocked(id); {
 	case connected || !r.IsConnected():
-		r.BlockedSince = time.Time{}
-	case r.BlockedSince.IsZero():
-		r.BlockedSince = time.Now()
+		r.DialsFailingSince = time.Time{}
+	case r.DialsFailingSince.IsZero():
+		r.DialsFailingSince = time.Now()
 	}
 }
 
@@ -295,7 +316,7 @@ func (reg *Registry) recordDial(id string, connected bool) {
 func (reg *Registry) BlockedAddresses() string {
 	var addresses []string
 	for _, r := range reg.All() {
-		if !r.BlockedSince.IsZero() && r.IsConnected() && time.Since(r.BlockedSince) >= blockedTimeout {
+		if !r.DialsFailingSince.IsZero() && r.IsConnected() && time.Since(r.DialsFailingSince) >= blockedAddressReportDelay {
 			addresses = append(addresses, r.Address)
 		}
 	}

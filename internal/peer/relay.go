@@ -17,37 +17,38 @@ import (
 
 // relayRequest is the message that the caller sends to a relay after the hello.
 type relayRequest struct {
-	Target string `json:"target"` // ID of the node to which the relay connects the caller
+	TargetNodeID string `json:"target"` // ID of the node to which the relay connects the caller
 }
 
 // DialViaRelay is like Dial but connects through the node relay, which must serve KindRelay connections.
-func (p *Mux) DialViaRelay(ctx context.Context, k Kind, nodeID, relay string) (net.Conn, Hello, error) {
+func (p *Mux) DialViaRelay(ctx context.Context, k ConnKind, nodeID, relay string) (net.Conn, Hello, error) {
 	address := p.cfg.Registry.Get(nodeID).Address
 	if address == "" {
 		return nil, Hello{}, fmt.Errorf("%w for node %s", ErrNoAddress, nodeID)
 	}
-	tunnel, relayHello, err := p.dialTimeout(ctx, p.WithRTT(DefaultConnectTimeout), KindRelay, relay)
+	tunnel, relayHello, err := p.dialWithTimeout(ctx, p.WithRTTAllowance(DefaultConnectTimeout), KindRelay, relay)
 	if err != nil {
-		return nil, Hello{}, fmt.Errorf("connect to the relay: %v", err) // not wrapped: a rejection by the relay is not one by nodeID
+		// Do not wrap err, or callers would mistake a rejection by the relay for a rejection by the target node.
+		return nil, Hello{}, fmt.Errorf("connect to the relay: %v", err)
 	}
 	if err := writeFrame(tunnel, relayRequest{nodeID}); err != nil {
 		tunnel.Close()
 		return nil, Hello{}, fmt.Errorf("send relay request: %w", err)
 	}
-	conn, h, err := p.handshake(ctx, tunnel, k, address, nodeID, relayHello.Name)
+	conn, h, err := p.clientHandshake(ctx, tunnel, k, address, nodeID, relayHello.Name)
 	if err != nil && p.cfg.OnDialError != nil {
 		p.cfg.OnDialError(nodeID, err)
 	}
 	return conn, h, err
 }
 
-// errNotRelayed is returned when this node declines to relay to the requested node.
-var errNotRelayed = errors.New("this node cannot relay to the requested node")
+// errRelayNotAllowed is returned when this node declines to relay to the requested node.
+var errRelayNotAllowed = errors.New("this node cannot relay to the requested node")
 
-// Relay serves a KindRelay connection. It connects the caller to the requested node if allow returns true for that
+// ServeRelay serves a KindRelay connection. It connects the caller to the requested node if allow returns true for that
 // node's ID, and returns when either end closes the connection.
-func (p *Mux) Relay(caller net.Conn, allow func(nodeID string) bool) error {
-	ctx, cancel := context.WithTimeout(context.Background(), p.WithRTT(HelloTimeout))
+func (p *Mux) ServeRelay(caller net.Conn, allow func(nodeID string) bool) error {
+	ctx, cancel := context.WithTimeout(context.Background(), p.WithRTTAllowance(HelloTimeout))
 	defer cancel()
 	deadline, _ := ctx.Deadline()
 	caller.SetReadDeadline(deadline)
@@ -55,15 +56,15 @@ func (p *Mux) Relay(caller net.Conn, allow func(nodeID string) bool) error {
 	if err := readFrame(caller, &to); err != nil {
 		return err
 	}
-	if !allow(to.Target) {
-		return errNotRelayed
+	if !allow(to.TargetNodeID) {
+		return errRelayNotAllowed
 	}
 	caller.SetReadDeadline(time.Time{})
-	rawConn, err := p.connect(ctx, p.cfg.Registry.Get(to.Target).Address, to.Target)
+	rawConn, err := p.dialDirectOrReverse(ctx, p.cfg.Registry.Get(to.TargetNodeID).Address, to.TargetNodeID)
 	if err != nil {
 		return err
 	}
-	target, err := p.track(rawConn)
+	target, err := p.trackDialedConn(rawConn)
 	if err != nil {
 		return err
 	}

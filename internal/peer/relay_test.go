@@ -21,7 +21,7 @@ func withRelay(t *testing.T, f func(t *testing.T, n *simnet.Net, a, b, r *Mux, s
 		}
 		var seen Hello
 		b.Handle(KindForward, func(c net.Conn, h Hello) { seen = h; echo(c, h) })
-		r.Handle(KindRelay, func(c net.Conn, _ Hello) { r.Relay(c, func(id string) bool { return id == "id-b" }) })
+		r.Handle(KindRelay, func(c net.Conn, _ Hello) { r.ServeRelay(c, func(id string) bool { return id == "id-b" }) })
 		f(t, n, a, b, r, &seen)
 	})
 }
@@ -37,7 +37,7 @@ func TestDialViaRelay_Partition_ConnectsBothEnds(t *testing.T) {
 		if _, err := io.ReadFull(c, buf); err != nil || string(buf) != "ping" {
 			t.Fatalf("%q %v", buf, err)
 		}
-		if seen.NodeID != "id-a" || seen.Via != "r" {
+		if seen.NodeID != "id-a" || seen.RelayName != "r" {
 			t.Errorf("the hello at the other end: %+v", seen)
 		}
 		r.Close()
@@ -60,7 +60,7 @@ func TestDialViaRelay_RelayMisbehaves_Fails(t *testing.T) {
 		other.Handle(KindForward, echo)
 		r.Registry().SetEndpoint("id-b", Endpoint{Address: "other:5626"}) // a stale address, or a malicious relay
 		_, _, err := a.DialViaRelay(timeoutContext(t, time.Second), KindForward, "id-b", "id-r")
-		if refused, ok := errors.AsType[*HelloError](err); !ok || refused.Code != CodeWrongTarget {
+		if refused, ok := errors.AsType[*HelloError](err); !ok || refused.Code != CodeWrongTargetNode {
 			t.Errorf("connected to another node: %v", err)
 		}
 	})

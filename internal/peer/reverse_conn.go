@@ -8,15 +8,31 @@ import (
 )
 
 // A firewall may allow connections between two nodes in one direction only. Each member therefore dials every other
-// member and offers it that connection as a reverse connection, which a node uses if it cannot dial the other side
-// itself. Both ends then treat the connection as new: they secure it and verify each other's hello. Code outside this
-// file does not need to know which side opened a connection.
+// member and leaves that connection idle, offering it as a reverse connection. If the other member later fails to
+// dial this one, it uses the reverse connection instead.
+//
+// Both ends then treat the connection as new, with their roles swapped: they secure it and verify each other's
+// hello. Code outside this file does not need to know which side opened a connection.
 
-// OfferReverseConns offers a node one reverse connection after another until ctx is done. Each is replaced after
-// reverseConnTTL, so Registry.BlockedAddresses soon reports a node whose port was blocked while the existing
-// connections to it stayed open.
+const (
+	// reverseConnFallbackDelay is how long a direct dial may take before a reverse connection is tried as well. It is
+	// the connection attempt delay recommended by RFC 8305.
+	reverseConnFallbackDelay = 250 * time.Millisecond
+
+	// reverseConnBackoff is the delay after a failed attempt to offer a reverse connection.
+	reverseConnBackoff = time.Second
+
+	// reverseConnTTL is how long an unused reverse connection stays open before it is replaced.
+	reverseConnTTL = time.Minute
+)
+
+// OfferReverseConns keeps one idle reverse connection open to a node until ctx is done. It dials a new connection
+// whenever the node has taken the previous one, and at least once per reverseConnTTL.
+//
+// The regular dials also reveal a firewall that has started to block the node's port while leaving established
+// connections open. Registry.BlockedAddresses reports such nodes.
 func (p *Mux) OfferReverseConns(ctx context.Context, nodeID string) {
-	defer p.cfg.Registry.recordDial(nodeID, true)
+	defer p.cfg.Registry.recordDialResult(nodeID, true)
 	for ctx.Err() == nil {
 		if p.offerReverseConn(ctx, nodeID) {
 			continue
@@ -28,21 +44,22 @@ func (p *Mux) OfferReverseConns(ctx context.Context, nodeID string) {
 	}
 }
 
-// offerReverseConn dials a node and waits up to reverseConnTTL for that node to use the connection. The Mux then
-// serves it like an accepted connection. offerReverseConn returns false if the connection fails.
+// offerReverseConn dials a node and waits up to reverseConnTTL for that node to start using the connection. If it
+// does, the Mux serves the connection as if it had accepted it. offerReverseConn returns true if the connection was
+// used or expired unused, and false if it failed.
 func (p *Mux) offerReverseConn(ctx context.Context, nodeID string) bool {
 	address := p.cfg.Registry.Get(nodeID).Address
 	if address == "" {
 		return false
 	}
-	dialing, cancel := context.WithTimeout(ctx, p.WithRTT(DefaultConnectTimeout))
+	dialing, cancel := context.WithTimeout(ctx, p.WithRTTAllowance(DefaultConnectTimeout))
 	rawConn, err := p.cfg.Network.Dial(dialing, address)
 	cancel()
-	p.cfg.Registry.recordDial(nodeID, err == nil)
+	p.cfg.Registry.recordDialResult(nodeID, err == nil)
 	if err != nil {
 		return false
 	}
-	conn, _, err := p.handshake(ctx, rawConn, KindReverse, address, nodeID, "")
+	conn, _, err := p.clientHandshake(ctx, rawConn, KindReverse, address, nodeID, "")
 	if err != nil {
 		return false
 	}
@@ -64,8 +81,8 @@ func (p *Mux) offerReverseConn(ctx context.Context, nodeID string) bool {
 // reverseConn is a connection that another node has dialed and offered to this node.
 type reverseConn struct {
 	net.Conn
-	idle    chan struct{} // closed when handleReverseConn has stopped reading from it
-	release func()        // signals handleReverseConn that it is no longer in use
+	readerStopped chan struct{} // closed when handleReverseConn has stopped reading from it
+	release       func()        // signals handleReverseConn that it is no longer in use
 }
 
 // handleReverseConn serves a KindReverse connection by making it available to takeReverseConn until either end closes
@@ -73,13 +90,15 @@ type reverseConn struct {
 func (p *Mux) handleReverseConn(conn net.Conn, h Hello) {
 	inUse, release := context.WithCancel(context.Background())
 	defer release()
-	rc := &reverseConn{Conn: conn, idle: make(chan struct{}), release: release}
+	rc := &reverseConn{Conn: conn, readerStopped: make(chan struct{}), release: release}
 	go func() {
-		defer close(rc.idle)
-		conn.Read(make([]byte, 1)) // the dialer sends nothing, so this returns on close or in activate
+		defer close(rc.readerStopped)
+		// The dialer sends nothing, so this returns when the connection closes or reverseConn.activate interrupts
+		// it.
+		conn.Read(make([]byte, 1))
 	}()
 	select {
-	case <-rc.idle:
+	case <-rc.readerStopped:
 	case p.cfg.Registry.reverseConns(h.NodeID) <- rc:
 		<-inUse.Done()
 	}
@@ -90,11 +109,11 @@ func (rc *reverseConn) Close() error {
 	return rc.Conn.Close()
 }
 
-// activate asks the offering node to serve the connection and reports whether it does so before ctx is done.
-// Otherwise it closes the connection.
+// activate tells the node that offered the connection to start serving it, and waits for that node's confirmation.
+// If the confirmation does not arrive before ctx is done, activate closes the connection and returns false.
 func (rc *reverseConn) activate(ctx context.Context) bool {
 	rc.SetReadDeadline(time.Unix(1, 0))
-	<-rc.idle
+	<-rc.readerStopped
 	rc.SetReadDeadline(time.Time{})
 	defer context.AfterFunc(ctx, func() { rc.Close() })()
 	signal := make([]byte, 1)
@@ -108,9 +127,10 @@ func (rc *reverseConn) activate(ctx context.Context) bool {
 	return err == nil
 }
 
-// connect opens a connection to a node. If the dial fails or does not succeed within reverseConnDelay, connect also
-// tries the node's reverse connections and returns the first connection that works.
-func (p *Mux) connect(ctx context.Context, addr, nodeID string) (net.Conn, error) {
+// dialDirectOrReverse opens a connection to a node. If the dial fails or does not succeed within
+// reverseConnFallbackDelay, dialDirectOrReverse also tries the node's reverse connections and returns the first
+// connection that works.
+func (p *Mux) dialDirectOrReverse(ctx context.Context, addr, nodeID string) (net.Conn, error) {
 	if nodeID == "" {
 		return p.cfg.Network.Dial(ctx, addr)
 	}
@@ -140,13 +160,16 @@ func (p *Mux) connect(ctx context.Context, addr, nodeID string) (net.Conn, error
 	return rc, nil
 }
 
-// takeReverseConn returns a working reverse connection from a node. It starts looking after reverseConnDelay and then
-// waits for one until ctx is done. Once the direct dial has failed it no longer waits, and returns nil if none is
-// available.
+// takeReverseConn returns a working reverse connection from a node. It runs concurrently with a direct dial to that
+// node, and gives the dial a head start of reverseConnFallbackDelay. It then waits for a reverse connection, and
+// returns nil if ctx is done first.
+//
+// The caller closes dialFailed if the direct dial fails. takeReverseConn then stops waiting: it returns a
+// connection that is already on offer, or nil.
 func (p *Mux) takeReverseConn(ctx context.Context, nodeID string, dialFailed <-chan struct{}) *reverseConn {
 	offered := p.cfg.Registry.reverseConns(nodeID)
-	var ready <-chan *reverseConn // nil until reverseConnDelay has passed
-	delay := time.NewTimer(reverseConnDelay)
+	var ready <-chan *reverseConn // nil until reverseConnFallbackDelay has passed
+	delay := time.NewTimer(reverseConnFallbackDelay)
 	defer delay.Stop()
 	for {
 		var rc *reverseConn

@@ -27,7 +27,7 @@ func withReverseConns(t *testing.T, change func(*Config, *Identity), f func(t *t
 }
 
 // mustEcho dials id-b and checks that it echoes.
-func mustEcho(t *testing.T, dial func(context.Context, Kind, string) (net.Conn, Hello, error)) {
+func mustEcho(t *testing.T, dial func(context.Context, ConnKind, string) (net.Conn, Hello, error)) {
 	t.Helper()
 	c, h, err := dial(timeoutContext(t, DefaultConnectTimeout), KindForward, "id-b")
 	if err != nil || h.NodeID != "id-b" {
@@ -43,7 +43,7 @@ func mustEcho(t *testing.T, dial func(context.Context, Kind, string) (net.Conn, 
 
 func TestReverseConn_DialRefused_Connects(t *testing.T) {
 	withReverseConns(t, nil, func(t *testing.T, n *simnet.Net, a, b *Mux) {
-		n.Refuse("a", "b")
+		n.RejectDials("a", "b")
 		for range 3 {
 			mustEcho(t, a.Dial)
 			synctest.Wait()
@@ -79,10 +79,10 @@ func TestReverseConn_DialPacketsDropped_Connects(t *testing.T) {
 // A reverse connection nests TLS in TLS, so it is only a fallback.
 func TestReverseConn_SlowNetwork_DialsDirectly(t *testing.T) {
 	withReverseConns(t, nil, func(t *testing.T, n *simnet.Net, a, b *Mux) {
-		n.Delay("a", "b", 2*reverseConnDelay)
+		n.Delay("a", "b", 2*reverseConnFallbackDelay)
 		began := time.Now()
-		c, err := a.connect(timeoutContext(t, DefaultConnectTimeout), "b:5626", "id-b")
-		if _, lent := c.(*reverseConn); err != nil || lent || time.Since(began) != 2*reverseConnDelay {
+		c, err := a.dialDirectOrReverse(timeoutContext(t, DefaultConnectTimeout), "b:5626", "id-b")
+		if _, lent := c.(*reverseConn); err != nil || lent || time.Since(began) != 2*reverseConnFallbackDelay {
 			t.Errorf("%T %v after %v", c, err, time.Since(began))
 		}
 		c.Close()
@@ -103,7 +103,7 @@ func TestReverseConn_PeerDown_DialFailsWithoutDelay(t *testing.T) {
 			withReverseConns(t, nil, func(t *testing.T, n *simnet.Net, a, b *Mux) {
 				c.end(n, "b")
 				began := time.Now()
-				_, _, err := a.dialTimeout(t.Context(), DefaultConnectTimeout, KindForward, "id-b")
+				_, _, err := a.dialWithTimeout(t.Context(), DefaultConnectTimeout, KindForward, "id-b")
 				if took := time.Since(began); !errors.Is(err, c.want) || took != c.took {
 					t.Errorf("%v after %v", err, took)
 				}
@@ -118,8 +118,8 @@ func TestReverseConn_RelayCannotDial_StillRelays(t *testing.T) {
 		b.Registry().SetEndpoint("id-r", Endpoint{Address: "r:5626"})
 		go b.OfferReverseConns(t.Context(), "id-r")
 		synctest.Wait()
-		n.Refuse("r", "b")
-		mustEcho(t, func(ctx context.Context, k Kind, id string) (net.Conn, Hello, error) {
+		n.RejectDials("r", "b")
+		mustEcho(t, func(ctx context.Context, k ConnKind, id string) (net.Conn, Hello, error) {
 			return a.DialViaRelay(ctx, k, id, "id-r")
 		})
 	})
@@ -139,17 +139,17 @@ func TestBlockedAddresses_PortBlocked_IsListed(t *testing.T) {
 		if got := blocked(2*reverseConnTTL, true); got != "" {
 			t.Fatalf("open, and listed: %q", got)
 		}
-		n.Refuse("b", "a")
-		if got := blocked(reverseConnTTL+2*blockedTimeout, true); got != "a:5626" {
+		n.RejectDials("b", "a")
+		if got := blocked(reverseConnTTL+2*blockedAddressReportDelay, true); got != "a:5626" {
 			t.Errorf("closed: %q", got)
 		}
-		if got := blocked(2*blockedTimeout, false); got != "" {
+		if got := blocked(2*blockedAddressReportDelay, false); got != "" {
 			t.Errorf("dead: %q", got)
 		}
 		if got := blocked(time.Second, true); got != "" {
 			t.Errorf("just started: %q", got)
 		}
-		if got := blocked(2*blockedTimeout, true); got != "a:5626" {
+		if got := blocked(2*blockedAddressReportDelay, true); got != "a:5626" {
 			t.Errorf("closed: %q", got)
 		}
 		n.HealAll()

@@ -10,8 +10,16 @@ import (
 	"time"
 )
 
-// Security secures every peer connection, on both sides, before any data is sent. All methods are
-// safe for concurrent use. Errors name the cause and the remedy for an operator.
+const (
+	// discardInputTimeout limits how long [DiscardUnreadInput] reads from a rejected connection.
+	discardInputTimeout = 200 * time.Millisecond
+
+	// maxDiscardBytes limits how much [DiscardUnreadInput] reads. It is enough for a certificate chain and a hello.
+	maxDiscardBytes = 64 << 10
+)
+
+// Security encrypts and authenticates peer connections. Both sides apply it to every connection before they send
+// any data. Its errors tell an operator the cause and the remedy. All methods are safe for concurrent use.
 type Security interface {
 	// Server and Client perform the handshake, honoring ctx, and return the connection to use instead of c. On error
 	// the caller closes c. addr is the dialed address.
@@ -24,41 +32,42 @@ type Security interface {
 	// ExplainError adds the cause and remedy, if known, to an error from reading or writing c. With TLS 1.3, a client
 	// does not learn that its certificate was rejected until its first read.
 	ExplainError(c net.Conn, addr string, err error) error
-	// Revalidate returns an error if c would no longer be accepted. The Mux calls it for every connection after the
-	// credentials change.
+	// Revalidate returns an error if the current credentials no longer allow the peer of the established connection
+	// c. The Mux calls it for every connection after the credentials change.
 	Revalidate(c net.Conn) error
 	// OnChange registers f to be called after the secret or the certificates have been replaced.
 	OnChange(f func())
 }
 
-// VerifyError is found in the error chain when a Security rejects the certificate of a peer.
-type VerifyError interface {
+// CertificateError is found in the error chain when a Security rejects the certificate of a peer.
+type CertificateError interface {
 	error
 	// UnknownIssuer returns the issuer of the certificate if this node does not know that secret or CA, and ""
 	// otherwise. Peers with the same issuer accept each other.
 	UnknownIssuer() string
 }
 
-// Plain is a Security without encryption or authentication. It is used on loopback or when explicitly requested.
-type Plain struct{}
+// PlaintextSecurity is a Security without encryption or authentication. It is used on loopback or when explicitly
+// requested.
+type PlaintextSecurity struct{}
 
-var _ Security = Plain{}
+var _ Security = PlaintextSecurity{}
 
 // Server implements Security. If the caller starts a TLS handshake, Server sends a plaintext rejection, which the
 // calling node recognizes.
-func (Plain) Server(_ context.Context, c net.Conn) (net.Conn, error) {
+func (PlaintextSecurity) Server(_ context.Context, c net.Conn) (net.Conn, error) {
 	first := make([]byte, 2)
 	n, _ := io.ReadFull(c, first) // any error recurs when the hello is read
-	if n == len(first) && first[0] == tlsHandshake && first[1] == tlsMajor {
-		RejectInPlaintext(c, "this node uses plaintext for peer connections, but the caller uses TLS: "+securityMismatchHint)
-		return nil, errors.New("the caller uses TLS, but this node does not: " + securityMismatchHint)
+	if n == len(first) && first[0] == tlsRecordTypeHandshake && first[1] == tlsMajorVersion {
+		RejectInPlaintext(c, "this node uses plaintext for peer connections, but the caller uses TLS. To fix: "+securityMismatchHint)
+		return nil, errors.New("the caller uses TLS, but this node does not. To fix: " + securityMismatchHint)
 	}
 	return &peekedConn{Conn: c, reader: io.MultiReader(bytes.NewReader(first[:n]), c)}, nil
 }
 
 const (
-	tlsHandshake = 22 // the type of the first record of TLS
-	tlsMajor     = 3  // the first byte of its version, for SSL 3 and all versions of TLS
+	tlsRecordTypeHandshake = 22 // content type of a TLS handshake record
+	tlsMajorVersion        = 3  // first byte of a record's version, in SSL 3 and all versions of TLS
 
 	securityMismatchHint = "give all nodes the same --peer-secret-file, or all of them --peer-tls-ca, --peer-tls-cert and --peer-tls-key"
 )
@@ -71,21 +80,23 @@ type peekedConn struct {
 
 func (b *peekedConn) Read(p []byte) (int, error) { return b.reader.Read(p) }
 
-func (Plain) Client(_ context.Context, c net.Conn, _ string) (net.Conn, error) { return c, nil }
+func (PlaintextSecurity) Client(_ context.Context, c net.Conn, _ string) (net.Conn, error) {
+	return c, nil
+}
 
-func (Plain) VerifyIdentity(net.Conn, Hello) error { return nil }
+func (PlaintextSecurity) VerifyIdentity(net.Conn, Hello) error { return nil }
 
-func (Plain) ClusterName() string { return "" }
+func (PlaintextSecurity) ClusterName() string { return "" }
 
-func (Plain) ExplainError(_ net.Conn, addr string, err error) error {
+func (PlaintextSecurity) ExplainError(_ net.Conn, addr string, err error) error {
 	return fmt.Errorf(
 		"peer %s did not respond to the hello (it may not be a sidelock peer port, may require TLS, "+
 			"which this node does not use, or may be at its connection limit): %w", addr, err)
 }
 
-func (Plain) Revalidate(net.Conn) error { return nil }
+func (PlaintextSecurity) Revalidate(net.Conn) error { return nil }
 
-func (Plain) OnChange(func()) {}
+func (PlaintextSecurity) OnChange(func()) {}
 
 // IsPlaintext reports whether a connection that starts with first carries a plaintext hello or hello response. first
 // must have at least five bytes.
@@ -97,19 +108,21 @@ func IsPlaintext(first []byte) bool {
 // RejectInPlaintext sends a plaintext rejection to a peer that does not use this node's security mode. message gives
 // an operator the cause and the remedy. The caller must close c.
 func RejectInPlaintext(c net.Conn, message string) {
-	if writeFrame(c, helloResponse{Code: CodeCertificate, Message: message}) == nil {
-		Linger(c)
+	if writeFrame(c, helloResponse{Code: CodeBadCertificate, Message: message}) == nil {
+		DiscardUnreadInput(c)
 	}
 }
 
-// Linger briefly discards whatever the other side is still sending. Closing a connection with unread data resets it,
-// which could lose the last response.
-func Linger(c net.Conn) {
-	c.SetDeadline(time.Now().Add(lingerTimeout))
-	io.CopyN(io.Discard, c, lingerBytes)
+// DiscardUnreadInput reads and discards incoming data for a short time, and is called before closing a rejected
+// connection. Closing a TCP connection with unread data resets it, and the other side could then lose the response that
+// explains the rejection.
+func DiscardUnreadInput(c net.Conn) {
+	c.SetDeadline(time.Now().Add(discardInputTimeout))
+	io.CopyN(io.Discard, c, maxDiscardBytes)
 }
 
-// revalidateConns closes the connections that are no longer valid.
+// revalidateConns closes the connections whose peers are no longer trusted. It is called after the secret or the
+// certificates have changed.
 func (p *Mux) revalidateConns() {
 	p.mu.Lock()
 	var bad []net.Conn

@@ -54,7 +54,7 @@ func TestRejectInPlaintext_ReachesDialer(t *testing.T) {
 			}
 		}()
 		_, _, err := a.DialAddr(timeoutContext(t, time.Second), KindProbe, "b:5626")
-		if he, ok := errors.AsType[*HelloError](err); !ok || he.Code != CodeCertificate || he.Message != "cause and remedy" {
+		if he, ok := errors.AsType[*HelloError](err); !ok || he.Code != CodeBadCertificate || he.Message != "cause and remedy" {
 			t.Fatalf("%v", err)
 		}
 	})
@@ -83,7 +83,7 @@ func TestPlainServer_PreservesPeekedBytes(t *testing.T) {
 				}
 				left.Close()
 			}()
-			c, err := Plain{}.Server(t.Context(), right)
+			c, err := PlaintextSecurity{}.Server(t.Context(), right)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -97,7 +97,7 @@ func TestPlainServer_PreservesPeekedBytes(t *testing.T) {
 
 // revocableSecurity is a Security whose connections a test can invalidate.
 type revocableSecurity struct {
-	Plain
+	PlaintextSecurity
 	mu       sync.Mutex
 	revoked  map[net.Conn]bool // no longer valid
 	conns    []net.Conn        // created by Client and Server, in order

@@ -12,20 +12,24 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// sender is the sending half of a Transport. It implements the raft.Transport methods that make requests to peers.
-type sender struct {
-	ctx    context.Context
-	cfg    TransportConfig
-	inner  *raft.NetworkTransport
-	stream *streamLayer
+// followerCatchUpTimeout is how long the leader keeps log entries for a peer that has received a snapshot but then
+// acknowledges no further entries. See rpcSender.MinIndexNeededByFollowers.
+const followerCatchUpTimeout = 30 * time.Second
 
-	view            atomic.Pointer[RaftView]
-	onSuccess       atomic.Pointer[SuccessFunc]
-	lastSent        atomic.Uint64 // sequence number of the last AppendEntries sent
-	commitsInFlight sync.Map      // set of peer IDs with a SendCommit in flight
-	peerProgress    sync.Map      // peer ID to followerProgress
+// rpcSender is the sending half of a Transport. It implements the raft.Transport methods that make requests to peers.
+type rpcSender struct {
+	ctx          context.Context
+	cfg          TransportConfig
+	netTransport *raft.NetworkTransport
+	streamLayer  *streamLayer
 
-	commitMonitor commitMonitor
+	boundRaftView       atomic.Pointer[RaftView]
+	onAppendSuccess     atomic.Pointer[AppendSuccessFunc]
+	lastAppendSeq       atomic.Uint64 // sequence number of the last AppendEntries sent
+	commitSendsInFlight sync.Map      // set of peer IDs with a SendCommitIndex in flight
+	peerProgress        sync.Map      // peer ID to followerProgress
+
+	commitMonitor commitStallMonitor
 }
 
 // followerProgress is how much of this node's log a peer has.
@@ -36,46 +40,51 @@ type followerProgress struct {
 	catchingUp        bool      // it has the snapshot but not yet all later entries
 }
 
-// recordAck records the last entry that a peer has.
-func (s *sender) recordAck(id raft.ServerID, last uint64) {
+// recordAck records that a peer has acknowledged the log up to index last.
+func (s *rpcSender) recordAck(id raft.ServerID, last uint64) {
 	before, _ := s.peerProgress.Load(id)
 	prev, _ := before.(followerProgress)
 	v := s.raftView()
-	s.peerProgress.Store(id, followerProgress{lastIndex: last, ackedAt: time.Now(), catchingUp: prev.catchingUp && v != nil && last < v.LastIndex()})
+	s.peerProgress.Store(id, followerProgress{lastIndex: last, ackedAt: time.Now(),
+		catchingUp: prev.catchingUp && v != nil && last < v.LastIndex()})
 }
 
-// raftView returns the Raft member that the transport serves; nil before Transport.Bind.
-func (s *sender) raftView() RaftView {
-	if v := s.view.Load(); v != nil {
+// raftView returns the state of the local Raft instance, or nil if Transport.BindRaft has not been called yet.
+func (s *rpcSender) raftView() RaftView {
+	if v := s.boundRaftView.Load(); v != nil {
 		return *v
 	}
 	return nil
 }
 
-// OnSuccess registers f, replacing any previous function.
-func (s *sender) OnSuccess(f SuccessFunc) { s.onSuccess.Store(&f) }
+// OnAppendSuccess registers f to be called after each successful AppendEntries request. It replaces any previous
+// function.
+func (s *rpcSender) OnAppendSuccess(f AppendSuccessFunc) { s.onAppendSuccess.Store(&f) }
 
-// LastSent returns the sequence number of the last AppendEntries that this node sent. A success with a higher number
-// belongs to a request that was sent after this call.
-func (s *sender) LastSent() uint64 { return s.lastSent.Load() }
+// LastAppendSeq returns the sequence number of the last AppendEntries request that this node sent. Any request with a
+// higher number is sent after LastAppendSeq was called.
+func (s *rpcSender) LastAppendSeq() uint64 { return s.lastAppendSeq.Load() }
 
-// Header returns the header of this node's requests.
-func (s *sender) Header() raft.RPCHeader {
+// RPCHeader returns the header of this node's requests.
+func (s *rpcSender) RPCHeader() raft.RPCHeader {
 	return raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(s.cfg.ID), Addr: []byte(s.cfg.ID)}
 }
 
-// MinNeededIndex returns the lowest log index that is needed by peers catching up from a snapshot, or math.MaxUint64
-// if there are none or this node is not the leader. A peer needs the last entry that it already has, because raft
-// refers to it when sending the next. If these entries were compacted, every snapshot of a busy cluster could be out
-// of date by the time it arrived. A peer that has received its snapshot and then acknowledges nothing for
-// catchUpTimeout is ignored.
-func (s *sender) MinNeededIndex() (first uint64) {
+// MinIndexNeededByFollowers returns the lowest log index that must not be compacted because a peer is catching up from
+// a snapshot. It returns math.MaxUint64 if there is no such peer or this node is not the leader.
+//
+// After a peer has installed a snapshot, it needs the entries that follow. If a busy leader compacted them during
+// the transfer, the peer would need another snapshot, and might never catch up. The last entry that the peer
+// already has is kept too, because raft refers to it when sending the next one.
+//
+// A peer that has received its snapshot and then acknowledges nothing for followerCatchUpTimeout is ignored.
+func (s *rpcSender) MinIndexNeededByFollowers() (first uint64) {
 	first = math.MaxUint64
 	if v := s.raftView(); v == nil || v.State() != raft.Leader {
 		return first
 	}
 	s.peerProgress.Range(func(_, value any) bool {
-		if p := value.(followerProgress); p.receivingSnapshot || p.catchingUp && time.Since(p.ackedAt) < catchUpTimeout {
+		if p := value.(followerProgress); p.receivingSnapshot || p.catchingUp && time.Since(p.ackedAt) < followerCatchUpTimeout {
 			first = min(first, p.lastIndex)
 		}
 		return true
@@ -85,61 +94,65 @@ func (s *sender) MinNeededIndex() (first uint64) {
 
 // AppendEntriesPipeline implements raft.Transport. Pipelining is not supported: see MaxRPCsInFlight
 // in NewTransport.
-func (s *sender) AppendEntriesPipeline(id raft.ServerID, _ raft.ServerAddress) (raft.AppendPipeline, error) {
-	return s.inner.AppendEntriesPipeline(id, address(id))
+func (s *rpcSender) AppendEntriesPipeline(id raft.ServerID, _ raft.ServerAddress) (raft.AppendPipeline, error) {
+	return s.netTransport.AppendEntriesPipeline(id, raftAddress(id))
 }
 
-func (s *sender) RequestVote(id raft.ServerID, _ raft.ServerAddress, req *raft.RequestVoteRequest,
+func (s *rpcSender) RequestVote(id raft.ServerID, _ raft.ServerAddress, req *raft.RequestVoteRequest,
 	resp *raft.RequestVoteResponse) error {
-	if err := s.commitMonitor.checkStalled(); err != nil {
+	if err := s.commitMonitor.stepDownError(); err != nil {
 		return err
 	}
-	return s.call(address(id), func() error { return s.inner.RequestVote(id, address(id), req, resp) })
+	return s.sendWithRedial(raftAddress(id), func() error { return s.netTransport.RequestVote(id, raftAddress(id), req, resp) })
 }
 
-func (s *sender) RequestPreVote(id raft.ServerID, _ raft.ServerAddress, req *raft.RequestPreVoteRequest,
+func (s *rpcSender) RequestPreVote(id raft.ServerID, _ raft.ServerAddress, req *raft.RequestPreVoteRequest,
 	resp *raft.RequestPreVoteResponse) error {
-	if err := s.commitMonitor.checkStalled(); err != nil && req.Term > 0 { // not from IsReplaying
+	if err := s.commitMonitor.stepDownError(); err != nil && req.Term > 0 { // not from IsPeerReplayingLog
 		return err
 	}
-	return s.call(address(id), func() error { return s.inner.RequestPreVote(id, address(id), req, resp) })
+	return s.sendWithRedial(raftAddress(id), func() error { return s.netTransport.RequestPreVote(id, raftAddress(id), req, resp) })
 }
 
-// IsReplaying reports whether a peer is replaying its log (see [TransportConfig.Replaying]). It returns false if the
-// peer cannot be reached. The request is a pre-vote of term 0, which no candidate uses. The peer's inbox responds to
-// it without involving raft.
-func (s *sender) IsReplaying(id raft.ServerID) bool {
+// IsPeerReplayingLog asks a peer whether it is still applying its log after a restart (see
+// [TransportConfig.IsReplayingLog]). It returns false if the peer cannot be reached.
+//
+// The question is encoded as a pre-vote request with term 0, which no real candidate sends. The peer's inbox
+// recognizes it and responds without involving raft.
+func (s *rpcSender) IsPeerReplayingLog(id raft.ServerID) bool {
 	var resp raft.RequestPreVoteResponse
-	return s.RequestPreVote(id, "", &raft.RequestPreVoteRequest{RPCHeader: s.Header()}, &resp) == nil && resp.Granted
+	return s.RequestPreVote(id, "", &raft.RequestPreVoteRequest{RPCHeader: s.RPCHeader()}, &resp) == nil && resp.Granted
 }
 
-// Prewarm opens and pools connections to a peer so that an election does not have to wait for them. It opens two
+// PrewarmConns opens and pools connections to a peer so that an election does not have to wait for them. It opens two
 // because a new Raft leader sends heartbeats and log entries concurrently. Failures are ignored, since an unreachable
 // peer connects to this node when it returns.
-func (s *sender) Prewarm(id raft.ServerID) {
+func (s *rpcSender) PrewarmConns(id raft.ServerID) {
 	var wg sync.WaitGroup
 	for range 2 {
-		wg.Go(func() { s.IsReplaying(id) })
+		wg.Go(func() { s.IsPeerReplayingLog(id) })
 	}
 	wg.Wait()
 }
 
-// prewarmOnConnect prewarms connections to a peer that has just connected. Each connection carries requests in one
-// direction only, and the old ones are broken if the peer has restarted.
-func (s *sender) prewarmOnConnect(id raft.ServerID) {
+// prewarmOnConnect opens outbound connections to a member that has just connected to this node. The inbound
+// connection cannot be used for this node's own requests. The member may also have restarted, in which case the
+// pooled connections to it are broken.
+func (s *rpcSender) prewarmOnConnect(id raft.ServerID) {
 	if v := s.raftView(); v != nil && v.IsMember(id) {
-		s.Prewarm(id)
+		s.PrewarmConns(id)
 	}
 }
 
-func (s *sender) TimeoutNow(id raft.ServerID, _ raft.ServerAddress, req *raft.TimeoutNowRequest,
+func (s *rpcSender) TimeoutNow(id raft.ServerID, _ raft.ServerAddress, req *raft.TimeoutNowRequest,
 	resp *raft.TimeoutNowResponse) error {
-	return s.call(address(id), func() error { return s.inner.TimeoutNow(id, address(id), req, resp) })
+	return s.sendWithRedial(raftAddress(id), func() error { return s.netTransport.TimeoutNow(id, raftAddress(id), req, resp) })
 }
 
-// InstallSnapshot implements raft.Transport. It retries because raft's backoff would grow after each failure, as with
-// AppendEntries. The snapshot can be read only once, so it retries only as long as nothing has been sent.
-func (s *sender) InstallSnapshot(id raft.ServerID, _ raft.ServerAddress, req *raft.InstallSnapshotRequest,
+// InstallSnapshot implements raft.Transport. Like AppendEntries, it retries failed requests itself, because raft's
+// own backoff grows too long. data can be read only once, so it retries only after failures that occur before any
+// data was sent.
+func (s *rpcSender) InstallSnapshot(id raft.ServerID, _ raft.ServerAddress, req *raft.InstallSnapshotRequest,
 	resp *raft.InstallSnapshotResponse, data io.Reader) (err error) {
 	s.peerProgress.Store(id, followerProgress{lastIndex: req.LastLogIndex, receivingSnapshot: true})
 	defer func() {
@@ -150,9 +163,9 @@ func (s *sender) InstallSnapshot(id raft.ServerID, _ raft.ServerAddress, req *ra
 		s.peerProgress.Store(id, followerProgress{lastIndex: req.LastLogIndex, ackedAt: time.Now(), catchingUp: true})
 	}()
 	for failures := 1; ; failures++ {
-		err = s.checkStalled()
+		err = s.leaderStallError()
 		if err == nil {
-			err = s.inner.InstallSnapshot(id, dedicatedAddress(id, "snapshot"), req, resp, data)
+			err = s.netTransport.InstallSnapshot(id, dedicatedPoolAddress(id, "snapshot"), req, resp, data)
 			if _, unsent := errors.AsType[*dialError](err); !unsent {
 				return err
 			}

@@ -14,33 +14,44 @@ import (
 	"github.com/hashicorp/raft"
 )
 
+const (
+	// inboundIdleTimeout is how long an accepted Raft connection may be idle between requests.
+	inboundIdleTimeout = 5 * time.Minute
+
+	// transferStallTimeout is how long one read or write may block while a request or response is being transferred.
+	// Raft's main thread reads snapshot data directly from the connection, so without this limit a sender that
+	// disappears would block that thread.
+	transferStallTimeout = 10 * time.Second
+)
+
 // streamLayer provides raft.NetworkTransport with connections that are accepted or dialed by the Mux.
 type streamLayer struct {
-	ctx          context.Context
-	cfg          TransportConfig
-	accept       chan net.Conn
-	done         chan struct{}
-	wg           sync.WaitGroup      // tracks connections in use by raft, and running callbacks
-	onConnect    func(raft.ServerID) // called after the first connection from a peer
-	onDisconnect func(raft.ServerID) // called after the last connection from a peer has closed
+	ctx           context.Context
+	cfg           TransportConfig
+	acceptedConns chan net.Conn
+	done          chan struct{}
+	wg            sync.WaitGroup      // tracks connections in use by raft, and running callbacks
+	onConnect     func(raft.ServerID) // called after the first connection from a peer
+	onDisconnect  func(raft.ServerID) // called after the last connection from a peer has closed
 
-	mu       sync.Mutex
-	closed   bool
-	pools    map[raft.ServerAddress]*connPool // keyed by the address passed to Dial
-	open     map[raft.ServerID]int            // number of accepted connections per peer
-	downPeer raft.ServerID                    // the last peer found to be down, if any
+	mu                sync.Mutex
+	closed            bool
+	pools             map[raft.ServerAddress]*connPool // keyed by the address passed to Dial
+	inboundConnCounts map[raft.ServerID]int            // number of accepted connections per peer
+	downPeer          raft.ServerID                    // the last peer found to be down, if any
 }
 
 var _ raft.StreamLayer = (*streamLayer)(nil)
 
 func newStreamLayer(ctx context.Context, cfg TransportConfig, onConnect, onDisconnect func(raft.ServerID)) *streamLayer {
-	return &streamLayer{ctx: ctx, cfg: cfg, onConnect: onConnect, onDisconnect: onDisconnect, accept: make(chan net.Conn), done: make(chan struct{}),
-		pools: make(map[raft.ServerAddress]*connPool), open: make(map[raft.ServerID]int)}
+	return &streamLayer{ctx: ctx, cfg: cfg, onConnect: onConnect, onDisconnect: onDisconnect,
+		acceptedConns: make(chan net.Conn), done: make(chan struct{}),
+		pools: make(map[raft.ServerAddress]*connPool), inboundConnCounts: make(map[raft.ServerID]int)}
 }
 
-// serve is the Mux handler for Raft connections. It passes the connection to raft's transport and returns when the
+// serveConn is the Mux handler for Raft connections. It passes the connection to raft's transport and returns when the
 // transport has closed it. It calls onConnect and onDisconnect in the background.
-func (s *streamLayer) serve(conn net.Conn, h Hello) {
+func (s *streamLayer) serveConn(conn net.Conn, h Hello) {
 	id := raft.ServerID(h.NodeID)
 	s.mu.Lock()
 	if s.closed {
@@ -48,7 +59,7 @@ func (s *streamLayer) serve(conn net.Conn, h Hello) {
 		return
 	}
 	s.wg.Add(1)
-	first := s.open[id] == 0
+	first := s.inboundConnCounts[id] == 0
 	s.addConnLocked(id)
 	if first {
 		s.wg.Go(func() { s.onConnect(id) })
@@ -63,7 +74,7 @@ func (s *streamLayer) serve(conn net.Conn, h Hello) {
 		}
 	}()
 	select {
-	case s.accept <- in:
+	case s.acceptedConns <- in:
 	case <-s.done:
 		return
 	}
@@ -77,7 +88,7 @@ func (s *streamLayer) serve(conn net.Conn, h Hello) {
 
 func (s *streamLayer) Accept() (net.Conn, error) {
 	select {
-	case c := <-s.accept:
+	case c := <-s.acceptedConns:
 		return c, nil
 	case <-s.done:
 		return nil, net.ErrClosed
@@ -103,7 +114,7 @@ func (s *streamLayer) wait() { s.wg.Wait() }
 // Addr implements net.Listener. Raft addresses are server IDs.
 func (s *streamLayer) Addr() net.Addr { return nodeAddr(s.cfg.ID) }
 
-// Dial implements raft.StreamLayer. The address is a server ID or the result of dedicatedAddress. All errors are of
+// Dial implements raft.StreamLayer. The address is a server ID or the result of dedicatedPoolAddress. All errors are of
 // type *dialError.
 func (s *streamLayer) Dial(address raft.ServerAddress, _ time.Duration) (net.Conn, error) {
 	c, err := s.dial(address)
@@ -113,19 +124,20 @@ func (s *streamLayer) Dial(address raft.ServerAddress, _ time.Duration) (net.Con
 	return c, nil
 }
 
-// dialError means that no request was sent.
+// dialError wraps an error from opening a connection. It tells the caller that no part of the request was sent.
 type dialError struct{ error }
 
 func (e *dialError) Unwrap() error { return e.error }
 
-// dedicatedAddress returns an alias for a peer's address that has its own connections, which neither raft's transport
-// nor [connPool] mixes with the peer's others. There are two purposes:
-//   - "snapshot": The transport closes the connection after each snapshot, so a snapshot always gets a new connection
-//     rather than an idle one that may be broken.
-//   - "commit": SendCommit must not take the connection that the next heartbeat needs, or cause it to be closed when
-//     its own has been idle too long. On a slow network, opening a new connection takes longer than the leader lease.
-func dedicatedAddress(id raft.ServerID, purpose string) raft.ServerAddress {
-	return address(id) + raft.ServerAddress("\x00"+purpose)
+// dedicatedPoolAddress returns an alias for a peer's Raft address. Connections are pooled by address, so requests to
+// the alias never share a connection with other requests to the same peer. purpose is one of the following:
+//   - "snapshot": Raft's transport closes the connection after each snapshot, so this pool is always empty. A
+//     snapshot therefore gets a new connection rather than an idle one that may be broken.
+//   - "commit": SendCommitIndex must not occupy the connection that the next heartbeat needs. Its own connection may
+//     also break after a long idle time, which would close all idle connections in the same pool. In both cases the
+//     heartbeat would have to dial, and on a slow network that takes longer than the leader lease.
+func dedicatedPoolAddress(id raft.ServerID, purpose string) raft.ServerAddress {
+	return raftAddress(id) + raft.ServerAddress("\x00"+purpose)
 }
 
 // peerFromAddress returns the peer ID in an address passed to Dial.
@@ -135,12 +147,12 @@ func peerFromAddress(address raft.ServerAddress) raft.ServerID {
 }
 
 func (s *streamLayer) dial(address raft.ServerAddress) (net.Conn, error) {
-	p, err := s.pool(address)
+	p, err := s.poolForAddress(address)
 	if err != nil {
 		return nil, err
 	}
-	p.dials.Add(1)
-	c, _, err := s.cfg.Mux.dialTimeout(s.ctx, s.cfg.ConnectTimeout, KindRaft, string(peerFromAddress(address)))
+	p.dialCount.Add(1)
+	c, _, err := s.cfg.Mux.dialWithTimeout(s.ctx, s.cfg.ConnectTimeout, KindRaft, string(peerFromAddress(address)))
 	if err != nil {
 		return nil, err
 	}
@@ -154,7 +166,7 @@ func (s *streamLayer) dial(address raft.ServerAddress) (net.Conn, error) {
 	return o, nil
 }
 
-func (s *streamLayer) pool(address raft.ServerAddress) (*connPool, error) {
+func (s *streamLayer) poolForAddress(address raft.ServerAddress) (*connPool, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.closed {
@@ -187,7 +199,7 @@ func (s *streamLayer) removePeer(id raft.ServerID) {
 type inboundConn struct {
 	net.Conn
 	inRequest  atomic.Bool // data has arrived since the last response
-	onClose    func()      // signals serve that raft's transport has closed the connection
+	onClose    func()      // signals serveConn that raft's transport has closed the connection
 	beforeSend func() error
 }
 
@@ -196,7 +208,7 @@ type inboundConn struct {
 func (c *inboundConn) Read(b []byte) (int, error) {
 	limit := inboundIdleTimeout
 	if c.inRequest.Load() {
-		limit = progressTimeout
+		limit = transferStallTimeout
 	}
 	c.Conn.SetReadDeadline(time.Now().Add(limit))
 	n, err := c.Conn.Read(b)
@@ -209,13 +221,13 @@ func (c *inboundConn) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// Write implements net.Conn. A failure closes the connection and is not reported: the next read
-// returns io.EOF.
+// Write implements net.Conn. If the write fails, it closes the connection but reports success. Raft's transport
+// then gets io.EOF from its next read and treats the failure as an ordinary disconnect.
 func (c *inboundConn) Write(b []byte) (int, error) {
 	c.inRequest.Store(false)
 	err := c.beforeSend()
 	if err == nil {
-		c.Conn.SetWriteDeadline(time.Now().Add(progressTimeout))
+		c.Conn.SetWriteDeadline(time.Now().Add(transferStallTimeout))
 		_, err = c.Conn.Write(b)
 	}
 	if err != nil {

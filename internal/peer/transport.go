@@ -12,6 +12,24 @@ import (
 	"github.com/hashicorp/raft"
 )
 
+const (
+	// DefaultConnectTimeout limits how long it may take to open a TCP connection to a peer. The kernel retransmits
+	// a lost SYN only after 1 s. If that is too late for an election, set TransportConfig.ConnectTimeout to half
+	// the election timeout.
+	//
+	// The hello that follows has a separate limit, HelloTimeout. It can take much longer on a CPU-starved machine,
+	// which would never manage to connect if one short timeout covered both steps.
+	DefaultConnectTimeout = time.Second
+
+	// DefaultIOTimeout limits one Raft request and its response. For a large request, the timeout is extended by
+	// the time needed to transfer it at MinBandwidth.
+	DefaultIOTimeout = 2 * time.Second
+
+	// MinBandwidth is the lowest supported bandwidth between members, in bytes per second (1 Mbit/s). The timeouts
+	// for sending log entries and snapshots are derived from it.
+	MinBandwidth = 1_000_000 / 8
+)
+
 // RaftView is the state of the Raft member that the transport serves. All methods are called often.
 // They must be safe for concurrent use and must not block.
 type RaftView interface {
@@ -28,19 +46,19 @@ type RaftView interface {
 	IsMember(id raft.ServerID) bool
 }
 
-// MemberView is the RaftView of a Raft member.
-type MemberView struct{ *raft.Raft }
+// RaftViewAdapter adapts a *raft.Raft to the RaftView interface.
+type RaftViewAdapter struct{ *raft.Raft }
 
-var _ RaftView = MemberView{}
+var _ RaftView = RaftViewAdapter{}
 
 // Leader implements RaftView.
-func (v MemberView) Leader() raft.ServerID {
+func (v RaftViewAdapter) Leader() raft.ServerID {
 	_, id := v.LeaderWithID()
 	return id
 }
 
 // Voters implements RaftView.
-func (v MemberView) Voters() (ids []raft.ServerID) {
+func (v RaftViewAdapter) Voters() (ids []raft.ServerID) {
 	for _, s := range v.GetConfiguration().Configuration().Servers {
 		if s.Suffrage == raft.Voter {
 			ids = append(ids, s.ID)
@@ -50,76 +68,79 @@ func (v MemberView) Voters() (ids []raft.ServerID) {
 }
 
 // IsMember implements RaftView.
-func (v MemberView) IsMember(id raft.ServerID) bool {
+func (v RaftViewAdapter) IsMember(id raft.ServerID) bool {
 	return slices.ContainsFunc(v.GetConfiguration().Configuration().Servers, func(s raft.Server) bool { return s.ID == id })
 }
 
-// Store is Raft's log on this node.
-type Store interface {
-	// Busy reports whether a StoreLogs call is running, when it started, and a number that uniquely identifies the
-	// call within this store.
-	Busy() (epoch uint64, since time.Time, busy bool)
-	// OnBusy registers f, which is called at the start of each StoreLogs, after Busy reports it. f
-	// must not block.
+// LogWriteStatus gives the transport information about writes to this node's Raft log.
+type LogWriteStatus interface {
+	// Busy reports whether a StoreLogs call is running and when it started. writeID uniquely identifies that call.
+	Busy() (writeID uint64, since time.Time, busy bool)
+	// OnBusy registers f to be called at the start of each StoreLogs call. By then, the call is already reported as
+	// running. f must not block.
 	OnBusy(f func())
-	// Writing reports whether entries are being written or synced, and since when.
-	Writing() (since time.Time, is bool)
-	// Durable returns an index up to which all entries are durable, or math.MaxUint64 if the whole log is.
-	Durable() uint64
+	// WriteInProgress reports whether entries are being written or synced, and since when.
+	WriteInProgress() (since time.Time, writing bool)
+	// DurableIndex returns an index up to which all entries are durable, or math.MaxUint64 if the whole log is.
+	DurableIndex() uint64
 	// AwaitDurable blocks until the entry at index is durable and then returns nil.
 	AwaitDurable(index uint64) error
 }
 
-// SuccessFunc is called for each successful AppendEntries with the peer, the term and the request's sequence number.
-// sent is the send time according to TransportConfig.BootTime. The function is called from Raft's goroutines and must
-// not block.
-type SuccessFunc func(peer raft.ServerID, term, number uint64, sent time.Duration)
+// AppendSuccessFunc is called after a peer has accepted an AppendEntries request. number is the request's sequence
+// number, and sent is the time at which it was sent, according to TransportConfig.TimeSinceBoot. The function is called
+// from Raft's goroutines and must not block.
+type AppendSuccessFunc func(peer raft.ServerID, term, number uint64, sent time.Duration)
 
 // TransportConfig is the configuration of a Transport.
 type TransportConfig struct {
 	Mux   *Mux
 	ID    raft.ServerID // this node's ID, which is also its Raft address
-	Store Store
+	Store LogWriteStatus
 	Log   hclog.Logger // if nil, logs are discarded
 
 	// BeforeSend, if not nil, is called before any request or response data is sent on a Raft connection. It may
 	// block until the state that the data depends on is durable. If it returns an error, the connection is closed.
 	BeforeSend func() error
 
-	// OnStaleRaft, if not nil, is called with a reason when raft counts entries that it does not have. The only
-	// repair is to restart raft on the same directory. It must not block.
-	OnStaleRaft func(why string)
+	// OnRaftRestartNeeded, if not nil, is called when raft's in-memory last index refers to entries that are no longer
+	// on disk, which can happen after a snapshot is installed. The only repair is to restart raft on the same
+	// directory. The callback must not block.
+	OnRaftRestartNeeded func(reason string)
 
 	// OnLeaderDown, if not nil, is called when LeaderDown becomes true. It must not block.
 	OnLeaderDown func()
 
-	// Replaying reports whether this node is still applying the log with which it started. Peers read it
-	// with IsReplaying. It must not block; may be nil.
-	Replaying func() bool
+	// IsReplayingLog, if not nil, reports whether this node is still applying the log entries that it had when it
+	// started. Peers query it with Transport.IsPeerReplayingLog. It must not block.
+	IsReplayingLog func() bool
 
-	// ClusterTime returns the time that this node's AppendEntries requests carry in a term. The receiver calls
-	// OnClusterTime with the term and that time before it passes the request to raft. Both may be nil, and neither
-	// may block.
-	ClusterTime   func(term uint64) int64
+	// ClusterTime, if not nil, returns the cluster time that this node, as the leader of term, attaches to its
+	// AppendEntries requests. It must not block.
+	ClusterTime func(term uint64) int64
+	// OnClusterTime, if not nil, is called with the term and cluster time of each request from a Raft leader,
+	// before raft sees the request. It must not block.
 	OnClusterTime func(term uint64, now int64)
 
-	BootTime func() time.Duration // clock for SuccessFunc that includes suspended time; if nil, always 0
+	// TimeSinceBoot reads a monotonic clock that keeps running while the machine is suspended. It provides the send
+	// times that are passed to AppendSuccessFunc. If it is nil, those times are 0.
+	TimeSinceBoot func() time.Duration
 
 	ConnectTimeout time.Duration // defaults to DefaultConnectTimeout
 	IOTimeout      time.Duration // defaults to DefaultIOTimeout
 }
 
-// Transport is the Raft transport on top of a Mux. Server addresses are server IDs. Its sender makes requests to
-// peers, and its inbox passes requests from peers to Raft.
+// Transport is the Raft transport on top of a Mux. Server addresses are server IDs. Its rpcSender makes requests to
+// peers, and its rpcInbox passes requests from peers to Raft.
 //
-// A Transport is usable immediately, but until Bind is called it neither retries requests nor passes incoming ones to
-// Raft. raft.Raft calls Close when it shuts down. All methods are safe for concurrent use.
+// A Transport is usable immediately, but until BindRaft is called it neither retries requests nor passes incoming ones
+// to Raft. raft.Raft calls Close when it shuts down. All methods are safe for concurrent use.
 type Transport struct {
-	sender
-	inbox inbox
+	rpcSender
+	inbox rpcInbox
 
-	cancel context.CancelFunc // cancels sender.ctx
-	once   sync.Once
+	cancel    context.CancelFunc // cancels rpcSender.ctx
+	closeOnce sync.Once
 }
 
 var (
@@ -131,42 +152,43 @@ var (
 // NewTransport returns a transport that handles the Raft connections of cfg.Mux.
 func NewTransport(cfg TransportConfig) (*Transport, error) {
 	if cfg.Mux == nil || cfg.ID == "" || cfg.Store == nil {
-		return nil, errors.New("peer: TransportConfig needs a Port, an ID and a Store")
+		return nil, errors.New("peer: TransportConfig needs a Mux, an ID and a Store")
 	}
 	cfg.Log = cmp.Or(cfg.Log, hclog.NewNullLogger())
 	cfg.ConnectTimeout = cmp.Or(cfg.ConnectTimeout, DefaultConnectTimeout)
-	cfg.IOTimeout = cfg.Mux.WithRTT(cmp.Or(cfg.IOTimeout, DefaultIOTimeout))
-	if cfg.BootTime == nil {
-		cfg.BootTime = func() time.Duration { return 0 }
+	cfg.IOTimeout = cfg.Mux.WithRTTAllowance(cmp.Or(cfg.IOTimeout, DefaultIOTimeout))
+	if cfg.TimeSinceBoot == nil {
+		cfg.TimeSinceBoot = func() time.Duration { return 0 }
 	}
 	if cfg.BeforeSend == nil {
 		cfg.BeforeSend = func() error { return nil }
 	}
 	ctx, cancel := context.WithCancel(context.Background())
-	t := &Transport{cancel: cancel, sender: sender{ctx: ctx, cfg: cfg}}
-	t.commitMonitor.rttAllowance = cfg.Mux.WithRTT(0)
-	t.stream = newStreamLayer(ctx, cfg, t.prewarmOnConnect, t.checkLeader)
-	t.inner = raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
-		Stream:  t.stream,
+	t := &Transport{cancel: cancel, rpcSender: rpcSender{ctx: ctx, cfg: cfg}}
+	t.commitMonitor.rttAllowance = cfg.Mux.WithRTTAllowance(0)
+	t.streamLayer = newStreamLayer(ctx, cfg, t.prewarmOnConnect, t.detectLeaderExit)
+	t.netTransport = raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
+		Stream:  t.streamLayer,
 		Logger:  cfg.Log,
-		MaxPool: maxPool,
+		MaxPool: maxIdleConnsPerPeer,
 		Timeout: cfg.IOTimeout,
 		// A value of 1 disables pipelining. A pipelined follower can silently stop receiving (hashicorp/raft #612),
 		// and pipelined requests would bypass the safeguards in append_entries.go. Batching makes up for it.
 		MaxRPCsInFlight: 1,
 	})
-	t.inbox = inbox{ctx: ctx, cfg: cfg, received: t.inner.Consumer(), consumer: make(chan raft.RPC), raftView: t.raftView,
-		leaderDown: t.LeaderDown, bound: make(chan struct{}, 1), storeBusy: make(chan struct{}, 1)}
+	t.inbox = rpcInbox{ctx: ctx, cfg: cfg, receivedRPCs: t.netTransport.Consumer(), raftConsumer: make(chan raft.RPC), raftView: t.raftView,
+		isLeaderDown: t.LeaderDown, raftBound: make(chan struct{}, 1), logWriteStarted: make(chan struct{}, 1)}
 	t.inbox.start()
-	cfg.Mux.Handle(KindRaft, t.stream.serve)
+	cfg.Mux.Handle(KindRaft, t.streamLayer.serveConn)
 	return t, nil
 }
 
-// Bind sets the Raft member that the transport serves. Requests from peers wait until then.
-func (t *Transport) Bind(v RaftView) {
-	t.view.Store(&v)
+// BindRaft gives the transport access to the state of the Raft instance that uses it. Call it after raft.NewRaft. Until
+// then, requests from peers are queued.
+func (t *Transport) BindRaft(v RaftView) {
+	t.boundRaftView.Store(&v)
 	select {
-	case t.inbox.bound <- struct{}{}:
+	case t.inbox.raftBound <- struct{}{}:
 	default:
 	}
 }
@@ -176,38 +198,39 @@ func (t *Transport) Bind(v RaftView) {
 func (t *Transport) RemovePeer(id raft.ServerID) {
 	t.peerProgress.Delete(id)
 	t.commitMonitor.removePeer(id)
-	t.stream.removePeer(id)
-	t.inner.CloseStreams()
+	t.streamLayer.removePeer(id)
+	t.netTransport.CloseStreams()
 }
 
 // Close implements raft.WithClose. It cancels all requests, closes all Raft connections and waits for the transport's
 // goroutines. The Mux stays open. Close it after the transport, because its Raft handlers return only once the
 // transport is closed.
 func (t *Transport) Close() error {
-	t.once.Do(func() {
+	t.closeOnce.Do(func() {
 		t.cfg.Mux.Handle(KindRaft, nil)
 		t.cancel()
-		t.inner.Close() // closes the stream layer
+		t.netTransport.Close() // closes the stream layer
 	})
 	t.inbox.wg.Wait()
-	t.stream.wait()
+	t.streamLayer.wait()
 	return nil
 }
 
-// Campaign makes this node start an election immediately and without pre-votes, as in a leadership transfer. Voters
-// grant their votes even if they have a leader, so the caller must be sure that there is none.
-func (t *Transport) Campaign() {
-	rpc := raft.RPC{RespChan: make(chan raft.RPCResponse, 1), Command: &raft.TimeoutNowRequest{RPCHeader: t.Header()}}
+// StartElection makes this node start a Raft election immediately, without a pre-vote. It does so by passing raft a
+// TimeoutNow request, as in a leadership transfer. The other voters then grant their votes even if they still have
+// a leader, so the caller must be sure that the leader is gone.
+func (t *Transport) StartElection() {
+	rpc := raft.RPC{RespChan: make(chan raft.RPCResponse, 1), Command: &raft.TimeoutNowRequest{RPCHeader: t.RPCHeader()}}
 	select {
-	case t.inbox.consumer <- rpc:
+	case t.inbox.raftConsumer <- rpc:
 	case <-t.ctx.Done():
 	}
 }
 
-func (t *Transport) Consumer() <-chan raft.RPC { return t.inbox.consumer }
+func (t *Transport) Consumer() <-chan raft.RPC { return t.inbox.raftConsumer }
 
 // LocalAddr implements raft.Transport. It returns the server ID.
-func (t *Transport) LocalAddr() raft.ServerAddress { return address(t.cfg.ID) }
+func (t *Transport) LocalAddr() raft.ServerAddress { return raftAddress(t.cfg.ID) }
 
 func (t *Transport) EncodePeer(_ raft.ServerID, addr raft.ServerAddress) []byte { return []byte(addr) }
 
@@ -215,8 +238,9 @@ func (t *Transport) DecodePeer(b []byte) raft.ServerAddress { return raft.Server
 
 // SetHeartbeatHandler implements raft.Transport and does nothing. Raft's handler would run on the connection's
 // goroutine and race with the main thread over term and state (hashicorp/raft #695). Heartbeats go through Consumer
-// like all other requests, and inbox.respondWhileBusy handles those that arrive while the main thread is busy.
+// like all other requests, and rpcInbox.ackHeartbeatDuringLogWrite handles those that arrive while the main thread is
+// busy.
 func (t *Transport) SetHeartbeatHandler(func(raft.RPC)) {}
 
-// address returns the Raft address of a server, which is always its ID.
-func address(id raft.ServerID) raft.ServerAddress { return raft.ServerAddress(id) }
+// raftAddress returns the Raft address of a server, which is always its ID.
+func raftAddress(id raft.ServerID) raft.ServerAddress { return raft.ServerAddress(id) }

@@ -19,7 +19,7 @@ import (
 func respond(nd *testNode, f func(cmd any) (any, error)) {
 	trans := nd.trans // captured now, because a restart replaces it
 	if trans.raftView() == nil {
-		trans.Bind(&fakeRaftView{peerRemoved: true})
+		trans.BindRaft(&fakeRaftView{peerRemoved: true})
 	}
 	go func() {
 		for {
@@ -63,25 +63,25 @@ func TestTransport_DeliversEveryRequestType(t *testing.T) {
 		a, b := newNodePair(t, n)
 		respond(b, acceptAll)
 		var vote raft.RequestVoteResponse
-		if err := a.trans.RequestVote(b.id, address(b.id), &raft.RequestVoteRequest{Term: 2}, &vote); err != nil ||
+		if err := a.trans.RequestVote(b.id, raftAddress(b.id), &raft.RequestVoteRequest{Term: 2}, &vote); err != nil ||
 			!vote.Granted {
 			t.Fatalf("%+v %v", vote, err)
 		}
 		var pre raft.RequestPreVoteResponse
-		if err := raft.WithPreVote(a.trans).RequestPreVote(b.id, address(b.id), &raft.RequestPreVoteRequest{Term: 2},
+		if err := raft.WithPreVote(a.trans).RequestPreVote(b.id, raftAddress(b.id), &raft.RequestPreVoteRequest{Term: 2},
 			&pre); err != nil || !pre.Granted {
 			t.Fatalf("%+v %v", pre, err)
 		}
-		if err := a.trans.TimeoutNow(b.id, address(b.id), &raft.TimeoutNowRequest{}, &raft.TimeoutNowResponse{}); err != nil {
+		if err := a.trans.TimeoutNow(b.id, raftAddress(b.id), &raft.TimeoutNowRequest{}, &raft.TimeoutNowResponse{}); err != nil {
 			t.Fatal(err)
 		}
 		var snap raft.InstallSnapshotResponse
 		data := bytes.NewReader(make([]byte, 1<<20))
-		if err := a.trans.InstallSnapshot(b.id, address(b.id), &raft.InstallSnapshotRequest{Size: 1 << 20}, &snap,
+		if err := a.trans.InstallSnapshot(b.id, raftAddress(b.id), &raft.InstallSnapshotRequest{Size: 1 << 20}, &snap,
 			data); err != nil || !snap.Success {
 			t.Fatalf("%+v %v", snap, err)
 		}
-		if a.trans.LocalAddr() != address(a.id) {
+		if a.trans.LocalAddr() != raftAddress(a.id) {
 			t.Fatal("the Raft address is not the ID")
 		}
 	})
@@ -96,7 +96,7 @@ func TestRequestVote_HelloSlowerThanConnecting_Arrives(t *testing.T) {
 		n.Delay(a.host, b.host, electionTimeout/5)
 		n.Delay(b.host, a.host, electionTimeout/5)
 		var vote raft.RequestVoteResponse
-		if err := a.trans.RequestVote(b.id, address(b.id), &raft.RequestVoteRequest{Term: 2}, &vote); err != nil ||
+		if err := a.trans.RequestVote(b.id, raftAddress(b.id), &raft.RequestVoteRequest{Term: 2}, &vote); err != nil ||
 			!vote.Granted {
 			t.Fatalf("%+v %v", vote, err)
 		}
@@ -106,7 +106,7 @@ func TestRequestVote_HelloSlowerThanConnecting_Arrives(t *testing.T) {
 func TestTransport_PipeliningIsDisabled(t *testing.T) {
 	runSimulated(t, func(t *testing.T, n *simnet.Net) {
 		a, b := newNodePair(t, n)
-		p, err := a.trans.AppendEntriesPipeline(b.id, address(b.id))
+		p, err := a.trans.AppendEntriesPipeline(b.id, raftAddress(b.id))
 		if p != nil {
 			p.Close()
 		}
@@ -122,7 +122,7 @@ func TestClampCommit_LimitsToEntriesSent(t *testing.T) {
 	} {
 		req := &raft.AppendEntriesRequest{Term: 1, PrevLogEntry: c.prev, LeaderCommitIndex: c.commit,
 			Entries: make([]*raft.Log, c.entries)}
-		if got := clampCommit(req, math.MaxUint64); got.LeaderCommitIndex != c.want || req.LeaderCommitIndex != c.commit {
+		if got := clampCommitIndex(req, math.MaxUint64); got.LeaderCommitIndex != c.want || req.LeaderCommitIndex != c.commit {
 			t.Errorf("%+v: %d, the original %d", c, got.LeaderCommitIndex, req.LeaderCommitIndex)
 		}
 	}
@@ -135,16 +135,16 @@ func TestOnSuccess_ReportsSequenceNumber(t *testing.T) {
 			{Term: 4, Success: true}}
 		respond(b, func(any) (any, error) { r := responses[0]; responses = responses[1:]; return &r, nil })
 		var reported []string
-		a.trans.OnSuccess(func(peer raft.ServerID, term, number uint64, _ time.Duration) {
+		a.trans.OnAppendSuccess(func(peer raft.ServerID, term, number uint64, _ time.Duration) {
 			reported = append(reported, fmt.Sprintf("%s/%d/%d", peer, term, number))
 		})
 		var asked uint64
 		for i := range 4 {
 			if i == 3 {
-				asked = a.trans.LastSent()
+				asked = a.trans.LastAppendSeq()
 			}
 			var resp raft.AppendEntriesResponse
-			if err := a.trans.AppendEntries(b.id, address(b.id), newHeartbeat(a.id, 4), &resp); err != nil {
+			if err := a.trans.AppendEntries(b.id, raftAddress(b.id), newHeartbeat(a.id, 4), &resp); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -159,11 +159,11 @@ func TestAppendEntries_PeerDown_RetriesEntriesButNotHeartbeats(t *testing.T) {
 		a, b := newNodePair(t, n)
 		b.close()
 		v := &fakeRaftView{state: raft.Leader, term: 4}
-		a.trans.Bind(v)
+		a.trans.BindRaft(v)
 		var resp raft.AppendEntriesResponse
-		if err := a.trans.AppendEntries(b.id, address(b.id), newHeartbeat(a.id, 4), &resp); err == nil ||
-			a.trans.LastSent() != 1 {
-			t.Fatalf("%v after %d tries", err, a.trans.LastSent())
+		if err := a.trans.AppendEntries(b.id, raftAddress(b.id), newHeartbeat(a.id, 4), &resp); err == nil ||
+			a.trans.LastAppendSeq() != 1 {
+			t.Fatalf("%v after %d tries", err, a.trans.LastAppendSeq())
 		}
 		for name, end := range map[string]func(){
 			"no longer leader": func() { v.mu.Lock(); v.state = raft.Follower; v.mu.Unlock() },
@@ -173,14 +173,14 @@ func TestAppendEntries_PeerDown_RetriesEntriesButNotHeartbeats(t *testing.T) {
 			v.mu.Lock()
 			v.state, v.term, v.peerRemoved = raft.Leader, 4, false
 			v.mu.Unlock()
-			start, before := time.Now(), a.trans.LastSent()
+			start, before := time.Now(), a.trans.LastAppendSeq()
 			stop := time.AfterFunc(time.Minute, end)
-			err := a.trans.AppendEntries(b.id, address(b.id), newAppendRequest(4), &resp)
+			err := a.trans.AppendEntries(b.id, raftAddress(b.id), newAppendRequest(4), &resp)
 			stop.Stop()
 			if d := time.Since(start); err == nil || d < time.Minute || d > time.Minute+2*MaxRetryBackoff {
 				t.Fatalf("%s: %v after %v", name, err, d)
 			}
-			if tries := a.trans.LastSent() - before; tries < 240 || tries > 250 {
+			if tries := a.trans.LastAppendSeq() - before; tries < 240 || tries > 250 {
 				t.Fatalf("%s: %d tries in a minute", name, tries)
 			}
 		}
@@ -191,11 +191,11 @@ func TestTransport_Close_StopsRetries(t *testing.T) {
 	runSimulated(t, func(t *testing.T, n *simnet.Net) {
 		a, b := newNodePair(t, n)
 		b.close()
-		a.trans.Bind(&fakeRaftView{state: raft.Leader, term: 4})
+		a.trans.BindRaft(&fakeRaftView{state: raft.Leader, term: 4})
 		time.AfterFunc(time.Second, func() { a.trans.Close() })
 		var resp raft.AppendEntriesResponse
 		start := time.Now()
-		if err := a.trans.AppendEntries(b.id, address(b.id), newAppendRequest(4), &resp); err == nil || time.Since(start) > time.Second+
+		if err := a.trans.AppendEntries(b.id, raftAddress(b.id), newAppendRequest(4), &resp); err == nil || time.Since(start) > time.Second+
 			MaxRetryBackoff {
 			t.Fatalf("%v after %v", err, time.Since(start))
 		}
@@ -206,22 +206,22 @@ func TestTransport_Close_StopsRetries(t *testing.T) {
 func TestTransport_LogWriteHangs_SendsNothing(t *testing.T) {
 	runSimulated(t, func(t *testing.T, n *simnet.Net) {
 		a, b := newNodePair(t, n)
-		a.trans.Bind(&fakeRaftView{state: raft.Leader, term: 4, peerRemoved: true})
+		a.trans.BindRaft(&fakeRaftView{state: raft.Leader, term: 4, peerRemoved: true})
 		received := 0
 		respond(b, func(cmd any) (any, error) { received++; return acceptAll(cmd) })
 		a.store.beginWrite()
 		var resp raft.AppendEntriesResponse
-		if err := a.trans.AppendEntries(b.id, address(b.id), newHeartbeat(a.id, 4), &resp); err != nil {
+		if err := a.trans.AppendEntries(b.id, raftAddress(b.id), newHeartbeat(a.id, 4), &resp); err != nil {
 			t.Fatal(err)
 		}
 		time.Sleep(StoreStallTimeout + time.Millisecond)
-		if err := a.trans.AppendEntries(b.id, address(b.id), newHeartbeat(a.id, 4), &resp); !errors.Is(err, ErrStoreStalled) {
+		if err := a.trans.AppendEntries(b.id, raftAddress(b.id), newHeartbeat(a.id, 4), &resp); !errors.Is(err, ErrStoreStalled) {
 			t.Fatalf("%v", err)
 		}
-		if err := a.trans.AppendEntries(b.id, address(b.id), newAppendRequest(4), &resp); !errors.Is(err, ErrStoreStalled) {
+		if err := a.trans.AppendEntries(b.id, raftAddress(b.id), newAppendRequest(4), &resp); !errors.Is(err, ErrStoreStalled) {
 			t.Fatalf("%v", err)
 		}
-		err := a.trans.InstallSnapshot(b.id, address(b.id), &raft.InstallSnapshotRequest{}, &raft.InstallSnapshotResponse{},
+		err := a.trans.InstallSnapshot(b.id, raftAddress(b.id), &raft.InstallSnapshotRequest{}, &raft.InstallSnapshotResponse{},
 			&bytes.Reader{})
 		if !errors.Is(err, ErrStoreStalled) || received != 1 {
 			t.Fatalf("%v, %d requests arrived", err, received)
@@ -247,25 +247,25 @@ func TestTransport_PeerRestarted_FirstRequestSucceeds(t *testing.T) {
 				respond(b, func(cmd any) (any, error) { time.Sleep(10 * time.Millisecond); return acceptAll(cmd) })
 				n.Delay(a.host, b.host, 5*time.Millisecond)
 				done := make(chan error)
-				for range maxPool {
+				for range maxIdleConnsPerPeer {
 					go func() {
-						done <- a.trans.RequestVote(b.id, address(b.id), &raft.RequestVoteRequest{Term: 1}, &raft.RequestVoteResponse{})
+						done <- a.trans.RequestVote(b.id, raftAddress(b.id), &raft.RequestVoteRequest{Term: 1}, &raft.RequestVoteResponse{})
 					}()
 				}
-				for range maxPool {
+				for range maxIdleConnsPerPeer {
 					if err := <-done; err != nil {
 						t.Fatal(err)
 					}
 				}
-				if n.Conns() != maxPool {
-					t.Fatalf("%d connections", n.Conns())
+				if n.OpenConnCount() != maxIdleConnsPerPeer {
+					t.Fatalf("%d connections", n.OpenConnCount())
 				}
 				restart(t, n, b)
 				defer b.close()
 				respond(b, acceptAll)
 				start := time.Now()
 				var vote raft.RequestVoteResponse
-				if err := a.trans.RequestVote(b.id, address(b.id), &raft.RequestVoteRequest{Term: 2}, &vote); err != nil ||
+				if err := a.trans.RequestVote(b.id, raftAddress(b.id), &raft.RequestVoteRequest{Term: 2}, &vote); err != nil ||
 					!vote.Granted {
 					t.Fatalf("%+v %v", vote, err)
 				}
@@ -282,7 +282,7 @@ func TestRequestVote_AddressReused_DoesNotReachOtherNode(t *testing.T) {
 		a, b := newNodePair(t, n)
 		respond(b, acceptAll)
 		requestVote := func() error {
-			return a.trans.RequestVote(b.id, address(b.id), &raft.RequestVoteRequest{Term: 1}, &raft.RequestVoteResponse{})
+			return a.trans.RequestVote(b.id, raftAddress(b.id), &raft.RequestVoteRequest{Term: 1}, &raft.RequestVoteResponse{})
 		}
 		if err := requestVote(); err != nil {
 			t.Fatal(err)
@@ -299,7 +299,7 @@ func TestRequestVote_AddressReused_DoesNotReachOtherNode(t *testing.T) {
 		respond(c, func(cmd any) (any, error) { t.Errorf("got %T", cmd); return acceptAll(cmd) })
 		if err := requestVote(); err == nil {
 			t.Fatal("the new node's vote was taken for the old one's")
-		} else if refused, ok := errors.AsType[*HelloError](err); !ok || refused.Code != CodeWrongTarget {
+		} else if refused, ok := errors.AsType[*HelloError](err); !ok || refused.Code != CodeWrongTargetNode {
 			t.Fatalf("%v", err)
 		}
 		// The old node is found at another address and reached without any change in Raft.
@@ -328,14 +328,14 @@ func TestInstallSnapshot_HeartbeatsFail_TransferContinues(t *testing.T) {
 		done := make(chan error, 1)
 		const size = 64 << 20 // 256 s are allowed for it
 		go func() {
-			done <- a.trans.InstallSnapshot(b.id, address(b.id), &raft.InstallSnapshotRequest{Size: size, LastLogIndex: 1},
+			done <- a.trans.InstallSnapshot(b.id, raftAddress(b.id), &raft.InstallSnapshotRequest{Size: size, LastLogIndex: 1},
 				&raft.InstallSnapshotResponse{},
 				io.LimitReader(zeroReader{}, size))
 		}()
 		rpc := <-b.trans.Consumer()
 		for range 20 {
 			var resp raft.AppendEntriesResponse
-			if err := a.trans.AppendEntries(b.id, address(b.id), newHeartbeat(a.id, 1), &resp); err == nil {
+			if err := a.trans.AppendEntries(b.id, raftAddress(b.id), newHeartbeat(a.id, 1), &resp); err == nil {
 				t.Fatal("AppendEntries succeeded, want an error")
 			}
 			io.CopyN(io.Discard, rpc.Reader, size/40)
@@ -353,16 +353,16 @@ func TestInstallSnapshot_PeerDown_RetriesOnNewConnection(t *testing.T) {
 	runSimulated(t, func(t *testing.T, n *simnet.Net) {
 		a, b := newNodePair(t, n)
 		respond(b, acceptAll)
-		a.trans.Bind(&fakeRaftView{state: raft.Leader, term: 4})
+		a.trans.BindRaft(&fakeRaftView{state: raft.Leader, term: 4})
 		var resp raft.AppendEntriesResponse
-		if err := a.trans.AppendEntries(b.id, address(b.id), newHeartbeat(a.id, 4), &resp); err != nil {
+		if err := a.trans.AppendEntries(b.id, raftAddress(b.id), newHeartbeat(a.id, 4), &resp); err != nil {
 			t.Fatal(err) // leaves a connection in the pool
 		}
 		n.Crash(b.host)
 		b.close()
 		back := time.Now().Add(time.Minute)
 		time.AfterFunc(time.Minute, func() { n.Restart(b.host); b.open(t, n); respond(b, acceptAll) })
-		err := a.trans.InstallSnapshot(b.id, address(b.id), &raft.InstallSnapshotRequest{Term: 4, Size: 10},
+		err := a.trans.InstallSnapshot(b.id, raftAddress(b.id), &raft.InstallSnapshotRequest{Term: 4, Size: 10},
 			&raft.InstallSnapshotResponse{},
 			bytes.NewReader(make([]byte, 10)))
 		if d := time.Since(back); err != nil || d < 0 || d > electionTimeout {
@@ -381,15 +381,15 @@ func TestRemovePeer_ClosesConnections(t *testing.T) {
 		a, b := newNodePair(t, n)
 		respond(b, acceptAll)
 		requestVote := func() error {
-			return a.trans.RequestVote(b.id, address(b.id), &raft.RequestVoteRequest{Term: 1}, &raft.RequestVoteResponse{})
+			return a.trans.RequestVote(b.id, raftAddress(b.id), &raft.RequestVoteRequest{Term: 1}, &raft.RequestVoteResponse{})
 		}
-		if err := requestVote(); err != nil || n.Conns() != 1 {
-			t.Fatalf("%v, %d connections", err, n.Conns())
+		if err := requestVote(); err != nil || n.OpenConnCount() != 1 {
+			t.Fatalf("%v, %d connections", err, n.OpenConnCount())
 		}
 		a.trans.RemovePeer(b.id)
 		synctest.Wait()
-		if n.Conns() != 0 {
-			t.Fatalf("%d connections", n.Conns())
+		if n.OpenConnCount() != 0 {
+			t.Fatalf("%d connections", n.OpenConnCount())
 		}
 		if err := requestVote(); err != nil {
 			t.Fatal(err)
@@ -397,31 +397,31 @@ func TestRemovePeer_ClosesConnections(t *testing.T) {
 	})
 }
 
-// In an idle cluster, the peer closes the connection used by SendCommit. That must not affect heartbeats, because on
+// In an idle cluster, the peer closes the connection used by SendCommitIndex. That must not affect heartbeats, because on
 // a slow network a new connection takes longer than the leader lease.
 func TestSendCommit_ConnectionClosed_KeepsHeartbeatConnection(t *testing.T) {
 	runSimulated(t, func(t *testing.T, n *simnet.Net) {
 		a, b := newNodePair(t, n)
 		respond(b, acceptAll)
-		a.trans.Bind(&fakeRaftView{state: raft.Leader, term: 4})
+		a.trans.BindRaft(&fakeRaftView{state: raft.Leader, term: 4})
 		heartbeat := func() {
 			t.Helper()
-			if err := a.trans.AppendEntries(b.id, address(b.id), newHeartbeat(a.id, 4),
+			if err := a.trans.AppendEntries(b.id, raftAddress(b.id), newHeartbeat(a.id, 4),
 				&raft.AppendEntriesResponse{}); err != nil {
 				t.Fatal(err)
 			}
 		}
-		if err := a.trans.AppendEntries(b.id, address(b.id), newAppendRequest(4), &raft.AppendEntriesResponse{}); err != nil {
+		if err := a.trans.AppendEntries(b.id, raftAddress(b.id), newAppendRequest(4), &raft.AppendEntriesResponse{}); err != nil {
 			t.Fatal(err)
 		}
-		a.trans.SendCommit(b.id, 4, 10)
+		a.trans.SendCommitIndex(b.id, 4, 10)
 		for begin := time.Now(); time.Since(begin) < inboundIdleTimeout+time.Second; time.Sleep(time.Second) {
 			heartbeat()
 		}
-		sent, dials := a.trans.LastSent(), n.Dials()
-		a.trans.SendCommit(b.id, 4, 10)
+		sent, dials := a.trans.LastAppendSeq(), n.DialCount()
+		a.trans.SendCommitIndex(b.id, 4, 10)
 		heartbeat()
-		if dials = n.Dials() - dials; dials != 1 || a.trans.LastSent() != sent+2 {
+		if dials = n.DialCount() - dials; dials != 1 || a.trans.LastAppendSeq() != sent+2 {
 			t.Fatalf("%d new connections for the commit index and a heartbeat", dials)
 		}
 	})
@@ -430,14 +430,14 @@ func TestSendCommit_ConnectionClosed_KeepsHeartbeatConnection(t *testing.T) {
 func TestInstallSnapshot_SenderDisappears_DoesNotBlockRaft(t *testing.T) {
 	runSimulated(t, func(t *testing.T, n *simnet.Net) {
 		a, b := newNodePair(t, n)
-		go a.trans.InstallSnapshot(b.id, address(b.id), &raft.InstallSnapshotRequest{LastLogIndex: 1, Size: 1 << 20},
+		go a.trans.InstallSnapshot(b.id, raftAddress(b.id), &raft.InstallSnapshotRequest{LastLogIndex: 1, Size: 1 << 20},
 			&raft.InstallSnapshotResponse{},
 			io.LimitReader(zeroReader{}, 1<<19))
 		rpc := <-b.trans.Consumer()
 		n.Cut(a.host, b.host)
 		start := time.Now()
 		got, _ := io.Copy(io.Discard, rpc.Reader)
-		if d := time.Since(start); got >= 1<<20 || d > progressTimeout+time.Second {
+		if d := time.Since(start); got >= 1<<20 || d > transferStallTimeout+time.Second {
 			t.Fatalf("%d bytes, held for %v", got, d)
 		}
 		rpc.Respond(nil, io.ErrUnexpectedEOF)
@@ -449,7 +449,7 @@ func TestTransport_OverTCP_SurvivesPeerRestart(t *testing.T) {
 		nd := newTestNode(id)
 		nd.id = raft.ServerID(id)
 		var err error
-		nd.port, err = Listen(Config{Listen: "127.0.0.1:0",
+		nd.port, err = Listen(Config{ListenAddr: "127.0.0.1:0",
 			Identity: func() Identity { return Identity{ClusterID: "c", NodeID: id} }})
 		if err != nil {
 			t.Fatal(err)

@@ -27,30 +27,30 @@ var raftRequests = map[string]func(*Transport, raft.ServerID) (any, error){
 			{Index: 10, Term: 5, Type: raft.LogCommand, Data: []byte("command"), AppendedAt: at},
 			{Index: 11, Term: 5, Type: raft.LogConfiguration, Data: []byte("members"), Extensions: []byte("x"), AppendedAt: at},
 		}
-		return resp, t.AppendEntries(to, address(to), &raft.AppendEntriesRequest{RPCHeader: t.Header(), Term: 5,
+		return resp, t.AppendEntries(to, raftAddress(to), &raft.AppendEntriesRequest{RPCHeader: t.RPCHeader(), Term: 5,
 			PrevLogEntry: 9, PrevLogTerm: 4, LeaderCommitIndex: 10, Entries: entries}, resp)
 	},
 	"heartbeat": func(t *Transport, to raft.ServerID) (any, error) {
 		resp := new(raft.AppendEntriesResponse)
-		return resp, t.AppendEntries(to, address(to), &raft.AppendEntriesRequest{RPCHeader: t.Header(), Term: 5}, resp)
+		return resp, t.AppendEntries(to, raftAddress(to), &raft.AppendEntriesRequest{RPCHeader: t.RPCHeader(), Term: 5}, resp)
 	},
 	"vote": func(t *Transport, to raft.ServerID) (any, error) {
 		resp := new(raft.RequestVoteResponse)
-		return resp, t.RequestVote(to, address(to), &raft.RequestVoteRequest{RPCHeader: t.Header(), Term: 5, LastLogIndex: 9,
+		return resp, t.RequestVote(to, raftAddress(to), &raft.RequestVoteRequest{RPCHeader: t.RPCHeader(), Term: 5, LastLogIndex: 9,
 			LastLogTerm: 4, LeadershipTransfer: true}, resp)
 	},
 	"prevote": func(t *Transport, to raft.ServerID) (any, error) {
 		resp := new(raft.RequestPreVoteResponse)
-		return resp, t.RequestPreVote(to, address(to), &raft.RequestPreVoteRequest{RPCHeader: t.Header(), Term: 5,
+		return resp, t.RequestPreVote(to, raftAddress(to), &raft.RequestPreVoteRequest{RPCHeader: t.RPCHeader(), Term: 5,
 			LastLogIndex: 9, LastLogTerm: 4}, resp)
 	},
 	"transfer": func(t *Transport, to raft.ServerID) (any, error) {
 		resp := new(raft.TimeoutNowResponse)
-		return resp, t.TimeoutNow(to, address(to), &raft.TimeoutNowRequest{RPCHeader: t.Header()}, resp)
+		return resp, t.TimeoutNow(to, raftAddress(to), &raft.TimeoutNowRequest{RPCHeader: t.RPCHeader()}, resp)
 	},
 	"snapshot": func(t *Transport, to raft.ServerID) (any, error) {
 		resp, data := new(raft.InstallSnapshotResponse), "a snapshot"
-		return resp, t.InstallSnapshot(to, address(to), &raft.InstallSnapshotRequest{RPCHeader: t.Header(),
+		return resp, t.InstallSnapshot(to, raftAddress(to), &raft.InstallSnapshotRequest{RPCHeader: t.RPCHeader(),
 			SnapshotVersion: 1, Term: 5, LastLogIndex: 9, LastLogTerm: 4, Configuration: []byte("members"), ConfigurationIndex: 3,
 			Size: int64(len(data))}, resp, bytes.NewReader([]byte(data)))
 	},
@@ -78,7 +78,7 @@ func toJSON(t *testing.T, message any) string {
 // response.
 func sendViaInterceptor(t *testing.T, n *simnet.Net, caller *testNode, name string, serve func(net.Conn)) string {
 	t.Helper()
-	caller.trans.Bind(&fakeRaftView{state: raft.Leader, term: 5})
+	caller.trans.BindRaft(&fakeRaftView{state: raft.Leader, term: 5})
 	caller.port.Registry().SetEndpoint("id-n2", Endpoint{Address: "n3:5626"})
 	l := listenRaw(t, n, "n3")
 	var served sync.WaitGroup
@@ -126,7 +126,7 @@ func TestWireCompat_RecordedRaftRequests_AreUnderstood(t *testing.T) {
 			own[name] = understood{*lastRequest, answer}
 		})
 	}
-	for _, line := range golden.Lines(t, "requests.txt", lines) {
+	for _, line := range golden.CheckLines(t, "requests.txt", lines) {
 		var name, sent, answered string
 		if _, err := fmt.Sscanf(line, "%s %q %q", &name, &sent, &answered); err != nil {
 			t.Fatal(err)

@@ -14,16 +14,16 @@ import (
 	"github.com/sidelock/sidelock/internal/peer"
 )
 
-// Timeout limits one probe, before the round-trip allowance that [peer.Mux.WithRTT] adds.
+// Timeout limits one probe and its response. It is extended by the round-trip allowance; see [peer.Mux.WithRTTAllowance].
 const Timeout = 2 * time.Second
 
-const maxBytes = 256 << 10 // maximum size of a probe or its response
+const maxMessageBytes = 256 << 10 // maximum size of a probe or its response
 
 // Report is the response to a probe. It contains the node's bootstrap status, Raft leader and health.
 type Report struct {
 	bootstrap.Status
-	Leader *Leader `json:"leader,omitempty"` // nil if the node knows of no leader
-	Health Health  `json:"health"`
+	Leader *RaftLeader `json:"leader,omitempty"` // nil if the node knows of no leader
+	Health Health      `json:"health"`
 }
 
 // Health is the cluster's health as seen by the probed node, as shown by `sidelock status`.
@@ -32,8 +32,8 @@ type Health struct {
 	Message string `json:"message"`
 }
 
-// Leader describes the Raft leader as reported by the probed node.
-type Leader struct {
+// RaftLeader describes the Raft leader as reported by the probed node.
+type RaftLeader struct {
 	ID      string `json:"id"`
 	Name    string `json:"name"`
 	Address string `json:"address"`
@@ -48,13 +48,14 @@ type Result struct {
 	Err    error
 }
 
-// Send probes the node at addr. self is the caller's status. If it is empty, the probed node neither counts the
-// caller as a bootstrap candidate nor stores its address.
-func Send(ctx context.Context, port *peer.Mux, addr string, self bootstrap.Status) Result {
+// Send probes the node at addr and returns that node's report. self is the caller's bootstrap status, which is sent
+// with the probe. A caller that only wants to observe passes the zero Status, so that the probed node neither
+// counts it as a bootstrap candidate nor stores its address.
+func Send(ctx context.Context, mux *peer.Mux, addr string, self bootstrap.Status) Result {
 	res := Result{Addr: addr}
-	ctx, cancel := context.WithTimeout(ctx, port.WithRTT(Timeout))
+	ctx, cancel := context.WithTimeout(ctx, mux.WithRTTAllowance(Timeout))
 	defer cancel()
-	conn, hello, err := port.DialAddr(ctx, peer.KindProbe, addr)
+	conn, hello, err := mux.DialAddr(ctx, peer.KindProbe, addr)
 	res.Hello, res.Err = hello, err
 	if err != nil {
 		return res
@@ -66,7 +67,7 @@ func Send(ctx context.Context, port *peer.Mux, addr string, self bootstrap.Statu
 		err = json.NewEncoder(conn).Encode(self)
 	}
 	if err == nil {
-		err = json.NewDecoder(io.LimitReader(conn, maxBytes)).Decode(&res.Report)
+		err = json.NewDecoder(io.LimitReader(conn, maxMessageBytes)).Decode(&res.Report)
 	}
 	if err != nil {
 		res.Err = fmt.Errorf("probe %s: %w", addr, err)
@@ -75,12 +76,12 @@ func Send(ctx context.Context, port *peer.Mux, addr string, self bootstrap.Statu
 }
 
 // Serve handles one probe on conn. It passes the caller's status to report and responds with the result.
-func Serve(port *peer.Mux, conn net.Conn, report func(remote bootstrap.Status) Report) {
-	if conn.SetDeadline(time.Now().Add(port.WithRTT(Timeout))) != nil {
+func Serve(mux *peer.Mux, conn net.Conn, report func(remote bootstrap.Status) Report) {
+	if conn.SetDeadline(time.Now().Add(mux.WithRTTAllowance(Timeout))) != nil {
 		return
 	}
 	var remote bootstrap.Status
-	if json.NewDecoder(io.LimitReader(conn, maxBytes)).Decode(&remote) != nil {
+	if json.NewDecoder(io.LimitReader(conn, maxMessageBytes)).Decode(&remote) != nil {
 		return // the caller is not a sidelock node or has disconnected
 	}
 	// An error means that the caller has disconnected. It will probe again.

@@ -7,5 +7,5 @@ import (
 )
 
 func TestMessages_Format_IsUnchanged(t *testing.T) {
-	golden.Messages(t, Report{})
+	golden.CheckMessages(t, Report{})
 }

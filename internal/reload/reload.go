@@ -19,25 +19,26 @@ import (
 )
 
 const (
-	DefaultInterval = 2 * time.Second // default polling interval
-	RemindInterval  = 24 * time.Hour  // how often Watch calls remind while nothing changes
-	MaxFileSize     = 1 << 20         // in bytes
+	DefaultPollInterval = 2 * time.Second // default polling interval
+	RemindInterval      = 24 * time.Hour  // how often Watch calls remind while nothing changes
+	MaxFileSize         = 1 << 20         // in bytes
 )
 
 // Watch calls load immediately, and again whenever the content of files changes, until ctx is done. load reads the
 // files and applies their content; if it fails, the previously loaded content stays in effect. If the first load
 // fails, Watch returns the error and does not start watching.
 //
-// Watch polls the files at the given interval, or at [DefaultInterval] if it is 0. It calls load only after two
+// Watch polls the files at the given interval, or at [DefaultPollInterval] if it is 0. It calls load only after two
 // consecutive reads return the same new content, so partially written or briefly missing files do not trigger a
 // reload. A change is picked up within two intervals. A file that stays unreadable counts as a change, and so does
 // its becoming readable again.
 //
-// After each load, and once a day, Watch calls remind with the error of the last load so that it can be logged.
-// Callbacks are never called concurrently. The returned channel is closed after the last callback returns.
+// Watch calls remind after each load, and also once a day. It passes the error of the most recent load, or nil, so that
+// the caller can keep logging a problem until it is fixed. Callbacks are never called concurrently. The returned
+// channel is closed after the last callback returns.
 func Watch(ctx context.Context, interval time.Duration, files []string, load func() error,
 	remind func(loadErr error)) (<-chan struct{}, error) {
-	loaded := readStates(files) // before the first load, so that no change is missed
+	loaded := readFileStates(files) // before the first load, so that no change is missed
 	loadErr := load()
 	if loadErr != nil {
 		return nil, loadErr
@@ -46,7 +47,7 @@ func Watch(ctx context.Context, interval time.Duration, files []string, load fun
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		reads, daily := time.NewTicker(cmp.Or(interval, DefaultInterval)), time.NewTicker(RemindInterval)
+		reads, daily := time.NewTicker(cmp.Or(interval, DefaultPollInterval)), time.NewTicker(RemindInterval)
 		defer reads.Stop()
 		defer daily.Stop()
 		for previous := loaded; ; {
@@ -56,7 +57,7 @@ func Watch(ctx context.Context, interval time.Duration, files []string, load fun
 			case <-daily.C:
 				remind(loadErr)
 			case <-reads.C:
-				current := readStates(files)
+				current := readFileStates(files)
 				if slices.Equal(current, previous) && !slices.Equal(current, loaded) {
 					loaded, loadErr = current, load()
 					remind(loadErr)
@@ -70,23 +71,23 @@ func Watch(ctx context.Context, interval time.Duration, files []string, load fun
 
 // fileState is the state of a file at one poll.
 type fileState struct {
-	readable bool
-	sum      [sha256.Size]byte
+	readable    bool
+	contentHash [sha256.Size]byte
 }
 
-func readStates(files []string) []fileState {
+func readFileStates(files []string) []fileState {
 	states := make([]fileState, len(files))
 	for i, file := range files {
-		if content, err := Read(file); err == nil {
+		if content, err := ReadFile(file); err == nil {
 			states[i] = fileState{true, sha256.Sum256(content)}
 		}
 	}
 	return states
 }
 
-// Read returns the content of a regular file of at most MaxFileSize bytes. It rejects other file types, because a
+// ReadFile returns the content of a regular file of at most MaxFileSize bytes. It rejects other file types, because a
 // pipe can be read only once.
-func Read(file string) ([]byte, error) {
+func ReadFile(file string) ([]byte, error) {
 	// Check before opening the file, because opening a pipe may block forever.
 	if info, err := os.Stat(file); err != nil {
 		return nil, err

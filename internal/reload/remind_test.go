@@ -20,7 +20,7 @@ func TestWatch_ReloadFails_RemindsDailyUntilFixed(t *testing.T) {
 		var reminded []error
 		broken := errors.New("broken")
 		done, err := Watch(ctx, time.Minute, []string{file}, func() error {
-			content, err := Read(file)
+			content, err := ReadFile(file)
 			loaded = append(loaded, string(content))
 			if string(content) == "bad" {
 				err = broken

@@ -17,27 +17,28 @@ import (
 	"go.etcd.io/bbolt"
 )
 
-// stateKey is the key of the only record in raft.db.
-const stateKey = "SidelockState"
+// raftStateKey is the key of the only record in raft.db.
+const raftStateKey = "SidelockState"
 
-// bbolt memory-maps its file and trusts the content. With a corrupt file it can return an older record or panic,
-// sometimes on goroutines where the panic cannot be recovered. bbolt therefore never opens a file from an earlier
-// process: findState extracts the record, and createState writes it to a new file.
-
-// createState replaces raft.db with a new file that contains s, and opens it. A crash leaves either the old file or
+// recreateRaftDB replaces raft.db with a new file that contains s, and opens it. A crash leaves either the old file or
 // the complete new one.
-func (d *Dir) createState(path string, s raftState) error {
-	f, err := openTemp(path)
+//
+// The file is recreated at every start because bbolt trusts the content of its memory-mapped file. If the file is
+// corrupt, bbolt can return an older record or panic, sometimes on a goroutine where the panic cannot be recovered.
+// bbolt is therefore never given a file from an earlier process; findState parses that file instead. This is the
+// "Term checksum" workaround.
+func (d *Dir) recreateRaftDB(path string, s raftState) error {
+	f, err := createTempFile(path)
 	if err != nil {
 		return err
 	}
 	if err := f.Close(); err != nil {
 		return err
 	}
-	if d.db, err = raftboltdb.New(boltOptions(f.Name())); err != nil {
+	if d.raftDB, err = raftboltdb.New(boltOptions(f.Name())); err != nil {
 		if f, openErr := os.Open(f.Name()); openErr == nil {
 			defer f.Close()
-			return cmp.Or(CheckMap(f), err) // bbolt reports missing mmap support as "no such device"
+			return cmp.Or(CheckMmapSupport(f), err) // bbolt reports missing mmap support as "no such device"
 		}
 		return err
 	}
@@ -60,13 +61,13 @@ func boltOptions(path string) raftboltdb.Options {
 // saveState stores the state in one transaction. A panic in bbolt or a fault on its memory map is returned as a
 // CorruptError.
 func (d *Dir) saveState(s raftState) (err error) {
-	path := filepath.Join(d.path, raftFile)
-	raw, err := d.encode(path, s)
+	path := filepath.Join(d.path, raftDBFile)
+	raw, err := d.encodeRecord(path, s)
 	if err != nil {
 		return err
 	}
-	if len(raw) > maxStateBytes {
-		return fmt.Errorf("the Raft state is %d bytes, which exceeds the limit of %d", len(raw), maxStateBytes)
+	if len(raw) > maxRaftStateBytes {
+		return fmt.Errorf("the Raft state is %d bytes, which exceeds the limit of %d", len(raw), maxRaftStateBytes)
 	}
 	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
 	defer func() {
@@ -81,10 +82,10 @@ func (d *Dir) saveState(s raftState) (err error) {
 			d.options.BeforeSync(false)
 		}
 	}
-	if err := d.db.Set([]byte(stateKey), raw); err != nil {
+	if err := d.raftDB.Set([]byte(raftStateKey), raw); err != nil {
 		return err
 	}
-	d.lastSaveDuration.Store(int64(time.Since(start)))
+	d.lastTermWriteDuration.Store(int64(time.Since(start)))
 	if d.options.OnFsync != nil {
 		for range syncs {
 			d.options.OnFsync(time.Since(start).Seconds()/syncs, 0)
@@ -103,7 +104,7 @@ func (d *Dir) readState(path string) (s raftState, err error) {
 	if err != nil {
 		return s, &CorruptError{File: path, Reason: fmt.Sprintf("the file is corrupt or truncated (%v)", err), Err: err}
 	}
-	err = d.decode(path, raw, &s)
+	err = d.decodeRecord(path, raw, &s)
 	return s, err
 }
 
@@ -113,12 +114,14 @@ const (
 	pageHeaderBytes = 16
 )
 
-// maxStateBytes is the maximum size of the record. bbolt stores a bucket inline in its parent's page if it takes at
-// most a quarter of a page, and the smallest page size is 4 KiB.
-const maxStateBytes = 900
+// maxRaftStateBytes is the maximum size of the record in raft.db. findState searches only the root page, so the record
+// must be small enough for bbolt to store it there. bbolt does that for a bucket that takes at most a quarter of a
+// page, and the smallest page size is 4 KiB.
+const maxRaftStateBytes = 900
 
-// findState extracts the record from the content of a bbolt file. The record is in the root page of the last
-// transaction. It has its own checksum, so the rest of the page does not matter.
+// findState extracts the Raft state record from the content of a bbolt file, without using bbolt. It searches the
+// root page of the last transaction for the record's key. The rest of the page is not verified, because the record
+// has its own checksum.
 func findState(content []byte) ([]byte, error) {
 	m, err := readLatestMeta(content)
 	if err != nil {
@@ -127,14 +130,15 @@ func findState(content []byte) ([]byte, error) {
 	size := uint64(m.PageSize)
 	switch {
 	case m.HighWaterMark > uint64(len(content))/size:
-		return nil, fmt.Errorf("%d bytes, but %d pages of %d bytes are in use", len(content), m.HighWaterMark, size)
-	case m.Root >= m.HighWaterMark:
-		return nil, fmt.Errorf("page %d is out of bounds", m.Root)
+		return nil, fmt.Errorf("the file has only %d bytes, but its header lists %d pages of %d bytes",
+			len(content), m.HighWaterMark, size)
+	case m.RootPageID >= m.HighWaterMark:
+		return nil, fmt.Errorf("root page %d is beyond the last page in use", m.RootPageID)
 	}
-	root := content[m.Root*size : (m.Root+1)*size]
-	_, record, found := bytes.Cut(root, []byte(stateKey))
+	root := content[m.RootPageID*size : (m.RootPageID+1)*size]
+	_, record, found := bytes.Cut(root, []byte(raftStateKey))
 	if !found {
-		return nil, errors.New("the record is missing")
+		return nil, errors.New("the record with the term and vote is missing")
 	}
 	return jsontext.NewDecoder(bytes.NewReader(record)).ReadValue()
 }
@@ -142,28 +146,28 @@ func findState(content []byte) ([]byte, error) {
 // boltMeta is a meta page of bbolt format version 2, in native byte order.
 type boltMeta struct {
 	Magic, Version, PageSize, Flags uint32
-	Root, Sequence, Freelist        uint64
+	RootPageID, Sequence, Freelist  uint64
 	HighWaterMark                   uint64 // pages from this one on are not in use
 	Transaction, Checksum           uint64
 }
 
-// readLatestMeta returns the newer of the two meta pages. If one is corrupt, the other is not a substitute, because
-// it may be missing the last transaction, which could be a vote. A power failure cannot tear a meta page, since it
-// fits in one sector.
+// readLatestMeta returns the newer of bbolt's two meta pages, or an error if either is corrupt. It does not fall
+// back to the intact page as bbolt would, because that page may predate the last transaction, and a vote could be
+// lost. A power failure cannot cause this error, since a meta page fits in one sector and is written atomically.
 func readLatestMeta(content []byte) (boltMeta, error) {
-	first, err := readMeta(content, 0)
+	first, err := readBoltMeta(content, 0)
 	if err != nil {
 		return first, err
 	}
-	second, err := readMeta(content, int(first.PageSize))
+	second, err := readBoltMeta(content, int(first.PageSize))
 	if err != nil || second.Transaction > first.Transaction {
 		return second, err
 	}
 	return first, nil
 }
 
-// readMeta reads the meta page at an offset.
-func readMeta(content []byte, offset int) (m boltMeta, err error) {
+// readBoltMeta reads the meta page at an offset.
+func readBoltMeta(content []byte, offset int) (m boltMeta, err error) {
 	size := binary.Size(m)
 	if len(content) < offset+pageHeaderBytes+size {
 		return m, errors.New("a meta page is truncated")

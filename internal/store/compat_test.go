@@ -11,8 +11,8 @@ import (
 )
 
 func TestFiles_Format_IsUnchanged(t *testing.T) {
-	golden.Messages(t, envelope{}, Membership{}, peer.PersistedPeer{}, raftState{}, snapshotMeta{})
-	if owner := (&Dir{nodeID: "n_a"}).logOwner(); owner != 0x2191c31925bdc171 {
+	golden.CheckMessages(t, recordEnvelope{}, Membership{}, peer.PersistedPeer{}, raftState{}, snapshotMeta{})
+	if owner := (&Dir{nodeID: "n_a"}).logOwnerID(); owner != 0x2191c31925bdc171 {
 		t.Errorf("the log of n_a has owner %#x, which other releases would reject", owner)
 	}
 }
@@ -20,7 +20,7 @@ func TestFiles_Format_IsUnchanged(t *testing.T) {
 // withNewFields returns a record as a later release would write it: each object has one more field.
 func withNewFields(raw []byte) []byte {
 	raw = bytes.ReplaceAll(raw, []byte("{"), []byte(`{"added": {},`))
-	return regexp.MustCompile(`crc32c:\w+`).ReplaceAll(raw, []byte(checksum(raw)))
+	return regexp.MustCompile(`crc32c:\w+`).ReplaceAll(raw, []byte(recordChecksum(raw)))
 }
 
 // A downgrade must work: the earlier release ignores and drops the fields that it does not know.
@@ -31,16 +31,16 @@ func TestOpen_LaterReleaseAddedFields_KeepsKnownFields(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, name := range []string{membershipFile, peersFile, metaFile} {
+	for _, name := range []string{membershipFile, peersFile, snapshotMetaFile} {
 		file := findFile(t, path, name)
 		mustWriteFile(t, file, withNewFields(mustReadFile(t, file)))
 	}
 	d, _ := mustOpen(t, path)
-	raw, err := d.encode(filepath.Join(path, raftFile), d.stable.state)
+	raw, err := d.encodeRecord(filepath.Join(path, raftDBFile), d.stable.persisted)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := d.db.Set([]byte(stateKey), withNewFields(raw)); err != nil {
+	if err := d.raftDB.Set([]byte(raftStateKey), withNewFields(raw)); err != nil {
 		t.Fatal(err)
 	}
 	mustClose(t, d)

@@ -36,14 +36,14 @@ func createFullDir(t *testing.T, path string) {
 // or was reported to Fatal.
 func dumpDir(path string) (string, error) {
 	rec := &fatalRecorder{}
-	d, err := Open(path, Options{Fatal: rec.fatal, Release: "1.0.0"})
+	d, err := Open(path, Options{Fatal: rec.fatal, ReleaseVersion: "1.0.0"})
 	if err != nil {
 		return "", err
 	}
 	defer d.Close()
 	var b strings.Builder
 	m := d.Membership()
-	fmt.Fprintln(&b, d.NodeID(), m.ClusterID, m.Promise, m.Replaced)
+	fmt.Fprintln(&b, d.NodeID(), m.ClusterID, m.BootstrapPromise, m.PreviousClusterIDs)
 	logs, stable, log := d.rawStores()
 	first, err := log.FirstIndex()
 	if err != nil {
@@ -127,8 +127,8 @@ func TestOpen_AnyFileCorrupted_IsRejectedOrHarmless(t *testing.T) {
 		t.Fatal(err)
 	}
 	harmless := []string{lockFile, peersFile}
-	for _, name := range []string{lockFile, membershipFile, peersFile, raftFile, firstSegment, metaFile,
-		stateFile} {
+	for _, name := range []string{lockFile, membershipFile, peersFile, raftDBFile, firstSegment, snapshotMetaFile,
+		snapshotStateFile} {
 		good := mustReadFile(t, findFile(t, base, name))
 		for what, bad := range corruptions(good, mustReadFile(t, findFile(t, other, name)), mustReadFile(t, findFile(t, older, name)), name) {
 			dir := t.TempDir()
@@ -178,10 +178,10 @@ func corruptions(good, other, older []byte, name string) map[string][]byte {
 		"another node": other,
 		"trailing":     append(bytes.Clone(good), "{}"...),
 	}
-	if name == raftFile || name == firstSegment {
+	if name == raftDBFile || name == firstSegment {
 		delete(bad, "trailing") // trailing data is beyond the part in use
 	}
-	if slices.Contains([]string{raftFile, firstSegment}, name) {
+	if slices.Contains([]string{raftDBFile, firstSegment}, name) {
 		bad["older copy"] = older
 	}
 	if strings.HasSuffix(name, ".json") {
@@ -206,14 +206,14 @@ func copyDir(t *testing.T, from, to string) {
 
 // Every file records the release that wrote it.
 func TestOpen_NewerFormat_ErrorNamesRelease(t *testing.T) {
-	for _, name := range []string{membershipFile, metaFile} {
+	for _, name := range []string{membershipFile, snapshotMetaFile} {
 		base := t.TempDir()
 		createFullDir(t, base)
 		file := findFile(t, base, name)
 		newer := bytes.Replace(mustReadFile(t, file), []byte(`"format": 1,`),
 			[]byte(`"format": 7, "release": "3.4.5", "flavour": true,`), 1)
 		mustWriteFile(t, file, newer)
-		_, err := Open(base, Options{Fatal: func(error) {}, Release: "1.0.0"})
+		_, err := Open(base, Options{Fatal: func(error) {}, ReleaseVersion: "1.0.0"})
 		var format *FormatError
 		if !errors.As(err, &format) || !strings.Contains(err.Error(), "3.4.5") || !strings.Contains(err.Error(), "1.0.0") ||
 			!strings.Contains(err.Error(), "has format 7") {

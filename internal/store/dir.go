@@ -15,54 +15,57 @@ import (
 	"github.com/sidelock/sidelock/internal/store/wal"
 )
 
+// Options configures a data directory when it is opened.
 type Options struct {
 	// Fatal is called once, with the first error that requires the process to exit: a corrupt entry, or a write that
 	// failed or hangs. All later uses of the stores return that error. Fatal may be called on any goroutine,
 	// including raft's own, so it must not wait for raft to stop. It is required.
 	Fatal func(error)
-	// OnFsync, if set, is called after each StoreLogs with its duration and number of entries. It is also called
-	// twice after each write of Raft's term or vote, with half the duration and zero entries.
+	// OnFsync, if set, is called after each sync of new log entries, with the duration of the write and the number
+	// of entries. Writing Raft's term or vote takes two syncs, so OnFsync is then called twice, each time with half
+	// the total duration and zero entries.
 	OnFsync func(seconds float64, entries int)
 	// Logger receives events of interest to an operator. If it is nil, nothing is logged.
 	Logger *slog.Logger
-	// Release is the version of this build. It is stored in the directory, so that an older release
-	// can tell the operator which release to use.
-	Release string
+	// ReleaseVersion is the version of this sidelock build. It is stored in the files, so that an older version that
+	// cannot read them can name the version to use instead.
+	ReleaseVersion string
 
-	// LogDir and BeforeSync let tests simulate a disk. LogDir, if set, replaces the log directory. BeforeSync, if
-	// set, is called before each sync of the log or of Raft's term and vote; later is true if StoreLogs has left the
-	// sync to the background.
-	LogDir     func(wal.Dir) wal.Dir
-	BeforeSync func(later bool)
+	// WrapLogDir, if set, wraps or replaces the log directory, so that tests can simulate a disk.
+	WrapLogDir func(wal.Dir) wal.Dir
+	// BeforeSync, if set, is called before each sync of the log or of Raft's term and vote, so that tests can
+	// simulate a slow disk. deferred is true if the sync runs in the background, after StoreLogs has returned.
+	BeforeSync func(deferred bool)
 }
 
 // Dir is one open data directory. Its methods are safe for concurrent use.
 type Dir struct {
 	path      string
-	offline   bool // see OpenOffline
+	offline   bool // the directory was opened with OpenOffline
 	options   Options
-	fail      *failStop
-	lock      *os.File
+	failStop  *failStop
+	dirLock   *os.File
 	nodeID    string
 	bootCount uint64
 
 	wal    *wal.Log
-	db     *raftboltdb.BoltStore
+	raftDB *raftboltdb.BoltStore
 	log    *Log
 	stable *StableStore
 
-	lastSaveDuration atomic.Int64 // see LastSaveDuration
+	lastTermWriteDuration atomic.Int64 // see LastTermWriteDuration
 
-	mu         sync.Mutex // held during writes of membership.json and peers.json
-	stateMu    sync.Mutex // also held when membership changes, but never during disk I/O
-	membership Membership
+	writeMu      sync.Mutex // held during writes of membership.json and peers.json
+	membershipMu sync.Mutex // guards membership for readers; never held during disk I/O
+	membership   Membership
 
-	lastSnapshotMillis int64 // Unix time in the ID of the last snapshot created; guarded by stateMu
+	// lastSnapshotMillis is the Unix time in the most recently generated snapshot ID. It is guarded by membershipMu.
+	lastSnapshotMillis int64
 }
 
 // Open opens a data directory for exclusive use by this process. It creates the directory if necessary, verifies it,
 // and increments the boot count. It returns ErrInUse, a *CorruptError, *FormatError, *UnfinishedRecoveryError or
-// *DiskError, or a file system error. Every error includes a remedy.
+// *DiskError, or a file system error. Every error says how to fix the problem.
 func Open(path string, o Options) (*Dir, error) { return openDir(path, o, false) }
 
 // OpenOffline opens the existing directory of a stopped node for inspection or recovery. It does not increment the
@@ -77,19 +80,19 @@ func openDir(path string, o Options, offline bool) (*Dir, error) {
 	if err != nil {
 		return nil, fmt.Errorf("open data directory: %w", err)
 	}
-	d := &Dir{path: path, offline: offline, options: o, fail: &failStop{fatal: o.Fatal}}
+	d := &Dir{path: path, offline: offline, options: o, failStop: &failStop{onFatal: o.Fatal}}
 	if offline {
-		err = d.checkExists()
+		err = d.requireInitialized()
 	} else {
 		err = makeDir(path)
 	}
 	if err == nil {
-		d.lock, err = lockDir(path, offline)
+		d.dirLock, err = lockDir(path, offline)
 	}
 	if err != nil {
-		return nil, addRemedy(path, err)
+		return nil, withSuggestedFix(path, err)
 	}
-	if err := d.load(); err != nil {
+	if err := d.loadOrInitialize(); err != nil {
 		return nil, errors.Join(err, d.Close())
 	}
 	return d, nil
@@ -109,16 +112,18 @@ func makeDir(path string) error {
 	return nil
 }
 
-// checkExists returns an error if no node has stored data in the directory.
-func (d *Dir) checkExists() error {
+// requireInitialized returns an error if no node has stored data in the directory.
+func (d *Dir) requireInitialized() error {
 	err := d.loadMembership()
 	if errors.Is(err, fs.ErrNotExist) {
-		return fmt.Errorf("%s: %w; specify the directory that `serve` uses", d.path, ErrNoDirectory)
+		return fmt.Errorf("%s: %w. To fix: specify the directory that `sidelock serve` uses", d.path, ErrNotDataDir)
 	}
 	return err
 }
 
-func (d *Dir) load() error {
+// loadOrInitialize reads and verifies the content of the directory, or initializes it with a new node ID if it is
+// empty. It increments the boot count unless the directory was opened offline.
+func (d *Dir) loadOrInitialize() error {
 	err := d.loadMembership()
 	if errors.Is(err, fs.ErrNotExist) {
 		d.nodeID = newNodeID()
@@ -133,20 +138,21 @@ func (d *Dir) load() error {
 	return d.incrementBootCount()
 }
 
-// incrementBootCount increments the boot count in raft.db and in the log. If a crash interrupts it, the next Open
-// reuses the same count, which no peer has seen.
+// incrementBootCount increments the boot count, first in raft.db and then in the log. If a crash interrupts it, the
+// next Open completes this increment instead of starting another. Reusing the count is safe because no peer has
+// seen it yet.
 func (d *Dir) incrementBootCount() error {
-	err := d.stable.update(func(next *raftState) {
-		if !next.Opening {
-			next.BootCount, next.Opening = next.BootCount+1, true
+	err := d.stable.updateAndSave(func(next *raftState) {
+		if !next.BootCountPending {
+			next.BootCount, next.BootCountPending = next.BootCount+1, true
 		}
 		d.bootCount = next.BootCount
 	})
 	if err == nil {
-		err = d.fail.do(d.log.path, opWriteLog, func() error { return d.wal.SetBootCount(d.bootCount) })
+		err = d.failStop.runDiskOp(d.log.path, opWriteLog, func() error { return d.wal.SetBootCount(d.bootCount) })
 	}
 	if err == nil {
-		err = d.stable.update(func(next *raftState) { next.Opening = false })
+		err = d.stable.updateAndSave(func(next *raftState) { next.BootCountPending = false })
 	}
 	return err
 }
@@ -161,19 +167,19 @@ func (d *Dir) NodeID() string { return d.nodeID }
 func (d *Dir) BootCount() uint64 { return d.bootCount }
 
 // Err returns the error that stopped the store, ErrClosed after Close, or nil.
-func (d *Dir) Err() error { return d.fail.check() }
+func (d *Dir) Err() error { return d.failStop.stopError() }
 
 // Close closes the directory and releases its lock. Close raft first. Later uses return ErrClosed,
 // which is not fatal. A second Close does nothing.
 func (d *Dir) Close() error {
-	d.mu.Lock()
-	defer d.mu.Unlock()
+	d.writeMu.Lock()
+	defer d.writeMu.Unlock()
 	if errors.Is(d.Err(), ErrClosed) {
 		return nil
 	}
-	d.fail.close()
+	d.failStop.close()
 	err := d.closeRaft()
 	// Closing the descriptor releases the lock. The file is left in place, because a second process could otherwise
 	// lock a file that is being removed.
-	return errors.Join(err, d.lock.Close())
+	return errors.Join(err, d.dirLock.Close())
 }

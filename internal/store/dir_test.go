@@ -50,7 +50,7 @@ func TestOpen_CreatesOwnerOnlyDirectory(t *testing.T) {
 
 const secondProcessEnv = "STORE_TEST_SECOND_PROCESS"
 
-func TestSecondOpenerIsRefused(t *testing.T) {
+func TestOpen_DirectoryInUse_IsRejected(t *testing.T) {
 	if path := os.Getenv(secondProcessEnv); path != "" {
 		_, err := Open(path, Options{Fatal: func(error) {}})
 		fmt.Printf("in use: %v\n%v\n", errors.Is(err, ErrInUse), err)
@@ -61,7 +61,7 @@ func TestSecondOpenerIsRefused(t *testing.T) {
 	if err := mustFailOpen(t, path); !errors.Is(err, ErrInUse) {
 		t.Fatalf("same process: %v", err)
 	}
-	cmd := exec.Command(os.Args[0], "-test.run=^TestSecondOpenerIsRefused$")
+	cmd := exec.Command(os.Args[0], "-test.run=^TestOpen_DirectoryInUse_IsRejected$")
 	cmd.Env = append(os.Environ(), secondProcessEnv+"="+path)
 	out, err := cmd.CombinedOutput()
 	if err != nil || !bytes.Contains(out, []byte("in use: true")) ||
@@ -77,35 +77,35 @@ func TestMembership_PromiseAndCluster_AreImmutable(t *testing.T) {
 	path := t.TempDir()
 	d, _ := mustOpen(t, path)
 	self := d.NodeID()
-	p := Promise{Nodes: []string{self, "n_~"}, Voters: 1}
+	p := Promise{NodeIDs: []string{self, "n_~"}, Voters: 1}
 	for range 2 {
 		if err := d.SetPromise(p); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if err := d.SetPromise(Promise{Nodes: []string{self, "n_~~"}, Voters: 1}); !errors.Is(err, ErrMembershipFixed) {
+	if err := d.SetPromise(Promise{NodeIDs: []string{self, "n_~~"}, Voters: 1}); !errors.Is(err, ErrMembershipImmutable) {
 		t.Fatalf("another promise before joining: %v", err)
 	}
-	if err := d.SetJoined("one"); err == nil {
+	if err := d.SetJoinedCluster("one"); err == nil {
 		t.Fatal("joined before Raft was bootstrapped")
 	}
 	logs, _, _ := d.rawStores()
 	if err := logs.StoreLog(testEntry(1)); err != nil {
 		t.Fatal(err)
 	}
-	if err := d.SetJoined("one"); err != nil {
+	if err := d.SetJoinedCluster("one"); err != nil {
 		t.Fatal(err)
 	}
 	for range 2 {
-		for _, other := range []Promise{{Nodes: []string{self, "n_~"}, Voters: 2}, {Nodes: []string{self}, Voters: 1}} {
-			if err := d.SetPromise(other); !errors.Is(err, ErrMembershipFixed) {
+		for _, other := range []Promise{{NodeIDs: []string{self, "n_~"}, Voters: 2}, {NodeIDs: []string{self}, Voters: 1}} {
+			if err := d.SetPromise(other); !errors.Is(err, ErrMembershipImmutable) {
 				t.Fatalf("promise %v: %v", other, err)
 			}
 		}
-		if err := d.SetJoined("two"); !errors.Is(err, ErrMembershipFixed) {
+		if err := d.SetJoinedCluster("two"); !errors.Is(err, ErrMembershipImmutable) {
 			t.Fatal(err)
 		}
-		if m := d.Membership(); !m.Promise.Equal(p) || m.ClusterID != "one" {
+		if m := d.Membership(); !m.BootstrapPromise.Equal(p) || m.ClusterID != "one" {
 			t.Fatalf("membership %+v", m)
 		}
 		mustClose(t, d)
@@ -115,8 +115,8 @@ func TestMembership_PromiseAndCluster_AreImmutable(t *testing.T) {
 
 func TestSetPromise_Invalid_IsRejected(t *testing.T) {
 	d, _ := mustOpen(t, t.TempDir())
-	for _, p := range []Promise{{}, {Nodes: []string{"b", "a"}, Voters: 1}, {Nodes: []string{"a", "a"}, Voters: 1},
-		{Nodes: []string{"a"}, Voters: 2}, {Nodes: []string{"a"}}, {Nodes: make([]string, bootstrap.MaxSize+1), Voters: 1}} {
+	for _, p := range []Promise{{}, {NodeIDs: []string{"b", "a"}, Voters: 1}, {NodeIDs: []string{"a", "a"}, Voters: 1},
+		{NodeIDs: []string{"a"}, Voters: 2}, {NodeIDs: []string{"a"}}, {NodeIDs: make([]string, bootstrap.MaxInitialMembers+1), Voters: 1}} {
 		if err := d.SetPromise(p); err == nil {
 			t.Errorf("promised %v", p)
 		}
@@ -124,7 +124,7 @@ func TestSetPromise_Invalid_IsRejected(t *testing.T) {
 }
 
 func TestOpen_FileMissing_IsRejected(t *testing.T) {
-	for _, lost := range []string{membershipFile, raftFile} {
+	for _, lost := range []string{membershipFile, raftDBFile} {
 		t.Run(lost, func(t *testing.T) {
 			path := t.TempDir()
 			bootstrapDir(t, path, 3)
@@ -144,7 +144,7 @@ func TestOpen_FileMissing_IsRejected(t *testing.T) {
 func TestOpen_PromiseLost_IsRejected(t *testing.T) {
 	path := t.TempDir()
 	d, _ := mustOpen(t, path)
-	if err := d.SetPromise(Promise{Nodes: []string{d.NodeID()}, Voters: 1}); err != nil {
+	if err := d.SetPromise(Promise{NodeIDs: []string{d.NodeID()}, Voters: 1}); err != nil {
 		t.Fatal(err)
 	}
 	mustClose(t, d)
@@ -159,14 +159,14 @@ func TestOpen_PromiseLost_IsRejected(t *testing.T) {
 func TestOpen_JoinedMemberLostRaftDB_IsRejected(t *testing.T) {
 	path := t.TempDir()
 	d, _ := mustOpen(t, path)
-	if err := d.SetJoined("cluster"); err != nil {
+	if err := d.SetJoinedCluster("cluster"); err != nil {
 		t.Fatal(err)
 	}
 	mustClose(t, d)
-	if err := os.Remove(filepath.Join(path, raftFile)); err != nil {
+	if err := os.Remove(filepath.Join(path, raftDBFile)); err != nil {
 		t.Fatal(err)
 	}
-	if err := mustFailOpen(t, path); !strings.Contains(err.Error(), raftFile) {
+	if err := mustFailOpen(t, path); !strings.Contains(err.Error(), raftDBFile) {
 		t.Fatal(err)
 	}
 }
@@ -175,9 +175,9 @@ func TestOpen_BootstrapVoterWithEmptyRaftDB_IsRejected(t *testing.T) {
 	path := t.TempDir()
 	bootstrapDir(t, path, 3)
 	d, _ := mustOpen(t, t.TempDir())
-	empty := filepath.Join(d.Path(), raftFile)
+	empty := filepath.Join(d.Path(), raftDBFile)
 	mustClose(t, d)
-	mustWriteFile(t, filepath.Join(path, raftFile), mustReadFile(t, empty))
+	mustWriteFile(t, filepath.Join(path, raftDBFile), mustReadFile(t, empty))
 	var corrupt *CorruptError
 	if err := mustFailOpen(t, path); !errors.As(err, &corrupt) {
 		t.Fatal(err)
@@ -227,7 +227,7 @@ func TestOpen_CorruptMembershipFile_ErrorNamesFile(t *testing.T) {
 			mustWriteFile(t, filepath.Join(base, name), content)
 			d, err := Open(base, Options{Fatal: func(error) {}})
 			if err == nil {
-				same := d.Membership().ClusterID == "cluster" && d.Membership().Promise.Nodes[0] == d.NodeID()
+				same := d.Membership().ClusterID == "cluster" && d.Membership().BootstrapPromise.NodeIDs[0] == d.NodeID()
 				mustClose(t, d)
 				// Insignificant white space may change, and nothing else.
 				if !same || !strings.HasPrefix(what, "byte ") {
@@ -245,7 +245,7 @@ func TestOpen_CorruptMembershipFile_ErrorNamesFile(t *testing.T) {
 func TestOpen_InterruptedWrite_KeepsOldFile(t *testing.T) {
 	path := t.TempDir()
 	bootstrapDir(t, path, 3)
-	for _, name := range []string{membershipFile, raftFile, peersFile} {
+	for _, name := range []string{membershipFile, raftDBFile, peersFile} {
 		mustWriteFile(t, filepath.Join(path, name+".tmp"), []byte(`{"format": 4, "fi`))
 	}
 	d, _ := mustOpen(t, path)
@@ -255,7 +255,7 @@ func TestOpen_InterruptedWrite_KeepsOldFile(t *testing.T) {
 }
 
 func TestOpen_InterruptedFirstOpen_Succeeds(t *testing.T) {
-	for _, name := range []string{membershipFile + ".tmp", raftFile + ".tmp", lockFile} {
+	for _, name := range []string{membershipFile + ".tmp", raftDBFile + ".tmp", lockFile} {
 		path := t.TempDir()
 		mustWriteFile(t, filepath.Join(path, name), []byte("half"))
 		mustOpen(t, path)
@@ -294,7 +294,7 @@ func TestSavePeers_FullRegistry_KeepsAllPeers(t *testing.T) {
 	for range 4096 {
 		id := newNodeID()
 		peers[id] = peer.PersistedPeer{Endpoint: peer.Endpoint{Name: strings.Repeat("n", 128), Address: strings.Repeat("a", 253) + ":65535"},
-			Incarnation: peer.Incarnation{Instance: id, BootCount: 1 << 40, Term: 1 << 40, LastIndex: 1 << 60, Committed: 1 << 60}}
+			Incarnation: peer.Incarnation{InstanceID: id, BootCount: 1 << 40, Term: 1 << 40, LastIndex: 1 << 60, CommitIndex: 1 << 60}}
 	}
 	if err := d.SavePeers(peers); err != nil {
 		t.Fatal(err)
@@ -320,9 +320,9 @@ func TestBootCount_InterruptedStarts_CountOnce(t *testing.T) {
 		_ = d.Close()
 
 		d = mustOpenOffline(t, path)
-		save := d.stable.save
-		d.stable.save = func(s raftState) error {
-			if !s.Opening {
+		save := d.stable.saveToDisk
+		d.stable.saveToDisk = func(s raftState) error {
+			if !s.BootCountPending {
 				return errors.New("the process ends")
 			}
 			return save(s)
@@ -342,7 +342,7 @@ func TestBootCount_InterruptedStarts_CountOnce(t *testing.T) {
 }
 
 // A voter's data must not be abandoned because of a full disk.
-func TestRemedy_DirectoryWithData_DoesNotSuggestAnother(t *testing.T) {
+func TestSuggestFix_DirectoryWithData_DoesNotSuggestAnother(t *testing.T) {
 	full := &os.PathError{Op: "write", Path: "x", Err: syscall.ENOSPC}
 	readOnly := &os.PathError{Op: "open", Path: "x", Err: syscall.EROFS}
 	denied := &os.PathError{Op: "open", Path: "x", Err: syscall.EACCES}
@@ -358,7 +358,7 @@ func TestRemedy_DirectoryWithData_DoesNotSuggestAnother(t *testing.T) {
 		{false, denied, "run this as the user that the sidecar runs as"},
 		{true, denied, "create the directory for the sidecar's user, or choose another with --data-dir"},
 	} {
-		if got := Remedy(c.err, c.isNew); got != c.want {
+		if got := SuggestFix(c.err, c.isNew); got != c.want {
 			t.Errorf("new: %v, %v: %q, want %q", c.isNew, c.err, got, c.want)
 		}
 	}

@@ -12,17 +12,18 @@ import (
 // ErrInUse is returned by Open while another process has the directory open.
 var ErrInUse = errors.New("data directory is in use")
 
+// ErrClosed is returned by operations on a data directory after Close.
 var ErrClosed = errors.New("data directory is closed")
 
-// ErrMembershipFixed is returned on an attempt to change the bootstrap promise or the cluster that the node has
+// ErrMembershipImmutable is returned on an attempt to change the bootstrap promise or the cluster that the node has
 // joined.
-var ErrMembershipFixed = errors.New("membership is already decided and cannot be changed")
+var ErrMembershipImmutable = errors.New("membership is already decided and cannot be changed")
 
-// ErrNoDirectory is returned by OpenOffline if there is no data directory at the path.
-var ErrNoDirectory = errors.New("not a sidecar data directory")
+// ErrNotDataDir is returned by OpenOffline if there is no data directory at the path.
+var ErrNotDataDir = errors.New("not a sidecar data directory")
 
-// ErrNoMap means that a directory is on a file system that does not support mmap.
-var ErrNoMap = errors.New("its file system does not support mmap, which is typical of shared folders in virtual machines")
+// ErrMmapUnsupported means that a directory is on a file system that does not support mmap.
+var ErrMmapUnsupported = errors.New("its file system does not support mmap, which is typical of shared folders in virtual machines")
 
 // CorruptError means that a file does not contain what was written to it. The node must stop, or it could apply a
 // wrong entry or replicate it to others.
@@ -41,78 +42,81 @@ func (e *CorruptError) Error() string {
 	return fmt.Sprintf(
 		"%s: %s; this node's data cannot be trusted. To fix: stop the node, "+
 			"move its whole data directory away and restart it. "+
-			"It will rejoin as a new member, and the other nodes keep running as long as they have a quorum. If they do not, "+
-			"see `sidelock recover` on a node whose data is intact "+
-			"(a single-node cluster loses its locks and leases)", where, e.Reason)
+			"It will rejoin as a new member if the other nodes have a quorum. "+
+			"If they do not, use `sidelock recover` on a node whose data is intact. "+
+			"If this is the only node, its locks and leases are lost", where, e.Reason)
 }
 
 func (e *CorruptError) Unwrap() error { return e.Err }
 
 // FormatError means that another release of sidelock wrote a file, or that it was edited by hand.
 type FormatError struct {
-	File    string
-	Reason  string
-	Release string // the release that wrote the file; "" if unknown
-	Err     error
+	File          string
+	Reason        string
+	WriterVersion string // the release that wrote the file; "" if unknown
+	Err           error
 }
 
 func (e *FormatError) Error() string {
-	return fmt.Sprintf("%s: %s; run %s, or move the whole data directory away to rejoin as a new member",
-		e.File, e.Reason, withRelease("the release of sidelock that wrote it", e.Release))
+	return fmt.Sprintf("%s: %s. To fix: run %s, or move the whole data directory away to rejoin as a new member",
+		e.File, e.Reason, appendReleaseVersion("the release of sidelock that wrote it", e.WriterVersion))
 }
 
 func (e *FormatError) Unwrap() error { return e.Err }
 
-// withRelease appends the release to what, if the release is known.
-func withRelease(what, release string) string {
+// appendReleaseVersion appends a sidelock version in parentheses to text. It returns text unchanged if the version is
+// empty.
+func appendReleaseVersion(text, release string) string {
 	if release == "" {
-		return what
+		return text
 	}
-	return fmt.Sprintf("%s (%q)", what, release)
+	return fmt.Sprintf("%s (%q)", text, release)
 }
 
 // DiskError means that an operation on a file failed. The node must stop: after a failed fsync, the
 // content of the disk is unknown.
 type DiskError struct {
-	File string
-	Read bool // a read failed, not a write
-	Err  error
+	File   string
+	IsRead bool // true if the failed operation was a read, false if it was a write
+	Err    error
 }
 
 func (e *DiskError) Error() string {
-	remedy := Remedy(e.Err, false)
-	if errors.Is(e.Err, ErrNoMap) {
-		return fmt.Sprintf("%s cannot be used: %v; %s", e.File, e.Err, remedy)
+	remedy := SuggestFix(e.Err, false)
+	if errors.Is(e.Err, ErrMmapUnsupported) {
+		return fmt.Sprintf("%s cannot be used: %v. To fix: %s", e.File, e.Err, remedy)
 	}
-	if e.Read {
-		return fmt.Sprintf("%s could not be read: %v; the node is stopping: %s, then restart it", e.File, e.Err, remedy)
+	if e.IsRead {
+		return fmt.Sprintf("%s could not be read: %v; the node is stopping. To fix: %s, then restart the node",
+			e.File, e.Err, remedy)
 	}
 	return fmt.Sprintf(
-		"%s could not be written: %v; a failed write is never retried, so the node is stopping: %s, then restart it",
-		e.File, e.Err, remedy)
+		"%s could not be written: %v; a failed write is never retried, so the node is stopping. "+
+			"To fix: %s, then restart the node", e.File, e.Err, remedy)
 }
 
 func (e *DiskError) Unwrap() error { return e.Err }
 
-// addRemedy appends a remedy for the data directory dir to a file system error. The other errors of this package
-// already include one.
-func addRemedy(dir string, err error) error {
+// withSuggestedFix appends advice on how to fix err, if err is a file system error from the data directory dir. It
+// returns other errors unchanged, because this package's own errors already include advice.
+func withSuggestedFix(dir string, err error) error {
 	if !errors.As(err, new(*fs.PathError)) {
 		return err
 	}
 	used, errUsed := exists(filepath.Join(dir, membershipFile))
-	return fmt.Errorf("%w; %s", err, Remedy(err, !used && !errors.Is(errUsed, fs.ErrPermission)))
+	return fmt.Errorf("%w. To fix: %s", err, SuggestFix(err, !used && !errors.Is(errUsed, fs.ErrPermission)))
 }
 
-// Remedy returns advice for fixing a file system error. It suggests another location for an inaccessible data
-// directory only if that directory is new, because existing data must not be abandoned.
-func Remedy(err error, isNew bool) string {
-	isErrno := func(errno syscall.Errno) bool { // bbolt returns only the text
+// SuggestFix returns advice on how to fix a file system error in the data directory. isNew means that the directory
+// contains no data yet. Only then may the advice be to choose another directory, because existing data must not be
+// abandoned.
+func SuggestFix(err error, isNew bool) string {
+	isErrno := func(errno syscall.Errno) bool { // bbolt does not wrap errors, so also compare the text
 		return errors.Is(err, errno) || strings.Contains(err.Error(), errno.Error())
 	}
 	unusable := errors.Is(err, fs.ErrPermission) || errors.Is(err, syscall.ENOTDIR)
 	switch {
-	case errors.Is(err, ErrNoMap):
+	case errors.Is(err, ErrMmapUnsupported):
 		return "choose a directory on a local disk with --data-dir"
 	case isErrno(syscall.ENOSPC), isErrno(syscall.EDQUOT):
 		return "free up disk space"
@@ -128,13 +132,15 @@ func Remedy(err error, isNew bool) string {
 	return "check the disk (space, health, permissions)"
 }
 
-type StallError struct {
-	File string
-	What string
+// DiskStallError means that a disk operation has not completed within StallTimeout. The node must stop.
+type DiskStallError struct {
+	File      string
+	Operation string // for example "a write to the log"
 }
 
-func (e *StallError) Error() string {
+func (e *DiskStallError) Error() string {
 	return fmt.Sprintf(
-		"%s: %s has not completed after %s: the disk is stalled; check the kernel log and the underlying storage, "+
-			"then restart the node", e.File, e.What, StallTimeout)
+		"%s: %s has not completed after %s: the disk is stalled. "+
+			"To fix: check the kernel log and the underlying storage, then restart the node",
+		e.File, e.Operation, StallTimeout)
 }

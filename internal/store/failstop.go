@@ -9,17 +9,22 @@ import (
 	"github.com/sidelock/sidelock/internal/store/wal"
 )
 
-// failStop disables a directory permanently: after the first fatal error, nothing more is read or written.
+// StallTimeout is how long one disk operation may take before the disk is considered stalled and the process exits.
+// The Raft transport stops sending requests much earlier, so that another node can become the leader.
+const StallTimeout = 30 * time.Second
+
+// failStop makes the first disk error final. After that error, all reads and writes of the data directory fail with
+// it, and the process is expected to exit. This is the "Hung disk" workaround.
 type failStop struct {
-	fatal func(error)
+	onFatal func(error)
 
 	mu  sync.Mutex
 	err error // nil while the directory can be used
 }
 
-// report records the first fatal error, calls Fatal once, and returns the recorded error. After
-// Close it only returns ErrClosed.
-func (f *failStop) report(err error) error {
+// reportFatal stops the store with err, calls Options.Fatal and returns err. If the store has already failed or been
+// closed, it only returns the earlier error or ErrClosed.
+func (f *failStop) reportFatal(err error) error {
 	f.mu.Lock()
 	first := f.err
 	if first == nil {
@@ -29,12 +34,12 @@ func (f *failStop) report(err error) error {
 	if first != nil {
 		return first
 	}
-	f.fatal(err)
+	f.onFatal(err)
 	return err
 }
 
-// check returns the error that stopped the store, ErrClosed after Close, or nil.
-func (f *failStop) check() error {
+// stopError returns the error that stopped the store, ErrClosed after Close, or nil.
+func (f *failStop) stopError() error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.err
@@ -49,41 +54,43 @@ func (f *failStop) close() {
 // diskOp describes a kind of disk operation.
 type diskOp struct {
 	description string // for example "a write to the log"
-	read        bool
+	isRead      bool
 }
 
-// do runs one disk operation and stops the store if the operation fails or takes longer than StallTimeout. The
+// runDiskOp runs one disk operation and stops the store if the operation fails or takes longer than StallTimeout. The
 // timeout is needed because the kernel returns no error while it waits for lost storage.
-func (f *failStop) do(file string, op diskOp, operation func() error) error {
-	if err := f.check(); err != nil {
+func (f *failStop) runDiskOp(file string, op diskOp, operation func() error) error {
+	if err := f.stopError(); err != nil {
 		return err
 	}
 	done := make(chan struct{})
-	// Most operations finish before the first tick and need no goroutine.
+	// Start watching only after the first tick, so that fast operations do not need a goroutine.
 	slow := time.AfterFunc(stallTickInterval, func() {
 		if waitForStall(done, time.Tick(stallTickInterval)) {
-			// Later disk operations return this error. The stalled one may never return.
-			_ = f.report(&StallError{File: file, What: op.description})
+			// The stalled operation may never return, so report the error from here.
+			_ = f.reportFatal(&DiskStallError{File: file, Operation: op.description})
 		}
 	})
 	err := operation()
 	slow.Stop()
 	close(done)
 	if err != nil {
-		return f.report(fileError(file, op.read, err))
+		return f.reportFatal(wrapDiskError(file, op.isRead, err))
 	}
 	return nil
 }
 
-// stallTicks is the number of ticks in StallTimeout. Counting ticks tolerates a process or machine that is suspended
-// during a write, because only one tick fires when it resumes.
-const stallTicks = 10
+// ticksPerStallTimeout is the number of ticks into which StallTimeout is divided. The timeout is measured by counting
+// ticks so that a process that was suspended during a write does not mistake the pause for a stalled disk: however long
+// the pause, only one tick fires afterward.
+const ticksPerStallTimeout = 10
 
-const stallTickInterval = StallTimeout / stallTicks
+const stallTickInterval = StallTimeout / ticksPerStallTimeout
 
-// waitForStall waits for a disk operation to finish. It returns true if the remaining stallTicks pass first.
+// waitForStall reports whether a disk operation has stalled. It returns false as soon as done is closed, and true
+// if ticksPerStallTimeout-1 ticks arrive first. The caller has already waited for the first tick.
 func waitForStall(done <-chan struct{}, tick <-chan time.Time) bool {
-	for range stallTicks - 1 {
+	for range ticksPerStallTimeout - 1 {
 		select {
 		case <-done:
 			return false
@@ -93,14 +100,14 @@ func waitForStall(done <-chan struct{}, tick <-chan time.Time) bool {
 	return true
 }
 
-// fileError converts the error from a disk operation to one of this package's errors, which include a remedy. file is
+// wrapDiskError converts the error from a disk operation to one of this package's errors, which include advice. file is
 // the path of the file or of the log directory.
-func fileError(file string, read bool, err error) error {
+func wrapDiskError(file string, read bool, err error) error {
 	corrupt, ok := errors.AsType[*wal.CorruptError](err)
 	switch {
 	case !ok:
-		return &DiskError{File: file, Read: read, Err: err}
-	case errors.Is(err, wal.ErrFormat):
+		return &DiskError{File: file, IsRead: read, Err: err}
+	case errors.Is(err, wal.ErrUnsupportedFormat):
 		return &FormatError{File: filepath.Join(file, corrupt.File), Reason: corrupt.Err.Error(), Err: err}
 	}
 	return &CorruptError{File: filepath.Join(file, corrupt.File), Index: corrupt.Index, Reason: corrupt.Err.Error(), Err: err}

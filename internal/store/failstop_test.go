@@ -50,9 +50,9 @@ func TestFailStop_DiskHangs_StopsStore(t *testing.T) {
 			if err := h.InmemStore.StoreLog(testEntry(1)); err != nil {
 				t.Fatal(err)
 			}
-			fail := &failStop{fatal: rec.fatal}
-			l := &Log{inner: h, path: "log", fail: fail}
-			s := newStableStore(raftFile, fail, raftState{}, func(raftState) error { <-h.unblock; return nil })
+			fail := &failStop{onFatal: rec.fatal}
+			l := &Log{inner: h, path: "log", failStop: fail}
+			s := newStableStore(raftDBFile, fail, raftState{}, func(raftState) error { <-h.unblock; return nil })
 			done := make(chan error)
 			go func() { done <- use(l, s) }()
 			if strings.HasSuffix(what, "while") {
@@ -65,9 +65,9 @@ func TestFailStop_DiskHangs_StopsStore(t *testing.T) {
 			}
 			time.Sleep(2 * time.Second)
 			synctest.Wait()
-			var stall *StallError
-			if len(rec.snapshotErrs()) != 1 || !errors.As(rec.snapshotErrs()[0], &stall) || !strings.HasPrefix(what, stall.What) ||
-				stall.File != "log" && stall.File != raftFile {
+			var stall *DiskStallError
+			if len(rec.snapshotErrs()) != 1 || !errors.As(rec.snapshotErrs()[0], &stall) || !strings.HasPrefix(what, stall.Operation) ||
+				stall.File != "log" && stall.File != raftDBFile {
 				t.Fatalf("%s: %v", what, rec.snapshotErrs())
 			}
 			if _, err := l.LastIndex(); !errors.As(err, &stall) {
@@ -83,7 +83,7 @@ func TestFailStop_DiskHangs_StopsStore(t *testing.T) {
 func TestFailStop_SlowOperations_AreNotStalls(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := hangingLog{raft.NewInmemStore(), make(chan struct{})}
-		l := &Log{inner: h, path: "log", fail: &failStop{fatal: func(err error) { t.Error(err) }}}
+		l := &Log{inner: h, path: "log", failStop: &failStop{onFatal: func(err error) { t.Error(err) }}}
 		for i := range uint64(5) {
 			go func() {
 				time.Sleep(StallTimeout - 2*time.Second)

@@ -72,7 +72,7 @@ func testEntries(first, last uint64) (es []*raft.Log) {
 func bootstrapDir(t *testing.T, path string, last uint64) {
 	t.Helper()
 	d, _ := mustOpen(t, path)
-	if err := d.SetPromise(Promise{Nodes: []string{d.NodeID()}, Voters: 1}); err != nil {
+	if err := d.SetPromise(Promise{NodeIDs: []string{d.NodeID()}, Voters: 1}); err != nil {
 		t.Fatal(err)
 	}
 	logs, stable, _ := d.rawStores()
@@ -82,7 +82,7 @@ func bootstrapDir(t *testing.T, path string, last uint64) {
 	if err := logs.StoreLogs(testEntries(1, last)); err != nil {
 		t.Fatal(err)
 	}
-	if err := d.SetJoined("cluster"); err != nil {
+	if err := d.SetJoinedCluster("cluster"); err != nil {
 		t.Fatal(err)
 	}
 	mustClose(t, d)
@@ -118,7 +118,7 @@ func mustWriteSnapshot(t *testing.T, s raft.SnapshotStore, index uint64, content
 
 // rawStores is like RaftStores, but the stores do not terminate the calling goroutine after an error.
 func (d *Dir) rawStores() (raft.LogStore, *StableStore, *Log) {
-	cached, err := raft.NewLogCache(CachedEntries, d.log)
+	cached, err := raft.NewLogCache(LogCacheEntries, d.log)
 	if err != nil {
 		panic(err)
 	}

@@ -41,7 +41,7 @@ func TestInspect_ModifiesNothing(t *testing.T) {
 	for what, dir := range map[string]string{"missing": missing, "empty": empty, "sound": sound} {
 		before := describeTree(t, dir)
 		in, err := Inspect(dir, "1.0.0")
-		if err != nil || in.Fresh != (dir != sound) || in.InUse {
+		if err != nil || in.Uninitialized != (dir != sound) || in.InUse {
 			t.Errorf("%s: %+v, %v", what, in, err)
 		}
 		if after := describeTree(t, dir); after != before {
@@ -50,7 +50,7 @@ func TestInspect_ModifiesNothing(t *testing.T) {
 	}
 	d, _ := mustOpen(t, sound)
 	in, err := Inspect(sound, "1.0.0")
-	if err != nil || !in.InUse || in.Holder != os.Getpid() || in.NodeID != d.NodeID() ||
+	if err != nil || !in.InUse || in.HolderPID != os.Getpid() || in.NodeID != d.NodeID() ||
 		in.Membership.ClusterID != "cluster" {
 		t.Errorf("of one in use: %+v, %v", in, err)
 	}

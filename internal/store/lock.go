@@ -20,13 +20,14 @@ func lockDir(dir string, offline bool) (*os.File, error) {
 	if err != nil {
 		return nil, fmt.Errorf("lock data directory: %w", err)
 	}
-	inUse, holder, err := lockedByOther(f, false)
+	inUse, holder, err := tryLockOrReadPID(f, false)
 	switch {
 	case inUse && offline:
-		err = fmt.Errorf("%s: %w by another process (PID %d): stop the sidecar that is using it", dir, ErrInUse, holder)
+		err = fmt.Errorf("%s: %w by another process (PID %d). To fix: stop the sidecar that is using it",
+			dir, ErrInUse, holder)
 	case inUse:
 		err = fmt.Errorf("%s: %w: a sidecar already runs here (PID %d). If `sidelock status` is healthy, do nothing. "+
-			"A second sidecar needs another --data-dir", dir, ErrInUse, holder)
+			"To run a second sidecar, give it its own --data-dir", dir, ErrInUse, holder)
 	}
 	if err == nil {
 		err = writePID(f)
@@ -38,9 +39,9 @@ func lockDir(dir string, offline bool) (*os.File, error) {
 	return f, nil
 }
 
-// lockedByOther tries to take an exclusive or shared lock on f, which is held until f is closed. It reports whether
+// tryLockOrReadPID tries to take an exclusive or shared lock on f, which is held until f is closed. It reports whether
 // another process holds the lock, and that process's PID or 0 if it is unknown.
-func lockedByOther(f *os.File, shared bool) (inUse bool, holder int, err error) {
+func tryLockOrReadPID(f *os.File, shared bool) (inUse bool, holder int, err error) {
 	switch err := tryLock(f, shared); {
 	case errors.Is(err, errLocked):
 		content, _ := io.ReadAll(io.LimitReader(f, 32))
@@ -52,27 +53,28 @@ func lockedByOther(f *os.File, shared bool) (inUse bool, holder int, err error) 
 	return false, 0, nil
 }
 
-// CheckPresent returns an error if the directory is no longer at its path because it was deleted or replaced. The
+// CheckNotDeleted returns an error if the directory is no longer at its path because it was deleted or replaced. The
 // open files still work, but their content is lost when this process exits.
-func (d *Dir) CheckPresent() error {
-	opened, err := d.lock.Stat()
+func (d *Dir) CheckNotDeleted() error {
+	opened, err := d.dirLock.Stat()
 	if err != nil {
 		return nil // the directory is closed
 	}
-	if onDisk, err := os.Stat(d.lock.Name()); err == nil && os.SameFile(opened, onDisk) || err != nil &&
+	if onDisk, err := os.Stat(d.dirLock.Name()); err == nil && os.SameFile(opened, onDisk) || err != nil &&
 		!errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
 	return fmt.Errorf(
 		"the data directory %s was deleted or replaced, so this node's state will be lost when it exits. "+
-			"If there are two other healthy voters, the cluster lets this node exit and rejoin as a new member; "+
-			"a smaller cluster can lose all locks", d.path)
+			"If there are two other healthy voters, this node can exit and rejoin as a new member. "+
+			"Otherwise, the cluster can lose all locks", d.path)
 }
 
-// writePID writes the PID of this process, for the error message of a second process.
+// writePID writes the PID of this process to the lock file, so that another process that finds the directory locked
+// can report who holds it.
 func writePID(f *os.File) error {
 	if err := f.Truncate(0); err != nil {
-		return fmt.Errorf("write PID: %w", err)
+		return fmt.Errorf("write PID to lock file: %w", err)
 	}
 	_, err := f.WriteAt(fmt.Appendf(nil, "%d\n", os.Getpid()), 0)
 	return err

@@ -11,33 +11,37 @@ import (
 
 const logDirName = "log"
 
-// Log wraps the Raft log with this package's safeguards. It stops the node after an error and reports whether Raft is
-// waiting for the disk. All methods are safe for concurrent use.
+// maxRetainedLogBytes limits how much of the log is exempt from compaction for members that are catching up; see
+// [Log.SetCompactionFloor]. A member that lags further behind must install another snapshot.
+const maxRetainedLogBytes = 256 << 20
+
+// Log is the raft.LogStore of a data directory. It wraps the write-ahead log, stops the node after a disk error,
+// and tracks whether raft is waiting for the disk. All methods are safe for concurrent use.
 type Log struct {
-	inner   entryLog
-	path    string // path of the log directory
-	fail    *failStop
-	onFsync func(seconds float64, entries int) // may be nil
-	storeMu sync.Mutex                         // serializes StoreLogs so that write IDs do not overlap
+	inner    entryLog
+	path     string // path of the log directory
+	failStop *failStop
+	onFsync  func(seconds float64, entries int) // may be nil
+	storeMu  sync.Mutex                         // serializes StoreLogs so that write IDs do not overlap
 
 	beforeSync func(deferSync bool) // see Options.BeforeSync
 	saveTerm   func() error         // stores Raft's term; may be nil
 
-	mu              sync.Mutex // guards the fields below; never held during a disk operation
-	writeID         uint64
-	busySince       time.Time
-	busy            bool
-	pending         *pendingSync                   // nil if all entries are durable
+	mu              sync.Mutex                     // guards the fields below; never held during a disk operation
+	writeID         uint64                         // incremented by each StoreLogs; see Busy
+	storeLogsStart  time.Time                      // when the latest StoreLogs started
+	inStoreLogs     bool                           // a StoreLogs call is running
+	pendingSync     *pendingSync                   // nil if all entries are durable
 	onBusy          func()                         // may be nil
 	shouldDeferSync func(entries []*raft.Log) bool // may be nil
 	compactionFloor func() (first uint64)          // may be nil
 }
 
-// pendingSync is a sync that StoreLogs has left to the background.
+// pendingSync is a deferred sync: one that is still running in the background after StoreLogs has returned.
 type pendingSync struct {
-	since time.Time     // when the write started
-	first uint64        // index of the first entry
-	done  chan struct{} // closed when the sync succeeds or fails
+	writeStart time.Time     // when the write started
+	firstIndex uint64        // index of the first entry that is not durable yet
+	done       chan struct{} // closed when the sync succeeds or fails
 }
 
 // entryLog stores entries. See [wal.Log] for the contract of each method.
@@ -55,20 +59,20 @@ var (
 
 // The disk operations of a Log.
 var (
-	opReadLog  = diskOp{description: "a read of the log", read: true}
+	opReadLog  = diskOp{description: "a read of the log", isRead: true}
 	opWriteLog = diskOp{description: "a write to the log"}
 	opSyncLog  = diskOp{description: "a sync of the log"}
 	opTrimLog  = diskOp{description: "a removal of log entries"}
 )
 
-// IsMonotonic returns true so that raft empties the log when it installs a snapshot. Otherwise raft would keep the
-// old entries below a gap. Some of them may never have been committed, yet a later leader would send them to new
-// members, which would apply them.
+// IsMonotonic returns true, which makes raft empty the log when it installs a snapshot. Otherwise raft would keep
+// the entries that precede the snapshot, some of which may never have been committed. If this node later became the
+// leader, it would send those entries to new members, which would apply them. This is the "Stale log" workaround.
 func (l *Log) IsMonotonic() bool { return true }
 
 // FirstIndex returns the lowest index in the log, 0 if the log is empty.
 func (l *Log) FirstIndex() (uint64, error) {
-	if err := l.fail.check(); err != nil {
+	if err := l.failStop.stopError(); err != nil {
 		return 0, err
 	}
 	return l.inner.FirstIndex()
@@ -76,7 +80,7 @@ func (l *Log) FirstIndex() (uint64, error) {
 
 // LastIndex returns the highest index in the log, 0 if the log is empty.
 func (l *Log) LastIndex() (uint64, error) {
-	if err := l.fail.check(); err != nil {
+	if err := l.failStop.stopError(); err != nil {
 		return 0, err
 	}
 	return l.inner.LastIndex()
@@ -86,7 +90,7 @@ func (l *Log) LastIndex() (uint64, error) {
 // error has been reported to Fatal.
 func (l *Log) GetLog(index uint64, out *raft.Log) error {
 	missing := false
-	err := l.fail.do(l.path, opReadLog, func() error {
+	err := l.failStop.runDiskOp(l.path, opReadLog, func() error {
 		err := l.inner.GetLog(index, out)
 		if missing = errors.Is(err, raft.ErrLogNotFound); missing {
 			return nil
@@ -107,8 +111,8 @@ func (l *Log) StoreLog(entry *raft.Log) error { return l.StoreLogs([]*raft.Log{e
 func (l *Log) StoreLogs(entries []*raft.Log) error {
 	l.storeMu.Lock()
 	defer l.storeMu.Unlock()
-	deferSync := l.setBusy(time.Now(), entries)
-	defer l.setIdle()
+	deferSync := l.beginStoreLogs(time.Now(), entries)
+	defer l.endStoreLogs()
 	if err := l.AwaitDurable(math.MaxUint64); err != nil {
 		return err
 	}
@@ -124,29 +128,29 @@ func (l *Log) StoreLogs(entries []*raft.Log) error {
 	} else if l.beforeSync != nil {
 		l.beforeSync(false)
 	}
-	err := l.fail.do(l.path, opWriteLog, func() error { return write(entries) })
+	err := l.failStop.runDiskOp(l.path, opWriteLog, func() error { return write(entries) })
 	switch {
 	case err != nil:
 		return err
 	case deferSync:
 		p := &pendingSync{start, entries[0].Index, make(chan struct{})}
 		l.setPending(p)
-		go l.sync(p, len(entries))
+		go l.runDeferredSync(p, len(entries))
 	default:
 		l.observeSync(start, len(entries))
 	}
 	return nil
 }
 
-// sync makes pending entries durable.
-func (l *Log) sync(p *pendingSync, entries int) {
+// runDeferredSync runs the deferred sync p, which covers the given number of entries, and then wakes up its waiters.
+func (l *Log) runDeferredSync(p *pendingSync, entries int) {
 	defer close(p.done)
 	if l.beforeSync != nil {
 		l.beforeSync(true)
 	}
-	if l.fail.do(l.path, opSyncLog, l.inner.Sync) == nil { // otherwise p stays pending
+	if l.failStop.runDiskOp(l.path, opSyncLog, l.inner.Sync) == nil { // after a failure, the entries never count as durable
 		l.setPending(nil)
-		l.observeSync(p.since, entries)
+		l.observeSync(p.writeStart, entries)
 	}
 }
 
@@ -159,24 +163,25 @@ func (l *Log) observeSync(start time.Time, entries int) {
 func (l *Log) setPending(p *pendingSync) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.pending = p
+	l.pendingSync = p
 }
 
-// SetDeferredSync registers f, replacing any previous function. If f returns true for a batch of entries, StoreLogs
-// returns before they are durable, and the next StoreLogs waits until they are. No other node may rely on an entry in
-// this log until AwaitDurable has returned nil for it.
+// SetDeferredSync registers f to decide which batches of entries are synced in the background. It replaces any
+// previous function. If f returns true for a batch, StoreLogs returns before the batch is durable, and the next
+// StoreLogs waits for that sync. The caller must ensure that no other node relies on this log's copy of an entry
+// until AwaitDurable has returned nil for that entry.
 func (l *Log) SetDeferredSync(f func(entries []*raft.Log) bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.shouldDeferSync = f
 }
 
-// Durable returns an index up to which all entries are durable, or math.MaxUint64 if the whole log is.
-func (l *Log) Durable() uint64 {
+// DurableIndex returns an index up to which all entries are durable, or math.MaxUint64 if the whole log is.
+func (l *Log) DurableIndex() uint64 {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.pending != nil {
-		return l.pending.first - 1
+	if l.pendingSync != nil {
+		return l.pendingSync.firstIndex - 1
 	}
 	return math.MaxUint64
 }
@@ -185,35 +190,37 @@ func (l *Log) Durable() uint64 {
 // that has been reported to Fatal.
 func (l *Log) AwaitDurable(index uint64) error {
 	l.mu.Lock()
-	p := l.pending
+	p := l.pendingSync
 	l.mu.Unlock()
-	if p == nil || index < p.first {
+	if p == nil || index < p.firstIndex {
 		return nil
 	}
 	<-p.done
-	return l.fail.check()
+	return l.failStop.stopError()
 }
 
-// SetCompactionFloor registers f, replacing any previous function. When raft compacts the log, the entries at and
-// after the index returned by f are retained, provided that they take at most maxRetainedLogBytes. A later compaction
-// removes them.
+// SetCompactionFloor registers f, which returns the lowest log index that a lagging member still needs. It replaces
+// any previous function. When raft compacts the log, the entries from that index on are kept for a later
+// compaction, unless they take more than maxRetainedLogBytes. This is the "Compaction floor" workaround.
 func (l *Log) SetCompactionFloor(f func() (first uint64)) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.compactionFloor = f
 }
 
-// DeleteRange removes the entries min through max from the start or the end of the log, subject to the compaction
-// floor. When removing from the start it keeps entry max, which may be the last entry of the latest snapshot: raft
-// refers to that entry when it replicates to a peer that has received the snapshot. Any error has been reported to
-// Fatal.
+// DeleteRange removes the entries min through max, which must be at the start or the end of the log. Any error has
+// been reported to Fatal.
+//
+// When raft compacts the start of the log, DeleteRange may remove less than requested. It keeps the entries that
+// lagging members need; see SetCompactionFloor. It also keeps entry max, which may be the last entry of the latest
+// snapshot. Raft needs that entry to continue replicating to a peer that has installed the snapshot.
 func (l *Log) DeleteRange(min, max uint64) error {
-	return l.fail.do(l.path, opTrimLog, func() error {
+	return l.failStop.runDiskOp(l.path, opTrimLog, func() error {
 		last, err := l.inner.LastIndex()
 		if err != nil {
 			return err
 		}
-		if max < last { // a compaction; otherwise the entries are invalid and must go
+		if max < last { // only a compaction may be limited, not the removal of conflicting entries
 			max = l.clampCompaction(max - 1)
 		}
 		if max < min {
@@ -237,39 +244,43 @@ func (l *Log) clampCompaction(max uint64) uint64 {
 	return max
 }
 
-// Busy reports whether a StoreLogs call is running, when it started, and its write ID. A call that is waiting for an
-// earlier sync counts as running. Write IDs are unique and increasing, so if two calls to Busy report busy with the
-// same ID, the caller of StoreLogs did nothing else in between. If busy is false, since is the start of the last
-// StoreLogs. Busy does not wait for the disk.
+// Busy reports whether a StoreLogs call is running, which includes waiting for an earlier deferred sync. It also
+// returns the ID and the start time of that call, or of the last call if none is running. Busy does not wait for
+// the disk.
+//
+// Each StoreLogs call has a higher ID than the previous one. If two calls to Busy return true with the same ID,
+// raft's main thread was blocked in StoreLogs all the time in between, so its term and state cannot have changed.
+// The "Heartbeat race" workaround relies on this.
 func (l *Log) Busy() (writeID uint64, since time.Time, busy bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.writeID, l.busySince, l.busy
+	return l.writeID, l.storeLogsStart, l.inStoreLogs
 }
 
-// Writing reports whether entries are being written or synced, and since when.
-func (l *Log) Writing() (since time.Time, writing bool) {
+// WriteInProgress reports whether entries are being written or synced, and since when.
+func (l *Log) WriteInProgress() (since time.Time, writing bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.pending != nil {
-		return l.pending.since, true
+	if l.pendingSync != nil {
+		return l.pendingSync.writeStart, true
 	}
-	return l.busySince, l.busy
+	return l.storeLogsStart, l.inStoreLogs
 }
 
-// OnBusy registers f, replacing any previous function; nil removes it. Each StoreLogs calls f on its own goroutine as
-// soon as Busy reports the call. f must not block.
+// OnBusy registers f to be called at the start of each StoreLogs, once Busy reports true. It replaces any previous
+// function, and nil removes it. f runs on the goroutine that called StoreLogs and must not block.
 func (l *Log) OnBusy(f func()) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.onBusy = f
 }
 
-// setBusy records the start of a StoreLogs. It reports whether the sync is left to the background.
-func (l *Log) setBusy(now time.Time, entries []*raft.Log) (deferSync bool) {
+// beginStoreLogs records the start of a StoreLogs call and runs the OnBusy callback. It reports whether the entries
+// should be synced in the background.
+func (l *Log) beginStoreLogs(now time.Time, entries []*raft.Log) (deferSync bool) {
 	l.mu.Lock()
 	l.writeID++
-	l.busySince, l.busy = now, true
+	l.storeLogsStart, l.inStoreLogs = now, true
 	deferSync = l.shouldDeferSync != nil && len(entries) > 0 && l.shouldDeferSync(entries)
 	f := l.onBusy
 	l.mu.Unlock()
@@ -279,8 +290,8 @@ func (l *Log) setBusy(now time.Time, entries []*raft.Log) (deferSync bool) {
 	return deferSync
 }
 
-func (l *Log) setIdle() {
+func (l *Log) endStoreLogs() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.busy = false
+	l.inStoreLogs = false
 }

@@ -146,7 +146,7 @@ func TestDeleteRange_LaggingMember_RetainsNeededEntries(t *testing.T) {
 		{"a snapshot replaces the log", 4, 100, 1, 10, 0},
 	} {
 		f := &faultyLog{InmemStore: raft.NewInmemStore(), size: c.size}
-		l := &Log{inner: f, path: "log", fail: &failStop{fatal: func(err error) { t.Error(err) }}}
+		l := &Log{inner: f, path: "log", failStop: &failStop{onFatal: func(err error) { t.Error(err) }}}
 		l.SetCompactionFloor(func() uint64 { return c.held })
 		if err := errors.Join(l.StoreLogs(testEntries(1, 10)), l.DeleteRange(c.min, c.max)); err != nil {
 			t.Fatal(err)
@@ -171,9 +171,9 @@ func TestWrite_DiskError_IsFatalAndNotRetried(t *testing.T) {
 		t.Run(what, func(t *testing.T) {
 			rec := &fatalRecorder{}
 			f := &faultyLog{InmemStore: raft.NewInmemStore()}
-			fail := &failStop{fatal: rec.fatal}
-			l := &Log{inner: f, path: "log", fail: fail}
-			s := newStableStore(raftFile, fail, raftState{}, func(raftState) error { return f.fail })
+			fail := &failStop{onFatal: rec.fatal}
+			l := &Log{inner: f, path: "log", failStop: fail}
+			s := newStableStore(raftDBFile, fail, raftState{}, func(raftState) error { return f.fail })
 			if err := l.StoreLogs(testEntries(1, 10)); err != nil {
 				t.Fatal(err)
 			}
@@ -200,7 +200,7 @@ func TestDir_UseAfterClose_IsNotFatal(t *testing.T) {
 	var e raft.Log
 	_, getErr := stable.Get(voteCandKey)
 	for _, err := range []error{logs.GetLog(1, &e), stable.SetUint64(currentTermKey, 3), getErr,
-		d.SetPromise(Promise{Nodes: []string{"a"}, Voters: 1}), d.SetJoined("x"), d.Close()} {
+		d.SetPromise(Promise{NodeIDs: []string{"a"}, Voters: 1}), d.SetJoinedCluster("x"), d.Close()} {
 		if err != nil && !errors.Is(err, ErrClosed) {
 			t.Fatal(err)
 		}
@@ -213,7 +213,7 @@ func TestDir_UseAfterClose_IsNotFatal(t *testing.T) {
 func TestBusy_ReportsEachStoreLogs(t *testing.T) {
 	f := &faultyLog{InmemStore: raft.NewInmemStore()}
 	fsyncs := 0
-	l := &Log{inner: f, path: "log", fail: &failStop{fatal: func(err error) { t.Error(err) }},
+	l := &Log{inner: f, path: "log", failStop: &failStop{onFatal: func(err error) { t.Error(err) }},
 		onFsync: func(_ float64, n int) { fsyncs += n }}
 	if epoch, _, busy := l.Busy(); busy || epoch != 0 {
 		t.Fatal("busy before the first StoreLogs")
@@ -247,7 +247,7 @@ func TestBusy_ReportsEachStoreLogs(t *testing.T) {
 func TestStoreLogs_AwaitsEarlierSync_IsBusy(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := &Log{inner: &faultyLog{InmemStore: raft.NewInmemStore()}, path: "log",
-			fail: &failStop{fatal: func(err error) { t.Error(err) }},
+			failStop: &failStop{onFatal: func(err error) { t.Error(err) }},
 			beforeSync: func(later bool) {
 				if later {
 					time.Sleep(2 * time.Second)
@@ -270,7 +270,7 @@ func TestStoreLogs_AwaitsEarlierSync_IsBusy(t *testing.T) {
 		if _, since, busy := l.Busy(); !busy || since.Sub(began) != time.Second || calls != 2 {
 			t.Errorf("busy %v since %v, reported %d times", busy, since.Sub(began), calls)
 		}
-		if since, is := l.Writing(); !is || !since.Equal(began) {
+		if since, is := l.WriteInProgress(); !is || !since.Equal(began) {
 			t.Errorf("writing %v since %v", is, since.Sub(began))
 		}
 		time.Sleep(2 * time.Second)
@@ -298,27 +298,27 @@ func TestDeferredSync_SyncFails_EntryIsNeverDurable(t *testing.T) {
 		results <- nil
 		results <- broken
 		l := &Log{inner: slowSyncLog{&faultyLog{InmemStore: raft.NewInmemStore()}, results}, path: "log",
-			fail: &failStop{fatal: rec.fatal}}
+			failStop: &failStop{onFatal: rec.fatal}}
 		l.SetDeferredSync(func(e []*raft.Log) bool { return e[0].Index > 1 })
-		if err := l.StoreLog(testEntry(1)); err != nil || l.Durable() != math.MaxUint64 || l.AwaitDurable(1) != nil {
-			t.Fatalf("%v, durable to %d", err, l.Durable())
+		if err := l.StoreLog(testEntry(1)); err != nil || l.DurableIndex() != math.MaxUint64 || l.AwaitDurable(1) != nil {
+			t.Fatalf("%v, durable to %d", err, l.DurableIndex())
 		}
 		began := time.Now()
-		if err := l.StoreLog(testEntry(2)); err != nil || l.Durable() != 1 || l.AwaitDurable(1) != nil ||
+		if err := l.StoreLog(testEntry(2)); err != nil || l.DurableIndex() != 1 || l.AwaitDurable(1) != nil ||
 			time.Since(began) != 0 {
-			t.Fatalf("%v, durable to %d after %v", err, l.Durable(), time.Since(began))
+			t.Fatalf("%v, durable to %d after %v", err, l.DurableIndex(), time.Since(began))
 		}
-		if _, is := l.Writing(); !is {
+		if _, is := l.WriteInProgress(); !is {
 			t.Error("the sync is not reported")
 		}
-		if err := l.StoreLog(testEntry(3)); err != nil || l.Durable() != 2 || time.Since(began) != time.Second {
-			t.Fatalf("%v, durable to %d after %v", err, l.Durable(), time.Since(began))
+		if err := l.StoreLog(testEntry(3)); err != nil || l.DurableIndex() != 2 || time.Since(began) != time.Second {
+			t.Fatalf("%v, durable to %d after %v", err, l.DurableIndex(), time.Since(began))
 		}
 		if err := l.AwaitDurable(3); !errors.Is(err, broken) {
 			t.Errorf("%v", err)
 		}
-		if err := l.StoreLog(testEntry(4)); !errors.Is(err, broken) || l.Durable() != 2 || len(rec.errs) != 1 {
-			t.Errorf("%v, durable to %d, fatal %v", err, l.Durable(), rec.errs)
+		if err := l.StoreLog(testEntry(4)); !errors.Is(err, broken) || l.DurableIndex() != 2 || len(rec.errs) != 1 {
+			t.Errorf("%v, durable to %d, fatal %v", err, l.DurableIndex(), rec.errs)
 		}
 	})
 }

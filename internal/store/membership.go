@@ -16,99 +16,107 @@ import (
 
 const membershipFile = "membership.json"
 
-// Promise is the list of initial members to which this node agreed during bootstrap.
+// Promise is the list of initial members that this node agreed to when the cluster was bootstrapped.
 type Promise = bootstrap.Promise
 
 // Membership is the stored state of this node's membership in a cluster.
 type Membership struct {
-	// Once set, Promise and ClusterID are changed only by Recover, SwitchCluster and ClearMembership.
-	Promise   *Promise `json:"bootstrap_vote,omitempty"` // nil until promised
-	ClusterID string   `json:"cluster_id,omitempty"`     // empty until joined
+	// Once set, the bootstrap promise and the cluster ID are changed only by Recover, SwitchCluster and
+	// ClearMembership.
+	BootstrapPromise *Promise `json:"bootstrap_vote,omitempty"` // nil until promised
+	ClusterID        string   `json:"cluster_id,omitempty"`     // empty until joined
 
-	// Replaced lists the IDs that this cluster had before recoveries, newest first.
-	Replaced []string `json:"replaced,omitempty"`
-	// ReplacedBy is the cluster that replaced this one through a recovery, if this node knows of one. This node must
-	// not revive the old cluster.
-	ReplacedBy string `json:"replaced_by,omitempty"`
-	// CloneOf is set if this directory belongs to a clone of a cluster whose original is still running. This node
-	// must not revive the clone where it can reach the original.
+	// PreviousClusterIDs lists the IDs that this cluster had before recoveries, newest first.
+	PreviousClusterIDs []string `json:"replaced,omitempty"`
+	// ReplacedByClusterID is the ID of the cluster that `sidelock recover` created to replace this one, if this node
+	// has learned of it. The node must then not take part in the old cluster again.
+	ReplacedByClusterID string `json:"replaced_by,omitempty"`
+	// CloneOf is set if this node's cluster was started from copies of the disks of another cluster that is still
+	// running. The node must not take part in the copy again while it can reach the original.
 	CloneOf *CloneSource `json:"clone_of,omitempty"`
-	// OtherCluster is the ID of another cluster that is running instead of this one, which has no Raft leader.
-	// Recovering this directory would cause a split brain.
-	OtherCluster string `json:"other_cluster,omitempty"`
+	// CompetingClusterID is the ID of a different cluster that was found running while this node's cluster had no Raft
+	// leader. Recovering this directory would cause a split brain, because both clusters would grant the same
+	// locks.
+	CompetingClusterID string `json:"other_cluster,omitempty"`
 	// LogInitialized is set once this node's log has its first entry. From then on, an empty log means that the log
 	// was lost.
 	LogInitialized bool `json:"log_initialized,omitempty"`
 	// HadPeers is set once the cluster has had members other than this node.
 	HadPeers bool `json:"had_peers,omitempty"`
-	// Removed is set while this node has a log but is not in the Raft configuration.
-	Removed bool `json:"removed,omitempty"`
+	// RemovedFromCluster is set while this node has a log but is not in the Raft configuration.
+	RemovedFromCluster bool `json:"removed,omitempty"`
 
-	// Recovering is set during a recovery. Open rejects the directory until the recovery has finished.
-	Recovering *Recovery `json:"recovering,omitempty"`
-	// RecoveredTerm is the term of the entries that the last recovery added to the log, or 0 if there was none.
-	RecoveredTerm uint64 `json:"recovered_term,omitempty"`
+	// UnfinishedRecovery is set during a recovery. Open rejects the directory until the recovery has finished.
+	UnfinishedRecovery *RecoveryIntent `json:"recovering,omitempty"`
+	// LastRecoveryTerm is the term of the entries that the last recovery added to the log, or 0 if there was none.
+	LastRecoveryTerm uint64 `json:"recovered_term,omitempty"`
 }
 
 // CloneSource describes the cluster from which this directory's cluster was cloned.
 type CloneSource struct {
-	ClusterName string `json:"cluster_name,omitempty"` // the name that both had when they came into contact
-	Node        string `json:"node"`                   // human-readable name and address of one of its nodes
+	ClusterName     string `json:"cluster_name,omitempty"` // the name that both clusters had when the clone was detected
+	NodeDescription string `json:"node"`                   // name and address of a node of the original cluster
 }
 
-func (m Membership) Joined() bool { return m.ClusterID != "" }
+// HasJoinedCluster reports whether the node belongs to a cluster, in any role.
+func (m Membership) HasJoinedCluster() bool { return m.ClusterID != "" }
 
-// IsMember reports whether the node was in Raft's configuration, as far as it knows.
-func (m Membership) IsMember() bool { return m.LogInitialized && !m.Removed }
+// IsMember reports whether the node was a voter or non-voter according to the last Raft configuration that it saw.
+func (m Membership) IsMember() bool { return m.LogInitialized && !m.RemovedFromCluster }
 
 // isBootstrapVoter reports whether the node is one of the voters that write the initial Raft configuration.
 func (m Membership) isBootstrapVoter(id string) bool {
-	return m.Promise != nil && slices.Contains(m.Promise.Nodes[:m.Promise.Voters], id)
+	return m.BootstrapPromise != nil && slices.Contains(m.BootstrapPromise.NodeIDs[:m.BootstrapPromise.Voters], id)
 }
 
-// Membership returns the membership without waiting for the disk. The caller must not modify anything that the result
-// refers to.
+// Membership returns the stored membership from memory, so it never waits for the disk. The caller must not modify
+// the slices and pointers in the result.
 func (d *Dir) Membership() Membership {
-	d.stateMu.Lock()
-	defer d.stateMu.Unlock()
+	d.membershipMu.Lock()
+	defer d.membershipMu.Unlock()
 	return d.membership
 }
 
-// SetPromise durably stores the promise. It is idempotent. It returns ErrMembershipFixed for a different promise, or
-// if the node has already joined without one. If a node promised two member lists, two clusters could be bootstrapped
-// from them.
+// SetPromise durably stores the bootstrap promise. Storing the same promise again has no effect. It returns
+// ErrMembershipImmutable if the node has made a different promise, or has joined a cluster without making one. A node
+// that agreed to two member lists could help to bootstrap two separate clusters.
 func (d *Dir) SetPromise(p Promise) error {
 	if err := p.Validate(); err != nil {
-		return fmt.Errorf("promise: %w", err)
+		return fmt.Errorf("invalid bootstrap promise: %w", err)
 	}
-	d.mu.Lock()
-	defer d.mu.Unlock()
+	d.writeMu.Lock()
+	defer d.writeMu.Unlock()
 	switch {
-	case d.membership.Promise != nil && d.membership.Promise.Equal(p):
+	case d.membership.BootstrapPromise != nil && d.membership.BootstrapPromise.Equal(p):
 		return nil
-	case d.membership.Promise != nil:
-		return fmt.Errorf("promised %v, asked to promise %v: %w", d.membership.Promise.Nodes, p.Nodes, ErrMembershipFixed)
-	case d.membership.Joined():
-		return fmt.Errorf("joined %s, asked to promise %v: %w", d.membership.ClusterID, p.Nodes, ErrMembershipFixed)
+	case d.membership.BootstrapPromise != nil:
+		return fmt.Errorf("cannot promise to bootstrap with nodes %v after promising nodes %v: %w",
+			p.NodeIDs, d.membership.BootstrapPromise.NodeIDs, ErrMembershipImmutable)
+	case d.membership.HasJoinedCluster():
+		return fmt.Errorf("cannot promise to bootstrap with nodes %v after joining cluster %s: %w",
+			p.NodeIDs, d.membership.ClusterID, ErrMembershipImmutable)
 	}
 	next := d.membership
-	next.Promise = &p
+	next.BootstrapPromise = &p
 	return d.saveMembership(next)
 }
 
-// SetJoined durably records that this node belongs to a cluster. It returns an error if the node is a bootstrap voter
-// that has not yet bootstrapped Raft. An empty log on a bootstrap voter that has joined therefore always means that
-// the log was lost.
-func (d *Dir) SetJoined(clusterID string) error {
-	d.mu.Lock()
-	defer d.mu.Unlock()
+// SetJoinedCluster durably records that this node belongs to a cluster.
+//
+// If the node is one of the cluster's initial voters, it must have written the first log entry already, or
+// SetJoinedCluster returns an error. This order lets Open conclude that an initial voter has lost its log if it has
+// joined but the log is empty.
+func (d *Dir) SetJoinedCluster(clusterID string) error {
+	d.writeMu.Lock()
+	defer d.writeMu.Unlock()
 	switch {
 	case clusterID == "":
-		return errors.New("join: empty cluster ID")
+		return errors.New("cannot join a cluster with an empty ID")
 	case d.membership.ClusterID == clusterID:
 		return nil
-	case d.membership.Joined():
-		return fmt.Errorf("joined %s, asked to join %s: %w", d.membership.ClusterID, clusterID, ErrMembershipFixed)
+	case d.membership.HasJoinedCluster():
+		return fmt.Errorf("cannot join cluster %s after joining cluster %s: %w",
+			clusterID, d.membership.ClusterID, ErrMembershipImmutable)
 	}
 	next := d.membership
 	next.ClusterID = clusterID
@@ -118,18 +126,18 @@ func (d *Dir) SetJoined(clusterID string) error {
 	}
 	next.LogInitialized = last > 0
 	if err := d.checkLogMatchesMembership(next); err != nil {
-		return fmt.Errorf("join %s before Raft was bootstrapped: %w", clusterID, err)
+		return fmt.Errorf("cannot join cluster %s before Raft was bootstrapped: %w", clusterID, err)
 	}
 	return d.saveMembership(next)
 }
 
-// saveMembership stores next and reports any error to Fatal. d.mu must be held.
+// saveMembership stores next and reports any error to Fatal. d.writeMu must be held.
 func (d *Dir) saveMembership(next Membership) error {
 	err := d.writeRecord(filepath.Join(d.path, membershipFile), next)
 	if err == nil {
-		d.stateMu.Lock()
+		d.membershipMu.Lock()
 		d.membership = next
-		d.stateMu.Unlock()
+		d.membershipMu.Unlock()
 	}
 	return err
 }
@@ -144,7 +152,7 @@ func (d *Dir) loadMembership() error {
 	var m Membership // a new value, because decoding keeps fields that the file omits
 	err := d.readRecord(path, &m)
 	if errors.Is(err, fs.ErrNotExist) {
-		if usedErr := d.checkUnused(path); usedErr != nil {
+		if usedErr := d.requireNoRaftFiles(path); usedErr != nil {
 			return usedErr
 		}
 	}
@@ -152,77 +160,80 @@ func (d *Dir) loadMembership() error {
 		return err
 	}
 	d.membership = m
-	if p := m.Promise; p != nil {
+	if p := m.BootstrapPromise; p != nil {
 		if err := p.Validate(); err != nil {
 			return &FormatError{File: path, Reason: err.Error(), Err: err}
 		}
 	}
-	if r := m.Recovering; r != nil && !d.offline {
-		return &UnfinishedRecoveryError{Dir: d.path, Recovery: *r}
+	if r := m.UnfinishedRecovery; r != nil && !d.offline {
+		return &UnfinishedRecoveryError{Dir: d.path, Intent: *r}
 	}
 	return nil
 }
 
-// checkUnused returns an error if a directory without a node ID contains other node data. With a new ID, one log
-// could vote under two IDs, and with a new promise, two clusters could be bootstrapped.
-func (d *Dir) checkUnused(missing string) error {
-	for _, name := range []string{raftFile, logDirName, snapshotsDir} {
+// requireNoRaftFiles returns an error if the directory contains Raft data although the membership file, whose path is
+// missingPath, does not exist. Such a directory must not be initialized again. With a new node ID, the same log
+// could vote under two IDs, and with a new bootstrap promise, the node could help to bootstrap a second cluster.
+func (d *Dir) requireNoRaftFiles(missingPath string) error {
+	for _, name := range []string{raftDBFile, logDirName, snapshotsDir} {
 		found, err := exists(filepath.Join(d.path, name))
 		if err != nil {
 			return fmt.Errorf("inspect data directory: %w", err)
 		}
 		if found {
-			return &CorruptError{File: missing, Reason: fmt.Sprintf(
-				"is missing, but %s exists: part of the directory was lost", name)}
+			return &CorruptError{File: missingPath, Reason: fmt.Sprintf(
+				"the file is missing, but %s exists: part of the directory was lost", name)}
 		}
 	}
 	return nil
 }
 
-// UpdateMembership durably changes the membership. change may set Replaced, ReplacedBy, OtherCluster, LogInitialized,
-// HadPeers and Removed. To change the promise or the cluster, use SetPromise, SetJoined, SwitchCluster or
-// ClearMembership.
+// UpdateMembership calls change with a copy of the membership and durably stores the result. It returns
+// ErrMembershipImmutable if change modifies the bootstrap promise or the cluster ID; use SetPromise, SetJoinedCluster,
+// SwitchCluster or ClearMembership for those.
 func (d *Dir) UpdateMembership(change func(*Membership)) error {
-	d.mu.Lock()
-	defer d.mu.Unlock()
+	d.writeMu.Lock()
+	defer d.writeMu.Unlock()
 	next := d.membership
 	change(&next)
 	switch {
-	case next.ClusterID != d.membership.ClusterID || next.Promise != d.membership.Promise:
-		return ErrMembershipFixed
+	case next.ClusterID != d.membership.ClusterID || next.BootstrapPromise != d.membership.BootstrapPromise:
+		return ErrMembershipImmutable
 	case reflect.DeepEqual(next, d.membership):
 		return nil
 	}
 	return d.saveMembership(next)
 }
 
-// SwitchCluster moves a directory that has no log to the cluster that replaced its current one.
-func (d *Dir) SwitchCluster(clusterID string, replaced []string) error {
-	return d.replaceMembership(Membership{ClusterID: clusterID, Replaced: replaced})
+// SwitchCluster makes this node belong to another cluster, which has replaced its current one. previousIDs lists
+// the IDs that the new cluster had before recoveries. SwitchCluster returns an error if the node has a Raft log.
+func (d *Dir) SwitchCluster(clusterID string, previousIDs []string) error {
+	return d.replaceMembership(Membership{ClusterID: clusterID, PreviousClusterIDs: previousIDs})
 }
 
-// ClearMembership removes the promise and the cluster from a directory that has no log.
+// ClearMembership forgets the bootstrap promise and the cluster ID. It returns an error if the node has a Raft log.
 func (d *Dir) ClearMembership() error { return d.replaceMembership(Membership{}) }
 
 // replaceMembership replaces the membership of a directory without a log.
 func (d *Dir) replaceMembership(next Membership) error {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	_, last, err := d.LastEntry() // LogInitialized is set slightly after the first entry is written
+	d.writeMu.Lock()
+	defer d.writeMu.Unlock()
+	_, last, err := d.LastTermAndIndex() // not LogInitialized, which is set only after the first entry is written
 	if err != nil {
 		return err
 	}
 	if last > 0 {
-		return fmt.Errorf("leave %s for %q with its log: %w", d.membership.ClusterID, next.ClusterID, ErrMembershipFixed)
+		return fmt.Errorf("cannot switch from cluster %s to %q because this node has a Raft log: %w",
+			d.membership.ClusterID, next.ClusterID, ErrMembershipImmutable)
 	}
 	return d.saveMembership(next)
 }
 
 const peersFile = "peers.json"
 
-// Peers returns what an earlier process knew about other nodes, keyed by node ID. If the file cannot be read, Peers
-// logs a warning and returns nil. Discovery finds the peers again, so only the detection of copied directories is
-// weakened.
+// Peers reads what SavePeers last stored about other nodes, keyed by node ID. If the file is unreadable, Peers logs
+// a warning and returns nil. That is not fatal, because discovery finds the peers again. This node merely forgets
+// their last known progress, which it uses to detect a peer whose data directory was copied or rolled back.
 func (d *Dir) Peers() map[string]peer.PersistedPeer {
 	peers := map[string]peer.PersistedPeer{}
 	err := d.readRecord(filepath.Join(d.path, peersFile), &peers)
@@ -235,17 +246,18 @@ func (d *Dir) Peers() map[string]peer.PersistedPeer {
 	return nil
 }
 
-// SavePeers replaces what Peers returns atomically, but does not sync it. The caller may ignore an error.
+// SavePeers atomically replaces peers.json. It does not sync the file, and the caller may ignore an error, because
+// the content is safe to lose.
 func (d *Dir) SavePeers(peers map[string]peer.PersistedPeer) error {
 	path := filepath.Join(d.path, peersFile)
-	raw, err := d.encode(path, peers)
+	raw, err := d.encodeRecord(path, peers)
 	if err != nil {
 		return err
 	}
-	d.mu.Lock()
-	defer d.mu.Unlock()
+	d.writeMu.Lock()
+	defer d.writeMu.Unlock()
 	if err := d.Err(); err != nil {
 		return err
 	}
-	return writeFile(path, raw, false)
+	return writeFileAtomic(path, raw, false)
 }

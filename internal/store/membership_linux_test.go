@@ -22,8 +22,8 @@ func TestMembership_SavePeersHangs_DoesNotBlock(t *testing.T) {
 	go func() {
 		saved <- d.SavePeers(map[string]peer.PersistedPeer{"n_a": {Endpoint: peer.Endpoint{Address: "127.0.0.1:1"}}})
 	}()
-	for d.mu.TryLock() { // until SavePeers has started
-		d.mu.Unlock()
+	for d.writeMu.TryLock() { // until SavePeers has started
+		d.writeMu.Unlock()
 		time.Sleep(time.Millisecond)
 	}
 	read := make(chan Membership)

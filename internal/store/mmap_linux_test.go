@@ -8,14 +8,14 @@ import (
 )
 
 // Files in /proc cannot be memory-mapped, like those in the shared folders of virtual machines.
-func TestCheckMap_NoMmapSupport_ReturnsErrNoMap(t *testing.T) {
+func TestCheckMmapSupport_Unsupported_ReturnsError(t *testing.T) {
 	f, err := os.Open("/proc/self/status")
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer f.Close()
-	err = &DiskError{File: "raft.db", Err: CheckMap(f)}
-	if !errors.Is(err, ErrNoMap) || !strings.Contains(err.Error(), "--data-dir") {
+	err = &DiskError{File: "raft.db", Err: CheckMmapSupport(f)}
+	if !errors.Is(err, ErrMmapUnsupported) || !strings.Contains(err.Error(), "--data-dir") {
 		t.Error(err)
 	}
 	here, err := os.Create(t.TempDir() + "/file")
@@ -23,7 +23,7 @@ func TestCheckMap_NoMmapSupport_ReturnsErrNoMap(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer here.Close()
-	if err := CheckMap(here); err != nil {
+	if err := CheckMmapSupport(here); err != nil {
 		t.Error(err)
 	}
 }

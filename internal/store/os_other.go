@@ -9,17 +9,17 @@ import (
 )
 
 var (
-	errLocked = errors.New("another process has the lock")
-	errNoUnix = errors.New("the sidecar is not supported on this operating system: run it on Linux, " +
-		"and use this program as its client")
+	errLocked        = errors.New("another process has the lock")
+	errUnsupportedOS = errors.New("the sidecar is not supported on this operating system. " +
+		"To fix: run the sidecar on Linux, and use this program only as its client")
 )
 
-func tryLock(*os.File, bool) error { return errNoUnix }
+func tryLock(*os.File, bool) error { return errUnsupportedOS }
 
-// Space returns an error: it is not supported on this system.
-func Space(string) (free, size int64, err error) { return 0, 0, errNoUnix }
+// DiskSpace returns an error: it is not supported on this system.
+func DiskSpace(string) (free, size int64, err error) { return 0, 0, errUnsupportedOS }
 
-// CheckMap returns an error: it is not supported on this system.
-func CheckMap(*os.File) error { return errNoUnix }
+// CheckMmapSupport returns an error: it is not supported on this system.
+func CheckMmapSupport(*os.File) error { return errUnsupportedOS }
 
-func ownerOf(fs.FileInfo) (uid, gid int, ok bool) { return 0, 0, false }
+func fileOwner(fs.FileInfo) (uid, gid int, ok bool) { return 0, 0, false }

@@ -23,8 +23,8 @@ func tryLock(f *os.File, shared bool) error {
 	return unix.Flock(int(f.Fd()), how|unix.LOCK_NB)
 }
 
-// Space returns the free bytes and the size of the file system of a directory.
-func Space(dir string) (free, size int64, err error) {
+// DiskSpace returns the free bytes and the size of the file system of a directory.
+func DiskSpace(dir string) (free, size int64, err error) {
 	var st unix.Statfs_t
 	if err := unix.Statfs(dir, &st); err != nil {
 		return 0, 0, fmt.Errorf("get free disk space: %w", err)
@@ -32,16 +32,16 @@ func Space(dir string) (free, size int64, err error) {
 	return int64(st.Bavail) * int64(st.Bsize), int64(st.Blocks) * int64(st.Bsize), nil
 }
 
-// CheckMap returns [ErrNoMap] if the file system of f does not support mmap, which raft.db needs.
-func CheckMap(f *os.File) error {
+// CheckMmapSupport returns [ErrMmapUnsupported] if the file system of f does not support mmap, which raft.db needs.
+func CheckMmapSupport(f *os.File) error {
 	m, err := unix.Mmap(int(f.Fd()), 0, os.Getpagesize(), unix.PROT_READ, unix.MAP_SHARED)
 	if err != nil {
-		return fmt.Errorf("%w (mmap: %w)", ErrNoMap, err)
+		return fmt.Errorf("%w (mmap: %w)", ErrMmapUnsupported, err)
 	}
 	return unix.Munmap(m)
 }
 
-func ownerOf(info fs.FileInfo) (uid, gid int, ok bool) {
+func fileOwner(info fs.FileInfo) (uid, gid int, ok bool) {
 	st, ok := info.Sys().(*syscall.Stat_t)
 	if !ok {
 		return 0, 0, false

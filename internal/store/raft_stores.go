@@ -14,14 +14,18 @@ import (
 	"github.com/sidelock/sidelock/internal/store/wal"
 )
 
+// LogCacheEntries is the number of recent log entries that are cached in memory. An entry has at most 256 KiB of
+// commands, so the cache takes at most 16 MiB.
+const LogCacheEntries = 64
+
 // openRaft opens and verifies raft.db, the log and the metadata of the newest snapshot, and checks that they are
 // consistent with each other and with the membership.
 func (d *Dir) openRaft() error {
-	snapshot, err := d.snapshots().newest()
+	snapshot, err := d.newSnapshotStore().newestMeta()
 	if err != nil {
 		return err
 	}
-	path := filepath.Join(d.path, raftFile)
+	path := filepath.Join(d.path, raftDBFile)
 	state, err := d.readState(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		err = d.createLog(path, snapshot.Index)
@@ -32,12 +36,13 @@ func (d *Dir) openRaft() error {
 	if d.wal, err = d.openLog(); err != nil {
 		return err
 	}
-	d.stable = newStableStore(path, d.fail, state, d.saveState)
-	d.log = &Log{inner: d.wal, path: d.logDir().path, fail: d.fail, onFsync: d.options.OnFsync,
+	d.stable = newStableStore(path, d.failStop, state, d.saveState)
+	d.log = &Log{inner: d.wal, path: d.logDir().path, failStop: d.failStop, onFsync: d.options.OnFsync,
 		beforeSync: d.options.BeforeSync, saveTerm: d.stable.saveTermNow}
 	if start := d.wal.StartIndex(); start > snapshot.Index+1 {
 		return &CorruptError{File: d.log.path, Index: start - 1,
-			Reason: fmt.Sprintf("is lost, and the newest usable snapshot ends at %d", snapshot.Index)}
+			Reason: fmt.Sprintf("the entry is missing from the log, and the newest snapshot only reaches entry %d",
+				snapshot.Index)}
 	}
 	if err := d.checkBootCounts(state); err != nil {
 		return err
@@ -48,18 +53,20 @@ func (d *Dir) openRaft() error {
 	if err := d.dropStaleLog(); err != nil {
 		return err
 	}
-	return d.fail.do(path, opWriteState, func() error { return d.createState(path, state) })
+	return d.failStop.runDiskOp(path, opWriteState, func() error { return d.recreateRaftDB(path, state) })
 }
 
-// createLog creates the log in a directory that has not joined a cluster and has no raft.db yet.
+// createLog creates an empty log. It is called when raft.db, whose path is given, does not exist. That is only
+// legitimate for a new node, so createLog returns a CorruptError if the directory shows signs of earlier use.
 func (d *Dir) createLog(path string, snapshot uint64) error {
-	if d.membership.Joined() || snapshot > 0 { // without raft.db it could vote twice under its old ID
-		return &CorruptError{File: path, Reason: "is missing, but this node is a member of a cluster"}
+	if d.membership.HasJoinedCluster() || snapshot > 0 { // a node that forgot its vote could vote twice in one term
+		return &CorruptError{File: path, Reason: "the file is missing, but this node is a member of a cluster"}
 	}
 	log, err := d.openLog()
 	if err == nil { // a crash may have interrupted the first Open
 		if log.BootCount() > 0 {
-			err = &CorruptError{File: path, Reason: "is missing, but the log has been in use"}
+			err = &CorruptError{File: path,
+				Reason: "the file is missing, but the log shows that this node has run before"}
 		}
 		err = errors.Join(err, log.Close())
 	}
@@ -70,18 +77,19 @@ func (d *Dir) createLog(path string, snapshot uint64) error {
 		return fmt.Errorf("%s is missing: this directory has never been part of a cluster", path)
 	}
 	dir := d.logDir()
-	return d.fail.do(dir.path, opWriteLog, func() error {
+	return d.failStop.runDiskOp(dir.path, opWriteLog, func() error {
 		if err := errors.Join(os.MkdirAll(dir.path, privateDirMode), syncDir(d.path)); err != nil {
 			return err
 		}
-		return wal.Create(dir, d.logOwner())
+		return wal.Create(dir, d.logOwnerID())
 	})
 }
 
 func (d *Dir) logDir() logDir { return logDir{filepath.Join(d.path, logDirName)} }
 
-// logOwner returns the number that identifies the log as this node's.
-func (d *Dir) logOwner() uint64 {
+// logOwnerID returns a hash of the node ID. The log stores it in every batch, so that a file from another node's log
+// is detected.
+func (d *Dir) logOwnerID() uint64 {
 	sum := fnv.New64a()
 	_, _ = sum.Write([]byte(d.nodeID))
 	return sum.Sum64()
@@ -91,47 +99,52 @@ func (d *Dir) logOwner() uint64 {
 func (d *Dir) openLog() (*wal.Log, error) {
 	dir := d.logDir()
 	files := wal.Dir(dir)
-	if d.options.LogDir != nil {
-		files = d.options.LogDir(dir)
+	if d.options.WrapLogDir != nil {
+		files = d.options.WrapLogDir(dir)
 	}
-	log, err := wal.Open(files, d.logOwner())
+	log, err := wal.Open(files, d.logOwnerID())
 	switch {
 	case err == nil:
 		return log, nil
 	case errors.Is(err, wal.ErrNoLog), errors.Is(err, fs.ErrNotExist):
-		return nil, &CorruptError{File: dir.path, Reason: "is missing or empty, but " + raftFile + " exists", Err: err}
+		return nil, &CorruptError{File: dir.path, Reason: "the log is missing or empty, but " + raftDBFile + " exists",
+			Err: err}
 	}
-	return nil, fileError(dir.path, true, err)
+	return nil, wrapDiskError(dir.path, true, err)
 }
 
-// checkBootCounts returns an error if the log or raft.db is an older copy. Both store the boot count, and the two
-// legitimately differ only after a crash in incrementBootCount.
+// checkBootCounts returns an error if either the log or raft.db has been replaced by an older copy. Both store the
+// boot count, so the one with the lower count is outdated. The only exception is a crash during incrementBootCount,
+// which can leave the log one behind.
 func (d *Dir) checkBootCounts(state raftState) error {
-	const older = "is an older copy: the directory was opened %d times, but this file records %d; " +
-		"it may have lost a vote or an entry"
+	const older = "this is an outdated copy: the node has started %d times, but this copy records only %d starts, " +
+		"so it may lack a vote or a log entry"
 	logBoots := d.wal.BootCount()
 	switch {
 	case logBoots > state.BootCount:
 		return &CorruptError{File: d.stable.file, Reason: fmt.Sprintf(older, logBoots, state.BootCount)}
-	case logBoots < state.BootCount && !(state.Opening && logBoots == state.BootCount-1):
+	case logBoots < state.BootCount && !(state.BootCountPending && logBoots == state.BootCount-1):
 		return &CorruptError{File: d.log.path, Reason: fmt.Sprintf(older, state.BootCount, logBoots)}
 	}
 	return nil
 }
 
-// checkLogMatchesMembership returns an error if the log and the membership are inconsistent. A node first promises,
-// then writes the first Raft entry, and then joins. A node with entries must therefore have promised or joined, and a
-// node that has recorded its first entry must have entries.
+// checkLogMatchesMembership returns an error if the log and the membership contradict each other, which means that
+// one of them was lost or replaced. There are two rules:
+//   - If the log has entries, the node must have made a bootstrap promise or joined a cluster.
+//   - The log must have entries if the membership says that it was initialized, or if the node is an initial voter
+//     that has joined. An initial voter always writes its first entry before it joins.
 func (d *Dir) checkLogMatchesMembership(m Membership) error {
-	_, last, err := d.LastEntry()
+	_, last, err := d.LastTermAndIndex()
 	switch {
 	case err != nil:
 		return err
-	case last > 0 && m.Promise == nil && !m.Joined():
+	case last > 0 && m.BootstrapPromise == nil && !m.HasJoinedCluster():
 		return &CorruptError{File: filepath.Join(d.path, membershipFile),
-			Reason: "is an older copy: it records no cluster, but the log has entries"}
-	case last == 0 && (m.LogInitialized || m.Joined() && m.isBootstrapVoter(d.nodeID)):
-		return &CorruptError{File: d.log.path, Reason: "is empty, but this node has been a member of cluster " + m.ClusterID}
+			Reason: "this is an outdated copy: it records no cluster, but the log has entries"}
+	case last == 0 && (m.LogInitialized || m.HasJoinedCluster() && m.isBootstrapVoter(d.nodeID)):
+		return &CorruptError{File: d.log.path,
+			Reason: "the log is empty, but this node has been a member of cluster " + m.ClusterID}
 	}
 	return nil
 }
@@ -141,17 +154,18 @@ func (d *Dir) closeRaft() (err error) {
 	if d.wal != nil {
 		err = d.wal.Close()
 	}
-	if d.db != nil {
-		err = errors.Join(err, d.db.Close())
+	if d.raftDB != nil {
+		err = errors.Join(err, d.raftDB.Close())
 	}
 	return err
 }
 
-// dropStaleLog empties a log that the newest snapshot supersedes. Raft does this itself after installing a snapshot,
-// unless it is shut down or the process exits first. A log is stale if it ends before the snapshot, or if its entry
-// at the snapshot's last index has a different term.
+// dropStaleLog empties the log if the newest snapshot supersedes it. That is the case if the log stops short of the
+// snapshot's last index, or has an entry with a different term at that index. Raft normally empties the log itself
+// after it installs a snapshot, but it can be stopped between the two steps. This is part of the "Stale log"
+// workaround.
 func (d *Dir) dropStaleLog() error {
-	snapshot, err := d.snapshots().newest()
+	snapshot, err := d.newSnapshotStore().newestMeta()
 	if err != nil {
 		return err
 	}
@@ -172,11 +186,12 @@ func (d *Dir) dropStaleLog() error {
 	return d.log.DeleteRange(first, last)
 }
 
-// LastEntry returns the term and the index of the last entry, in the log or within the newest snapshot.
-func (d *Dir) LastEntry() (term, index uint64, err error) {
-	snapshot, err := d.snapshots().newest()
+// LastTermAndIndex returns the term and index of the last log entry, or those of the newest snapshot if the log has no
+// later entry.
+func (d *Dir) LastTermAndIndex() (term, index uint64, err error) {
+	snapshot, err := d.newSnapshotStore().newestMeta()
 	if err != nil {
-		return 0, 0, d.fail.report(err)
+		return 0, 0, d.failStop.reportFatal(err)
 	}
 	last, err := d.log.LastIndex()
 	if err != nil || last <= snapshot.Index {
@@ -194,21 +209,27 @@ func (d *Dir) SaveTerm() error { return d.stable.SaveTerm() }
 // StoredTerm returns Raft's term as it is on disk.
 func (d *Dir) StoredTerm() uint64 { return d.stable.storedTerm() }
 
-// Writing reports whether log entries are being written or synced, and since when. It does not wait for the disk.
-func (d *Dir) Writing() (since time.Time, writing bool) { return d.log.Writing() }
+// LogWriteInProgress reports whether log entries are being written or synced, and since when. It does not wait for the
+// disk.
+func (d *Dir) LogWriteInProgress() (since time.Time, writing bool) { return d.log.WriteInProgress() }
 
-// LastSaveDuration returns how long the last write of Raft's term or vote took.
-func (d *Dir) LastSaveDuration() time.Duration { return time.Duration(d.lastSaveDuration.Load()) }
+// LastTermWriteDuration returns how long the last write of Raft's term or vote took.
+func (d *Dir) LastTermWriteDuration() time.Duration {
+	return time.Duration(d.lastTermWriteDuration.Load())
+}
 
-// StoredTermAndIndex returns Raft's term and the index of the last entry, as stored on disk. Each is zero if there is
-// none, and both are zero after Close. It does not read any entry, because raft may be changing the log concurrently.
-// It reads the log before the snapshot, because raft empties the log after installing a snapshot.
+// StoredTermAndIndex returns Raft's current term and the index of the last entry, as stored on disk. Each is zero
+// if there is none, and both are zero after Close.
+//
+// It is safe to call while raft is changing the log, because it does not read any entry. It reads the log's last
+// index before the snapshot's. In the opposite order, it could miss both if raft installed a snapshot and emptied
+// the log in between.
 func (d *Dir) StoredTermAndIndex() (term, last uint64) {
 	term = d.StoredTerm()
 	last, err := d.log.LastIndex()
 	var snapshot snapshotMeta
 	if err == nil {
-		snapshot, err = d.snapshots().newest()
+		snapshot, err = d.newSnapshotStore().newestMeta()
 	}
 	if err != nil {
 		return 0, 0
@@ -216,31 +237,33 @@ func (d *Dir) StoredTermAndIndex() (term, last uint64) {
 	return term, max(last, snapshot.Index)
 }
 
-// RaftStores returns the two stores for raft.NewRaft and the underlying log. Only raft may use the first two: once
-// the store has failed, they terminate the calling goroutine wherever raft would panic.
+// RaftStores returns the log store and the stable store to pass to raft.NewRaft, and the underlying Log for all
+// other callers. Only raft may use the first two results, because after a disk error they terminate the calling
+// goroutine instead of returning an error on which raft would panic.
 func (d *Dir) RaftStores() (raft.LogStore, raft.StableStore, *Log) {
-	cached, err := raft.NewLogCache(CachedEntries, d.log)
+	cached, err := raft.NewLogCache(LogCacheEntries, d.log)
 	if err != nil {
-		panic(err) // only if CachedEntries is not positive
+		panic(err) // only if LogCacheEntries is not positive
 	}
-	return failStopLog{cached}, failStopStable{d.stable}, d.log
+	return failStopLog{cached}, failStopStableStore{d.stable}, d.log
 }
 
-// failStopLog and failStopStable terminate raft's calling goroutine after an error, running its deferred calls. Raft
-// would panic if it could not read an entry or write a term. That would print a stack trace and change the exit code
-// while the process is already shutting down because of the error reported to Fatal.
+// failStopLog and failStopStableStore keep raft from panicking after a disk error. Raft panics if it cannot read an
+// entry or write a term, so in those cases they call runtime.Goexit instead of returning the error. The error has
+// been reported to Fatal, and the process is already shutting down. A panic would add a stack trace and change the
+// exit code.
 type (
-	failStopLog    struct{ *raft.LogCache }
-	failStopStable struct{ *StableStore }
+	failStopLog         struct{ *raft.LogCache }
+	failStopStableStore struct{ *StableStore }
 )
 
 var (
 	_ raft.LogStore          = failStopLog{}
 	_ raft.MonotonicLogStore = failStopLog{}
-	_ raft.StableStore       = failStopStable{}
+	_ raft.StableStore       = failStopStableStore{}
 )
 
-// GetLog reads an entry. It returns only if the entry was read or does not exist.
+// GetLog reads an entry. On any error other than raft.ErrLogNotFound, it terminates the calling goroutine.
 func (s failStopLog) GetLog(index uint64, out *raft.Log) error {
 	err := s.LogCache.GetLog(index, out)
 	if err != nil && !errors.Is(err, raft.ErrLogNotFound) {
@@ -249,8 +272,8 @@ func (s failStopLog) GetLog(index uint64, out *raft.Log) error {
 	return err
 }
 
-// SetUint64 sets a number. For the current term, it returns only if the store has not failed.
-func (s failStopStable) SetUint64(key []byte, val uint64) error {
+// SetUint64 implements raft.StableStore. If it fails to set the current term, it terminates the calling goroutine.
+func (s failStopStableStore) SetUint64(key []byte, val uint64) error {
 	err := s.StableStore.SetUint64(key, val)
 	if err != nil && string(key) == keyCurrentTerm {
 		runtime.Goexit()

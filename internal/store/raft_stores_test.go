@@ -38,7 +38,7 @@ func TestRaftStores_AfterFailure_ExitGoroutineInsteadOfPanic(t *testing.T) {
 		if m, ok := logs.(raft.MonotonicLogStore); !ok || !m.IsMonotonic() {
 			t.Error("raft must empty the log when a snapshot is installed")
 		}
-		_ = d.fail.report(errors.New("the disk is gone"))
+		_ = d.failStop.reportFatal(errors.New("the disk is gone"))
 		deferred, returned := false, error(nil)
 		done := make(chan struct{})
 		go func() {

@@ -48,13 +48,13 @@ func TestRaftStores_BootstrapSnapshotRestart_KeepState(t *testing.T) {
 		_, trans := raft.NewInmemTransport(raft.ServerAddress(id))
 		if boot == 0 {
 			found := raft.Configuration{Servers: []raft.Server{{ID: raft.ServerID(id), Address: raft.ServerAddress(id)}}}
-			if err := d.SetPromise(Promise{Nodes: []string{id}, Voters: 1}); err != nil {
+			if err := d.SetPromise(Promise{NodeIDs: []string{id}, Voters: 1}); err != nil {
 				t.Fatal(err)
 			}
 			if err := raft.BootstrapCluster(conf, logs, stable, snaps, trans, found); err != nil {
 				t.Fatal(err)
 			}
-			if err := d.SetJoined("cluster"); err != nil {
+			if err := d.SetJoinedCluster("cluster"); err != nil {
 				t.Fatal(err)
 			}
 		}

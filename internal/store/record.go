@@ -17,22 +17,26 @@ import (
 // comment explains when to increase it.
 const recordFormat = 1
 
-// envelope wraps the content of the small JSON files. Its checksum detects a flipped bit, which could turn a node ID
-// into another valid one. Its node ID detects a valid file from another directory; membership.json determines the ID
-// of this node.
-type envelope struct {
-	Format   int            `json:"format"`
-	File     string         `json:"file"`
-	Node     string         `json:"node"`              // ID of the node that owns the file
-	Release  string         `json:"release,omitempty"` // the release of sidelock that wrote it; for information only
-	Checksum string         `json:"checksum"`          // of all the other fields
-	Body     jsontext.Value `json:"body"`
+// maxRecordBytes is the maximum size of a JSON file in the data directory. The largest is peers.json when it lists
+// peer.MaxRegistrySize nodes.
+const maxRecordBytes = 4 << 20
+
+// recordEnvelope wraps the content of each JSON file in the data directory with fields that verify it. The checksum
+// detects a flipped bit, which could otherwise turn one valid node ID into another. The node ID detects an intact
+// file that was copied from another node: it must match the ID in membership.json.
+type recordEnvelope struct {
+	Format        int            `json:"format"`
+	File          string         `json:"file"`
+	NodeID        string         `json:"node"`              // ID of the node that owns the file
+	WriterVersion string         `json:"release,omitempty"` // sidelock version that wrote it; only for errors
+	Checksum      string         `json:"checksum"`          // of all the other fields
+	Body          jsontext.Value `json:"body"`
 }
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// checksum returns the checksum of a record, including any fields added by a later release.
-func checksum(raw []byte) string {
+// recordChecksum returns the checksum of a record, including any fields added by a later release.
+func recordChecksum(raw []byte) string {
 	var fields map[string]jsontext.Value
 	_ = json.Unmarshal(raw, &fields) // the caller has decoded or encoded the record
 	delete(fields, "checksum")
@@ -40,18 +44,18 @@ func checksum(raw []byte) string {
 	return fmt.Sprintf("crc32c:%08x", crc32.Checksum(raw, castagnoli))
 }
 
-// encode returns v as the content of the file at path.
-func (d *Dir) encode(path string, v any) ([]byte, error) {
+// encodeRecord returns v as the content of the file at path.
+func (d *Dir) encodeRecord(path string, v any) ([]byte, error) {
 	body, err := json.Marshal(v, json.Deterministic(true))
 	if err != nil {
 		return nil, fmt.Errorf("encode %s: %w", path, err)
 	}
-	rec := envelope{Format: recordFormat, File: filepath.Base(path), Node: d.nodeID, Release: d.options.Release, Body: body}
+	rec := recordEnvelope{Format: recordFormat, File: filepath.Base(path), NodeID: d.nodeID, WriterVersion: d.options.ReleaseVersion, Body: body}
 	raw, err := json.Marshal(rec)
 	if err != nil {
 		return nil, fmt.Errorf("encode %s: %w", path, err)
 	}
-	rec.Checksum = checksum(raw)
+	rec.Checksum = recordChecksum(raw)
 	raw, err = json.Marshal(rec, jsontext.WithIndent("  "))
 	return append(raw, '\n'), err
 }
@@ -68,35 +72,36 @@ func (d *Dir) readRecord(path string, v any) error {
 	if err != nil {
 		return fmt.Errorf("read %s: %w", path, err)
 	}
-	return d.decode(path, raw, v)
+	return d.decodeRecord(path, raw, v)
 }
 
-// decode verifies raw, which is the content of the file at path, and decodes it into v.
-func (d *Dir) decode(path string, raw []byte, v any) error {
-	var rec envelope
+// decodeRecord verifies raw, which is the content of the file at path, and decodes it into v.
+func (d *Dir) decodeRecord(path string, raw []byte, v any) error {
+	var rec recordEnvelope
 	if err := json.Unmarshal(raw, &rec); err != nil {
-		return &CorruptError{File: path, Reason: fmt.Sprintf("is corrupt or truncated: %v", err), Err: err}
+		return &CorruptError{File: path, Reason: fmt.Sprintf("the file is corrupt or truncated: %v", err), Err: err}
 	}
-	sum, node := checksum(raw), d.nodeID
+	sum, node := recordChecksum(raw), d.nodeID
 	switch {
 	case rec.Format > recordFormat:
-		return &FormatError{File: path, Reason: fmt.Sprintf("has format %d, but %s supports %d", rec.Format,
-			withRelease("this release", d.options.Release), recordFormat), Release: rec.Release}
+		return &FormatError{File: path, Reason: fmt.Sprintf("the file has format %d, but %s supports only up to %d",
+			rec.Format, appendReleaseVersion("this release", d.options.ReleaseVersion), recordFormat), WriterVersion: rec.WriterVersion}
 	case rec.File != filepath.Base(path):
-		return &FormatError{File: path, Reason: fmt.Sprintf("has the content of %q", rec.File)}
-	case node != "" && rec.Node != node:
+		return &FormatError{File: path, Reason: fmt.Sprintf("the file was originally written as %q", rec.File)}
+	case node != "" && rec.NodeID != node:
 		return &CorruptError{File: path, Reason: fmt.Sprintf(
-			"belongs to node %q, but %s belongs to node %s: one of them was copied from another directory",
-			rec.Node, membershipFile,
-			node)}
+			"the file belongs to node %q, but %s belongs to node %s: one of them was copied from another directory",
+			rec.NodeID, membershipFile, node)}
 	case sum != rec.Checksum:
-		return &CorruptError{File: path, Reason: fmt.Sprintf("checksum is %s, expected %s", sum, rec.Checksum)}
+		return &CorruptError{File: path, Reason: fmt.Sprintf("the file's checksum is %s, expected %s",
+			sum, rec.Checksum)}
 	}
 	if err := json.Unmarshal(rec.Body, v); err != nil {
-		return &FormatError{File: path, Reason: fmt.Sprintf("cannot be decoded: %v", err), Release: rec.Release, Err: err}
+		return &FormatError{File: path, Reason: fmt.Sprintf("the file cannot be decoded: %v", err),
+			WriterVersion: rec.WriterVersion, Err: err}
 	}
 	if node == "" {
-		d.nodeID = rec.Node
+		d.nodeID = rec.NodeID
 	}
 	return nil
 }
@@ -104,19 +109,19 @@ func (d *Dir) decode(path string, raw []byte, v any) error {
 // writeRecord atomically and durably replaces the file at path. After a crash the file has either the old or the new
 // content, and once writeRecord returns nil it has the new content. Any error has been reported to Fatal.
 func (d *Dir) writeRecord(path string, v any) error {
-	return d.fail.do(path, diskOp{description: "a write"}, func() error {
-		raw, err := d.encode(path, v)
+	return d.failStop.runDiskOp(path, diskOp{description: "a write"}, func() error {
+		raw, err := d.encodeRecord(path, v)
 		if err != nil {
 			return err
 		}
-		return writeFile(path, raw, true)
+		return writeFileAtomic(path, raw, true)
 	})
 }
 
-// writeFile writes a temporary file and renames it to path. If durable is set, it syncs the file
+// writeFileAtomic writes a temporary file and renames it to path. If durable is set, it syncs the file
 // and the directory.
-func writeFile(path string, content []byte, durable bool) error {
-	f, err := openTemp(path)
+func writeFileAtomic(path string, content []byte, durable bool) error {
+	f, err := createTempFile(path)
 	if err != nil {
 		return err
 	}
@@ -134,8 +139,8 @@ func writeFile(path string, content []byte, durable bool) error {
 	return err
 }
 
-// openTemp opens an empty temporary file that will replace the one at path.
-func openTemp(path string) (*os.File, error) {
+// createTempFile opens an empty temporary file that will replace the one at path.
+func createTempFile(path string) (*os.File, error) {
 	f, err := os.OpenFile(path+".tmp", os.O_WRONLY|os.O_CREATE|os.O_TRUNC, privateFileMode)
 	if err != nil {
 		return nil, err
@@ -143,9 +148,12 @@ func openTemp(path string) (*os.File, error) {
 	return f, preserveOwner(f, path)
 }
 
-// preserveOwner gives f the owner of the file at path, which f replaces, if this process runs as root. Otherwise a
-// command that root runs on the directory of a stopped node would change the owner. Other users may not change
-// ownership, although they can replace another user's file if the directory is writable by their group.
+// preserveOwner gives f the same owner as the file at path, if this process runs as root. Without it, an
+// administrator who ran a command as root on a stopped node's directory would leave files that the node cannot
+// open.
+//
+// For other users it does nothing, because they are not allowed to change a file's owner. They can still replace
+// another user's file if they have write access to the directory.
 func preserveOwner(f *os.File, path string) error {
 	if os.Geteuid() != 0 {
 		return nil
@@ -157,7 +165,7 @@ func preserveOwner(f *os.File, path string) error {
 	if err != nil {
 		return err
 	}
-	uid, gid, ok := ownerOf(info)
+	uid, gid, ok := fileOwner(info)
 	if !ok || uid == 0 {
 		return nil
 	}

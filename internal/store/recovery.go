@@ -8,22 +8,26 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// Recovery is the intent record of a recovery in progress.
-type Recovery struct {
+// MaxPreviousClusterIDs is the maximum number of cluster IDs from before recoveries that the membership retains.
+const MaxPreviousClusterIDs = 16
+
+// RecoveryIntent describes a recovery in progress. It is stored before the recovery changes anything else, so that an
+// interrupted recovery can be detected and resumed.
+type RecoveryIntent struct {
 	ClusterID string `json:"cluster_id"` // the new cluster ID
 	Term      uint64 `json:"term"`       // term of the entries that the recovery adds; no other entry has it
 }
 
 // UnfinishedRecoveryError means that a recovery of the directory was interrupted.
 type UnfinishedRecoveryError struct {
-	Dir      string
-	Recovery Recovery
+	Dir    string
+	Intent RecoveryIntent
 }
 
 func (e *UnfinishedRecoveryError) Error() string {
 	return fmt.Sprintf(
-		"%s: the recovery of this directory as cluster %s was interrupted: run `sidelock recover --data-dir %s` again",
-		e.Dir, e.Recovery.ClusterID, e.Dir)
+		"%s: the recovery of this directory as cluster %s was interrupted. "+
+			"To fix: run `sidelock recover --data-dir %s` again", e.Dir, e.Intent.ClusterID, e.Dir)
 }
 
 // Recover turns the directory into a single-node cluster with a new cluster ID and additional log entries. The
@@ -33,36 +37,36 @@ func (e *UnfinishedRecoveryError) Error() string {
 // entries returns the entries to append, with the given term and starting at the given index. It must be
 // deterministic, except for purely informational text.
 //
-// Recover does not use raft.RecoverCluster, which writes a new snapshot and empties the log in many separate writes.
-// Only the snapshot then contains the new members, and a crash between the writes leaves the new configuration with
-// the old cluster ID. Instead, Recover keeps the log and makes these writes, each of them atomic:
+// Recover does not use raft.RecoverCluster, because that is not crash-safe. It records the new members only in a new
+// snapshot, and then empties the log in many separate writes. A crash partway would leave the new configuration under
+// the old cluster ID. Instead, Recover keeps the log and makes four writes, each of them atomic:
 //
-//  1. The intent record, after which Open rejects the directory.
+//  1. The intent to recover. From then on, Open rejects the directory.
 //  2. Raft's term, higher than all terms in the log.
 //  3. The entries, in one batch.
-//  4. The new cluster ID, with the old one added to Replaced.
+//  4. The new cluster ID, with the old one added to the list of previous IDs.
 //
-// After a crash, a second Recover resumes where the first one stopped. It keeps and returns the cluster ID of the
-// first.
+// After a crash, a second Recover resumes where the first one stopped. It then ignores clusterID, and returns
+// the ID that the first attempt stored.
 func (d *Dir) Recover(clusterID string, entries func(term, index uint64) []*raft.Log) (string, error) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
+	d.writeMu.Lock()
+	defer d.writeMu.Unlock()
 	switch {
 	case !d.offline:
 		return "", errors.New("recover: the directory was not opened for recovery")
-	case !d.membership.Joined():
+	case !d.membership.HasJoinedCluster():
 		return "", fmt.Errorf("recover: %s belongs to no cluster yet", d.path)
 	}
-	term, index, err := d.LastEntry()
+	term, index, err := d.LastTermAndIndex()
 	if err != nil {
 		return "", err
 	}
-	if d.membership.Recovering == nil {
+	if d.membership.UnfinishedRecovery == nil {
 		if err := d.beginRecovery(clusterID, term); err != nil {
 			return "", err
 		}
 	}
-	r := d.membership.Recovering
+	r := d.membership.UnfinishedRecovery
 	if term != r.Term { // otherwise an earlier attempt added the entries, since no others have this term
 		if err := d.stable.SetUint64([]byte(keyCurrentTerm), r.Term); err != nil {
 			return "", err
@@ -74,34 +78,35 @@ func (d *Dir) Recover(clusterID string, entries func(term, index uint64) []*raft
 	return r.ClusterID, d.finishRecovery()
 }
 
-// beginRecovery stores the intent record. d.mu must be held.
+// beginRecovery stores the intent record. d.writeMu must be held.
 func (d *Dir) beginRecovery(clusterID string, last uint64) error {
 	current, err := d.stable.GetUint64([]byte(keyCurrentTerm))
 	if err != nil {
 		return err
 	}
 	next := d.membership
-	next.Recovering = &Recovery{ClusterID: clusterID, Term: max(current, last) + 1}
+	next.UnfinishedRecovery = &RecoveryIntent{ClusterID: clusterID, Term: max(current, last) + 1}
 	return d.saveMembership(next)
 }
 
-// finishRecovery stores the new cluster ID and removes the intent record. d.mu must be held.
+// finishRecovery stores the new cluster ID and removes the intent record. d.writeMu must be held.
 func (d *Dir) finishRecovery() error {
 	next := d.membership
-	next.Replaced = append([]string{next.ClusterID}, next.Replaced...)
-	next.Replaced = slices.Clip(next.Replaced[:min(len(next.Replaced), MaxReplaced)])
-	next.RecoveredTerm = next.Recovering.Term
-	next.ClusterID, next.Recovering = next.Recovering.ClusterID, nil
-	next.Promise = &Promise{Nodes: []string{d.nodeID}, Voters: 1}
-	// The cluster had other members, so its flags may ask for several.
-	next.LogInitialized, next.HadPeers, next.Removed = true, true, false
+	next.PreviousClusterIDs = append([]string{next.ClusterID}, next.PreviousClusterIDs...)
+	next.PreviousClusterIDs = slices.Clip(next.PreviousClusterIDs[:min(len(next.PreviousClusterIDs), MaxPreviousClusterIDs)])
+	next.LastRecoveryTerm = next.UnfinishedRecovery.Term
+	next.ClusterID, next.UnfinishedRecovery = next.UnfinishedRecovery.ClusterID, nil
+	next.BootstrapPromise = &Promise{NodeIDs: []string{d.nodeID}, Voters: 1}
+	// HadPeers lets this single-node cluster start even if --bootstrap-expect is greater than 1.
+	next.LogInitialized, next.HadPeers, next.RemovedFromCluster = true, true, false
 	return d.saveMembership(next)
 }
 
-// IsUnusedSinceRecovery reports whether this directory was recovered and no Raft leader has written to its log since.
-// A leader always writes in a later term than the recovery.
+// IsUnusedSinceRecovery reports whether this directory was recovered and no Raft leader has written to its log
+// since. A leader would write in a later term, so it is enough to check whether the last entry still has the
+// recovery's term.
 func (d *Dir) IsUnusedSinceRecovery() (bool, error) {
-	recovered := d.Membership().RecoveredTerm
-	term, _, err := d.LastEntry()
+	recovered := d.Membership().LastRecoveryTerm
+	term, _, err := d.LastTermAndIndex()
 	return recovered != 0 && term == recovered, err
 }

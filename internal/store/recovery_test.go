@@ -32,14 +32,14 @@ var recoveryCrashPoints = map[string]func(*Dir) error{
 	"nothing":  func(*Dir) error { return nil },
 	"decision": func(d *Dir) error { return d.beginRecovery("new", 2) },
 	"term": func(d *Dir) error {
-		return errors.Join(d.beginRecovery("new", 2), setTerm(d.stable, d.membership.Recovering.Term))
+		return errors.Join(d.beginRecovery("new", 2), setTerm(d.stable, d.membership.UnfinishedRecovery.Term))
 	},
 	"entries": func(d *Dir) error {
 		if err := errors.Join(d.beginRecovery("new", 2),
-			setTerm(d.stable, d.membership.Recovering.Term)); err != nil {
+			setTerm(d.stable, d.membership.UnfinishedRecovery.Term)); err != nil {
 			return err
 		}
-		return d.log.StoreLogs(recoveryEntries(d.membership.Recovering.Term, 131))
+		return d.log.StoreLogs(recoveryEntries(d.membership.UnfinishedRecovery.Term, 131))
 	},
 }
 
@@ -82,8 +82,8 @@ func TestRecover_Interrupted_BlocksOpenAndResumes(t *testing.T) {
 func checkRecovered(t *testing.T, d *Dir, id string) {
 	t.Helper()
 	m := d.Membership()
-	if m.ClusterID != id || !slices.Equal(m.Replaced, []string{"cluster"}) || m.Recovering != nil || !m.LogInitialized ||
-		m.Promise == nil || !m.Promise.Equal(Promise{Nodes: []string{d.NodeID()}, Voters: 1}) {
+	if m.ClusterID != id || !slices.Equal(m.PreviousClusterIDs, []string{"cluster"}) || m.UnfinishedRecovery != nil || !m.LogInitialized ||
+		m.BootstrapPromise == nil || !m.BootstrapPromise.Equal(Promise{NodeIDs: []string{d.NodeID()}, Voters: 1}) {
 		t.Errorf("membership %+v", m)
 	}
 	logs, stable, _ := d.rawStores()
@@ -113,14 +113,14 @@ func checkRecovered(t *testing.T, d *Dir, id string) {
 func TestRecover_Repeated_RecordsReplacedClusters(t *testing.T) {
 	path := t.TempDir()
 	bootstrapDir(t, path, 3)
-	for i := range MaxReplaced + 3 {
+	for i := range MaxPreviousClusterIDs + 3 {
 		d := mustOpenOffline(t, path)
 		if _, err := d.Recover(string(rune('a'+i)), recoveryEntries); err != nil {
 			t.Fatal(err)
 		}
 		m := d.Membership()
-		if m.ClusterID != string(rune('a'+i)) || len(m.Replaced) != min(i+1, MaxReplaced) || i > 0 &&
-			m.Replaced[0] != string(rune('a'+i-1)) {
+		if m.ClusterID != string(rune('a'+i)) || len(m.PreviousClusterIDs) != min(i+1, MaxPreviousClusterIDs) || i > 0 &&
+			m.PreviousClusterIDs[0] != string(rune('a'+i-1)) {
 			t.Fatalf("round %d: %+v", i, m)
 		}
 		mustClose(t, d)
@@ -140,7 +140,7 @@ func TestRecover_SnapshotAheadOfLog_AppendsAfterSnapshot(t *testing.T) {
 		}
 		mustClose(t, d)
 		d = mustOpenOffline(t, path)
-		if term, index, err := d.LastEntry(); err != nil || term != 1 || index != 50 {
+		if term, index, err := d.LastTermAndIndex(); err != nil || term != 1 || index != 50 {
 			t.Fatalf("last entry: term %d, index %d, %v", term, index, err)
 		}
 		if _, err := d.Recover("new", recoveryEntries); err != nil {
@@ -156,7 +156,7 @@ func TestRecover_SnapshotAheadOfLog_AppendsAfterSnapshot(t *testing.T) {
 
 func TestOpenOffline_CreatesNothingAndKeepsBootCount(t *testing.T) {
 	path := t.TempDir()
-	if _, err := OpenOffline(path, Options{Fatal: func(error) {}}); !errors.Is(err, ErrNoDirectory) ||
+	if _, err := OpenOffline(path, Options{Fatal: func(error) {}}); !errors.Is(err, ErrNotDataDir) ||
 		!strings.Contains(err.Error(), path) {
 		t.Fatal(err)
 	}

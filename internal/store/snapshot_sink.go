@@ -12,17 +12,20 @@ import (
 	"github.com/hashicorp/raft"
 )
 
+// snapshotSyncIntervalBytes is the number of bytes that are written to a new snapshot between two syncs.
+const snapshotSyncIntervalBytes = 1 << 20
+
 // snapshotSink writes one snapshot. Raft uses it from one goroutine.
 type snapshotSink struct {
-	store  *snapshotStore
-	meta   snapshotMeta
-	dir    string // the temporary directory
-	file   *os.File
-	sum    hash.Hash32
-	buffer *bufio.Writer
-	done   bool
+	store   *snapshotStore
+	meta    snapshotMeta
+	tempDir string // the temporary directory
+	file    *os.File
+	sum     hash.Hash32
+	buffer  *bufio.Writer
+	closed  bool
 
-	unsynced int // bytes written since the last sync
+	unsyncedBytes int // bytes written since the last sync
 }
 
 var _ raft.SnapshotSink = (*snapshotSink)(nil)
@@ -34,38 +37,39 @@ func (s *snapshotStore) Create(version raft.SnapshotVersion, index, term uint64,
 		return nil, fmt.Errorf("snapshot version %d: only %d is supported", version, raft.SnapshotVersionMax)
 	}
 	id := s.newSnapshotID(term, index)
-	k := &snapshotSink{store: s, dir: filepath.Join(s.path, id+unfinishedExt), sum: crc32.New(castagnoli)}
+	k := &snapshotSink{store: s, tempDir: filepath.Join(s.path, id+unfinishedSnapshotExt), sum: crc32.New(castagnoli)}
 	k.meta.SnapshotMeta = raft.SnapshotMeta{Version: version, ID: id, Index: index, Term: term, Configuration: conf,
 		ConfigurationIndex: confIndex}
-	err := k.do(func() (err error) {
-		if err = os.Mkdir(k.dir, privateDirMode); err == nil {
-			k.file, err = os.OpenFile(filepath.Join(k.dir, stateFile), os.O_WRONLY|os.O_CREATE|os.O_TRUNC, privateFileMode)
+	err := k.runDiskOp(func() (err error) {
+		if err = os.Mkdir(k.tempDir, privateDirMode); err == nil {
+			k.file, err = os.OpenFile(filepath.Join(k.tempDir, snapshotStateFile), os.O_WRONLY|os.O_CREATE|os.O_TRUNC, privateFileMode)
 		}
 		return err
 	})
 	if err != nil {
 		return nil, err
 	}
-	k.buffer = bufio.NewWriterSize(writerFunc(k.flush), 1<<16)
+	k.buffer = bufio.NewWriterSize(writerFunc(k.writeToFile), 1<<16)
 	return k, nil
 }
 
-// do runs one disk operation. An error stops the store.
-func (k *snapshotSink) do(operation func() error) error {
-	return k.store.fail.do(k.dir, opWriteSnapshot, operation)
+// runDiskOp runs one disk operation. An error stops the store.
+func (k *snapshotSink) runDiskOp(operation func() error) error {
+	return k.store.failStop.runDiskOp(k.tempDir, opWriteSnapshot, operation)
 }
 
 type writerFunc func([]byte) (int, error)
 
 func (f writerFunc) Write(b []byte) (int, error) { return f(b) }
 
-// flush writes to the file and updates the checksum and size. It syncs the file every syncSnapshotBytes, because a
-// sync of the log may have to wait for all unwritten data on the disk.
-func (k *snapshotSink) flush(b []byte) (n int, err error) {
-	err = k.do(func() error {
+// writeToFile writes to the file and updates the checksum and size. It syncs the file after every
+// snapshotSyncIntervalBytes, so that little unwritten data accumulates. Otherwise a sync of the Raft log could be slow,
+// because the file system may write out the snapshot's data first.
+func (k *snapshotSink) writeToFile(b []byte) (n int, err error) {
+	err = k.runDiskOp(func() error {
 		n, err = k.file.Write(b)
-		if k.unsynced += n; err == nil && k.unsynced >= syncSnapshotBytes {
-			k.unsynced = 0
+		if k.unsyncedBytes += n; err == nil && k.unsyncedBytes >= snapshotSyncIntervalBytes {
+			k.unsyncedBytes = 0
 			err = syncData(k.file)
 		}
 		return err
@@ -82,11 +86,11 @@ func (k *snapshotSink) Write(b []byte) (int, error) { return k.buffer.Write(b) }
 // Close makes the snapshot durable and complete, and removes the oldest ones beyond
 // RetainedSnapshots. It returns an error if there is a newer snapshot.
 func (k *snapshotSink) Close() error {
-	if k.done {
+	if k.closed {
 		return nil
 	}
-	k.done = true
-	if err := errors.Join(k.buffer.Flush(), k.do(k.file.Sync), k.file.Close()); err != nil {
+	k.closed = true
+	if err := errors.Join(k.buffer.Flush(), k.runDiskOp(k.file.Sync), k.file.Close()); err != nil {
 		return err
 	}
 	if err := k.store.stable.saveTermNow(); err != nil { // a snapshot must not contain a term that is not durable
@@ -94,30 +98,33 @@ func (k *snapshotSink) Close() error {
 	}
 	k.meta.Checksum = k.sum.Sum32()
 	// This also syncs the directory, and with it the name of the state file.
-	if err := k.store.writeRecord(filepath.Join(k.dir, metaFile), k.meta); err != nil {
+	if err := k.store.writeRecord(filepath.Join(k.tempDir, snapshotMetaFile), k.meta); err != nil {
 		return err
 	}
-	err := k.do(func() error {
-		if err := os.Rename(k.dir, filepath.Join(k.store.path, k.meta.ID)); err != nil {
+	err := k.runDiskOp(func() error {
+		if err := os.Rename(k.tempDir, filepath.Join(k.store.path, k.meta.ID)); err != nil {
 			return err
 		}
 		return syncDir(k.store.path)
 	})
 	if err == nil {
-		err = k.do(k.store.removeOld)
+		err = k.runDiskOp(k.store.removeOld)
 	}
 	if err != nil {
 		return err
 	}
 	k.store.options.Logger.Debug("snapshot written", "id", k.meta.ID, "bytes", k.meta.Size)
-	return k.checkNewest()
+	return k.failIfSuperseded()
 }
 
-// checkNewest returns an error if there is a newer snapshot, which happens when the Raft leader sends one while this
-// node is writing its own. If Close succeeded, raft would treat the older snapshot as its latest. As a leader, it
-// could then not send the entries after the newer snapshot to a follower whose log ends there.
-func (k *snapshotSink) checkNewest() error {
-	newest, err := k.store.newest()
+// failIfSuperseded returns an error if the store has a newer snapshot than this one. That happens when the Raft leader
+// sends a snapshot while this node is still writing its own.
+//
+// The error keeps raft from treating the older snapshot as its latest and forgetting the newer one. If that
+// happened and this node became the leader, it could not replicate to a follower whose log stops at the newer
+// snapshot. This is the "Older snapshot" workaround.
+func (k *snapshotSink) failIfSuperseded() error {
+	newest, err := k.store.newestMeta()
 	if err == nil && newest.Index > k.meta.Index {
 		err = fmt.Errorf("snapshot %s is not needed: the Raft leader has sent a newer one, %s", k.meta.ID, newest.ID)
 	}
@@ -125,9 +132,9 @@ func (k *snapshotSink) checkNewest() error {
 }
 
 func (k *snapshotSink) Cancel() error {
-	if k.done {
+	if k.closed {
 		return nil
 	}
-	k.done = true
-	return errors.Join(k.file.Close(), os.RemoveAll(k.dir))
+	k.closed = true
+	return errors.Join(k.file.Close(), os.RemoveAll(k.tempDir))
 }

@@ -15,19 +15,24 @@ import (
 	"github.com/hashicorp/raft"
 )
 
+// RetainedSnapshots is the number of snapshots that are kept on disk.
+const RetainedSnapshots = 2
+
 const (
-	snapshotsDir  = "snapshots"
-	metaFile      = "meta.json"
-	stateFile     = "state.bin"
-	unfinishedExt = ".tmp"
+	snapshotsDir          = "snapshots"
+	snapshotMetaFile      = "meta.json"
+	snapshotStateFile     = "state.bin"
+	unfinishedSnapshotExt = ".tmp"
 )
 
-// snapshotStore stores Raft's snapshots. Each has its own directory, which is given its final name when the snapshot
-// is complete. It replaces raft.FileSnapshotStore, which has these problems:
-//   - Its meta.json has no checksum, so a flipped digit could assign the state to another index.
-//   - It silently skips a corrupt snapshot and uses the previous one, although the log has a gap after that one. Raft
-//     also falls back to older snapshots if the state machine rejects one. This store lists only the newest snapshot
-//     and stops the node if it is corrupt.
+// snapshotStore stores Raft's snapshots. Each snapshot is written to a temporary directory, which is renamed when
+// the snapshot is complete.
+//
+// It is used instead of raft.FileSnapshotStore, which has three problems:
+//   - Its meta.json has no checksum, so a corrupt digit could assign the state to the wrong log index.
+//   - It silently skips a corrupt snapshot and uses the previous one, although the entries in between have been
+//     compacted. Raft itself does the same if the state machine rejects a snapshot. To prevent both, snapshotStore
+//     lists only the newest snapshot and stops the node if that one is corrupt.
 //   - It allows a failed write to be retried.
 type snapshotStore struct {
 	*Dir
@@ -42,17 +47,18 @@ type snapshotMeta struct {
 	Checksum uint32 // of state.bin, CRC32C
 }
 
-// newSnapshotID returns the ID for a new snapshot, which is also the name of its directory. IDs sort from oldest to
-// newest. A follower may take a snapshot and receive one for the same entry within one millisecond, in which case the
-// second gets a later timestamp.
+// newSnapshotID returns the ID for a new snapshot, which is also the name of its directory. The ID consists of the
+// term, the index and a timestamp, so IDs sort from oldest to newest. Each timestamp is greater than the previous
+// one. This keeps IDs unique even if a follower takes a snapshot and receives one for the same entry within a
+// millisecond.
 func (d *Dir) newSnapshotID(term, index uint64) string {
-	d.stateMu.Lock()
-	defer d.stateMu.Unlock()
+	d.membershipMu.Lock()
+	defer d.membershipMu.Unlock()
 	d.lastSnapshotMillis = max(d.lastSnapshotMillis+1, time.Now().UnixMilli())
 	return fmt.Sprintf("%010d-%016d-%013d", term, index, d.lastSnapshotMillis)
 }
 
-var validSnapshotID = regexp.MustCompile(`^\d{10}-\d{16}-\d{13}$`)
+var snapshotIDPattern = regexp.MustCompile(`^\d{10}-\d{16}-\d{13}$`)
 
 var opWriteSnapshot = diskOp{description: "a write of a snapshot"}
 
@@ -62,11 +68,11 @@ var opWriteSnapshot = diskOp{description: "a write of a snapshot"}
 // Call Snapshots before each start of raft, and never while raft is running, because it removes incomplete snapshots
 // and a log that the newest snapshot supersedes.
 func (d *Dir) Snapshots() (raft.SnapshotStore, error) {
-	s := d.snapshots()
+	s := d.newSnapshotStore()
 	if d.offline {
 		return s, nil // read-only: do not remove incomplete snapshots
 	}
-	err := d.fail.do(s.path, opWriteSnapshot, func() error {
+	err := d.failStop.runDiskOp(s.path, opWriteSnapshot, func() error {
 		if err := errors.Join(os.MkdirAll(s.path, privateDirMode), syncDir(d.path)); err != nil {
 			return err
 		}
@@ -78,55 +84,55 @@ func (d *Dir) Snapshots() (raft.SnapshotStore, error) {
 	return s, err
 }
 
-func (d *Dir) snapshots() *snapshotStore {
+func (d *Dir) newSnapshotStore() *snapshotStore {
 	return &snapshotStore{Dir: d, path: filepath.Join(d.path, snapshotsDir)}
 }
 
-// ids returns the IDs of the complete snapshots, the oldest first. It ignores other names.
-func (s *snapshotStore) ids() ([]string, error) {
+// listIDs returns the IDs of the complete snapshots, the oldest first. It ignores other names.
+func (s *snapshotStore) listIDs() ([]string, error) {
 	entries, err := os.ReadDir(s.path)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, fmt.Errorf("list snapshots: %w", err)
 	}
 	var ids []string
 	for _, e := range entries {
-		if validSnapshotID.MatchString(e.Name()) && e.IsDir() {
+		if snapshotIDPattern.MatchString(e.Name()) && e.IsDir() {
 			ids = append(ids, e.Name())
 		}
 	}
 	return ids, nil
 }
 
-// newest returns the metadata of the newest snapshot. If there is none, its Index is 0.
-func (s *snapshotStore) newest() (snapshotMeta, error) {
-	ids, err := s.ids()
+// newestMeta returns the metadata of the newest snapshot. If there is none, its Index is 0.
+func (s *snapshotStore) newestMeta() (snapshotMeta, error) {
+	ids, err := s.listIDs()
 	if err != nil || len(ids) == 0 {
 		return snapshotMeta{}, err
 	}
-	return s.meta(ids[len(ids)-1])
+	return s.loadMeta(ids[len(ids)-1])
 }
 
-// meta reads and verifies meta.json of one snapshot.
-func (s *snapshotStore) meta(id string) (m snapshotMeta, err error) {
-	path := filepath.Join(s.path, id, metaFile)
+// loadMeta reads and verifies meta.json of one snapshot.
+func (s *snapshotStore) loadMeta(id string) (m snapshotMeta, err error) {
+	path := filepath.Join(s.path, id, snapshotMetaFile)
 	err = s.readRecord(path, &m)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
-		err = &CorruptError{File: path, Reason: "is missing: part of the newest snapshot was lost", Err: err}
+		err = &CorruptError{File: path, Reason: "this file of the newest snapshot is missing", Err: err}
 	case err == nil && m.ID != id:
-		err = &CorruptError{File: path, Reason: fmt.Sprintf("belongs to snapshot %s", m.ID)}
+		err = &CorruptError{File: path, Reason: fmt.Sprintf("the file belongs to snapshot %s", m.ID)}
 	}
 	return m, err
 }
 
 // List returns the newest snapshot, if there is one.
 func (s *snapshotStore) List() ([]*raft.SnapshotMeta, error) {
-	if err := s.fail.check(); err != nil {
+	if err := s.failStop.stopError(); err != nil {
 		return nil, err
 	}
-	m, err := s.newest()
+	m, err := s.newestMeta()
 	if err != nil {
-		return nil, s.fail.report(err)
+		return nil, s.failStop.reportFatal(err)
 	}
 	if m.Index == 0 {
 		return nil, nil
@@ -137,30 +143,30 @@ func (s *snapshotStore) List() ([]*raft.SnapshotMeta, error) {
 // Open returns a snapshot after verifying its checksum. If there is no such snapshot any more, Open
 // returns fs.ErrNotExist, which is not fatal.
 func (s *snapshotStore) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
-	if err := s.fail.check(); err != nil {
+	if err := s.failStop.stopError(); err != nil {
 		return nil, nil, err
 	}
-	m, f, err := s.open(id)
+	m, f, err := s.openAndVerify(id)
 	if err == nil {
 		return &m.SnapshotMeta, f, nil
 	}
 	if found, statErr := exists(filepath.Join(s.path, id)); statErr == nil && !found {
 		return nil, nil, fmt.Errorf("snapshot %s: %w", id, fs.ErrNotExist)
 	}
-	return nil, nil, s.fail.report(err)
+	return nil, nil, s.failStop.reportFatal(err)
 }
 
-func (s *snapshotStore) open(id string) (m snapshotMeta, f *os.File, err error) {
-	if m, err = s.meta(id); err != nil {
+func (s *snapshotStore) openAndVerify(id string) (m snapshotMeta, f *os.File, err error) {
+	if m, err = s.loadMeta(id); err != nil {
 		return m, nil, err
 	}
-	path := filepath.Join(s.path, id, stateFile)
+	path := filepath.Join(s.path, id, snapshotStateFile)
 	f, err = os.Open(path)
 	if errors.Is(err, fs.ErrNotExist) {
-		return m, nil, &CorruptError{File: path, Reason: "is missing: part of the newest snapshot was lost", Err: err}
+		return m, nil, &CorruptError{File: path, Reason: "this file of the newest snapshot is missing", Err: err}
 	}
 	if err != nil {
-		return m, nil, &DiskError{File: path, Read: true, Err: err}
+		return m, nil, &DiskError{File: path, IsRead: true, Err: err}
 	}
 	sum := crc32.New(castagnoli)
 	size, err := io.Copy(sum, f)
@@ -169,11 +175,11 @@ func (s *snapshotStore) open(id string) (m snapshotMeta, f *os.File, err error) 
 	}
 	switch {
 	case err != nil:
-		err = &CorruptError{File: path, Reason: fmt.Sprintf("cannot be read: %v", err), Err: err}
+		err = &CorruptError{File: path, Reason: fmt.Sprintf("the file cannot be read: %v", err), Err: err}
 	case size != m.Size || sum.Sum32() != m.Checksum:
-		err = &CorruptError{File: path, Reason: fmt.Sprintf("the checksum of %d bytes is %08x, expected %08x for %d bytes",
-			size,
-			sum.Sum32(), m.Checksum, m.Size)}
+		err = &CorruptError{File: path, Reason: fmt.Sprintf(
+			"the file has %d bytes and checksum %08x, but should have %d bytes and checksum %08x",
+			size, sum.Sum32(), m.Size, m.Checksum)}
 	default:
 		return m, f, nil
 	}
@@ -182,7 +188,7 @@ func (s *snapshotStore) open(id string) (m snapshotMeta, f *os.File, err error) 
 
 // removeOld removes the oldest snapshots beyond RetainedSnapshots.
 func (s *snapshotStore) removeOld() error {
-	ids, err := s.ids()
+	ids, err := s.listIDs()
 	for ; err == nil && len(ids) > RetainedSnapshots; ids = ids[1:] {
 		err = s.remove(ids[0])
 	}
@@ -192,8 +198,8 @@ func (s *snapshotStore) removeOld() error {
 func (s *snapshotStore) removeUnfinished() error {
 	entries, err := os.ReadDir(s.path)
 	for _, e := range entries {
-		id, unfinished := strings.CutSuffix(e.Name(), unfinishedExt)
-		if err == nil && unfinished && validSnapshotID.MatchString(id) {
+		id, unfinished := strings.CutSuffix(e.Name(), unfinishedSnapshotExt)
+		if err == nil && unfinished && snapshotIDPattern.MatchString(id) {
 			err = s.remove(e.Name())
 		}
 	}

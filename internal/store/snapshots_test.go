@@ -100,7 +100,7 @@ func TestSnapshots_ConcurrentSinks_NewestWins(t *testing.T) {
 	if err != nil || len(names) != 2 {
 		t.Fatalf("%v %v", names, err)
 	}
-	if newest, err := d.snapshots().newest(); err != nil || newest.Index != 20 {
+	if newest, err := d.newSnapshotStore().newestMeta(); err != nil || newest.Index != 20 {
 		t.Errorf("got newest snapshot index %d, error %v; want 20", newest.Index, err)
 	}
 }

@@ -90,7 +90,7 @@ func TestTerm_CrashBeforeSave_IsLost(t *testing.T) {
 		t.Run(what, func(t *testing.T) {
 			path := t.TempDir()
 			d, _ := mustOpen(t, path)
-			if err := errors.Join(d.SetPromise(Promise{Nodes: []string{d.NodeID()}, Voters: 1}), vote(d.stable, 4, "n_old"),
+			if err := errors.Join(d.SetPromise(Promise{NodeIDs: []string{d.NodeID()}, Voters: 1}), vote(d.stable, 4, "n_old"),
 				setTerm(d.stable, 4), d.stable.SetUint64(currentTermKey, 5), c.use(d)); err != nil {
 				t.Fatal(err)
 			}
@@ -108,8 +108,8 @@ func TestTerm_CrashBeforeSave_IsLost(t *testing.T) {
 func TestVote_ByCandidate_TakesOneWrite(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var saved []raftState
-		fail := &failStop{fatal: func(err error) { t.Error(err) }}
-		s := newStableStore(raftFile, fail, raftState{Term: 4}, func(next raftState) error {
+		fail := &failStop{onFatal: func(err error) { t.Error(err) }}
+		s := newStableStore(raftDBFile, fail, raftState{Term: 4}, func(next raftState) error {
 			time.Sleep(time.Second)
 			saved = append(saved, next)
 			return nil
@@ -131,7 +131,7 @@ func TestVote_ByCandidate_TakesOneWrite(t *testing.T) {
 			t.Fatal(err)
 		}
 		requests.Wait()
-		if want := (raftState{Term: 5, VoteTerm: 5, Candidate: "n_a"}); len(saved) != 1 || saved[0] != want {
+		if want := (raftState{Term: 5, VoteTerm: 5, VotedFor: "n_a"}); len(saved) != 1 || saved[0] != want {
 			t.Errorf("saved %+v", saved)
 		}
 	})
@@ -174,19 +174,19 @@ func dirWithVote(t *testing.T) (d *Dir, content []byte) {
 		}
 	}
 	mustClose(t, d)
-	return d, mustReadFile(t, filepath.Join(path, raftFile))
+	return d, mustReadFile(t, filepath.Join(path, raftDBFile))
 }
 
 // This test flips every bit of raft.db in turn. Either the file is rejected or the state is unchanged.
 func TestFindState_BitFlipped_NeverReturnsWrongTerm(t *testing.T) {
 	d, content := dirWithVote(t)
-	want, refusals := d.stable.state, 0
+	want, refusals := d.stable.persisted, 0
 	for bit := range len(content) * 8 {
 		content[bit/8] ^= 1 << (bit % 8)
 		var state raftState
 		raw, err := findState(content)
 		if err == nil {
-			err = d.decode(raftFile, raw, &state)
+			err = d.decodeRecord(raftDBFile, raw, &state)
 		}
 		if err != nil {
 			refusals++
@@ -204,19 +204,19 @@ func TestFindState_BitFlipped_NeverReturnsWrongTerm(t *testing.T) {
 func TestSaveState_LongestRecord_CanBeRead(t *testing.T) {
 	const most = math.MaxUint64
 	path := t.TempDir()
-	d, err := Open(path, Options{Fatal: func(err error) { t.Error(err) }, Release: strings.Repeat("1", 300)})
+	d, err := Open(path, Options{Fatal: func(err error) { t.Error(err) }, ReleaseVersion: strings.Repeat("1", 300)})
 	if err != nil {
 		t.Fatal(err)
 	}
-	want := raftState{BootCount: most, Opening: true, Term: most, VoteTerm: most, Candidate: d.NodeID()}
+	want := raftState{BootCount: most, BootCountPending: true, Term: most, VoteTerm: most, VotedFor: d.NodeID()}
 	if err := d.saveState(want); err != nil {
 		t.Fatal(err)
 	}
 	mustClose(t, d)
-	if got, err := d.readState(filepath.Join(path, raftFile)); err != nil || got != want {
+	if got, err := d.readState(filepath.Join(path, raftDBFile)); err != nil || got != want {
 		t.Errorf("read %+v, %v", got, err)
 	}
-	d.options.Release = strings.Repeat("1", maxStateBytes)
+	d.options.ReleaseVersion = strings.Repeat("1", maxRaftStateBytes)
 	if err := d.saveState(want); err == nil {
 		t.Error("a record that may not fit was written")
 	}
@@ -224,7 +224,7 @@ func TestSaveState_LongestRecord_CanBeRead(t *testing.T) {
 
 func TestOpen_RaftDBTruncated_IsRejected(t *testing.T) {
 	d, content := dirWithVote(t)
-	file := filepath.Join(d.Path(), raftFile)
+	file := filepath.Join(d.Path(), raftDBFile)
 	f, err := readLatestMeta(content)
 	if err != nil {
 		t.Fatal(err)
@@ -237,7 +237,7 @@ func TestOpen_RaftDBTruncated_IsRejected(t *testing.T) {
 	for _, n := range lengths {
 		mustWriteFile(t, file, content[:n])
 		var corrupt *CorruptError
-		if err := mustFailOpen(t, d.Path()); !errors.As(err, &corrupt) || !strings.Contains(err.Error(), raftFile) ||
+		if err := mustFailOpen(t, d.Path()); !errors.As(err, &corrupt) || !strings.Contains(err.Error(), raftDBFile) ||
 			!strings.Contains(err.Error(), "To fix") {
 			t.Fatalf("%d of %d bytes: %v", n, len(content), err)
 		}
@@ -252,7 +252,7 @@ func TestOpen_CorruptMetaPage_DoesNotFallBackToOlder(t *testing.T) {
 	for _, page := range []int{0, 1} {
 		b := bytes.Clone(content)
 		b[page*os.Getpagesize()+pageHeaderBytes+48] ^= 1 // the transaction number
-		mustWriteFile(t, filepath.Join(d.Path(), raftFile), b)
+		mustWriteFile(t, filepath.Join(d.Path(), raftDBFile), b)
 		var corrupt *CorruptError
 		if err := mustFailOpen(t, d.Path()); !errors.As(err, &corrupt) || !strings.Contains(err.Error(), "meta page") {
 			t.Fatal(err)

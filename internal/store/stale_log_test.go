@@ -11,7 +11,7 @@ import (
 func TestSnapshots_NewestReplacesLog_EmptiesLog(t *testing.T) {
 	for name, test := range map[string]struct{ index, first uint64 }{
 		"log ends before the snapshot": {500, 0},
-		"log goes on from it":          {35, 1},
+		"log continues it":             {35, 1},
 	} {
 		t.Run(name, func(t *testing.T) {
 			path := t.TempDir()
@@ -61,7 +61,7 @@ func TestOpenOffline_SnapshotReplacesLog_LogIsEmpty(t *testing.T) {
 	bootstrapDir(t, path, 40)
 	addConflictingSnapshot(t, path, 35)
 	d := mustOpenOffline(t, path)
-	if term, index, err := d.LastEntry(); err != nil || term != testEntry(35).Term+1 || index != 35 {
+	if term, index, err := d.LastTermAndIndex(); err != nil || term != testEntry(35).Term+1 || index != 35 {
 		t.Errorf("the last entry has term %d and index %d, %v", term, index, err)
 	}
 	if last, err := d.log.LastIndex(); err != nil || last != 0 {

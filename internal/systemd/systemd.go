@@ -6,8 +6,8 @@ import (
 	"os"
 )
 
-// Notify sends a state to the service manager, as one datagram to the socket in
-// $NOTIFY_SOCKET. Without the variable it does nothing.
+// Notify sends a state such as "READY=1" to systemd, as one datagram to the socket named by $NOTIFY_SOCKET. It does
+// nothing if that variable is not set.
 func Notify(state string) error {
 	socket := os.Getenv("NOTIFY_SOCKET")
 	if socket == "" {

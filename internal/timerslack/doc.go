@@ -1,2 +1,3 @@
-// Package timerslack lets the kernel coalesce the timers of a sidecar.
+// Package timerslack raises the timer slack of the process on Linux. The kernel may then delay timers slightly in order
+// to fire several of them together, which saves CPU time.
 package timerslack

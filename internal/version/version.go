@@ -13,10 +13,10 @@ const raftModule = "github.com/hashicorp/raft"
 
 // Info describes the versions that this binary was built from.
 type Info struct {
-	Version string // sidelock version; "devel" if unknown
-	Commit  string // has the suffix "+changes" if the tree was dirty; empty if unknown
-	Go      string
-	Raft    string // hashicorp/raft version; empty if not linked in
+	Version     string // sidelock version; "devel" if unknown
+	Commit      string // has the suffix "+changes" if the tree was dirty; empty if unknown
+	GoVersion   string
+	RaftVersion string // hashicorp/raft version; empty if not linked in
 }
 
 // Release builds set these variables when the source tree has no version information, as in the container image's
@@ -28,7 +28,7 @@ var stampedVersion, stampedCommit string
 // Get returns the version information. Values stamped at link time take precedence over the build information that Go
 // embeds in the binary.
 func Get() Info {
-	v := Info{Version: "devel", Go: runtime.Version()}
+	v := Info{Version: "devel", GoVersion: runtime.Version()}
 	if info, ok := debug.ReadBuildInfo(); ok {
 		v = fromBuildInfo(info)
 	}
@@ -37,7 +37,7 @@ func Get() Info {
 }
 
 func fromBuildInfo(info *debug.BuildInfo) Info {
-	v := Info{Version: info.Main.Version, Go: info.GoVersion}
+	v := Info{Version: info.Main.Version, GoVersion: info.GoVersion}
 	if v.Version == "" || v.Version == "(devel)" {
 		v.Version = "devel"
 	}
@@ -58,7 +58,7 @@ func fromBuildInfo(info *debug.BuildInfo) Info {
 			if module.Replace != nil {
 				module = module.Replace
 			}
-			v.Raft = module.Version
+			v.RaftVersion = module.Version
 		}
 	}
 	return v
@@ -67,6 +67,6 @@ func fromBuildInfo(info *debug.BuildInfo) Info {
 // Print writes the output of `sidelock version`.
 func (v Info) Print(w io.Writer) error {
 	_, err := fmt.Fprintf(w, "sidelock %s\ncommit   %s\ngo       %s\nraft     %s\n",
-		v.Version, cmp.Or(v.Commit, "unknown"), v.Go, cmp.Or(v.Raft, "unknown"))
+		v.Version, cmp.Or(v.Commit, "unknown"), v.GoVersion, cmp.Or(v.RaftVersion, "unknown"))
 	return err
 }

@@ -21,11 +21,11 @@ import (
 // These constants limit the size of a feed and of its reads.
 const (
 	minRetainedEvents = 1 << 15               // number of events retained regardless of age
-	retentionTTL      = 5 * time.Second       // younger events are retained too, while a client receives a large snapshot
-	maxBytes          = 16 << 20              // approximate limit on the total size of a feed
+	minRetentionTime  = 5 * time.Second       // newer events are also retained, so that a subscriber has time to load a snapshot
+	maxFeedBytes      = 16 << 20              // approximate limit on the total size of a feed
 	maxBatchEvents    = 64                    // maximum number of events per read
-	maxBatchSize      = 16 << 10              // encoded bytes that complete a batch; each subscriber holds one in memory
-	maxSkippedEvents  = minRetainedEvents / 4 // filtered-out events after which a subscriber is sent its new position
+	maxBatchBytes     = 16 << 10              // a batch is complete at this encoded size; bounds the memory per subscriber
+	maxSkippedEvents  = minRetainedEvents / 4 // after this many filtered-out events, a subscriber is sent its position
 )
 
 // ID is the position of an event in the cluster's history. It consists of the log index of the event's entry and the
@@ -62,60 +62,62 @@ type Event struct {
 	ID ID
 }
 
-// entry is an event stored in a feed. It is kept encoded, which takes a third of the memory.
-type entry struct {
+// storedEvent is an event stored in a feed. It is kept encoded, which takes a third of the memory.
+type storedEvent struct {
 	id      ID
-	addedAt time.Duration // relative to Feed.startedAt
+	addedAt time.Duration // relative to the time when the feed got its first event
 	encoded string
 }
 
 // size returns the memory used by the entry, in bytes.
-func (e *entry) size() int { return int(unsafe.Sizeof(*e)) + len(e.encoded) }
+func (e *storedEvent) size() int { return int(unsafe.Sizeof(*e)) + len(e.encoded) }
 
-// Feed stores the most recent events that this node's replica has applied. A subscriber is only a cursor and uses no
-// memory in the feed. If its cursor falls behind the oldest event, the subscriber is too slow and fails. The zero
-// value is an empty feed. All methods are safe for concurrent use.
+// Feed stores the most recent events that this node's replica has applied. The zero value is an empty feed. All
+// methods are safe for concurrent use.
+//
+// The feed keeps no state for its subscribers. Each subscriber has its own cursor into the feed. If the event at
+// that cursor has been evicted, the subscription fails with ErrTooSlow.
 type Feed struct {
-	mu        sync.Mutex
-	entries   []entry   // oldest first
-	startedAt time.Time // when the first event was added
-	firstSeq  uint64    // sequence number of entries[0]
-	bytes     int       // total size of entries
-	epoch     uint64    // incremented when the state is replaced, which leaves a gap in the events
-	floor     ID        // events up to this position are unavailable in this epoch
-	head      ID        // position after all applied entries
-	updates   replica.Broadcast
-	buffer    []byte // scratch space for Add
+	mu            sync.Mutex
+	entries       []storedEvent // oldest first
+	firstAddAt    time.Time     // when the first event was added
+	firstSeq      uint64        // sequence number of entries[0]
+	totalBytes    int           // total size of entries
+	generation    uint64        // incremented when the state is replaced, which leaves a gap in the events
+	discardedUpTo ID            // events up to this position have been evicted or discarded
+	head          ID            // position after all applied entries
+	updates       replica.Broadcast
+	encodeBuf     []byte // scratch space for Add
 }
 
 // Add appends the events of one log entry.
 func (f *Feed) Add(index uint64, events []lease.Event) {
 	f.mu.Lock()
-	if f.startedAt.IsZero() {
-		f.startedAt = time.Now()
+	if f.firstAddAt.IsZero() {
+		f.firstAddAt = time.Now()
 	}
-	now := time.Since(f.startedAt)
+	now := time.Since(f.firstAddAt)
 	for i := range events {
-		f.buffer = lease.Append(f.buffer[:0], &events[i])
-		e := entry{ID{index, uint32(i + 1)}, now, string(f.buffer)}
-		f.bytes += e.size()
+		f.encodeBuf = lease.AppendMessage(f.encodeBuf[:0], &events[i])
+		e := storedEvent{ID{index, uint32(i + 1)}, now, string(f.encodeBuf)}
+		f.totalBytes += e.size()
 		f.entries = append(f.entries, e)
 	}
-	for f.bytes > maxBytes || len(f.entries) > minRetainedEvents && now-f.entries[0].addedAt > retentionTTL {
+	for f.totalBytes > maxFeedBytes || len(f.entries) > minRetainedEvents && now-f.entries[0].addedAt > minRetentionTime {
 		f.evictOldest()
 	}
 	f.head = ID{index + 1, 0}
 	f.mu.Unlock()
 	if len(events) > 0 {
-		f.updates.Send()
+		f.updates.NotifyAll()
 	}
 }
 
 func (f *Feed) evictOldest() {
 	oldest := &f.entries[0]
-	f.floor = oldest.id
-	f.bytes -= oldest.size()
-	*oldest = entry{} // frees the encoded event without waiting for the slice to be reallocated
+	f.discardedUpTo = oldest.id
+	f.totalBytes -= oldest.size()
+	*oldest = storedEvent{} // frees the encoded event without waiting for the slice to be reallocated
 	f.entries = f.entries[1:]
 	f.firstSeq++
 }
@@ -123,15 +125,16 @@ func (f *Feed) evictOldest() {
 // nextSeq returns the sequence number of the next event. The caller must hold f.mu.
 func (f *Feed) nextSeq() uint64 { return f.firstSeq + uint64(len(f.entries)) }
 
-// Restart discards all events. It is called when the state has been replaced by the state at index.
-func (f *Feed) Restart(index uint64) {
+// Reset discards all events. It is called when the replica's whole state has been replaced, for example by a
+// Raft snapshot. index is the log index of the new state.
+func (f *Feed) Reset(index uint64) {
 	f.mu.Lock()
-	f.entries, f.firstSeq, f.bytes = nil, 0, 0
-	f.epoch++
+	f.entries, f.firstSeq, f.totalBytes = nil, 0, 0
+	f.generation++
 	f.head = ID{index + 1, 0}
-	f.floor = f.head
+	f.discardedUpTo = f.head
 	f.mu.Unlock()
-	f.updates.Send()
+	f.updates.NotifyAll()
 }
 
 // Head returns the position after all applied entries.
@@ -142,15 +145,15 @@ func (f *Feed) Head() ID {
 
 // cursor is the position of a subscriber in the feed.
 type cursor struct {
-	epoch uint64
-	next  uint64
+	generation uint64
+	nextSeq    uint64
 }
 
-// endCursor returns the cursor after the last event, and its position.
+// endCursor returns a cursor that points past the last event, along with the corresponding event position.
 func (f *Feed) endCursor() (cursor, ID) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return cursor{f.epoch, f.nextSeq()}, f.head
+	return cursor{f.generation, f.nextSeq()}, f.head
 }
 
 // seek returns the cursor after the given position. It returns false if the feed is missing any event after that
@@ -158,42 +161,43 @@ func (f *Feed) endCursor() (cursor, ID) {
 func (f *Feed) seek(after ID) (cursor, bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if after.Before(f.floor) {
+	if after.Before(f.discardedUpTo) {
 		return cursor{}, false
 	}
 	i := sort.Search(len(f.entries), func(i int) bool { return after.Before(f.entries[i].id) })
-	return cursor{f.epoch, f.firstSeq + uint64(i)}, true
+	return cursor{f.generation, f.firstSeq + uint64(i)}, true
 }
 
-type readResult int
+// readStatus is the outcome of reading a batch of events from a feed.
+type readStatus int
 
 const (
-	readOK       readResult = iota // the batch may be empty
-	readReplaced                   // the state was replaced
-	readTooSlow                    // the next event has been evicted
+	readOK            readStatus = iota // the batch may be empty
+	readStateReplaced                   // the state was replaced
+	readTooSlow                         // the next event has been evicted
 )
 
-// read returns the batch of events at c, the cursor after the batch, and that cursor's position. A batch is limited
-// by maxBatchEvents and maxBatchSize.
-func (f *Feed) read(c cursor) ([]Event, cursor, ID, readResult) {
+// readBatch returns the batch of events that starts at c. It also returns a cursor that points past the batch, and
+// the event position that corresponds to that cursor. A batch is limited by maxBatchEvents and maxBatchBytes.
+func (f *Feed) readBatch(c cursor) ([]Event, cursor, ID, readStatus) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	switch {
-	case c.epoch != f.epoch:
-		return nil, c, ID{}, readReplaced
-	case c.next < f.firstSeq:
+	case c.generation != f.generation:
+		return nil, c, ID{}, readStateReplaced
+	case c.nextSeq < f.firstSeq:
 		return nil, c, ID{}, readTooSlow
 	}
-	unread := f.entries[c.next-f.firstSeq:]
+	unread := f.entries[c.nextSeq-f.firstSeq:]
 	unread = unread[:min(len(unread), maxBatchEvents)]
 	events := make([]Event, 0, len(unread))
-	for i, size := 0, 0; i < len(unread) && size < maxBatchSize; i++ {
+	for i, size := 0, 0; i < len(unread) && size < maxBatchBytes; i++ {
 		events = append(events, Event{lease.DecodeEvent(unread[i].encoded), unread[i].id})
 		size += len(unread[i].encoded)
 	}
-	c.next += uint64(len(events))
+	c.nextSeq += uint64(len(events))
 	at := f.head
-	if c.next < f.nextSeq() {
+	if c.nextSeq < f.nextSeq() {
 		at = events[len(events)-1].ID
 	}
 	return events, c, at, readOK

@@ -24,14 +24,14 @@ func TestParseID_NonCanonicalForms_AreRejected(t *testing.T) {
 }
 
 func grantedEvent(name string) lease.Event {
-	return lease.Event{Kind: lease.EventGranted, Space: lease.Locks, Name: name}
+	return lease.Event{Type: lease.EventGranted, Kind: lease.KindLock, Name: name}
 }
 
 func TestFeed_Overflow_FailsSlowSubscribers(t *testing.T) { synctest.Test(t, testFeedOverflow) }
 
 func testFeedOverflow(t *testing.T) {
 	var f Feed
-	f.Restart(10)
+	f.Reset(10)
 	if _, ok := f.seek(ID{10, 7}); ok {
 		t.Error("what came before the state is remembered")
 	}
@@ -42,13 +42,13 @@ func testFeedOverflow(t *testing.T) {
 	for i := range uint64(minRetainedEvents/2 + 10) {
 		f.Add(11+i, []lease.Event{grantedEvent("a"), grantedEvent("b")})
 	}
-	if events, _, _, result := f.read(start); result != readOK || events[0].ID != (ID{11, 1}) {
+	if events, _, _, result := f.readBatch(start); result != readOK || events[0].ID != (ID{11, 1}) {
 		t.Errorf("of the last seconds, events are forgotten: %d", result)
 	}
-	time.Sleep(retentionTTL + time.Nanosecond)
+	time.Sleep(minRetentionTime + time.Nanosecond)
 	last := uint64(11 + minRetainedEvents/2 + 10)
 	f.Add(last, []lease.Event{grantedEvent("a"), grantedEvent("b")})
-	if _, _, _, result := f.read(start); result != readTooSlow {
+	if _, _, _, result := f.readBatch(start); result != readTooSlow {
 		t.Errorf("a reader who fell behind found %d", result)
 	}
 	for _, c := range []struct {
@@ -67,42 +67,42 @@ func testFeedOverflow(t *testing.T) {
 			t.Errorf("after %v: %v", c.after, ok)
 			continue
 		}
-		if events, _, _, result := f.read(at); ok && (result != readOK || len(events) != maxBatchEvents ||
+		if events, _, _, result := f.readBatch(at); ok && (result != readOK || len(events) != maxBatchEvents ||
 			events[0].ID != c.next) {
 			t.Errorf("after %v: %d events, the first %v", c.after, len(events), events[0].ID)
 		}
 	}
 	end, head := f.endCursor()
-	if events, _, id, result := f.read(end); len(events) != 0 || id != head || result != readOK {
+	if events, _, id, result := f.readBatch(end); len(events) != 0 || id != head || result != readOK {
 		t.Errorf("at the end: %d events, %v", len(events), id)
 	}
-	f.Restart(100_000)
-	if _, _, _, result := f.read(end); result != readReplaced {
+	f.Reset(100_000)
+	if _, _, _, result := f.readBatch(end); result != readStateReplaced {
 		t.Errorf("after a restored state: %d", result)
 	}
 }
 
 func TestFeed_LargeEvents_BoundsBytes(t *testing.T) {
 	var f Feed
-	value := strings.Repeat("v", lease.MaxValueBytes)
-	const events = maxBytes / lease.MaxValueBytes
+	value := strings.Repeat("v", lease.MaxClaimValueBytes)
+	const events = maxFeedBytes / lease.MaxClaimValueBytes
 	for i := range uint64(2 * events) {
 		e := grantedEvent("a")
-		e.Value = value
+		e.ClaimValue = value
 		f.Add(i, []lease.Event{e})
 	}
 	kept := 0
 	for i := range f.entries {
 		kept += len(f.entries[i].encoded)
 	}
-	if kept > maxBytes || kept < maxBytes/2 {
+	if kept > maxFeedBytes || kept < maxFeedBytes/2 {
 		t.Errorf("%d bytes of values are remembered", kept)
 	}
 	if _, ok := f.seek(ID{events / 2, 0}); ok {
 		t.Error("what was forgotten is said to be known")
 	}
 	at, ok := f.seek(ID{2*events - 10, 1})
-	if events, _, _, result := f.read(at); !ok || result != readOK || len(events) != 9 {
+	if events, _, _, result := f.readBatch(at); !ok || result != readOK || len(events) != 9 {
 		t.Errorf("%d of the last 9 events, %d", len(events), result)
 	}
 }
@@ -111,15 +111,15 @@ func TestFeed_LargeEvents_BoundsBytes(t *testing.T) {
 func TestFeed_LargeEvents_ReadsSmallBatches(t *testing.T) {
 	const total, valueBytes, maxBatchBytes = 500, 1000, 20 << 10
 	var f Feed
-	f.Restart(0)
+	f.Reset(0)
 	at, _ := f.seek(ID{1, 0})
 	for i := range uint64(total) {
-		f.Add(1+i, []lease.Event{{Kind: lease.EventGranted, Space: lease.Elections, Name: "a",
-			Value: strings.Repeat("v", valueBytes)}})
+		f.Add(1+i, []lease.Event{{Type: lease.EventGranted, Kind: lease.KindElection, Name: "a",
+			ClaimValue: strings.Repeat("v", valueBytes)}})
 	}
 	for read := 0; read < total; {
 		var events []Event
-		events, at, _, _ = f.read(at)
+		events, at, _, _ = f.readBatch(at)
 		if len(events) == 0 || len(events)*valueBytes > maxBatchBytes {
 			t.Fatalf("got a batch of %d events of %d bytes each", len(events), valueBytes)
 		}

@@ -19,20 +19,22 @@ var (
 
 // Filter selects the events of a subscription.
 type Filter struct {
-	Space      lease.Space            // 0 matches both locks and elections
+	Space      lease.ResourceKind     // 0 matches both locks and elections
 	Prefix     string                 // prefix of the resource name
 	AllowsName func(name string) bool // nil allows all names
 }
 
 // Matches reports whether e passes the filter.
 func (f Filter) Matches(e *lease.Event) bool {
-	return (f.Space == 0 || f.Space == e.Space) && strings.HasPrefix(e.Name, f.Prefix) &&
+	return (f.Space == 0 || f.Space == e.Kind) && strings.HasPrefix(e.Name, f.Prefix) &&
 		(f.AllowsName == nil || f.AllowsName(e.Name))
 }
 
-// Replica is the state whose changes a feed records. It is valid until it stops.
+// Replica is the local copy of the replicated state, whose changes a feed records. It must not be used after it
+// has stopped.
 type Replica interface {
-	// Snapshot copies the state. It calls read at the same point, while the state cannot change.
+	// Snapshot returns a copy of the state. It calls read while the state is locked, so that the caller can
+	// record the feed position that matches the copy.
 	Snapshot(read func()) lease.Snapshot
 	// LastCaughtUp returns the last time at which the state had all committed entries.
 	LastCaughtUp() time.Time
@@ -42,36 +44,38 @@ type Replica interface {
 
 // Delivery is the next item of a subscription: either a snapshot of the whole state or a batch of events.
 type Delivery struct {
-	State  *lease.Snapshot // if not nil, replaces all earlier state; later events follow it
-	Events []Event         // in order, without gaps or duplicates; empty if only the position advanced
-	ID     ID              // the position to resume from after this delivery
+	Snapshot *lease.Snapshot // if not nil, replaces all earlier state; later events follow it
+	Events   []Event         // in order, without gaps or duplicates; empty if only the position advanced
+	Position ID              // the position to resume from after this delivery
 }
 
 // Subscription is a stream of events from this node's replica. It is not safe for concurrent use and does not need to
 // be closed.
 type Subscription interface {
-	// Next waits for the next delivery and returns it. When the filter excludes many events, some deliveries carry
-	// only a new position, because the previous position would soon be evicted from the feed. The error is
-	// ErrTooSlow, ErrReplicaStopped or ctx.Err(). After a context error, Next can be called again.
+	// Next waits for the next delivery and returns it. The error is ErrTooSlow, ErrReplicaStopped or ctx.Err(). After
+	// a context error, Next can be called again.
+	//
+	// When the filter excludes many events in a row, Next returns a delivery that has only a new position. Otherwise
+	// the subscriber's last position would be evicted from the feed, and it could not resume from there.
 	Next(ctx context.Context) (Delivery, error)
 	// Position returns the position after all events that were delivered or excluded by the filter.
 	Position() ID
-	// Index returns the log index of the state at the time the subscription was created.
-	Index() uint64
-	// Age returns how long ago the subscription last had all committed entries.
-	Age() time.Duration
+	// StartIndex returns the log index of the state at the time the subscription was created.
+	StartIndex() uint64
+	// Staleness returns the time since the subscriber was last known to have received all committed events.
+	Staleness() time.Duration
 }
 
 type subscription struct {
-	feed    *Feed
-	replica Replica
-	filter  Filter
-	index   uint64
+	feed       *Feed
+	replica    Replica
+	filter     Filter
+	startIndex uint64
 
 	cursor        cursor
-	id            ID
+	position      ID
 	needsSnapshot bool      // the next delivery is a snapshot
-	skipped       int       // events filtered out since the last delivery
+	skippedEvents int       // events filtered out since the last delivery
 	caughtUpAt    time.Time // all entries committed by this time have been delivered or filtered out
 }
 
@@ -80,18 +84,19 @@ type subscription struct {
 func (f *Feed) Subscribe(r Replica, after *ID, filter Filter) Subscription {
 	s := &subscription{feed: f, replica: r, filter: filter, needsSnapshot: true}
 	_, head := f.endCursor()
-	s.index, s.id = max(head.Index, 1)-1, head
+	s.startIndex, s.position = max(head.Index, 1)-1, head
 	if after != nil && !head.Before(*after) {
 		if at, ok := f.seek(*after); ok {
-			s.cursor, s.id, s.needsSnapshot = at, *after, false
+			s.cursor, s.position, s.needsSnapshot = at, *after, false
 		}
 	}
 	return s
 }
 
+// Next implements [Subscription].
 func (s *subscription) Next(ctx context.Context) (Delivery, error) {
 	for {
-		updated := s.feed.updates.Wait()
+		updated := s.feed.updates.Changed()
 		if s.needsSnapshot {
 			d := s.takeSnapshot()
 			select {
@@ -102,21 +107,21 @@ func (s *subscription) Next(ctx context.Context) (Delivery, error) {
 			}
 		}
 		committed := s.replica.LastCaughtUp()
-		events, at, id, result := s.feed.read(s.cursor)
+		events, at, id, result := s.feed.readBatch(s.cursor)
 		switch result {
-		case readReplaced:
+		case readStateReplaced:
 			s.needsSnapshot = true
 			continue
 		case readTooSlow:
 			return Delivery{}, ErrTooSlow
 		}
 		caughtUp := len(events) == 0
-		s.cursor, s.id = at, id
+		s.cursor, s.position = at, id
 		s.updateCaughtUpAt(committed)
 		matched := s.filterEvents(events)
-		if s.skipped += len(events); len(matched) > 0 || s.skipped >= maxSkippedEvents {
-			s.skipped = 0
-			return Delivery{Events: matched, ID: id}, nil
+		if s.skippedEvents += len(events); len(matched) > 0 || s.skippedEvents >= maxSkippedEvents {
+			s.skippedEvents = 0
+			return Delivery{Events: matched, Position: id}, nil
 		}
 		if !caughtUp && ctx.Err() == nil {
 			continue
@@ -134,9 +139,9 @@ func (s *subscription) Next(ctx context.Context) (Delivery, error) {
 // takeSnapshot atomically captures the whole state and the position that follows it.
 func (s *subscription) takeSnapshot() Delivery {
 	s.caughtUpAt = s.replica.LastCaughtUp()
-	state := s.replica.Snapshot(func() { s.cursor, s.id = s.feed.endCursor() })
+	state := s.replica.Snapshot(func() { s.cursor, s.position = s.feed.endCursor() })
 	s.needsSnapshot = false
-	return Delivery{State: &state, ID: s.id}
+	return Delivery{Snapshot: &state, Position: s.position}
 }
 
 func (s *subscription) filterEvents(events []Event) []Event {
@@ -149,11 +154,11 @@ func (s *subscription) filterEvents(events []Event) []Event {
 	return matched
 }
 
-func (s *subscription) Position() ID { return s.id }
+func (s *subscription) Position() ID { return s.position }
 
-func (s *subscription) Index() uint64 { return s.index }
+func (s *subscription) StartIndex() uint64 { return s.startIndex }
 
-func (s *subscription) Age() time.Duration {
+func (s *subscription) Staleness() time.Duration {
 	s.updateCaughtUpAt(s.replica.LastCaughtUp())
 	return max(0, time.Since(s.caughtUpAt))
 }

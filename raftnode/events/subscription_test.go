@@ -25,7 +25,7 @@ func TestSubscription_ReplicaStops_ReturnsError(t *testing.T) {
 		var f Feed
 		r := &fakeReplica{down: make(chan struct{})}
 		s := f.Subscribe(r, nil, Filter{})
-		if d, err := s.Next(t.Context()); err != nil || d.State == nil {
+		if d, err := s.Next(t.Context()); err != nil || d.Snapshot == nil {
 			t.Fatalf("%+v, %v", d, err)
 		}
 		errc := make(chan error, 1)
@@ -35,7 +35,7 @@ func TestSubscription_ReplicaStops_ReturnsError(t *testing.T) {
 		if err := <-errc; !errors.Is(err, ErrReplicaStopped) {
 			t.Errorf("while waiting: %v", err)
 		}
-		f.Restart(0) // the state of a stopped replica may be empty
+		f.Reset(0) // the state of a stopped replica may be empty
 		f.Add(1, []lease.Event{grantedEvent("a")})
 		if d, err := s.Next(t.Context()); !errors.Is(err, ErrReplicaStopped) {
 			t.Errorf("afterwards: %+v, %v", d, err)
@@ -54,19 +54,19 @@ func TestSubscription_EventsNotRead_AgeGrows(t *testing.T) {
 		if _, err := s.Next(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		if age := s.Age(); age != 0 {
+		if age := s.Staleness(); age != 0 {
 			t.Errorf("up to date, and %v old", age)
 		}
 		f.Add(1, []lease.Event{grantedEvent("a")})
 		time.Sleep(time.Minute)
 		r.fresh = time.Now()
-		if age := s.Age(); age != time.Minute {
+		if age := s.Staleness(); age != time.Minute {
 			t.Errorf("with an event that was not read: %v old", age)
 		}
 		if _, err := s.Next(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		if age := s.Age(); age != 0 {
+		if age := s.Staleness(); age != 0 {
 			t.Errorf("after the event: %v old", age)
 		}
 	})
@@ -81,7 +81,7 @@ func TestSubscription_FilterExcludesMany_ReturnsPosition(t *testing.T) {
 		f.Add(i+1, []lease.Event{grantedEvent("other")})
 	}
 	for want := uint64(maxSkippedEvents); want <= 2*maxSkippedEvents; want += maxSkippedEvents {
-		if d, err := s.Next(t.Context()); err != nil || len(d.Events) > 0 || d.ID != (ID{want, 1}) {
+		if d, err := s.Next(t.Context()); err != nil || len(d.Events) > 0 || d.Position != (ID{want, 1}) {
 			t.Errorf("%+v, %v; want the position after %d events", d, err, want)
 		}
 	}

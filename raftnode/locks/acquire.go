@@ -10,6 +10,11 @@ import (
 	"github.com/sidelock/sidelock/raftnode/internal/replica"
 )
 
+const (
+	unlimitedWait   = 10 * 365 * 24 * time.Hour // stands for an indefinite wait in a queue
+	withdrawTimeout = 10 * time.Second          // timeout for withdrawing an acquire request
+)
+
 // AcquireUntil acquires a lock, waiting in its queue until wait has elapsed or abortWait is closed. It returns when
 // the lease holds the lock or can no longer get it, or with code WaitTimeout once the lease has been dequeued. This
 // node renews an implicit lease during the wait.
@@ -26,17 +31,17 @@ func (s *Service) AcquireUntil(ctx context.Context, c lease.Command, wait time.D
 // from that result.
 func (s *Service) acquire(ctx context.Context, c lease.Command, wait time.Duration, abortWait <-chan struct{},
 	first *firstAttempt) (TimedResult, error) {
-	if err := s.checkAdmission(ctx, &c, first); err != nil {
+	if err := s.admitCommand(ctx, &c, first); err != nil {
 		return TimedResult{}, err
 	}
 	c.Wait = wait > 0
 	a := s.newAcquisition(&c, wait)
-	a.abortWait, a.first = abortWait, first
-	out, err := a.run(ctx)
+	a.abortWait, a.firstAttempt = abortWait, first
+	out, err := a.acquireOrWait(ctx)
 	if callerDisconnected(ctx) && s.withdrawInBackground(a, a.withdrawalCommand(withdrawalOp(ctx)), c.TTL) {
 		return TimedResult{}, errDisconnected(ctx)
 	}
-	if err == nil && out.Code == lease.OK && a.queued {
+	if err == nil && out.Code == lease.OK && a.wasQueued {
 		out.Created = true // this request caused the grant, though its last command only observed it
 	}
 	return out, err
@@ -68,23 +73,23 @@ func callerDisconnected(ctx context.Context) bool {
 	return errors.Is(context.Cause(ctx), context.Canceled)
 }
 
-// errDisconnected returns the error for a caller whose request is being withdrawn. A caller that has only half-closed
-// its connection can still read it.
+// errDisconnected returns the error for a request that is being withdrawn because its caller has disconnected.
+// The caller may still receive this error if it has closed only the sending half of its connection.
 func errDisconnected(ctx context.Context) error {
 	return &replica.Error{Code: replica.OutcomeUnknown, Detail: "client disconnected", Err: ctx.Err()}
 }
 
 // acquisition tracks a single request to acquire a lock.
 type acquisition struct {
-	service   *Service
-	command   lease.Command
-	key       replica.WatchKey
-	deadline  time.Time       // when to stop waiting in the queue
-	abortWait <-chan struct{} // closed to stop waiting early; may be nil
-	lastID    commandID       // ID of the last acquire command sent
-	queued    bool            // the request has been queued
-	noWait    bool            // queued only to be dequeued; see useZeroWait
-	first     *firstAttempt   // set if Start has already sent the command
+	service       *Service
+	command       lease.Command
+	claimKey      replica.WatchKey
+	waitDeadline  time.Time       // when to stop waiting in the queue
+	abortWait     <-chan struct{} // closed to stop waiting early; may be nil
+	lastCommandID commandID       // ID of the last acquire command sent
+	wasQueued     bool            // the request has been queued
+	zeroWait      bool            // the caller did not ask to wait; see switchToZeroWait
+	firstAttempt  *firstAttempt   // set if Start has already sent the command
 }
 
 // newAcquisition returns an acquisition for c that waits for at most wait, or indefinitely if wait is not positive.
@@ -92,41 +97,42 @@ func (s *Service) newAcquisition(c *lease.Command, wait time.Duration) *acquisit
 	if wait <= 0 {
 		wait = unlimitedWait
 	}
-	return &acquisition{service: s, command: *c, key: replica.WatchKey{Space: c.Space, Name: c.Name, Lease: c.Lease},
-		deadline: time.Now().Add(wait)}
+	return &acquisition{service: s, command: *c, claimKey: replica.WatchKey{Space: c.Kind, Name: c.Name, Lease: c.Lease},
+		waitDeadline: time.Now().Add(wait)}
 }
 
-// run sends the acquire command and resends it whenever the claim may have changed, until the result is final.
+// acquireOrWait sends the acquire command and waits until its result is final. While the request is queued, it resends the
+// command whenever the claim may have changed.
 //
-// If a resent command creates a new claim, then another request with the same lease has withdrawn the queued claim
-// and reported that to its caller. This request's caller may be gone even though its connection is still open, so run
-// withdraws the new claim as well.
-func (a *acquisition) run(ctx context.Context) (TimedResult, error) {
+// Normally the resent command finds the existing claim. If it creates a new claim instead, another request with
+// the same lease has withdrawn the original one. The client was then told that it is no longer queued, and it
+// may have abandoned this request without closing the connection. The new claim is therefore withdrawn as well.
+func (a *acquisition) acquireOrWait(ctx context.Context) (TimedResult, error) {
 	s := a.service
 	for {
-		cluster := a.lastID.cluster
-		out, id, err := s.submit(ctx, submission{command: a.command, retryOverload: a.queued, first: a.first})
-		a.first = nil
+		cluster := a.lastCommandID.clusterID
+		out, id, err := s.submit(ctx, commandSubmission{command: a.command, retryWhenOverloaded: a.wasQueued, firstAttempt: a.firstAttempt})
+		a.firstAttempt = nil
 		if id != (commandID{}) {
-			a.lastID = id
+			a.lastCommandID = id
 		}
 		switch {
-		case err == nil && out.Code != lease.OK && out.State == lease.Waiting:
-			a.useZeroWait()
+		case err == nil && out.Code != lease.OK && out.State == lease.ClaimWaiting:
+			a.switchToZeroWait()
 			continue
-		case err == nil && a.queued && out.Created && id.cluster == cluster:
+		case err == nil && a.wasQueued && out.Created && id.clusterID == cluster:
 			out, err = a.withdraw(ctx, lease.OpDisconnect)
 			out.Code = lease.WaitTimeout
-			return out, a.unknownIfQueued(err)
+			return out, a.asOutcomeUnknownIfQueued(err)
 		case err != nil || !out.isQueued():
-			return out, a.unknownIfQueued(err)
-		case !a.queued:
-			a.queued = true
-			l := newTrackedLease(&a.command, false, out.TTL, nil, s.describeRequest(&a.command, out))
+			return out, a.asOutcomeUnknownIfQueued(err)
+		case !a.wasQueued:
+			a.wasQueued = true
+			l := newTrackedLease(&a.command, false, out.TTL, nil, s.newRequestDescriber(&a.command, out))
 			s.renewer.add(l)
 			defer s.renewer.remove(l)
 		}
-		switch reason := a.awaitWake(ctx); reason {
+		switch reason := a.awaitClaimChange(ctx); reason {
 		case wakeClaimChanged:
 		case wakeDisconnected:
 			return TimedResult{}, errDisconnected(ctx)
@@ -137,7 +143,7 @@ func (a *acquisition) run(ctx context.Context) (TimedResult, error) {
 }
 
 // isQueued reports whether the lease is waiting in the queue.
-func (o *TimedResult) isQueued() bool { return o.Code == lease.OK && o.State == lease.Waiting }
+func (o *TimedResult) isQueued() bool { return o.Code == lease.OK && o.State == lease.ClaimWaiting }
 
 // leaveQueue dequeues the request of a caller that is still connected.
 func (a *acquisition) leaveQueue(ctx context.Context, reason wakeReason) (TimedResult, error) {
@@ -149,22 +155,25 @@ func (a *acquisition) leaveQueue(ctx context.Context, reason wakeReason) (TimedR
 			Detail: "another request with this lease is queued or holds the lock; retry with the same lease ID"}
 	case out.Code == lease.WaitTimeout && reason == wakeShutdown:
 		return TimedResult{}, replica.NewDrainingError(nil)
-	case out.Code == lease.WaitTimeout && a.noWait:
+	case out.Code == lease.WaitTimeout && a.zeroWait:
 		out.Code = lease.LockHeld
 	}
-	return out, a.unknownIfQueued(err)
+	return out, a.asOutcomeUnknownIfQueued(err)
 }
 
-// useZeroWait makes the request enqueue and time out immediately. It is used when the caller does not want to wait
-// but an earlier request with the same lease is still queued, perhaps from a sidecar that has crashed. The timeout
-// dequeues both requests. If the new request were simply rejected, the lock could later be granted to the abandoned
-// one.
-func (a *acquisition) useZeroWait() { a.command.Wait, a.noWait, a.deadline = true, true, time.Now() }
+// switchToZeroWait turns a request that does not wait into one that joins the queue and times out immediately.
+//
+// It is used when an earlier request with the same lease is still queued, perhaps through a sidecar that has
+// crashed. Timing out removes both requests from the queue. If the new request were simply rejected, the earlier
+// one would stay queued and could be granted the lock after the client has given up.
+func (a *acquisition) switchToZeroWait() {
+	a.command.Wait, a.zeroWait, a.waitDeadline = true, true, time.Now()
+}
 
-// unknownIfQueued converts err to OutcomeUnknown if the request has been queued, because the lease may have been
+// asOutcomeUnknownIfQueued converts err to OutcomeUnknown if the request has been queued, because the lease may have been
 // granted the lock since.
-func (a *acquisition) unknownIfQueued(err error) error {
-	if !a.queued {
+func (a *acquisition) asOutcomeUnknownIfQueued(err error) error {
+	if !a.wasQueued {
 		return err
 	}
 	return asOutcomeUnknown(err,
@@ -181,7 +190,7 @@ func asOutcomeUnknown(err error, detail string) error {
 	return &replica.Error{Code: replica.OutcomeUnknown, Detail: detail, Err: err}
 }
 
-// wakeReason is the reason why awaitWake returned.
+// wakeReason is the reason why awaitClaimChange returned.
 type wakeReason int
 
 const (
@@ -191,15 +200,17 @@ const (
 	wakeShutdown
 )
 
-// awaitWake blocks until the claim may have changed or the wait is over. It does not report what changed. To find
-// out, the caller resends the acquire command, which goes through the log and takes up a grant with the full TTL.
-func (a *acquisition) awaitWake(ctx context.Context) wakeReason {
+// awaitClaimChange blocks until the queued claim may have changed or the wait is over, and returns the reason.
+//
+// It does not report what changed. To find out, the caller sends another command for the claim. If the lock has
+// been granted, that command also extends the lease to its full TTL.
+func (a *acquisition) awaitClaimChange(ctx context.Context) wakeReason {
 	s := a.service
-	waitCtx, cancel := context.WithDeadline(ctx, a.deadline)
+	waitCtx, cancel := context.WithDeadline(ctx, a.waitDeadline)
 	defer cancel()
-	changed := s.awaitChange(waitCtx, replica.Watch{WatchKey: a.key, Standing: lease.Waiting}, Linearizable, a.abortWait)
+	changed := s.awaitChange(waitCtx, replica.Watch{WatchKey: a.claimKey, LastSeenState: lease.ClaimWaiting}, Linearizable, a.abortWait)
 	switch {
-	case callerDisconnected(ctx): // first, because only a connected caller withdraws its earlier requests
+	case callerDisconnected(ctx): // checked first: a timeout would also withdraw earlier requests with this lease
 		return wakeDisconnected
 	case changed:
 		return wakeClaimChanged
@@ -209,43 +220,54 @@ func (a *acquisition) awaitWake(ctx context.Context) wakeReason {
 	return wakeTimeout
 }
 
-// withdraw terminates the request with the given operation and returns the result.
+// withdraw cancels the acquire request by submitting a command with the given operation, and returns that
+// command's result. It keeps trying for up to withdrawTimeout, even if ctx is already done.
+//
+// If the lease turns out not to be in the queue, there was nothing left to cancel, and the result code is
+// WaitTimeout.
 func (a *acquisition) withdraw(ctx context.Context, op lease.Op) (TimedResult, error) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), withdrawTimeout)
 	defer cancel()
-	out, _, err := a.service.submit(ctx, submission{command: a.withdrawalCommand(op), cancels: a.lastID})
-	if err == nil && (out.Code == lease.NotHolder || out.Code == lease.LeaseEnded && out.Reason == lease.NotEnded) {
+	out, _, err := a.service.submit(ctx, commandSubmission{command: a.withdrawalCommand(op), commandToCancel: a.lastCommandID})
+	if err == nil && (out.Code == lease.NotHolder || out.Code == lease.LeaseEnded && out.EndReason == lease.NotEnded) {
 		out.Code = lease.WaitTimeout // the lease was never queued or is already dequeued
 	}
 	return out, err
 }
 
-// withdrawalCommand returns the command that terminates the request with op.
+// withdrawalCommand returns the command that cancels the acquire request. op states the reason, such as a
+// timeout or a disconnected client.
 func (a *acquisition) withdrawalCommand(op lease.Op) lease.Command {
-	return lease.Command{Op: op, Space: a.key.Space, Name: a.key.Name, Lease: a.key.Lease, Attempt: a.command.Attempt}
+	return lease.Command{Op: op, Kind: a.claimKey.Space, Name: a.claimKey.Name, Lease: a.claimKey.Lease, AcquireAttemptID: a.command.AcquireAttemptID}
 }
 
-// withdrawInBackground starts withdrawing a request and reports whether there was anything to withdraw. If it returns
-// true, the lock must not be reported to the caller as held. The withdrawal is retried until the lease is certain to
-// have expired, so that other clients need not wait for the expiry when this sidecar recovers from a network failure.
+// withdrawInBackground starts to cancel an acquire request, and does not wait for the result. It returns false
+// if the request is known not to have been applied, so that there is nothing to cancel. If it returns true, the
+// lock must not be reported to the caller as held.
+//
+// The withdrawal is retried for longer than the lease's TTL. If this sidecar is cut off from the cluster and
+// reconnects within that time, the lock is released right away, and other clients need not wait for the lease to
+// expire.
 func (s *Service) withdrawInBackground(a *acquisition, withdrawal lease.Command, ttl time.Duration) bool {
-	if a.lastID == (commandID{}) {
+	if a.lastCommandID == (commandID{}) {
 		return false // nothing was applied
 	}
-	s.startWithdrawal(submission{command: withdrawal, cancels: a.lastID}, ttl)
+	s.startWithdrawal(commandSubmission{command: withdrawal, commandToCancel: a.lastCommandID}, ttl)
 	return true
 }
 
 // Withdraw undoes a successful acquire whose result cannot be delivered to the caller. c is the command that was
 // passed to Start or AcquireUntil. Withdraw does not block.
 func (s *Service) Withdraw(c lease.Command) {
-	s.tagAttempt(&c)
-	s.startWithdrawal(submission{command: s.newAcquisition(&c, 0).withdrawalCommand(lease.OpDisconnect)}, c.TTL)
+	s.addNodeIDToAttempt(&c)
+	s.startWithdrawal(commandSubmission{command: s.newAcquisition(&c, 0).withdrawalCommand(lease.OpDisconnect)}, c.TTL)
 }
 
-func (s *Service) startWithdrawal(sub submission, ttl time.Duration) {
-	s.start(s.ctx, sub, withdrawTimeout+ttl, func(TimedResult, commandID) {}, func(ctx context.Context, first *firstAttempt) {
-		sub.first = first
+// startWithdrawal submits a withdrawal command in the background and retries it for withdrawTimeout plus ttl. A
+// failure is only logged.
+func (s *Service) startWithdrawal(sub commandSubmission, ttl time.Duration) {
+	s.submitAsync(s.ctx, sub, withdrawTimeout+ttl, func(TimedResult, commandID) {}, func(ctx context.Context, first *firstAttempt) {
+		sub.firstAttempt = first
 		if _, _, err := s.submit(ctx, sub); err != nil {
 			s.cfg.Log.Warn("failed to withdraw abandoned acquire; its lease will expire", "name", sub.command.Name,
 				"err", err)

@@ -9,18 +9,23 @@ import (
 	"github.com/sidelock/sidelock/raftnode/internal/replica"
 )
 
-// Start is the asynchronous form of Do, or of AcquireUntil without a wait, for commands on locks. It suits callers
-// with many commands in flight, because a command that succeeds on its first attempt needs no goroutine. done
-// receives the result. It is called exactly once, possibly before Start returns, and must not block. Canceling ctx
-// signals that the caller has disconnected.
+// asyncSubmitTimeout is the timeout of a command that is submitted with Start, StartHold or Resume.
+const asyncSubmitTimeout = 5 * time.Second
+
+// Start submits a command on a lock without blocking. It behaves like Do, or like AcquireUntil without a wait if
+// the command is an acquire. It suits callers with many commands in flight, because a command that succeeds on
+// its first attempt needs no goroutine.
+//
+// The done callback receives the result. It is called exactly once, possibly before Start returns, and must not
+// block. Canceling ctx signals that the caller has disconnected.
 func (s *Service) Start(ctx context.Context, c lease.Command, done func(TimedResult, error)) {
-	s.tagAttempt(&c)
-	s.start(ctx, submission{command: c}, startTimeout, func(out TimedResult, _ commandID) { done(out, nil) },
+	s.addNodeIDToAttempt(&c)
+	s.submitAsync(ctx, commandSubmission{command: c}, asyncSubmitTimeout, func(out TimedResult, _ commandID) { done(out, nil) },
 		func(ctx context.Context, first *firstAttempt) {
 			if c.Op == lease.OpAcquire {
 				done(s.acquire(ctx, c, 0, nil, first))
 			} else {
-				done(s.do(ctx, c, first))
+				done(s.executeCommand(ctx, c, first))
 			}
 		})
 }
@@ -29,18 +34,18 @@ func (s *Service) Start(ctx context.Context, c lease.Command, done func(TimedRes
 // have changed, possibly before done. Neither callback may block or call methods of the hold.
 func (s *Service) StartHold(ctx context.Context, c lease.Command, wait time.Duration, changed func(),
 	done func(Hold, TimedResult, error)) {
-	s.tagAttempt(&c)
-	c.Hold, c.Wait = true, wait != 0
-	s.start(ctx, submission{command: c}, startTimeout, func(out TimedResult, id commandID) {
+	s.addNodeIDToAttempt(&c)
+	c.IsHold, c.Wait = true, wait != 0
+	s.submitAsync(ctx, commandSubmission{command: c}, asyncSubmitTimeout, func(out TimedResult, id commandID) {
 		if out.Code != lease.OK {
 			done(nil, out, nil)
 			return
 		}
 		a := s.newAcquisition(&c, wait)
-		a.lastID = id
+		a.lastCommandID = id
 		done(s.newHold(a, &out, changed), out, nil)
 	}, func(ctx context.Context, first *firstAttempt) {
-		if h, out, err := s.hold(ctx, c, wait, changed, first); h != nil {
+		if h, out, err := s.openHold(ctx, c, wait, changed, first); h != nil {
 			done(h, out, nil)
 		} else {
 			done(nil, out, err)
@@ -51,7 +56,7 @@ func (s *Service) StartHold(ctx context.Context, c lease.Command, wait time.Dura
 // firstAttempt records the result of sending a command for the first time.
 type firstAttempt struct {
 	id     commandID
-	sent   time.Duration // in boot time
+	sentAt time.Duration // in boot time
 	result lease.Result
 	err    error
 }
@@ -59,27 +64,29 @@ type firstAttempt struct {
 // asyncProposal is an in-flight command whose caller is not blocked on it.
 type asyncProposal struct {
 	firstAttempt
-	service      *Service
-	ctx          context.Context
-	sub          submission
-	proposal     replica.Proposal
-	timeout      *time.Timer
-	deadline     time.Time // deadline of slowPath
-	finished     atomic.Bool
-	finishResign func() // see beforeSubmit
-	onComplete   func(TimedResult, commandID)
-	slowPath     func(context.Context, *firstAttempt)
+	service          *Service
+	ctx              context.Context
+	submission       commandSubmission
+	proposal         replica.Proposal
+	timeoutTimer     *time.Timer
+	slowPathDeadline time.Time // deadline of slowPath
+	resultReceived   atomic.Bool
+	finishResign     func() // see invalidateBeforeSubmit
+	onComplete       func(TimedResult, commandID)
+	slowPath         func(context.Context, *firstAttempt)
 }
 
-// start sends a command once and passes the result to onComplete if it is final. Otherwise it runs slowPath in a new
-// goroutine and passes it the result of the first attempt, or nil if the command was never sent. The context of
-// slowPath expires timeout after the call to start.
-func (s *Service) start(ctx context.Context, sub submission, timeout time.Duration, onComplete func(TimedResult, commandID),
+// submitAsync sends a command once, without blocking. If the result is final, it is passed to onComplete.
+//
+// Otherwise slowPath runs in a new goroutine to finish the command, for example by retrying it. slowPath
+// receives the result of the first attempt, or nil if the command was never sent. Its context expires when
+// timeout has elapsed since the command was submitted.
+func (s *Service) submitAsync(ctx context.Context, sub commandSubmission, timeout time.Duration, onComplete func(TimedResult, commandID),
 	slowPath func(context.Context, *firstAttempt)) {
-	p := &asyncProposal{service: s, ctx: ctx, sub: sub, onComplete: onComplete, slowPath: slowPath, deadline: time.Now().Add(timeout),
-		finishResign: s.beforeSubmit(&sub.command, s.cfg.BootTime())}
+	p := &asyncProposal{service: s, ctx: ctx, submission: sub, onComplete: onComplete, slowPath: slowPath, slowPathDeadline: time.Now().Add(timeout),
+		finishResign: s.invalidateBeforeSubmit(&sub.command, s.cfg.BootTime())}
 	admitted := sub.command.Op != lease.OpAcquire || !s.draining.Load()
-	if !admitted || s.cfg.State.Admit() != nil || !p.send() {
+	if !admitted || s.cfg.State.RequireJoined() != nil || !p.send() {
 		p.finishResign()
 		p.runSlowPath(nil)
 	}
@@ -88,20 +95,20 @@ func (s *Service) start(ctx context.Context, sub submission, timeout time.Durati
 // send proposes the command. It returns false if that requires opening a session or waiting for a Raft leader first.
 func (p *asyncProposal) send() bool {
 	s := p.service
-	id, open := s.session.tryNextID()
+	id, open := s.dedupSession.tryNextCommandID()
 	if !open {
 		return false
 	}
-	p.sub.setID(id)
-	p.firstAttempt = firstAttempt{id: id, sent: s.cfg.BootTime()}
-	p.proposal.Command = encodeCommand(&p.sub.command)
-	p.proposal.Done = p.onResult
-	p.timeout = time.AfterFunc(startTimeout, func() {
+	p.submission.setCommandID(id)
+	p.firstAttempt = firstAttempt{id: id, sentAt: s.cfg.BootTime()}
+	p.proposal.Command = encodeCommand(&p.submission.command)
+	p.proposal.OnResult = p.onResult
+	p.timeoutTimer = time.AfterFunc(asyncSubmitTimeout, func() {
 		p.onResult(lease.Result{}, p.proposal.Abandon(context.DeadlineExceeded))
 	})
-	if s.cfg.State.Propose(id.cluster, &p.proposal, replica.QueueOptionsFor(&p.sub.command)) != nil {
-		p.timeout.Stop()
-		s.session.complete(id)
+	if s.cfg.State.Propose(id.clusterID, &p.proposal, replica.QueueOptionsFor(&p.submission.command)) != nil {
+		p.timeoutTimer.Stop()
+		s.dedupSession.completeCommand(id)
 		return false
 	}
 	return true
@@ -109,16 +116,16 @@ func (p *asyncProposal) send() bool {
 
 // onResult handles the result of the first attempt. Only the first call has an effect.
 func (p *asyncProposal) onResult(res lease.Result, err error) {
-	if p.finished.Swap(true) {
+	if p.resultReceived.Swap(true) {
 		return
 	}
-	p.timeout.Stop()
+	p.timeoutTimer.Stop()
 	p.finishResign()
 	p.result, p.err = res, err
 	s := p.service
 	if err == nil && !p.needsSlowPath() {
-		if out := s.newTimedResult(res, p.sent); !out.arrivedLate() {
-			s.session.complete(p.id)
+		if out := s.newTimedResult(res, p.sentAt); !out.arrivedAfterSafeDeadline() {
+			s.dedupSession.completeCommand(p.id)
 			p.onComplete(out, p.id)
 			return
 		}
@@ -126,25 +133,26 @@ func (p *asyncProposal) onResult(res lease.Result, err error) {
 	p.runSlowPath(&p.firstAttempt)
 }
 
-// needsSlowPath reports whether the result needs further handling before it can be returned, or the caller of an
-// acquire has disconnected.
+// needsSlowPath reports whether the result of the first attempt cannot be returned as it is. That is the case if
+// the deduplication session rejected the command. For an acquire, it is also the case if an earlier request with
+// the same lease is still queued, or if the caller has disconnected.
 func (p *asyncProposal) needsSlowPath() bool {
 	switch p.result.Code {
 	case lease.UnknownSession, lease.StaleCommand:
 		return true
 	}
-	return p.sub.command.Op == lease.OpAcquire &&
-		(p.result.Code != lease.OK && p.result.State == lease.Waiting || callerDisconnected(p.ctx))
+	return p.submission.command.Op == lease.OpAcquire &&
+		(p.result.Code != lease.OK && p.result.State == lease.ClaimWaiting || callerDisconnected(p.ctx))
 }
 
 // runSlowPath calls slowPath in a new goroutine. If the node is closing, slowPath fails quickly and is called inline.
 func (p *asyncProposal) runSlowPath(first *firstAttempt) {
 	run := func() {
-		ctx, cancel := context.WithDeadline(p.ctx, p.deadline)
+		ctx, cancel := context.WithDeadline(p.ctx, p.slowPathDeadline)
 		defer cancel()
 		p.slowPath(ctx, first)
 	}
-	if !p.service.cfg.Go(run) {
+	if !p.service.cfg.StartGoroutine(run) {
 		run()
 	}
 }

@@ -24,14 +24,14 @@ func startAndWait(ctx context.Context, s *Service, c lease.Command) (out TimedRe
 
 func TestStart_NoRaftLeaderForAWhile_SucceedsOnce(t *testing.T) {
 	withService(t, func(t *testing.T, g *fakeCluster, s *Service) {
-		if _, err := s.Do(t.Context(), acquireCmd(lease.Locks, "first", "other")); err != nil {
+		if _, err := s.Do(t.Context(), acquireCmd(lease.KindLock, "first", "other")); err != nil {
 			t.Fatal(err)
 		}
 		g.down.Store(true)
-		time.AfterFunc(startTimeout/2, func() { g.down.Store(false) })
+		time.AfterFunc(asyncSubmitTimeout/2, func() { g.down.Store(false) })
 		began := time.Now()
-		out, err := startAndWait(t.Context(), s, acquireCmd(lease.Locks, "l", "holder"))
-		if err != nil || out.State != lease.Holding || !out.Created || time.Since(began) < startTimeout/2 {
+		out, err := startAndWait(t.Context(), s, acquireCmd(lease.KindLock, "l", "holder"))
+		if err != nil || out.State != lease.ClaimHolding || !out.Created || time.Since(began) < asyncSubmitTimeout/2 {
 			t.Errorf("after %v: %+v %v", time.Since(began), out, err)
 		}
 	})
@@ -41,9 +41,9 @@ func TestStart_NoRaftLeader_FailsInTime(t *testing.T) {
 	withService(t, func(t *testing.T, g *fakeCluster, s *Service) {
 		g.down.Store(true)
 		began := time.Now()
-		_, err := startAndWait(t.Context(), s, acquireCmd(lease.Locks, "l", "holder"))
+		_, err := startAndWait(t.Context(), s, acquireCmd(lease.KindLock, "l", "holder"))
 		if replicaErr, ok := errors.AsType[*replica.Error](err); !ok || replicaErr.Code != replica.NoLeader ||
-			time.Since(began) != startTimeout {
+			time.Since(began) != asyncSubmitTimeout {
 			t.Errorf("after %v: %v", time.Since(began), err)
 		}
 	})
@@ -52,10 +52,10 @@ func TestStart_NoRaftLeader_FailsInTime(t *testing.T) {
 // The lease could have expired before the response arrived, so another client could hold the lock.
 func TestStart_ResponseDelayed_Retries(t *testing.T) {
 	withService(t, func(t *testing.T, g *fakeCluster, s *Service) {
-		if _, err := s.Do(t.Context(), acquireCmd(lease.Locks, "first", "other")); err != nil {
+		if _, err := s.Do(t.Context(), acquireCmd(lease.KindLock, "first", "other")); err != nil {
 			t.Fatal(err)
 		}
-		c, sent := acquireCmd(lease.Locks, "l", "holder"), 0
+		c, sent := acquireCmd(lease.KindLock, "l", "holder"), 0
 		c.TTL = time.Second
 		g.beforeResponse = func(applied *lease.Command) {
 			if sent++; sent == 1 {
@@ -63,7 +63,7 @@ func TestStart_ResponseDelayed_Retries(t *testing.T) {
 			}
 		}
 		out, err := startAndWait(t.Context(), s, c)
-		if err != nil || out.State != lease.Holding || out.ValidFor < c.TTL/2 || sent != 2 {
+		if err != nil || out.State != lease.ClaimHolding || out.ValidFor < c.TTL/2 || sent != 2 {
 			t.Errorf("sent %d times: %+v %v", sent, out, err)
 		}
 	})
@@ -71,17 +71,17 @@ func TestStart_ResponseDelayed_Retries(t *testing.T) {
 
 func TestStart_CallerDisconnected_ReleasesLock(t *testing.T) {
 	withService(t, func(t *testing.T, g *fakeCluster, s *Service) {
-		if _, err := s.Do(t.Context(), acquireCmd(lease.Locks, "first", "other")); err != nil {
+		if _, err := s.Do(t.Context(), acquireCmd(lease.KindLock, "first", "other")); err != nil {
 			t.Fatal(err)
 		}
 		ctx, disconnect := context.WithCancel(t.Context())
 		g.beforeResponse = func(*lease.Command) { disconnect() }
-		c := acquireCmd(lease.Locks, "l", "holder")
+		c := acquireCmd(lease.KindLock, "l", "holder")
 		if out, err := startAndWait(ctx, s, c); err == nil {
 			t.Errorf("%+v", out)
 		}
 		synctest.Wait()
-		if standing, _ := g.state.ClaimStateOf(lease.Locks, "l", c.Lease); standing != lease.Absent {
+		if standing, _ := g.state.ClaimStateOf(lease.KindLock, "l", c.Lease); standing != lease.ClaimAbsent {
 			t.Errorf("standing %v after the caller has gone", standing)
 		}
 	})
@@ -89,24 +89,24 @@ func TestStart_CallerDisconnected_ReleasesLock(t *testing.T) {
 
 func TestWithdraw_GrantNotDelivered_ReleasesLock(t *testing.T) {
 	withService(t, func(t *testing.T, g *fakeCluster, s *Service) {
-		c := acquireCmd(lease.Locks, "l", "holder")
-		c.Attempt = 7
-		if out, err := startAndWait(t.Context(), s, c); err != nil || out.State != lease.Holding {
+		c := acquireCmd(lease.KindLock, "l", "holder")
+		c.AcquireAttemptID = 7
+		if out, err := startAndWait(t.Context(), s, c); err != nil || out.State != lease.ClaimHolding {
 			t.Fatalf("%+v %v", out, err)
 		}
 		repeated := c
-		repeated.Attempt = 8
+		repeated.AcquireAttemptID = 8
 		if _, err := startAndWait(t.Context(), s, repeated); err != nil {
 			t.Fatal(err)
 		}
 		s.Withdraw(c)
 		synctest.Wait()
-		if standing, _ := g.state.ClaimStateOf(lease.Locks, "l", c.Lease); standing != lease.Holding {
+		if standing, _ := g.state.ClaimStateOf(lease.KindLock, "l", c.Lease); standing != lease.ClaimHolding {
 			t.Errorf("standing %v, although another call of the client has the lock", standing)
 		}
 		s.Withdraw(repeated)
 		synctest.Wait()
-		if standing, _ := g.state.ClaimStateOf(lease.Locks, "l", c.Lease); standing != lease.Absent {
+		if standing, _ := g.state.ClaimStateOf(lease.KindLock, "l", c.Lease); standing != lease.ClaimAbsent {
 			t.Errorf("standing %v after the last withdrawal", standing)
 		}
 	})
@@ -114,11 +114,11 @@ func TestWithdraw_GrantNotDelivered_ReleasesLock(t *testing.T) {
 
 func TestStartHold_LeaseRevoked_IsLost(t *testing.T) {
 	withService(t, func(t *testing.T, g *fakeCluster, s *Service) {
-		if _, err := s.Do(t.Context(), acquireCmd(lease.Locks, "first", "other")); err != nil {
+		if _, err := s.Do(t.Context(), acquireCmd(lease.KindLock, "first", "other")); err != nil {
 			t.Fatal(err)
 		}
 		changes, held := 0, make(chan Hold, 1)
-		c := acquireCmd(lease.Locks, "l", "holder")
+		c := acquireCmd(lease.KindLock, "l", "holder")
 		s.StartHold(t.Context(), c, 0, func() { changes++ }, func(h Hold, _ TimedResult, err error) {
 			if err != nil {
 				t.Error(err)
@@ -127,7 +127,7 @@ func TestStartHold_LeaseRevoked_IsLost(t *testing.T) {
 		})
 		h := <-held
 		time.Sleep(3 * c.TTL) // the sidecar renews it
-		if now := h.State(); now.ClaimState != lease.Holding || now.ValidFor < c.TTL/2 {
+		if now := h.State(); now.ClaimState != lease.ClaimHolding || now.ValidFor < c.TTL/2 {
 			t.Errorf("%+v", now)
 		}
 		revoked := lease.Command{Op: lease.OpRevokeLease, Lease: c.Lease}
@@ -135,7 +135,7 @@ func TestStartHold_LeaseRevoked_IsLost(t *testing.T) {
 			t.Fatalf("%+v %v", out, err)
 		}
 		synctest.Wait()
-		if now := h.State(); now.Lost != "released" {
+		if now := h.State(); now.LostReason != "released" {
 			t.Errorf("%+v", now)
 		}
 		h.Close(CloseOptions{})

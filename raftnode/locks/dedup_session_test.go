@@ -16,10 +16,10 @@ func TestDedupSession_ReportsLowestPendingSeq(t *testing.T) {
 		opened++
 		return "cluster", lease.SessionID(opened), nil
 	}
-	s := dedupSession{opening: make(chan struct{}, 1)}
+	s := dedupSession{openSemaphore: make(chan struct{}, 1)}
 	next := func() commandID {
 		t.Helper()
-		id, err := s.nextID(t.Context(), open)
+		id, err := s.nextCommandID(t.Context(), open)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -34,17 +34,17 @@ func TestDedupSession_ReportsLowestPendingSeq(t *testing.T) {
 	}
 	want(a, 1, 1)
 	want(c, 3, 1)
-	s.complete(b)
+	s.completeCommand(b)
 	want(next(), 4, 1) // the first command is still pending
-	s.complete(a)
+	s.completeCommand(a)
 	want(next(), 5, 3)
-	s.complete(c)
-	s.complete(c)
+	s.completeCommand(c)
+	s.completeCommand(c)
 	want(next(), 6, 4)
 	s.invalidate(a)
 	fresh := next()
 	want(fresh, 1, 1)
-	s.complete(b) // belongs to the previous session
+	s.completeCommand(b) // belongs to the previous session
 	s.invalidate(a)
 	want(next(), 2, 1)
 	if opened != 2 {
@@ -53,29 +53,29 @@ func TestDedupSession_ReportsLowestPendingSeq(t *testing.T) {
 }
 
 func TestDedupSession_ConcurrentCallers_ShareOneOpen(t *testing.T) {
-	s := dedupSession{opening: make(chan struct{}, 1)}
+	s := dedupSession{openSemaphore: make(chan struct{}, 1)}
 	release := make(chan struct{})
 	opened := 0
 	open := func(context.Context) (string, lease.SessionID, error) {
 		opened++
 		<-release
 		if opened == 1 {
-			return "", 0, errors.New("nobody leads")
+			return "", 0, errors.New("no Raft leader")
 		}
 		return "cluster", 7, nil
 	}
 	errs := make(chan error, 20)
 	for range 20 {
 		go func() {
-			_, err := s.nextID(t.Context(), open)
+			_, err := s.nextCommandID(t.Context(), open)
 			errs <- err
 		}()
 	}
 	gone, cancel := context.WithCancel(t.Context())
 	cancel()
-	for len(s.opening) == 0 {
+	for len(s.openSemaphore) == 0 {
 	}
-	if _, err := s.nextID(gone, open); !errors.Is(err, context.Canceled) {
+	if _, err := s.nextCommandID(gone, open); !errors.Is(err, context.Canceled) {
 		t.Errorf("who has gone still waits: %v", err)
 	}
 	close(release)
@@ -94,7 +94,7 @@ func TestDedupSession_ConcurrentCallers_ShareOneOpen(t *testing.T) {
 type unresponsiveCluster struct{ *fakeCluster }
 
 func (g unresponsiveCluster) Propose(cluster string, p *replica.Proposal, r replica.QueueOptions) error {
-	return g.fakeCluster.Propose(cluster, &replica.Proposal{Command: p.Command, Done: func(lease.Result, error) { p.Claim() }}, r)
+	return g.fakeCluster.Propose(cluster, &replica.Proposal{Command: p.Command, OnResult: func(lease.Result, error) { p.TryTakeOwnership() }}, r)
 }
 
 // Retries must not open additional sessions, because the cluster keeps at most [lease.MaxSessions].
@@ -103,16 +103,16 @@ func TestDedupSession_ResponsesLost_OpenIsIdempotent(t *testing.T) {
 		s.cfg.State = unresponsiveCluster{g}
 		for range 10 {
 			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
-			if out, err := s.Do(ctx, acquireCmd(lease.Locks, "l", "a")); err == nil {
+			if out, err := s.Do(ctx, acquireCmd(lease.KindLock, "l", "a")); err == nil {
 				t.Fatalf("%+v", out)
 			}
 			cancel()
 		}
-		if n := g.state.Counts().Sessions; n != 1 {
+		if n := g.state.Counts().DedupSessions; n != 1 {
 			t.Errorf("%d sessions", n)
 		}
 		s.cfg.State = g
-		if out, err := s.Do(t.Context(), acquireCmd(lease.Locks, "l", "a")); err != nil || out.State != lease.Holding {
+		if out, err := s.Do(t.Context(), acquireCmd(lease.KindLock, "l", "a")); err != nil || out.State != lease.ClaimHolding {
 			t.Errorf("%+v %v", out, err)
 		}
 	})

@@ -19,7 +19,7 @@ func TestHold_ForceReleasedDuringDequeue_NoSecondHolder(t *testing.T) {
 			}
 			return out
 		}
-		first := acquireCmd(lease.Locks, "l", "first")
+		first := acquireCmd(lease.KindLock, "l", "first")
 		do(first)
 		begun, applied := make(chan Hold, 1), make(chan struct{})
 		g.beforeApply = func(w *lease.Command) {
@@ -28,10 +28,10 @@ func TestHold_ForceReleasedDuringDequeue_NoSecondHolder(t *testing.T) {
 			}
 			do(releaseCmd(first))
 			h := <-begun
-			for h.State().ClaimState != lease.Holding {
+			for h.State().ClaimState != lease.ClaimHolding {
 				time.Sleep(time.Millisecond)
 			}
-			do(lease.Command{Op: lease.OpForceRelease, Space: lease.Locks, Name: "l", Token: h.State().Token, Message: "message"})
+			do(lease.Command{Op: lease.OpForceRelease, Kind: lease.KindLock, Name: "l", Token: h.State().Token, Message: "message"})
 		}
 		g.beforeResponse = func(w *lease.Command) { // the response is slow too
 			if w.Op == lease.OpEndWait {
@@ -39,8 +39,8 @@ func TestHold_ForceReleasedDuringDequeue_NoSecondHolder(t *testing.T) {
 				time.Sleep(time.Second)
 			}
 		}
-		c := acquireCmd(lease.Locks, "l", "holder")
-		c.Attempt, c.TTL = 7, time.Minute
+		c := acquireCmd(lease.KindLock, "l", "holder")
+		c.AcquireAttemptID, c.TTL = 7, time.Minute
 		h, _, err := s.Hold(t.Context(), c, 4*time.Second)
 		if err != nil {
 			t.Fatal(err)
@@ -48,8 +48,8 @@ func TestHold_ForceReleasedDuringDequeue_NoSecondHolder(t *testing.T) {
 		defer h.Close(CloseOptions{Release: true, GrantDelivered: true})
 		begun <- h
 		<-applied
-		next, err := s.Do(t.Context(), acquireCmd(lease.Locks, "l", "next"))
-		if now := h.State(); now.ClaimState == lease.Holding && next.State == lease.Holding {
+		next, err := s.Do(t.Context(), acquireCmd(lease.KindLock, "l", "next"))
+		if now := h.State(); now.ClaimState == lease.ClaimHolding && next.State == lease.ClaimHolding {
 			t.Errorf("two holders: the first one for %v, the next by token %d, %v", now.ValidFor, next.Token, err)
 		}
 	})
@@ -66,8 +66,8 @@ func TestDo_RenewalResponseDelayed_Retries(t *testing.T) {
 				}
 				return out
 			}
-			c := acquireCmd(lease.Locks, "l", "holder")
-			renewal := lease.Command{Op: lease.OpRenew, Space: c.Space, Name: c.Name, Lease: c.Lease}
+			c := acquireCmd(lease.KindLock, "l", "holder")
+			renewal := lease.Command{Op: lease.OpRenew, Kind: c.Kind, Name: c.Name, Lease: c.Lease}
 			if explicit {
 				do(lease.Command{Op: lease.OpCreateLease, Lease: c.Lease, Owner: c.Owner, TTL: c.TTL})
 				renewal = lease.Command{Op: lease.OpRenewLease, Lease: c.Lease}
@@ -76,7 +76,7 @@ func TestDo_RenewalResponseDelayed_Retries(t *testing.T) {
 			g.beforeResponse = func(*lease.Command) {
 				g.beforeResponse = nil
 				time.Sleep(c.TTL + time.Second)
-				if out := do(acquireCmd(lease.Locks, "l", "other")); out.State != lease.Holding {
+				if out := do(acquireCmd(lease.KindLock, "l", "other")); out.State != lease.ClaimHolding {
 					t.Errorf("%+v", out)
 				}
 			}
@@ -90,13 +90,13 @@ func TestDo_RenewalResponseDelayed_Retries(t *testing.T) {
 // The response arrives when the lock is already free, so a retry would be rejected.
 func TestDo_ForceReleaseResponseDelayed_Succeeds(t *testing.T) {
 	withService(t, func(t *testing.T, g *fakeCluster, s *Service) {
-		c := acquireCmd(lease.Locks, "l", "holder")
+		c := acquireCmd(lease.KindLock, "l", "holder")
 		held, err := s.Do(t.Context(), c)
 		if err != nil {
 			t.Fatal(err)
 		}
 		g.beforeResponse = func(*lease.Command) { time.Sleep(c.TTL + time.Second) }
-		out, err := s.Do(t.Context(), lease.Command{Op: lease.OpForceRelease, Space: c.Space, Name: c.Name,
+		out, err := s.Do(t.Context(), lease.Command{Op: lease.OpForceRelease, Kind: c.Kind, Name: c.Name,
 			Token: held.Token, Message: "stuck"})
 		if err != nil || out.Code != lease.OK {
 			t.Errorf("%q %v", out.Code, err)
@@ -108,7 +108,7 @@ func TestDo_ForceReleaseResponseDelayed_Succeeds(t *testing.T) {
 // one must report a timeout, not a lost lock.
 func TestAcquire_SharedLeaseAlreadyDequeued_TimesOut(t *testing.T) {
 	withService(t, func(t *testing.T, g *fakeCluster, s *Service) {
-		holder, waiter := acquireCmd(lease.Locks, "l", "holder"), acquireCmd(lease.Locks, "l", "waiter")
+		holder, waiter := acquireCmd(lease.KindLock, "l", "holder"), acquireCmd(lease.KindLock, "l", "waiter")
 		session := lease.Command{Op: lease.OpCreateLease, Lease: waiter.Lease, Owner: "waiter", TTL: time.Minute}
 		for _, c := range []lease.Command{holder, session} {
 			if out, err := s.Do(t.Context(), c); err != nil || out.Code != lease.OK {
@@ -116,14 +116,14 @@ func TestAcquire_SharedLeaseAlreadyDequeued_TimesOut(t *testing.T) {
 			}
 		}
 		g.beforeApply = func(c *lease.Command) {
-			if c.Op == lease.OpEndWait && uint32(c.Attempt) == 1 {
+			if c.Op == lease.OpEndWait && uint32(c.AcquireAttemptID) == 1 {
 				time.Sleep(time.Millisecond)
 			}
 		}
 		codes := make(chan lease.Code, 2)
 		for attempt := range uint64(2) {
 			c := waiter
-			c.Attempt = attempt + 1
+			c.AcquireAttemptID = attempt + 1
 			go func() {
 				out, _ := s.Acquire(t.Context(), c, time.Second)
 				codes <- out.Code

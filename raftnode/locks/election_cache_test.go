@@ -15,22 +15,22 @@ import (
 func TestElectionCache_DelayedResponse_DoesNotRestoreLeadership(t *testing.T) {
 	const s = time.Second
 	l := NewElectionCache()
-	l.set("e", "lease", 7, 100*s, 110*s)
+	l.recordLeadership("e", "lease", 7, 100*s, 110*s)
 	l.invalidate("e", "lease", 105*s)
-	l.set("e", "lease", 7, 104*s, 114*s) // sent before the invalidation
+	l.recordLeadership("e", "lease", 7, 104*s, 114*s) // sent before the invalidation
 	if _, ok := l.lookup("e", 106*s); ok {
 		t.Error("a renewal that was overtaken brought it back")
 	}
 	l.removeExpired(114 * s)
-	l.set("e", "lease", 7, 105*s, 115*s)
+	l.recordLeadership("e", "lease", 7, 105*s, 115*s)
 	if _, ok := l.lookup("e", 114*s); ok {
 		t.Error("it was forgotten too soon")
 	}
-	l.set("e", "lease", 8, 106*s, 116*s) // a later grant
+	l.recordLeadership("e", "lease", 8, 106*s, 116*s) // a later grant
 	if lead, ok := l.lookup("e", 110*s); !ok || lead.token != 8 {
 		t.Errorf("a new grant is not seen: %+v", lead)
 	}
-	l.set("e", "lease", 8, 107*s, 115*s)
+	l.recordLeadership("e", "lease", 8, 107*s, 115*s)
 	if lead, _ := l.lookup("e", 110*s); lead.safeDeadline != 116*s {
 		t.Errorf("a deadline moved back to %v", lead.safeDeadline)
 	}
@@ -38,8 +38,8 @@ func TestElectionCache_DelayedResponse_DoesNotRestoreLeadership(t *testing.T) {
 		t.Error("a lead outlives its deadline")
 	}
 	l.removeExpired(170 * s)
-	if len(l.leading)+len(l.tombstones) != 0 {
-		t.Errorf("%d that lead and %d that are gone are left", len(l.leading), len(l.tombstones))
+	if len(l.leaderships)+len(l.tombstones) != 0 {
+		t.Errorf("%d that lead and %d that are gone are left", len(l.leaderships), len(l.tombstones))
 	}
 }
 
@@ -47,7 +47,7 @@ func TestElectionCache_DelayedResponse_DoesNotRestoreLeadership(t *testing.T) {
 func TestElectionCache_OlderSnapshot_KeepsNewerLeaderships(t *testing.T) {
 	const now, later = time.Second, time.Hour
 	g := newFakeCluster()
-	session := g.apply(&lease.Command{Op: lease.OpOpenSession, Node: "n", Nonce: 1}).Session
+	session := g.apply(&lease.Command{Op: lease.OpOpenSession, NodeName: "n", SessionNonce: 1}).Session
 	apply := func(c lease.Command) lease.Result {
 		t.Helper()
 		c.Session, c.Seq = session, g.state.Index()
@@ -58,11 +58,11 @@ func TestElectionCache_OlderSnapshot_KeepsNewerLeaderships(t *testing.T) {
 		return res
 	}
 	l := NewElectionCache()
-	l.set("e", acquireCmd(lease.Elections, "", "leads").Lease, apply(acquireCmd(lease.Elections, "e", "leads")).Token, 0, later)
-	l.set("f", acquireCmd(lease.Elections, "", "resigns").Lease, apply(acquireCmd(lease.Elections, "f", "resigns")).Token, 0,
+	l.recordLeadership("e", acquireCmd(lease.KindElection, "", "leads").Lease, apply(acquireCmd(lease.KindElection, "e", "leads")).Token, 0, later)
+	l.recordLeadership("f", acquireCmd(lease.KindElection, "", "resigns").Lease, apply(acquireCmd(lease.KindElection, "f", "resigns")).Token, 0,
 		later)
-	apply(releaseCmd(acquireCmd(lease.Elections, "f", "resigns")))
-	l.set("g", acquireCmd(lease.Elections, "", "came later").Lease, g.state.LastToken()+1, 0, later)
+	apply(releaseCmd(acquireCmd(lease.KindElection, "f", "resigns")))
+	l.recordLeadership("g", acquireCmd(lease.KindElection, "", "came later").Lease, g.state.LastToken()+1, 0, later)
 	l.OnRestore(g.state, now)
 	for election, want := range map[string]bool{"e": true, "f": false, "g": true} {
 		if _, leads := l.lookup(election, now); leads != want {
@@ -76,11 +76,11 @@ func TestElectionCache_ManyInvalidations_DoNotAccumulate(t *testing.T) {
 	l := NewElectionCache()
 	for i := range 100_000 {
 		id := lease.ID(fmt.Sprint(i))
-		l.set("e", id, lease.Token(i+1), 0, time.Hour)
+		l.recordLeadership("e", id, lease.Token(i+1), 0, time.Hour)
 		l.invalidate("e", id, time.Second)
 	}
-	l.set("e", "now", 1<<40, 2*time.Second, time.Hour)
-	if n := len(l.leading); n != 1 {
+	l.recordLeadership("e", "now", 1<<40, 2*time.Second, time.Hour)
+	if n := len(l.leaderships); n != 1 {
 		t.Errorf("an end has %d leads to look at, of which one leads", n)
 	}
 }
@@ -89,21 +89,21 @@ func TestElectionCache_ManyInvalidations_DoNotAccumulate(t *testing.T) {
 func TestIsLeader_RenewedDuringResignation_ReturnsFalse(t *testing.T) {
 	const s = time.Second
 	l := NewElectionCache()
-	l.set("e", "lease", 7, 100*s, 110*s)
+	l.recordLeadership("e", "lease", 7, 100*s, 110*s)
 	now := 101 * s
-	settled := l.beginResign(&lease.Command{Op: lease.OpRelease, Space: lease.Elections, Name: "e", Lease: "lease"},
+	settled := l.beginResign(&lease.Command{Op: lease.OpRelease, Kind: lease.KindElection, Name: "e", Lease: "lease"},
 		func() time.Duration { return now })
-	l.set("e", "lease", 7, 102*s, 112*s)
+	l.recordLeadership("e", "lease", 7, 102*s, 112*s)
 	if _, leads := l.lookup("e", 102*s); leads {
 		t.Error("a candidate leads while its resignation is under way")
 	}
 	now = 103 * s
 	settled()
-	l.set("e", "lease", 7, 102*s, 112*s)
+	l.recordLeadership("e", "lease", 7, 102*s, 112*s)
 	if _, leads := l.lookup("e", 103*s); leads {
 		t.Error("a candidate that has resigned leads")
 	}
-	l.set("e", "lease", 7, 104*s, 114*s)
+	l.recordLeadership("e", "lease", 7, 104*s, 114*s)
 	if _, leads := l.lookup("e", 104*s); !leads {
 		t.Error("a renewal after a resignation that has come to nothing is ignored")
 	}
@@ -113,8 +113,8 @@ func TestIsLeader_RenewedDuringResignation_ReturnsFalse(t *testing.T) {
 func TestIsLeader_ResignedThroughPipeline_ReturnsFalse(t *testing.T) {
 	withService(t, func(t *testing.T, g *fakeCluster, s *Service) {
 		g.hasReplica = true
-		c := acquireCmd(lease.Elections, "e", "candidate")
-		if out, err := s.Do(t.Context(), c); err != nil || out.State != lease.Holding {
+		c := acquireCmd(lease.KindElection, "e", "candidate")
+		if out, err := s.Do(t.Context(), c); err != nil || out.State != lease.ClaimHolding {
 			t.Fatalf("%+v %v", out, err)
 		}
 		if out, err := startAndWait(t.Context(), s, releaseCmd(c)); err != nil || out.Code != lease.OK {
@@ -129,7 +129,7 @@ func TestIsLeader_ResignedThroughPipeline_ReturnsFalse(t *testing.T) {
 // The cluster applies the withdrawal before this sidecar gets the response.
 func TestIsLeader_CandidateDisconnects_ReturnsFalse(t *testing.T) {
 	withService(t, func(t *testing.T, g *fakeCluster, s *Service) {
-		if _, err := s.Do(t.Context(), acquireCmd(lease.Locks, "first", "other")); err != nil { // opens a session
+		if _, err := s.Do(t.Context(), acquireCmd(lease.KindLock, "first", "other")); err != nil { // opens a session
 			t.Fatal(err)
 		}
 		ctx, disconnect := context.WithCancel(t.Context())
@@ -145,7 +145,7 @@ func TestIsLeader_CandidateDisconnects_ReturnsFalse(t *testing.T) {
 				}
 			}
 		}
-		_, err := s.Do(ctx, acquireCmd(lease.Elections, "e", "candidate"))
+		_, err := s.Do(ctx, acquireCmd(lease.KindElection, "e", "candidate"))
 		synctest.Wait()
 		if !withdrawn {
 			t.Errorf("not withdrawn: %v", err)
@@ -159,7 +159,7 @@ type lostCluster struct {
 	watched atomic.Int32
 }
 
-func (g *lostCluster) Admit() error { return &replica.Error{Code: replica.NotReady} }
+func (g *lostCluster) RequireJoined() error { return &replica.Error{Code: replica.NotReady} }
 
 func (g *lostCluster) Watch(_ replica.Watch, _ Consistency, notify func()) (stop func()) {
 	if g.watched.Add(1) < 1000 {
@@ -170,7 +170,7 @@ func (g *lostCluster) Watch(_ replica.Watch, _ Consistency, notify func()) (stop
 
 func TestWatchLeadership_ClusterLost_BacksOff(t *testing.T) {
 	withService(t, func(t *testing.T, g *fakeCluster, s *Service) {
-		if out, err := s.Do(t.Context(), acquireCmd(lease.Elections, "e", "candidate")); err != nil || out.State != lease.Holding {
+		if out, err := s.Do(t.Context(), acquireCmd(lease.KindElection, "e", "candidate")); err != nil || out.State != lease.ClaimHolding {
 			t.Fatalf("%+v %v", out, err)
 		}
 		gone := &lostCluster{fakeCluster: g}

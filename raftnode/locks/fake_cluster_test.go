@@ -49,7 +49,7 @@ func (g *fakeCluster) reset(cluster string) {
 
 func (g *fakeCluster) apply(c *lease.Command) lease.Result {
 	g.mu.Lock()
-	results, events := g.state.Apply(g.state.Index()+1, 1, lease.Entry{Term: 1, Now: lease.Time(time.Since(g.startedAt)),
+	results, events := g.state.Apply(g.state.Index()+1, 1, lease.Entry{Term: 1, Now: lease.ClusterTime(time.Since(g.startedAt)),
 		Commands: []lease.Command{*c}})
 	if g.afterApply != nil {
 		g.afterApply(c, &results[0], events)
@@ -59,18 +59,18 @@ func (g *fakeCluster) apply(c *lease.Command) lease.Result {
 	return results[0]
 }
 
-func (g *fakeCluster) Admit() error { return nil }
+func (g *fakeCluster) RequireJoined() error { return nil }
 
-func (g *fakeCluster) Cluster() string { return g.cluster }
+func (g *fakeCluster) ClusterID() string { return g.cluster }
 
 // Propose applies the command before it returns.
 func (g *fakeCluster) Propose(cluster string, p *replica.Proposal, _ replica.QueueOptions) error {
 	var c lease.Command
-	if err := lease.Decode(p.Command, &c); err != nil || g.down.Load() {
+	if err := lease.DecodeMessage(p.Command, &c); err != nil || g.down.Load() {
 		return replica.ErrNotApplied
 	}
-	p.Claim()
-	p.Done(g.propose(cluster, &c))
+	p.TryTakeOwnership()
+	p.OnResult(g.propose(cluster, &c))
 	return nil
 }
 
@@ -91,14 +91,14 @@ func (g *fakeCluster) propose(cluster string, c *lease.Command) (lease.Result, e
 	return res, nil
 }
 
-func (g *fakeCluster) Read(_ context.Context, q lease.Query) (lease.QueryResult, error) {
+func (g *fakeCluster) ReadLinearizable(_ context.Context, q lease.Query) (lease.QueryResult, error) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	return g.state.Query(q), nil
 }
 
 func (g *fakeCluster) ReadLocal(q lease.Query) (lease.QueryResult, ReadInfo, error) {
-	a, err := g.Read(context.Background(), q)
+	a, err := g.ReadLinearizable(context.Background(), q)
 	return a, ReadInfo{Index: a.Index}, err
 }
 
@@ -118,10 +118,10 @@ func (g *fakeCluster) Watch(w replica.Watch, _ Consistency, notify func()) (stop
 	}
 }
 
-func (g *fakeCluster) CountPlaces(context.Context) (int, bool) {
+func (g *fakeCluster) CountSidecarClaims(context.Context) (int, bool) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	return g.state.Query(lease.Query{Kind: lease.QueryClaimsVia, Name: "sidecar"}).ClaimCount, true
+	return g.state.Query(lease.Query{Type: lease.QueryClaimsViaNode, Name: "sidecar"}).ClaimCount, true
 }
 
 func (g *fakeCluster) LeaderChanged() <-chan struct{} { return nil }
@@ -144,9 +144,9 @@ func withService(t *testing.T, f func(t *testing.T, g *fakeCluster, s *Service))
 func startService(ctx context.Context, g ReplicatedState, name string, running *sync.WaitGroup) *Service {
 	began, log := time.Now(), slog.New(slog.DiscardHandler)
 	boot := func() time.Duration { return time.Since(began) }
-	return New(ctx, Config{State: g, Elections: NewElectionCache(), NodeID: name, Name: name,
-		Log: log, BootTime: boot, Pauses: replica.NewPauseDetector(boot, log),
-		Go: func(f func()) bool {
+	return New(ctx, Config{State: g, ElectionCache: NewElectionCache(), NodeID: name, NodeName: name,
+		Log: log, BootTime: boot, PauseDetector: replica.NewPauseDetector(boot, log),
+		StartGoroutine: func(f func()) bool {
 			if ctx.Err() != nil {
 				return false
 			}
@@ -160,12 +160,12 @@ func (s *Service) Acquire(ctx context.Context, c lease.Command, wait time.Durati
 	return s.AcquireUntil(ctx, c, wait, nil)
 }
 
-func acquireCmd(space lease.Space, name, owner string) lease.Command {
-	return lease.Command{Op: lease.OpAcquire, Space: space, Name: name, Lease: lease.ID(owner + "-0123456789abcdefghijklmn"),
+func acquireCmd(space lease.ResourceKind, name, owner string) lease.Command {
+	return lease.Command{Op: lease.OpAcquire, Kind: space, Name: name, Lease: lease.ID(owner + "-0123456789abcdefghijklmn"),
 		Owner: owner, TTL: 10 * time.Second,
-		Limit: 1, Attempt: 1}
+		HolderLimit: 1, AcquireAttemptID: 1}
 }
 
 func releaseCmd(c lease.Command) lease.Command {
-	return lease.Command{Op: lease.OpRelease, Space: c.Space, Name: c.Name, Lease: c.Lease}
+	return lease.Command{Op: lease.OpRelease, Kind: c.Kind, Name: c.Name, Lease: c.Lease}
 }

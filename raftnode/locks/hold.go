@@ -10,7 +10,7 @@ import (
 )
 
 // A Hold is a claim that this sidecar maintains for as long as its client stays connected. It waits in the queue,
-// takes up the grant, renews the lease in batches with other leases, and tracks how long the lease is guaranteed to
+// accepts the grant, renews the lease in batches with other leases, and tracks how long the lease is guaranteed to
 // be valid. The caller of Service.Hold must call Close. All methods are safe for concurrent use.
 type Hold interface {
 	// State returns the current state. A hold is lost once its safe deadline has passed, even if no Raft leader is
@@ -31,17 +31,17 @@ type Hold interface {
 // hold implements Hold. It runs a goroutine only while it is queued. After the grant, the renewer reports all
 // changes.
 type hold struct {
-	service     *Service
-	acquisition *acquisition
-	lease       *trackedLease
-	owner       string
-	onChange    func()           // called when the state may have changed
-	changes     replica.Notifier // returned by Changed
+	service        *Service
+	acquisition    *acquisition
+	lease          *trackedLease
+	owner          string
+	onChange       func()           // called when the state may have changed
+	changeNotifier replica.Notifier // returned by Changed
 
-	ctx        context.Context // context of run; nil if the hold was never queued
-	cancel     context.CancelFunc
-	cancelWait func()
-	done       chan struct{} // closed when run returns
+	ctx           context.Context // context of waitInQueue; nil if the hold was never queued
+	cancel        context.CancelFunc
+	cancelWait    func()
+	queueWaitDone chan struct{} // closed when waitInQueue returns
 
 	mu           sync.Mutex
 	state        HoldState
@@ -52,20 +52,22 @@ type hold struct {
 
 // HoldState is the state of a hold.
 type HoldState struct {
-	ClaimState lease.ClaimState // Waiting, Holding, or Absent if the hold is lost
-	Position   int              // queue position, starting at 1
-	Token      lease.Token
-	TTL        time.Duration
-	ValidFor   time.Duration // while Holding, the remaining guaranteed validity
-	RenewErr   lease.Code    // error code of the last renewal, or OK
-	Lost       LostReason
-	Message    string // the reason for a forced release or a missed renewal
-	Closing    bool   // the sidecar is shutting down and will disconnect without releasing
+	ClaimState     lease.ClaimState // Waiting, Holding, or Absent if the hold is lost
+	QueuePosition  int              // queue position, starting at 1
+	Token          lease.Token
+	TTL            time.Duration
+	ValidFor       time.Duration // while Holding, the remaining guaranteed validity
+	RenewErr       lease.Code    // error code of the last renewal, or OK
+	LostReason     LostReason
+	Message        string // explains the loss: the administrator's message, or why a renewal was missed
+	SidecarClosing bool   // the sidecar is shutting down and will disconnect without releasing
 }
 
 // InJeopardy reports whether a held lease has gone unrenewed for half of its TTL. Renewals are due after a third of
 // the TTL, so at least one has failed.
-func (s *HoldState) InJeopardy() bool { return s.ClaimState == lease.Holding && s.ValidFor < s.TTL/2 }
+func (s *HoldState) InJeopardy() bool {
+	return s.ClaimState == lease.ClaimHolding && s.ValidFor < s.TTL/2
+}
 
 // LostReason is the reason why a hold was lost. It is either the end reason of the lease or one of the constants
 // below.
@@ -85,29 +87,29 @@ const (
 // call; canceling it signals that the caller has disconnected.
 func (s *Service) Hold(ctx context.Context, c lease.Command, wait time.Duration) (Hold, TimedResult, error) {
 	changes := replica.NewNotifier()
-	h, out, err := s.hold(ctx, c, wait, changes.Notify, nil)
+	h, out, err := s.openHold(ctx, c, wait, changes.Notify, nil)
 	if h == nil {
 		return nil, out, err
 	}
-	h.changes = changes
-	h.watchNow()
+	h.changeNotifier = changes
+	h.startWatchIfHolding()
 	return h, out, nil
 }
 
-// hold implements Hold. If first is not nil, the command has already been sent once, and hold continues from that
-// result.
-func (s *Service) hold(ctx context.Context, c lease.Command, wait time.Duration, onChange func(),
+// openHold implements Hold. If first is not nil, the command has already been sent once, and first holds the result
+// of that attempt.
+func (s *Service) openHold(ctx context.Context, c lease.Command, wait time.Duration, onChange func(),
 	first *firstAttempt) (*hold, TimedResult, error) {
-	if err := s.checkAdmission(ctx, &c, first); err != nil {
+	if err := s.admitCommand(ctx, &c, first); err != nil {
 		return nil, TimedResult{}, err
 	}
-	c.Hold, c.Wait = true, wait != 0
+	c.IsHold, c.Wait = true, wait != 0
 	a := s.newAcquisition(&c, wait)
-	out, id, err := s.submit(ctx, submission{command: c, first: first})
-	a.lastID = id
-	if err == nil && out.Code != lease.OK && out.State == lease.Waiting {
-		a.useZeroWait()
-		out, err = a.run(ctx)
+	out, id, err := s.submit(ctx, commandSubmission{command: c, firstAttempt: first})
+	a.lastCommandID = id
+	if err == nil && out.Code != lease.OK && out.State == lease.ClaimWaiting {
+		a.switchToZeroWait()
+		out, err = a.acquireOrWait(ctx)
 	}
 	if err != nil || out.Code != lease.OK {
 		if callerDisconnected(ctx) && s.withdrawInBackground(a, a.withdrawalCommand(lease.OpDisconnect), c.TTL) {
@@ -122,50 +124,50 @@ func (s *Service) hold(ctx context.Context, c lease.Command, wait time.Duration,
 func (s *Service) newHold(a *acquisition, out *TimedResult, onChange func()) *hold {
 	h := &hold{service: s, acquisition: a, owner: out.Owner, onChange: onChange,
 		state: HoldState{TTL: out.TTL}}
-	h.lease = newTrackedLease(&a.command, true, out.TTL, h.onRenewal, h.describe)
-	h.lease.watch = h.watch
+	h.lease = newTrackedLease(&a.command, true, out.TTL, h.onRenewal, h.asActiveClient)
+	h.lease.startWatch = h.startWatch
 	s.renewer.add(h.lease)
 	s.holds.add(h)
-	h.update(keepAliveResultOf(out), out.sent)
-	// LoseAll and CancelWaits may have run before the hold was added.
-	if s.cfg.State.Cluster() != a.lastID.cluster {
+	h.applyRenewalResult(toRenewalResult(out), out.sentAt)
+	// MarkAllHoldsLost and CancelWaits may have run before the hold was added.
+	if s.cfg.State.ClusterID() != a.lastCommandID.clusterID {
 		h.markLost(ClusterReplaced)
 	}
 	if s.shutdownCtx.Err() != nil {
-		h.requestClose()
+		h.askCallerToClose()
 	}
-	if out.State == lease.Waiting {
+	if out.State == lease.ClaimWaiting {
 		h.ctx, h.cancel = context.WithCancel(s.ctx)
 		waitCtx, cancelWait := context.WithCancel(h.ctx)
 		a.abortWait, h.cancelWait = waitCtx.Done(), cancelWait
-		h.done = make(chan struct{})
-		if !s.cfg.Go(h.run) {
-			close(h.done)
+		h.queueWaitDone = make(chan struct{})
+		if !s.cfg.StartGoroutine(h.waitInQueue) {
+			close(h.queueWaitDone)
 		}
 	}
 	return h
 }
 
-func keepAliveResultOf(out *TimedResult) lease.RenewalResult {
-	return lease.RenewalResult{Code: out.Code, State: out.State, Token: out.Token, Remaining: out.Remaining,
-		Position: out.Position, Reason: out.Reason, Message: out.Message}
+func toRenewalResult(out *TimedResult) lease.RenewalResult {
+	return lease.RenewalResult{Code: out.Code, State: out.State, Token: out.Token, RemainingTTL: out.RemainingTTL,
+		QueuePosition: out.QueuePosition, EndReason: out.EndReason, Message: out.Message}
 }
 
-func (h *hold) Changed() <-chan struct{} { return h.changes }
+func (h *hold) Changed() <-chan struct{} { return h.changeNotifier }
 
 func (h *hold) State() HoldState {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if h.state.ClaimState == lease.Holding {
-		if h.state.ValidFor = h.service.validFor(h.safeDeadline); h.state.ValidFor == 0 {
-			h.markLostLocked(LostReason(lease.Expired.String()), "")
+	if h.state.ClaimState == lease.ClaimHolding {
+		if h.state.ValidFor = h.service.timeUntilDeadline(h.safeDeadline); h.state.ValidFor == 0 {
+			h.markLostLocked(LostReason(lease.ReasonExpired.String()), "")
 		}
 	}
 	return h.state
 }
 
-func (h *hold) describe() ActiveClient {
-	key := h.acquisition.key
+func (h *hold) asActiveClient() ActiveClient {
+	key := h.acquisition.claimKey
 	return ActiveClient{key.Space, key.Name, h.owner, false, h.State()}
 }
 
@@ -174,48 +176,49 @@ func (h *hold) onRenewal(r renewalResult) {
 	if r.errCode != lease.OK {
 		h.mu.Lock()
 		h.state.RenewErr = r.errCode
-		h.state.Closing = h.state.Closing || r.errCode == replica.Draining
+		h.state.SidecarClosing = h.state.SidecarClosing || r.errCode == replica.Draining
 		h.mu.Unlock()
 		h.onChange()
 		return
 	}
-	h.update(r.RenewalResult, r.sent)
+	h.applyRenewalResult(r.RenewalResult, r.sentAt)
 }
 
-// update applies the lease state reported by the state machine. sent is the time at which the command was first sent.
-func (h *hold) update(k lease.RenewalResult, sent time.Duration) {
+// applyRenewalResult updates the hold from the lease state that the cluster has reported. sent is the time at which the
+// command that returned this state was first sent.
+func (h *hold) applyRenewalResult(k lease.RenewalResult, sent time.Duration) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if h.closed || h.state.Lost != "" {
+	if h.closed || h.state.LostReason != "" {
 		return
 	}
 	defer h.onChange()
 	if k.Code != lease.OK {
-		reason := k.Reason
+		reason := k.EndReason
 		if reason == lease.NotEnded {
-			reason = lease.Expired // expired too long ago to have a tombstone
+			reason = lease.ReasonExpired // expired too long ago to have a tombstone
 		}
 		h.markLostLocked(LostReason(reason.String()), k.Message)
 		return
 	}
 	h.state.RenewErr = lease.OK
-	until := safeUntil(k.Remaining, h.state.TTL, sent)
+	until := computeSafeDeadline(k.RemainingTTL, h.state.TTL, sent)
 	switch {
-	case k.State == lease.Waiting && h.state.ClaimState == lease.Holding:
+	case k.State == lease.ClaimWaiting && h.state.ClaimState == lease.ClaimHolding:
 		return // a newer response has already arrived
-	case k.State == lease.Holding && h.state.ClaimState == lease.Waiting && h.service.validFor(until) == 0:
-		return // stale response from before an outage; run retries
+	case k.State == lease.ClaimHolding && h.state.ClaimState == lease.ClaimWaiting && h.service.timeUntilDeadline(until) == 0:
+		return // stale response from before an outage; waitInQueue retries
 	}
-	if k.State == lease.Holding && h.state.ClaimState != lease.Holding {
-		h.service.renewer.markGranted(h.lease, h.state.TTL)
+	if k.State == lease.ClaimHolding && h.state.ClaimState != lease.ClaimHolding {
+		h.service.renewer.scheduleAfterGrant(h.lease, h.state.TTL)
 	}
-	h.state.ClaimState, h.state.Position, h.state.Token = k.State, k.Position, k.Token
-	if k.State != lease.Holding {
+	h.state.ClaimState, h.state.QueuePosition, h.state.Token = k.State, k.QueuePosition, k.Token
+	if k.State != lease.ClaimHolding {
 		return
 	}
 	h.safeDeadline = max(h.safeDeadline, until)
-	if key := h.acquisition.key; key.Space == lease.Elections {
-		h.service.cfg.Elections.set(key.Name, key.Lease, k.Token, sent, h.safeDeadline)
+	if key := h.acquisition.claimKey; key.Space == lease.KindElection {
+		h.service.cfg.ElectionCache.recordLeadership(key.Name, key.Lease, k.Token, sent, h.safeDeadline)
 	}
 }
 
@@ -224,27 +227,27 @@ func (h *hold) update(k lease.RenewalResult, sent time.Duration) {
 func (h *hold) markLost(reason LostReason) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if !h.closed && h.state.Lost == "" {
+	if !h.closed && h.state.LostReason == "" {
 		h.markLostLocked(reason, "")
 	}
 }
 
 func (h *hold) markLostLocked(reason LostReason, message string) {
-	s, key := h.service, h.acquisition.key
-	if h.state.ClaimState == lease.Holding && reason == LostReason(lease.Expired.String()) {
-		message = s.cfg.Pauses.Explain(h.safeDeadline)
+	s, key := h.service, h.acquisition.claimKey
+	if h.state.ClaimState == lease.ClaimHolding && reason == LostReason(lease.ReasonExpired.String()) {
+		message = s.cfg.PauseDetector.ExplainMissedDeadline(h.safeDeadline)
 	}
-	if h.state.ClaimState == lease.Holding && !h.closed {
-		for _, name := range h.lease.names {
-			s.holds.addLoss(Loss{Kind: key.Space, Name: name, Owner: h.owner, Token: h.state.Token,
-				Reason: reason, Message: message, RenewErr: h.state.RenewErr, Ago: s.cfg.BootTime()})
+	if h.state.ClaimState == lease.ClaimHolding && !h.closed {
+		for _, name := range h.lease.resourceNames {
+			s.holds.addLoss(LostGrant{Space: key.Space, Name: name, Owner: h.owner, Token: h.state.Token,
+				Reason: reason, Message: message, RenewErr: h.state.RenewErr, SinceLoss: s.cfg.BootTime()})
 		}
 	}
-	h.state.ClaimState, h.state.Position, h.state.ValidFor = lease.Absent, 0, 0
-	h.state.Lost, h.state.Message = reason, message
+	h.state.ClaimState, h.state.QueuePosition, h.state.ValidFor = lease.ClaimAbsent, 0, 0
+	h.state.LostReason, h.state.Message = reason, message
 	s.renewer.remove(h.lease)
-	if key.Space == lease.Elections {
-		s.cfg.Elections.invalidate(key.Name, key.Lease, s.cfg.BootTime())
+	if key.Space == lease.KindElection {
+		s.cfg.ElectionCache.invalidate(key.Name, key.Lease, s.cfg.BootTime())
 	}
 	h.onChange()
 }

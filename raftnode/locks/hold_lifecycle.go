@@ -3,27 +3,29 @@ package locks
 import (
 	"context"
 	"errors"
+	"time"
 
 	"github.com/sidelock/sidelock/lease"
 	"github.com/sidelock/sidelock/raftnode/internal/replica"
 )
 
-// run tracks the claim until it is no longer queued or Close is called.
-func (h *hold) run() {
-	defer close(h.done)
-	for h.ctx.Err() == nil && h.State().ClaimState == lease.Waiting {
+// waitInQueue follows the hold's claim while it waits in the queue. It returns when the claim is granted or lost, or
+// when Close is called.
+func (h *hold) waitInQueue() {
+	defer close(h.queueWaitDone)
+	for h.ctx.Err() == nil && h.State().ClaimState == lease.ClaimWaiting {
 		h.awaitGrant()
 	}
-	h.watchNow()
+	h.startWatchIfHolding()
 }
 
 // awaitGrant blocks until the queued claim may have changed, and then fetches its state.
 func (h *hold) awaitGrant() {
-	switch h.acquisition.awaitWake(h.ctx) {
+	switch h.acquisition.awaitClaimChange(h.ctx) {
 	case wakeClaimChanged:
 		h.renew()
 	case wakeTimeout:
-		h.acquisition.queued = true
+		h.acquisition.wasQueued = true
 		out, err := h.acquisition.withdraw(h.ctx, lease.OpEndWait)
 		switch {
 		case err == nil && out.Code == lease.WaitTimeout:
@@ -31,12 +33,12 @@ func (h *hold) awaitGrant() {
 			h.markLostLocked(WaitTimeout, "")
 			h.mu.Unlock()
 		case err == nil && out.isQueued():
-			h.awaitClose() // a newer connection of this client is waiting with the same lease
+			h.askCallerToCloseAndWait() // a newer connection of this client is waiting with the same lease
 		default:
-			h.handleResult(out, err)
+			h.applyCommandResult(out, err)
 		}
 	case wakeShutdown:
-		h.awaitClose()
+		h.askCallerToCloseAndWait()
 	}
 }
 
@@ -46,32 +48,34 @@ func (h *hold) CancelWait() {
 	}
 }
 
-// watch registers a watch that triggers an immediate renewal when the held lease may have changed. The response to
-// that renewal carries the lease's state. The renewer calls watch.
-func (h *hold) watch() {
-	stop := h.service.cfg.State.Watch(replica.Watch{WatchKey: h.acquisition.key, Standing: lease.Holding}, Linearizable,
+// startWatch starts to watch the lease of a granted hold, replacing any previous watch. When the lease may have
+// changed, for example through a force release, the watch triggers an immediate renewal. The response to that
+// renewal tells the hold what happened.
+func (h *hold) startWatch() {
+	stop := h.service.cfg.State.Watch(replica.Watch{WatchKey: h.acquisition.claimKey, LastSeenState: lease.ClaimHolding}, Linearizable,
 		func() { h.service.renewer.renewNow(h.lease) })
 	h.mu.Lock()
-	stopPrevious, finished := h.stopWatch, h.closed || h.state.Lost != ""
+	stopPrevious, finished := h.stopWatch, h.closed || h.state.LostReason != ""
 	h.stopWatch = stop
 	h.mu.Unlock()
 	if stopPrevious != nil {
 		stopPrevious()
 	}
 	if finished {
-		h.unwatch()
+		h.cancelWatch()
 	}
 }
 
-// watchNow watches a held lease without waiting for the renewer's next check.
-func (h *hold) watchNow() {
-	if h.State().ClaimState == lease.Holding {
-		h.service.renewer.markWatched(h.lease)
-		h.watch()
+// startWatchIfHolding starts to watch the lease if the hold has been granted. It does not wait for the renewer's next
+// check, which would otherwise start the watch.
+func (h *hold) startWatchIfHolding() {
+	if h.State().ClaimState == lease.ClaimHolding {
+		h.service.renewer.cancelScheduledWatch(h.lease)
+		h.startWatch()
 	}
 }
 
-func (h *hold) unwatch() {
+func (h *hold) cancelWatch() {
 	h.mu.Lock()
 	stop := h.stopWatch
 	h.stopWatch = nil
@@ -81,56 +85,68 @@ func (h *hold) unwatch() {
 	}
 }
 
-// renew renews this lease alone, which also takes up a grant and returns the lease's state. Resending the acquire
-// command instead would be wrong, because it could revive a request that the client has since superseded.
+// renew renews this hold's lease, outside the renewer's batches, and updates the hold from the response. If the
+// lock has been granted in the meantime, the renewal also accepts the grant.
+//
+// Resending the acquire command would return the same information. However, it could recreate a claim that the
+// client has since withdrawn through another request.
 func (h *hold) renew() {
 	c := lease.Command{Op: lease.OpKeepAlive, Renewals: []lease.Renewal{h.lease.renewal}}
-	out, _, err := h.service.submit(h.ctx, submission{command: c, retryOverload: true})
+	out, _, err := h.service.submit(h.ctx, commandSubmission{command: c, retryWhenOverloaded: true})
 	if err == nil && len(out.Renewals) == 1 {
-		h.update(out.Renewals[0], out.sent)
+		h.applyRenewalResult(out.Renewals[0], out.sentAt)
 		return
 	}
-	h.handleResult(out, err)
+	h.applyCommandResult(out, err)
 }
 
-// handleResult applies the result of a command. After an error, it backs off before run retries.
-func (h *hold) handleResult(out TimedResult, err error) {
+// applyCommandResult updates the hold from the result of a command. If the command failed, it waits for a backoff
+// period, after which waitInQueue tries again.
+func (h *hold) applyCommandResult(out TimedResult, err error) {
 	var replicaErr *replica.Error
 	switch {
 	case err == nil:
-		h.update(keepAliveResultOf(&out), out.sent)
+		h.applyRenewalResult(toRenewalResult(&out), out.sentAt)
 	case errors.As(err, &replicaErr) && replicaErr.Code == replica.Draining:
-		h.awaitClose()
+		h.askCallerToCloseAndWait()
 	case h.ctx.Err() == nil:
-		_ = replica.AwaitRetry(h.ctx, h.service.ctx, h.service.cfg.State.LeaderChanged()) // run checks ctx
+		_ = replica.AwaitRetry(h.ctx, h.service.ctx, h.service.cfg.State.LeaderChanged()) // waitInQueue checks ctx
 	}
 }
 
-// requestClose signals the owner of the client connection to close it.
-func (h *hold) requestClose() {
+// askCallerToClose marks the hold as closing and signals the change. The caller of Service.Hold is expected to
+// respond by closing the client's connection and calling Close.
+func (h *hold) askCallerToClose() {
 	h.mu.Lock()
-	h.state.Closing = true
+	h.state.SidecarClosing = true
 	h.mu.Unlock()
 	h.onChange()
 }
 
-// awaitClose calls requestClose and blocks until Close is called.
-func (h *hold) awaitClose() {
-	h.requestClose()
+// askCallerToCloseAndWait calls askCallerToClose and blocks until Close is called.
+func (h *hold) askCallerToCloseAndWait() {
+	h.askCallerToClose()
 	<-h.ctx.Done()
 }
 
+// detachTimeout is the timeout of the command that closes a hold without releasing its lease.
+const detachTimeout = time.Second
+
 // CloseOptions controls how a hold is closed.
 type CloseOptions struct {
-	// Release reports that the client gave up the hold, so its claim is released. If it is false, the sidecar is
-	// merely closing the connection: the lease lives until its TTL elapses, and a new hold with the same lease
-	// resumes it. The other fields apply only if Release is set.
+	// Release reports that the client gave up the hold, so its claim is released. The other fields apply only if
+	// Release is set.
+	//
+	// If Release is false, the sidecar is merely closing the connection. The lease then stays valid until its
+	// TTL elapses, and the client can resume the hold with the same lease.
 	Release bool
 	// GrantDelivered reports that the client was notified of the grant and may have acted on it.
 	GrantDelivered bool
-	// SupersedesEarlier reports that the connection is known to have been open when the claim was made. The release
-	// then also covers the client's earlier requests with this lease, such as those made through a sidecar that has
-	// crashed. It is ignored if this sidecar has another open hold for the lease.
+	// SupersedesEarlier makes the release also withdraw the client's earlier requests with this lease, such as
+	// those made through a sidecar that has crashed. Set it only if the client's connection is known to have
+	// been open when the claim was made, which proves that this request was the client's latest.
+	//
+	// It is ignored if this sidecar has another open hold for the lease.
 	SupersedesEarlier bool
 }
 
@@ -147,14 +163,14 @@ func (h *hold) Close(opts CloseOptions) {
 	if opts.Release {
 		c := a.withdrawalCommand(lease.OpDisconnect)
 		c.GrantDelivered = opts.GrantDelivered
-		c.SupersedesEarlier = opts.SupersedesEarlier && !s.holds.has(a.key) // the client may rely on another connection
+		c.SupersedesEarlierAttempts = opts.SupersedesEarlier && !s.holds.has(a.claimKey) // the client may rely on another connection
 		s.withdrawInBackground(a, c, h.state.TTL)
 		return
 	}
 	ctx, cancel := context.WithTimeout(s.ctx, detachTimeout)
 	defer cancel()
-	if _, _, err := s.submit(ctx, submission{command: a.withdrawalCommand(lease.OpDetach)}); err != nil {
-		s.cfg.Log.Debug("failed to detach from active hold", "name", a.key.Name, "err", err)
+	if _, _, err := s.submit(ctx, commandSubmission{command: a.withdrawalCommand(lease.OpDetach)}); err != nil {
+		s.cfg.Log.Debug("failed to detach from active hold", "name", a.claimKey.Name, "err", err)
 	}
 }
 
@@ -164,7 +180,7 @@ func (h *hold) MarkReleased() { h.stop() }
 // already stopped.
 func (h *hold) stop() bool {
 	h.mu.Lock()
-	alreadyClosed, lost := h.closed, h.state.Lost != ""
+	alreadyClosed, lost := h.closed, h.state.LostReason != ""
 	h.closed = true
 	h.mu.Unlock()
 	if alreadyClosed {
@@ -172,9 +188,9 @@ func (h *hold) stop() bool {
 	}
 	if h.cancel != nil {
 		h.cancel()
-		<-h.done
+		<-h.queueWaitDone
 	}
-	h.unwatch()
+	h.cancelWatch()
 	h.service.renewer.remove(h.lease)
 	h.service.holds.remove(h)
 	return !lost

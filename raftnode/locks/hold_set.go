@@ -12,22 +12,22 @@ import (
 
 // holdSet is the set of a sidecar's open holds. It is safe for concurrent use.
 type holdSet struct {
-	mu     sync.Mutex
-	byKey  map[replica.WatchKey][]*hold
-	losses []Loss // recent losses, oldest first; Ago holds the boot time of the loss
+	mu           sync.Mutex
+	byKey        map[replica.WatchKey][]*hold
+	recentLosses []LostGrant // recent losses, oldest first; here, SinceLoss holds the boot time of the loss
 }
 
 func (s *holdSet) add(h *hold) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	key := h.acquisition.key
+	key := h.acquisition.claimKey
 	s.byKey[key] = append(s.byKey[key], h)
 }
 
 func (s *holdSet) remove(h *hold) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	key := h.acquisition.key
+	key := h.acquisition.claimKey
 	rest := slices.DeleteFunc(s.byKey[key], func(other *hold) bool { return other == h })
 	if s.byKey[key] = rest; len(rest) == 0 {
 		delete(s.byKey, key)
@@ -50,9 +50,9 @@ func (s *holdSet) list() (holds []*hold) {
 	return holds
 }
 
-// LoseAll marks all leaderships and holds of this sidecar as lost without contacting the cluster.
-func (s *Service) LoseAll(reason LostReason) {
-	s.cfg.Elections.invalidateIf(s.cfg.BootTime(), func(candidate, leadership) bool { return true })
+// MarkAllHoldsLost marks all leaderships and holds of this sidecar as lost without contacting the cluster.
+func (s *Service) MarkAllHoldsLost(reason LostReason) {
+	s.cfg.ElectionCache.invalidateIf(s.cfg.BootTime(), func(candidate, leadership) bool { return true })
 	for _, h := range s.holds.list() {
 		h.markLost(reason)
 	}
@@ -61,18 +61,18 @@ func (s *Service) LoseAll(reason LostReason) {
 // HoldCounts counts a sidecar's open holds by state.
 type HoldCounts struct {
 	Waiting, Holding int
-	Jeopardy         int // held, but not renewed for half of the TTL
+	InJeopardy       int // held, but not renewed for half of the TTL
 }
 
 // HoldCounts returns the number of open holds in each state.
 func (s *Service) HoldCounts() (c HoldCounts) {
 	for _, l := range s.renewer.leases() {
-		switch k := l.describe(); {
-		case k.IsRequest || k.ClaimState == lease.Absent:
-		case k.ClaimState == lease.Waiting:
+		switch k := l.describeClient(); {
+		case k.IsWaitingRequest || k.ClaimState == lease.ClaimAbsent:
+		case k.ClaimState == lease.ClaimWaiting:
 			c.Waiting++
 		case k.InJeopardy():
-			c.Jeopardy++
+			c.InJeopardy++
 		default:
 			c.Holding++
 		}
@@ -83,10 +83,10 @@ func (s *Service) HoldCounts() (c HoldCounts) {
 // ActiveClient describes a claim that this sidecar maintains for a connected client. It shows operators which clients
 // depend on this process, and does not include the lease ID.
 type ActiveClient struct {
-	Kind      lease.Space
-	Name      string
-	Owner     string
-	IsRequest bool // true for a waiting request, false for a hold
+	Space            lease.ResourceKind
+	Name             string
+	Owner            string
+	IsWaitingRequest bool // true for a waiting request, false for a hold
 	HoldState
 }
 
@@ -94,7 +94,7 @@ type ActiveClient struct {
 func (s *Service) HasActiveClients() bool {
 	s.renewer.mu.Lock()
 	defer s.renewer.mu.Unlock()
-	return len(s.renewer.tracked) > 0
+	return len(s.renewer.trackedLeases) > 0
 }
 
 // ActiveClients returns the claims that this sidecar maintains for connected clients, sorted by name. It does not
@@ -102,69 +102,70 @@ func (s *Service) HasActiveClients() bool {
 func (s *Service) ActiveClients() []ActiveClient {
 	var clients []ActiveClient
 	for _, l := range s.renewer.leases() {
-		k := l.describe()
-		if k.ClaimState == lease.Absent { // the hold has been lost
+		k := l.describeClient()
+		if k.ClaimState == lease.ClaimAbsent { // the hold has been lost
 			continue
 		}
-		for _, name := range l.names {
+		for _, name := range l.resourceNames {
 			k.Name = name
 			clients = append(clients, k)
 		}
 	}
 	slices.SortFunc(clients, func(a, b ActiveClient) int {
-		return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(a.Kind, b.Kind), -cmp.Compare(a.ClaimState, b.ClaimState),
-			cmp.Compare(a.Position, b.Position), cmp.Compare(a.Token, b.Token), cmp.Compare(a.Owner, b.Owner))
+		return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(a.Space, b.Space), -cmp.Compare(a.ClaimState, b.ClaimState),
+			cmp.Compare(a.QueuePosition, b.QueuePosition), cmp.Compare(a.Token, b.Token), cmp.Compare(a.Owner, b.Owner))
 	})
 	return clients
 }
 
-// describeRequest returns a function that describes a waiting request as of the start of its wait. The description
-// stays accurate because the request completes as soon as its state changes.
-func (s *Service) describeRequest(c *lease.Command, out TimedResult) func() ActiveClient {
-	k := ActiveClient{c.Space, c.Name, out.Owner, true,
-		HoldState{ClaimState: out.State, Position: out.Position, Token: out.Token, TTL: out.TTL}}
+// newRequestDescriber returns a function that describes a waiting request for ActiveClients. The description is
+// based on out, the result from the start of the wait. It does not need to be updated, because the request
+// completes as soon as its claim changes state.
+func (s *Service) newRequestDescriber(c *lease.Command, out TimedResult) func() ActiveClient {
+	k := ActiveClient{c.Kind, c.Name, out.Owner, true,
+		HoldState{ClaimState: out.State, QueuePosition: out.QueuePosition, Token: out.Token, TTL: out.TTL}}
 	return func() ActiveClient {
 		current := k
-		if current.ClaimState == lease.Holding {
-			current.ValidFor = s.validFor(out.safeDeadline)
+		if current.ClaimState == lease.ClaimHolding {
+			current.ValidFor = s.timeUntilDeadline(out.safeDeadline)
 		}
 		return current
 	}
 }
 
-// Loss records that a client of this sidecar lost a lock or leadership that it had through a hold. Not every loss
+// LostGrant records that a client of this sidecar lost a lock or leadership that it had through a hold. Not every loss
 // appears in the Raft log: while no leader is reachable, a hold is lost at its safe deadline even though its lease
 // may remain valid for longer.
-type Loss struct {
-	Kind     lease.Space
-	Name     string
-	Owner    string
-	Token    lease.Token
-	Reason   LostReason
-	Message  string        // the reason for a forced release or a missed renewal
-	RenewErr lease.Code    // error code of the last renewal, or OK
-	Ago      time.Duration // measured by the local clock
+type LostGrant struct {
+	Space     lease.ResourceKind
+	Name      string
+	Owner     string
+	Token     lease.Token
+	Reason    LostReason
+	Message   string        // the administrator's message for a force release, or why a renewal was missed
+	RenewErr  lease.Code    // error code of the last renewal, or OK
+	SinceLoss time.Duration // time since the loss, measured by the local clock
 }
 
-// MaxLosses is the number of recent losses that a sidecar keeps in memory.
-const MaxLosses = 100
+// MaxRecentLosses is the number of recent losses that a sidecar keeps in memory.
+const MaxRecentLosses = 100
 
-func (s *holdSet) addLoss(l Loss) {
+func (s *holdSet) addLoss(l LostGrant) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.losses = append(s.losses[max(0, len(s.losses)+1-MaxLosses):], l)
+	s.recentLosses = append(s.recentLosses[max(0, len(s.recentLosses)+1-MaxRecentLosses):], l)
 }
 
 // Losses returns the recent losses of this sidecar's holds, newest first. It does not contact the cluster.
-func (s *Service) Losses() []Loss {
+func (s *Service) Losses() []LostGrant {
 	s.ActiveClients() // reading an overdue hold's state records its loss
 	s.holds.mu.Lock()
-	losses := slices.Clone(s.holds.losses)
+	losses := slices.Clone(s.holds.recentLosses)
 	s.holds.mu.Unlock()
 	slices.Reverse(losses)
 	now := s.cfg.BootTime()
 	for i := range losses {
-		losses[i].Ago = now - losses[i].Ago
+		losses[i].SinceLoss = now - losses[i].SinceLoss
 	}
 	return losses
 }

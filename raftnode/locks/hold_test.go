@@ -15,8 +15,8 @@ import (
 // finds that the lock has been granted.
 func TestHold_GrantedAfterLongOutage_Holds(t *testing.T) {
 	withService(t, func(t *testing.T, g *fakeCluster, s *Service) {
-		holder, waiter := acquireCmd(lease.Locks, "l", "holder"), acquireCmd(lease.Locks, "l", "waiter")
-		if out, err := s.Do(t.Context(), holder); err != nil || out.State != lease.Holding {
+		holder, waiter := acquireCmd(lease.KindLock, "l", "holder"), acquireCmd(lease.KindLock, "l", "waiter")
+		if out, err := s.Do(t.Context(), holder); err != nil || out.State != lease.ClaimHolding {
 			t.Fatalf("%+v %v", out, err)
 		}
 		waiter.TTL = 2 * time.Second
@@ -34,14 +34,14 @@ func TestHold_GrantedAfterLongOutage_Holds(t *testing.T) {
 		g.startedAt = g.startedAt.Add(outage) // cluster time does not advance without a Raft leader
 		g.mu.Unlock()
 		freed := releaseCmd(holder)
-		freed.CommandID = lease.CommandID{Session: s.session.id, Seq: 1 << 20, MinPendingSeq: 1}
+		freed.CommandID = lease.CommandID{Session: s.dedupSession.id, Seq: 1 << 20, MinPendingSeq: 1}
 		if res := g.apply(&freed); res.Code != lease.OK {
 			t.Fatalf("%+v", res)
 		}
 		g.down.Store(false)
 		time.Sleep(time.Second)
 		synctest.Wait()
-		if state := h.State(); state.ClaimState != lease.Holding {
+		if state := h.State(); state.ClaimState != lease.ClaimHolding {
 			t.Errorf("%+v", state)
 		}
 	})
@@ -50,11 +50,11 @@ func TestHold_GrantedAfterLongOutage_Holds(t *testing.T) {
 // A client's request times out on one sidecar while its earlier connection to another sidecar is still open.
 func TestAcquire_LaterRequestTimedOut_DoesNotQueueAgain(t *testing.T) {
 	withService(t, func(t *testing.T, g *fakeCluster, s *Service) {
-		holder, waiter := acquireCmd(lease.Locks, "l", "holder"), acquireCmd(lease.Locks, "l", "waiter")
-		if out, err := s.Do(t.Context(), holder); err != nil || out.State != lease.Holding {
+		holder, waiter := acquireCmd(lease.KindLock, "l", "holder"), acquireCmd(lease.KindLock, "l", "waiter")
+		if out, err := s.Do(t.Context(), holder); err != nil || out.State != lease.ClaimHolding {
 			t.Fatalf("%+v %v", out, err)
 		}
-		waiter.Fields = lease.FieldLease
+		waiter.SpecifiedFields = lease.FieldLease
 		first := make(chan lease.Code, 1)
 		go func() {
 			out, _ := s.Acquire(t.Context(), waiter, time.Minute)
@@ -62,7 +62,7 @@ func TestAcquire_LaterRequestTimedOut_DoesNotQueueAgain(t *testing.T) {
 		}()
 		time.Sleep(time.Second)
 		again := waiter
-		again.Attempt = 2
+		again.AcquireAttemptID = 2
 		out, err := s.Acquire(t.Context(), again, time.Second)
 		if err != nil || out.Code != lease.WaitTimeout {
 			t.Fatalf("%+v %v", out, err)
@@ -70,7 +70,7 @@ func TestAcquire_LaterRequestTimedOut_DoesNotQueueAgain(t *testing.T) {
 		if code := <-first; code != lease.WaitTimeout {
 			t.Errorf("the earlier request: %q", code)
 		}
-		if standing, _ := g.state.ClaimStateOf(lease.Locks, "l", waiter.Lease); standing != lease.Absent {
+		if standing, _ := g.state.ClaimStateOf(lease.KindLock, "l", waiter.Lease); standing != lease.ClaimAbsent {
 			t.Errorf("standing %v after wait_timeout", standing)
 		}
 	})
@@ -80,15 +80,15 @@ func TestAcquire_LaterRequestTimedOut_DoesNotQueueAgain(t *testing.T) {
 // memory and CPU.
 func TestAcquire_DisconnectedWithoutLeader_LeavesNothing(t *testing.T) {
 	withService(t, func(t *testing.T, g *fakeCluster, s *Service) {
-		if _, err := s.Do(t.Context(), acquireCmd(lease.Locks, "l", "holder")); err != nil {
+		if _, err := s.Do(t.Context(), acquireCmd(lease.KindLock, "l", "holder")); err != nil {
 			t.Fatal(err)
 		}
 		g.down.Store(true)
-		s.cfg.Go = func(func()) bool {
+		s.cfg.StartGoroutine = func(func()) bool {
 			t.Error("a goroutine was started for a client that is gone")
 			return false
 		}
-		c := acquireCmd(lease.Elections, "e", "chief")
+		c := acquireCmd(lease.KindElection, "e", "chief")
 		for what, call := range map[string]func(context.Context) error{
 			"acquire":  func(ctx context.Context) error { _, err := s.Acquire(ctx, c, time.Minute); return err },
 			"campaign": func(ctx context.Context) error { _, err := s.Do(ctx, c); return err },
@@ -108,7 +108,7 @@ func TestAcquire_DisconnectedWithoutLeader_LeavesNothing(t *testing.T) {
 func TestHold_LeaseGrantedAgainElsewhere_IsLost(t *testing.T) {
 	for _, name := range []string{"l", "another"} {
 		withService(t, func(t *testing.T, g *fakeCluster, s *Service) {
-			c := acquireCmd(lease.Locks, "l", "holder")
+			c := acquireCmd(lease.KindLock, "l", "holder")
 			h, _, err := s.Hold(t.Context(), c, 0)
 			if err != nil {
 				t.Fatal(err)
@@ -119,13 +119,13 @@ func TestHold_LeaseGrantedAgainElsewhere_IsLost(t *testing.T) {
 			other.do(releaseCmd(c), lease.OK)
 			time.Sleep(lease.TombstoneTTL + time.Second)
 			other.openSession()
-			again := acquireCmd(lease.Locks, name, "holder")
-			again.Attempt = 2
+			again := acquireCmd(lease.KindLock, name, "holder")
+			again.AcquireAttemptID = 2
 			other.do(again, lease.OK)
 			g.down.Store(false)
 			time.Sleep(c.TTL / 2)
 			synctest.Wait()
-			if state := h.State(); state.Lost == "" {
+			if state := h.State(); state.LostReason == "" {
 				t.Errorf("%s: %+v", name, state)
 			}
 		})
@@ -147,7 +147,7 @@ func newOtherSidecar(t *testing.T, g *fakeCluster) *otherSidecar {
 }
 
 func (e *otherSidecar) openSession() {
-	e.session = e.g.apply(&lease.Command{Op: lease.OpOpenSession, Node: "another sidecar", Nonce: e.seq + 1000}).Session
+	e.session = e.g.apply(&lease.Command{Op: lease.OpOpenSession, NodeName: "another sidecar", SessionNonce: e.seq + 1000}).Session
 }
 
 func (e *otherSidecar) do(c lease.Command, want lease.Code) lease.Result {
@@ -171,7 +171,7 @@ func (e *otherSidecar) do(c lease.Command, want lease.Code) lease.Result {
 //     and keeps reporting "held" for the rest of the hour, while y holds the lock.
 func TestHold_LeaseWaitsAgainElsewhere_IsLost(t *testing.T) {
 	withService(t, func(t *testing.T, g *fakeCluster, s *Service) {
-		x, y := acquireCmd(lease.Locks, "l", "x"), acquireCmd(lease.Locks, "l", "y")
+		x, y := acquireCmd(lease.KindLock, "l", "x"), acquireCmd(lease.KindLock, "l", "y")
 		x.TTL, y.TTL = time.Hour, time.Hour
 		h, _, err := s.Hold(t.Context(), x, 0)
 		if err != nil {
@@ -183,17 +183,17 @@ func TestHold_LeaseWaitsAgainElsewhere_IsLost(t *testing.T) {
 		other.do(releaseCmd(x), lease.OK)
 		time.Sleep(lease.TombstoneTTL + time.Second)
 		other.openSession()
-		if res := other.do(y, lease.OK); res.State != lease.Holding {
+		if res := other.do(y, lease.OK); res.State != lease.ClaimHolding {
 			t.Fatalf("%+v", res)
 		}
-		x.Wait, x.Attempt = true, 2
-		if res := other.do(x, lease.OK); res.State != lease.Waiting {
+		x.Wait, x.AcquireAttemptID = true, 2
+		if res := other.do(x, lease.OK); res.State != lease.ClaimWaiting {
 			t.Fatalf("%+v", res)
 		}
 		g.down.Store(false)
 		time.Sleep(2 * time.Second)
 		synctest.Wait()
-		if state := h.State(); state.ClaimState == lease.Holding {
+		if state := h.State(); state.ClaimState == lease.ClaimHolding {
 			t.Errorf("y holds the lock, but x's hold is reported valid for another %v", state.ValidFor)
 		}
 	})
@@ -212,26 +212,26 @@ func TestHold_LeaseWaitsAgainElsewhere_IsLost(t *testing.T) {
 //     lease shared by two streams is released only when both are closed.
 func TestHold_ClaimOfLaterRequest_IsNotAdopted(t *testing.T) {
 	withService(t, func(t *testing.T, g *fakeCluster, s *Service) {
-		x, y, z := acquireCmd(lease.Locks, "l", "x"), acquireCmd(lease.Locks, "l", "y"), acquireCmd(lease.Locks, "l", "z")
+		x, y, z := acquireCmd(lease.KindLock, "l", "x"), acquireCmd(lease.KindLock, "l", "y"), acquireCmd(lease.KindLock, "l", "z")
 		x.TTL, y.TTL = time.Hour, time.Hour
 		other := newOtherSidecar(t, g)
 		other.do(y, lease.OK)
 		h, out, err := s.Hold(t.Context(), x, -1)
-		if err != nil || out.State != lease.Waiting {
+		if err != nil || out.State != lease.ClaimWaiting {
 			t.Fatalf("%+v %v", out, err)
 		}
 		defer h.Close(CloseOptions{})
 		synctest.Wait()
 		g.down.Store(true)
-		x.Wait, x.Hold = true, true
-		x.Attempt = 2
+		x.Wait, x.IsHold = true, true
+		x.AcquireAttemptID = 2
 		other.do(x, lease.OK)
-		end := lease.Command{Op: lease.OpEndWait, Space: lease.Locks, Name: "l", Lease: x.Lease, Attempt: 2}
+		end := lease.Command{Op: lease.OpEndWait, Kind: lease.KindLock, Name: "l", Lease: x.Lease, AcquireAttemptID: 2}
 		other.do(end, lease.WaitTimeout)
-		x.Attempt = 3
+		x.AcquireAttemptID = 3
 		other.do(x, lease.OK)
 		other.do(releaseCmd(y), lease.OK)
-		if res := other.do(x, lease.OK); res.State != lease.Holding {
+		if res := other.do(x, lease.OK); res.State != lease.ClaimHolding {
 			t.Fatalf("%+v", res)
 		}
 		g.down.Store(false)
@@ -239,12 +239,12 @@ func TestHold_ClaimOfLaterRequest_IsNotAdopted(t *testing.T) {
 		synctest.Wait()
 		before := h.State()
 		g.down.Store(true)
-		end.Op, end.Attempt, end.GrantDelivered = lease.OpDisconnect, 3, true
+		end.Op, end.AcquireAttemptID, end.GrantDelivered = lease.OpDisconnect, 3, true
 		other.do(end, lease.OK)
-		if res := other.do(z, lease.OK); res.State != lease.Holding {
+		if res := other.do(z, lease.OK); res.State != lease.ClaimHolding {
 			t.Fatalf("%+v", res)
 		}
-		if state := h.State(); state.ClaimState == lease.Holding {
+		if state := h.State(); state.ClaimState == lease.ClaimHolding {
 			t.Errorf("z holds the lock, but x's hold is reported valid for another %v (before: %+v)", state.ValidFor, before)
 		}
 	})
@@ -253,15 +253,15 @@ func TestHold_ClaimOfLaterRequest_IsNotAdopted(t *testing.T) {
 // A load balancer drops the connection, and the client retries with the same lease.
 func TestAcquire_ConnectionLost_RetryKeepsQueuePosition(t *testing.T) {
 	withService(t, func(t *testing.T, _ *fakeCluster, s *Service) {
-		holder := acquireCmd(lease.Locks, "l", "holder")
-		if out, err := s.Do(t.Context(), holder); err != nil || out.State != lease.Holding {
+		holder := acquireCmd(lease.KindLock, "l", "holder")
+		if out, err := s.Do(t.Context(), holder); err != nil || out.State != lease.ClaimHolding {
 			t.Fatalf("%+v %v", out, err)
 		}
-		first, second := acquireCmd(lease.Locks, "l", "first"), acquireCmd(lease.Locks, "l", "second")
-		first.Fields = lease.FieldLease
+		first, second := acquireCmd(lease.KindLock, "l", "first"), acquireCmd(lease.KindLock, "l", "second")
+		first.SpecifiedFields = lease.FieldLease
 		granted := make(chan string, 2)
 		ask := func(ctx context.Context, c lease.Command) {
-			if out, err := s.Acquire(ctx, c, time.Hour); err == nil && out.State == lease.Holding {
+			if out, err := s.Acquire(ctx, c, time.Hour); err == nil && out.State == lease.ClaimHolding {
 				granted <- c.Owner
 			}
 		}
@@ -272,7 +272,7 @@ func TestAcquire_ConnectionLost_RetryKeepsQueuePosition(t *testing.T) {
 		time.Sleep(time.Minute)
 		cut(ErrRetryableCancel)
 		time.Sleep(3 * time.Second)
-		first.Attempt++
+		first.AcquireAttemptID++
 		go ask(t.Context(), first)
 		time.Sleep(time.Second)
 		s.Do(t.Context(), releaseCmd(holder))

@@ -9,35 +9,38 @@ import (
 	"github.com/sidelock/sidelock/raftnode/internal/replica"
 )
 
-// IsLeader reports whether a candidate on this sidecar leads an election and, if so, returns its fencing token and
-// how long the leadership is guaranteed to last. It relies on the safe deadline alone and does not contact the
-// cluster.
+// IsLeader reports whether a candidate on this sidecar leads an election. If so, it returns the candidate's
+// fencing token and how long the leadership is guaranteed to last. It does not contact the cluster.
 //
-// IsLeader returns false before the cluster can grant the leadership to another candidate. The one exception is a
-// candidate that resigns through another sidecar without this one finding out.
+// IsLeader starts to return false before the cluster can elect another candidate. There is one exception: if the
+// candidate resigns through another sidecar, IsLeader returns true until this sidecar finds out or the lease's
+// safe deadline passes.
 func (s *Service) IsLeader(election string) (token lease.Token, validFor time.Duration, leading bool) {
 	now := s.cfg.BootTime()
-	lead, ok := s.cfg.Elections.lookup(election, now)
+	lead, ok := s.cfg.ElectionCache.lookup(election, now)
 	if !ok {
 		return 0, 0, false
 	}
 	return lead.token, lead.safeDeadline - now, true
 }
 
-// beforeSubmit must be called before a command is sent. It invalidates any leadership that the command could
-// terminate. The caller must call finish once the command has completed or been abandoned. Closing a hold does not
-// invalidate a leadership while this sidecar has another open hold for the lease.
-func (s *Service) beforeSubmit(c *lease.Command, now time.Duration) (finish func()) {
-	if c.Op != lease.OpDisconnect || !s.holds.has(replica.WatchKey{Space: c.Space, Name: c.Name, Lease: c.Lease}) {
-		s.cfg.Elections.beforeSubmit(c, now)
+// invalidateBeforeSubmit removes from the election cache any leadership that the command could terminate. It must be
+// called before the command is sent. The caller must call finish once the command has completed or been
+// abandoned.
+//
+// A command that closes a hold leaves the leadership in the cache if this sidecar has another open hold for the
+// same lease.
+func (s *Service) invalidateBeforeSubmit(c *lease.Command, now time.Duration) (finish func()) {
+	if c.Op != lease.OpDisconnect || !s.holds.has(replica.WatchKey{Space: c.Kind, Name: c.Name, Lease: c.Lease}) {
+		s.cfg.ElectionCache.invalidateBeforeSubmit(c, now)
 	}
-	return s.cfg.Elections.beginResign(c, s.cfg.BootTime)
+	return s.cfg.ElectionCache.beginResign(c, s.cfg.BootTime)
 }
 
 // watchLeadership watches a leadership on the Raft leader and invalidates the cached entry when it is over. Only
 // proxies need this; a node with a replica finds out by applying the log.
 func (s *Service) watchLeadership(c candidate, token lease.Token) {
-	cache := s.cfg.Elections
+	cache := s.cfg.ElectionCache
 	if s.cfg.State.HasReplica() || !cache.setWatched(c, token, true) {
 		return
 	}
@@ -50,8 +53,8 @@ func (s *Service) watchLeadership(c candidate, token lease.Token) {
 			s.watchLeadership(c, token)
 		}
 	}
-	w := replica.Watch{WatchKey: replica.WatchKey{Space: lease.Elections, Name: c.name, Lease: c.id}, Standing: lease.Holding}
-	stop = s.cfg.State.Watch(w, Linearizable, sync.OnceFunc(func() { s.cfg.Go(changed) }))
+	w := replica.Watch{WatchKey: replica.WatchKey{Space: lease.KindElection, Name: c.election, Lease: c.leaseID}, LastSeenState: lease.ClaimHolding}
+	stop = s.cfg.State.Watch(w, Linearizable, sync.OnceFunc(func() { s.cfg.StartGoroutine(changed) }))
 	close(watching)
 }
 
@@ -60,7 +63,7 @@ func (s *Service) watchLeadership(c candidate, token lease.Token) {
 func (s *Service) verifyLeadership(c candidate, token lease.Token) bool {
 	ctx, cancel := context.WithTimeout(s.ctx, renewTimeout)
 	defer cancel()
-	q := lease.Query{Kind: lease.QueryResource, Space: lease.Elections, Name: c.name, Token: token}
+	q := lease.Query{Type: lease.QueryResource, Kind: lease.KindElection, Name: c.election, Token: token}
 	a, _, err := s.Query(ctx, q, Linearizable)
 	if err != nil {
 		<-ctx.Done() // back off: without a cluster, Query and the next watch return immediately
@@ -69,6 +72,6 @@ func (s *Service) verifyLeadership(c candidate, token lease.Token) bool {
 	if a.Code != lease.StaleToken {
 		return true
 	}
-	s.cfg.Elections.invalidateGrant(c, token, s.cfg.BootTime())
+	s.cfg.ElectionCache.invalidateGrant(c, token, s.cfg.BootTime())
 	return false
 }

@@ -25,11 +25,12 @@ type ReadInfo struct {
 	SentAt    time.Duration // Linearizable only: when the query was sent, in boot time
 }
 
-// Query reads from the replicated state. If c is Linearizable, the Raft leader responds after verifying its
-// leadership with a quorum in a heartbeat round that started after the query, and Query retries until ctx is done. If
-// c is Local, the local replica responds immediately. Errors are of type *replica.Error.
+// Query reads from the replicated state. Errors are of type *replica.Error.
+//
+// If c is Linearizable, the query goes to the Raft leader, which confirms its leadership with a quorum before it
+// responds. Query retries until ctx is done. If c is Local, this node's replica responds immediately.
 func (s *Service) Query(ctx context.Context, q lease.Query, c Consistency) (lease.QueryResult, ReadInfo, error) {
-	if err := s.cfg.State.Admit(); err != nil {
+	if err := s.cfg.State.RequireJoined(); err != nil {
 		return lease.QueryResult{}, ReadInfo{}, err
 	}
 	if c == Local {
@@ -39,30 +40,33 @@ func (s *Service) Query(ctx context.Context, q lease.Query, c Consistency) (leas
 	for {
 		changed := s.cfg.State.LeaderChanged()
 		sentAt := s.cfg.BootTime()
-		a, err := s.cfg.State.Read(ctx, q)
+		a, err := s.cfg.State.ReadLinearizable(ctx, q)
 		if err == nil {
 			return a, ReadInfo{Index: a.Index, SentAt: sentAt}, nil
 		}
 		if ctx.Err() != nil || errors.Is(err, replica.ErrQueueFull) {
-			return lease.QueryResult{}, ReadInfo{}, t.callerError(err)
+			return lease.QueryResult{}, ReadInfo{}, t.toCallerError(err)
 		}
 		t.lastErr = err
 		if err := replica.AwaitRetry(ctx, s.ctx, changed); err != nil {
-			return lease.QueryResult{}, ReadInfo{}, t.callerError(err)
+			return lease.QueryResult{}, ReadInfo{}, t.toCallerError(err)
 		}
 	}
 }
 
 // VerifyLeader returns nil if a Raft leader is reachable and a quorum currently confirms its leadership.
 func (s *Service) VerifyLeader(ctx context.Context) error {
-	_, _, err := s.Query(ctx, lease.Query{Kind: lease.QueryBarrier}, Linearizable)
+	_, _, err := s.Query(ctx, lease.Query{Type: lease.QueryBarrier}, Linearizable)
 	return err
 }
 
-// BlockingQuery is like Query but waits for a change. q must select a single resource or all locks that have values.
-// It returns when the index of the last change exceeds after, or when wait has elapsed. It returns immediately if
-// after is an index from a cluster that this one has replaced. The deadline of ctx must be later than wait, to leave
-// time for a Raft election.
+// BlockingQuery is like Query, but first waits until the queried data has changed at a log index greater than
+// after, or until wait has elapsed. q must select either a single resource or all locks that have values.
+//
+// A linearizable query does not wait if after is beyond the cluster's own index, because such an index must come
+// from a cluster that this one has replaced.
+//
+// The deadline of ctx must be later than wait, to leave time for a Raft election.
 func (s *Service) BlockingQuery(ctx context.Context, q lease.Query, c Consistency, after uint64,
 	wait time.Duration) (lease.QueryResult, ReadInfo, error) {
 	waitCtx, cancel := context.WithTimeout(ctx, wait)
@@ -72,11 +76,11 @@ func (s *Service) BlockingQuery(ctx context.Context, q lease.Query, c Consistenc
 		// A linearizable read reflects every index that this cluster has committed, so a higher index must come from
 		// another cluster.
 		foreign := c == Linearizable && after > info.Index
-		last, watchable := a.LastChange()
-		if err != nil || timedOut || !watchable || foreign || replica.ChangedSince(last, info.Index, after) {
+		last, watchable := a.LastChangeIndex()
+		if err != nil || timedOut || !watchable || foreign || replica.ResourceChangedSince(last, info.Index, after) {
 			return a, info, err
 		}
-		w := replica.Watch{WatchKey: replica.WatchKey{Space: q.Space, Name: q.Name}, Index: after}
+		w := replica.Watch{WatchKey: replica.WatchKey{Space: q.Kind, Name: q.Name}, LastSeenIndex: after}
 		timedOut = !s.awaitChange(waitCtx, w, c, nil)
 	}
 }
@@ -96,45 +100,49 @@ func (s *Service) awaitChange(ctx context.Context, w replica.Watch, c Consistenc
 	return false
 }
 
-// RenewUntilChange renews a campaign, and renews it again when the candidate becomes leader, the campaign is over, or
-// wait has elapsed. The sidecar keeps the lease alive in between, because the caller is connected. If the candidate
-// is already leader, the wait is capped at a third of its TTL, because it relies on the last response and needs the
-// next one in time. The deadline of ctx must be later than wait, to leave time for a Raft election.
+// RenewUntilChange implements the long-polling renewal of a candidate. It renews the campaign, and then waits
+// until the candidate becomes leader, the campaign is over, or wait has elapsed. It then renews the campaign
+// again and returns that result. The sidecar keeps the lease alive during the wait.
+//
+// If the candidate is already leader, the wait is capped at a third of its TTL. A leader may act only for as
+// long as its last response guarantees, so it needs the next response well before then.
+//
+// The deadline of ctx must be later than wait, to leave time for a Raft election.
 func (s *Service) RenewUntilChange(ctx context.Context, c lease.Command, wait time.Duration) (TimedResult, error) {
 	out, err := s.Do(ctx, c)
 	if err != nil || out.Code != lease.OK || wait <= 0 {
 		return out, err
 	}
-	key := replica.WatchKey{Space: c.Space, Name: c.Name, Lease: c.Lease}
+	key := replica.WatchKey{Space: c.Kind, Name: c.Name, Lease: c.Lease}
 	ttl := out.TTL // the renewer must not read out, which changes below
 	l := newTrackedLease(&c, true, ttl, func(r renewalResult) {
-		if r.errCode == lease.OK && r.Code == lease.OK && r.State == lease.Holding {
-			s.cfg.Elections.set(c.Name, c.Lease, r.Token, r.sent, safeUntil(r.Remaining, ttl, r.sent))
+		if r.errCode == lease.OK && r.Code == lease.OK && r.State == lease.ClaimHolding {
+			s.cfg.ElectionCache.recordLeadership(c.Name, c.Lease, r.Token, r.sentAt, computeSafeDeadline(r.RemainingTTL, ttl, r.sentAt))
 		}
-	}, s.describeRequest(&c, out))
+	}, s.newRequestDescriber(&c, out))
 	s.renewer.add(l)
 	defer s.renewer.remove(l)
 	state := out.State
-	c.Value, c.Fields = "", 0 // the first renewal has set the value
-	if state == lease.Holding {
+	c.ClaimValue, c.SpecifiedFields = "", 0 // the first renewal has set the value
+	if state == lease.ClaimHolding {
 		wait = min(wait, out.TTL/3)
 	}
 	waitCtx, cancel := context.WithTimeout(ctx, wait)
 	defer cancel()
 	for timedOut := false; !timedOut && out.State == state; {
-		timedOut = !s.awaitChange(waitCtx, replica.Watch{WatchKey: key, Standing: state}, Linearizable, nil)
+		timedOut = !s.awaitChange(waitCtx, replica.Watch{WatchKey: key, LastSeenState: state}, Linearizable, nil)
 		if ctx.Err() != nil {
 			break
 		}
 		next, err := s.Do(ctx, c)
 		if err != nil || next.Code != lease.OK {
-			if out.ValidFor = s.validFor(out.safeDeadline); err != nil && out.ValidFor > 0 {
+			if out.ValidFor = s.timeUntilDeadline(out.safeDeadline); err != nil && out.ValidFor > 0 {
 				return out, nil // the earlier result is still valid
 			}
 			return next, asOutcomeUnknown(err, "lease was renewed but its current state is unknown; retry the request")
 		}
 		out = next
 	}
-	out.ValidFor = s.validFor(out.safeDeadline)
+	out.ValidFor = s.timeUntilDeadline(out.safeDeadline)
 	return out, nil
 }

@@ -12,94 +12,111 @@ import (
 	"github.com/sidelock/sidelock/raftnode/internal/replica"
 )
 
-// renewer keeps the leases of waiting requests and holds alive. It batches all due leases into one command, so that
-// traffic grows with the number of sidecars rather than the number of leases. It does not renew leases that callers
-// renew themselves; otherwise a crashed candidate would remain leader forever.
+const (
+	renewCheckInterval = 250 * time.Millisecond // how often the renewer checks for leases that are due
+	renewTimeout       = 3 * time.Second        // timeout for one batch of renewals
+
+	// maxRenewInterval is the longest time between two renewals of a hold. Each renewal also keeps the sidecar's
+	// deduplication session alive, which could otherwise expire when all leases have long TTLs.
+	maxRenewInterval = 15 * time.Second
+)
+
+// errResultCountMismatch reports a response to a batch of renewals that has the wrong number of results.
+var errResultCountMismatch = errors.New("the Raft leader's response does not have one result for each renewed lease")
+
+// renewer keeps the leases of waiting requests and holds alive. It batches all due leases into one command, so
+// that traffic grows with the number of sidecars rather than the number of leases.
+//
+// All other leases must be renewed by their clients. If the sidecar renewed those too, a candidate that had
+// crashed would remain leader forever.
 type renewer struct {
 	service *Service
 	wake    replica.Notifier // signaled when a lease needs an early renewal
 
-	mu      sync.Mutex
-	tracked map[*trackedLease]struct{}
-	running bool // run is active and has not decided to return
+	mu            sync.Mutex
+	trackedLeases map[*trackedLease]struct{}
+	running       bool // run is active and has not decided to return
 }
 
 // trackedLease is a lease that the renewer keeps alive for one request or hold.
 type trackedLease struct {
-	renewal  lease.Renewal
-	names    []string // resources that the lease holds or waits for
-	interval time.Duration
-	due      time.Time
-	onResult func(renewalResult) // called after each attempt; may be nil; must not block
-	describe func() ActiveClient // called with no lock held
+	renewal        lease.Renewal
+	resourceNames  []string // resources that the lease holds or waits for
+	interval       time.Duration
+	nextRenewalAt  time.Time
+	onResult       func(renewalResult) // called after each attempt; may be nil; must not block
+	describeClient func() ActiveClient // called with no lock held
 
-	watch   func()    // holds only: starts a watch that calls renewNow; called with no lock held
-	watchAt time.Time // when to call watch; zero if not scheduled
-	changed bool      // the last watch has fired
+	startWatch   func()    // holds only: starts a watch that calls renewNow; called with no lock held
+	startWatchAt time.Time // when to call watch; zero if not scheduled
+	watchFired   bool      // the last watch has fired
 }
 
 // renewalResult is the result of one attempt to renew a lease.
 type renewalResult struct {
 	lease.RenewalResult
-	sent    time.Duration // when the command was first sent, in boot time
+	sentAt  time.Duration // when the command was first sent, in boot time
 	errCode lease.Code    // set if the command failed, leaving the other fields empty
 }
 
 // newTrackedLease returns a trackedLease for the lease of c, which belongs to a waiting request or a hold.
 func newTrackedLease(c *lease.Command, hold bool, ttl time.Duration, onResult func(renewalResult),
 	describe func() ActiveClient) *trackedLease {
-	r := lease.Renewal{Space: c.Space, Name: c.Name, Lease: c.Lease, Attempt: c.Attempt, Hold: hold}
-	return &trackedLease{renewal: r, names: c.Names(), interval: renewInterval(ttl, hold), onResult: onResult, describe: describe}
+	r := lease.Renewal{Kind: c.Kind, Name: c.Name, Lease: c.Lease, AcquireAttemptID: c.AcquireAttemptID, IsHold: hold}
+	return &trackedLease{renewal: r, resourceNames: c.Names(), interval: renewInterval(ttl, hold), onResult: onResult, describeClient: describe}
 }
 
 // add starts renewing l at its interval until remove is called.
 func (r *renewer) add(l *trackedLease) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	l.due = time.Now().Add(l.interval)
-	r.tracked[l] = struct{}{}
+	l.nextRenewalAt = time.Now().Add(l.interval)
+	r.trackedLeases[l] = struct{}{}
 	if !r.running {
-		r.running = r.service.cfg.Go(r.run)
+		r.running = r.service.cfg.StartGoroutine(r.run)
 	}
 }
 
-// renewInterval returns a third of the TTL, which tolerates two failed renewals. While a hold is queued, its lease
-// has the TTL of a waiter.
+// renewInterval returns how often to renew a lease that is waiting in a queue. The interval is a third of the
+// TTL, so that a lease survives two failed renewals. The TTL of a waiting lease is capped at lease.WaiterTTL.
 func renewInterval(ttl time.Duration, hold bool) time.Duration {
 	if hold {
-		return min(ttl/3, lease.WaitingTTL/3, maxRenewInterval)
+		return min(ttl/3, lease.WaiterTTL/3, maxRenewInterval)
 	}
-	return min(ttl, lease.WaitingTTL) / 3
+	return min(ttl, lease.WaiterTTL) / 3
 }
 
-// markGranted switches the lease of a newly granted hold to the renewal interval for its own TTL. The watch is
-// deferred to the next check, because most locks are released before then.
-func (r *renewer) markGranted(l *trackedLease, ttl time.Duration) {
+// scheduleAfterGrant updates the schedule of a hold that has just been granted. From now on, its lease is renewed at a
+// third of its own TTL.
+//
+// It also schedules a watch on the lease for the renewer's next check. The watch is not started right away
+// because most locks are released before that check and never need one.
+func (r *renewer) scheduleAfterGrant(l *trackedLease, ttl time.Duration) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	l.interval = min(ttl/3, maxRenewInterval)
-	l.due, l.watchAt = time.Now().Add(l.interval), time.Now()
+	l.nextRenewalAt, l.startWatchAt = time.Now().Add(l.interval), time.Now()
 }
 
-// markWatched cancels the scheduled watch of a lease that is already being watched.
-func (r *renewer) markWatched(l *trackedLease) {
+// cancelScheduledWatch cancels the scheduled watch of a lease that is already being watched.
+func (r *renewer) cancelScheduledWatch(l *trackedLease) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	l.watchAt = time.Time{}
+	l.startWatchAt = time.Time{}
 }
 
 // renewNow schedules an immediate renewal of a lease that may have changed.
 func (r *renewer) renewNow(l *trackedLease) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	l.due, l.changed = time.Time{}, true
+	l.nextRenewalAt, l.watchFired = time.Time{}, true
 	r.wake.Notify()
 }
 
 func (r *renewer) remove(l *trackedLease) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	delete(r.tracked, l)
+	delete(r.trackedLeases, l)
 }
 
 // run renews leases until none are left or the node closes.
@@ -114,14 +131,14 @@ func (r *renewer) run() {
 		case <-ticker.C:
 		case <-r.wake:
 		}
-		due, unwatched := r.takeDue(time.Now())
+		due, unwatched := r.takeDueLeases(time.Now())
 		for _, l := range unwatched {
-			l.watch()
+			l.startWatch()
 		}
 		for len(due) > 0 {
-			batch := due[:min(len(due), lease.MaxKeepAlive)]
+			batch := due[:min(len(due), lease.MaxRenewalsPerCommand)]
 			due = due[len(batch):]
-			r.renew(ctx, batch)
+			r.renewBatch(ctx, batch)
 		}
 	}
 }
@@ -130,39 +147,39 @@ func (r *renewer) run() {
 func (r *renewer) stopIfIdle() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.running = len(r.tracked) > 0
+	r.running = len(r.trackedLeases) > 0
 	return !r.running
 }
 
-// takeDue returns the leases that are due before the next check and schedules their next renewal. It also returns the
+// takeDueLeases returns the leases that are due before the next check and schedules their next renewal. It also returns the
 // leases whose watch should be started.
-func (r *renewer) takeDue(now time.Time) (due, unwatched []*trackedLease) {
+func (r *renewer) takeDueLeases(now time.Time) (due, unwatched []*trackedLease) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	for l := range r.tracked {
-		if l.due.Before(now.Add(renewCheckInterval)) {
+	for l := range r.trackedLeases {
+		if l.nextRenewalAt.Before(now.Add(renewCheckInterval)) {
 			due = append(due, l)
-			l.due = now.Add(l.interval)
+			l.nextRenewalAt = now.Add(l.interval)
 		}
-		if !l.watchAt.IsZero() && !now.Before(l.watchAt) {
+		if !l.startWatchAt.IsZero() && !now.Before(l.startWatchAt) {
 			unwatched = append(unwatched, l)
-			l.watchAt = time.Time{}
+			l.startWatchAt = time.Time{}
 		}
 	}
 	return due, unwatched
 }
 
-// renew sends one batch and reports the results.
-func (r *renewer) renew(ctx context.Context, batch []*trackedLease) {
+// renewBatch sends one batch and reports the results.
+func (r *renewer) renewBatch(ctx context.Context, batch []*trackedLease) {
 	ctx, cancel := context.WithTimeout(ctx, renewTimeout)
 	defer cancel()
 	c := lease.Command{Op: lease.OpKeepAlive, Renewals: make([]lease.Renewal, len(batch))}
 	for i, l := range batch {
 		c.Renewals[i] = l.renewal
 	}
-	out, _, err := r.service.submit(ctx, submission{command: c, retryOverload: true})
+	out, _, err := r.service.submit(ctx, commandSubmission{command: c, retryWhenOverloaded: true})
 	if err == nil && len(out.Renewals) != len(batch) {
-		err = errors.New("response does not match the request")
+		err = errResultCountMismatch
 	}
 	if err != nil {
 		r.service.cfg.Log.Warn("failed to renew leases; retrying", "leases", len(batch), "err", err)
@@ -174,7 +191,7 @@ func (r *renewer) renew(ctx context.Context, batch []*trackedLease) {
 		case err != nil:
 			l.onResult(renewalResult{errCode: renewErrCode(err)})
 		default:
-			l.onResult(renewalResult{RenewalResult: out.Renewals[i], sent: out.sent})
+			l.onResult(renewalResult{RenewalResult: out.Renewals[i], sentAt: out.sentAt})
 		}
 	}
 }
@@ -189,17 +206,19 @@ func renewErrCode(err error) lease.Code {
 	return replica.NoQuorum
 }
 
-// reschedule makes the leases in batch due immediately if their renewal failed. If it succeeded, leases whose watch
-// has fired get a new watch at the next check. Watches are not restarted after a failure, because without a Raft
-// leader each one would fire immediately.
+// reschedule updates the schedule of the leases in batch after an attempt to renew them. If the attempt failed,
+// they become due again immediately.
+//
+// If it succeeded, each lease whose watch has fired gets a new watch at the next check. No watch is restarted
+// after a failure, because there may be no Raft leader, and the new watch would then fire immediately.
 func (r *renewer) reschedule(batch []*trackedLease, renewed bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for _, l := range batch {
 		if !renewed {
-			l.due = time.Now()
-		} else if l.changed {
-			l.changed, l.watchAt = false, time.Now()
+			l.nextRenewalAt = time.Now()
+		} else if l.watchFired {
+			l.watchFired, l.startWatchAt = false, time.Now()
 		}
 	}
 }
@@ -209,5 +228,5 @@ func (r *renewer) reschedule(batch []*trackedLease, renewed bool) {
 func (r *renewer) leases() []*trackedLease {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return slices.Collect(maps.Keys(r.tracked))
+	return slices.Collect(maps.Keys(r.trackedLeases))
 }

@@ -7,33 +7,35 @@ import (
 	"github.com/sidelock/sidelock/raftnode/internal/replica"
 )
 
-// Resume creates holds for resources that the clients' leases already hold, using a single command for all of them.
-// acquires contains the commands that would be passed to StartHold. The changed and done callbacks work as in
-// StartHold and receive the index of the command.
+// Resume reopens holds for locks that the clients' leases still hold, for example after a client has
+// reconnected. It uses a single command for all of them.
+//
+// Each element of acquires is the command that would be passed to StartHold for that hold. The changed and done
+// callbacks work as in StartHold, and additionally receive the index of the command in acquires.
 func (s *Service) Resume(ctx context.Context, acquires []lease.Command, changed func(i int),
 	done func(i int, h Hold, out TimedResult, err error)) {
-	sub := submission{command: lease.Command{Op: lease.OpResume}, retryOverload: true}
+	sub := commandSubmission{command: lease.Command{Op: lease.OpResume}, retryWhenOverloaded: true}
 	for i := range acquires {
 		c := &acquires[i]
-		s.tagAttempt(c)
-		c.Hold = true
+		s.addNodeIDToAttempt(c)
+		c.IsHold = true
 		sub.command.Renewals = append(sub.command.Renewals,
-			lease.Renewal{Space: c.Space, Name: c.Name, ExtraNames: c.ExtraNames, Lease: c.Lease, Attempt: c.Attempt, Hold: true})
+			lease.Renewal{Kind: c.Kind, Name: c.Name, ExtraNames: c.ExtraNames, Lease: c.Lease, AcquireAttemptID: c.AcquireAttemptID, IsHold: true})
 	}
 	complete := func(batch TimedResult, id commandID) {
 		for i := range acquires {
-			out, err := s.resumeResult(&acquires[i], &batch, i)
+			out, err := s.extractResumeResult(&acquires[i], &batch, i)
 			if err != nil || out.Code != lease.OK {
 				done(i, nil, out, err)
 				continue
 			}
 			a := s.newAcquisition(&acquires[i], 0)
-			a.lastID = id
+			a.lastCommandID = id
 			done(i, s.newHold(a, &out, func() { changed(i) }), out, nil)
 		}
 	}
-	s.start(ctx, sub, startTimeout, complete, func(ctx context.Context, first *firstAttempt) {
-		sub.first = first
+	s.submitAsync(ctx, sub, asyncSubmitTimeout, complete, func(ctx context.Context, first *firstAttempt) {
+		sub.firstAttempt = first
 		batch, id, err := s.submit(ctx, sub)
 		if err == nil {
 			complete(batch, id)
@@ -45,19 +47,19 @@ func (s *Service) Resume(ctx context.Context, acquires []lease.Command, changed 
 	})
 }
 
-// resumeResult extracts the result for the i'th lease from the result of a resume command.
-func (s *Service) resumeResult(c *lease.Command, batch *TimedResult, i int) (TimedResult, error) {
+// extractResumeResult extracts the result for the i'th lease from the result of a resume command.
+func (s *Service) extractResumeResult(c *lease.Command, batch *TimedResult, i int) (TimedResult, error) {
 	if len(batch.Renewals) <= i {
-		return TimedResult{}, &replica.Error{Code: replica.OutcomeUnknown, Detail: "response does not match the request"}
+		return TimedResult{}, &replica.Error{Code: replica.OutcomeUnknown, Detail: errResultCountMismatch.Error()}
 	}
 	k := &batch.Renewals[i]
 	out := s.newTimedResult(lease.Result{Code: k.Code, Index: batch.Index, State: k.State, Lease: c.Lease,
-		Owner: k.Owner, Token: k.Token, Limit: k.Limit, TTL: k.Remaining, Remaining: k.Remaining, // just renewed
-		Reason: k.Reason, Message: k.Message}, batch.sent)
+		Owner: k.Owner, Token: k.Token, HolderLimit: k.HolderLimit, TTL: k.RemainingTTL, RemainingTTL: k.RemainingTTL, // just renewed
+		EndReason: k.EndReason, Message: k.Message}, batch.sentAt)
 	switch {
 	case out.Code == lease.LeaseMismatch:
 		out.Code = lease.NotHolder
-	case out.arrivedLate():
+	case out.arrivedAfterSafeDeadline():
 		return TimedResult{}, &replica.Error{Code: replica.OutcomeUnknown, Detail: errLateResponse.Error()}
 	}
 	return out, nil

@@ -12,15 +12,15 @@ import (
 // of the sidecar.
 func TestResume_SomeLeasesHold_OthersAreRejected(t *testing.T) {
 	withService(t, func(t *testing.T, g *fakeCluster, s *Service) {
-		x, y, z := acquireCmd(lease.Locks, "x", "x"), acquireCmd(lease.Elections, "y", "y"), acquireCmd(lease.Locks, "x", "z")
+		x, y, z := acquireCmd(lease.KindLock, "x", "x"), acquireCmd(lease.KindElection, "y", "y"), acquireCmd(lease.KindLock, "x", "z")
 		for _, c := range []lease.Command{x, y} {
-			if out, err := s.Do(t.Context(), c); err != nil || out.State != lease.Holding {
+			if out, err := s.Do(t.Context(), c); err != nil || out.State != lease.ClaimHolding {
 				t.Fatalf("%+v %v", out, err)
 			}
 		}
 		list := []lease.Command{x, y, z}
 		for i := range list {
-			list[i].Attempt = 2
+			list[i].AcquireAttemptID = 2
 		}
 		holds, codes := make([]Hold, 3), make([]lease.Code, 3)
 		s.Resume(t.Context(), list, func(int) {}, func(i int, h Hold, out TimedResult, err error) {
@@ -35,13 +35,13 @@ func TestResume_SomeLeasesHold_OthersAreRejected(t *testing.T) {
 		time.Sleep(3 * x.TTL)
 		synctest.Wait()
 		for _, h := range holds[:2] {
-			if now := h.State(); now.ClaimState != lease.Holding || now.TTL != x.TTL {
+			if now := h.State(); now.ClaimState != lease.ClaimHolding || now.TTL != x.TTL {
 				t.Errorf("%+v", now)
 			}
 			h.Close(CloseOptions{Release: true, GrantDelivered: true, SupersedesEarlier: true})
 		}
 		synctest.Wait()
-		if out, err := s.Do(t.Context(), z); err != nil || out.State != lease.Holding {
+		if out, err := s.Do(t.Context(), z); err != nil || out.State != lease.ClaimHolding {
 			t.Errorf("after the release: %+v %v", out, err)
 		}
 	})

@@ -14,17 +14,17 @@ import (
 
 func TestDo_SessionUnknown_OpensAnother(t *testing.T) {
 	withService(t, func(t *testing.T, _ *fakeCluster, s *Service) {
-		c := acquireCmd(lease.Locks, "l", "holder")
-		if out, err := s.Do(t.Context(), c); err != nil || out.State != lease.Holding {
+		c := acquireCmd(lease.KindLock, "l", "holder")
+		if out, err := s.Do(t.Context(), c); err != nil || out.State != lease.ClaimHolding {
 			t.Fatalf("%+v %v", out, err)
 		}
-		before := s.session.id
-		s.session.id = 1 << 40 // as if the cluster had evicted the session
+		before := s.dedupSession.id
+		s.dedupSession.id = 1 << 40 // as if the cluster had evicted the session
 		if out, err := s.Do(t.Context(), releaseCmd(c)); err != nil || out.Code != lease.OK {
 			t.Errorf("%+v %v", out, err)
 		}
-		if s.session.id == before || s.session.id == 1<<40 {
-			t.Errorf("got session %d, want a new one", s.session.id)
+		if s.dedupSession.id == before || s.dedupSession.id == 1<<40 {
+			t.Errorf("got session %d, want a new one", s.dedupSession.id)
 		}
 	})
 }
@@ -32,11 +32,11 @@ func TestDo_SessionUnknown_OpensAnother(t *testing.T) {
 // The command was applied, but no session can be opened for the retry.
 func TestDo_DelayedResponseThenNoSession_OutcomeUnknown(t *testing.T) {
 	withService(t, func(t *testing.T, g *fakeCluster, s *Service) {
-		c := acquireCmd(lease.Locks, "l", "holder")
+		c := acquireCmd(lease.KindLock, "l", "holder")
 		g.beforeResponse = func(applied *lease.Command) {
 			if applied.Op == lease.OpAcquire {
 				time.Sleep(c.TTL)
-				s.session.invalidate(commandID{applied.CommandID, g.cluster}) // as if another command had found the session unknown
+				s.dedupSession.invalidate(commandID{applied.CommandID, g.cluster}) // as if another command had found the session unknown
 				g.down.Store(true)
 			}
 		}
@@ -55,14 +55,14 @@ func TestHold_ClusterReplacedBeforeRegistration_IsLost(t *testing.T) {
 		g.beforeResponse = func(applied *lease.Command) {
 			if applied.Op == lease.OpAcquire {
 				g.reset("second")
-				s.LoseAll(ClusterReplaced)
+				s.MarkAllHoldsLost(ClusterReplaced)
 			}
 		}
-		h, _, err := s.Hold(t.Context(), acquireCmd(lease.Locks, "l", "holder"), 0)
+		h, _, err := s.Hold(t.Context(), acquireCmd(lease.KindLock, "l", "holder"), 0)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if state := h.State(); state.Lost != ClusterReplaced {
+		if state := h.State(); state.LostReason != ClusterReplaced {
 			t.Errorf("%+v", state)
 		}
 	})
@@ -70,14 +70,14 @@ func TestHold_ClusterReplacedBeforeRegistration_IsLost(t *testing.T) {
 
 func TestAcquire_GrantedWhileWaiting_Holds(t *testing.T) {
 	withService(t, func(t *testing.T, g *fakeCluster, s *Service) {
-		holder, waiter := acquireCmd(lease.Locks, "l", "holder"), acquireCmd(lease.Locks, "l", "waiter")
-		if out, err := s.Do(t.Context(), holder); err != nil || out.State != lease.Holding {
+		holder, waiter := acquireCmd(lease.KindLock, "l", "holder"), acquireCmd(lease.KindLock, "l", "waiter")
+		if out, err := s.Do(t.Context(), holder); err != nil || out.State != lease.ClaimHolding {
 			t.Fatalf("%+v %v", out, err)
 		}
 		time.AfterFunc(5*time.Second, func() { s.Do(t.Context(), releaseCmd(holder)) })
 		began := time.Now()
 		out, err := s.Acquire(t.Context(), waiter, time.Minute)
-		if err != nil || out.State != lease.Holding || !out.Created || time.Since(began) != 5*time.Second {
+		if err != nil || out.State != lease.ClaimHolding || !out.Created || time.Since(began) != 5*time.Second {
 			t.Errorf("after %v: %+v %v", time.Since(began), out, err)
 		}
 		if g.watches != 0 {
@@ -88,15 +88,15 @@ func TestAcquire_GrantedWhileWaiting_Holds(t *testing.T) {
 
 func TestIsLeader_ResignedThroughOtherSidecar_ReturnsFalse(t *testing.T) {
 	withService(t, func(t *testing.T, g *fakeCluster, s *Service) {
-		c := acquireCmd(lease.Elections, "e", "chief")
-		if out, err := s.Do(t.Context(), c); err != nil || out.State != lease.Holding {
+		c := acquireCmd(lease.KindElection, "e", "chief")
+		if out, err := s.Do(t.Context(), c); err != nil || out.State != lease.ClaimHolding {
 			t.Fatalf("%+v %v", out, err)
 		}
 		synctest.Wait()
 		if _, _, leads := s.IsLeader("e"); !leads || g.watches != 1 {
 			t.Fatalf("leads: %v, watches: %d", leads, g.watches)
 		}
-		session := g.apply(&lease.Command{Op: lease.OpOpenSession, Node: "another sidecar", Nonce: 7}).Session
+		session := g.apply(&lease.Command{Op: lease.OpOpenSession, NodeName: "another sidecar", SessionNonce: 7}).Session
 		resign := releaseCmd(c)
 		resign.CommandID = lease.CommandID{Session: session, Seq: 1, MinPendingSeq: 1}
 		g.apply(&resign)
@@ -115,7 +115,7 @@ func TestIsLeader_ResignedThroughOtherSidecar_ReturnsFalse(t *testing.T) {
 func TestIsLeader_HoldRenewedBeforeResignApplied_ReturnsFalse(t *testing.T) {
 	withService(t, func(t *testing.T, g *fakeCluster, s *Service) {
 		g.hasReplica = true // a replica that applies nothing
-		c := acquireCmd(lease.Elections, "e", "chief")
+		c := acquireCmd(lease.KindElection, "e", "chief")
 		h, _, err := s.Hold(t.Context(), c, -1)
 		if err != nil {
 			t.Fatal(err)
@@ -145,17 +145,17 @@ func TestIsLeader_HoldRenewedBeforeResignApplied_ReturnsFalse(t *testing.T) {
 // the same session ID to another sidecar and would return the cached result of that sidecar's command.
 func TestDo_ClusterReplacedWhileSessionOpens_OpensAnother(t *testing.T) {
 	withService(t, func(t *testing.T, g *fakeCluster, s *Service) {
-		other := acquireCmd(lease.Locks, "l", "other")
+		other := acquireCmd(lease.KindLock, "l", "other")
 		g.beforeResponse = func(c *lease.Command) {
 			g.beforeResponse = nil
 			g.reset("second")
-			other.CommandID = lease.CommandID{Session: g.apply(&lease.Command{Op: lease.OpOpenSession, Node: "another sidecar",
-				Nonce: 1}).Session, Seq: 1, MinPendingSeq: 1}
-			if res := g.apply(&other); res.State != lease.Holding {
+			other.CommandID = lease.CommandID{Session: g.apply(&lease.Command{Op: lease.OpOpenSession, NodeName: "another sidecar",
+				SessionNonce: 1}).Session, Seq: 1, MinPendingSeq: 1}
+			if res := g.apply(&other); res.State != lease.ClaimHolding {
 				t.Errorf("%+v", res)
 			}
 		}
-		if out, err := s.Do(t.Context(), acquireCmd(lease.Locks, "l", "mine")); err != nil || out.Code != lease.LockHeld {
+		if out, err := s.Do(t.Context(), acquireCmd(lease.KindLock, "l", "mine")); err != nil || out.Code != lease.LockHeld {
 			t.Errorf("two clients hold one lock: %+v %v", out, err)
 		}
 	})

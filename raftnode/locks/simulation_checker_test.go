@@ -11,7 +11,7 @@ import (
 
 // resourceKey identifies a lock or an election.
 type resourceKey struct {
-	space lease.Space
+	space lease.ResourceKind
 	name  string
 }
 
@@ -35,17 +35,17 @@ func (s *simulation) recordHeld(c *lease.Command, token lease.Token, valid time.
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.tracefLocked("%.12s is told that it holds %v by token %d for %v", c.Lease, c.Names(), token, valid)
+	s.tracefLocked("%.12s is notified that it holds %v by token %d for %v", c.Lease, c.Names(), token, valid)
 	for _, name := range c.Names() {
-		info := s.state.Query(lease.Query{Kind: lease.QueryResource, Space: c.Space, Name: name}).Info
+		info := s.state.Query(lease.Query{Type: lease.QueryResource, Kind: c.Kind, Name: name}).Resource
 		if !slices.ContainsFunc(info.Holders, func(h lease.Holder) bool { return h.Token == token }) {
 			s.fail("%.12s was notified that it holds %s with token %d, but the cluster reports %+v", c.Lease, name, token, info.Holders)
 		}
-		b, until := s.observed[resourceKey{c.Space, name}], time.Now().Add(valid)
+		b, until := s.observed[resourceKey{c.Kind, name}], time.Now().Add(valid)
 		if b.token == token && b.until.After(until) {
 			until = b.until
 		}
-		s.observed[resourceKey{c.Space, name}] = observedGrant{c.Lease, token, until}
+		s.observed[resourceKey{c.Kind, name}] = observedGrant{c.Lease, token, until}
 	}
 }
 
@@ -65,9 +65,9 @@ func (s *simulation) recordStop(id lease.ID, names ...string) {
 func (s *simulation) recordRequest(c *lease.Command) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.tracefLocked("%.12s asks for %v, attempt %d", c.Lease, c.Names(), uint32(c.Attempt))
+	s.tracefLocked("%.12s asks for %v, attempt %d", c.Lease, c.Names(), uint32(c.AcquireAttemptID))
 	for _, name := range c.Names() {
-		delete(s.dequeued, dequeuedClaim{resourceKey{c.Space, name}, c.Lease})
+		delete(s.dequeued, dequeuedClaim{resourceKey{c.Kind, name}, c.Lease})
 	}
 }
 
@@ -75,14 +75,14 @@ func (s *simulation) recordRequest(c *lease.Command) {
 func (s *simulation) recordResponse(c *lease.Command, code lease.Code, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.tracefLocked("%.12s is answered about %v: %q, %v", c.Lease, c.Names(), code, err)
+	s.tracefLocked("%.12s gets a response for %v: %q, %v", c.Lease, c.Names(), code, err)
 	replicaErr, ok := errors.AsType[*replica.Error](err)
 	switch {
 	case ok && replicaErr.Code != replica.OutcomeUnknown:
-		s.rejected[uint32(c.Attempt)] = err
+		s.rejected[uint32(c.AcquireAttemptID)] = err
 	case code == lease.WaitTimeout || code == lease.LockHeld:
 		for _, name := range c.Names() {
-			s.dequeued[dequeuedClaim{resourceKey{c.Space, name}, c.Lease}] = true
+			s.dequeued[dequeuedClaim{resourceKey{c.Kind, name}, c.Lease}] = true
 		}
 	}
 }
@@ -91,21 +91,21 @@ func (s *simulation) recordResponse(c *lease.Command, code lease.Code, err error
 func (s *simulation) checkApplied(c *lease.Command, r *lease.Result, events []lease.Event) {
 	if c.Op != lease.OpKeepAlive {
 		s.tracefLocked("    log %d: op %d %v %.12s session %d/%d attempt %d: %q standing %d token %d", r.Index, c.Op, c.Names(),
-			c.Lease, c.Session, c.Seq, uint32(c.Attempt), r.Code, r.State, r.Token)
+			c.Lease, c.Session, c.Seq, uint32(c.AcquireAttemptID), r.Code, r.State, r.Token)
 	}
 	if err := s.state.CheckInvariants(); err != nil {
 		s.fail("%v", err)
 	}
 	if c.Op == lease.OpAcquire && r.Code == lease.OK {
-		s.accepted[uint32(c.Attempt)] = true
+		s.accepted[uint32(c.AcquireAttemptID)] = true
 	}
 	for i := range events {
 		e := &events[i]
-		s.tracefLocked("        %v %s %.12s token %d", e.Kind, e.Name, e.Lease, e.Token)
-		if e.Kind != lease.EventGranted {
+		s.tracefLocked("        %v %s %.12s token %d", e.Type, e.Name, e.Lease, e.Token)
+		if e.Type != lease.EventGranted {
 			continue
 		}
-		k := resourceKey{e.Space, e.Name}
+		k := resourceKey{e.Kind, e.Name}
 		if b := s.observed[k]; time.Now().Before(b.until) {
 			s.fail("%.12s was granted %s while %.12s was still promised it for another %v", e.Lease, e.Name, b.lease,
 				time.Until(b.until))

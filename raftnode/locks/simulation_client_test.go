@@ -51,11 +51,11 @@ func (c *simClient) runOnce() {
 	if c.id == "" || c.chance(25) {
 		c.id = c.freshID()
 	}
-	cmd := lease.Command{Op: lease.OpAcquire, Space: lease.Locks, Name: simResources[c.rng.IntN(3)], Lease: c.id,
-		Owner: c.name, Fields: lease.FieldLease, TTL: c.ttl(), Limit: 1}
+	cmd := lease.Command{Op: lease.OpAcquire, Kind: lease.KindLock, Name: simResources[c.rng.IntN(3)], Lease: c.id,
+		Owner: c.name, SpecifiedFields: lease.FieldLease, TTL: c.ttl(), HolderLimit: 1}
 	switch {
 	case c.chance(25):
-		cmd.Space = lease.Elections
+		cmd.Kind = lease.KindElection
 	case cmd.Name != "c" && c.chance(30):
 		cmd.ExtraNames = []string{"c"}
 	}
@@ -94,10 +94,10 @@ func (c *simClient) sendAcquire(cmd lease.Command) (out TimedResult, err error) 
 	if c.chance(25) {
 		defer time.AfterFunc(c.upTo(3*time.Second), cancel).Stop()
 	}
-	cmd.Attempt = c.rng.Uint64()
+	cmd.AcquireAttemptID = c.rng.Uint64()
 	c.recordRequest(&cmd)
 	switch {
-	case cmd.Space == lease.Elections:
+	case cmd.Kind == lease.KindElection:
 		cmd.Wait = true
 		out, err = c.sidecar().Do(ctx, cmd)
 	case wait == 0 && c.chance(50):
@@ -106,7 +106,7 @@ func (c *simClient) sendAcquire(cmd lease.Command) (out TimedResult, err error) 
 		out, err = c.sidecar().Acquire(ctx, cmd, wait)
 	}
 	c.recordResponse(&cmd, out.Code, err)
-	if err == nil && out.Code == lease.OK && out.State == lease.Holding {
+	if err == nil && out.Code == lease.OK && out.State == lease.ClaimHolding {
 		c.recordHeld(&cmd, out.Token, out.ValidFor)
 	}
 	return out, err
@@ -114,7 +114,7 @@ func (c *simClient) sendAcquire(cmd lease.Command) (out TimedResult, err error) 
 
 // work renews a lease for a while. Most clients then release it; the rest simulate a crash.
 func (c *simClient) work(cmd lease.Command) {
-	renewal := lease.Command{Op: lease.OpRenew, Space: cmd.Space, Name: cmd.Name, Lease: cmd.Lease}
+	renewal := lease.Command{Op: lease.OpRenew, Kind: cmd.Kind, Name: cmd.Name, Lease: cmd.Lease}
 	for range c.rng.IntN(4) {
 		time.Sleep(c.upTo(cmd.TTL / 2))
 		out, err := c.renew(renewal)
@@ -122,7 +122,7 @@ func (c *simClient) work(cmd lease.Command) {
 		case err != nil:
 		case out.Code != lease.OK:
 			return
-		case out.State == lease.Holding:
+		case out.State == lease.ClaimHolding:
 			c.recordHeld(&cmd, out.Token, out.ValidFor)
 		}
 	}
@@ -137,7 +137,7 @@ func (c *simClient) work(cmd lease.Command) {
 
 // renew renews a lease. Candidates sometimes use a blocking renewal.
 func (c *simClient) renew(cmd lease.Command) (TimedResult, error) {
-	if cmd.Space == lease.Locks || c.chance(50) {
+	if cmd.Kind == lease.KindLock || c.chance(50) {
 		return c.do(cmd)
 	}
 	ctx, cancel := context.WithTimeout(c.t.Context(), 5*time.Second)
@@ -159,7 +159,7 @@ func (c *simClient) release(cmd lease.Command) bool {
 func (c *simClient) hold(cmd lease.Command) {
 	for range 1 + c.rng.IntN(3) {
 		wait := []time.Duration{0, c.upTo(4 * time.Second), c.upTo(4 * time.Second), time.Minute}[c.rng.IntN(4)]
-		cmd.Attempt = c.rng.Uint64()
+		cmd.AcquireAttemptID = c.rng.Uint64()
 		ctx, cancel := context.WithTimeout(c.t.Context(), 5*time.Second)
 		c.recordRequest(&cmd)
 		h, out, err := c.sidecar().Hold(ctx, cmd, wait)
@@ -175,7 +175,7 @@ func (c *simClient) hold(cmd lease.Command) {
 			return
 		}
 		notified := c.watchHold(h, &cmd)
-		lost, release := h.State().Lost != "", c.chance(60)
+		lost, release := h.State().LostReason != "", c.chance(60)
 		if release && !lost { // otherwise it may keep working until its last known deadline
 			c.recordStop(cmd.Lease)
 		}
@@ -192,12 +192,12 @@ func (c *simClient) watchHold(h Hold, cmd *lease.Command) (notified bool) {
 	for until := time.Now().Add(c.upTo(12 * time.Second)); time.Now().Before(until); {
 		now := h.State()
 		switch {
-		case now.Lost == WaitTimeout:
+		case now.LostReason == WaitTimeout:
 			c.recordResponse(cmd, lease.WaitTimeout, nil)
 			return notified
-		case now.Lost != "":
+		case now.LostReason != "":
 			return notified
-		case now.ClaimState == lease.Holding:
+		case now.ClaimState == lease.ClaimHolding:
 			notified = true
 			c.recordHeld(cmd, now.Token, now.ValidFor)
 		}
@@ -211,13 +211,13 @@ func (c *simClient) watchHold(h Hold, cmd *lease.Command) (notified bool) {
 
 // useExplicitLease uses one explicit lease for several locks.
 func (c *simClient) useExplicitLease() {
-	l := lease.Command{Op: lease.OpCreateLease, Lease: c.freshID(), Owner: c.name, TTL: c.ttl(), Fields: lease.FieldLease}
+	l := lease.Command{Op: lease.OpCreateLease, Lease: c.freshID(), Owner: c.name, TTL: c.ttl(), SpecifiedFields: lease.FieldLease}
 	if out, err := c.do(l); err != nil || out.Code != lease.OK {
 		return
 	}
 	held := map[string]lease.Token{}
 	for range 2 + c.rng.IntN(8) {
-		cmd := lease.Command{Space: lease.Locks, Name: simResources[c.rng.IntN(len(simResources))], Lease: l.Lease}
+		cmd := lease.Command{Kind: lease.KindLock, Name: simResources[c.rng.IntN(len(simResources))], Lease: l.Lease}
 		cmd.Token = held[cmd.Name]
 		switch {
 		case c.chance(30):
@@ -225,8 +225,8 @@ func (c *simClient) useExplicitLease() {
 				return
 			}
 		case cmd.Token == 0:
-			cmd.Op, cmd.Owner, cmd.TTL, cmd.Limit, cmd.Fields = lease.OpAcquire, c.name, l.TTL, 1, lease.FieldLease
-			if out, err := c.sendAcquire(cmd); err == nil && out.State == lease.Holding {
+			cmd.Op, cmd.Owner, cmd.TTL, cmd.HolderLimit, cmd.SpecifiedFields = lease.OpAcquire, c.name, l.TTL, 1, lease.FieldLease
+			if out, err := c.sendAcquire(cmd); err == nil && out.State == lease.ClaimHolding {
 				held[cmd.Name] = out.Token
 			}
 		default:
@@ -250,8 +250,8 @@ func (c *simClient) renewExplicitLease(id lease.ID, held map[string]lease.Token)
 		return true
 	}
 	for _, p := range out.Claims {
-		if p.State == lease.Holding && held[p.Name] == p.Token {
-			c.recordHeld(&lease.Command{Space: p.Space, Name: p.Name, Lease: id}, p.Token, out.ValidFor)
+		if p.State == lease.ClaimHolding && held[p.Name] == p.Token {
+			c.recordHeld(&lease.Command{Kind: p.Kind, Name: p.Name, Lease: id}, p.Token, out.ValidFor)
 		}
 	}
 	return out.Code == lease.OK

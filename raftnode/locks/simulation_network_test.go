@@ -16,11 +16,11 @@ var errConnLost = errors.New("the connection was lost")
 // Propose sends a command once and injects a fault into one command in three.
 func (l faultyLink) Propose(cluster string, p *replica.Proposal, _ replica.QueueOptions) error {
 	var c lease.Command
-	if err := lease.Decode(p.Command, &c); err != nil {
+	if err := lease.DecodeMessage(p.Command, &c); err != nil {
 		return err
 	}
-	p.Claim()
-	go func() { p.Done(l.deliver(cluster, c)) }()
+	p.TryTakeOwnership()
+	go func() { p.OnResult(l.deliver(cluster, c)) }()
 	return nil
 }
 

@@ -17,7 +17,7 @@ import (
 )
 
 var (
-	searchCount = flag.Uint64("simulate", uint64(testenv.Cases(50, 200)), "how many random histories to run")
+	searchCount = flag.Uint64("simulate", uint64(testenv.NumCases(50, 200)), "how many random histories to run")
 	searchSeed  = flag.Uint64("simulate-seed", 1, "the seed of the first history")
 )
 
@@ -112,12 +112,12 @@ func (s *simulation) crashes() bool { return s.seed%2 == 0 }
 
 // forceRelease force-releases a lock, as an administrator would who believes that its holder is dead.
 func (s *simulation) forceRelease() {
-	c := lease.Command{Op: lease.OpForceRelease, Space: lease.Locks, Name: simResources[s.randIntN(len(simResources))], Message: "dead"}
-	a, _ := s.Read(s.t.Context(), lease.Query{Kind: lease.QueryResource, Space: c.Space, Name: c.Name})
-	if a.Info.HolderCount == 0 {
+	c := lease.Command{Op: lease.OpForceRelease, Kind: lease.KindLock, Name: simResources[s.randIntN(len(simResources))], Message: "dead"}
+	a, _ := s.ReadLinearizable(s.t.Context(), lease.Query{Type: lease.QueryResource, Kind: c.Kind, Name: c.Name})
+	if a.Resource.HolderCount == 0 {
 		return
 	}
-	c.Token = a.Info.Holders[0].Token
+	c.Token = a.Resource.Holders[0].Token
 	ctx, cancel := context.WithTimeout(s.t.Context(), 3*time.Second)
 	defer cancel()
 	_, _ = s.sidecars[s.randIntN(len(s.sidecars))].Load().Do(ctx, c) // the holder may be gone by now

@@ -11,26 +11,29 @@ import (
 	"github.com/sidelock/sidelock/raftnode/internal/replica"
 )
 
-// Do submits a command to the Raft log and returns its result. It retries until ctx is done while there is no Raft
-// leader, or when the lease could have expired before the response arrived. Retries are idempotent: the command takes
-// effect at most once.
+// Do submits a command to the Raft log and returns its result. While there is no Raft leader, it retries until
+// ctx is done. It also retries if a response arrives so late that the lease may already have expired. Retries
+// are idempotent: the command takes effect at most once.
 //
-// Errors are of type *replica.Error. If the Code is OutcomeUnknown, the command may have been applied; any other code
-// means that it had no effect. Canceling ctx signals that the caller has disconnected. A campaign is then withdrawn
-// in the background, and the error is OutcomeUnknown.
+// Errors are of type *replica.Error. If the Code is OutcomeUnknown, the command may have been applied; any other
+// code means that it had no effect.
+//
+// Canceling ctx signals that the caller has disconnected. If the command was a campaign that may have been
+// applied, Do withdraws it in the background and returns OutcomeUnknown.
 func (s *Service) Do(ctx context.Context, c lease.Command) (TimedResult, error) {
-	return s.do(ctx, c, nil)
+	return s.executeCommand(ctx, c, nil)
 }
 
-// do implements Do. If first is not nil, the command has already been sent once, and do continues from that result.
-func (s *Service) do(ctx context.Context, c lease.Command, first *firstAttempt) (TimedResult, error) {
-	if err := s.checkAdmission(ctx, &c, first); err != nil {
+// executeCommand implements Do. If first is not nil, the command has already been sent once, and first holds the result of
+// that attempt.
+func (s *Service) executeCommand(ctx context.Context, c lease.Command, first *firstAttempt) (TimedResult, error) {
+	if err := s.admitCommand(ctx, &c, first); err != nil {
 		return TimedResult{}, err
 	}
-	out, id, err := s.submit(ctx, submission{command: c, first: first})
+	out, id, err := s.submit(ctx, commandSubmission{command: c, firstAttempt: first})
 	if c.Op == lease.OpAcquire && callerDisconnected(ctx) { // the caller would never learn that it is a candidate
 		a := s.newAcquisition(&c, 0)
-		a.lastID = id
+		a.lastCommandID = id
 		if s.withdrawInBackground(a, a.withdrawalCommand(lease.OpDisconnect), c.TTL) {
 			return TimedResult{}, errDisconnected(ctx)
 		}
@@ -38,62 +41,63 @@ func (s *Service) do(ctx context.Context, c lease.Command, first *firstAttempt) 
 	return out, err
 }
 
-// submission is a command to submit, together with its options.
-type submission struct {
-	command       lease.Command
-	cancels       commandID     // earlier command that must not be applied after this one
-	retryOverload bool          // retry while the proposal queue is full; for existing claims
-	first         *firstAttempt // set if the command has already been sent
+// commandSubmission is a command to submit, together with its options.
+type commandSubmission struct {
+	command             lease.Command
+	commandToCancel     commandID     // earlier command that must not be applied after this one
+	retryWhenOverloaded bool          // retry if the proposal queue is full; set for commands on existing claims
+	firstAttempt        *firstAttempt // set if the command has already been sent
 }
 
-// setID sets the ID that the command is sent with next.
-func (sub *submission) setID(id commandID) {
+// setCommandID stores in the command the deduplication ID for its next attempt. If the submission cancels an earlier
+// command of the same session, setCommandID also stores that command's sequence number.
+func (sub *commandSubmission) setCommandID(id commandID) {
 	sub.command.CommandID, sub.command.CancelSeq = id.CommandID, 0
-	if old := sub.cancels; old.Session == id.Session && old.cluster == id.cluster {
+	if old := sub.commandToCancel; old.Session == id.Session && old.clusterID == id.clusterID {
 		sub.command.CancelSeq = old.Seq
 	}
 }
 
 // submit retries a command until it has a result or ctx is done. It also returns the ID that the command was last
 // sent with, which is zero if the command is known not to have been applied.
-func (s *Service) submit(ctx context.Context, sub submission) (TimedResult, commandID, error) {
+func (s *Service) submit(ctx context.Context, sub commandSubmission) (TimedResult, commandID, error) {
 	c := &sub.command
 	var id commandID
 	sent := s.cfg.BootTime()
-	if sub.first != nil {
-		sent = sub.first.sent
+	if sub.firstAttempt != nil {
+		sent = sub.firstAttempt.sentAt
 	}
-	defer s.beforeSubmit(c, sent)()
-	r := retrier{service: s, retryOverload: sub.retryOverload || replica.HasPriority(c.Op), first: sub.first}
+	defer s.invalidateBeforeSubmit(c, sent)()
+	r := retrier{service: s, retryWhenOverloaded: sub.retryWhenOverloaded || replica.HasPriority(c.Op), firstAttempt: sub.firstAttempt}
 	for {
-		next, err := r.nextID(ctx)
+		next, err := r.nextCommandID(ctx)
 		if err != nil {
-			return TimedResult{}, r.idIfMaybeApplied(id), r.callerError(err)
+			return TimedResult{}, r.idIfMaybeApplied(id), r.toCallerError(err)
 		}
 		id = next
-		sub.setID(id)
-		res, err := r.run(ctx, id.cluster, c)
-		s.session.complete(id)
+		sub.setCommandID(id)
+		res, err := r.proposeWithRetries(ctx, id.clusterID, c)
+		s.dedupSession.completeCommand(id)
 		switch {
 		case err != nil:
 			return TimedResult{}, r.idIfMaybeApplied(id), err
 		case res.Code == lease.UnknownSession:
-			s.session.invalidate(id)
+			s.dedupSession.invalidate(id)
 			if !r.maybeApplied {
 				continue
 			}
 			// The command may have been applied while the session was alive.
-			return TimedResult{}, id, r.outcomeUnknownError(errors.New("session expired"))
+			return TimedResult{}, id, r.outcomeUnknownError(errors.New("the sidecar's deduplication session expired"))
 		case res.Code == lease.StaleCommand:
-			return TimedResult{}, id, r.outcomeUnknownError(errors.New("result is no longer cached"))
+			return TimedResult{}, id, r.outcomeUnknownError(errors.New("the cluster no longer has the result of the command"))
 		}
 		out := s.newTimedResult(res, sent)
-		if out.arrivedLate() { // resending renews the lease and returns its new remaining time
+		if out.arrivedAfterSafeDeadline() { // resending renews the lease and returns its new remaining time
 			sent = s.cfg.BootTime()
 			r.maybeApplied, r.lastErr = true, errLateResponse
 			continue
 		}
-		s.cfg.Elections.afterSubmit(c, &out, s.cfg.BootTime, s.watchLeadership)
+		s.cfg.ElectionCache.updateFromResult(c, &out, s.cfg.BootTime, s.watchLeadership)
 		return out, id, nil
 	}
 }
@@ -103,41 +107,41 @@ var errLateResponse = errors.New("lease may have expired before the response arr
 
 // retrier holds the retry state of one command or query.
 type retrier struct {
-	service       *Service
-	retryOverload bool
-	maybeApplied  bool  // the command may have been applied
-	lastErr       error // error of the last attempt
-	first         *firstAttempt
+	service             *Service
+	retryWhenOverloaded bool
+	maybeApplied        bool  // the command may have been applied
+	lastErr             error // error of the last attempt
+	firstAttempt        *firstAttempt
 }
 
-// nextID returns the ID to send the command with.
-func (r *retrier) nextID(ctx context.Context) (commandID, error) {
-	if r.first != nil {
-		return r.first.id, nil
+// nextCommandID returns the ID to send the command with.
+func (r *retrier) nextCommandID(ctx context.Context) (commandID, error) {
+	if r.firstAttempt != nil {
+		return r.firstAttempt.id, nil
 	}
-	return r.service.session.nextID(ctx, r.service.openSession)
+	return r.service.dedupSession.nextCommandID(ctx, r.service.openSession)
 }
 
-// propose sends the command once. If Start has already sent it, propose returns that result instead.
-func (r *retrier) propose(ctx context.Context, cluster string, c *lease.Command) (lease.Result, error) {
-	if first := r.first; first != nil {
-		r.first = nil
+// proposeOnce sends the command once. If Start has already sent it, the result of that attempt is returned instead.
+func (r *retrier) proposeOnce(ctx context.Context, cluster string, c *lease.Command) (lease.Result, error) {
+	if first := r.firstAttempt; first != nil {
+		r.firstAttempt = nil
 		return first.result, first.err
 	}
 	p := replica.Proposal{Command: encodeCommand(c)}
-	return p.Await(ctx, func(p *replica.Proposal) error {
+	return p.SubmitAndWait(ctx, func(p *replica.Proposal) error {
 		return r.service.cfg.State.Propose(cluster, p, replica.QueueOptionsFor(c))
 	})
 }
 
-func encodeCommand(c *lease.Command) []byte { return lease.Append(make([]byte, 0, 192), c) }
+func encodeCommand(c *lease.Command) []byte { return lease.AppendMessage(make([]byte, 0, 192), c) }
 
-// run sends the command to the given cluster, and no other, retrying until it gets a result or has to give up.
-func (r *retrier) run(ctx context.Context, cluster string, c *lease.Command) (lease.Result, error) {
+// proposeWithRetries sends the command to the given cluster, and no other, retrying until it gets a result or has to give up.
+func (r *retrier) proposeWithRetries(ctx context.Context, cluster string, c *lease.Command) (lease.Result, error) {
 	s := r.service
 	for {
 		changed := s.cfg.State.LeaderChanged()
-		res, err := r.propose(ctx, cluster, c)
+		res, err := r.proposeOnce(ctx, cluster, c)
 		if err == nil {
 			return res, nil
 		}
@@ -145,14 +149,14 @@ func (r *retrier) run(ctx context.Context, cluster string, c *lease.Command) (le
 			r.maybeApplied = true
 		}
 		if ctx.Err() != nil {
-			return lease.Result{}, r.callerError(ctx.Err())
+			return lease.Result{}, r.toCallerError(ctx.Err())
 		}
-		if errors.Is(err, replica.ErrQueueFull) && !r.retryOverload {
-			return lease.Result{}, r.callerError(err)
+		if errors.Is(err, replica.ErrQueueFull) && !r.retryWhenOverloaded {
+			return lease.Result{}, r.toCallerError(err)
 		}
 		r.lastErr = err
 		if err := replica.AwaitRetry(ctx, s.ctx, changed); err != nil {
-			return lease.Result{}, r.callerError(err)
+			return lease.Result{}, r.toCallerError(err)
 		}
 	}
 }
@@ -165,8 +169,8 @@ func (r *retrier) idIfMaybeApplied(id commandID) commandID {
 	return id
 }
 
-// callerError converts err, which stopped the retries, into the error for the caller.
-func (r *retrier) callerError(err error) error {
+// toCallerError converts err, which stopped the retries, into the error for the caller.
+func (r *retrier) toCallerError(err error) error {
 	var replicaErr *replica.Error
 	switch {
 	case r.maybeApplied: // even if no session could be opened for the retry
@@ -192,17 +196,20 @@ func (r *retrier) outcomeUnknownError(err error) error {
 		Err:    errors.Join(err, r.lastErr)}
 }
 
-// openSession opens a deduplication session for this sidecar and returns the cluster that it belongs to. If the
-// response is lost, the next call gets the same session. Otherwise, repeated lost responses could evict the sessions
-// of other sidecars.
+// openSession opens a deduplication session for this sidecar. It returns the session's ID and the ID of the
+// cluster in which it was opened.
+//
+// The request carries a nonce that is reused until a session has been opened, so a retry after a lost response
+// gets the same session. Without the nonce, every lost response would leave an unused session behind, and those
+// could evict the sessions of other sidecars.
 func (s *Service) openSession(ctx context.Context) (cluster string, id lease.SessionID, err error) {
-	r := retrier{service: s, retryOverload: true}
-	cluster = s.cfg.State.Cluster()
-	for s.session.nonce == 0 {
-		s.session.nonce = rand.Uint64()
+	r := retrier{service: s, retryWhenOverloaded: true}
+	cluster = s.cfg.State.ClusterID()
+	for s.dedupSession.openNonce == 0 {
+		s.dedupSession.openNonce = rand.Uint64()
 	}
-	res, err := r.run(ctx, cluster, &lease.Command{Op: lease.OpOpenSession, Node: s.cfg.Name,
-		Nonce: s.session.nonce})
+	res, err := r.proposeWithRetries(ctx, cluster, &lease.Command{Op: lease.OpOpenSession, NodeName: s.cfg.NodeName,
+		SessionNonce: s.dedupSession.openNonce})
 	if err != nil {
 		var replicaErr *replica.Error
 		if errors.As(err, &replicaErr) && replicaErr.Code == replica.OutcomeUnknown {
@@ -215,8 +222,8 @@ func (s *Service) openSession(ctx context.Context) (cluster string, id lease.Ses
 		return s.openSession(ctx)
 	}
 	if res.Code != lease.OK || res.Session == 0 {
-		return "", 0, &replica.Error{Code: replica.NotReady, Detail: "the Raft leader rejected the request to open a session",
-			Err: fmt.Errorf("code %s", res.Code)}
+		return "", 0, &replica.Error{Code: replica.NotReady, Detail: "the Raft leader rejected this sidecar's request for a deduplication session",
+			Err: fmt.Errorf("result code %s", res.Code)}
 	}
 	return cluster, res.Session, nil
 }
@@ -230,26 +237,28 @@ type TimedResult struct {
 	ValidFor time.Duration
 
 	// These fields are in boot time.
-	sent         time.Duration // when the command was first sent
-	safeDeadline time.Duration // 0 if there is none
+	sentAt       time.Duration // when the command was first sent
+	safeDeadline time.Duration // until when the lease is certain to be valid; 0 if there is no live lease
 }
 
 // newTimedResult combines a result with the time at which this sidecar first sent the command.
 func (s *Service) newTimedResult(res lease.Result, sent time.Duration) TimedResult {
-	out := TimedResult{Result: res, sent: sent, safeDeadline: safeUntil(res.Remaining, res.TTL, sent)}
+	out := TimedResult{Result: res, sentAt: sent, safeDeadline: computeSafeDeadline(res.RemainingTTL, res.TTL, sent)}
 	if out.safeDeadline != 0 {
-		out.ValidFor = s.validFor(out.safeDeadline)
+		out.ValidFor = s.timeUntilDeadline(out.safeDeadline)
 	}
 	return out
 }
 
-// arrivedLate reports whether the result shows a live lease but arrived after the lease could have expired. Another
-// lease may hold its resources by now, so they must not be reported to the caller as held.
+// arrivedAfterSafeDeadline reports whether the result shows a live lease but arrived after the lease could have expired.
+// Another lease may hold its locks by now, so they must not be reported to the caller as held. The command is
+// retried instead, which renews the lease.
 //
-// The result for an explicit lease that had no safe time left when it acquired the resource is not considered late,
-// because retrying the acquire would not renew it.
-func (r *TimedResult) arrivedLate() bool {
-	return r.Code == lease.OK && r.State != lease.Waiting && r.safeDeadline > r.sent && r.ValidFor == 0
+// A result does not count as late if its safe deadline had already passed when the command was sent. That
+// happens when a nearly expired explicit lease acquires a lock, and a retry would not help, because an acquire
+// does not renew an explicit lease.
+func (r *TimedResult) arrivedAfterSafeDeadline() bool {
+	return r.Code == lease.OK && r.State != lease.ClaimWaiting && r.safeDeadline > r.sentAt && r.ValidFor == 0
 }
 
 // ValidForAt returns how long the lease is guaranteed to remain valid as of now, which is in boot time.
@@ -260,13 +269,17 @@ func (r *TimedResult) ValidForAt(now time.Duration) time.Duration {
 	return max(0, r.safeDeadline-now)
 }
 
-// validFor returns the time remaining until a safe deadline.
-func (s *Service) validFor(until time.Duration) time.Duration { return max(0, until-s.cfg.BootTime()) }
+// timeUntilDeadline returns the time remaining until a safe deadline.
+func (s *Service) timeUntilDeadline(until time.Duration) time.Duration {
+	return max(0, until-s.cfg.BootTime())
+}
 
-// safeUntil returns the safe deadline of a lease in boot time, or 0 if the lease is not alive. remaining is the
-// lease's remaining time when the command was applied. That happened after the command was sent, so counting from
-// sent is conservative.
-func safeUntil(remaining, ttl, sent time.Duration) time.Duration {
+// computeSafeDeadline returns the safe deadline of a lease: the boot time until which the lease is certain to be valid. It
+// returns 0 if the lease is not alive.
+//
+// remaining is the time that the lease had left when the command was applied. This sidecar does not know when
+// that was, so it counts from the earliest possible moment, which is when it sent the command.
+func computeSafeDeadline(remaining, ttl, sent time.Duration) time.Duration {
 	if remaining <= 0 {
 		return 0
 	}

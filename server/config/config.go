@@ -1,5 +1,7 @@
-// Package config defines the configuration of a node. The struct tags are documented at addFlags in package cli. It
-// is not intended for use by other modules, and any release may change it.
+// Package config defines the configuration of a node. It is not intended for use by other modules, and any release may
+// change it.
+//
+// The struct tags of [Serve] define command-line flags. Their format is documented at addFlags in package cli.
 package config
 
 import (
@@ -62,11 +64,11 @@ type Serve struct {
 	AuditLog string `flag:"audit-log" placeholder:"FILE" secure:"" help:"File to which each grant, release and rejected caller is logged as a JSON line; - means standard output. Default: none."`
 
 	// Derived from the flags.
-	PeersClosed  bool         // do not open the peer port; no node may join this single-node cluster
-	DrainAlone   bool         // drain even a single-node cluster, because DrainTimeout was set
-	Warnings     []string     // already logged by `serve`
-	Audit        *slog.Logger // nil if there is no audit log
-	AuditDropped func() int64 // returns the number of dropped audit log lines
+	PeerPortDisabled    bool         // do not open the peer port; no node may join this single-node cluster
+	DrainSingleNode     bool         // drain even a single-node cluster, because DrainTimeout was set
+	Warnings            []string     // already logged by `serve`
+	AuditLogger         *slog.Logger // nil if there is no audit log
+	AuditRecordsDropped func() int64 // returns the number of dropped audit log lines
 }
 
 // JoinOnly reports whether the node only joins an existing cluster and never bootstraps one.
@@ -75,5 +77,5 @@ func (cfg *Serve) JoinOnly() bool { return cfg.ClusterState == "existing" }
 // IsProxy reports whether the node is configured never to become a member.
 func (cfg *Serve) IsProxy() bool { return cfg.Role == "proxy" }
 
-// AdminSocket is the name of the Unix socket in the data directory on which a node serves admin requests.
-const AdminSocket = "admin.sock"
+// AdminSocketName is the name of the Unix socket in the data directory on which a node serves admin requests.
+const AdminSocketName = "admin.sock"

@@ -12,9 +12,9 @@ import (
 	"github.com/sidelock/sidelock/internal/reload"
 )
 
-// PeerTrust loads the secret or certificates for the peer port and reloads them on change until ctx is done. It
+// LoadPeerCredentials loads the secret or certificates for the peer port and reloads them on change until ctx is done. It
 // returns nil if peer authentication is disabled.
-func (cfg *Serve) PeerTrust(ctx context.Context, log *slog.Logger) (*mtls.Manager, error) {
+func (cfg *Serve) LoadPeerCredentials(ctx context.Context, log *slog.Logger) (*mtls.Manager, error) {
 	switch {
 	case cfg.PeerSecretFile != "":
 		return mtls.FromSecret(ctx, cfg.PeerSecretFile, log)
@@ -23,8 +23,8 @@ func (cfg *Serve) PeerTrust(ctx context.Context, log *slog.Logger) (*mtls.Manage
 		if err == nil && cfg.ClusterName != "" && cfg.ClusterName != t.ClusterName() {
 			t.Close()
 			return nil, fmt.Errorf(
-				"--cluster-name is %q, but the certificate in %s (--peer-tls-cert) is for cluster %q; "+
-					"omit --cluster-name, or issue a certificate for the right cluster",
+				"--cluster-name is %q, but the certificate in %s (--peer-tls-cert) is for cluster %q. "+
+					"To fix: omit --cluster-name, or issue a certificate for the right cluster",
 				cfg.ClusterName, cfg.PeerTLSCert, t.ClusterName())
 		}
 		return t, err
@@ -32,73 +32,73 @@ func (cfg *Serve) PeerTrust(ctx context.Context, log *slog.Logger) (*mtls.Manage
 	return nil, nil
 }
 
-// APIKeys loads the API keys and reloads them on change until ctx is done. It returns nil if API authentication is
+// LoadAPIKeys loads the API keys and reloads them on change until ctx is done. It returns nil if API authentication is
 // disabled.
-func (cfg *Serve) APIKeys(ctx context.Context, log *slog.Logger) (ring *keys.Keyring, err error) {
+func (cfg *Serve) LoadAPIKeys(ctx context.Context, log *slog.Logger) (ring *keys.Keyring, err error) {
 	file := cfg.APIAuthFile
 	if file == "" {
 		return nil, nil
 	}
 	ring = &keys.Keyring{OnChange: func(removed, added []string) {
 		log.Info("API keys changed", "removed", removed, "added", added)
-		if cfg.Audit != nil {
-			cfg.Audit.Info("keys_changed", "removed", removed, "added", added)
+		if cfg.AuditLogger != nil {
+			cfg.AuditLogger.Info("keys_changed", "removed", removed, "added", added)
 		}
 	}}
 	load := func() error {
-		content, err := reload.Read(file)
+		content, err := reload.ReadFile(file)
 		if err != nil {
 			return err
 		}
 		return ring.Load(content)
 	}
-	remind := func() {
+	warnExpiring := func() {
 		if soon := ring.ExpiryWarning(time.Now()); soon != "" {
 			log.Warn(soon)
 		}
 	}
-	if err := watchFiles(ctx, log, load, remind, file); err != nil {
+	if err := watchFiles(ctx, log, load, warnExpiring, file); err != nil {
 		return nil, fmt.Errorf("--api-auth-file %s: %w", file, err)
 	}
 	return ring, nil
 }
 
-// APICertificate loads the API's certificate and reloads it on change until ctx is done. It returns nil if the API
+// LoadAPICertificate loads the API's certificate and reloads it on change until ctx is done. It returns nil if the API
 // does not use TLS.
-func (cfg *Serve) APICertificate(ctx context.Context, log *slog.Logger) (cert *httpapi.Certificate, err error) {
+func (cfg *Serve) LoadAPICertificate(ctx context.Context, log *slog.Logger) (cert *httpapi.Certificate, err error) {
 	if cfg.APITLSCert == "" {
 		return nil, nil
 	}
 	cert = new(httpapi.Certificate)
 	load := func() error {
-		chain, err := reload.Read(cfg.APITLSCert)
+		chain, err := reload.ReadFile(cfg.APITLSCert)
 		if err != nil {
 			return err
 		}
-		key, err := reload.Read(cfg.APITLSKey)
+		key, err := reload.ReadFile(cfg.APITLSKey)
 		if err != nil {
 			return err
 		}
 		return cert.Load(chain, key)
 	}
-	remind := func() { mtls.WarnExpiring(log, time.Now(), cfg.APIExpiry(cert)) }
-	if err := watchFiles(ctx, log, load, remind, cfg.APITLSCert, cfg.APITLSKey); err != nil {
+	warnExpiring := func() { mtls.LogExpiryWarnings(log, time.Now(), cfg.APICertExpiry(cert)) }
+	if err := watchFiles(ctx, log, load, warnExpiring, cfg.APITLSCert, cfg.APITLSKey); err != nil {
 		return nil, fmt.Errorf("--api-tls-cert %s and --api-tls-key %s: %w", cfg.APITLSCert, cfg.APITLSKey, err)
 	}
 	return cert, nil
 }
 
-// APIExpiry returns the expiry of the API's certificate, or nil if there is none.
-func (cfg *Serve) APIExpiry(cert *httpapi.Certificate) []mtls.Expiry {
+// APICertExpiry returns the expiry of the API's certificate, or nil if there is none.
+func (cfg *Serve) APICertExpiry(cert *httpapi.Certificate) []mtls.CertExpiry {
 	if cert == nil {
 		return nil
 	}
-	return []mtls.Expiry{{Use: "api", File: cfg.APITLSCert, NotAfter: cert.NotAfter(), Lifetime: cert.Lifetime()}}
+	return []mtls.CertExpiry{{Purpose: "api", File: cfg.APITLSCert, NotAfter: cert.NotAfter(), Lifetime: cert.Lifetime()}}
 }
 
 // watchFiles calls load immediately and again whenever one of the files changes. If a reload fails, the previous
-// content stays in effect. It calls remind after each load and once a day.
-func watchFiles(ctx context.Context, log *slog.Logger, load func() error, remind func(), files ...string) error {
+// content stays in effect. It calls warnExpiring after each load and once a day.
+func watchFiles(ctx context.Context, log *slog.Logger, load func() error, warnExpiring func(), files ...string) error {
 	first := true
 	_, err := reload.Watch(ctx, 0, files, func() error {
 		err := load()
@@ -112,9 +112,9 @@ func watchFiles(ctx context.Context, log *slog.Logger, load func() error, remind
 			log.Error("failed to reload API credentials", "file", files[0], "err", loadErr,
 				"hint", "the previous content remains in effect; fix the file, or this node will fail to restart")
 		}
-		remind()
+		warnExpiring()
 	})
-	for _, file := range mtls.WorldReadable(files[len(files)-1]) { // the last file holds the secret
+	for _, file := range mtls.WorldReadableFiles(files[len(files)-1]) { // the last file holds the secret
 		log.Warn("file is world-readable", "file", file, "hint", "run chmod 600")
 	}
 	return err

@@ -9,16 +9,16 @@ import (
 
 func TestAllocate_AnyLimit_KeepsReserve(t *testing.T) {
 	for limit := 16; limit < 2*RecommendedLimit; limit++ {
-		s := Allocate(limit)
-		if s.Clients < 1 || s.Ops < 1 || s.Peers < 1 {
+		s := AllocateBudget(limit)
+		if s.ClientConns < 1 || s.OpsConns < 1 || s.PeerConns < 1 {
 			t.Fatalf("Allocate(%d) = %+v, want at least 1 each for clients, ops and peers", limit, s)
 		}
-		if left := limit - s.Clients - s.Ops - s.Peers; left < min(Reserved, limit/2) {
+		if left := limit - s.ClientConns - s.OpsConns - s.PeerConns; left < min(ReservedFDs, limit/2) {
 			t.Fatalf("limit %d: %d files are left for the sidecar: %+v", limit, left, s)
 		}
 	}
-	full := Budget{Clients: httpapi.MaxConnections, Ops: httpapi.MaxOpsConnections, Peers: peer.DefaultMaxConns}
-	if Allocate(RecommendedLimit) != full || Allocate(0) != full {
-		t.Errorf("%+v, %+v", Allocate(RecommendedLimit), Allocate(0))
+	full := Budget{ClientConns: httpapi.MaxConnections, OpsConns: httpapi.MaxOpsConnections, PeerConns: peer.DefaultMaxConns}
+	if AllocateBudget(RecommendedLimit) != full || AllocateBudget(0) != full {
+		t.Errorf("%+v, %+v", AllocateBudget(RecommendedLimit), AllocateBudget(0))
 	}
 }

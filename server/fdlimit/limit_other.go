@@ -2,5 +2,5 @@
 
 package fdlimit
 
-// Limit returns 0, because this platform has no file descriptor limit to query.
-func Limit() int { return 0 }
+// ProcessLimit returns 0, because this platform has no file descriptor limit to query.
+func ProcessLimit() int { return 0 }

@@ -7,9 +7,9 @@ import (
 	"syscall"
 )
 
-// Limit returns the file descriptor limit of this process, or 0 if it is unlimited. The Go runtime has already raised
+// ProcessLimit returns the file descriptor limit of this process, or 0 if it is unlimited. The Go runtime has already raised
 // the soft limit to the hard limit.
-func Limit() int {
+func ProcessLimit() int {
 	var l syscall.Rlimit
 	if syscall.Getrlimit(syscall.RLIMIT_NOFILE, &l) != nil || uint64(l.Cur) > math.MaxInt32 {
 		return 0

@@ -9,12 +9,12 @@ import (
 	"time"
 )
 
-// Admin sends a request to the node's admin socket.
-func (n *Node) Admin(method, path string, pairs ...string) Answer {
+// AdminRequest sends a request to the node's admin socket.
+func (n *Node) AdminRequest(method, path string, pairs ...string) Response {
 	n.t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), requestTimeout)
 	defer cancel()
-	a := Answer{request: fmt.Sprintf("%s %s %v via %s's admin.sock", method, path, pairs, n.Name)}
+	a := Response{description: fmt.Sprintf("%s %s %v via %s's admin.sock", method, path, pairs, n.Name)}
 	req, err := newRequest(ctx, method, "http://localhost", path, pairs)
 	if err != nil {
 		a.Err = err
@@ -25,24 +25,24 @@ func (n *Node) Admin(method, path string, pairs ...string) Answer {
 		var d net.Dialer
 		return d.DialContext(ctx, "unix", filepath.Join(n.Dir, "admin.sock"))
 	}}
-	a.do(&http.Client{Transport: newValidatingTransport(n.t, socket)}, req)
+	a.roundTrip(&http.Client{Transport: newValidatingTransport(n.t, socket)}, req)
 	return a
 }
 
-// At returns a copy of the node that sends API requests to addr. Use the copy only for requests.
-func (n *Node) At(addr string) *Node {
-	return &Node{Name: n.Name, API: addr, Dir: n.Dir, t: n.t, log: n.log, streamTimeout: n.streamTimeout}
+// WithAPIAddr returns a copy of the node that sends API requests to addr. Use the copy only for requests.
+func (n *Node) WithAPIAddr(addr string) *Node {
+	return &Node{Name: n.Name, API: addr, Dir: n.Dir, t: n.t, logPath: n.logPath, streamTimeout: n.streamTimeout}
 }
 
-// Impatient returns a copy of the node that waits at most the given time for a stream's response headers. Use the
+// WithStreamTimeout returns a copy of the node that waits at most the given time for a stream's response headers. Use the
 // copy only for requests.
-func (n *Node) Impatient(within time.Duration) *Node {
-	other := n.At(n.API)
+func (n *Node) WithStreamTimeout(within time.Duration) *Node {
+	other := n.WithAPIAddr(n.API)
 	other.streamTimeout = within
 	return other
 }
 
-func (n *Node) openTimeout() time.Duration {
+func (n *Node) streamOpenTimeout() time.Duration {
 	if n.streamTimeout > 0 {
 		return n.streamTimeout
 	}

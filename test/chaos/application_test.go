@@ -54,7 +54,7 @@ func startApplication(t *testing.T, command string) *application {
 func (a *application) read(out io.Reader) {
 	defer close(a.lines)
 	for scanner := bufio.NewScanner(out); scanner.Scan(); {
-		f := chaos.Frame{At: time.Now(), Raw: scanner.Text()}
+		f := chaos.Frame{ReceivedAt: time.Now(), Raw: scanner.Text()}
 		if err := json.Unmarshal(scanner.Bytes(), &f); err != nil {
 			a.t.Errorf("the application printed %q: %v", f.Raw, err)
 		}
@@ -109,7 +109,7 @@ func wantPrompt(t *testing.T, g *chaos.Cluster, term uint64, from, at time.Time,
 // highestTerm returns the highest Raft term reported by any running node.
 func highestTerm(g *chaos.Cluster) (highest uint64) {
 	for _, n := range g.Nodes {
-		if n.Answers() {
+		if n.Responsive() {
 			highest = max(highest, n.Get("/v1/cluster").Body.Term)
 		}
 	}
@@ -132,21 +132,21 @@ func TestHold_HolderKilled_GrantsNextWaiterImmediately(t *testing.T) {
 		} {
 			app := startApplication(t, how.command)
 			held := app.await("held")
-			waiting := other.Hold(path, "ttl", "60s", "owner", "next").Begun(t)
+			waiting := other.Hold(path, "ttl", "60s", "owner", "next").WantStarted(t)
 			waiting.Await(10*time.Second, "queued")
-			plain := make(chan chaos.Answer, 1)
+			plain := make(chan chaos.Response, 1)
 			go func() { plain <- third.Post(path, "ttl", "60s", "owner", "last", "wait", "50s") }()
 			awaitQueue(t, n, "job", "next", "last")
 
 			term, killed := highestTerm(g), time.Now()
 			app.signal(syscall.SIGKILL)
 			next := waiting.Await(20*time.Second, "held")
-			wantPrompt(t, g, term, killed, next.At, "the next waiter's grant after "+how.what+" was killed")
+			wantPrompt(t, g, term, killed, next.ReceivedAt, "the next waiter's grant after "+how.what+" was killed")
 			term, closed := highestTerm(g), time.Now()
 			waiting.Close()
 			last := <-plain
 			last.Want(t, 201)
-			wantPrompt(t, g, term, closed, last.Got, "a waiting request's grant after a stream was closed")
+			wantPrompt(t, g, term, closed, last.ReceivedAt, "a waiting request's grant after a stream was closed")
 			wantIncreasing(t, held.Token, next.Token, last.Body.Token)
 			n.Delete(path, "lease", last.Body.Lease).Want(t, 200)
 		}
@@ -176,7 +176,7 @@ func TestHold_ReaderScriptKilled_ReleasesAtNextFrame(t *testing.T) {
 		" | sh -c 'read -r line; echo \"$line\"; echo \"{\\\"event\\\":\\\"pid\\\",\\\"position\\\":$$}\"; while read -r line; do echo \"$line\"; done'")
 	app.await("held")
 	script := app.await("pid").Position
-	waiting := g.Nodes[1].Hold(path, "ttl", "60s").Begun(t)
+	waiting := g.Nodes[1].Hold(path, "ttl", "60s").WantStarted(t)
 	waiting.Await(10*time.Second, "queued")
 	app.await("keepalive")
 	term, killed := highestTerm(g), time.Now()
@@ -184,7 +184,7 @@ func TestHold_ReaderScriptKilled_ReleasesAtNextFrame(t *testing.T) {
 		t.Fatal(err)
 	}
 	next := waiting.Await(ttl*3, "held")
-	wantPrompt(t, g, term, killed.Add(every), next.At, "the grant after the frame that a dead script did not read")
+	wantPrompt(t, g, term, killed.Add(every), next.ReceivedAt, "the grant after the frame that a dead script did not read")
 }
 
 // TestHold_ApplicationPaused_KeepsLock suspends a holder for several TTLs. A suspended process is not dead, so it
@@ -197,23 +197,23 @@ func TestHold_ApplicationPaused_KeepsLock(t *testing.T) {
 	n, other := g.Nodes[0], g.Nodes[1]
 	app := startApplication(t, "exec "+curlHoldCommand(n, "/v1/locks/job", "ttl", ttl.String(), "owner", "curl"))
 	held := app.await("held")
-	waiting := other.Hold("/v1/locks/job", "ttl", "60s").Begun(t)
+	waiting := other.Hold("/v1/locks/job", "ttl", "60s").WantStarted(t)
 	app.signal(syscall.SIGSTOP)
 	for end := time.Now().Add(5 * ttl); time.Now().Before(end); {
 		f, err := waiting.Next(time.Until(end))
-		if err == nil && f.Event != "queued" || err != nil && err != chaos.ErrQuiet {
+		if err == nil && f.Event != "queued" || err != nil && err != chaos.ErrFrameTimeout {
 			t.Fatalf("a stopped holder lost its claim: %s %v", f, err)
 		}
 	}
 	wantHolder(t, other, "job", "curl", held.Token)
 	app.signal(syscall.SIGCONT)
 	woke := time.Now()
-	for f := app.await("keepalive"); f.At.Before(woke.Add(ttl)); f = app.await("keepalive") {
+	for f := app.await("keepalive"); f.ReceivedAt.Before(woke.Add(ttl)); f = app.await("keepalive") {
 	}
 	wantHolder(t, n, "job", "curl", held.Token)
 	// Killing the suspended holder releases the lock as usual.
 	app.signal(syscall.SIGSTOP)
 	term, killed := highestTerm(g), time.Now()
 	app.signal(syscall.SIGKILL)
-	wantPrompt(t, g, term, killed, waiting.Await(10*time.Second, "held").At, "the grant after a stopped holder was killed")
+	wantPrompt(t, g, term, killed, waiting.Await(10*time.Second, "held").ReceivedAt, "the grant after a stopped holder was killed")
 }

@@ -42,7 +42,7 @@ func requestWithKey(t *testing.T, n *chaos.Node, key, method, target, body strin
 // the client reports.
 func TestAuditLog_EveryAPI_IdentifiesCaller(t *testing.T) {
 	t.Parallel()
-	dir := chaos.ShortDir(t)
+	dir := chaos.ShortTempDir(t)
 	keys, file := filepath.Join(dir, "keys"), filepath.Join(dir, "audit")
 	write := func(text string) {
 		if err := os.WriteFile(keys, []byte("keys:\n"+text), 0o600); err != nil {
@@ -50,14 +50,14 @@ func TestAuditLog_EveryAPI_IdentifiesCaller(t *testing.T) {
 		}
 	}
 	write(keyEntry("intern", oldKey))
-	n := chaos.Plan(t, 1, "--api-auth-file", keys, "--audit-log", file).Nodes[0]
+	n := chaos.NewUnstarted(t, 1, "--api-auth-file", keys, "--audit-log", file).Nodes[0]
 	n.Start()
 	n.AwaitReady()
 	// wantLines waits for lines that match the patterns, in order.
 	wantLines := func(file string, lines ...string) {
 		t.Helper()
 		pattern := regexp.MustCompile("(?s)" + strings.Join(lines, ".*\n.*"))
-		chaos.Until(t, reloadTimeout, "lines in the audit log", func() error {
+		chaos.Eventually(t, reloadTimeout, "lines in the audit log", func() error {
 			if log, err := os.ReadFile(file); err != nil || !pattern.Match(log) {
 				return fmt.Errorf("%v; no %q in\n%s", err, lines, log)
 			}

@@ -11,11 +11,15 @@ import (
 	"runtime/debug"
 	"strings"
 	"testing"
+	"time"
 )
 
 const modulePath = "github.com/sidelock/sidelock"
 
-// binaryPath is the path of the program under test. It is set by Around.
+// buildTimeout limits one run of the go command.
+const buildTimeout = 5 * time.Minute
+
+// binaryPath is the path of the program under test. It is set by [BuildAndRun].
 var binaryPath string
 
 // Binary returns the path of the program under test.
@@ -27,9 +31,9 @@ func Binary() string {
 // sourceDirs lists the directories of this module's packages that are linked into the program.
 var sourceDirs []string
 
-// dependOnSources makes go test's result cache depend on the program's source code. The cache knows
-// only the packages that a test imports and the files that it opens while tests run, so it would
-// otherwise report a stale success after a change to the server.
+// dependOnSources reads the program's source directories, so that a change to the server invalidates the results that
+// go test has cached. The cache tracks only the packages that a test imports and the files that it opens. These tests
+// run the server as a separate program, so go test would otherwise report a stale success.
 func dependOnSources() {
 	for _, dir := range sourceDirs {
 		_, _ = os.ReadDir(dir) // the cache records the call even if it fails
@@ -37,10 +41,10 @@ func dependOnSources() {
 }
 
 // Main builds the program, runs the tests of a package and returns the exit code.
-func Main(m *testing.M) int { return Around(m.Run) }
+func Main(m *testing.M) int { return BuildAndRun(m.Run) }
 
-// Around builds the program and then calls run. Use it instead of Main if the tests need additional setup.
-func Around(run func() int) int {
+// BuildAndRun builds the program and then calls run. Use it instead of Main if the tests need additional setup.
+func BuildAndRun(run func() int) int {
 	dir, err := os.MkdirTemp("", "sidelock-chaos-")
 	if err != nil {
 		fmt.Fprintln(os.Stderr, err)
@@ -58,7 +62,7 @@ func Around(run func() int) int {
 		return 1
 	}
 	sourceDirs = strings.Split(strings.TrimSpace(dirs), "\n")
-	go startProcesses()
+	go processStarterLoop()
 	return run()
 }
 
@@ -84,16 +88,16 @@ func build(dir, target, tags string) (string, error) {
 	}
 	// Unlike "go build", "go run" keeps the linked program in Go's build cache. Only the first test
 	// package links it, and the others copy it.
-	_, err = goCommand("run", "-tags", buildSetting("-tags")+","+tags, "-exec", "'"+self+"' "+copyArg, target, path)
+	_, err = goCommand("run", "-tags", buildSetting("-tags")+","+tags, "-exec", "'"+self+"' "+copyProgramArg, target, path)
 	return path, err
 }
 
-// copyArg makes a test binary copy a program instead of running tests: "copy-program FROM TO". It
+// copyProgramArg makes a test binary copy a program instead of running tests: "copy-program FROM TO". It
 // stands in for cp, because the default test suite may need nothing but Go on the PATH.
-const copyArg = "copy-program"
+const copyProgramArg = "copy-program"
 
 func init() {
-	if len(os.Args) != 4 || os.Args[1] != copyArg {
+	if len(os.Args) != 4 || os.Args[1] != copyProgramArg {
 		return
 	}
 	content, err := os.ReadFile(os.Args[2])
@@ -144,7 +148,7 @@ func buildSetting(key string) string {
 	return ""
 }
 
-// startRequests carries requests to startProcesses, which responds to each with the result of cmd.Start.
+// startRequests carries requests to processStarterLoop, which responds to each with the result of cmd.Start.
 var startRequests = make(chan startRequest)
 
 type startRequest struct {
@@ -152,9 +156,9 @@ type startRequest struct {
 	done chan<- error
 }
 
-// startProcesses starts every process from a single thread that lives as long as the test binary. Linux sends a child
+// processStarterLoop starts every process from a single thread that lives as long as the test binary. Linux sends a child
 // its Pdeathsig (see sysProcAttr) when the thread that started it exits.
-func startProcesses() {
+func processStarterLoop() {
 	runtime.LockOSThread()
 	for r := range startRequests {
 		r.done <- r.cmd.Start()

@@ -45,7 +45,7 @@ func awaitAlive(t *testing.T, c net.Conn, sent time.Time) (keepalive chaos.Frame
 		t.Fatal(resp, err)
 	}
 	for lines := bufio.NewScanner(resp.Body); keepalive.Event != "keepalive" && lines.Scan(); {
-		keepalive = chaos.Frame{Sent: sent}
+		keepalive = chaos.Frame{RequestSentAt: sent}
 		if err := json.Unmarshal(lines.Bytes(), &keepalive); err != nil {
 			t.Fatal(err)
 		}
@@ -70,14 +70,14 @@ func TestHold_ClientBlackholed_KeepsLockUntilDeadline(t *testing.T) {
 	keepalive := awaitAlive(t, c, sent)
 	blackhole(t, c)
 	vanished := time.Now()
-	waiting := other.Hold("/v1/locks/job", "ttl", "60s", "owner", "next").Begun(t)
-	next := waiting.Await(httpapi.DeadPeerTimeout+ttl+30*time.Second, "held")
-	if early := keepalive.Deadline().Sub(next.At); early > 0 {
+	waiting := other.Hold("/v1/locks/job", "ttl", "60s", "owner", "next").WantStarted(t)
+	next := waiting.Await(httpapi.DeadClientTimeout+ttl+30*time.Second, "held")
+	if early := keepalive.Deadline().Sub(next.ReceivedAt); early > 0 {
 		t.Errorf("granted to another %s before the last deadline that the vanished client received", early)
 	}
 	// The bound covers the wait for the next frame, the detection of its loss, and a full TTL from the last renewal.
-	if took, most := next.At.Sub(vanished), ttl/3+httpapi.DeadPeerTimeout+5*time.Second+ttl+maxExpiryDelay; took > most {
-		t.Errorf("a vanished machine is noticed after %s, its lock was free after %s", httpapi.DeadPeerTimeout, took)
+	if took, most := next.ReceivedAt.Sub(vanished), ttl/3+httpapi.DeadClientTimeout+5*time.Second+ttl+maxExpiryDelay; took > most {
+		t.Errorf("a vanished machine is noticed after %s, its lock was free after %s", httpapi.DeadClientTimeout, took)
 	}
 	history := other.Get("/v1/locks/job/history").Want(t, 200)
 	if past := history.Body.AbnormalEvents; len(past) != 1 || past[0].Event != "expired" ||

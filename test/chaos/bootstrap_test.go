@@ -18,12 +18,12 @@ func TestBootstrap_ThreeNodes_EveryNodeServesRequests(t *testing.T) {
 	g := chaos.Start(t, 3)
 	id := ""
 	for _, n := range g.Nodes {
-		chaos.Until(t, 10*time.Second, n.Name+" to see three healthy voters", func() error {
+		chaos.Eventually(t, 10*time.Second, n.Name+" to see three healthy voters", func() error {
 			a := n.Get("/v1/cluster").Want(t, 200)
 			if id == "" {
 				id = a.Body.ID
 			}
-			if a.Body.ID == "" || a.Body.ID != id || len(a.Body.Members) != 3 || a.Body.Tolerance != 1 {
+			if a.Body.ID == "" || a.Body.ID != id || len(a.Body.Members) != 3 || a.Body.FailureTolerance != 1 {
 				return fmt.Errorf("want cluster %s with three members and a failure tolerance of 1: %s", id, a)
 			}
 			for _, m := range a.Body.Members {
@@ -41,7 +41,7 @@ func TestBootstrap_ThreeNodes_EveryNodeServesRequests(t *testing.T) {
 		if grant.Owner != n.Name {
 			t.Errorf("the default owner is %q, want %q", grant.Owner, n.Name)
 		}
-		for _, other := range g.Others(n) {
+		for _, other := range g.NodesExcept(n) {
 			wantHolder(t, other, "through-each", n.Name, grant.Token)
 			other.Post("/v1/locks/through-each", "ttl", "60s").Want(t, 423, "lock_held")
 		}
@@ -61,16 +61,16 @@ func TestBadInput_RealProcess_ReturnsExpectedErrors(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	before, began := g.Nodes[0].Get("/v1/cluster").Want(t, 200).Body.Applied, time.Now()
-	apitest.BadInput(t, g.Nodes[0].API, check)
+	before, began := g.Nodes[0].Get("/v1/cluster").Want(t, 200).Body.AppliedIndex, time.Now()
+	apitest.RunInvalidInputCases(t, g.Nodes[0].API, check)
 	accepted := uint64(0)
-	for _, c := range apitest.Cases() {
-		if c.Status == 201 {
+	for _, c := range apitest.InvalidInputCases() {
+		if c.WantStatus == 201 {
 			accepted++
 		}
 	}
 	ticks := uint64(time.Since(began)/(100*time.Millisecond)) + 10
-	if entries := g.Nodes[0].Get("/v1/cluster").Want(t, 200).Body.Applied - before; entries > accepted+ticks {
+	if entries := g.Nodes[0].Get("/v1/cluster").Want(t, 200).Body.AppliedIndex - before; entries > accepted+ticks {
 		t.Errorf("%d log entries for %d accepted requests: rejected requests must not add entries", entries, accepted)
 	}
 }

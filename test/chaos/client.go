@@ -16,63 +16,70 @@ import (
 	"github.com/sidelock/sidelock/api"
 )
 
-// Answer is the response to one request, or the error that prevented a response.
-type Answer struct {
-	Status int // 0 if there was no response; see Err
-	Header http.Header
-	Body   Body
-	Raw    string
-	Err    error
+const (
+	requestTimeout   = 60 * time.Second // default timeout of a request
+	probeTimeout     = 2 * time.Second  // timeout of a request to a process that may be paused or hung
+	maxResponseBytes = 16 << 20         // maximum size of a response body
+)
 
-	Sent, Got time.Time // local monotonic times
-	request   string    // human-readable description of the request
+// Response is the response to one request, or the error that prevented a response.
+type Response struct {
+	Status  int // 0 if there was no response; see Err
+	Header  http.Header
+	Body    Body
+	RawBody string
+	Err     error
+
+	SentAt, ReceivedAt time.Time // local monotonic times
+	description        string    // human-readable description of the request
 }
 
 // Body is the union of the response fields that tests inspect.
 type Body struct {
 	Name, State, Lease, Owner, Value, Code, Reason, Title string
 
-	Token    uint64
-	Limit    *int
-	TTL      int64 `json:"ttl_ms"`
-	ValidFor int64 `json:"valid_for_ms"`
-	Position int
-	Current  bool
-	Index    uint64
-	Queued   int `json:"queue_length"`
-	Holders  []api.Holder
-	Queue    []api.Waiter
-	Leader   *api.Leader
-	Locks    []api.HeldClaim
+	Token       uint64
+	Limit       *int
+	TTL         int64 `json:"ttl_ms"`
+	ValidFor    int64 `json:"valid_for_ms"`
+	Position    int
+	Current     bool
+	Index       uint64
+	QueueLength int `json:"queue_length"`
+	Holders     []api.Holder
+	Queue       []api.Waiter
+	Leader      *api.Leader
+	Locks       []api.HeldClaim
 
-	FreeIn                 int64 `json:"free_in_ms"`
-	Leading                bool
-	Candidates             []api.Candidate
-	Events, AbnormalEvents []api.HistoryEvent
+	FreeIn         int64 `json:"free_in_ms"`
+	Leading        bool
+	Candidates     []api.Candidate
+	Events         []api.HistoryEvent
+	AbnormalEvents []api.HistoryEvent `json:"abnormal_events"`
 
-	ID         string
-	Term       uint64
-	Tolerance  int            `json:"failure_tolerance"`
-	Level      int            `json:"feature_level"`
-	Applied    uint64         `json:"applied_index"`
-	RaftLeader *api.MemberRef `json:"raft_leader"`
-	Members    []api.Member
+	ID               string
+	Term             uint64
+	FailureTolerance int            `json:"failure_tolerance"`
+	FeatureLevel     int            `json:"feature_level"`
+	AppliedIndex     uint64         `json:"applied_index"`
+	RaftLeader       *api.MemberRef `json:"raft_leader"`
+	Members          []api.Member
 }
 
 // Index returns the Sidelock-Index header, or 0 if there is none.
-func (a Answer) Index() uint64 {
+func (a Response) Index() uint64 {
 	n, _ := strconv.ParseUint(a.Header.Get("Sidelock-Index"), 10, 64)
 	return n
 }
 
-func (a Answer) String() string {
+func (a Response) String() string {
 	if a.Err != nil {
-		return fmt.Sprintf("%s: %v", a.request, a.Err)
+		return fmt.Sprintf("%s: %v", a.description, a.Err)
 	}
-	return fmt.Sprintf("%s: %d %s", a.request, a.Status, strings.TrimSpace(a.Raw))
+	return fmt.Sprintf("%s: %d %s", a.description, a.Status, strings.TrimSpace(a.RawBody))
 }
 
-func (a Answer) statusError() error {
+func (a Response) statusError() error {
 	if a.Status == http.StatusOK {
 		return nil
 	}
@@ -81,33 +88,39 @@ func (a Answer) statusError() error {
 
 // Get, Head, Post, Put and Delete send a request to the node. pairs are the names and values of
 // parameters. Get and Head send them in the query string, the others in a form.
-func (n *Node) Get(path string, pairs ...string) Answer    { return n.doRequest("GET", path, pairs) }
-func (n *Node) Head(path string, pairs ...string) Answer   { return n.doRequest("HEAD", path, pairs) }
-func (n *Node) Post(path string, pairs ...string) Answer   { return n.doRequest("POST", path, pairs) }
-func (n *Node) Put(path string, pairs ...string) Answer    { return n.doRequest("PUT", path, pairs) }
-func (n *Node) Delete(path string, pairs ...string) Answer { return n.doRequest("DELETE", path, pairs) }
+func (n *Node) Get(path string, pairs ...string) Response { return n.doWithTimeout("GET", path, pairs) }
+func (n *Node) Head(path string, pairs ...string) Response {
+	return n.doWithTimeout("HEAD", path, pairs)
+}
+func (n *Node) Post(path string, pairs ...string) Response {
+	return n.doWithTimeout("POST", path, pairs)
+}
+func (n *Node) Put(path string, pairs ...string) Response { return n.doWithTimeout("PUT", path, pairs) }
+func (n *Node) Delete(path string, pairs ...string) Response {
+	return n.doWithTimeout("DELETE", path, pairs)
+}
 
-func (n *Node) doRequest(method, path string, pairs []string) Answer {
+func (n *Node) doWithTimeout(method, path string, pairs []string) Response {
 	ctx, cancel := context.WithTimeout(context.Background(), requestTimeout)
 	defer cancel()
-	return n.Ask(ctx, method, path, pairs...)
+	return n.Do(ctx, method, path, pairs...)
 }
 
-func (n *Node) probe(path string) Answer {
+func (n *Node) quickGet(path string) Response {
 	ctx, cancel := context.WithTimeout(context.Background(), probeTimeout)
 	defer cancel()
-	return n.Ask(ctx, "GET", path)
+	return n.Do(ctx, "GET", path)
 }
 
-// Ask sends one request and reads the entire response. For streams, use Hold, Events or Open.
-func (n *Node) Ask(ctx context.Context, method, path string, pairs ...string) Answer {
-	a := Answer{request: fmt.Sprintf("%s %s %v via %s", method, path, pairs, n.Name)}
+// Do sends one request and reads the entire response. For streams, use [Node.Hold] or [Node.OpenStream].
+func (n *Node) Do(ctx context.Context, method, path string, pairs ...string) Response {
+	a := Response{description: fmt.Sprintf("%s %s %v via %s", method, path, pairs, n.Name)}
 	req, err := newRequest(ctx, method, "http://"+n.API, path, pairs)
 	if err != nil {
 		a.Err = err
 		return a
 	}
-	a.do(newValidatingClient(n.t), req)
+	a.roundTrip(newValidatingClient(n.t), req)
 	return a
 }
 
@@ -128,9 +141,9 @@ func newRequest(ctx context.Context, method, base, path string, pairs []string) 
 	return req, err
 }
 
-func (a *Answer) do(client *http.Client, req *http.Request) {
-	a.Sent = time.Now()
-	defer func() { a.Got = time.Now() }()
+func (a *Response) roundTrip(client *http.Client, req *http.Request) {
+	a.SentAt = time.Now()
+	defer func() { a.ReceivedAt = time.Now() }()
 	resp, err := client.Do(req)
 	if err != nil {
 		a.Err = err
@@ -140,30 +153,30 @@ func (a *Answer) do(client *http.Client, req *http.Request) {
 }
 
 // readResponse reads the entire response into a.
-func (a *Answer) readResponse(resp *http.Response) {
+func (a *Response) readResponse(resp *http.Response) {
 	defer resp.Body.Close()
 	raw, err := io.ReadAll(io.LimitReader(resp.Body, maxResponseBytes))
 	if err != nil {
 		a.Err = err
 		return
 	}
-	a.Status, a.Header, a.Raw = resp.StatusCode, resp.Header, string(raw)
+	a.Status, a.Header, a.RawBody = resp.StatusCode, resp.Header, string(raw)
 	if len(raw) > 0 && strings.Contains(resp.Header.Get("Content-Type"), "json") {
 		a.Err = json.NewDecoder(bytes.NewReader(raw)).Decode(&a.Body)
 	}
 }
 
-// AskOnceSent sends a request, returns as soon as it has been written, and delivers the response on the returned
+// DoAsync sends a request, returns as soon as it has been written, and delivers the response on the returned
 // channel. Tests use it to leave a request in the socket buffer of a paused process.
-func (n *Node) AskOnceSent(method, path string, pairs ...string) <-chan Answer {
+func (n *Node) DoAsync(method, path string, pairs ...string) <-chan Response {
 	n.t.Helper()
-	return n.AskUntil(context.Background(), method, path, pairs...)
+	return n.DoAsyncContext(context.Background(), method, path, pairs...)
 }
 
-// AskUntil is like AskOnceSent, but the client disconnects when ctx is done.
-func (n *Node) AskUntil(ctx context.Context, method, path string, pairs ...string) <-chan Answer {
+// DoAsyncContext is like DoAsync, but the client disconnects when ctx is done.
+func (n *Node) DoAsyncContext(ctx context.Context, method, path string, pairs ...string) <-chan Response {
 	n.t.Helper()
-	result, sent := make(chan Answer, 1), make(chan struct{}, 1)
+	result, sent := make(chan Response, 1), make(chan struct{}, 1)
 	traced := httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{
 		WroteRequest: func(httptrace.WroteRequestInfo) {
 			select {
@@ -175,7 +188,7 @@ func (n *Node) AskUntil(ctx context.Context, method, path string, pairs ...strin
 	go func() {
 		traced, cancel := context.WithTimeout(traced, requestTimeout)
 		defer cancel()
-		result <- n.Ask(traced, method, path, pairs...)
+		result <- n.Do(traced, method, path, pairs...)
 	}()
 	select {
 	case <-sent:
@@ -186,10 +199,10 @@ func (n *Node) AskUntil(ctx context.Context, method, path string, pairs ...strin
 }
 
 // Want fails the test unless the response has the given status and, if one is given, error code.
-func (a Answer) Want(n interface {
+func (a Response) Want(n interface {
 	Helper()
 	Fatalf(string, ...any)
-}, status int, code ...string) Answer {
+}, status int, code ...string) Response {
 	n.Helper()
 	if a.Err != nil || a.Status != status || len(code) > 0 && a.Body.Code != code[0] {
 		n.Fatalf("%s\nwant %d %v", a, status, code)

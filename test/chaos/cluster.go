@@ -9,13 +9,19 @@ import (
 	"time"
 )
 
+// These timeouts are generous because they do not measure anything. They only turn a hang into a test failure.
+const (
+	bootstrapTimeout = 60 * time.Second // from the first start until all nodes are ready
+	leaderTimeout    = 30 * time.Second // until a node reports that it is the leader
+)
+
 // Cluster is a set of nodes that form, or are about to form, one Raft cluster. Its processes are killed when the test
 // finishes.
 type Cluster struct {
 	Nodes     []*Node
-	Links     *Links // nil unless created by StartLinked or PlanLinked
+	Links     *Links // nil unless created by StartWithLinks or NewUnstartedWithLinks
 	t         testing.TB
-	root      string // parent of the nodes' data directories
+	rootDir   string // parent of the nodes' data directories
 	cleanedUp bool
 }
 
@@ -23,45 +29,45 @@ type Cluster struct {
 // when all nodes are ready and a Raft leader has been elected.
 func Start(t testing.TB, size int, extra ...string) *Cluster {
 	t.Helper()
-	g := Plan(t, size, extra...)
-	g.start()
-	return g
+	c := NewUnstarted(t, size, extra...)
+	c.start()
+	return c
 }
 
-func (g *Cluster) start() {
-	g.t.Helper()
-	for _, n := range g.Nodes {
+func (c *Cluster) start() {
+	c.t.Helper()
+	for _, n := range c.Nodes {
 		n.Start()
 	}
-	g.AwaitReady()
+	c.AwaitReady()
 }
 
-// Plan is like Start, but does not start any process.
-func Plan(t testing.TB, size int, extra ...string) *Cluster {
+// NewUnstarted is like Start, but does not start any process.
+func NewUnstarted(t testing.TB, size int, extra ...string) *Cluster {
 	t.Helper()
-	g := Empty(t)
-	g.plan(size, extra)
-	return g
+	c := NewEmptyCluster(t)
+	c.addBootstrapNodes(size, extra)
+	return c
 }
 
-// plan adds size nodes and configures them to bootstrap a cluster.
-func (g *Cluster) plan(size int, extra []string) {
-	g.t.Helper()
+// addBootstrapNodes adds size nodes and configures them to bootstrap a cluster.
+func (c *Cluster) addBootstrapNodes(size int, extra []string) {
+	c.t.Helper()
 	for i := range size {
-		g.Add("n" + strconv.Itoa(i+1))
+		c.AddNode("n" + strconv.Itoa(i+1))
 	}
 	args := append([]string{"--bootstrap-expect", strconv.Itoa(size)}, extra...)
 	if size > 1 {
-		args = append(args, Join(g.Nodes...)...)
+		args = append(args, JoinArgs(c.Nodes...)...)
 	}
-	for _, n := range g.Nodes {
-		n.Tell(args...)
+	for _, n := range c.Nodes {
+		n.SetArgs(args...)
 	}
 }
 
-// ShortDir creates a temporary directory with a short path. The path of a Unix socket is limited to about 100 bytes,
+// ShortTempDir creates a temporary directory with a short path. The path of a Unix socket is limited to about 100 bytes,
 // and the paths from t.TempDir are too long for that.
-func ShortDir(t testing.TB) string {
+func ShortTempDir(t testing.TB) string {
 	t.Helper()
 	dir, err := os.MkdirTemp("", "chaos-")
 	if err != nil {
@@ -75,9 +81,12 @@ func ShortDir(t testing.TB) string {
 	return dir
 }
 
-// Together runs subtests that share a cluster, a few at a time, and returns when all have finished. With t.Parallel,
-// they would be queued behind all other tests while the cluster's processes sat idle.
-func Together[T any](t *testing.T, tests []T, name func(T) string, run func(*testing.T, T)) {
+// maxParallelSubtests is the number of subtests that may use a shared cluster at the same time.
+const maxParallelSubtests = 4
+
+// RunConcurrentSubtests runs subtests that share a cluster, a few at a time, and returns when all have finished. It does not use
+// t.Parallel, which would queue the subtests behind all other tests while the cluster's processes sat idle.
+func RunConcurrentSubtests[T any](t *testing.T, tests []T, name func(T) string, run func(*testing.T, T)) {
 	t.Helper()
 	var wg sync.WaitGroup
 	slots := make(chan struct{}, maxParallelSubtests)
@@ -92,57 +101,57 @@ func Together[T any](t *testing.T, tests []T, name func(T) string, run func(*tes
 }
 
 // AwaitReady waits until every running, unpaused node is ready and one of them is the Raft leader.
-func (g *Cluster) AwaitReady() {
-	g.t.Helper()
-	for _, n := range g.Nodes {
-		if n.Answers() {
+func (c *Cluster) AwaitReady() {
+	c.t.Helper()
+	for _, n := range c.Nodes {
+		if n.Responsive() {
 			n.AwaitReady()
 		}
 	}
-	g.Leader()
+	c.Leader()
 }
 
 // AwaitReady waits until the node's readiness probe succeeds. It fails the test if the process exits first.
 func (n *Node) AwaitReady() {
 	n.t.Helper()
-	Until(n.t, bootstrapTimeout, n.Name+" to be ready", func() error {
+	Eventually(n.t, bootstrapTimeout, n.Name+" to be ready", func() error {
 		if !n.Running() {
 			n.t.Fatalf("%s has exited: %v", n.Name, n.lastProcess().err)
 		}
-		return n.probe("/readyz").statusError()
+		return n.quickGet("/readyz").statusError()
 	})
 }
 
 // Leader waits for a Raft leader and returns it. If several running nodes claim to be the leader, it returns the one
 // with the highest term.
-func (g *Cluster) Leader() *Node {
-	g.t.Helper()
+func (c *Cluster) Leader() *Node {
+	c.t.Helper()
 	var leader *Node
-	Until(g.t, leaderTimeout, "a Raft leader", func() error {
+	Eventually(c.t, leaderTimeout, "a Raft leader", func() error {
 		leader = nil
 		var term uint64
-		for _, n := range g.Nodes {
-			if !n.Answers() {
+		for _, n := range c.Nodes {
+			if !n.Responsive() {
 				continue
 			}
-			a := n.probe("/v1/cluster")
+			a := n.quickGet("/v1/cluster")
 			if l := a.Body.RaftLeader; a.Status == 200 && l != nil && l.Name == n.Name && a.Body.Term > term {
 				leader, term = n, a.Body.Term
 			}
 		}
 		if leader == nil {
-			return fmt.Errorf("no running node reports being the leader")
+			return fmt.Errorf("no running node reports that it is the Raft leader")
 		}
 		return nil
 	})
 	return leader
 }
 
-// Others returns all nodes except the given ones.
-func (g *Cluster) Others(except ...*Node) []*Node {
+// NodesExcept returns all nodes except the given ones.
+func (c *Cluster) NodesExcept(except ...*Node) []*Node {
 	var others []*Node
 next:
-	for _, n := range g.Nodes {
+	for _, n := range c.Nodes {
 		for _, b := range except {
 			if n == b {
 				continue next
@@ -153,14 +162,20 @@ next:
 	return others
 }
 
-// Until calls try until it succeeds. If the timeout expires first, it fails the test with the last error.
-func Until(t testing.TB, timeout time.Duration, what string, try func() error) {
+const (
+	pollInterval     = 25 * time.Millisecond  // initial polling interval
+	maxPollInterval  = 100 * time.Millisecond // limit of the polling backoff
+	slowPollInterval = 250 * time.Millisecond // for checks that start a process
+)
+
+// Eventually calls try until it succeeds. If the timeout expires first, it fails the test with the last error.
+func Eventually(t testing.TB, timeout time.Duration, what string, try func() error) {
 	t.Helper()
 	poll(t, pollInterval, timeout, what, try)
 }
 
-// UntilSeldom is like Until, but polls less often. Use it if try starts a process or is similarly expensive.
-func UntilSeldom(t testing.TB, timeout time.Duration, what string, try func() error) {
+// EventuallyWithSlowPoll is like [Eventually], but polls less often. Use it if try starts a process or is similarly expensive.
+func EventuallyWithSlowPoll(t testing.TB, timeout time.Duration, what string, try func() error) {
 	t.Helper()
 	poll(t, slowPollInterval, timeout, what, try)
 }

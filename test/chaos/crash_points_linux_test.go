@@ -51,7 +51,7 @@ func forEachCrashPoint(t *testing.T, base string, args func(dir string) []string
 	after func(t *testing.T, dir string, n int)) {
 	t.Helper()
 	whole := copyDataDir(t, base)
-	calls, printed := chaos.Traced(t, []string{"trace=" + writeSyscalls}, args(whole)...)
+	calls, printed := chaos.RunUnderStrace(t, []string{"trace=" + writeSyscalls}, args(whole)...)
 	counts := map[string]int{}
 	for _, line := range calls {
 		if m := tracedCall.FindStringSubmatch(line); m != nil {
@@ -63,7 +63,7 @@ func forEachCrashPoint(t *testing.T, base string, args func(dir string) []string
 	for name, count := range counts {
 		for k := 1; k <= count; k++ {
 			dir := copyDataDir(t, base)
-			calls, printed = chaos.Traced(t, []string{"trace=" + writeSyscalls, fmt.Sprintf("inject=%s:signal=KILL:when=%d", name, k)},
+			calls, printed = chaos.RunUnderStrace(t, []string{"trace=" + writeSyscalls, fmt.Sprintf("inject=%s:signal=KILL:when=%d", name, k)},
 				args(dir)...)
 			if !strings.Contains(strings.Join(calls, "\n"), "killed by SIGKILL") {
 				continue // another thread made the call this time
@@ -153,7 +153,7 @@ func readDiskState(t *testing.T, dir string) diskState {
 func TestRecover_KilledAtAnyWrite_IsResumable(t *testing.T) {
 	t.Parallel()
 	g := chaos.Start(t, 3)
-	n := g.Others(g.Leader())[0]
+	n := g.NodesExcept(g.Leader())[0]
 	token := g.Leader().Post("/v1/locks/kept", "ttl", "10m", "owner", "holder").Want(t, 201).Body.Token
 	wantHolder(t, n, "kept", "holder", token)
 	for _, n := range g.Nodes {
@@ -177,7 +177,7 @@ func TestRecover_KilledAtAnyWrite_IsResumable(t *testing.T) {
 				t.Errorf("it is of cluster %s, alone: %v, and would start", left.member.ClusterID, alone)
 			}
 		}
-		printed, code := chaos.Program(t, args(dir)...)
+		printed, code := chaos.RunProgram(t, args(dir)...)
 		if code != 0 && !strings.Contains(printed, "does not need recovery") {
 			t.Errorf("resumed recovery exited with code %d:\n%s", code, printed)
 		}
@@ -191,9 +191,9 @@ func TestRecover_KilledAtAnyWrite_IsResumable(t *testing.T) {
 func wantRecovered(t *testing.T, before, after diskState, token uint64) {
 	t.Helper()
 	m := after.member
-	if m.ClusterID == before.member.ClusterID || !slices.Equal(m.Replaced, []string{before.member.ClusterID}) ||
-		m.Recovering != nil ||
-		!slices.Equal(m.Promise.Nodes, []string{after.id}) || after.id != before.id {
+	if m.ClusterID == before.member.ClusterID || !slices.Equal(m.PreviousClusterIDs, []string{before.member.ClusterID}) ||
+		m.UnfinishedRecovery != nil ||
+		!slices.Equal(m.BootstrapPromise.NodeIDs, []string{after.id}) || after.id != before.id {
 		t.Errorf("membership %+v", m)
 	}
 	added := after.configs[len(before.configs):]

@@ -15,12 +15,12 @@ import (
 	"github.com/sidelock/sidelock/test/support/testenv"
 )
 
-// InjectDisk injects system call faults into all threads of the running process. expr is an strace expression, such
+// InjectSyscallFaults injects system call faults into all threads of the running process. expr is an strace expression, such
 // as "inject=fdatasync:error=EIO". The injection lasts until stop is called or the test finishes.
-func (n *Node) InjectDisk(expr string) (stop func()) {
+func (n *Node) InjectSyscallFaults(expr string) (stop func()) {
 	n.t.Helper()
 	testenv.Require(n.t, "strace")
-	log := n.log + ".strace"
+	log := n.logPath + ".strace"
 	stderr, err := os.Create(log)
 	if err != nil {
 		n.t.Fatal(err)
@@ -39,7 +39,7 @@ func (n *Node) InjectDisk(expr string) (stop func()) {
 		_ = cmd.Wait()
 	})
 	n.t.Cleanup(stop)
-	Until(n.t, leaderTimeout, "strace to take hold of "+n.Name, func() error {
+	Eventually(n.t, leaderTimeout, "strace to attach to "+n.Name, func() error {
 		b, err := os.ReadFile(log)
 		if err == nil && !strings.Contains(string(b), "attached") {
 			err = fmt.Errorf("%q", b)
@@ -49,9 +49,11 @@ func (n *Node) InjectDisk(expr string) (stop func()) {
 	return stop
 }
 
-// Exiting reports whether the process has exited except for threads that are still blocked in the kernel. There can
-// be one such thread for each file being synced (the log and raft.db), whereas a running Go program has more than
-// two. Any thread can be the blocked one, including the main thread.
+// Exiting reports whether the process has exited, apart from threads that are still blocked in a disk sync.
+//
+// It counts the threads that are still alive. At most two can be blocked, one syncing the log and one syncing raft.db,
+// whereas a running Go program always has more than two. Checking only the main thread would not work, because that
+// thread may be one of the blocked ones.
 func (n *Node) Exiting() bool {
 	threads, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/stat", n.lastProcess().cmd.Process.Pid))
 	alive := 0
@@ -63,9 +65,9 @@ func (n *Node) Exiting() bool {
 	return alive <= 2
 }
 
-// LimitFiles makes writes of the running process fail if they would make a file larger than size.
+// LimitFileSize makes writes of the running process fail if they would make a file larger than size.
 // To the process this looks like a full disk.
-func (n *Node) LimitFiles(size uint64) {
+func (n *Node) LimitFileSize(size uint64) {
 	n.t.Helper()
 	if err := unix.Prlimit(n.lastProcess().cmd.Process.Pid, unix.RLIMIT_FSIZE, &unix.Rlimit{Cur: size, Max: size},
 		nil); err != nil {
@@ -73,8 +75,8 @@ func (n *Node) LimitFiles(size uint64) {
 	}
 }
 
-// WaitFor is like Wait, but with the given timeout.
-func (n *Node) WaitFor(within time.Duration) int {
+// WaitWithTimeout is like Wait, but with the given timeout.
+func (n *Node) WaitWithTimeout(within time.Duration) int {
 	n.t.Helper()
 	select {
 	case <-n.lastProcess().done:
@@ -84,9 +86,9 @@ func (n *Node) WaitFor(within time.Duration) int {
 	return n.lastProcess().cmd.ProcessState.ExitCode()
 }
 
-// Traced runs the program to completion under strace with the given rules. It returns the traced system calls, one
+// RunUnderStrace runs the program to completion under strace with the given rules. It returns the traced system calls, one
 // per element, and the program's output. It is not an error if a rule kills the program.
-func Traced(t testing.TB, rules []string, args ...string) (calls []string, printed string) {
+func RunUnderStrace(t testing.TB, rules []string, args ...string) (calls []string, printed string) {
 	t.Helper()
 	testenv.Require(t, "strace")
 	log := filepath.Join(t.TempDir(), "calls")
@@ -110,8 +112,8 @@ func Traced(t testing.TB, rules []string, args ...string) (calls []string, print
 	return strings.Split(strings.TrimSpace(string(b)), "\n"), string(out)
 }
 
-// Program runs the program to completion and returns its output and exit code.
-func Program(t testing.TB, args ...string) (printed string, code int) {
+// RunProgram runs the program to completion and returns its output and exit code.
+func RunProgram(t testing.TB, args ...string) (printed string, code int) {
 	t.Helper()
 	cmd := exec.Command(Binary(), args...)
 	cmd.Env = []string{"PATH=" + os.Getenv("PATH"), "HOME=" + t.TempDir()}

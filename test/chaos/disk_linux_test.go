@@ -35,7 +35,7 @@ func keepWriting(n *chaos.Node) (stop func()) {
 // wantFailStop checks that the node exits with code 1, without a panic, and that its log contains the given words.
 func wantFailStop(t *testing.T, n *chaos.Node, within time.Duration, words ...string) {
 	t.Helper()
-	if code := n.WaitFor(within); code != 1 {
+	if code := n.WaitWithTimeout(within); code != 1 {
 		t.Errorf("%s exited with code %d, want 1", n.Name, code)
 	}
 	log := n.Log()
@@ -71,13 +71,13 @@ func TestDisk_WriteFails_NodeExitsAndClusterContinues(t *testing.T) {
 			leader := g.Leader()
 			victim := leader
 			if !f.leader {
-				victim = g.Others(leader)[0]
+				victim = g.NodesExcept(leader)[0]
 			}
 			held := leader.Post("/v1/locks/kept", "ttl", "10m", "owner", "holder").Want(t, 201).Body
-			victim.InjectDisk(f.rule)
-			stop := keepWriting(g.Others(victim)[0])
+			victim.InjectSyscallFaults(f.rule)
+			stop := keepWriting(g.NodesExcept(victim)[0])
 			wantFailStop(t, victim, 30*time.Second, "/log", "could not be written", f.words)
-			other := g.Others(victim)[1]
+			other := g.NodesExcept(victim)[1]
 			g.Leader()
 			if !f.leader { // a failed Raft leader may not know which node to notify
 				wantStatus(t, other, 3, victim.Name+" stopped with a fatal error: ", f.words)
@@ -98,7 +98,7 @@ func TestDisk_FileSizeLimit_NodeExits(t *testing.T) {
 	g := chaos.Start(t, 1)
 	n := g.Nodes[0]
 	held := n.Post("/v1/locks/kept", "ttl", "10m", "owner", "holder").Want(t, 201).Body
-	n.LimitFiles(256 << 10)
+	n.LimitFileSize(256 << 10)
 	stop := keepWriting(n)
 	wantFailStop(t, n, 60*time.Second, "file too large", "raise the file size limit")
 	stop()
@@ -114,9 +114,9 @@ func TestDisk_SyncHangs_NodeExits(t *testing.T) {
 	g := chaos.Start(t, 3)
 	leader := g.Leader()
 	held := leader.Post("/v1/locks/kept", "ttl", "10m", "owner", "holder").Want(t, 201).Body
-	stopInjection := leader.InjectDisk("inject=fdatasync:delay_enter=300000000")
+	stopInjection := leader.InjectSyscallFaults("inject=fdatasync:delay_enter=300000000")
 	began := time.Now()
-	others := g.Others(leader)
+	others := g.NodesExcept(leader)
 	next := others[0].Post("/v1/locks/next", "ttl", "10m", "owner", "next", "lease", testLeaseID(1), "wait", "20s")
 	for next.Status != 201 && next.Status != 200 && time.Since(began) < 30*time.Second {
 		next = others[0].Post("/v1/locks/next", "ttl", "10m", "owner", "next", "lease", testLeaseID(1), "wait", "20s")
@@ -125,7 +125,7 @@ func TestDisk_SyncHangs_NodeExits(t *testing.T) {
 		t.Errorf("served again after %v: %s", took, next)
 	}
 	wantHolder(t, others[1], "kept", "holder", held.Token)
-	chaos.UntilSeldom(t, 60*time.Second, "the node whose disk hangs to end by itself", func() error {
+	chaos.EventuallyWithSlowPoll(t, 60*time.Second, "the node whose disk hangs to end by itself", func() error {
 		if !leader.Exiting() {
 			return fmt.Errorf("it runs")
 		}

@@ -17,12 +17,12 @@ func TestDrain_RaftLeader_ServesHoldersAndTransfersLeadership(t *testing.T) {
 	t.Parallel()
 	g := chaos.Start(t, 3, "--drain-timeout", "4s")
 	leader := g.Leader()
-	other := g.Others(leader)[0]
+	other := g.NodesExcept(leader)[0]
 	held := leader.Post("/v1/locks/kept", "ttl", "5m", "owner", "me").Want(t, 201).Body
 	brief := leader.Post("/v1/locks/brief", "ttl", "5m", "owner", "me").Want(t, 201).Body
 	termBefore := leader.Get("/v1/cluster").Want(t, 200).Body.Term
 	leader.Terminate()
-	chaos.Until(t, 10*time.Second, "it to say that it is stopping", func() error {
+	chaos.Eventually(t, 10*time.Second, "it to say that it is stopping", func() error {
 		if a := leader.Get("/readyz"); a.Body.Code != "draining" {
 			return fmt.Errorf("%s", a)
 		}
@@ -34,7 +34,7 @@ func TestDrain_RaftLeader_ServesHoldersAndTransfersLeadership(t *testing.T) {
 	leader.Get("/livez").Want(t, 200)
 	leader.Get("/v1/locks/kept").Want(t, 200)
 	leader.Put("/v1/locks/kept", "lease", held.Lease).Want(t, 200)
-	resumed := leader.Hold("/v1/locks/kept", "lease", held.Lease).Begun(t)
+	resumed := leader.Hold("/v1/locks/kept", "lease", held.Lease).WantStarted(t)
 	if f := resumed.Await(10*time.Second, "held"); f.Token != held.Token {
 		t.Errorf("resumed as %s, held with token %d", f, held.Token)
 	}
@@ -61,9 +61,9 @@ func TestDrain_RaftLeader_ServesHoldersAndTransfersLeadership(t *testing.T) {
 // since no lock can have been acquired through it.
 func TestDrain_BeforeBootstrap_ExitsImmediately(t *testing.T) {
 	t.Parallel()
-	n := chaos.Plan(t, 1).Nodes[0]
+	n := chaos.NewUnstarted(t, 1).Nodes[0]
 	n.Start("--bootstrap-expect", "3", "--join", n.Peer, "--drain-timeout", "5m", "--ephemeral")
-	chaos.Until(t, 10*time.Second, "it to wait for the others", func() error {
+	chaos.Eventually(t, 10*time.Second, "it to wait for the others", func() error {
 		if log := n.Log(); !strings.Contains(log, "1 of 3 nodes found") {
 			return fmt.Errorf("%s", log)
 		}

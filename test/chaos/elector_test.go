@@ -179,7 +179,7 @@ func TestElector_LeaderFails_OneNameAtATime(t *testing.T) {
 	leader := func(but *elector) (e *elector) {
 		t.Helper()
 		since := time.Now()
-		chaos.Until(t, electorFailoverTimeout, "a leader", func() error {
+		chaos.Eventually(t, electorFailoverTimeout, "a leader", func() error {
 			if e = observed.lastLeader(candidates, since); e == nil || e == but {
 				return fmt.Errorf("the leader is %v", e)
 			}
@@ -221,7 +221,7 @@ func TestElector_ReadinessProbe_FindsLeader(t *testing.T) {
 		probe.Env = append(probe.Environ(), "HOSTNAME="+e.id)
 		return probe.Run() == nil
 	}
-	chaos.UntilSeldom(t, electorFailoverTimeout, "one of them to be ready", func() error {
+	chaos.EventuallyWithSlowPoll(t, electorFailoverTimeout, "one of them to be ready", func() error {
 		for i, e := range candidates {
 			if name := e.queryLeader(); name == e.id && ready(e) {
 				if other := candidates[(i+1)%3]; other.queryLeader() == e.id && ready(other) {
@@ -239,7 +239,7 @@ func TestElector_NoQuorum_ReportsNoLeader(t *testing.T) {
 	candidates := startElectors(t)
 	everybody := func(what string, says func(name string) bool) {
 		t.Helper()
-		chaos.Until(t, electorFailoverTimeout, what, func() error {
+		chaos.Eventually(t, electorFailoverTimeout, what, func() error {
 			for _, e := range candidates {
 				if name := e.queryLeader(); !says(name) {
 					return fmt.Errorf("%s reports leader %q", e.id, name)

@@ -23,9 +23,9 @@ func startLockLoad(ctx context.Context, g *chaos.Cluster, clients int) (wait fun
 				n := g.Nodes[rng.IntN(len(g.Nodes))]
 				path := fmt.Sprint("/v1/locks/hot-", rng.IntN(3))
 				ask, cancel := context.WithTimeout(ctx, time.Second)
-				a := n.Ask(ask, "POST", path, "ttl", "1s", "owner", fmt.Sprint("c", i), "wait", fmt.Sprint(rng.IntN(600), "ms"))
+				a := n.Do(ask, "POST", path, "ttl", "1s", "owner", fmt.Sprint("c", i), "wait", fmt.Sprint(rng.IntN(600), "ms"))
 				if a.Status == 201 && rng.IntN(5) > 0 {
-					n.Ask(ask, "DELETE", path, "lease", a.Body.Lease)
+					n.Do(ask, "DELETE", path, "lease", a.Body.Lease)
 				}
 				cancel()
 				sleep(ctx, time.Duration(rng.IntN(20))*time.Millisecond)
@@ -54,7 +54,7 @@ func awaitMarkerEvent(t *testing.T, g *chaos.Cluster, watchers []*watcher, mark 
 	for _, w := range watchers {
 		seen = append(seen, w.whenSeen(mark))
 	}
-	chaos.Until(t, 20*time.Second, "the last event", func() error {
+	chaos.Eventually(t, 20*time.Second, "the last event", func() error {
 		a := g.Leader().Post("/v1/locks/"+mark, "ttl", "1h", "lease", "the-lease-of-a-test-for-"+mark)
 		if a.Status != 201 && a.Status != 200 {
 			return fmt.Errorf("%s", a)
@@ -75,7 +75,7 @@ func awaitMarkerEvent(t *testing.T, g *chaos.Cluster, watchers []*watcher, mark 
 // sidecar they use and however often they switch.
 func TestEvents_RestartsAndFailovers_DeliveredExactlyOnce(t *testing.T) {
 	t.Parallel()
-	g := chaos.StartLinked(t, 3, "--drain-timeout", "500ms")
+	g := chaos.StartWithLinks(t, 3, "--drain-timeout", "500ms")
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	var watchers []*watcher
@@ -89,7 +89,7 @@ func TestEvents_RestartsAndFailovers_DeliveredExactlyOnce(t *testing.T) {
 	worked := startLockLoad(work, g, 6)
 
 	leader := g.Leader()
-	follower := g.Others(leader)[0]
+	follower := g.NodesExcept(leader)[0]
 	for _, fault := range []func(){
 		func() { follower.Kill(); sleep(ctx, 300*time.Millisecond); follower.Start() },
 		func() { leader.Kill(); sleep(ctx, 300*time.Millisecond); leader.Start() },

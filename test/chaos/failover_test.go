@@ -19,10 +19,10 @@ func TestFailover_LeaderKilled_AcquiresAreIdempotent(t *testing.T) {
 	const total, killAt, clients = 200, 60, 8
 	g := chaos.Start(t, 3)
 	leader := g.Leader()
-	follower, third := g.Others(leader)[0], g.Others(leader)[1]
+	follower, third := g.NodesExcept(leader)[0], g.NodesExcept(leader)[1]
 	var mu sync.Mutex
 	next := 0
-	responses := make([]chaos.Answer, total)
+	responses := make([]chaos.Response, total)
 	middle := make(chan struct{})
 	var work sync.WaitGroup
 	for range clients {
@@ -83,9 +83,9 @@ func TestFailover_LeaderKilled_AcquiresAreIdempotent(t *testing.T) {
 	}
 }
 
-func acquireOnce(n *chaos.Node, i int) chaos.Answer {
+func acquireOnce(n *chaos.Node, i int) chaos.Response {
 	ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)
 	defer cancel()
-	return n.Ask(ctx, "POST", fmt.Sprintf("/v1/locks/each-%d", i), "ttl", "10m", "owner", fmt.Sprint("c", i), "lease",
+	return n.Do(ctx, "POST", fmt.Sprintf("/v1/locks/each-%d", i), "ttl", "10m", "owner", fmt.Sprint("c", i), "lease",
 		testLeaseID(i))
 }

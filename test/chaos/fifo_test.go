@@ -47,23 +47,23 @@ func (w *fifoWaiter) work(ctx context.Context) {
 }
 
 // isLeaseGone reports whether the lease has expired, which happens if its sidecar is down for too long.
-func isLeaseGone(a chaos.Answer) bool { return a.Status == 410 }
+func isLeaseGone(a chaos.Response) bool { return a.Status == 410 }
 
 // waitByStream queues with a hold stream. It returns the stream once the lock is granted, or nil if the timeout or
 // the lease expires first.
 func (w *fifoWaiter) waitByStream(ctx context.Context, timeout time.Duration) *chaos.Stream {
 	deadline := time.Now().Add(timeout)
 	for ctx.Err() == nil {
-		s := w.node().Impatient(3*time.Second).Hold(fifoLockPath, w.params(10*time.Second)...)
-		if isLeaseGone(s.Answer) {
+		s := w.node().WithStreamTimeout(3*time.Second).Hold(fifoLockPath, w.params(10*time.Second)...)
+		if isLeaseGone(s.Response) {
 			return nil
 		}
 		for s.Status == 200 {
 			f, err := s.Next(min(50*time.Millisecond, time.Until(deadline)))
-			if err == chaos.ErrQuiet && time.Now().Before(deadline) && ctx.Err() == nil {
+			if err == chaos.ErrFrameTimeout && time.Now().Before(deadline) && ctx.Err() == nil {
 				continue
 			}
-			if err == chaos.ErrQuiet {
+			if err == chaos.ErrFrameTimeout {
 				w.abandoned = true
 				s.Close()
 				return nil
@@ -72,7 +72,7 @@ func (w *fifoWaiter) waitByStream(ctx context.Context, timeout time.Duration) *c
 				break
 			}
 			if f.Event == "held" {
-				w.token, w.notifiedAt = f.Token, f.At
+				w.token, w.notifiedAt = f.Token, f.ReceivedAt
 				return s
 			}
 		}
@@ -88,10 +88,10 @@ func (w *fifoWaiter) waitByRequest(ctx context.Context, ttl, timeout time.Durati
 	waitCtx, stop := context.WithTimeout(ctx, timeout)
 	defer stop()
 	for waitCtx.Err() == nil {
-		a := w.node().Ask(waitCtx, "POST", fifoLockPath, append(w.params(ttl), "wait", "5m")...)
+		a := w.node().Do(waitCtx, "POST", fifoLockPath, append(w.params(ttl), "wait", "5m")...)
 		switch {
 		case a.Status == 201 || a.Status == 200:
-			w.token, w.notifiedAt = a.Body.Token, a.Got
+			w.token, w.notifiedAt = a.Body.Token, a.ReceivedAt
 			return true
 		case isLeaseGone(a):
 			return false
@@ -108,7 +108,7 @@ func (w *fifoWaiter) waitByRequest(ctx context.Context, ttl, timeout time.Durati
 func (w *fifoWaiter) release(ctx context.Context) {
 	for ctx.Err() == nil {
 		try, cancel := context.WithTimeout(ctx, 2*time.Second)
-		a := w.node().Ask(try, "DELETE", fifoLockPath, "lease", w.lease)
+		a := w.node().Do(try, "DELETE", fifoLockPath, "lease", w.lease)
 		cancel()
 		if a.Status == 200 || isLeaseGone(a) {
 			return
@@ -177,7 +177,7 @@ func holdThenKillProcess(w *fifoWaiter, ctx context.Context) {
 			"-sfN", 1))
 		for f := range app.lines {
 			if f.Event == "held" {
-				w.token, w.notifiedAt = f.Token, f.At
+				w.token, w.notifiedAt = f.Token, f.ReceivedAt
 				w.work(ctx)
 				w.disconnect(ctx, func() { app.signal(syscall.SIGKILL) })
 				return
@@ -197,7 +197,7 @@ func TestFIFO_Failovers_GrantsWaitersInOrder(t *testing.T) {
 	testenv.Require(t, "curl")
 	t.Parallel()
 	const waiters = 50
-	g := chaos.StartLinked(t, 3)
+	g := chaos.StartWithLinks(t, 3)
 	ctx, cancel := context.WithTimeout(t.Context(), 90*time.Second)
 	defer cancel()
 	observers := []*watcher{newWatcher(g, "an observer", 0, "prefix", "line"),
@@ -206,7 +206,7 @@ func TestFIFO_Failovers_GrantsWaitersInOrder(t *testing.T) {
 	watch, unwatch := context.WithCancel(t.Context())
 	defer unwatch()
 	watched := startWatchers(watch, observers)
-	chaos.Until(t, 10*time.Second, "the observers to be there", func() error {
+	chaos.Eventually(t, 10*time.Second, "the observers to be there", func() error {
 		for _, o := range observers {
 			if o.position() == "" {
 				return fmt.Errorf("%s has seen nothing", o.name)
@@ -225,7 +225,7 @@ func TestFIFO_Failovers_GrantsWaitersInOrder(t *testing.T) {
 		clients = append(clients, w)
 		wg.Go(func() { waiterBehaviors[i%len(waiterBehaviors)](w, ctx) })
 	}
-	chaos.Until(t, 20*time.Second, "all clients to be queued", func() error {
+	chaos.Eventually(t, 20*time.Second, "all clients to be queued", func() error {
 		if a := g.Nodes[0].Get(fifoLockPath); len(a.Body.Queue) < waiters*8/10 { // some waiters time out
 			return fmt.Errorf("%d wait", len(a.Body.Queue))
 		}
@@ -238,7 +238,7 @@ func TestFIFO_Failovers_GrantsWaitersInOrder(t *testing.T) {
 	if ctx.Err() != nil {
 		t.Error("waiters were not served in time")
 	}
-	chaos.Until(t, 15*time.Second, "the last one to expire", func() error {
+	chaos.Eventually(t, 15*time.Second, "the last one to expire", func() error {
 		if a := g.Nodes[0].Get(fifoLockPath); a.Body.State != "free" {
 			return fmt.Errorf("%s", a)
 		}
@@ -362,7 +362,7 @@ func (l *queueHistory) checkWaiters(clients []*fifoWaiter) {
 		case w.token != 0 && w.token != granted.Token:
 			l.t.Errorf("%s received token %d: %s", w.owner, w.token, granted)
 		case w.token != 0:
-			if late := w.notifiedAt.Sub(granted.At); late > maxExpiryDelay {
+			if late := w.notifiedAt.Sub(granted.ReceivedAt); late > maxExpiryDelay {
 				l.t.Errorf("%s was notified of its grant %s later", w.owner, late)
 			}
 		case was && w.abandoned && end.Event == "released":

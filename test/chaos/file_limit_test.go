@@ -52,10 +52,10 @@ func dialIdle(t *testing.T, addr string, count int) {
 func TestFileLimit_IdleConnections_DoNotExhaustDescriptors(t *testing.T) {
 	t.Parallel()
 	const files = 256
-	g := chaos.Plan(t, 3)
+	g := chaos.NewUnstarted(t, 3)
 	crowded, other := g.Nodes[0], g.Nodes[1]
 	limitOpenFiles(t, crowded, files)
-	ops := chaos.Plan(t, 1).Nodes[0].API
+	ops := chaos.NewUnstarted(t, 1).Nodes[0].API
 	crowded.Start("--ops-addr", ops)
 	other.Start()
 	g.Nodes[2].Start()

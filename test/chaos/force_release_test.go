@@ -21,8 +21,8 @@ const forceReason = "host is on fire"
 func holderPath(path string, token uint64) string { return fmt.Sprintf("%s/holders/%d", path, token) }
 
 // forceRelease force-releases a grant through the node's admin socket.
-func forceRelease(n *chaos.Node, path string, token uint64, pairs ...string) chaos.Answer {
-	return n.Admin("DELETE", holderPath(path, token), append([]string{"message", forceReason}, pairs...)...)
+func forceRelease(n *chaos.Node, path string, token uint64, pairs ...string) chaos.Response {
+	return n.AdminRequest("DELETE", holderPath(path, token), append([]string{"message", forceReason}, pairs...)...)
 }
 
 // wantForceReleased checks that the resource's history records the forced release.
@@ -78,24 +78,24 @@ func TestForceRelease_NotifiesHolderAndAppliesLockDelay(t *testing.T) {
 	n, other, third := g.Nodes[0], g.Nodes[1], g.Nodes[2]
 	type place struct{ path, word string }
 	places := []place{{"/v1/locks/job", "held"}, {"/v1/elections/chief", "leading"}}
-	chaos.Together(t, places, func(p place) string { return p.path }, func(t *testing.T, p place) {
+	chaos.RunConcurrentSubtests(t, places, func(p place) string { return p.path }, func(t *testing.T, p place) {
 		path, word := p.path, p.word
-		hold := n.Hold(path, "ttl", ttl.String(), "owner", "old").Begun(t)
+		hold := n.Hold(path, "ttl", ttl.String(), "owner", "old").WantStarted(t)
 		held := hold.Await(10*time.Second, word)
-		waiting := other.Hold(path, "ttl", "60s", "owner", "new").Begun(t)
+		waiting := other.Hold(path, "ttl", "60s", "owner", "new").WantStarted(t)
 		waiting.Await(10*time.Second, "queued", "standby")
-		_, before := hold.AwaitAll(10*time.Second, "keepalive")
+		_, before := hold.AwaitWithPreceding(10*time.Second, "keepalive")
 		forced := forceRelease(third, path, held.Token).Want(t, 200)
 		if forced.Body.FreeIn <= 0 || forced.Body.FreeIn > ttl.Milliseconds() || forced.Body.Owner != "old" ||
 			forced.Body.Token != held.Token {
 			t.Errorf("%s", forced)
 		}
-		lost, more := hold.AwaitAll(10*time.Second, "lost")
+		lost, more := hold.AwaitWithPreceding(10*time.Second, "lost")
 		if lost.Reason != "force_released" || lost.Message != forceReason {
 			t.Errorf("%s: got %s, want a forced release with its reason", path, lost)
 		}
-		wantPrompt(t, g, highestTerm(g), forced.Sent, lost.At, "the word to a holder that was forced out")
-		_, err := hold.Ended(10 * time.Second)
+		wantPrompt(t, g, highestTerm(g), forced.SentAt, lost.ReceivedAt, "the word to a holder that was forced out")
+		_, err := hold.AwaitEnd(10 * time.Second)
 		chaos.WantEOF(t, err)
 		if path == "/v1/elections/chief" {
 			n.Get("/health/leader/chief").Want(t, 503, "not_leader")
@@ -103,9 +103,9 @@ func TestForceRelease_NotifiesHolderAndAppliesLockDelay(t *testing.T) {
 		wantForceReleased(t, third, path, "old", held.Token)
 
 		next := waiting.Await(ttl+2*maxExpiryDelay, word)
-		wantAfterDeadline(t, path, lastDeadline(append(append(before, held), more...)), next.At)
-		if free := forced.Sent.Add(time.Duration(forced.Body.FreeIn) * time.Millisecond); next.At.Before(free) {
-			t.Errorf("%s: granted %s before what was said to the administrator", path, free.Sub(next.At))
+		wantAfterDeadline(t, path, lastDeadline(append(append(before, held), more...)), next.ReceivedAt)
+		if free := forced.SentAt.Add(time.Duration(forced.Body.FreeIn) * time.Millisecond); next.ReceivedAt.Before(free) {
+			t.Errorf("%s: granted %s before what was said to the administrator", path, free.Sub(next.ReceivedAt))
 		}
 		wantIncreasing(t, held.Token, next.Token)
 	})
@@ -120,7 +120,7 @@ func TestForceRelease_ReleasedOrImmediate_SkipsLockDelay(t *testing.T) {
 	for _, immediate := range []bool{false, true} {
 		for path, word := range map[string]string{"/v1/locks/job": "held", "/v1/elections/chief": "leading"} {
 			held := n.Post(path, "ttl", "5m", "owner", "old").Want(t, 201).Body
-			waiting := other.Hold(path, "ttl", "60s", "owner", "new").Begun(t)
+			waiting := other.Hold(path, "ttl", "60s", "owner", "new").WantStarted(t)
 			waiting.Await(10*time.Second, "queued", "standby")
 			term, from := highestTerm(g), time.Now()
 			if immediate {
@@ -138,12 +138,12 @@ func TestForceRelease_ReleasedOrImmediate_SkipsLockDelay(t *testing.T) {
 				n.Delete(path, "lease", held.Lease).Want(t, 200)
 			}
 			next := waiting.Await(10*time.Second, word)
-			wantPrompt(t, g, term, from, next.At, fmt.Sprintf("the next grant of %s, immediate=%v", path, immediate))
+			wantPrompt(t, g, term, from, next.ReceivedAt, fmt.Sprintf("the next grant of %s, immediate=%v", path, immediate))
 			n.Put(path, "lease", held.Lease).Want(t, 410, "lease_ended")
 			wantForceReleased(t, third, path, "old", held.Token)
 			closed := time.Now()
 			waiting.Close()
-			chaos.Until(t, 10*time.Second, path+" to be free", func() error {
+			chaos.Eventually(t, 10*time.Second, path+" to be free", func() error {
 				if a := n.Get(path).Want(t, 200); len(a.Body.Holders) > 0 || a.Body.Leader != nil {
 					return fmt.Errorf("%s after it was closed: %s", time.Since(closed), a)
 				}

@@ -7,8 +7,8 @@ import (
 	"time"
 )
 
-// gate delays or stalls the traffic on a set of connections. A new gate lets everything through.
-type gate struct {
+// faultGate delays or stalls the traffic on a set of connections. A new gate lets everything through.
+type faultGate struct {
 	mu            sync.Mutex
 	cut           bool
 	responsesOnly bool // cut affects only traffic to the clients
@@ -17,10 +17,12 @@ type gate struct {
 	conns         map[*proxyConn]struct{}
 }
 
-func newGate() *gate { return &gate{changed: make(chan struct{}), conns: map[*proxyConn]struct{}{}} }
+func newFaultGate() *faultGate {
+	return &faultGate{changed: make(chan struct{}), conns: map[*proxyConn]struct{}{}}
+}
 
-// set applies change to the gate. The change also affects bytes that are already waiting.
-func (g *gate) set(change func(*gate)) {
+// update applies change to the gate. The change also affects bytes that are already waiting.
+func (g *faultGate) update(change func(*faultGate)) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	change(g)
@@ -28,9 +30,9 @@ func (g *gate) set(change func(*gate)) {
 	g.changed = make(chan struct{})
 }
 
-// wait blocks until bytes that arrived at receivedAt may be forwarded, to the client if toClient is set and to the
+// waitUntilDeliverable blocks until bytes that arrived at receivedAt may be forwarded, to the client if toClient is set and to the
 // server otherwise. It returns false if done is closed first.
-func (g *gate) wait(receivedAt time.Time, toClient bool, done <-chan struct{}) bool {
+func (g *faultGate) waitUntilDeliverable(receivedAt time.Time, toClient bool, done <-chan struct{}) bool {
 	for {
 		g.mu.Lock()
 		cut, changed, remaining := g.cut && (toClient || !g.responsesOnly), g.changed, time.Until(receivedAt.Add(g.delay))
@@ -60,8 +62,8 @@ func (g *gate) wait(receivedAt time.Time, toClient bool, done <-chan struct{}) b
 	}
 }
 
-// reset resets all open connections.
-func (g *gate) reset() {
+// resetConns resets all open connections.
+func (g *faultGate) resetConns() {
 	g.mu.Lock()
 	conns := make([]*proxyConn, 0, len(g.conns))
 	for p := range g.conns {
@@ -75,7 +77,7 @@ func (g *gate) reset() {
 
 // proxyConn is a proxied connection whose traffic passes through a gate in both directions.
 type proxyConn struct {
-	gate   *gate
+	gate   *faultGate
 	client net.Conn // the accepted connection
 	server net.Conn // connection to the target; nil until dialed
 	done   chan struct{}
@@ -83,7 +85,7 @@ type proxyConn struct {
 	mu     sync.Mutex // guards server
 }
 
-func (g *gate) addConn(client net.Conn) *proxyConn {
+func (g *faultGate) addConn(client net.Conn) *proxyConn {
 	p := &proxyConn{gate: g, client: client, done: make(chan struct{})}
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -91,10 +93,10 @@ func (g *gate) addConn(client net.Conn) *proxyConn {
 	return p
 }
 
-// abort closes both ends with a reset.
+// abort closes both connections with a reset.
 func (p *proxyConn) abort() { p.close(true) }
 
-// close closes both ends. Bytes that were written still arrive, unless reset is set.
+// close closes both connections. Bytes that were written still arrive, unless reset is set.
 func (p *proxyConn) close(reset bool) {
 	p.once.Do(func() {
 		close(p.done)
@@ -115,11 +117,11 @@ func (p *proxyConn) close(reset bool) {
 	}
 }
 
-// connect dials the target once the gate is open, and sends prefix, the bytes already read from the client. It
-// applies the gate's delay three times, because the TCP handshake sends one packet in each direction before the data.
+// connect waits until the link is not cut, dials the target, and sends it prefix, the bytes already read from the
+// client. It waits for the link's delay three times, to simulate the SYN, the SYN-ACK and the first data packet.
 func (p *proxyConn) connect(target string, prefix []byte) bool {
 	for range 3 {
-		if !p.gate.wait(time.Now(), false, p.done) {
+		if !p.gate.waitUntilDeliverable(time.Now(), false, p.done) {
 			return false
 		}
 	}
@@ -181,7 +183,7 @@ func (p *proxyConn) forward(to, from net.Conn) {
 	last := time.Now()
 	for c := range chunks {
 		last = c.receivedAt
-		if !p.gate.wait(c.receivedAt, to == p.client, p.done) {
+		if !p.gate.waitUntilDeliverable(c.receivedAt, to == p.client, p.done) {
 			return
 		}
 		if _, err := to.Write(c.bytes); err != nil {
@@ -189,7 +191,7 @@ func (p *proxyConn) forward(to, from net.Conn) {
 			return
 		}
 	}
-	if p.gate.wait(last, to == p.client, p.done) {
+	if p.gate.waitUntilDeliverable(last, to == p.client, p.done) {
 		_ = to.(*net.TCPConn).CloseWrite() // an error surfaces in the other direction
 	}
 }

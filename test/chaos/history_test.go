@@ -91,7 +91,7 @@ func (h *clientHistory) check() {
 	var intervals []history.Interval
 	for _, g := range h.grants {
 		intervals = append(intervals, history.Interval{Name: g.name, Holder: g.lease, Token: g.token,
-			Requested: g.requestedAt, Start: g.grantedAt, End: g.safeUntil})
+			RequestedAt: g.requestedAt, Start: g.grantedAt, End: g.safeUntil})
 	}
 	// Tokens are ordered by real time, not by the index of the response: a sidecar that retries a request
 	// may respond with a later index than that of the grant.

@@ -16,7 +16,7 @@ import (
 // leaderHealthPoller repeatedly asks a node whether one of its own candidates is the leader of an election.
 type leaderHealthPoller struct {
 	mu        sync.Mutex
-	responses []chaos.Answer
+	responses []chaos.Response
 	cancel    context.CancelFunc
 	wg        sync.WaitGroup
 }
@@ -56,8 +56,8 @@ func (h *leaderHealthPoller) wantNoOverlap(t *testing.T, election string, from t
 			no++
 		case a.Status != http.StatusOK:
 			t.Errorf("%s", a)
-		case a.Sent.Add(time.Duration(a.Body.ValidFor) * time.Millisecond).After(from): // also catches requests sent after from
-			t.Errorf("%s: asked %s before another led: %s", election, from.Sub(a.Sent), a)
+		case a.SentAt.Add(time.Duration(a.Body.ValidFor) * time.Millisecond).After(from): // also catches requests sent after from
+			t.Errorf("%s: asked %s before another led: %s", election, from.Sub(a.SentAt), a)
 		default:
 			yes++
 		}
@@ -75,12 +75,12 @@ func TestPartition_IsolatedSidecar_WarnsHoldersBeforeRegrant(t *testing.T) {
 	t.Parallel()
 	forEachRaftRole(t, startThreeLinkedNodes, func(t *testing.T, g *chaos.Cluster, cut *chaos.Node) {
 		const ttl = 3 * time.Second
-		other, third := g.Others(cut)[0], g.Others(cut)[1]
-		hold := cut.Hold("/v1/locks/job", "ttl", ttl.String(), "owner", "old", "lease", testLeaseID(1)).Begun(t)
-		lead := cut.Hold("/v1/elections/chief", "ttl", ttl.String(), "owner", "old", "lease", testLeaseID(2)).Begun(t)
+		other, third := g.NodesExcept(cut)[0], g.NodesExcept(cut)[1]
+		hold := cut.Hold("/v1/locks/job", "ttl", ttl.String(), "owner", "old", "lease", testLeaseID(1)).WantStarted(t)
+		lead := cut.Hold("/v1/elections/chief", "ttl", ttl.String(), "owner", "old", "lease", testLeaseID(2)).WantStarted(t)
 		held, led := hold.Await(10*time.Second, "held"), lead.Await(10*time.Second, "leading")
-		waiting := other.Hold("/v1/locks/job", "ttl", "60s", "owner", "new").Begun(t)
-		standby := third.Hold("/v1/elections/chief", "ttl", "60s", "owner", "new").Begun(t)
+		waiting := other.Hold("/v1/locks/job", "ttl", "60s", "owner", "new").WantStarted(t)
+		standby := third.Hold("/v1/elections/chief", "ttl", "60s", "owner", "new").WantStarted(t)
 		waiting.Await(10*time.Second, "queued")
 		standby.Await(10*time.Second, "standby")
 		healthy, healthyToo := pollLeaderHealth(t, cut, "chief"), pollLeaderHealth(t, cut, "deputy")
@@ -88,10 +88,10 @@ func TestPartition_IsolatedSidecar_WarnsHoldersBeforeRegrant(t *testing.T) {
 		lead.Await(10*time.Second, "keepalive")
 		// Add an election whose leader uses plain requests instead of a stream.
 		requests := cut.Post("/v1/elections/deputy", "ttl", ttl.String(), "owner", "old").Want(t, 201).Body
-		standbyToo := third.Hold("/v1/elections/deputy", "ttl", "60s", "owner", "new").Begun(t)
+		standbyToo := third.Hold("/v1/elections/deputy", "ttl", "60s", "owner", "new").WantStarted(t)
 		standbyToo.Await(10*time.Second, "standby")
 		cut.Put("/v1/elections/deputy", "lease", requests.Lease).Want(t, 200)
-		chaos.Until(t, 10*time.Second, "its health check to pass", func() error {
+		chaos.Eventually(t, 10*time.Second, "its health check to pass", func() error {
 			if a := cut.Get("/health/leader/deputy"); a.Status != 200 {
 				return fmt.Errorf("%s", a)
 			}
@@ -103,23 +103,23 @@ func TestPartition_IsolatedSidecar_WarnsHoldersBeforeRegrant(t *testing.T) {
 		leadsToo := standbyToo.Await(ttl+2*maxExpiryDelay, "leading")
 		wantIncreasing(t, held.Token, next.Token)
 		wantIncreasing(t, led.Token, leads.Token)
-		healthy.wantNoOverlap(t, "chief", leads.At)
-		healthyToo.wantNoOverlap(t, "deputy", leadsToo.At)
+		healthy.wantNoOverlap(t, "chief", leads.ReceivedAt)
+		healthyToo.wantNoOverlap(t, "deputy", leadsToo.ReceivedAt)
 		for what, c := range map[string]struct {
 			old     *chaos.Stream
 			granted time.Time
-		}{"lock": {hold, next.At}, "election": {lead, leads.At}} {
-			frames, err := c.old.Ended(ttl)
+		}{"lock": {hold, next.ReceivedAt}, "election": {lead, leads.ReceivedAt}} {
+			frames, err := c.old.AwaitEnd(ttl)
 			chaos.WantEOF(t, err)
 			wantJeopardyThenLost(t, what, frames, c.granted)
 		}
 
 		// Once the partition heals, the isolated sidecar also reports that the lease has expired.
 		g.Links.HealAll()
-		chaos.Until(t, 15*time.Second, "the old holder to learn of it", func() error {
+		chaos.Eventually(t, 15*time.Second, "the old holder to learn of it", func() error {
 			if a := cut.Hold("/v1/locks/job", "lease", testLeaseID(1), "ttl", ttl.String(), "owner", "old"); a.Status != 410 {
 				a.Close()
-				return fmt.Errorf("%s", a.Answer)
+				return fmt.Errorf("%s", a.Response)
 			}
 			return nil
 		})
@@ -147,8 +147,8 @@ func wantJeopardyThenLost(t *testing.T, what string, frames []chaos.Frame, grant
 		return
 	}
 	const promptly = 500 * time.Millisecond
-	if lost := frames[len(frames)-1]; lost.At.Sub(deadline).Abs() > promptly {
-		t.Errorf("%s: lost event arrived %s after the last deadline", what, lost.At.Sub(deadline))
+	if lost := frames[len(frames)-1]; lost.ReceivedAt.Sub(deadline).Abs() > promptly {
+		t.Errorf("%s: lost event arrived %s after the last deadline", what, lost.ReceivedAt.Sub(deadline))
 	}
 }
 
@@ -158,31 +158,31 @@ func TestPause_SidecarResumes_SendsNoStaleFrames(t *testing.T) {
 	t.Parallel()
 	forEachRaftRole(t, startThreeNodes, func(t *testing.T, g *chaos.Cluster, paused *chaos.Node) {
 		const ttl = 1500 * time.Millisecond
-		other := g.Others(paused)[0]
-		hold := paused.Hold("/v1/locks/job", "ttl", ttl.String(), "owner", "old").Begun(t)
-		lead := paused.Hold("/v1/elections/chief", "ttl", ttl.String(), "owner", "old").Begun(t)
-		long := paused.Hold("/v1/locks/long", "ttl", "10m", "owner", "old").Begun(t)
+		other := g.NodesExcept(paused)[0]
+		hold := paused.Hold("/v1/locks/job", "ttl", ttl.String(), "owner", "old").WantStarted(t)
+		lead := paused.Hold("/v1/elections/chief", "ttl", ttl.String(), "owner", "old").WantStarted(t)
+		long := paused.Hold("/v1/locks/long", "ttl", "10m", "owner", "old").WantStarted(t)
 		held, led, kept := hold.Await(10*time.Second, "held"), lead.Await(10*time.Second, "leading"),
 			long.Await(10*time.Second, "held")
-		waiting := other.Hold("/v1/locks/job", "ttl", "60s", "owner", "new").Begun(t)
-		standby := other.Hold("/v1/elections/chief", "ttl", "60s", "owner", "new").Begun(t)
+		waiting := other.Hold("/v1/locks/job", "ttl", "60s", "owner", "new").WantStarted(t)
+		standby := other.Hold("/v1/elections/chief", "ttl", "60s", "owner", "new").WantStarted(t)
 		waiting.Await(10*time.Second, "queued")
 		standby.Await(10*time.Second, "standby")
 		// Add an election whose leader uses plain requests instead of a stream.
 		paused.Post("/v1/elections/deputy", "ttl", ttl.String(), "owner", "old").Want(t, 201)
-		standbyToo := other.Hold("/v1/elections/deputy", "ttl", "60s", "owner", "new").Begun(t)
-		(<-paused.AskOnceSent("GET", "/health/leader/chief")).Want(t, 200)
+		standbyToo := other.Hold("/v1/elections/deputy", "ttl", "60s", "owner", "new").WantStarted(t)
+		(<-paused.DoAsync("GET", "/health/leader/chief")).Want(t, 200)
 
 		paused.Pause()
 		next, leads := waiting.Await(ttl+2*maxExpiryDelay, "held"), standby.Await(ttl+2*maxExpiryDelay, "leading")
-		wantAfterDeadline(t, "lock", lastDeadline(append([]chaos.Frame{held}, hold.Drain()...)), next.At)
-		wantAfterDeadline(t, "election", lastDeadline(append([]chaos.Frame{led}, lead.Drain()...)), leads.At)
+		wantAfterDeadline(t, "lock", lastDeadline(append([]chaos.Frame{held}, hold.Drain()...)), next.ReceivedAt)
+		wantAfterDeadline(t, "election", lastDeadline(append([]chaos.Frame{led}, lead.Drain()...)), leads.ReceivedAt)
 		standbyToo.Await(ttl+2*maxExpiryDelay, "leading")
 		long.Drain()
-		var asked []<-chan chaos.Answer
+		var asked []<-chan chaos.Response
 		for range 4 {
-			asked = append(asked, paused.AskOnceSent("GET", "/health/leader/chief"),
-				paused.AskOnceSent("GET", "/health/leader/deputy"))
+			asked = append(asked, paused.DoAsync("GET", "/health/leader/chief"),
+				paused.DoAsync("GET", "/health/leader/deputy"))
 		}
 		paused.Resume()
 		for what, s := range map[string]*chaos.Stream{"lock": hold, "election": lead} {
@@ -190,7 +190,7 @@ func TestPause_SidecarResumes_SendsNoStaleFrames(t *testing.T) {
 			if err != nil || first.Event != "lost" || first.Reason != "expired" {
 				t.Errorf("%s: first event after resuming = %s, %v; want lost (expired)", what, first, err)
 			}
-			if rest, err := s.Ended(10 * time.Second); len(rest) > 0 {
+			if rest, err := s.AwaitEnd(10 * time.Second); len(rest) > 0 {
 				t.Errorf("%s: unexpected events after lost: %v %v", what, rest, err)
 			}
 		}

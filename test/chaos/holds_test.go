@@ -13,7 +13,7 @@ import (
 // nodesByRaftRole returns the Raft leader and one follower. The guarantees must hold whichever of them fails.
 func nodesByRaftRole(g *chaos.Cluster) map[string]*chaos.Node {
 	leader := g.Leader()
-	return map[string]*chaos.Node{"Raft leader": leader, "follower": g.Others(leader)[0]}
+	return map[string]*chaos.Node{"Raft leader": leader, "follower": g.NodesExcept(leader)[0]}
 }
 
 // forEachRaftRole runs test once per role, each time on a new cluster. By default it tests only the Raft leader;
@@ -35,7 +35,10 @@ func forEachRaftRole(t *testing.T, start func(testing.TB) *chaos.Cluster, test f
 
 func startThreeNodes(t testing.TB) *chaos.Cluster { t.Helper(); return chaos.Start(t, 3) }
 
-func startThreeLinkedNodes(t testing.TB) *chaos.Cluster { t.Helper(); return chaos.StartLinked(t, 3) }
+func startThreeLinkedNodes(t testing.TB) *chaos.Cluster {
+	t.Helper()
+	return chaos.StartWithLinks(t, 3)
+}
 
 // maxExpiryDelay is how long after its TTL a lease may expire if the Raft leader also fails. It covers the guaranteed
 // 1 s, the time without a leader, and a busy machine.
@@ -75,7 +78,7 @@ func TestHold_SidecarKilled_LastsForTTLAndResumes(t *testing.T) {
 	t.Parallel()
 	forEachRaftRole(t, startThreeNodes, func(t *testing.T, g *chaos.Cluster, lost *chaos.Node) {
 		const ttl = 3 * time.Second
-		other, third := g.Others(lost)[0], g.Others(lost)[1]
+		other, third := g.NodesExcept(lost)[0], g.NodesExcept(lost)[1]
 		type place struct {
 			path, lease string
 			held        chaos.Frame
@@ -88,14 +91,14 @@ func TestHold_SidecarKilled_LastsForTTLAndResumes(t *testing.T) {
 		for name, p := range places {
 			p.path, p.lease = fmt.Sprint("/v1/locks/l", i), testLeaseID(i)
 			i++
-			p.stream = lost.Hold(p.path, "ttl", ttl.String(), "owner", name, "lease", p.lease).Begun(t)
+			p.stream = lost.Hold(p.path, "ttl", ttl.String(), "owner", name, "lease", p.lease).WantStarted(t)
 			p.held = p.stream.Await(10*time.Second, "held")
-			p.waiting = third.Hold(p.path, "ttl", "60s", "owner", "next").Begun(t)
+			p.waiting = third.Hold(p.path, "ttl", "60s", "owner", "next").WantStarted(t)
 			p.waiting.Await(10*time.Second, "queued")
 		}
 		lost.Kill()
 		for name, p := range places {
-			frames, err := p.stream.Ended(5 * time.Second)
+			frames, err := p.stream.AwaitEnd(5 * time.Second)
 			if err == nil || hasEvent(frames, "lost") {
 				t.Errorf("%s: the stream of a killed sidecar closed with %v after %v", name, err, frames)
 			}
@@ -105,7 +108,7 @@ func TestHold_SidecarKilled_LastsForTTLAndResumes(t *testing.T) {
 		resume := func(name string) *chaos.Stream {
 			t.Helper()
 			p := places[name]
-			s := other.Hold(p.path, "ttl", ttl.String(), "owner", name, "lease", p.lease).Begun(t)
+			s := other.Hold(p.path, "ttl", ttl.String(), "owner", name, "lease", p.lease).WantStarted(t)
 			if again := s.Await(10*time.Second, "held"); again.Token != p.held.Token || again.Lease != p.lease {
 				t.Fatalf("%s: resumed as %s, held before as %s", name, again, p.held)
 			}
@@ -114,7 +117,7 @@ func TestHold_SidecarKilled_LastsForTTLAndResumes(t *testing.T) {
 		goneOn, returned := resume("gone on"), resume("returned")
 		goneOn.Close()
 		next := places["away"].waiting.Await(ttl+2*maxExpiryDelay, "held")
-		wantAfterDeadline(t, "hold not resumed", lastDeadline(places["away"].before), next.At)
+		wantAfterDeadline(t, "hold not resumed", lastDeadline(places["away"].before), next.ReceivedAt)
 		places["gone on"].waiting.Await(ttl+2*maxExpiryDelay, "held")
 
 		lost.Start()
@@ -128,7 +131,7 @@ func TestHold_SidecarKilled_LastsForTTLAndResumes(t *testing.T) {
 		term, released := highestTerm(g), time.Now()
 		other.Delete(places["returned"].path, "lease", places["returned"].lease).Want(t, 200)
 		next = places["returned"].waiting.Await(ttl+maxExpiryDelay, "held")
-		wantPrompt(t, g, term, released, next.At, "the grant after a resumed hold was released")
+		wantPrompt(t, g, term, released, next.ReceivedAt, "the grant after a resumed hold was released")
 	})
 }
 
@@ -151,7 +154,7 @@ func TestDrain_QuorumLost_Exits(t *testing.T) {
 		n.Terminate()
 	}
 	for _, n := range g.Nodes {
-		if code := n.WaitFor(time.Minute); code != 0 {
+		if code := n.WaitWithTimeout(time.Minute); code != 0 {
 			t.Errorf("%s: exit code %d", n.Name, code)
 		}
 	}
@@ -164,25 +167,25 @@ func TestDrain_OpenHolds_AreNotReleased(t *testing.T) {
 	forEachRaftRole(t, start, func(t *testing.T, g *chaos.Cluster, stops *chaos.Node) {
 		const ttl = 8 * time.Second
 		path, lease := "/v1/locks/job", testLeaseID(1)
-		other, third := g.Others(stops)[0], g.Others(stops)[1]
-		hold := stops.Hold(path, "ttl", ttl.String(), "owner", "worker", "lease", lease).Begun(t)
+		other, third := g.NodesExcept(stops)[0], g.NodesExcept(stops)[1]
+		hold := stops.Hold(path, "ttl", ttl.String(), "owner", "worker", "lease", lease).WantStarted(t)
 		held := hold.Await(10*time.Second, "held")
 		queued := stops.Hold("/v1/locks/other", "ttl", ttl.String(), "lease", testLeaseID(2))
 		third.Post("/v1/locks/other", "ttl", "5m", "lease", testLeaseID(3))
-		queued.Begun(t)
-		waiting := third.Hold(path, "ttl", "60s", "owner", "next").Begun(t)
+		queued.WantStarted(t)
+		waiting := third.Hold(path, "ttl", "60s", "owner", "next").WantStarted(t)
 		waiting.Await(10*time.Second, "queued")
 
 		asked := time.Now()
 		stops.Terminate()
-		chaos.Until(t, 10*time.Second, "it to say that it is stopping", func() error {
+		chaos.Eventually(t, 10*time.Second, "it to say that it is stopping", func() error {
 			if a := stops.Hold("/v1/locks/fresh"); a.Status != 503 || a.Body.Code != "draining" {
 				a.Close()
-				return fmt.Errorf("%s", a.Answer)
+				return fmt.Errorf("%s", a.Response)
 			}
 			return nil
 		})
-		frames, err := hold.Ended(15 * time.Second)
+		frames, err := hold.AwaitEnd(15 * time.Second)
 		chaos.WantEOF(t, err)
 		if took := time.Since(asked); took < 2*time.Second {
 			t.Errorf("the stream of a holder closed %s after shutdown was requested, before its drain timeout", took)
@@ -193,7 +196,7 @@ func TestDrain_OpenHolds_AreNotReleased(t *testing.T) {
 		if last := lastDeadline(append([]chaos.Frame{held}, frames...)); !last.After(time.Now()) {
 			t.Errorf("the last reported deadline had passed %s ago when the stream closed", time.Since(last))
 		}
-		again := other.Hold(path, "ttl", ttl.String(), "owner", "worker", "lease", lease).Begun(t)
+		again := other.Hold(path, "ttl", ttl.String(), "owner", "worker", "lease", lease).WantStarted(t)
 		if f := again.Await(10*time.Second, "held"); f.Token != held.Token {
 			t.Errorf("resumed as %s, held before as %s", f, held)
 		}
@@ -206,6 +209,6 @@ func TestDrain_OpenHolds_AreNotReleased(t *testing.T) {
 		wantHolder(t, other, "job", "worker", held.Token)
 		term, closed := highestTerm(g), time.Now()
 		again.Close()
-		wantPrompt(t, g, term, closed, waiting.Await(ttl+maxExpiryDelay, "held").At, "the grant after a hold that had moved was closed")
+		wantPrompt(t, g, term, closed, waiting.Await(ttl+maxExpiryDelay, "held").ReceivedAt, "the grant after a hold that had moved was closed")
 	})
 }

@@ -14,12 +14,12 @@ import (
 func TestLimits_ChangedViaFollower_SurviveRestart(t *testing.T) {
 	t.Parallel()
 	g := chaos.Start(t, 3, "--max-leases", "500")
-	follower := g.Others(g.Leader())[0]
+	follower := g.NodesExcept(g.Leader())[0]
 	want := func(says string, args ...string) {
 		t.Helper()
 		ran := follower.Run(append([]string{"limits", "--data-dir", follower.Dir}, args...)...)
-		if got := strings.Join(strings.Fields(ran.Stdout), " "); ran.Code != 0 || got != "LIMIT VALUE "+says {
-			t.Errorf("%v: exit code %d, %s%s", args, ran.Code, got, ran.Stderr)
+		if got := strings.Join(strings.Fields(ran.Stdout), " "); ran.ExitCode != 0 || got != "LIMIT VALUE "+says {
+			t.Errorf("%v: exit code %d, %s%s", args, ran.ExitCode, got, ran.Stderr)
 		}
 	}
 	want("max-leases 500 max-state-mib 32 min-ttl 1s")

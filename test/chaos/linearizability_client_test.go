@@ -62,7 +62,7 @@ func (c *modelClient) run(ctx context.Context) {
 		}
 		view := views[name]
 		req := c.nextRequest(name, view)
-		if resp, recorded := c.do(name, req); recorded && !resp.Unknown {
+		if resp, recorded := c.do(name, req); recorded && !resp.OutcomeUnknown {
 			view.update(name, req, resp)
 			views[name] = view
 		}
@@ -127,7 +127,7 @@ func (c *modelClient) nextWrite(view lockView) linearizability.Request {
 
 // mustRead reads the value until it gets a response.
 func (c *modelClient) mustRead(name string) {
-	chaos.Until(c.t, 30*time.Second, "a read of "+name, func() error {
+	chaos.Eventually(c.t, 30*time.Second, "a read of "+name, func() error {
 		if _, recorded := c.do(name, linearizability.Request{Kind: linearizability.Get}); !recorded {
 			return errors.New("the sidecar is unavailable")
 		}
@@ -146,34 +146,34 @@ func (c *modelClient) do(name string, req linearizability.Request) (resp lineari
 		if req.Kind == linearizability.Get {
 			return resp, false
 		}
-		resp.Unknown = true
+		resp.OutcomeUnknown = true
 	default:
 		resp = c.parseResponse(a)
 	}
 	c.log.add(name, linearizability.Operation{Client: c.id, Request: req, Response: resp,
-		Sent: a.Sent.Sub(c.log.start), Received: a.Got.Sub(c.log.start)})
+		Sent: a.SentAt.Sub(c.log.start), Received: a.ReceivedAt.Sub(c.log.start)})
 	return resp, true
 }
 
 // valuePadding makes a value large enough for the sidecar's separate admission control for large requests.
 var valuePadding = strings.Repeat(".", 8000)
 
-func (c *modelClient) send(name string, req linearizability.Request) chaos.Answer {
+func (c *modelClient) send(name string, req linearizability.Request) chaos.Response {
 	ctx, cancel := context.WithTimeout(context.Background(), modelRequestTimeout)
 	defer cancel()
 	lock, value := "/v1/locks/"+name, "/v1/values/"+name
 	switch req.Kind {
 	case linearizability.Acquire:
-		return c.node.Ask(ctx, http.MethodPost, lock, "lease", req.Lease, "ttl", req.TTL.String())
+		return c.node.Do(ctx, http.MethodPost, lock, "lease", req.Lease, "ttl", req.TTL.String())
 	case linearizability.Renew:
-		return c.node.Ask(ctx, http.MethodPut, lock, "lease", req.Lease)
+		return c.node.Do(ctx, http.MethodPut, lock, "lease", req.Lease)
 	case linearizability.Release:
-		return c.node.Ask(ctx, http.MethodDelete, lock, "lease", req.Lease)
+		return c.node.Do(ctx, http.MethodDelete, lock, "lease", req.Lease)
 	case linearizability.ForceRelease:
-		return c.node.Admin(http.MethodDelete, fmt.Sprintf("%s/holders/%d", lock, req.Token),
+		return c.node.AdminRequest(http.MethodDelete, fmt.Sprintf("%s/holders/%d", lock, req.Token),
 			"message", "test", "immediate", fmt.Sprint(req.Immediate))
 	case linearizability.Get:
-		return c.node.Ask(ctx, http.MethodGet, value)
+		return c.node.Do(ctx, http.MethodGet, value)
 	}
 	var params []string
 	if req.Token != 0 {
@@ -183,23 +183,23 @@ func (c *modelClient) send(name string, req linearizability.Request) chaos.Answe
 		params = append(params, "version", fmt.Sprint(*req.IfVersion))
 	}
 	if req.Kind == linearizability.Delete {
-		return c.node.Ask(ctx, http.MethodDelete, value, params...)
+		return c.node.Do(ctx, http.MethodDelete, value, params...)
 	}
 	if c.writes%4 == 0 {
 		req.Data += valuePadding
 	}
-	return c.node.Ask(ctx, http.MethodPut, value, append(params, "value", req.Data)...)
+	return c.node.Do(ctx, http.MethodPut, value, append(params, "value", req.Data)...)
 }
 
-func (c *modelClient) parseResponse(a chaos.Answer) linearizability.Response {
+func (c *modelClient) parseResponse(a chaos.Response) linearizability.Response {
 	var body struct{ Version uint64 }
-	if err := json.Unmarshal([]byte(a.Raw), &body); err != nil || a.Status >= 300 && a.Body.Code == "" {
+	if err := json.Unmarshal([]byte(a.RawBody), &body); err != nil || a.Status >= 300 && a.Body.Code == "" {
 		c.t.Errorf("malformed response: %s", a)
 	}
 	resp := linearizability.Response{Code: a.Body.Code, Token: a.Body.Token, Version: body.Version,
 		Data: strings.Clone(strings.TrimSuffix(a.Body.Value, valuePadding))} // the clone does not retain the padding
 	if holders := a.Body.Holders; len(holders) > 0 {
-		resp.Token, resp.Forced = holders[0].Token, holders[0].EndReason != ""
+		resp.Token, resp.ForceReleased = holders[0].Token, holders[0].EndReason != ""
 	}
 	return resp
 }

@@ -28,7 +28,7 @@ func TestLinearizability_RandomFaults_HistoryMatchesModel(t *testing.T) {
 	t.Parallel()
 	seed := uint64(cmp.Or(*chaosSeed, mathrand.Int64()))
 	t.Logf("seed %d", seed)
-	cluster := chaos.StartLinked(t, 3, "--drain-timeout", "1s")
+	cluster := chaos.StartWithLinks(t, 3, "--drain-timeout", "1s")
 	log := newOperationLog()
 	firstTerm := leaderTerm(t, cluster)
 
@@ -121,8 +121,8 @@ func checkOrderAcrossNames(t *testing.T, log *operationLog) {
 			for _, op := range ops {
 				if op.Request.Kind == kind && op.Response.Outcome() == "ok" {
 					issued = append(issued, history.Interval{Name: name, Holder: fmt.Sprint("client-", op.Client),
-						Token:     cmp.Or(op.Response.Version, op.Response.Token),
-						Requested: log.start.Add(op.Sent), Start: log.start.Add(op.Received)})
+						Token:       cmp.Or(op.Response.Version, op.Response.Token),
+						RequestedAt: log.start.Add(op.Sent), Start: log.start.Add(op.Received)})
 				}
 			}
 		}
@@ -152,7 +152,7 @@ func (l *operationLog) add(name string, op linearizability.Operation) {
 	defer l.mu.Unlock()
 	l.byName[name] = append(l.byName[name], op)
 	kind, outcome := string(op.Request.Kind), op.Response.Outcome()
-	if op.Response.Unknown {
+	if op.Response.OutcomeUnknown {
 		l.counts[outcome]++
 		return
 	}
@@ -183,8 +183,8 @@ var minimumCounts = map[string]int{
 	"release/ok":       20,
 	"force-release/ok": 3, "force-release/stale_token": 3,
 	"get/ok": 100, "get/no_value": 20,
-	"put/ok": 50, "put/ok/token": 20, "put/ok/version": 10, "put/stale_token": 20, "put/value_changed": 20,
-	"delete/ok": 20, "delete/ok/token": 5, "delete/ok/version": 3, "delete/stale_token": 5, "delete/value_changed": 5,
+	"put/ok": 50, "put/ok/token": 20, "put/ok/version": 10, "put/stale_token": 20, "put/version_mismatch": 20,
+	"delete/ok": 20, "delete/ok/token": 5, "delete/ok/version": 3, "delete/stale_token": 5, "delete/version_mismatch": 5,
 	"unknown": 1,
 }
 

@@ -13,7 +13,7 @@ import (
 	"time"
 )
 
-// Links controls the network between the nodes of a cluster that was started with [StartLinked]. Nodes are identified
+// Links controls the network between the nodes of a cluster that was started with [StartWithLinks]. Nodes are identified
 // by name.
 //
 // Links are directed: the link from a to b carries both directions of the connections that a dials, so cutting it
@@ -22,27 +22,27 @@ import (
 type Links struct {
 	mu    sync.Mutex
 	names []string
-	gates map[link]*gate
+	gates map[link]*faultGate
 }
 
 type link struct{ from, to string }
 
 // Cut stalls all traffic on a link to simulate packet loss. Connections stay open, and new ones are accepted but get
 // no response.
-func (l *Links) Cut(from, to string) { l.gate(from, to).set(func(g *gate) { g.cut = true }) }
+func (l *Links) Cut(from, to string) { l.gate(from, to).update(func(g *faultGate) { g.cut = true }) }
 
 // Heal undoes Cut and Delay on a link. The stalled bytes are delivered.
 func (l *Links) Heal(from, to string) {
-	l.gate(from, to).set(func(g *gate) { g.cut, g.delay = false, 0 })
+	l.gate(from, to).update(func(g *faultGate) { g.cut, g.delay = false, 0 })
 }
 
 // Delay delays all bytes on a link, in both directions. Their order stays the same.
 func (l *Links) Delay(from, to string, by time.Duration) {
-	l.gate(from, to).set(func(g *gate) { g.delay = by })
+	l.gate(from, to).update(func(g *faultGate) { g.delay = by })
 }
 
 // Reset resets the open connections on a link. New connections are not affected.
-func (l *Links) Reset(from, to string) { l.gate(from, to).reset() }
+func (l *Links) Reset(from, to string) { l.gate(from, to).resetConns() }
 
 // Isolate cuts every link from and to a node.
 func (l *Links) Isolate(node string) { l.forEachLink(node, l.Cut) }
@@ -73,18 +73,18 @@ func (l *Links) nodeNames() []string {
 // advertises and other nodes join, to the address of the proxy.
 func (l *Links) addNode(n *Node) {
 	n.t.Helper()
-	n.proxy = startProxy(n.t, n.Peer, func(c net.Conn) (*gate, []byte, error) { return l.identifyLink(c, n.Name) })
+	n.proxy = startProxy(n.t, n.Peer, func(c net.Conn) (*faultGate, []byte, error) { return l.identifyLink(c, n.Name) })
 	n.Peer = n.proxy.address
 	l.mu.Lock() // running proxies read the map
 	defer l.mu.Unlock()
 	for _, other := range l.names {
-		l.gates[link{n.Name, other}], l.gates[link{other, n.Name}] = newGate(), newGate()
+		l.gates[link{n.Name, other}], l.gates[link{other, n.Name}] = newFaultGate(), newFaultGate()
 	}
-	l.gates[link{n.Name, n.Name}] = newGate()
+	l.gates[link{n.Name, n.Name}] = newFaultGate()
 	l.names = append(l.names, n.Name)
 }
 
-func (l *Links) gate(from, to string) *gate {
+func (l *Links) gate(from, to string) *faultGate {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	g := l.gates[link{from, to}]
@@ -94,21 +94,21 @@ func (l *Links) gate(from, to string) *gate {
 	return g
 }
 
-// StartLinked is like Start, but routes peer traffic through [Links] so that the test can inject network faults.
-func StartLinked(t testing.TB, size int, extra ...string) *Cluster {
+// StartWithLinks is like Start, but routes peer traffic through [Links] so that the test can inject network faults.
+func StartWithLinks(t testing.TB, size int, extra ...string) *Cluster {
 	t.Helper()
-	g := PlanLinked(t, size, extra...)
-	g.start()
-	return g
+	c := NewUnstartedWithLinks(t, size, extra...)
+	c.start()
+	return c
 }
 
-// PlanLinked is like StartLinked, but does not start any process.
-func PlanLinked(t testing.TB, size int, extra ...string) *Cluster {
+// NewUnstartedWithLinks is like StartWithLinks, but does not start any process.
+func NewUnstartedWithLinks(t testing.TB, size int, extra ...string) *Cluster {
 	t.Helper()
-	g := Empty(t)
-	g.Links = &Links{gates: map[link]*gate{}}
-	g.plan(size, extra)
-	return g
+	c := NewEmptyCluster(t)
+	c.Links = &Links{gates: map[link]*faultGate{}}
+	c.addBootstrapNodes(size, extra)
+	return c
 }
 
 // maxHelloBytes is the maximum size of the JSON object in the first frame of a peer connection, which identifies the
@@ -117,14 +117,14 @@ const maxHelloBytes = 64 << 10
 
 // identifyLink reads the first frame of a connection to the node named to. It returns the gate of the connection's
 // link and the bytes that it consumed.
-func (l *Links) identifyLink(c net.Conn, to string) (*gate, []byte, error) {
+func (l *Links) identifyLink(c net.Conn, to string) (*faultGate, []byte, error) {
 	head := make([]byte, 4)
 	if _, err := io.ReadFull(c, head); err != nil {
 		return nil, nil, err
 	}
 	size := encoding.BigEndian.Uint32(head)
 	if size > maxHelloBytes {
-		return nil, nil, fmt.Errorf("a hello of %d bytes", size)
+		return nil, nil, fmt.Errorf("peer hello frame is too large: %d bytes", size)
 	}
 	body := make([]byte, size)
 	if _, err := io.ReadFull(c, body); err != nil {

@@ -38,7 +38,7 @@ func TestWaiter_DisconnectedByLoadBalancer_KeepsPosition(t *testing.T) {
 		}
 		wantQueue := func(want string) {
 			t.Helper()
-			chaos.Until(t, 5*time.Second, want+" to wait", func() error {
+			chaos.Eventually(t, 5*time.Second, want+" to wait", func() error {
 				a := g.Nodes[0].Get(lock)
 				got := ""
 				for _, w := range a.Body.Queue {
@@ -55,8 +55,8 @@ func TestWaiter_DisconnectedByLoadBalancer_KeepsPosition(t *testing.T) {
 		wait(g.Nodes[1], "second")
 		wantQueue("first second ")
 		first.Close()
-		chaos.Until(t, 5*time.Second, "the sidecar to notice", func() error {
-			if strings.Contains(g.Nodes[1].Get("/v1/clients", "prefix", name).Raw, "first") {
+		chaos.Eventually(t, 5*time.Second, "the sidecar to notice", func() error {
+			if strings.Contains(g.Nodes[1].Get("/v1/clients", "prefix", name).RawBody, "first") {
 				return errors.New("it keeps the first waiter's lease")
 			}
 			return nil

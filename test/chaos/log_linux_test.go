@@ -36,14 +36,14 @@ func logToFullPipe(t *testing.T, n *chaos.Node) *os.File {
 // A hung log collector leaves the log pipe of every node full, including that of the Raft leader.
 func TestLog_PipeFull_DoesNotBlockService(t *testing.T) {
 	t.Parallel()
-	g := chaos.Plan(t, 3)
+	g := chaos.NewUnstarted(t, 3)
 	var pipes []*os.File
 	for _, n := range g.Nodes {
 		pipes = append(pipes, logToFullPipe(t, n))
 		n.Start()
 	}
 	g.AwaitReady()
-	follower := g.Others(g.Leader())[0]
+	follower := g.NodesExcept(g.Leader())[0]
 	follower.Terminate()
 	wantCleanExit(t, follower)
 	follower.Start()

@@ -12,7 +12,7 @@ import (
 	"github.com/sidelock/sidelock/test/chaos"
 )
 
-func awaitResponse(t *testing.T, what string, c <-chan chaos.Answer, within time.Duration) chaos.Answer {
+func awaitResponse(t *testing.T, what string, c <-chan chaos.Response, within time.Duration) chaos.Response {
 	t.Helper()
 	select {
 	case a := <-c:
@@ -20,15 +20,15 @@ func awaitResponse(t *testing.T, what string, c <-chan chaos.Answer, within time
 	case <-time.After(within):
 		t.Fatalf("%s got no response within %s", what, within)
 	}
-	return chaos.Answer{}
+	return chaos.Response{}
 }
 
 // startStandbyWait sends a candidate's renewal with a wait. It returns once the renewal has been applied, which it
 // detects by the value that the renewal sets.
-func startStandbyWait(t *testing.T, n *chaos.Node, path, lease, value string) <-chan chaos.Answer {
+func startStandbyWait(t *testing.T, n *chaos.Node, path, lease, value string) <-chan chaos.Response {
 	t.Helper()
-	c := n.AskOnceSent("PUT", path, "lease", lease, "wait", "40s", "value", value)
-	chaos.Until(t, 15*time.Second, "the standby's value "+value, func() error {
+	c := n.DoAsync("PUT", path, "lease", lease, "wait", "40s", "value", value)
+	chaos.Eventually(t, 15*time.Second, "the standby's value "+value, func() error {
 		a := n.Get(path)
 		for _, candidate := range a.Body.Candidates {
 			if candidate.Value == value {
@@ -62,15 +62,15 @@ func TestLongPoll_StandbyElected_ReturnsImmediately(t *testing.T) {
 		term, from := highestTerm(g), time.Now()
 		g.Nodes[(i+1)%3].Delete(path, "lease", leads.Lease).Want(t, 200)
 		a := awaitResponse(t, "the standby", waits, 10*time.Second).Want(t, 200)
-		wantPrompt(t, g, term, from, a.Got, "the word to a standby that it leads")
+		wantPrompt(t, g, term, from, a.ReceivedAt, "the word to a standby that it leads")
 		if a.Body.State != "leading" || a.Body.Token <= leads.Token || a.Body.ValidFor <= 0 {
 			t.Fatalf("%s", a)
 		}
 		leads = a.Body
 		n.Head("/health/leader/chief").Want(t, 200)
-		for _, other := range g.Others(n) {
+		for _, other := range g.NodesExcept(n) {
 			// A sidecar that renewed for the previous leader learns of the resignation when its replica applies it.
-			chaos.Until(t, 5*time.Second, other.Name+" to say that none of its candidates leads", func() error {
+			chaos.Eventually(t, 5*time.Second, other.Name+" to say that none of its candidates leads", func() error {
 				if a := other.Get("/health/leader/chief"); a.Status != 503 || a.Body.Code != "not_leader" {
 					return fmt.Errorf("%s", a)
 				}
@@ -84,20 +84,20 @@ func TestLongPoll_StandbyElected_ReturnsImmediately(t *testing.T) {
 	// alive while the caller waits.
 	brief := g.Nodes[1].Post(path, "ttl", "1s", "owner", "brief").Want(t, 201).Body
 	a := g.Nodes[1].Put(path, "lease", brief.Lease, "wait", "2500ms").Want(t, 200)
-	if took := a.Got.Sub(a.Sent); a.Body.State != "standby" || took < 2500*time.Millisecond {
+	if took := a.ReceivedAt.Sub(a.SentAt); a.Body.State != "standby" || took < 2500*time.Millisecond {
 		t.Errorf("after %s: %s", took, a)
 	}
 	g.Nodes[2].Delete(path, "lease", brief.Lease) // it may already have expired
 
 	leader := g.Leader()
-	follower, third := g.Others(leader)[0], g.Others(leader)[1]
+	follower, third := g.NodesExcept(leader)[0], g.NodesExcept(leader)[1]
 	standby := follower.Post(path, "ttl", "5m", "owner", "last").Want(t, 201).Body
 	waits := startStandbyWait(t, follower, path, standby.Lease, "last")
 	leader.Kill()
 	resigned := third.Delete(path, "lease", leads.Lease).Want(t, 200)
 	a = awaitResponse(t, "the standby, after a change of Raft leader", waits, 20*time.Second).Want(t, 200)
-	if a.Body.State != "leading" || a.Got.Sub(resigned.Got) > time.Second {
-		t.Errorf("%s after the election was free: %s", a.Got.Sub(resigned.Got), a)
+	if a.Body.State != "leading" || a.ReceivedAt.Sub(resigned.ReceivedAt) > time.Second {
+		t.Errorf("%s after the election was free: %s", a.ReceivedAt.Sub(resigned.ReceivedAt), a)
 	}
 }
 
@@ -110,7 +110,7 @@ type longPollResult struct {
 func followByIndex(ctx context.Context, g *chaos.Cluster, path string, first int, last string) (p longPollResult) {
 	index := uint64(0)
 	for i := first; ctx.Err() == nil; i++ {
-		a := g.Nodes[i%len(g.Nodes)].Ask(ctx, "GET", path, "index", fmt.Sprint(index), "wait", "20s")
+		a := g.Nodes[i%len(g.Nodes)].Do(ctx, "GET", path, "index", fmt.Sprint(index), "wait", "20s")
 		if a.Status != 200 {
 			sleep(ctx, 20*time.Millisecond)
 			continue
@@ -145,9 +145,9 @@ func TestLongPoll_AnySidecar_MissesNoChange(t *testing.T) {
 	// A change wakes all long polls, and a renewal wakes none.
 	held := g.Nodes[0].Post(path, "ttl", "5m", "owner", "o0").Want(t, 201).Body
 	now := g.Nodes[0].Get(path).Want(t, 200).Body.Index
-	var polls []<-chan chaos.Answer
+	var polls []<-chan chaos.Response
 	for _, n := range g.Nodes {
-		polls = append(polls, n.AskOnceSent("GET", path, "index", fmt.Sprint(now), "wait", "30s"))
+		polls = append(polls, n.DoAsync("GET", path, "index", fmt.Sprint(now), "wait", "30s"))
 	}
 	g.Nodes[1].Put(path, "lease", held.Lease).Want(t, 200)
 	select {
@@ -159,14 +159,14 @@ func TestLongPoll_AnySidecar_MissesNoChange(t *testing.T) {
 	g.Nodes[2].Delete(path, "lease", held.Lease).Want(t, 200)
 	for i, c := range polls {
 		a := awaitResponse(t, "a long poll", c, 10*time.Second).Want(t, 200)
-		wantPrompt(t, g, term, from, a.Got, "the response to a long poll at "+g.Nodes[i].Name)
+		wantPrompt(t, g, term, from, a.ReceivedAt, "the response to a long poll at "+g.Nodes[i].Name)
 		if a.Body.State != "free" || a.Body.Index <= now {
 			t.Errorf("%s", a)
 		}
 	}
 	now = g.Nodes[0].Get(path).Want(t, 200).Body.Index
 	if a := g.Nodes[1].Get(path, "index", fmt.Sprint(now), "wait", "200ms").Want(t,
-		200); a.Got.Sub(a.Sent) < 200*time.Millisecond || a.Body.Index != now {
+		200); a.ReceivedAt.Sub(a.SentAt) < 200*time.Millisecond || a.Body.Index != now {
 		t.Errorf("a wait that was over: %s", a)
 	}
 
@@ -180,7 +180,7 @@ func TestLongPoll_AnySidecar_MissesNoChange(t *testing.T) {
 		go func() { results <- followByIndex(ctx, g, path, i, last) }()
 	}
 	leader := g.Leader()
-	alive := g.Others(leader)
+	alive := g.NodesExcept(leader)
 	for i := 1; i <= changes; i++ {
 		if i == changes/2 {
 			leader.Kill()

@@ -39,7 +39,7 @@ func testLeaseID(n int) string { return fmt.Sprintf("own-lease-of-a-test-%05d", 
 // awaitQueue waits until the queue of a lock, as n sees it, has these owners in this order.
 func awaitQueue(t *testing.T, n *chaos.Node, lock string, owners ...string) {
 	t.Helper()
-	chaos.Until(t, 15*time.Second, "the queue of "+lock, func() error {
+	chaos.Eventually(t, 15*time.Second, "the queue of "+lock, func() error {
 		a := n.Get("/v1/locks/" + lock)
 		var have []string
 		for _, w := range a.Body.Queue {

@@ -16,24 +16,24 @@ func TestCLI_MembersAndRemove_ManageRealCluster(t *testing.T) {
 	t.Parallel()
 	g := chaos.Start(t, 3, "--non-voters", "0", "--zone", "here")
 	leader := g.Leader()
-	stays, lost := g.Others(leader)[0], g.Others(leader)[1]
-	want := func(r chaos.Ran, code int, says ...string) {
+	stays, lost := g.NodesExcept(leader)[0], g.NodesExcept(leader)[1]
+	want := func(r chaos.CommandResult, code int, says ...string) {
 		t.Helper()
 		for _, s := range says {
-			if r.Code != code || !strings.Contains(r.Stdout+r.Stderr, s) {
-				t.Errorf("exit code %d, want %d and %q:\n%s%s", r.Code, code, s, r.Stdout, r.Stderr)
+			if r.ExitCode != code || !strings.Contains(r.Stdout+r.Stderr, s) {
+				t.Errorf("exit code %d, want %d and %q:\n%s%s", r.ExitCode, code, s, r.Stdout, r.Stderr)
 			}
 		}
 	}
 	want(stays.Run("members", "--server", stays.API), 0, "voter, Raft leader", "here", lost.Peer)
-	remove := func(who string) chaos.Ran {
+	remove := func(who string) chaos.CommandResult {
 		t.Helper()
 		return stays.Run("remove", who, "--data-dir", stays.Dir)
 	}
 	want(remove("nobody"), 1, "0 members named nobody")
 	lost.Kill()
-	chaos.Until(t, 10*time.Second, lost.Name+" to be missed", func() error {
-		if r := leader.Roles(); len(r.Ill) != 1 {
+	chaos.Eventually(t, 10*time.Second, lost.Name+" to be missed", func() error {
+		if r := leader.Roles(); len(r.Unhealthy) != 1 {
 			return fmt.Errorf("%s", r)
 		}
 		return nil
@@ -43,7 +43,7 @@ func TestCLI_MembersAndRemove_ManageRealCluster(t *testing.T) {
 	want(remove(lost.Name), 1, "nothing was done") // the node may learn of the removal slightly later
 	want(remove(leader.Name), 0, "If still running, it is now a proxy")
 	want(remove(stays.Name), 1, "last_voter")
-	chaos.Until(t, 20*time.Second, stays.Name+" to lead alone", func() error {
+	chaos.Eventually(t, 20*time.Second, stays.Name+" to lead alone", func() error {
 		if r := stays.Roles(); fmt.Sprint(r.Voters) != fmt.Sprint([]string{stays.Name}) || len(r.Proxies) != 1 {
 			return fmt.Errorf("%s", r)
 		}

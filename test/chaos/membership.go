@@ -16,43 +16,44 @@ import (
 // defaultDrainArgs sets the drain timeout of every node, unless a test overrides it.
 var defaultDrainArgs = []string{"--drain-timeout", "10s"}
 
-// Empty returns a cluster with no nodes, for tests that add them one by one.
-func Empty(t testing.TB) *Cluster {
+// NewEmptyCluster returns a cluster with no nodes, for tests that add them one by one.
+func NewEmptyCluster(t testing.TB) *Cluster {
 	t.Helper()
 	if Binary() == "" {
 		t.Fatal("the package needs a TestMain that calls chaos.Main")
 	}
-	return &Cluster{t: t, root: ShortDir(t)}
+	return &Cluster{t: t, rootDir: ShortTempDir(t)}
 }
 
-// cleanup kills the cluster's remaining processes and prints their logs if the test has failed. Add registers it
-// after the node's proxy, so it runs before the proxy is closed. This keeps errors caused by closing the proxy out of
-// the logs.
-func (g *Cluster) cleanup() {
-	for _, n := range g.Nodes {
+// cleanup kills the cluster's remaining processes and prints their logs if the test has failed.
+//
+// It must run before the nodes' proxies are closed, or the logs would fill with connection errors. Cleanups run in
+// reverse order, so [Cluster.AddNode] registers this one after it has started the node's proxy.
+func (c *Cluster) cleanup() {
+	for _, n := range c.Nodes {
 		n.cleanup()
 	}
-	if g.t.Failed() && !g.cleanedUp {
-		for _, n := range g.Nodes {
-			n.showLog()
+	if c.t.Failed() && !c.cleanedUp {
+		for _, n := range c.Nodes {
+			n.printLogTail()
 		}
 	}
-	g.cleanedUp = true
+	c.cleanedUp = true
 }
 
-// Add creates a node with its own data directory and addresses, but does not start it. args determine which cluster
+// AddNode creates a node with its own data directory and addresses, but does not start it. args determine which cluster
 // it joins. Several nodes may have the same name, as when one replaces another.
-func (g *Cluster) Add(name string, args ...string) *Node {
-	g.t.Helper()
-	dirName := fmt.Sprint(name, "-", len(g.Nodes))
-	n := &Node{Name: name, t: g.t, args: slices.Concat(defaultDrainArgs, args),
-		Dir: filepath.Join(g.root, dirName), log: filepath.Join(g.root, dirName+".log")}
+func (c *Cluster) AddNode(name string, args ...string) *Node {
+	c.t.Helper()
+	dirName := fmt.Sprint(name, "-", len(c.Nodes))
+	n := &Node{Name: name, t: c.t, args: slices.Concat(defaultDrainArgs, args),
+		Dir: filepath.Join(c.rootDir, dirName), logPath: filepath.Join(c.rootDir, dirName+".log")}
 	n.assignAddresses()
-	if g.Links != nil {
-		g.Links.addNode(n)
+	if c.Links != nil {
+		c.Links.addNode(n)
 	}
-	g.Nodes = append(g.Nodes, n)
-	g.t.Cleanup(g.cleanup)
+	c.Nodes = append(c.Nodes, n)
+	c.t.Cleanup(c.cleanup)
 	return n
 }
 
@@ -63,37 +64,37 @@ func (n *Node) assignAddresses() {
 	n.API, n.Peer = addrs[0], addrs[1]
 }
 
-// Join returns the --join arguments for the given nodes. They are valid until one of the nodes changes its address.
-func Join(nodes ...*Node) (args []string) {
+// JoinArgs returns the --join arguments for the given nodes. They are valid until one of the nodes changes its address.
+func JoinArgs(nodes ...*Node) (args []string) {
 	for _, n := range nodes {
 		args = append(args, "--join", n.Peer)
 	}
 	return args
 }
 
-// Tell replaces the node's arguments. The change takes effect on the next start.
-func (n *Node) Tell(args ...string) { n.args = slices.Concat(defaultDrainArgs, args) }
+// SetArgs replaces the node's arguments. The change takes effect on the next start.
+func (n *Node) SetArgs(args ...string) { n.args = slices.Concat(defaultDrainArgs, args) }
 
-// Wipe removes the data directory of a stopped node to simulate a replaced disk.
-func (n *Node) Wipe() {
+// WipeDataDir removes the data directory of a stopped node to simulate a replaced disk.
+func (n *Node) WipeDataDir() {
 	n.t.Helper()
-	n.wantStopped()
+	n.requireStopped()
 	if err := os.RemoveAll(n.Dir); err != nil {
 		n.t.Fatal(err)
 	}
 }
 
-func (n *Node) wantStopped() {
+func (n *Node) requireStopped() {
 	n.t.Helper()
 	if n.Running() {
 		n.t.Fatalf("%s is running", n.Name)
 	}
 }
 
-// CopyTo copies the node's data to dir. The node must be stopped or paused so that it does not write during the copy.
-func (n *Node) CopyTo(dir string) {
+// CopyDataTo copies the node's data to dir. The node must be stopped or paused so that it does not write during the copy.
+func (n *Node) CopyDataTo(dir string) {
 	n.t.Helper()
-	if n.Answers() {
+	if n.Responsive() {
 		n.t.Fatalf("%s is running", n.Name)
 	}
 	CopyFiles(n.t, n.Dir, dir)
@@ -130,35 +131,35 @@ func copyFiles(from, to string) error {
 	})
 }
 
-// Moved replaces the stopped node n with a node that has the same name, data and arguments but new addresses, and
+// ReassignAddresses replaces the stopped node n with a node that has the same name, data and arguments but new addresses, and
 // returns the replacement without starting it. The replacement has no proxy, even if the cluster uses Links. Do not
 // start n again.
-func (g *Cluster) Moved(n *Node) *Node {
-	g.t.Helper()
-	n.wantStopped()
-	moved := &Node{Name: n.Name, Dir: n.Dir, Program: n.Program, t: n.t, args: n.args, log: n.log, process: n.lastProcess()}
+func (c *Cluster) ReassignAddresses(n *Node) *Node {
+	c.t.Helper()
+	n.requireStopped()
+	moved := &Node{Name: n.Name, Dir: n.Dir, Program: n.Program, t: n.t, args: n.args, logPath: n.logPath, process: n.lastProcess()}
 	moved.assignAddresses()
-	g.Nodes[slices.Index(g.Nodes, n)] = moved
+	c.Nodes[slices.Index(c.Nodes, n)] = moved
 	return moved
 }
 
 // Roles holds the sorted names of a cluster's nodes by role, as seen by one node.
 type Roles struct {
 	Voters, NonVoters, Proxies []string
-	Ill                        []string // unhealthy nodes
-	Tolerance                  int
+	Unhealthy                  []string // unhealthy nodes
+	FailureTolerance           int
 }
 
 func (r Roles) String() string {
-	return fmt.Sprintf("voters %v, non-voters %v, proxies %v, not healthy %v; survives %d more failures", r.Voters, r.NonVoters,
-		r.Proxies, r.Ill, r.Tolerance)
+	return fmt.Sprintf("voters %v, non-voters %v, proxies %v, unhealthy %v, failure tolerance %d", r.Voters, r.NonVoters,
+		r.Proxies, r.Unhealthy, r.FailureTolerance)
 }
 
 // Roles returns the roles as the node sees them, or the zero Roles if the node does not respond.
 func (n *Node) Roles() (r Roles) {
 	n.t.Helper()
-	a := n.probe("/v1/cluster")
-	r.Tolerance = a.Body.Tolerance
+	a := n.quickGet("/v1/cluster")
+	r.FailureTolerance = a.Body.FailureTolerance
 	for _, m := range a.Body.Members {
 		switch m.Role {
 		case "voter":
@@ -169,10 +170,10 @@ func (n *Node) Roles() (r Roles) {
 			r.Proxies = append(r.Proxies, m.Name)
 		}
 		if !m.Healthy {
-			r.Ill = append(r.Ill, m.Name)
+			r.Unhealthy = append(r.Unhealthy, m.Name)
 		}
 	}
-	for _, names := range [][]string{r.Voters, r.NonVoters, r.Proxies, r.Ill} {
+	for _, names := range [][]string{r.Voters, r.NonVoters, r.Proxies, r.Unhealthy} {
 		slices.Sort(names)
 	}
 	return r
@@ -181,14 +182,14 @@ func (n *Node) Roles() (r Roles) {
 // Members returns the node's list of cluster members, or nil if the node does not respond.
 func (n *Node) Members() []api.Member {
 	n.t.Helper()
-	return n.probe("/v1/cluster").Body.Members
+	return n.quickGet("/v1/cluster").Body.Members
 }
 
-// Is reports whether m is this node.
-func (n *Node) Is(m api.Member) bool { return m.Address != nil && *m.Address == n.Peer }
+// IsMember reports whether m is this node.
+func (n *Node) IsMember(m api.Member) bool { return m.Address != nil && *m.Address == n.Peer }
 
-// Names returns the names of nodes, sorted.
-func Names(nodes ...*Node) (names []string) {
+// SortedNames returns the names of nodes, sorted.
+func SortedNames(nodes ...*Node) (names []string) {
 	for _, n := range nodes {
 		names = append(names, n.Name)
 	}
@@ -196,8 +197,8 @@ func Names(nodes ...*Node) (names []string) {
 	return names
 }
 
-// Numbered returns the names prefix1, prefix2 and so on.
-func Numbered(prefix string, count int) (names []string) {
+// NumberedNames returns the names prefix1, prefix2 and so on.
+func NumberedNames(prefix string, count int) (names []string) {
 	for i := range count {
 		names = append(names, prefix+strconv.Itoa(i+1))
 	}

@@ -54,7 +54,7 @@ func (f credentialFiles) certificate(ca *testca.CA, name, cluster string, change
 		c.URIs = []*url.URL{{Scheme: "sidelock", Host: cluster}}
 		c.ExtKeyUsage = []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth}
 	}
-	cert, key := ca.Server(f.t, append([]func(*x509.Certificate){ofCluster}, change...)...)
+	cert, key := ca.IssueServerCert(f.t, append([]func(*x509.Certificate){ofCluster}, change...)...)
 	return []string{"--peer-tls-ca", f.write(name+".ca", string(ca.PEM())), "--peer-tls-cert", f.write(name+".crt", string(cert)),
 		"--peer-tls-key", f.write(name+".key", string(key))}
 }
@@ -77,7 +77,7 @@ func TestPeerAuth_UntrustedPeers_RejectedWithoutDisruption(t *testing.T) {
 			{"a certificate", certificates, []string{"from a --peer-secret-file, but this node uses certificate files", "--peer-tls-ca, --peer-tls-cert and --peer-tls-key"}, []string{"or certificate files"}},
 		}},
 		"certificates": {certificates, []untrustedNode{
-			{"another CA", f.certificate(theirs, "theirs", "prod"), []string{"not signed by any CA", "add its CA"}, []string{"the caller rejected this node's certificate", "a CA that is not in its --peer-tls-ca"}},
+			{"another CA", f.certificate(theirs, "theirs", "prod"), []string{"not signed by any CA", "add its CA"}, []string{"the caller rejected this node's certificate", "a CA that is not in the peer's --peer-tls-ca"}},
 			{"another cluster", f.certificate(ours, "test", "test"), []string{"its certificate is for cluster", "correct --join"}, []string{"the caller rejected this node's certificate", "another cluster"}},
 			{"no certificate", nil, []string{"this node uses TLS for peer connections, but the caller uses plaintext", "--peer-tls-ca, --peer-tls-cert and --peer-tls-key"}, []string{"the caller uses plaintext, but this node uses TLS"}},
 			{"a secret", secret, []string{"is not derived from a secret", "the same --peer-secret-file"}, nil},
@@ -105,8 +105,8 @@ func TestPeerAuth_UntrustedPeers_RejectedWithoutDisruption(t *testing.T) {
 		})
 	}
 	t.Run("expired", func(t *testing.T) {
-		g := chaos.Empty(t)
-		n := g.Add("n1", f.certificate(ours, "late", "prod", testca.Until(time.Now().Add(-time.Minute)))...)
+		g := chaos.NewEmptyCluster(t)
+		n := g.AddNode("n1", f.certificate(ours, "late", "prod", testca.ExpiresAt(time.Now().Add(-time.Minute)))...)
 		n.Start()
 		if code := n.Wait(); code != 1 {
 			t.Errorf("exit code = %d, want 1", code)
@@ -117,13 +117,13 @@ func TestPeerAuth_UntrustedPeers_RejectedWithoutDisruption(t *testing.T) {
 
 func (s untrustedNode) wantRejected(t *testing.T, g *chaos.Cluster, ours []*chaos.Node) {
 	t.Helper()
-	n := g.Add("stranger", slices.Concat(chaos.Join(ours...), []string{"--bootstrap-expect", "4"}, s.args)...)
+	n := g.AddNode("stranger", slices.Concat(chaos.JoinArgs(ours...), []string{"--bootstrap-expect", "4"}, s.args)...)
 	n.Start()
 	for _, text := range s.ownLog {
 		awaitLog(t, n, text)
 	}
 	for _, text := range s.memberLog {
-		chaos.Until(t, convergeTimeout, fmt.Sprintf("a cluster member to log %q about %s", text, s.name), func() error {
+		chaos.Eventually(t, convergeTimeout, fmt.Sprintf("a cluster member to log %q about %s", text, s.name), func() error {
 			if !slices.ContainsFunc(ours, func(n *chaos.Node) bool { return strings.Contains(n.Log(), text) }) {
 				return fmt.Errorf("none has")
 			}

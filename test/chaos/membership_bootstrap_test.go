@@ -47,12 +47,12 @@ func (f bootstrapScenario) run(t *testing.T, seed uint64) {
 	t.Helper()
 	rng := mathrand.New(mathrand.NewPCG(seed, 1))
 	t.Logf("seed %d", seed)
-	g := chaos.Empty(t)
+	g := chaos.NewEmptyCluster(t)
 	var lists []peerFile
-	for _, name := range chaos.Numbered("n", f.nodes) {
+	for _, name := range chaos.NumberedNames("n", f.nodes) {
 		own := newPeerFile(t)
 		lists = append(lists, own)
-		g.Add(name, "--bootstrap-expect", fmt.Sprint(f.size), "--join", "file:"+own.path)
+		g.AddNode(name, "--bootstrap-expect", fmt.Sprint(f.size), "--join", "file:"+own.path)
 	}
 	known := f.initialPeers(rng)
 	write := func(i int) {

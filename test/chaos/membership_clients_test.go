@@ -84,11 +84,11 @@ func (s *steadyHolder) holdByStream(ctx context.Context) {
 // followStream holds the lock through one sidecar until the stream breaks. It returns true if there is no point in
 // trying another sidecar.
 func (s *steadyHolder) followStream(ctx context.Context) (done bool) {
-	stream := s.node.Impatient(requestTimeout).Hold(s.path, "lease", s.lease, "ttl", steadyTTL.String())
-	s.countOutcome(stream.Answer, "GET")
+	stream := s.node.WithStreamTimeout(requestTimeout).Hold(s.path, "lease", s.lease, "ttl", steadyTTL.String())
+	s.countOutcome(stream.Response, "GET")
 	if stream.Status != http.StatusOK {
 		if s.token != 0 && isLostStatus(stream.Status) {
-			s.addViolation("lost: %s", stream.Answer)
+			s.addViolation("lost: %s", stream.Response)
 			return true
 		}
 		return false
@@ -96,7 +96,7 @@ func (s *steadyHolder) followStream(ctx context.Context) (done bool) {
 	for ctx.Err() == nil {
 		f, err := stream.Next(100 * time.Millisecond)
 		switch {
-		case errors.Is(err, chaos.ErrQuiet):
+		case errors.Is(err, chaos.ErrFrameTimeout):
 		case err != nil:
 			return false
 		case f.Event == "held":

@@ -16,7 +16,7 @@ import (
 // running or because its disk was rolled back. In the latter case it exits.
 func awaitDuplicateRejected(t *testing.T, duplicate *chaos.Node) {
 	t.Helper()
-	chaos.Until(t, convergeTimeout, "the duplicate to report that it was rejected", func() error {
+	chaos.Eventually(t, convergeTimeout, "the duplicate to report that it was rejected", func() error {
 		if log := duplicate.Log(); !strings.Contains(log, "another running process uses the same data") &&
 			!strings.Contains(log, "was once ahead of its current state") {
 			return fmt.Errorf("it has not")
@@ -49,9 +49,9 @@ func TestMembership_DuplicateNode_IsRejected(t *testing.T) {
 				tr.addStreamHolder(n)
 			}
 			tr.addRenewingHolder()
-			duplicate := g.Add(original.Name, append(chaos.Join(all...), "--bootstrap-expect", "3")...)
+			duplicate := g.AddNode(original.Name, append(chaos.JoinArgs(all...), "--bootstrap-expect", "3")...)
 			original.Pause()
-			original.CopyTo(duplicate.Dir)
+			original.CopyDataTo(duplicate.Dir)
 			original.Resume()
 			tr.awaitService(t, convergeTimeout)
 			duplicate.Start()
@@ -102,7 +102,7 @@ func TestMembership_RolledBackDataDir_IsRejected(t *testing.T) {
 	for i, n := range nodes {
 		backup := filepath.Join(t.TempDir(), "backup")
 		stopGracefully(t, n)
-		n.CopyTo(backup)
+		n.CopyDataTo(backup)
 		for range i { // each node runs one more time after its backup than the last
 			n.Start()
 			n.AwaitReady()
@@ -116,7 +116,7 @@ func TestMembership_RolledBackDataDir_IsRejected(t *testing.T) {
 			n.Kill()
 		}
 		tr.awaitService(t, convergeTimeout)
-		back := g.Add(n.Name, append(chaos.Join(g.Nodes[:3]...), "--bootstrap-expect", "3")...)
+		back := g.AddNode(n.Name, append(chaos.JoinArgs(g.Nodes[:3]...), "--bootstrap-expect", "3")...)
 		chaos.CopyFiles(t, backup, back.Dir)
 		back.Start()
 		wantDataDirRejected(t, back, "rolled back")

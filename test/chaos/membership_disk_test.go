@@ -17,12 +17,12 @@ func TestMembership_AllKilledAndDiskLost_KeepsState(t *testing.T) {
 	if *long {
 		size, full, kinds = 5, roleCounts{3, 2, 0}, []string{"leader", "voter", "non-voter", "leader"}
 	}
-	g := chaos.Empty(t)
-	for _, name := range chaos.Numbered("n", size) {
-		g.Add(name)
+	g := chaos.NewEmptyCluster(t)
+	for _, name := range chaos.NumberedNames("n", size) {
+		g.AddNode(name)
 	}
 	for _, n := range g.Nodes {
-		n.Tell(append(chaos.Join(g.Nodes...), "--bootstrap-expect", "3", "--drain-timeout", "1s")...)
+		n.SetArgs(append(chaos.JoinArgs(g.Nodes...), "--bootstrap-expect", "3", "--drain-timeout", "1s")...)
 		n.Start()
 	}
 	g.AwaitReady()
@@ -41,9 +41,9 @@ func TestMembership_AllKilledAndDiskLost_KeepsState(t *testing.T) {
 		for _, n := range g.Nodes {
 			n.Kill()
 		}
-		lost.Wipe()
+		lost.WipeDataDir()
 		lost.Start()
-		for _, n := range g.Others(lost) {
+		for _, n := range g.NodesExcept(lost) {
 			n.Start()
 		}
 		g.AwaitReady()
@@ -56,5 +56,5 @@ func TestMembership_AllKilledAndDiskLost_KeepsState(t *testing.T) {
 	for _, n := range g.Nodes {
 		state.wantHeld(t, n)
 	}
-	tr.finish(g, fmt.Sprintf("%d times all %d sidecars killed at once and a disk lost", len(kinds), size))
+	tr.finish(g, fmt.Sprintf("%d times all %d sidecars killed simultaneously and a disk lost", len(kinds), size))
 }

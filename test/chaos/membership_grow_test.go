@@ -12,8 +12,8 @@ import (
 // leave permanently.
 func TestMembership_GrowsToFiveAndShrinks(t *testing.T) {
 	t.Parallel()
-	g := chaos.Empty(t)
-	first := g.Add("n1", "--bootstrap-expect", "1", "--voters", "5", "--drain-timeout", "1s")
+	g := chaos.NewEmptyCluster(t)
+	first := g.AddNode("n1", "--bootstrap-expect", "1", "--voters", "5", "--drain-timeout", "1s")
 	first.Start()
 	first.AwaitReady()
 	tr := startTraffic(t, first)
@@ -22,11 +22,11 @@ func TestMembership_GrowsToFiveAndShrinks(t *testing.T) {
 	tr.awaitService(t, convergeTimeout)
 
 	joins := append([]string{"--bootstrap-expect", "1", "--cluster-state", "existing", "--voters", "5", "--drain-timeout",
-		"1s", "--ephemeral"}, chaos.Join(first)...)
+		"1s", "--ephemeral"}, chaos.JoinArgs(first)...)
 	add := func(names ...string) {
 		t.Helper()
 		for _, name := range names {
-			g.Add(name, joins...).Start()
+			g.AddNode(name, joins...).Start()
 		}
 		for _, n := range g.Nodes {
 			n.AwaitReady()
@@ -44,8 +44,8 @@ func TestMembership_GrowsToFiveAndShrinks(t *testing.T) {
 	if leader == first {
 		leader = g.Nodes[1]
 	}
-	leaving := []*chaos.Node{leader, g.Others(first, leader)[0]}
-	stay := g.Others(leaving...)
+	leaving := []*chaos.Node{leader, g.NodesExcept(first, leader)[0]}
+	stay := g.NodesExcept(leaving...)
 	tr.pool.set(stay...)
 	for _, n := range leaving {
 		n.Terminate()

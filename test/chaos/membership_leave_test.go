@@ -18,11 +18,11 @@ const leaveTimeout = 12 * time.Second
 // terminates any old one. Held locks must move to the new nodes.
 func TestMembership_AllVotersLeave_NewNodesTakeOver(t *testing.T) {
 	t.Parallel()
-	g := chaos.Empty(t)
+	g := chaos.NewEmptyCluster(t)
 	list := newPeerFile(t)
 	args := []string{"--bootstrap-expect", "3", "--ephemeral", "--join", "file:" + list.path, "--drain-timeout", "1s"}
-	for _, name := range chaos.Numbered("old-", 3) {
-		g.Add(name, args...)
+	for _, name := range chaos.NumberedNames("old-", 3) {
+		g.AddNode(name, args...)
 	}
 	old := g.Nodes
 	list.write(t, old...)
@@ -35,10 +35,10 @@ func TestMembership_AllVotersLeave_NewNodesTakeOver(t *testing.T) {
 		tr.addStreamHolder(n)
 	}
 	tr.addRenewingHolder()
-	for _, name := range chaos.Numbered("new-", 3) {
-		g.Add(name, args...)
+	for _, name := range chaos.NumberedNames("new-", 3) {
+		g.AddNode(name, args...)
 	}
-	fresh := g.Others(old...)
+	fresh := g.NodesExcept(old...)
 	list.write(t, g.Nodes...)
 	for _, n := range fresh {
 		n.Start()
@@ -59,7 +59,7 @@ func TestMembership_AllVotersLeave_NewNodesTakeOver(t *testing.T) {
 		t.Errorf("all left within %s, want %s", took, leaveTimeout)
 	}
 	awaitRoles(t, roleCounts{voters: 3}, fresh...)
-	tr.finish(g, fmt.Sprintf("three fresh sidecars came, then all three old ones left at once within %s",
+	tr.finish(g, fmt.Sprintf("three new sidecars joined, then all three old ones left simultaneously within %s",
 		took.Round(100*time.Millisecond)))
 }
 
@@ -67,12 +67,12 @@ func TestMembership_AllVotersLeave_NewNodesTakeOver(t *testing.T) {
 // the others. Nodes that are started later form a new cluster with higher tokens.
 func TestMembership_ScaledToZero_AllNodesExit(t *testing.T) {
 	t.Parallel()
-	g := chaos.Empty(t)
-	for _, name := range chaos.Numbered("n", 5) {
-		g.Add(name)
+	g := chaos.NewEmptyCluster(t)
+	for _, name := range chaos.NumberedNames("n", 5) {
+		g.AddNode(name)
 	}
 	for _, n := range g.Nodes {
-		n.Tell(append(chaos.Join(g.Nodes...), "--bootstrap-expect", "3", "--ephemeral", "--drain-timeout", "1s")...)
+		n.SetArgs(append(chaos.JoinArgs(g.Nodes...), "--bootstrap-expect", "3", "--ephemeral", "--drain-timeout", "1s")...)
 		n.Start()
 	}
 	g.AwaitReady()
@@ -92,7 +92,7 @@ func TestMembership_ScaledToZero_AllNodesExit(t *testing.T) {
 		t.Errorf("want %s", leaveTimeout)
 	}
 	for _, n := range g.Nodes {
-		n.Wipe()
+		n.WipeDataDir()
 		n.Start()
 	}
 	g.AwaitReady()
@@ -118,7 +118,7 @@ func TestMembership_DuplicateName_IsRejected(t *testing.T) {
 		if !leads {
 			first = withoutNode(all, first)[0]
 		}
-		second := g.Add(first.Name, append(chaos.Join(all...), "--bootstrap-expect", "3")...)
+		second := g.AddNode(first.Name, append(chaos.JoinArgs(all...), "--bootstrap-expect", "3")...)
 		second.Start()
 		awaitLog(t, second, "is in use by node")
 		second.Get("/readyz").Want(t, 503, "not_ready")

@@ -27,14 +27,14 @@ func TestMembership_ManySidecars_JoinAndLeave(t *testing.T) {
 	if *long {
 		more = 27
 	}
-	g := chaos.Empty(t)
-	for _, name := range chaos.Numbered("n", 3) {
-		g.Add(name)
+	g := chaos.NewEmptyCluster(t)
+	for _, name := range chaos.NumberedNames("n", 3) {
+		g.AddNode(name)
 	}
 	founders := g.Nodes
-	args := append(chaos.Join(founders...), "--bootstrap-expect", "3", "--drain-timeout", "1s")
+	args := append(chaos.JoinArgs(founders...), "--bootstrap-expect", "3", "--drain-timeout", "1s")
 	for _, n := range founders {
-		n.Tell(args...)
+		n.SetArgs(args...)
 		n.Start()
 	}
 	g.AwaitReady()
@@ -46,10 +46,10 @@ func TestMembership_ManySidecars_JoinAndLeave(t *testing.T) {
 	tr.addRenewingHolder()
 
 	came := time.Now()
-	for _, name := range chaos.Numbered("m", more) {
-		g.Add(name, append(args, "--ephemeral")...).Start()
+	for _, name := range chaos.NumberedNames("m", more) {
+		g.AddNode(name, append(args, "--ephemeral")...).Start()
 	}
-	guests := g.Others(founders...)
+	guests := g.NodesExcept(founders...)
 	awaitRoles(t, roleCounts{3, 2, more - 2}, g.Nodes...)
 	joined := time.Since(came)
 	if joined > joinTimeout {
@@ -100,7 +100,7 @@ func checkResourceUsage(t *testing.T, g *chaos.Cluster, proxies []*chaos.Node) s
 	files, memory := 0, int64(0)
 	for _, n := range g.Nodes {
 		u := n.Usage()
-		files, memory = max(files, u.Files), max(memory, u.Memory)
+		files, memory = max(files, u.OpenFiles), max(memory, u.Memory)
 	}
 	used := fmt.Sprintf(
 		"an idle proxy takes %.1f %% of a processor, the Raft leader under load %.0f %%; at most %d open files and %d MiB each",

@@ -32,11 +32,11 @@ func TestMembership_AddressesChange_ClusterReconnects(t *testing.T) {
 	}
 	for _, n := range before {
 		wantCleanExit(t, n)
-		g.Moved(n)
+		g.ReassignAddresses(n)
 	}
 	tr.pool.set(g.Nodes...)
 	for _, n := range g.Nodes {
-		n.Tell(append(chaos.Join(g.Nodes...), "--bootstrap-expect", "3", "--drain-timeout", "1s")...)
+		n.SetArgs(append(chaos.JoinArgs(g.Nodes...), "--bootstrap-expect", "3", "--drain-timeout", "1s")...)
 		n.Start()
 	}
 	g.AwaitReady()
@@ -49,8 +49,8 @@ func TestMembership_AddressesChange_ClusterReconnects(t *testing.T) {
 		for i := range g.Nodes {
 			n := g.Nodes[i]
 			stopGracefully(t, n)
-			moved := g.Moved(n)
-			moved.Tell("--bootstrap-expect", "3", "--join", "file:"+file.path, "--drain-timeout", "1s")
+			moved := g.ReassignAddresses(n)
+			moved.SetArgs("--bootstrap-expect", "3", "--join", "file:"+file.path, "--drain-timeout", "1s")
 			tr.pool.set(g.Nodes...)
 			file.write(t, g.Nodes...)
 			moved.Start()
@@ -61,7 +61,7 @@ func TestMembership_AddressesChange_ClusterReconnects(t *testing.T) {
 	// Finally, all nodes move simultaneously, with only the peer file for discovery.
 	for i := range g.Nodes {
 		g.Nodes[i].Kill()
-		g.Moved(g.Nodes[i])
+		g.ReassignAddresses(g.Nodes[i])
 	}
 	file.write(t, g.Nodes...)
 	tr.pool.set(g.Nodes...)
@@ -74,5 +74,5 @@ func TestMembership_AddressesChange_ClusterReconnects(t *testing.T) {
 	for _, n := range g.Nodes {
 		state.wantHeld(t, n)
 	}
-	tr.finish(g, "three sidecars moved to other addresses, all at once, one by one, and all at once again")
+	tr.finish(g, "three sidecars moved to other addresses, first together, then one by one, then together again")
 }

@@ -26,10 +26,10 @@ func TestMembership_RandomChanges_Converges(t *testing.T) {
 	}
 	list := newPeerFile(t)
 	args := []string{"--bootstrap-expect", "3", "--drain-timeout", "500ms", "--join", "file:" + list.path}
-	g := chaos.PlanLinked(t, 6)
+	g := chaos.NewUnstartedWithLinks(t, 6)
 	list.write(t, g.Nodes...)
 	for _, n := range g.Nodes {
-		n.Tell(args...)
+		n.SetArgs(args...)
 		n.Start()
 	}
 	g.AwaitReady()
@@ -110,9 +110,9 @@ func (c *membershipNemesis) availableFaults(ctx context.Context) []faultKind {
 		{"kill the Raft leader and a non-voter", func() {
 			while(long, func() { leader.Kill(); nonVoter.Kill() }, func() { leader.Start(); nonVoter.Start() })
 		}},
-		{"wipe any", func() { while(brief, func() { target.Kill(); target.Wipe() }, func() { target.Start() }) }},
+		{"wipe any", func() { while(brief, func() { target.Kill(); target.WipeDataDir() }, func() { target.Start() }) }},
 		{"wipe the Raft leader and a non-voter for long", func() {
-			while(long, func() { leader.Kill(); nonVoter.Kill(); leader.Wipe(); nonVoter.Wipe() },
+			while(long, func() { leader.Kill(); nonVoter.Kill(); leader.WipeDataDir(); nonVoter.WipeDataDir() },
 				func() { leader.Start(); nonVoter.Start() })
 		}},
 		{"pause any for long", func() { while(long, target.Pause, target.Resume) }},
@@ -136,7 +136,7 @@ func (c *membershipNemesis) availableFaults(ctx context.Context) []faultKind {
 		}},
 		{"stop any in order", func() { stopGracefully(c.t, target); target.Start() }},
 		{"replace any", func() { c.replace(target) }},
-		{"replace two at once", func() { c.replace(all[:2]...) }},
+		{"replace two simultaneously", func() { c.replace(all[:2]...) }},
 	}
 	if settled {
 		kinds = append(kinds, faultKind{"put any out", func() { c.removeRunning(target) }},
@@ -165,7 +165,7 @@ func (c *membershipNemesis) isolatePair(a, b *chaos.Node) {
 func (c *membershipNemesis) replace(old ...*chaos.Node) {
 	for range old {
 		c.addedCount++
-		n := c.g.Add(fmt.Sprint("f", c.addedCount), c.args...)
+		n := c.g.AddNode(fmt.Sprint("f", c.addedCount), c.args...)
 		c.ephemeral = append(c.ephemeral, n)
 		c.list.write(c.t, append(runningNodes(c.g), n)...)
 		n.Start()
@@ -184,10 +184,10 @@ func (c *membershipNemesis) replace(old ...*chaos.Node) {
 
 // removePermanently removes a member through the admin API before it is stopped permanently.
 func (c *membershipNemesis) removePermanently(n *chaos.Node) {
-	chaos.Until(c.t, convergeTimeout, n.Name+" to be put out", func() error {
+	chaos.Eventually(c.t, convergeTimeout, n.Name+" to be put out", func() error {
 		for _, m := range c.g.Leader().Members() {
-			if n.Is(m) && m.Role != "proxy" {
-				if a := c.g.Leader().Admin("DELETE", "/v1/cluster/members/"+m.ID); a.Status != 200 && a.Status != 404 {
+			if n.IsMember(m) && m.Role != "proxy" {
+				if a := c.g.Leader().AdminRequest("DELETE", "/v1/cluster/members/"+m.ID); a.Status != 200 && a.Status != 404 {
 					return fmt.Errorf("%s", a)
 				}
 			}
@@ -199,11 +199,11 @@ func (c *membershipNemesis) removePermanently(n *chaos.Node) {
 // removeRunning removes a member that keeps running.
 func (c *membershipNemesis) removeRunning(n *chaos.Node) {
 	if id := memberID(c.t, c.g.Leader(), n); slices.Contains(nodesWithRole(c.t, c.g, c.g.Leader(), "proxy"), n) {
-		n.Admin("DELETE", "/v1/cluster/members/"+id).Want(c.t, 409)
+		n.AdminRequest("DELETE", "/v1/cluster/members/"+id).Want(c.t, 409)
 	} else {
 		outcomeUnknown := false // after a failover, the removal may have happened and must be retried
-		chaos.Until(c.t, convergeTimeout, n.Name+" to be put out", func() error {
-			a := n.Admin("DELETE", "/v1/cluster/members/"+id)
+		chaos.Eventually(c.t, convergeTimeout, n.Name+" to be put out", func() error {
+			a := n.AdminRequest("DELETE", "/v1/cluster/members/"+id)
 			if a.Status == 504 {
 				outcomeUnknown = true
 				return fmt.Errorf("%s", a)

@@ -16,9 +16,9 @@ func TestRecover_QuorumLost_RestoresService(t *testing.T) {
 	t.Parallel()
 	forEachRaftRole(t, func(t testing.TB) *chaos.Cluster { t.Helper(); return chaos.Start(t, 3, "--drain-timeout", "500ms") },
 		func(t *testing.T, g *chaos.Cluster, survivor *chaos.Node) {
-			lost := g.Others(survivor)
+			lost := g.NodesExcept(survivor)
 			kept := survivor.Post("/v1/locks/kept", "ttl", "5m").Want(t, 201).Body
-			chaos.Until(t, convergeTimeout, "the survivor to apply the grant that it forwarded", func() error {
+			chaos.Eventually(t, convergeTimeout, "the survivor to apply the grant that it forwarded", func() error {
 				if a := survivor.Get("/v1/locks/kept", "consistency", "local"); len(a.Body.Holders) != 1 {
 					return fmt.Errorf("%s", a)
 				}
@@ -27,7 +27,7 @@ func TestRecover_QuorumLost_RestoresService(t *testing.T) {
 			survivor.Kill()
 			greatest := kept.Token
 			for i := range 20 {
-				chaos.Until(t, convergeTimeout, "a grant that the survivor has not received", func() error {
+				chaos.Eventually(t, convergeTimeout, "a grant that the survivor has not received", func() error {
 					a := lost[0].Post(fmt.Sprint("/v1/locks/unheard-", i), "ttl", "5m")
 					if a.Status != 201 {
 						return fmt.Errorf("%s", a)
@@ -41,8 +41,8 @@ func TestRecover_QuorumLost_RestoresService(t *testing.T) {
 			}
 
 			r := survivor.Run("recover", "--yes", "--data-dir", survivor.Dir)
-			if r.Code != 0 {
-				t.Fatalf("recover exited with code %d:\n%s%s", r.Code, r.Stdout, r.Stderr)
+			if r.ExitCode != 0 {
+				t.Fatalf("recover exited with code %d:\n%s%s", r.ExitCode, r.Stdout, r.Stderr)
 			}
 			survivor.Start()
 			survivor.AwaitReady()
@@ -56,7 +56,7 @@ func TestRecover_QuorumLost_RestoresService(t *testing.T) {
 			}
 			for _, n := range lost {
 				wantDataDirRejected(t, n, "was replaced by cluster")
-				n.Wipe()
+				n.WipeDataDir()
 			}
 			for _, n := range lost {
 				n.Start()

@@ -15,12 +15,12 @@ import (
 // when one is needed.
 func TestMembership_RemovedMember_ContinuesAsProxy(t *testing.T) {
 	t.Parallel()
-	g := chaos.Empty(t)
-	for _, name := range chaos.Numbered("n", 4) {
-		g.Add(name)
+	g := chaos.NewEmptyCluster(t)
+	for _, name := range chaos.NumberedNames("n", 4) {
+		g.AddNode(name)
 	}
 	for _, n := range g.Nodes {
-		n.Tell(append(chaos.Join(g.Nodes...), "--bootstrap-expect", "3", "--non-voters", "0", "--drain-timeout", "1s")...)
+		n.SetArgs(append(chaos.JoinArgs(g.Nodes...), "--bootstrap-expect", "3", "--non-voters", "0", "--drain-timeout", "1s")...)
 		n.Start()
 	}
 	g.AwaitReady()
@@ -44,7 +44,7 @@ func TestMembership_RemovedMember_ContinuesAsProxy(t *testing.T) {
 			out = slices.DeleteFunc(nodesWithRole(t, g, g.Leader(), "voter"), func(n *chaos.Node) bool { return n == out })[0]
 		}
 		id := memberID(t, g.Leader(), out)
-		out.Admin("DELETE", "/v1/cluster/members/"+id).Want(t, 200)
+		out.AdminRequest("DELETE", "/v1/cluster/members/"+id).Want(t, 200)
 		awaitRoles(t, full, g.Nodes...)
 		wantProxy(t, g, out, id)
 		stopGracefully(t, out)
@@ -55,7 +55,7 @@ func TestMembership_RemovedMember_ContinuesAsProxy(t *testing.T) {
 		// A member is lost permanently, and the removed node replaces it.
 		lost := slices.DeleteFunc(nodesWithRole(t, g, g.Leader(), "voter"), func(n *chaos.Node) bool { return n == g.Leader() })[0]
 		lost.Kill()
-		lost.Wipe()
+		lost.WipeDataDir()
 		lost.Start()
 		lost.AwaitReady()
 		awaitRoles(t, full, g.Nodes...)
@@ -66,7 +66,7 @@ func TestMembership_RemovedMember_ContinuesAsProxy(t *testing.T) {
 func wantProxy(t *testing.T, g *chaos.Cluster, n *chaos.Node, id string) {
 	t.Helper()
 	for _, m := range g.Leader().Members() {
-		if n.Is(m) && (m.Role != "proxy" || m.ID != id) {
+		if n.IsMember(m) && (m.Role != "proxy" || m.ID != id) {
 			t.Errorf("%s was put out as %s, and is now %+v", n.Name, id, m)
 		}
 	}

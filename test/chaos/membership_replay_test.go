@@ -37,18 +37,18 @@ func (r *logReplay) addViolation(format string, args ...any) {
 func replayClusterLog(t *testing.T, g *chaos.Cluster) *logReplay {
 	t.Helper()
 	leader := g.Leader()
-	upTo := leader.Get("/v1/cluster").Want(t, 200).Body.Applied
+	upTo := leader.Get("/v1/cluster").Want(t, 200).Body.AppliedIndex
 	var members []*chaos.Node
 	for _, m := range leader.Members() {
 		for _, n := range runningNodes(g) {
-			if m.Role != "proxy" && n.Is(m) {
+			if m.Role != "proxy" && n.IsMember(m) {
 				members = append(members, n)
 			}
 		}
 	}
 	for _, n := range members {
-		chaos.Until(t, 20*time.Second, n.Name+" to apply what the Raft leader has", func() error {
-			if a := n.Get("/v1/cluster"); a.Status != 200 || a.Body.Applied < upTo {
+		chaos.Eventually(t, 20*time.Second, n.Name+" to apply what the Raft leader has", func() error {
+			if a := n.Get("/v1/cluster"); a.Status != 200 || a.Body.AppliedIndex < upTo {
 				return fmt.Errorf("want index %d: %s", upTo, a)
 			}
 			return nil
@@ -208,7 +208,7 @@ type holderModel struct {
 const sharedLockName = "locks/readers"
 
 func fullName(e *lease.Event) string {
-	if e.Space == lease.Elections {
+	if e.Kind == lease.KindElection {
 		return "elections/" + e.Name
 	}
 	return "locks/" + e.Name
@@ -216,7 +216,7 @@ func fullName(e *lease.Event) string {
 
 func (m *holderModel) applyEvent(index uint64, e *lease.Event) {
 	name := fullName(e)
-	switch e.Kind {
+	switch e.Type {
 	case lease.EventGranted:
 		if other := m.holders[name]; other != 0 && name != sharedLockName {
 			m.addViolation("%s: at index %d token %d was granted while %d held it", name, index, e.Token, other)
@@ -247,16 +247,16 @@ func (tr *traffic) checkAgainstLog(r *logReplay) {
 	for _, s := range tr.steadyHolders {
 		tr.checkGrantInLog(r, s.path[len("/v1/"):], s.lease, s.token)
 		if end, ended := r.ended[lease.Token(s.token)]; ended {
-			tr.addViolation("%s was held throughout, but the log shows token %d freed: %v", s.path, s.token, end.Kind)
+			tr.addViolation("%s was held throughout, but the log shows token %d freed: %v", s.path, s.token, end.Type)
 		}
 	}
 	for _, k := range tr.durabilityClients {
 		for _, lock := range k.locks {
 			tr.checkGrantInLog(r, "locks/"+lock.name, lock.lease, lock.token)
 			end, ended := r.ended[lease.Token(lock.token)]
-			if lease.Token(lock.token) > r.snapshotToken && (ended != lock.released || ended && end.Kind != lease.EventReleased) {
+			if lease.Token(lock.token) > r.snapshotToken && (ended != lock.released || ended && end.Type != lease.EventReleased) {
 				tr.addViolation("%s: token %d was released: %v; freed in the log: %v %v", lock.name, lock.token, lock.released, ended,
-					end.Kind)
+					end.Type)
 			}
 		}
 	}

@@ -24,8 +24,8 @@ const (
 type roleCounts struct{ voters, nonVoters, proxies int }
 
 func (w roleCounts) check(r chaos.Roles) error {
-	if have := (roleCounts{len(r.Voters), len(r.NonVoters), len(r.Proxies)}); have != w || len(r.Ill) > 0 ||
-		r.Tolerance != (w.voters-1)/2 {
+	if have := (roleCounts{len(r.Voters), len(r.NonVoters), len(r.Proxies)}); have != w || len(r.Unhealthy) > 0 ||
+		r.FailureTolerance != (w.voters-1)/2 {
 		return fmt.Errorf("%s; want %+v, all healthy", r, w)
 	}
 	return nil
@@ -35,9 +35,9 @@ func (w roleCounts) check(r chaos.Roles) error {
 // expected roles.
 func awaitRoles(t *testing.T, w roleCounts, nodes ...*chaos.Node) {
 	t.Helper()
-	names := chaos.Names(nodes...)
+	names := chaos.SortedNames(nodes...)
 	for _, n := range nodes {
-		chaos.Until(t, convergeTimeout, n.Name+" to see the expected membership", func() error {
+		chaos.Eventually(t, convergeTimeout, n.Name+" to see the expected membership", func() error {
 			r := n.Roles()
 			if err := w.check(r); err != nil {
 				return err
@@ -55,7 +55,7 @@ func nodesWithRole(t *testing.T, g *chaos.Cluster, n *chaos.Node, role string) (
 	t.Helper()
 	for _, m := range n.Members() {
 		for _, candidate := range g.Nodes {
-			if m.Role == role && candidate.Is(m) {
+			if m.Role == role && candidate.IsMember(m) {
 				nodes = append(nodes, candidate)
 			}
 		}

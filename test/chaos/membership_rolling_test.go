@@ -44,11 +44,11 @@ func TestRollout_EveryNodeReplaced_KeepsLocks(t *testing.T) {
 	if *long {
 		size, full = 7, roleCounts{3, 2, 2}
 	}
-	g := chaos.Empty(t)
+	g := chaos.NewEmptyCluster(t)
 	list := newPeerFile(t)
 	args := []string{"--bootstrap-expect", "3", "--ephemeral", "--join", "file:" + list.path, "--drain-timeout", "1s"}
-	for _, name := range chaos.Numbered("old-", size) {
-		g.Add(name, args...)
+	for _, name := range chaos.NumberedNames("old-", size) {
+		g.AddNode(name, args...)
 	}
 	list.write(t, g.Nodes...)
 	for _, n := range g.Nodes {
@@ -64,7 +64,7 @@ func TestRollout_EveryNodeReplaced_KeepsLocks(t *testing.T) {
 	tr.addRenewingHolder()
 	var undisturbed []*steadyHolder
 	for i := range size {
-		fresh := g.Add(fmt.Sprint("new-", i+1), args...)
+		fresh := g.AddNode(fmt.Sprint("new-", i+1), args...)
 		list.write(t, append(now, fresh)...)
 		fresh.Start()
 		fresh.AwaitReady()
@@ -88,11 +88,11 @@ func TestRollout_EveryNodeReplaced_KeepsLocks(t *testing.T) {
 // must replace the lost voter before another pod stops.
 func TestRollout_MachineDown_DeploymentKeepsService(t *testing.T) {
 	t.Parallel()
-	g := chaos.Empty(t)
+	g := chaos.NewEmptyCluster(t)
 	list := newPeerFile(t)
 	args := []string{"--bootstrap-expect", "3", "--ephemeral", "--join", "file:" + list.path, "--drain-timeout", "1s"}
-	for _, name := range chaos.Numbered("old-", 3) {
-		g.Add(name, args...)
+	for _, name := range chaos.NumberedNames("old-", 3) {
+		g.AddNode(name, args...)
 	}
 	list.write(t, g.Nodes...)
 	for _, n := range g.Nodes {
@@ -101,10 +101,10 @@ func TestRollout_MachineDown_DeploymentKeepsService(t *testing.T) {
 	g.AwaitReady()
 	lost, next, last := g.Nodes[0], g.Nodes[1], g.Nodes[2]
 	lost.Kill()
-	fresh := g.Add("new-1", args...)
+	fresh := g.AddNode("new-1", args...)
 	list.write(t, g.Nodes...)
 	fresh.Start()
-	chaos.Until(t, convergeTimeout, "the new pod to vote", func() error {
+	chaos.Eventually(t, convergeTimeout, "the new pod to vote", func() error {
 		if r := last.Roles(); !slices.Contains(r.Voters, fresh.Name) {
 			return fmt.Errorf("%s", r)
 		}

@@ -145,7 +145,7 @@ func (tr *traffic) probe(w *worker) {
 		a := w.send(probeTimeout, "POST", fmt.Sprintf("/v1/locks/probe-%d-%d", w.id, i), "ttl", "1s")
 		if a.Status == 201 {
 			tr.mu.Lock()
-			tr.served = append(tr.served, a.Got)
+			tr.served = append(tr.served, a.ReceivedAt)
 			tr.mu.Unlock()
 		}
 		sleep(tr.ctx, 20*time.Millisecond)
@@ -175,7 +175,7 @@ func (tr *traffic) longestOutage(since time.Time) (worst time.Duration, at time.
 func (tr *traffic) awaitService(t *testing.T, within time.Duration) {
 	t.Helper()
 	from := time.Now().Add(probeTimeout / 100)
-	chaos.Until(t, within, "a lock to be granted", func() error {
+	chaos.Eventually(t, within, "a lock to be granted", func() error {
 		tr.mu.Lock()
 		defer tr.mu.Unlock()
 		for _, at := range tr.served {

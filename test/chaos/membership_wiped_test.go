@@ -21,12 +21,12 @@ func TestMembership_VoterWiped_PromotesNonVoter(t *testing.T) {
 	if *long {
 		size, full = 5, roleCounts{voters: 3, nonVoters: 2}
 	}
-	g := chaos.Empty(t)
-	for _, name := range chaos.Numbered("n", size) {
-		g.Add(name)
+	g := chaos.NewEmptyCluster(t)
+	for _, name := range chaos.NumberedNames("n", size) {
+		g.AddNode(name)
 	}
 	for _, n := range g.Nodes {
-		n.Tell(append(chaos.Join(g.Nodes...), "--bootstrap-expect", "3", "--drain-timeout", "1s")...)
+		n.SetArgs(append(chaos.JoinArgs(g.Nodes...), "--bootstrap-expect", "3", "--drain-timeout", "1s")...)
 		n.Start()
 	}
 	g.AwaitReady()
@@ -47,11 +47,11 @@ func TestMembership_VoterWiped_PromotesNonVoter(t *testing.T) {
 		old := memberID(t, g.Leader(), lost)
 		lost.Kill()
 		at := time.Now()
-		lost.Wipe()
+		lost.WipeDataDir()
 		if i%2 == 1 { // restart immediately, like a container that lost its disk
 			lost.Start()
 		}
-		chaos.Until(t, 2*voterReplacementTimeout, "a non-voter to vote in place of "+lost.Name, func() error {
+		chaos.Eventually(t, 2*voterReplacementTimeout, "a non-voter to vote in place of "+lost.Name, func() error {
 			voters := slices.DeleteFunc(g.Leader().Members(), func(m api.Member) bool { return m.Role != "voter" })
 			if len(voters) != 3 || slices.ContainsFunc(voters, func(m api.Member) bool { return !m.Healthy || m.ID == old }) {
 				return fmt.Errorf("%+v", voters)
@@ -81,7 +81,7 @@ func TestMembership_VoterWiped_PromotesNonVoter(t *testing.T) {
 func memberID(t *testing.T, asked, of *chaos.Node) string {
 	t.Helper()
 	for _, m := range asked.Members() {
-		if of.Is(m) {
+		if of.IsMember(m) {
 			return m.ID
 		}
 	}

@@ -13,15 +13,15 @@ import (
 // That zone has only one voter, so the cluster keeps its quorum and promotes a non-voter from another zone.
 func TestMembership_ZoneLost_LosesOnlyOneVoter(t *testing.T) {
 	t.Parallel()
-	g := chaos.Empty(t)
+	g := chaos.NewEmptyCluster(t)
 	zones := map[string][]*chaos.Node{}
-	for i, name := range chaos.Numbered("n", 6) {
+	for i, name := range chaos.NumberedNames("n", 6) {
 		zone := string("abc"[i%3])
-		zones[zone] = append(zones[zone], g.Add(name))
+		zones[zone] = append(zones[zone], g.AddNode(name))
 	}
 	for zone, nodes := range zones {
 		for _, n := range nodes {
-			n.Tell(append(chaos.Join(g.Nodes...), "--bootstrap-expect", "4", "--zone", zone, "--drain-timeout", "1s")...)
+			n.SetArgs(append(chaos.JoinArgs(g.Nodes...), "--bootstrap-expect", "4", "--zone", zone, "--drain-timeout", "1s")...)
 			n.Start()
 		}
 	}
@@ -31,7 +31,7 @@ func TestMembership_ZoneLost_LosesOnlyOneVoter(t *testing.T) {
 	tr := startTraffic(t, g.Nodes...)
 	leader := g.Leader()
 	lost := zoneOf(t, leader, leader)
-	left := g.Others(zones[lost]...)
+	left := g.NodesExcept(zones[lost]...)
 	for _, n := range left {
 		tr.addStreamHolder(n)
 	}
@@ -41,7 +41,7 @@ func TestMembership_ZoneLost_LosesOnlyOneVoter(t *testing.T) {
 		n.Kill()
 	}
 	tr.awaitService(t, convergeTimeout)
-	chaos.Until(t, convergeTimeout, "three voters in the zones that are left", func() error {
+	chaos.Eventually(t, convergeTimeout, "three voters in the zones that are left", func() error {
 		voters, count := votersByZone(left[0]), 0
 		for _, some := range voters {
 			count += some
@@ -62,7 +62,7 @@ func TestMembership_ZoneLost_LosesOnlyOneVoter(t *testing.T) {
 // awaitVotersByZone waits until n reports the given number of healthy voters in each zone.
 func awaitVotersByZone(t *testing.T, n *chaos.Node, want map[string]int) {
 	t.Helper()
-	chaos.Until(t, convergeTimeout, "voters to be spread", func() error {
+	chaos.Eventually(t, convergeTimeout, "voters to be spread", func() error {
 		if have := votersByZone(n); fmt.Sprint(have) != fmt.Sprint(want) {
 			return fmt.Errorf("voters in the zones: %v", have)
 		}

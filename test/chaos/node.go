@@ -14,6 +14,11 @@ import (
 	"time"
 )
 
+const (
+	stopTimeout  = 40 * time.Second // how long Wait waits for a process to exit
+	logTailLines = 60               // log lines printed per node when a test fails
+)
+
 // Node is one sidelock node with its addresses, data directory and process, which may be running, paused or dead. Its
 // methods may be called concurrently, but only one goroutine at a time may start, signal or stop the process.
 type Node struct {
@@ -25,10 +30,10 @@ type Node struct {
 	Program string   // binary for the next Start; "" means the program under test
 	Env     []string // additional environment variables
 
-	t     testing.TB
-	proxy *proxy // listens on Peer for the node; may be nil
-	args  []string
-	log   string // path of the file that receives process output
+	t       testing.TB
+	proxy   *proxy // listens on Peer for the node; may be nil
+	args    []string
+	logPath string // path of the file that receives process output
 
 	streamTimeout time.Duration // for opening a stream; 0 means requestTimeout
 
@@ -48,12 +53,12 @@ type process struct {
 func (n *Node) Start(extra ...string) {
 	n.t.Helper()
 	if n.Running() {
-		n.t.Fatalf("%s is running already", n.Name)
+		n.t.Fatalf("%s is already running", n.Name)
 	}
 	if n.proxy != nil {
 		n.proxy.listen(n.t)
 	}
-	p, err := launch(n.program(), n.log, n.Env, slices.Concat(n.serveArgs(), n.args, extra))
+	p, err := launchProcess(n.programPath(), n.logPath, n.Env, slices.Concat(n.serveArgs(), n.args, extra))
 	if err != nil {
 		n.t.Fatalf("start %s: %v", n.Name, err)
 	}
@@ -63,7 +68,7 @@ func (n *Node) Start(extra ...string) {
 }
 
 // LogTo redirects the output of the node's future processes to an existing file or pipe.
-func (n *Node) LogTo(path string) { n.log = path }
+func (n *Node) LogTo(path string) { n.logPath = path }
 
 // serveArgs returns the serve subcommand with the flags for the node's name, data directory and addresses.
 func (n *Node) serveArgs() []string {
@@ -74,14 +79,14 @@ func (n *Node) serveArgs() []string {
 	return append(args, "--peer-addr", n.Peer)
 }
 
-func (n *Node) program() string {
+func (n *Node) programPath() string {
 	if n.Program == "" {
 		return binaryPath
 	}
 	return n.Program
 }
 
-func launch(path, log string, env, args []string) (*process, error) {
+func launchProcess(path, log string, env, args []string) (*process, error) {
 	out, err := os.OpenFile(log, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
 	if err != nil {
 		return nil, err
@@ -122,8 +127,8 @@ func (n *Node) Running() bool {
 	}
 }
 
-// Answers reports whether the process is running and not paused.
-func (n *Node) Answers() bool {
+// Responsive reports whether the process is running and not paused.
+func (n *Node) Responsive() bool {
 	n.mu.Lock()
 	paused := n.paused
 	n.mu.Unlock()
@@ -138,7 +143,7 @@ func (n *Node) Signal(s syscall.Signal) {
 		n.t.Fatalf("%s was never started", n.Name)
 	}
 	if err := p.cmd.Process.Signal(s); err != nil {
-		n.t.Fatalf("%s to %s: %v", s, n.Name, err)
+		n.t.Fatalf("send signal %s to %s: %v", s, n.Name, err)
 	}
 }
 
@@ -160,8 +165,8 @@ func (n *Node) Pause() {
 	n.paused = true
 	n.mu.Unlock()
 	n.Signal(syscall.SIGSTOP)
-	if err := awaitStop(n.lastProcess().cmd.Process.Pid); err != nil {
-		n.t.Fatalf("%s was to be paused: %v", n.Name, err)
+	if err := waitUntilSuspended(n.lastProcess().cmd.Process.Pid); err != nil {
+		n.t.Fatalf("pause %s: %v", n.Name, err)
 	}
 }
 
@@ -195,7 +200,7 @@ func (n *Node) Wait() int {
 // Log returns the output of all processes of the node.
 func (n *Node) Log() string {
 	n.t.Helper()
-	b, err := os.ReadFile(n.log)
+	b, err := os.ReadFile(n.logPath)
 	if err != nil {
 		n.t.Fatal(err)
 	}
@@ -213,13 +218,13 @@ func (n *Node) cleanup() {
 	<-p.done
 }
 
-func (n *Node) showLog() {
+func (n *Node) printLogTail() {
 	if n.lastProcess() != nil {
-		n.t.Logf("log of %s (%s), its end:\n%s", n.Name, n.API, tail(n.Log(), logTailLines))
+		n.t.Logf("last log lines of %s (%s):\n%s", n.Name, n.API, lastLines(n.Log(), logTailLines))
 	}
 }
 
-func tail(s string, lines int) string {
+func lastLines(s string, lines int) string {
 	split := bytes.Split(bytes.TrimRight([]byte(s), "\n"), []byte("\n"))
 	var b strings.Builder
 	for _, l := range split[max(0, len(split)-lines):] {

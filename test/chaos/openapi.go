@@ -9,8 +9,8 @@ import (
 	"github.com/sidelock/sidelock/test/support/openapicheck"
 )
 
-// loadChecker returns the checker for openapi.yaml, which is parsed only once.
-var loadChecker = sync.OnceValues(func() (*openapicheck.Checker, error) { return openapicheck.New(api.OpenAPI()) })
+// loadOpenAPIChecker returns the checker for openapi.yaml, which is parsed only once.
+var loadOpenAPIChecker = sync.OnceValues(func() (*openapicheck.Checker, error) { return openapicheck.New(api.OpenAPI()) })
 
 // validatingTransport validates every response against openapi.yaml before returning it.
 type validatingTransport struct {
@@ -42,7 +42,7 @@ func newValidatingClient(t testing.TB) *http.Client {
 // stream.
 func newValidatingTransport(t testing.TB, next http.RoundTripper) http.RoundTripper {
 	t.Helper()
-	check, err := loadChecker()
+	check, err := loadOpenAPIChecker()
 	if err != nil {
 		t.Fatal(err)
 	}

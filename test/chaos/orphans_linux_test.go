@@ -20,7 +20,7 @@ import (
 // children of an entry point script that execs it.
 func TestServe_InheritedChildExits_LeavesNoZombie(t *testing.T) {
 	t.Parallel()
-	n := chaos.Plan(t, 1).Nodes[0]
+	n := chaos.NewUnstarted(t, 1).Nodes[0]
 	dir := filepath.Dir(n.Dir)
 	n.Program = filepath.Join(dir, "entrypoint")
 	script := "#!/bin/sh\nsleep 600 &\necho $! >" + dir + "/child\nexec " + chaos.Binary() + ` "$@"` + "\n"
@@ -40,7 +40,7 @@ func TestServe_InheritedChildExits_LeavesNoZombie(t *testing.T) {
 	if err := syscall.Kill(child, syscall.SIGKILL); err != nil {
 		t.Fatal(err)
 	}
-	chaos.Until(t, 10*time.Second, "the child to leave no zombie", func() error {
+	chaos.Eventually(t, 10*time.Second, "the child to leave no zombie", func() error {
 		if _, err := os.Stat("/proc/" + strconv.Itoa(child)); !errors.Is(err, fs.ErrNotExist) {
 			return errors.New("it is still there")
 		}

@@ -18,7 +18,7 @@ import (
 func awaitLeader(t *testing.T, g *chaos.Cluster, nodes []*chaos.Node,
 	accept func(*chaos.Node) bool) (leader *chaos.Node) {
 	t.Helper()
-	chaos.Until(t, 15*time.Second, "a Raft leader that all agree on", func() error {
+	chaos.Eventually(t, 15*time.Second, "a Raft leader that all agree on", func() error {
 		name := ""
 		for _, n := range nodes {
 			l := n.Get("/v1/cluster").Want(t, 200).Body.RaftLeader
@@ -41,10 +41,10 @@ func awaitLeader(t *testing.T, g *chaos.Cluster, nodes []*chaos.Node,
 // TestPartition_FollowerCutFromLeader_KeepsLocks cuts the link between the Raft leader and another sidecar.
 func TestPartition_FollowerCutFromLeader_KeepsLocks(t *testing.T) {
 	t.Parallel()
-	g := chaos.StartLinked(t, 3)
+	g := chaos.StartWithLinks(t, 3)
 	leader := g.Leader()
-	cut := g.Others(leader)[0]
-	hold := cut.Hold("/v1/locks/job", "ttl", "15s", "owner", "old").Begun(t)
+	cut := g.NodesExcept(leader)[0]
+	hold := cut.Hold("/v1/locks/job", "ttl", "15s", "owner", "old").WantStarted(t)
 	held := hold.Await(10*time.Second, "held")
 	g.Links.Cut(leader.Name, cut.Name)
 	g.Links.Cut(cut.Name, leader.Name)
@@ -52,7 +52,7 @@ func TestPartition_FollowerCutFromLeader_KeepsLocks(t *testing.T) {
 	cut.Post("/v1/locks/new", "ttl", "5m", "owner", "me").Want(t, 201)
 	t.Logf("granted after %v", time.Since(began))
 	sleep(t.Context(), 20*time.Second-time.Since(began)) // longer than the TTL
-	wantHolder(t, g.Others(leader, cut)[0], "job", "old", held.Token)
+	wantHolder(t, g.NodesExcept(leader, cut)[0], "job", "old", held.Token)
 	if now := g.Leader(); now != leader {
 		t.Errorf("%s leads now, not %s", now.Name, leader.Name)
 	}
@@ -61,16 +61,16 @@ func TestPartition_FollowerCutFromLeader_KeepsLocks(t *testing.T) {
 // TestPartition_LeaderIsolated_FailsOverAndRejoins cuts the Raft leader's links, and heals them.
 func TestPartition_LeaderIsolated_FailsOverAndRejoins(t *testing.T) {
 	t.Parallel()
-	g := chaos.StartLinked(t, 3)
+	g := chaos.StartWithLinks(t, 3)
 	old := g.Leader()
 	term := old.Get("/v1/cluster").Want(t, 200).Body.Term
 	held := old.Post("/v1/locks/job", "ttl", "5m", "owner", "me").Want(t, 201).Body
 	g.Links.Isolate(old.Name)
-	next := awaitLeader(t, g, g.Others(old), func(n *chaos.Node) bool { return n != old })
+	next := awaitLeader(t, g, g.NodesExcept(old), func(n *chaos.Node) bool { return n != old })
 	if now := next.Get("/v1/cluster").Want(t, 200).Body.Term; now <= term {
 		t.Errorf("another Raft leader in term %d, after %d", now, term)
 	}
-	for _, n := range g.Others(old) {
+	for _, n := range g.NodesExcept(old) {
 		wantHolder(t, n, "job", "me", held.Token)
 	}
 	next.Put("/v1/locks/job", "lease", held.Lease).Want(t, 200)
@@ -87,9 +87,9 @@ func TestPartition_LeaderIsolated_FailsOverAndRejoins(t *testing.T) {
 // over the link that it dials.
 func TestLinks_AreDirectedAndBufferWhileCut(t *testing.T) {
 	t.Parallel()
-	g := chaos.StartLinked(t, 3)
+	g := chaos.StartWithLinks(t, 3)
 	leader := g.Leader()
-	follower, third := g.Others(leader)[0], g.Others(leader)[1]
+	follower, third := g.NodesExcept(leader)[0], g.NodesExcept(leader)[1]
 	wantSameLeader := func() {
 		t.Helper()
 		if now := g.Leader(); now != leader {
@@ -99,7 +99,7 @@ func TestLinks_AreDirectedAndBufferWhileCut(t *testing.T) {
 	timed := func(n *chaos.Node, name string) time.Duration {
 		t.Helper()
 		a := n.Post("/v1/locks/"+name, "ttl", "5m").Want(t, 201)
-		return a.Got.Sub(a.Sent)
+		return a.ReceivedAt.Sub(a.SentAt)
 	}
 
 	// Cutting the links between followers has no effect.
@@ -117,7 +117,7 @@ func TestLinks_AreDirectedAndBufferWhileCut(t *testing.T) {
 		t.Errorf("a request and its response, each delayed by %s, took %s", delay, took)
 	}
 	tries := 0
-	chaos.Until(t, 10*time.Second, "a request over another link", func() error { // retry, as a busy machine may slow a request
+	chaos.Eventually(t, 10*time.Second, "a request over another link", func() error { // retry, as a busy machine may slow a request
 		tries++
 		if took := timed(third, fmt.Sprint("not-delayed-", tries)); took >= 2*delay {
 			return fmt.Errorf("another link's delay of %s showed: %s", delay, took)
@@ -129,7 +129,7 @@ func TestLinks_AreDirectedAndBufferWhileCut(t *testing.T) {
 
 	// A stalled request completes if the link heals soon enough.
 	g.Links.Cut(follower.Name, leader.Name)
-	late := follower.AskOnceSent("POST", "/v1/locks/late", "ttl", "5m")
+	late := follower.DoAsync("POST", "/v1/locks/late", "ttl", "5m")
 	select {
 	case early := <-late:
 		t.Fatalf("got a response over a cut link: %s", early)
@@ -142,7 +142,7 @@ func TestLinks_AreDirectedAndBufferWhileCut(t *testing.T) {
 
 	g.Links.Reset(follower.Name, leader.Name)
 	g.Links.Reset(leader.Name, follower.Name)
-	chaos.Until(t, 10*time.Second, "a request over new connections", func() error {
+	chaos.Eventually(t, 10*time.Second, "a request over new connections", func() error {
 		if a := follower.Post("/v1/locks/reset", "ttl", "5m", "lease", testLeaseID(1)); a.Status != 201 && a.Status != 200 {
 			return fmt.Errorf("%s", a)
 		}

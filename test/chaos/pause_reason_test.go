@@ -16,8 +16,8 @@ func TestPause_RaftLeaderResumes_ReportsPause(t *testing.T) {
 	t.Parallel()
 	g := chaos.Start(t, 3)
 	paused := g.Leader()
-	other := g.Others(paused)[0]
-	held := paused.Hold("/v1/locks/nightly", "ttl", "5s", "owner", "old").Begun(t)
+	other := g.NodesExcept(paused)[0]
+	held := paused.Hold("/v1/locks/nightly", "ttl", "5s", "owner", "old").WantStarted(t)
 	held.Await(10*time.Second, "held")
 	paused.Pause()
 	other.Post("/v1/locks/nightly", "wait", "30s", "ttl", "10m", "owner", "new").Want(t, 201)

@@ -18,14 +18,14 @@ func TestPause_RaftLeaderResumes_ServesNoStaleResponses(t *testing.T) {
 	const each = 4 // requests of each kind
 	g := chaos.Start(t, 3)
 	paused := g.Leader()
-	other := g.Others(paused)[0]
+	other := g.NodesExcept(paused)[0]
 	old := paused.Post("/v1/locks/shift", "ttl", "1s", "owner", "old", "lease", testLeaseID(1)).Want(t, 201).Body
 	led := paused.Post("/v1/elections/chief", "ttl", "1s", "owner", "old").Want(t, 201).Body
 	long := paused.Post("/v1/locks/long", "ttl", "10m", "owner", "old").Want(t, 201).Body
 	// Open connections in advance, because established connections are read first on resuming.
-	var warm []<-chan chaos.Answer
+	var warm []<-chan chaos.Response
 	for range 4 * each {
-		warm = append(warm, paused.AskOnceSent("GET", "/v1/locks/shift"))
+		warm = append(warm, paused.DoAsync("GET", "/v1/locks/shift"))
 	}
 	for _, c := range warm {
 		(<-c).Want(t, 200)
@@ -34,7 +34,7 @@ func TestPause_RaftLeaderResumes_ServesNoStaleResponses(t *testing.T) {
 
 	got := other.Post("/v1/locks/shift", "wait", "30s", "ttl", "10m", "owner", "new").Want(t, 201).Body
 	wantIncreasing(t, old.Token, got.Token)
-	chaos.Until(t, 20*time.Second, "the election to be free", func() error {
+	chaos.Eventually(t, 20*time.Second, "the election to be free", func() error {
 		if a := other.Get("/v1/elections/chief").Want(t, 200); a.Body.Leader != nil {
 			return fmt.Errorf("still led: %s", a)
 		}
@@ -43,15 +43,15 @@ func TestPause_RaftLeaderResumes_ServesNoStaleResponses(t *testing.T) {
 
 	// Send several requests of each kind, because everything waiting in the sockets is handled concurrently on
 	// resuming.
-	var reads, renewals, repeats, elections []<-chan chaos.Answer
+	var reads, renewals, repeats, elections []<-chan chaos.Response
 	for range each {
-		renewals = append(renewals, paused.AskOnceSent("PUT", "/v1/locks/shift", "lease", old.Lease))
-		reads = append(reads, paused.AskOnceSent("GET", "/v1/locks/shift"))
-		repeats = append(repeats, paused.AskOnceSent("POST", "/v1/locks/shift", "ttl", "1s", "owner", "old", "lease",
+		renewals = append(renewals, paused.DoAsync("PUT", "/v1/locks/shift", "lease", old.Lease))
+		reads = append(reads, paused.DoAsync("GET", "/v1/locks/shift"))
+		repeats = append(repeats, paused.DoAsync("POST", "/v1/locks/shift", "ttl", "1s", "owner", "old", "lease",
 			old.Lease))
-		elections = append(elections, paused.AskOnceSent("PUT", "/v1/elections/chief", "lease", led.Lease))
+		elections = append(elections, paused.DoAsync("PUT", "/v1/elections/chief", "lease", led.Lease))
 	}
-	stillHeld := paused.AskOnceSent("PUT", "/v1/locks/long", "lease", long.Lease)
+	stillHeld := paused.DoAsync("PUT", "/v1/locks/long", "lease", long.Lease)
 	paused.Resume()
 
 	for i := range reads {
@@ -60,7 +60,7 @@ func TestPause_RaftLeaderResumes_ServesNoStaleResponses(t *testing.T) {
 		if h := read.Body.Holders; len(h) != 1 || h[0].Token != got.Token || h[0].Owner != "new" {
 			t.Errorf("want the new holder with token %d: %s", got.Token, read)
 		}
-		for _, c := range []<-chan chaos.Answer{renewals[i], repeats[i], elections[i]} {
+		for _, c := range []<-chan chaos.Response{renewals[i], repeats[i], elections[i]} {
 			a := <-c
 			a.Want(t, 410, "lease_ended")
 			if a.Body.Reason != "expired" {

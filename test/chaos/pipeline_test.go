@@ -40,7 +40,7 @@ func TestPipeline_CrashesAndDisconnects_KeepsGuarantees(t *testing.T) {
 	}
 	for fault := range 6 {
 		before := o.grants.Load()
-		chaos.Until(t, time.Minute, "a thousand further grants", func() error {
+		chaos.Eventually(t, time.Minute, "a thousand further grants", func() error {
 			if done := o.grants.Load() - before; done < 1000 {
 				return fmt.Errorf("%d grants", done)
 			}

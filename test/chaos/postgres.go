@@ -12,9 +12,9 @@ import (
 	"github.com/sidelock/sidelock/test/support/testenv"
 )
 
-// PostgresPrograms returns the directory of initdb and postgres, which Debian keeps out of PATH. It skips the test
+// PostgresBinDir returns the directory of initdb and postgres, which Debian keeps out of PATH. It skips the test
 // if PostgreSQL is not installed.
-func PostgresPrograms(t testing.TB) string {
+func PostgresBinDir(t testing.TB) string {
 	t.Helper()
 	if path, err := exec.LookPath("initdb"); err == nil {
 		if path, err = filepath.EvalSymlinks(path); err == nil {
@@ -38,7 +38,7 @@ func PostgresUser(t testing.TB) *syscall.Credential {
 	const name = "postgres"
 	u, err := user.Lookup(name)
 	if err != nil {
-		t.Fatalf("PostgreSQL does not run as root, and there is no user %s, which Debian's package makes: %v", name, err)
+		t.Fatalf("cannot run PostgreSQL as root, and user %s (created by the Debian package) does not exist: %v", name, err)
 	}
 	uid, err1 := strconv.ParseUint(u.Uid, 10, 32)
 	gid, err2 := strconv.ParseUint(u.Gid, 10, 32)

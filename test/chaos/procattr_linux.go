@@ -12,9 +12,9 @@ func sysProcAttr() *syscall.SysProcAttr {
 	return &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
 }
 
-// awaitStop waits until every thread of a child process has stopped. Some threads keep running briefly after SIGSTOP
+// waitUntilSuspended waits until every thread of a child process has stopped. Some threads keep running briefly after SIGSTOP
 // is sent.
-func awaitStop(pid int) error {
+func waitUntilSuspended(pid int) error {
 	for {
 		err := unix.Waitid(unix.P_PID, pid, nil, unix.WSTOPPED|unix.WNOWAIT, nil)
 		if !errors.Is(err, unix.EINTR) {

@@ -6,5 +6,5 @@ import "syscall"
 
 func sysProcAttr() *syscall.SysProcAttr { return &syscall.SysProcAttr{Setpgid: true} }
 
-// awaitStop does nothing on this system.
-func awaitStop(int) error { return nil }
+// waitUntilSuspended does nothing on this system.
+func waitUntilSuspended(int) error { return nil }

@@ -16,7 +16,7 @@ type proxy struct {
 	listener net.Listener // nil after closeListener
 	target   string
 	// selectGate returns the gate for a connection and any bytes that it consumed to choose the gate.
-	selectGate func(net.Conn) (*gate, []byte, error)
+	selectGate func(net.Conn) (*faultGate, []byte, error)
 
 	mu     sync.Mutex
 	conns  map[net.Conn]func() // open connections and their abort functions
@@ -25,7 +25,7 @@ type proxy struct {
 }
 
 // startProxy starts a proxy that is closed when the test finishes.
-func startProxy(t testing.TB, target string, selectGate func(net.Conn) (*gate, []byte, error)) *proxy {
+func startProxy(t testing.TB, target string, selectGate func(net.Conn) (*faultGate, []byte, error)) *proxy {
 	t.Helper()
 	host, _, err := net.SplitHostPort(FreeAddresses(t, 1)[0])
 	if err != nil {
@@ -44,7 +44,7 @@ func (p *proxy) listen(t testing.TB) {
 	if p.listener != nil {
 		return
 	}
-	Until(t, requestTimeout, "the port of a proxy", func() (err error) {
+	Eventually(t, requestTimeout, "the proxy's port to become free", func() (err error) {
 		p.listener, err = net.Listen("tcp", p.address)
 		return err
 	})

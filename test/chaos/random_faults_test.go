@@ -43,7 +43,7 @@ func TestRandomFaults_GuaranteesHold(t *testing.T) {
 
 func runRandomFaults(t *testing.T, size int, seed int64) {
 	t.Helper()
-	g := chaos.StartLinked(t, size, "--drain-timeout", "1s")
+	g := chaos.StartWithLinks(t, size, "--drain-timeout", "1s")
 	h := newHistory()
 	before := leaderTerm(t, g)
 	ctx, stop := context.WithCancel(t.Context())
@@ -167,7 +167,7 @@ func (f *nemesis) processFaults(ctx context.Context) []faultKind {
 
 // majorityExcept returns a majority of the nodes that does not include n.
 func (f *nemesis) majorityExcept(n *chaos.Node) []*chaos.Node {
-	return f.cluster.Others(n)[:len(f.cluster.Nodes)/2+1]
+	return f.cluster.NodesExcept(n)[:len(f.cluster.Nodes)/2+1]
 }
 
 func (f *nemesis) networkFaults(ctx context.Context) []faultKind {
@@ -178,7 +178,7 @@ func (f *nemesis) networkFaults(ctx context.Context) []faultKind {
 		links.HealAll()
 	}
 	each := func(n *chaos.Node, do func(from, to string), out, in bool) {
-		for _, other := range f.cluster.Others(n) {
+		for _, other := range f.cluster.NodesExcept(n) {
 			if out {
 				do(n.Name, other.Name)
 			}
@@ -196,7 +196,7 @@ func (f *nemesis) networkFaults(ctx context.Context) []faultKind {
 		{"cut what any dials", func() { during(f.longDuration(), func() { each(target, links.Cut, true, false) }) }},
 		{"cut what dials the Raft leader", func() { during(f.longDuration(), func() { each(leader, links.Cut, false, true) }) }},
 		{"cut one link", func() {
-			to := f.cluster.Others(target)[f.rng.IntN(len(f.cluster.Nodes)-1)]
+			to := f.cluster.NodesExcept(target)[f.rng.IntN(len(f.cluster.Nodes)-1)]
 			during(f.longDuration(), func() { links.Cut(target.Name, to.Name) })
 		}},
 		{"delay all of any", func() { during(f.longDuration(), func() { each(target, slow, true, true) }) }},

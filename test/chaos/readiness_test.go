@@ -14,10 +14,10 @@ import (
 
 func TestProbes_ReadinessTracksClusterAndLivenessDoesNot(t *testing.T) {
 	t.Parallel()
-	g := chaos.Plan(t, 3)
+	g := chaos.NewUnstarted(t, 3)
 	first := g.Nodes[0]
 	first.Start()
-	chaos.Until(t, 20*time.Second, "the API to be open", func() error { return first.Get("/livez").Err })
+	chaos.Eventually(t, 20*time.Second, "the API to be open", func() error { return first.Get("/livez").Err })
 
 	// While it waits for its peers, the node is live but not ready, and rejects lock requests.
 	first.Get("/livez").Want(t, 200)
@@ -35,7 +35,7 @@ func TestProbes_ReadinessTracksClusterAndLivenessDoesNot(t *testing.T) {
 	for _, n := range g.Nodes {
 		n.Get("/readyz").Want(t, 200)
 		n.Head("/readyz").Want(t, 200)
-		chaos.Until(t, 10*time.Second, "the quorum probe", func() error {
+		chaos.Eventually(t, 10*time.Second, "the quorum probe", func() error {
 			if a := n.Get("/readyz", "quorum", "1"); a.Status != 200 {
 				return fmt.Errorf("%s", a)
 			}
@@ -43,20 +43,20 @@ func TestProbes_ReadinessTracksClusterAndLivenessDoesNot(t *testing.T) {
 		})
 	}
 	held := first.Post("/v1/locks/kept", "ttl", "1h", "owner", "me").Want(t, 201)
-	chaos.Until(t, 10*time.Second, "the grant on the first node's replica", func() error {
+	chaos.Eventually(t, 10*time.Second, "the grant on the first node's replica", func() error {
 		if a := first.Get("/v1/locks/kept", "consistency", "local").Want(t, 200); a.Index() < held.Index() {
 			return fmt.Errorf("%s", a)
 		}
 		return nil
 	})
-	for _, n := range g.Others(first) {
+	for _, n := range g.NodesExcept(first) {
 		n.Kill()
 	}
 	wantMinority(t, first, held)
 
 	// Once the quorum is restored, the state is unchanged.
 	g.Nodes[1].Start()
-	chaos.Until(t, 20*time.Second, "a majority", func() error {
+	chaos.Eventually(t, 20*time.Second, "a majority", func() error {
 		if a := first.Get("/readyz", "quorum", "1"); a.Status != 200 {
 			return fmt.Errorf("%s", a)
 		}
@@ -68,21 +68,21 @@ func TestProbes_ReadinessTracksClusterAndLivenessDoesNot(t *testing.T) {
 
 // wantMinority checks the behavior of the last running node of three. It must fail writes promptly, read its local
 // replica only on request, and stay ready so that its application keeps receiving traffic.
-func wantMinority(t *testing.T, n *chaos.Node, held chaos.Answer) {
+func wantMinority(t *testing.T, n *chaos.Node, held chaos.Response) {
 	t.Helper()
 	const inTime = 8 * time.Second // the guaranteed 5 s, plus slack for a busy machine
 	last := int64(-1)
-	for i, call := range []func() chaos.Answer{
-		func() chaos.Answer { return n.Post("/v1/locks/none", "ttl", "10s") },
-		func() chaos.Answer { return n.Put("/v1/locks/kept", "lease", held.Body.Lease) },
-		func() chaos.Answer { return n.Get("/v1/locks/kept") },
+	for i, call := range []func() chaos.Response{
+		func() chaos.Response { return n.Post("/v1/locks/none", "ttl", "10s") },
+		func() chaos.Response { return n.Put("/v1/locks/kept", "lease", held.Body.Lease) },
+		func() chaos.Response { return n.Get("/v1/locks/kept") },
 	} {
 		a := call()
 		write := i < 2
 		if a.Status != 503 && !(write && a.Status == 504) {
 			t.Errorf("without a majority: %s", a)
 		}
-		if took := a.Got.Sub(a.Sent); took > inTime {
+		if took := a.ReceivedAt.Sub(a.SentAt); took > inTime {
 			t.Errorf("said so after %s: %s", took, a)
 		}
 		if a.Status == 504 && a.Body.Lease == "" {

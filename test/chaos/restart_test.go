@@ -107,9 +107,9 @@ func TestRestart_LaggingFollower_CatchesUp(t *testing.T) {
 	t.Parallel()
 	g := chaos.Start(t, 3)
 	leader := g.Leader()
-	away := g.Others(leader)[0]
+	away := g.NodesExcept(leader)[0]
 	away.Kill()
-	var last chaos.Answer
+	var last chaos.Response
 	for i := range 50 {
 		last = leader.Post(fmt.Sprintf("/v1/locks/missed-%d", i), "ttl", "1h", "owner", "me").Want(t, 201)
 	}

@@ -22,9 +22,9 @@ type retryClient struct {
 
 	held           chaos.Body // the initial grant to another client
 	cancelFirst    context.CancelFunc
-	firstResponse  <-chan chaos.Answer // the first attempt's result, which is abandoned
-	secondResponse <-chan chaos.Answer // the second attempt's response, if hold is false
-	stream         *chaos.Stream       // the second attempt's stream, if hold is true
+	firstResponse  <-chan chaos.Response // the first attempt's result, which is abandoned
+	secondResponse <-chan chaos.Response // the second attempt's response, if hold is false
+	stream         *chaos.Stream         // the second attempt's stream, if hold is true
 	token          uint64
 }
 
@@ -44,7 +44,7 @@ func (r *retryClient) sendFirst() {
 	if r.hold {
 		path += "/hold"
 	}
-	r.firstResponse = r.first.AskUntil(ctx, "POST", path, r.params()...)
+	r.firstResponse = r.first.DoAsyncContext(ctx, "POST", path, r.params()...)
 }
 
 func (r *retryClient) abandonFirst() {
@@ -58,10 +58,10 @@ func (r *retryClient) abandonFirst() {
 func (r *retryClient) sendSecond() {
 	r.t.Helper()
 	if r.hold {
-		r.stream = r.second.Hold(r.path(), r.params()...).Begun(r.t)
+		r.stream = r.second.Hold(r.path(), r.params()...).WantStarted(r.t)
 		return
 	}
-	r.secondResponse = r.second.AskOnceSent("POST", r.path(), r.params()...)
+	r.secondResponse = r.second.DoAsync("POST", r.path(), r.params()...)
 }
 
 func (r *retryClient) awaitQueued() { r.t.Helper(); awaitQueue(r.t, r.second, r.lock, "client") }
@@ -170,7 +170,7 @@ func TestRetry_LateDisconnectOfFirstAttempt_KeepsClaim(t *testing.T) {
 				}
 				var clients retryClients
 				for j, hold := range []bool{false, true} {
-					r := &retryClient{t: t, cluster: g, first: first, second: g.Others(first)[i%2], hold: hold,
+					r := &retryClient{t: t, cluster: g, first: first, second: g.NodesExcept(first)[i%2], hold: hold,
 						lock: fmt.Sprint("retried-", i, "-", j), lease: testLeaseID(2*i + j)}
 					r.held = r.second.Post(r.path(), "ttl", "5m", "owner", "holder").Want(t, 201).Body
 					clients = append(clients, r)
@@ -196,7 +196,7 @@ func (r *retryClient) checkQueued() error {
 func (r *retryClient) awaitFirstSidecar() {
 	r.t.Helper()
 	r.first.AwaitReady()
-	chaos.Until(r.t, 15*time.Second, "the first sidecar to take commands", func() error {
+	chaos.Eventually(r.t, 15*time.Second, "the first sidecar to take commands", func() error {
 		if a := r.first.Post("/v1/locks/"+r.lock+"-unrelated", "ttl", "1s"); a.Status != 201 && a.Status != 423 {
 			return fmt.Errorf("%s", a)
 		}
@@ -228,7 +228,7 @@ func (r *retryClient) wantHeldThenRelease() {
 		}
 		return nil
 	})
-	next := make(chan chaos.Answer, 1)
+	next := make(chan chaos.Response, 1)
 	go func() { next <- r.second.Post(r.path(), "ttl", "60s", "wait", "50s", "owner", "next") }()
 	awaitQueue(r.t, r.second, r.lock, "next")
 	term, closed := highestTerm(r.cluster), time.Now()
@@ -245,6 +245,6 @@ func (r *retryClient) wantHeldThenRelease() {
 		r.second.Delete(r.path(), "lease", r.lease).Want(r.t, 200)
 	}
 	a := (<-next).Want(r.t, 201)
-	wantPrompt(r.t, r.cluster, term, closed, a.Got, "the next grant after the second attempt had let go")
+	wantPrompt(r.t, r.cluster, term, closed, a.ReceivedAt, "the next grant after the second attempt had let go")
 	r.second.Delete(r.path(), "lease", a.Body.Lease).Want(r.t, 200)
 }

@@ -14,13 +14,13 @@ import (
 func TestRounds_LateMachines_ReportResult(t *testing.T) {
 	t.Parallel()
 	g := chaos.Start(t, 3)
-	run := func(at int, round string, job string) chaos.Ran {
+	run := func(at int, round string, job string) chaos.CommandResult {
 		n := g.Nodes[at]
 		return n.Run("run", "--server", n.API, "nightly", "--round", round, "--", "sh", "-c", job)
 	}
-	want := func(got chaos.Ran, code int, printed, said string) {
+	want := func(got chaos.CommandResult, code int, printed, said string) {
 		t.Helper()
-		if got.Code != code || got.Stdout != printed || !strings.Contains(got.Stderr, said) || said == "" && got.Stderr != "" {
+		if got.ExitCode != code || got.Stdout != printed || !strings.Contains(got.Stderr, said) || said == "" && got.Stderr != "" {
 			t.Errorf("%+v, want exit code %d, %q and %q", got, code, printed, said)
 		}
 	}
@@ -37,11 +37,11 @@ func TestRounds_LateMachines_ReportResult(t *testing.T) {
 		n.Kill()
 	}
 	g.Nodes[0].Start()
-	ran := make(chan chaos.Ran)
+	ran := make(chan chaos.CommandResult)
 	go func() { ran <- run(0, "wednesday", "echo sent") }() // there is no quorum yet
 	g.Nodes[1].Start()
 	g.Nodes[2].Start()
-	if got := <-ran; got.Code != 0 || got.Stdout != "sent\n" {
+	if got := <-ran; got.ExitCode != 0 || got.Stdout != "sent\n" {
 		t.Errorf("after the outage: %+v", got)
 	}
 	want(run(1, "tuesday", again), 0, "", "nightly: tuesday is done\n")

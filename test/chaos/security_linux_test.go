@@ -41,8 +41,8 @@ func TestHold_TLSClientBlackholed_KeepsLockUntilDeadline(t *testing.T) {
 	if early := keepalive.Deadline().Sub(granted); early > 0 {
 		t.Errorf("granted to another %s before the last deadline that the vanished client received", early)
 	}
-	if took, most := granted.Sub(vanished), ttl/3+httpapi.DeadPeerTimeout+5*time.Second+ttl+maxExpiryDelay; took > most {
-		t.Errorf("a vanished machine is noticed after %s, its lock was free after %s", httpapi.DeadPeerTimeout, took)
+	if took, most := granted.Sub(vanished), ttl/3+httpapi.DeadClientTimeout+5*time.Second+ttl+maxExpiryDelay; took > most {
+		t.Errorf("a vanished machine is noticed after %s, its lock was free after %s", httpapi.DeadClientTimeout, took)
 	}
 	past, err := admin.New(w.client(client.WithAPIKey(oldKey))).History(t.Context(), client.KindLock, "job")
 	if err != nil || len(past.AbnormalEvents) != 1 || past.AbnormalEvents[0].Event != "expired" {

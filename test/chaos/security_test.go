@@ -38,13 +38,13 @@ type securedNode struct {
 
 func startSecuredNode(t *testing.T, keysFile string) *securedNode {
 	t.Helper()
-	dir := chaos.ShortDir(t)
+	dir := chaos.ShortTempDir(t)
 	in := func(name string) string { return filepath.Join(dir, name) }
 	w := &securedNode{t: t, ca: testca.New(t), cert: in("cert"), key: in("key"), keys: in("keys"), clientKeyFile: in("mine"),
 		socket: in("s")}
 	w.newCertificate()
 	w.write(w.keys, keysFile)
-	w.Node = chaos.Plan(t, 1, "--api-tls-cert", w.cert, "--api-tls-key", w.key, "--api-auth-file", w.keys, "--api-socket",
+	w.Node = chaos.NewUnstarted(t, 1, "--api-tls-cert", w.cert, "--api-tls-key", w.key, "--api-auth-file", w.keys, "--api-socket",
 		w.socket, "--log-level", "debug").Nodes[0]
 	w.Start()
 	w.awaitReady()
@@ -53,7 +53,7 @@ func startSecuredNode(t *testing.T, keysFile string) *securedNode {
 
 func (w *securedNode) awaitReady() {
 	w.t.Helper()
-	chaos.Until(w.t, 30*time.Second, "the sidecar to be ready", func() error {
+	chaos.Eventually(w.t, 30*time.Second, "the sidecar to be ready", func() error {
 		_, err := admin.New(w.client(client.WithRetryTimeout(0))).GetJSON(w.t.Context(), "/readyz", nil)
 		return err
 	})
@@ -71,7 +71,7 @@ func (w *securedNode) write(path, content string) {
 
 func (w *securedNode) newCertificate() {
 	w.t.Helper()
-	cert, key := w.ca.Server(w.t)
+	cert, key := w.ca.IssueServerCert(w.t)
 	w.write(w.cert, string(cert))
 	w.write(w.key, string(key))
 }
@@ -125,7 +125,7 @@ func TestPeerPort_KeysAndNoSecret_StaysClosed(t *testing.T) {
 		client.LockOptions{TTL: time.Minute}); err != nil {
 		t.Error(err)
 	}
-	if ran := w.Command("doctor"); !strings.Contains(ran.Stdout, "the peer port stays closed") {
+	if ran := w.RunWithNodeFlags("doctor"); !strings.Contains(ran.Stdout, "the peer port stays closed") {
 		t.Errorf("%+v", ran)
 	}
 }
@@ -140,8 +140,8 @@ func TestPeerPort_KeysAddedToMember_FailsToStart(t *testing.T) {
 	}
 	ran := n.Run("serve", "--node", n.Name, "--data-dir", n.Dir, "--api-addr", n.API, "--peer-addr", n.Peer,
 		"--api-auth-file", keys)
-	if ran.Code != 1 || !strings.Contains(ran.Stderr, "belongs to a multi-node cluster") {
-		t.Errorf("exited with code %d: %s", ran.Code, ran.Stderr)
+	if ran.ExitCode != 1 || !strings.Contains(ran.Stderr, "belongs to a multi-node cluster") {
+		t.Errorf("exited with code %d: %s", ran.ExitCode, ran.Stderr)
 	}
 }
 
@@ -159,7 +159,7 @@ func TestHold_KeyAndCertificateRotated_KeepsLock(t *testing.T) {
 	stale := w.client(client.WithAPIKey(oldKey), client.WithRetryTimeout(0))
 
 	w.write(w.keys, "keys:\n"+keyEntry("job", oldKey)+keyEntry("job-2", newKey))
-	chaos.Until(t, reloadTimeout, "the new key to be good", func() error {
+	chaos.Eventually(t, reloadTimeout, "the new key to be good", func() error {
 		_, err := admin.New(w.client(client.WithAPIKey(newKey), client.WithRetryTimeout(0))).GetLock(t.Context(), "job")
 		return err
 	})
@@ -167,13 +167,13 @@ func TestHold_KeyAndCertificateRotated_KeepsLock(t *testing.T) {
 	w.newCertificate()
 	w.write(w.clientKeyFile, newKey)
 	w.write(w.keys, "keys:\n"+keyEntry("job-2", newKey))
-	chaos.Until(t, reloadTimeout, "the old key to be rejected", func() error {
+	chaos.Eventually(t, reloadTimeout, "the old key to be rejected", func() error {
 		if _, err := admin.New(stale).GetLock(t.Context(), "job"); !errors.Is(err, client.ErrForbidden) {
 			return fmt.Errorf("got %v, want ErrForbidden", err)
 		}
 		return nil
 	})
-	chaos.Until(t, reloadTimeout, "the new certificate to be shown", func() error {
+	chaos.Eventually(t, reloadTimeout, "the new certificate to be shown", func() error {
 		if w.serial() == before {
 			return errors.New("the old one is")
 		}
@@ -198,7 +198,7 @@ func TestHold_KeyAndCertificateRotated_KeepsLock(t *testing.T) {
 	}
 
 	w.write(w.keys, "keys:\n"+keyEntry("job-2", newKey)+"  - broken\n")
-	chaos.Until(t, reloadTimeout, "the broken file to be named", func() error {
+	chaos.Eventually(t, reloadTimeout, "the broken file to be named", func() error {
 		if text := w.Log(); !strings.Contains(text, "level=ERROR") ||
 			!strings.Contains(text, "line 3: invalid YAML, an unknown or duplicate field") {
 			return errors.New("the log does not report the invalid file")
@@ -229,14 +229,14 @@ func TestAPIKeys_WhileDraining_AreReloaded(t *testing.T) {
 		t.Fatal(err)
 	}
 	w.Terminate()
-	chaos.Until(t, reloadTimeout, "the sidecar to drain", func() error {
+	chaos.Eventually(t, reloadTimeout, "the sidecar to drain", func() error {
 		if !strings.Contains(w.Log(), "waiting for clients to release") {
 			return errors.New("it does not say so")
 		}
 		return nil
 	})
 	w.write(w.keys, "keys:\n"+keyEntry("job", oldKey))
-	chaos.Until(t, reloadTimeout, "the key that was removed to be rejected", func() error {
+	chaos.Eventually(t, reloadTimeout, "the key that was removed to be rejected", func() error {
 		if _, err := admin.New(other).GetLock(t.Context(), "job"); !errors.Is(err, client.ErrForbidden) {
 			return fmt.Errorf("got %v, want ErrForbidden", err)
 		}
@@ -304,12 +304,12 @@ func TestHold_TLSClientDies_ReleasesImmediately(t *testing.T) {
 // real process.
 func TestAuthorization_RealProcess_ReturnsExpectedResponses(t *testing.T) {
 	t.Parallel()
-	w := startSecuredNode(t, apitest.KeysFile)
+	w := startSecuredNode(t, apitest.AuthFile)
 	check, err := openapicheck.New(api.OpenAPI())
 	if err != nil {
 		t.Fatal(err)
 	}
-	apitest.KeyInput(t, func() (net.Conn, error) {
+	apitest.RunAuthCases(t, func() (net.Conn, error) {
 		return tls.Dial("tcp", w.API, w.tlsConfig())
 	}, check)
 	for _, key := range apitest.Secrets() {
@@ -317,7 +317,7 @@ func TestAuthorization_RealProcess_ReturnsExpectedResponses(t *testing.T) {
 			t.Error("the log has a key")
 		}
 	}
-	if a := w.Admin("GET", "/v1/cluster"); a.Status != 200 {
+	if a := w.AdminRequest("GET", "/v1/cluster"); a.Status != 200 {
 		t.Errorf("the administrators' socket wants a key: %s", a)
 	}
 }
@@ -353,7 +353,7 @@ func TestAPISocket_PermissionsAndReuse(t *testing.T) {
 		t.Errorf("after a restart: %v", err)
 	}
 
-	other := chaos.Plan(t, 1, "--api-socket", w.socket).Nodes[0]
+	other := chaos.NewUnstarted(t, 1, "--api-socket", w.socket).Nodes[0]
 	other.Start()
 	if code := other.Wait(); code != 1 || !strings.Contains(other.Log(), "socket "+w.socket+" is in use") ||
 		!strings.Contains(other.Log(), "--api-socket") {
@@ -364,7 +364,7 @@ func TestAPISocket_PermissionsAndReuse(t *testing.T) {
 	}
 	file := filepath.Join(filepath.Dir(w.socket), "precious")
 	w.write(file, "data")
-	third := chaos.Plan(t, 1, "--api-socket", file).Nodes[0]
+	third := chaos.NewUnstarted(t, 1, "--api-socket", file).Nodes[0]
 	third.Start()
 	if code := third.Wait(); code != 1 || !strings.Contains(third.Log(), "not a socket; not replacing it") {
 		t.Errorf("a file in place of the socket: exited with code %d", code)
@@ -388,15 +388,15 @@ func TestStartup_InvalidKeysOrCertificate_Fails(t *testing.T) {
 		}
 		return path
 	}
-	cert, key := ca.Server(t)
-	_, otherKey := ca.Server(t)
+	cert, key := ca.IssueServerCert(t)
+	_, otherKey := ca.IssueServerCert(t)
 	for want, args := range map[string][]string{
 		"the file has 0 keys":         {"--api-auth-file", write("empty.yaml", "{}")},
 		"`key` must be 32 to 256":     {"--api-auth-file", write("short.yaml", "keys:\n  - {name: a, key: topsecret, verbs: [read], prefixes: [a]}")},
 		"private key does not match":  {"--api-tls-cert", write("cert", string(cert)), "--api-tls-key", write("key", string(otherKey))},
 		"failed to find any PEM data": {"--api-tls-cert", write("junk", "junk"), "--api-tls-key", write("key2", string(key))},
 	} {
-		n := chaos.Plan(t, 1, args...).Nodes[0]
+		n := chaos.NewUnstarted(t, 1, args...).Nodes[0]
 		n.Start()
 		if code := n.Wait(); code != 1 || !strings.Contains(n.Log(), want) || !strings.Contains(n.Log(), args[0]) ||
 			strings.Contains(n.Log(), "topsecret") {

@@ -62,21 +62,21 @@ func TestHold_SlowReader_DisconnectedWithoutRelease(t *testing.T) {
 	n, other := g.Nodes[0], g.Nodes[1]
 	c := dialSlowReader(t, n)
 	writeRawPost(t, c, fillerRequest, "/v1/locks/job/hold", "ttl=1s&owner=slow")
-	chaos.Until(t, 10*time.Second, "the slow reader to hold", func() error {
+	chaos.Eventually(t, 10*time.Second, "the slow reader to hold", func() error {
 		if a := other.Get("/v1/locks/job"); a.Body.State != "held" {
 			return fmt.Errorf("%s", a)
 		}
 		return nil
 	})
 	began := time.Now()
-	waiting := other.Hold("/v1/locks/job", "ttl", "60s", "owner", "next").Begun(t)
-	next := waiting.Await(httpapi.DeadPeerTimeout+30*time.Second, "held")
-	if kept := next.At.Sub(began); kept < httpapi.DeadPeerTimeout-time.Second {
+	waiting := other.Hold("/v1/locks/job", "ttl", "60s", "owner", "next").WantStarted(t)
+	next := waiting.Await(httpapi.DeadClientTimeout+30*time.Second, "held")
+	if kept := next.ReceivedAt.Sub(began); kept < httpapi.DeadClientTimeout-time.Second {
 		t.Errorf("a client that read nothing was cut off after %s already", kept)
 	}
 	history := other.Get("/v1/locks/job/history").Want(t, 200)
 	if past := history.Body.AbnormalEvents; len(past) != 1 || past[0].Event != "expired" ||
-		past[0].LastRenewedAgo.Duration() < ttl || past[0].HeldFor.Duration() < httpapi.DeadPeerTimeout-time.Second {
+		past[0].LastRenewedAgo.Duration() < ttl || past[0].HeldFor.Duration() < httpapi.DeadClientTimeout-time.Second {
 		t.Errorf("a slow reader's hold must live out its TTL: %s", history)
 	}
 }
@@ -101,8 +101,8 @@ func TestEvents_SlowReader_IsDisconnected(t *testing.T) {
 	if _, err := io.WriteString(slow, "GET /v1/events HTTP/1.1\r\nHost: localhost\r\n\r\n"); err != nil {
 		t.Fatal(err)
 	}
-	brisk := n.Events().Begun(t)
-	state, before := brisk.AwaitAll(20*time.Second, "state")
+	brisk := n.Events().WantStarted(t)
+	state, before := brisk.AwaitWithPreceding(20*time.Second, "state")
 	seen := len(state.Locks)
 	for state.More {
 		state = brisk.Await(20*time.Second, "state")
@@ -135,15 +135,15 @@ func TestHold_HalfOpenConnection_KeepsLock(t *testing.T) {
 	g := chaos.Start(t, 3)
 	const ttl = time.Second
 	n, other := g.Nodes[0], g.Nodes[1]
-	wire := chaos.StartWire(t, n.API)
-	hold := n.At(wire.Addr).Hold("/v1/locks/job", "ttl", ttl.String(), "owner", "client").Begun(t)
+	wire := chaos.StartTCPProxy(t, n.API)
+	hold := n.WithAPIAddr(wire.Addr).Hold("/v1/locks/job", "ttl", ttl.String(), "owner", "client").WantStarted(t)
 	held := hold.Await(10*time.Second, "held")
-	waiting := other.Hold("/v1/locks/job", "ttl", "60s", "owner", "next").Begun(t)
+	waiting := other.Hold("/v1/locks/job", "ttl", "60s", "owner", "next").WantStarted(t)
 	waiting.Await(10*time.Second, "queued")
 	wire.Cut()
 	for end := time.Now().Add(4 * ttl); time.Now().Before(end); {
 		f, err := waiting.Next(time.Until(end))
-		if err == nil && f.Event != "queued" || err != nil && err != chaos.ErrQuiet {
+		if err == nil && f.Event != "queued" || err != nil && err != chaos.ErrFrameTimeout {
 			t.Fatalf("the unreachable client lost its hold: %s %v", f, err)
 		}
 	}
@@ -162,5 +162,5 @@ func TestHold_HalfOpenConnection_KeepsLock(t *testing.T) {
 	hold.Close()
 	term, closed := highestTerm(g), time.Now()
 	wire.Heal()
-	wantPrompt(t, g, term, closed, waiting.Await(10*time.Second, "held").At, "the grant after the close had come through")
+	wantPrompt(t, g, term, closed, waiting.Await(10*time.Second, "held").ReceivedAt, "the grant after the close had come through")
 }

@@ -13,7 +13,7 @@ import (
 // awaitLog waits until a node has logged all of the words.
 func awaitLog(t *testing.T, n *chaos.Node, words ...string) {
 	t.Helper()
-	chaos.Until(t, convergeTimeout, n.Name+" to log it", func() error {
+	chaos.Eventually(t, convergeTimeout, n.Name+" to log it", func() error {
 		log := n.Log()
 		for _, w := range words {
 			if !strings.Contains(log, w) {
@@ -35,7 +35,7 @@ func TestStartup_SingleNodeData_RejectsLargerClusterSize(t *testing.T) {
 		t.Errorf("exit code %d, want 1", code)
 	}
 	awaitLog(t, n, "belongs to a single-node cluster",
-		"or start it with --bootstrap-expect 1 and let the others join it (--cluster-state existing)")
+		"or start the node with --bootstrap-expect 1 and let the others join it (--cluster-state existing)")
 	n.Start()
 	n.AwaitReady()
 	wantHolder(t, n, "mine", n.Name, held.Token)
@@ -44,18 +44,18 @@ func TestStartup_SingleNodeData_RejectsLargerClusterSize(t *testing.T) {
 func TestShutdown_LogsReason(t *testing.T) {
 	t.Parallel()
 	n := chaos.Start(t, 1).Nodes[0]
-	rival := chaos.Plan(t, 1).Nodes[0]
+	rival := chaos.NewUnstarted(t, 1).Nodes[0]
 	rival.Start("--api-addr", n.API)
 	if code := rival.Wait(); code != 1 {
 		t.Errorf("exit code %d, want 1", code)
 	}
-	awaitLog(t, rival, "listen on API address")
+	awaitLog(t, rival, "failed to listen on the API address")
 	if log := rival.Log(); strings.Contains(log, "msg=stopping") {
 		t.Errorf("it never ran: %s", log)
 	}
 	n.Terminate()
 	n.Wait()
-	awaitLog(t, n, `msg=stopping why="got SIGTERM"`)
+	awaitLog(t, n, `msg=stopping cause="got SIGTERM"`)
 }
 
 func TestStartup_DataDirInUse_Fails(t *testing.T) {
@@ -63,7 +63,7 @@ func TestStartup_DataDirInUse_Fails(t *testing.T) {
 	g := chaos.Start(t, 1)
 	n := g.Nodes[0]
 	held := n.Post("/v1/locks/mine", "ttl", "1h").Want(t, 201).Body
-	twin := chaos.Plan(t, 1).Nodes[0]
+	twin := chaos.NewUnstarted(t, 1).Nodes[0]
 	twin.Start("--data-dir", n.Dir)
 	if code := twin.Wait(); code != 1 {
 		t.Errorf("exit code %d, want 1", code)
@@ -89,7 +89,7 @@ func TestJoin_DifferentCluster_IsRejected(t *testing.T) {
 	one.AwaitReady()
 	awaitLog(t, one, "another cluster", idB)
 
-	fresh := chaos.Plan(t, 1).Nodes[0]
+	fresh := chaos.NewUnstarted(t, 1).Nodes[0]
 	fresh.Start("--bootstrap-expect", "3", "--join", one.Peer, "--join", other.Peer, "--join", fresh.Peer)
 	awaitLog(t, fresh, "different clusters", idA, idB)
 	fresh.Get("/readyz").Want(t, 503, "not_ready")

@@ -14,11 +14,11 @@ import (
 // wantStatus waits until `sidelock status` for n exits with the given code and prints all of the words.
 func wantStatus(t *testing.T, n *chaos.Node, code int, words ...string) {
 	t.Helper()
-	chaos.UntilSeldom(t, 30*time.Second, fmt.Sprintf("%s to say %q", n.Name, words), func() error {
+	chaos.EventuallyWithSlowPoll(t, 30*time.Second, fmt.Sprintf("%s to say %q", n.Name, words), func() error {
 		r := n.Run("status", "--server", n.API)
 		for _, w := range words {
-			if r.Code != code || !strings.Contains(r.Stdout, w) {
-				return fmt.Errorf("exit code %d, no %q in\n%s%s", r.Code, w, r.Stdout, r.Stderr)
+			if r.ExitCode != code || !strings.Contains(r.Stdout, w) {
+				return fmt.Errorf("exit code %d, no %q in\n%s%s", r.ExitCode, w, r.Stdout, r.Stderr)
 			}
 		}
 		return nil
@@ -30,8 +30,8 @@ func TestStatus_NodeNotParticipating_ReportsCause(t *testing.T) {
 	t.Parallel()
 	f := credentialFiles{t, t.TempDir()}
 	g := chaos.Start(t, 3, f.secret("ours")...)
-	odd := g.Others(g.Leader())[0]
-	other := g.Others(odd)[0]
+	odd := g.NodesExcept(g.Leader())[0]
+	other := g.NodesExcept(odd)[0]
 	odd.Pause()
 	wantStatus(t, other, 3, odd.Name+" accepts connections but does not respond: it is paused")
 	odd.Resume()
@@ -53,7 +53,7 @@ func TestStatus_NodeNotParticipating_ReportsCause(t *testing.T) {
 func TestStatus_PeerPortClosed_ReportedByEveryNode(t *testing.T) {
 	t.Parallel()
 	g := chaos.Start(t, 3)
-	odd := g.Others(g.Leader())[0]
+	odd := g.NodesExcept(g.Leader())[0]
 	odd.Terminate()
 	odd.Wait()
 	odd.Start("--peer-advertise", "127.0.0.1:1")

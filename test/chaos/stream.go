@@ -21,9 +21,9 @@ import (
 
 // Stream is the streaming response to a hold or events request. It reads frames as they arrive, validates each
 // against openapi.yaml, and buffers them until the test reads them. If the request was rejected, the Stream holds an
-// ordinary Answer and no frames. A stream is closed when the test finishes.
+// ordinary [Response] and no frames. A stream is closed when the test finishes.
 type Stream struct {
-	Answer
+	Response
 	t    testing.TB
 	conn net.Conn
 
@@ -36,22 +36,22 @@ type Stream struct {
 
 // Frame is one frame of a stream.
 type Frame struct {
-	Event    string
-	Sent     time.Time `json:"-"` // when the request was sent
-	At       time.Time `json:"-"` // when the frame arrived
-	AtMs     int64     `json:"at_ms"`
-	Raw      string
-	Lease    string
-	Token    uint64
-	TTL      int64 `json:"ttl_ms"`
-	ValidFor int64 `json:"valid_for_ms"`
-	Position int
-	Reason   string
-	Message  string
+	Event         string
+	RequestSentAt time.Time `json:"-"` // when the request was sent
+	ReceivedAt    time.Time `json:"-"` // when the frame arrived
+	AtMs          int64     `json:"at_ms"`
+	Raw           string
+	Lease         string
+	Token         uint64
+	TTL           int64 `json:"ttl_ms"`
+	ValidFor      int64 `json:"valid_for_ms"`
+	Position      int
+	Reason        string
+	Message       string
 
 	ID                string
 	Kind, Name, Owner string
-	Via               string `json:"via_node"`
+	ViaNode           string `json:"via_node"`
 	Value             string
 	WaitedMs          int64 `json:"waited_ms"`
 	ExpiryDelayMs     int64 `json:"expiry_delay_ms"`
@@ -61,43 +61,43 @@ type Frame struct {
 	Elections         []api.Election
 }
 
-// Deadline returns the time until which a holder may act on a frame, even if the frame arrived
-// late.
+// Deadline returns the time until which the frame guarantees the lock. It is computed from the time at which the
+// request was sent, so it is safe even if the frame was delayed.
 func (f Frame) Deadline() time.Time {
-	return f.Sent.Add(time.Duration(f.AtMs+f.ValidFor) * time.Millisecond)
+	return f.RequestSentAt.Add(time.Duration(f.AtMs+f.ValidFor) * time.Millisecond)
 }
 
 func (f Frame) String() string { return f.Raw }
 
-// ErrQuiet means that no frame arrived in time.
-var ErrQuiet = errors.New("no frame in time")
+// ErrFrameTimeout means that no frame arrived in time.
+var ErrFrameTimeout = errors.New("timed out waiting for a frame")
 
-// ErrClosedHere means that the test has closed the stream.
-var ErrClosedHere = errors.New("the stream was closed by the test")
+// ErrClosedByTest means that the test has closed the stream.
+var ErrClosedByTest = errors.New("the stream was closed by the test")
 
-// SSE is the header that requests server-sent events.
-var SSE = http.Header{"Accept": {"text/event-stream"}}
+// AcceptSSEHeader is the header that requests server-sent events.
+var AcceptSSEHeader = http.Header{"Accept": {"text/event-stream"}}
 
 // Hold opens a hold on a lock or an election, and returns once the stream has started or the request was rejected.
 // path is the path of the resource, without the /hold suffix.
 func (n *Node) Hold(path string, pairs ...string) *Stream {
 	n.t.Helper()
-	return n.Open("POST", path+"/hold", nil, pairs...)
+	return n.OpenStream("POST", path+"/hold", nil, pairs...)
 }
 
 // Events opens a stream of events. pairs are its parameters.
 func (n *Node) Events(pairs ...string) *Stream {
 	n.t.Helper()
-	return n.Open("GET", "/v1/events", nil, pairs...)
+	return n.OpenStream("GET", "/v1/events", nil, pairs...)
 }
 
-// Open opens a stream with additional headers on a dedicated connection. It waits at most n.openTimeout for the
+// OpenStream opens a stream with additional headers on a dedicated connection. It waits at most n.streamOpenTimeout for the
 // response headers.
-func (n *Node) Open(method, path string, headers http.Header, pairs ...string) *Stream {
+func (n *Node) OpenStream(method, path string, headers http.Header, pairs ...string) *Stream {
 	n.t.Helper()
 	s := &Stream{t: n.t, changed: make(chan struct{}, 1), done: make(chan struct{})}
-	s.request = fmt.Sprintf("%s %s %v via %s", method, path, pairs, n.Name)
-	transport := &http.Transport{ResponseHeaderTimeout: n.openTimeout(), DialContext: func(ctx context.Context, network,
+	s.description = fmt.Sprintf("%s %s %v via %s", method, path, pairs, n.Name)
+	transport := &http.Transport{ResponseHeaderTimeout: n.streamOpenTimeout(), DialContext: func(ctx context.Context, network,
 		addr string) (net.Conn, error) {
 		var d net.Dialer
 		c, err := d.DialContext(ctx, network, addr)
@@ -111,9 +111,9 @@ func (n *Node) Open(method, path string, headers http.Header, pairs ...string) *
 	for name, values := range headers {
 		req.Header[name] = values
 	}
-	s.Sent = time.Now()
+	s.SentAt = time.Now()
 	resp, err := (&http.Client{Transport: newValidatingTransport(n.t, transport)}).Do(req)
-	s.Got = time.Now()
+	s.ReceivedAt = time.Now()
 	if err != nil {
 		s.Err, s.endErr = err, err
 		close(s.done)
@@ -122,7 +122,7 @@ func (n *Node) Open(method, path string, headers http.Header, pairs ...string) *
 	s.Status, s.Header = resp.StatusCode, resp.Header
 	if !openapicheck.IsStream(resp) {
 		s.endErr = io.EOF
-		s.Answer.readResponse(resp)
+		s.Response.readResponse(resp)
 		s.conn.Close()
 		return s
 	}
@@ -130,66 +130,66 @@ func (n *Node) Open(method, path string, headers http.Header, pairs ...string) *
 		s.Close()
 		<-s.done
 	})
-	go s.read(req, resp)
+	go s.readLoop(req, resp)
 	return s
 }
 
-// read reads frames until the stream is closed or fails.
-func (s *Stream) read(req *http.Request, resp *http.Response) {
+// readLoop reads frames until the stream is closed or fails.
+func (s *Stream) readLoop(req *http.Request, resp *http.Response) {
 	defer close(s.done)
 	defer resp.Body.Close()
-	check, err := loadChecker()
+	check, err := loadOpenAPIChecker()
 	if err != nil {
-		s.finish(err)
+		s.setEndErr(err)
 		return
 	}
 	r := bufio.NewReader(resp.Body)
-	next := nextLine
+	next := readJSONLine
 	if strings.HasPrefix(resp.Header.Get("Content-Type"), "text/event-stream") {
-		next = nextEvent
+		next = readSSEEvent
 	}
 	for {
 		data, err := next(r)
 		at := time.Now()
 		if err != nil {
-			s.finish(err)
+			s.setEndErr(err)
 			return
 		}
 		var f Frame
 		if err := json.Unmarshal(data, &f); err != nil {
-			s.finish(fmt.Errorf("%w: %s", err, data))
+			s.setEndErr(fmt.Errorf("%w: %s", err, data))
 			return
 		}
-		f.Sent, f.At, f.Raw = s.Sent, at, string(data)
+		f.RequestSentAt, f.ReceivedAt, f.Raw = s.SentAt, at, string(data)
 		s.mu.Lock()
 		s.frames = append(s.frames, f)
 		s.mu.Unlock()
-		s.notify()
+		s.wakeReaders()
 		// Validate the frame only after queueing it, because validation is slow and tests measure when frames arrive.
 		if err := check.CheckFrame(req, resp, data); err != nil {
-			s.t.Errorf("%s: %v", s.request, err)
+			s.t.Errorf("%s: %v", s.description, err)
 		}
 	}
 }
 
-func (s *Stream) finish(err error) {
+func (s *Stream) setEndErr(err error) {
 	s.mu.Lock()
 	if s.endErr == nil {
 		s.endErr = err
 	}
 	s.mu.Unlock()
-	s.notify()
+	s.wakeReaders()
 }
 
-func (s *Stream) notify() {
+func (s *Stream) wakeReaders() {
 	select {
 	case s.changed <- struct{}{}:
 	default:
 	}
 }
 
-// nextLine reads one line of JSON.
-func nextLine(r *bufio.Reader) ([]byte, error) {
+// readJSONLine reads one line of JSON.
+func readJSONLine(r *bufio.Reader) ([]byte, error) {
 	line, err := r.ReadBytes('\n')
 	if err == io.EOF && len(line) > 0 {
 		err = io.ErrUnexpectedEOF
@@ -197,11 +197,11 @@ func nextLine(r *bufio.Reader) ([]byte, error) {
 	return bytes.TrimSuffix(line, []byte("\n")), err
 }
 
-// nextEvent reads one server-sent event and returns its data. The event and id fields must match those in the data.
-func nextEvent(r *bufio.Reader) ([]byte, error) {
+// readSSEEvent reads one server-sent event and returns its data. The event and id fields must match those in the data.
+func readSSEEvent(r *bufio.Reader) ([]byte, error) {
 	fields := map[string]string{}
 	for {
-		line, err := nextLine(r)
+		line, err := readJSONLine(r)
 		if err != nil {
 			return nil, err
 		}
@@ -210,16 +210,16 @@ func nextEvent(r *bufio.Reader) ([]byte, error) {
 		}
 		field, value, ok := strings.Cut(string(line), ": ")
 		if _, twice := fields[field]; !ok || twice {
-			return nil, fmt.Errorf("no field of a server-sent event: %q", line)
+			return nil, fmt.Errorf("malformed or duplicate field in server-sent event: %q", line)
 		}
 		fields[field] = value
 	}
 	var payload struct{ Event, ID string }
 	if err := json.Unmarshal([]byte(fields["data"]), &payload); err != nil {
-		return nil, fmt.Errorf("the data of a server-sent event: %w: %v", err, fields)
+		return nil, fmt.Errorf("decode data of server-sent event: %w: %v", err, fields)
 	}
 	if payload.Event != fields["event"] || payload.ID != fields["id"] {
-		return nil, fmt.Errorf("the fields of a server-sent event and its data differ: %v", fields)
+		return nil, fmt.Errorf("the event or id field of a server-sent event does not match its data: %v", fields)
 	}
 	return []byte(fields["data"]), nil
 }

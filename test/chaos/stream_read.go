@@ -11,7 +11,7 @@ import (
 
 // Next returns the next frame. Buffered frames are returned before the error that terminated the stream.
 //
-// The error is ErrQuiet if no frame arrives in time, ErrClosedHere if the test closed the stream, and io.EOF if the
+// The error is ErrFrameTimeout if no frame arrives in time, ErrClosedByTest if the test closed the stream, and io.EOF if the
 // sidecar closed it gracefully. Any other error describes why the stream broke.
 func (s *Stream) Next(timeout time.Duration) (Frame, error) {
 	timer := time.NewTimer(timeout)
@@ -27,13 +27,13 @@ func (s *Stream) Next(timeout time.Duration) (Frame, error) {
 		endErr := s.endErr
 		s.mu.Unlock()
 		if endErr != nil {
-			s.notify() // wake other waiting goroutines
+			s.wakeReaders() // wake other waiting goroutines
 			return Frame{}, endErr
 		}
 		select {
 		case <-s.changed:
 		case <-timer.C:
-			return Frame{}, ErrQuiet
+			return Frame{}, ErrFrameTimeout
 		}
 	}
 }
@@ -42,17 +42,17 @@ func (s *Stream) Next(timeout time.Duration) (Frame, error) {
 // arrives in time.
 func (s *Stream) Await(timeout time.Duration, kinds ...string) Frame {
 	s.t.Helper()
-	f, _ := s.AwaitAll(timeout, kinds...)
+	f, _ := s.AwaitWithPreceding(timeout, kinds...)
 	return f
 }
 
-// AwaitAll is like Await, but also returns the preceding frames.
-func (s *Stream) AwaitAll(timeout time.Duration, kinds ...string) (found Frame, before []Frame) {
+// AwaitWithPreceding is like [Stream.Await], but also returns the preceding frames.
+func (s *Stream) AwaitWithPreceding(timeout time.Duration, kinds ...string) (found Frame, before []Frame) {
 	s.t.Helper()
 	for deadline := time.Now().Add(timeout); ; {
 		f, err := s.Next(time.Until(deadline))
 		if err != nil {
-			s.t.Fatalf("%s\nno %v within %s: %v; what came: %v", s.Answer, kinds, timeout, err, before)
+			s.t.Fatalf("%s\nno %v frame within %s: %v; received: %v", s.Response, kinds, timeout, err, before)
 		}
 		if slices.Contains(kinds, f.Event) {
 			return f, before
@@ -61,16 +61,16 @@ func (s *Stream) AwaitAll(timeout time.Duration, kinds ...string) (found Frame, 
 	}
 }
 
-// Ended waits for the stream to terminate and returns the remaining frames and the terminal error, which is io.EOF if
+// AwaitEnd waits for the stream to terminate and returns the remaining frames and the terminal error, which is io.EOF if
 // the sidecar closed the stream gracefully. It fails the test if the stream is still open after the timeout.
-func (s *Stream) Ended(timeout time.Duration) ([]Frame, error) {
+func (s *Stream) AwaitEnd(timeout time.Duration) ([]Frame, error) {
 	s.t.Helper()
 	var last []Frame
 	for deadline := time.Now().Add(timeout); ; {
 		f, err := s.Next(time.Until(deadline))
 		switch {
-		case err == ErrQuiet:
-			s.t.Fatalf("%s\nstill open after %s; what came: %v", s.Answer, timeout, last)
+		case err == ErrFrameTimeout:
+			s.t.Fatalf("%s\nstream is still open after %s; received: %v", s.Response, timeout, last)
 		case err != nil:
 			return last, err
 		}
@@ -94,7 +94,7 @@ func (s *Stream) Close() { s.close(false) }
 func (s *Stream) Kill() { s.close(true) }
 
 func (s *Stream) close(reset bool) {
-	s.finish(ErrClosedHere)
+	s.setEndErr(ErrClosedByTest)
 	if s.conn == nil {
 		return
 	}
@@ -110,7 +110,7 @@ func (s *Stream) WantOpen() *Stream {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.endErr != nil {
-		s.t.Fatalf("%s\nended: %v; frames not asked for: %v", s.Answer, s.endErr, s.frames)
+		s.t.Fatalf("%s\nstream closed unexpectedly: %v; unread frames: %v", s.Response, s.endErr, s.frames)
 	}
 	return s
 }
@@ -126,8 +126,8 @@ func WantEOF(t interface {
 	}
 }
 
-// Begun fails the test unless the stream was opened with status 200.
-func (s *Stream) Begun(t testing.TB) *Stream {
+// WantStarted fails the test unless the stream was opened with status 200.
+func (s *Stream) WantStarted(t testing.TB) *Stream {
 	t.Helper()
 	s.Want(t, 200)
 	return s

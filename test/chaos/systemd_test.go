@@ -49,7 +49,7 @@ func (s *fakeSystemd) nextMessage() string {
 // Until then, `systemctl status` shows what the sidecar is waiting for.
 func TestSystemd_NotificationsMatchReadiness(t *testing.T) {
 	t.Parallel()
-	g := chaos.Plan(t, 3)
+	g := chaos.NewUnstarted(t, 3)
 	first := g.Nodes[0]
 	s := startFakeSystemd(t, first)
 	first.Start()
@@ -58,7 +58,7 @@ func TestSystemd_NotificationsMatchReadiness(t *testing.T) {
 		t.Errorf("first notification = %q, want a startup STATUS", msg)
 	}
 	first.Get("/readyz").Want(t, 503, "not_ready")
-	for _, n := range g.Others(first) {
+	for _, n := range g.NodesExcept(first) {
 		n.Start()
 	}
 	for strings.HasPrefix(msg, "STATUS=") {

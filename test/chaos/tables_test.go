@@ -27,10 +27,10 @@ func TestTable_TwoRegions(t *testing.T) {
 		timing    string
 	}{{40 * time.Millisecond, "lan"}, {40 * time.Millisecond, "wan"}, {160 * time.Millisecond, "wan"}} {
 		t.Run(fmt.Sprint(c.roundTrip, " ", c.timing), func(t *testing.T) {
-			g := chaos.StartLinked(t, 3, "--raft-timing", c.timing)
+			g := chaos.StartWithLinks(t, 3, "--raft-timing", c.timing)
 			separate := func() {
 				for _, n := range g.Nodes {
-					for _, other := range g.Others(n) {
+					for _, other := range g.NodesExcept(n) {
 						g.Links.Delay(n.Name, other.Name, c.roundTrip/2)
 					}
 				}
@@ -40,7 +40,7 @@ func TestTable_TwoRegions(t *testing.T) {
 			grant := func(n *chaos.Node) time.Duration { // takes a new lock
 				locks++
 				began := time.Now()
-				chaos.Until(t, 15*time.Second, "a grant", func() error {
+				chaos.Eventually(t, 15*time.Second, "a grant", func() error {
 					a := n.Post(fmt.Sprint("/v1/locks/new-", locks), "ttl", "1h", "lease", testLeaseID(locks))
 					if a.Status != 201 && a.Status != 200 {
 						return fmt.Errorf("%s", a)
@@ -53,18 +53,18 @@ func TestTable_TwoRegions(t *testing.T) {
 			held := leader.Post("/v1/locks/job", "ttl", "1h", "owner", "me").Want(t, 201).Body
 			var near, far, killed, cutOff []time.Duration
 			for range 11 {
-				near, far = append(near, grant(leader)), append(far, grant(g.Others(leader)[0]))
+				near, far = append(near, grant(leader)), append(far, grant(g.NodesExcept(leader)[0]))
 			}
 			for range samplesPerFailure {
 				for _, cut := range []bool{false, true} {
-					chaos.Until(t, time.Minute, "a cluster that tolerates a failure", func() error {
+					chaos.Eventually(t, time.Minute, "a cluster that tolerates a failure", func() error {
 						leader = g.Leader()
-						if a := leader.Get("/v1/cluster"); a.Body.Tolerance != 1 {
+						if a := leader.Get("/v1/cluster"); a.Body.FailureTolerance != 1 {
 							return fmt.Errorf("%s", a)
 						}
 						return nil
 					})
-					other := g.Others(leader)[0]
+					other := g.NodesExcept(leader)[0]
 					if cut {
 						g.Links.Isolate(leader.Name)
 						cutOff = append(cutOff, grant(other))
@@ -96,20 +96,20 @@ func TestTable_LostLock(t *testing.T) {
 	var before, after []time.Duration
 	for range samplesPerFailure {
 		for _, machine := range []bool{false, true} {
-			n := g.Others(g.Leader())[0]
+			n := g.NodesExcept(g.Leader())[0]
 			holder := startApplication(t, fmt.Sprintf("exec env %s=http://%s %s", holderEnvVar, n.API, os.Args[0]))
 			holder.await("held")
-			next := g.Others(n)[0].Hold("/v1/locks/job").Begun(t)
+			next := g.NodesExcept(n)[0].Hold("/v1/locks/job").WantStarted(t)
 			next.Await(10*time.Second, "queued")
 			n.Pause()
 			if machine {
 				holder.signal(syscall.SIGSTOP)
 			}
-			granted := next.Await(30*time.Second, "held").At
+			granted := next.Await(30*time.Second, "held").ReceivedAt
 			resumed := time.Now()
 			n.Resume()
 			holder.signal(syscall.SIGCONT)
-			lost := holder.await("lost").At
+			lost := holder.await("lost").ReceivedAt
 			if machine {
 				after = append(after, lost.Sub(resumed))
 			} else if before = append(before, granted.Sub(lost)); !lost.Before(granted) {

@@ -105,7 +105,7 @@ func (s *transcriptShell) run(p transcriptStep) {
 	compare := func() error { return s.compare(p, s.finish(p, s.start(command))) }
 	if len(s.background) > 0 && !strings.Contains(command, " -") || strings.Contains(command, "consistency=local") {
 		// A background command may take effect late, and a local replica may lag, so retry.
-		chaos.Until(s.t, 10*time.Second, fmt.Sprintf("%s: %s", p.location, command), compare)
+		chaos.Eventually(s.t, 10*time.Second, fmt.Sprintf("%s: %s", p.location, command), compare)
 		return
 	}
 	if err := compare(); err != nil {

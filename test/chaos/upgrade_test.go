@@ -29,7 +29,7 @@ func restartWithRelease(t *testing.T, g *chaos.Cluster, n *chaos.Node, program s
 	for _, n := range g.Nodes {
 		path := "/v1/locks/at-" + n.Name
 		a := n.Post(path, "ttl", "1m").Want(t, 201)
-		if took := a.Got.Sub(a.Sent); took > maxUpgradeOutage {
+		if took := a.ReceivedAt.Sub(a.SentAt); took > maxUpgradeOutage {
 			t.Errorf("a lock at %s after the upgrade took %v", n.Name, took)
 		}
 		n.Get(path+"/history").Want(t, 200)
@@ -40,7 +40,7 @@ func restartWithRelease(t *testing.T, g *chaos.Cluster, n *chaos.Node, program s
 // awaitSnapshot waits until a sidecar has written a snapshot.
 func awaitSnapshot(t *testing.T, n *chaos.Node) {
 	t.Helper()
-	chaos.Until(t, 20*time.Second, "a snapshot of "+n.Name, func() error {
+	chaos.Eventually(t, 20*time.Second, "a snapshot of "+n.Name, func() error {
 		list, err := filepath.Glob(filepath.Join(n.Dir, "snapshots", "*", "state.bin"))
 		if err == nil && len(list) == 0 {
 			err = errors.New("none yet")
@@ -71,7 +71,7 @@ func TestUpgrade_PartialDowngrade_KeepsState(t *testing.T) {
 	t.Parallel()
 	old, next := "", chaos.Build(t, "", "nextrelease")
 	level := int(lease.NewestLevel()) + 1
-	g := chaos.Plan(t, 3, "--drain-timeout", "200ms")
+	g := chaos.NewUnstarted(t, 3, "--drain-timeout", "200ms")
 	for _, n := range g.Nodes {
 		n.Program = old
 		n.Start()
@@ -91,7 +91,7 @@ func TestUpgrade_PartialDowngrade_KeepsState(t *testing.T) {
 	}
 	status := func(want string) {
 		t.Helper()
-		chaos.UntilSeldom(t, 10*time.Second, "status to say "+want, func() error {
+		chaos.EventuallyWithSlowPoll(t, 10*time.Second, "status to say "+want, func() error {
 			if says := g.Nodes[2].Run("status", "--server", g.Nodes[2].API).Stdout; !strings.Contains(says, want) {
 				return errors.New(says)
 			}
@@ -118,8 +118,8 @@ func TestUpgrade_PartialDowngrade_KeepsState(t *testing.T) {
 	}
 	g.AwaitReady()
 	n := g.Nodes[0]
-	chaos.Until(t, 20*time.Second, "the next feature level", func() error {
-		if a := n.Get("/v1/cluster").Want(t, 200); a.Body.Level != level {
+	chaos.Eventually(t, 20*time.Second, "the next feature level", func() error {
+		if a := n.Get("/v1/cluster").Want(t, 200); a.Body.FeatureLevel != level {
 			return fmt.Errorf("it is %s", a)
 		}
 		return nil
@@ -128,10 +128,10 @@ func TestUpgrade_PartialDowngrade_KeepsState(t *testing.T) {
 	if status := callNextReleaseOp(t, n, made); status != 200 {
 		t.Errorf("the operation of the next release, a day later: %d", status)
 	}
-	fresh := g.Add("n4", append(chaos.Join(g.Nodes...), "--bootstrap-expect", "3")...)
+	fresh := g.AddNode("n4", append(chaos.JoinArgs(g.Nodes...), "--bootstrap-expect", "3")...)
 	fresh.Start()
-	chaos.Until(t, 20*time.Second, "the cluster to reject the old release", func() error {
-		if a := fresh.Get("/readyz"); !strings.Contains(a.Raw, "the cluster uses features of sidelock v99.0.0") {
+	chaos.Eventually(t, 20*time.Second, "the cluster to reject the old release", func() error {
+		if a := fresh.Get("/readyz"); !strings.Contains(a.RawBody, "the cluster uses features of sidelock v99.0.0") {
 			return errors.New(a.String())
 		}
 		return nil

@@ -13,9 +13,9 @@ import (
 
 // Usage is the resource usage of a process.
 type Usage struct {
-	CPU    time.Duration // total since the process started
-	Files  int           // open file descriptors
-	Memory int64         // resident set size in bytes
+	CPU       time.Duration // total since the process started
+	OpenFiles int           // open file descriptors
+	Memory    int64         // resident set size in bytes
 }
 
 // clockTicks is USER_HZ, the unit of times in /proc: 100 a second on every architecture of Linux.
@@ -43,20 +43,20 @@ func (n *Node) Usage() (u Usage) {
 		}
 		return v
 	}
-	return Usage{CPU: time.Duration(number(14)+number(15)) * time.Second / clockTicks, Files: len(fds),
+	return Usage{CPU: time.Duration(number(14)+number(15)) * time.Second / clockTicks, OpenFiles: len(fds),
 		Memory: number(24) * int64(os.Getpagesize())}
 }
 
-// ResetPeak resets the value reported by Peak to the node's current memory usage.
-func (n *Node) ResetPeak() {
+// ResetPeakMemory resets the value reported by Peak to the node's current memory usage.
+func (n *Node) ResetPeakMemory() {
 	n.t.Helper()
 	if err := os.WriteFile(fmt.Sprintf("/proc/%d/clear_refs", n.lastProcess().cmd.Process.Pid), []byte("5"), 0); err != nil {
 		n.t.Fatal(err)
 	}
 }
 
-// Peak returns the peak resident set size of a running node, in bytes.
-func (n *Node) Peak() int64 {
+// PeakMemory returns the peak resident set size of a running node, in bytes.
+func (n *Node) PeakMemory() int64 {
 	n.t.Helper()
 	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", n.lastProcess().cmd.Process.Pid))
 	if err != nil {

@@ -70,7 +70,7 @@ func (w *watcher) open(n *chaos.Node) *chaos.Stream {
 	} else if after != "" {
 		params = append([]string{"after", after}, params...)
 	}
-	return n.Impatient(2*time.Second).Open("GET", "/v1/events", headers, params...)
+	return n.WithStreamTimeout(2*time.Second).OpenStream("GET", "/v1/events", headers, params...)
 }
 
 func (w *watcher) position() string {
@@ -93,7 +93,7 @@ func (w *watcher) followStream(ctx context.Context, n *chaos.Node) (failed bool)
 	for ctx.Err() == nil && time.Now().Before(until) {
 		f, err := s.Next(50 * time.Millisecond)
 		switch {
-		case errors.Is(err, chaos.ErrQuiet):
+		case errors.Is(err, chaos.ErrFrameTimeout):
 			continue
 		case err != nil:
 			return true

@@ -32,7 +32,7 @@ func (w *worker) runStream(ctx context.Context, name string) {
 	for range times {
 		w.h.fencedWrite(g)
 		switch err := w.readFrames(s, g, w.randomDuration(time.Millisecond, 300*time.Millisecond)); {
-		case errors.Is(err, chaos.ErrQuiet):
+		case errors.Is(err, chaos.ErrFrameTimeout):
 		case errors.Is(err, errLost):
 			return
 		default: // the sidecar is down
@@ -62,8 +62,8 @@ func (w *worker) runStream(ctx context.Context, name string) {
 }
 
 func (w *worker) openHold(g *observedGrant, pairs ...string) *chaos.Stream {
-	s := w.randomNode().Impatient(requestTimeout).Hold("/v1/"+g.name, pairs...)
-	w.countOutcome(s.Answer, "GET") // counted as a write only when granted
+	s := w.randomNode().WithStreamTimeout(requestTimeout).Hold("/v1/"+g.name, pairs...)
+	w.countOutcome(s.Response, "GET") // counted as a write only when granted
 	return s
 }
 
@@ -77,7 +77,7 @@ func (w *worker) awaitGrant(s *chaos.Stream, g *observedGrant, wait time.Duratio
 		}
 		switch f.Event {
 		case "held", "leading":
-			g.token, g.grantedAt = f.Token, f.At
+			g.token, g.grantedAt = f.Token, f.ReceivedAt
 			if first {
 				g.index, g.immediate = s.Index(), true
 			}
@@ -95,7 +95,7 @@ func (w *worker) awaitGrant(s *chaos.Stream, g *observedGrant, wait time.Duratio
 func (w *worker) recordDeadline(g *observedGrant, f chaos.Frame) {
 	g.safeUntil = f.Deadline()
 	g.earliestExpiry = g.safeUntil
-	g.latestExpiry = f.At.Add(time.Hour) // the sidecar keeps renewing
+	g.latestExpiry = f.ReceivedAt.Add(time.Hour) // the sidecar keeps renewing
 }
 
 // recordRenewalsStopped records that the lease is no longer being renewed.
@@ -108,7 +108,7 @@ func (w *worker) recordRenewalsStopped(g *observedGrant, ttl time.Duration) {
 // errLost is returned when a stream delivers a "lost" frame.
 var errLost = errors.New("lost")
 
-// readFrames processes the stream's frames for the given duration. It returns ErrQuiet if the stream is still healthy
+// readFrames processes the stream's frames for the given duration. It returns ErrFrameTimeout if the stream is still healthy
 // afterward.
 func (w *worker) readFrames(s *chaos.Stream, g *observedGrant, duration time.Duration) error {
 	for end := time.Now().Add(duration); ; {
@@ -124,8 +124,8 @@ func (w *worker) readFrames(s *chaos.Stream, g *observedGrant, duration time.Dur
 				w.h.warned++
 			}
 		case "lost":
-			if f.At.Before(g.safeUntil) {
-				w.h.addViolation("%s: token %d was reported lost %s before the last deadline: %s", g.name, g.token, g.safeUntil.Sub(f.At), f)
+			if f.ReceivedAt.Before(g.safeUntil) {
+				w.h.addViolation("%s: token %d was reported lost %s before the last deadline: %s", g.name, g.token, g.safeUntil.Sub(f.ReceivedAt), f)
 			}
 			err = errLost
 		default:
@@ -154,8 +154,8 @@ func (w *worker) resume(ctx context.Context, g *observedGrant, pairs []string) *
 		s.Close()
 		if s.Status == http.StatusGone {
 			w.h.mu.Lock()
-			if s.Got.Before(g.safeUntil) {
-				w.h.addViolation("%s: token %d was gone %s before the last deadline: %s", g.name, g.token, g.safeUntil.Sub(s.Got), s.Answer)
+			if s.ReceivedAt.Before(g.safeUntil) {
+				w.h.addViolation("%s: token %d was gone %s before the last deadline: %s", g.name, g.token, g.safeUntil.Sub(s.ReceivedAt), s.Response)
 			}
 			w.h.mu.Unlock()
 			return nil
@@ -177,8 +177,8 @@ func (w *worker) checkResumed(g *observedGrant, f chaos.Frame) bool {
 		w.h.resumed++
 		return true
 	}
-	if f.At.Before(g.safeUntil) {
-		w.h.addViolation("%s: token %d was resumed %s before its last deadline as %s", g.name, g.token, g.safeUntil.Sub(f.At), f)
+	if f.ReceivedAt.Before(g.safeUntil) {
+		w.h.addViolation("%s: token %d was resumed %s before its last deadline as %s", g.name, g.token, g.safeUntil.Sub(f.ReceivedAt), f)
 	}
 	return false
 }

@@ -85,15 +85,15 @@ func (w *worker) randomNode() *chaos.Node {
 }
 
 // send sends one request through a random sidecar and counts its outcome.
-func (w *worker) send(within time.Duration, method, path string, pairs ...string) chaos.Answer {
+func (w *worker) send(within time.Duration, method, path string, pairs ...string) chaos.Response {
 	ctx, cancel := context.WithTimeout(context.Background(), within)
 	defer cancel()
-	a := w.randomNode().Ask(ctx, method, path, pairs...)
+	a := w.randomNode().Do(ctx, method, path, pairs...)
 	w.countOutcome(a, method)
 	return a
 }
 
-func (w *worker) countOutcome(a chaos.Answer, method string) {
+func (w *worker) countOutcome(a chaos.Response, method string) {
 	w.h.mu.Lock()
 	defer w.h.mu.Unlock()
 	switch {
@@ -104,7 +104,7 @@ func (w *worker) countOutcome(a chaos.Answer, method string) {
 	case a.Status < 300:
 		w.h.ok++
 		if method != "GET" {
-			w.h.recordAck(a.Got)
+			w.h.recordAck(a.ReceivedAt)
 		}
 	default:
 		w.h.failed++
@@ -116,11 +116,11 @@ func (w *worker) countOutcome(a chaos.Answer, method string) {
 
 // isOutcomeUnknown reports whether a failed request may have taken effect. A request whose connection was refused
 // cannot have.
-func isOutcomeUnknown(a chaos.Answer) bool {
+func isOutcomeUnknown(a chaos.Response) bool {
 	return a.Err != nil && !isConnRefused(a) || a.Status == 504
 }
 
-func isConnRefused(a chaos.Answer) bool { return errors.Is(a.Err, syscall.ECONNREFUSED) }
+func isConnRefused(a chaos.Response) bool { return errors.Is(a.Err, syscall.ECONNREFUSED) }
 
 // newAttempt chooses the parameters of an acquire request at random.
 func (w *worker) newAttempt(name string) (g *observedGrant, ttl, wait time.Duration, pairs []string) {
@@ -151,11 +151,11 @@ func (w *worker) acquire(name string) *observedGrant {
 	if a.Status != 201 && a.Status != 200 || a.Body.Token == 0 {
 		return nil
 	}
-	g.token, g.index, g.grantedAt = a.Body.Token, a.Index(), a.Got
-	g.safeUntil = a.Sent.Add(time.Duration(a.Body.ValidFor) * time.Millisecond)
-	g.latestExpiry, g.earliestExpiry = a.Got.Add(ttl), a.Sent.Add(ttl)
+	g.token, g.index, g.grantedAt = a.Body.Token, a.Index(), a.ReceivedAt
+	g.safeUntil = a.SentAt.Add(time.Duration(a.Body.ValidFor) * time.Millisecond)
+	g.latestExpiry, g.earliestExpiry = a.ReceivedAt.Add(ttl), a.SentAt.Add(ttl)
 	if wait > 0 {
-		g.safeUntil, g.earliestExpiry = a.Got, a.Got // see below
+		g.safeUntil, g.earliestExpiry = a.ReceivedAt, a.ReceivedAt // see below
 	}
 	w.h.mu.Lock()
 	w.h.grants = append(w.h.grants, g)
@@ -168,7 +168,7 @@ func (w *worker) acquire(name string) *observedGrant {
 }
 
 // awaitLeadership waits for a candidate to be elected, and withdraws it if the wait times out.
-func (w *worker) awaitLeadership(g *observedGrant, wait time.Duration) (a chaos.Answer) {
+func (w *worker) awaitLeadership(g *observedGrant, wait time.Duration) (a chaos.Response) {
 	for end := time.Now().Add(wait); ; {
 		a = w.send(time.Second+requestTimeout, "PUT", "/v1/"+g.name, "lease", g.lease, "wait",
 			min(wait, 500*time.Millisecond).String())
@@ -179,7 +179,7 @@ func (w *worker) awaitLeadership(g *observedGrant, wait time.Duration) (a chaos.
 			return a
 		case time.Now().After(end):
 			w.sendWithRetry("DELETE", "/v1/"+g.name, "lease", g.lease)
-			return chaos.Answer{}
+			return chaos.Response{}
 		}
 	}
 }
@@ -194,18 +194,18 @@ func (w *worker) renew(g *observedGrant) (held bool) {
 		if a.Body.Token != g.token {
 			w.h.addViolation("%s: a renewal changed token %d to %d", g.name, g.token, a.Body.Token)
 		}
-		g.safeUntil = a.Sent.Add(time.Duration(a.Body.ValidFor) * time.Millisecond)
+		g.safeUntil = a.SentAt.Add(time.Duration(a.Body.ValidFor) * time.Millisecond)
 		ttl := time.Duration(a.Body.TTL) * time.Millisecond
-		g.latestExpiry, g.earliestExpiry = a.Got.Add(ttl), a.Sent.Add(ttl)
+		g.latestExpiry, g.earliestExpiry = a.ReceivedAt.Add(ttl), a.SentAt.Add(ttl)
 		return true
 	case a.Status == 409 || a.Status == 410:
-		if a.Got.Before(g.safeUntil) {
-			w.h.addViolation("%s: token %d was lost %s before its safe deadline: %s", g.name, g.token, g.safeUntil.Sub(a.Got), a)
+		if a.ReceivedAt.Before(g.safeUntil) {
+			w.h.addViolation("%s: token %d was lost %s before its safe deadline: %s", g.name, g.token, g.safeUntil.Sub(a.ReceivedAt), a)
 		}
 		return false
 	case isOutcomeUnknown(a):
 		// The renewal may have succeeded, so the client has no upper bound for the expiry.
-		g.latestExpiry = a.Got.Add(time.Hour)
+		g.latestExpiry = a.ReceivedAt.Add(time.Hour)
 	}
 	return true
 }
@@ -242,7 +242,7 @@ func (w *worker) release(g *observedGrant) {
 }
 
 // sendWithRetry retries a request through random sidecars until its outcome is known, at most maxRetries times.
-func (w *worker) sendWithRetry(method, path string, pairs ...string) (a chaos.Answer) {
+func (w *worker) sendWithRetry(method, path string, pairs ...string) (a chaos.Response) {
 	for range maxRetries {
 		if a = w.send(requestTimeout, method, path, pairs...); !isOutcomeUnknown(a) && !isConnRefused(a) && a.Status != 503 {
 			return a
@@ -262,7 +262,7 @@ func (w *worker) readResource() {
 	if a.Status != 200 {
 		return
 	}
-	l := observedRead{name: name, healthCheck: healthCheck, sent: a.Sent, received: a.Got}
+	l := observedRead{name: name, healthCheck: healthCheck, sent: a.SentAt, received: a.ReceivedAt}
 	switch {
 	case healthCheck:
 		l.token = a.Body.Token

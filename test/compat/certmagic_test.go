@@ -87,7 +87,7 @@ func TestStorage_ConcurrentObtain_IssuesOneCertificate(t *testing.T) {
 		go func() { obtained <- program.ObtainCertAsync(t.Context(), name) }()
 	}
 	<-ca.asked
-	chaos.Until(t, 20*time.Second, "the other program to wait", func() error {
+	chaos.Eventually(t, 20*time.Second, "the other program to wait", func() error {
 		a := g.Nodes[2].Get("/v1/locks/certs.issue_cert_:2A.example.com")
 		if a.Status != 200 || len(a.Body.Queue) != 1 {
 			return errors.New(a.String())

@@ -52,7 +52,7 @@ func TestCron_DaylightSavingStarts_JobsRunOnce(t *testing.T) {
 		_ = cron.Wait()
 	}()
 
-	chaos.UntilSeldom(t, 6*time.Minute, "cron to reach 3:02", func() error {
+	chaos.EventuallyWithSlowPoll(t, 6*time.Minute, "cron to reach 3:02", func() error {
 		_, err := os.Stat(path("end"))
 		return err
 	})

@@ -102,7 +102,7 @@ func TestElector_LeaderKilled_JobFailsOver(t *testing.T) {
 		kill[n] = startScheduler(t, n, record)
 	}
 	var leader *chaos.Node
-	chaos.Until(t, 20*time.Second, "two standbys, and two jobs on the leader", func() error {
+	chaos.Eventually(t, 20*time.Second, "two standbys, and two jobs on the leader", func() error {
 		a := g.Nodes[0].Get("/v1/elections/reports")
 		finished := countFinishedJobs(t, record, "")
 		for _, n := range g.Nodes {
@@ -119,7 +119,7 @@ func TestElector_LeaderKilled_JobFailsOver(t *testing.T) {
 	kill[leader]()
 	leader.Kill()
 	killed := time.Now()
-	chaos.Until(t, 20*time.Second, "another scheduler to run the job", func() error {
+	chaos.Eventually(t, 20*time.Second, "another scheduler to run the job", func() error {
 		finished := countFinishedJobs(t, record, leader.Name)
 		if delete(finished, leader.Name); len(finished) != 1 {
 			return fmt.Errorf("%v", finished)

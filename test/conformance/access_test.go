@@ -29,13 +29,13 @@ func TestClient_TLSAndAPIKey_Authenticates(t *testing.T) {
 		}
 		return path
 	}
-	n := chaos.Plan(t, 1).Nodes[0]
+	n := chaos.NewUnstarted(t, 1).Nodes[0]
 	host, _, err := net.SplitHostPort(n.API)
 	if err != nil {
 		t.Fatal(err)
 	}
-	cert, secret := ca.Server(t, func(c *x509.Certificate) { c.IPAddresses = append(c.IPAddresses, net.ParseIP(host)) })
-	n.Tell("--api-tls-cert", file("cert", cert), "--api-tls-key", file("key", secret), "--api-auth-file",
+	cert, secret := ca.IssueServerCert(t, func(c *x509.Certificate) { c.IPAddresses = append(c.IPAddresses, net.ParseIP(host)) })
+	n.SetArgs("--api-tls-cert", file("cert", cert), "--api-tls-key", file("key", secret), "--api-auth-file",
 		file("access", []byte("keys:\n  - {name: test, key: "+key+", verbs: [read, write], prefixes: ['*']}\n")))
 	n.Start()
 	env := []string{"SIDELOCK_API_CA=" + file("ca", ca.PEM()), "SIDELOCK_API_KEY="}
@@ -109,7 +109,7 @@ func TestJava_SidecarHangsAtEndOfRound_FailsOver(t *testing.T) {
 	}
 	command := []string{"java", "-Djdk.net.hosts.file=" + hosts, "-cp", javaClassDir, "Program"}
 	p := start(t, language{"java", command}, []string{"SIDELOCK_SERVER=http://localhost:" + port})
-	p.send("lock", "a", "told", "-", 60, "monday")
+	p.send("lock", "a", "nightly", "-", 60, "monday")
 	p.await("a", "in")
 	t.Cleanup(nodes[0].Resume)
 	nodes[0].Pause()

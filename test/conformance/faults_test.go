@@ -52,7 +52,7 @@ func TestClient_ConcurrentTasks_AreMutuallyExclusive(t *testing.T) {
 // awaitSoleHolder waits until one of the tasks holds the lock, and fails the test if two do.
 func (p *program) awaitSoleHolder(tasks map[string]string) (in outputLine) {
 	p.t.Helper()
-	chaos.Until(p.t, eventTimeout, p.name+": a work", func() error {
+	chaos.Eventually(p.t, eventTimeout, p.name+": a work", func() error {
 		for task := range tasks {
 			if l, ok := p.find(task, "in"); ok && in.task != "" {
 				p.t.Fatalf("%s: %s and %s have the lock", p.name, in.task, task)
@@ -150,7 +150,7 @@ func TestClient_SidecarRestarts_KeepsLock(t *testing.T) {
 		})
 		for _, p := range programs {
 			p.await("leaver", "done")
-			chaos.Until(f.t, 20*time.Second, p.name+": the release", func() error {
+			chaos.Eventually(f.t, 20*time.Second, p.name+": the release", func() error {
 				if n := f.holderCount(p.lockName("outage")); n != 0 {
 					return fmt.Errorf("%d hold it", n)
 				}
@@ -216,9 +216,9 @@ func TestClient_DelayedResponses_StopsBeforeNextGrant(t *testing.T) {
 	t.Parallel()
 	const long = 2 * ttl
 	nodes := chaos.Start(t, 3)
-	n := nodes.Others(nodes.Leader())[0]
-	link := n.LinkAPI()
-	f := newFixture(t, nil, "http://"+link.Addr, "http://"+nodes.Others(n)[0].API)
+	n := nodes.NodesExcept(nodes.Leader())[0]
+	link := n.StartAPILink()
+	f := newFixture(t, nil, "http://"+link.Addr, "http://"+nodes.NodesExcept(n)[0].API)
 	programs := startAll(t, f.url)
 	for _, p := range programs {
 		p.send("lock", "a", p.lockName("late"), "-", long)
@@ -229,7 +229,7 @@ func TestClient_DelayedResponses_StopsBeforeNextGrant(t *testing.T) {
 		granted[p] = f.startCompetitor(p.lockName("late"), false)
 	}
 	<-time.After(time.Until(renewed))
-	link.CutAnswers()
+	link.CutResponses()
 	<-time.After(2 * time.Second) // meanwhile, the programs poll or receive keepalives
 	n.Kill()
 	<-time.After(3 * time.Second)

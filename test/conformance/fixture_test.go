@@ -154,7 +154,7 @@ func (r *realSidecar) serveErrors(d time.Duration) {
 			_, _ = io.WriteString(w, `{"code":"not_ready","title":"Not ready yet","status":503,"retryable":true}`)
 		case 2:
 			w.WriteHeader(http.StatusTooManyRequests)
-			_, _ = io.WriteString(w, `{"code":"overloaded","title":"Too much at once","status":429,"retryable":true}`)
+			_, _ = io.WriteString(w, `{"code":"overloaded","title":"Overloaded","status":429,"retryable":true}`)
 		}
 	})}
 	go func() { _ = s.Serve(l) }()

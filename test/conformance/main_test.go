@@ -18,7 +18,7 @@ func TestMain(m *testing.M) {
 		return
 	}
 	testenv.SetParallel(3)
-	os.Exit(chaos.Around(func() int {
+	os.Exit(chaos.BuildAndRun(func() int {
 		defer func() { _ = os.RemoveAll(javaClassDir) }()
 		if err := compileJava(); err != nil {
 			fmt.Fprintln(os.Stderr, err)

@@ -170,7 +170,7 @@ func (p *program) find(task, event string) (outputLine, bool) {
 // await waits for the given event of a task and returns its line.
 func (p *program) await(task, event string) (found outputLine) {
 	p.t.Helper()
-	chaos.Until(p.t, eventTimeout, fmt.Sprintf("%s: %s %s", p.name, task, event), func() error {
+	chaos.Eventually(p.t, eventTimeout, fmt.Sprintf("%s: %s %s", p.name, task, event), func() error {
 		var ok bool
 		if found, ok = p.find(task, event); ok {
 			return nil

@@ -111,7 +111,7 @@ func TestClient_SaveResponseLost_ReportsUnknownOutcome(t *testing.T) {
 			t.Fatal(err)
 		}
 		p.send("save", "a", "04")
-		chaos.Until(t, eventTimeout, "the value is written", func() error {
+		chaos.Eventually(t, eventTimeout, "the value is written", func() error {
 			if _, ok := dropped.Load(lock); !ok {
 				return errors.New("no write has succeeded")
 			}

@@ -99,7 +99,7 @@ func testSingleNode(t *testing.T) {
 	start := func() string {
 		id := mustRun(t, "docker", "run", "--detach", "--network", "none", "--read-only", "--cap-drop", "ALL", "--security-opt",
 			"no-new-privileges", "--volume", volume+":/data", "--env", "SIDELOCK_BOOTSTRAP_EXPECT=1", *image)
-		chaos.Until(t, time.Minute, "the container to be healthy", func() error {
+		chaos.Eventually(t, time.Minute, "the container to be healthy", func() error {
 			if state := mustRun(t, "docker", "inspect", "--format", "{{.State.Health.Status}}", id); state != "healthy" {
 				return fmt.Errorf("it is %s", state)
 			}
@@ -135,7 +135,7 @@ func testSingleNode(t *testing.T) {
 func testDev(t *testing.T) {
 	id := mustRun(t, "docker", "run", "--detach", "--publish", "127.0.0.1::5625", "--publish", "127.0.0.1::5635", *image, "dev")
 	defer func() { mustRun(t, "docker", "rm", "--force", "--volumes", id) }()
-	chaos.Until(t, time.Minute, "a three-node cluster", func() error {
+	chaos.Eventually(t, time.Minute, "a three-node cluster", func() error {
 		if out := mustRun(t, "docker", "logs", id); !strings.Contains(out, "Started a 3-node cluster") || !strings.Contains(out, "--pid host") {
 			return fmt.Errorf("unexpected output: %q", out)
 		}
@@ -190,7 +190,7 @@ func (p *composeProject) curl(app string, args ...string) (string, error) {
 func (p *composeProject) awaitHealthy() {
 	p.t.Helper()
 	for _, app := range []string{"app-1", "app-2", "app-3"} {
-		chaos.Until(p.t, 90*time.Second, app+" to report three healthy voters", func() error {
+		chaos.Eventually(p.t, 90*time.Second, app+" to report three healthy voters", func() error {
 			out, err := p.curl(app, "localhost:5625/v1/cluster")
 			if err != nil {
 				return err
@@ -216,7 +216,7 @@ func (p *composeProject) awaitHealthy() {
 // awaitLeader waits until the application via sees an election leader other than except, and returns its name.
 func (p *composeProject) awaitLeader(via, except string) (name string) {
 	p.t.Helper()
-	chaos.Until(p.t, 60*time.Second, "an application to be in charge", func() error {
+	chaos.Eventually(p.t, 60*time.Second, "an application to be in charge", func() error {
 		out, err := p.curl(via, "localhost:5625/v1/elections/scheduler")
 		var e struct{ Leader *struct{ Value string } }
 		if err == nil {
@@ -236,7 +236,7 @@ func (p *composeProject) awaitLeader(via, except string) (name string) {
 // awaitLog waits until an application's log contains what.
 func (p *composeProject) awaitLog(app, what string) {
 	p.t.Helper()
-	chaos.Until(p.t, 30*time.Second, app+" to say "+what, func() error {
+	chaos.Eventually(p.t, 30*time.Second, app+" to say "+what, func() error {
 		if out := p.mustCompose("logs", "--no-color", app); !strings.Contains(out, what) {
 			return fmt.Errorf("unexpected output: %s", out)
 		}
@@ -247,7 +247,7 @@ func (p *composeProject) awaitLog(app, what string) {
 // awaitQueryResult waits until the project's Prometheus returns want for a query.
 func (p *composeProject) awaitQueryResult(query, want string) {
 	p.t.Helper()
-	chaos.Until(p.t, 60*time.Second, query+" to be "+want, func() error {
+	chaos.Eventually(p.t, 60*time.Second, query+" to be "+want, func() error {
 		out, err := p.curl("app-1", "--get", "--data-urlencode", "query="+query, "prometheus:9090/api/v1/query")
 		if err != nil {
 			return err
@@ -296,7 +296,7 @@ func testScale(t *testing.T) {
 	before := leader()
 	p.mustCompose("up", "--detach", "--no-build", "--no-deps", "--force-recreate", "sidelock")
 	p.awaitLog("app", "is disconnected from the sidecar")
-	chaos.Until(t, 30*time.Second, "a leader again", func() error {
+	chaos.Eventually(t, 30*time.Second, "a leader again", func() error {
 		out := p.mustCompose("logs", "--no-color", "app")
 		if strings.Count(out, "is the leader") < 2 {
 			return errors.New(out)

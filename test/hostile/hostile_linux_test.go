@@ -37,7 +37,7 @@ func TestMain(m *testing.M) {
 // TestCatalog_HostileClients_OthersKeepLocks attacks the initial Raft leader of a nearly full cluster, because all
 // other nodes depend on it. Leadership may move during the test.
 func TestCatalog_HostileClients_OthersKeepLocks(t *testing.T) {
-	cluster := chaos.Plan(t, 3, "--ops-addr", "127.0.0.1:0")
+	cluster := chaos.NewUnstarted(t, 3, "--ops-addr", "127.0.0.1:0")
 	for _, n := range cluster.Nodes {
 		n.Env = []string{goMemLimitEnv}
 		n.Start()
@@ -45,9 +45,9 @@ func TestCatalog_HostileClients_OthersKeepLocks(t *testing.T) {
 	cluster.AwaitReady()
 	fillCluster(t, cluster.Nodes)
 	attacked := cluster.Leader()
-	another := cluster.Others(attacked)[0]
+	another := cluster.NodesExcept(attacked)[0]
 	ops := regexp.MustCompile(`msg="serving probes and metrics" addr=(\S+)`).FindStringSubmatch(attacked.Log())[1]
-	hold := attacked.Hold("/v1/locks/of-a-stream", "ttl", ttl.String()).Begun(t)
+	hold := attacked.Hold("/v1/locks/of-a-stream", "ttl", ttl.String()).WantStarted(t)
 	hold.Await(ttl, "held")
 	all := newBystanders(t, attacked, another, ops)
 
@@ -57,7 +57,7 @@ func TestCatalog_HostileClients_OthersKeepLocks(t *testing.T) {
 		b := &catalog[i]
 		t.Run(b.name, func(t *testing.T) {
 			for _, n := range cluster.Nodes {
-				n.ResetPeak()
+				n.ResetPeakMemory()
 			}
 			addr := attacked.API
 			if b.ops {
@@ -69,7 +69,7 @@ func TestCatalog_HostileClients_OthersKeepLocks(t *testing.T) {
 			stop()
 			var peak int64
 			for _, n := range cluster.Nodes {
-				peak = max(peak, n.Peak())
+				peak = max(peak, n.PeakMemory())
 			}
 			if peak += unread; peak > memoryLimit {
 				t.Errorf("a sidecar took %d MiB, with %d MiB in the kernel", peak>>20, unread>>20)

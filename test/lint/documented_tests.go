@@ -10,26 +10,26 @@ import (
 	"strings"
 )
 
-// testCommand matches a go test command, and the directory of a preceding cd command.
-var testCommand = regexp.MustCompile("(?:cd ([^ `]+) && )?go test ([^`\n]*)")
+// goTestCommandPattern matches a go test command, and the directory of a preceding cd command.
+var goTestCommandPattern = regexp.MustCompile("(?:cd ([^ `]+) && )?go test ([^`\n]*)")
 
-// testName matches a test name or a prefix of one.
-var testName = regexp.MustCompile(`\bTest[A-Z]\w*`)
+// testNamePattern matches a test name or a prefix of one.
+var testNamePattern = regexp.MustCompile(`\bTest[A-Z]\w*`)
 
 // checkDocumentedTests reports test names in Markdown pages that do not exist, and commands whose -run, -fuzz or
 // -bench pattern matches no test. Such a command would run nothing and still report success.
 func checkDocumentedTests(t *sourceTree, report reportFunc) {
-	for p, text := range t.texts {
+	for p, text := range t.textFiles {
 		if !strings.HasSuffix(p, ".md") {
 			continue
 		}
 		for n, line := range strings.Split(string(text), "\n") {
-			for _, name := range testName.FindAllString(line, -1) {
+			for _, name := range testNamePattern.FindAllString(line, -1) {
 				if !t.hasTest(".", []string{"./..."}, allTags, "Test", "^"+name) {
 					report(fmt.Sprintf("%s:%d", p, n+1), "there is no test %s", name)
 				}
 			}
-			for _, m := range testCommand.FindAllStringSubmatch(line, -1) {
+			for _, m := range goTestCommandPattern.FindAllStringSubmatch(line, -1) {
 				for _, problem := range t.unmatchedPatterns(m[1], m[2]) {
 					report(fmt.Sprintf("%s:%d", p, n+1), "%s", problem)
 				}
@@ -52,7 +52,7 @@ func (t *sourceTree) unmatchedPatterns(dir, command string) (problems []string) 
 		packages = []string{"."}
 	}
 	var tags []string
-	if m := tagsFlag.FindStringSubmatch(strings.Join(args, " ")); m != nil {
+	if m := tagsFlagPattern.FindStringSubmatch(strings.Join(args, " ")); m != nil {
 		tags = strings.Split(m[1], ",")
 	}
 	if len(args) > 0 && !t.hasTest(path.Join(dir, "."), packages, tags, "Test|Example|Fuzz|Benchmark", "") {
@@ -68,7 +68,7 @@ func (t *sourceTree) unmatchedPatterns(dir, command string) (problems []string) 
 		if kind == "" || pattern == "^$" {
 			continue
 		}
-		for _, alt := range alternatives(pattern) {
+		for _, alt := range splitAlternatives(pattern) {
 			if !t.hasTest(path.Join(dir, "."), packages, tags, kind, alt) {
 				problems = append(problems, fmt.Sprintf("%s %s matches nothing in %s with the build tags %v: "+
 					"go test would run nothing and report success", flag, alt, strings.Join(packages, " "), tags))
@@ -89,9 +89,9 @@ func splitCommand(s string) (words []string) {
 	return words
 }
 
-// alternatives splits the top-level part of a test pattern at "|", so that each alternative can be checked
+// splitAlternatives splits the top-level part of a test pattern at "|", so that each alternative can be checked
 // separately.
-func alternatives(pattern string) []string {
+func splitAlternatives(pattern string) []string {
 	top, _, _ := strings.Cut(pattern, "/")
 	if strings.ContainsAny(top, "()") {
 		return []string{top}
@@ -117,14 +117,14 @@ func (t *sourceTree) hasTest(dir string, packages, tags []string, kind, pattern 
 	return false
 }
 
-// declaredTest matches the declaration of a test, example, fuzz test or benchmark.
-var declaredTest = regexp.MustCompile(`(?m)^func ((?:Test|Example|Fuzz|Benchmark)\w*)\(`)
+// testDeclPattern matches the declaration of a test, example, fuzz test or benchmark.
+var testDeclPattern = regexp.MustCompile(`(?m)^func ((?:Test|Example|Fuzz|Benchmark)\w*)\(`)
 
 // allTags are the build tags that enable tests.
 var allTags = []string{"e2e", "long", "knownfault", "nextrelease"}
 
-// tagsFlag finds the build tags of a go test command.
-var tagsFlag = regexp.MustCompile(`-tags[= ](\S+)`)
+// tagsFlagPattern finds the build tags of a go test command.
+var tagsFlagPattern = regexp.MustCompile(`-tags[= ](\S+)`)
 
 // testFile describes a _test.go file.
 type testFile struct {
@@ -133,7 +133,7 @@ type testFile struct {
 }
 
 func parseTestFile(src []byte) (f testFile) {
-	for _, m := range declaredTest.FindAllSubmatch(src, -1) {
+	for _, m := range testDeclPattern.FindAllSubmatch(src, -1) {
 		f.names = append(f.names, string(m[1]))
 	}
 	first, _, _ := bytes.Cut(src, []byte("\n"))

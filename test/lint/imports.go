@@ -6,17 +6,19 @@ import (
 	"strings"
 )
 
-// importRule maps a package pattern to the patterns that it may import (in confinedModules, to those that may import
-// it). A pattern ending in /... also matches all subpackages. Test files are exempt, because they wire packages
+// importRule pairs a package pattern with the packages that it may import. In confinedModules the direction is
+// reversed: the rule pairs a module with the packages that may import it.
+//
+// A pattern ending in /... also matches all subpackages. Test files are exempt, because they wire packages
 // together.
 type importRule struct {
-	from string
-	to   []string
+	pattern string
+	allowed []string
 }
 
-// layers orders the top-level directories. Non-test code may import only from its own directory
+// layerOrder orders the top-level directories. Non-test code may import only from its own directory
 // and from those that are listed after it.
-var layers = []string{
+var layerOrder = []string{
 	".", "bench", "tools", "test", "cli", "server", "httpapi", "raftnode", "lease", "metrics", "client", "api", "internal",
 }
 
@@ -87,7 +89,7 @@ var allowedThirdParty = []importRule{
 	{"test/lint", nil},
 }
 
-// confinedModules lists the modules that only certain packages may import, so that each can be replaced in one place.
+// confinedModules lists the modules that only certain packages may import, so that each is easy to replace.
 var confinedModules = []importRule{
 	{"github.com/gin-gonic/gin/...", []string{"httpapi/..."}},
 	{"github.com/hashicorp/raft/...", []string{"raftnode/...", "internal/..."}},
@@ -99,19 +101,19 @@ var confinedModules = []importRule{
 	{"github.com/anishathalye/porcupine/...", []string{"test/support/linearizability"}},
 }
 
-// matches reports whether path equals pattern or, if pattern ends in /..., is below it.
-func matches(pattern, path string) bool {
+// matchesPackagePattern reports whether path equals pattern or, if pattern ends in /..., is below it.
+func matchesPackagePattern(pattern, path string) bool {
 	base, deep := strings.CutSuffix(pattern, "/...")
 	return path == base || deep && strings.HasPrefix(path, base+"/")
 }
 
-func anyMatches(patterns []string, path string) bool {
-	return slices.ContainsFunc(patterns, func(p string) bool { return matches(p, path) })
+func matchesAnyPackagePattern(patterns []string, path string) bool {
+	return slices.ContainsFunc(patterns, func(p string) bool { return matchesPackagePattern(p, path) })
 }
 
-// lookup returns the first entry of table that matches path.
-func lookup(table []importRule, path string) (importRule, bool) {
-	i := slices.IndexFunc(table, func(d importRule) bool { return matches(d.from, path) })
+// findImportRule returns the first entry of table that matches path.
+func findImportRule(table []importRule, path string) (importRule, bool) {
+	i := slices.IndexFunc(table, func(d importRule) bool { return matchesPackagePattern(d.pattern, path) })
 	if i < 0 {
 		return importRule{}, false
 	}
@@ -120,7 +122,7 @@ func lookup(table []importRule, path string) (importRule, bool) {
 
 func checkImports(t *sourceTree, report reportFunc) {
 	t.forEachNonTestFile(func(f *goFile) {
-		d, known := lookup(allowedImports, f.dir)
+		d, known := findImportRule(allowedImports, f.dir)
 		if !known {
 			report(f.path,
 				"package %s is not in the import table; decide what it may import and add it to test/lint/imports.go", f.dir)
@@ -128,9 +130,9 @@ func checkImports(t *sourceTree, report reportFunc) {
 		}
 		for _, spec := range f.ast.Imports {
 			own, ok := moduleRelativePath(importPath(spec))
-			if ok && !anyMatches(d.to, own) {
+			if ok && !matchesAnyPackagePattern(d.allowed, own) {
 				report(f.position(spec),
-					"%s must not import %s: imports run one way; declare an interface here and let server connect them",
+					"%s must not import %s: the import table forbids it. To fix: declare an interface here and let package server supply the implementation",
 					f.dir, own)
 			}
 		}
@@ -156,16 +158,16 @@ func checkThirdParty(t *sourceTree, report reportFunc) {
 func checkThirdPartyImport(f *goFile, spec *ast.ImportSpec, report reportFunc) {
 	p := importPath(spec)
 	if spec.Name != nil && spec.Name.Name == "." {
-		report(f.position(spec), "no dot imports: a reader, and this lint, must see where a name comes from")
+		report(f.position(spec), "dot imports are forbidden, because they hide which package a name comes from")
 	}
 	first, _, _ := strings.Cut(p, "/")
 	if _, own := moduleRelativePath(p); own || !strings.Contains(first, ".") {
 		return // standard library paths have no dot in the first element
 	}
-	if d, ok := lookup(allowedThirdParty, f.dir); ok && !anyMatches(d.to, p) {
-		report(f.position(spec), "%s must not import %s: beyond the standard library it may import only %v", f.dir, p, d.to)
+	if d, ok := findImportRule(allowedThirdParty, f.dir); ok && !matchesAnyPackagePattern(d.allowed, p) {
+		report(f.position(spec), "%s must not import %s: beyond the standard library it may import only %v", f.dir, p, d.allowed)
 	}
-	if d, ok := lookup(confinedModules, p); ok && !anyMatches(d.to, f.dir) {
-		report(f.position(spec), "%s must not import %s: only %v may", f.dir, p, d.to)
+	if d, ok := findImportRule(confinedModules, p); ok && !matchesAnyPackagePattern(d.allowed, f.dir) {
+		report(f.position(spec), "%s must not import %s: only the packages %v may import it", f.dir, p, d.allowed)
 	}
 }

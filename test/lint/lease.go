@@ -29,14 +29,14 @@ func checkLeaseConcurrency(t *sourceTree, report reportFunc) {
 			case *ast.ChanType:
 				what = "a channel"
 			case *ast.SendStmt:
-				what = "a send"
+				what = "a channel send"
 			case *ast.UnaryExpr:
 				if n.Op == token.ARROW {
-					what = "a receive"
+					what = "a channel receive"
 				}
 			}
 			if what != "" {
-				report(f.position(n), "%s in the state machine: the order of its steps must follow from the log alone", what)
+				report(f.position(n), "%s in the state machine: it must be deterministic, so it must not use concurrency", what)
 			}
 			return true
 		})

@@ -69,7 +69,7 @@ func checkLeaseFloat(t *sourceTree, report reportFunc) {
 			}
 			b, ok := underlying(info.TypeOf(e)).(*types.Basic)
 			if ok && b.Info()&(types.IsFloat|types.IsComplex) != 0 && b.Info()&types.IsUntyped == 0 {
-				report(f.position(n), "floating point in the state machine: count in integers")
+				report(f.position(n), "floating point in the state machine can differ between replicas. To fix: use integers")
 				return false
 			}
 			return true
@@ -84,11 +84,11 @@ func underlying(t types.Type) types.Type {
 	return t.Underlying()
 }
 
-// checkLeaseTypes reports type-checking errors, which would otherwise silently disable the rules that need types.
-func checkLeaseTypes(t *sourceTree, report reportFunc) {
+// checkLeaseCompiles reports type-checking errors, which would otherwise silently disable the rules that need types.
+func checkLeaseCompiles(t *sourceTree, report reportFunc) {
 	for _, p := range t.leasePackages() {
 		if p.err != nil {
-			report(p.dir, "cannot check its types: %v", p.err)
+			report(p.dir, "type checking failed: %v", p.err)
 		}
 	}
 }
@@ -97,7 +97,7 @@ func checkLeaseTypes(t *sourceTree, report reportFunc) {
 func (t *sourceTree) forEachTypedLeaseFile(visit func(*goFile, *types.Info)) {
 	for _, p := range t.leasePackages() {
 		if p.err != nil {
-			continue // reported by checkLeaseTypes
+			continue // reported by checkLeaseCompiles
 		}
 		for _, f := range p.files {
 			visit(f, p.info)
@@ -115,8 +115,8 @@ type typedPackage struct {
 
 // leasePackages type-checks the state machine's packages and caches the result.
 func (t *sourceTree) leasePackages() []*typedPackage {
-	if t.typed != nil {
-		return t.typed
+	if t.typedLeasePackages != nil {
+		return t.typedLeasePackages
 	}
 	var packages []*typedPackage
 	t.forEachLeaseFile(func(f *goFile) {
@@ -131,13 +131,13 @@ func (t *sourceTree) leasePackages() []*typedPackage {
 		packages[i].files = append(packages[i].files, f)
 	})
 	for _, p := range packages {
-		p.check(t)
+		p.typeCheck(t)
 	}
-	t.typed = packages
+	t.typedLeasePackages = packages
 	return packages
 }
 
-func (p *typedPackage) check(t *sourceTree) {
+func (p *typedPackage) typeCheck(t *sourceTree) {
 	p.info = &types.Info{
 		Types: map[ast.Expr]types.TypeAndValue{},
 		Defs:  map[*ast.Ident]types.Object{},

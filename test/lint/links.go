@@ -9,22 +9,22 @@ import (
 )
 
 var (
-	markdownLink = regexp.MustCompile(`\]\(([^)\s]*)\)`)
-	heading      = regexp.MustCompile(`(?m)^#{1,6} (.*)$`)
-	namedAnchor  = regexp.MustCompile(`\bid="([^"]+)"`)
-	notInAnchor  = regexp.MustCompile(`[^\p{L}\p{N}_ -]`)
+	markdownLink   = regexp.MustCompile(`\]\(([^)\s]*)\)`)
+	headingPattern = regexp.MustCompile(`(?m)^#{1,6} (.*)$`)
+	namedAnchor    = regexp.MustCompile(`\bid="([^"]+)"`)
+	nonAnchorChars = regexp.MustCompile(`[^\p{L}\p{N}_ -]`)
 )
 
 // checkLinks reports Markdown links to files or headings that do not exist.
 func checkLinks(t *sourceTree, report reportFunc) {
-	for p, text := range t.texts {
+	for p, text := range t.textFiles {
 		if !strings.HasSuffix(p, ".md") {
 			continue
 		}
 		for n, line := range strings.Split(string(text), "\n") {
 			for _, m := range markdownLink.FindAllStringSubmatch(line, -1) {
 				if problem := t.linkProblem(p, m[1]); problem != "" {
-					report(fmt.Sprintf("%s:%d", p, n+1), "the link %s leads nowhere: %s", m[1], problem)
+					report(fmt.Sprintf("%s:%d", p, n+1), "broken link %s: %s", m[1], problem)
 				}
 			}
 		}
@@ -44,22 +44,22 @@ func (t *sourceTree) linkProblem(page, link string) string {
 	if !t.paths[to] {
 		return "there is no " + to
 	}
-	if anchor != "" && strings.HasSuffix(to, ".md") && !slices.Contains(anchors(string(t.texts[to])), anchor) {
+	if anchor != "" && strings.HasSuffix(to, ".md") && !slices.Contains(pageAnchors(string(t.textFiles[to])), anchor) {
 		return to + " has no such heading"
 	}
 	return ""
 }
 
-// anchors returns the valid link fragments of a Markdown page: its explicit IDs and those that GitHub derives from
+// pageAnchors returns the valid link fragments of a Markdown page: its explicit IDs and those that GitHub derives from
 // its headings.
-func anchors(text string) (ids []string) {
+func pageAnchors(text string) (ids []string) {
 	for _, m := range namedAnchor.FindAllStringSubmatch(text, -1) {
 		ids = append(ids, m[1])
 	}
 	seen := map[string]int{}
-	for _, m := range heading.FindAllStringSubmatch(text, -1) {
+	for _, m := range headingPattern.FindAllStringSubmatch(text, -1) {
 		title := markdownLink.ReplaceAllString(m[1], "")
-		a := strings.ReplaceAll(notInAnchor.ReplaceAllString(strings.ToLower(strings.TrimSpace(title)), ""), " ", "-")
+		a := strings.ReplaceAll(nonAnchorChars.ReplaceAllString(strings.ToLower(strings.TrimSpace(title)), ""), " ", "-")
 		if seen[a]++; seen[a] > 1 {
 			a = fmt.Sprintf("%s-%d", a, seen[a]-1)
 		}

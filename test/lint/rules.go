@@ -31,16 +31,16 @@ func rules() []rule {
 		{"import-direction", checkImports},
 		{"third-party", checkThirdParty},
 		{"lease-concurrency", checkLeaseConcurrency},
-		{"lease-types", checkLeaseTypes},
+		{"lease-types", checkLeaseCompiles},
 		{"lease-map-order", checkLeaseMapOrder},
 		{"lease-float", checkLeaseFloat},
 		{"sleeping-test", checkSleepingTests},
 		{"documented-test", checkDocumentedTests},
 		{"dead-link", checkLinks},
 		{"package-name", checkVagueNames},
-		{"library", checkLibraries},
+		{"library", checkCompatibilityNotices},
 		{"whole-node", checkNodeBackReferences},
-		{"machine-path", checkMachinePaths},
+		{"machine-path", checkLocalPaths},
 	}
 }
 

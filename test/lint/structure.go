@@ -19,25 +19,25 @@ func checkVagueNames(t *sourceTree, report reportFunc) {
 		stem := strings.TrimSuffix(strings.TrimSuffix(path.Base(f.path), ".go"), "_test")
 		for _, n := range []string{name, stem} {
 			if slices.Contains(vagueNames, n) {
-				report(f.path, "the name %s says nothing; name it for what is in it", n)
+				report(f.path, "the name %s is too vague. To fix: name the package or file after its content", n)
 			}
 		}
 	}
 }
 
-// libraries are the packages intended for use by other modules. Their compatibility promise is in
+// publicPackages are the packages intended for use by other modules. Their compatibility promise is in
 // docs/getting-started/installation.md.
-var libraries = []string{"api", "client/..."}
+var publicPackages = []string{"api", "client/..."}
 
 // noCompatibilityNotice must appear in the package comment of every importable package that is not a library.
 const noCompatibilityNotice = "not intended for use by other modules, and any release may change it."
 
-func checkLibraries(t *sourceTree, report reportFunc) {
+func checkCompatibilityNotices(t *sourceTree, report reportFunc) {
 	t.forEachNonTestFile(func(f *goFile) {
 		doc := strings.Join(strings.Fields(f.ast.Doc.Text()), " ")
 		if strings.HasPrefix(doc, "Package ") && !strings.HasPrefix(f.dir, "internal/") && !strings.HasPrefix(f.dir, "test/") &&
-			!strings.Contains(f.dir, "/internal/") && anyMatches(libraries, f.dir) == strings.Contains(doc, noCompatibilityNotice) {
-			report(f.path, "the comment of a package says %q, unless releases keep it: see docs/getting-started/installation.md", noCompatibilityNotice)
+			!strings.Contains(f.dir, "/internal/") && matchesAnyPackagePattern(publicPackages, f.dir) == strings.Contains(doc, noCompatibilityNotice) {
+			report(f.path, "the package comment must contain %q if and only if the package has no compatibility promise; see docs/getting-started/installation.md", noCompatibilityNotice)
 		}
 	})
 }
@@ -60,7 +60,7 @@ func checkNodeBackReferences(t *sourceTree, report reportFunc) {
 					continue
 				}
 				if id, ok := star.X.(*ast.Ident); ok && id.Name == "Node" {
-					report(f.position(field), "a part must not have the whole node: give it what it uses, by name")
+					report(f.position(field), "a component must not hold a *Node. To fix: pass it only the dependencies that it uses")
 				}
 			}
 			return true
@@ -68,15 +68,15 @@ func checkNodeBackReferences(t *sourceTree, report reportFunc) {
 	})
 }
 
-// machinePath matches absolute paths that are specific to a developer's machine. It does not match after a letter or
+// localPathPattern matches absolute paths that are specific to a developer's machine. It does not match after a letter or
 // digit, which excludes the paths of URLs.
-var machinePath = regexp.MustCompile(`(^|[^A-Za-z0-9_.~-])/((work|root)/|(home|Users)/[A-Za-z0-9])`)
+var localPathPattern = regexp.MustCompile(`(^|[^A-Za-z0-9_.~-])/((work|root)/|(home|Users)/[A-Za-z0-9])`)
 
-func checkMachinePaths(t *sourceTree, report reportFunc) {
-	for _, p := range slices.Sorted(maps.Keys(t.texts)) {
-		for i, line := range bytes.Split(t.texts[p], []byte("\n")) {
-			if m := machinePath.Find(line); m != nil {
-				report(p, "line %d has a path of one machine (%s…); write it relative to the project or as a variable", i+1,
+func checkLocalPaths(t *sourceTree, report reportFunc) {
+	for _, p := range slices.Sorted(maps.Keys(t.textFiles)) {
+		for i, line := range bytes.Split(t.textFiles[p], []byte("\n")) {
+			if m := localPathPattern.Find(line); m != nil {
+				report(p, "line %d contains a machine-specific path (%s…). To fix: use a relative path or a variable", i+1,
 					bytes.TrimSpace(m))
 			}
 		}

@@ -33,19 +33,19 @@ type goFile struct {
 
 // sourceTree holds the project's source files.
 type sourceTree struct {
-	fset     *token.FileSet
-	goFiles  []*goFile
-	texts    map[string][]byte   // every text file, Go or not
-	tests    map[string]testFile // every test file, including those of other modules
-	paths    map[string]bool     // every file and directory, including those of other modules
-	importer types.Importer      // for rules that need types; if nil, imports are not resolved
-	typed    []*typedPackage     // cached result of leasePackages
+	fset               *token.FileSet
+	goFiles            []*goFile
+	textFiles          map[string][]byte   // every text file, Go or not
+	tests              map[string]testFile // every test file, including those of other modules
+	paths              map[string]bool     // every file and directory, including those of other modules
+	importer           types.Importer      // for rules that need types; if nil, imports are not resolved
+	typedLeasePackages []*typedPackage     // cached result of leasePackages
 }
 
 // loadTree reads the source tree from fsys. It skips .git, records only the paths and tests of nested modules, and
 // does not parse Go files in testdata.
 func loadTree(fsys fs.FS) (*sourceTree, error) {
-	t := &sourceTree{fset: token.NewFileSet(), texts: map[string][]byte{}, tests: map[string]testFile{},
+	t := &sourceTree{fset: token.NewFileSet(), textFiles: map[string][]byte{}, tests: map[string]testFile{},
 		paths: map[string]bool{}}
 	err := fs.WalkDir(fsys, ".", func(p string, d fs.DirEntry, err error) error {
 		if err != nil {
@@ -57,7 +57,7 @@ func loadTree(fsys fs.FS) (*sourceTree, error) {
 				return fs.SkipDir
 			}
 			if p != "." && hasGoMod(fsys, p) {
-				if err := t.addTests(fsys, p); err != nil {
+				if err := t.addNestedModule(fsys, p); err != nil {
 					return err
 				}
 				return fs.SkipDir
@@ -75,8 +75,8 @@ func loadTree(fsys fs.FS) (*sourceTree, error) {
 	return t, nil
 }
 
-// addTests records the paths and tests of a nested module.
-func (t *sourceTree) addTests(fsys fs.FS, root string) error {
+// addNestedModule records the paths and tests of a nested module.
+func (t *sourceTree) addNestedModule(fsys fs.FS, root string) error {
 	return fs.WalkDir(fsys, root, func(p string, _ fs.DirEntry, err error) error {
 		t.paths[p] = true
 		if err == nil && strings.HasSuffix(p, "_test.go") {
@@ -108,7 +108,7 @@ func (t *sourceTree) addFile(fsys fs.FS, p string, d fs.DirEntry) error {
 	if bytes.IndexByte(src, 0) >= 0 {
 		return nil // binary
 	}
-	t.texts[p] = src
+	t.textFiles[p] = src
 	if strings.HasSuffix(p, "_test.go") {
 		t.tests[p] = parseTestFile(src)
 	}

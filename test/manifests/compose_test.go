@@ -57,17 +57,17 @@ func checkCompose(t *testing.T, text string, f serverFacts) (violations []string
 		sidecars++
 		pod := "pod-" + strings.TrimPrefix(name, "sidecar-")
 		if s.NetworkMode != "service:"+pod {
-			errorf("%s takes its application's network away when it ends", name)
+			errorf("%s would take down its application's network when it exits", name)
 		}
-		if stop, err := time.ParseDuration(s.StopGracePeriod); err != nil || stop < f.drain+f.close {
-			errorf("%s: stop_grace_period is less than %s", name, f.drain+f.close)
+		if stop, err := time.ParseDuration(s.StopGracePeriod); err != nil || stop < f.drainTimeout+f.closeTimeout {
+			errorf("%s: stop_grace_period is less than %s", name, f.drainTimeout+f.closeTimeout)
 		}
 		if !s.ReadOnly || !slices.Equal(s.CapDrop, []string{"ALL"}) ||
 			!slices.Equal(s.SecurityOpt, []string{"no-new-privileges:true"}) || len(s.Ports) > 0 {
 			errorf("%s has more than it needs", name)
 		}
 		for variable := range s.Environment {
-			if !f.flags[flagForEnv(variable)] {
+			if !f.serveFlags[flagForEnv(variable)] {
 				errorf("%s: %s is no setting of serve", name, variable)
 			}
 		}
@@ -95,7 +95,7 @@ func TestComposeScale_Environment_MatchesServeFlags(t *testing.T) {
 	}
 	settings, f := c.Services["sidelock"].Environment, loadServerFacts(t)
 	for variable := range settings {
-		if !f.flags[flagForEnv(variable)] {
+		if !f.serveFlags[flagForEnv(variable)] {
 			t.Errorf("%s is no setting of serve", variable)
 		}
 	}

@@ -56,7 +56,7 @@ func TestDocs_ReferencesExist(t *testing.T) {
 			}
 		}
 		for _, name := range envVarRE.FindAllString(text, -1) {
-			if !f.flags[flagForEnv(name)] {
+			if !f.serveFlags[flagForEnv(name)] {
 				t.Errorf("%s: %s is no setting of serve", page, name)
 			}
 		}
@@ -85,7 +85,7 @@ func TestDockerfile_MatchesManifests(t *testing.T) {
 		}
 	}
 	for _, m := range regexp.MustCompile(`SIDELOCK_(\w+)=`).FindAllStringSubmatch(dockerfile, -1) {
-		if w.setting(strings.ToLower(strings.ReplaceAll(m[1], "_", "-"))) == "" {
+		if w.flagValue(strings.ToLower(strings.ReplaceAll(m[1], "_", "-"))) == "" {
 			t.Errorf("the image sets SIDELOCK_%s, and the sidecar's container leaves it at that", m[1])
 		}
 	}

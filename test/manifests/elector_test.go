@@ -13,7 +13,7 @@ func TestElector_ManifestPods_AgreeOnLeader(t *testing.T) {
 	t.Parallel()
 	w := buildVariant(t, "elector").workloads()[0]
 	var args string
-	for _, c := range w.pod.Spec.Containers {
+	for _, c := range w.podTemplate.Spec.Containers {
 		if c.Name == "leader-elector" {
 			args = strings.Join(append(c.Command[1:], c.Args...), " ")
 		}
@@ -27,7 +27,7 @@ func TestElector_ManifestPods_AgreeOnLeader(t *testing.T) {
 		last = startProcess(t, strings.Fields(own), []string{"SIDELOCK_SERVER=http://" + p.api()})
 		addresses = append(addresses, addr)
 	}
-	last.until("all name the same leader", func() bool {
+	last.waitUntil("all name the same leader", func() bool {
 		responses := map[string]bool{}
 		for _, addr := range addresses {
 			responses[getBody(addr)] = true

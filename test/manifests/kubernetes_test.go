@@ -180,7 +180,7 @@ func TestInitContainers_ListedAfterSidecar_KeepOrder(t *testing.T) {
 		t.Fatal(err)
 	}
 	var names []string
-	for _, c := range m.workloads()[0].pod.Spec.InitContainers {
+	for _, c := range m.workloads()[0].podTemplate.Spec.InitContainers {
 		names = append(names, c.Name)
 	}
 	if !slices.Equal(names, []string{"sidelock", "migrate"}) {
@@ -203,11 +203,11 @@ func TestNamePrefix_EachVariant_FormsSeparateCluster(t *testing.T) {
 	for _, resources := range []string{"../statefulset", "../deployment, ../cronjob"} {
 		m := buildStagingOverlay(t, "", resources)
 		for _, w := range m.workloads() {
-			if join := w.setting("join"); join != "dns:"+m.services[0].Name+":5626" {
+			if join := w.flagValue("join"); join != "dns:"+m.services[0].Name+":5626" {
 				t.Errorf("%s joins %s, and the service is %s", w.name, join, m.services[0].Name)
 			}
-			if name := w.setting("cluster-name"); name != "staging-web-sidelock" {
-				t.Errorf("%s is in the group %s", w.name, name)
+			if name := w.flagValue("cluster-name"); name != "staging-web-sidelock" {
+				t.Errorf("%s is in the cluster %s", w.name, name)
 			}
 		}
 	}
@@ -219,15 +219,15 @@ func TestOverlay_FromDocs_SelectsOnlyOwnPods(t *testing.T) {
 	if !strings.Contains(readFile(t, docPages[0]), labels) {
 		t.Errorf("%s has another overlay", docPages[0])
 	}
-	production := buildVariant(t, "statefulset").workloads()[0].pod.Labels
+	production := buildVariant(t, "statefulset").workloads()[0].podTemplate.Labels
 	m := buildStagingOverlay(t, labels, "../statefulset")
-	own := m.workloads()[0].pod.Labels
+	own := m.workloads()[0].podTemplate.Labels
 	for _, r := range rules() {
 		if r.name == "budget" || r.name == "selectors" || r.name == "service" || r.name == "policy" || r.name == "spread" {
 			r.check(m, loadServerFacts(t), t.Errorf)
 		}
 	}
-	if s := m.budgets[0].Spec.Selector; selectorMatches(s, production) || !selectorMatches(s, own) {
+	if s := m.disruptionBudgets[0].Spec.Selector; selectorMatches(s, production) || !selectorMatches(s, own) {
 		t.Errorf("the disruption budget selects %v", s)
 	}
 }
@@ -237,7 +237,7 @@ func TestApplication_TaggedImage_KeepsTag(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if image := m.workloads()[0].pod.Spec.Containers[0].Image; image != "web:2.3.4" {
+	if image := m.workloads()[0].podTemplate.Spec.Containers[0].Image; image != "web:2.3.4" {
 		t.Errorf("the image is %s", image)
 	}
 }
@@ -252,7 +252,7 @@ func TestSidecar_ExistingDeployment_PreservesPodSpec(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	pod := m.workloads()[0].pod.Spec
+	pod := m.workloads()[0].podTemplate.Spec
 	var names []string
 	for _, c := range append(pod.InitContainers, pod.Containers...) {
 		names = append(names, c.Name)

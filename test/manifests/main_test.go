@@ -47,26 +47,26 @@ func loadServerFacts(t *testing.T) serverFacts {
 	if err != nil {
 		t.Fatal(err)
 	}
-	f := serverFacts{flags: map[string]bool{}}
+	f := serverFacts{serveFlags: map[string]bool{}}
 	for _, m := range flagRE.FindAllSubmatch(help, -1) {
-		f.flags[string(m[1])] = true
+		f.serveFlags[string(m[1])] = true
 	}
-	if len(f.flags) < 20 {
-		t.Fatalf("`sidelock serve --help` has only %d flags", len(f.flags))
+	if len(f.serveFlags) < 20 {
+		t.Fatalf("`sidelock serve --help` has only %d flags", len(f.serveFlags))
 	}
 	m := drainDefaultRE.FindSubmatch(help)
 	if m == nil {
 		t.Fatal("`sidelock serve --help` does not say what --drain-timeout is by default")
 	}
-	if f.drain, err = time.ParseDuration(string(m[1])); err != nil {
+	if f.drainTimeout, err = time.ParseDuration(string(m[1])); err != nil {
 		t.Fatal(err)
 	}
-	source, err := os.ReadFile("../../server/limits.go")
+	source, err := os.ReadFile("../../server/shutdown.go")
 	if err != nil {
 		t.Fatal(err)
 	}
-	f.leave = durationConstant(t, source, "leaveTimeout")
-	f.close = durationConstant(t, source, "httpShutdownTimeout") + durationConstant(t, source, "closeTimeout")
+	f.leaveTimeout = durationConstant(t, source, "leaveTimeout")
+	f.closeTimeout = durationConstant(t, source, "httpShutdownTimeout") + durationConstant(t, source, "closeTimeout")
 	return f
 }
 
@@ -75,7 +75,7 @@ func durationConstant(t *testing.T, source []byte, name string) time.Duration {
 	t.Helper()
 	m := regexp.MustCompile(name + `\s+= (\d+) \* time\.Second`).FindSubmatch(source)
 	if m == nil {
-		t.Fatalf("server/limits.go has no constant %s", name)
+		t.Fatalf("server/shutdown.go has no constant %s", name)
 	}
 	seconds, err := strconv.Atoi(string(m[1]))
 	if err != nil {

@@ -24,15 +24,15 @@ import (
 
 // manifest holds the Kubernetes objects that kustomize produces for one variant.
 type manifest struct {
-	statefulSets []appsv1.StatefulSet
-	deployments  []appsv1.Deployment
-	cronJobs     []batchv1.CronJob
-	services     []corev1.Service
-	secrets      []corev1.Secret
-	policies     []networkingv1.NetworkPolicy
-	budgets      []policyv1.PodDisruptionBudget
-	autoscalers  []autoscalingv2.HorizontalPodAutoscaler
-	monitors     []monitoringv1.PodMonitor
+	statefulSets      []appsv1.StatefulSet
+	deployments       []appsv1.Deployment
+	cronJobs          []batchv1.CronJob
+	services          []corev1.Service
+	secrets           []corev1.Secret
+	networkPolicies   []networkingv1.NetworkPolicy
+	disruptionBudgets []policyv1.PodDisruptionBudget
+	autoscalers       []autoscalingv2.HorizontalPodAutoscaler
+	podMonitors       []monitoringv1.PodMonitor
 }
 
 // kustomizeMu serializes calls to kustomize, which uses global variables.
@@ -67,15 +67,15 @@ func buildManifest(src fs.FS, variant string, overrides map[string]string) (*man
 		if err != nil {
 			return nil, err
 		}
-		if err := m.read(text); err != nil {
+		if err := m.addObject(text); err != nil {
 			return nil, fmt.Errorf("%s: %w", r.CurId(), err)
 		}
 	}
 	return m, nil
 }
 
-// read decodes one object and adds it to m. An unknown kind is an error, because no rule would check it.
-func (m *manifest) read(text []byte) error {
+// addObject decodes one object and adds it to m. An unknown kind is an error, because no rule would check it.
+func (m *manifest) addObject(text []byte) error {
 	var typeMeta metav1.TypeMeta
 	if err := yaml.Unmarshal(text, &typeMeta); err != nil {
 		return err
@@ -92,15 +92,15 @@ func (m *manifest) read(text []byte) error {
 	case "v1 Secret":
 		return appendStrict(&m.secrets, text)
 	case "networking.k8s.io/v1 NetworkPolicy":
-		return appendStrict(&m.policies, text)
+		return appendStrict(&m.networkPolicies, text)
 	case "policy/v1 PodDisruptionBudget":
-		return appendStrict(&m.budgets, text)
+		return appendStrict(&m.disruptionBudgets, text)
 	case "autoscaling/v2 HorizontalPodAutoscaler":
 		return appendStrict(&m.autoscalers, text)
 	case "monitoring.coreos.com/v1 PodMonitor":
-		return appendStrict(&m.monitors, text)
+		return appendStrict(&m.podMonitors, text)
 	}
-	return fmt.Errorf("%s %s is not known to this check", typeMeta.APIVersion, typeMeta.Kind)
+	return fmt.Errorf("unsupported object kind %s %s", typeMeta.APIVersion, typeMeta.Kind)
 }
 
 // appendStrict decodes an object and appends it to *to. Like an API server with strict field validation, it rejects

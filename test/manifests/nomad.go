@@ -9,38 +9,38 @@ import (
 	"github.com/zclconf/go-cty/cty"
 )
 
-// allocation holds the variables that a job can refer to in a Nomad allocation.
-type allocation map[string]cty.Value
+// allocationVars holds the variables that a job can refer to in a Nomad allocation.
+type allocationVars map[string]cty.Value
 
 // hclBlock is an HCL block whose expressions have been evaluated.
 type hclBlock struct {
 	labels []string
-	values map[string]cty.Value
+	attrs  map[string]cty.Value
 	blocks map[string][]*hclBlock
 }
 
-// readJob parses a Nomad job and evaluates it. It fails if an expression refers to a variable that alloc does not
+// readNomadJob parses a Nomad job and evaluates it. It fails if an expression refers to a variable that alloc does not
 // define.
-func readJob(file string, alloc allocation) (*hclBlock, error) {
+func readNomadJob(file string, alloc allocationVars) (*hclBlock, error) {
 	f, diags := hclparse.NewParser().ParseHCLFile(file)
 	if diags.HasErrors() {
 		return nil, diags
 	}
 	body, ok := f.Body.(*hclsyntax.Body)
 	if !ok {
-		return nil, fmt.Errorf("%s is not in HCL's own syntax", file)
+		return nil, fmt.Errorf("%s is not in native HCL syntax", file)
 	}
 	return evaluateBlock(body, nil, &hcl.EvalContext{Variables: alloc})
 }
 
 func evaluateBlock(body *hclsyntax.Body, labels []string, ctx *hcl.EvalContext) (*hclBlock, error) {
-	b := &hclBlock{labels: labels, values: map[string]cty.Value{}, blocks: map[string][]*hclBlock{}}
+	b := &hclBlock{labels: labels, attrs: map[string]cty.Value{}, blocks: map[string][]*hclBlock{}}
 	for name, a := range body.Attributes {
 		value, diags := a.Expr.Value(ctx)
 		if diags.HasErrors() {
 			return nil, diags
 		}
-		b.values[name] = value
+		b.attrs[name] = value
 	}
 	for _, inner := range body.Blocks {
 		child, err := evaluateBlock(inner.Body, inner.Labels, ctx)
@@ -52,9 +52,9 @@ func evaluateBlock(body *hclsyntax.Body, labels []string, ctx *hcl.EvalContext) 
 	return b, nil
 }
 
-// at returns the nested block with the given type and label, or the first of that type if label is empty. It returns
+// child returns the nested block with the given type and label, or the first of that type if label is empty. It returns
 // an empty block if there is no match.
-func (b *hclBlock) at(kind, label string) *hclBlock {
+func (b *hclBlock) child(kind, label string) *hclBlock {
 	for _, child := range b.blocks[kind] {
 		if label == "" || len(child.labels) > 0 && child.labels[0] == label {
 			return child
@@ -63,17 +63,17 @@ func (b *hclBlock) at(kind, label string) *hclBlock {
 	return &hclBlock{}
 }
 
-// text returns a string attribute, or "" if there is none.
-func (b *hclBlock) text(name string) string {
-	if v, ok := b.values[name]; ok && v.Type() == cty.String {
+// stringAttr returns a string attribute, or "" if there is none.
+func (b *hclBlock) stringAttr(name string) string {
+	if v, ok := b.attrs[name]; ok && v.Type() == cty.String {
 		return v.AsString()
 	}
 	return ""
 }
 
-// number returns an integer attribute, or -1 if there is none.
-func (b *hclBlock) number(name string) int {
-	v, ok := b.values[name]
+// intAttr returns an integer attribute, or -1 if there is none.
+func (b *hclBlock) intAttr(name string) int {
+	v, ok := b.attrs[name]
 	if !ok || v.Type() != cty.Number {
 		return -1
 	}
@@ -81,14 +81,14 @@ func (b *hclBlock) number(name string) int {
 	return int(n)
 }
 
-func (b *hclBlock) is(name string) bool {
-	v, ok := b.values[name]
+func (b *hclBlock) boolAttr(name string) bool {
+	v, ok := b.attrs[name]
 	return ok && v.Type() == cty.Bool && v.True()
 }
 
-// texts returns an attribute that is a list of strings.
-func (b *hclBlock) texts(name string) (values []string) {
-	if v, ok := b.values[name]; ok {
+// stringListAttr returns an attribute that is a list of strings.
+func (b *hclBlock) stringListAttr(name string) (values []string) {
+	if v, ok := b.attrs[name]; ok {
 		for _, item := range v.AsValueSlice() {
 			values = append(values, item.AsString())
 		}

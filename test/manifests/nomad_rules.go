@@ -13,45 +13,45 @@ const nomadMaxKillTimeout = 30 * time.Second
 // checkNomadJob returns the problems in the Nomad job.
 func checkNomadJob(root *hclBlock, f serverFacts) (violations []string) {
 	errorf := func(format string, args ...any) { violations = append(violations, fmt.Sprintf(format, args...)) }
-	group := root.at("job", "web").at("group", "web")
-	task := group.at("task", "sidelock")
-	env := task.at("env", "")
-	if l := task.at("lifecycle", ""); l.text("hook") != "prestart" || !l.is("sidecar") ||
-		!group.at("task", "web").is("leader") {
+	group := root.child("job", "web").child("group", "web")
+	task := group.child("task", "sidelock")
+	env := task.child("env", "")
+	if l := task.child("lifecycle", ""); l.stringAttr("hook") != "prestart" || !l.boolAttr("sidecar") ||
+		!group.child("task", "web").boolAttr("leader") {
 		errorf("the sidecar is not started before the application and stopped after it")
 	}
-	if args := task.at("config", "").texts("args"); len(args) != 1 || args[0] != "serve" {
+	if args := task.child("config", "").stringListAttr("args"); len(args) != 1 || args[0] != "serve" {
 		errorf("the arguments are %q, want serve", args)
 	}
-	for name := range env.values {
+	for name := range env.attrs {
 		flag, ours := strings.CutPrefix(name, "SIDELOCK_")
-		if flag = strings.ToLower(strings.ReplaceAll(flag, "_", "-")); ours && !f.flags[flag] {
-			errorf("%s is no setting of serve", name)
+		if flag = strings.ToLower(strings.ReplaceAll(flag, "_", "-")); ours && !f.serveFlags[flag] {
+			errorf("%s does not correspond to a flag of sidelock serve", name)
 		}
 	}
-	network := group.at("network", "")
+	network := group.child("network", "")
 	for label, flag := range map[string]string{"peer": "SIDELOCK_PEER_ADDR", "ops": "SIDELOCK_OPS_ADDR"} {
-		if network.at("port", label).number("to") != addrPort(env.text(flag)) {
-			errorf("the port %s does not lead to %s", label, env.text(flag))
+		if network.child("port", label).intAttr("to") != addrPort(env.stringAttr(flag)) {
+			errorf("the port %s is not mapped to %s", label, env.stringAttr(flag))
 		}
 	}
-	if network.text("mode") != "bridge" || network.at("port", "api").values != nil || env.text("SIDELOCK_API_ADDR") != "" {
-		errorf("the API is not on a loopback of the allocation's own")
+	if network.stringAttr("mode") != "bridge" || network.child("port", "api").attrs != nil || env.stringAttr("SIDELOCK_API_ADDR") != "" {
+		errorf("the API must listen only on the loopback interface of the allocation's own network namespace")
 	}
-	if size, err := strconv.Atoi(env.text("SIDELOCK_BOOTSTRAP_EXPECT")); err != nil || size > group.number("count") ||
-		2*size <= group.number("count") {
-		errorf("--bootstrap-expect is %d for %d copies", size, group.number("count"))
+	if size, err := strconv.Atoi(env.stringAttr("SIDELOCK_BOOTSTRAP_EXPECT")); err != nil || size > group.intAttr("count") ||
+		2*size <= group.intAttr("count") {
+		errorf("--bootstrap-expect is %d for %d allocations", size, group.intAttr("count"))
 	}
-	if u := group.at("update", ""); u.number("canary") != 1 || u.number("max_parallel") != 1 {
-		errorf("an update does not begin with one more, and go on one at a time")
+	if u := group.child("update", ""); u.intAttr("canary") != 1 || u.intAttr("max_parallel") != 1 {
+		errorf("the update block must set canary = 1 and max_parallel = 1")
 	}
-	drain, drainErr := time.ParseDuration(env.text("SIDELOCK_DRAIN_TIMEOUT"))
-	kill, killErr := time.ParseDuration(task.text("kill_timeout"))
-	if drainErr != nil || killErr != nil || kill < drain+f.leave+f.close || kill > nomadMaxKillTimeout {
-		errorf("kill_timeout is %s, and it takes %s", kill, drain+f.leave+f.close)
+	drain, drainErr := time.ParseDuration(env.stringAttr("SIDELOCK_DRAIN_TIMEOUT"))
+	kill, killErr := time.ParseDuration(task.stringAttr("kill_timeout"))
+	if drainErr != nil || killErr != nil || kill < drain+f.leaveTimeout+f.closeTimeout || kill > nomadMaxKillTimeout {
+		errorf("kill_timeout is %s, want at least the shutdown time of %s and at most Nomad's max_kill_timeout", kill, drain+f.leaveTimeout+f.closeTimeout)
 	}
-	if _, tag, ok := strings.Cut(task.at("config", "").text("image"), ":"); !ok || tag == "latest" {
-		errorf("the image has no version")
+	if _, tag, ok := strings.Cut(task.child("config", "").stringAttr("image"), ":"); !ok || tag == "latest" {
+		errorf("the image has no version tag")
 	}
 	return append(violations, checkNomadTemplates(group, task, env)...)
 }
@@ -60,21 +60,21 @@ func checkNomadJob(root *hclBlock, f serverFacts) (violations []string) {
 func checkNomadTemplates(group, task, env *hclBlock) (violations []string) {
 	written := map[string]*hclBlock{}
 	for _, t := range task.blocks["template"] {
-		written["/"+t.text("destination")] = t
-		if t.text("change_mode") != "noop" {
-			violations = append(violations, fmt.Sprintf("a change of %s restarts the sidecar, which reads it again by itself",
-				t.text("destination")))
+		written["/"+t.stringAttr("destination")] = t
+		if t.stringAttr("change_mode") != "noop" {
+			violations = append(violations, fmt.Sprintf("the template for %s must set change_mode = noop, because the sidecar reloads the file",
+				t.stringAttr("destination")))
 		}
 	}
-	peers, secret := written[strings.TrimPrefix(env.text("SIDELOCK_JOIN"), "file:")],
-		written[env.text("SIDELOCK_PEER_SECRET_FILE")]
-	if peers == nil || !strings.Contains(peers.text("data"), `nomadService "`+group.at("service", "").text("name")+`"`) ||
-		group.at("service", "").text("port") != "peer" {
-		violations = append(violations, "--join is no file of the service that the peers' port is registered as")
+	peers, secret := written[strings.TrimPrefix(env.stringAttr("SIDELOCK_JOIN"), "file:")],
+		written[env.stringAttr("SIDELOCK_PEER_SECRET_FILE")]
+	if peers == nil || !strings.Contains(peers.stringAttr("data"), `nomadService "`+group.child("service", "").stringAttr("name")+`"`) ||
+		group.child("service", "").stringAttr("port") != "peer" {
+		violations = append(violations, "--join must name a template that lists the Nomad service of the peer port")
 	}
-	user, _, _ := strings.Cut(task.text("user"), ":")
-	if secret == nil || secret.text("perms") != "0400" || strconv.Itoa(secret.number("uid")) != user {
-		violations = append(violations, "--peer-secret-file is no file that is the sidecar's alone")
+	user, _, _ := strings.Cut(task.stringAttr("user"), ":")
+	if secret == nil || secret.stringAttr("perms") != "0400" || strconv.Itoa(secret.intAttr("uid")) != user {
+		violations = append(violations, "--peer-secret-file must name a template that only the sidecar's user can read")
 	}
 	return violations
 }

@@ -12,8 +12,8 @@ import (
 const nomadJobPath = "../../deploy/nomad/sidelock.nomad.hcl"
 
 // newAllocation returns the variables that Nomad provides to a job in an allocation.
-func newAllocation(host string) allocation {
-	return allocation{
+func newAllocation(host string) allocationVars {
+	return allocationVars{
 		"NOMAD_SHORT_ALLOC_ID": cty.StringVal("5ae21c8e"), "NOMAD_TASK_DIR": cty.StringVal("/local"), "NOMAD_SECRETS_DIR": cty.StringVal("/secrets"),
 		"NOMAD_HOST_ADDR_peer": cty.StringVal(host),
 		"node":                 cty.ObjectVal(map[string]cty.Value{"datacenter": cty.StringVal("dc1"), "unique": cty.ObjectVal(map[string]cty.Value{"id": cty.StringVal("n1")})}),
@@ -22,7 +22,7 @@ func newAllocation(host string) allocation {
 
 func mustReadJob(t *testing.T, file string) *hclBlock {
 	t.Helper()
-	job, err := readJob(file, newAllocation("10.0.0.1:23456"))
+	job, err := readNomadJob(file, newAllocation("10.0.0.1:23456"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -66,17 +66,17 @@ func TestNomadJob_MatchesServer(t *testing.T) {
 func TestNomadTask_Started_WaitsForBootstrap(t *testing.T) {
 	t.Parallel()
 	peer := freeAddress(t)
-	job, err := readJob(nomadJobPath, newAllocation(peer))
+	job, err := readNomadJob(nomadJobPath, newAllocation(peer))
 	if err != nil {
 		t.Fatal(err)
 	}
-	task := job.at("job", "web").at("group", "web").at("task", "sidelock")
+	task := job.child("job", "web").child("group", "web").child("task", "sidelock")
 	dir := t.TempDir()
 	writeFile(t, dir+"/secrets/peer.secret", testSecret)
 	writeFile(t, dir+"/local/peers", peer+"\n")
 	own := map[string]string{"NOMAD_ALLOC_ID": "5ae21c8e-0000-0000-0000-000000000000", "PATH": os.Getenv("PATH")}
 	inside := strings.NewReplacer("/local/", dir+"/local/", "/secrets/", dir+"/secrets/")
-	for name, value := range task.at("env", "").values {
+	for name, value := range task.child("env", "").attrs {
 		own[name] = inside.Replace(value.AsString())
 	}
 	own["SIDELOCK_PEER_ADDR"], own["SIDELOCK_OPS_ADDR"], own["SIDELOCK_API_ADDR"] = peer, "127.0.0.1:0", "127.0.0.1:0"
@@ -84,12 +84,12 @@ func TestNomadTask_Started_WaitsForBootstrap(t *testing.T) {
 	for name, value := range own {
 		env = append(env, name+"="+value)
 	}
-	p := startProcess(t, task.at("config", "").texts("args"), env)
-	ops := p.servesOps()
+	p := startProcess(t, task.child("config", "").stringListAttr("args"), env)
+	ops := p.awaitOpsAddr()
 	if live, ready := getStatus(ops, "/livez"), getStatus(ops, "/readyz"); live != 200 || ready != 503 {
 		t.Errorf("one of three is live: %d, ready: %d", live, ready)
 	}
-	p.until("it waits for the others", func() bool { return strings.Contains(p.log.String(), "waiting to bootstrap") })
+	p.waitUntil("it waits for the others", func() bool { return strings.Contains(p.log.String(), "waiting to bootstrap") })
 	p.wantNoWarningOfSettings()
 	p.stop(nomadMaxKillTimeout)
 }

@@ -40,7 +40,7 @@ func (c *cluster) start(w workload) (pods []*pod) {
 		p := &pod{w: w, peer: freeAddress(c.t)}
 		p.env = c.variables(w, fmt.Sprintf("%s-%d", w.name, i), p.peer)
 		pods = append(pods, p)
-		if w.member() {
+		if w.canBeMember() {
 			c.members = append(c.members, p.peer)
 		}
 	}
@@ -49,7 +49,7 @@ func (c *cluster) start(w workload) (pods []*pod) {
 		p.process = startProcess(c.t, w.sidecar().Args, p.env)
 	}
 	for _, p := range pods {
-		p.ops = p.servesOps()
+		p.ops = p.awaitOpsAddr()
 	}
 	return pods
 }
@@ -58,7 +58,7 @@ func (c *cluster) start(w workload) (pods []*pod) {
 // addresses.
 func (c *cluster) variables(w workload, name, peer string) []string {
 	c.t.Helper()
-	own, err := w.variables(podInfo{name, peer[:strings.LastIndexByte(peer, ':')], "zone-" + name})
+	own, err := w.sidecarEnv(podInfo{name, peer[:strings.LastIndexByte(peer, ':')], "zone-" + name})
 	if err != nil {
 		c.t.Fatal(err)
 	}
@@ -87,8 +87,8 @@ func (c *cluster) variables(w workload, name, peer string) []string {
 	return env
 }
 
-// probed runs the named probe and returns the status code that the kubelet would see.
-func (p *pod) probed(which string) int {
+// probeStatus runs the named probe and returns the status code that the kubelet would see.
+func (p *pod) probeStatus(which string) int {
 	c := p.w.sidecar()
 	probe := map[string]string{"startup": c.StartupProbe.HTTPGet.Path, "readiness": c.ReadinessProbe.HTTPGet.Path,
 		"liveness": c.LivenessProbe.HTTPGet.Path}
@@ -98,17 +98,17 @@ func (p *pod) probed(which string) int {
 // awaitStarted waits until the kubelet would start the pod's application.
 func (p *pod) awaitStarted() {
 	p.t.Helper()
-	p.until("its startup probe says yes", func() bool { return p.probed("startup") == 200 })
-	if readiness, liveness := p.probed("readiness"), p.probed("liveness"); readiness != 200 || liveness != 200 {
-		p.t.Errorf("readiness says %d and liveness %d", readiness, liveness)
+	p.waitUntil("the startup probe succeeds", func() bool { return p.probeStatus("startup") == 200 })
+	if readiness, liveness := p.probeStatus("readiness"), p.probeStatus("liveness"); readiness != 200 || liveness != 200 {
+		p.t.Errorf("readiness probe returned %d and liveness probe %d", readiness, liveness)
 	}
 	p.wantNoWarningOfSettings()
 }
 
-// grace returns how much of the termination grace period remains for the sidecar if the application takes
+// gracePeriod returns how much of the termination grace period remains for the sidecar if the application takes
 // appStopTimeout to exit.
-func (p *pod) grace() time.Duration {
-	return time.Duration(*p.w.pod.Spec.TerminationGracePeriodSeconds)*time.Second - appStopTimeout
+func (p *pod) gracePeriod() time.Duration {
+	return time.Duration(*p.w.podTemplate.Spec.TerminationGracePeriodSeconds)*time.Second - appStopTimeout
 }
 
 // TestPods_StartedInParallel_BootstrapCluster starts all replicas in parallel, as a StatefulSet or a Deployment does.
@@ -120,8 +120,8 @@ func TestPods_StartedInParallel_BootstrapCluster(t *testing.T) {
 			t.Parallel()
 			c := newCluster(t)
 			pods := c.start(buildVariant(t, variant).workloads()[0])
-			if code := pods[0].probed("liveness"); code != 200 {
-				t.Errorf("liveness says %d before there is a group", code)
+			if code := pods[0].probeStatus("liveness"); code != 200 {
+				t.Errorf("liveness probe returned %d before bootstrap", code)
 			}
 			for _, p := range pods {
 				p.awaitStarted()
@@ -130,9 +130,9 @@ func TestPods_StartedInParallel_BootstrapCluster(t *testing.T) {
 				t.Errorf("metrics: %d", code)
 			}
 			if code := getStatus(pods[0].ops, "/v1/locks"); code != 404 {
-				t.Errorf("the API answers with %d on --ops-addr", code)
+				t.Errorf("an API request to --ops-addr returned %d", code)
 			}
-			pods[0].stop(pods[0].grace())
+			pods[0].stop(pods[0].gracePeriod())
 		})
 	}
 }
@@ -146,17 +146,17 @@ func TestCronJob_RunsUnderLock_SidecarExits(t *testing.T) {
 	w := buildVariant(t, "cronjob").workloads()[0]
 	proxy := c.start(w)[0]
 	proxy.awaitStarted()
-	job := w.pod.Spec.Containers[0]
+	job := w.podTemplate.Spec.Containers[0]
 	if job.Command[0] != "sidelock" {
 		t.Fatalf("the job runs %v", job.Command)
 	}
 	done := startProcess(t, append(job.Command[1:], job.Args...), []string{"SIDELOCK_SERVER=http://" + proxy.api(),
 		"PATH=" + os.Getenv("PATH")})
-	done.ends(startupTimeout, 0)
+	done.wantExit(startupTimeout, 0)
 	if out := done.log.String(); !strings.HasPrefix(out, "token 1") {
 		t.Errorf("the job printed %q, want its fencing token", out)
 	}
-	proxy.stop(proxy.grace())
+	proxy.stop(proxy.gracePeriod())
 }
 
 // api returns the address on which the pod's sidecar serves the API.
@@ -187,9 +187,9 @@ func TestServe_RequiredSettingMissing_Fails(t *testing.T) {
 			env = append(env, envForFlag("peer-addr")+"=:0")
 		}
 		p := startProcess(t, w.sidecar().Args, env)
-		p.ends(exitTimeout, 2)
+		p.wantExit(exitTimeout, 2)
 		if !strings.Contains(p.log.String(), "--"+flag) {
-			t.Errorf("without --%s it says only %s", flag, p.log)
+			t.Errorf("the log does not mention the missing flag --%s: %s", flag, p.log)
 		}
 	}
 }
@@ -209,21 +209,21 @@ func TestRecoverPod_OneVolume_RestoresCluster(t *testing.T) {
 		p.awaitStarted()
 	}
 	for _, p := range pods {
-		p.stop(p.grace())
+		p.stop(p.gracePeriod())
 	}
 	r := recoverers[0].Spec
-	if claim := w.claims[0].Name + "-" + w.name + "-0"; r.Volumes[0].PersistentVolumeClaim.ClaimName != claim ||
+	if claim := w.volumeClaims[0].Name + "-" + w.name + "-0"; r.Volumes[0].PersistentVolumeClaim.ClaimName != claim ||
 		r.Containers[0].Image != w.sidecar().Image {
 		t.Errorf("it has %s and runs %s", r.Volumes[0].PersistentVolumeClaim.ClaimName, r.Containers[0].Image)
 	}
 	onVolume := strings.NewReplacer(r.Containers[0].VolumeMounts[0].MountPath,
-		filepath.Join(c.dir, w.name+"-0", w.claims[0].Name))
+		filepath.Join(c.dir, w.name+"-0", w.volumeClaims[0].Name))
 	for _, word := range []string{"--show", "--yes"} {
 		args := strings.Fields(strings.Replace(onVolume.Replace(strings.Join(r.Containers[0].Args, " ")), "--show", word, 1))
-		startProcess(t, args, nil).ends(exitTimeout, 0)
+		startProcess(t, args, nil).wantExit(exitTimeout, 0)
 	}
 	survivor := startProcess(t, w.sidecar().Args, pods[0].env)
-	ops := survivor.servesOps()
-	survivor.until("it serves alone", func() bool { return getStatus(ops, "/readyz?quorum=1") == 200 })
-	survivor.stop(pods[0].grace())
+	ops := survivor.awaitOpsAddr()
+	survivor.waitUntil("it serves alone", func() bool { return getStatus(ops, "/readyz?quorum=1") == 200 })
+	survivor.stop(pods[0].gracePeriod())
 }

@@ -55,11 +55,11 @@ func startProcess(t *testing.T, args, env []string) *process {
 	return p
 }
 
-// servesOps waits until the process logs the address of its probes and metrics, and returns that address.
-func (p *process) servesOps() string {
+// awaitOpsAddr waits until the process logs the address of its probes and metrics, and returns that address.
+func (p *process) awaitOpsAddr() string {
 	p.t.Helper()
 	var addr string
-	p.until("it serves probes", func() bool {
+	p.waitUntil("it serves probes", func() bool {
 		if m := opsAddrRE.FindStringSubmatch(p.log.String()); m != nil {
 			addr = m[1]
 		}
@@ -70,14 +70,14 @@ func (p *process) servesOps() string {
 
 var opsAddrRE = regexp.MustCompile(`serving probes and metrics"?,?.*?addr(?:=|":")([0-9.:\[\]]+)`)
 
-// until polls cond until it is true. It fails the test on timeout or if the process exits first.
-func (p *process) until(what string, cond func() bool) {
+// waitUntil polls cond until it is true. It fails the test on timeout or if the process exits first.
+func (p *process) waitUntil(what string, cond func() bool) {
 	p.t.Helper()
 	timeout := time.After(startupTimeout)
 	for !cond() {
 		select {
 		case <-p.done:
-			p.t.Fatalf("it ended with %v before %s", p.cmd.ProcessState, what)
+			p.t.Fatalf("process exited with %v before %s", p.cmd.ProcessState, what)
 		case <-timeout:
 			p.t.Fatalf("not within %s: %s", startupTimeout, what)
 		case <-time.After(20 * time.Millisecond):
@@ -91,19 +91,19 @@ func (p *process) stop(timeout time.Duration) {
 	if err := p.cmd.Process.Signal(syscall.SIGTERM); err != nil {
 		p.t.Fatal(err)
 	}
-	p.ends(timeout, 0)
+	p.wantExit(timeout, 0)
 }
 
-// ends waits for the process to exit and checks its exit code.
-func (p *process) ends(timeout time.Duration, code int) {
+// wantExit waits for the process to exit and checks its exit code.
+func (p *process) wantExit(timeout time.Duration, code int) {
 	p.t.Helper()
 	select {
 	case <-p.done:
 		if got := p.cmd.ProcessState.ExitCode(); got != code {
-			p.t.Errorf("it ended with %d, want %d", got, code)
+			p.t.Errorf("exit code = %d, want %d", got, code)
 		}
 	case <-time.After(timeout):
-		p.t.Fatalf("it has not ended within %s", timeout)
+		p.t.Fatalf("process did not exit within %s", timeout)
 	}
 }
 

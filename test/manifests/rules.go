@@ -4,9 +4,9 @@ import "time"
 
 // serverFacts are the properties of the current sidelock binary that the files in deploy/ must be consistent with.
 type serverFacts struct {
-	flags        map[string]bool // flags of `sidelock serve`
-	drain        time.Duration   // default of --drain-timeout
-	leave, close time.Duration   // timeouts for leaving the cluster (--ephemeral) and for the rest of the shutdown
+	serveFlags                 map[string]bool // flags of `sidelock serve`
+	drainTimeout               time.Duration   // default of --drain-timeout
+	leaveTimeout, closeTimeout time.Duration   // timeouts for leaving the cluster (--ephemeral) and for the rest of the shutdown
 }
 
 // reportFunc reports one violation of a rule.
@@ -22,13 +22,13 @@ type rule struct {
 func rules() []rule {
 	return []rule{
 		{"native-sidecar", perWorkload(checkNativeSidecar)},
-		{"flags", checkFlags},
+		{"flags", checkEnvMatchesFlags},
 		{"probes", perWorkload(checkProbes)},
 		{"grace", checkGracePeriod},
 		{"images", perWorkload(checkImages)},
 		{"privileges", perWorkload(checkPrivileges)},
 		{"resources", perWorkload(checkResources)},
-		{"service-links", perWorkload(checkServiceLinks)},
+		{"service-links", perWorkload(checkServiceLinksDisabled)},
 		{"secret", checkSecret},
 		{"volumes", checkVolumes},
 		{"api-stays-inside", checkAPINotExposed},

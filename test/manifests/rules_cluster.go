@@ -12,8 +12,8 @@ import (
 	"k8s.io/apimachinery/pkg/util/intstr"
 )
 
-// peerSecret is the name of the Secret that all workloads of a cluster mount.
-const peerSecret = "sidelock-peer"
+// peerSecretName is the name of the Secret that all workloads of a cluster mount.
+const peerSecretName = "sidelock-peer"
 
 // These are the conventional ports.
 const (
@@ -27,34 +27,34 @@ func selectorMatches(s *metav1.LabelSelector, on map[string]string) bool {
 	return err == nil && !selector.Empty() && selector.Matches(labels.Set(on))
 }
 
-// member reports whether the sidecars of a workload can be Raft members.
-func (w workload) member() bool { return w.setting("role") != "proxy" }
+// canBeMember reports whether the sidecars of a workload can be Raft members.
+func (w workload) canBeMember() bool { return w.flagValue("role") != "proxy" }
 
 // checkSecret checks that only the sidecar mounts the peer secret, and that the secret can be rotated without a
 // restart.
 func checkSecret(m *manifest, _ serverFacts, errorf reportFunc) {
 	for _, w := range m.workloads() {
-		file := w.setting("peer-secret-file")
+		file := w.flagValue("peer-secret-file")
 		mounted, ok := findMount(w.sidecar(), file)
 		source := w.volume(mounted.Name).Secret
 		switch {
 		case !ok || source == nil || !mounted.ReadOnly || mounted.SubPath != "":
-			errorf("%s: %s is not a read-only secret that is updated", w.name, file)
+			errorf("%s: %s must be in a Secret volume that is mounted read-only and without subPath", w.name, file)
 			continue
-		case source.SecretName != peerSecret:
-			errorf("%s: the secret is called %s, and not %s for all that share it, whatever is in it", w.name, source.SecretName,
-				peerSecret)
+		case source.SecretName != peerSecretName:
+			errorf("%s: the Secret is named %s, want the fixed name %s, which all workloads share", w.name, source.SecretName,
+				peerSecretName)
 		case source.DefaultMode == nil || *source.DefaultMode&0o337 != 0:
-			errorf("%s: the secret can be read by others, or written", w.name)
+			errorf("%s: the peer secret's file mode must be at most 0440", w.name)
 		}
-		for _, c := range w.pod.Spec.Containers {
+		for _, c := range w.podTemplate.Spec.Containers {
 			if _, too := findMount(c, file); too || mountsVolume(c, mounted.Name) {
-				errorf("%s: %s has the secret too", w.name, c.Name)
+				errorf("%s: container %s must not mount the peer secret", w.name, c.Name)
 			}
 		}
 		for _, s := range m.secrets {
 			if key := strings.TrimPrefix(file, mounted.MountPath+"/"); s.Name != source.SecretName || len(s.Data[key]) == 0 {
-				errorf("%s: no %s in a secret %s", w.name, key, source.SecretName)
+				errorf("%s: key %s is missing from Secret %s", w.name, key, source.SecretName)
 			}
 		}
 		if w.kind != "CronJob" && len(m.secrets) != 1 {
@@ -75,19 +75,19 @@ func mountsVolume(c corev1.Container, name string) bool {
 // checkVolumes checks that the data directory is on a persistent volume, or else that --ephemeral is set.
 func checkVolumes(m *manifest, _ serverFacts, errorf reportFunc) {
 	for _, w := range m.workloads() {
-		mounted, ok := findMount(w.sidecar(), w.setting("data-dir"))
+		mounted, ok := findMount(w.sidecar(), w.flagValue("data-dir"))
 		if !ok || mounted.ReadOnly {
-			errorf("%s: --data-dir %s is on no volume", w.name, w.setting("data-dir"))
+			errorf("%s: --data-dir %s is not on a writable volume", w.name, w.flagValue("data-dir"))
 		}
 		persistent := false
-		for _, c := range w.claims {
+		for _, c := range w.volumeClaims {
 			persistent = persistent || c.Name == mounted.Name
 		}
 		if dir := w.volume(mounted.Name).EmptyDir; !persistent && (dir == nil || dir.SizeLimit == nil) {
-			errorf("%s: the volume of --data-dir is neither a claim nor a bounded emptyDir", w.name)
+			errorf("%s: the volume of --data-dir is neither a PersistentVolumeClaim nor an emptyDir with a sizeLimit", w.name)
 		}
-		if ephemeral := w.setting("ephemeral") == "true"; ephemeral == persistent {
-			errorf("%s: --ephemeral is %v, and that the data outlives the pod %v", w.name, ephemeral, persistent)
+		if ephemeral := w.flagValue("ephemeral") == "true"; ephemeral == persistent {
+			errorf("%s: --ephemeral is %v and persistent storage is %v, want exactly one of them", w.name, ephemeral, persistent)
 		}
 	}
 }
@@ -97,25 +97,25 @@ func checkVolumes(m *manifest, _ serverFacts, errorf reportFunc) {
 func checkAPINotExposed(m *manifest, _ serverFacts, errorf reportFunc) {
 	for _, w := range m.workloads() {
 		for _, flag := range []string{"api-addr", "api-insecure-no-tls", "api-insecure-no-auth"} {
-			if w.setting(flag) != "" {
-				errorf("%s: --%s is set", w.name, flag)
+			if w.flagValue(flag) != "" {
+				errorf("%s: --%s must not be set", w.name, flag)
 			}
 		}
 		for _, c := range w.containers() {
 			for _, p := range c.Ports {
 				if p.ContainerPort == apiPort || p.HostPort != 0 {
-					errorf("%s: %s shows port %d", w.name, c.Name, p.ContainerPort)
+					errorf("%s: container %s exposes port %d", w.name, c.Name, p.ContainerPort)
 				}
 			}
 		}
-		if w.pod.Spec.HostNetwork {
-			errorf("%s: is on the network of its machine, whose loopback is everybody's", w.name)
+		if w.podTemplate.Spec.HostNetwork {
+			errorf("%s: hostNetwork exposes the loopback API to every process on the host", w.name)
 		}
 	}
 	for _, s := range m.services {
 		for _, p := range s.Spec.Ports {
 			if p.Port == apiPort || p.TargetPort.IntValue() == apiPort {
-				errorf("the service %s leads to the API", s.Name)
+				errorf("Service %s exposes the API port", s.Name)
 			}
 		}
 	}
@@ -125,12 +125,12 @@ func checkAPINotExposed(m *manifest, _ serverFacts, errorf reportFunc) {
 // ready.
 func checkService(m *manifest, _ serverFacts, errorf reportFunc) {
 	for _, w := range m.workloads() {
-		name, port, _ := strings.Cut(strings.TrimPrefix(w.setting("join"), "dns:"), ":")
-		if port != strconv.Itoa(peerPort) || addrPort(w.setting("peer-addr")) != peerPort ||
+		name, port, _ := strings.Cut(strings.TrimPrefix(w.flagValue("join"), "dns:"), ":")
+		if port != strconv.Itoa(peerPort) || addrPort(w.flagValue("peer-addr")) != peerPort ||
 			namedPort(w.sidecar(), "peer") != peerPort {
-			errorf("%s: --join, --peer-addr and the port do not agree on %d", w.name, peerPort)
+			errorf("%s: --join, --peer-addr and the container's peer port must all use port %d", w.name, peerPort)
 		}
-		if !w.member() {
+		if !w.canBeMember() {
 			continue
 		}
 		var s corev1.Service
@@ -141,28 +141,28 @@ func checkService(m *manifest, _ serverFacts, errorf reportFunc) {
 		}
 		if s.Spec.ClusterIP != corev1.ClusterIPNone || !s.Spec.PublishNotReadyAddresses || len(s.Spec.Ports) != 1 ||
 			s.Spec.Ports[0].Port != peerPort || s.Spec.Ports[0].TargetPort.IntValue() != peerPort {
-			errorf("%s: %s is no headless service of port %d that has addresses which are not ready", w.name, name, peerPort)
+			errorf("%s: %s must be a headless Service on port %d with publishNotReadyAddresses", w.name, name, peerPort)
 		}
 	}
 }
 
 // checkNetworkPolicy checks that ingress is allowed only from the cluster's sidecars and from Prometheus.
 func checkNetworkPolicy(m *manifest, _ serverFacts, errorf reportFunc) {
-	if len(m.policies) == 0 && len(m.services) == 0 {
-		return // a job that relies on those of an existing cluster
+	if len(m.networkPolicies) == 0 && len(m.services) == 0 {
+		return // a job relies on the NetworkPolicy and Service of an existing cluster
 	}
-	if len(m.policies) != 1 {
-		errorf("%d policies, want one", len(m.policies))
+	if len(m.networkPolicies) != 1 {
+		errorf("%d NetworkPolicies, want one", len(m.networkPolicies))
 		return
 	}
-	spec := m.policies[0].Spec
+	spec := m.networkPolicies[0].Spec
 	rulesByPort := map[int]int{}
 	for _, rule := range spec.Ingress {
 		for _, p := range rule.Ports {
 			rulesByPort[p.Port.IntValue()]++
 			if own := p.Port.IntValue() == peerPort; own && !allowsOnlyClusterPods(rule.From, &spec.PodSelector) || !own &&
 				!allowsOnlyOneNamespace(rule.From) {
-				errorf("port %s is open to others than it should be", p.Port)
+				errorf("the NetworkPolicy admits too many sources on port %s", p.Port)
 			}
 		}
 	}
@@ -173,9 +173,9 @@ func checkNetworkPolicy(m *manifest, _ serverFacts, errorf reportFunc) {
 }
 
 // allowsOnlyClusterPods reports whether from selects only the pods that the policy applies to, in the same namespace.
-func allowsOnlyClusterPods(from []networkingv1.NetworkPolicyPeer, group *metav1.LabelSelector) bool {
+func allowsOnlyClusterPods(from []networkingv1.NetworkPolicyPeer, clusterPods *metav1.LabelSelector) bool {
 	return len(from) == 1 && from[0].NamespaceSelector == nil && from[0].IPBlock == nil &&
-		from[0].PodSelector.String() == group.String()
+		from[0].PodSelector.String() == clusterPods.String()
 }
 
 // allowsOnlyOneNamespace reports whether from selects only pods in a single named namespace.
@@ -188,16 +188,16 @@ func allowsOnlyOneNamespace(from []networkingv1.NetworkPolicyPeer) bool {
 func checkDisruptionBudget(m *manifest, _ serverFacts, errorf reportFunc) {
 	for _, w := range m.workloads() {
 		count := 0
-		for _, b := range m.budgets {
-			if selectorMatches(b.Spec.Selector, w.pod.Labels) {
+		for _, b := range m.disruptionBudgets {
+			if selectorMatches(b.Spec.Selector, w.podTemplate.Labels) {
 				count++
 				if maxUnavailable := b.Spec.MaxUnavailable; maxUnavailable == nil || *maxUnavailable != intstr.FromInt32(1) || b.Spec.MinAvailable != nil {
-					errorf("%s: the budget does not allow for one", w.name)
+					errorf("%s: the PodDisruptionBudget must set only maxUnavailable: 1", w.name)
 				}
 			}
 		}
 		if w.kind != "CronJob" && count != 1 {
-			errorf("%s: %d budgets, want one", w.name, count)
+			errorf("%s: %d PodDisruptionBudgets, want one", w.name, count)
 		}
 	}
 }
@@ -206,25 +206,25 @@ func checkDisruptionBudget(m *manifest, _ serverFacts, errorf reportFunc) {
 // members but not proxies.
 func checkSelectors(m *manifest, _ serverFacts, errorf reportFunc) {
 	for _, w := range m.workloads() {
-		if w.selector != nil && !selectorMatches(w.selector, w.pod.Labels) {
+		if w.selector != nil && !selectorMatches(w.selector, w.podTemplate.Labels) {
 			errorf("%s: does not select its own pods", w.name)
 		}
-		for _, p := range m.policies {
-			if !selectorMatches(&p.Spec.PodSelector, w.pod.Labels) {
-				errorf("%s: the policy %s is not for its pods", w.name, p.Name)
+		for _, p := range m.networkPolicies {
+			if !selectorMatches(&p.Spec.PodSelector, w.podTemplate.Labels) {
+				errorf("%s: NetworkPolicy %s does not select its pods", w.name, p.Name)
 			}
 		}
-		for _, p := range m.monitors {
-			if !selectorMatches(&p.Spec.Selector, w.pod.Labels) {
-				errorf("%s: the monitor %s does not find its pods", w.name, p.Name)
+		for _, p := range m.podMonitors {
+			if !selectorMatches(&p.Spec.Selector, w.podTemplate.Labels) {
+				errorf("%s: PodMonitor %s does not select its pods", w.name, p.Name)
 			}
 		}
-		if label := w.pod.Labels["sidelock-role"]; (label == "auto") != w.member() {
-			errorf("%s: sidelock-role is %q", w.name, label)
+		if label := w.podTemplate.Labels["sidelock-role"]; (label == "auto") != w.canBeMember() {
+			errorf("%s: the label sidelock-role is %q, which contradicts --role", w.name, label)
 		}
 		for _, s := range m.services {
-			if labels.SelectorFromSet(s.Spec.Selector).Matches(labels.Set(w.pod.Labels)) != w.member() {
-				errorf("%s: the service %s finds proxies, or does not find members", w.name, s.Name)
+			if labels.SelectorFromSet(s.Spec.Selector).Matches(labels.Set(w.podTemplate.Labels)) != w.canBeMember() {
+				errorf("%s: Service %s must select members and must not select proxies", w.name, s.Name)
 			}
 		}
 	}
@@ -234,14 +234,14 @@ func checkSelectors(m *manifest, _ serverFacts, errorf reportFunc) {
 // clusters.
 func checkBootstrap(m *manifest, _ serverFacts, errorf reportFunc) {
 	for _, w := range m.workloads() {
-		size, err := strconv.Atoi(w.setting("bootstrap-expect"))
-		if err != nil || w.member() && (size > w.replicas || size*2 <= w.replicas) {
-			errorf("%s: --bootstrap-expect is %q for %d replicas", w.name, w.setting("bootstrap-expect"), w.replicas)
+		size, err := strconv.Atoi(w.flagValue("bootstrap-expect"))
+		if err != nil || w.canBeMember() && (size > w.replicas || size*2 <= w.replicas) {
+			errorf("%s: --bootstrap-expect is %q for %d replicas", w.name, w.flagValue("bootstrap-expect"), w.replicas)
 		}
 	}
 	for _, s := range m.statefulSets {
 		if s.Spec.PodManagementPolicy != "Parallel" {
-			errorf("%s: its first pod waits for those that are started after it", s.Name)
+			errorf("%s: podManagementPolicy must be Parallel, or the first pod waits forever for the others", s.Name)
 		}
 	}
 }
@@ -252,17 +252,17 @@ func checkRollout(m *manifest, _ serverFacts, errorf reportFunc) {
 	for _, s := range m.statefulSets {
 		u := s.Spec.UpdateStrategy.RollingUpdate
 		if s.Spec.MinReadySeconds < minReadySeconds || u == nil || u.MaxUnavailable == nil || u.MaxUnavailable.IntValue() != 1 {
-			errorf("%s: more than one at a time, or in haste", s.Name)
+			errorf("%s: a rolling update needs maxUnavailable 1 and a long enough minReadySeconds", s.Name)
 		}
 		if p := s.Spec.PersistentVolumeClaimRetentionPolicy; p == nil || p.WhenScaled != "Retain" ||
 			p.WhenDeleted != "Retain" {
-			errorf("%s: votes are thrown away", s.Name)
+			errorf("%s: PersistentVolumeClaims must be retained, because they hold the Raft state", s.Name)
 		}
 	}
 	for _, d := range m.deployments {
 		u := d.Spec.Strategy.RollingUpdate
 		if d.Spec.MinReadySeconds < minReadySeconds || u == nil || fmt.Sprint(u.MaxSurge, u.MaxUnavailable) != "1 0" {
-			errorf("%s: more than one at a time, or in haste, or the old one first", d.Name)
+			errorf("%s: a rolling update needs maxSurge 1, maxUnavailable 0 and a long enough minReadySeconds", d.Name)
 		}
 	}
 }
@@ -275,16 +275,16 @@ const minReadySeconds = 10
 // not.
 func checkJobIsProxy(m *manifest, _ serverFacts, errorf reportFunc) {
 	for _, w := range m.workloads() {
-		if job := w.kind == "CronJob"; job == w.member() {
-			errorf("%s: --role is %q", w.name, w.setting("role"))
+		if job := w.kind == "CronJob"; job == w.canBeMember() {
+			errorf("%s: --role is %q, want proxy for CronJobs and only for them", w.name, w.flagValue("role"))
 		}
 	}
 }
 
 // checkClusterName checks that the cluster is named after its Service, whose name is unique within the namespace.
 func checkClusterName(w workload, errorf reportFunc) {
-	if name, join := w.setting("cluster-name"), w.setting("join"); name == "" || !strings.HasPrefix(join, "dns:"+name+":") {
-		errorf("%s: --cluster-name is %q, and --join %q", w.name, name, join)
+	if name, join := w.flagValue("cluster-name"), w.flagValue("join"); name == "" || !strings.HasPrefix(join, "dns:"+name+":") {
+		errorf("%s: --cluster-name %q is not the name of the Service in --join %q", w.name, name, join)
 	}
 }
 
@@ -295,7 +295,7 @@ func checkMeshExclusions(w workload, errorf reportFunc) {
 		"traffic.sidecar.istio.io/excludeInboundPorts": own + "," + fmt.Sprint(opsPort), "traffic.sidecar.istio.io/excludeOutboundPorts": own,
 		"config.linkerd.io/skip-inbound-ports": own + "," + fmt.Sprint(opsPort), "config.linkerd.io/skip-outbound-ports": own,
 	} {
-		if got := w.pod.Annotations[name]; got != want {
+		if got := w.podTemplate.Annotations[name]; got != want {
 			errorf("%s: the annotation %s is %q, want %q", w.name, name, got, want)
 		}
 	}
@@ -303,11 +303,11 @@ func checkMeshExclusions(w workload, errorf reportFunc) {
 
 // checkPodMonitor checks that the PodMonitor scrapes /metrics on the port of --ops-addr.
 func checkPodMonitor(m *manifest, _ serverFacts, errorf reportFunc) {
-	for _, p := range m.monitors {
+	for _, p := range m.podMonitors {
 		for _, e := range p.Spec.PodMetricsEndpoints {
 			for _, w := range m.workloads() {
-				if e.Port == nil || namedPort(w.sidecar(), *e.Port) != addrPort(w.setting("ops-addr")) || e.Path != "/metrics" {
-					errorf("%s: no metrics where %s looks for them", w.name, p.Name)
+				if e.Port == nil || namedPort(w.sidecar(), *e.Port) != addrPort(w.flagValue("ops-addr")) || e.Path != "/metrics" {
+					errorf("%s: PodMonitor %s does not scrape /metrics on the port of --ops-addr", w.name, p.Name)
 				}
 			}
 		}

@@ -16,28 +16,28 @@ import (
 func checkNativeSidecar(w workload, errorf reportFunc) {
 	c := w.sidecar()
 	if c.RestartPolicy == nil || *c.RestartPolicy != corev1.ContainerRestartPolicyAlways || c.StartupProbe == nil {
-		errorf("%s: no init container sidelock that is always restarted and has a startup probe", w.name)
+		errorf("%s: want an init container named sidelock with restartPolicy Always and a startup probe", w.name)
 	}
-	if len(w.pod.Spec.InitContainers) == 0 || w.pod.Spec.InitContainers[0].Name != "sidelock" {
-		errorf("%s: sidelock is not the first to start and the last to stop", w.name)
+	if len(w.podTemplate.Spec.InitContainers) == 0 || w.podTemplate.Spec.InitContainers[0].Name != "sidelock" {
+		errorf("%s: sidelock must be the first init container, so that it starts first and stops last", w.name)
 	}
 }
 
-// checkFlags checks that each environment variable corresponds to a flag of serve. At run time, an unknown variable
+// checkEnvMatchesFlags checks that each environment variable corresponds to a flag of serve. At run time, an unknown variable
 // would only log a warning.
-func checkFlags(m *manifest, f serverFacts, errorf reportFunc) {
+func checkEnvMatchesFlags(m *manifest, f serverFacts, errorf reportFunc) {
 	for _, w := range m.workloads() {
 		if args := w.sidecar().Args; len(args) != 1 || args[0] != "serve" {
-			errorf("%s: the arguments are %v, want serve alone: variables are merged by kustomize, and lists are not", w.name,
+			errorf("%s: args = %v, want [serve]; use environment variables, because kustomize cannot merge argument lists", w.name,
 				args)
 		}
 		for _, e := range w.sidecar().Env {
 			ours := strings.HasPrefix(e.Name, "SIDELOCK_")
-			if ours && !f.flags[flagForEnv(e.Name)] {
-				errorf("%s: %s is no setting of serve", w.name, e.Name)
+			if ours && !f.serveFlags[flagForEnv(e.Name)] {
+				errorf("%s: %s does not correspond to a flag of sidelock serve", w.name, e.Name)
 			}
 			if !ours && e.Name != "GOMEMLIMIT" && e.Name != "SERVICE" {
-				errorf("%s: %s is not sidelock's", w.name, e.Name)
+				errorf("%s: unexpected environment variable %s in the sidecar", w.name, e.Name)
 			}
 		}
 	}
@@ -57,9 +57,9 @@ func checkProbes(w workload, errorf reportFunc) {
 			continue
 		}
 		get := p.probe.HTTPGet
-		if get.Path != p.path || namedPort(c, get.Port.StrVal) != addrPort(w.setting("ops-addr")) || get.Host != "" {
-			errorf("%s: the %s probe asks %s of port %s, want %s where --ops-addr %s answers", w.name, p.what, get.Path,
-				get.Port.String(), p.path, w.setting("ops-addr"))
+		if get.Path != p.path || namedPort(c, get.Port.StrVal) != addrPort(w.flagValue("ops-addr")) || get.Host != "" {
+			errorf("%s: the %s probe requests %s on port %s, want %s on the port of --ops-addr %s", w.name, p.what, get.Path,
+				get.Port.String(), p.path, w.flagValue("ops-addr"))
 		}
 	}
 }
@@ -91,15 +91,15 @@ const appStopTimeout = 30 * time.Second
 // entire shutdown.
 func checkGracePeriod(m *manifest, f serverFacts, errorf reportFunc) {
 	for _, w := range m.workloads() {
-		drain := f.drain
-		if s := w.setting("drain-timeout"); s != "" {
+		drain := f.drainTimeout
+		if s := w.flagValue("drain-timeout"); s != "" {
 			var err error
 			if drain, err = time.ParseDuration(s); err != nil {
 				errorf("%s: --drain-timeout: %v", w.name, err)
 			}
 		}
-		need := appStopTimeout + drain + f.leave + f.close
-		if s := w.pod.Spec.TerminationGracePeriodSeconds; s == nil || time.Duration(*s)*time.Second < need {
+		need := appStopTimeout + drain + f.leaveTimeout + f.closeTimeout
+		if s := w.podTemplate.Spec.TerminationGracePeriodSeconds; s == nil || time.Duration(*s)*time.Second < need {
 			errorf("%s: terminationGracePeriodSeconds is less than %s", w.name, need)
 		}
 	}
@@ -110,7 +110,7 @@ func checkImages(w workload, errorf reportFunc) {
 	for _, c := range w.containers() {
 		_, tag, ok := strings.Cut(path.Base(c.Image), ":")
 		if !ok || tag == "" || tag == "latest" {
-			errorf("%s: the image %q of %s has no version", w.name, c.Image, c.Name)
+			errorf("%s: the image %q of %s has no version tag", w.name, c.Image, c.Name)
 		}
 	}
 }
@@ -135,7 +135,7 @@ func checkResources(w workload, errorf reportFunc) {
 	r := w.sidecar().Resources
 	if r.Requests.Cpu().IsZero() || r.Requests.Memory().IsZero() || r.Limits.Memory().IsZero() ||
 		!r.Limits.Cpu().IsZero() {
-		errorf("%s: the sidecar wants requests of processor and memory, a limit of memory, and none of the processor", w.name)
+		errorf("%s: the sidecar must have CPU and memory requests, a memory limit, and no CPU limit", w.name)
 	}
 	for _, e := range w.sidecar().Env {
 		if e.Name != "GOMEMLIMIT" {
@@ -148,20 +148,20 @@ func checkResources(w workload, errorf reportFunc) {
 	}
 }
 
-func checkServiceLinks(w workload, errorf reportFunc) {
-	if on := w.pod.Spec.EnableServiceLinks; on == nil || *on {
-		errorf("%s: services become variables", w.name)
+func checkServiceLinksDisabled(w workload, errorf reportFunc) {
+	if on := w.podTemplate.Spec.EnableServiceLinks; on == nil || *on {
+		errorf("%s: enableServiceLinks must be false, or Kubernetes injects environment variables for Services", w.name)
 	}
 }
 
 // checkTopologySpread checks that pods are spread across hosts and zones where possible.
 func checkTopologySpread(w workload, errorf reportFunc) {
 	keys := map[string]bool{}
-	for _, s := range w.pod.Spec.TopologySpreadConstraints {
-		keys[s.TopologyKey] = selectorMatches(s.LabelSelector, w.pod.Labels) && s.WhenUnsatisfiable == corev1.ScheduleAnyway &&
+	for _, s := range w.podTemplate.Spec.TopologySpreadConstraints {
+		keys[s.TopologyKey] = selectorMatches(s.LabelSelector, w.podTemplate.Labels) && s.WhenUnsatisfiable == corev1.ScheduleAnyway &&
 			slices.Contains(s.MatchLabelKeys, "pod-template-hash")
 	}
 	if !keys["topology.kubernetes.io/zone"] || !keys["kubernetes.io/hostname"] {
-		errorf("%s: its pods are not spread over machines and zones", w.name)
+		errorf("%s: its pods are not spread across hosts and zones", w.name)
 	}
 }

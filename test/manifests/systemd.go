@@ -9,8 +9,8 @@ import (
 // systemdUnit maps each key of a unit file to its values, in file order.
 type systemdUnit map[string][]string
 
-// readUnit parses a unit file. The keys of the result have the form "Section.Key".
-func readUnit(text string) (systemdUnit, error) {
+// parseSystemdUnit parses a unit file. The keys of the result have the form "Section.Key".
+func parseSystemdUnit(text string) (systemdUnit, error) {
 	u, section := systemdUnit{}, ""
 	for i, line := range strings.Split(text, "\n") {
 		line = strings.TrimSpace(line)
@@ -36,8 +36,8 @@ func (u systemdUnit) get(key string) string {
 	return u[key][0]
 }
 
-// checkUnit returns the problems in the sidecar's unit.
-func checkUnit(u systemdUnit, f serverFacts) (violations []string) {
+// checkSystemdUnit returns the problems in the sidecar's unit.
+func checkSystemdUnit(u systemdUnit, f serverFacts) (violations []string) {
 	for key, want := range map[string]string{
 		"Service.Type":                  "notify",
 		"Service.DynamicUser":           "yes",
@@ -54,21 +54,21 @@ func checkUnit(u systemdUnit, f serverFacts) (violations []string) {
 		}
 	}
 	if _, set := u["Service.RestartPreventExitStatus"]; set {
-		violations = append(violations, "some ends are not followed by a start: 2 may be wrong usage, and is Go's code for a panic too")
+		violations = append(violations, "RestartPreventExitStatus must not be set: exit code 2 can mean a Go panic as well as a usage error")
 	}
-	if stop, err := time.ParseDuration(u.get("Service.TimeoutStopSec")); err != nil || stop < f.drain+f.leave+f.close {
-		violations = append(violations, fmt.Sprintf("TimeoutStopSec is less than %s", f.drain+f.leave+f.close))
+	if stop, err := time.ParseDuration(u.get("Service.TimeoutStopSec")); err != nil || stop < f.drainTimeout+f.leaveTimeout+f.closeTimeout {
+		violations = append(violations, fmt.Sprintf("TimeoutStopSec is less than %s", f.drainTimeout+f.leaveTimeout+f.closeTimeout))
 	}
 	words := strings.Fields(u.get("Service.ExecStart"))
 	for _, w := range words {
-		if flag, ok := strings.CutPrefix(w, "--"); ok && !f.flags[flag] {
-			violations = append(violations, fmt.Sprintf("--%s is no flag of serve", flag))
+		if flag, ok := strings.CutPrefix(w, "--"); ok && !f.serveFlags[flag] {
+			violations = append(violations, fmt.Sprintf("--%s is not a flag of sidelock serve", flag))
 		}
 	}
 	name, _, _ := strings.Cut(u.get("Service.LoadCredential"), ":")
 	if len(words) < 2 || words[1] != "serve" || !strings.HasSuffix(u.get("Service.ExecStart"),
 		"--peer-secret-file ${CREDENTIALS_DIRECTORY}/"+name) {
-		violations = append(violations, "it does not serve with the secret that it loads")
+		violations = append(violations, "ExecStart must run sidelock serve with --peer-secret-file set to the LoadCredential file")
 	}
 	return violations
 }

@@ -30,7 +30,7 @@ func readFile(t *testing.T, path string) string {
 
 func mustReadUnit(t *testing.T, text string) systemdUnit {
 	t.Helper()
-	u, err := readUnit(text)
+	u, err := parseSystemdUnit(text)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -39,7 +39,7 @@ func mustReadUnit(t *testing.T, text string) systemdUnit {
 
 func TestSystemdUnit_MatchesServer(t *testing.T) {
 	text, f := readFile(t, unitPath), loadServerFacts(t)
-	for _, found := range checkUnit(mustReadUnit(t, text), f) {
+	for _, found := range checkSystemdUnit(mustReadUnit(t, text), f) {
 		t.Error(found)
 	}
 	for _, s := range []struct{ old, new string }{
@@ -53,7 +53,7 @@ func TestSystemdUnit_MatchesServer(t *testing.T) {
 		{"LoadCredential=peer.secret:", "LoadCredential=secret:"},
 		{"sidelock serve", "sidelock dev"},
 	} {
-		if !strings.Contains(text, s.old) || len(checkUnit(mustReadUnit(t, strings.Replace(text, s.old, s.new, 1)), f)) == 0 {
+		if !strings.Contains(text, s.old) || len(checkSystemdUnit(mustReadUnit(t, strings.Replace(text, s.old, s.new, 1)), f)) == 0 {
 			t.Errorf("%q instead of %q is not noticed", s.new, s.old)
 		}
 	}
@@ -102,16 +102,16 @@ func TestSystemdUnit_Bootstrap_NotifiesReady(t *testing.T) {
 		machines = append(machines, bootMachine(t, words, fmt.Sprint("m", i), append(join, "--peer-addr", peer)))
 	}
 	for _, m := range machines {
-		m.awaits("READY=1")
-		if code := getStatus(m.servesOps(), "/readyz"); code != 200 {
-			t.Errorf("systemd heard that it is ready, and /readyz says %d", code)
+		m.awaitNotification("READY=1")
+		if code := getStatus(m.awaitOpsAddr(), "/readyz"); code != 200 {
+			t.Errorf("the sidecar notified systemd that it is ready, but /readyz returned %d", code)
 		}
 		m.wantNoWarningOfSettings()
 	}
 	first := machines[0]
 	first.wantSoundForRoot()
 	first.stop(exitTimeout)
-	first.awaits("STOPPING=1")
+	first.awaitNotification("STOPPING=1")
 	// The data must be in a subdirectory so that it can be moved aside. With DynamicUser=, the state directory itself
 	// is a symlink that systemd recreates.
 	if entries, err := os.ReadDir(filepath.Join(first.state, "node")); err != nil || len(entries) == 0 {
@@ -165,8 +165,8 @@ func (m *machine) wantSoundForRoot() {
 	}
 }
 
-// awaits waits for a systemd notification that starts with what.
-func (m *machine) awaits(what string) {
+// awaitNotification waits for a systemd notification that starts with what.
+func (m *machine) awaitNotification(what string) {
 	m.t.Helper()
 	buffer := make([]byte, 4096)
 	for received := ""; !strings.HasPrefix(received, what); {
@@ -175,7 +175,7 @@ func (m *machine) awaits(what string) {
 		}
 		count, err := m.notify.Read(buffer)
 		if err != nil {
-			m.t.Fatalf("systemd has not heard %s: %v", what, err)
+			m.t.Fatalf("systemd did not receive %s: %v", what, err)
 		}
 		received = string(buffer[:count])
 	}

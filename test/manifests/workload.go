@@ -11,20 +11,20 @@ import (
 
 // workload holds the fields that StatefulSets, Deployments and CronJobs have in common.
 type workload struct {
-	kind, name string
-	replicas   int                   // 0 for a CronJob
-	selector   *metav1.LabelSelector // nil for a CronJob
-	pod        corev1.PodTemplateSpec
-	claims     []corev1.PersistentVolumeClaim
+	kind, name   string
+	replicas     int                   // 0 for a CronJob
+	selector     *metav1.LabelSelector // nil for a CronJob
+	podTemplate  corev1.PodTemplateSpec
+	volumeClaims []corev1.PersistentVolumeClaim
 }
 
 func (m *manifest) workloads() (workloads []workload) {
 	for _, o := range m.statefulSets {
-		workloads = append(workloads, workload{"StatefulSet", o.Name, replicas(o.Spec.Replicas), o.Spec.Selector, o.Spec.Template,
+		workloads = append(workloads, workload{"StatefulSet", o.Name, replicasOrDefault(o.Spec.Replicas), o.Spec.Selector, o.Spec.Template,
 			o.Spec.VolumeClaimTemplates})
 	}
 	for _, o := range m.deployments {
-		workloads = append(workloads, workload{"Deployment", o.Name, m.least(o), o.Spec.Selector, o.Spec.Template, nil})
+		workloads = append(workloads, workload{"Deployment", o.Name, m.minReplicas(o), o.Spec.Selector, o.Spec.Template, nil})
 	}
 	for _, o := range m.cronJobs {
 		workloads = append(workloads, workload{"CronJob", o.Name, 0, nil, o.Spec.JobTemplate.Spec.Template, nil})
@@ -32,17 +32,17 @@ func (m *manifest) workloads() (workloads []workload) {
 	return workloads
 }
 
-// least returns the replica count of a Deployment, or the minimum count of its autoscaler.
-func (m *manifest) least(d appsv1.Deployment) int {
+// minReplicas returns the replica count of a Deployment, or the minimum count of its autoscaler.
+func (m *manifest) minReplicas(d appsv1.Deployment) int {
 	for _, a := range m.autoscalers {
 		if a.Spec.ScaleTargetRef.Name == d.Name && d.Spec.Replicas == nil {
-			return replicas(a.Spec.MinReplicas)
+			return replicasOrDefault(a.Spec.MinReplicas)
 		}
 	}
-	return replicas(d.Spec.Replicas)
+	return replicasOrDefault(d.Spec.Replicas)
 }
 
-func replicas(n *int32) int {
+func replicasOrDefault(n *int32) int {
 	if n == nil {
 		return 1
 	}
@@ -51,7 +51,7 @@ func replicas(n *int32) int {
 
 // sidecar returns the init container named sidelock, or the zero value if there is none.
 func (w workload) sidecar() corev1.Container {
-	for _, c := range w.pod.Spec.InitContainers {
+	for _, c := range w.podTemplate.Spec.InitContainers {
 		if c.Name == "sidelock" {
 			return c
 		}
@@ -61,26 +61,26 @@ func (w workload) sidecar() corev1.Container {
 
 // containers returns all containers of the pod, including init containers.
 func (w workload) containers() []corev1.Container {
-	return append(append([]corev1.Container{}, w.pod.Spec.InitContainers...), w.pod.Spec.Containers...)
+	return append(append([]corev1.Container{}, w.podTemplate.Spec.InitContainers...), w.podTemplate.Spec.Containers...)
 }
 
 // podInfo holds the pod fields that the kubelet exposes through the downward API.
 type podInfo struct{ name, ip, zone string }
 
-// variables returns the environment of the sidecar in the pod p.
-func (w workload) variables(p podInfo) (map[string]string, error) {
+// sidecarEnv returns the environment of the sidecar in the pod p.
+func (w workload) sidecarEnv(p podInfo) (map[string]string, error) {
 	known := map[string]string{"metadata.name": p.name, "status.podIP": p.ip,
 		"metadata.labels['topology.kubernetes.io/zone']": p.zone}
 	env := map[string]string{}
 	for _, e := range w.sidecar().Env {
-		env[e.Name] = w.expand(e.Value)
+		env[e.Name] = w.expandEnvRefs(e.Value)
 		if from := e.ValueFrom; from != nil {
 			value, ok := "", false
 			if from.FieldRef != nil {
 				value, ok = known[from.FieldRef.FieldPath]
 			}
 			if !ok {
-				return nil, fmt.Errorf("%s comes from %v, which this check does not know", e.Name, from)
+				return nil, fmt.Errorf("environment variable %s has the unsupported source %v", e.Name, from)
 			}
 			env[e.Name] = value
 		}
@@ -88,19 +88,19 @@ func (w workload) variables(p podInfo) (map[string]string, error) {
 	return env, nil
 }
 
-// setting returns the value that the sidecar's environment gives a flag of serve, or "" if it is unset.
-func (w workload) setting(flag string) string {
+// flagValue returns the value that the sidecar's environment gives a flag of serve, or "" if it is unset.
+func (w workload) flagValue(flag string) string {
 	name := envForFlag(flag)
 	for _, e := range w.sidecar().Env {
 		if e.Name == name {
-			return w.expand(e.Value)
+			return w.expandEnvRefs(e.Value)
 		}
 	}
 	return ""
 }
 
-// expand replaces $(NAME) by the value of that variable, as the kubelet does.
-func (w workload) expand(value string) string {
+// expandEnvRefs replaces $(NAME) by the value of that variable, as the kubelet does.
+func (w workload) expandEnvRefs(value string) string {
 	for _, e := range w.sidecar().Env {
 		value = strings.ReplaceAll(value, "$("+e.Name+")", e.Value)
 	}
@@ -128,7 +128,7 @@ func findMount(c corev1.Container, path string) (m corev1.VolumeMount, ok bool) 
 
 // volume returns the pod's volume with the given name, or the zero value if there is none.
 func (w workload) volume(name string) corev1.Volume {
-	for _, v := range w.pod.Spec.Volumes {
+	for _, v := range w.podTemplate.Spec.Volumes {
 		if v.Name == name {
 			return v
 		}

@@ -30,7 +30,7 @@ func TestDashboardAndAlerts_UseExistingSeries(t *testing.T) {
 	cluster := chaos.Start(t, 3, slices.Concat(peerTLSArgs(t), []string{
 		"--ops-addr", "127.0.0.1:0", "--metrics-names", "deploy-waited,deploy-forgotten,deploy-queue,chief", "--raft-timing", "fast"})...)
 	p := startPrometheus(t, cluster, program)
-	chaos.Until(t, waitTimeout, "the first scrapes", func() error { return p.checkHasData(`count(sidelock_raft_term) == 3`) })
+	chaos.Eventually(t, waitTimeout, "the first scrapes", func() error { return p.checkHasData(`count(sidelock_raft_term) == 3`) })
 	forceElection(t, cluster)
 
 	queries = append(queries,
@@ -112,7 +112,7 @@ func (p *prometheus) wantAlerts() {
 			}
 		}
 	}
-	chaos.Until(p.t, waitTimeout, "every alert to be evaluated", func() error {
+	chaos.Eventually(p.t, waitTimeout, "every alert to be evaluated", func() error {
 		var rules struct {
 			Groups []struct {
 				Rules []struct{ Name, Health, LastError, State string }
@@ -147,7 +147,7 @@ func forceElection(t *testing.T, cluster *chaos.Cluster) {
 func peerTLSArgs(t *testing.T) []string {
 	t.Helper()
 	ca, dir := testca.New(t), t.TempDir()
-	cert, key := ca.Server(t, func(c *x509.Certificate) {
+	cert, key := ca.IssueServerCert(t, func(c *x509.Certificate) {
 		c.URIs = []*url.URL{{Scheme: "sidelock", Host: "deploy"}}
 		c.ExtKeyUsage = []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth}
 	})

@@ -41,7 +41,7 @@ global: {scrape_interval: 250ms, evaluation_interval: 1s}
 rule_files: [%q]
 scrape_configs: [{job_name: sidelock, static_configs: [{targets: [%s]}]}]
 `, rules, strings.Join(targets, ", ")))
-	log := cluster.Beside(program, "--config.file", config, "--storage.tsdb.path", filepath.Join(dir, "data"),
+	log := cluster.StartBackgroundProgram(program, "--config.file", config, "--storage.tsdb.path", filepath.Join(dir, "data"),
 		"--web.listen-address", "127.0.0.1:0")
 	address := awaitLogMatch(t, "Prometheus", func() string { return readFile(t, log) }, `msg="Listening on" address=(\S+)`)
 	return &prometheus{t, "http://" + address}
@@ -51,7 +51,7 @@ scrape_configs: [{job_name: sidelock, static_configs: [{targets: [%s]}]}]
 func awaitLogMatch(t *testing.T, who string, log func() string, line string) (part string) {
 	t.Helper()
 	pattern := regexp.MustCompile(line)
-	chaos.Until(t, waitTimeout, who+" to log "+line, func() error {
+	chaos.Eventually(t, waitTimeout, who+" to log "+line, func() error {
 		m := pattern.FindStringSubmatch(log())
 		if m == nil {
 			return fmt.Errorf("the log is\n%s", log())

@@ -23,7 +23,7 @@ const root = "../.."
 func (m *mutant) apply(t *testing.T, source string) string {
 	t.Helper()
 	if n := strings.Count(source, m.Old); n != 1 {
-		t.Fatalf("%s has %d places that read %q; a seeded bug needs exactly one", m.File, n, m.Old)
+		t.Fatalf("%s has %d occurrences of %q, but a mutant needs exactly one", m.File, n, m.Old)
 	}
 	return strings.Replace(source, m.Old, m.New, 1)
 }
@@ -41,7 +41,7 @@ func TestTable_MutantsApplyToSource(t *testing.T) {
 	names := map[string]bool{}
 	for _, m := range table {
 		if names[m.Name] {
-			t.Errorf("two seeded bugs are called %q", m.Name)
+			t.Errorf("two mutants are named %q", m.Name)
 		}
 		names[m.Name] = true
 		t.Run(strings.ReplaceAll(m.Name, " ", "-"), func(t *testing.T) { m.apply(t, m.source(t)) })

@@ -23,7 +23,7 @@ func TestMutants(t *testing.T) {
 }
 
 func (m *mutant) mustBeCaught(t *testing.T) {
-	out, err := testWithBugs(t, m.Pkg, []*mutant{m}, "-test.run="+m.Run, "-test.failfast", "-test.timeout=2m")
+	out, err := testWithMutants(t, m.Pkg, []*mutant{m}, "-test.run="+m.Run, "-test.failfast", "-test.timeout=2m")
 	switch {
 	case strings.Contains(out, "no tests to run"):
 		t.Fatalf("no test matches %s in %s", m.Run, m.Pkg)
@@ -39,10 +39,10 @@ func (m *mutant) mustBeCaught(t *testing.T) {
 
 // overlay returns an environment in which the go command builds the module with the given mutants. It also applies to
 // programs that the tests build.
-func overlay(t *testing.T, bugs ...*mutant) []string {
+func overlay(t *testing.T, mutants ...*mutant) []string {
 	t.Helper()
 	dir, sources, replace := t.TempDir(), map[string]string{}, map[string]string{}
-	for _, m := range bugs {
+	for _, m := range mutants {
 		if sources[m.File] == "" {
 			sources[m.File] = m.source(t)
 		}
@@ -59,27 +59,27 @@ func overlay(t *testing.T, bugs ...*mutant) []string {
 		}
 		replace[original] = mutated
 	}
-	words, err := json.Marshal(map[string]map[string]string{"Replace": replace})
+	overlayJSON, err := json.Marshal(map[string]map[string]string{"Replace": replace})
 	if err != nil {
 		t.Fatal(err)
 	}
 	list := filepath.Join(dir, "overlay.json")
-	if err := os.WriteFile(list, words, 0o600); err != nil {
+	if err := os.WriteFile(list, overlayJSON, 0o600); err != nil {
 		t.Fatal(err)
 	}
 	return append(os.Environ(), "GOFLAGS="+os.Getenv("GOFLAGS")+" -overlay="+list)
 }
 
-// testWithBugs builds the tests of pkg with the given mutants and runs them with flags. It returns their output, and
+// testWithMutants builds the tests of pkg with the given mutants and runs them with flags. It returns their output, and
 // an error if a test failed.
-func testWithBugs(t *testing.T, pkg string, bugs []*mutant, flags ...string) (string, error) {
+func testWithMutants(t *testing.T, pkg string, mutants []*mutant, flags ...string) (string, error) {
 	t.Helper()
-	program := filepath.Join(t.TempDir(), "bugs.test")
-	env := overlay(t, bugs...)
+	program := filepath.Join(t.TempDir(), "mutants.test")
+	env := overlay(t, mutants...)
 	build := exec.Command("go", "test", "-vet=off", "-tags=e2e", "-c", "-o", program, pkg)
 	build.Dir, build.Env = root, env
 	if out, err := build.CombinedOutput(); err != nil {
-		t.Fatalf("the seeded bug does not compile:\n%s", out)
+		t.Fatalf("the mutant does not compile:\n%s", out)
 	}
 	run := exec.Command(program, flags...)
 	run.Dir, run.Env = filepath.Join(root, pkg), env
@@ -87,13 +87,13 @@ func testWithBugs(t *testing.T, pkg string, bugs []*mutant, flags ...string) (st
 	return string(out), err
 }
 
-var searchTimeout = flag.Duration("simulate", 15*time.Minute, "how long the random search may take to find each mutant")
+var simulationTimeout = flag.Duration("simulate", 15*time.Minute, "how long the simulation may take to find each mutant")
 
-// TestSearch_FindsMutant logs how long the simulation in package raftnode needs to find each of simulationMutants.
-func TestSearch_FindsMutant(t *testing.T) {
+// TestSimulation_FindsMutants logs how long the simulation in package raftnode needs to find each mutant.
+func TestSimulation_FindsMutants(t *testing.T) {
 	for _, names := range simulationMutants {
-		bugs := mutantsNamed(t, names)
-		t.Run(strings.ReplaceAll(names[0], " ", "-"), func(t *testing.T) { mustBeFound(t, bugs, *searchTimeout) })
+		mutants := mutantsNamed(t, names)
+		t.Run(strings.ReplaceAll(names[0], " ", "-"), func(t *testing.T) { mustBeFound(t, mutants, *simulationTimeout) })
 	}
 }
 
@@ -104,9 +104,9 @@ var failureLine = regexp.MustCompile(`(?m)^\s+\w+_test\.go:\d+: .*$|^panic: .*$`
 var seedLine = regexp.MustCompile(`seed \d+; repeat it with.*`)
 
 // mustBeFound runs the simulation with the mutants until it fails. Each run uses different seeds.
-func mustBeFound(t *testing.T, bugs []*mutant, within time.Duration) {
+func mustBeFound(t *testing.T, mutants []*mutant, within time.Duration) {
 	begin := time.Now()
-	out, err := testWithBugs(t, "./raftnode", bugs, "-test.run=^TestSimulation$",
+	out, err := testWithMutants(t, "./raftnode", mutants, "-test.run=^TestSimulation$",
 		"-test.timeout="+(within+time.Minute).String(), "-simulate="+within.String(),
 		fmt.Sprint("-simulate-seed=", rand.Uint32()))
 	if err == nil {

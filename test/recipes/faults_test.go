@@ -57,7 +57,7 @@ func TestScripts_SidecarHangs_StopBeforeNextGrant(t *testing.T) {
 	scripts := []struct {
 		command string
 		on      *terminal
-		granted <-chan chaos.Answer // response to the competing client
+		granted <-chan chaos.Response // response to the competing client
 	}{
 		{command: `./hold.sh held ttl=15s -- ` + job},
 		{command: `./hold.sh held-stubbornly ttl=15s -- ` + termIgnoringJob},
@@ -89,12 +89,12 @@ func (term *terminal) await(want ...string) {
 }
 
 // acquireAsync has a competing client queue for a lock, and returns a channel for the response.
-func acquireAsync(n *chaos.Node, path string) <-chan chaos.Answer {
-	resp := make(chan chaos.Answer, 1)
+func acquireAsync(n *chaos.Node, path string) <-chan chaos.Response {
+	resp := make(chan chaos.Response, 1)
 	go func() {
 		ctx, cancel := context.WithTimeout(context.Background(), 4*time.Minute)
 		defer cancel()
-		resp <- n.Ask(ctx, "POST", path, "wait", "3m", "owner", "another")
+		resp <- n.Do(ctx, "POST", path, "wait", "3m", "owner", "another")
 	}()
 	return resp
 }
@@ -110,7 +110,7 @@ func TestHoldScript_SidecarRestarts_KeepsLock(t *testing.T) {
 	killed := time.Now()
 	cluster.Nodes[0].Kill()
 	cluster.Nodes[0].Start()
-	chaos.Until(t, 30*time.Second, "the first lease to outlive its original TTL", func() error {
+	chaos.Eventually(t, 30*time.Second, "the first lease to outlive its original TTL", func() error {
 		after := cluster.Nodes[1].Get("/v1/locks/restarted").Want(t, 200).Body.Holders
 		if len(after) != 1 || after[0].Token != before[0].Token || !term.jobRunning() {
 			t.Fatalf("%s after the kill: held by %v, as before by %v; the command runs: %v", time.Since(killed), after, before,
@@ -159,7 +159,7 @@ func TestHoldScript_Killed_CommandExits(t *testing.T) {
 	if a := <-granted; a.Status != 201 {
 		t.Fatalf("%s", a)
 	}
-	chaos.Until(t, 10*time.Second, "the command to end", func() error {
+	chaos.Eventually(t, 10*time.Second, "the command to end", func() error {
 		if term.jobRunning() {
 			return errors.New("still there")
 		}
@@ -173,7 +173,7 @@ func TestHoldScript_DelayedKeepalives_StopsBeforeNextGrant(t *testing.T) {
 	t.Parallel()
 	const ttl = 10 * time.Second
 	cluster := chaos.Start(t, 3)
-	link := cluster.Nodes[0].LinkAPI()
+	link := cluster.Nodes[0].StartAPILink()
 	term := openTerminal(t, cluster, "SIDELOCK_SERVER=http://"+link.Addr)
 	term.do(fmt.Sprintf("./hold.sh late ttl=%s -- %s 2>/dev/null &", ttl, job), "working")
 	link.Cut()

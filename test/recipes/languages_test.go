@@ -39,11 +39,11 @@ func TestLockScript_SidecarHangs_StopsBeforeNextGrant(t *testing.T) {
 	election.do("SIDELOCK_SERVER=http://localhost:5635 " + run + "elections/bash" + quiet)
 	election.run(step{at: "here", command: "curl -s localhost:5635/v1/elections/bash | jq '.candidates | length'",
 		status: "200", want: []string{"1"}})
-	granted := make(chan chaos.Answer, 1)
+	granted := make(chan chaos.Response, 1)
 	go func() {
 		granted <- cluster.Nodes[1].Post("/v1/locks/bash", "wait", "50s", "ttl", "1s", "owner", "another")
 	}()
-	chaos.Until(t, pollTimeout, "another to wait", func() error {
+	chaos.Eventually(t, pollTimeout, "another to wait", func() error {
 		if a := cluster.Nodes[1].Get("/v1/locks/bash"); len(a.Body.Queue) != 1 {
 			return fmt.Errorf("%s", a)
 		}

@@ -11,7 +11,7 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	testenv.RestoreSignals()
+	testenv.RestoreIgnoredSignals()
 	testenv.SetParallel(3)
 	os.Exit(chaos.Main(m))
 }

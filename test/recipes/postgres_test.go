@@ -50,7 +50,7 @@ func TestFencingPage_SQL_RejectsStaleToken(t *testing.T) {
 // psql needs to connect. The server stops when the test finishes.
 func startPostgres(t *testing.T) (env []string) {
 	t.Helper()
-	bin := chaos.PostgresPrograms(t)
+	bin := chaos.PostgresBinDir(t)
 	dir, err := os.MkdirTemp("", "pg") // short, because socket paths are limited to about 100 bytes
 	if err != nil {
 		t.Fatal(err)
@@ -89,7 +89,7 @@ func startPostgres(t *testing.T) (env []string) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { stopPostgres(t, server, log.Name()) })
-	chaos.Until(t, postgresTimeout, "PostgreSQL to respond", func() error {
+	chaos.Eventually(t, postgresTimeout, "PostgreSQL to respond", func() error {
 		return command("pg_isready", "-q", "-h", dir).Run()
 	})
 	return []string{"PATH=" + bin + string(os.PathListSeparator) + os.Getenv("PATH"), "PGHOST=" + dir, "PGUSER=postgres",

@@ -50,7 +50,7 @@ func runPage(t *testing.T, p page, atLeast int) {
 	}
 	checkUniqueLockNames(t, p.blocks)
 	cluster := chaos.Start(t, 3)
-	chaos.Together(t, p.blocks, block.name, func(t *testing.T, b block) {
+	chaos.RunConcurrentSubtests(t, p.blocks, block.name, func(t *testing.T, b block) {
 		var env []string
 		if b.uses("psql") {
 			env = startPostgres(t)

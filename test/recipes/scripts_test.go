@@ -90,7 +90,7 @@ func TestLockScript_SIGHUPOrFailure_ReleasesLock(t *testing.T) {
 
 func awaitFree(t *testing.T, cluster *chaos.Cluster, lock string) {
 	t.Helper()
-	chaos.Until(t, 15*time.Second, lock+" to be free", func() error {
+	chaos.Eventually(t, 15*time.Second, lock+" to be free", func() error {
 		if a := cluster.Nodes[0].Get("/v1/locks/" + lock); a.Body.State != "free" {
 			return errors.New(a.Body.State)
 		}

@@ -58,7 +58,7 @@ func TestSpreadScript_OneLeadsAll_BalancesLeaders(t *testing.T) {
 		for i := range elections {
 			candidates.Go(func() { runCandidate(ctx, t, n, fmt.Sprintf("shard-%d", i)) })
 		}
-		chaos.Until(t, 30*time.Second, n.Name+" to stand for all elections", func() error {
+		chaos.Eventually(t, 30*time.Second, n.Name+" to stand for all elections", func() error {
 			if count, waiting := leaders(); count["n1"] != elections || waiting != nodes*elections {
 				return fmt.Errorf("leaders %v, %d waiting", count, waiting)
 			}

@@ -190,7 +190,7 @@ func (term *terminal) run(s step) {
 		term.expect(s, want, true)
 		return
 	case isReadOnlyCurl.MatchString(command):
-		chaos.UntilSeldom(term.t, pollTimeout, s.at+": "+command, func() error {
+		chaos.EventuallyWithSlowPoll(term.t, pollTimeout, s.at+": "+command, func() error {
 			rest, err := term.runCurl(s, command)
 			if err == nil && len(rest) > 0 {
 				err = fmt.Errorf("the page has still %q", rest)

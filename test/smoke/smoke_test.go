@@ -23,9 +23,9 @@ func TestFailover_LeaderKilled_KeepsLockAndReportsMetrics(t *testing.T) {
 	const lock = "/v1/locks/nightly"
 	cluster := chaos.Start(t, 3)
 	leader := cluster.Leader()
-	survivors := cluster.Others(leader)
-	acquire := func(node *chaos.Node, owner string) func() chaos.Answer {
-		return func() chaos.Answer {
+	survivors := cluster.NodesExcept(leader)
+	acquire := func(node *chaos.Node, owner string) func() chaos.Response {
+		return func() chaos.Response {
 			return node.Post(lock, "owner", owner, "ttl", "10m", "lease", "smoke-test-lease-of-"+owner)
 		}
 	}
@@ -36,7 +36,7 @@ func TestFailover_LeaderKilled_KeepsLockAndReportsMetrics(t *testing.T) {
 
 	// The lock is still held, and its holder can release it through another node.
 	eventually(t, acquire(survivors[0], "web-1"), http.StatusLocked)
-	eventually(t, func() chaos.Answer { return survivors[1].Delete(lock, "lease", first.Body.Lease) }, http.StatusOK)
+	eventually(t, func() chaos.Response { return survivors[1].Delete(lock, "lease", first.Body.Lease) }, http.StatusOK)
 	second := eventually(t, acquire(survivors[0], "web-2"), http.StatusCreated, http.StatusOK)
 	if second.Body.Token <= first.Body.Token {
 		t.Errorf("fencing token after the failover is %d, want more than %d", second.Body.Token, first.Body.Token)
@@ -48,15 +48,15 @@ func TestFailover_LeaderKilled_KeepsLockAndReportsMetrics(t *testing.T) {
 		if node == newLeader {
 			want[2] = "sidelock_raft_is_leader 1"
 		}
-		chaos.Until(t, timeout, "the metrics of "+node.Name, func() error { return checkMetrics(node, want) })
+		chaos.Eventually(t, timeout, "the metrics of "+node.Name, func() error { return checkMetrics(node, want) })
 	}
 }
 
 // eventually repeats an idempotent request while the cluster is unavailable, and requires the first
 // definite response to have one of the given statuses.
-func eventually(t *testing.T, request func() chaos.Answer, statuses ...int) (resp chaos.Answer) {
+func eventually(t *testing.T, request func() chaos.Response, statuses ...int) (resp chaos.Response) {
 	t.Helper()
-	chaos.Until(t, timeout, "a definite response", func() error {
+	chaos.Eventually(t, timeout, "a definite response", func() error {
 		if resp = request(); resp.Err != nil || resp.Status >= http.StatusInternalServerError {
 			return errors.New(resp.String())
 		}

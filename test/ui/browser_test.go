@@ -31,7 +31,7 @@ var browser context.Context
 
 func TestMain(m *testing.M) {
 	flag.Parse()
-	os.Exit(chaos.Around(func() int {
+	os.Exit(chaos.BuildAndRun(func() int {
 		ctx, cancel := chromedp.NewContext(context.Background())
 		defer cancel()
 		if err := chromedp.Do(ctx); err != nil {
@@ -49,9 +49,9 @@ type page struct {
 	ctx    context.Context
 	origin string
 
-	mu     sync.Mutex
-	faults []string
-	bears  []string // substrings of expected errors
+	mu             sync.Mutex
+	faults         []string
+	expectedErrors []string // substrings of expected errors
 }
 
 // openPage opens the UI of node n. During cleanup, it fails the test for every error that the browser reported,
@@ -64,16 +64,16 @@ func openPage(t *testing.T, n *chaos.Node, expectedErrors ...string) *page {
 	return openPageInContext(t, ctx, n, expectedErrors...)
 }
 
-// beside opens the UI in another tab of the same browser context.
-func (p *page) beside(n *chaos.Node) *page {
+// openSecondTab opens the UI in another tab of the same browser context.
+func (p *page) openSecondTab(n *chaos.Node) *page {
 	p.t.Helper()
 	ctx, cancel := chromedp.NewContext(p.ctx)
 	p.t.Cleanup(cancel)
-	return openPageInContext(p.t, ctx, n, p.bears...)
+	return openPageInContext(p.t, ctx, n, p.expectedErrors...)
 }
 
-// inSight simulates a change in the tab's visibility. In a headless browser, all tabs are otherwise visible.
-func (p *page) inSight(visible bool) {
+// setVisible simulates a change in the tab's visibility. In a headless browser, all tabs are otherwise visible.
+func (p *page) setVisible(visible bool) {
 	p.t.Helper()
 	mustEvaluate[any](p,
 		fmt.Sprintf(
@@ -82,9 +82,9 @@ func (p *page) inSight(visible bool) {
 
 func openPageInContext(t *testing.T, ctx context.Context, n *chaos.Node, expectedErrors ...string) *page {
 	t.Helper()
-	p := &page{t: t, ctx: ctx, origin: "http://" + n.API, bears: expectedErrors}
+	p := &page{t: t, ctx: ctx, origin: "http://" + n.API, expectedErrors: expectedErrors}
 	// The first call creates the tab, which is closed when that call's context is done.
-	err0 := chromedp.Listen(ctx, p.hear)
+	err0 := chromedp.Listen(ctx, p.recordBrowserEvent)
 	_, err1 := chromedp.Call(ctx, network.Enable, network.EnableParams{})
 	_, err2 := chromedp.Call(ctx, log.Enable, cdp.Empty{})
 	if err := errors.Join(err0, err1, err2); err != nil {
@@ -95,8 +95,8 @@ func openPageInContext(t *testing.T, ctx context.Context, n *chaos.Node, expecte
 	return p
 }
 
-// hear records unexpected errors and requests. It runs on the browser's event goroutine.
-func (p *page) hear(event any) {
+// recordBrowserEvent records unexpected errors and requests. It runs on the browser's event goroutine.
+func (p *page) recordBrowserEvent(event any) {
 	var fault string
 	switch e := event.(type) {
 	case *network.EventRequestWillBeSent:
@@ -107,7 +107,7 @@ func (p *page) hear(event any) {
 	case *runtime.EventExceptionThrown:
 		fault = fmt.Sprintf("an exception: %+v", e.ExceptionDetails)
 	case *runtime.EventConsoleAPICalled:
-		fault = fmt.Sprintf("the console was told: %s", e.Type)
+		fault = fmt.Sprintf("unexpected console message of type %s", e.Type)
 	case *log.EventEntryAdded:
 		fault = fmt.Sprintf("%s %s: %s (%s)", e.Entry.Source, e.Entry.Level, e.Entry.Text, e.Entry.URL)
 	default:
@@ -116,7 +116,7 @@ func (p *page) hear(event any) {
 	if strings.Contains(fault, "net::ERR_NETWORK_CHANGED") {
 		return // a local IP address was added or removed; the browser retries
 	}
-	for _, b := range p.bears {
+	for _, b := range p.expectedErrors {
 		if strings.Contains(fault, b) {
 			return
 		}
@@ -171,10 +171,10 @@ func (p *page) text(selector string) string {
 	return mustEvaluate[string](p, textExpr(selector))
 }
 
-// shows waits until the text of an element contains all of parts.
-func (p *page) shows(selector string, parts ...string) {
+// awaitText waits until the text of an element contains all of parts.
+func (p *page) awaitText(selector string, parts ...string) {
 	p.t.Helper()
-	chaos.Until(p.t, renderTimeout, fmt.Sprintf("%s to show %q", selector, parts), func() error {
+	chaos.Eventually(p.t, renderTimeout, fmt.Sprintf("%s to show %q", selector, parts), func() error {
 		shown, err := evaluate[string](p, textExpr(selector))
 		for _, part := range parts {
 			if err == nil && !strings.Contains(shown, part) {
@@ -185,10 +185,10 @@ func (p *page) shows(selector string, parts ...string) {
 	})
 }
 
-// holds waits until a JavaScript expression is true.
-func (p *page) holds(expression string) {
+// awaitCondition waits until a JavaScript expression is true.
+func (p *page) awaitCondition(expression string) {
 	p.t.Helper()
-	chaos.Until(p.t, renderTimeout, expression, func() error {
+	chaos.Eventually(p.t, renderTimeout, expression, func() error {
 		is, err := evaluate[bool](p, "Boolean("+expression+")")
 		if err == nil && !is {
 			err = errors.New("it is not so")

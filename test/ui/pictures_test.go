@@ -42,8 +42,8 @@ type screenshot struct {
 // cluster after a node has been killed. Nothing may overflow the viewport horizontally.
 func TestPictures(t *testing.T) {
 	g := chaos.Start(t, 3)
-	victim := g.Others(g.Leader())[0]
-	n, other := g.Others(victim)[0], g.Others(victim)[1]
+	victim := g.NodesExcept(g.Leader())[0]
+	n, other := g.NodesExcept(victim)[0], g.NodesExcept(victim)[1]
 	acquireMany(t, n, 300)
 	length := 6 * time.Second
 	if *pictures != "" {
@@ -79,11 +79,11 @@ func (v screenshot) take(t *testing.T, p *page) {
 	}
 	p.do(chromedp.EmulateViewport(v.width, v.height, chromedp.EmulateScale(v.scale)),
 		chromedp.Navigate(p.origin+"/ui"+v.query))
-	p.shows("body", v.shows)
-	p.shows("#connection", "live")
-	p.holds("document.querySelector('#feed').textContent.includes('disconnected')") // the longest word fits on one line
-	p.holds("[...document.querySelectorAll('#feed .event')].every(e => e.offsetHeight < 30)")
-	p.holds("document.documentElement.scrollWidth <= innerWidth")
+	p.awaitText("body", v.shows)
+	p.awaitText("#connection", "live")
+	p.awaitCondition("document.querySelector('#feed').textContent.includes('disconnected')") // the longest word fits on one line
+	p.awaitCondition("[...document.querySelectorAll('#feed .event')].every(e => e.offsetHeight < 30)")
+	p.awaitCondition("document.documentElement.scrollWidth <= innerWidth")
 	if *pictures == "" {
 		return
 	}
@@ -129,15 +129,15 @@ func quantizePNG(t *testing.T, picture []byte) []byte {
 // populateCluster creates locks, waiters and elections so that the cluster looks busy.
 func populateCluster(t *testing.T, n, other *chaos.Node) {
 	t.Helper()
-	take := func(at *chaos.Node, name, owner, ttl string, more ...string) chaos.Answer {
+	take := func(at *chaos.Node, name, owner, ttl string, more ...string) chaos.Response {
 		t.Helper()
 		return at.Post("/v1/locks/"+name, append([]string{"owner", owner, "ttl", ttl}, more...)...).Want(t, 201)
 	}
 	stuck := take(other, "billing:invoices", "billing-7f9c-2", "1h")
-	n.Admin("DELETE", fmt.Sprintf("/v1/locks/billing:invoices/holders/%d", stuck.Body.Token), "message",
+	n.AdminRequest("DELETE", fmt.Sprintf("/v1/locks/billing:invoices/holders/%d", stuck.Body.Token), "message",
 		"stuck since noon, ticket 4711", "immediate", "true").Want(t, 200)
 	take(other, "billing:invoices", "billing-7f9c-4", "1s")
-	chaos.Until(t, renderTimeout, "a lease to expire", func() error {
+	chaos.Eventually(t, renderTimeout, "a lease to expire", func() error {
 		if a := n.Get("/v1/locks/billing:invoices"); len(a.Body.Holders) > 0 {
 			return fmt.Errorf("%s", a)
 		}

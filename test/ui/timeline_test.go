@@ -35,7 +35,7 @@ func generateHistory(t *testing.T, n *chaos.Node, length time.Duration) {
 			case "expired":
 				ttl = strconv.Itoa(max(1000, int(length.Milliseconds())*(to-from)/60)) + "ms"
 			}
-			held := n.Ask(t.Context(), "POST", "/v1/locks/"+name, "owner", owner, "ttl", ttl, "wait", "5m")
+			held := n.Do(t.Context(), "POST", "/v1/locks/"+name, "owner", owner, "ttl", ttl, "wait", "5m")
 			if held.Status != 201 {
 				t.Errorf("%s of %s: %s", name, owner, held)
 				return
@@ -45,7 +45,7 @@ func generateHistory(t *testing.T, n *chaos.Node, length time.Duration) {
 			case "released":
 				n.Delete("/v1/locks/"+name, "lease", held.Body.Lease)
 			case "force_released":
-				n.Admin("DELETE", fmt.Sprintf("/v1/locks/%s/holders/%d", name, held.Body.Token), "message",
+				n.AdminRequest("DELETE", fmt.Sprintf("/v1/locks/%s/holders/%d", name, held.Body.Token), "message",
 					"stuck since noon, ticket 4711", "immediate", "true")
 			}
 		})
@@ -71,17 +71,17 @@ func TestTimeline_EachEndReason_ShowsBar(t *testing.T) {
 	generateHistory(t, n, 10*time.Second)
 	p := openPage(t, n)
 	mustEvaluate[any](p, "document.querySelector('#view-history').click()")
-	p.holds("location.search === '?view=past'")
+	p.awaitCondition("location.search === '?view=past'")
 	bars := func(name string) string {
 		return "[...document.querySelectorAll('#lock-history .line[aria-label=\"" + name +
 			"\"] .bar')].map(b => b.className.slice(4) + ' ' + b.innerText).join()"
 	}
-	p.holds(bars("reports:nightly") + " === 'released cron@db-1,force_released cron@db-2,held cron@db-3'")
-	p.holds(bars("shop:checkout") + " === 'released billing-0,lost billing-1,released billing-2,held billing-0'")
-	p.holds(bars("shop:export") + " === 'expired loader-7f9c,released loader-b20d,held loader-c1a4'")
-	p.shows("#lock-history .line[aria-label=\"reports:nightly\"] p", "3 grants, longest wait 3.")
+	p.awaitCondition(bars("reports:nightly") + " === 'released cron@db-1,force_released cron@db-2,held cron@db-3'")
+	p.awaitCondition(bars("shop:checkout") + " === 'released billing-0,lost billing-1,released billing-2,held billing-0'")
+	p.awaitCondition(bars("shop:export") + " === 'expired loader-7f9c,released loader-b20d,held loader-c1a4'")
+	p.awaitText("#lock-history .line[aria-label=\"reports:nightly\"] p", "3 grants, longest wait 3.")
 	// The wait is drawn directly before its grant, and the grant directly after the previous one.
-	p.holds(`(() => {
+	p.awaitCondition(`(() => {
 		const [first, second] = document.querySelectorAll('#lock-history .line[aria-label="reports:nightly"] .bar');
 		const [wait, bar] = [second.querySelector('i'), second.querySelector('a')].map((e) => e.getBoundingClientRect());
 		const before = first.querySelector('a').getBoundingClientRect();
@@ -91,12 +91,12 @@ func TestTimeline_EachEndReason_ShowsBar(t *testing.T) {
 	// Tab focuses the latest grant of a lock, and the arrow keys move to the others.
 	mustEvaluate[any](p, "document.querySelector('#lock-history .line[aria-label=\"reports:nightly\"] p a').focus()")
 	p.press(kb.Tab)
-	p.shows("#lock-history .caption", "cron@db-3 has held it for", "had waited 3.")
+	p.awaitText("#lock-history .caption", "cron@db-3 has held it for", "had waited 3.")
 	p.press(kb.ArrowLeft)
-	p.shows("#lock-history .caption", "cron@db-2 held it for", "force_released", "stuck since noon, ticket 4711")
+	p.awaitText("#lock-history .caption", "cron@db-2 held it for", "force_released", "stuck since noon, ticket 4711")
 	p.press(kb.Enter)
-	p.shows("#detail-title", "reports:nightly")
-	p.holds("document.querySelectorAll('#detail .bar').length === 3")
+	p.awaitText("#detail-title", "reports:nightly")
+	p.awaitCondition("document.querySelectorAll('#detail .bar').length === 3")
 
 	// In print, the bars keep their colors and the controls are hidden.
 	for _, media := range []string{"print", ""} {
@@ -104,17 +104,17 @@ func TestTimeline_EachEndReason_ShowsBar(t *testing.T) {
 		if _, err := chromedp.Call(p.ctx, emulation.SetEmulatedMedia, how); err != nil {
 			t.Fatal(err)
 		}
-		p.holds(fmt.Sprintf(`(getComputedStyle(document.querySelector('.views')).display === 'none') === %t`, media != ""))
-		p.holds(fmt.Sprintf(`(getComputedStyle(document.querySelector('.bar a')).printColorAdjust === 'exact') === %t`,
+		p.awaitCondition(fmt.Sprintf(`(getComputedStyle(document.querySelector('.views')).display === 'none') === %t`, media != ""))
+		p.awaitCondition(fmt.Sprintf(`(getComputedStyle(document.querySelector('.bar a')).printColorAdjust === 'exact') === %t`,
 			media != ""))
-		p.holds("document.querySelector('.bar a').offsetWidth > 0")
+		p.awaitCondition("document.querySelector('.bar a').offsetWidth > 0")
 	}
 
 	mustEvaluate[any](p, "document.querySelector('#search').focus()")
 	p.press("exp nightly")
-	p.holds("document.querySelectorAll('#lock-history .line').length === 2")
+	p.awaitCondition("document.querySelectorAll('#lock-history .line').length === 2")
 	mustEvaluate[any](p, "document.querySelector('#earlier').click()")
-	p.holds("new URLSearchParams(location.search).has('until') && !document.querySelector('#later').disabled")
+	p.awaitCondition("new URLSearchParams(location.search).has('until') && !document.querySelector('#later').disabled")
 	mustEvaluate[any](p, "history.back()")
-	p.holds("!new URLSearchParams(location.search).has('until') && document.querySelector('#later').disabled")
+	p.awaitCondition("!new URLSearchParams(location.search).has('until') && document.querySelector('#later').disabled")
 }

@@ -24,25 +24,25 @@ var methods = []string{"get", "put", "post", "delete", "options", "head", "patch
 
 // groupByTag returns the sections and their endpoints in document order.
 func groupByTag(root *node) (sections []*section) {
-	for _, tag := range root.get("tags").all() {
-		sections = append(sections, &section{name: tag.require("name").text(), description: prose(tag.get("description"))})
+	for _, tag := range root.get("tags").childNodes() {
+		sections = append(sections, &section{name: tag.require("name").text(), description: markdownText(tag.get("description"))})
 	}
-	for _, path := range root.get("paths").all() {
+	for _, path := range root.get("paths").childNodes() {
 		for _, child := range path.children {
 			if !slices.Contains(methods, child.key) {
 				continue
 			}
 			op := path.get(child.key)
-			tags := op.get("tags").texts()
+			tags := op.get("tags").scalarValues()
 			i := slices.IndexFunc(sections, func(s *section) bool { return slices.Equal(tags, []string{s.name}) })
 			if i < 0 {
-				op.fail("an operation must have exactly one of the top-level tags")
+				op.recordError("an operation must have exactly one of the top-level tags")
 				continue
 			}
 			sections[i].endpoints = append(sections[i].endpoints, endpoint{
-				op: op, id: op.require("operationId").text(), summary: prose(op.require("summary")),
+				op: op, id: op.require("operationId").text(), summary: markdownText(op.require("summary")),
 				requestLine: strings.ToUpper(op.key) + " " + path.key, permission: describePermission(op),
-				parameters: slices.Concat(path.get("parameters").all(), op.get("parameters").all()),
+				parameters: slices.Concat(path.get("parameters").childNodes(), op.get("parameters").childNodes()),
 			})
 		}
 	}
@@ -53,9 +53,9 @@ func groupByTag(root *node) (sections []*section) {
 // a sidecar without an auth file, which the introduction explains.
 func describePermission(op *node) string {
 	var verbs []string
-	for _, requirement := range op.require("security").all() {
-		if required := requirement.get("apiKey").texts(); len(required) > 0 {
-			verbs = append(verbs, strings.Join(mapSlice(required, code), " and "))
+	for _, requirement := range op.require("security").childNodes() {
+		if required := requirement.get("apiKey").scalarValues(); len(required) > 0 {
+			verbs = append(verbs, strings.Join(mapSlice(required, inlineCode), " and "))
 		}
 	}
 	if len(verbs) == 0 {
@@ -67,8 +67,8 @@ func describePermission(op *node) string {
 func (p *page) writeEndpoint(e endpoint) {
 	p.heading(3, e.summary, anchorOf("op", e.id))
 	p.codeBlock("text", e.requestLine)
-	p.paragraph(prose(e.op.get("description")))
-	p.block("- Required permission: " + e.permission + "\n- Operation ID: " + code(e.id))
+	p.paragraph(markdownText(e.op.get("description")))
+	p.block("- Required permission: " + e.permission + "\n- Operation ID: " + inlineCode(e.id))
 	if len(e.parameters) > 0 {
 		p.block("**Parameters**")
 		p.table([]string{"Name", "In", "Type", "Required", "Description"}, mapSlice(e.parameters, parameterRow))
@@ -83,9 +83,9 @@ func parameterRow(parameter *node) []string {
 	parameter = parameter.resolve()
 	schema := parameter.require("schema")
 	return []string{
-		code(parameter.require("name").text()), parameter.require("in").text(), typeName(schema),
+		inlineCode(parameter.require("name").text()), parameter.require("in").text(), typeName(schema),
 		yesNo(parameter.get("required").text() == "true"),
-		joinNonEmpty(" ", prose(parameter.require("description")), describeConstraints(schema)),
+		joinNonEmpty(" ", markdownText(parameter.require("description")), describeConstraints(schema)),
 	}
 }
 
@@ -101,7 +101,7 @@ func (p *page) writeRequestBody(content *node) {
 	p.block("**Request body**")
 	p.paragraph(describeContent(content) + ".")
 	var written []*node
-	for _, media := range content.all() {
+	for _, media := range content.childNodes() {
 		if schema := media.get("schema").resolve(); !slices.Contains(written, schema) {
 			p.writeFields(schema)
 			written = append(written, schema)
@@ -114,16 +114,16 @@ func (p *page) writeRequestBody(content *node) {
 func describeContent(content *node) string {
 	var types []string
 	mediaByType := map[string][]string{}
-	for _, media := range content.all() {
+	for _, media := range content.childNodes() {
 		schema := media.require("schema")
 		name := typeName(schema)
-		if details := joinNonEmpty(" ", prose(schema.get("description")), describeConstraints(schema)); details != "" {
+		if details := joinNonEmpty(" ", markdownText(schema.get("description")), describeConstraints(schema)); details != "" {
 			name += " (" + strings.TrimSuffix(details, ".") + ")"
 		}
 		if mediaByType[name] == nil {
 			types = append(types, name)
 		}
-		mediaByType[name] = append(mediaByType[name], code(media.key))
+		mediaByType[name] = append(mediaByType[name], inlineCode(media.key))
 	}
 	return strings.Join(mapSlice(types, func(name string) string {
 		return name + " as " + strings.Join(mediaByType[name], " or ")
@@ -132,13 +132,13 @@ func describeContent(content *node) string {
 
 // writeExamples writes the examples of a body. Named examples are the consecutive lines of a stream.
 func (p *page) writeExamples(title string, content *node) {
-	for _, media := range content.all() {
+	for _, media := range content.childNodes() {
 		if example := media.get("example"); example != nil {
 			p.block("**" + title + "**")
 			p.jsonBlock(example.json())
 		}
 		var lines []string
-		for _, example := range media.get("examples").all() {
+		for _, example := range media.get("examples").childNodes() {
 			if value := example.require("value"); value != nil {
 				lines = append(lines, value.json())
 			}
@@ -155,9 +155,9 @@ func (p *page) writeResponses(responses *node) {
 	var rows [][]string
 	var common, headers []string
 	var inline []*node
-	for _, response := range responses.all() {
+	for _, response := range responses.childNodes() {
 		status, shared := response.key, response.resolve()
-		description := prose(shared.require("description"))
+		description := markdownText(shared.require("description"))
 		if shared == response {
 			rows = append(rows, []string{status, description, describeContent(response.get("content"))})
 			headers = append(headers, p.linkHeaders(response)...)
@@ -182,7 +182,7 @@ func (p *page) writeResponses(responses *node) {
 	}
 	p.block(strings.Join(notes, "\n"))
 	for _, response := range inline {
-		for _, media := range response.get("content").all() {
+		for _, media := range response.get("content").childNodes() {
 			if schema := media.get("schema"); schema.get("properties") != nil { // an inline object
 				p.block("**Response body (" + response.key + ")**")
 				p.writeFields(schema)

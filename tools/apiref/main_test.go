@@ -188,7 +188,7 @@ func findExamples(n *node, url string) (examples []example) {
 	if value := n.get("example"); isMediaType && value != nil {
 		examples = append(examples, example{value, url + "/schema"})
 	}
-	for _, e := range n.get("examples").all() {
+	for _, e := range n.get("examples").childNodes() {
 		if isMediaType {
 			examples = append(examples, example{e.get("value"), url + "/schema"})
 		} else {

@@ -31,8 +31,8 @@ func (m *markdown) heading(level int, title, anchor string) {
 	m.block(strings.Repeat("#", level) + " " + title)
 }
 
-// unbreakable matches a word. Links and code spans count as part of one word even if they contain spaces.
-var unbreakable = regexp.MustCompile("(?:\\[[^\\]]*\\]\\(|`[^`]*`|\\S)+")
+// unbreakableWord matches a word. Links and code spans count as part of one word even if they contain spaces.
+var unbreakableWord = regexp.MustCompile("(?:\\[[^\\]]*\\]\\(|`[^`]*`|\\S)+")
 
 // paragraph adds the concatenated sentences, wrapped at lineWidth. Text that has line breaks keeps its layout.
 func (m *markdown) paragraph(sentences ...string) {
@@ -42,7 +42,7 @@ func (m *markdown) paragraph(sentences ...string) {
 		return
 	}
 	var lines []string
-	for _, word := range unbreakable.FindAllString(text, -1) {
+	for _, word := range unbreakableWord.FindAllString(text, -1) {
 		if last := len(lines) - 1; last >= 0 && len(lines[last])+1+len(word) <= lineWidth {
 			lines[last] += " " + word
 		} else {
@@ -79,9 +79,9 @@ func (m *markdown) jsonBlock(value string) {
 	m.codeBlock("json", value)
 }
 
-func code(text string) string { return "`" + text + "`" }
+func inlineCode(text string) string { return "`" + text + "`" }
 
-func codeList(values []string) string { return strings.Join(mapSlice(values, code), ", ") }
+func codeList(values []string) string { return strings.Join(mapSlice(values, inlineCode), ", ") }
 
 func link(text, anchor string) string { return "[" + text + "](#" + anchor + ")" }
 
@@ -91,15 +91,15 @@ func anchorOf(kind, name string) string {
 
 var linkTarget = regexp.MustCompile(`\]\([^)]*\)`)
 
-// prose returns the Markdown text of n. Links in the specification are relative to api/, so it rewrites them to be
+// markdownText returns the Markdown text of n. Links in the specification are relative to api/, so it rewrites them to be
 // relative to docs/reference/.
-func prose(n *node) string {
+func markdownText(n *node) string {
 	return linkTarget.ReplaceAllStringFunc(strings.TrimSpace(n.text()), func(target string) string {
 		if page, ok := strings.CutPrefix(target, "](../docs/"); ok {
 			return "](../" + page
 		}
 		if !strings.HasPrefix(target, "](https://") {
-			n.fail("a link must start with ../docs/ or https://")
+			n.recordError("a link must start with ../docs/ or https://")
 		}
 		return target
 	})

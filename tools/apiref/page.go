@@ -45,7 +45,7 @@ func (p *page) writeIntroduction(sections []*section) {
 	info := p.root.require("info")
 	p.block("<!-- Generated from api/openapi.yaml. Edit that file, then run `go test ./tools/apiref -update`. -->")
 	p.block("# HTTP API reference")
-	p.paragraph(prose(info.get("summary")), "This page lists every endpoint, error code and schema.",
+	p.paragraph(markdownText(info.get("summary")), "This page lists every endpoint, error code and schema.",
 		"For a walkthrough with curl, start with the [HTTP API guide](../guides/http-api.md).")
 	p.paragraph(fmt.Sprintf("The page describes version %s of the %s API. It is generated from "+
 		"[openapi.yaml](../../api/openapi.yaml) (OpenAPI %s), which every sidecar also serves at `/openapi.yaml`.",
@@ -65,17 +65,17 @@ func (p *page) writeIntroduction(sections []*section) {
 
 	p.block("## Conventions")
 	var rows [][]string
-	for _, server := range p.root.get("servers").all() {
-		rows = append(rows, []string{"Base URL", code(server.require("url").text()), prose(server.get("description"))})
+	for _, server := range p.root.get("servers").childNodes() {
+		rows = append(rows, []string{"Base URL", inlineCode(server.require("url").text()), markdownText(server.get("description"))})
 	}
 	if scheme := p.root.get("components", "securitySchemes", "apiKey"); scheme != nil {
 		if scheme.get("type").text() != "http" || scheme.get("scheme").text() != "bearer" {
-			scheme.fail("only bearer authentication is supported")
+			scheme.recordError("only bearer authentication is supported")
 		}
-		rows = append(rows, []string{"Credentials", code("Authorization: Bearer KEY"), prose(scheme.get("description"))})
+		rows = append(rows, []string{"Credentials", inlineCode("Authorization: Bearer KEY"), markdownText(scheme.get("description"))})
 	}
 	p.table([]string{"Setting", "Value", "Description"}, rows)
-	p.paragraph(prose(info.get("description")))
+	p.paragraph(markdownText(info.get("description")))
 }
 
 func (p *page) writeIndex(sections []*section) {
@@ -83,7 +83,7 @@ func (p *page) writeIndex(sections []*section) {
 	for _, s := range sections {
 		p.block("**" + link(s.name, anchorOf("tag", s.name)) + "**")
 		p.table([]string{"Endpoint", "Operation", "Permission"}, mapSlice(s.endpoints, func(e endpoint) []string {
-			return []string{code(e.requestLine), link(e.summary, anchorOf("op", e.id)), e.permission}
+			return []string{inlineCode(e.requestLine), link(e.summary, anchorOf("op", e.id)), e.permission}
 		}))
 	}
 }

@@ -9,37 +9,37 @@ import (
 
 const problemMediaType = "application/problem+json"
 
-// problemRefinement returns the properties with which an error response narrows the Problem schema. It returns nil if
+// narrowedProblemProperties returns the properties with which an error response narrows the Problem schema. It returns nil if
 // the body is not a problem document.
-func problemRefinement(response *node) *node {
+func narrowedProblemProperties(response *node) *node {
 	schema := response.get("content", problemMediaType, "schema")
 	if schema == nil {
 		return nil
 	}
-	parts := schema.get("allOf").all()
+	parts := schema.get("allOf").childNodes()
 	if len(parts) != 2 || parts[0].resolve().key != "Problem" {
-		schema.fail("expected allOf with a reference to Problem and a schema for its code and status")
+		schema.recordError("expected allOf with a reference to Problem and a schema for its code and status")
 		return nil
 	}
 	return parts[1]
 }
 
 func errorCodes(refinement *node) []string {
-	return refinement.get("properties", "code", "x-extensible-enum").texts()
+	return refinement.get("properties", "code", "x-extensible-enum").scalarValues()
 }
 
 func describeErrorBody(response *node) string {
-	refinement := problemRefinement(response)
+	refinement := narrowedProblemProperties(response)
 	if refinement == nil {
 		return describeContent(response.get("content"))
 	}
-	return schemaLink("Problem") + " with code " + strings.Join(mapSlice(errorCodes(refinement), code), " or ")
+	return schemaLink("Problem") + " with code " + strings.Join(mapSlice(errorCodes(refinement), inlineCode), " or ")
 }
 
 // recordStatus records the HTTP status of a shared response, which must be the same wherever the response is used.
 func (p *page) recordStatus(response *node, status string) {
 	if known := p.statuses[response.key]; known != "" && known != status {
-		response.fail("the response is used with the statuses %s and %s", known, status)
+		response.recordError("the response is used with the statuses %s and %s", known, status)
 	}
 	p.statuses[response.key] = status
 }
@@ -47,8 +47,8 @@ func (p *page) recordStatus(response *node, status string) {
 // writeErrors writes the shared responses, sorted by status. Problem documents come before plain-text errors.
 func (p *page) writeErrors() {
 	var problems, others []*node
-	for _, response := range p.root.get("components", "responses").all() {
-		if refinement := problemRefinement(response); refinement != nil {
+	for _, response := range p.root.get("components", "responses").childNodes() {
+		if refinement := narrowedProblemProperties(response); refinement != nil {
 			p.recordStatus(response, refinement.get("properties", "status", "const").text())
 			problems = append(problems, response)
 		} else {
@@ -61,7 +61,7 @@ func (p *page) writeErrors() {
 
 	p.block("## Errors")
 	p.paragraph("Unless noted otherwise, the body of an error response is a", schemaLink("Problem"), "as",
-		code(problemMediaType)+".", "Use its `code` field to distinguish errors that have the same status.",
+		inlineCode(problemMediaType)+".", "Use its `code` field to distinguish errors that have the same status.",
 		"Future releases may add codes.")
 	for _, response := range slices.Concat(problems, others) {
 		p.writeError(response)
@@ -71,19 +71,19 @@ func (p *page) writeErrors() {
 func (p *page) writeError(response *node) {
 	status := p.statuses[response.key]
 	if status == "" {
-		response.fail("the response has no status, because no endpoint uses it")
+		response.recordError("the response has no status, because no endpoint uses it")
 	}
 	p.heading(3, status+" "+response.key, anchorOf("error", response.key))
-	refinement := problemRefinement(response)
+	refinement := narrowedProblemProperties(response)
 	var body string
 	if refinement == nil {
 		body = "The body is a " + describeContent(response.get("content")) + "."
-	} else if required := refinement.get("required").texts(); len(required) > 0 {
+	} else if required := refinement.get("required").scalarValues(); len(required) > 0 {
 		body = "These fields are always present: " + codeList(required) + "."
 	}
-	p.paragraph(prose(response.require("description")), body)
+	p.paragraph(markdownText(response.require("description")), body)
 	p.table([]string{"Code", "Meaning"}, mapSlice(errorCodes(refinement), func(name string) []string {
-		return []string{code(name), prose(p.root.require("x-error-codes").require(name))}
+		return []string{inlineCode(name), markdownText(p.root.require("x-error-codes").require(name))}
 	}))
 	if headers := p.linkHeaders(response); len(headers) > 0 {
 		p.block("Headers: " + strings.Join(headers, ", "))
@@ -92,13 +92,13 @@ func (p *page) writeError(response *node) {
 
 // linkHeaders returns links to the headers of a response, and records the headers for writeHeaders.
 func (p *page) linkHeaders(response *node) []string {
-	return mapSlice(response.get("headers").all(), func(header *node) string {
+	return mapSlice(response.get("headers").childNodes(), func(header *node) string {
 		definition := header.resolve()
 		if known := p.headers[header.key]; known != nil && known != definition {
-			header.fail("the header has another definition at %s", known.path)
+			header.recordError("the header has another definition at %s", known.path)
 		}
 		p.headers[header.key] = definition
-		return link(code(header.key), "response-headers")
+		return link(inlineCode(header.key), "response-headers")
 	})
 }
 
@@ -108,8 +108,8 @@ func (p *page) writeHeaders() {
 	rows := mapSlice(slices.Sorted(maps.Keys(p.headers)), func(name string) []string {
 		header := p.headers[name]
 		schema := header.require("schema")
-		return []string{code(name), typeName(schema), yesNo(header.get("required").text() == "true"),
-			joinNonEmpty(" ", prose(header.require("description")), describeConstraints(schema))}
+		return []string{inlineCode(name), typeName(schema), yesNo(header.get("required").text() == "true"),
+			joinNonEmpty(" ", markdownText(header.require("description")), describeConstraints(schema))}
 	})
 	p.table([]string{"Header", "Type", "Required", "Description"}, rows)
 }

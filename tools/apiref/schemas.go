@@ -11,16 +11,16 @@ func schemaLink(name string) string { return link(name, anchorOf("schema", name)
 
 // writeSchemas writes all named schemas in alphabetical order.
 func (p *page) writeSchemas() {
-	schemas := slices.SortedFunc(slices.Values(p.root.get("components", "schemas").all()), func(a, b *node) int {
+	schemas := slices.SortedFunc(slices.Values(p.root.get("components", "schemas").childNodes()), func(a, b *node) int {
 		return cmp.Compare(strings.ToLower(a.key), strings.ToLower(b.key))
 	})
 	p.block("## Schemas")
 	p.paragraph(strings.Join(mapSlice(schemas, func(s *node) string { return schemaLink(s.key) }), ", "))
 	for _, schema := range schemas {
 		p.heading(3, schema.key, anchorOf("schema", schema.key))
-		p.paragraph(prose(schema.require("description")))
+		p.paragraph(markdownText(schema.require("description")))
 		p.writeDefinition(schema)
-		for _, example := range schema.get("examples").all() {
+		for _, example := range schema.get("examples").childNodes() {
 			p.block("**Example**")
 			p.jsonBlock(example.json())
 		}
@@ -33,7 +33,7 @@ func (p *page) writeDefinition(schema *node) {
 		p.paragraph("Type: "+name+".", constraints)
 	}
 	p.writeFields(schema)
-	for _, variant := range slices.Concat(variants(schema), variants(schema.get("items"))) {
+	for _, variant := range slices.Concat(schemaVariants(schema), schemaVariants(schema.get("items"))) {
 		if title := variant.get("title"); title != nil {
 			p.block("**" + title.text() + "**")
 			p.writeDefinition(variant)
@@ -41,8 +41,8 @@ func (p *page) writeDefinition(schema *node) {
 	}
 }
 
-func variants(schema *node) []*node {
-	return slices.Concat(schema.get("anyOf").all(), schema.get("oneOf").all())
+func schemaVariants(schema *node) []*node {
+	return slices.Concat(schema.get("anyOf").childNodes(), schema.get("oneOf").childNodes())
 }
 
 func (p *page) writeFields(schema *node) {
@@ -58,14 +58,14 @@ func fieldRows(schema *node, prefix string) (rows [][]string) {
 	if prefix != "" {
 		prefix += "."
 	}
-	required := schema.get("required").texts()
-	for _, field := range schema.get("properties").all() {
-		rows = append(rows, []string{code(prefix + field.key), typeName(field), yesNo(slices.Contains(required, field.key)),
+	required := schema.get("required").scalarValues()
+	for _, field := range schema.get("properties").childNodes() {
+		rows = append(rows, []string{inlineCode(prefix + field.key), typeName(field), yesNo(slices.Contains(required, field.key)),
 			describeField(field)})
 		rows = append(rows, fieldRows(field, prefix+field.key)...)
 	}
-	for _, field := range schema.get("patternProperties").all() {
-		rows = append(rows, []string{"Names matching " + code(field.key), typeName(field), "No", describeField(field)})
+	for _, field := range schema.get("patternProperties").childNodes() {
+		rows = append(rows, []string{"Names matching " + inlineCode(field.key), typeName(field), "No", describeField(field)})
 	}
 	return rows
 }
@@ -74,7 +74,7 @@ func fieldRows(schema *node, prefix string) (rows [][]string) {
 // inherits that of its target.
 func describeField(field *node) string {
 	description := cmp.Or(field.get("description"), field.resolve().get("description"))
-	return joinNonEmpty(" ", prose(description), describeConstraints(field))
+	return joinNonEmpty(" ", markdownText(description), describeConstraints(field))
 }
 
 // typeName returns a short description of a schema's type, with links to named schemas.
@@ -82,7 +82,7 @@ func typeName(schema *node) string {
 	if schema.get("$ref") != nil {
 		return schemaLink(schema.resolve().key)
 	}
-	if alternatives := variants(schema); len(alternatives) > 0 {
+	if alternatives := schemaVariants(schema); len(alternatives) > 0 {
 		return strings.Join(mapSlice(alternatives, func(variant *node) string {
 			if title := variant.get("title"); title != nil {
 				return "*" + title.text() + "*"
@@ -90,7 +90,7 @@ func typeName(schema *node) string {
 			return typeName(variant)
 		}), " or ")
 	}
-	types := schema.get("type").texts()
+	types := schema.get("type").scalarValues()
 	if len(types) == 0 {
 		types = literalTypes(schema)
 	}
@@ -108,7 +108,7 @@ var yamlToJSONType = map[string]string{"!!str": "string", "!!int": "integer", "!
 
 // literalTypes infers the types of a schema from the values of its const or enum.
 func literalTypes(schema *node) (types []string) {
-	values := schema.get("enum").all()
+	values := schema.get("enum").childNodes()
 	if value := schema.get("const"); value != nil {
 		values = []*node{value}
 	}
@@ -147,11 +147,11 @@ func describeConstraints(schema *node) string {
 		}
 	}
 	for _, v := range valueKeywords {
-		if values := schema.get(v.keyword).texts(); len(values) > 0 {
+		if values := schema.get(v.keyword).scalarValues(); len(values) > 0 {
 			sentences = append(sentences, v.label+" "+codeList(values)+".")
 		}
 	}
-	if required := schema.get("required").texts(); len(required) > 0 && schema.get("properties") == nil {
+	if required := schema.get("required").scalarValues(); len(required) > 0 && schema.get("properties") == nil {
 		sentences = append(sentences, "Required fields: "+codeList(required)+".")
 	}
 	if extra := schema.get("additionalProperties"); extra != nil && extra.yaml.Value == "false" {

@@ -24,7 +24,7 @@ type node struct {
 	key      string  // the key in the parent mapping, if any
 	path     string  // the location in the document, for error messages
 	children []*node // the values of a mapping or the items of a sequence, in document order
-	read     bool
+	wasRead  bool
 }
 
 func parseSpec(source []byte) (*spec, error) {
@@ -55,28 +55,28 @@ func (s *spec) newNode(y *yaml.Node, key, path string) *node {
 			n.children = append(n.children, s.newNode(item, "", fmt.Sprintf("%s/%d", path, i)))
 		}
 	case yaml.AliasNode:
-		n.fail("YAML aliases are not supported")
+		n.recordError("YAML aliases are not supported")
 	}
 	return n
 }
 
 // err returns the failures so far, and one more for each part of the document that has not been read.
 func (s *spec) err() error {
-	s.root.failUnread()
+	s.root.reportUnreadParts()
 	return errors.Join(s.errs...)
 }
 
-func (n *node) failUnread() {
+func (n *node) reportUnreadParts() {
 	for _, child := range n.children {
-		if child.read {
-			child.failUnread()
+		if child.wasRead {
+			child.reportUnreadParts()
 		} else {
-			child.fail("the reference does not render this; add support to tools/apiref")
+			child.recordError("the reference does not render this; add support to tools/apiref")
 		}
 	}
 }
 
-func (n *node) fail(format string, args ...any) {
+func (n *node) recordError(format string, args ...any) {
 	n.spec.errs = append(n.spec.errs, fmt.Errorf("line %d: %s: %s", n.yaml.Line, n.path, fmt.Sprintf(format, args...)))
 }
 
@@ -91,7 +91,7 @@ func (n *node) get(keys ...string) *node {
 			return nil
 		}
 		n = n.children[i]
-		n.read = true
+		n.wasRead = true
 	}
 	return n
 }
@@ -100,21 +100,21 @@ func (n *node) get(keys ...string) *node {
 func (n *node) require(key string) *node {
 	child := n.get(key)
 	if child == nil && n != nil {
-		n.fail("%s is missing", key)
+		n.recordError("%s is missing", key)
 	}
 	return child
 }
 
-// all returns the values of a mapping or the items of a sequence, and marks them as read.
-func (n *node) all() []*node {
+// childNodes returns the values of a mapping or the items of a sequence, and marks them as read.
+func (n *node) childNodes() []*node {
 	if n == nil {
 		return nil
 	}
 	if n.yaml.Kind == yaml.ScalarNode {
-		n.fail("expected a mapping or a sequence")
+		n.recordError("expected a mapping or a sequence")
 	}
 	for _, child := range n.children {
-		child.read = true
+		child.wasRead = true
 	}
 	return n.children
 }
@@ -125,17 +125,17 @@ func (n *node) text() string {
 		return ""
 	}
 	if n.yaml.Kind != yaml.ScalarNode {
-		n.fail("expected a scalar")
+		n.recordError("expected a scalar")
 	}
 	return n.yaml.Value
 }
 
-// texts returns the values of a sequence of scalars, or the value of a single scalar.
-func (n *node) texts() (values []string) {
+// scalarValues returns the values of a sequence of scalars, or the value of a single scalar.
+func (n *node) scalarValues() (values []string) {
 	if n != nil && n.yaml.Kind == yaml.ScalarNode {
 		return []string{n.text()}
 	}
-	for _, item := range n.all() {
+	for _, item := range n.childNodes() {
 		values = append(values, item.text())
 	}
 	return values
@@ -150,7 +150,7 @@ func (n *node) resolve() *node {
 	path, local := strings.CutPrefix(ref.text(), "#/")
 	target := n.spec.root.get(strings.Split(path, "/")...)
 	if !local || target == nil {
-		ref.fail("cannot resolve %s", ref.text())
+		ref.recordError("cannot resolve %s", ref.text())
 		return n
 	}
 	return target
@@ -161,19 +161,19 @@ func (n *node) json() string {
 	var parts []string
 	switch {
 	case n.yaml.Kind == yaml.MappingNode:
-		for _, child := range n.all() {
+		for _, child := range n.childNodes() {
 			parts = append(parts, quoteJSON(child.key)+": "+child.json())
 		}
 		return "{" + strings.Join(parts, ", ") + "}"
 	case n.yaml.Kind == yaml.SequenceNode:
-		for _, child := range n.all() {
+		for _, child := range n.childNodes() {
 			parts = append(parts, child.json())
 		}
 		return "[" + strings.Join(parts, ", ") + "]"
 	case n.yaml.ShortTag() == "!!str":
 		return quoteJSON(n.text())
 	case !json.Valid([]byte(n.text())):
-		n.fail("%q is not a JSON value; quote it if it is a string", n.text())
+		n.recordError("%q is not a JSON value; quote it if it is a string", n.text())
 	}
 	return n.text()
 }

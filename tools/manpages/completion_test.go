@@ -101,7 +101,7 @@ func generateFiles(t *testing.T) string {
 	t.Helper()
 	t.Setenv("PATH", filepath.Dir(chaos.Binary())+string(filepath.ListSeparator)+os.Getenv("PATH"))
 	dir := t.TempDir()
-	if err := write(dir, "v1.2.3"); err != nil {
+	if err := writePagesAndCompletions(dir, "v1.2.3"); err != nil {
 		t.Fatal(err)
 	}
 	return dir

@@ -14,16 +14,16 @@ import (
 
 func main() {
 	if len(os.Args) != 3 {
-		fmt.Fprintln(os.Stderr, "usage: manual DIRECTORY VERSION")
+		fmt.Fprintln(os.Stderr, "usage: manpages DIRECTORY VERSION")
 		os.Exit(2)
 	}
-	if err := write(os.Args[1], os.Args[2]); err != nil {
-		fmt.Fprintln(os.Stderr, "manual:", err)
+	if err := writePagesAndCompletions(os.Args[1], os.Args[2]); err != nil {
+		fmt.Fprintln(os.Stderr, "manpages:", err)
 		os.Exit(1)
 	}
 }
 
-func write(dir, version string) error {
+func writePagesAndCompletions(dir, version string) error {
 	root, pages := cli.Command(), filepath.Join(dir, "man")
 	if err := os.MkdirAll(pages, 0o755); err != nil {
 		return err

@@ -12,7 +12,7 @@ import (
 
 func TestManual_EachCommand_HasPageWithItsFlags(t *testing.T) {
 	dir := t.TempDir()
-	if err := write(dir, "v1.2.3"); err != nil {
+	if err := writePagesAndCompletions(dir, "v1.2.3"); err != nil {
 		t.Fatal(err)
 	}
 	for _, command := range cli.Command().Commands() {

@@ -19,30 +19,30 @@ import (
 )
 
 func main() {
-	if err := write(os.Stdout); err != nil {
+	if err := writeNotices(os.Stdout); err != nil {
 		fmt.Fprintln(os.Stderr, "notices:", err)
 		os.Exit(1)
 	}
 }
 
-const preface = `sidelock is made with what is named here, each under the terms that follow its name. The source code of each is the
-Go module of that name and version: "go mod download MODULE@VERSION" fetches it.
+const preface = `sidelock includes the following third-party components, each under the license that follows its name. To get the
+source code of a component, run "go mod download MODULE@VERSION".
 `
 
-// systems lists the operating systems that tools/release.sh builds for. The set of linked modules does not depend on
+// releaseOSes lists the operating systems that tools/release.sh builds for. The set of linked modules does not depend on
 // the architecture.
-var systems = []string{"linux", "darwin", "windows"}
+var releaseOSes = []string{"linux", "darwin", "windows"}
 
 // licenseIndex maps the text of a license or notice to the components that it covers.
 type licenseIndex map[string][]string
 
-// write prints each text once, below the list of components that it covers.
-func write(w io.Writer) error {
+// writeNotices prints each text once, below the list of components that it covers.
+func writeNotices(w io.Writer) error {
 	licenses := licenseIndex{}
 	if err := licenses.addStdlib(); err != nil {
 		return err
 	}
-	for _, system := range systems {
+	for _, system := range releaseOSes {
 		if err := licenses.addModules(system); err != nil {
 			return err
 		}
@@ -62,7 +62,7 @@ func (t licenseIndex) addStdlib() error {
 	if err != nil {
 		return fmt.Errorf("find Go: %w", err)
 	}
-	_, err = t.add("Go's own library", strings.TrimSpace(string(root)))
+	_, err = t.addLicenseFiles("Go standard library", strings.TrimSpace(string(root)))
 	return err
 }
 
@@ -86,7 +86,7 @@ func (t licenseIndex) addModules(system string) error {
 		}
 		module, top, dir := fields[0], fields[1], fields[2]
 		for ; strings.HasPrefix(dir, top); dir = filepath.Dir(dir) {
-			n, err := t.add(module, dir)
+			n, err := t.addLicenseFiles(module, dir)
 			if err != nil {
 				return err
 			}
@@ -95,7 +95,7 @@ func (t licenseIndex) addModules(system string) error {
 	}
 	for module, n := range found {
 		if n == 0 {
-			return fmt.Errorf("%s says nowhere under which terms it may be used", module)
+			return fmt.Errorf("module %s has no license file", module)
 		}
 	}
 	return nil
@@ -103,8 +103,8 @@ func (t licenseIndex) addModules(system string) error {
 
 var licenseFilePattern = regexp.MustCompile(`(?i)^(licen[cs]e|copying|notice|patents)(\.(txt|md))?$`)
 
-// add records the license files in dir for the named component and returns how many it found.
-func (t licenseIndex) add(name, dir string) (n int, err error) {
+// addLicenseFiles records the license files in dir for the named component and returns how many it found.
+func (t licenseIndex) addLicenseFiles(name, dir string) (n int, err error) {
 	files, err := os.ReadDir(dir)
 	if err != nil {
 		return 0, err

@@ -10,7 +10,7 @@ import (
 // dependencies.
 func TestNotices_MatchLinkedModules(t *testing.T) {
 	var now strings.Builder
-	if err := write(&now); err != nil {
+	if err := writeNotices(&now); err != nil {
 		t.Fatal(err)
 	}
 	kept, err := os.ReadFile("../../THIRD_PARTY_NOTICES")
@@ -25,7 +25,7 @@ func TestNotices_MatchLinkedModules(t *testing.T) {
 	for _, want := range []string{"Prometheus instrumentation library for Go applications", "github.com/hashicorp/raft@v",
 		"MODULE@VERSION"} {
 		if !strings.Contains(now.String(), want) {
-			t.Errorf("nothing says %q", want)
+			t.Errorf("the notices do not contain %q", want)
 		}
 	}
 }

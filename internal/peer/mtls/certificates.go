@@ -13,21 +13,26 @@ import (
 	"github.com/sidelock/sidelock/internal/reload"
 )
 
-// loadCertificates builds a tlsState from certificate files. It verifies this node's certificate as it would a
-// peer's, because peers would reject an invalid one too but report it in their own logs.
+// ExpiryWarningPeriod is how long before a certificate expires the node starts to log a daily warning. For a
+// short-lived certificate, the warnings start later, when a third of its lifetime remains.
+const ExpiryWarningPeriod = 14 * 24 * time.Hour
+
+// loadCertificates builds a tlsState from certificate files. It applies the same checks to this node's certificate
+// as peers will. An invalid certificate is thus reported here, rather than only in the logs of the peers that
+// reject it.
 func loadCertificates(caFile, certFile, keyFile string, now func() time.Time) (*tlsState, error) {
-	s := &tlsState{caFile: caFile, certFile: certFile, now: now, worldReadable: WorldReadable(keyFile)}
+	s := &tlsState{caFile: caFile, certFile: certFile, now: now, worldReadableFiles: WorldReadableFiles(keyFile)}
 	if err := s.loadCAs(caFile); err != nil {
 		return nil, err
 	}
 	if err := s.loadKeyPair(certFile, keyFile); err != nil {
 		return nil, err
 	}
-	if err := s.verifyPeerChain(s.chain()); err != nil {
+	if err := s.verifyPeerChain(s.localCertChain()); err != nil {
 		return nil, fmt.Errorf("this node's certificate in %s would be rejected by its peers: it %w", certFile, err)
 	}
 	s.computeExpiries()
-	s.configure()
+	s.buildTLSConfigs()
 	return s, nil
 }
 
@@ -36,12 +41,12 @@ func (s *tlsState) loadCAs(file string) error {
 	if err != nil {
 		return err
 	}
-	s.roots = x509.NewCertPool()
+	s.rootCAs = x509.NewCertPool()
 	count := 0
 	for block, rest := pem.Decode(content); block != nil; block, rest = pem.Decode(rest) {
 		if strings.HasSuffix(block.Type, "PRIVATE KEY") {
 			return fmt.Errorf(
-				"%s contains a private key: anyone with a CA's key can create members; keep it away from the nodes, "+
+				"%s contains a private key: anyone with a CA's key can create members. To fix: keep it away from the nodes, "+
 					"and put only certificates in --peer-tls-ca", file)
 		}
 		if block.Type != "CERTIFICATE" {
@@ -55,13 +60,13 @@ func (s *tlsState) loadCAs(file string) error {
 			return fmt.Errorf(
 				"%s (--peer-tls-ca), certificate %d (subject %s) is not a CA certificate: basicConstraints CA:TRUE is missing",
 				file, count+1,
-				quote(c.Subject.String()))
+				quoteUntrusted(c.Subject.String()))
 		}
 		count++
-		s.roots.AddCert(c)
+		s.rootCAs.AddCert(c)
 	}
 	if count == 0 {
-		return fmt.Errorf("%s (--peer-tls-ca) contains no PEM certificate: add the CA certificates to it", file)
+		return fmt.Errorf("%s (--peer-tls-ca) contains no PEM certificate. To fix: add the CA certificates to it", file)
 	}
 	return nil
 }
@@ -86,20 +91,20 @@ func (s *tlsState) loadKeyPair(certFile, keyFile string) error {
 	return nil
 }
 
-// computeExpiries sets s.expiries. If several chains lead from this node's certificate to a CA, it uses the one whose
-// CA expires last.
+// computeExpiries records in s.expiries when this node's certificate, its intermediates and its CA expire. If
+// several chains lead from the certificate to a CA, it uses the one whose CA expires last.
 func (s *tlsState) computeExpiries() {
-	chains, _ := s.buildChains(s.chain(), x509.ExtKeyUsageServerAuth) // verifyPeerChain has already found a chain
+	chains, _ := s.buildChains(s.localCertChain(), x509.ExtKeyUsageServerAuth) // verifyPeerChain has already found a chain
 	ca := func(chain []*x509.Certificate) *x509.Certificate { return chain[len(chain)-1] }
 	chain := slices.MaxFunc(chains, func(a, b []*x509.Certificate) int { return ca(a).NotAfter.Compare(ca(b).NotAfter) })
-	s.expiries = []Expiry{expiryOf("ca", s.caFile, ca(chain))}
+	s.expiries = []CertExpiry{newCertExpiry("ca", s.caFile, ca(chain))}
 	for _, c := range chain[:len(chain)-1] {
-		s.expiries = append(s.expiries, expiryOf("peer", s.certFile, c))
+		s.expiries = append(s.expiries, newCertExpiry("peer", s.certFile, c))
 	}
 }
 
-// chain returns this node's certificate and its intermediate certificates.
-func (s *tlsState) chain() []*x509.Certificate {
+// localCertChain returns this node's certificate and its intermediate certificates.
+func (s *tlsState) localCertChain() []*x509.Certificate {
 	chain := []*x509.Certificate{s.keyPair.Leaf}
 	for _, raw := range s.keyPair.Certificate[1:] {
 		if c, err := x509.ParseCertificate(raw); err == nil { // a peer would also skip one that does not parse
@@ -110,42 +115,44 @@ func (s *tlsState) chain() []*x509.Certificate {
 }
 
 func readPEM(flag, file string) ([]byte, error) {
-	content, err := reload.Read(file)
+	content, err := reload.ReadFile(file)
 	if err != nil {
 		return nil, fmt.Errorf("%s cannot be read: %w", flag, err)
 	}
 	if block, _ := pem.Decode(content); block == nil {
 		return nil,
 			fmt.Errorf(
-				"%s (%s) contains no PEM data (no -----BEGIN line): if it is in DER format, convert it with openssl", file,
+				"%s (%s) contains no PEM data (no -----BEGIN line). To fix: if it is in DER format, convert it with openssl", file,
 				flag)
 	}
 	return content, nil
 }
 
-// Expiry describes when a certificate in use expires.
-type Expiry struct {
-	Use      string // "ca" (this node's CA), "peer" (its certificate or an intermediate) or "api"
+// CertExpiry describes when a certificate in use expires.
+type CertExpiry struct {
+	Purpose  string // "ca" (this node's CA), "peer" (its certificate or an intermediate) or "api"
 	File     string
 	NotAfter time.Time
 	Lifetime time.Duration // from NotBefore to NotAfter
 }
 
-// RenewAt returns the time at which the certificate should be replaced: ExpiryWarning before it expires or, for a
+// RenewAt returns the time at which the certificate should be replaced: ExpiryWarningPeriod before it expires or, for a
 // short-lived certificate, when a third of its lifetime remains.
-func (e Expiry) RenewAt() time.Time { return e.NotAfter.Add(-min(ExpiryWarning, e.Lifetime/3)) }
+func (e CertExpiry) RenewAt() time.Time {
+	return e.NotAfter.Add(-min(ExpiryWarningPeriod, e.Lifetime/3))
+}
 
-func expiryOf(use, file string, c *x509.Certificate) Expiry {
-	return Expiry{use, file, c.NotAfter, c.NotAfter.Sub(c.NotBefore)}
+func newCertExpiry(use, file string, c *x509.Certificate) CertExpiry {
+	return CertExpiry{use, file, c.NotAfter, c.NotAfter.Sub(c.NotBefore)}
 }
 
 // Expiries lists the expiry of this node's certificate and of those that it depends on, starting with the CA. The
 // list is empty with a shared secret, whose certificates do not expire.
-func (m *Manager) Expiries() []Expiry { return slices.Clone(m.current.Load().expiries) }
+func (m *Manager) Expiries() []CertExpiry { return slices.Clone(m.currentState.Load().expiries) }
 
 // DescribeExpiries returns one message about the certificates that have expired and one about those that expire soon.
 // Each includes the remedy, and is empty if there are no such certificates.
-func DescribeExpiries(now time.Time, expiries []Expiry) (expired, expiring string) {
+func DescribeExpiries(now time.Time, expiries []CertExpiry) (expired, expiring string) {
 	var expiredMsgs, expiringMsgs []string
 	for _, e := range expiries {
 		switch {
@@ -164,25 +171,25 @@ func joinExpiryMessages(texts []string) string {
 	if len(texts) == 0 {
 		return ""
 	}
-	return strings.Join(slices.Compact(texts), ", and ") + ": replace the file; it is reloaded without a restart"
+	return strings.Join(slices.Compact(texts), ", and ") + ". To fix: replace the file; it is reloaded without a restart"
 }
 
-// logWarnings logs why changed files could not be loaded and which certificates expire soon.
-func (m *Manager) logWarnings(reloadErr error) {
+// logCredentialProblems logs why changed files could not be loaded and which certificates expire soon.
+func (m *Manager) logCredentialProblems(reloadErr error) {
 	if reloadErr != nil {
 		m.log.Error("failed to reload "+m.credentialKind, "err", reloadErr,
-			"hint", "the old one stays in effect until this process exits; fix the file, or the next start will fail")
+			"hint", "the previous credentials stay in effect until this process exits; fix the file, or the next start will fail")
 	}
-	WarnExpiring(m.log, m.now(), m.Expiries())
+	LogExpiryWarnings(m.log, m.now(), m.Expiries())
 }
 
-// WarnExpiring logs the messages from DescribeExpiries as warnings.
-func WarnExpiring(log *slog.Logger, now time.Time, expiries []Expiry) {
+// LogExpiryWarnings logs the messages from DescribeExpiries as warnings.
+func LogExpiryWarnings(log *slog.Logger, now time.Time, expiries []CertExpiry) {
 	expired, expiring := DescribeExpiries(now, expiries)
 	if expired != "" {
-		log.Warn("certificates have expired; new connections are rejected", "which", expired)
+		log.Warn("certificates have expired; new connections are rejected", "details", expired)
 	}
 	if expiring != "" {
-		log.Warn("certificates expire soon", "which", expiring)
+		log.Warn("certificates expire soon", "details", expiring)
 	}
 }

@@ -9,7 +9,7 @@ import (
 
 // A certificate that peers would reject is reported on the node that has it, because that is where it must be fixed.
 func TestFromCertificates_InvalidFiles_FailAtStartup(t *testing.T) {
-	ca, unknownCA := newTestCA(t, "ca", nil, nil), newTestCA(t, "stranger", nil, nil)
+	ca, unknownCA := newTestCA(t, "ca", nil, nil), newTestCA(t, "unknown-ca", nil, nil)
 	good := ca.issue("sidelock://prod", nil)
 	intermediate := newTestCA(t, "between", ca, nil)
 	for name, m := range map[string]struct {
@@ -39,7 +39,7 @@ func TestFromCertificates_InvalidFiles_FailAtStartup(t *testing.T) {
 		"encrypted key": {func() certFiles {
 			return newCertFiles(t, pemKeyPair{good.cert, encodePEM("ENCRYPTED PRIVATE KEY", []byte("x"))}, ca)
 		}, []string{"node.key", "must not be encrypted"}},
-		"another CA":     {func() certFiles { return newCertFiles(t, unknownCA.issue("sidelock://prod", nil), ca) }, []string{"node.crt", "not signed by any CA", `"CN=stranger"`}},
+		"another CA":     {func() certFiles { return newCertFiles(t, unknownCA.issue("sidelock://prod", nil), ca) }, []string{"node.crt", "not signed by any CA", `"CN=unknown-ca"`}},
 		"a link missing": {func() certFiles { return newCertFiles(t, intermediate.issue("sidelock://prod", nil), ca) }, []string{"not signed by any CA", `"CN=between"`}},
 		"no name":        {func() certFiles { return newCertFiles(t, ca.issue("", nil), ca) }, []string{"node.crt", "names 0 sidelock clusters", "sidelock://CLUSTER/NODE"}},
 		"expired": {func() certFiles {

@@ -50,10 +50,10 @@ func TestConn_Close_DoesNotWaitForHungPeer(t *testing.T) {
 // handshake has completed.
 func TestHandshake_ContextDone_Aborts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s, err := deriveState([]string{oldSecret})
+		s, err := tlsStateFromSecrets([]string{oldSecret})
 		must(t, err)
 		tr := &Manager{}
-		tr.current.Store(s)
+		tr.currentState.Store(s)
 		for name, shake := range map[string]func(context.Context, net.Conn) (net.Conn, error){
 			"server": tr.Server,
 			"client": func(ctx context.Context, c net.Conn) (net.Conn, error) { return tr.Client(ctx, c, "other") },

@@ -21,9 +21,9 @@ type Manager struct {
 	log            *slog.Logger
 	now            func() time.Time
 
-	current atomic.Pointer[tlsState]
-	stop    context.CancelFunc
-	done    <-chan struct{} // closed when the files are no longer watched
+	currentState atomic.Pointer[tlsState]
+	stopWatching context.CancelFunc
+	done         <-chan struct{} // closed when the files are no longer watched
 
 	mu       sync.Mutex
 	onChange []func()
@@ -33,20 +33,21 @@ var _ peer.Security = (*Manager)(nil)
 
 // tlsState is an immutable snapshot of this node's certificate and the rules for verifying those of its peers.
 type tlsState struct {
-	secretIDs        []string // fingerprints of the secrets, the issuing one first; nil with certificates
-	caFile, certFile string   // empty with a secret
+	secretFingerprints []string // fingerprints of the secrets, in file order; nil if certificate files are used
+	caFile, certFile   string   // empty if a shared secret is used
 
-	keyPair  tls.Certificate // with Leaf set
-	identity certIdentity    // the identity in keyPair; empty with a secret
-	roots    *x509.CertPool
-	now      func() time.Time // clock for checking certificate validity
-	server   *tls.Config
-	client   *tls.Config
+	keyPair      tls.Certificate // with Leaf set
+	identity     certIdentity    // the identity in keyPair; empty if a shared secret is used
+	rootCAs      *x509.CertPool
+	now          func() time.Time // clock for checking certificate validity
+	serverConfig *tls.Config
+	clientConfig *tls.Config
 
-	worldReadable []string // secret files that all users can read
-	expiries      []Expiry
+	worldReadableFiles []string // secret files that all users can read
+	expiries           []CertExpiry
 }
 
+// An Option configures a Manager.
 type Option func(*options)
 
 type options struct {
@@ -73,7 +74,7 @@ func FromCertificates(ctx context.Context, ca, cert, key string, log *slog.Logge
 
 func newManager(ctx context.Context, kind string, files []string, log *slog.Logger, opts []Option,
 	load func(func() time.Time) (*tlsState, error)) (*Manager, error) {
-	o := options{pollInterval: reload.DefaultInterval, now: time.Now}
+	o := options{pollInterval: reload.DefaultPollInterval, now: time.Now}
 	for _, set := range opts {
 		set(&o)
 	}
@@ -81,9 +82,9 @@ func newManager(ctx context.Context, kind string, files []string, log *slog.Logg
 		log = slog.New(slog.DiscardHandler)
 	}
 	ctx, cancel := context.WithCancel(ctx)
-	m := &Manager{credentialKind: kind, log: log, now: o.now, stop: cancel}
+	m := &Manager{credentialKind: kind, log: log, now: o.now, stopWatching: cancel}
 	done, err := reload.Watch(ctx, o.pollInterval, files,
-		func() error { return m.load(func() (*tlsState, error) { return load(o.now) }) }, m.logWarnings)
+		func() error { return m.loadCredentials(func() (*tlsState, error) { return load(o.now) }) }, m.logCredentialProblems)
 	if err != nil {
 		cancel()
 		return nil, err
@@ -94,7 +95,7 @@ func newManager(ctx context.Context, kind string, files []string, log *slog.Logg
 
 // Close stops watching the files and waits for running callbacks. The current credentials stay in effect.
 func (m *Manager) Close() {
-	m.stop()
+	m.stopWatching()
 	<-m.done
 }
 
@@ -106,22 +107,22 @@ func (m *Manager) OnChange(f func()) {
 	m.onChange = append(m.onChange, f)
 }
 
-// load reads the files and applies their content. If the content cannot be used, load changes nothing and returns the
-// reason.
-func (m *Manager) load(read func() (*tlsState, error)) error {
+// loadCredentials reads the files and applies their content. If the content cannot be used, loadCredentials changes
+// nothing and returns the reason.
+func (m *Manager) loadCredentials(read func() (*tlsState, error)) error {
 	next, err := read()
 	if err != nil {
 		return err
 	}
-	prev := m.current.Swap(next)
+	prev := m.currentState.Swap(next)
 	if prev == nil {
-		m.logState(next, "peer connections are encrypted and mutually authenticated")
+		m.logCredentials(next, "peer connections are encrypted and mutually authenticated")
 		return nil
 	}
-	m.logState(next, "reloaded "+m.credentialKind)
+	m.logCredentials(next, "reloaded "+m.credentialKind)
 	if prev.identity.cluster != next.identity.cluster {
-		m.log.Warn("peer certificate now names a different cluster", "was",
-			prev.identity.cluster, "is", next.identity.cluster, "hint", "this node can now connect only to nodes of that cluster")
+		m.log.Warn("peer certificate now names a different cluster", "old_cluster", prev.identity.cluster,
+			"new_cluster", next.identity.cluster, "hint", "this node can now connect only to nodes of that cluster")
 	}
 	m.mu.Lock()
 	callbacks := slices.Clone(m.onChange)
@@ -132,14 +133,15 @@ func (m *Manager) load(read func() (*tlsState, error)) error {
 	return nil
 }
 
-// logState logs the credentials in effect so that operators can compare nodes.
-func (m *Manager) logState(s *tlsState, message string) {
-	if s.secretIDs != nil {
-		m.log.Info(message, "by", m.credentialKind, "issuing", s.secretIDs[0], "accepted", s.secretIDs)
+// logCredentials logs the credentials in effect so that operators can compare nodes.
+func (m *Manager) logCredentials(s *tlsState, message string) {
+	if s.secretFingerprints != nil {
+		m.log.Info(message, "credentials", m.credentialKind, "issuing", s.secretFingerprints[0], "accepted", s.secretFingerprints)
 	} else {
-		m.log.Info(message, "by", m.credentialKind, "name", s.identity.String(), "valid_until", formatTime(s.keyPair.Leaf.NotAfter))
+		m.log.Info(message, "credentials", m.credentialKind, "name", s.identity.String(),
+			"valid_until", formatTime(s.keyPair.Leaf.NotAfter))
 	}
-	for _, file := range s.worldReadable {
+	for _, file := range s.worldReadableFiles {
 		m.log.Warn("file is world-readable", "file", file, "hint", "run chmod 600")
 	}
 }

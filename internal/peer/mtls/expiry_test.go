@@ -26,10 +26,10 @@ func TestExpiries_ListsWholeChain(t *testing.T) {
 	tr, _, _ := f.open(t)
 	var got []string
 	for _, e := range tr.Expiries() {
-		got = append(got, e.Use+" "+e.File+" "+formatTime(e.NotAfter))
+		got = append(got, e.Purpose+" "+e.File+" "+formatTime(e.NotAfter))
 	}
 	want := []string{"ca " + f.ca + " " + formatTime(ca.cert.NotAfter),
-		"peer " + f.cert + " " + formatTime(tr.current.Load().keyPair.Leaf.NotAfter), "peer " + f.cert + " " + formatTime(intermediate.cert.NotAfter)}
+		"peer " + f.cert + " " + formatTime(tr.currentState.Load().keyPair.Leaf.NotAfter), "peer " + f.cert + " " + formatTime(intermediate.cert.NotAfter)}
 	if !slices.Equal(got, want) {
 		t.Errorf("%q\nnot\n%q", got, want)
 	}
@@ -50,7 +50,7 @@ func TestExpiryWarning_LoggedDailyBeforeAndAfterExpiry(t *testing.T) {
 		time.Sleep(85*day + time.Minute) // the certificate was already an hour old at the start
 		synctest.Wait()
 		if n := soon(); n != 0 {
-			t.Errorf("said %d times with more than %v left:\n%s", n, ExpiryWarning, log.text())
+			t.Errorf("said %d times with more than %v left:\n%s", n, ExpiryWarningPeriod, log.text())
 		}
 		time.Sleep(14 * day)
 		synctest.Wait()
@@ -108,7 +108,7 @@ func TestExpiries_TwoCAs_UsesIssuingCA(t *testing.T) {
 		if n := log.count("WARN certificates expire soon", f.ca); n != c.want {
 			t.Errorf("with a certificate from %s, said %d times", c.own.cert.Subject, n)
 		}
-		due := slices.ContainsFunc(tr.Expiries(), func(e Expiry) bool { return time.Now().After(e.RenewAt()) })
+		due := slices.ContainsFunc(tr.Expiries(), func(e CertExpiry) bool { return time.Now().After(e.RenewAt()) })
 		if due != (c.want > 0) {
 			t.Errorf("with a certificate from %s, the metrics and the log differ", c.own.cert.Subject)
 		}
@@ -118,15 +118,15 @@ func TestExpiries_TwoCAs_UsesIssuingCA(t *testing.T) {
 func TestDescribeExpiries_ClassifiesByRemainingLifetime(t *testing.T) {
 	now := time.Date(2030, 5, 1, 12, 0, 0, 0, time.UTC)
 	for name, c := range map[string]struct {
-		all         []Expiry
+		all         []CertExpiry
 		ended, soon string
 	}{
-		"fresh":        {all: []Expiry{{"peer", "a.crt", now.Add(15 * day), 90 * day}}},
-		"soon":         {all: []Expiry{{"peer", "a.crt", now.Add(13 * day), 90 * day}}, soon: "a.crt expires on 2030-05-14"},
-		"a day, fresh": {all: []Expiry{{"peer", "a.crt", now.Add(20 * time.Hour), day}}},
-		"a day, late":  {all: []Expiry{{"peer", "a.crt", now.Add(time.Hour), day}}, soon: "a.crt expires on 2030-05-01"},
-		"ended":        {all: []Expiry{{"api", "a.crt", now.Add(-day), 90 * day}}, ended: "a.crt expired on 2030-04-30"},
-		"the CA":       {all: []Expiry{{"ca", "ca.crt", now.Add(-day), 900 * day}}, ended: "ca.crt expired on 2030-04-30"},
+		"fresh":        {all: []CertExpiry{{"peer", "a.crt", now.Add(15 * day), 90 * day}}},
+		"soon":         {all: []CertExpiry{{"peer", "a.crt", now.Add(13 * day), 90 * day}}, soon: "a.crt expires on 2030-05-14"},
+		"a day, fresh": {all: []CertExpiry{{"peer", "a.crt", now.Add(20 * time.Hour), day}}},
+		"a day, late":  {all: []CertExpiry{{"peer", "a.crt", now.Add(time.Hour), day}}, soon: "a.crt expires on 2030-05-01"},
+		"ended":        {all: []CertExpiry{{"api", "a.crt", now.Add(-day), 90 * day}}, ended: "a.crt expired on 2030-04-30"},
+		"the CA":       {all: []CertExpiry{{"ca", "ca.crt", now.Add(-day), 900 * day}}, ended: "ca.crt expired on 2030-04-30"},
 	} {
 		ended, soon := DescribeExpiries(now, c.all)
 		for _, text := range [][2]string{{ended, c.ended}, {soon, c.soon}} {

@@ -18,12 +18,12 @@ const (
 	alertCertificateUnknown     = 46
 	alertUnknownCA              = 48
 	alertCertificateRequired    = 116
-	alertNoProtocol             = 120
+	alertNoApplicationProtocol  = 120
 )
 
-// alertCode returns the TLS alert in an error from a handshake, read or write. It uses reflection because crypto/tls
+// tlsAlertCode returns the TLS alert in an error from a handshake, read or write. It uses reflection because crypto/tls
 // does not export the alert type, which is a byte.
-func alertCode(err error) (code uint64, ok bool) {
+func tlsAlertCode(err error) (code uint64, ok bool) {
 	op, ok := errors.AsType[*net.OpError](err)
 	if !ok || op.Op != "remote error" {
 		return 0, false
@@ -35,8 +35,9 @@ func alertCode(err error) (code uint64, ok bool) {
 	return v.Uint(), true
 }
 
-// explainHandshake explains a failed handshake. addr is the dialed address, or empty for an inbound connection.
-func (s *tlsState) explainHandshake(addr string, err error) error {
+// explainHandshakeError converts the error from a failed TLS handshake into one that tells an operator the likely cause
+// and the remedy. addr is the dialed address, or empty for an inbound connection.
+func (s *tlsState) explainHandshakeError(addr string, err error) error {
 	remote, expected := "the caller", "sidelock node"
 	if addr != "" {
 		remote, expected = "peer "+addr, "sidelock peer port"
@@ -50,11 +51,11 @@ func (s *tlsState) explainHandshake(addr string, err error) error {
 	if r, ok := errors.AsType[*verifyError](err); ok {
 		return fmt.Errorf("%s is not trusted: its certificate %w", remote, r)
 	}
-	if code, ok := alertCode(err); ok {
+	if code, ok := tlsAlertCode(err); ok {
 		return s.explainAlert(remote, code, err)
 	}
 	if e, ok := errors.AsType[tls.RecordHeaderError](err); ok && peer.IsPlaintext(e.RecordHeader[:]) {
-		return fmt.Errorf("%s uses plaintext, but this node uses TLS: %s", remote, s.mismatchHint())
+		return fmt.Errorf("%s uses plaintext, but this node uses TLS. To fix: %s", remote, s.securityMismatchHint())
 	}
 	return fmt.Errorf(
 		"the TLS handshake with %s failed: it is unresponsive, shutting down, at its connection limit, "+
@@ -63,12 +64,12 @@ func (s *tlsState) explainHandshake(addr string, err error) error {
 }
 
 func (m *Manager) ExplainError(c net.Conn, addr string, err error) error {
-	s := m.current.Load()
+	s := m.currentState.Load()
 	if secured, ok := c.(*tlsConn); ok {
-		s = secured.state
+		s = secured.handshakeCredentials
 	}
 	remote := "peer " + addr
-	if code, ok := alertCode(err); ok {
+	if code, ok := tlsAlertCode(err); ok {
 		return s.explainAlert(remote, code, err)
 	}
 	return fmt.Errorf(
@@ -82,27 +83,28 @@ func (m *Manager) ExplainError(c net.Conn, addr string, err error) error {
 func (s *tlsState) explainAlert(remote string, code uint64, err error) error {
 	leaf := s.keyPair.Leaf
 	switch code {
-	case alertNoProtocol:
+	case alertNoApplicationProtocol:
 		return fmt.Errorf(
-			"%s uses TLS but is not a sidelock peer port: it belongs to another service or to the sidelock API; "+
-				"correct --join (%w)", remote, err)
+			"%s uses TLS but is not a sidelock peer port: it belongs to another service or to the sidelock API. "+
+				"To fix: correct --join (%w)", remote, err)
 	case alertBadCertificate, alertUnsupportedCertificate, alertCertificateExpired, alertCertificateUnknown,
 		alertUnknownCA, alertCertificateRequired:
 	default:
 		return fmt.Errorf("%s aborted the connection: see its log for the reason (%w)", remote, err)
 	}
-	if s.secretIDs != nil {
+	if s.secretFingerprints != nil {
 		return fmt.Errorf(
 			"%s rejected this node's certificate, which is derived from the secret %s: "+
-				"it uses a different secret or certificate files; give both the same --peer-secret-file (%w)",
-			remote, s.secretIDs[0], err)
+				"the peer uses a different secret or certificate files. To fix: give both the same --peer-secret-file (%w)",
+			remote, s.secretFingerprints[0], err)
 	}
 	switch code {
 	case alertUnknownCA:
 		return fmt.Errorf(
-			"%s does not trust the CA of this node's certificate in %s (issuer %s): add that CA to its --peer-tls-ca file, "+
+			"%s does not trust the CA of this node's certificate in %s (issuer %s). "+
+				"To fix: add that CA to its --peer-tls-ca file, "+
 				"or issue a certificate from a CA that it trusts (%w)",
-			remote, s.certFile, quote(leaf.Issuer.String()), err)
+			remote, s.certFile, quoteUntrusted(leaf.Issuer.String()), err)
 	case alertCertificateExpired:
 		now := s.now()
 		remedy := "correct the clock on either node, or replace the CA certificate; see its log for the reason"
@@ -111,11 +113,11 @@ func (s *tlsState) explainAlert(remote string, code uint64, err error) error {
 		}
 		return fmt.Errorf(
 			"%s considers this node's certificate in %s, or its CA, expired or not yet valid: it is valid from %s to %s, "+
-				"and the local time is %s: %s (%w)",
+				"and the local time is %s. To fix: %s (%w)",
 			remote, s.certFile, formatTime(leaf.NotBefore), formatTime(leaf.NotAfter), formatTime(now), remedy, err)
 	}
 	return fmt.Errorf(
 		"%s rejected this node's certificate in %s (%s, issuer %s, valid until %s): the certificate is for another cluster, "+
-			"from a CA that is not in its --peer-tls-ca, or expired or not yet valid; see its log for the reason (%w)",
-		remote, s.certFile, s.identity, quote(leaf.Issuer.String()), formatTime(leaf.NotAfter), err)
+			"from a CA that is not in the peer's --peer-tls-ca, or expired or not yet valid; see its log for the reason (%w)",
+		remote, s.certFile, s.identity, quoteUntrusted(leaf.Issuer.String()), formatTime(leaf.NotAfter), err)
 }

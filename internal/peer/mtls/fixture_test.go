@@ -109,7 +109,7 @@ func startNode(t *testing.T, name string, s peer.Security) *testNode {
 	t.Helper()
 	n := &testNode{t: t, name: name, log: newLogRecorder()}
 	id := peer.Identity{ClusterID: "c", NodeID: "id-" + name, Name: name}
-	port, err := peer.Listen(peer.Config{Listen: "127.0.0.1:0", Identity: func() peer.Identity { return id },
+	port, err := peer.Listen(peer.Config{ListenAddr: "127.0.0.1:0", Identity: func() peer.Identity { return id },
 		Log: slog.New(n.log), Security: s})
 	if err != nil {
 		t.Fatal(err)

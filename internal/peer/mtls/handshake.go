@@ -15,28 +15,30 @@ import (
 // services with the same certificates, and lets a dialer recognize the ports of such services.
 const alpnProtocol = "sidelock/1"
 
-// configure sets the TLS configurations once all other fields of s are set.
-func (s *tlsState) configure() {
-	s.server = &tls.Config{
+// buildTLSConfigs builds the client and server TLS configurations. It must be called after all other fields of s are
+// set.
+func (s *tlsState) buildTLSConfigs() {
+	s.serverConfig = &tls.Config{
 		MinVersion:   tls.VersionTLS13,
 		NextProtos:   []string{alpnProtocol},
 		Certificates: []tls.Certificate{s.keyPair},
-		// The verification in crypto/tls runs first because it sends the right alerts. VerifyConnection is stricter.
+		// Let crypto/tls verify the chain first, because it tells the client the cause of a failure with a specific
+		// alert. VerifyConnection then applies the stricter checks.
 		ClientAuth:       tls.RequireAndVerifyClientCert,
-		ClientCAs:        s.roots,
+		ClientCAs:        s.rootCAs,
 		Time:             s.now,
 		VerifyConnection: s.verifyConnection,
 		// A resumed session could use a certificate that was verified with older credentials.
 		SessionTicketsDisabled: true,
 	}
-	s.client = &tls.Config{
+	s.clientConfig = &tls.Config{
 		MinVersion: tls.VersionTLS13,
 		NextProtos: []string{alpnProtocol},
-		// Always return the certificate. crypto/tls could otherwise send none, depending on the
-		// request of the server.
+		// Always send the certificate. By default, crypto/tls sends none if its issuer is not among the CAs that
+		// the server lists as acceptable.
 		GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return &s.keyPair, nil },
-		// crypto/tls can only verify host names, and peers have no stable ones. VerifyConnection does
-		// the other checks.
+		// The built-in verification requires a host name, and peers have no stable ones. VerifyConnection verifies
+		// the certificate chain instead.
 		InsecureSkipVerify: true,
 		VerifyConnection:   s.verifyConnection,
 	}
@@ -56,13 +58,13 @@ func (s *tlsState) verifyConnection(cs tls.ConnectionState) error {
 // tlsConn is a connection that has completed its handshake.
 type tlsConn struct {
 	*tls.Conn
-	raw   net.Conn
-	state *tlsState // in effect during its handshake
-	chain []*x509.Certificate
+	raw                  net.Conn
+	handshakeCredentials *tlsState // in effect during its handshake
+	peerCertChain        []*x509.Certificate
 }
 
 func (s *tlsState) newConn(c *tls.Conn, raw net.Conn) *tlsConn {
-	return &tlsConn{Conn: c, raw: raw, state: s, chain: c.ConnectionState().PeerCertificates}
+	return &tlsConn{Conn: c, raw: raw, handshakeCredentials: s, peerCertChain: c.ConnectionState().PeerCertificates}
 }
 
 // Close implements net.Conn. It does not send close_notify, which could block for seconds on a hung peer. Peers still
@@ -70,25 +72,26 @@ func (s *tlsState) newConn(c *tls.Conn, raw net.Conn) *tlsConn {
 func (c *tlsConn) Close() error { return c.raw.Close() }
 
 func (m *Manager) Server(ctx context.Context, c net.Conn) (net.Conn, error) {
-	s := m.current.Load()
-	secured := tls.Server(c, s.server)
+	s := m.currentState.Load()
+	secured := tls.Server(c, s.serverConfig)
 	err := secured.HandshakeContext(ctx)
 	if err == nil {
 		return s.newConn(secured, c), nil
 	}
 	if e, ok := errors.AsType[tls.RecordHeaderError](err); ok && peer.IsPlaintext(e.RecordHeader[:]) {
-		peer.RejectInPlaintext(c, "this node uses TLS for peer connections, but the caller uses plaintext: "+s.mismatchHint())
+		peer.RejectInPlaintext(c, "this node uses TLS for peer connections, but the caller uses plaintext. To fix: "+
+			s.securityMismatchHint())
 	} else if ctx.Err() == nil {
-		peer.Linger(c) // the caller may have sent its hello already, and must still receive the alert
+		peer.DiscardUnreadInput(c) // the caller may have sent its hello already, and must still receive the alert
 	}
-	return nil, s.explainHandshake("", err)
+	return nil, s.explainHandshakeError("", err)
 }
 
 func (m *Manager) Client(ctx context.Context, c net.Conn, addr string) (net.Conn, error) {
-	s := m.current.Load()
-	secured := tls.Client(c, s.client)
+	s := m.currentState.Load()
+	secured := tls.Client(c, s.clientConfig)
 	if err := secured.HandshakeContext(ctx); err != nil {
-		return nil, s.explainHandshake(addr, err)
+		return nil, s.explainHandshakeError(addr, err)
 	}
 	return s.newConn(secured, c), nil
 }
@@ -98,37 +101,41 @@ func (m *Manager) Client(ctx context.Context, c net.Conn, addr string) (net.Conn
 func (m *Manager) Revalidate(c net.Conn) error {
 	secured, ok := c.(*tlsConn)
 	if !ok {
-		return errors.New("the connection was not secured: close it")
+		return errors.New("the peer connection was not secured with TLS and must be closed")
 	}
-	if err := m.current.Load().verifyPeerChain(secured.chain); err != nil {
+	if err := m.currentState.Load().verifyPeerChain(secured.peerCertChain); err != nil {
 		return fmt.Errorf("the remote node is no longer trusted: its certificate %w", err)
 	}
 	return nil
 }
 
-func (m *Manager) ClusterName() string { return m.current.Load().identity.cluster }
+func (m *Manager) ClusterName() string { return m.currentState.Load().identity.cluster }
 
-// VerifyIdentity implements peer.Security. After the credentials change, the peer.Mux closes the tracked connections
-// that are no longer valid. It calls VerifyIdentity for every new connection, which catches those that were
-// established during the change.
+// VerifyIdentity implements peer.Security. If the peer's certificate names a node, that name must match the one in
+// the hello.
+//
+// VerifyIdentity also verifies the certificate again if the credentials have changed since the handshake started.
+// The peer.Mux revalidates its established connections after such a change, but would miss one whose handshake was
+// still in progress.
 func (m *Manager) VerifyIdentity(c net.Conn, h peer.Hello) error {
 	secured, ok := c.(*tlsConn)
-	if !ok || secured.state != m.current.Load() {
+	if !ok || secured.handshakeCredentials != m.currentState.Load() {
 		if err := m.Revalidate(c); err != nil {
 			return err
 		}
 	}
-	if secured.state.secretIDs != nil {
+	if secured.handshakeCredentials.secretFingerprints != nil {
 		return nil // with a secret, every name is allowed
 	}
-	id, err := parseIdentity(secured.chain[0])
+	id, err := parseIdentity(secured.peerCertChain[0])
 	if err != nil {
-		return fmt.Errorf("the certificate of node %s %w", quote(h.Name), err)
+		return fmt.Errorf("the certificate of node %s %w", quoteUntrusted(h.Name), err)
 	}
 	if id.node != "" && id.node != h.Name {
 		return fmt.Errorf(
-			"the node named %s has a certificate for node %s: give it its own certificate, or start it with --node %[2]s",
-			quote(h.Name), quote(id.node))
+			"the node named %s has a certificate for node %s. "+
+				"To fix: give it its own certificate, or start it with --node %[2]s",
+			quoteUntrusted(h.Name), quoteUntrusted(id.node))
 	}
 	return nil
 }

@@ -78,7 +78,7 @@ func TestServer_StalledHandshake_TimesOut(t *testing.T) {
 // dialWithTLSConfig connects to b like another TLS program, using a configuration modified by change.
 func dialWithTLSConfig(t *testing.T, b *testNode, change func(*tls.Config)) error {
 	t.Helper()
-	own := managerFromSecrets(t, oldSecret).current.Load().keyPair
+	own := managerFromSecrets(t, oldSecret).currentState.Load().keyPair
 	cfg := &tls.Config{InsecureSkipVerify: true, Certificates: []tls.Certificate{own}, NextProtos: []string{alpnProtocol}}
 	change(cfg)
 	c := tls.Client(dialRaw(t, b), cfg)
@@ -210,7 +210,7 @@ func TestClient_NotAPeerPort_IsExplained(t *testing.T) {
 		probe(t, raw(func(c net.Conn) { io.ReadFull(c, make([]byte, 50)); c.Close() }), waitTimeout,
 			"at its connection limit")
 	})
-	t.Run("says nothing", func(t *testing.T) {
+	t.Run("sends nothing", func(t *testing.T) {
 		began := time.Now()
 		probe(t, raw(func(c net.Conn) { io.Copy(io.Discard, c) }), 200*time.Millisecond,
 			"it is unresponsive", "not a sidelock peer port")

@@ -38,7 +38,7 @@ func TestParseIdentity_ValidatesURIs(t *testing.T) {
 		text := got.String()
 		if err != nil {
 			text = err.Error()
-			if !strings.Contains(text, uriHint) {
+			if !strings.Contains(text, identityURIHint) {
 				t.Errorf("%q: no remedy in %v", uris, err)
 			}
 		}
@@ -49,7 +49,7 @@ func TestParseIdentity_ValidatesURIs(t *testing.T) {
 }
 
 func TestQuote_EscapesAndTruncates(t *testing.T) {
-	got := quote("a\n\x1b[31m" + strings.Repeat("b", 1000))
+	got := quoteUntrusted("a\n\x1b[31m" + strings.Repeat("b", 1000))
 	if strings.ContainsAny(got, "\n\x1b") || len(got) > 2*maxQuotedBytes {
 		t.Errorf("%s", got)
 	}

@@ -143,8 +143,8 @@ func unvalidatedManager(t *testing.T, node pemKeyPair, cluster string, cas ...*t
 	own, err := tls.LoadX509KeyPair(f.cert, f.key)
 	must(t, err)
 	n.keyPair = own
-	n.configure()
+	n.buildTLSConfigs()
 	tr := &Manager{log: slog.New(slog.DiscardHandler), now: time.Now}
-	tr.current.Store(n)
+	tr.currentState.Store(n)
 	return tr
 }

@@ -11,9 +11,9 @@ import (
 func TestDialViaRelay_BothEnds_VerifyEachOther(t *testing.T) {
 	a, relay, b := startNode(t, "a", managerFromSecrets(t, oldSecret)), startNode(t, "relay", managerFromSecrets(t, oldSecret, newSecret)),
 		startNode(t, "b", managerFromSecrets(t, oldSecret))
-	untrusted := startNode(t, "stranger", managerFromSecrets(t, newSecret, oldSecret)) // only the relay trusts it
+	untrusted := startNode(t, "untrusted", managerFromSecrets(t, newSecret, oldSecret)) // only the relay trusts it
 	relay.mux.Handle(peer.KindRelay, func(c net.Conn, _ peer.Hello) {
-		relay.mux.Relay(c, func(string) bool { return true })
+		relay.mux.ServeRelay(c, func(string) bool { return true })
 	})
 	relay.mux.Registry().SetEndpoint("id-b", peer.Endpoint{Address: b.addr()})
 	through := func(n *testNode) error {

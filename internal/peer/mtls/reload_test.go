@@ -45,7 +45,7 @@ func TestReload_InvalidSecretFile_KeepsOldAndLogsOnce(t *testing.T) {
 			a, b := nodes[0], nodes[1]
 			c := a.mustDial(b.testNode)
 			spoil(t, paths[0])
-			a.log.await(t, "ERROR", "failed to reload peer secret", "the old one stays in effect",
+			a.log.await(t, "ERROR", "failed to reload peer secret", "the previous credentials stay in effect",
 				"openssl rand -base64 32")
 			waitForPolls(t)
 			if n := a.log.count("ERROR"); n != 1 {
@@ -83,15 +83,15 @@ func TestReload_RenewedCertificate_TakesEffect(t *testing.T) {
 }
 
 func TestReload_InvalidCertificates_KeepsOld(t *testing.T) {
-	ca, unknownCA := newTestCA(t, "ca", nil, nil), newTestCA(t, "stranger", nil, nil)
+	ca, unknownCA := newTestCA(t, "ca", nil, nil), newTestCA(t, "unknown-ca", nil, nil)
 	other := ca.issue("sidelock://prod/a", nil)
 	for name, m := range map[string]struct {
 		spoil func(t *testing.T, f certFiles)
-		says  []string
+		want  []string
 	}{
 		"certificate without its key": {func(t *testing.T, f certFiles) { writeFile(t, f.cert, other.cert) }, []string{"node.crt", "node.key", "not a valid key pair"}},
-		"certificate of a stranger": {func(t *testing.T, f certFiles) { f.writeKeyPair(t, unknownCA.issue("sidelock://prod/a", nil)) },
-			[]string{"would be rejected by its peers", "not signed by any CA", `"CN=stranger"`}},
+		"certificate from an unknown CA": {func(t *testing.T, f certFiles) { f.writeKeyPair(t, unknownCA.issue("sidelock://prod/a", nil)) },
+			[]string{"would be rejected by its peers", "not signed by any CA", `"CN=unknown-ca"`}},
 		"expired": {func(t *testing.T, f certFiles) {
 			f.writeKeyPair(t, ca.issue("sidelock://prod/a", func(c *x509.Certificate) { c.NotAfter = time.Now().Add(-time.Minute) }))
 		}, []string{"would be rejected by its peers", "it expired at", "issue a new one"}},
@@ -103,8 +103,8 @@ func TestReload_InvalidCertificates_KeepsOld(t *testing.T) {
 			a, b := nodes[0], nodes[1]
 			c := a.mustDial(b.testNode)
 			m.spoil(t, nodeFiles[0])
-			a.log.await(t, append([]string{"ERROR", "failed to reload peer certificate", "the old one stays in effect"},
-				m.says...)...)
+			a.log.await(t, append([]string{"ERROR", "failed to reload peer certificate", "the previous credentials stay in effect"},
+				m.want...)...)
 			must(t, ping(c))
 			a.mustDial(b.testNode)
 			b.mustDial(a.testNode)
@@ -122,7 +122,7 @@ func TestReload_ClusterNameChanges_Warns(t *testing.T) {
 	c := nodes[0].mustDial(nodes[1].testNode)
 	nodeFiles[0].writeKeyPair(t, ca.issue("sidelock://other", nil))
 	awaitChange(t, nodes[0].changes)
-	nodes[0].log.await(t, "WARN", "now names a different cluster", "was=prod", "is=other")
+	nodes[0].log.await(t, "WARN", "now names a different cluster", "old_cluster=prod", "new_cluster=other")
 	mustBeClosed(t, c)
 }
 

@@ -155,7 +155,7 @@ func TestVerifyIdentity_HandshakeRacesReload_UsesNewCredentials(t *testing.T) {
 	c, err := s.Server(t.Context(), right)
 	must(t, err)
 	must(t, s.VerifyIdentity(c, peer.Hello{}))
-	s.current.Store(new.current.Load())
+	s.currentState.Store(new.currentState.Load())
 	err = s.VerifyIdentity(c, peer.Hello{})
 	if err == nil || len(missingSubstrings(err.Error(), []string{"no longer trusted", "different secret",
 		fingerprint(t, oldSecret)})) > 0 {

@@ -107,24 +107,24 @@ func TestHandshake_MixedSecurityModes_AreRejected(t *testing.T) {
 	certificate := managerFromCertificate(t, ca.issue("sidelock://prod", nil), ca)
 	for name, m := range map[string]handshakeCase{
 		"plaintext calls secret": {
-			caller: peer.Plain{}, callee: managerFromSecrets(t, oldSecret),
+			caller: peer.PlaintextSecurity{}, callee: managerFromSecrets(t, oldSecret),
 			wantCallerErr: []string{"this node uses TLS for peer connections, but the caller uses plaintext", "the same --peer-secret-file",
 				"(certificate)"},
 			wantCalleeLog: []string{"the caller uses plaintext, but this node uses TLS", "the same --peer-secret-file"},
 		},
 		"secret calls plaintext": {
-			caller: managerFromSecrets(t, oldSecret), callee: peer.Plain{},
+			caller: managerFromSecrets(t, oldSecret), callee: peer.PlaintextSecurity{},
 			wantCallerErr: []string{"uses plaintext, but this node uses TLS", "the same --peer-secret-file"},
 			wantCalleeLog: []string{"the caller uses TLS, but this node does not", "--peer-secret-file"},
 		},
 		"plaintext calls certificates": {
-			caller: peer.Plain{}, callee: certificate,
+			caller: peer.PlaintextSecurity{}, callee: certificate,
 			wantCallerErr: []string{"this node uses TLS for peer connections, but the caller uses plaintext",
 				"--peer-tls-ca, --peer-tls-cert and --peer-tls-key"},
 			wantCalleeLog: []string{"the caller uses plaintext, but this node uses TLS", "--peer-tls-ca, --peer-tls-cert and --peer-tls-key"},
 		},
 		"certificates call plaintext": {
-			caller: certificate, callee: peer.Plain{},
+			caller: certificate, callee: peer.PlaintextSecurity{},
 			wantCallerErr: []string{"uses plaintext, but this node uses TLS", "--peer-tls-ca, --peer-tls-cert and --peer-tls-key"},
 			wantCalleeLog: []string{"the caller uses TLS, but this node does not", "--peer-tls-ca, --peer-tls-cert and --peer-tls-key"},
 		},
@@ -163,7 +163,7 @@ func TestHandshake_Certificates_AuthenticatePeers(t *testing.T) {
 			caller: managerFromCertificate(t, plain(ca), ca), callee: managerFromCertificate(t, plain(ca2), ca, ca2),
 			wantCallerErr: []string{"is not trusted", `issuer "CN=second CA"`, "not signed by any CA", "ca.crt", "add its CA"},
 			wantCalleeLog: []string{"the caller rejected this node's certificate", "node.crt", `issuer "CN=second CA"`,
-				"a CA that is not in its --peer-tls-ca", "see its log"},
+				"a CA that is not in the peer's --peer-tls-ca", "see its log"},
 		},
 		"CA unknown to the called": {
 			caller: managerFromCertificate(t, plain(ca2), ca, ca2), callee: managerFromCertificate(t, plain(ca), ca),

@@ -12,14 +12,14 @@ import (
 
 const (
 	sectorSize       = 512 // bytes that a disk writes atomically
-	formatVersion    = 1   // later formats must keep the offsets of version and checksum
-	headerBytes      = 4 + 1 + 1 + 2 + 5*8 + 2*4
+	formatVersion    = 1   // later formats must not move the version or the header checksum
+	batchHeaderBytes = 4 + 1 + 1 + 2 + 5*8 + 2*4
 	entryHeaderBytes = 4 + 1 + 3*8 + 2*4 // size of an entry without data and extensions
-	markerBytes      = sectorSize        // size of a batch without entries
+	markerBatchBytes = sectorSize        // size of a batch without entries
 )
 
-// flagLast marks the last batch of a segment and indicates that another segment follows.
-const flagLast = 1
+// flagSegmentSealed marks the last batch of a segment and indicates that another segment follows.
+const flagSegmentSealed = 1
 
 var (
 	castagnoli = crc32.MakeTable(crc32.Castagnoli)
@@ -31,65 +31,65 @@ type batchHeader struct {
 	Version      uint8
 	Flags        uint8
 	_            uint16
-	Owner        uint64 // identifies the log
+	OwnerID      uint64 // identifies the node that the log belongs to
 	Seq          uint64 // sequence number; increases by one per batch
 	BootCount    uint64 // see Log.SetBootCount
 	TruncateFrom uint64 // if not 0, removes the entries from this index on
-	FirstIndex   uint64 // index of the first entry; in a segment's first batch, of the next entry
-	Length       uint32 // total size of the entries in bytes
-	ZeroSectors  uint32 // number of all-zero sectors after the first
+	FirstIndex   uint64 // index of the first entry; in the marker that starts a segment, the next index
+	EntryBytes   uint32 // total size of the entries in bytes
+	ZeroSectors  uint32 // number of sectors, not counting the header's, that were all zero when written
 }
 
-func (h batchHeader) put(b []byte) {
+func (h batchHeader) encodeTo(b []byte) {
 	h.Version = formatVersion
 	_, _ = binary.Encode(b[4:], byteOrder, h) // fails only if b is too short
-	byteOrder.PutUint32(b, crc32.Checksum(b[4:headerBytes], castagnoli))
+	byteOrder.PutUint32(b, crc32.Checksum(b[4:batchHeaderBytes], castagnoli))
 }
 
-// ErrFormat is the cause of a *CorruptError if a later release wrote the log.
-var ErrFormat = errors.New("has a format that this release does not support")
+// ErrUnsupportedFormat is the cause of a *CorruptError if a later release wrote the log.
+var ErrUnsupportedFormat = errors.New("log format is not supported by this release")
 
-var errChecksum = errors.New("has a wrong checksum")
+var errChecksum = errors.New("checksum mismatch")
 
 func parseHeader(b []byte) (h batchHeader, err error) {
-	if len(b) < headerBytes || byteOrder.Uint32(b) != crc32.Checksum(b[4:headerBytes], castagnoli) {
+	if len(b) < batchHeaderBytes || byteOrder.Uint32(b) != crc32.Checksum(b[4:batchHeaderBytes], castagnoli) {
 		return h, errChecksum
 	}
 	if b[4] != formatVersion {
-		return h, ErrFormat
+		return h, ErrUnsupportedFormat
 	}
 	_, err = binary.Decode(b[4:], byteOrder, &h)
 	return h, err
 }
 
-// size returns the bytes that the batch takes in its segment.
-func (h batchHeader) size() int64 { return align(headerBytes + int64(h.Length)) }
+// sizeOnDisk returns the bytes that the batch takes in its segment.
+func (h batchHeader) sizeOnDisk() int64 { return alignToSector(batchHeaderBytes + int64(h.EntryBytes)) }
 
-func align(n int64) int64 { return (n + sectorSize - 1) / sectorSize * sectorSize }
+func alignToSector(n int64) int64 { return (n + sectorSize - 1) / sectorSize * sectorSize }
 
 // batchSize returns the bytes that a batch with these entries takes in its segment.
 func batchSize(entries []*raft.Log) int64 {
-	size := headerBytes
+	size := batchHeaderBytes
 	for _, e := range entries {
 		size += entryHeaderBytes + len(e.Data) + len(e.Extensions)
 	}
-	return align(int64(size))
+	return alignToSector(int64(size))
 }
 
-// encodeBatch encodes a batch into b, replacing its content. It also returns the header with FirstIndex, Length and
-// ZeroSectors set.
+// encodeBatch encodes a batch into b, replacing its content. It also returns h with the fields that describe the
+// entries filled in.
 func encodeBatch(b []byte, h batchHeader, entries []*raft.Log) ([]byte, batchHeader) {
-	b = append(b[:0], make([]byte, headerBytes)...)
+	b = append(b[:0], make([]byte, batchHeaderBytes)...)
 	for _, e := range entries {
 		b = appendEntry(b, e)
 	}
 	if len(entries) > 0 {
 		h.FirstIndex = entries[0].Index
 	}
-	h.Length = uint32(len(b) - headerBytes)
-	b = append(b, make([]byte, align(int64(len(b)))-int64(len(b)))...)
+	h.EntryBytes = uint32(len(b) - batchHeaderBytes)
+	b = append(b, make([]byte, alignToSector(int64(len(b)))-int64(len(b)))...)
 	h.ZeroSectors = countZeroSectors(b[sectorSize:])
-	h.put(b)
+	h.encodeTo(b)
 	return b, h
 }
 

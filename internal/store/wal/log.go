@@ -10,7 +10,8 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// segmentBytes is the size of a new segment. It is part of the format: a shorter file is considered truncated.
+// segmentBytes is the size of a new segment file. It is part of the format, because Open considers a shorter file
+// to be truncated.
 const segmentBytes = 1 << 20
 
 // maxRetainedBufferBytes is the size of the largest buffer that a log reuses between writes.
@@ -20,26 +21,26 @@ const maxRetainedBufferBytes = 256 << 10
 // removal. After a write or removal fails, the content of the disk is unknown and the caller must close the log.
 type Log struct {
 	dir         Dir
-	owner       uint64
+	ownerID     uint64
 	segmentSize int64 // size of a new segment
 	writeMu     sync.Mutex
 	tail        *segment // the segment being written; guarded by writeMu
 	nextSeq     uint64   // sequence number of the next batch; guarded by writeMu
-	buf         []byte   // guarded by writeMu
+	writeBuf    []byte   // guarded by writeMu
 
-	unsynced bool  // the last batch has not been synced; guarded by writeMu
-	syncErr  error // error from the last sync; guarded by writeMu
+	needsSync bool  // the last batch has not been synced; guarded by writeMu
+	syncErr   error // error from the last sync; guarded by writeMu
 
-	mu        sync.RWMutex // guards the fields below
-	bootCount uint64
-	first     uint64 // index of entries[0] or of the next entry; 0 if any index may follow
-	entries   []entryPos
+	mu             sync.RWMutex // guards the fields below
+	bootCount      uint64
+	startIndex     uint64     // see StartIndex
+	entryPositions []entryPos // the position of each entry, in log order
 
 	removeMu      sync.Mutex
 	oldestSegment uint64 // number of the first segment; guarded by removeMu
 
-	readMu      sync.Mutex
-	readSegment *segment // the most recently read segment; guarded by readMu
+	readMu            sync.Mutex
+	cachedReadSegment *segment // the most recently read segment; guarded by readMu
 }
 
 var _ raft.LogStore = (*Log)(nil)
@@ -76,16 +77,16 @@ func (e *CorruptError) Error() string {
 	return fmt.Sprintf("%s: %v", e.File, e.Err)
 }
 
-// Unwrap returns the cause, which may be ErrFormat.
+// Unwrap returns the cause, which may be ErrUnsupportedFormat.
 func (e *CorruptError) Unwrap() error { return e.Err }
 
 func (l *Log) FirstIndex() (uint64, error) {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
-	if len(l.entries) == 0 {
+	if len(l.entryPositions) == 0 {
 		return 0, nil
 	}
-	return l.first, nil
+	return l.startIndex, nil
 }
 
 func (l *Log) LastIndex() (uint64, error) {
@@ -97,27 +98,27 @@ func (l *Log) LastIndex() (uint64, error) {
 
 // lastEntry returns the index and term of the last entry. l.mu must be held.
 func (l *Log) lastEntry() (index, term uint64) {
-	if len(l.entries) == 0 {
+	if len(l.entryPositions) == 0 {
 		return 0, 0
 	}
-	return l.first + uint64(len(l.entries)) - 1, l.entries[len(l.entries)-1].term
+	return l.startIndex + uint64(len(l.entryPositions)) - 1, l.entryPositions[len(l.entryPositions)-1].term
 }
 
-// StartIndex returns the index of the first entry, or of the next entry if the log is empty. It returns 0 if any
-// index may follow.
+// StartIndex returns the index of the first entry. If the log is empty, it returns the index that the next entry is
+// expected to have, or 0 if that is unknown.
 func (l *Log) StartIndex() uint64 {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
-	return l.first
+	return l.startIndex
 }
 
 // SizeAfter returns an upper bound on the disk space taken by the entries after index.
 func (l *Log) SizeAfter(index uint64) (bytes int64) {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
-	for i := max(index+1, l.first); i < l.first+uint64(len(l.entries)); i++ {
-		h := batchHeader{Length: l.entries[i-l.first].size}
-		bytes += h.size() // as if each had a batch of its own
+	for i := max(index+1, l.startIndex); i < l.startIndex+uint64(len(l.entryPositions)); i++ {
+		h := batchHeader{EntryBytes: l.entryPositions[i-l.startIndex].size}
+		bytes += h.sizeOnDisk() // assume the worst case of one batch per entry
 	}
 	return bytes
 }
@@ -125,13 +126,13 @@ func (l *Log) SizeAfter(index uint64) (bytes int64) {
 // GetLog reads and verifies an entry. It returns raft.ErrLogNotFound for an index outside the log, and a
 // *CorruptError for an entry that has changed on disk.
 func (l *Log) GetLog(index uint64, out *raft.Log) error {
-	p, ok := l.find(index)
+	p, ok := l.findEntry(index)
 	if !ok {
 		return raft.ErrLogNotFound
 	}
 	b := make([]byte, p.size)
-	if err := l.readAt(p, b); err != nil {
-		if _, ok := l.find(index); !ok && errors.Is(err, fs.ErrNotExist) { // removed concurrently
+	if err := l.readEntryBytes(p, b); err != nil {
+		if _, ok := l.findEntry(index); !ok && errors.Is(err, fs.ErrNotExist) { // removed concurrently
 			return raft.ErrLogNotFound
 		}
 		return err
@@ -139,7 +140,7 @@ func (l *Log) GetLog(index uint64, out *raft.Log) error {
 	var e raft.Log
 	err := parseEntry(b, &e)
 	if err == nil && e.Index != index {
-		err = fmt.Errorf("has the index %d", e.Index)
+		err = fmt.Errorf("found entry %d in its position", e.Index)
 	}
 	if err != nil {
 		return &CorruptError{File: segmentName(p.segment), Index: index, Err: err}
@@ -148,31 +149,31 @@ func (l *Log) GetLog(index uint64, out *raft.Log) error {
 	return nil
 }
 
-func (l *Log) find(index uint64) (entryPos, bool) {
+func (l *Log) findEntry(index uint64) (entryPos, bool) {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
-	if last, _ := l.lastEntry(); last == 0 || index < l.first || index > last {
+	if last, _ := l.lastEntry(); last == 0 || index < l.startIndex || index > last {
 		return entryPos{}, false
 	}
-	return l.entries[index-l.first], true
+	return l.entryPositions[index-l.startIndex], true
 }
 
-func (l *Log) readAt(p entryPos, b []byte) error {
+func (l *Log) readEntryBytes(p entryPos, b []byte) error {
 	l.readMu.Lock()
 	defer l.readMu.Unlock()
-	if l.readSegment == nil || l.readSegment.number != p.segment {
+	if l.cachedReadSegment == nil || l.cachedReadSegment.number != p.segment {
 		s, err := l.openSegment(p.segment)
 		if err != nil {
 			return err
 		}
-		if l.readSegment != nil {
-			err = l.readSegment.file.Close()
+		if l.cachedReadSegment != nil {
+			err = l.cachedReadSegment.file.Close()
 		}
-		if l.readSegment = s; err != nil {
+		if l.cachedReadSegment = s; err != nil {
 			return err
 		}
 	}
-	_, err := l.readSegment.file.ReadAt(b, int64(p.offset))
+	_, err := l.cachedReadSegment.file.ReadAt(b, int64(p.offset))
 	return err
 }
 
@@ -189,20 +190,20 @@ func (l *Log) StoreLog(entry *raft.Log) error { return l.StoreLogs([]*raft.Log{e
 // StoreLogs appends entries in one batch. After a crash, the log has either all of them or none. They are durable
 // when StoreLogs returns nil. The first entry must directly follow the last one in the log, but an empty log can
 // start at any index.
-func (l *Log) StoreLogs(entries []*raft.Log) error { return l.store(entries, false) }
+func (l *Log) StoreLogs(entries []*raft.Log) error { return l.appendEntries(entries, false) }
 
 // Append is like StoreLogs, but the entries are durable only after the next call to Sync or to any other method that
 // writes. Until then, a machine crash can lose all of them.
-func (l *Log) Append(entries []*raft.Log) error { return l.store(entries, true) }
+func (l *Log) Append(entries []*raft.Log) error { return l.appendEntries(entries, true) }
 
 // Sync returns after all entries are durable. After a failed sync, it returns the same error again.
 func (l *Log) Sync() error {
 	l.writeMu.Lock()
 	defer l.writeMu.Unlock()
-	return l.sync()
+	return l.syncLocked()
 }
 
-func (l *Log) store(entries []*raft.Log, deferSync bool) error {
+func (l *Log) appendEntries(entries []*raft.Log, deferSync bool) error {
 	l.writeMu.Lock()
 	defer l.writeMu.Unlock()
 	if len(entries) == 0 {
@@ -211,7 +212,7 @@ func (l *Log) store(entries []*raft.Log, deferSync bool) error {
 	if err := l.checkContiguous(entries); err != nil {
 		return err
 	}
-	return l.write(batchHeader{}, entries, deferSync)
+	return l.appendBatch(batchHeader{}, entries, deferSync)
 }
 
 // checkContiguous returns an error if the entries do not continue the log.
@@ -221,10 +222,11 @@ func (l *Log) checkContiguous(entries []*raft.Log) error {
 	last, term := l.lastEntry()
 	for _, e := range entries {
 		if last != 0 && e.Index != last+1 {
-			return fmt.Errorf("entry %d does not follow entry %d", e.Index, last)
+			return fmt.Errorf("log indexes must be consecutive, but entry %d comes after entry %d", e.Index, last)
 		}
 		if e.Term < term {
-			return fmt.Errorf("entry %d has term %d after term %d", e.Index, e.Term, term)
+			return fmt.Errorf("log terms must not decrease, but entry %d has term %d after term %d",
+				e.Index, e.Term, term)
 		}
 		last, term = e.Index, e.Term
 	}
@@ -235,13 +237,13 @@ func (l *Log) checkContiguous(entries []*raft.Log) error {
 // entries is durable when DeleteRange returns nil. Removing a prefix deletes only whole segments, so entries that
 // share a segment with later ones reappear when the log is reopened.
 func (l *Log) DeleteRange(min, max uint64) error {
-	if err := l.delete(min, max); err != nil {
+	if err := l.deleteEntries(min, max); err != nil {
 		return err
 	}
-	return l.removeUnused()
+	return l.removeUnusedSegments()
 }
 
-func (l *Log) delete(min, max uint64) error {
+func (l *Log) deleteEntries(min, max uint64) error {
 	l.writeMu.Lock()
 	defer l.writeMu.Unlock()
 	first, _ := l.FirstIndex()
@@ -250,30 +252,33 @@ func (l *Log) delete(min, max uint64) error {
 	case last == 0 || max < min || max < first || min > last:
 		return nil
 	case max >= last && min > first:
-		return l.write(batchHeader{TruncateFrom: min}, nil, false)
-	case max >= last: // earlier prefix removals are not on disk and must stay in effect
-		return l.write(batchHeader{TruncateFrom: 1}, nil, false)
+		return l.appendBatch(batchHeader{TruncateFrom: min}, nil, false)
+	case max >= last:
+		// Truncate from index 1 rather than min. Entries before min that were compacted earlier may still be on disk,
+		// and would otherwise reappear when the log is reopened.
+		return l.appendBatch(batchHeader{TruncateFrom: 1}, nil, false)
 	case min > first:
-		return fmt.Errorf("entries %d to %d are in the middle of the log, which has %d to %d", min, max, first, last)
+		return fmt.Errorf("cannot delete entries %d to %d from a log with entries %d to %d: "+
+			"only a prefix or a suffix can be deleted", min, max, first, last)
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.entries = slices.Delete(l.entries, 0, int(max-first+1))
-	l.first = max + 1
+	l.entryPositions = slices.Delete(l.entryPositions, 0, int(max-first+1))
+	l.startIndex = max + 1
 	return nil
 }
 
-// removeUnused removes the segments before the first entry. All their entries are in the caller's
-// snapshot, so it does not matter if a crash brings some segments back.
-func (l *Log) removeUnused() error {
+// removeUnusedSegments deletes the segment files that precede the log's first entry. It does not sync the directory: if
+// a crash brings a file back, that is harmless, because the caller has a snapshot that covers its entries.
+func (l *Log) removeUnusedSegments() error {
 	l.removeMu.Lock()
 	defer l.removeMu.Unlock()
 	l.writeMu.Lock()
 	keep := l.tail.number
 	l.writeMu.Unlock()
 	l.mu.RLock()
-	if len(l.entries) > 0 {
-		keep = l.entries[0].segment
+	if len(l.entryPositions) > 0 {
+		keep = l.entryPositions[0].segment
 	}
 	l.mu.RUnlock()
 	for ; l.oldestSegment < keep; l.oldestSegment++ {
@@ -291,12 +296,13 @@ func (l *Log) BootCount() uint64 {
 	return l.bootCount
 }
 
-// SetBootCount writes a counter that the caller also stores elsewhere and increments each time it opens the log. If
-// the two differ at the next open, one of them is an older copy.
+// SetBootCount durably stores a counter in the log. The caller increments the counter each time it opens the log,
+// and also stores it in another file. If the two values differ at the next start, the log or that file has been
+// replaced by an older copy.
 func (l *Log) SetBootCount(boot uint64) error {
 	l.writeMu.Lock()
 	defer l.writeMu.Unlock()
-	return l.write(batchHeader{BootCount: boot}, nil, false)
+	return l.appendBatch(batchHeader{BootCount: boot}, nil, false)
 }
 
 // Close closes the files. Concurrent and later calls to other methods return errors.
@@ -306,7 +312,7 @@ func (l *Log) Close() error {
 	l.readMu.Lock()
 	defer l.readMu.Unlock()
 	var errs []error
-	for _, s := range []*segment{l.tail, l.readSegment} {
+	for _, s := range []*segment{l.tail, l.cachedReadSegment} {
 		if s != nil {
 			errs = append(errs, s.file.Close())
 		}

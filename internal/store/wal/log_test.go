@@ -17,7 +17,7 @@ import (
 	"github.com/sidelock/sidelock/test/support/testenv"
 )
 
-var crashes = flag.Int("crashes", testenv.Cases(1_000, 3_000), "how many crashes of the log to simulate")
+var crashes = flag.Int("crashes", testenv.NumCases(1_000, 3_000), "how many crashes of the log to simulate")
 
 const (
 	testOwner         = 7
@@ -225,7 +225,7 @@ func TestOpen_BitFlipped_IsRejectedOrHarmless(t *testing.T) {
 	rejected := 0
 	for name, f := range d.files {
 		for bit := range len(f.content) * 8 {
-			if at := bit / 8; at%sectorSize > headerBytes+entryHeaderBytes && at%64 != bit%8*9 {
+			if at := bit / 8; at%sectorSize > batchHeaderBytes+entryHeaderBytes && at%64 != bit%8*9 {
 				continue // every bit of the structure, and one of eight of the data
 			}
 			f.content[bit/8] ^= 1 << (bit % 8)
@@ -459,8 +459,8 @@ func TestOpen_LaterFormat_IsErrFormat(t *testing.T) {
 	d, _ := newLogWithEntries(t, 3)
 	b := d.files[segmentName(1)].content
 	b[4] = formatVersion + 1
-	byteOrder.PutUint32(b, crc32.Checksum(b[4:headerBytes], castagnoli))
-	if _, err := open(d, testOwner, smallSegmentBytes); !errors.Is(err, ErrFormat) {
+	byteOrder.PutUint32(b, crc32.Checksum(b[4:batchHeaderBytes], castagnoli))
+	if _, err := open(d, testOwner, smallSegmentBytes); !errors.Is(err, ErrUnsupportedFormat) {
 		t.Error(err)
 	}
 }
@@ -482,8 +482,8 @@ func TestStoreLogs_DuringSlowRead_DoesNotWait(t *testing.T) {
 	if err := l.GetLog(1, &raft.Log{}); err != nil {
 		t.Fatal(err)
 	}
-	slow := slowFile{l.readSegment.file, make(chan struct{}), make(chan struct{})}
-	l.readSegment.file = slow
+	slow := slowFile{l.cachedReadSegment.file, make(chan struct{}), make(chan struct{})}
+	l.cachedReadSegment.file = slow
 	done := make(chan error)
 	go func() { done <- l.GetLog(1, &raft.Log{}) }()
 	<-slow.reading

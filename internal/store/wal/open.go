@@ -20,14 +20,14 @@ const (
 func segmentName(number uint64) string { return fmt.Sprintf("%010d%s", number, segmentExt) }
 
 // ErrNoLog is returned by Open if the directory has no segment.
-var ErrNoLog = errors.New("there is no log")
+var ErrNoLog = errors.New("the directory contains no log segments")
 
 // Create creates a log in an empty directory. A crash leaves either a complete log or none. owner must be a number
 // that no other log has.
 func Create(dir Dir, owner uint64) error { return create(dir, owner, segmentBytes) }
 
 func create(dir Dir, owner uint64, size int64) error {
-	l := &Log{dir: dir, owner: owner, segmentSize: size}
+	l := &Log{dir: dir, ownerID: owner, segmentSize: size}
 	s, err := l.createSegment(1, 0, batchHeader{Seq: 1})
 	if err != nil {
 		return err
@@ -40,7 +40,7 @@ func create(dir Dir, owner uint64, size int64) error {
 func Open(dir Dir, owner uint64) (*Log, error) { return open(dir, owner, segmentBytes) }
 
 func open(dir Dir, owner uint64, size int64) (*Log, error) {
-	l := &Log{dir: dir, owner: owner, segmentSize: size}
+	l := &Log{dir: dir, ownerID: owner, segmentSize: size}
 	numbers, err := l.listSegments()
 	if err == nil && len(numbers) == 0 {
 		err = ErrNoLog
@@ -57,9 +57,11 @@ func open(dir Dir, owner uint64, size int64) (*Log, error) {
 	return l, nil
 }
 
-// listSegments returns the segment numbers in order, omitting segments before a gap. A crash during a removal leaves
-// such a gap, and the next removal deletes the segments before it. A lost file also leaves a gap, which the caller
-// can detect with StartIndex.
+// listSegments returns the numbers of the log's segments in ascending order. If the numbers have a gap, it returns
+// only those after the last gap.
+//
+// A gap is normal after a crash during compaction, and the next compaction deletes the leftover segments. A gap can
+// also mean that a file was lost. The caller detects that by comparing StartIndex with its snapshot.
 func (l *Log) listSegments() (numbers []uint64, err error) {
 	names, err := l.dir.List()
 	for _, name := range names {
@@ -90,17 +92,17 @@ func (l *Log) loadSegment(number uint64, following []uint64) error {
 	buf, err := l.readWholeSegment(s)
 	full := false
 	if err == nil {
-		full, err = l.scan(s, buf)
+		full, err = l.scanBatches(s, buf)
 	}
 	switch {
 	case err != nil:
 	case full && len(following) == 0:
-		err = &CorruptError{File: segmentName(number + 1), Err: errors.New("is missing")}
+		err = &CorruptError{File: segmentName(number + 1), Err: errors.New("the segment file is missing")}
 	case !full && len(following) > 0:
-		err = l.removePreparedSegment(s, following)
+		err = l.removeUnusedNextSegment(s, following)
 	}
 	if err == nil {
-		err = s.rewriteTail(buf)
+		err = s.rewriteLastBatch(buf)
 	}
 	if err == nil && !full {
 		l.tail = s
@@ -116,16 +118,18 @@ func (l *Log) readWholeSegment(s *segment) ([]byte, error) {
 		return nil, err
 	}
 	if size < l.segmentSize || size%sectorSize != 0 {
-		return nil, &CorruptError{File: s.name(), Err: fmt.Errorf("is truncated or too long: it has %d bytes", size)}
+		return nil, &CorruptError{File: s.name(), Err: fmt.Errorf("the segment has an invalid size of %d bytes", size)}
 	}
 	buf := make([]byte, size)
 	_, err = s.file.ReadAt(buf, 0)
 	return buf, err
 }
 
-// removePreparedSegment removes the segment that an interrupted write had prepared. If anything else follows a
-// segment that is not full, that segment has lost its end and an error is returned.
-func (l *Log) removePreparedSegment(s *segment, following []uint64) error {
+// removeUnusedNextSegment handles segments that follow s although s has no marker that announces them. That is
+// legitimate only after a crash during rotateSegment, which leaves a single following segment without entries.
+// removeUnusedNextSegment removes such a segment. In any other case, s has lost its last batches, and it returns a
+// CorruptError.
+func (l *Log) removeUnusedNextSegment(s *segment, following []uint64) error {
 	next, err := l.openSegment(following[0])
 	if err != nil {
 		return err
@@ -136,15 +140,15 @@ func (l *Log) removePreparedSegment(s *segment, following []uint64) error {
 	}
 	h, err := parseHeader(buf)
 	if err != nil || h.Seq != l.nextSeq+1 || len(following) > 1 || !isZero(buf[sectorSize:]) {
-		return &CorruptError{File: s.name(), Err: fmt.Errorf("is missing its last batches: the log continues in %s",
-			next.name())}
+		return &CorruptError{File: s.name(),
+			Err: fmt.Errorf("the end of the segment is missing, although the log continues in %s", next.name())}
 	}
 	return l.dir.Remove(next.name())
 }
 
-// scan reads the batches of a segment. It reports whether the segment is full, so that another one
-// follows.
-func (l *Log) scan(s *segment, buf []byte) (full bool, err error) {
+// scanBatches verifies the batches of a segment, whose content is buf, and adds them to the in-memory index. It reports
+// whether the segment is full, which means that its last batch announces another segment.
+func (l *Log) scanBatches(s *segment, buf []byte) (full bool, err error) {
 	for int(s.endOffset) < len(buf) {
 		b := buf[s.endOffset:]
 		if s.endOffset > 0 && isZero(b[:sectorSize]) {
@@ -154,39 +158,39 @@ func (l *Log) scan(s *segment, buf []byte) (full bool, err error) {
 		if err == nil {
 			err = l.checkHeader(h)
 		}
-		if err == nil && h.size() > int64(len(b)) {
-			err = errors.New("extends past the end of the file")
+		if err == nil && h.sizeOnDisk() > int64(len(b)) {
+			err = errors.New("it extends past the end of the file")
 		}
 		if err != nil {
 			return false, s.corruptBatchError(err)
 		}
-		batch := b[:h.size()]
+		batch := b[:h.sizeOnDisk()]
 		if err := l.checkEntries(s, h, batch); err != nil {
 			if countZeroSectors(batch[sectorSize:]) > h.ZeroSectors { // torn write from a power failure
-				return false, l.checkNoLaterBatch(s, b[h.size():])
+				return false, l.checkNoLaterBatch(s, b[h.sizeOnDisk():])
 			}
 			return false, err
 		}
-		l.indexBatch(s, h, batch)
-		if h.Flags&flagLast != 0 {
+		l.addBatchToIndex(s, h, batch)
+		if h.Flags&flagSegmentSealed != 0 {
 			return true, nil
 		}
 	}
-	return false, s.corruptBatchError(errors.New("is missing"))
+	return false, s.corruptBatchError(errors.New("the marker that should end the segment is missing"))
 }
 
 // corruptBatchError returns the error for a corrupt batch at s.endOffset.
 func (s *segment) corruptBatchError(err error) error {
-	return &CorruptError{File: s.name(), Err: fmt.Errorf("the batch at byte %d %w", s.endOffset, err)}
+	return &CorruptError{File: s.name(), Err: fmt.Errorf("invalid batch at offset %d: %w", s.endOffset, err)}
 }
 
 // checkHeader verifies that a batch is the next one of this log.
 func (l *Log) checkHeader(h batchHeader) error {
 	switch {
-	case h.Owner != l.owner:
-		return errors.New("belongs to another node's log")
+	case h.OwnerID != l.ownerID:
+		return errors.New("it belongs to another node's log")
 	case l.nextSeq != 0 && h.Seq != l.nextSeq:
-		return fmt.Errorf("has sequence number %d, expected %d", h.Seq, l.nextSeq)
+		return fmt.Errorf("it has sequence number %d, expected %d", h.Seq, l.nextSeq)
 	}
 	return nil
 }
@@ -194,7 +198,7 @@ func (l *Log) checkHeader(h batchHeader) error {
 // checkEntries verifies the entries of a batch, and that they continue the log.
 func (l *Log) checkEntries(s *segment, h batchHeader, batch []byte) error {
 	var entries []*raft.Log
-	for rest := batch[headerBytes : headerBytes+h.Length]; len(rest) > 0; {
+	for rest := batch[batchHeaderBytes : batchHeaderBytes+h.EntryBytes]; len(rest) > 0; {
 		e, size := &raft.Log{}, entrySize(rest)
 		err := errChecksum
 		if size <= int64(len(rest)) {
@@ -211,21 +215,24 @@ func (l *Log) checkEntries(s *segment, h batchHeader, batch []byte) error {
 	return nil
 }
 
-// checkNoLaterBatch verifies that b, the data after the last complete batch, contains no batch. If it does, a batch
-// in between was lost.
+// checkNoLaterBatch returns an error if b, the rest of the segment after a missing or torn batch, contains another
+// batch. A power failure can damage only the last batch, so a later one proves that durable data was lost.
 func (l *Log) checkNoLaterBatch(s *segment, b []byte) error {
 	for ; len(b) > 0; b = b[sectorSize:] {
-		if h, err := parseHeader(b); err == nil && h.Owner == l.owner {
-			return s.corruptBatchError(errors.New("is missing, but later batches exist"))
+		if h, err := parseHeader(b); err == nil && h.OwnerID == l.ownerID {
+			return s.corruptBatchError(errors.New("it is missing or incomplete, but later batches exist"))
 		}
 	}
 	return nil
 }
 
-// rewriteTail rewrites the last batch and zeroes the remains of an interrupted write. The process that wrote the
-// batch may have exited without a successful sync. The batch may then exist only in the page cache, and a sync alone
-// would do nothing.
-func (s *segment) rewriteTail(buf []byte) error {
+// rewriteLastBatch writes the segment's last complete batch again, zeroes the remains of any interrupted write after
+// it, and syncs the file.
+//
+// The previous process may have exited because the sync of that batch failed. The batch is then readable from the
+// page cache without being on disk. Syncing alone would not help, because after a failed sync the kernel no longer
+// considers the pages dirty.
+func (s *segment) rewriteLastBatch(buf []byte) error {
 	rest := bytes.TrimRight(buf[s.endOffset:], "\x00")
 	clear(rest)
 	if _, err := s.file.WriteAt(buf[s.lastBatchOffset:s.endOffset+int64(len(rest))], s.lastBatchOffset); err != nil {

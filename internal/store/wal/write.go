@@ -7,14 +7,14 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// write appends a batch. It first syncs the previous batch, so that a power failure can tear only the last one. If
-// deferSync is set, the sync of this batch is left to a later call. l.writeMu must be held.
-func (l *Log) write(h batchHeader, entries []*raft.Log, deferSync bool) error {
-	if err := l.sync(); err != nil {
+// appendBatch appends a batch. It first syncs the previous batch, so that a power failure can tear only the last one.
+// If deferSync is set, the sync of this batch is left to a later call. l.writeMu must be held.
+func (l *Log) appendBatch(h batchHeader, entries []*raft.Log, deferSync bool) error {
+	if err := l.syncLocked(); err != nil {
 		return err
 	}
 	size := batchSize(entries)
-	if l.tail.endOffset+size > l.segmentSize-markerBytes {
+	if l.tail.endOffset+size > l.segmentSize-markerBatchBytes {
 		if err := l.rotateSegment(size); err != nil {
 			return err
 		}
@@ -24,84 +24,86 @@ func (l *Log) write(h batchHeader, entries []*raft.Log, deferSync bool) error {
 
 // writeBatch writes a batch to the tail segment, which must have space for it.
 func (l *Log) writeBatch(h batchHeader, entries []*raft.Log, deferSync bool) error {
-	h.Owner, h.Seq, h.BootCount = l.owner, l.nextSeq, cmp.Or(h.BootCount, l.bootCount)
-	b, h := encodeBatch(l.buf, h, entries)
-	if l.buf = b; cap(b) > maxRetainedBufferBytes {
-		l.buf = nil
+	h.OwnerID, h.Seq, h.BootCount = l.ownerID, l.nextSeq, cmp.Or(h.BootCount, l.bootCount)
+	b, h := encodeBatch(l.writeBuf, h, entries)
+	if l.writeBuf = b; cap(b) > maxRetainedBufferBytes {
+		l.writeBuf = nil
 	}
 	if _, err := l.tail.file.WriteAt(b, l.tail.endOffset); err != nil {
 		return err
 	}
-	l.unsynced = true
+	l.needsSync = true
 	if !deferSync {
-		if err := l.sync(); err != nil {
+		if err := l.syncLocked(); err != nil {
 			return err
 		}
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.indexBatch(l.tail, h, b)
+	l.addBatchToIndex(l.tail, h, b)
 	return nil
 }
 
-// sync syncs the last batch if necessary. Errors are sticky, because another sync of the file would succeed even
-// though the kernel has dropped the data that it could not write. l.writeMu must be held.
-func (l *Log) sync() error {
-	if l.unsynced && l.syncErr == nil {
+// syncLocked syncs the last batch if it is not durable yet. After a failure, it keeps returning the same error without
+// trying again. A second attempt could report success, although the kernel has dropped the data that it failed to
+// write. l.writeMu must be held.
+func (l *Log) syncLocked() error {
+	if l.needsSync && l.syncErr == nil {
 		l.syncErr = l.tail.file.Sync()
-		l.unsynced = false
+		l.needsSync = false
 	}
 	return l.syncErr
 }
 
-// rotateSegment seals the tail with a marker and switches to a new segment that has space for a batch of the given
-// size. The new segment is complete before the marker is written, so a crash never leaves a marker without the
-// segment that it announces.
+// rotateSegment switches to a new segment that has space for a batch of the given size. It first creates the new
+// segment, and then seals the current one with a marker that announces it. In this order, a crash never leaves a
+// marker whose segment does not exist.
 func (l *Log) rotateSegment(size int64) error {
 	next, err := l.createSegment(l.tail.number+1, size, batchHeader{BootCount: l.bootCount, Seq: l.nextSeq + 1,
-		FirstIndex: l.first + uint64(len(l.entries))})
+		FirstIndex: l.startIndex + uint64(len(l.entryPositions))})
 	if err != nil {
 		return err
 	}
-	err = l.writeBatch(batchHeader{Flags: flagLast}, nil, false)
+	err = l.writeBatch(batchHeader{Flags: flagSegmentSealed}, nil, false)
 	l.syncErr = errors.Join(err, l.tail.file.Close())
 	l.tail, l.nextSeq = next, l.nextSeq+1
 	return l.syncErr
 }
 
-// indexBatch adds a batch to the in-memory index. The caller must hold l.mu or be the only user of the log.
-func (l *Log) indexBatch(s *segment, h batchHeader, b []byte) {
+// addBatchToIndex adds a batch to the in-memory index. The caller must hold l.mu or be the only user of the log.
+func (l *Log) addBatchToIndex(s *segment, h batchHeader, b []byte) {
 	last, _ := l.lastEntry()
 	switch {
-	case h.TruncateFrom != 0 && h.TruncateFrom <= l.first:
-		l.entries, l.first = nil, 0
+	case h.TruncateFrom != 0 && h.TruncateFrom <= l.startIndex:
+		l.entryPositions, l.startIndex = nil, 0
 	case h.TruncateFrom != 0 && h.TruncateFrom <= last:
-		l.entries = l.entries[:h.TruncateFrom-l.first]
+		l.entryPositions = l.entryPositions[:h.TruncateFrom-l.startIndex]
 	}
-	if len(l.entries) == 0 && h.FirstIndex != 0 {
-		l.first = h.FirstIndex
+	if len(l.entryPositions) == 0 && h.FirstIndex != 0 {
+		l.startIndex = h.FirstIndex
 	}
-	for offset := int64(headerBytes); offset < headerBytes+int64(h.Length); {
+	for offset := int64(batchHeaderBytes); offset < batchHeaderBytes+int64(h.EntryBytes); {
 		size := entrySize(b[offset:])
-		l.entries = append(l.entries, entryPos{s.number, uint32(s.endOffset + offset), uint32(size), entryTerm(b[offset:])})
+		l.entryPositions = append(l.entryPositions, entryPos{s.number, uint32(s.endOffset + offset), uint32(size), entryTerm(b[offset:])})
 		offset += size
 	}
-	s.lastBatchOffset, s.endOffset = s.endOffset, s.endOffset+h.size()
+	s.lastBatchOffset, s.endOffset = s.endOffset, s.endOffset+h.sizeOnDisk()
 	l.bootCount, l.nextSeq = h.BootCount, h.Seq+1
 }
 
-// createSegment creates a segment that contains a first batch and has space for a batch of the given size and a
-// marker. The file is renamed into place once its content is durable.
+// createSegment creates a segment whose first batch is a marker with the header h. The file is large enough for a
+// further batch of the given size and for the marker that seals the segment. It is renamed into place once its
+// content is durable.
 func (l *Log) createSegment(number uint64, size int64, h batchHeader) (*segment, error) {
 	f, err := l.dir.Create(tempSegmentName)
 	if err != nil {
 		return nil, err
 	}
 	s := &segment{number: number, file: f}
-	h.Owner = l.owner
+	h.OwnerID = l.ownerID
 	b, _ := encodeBatch(nil, h, nil)
 	s.endOffset = int64(len(b))
-	if err = f.Truncate(max(l.segmentSize, s.endOffset+size+markerBytes)); err == nil {
+	if err = f.Truncate(max(l.segmentSize, s.endOffset+size+markerBatchBytes)); err == nil {
 		_, err = f.WriteAt(b, 0)
 	}
 	if err == nil {

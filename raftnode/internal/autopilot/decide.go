@@ -8,22 +8,22 @@ import (
 
 // Member is one server in the Raft configuration, as seen by the leader.
 type Member struct {
-	ID            string
-	Voter         bool
-	Leader        bool
-	Healthy       bool          // recently in contact and not far behind
-	Stable        bool          // healthy for long enough to have caught up
-	LongStable    bool          // healthy for long enough to replace a healthy member
-	SinceContact  time.Duration // time since the last contact
-	SinceProgress time.Duration // for a reachable but lagging member, time since it last made progress
-	Zone          string        // "" if unknown, which counts as a zone of its own
+	ID                   string
+	Voter                bool
+	Leader               bool
+	Healthy              bool          // recently in contact and not far behind
+	Stable               bool          // healthy for long enough to have caught up
+	StableEnoughToSwap   bool          // healthy for long enough to replace a voter that is itself healthy
+	SinceContact         time.Duration // time since the last contact
+	SinceCatchUpProgress time.Duration // for a reachable but lagging member, time since it last made progress
+	Zone                 string        // "" if unknown, which counts as a zone of its own
 
-	ProxyOnly    bool // configured never to be a member
-	Ephemeral    bool // its disk is lost when it stops
-	Connected    bool // it can reach the leader, even if the leader cannot reach it
-	Leaving      bool // it asked to leave, or an administrator is removing it
-	LeaveOverdue bool // it has been leaving too long to wait for a replacement
-	Wiped        bool // a live node has the same name, so this is the old identity of a wiped disk
+	ProxyOnly         bool // configured never to be a member
+	Ephemeral         bool // its disk is lost when it stops
+	Connected         bool // it can reach the leader, even if the leader cannot reach it
+	Leaving           bool // it asked to leave, or an administrator is removing it
+	LeaveOverdue      bool // it is leaving and has waited too long for a replacement
+	RejoinedWithNewID bool // it lost its data and has come back with the same name but a new ID
 }
 
 // Proxy is a node that is not a member but could become one. Among equally good proxies, the first in the list is
@@ -39,10 +39,10 @@ type Config struct {
 	Voters    int // must be odd
 	NonVoters int
 
-	DeadTimeout      time.Duration // a voter that is unreachable this long is replaced
-	StuckTimeout     time.Duration // a lagging voter that makes no progress for this long is replaced
-	RemoveTimeout    time.Duration // a non-voter that is unreachable this long is removed
-	EphemeralTimeout time.Duration // replaces RemoveTimeout for a member with an ephemeral disk
+	DeadVoterTimeout       time.Duration // a voter that is unreachable this long is replaced
+	StuckVoterTimeout      time.Duration // a lagging voter that makes no progress for this long is replaced
+	RemoveTimeout          time.Duration // a non-voter that is unreachable this long is removed
+	EphemeralRemoveTimeout time.Duration // replaces RemoveTimeout for a member with an ephemeral disk
 }
 
 // Step is the next membership change. It promotes or demotes at most one voter.
@@ -51,8 +51,8 @@ type Step struct {
 	Demote  string   // voter to demote
 	Remove  []string // non-voters to remove
 	Add     string   // proxy to add as a non-voter
-	// Transfer asks the leader to transfer leadership to another voter, so that it can be demoted.
-	Transfer bool
+	// TransferLeadership asks the leader to transfer leadership to another voter, so that it can be demoted.
+	TransferLeadership bool
 }
 
 // Decide returns the next step, or the zero Step if nothing needs to change.
@@ -60,16 +60,16 @@ func Decide(cfg Config, members []Member, proxies []Proxy) Step {
 	g := clusterState{cfg: cfg, members: slices.SortedFunc(slices.Values(members),
 		func(a, b Member) int { return cmp.Compare(a.ID, b.ID) })}
 	var s Step
-	if !hasQuorum(g.healthyVoters(), g.voters()) {
-		// hashicorp/raft uses a configuration as soon as it is appended, so a change is committed by the new quorum
-		// rather than the old one. A cluster that has lost its quorum must not gain a new one like this.
+	if !hasQuorum(g.countHealthyVoters(), g.countVoters()) {
+		// Make no change without a quorum. hashicorp/raft uses a configuration as soon as it is appended, so the new
+		// set of voters could commit the change on its own, without the agreement of the current quorum.
 		return s
 	}
-	if s.Promote = g.promotion(); s.Promote == "" { // a voter is only demoted after its replacement has been promoted
-		s.Demote, s.Transfer = g.demotion(proxies)
+	if s.Promote = g.pickNonVoterToPromote(); s.Promote == "" { // a voter is only demoted after its replacement has been promoted
+		s.Demote, s.TransferLeadership = g.pickVoterToDemote(proxies)
 	}
-	s.Remove = g.removals()
-	s.Add = g.addition(proxies)
+	s.Remove = g.pickNonVotersToRemove()
+	s.Add = g.pickProxyToAdd(proxies)
 	return s
 }
 
@@ -79,18 +79,22 @@ type clusterState struct {
 	members []Member
 }
 
-// isEligible reports whether a member may vote, now or later.
-func isEligible(m Member) bool { return m.Healthy && !m.Leaving && !m.ProxyOnly && !m.Wiped }
+// isEligibleToVote reports whether a member may vote, now or later.
+func isEligibleToVote(m Member) bool {
+	return m.Healthy && !m.Leaving && !m.ProxyOnly && !m.RejoinedWithNewID
+}
 
-func isPromotable(m Member) bool { return !m.Voter && m.Stable && isEligible(m) }
+func isPromotable(m Member) bool { return !m.Voter && m.Stable && isEligibleToVote(m) }
 
 // isEligibleVoter reports whether a member is a voter and should remain one.
-func isEligibleVoter(m Member) bool { return m.Voter && isEligible(m) }
+func isEligibleVoter(m Member) bool { return m.Voter && isEligibleToVote(m) }
 
-// isFailed reports whether the cluster should stop waiting for a member. A stuck non-voter does not count as failed,
-// because a replacement behind the same network link could get stuck too.
+// isFailed reports whether the cluster should stop waiting for a member and replace it.
+//
+// A voter that is stuck catching up counts as failed, but a stuck non-voter does not. The cause may be a slow
+// network link, and a replacement for the non-voter could get stuck in the same way.
 func (g clusterState) isFailed(m Member) bool {
-	return m.ProxyOnly || m.SinceContact > g.cfg.DeadTimeout || m.Voter && m.SinceProgress > g.cfg.StuckTimeout || m.Wiped && !m.Healthy
+	return m.ProxyOnly || m.SinceContact > g.cfg.DeadVoterTimeout || m.Voter && m.SinceCatchUpProgress > g.cfg.StuckVoterTimeout || m.RejoinedWithNewID && !m.Healthy
 }
 
 // isStaying reports whether a member is expected to remain: it is not leaving, and is at worst briefly unavailable.
@@ -99,7 +103,7 @@ func (g clusterState) isStaying(m Member) bool { return !m.Leaving && !g.isFaile
 // isStayingVoter reports whether a member is a voter that is expected to remain.
 func (g clusterState) isStayingVoter(m Member) bool { return m.Voter && g.isStaying(m) }
 
-func (g clusterState) count(f func(Member) bool) (n int) {
+func (g clusterState) countMembers(f func(Member) bool) (n int) {
 	for _, m := range g.members {
 		if f(m) {
 			n++
@@ -108,131 +112,137 @@ func (g clusterState) count(f func(Member) bool) (n int) {
 	return n
 }
 
-func (g clusterState) voters() int { return g.count(func(m Member) bool { return m.Voter }) }
+func (g clusterState) countVoters() int {
+	return g.countMembers(func(m Member) bool { return m.Voter })
+}
 
-func (g clusterState) healthyVoters() int {
-	return g.count(func(m Member) bool { return m.Voter && m.Healthy })
+func (g clusterState) countHealthyVoters() int {
+	return g.countMembers(func(m Member) bool { return m.Voter && m.Healthy })
 }
 
 func hasQuorum(healthy, voters int) bool { return 2*healthy > voters }
 
-// promotion returns the non-voter to promote, if the cluster is short of voters or the non-voter is better than a
+// pickNonVoterToPromote returns the non-voter to promote, if the cluster is short of voters or the non-voter is better than a
 // current voter.
-func (g clusterState) promotion() string {
-	have, more := g.count(g.isStayingVoter), g.count(isPromotable)
-	if have < oddAtMost(min(g.cfg.Voters, have+more)) {
-		return g.best(isPromotable).ID
+func (g clusterState) pickNonVoterToPromote() string {
+	have, more := g.countMembers(g.isStayingVoter), g.countMembers(isPromotable)
+	if have < roundDownToOdd(min(g.cfg.Voters, have+more)) {
+		return g.mostPreferredMember(isPromotable).ID
 	}
-	// A swap to gain a persistent disk waits until the non-voter is LongStable, so that a rolling update causes only
-	// one swap, at the end.
-	allPersistent := g.count(func(m Member) bool { return isEligibleVoter(m) && m.Ephemeral }) == 0
-	ready := func(m Member) bool { return isPromotable(m) && (m.LongStable || allPersistent) }
-	if best := g.best(ready); g.count(isEligibleVoter) == g.cfg.Voters && g.voters() == g.cfg.Voters && g.improves(best) {
+	// If some voter has an ephemeral disk, a non-voter replaces it only after being healthy for a long time. A rolling
+	// update then causes one swap at its end, instead of one after every restart.
+	allPersistent := g.countMembers(func(m Member) bool { return isEligibleVoter(m) && m.Ephemeral }) == 0
+	ready := func(m Member) bool { return isPromotable(m) && (m.StableEnoughToSwap || allPersistent) }
+	if best := g.mostPreferredMember(ready); g.countMembers(isEligibleVoter) == g.cfg.Voters && g.countVoters() == g.cfg.Voters && g.wouldImproveVoterSet(best) {
 		return best.ID
 	}
 	return ""
 }
 
-func oddAtMost(n int) int {
+func roundDownToOdd(n int) int {
 	if n%2 == 0 {
 		n--
 	}
 	return max(n, 1)
 }
 
-// demotion returns the voter to demote: one that is leaving, one that has failed and been replaced, or one in excess
+// pickVoterToDemote returns the voter to demote: one that is leaving, one that has failed and been replaced, or one in excess
 // of the configured number.
-func (g clusterState) demotion(proxies []Proxy) (id string, transfer bool) {
-	replaced := g.count(isEligibleVoter) >= oddAtMost(g.cfg.Voters)
+func (g clusterState) pickVoterToDemote(proxies []Proxy) (id string, transfer bool) {
+	replaced := g.countMembers(isEligibleVoter) >= roundDownToOdd(g.cfg.Voters)
 	for _, m := range g.members {
 		switch {
 		case !m.Voter, !g.canDemote(m):
 		case m.Leaving && m.Healthy && g.replacementPending(proxies) && !m.LeaveOverdue: // promote its replacement first
-		case m.Leaving, !isEligible(m) && g.isFailed(m) && (replaced || g.shouldShrink(m)):
+		case m.Leaving, !isEligibleToVote(m) && g.isFailed(m) && (replaced || g.shouldDemoteWithoutReplacement(m)):
 			if !m.Leader {
 				return m.ID, false
 			}
-			transfer = g.count(isEligibleVoter) > 0 // otherwise no other node can lead
+			transfer = g.countMembers(isEligibleVoter) > 0 // otherwise no other node can lead
 		}
 	}
 	if transfer {
 		return "", true
 	}
-	if g.count(isEligibleVoter) > g.cfg.Voters {
-		return g.surplusVoter()
+	if g.countMembers(isEligibleVoter) > g.cfg.Voters {
+		return g.pickSurplusVoter()
 	}
 	return "", false
 }
 
-// canDemote reports whether the cluster can continue without a voter. The last voter is never demoted. If all voters
-// leave at the same time, all but the last may be demoted.
+// canDemote reports whether the cluster can continue without the voter m. The remaining voters must include a
+// healthy quorum and at least one voter that is staying. If m is leaving, another healthy voter that is also
+// leaving is enough, so that all voters but the last can leave together.
 func (g clusterState) canDemote(m Member) bool {
-	rest := g.count(func(o Member) bool {
+	rest := g.countMembers(func(o Member) bool {
 		return o.ID != m.ID && (isEligibleVoter(o) || m.Leaving && o.Voter && o.Healthy)
 	})
-	alive := g.healthyVoters()
+	alive := g.countHealthyVoters()
 	if m.Healthy {
 		alive--
 	}
-	return rest > 0 && hasQuorum(alive, g.voters()-1)
+	return rest > 0 && hasQuorum(alive, g.countVoters()-1)
 }
 
 // replacementPending reports whether a non-voter, or a proxy that can become one, will be promoted to replace a
 // leaving voter.
 func (g clusterState) replacementPending(proxies []Proxy) bool {
-	have, more := g.count(g.isStayingVoter), g.count(func(m Member) bool { return !m.Voter && g.isStaying(m) })+len(proxies)
-	return more > 0 && have < oddAtMost(min(g.cfg.Voters, have+more))
+	have, more := g.countMembers(g.isStayingVoter), g.countMembers(func(m Member) bool { return !m.Voter && g.isStaying(m) })+len(proxies)
+	return more > 0 && have < roundDownToOdd(min(g.cfg.Voters, have+more))
 }
 
-// shouldShrink reports whether m is a long-dead voter and the cluster is better off without all such voters, because
-// it then tolerates more failures or a healthy voter can leave. While a healthy voter is leaving, a failed voter with
-// an ephemeral disk counts as long dead immediately.
-func (g clusterState) shouldShrink(m Member) bool {
-	leaves := g.count(func(v Member) bool { return v.Voter && v.Healthy && v.Leaving }) > 0
+// shouldDemoteWithoutReplacement reports whether the dead voter m should be demoted even though no other member can replace it.
+//
+// This applies only to voters that have been dead for longer than their removal timeout. Demoting all of those
+// must either let the cluster tolerate more failures, or allow a healthy voter to leave. While a healthy voter
+// is waiting to leave, a failed voter with an ephemeral disk qualifies without the timeout.
+func (g clusterState) shouldDemoteWithoutReplacement(m Member) bool {
+	leaves := g.countMembers(func(v Member) bool { return v.Voter && v.Healthy && v.Leaving }) > 0
 	longDead := func(v Member) bool {
 		return v.Voter && !v.Healthy && (v.SinceContact > g.removeTimeout(v) || leaves && v.Ephemeral && g.isFailed(v))
 	}
 	if !longDead(m) {
 		return false
 	}
-	without := g.voters() - g.count(longDead)
-	return (leaves || without/2 < g.voters()/2) && hasQuorum(g.healthyVoters(), without)
+	without := g.countVoters() - g.countMembers(longDead)
+	return (leaves || without/2 < g.countVoters()/2) && hasQuorum(g.countHealthyVoters(), without)
 }
 
-// surplusVoter returns the least preferred eligible voter other than the leader. If the leader is the only voter with
+// pickSurplusVoter returns the least preferred eligible voter other than the leader. If the leader is the only voter with
 // an ephemeral disk, it requests a leadership transfer instead.
-func (g clusterState) surplusVoter() (id string, transfer bool) {
+func (g clusterState) pickSurplusVoter() (id string, transfer bool) {
 	var worst Member
 	for _, m := range g.members {
-		if isEligibleVoter(m) && !m.Leader && g.canDemote(m) && (worst.ID == "" || g.compare(m, worst) >= 0) {
+		if isEligibleVoter(m) && !m.Leader && g.canDemote(m) && (worst.ID == "" || g.compareAsVoters(m, worst) >= 0) {
 			worst = m
 		}
 	}
-	if worst.ID != "" && !worst.Ephemeral && g.count(func(m Member) bool { return m.Leader && isEligibleVoter(m) && m.Ephemeral }) > 0 {
+	if worst.ID != "" && !worst.Ephemeral && g.countMembers(func(m Member) bool { return m.Leader && isEligibleVoter(m) && m.Ephemeral }) > 0 {
 		return "", true
 	}
 	return worst.ID, false
 }
 
-// removeTimeout returns how long the cluster waits for an unreachable member. The shorter timeout applies to a member
-// that is still running or has lost its data, since it can just as well return as a proxy.
+// removeTimeout returns how long the cluster waits for an unreachable member before removing it. The timeout is
+// shorter for a member with an ephemeral disk, which has no data to come back with. It is also shorter for a
+// member that can still connect to the leader, which can keep serving as a proxy.
 func (g clusterState) removeTimeout(m Member) time.Duration {
 	if m.Ephemeral || m.Connected {
-		return g.cfg.EphemeralTimeout
+		return g.cfg.EphemeralRemoveTimeout
 	}
 	return g.cfg.RemoveTimeout
 }
 
-// removals returns the non-voters that are no longer useful or exceed the configured number. A non-voter with a
+// pickNonVotersToRemove returns the non-voters that are no longer useful or exceed the configured number. A non-voter with a
 // persistent disk is retained if it could replace a voter with an ephemeral one.
-func (g clusterState) removals() (ids []string) {
+func (g clusterState) pickNonVotersToRemove() (ids []string) {
 	var nonVoters []Member
 	for _, m := range g.members {
 		switch {
 		case m.Voter:
-		case m.Leaving, m.ProxyOnly, m.Wiped && !m.Healthy, m.SinceContact > g.removeTimeout(m):
+		case m.Leaving, m.ProxyOnly, m.RejoinedWithNewID && !m.Healthy, m.SinceContact > g.removeTimeout(m):
 			ids = append(ids, m.ID)
-		case isEligible(m):
+		case isEligibleToVote(m):
 			nonVoters = append(nonVoters, m)
 		}
 	}
@@ -240,8 +250,8 @@ func (g clusterState) removals() (ids []string) {
 		return cmp.Or(compareBool(a.Ephemeral, b.Ephemeral), compareBool(!a.Stable, !b.Stable))
 	})
 	// Retain non-voters that will soon be needed as voters.
-	keep := g.cfg.NonVoters + max(0, g.cfg.Voters-g.count(isEligibleVoter))
-	replaceable := g.count(func(m Member) bool { return isEligibleVoter(m) && m.Ephemeral })
+	keep := g.cfg.NonVoters + max(0, g.cfg.Voters-g.countMembers(isEligibleVoter))
+	replaceable := g.countMembers(func(m Member) bool { return isEligibleVoter(m) && m.Ephemeral })
 	for i, m := range nonVoters {
 		if i >= keep && (m.Ephemeral || i >= keep+replaceable) {
 			ids = append(ids, m.ID)
@@ -250,11 +260,13 @@ func (g clusterState) removals() (ids []string) {
 	return ids
 }
 
-// addition returns the proxy to add as a non-voter, if the cluster is short of members, or if the proxy has a
-// persistent disk and some member does not. That member is removed later.
-func (g clusterState) addition(proxies []Proxy) string {
-	missing := g.cfg.Voters + g.cfg.NonVoters - g.count(g.isStaying)
-	if missing == 0 && g.count(func(m Member) bool { return isEligible(m) && m.Ephemeral }) > 0 {
+// pickProxyToAdd returns the ID of the proxy to add as a non-voter, or "" if none should be added.
+//
+// A proxy is added if the cluster has too few members. A proxy with a persistent disk is also added if some
+// member has an ephemeral disk. A later step then removes that member.
+func (g clusterState) pickProxyToAdd(proxies []Proxy) string {
+	missing := g.cfg.Voters + g.cfg.NonVoters - g.countMembers(g.isStaying)
+	if missing == 0 && g.countMembers(func(m Member) bool { return isEligibleToVote(m) && m.Ephemeral }) > 0 {
 		proxies = slices.DeleteFunc(slices.Clone(proxies), func(a Proxy) bool { return a.Ephemeral })
 	} else if missing <= 0 {
 		return ""
@@ -263,6 +275,6 @@ func (g clusterState) addition(proxies []Proxy) string {
 		return ""
 	}
 	return slices.MinFunc(proxies, func(a, b Proxy) int {
-		return cmp.Or(compareBool(a.Ephemeral, b.Ephemeral), cmp.Compare(g.countInZone(a.Zone, isEligible), g.countInZone(b.Zone, isEligible)))
+		return cmp.Or(compareBool(a.Ephemeral, b.Ephemeral), cmp.Compare(g.countInZone(a.Zone, isEligibleToVote), g.countInZone(b.Zone, isEligibleToVote)))
 	}).ID
 }

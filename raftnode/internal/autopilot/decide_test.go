@@ -10,31 +10,31 @@ import (
 	"pgregory.net/rapid"
 )
 
-var testConfig = Config{Voters: 3, NonVoters: 2, DeadTimeout: 5 * time.Second, StuckTimeout: 15 * time.Second, RemoveTimeout: 15 * time.Minute,
-	EphemeralTimeout: time.Minute}
+var testConfig = Config{Voters: 3, NonVoters: 2, DeadVoterTimeout: 5 * time.Second, StuckVoterTimeout: 15 * time.Second, RemoveTimeout: 15 * time.Minute,
+	EphemeralRemoveTimeout: time.Minute}
 
 // parseMember builds a Member from a spec: a one-letter ID, then 'v' for a voter or 's' for a non-voter, then any of
 // the modifiers below.
 func parseMember(spec string) Member {
-	m := Member{ID: spec[:1], Voter: spec[1] == 'v', Healthy: true, Stable: true, LongStable: true}
+	m := Member{ID: spec[:1], Voter: spec[1] == 'v', Healthy: true, Stable: true, StableEnoughToSwap: true}
 	for _, c := range spec[2:] {
 		switch c {
 		case '*':
 			m.Leader = true
 		case '?': // briefly unreachable
-			m.Healthy, m.Stable, m.LongStable, m.SinceContact = false, false, false, 2*time.Second
+			m.Healthy, m.Stable, m.StableEnoughToSwap, m.SinceContact = false, false, false, 2*time.Second
 		case '!': // dead
-			m.Healthy, m.Stable, m.LongStable, m.SinceContact = false, false, false, 10*time.Second
+			m.Healthy, m.Stable, m.StableEnoughToSwap, m.SinceContact = false, false, false, 10*time.Second
 		case '#': // long dead
-			m.Healthy, m.Stable, m.LongStable, m.SinceContact = false, false, false, time.Hour
+			m.Healthy, m.Stable, m.StableEnoughToSwap, m.SinceContact = false, false, false, time.Hour
 		case '|': // reachable, but briefly lagging
-			m.Healthy, m.Stable, m.LongStable, m.SinceProgress = false, false, false, 10*time.Second
+			m.Healthy, m.Stable, m.StableEnoughToSwap, m.SinceCatchUpProgress = false, false, false, 10*time.Second
 		case '^': // reachable, but without progress for a long time
-			m.Healthy, m.Stable, m.LongStable, m.SinceProgress = false, false, false, 20*time.Second
+			m.Healthy, m.Stable, m.StableEnoughToSwap, m.SinceCatchUpProgress = false, false, false, 20*time.Second
 		case '~': // not caught up
-			m.Stable, m.LongStable = false, false
+			m.Stable, m.StableEnoughToSwap = false, false
 		case '1': // healthy for a second
-			m.LongStable = false
+			m.StableEnoughToSwap = false
 		case 'e':
 			m.Ephemeral = true
 		case '>':
@@ -42,11 +42,11 @@ func parseMember(spec string) Member {
 		case '<':
 			m.Leaving, m.LeaveOverdue = true, true
 		case '%':
-			m.Wiped = true
+			m.RejoinedWithNewID = true
 		case '-':
 			m.ProxyOnly = true
 		case 'u': // running, but unreachable from the leader for two minutes
-			m.Healthy, m.Stable, m.LongStable, m.SinceContact, m.Connected = false, false, false, 2*time.Minute, true
+			m.Healthy, m.Stable, m.StableEnoughToSwap, m.SinceContact, m.Connected = false, false, false, 2*time.Minute, true
 		case 'x', 'y', 'z':
 			m.Zone = string(c)
 		}
@@ -117,7 +117,7 @@ func TestDecide_Scenarios(t *testing.T) {
 		{"nor for one that would not vote, for of two nodes only one does", parseMembers("av*", "bv>", "cv>", "ds"), nil,
 			Step{Demote: "b"}},
 		{"be it a proxy", parseMembers("av*", "bv>"), parseProxies("d"), Step{Demote: "b", Add: "d"}},
-		{"a Raft leader that leaves hands over first", parseMembers("av*>", "bv", "cv"), nil, Step{Transfer: true}},
+		{"a Raft leader that leaves hands over first", parseMembers("av*>", "bv", "cv"), nil, Step{TransferLeadership: true}},
 		{"the last voter never goes", parseMembers("av*>"), nil, Step{}},
 		{"nor the last but one that is dead", parseMembers("av*>", "bv!"), nil, Step{}},
 		{"a wiped node's old ID is replaced immediately", parseMembers("av*", "bv", "cv?%", "ds"), nil, Step{Promote: "d"}},
@@ -140,7 +140,7 @@ func TestDecide_Scenarios(t *testing.T) {
 		{"disks: no better zone makes up for one", parseMembers("av*x", "bvx", "cvx", "dsye"), nil, Step{}},
 		{"disks: zones count among equals", parseMembers("av*xe", "bvxe", "cvxe", "dsye"), nil, Step{Promote: "d"}},
 		{"disks: a Raft leader without one is replaced too", parseMembers("av*e", "bv", "cv", "ds"), nil, Step{Promote: "d"}},
-		{"disks: and hands over", parseMembers("av*e", "bv", "cv", "dv"), nil, Step{Transfer: true}},
+		{"disks: and hands over", parseMembers("av*e", "bv", "cv", "dv"), nil, Step{TransferLeadership: true}},
 		{"disks: the other voter without one goes before it", parseMembers("av*e", "bv", "cve", "dv"), nil, Step{Demote: "c"}},
 		{"disks: the surplus non-voter without a disk is removed", parseMembers("av*", "bv", "cv", "dse", "es", "fs"), nil, Step{Remove: []string{"d"}}},
 		{"disks: a proxy with a disk replaces a non-voter without one", parseMembers("av*", "bv", "cv", "dse", "es"), parseProxies("fe", "g"),
@@ -194,7 +194,7 @@ func TestDecide_AnyCluster_PreservesQuorum(t *testing.T) {
 }
 
 // Without outside changes, a cluster converges within a few steps to a state in which as many members vote as
-// possible and no voter is waiting to leave. Once all healthy members are LongStable it converges again, and then no
+// possible and no voter is waiting to leave. Once all healthy members are StableEnoughToSwap it converges again, and then no
 // swap would improve its voters.
 func TestDecide_AnyCluster_Converges(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
@@ -206,7 +206,7 @@ func TestDecide_AnyCluster_Converges(t *testing.T) {
 		members, proxies := converge(t, w, members, drawProxies(t))
 		checkConverged(t, w, members, proxies)
 		for i := range members {
-			members[i].Stable, members[i].LongStable = members[i].Healthy, members[i].Healthy
+			members[i].Stable, members[i].StableEnoughToSwap = members[i].Healthy, members[i].Healthy
 		}
 		members, proxies = converge(t, w, members, proxies)
 		checkConverged(t, w, members, proxies)
@@ -225,12 +225,12 @@ func converge(t *rapid.T, w Config, members []Member, proxies []Proxy) ([]Member
 		if s.Add != "" {
 			i := slices.IndexFunc(proxies, func(a Proxy) bool { return a.ID == s.Add })
 			members = append(members, Member{ID: s.Add, Zone: proxies[i].Zone, Ephemeral: proxies[i].Ephemeral, Healthy: true,
-				Stable: true, LongStable: true})
+				Stable: true, StableEnoughToSwap: true})
 			proxies = slices.Delete(proxies, i, i+1)
 		}
 		for _, id := range s.Remove {
 			i := slices.IndexFunc(members, func(m Member) bool { return m.ID == id })
-			if isEligible(members[i]) {
+			if isEligibleToVote(members[i]) {
 				proxies = append(proxies, Proxy{ID: id, Zone: members[i].Zone, Ephemeral: members[i].Ephemeral})
 			}
 			members = slices.Delete(members, i, i+1)
@@ -244,17 +244,17 @@ func converge(t *rapid.T, w Config, members []Member, proxies []Proxy) ([]Member
 // available.
 func checkOptimal(t *rapid.T, w Config, members []Member, proxies []Proxy) {
 	g := clusterState{cfg: w, members: members}
-	if g.count(isEligibleVoter) != w.Voters || g.voters() != w.Voters {
+	if g.countMembers(isEligibleVoter) != w.Voters || g.countVoters() != w.Voters {
 		return
 	}
 	for _, m := range members {
-		if !isEligible(m) || !m.Ephemeral {
+		if !isEligibleToVote(m) || !m.Ephemeral {
 			continue
 		}
-		if m.Voter && g.count(func(m Member) bool { return isPromotable(m) && !m.Ephemeral }) > 0 {
+		if m.Voter && g.countMembers(func(m Member) bool { return isPromotable(m) && !m.Ephemeral }) > 0 {
 			t.Fatalf("%s votes in place of one with a permanent disk: %+v", m.ID, members)
 		}
-		if g.count(g.isStaying) <= w.Voters+w.NonVoters && slices.ContainsFunc(proxies, func(a Proxy) bool { return !a.Ephemeral }) {
+		if g.countMembers(g.isStaying) <= w.Voters+w.NonVoters && slices.ContainsFunc(proxies, func(a Proxy) bool { return !a.Ephemeral }) {
 			t.Fatalf("%s is a member in place of one with a permanent disk: %+v, proxies %+v", m.ID, members, proxies)
 		}
 	}
@@ -262,24 +262,24 @@ func checkOptimal(t *rapid.T, w Config, members []Member, proxies []Proxy) {
 
 func checkConverged(t *rapid.T, w Config, members []Member, proxies []Proxy) {
 	g := clusterState{cfg: w, members: members}
-	have, can := g.count(isEligibleVoter), g.count(isEligibleVoter)+g.count(isPromotable)
-	if g.count(func(m Member) bool { return m.Voter && !isEligibleVoter(m) }) == 0 && have < oddAtMost(min(w.Voters, can)) {
+	have, can := g.countMembers(isEligibleVoter), g.countMembers(isEligibleVoter)+g.countMembers(isPromotable)
+	if g.countMembers(func(m Member) bool { return m.Voter && !isEligibleVoter(m) }) == 0 && have < roundDownToOdd(min(w.Voters, can)) {
 		t.Fatalf("%d vote, %d could of %d wanted: %+v", have, can, w.Voters, members)
 	}
-	if g.count(func(m Member) bool { return !m.Healthy && m.SinceContact <= w.DeadTimeout }) > 0 {
+	if g.countMembers(func(m Member) bool { return !m.Healthy && m.SinceContact <= w.DeadVoterTimeout }) > 0 {
 		return // the cluster waits for a briefly unreachable member
 	}
 	waits := func(m Member) bool { return m.Voter && m.Leaving && m.Healthy }
 	pending := func(m Member) bool {
 		return m.Healthy && !m.Stable || !m.Healthy && m.SinceContact <= g.removeTimeout(m)
 	}
-	if g.count(waits) > 0 && g.count(pending) == 0 {
+	if g.countMembers(waits) > 0 && g.countMembers(pending) == 0 {
 		t.Fatalf("a voter that leaves waits for nothing: %+v", members)
 	}
 	if have > w.Voters {
 		t.Fatalf("%d vote, %d are wanted: %+v", have, w.Voters, members)
 	}
-	if nonVoters := g.count(func(m Member) bool { return !m.Voter && isEligible(m) }); nonVoters < w.NonVoters && len(proxies) > 0 &&
+	if nonVoters := g.countMembers(func(m Member) bool { return !m.Voter && isEligibleToVote(m) }); nonVoters < w.NonVoters && len(proxies) > 0 &&
 		have >= w.Voters {
 		t.Fatalf("%d of %d non-voters, and %d proxies: %+v", nonVoters, w.NonVoters, len(proxies), members)
 	}
@@ -287,7 +287,7 @@ func checkConverged(t *rapid.T, w Config, members []Member, proxies []Proxy) {
 
 func applyStep(members []Member, s Step) []Member {
 	members = slices.Clone(members)
-	if to := slices.IndexFunc(members, func(m Member) bool { return isEligibleVoter(m) && !m.Leader }); s.Transfer && to >= 0 {
+	if to := slices.IndexFunc(members, func(m Member) bool { return isEligibleVoter(m) && !m.Leader }); s.TransferLeadership && to >= 0 {
 		for i := range members {
 			members[i].Leader = i == to
 		}
@@ -331,13 +331,13 @@ func drawMembers(t *rapid.T) (members []Member) {
 		m.SinceContact = rapid.SampledFrom([]time.Duration{0, 0, 0, 2 * time.Second, 10 * time.Second, 2 * time.Minute,
 			time.Hour}).Draw(t, "silent")
 		if m.SinceContact == 0 {
-			m.SinceProgress = rapid.SampledFrom([]time.Duration{0, 0, 0, 10 * time.Second, time.Hour}).Draw(t, "stuck")
+			m.SinceCatchUpProgress = rapid.SampledFrom([]time.Duration{0, 0, 0, 10 * time.Second, time.Hour}).Draw(t, "stuck")
 		}
-		m.Healthy = m.SinceContact == 0 && m.SinceProgress == 0
+		m.Healthy = m.SinceContact == 0 && m.SinceCatchUpProgress == 0
 		m.Stable = m.Healthy && rapid.IntRange(0, 3).Draw(t, "stable") > 0
-		m.LongStable = m.Stable && rapid.Bool().Draw(t, "lasting")
+		m.StableEnoughToSwap = m.Stable && rapid.Bool().Draw(t, "lasting")
 		m.Connected = !m.Healthy && rapid.IntRange(0, 3).Draw(t, "connected") == 0
-		m.Leaving, m.Wiped = rapid.IntRange(0, 7).Draw(t, "leaving") == 0, !m.Healthy &&
+		m.Leaving, m.RejoinedWithNewID = rapid.IntRange(0, 7).Draw(t, "leaving") == 0, !m.Healthy &&
 			rapid.IntRange(0, 7).Draw(t, "replaced") == 0
 		m.ProxyOnly, m.Ephemeral = rapid.IntRange(0, 15).Draw(t, "proxy") == 0, rapid.Bool().Draw(t, "ephemeral")
 		if m.Voter && m.Healthy && !leads {

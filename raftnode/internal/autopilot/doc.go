@@ -2,7 +2,7 @@
 // decides when to raise the cluster's feature level.
 //
 // [Decide] is a pure function that takes the cluster as seen by its leader and returns the next membership change.
-// Every change leaves a quorum of healthy voters, so that both it and the following change can be committed. The
+// Every change leaves a quorum of healthy voters, so that the change itself and the next one can be committed. The
 // rules are:
 //
 //   - A voter must be healthy, must not be leaving, and must be allowed to be a member. A non-voter must catch up

@@ -8,7 +8,7 @@ import (
 )
 
 func init() {
-	if day, err := time.ParseDuration(os.Getenv("TEST_RAISE_AFTER")); err == nil {
-		upgradeDelay = day
+	if delay, err := time.ParseDuration(os.Getenv("TEST_RAISE_AFTER")); err == nil {
+		featureLevelUpgradeDelay = delay
 	}
 }

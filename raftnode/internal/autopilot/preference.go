@@ -5,9 +5,9 @@ import (
 	"slices"
 )
 
-// compare orders members by their suitability as voters: first those with a persistent disk, then those in the zone
+// compareAsVoters orders members by their suitability as voters: first those with a persistent disk, then those in the zone
 // with the fewest eligible voters.
-func (g clusterState) compare(a, b Member) int {
+func (g clusterState) compareAsVoters(a, b Member) int {
 	return cmp.Or(compareBool(a.Ephemeral, b.Ephemeral), cmp.Compare(g.votersInZone(a.Zone), g.votersInZone(b.Zone)))
 }
 
@@ -22,10 +22,10 @@ func compareBool(a, b bool) int {
 	return -1
 }
 
-// best returns the most preferred member that matches filter, or the zero Member if none does.
-func (g clusterState) best(filter func(Member) bool) (best Member) {
+// mostPreferredMember returns the most preferred member that matches filter, or the zero Member if none does.
+func (g clusterState) mostPreferredMember(filter func(Member) bool) (best Member) {
 	for _, m := range g.members {
-		if filter(m) && (best.ID == "" || g.compare(m, best) < 0) {
+		if filter(m) && (best.ID == "" || g.compareAsVoters(m, best) < 0) {
 			best = m
 		}
 	}
@@ -39,16 +39,18 @@ func (g clusterState) countInZone(zone string, f func(Member) bool) int {
 	if zone == "" {
 		return 0
 	}
-	return g.count(func(m Member) bool { return m.Zone == zone && f(m) })
+	return g.countMembers(func(m Member) bool { return m.Zone == zone && f(m) })
 }
 
-// improves reports whether replacing some voter with c would improve the set of voters. It would if one more voter
-// had a persistent disk, or if that number stayed the same and the replaced voter's zone has at least two more voters
-// than c's. surplusVoter later chooses which voter to demote.
+// wouldImproveVoterSet reports whether the non-voter c would be a better voter than one of the current voters. That is the
+// case if c has a persistent disk and some voter does not. It is also the case if a voter with the same kind of
+// disk is in a zone that has at least two more voters than the zone of c. pickSurplusVoter later chooses which voter
+// to demote.
 //
-// Every swap either reduces the number of voters with an ephemeral disk, or leaves it unchanged and reduces the sum
-// of the squared voter counts per zone, so the swaps terminate.
-func (g clusterState) improves(c Member) bool {
+// Such swaps cannot continue forever. Each one either reduces the number of voters with an ephemeral disk, or
+// keeps that number and spreads the voters more evenly (it reduces the sum of the squared voter counts per
+// zone).
+func (g clusterState) wouldImproveVoterSet(c Member) bool {
 	return c.ID != "" && slices.ContainsFunc(g.members, func(v Member) bool {
 		if !isEligibleVoter(v) || v.Ephemeral != c.Ephemeral {
 			return isEligibleVoter(v) && v.Ephemeral

@@ -21,52 +21,65 @@ import (
 	"github.com/sidelock/sidelock/raftnode/internal/replica"
 )
 
+const (
+	dialTimeout = time.Second // timeout for dialing the leader directly
+
+	dialBackoff        = 100 * time.Millisecond // delay between dials while there is no connection
+	rejectedBackoff    = 500 * time.Millisecond // delay between dials while the leader rejects this node
+	clusterFullBackoff = 10 * time.Second       // delay while the cluster is full, when many nodes may be retrying
+
+	// leaderRecheckInterval is how often a node that has a leader checks that it still does. A reported leader change triggers
+	// a check immediately.
+	leaderRecheckInterval = time.Second
+)
+
 // Config holds the dependencies of a Client. All fields are required.
 type Config struct {
-	Peers     *peers.Table
-	Port      *peer.Mux
-	Replica   *replica.Replica
-	Dir       *store.Dir
-	Timing    replica.Timing
-	Boot      func() time.Duration // the boot clock
-	Log       *slog.Logger
-	OnRelayed func()      // called for each request that is relayed through another member
-	Serving   func() bool // reports whether clients hold or wait for resources through this node
+	Peers            *peers.Table
+	PeerPort         *peer.Mux
+	Replica          *replica.Replica
+	Dir              *store.Dir
+	Timing           replica.Timing
+	BootTime         func() time.Duration // monotonic clock that keeps counting while the machine is suspended
+	Log              *slog.Logger
+	OnRelayed        func()      // called for each request that is relayed through another member
+	HasActiveClients func() bool // reports whether clients hold or wait for resources through this node
 }
 
 // Client keeps a connection to the Raft leader. All methods are safe for concurrent use.
 type Client struct {
-	cfg       Config
-	pingDue   replica.Notifier // signaled to send a ping immediately
-	conn      atomic.Pointer[Conn]
-	rejection atomic.Pointer[peer.HelloError] // why the cluster rejects this node; nil if no rejection is known
+	cfg         Config
+	pingTrigger replica.Notifier // signaled to send a ping immediately
+	conn        atomic.Pointer[Conn]
+	rejection   atomic.Pointer[peer.HelloError] // why the cluster rejects this node; nil if no rejection is known
 
 	// The following fields are owned by the Run goroutine.
-	draining         sync.WaitGroup // tracks superseded connections until they close
-	lastDial         time.Time      // when the leader was last dialed directly
-	unreachable      string         // the leader that the last dial failed to reach
-	unreachableSince time.Time      // when it became unreachable
-	suspect          string         // a leader whose connection broke, so the direct route must be tested
+	supersededConns     sync.WaitGroup // tracks superseded connections until they close
+	lastDirectDialAt    time.Time      // when the leader was last dialed directly
+	unreachableLeaderID string         // the leader that the last dial failed to reach
+	unreachableSince    time.Time      // when it became unreachable
+	routeTestLeaderID   string         // the leader whose connection broke; the direct route to it must be tested
 }
 
 // NewClient returns a Client that is not connected until Run is called.
 func NewClient(cfg Config) *Client {
-	return &Client{cfg: cfg, pingDue: replica.NewNotifier()}
+	return &Client{cfg: cfg, pingTrigger: replica.NewNotifier()}
 }
 
-// Conn returns the connection to the Raft leader, or replica.ErrNotLeader if there is none. It does
-// not dial: an unreachable leader would delay each caller.
-func (c *Client) Conn() (*Conn, error) {
-	if conn := c.conn.Load(); conn != nil && !conn.isBroken() && conn.Cluster == c.cfg.Peers.Self.Cluster() &&
-		conn.leader == c.Leader() {
+// LeaderConn returns the connection to the Raft leader, or replica.ErrNotLeader if there is none. It never dials,
+// because every caller would then have to wait for the dial when the leader is unreachable.
+func (c *Client) LeaderConn() (*Conn, error) {
+	if conn := c.conn.Load(); conn != nil && !conn.isBroken() && conn.ClusterID == c.cfg.Peers.Self.ClusterID() &&
+		conn.leaderID == c.LeaderID() {
 		return conn, nil
 	}
 	return nil, replica.ErrNotLeader
 }
 
-// Leader returns the ID of the leader, or "" if it is unknown. If the local raft instance does not know the leader,
-// Leader falls back to the hint from other nodes. It clears the hint once raft knows the leader.
-func (c *Client) Leader() string {
+// LeaderID returns the ID of the Raft leader, or "" if it is unknown. It asks the local Raft instance first. If
+// there is no instance or it knows no leader, the result is the leader hint, which other nodes have reported.
+// The hint is cleared once the local instance knows the leader.
+func (c *Client) LeaderID() string {
 	if m := c.cfg.Replica.Instance(); m != nil {
 		if _, id := m.Raft.LeaderWithID(); id != "" {
 			c.cfg.Peers.SetLeaderHint(nil)
@@ -88,33 +101,33 @@ func (c *Client) Term() (t uint64) {
 }
 
 // LeaderChanged returns a channel that is closed when the leader, or the route to it, changes.
-func (c *Client) LeaderChanged() <-chan struct{} { return c.cfg.Peers.LeaderChange.Wait() }
+func (c *Client) LeaderChanged() <-chan struct{} { return c.cfg.Peers.LeaderChange.Changed() }
 
 // PingNow sends this node's state to the leader without waiting for the next ping interval.
-func (c *Client) PingNow() { c.pingDue.Notify() }
+func (c *Client) PingNow() { c.pingTrigger.Notify() }
 
 // Run maintains a connection to the leader, whenever that is another node, until ctx is done. It closes the
 // connection to a former leader so that pending requests are retried on the new one.
 func (c *Client) Run(ctx context.Context) {
-	defer c.draining.Wait()
+	defer c.supersededConns.Wait()
 	defer c.closeConn()
 	for {
-		changed := c.cfg.Peers.LeaderChange.Wait()
-		conn, err := c.Conn()
+		changed := c.cfg.Peers.LeaderChange.Changed()
+		conn, err := c.LeaderConn()
 		switch {
 		case err != nil:
 			c.closeConn()
 			conn = c.connect(ctx)
-		case conn.Via != "" && time.Since(c.lastDial) >= directDialInterval, conn.Via == "" && conn.leader == c.suspect:
-			conn = c.reroute(ctx, conn)
+		case conn.RelayID != "" && time.Since(c.lastDirectDialAt) >= directDialInterval, conn.RelayID == "" && conn.leaderID == c.routeTestLeaderID:
+			conn = c.switchToBetterRoute(ctx, conn)
 		}
 		var broken <-chan struct{}
 		delay := dialBackoff
 		switch {
 		case conn != nil:
-			broken, delay = conn.out.quit, checkInterval
-		case c.cfg.Replica.Leading() != nil:
-			delay = checkInterval
+			broken, delay = conn.writer.closed, leaderRecheckInterval
+		case c.cfg.Replica.ActiveLeaderTerm() != nil:
+			delay = leaderRecheckInterval
 		case c.RejectionReason() != "":
 			delay = rejectedBackoff
 			if helloErr := c.rejection.Load(); helloErr != nil && helloErr.Code == peer.CodeClusterFull {
@@ -131,10 +144,10 @@ func (c *Client) Run(ctx context.Context) {
 	}
 }
 
-// connect connects to the Raft leader, and gives up when the leader changes. It returns nil if that
-// fails, or if no other node leads.
+// connect connects to the Raft leader, directly or through a relay. It returns nil if the attempt fails or the
+// leader changes in the meantime. It also returns nil if no leader is known, or if this node is the leader.
 func (c *Client) connect(ctx context.Context) *Conn {
-	leader := c.Leader()
+	leader := c.LeaderID()
 	switch leader {
 	case c.cfg.Peers.Self.ID:
 		c.rejection.Store(nil)
@@ -142,14 +155,14 @@ func (c *Client) connect(ctx context.Context) *Conn {
 	case "":
 		return nil
 	}
-	ctx, cancel := c.leaderContext(ctx, leader)
+	ctx, cancel := c.cancelOnLeaderChange(ctx, leader)
 	defer cancel()
-	if c.suspect != leader {
-		c.suspect = ""
+	if c.routeTestLeaderID != leader {
+		c.routeTestLeaderID = ""
 	}
 	direct, h, err := c.dial(ctx, leader)
 	if err == nil {
-		c.unreachable = ""
+		c.unreachableLeaderID = ""
 		return c.setConn(c.newConn(direct, h, ""))
 	}
 	c.RecordRejection(leader, err)
@@ -167,19 +180,19 @@ func (c *Client) connect(ctx context.Context) *Conn {
 func (c *Client) setConn(conn *Conn) *Conn {
 	c.rejection.Store(nil)
 	c.conn.Store(conn)
-	c.cfg.Peers.LeaderChange.Send()
+	c.cfg.Peers.LeaderChange.NotifyAll()
 	return conn
 }
 
-// leaderContext returns a child of ctx that is canceled when the leader or its address changes.
-func (c *Client) leaderContext(ctx context.Context, leader string) (context.Context, context.CancelFunc) {
+// cancelOnLeaderChange returns a child of ctx that is canceled when the leader or its address changes.
+func (c *Client) cancelOnLeaderChange(ctx context.Context, leader string) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancel(ctx)
 	address := c.cfg.Peers.Get(leader).Address
 	go func() {
 		defer cancel()
 		for {
-			changed := c.cfg.Peers.LeaderChange.Wait()
-			if c.Leader() != leader || c.cfg.Peers.Get(leader).Address != address {
+			changed := c.cfg.Peers.LeaderChange.Changed()
+			if c.LeaderID() != leader || c.cfg.Peers.Get(leader).Address != address {
 				return
 			}
 			select {
@@ -194,32 +207,34 @@ func (c *Client) leaderContext(ctx context.Context, leader string) (context.Cont
 
 // dial connects to the node that this node believes to be the Raft leader.
 func (c *Client) dial(ctx context.Context, leader string) (net.Conn, peer.Hello, error) {
-	c.lastDial = time.Now()
-	ctx, cancel := context.WithTimeout(ctx, c.cfg.Port.WithRTT(dialTimeout))
+	c.lastDirectDialAt = time.Now()
+	ctx, cancel := context.WithTimeout(ctx, c.cfg.PeerPort.WithRTTAllowance(dialTimeout))
 	defer cancel()
-	return c.cfg.Port.Dial(ctx, peer.KindForward, leader)
+	return c.cfg.PeerPort.Dial(ctx, peer.KindForward, leader)
 }
 
-// shouldRelay reports whether the leader has been unreachable for relayDelay, given the error from the latest dial.
-// The delay avoids needless relaying when the leader has just been killed: its port refuses connections immediately,
-// and a new leader is elected before the delay has passed.
+// shouldRelay reports whether to try to reach the leader through another member, given the error from the latest
+// direct dial. It returns true once the leader has been unreachable for relayDelay.
+//
+// The delay avoids needless relaying when the leader has crashed. Dials then fail immediately, but a new leader
+// is elected before the delay has passed.
 func (c *Client) shouldRelay(leader string, err error) bool {
 	if _, responded := errors.AsType[*peer.HelloError](err); responded {
-		c.unreachable = ""
+		c.unreachableLeaderID = ""
 		return false
 	}
-	if c.unreachable != leader {
-		c.unreachable, c.unreachableSince = leader, c.lastDial
+	if c.unreachableLeaderID != leader {
+		c.unreachableLeaderID, c.unreachableSince = leader, c.lastDirectDialAt
 	}
-	return time.Since(c.unreachableSince) >= c.cfg.Port.WithRTT(relayDelay)
+	return time.Since(c.unreachableSince) >= c.cfg.PeerPort.WithRTTAllowance(relayDelay)
 }
 
 // RecordRejection records and logs why the given node, usually the leader, rejects this node. If the node was merely
 // unreachable, it only logs a debug message.
 func (c *Client) RecordRejection(id string, err error) {
 	helloErr, ok := errors.AsType[*peer.HelloError](err)
-	if !ok || helloErr.Code == peer.CodeWrongTarget || helloErr.Code == peer.CodeNotServed ||
-		helloErr.Code == peer.CodeNotBootstrapped || helloErr.Code == peer.CodeClusterName && helloErr.Peer.NodeID != id {
+	if !ok || helloErr.Code == peer.CodeWrongTargetNode || helloErr.Code == peer.CodeUnavailable ||
+		helloErr.Code == peer.CodeNotBootstrapped || helloErr.Code == peer.CodeClusterNameMismatch && helloErr.PeerHello.NodeID != id {
 		c.cfg.Log.Debug("failed to reach Raft leader", "leader", c.cfg.Peers.NameOf(id), "err", err)
 		return
 	}
@@ -228,42 +243,46 @@ func (c *Client) RecordRejection(id string, err error) {
 	}
 }
 
-// errSuperseded is the reason for closing a connection that is no longer needed.
-var errSuperseded = errors.New("the Raft leader changed, or a better route to it is available")
+// errConnSuperseded is the reason for closing a connection that is no longer needed.
+var errConnSuperseded = errors.New("the Raft leader changed, or a better route to it is available")
 
 // closeConn closes the current connection, if any, and fails its pending requests.
 func (c *Client) closeConn() {
 	if conn := c.conn.Swap(nil); conn != nil {
 		c.cfg.Peers.SetConnectedToLeader() // the leader may be dead
 		if conn.isBroken() {
-			c.suspect = conn.leader
+			c.routeTestLeaderID = conn.leaderID
 		}
-		conn.closeAndWait(errSuperseded)
+		conn.closeAndWait(errConnSuperseded)
 	}
 }
 
 // IsLeaderless reports whether this node neither leads nor has a connection to the Raft leader.
-func (c *Client) IsLeaderless() bool { return c.LeaderTTL() <= 0 }
+func (c *Client) IsLeaderless() bool { return c.LeaderPresumedAliveFor() <= 0 }
 
-// LeaderTTL returns how long the caller may assume that there is a leader before checking again, or 0 if this node
-// has none. A proxy does not run raft and is not notified of leader changes, so it also considers the leader lost
-// after LeaderTimeout without contact.
-func (c *Client) LeaderTTL() time.Duration {
-	conn, err := c.Conn()
+// LeaderPresumedAliveFor returns how long the caller may assume that this node has a Raft leader before it must check again.
+// It returns 0 if this node has no leader.
+//
+// A proxy does not run Raft, so nothing notifies it when the leader fails. It therefore considers the leader
+// lost after LeaderContactTimeout without contact.
+func (c *Client) LeaderPresumedAliveFor() time.Duration {
+	conn, err := c.LeaderConn()
 	switch {
-	case c.cfg.Replica.Leading() != nil:
-		return checkInterval
+	case c.cfg.Replica.ActiveLeaderTerm() != nil:
+		return leaderRecheckInterval
 	case err != nil:
 		return 0
 	case c.cfg.Replica.Instance() != nil:
-		return checkInterval
+		return leaderRecheckInterval
 	}
-	leader := c.cfg.Peers.Get(conn.leader)
-	return max(0, c.LeaderTimeout()-leader.SinceLastContact())
+	leader := c.cfg.Peers.Get(conn.leaderID)
+	return max(0, c.LeaderContactTimeout()-leader.SinceLastContact())
 }
 
-// LeaderTimeout returns how long a proxy waits for a response from the leader before searching for another one.
-func (c *Client) LeaderTimeout() time.Duration { return max(3*PingInterval, 2*c.cfg.Timing.Heartbeat) }
+// LeaderContactTimeout returns how long a proxy waits for a response from the leader before searching for another one.
+func (c *Client) LeaderContactTimeout() time.Duration {
+	return max(3*PingInterval, 2*c.cfg.Timing.HeartbeatTimeout)
+}
 
 // RejectionReason returns why the cluster rejects this node. It returns "" if this node has a leader or no rejection
 // is known.

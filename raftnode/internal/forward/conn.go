@@ -18,24 +18,24 @@ var errConnLost = errors.New("the connection to the Raft leader failed")
 
 // Conn is the connection to one Raft leader. All methods are safe for concurrent use.
 type Conn struct {
-	client  *Client
-	Cluster string // the leader's cluster ID
-	leader  string
-	Via     string // ID of the relaying member; "" if the connection is direct
-	out     *frameWriter
-	wg      sync.WaitGroup
+	client    *Client
+	ClusterID string // the leader's cluster ID
+	leaderID  string
+	RelayID   string // ID of the relaying member; "" if the connection is direct
+	writer    *frameWriter
+	wg        sync.WaitGroup
 
-	mu      sync.Mutex
-	pending map[uint64]func(payload []byte, err error) // callbacks by request ID; each is called once and must not block
-	lastID  uint64
-	err     error
+	mu            sync.Mutex
+	pending       map[uint64]func(payload []byte, err error) // callbacks by request ID; each is called once and must not block
+	lastRequestID uint64
+	err           error
 }
 
 // newConn wraps an open connection to the leader and starts its goroutines.
 func (c *Client) newConn(conn net.Conn, h peer.Hello, via string) *Conn {
-	l := &Conn{client: c, Cluster: h.ClusterID, leader: h.NodeID, Via: via, out: newFrameWriter(conn),
+	l := &Conn{client: c, ClusterID: h.ClusterID, leaderID: h.NodeID, RelayID: via, writer: newFrameWriter(conn),
 		pending: map[uint64]func([]byte, error){}}
-	l.wg.Go(l.out.run)
+	l.wg.Go(l.writer.run)
 	l.wg.Go(l.pingLoop)
 	l.wg.Go(l.readLoop)
 	return l
@@ -43,7 +43,7 @@ func (c *Client) newConn(conn net.Conn, h peer.Hello, via string) *Conn {
 
 // readLoop passes each response to its request's callback until the connection fails.
 func (c *Conn) readLoop() {
-	in := bufio.NewReaderSize(idleTimeoutConn{c.out.conn}, 64<<10)
+	in := bufio.NewReaderSize(idleTimeoutConn{c.writer.conn}, 64<<10)
 	for {
 		id, kind, payload, err := readFrame(in)
 		if err != nil {
@@ -56,10 +56,11 @@ func (c *Conn) readLoop() {
 	}
 }
 
-// close fails all pending requests with an error that wraps errConnLost. It deliberately does not wrap err, which may
-// wrap ErrNotApplied: a request that was already sent may have been applied.
+// close closes the connection and fails all pending requests with an error that wraps errConnLost. That error
+// includes the text of err but deliberately does not wrap it. err might match ErrNotApplied, which would be
+// wrong for these requests: they were already sent and may have been applied.
 func (c *Conn) close(err error) {
-	c.out.fail(err)
+	c.writer.closeWithError(err)
 	c.mu.Lock()
 	if c.err == nil {
 		c.err = fmt.Errorf("%w: %v", errConnLost, err)
@@ -92,11 +93,11 @@ func (c *Conn) send(kind byte, payload []byte, done func(payload []byte, err err
 		c.mu.Unlock()
 		return 0, fmt.Errorf("%w: %w", replica.ErrNotApplied, c.err)
 	}
-	c.lastID++
-	id := c.lastID
+	c.lastRequestID++
+	id := c.lastRequestID
 	c.pending[id] = done
 	c.mu.Unlock()
-	if err := c.out.send(id, kind, payload); err != nil && c.removePending(id) != nil {
+	if err := c.writer.send(id, kind, payload); err != nil && c.removePending(id) != nil {
 		return 0, fmt.Errorf("%w: %w", replica.ErrNotApplied, err)
 	}
 	return id, nil
@@ -119,7 +120,7 @@ func (c *Conn) roundTrip(ctx context.Context, kind byte, request []byte) ([]byte
 		payload []byte
 		err     error
 	}
-	if c.Via != "" {
+	if c.RelayID != "" {
 		c.client.cfg.OnRelayed()
 	}
 	done := make(chan response, 1)
@@ -139,32 +140,32 @@ func (c *Conn) roundTrip(ctx context.Context, kind byte, request []byte) ([]byte
 // Propose sends a command without waiting; p.Done receives the result. If Propose returns an error, nothing was sent
 // and p.Done is not called. After the call, p can no longer be canceled.
 func (c *Conn) Propose(p *replica.Proposal) error {
-	if c.Via != "" {
+	if c.RelayID != "" {
 		c.client.cfg.OnRelayed()
 	}
-	p.Claim()
+	p.TryTakeOwnership()
 	_, err := c.send(frameCommand, p.Command, func(payload []byte, err error) {
 		var res lease.Result
 		if err == nil {
-			err = lease.Decode(payload, &res)
+			err = lease.DecodeMessage(payload, &res)
 		}
-		p.Done(res, err)
+		p.OnResult(res, err)
 	})
 	return err
 }
 
 // Query sends a query to the leader and returns the result. Errors from the round trip wrap replica.ErrNotApplied.
 func (c *Conn) Query(ctx context.Context, q lease.Query) (a lease.QueryResult, err error) {
-	payload, err := c.roundTrip(ctx, frameQuery, lease.Append(nil, &q))
+	payload, err := c.roundTrip(ctx, frameQuery, lease.AppendMessage(nil, &q))
 	if err != nil {
 		return a, fmt.Errorf("%w: %w", replica.ErrNotApplied, err)
 	}
-	err = lease.Decode(payload, &a)
+	err = lease.DecodeMessage(payload, &a)
 	return a, err
 }
 
-// Watch calls notify when the leader reports that w is outdated, or when the connection fails. The caller must call
-// stop.
+// Watch registers a watch on the leader. It calls notify when the leader's state no longer matches w, or when
+// the connection fails. The caller must call stop.
 func (c *Conn) Watch(w replica.Watch, notify func()) (stop func()) {
 	id, err := c.send(frameWatch, toJSON(w), func([]byte, error) { notify() })
 	if err != nil {
@@ -173,13 +174,13 @@ func (c *Conn) Watch(w replica.Watch, notify func()) (stop func()) {
 	}
 	return func() {
 		c.removePending(id)
-		c.out.send(id, frameUnwatch, nil)
+		c.writer.send(id, frameUnwatch, nil)
 	}
 }
 
-// Remove asks the leader to remove a member and waits until it has done so. If the error does not wrap
+// RemoveMember asks the leader to remove a member and waits until it has done so. If the error does not wrap
 // replica.ErrNotApplied, the outcome is unknown.
-func (c *Conn) Remove(ctx context.Context, id string) error {
-	_, err := c.roundTrip(ctx, frameRemove, []byte(id))
+func (c *Conn) RemoveMember(ctx context.Context, id string) error {
+	_, err := c.roundTrip(ctx, frameRemoveMember, []byte(id))
 	return err
 }

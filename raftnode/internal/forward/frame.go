@@ -22,17 +22,23 @@ import (
 // A response carries the ID of its request. Responses may arrive in any order.
 const frameHeaderSize = 4 + 8 + 1
 
+const (
+	maxFrameSize        = 16 << 20 // larger than any response within package lease's limits
+	maxUnsentBytes      = 64 << 20 // a peer with more queued output is disconnected
+	maxReusedBufferSize = 1 << 20  // larger write buffers are not reused
+)
+
 // Frame kinds. The numbers are shared by all releases and must never change. A node rejects an unknown request kind
 // with errUnknownRequest, and treats an unknown response kind as an unknown outcome.
 const (
-	frameCommand     byte = 1 // a lease.Command; the response is a lease.Result
-	frameQuery       byte = 2 // a lease.Query; the response is a linearizable lease.QueryResult
-	frameWatch       byte = 3 // a replica.Watch as JSON; the response is sent when it is outdated
-	frameUnwatch     byte = 4 // cancels the watch with this request ID; has no response
-	framePing        byte = 5 // a ping as JSON; the response is a pong
-	frameAwaitUpdate byte = 6 // long poll; the response is sent when there is a reason to ping
-	frameRemove      byte = 7 // a member ID; the response is sent once the member is removed
-	frameEcho        byte = 8 // arbitrary bytes, which the response repeats
+	frameCommand      byte = 1 // a lease.Command; the response is a lease.Result
+	frameQuery        byte = 2 // a lease.Query; the response is a linearizable lease.QueryResult
+	frameWatch        byte = 3 // a replica.Watch as JSON; the response is sent when it is outdated
+	frameUnwatch      byte = 4 // cancels the watch with this request ID; has no response
+	framePing         byte = 5 // a ping as JSON; the response is a pong
+	frameAwaitUpdate  byte = 6 // long poll; the response is sent when the cluster view or a connection changes
+	frameRemoveMember byte = 7 // a member ID; the response is sent once the member is removed
+	frameEcho         byte = 8 // arbitrary bytes, which the response repeats
 
 	frameOK             byte = 128 // success; the payload depends on the request
 	frameNotApplied     byte = 129 // not applied; the payload is the reason
@@ -43,8 +49,9 @@ const (
 	frameTooLarge       byte = 134 // the response exceeds maxFrameSize; a command was still applied
 )
 
-// RejectedError is the reason why a request had no effect. It wraps [replica.ErrNotApplied], and still compares equal
-// after being sent to another node.
+// RejectedError is the error for a request that the leader rejected, and that therefore had no effect. It wraps
+// [replica.ErrNotApplied]. It is a string so that it can be sent to another node and still be compared with a
+// constant there.
 type RejectedError string
 
 func (e RejectedError) Error() string { return string(e) }
@@ -52,7 +59,7 @@ func (e RejectedError) Error() string { return string(e) }
 func (RejectedError) Unwrap() error { return replica.ErrNotApplied }
 
 // errUnknownRequest rejects a request that the leader cannot decode.
-const errUnknownRequest RejectedError = "the Raft leader does not understand this request: upgrade it"
+const errUnknownRequest RejectedError = "the Raft leader does not understand this request. To fix: upgrade the leader"
 
 // errorFrame returns the frame that reports err to the caller. It is the inverse of [errorFromFrame].
 func errorFrame(err error) (kind byte, payload []byte) {
@@ -86,21 +93,21 @@ func errorFromFrame(kind byte, payload []byte) error {
 	return fmt.Errorf("the Raft leader reported an unknown outcome: %s", payload)
 }
 
-// errTooSlow means that a peer does not read fast enough.
-var errTooSlow = errors.New("the peer reads too slowly")
+// errSlowReader means that a peer does not read fast enough.
+var errSlowReader = errors.New("closed the forwarding connection because the peer reads too slowly")
 
 // frameWriter writes frames from a single goroutine, coalescing all queued frames into one write.
 type frameWriter struct {
-	conn  net.Conn
-	mu    sync.Mutex
-	buf   []byte
-	err   error
-	ready replica.Notifier
-	quit  chan struct{} // closed by fail
+	conn       net.Conn
+	mu         sync.Mutex
+	buf        []byte
+	err        error
+	dataQueued replica.Notifier
+	closed     chan struct{} // closed by closeWithError
 }
 
 func newFrameWriter(c net.Conn) *frameWriter {
-	return &frameWriter{conn: c, ready: replica.NewNotifier(), quit: make(chan struct{})}
+	return &frameWriter{conn: c, dataQueued: replica.NewNotifier(), closed: make(chan struct{})}
 }
 
 // send queues a frame without blocking. It fails the connection if more than maxUnsentBytes are queued.
@@ -115,10 +122,10 @@ func (w *frameWriter) send(id uint64, kind byte, payload []byte) error {
 	}
 	w.buf = appendFrame(w.buf, id, kind, payload)
 	if len(w.buf) > maxUnsentBytes {
-		w.failLocked(errTooSlow)
+		w.closeWithErrorLocked(errSlowReader)
 		return w.err
 	}
-	w.ready.Notify()
+	w.dataQueued.Notify()
 	return nil
 }
 
@@ -128,17 +135,17 @@ func appendFrame(b []byte, id uint64, kind byte, payload []byte) []byte {
 	return append(append(b, kind), payload...)
 }
 
-// fail closes the connection, which also unblocks the reader.
-func (w *frameWriter) fail(err error) {
+// closeWithError closes the connection, which also unblocks the reader.
+func (w *frameWriter) closeWithError(err error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.failLocked(err)
+	w.closeWithErrorLocked(err)
 }
 
-func (w *frameWriter) failLocked(err error) {
+func (w *frameWriter) closeWithErrorLocked(err error) {
 	if w.err == nil {
 		w.err = err
-		close(w.quit)
+		close(w.closed)
 		w.conn.Close()
 	}
 }
@@ -147,16 +154,16 @@ func (w *frameWriter) run() {
 	var reuse []byte
 	for {
 		select {
-		case <-w.quit:
+		case <-w.closed:
 			return
-		case <-w.ready:
+		case <-w.dataQueued:
 		}
 		w.mu.Lock()
 		out := w.buf
 		w.buf = reuse[:0]
 		w.mu.Unlock()
 		if _, err := w.conn.Write(out); err != nil {
-			w.fail(err)
+			w.closeWithError(err)
 			return
 		}
 		if reuse = out; cap(reuse) > maxReusedBufferSize {
@@ -173,7 +180,7 @@ func readFrame(in *bufio.Reader) (id uint64, kind byte, payload []byte, err erro
 	}
 	size := binary.BigEndian.Uint32(head[:])
 	if size < 9 || size > maxFrameSize {
-		return 0, 0, nil, fmt.Errorf("invalid frame size: %d bytes", size)
+		return 0, 0, nil, fmt.Errorf("received a frame with an invalid size (%d bytes) on the forwarding connection", size)
 	}
 	payload = make([]byte, size-9)
 	_, err = io.ReadFull(in, payload)
@@ -185,6 +192,9 @@ func toJSON(v any) []byte {
 	b, _ := json.Marshal(v)
 	return b
 }
+
+// idleTimeout is how long a connection may receive no data before it is closed.
+const idleTimeout = 3 * time.Second
 
 // idleTimeoutConn is a connection whose reads fail if no data arrives for [idleTimeout]. Each read gets a new
 // deadline, so a busy connection never times out.

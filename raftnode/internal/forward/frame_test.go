@@ -31,7 +31,7 @@ func TestFrames_RoundTrip_PreservesContentAndOrder(t *testing.T) {
 			t.Fatalf("frame %d: call %d kind %d, %d bytes, %v", i, id, kind, len(got), err)
 		}
 	}
-	w.fail(io.EOF)
+	w.closeWithError(io.EOF)
 	<-done
 	if err := w.send(1, 1, nil); !errors.Is(err, io.EOF) {
 		t.Errorf("sent after the end: %v", err)
@@ -81,10 +81,10 @@ func TestFrameWriter_SlowReader_IsDisconnected(t *testing.T) {
 				break
 			}
 		}
-		if !errors.Is(err, errTooSlow) {
+		if !errors.Is(err, errSlowReader) {
 			t.Errorf("sent on and on: %v", err)
 		}
-		<-w.quit
+		<-w.closed
 	})
 }
 
@@ -104,8 +104,8 @@ func TestErrorFromFrame_PreservesNotApplied(t *testing.T) {
 func TestConn_Closed_PendingRequestsHaveUnknownOutcome(t *testing.T) {
 	for _, cause := range []error{io.EOF, replica.ErrNotLeader, replica.ErrClosing} {
 		local, remote := net.Pipe()
-		l := &Conn{out: newFrameWriter(local), pending: map[uint64]func([]byte, error){}}
-		l.wg.Go(l.out.run)
+		l := &Conn{writer: newFrameWriter(local), pending: map[uint64]func([]byte, error){}}
+		l.wg.Go(l.writer.run)
 		got := make(chan error, 1)
 		if _, err := l.send(frameCommand, nil, func(_ []byte, err error) { got <- err }); err != nil {
 			t.Fatal(err)
@@ -143,7 +143,7 @@ func TestFrameWriter_OversizedResponse_KeepsConnectionOpen(t *testing.T) {
 	defer remote.Close()
 	w := newFrameWriter(local)
 	go w.run()
-	defer w.fail(io.EOF)
+	defer w.closeWithError(io.EOF)
 	huge := make([]byte, maxFrameSize)
 	go func() {
 		w.send(1, frameOK, huge)

@@ -8,9 +8,9 @@ import (
 )
 
 func TestMessages_Format_IsUnchanged(t *testing.T) {
-	golden.Messages(t, ping{}, pong{}, replica.Watch{}, map[string]byte{
+	golden.CheckMessages(t, ping{}, pong{}, replica.Watch{}, map[string]byte{
 		"command": frameCommand, "query": frameQuery, "watch": frameWatch, "unwatch": frameUnwatch, "ping": framePing,
-		"news": frameAwaitUpdate, "remove": frameRemove, "echo": frameEcho, "answer": frameOK, "not applied": frameNotApplied,
+		"news": frameAwaitUpdate, "remove": frameRemoveMember, "echo": frameEcho, "answer": frameOK, "not applied": frameNotApplied,
 		"outcome unknown": frameOutcomeUnknown, "full": frameOverloaded, "not leader": frameNotLeader,
 		"no quorum": frameNoQuorum, "too large": frameTooLarge,
 	})

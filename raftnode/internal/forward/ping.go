@@ -11,43 +11,51 @@ import (
 	"github.com/sidelock/sidelock/raftnode/internal/replica"
 )
 
+const (
+	// PingInterval is how often a node sends its state to the leader.
+	PingInterval = 250 * time.Millisecond
+	// IdlePingInterval replaces PingInterval on a member whose state is unchanged. It must stay below 1.5 seconds,
+	// because every release expects a ping within that time.
+	IdlePingInterval = time.Second
+)
+
 // ping is the state that a node sends to the leader once per PingInterval.
 type ping struct {
-	View      uint64           `json:"view"` // version of the sender's cluster view
-	Leaving   bool             `json:"leaving"`
-	Log       peer.LogPosition `json:"log"`
-	Term      uint64           `json:"term"`
-	Committed uint64           `json:"committed"`
+	ViewVersion uint64           `json:"view"` // version of the sender's cluster view
+	Leaving     bool             `json:"leaving"`
+	LogPosition peer.LogPosition `json:"log"`
+	Term        uint64           `json:"term"`
+	CommitIndex uint64           `json:"committed"`
 	peer.NodeStatus
 }
 
 func (c *Client) buildPing() (p ping) {
 	if v := c.cfg.Peers.View(); v != nil {
-		p.View = v.Version
+		p.ViewVersion = v.Version
 	}
 	p.Leaving, p.NodeStatus = c.cfg.Peers.Self.Leaving.Load(), c.cfg.Peers.Self.Status()
 	m := c.cfg.Replica.Instance()
 	if m == nil {
 		return p
 	}
-	p.Term, p.Committed = c.cfg.Dir.StoredTerm(), m.Committed()
+	p.Term, p.CommitIndex = c.cfg.Dir.StoredTerm(), m.CommitIndex()
 	if c.cfg.Dir.Membership().LogInitialized { // until then, the node could lose its log unnoticed
-		p.Log = m.LogEnd()
-		p.Log.Applied, p.Log.Replaying = m.Applied(), c.cfg.Replica.Replaying()
+		p.LogPosition = m.LastLogPosition()
+		p.LogPosition.AppliedIndex, p.LogPosition.Replaying = m.AppliedIndex(), c.cfg.Replica.IsReplayingLog()
 	}
 	return p
 }
 
 // pong is the leader's response to a ping.
 type pong struct {
-	// Applied is the leader's applied index. Followers cannot derive it from AppendEntries, where the commit index is
-	// capped at the last entry sent.
-	Applied     uint64        `json:"applied"`
-	SinceQuorum time.Duration `json:"since_quorum"` // time since a quorum was last known to follow the leader
-	Nodes       []nodeUpdate  `json:"nodes"`
-	View        *peers.View   `json:"view,omitempty"` // nil if the sender's view is current
+	// AppliedIndex is the leader's applied index, from which a follower learns how far behind it is. AppendEntries
+	// cannot tell it that, because the commit index in those requests is capped at the last entry sent.
+	AppliedIndex       uint64             `json:"applied"`
+	SinceQuorumContact time.Duration      `json:"since_quorum"` // time since a quorum was last known to follow the leader
+	Nodes              []nodeUpdate       `json:"nodes"`
+	View               *peers.ClusterView `json:"view,omitempty"` // nil if the sender's view is current
 
-	Dissolved string `json:"dissolved,omitempty"` // the cluster ID if it is permanently dissolved; all other fields are then empty
+	DissolvedClusterID string `json:"dissolved,omitempty"` // the cluster ID if it is permanently dissolved; all other fields are then empty
 }
 
 // nodeUpdate is the leader's information about one node.
@@ -66,27 +74,28 @@ func (c *serverConn) handlePing(payload []byte) ([]byte, error) {
 	if json.Unmarshal(payload, &p) != nil {
 		return nil, errUnknownRequest
 	}
-	if code, reason := c.Admit(h); code != "" { // the feature level has been raised since the node connected
-		c.out.fail(errors.New(reason))
+	if code, reason := c.AdmitPeer(h); code != "" { // the feature level has been raised since the node connected
+		c.writer.closeWithError(errors.New(reason))
 	}
-	// Only the leaving node that dissolved the cluster announces it. Other nodes may believe it by mistake.
-	switch dissolved := table.Pinged(h, p.Leaving, p.Log, p.NodeStatus) && table.Self.Leaving.Load(); {
+	// Only the last voter, which dissolves the cluster as it leaves, announces the dissolution. Any other node that
+	// considers the cluster dissolved may be mistaken.
+	switch dissolved := table.RecordIncomingPing(h, p.Leaving, p.LogPosition, p.NodeStatus) && table.Self.Leaving.Load(); {
 	case dissolved && table.Self.Meta.Ephemeral:
-		return toJSON(pong{Dissolved: table.Self.Cluster()}), nil
+		return toJSON(pong{DissolvedClusterID: table.Self.ClusterID()}), nil
 	case dissolved: // the cluster can be restarted from this node's disk
 		return nil, replica.ErrNotLeader
 	}
-	table.RecordProgress(h.NodeID, peer.Incarnation{Instance: h.Incarnation.Instance, BootCount: h.Incarnation.BootCount, Term: p.Term, LastIndex: p.Committed,
-		Committed: p.Committed})
-	v, at, leading := table.View(), c.Replica.LastQuorumContact(), c.Replica.Leading()
-	if leading == nil || v == nil || v.Leader != table.Self.ID || at.IsZero() {
+	table.RecordIncarnation(h.NodeID, peer.Incarnation{InstanceID: h.Incarnation.InstanceID, BootCount: h.Incarnation.BootCount, Term: p.Term, LastIndex: p.CommitIndex,
+		CommitIndex: p.CommitIndex})
+	v, at, leading := table.View(), c.Replica.LastQuorumContact(), c.Replica.ActiveLeaderTerm()
+	if leading == nil || v == nil || v.LeaderID != table.Self.ID || at.IsZero() {
 		if c.Replica.IsRaftLeader() {
-			return nil, RejectedError("not ready to lead yet")
+			return nil, RejectedError("the Raft leader was just elected and is not ready to serve yet")
 		}
 		return nil, replica.ErrNotLeader
 	}
-	resp := pong{Applied: c.Replica.Applied(), SinceQuorum: time.Since(at)}
-	if p.View != v.Version {
+	resp := pong{AppliedIndex: c.Replica.LastCommandIndex(), SinceQuorumContact: time.Since(at)}
+	if p.ViewVersion != v.Version {
 		resp.View = v
 	}
 	for _, s := range v.Nodes {
@@ -97,55 +106,56 @@ func (c *serverConn) handlePing(payload []byte) ([]byte, error) {
 		resp.Nodes = append(resp.Nodes, nodeUpdate{ID: s.ID, SinceContact: table.SinceContact(s, true), Connected: r.IsConnected(),
 			Incarnation: r.Incarnation})
 	}
-	if p.Term > 0 && p.Committed < leading.Instance.Committed() { // for example, after a restart
-		c.wg.Go(func() { leading.SendCommit(raft.ServerID(h.NodeID)) })
+	if p.Term > 0 && p.CommitIndex < leading.Instance.CommitIndex() { // for example, after a restart
+		c.wg.Go(func() { leading.SendCommitIndex(raft.ServerID(h.NodeID)) })
 	}
 	return toJSON(resp), nil
 }
 
 // pingLoop sends this node's state to the leader once per PingInterval and processes the responses.
 //
-// A member whose state is unchanged slows down to IdlePingInterval, because every ping wakes up two machines. It does
-// not do so while clients hold resources through this node: after the machine has been paused, it is the next ping
-// that reveals a lost connection. An update from the leader shortens the wait to PingInterval, and pingDue triggers a
-// ping immediately.
+// A member whose state is unchanged slows down to IdlePingInterval, because every ping wakes up two machines. It
+// returns to PingInterval when the leader reports an update. PingNow triggers a ping immediately.
+//
+// A member does not slow down while clients hold locks through it. If its machine is paused and resumed, it only
+// notices the lost connection at the next ping, and those clients need to know quickly.
 func (c *Conn) pingLoop() {
 	client := c.client
-	updates, last := c.watchUpdates(), ping{}
+	updates, last := c.watchClusterUpdates(), ping{}
 	for {
-		sentAt, boot, state := time.Now(), client.cfg.Boot(), client.buildPing()
+		sentAt, boot, state := time.Now(), client.cfg.BootTime(), client.buildPing()
 		c.send(framePing, toJSON(state), func(payload []byte, err error) {
 			if err == nil {
-				client.handlePong(sentAt, boot, c.leader, payload)
-			} else if errors.Is(err, replica.ErrNotLeader) && client.cfg.Peers.ClearLeaderHint(c.leader) {
-				client.cfg.Peers.LeaderChange.Send()
+				client.handlePong(sentAt, boot, c.leaderID, payload)
+			} else if errors.Is(err, replica.ErrNotLeader) && client.cfg.Peers.ClearLeaderHint(c.leaderID) {
+				client.cfg.Peers.LeaderChange.NotifyAll()
 			}
 		})
 		interval := PingInterval
-		if state == last && client.cfg.Replica.Instance() != nil && !client.cfg.Serving() {
+		if state == last && client.cfg.Replica.Instance() != nil && !client.cfg.HasActiveClients() {
 			interval = IdlePingInterval
 		}
 		last = state
 		select {
 		case <-time.After(interval):
-		case <-client.pingDue:
+		case <-client.pingTrigger:
 		case <-updates:
 			select { // rate limit, since many nodes connect to a new leader simultaneously
 			case <-time.After(PingInterval - time.Since(sentAt)):
-			case <-client.pingDue:
-			case <-c.out.quit:
+			case <-client.pingTrigger:
+			case <-c.writer.closed:
 				return
 			}
-			updates = c.watchUpdates()
-		case <-c.out.quit:
+			updates = c.watchClusterUpdates()
+		case <-c.writer.closed:
 			return
 		}
 	}
 }
 
-// watchUpdates returns a channel that is closed when the leader has a new cluster view, or when another node connects
+// watchClusterUpdates returns a channel that is closed when the leader has a new cluster view, or when another node connects
 // to it or disconnects.
-func (c *Conn) watchUpdates() <-chan struct{} {
+func (c *Conn) watchClusterUpdates() <-chan struct{} {
 	changed := make(chan struct{})
 	c.send(frameAwaitUpdate, nil, func(_ []byte, err error) {
 		if err == nil {
@@ -155,22 +165,22 @@ func (c *Conn) watchUpdates() <-chan struct{} {
 	return changed
 }
 
-// handlePong processes the leader's response to a ping. sentAt and boot are the time at which the ping was sent, by
-// time.Now and by the boot clock.
+// handlePong processes the leader's response to a ping. sentAt is the time at which the ping was sent, and boot
+// is the same moment on the boot clock.
 func (c *Client) handlePong(sentAt time.Time, boot time.Duration, leader string, payload []byte) {
 	table := c.cfg.Peers
 	var p pong
 	if err := json.Unmarshal(payload, &p); err != nil {
-		c.cfg.Log.Warn("failed to decode ping response from Raft leader", "err", err, "hint", "the releases may be too far apart")
+		c.cfg.Log.Warn("failed to decode ping response from Raft leader", "err", err, "hint", "this node and the leader may run incompatible sidelock releases")
 		return
 	}
-	if p.Dissolved != "" {
+	if p.DissolvedClusterID != "" {
 		if _, last := c.cfg.Dir.StoredTermAndIndex(); last == 0 { // a node that has the cluster's log cannot switch to another
-			table.MarkDissolved(p.Dissolved)
+			table.MarkClusterDissolved(p.DissolvedClusterID)
 		}
 		return
 	}
-	c.cfg.Replica.RecordLeaderProgress(boot-p.SinceQuorum, p.Applied)
+	c.cfg.Replica.RecordLeaderProgress(boot-p.SinceQuorumContact, p.AppliedIndex)
 	now := time.Now()
 	var connected []string
 	for _, node := range p.Nodes {
@@ -179,7 +189,7 @@ func (c *Client) handlePong(sentAt time.Time, boot time.Duration, leader string,
 			connected = append(connected, node.ID)
 		}
 		if node.ID != table.Self.ID {
-			table.RecordProgress(node.ID, node.Incarnation)
+			table.RecordIncarnation(node.ID, node.Incarnation)
 		}
 	}
 	table.RecordContact(leader, now)

@@ -8,6 +8,7 @@ import (
 	"net"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/sidelock/sidelock/internal/peer"
 	"github.com/sidelock/sidelock/lease"
@@ -15,34 +16,44 @@ import (
 	"github.com/sidelock/sidelock/raftnode/internal/replica"
 )
 
+const (
+	// MaxNodes is the maximum number of other nodes that may be connected to the leader. It is lower than
+	// peer.DefaultMaxConns and lease.MaxSessions, which leaves capacity for members, probes and restarted nodes.
+	MaxNodes = 800
+
+	maxPendingRequests = 1 << 15                // limit on the slow requests in progress on one connection
+	leaderReadyTimeout = 100 * time.Millisecond // how long a request waits for a new leader to become ready
+)
+
 // Server handles requests forwarded by other nodes while this node is the leader. All fields are required. All
 // methods are safe for concurrent use.
 type Server struct {
 	Peers   *peers.Table
 	Replica *replica.Replica
-	// Remove removes a member and blocks until it has been removed.
-	Remove func(ctx context.Context, id string) error
+	// RemoveMember removes a member and blocks until it has been removed.
+	RemoveMember func(ctx context.Context, id string) error
 }
 
+// serverConn is the leader's side of one forwarding connection.
 type serverConn struct {
 	*Server
-	hello   peer.Hello
-	out     *frameWriter
-	ctx     context.Context
-	pending atomic.Int64 // number of requests running in their own goroutine
-	wg      sync.WaitGroup
-	watches map[uint64]*replica.Watcher // by request ID; owned by the readLoop goroutine
+	hello             peer.Hello
+	writer            *frameWriter
+	ctx               context.Context
+	asyncRequestCount atomic.Int64 // number of requests running in their own goroutine
+	wg                sync.WaitGroup
+	watches           map[uint64]*replica.Watcher // by request ID; owned by the readLoop goroutine
 }
 
 // Serve handles the requests on one connection until the connection fails. Canceling ctx cancels the requests in
 // progress.
 func (s *Server) Serve(ctx context.Context, conn net.Conn, h peer.Hello) {
 	ctx, cancel := context.WithCancel(ctx)
-	s.Peers.Connected(h)
-	defer s.Peers.Disconnected(h)
-	c := &serverConn{Server: s, hello: h, out: newFrameWriter(conn), ctx: ctx, watches: map[uint64]*replica.Watcher{}}
-	c.wg.Go(c.out.run)
-	c.out.fail(c.readLoop(bufio.NewReaderSize(idleTimeoutConn{conn}, 64<<10)))
+	s.Peers.RecordConnOpened(h)
+	defer s.Peers.RecordConnClosed(h)
+	c := &serverConn{Server: s, hello: h, writer: newFrameWriter(conn), ctx: ctx, watches: map[uint64]*replica.Watcher{}}
+	c.wg.Go(c.writer.run)
+	c.writer.closeWithError(c.readLoop(bufio.NewReaderSize(idleTimeoutConn{conn}, 64<<10)))
 	cancel()
 	for _, w := range c.watches {
 		s.Replica.Watchers.Remove(w)
@@ -73,8 +84,8 @@ func (c *serverConn) dispatch(id uint64, kind byte, payload []byte) {
 			c.Replica.Watchers.Remove(w)
 			delete(c.watches, id)
 		}
-	case frameRemove:
-		c.serveAsync(id, func() ([]byte, error) { return nil, c.Remove(c.ctx, string(payload)) })
+	case frameRemoveMember:
+		c.serveAsync(id, func() ([]byte, error) { return nil, c.RemoveMember(c.ctx, string(payload)) })
 	case frameAwaitUpdate:
 		changed := c.Peers.Changed()
 		c.serveAsync(id, func() ([]byte, error) {
@@ -100,33 +111,35 @@ func (c *serverConn) respond(id uint64, payload []byte, err error) {
 	if err != nil {
 		kind, payload = errorFrame(err)
 	}
-	c.out.send(id, kind, payload)
+	c.writer.send(id, kind, payload)
 }
 
 // serveAsync handles a slow request in its own goroutine.
 func (c *serverConn) serveAsync(id uint64, serve func() ([]byte, error)) {
-	if c.pending.Load() > maxPendingRequests {
+	if c.asyncRequestCount.Load() > maxPendingRequests {
 		c.respond(id, nil, replica.ErrQueueFull)
 		return
 	}
-	c.pending.Add(1)
+	c.asyncRequestCount.Add(1)
 	c.wg.Go(func() {
-		defer c.pending.Add(-1)
+		defer c.asyncRequestCount.Add(-1)
 		payload, err := serve()
 		c.respond(id, payload, err)
 	})
 }
 
-// handleCommand queues a command for the next batch. It decodes the command first, because every node must be able to
-// decode the log. It rejects an OpConfigure command without a session, which only the leader itself may propose.
+// handleCommand queues a forwarded command for the next batch of log entries.
+//
+// It rejects a command that it cannot decode, because such an entry would stop every node that tried to apply
+// it. It also rejects an OpConfigure command without a session, which only the leader itself may propose.
 func (c *serverConn) handleCommand(id uint64, payload []byte) {
 	var cmd lease.Command
-	if lease.Decode(payload, &cmd) != nil || cmd.Op == lease.OpConfigure && cmd.Session == 0 {
+	if lease.DecodeMessage(payload, &cmd) != nil || cmd.Op == lease.OpConfigure && cmd.Session == 0 {
 		c.respond(id, nil, errUnknownRequest)
 		return
 	}
-	p := &replica.Proposal{Command: payload, Done: func(res lease.Result, err error) {
-		c.respond(id, lease.Append(nil, &res), err)
+	p := &replica.Proposal{Command: payload, OnResult: func(res lease.Result, err error) {
+		c.respond(id, lease.AppendMessage(nil, &res), err)
 	}}
 	push := func(l *replica.LeaderTerm) {
 		err := replica.ErrNotLeader
@@ -137,21 +150,22 @@ func (c *serverConn) handleCommand(id uint64, payload []byte) {
 			c.respond(id, nil, err)
 		}
 	}
-	if l := c.Replica.Leading(); l != nil {
+	if l := c.Replica.ActiveLeaderTerm(); l != nil {
 		push(l)
 		return
 	}
 	c.wg.Go(func() { push(c.awaitLeaderTerm()) })
 }
 
-// awaitLeaderTerm returns this node's current term as leader, or nil if it is not the leader. If the node has just
-// been elected, it briefly waits for it to become ready, because a rejection would cost the caller a retry backoff.
+// awaitLeaderTerm returns this node's current term as leader, or nil if it is not the leader. If the node has
+// just been elected and is not ready to serve yet, awaitLeaderTerm waits for up to leaderReadyTimeout. That is
+// usually faster than rejecting the request and letting the caller retry after a backoff.
 func (c *serverConn) awaitLeaderTerm() *replica.LeaderTerm {
-	ctx, cancel := context.WithTimeout(c.ctx, prepareTimeout)
+	ctx, cancel := context.WithTimeout(c.ctx, leaderReadyTimeout)
 	defer cancel()
 	for {
-		changed := c.Peers.LeaderChange.Wait()
-		if l := c.Replica.Leading(); l != nil || !c.Replica.IsRaftLeader() || ctx.Err() != nil {
+		changed := c.Peers.LeaderChange.Changed()
+		if l := c.Replica.ActiveLeaderTerm(); l != nil || !c.Replica.IsRaftLeader() || ctx.Err() != nil {
 			return l
 		}
 		select {
@@ -163,7 +177,7 @@ func (c *serverConn) awaitLeaderTerm() *replica.LeaderTerm {
 
 func (c *serverConn) handleQuery(payload []byte) ([]byte, error) {
 	var q lease.Query
-	if lease.Decode(payload, &q) != nil {
+	if lease.DecodeMessage(payload, &q) != nil {
 		return nil, errUnknownRequest
 	}
 	l := c.awaitLeaderTerm()
@@ -171,34 +185,40 @@ func (c *serverConn) handleQuery(payload []byte) ([]byte, error) {
 		return nil, replica.ErrNotLeader
 	}
 	a, err := l.Query(c.ctx, q)
-	return lease.Append(nil, &a), err
+	return lease.AppendMessage(nil, &a), err
 }
 
-// handleWatch registers the watch before reading the state, so that no change in between is missed. The caller may
-// therefore get two responses, and ignores the second. The watch stays registered until frameUnwatch arrives.
+// handleWatch registers a watch and responds when the watched state changes. The watch stays registered until
+// frameUnwatch arrives.
+//
+// The watch is registered before the current state is checked, so that no change in between is missed. Both
+// steps may trigger a response, in which case the caller ignores the second one.
 func (c *serverConn) handleWatch(id uint64, payload []byte) {
 	var w replica.Watch
-	if json.Unmarshal(payload, &w) != nil || w.Space != lease.Locks && w.Space != lease.Elections {
+	if json.Unmarshal(payload, &w) != nil || w.Space != lease.KindLock && w.Space != lease.KindElection {
 		c.respond(id, nil, errUnknownRequest)
 		return
 	}
 	notify := func() { c.respond(id, nil, nil) }
 	c.watches[id] = c.Replica.Watchers.Add(w, notify)
-	if c.Replica.Leading() == nil || c.Replica.IsOutdated(w) {
+	if c.Replica.ActiveLeaderTerm() == nil || c.Replica.IsOutdated(w) {
 		notify()
 	}
 }
 
-// Admit rejects a node whose release does not support the cluster's feature level, a node that uses the name of
-// another live node, and any new node once MaxNodes are connected. Only the leader performs the last two checks.
-func (s *Server) Admit(h peer.Hello) (peer.Code, string) {
+// AdmitPeer decides whether to accept a connection from another node. It returns a rejection code and a message, or
+// empty strings to accept.
+//
+// Every node rejects a peer whose release does not support the cluster's feature level. The leader also rejects
+// a peer that uses the name of another live node, and any new node once MaxNodes are connected.
+func (s *Server) AdmitPeer(h peer.Hello) (peer.RejectionCode, string) {
 	table := s.Peers
 	view := table.View()
-	if level := s.Replica.Level(); lease.Level(h.Meta.FeatureLevel) < level {
-		return peer.CodeVersion, "the cluster uses features of sidelock " + level.Release() +
+	if level := s.Replica.FeatureLevel(); lease.FeatureLevel(h.Meta.FeatureLevel) < level {
+		return peer.CodeVersionMismatch, "the cluster uses features of sidelock " + level.FirstRelease() +
 			", which this sidecar does not support; upgrade it"
 	}
-	if !s.Replica.IsRaftLeader() || view == nil || table.Get(h.NodeID).Conn.Open > 0 {
+	if !s.Replica.IsRaftLeader() || view == nil || table.Get(h.NodeID).ForwardConn.OpenConns > 0 {
 		return "", ""
 	}
 	for _, other := range view.Nodes {
@@ -207,15 +227,15 @@ func (s *Server) Admit(h peer.Hello) (peer.Code, string) {
 				", which is alive; give each sidecar its own --node. If that node is gone, this one will be admitted shortly"
 		}
 	}
-	if isFull(table, view, h.NodeID) {
+	if isNodeLimitReached(table, view, h.NodeID) {
 		return peer.CodeClusterFull, fmt.Sprintf("the cluster has reached its limit of %d sidecars; stop some, "+
 			"let applications share one, or start another cluster", MaxNodes)
 	}
 	return "", ""
 }
 
-// isFull reports whether the cluster has no capacity for a node that is not connected yet. Nodes in the view are
+// isNodeLimitReached reports whether the cluster has no capacity for a node that is not connected yet. Nodes in the view are
 // always admitted, because they are members, or were connected to the previous leader and may hold locks.
-func isFull(table *peers.Table, view *peers.View, id string) bool {
+func isNodeLimitReached(table *peers.Table, view *peers.ClusterView, id string) bool {
 	return table.CountConnected() >= MaxNodes && view.Get(id).ID == ""
 }

@@ -32,18 +32,18 @@ func startTestServer(t *testing.T) (local net.Conn, done <-chan struct{}) {
 	served := make(chan struct{})
 	go func() {
 		defer close(served)
-		s.Serve(context.Background(), remote, peer.Hello{Identity: peer.Identity{NodeID: "somebody"}})
+		s.Serve(context.Background(), remote, peer.Hello{Identity: peer.Identity{NodeID: "follower"}})
 	}()
 	return local, served
 }
 
 func TestServer_MalformedRequest_IsRejected(t *testing.T) {
 	local, done := startTestServer(t)
-	c := &Conn{out: newFrameWriter(local), pending: map[uint64]func([]byte, error){}}
-	c.wg.Go(c.out.run)
+	c := &Conn{writer: newFrameWriter(local), pending: map[uint64]func([]byte, error){}}
+	c.wg.Go(c.writer.run)
 	c.wg.Go(c.readLoop)
-	good := lease.Command{Op: lease.OpRelease, Space: lease.Locks, Name: "l", Lease: "3q2-7wEjRWeJqrvM3e7_AA"}
-	encoded := lease.Append(nil, &good)
+	good := lease.Command{Op: lease.OpRelease, Kind: lease.KindLock, Name: "l", Lease: "3q2-7wEjRWeJqrvM3e7_AA"}
+	encoded := lease.AppendMessage(nil, &good)
 	for what, sent := range map[string]struct {
 		kind    byte
 		payload []byte
@@ -59,7 +59,7 @@ func TestServer_MalformedRequest_IsRejected(t *testing.T) {
 		"a ping of garbage":     {framePing, []byte{0xff}, errUnknownRequest},
 		"an unknown kind":       {77, nil, errUnknownRequest},
 		"a command":             {frameCommand, encoded, replica.ErrNotLeader},
-		"a query":               {frameQuery, lease.Append(nil, &lease.Query{Kind: lease.QueryClaimsVia}), replica.ErrNotLeader},
+		"a query":               {frameQuery, lease.AppendMessage(nil, &lease.Query{Type: lease.QueryClaimsViaNode}), replica.ErrNotLeader},
 	} {
 		if _, err := c.roundTrip(t.Context(), sent.kind, sent.payload); err != sent.want {
 			t.Errorf("%s: got %v, want %v", what, err, sent.want)
@@ -102,14 +102,14 @@ func TestHandlePong_MalformedPong_IsIgnored(t *testing.T) {
 	self := &peers.Self{ID: "me"}
 	self.SetCluster("c", nil)
 	table := peers.NewTable(self, peer.NewRegistry(nil), time.Second)
-	view := &peers.View{Cluster: "c", Term: 1}
-	view.Seal()
+	view := &peers.ClusterView{ClusterID: "c", Term: 1}
+	view.SortAndSetVersion()
 	table.UpdateView(view)
 	c := NewClient(Config{Peers: table, Log: slog.New(slog.DiscardHandler)})
 	for _, pong := range []string{"", "{", `{"nodes":{}}`, `{"view":{"nodes":1}}`} {
-		c.handlePong(time.Now(), 0, "stranger", []byte(pong))
+		c.handlePong(time.Now(), 0, "unknown-peer", []byte(pong))
 	}
-	if table.View() != view || !table.Get("stranger").LastContact.IsZero() {
+	if table.View() != view || !table.Get("unknown-peer").LastContact.IsZero() {
 		t.Error("a malformed ping response changed the peer table")
 	}
 }
@@ -121,7 +121,7 @@ func TestHandlePong_UnknownViewField_KeepsLeadersVersion(t *testing.T) {
 	c := NewClient(Config{Peers: peers.NewTable(self, peer.NewRegistry(nil), time.Second),
 		Replica: replica.New(replica.Config{Clock: replica.SystemClock{}, Log: slog.New(slog.DiscardHandler)})})
 	c.handlePong(time.Now(), 0, "leader", []byte(`{"new":1,"view":{"cluster":"c","term":1,"new":1,"version":7}}`))
-	if got := c.buildPing().View; got != 7 {
+	if got := c.buildPing().ViewVersion; got != 7 {
 		t.Errorf("the next ping names the view %d, want 7", got)
 	}
 }
@@ -129,11 +129,11 @@ func TestHandlePong_UnknownViewField_KeepsLeadersVersion(t *testing.T) {
 // nopObserver is an Observer and Feed that supports just enough to restore a snapshot.
 type nopObserver struct {
 	replica.Observer
-	replica.Feed
+	replica.EventFeed
 }
 
 func (nopObserver) OnRestore(*lease.State, time.Duration) {}
-func (nopObserver) Restart(uint64)                        {}
+func (nopObserver) Reset(uint64)                          {}
 
 // The node may have connected before the level was raised, or before the new leader was ready.
 func TestPing_ReleaseTooOld_IsDisconnected(t *testing.T) {
@@ -146,8 +146,8 @@ func TestPing_ReleaseTooOld_IsDisconnected(t *testing.T) {
 		defer close(served)
 		s.Serve(t.Context(), remote, h)
 	}()
-	c := &Conn{out: newFrameWriter(local), pending: map[uint64]func([]byte, error){}}
-	c.wg.Go(c.out.run)
+	c := &Conn{writer: newFrameWriter(local), pending: map[uint64]func([]byte, error){}}
+	c.wg.Go(c.writer.run)
 	c.wg.Go(c.readLoop)
 	defer c.closeAndWait(replica.ErrClosing)
 	if _, err := c.roundTrip(t.Context(), framePing, []byte("{}")); err != replica.ErrNotLeader {
@@ -165,7 +165,7 @@ func TestPing_ReleaseTooOld_IsDisconnected(t *testing.T) {
 		t.Fatalf("a ping afterwards: %v", err)
 	}
 	<-served
-	if code, _ := s.Admit(h); code != peer.CodeVersion {
+	if code, _ := s.AdmitPeer(h); code != peer.CodeVersionMismatch {
 		t.Errorf("when it connects again: %q", code)
 	}
 }
@@ -174,14 +174,14 @@ func TestPing_ReleaseTooOld_IsDisconnected(t *testing.T) {
 func TestAdmit_ClusterFull_AdmitsOnlyKnownNodes(t *testing.T) {
 	table := peers.NewTable(&peers.Self{ClusterName: func() string { return "" }, ID: "me", Name: "n1"}, peer.NewRegistry(nil),
 		time.Second)
-	view := &peers.View{Nodes: []peers.Node{{ID: "known", Role: peers.Proxy}}}
+	view := &peers.ClusterView{Nodes: []peers.Node{{ID: "known", Role: peers.Proxy}}}
 	for i := range MaxNodes {
-		if isFull(table, view, "new") {
+		if isNodeLimitReached(table, view, "new") {
 			t.Fatalf("the cluster is full with only %d sidecars", i)
 		}
 		table.Registry.RecordConnect(peer.Hello{Identity: peer.Identity{NodeID: fmt.Sprint("node-", i)}})
 	}
-	if !isFull(table, view, "new") || isFull(table, view, "known") {
-		t.Errorf("isFull = %v for a new node and %v for a known one, want true and false", isFull(table, view, "new"), isFull(table, view, "known"))
+	if !isNodeLimitReached(table, view, "new") || isNodeLimitReached(table, view, "known") {
+		t.Errorf("isFull = %v for a new node and %v for a known one, want true and false", isNodeLimitReached(table, view, "new"), isNodeLimitReached(table, view, "known"))
 	}
 }

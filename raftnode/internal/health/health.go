@@ -20,40 +20,40 @@ type State string
 
 // The health states.
 const (
-	Healthy     State = "healthy"     // no action is needed
-	Degraded    State = "degraded"    // available, but one more failure may stop it, or a node needs an operator
-	Full        State = "full"        // new locks are rejected; held locks can be renewed
-	Unavailable State = "unavailable" // this node can neither grant nor renew locks
+	Healthy      State = "healthy"     // no action is needed
+	Degraded     State = "degraded"    // available, but cannot tolerate another failure or needs an operator
+	LimitReached State = "full"        // new locks are rejected; held locks can be renewed
+	Unavailable  State = "unavailable" // this node can neither grant nor renew locks
 )
 
 // Input is a node's view of its cluster.
 type Input struct {
-	WaitReason      string        // why this node has no cluster yet; empty once it has one
-	Draining        bool          // this node is shutting down
-	JustStarted     bool          // this node just started, so peers may not have responded yet
-	Rejection       string        // why the cluster rejects this node
-	LeaderInitError string        // why this node cannot serve as the elected Raft leader
-	CommitWait      time.Duration // on the Raft leader, age of the oldest uncommitted entry
-	Leader          string        // name of the Raft leader; empty if none is known
-	LeaderReachable bool          // this node is the Raft leader or has a route to it
-	CaughtUp        bool          // this node has caught up at least once since it started
-	MaxVoters       int           // target number of voters
-	BootstrapExpect int           // number of bootstrap nodes, according to this node's flags
-	DataDir         string        // this node's data directory
-	SinceBootstrap  time.Duration // time since this process bootstrapped the cluster; 0 if it did not
-	LimitReached    string        // the limit that blocks new leases; empty if none
-	UpgradeBlocker  string        // what the next feature level is waiting for; empty if none
-	Members         []MemberStatus
+	NotJoinedReason      string        // why this node has no cluster yet; empty once it has one
+	Draining             bool          // this node is shutting down
+	JustStarted          bool          // this node just started, so peers may not have responded yet
+	RejectionReason      string        // why the cluster rejects this node
+	LeaderInitError      string        // why this node cannot serve as the elected Raft leader
+	OldestUncommittedAge time.Duration // on the Raft leader, age of the oldest uncommitted entry
+	LeaderName           string        // name of the Raft leader; empty if none is known
+	LeaderReachable      bool          // this node is the Raft leader or has a route to it
+	CaughtUp             bool          // this node has caught up at least once since it started
+	MaxVoters            int           // target number of voters
+	BootstrapExpect      int           // the value of --bootstrap-expect on this node
+	DataDir              string        // this node's data directory
+	SinceBootstrap       time.Duration // time since this process bootstrapped the cluster; 0 if it did not
+	LimitReached         string        // the limit that blocks new leases; empty if none
+	UpgradeBlocker       string        // what the next feature level is waiting for; empty if none
+	Members              []MemberStatus
 }
 
 // MemberStatus is the status of one node in the cluster, as seen by this node.
 type MemberStatus struct {
 	peers.Node
-	peer.DialStatus               // result of this node's last failed dial
-	Healthy         bool          // as determined by the Raft leader; without one, whether it responds
-	LastContact     time.Duration // negative if never contacted or unknown
-	Connected       bool          // connected to the Raft leader
-	SeenByAny       bool          // this node or another one is in contact with it
+	peer.DialStatus                  // result of this node's last failed dial
+	Healthy            bool          // according to the Raft leader or, if there is none, to probes
+	LastContact        time.Duration // negative if never contacted or unknown
+	ConnectedToLeader  bool          // connected to the Raft leader
+	ReachableByAnyNode bool          // this node or another one is in contact with it
 }
 
 // Report is the health of a cluster as seen by one node.
@@ -61,7 +61,7 @@ type Report struct {
 	State     State
 	Message   string   // the state and what it means for locks
 	Available bool     // this node can grant locks now
-	Causes    []string // problems and their remedies, most severe first
+	Problems  []string // problems and their remedies, most severe first
 	Notes     []string // informational messages
 }
 
@@ -69,65 +69,65 @@ type Report struct {
 // affect the whole cluster.
 func Evaluate(in Input) Report {
 	s := summarizeMembers(in.Members)
-	atRisk := s.isDegraded(in)
-	r := Report{State: Unavailable, Causes: s.causes(in.Leader, in.JustStarted), Notes: s.notes(atRisk)}
+	atRisk := s.lacksExpectedTolerance(in)
+	r := Report{State: Unavailable, Problems: s.describeProblems(in.LeaderName, in.JustStarted), Notes: s.informationalNotes(atRisk)}
 	if in.UpgradeBlocker != "" {
 		r.Notes = append(r.Notes, in.UpgradeBlocker)
 	}
 	switch {
-	case in.WaitReason != "":
-		r.Message = "starting: " + in.WaitReason
+	case in.NotJoinedReason != "":
+		r.Message = "starting: " + in.NotJoinedReason
 	case in.Draining:
 		r.Message = "stopping: this node is not accepting new requests"
 	case in.LeaderInitError != "":
 		r.Message = "unavailable: this node was elected Raft leader but cannot serve: " + in.LeaderInitError
-	case in.Rejection != "":
-		r.Message = "unavailable: the cluster rejects this node: " + in.Rejection
+	case in.RejectionReason != "":
+		r.Message = "unavailable: the cluster rejects this node: " + in.RejectionReason
 	case s.voters == 0: // a proxy learns the voters from the Raft leader
 		r.Message = "starting: this node has discovered its cluster and is waiting for a Raft leader"
-		r.Causes = append(r.Causes, "if this persists, run `sidelock status` on a voter")
-	case s.tolerance < 0 && s.healthyVoters+len(s.foreignVoters) >= s.quorum:
-		r.Message = fmt.Sprintf("unavailable: %s in another cluster", namesRun(s.foreignVoters))
-	case s.tolerance < 0 && s.healthyVoters+s.rejectingVoters >= s.quorum:
+		r.Problems = append(r.Problems, "if this persists, run `sidelock status` on a voter")
+	case s.failureTolerance < 0 && s.healthyVoters+len(s.votersInOtherCluster) >= s.quorum:
+		r.Message = fmt.Sprintf("unavailable: %s in another cluster", namesAreRunningPhrase(s.votersInOtherCluster))
+	case s.failureTolerance < 0 && s.healthyVoters+s.rejectingVoters >= s.quorum:
 		r.Message = "unavailable: the other voters are running but reject this node"
-	case s.tolerance < 0 && in.JustStarted:
-		r.Message = fmt.Sprintf("starting: %d of %s reachable so far", s.healthyVoters, plural(s.voters, "voter"))
-	case s.tolerance < 0 && s.voters-len(s.votersWithLostData) < s.quorum:
-		r.Message = fmt.Sprintf("unavailable: %s lost %s data, so quorum is lost", namesHave(s.votersWithLostData),
-			possessive(s.votersWithLostData))
-		r.Causes = slices.Insert(r.Causes, 0, remountAdvice(s.votersWithLostData), recoveryAdvice(cmp.Or(joinNames(s.votersWithData), "a non-voter"), cmp.Or(in.DataDir, "DIR")))
-	case s.tolerance < 0 && s.healthyVoters+s.laggingVoters >= s.quorum:
+	case s.failureTolerance < 0 && in.JustStarted:
+		r.Message = fmt.Sprintf("starting: %d of %s reachable so far", s.healthyVoters, formatCount(s.voters, "voter"))
+	case s.failureTolerance < 0 && s.voters-len(s.votersWithLostData) < s.quorum:
+		r.Message = fmt.Sprintf("unavailable: %s lost %s data, so quorum is lost", namesHavePhrase(s.votersWithLostData),
+			possessivePronoun(s.votersWithLostData))
+		r.Problems = slices.Insert(r.Problems, 0, remountAdvice(s.votersWithLostData), recoveryAdvice(cmp.Or(joinNames(s.votersWithData), "a non-voter"), cmp.Or(in.DataDir, "DIR")))
+	case s.failureTolerance < 0 && s.healthyVoters+s.laggingVoters >= s.quorum:
 		r.Message = fmt.Sprintf("unavailable: the log is replicated to %d of %s; quorum requires %d", s.healthyVoters,
-			plural(s.voters, "voter"), s.quorum)
-	case s.tolerance < 0:
+			formatCount(s.voters, "voter"), s.quorum)
+	case s.failureTolerance < 0:
 		r.Message = fmt.Sprintf("unavailable: %d of %s reachable; quorum requires %d", s.healthyVoters,
-			plural(s.voters, "voter"), s.quorum)
-	case in.Leader == "":
+			formatCount(s.voters, "voter"), s.quorum)
+	case in.LeaderName == "":
 		r.Message = "interrupted: the cluster has no Raft leader"
-		r.Causes = append(r.Causes, "an election takes a second or two; retry shortly")
+		r.Problems = append(r.Problems, "an election takes a second or two; retry shortly")
 	case !in.LeaderReachable:
-		r.Message = fmt.Sprintf("interrupted: this node cannot reach the Raft leader, %s", in.Leader)
-		r.Causes = append(r.Causes, "check the network between the two nodes and that their peer ports are open")
-	case in.CommitWait > slowCommitThreshold:
+		r.Message = fmt.Sprintf("interrupted: this node cannot reach the Raft leader, %s", in.LeaderName)
+		r.Problems = append(r.Problems, "check the network between the two nodes and that their peer ports are open")
+	case in.OldestUncommittedAge > slowCommitThreshold:
 		r.Message = "interrupted: this node is the Raft leader but cannot commit log entries"
-		r.Causes = append(r.Causes, fmt.Sprintf("an entry has been uncommitted for %s; check the voters' disks and the network "+
-			"between them, especially its MTU", in.CommitWait.Round(time.Second)))
+		r.Problems = append(r.Problems, fmt.Sprintf("an entry has been uncommitted for %s; check the voters' disks and the network "+
+			"between them, especially its MTU", in.OldestUncommittedAge.Round(time.Second)))
 	case !in.CaughtUp:
 		r.Message = "starting: this node has not caught up with the cluster yet"
 	case in.LimitReached != "":
-		r.State, r.Message = Full, "full: new locks are rejected; held locks can still be renewed"
-		r.Causes = slices.Insert(r.Causes, 0, "the cluster has reached its limit of "+in.LimitReached+"; `sidelock locks` shows "+
+		r.State, r.Message = LimitReached, "full: new locks are rejected; held locks can still be renewed"
+		r.Problems = slices.Insert(r.Problems, 0, "the cluster has reached its limit of "+in.LimitReached+"; `sidelock locks` shows "+
 			"who holds the most. Release unused locks (`sidelock release --help`) or raise the limit (`sidelock limits --help`)")
-	case len(s.foreignAddrs) > 0:
+	case len(s.otherClusterAddrs) > 0:
 		r.State, r.Available, r.Message = Degraded, true, "degraded: split brain: another cluster grants the same locks"
 	case atRisk:
 		r.State, r.Available, r.Message = Degraded, true, "degraded: one more voter failure will cause quorum loss"
-		r.Causes = append(r.Causes, s.missingVoterAdvice(in)...)
+		r.Problems = append(r.Problems, s.missingVoterAdvice(in)...)
 	case s.hasAlarm:
 		r.State, r.Available, r.Message = Degraded, true, "degraded: locks are available, but a node needs attention"
 	default:
 		r.State, r.Available, r.Message = Healthy, true, "healthy: "+s.describeTolerance()
-		if in.SinceBootstrap > 0 && in.SinceBootstrap < newClusterPeriod && in.BootstrapExpect > 1 && len(r.Causes) == 0 { // the note would distract from a fault
+		if in.SinceBootstrap > 0 && in.SinceBootstrap < newClusterPeriod && in.BootstrapExpect > 1 && len(r.Problems) == 0 { // the note would distract from a fault
 			r.Notes = append(r.Notes, fmt.Sprintf("this cluster was bootstrapped %s ago and has no earlier locks. If it replaced "+
 				"a previous cluster, check that the data disks are mounted, because the old locks may still be in use",
 				in.SinceBootstrap.Round(time.Second)))
@@ -158,4 +158,4 @@ func recoveryAdvice(sources, dir string) string {
 }
 
 // Text returns the message followed by the causes.
-func (r *Report) Text() string { return strings.Join(append([]string{r.Message}, r.Causes...), "; ") }
+func (r *Report) Text() string { return strings.Join(append([]string{r.Message}, r.Problems...), "; ") }

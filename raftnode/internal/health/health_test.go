@@ -39,25 +39,25 @@ func parseMembers(specs ...string) (all []MemberStatus) {
 			case '=':
 				m.Healthy, m.Unresponsive = false, true
 			case '|':
-				m.Healthy, m.Connected = false, true
+				m.Healthy, m.ConnectedToLeader = false, true
 			case '^':
-				m.Healthy, m.Connected, m.Health = false, true, peers.Lagging
+				m.Healthy, m.ConnectedToLeader, m.Health = false, true, peers.Lagging
 			case '+':
-				m.SeenByAny = true
+				m.ReachableByAnyNode = true
 			case '#':
-				m.Healthy, m.Rejection = false, "it has another secret"
+				m.Healthy, m.RejectionMessage = false, "it has another secret"
 			case 'x', 'y':
-				m.Healthy, m.Rejection, m.Issuer = false, "its certificate comes from another secret", string(c)
+				m.Healthy, m.RejectionMessage, m.UntrustedIssuer = false, "its certificate comes from another secret", string(c)
 			case '@':
-				m.Healthy, m.Rejection, m.OtherCluster = false, "it is of cluster b", true
+				m.Healthy, m.RejectionMessage, m.InOtherCluster = false, "it is of cluster b", true
 			case '$':
-				m.Healthy, m.Failure = false, "the disk is full"
+				m.Healthy, m.FatalError = false, "the disk is full"
 			case '%':
 				m.DataLost = true
 			case '?':
 				m.Alarm = "the disk is gone"
 			case '~':
-				m.Warning = "a certificate ends soon"
+				m.Warning = "a certificate expires soon"
 			}
 		}
 		all = append(all, m)
@@ -67,7 +67,7 @@ func parseMembers(specs ...string) (all []MemberStatus) {
 
 // clusterWithLeader returns the input for a cluster whose Raft leader this node can reach.
 func clusterWithLeader(words ...string) Input {
-	return Input{Leader: "n1", LeaderReachable: true, CaughtUp: true, MaxVoters: 3, BootstrapExpect: 1, Members: parseMembers(words...)}
+	return Input{LeaderName: "n1", LeaderReachable: true, CaughtUp: true, MaxVoters: 3, BootstrapExpect: 1, Members: parseMembers(words...)}
 }
 
 func modified(g Input, change func(*Input)) Input {
@@ -75,45 +75,45 @@ func modified(g Input, change func(*Input)) Input {
 	return g
 }
 
-var dropLeader = func(g *Input) { g.Leader, g.LeaderReachable = "", false }
+var dropLeader = func(g *Input) { g.LeaderName, g.LeaderReachable = "", false }
 
-var partitionedVoter = modified(clusterWithLeader("n1:v", "n2:v", "n3:v!"), func(g *Input) { g.Members[2].Via = "n2" })
+var partitionedVoter = modified(clusterWithLeader("n1:v", "n2:v", "n3:v!"), func(g *Input) { g.Members[2].RelayName = "n2" })
 
 var firewalledVoter = modified(clusterWithLeader("n1:v", "n2:v", "n3:v"), func(g *Input) {
 	g.Members[2].Address = "10.0.0.3:5626"
-	g.Members[0].Blocked = "10.0.0.3:5626"
-	g.Members[1].Blocked = g.Members[0].Blocked
+	g.Members[0].BlockedAddresses = "10.0.0.3:5626"
+	g.Members[1].BlockedAddresses = g.Members[0].BlockedAddresses
 })
 
 // splitBrainInput returns the input for a three-node cluster in which two nodes have discovered another cluster of
 // the given size.
 func splitBrainInput(size int) Input {
 	g := clusterWithLeader("n1:v", "n2:v", "n3:v")
-	g.Members[0].Conflict = peer.ConflictingCluster{Cluster: "c2", Name: "x", Address: "x:1", Size: size}
-	g.Members[2].Conflict = peer.ConflictingCluster{Cluster: "c2", Name: "y", Address: "y:1", Size: size}
+	g.Members[0].ConflictingCluster = peer.ConflictingCluster{ClusterID: "c2", NodeName: "x", Address: "x:1", MemberCount: size}
+	g.Members[2].ConflictingCluster = peer.ConflictingCluster{ClusterID: "c2", NodeName: "y", Address: "y:1", MemberCount: size}
 	return g
 }
 
 // scenarios lists the first line that `sidelock status` prints in each situation.
 var scenarios = []struct {
-	name  string
-	state State
-	says  string
-	group Input
+	name    string
+	state   State
+	message string
+	input   Input
 }{
-	{"all three voters answer", Healthy,
+	{"all three voters respond", Healthy,
 		"healthy: 3 voters; survives the loss of 1 voter", clusterWithLeader("n1:v", "n2:v", "n3:v")},
-	{"a group of one", Healthy,
+	{"a single-node cluster", Healthy,
 		"healthy: single-node cluster; shares locks with no other node and has no fault tolerance", clusterWithLeader("n1:v")},
 	{"two voters, and `--bootstrap-expect` is at most 2", Healthy,
 		"healthy: 2 voters; no fault tolerance", clusterWithLeader("n1:v", "n2:v")},
 	{"one of five voters is dead", Healthy,
 		"healthy: 4 of 5 voters; survives the loss of 1 voter", clusterWithLeader("n1:v", "n2:v", "n3:v", "n4:v", "n5:v!")},
-	{"a non-voter or a voter of five was stopped in order", Healthy,
+	{"a non-voter or a voter of five was shut down gracefully", Healthy,
 		"healthy: 3 voters; survives the loss of 1 voter", clusterWithLeader("n1:v", "n2:v", "n3:v", "n4:s.")},
 	{"a non-voter is dead", Healthy,
 		"healthy: 3 voters, 0 of 1 non-voter; survives the loss of 1 voter", clusterWithLeader("n1:v", "n2:v", "n3:v", "n4:s!")},
-	{"a certificate ends within 14 days: a note names it", Healthy,
+	{"a certificate expires within 14 days: a note names it", Healthy,
 		"healthy: 3 voters; survives the loss of 1 voter", clusterWithLeader("n1:v", "n2:v", "n3:v~")},
 	{"a firewall blocks new connections to a sidecar: a note names it", Healthy,
 		"healthy: 3 voters; survives the loss of 1 voter", firewalledVoter},
@@ -121,7 +121,7 @@ var scenarios = []struct {
 		"degraded: one more voter failure will cause quorum loss", clusterWithLeader("n1:v", "n2:v", "n3:v!")},
 	{"the link between a voter and the Raft leader is broken", Degraded,
 		"degraded: one more voter failure will cause quorum loss", partitionedVoter},
-	{"a voter answers, and the log does not reach it", Degraded,
+	{"a voter responds but lags behind the log", Degraded,
 		"degraded: one more voter failure will cause quorum loss", clusterWithLeader("n1:v", "n2:v", "n3:v^")},
 	{"one of three voters lost its data", Degraded,
 		"degraded: one more voter failure will cause quorum loss", clusterWithLeader("n1:v", "n2:v", "n3:v!%")},
@@ -132,20 +132,20 @@ var scenarios = []struct {
 		modified(clusterWithLeader("n1:v", "n2:v"), func(g *Input) { g.BootstrapExpect = 3 })},
 	{"a sidecar reports a problem, such as a deleted data directory", Degraded,
 		"degraded: locks are available, but a node needs attention", clusterWithLeader("n1:v", "n2:v", "n3:v%?")},
-	{"a certificate has ended", Degraded,
+	{"a certificate has expired", Degraded,
 		"degraded: locks are available, but a node needs attention", clusterWithLeader("n1:v?", "n2:v?", "n3:v?")},
-	{"the group has reached one of its limits", Full,
+	{"the cluster has reached one of its limits", LimitReached,
 		"full: new locks are rejected; held locks can still be renewed",
 		modified(clusterWithLeader("n1:v", "n2:v", "n3:v!"), func(g *Input) { g.LimitReached = "40000 leases" })},
-	{"another group was met, for example of a sidecar that was installed anew without `--join`", Degraded,
+	{"another cluster was discovered, such as a node reinstalled without `--join`", Degraded,
 		"degraded: split brain: another cluster grants the same locks", splitBrainInput(1)},
-	{"no majority answers", Unavailable,
+	{"no quorum responds", Unavailable,
 		"unavailable: 1 of 3 voters reachable; quorum requires 2", modified(clusterWithLeader("n1:v", "n2:v!", "n3:v!"), dropLeader)},
 	{"the log does not reach a majority", Unavailable,
 		"unavailable: the log is replicated to 1 of 3 voters; quorum requires 2", clusterWithLeader("n1:v", "n2:v^", "n3:v!")},
 	{"secrets or certificates differ: the causes say whose", Unavailable,
 		"unavailable: the other voters are running but reject this node", modified(clusterWithLeader("n1:v", "n2:v#", "n3:v#"), dropLeader)},
-	{"most voters belong to another group", Unavailable,
+	{"most voters belong to another cluster", Unavailable,
 		"unavailable: n2 and n3 are running in another cluster", modified(clusterWithLeader("n1:v", "n2:v@", "n3:v@"), dropLeader)},
 	{"most voters lost their data", Unavailable,
 		"unavailable: n1 and n2 have lost their data, so quorum is lost",
@@ -157,25 +157,25 @@ var scenarios = []struct {
 		modified(clusterWithLeader("n1:v", "n2:v", "n3:v"), func(g *Input) { g.LeaderReachable = false })},
 	{"log entries reach no majority, and this sidecar is the Raft leader", Unavailable,
 		"interrupted: this node is the Raft leader but cannot commit log entries",
-		modified(clusterWithLeader("n1:v", "n2:v", "n3:v"), func(g *Input) { g.CommitWait = time.Minute })},
+		modified(clusterWithLeader("n1:v", "n2:v", "n3:v"), func(g *Input) { g.OldestUncommittedAge = time.Minute })},
 	{"the Raft leader cannot serve, and is this sidecar", Unavailable,
 		"unavailable: this node was elected Raft leader but cannot serve: REASON",
 		modified(clusterWithLeader("n1:v"), func(g *Input) { g.LeaderInitError = "REASON" })},
-	{"the group refuses this sidecar", Unavailable,
+	{"the cluster rejects this sidecar", Unavailable,
 		"unavailable: the cluster rejects this node: REASON",
-		modified(clusterWithLeader("n1:v", "n2:v"), func(g *Input) { g.Rejection = "REASON" })},
+		modified(clusterWithLeader("n1:v", "n2:v"), func(g *Input) { g.RejectionReason = "REASON" })},
 	{"this sidecar has just started", Unavailable,
 		"starting: this node has not caught up with the cluster yet",
 		modified(clusterWithLeader("n1:v", "n2:v", "n3:v"), func(g *Input) { g.CaughtUp = false })},
-	{"this sidecar has just started, and others have not answered yet", Unavailable,
+	{"this sidecar has just started, and others have not responded yet", Unavailable,
 		"starting: 1 of 3 voters reachable so far", modified(clusterWithLeader("n1:v", "n2:v!", "n3:v!"), func(g *Input) {
 			dropLeader(g)
 			g.JustStarted = true
 		})},
-	{"this sidecar knows no voter, because its group has no Raft leader", Unavailable,
+	{"this sidecar knows no voter, because its cluster has no Raft leader", Unavailable,
 		"starting: this node has discovered its cluster and is waiting for a Raft leader", modified(clusterWithLeader("n4:a"), dropLeader)},
-	{"this sidecar has no group yet", Unavailable,
-		"starting: REASON", Input{WaitReason: "REASON"}},
+	{"this sidecar has no cluster yet", Unavailable,
+		"starting: REASON", Input{NotJoinedReason: "REASON"}},
 	{"this sidecar stops", Unavailable,
 		"stopping: this node is not accepting new requests",
 		modified(clusterWithLeader("n1:v", "n2:v", "n3:v"), func(g *Input) { g.Draining = true })},
@@ -183,19 +183,19 @@ var scenarios = []struct {
 
 func TestEvaluate_EachScenario_ReportsStateAndMessage(t *testing.T) {
 	for _, s := range scenarios {
-		r := Evaluate(s.group)
-		if r.Message != s.says || r.State != s.state {
-			t.Errorf("%s: %s, %q, want %s, %q", s.name, r.State, r.Message, s.state, s.says)
+		r := Evaluate(s.input)
+		if r.Message != s.message || r.State != s.state {
+			t.Errorf("%s: %s, %q, want %s, %q", s.name, r.State, r.Message, s.state, s.message)
 		}
 		if r.Available != (r.State == Healthy || r.State == Degraded) {
-			t.Errorf("%s: grants is %v in the state %s", s.name, r.Available, r.State)
+			t.Errorf("%s: Available is %v in the state %s", s.name, r.Available, r.State)
 		}
 	}
 }
 
 func TestEvaluate_Causes_IncludeRemedy(t *testing.T) {
 	for name, c := range map[string]struct {
-		group         Input
+		input         Input
 		causes, notes []string
 	}{
 		"dead":          {clusterWithLeader("n1:v", "n2:v", "n3:v!"), []string{"n3 is unreachable; check that it is running"}, nil},
@@ -204,11 +204,11 @@ func TestEvaluate_Causes_IncludeRemedy(t *testing.T) {
 			dropLeader(g)
 			g.JustStarted = true
 		}), nil, nil},
-		"a link breaks again and again": {modified(clusterWithLeader("n1:v", "n2:v", "n3:v"), func(g *Input) { g.Members[2].Flaps = 40 }),
-			[]string{"n3 was lost 40 times in the last 15 minutes; fix the network between n3 and n1"}, nil},
+		"a link breaks again and again": {modified(clusterWithLeader("n1:v", "n2:v", "n3:v"), func(g *Input) { g.Members[2].FlapCount = 40 }),
+			[]string{"n3 became unreachable 40 times in the last 15 minutes; fix the network between n3 and n1"}, nil},
 		"several dead": {clusterWithLeader("n1:v", "n2:v", "n3:v", "n4:v!", "n5:v!"),
 			[]string{"n4 and n5 are unreachable; check that they are running"}, nil},
-		"stopped in order":          {clusterWithLeader("n1:v", "n2:v", "n3:v."), nil, []string{"n3 was shut down gracefully"}},
+		"shut down gracefully":      {clusterWithLeader("n1:v", "n2:v", "n3:v."), nil, []string{"n3 was shut down gracefully"}},
 		"paused":                    {clusterWithLeader("n1:v", "n2:v", "n3:v="), []string{"n3 accepts connections but does not respond: it is paused"}, nil},
 		"paused for this one alone": {clusterWithLeader("n1:v", "n2:v", "n3:v=+"), []string{"n3 responds to other nodes but not to this one; fix"}, nil},
 		"log behind": {clusterWithLeader("n1:v", "n2:v", "n3:v^"),
@@ -226,9 +226,9 @@ func TestEvaluate_Causes_IncludeRemedy(t *testing.T) {
 			[]string{"n2 and n3 share a secret or CA that differs from this node's", "n2 is running", "n3 is running"}, nil},
 		"three secrets": {modified(clusterWithLeader("n1:v", "n2:vx", "n3:vy"), dropLeader),
 			[]string{"cannot determine which node has the wrong secret or CA", "n2 is running", "n3 is running"}, nil},
-		"one in another group": {clusterWithLeader("n1:v", "n2:v", "n3:v@"),
+		"one in another cluster": {clusterWithLeader("n1:v", "n2:v", "n3:v@"),
 			[]string{"n3 is running in another cluster; to join this cluster, stop that node, move its data directory away"}, nil},
-		"most in another group": {modified(clusterWithLeader("n1:v", "n2:v@", "n3:v@"), dropLeader),
+		"most in another cluster": {modified(clusterWithLeader("n1:v", "n2:v@", "n3:v@"), dropLeader),
 			[]string{"n2 and n3 are running in another cluster; to join that cluster, stop this node"}, nil},
 		"a non-voter comes": {clusterWithLeader("n1:v", "n2:v", "n3:s"), []string{"a non-voter will be promoted to voter in a few seconds"}, nil},
 		"voter gone": {modified(clusterWithLeader("n1:v", "n2:v"), func(g *Input) { g.BootstrapExpect = 3 }),
@@ -239,36 +239,36 @@ func TestEvaluate_Causes_IncludeRemedy(t *testing.T) {
 				"only if the disks are permanently lost, use `sidelock recover` with the data of n3: (1) stop all nodes; " +
 					"(2) compare the remaining data using `sidelock recover --show --data-dir /data`"}, nil},
 		"deleted while it runs": {clusterWithLeader("n1:v", "n2:v%?", "n3:v%?"), []string{"n2: the disk is gone", "n3: the disk is gone"}, nil},
-		"deleted, then ended":   {clusterWithLeader("n1:v", "n2:v", "n3:v.%?"), []string{"n3 has lost its data"}, nil},
+		"deleted, then stopped": {clusterWithLeader("n1:v", "n2:v", "n3:v.%?"), []string{"n3 has lost its data"}, nil},
 		"dead non-voter":        {clusterWithLeader("n1:v", "n2:v", "n3:v", "n4:s!"), []string{"n4 is unreachable; check that it is running"}, nil},
-		"a certificate ends":    {clusterWithLeader("n1:v~"), nil, []string{"n1: a certificate ends soon"}},
+		"a certificate expires": {clusterWithLeader("n1:v~"), nil, []string{"n1: a certificate expires soon"}},
 		"a closed port": {firewalledVoter, nil, []string{"n3 is not accepting new connections from n1 and n2; open port 5626 in its firewall, " +
 			"correct its --peer-advertise, or restart it if it has a new address"}},
-		"just formed": {modified(clusterWithLeader("n1:v", "n2:v", "n3:v"), func(g *Input) { g.BootstrapExpect, g.SinceBootstrap = 3, 40*time.Second }), nil,
+		"just bootstrapped": {modified(clusterWithLeader("n1:v", "n2:v", "n3:v"), func(g *Input) { g.BootstrapExpect, g.SinceBootstrap = 3, 40*time.Second }), nil,
 			[]string{"this cluster was bootstrapped 40s ago and has no earlier locks"}},
-		"just formed, and a voter is dead": {modified(clusterWithLeader("n1:v", "n2:v", "n3:v!"), func(g *Input) { g.BootstrapExpect, g.SinceBootstrap = 3, 40*time.Second }),
+		"just bootstrapped, and a voter is dead": {modified(clusterWithLeader("n1:v", "n2:v", "n3:v!"), func(g *Input) { g.BootstrapExpect, g.SinceBootstrap = 3, 40*time.Second }),
 			[]string{"n3 is unreachable"}, nil},
-		"just formed, and a non-voter is dead": {modified(clusterWithLeader("n1:v", "n2:v", "n3:v", "n4:s!"), func(g *Input) { g.BootstrapExpect, g.SinceBootstrap = 3, 40*time.Second }),
+		"just bootstrapped, and a non-voter is dead": {modified(clusterWithLeader("n1:v", "n2:v", "n3:v", "n4:s!"), func(g *Input) { g.BootstrapExpect, g.SinceBootstrap = 3, 40*time.Second }),
 			[]string{"n4 is unreachable"}, nil},
-		"formed long ago": {modified(clusterWithLeader("n1:v", "n2:v", "n3:v"), func(g *Input) { g.BootstrapExpect, g.SinceBootstrap = 3, newClusterPeriod }), nil, nil},
-		"two voters":      {clusterWithLeader("n1:v", "n2:v"), nil, []string{"losing either of the two voters will cause quorum loss"}},
+		"bootstrapped long ago": {modified(clusterWithLeader("n1:v", "n2:v", "n3:v"), func(g *Input) { g.BootstrapExpect, g.SinceBootstrap = 3, newClusterPeriod }), nil, nil},
+		"two voters":            {clusterWithLeader("n1:v", "n2:v"), nil, []string{"losing either of the two voters will cause quorum loss"}},
 		"full": {modified(clusterWithLeader("n1:v", "n2:v", "n3:v!"), func(g *Input) { g.LimitReached = "40000 leases" }),
 			[]string{"the cluster has reached its limit of 40000 leases; `sidelock locks` shows who holds the most", "n3 is unreachable"}, nil},
-		"a smaller group": {splitBrainInput(1), []string{"x at x:1 is in another cluster. Abandon the smaller cluster, which contains x: stop"}, nil},
-		"a greater group": {splitBrainInput(5), []string{"x at x:1 is in another cluster. Abandon the smaller cluster, which contains n1, n2 and n3: stop"}, nil},
+		"a smaller cluster": {splitBrainInput(1), []string{"x at x:1 is in another cluster. Abandon the smaller cluster, which contains x: stop"}, nil},
+		"a larger cluster":  {splitBrainInput(5), []string{"x at x:1 is in another cluster. Abandon the smaller cluster, which contains n1, n2 and n3: stop"}, nil},
 		"a member that runs there": {modified(splitBrainInput(1), func(g *Input) {
 			g.Members = append(g.Members, parseMembers("x:s@")...)
 			g.Members[3].Address = "x:1"
 		}), []string{"x at x:1 is in another cluster."}, nil},
-		"an equal group": {splitBrainInput(3), []string{"x at x:1 is in another cluster. Abandon the cluster with fewer locks (`sidelock locks`): stop"}, nil},
-		"upgraded today": {modified(clusterWithLeader("n1:v"), func(g *Input) { g.UpgradeBlocker = "feature level 1" }), nil, []string{"feature level 1"}},
+		"a cluster of equal size": {splitBrainInput(3), []string{"x at x:1 is in another cluster. Abandon the cluster with fewer locks (`sidelock locks`): stop"}, nil},
+		"upgraded today":          {modified(clusterWithLeader("n1:v"), func(g *Input) { g.UpgradeBlocker = "feature level 1" }), nil, []string{"feature level 1"}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			r := Evaluate(c.group)
+			r := Evaluate(c.input)
 			for _, list := range []struct {
 				what      string
 				got, want []string
-			}{{"causes", r.Causes, c.causes}, {"notes", r.Notes, c.notes}} {
+			}{{"causes", r.Problems, c.causes}, {"notes", r.Notes, c.notes}} {
 				if len(list.got) != len(list.want) {
 					t.Fatalf("%s: %q, want %q", list.what, list.got, list.want)
 				}

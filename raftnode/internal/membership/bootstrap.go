@@ -15,17 +15,18 @@ import (
 	"github.com/sidelock/sidelock/raftnode/internal/replica"
 )
 
-// immediateStablePeriod replaces the usual wait for further nodes to appear when Config.BootstrapImmediately is set.
-const immediateStablePeriod = time.Millisecond
+// immediateStabilityWindow is how long the set of discovered nodes must stay unchanged before they bootstrap a
+// cluster, if Config.BootstrapImmediately is set. It is so short that the nodes effectively do not wait.
+const immediateStabilityWindow = time.Millisecond
 
 // newBootstrapper returns the component that bootstraps a new cluster or finds an existing one.
 func newBootstrapper(c *Config, p bootstrap.Prober) (*bootstrap.Bootstrapper, error) {
 	cfg := bootstrap.Config{ID: c.Self.ID, Name: c.Self.Name, Address: c.Self.Address(), KnownAddrs: c.Peers.Addresses(),
-		Expect: c.BootstrapExpect, Voters: c.Self.Meta.Voters, Level: c.Self.Meta.FeatureLevel,
-		JoinOnly: c.JoinOnly, Find: c.Finder.Find, ProbeTimeout: c.Port.WithRTT(bootstrap.DefaultProbeTimeout),
-		StabilityWindow: 2 * c.Port.WithRTT(fastSearchInterval), Logger: c.Log}
+		ExpectedNodes: c.BootstrapExpect, Voters: c.Self.Meta.MaxVoters, FeatureLevel: c.Self.Meta.FeatureLevel,
+		JoinOnly: c.JoinOnly, DiscoverAddresses: c.JoinAddrFinder.Find, ProbeTimeout: c.PeerPort.WithRTTAllowance(bootstrap.DefaultProbeTimeout),
+		StabilityWindow: 2 * c.PeerPort.WithRTTAllowance(fastDiscoveryInterval), Logger: c.Log}
 	if c.BootstrapImmediately {
-		cfg.StabilityWindow = immediateStablePeriod
+		cfg.StabilityWindow = immediateStabilityWindow
 	}
 	return bootstrap.New(cfg, bootstrapStore{c}, p)
 }
@@ -37,7 +38,7 @@ var _ bootstrap.Store = bootstrapStore{}
 
 func (s bootstrapStore) Load() (*bootstrap.Promise, string, error) {
 	m := s.Dir.Membership()
-	return m.Promise, m.ClusterID, nil
+	return m.BootstrapPromise, m.ClusterID, nil
 }
 
 func (s bootstrapStore) SavePromise(p bootstrap.Promise, members map[string]bootstrap.NodeInfo) error {
@@ -46,11 +47,12 @@ func (s bootstrapStore) SavePromise(p bootstrap.Promise, members map[string]boot
 	return s.Dir.SetPromise(p)
 }
 
-// SaveJoined writes the initial Raft configuration, which is identical on all initial voters. Node IDs serve as Raft
-// addresses, so a node can change its address without a membership change.
+// SaveJoined writes the initial Raft configuration, which is identical on all initial voters. Node IDs serve as
+// Raft addresses, so a node can change its address without a membership change.
 //
-// raft.BootstrapCluster cannot be retried after a crash between its two writes. This method can, because no node
-// votes before it starts serving Raft.
+// It does the work of raft.BootstrapCluster, which is not used because it cannot be retried after a crash
+// between its two writes. Repeating the writes here is safe, because this node has not started Raft yet and so
+// has not voted.
 func (s bootstrapStore) SaveJoined(p bootstrap.Promise) error {
 	logs, stable, _ := s.Dir.RaftStores()
 	last, err := logs.LastIndex()
@@ -58,7 +60,7 @@ func (s bootstrapStore) SaveJoined(p bootstrap.Promise) error {
 		return fmt.Errorf("read last log index: %w", err)
 	}
 	first := initialConfiguration(p)
-	if last == 0 && replica.Contains(first, raft.ServerID(s.Self.ID)) {
+	if last == 0 && replica.ContainsServer(first, raft.ServerID(s.Self.ID)) {
 		// A node that previously belonged to a cluster but has no log keeps its higher term.
 		if term, err := stable.GetUint64([]byte(raftTermKey)); err != nil || term == 0 {
 			if err := errors.Join(err, stable.SetUint64([]byte(raftTermKey), 1)); err != nil {
@@ -70,14 +72,14 @@ func (s bootstrapStore) SaveJoined(p bootstrap.Promise) error {
 			return fmt.Errorf("write initial Raft configuration: %w", err)
 		}
 	}
-	if err := s.Dir.SetJoined(p.ClusterID()); err != nil {
+	if err := s.Dir.SetJoinedCluster(p.ClusterID()); err != nil {
 		return err
 	}
 	s.Self.BootstrappedAt.Store(new(time.Now()))
 	return nil
 }
 
-func (s bootstrapStore) Unbind() error { return s.Dir.ClearMembership() }
+func (s bootstrapStore) ClearMembership() error { return s.Dir.ClearMembership() }
 
 // raftTermKey is the key under which raft stores its term (keyCurrentTerm in its raft.go).
 const raftTermKey = "CurrentTerm"
@@ -85,7 +87,7 @@ const raftTermKey = "CurrentTerm"
 // initialConfiguration returns the first Raft configuration, which consists of the initial voters. The other nodes
 // start as proxies, and the leader later adds some of them as non-voters.
 func initialConfiguration(p bootstrap.Promise) (first raft.Configuration) {
-	for _, id := range p.Nodes[:p.Voters] {
+	for _, id := range p.NodeIDs[:p.Voters] {
 		first.Servers = append(first.Servers, raft.Server{ID: raft.ServerID(id), Address: raft.ServerAddress(id),
 			Suffrage: raft.Voter})
 	}
@@ -96,14 +98,14 @@ var _ bootstrap.Prober = (*discovery)(nil)
 
 func (d *discovery) Probe(ctx context.Context, addr string, status bootstrap.Status) (bootstrap.Status, error) {
 	a := d.probeAddr(ctx, addr, status)
-	if helloErr, ok := errors.AsType[*peer.HelloError](a.Err); ok && helloErr.Code == peer.CodeClusterName {
-		return a.Report.Status, fmt.Errorf("%w, %q", bootstrap.ErrClusterNameMismatch, helloErr.Peer.ClusterName)
+	if helloErr, ok := errors.AsType[*peer.HelloError](a.Err); ok && helloErr.Code == peer.CodeClusterNameMismatch {
+		return a.Report.Status, fmt.Errorf("%w, %q", bootstrap.ErrClusterNameMismatch, helloErr.PeerHello.ClusterName)
 	}
 	return a.Report.Status, a.Err
 }
 
 func (d *discovery) probeAddr(ctx context.Context, addr string, status bootstrap.Status) probe.Result {
-	a := probe.Send(ctx, d.Port, addr, status)
+	a := probe.Send(ctx, d.PeerPort, addr, status)
 	d.stopIfRolledBack(a.Err)
 	return a
 }
@@ -131,16 +133,16 @@ func (d *discovery) probeAll(ctx context.Context, addresses []string) <-chan pro
 	return responses
 }
 
-// probeKnown probes the --join addresses and the members' addresses.
-func (d *discovery) probeKnown(ctx context.Context) <-chan probe.Result {
+// probeJoinAndMemberAddrs probes the --join addresses and the members' addresses.
+func (d *discovery) probeJoinAndMemberAddrs(ctx context.Context) <-chan probe.Result {
 	addresses, _ := d.lookupJoinAddrs(ctx)
 	return d.probeAll(ctx, append(addresses, d.Peers.MemberAddresses()...))
 }
 
-// lookupJoinAddrs resolves --join. An unresponsive DNS server must not delay a search, so after lookupTimeout it
+// lookupJoinAddrs resolves --join. An unresponsive DNS server must not delay a search, so after dnsLookupTimeout it
 // returns the result of the previous lookup.
 func (d *discovery) lookupJoinAddrs(ctx context.Context) ([]string, []error) {
-	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
+	ctx, cancel := context.WithTimeout(ctx, dnsLookupTimeout)
 	defer cancel()
-	return d.Finder.Find(ctx)
+	return d.JoinAddrFinder.Find(ctx)
 }

@@ -18,54 +18,56 @@ import (
 )
 
 const (
-	SearchInterval           = 5 * time.Second // while a leader is known; see also fastSearchInterval
-	fastSearchInterval       = bootstrap.DefaultStabilityWindow / 2
-	leaderlessSearchInterval = 100 * time.Millisecond // while no leader is known
-	lookupTimeout            = 250 * time.Millisecond // wait for a fresh DNS response
-	maxConcurrentProbes      = 16                     // addresses probed in parallel
-	newNodePeriod            = time.Minute            // how long after joining a node uses fastSearchInterval
-	maxSightings             = 64                     // foreign clusters remembered
-	conflictTTL              = 3 * SearchInterval     // how long a conflicting cluster is reported after it was last seen
+	DiscoveryInterval           = 5 * time.Second                      // time between probe rounds while a leader is known
+	fastDiscoveryInterval       = bootstrap.DefaultStabilityWindow / 2 // time between rounds on members and new nodes
+	leaderlessDiscoveryInterval = 100 * time.Millisecond               // time between rounds while no leader is known
+	dnsLookupTimeout            = 250 * time.Millisecond               // how long to wait for a fresh DNS response
+	maxConcurrentProbes         = 16                                   // addresses probed in parallel
+	fastDiscoveryPeriod         = time.Minute                          // how long a node counts as new after it joins
+	maxSightings                = 64                                   // maximum number of other clusters to remember
+	conflictTTL                 = 3 * DiscoveryInterval                // how long a conflicting cluster stays reported
 )
 
-// discovery probes other nodes to find the leader, members whose address has changed, and foreign clusters. It
-// searches once per SearchInterval, after a failed dial, and once per leaderlessSearchInterval while no leader is
-// known. Members and recently joined nodes search once per fastSearchInterval, so that new nodes learn of the cluster
-// and join it instead of bootstrapping a second one (see package bootstrap).
+// discovery probes other nodes to find the Raft leader, members whose address has changed, and other clusters.
+//
+// It runs a round of probes once per DiscoveryInterval and after every failed dial. While no leader is known, it
+// uses leaderlessDiscoveryInterval instead. Members and recently joined nodes use fastDiscoveryInterval. Their
+// frequent probes tell newly started nodes about this cluster before those nodes bootstrap a second one (see
+// package bootstrap).
 //
 // All fields except dialFailed and inboundProbes are owned by the run goroutine.
 type discovery struct {
 	*Manager
-	dialFailed   replica.Notifier // signaled when a peer is unreachable
-	joinedAt     time.Time        // when this node joined the cluster, or started as part of it
-	lastLeaderAt time.Time        // when this node last had a leader
-	lastContact  time.Time        // when a member last responded, or a leader was known
+	dialFailed          replica.Notifier // signaled when a peer is unreachable
+	joinedAt            time.Time        // when this node joined the cluster, or started as part of it
+	lastLeaderAt        time.Time        // when this node last had a leader
+	lastMemberContactAt time.Time        // when a member last responded, or a leader was known
 
-	probedAt      map[string]time.Time    // addresses known to belong to a cluster; skipped for SearchInterval
-	sightings     map[string]sighting     // foreign clusters by cluster ID, and epochs of this one by epoch ID
-	inboundProbes chan peer.Hello         // nodes that have probed this one since the last search
-	conflict      peer.ConflictingCluster // a conflicting cluster, if one was seen
-	conflictAt    time.Time               // when it was last seen
-	lastLookupErr string                  // the last lookup error that was logged
-	reportedAddrs []string                // member addresses from the responses to the last search
+	probedAt            map[string]time.Time       // addresses known to belong to a cluster; skipped for DiscoveryInterval
+	sightings           map[string]clusterSighting // foreign clusters by cluster ID, and epochs of this one by epoch ID
+	inboundProbes       chan peer.Hello            // nodes that have probed this one since the last search
+	conflictingCluster  peer.ConflictingCluster    // a conflicting cluster, if one was seen
+	conflictSeenAt      time.Time                  // when it was last seen
+	lastLookupErr       string                     // the last lookup error that was logged
+	reportedMemberAddrs []string                   // member addresses from the responses to the last search
 }
 
 func (d *discovery) run(ctx context.Context) {
-	d.joinedAt, d.lastContact = time.Now(), time.Now()
+	d.joinedAt, d.lastMemberContactAt = time.Now(), time.Now()
 	for {
 		leaderless := d.Forwarder.IsLeaderless()
-		d.search(ctx, leaderless)
+		d.runProbeRound(ctx, leaderless)
 		select {
 		case <-ctx.Done():
 			return
-		case <-time.After(leaderlessSearchInterval):
+		case <-time.After(leaderlessDiscoveryInterval):
 		}
 		if leaderless {
 			continue
 		}
-		delay := SearchInterval
-		if d.Replica.Instance() != nil || time.Since(d.joinedAt) < newNodePeriod {
-			delay = fastSearchInterval
+		delay := DiscoveryInterval
+		if d.Replica.Instance() != nil || time.Since(d.joinedAt) < fastDiscoveryPeriod {
+			delay = fastDiscoveryInterval
 		}
 		wait, cancel := context.WithTimeout(ctx, delay)
 		d.awaitLeaderChange(wait, false, d.dialFailed)
@@ -73,9 +75,9 @@ func (d *discovery) run(ctx context.Context) {
 			clear(d.probedAt)
 		}
 		cancel()
-		d.lastLeaderAt, d.lastContact = time.Now(), time.Now()
+		d.lastLeaderAt, d.lastMemberContactAt = time.Now(), time.Now()
 		if d.Replica.Instance() != nil { // raft will report the next leader, and probes would delay the election
-			election, cancel := context.WithTimeout(ctx, d.Timing.Heartbeat)
+			election, cancel := context.WithTimeout(ctx, d.Timing.HeartbeatTimeout)
 			d.awaitLeaderChange(election, true, nil)
 			cancel()
 		}
@@ -85,8 +87,8 @@ func (d *discovery) run(ctx context.Context) {
 // awaitLeaderChange blocks until ctx is done, wake is signaled, or this node finds or loses a leader.
 func (d *discovery) awaitLeaderChange(ctx context.Context, leaderless bool, wake <-chan struct{}) {
 	for {
-		changed := d.Peers.LeaderChange.Wait()
-		delay := d.Forwarder.LeaderTTL()
+		changed := d.Peers.LeaderChange.Changed()
+		delay := d.Forwarder.LeaderPresumedAliveFor()
 		if (delay <= 0) != leaderless {
 			return
 		}
@@ -104,23 +106,23 @@ func (d *discovery) awaitLeaderChange(ctx context.Context, leaderless bool, wake
 	}
 }
 
-// search probes the known addresses and processes the responses. leaderless means that no leader is known.
-func (d *discovery) search(ctx context.Context, leaderless bool) {
-	clusterID := d.Self.Cluster()
-	if clusterID == "" || d.Peers.IsDissolved() {
-		d.joinedAt, d.lastContact = time.Now(), time.Now()
+// runProbeRound probes the known addresses and processes the responses. leaderless means that no leader is known.
+func (d *discovery) runProbeRound(ctx context.Context, leaderless bool) {
+	clusterID := d.Self.ClusterID()
+	if clusterID == "" || d.Peers.IsClusterDissolved() {
+		d.joinedAt, d.lastMemberContactAt = time.Now(), time.Now()
 		return // this node has no cluster, so the bootstrapper is searching instead
 	}
 	var foreignAddrs []string
 	for range len(d.inboundProbes) {
 		if h := <-d.inboundProbes; h.ClusterID == clusterID { // may belong to a clone that this node's own probes cannot find
-			d.handleForeignCluster(ctx, foreignCluster{Hello: h}, splitbrain.Observations{})
+			d.classifyAndActOnCluster(ctx, foreignCluster{Hello: h}, splitbrain.Observations{})
 		} else if h.ClusterID != "" {
 			foreignAddrs = append(foreignAddrs, h.Address)
 		}
 	}
-	addresses := d.addresses(ctx, leaderless, foreignAddrs)
-	probing, cancel := context.WithTimeout(ctx, d.Port.WithRTT(probe.Timeout))
+	addresses := d.addrsToProbe(ctx, leaderless, foreignAddrs)
+	probing, cancel := context.WithTimeout(ctx, d.PeerPort.WithRTTAllowance(probe.Timeout))
 	defer cancel()
 	go func() {
 		d.awaitLeaderChange(probing, leaderless, nil)
@@ -128,25 +130,25 @@ func (d *discovery) search(ctx context.Context, leaderless bool) {
 	}()
 	probedAt, foreign := time.Now(), map[string]foreignCluster{}
 	term := uint64(0) // term of the newest leader reported so far
-	d.reportedAddrs = nil
+	d.reportedMemberAddrs = nil
 	for a := range d.probeAll(probing, addresses) {
-		if a.Err != nil || a.Hello.ClusterID == "" || clusterID != d.Self.Cluster() { // this node may have switched clusters
+		if a.Err != nil || a.Hello.ClusterID == "" || clusterID != d.Self.ClusterID() { // this node may have switched clusters
 			continue
 		}
 		d.probedAt[a.Addr] = probedAt
 		if a.Hello.ClusterID != clusterID {
 			foreign[a.Hello.ClusterID] = foreign[a.Hello.ClusterID].merge(a, d.Self.ID)
-		} else if d.handleForeignCluster(ctx, foreignCluster{Hello: a.Hello}, splitbrain.Observations{}) == splitbrain.Same {
-			d.recordProbe(a)
+		} else if d.classifyAndActOnCluster(ctx, foreignCluster{Hello: a.Hello}, splitbrain.Observations{}) == splitbrain.SameCluster {
+			d.recordProbeResponse(a)
 			if leaderless { // do not wait for unreachable addresses: the leader may change meanwhile
-				d.Peers.RecordProbe(a.Hello.NodeID, probedAt)
+				d.Peers.RecordProbeResponse(a.Hello.NodeID, probedAt)
 				if l := a.Report.Leader; l != nil && l.Term > term {
 					term = l.Term
 					if l.ID != d.Self.ID && d.Peers.SetLeaderHint(l) {
-						d.Peers.LeaderChange.Send()
+						d.Peers.LeaderChange.NotifyAll()
 					}
 				}
-				time.AfterFunc(d.Forwarder.LeaderTimeout(), cancel)
+				time.AfterFunc(d.Forwarder.LeaderContactTimeout(), cancel)
 			}
 		}
 	}
@@ -155,21 +157,21 @@ func (d *discovery) search(ctx context.Context, leaderless bool) {
 		if leaderless && o.hasLeader {
 			conflictID = o.ClusterID
 		}
-		d.recordConflict(o, d.handleForeignCluster(ctx, o, d.facts(o, len(foreign) == 1)))
+		d.recordConflict(o, d.classifyAndActOnCluster(ctx, o, d.gatherObservations(o, len(foreign) == 1)))
 	}
-	if time.Since(d.conflictAt) > conflictTTL {
-		d.conflict = peer.ConflictingCluster{}
+	if time.Since(d.conflictSeenAt) > conflictTTL {
+		d.conflictingCluster = peer.ConflictingCluster{}
 	}
-	d.Self.UpdateStatus(func(c *peer.NodeStatus) { c.Conflict = d.conflict })
+	d.Self.UpdateStatus(func(c *peer.NodeStatus) { c.ConflictingCluster = d.conflictingCluster })
 	if conflictID != "" || !leaderless {
-		_ = d.Dir.UpdateMembership(func(m *store.Membership) { m.OtherCluster = conflictID }) // a failure stops the node
+		_ = d.Dir.UpdateMembership(func(m *store.Membership) { m.CompetingClusterID = conflictID }) // a failure stops the node
 	}
-	d.handleForeignCluster(ctx, foreignCluster{}, d.facts(foreignCluster{}, false))
+	d.classifyAndActOnCluster(ctx, foreignCluster{}, d.gatherObservations(foreignCluster{}, false))
 }
 
-// addresses returns the addresses to probe, including foreignAddrs. While there is a leader, it omits the nodes that
+// addrsToProbe returns the addresses to probe, including foreignAddrs. While there is a leader, it omits the nodes that
 // are in contact with the leader, because each probe costs a TLS handshake.
-func (d *discovery) addresses(ctx context.Context, leaderless bool, foreignAddrs []string) []string {
+func (d *discovery) addrsToProbe(ctx context.Context, leaderless bool, foreignAddrs []string) []string {
 	addrs, errs := d.lookupJoinAddrs(ctx)
 	addrs = append(addrs, foreignAddrs...)
 	if err := errors.Join(errs...); err != nil && err.Error() != d.lastLookupErr && ctx.Err() == nil {
@@ -181,41 +183,42 @@ func (d *discovery) addresses(ctx context.Context, leaderless bool, foreignAddrs
 		members = d.Peers.Addresses() // fall back to the nodes of the cluster that this one was recovered from
 	}
 	addrs = append(addrs, members...)
-	maps.DeleteFunc(d.probedAt, func(_ string, at time.Time) bool { return time.Since(at) >= SearchInterval })
+	maps.DeleteFunc(d.probedAt, func(_ string, at time.Time) bool { return time.Since(at) >= DiscoveryInterval })
 	if leaderless {
-		return append(addrs, d.reportedAddrs...)
+		return append(addrs, d.reportedMemberAddrs...)
 	}
 	return slices.DeleteFunc(addrs, func(a string) bool { return !d.probedAt[a].IsZero() || d.Peers.HasReachableNodeAt(a) })
 }
 
-// recordProbe processes a probe response from a node of this cluster.
-func (d *discovery) recordProbe(a probe.Result) {
+// recordProbeResponse processes a probe response from a node of this cluster.
+func (d *discovery) recordProbeResponse(a probe.Result) {
 	if v := d.Peers.View(); a.Report.Leader != nil || v != nil && v.HasMember(a.Hello.NodeID) ||
 		v == nil && a.Hello.Incarnation.LastIndex > 0 {
-		d.lastContact = time.Now()
+		d.lastMemberContactAt = time.Now()
 	}
 	for _, member := range a.Report.Members {
-		d.reportedAddrs = append(d.reportedAddrs, member.Address)
+		d.reportedMemberAddrs = append(d.reportedMemberAddrs, member.Address)
 	}
 	if message := a.Report.Health.Message; message != "" {
-		d.Peers.SetRemoteHealth(a.Hello.Name, message)
+		d.Peers.SetPeerHealthMessage(a.Hello.Name, message)
 	}
 }
 
-// Unreachable handles a failure to dial a peer by scheduling a search. If the peer has permanently rejected this
-// node, Unreachable stops the node instead.
+// OnDialError is called when a dial to a peer has failed. It schedules a round of probes, because the peer may
+// have a new address. If the peer has permanently rejected this node, it stops the node instead.
 //
-// If the peer rejects this node as a duplicate or because of its cluster name, and no leader is known, Unreachable
-// records the rejection, because the leader may be the very node that this one duplicates. If a leader is known, only
-// its response counts: other peers also reject a node for up to 3 seconds after it restarts from a power failure.
-func (g *Manager) Unreachable(id string, err error) {
+// A peer may also reject this node because of a duplicate node ID or a different cluster name. Such a rejection
+// is recorded for the health report only while no leader is known. In that situation the leader itself may be
+// the duplicate, so no rejection would ever come from it. While a leader is known, only the leader's response
+// counts, because other peers also reject a node for up to 3 seconds after it restarts from a power failure.
+func (g *Manager) OnDialError(id string, err error) {
 	if g.stopIfRolledBack(err) {
 		return
 	}
 	helloErr, ok := errors.AsType[*peer.HelloError](err)
 	reportable := ok && (helloErr.Code == peer.CodeDuplicateNode && !helloErr.RejectedLocally ||
-		helloErr.Code == peer.CodeClusterName && helloErr.Peer.NodeID == id)
-	if reportable && g.Forwarder.Leader() == "" && g.Forwarder.RejectionReason() == "" {
+		helloErr.Code == peer.CodeClusterNameMismatch && helloErr.PeerHello.NodeID == id)
+	if reportable && g.Forwarder.LeaderID() == "" && g.Forwarder.RejectionReason() == "" {
 		g.Forwarder.RecordRejection(id, err)
 	}
 	g.discovery.dialFailed.Notify()
@@ -228,22 +231,24 @@ func (d *discovery) serveProbe(conn net.Conn, h peer.Hello) {
 	case d.inboundProbes <- h:
 	default:
 	}
-	if d.Peers.IsDissolved() {
+	if d.Peers.IsClusterDissolved() {
 		return
 	}
-	probe.Serve(d.Port, conn, func(remote bootstrap.Status) probe.Report { return d.buildReport(d.bootstrapper.HandleProbe(remote)) })
+	probe.Serve(d.PeerPort, conn, func(remote bootstrap.Status) probe.Report {
+		return d.buildProbeResponse(d.bootstrapper.HandleProbe(remote))
+	})
 }
 
-// buildReport returns this node's response to a probe.
-func (d *discovery) buildReport(status bootstrap.Status) probe.Report {
+// buildProbeResponse returns this node's response to a probe.
+func (d *discovery) buildProbeResponse(status bootstrap.Status) probe.Report {
 	r := probe.Report{Status: status}
 	if d.Self.Joined.Load() {
 		r.Health = d.Health()
 	}
-	if status.Phase == bootstrap.Joined {
+	if status.Phase == bootstrap.PhaseJoined {
 		r.Members = map[string]bootstrap.NodeInfo{}
 		for id, e := range d.Peers.Members() {
-			if len(r.Members) < bootstrap.MaxMembers {
+			if len(r.Members) < bootstrap.MaxStatusMembers {
 				r.Members[id] = bootstrap.NodeInfo{Name: e.Name, Address: e.Address}
 			}
 		}
@@ -251,8 +256,8 @@ func (d *discovery) buildReport(status bootstrap.Status) probe.Report {
 	// Report only the leader that raft knows: a hint from another node could circulate forever.
 	if m := d.Replica.Instance(); m != nil {
 		if _, id := m.Raft.LeaderWithID(); id != "" {
-			l := d.Peers.Describe(string(id))
-			r.Leader = &probe.Leader{ID: l.ID, Name: l.Name, Address: l.Address, Term: d.Forwarder.Term()}
+			l := d.Peers.DescribeNode(string(id))
+			r.Leader = &probe.RaftLeader{ID: l.ID, Name: l.Name, Address: l.Address, Term: d.Forwarder.Term()}
 		}
 	}
 	return r

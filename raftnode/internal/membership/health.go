@@ -14,13 +14,13 @@ import (
 )
 
 const (
-	maxLag             = 3 * time.Second  // a healthy member has applied all entries older than this
-	StablePeriod       = time.Second      // a non-voter must be healthy this long to be promoted
-	longStablePeriod   = time.Minute      // a non-voter must be healthy this long to replace a healthy voter
-	proxyStablePeriod  = time.Second      // a proxy must be connected this long to become a non-voter
-	replacementTimeout = 8 * time.Second  // how long a leaving voter waits for its replacement
-	flapWindow         = 15 * time.Minute // how long a loss of contact is remembered
-	toleratedFlaps     = 2                // allows for two restarts
+	maxLag                  = 3 * time.Second  // a healthy member has applied all entries older than this
+	PromotionStablePeriod   = time.Second      // a non-voter must be healthy this long to be promoted
+	swapStablePeriod        = time.Minute      // a non-voter must be healthy this long to replace a healthy voter
+	proxyStablePeriod       = time.Second      // a proxy must be connected this long to become a non-voter
+	voterReplacementTimeout = 8 * time.Second  // how long a leaving voter waits for its replacement
+	flapWindow              = 15 * time.Minute // how long a loss of contact is remembered
+	toleratedFlaps          = 2                // losses of contact that are not reported; allows for two restarts
 )
 
 // memberHealth is what the leader tracks about a member during its term.
@@ -30,71 +30,75 @@ type memberHealth struct {
 	caughtUpAt   time.Time   // when it last had the leader's whole log; zero if not in this term
 	healthySince time.Time   // zero if it is not healthy
 	leavingSince time.Time   // zero if it is not leaving
-	flaps        []time.Time // when it became unreachable without a known cause, within flapWindow
+	flapTimes    []time.Time // when it became unreachable without a known cause, within flapWindow
 
-	lastProgress  time.Time // when it last made progress catching up, or was not lagging
-	backlog       uint64    // entries still to receive and to apply at that time
-	snapshotBytes int64     // snapshot bytes received at that time
-	applied       uint64    // its applied index at that time
+	lastProgress   time.Time // when it last made progress catching up, or was not lagging
+	backlogEntries uint64    // entries still to receive and to apply at that time
+	snapshotBytes  int64     // snapshot bytes received at that time
+	appliedIndex   uint64    // its applied index at that time
 }
 
-// observe updates the health of the members of a configuration and returns them as input for autopilot.Decide.
-func (r *reconciler) observe(c raft.Configuration) (members []autopilot.Member) {
+// updateAllMemberHealth updates the health of the members of a configuration and returns them as input for autopilot.Decide.
+func (r *reconciler) updateAllMemberHealth(c raft.Configuration) (members []autopilot.Member) {
 	now := time.Now()
-	maps.DeleteFunc(r.memberHealth, func(id raft.ServerID, _ memberHealth) bool { return !replica.Contains(c, id) })
-	end, lostData := r.term.Instance.LogEnd(), r.membersWithLostData(c)
-	end.Applied = r.term.Instance.Applied()
+	maps.DeleteFunc(r.memberHealth, func(id raft.ServerID, _ memberHealth) bool { return !replica.ContainsServer(c, id) })
+	end, lostData := r.leaderTerm.Instance.LastLogPosition(), r.membersWithLostData(c)
+	end.AppliedIndex = r.leaderTerm.Instance.AppliedIndex()
 	r.sampleLog(now, end)
 	for _, server := range c.Servers {
 		id := string(server.ID)
 		h, known := r.memberHealth[server.ID]
 		before := h.status
 		if !known {
-			h = memberHealth{firstSeen: now, status: r.initialStatus(id), backlog: math.MaxUint64}
+			h = memberHealth{firstSeen: now, status: r.initialStatus(id), backlogEntries: math.MaxUint64}
 		}
 		r.updateHealth(id, &h, end, now)
 		if h.status != before {
 			r.logStatusChange(id, h.status)
-			if s := r.Peers.Describe(id); h.status == peers.Unreachable && !s.Stopped && s.Failure == "" {
-				h.flaps = append(h.flaps, now)
+			if s := r.Peers.DescribeNode(id); h.status == peers.Unreachable && !s.Stopped && s.FatalError == "" {
+				h.flapTimes = append(h.flapTimes, now)
 			}
 		}
-		h.flaps = slices.DeleteFunc(h.flaps, func(at time.Time) bool { return now.Sub(at) > flapWindow })
-		h.leavingSince = trueSince(h.leavingSince, now, r.isLeaving(id) || slices.Contains(lostData, server.ID))
+		h.flapTimes = slices.DeleteFunc(h.flapTimes, func(at time.Time) bool { return now.Sub(at) > flapWindow })
+		h.leavingSince = conditionStartTime(h.leavingSince, now, r.isLeaving(id) || slices.Contains(lostData, server.ID))
 		r.memberHealth[server.ID] = h
-		members = append(members, r.autopilotMember(server, h, now))
+		members = append(members, r.toAutopilotMember(server, h, now))
 	}
 	return members
 }
 
-// initialStatus returns the status that a member has until this leader has evidence of its own. That is the status
-// assigned by the previous leader, if any, unless the member is unreachable.
+// initialStatus returns the health status to assume for a member that this leader has not evaluated yet. It is
+// Unreachable if this node has had no recent contact with the member. Otherwise it is the status that the
+// previous leader assigned.
 func (r *reconciler) initialStatus(id string) peers.HealthStatus {
 	v, p := r.Peers.View(), r.Peers.Get(id)
-	if (v == nil || v.HasMember(id)) && r.Peers.IsUnreachable(min(p.SinceLastContact(), time.Since(p.LastProbe))) {
+	if (v == nil || v.HasMember(id)) && r.Peers.IsUnreachable(min(p.SinceLastContact(), time.Since(p.LastProbeResponse))) {
 		return peers.Unreachable
 	}
 	return v.HealthOf(id)
 }
 
-// updateHealth updates h from the member's latest state. end is the end of the leader's log. Time without contact and
-// lag only count from when this leader first saw the member, or from this process's last pause if that is later.
+// updateHealth updates h from the member's latest reported state. end is the end of the leader's log.
+//
+// A member is not blamed for time during which the leader could not observe it. Its lag and its time without
+// contact are therefore counted from when this leader first saw it, or from this process's last pause if that is
+// later.
 func (r *reconciler) updateHealth(id string, h *memberHealth, end peer.LogPosition, now time.Time) {
 	if id == r.Self.ID {
-		h.status, h.healthySince, h.lastProgress = peers.Healthy, trueSince(h.healthySince, now, true), now
+		h.status, h.healthySince, h.lastProgress = peers.Healthy, conditionStartTime(h.healthySince, now, true), now
 		return
 	}
 	p := r.Peers.Get(id)
-	if p.Conn.Log.SnapshotBytes > h.snapshotBytes { // it does not respond to heartbeats while installing a snapshot
+	if p.ForwardConn.LogPosition.SnapshotBytesReceived > h.snapshotBytes { // it does not respond to heartbeats while installing a snapshot
 		r.Peers.RecordContact(id, now)
 		p.LastContact = now
 	}
-	if at := r.caughtUpAt(p.Conn.Log, end.Term); at.After(h.caughtUpAt) {
+	if at := r.newestSampleReachedAt(p.ForwardConn.LogPosition, end.Term); at.After(h.caughtUpAt) {
 		h.caughtUpAt = at
 	}
-	watched, sinceContact, lag := min(now.Sub(h.firstSeen), r.Pauses.SinceLastPause()), p.SinceLastContact(), now.Sub(h.caughtUpAt)
-	if p.Conn.Open == 0 {
-		sinceContact = max(sinceContact, now.Sub(p.Conn.LastPing))
+	watched, sinceContact, lag := min(now.Sub(h.firstSeen), r.PauseDetector.SinceLastPause()), p.SinceLastContact(), now.Sub(h.caughtUpAt)
+	if p.ForwardConn.OpenConns == 0 {
+		sinceContact = max(sinceContact, now.Sub(p.ForwardConn.LastPing))
 	}
 	if h.status == peers.Lagging { // heartbeats are often late on a link that is too slow
 		sinceContact /= 3
@@ -102,28 +106,29 @@ func (r *reconciler) updateHealth(id string, h *memberHealth, end peer.LogPositi
 	switch {
 	case r.Peers.IsUnreachable(min(sinceContact, watched)):
 		h.status = peers.Unreachable
-	case min(lag, watched) > r.maxLag(), p.Conn.Log.Replaying:
+	case min(lag, watched) > r.maxLag(), p.ForwardConn.LogPosition.Replaying:
 		h.status = peers.Lagging
 	case lag <= r.maxLag()/2: // hysteresis: between the two limits the status is unchanged
 		h.status = peers.Healthy
 	}
-	h.healthySince = trueSince(h.healthySince, now, h.status == peers.Healthy && !h.caughtUpAt.IsZero() && p.Conn.Open > 0)
-	h.trackProgress(end, p.Conn.Log, now)
+	h.healthySince = conditionStartTime(h.healthySince, now, h.status == peers.Healthy && !h.caughtUpAt.IsZero() && p.ForwardConn.OpenConns > 0)
+	h.trackProgress(end, p.ForwardConn.LogPosition, now)
 }
 
-// trackProgress records whether a lagging member is catching up. It is if its backlog is the smallest since it
-// started lagging, if more of a snapshot has arrived, or if the replay of its own log has advanced.
+// trackProgress records whether a lagging member is making progress toward catching up. Any of three things
+// counts as progress: its backlog has reached a new minimum, it has received more of a snapshot, or it has
+// replayed more of its own log.
 func (o *memberHealth) trackProgress(end, log peer.LogPosition, now time.Time) {
-	backlog := end.Index - min(end.Index, log.Index) + end.Applied - min(end.Applied, log.Applied)
-	replayed := log.Replaying && log.Applied != o.applied // a restart moves the index back
-	if o.status != peers.Lagging || backlog < o.backlog || log.SnapshotBytes > o.snapshotBytes || replayed {
-		o.lastProgress, o.backlog, o.snapshotBytes, o.applied = now, backlog, log.SnapshotBytes, log.Applied
+	backlog := end.Index - min(end.Index, log.Index) + end.AppliedIndex - min(end.AppliedIndex, log.AppliedIndex)
+	replayed := log.Replaying && log.AppliedIndex != o.appliedIndex // a restart moves the index back
+	if o.status != peers.Lagging || backlog < o.backlogEntries || log.SnapshotBytesReceived > o.snapshotBytes || replayed {
+		o.lastProgress, o.backlogEntries, o.snapshotBytes, o.appliedIndex = now, backlog, log.SnapshotBytesReceived, log.AppliedIndex
 	}
 }
 
-// trueSince returns the time since which a condition has held, given the previous result prev. It returns the zero
-// time if cond is false.
-func trueSince(prev, now time.Time, cond bool) time.Time {
+// conditionStartTime tracks the time at which a condition became true. prev is the result of the previous call. If cond
+// is true, it returns prev, or now if prev is zero. If cond is false, it returns the zero time.
+func conditionStartTime(prev, now time.Time, cond bool) time.Time {
 	if cond && prev.IsZero() {
 		return now
 	} else if cond {
@@ -138,7 +143,7 @@ func (r *reconciler) logStatusChange(id string, v peers.HealthStatus) {
 	switch {
 	case v == peers.Unreachable:
 		log.Warn("member is unreachable")
-	case v == peers.Lagging && r.Peers.Get(id).Conn.Log.Replaying:
+	case v == peers.Lagging && r.Peers.Get(id).ForwardConn.LogPosition.Replaying:
 		log.Info("member is replaying its log")
 	case v == peers.Lagging:
 		log.Warn("member is reachable but has not received or applied recent log entries")
@@ -148,12 +153,12 @@ func (r *reconciler) logStatusChange(id string, v peers.HealthStatus) {
 }
 
 // maxLag returns the maximum age of an entry that a healthy member may be missing.
-func (r *reconciler) maxLag() time.Duration { return max(maxLag, 3*r.Timing.Election) }
+func (r *reconciler) maxLag() time.Duration { return max(maxLag, 3*r.Timing.ElectionTimeout) }
 
 // sampleLog records the current end of the leader's log. Lag is measured in time rather than entries: entry sizes
 // vary by a factor of a thousand, so a count does not show how long a member needs to catch up.
 func (r *reconciler) sampleLog(now time.Time, end peer.LogPosition) {
-	r.logSamples = append(r.logSamples, logSample{now, end.Index, end.Applied})
+	r.logSamples = append(r.logSamples, logSample{now, end.Index, end.AppliedIndex})
 	for len(r.logSamples) > 1 && now.Sub(r.logSamples[1].at) >= r.maxLag() {
 		r.logSamples = r.logSamples[1:]
 	}
@@ -165,50 +170,52 @@ type logSample struct {
 	index, applied uint64
 }
 
-// caughtUpAt returns the time of the newest sample that a member has caught up with, in both stored and applied
+// newestSampleReachedAt returns the time of the newest sample that a member has caught up with, in both stored and applied
 // entries. It returns the zero time if the member is behind all samples. term is the term of the leader's last entry.
-func (r *reconciler) caughtUpAt(log peer.LogPosition, term uint64) (at time.Time) {
+func (r *reconciler) newestSampleReachedAt(log peer.LogPosition, term uint64) (at time.Time) {
 	for _, end := range r.logSamples {
-		if log.Term == term && log.Index >= end.index && log.Applied >= end.applied {
+		if log.Term == term && log.Index >= end.index && log.AppliedIndex >= end.applied {
 			at = end.at
 		}
 	}
 	return at
 }
 
-func (r *reconciler) autopilotMember(server raft.Server, h memberHealth, now time.Time) autopilot.Member {
+func (r *reconciler) toAutopilotMember(server raft.Server, h memberHealth, now time.Time) autopilot.Member {
 	id := string(server.ID)
-	s, p, isSelf := r.Peers.Describe(id), r.Peers.Get(id), id == r.Self.ID
-	healthy, sinceContact := now.Sub(trueSince(h.healthySince, now, true)), time.Duration(0)
+	s, p, isSelf := r.Peers.DescribeNode(id), r.Peers.Get(id), id == r.Self.ID
+	healthy, sinceContact := now.Sub(conditionStartTime(h.healthySince, now, true)), time.Duration(0)
 	if !isSelf { // count only since this leader first saw the member and since its own last pause
-		sinceContact = min(p.SinceLastContact(), now.Sub(h.firstSeen), r.Pauses.SinceLastPause())
+		sinceContact = min(p.SinceLastContact(), now.Sub(h.firstSeen), r.PauseDetector.SinceLastPause())
 	}
 	return autopilot.Member{
 		ID: id, Voter: server.Suffrage == raft.Voter, Leader: isSelf, Zone: s.Zone, Ephemeral: s.Ephemeral,
-		Healthy: !h.healthySince.IsZero(), Stable: healthy >= StablePeriod, LongStable: healthy >= longStablePeriod,
-		SinceContact: sinceContact, SinceProgress: min(now.Sub(h.lastProgress), r.Pauses.SinceLastPause()),
-		Wiped:   r.Peers.RejoinedWithNewID(id, s.Name),
-		Leaving: !h.leavingSince.IsZero(), LeaveOverdue: !h.leavingSince.IsZero() && now.Sub(h.leavingSince) > replacementTimeout,
-		ProxyOnly: isSelf && r.Self.Meta.Proxy || p.Conn.Meta.Proxy, Connected: p.Conn.Open > 0,
+		Healthy: !h.healthySince.IsZero(), Stable: healthy >= PromotionStablePeriod, StableEnoughToSwap: healthy >= swapStablePeriod,
+		SinceContact: sinceContact, SinceCatchUpProgress: min(now.Sub(h.lastProgress), r.PauseDetector.SinceLastPause()),
+		RejoinedWithNewID: r.Peers.RejoinedWithNewID(id, s.Name),
+		Leaving:           !h.leavingSince.IsZero(), LeaveOverdue: !h.leavingSince.IsZero() && now.Sub(h.leavingSince) > voterReplacementTimeout,
+		ProxyOnly: isSelf && r.Self.Meta.ProxyOnly || p.ForwardConn.Meta.ProxyOnly, Connected: p.ForwardConn.OpenConns > 0,
 	}
 }
 
 // isLeaving reports whether a member has announced that it is leaving, or is being removed by an administrator. This
 // includes disconnected members, because a node may have been added as a non-voter just as it made the announcement.
 func (r *reconciler) isLeaving(id string) bool {
-	return r.Peers.Get(id).Conn.Leaving || r.isRemoved(id) || id == r.Self.ID && r.Self.Leaving.Load()
+	return r.Peers.Get(id).ForwardConn.Leaving || r.isRemovalRequested(id) || id == r.Self.ID && r.Self.Leaving.Load()
 }
 
-// membersWithLostData returns the members whose data directory has been deleted and that the cluster can do without.
-// Such members keep working until their next snapshot, and would then all exit at about the same time. Voters are
-// therefore removed one at a time, and only while at least two other voters are healthy. Each can then return as a
-// new member.
+// membersWithLostData returns the members that should be removed now because their data directory has been
+// deleted. Each of them can then return as a new member.
+//
+// Such a member keeps working until its next snapshot and then exits. If several voters are affected, they would
+// all exit at about the same time, so they are replaced before that happens. To preserve the quorum, the result
+// contains at most one voter, and only if at least two other voters are healthy.
 func (r *reconciler) membersWithLostData(c raft.Configuration) (ids []raft.ServerID) {
 	var voter raft.ServerID
 	others := 0
 	for _, server := range c.Servers {
 		id := string(server.ID)
-		lost := r.Peers.Describe(id).DataLost
+		lost := r.Peers.DescribeNode(id).DataLost
 		switch {
 		case server.Suffrage != raft.Voter && lost:
 			ids = append(ids, server.ID)
@@ -225,16 +232,18 @@ func (r *reconciler) membersWithLostData(c raft.Configuration) (ids []raft.Serve
 	return ids
 }
 
-// eligibleProxies lists the nodes that could become non-voters. A node that could not be dialed is only listed again
-// after a backoff, and only if there are no others, because each failed dial can delay the others by a second.
+// eligibleProxies returns the proxies that could become non-voters.
+//
+// A proxy that the leader has failed to dial is included only after a backoff, and only if no other proxy is
+// eligible. Dialing it again can take a second, which would delay the other proxies.
 func (r *reconciler) eligibleProxies(c raft.Configuration) (proxies []autopilot.Proxy) {
 	var retries []autopilot.Proxy
-	maps.DeleteFunc(r.failedDials, func(id string, _ failedDial) bool { return r.Peers.Get(id).Conn.Open == 0 })
+	maps.DeleteFunc(r.failedDials, func(id string, _ failedDial) bool { return r.Peers.Get(id).ForwardConn.OpenConns == 0 })
 	for id, p := range r.Peers.All() {
-		if !r.mayJoin(id) || replica.Contains(c, raft.ServerID(id)) {
+		if !r.canBecomeMember(id) || replica.ContainsServer(c, raft.ServerID(id)) {
 			continue
 		}
-		proxy := autopilot.Proxy{ID: id, Zone: p.Conn.Meta.Zone, Ephemeral: p.Conn.Meta.Ephemeral}
+		proxy := autopilot.Proxy{ID: id, Zone: p.ForwardConn.Meta.Zone, Ephemeral: p.ForwardConn.Meta.Ephemeral}
 		if failed, has := r.failedDials[id]; !has {
 			proxies = append(proxies, proxy)
 		} else if time.Since(failed.at) >= failed.backoff {
@@ -247,10 +256,10 @@ func (r *reconciler) eligibleProxies(c raft.Configuration) (proxies []autopilot.
 	return proxies
 }
 
-// mayJoin reports whether a node is eligible to become a member: it has been directly connected for long enough, has
+// canBecomeMember reports whether a node is eligible to become a member: it has been directly connected for long enough, has
 // its data directory, is not configured as a proxy, and is not leaving.
-func (r *reconciler) mayJoin(id string) bool {
-	c := r.Peers.Get(id).Conn
-	return c.Open > 0 && c.Via == "" && time.Since(c.Since) >= proxyStablePeriod && !c.Leaving && !c.DataLost &&
-		!c.Meta.Proxy && !r.isRemoved(id)
+func (r *reconciler) canBecomeMember(id string) bool {
+	c := r.Peers.Get(id).ForwardConn
+	return c.OpenConns > 0 && c.RelayName == "" && time.Since(c.ConnectedAt) >= proxyStablePeriod && !c.Leaving && !c.DataLost &&
+		!c.Meta.ProxyOnly && !r.isRemovalRequested(id)
 }

@@ -17,34 +17,37 @@ import (
 	"github.com/sidelock/sidelock/raftnode/internal/splitbrain"
 )
 
-// reconciler changes the cluster's membership, one server at a time, until it matches the [autopilot.Config]. It runs
-// on the leader for one term. [autopilot.Decide] makes the decisions, using the health information gathered in
-// health.go.
+// reconciler changes the cluster's membership, one server at a time, until it matches the [autopilot.Config]. It
+// runs on the leader for one term. [autopilot.Decide] makes the decisions, using the health information gathered
+// in health.go.
 //
-// hashicorp/raft uses a configuration as soon as it is appended, so if the new voters do not respond, the cluster
-// becomes permanently unavailable. Health information can be seconds old. Each change therefore waits until a quorum
-// of the resulting voters has acknowledged a request sent after the decision. The voters have two leader lease
-// periods to respond: one for the heartbeat in progress and one for the next. raft must then start the change
-// immediately or not at all; otherwise a stall of the leader's disk could make the acknowledgments stale.
+// hashicorp/raft uses a configuration as soon as it is appended. If the new voters do not respond, the cluster
+// therefore becomes permanently unavailable. The health information cannot rule that out, because it can be
+// seconds old.
+//
+// Before each change, the reconciler sends a new request to the resulting voters and waits for a quorum of them
+// to acknowledge it. It waits for two leader lease periods: one for the heartbeat in progress and one for the
+// next. The change must then start immediately or not at all. If it were delayed, for example by a stalled disk
+// on the leader, the acknowledgments would be out of date.
 type reconciler struct {
 	*Manager
-	term *replica.LeaderTerm
+	leaderTerm *replica.LeaderTerm
 
-	failedDials    map[string]failedDial          // last failed dial to each eligible proxy
-	memberHealth   map[raft.ServerID]memberHealth // health of each member of the configuration
-	logSamples     []logSample                    // recent samples of the leader's log, oldest first
-	upgrade        autopilot.Upgrade              // progress toward the next feature level
-	upgradeAt      time.Time                      // when upgrade was computed; zero if never
-	limitReached   string                         // the limit that the cluster last reached
-	limitReachedAt time.Time                      // when it was last reached
+	failedDials            map[string]failedDial          // last failed dial to each eligible proxy
+	memberHealth           map[raft.ServerID]memberHealth // health of each member of the configuration
+	logSamples             []logSample                    // recent samples of the leader's log, oldest first
+	levelUpgrade           autopilot.FeatureLevelUpgrade  // progress toward the next feature level
+	levelUpgradeComputedAt time.Time                      // when levelUpgrade was computed; zero if never
+	limitReached           string                         // the limit that the cluster last reached
+	limitReachedAt         time.Time                      // when it was last reached
 }
 
 const (
 	reconcileInterval   = 500 * time.Millisecond
-	configChangeTimeout = 5 * time.Second  // wait for a configuration change to commit
-	limitReachedTTL     = 3 * time.Second  // how long the cluster is still reported as full
+	configChangeTimeout = 5 * time.Second  // how long to wait for a configuration change to commit
+	limitReachedTTL     = 3 * time.Second  // how long the cluster is reported as full after it last was
 	deadVoterTimeout    = 5 * time.Second  // a voter that is unreachable this long is replaced
-	RemoveTimeout       = 15 * time.Minute // a non-voter that is unreachable this long is removed
+	DeadNonVoterTimeout = 15 * time.Minute // a non-voter that is unreachable this long is removed
 )
 
 func (r *reconciler) run(ctx context.Context) {
@@ -66,22 +69,22 @@ func (r *reconciler) run(ctx context.Context) {
 // reconcile publishes the cluster view, then makes the next change, if one is due. It reports
 // whether it made a change.
 func (r *reconciler) reconcile(ctx context.Context) bool {
-	c, index := r.term.Instance.Configuration()
-	members := r.observe(c)
+	c, index := r.leaderTerm.Instance.Configuration()
+	members := r.updateAllMemberHealth(c)
 	if view := r.buildView(); view != nil {
 		r.Peers.UpdateView(view)
-		r.raiseLevel(ctx)
+		r.raiseFeatureLevelIfDue(ctx)
 	}
-	if ctx.Err() != nil || !r.term.IsCurrent() || index > r.term.Instance.Committed() {
+	if ctx.Err() != nil || !r.leaderTerm.IsCurrent() || index > r.leaderTerm.Instance.CommitIndex() {
 		return false
 	}
 	step := autopilot.Decide(r.autopilotConfig(), members, r.eligibleProxies(c))
 	for _, next := range configChanges(step) {
-		if r.apply(ctx, c, index, next) {
+		if r.applyConfigChange(ctx, c, index, next) {
 			return true
 		}
 	}
-	if step.Transfer {
+	if step.TransferLeadership {
 		r.Log.Info("transferring Raft leadership because this node will stop voting")
 		r.Replica.TransferLeadership(ctx)
 	}
@@ -90,70 +93,72 @@ func (r *reconciler) reconcile(ctx context.Context) bool {
 
 // buildView returns the cluster as seen by this leader. It returns nil while a configuration change is uncommitted,
 // because other nodes act on the view.
-func (r *reconciler) buildView() *peers.View {
-	m := r.term.Instance
+func (r *reconciler) buildView() *peers.ClusterView {
+	m := r.leaderTerm.Instance
 	c, index := m.Configuration()
-	if index > m.Committed() {
+	if index > m.CommitIndex() {
 		return nil
 	}
-	v := &peers.View{Cluster: r.Self.Cluster(), Term: r.term.Term, Index: index, Leader: r.Self.ID,
-		MinTTL: int64(r.Timing.MinTTL), Level: uint32(r.Replica.Level()), Replaced: r.Self.Replaced(),
+	v := &peers.ClusterView{ClusterID: r.Self.ClusterID(), Term: r.leaderTerm.Term, ConfigIndex: index, LeaderID: r.Self.ID,
+		MinTTL: int64(r.Timing.MinTTL), FeatureLevel: uint32(r.Replica.FeatureLevel()), ReplacedClusterIDs: r.Self.ReplacedClusterIDs(),
 		Nodes: r.Peers.DescribeMembers(c), Epoch: r.clusterEpoch()}
 	for i, s := range v.Nodes {
 		seen := r.memberHealth[raft.ServerID(s.ID)]
 		v.Nodes[i].Health = seen.status
-		if len(seen.flaps) > toleratedFlaps {
-			v.Nodes[i].Flaps = len(seen.flaps)
+		if len(seen.flapTimes) > toleratedFlaps {
+			v.Nodes[i].FlapCount = len(seen.flapTimes)
 		}
 	}
 	for id, p := range r.Peers.All() {
-		if p.Conn.Open > 0 && !replica.Contains(c, raft.ServerID(id)) {
-			v.Nodes = append(v.Nodes, r.Peers.Describe(id))
+		if p.ForwardConn.OpenConns > 0 && !replica.ContainsServer(c, raft.ServerID(id)) {
+			v.Nodes = append(v.Nodes, r.Peers.DescribeNode(id))
 		}
 	}
-	v.Upgrade = r.nextLevel(v).Truncated()
-	v.Full = r.recentlyReachedLimit()
-	v.Seal()
+	v.Upgrade = r.updateLevelUpgrade(v).WithRoundedDuration()
+	v.LimitReached = r.recentlyReachedLimit()
+	v.SortAndSetVersion()
 	return v
 }
 
-// nextLevel updates and returns the progress toward the next feature level. A new leader continues from the last
+// updateLevelUpgrade updates and returns the progress toward the next feature level. A new leader continues from the last
 // view, so that a leader change does not restart the waiting period.
-func (r *reconciler) nextLevel(v *peers.View) autopilot.Upgrade {
+func (r *reconciler) updateLevelUpgrade(v *peers.ClusterView) autopilot.FeatureLevelUpgrade {
 	now := time.Now()
-	if last := r.Peers.View(); r.upgradeAt.IsZero() && last != nil {
-		r.upgrade, r.upgradeAt = last.Upgrade, now
+	if last := r.Peers.View(); r.levelUpgradeComputedAt.IsZero() && last != nil {
+		r.levelUpgrade, r.levelUpgradeComputedAt = last.Upgrade, now
 	}
 	levels := map[string]uint32{}
 	for _, s := range v.Nodes {
-		if other, ok := levels[s.Name]; !ok || s.Level < other {
-			levels[s.Name] = s.Level
+		if other, ok := levels[s.Name]; !ok || s.MaxFeatureLevel < other {
+			levels[s.Name] = s.MaxFeatureLevel
 		}
 	}
-	r.upgrade, r.upgradeAt = autopilot.NextUpgrade(v.Level, levels, r.upgrade, now.Sub(r.upgradeAt)), now
-	return r.upgrade
+	r.levelUpgrade, r.levelUpgradeComputedAt = autopilot.ComputeUpgradeProgress(v.FeatureLevel, levels, r.levelUpgrade, now.Sub(r.levelUpgradeComputedAt)), now
+	return r.levelUpgrade
 }
 
-func (r *reconciler) raiseLevel(ctx context.Context) {
-	if !r.upgrade.IsDue() {
+func (r *reconciler) raiseFeatureLevelIfDue(ctx context.Context) {
+	if !r.levelUpgrade.IsDue() {
 		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, r.Port.WithRTT(configChangeTimeout))
+	ctx, cancel := context.WithTimeout(ctx, r.PeerPort.WithRTTAllowance(configChangeTimeout))
 	defer cancel()
-	if err := r.term.RaiseFeatureLevel(ctx, lease.Level(r.upgrade.Level)); err != nil {
+	if err := r.leaderTerm.RaiseFeatureLevel(ctx, lease.FeatureLevel(r.levelUpgrade.TargetLevel)); err != nil {
 		r.Log.Warn("failed to raise feature level; retrying", "err", err)
 		return
 	}
 	r.Log.Info("raised feature level; earlier releases can no longer read this cluster's data",
-		"level", r.upgrade.Level, "release", lease.Level(r.upgrade.Level).Release())
+		"level", r.levelUpgrade.TargetLevel, "release", lease.FeatureLevel(r.levelUpgrade.TargetLevel).FirstRelease())
 }
 
-// recentlyReachedLimit returns the limit that is causing the cluster to reject new leases, or "" if there is none.
-// The result persists for limitReachedTTL, because a cluster at its limit briefly has capacity whenever a lease is
-// released, until the next client takes it.
+// recentlyReachedLimit returns the limit that is causing the cluster to reject new leases, or "" if there is
+// none.
+//
+// A limit stays reported for limitReachedTTL after it was last reached. Otherwise the result would flap, because
+// a full cluster briefly has capacity whenever a lease is released.
 func (r *reconciler) recentlyReachedLimit() string {
-	r.Replica.Read(func(s *lease.State) {
-		if full := s.LimitReached(); full != "" {
+	r.Replica.ReadState(func(s *lease.State) {
+		if full := s.ReachedLimitDescription(); full != "" {
 			r.limitReached, r.limitReachedAt = full, time.Now()
 		}
 	})
@@ -163,8 +168,9 @@ func (r *reconciler) recentlyReachedLimit() string {
 	return r.limitReached
 }
 
-// clusterEpoch returns the cluster's current epoch. If this leader does not know of one, it starts a new one: in that
-// case both this node and the previous leader have restarted since the last epoch.
+// clusterEpoch returns the cluster's current epoch, which lets nodes tell a cluster from its clone. Epochs are
+// kept only in memory and passed on in the cluster view. If this leader has not received one since it started,
+// it begins a new epoch.
 func (r *reconciler) clusterEpoch() peer.Epoch {
 	if v := r.Peers.View(); v != nil && v.Epoch.ID != "" {
 		return v.Epoch
@@ -174,9 +180,9 @@ func (r *reconciler) clusterEpoch() peer.Epoch {
 
 // autopilotConfig returns the desired state of the cluster, according to the leader's flags.
 func (r *reconciler) autopilotConfig() autopilot.Config {
-	return autopilot.Config{Voters: r.Self.Meta.Voters, NonVoters: r.Self.Meta.NonVoters,
-		DeadTimeout: max(deadVoterTimeout, 3*r.Timing.Election), StuckTimeout: 5 * r.maxLag(),
-		RemoveTimeout: RemoveTimeout, EphemeralTimeout: splitbrain.EphemeralTimeout}
+	return autopilot.Config{Voters: r.Self.Meta.MaxVoters, NonVoters: r.Self.Meta.NonVoters,
+		DeadVoterTimeout: max(deadVoterTimeout, 3*r.Timing.ElectionTimeout), StuckVoterTimeout: 5 * r.maxLag(),
+		RemoveTimeout: DeadNonVoterTimeout, EphemeralRemoveTimeout: splitbrain.EphemeralMemberTimeout}
 }
 
 // configChanges lists the changes in a step, in the order in which they are attempted.
@@ -192,23 +198,23 @@ func configChanges(s autopilot.Step) []replica.ConfigChange {
 	return slices.DeleteFunc(list, func(c replica.ConfigChange) bool { return c.ID == "" })
 }
 
-// apply makes one change, based on the configuration at index, and waits until it is committed.
-func (r *reconciler) apply(ctx context.Context, c raft.Configuration, index uint64, next replica.ConfigChange) bool {
+// applyConfigChange makes one change, based on the configuration at index, and waits until it is committed.
+func (r *reconciler) applyConfigChange(ctx context.Context, c raft.Configuration, index uint64, next replica.ConfigChange) bool {
 	if next.Kind == "added" && !r.canDial(ctx, string(next.ID)) {
 		return false
 	}
 	log := r.Log.With("change", next.Kind, "id", next.ID, "name", r.Peers.NameOf(string(next.ID)))
-	if !r.hasQuorumAfter(next, c.Servers) {
+	if !r.verifyQuorumAfterChange(next, c.Servers) {
 		log.Debug("postponing membership change; no quorum of the resulting voters is reachable")
 		return false
 	}
-	if next.Kind == "added" && !r.mayJoin(string(next.ID)) {
+	if next.Kind == "added" && !r.canBecomeMember(string(next.ID)) {
 		return false
 	}
 	log.Info("changing cluster membership")
-	ctx, cancel := context.WithTimeout(ctx, r.Port.WithRTT(configChangeTimeout))
+	ctx, cancel := context.WithTimeout(ctx, r.PeerPort.WithRTTAllowance(configChangeTimeout))
 	defer cancel()
-	if err := r.term.ChangeConfig(ctx, next, index); err != nil {
+	if err := r.leaderTerm.ChangeConfig(ctx, next, index); err != nil {
 		log.Warn("failed to change cluster membership; retrying", "err", err)
 		return false
 	}
@@ -217,7 +223,7 @@ func (r *reconciler) apply(ctx context.Context, c raft.Configuration, index uint
 	case "added":
 		delete(r.memberHealth, next.ID) // it may have been a member before, with stale health data
 	case "removed":
-		r.term.Instance.Transport.RemovePeer(next.ID)
+		r.leaderTerm.Instance.Transport.RemovePeer(next.ID)
 	}
 	return true
 }
@@ -237,9 +243,9 @@ type failedDial struct {
 // NAT may be unreachable, in which case it remains a proxy.
 func (r *reconciler) canDial(ctx context.Context, id string) bool {
 	to := r.Peers.Get(id)
-	dialing, cancel := context.WithTimeout(ctx, r.Port.WithRTT(dialCheckTimeout))
+	dialing, cancel := context.WithTimeout(ctx, r.PeerPort.WithRTTAllowance(dialCheckTimeout))
 	defer cancel()
-	a := probe.Send(dialing, r.Port, to.Address, bootstrap.Status{})
+	a := probe.Send(dialing, r.PeerPort, to.Address, bootstrap.Status{})
 	if a.Err == nil && a.Hello.NodeID == id {
 		delete(r.failedDials, id)
 		return true
@@ -247,18 +253,18 @@ func (r *reconciler) canDial(ctx context.Context, id string) bool {
 	last := r.failedDials[id].backoff
 	if last == 0 && ctx.Err() == nil {
 		r.Log.Warn("failed to reach peer port of prospective member; it remains a proxy",
-			"id", id, "name", to.Name, "addr", to.Address, "answered", a.Hello.NodeID, "err", a.Err)
+			"id", id, "name", to.Name, "addr", to.Address, "responding_id", a.Hello.NodeID, "err", a.Err)
 	}
 	r.failedDials[id] = failedDial{time.Now(), min(max(minDialBackoff, 2*last), maxDialBackoff)}
 	return false
 }
 
-// hasQuorumAfter reports whether a quorum of the voters that would result from a change is responding right now. A
+// verifyQuorumAfterChange reports whether a quorum of the voters that would result from a change is responding right now. A
 // member being promoted must respond itself; if it does not, another non-voter may be available.
-func (r *reconciler) hasQuorumAfter(next replica.ConfigChange, servers []raft.Server) bool {
-	timeout := 2 * r.Timing.LeaderLease
-	if next.Kind == "promoted" && !r.term.VerifyQuorum([]raft.Server{{ID: next.ID, Suffrage: raft.Voter}}, timeout) {
+func (r *reconciler) verifyQuorumAfterChange(next replica.ConfigChange, servers []raft.Server) bool {
+	timeout := 2 * r.Timing.LeaderLeaseTimeout
+	if next.Kind == "promoted" && !r.leaderTerm.VerifyQuorum([]raft.Server{{ID: next.ID, Suffrage: raft.Voter}}, timeout) {
 		return false
 	}
-	return r.term.VerifyQuorum(next.ApplyTo(servers), timeout)
+	return r.leaderTerm.VerifyQuorum(next.ApplyTo(servers), timeout)
 }

@@ -14,18 +14,18 @@ import (
 func TestNextLevel_NewLeader_ResumesWaitingPeriod(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		table := peers.NewTable(&peers.Self{ID: "a"}, peer.NewRegistry(nil), time.Second)
-		last := &peers.View{Level: 1, Upgrade: autopilot.Upgrade{Level: 2, SupportedFor: 5 * time.Hour}}
-		last.Seal()
+		last := &peers.ClusterView{FeatureLevel: 1, Upgrade: autopilot.FeatureLevelUpgrade{TargetLevel: 2, SupportedFor: 5 * time.Hour}}
+		last.SortAndSetVersion()
 		table.UpdateView(last) // the previous leader's view
 		r := &reconciler{Manager: &Manager{Config: &Config{Peers: table}}}
-		now := &peers.View{Level: 1, Nodes: []peers.Node{{Name: "a", Level: 2}, {Name: "b", Level: 2}}}
-		first := r.nextLevel(now)
+		now := &peers.ClusterView{FeatureLevel: 1, Nodes: []peers.Node{{Name: "a", MaxFeatureLevel: 2}, {Name: "b", MaxFeatureLevel: 2}}}
+		first := r.updateLevelUpgrade(now)
 		time.Sleep(time.Hour)
-		if second := r.nextLevel(now); first.SupportedFor != 5*time.Hour || second.SupportedFor != 6*time.Hour {
+		if second := r.updateLevelUpgrade(now); first.SupportedFor != 5*time.Hour || second.SupportedFor != 6*time.Hour {
 			t.Errorf("known for %v, an hour later for %v", first.SupportedFor, second.SupportedFor)
 		}
-		now.Nodes = append(now.Nodes, peers.Node{Name: "b", Level: 1}) // an earlier incarnation of b that has not been removed yet
-		if u := r.nextLevel(now); len(u.Unsupported) != 1 {
+		now.Nodes = append(now.Nodes, peers.Node{Name: "b", MaxFeatureLevel: 1}) // an earlier incarnation of b that has not been removed yet
+		if u := r.updateLevelUpgrade(now); len(u.BlockingNodes) != 1 {
 			t.Errorf("with an older release among them: %+v", u)
 		}
 	})

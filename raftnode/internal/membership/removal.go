@@ -13,10 +13,10 @@ import (
 	"github.com/sidelock/sidelock/raftnode/internal/replica"
 )
 
-// removal is an administrator's request to the leader to remove a member.
-type removal struct {
-	requestedAt time.Time
-	boot        uint64 // last boot count it applies to; restarting a node signals that it should rejoin
+// removalRequest is an administrator's request to the leader to remove a member.
+type removalRequest struct {
+	requestedAt  time.Time
+	maxBootCount uint64 // the request is void once the node's boot count exceeds this; a restarted node may rejoin
 }
 
 // Leave gracefully removes this node from the Raft configuration. See raftnode.Node.Leave.
@@ -24,8 +24,8 @@ func (g *Manager) Leave(ctx context.Context) error {
 	g.Self.Leaving.Store(true)
 	g.Forwarder.PingNow()
 	start := time.Now()
-	if err := Poll(ctx, func() bool { return g.mayStop(start) }); err != nil {
-		return fmt.Errorf("leave cluster: %w; the cluster will remove this node after it has been unreachable for a while", err)
+	if err := Poll(ctx, func() bool { return g.canExitAfterLeave(start) }); err != nil {
+		return fmt.Errorf("failed to leave the cluster: %w; the cluster will remove this node after it has been unreachable for a while", err)
 	}
 	return nil
 }
@@ -49,31 +49,35 @@ const (
 	leaderlessLeaveTimeout = 2 * time.Second  // a non-voter leaves after this long without a leader
 	proxyReconnectTimeout  = time.Second      // how long the last voter waits for a disconnected proxy
 	memberReconnectTimeout = 10 * time.Second // the same for a member, which has all the data and may be restarting
-	removeTimeout          = 10 * time.Second // for removing a member at an administrator's request
-	removalTTL             = time.Minute      // how long that member counts as leaving, and so stays a proxy
+	removeMemberTimeout    = 10 * time.Second // timeout for removing a member at an administrator's request
+	removalTTL             = time.Minute      // how long a removed member is kept from becoming a member again
 )
 
-// mayStop reports whether this leaving node can exit. A member normally waits until the cluster has removed it, which
-// makes it a proxy. The exceptions are the last voter, and a non-voter while there is no leader. A proxy can exit
-// once the leader knows that it is leaving; before that, the leader might add it as a non-voter.
-func (g *Manager) mayStop(start time.Time) bool {
+// canExitAfterLeave reports whether this node, which began to leave at time start, can exit now.
+//
+// A member normally waits until the cluster has removed it, which makes it a proxy. A proxy waits until the
+// leader knows that it is leaving, because the leader might otherwise add it as a non-voter.
+//
+// Two kinds of member cannot wait for their removal. A non-voter that has no leader exits after
+// leaderlessLeaveTimeout. The last voter dissolves the cluster and exits once no other node needs it.
+func (g *Manager) canExitAfterLeave(start time.Time) bool {
 	respondedAt, sentAt := g.Peers.LastPong()
 	m := g.Replica.Instance()
 	if m == nil {
 		isRestarting := g.Dir.Membership().IsMember() // a member that is restarting raft
 		return !isRestarting && (g.Forwarder.IsLeaderless() || sentAt.After(start))
 	}
-	if !m.MayVote() && g.Forwarder.IsLeaderless() {
+	if !m.CountsTowardQuorum() && g.Forwarder.IsLeaderless() {
 		return time.Since(respondedAt) > leaderlessLeaveTimeout // the next leader will remove this non-voter
 	}
 	c, index := m.Configuration()
-	return index <= m.Committed() && replica.CountVoters(c) == 1 && m.IsRaftLeader() &&
-		g.Peers.DissolveUnless(func() bool { return g.hasRemainingNodes(c) }) && g.proxiesNotified()
+	return index <= m.CommitIndex() && replica.CountVoters(c) == 1 && m.IsRaftLeader() &&
+		g.Peers.DissolveClusterUnless(func() bool { return g.hasRemainingNodes(c) }) && g.proxiesKnowOfDissolution()
 }
 
-// proxiesNotified reports whether all connected proxies have learned from their regular pings that the cluster is
+// proxiesKnowOfDissolution reports whether all connected proxies have learned from their regular pings that the cluster is
 // dissolved. It stops waiting for them after proxyReconnectTimeout.
-func (g *Manager) proxiesNotified() bool {
+func (g *Manager) proxiesKnowOfDissolution() bool {
 	if g.dissolvedAt.IsZero() {
 		g.dissolvedAt = time.Now()
 	}
@@ -81,41 +85,42 @@ func (g *Manager) proxiesNotified() bool {
 		return true
 	}
 	for _, p := range g.Peers.All() {
-		if p.Conn.Open > 0 && !p.Conn.LastPing.After(g.dissolvedAt) {
+		if p.ForwardConn.OpenConns > 0 && !p.ForwardConn.LastPing.After(g.dissolvedAt) {
 			return false
 		}
 	}
 	return true
 }
 
-// hasRemainingNodes reports whether another connected node could become a voter or is still leaving. Recently
-// connected nodes count too, because they may reconnect to learn of their removal.
+// hasRemainingNodes reports whether the last voter must keep running for the sake of another node. That is the
+// case if a connected node could take over as voter, or is itself still leaving. A node that has just
+// disconnected counts too, because it may reconnect to learn that it was removed.
 func (g *Manager) hasRemainingNodes(c raft.Configuration) bool {
 	for id, p := range g.Peers.All() {
-		linger, isMember := proxyReconnectTimeout, replica.Contains(c, raft.ServerID(id))
+		linger, isMember := proxyReconnectTimeout, replica.ContainsServer(c, raft.ServerID(id))
 		if isMember {
 			linger = memberReconnectTimeout
 		}
-		if (p.Conn.Open > 0 || time.Since(p.Conn.LastPing) < linger) && (p.Conn.Leaving || isMember || !p.Conn.Meta.Proxy) {
+		if (p.ForwardConn.OpenConns > 0 || time.Since(p.ForwardConn.LastPing) < linger) && (p.ForwardConn.Leaving || isMember || !p.ForwardConn.Meta.ProxyOnly) {
 			return true
 		}
 	}
 	return false
 }
 
-// isRemoved reports whether an administrator requested a member's removal within the last removalTTL, and the member
+// isRemovalRequested reports whether an administrator requested a member's removal within the last removalTTL, and the member
 // has not restarted since.
-func (g *Manager) isRemoved(id string) bool {
-	v, ok := g.removals.Load(id)
+func (g *Manager) isRemovalRequested(id string) bool {
+	v, ok := g.removalRequests.Load(id)
 	if !ok {
 		return false
 	}
-	req := v.(removal)
-	return time.Since(req.requestedAt) < removalTTL && g.Peers.Get(id).Incarnation.BootCount <= req.boot
+	req := v.(removalRequest)
+	return time.Since(req.requestedAt) < removalTTL && g.Peers.Get(id).Incarnation.BootCount <= req.maxBootCount
 }
 
-// Errors that Remove returns in addition to [replica.Error]. The strings are part of the peer protocol: nodes running
-// other releases compare them.
+// RemoveMember returns these errors in addition to [replica.Error]. Their strings must not change, because they are
+// sent to other nodes, which may run another release.
 const (
 	ErrNoSuchMember    forward.RejectedError = "no_such_member"
 	ErrNotMember       forward.RejectedError = "not_a_member"
@@ -123,11 +128,11 @@ const (
 	ErrWouldLoseQuorum forward.RejectedError = "would_lose_quorum"
 )
 
-// Remove asks the leader to remove a member from the Raft configuration. See raftnode.Node.RemoveMember.
-func (g *Manager) Remove(ctx context.Context, id string) error {
+// RemoveMember asks the leader to remove a member from the Raft configuration. See raftnode.Node.RemoveMember.
+func (g *Manager) RemoveMember(ctx context.Context, id string) error {
 	for maybeApplied := false; ; {
-		changed := g.Peers.LeaderChange.Wait()
-		err := g.removeOnce(ctx, id)
+		changed := g.Peers.LeaderChange.Changed()
+		err := g.tryRemoveMember(ctx, id)
 		rejection, isRejected := errors.AsType[forward.RejectedError](err)
 		switch {
 		case err == nil:
@@ -139,7 +144,7 @@ func (g *Manager) Remove(ctx context.Context, id string) error {
 		case isRejected && !maybeApplied:
 			return rejection
 		}
-		if replica.AwaitRetry(ctx, g.closing, changed) == nil {
+		if replica.AwaitRetry(ctx, g.shutdownCtx, changed) == nil {
 			continue
 		}
 		if maybeApplied {
@@ -151,24 +156,24 @@ func (g *Manager) Remove(ctx context.Context, id string) error {
 	}
 }
 
-// removeOnce makes one attempt to have the leader remove a member. If the error does not wrap replica.ErrNotApplied,
+// tryRemoveMember makes one attempt to have the leader remove a member. If the error does not wrap replica.ErrNotApplied,
 // the outcome is unknown.
-func (g *Manager) removeOnce(ctx context.Context, id string) error {
-	if g.Replica.Leading() != nil {
+func (g *Manager) tryRemoveMember(ctx context.Context, id string) error {
+	if g.Replica.ActiveLeaderTerm() != nil {
 		return g.RemoveAsLeader(ctx, id)
 	}
-	conn, err := g.Forwarder.Conn()
+	conn, err := g.Forwarder.LeaderConn()
 	if err != nil {
 		return err
 	}
-	return conn.Remove(ctx, id)
+	return conn.RemoveMember(ctx, id)
 }
 
 // RemoveAsLeader handles a removal request on the leader and waits until the reconciler has removed the member. If
 // the error does not wrap replica.ErrNotApplied, the outcome is unknown. After an error, the reconciler starts no
 // further changes for this request.
 func (g *Manager) RemoveAsLeader(ctx context.Context, id string) error {
-	l := g.Replica.Leading()
+	l := g.Replica.ActiveLeaderTerm()
 	if l == nil {
 		return replica.ErrNotLeader
 	}
@@ -176,20 +181,20 @@ func (g *Manager) RemoveAsLeader(ctx context.Context, id string) error {
 		return err
 	}
 	g.Log.Info("removing a member at an administrator's request", "id", id, "name", g.Peers.NameOf(id))
-	req, removed := removal{time.Now(), math.MaxUint64}, false
-	g.removals.Store(id, req)
-	ctx, cancel := context.WithTimeout(ctx, removeTimeout)
+	req, removed := removalRequest{time.Now(), math.MaxUint64}, false
+	g.removalRequests.Store(id, req)
+	ctx, cancel := context.WithTimeout(ctx, removeMemberTimeout)
 	defer cancel()
 	err := Poll(ctx, func() bool {
 		c, index := l.Instance.Configuration()
-		removed = l.IsCurrent() && !replica.Contains(c, raft.ServerID(id)) && index <= l.Instance.Committed()
+		removed = l.IsCurrent() && !replica.ContainsServer(c, raft.ServerID(id)) && index <= l.Instance.CommitIndex()
 		return removed || !l.IsCurrent()
 	})
 	if err != nil || !removed {
-		g.removals.CompareAndDelete(id, req) // leave a later request in place
+		g.removalRequests.CompareAndDelete(id, req) // leave a later request in place
 		return errors.New("the member may or may not have been removed")
 	}
-	g.removals.CompareAndSwap(id, req, removal{req.requestedAt, g.Peers.Get(id).Incarnation.BootCount})
+	g.removalRequests.CompareAndSwap(id, req, removalRequest{req.requestedAt, g.Peers.Get(id).Incarnation.BootCount})
 	return nil
 }
 
@@ -210,7 +215,7 @@ func (g *Manager) checkRemovable(l *replica.LeaderTerm, id string) error {
 		return ErrLastVoter
 	}
 	rest := replica.ConfigChange{Kind: "removed", ID: raft.ServerID(id)}.ApplyTo(c.Servers)
-	if !l.VerifyQuorum(rest, 2*g.Timing.LeaderLease) {
+	if !l.VerifyQuorum(rest, 2*g.Timing.LeaderLeaseTimeout) {
 		if !l.IsCurrent() {
 			return replica.ErrNotLeader // the voters have another leader
 		}

@@ -21,21 +21,21 @@ func (g *Manager) Run(ctx context.Context) {
 	for former := ""; ctx.Err() == nil; {
 		err := g.join(ctx)
 		if err == nil {
-			if former != "" && former != g.Self.Cluster() {
+			if former != "" && former != g.Self.ClusterID() {
 				g.OnClusterReplaced()
 			}
 			g.Self.Joined.Store(true)
 			g.maintainRole(ctx)
-			former = g.Self.Cluster()
+			former = g.Self.ClusterID()
 		}
 		if err == nil && ctx.Err() == nil {
 			g.Log.Warn("cluster is permanently gone; discovering or bootstrapping a new one", "cluster", former)
 			g.Self.Joined.Store(false)
 			g.switchCluster("")
-			err = g.bootstrapper.Retract()
+			err = g.bootstrapper.RetractPromise()
 		}
 		if err != nil && ctx.Err() == nil {
-			g.Stop(fmt.Errorf("join cluster: %w", err))
+			g.StopNode(fmt.Errorf("join cluster: %w", err))
 			return
 		}
 	}
@@ -45,16 +45,16 @@ func (g *Manager) Run(ctx context.Context) {
 func (g *Manager) switchCluster(cluster string) {
 	g.setCluster(cluster)
 	g.Peers.Reset()
-	g.Peers.LeaderChange.Send()
+	g.Peers.LeaderChange.NotifyAll()
 }
 
 // join blocks until this node has bootstrapped, joined or rejoined a cluster.
 func (g *Manager) join(ctx context.Context) error {
-	if err := g.discovery.checkReplacedIsDown(ctx); err != nil {
+	if err := g.discovery.ensureNoOtherClusterAfterRecovery(ctx); err != nil {
 		return err
 	}
 	for {
-		first := !g.started
+		first := !g.backgroundStarted
 		cluster, err := g.bootstrapper.Run(ctx)
 		if err != nil {
 			return err
@@ -63,7 +63,7 @@ func (g *Manager) join(ctx context.Context) error {
 		g.setCluster(cluster.ClusterID)
 		if !cluster.MustJoin && g.Dir.Membership().IsMember() {
 			if first { // otherwise the cluster is new
-				err = g.discovery.checkNotReplaced(ctx)
+				err = g.discovery.ensureClusterNotReplaced(ctx)
 			}
 			if err == nil {
 				err = g.Replica.Start(ctx)
@@ -73,7 +73,7 @@ func (g *Manager) join(ctx context.Context) error {
 			}
 		}
 		if first {
-			g.started = true
+			g.backgroundStarted = true
 			g.wg.Go(func() { g.Forwarder.Run(ctx) })
 			g.wg.Go(func() { g.discovery.run(ctx) })
 		}
@@ -92,22 +92,22 @@ func (g *Manager) awaitAdmission(ctx context.Context, cluster bootstrap.Result) 
 	g.Log.Info("requesting to join cluster", "cluster", cluster.ClusterID, "at", cluster.Address)
 	ctx, cancel := context.WithTimeout(ctx, splitbrain.AdmissionTimeout)
 	defer cancel()
-	for ctx.Err() == nil && !g.Peers.IsDissolved() {
-		changed := g.Peers.LeaderChange.Wait()
+	for ctx.Err() == nil && !g.Peers.IsClusterDissolved() {
+		changed := g.Peers.LeaderChange.Changed()
 		if v := g.Peers.View(); v != nil { // may come from a cluster that replaced the one we asked to join
-			g.Log.Info("admitted to cluster", "cluster", v.Cluster)
-			if err := g.Dir.SetJoined(v.Cluster); err != nil {
+			g.Log.Info("admitted to cluster", "cluster", v.ClusterID)
+			if err := g.Dir.SetJoinedCluster(v.ClusterID); err != nil {
 				return false, err
 			}
-			g.bootstrapper.MarkJoined(v.Cluster)
+			g.bootstrapper.MarkJoined(v.ClusterID)
 			return true, nil
 		}
 		select {
 		case <-ctx.Done():
-		case r := <-g.replaced:
-			g.handleReplacement(r)
+		case r := <-g.replacementReports:
+			g.switchClusterOrStop(r)
 		case <-changed:
-		case <-time.After(leaderlessSearchInterval):
+		case <-time.After(leaderlessDiscoveryInterval):
 		}
 	}
 	g.switchCluster("")
@@ -126,24 +126,24 @@ func (g *Manager) maintainRole(ctx context.Context) {
 			g.Peers.Save(g.Dir, g.Log)
 		}
 		changed := g.Peers.Changed()
-		if g.Peers.IsDissolved() && g.Replica.Instance() == nil {
+		if g.Peers.IsClusterDissolved() && g.Replica.Instance() == nil {
 			if _, last := g.Dir.StoredTermAndIndex(); last == 0 {
 				return
 			}
 		}
 		err := g.syncRole(ctx)
 		if err != nil && ctx.Err() == nil {
-			g.Stop(fmt.Errorf("change this node's role: %w", err))
+			g.StopNode(fmt.Errorf("change this node's role: %w", err))
 		}
 		select {
 		case <-ctx.Done():
 			return
-		case reason := <-g.restart:
+		case reason := <-g.restartRequests:
 			if err := g.restartRaft(ctx, reason); err != nil && ctx.Err() == nil {
-				g.Stop(fmt.Errorf("restart raft: %w", err))
+				g.StopNode(fmt.Errorf("restart raft: %w", err))
 			}
-		case r := <-g.replaced:
-			g.handleReplacement(r)
+		case r := <-g.replacementReports:
+			g.switchClusterOrStop(r)
 		case <-changed:
 		case <-ticker.C:
 		}
@@ -160,7 +160,7 @@ func (g *Manager) restartRaft(ctx context.Context, reason string) error {
 		return err // a closing node keeps its state, so raft must not replay the log onto it
 	}
 	select {
-	case <-g.restart: // discard a request that was meant for the stopped instance
+	case <-g.restartRequests: // discard a request that was meant for the stopped instance
 	default:
 	}
 	return g.Replica.Start(ctx)
@@ -168,7 +168,7 @@ func (g *Manager) restartRaft(ctx context.Context, reason string) error {
 
 const (
 	roleCheckInterval = time.Second
-	savePeersInterval = 5 * time.Second // how often peers' progress is persisted, for rollback detection
+	savePeersInterval = 5 * time.Second // how often the peers' log positions are saved, to detect rolled-back disks
 )
 
 // syncRole starts or stops raft on this node to match the leader's view of the cluster.
@@ -180,51 +180,58 @@ func (g *Manager) syncRole(ctx context.Context) error {
 	if view == nil || ctx.Err() != nil {
 		return nil
 	}
-	if len(view.Replaced) > len(g.Dir.Membership().Replaced) {
-		if err := g.Dir.UpdateMembership(func(m *store.Membership) { m.Replaced = view.Replaced }); err != nil {
+	if len(view.ReplacedClusterIDs) > len(g.Dir.Membership().PreviousClusterIDs) {
+		if err := g.Dir.UpdateMembership(func(m *store.Membership) { m.PreviousClusterIDs = view.ReplacedClusterIDs }); err != nil {
 			return err
 		}
-		g.setCluster(view.Cluster)
+		g.setCluster(view.ClusterID)
 	}
 	m := g.Replica.Instance()
 	listed := view.HasMember(g.Self.ID)
 	switch {
 	case listed && m == nil && !g.Self.Leaving.Load():
-		if err := g.Dir.UpdateMembership(func(m *store.Membership) { m.Removed = false }); err != nil {
+		if err := g.Dir.UpdateMembership(func(m *store.Membership) { m.RemovedFromCluster = false }); err != nil {
 			return err
 		}
 		g.Log.Info("becoming a cluster member")
 		return g.Replica.Start(ctx)
-	case !listed && m != nil && g.wasRemoved(m, view):
-		if g.Dir.CheckPresent() != nil {
-			return fmt.Errorf("the data directory %s was deleted and the cluster has removed this node; "+
-				"restart it to join as a new member", g.Dir.Path())
+	case !listed && m != nil && g.viewConfirmsRemoval(m, view):
+		if g.Dir.CheckNotDeleted() != nil {
+			return fmt.Errorf("the data directory %s was deleted and the cluster has removed this node. "+
+				"To fix: restart it to join as a new member", g.Dir.Path())
 		}
 		g.Log.Info("no longer a cluster member; continuing as a proxy")
 		if err := g.Replica.Stop(ctx.Err() != nil); err != nil {
 			return err
 		}
-		return g.Dir.UpdateMembership(func(m *store.Membership) { m.Removed = true })
+		return g.Dir.UpdateMembership(func(m *store.Membership) { m.RemovedFromCluster = true })
 	}
 	return nil
 }
 
-// wasRemoved reports whether a cluster view that does not list this node is newer than this node's log. The log may
-// be missing the entry that removed the node, and its last entries may never be committed. However, the leader of a
-// later term has all committed entries, and within the leader's own term this node's entries are a prefix of the
-// leader's.
-func (g *Manager) wasRemoved(m *replica.Instance, view *peers.View) bool {
+// viewConfirmsRemoval reports whether this node has really been removed from the cluster, given a view that does not list
+// it as a member. The view might instead be older than the change that added this node.
+//
+// The node was removed if its own Raft configuration omits it, or if the view is newer than its log. The second
+// test is needed because the node may never receive the entry that removed it.
+//
+// A view from a later term than the node's last entry is newer, because the leader of that term has all
+// committed entries. Within the same term, the node's log is a prefix of the leader's, so the indexes can be
+// compared.
+func (g *Manager) viewConfirmsRemoval(m *replica.Instance, view *peers.ClusterView) bool {
 	c, _ := m.Configuration()
-	if len(c.Servers) > 0 && !replica.Contains(c, raft.ServerID(g.Self.ID)) {
+	if len(c.Servers) > 0 && !replica.ContainsServer(c, raft.ServerID(g.Self.ID)) {
 		return true
 	}
-	end := m.LogEnd()
-	return end.Term < view.Term || end.Term == view.Term && view.Index != replica.PendingIndex && view.Index > end.Index
+	end := m.LastLogPosition()
+	return end.Term < view.Term || end.Term == view.Term && view.ConfigIndex != replica.UncommittedConfigIndex && view.ConfigIndex > end.Index
 }
 
-// markLogInitialized records in the data directory that this node has a log, and whether it has ever had peers. The
-// node only reports its log to the leader afterward, so it never becomes a voter with a directory that could lose its
-// log unnoticed.
+// markLogInitialized records in the data directory that this node has a Raft log, and whether it has ever had
+// peers. With that record, the node can detect at startup that its log has gone missing.
+//
+// The node does not report its log position to the leader until the record is written. It therefore cannot
+// become a voter while a lost log would go unnoticed.
 func (g *Manager) markLogInitialized() error {
 	m := g.Replica.Instance()
 	if m == nil || m.Raft.LastIndex() == 0 {
@@ -236,28 +243,30 @@ func (g *Manager) markLogInitialized() error {
 	})
 }
 
-// replacement is a report that a cluster has been replaced by another.
-type replacement struct {
-	cluster string     // ID of the replaced cluster
-	by      peer.Hello // a node of the new cluster
+// replacementReport is a report that a cluster has been replaced by another.
+type replacementReport struct {
+	replacedClusterID string     // ID of the replaced cluster
+	newClusterHello   peer.Hello // a node of the new cluster
 }
 
-// handleReplacement handles the replacement of this node's cluster. A proxy joins the new cluster and notifies its
-// clients that their holds are lost. A node that has a log from the old cluster stops, because it must neither join
-// the new cluster with that log nor revive the old one.
-func (g *Manager) handleReplacement(r replacement) {
-	by := r.by
-	if r.cluster != g.Self.Cluster() {
+// switchClusterOrStop acts on a report that this node's cluster has been replaced by another one.
+//
+// A proxy without a log joins the new cluster and notifies its clients that their holds are lost. A node that
+// has a log from the old cluster stops instead, because it must neither bring that log into the new cluster nor
+// revive the old one.
+func (g *Manager) switchClusterOrStop(r replacementReport) {
+	by := r.newClusterHello
+	if r.replacedClusterID != g.Self.ClusterID() {
 		return // this node has switched clusters since the report
 	}
 	if _, last := g.Dir.StoredTermAndIndex(); g.Replica.Instance() != nil || last > 0 {
-		g.Stop(g.splitBrainError(splitbrain.Replacement, by))
+		g.StopNode(g.splitBrainError(splitbrain.OtherIsReplacement, by))
 		return
 	}
 	g.Log.Error("cluster was replaced; joining the new cluster and dropping all locks held through this node",
-		"cluster", r.cluster, "by", by.ClusterID)
-	if err := g.Dir.SwitchCluster(by.ClusterID, by.Ancestors); err != nil {
-		g.Stop(fmt.Errorf("switch to replacement cluster: %w", err))
+		"cluster", r.replacedClusterID, "by", by.ClusterID)
+	if err := g.Dir.SwitchCluster(by.ClusterID, by.ReplacedClusterIDs); err != nil {
+		g.StopNode(fmt.Errorf("switch to replacement cluster: %w", err))
 		return
 	}
 	g.bootstrapper.MarkJoined(by.ClusterID)

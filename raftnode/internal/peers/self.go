@@ -14,8 +14,8 @@ type Self struct {
 	Name        string
 	Meta        peer.NodeMeta
 	ClusterName func() string // returns "" if the cluster has no name
-	Instance    string        // chosen at random on each start
-	Started     time.Time
+	InstanceID  string        // chosen at random on each start
+	StartedAt   time.Time
 
 	Joined  atomic.Bool // the node belongs to a cluster
 	Leaving atomic.Bool // the node is leaving its cluster
@@ -29,8 +29,8 @@ type Self struct {
 
 // clusterLineage is a cluster ID and the IDs of the clusters that it has replaced through recovery, newest first.
 type clusterLineage struct {
-	cluster  string
-	replaced []string
+	clusterID          string
+	replacedClusterIDs []string
 }
 
 // Address returns the host:port that peers dial; empty until the peer port is open.
@@ -63,9 +63,9 @@ func (s *Self) UpdateStatus(f func(*peer.NodeStatus)) bool {
 	}
 }
 
-// SetCluster sets this node's cluster ID and the IDs of the clusters that it has replaced through recovery. Every
-// node sends both in its hello, so a member of a replaced cluster stops as soon as it contacts any node of the new
-// one.
+// SetCluster sets this node's cluster ID and the IDs of the clusters that this cluster has replaced through
+// recovery. Every node sends these IDs in its handshake. A member of a replaced cluster therefore finds out, and
+// stops, as soon as it contacts any node of the new cluster.
 func (s *Self) SetCluster(cluster string, replaced []string) {
 	s.lineage.Store(&clusterLineage{cluster, replaced})
 }
@@ -78,23 +78,23 @@ func (s *Self) loadLineage() clusterLineage {
 	return clusterLineage{}
 }
 
-// Cluster returns the ID of this node's cluster; empty if it has none.
-func (s *Self) Cluster() string { return s.loadLineage().cluster }
+// ClusterID returns the ID of this node's cluster; empty if it has none.
+func (s *Self) ClusterID() string { return s.loadLineage().clusterID }
 
-// Replaced returns the IDs of the clusters that this node's cluster has replaced through recovery, newest first.
-func (s *Self) Replaced() []string { return s.loadLineage().replaced }
+// ReplacedClusterIDs returns the IDs of the clusters that this node's cluster has replaced through recovery, newest first.
+func (s *Self) ReplacedClusterIDs() []string { return s.loadLineage().replacedClusterIDs }
 
-// Identity returns the identity that this node presents to its peers. incarnation is the progress of its data
-// directory.
+// Identity returns the identity that this node presents to its peers. incarnation describes how far this node's
+// data directory has advanced, which lets peers detect a directory that was rolled back.
 func (s *Self) Identity(incarnation peer.Incarnation) peer.Identity {
-	incarnation.Instance = s.Instance
-	g := s.loadLineage() // read once: a cluster must not name itself as replaced
-	return peer.Identity{ClusterName: s.ClusterName(), ClusterID: g.cluster, Ancestors: g.replaced,
+	incarnation.InstanceID = s.InstanceID
+	g := s.loadLineage() // load once; after a concurrent change, the cluster could appear as its own ancestor
+	return peer.Identity{ClusterName: s.ClusterName(), ClusterID: g.clusterID, ReplacedClusterIDs: g.replacedClusterIDs,
 		NodeID: s.ID, Name: s.Name, Address: s.Address(), Incarnation: incarnation, Meta: s.Meta}
 }
 
 // Describe returns this node's entry for the cluster view, with the role set to Proxy.
 func (s *Self) Describe() Node {
-	return Node{ID: s.ID, Name: s.Name, Address: s.Address(), Role: Proxy, Zone: s.Meta.Zone, Release: s.Meta.Release,
-		Ephemeral: s.Meta.Ephemeral, Level: s.Meta.FeatureLevel, NodeStatus: s.Status()}
+	return Node{ID: s.ID, Name: s.Name, Address: s.Address(), Role: Proxy, Zone: s.Meta.Zone, Release: s.Meta.ReleaseVersion,
+		Ephemeral: s.Meta.Ephemeral, MaxFeatureLevel: s.Meta.FeatureLevel, NodeStatus: s.Status()}
 }

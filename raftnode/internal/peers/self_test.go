@@ -19,8 +19,8 @@ func TestIdentity_ClusterChanges_IsNeverItsOwnAncestor(t *testing.T) {
 		}
 	})
 	for range 100_000 {
-		if i := self.Identity(peer.Incarnation{}); slices.Contains(i.Ancestors, i.ClusterID) {
-			t.Errorf("cluster %s has replaced %v", i.ClusterID, i.Ancestors)
+		if i := self.Identity(peer.Incarnation{}); slices.Contains(i.ReplacedClusterIDs, i.ClusterID) {
+			t.Errorf("cluster %s has replaced %v", i.ClusterID, i.ReplacedClusterIDs)
 			break
 		}
 	}

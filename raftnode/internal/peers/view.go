@@ -30,44 +30,44 @@ const (
 	Lagging     HealthStatus = "lagging"     // reachable, but has not received or applied recent entries
 )
 
-// View is the cluster as seen by its leader, covering both members and proxies. The leader sends it in its responses
+// ClusterView is the cluster as seen by its leader, covering both members and proxies. The leader sends it in its responses
 // to pings, so every node has a copy. GET /v1/cluster shows it.
-type View struct {
-	Cluster string     `json:"cluster"`
-	Term    uint64     `json:"term"`
-	Index   uint64     `json:"index"` // index of the Raft configuration
-	Leader  string     `json:"leader"`
-	MinTTL  int64      `json:"min_ttl,omitempty"` // shortest TTL that the leader's timing allows, in nanoseconds
-	Level   uint32     `json:"feature_level"`     // the cluster's feature level
-	Full    string     `json:"full,omitempty"`    // the limit that is causing new leases to be rejected, or ""
-	Nodes   []Node     `json:"nodes"`
-	Epoch   peer.Epoch `json:"epoch"`
+type ClusterView struct {
+	ClusterID    string     `json:"cluster"`
+	Term         uint64     `json:"term"`
+	ConfigIndex  uint64     `json:"index"` // index of the Raft configuration
+	LeaderID     string     `json:"leader"`
+	MinTTL       int64      `json:"min_ttl,omitempty"` // shortest TTL that the leader's timing allows, in nanoseconds
+	FeatureLevel uint32     `json:"feature_level"`     // the cluster's feature level
+	LimitReached string     `json:"full,omitempty"`    // the limit that is causing new leases to be rejected, or ""
+	Nodes        []Node     `json:"nodes"`
+	Epoch        peer.Epoch `json:"epoch"`
 
-	Upgrade autopilot.Upgrade `json:"upgrade,omitzero"` // lets a new leader resume the waiting period
+	Upgrade autopilot.FeatureLevelUpgrade `json:"upgrade,omitzero"` // progress toward the next feature level
 
-	Replaced []string `json:"replaced,omitempty"` // clusters that this one has replaced through recovery, newest first
-	Version  uint64   `json:"version"`            // hash of the content, set by Seal
+	ReplacedClusterIDs []string `json:"replaced,omitempty"` // clusters that this one has replaced through recovery, newest first
+	Version            uint64   `json:"version"`            // hash of the content, set by SortAndSetVersion
 }
 
-// Node describes one node in a View.
+// Node describes one node in the cluster view.
 type Node struct {
-	ID        string `json:"id"`
-	Name      string `json:"name"`
-	Address   string `json:"address"`
-	Role      Role   `json:"role"`
-	Zone      string `json:"zone,omitempty"`
-	Release   string `json:"release,omitempty"`
-	Ephemeral bool   `json:"ephemeral,omitempty"`
-	Level     uint32 `json:"feature_level"` // the highest feature level that it supports
-	Via       string `json:"via,omitempty"` // name of the member that relays it to the leader; "" if direct
+	ID              string `json:"id"`
+	Name            string `json:"name"`
+	Address         string `json:"address"`
+	Role            Role   `json:"role"`
+	Zone            string `json:"zone,omitempty"`
+	Release         string `json:"release,omitempty"`
+	Ephemeral       bool   `json:"ephemeral,omitempty"`
+	MaxFeatureLevel uint32 `json:"feature_level"` // the highest feature level that it supports
+	RelayName       string `json:"via,omitempty"` // name of the member that relays it to the leader; "" if direct
 
-	Health HealthStatus `json:"health,omitempty"`
-	Flaps  int          `json:"flaps,omitempty"` // recent losses of contact with the leader; 0 if there were few
+	Health    HealthStatus `json:"health,omitempty"`
+	FlapCount int          `json:"flaps,omitempty"` // how often it recently became unreachable; 0 unless that was frequent
 	peer.NodeStatus
 }
 
 // Get returns the node with the given ID. It returns the zero Node if there is no such node or v is nil.
-func (v *View) Get(id string) Node {
+func (v *ClusterView) Get(id string) Node {
 	if v != nil {
 		for _, s := range v.Nodes {
 			if s.ID == id {
@@ -79,21 +79,21 @@ func (v *View) Get(id string) Node {
 }
 
 // HealthOf returns a node's health status. If v is nil, every node is Healthy.
-func (v *View) HealthOf(id string) HealthStatus { return v.Get(id).Health }
+func (v *ClusterView) HealthOf(id string) HealthStatus { return v.Get(id).Health }
 
 // HasMember reports whether Raft's configuration lists a node.
-func (v *View) HasMember(id string) bool {
+func (v *ClusterView) HasMember(id string) bool {
 	role := v.Get(id).Role
 	return role == Voter || role == NonVoter
 }
 
 // AreMembersEphemeral reports whether no member has a persistent disk.
-func (v *View) AreMembersEphemeral() bool {
+func (v *ClusterView) AreMembersEphemeral() bool {
 	return !slices.ContainsFunc(v.Nodes, func(s Node) bool { return s.Role != Proxy && !s.Ephemeral })
 }
 
-// Seal sorts the nodes and sets the version. Do not change the view afterwards.
-func (v *View) Seal() {
+// SortAndSetVersion sorts the nodes and sets the version. Do not change the view afterwards.
+func (v *ClusterView) SortAndSetVersion() {
 	slices.SortFunc(v.Nodes, func(a, b Node) int { return cmp.Compare(a.ID, b.ID) })
 	v.Version = 0
 	h := fnv.New64a()

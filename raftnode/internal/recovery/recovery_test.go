@@ -26,7 +26,7 @@ func newQuorumLostDir(t *testing.T) (dir string) {
 	must(t, stable.SetUint64([]byte("CurrentTerm"), 2), logs.StoreLogs([]*raft.Log{
 		{Index: 1, Term: 1, Type: raft.LogConfiguration, Data: raft.EncodeConfiguration(three)},
 		{Index: 2, Term: 2, Type: raft.LogCommand, Data: lease.AppendEntry(nil, &boot)},
-	}), d.SetJoined("old"), d.UpdateMembership(func(m *store.Membership) { m.LogInitialized, m.HadPeers = true, true }), d.Close())
+	}), d.SetJoinedCluster("old"), d.UpdateMembership(func(m *store.Membership) { m.LogInitialized, m.HadPeers = true, true }), d.Close())
 	return dir
 }
 
@@ -51,31 +51,31 @@ func TestRun_Resumed_ReportsTokenFromLog(t *testing.T) {
 	dir := newQuorumLostDir(t)
 	file := filepath.Join(dir, "membership.json")
 	d := open(t, store.OpenOffline, dir)
-	log, err := Replay(d)
+	log, err := ReplayLog(d)
 	must(t, err)
-	first := recoveryEntries{id: d.NodeID(), now: time.Now()}
-	must(t, first.prepare(log))
+	first := entryBuilder{nodeID: d.NodeID(), now: time.Now()}
+	must(t, first.chooseMinToken(log))
 	var midRecovery []byte
 	_, err = d.Recover("new", func(term, index uint64) []*raft.Log {
 		midRecovery, err = os.ReadFile(file)
-		return first.entries(term, index)
+		return first.buildEntries(term, index)
 	})
 	must(t, err, d.Close(), os.WriteFile(file, midRecovery, 0o600))
 
-	var s Source
-	result, err := Run(dir, "test", func(found Source) error { s = found; return nil })
+	var s SourceDir
+	result, err := Run(dir, "test", func(found SourceDir) error { s = found; return nil })
 	must(t, err)
 	d = open(t, store.OpenOffline, dir)
-	log, err = Replay(d)
+	log, err = ReplayLog(d)
 	must(t, err, d.Close())
-	if last := log.State.LastToken(); !s.Unfinished || result.Token != last || last != first.minToken {
-		t.Errorf("tokens are to be above %d, and the last one is %d; unfinished: %v", result.Token, last, s.Unfinished)
+	if last := log.State.LastToken(); !s.RecoveryInterrupted || result.TokenFloor != last || last != first.minToken {
+		t.Errorf("tokens are to be above %d, and the last one is %d; unfinished: %v", result.TokenFloor, last, s.RecoveryInterrupted)
 	}
 }
 
 func TestNewClusterID_IdentifiesSourceNode(t *testing.T) {
 	id := newClusterID("n_a")
-	if !IsFrom(id, "n_a") || IsFrom(id, "n_b") || IsFrom("", "n_a") || id == newClusterID("n_a") {
+	if !IsRecoveredFrom(id, "n_a") || IsRecoveredFrom(id, "n_b") || IsRecoveredFrom("", "n_a") || id == newClusterID("n_a") {
 		t.Errorf("%s does not name its node alone, or is not random", id)
 	}
 }

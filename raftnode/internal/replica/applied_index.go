@@ -7,50 +7,53 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// commandGaps tracks the log entries that the state machine never sees: raft's internal entries (no-ops, barriers and
-// configurations) and entries covered by a snapshot. The state machine only knows the index of its last command, so
-// these entries count as applied once it has reached them.
+// nonCommandTracker tracks the log indexes that the state machine never sees: those of raft's own entries (no-ops,
+// barriers and configurations) and those covered by a snapshot.
 //
-// The gaps are kept in memory so that status requests never block on a hung disk. commandGaps is safe for concurrent
+// It is needed to compute the applied index. The state machine knows only the index of its last command, so it
+// would appear to lag whenever the log continues with other entries. The indexes are kept in memory rather than
+// read from the log, so that a status request never blocks on a hung disk. nonCommandTracker is safe for concurrent
 // use.
-type commandGaps struct {
-	mu       sync.Mutex
-	internal []uint64 // indexes of raft's own entries, in ascending order
-	snapshot uint64   // index of the newest snapshot
+type nonCommandTracker struct {
+	mu                sync.Mutex
+	nonCommandIndexes []uint64 // indexes of raft's own entries, in ascending order
+	snapshotIndex     uint64   // index of the newest snapshot
 }
 
-// recordEntries records consecutive log entries, which replace those at the same and higher indexes.
-func (g *commandGaps) recordEntries(entries ...*raft.Log) {
+// recordEntries records which of the given consecutive log entries are not commands. The entries overwrite any that
+// were recorded earlier at the same or higher indexes.
+func (g *nonCommandTracker) recordEntries(entries ...*raft.Log) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	kept, _ := slices.BinarySearch(g.internal, entries[0].Index)
-	g.internal = g.internal[:kept]
+	kept, _ := slices.BinarySearch(g.nonCommandIndexes, entries[0].Index)
+	g.nonCommandIndexes = g.nonCommandIndexes[:kept]
 	for _, e := range entries {
 		if e.Type != raft.LogCommand {
-			g.internal = append(g.internal, e.Index)
+			g.nonCommandIndexes = append(g.nonCommandIndexes, e.Index)
 		}
 	}
 }
 
 // recordSnapshot records that a snapshot has been stored completely.
-func (g *commandGaps) recordSnapshot(index uint64) {
+func (g *nonCommandTracker) recordSnapshot(index uint64) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	g.snapshot = max(g.snapshot, index)
+	g.snapshotIndex = max(g.snapshotIndex, index)
 }
 
-// advance returns the applied index: the index of the last applied command, plus the gap that follows it, up to
-// limit. It forgets the entries before that command.
-func (g *commandGaps) advance(command, limit uint64) uint64 {
+// advanceAppliedIndex returns the applied index, given the index of the last applied command. It moves past a newer
+// snapshot and past the non-command entries that directly follow, but not beyond limit. It also discards the recorded
+// indexes that are no longer needed.
+func (g *nonCommandTracker) advanceAppliedIndex(command, limit uint64) uint64 {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	applied := command
-	if g.snapshot <= limit {
-		applied = max(applied, g.snapshot)
+	if g.snapshotIndex <= limit {
+		applied = max(applied, g.snapshotIndex)
 	}
-	passed, _ := slices.BinarySearch(g.internal, applied+1)
-	g.internal = g.internal[passed:]
-	for _, index := range g.internal {
+	passed, _ := slices.BinarySearch(g.nonCommandIndexes, applied+1)
+	g.nonCommandIndexes = g.nonCommandIndexes[passed:]
+	for _, index := range g.nonCommandIndexes {
 		if index != applied+1 || index > limit {
 			break
 		}
@@ -59,38 +62,39 @@ func (g *commandGaps) advance(command, limit uint64) uint64 {
 	return applied
 }
 
-// gapTrackingLog is a log store that reports new entries to gaps.
-type gapTrackingLog struct {
+// trackingLogStore is a log store that reports each new entry to a nonCommandTracker.
+type trackingLogStore struct {
 	raft.LogStore
-	gaps *commandGaps
+	nonCommands *nonCommandTracker
 }
 
 // IsMonotonic implements raft.MonotonicLogStore, like the store that it wraps.
-func (l gapTrackingLog) IsMonotonic() bool {
+func (l trackingLogStore) IsMonotonic() bool {
 	inner, ok := l.LogStore.(raft.MonotonicLogStore)
 	return ok && inner.IsMonotonic()
 }
 
-func (l gapTrackingLog) StoreLog(entry *raft.Log) error { return l.StoreLogs([]*raft.Log{entry}) }
+func (l trackingLogStore) StoreLog(entry *raft.Log) error { return l.StoreLogs([]*raft.Log{entry}) }
 
-func (l gapTrackingLog) StoreLogs(entries []*raft.Log) error {
+func (l trackingLogStore) StoreLogs(entries []*raft.Log) error {
 	if len(entries) > 0 {
-		l.gaps.recordEntries(entries...)
+		l.nonCommands.recordEntries(entries...)
 	}
 	return l.LogStore.StoreLogs(entries)
 }
 
-// gapTrackingSink is a snapshot sink that reports the snapshot to gaps once it is complete.
-type gapTrackingSink struct {
+// trackingSnapshotSink is a snapshot sink that reports the snapshot's index to a nonCommandTracker once the snapshot is
+// complete.
+type trackingSnapshotSink struct {
 	raft.SnapshotSink
-	gaps  *commandGaps
-	index uint64
+	nonCommands *nonCommandTracker
+	index       uint64
 }
 
-func (s gapTrackingSink) Close() error {
+func (s trackingSnapshotSink) Close() error {
 	if err := s.SnapshotSink.Close(); err != nil {
 		return err
 	}
-	s.gaps.recordSnapshot(s.index)
+	s.nonCommands.recordSnapshot(s.index)
 	return nil
 }

@@ -6,12 +6,12 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-func TestCommandGaps_Advance_SkipsOnlyQueuedNonCommands(t *testing.T) {
-	var g commandGaps
+func TestNonCommandTracker_Advance_SkipsOnlyQueuedNonCommands(t *testing.T) {
+	var g nonCommandTracker
 	entry := func(index uint64, kind raft.LogType) *raft.Log { return &raft.Log{Index: index, Type: kind} }
 	check := func(when string, command, queued, want uint64) {
 		t.Helper()
-		if got := g.advance(command, queued); got != want {
+		if got := g.advanceAppliedIndex(command, queued); got != want {
 			t.Errorf("%s: applied index %d, want %d", when, got, want)
 		}
 	}

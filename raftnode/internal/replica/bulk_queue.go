@@ -2,68 +2,81 @@ package replica
 
 import "github.com/sidelock/sidelock/lease"
 
+const (
+	// largeValueThresholdBytes is the size above which a value write waits in the bulk queue.
+	largeValueThresholdBytes = 1 << 10
+	// maxBulkQueueSkips is the number of consecutive batches that may leave out a waiting large write.
+	maxBulkQueueSkips = 3
+	// maxBulkQueueBytes limits the total size of the commands in the bulk queue.
+	maxBulkQueueBytes = 4 << 20
+)
+
 // QueueOptions controls how a command is scheduled in a [Queue].
 type QueueOptions struct {
-	Priority bool // the command may use the reserved capacity
-	Large    bool // the command writes a large value and may be overtaken
-	// Lock names the lock whose value the command writes or whose grant it releases. The command never overtakes an
-	// earlier write to that lock's value, because a client may write a value and release the lock without waiting in
-	// between. A command that terminates a whole lease does overtake writes; otherwise it, and everything queued
-	// behind it, would have to wait for the writes to all locks.
-	Lock string
+	Priority     bool // the command may use the reserved capacity
+	IsLargeWrite bool // the command writes a large value and may be overtaken
+	// LockName is the name of the lock whose value the command writes, or that it releases. The command never overtakes
+	// an earlier write to that lock's value. This matters when a client writes a value and then releases the lock
+	// without waiting for the write to finish.
+	//
+	// It is empty for a command that revokes a whole lease, so such a command can overtake writes. Otherwise it
+	// would have to wait for the writes to all locks, and would delay every command behind it.
+	LockName string
 }
 
 // QueueOptionsFor returns the queue options for a command.
 func QueueOptionsFor(c *lease.Command) QueueOptions {
-	r := QueueOptions{Priority: HasPriority(c.Op), Large: c.Write != nil && len(c.Write.Data) > largeValueBytes}
+	r := QueueOptions{Priority: HasPriority(c.Op), IsLargeWrite: c.NewLockValue != nil && len(c.NewLockValue.Data) > largeValueThresholdBytes}
 	switch c.Op {
-	case lease.OpStore, lease.OpRelease, lease.OpForceRelease, lease.OpDisconnect:
-		r.Lock = c.Name
+	case lease.OpStoreLockValue, lease.OpRelease, lease.OpForceRelease, lease.OpDisconnect:
+		r.LockName = c.Name
 	case lease.OpAcquire:
-		if c.Write != nil {
-			r.Lock = c.Name
+		if c.NewLockValue != nil {
+			r.LockName = c.Name
 		}
 	}
 	return r
 }
 
-// bulkQueue is a FIFO queue of large value writes and of the commands that must not overtake them. A log entry
-// carries at most one large value. While other commands are waiting, up to maxOvertakes entries may overtake it.
+// bulkQueue holds writes of large values, so that they do not delay lock operations. It also holds later commands
+// for the same locks, which must stay behind those writes. Its order is FIFO. A log entry carries at most one large
+// value, and while ordinary commands are waiting, up to maxBulkQueueSkips entries in a row carry none.
 type bulkQueue struct {
-	waiting   []*Proposal
-	bytes     int
-	locks     map[string]int // number of queued commands per lock; later ones must queue behind them
-	overtaken int            // number of entries that have overtaken the first write
+	proposals    []*Proposal
+	queuedBytes  int
+	countByLock  map[string]int // number of queued commands per lock; later ones must queue behind them
+	timesSkipped int            // number of batches that have left out the first write
 }
 
 func (l *bulkQueue) push(p *Proposal) {
-	l.waiting = append(l.waiting, p)
-	l.locks[p.opts.Lock]++
-	l.bytes += len(p.Command)
+	l.proposals = append(l.proposals, p)
+	l.countByLock[p.opts.LockName]++
+	l.queuedBytes += len(p.Command)
 }
 
-// next removes and returns the next large write, along with the commands that were only waiting for it. It returns
-// nil if other commands should overtake the write.
-func (l *bulkQueue) next(othersWaiting bool) (batch []*Proposal) {
-	if len(l.waiting) == 0 {
+// takeBatch removes and returns the commands to include in the next batch: at most one large write, and the small
+// commands around it in the queue. If othersWaiting is true, it returns nil instead so that ordinary commands go
+// first, but at most maxBulkQueueSkips times in a row.
+func (l *bulkQueue) takeBatch(othersWaiting bool) (batch []*Proposal) {
+	if len(l.proposals) == 0 {
 		return nil
 	}
-	if othersWaiting && l.overtaken < maxOvertakes {
-		l.overtaken++
+	if othersWaiting && l.timesSkipped < maxBulkQueueSkips {
+		l.timesSkipped++
 		return nil
 	}
-	l.overtaken = 0
+	l.timesSkipped = 0
 	hasLarge, size := false, 0
-	for len(l.waiting) > 0 && !(hasLarge && l.waiting[0].opts.Large) && len(batch) < maxBatchCommands/2 && size < maxBatchBytes/2 {
-		p := l.waiting[0]
-		l.waiting = l.waiting[1:]
-		l.bytes -= len(p.Command)
-		if l.locks[p.opts.Lock]--; l.locks[p.opts.Lock] == 0 {
-			delete(l.locks, p.opts.Lock)
+	for len(l.proposals) > 0 && !(hasLarge && l.proposals[0].opts.IsLargeWrite) && len(batch) < maxBatchCommands/2 && size < maxBatchBytes/2 {
+		p := l.proposals[0]
+		l.proposals = l.proposals[1:]
+		l.queuedBytes -= len(p.Command)
+		if l.countByLock[p.opts.LockName]--; l.countByLock[p.opts.LockName] == 0 {
+			delete(l.countByLock, p.opts.LockName)
 		}
-		if p.Claim() {
+		if p.TryTakeOwnership() {
 			batch, size = append(batch, p), size+len(p.Command)
-			hasLarge = hasLarge || p.opts.Large
+			hasLarge = hasLarge || p.opts.IsLargeWrite
 		}
 	}
 	return batch

@@ -22,7 +22,7 @@ func newQueueFixture(t *testing.T) *queueFixture {
 
 func (r *queueFixture) push(name string, c lease.Command) {
 	r.Helper()
-	p := &Proposal{Command: lease.Append(nil, &c), Done: func(lease.Result, error) {}}
+	p := &Proposal{Command: lease.AppendMessage(nil, &c), OnResult: func(lease.Result, error) {}}
 	r.names[p] = name
 	if err := r.Push(p, QueueOptionsFor(&c)); err != nil {
 		r.Fatalf("%s: %v", name, err)
@@ -31,19 +31,19 @@ func (r *queueFixture) push(name string, c lease.Command) {
 
 func (r *queueFixture) pushWrite(name, lock string, size int) {
 	r.Helper()
-	r.push(name, lease.Command{Op: lease.OpStore, Name: lock, Write: &lease.Write{Data: strings.Repeat("x", size)}})
+	r.push(name, lease.Command{Op: lease.OpStoreLockValue, Name: lock, NewLockValue: &lease.LockValueWrite{Data: strings.Repeat("x", size)}})
 }
 
 func (r *queueFixture) pushAcquire(name, lock string) {
 	r.Helper()
-	r.push(name, lease.Command{Op: lease.OpAcquire, Space: lease.Locks, Name: lock})
+	r.push(name, lease.Command{Op: lease.OpAcquire, Kind: lease.KindLock, Name: lock})
 }
 
 func (r *queueFixture) wantBatches(want ...string) {
 	r.Helper()
 	for i, names := range want {
 		var got []string
-		for _, p := range r.Take() {
+		for _, p := range r.TakeBatch() {
 			got = append(got, r.names[p])
 		}
 		if !slices.Equal(got, strings.Fields(names)) {
@@ -68,7 +68,7 @@ func TestTake_LargeWritesQueued_AcquiresOvertake(t *testing.T) {
 
 func TestTake_SmallWrites_ShareBatchWithAcquires(t *testing.T) {
 	r := newQueueFixture(t)
-	r.pushWrite("v1", "a", largeValueBytes)
+	r.pushWrite("v1", "a", largeValueThresholdBytes)
 	r.pushAcquire("l", "l")
 	r.pushWrite("v2", "b", 0)
 	r.wantBatches("v1 l v2", "")
@@ -77,16 +77,16 @@ func TestTake_SmallWrites_ShareBatchWithAcquires(t *testing.T) {
 // A client may write a value and release the lock without waiting in between. The write must not be lost.
 func TestTake_CommandsForSameLock_StayFIFO(t *testing.T) {
 	large := lease.MaxLockValueBytes
-	end := func(op lease.Op) lease.Command { return lease.Command{Op: op, Space: lease.Locks, Name: "a"} }
+	end := func(op lease.Op) lease.Command { return lease.Command{Op: op, Kind: lease.KindLock, Name: "a"} }
 	for name, c := range map[string]lease.Command{"release": end(lease.OpRelease), "force": end(lease.OpForceRelease),
-		"disconnect": end(lease.OpDisconnect), "delete": {Op: lease.OpStore, Name: "a"}} {
+		"disconnect": end(lease.OpDisconnect), "delete": {Op: lease.OpStoreLockValue, Name: "a"}} {
 		r := newQueueFixture(t)
 		r.pushWrite("v1", "a", large)
 		r.push(name, c)
 		r.pushWrite("v2", "a", 1)
 		r.pushAcquire("l", "a")
-		r.push("renew", lease.Command{Op: lease.OpRenew, Space: lease.Locks, Name: "a"})
-		r.push("other", lease.Command{Op: lease.OpRelease, Space: lease.Locks, Name: "b"})
+		r.push("renew", lease.Command{Op: lease.OpRenew, Kind: lease.KindLock, Name: "a"})
+		r.push("other", lease.Command{Op: lease.OpRelease, Kind: lease.KindLock, Name: "b"})
 		r.wantBatches("l renew other", "v1 "+name+" v2", "")
 	}
 }
@@ -99,13 +99,13 @@ func TestTake_RevokeAndRelease_OvertakeWritesToOtherLocks(t *testing.T) {
 		r.pushWrite("v", "a", lease.MaxLockValueBytes)
 	}
 	r.push("revoke", lease.Command{Op: lease.OpRevokeLease})
-	r.push("release", lease.Command{Op: lease.OpRelease, Space: lease.Locks, Name: "b"})
+	r.push("release", lease.Command{Op: lease.OpRelease, Kind: lease.KindLock, Name: "b"})
 	r.wantBatches("revoke release")
 }
 
 func TestPush_BulkQueueFull_AcceptsOtherCommands(t *testing.T) {
 	q := NewQueue()
-	value := QueueOptions{Large: true, Lock: "a"}
+	value := QueueOptions{IsLargeWrite: true, LockName: "a"}
 	for range maxBulkQueueBytes / (32 << 10) {
 		if err := q.Push(newTestProposal(32<<10), value); err != nil {
 			t.Fatal(err)
@@ -114,10 +114,10 @@ func TestPush_BulkQueueFull_AcceptsOtherCommands(t *testing.T) {
 	if err := q.Push(newTestProposal(1), value); !errors.Is(err, ErrQueueFull) {
 		t.Errorf("beyond the limit: %v", err)
 	}
-	if err := q.Push(newTestProposal(1), QueueOptions{Lock: "a"}); err != nil {
+	if err := q.Push(newTestProposal(1), QueueOptions{LockName: "a"}); err != nil {
 		t.Errorf("a release: %v", err)
 	}
-	q.Take()
+	q.TakeBatch()
 	if err := q.Push(newTestProposal(1), value); err != nil {
 		t.Errorf("after a batch was taken: %v", err)
 	}

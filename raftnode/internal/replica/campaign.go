@@ -14,21 +14,21 @@ const (
 	maxCampaignBackoff = 16 * time.Millisecond
 )
 
-// prewarmInterval is how often a voter exercises its connections to the other voters. Peers close idle connections
-// after five minutes.
+// prewarmInterval is how often a voter uses its connections to the other voters to keep them open. Peers close a
+// connection after five idle minutes.
 const prewarmInterval = time.Minute
 
-// campaign makes raft start an election immediately if this node would win it. It does so in two cases:
+// maybeCampaign starts a Raft election if raft would be slow to start one itself and this node would win. It returns a
+// channel that fires when the next attempt is due, or nil if no retry is needed. It acts in two cases.
 //
-//   - The leader is known to be down (peer.Transport.LeaderDown). On its own, raft would wait for the heartbeat
-//     timeout.
-//   - This voter has the only copy of its own demotion. Its log is the longest, so it votes for no other candidate,
-//     yet hashicorp/raft does not let it campaign. If the leader that wrote the demotion is lost, a quorum of voters
-//     might never elect another. In Raft, such a server keeps campaigning until the change is committed (Raft thesis,
-//     section 4.2.2). It then wins, commits the demotion and steps down.
+// In the first case, the transport has found that the leader is down. On its own, raft would wait for the heartbeat
+// timeout.
 //
-// campaign returns a channel that fires when the next attempt is due, or nil if no retry is needed.
-func (m *monitor) campaign(now time.Time) <-chan time.Time {
+// In the second case, the leader wrote this voter's demotion and then failed, and only this voter has the entry.
+// Its log is the longest, so it votes for no other candidate. But hashicorp/raft does not let it campaign either,
+// so the cluster might never elect a leader. The Raft thesis (section 4.2.2) has such a server campaign until its
+// demotion is committed: it wins, commits the demotion and steps down. This is the "Pending demotion" workaround.
+func (m *raftMonitor) maybeCampaign(now time.Time) <-chan time.Time {
 	_, leader := m.instance.Raft.LeaderWithID()
 	c, _ := m.instance.Configuration()
 	if leader != "" || !m.instance.demotionPending() {
@@ -38,29 +38,31 @@ func (m *monitor) campaign(now time.Time) <-chan time.Time {
 	if m.instance.Transport.LeaderDown() && IsVoter(c, m.cfg.ID) {
 		downLeader = leader
 	} else {
-		m.backoff = minCampaignBackoff
+		m.campaignBackoff = minCampaignBackoff
 	}
-	if downLeader == "" && now.Sub(m.leaderlessSince) <= 4*m.cfg.Timing.Election {
+	if downLeader == "" && now.Sub(m.leaderlessSince) <= 4*m.cfg.Timing.ElectionTimeout {
 		return nil
 	}
 	m.leaderlessSince = now
-	if m.wouldWin(c, downLeader) && len(m.stateChanged) == 0 { // otherwise raft's state has changed meanwhile
-		m.instance.Transport.Campaign()
+	if m.wouldWinElection(c, downLeader) && len(m.stateChanged) == 0 { // otherwise raft's state has changed meanwhile
+		m.instance.Transport.StartElection()
 		m.cfg.Log.Info("triggered an election", "lost_leader", m.hooks.NameOf(string(leader)))
 		return nil
 	}
-	retry := time.After(m.backoff)
-	m.backoff = min(2*m.backoff, maxCampaignBackoff)
+	retry := time.After(m.campaignBackoff)
+	m.campaignBackoff = min(2*m.campaignBackoff, maxCampaignBackoff)
 	return retry
 }
 
-// wouldWin reports whether a quorum of voters grants this node a pre-vote and no voter rejects it. A voter rejects
-// the pre-vote while it is in contact with a leader, or if its own log is longer. hasPrecedence breaks ties between
-// equal logs, so only one of the voters that notice the leader's failure campaigns. wouldWin skips downLeader, and
-// gives up when raft reports a state change.
-func (m *monitor) wouldWin(c raft.Configuration, downLeader raft.ServerID) bool {
+// wouldWinElection asks all voters except downLeader for a pre-vote. It reports whether a quorum grants it and no voter
+// rejects it. It gives up and returns false if raft's state changes in the meantime.
+//
+// A voter rejects the pre-vote if it is still in contact with a leader, or if its own log is longer. Several voters
+// usually notice a leader's failure at the same time, so shouldDeferTo breaks the tie between equal logs and only
+// one of them campaigns.
+func (m *raftMonitor) wouldWinElection(c raft.Configuration, downLeader raft.ServerID) bool {
 	responses := make(chan *raft.RequestPreVoteResponse, len(c.Servers)) // nil if the request failed
-	end, term := m.instance.LogEnd(), max(m.instance.Raft.CurrentTerm(), m.term)+1
+	end, term := m.instance.LastLogPosition(), max(m.instance.Raft.CurrentTerm(), m.highestPreVoteTerm)+1
 	granted, pending := 0, 0
 	for _, s := range c.Servers {
 		switch {
@@ -70,12 +72,12 @@ func (m *monitor) wouldWin(c raft.Configuration, downLeader raft.ServerID) bool 
 			granted++
 			continue
 		}
-		req := raft.RequestPreVoteRequest{RPCHeader: m.instance.Transport.Header(),
+		req := raft.RequestPreVoteRequest{RPCHeader: m.instance.Transport.RPCHeader(),
 			Term: term, LastLogIndex: end.Index, LastLogTerm: end.Term}
 		pending++
 		m.instance.wg.Go(func() {
-			if m.hasPrecedence(s.ID) {
-				req.LastLogIndex-- // makes it reject an equal log
+			if m.shouldDeferTo(s.ID) {
+				req.LastLogIndex-- // understate our log, so that a voter with an equal log rejects the pre-vote
 			}
 			resp := &raft.RequestPreVoteResponse{}
 			if m.instance.Transport.RequestPreVote(s.ID, s.Address, &req, resp) != nil {
@@ -84,7 +86,7 @@ func (m *monitor) wouldWin(c raft.Configuration, downLeader raft.ServerID) bool 
 			responses <- resp
 		})
 	}
-	timer := time.NewTimer(m.cfg.Timing.Heartbeat)
+	timer := time.NewTimer(m.cfg.Timing.HeartbeatTimeout)
 	defer timer.Stop()
 	quorum := CountVoters(c)/2 + 1
 	for ; pending > 0; pending-- {
@@ -94,11 +96,11 @@ func (m *monitor) wouldWin(c raft.Configuration, downLeader raft.ServerID) bool 
 				continue
 			}
 			if !resp.Granted {
-				m.term = max(m.term, resp.Term) // an older term is rejected regardless of the logs
+				m.highestPreVoteTerm = max(m.highestPreVoteTerm, resp.Term) // the next attempt needs a higher term to succeed
 				return false
 			}
 			if granted++; granted == quorum {
-				timer.Reset(m.cfg.Timing.Heartbeat / 5) // give a competing candidate time to reject
+				timer.Reset(m.cfg.Timing.HeartbeatTimeout / 5) // give a competing candidate time to reject
 			}
 		case <-timer.C:
 			return granted >= quorum
@@ -112,47 +114,50 @@ func (m *monitor) wouldWin(c raft.Configuration, downLeader raft.ServerID) bool 
 	return granted >= quorum
 }
 
-// hasPrecedence reports whether another voter should campaign instead of this one if their logs are equal. A voter
-// that is replaying its log comes last, and otherwise the greater ID comes first. It may make one request to the
-// other voter.
-func (m *monitor) hasPrecedence(other raft.ServerID) bool {
-	if m.Replaying() {
-		return other > m.cfg.ID || !m.instance.Transport.IsReplaying(other)
+// shouldDeferTo reports whether the other voter should campaign instead of this one if their logs are equal. If
+// only one of the two is still replaying its log, the one that has finished is preferred. Otherwise the one with
+// the greater ID is. The check may send one request to the other voter.
+func (m *raftMonitor) shouldDeferTo(other raft.ServerID) bool {
+	if m.IsReplayingLog() {
+		return other > m.cfg.ID || !m.instance.Transport.IsPeerReplayingLog(other)
 	}
-	return other > m.cfg.ID && !m.instance.Transport.IsReplaying(other)
+	return other > m.cfg.ID && !m.instance.Transport.IsPeerReplayingLog(other)
 }
 
-// syncReverseConns offers reverse connections to the other members of the latest configuration, which may be unable
-// to dial this node, and stops offering them to former members.
-func (m *monitor) syncReverseConns() {
+// updateReverseConnOffers starts offering reverse connections to new members, and stops offering them to former
+// members. A reverse connection is one that this node dials for the other member's use, in case that member cannot dial
+// this node.
+func (m *raftMonitor) updateReverseConnOffers() {
 	c, _ := m.instance.Configuration()
 	for _, s := range c.Servers {
-		if m.reverseConns[s.ID] == nil && s.ID != m.cfg.ID {
+		if m.cancelReverseConns[s.ID] == nil && s.ID != m.cfg.ID {
 			ctx, stop := context.WithCancel(m.ctx)
-			m.reverseConns[s.ID] = stop
-			m.instance.wg.Go(func() { m.port.OfferReverseConns(ctx, string(s.ID)) })
+			m.cancelReverseConns[s.ID] = stop
+			m.instance.wg.Go(func() { m.peerMux.OfferReverseConns(ctx, string(s.ID)) })
 		}
 	}
-	for id, stop := range m.reverseConns {
-		if !Contains(c, id) {
+	for id, stop := range m.cancelReverseConns {
+		if !ContainsServer(c, id) {
 			stop()
-			delete(m.reverseConns, id)
+			delete(m.cancelReverseConns, id)
 		}
 	}
 }
 
-// prewarmVoterConns opens connections to the other voters after each configuration change and keeps them from going
-// idle, because followers need them in an election. It does nothing while no leader is known: if a restarted leader
-// connected before a new one was elected, its followers would assume that it still leads.
-func (m *monitor) prewarmVoterConns(now time.Time) {
+// prewarmVoterConns keeps connections to the other voters open, so that an election is not delayed by dialing. It
+// connects after each configuration change and then once per prewarmInterval.
+//
+// It does nothing while no leader is known. This node might be a former leader that has just restarted, and its
+// followers would take a new connection as a sign that it is still leading.
+func (m *raftMonitor) prewarmVoterConns(now time.Time) {
 	c, index := m.instance.Configuration()
-	if m.leader == "" || index == m.prewarmedIndex && now.Sub(m.prewarmedAt) < prewarmInterval || !IsVoter(c, m.cfg.ID) {
+	if m.lastLeaderID == "" || index == m.prewarmedConfigIndex && now.Sub(m.prewarmedAt) < prewarmInterval || !IsVoter(c, m.cfg.ID) {
 		return
 	}
-	m.prewarmedIndex, m.prewarmedAt = index, now
+	m.prewarmedConfigIndex, m.prewarmedAt = index, now
 	for _, s := range c.Servers {
 		if s.Suffrage == raft.Voter && s.ID != m.cfg.ID {
-			m.instance.wg.Go(func() { m.instance.Transport.Prewarm(s.ID) })
+			m.instance.wg.Go(func() { m.instance.Transport.PrewarmConns(s.ID) })
 		}
 	}
 }
@@ -160,5 +165,5 @@ func (m *monitor) prewarmVoterConns(now time.Time) {
 // demotionPending reports whether this node is a voter in the committed configuration but not in the latest one.
 func (m *Instance) demotionPending() bool {
 	c, index := m.Configuration()
-	return index == PendingIndex && !IsVoter(c, m.id) && IsVoter(m.committedConfig.get(), m.id)
+	return index == UncommittedConfigIndex && !IsVoter(c, m.id) && IsVoter(m.committedConfig.get(), m.id)
 }

@@ -7,114 +7,130 @@ import (
 	"github.com/sidelock/sidelock/lease"
 )
 
+// maxClockStep is the most that cluster time advances between two readings of the leader's clock; see
+// [leaderClock.advance].
+const maxClockStep = 500 * time.Millisecond
+
 // Clock is the only time source that leases depend on. Only the difference between two readings on the same machine
 // is meaningful, and it is accurate to within 0.1%.
 type Clock interface {
 	// Monotonic returns a reading that excludes time spent suspended and, where the system supports it, is not slewed
 	// by NTP. The leader derives cluster time from it, so it must never run fast.
 	Monotonic() time.Duration
-	// Boot is like Monotonic but includes time spent suspended. Safe deadlines depend on it, so it must never run
-	// slow.
+	// Boot is like Monotonic but includes time spent suspended, as CLOCK_BOOTTIME does. It determines how long a
+	// holder may rely on its lease, so it must never run slow.
 	Boot() time.Duration
 }
 
-// leaderClock generates cluster time for one term of one leader. It is safe for concurrent use.
+// leaderClock generates cluster time, the replicated clock by which leases expire, during one term of one Raft
+// leader. It is safe for concurrent use.
 type leaderClock struct {
-	clock  Clock
-	mu     sync.Mutex
-	offset time.Duration // cluster time minus clock.Monotonic()
-	last   lease.Time
+	systemClock Clock
+	mu          sync.Mutex
+	offset      time.Duration // cluster time minus clock.Monotonic()
+	lastTime    lease.ClusterTime
 }
 
-// newLeaderClock returns a clock that starts at now. The caller must have waited for a barrier in the current term.
-func newLeaderClock(c Clock, now lease.Time) *leaderClock {
-	return &leaderClock{clock: c, last: now, offset: time.Duration(now) - c.Monotonic()}
+// newLeaderClock returns a clock that starts at now. The caller must first wait for a Raft barrier in the current
+// term, so that now is not behind the time of any committed entry.
+func newLeaderClock(c Clock, now lease.ClusterTime) *leaderClock {
+	return &leaderClock{systemClock: c, lastTime: now, offset: time.Duration(now) - c.Monotonic()}
 }
 
-// stamp advances cluster time and returns it. Call it after a batch has been closed, never before.
+// advance advances cluster time and returns it. To get the time for a log entry, call it only after the last
+// command has been added to the entry.
 //
-// The result is at most maxClockStep later than the previous one. A longer gap means that the leader was stalled, and
-// renewals may still be waiting in its sockets, so cluster time skips the excess.
-func (s *leaderClock) stamp() lease.Time {
-	at := s.clock.Monotonic()
+// Each call advances the time by at most maxClockStep. A longer gap between calls means that the leader was
+// stalled, and renewals that were sent in time may still be unread in its sockets. The rest of the gap is dropped
+// from cluster time, so that the stall does not expire those leases.
+func (s *leaderClock) advance() lease.ClusterTime {
+	at := s.systemClock.Monotonic()
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	now := lease.Time(s.offset + at)
-	if limit := s.last.Add(maxClockStep); now > limit {
+	now := lease.ClusterTime(s.offset + at)
+	if limit := s.lastTime.Add(maxClockStep); now > limit {
 		s.offset -= now.Sub(limit)
 		now = limit
 	}
-	s.last = max(s.last, now)
-	return s.last
+	s.lastTime = max(s.lastTime, now)
+	return s.lastTime
 }
 
-// catchUp advances cluster time by all the time that has passed since the last stamp, ignoring maxClockStep. That
-// limit only protects leases, so the caller must ensure that there are no leases and that no entry is in flight.
-func (s *leaderClock) catchUp() {
-	at := s.clock.Monotonic()
+// advanceUnbounded advances cluster time by all the time that has passed since it last advanced, ignoring maxClockStep.
+// That limit only protects leases, so the caller must ensure that there are no leases and that no entry is in flight.
+func (s *leaderClock) advanceUnbounded() {
+	at := s.systemClock.Monotonic()
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.last = max(s.last, lease.Time(s.offset+at))
+	s.lastTime = max(s.lastTime, lease.ClusterTime(s.offset+at))
 }
 
-// until returns how long cluster time takes to reach t, assuming that catchUp is called at that point.
-func (s *leaderClock) until(t lease.Time) time.Duration {
-	at := s.clock.Monotonic()
+// durationUntil returns how much real time remains until cluster time reaches t. It ignores maxClockStep, so the caller
+// must call advanceUnbounded after waiting.
+func (s *leaderClock) durationUntil(t lease.ClusterTime) time.Duration {
+	at := s.systemClock.Monotonic()
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return max(0, t.Sub(lease.Time(s.offset+at)))
+	return max(0, t.Sub(lease.ClusterTime(s.offset+at)))
 }
 
-// peek returns the time that stamp would return, without advancing the clock. Reads must not advance it, because they
-// continue while the leader's disk is stalled, whereas renewals are blocked.
-func (s *leaderClock) peek() lease.Time {
-	at := s.clock.Monotonic()
+// peek returns the time that [leaderClock.advance] would return, without advancing the clock. Reads use it because they
+// continue while the leader's disk is stalled and renewals are blocked. If reads advanced the clock, leases would
+// expire although their holders had tried to renew them.
+func (s *leaderClock) peek() lease.ClusterTime {
+	at := s.systemClock.Monotonic()
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return max(s.last, min(lease.Time(s.offset+at), s.last.Add(maxClockStep)))
+	return max(s.lastTime, min(lease.ClusterTime(s.offset+at), s.lastTime.Add(maxClockStep)))
 }
 
-// lastLeaderTime is the cluster time most recently received from a leader. If this member becomes the leader, cluster
-// time continues from that value, because the last log entry can be seconds old.
+// lastLeaderTime is the cluster time that this member last received from a Raft leader. If this member becomes the
+// leader, it continues from that time rather than from the time of the last log entry, which can be seconds old.
 //
-// A deposed leader's time must be ignored: its successor's clock can be behind, so leases renewed under the successor
-// would expire early. A successor that has changed anything has also sent a request to every member that stores the
-// change. The time from the latest term therefore wins, even if it is lower. After a restart, the log can contain
-// changes from a leader that never contacted this process, so term is initialized from disk.
+// A time from a later term replaces one from an earlier term, even if it is lower. The reason is that a new
+// leader's clock can be behind that of the leader it deposed. Continuing from the deposed leader's time would make
+// the leases that were renewed under the new leader expire early.
+//
+// This relies on knowing the term of every leader whose entries are in the log. Normally, the request that carries
+// the entries also carries the term and the time. After a restart, the log has entries that this process never
+// received, so the term is initialized from disk.
 type lastLeaderTime struct {
-	mu   sync.Mutex
-	term uint64
-	now  lease.Time
+	mu          sync.Mutex
+	term        uint64
+	clusterTime lease.ClusterTime
 }
 
-// record stores the cluster time received from the leader of term, unless a later one is known.
-func (h *lastLeaderTime) record(term uint64, now lease.Time) {
+// record stores the cluster time received from the leader of term. It ignores a time from an earlier term, and an
+// earlier time from the same term.
+func (h *lastLeaderTime) record(term uint64, received lease.ClusterTime) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if term > h.term || term == h.term && now > h.now {
-		h.term, h.now = term, now
+	if term > h.term || term == h.term && received > h.clusterTime {
+		h.term, h.clusterTime = term, received
 	}
 }
 
-// startLeading returns the cluster time from which this member leads in term. After the first call, times from
-// earlier terms are ignored even if they arrive late: this leader's requests carry the result, so its own clock must
-// not start from a lower value. leads is false if this member has already seen a leader of a later term.
-func (h *lastLeaderTime) startLeading(term uint64) (now lease.Time, leads bool) {
+// claimTerm records that this member is the leader of term, and returns the cluster time to continue from. leads
+// is false if this member has already seen a leader of a later term.
+//
+// From then on, record ignores delayed requests from earlier leaders. Such a request could lower the stored time
+// after this leader has already sent that time to its followers, and its own clock would then start behind theirs.
+func (h *lastLeaderTime) claimTerm(term uint64) (now lease.ClusterTime, leads bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.term = max(h.term, term)
-	return h.now, h.term == term
+	return h.clusterTime, h.term == term
 }
 
-func (h *lastLeaderTime) get() lease.Time {
+func (h *lastLeaderTime) get() lease.ClusterTime {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	return h.now
+	return h.clusterTime
 }
 
 // ClusterTime returns the latest cluster time known to this node, or 0 on a proxy. On a follower, it is the time
 // carried by the leader's last request.
-func (r *Replica) ClusterTime() lease.Time {
+func (r *Replica) ClusterTime() lease.ClusterTime {
 	m := r.Instance()
 	if m == nil {
 		return 0

@@ -33,17 +33,20 @@ type monotonicReading struct {
 
 var cachedMonotonic atomic.Pointer[monotonicReading]
 
-const monotonicCacheTTL = time.Millisecond // how long to extrapolate with time.Now, which drifts by at most 8%
+// monotonicCacheTTL is how long a reading of Monotonic is extrapolated with time.Now. It is short because NTP can
+// change the rate of time.Now by up to 8%.
+const monotonicCacheTTL = time.Millisecond
 
-// monotonicAt returns the value of Monotonic at now, which the caller has just read. Every request needs this value
-// twice. Monotonic makes a system call and time.Now does not, so monotonicAt calls Monotonic only once per
-// monotonicCacheTTL.
+// monotonicAt estimates the value of Monotonic at now, which must be a fresh result of time.Now. Every API request
+// needs this value twice, and Monotonic makes a system call while time.Now does not. monotonicAt therefore calls
+// Monotonic only once per monotonicCacheTTL and extrapolates in between.
 func monotonicAt(now time.Time) time.Duration {
 	if last := cachedMonotonic.Load(); last != nil && now.Sub(last.at) < monotonicCacheTTL {
 		return last.monotonic + now.Sub(last.at)
 	}
 	reading := SystemClock{}.Monotonic()
-	cachedMonotonic.Store(&monotonicReading{now, reading}) // a pause since now skews results by at most the TTL
+	// If the process was paused after now was read, later estimates are off by at most monotonicCacheTTL.
+	cachedMonotonic.Store(&monotonicReading{now, reading})
 	return reading
 }
 

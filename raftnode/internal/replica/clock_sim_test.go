@@ -26,7 +26,7 @@ type simNode struct {
 
 type simEntry struct {
 	term, stampedIn uint64
-	now             lease.Time
+	now             lease.ClusterTime
 	at              time.Duration // real time of the stamp
 }
 
@@ -34,7 +34,7 @@ type simEntry struct {
 type simRequest struct {
 	from, to int
 	term     uint64
-	now      lease.Time
+	now      lease.ClusterTime
 	log      []simEntry
 }
 
@@ -46,9 +46,9 @@ type simCluster struct {
 	nodes   [3]simNode
 	delayed []simRequest
 
-	committed int           // number of committed entries
-	clock     lease.Time    // cluster time of the state after those entries
-	offsets   []clockOffset // one for each committed entry with a valid stamp
+	committed int               // number of committed entries
+	clock     lease.ClusterTime // cluster time of the state after those entries
+	offsets   []clockOffset     // one for each committed entry with a valid stamp
 }
 
 // clockOffset is the difference between cluster time and real time at a committed entry.
@@ -91,7 +91,7 @@ func (g *simCluster) send(i int) {
 	if !n.leads {
 		return
 	}
-	now, _ := n.leaderTime.startLeading(n.term)
+	now, _ := n.leaderTime.claimTerm(n.term)
 	r := simRequest{from: i, to: (i + 1 + g.rng.IntN(len(g.nodes)-1)) % len(g.nodes), term: n.term, now: now}
 	if g.rng.IntN(3) > 0 {
 		r.log = slices.Clip(n.log)
@@ -165,7 +165,7 @@ func (g *simCluster) check() error {
 	for i := range g.nodes {
 		h := &g.nodes[i].leaderTime
 		for _, a := range g.offsets {
-			if fast := time.Duration(h.now) - g.real - a.offset; fast > 0 && a.term <= h.term {
+			if fast := time.Duration(h.clusterTime) - g.real - a.offset; fast > 0 && a.term <= h.term {
 				return fmt.Errorf("in term %d, node %d received a time that is %v ahead for term %d", h.term, i, fast, a.term)
 			}
 		}
@@ -179,11 +179,11 @@ func (g *simCluster) prepare(i int) {
 	if !n.leads || n.serving == n.term || n.quorumIndex() < n.start {
 		return
 	}
-	leaderTime, leads := n.leaderTime.startLeading(n.term)
+	leaderTime, leads := n.leaderTime.claimTerm(n.term)
 	if !leads {
 		return
 	}
-	now := lease.Time(0)
+	now := lease.ClusterTime(0)
 	for _, e := range n.log {
 		if e.stampedIn == e.term {
 			now = max(now, e.now)
@@ -198,7 +198,7 @@ func (g *simCluster) readClock(i int) {
 	if !n.leads || n.leaderClock == nil {
 		return
 	}
-	now := n.leaderClock.stamp()
+	now := n.leaderClock.advance()
 	n.leaderTime.record(n.serving, now)
 	if g.rng.IntN(4) > 0 {
 		return

@@ -19,11 +19,11 @@ func (c *manualClock) Boot() time.Duration      { return c.at }
 func TestLeaderClock_StartsAtStateTime(t *testing.T) {
 	c := &manualClock{at: 90 * time.Hour}
 	s := newLeaderClock(c, 12345)
-	if got := s.stamp(); got != 12345 {
+	if got := s.advance(); got != 12345 {
 		t.Errorf("first stamp %d", got)
 	}
 	c.at += 100 * time.Millisecond
-	if got := s.stamp(); got != lease.Time(12345).Add(100*time.Millisecond) {
+	if got := s.advance(); got != lease.ClusterTime(12345).Add(100*time.Millisecond) {
 		t.Errorf("after 100 ms %d", got)
 	}
 }
@@ -34,7 +34,7 @@ func TestLeaderClock_RandomSteps_IsMonotonicAndBounded(t *testing.T) {
 	rng := rand.New(rand.NewPCG(7, 7))
 	c := &manualClock{}
 	s := newLeaderClock(c, 0)
-	last := lease.Time(0)
+	last := lease.ClusterTime(0)
 	for range 100_000 {
 		step := time.Duration(rng.Int64N(int64(50 * time.Millisecond)))
 		switch rng.IntN(100) {
@@ -44,7 +44,7 @@ func TestLeaderClock_RandomSteps_IsMonotonicAndBounded(t *testing.T) {
 			step = -time.Millisecond // a faulty clock that goes backward
 		}
 		c.at += step
-		now := s.stamp()
+		now := s.advance()
 		if now < last || now.Sub(last) > maxClockStep {
 			t.Fatalf("from %d to %d in %v", last, now, step)
 		}
@@ -58,14 +58,14 @@ func TestLeaderClock_RandomSteps_IsMonotonicAndBounded(t *testing.T) {
 func TestLeaderClock_AfterStall_DoesNotCatchUp(t *testing.T) {
 	c := &manualClock{}
 	s := newLeaderClock(c, 0)
-	s.stamp()
+	s.advance()
 	c.at = time.Hour
-	if got := s.stamp(); got != lease.Time(maxClockStep) {
+	if got := s.advance(); got != lease.ClusterTime(maxClockStep) {
 		t.Fatalf("after an hour's stall %v", time.Duration(got))
 	}
 	for i := 1; i <= 20; i++ {
 		c.at += 10 * time.Millisecond
-		if got, want := s.stamp(), lease.Time(maxClockStep).Add(time.Duration(i)*10*time.Millisecond); got != want {
+		if got, want := s.advance(), lease.ClusterTime(maxClockStep).Add(time.Duration(i)*10*time.Millisecond); got != want {
 			t.Fatalf("%v after it %v, want %v", time.Duration(i)*10*time.Millisecond, time.Duration(got), time.Duration(want))
 		}
 	}
@@ -76,11 +76,11 @@ func TestLeaderClock_PeekDuringStall_DoesNotAdvance(t *testing.T) {
 	s := newLeaderClock(c, 0)
 	for range 10 {
 		c.at += time.Second
-		if got := s.peek(); got != lease.Time(maxClockStep) {
+		if got := s.peek(); got != lease.ClusterTime(maxClockStep) {
 			t.Fatalf("a read after %v of a stall: %v", c.at, time.Duration(got))
 		}
 	}
-	if got := s.stamp(); got != lease.Time(maxClockStep) {
+	if got := s.advance(); got != lease.ClusterTime(maxClockStep) {
 		t.Errorf("after the stall %v", time.Duration(got))
 	}
 }
@@ -91,8 +91,8 @@ func TestLastLeaderTime_NewTerm_ReplacesLaterTime(t *testing.T) {
 	var h lastLeaderTime
 	for _, step := range []struct {
 		term uint64
-		now  lease.Time
-		want lease.Time
+		now  lease.ClusterTime
+		want lease.ClusterTime
 	}{{5, 100, 100}, {5, 90, 100}, {6, 80, 80}, {5, 110, 80}, {6, 85, 85}, {7, 0, 0}} {
 		h.record(step.term, step.now)
 		if got := h.get(); got != step.want {
@@ -106,15 +106,15 @@ func TestLastLeaderTime_NewTerm_ReplacesLaterTime(t *testing.T) {
 func TestLastLeaderTime_Leading_IgnoresEarlierTerms(t *testing.T) {
 	var h lastLeaderTime
 	h.record(5, 100)
-	if now, leads := h.startLeading(7); now != 100 || !leads {
+	if now, leads := h.claimTerm(7); now != 100 || !leads {
 		t.Errorf("a new leader starts from %d (%v)", now, leads)
 	}
 	h.record(6, 80)
-	if now, leads := h.startLeading(7); now != 100 || !leads {
+	if now, leads := h.claimTerm(7); now != 100 || !leads {
 		t.Errorf("after a late request of an earlier leader, it starts from %d (%v)", now, leads)
 	}
 	h.record(8, 90)
-	if _, leads := h.startLeading(7); leads || h.get() != 90 {
+	if _, leads := h.claimTerm(7); leads || h.get() != 90 {
 		t.Errorf("after contact from a later leader: node is leading or has time %d, want not leading and 90", h.get())
 	}
 }

@@ -11,18 +11,20 @@ import (
 // WithUpgradeHint adds advice for the operator to an error about data written by a newer release, unless the error
 // already names that release. It returns other errors unchanged.
 func WithUpgradeHint(err error) error {
-	if _, named := errors.AsType[*lease.NewerError](err); named || !errors.Is(err, lease.ErrNewer) {
+	if _, named := errors.AsType[*lease.NewerVersionError](err); named || !errors.Is(err, lease.ErrNewerVersion) {
 		return err
 	}
-	return fmt.Errorf("%w. Start the release that this data directory last ran with, or a newer one; "+
-		"run `sidelock members` against a running sidecar to see the cluster's releases", err)
+	return fmt.Errorf("%w. To fix: start the release that this data directory last ran with, or a newer one. "+
+		"To see which releases the cluster runs, use `sidelock members` on a running sidecar", err)
 }
 
-// checkReadable rejects a data directory that contains a log entry or snapshot from a newer release. It must run
-// before raft starts, because raft would fall back to an older snapshot and participate in the cluster until it
-// reached the first entry that it cannot apply. It also records what it reads in gaps.
-func checkReadable(logs raft.LogStore, snapshots raft.SnapshotStore, gaps *commandGaps) error {
-	snapshotIndex, err := checkNewestSnapshot(snapshots)
+// checkFormatSupported returns an error if a log entry or the newest snapshot was written in the format of a newer
+// release. Since it reads the log anyway, it also records the snapshot and the non-command entries in gaps.
+//
+// It must run before raft starts. Otherwise raft would fall back to an older snapshot, and would take part in the
+// cluster until it reached the first entry that this release cannot apply.
+func checkFormatSupported(logs raft.LogStore, snapshots raft.SnapshotStore, gaps *nonCommandTracker) error {
+	snapshotIndex, err := checkSnapshotFormat(snapshots)
 	if err != nil {
 		return WithUpgradeHint(fmt.Errorf("the newest snapshot cannot be used: %w", err))
 	}
@@ -42,15 +44,16 @@ func checkReadable(logs raft.LogStore, snapshots raft.SnapshotStore, gaps *comma
 			continue
 		}
 		// Corrupt entries are reported later, when the log is replayed.
-		if _, err := lease.DecodeEntry(l.Data); errors.Is(err, lease.ErrNewer) {
+		if _, err := lease.DecodeEntry(l.Data); errors.Is(err, lease.ErrNewerVersion) {
 			return WithUpgradeHint(fmt.Errorf("log entry %d cannot be applied: %w", i, err))
 		}
 	}
 	return nil
 }
 
-// checkNewestSnapshot returns the index of the newest snapshot; 0 if there is none.
-func checkNewestSnapshot(snapshots raft.SnapshotStore) (uint64, error) {
+// checkSnapshotFormat returns an error if the newest snapshot has the format of a newer release. Otherwise it
+// returns the snapshot's index, or 0 if there is no snapshot.
+func checkSnapshotFormat(snapshots raft.SnapshotStore) (uint64, error) {
 	list, err := snapshots.List()
 	if err != nil || len(list) == 0 {
 		return 0, err
@@ -60,7 +63,7 @@ func checkNewestSnapshot(snapshots raft.SnapshotStore) (uint64, error) {
 		return 0, err
 	}
 	defer content.Close()
-	if err := lease.CheckSnapshotFormat(content); errors.Is(err, lease.ErrNewer) {
+	if err := lease.CheckSnapshotFormat(content); errors.Is(err, lease.ErrNewerVersion) {
 		return 0, err
 	}
 	return list[0].Index, nil

@@ -20,10 +20,10 @@ func newerReleaseData() (snapshot, entry []byte) {
 
 func wantUpgradeHint(t *testing.T, err error) {
 	t.Helper()
-	if !errors.Is(err, lease.ErrNewer) {
+	if !errors.Is(err, lease.ErrNewerVersion) {
 		t.Fatalf("got %v, want ErrNewer", err)
 	}
-	for _, part := range []string{"upgrade this node", "Start the release that this data directory last ran with",
+	for _, part := range []string{"upgrade this node", "start the release that this data directory last ran with",
 		"`sidelock members`"} {
 		if !strings.Contains(err.Error(), part) {
 			t.Errorf("%q is missing: %v", part, err)
@@ -47,7 +47,7 @@ func TestFSM_NewerData_StopsWithUpgradeHint(t *testing.T) {
 		wantUpgradeHint(t, fatalErr)
 		tick := lease.Entry{Term: 1}
 		if err, failed := m.Apply(&raft.Log{Index: 2, Term: 1, Data: lease.AppendEntry(nil, &tick)}).(error); !failed ||
-			m.applied.Load() != 0 {
+			m.lastCommandIndex.Load() != 0 {
 			t.Errorf("%s: continued after the entry: %v", name, err)
 		}
 		if _, err := m.Snapshot(); err == nil {
@@ -58,7 +58,7 @@ func TestFSM_NewerData_StopsWithUpgradeHint(t *testing.T) {
 
 // The node must not join the cluster by falling back to an older snapshot, or to the part of the log before the newer
 // entry.
-func TestCheckReadable_NewerData_IsRejected(t *testing.T) {
+func TestCheckFormatSupported_NewerData_IsRejected(t *testing.T) {
 	snapshot, entry := newerReleaseData()
 	tick := lease.AppendEntry(nil, &lease.Entry{Term: 1})
 	logOf := func(first uint64, data ...[]byte) raft.LogStore {
@@ -109,7 +109,7 @@ func TestCheckReadable_NewerData_IsRejected(t *testing.T) {
 		"a damaged entry, Raft's to see": {logOf(1, tick[:1]), snapshotsOf()},
 		"a damaged snapshot, as well":    {logOf(1), snapshotsOf([]byte("sidelock"))},
 	} {
-		if err := checkReadable(c.logs, c.snapshots, new(commandGaps)); err != nil {
+		if err := checkFormatSupported(c.logs, c.snapshots, new(nonCommandTracker)); err != nil {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
@@ -122,6 +122,8 @@ func TestCheckReadable_NewerData_IsRejected(t *testing.T) {
 		"a snapshot":                {logOf(1), snapshotsOf(snapshot)},
 		"the newest snapshot":       {logOf(1, nil, tick), snapshotsOf(old.Bytes(), snapshot)},
 	} {
-		t.Run(name, func(t *testing.T) { wantUpgradeHint(t, checkReadable(c.logs, c.snapshots, new(commandGaps))) })
+		t.Run(name, func(t *testing.T) {
+			wantUpgradeHint(t, checkFormatSupported(c.logs, c.snapshots, new(nonCommandTracker)))
+		})
 	}
 }

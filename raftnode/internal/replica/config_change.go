@@ -45,15 +45,16 @@ func (l *LeaderTerm) ChangeConfig(ctx context.Context, c ConfigChange, index uin
 	default:
 		future = l.raft.RemoveServer(c.ID, index, configChangeStartTimeout)
 	}
-	err := awaitFuture(ctx, failOnShutdown(future, l.closed))
+	err := awaitFuture(ctx, failOnShutdown(future, l.raftShutdownCh))
 	if err == nil {
-		l.applied.Notify()
+		l.entryApplied.Notify()
 	}
 	return err
 }
 
-// VerifyQuorum reports whether a quorum of the voters in servers acknowledges, within timeout, a request sent after
-// the call. The servers need not be the current configuration.
+// VerifyQuorum reports whether a quorum of the voters in servers is reachable. A voter counts if it acknowledges,
+// within timeout, a request that was sent after VerifyQuorum was called. servers may be a proposed configuration
+// rather than the current one.
 func (l *LeaderTerm) VerifyQuorum(servers []raft.Server, timeout time.Duration) bool {
 	return l.verifier.awaitQuorum(func() []raft.Server { return servers }, timeout) == nil
 }

@@ -5,4 +5,6 @@
 // commit), stamps each entry with cluster time, and serves linearizable reads after verifying its leadership with a
 // quorum. The package also takes snapshots, notifies [Watchers] of changes to resources and claims, and defines the
 // replication errors.
+//
+// Workarounds for hashicorp/raft are referred to by their names in docs/internals/raft-workarounds.md.
 package replica

@@ -4,10 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"reflect"
 	"time"
 
-	"github.com/hashicorp/raft"
 	"github.com/sidelock/sidelock/lease"
 )
 
@@ -38,8 +36,7 @@ func (e *Error) Error() string {
 
 func (e *Error) Unwrap() error { return e.Err }
 
-// ErrNotApplied marks failures after which it is certain that the command was not and will not be
-// applied. The other errors here wrap it.
+// ErrNotApplied is wrapped by every error which guarantees that a command has not been applied and never will be.
 var ErrNotApplied = errors.New("request was not applied")
 
 // Reasons why a command or a query had no effect.
@@ -55,13 +52,17 @@ func NewDrainingError(cause error) *Error {
 	return &Error{Draining, "this sidecar is shutting down; use another sidecar, or retry after it restarts", cause}
 }
 
-// AwaitRetry blocks until a failed request may be retried, which is when changed is closed or a short backoff has
-// passed. It returns ctx.Err() if ctx is done first, or ErrClosing if closing is.
-func AwaitRetry(ctx, closing context.Context, changed <-chan struct{}) error {
+// retryBackoff is the delay before a failed request is retried, unless the Raft leader changes sooner.
+const retryBackoff = 20 * time.Millisecond
+
+// AwaitRetry waits before a failed request is retried. It returns nil after retryBackoff, or as soon as
+// leaderChanged is closed. It returns ctx.Err() if ctx is done first, and ErrClosing if the closing context is done
+// first.
+func AwaitRetry(ctx, closing context.Context, leaderChanged <-chan struct{}) error {
 	timer := time.NewTimer(retryBackoff)
 	defer timer.Stop()
 	select {
-	case <-changed:
+	case <-leaderChanged:
 	case <-timer.C:
 	case <-ctx.Done():
 		return ctx.Err()
@@ -69,20 +70,4 @@ func AwaitRetry(ctx, closing context.Context, changed <-chan struct{}) error {
 		return ErrClosing
 	}
 	return nil
-}
-
-// failOnShutdown arranges for f to return ErrRaftShutdown once down is closed, and returns f.
-//
-// hashicorp/raft 1.7.3 never completes the futures of entries that are still waiting for the state machine at
-// shutdown (see runFSM in its fsm.go). failOnShutdown sets the ShutdownCh field, as raft itself does for its other
-// futures. A future that failed immediately has no such field.
-func failOnShutdown[F raft.Future](f F, down chan struct{}) F {
-	v := reflect.Indirect(reflect.ValueOf(f))
-	if v.Kind() != reflect.Struct {
-		return f
-	}
-	if field := v.FieldByName("ShutdownCh"); field.CanSet() && field.Type() == reflect.TypeOf(down) {
-		field.Set(reflect.ValueOf(down))
-	}
-	return f
 }

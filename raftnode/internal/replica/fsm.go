@@ -19,26 +19,26 @@ type fsm struct {
 	mu    sync.RWMutex
 	state *lease.State
 
-	applied    atomic.Uint64 // index of the last command applied
-	deadline   atomic.Int64  // the next deadline, in cluster time; 0 if none is pending
-	cleanup    atomic.Int64  // the next cleanup of retained data, in cluster time; 0 if there is none
-	leaderTerm atomic.Uint64 // the term in which this node is serving as leader, or 0
+	lastCommandIndex atomic.Uint64 // index of the last command applied
+	nextDeadlineTime atomic.Int64  // the earliest pending deadline, in cluster time; 0 if there is none
+	nextCleanupTime  atomic.Int64  // when retained data next expires, in cluster time; 0 if there is none
+	leaderTerm       atomic.Uint64 // the term in which this node is serving as leader, or 0
 
 	fatalErr        atomic.Pointer[error] // set once no more entries can be applied
-	level           atomic.Uint32         // the cluster's feature level; 0 until it is known
-	policy          snapshotPolicy
+	featureLevel    atomic.Uint32         // the cluster's feature level; 0 until it is known
+	snapshotPolicy  snapshotPolicy
 	setTrailingLogs func(keep uint64) // called before a snapshot
 	snapshotDue     Notifier          // signaled when the log has grown enough to need a snapshot
 
-	onConfig     func(index uint64, c raft.Configuration) // called for each committed configuration; may be nil
-	awaitDurable func(index uint64) error                 // blocks until the entry is on this node's disk
+	onConfigCommitted func(index uint64, c raft.Configuration) // called for each committed configuration; may be nil
+	awaitDurable      func(index uint64) error                 // blocks until the entry is on this node's disk
 
 	Watchers  *Watchers // watches on this replica's resources and claims
-	feed      Feed
+	feed      EventFeed
 	observer  Observer
-	boot      func() time.Duration // the boot clock
+	bootClock func() time.Duration // see Clock.Boot
 	recorder  Recorder
-	fatal     func(error)
+	onFatal   func(error)
 	testHooks TestHooks
 }
 
@@ -47,8 +47,8 @@ type TestHooks struct {
 	BeforeApply func(l *raft.Log) // may block, to simulate a slow state machine
 
 	// These are called with the state locked.
-	Applied  func(l *raft.Log, s *lease.State)
-	Restored func(s *lease.State)
+	AfterApply   func(l *raft.Log, s *lease.State)
+	AfterRestore func(s *lease.State)
 }
 
 var (
@@ -56,40 +56,40 @@ var (
 	_ raft.ConfigurationStore = (*fsm)(nil)
 )
 
-// Observer is notified of state changes. now is a reading of the boot clock.
+// Observer is notified of changes to the replicated state. In both methods, now is a reading of [Clock.Boot].
 type Observer interface {
 	OnApply(events []lease.Event, now time.Duration)
-	OnRestore(s *lease.State, now time.Duration) // s does not change until Restored returns
+	OnRestore(s *lease.State, now time.Duration) // s does not change until OnRestore returns
 }
 
-// Feed records events. The state does not change while its methods run.
-type Feed interface {
+// EventFeed stores the events of applied entries for subscribers. The state does not change while its methods run.
+type EventFeed interface {
 	Add(index uint64, events []lease.Event)
-	Restart(index uint64) // the state was replaced by the state at index
+	Reset(index uint64) // discards all events, because the state was replaced by the one at index
 }
 
 func newFSM(c *Config) *fsm {
-	m := &fsm{state: lease.New(), Watchers: NewWatchers(), feed: c.Feed, observer: c.Observer, boot: c.Clock.Boot,
-		recorder: c.Recorder, fatal: c.Fatal, testHooks: c.TestHooks,
+	m := &fsm{state: lease.New(), Watchers: NewWatchers(), feed: c.Feed, observer: c.Observer, bootClock: c.Clock.Boot,
+		recorder: c.Recorder, onFatal: c.Fatal, testHooks: c.TestHooks,
 		awaitDurable: func(uint64) error { return nil }, snapshotDue: NewNotifier()}
-	m.publish()
+	m.updateAtomics()
 	return m
 }
 
-// Apply applies one entry and returns its []lease.Result, nil if the entry was ignored, or an
-// error.
+// Apply implements raft.FSM. It returns a []lease.Result with one result per command, which is nil if the state
+// machine ignored the entry. If this node can no longer apply entries, it returns an error instead.
 func (m *fsm) Apply(l *raft.Log) any {
 	entry, err := lease.DecodeEntry(l.Data)
 	if err != nil {
-		m.fail(fmt.Errorf("log entry %d cannot be applied: %w", l.Index, err))
+		m.failFatally(fmt.Errorf("log entry %d cannot be applied: %w", l.Index, err))
 	}
 	if err := m.awaitDurable(l.Index); err != nil {
 		m.fatalErr.CompareAndSwap(nil, &err)
 	}
 	if fatalErr := m.fatalErr.Load(); fatalErr != nil {
-		return *fatalErr // without that entry, this state would differ from the other replicas'
+		return *fatalErr // without the entry that failed, this replica would diverge from the others
 	}
-	if m.policy.add(len(l.Data), countCommands(&entry)) {
+	if m.snapshotPolicy.recordEntry(len(l.Data), countCommands(&entry)) {
 		m.snapshotDue.Notify()
 	}
 	if m.testHooks.BeforeApply != nil {
@@ -98,12 +98,12 @@ func (m *fsm) Apply(l *raft.Log) any {
 	m.mu.Lock()
 	results, events := m.state.Apply(l.Index, l.Term, entry)
 	m.feed.Add(l.Index, events)
-	m.publish() // after feed.Add: a reader of the applied index finds its events
-	if m.testHooks.Applied != nil {
-		m.testHooks.Applied(l, m.state)
+	m.updateAtomics() // after feed.Add, so that the events are available once the new index is visible
+	if m.testHooks.AfterApply != nil {
+		m.testHooks.AfterApply(l, m.state)
 	}
 	m.mu.Unlock()
-	m.observer.OnApply(events, m.boot())
+	m.observer.OnApply(events, m.bootClock())
 	m.Watchers.Notify(events)
 	if m.leaderTerm.Load() == l.Term { // only the leader counts events, so that each counts once
 		m.recordMetrics(events)
@@ -114,66 +114,68 @@ func (m *fsm) Apply(l *raft.Log) any {
 // StoreConfiguration implements raft.ConfigurationStore. It stores nothing, because the log has the
 // configuration.
 func (m *fsm) StoreConfiguration(index uint64, c raft.Configuration) {
-	if m.onConfig != nil {
-		m.onConfig(index, c)
+	if m.onConfigCommitted != nil {
+		m.onConfigCommitted(index, c)
 	}
 }
 
-// fail stops applying entries and reports a fatal error, which terminates the process.
-func (m *fsm) fail(err error) {
+// failFatally stops applying entries and reports a fatal error, which terminates the process.
+func (m *fsm) failFatally(err error) {
 	err = WithUpgradeHint(err)
 	m.fatalErr.Store(&err)
-	m.fatal(err)
+	m.onFatal(err)
 }
 
-// publish copies the values that other methods read without the lock. The caller holds the lock.
-func (m *fsm) publish() {
-	m.applied.Store(m.state.Index())
+// updateAtomics copies frequently read values from the state into atomic fields, so that they can be read without
+// locking. m.mu must be held.
+func (m *fsm) updateAtomics() {
+	m.lastCommandIndex.Store(m.state.Index())
 	next, _ := m.state.NextDeadline() // 0 if none is pending
-	m.deadline.Store(int64(next))
+	m.nextDeadlineTime.Store(int64(next))
 	cleanup, _ := m.state.NextCleanup()
-	m.cleanup.Store(int64(cleanup))
-	m.level.Store(uint32(m.state.Level()))
+	m.nextCleanupTime.Store(int64(cleanup))
+	m.featureLevel.Store(uint32(m.state.FeatureLevel()))
 }
 
 func (m *fsm) recordMetrics(events []lease.Event) {
 	for i := range events {
 		e := &events[i]
-		kind := strings.TrimSuffix(e.Space.String(), "s")
-		switch e.Kind {
+		kind := strings.TrimSuffix(e.Kind.String(), "s")
+		switch e.Type {
 		case lease.EventGranted:
-			m.recorder.Granted(kind, e.Name, e.Waited.Seconds())
+			m.recorder.RecordGrant(kind, e.Name, e.WaitedFor.Seconds())
 		case lease.EventExpired:
-			m.recorder.GrantEnded(kind, e.Name, e.Reason.String())
-			m.recorder.ExpiryDelay(e.ExpiryDelay.Seconds())
+			m.recorder.RecordGrantEnd(kind, e.Name, e.EndReason.String())
+			m.recorder.RecordExpiryDelay(e.ExpiryDelay.Seconds())
 		case lease.EventReleased, lease.EventDisconnected, lease.EventForceReleased:
-			m.recorder.GrantEnded(kind, e.Name, e.Reason.String())
+			m.recorder.RecordGrantEnd(kind, e.Name, e.EndReason.String())
 		}
 	}
 }
 
-// Applied returns the index of the last command in the state.
-func (m *fsm) Applied() uint64 { return m.applied.Load() }
+// LastCommandIndex returns the index of the last command in the state.
+func (m *fsm) LastCommandIndex() uint64 { return m.lastCommandIndex.Load() }
 
-// Level returns the cluster's feature level, or 0 if the state does not have one yet.
-func (m *fsm) Level() lease.Level { return lease.Level(m.level.Load()) }
+// FeatureLevel returns the cluster's feature level, or 0 if the state does not have one yet.
+func (m *fsm) FeatureLevel() lease.FeatureLevel { return lease.FeatureLevel(m.featureLevel.Load()) }
 
-// Copy returns a copy-on-write copy of the state. It calls f while the state does not change.
-func (m *fsm) Copy(f func()) lease.Snapshot {
-	m.mu.Lock() // a copy marks shared tree nodes, which concurrent readers must not see half done
+// CopyState returns a copy-on-write copy of the state. It calls f under the same lock, so that f can read other data
+// that must be consistent with the copy.
+func (m *fsm) CopyState(f func()) lease.Snapshot {
+	m.mu.Lock() // not RLock, because copying modifies the trees to mark their nodes as shared
 	defer m.mu.Unlock()
 	f()
 	return m.state.Snapshot()
 }
 
 // nextDeadline returns the next deadline of the state; false if none is pending.
-func (m *fsm) nextDeadline() (lease.Time, bool) {
-	d := m.deadline.Load()
-	return lease.Time(d), d != 0
+func (m *fsm) nextDeadline() (lease.ClusterTime, bool) {
+	d := m.nextDeadlineTime.Load()
+	return lease.ClusterTime(d), d != 0
 }
 
-// Read calls f with the state, which does not change until f returns.
-func (m *fsm) Read(f func(*lease.State)) {
+// ReadState calls f with the state, which does not change until f returns.
+func (m *fsm) ReadState(f func(*lease.State)) {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
 	f(m.state)
@@ -181,7 +183,7 @@ func (m *fsm) Read(f func(*lease.State)) {
 
 // IsOutdated reports whether the state has changed since the watch's caller last saw it.
 func (m *fsm) IsOutdated(w Watch) (outdated bool) {
-	m.Read(func(s *lease.State) { outdated = w.IsOutdated(s) })
+	m.ReadState(func(s *lease.State) { outdated = w.IsOutdated(s) })
 	return outdated
 }
 
@@ -190,9 +192,9 @@ func (m *fsm) Snapshot() (raft.FSMSnapshot, error) {
 	if fatalErr := m.fatalErr.Load(); fatalErr != nil {
 		return nil, *fatalErr
 	}
-	snapshot := m.Copy(func() {})
-	m.policy.reset(snapshot.Rows())
-	m.setTrailingLogs(m.policy.trailingEntries())
+	snapshot := m.CopyState(func() {})
+	m.snapshotPolicy.reset(snapshot.RecordCount())
+	m.setTrailingLogs(m.snapshotPolicy.entriesToRetain())
 	return fsmSnapshot{snapshot}, nil
 }
 
@@ -200,22 +202,22 @@ func (m *fsm) Snapshot() (raft.FSMSnapshot, error) {
 // replaces the old one.
 func (m *fsm) Restore(src io.ReadCloser) error {
 	defer src.Close()
-	state, err := restore(src)
-	if err != nil { // raft would try an older snapshot, but the entries after it are compacted
-		m.fail(fmt.Errorf("the snapshot cannot be used: %w", err))
+	state, err := restoreWithoutGC(src)
+	if err != nil { // fatal, or raft would use an older snapshot whose later entries have been compacted
+		m.failFatally(fmt.Errorf("the snapshot cannot be used: %w", err))
 		return *m.fatalErr.Load()
 	}
-	m.replace(state, m.testHooks.Restored)
+	m.replaceState(state, m.testHooks.AfterRestore)
 	return nil
 }
 
-// replace swaps in a new state. hook may be nil.
-func (m *fsm) replace(state *lease.State, hook func(*lease.State)) {
+// replaceState swaps in a new state. hook may be nil.
+func (m *fsm) replaceState(state *lease.State, hook func(*lease.State)) {
 	m.mu.Lock()
 	m.state = state
-	m.publish()
-	m.feed.Restart(state.Index())
-	m.observer.OnRestore(state, m.boot())
+	m.updateAtomics()
+	m.feed.Reset(state.Index())
+	m.observer.OnRestore(state, m.bootClock())
 	if hook != nil {
 		hook(state)
 	}
@@ -226,18 +228,19 @@ func (m *fsm) replace(state *lease.State, hook func(*lease.State)) {
 // gcMu guards the garbage collector setting, which is process-wide.
 var gcMu sync.Mutex
 
-// restore reads a snapshot with the garbage collector disabled, since it would find little to free and take a quarter
-// of the time. The collector still runs if memory use reaches GOMEMLIMIT.
-func restore(src io.Reader) (*lease.State, error) {
+// restoreWithoutGC decodes a snapshot with the garbage collector disabled. Almost everything that it allocates stays in
+// use, so collections would free little and would take a quarter of the time. The collector still runs if memory use
+// reaches GOMEMLIMIT.
+func restoreWithoutGC(src io.Reader) (*lease.State, error) {
 	gcMu.Lock()
 	defer gcMu.Unlock()
 	defer debug.SetGCPercent(debug.SetGCPercent(-1))
 	return lease.Restore(src)
 }
 
-// ReadUnlessClosed calls f with the state and returns true, unless done is closed. If done is [Instance.Down], f
-// never sees a state that Stop has cleared.
-func (m *fsm) ReadUnlessClosed(done <-chan struct{}, f func(*lease.State)) bool {
+// ReadStateUnlessDone calls f with the state and returns true. If done is closed, it returns false without calling f.
+// Pass [Instance.Done] as done to ensure that f never sees the empty state that [Replica.Stop] leaves behind.
+func (m *fsm) ReadStateUnlessDone(done <-chan struct{}, f func(*lease.State)) bool {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
 	select {
@@ -249,8 +252,9 @@ func (m *fsm) ReadUnlessClosed(done <-chan struct{}, f func(*lease.State)) bool 
 	}
 }
 
-// reset clears the state. The caller must have closed Instance.down.
-func (m *fsm) reset() { m.replace(lease.New(), nil) }
+// clearState replaces the state with an empty one. The caller must already have closed the channel that [Instance.Done]
+// returns.
+func (m *fsm) clearState() { m.replaceState(lease.New(), nil) }
 
 // fsmSnapshot is a snapshot that raft persists while the state machine continues to apply entries.
 type fsmSnapshot struct{ snapshot lease.Snapshot }
@@ -271,11 +275,11 @@ func (f fsmSnapshot) Release() {}
 
 // Recorder records metrics. Its methods are safe for concurrent use and do not block.
 type Recorder interface {
-	Commit(seconds float64)
-	Batch(commands int)
-	LeaderChange()
-	Granted(kind, name string, waited float64) // kind is lock or election; waited is in seconds, 0 if it was free
-	GrantEnded(kind, name, reason string)
-	RenewalMargin(ratio float64)
-	ExpiryDelay(seconds float64)
+	RecordCommitDuration(seconds float64) // the time from proposing an entry until it was applied
+	RecordBatchSize(commands int)         // the number of commands in an entry
+	RecordLeaderChange()
+	RecordGrant(kind, name string, waitSeconds float64) // kind is "lock" or "election"
+	RecordGrantEnd(kind, name, reason string)
+	RecordRenewalMargin(ratio float64) // the fraction of the TTL that remained at a renewal
+	RecordExpiryDelay(seconds float64) // how long after its deadline a lease expired
 }

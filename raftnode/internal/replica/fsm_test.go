@@ -12,7 +12,7 @@ func TestFSM_CorruptEntry_StopsApplying(t *testing.T) {
 	fatal := 0
 	m := newTestFSM(func(error) { fatal++ })
 	settings := lease.DefaultSettings()
-	entry := func(index uint64, now lease.Time) *raft.Log {
+	entry := func(index uint64, now lease.ClusterTime) *raft.Log {
 		e := lease.Entry{Term: 1, Now: now, Commands: []lease.Command{
 			{Op: lease.OpConfigure, Settings: &settings, MinToken: lease.Token(index)}}}
 		return &raft.Log{Index: index, Term: 1, Data: lease.AppendEntry(nil, &e)}
@@ -22,14 +22,14 @@ func TestFSM_CorruptEntry_StopsApplying(t *testing.T) {
 	}
 	for i, l := range []*raft.Log{{Index: 2, Term: 1, Data: []byte("what is this?")}, entry(3, 0)} {
 		if _, failed := m.Apply(l).(error); !failed {
-			t.Errorf("entry %d after the damage was applied", i)
+			t.Errorf("entry %d was applied after a corrupt entry", i)
 		}
 	}
-	if m.applied.Load() != 1 || fatal != 1 {
-		t.Errorf("the state is at %d, fatal was called %d times", m.applied.Load(), fatal)
+	if m.lastCommandIndex.Load() != 1 || fatal != 1 {
+		t.Errorf("the state is at %d, fatal was called %d times", m.lastCommandIndex.Load(), fatal)
 	}
 	if _, err := m.Snapshot(); err == nil {
-		t.Error("a state with a hole can be made a snapshot of")
+		t.Error("Snapshot succeeded although an entry was skipped")
 	}
 }
 
@@ -40,17 +40,17 @@ func newTestFSM(fatal func(error)) *fsm {
 	return m
 }
 
-// nopObserver is a Recorder, Observer and Feed that does nothing.
+// nopObserver is a Recorder, Observer and [EventFeed] that does nothing.
 type nopObserver struct{}
 
-func (nopObserver) Commit(float64)                        {}
-func (nopObserver) Batch(int)                             {}
-func (nopObserver) LeaderChange()                         {}
-func (nopObserver) Granted(string, string, float64)       {}
-func (nopObserver) GrantEnded(string, string, string)     {}
-func (nopObserver) RenewalMargin(float64)                 {}
-func (nopObserver) ExpiryDelay(float64)                   {}
+func (nopObserver) RecordCommitDuration(float64)          {}
+func (nopObserver) RecordBatchSize(int)                   {}
+func (nopObserver) RecordLeaderChange()                   {}
+func (nopObserver) RecordGrant(string, string, float64)   {}
+func (nopObserver) RecordGrantEnd(string, string, string) {}
+func (nopObserver) RecordRenewalMargin(float64)           {}
+func (nopObserver) RecordExpiryDelay(float64)             {}
 func (nopObserver) OnApply([]lease.Event, time.Duration)  {}
 func (nopObserver) OnRestore(*lease.State, time.Duration) {}
 func (nopObserver) Add(uint64, []lease.Event)             {}
-func (nopObserver) Restart(uint64)                        {}
+func (nopObserver) Reset(uint64)                          {}

@@ -15,50 +15,51 @@ import (
 	"github.com/sidelock/sidelock/internal/store"
 )
 
-// Instance is one run of raft on this node, from start to shutdown. It is safe for concurrent use.
+// Instance is a running hashicorp/raft node together with its transport. Each [Replica.Start] creates a new one,
+// which lasts until [Replica.Stop]. It is safe for concurrent use.
 type Instance struct {
 	Raft      *raft.Raft
 	Transport *peer.Transport
 
-	id         raft.ServerID
-	log        *store.Log
-	fsm        *fsm
-	gaps       commandGaps
-	startIndex uint64   // last index of the log when raft was started
-	rejections struct { // entries rejected because a leadership transfer is stuck
+	id                 raft.ServerID
+	log                *store.Log
+	fsm                *fsm
+	nonCommands        nonCommandTracker
+	lastIndexAtStart   uint64   // last index of the log when raft was started
+	transferRejections struct { // counts entries that raft rejected during a leadership transfer
 		term  uint64
 		times int
 	}
-	transfer chan struct{} // semaphore held while a leadership transfer is pending
+	transferSem chan struct{} // semaphore held while a leadership transfer is pending
 
 	inFlightSince atomic.Pointer[time.Time] // when the leader proposed the entry in flight; nil if there is none
 
-	config    *raft.Config // the configuration that raft was started with
-	reloading sync.Mutex
+	config   *raft.Config // the configuration that raft was started with
+	reloadMu sync.Mutex
 
-	cancel context.CancelFunc
-	wg     sync.WaitGroup // tracks the instance's goroutines
-	down   chan struct{}  // closed when raft has been shut down
+	cancel     context.CancelFunc
+	wg         sync.WaitGroup // tracks the instance's goroutines
+	shutdownCh chan struct{}  // closed when raft has been shut down
 
 	committedConfig committedConfig
 	staleness       stalenessTracker // how far the applied state trails the leader's
 	leaderTime      lastLeaderTime
 }
 
-// Down returns a channel that is closed when raft has been shut down.
-func (m *Instance) Down() <-chan struct{} { return m.down }
+// Done returns a channel that is closed when raft has been shut down.
+func (m *Instance) Done() <-chan struct{} { return m.shutdownCh }
 
-// Configuration returns the latest Raft configuration and its index. The index is [PendingIndex] if this node does
-// not know the configuration to be committed.
+// Configuration returns the latest Raft configuration and its index. The index is [UncommittedConfigIndex] if this node
+// does not know the configuration to be committed.
 func (m *Instance) Configuration() (raft.Configuration, uint64) {
 	c := m.Raft.GetConfiguration().Configuration()
 	return c, m.committedConfig.indexOf(c)
 }
 
-// reload changes the settings of a running raft.
-func (m *Instance) reload(log *slog.Logger, change func(*raft.ReloadableConfig)) {
-	m.reloading.Lock()
-	defer m.reloading.Unlock()
+// reloadConfig changes the settings of a running raft.
+func (m *Instance) reloadConfig(log *slog.Logger, change func(*raft.ReloadableConfig)) {
+	m.reloadMu.Lock()
+	defer m.reloadMu.Unlock()
 	c := m.Raft.ReloadableConfig()
 	before := c
 	if change(&c); c == before {
@@ -72,20 +73,21 @@ func (m *Instance) reload(log *slog.Logger, change func(*raft.ReloadableConfig))
 // IsRaftLeader reports whether raft considers this node the leader. It may not be ready to serve yet.
 func (m *Instance) IsRaftLeader() bool { return m.Raft.State() == raft.Leader }
 
-// Committed returns the index up to which the log is committed. On the leader, raft's own commit index can be higher;
-// see canSyncAsync.
-func (m *Instance) Committed() uint64 { return min(m.Raft.CommitIndex(), m.log.Durable()) }
+// CommitIndex returns the index up to which the log is committed and on this node's disk. On the leader, raft's own
+// commit index can be higher while a sync is pending; see canDeferSync.
+func (m *Instance) CommitIndex() uint64 { return min(m.Raft.CommitIndex(), m.log.DurableIndex()) }
 
-// Applied returns the index up to which the state machine has applied the log. raft's AppliedIndex only reports what
-// has been queued for the state machine, which after a restart is the whole log.
-func (m *Instance) Applied() uint64 {
-	queued := min(m.Raft.AppliedIndex(), m.log.Durable())
-	return m.gaps.advance(m.fsm.Applied(), queued)
+// AppliedIndex returns the index up to which the state machine has applied the log. It differs from the index that raft
+// reports, which includes entries that are merely queued for the state machine. After a restart, that can be the
+// whole log.
+func (m *Instance) AppliedIndex() uint64 {
+	queued := min(m.Raft.AppliedIndex(), m.log.DurableIndex())
+	return m.nonCommands.advanceAppliedIndex(m.fsm.LastCommandIndex(), queued)
 }
 
-// LogEnd returns the position of the last log entry, or of the newest snapshot if that is later. raft does not update
-// its last log index and term when it installs a snapshot.
-func (m *Instance) LogEnd() peer.LogPosition {
+// LastLogPosition returns the index and term of the last log entry, or of the newest snapshot if that is later. The
+// snapshot must be checked separately, because raft does not update its last log index and term when it installs one.
+func (m *Instance) LastLogPosition() peer.LogPosition {
 	stats := m.Raft.Stats()
 	number := func(name string) uint64 {
 		n, _ := strconv.ParseUint(stats[name], 10, 64) // always a number
@@ -96,19 +98,19 @@ func (m *Instance) LogEnd() peer.LogPosition {
 	if snapshot.Index > log.Index {
 		log = snapshot
 	}
-	log.SnapshotBytes = m.Transport.SnapshotBytesReceived()
+	log.SnapshotBytesReceived = m.Transport.SnapshotBytesReceived()
 	return log
 }
 
-// MayVote reports whether this node's vote may be needed. A voter still counts toward the quorum until its demotion
-// is known to be committed.
-func (m *Instance) MayVote() bool {
+// CountsTowardQuorum reports whether this node is a voter in the latest or in the committed configuration. Both matter,
+// because the cluster may need a voter for its quorum until that voter's demotion is committed.
+func (m *Instance) CountsTowardQuorum() bool {
 	c, _ := m.Configuration()
 	return IsVoter(c, m.id) || IsVoter(m.committedConfig.get(), m.id)
 }
 
-// Contains reports whether a configuration lists a server.
-func Contains(c raft.Configuration, id raft.ServerID) bool {
+// ContainsServer reports whether a configuration lists a server.
+func ContainsServer(c raft.Configuration, id raft.ServerID) bool {
 	return slices.ContainsFunc(c.Servers, func(s raft.Server) bool { return s.ID == id })
 }
 
@@ -130,9 +132,9 @@ func IsVoter(c raft.Configuration, id raft.ServerID) bool {
 // transferTimeout limits the duration of a leadership transfer.
 const transferTimeout = 2 * time.Second
 
-// CommitWait returns the age of the oldest log entry that this node, as Raft leader, has not committed and
-// applied; 0 if there is none.
-func (r *Replica) CommitWait() time.Duration {
+// PendingCommitAge returns how long this node, as the Raft leader, has been waiting for its current entry to be
+// committed and applied. It returns 0 if no entry is in flight.
+func (r *Replica) PendingCommitAge() time.Duration {
 	if m := r.Instance(); m != nil {
 		if since := m.inFlightSince.Load(); since != nil {
 			return time.Since(*since)
@@ -154,17 +156,17 @@ func (r *Replica) TransferLeadership(ctx context.Context) {
 	if to == "" {
 		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, r.port.WithRTT(transferTimeout))
+	ctx, cancel := context.WithTimeout(ctx, r.peerMux.WithRTTAllowance(transferTimeout))
 	defer cancel()
 	select {
-	case m.transfer <- struct{}{}:
+	case m.transferSem <- struct{}{}:
 	default:
 		return // a transfer is already in progress
 	}
 	errCh := make(chan error, 1)
 	go func() {
 		err := m.Raft.LeadershipTransferToServer(to, raft.ServerAddress(to)).Error()
-		<-m.transfer
+		<-m.transferSem
 		errCh <- err
 	}()
 	var err error
@@ -178,36 +180,39 @@ func (r *Replica) TransferLeadership(ctx context.Context) {
 	}
 }
 
-// awaitTransfer waits for a pending leadership transfer to complete, because raft never completes the future if it
-// shuts down before handling the transfer. A transfer can also hang (hashicorp/raft#696), so the wait is limited to
-// transferTimeout.
+// awaitTransfer waits for a pending leadership transfer to complete. It must be called before raft is shut down, or
+// the goroutine that waits for the transfer could block forever. A transfer can also hang (hashicorp/raft#696), so
+// the wait is limited to transferTimeout.
 func (m *Instance) awaitTransfer() {
 	timer := time.NewTimer(transferTimeout)
 	defer timer.Stop()
 	select {
-	case m.transfer <- struct{}{}:
+	case m.transferSem <- struct{}{}:
 	case <-timer.C:
 	}
 }
 
-// canSyncAsync reports whether the log may sync entries in the background, after StoreLogs has returned. Only the
+// canDeferSync reports whether the log may sync entries in the background, after StoreLogs has returned. Only the
 // leader may do so, and only for commands.
 //
-// raft sends entries to the followers after StoreLogs returns, so a commit would normally take two sequential syncs.
-// Instead, the leader syncs in parallel with its followers (Raft thesis, section 10.2.1). However, raft counts the
-// leader's copy immediately, so it may consider an entry committed before a quorum has it on disk, and a power
-// failure on the leader could then lose the entry. Three rules make this safe:
+// raft sends entries to the followers only after StoreLogs returns, so a commit would normally wait for two syncs
+// in sequence. Deferring the leader's sync lets it run in parallel with those of the followers (Raft thesis,
+// section 10.2.1).
 //
-//   - The state machine waits for the sync before applying an entry ([fsm.Apply]), so the entry has no visible effect
-//     until then.
-//   - Until the sync, no other node learns that the entry is committed ([Instance.Committed], and clampCommit in
+// The risk is that raft counts the leader's copy as stored immediately. It may consider an entry committed before a
+// quorum has it on disk, and a power failure on the leader could then lose the entry. Three rules make this safe:
+//
+//   - The state machine waits for the sync before applying an entry ([fsm.Apply]), so the entry has no visible
+//     effect until then.
+//   - Until the sync, no other node learns that the entry is committed ([Instance.CommitIndex], and clampCommitIndex in
 //     package peer).
-//   - If the node becomes a follower in the meantime, it acknowledges the entry only after the sync (respondAfterSync
-//     in package peer).
+//   - If the node becomes a follower in the meantime, it acknowledges the entry only after the sync
+//     (delayResponseUntilDurable in package peer).
 //
-// All other entries are synced synchronously, because raft permits the next configuration change as soon as the
-// previous one and the first entry of the term are committed.
-func canSyncAsync(r *raft.Raft, entries []*raft.Log) bool {
+// These rules do not protect other kinds of entries, because raft itself acts on their commitment: it allows a
+// configuration change as soon as the previous change and the term's first entry are committed. Those entries are
+// therefore synced before StoreLogs returns.
+func canDeferSync(r *raft.Raft, entries []*raft.Log) bool {
 	return r != nil && r.State() == raft.Leader &&
 		!slices.ContainsFunc(entries, func(e *raft.Log) bool { return e.Type != raft.LogCommand })
 }

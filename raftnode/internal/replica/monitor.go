@@ -8,9 +8,16 @@ import (
 )
 
 const (
-	monitorInterval       = time.Second // between checks, if raft reports no change
-	leaderInitBackoff     = time.Second // before a leader that failed to initialize tries again
-	maxTransferRejections = 4           // rejections, leaderInitBackoff apart, before raft is restarted
+	// monitorInterval is how often raft's state is polled if raft reports no change.
+	monitorInterval = time.Second
+	// leaderInitBackoff is the delay before a leader that failed to initialize tries again.
+	leaderInitBackoff = time.Second
+	// maxTransferRejections is how often a leader's initialization may fail because of a pending leadership
+	// transfer before raft is restarted.
+	maxTransferRejections = 4
+	// maxElectionTimeout caps the election timeout on a slow disk, so that one slow write cannot delay the next
+	// election for long.
+	maxElectionTimeout = 6 * time.Second
 )
 
 // runMonitor starts a LeaderTerm when this node becomes the leader and stops it when the term is over. It checks
@@ -19,13 +26,13 @@ const (
 func (r *Replica) runMonitor(ctx context.Context, inst *Instance) {
 	ticker := time.NewTicker(monitorInterval)
 	defer ticker.Stop()
-	m := monitor{Replica: r, instance: inst, ctx: ctx, ticker: ticker, leaderlessSince: time.Now(),
-		reverseConns: make(map[raft.ServerID]context.CancelFunc)}
+	m := raftMonitor{Replica: r, instance: inst, ctx: ctx, ticker: ticker, leaderlessSince: time.Now(),
+		cancelReverseConns: make(map[raft.ServerID]context.CancelFunc)}
 	defer m.stopTerm()
 	for {
 		now := time.Now()
-		m.checkState(now)
-		retry := m.campaign(now)
+		m.syncWithRaftState(now)
+		retry := m.maybeCampaign(now)
 		select {
 		case <-ctx.Done():
 			return
@@ -39,75 +46,79 @@ func (r *Replica) runMonitor(ctx context.Context, inst *Instance) {
 	}
 }
 
-// monitor holds the state of the runMonitor goroutine.
-type monitor struct {
+// raftMonitor follows raft's state changes on behalf of a Replica. It is used only by the runMonitor goroutine.
+type raftMonitor struct {
 	*Replica
-	instance *Instance
-	ctx      context.Context
-	leader   string // ID of the last observed leader
-	current  *LeaderTerm
-	stop     func()          // stops current
-	termDone <-chan struct{} // closed when current should be stopped
-	retryAt  time.Time
-	ticker   *time.Ticker
+	instance        *Instance
+	ctx             context.Context
+	lastLeaderID    string          // ID of the last observed leader
+	runningTerm     *LeaderTerm     // nil unless this node is the leader
+	stopRunningTerm func()          // nil if no term is running
+	termDone        <-chan struct{} // closed when the running term should be stopped
+	initRetryAt     time.Time       // no term is started before this time
+	ticker          *time.Ticker
 
-	reverseConns   map[raft.ServerID]context.CancelFunc // stops offering reverse connections to a member
-	prewarmedIndex uint64                               // index of the last configuration whose voters were prewarmed
-	prewarmedAt    time.Time
+	cancelReverseConns   map[raft.ServerID]context.CancelFunc // by member; see updateReverseConnOffers
+	prewarmedConfigIndex uint64                               // index of the last configuration whose voters were prewarmed
+	prewarmedAt          time.Time
 
-	leaderlessSince time.Time     // when campaign started waiting for a leader
-	backoff         time.Duration // delay before the next campaign attempt
-	term            uint64        // highest term seen in a rejected pre-vote
+	leaderlessSince    time.Time     // start of the wait for a leader while a demotion is pending
+	campaignBackoff    time.Duration // delay before the next campaign attempt
+	highestPreVoteTerm uint64        // highest term seen in a rejected pre-vote
 }
 
-func (m *monitor) checkState(now time.Time) {
-	if leader := m.hooks.Leader(); leader != m.leader {
-		m.leader = leader
+// syncWithRaftState reacts to raft's current state. It reports a change of leader, updates connections and timeouts,
+// and starts or stops the LeaderTerm if this node has gained or lost leadership.
+func (m *raftMonitor) syncWithRaftState(now time.Time) {
+	if leader := m.hooks.Leader(); leader != m.lastLeaderID {
+		m.lastLeaderID = leader
 		m.hooks.LeaderChanged()
-		m.cfg.Recorder.LeaderChange()
+		m.cfg.Recorder.RecordLeaderChange()
 		m.cfg.Log.Info("Raft leader changed", "leader", m.hooks.NameOf(leader), "term", m.instance.Raft.CurrentTerm())
 	}
 	leads, term := m.instance.IsRaftLeader(), m.instance.Raft.CurrentTerm()
-	m.syncReverseConns()
+	m.updateReverseConnOffers()
 	m.prewarmVoterConns(now)
 	m.updateTimeouts(leads)
-	if r := m.current; r != nil && (!leads || r.Term != term || r.termCtx.Err() != nil) {
+	if r := m.runningTerm; r != nil && (!leads || r.Term != term || r.termCtx.Err() != nil) {
 		if leads && r.Term == term && r.initFailed.Load() {
-			m.retryAt = now.Add(leaderInitBackoff)
+			m.initRetryAt = now.Add(leaderInitBackoff)
 			m.ticker.Reset(leaderInitBackoff)
 		}
 		m.stopTerm()
 	}
-	if leads && m.current == nil && !now.Before(m.retryAt) {
-		m.current = newLeaderTerm(m.Replica, m.instance, term)
-		m.stop, m.termDone = m.startLeaderTerm(m.ctx, m.current), m.current.termCtx.Done()
+	if leads && m.runningTerm == nil && !now.Before(m.initRetryAt) {
+		m.runningTerm = newLeaderTerm(m.Replica, m.instance, term)
+		m.stopRunningTerm, m.termDone = m.startLeaderTerm(m.ctx, m.runningTerm), m.runningTerm.termCtx.Done()
 	}
 }
 
-// updateTimeouts sets raft's heartbeat and election timeouts. While this node leads, the heartbeat timeout is
-// Timing.LeaderHeartbeat: raft derives the leader's heartbeat interval from it, and every heartbeat wakes up two
-// machines. Followers keep the normal timeout.
-func (m *monitor) updateTimeouts(leads bool) {
-	heartbeat, election := m.cfg.Timing.Heartbeat, m.electionTimeout()
+// updateTimeouts sets raft's heartbeat and election timeouts for this node's current role. raft derives the
+// interval between a leader's heartbeats from the leader's own heartbeat timeout. The leader therefore uses a
+// separate, usually longer timeout, so that it sends fewer heartbeats and an idle cluster uses less CPU. Followers
+// keep the normal timeout, and so detect a failure just as quickly.
+func (m *raftMonitor) updateTimeouts(leads bool) {
+	heartbeat, election := m.cfg.Timing.HeartbeatTimeout, m.electionTimeout()
 	if leads {
-		heartbeat = m.cfg.Timing.LeaderHeartbeat
+		heartbeat = m.cfg.Timing.LeaderHeartbeatTimeout
 		election = max(election, heartbeat) // raft requires this
 	}
-	m.instance.reload(m.cfg.Log, func(c *raft.ReloadableConfig) {
+	m.instance.reloadConfig(m.cfg.Log, func(c *raft.ReloadableConfig) {
 		c.HeartbeatTimeout, c.ElectionTimeout = heartbeat, election
 	})
 }
 
-// electionTimeout returns how long a candidate waits for votes before it retries. On a slow disk this exceeds
-// Timing.Election, because the candidate must persist its own vote before the voters persist theirs. If it gave up
-// sooner, no leader would ever be elected.
+// electionTimeout returns how long a candidate waits for votes before it retries. The configured timeout is raised
+// on a slow disk, because an election takes two writes in sequence: the candidate stores its vote, and then the
+// voters store theirs. If candidates gave up sooner, no leader would ever be elected. This is the "Election
+// timeout" workaround.
 func (r *Replica) electionTimeout() time.Duration {
-	return max(r.cfg.Timing.Election, min(3*r.cfg.Dir.LastSaveDuration(), maxElectionTimeout))
+	return max(r.cfg.Timing.ElectionTimeout, min(3*r.cfg.Dir.LastTermWriteDuration(), maxElectionTimeout))
 }
 
-func (m *monitor) stopTerm() {
-	if m.stop != nil {
-		m.stop()
-		m.current, m.stop, m.termDone = nil, nil, nil
+func (m *raftMonitor) stopTerm() {
+	if m.stopRunningTerm != nil {
+		m.stopRunningTerm()
+		m.runningTerm, m.stopRunningTerm, m.termDone = nil, nil, nil
 	}
 }

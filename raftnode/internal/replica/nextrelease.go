@@ -4,4 +4,4 @@ package replica
 
 import "time"
 
-func init() { snapshotInterval, snapshotThreshold = 500*time.Millisecond, 100 }
+func init() { snapshotCheckInterval, snapshotThresholdEntries = 500*time.Millisecond, 100 }

@@ -12,12 +12,12 @@ import (
 // suspended or starved of CPU. During such a pause, leases can expire and other nodes appear unreachable. All methods
 // are safe for concurrent use.
 type PauseDetector struct {
-	boot func() time.Duration
-	log  *slog.Logger
+	bootClock func() time.Duration
+	log       *slog.Logger
 
-	mu         sync.Mutex
-	lastCheck  time.Duration // when the process was last known to be running
-	start, end time.Duration // of the last pause
+	mu                           sync.Mutex
+	lastCheck                    time.Duration // when the process was last known to be running
+	lastPauseStart, lastPauseEnd time.Duration // of the last pause
 }
 
 const (
@@ -27,7 +27,7 @@ const (
 
 // NewPauseDetector returns a detector that reads the given boot clock. The caller must call Run.
 func NewPauseDetector(boot func() time.Duration, log *slog.Logger) *PauseDetector {
-	return &PauseDetector{boot: boot, log: log, lastCheck: boot()}
+	return &PauseDetector{bootClock: boot, log: log, lastCheck: boot()}
 }
 
 // Run detects pauses until ctx is done.
@@ -35,7 +35,7 @@ func (p *PauseDetector) Run(ctx context.Context) {
 	ticker := time.NewTicker(pauseCheckInterval)
 	defer ticker.Stop()
 	for {
-		p.check()
+		p.detectPause()
 		select {
 		case <-ctx.Done():
 			return
@@ -44,25 +44,25 @@ func (p *PauseDetector) Run(ctx context.Context) {
 	}
 }
 
-// check returns the most recent pause. The first call after a pause detects it, regardless of which goroutine makes
-// the call.
-func (p *PauseDetector) check() (start, end time.Duration) {
+// detectPause records a pause if too much time has passed since the previous call, and returns the most recent pause.
+// Readers call it too, so they learn of a pause even if they resume before the Run goroutine does.
+func (p *PauseDetector) detectPause() (start, end time.Duration) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	now := p.boot()
+	now := p.bootClock()
 	if now-p.lastCheck > pauseCheckInterval+minPause {
-		p.start, p.end = p.lastCheck, now
-		p.log.Warn("detected process pause", "for", (p.end - p.start).Round(time.Second), "hint",
+		p.lastPauseStart, p.lastPauseEnd = p.lastCheck, now
+		p.log.Warn("detected process pause", "for", (p.lastPauseEnd - p.lastPauseStart).Round(time.Second), "hint",
 			"the process was stopped, or its machine was suspended or overloaded; locks acquired here may have expired")
 	}
 	p.lastCheck = max(p.lastCheck, now)
-	return p.start, p.end
+	return p.lastPauseStart, p.lastPauseEnd
 }
 
-// Explain describes the pause that kept a lease from being renewed by deadline, which is a boot clock reading. It
-// returns "" if the process was running at that time.
-func (p *PauseDetector) Explain(deadline time.Duration) string {
-	start, end := p.check()
+// ExplainMissedDeadline returns a message for a lease that was lost because this process was paused when its renewal
+// deadline passed. It returns "" if deadline, which is a boot clock reading, is not within the most recent pause.
+func (p *PauseDetector) ExplainMissedDeadline(deadline time.Duration) string {
+	start, end := p.detectPause()
 	if deadline <= start || deadline > end {
 		return ""
 	}
@@ -71,6 +71,6 @@ func (p *PauseDetector) Explain(deadline time.Duration) string {
 
 // SinceLastPause returns the time since the last pause, or since the system started if there was none.
 func (p *PauseDetector) SinceLastPause() time.Duration {
-	_, end := p.check()
-	return p.boot() - end
+	_, end := p.detectPause()
+	return p.bootClock() - end
 }

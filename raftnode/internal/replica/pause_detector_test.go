@@ -23,12 +23,12 @@ func TestPauseDetector_ClockJump_IsLoggedOnceAndExplained(t *testing.T) {
 		}
 		during := boot() + 10*time.Second
 		stopped = 27 * time.Second
-		if reason := p.Explain(during); reason != "its sidecar was paused for 27s" || p.SinceLastPause() != 0 {
+		if reason := p.ExplainMissedDeadline(during); reason != "its sidecar was paused for 27s" || p.SinceLastPause() != 0 {
 			t.Errorf("%q, awake for %v", reason, p.SinceLastPause())
 		}
 		time.Sleep(time.Minute)
 		synctest.Wait()
-		if reason := p.Explain(boot()); reason != "" || p.SinceLastPause() != time.Minute {
+		if reason := p.ExplainMissedDeadline(boot()); reason != "" || p.SinceLastPause() != time.Minute {
 			t.Errorf("a minute later: %q, awake for %v", reason, p.SinceLastPause())
 		}
 		if strings.Count(log.String(), "level=WARN") != 1 || !strings.Contains(log.String(), "for=27s") {

@@ -9,30 +9,38 @@ import (
 	"github.com/sidelock/sidelock/lease"
 )
 
+const (
+	maxBatchCommands     = 1024      // maximum number of commands in one log entry
+	maxBatchBytes        = 256 << 10 // maximum total size of the commands in one log entry
+	maxQueuedCommands    = 8192      // queue length at which commands without priority are rejected
+	priorityQueueReserve = 8192      // additional queue capacity for priority commands
+)
+
 // Proposal is a command that waits to be written to the log.
 type Proposal struct {
 	Command []byte // encoded
-	// Done is called once with the result and must not block. If the error does not wrap ErrNotApplied, the outcome
+	// OnResult is called once with the result and must not block. If the error does not wrap ErrNotApplied, the outcome
 	// is unknown.
-	Done func(lease.Result, error)
+	OnResult func(lease.Result, error)
 
-	opts    QueueOptions
-	claimed atomic.Bool
+	opts           QueueOptions
+	ownershipTaken atomic.Bool
 }
 
-// Claim takes ownership of the proposal and reports whether this was the first call. The queue claims a proposal to
-// add it to a batch. The submitter claims it to cancel it, in which case Done is not called.
-func (p *Proposal) Claim() bool { return !p.claimed.Swap(true) }
+// TryTakeOwnership takes ownership of the proposal. Only the first call succeeds, which settles the race between
+// proposing and canceling. The queue takes ownership to add the proposal to a batch. The submitter takes ownership to
+// cancel it, and then no result is delivered.
+func (p *Proposal) TryTakeOwnership() bool { return !p.ownershipTaken.Swap(true) }
 
-// Await submits the proposal with send and waits until its result arrives or ctx is done. If the error does not wrap
-// ErrNotApplied, the outcome is unknown.
-func (p *Proposal) Await(ctx context.Context, send func(*Proposal) error) (lease.Result, error) {
+// SubmitAndWait submits the proposal with send and waits until its result arrives or ctx is done. If the error does not
+// wrap ErrNotApplied, the outcome is unknown.
+func (p *Proposal) SubmitAndWait(ctx context.Context, send func(*Proposal) error) (lease.Result, error) {
 	type outcome struct {
 		result lease.Result
 		err    error
 	}
 	done := make(chan outcome, 1)
-	p.Done = func(res lease.Result, err error) { done <- outcome{res, err} }
+	p.OnResult = func(res lease.Result, err error) { done <- outcome{res, err} }
 	if err := send(p); err != nil {
 		return lease.Result{}, err
 	}
@@ -47,7 +55,7 @@ func (p *Proposal) Await(ctx context.Context, send func(*Proposal) error) (lease
 // Abandon cancels the proposal if that is still possible. It returns cause, joined with ErrNotApplied if the command
 // is certain to have no effect.
 func (p *Proposal) Abandon(cause error) error {
-	if p.Claim() {
+	if p.TryTakeOwnership() {
 		return errors.Join(ErrNotApplied, cause)
 	}
 	return cause
@@ -59,39 +67,42 @@ func (p *Proposal) Abandon(cause error) error {
 //
 // All methods are safe for concurrent use.
 type Queue struct {
-	mu      sync.Mutex
-	waiting []*Proposal
-	bulk    bulkQueue
-	closed  error
-	ready   Notifier
-	wanted  int      // queue length at which reached is signaled
-	reached Notifier // nil until NotifyAtLen is called
+	mu               sync.Mutex
+	proposals        []*Proposal
+	bulk             bulkQueue
+	closeErr         error
+	ready            Notifier
+	targetLen        int      // queue length that the last NotifyAtLen call asked for
+	targetLenReached Notifier // nil until NotifyAtLen is called
 }
 
 // NewQueue returns an empty queue.
-func NewQueue() *Queue { return &Queue{bulk: bulkQueue{locks: map[string]int{}}, ready: NewNotifier()} }
+func NewQueue() *Queue {
+	return &Queue{bulk: bulkQueue{countByLock: map[string]int{}}, ready: NewNotifier()}
+}
 
 // Ready returns a channel that is signaled when proposals are waiting.
 func (q *Queue) Ready() <-chan struct{} { return q.ready }
 
-// Push adds a proposal. If it returns an error, either ErrQueueFull or the error passed to Close, Done is not called.
+// Push adds a proposal to the queue. It returns ErrQueueFull if the queue is full, or the error passed to Close if
+// it is closed. After an error, the proposal's callback is not called.
 func (q *Queue) Push(p *Proposal, r QueueOptions) error {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	p.opts = r
 	switch {
-	case q.closed != nil:
-		return q.closed
-	case q.len() >= queueLimit+queueReserve, !r.Priority && q.len() >= queueLimit,
-		r.Large && q.bulk.bytes+len(p.Command) > maxBulkQueueBytes:
+	case q.closeErr != nil:
+		return q.closeErr
+	case q.len() >= maxQueuedCommands+priorityQueueReserve, !r.Priority && q.len() >= maxQueuedCommands,
+		r.IsLargeWrite && q.bulk.queuedBytes+len(p.Command) > maxBulkQueueBytes:
 		return ErrQueueFull
-	case r.Large || q.bulk.locks[r.Lock] > 0:
+	case r.IsLargeWrite || q.bulk.countByLock[r.LockName] > 0:
 		q.bulk.push(p)
 	default:
-		q.waiting = append(q.waiting, p)
+		q.proposals = append(q.proposals, p)
 	}
 	q.ready.Notify()
-	q.notifyReachedLocked()
+	q.notifyIfAtTargetLenLocked()
 	return nil
 }
 
@@ -100,44 +111,45 @@ func (q *Queue) Push(p *Proposal, r QueueOptions) error {
 func (q *Queue) NotifyAtLen(n int) <-chan struct{} {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	q.wanted, q.reached = n, NewNotifier()
-	q.notifyReachedLocked()
-	return q.reached
+	q.targetLen, q.targetLenReached = n, NewNotifier()
+	q.notifyIfAtTargetLenLocked()
+	return q.targetLenReached
 }
 
-// notifyReachedLocked signals q.reached if enough commands are waiting. q.mu must be held.
-func (q *Queue) notifyReachedLocked() {
-	if q.reached != nil && len(q.waiting) >= q.wanted {
-		q.reached.Notify()
+// notifyIfAtTargetLenLocked signals the channel returned by NotifyAtLen if the queue has reached the requested length.
+// q.mu must be held.
+func (q *Queue) notifyIfAtTargetLenLocked() {
+	if q.targetLenReached != nil && len(q.proposals) >= q.targetLen {
+		q.targetLenReached.Notify()
 	}
 }
 
 // len returns the number of queued commands. q.mu must be held.
-func (q *Queue) len() int { return len(q.waiting) + len(q.bulk.waiting) }
+func (q *Queue) len() int { return len(q.proposals) + len(q.bulk.proposals) }
 
-// Take removes and returns the next batch, limited to what fits in one log entry. The proposals in it can no longer
-// be canceled. They are in FIFO order, except for large writes; see bulkQueue.
-func (q *Queue) Take() []*Proposal {
+// TakeBatch removes and returns the next batch, limited to what fits in one log entry. The proposals in it can no
+// longer be canceled. They are in FIFO order, except for large writes; see bulkQueue.
+func (q *Queue) TakeBatch() []*Proposal {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	bulk := q.bulk.next(len(q.waiting) > 0)
+	bulk := q.bulk.takeBatch(len(q.proposals) > 0)
 	var batch []*Proposal
 	bytes, n := 0, 0
 	for _, p := range bulk {
 		bytes += len(p.Command)
 	}
-	for _, p := range q.waiting {
+	for _, p := range q.proposals {
 		if len(batch)+len(bulk) >= maxBatchCommands || len(batch)+len(bulk) > 0 && bytes+len(p.Command) > maxBatchBytes {
 			break
 		}
 		n++
-		if p.Claim() {
+		if p.TryTakeOwnership() {
 			batch = append(batch, p)
 			bytes += len(p.Command)
 		}
 	}
-	if q.waiting = q.waiting[n:]; len(q.waiting) == 0 {
-		q.waiting = nil
+	if q.proposals = q.proposals[n:]; len(q.proposals) == 0 {
+		q.proposals = nil
 	}
 	if q.len() > 0 {
 		q.ready.Notify()
@@ -145,29 +157,30 @@ func (q *Queue) Take() []*Proposal {
 	return append(batch, bulk...)
 }
 
-// IsYielding reports whether only the bulk queue has commands, and other commands have just overtaken them. A client
-// that has just received its response may then overtake them with its next command too.
-func (q *Queue) IsYielding() bool {
+// IsLargeWriteDeferred reports whether no ordinary commands are queued, and a large write was left out of the previous
+// batch and may be left out again. The clients of that batch are likely to send further commands soon, so it is worth
+// delaying the write briefly.
+func (q *Queue) IsLargeWriteDeferred() bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	return len(q.waiting) == 0 && 0 < q.bulk.overtaken && q.bulk.overtaken < maxOvertakes
+	return len(q.proposals) == 0 && 0 < q.bulk.timesSkipped && q.bulk.timesSkipped < maxBulkQueueSkips
 }
 
 // Close fails all queued proposals with err and makes Push return err from now on.
 func (q *Queue) Close(err error) {
 	q.mu.Lock()
-	q.closed = err
-	pending := append(q.waiting, q.bulk.waiting...)
-	q.waiting, q.bulk = nil, bulkQueue{}
+	q.closeErr = err
+	pending := append(q.proposals, q.bulk.proposals...)
+	q.proposals, q.bulk = nil, bulkQueue{}
 	q.mu.Unlock()
 	for _, p := range pending {
-		if p.Claim() {
-			p.Done(lease.Result{}, err)
+		if p.TryTakeOwnership() {
+			p.OnResult(lease.Result{}, err)
 		}
 	}
 }
 
-// HasPriority reports whether a command may use the queue's reserved capacity. These are the commands that keep alive
+// HasPriority reports whether a command may use the queue's reserved capacity. This applies to commands that renew
 // or release something that a client already has.
 func HasPriority(op lease.Op) bool {
 	switch op {

@@ -8,13 +8,13 @@ import (
 )
 
 func newTestProposal(size int) *Proposal {
-	return &Proposal{Command: make([]byte, size), Done: func(lease.Result, error) {}}
+	return &Proposal{Command: make([]byte, size), OnResult: func(lease.Result, error) {}}
 }
 
 // Under overload, new work is rejected before renewals and releases are.
 func TestQueue_Full_AcceptsPriorityCommands(t *testing.T) {
 	q := NewQueue()
-	for range queueLimit {
+	for range maxQueuedCommands {
 		if err := q.Push(newTestProposal(1), QueueOptions{}); err != nil {
 			t.Fatal(err)
 		}
@@ -22,7 +22,7 @@ func TestQueue_Full_AcceptsPriorityCommands(t *testing.T) {
 	if err := q.Push(newTestProposal(1), QueueOptions{}); !errors.Is(err, ErrQueueFull) {
 		t.Errorf("beyond the limit: %v", err)
 	}
-	for range queueReserve {
+	for range priorityQueueReserve {
 		if err := q.Push(newTestProposal(1), QueueOptions{Priority: true}); err != nil {
 			t.Fatalf("a renewal was rejected: %v", err)
 		}
@@ -30,7 +30,7 @@ func TestQueue_Full_AcceptsPriorityCommands(t *testing.T) {
 	if err := q.Push(newTestProposal(1), QueueOptions{Priority: true}); !errors.Is(err, ErrQueueFull) {
 		t.Errorf("beyond the reserve: %v", err)
 	}
-	q.Take()
+	q.TakeBatch()
 	if err := q.Push(newTestProposal(1), QueueOptions{Priority: true}); err != nil {
 		t.Errorf("after a batch was taken: %v", err)
 	}
@@ -54,7 +54,7 @@ func TestQueue_Take_IsFIFOAndBoundedByCountAndBytes(t *testing.T) {
 		pushed = append(pushed, newTestProposal(1))
 		q.Push(pushed[len(pushed)-1], QueueOptions{})
 	}
-	batch := q.Take()
+	batch := q.TakeBatch()
 	if len(batch) != maxBatchCommands {
 		t.Fatalf("%d commands", len(batch))
 	}
@@ -68,10 +68,10 @@ func TestQueue_Take_IsFIFOAndBoundedByCountAndBytes(t *testing.T) {
 	default:
 		t.Error("the rest does not ask for a batch")
 	}
-	if n := len(q.Take()); n != 5 {
+	if n := len(q.TakeBatch()); n != 5 {
 		t.Errorf("then %d", n)
 	}
-	if q.Take() != nil {
+	if q.TakeBatch() != nil {
 		t.Error("then more")
 	}
 
@@ -80,7 +80,7 @@ func TestQueue_Take_IsFIFOAndBoundedByCountAndBytes(t *testing.T) {
 	}
 	q.Push(newTestProposal(2*maxBatchBytes), QueueOptions{}) // an oversized command gets a batch of its own
 	for i, want := range []int{1, 1, 1, 1, 0} {
-		if n := len(q.Take()); n != want {
+		if n := len(q.TakeBatch()); n != want {
 			t.Errorf("batch %d has %d commands, want %d", i, n, want)
 		}
 	}
@@ -92,13 +92,13 @@ func TestQueue_CancelAndTake_AreMutuallyExclusive(t *testing.T) {
 	a, b := newTestProposal(1), newTestProposal(1)
 	q.Push(a, QueueOptions{})
 	q.Push(b, QueueOptions{})
-	if !a.Claim() || a.Claim() {
+	if !a.TryTakeOwnership() || a.TryTakeOwnership() {
 		t.Error("a waiting command could not be cancelled once")
 	}
-	if batch := q.Take(); len(batch) != 1 || batch[0] != b {
+	if batch := q.TakeBatch(); len(batch) != 1 || batch[0] != b {
 		t.Errorf("the batch has %d commands", len(batch))
 	}
-	if b.Claim() {
+	if b.TryTakeOwnership() {
 		t.Error("a sealed command was cancelled")
 	}
 }
@@ -109,7 +109,7 @@ func TestQueue_Close_FailsPendingAsNotApplied(t *testing.T) {
 	q := NewQueue()
 	calls := map[string]int{}
 	add := func(name string) *Proposal {
-		p := &Proposal{Command: []byte{1}, Done: func(_ lease.Result, err error) {
+		p := &Proposal{Command: []byte{1}, OnResult: func(_ lease.Result, err error) {
 			calls[name]++
 			if !errors.Is(err, ErrNotApplied) {
 				t.Errorf("%s: %v", name, err)
@@ -121,9 +121,9 @@ func TestQueue_Close_FailsPendingAsNotApplied(t *testing.T) {
 		return p
 	}
 	add("sealed")
-	q.Take()
+	q.TakeBatch()
 	add("waiting")
-	add("cancelled").Claim()
+	add("cancelled").TryTakeOwnership()
 	q.Close(ErrNotLeader)
 	if calls["waiting"] != 1 || calls["sealed"] != 0 || calls["cancelled"] != 0 {
 		t.Errorf("got calls %v, want one, for the waiting proposal", calls)

@@ -6,57 +6,63 @@ import (
 	"time"
 )
 
-// After a restart, a member has its log but must still apply it, which can take seconds. Raft elections only consider
-// the log, and a new leader cannot serve until it has applied all of it. A member that is replaying therefore does
-// not report ready, campaigns last, is never chosen as the target of a leadership transfer, and transfers leadership
-// away if it is elected anyway.
+// After a restart, a member must replay its log into the state machine, which can take seconds. Raft could elect it
+// during that time, because elections consider only the log. As the leader, however, it could not serve until the
+// replay had finished. A member that is replaying is therefore treated specially:
+//   - It does not report that it is ready.
+//   - It lets other voters campaign first, and is never the target of a leadership transfer.
+//   - If it is elected anyway, it transfers leadership to another voter.
 
-// commitIndexTimeout is how long a member waits for the commit index after the leader's first response.
+// commitIndexTimeout is how long a member waits for Raft to deliver the commit index, counted from the first time
+// that the leader reported its progress to this node.
 const commitIndexTimeout = 3 * time.Second
 
-// Replaying reports whether the log that this member started with contains commands that may be committed but have
-// not been applied yet. It returns false on a proxy.
-func (r *Replica) Replaying() bool {
+// IsReplayingLog reports whether this member is still applying the log that it had on disk when raft started. Entries
+// beyond the leader's reported progress are ignored, because they may never be committed. It returns false on a
+// proxy.
+func (r *Replica) IsReplayingLog() bool {
 	m := r.Instance()
-	if m == nil || r.Leading() != nil {
+	if m == nil || r.ActiveLeaderTerm() != nil {
 		return false
 	}
-	if _, caughtUp := m.staleness.recordApplied(r.Applied()); caughtUp {
+	if _, caughtUp := m.staleness.recordApplied(r.LastCommandIndex()); caughtUp {
 		return false
 	}
-	target := m.startIndex
-	if leaderApplied, _, reported := m.staleness.target(); reported {
+	target := m.lastIndexAtStart
+	if leaderApplied, _, reported := m.staleness.leaderReport(); reported {
 		target = min(target, leaderApplied) // the rest may never be committed
 	}
-	return m.gaps.advance(r.Applied(), target) < target
+	return m.nonCommands.advanceAppliedIndex(r.LastCommandIndex(), target) < target
 }
 
-// CatchingUp reports whether this member has committed entries to apply, or should expect some. It returns false on a
-// proxy. relayed means that the member has no direct connection to the leader, and so will not receive entries.
+// IsCatchingUp reports whether this member has not caught up with the leader since raft started, and can expect to do
+// so. It returns false on a proxy.
 //
-// A member that Raft traffic cannot reach never learns the commit index, so it stops waiting commitIndexTimeout after
-// the leader's first response.
-func (r *Replica) CatchingUp(relayed bool) bool {
+// It also returns false if the member has applied all that it knows to be committed and is unlikely to receive
+// more. That is the case if relayed is true, which means that the member reaches the leader only through another
+// node. It is also assumed after commitIndexTimeout, because Raft traffic may be unable to reach this member.
+func (r *Replica) IsCatchingUp(relayed bool) bool {
 	m := r.Instance()
 	switch {
 	case m == nil, !r.LastCaughtUp().IsZero():
 		return false
-	case m.Applied() < m.Committed():
+	case m.AppliedIndex() < m.CommitIndex():
 		return true
 	case relayed:
 		return false
 	}
-	_, since, reported := m.staleness.target()
-	return !reported || r.cfg.Clock.Boot()-since <= r.port.WithRTT(commitIndexTimeout)
+	_, since, reported := m.staleness.leaderReport()
+	return !reported || r.cfg.Clock.Boot()-since <= r.peerMux.WithRTTAllowance(commitIndexTimeout)
 }
 
-// yieldWhileReplaying transfers leadership if this new leader is still applying committed entries after an
-// election timeout, and another voter could serve. The returned function stops it.
-func (r *Replica) yieldWhileReplaying(ctx context.Context, m *Instance) (stop func()) {
+// transferLeadershipIfReplaying starts a goroutine that checks, once per election timeout, whether this new leader is
+// still applying committed entries. If so, and another voter is able to serve, it transfers leadership to that voter.
+// The returned function stops the goroutine and waits for it.
+func (r *Replica) transferLeadershipIfReplaying(ctx context.Context, m *Instance) (stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	var done sync.WaitGroup
 	done.Go(func() {
-		ticker := time.NewTicker(r.cfg.Timing.Election)
+		ticker := time.NewTicker(r.cfg.Timing.ElectionTimeout)
 		defer ticker.Stop()
 		for {
 			select {
@@ -65,7 +71,7 @@ func (r *Replica) yieldWhileReplaying(ctx context.Context, m *Instance) (stop fu
 			case <-ticker.C:
 			}
 			c, _ := m.Configuration()
-			if applied, committed := m.Applied(), m.Committed(); applied < committed && r.hooks.TransferTarget(c) != "" {
+			if applied, committed := m.AppliedIndex(), m.CommitIndex(); applied < committed && r.hooks.TransferTarget(c) != "" {
 				r.cfg.Log.Info("transferring leadership while the log is being applied",
 					"applied_index", applied, "commit_index", committed)
 				r.TransferLeadership(ctx)

@@ -16,41 +16,42 @@ import (
 	"github.com/sidelock/sidelock/lease"
 )
 
-// Config configures a replica. All fields except Tune and TestHooks are required.
+// Config configures a replica. All fields are required, except those that are only for tests.
 type Config struct {
-	ID       raft.ServerID
-	Dir      *store.Dir
-	Timing   Timing
-	Settings lease.Settings // initial settings for a new cluster
-	Clock    Clock
-	Recorder Recorder
-	Log      *slog.Logger
-	Fatal    func(error) // must terminate the process
-	Observer Observer
-	Feed     Feed
-	Seen     func(id string, at time.Time) // reports that a peer was alive at the given time
+	ID              raft.ServerID
+	Dir             *store.Dir
+	Timing          Timing
+	InitialSettings lease.Settings // initial settings for a new cluster
+	Clock           Clock
+	Recorder        Recorder
+	Log             *slog.Logger
+	Fatal           func(error) // must terminate the process
+	Observer        Observer
+	Feed            EventFeed
+	OnPeerSeen      func(id string, at time.Time) // called with a time at which a peer was reachable
 
-	Tune      func(*raft.Config) // lets tests adjust raft's configuration; may be nil
-	TestHooks TestHooks          // for tests only
+	TuneRaftConfig func(*raft.Config) // lets tests adjust raft's configuration; may be nil
+	TestHooks      TestHooks          // for tests only
 }
 
-// Hooks connects a replica to the rest of its node. The methods are called concurrently, and all except Lead must not
-// block.
+// Hooks connects a replica to the rest of its node. The methods are called concurrently. They must not block,
+// except for the one that manages the membership.
 type Hooks interface {
 	// Leader returns the ID of the leader according to the local raft instance or other nodes, or "" if it is
 	// unknown.
 	Leader() string
-	// LeaderChanged is called after each change of the Raft leader, or of its readiness.
+	// LeaderChanged is called when the Raft leader changes, and when this node starts or stops serving as the
+	// leader.
 	LeaderChanged()
 	// NameOf returns the name of a node, for logs.
 	NameOf(id string) string
 	// TransferTarget returns the voter to transfer leadership to, or "" if there is none.
 	TransferTarget(c raft.Configuration) raft.ServerID
-	// Lead manages the cluster's membership on the leader until ctx is done.
-	Lead(ctx context.Context, l *LeaderTerm)
-	// Restart requests a call to Stop and Start, because raft cannot recover otherwise. It must not wait for the
-	// restart.
-	Restart(reason string)
+	// ManageMembership manages the cluster's membership on the leader until ctx is done.
+	ManageMembership(ctx context.Context, l *LeaderTerm)
+	// RequestRaftRestart asks the node to restart raft by calling Stop and Start. It is called when raft is stuck in a state
+	// that only a restart clears. It must not wait for the restart.
+	RequestRaftRestart(reason string)
 }
 
 // Replica is this node's copy of the replicated state, together with its Raft instance. A proxy does not run raft, so
@@ -60,14 +61,14 @@ type Replica struct {
 	*fsm
 	cfg     Config
 	raftLog hclog.Logger
-	port    *peer.Mux // see Connect
+	peerMux *peer.Mux // the peer port
 	hooks   Hooks
 
 	instance     atomic.Pointer[Instance]        // nil while this node is a proxy
 	activeTerm   atomic.Pointer[LeaderTerm]      // non-nil while this node is the leader and ready to serve
 	initErr      atomic.Pointer[leaderInitError] // the last failure to initialize as leader, if any
-	lastAck      sync.Map                        // peer ID to boot clock send time of its last acknowledged AppendEntries
-	stateChanged Notifier                        // signaled when raft's state or leader changes, or the leader is down
+	lastAck      sync.Map                        // by peer ID: when the last acknowledged request was sent (boot clock)
+	stateChanged Notifier                        // signaled when raft's state or leader changes
 }
 
 // New returns a replica that is not running raft yet.
@@ -78,14 +79,14 @@ func New(cfg Config) *Replica {
 	return r
 }
 
-// Connect sets the node's peer port and hooks. It must be called once, before Start.
-func (r *Replica) Connect(port *peer.Mux, g Hooks) { r.port, r.hooks = port, g }
+// SetMuxAndHooks sets the node's peer port and hooks. It must be called once, before Start.
+func (r *Replica) SetMuxAndHooks(port *peer.Mux, g Hooks) { r.peerMux, r.hooks = port, g }
 
 // Instance returns the running Raft instance, or nil if this node is a proxy or has not joined.
 func (r *Replica) Instance() *Instance { return r.instance.Load() }
 
-// Leading returns the current term if this node is the leader and ready to serve, and nil otherwise.
-func (r *Replica) Leading() *LeaderTerm { return r.activeTerm.Load() }
+// ActiveLeaderTerm returns the current term if this node is the leader and ready to serve, and nil otherwise.
+func (r *Replica) ActiveLeaderTerm() *LeaderTerm { return r.activeTerm.Load() }
 
 // IsRaftLeader reports whether this node is the Raft leader, even if it is not yet ready to serve.
 func (r *Replica) IsRaftLeader() bool {
@@ -93,8 +94,10 @@ func (r *Replica) IsRaftLeader() bool {
 	return m != nil && m.IsRaftLeader()
 }
 
-// Start starts raft on the data directory. Until then the peer port rejects vote requests, so that a node with an
-// empty disk cannot vote. When ctx is done the node stops leading, but the caller must still call Stop.
+// Start starts raft on the data directory. When ctx is done the node stops serving as the leader, but the caller
+// must still call Stop.
+//
+// Until Start is called, the peer port rejects vote requests, so that a node with an empty disk cannot vote.
 func (r *Replica) Start(ctx context.Context) error {
 	logs, stable, log := r.cfg.Dir.RaftStores()
 	snapshots, err := r.cfg.Dir.Snapshots()
@@ -102,48 +105,49 @@ func (r *Replica) Start(ctx context.Context) error {
 		return err
 	}
 	m := &Instance{id: r.cfg.ID, config: r.raftConfig(), log: log, fsm: r.fsm,
-		down: make(chan struct{}), transfer: make(chan struct{}, 1)}
-	m.leaderTime.term, m.startIndex = r.cfg.Dir.StoredTermAndIndex()
-	m.Transport, err = peer.NewTransport(peer.TransportConfig{Mux: r.port, ID: r.cfg.ID, Store: log, Log: r.raftLog,
-		ConnectTimeout: r.cfg.Timing.Election / 2, OnStaleRaft: r.hooks.Restart, OnLeaderDown: r.stateChanged.Notify,
-		BootTime: r.cfg.Clock.Boot, BeforeSend: r.cfg.Dir.SaveTerm, Replaying: r.Replaying,
+		shutdownCh: make(chan struct{}), transferSem: make(chan struct{}, 1)}
+	m.leaderTime.term, m.lastIndexAtStart = r.cfg.Dir.StoredTermAndIndex()
+	m.Transport, err = peer.NewTransport(peer.TransportConfig{Mux: r.peerMux, ID: r.cfg.ID, Store: log, Log: r.raftLog,
+		ConnectTimeout: r.cfg.Timing.ElectionTimeout / 2, OnRaftRestartNeeded: r.hooks.RequestRaftRestart, OnLeaderDown: r.stateChanged.Notify,
+		TimeSinceBoot: r.cfg.Clock.Boot, BeforeSend: r.cfg.Dir.SaveTerm, IsReplayingLog: r.IsReplayingLog,
 		ClusterTime: func(term uint64) int64 {
-			now, _ := m.leaderTime.startLeading(term)
+			now, _ := m.leaderTime.claimTerm(term)
 			return int64(now)
 		},
-		OnClusterTime: func(term uint64, now int64) { m.leaderTime.record(term, lease.Time(now)) }})
+		OnClusterTime: func(term uint64, now int64) { m.leaderTime.record(term, lease.ClusterTime(now)) }})
 	if err != nil {
 		return err
 	}
-	trackingStore := configTrackingStore{snapshots, &m.committedConfig, &m.gaps}
-	if err := errors.Join(checkReadable(logs, snapshots, &m.gaps), trackingStore.loadConfigs()); err != nil {
+	trackingStore := trackingSnapshotStore{snapshots, &m.committedConfig, &m.nonCommands}
+	if err := errors.Join(checkFormatSupported(logs, snapshots, &m.nonCommands), trackingStore.loadConfigs()); err != nil {
 		return errors.Join(err, m.Transport.Close())
 	}
-	r.fsm.onConfig, r.fsm.awaitDurable = m.committedConfig.record, log.AwaitDurable
-	log.SetCompactionFloor(m.Transport.MinNeededIndex)
+	r.fsm.onConfigCommitted, r.fsm.awaitDurable = m.committedConfig.record, log.AwaitDurable
+	log.SetCompactionFloor(m.Transport.MinIndexNeededByFollowers)
 	var started atomic.Pointer[raft.Raft]
-	log.SetDeferredSync(func(entries []*raft.Log) bool { return canSyncAsync(started.Load(), entries) })
-	m.Raft, err = raft.NewRaft(m.config, r.fsm, gapTrackingLog{logs, &m.gaps}, stable, trackingStore, m.Transport)
+	log.SetDeferredSync(func(entries []*raft.Log) bool { return canDeferSync(started.Load(), entries) })
+	m.Raft, err = raft.NewRaft(m.config, r.fsm, trackingLogStore{logs, &m.nonCommands}, stable, trackingStore, m.Transport)
 	if err != nil {
 		return errors.Join(fmt.Errorf("start raft: %w", err), m.Transport.Close())
 	}
 	started.Store(m.Raft)
-	m.Transport.Bind(peer.MemberView{Raft: m.Raft})
-	m.Transport.OnSuccess(r.recordAck)
+	m.Transport.BindRaft(peer.RaftViewAdapter{Raft: m.Raft})
+	m.Transport.OnAppendSuccess(r.recordAck)
 	m.Raft.RegisterObserver(raft.NewObserver(nil, false, r.wakeMonitor))
 	ctx, cancel := context.WithCancel(ctx)
 	m.cancel = cancel
 	r.instance.Store(m)
 	m.wg.Go(func() { r.runMonitor(ctx, m) })
 	if c, _ := m.Configuration(); len(c.Servers) == 1 && c.Servers[0].ID == r.cfg.ID && r.cfg.Dir.BootCount() == 1 {
-		m.wg.Go(m.Transport.Campaign) // no other node can lead, so do not wait for the heartbeat timeout
+		m.wg.Go(m.Transport.StartElection) // no other node can lead, so do not wait for the heartbeat timeout
 	}
 	r.cfg.Log.Info("started Raft as a cluster member", "id", r.cfg.ID, "last_index", m.Raft.LastIndex())
 	return nil
 }
 
-// Stop shuts down raft. Unless keepState is set, it also clears the state, because a later Start applies the log
-// again.
+// Stop shuts down raft. It also clears the replicated state, because a later Start applies the log again from the
+// beginning or from a snapshot. A caller that will not call Start again can set keepState to keep the state
+// readable.
 func (r *Replica) Stop(keepState bool) error {
 	m := r.instance.Swap(nil)
 	if m == nil {
@@ -152,19 +156,20 @@ func (r *Replica) Stop(keepState bool) error {
 	m.cancel()
 	m.awaitTransfer()
 	err := errors.Join(m.Raft.Shutdown().Error(), m.Transport.Close())
-	close(m.down)
+	close(m.shutdownCh)
 	m.wg.Wait()
 	if !keepState {
-		r.fsm.reset()
+		r.fsm.clearState()
 		r.hooks.LeaderChanged()
 	}
 	return err
 }
 
-// recordAck is called for each successful AppendEntries response. The peer is considered alive as of the time the
-// request was sent, because the response may have been delayed.
+// recordAck is called for each successful AppendEntries response. It records the time at which the request was sent
+// as the last contact with the peer. The time of the response would be misleading, because the response may have
+// been delayed.
 func (r *Replica) recordAck(peer raft.ServerID, term, number uint64, sent time.Duration) {
-	r.cfg.Seen(string(peer), r.fromBootTime(sent))
+	r.cfg.OnPeerSeen(string(peer), r.fromBootTime(sent))
 	r.lastAck.Store(peer, sent)
 	if l := r.activeTerm.Load(); l != nil {
 		l.verifier.recordAck(peer, term, number)
@@ -181,13 +186,14 @@ func (r *Replica) wakeMonitor(o *raft.Observation) bool {
 	return false
 }
 
-// Incarnation returns the progress of this node's data directory. Peers remember it to detect a directory that was
-// copied or rolled back.
+// Incarnation returns this node's boot count, term and log indexes. Peers remember them, and reject the node if its
+// progress later goes backward because its data directory was copied or restored from a backup. This is the "Disk
+// rollback" workaround.
 func (r *Replica) Incarnation() peer.Incarnation {
 	l := peer.Incarnation{BootCount: r.cfg.Dir.BootCount()}
 	if m := r.Instance(); m != nil {
-		l.Term, l.Committed = r.cfg.Dir.StoredTerm(), m.Committed() // both survive a crash
-		l.LastIndex = max(m.Raft.LastIndex(), l.Committed)
+		l.Term, l.CommitIndex = r.cfg.Dir.StoredTerm(), m.CommitIndex() // both survive a crash
+		l.LastIndex = max(m.Raft.LastIndex(), l.CommitIndex)
 		return l
 	}
 	// raft is not running, so read the progress from disk. Peers reject a node that reports less progress than
@@ -202,23 +208,23 @@ func (r *Replica) startLeaderTerm(ctx context.Context, l *LeaderTerm) (stop func
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		level := lease.Level(1)
-		if vote := r.cfg.Dir.Membership().Promise; vote != nil {
-			level = min(lease.Level(vote.Level), lease.NewestLevel()) // this node may have been downgraded
+		level := lease.FeatureLevel(1)
+		if vote := r.cfg.Dir.Membership().BootstrapPromise; vote != nil {
+			level = min(lease.FeatureLevel(vote.FeatureLevel), lease.NewestLevel()) // this node may have been downgraded
 		}
-		stopYielding := r.yieldWhileReplaying(ctx, l.Instance)
-		err := l.prepare(ctx, r.cfg.Settings, level)
+		stopYielding := r.transferLeadershipIfReplaying(ctx, l.Instance)
+		err := l.initialize(ctx, r.cfg.InitialSettings, level)
 		if stopYielding(); err != nil {
-			r.handleInitError(ctx, l, err)
+			r.abortLeaderInit(ctx, l, err)
 			return
 		}
 		r.activeTerm.Store(l)
 		r.fsm.leaderTerm.Store(l.Term)
 		r.hooks.LeaderChanged()
 		var wg sync.WaitGroup
-		wg.Go(func() { r.hooks.Lead(ctx, l) })
+		wg.Go(func() { r.hooks.ManageMembership(ctx, l) })
 		defer wg.Wait()
-		l.run(ctx)
+		l.runProposalLoop(ctx)
 		cancel()
 	}()
 	return func() {
@@ -239,15 +245,15 @@ func (r *Replica) startLeaderTerm(ctx context.Context, l *LeaderTerm) (stop func
 	}
 }
 
-// handleInitError stops a term that failed to initialize and transfers leadership to another voter.
-func (r *Replica) handleInitError(ctx context.Context, l *LeaderTerm, err error) {
+// abortLeaderInit stops a term that failed to initialize and transfers leadership to another voter.
+func (r *Replica) abortLeaderInit(ctx context.Context, l *LeaderTerm, err error) {
 	defer l.cancelTerm()
 	if ctx.Err() != nil || !l.IsCurrent() || errors.Is(err, ErrNotApplied) {
 		return
 	}
 	l.initFailed.Store(true)
 	if errors.Is(err, raft.ErrLeadershipTransferInProgress) {
-		r.countRejection(l)
+		r.restartRaftIfTransferStuck(l)
 		return
 	}
 	r.initErr.Store(&leaderInitError{l, err.Error()})
@@ -255,16 +261,19 @@ func (r *Replica) handleInitError(ctx context.Context, l *LeaderTerm, err error)
 	r.TransferLeadership(ctx)
 }
 
-// countRejection restarts raft if it keeps rejecting entries because a leadership transfer is in progress. A transfer
-// normally finishes within about an election timeout. If replication to the target hangs, however, raft waits
-// forever, remains the leader and rejects every entry (hashicorp/raft#696).
-func (r *Replica) countRejection(l *LeaderTerm) {
-	s := &l.Instance.rejections
+// restartRaftIfTransferStuck records that raft has rejected an entry because a leadership transfer is in progress.
+// After more than maxTransferRejections of these in one term, it requests a restart of raft.
+//
+// A transfer normally finishes within about an election timeout. If replication to the target hangs, however, raft
+// waits forever, remains the leader and rejects every entry (hashicorp/raft#696). This is the "Leadership transfer"
+// workaround.
+func (r *Replica) restartRaftIfTransferStuck(l *LeaderTerm) {
+	s := &l.Instance.transferRejections
 	if s.term != l.Term {
 		s.term, s.times = l.Term, 0
 	}
 	if s.times++; s.times > maxTransferRejections {
-		r.hooks.Restart("raft has rejected every entry since a leadership transfer was attempted")
+		r.hooks.RequestRaftRestart("raft has rejected every entry since a leadership transfer was attempted")
 	}
 }
 
@@ -278,7 +287,7 @@ type leaderInitError struct {
 // the node is serving or is not the leader.
 func (r *Replica) LeaderInitError() string {
 	u := r.initErr.Load()
-	if u == nil || r.Leading() != nil || !u.term.IsCurrent() {
+	if u == nil || r.ActiveLeaderTerm() != nil || !u.term.IsCurrent() {
 		return ""
 	}
 	return u.reason

@@ -74,13 +74,13 @@ func TestVerifyLeader_RaftShutDown_LeaksNoGoroutine(t *testing.T) {
 		if err := r.Shutdown().Error(); err != nil {
 			t.Fatal(err)
 		}
-		m := &Instance{Raft: r, down: make(chan struct{})}
+		m := &Instance{Raft: r, shutdownCh: make(chan struct{})}
 		var verifiers []*leaderVerifier
 		for range 20 {
-			verifiers = append(verifiers, newLeaderVerifier(m, "n", 1, verifyTimeout))
+			verifiers = append(verifiers, newLeaderVerifier(m, "n", 1, verifyLeaderTimeout))
 			verifiers[len(verifiers)-1].triggerHeartbeats()
 		}
-		close(m.down)
+		close(m.shutdownCh)
 		synctest.Wait()
 		for i, v := range verifiers {
 			if v.heartbeatPending.Load() {
@@ -97,7 +97,7 @@ func TestRaftConfig_DisablesBatchApplyCh(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer dir.Close()
-	r := &Replica{cfg: Config{ID: "n", Timing: LAN, Dir: dir}}
+	r := &Replica{cfg: Config{ID: "n", Timing: LANTiming, Dir: dir}}
 	if r.raftConfig().BatchApplyCh {
 		t.Error("raft queues entries beyond what it has taken")
 	}

@@ -25,7 +25,7 @@ type singleNode struct {
 	dir  *store.Dir
 	raft *raft.Raft
 	seq  uint64
-	now  lease.Time
+	now  lease.ClusterTime
 }
 
 func (s *singleNode) must(err error) {
@@ -47,16 +47,16 @@ func startSingleNode(t testing.TB, path string) *singleNode {
 	snapshots, err := s.dir.Snapshots()
 	s.must(err)
 	id := s.dir.NodeID()
-	c := (&Replica{cfg: Config{ID: raft.ServerID(id), Timing: Fast}, raftLog: hclog.NewNullLogger()}).raftConfig()
+	c := (&Replica{cfg: Config{ID: raft.ServerID(id), Timing: FastTiming}, raftLog: hclog.NewNullLogger()}).raftConfig()
 	c.SnapshotInterval = time.Hour
 	address, transport := raft.NewInmemTransport("")
 	if last, err := logs.LastIndex(); err == nil && last == 0 {
-		s.must(s.dir.SetPromise(store.Promise{Nodes: []string{id}, Voters: 1}))
+		s.must(s.dir.SetPromise(store.Promise{NodeIDs: []string{id}, Voters: 1}))
 		servers := []raft.Server{{ID: c.LocalID, Address: address}}
 		s.must(raft.BootstrapCluster(c, logs, stable, snapshots, transport, raft.Configuration{Servers: servers}))
-		s.must(s.dir.SetJoined("cluster"))
+		s.must(s.dir.SetJoinedCluster("cluster"))
 	}
-	s.must(checkReadable(logs, snapshots, new(commandGaps)))
+	s.must(checkFormatSupported(logs, snapshots, new(nonCommandTracker)))
 	s.raft, err = raft.NewRaft(c, newTestFSM(fatal), logs, stable, snapshots, transport)
 	s.must(err)
 	<-s.raft.LeaderCh()
@@ -93,7 +93,7 @@ func (s *singleNode) commit(commands ...lease.Command) time.Duration {
 
 func acquireCommand(i int) lease.Command {
 	random := uint64(i) * 0x9e3779b97f4a7c15 // makes lease IDs sort differently from lock names
-	return lease.Command{Op: lease.OpAcquire, Space: lease.Locks, Name: fmt.Sprintf("held-%d", i), Limit: 1,
+	return lease.Command{Op: lease.OpAcquire, Kind: lease.KindLock, Name: fmt.Sprintf("held-%d", i), HolderLimit: 1,
 		Lease: lease.ID(fmt.Sprintf("%s%022d", lease.GeneratedIDPrefix, random)), Owner: "client", TTL: time.Hour}
 }
 

@@ -2,45 +2,70 @@ package replica
 
 import (
 	"math/rand/v2"
+	"time"
 
 	"github.com/hashicorp/raft"
 	"github.com/sidelock/sidelock/lease"
 )
 
-// snapshotPolicy decides when a snapshot is due and how many entries to retain behind it for lagging followers. raft
-// only limits the number of trailing entries, but some entries are a thousand times larger than others, so before
-// each snapshot Replica.reloadTrailingLogs sets that number to what fits in trailingBytes. Only the goroutine that
-// applies entries uses a snapshotPolicy.
-type snapshotPolicy struct {
-	sizes [trailingLogs]uint32 // ring buffer of the most recent entry sizes
-	next  int
+// A snapshot is due when the entries applied since the last one reach either of these limits.
+// [snapshotPolicy.reset] raises both by a random amount.
+const (
+	snapshotThresholdBytes    = 128 << 20 // total size of the entries
+	snapshotThresholdCommands = 1 << 18   // number of commands in the entries
+)
 
-	// Work applied since the start or the last snapshot, less the allowance that reset grants.
-	bytes, commands int
+// These limit how much of the log is retained behind a snapshot, for followers that lag.
+const (
+	maxTrailingLogBytes   = 64 << 20
+	maxTrailingLogEntries = 4096
+)
+
+// These configure raft's own trigger for snapshots. They are variables so that the upgrade test can lower them.
+var (
+	snapshotCheckInterval    = 10 * time.Second // how often raft checks whether a snapshot is due
+	snapshotThresholdEntries = uint64(8192)     // number of new log entries that makes a snapshot due
+)
+
+// snapshotPolicy decides when a snapshot is due, and how many log entries to retain behind it for lagging
+// followers. Only the goroutine that applies entries may use it.
+//
+// raft's own settings count entries, but one entry can be a thousand times larger than another. snapshotPolicy
+// therefore tracks their sizes. Before each snapshot, raft's TrailingLogs setting is changed to the number of
+// entries that fit in maxTrailingLogBytes.
+type snapshotPolicy struct {
+	recentEntrySizes [maxTrailingLogEntries]uint32 // ring buffer of the most recent entry sizes
+	nextSizeSlot     int
+
+	// These count what has been applied since the last snapshot. reset sets them to negative values, which
+	// postpones the next snapshot.
+	bytesSinceSnapshot, commandsSinceSnapshot int
 }
 
-// add records an applied entry, and reports whether that entry makes a snapshot due. The limit on bytes
+// recordEntry records an applied entry, and reports whether that entry makes a snapshot due. The limit on bytes
 // bounds the size of the log. The limit on commands bounds the time to replay it after a restart.
-func (r *snapshotPolicy) add(size, commands int) (due bool) {
-	r.sizes[r.next] = uint32(size)
-	r.next = (r.next + 1) % len(r.sizes)
+func (r *snapshotPolicy) recordEntry(size, commands int) (due bool) {
+	r.recentEntrySizes[r.nextSizeSlot] = uint32(size)
+	r.nextSizeSlot = (r.nextSizeSlot + 1) % len(r.recentEntrySizes)
 	wasDue := r.isDue()
-	r.bytes, r.commands = r.bytes+size, r.commands+commands
+	r.bytesSinceSnapshot, r.commandsSinceSnapshot = r.bytesSinceSnapshot+size, r.commandsSinceSnapshot+commands
 	return r.isDue() && !wasDue
 }
 
 func (r *snapshotPolicy) isDue() bool {
-	return r.bytes >= snapshotBytes || r.commands >= snapshotCommands
+	return r.bytesSinceSnapshot >= snapshotThresholdBytes || r.commandsSinceSnapshot >= snapshotThresholdCommands
 }
 
-// reset restarts the count after a snapshot of a state with the given number of rows. A larger state allows more
-// commands, which keeps the snapshot cost per command constant. Both limits get up to 25% of random jitter so that
-// the nodes do not all take a snapshot at the same time.
+// reset restarts the counts after a snapshot. rows is the number of rows in the state, and the next snapshot is
+// postponed by that many commands. Larger states are thus saved less often, which keeps the snapshot cost per
+// command constant. Both limits also get up to 25% of random jitter, so that the nodes do not all take a snapshot
+// at the same time.
 func (r *snapshotPolicy) reset(rows int) {
-	r.bytes, r.commands = -rand.IntN(snapshotBytes/4), -rows-rand.IntN(snapshotCommands/4)
+	r.bytesSinceSnapshot, r.commandsSinceSnapshot = -rand.IntN(snapshotThresholdBytes/4), -rows-rand.IntN(snapshotThresholdCommands/4)
 }
 
-// countCommands returns the work that an entry causes. A batch of renewals counts once per lease.
+// countCommands returns the number of commands in an entry, as a measure of the time to replay it. A command that
+// renews several leases counts once per lease.
 func countCommands(e *lease.Entry) (n int) {
 	for i := range e.Commands {
 		n += max(1, len(e.Commands[i].Renewals))
@@ -48,16 +73,16 @@ func countCommands(e *lease.Entry) (n int) {
 	return n
 }
 
-// trailingEntries returns how many of the last entries fit into trailingBytes; at least one.
-func (r *snapshotPolicy) trailingEntries() uint64 {
+// entriesToRetain returns how many of the last entries fit into maxTrailingLogBytes; at least one.
+func (r *snapshotPolicy) entriesToRetain() uint64 {
 	total := uint64(0)
-	for n := range len(r.sizes) {
-		total += uint64(r.sizes[(r.next-1-n+2*len(r.sizes))%len(r.sizes)])
-		if total > trailingBytes {
+	for n := range len(r.recentEntrySizes) {
+		total += uint64(r.recentEntrySizes[(r.nextSizeSlot-1-n+2*len(r.recentEntrySizes))%len(r.recentEntrySizes)])
+		if total > maxTrailingLogBytes {
 			return uint64(max(n, 1))
 		}
 	}
-	return trailingLogs
+	return maxTrailingLogEntries
 }
 
 // reloadTrailingLogs sets how many entries raft retains behind the next snapshot.
@@ -66,5 +91,5 @@ func (r *Replica) reloadTrailingLogs(keep uint64) {
 	if m == nil {
 		return
 	}
-	m.reload(r.cfg.Log, func(c *raft.ReloadableConfig) { c.TrailingLogs = min(keep, m.config.TrailingLogs) })
+	m.reloadConfig(r.cfg.Log, func(c *raft.ReloadableConfig) { c.TrailingLogs = min(keep, m.config.TrailingLogs) })
 }

@@ -8,60 +8,61 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// stalenessTracker records the last time at which this replica had applied everything that the leader had. All times
-// are readings of the boot clock, which includes time spent suspended.
+// stalenessTracker determines how stale this replica is. The leader reports its applied index from time to time.
+// Once this replica has applied up to that index, it is known to be at least as current as the leader was at the
+// time of the report. All times are readings of the boot clock, which includes time spent suspended.
 type stalenessTracker struct {
-	mu            sync.Mutex
-	known         bool // whether caughtUpAt is valid, that is, the replica has caught up since raft started
-	caughtUpAt    time.Duration
-	targetAt      time.Duration // time at which the leader's latest report was valid
-	targetIndex   uint64        // the leader's applied index in that report
-	firstTargetAt time.Duration // targetAt of the first report
+	mu                  sync.Mutex
+	hasCaughtUp         bool // false until the replica first catches up after raft has started
+	caughtUpAt          time.Duration
+	leaderReportAt      time.Duration // time at which the leader's latest report was valid
+	leaderAppliedIndex  uint64        // the leader's applied index in that report
+	firstLeaderReportAt time.Duration // time of the leader's first report
 }
 
-// recordApplied records this replica's applied index and returns the last time at which it was caught up. known is
-// false if it has never been.
+// recordApplied records this replica's applied index, and returns the last time at which the replica was caught up
+// with the leader. known is false if it has not caught up yet.
 func (f *stalenessTracker) recordApplied(applied uint64) (at time.Duration, known bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.targetAt != 0 && applied >= f.targetIndex {
-		f.advanceLocked(f.targetAt)
+	if f.leaderReportAt != 0 && applied >= f.leaderAppliedIndex {
+		f.setCaughtUpAtLocked(f.leaderReportAt)
 	}
-	return f.caughtUpAt, f.known
+	return f.caughtUpAt, f.hasCaughtUp
 }
 
 // recordLeadership records that this node was the leader, and therefore caught up, until the given time.
 func (f *stalenessTracker) recordLeadership(until time.Duration) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.advanceLocked(until)
+	f.setCaughtUpAtLocked(until)
 }
 
-// advanceLocked sets caughtUpAt unless a later time is already known. f.mu must be held.
-func (f *stalenessTracker) advanceLocked(at time.Duration) {
-	if !f.known || at > f.caughtUpAt {
-		f.known, f.caughtUpAt = true, at
+// setCaughtUpAtLocked sets caughtUpAt unless a later time is already known. f.mu must be held.
+func (f *stalenessTracker) setCaughtUpAtLocked(at time.Duration) {
+	if !f.hasCaughtUp || at > f.caughtUpAt {
+		f.hasCaughtUp, f.caughtUpAt = true, at
 	}
 }
 
-// setTarget records the applied index that the leader reported for the given time.
-func (f *stalenessTracker) setTarget(at time.Duration, leaderApplied uint64) {
+// recordLeaderReport records the applied index that the leader reported for the given time.
+func (f *stalenessTracker) recordLeaderReport(at time.Duration, leaderApplied uint64) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.targetAt == 0 {
-		f.firstTargetAt = at
+	if f.leaderReportAt == 0 {
+		f.firstLeaderReportAt = at
 	}
-	if f.targetAt == 0 || at > f.targetAt {
-		f.targetAt, f.targetIndex = at, leaderApplied
+	if f.leaderReportAt == 0 || at > f.leaderReportAt {
+		f.leaderReportAt, f.leaderAppliedIndex = at, leaderApplied
 	}
 }
 
-// target returns the applied index from the leader's latest report and the time of its first report. ok is false if
-// no leader has reported yet.
-func (f *stalenessTracker) target() (applied uint64, since time.Duration, ok bool) {
+// leaderReport returns the applied index from the leader's latest report and the time of its first report. ok is false
+// if no leader has reported yet.
+func (f *stalenessTracker) leaderReport() (applied uint64, since time.Duration, ok bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return f.targetIndex, f.firstTargetAt, f.targetAt != 0
+	return f.leaderAppliedIndex, f.firstLeaderReportAt, f.leaderReportAt != 0
 }
 
 // fromBootTime converts a boot clock reading to a time.Time.
@@ -72,14 +73,14 @@ func (r *Replica) fromBootTime(boot time.Duration) time.Time {
 // LastCaughtUp returns the last time at which this replica had applied all committed entries. It returns the zero
 // time on a proxy, or if the replica has not caught up since raft started.
 func (r *Replica) LastCaughtUp() time.Time {
-	if r.Leading() != nil {
+	if r.ActiveLeaderTerm() != nil {
 		return r.LastQuorumContact()
 	}
 	m := r.Instance() // read before the applied index, which a restart of raft resets
 	if m == nil {
 		return time.Time{}
 	}
-	at, known := m.staleness.recordApplied(r.Applied())
+	at, known := m.staleness.recordApplied(r.LastCommandIndex())
 	if !known {
 		return time.Time{}
 	}
@@ -90,9 +91,9 @@ func (r *Replica) LastCaughtUp() time.Time {
 // log up to the given index.
 func (r *Replica) RecordLeaderProgress(at time.Duration, applied uint64) {
 	if m := r.Instance(); m != nil {
-		m.staleness.recordApplied(r.Applied())
-		m.staleness.setTarget(at, applied)
-		m.staleness.recordApplied(r.Applied())
+		m.staleness.recordApplied(r.LastCommandIndex())
+		m.staleness.recordLeaderReport(at, applied)
+		m.staleness.recordApplied(r.LastCommandIndex())
 	}
 }
 

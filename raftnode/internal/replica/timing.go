@@ -7,15 +7,22 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// Timing is a set of Raft's timeouts.
+const (
+	// maxAppendEntries is the maximum number of log entries in one request to a follower.
+	maxAppendEntries = 64
+	// commitTimeout is how long raft waits without new entries before it sends the commit index to followers.
+	commitTimeout = time.Second
+)
+
+// Timing is a named set of Raft timeouts that suits one kind of network.
 type Timing struct {
-	Name            string
-	Heartbeat       time.Duration // a follower starts an election after this long without a heartbeat
-	LeaderHeartbeat time.Duration // the leader sends a heartbeat every 10% to 20% of this
-	Election        time.Duration // a candidate retries after this long without a quorum
-	LeaderLease     time.Duration // the leader steps down after this long without a quorum
-	MinTTL          time.Duration // the shortest useful TTL: at least twice Election
-	RTTAllowance    time.Duration // added to network timeouts; see peer.Mux.WithRTT
+	Name                   string
+	HeartbeatTimeout       time.Duration // a follower starts an election after this long without a heartbeat
+	LeaderHeartbeatTimeout time.Duration // the leader sends a heartbeat every 10% to 20% of this
+	ElectionTimeout        time.Duration // a candidate retries after this long without a quorum
+	LeaderLeaseTimeout     time.Duration // the leader steps down after this long without a quorum
+	MinTTL                 time.Duration // the shortest useful lease TTL: at least two election timeouts
+	RTTAllowance           time.Duration // added to network timeouts; see peer.Mux.WithRTTAllowance
 }
 
 const ms = time.Millisecond
@@ -25,15 +32,15 @@ const maxRoundTrip = 600 * ms
 
 // The timing profiles.
 var (
-	Fast = Timing{"fast", 250 * ms, 450 * ms, 250 * ms, 200 * ms, time.Second, 0}
-	LAN  = Timing{"lan", 500 * ms, 1150 * ms, 500 * ms, 450 * ms, time.Second, 0}
-	WAN  = Timing{"wan", 2 * time.Second, 2 * time.Second, 2 * time.Second, 2 * time.Second, 5 * time.Second,
+	FastTiming = Timing{"fast", 250 * ms, 450 * ms, 250 * ms, 200 * ms, time.Second, 0}
+	LANTiming  = Timing{"lan", 500 * ms, 1150 * ms, 500 * ms, 450 * ms, time.Second, 0}
+	WANTiming  = Timing{"wan", 2 * time.Second, 2 * time.Second, 2 * time.Second, 2 * time.Second, 5 * time.Second,
 		4 * maxRoundTrip} // a probe takes four round trips
 )
 
 // TimingByName returns the profile fast, lan or wan.
 func TimingByName(name string) (Timing, error) {
-	for _, t := range []Timing{Fast, LAN, WAN} {
+	for _, t := range []Timing{FastTiming, LANTiming, WANTiming} {
 		if t.Name == name {
 			return t, nil
 		}
@@ -45,16 +52,16 @@ func (r *Replica) raftConfig() *raft.Config {
 	c := raft.DefaultConfig()
 	t := r.cfg.Timing
 	c.LocalID = r.cfg.ID
-	c.HeartbeatTimeout, c.ElectionTimeout, c.LeaderLeaseTimeout = t.Heartbeat, r.electionTimeout(), t.LeaderLease
+	c.HeartbeatTimeout, c.ElectionTimeout, c.LeaderLeaseTimeout = t.HeartbeatTimeout, r.electionTimeout(), t.LeaderLeaseTimeout
 	c.CommitTimeout = commitTimeout
-	c.SnapshotInterval, c.SnapshotThreshold, c.TrailingLogs = snapshotInterval, snapshotThreshold, trailingLogs
+	c.SnapshotInterval, c.SnapshotThreshold, c.TrailingLogs = snapshotCheckInterval, snapshotThresholdEntries, maxTrailingLogEntries
 	c.MaxAppendEntries = maxAppendEntries
 	c.BatchApplyCh = false // if enabled, futures can hang at shutdown
 	c.NoLegacyTelemetry = true
-	c.ShutdownOnRemove = false // the node becomes a proxy instead
+	c.ShutdownOnRemove = false // a removed node keeps running as a proxy
 	c.Logger = r.raftLog
-	if r.cfg.Tune != nil {
-		r.cfg.Tune(c)
+	if r.cfg.TuneRaftConfig != nil {
+		r.cfg.TuneRaftConfig(c)
 	}
 	return c
 }

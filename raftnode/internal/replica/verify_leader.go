@@ -12,61 +12,67 @@ import (
 // leaderVerifier checks with a quorum of voters that this node is still the leader of its term, as a linearizable
 // read requires (ReadIndex, Raft thesis section 6.4).
 //
-// It replaces raft's VerifyLeader, which also counts non-voters and responses to requests sent before the call.
-// leaderVerifier only counts voters' responses to AppendEntries requests sent after the call. Concurrent callers
-// share a batch, but a caller only joins a batch that has not started yet.
+// raft's own VerifyLeader is not safe for this, because it also counts non-voters, and responses to requests that
+// were sent before the read arrived. leaderVerifier counts only the responses of voters to AppendEntries requests
+// that were sent afterward. This is the "Leader verification" workaround.
+//
+// Concurrent reads are verified together in a batch. A read that arrives while a batch is being verified waits for
+// the next one.
 type leaderVerifier struct {
-	member  heartbeatSender
+	sender  heartbeatSender
 	self    raft.ServerID
 	term    uint64
 	timeout time.Duration // per batch
 
 	mu               sync.Mutex
-	acks             map[raft.ServerID]uint64 // highest request number that each peer has acknowledged in this term
-	acked            Notifier                 // signaled when acks changes
-	next             *readBatch               // the batch that has not started yet
-	running          bool
+	ackedSeqByPeer   map[raft.ServerID]uint64 // by peer: the highest sequence number acknowledged in this term
+	ackReceived      Notifier                 // signaled when acks changes
+	pendingBatch     *readBatch               // the batch that has not started yet
+	batchLoopRunning bool
 	heartbeatPending atomic.Bool // a sendHeartbeats call is in progress
 }
 
 // heartbeatSender is the subset of [Instance] that a leaderVerifier uses.
 type heartbeatSender interface {
 	servers() []raft.Server // of the latest configuration
-	LastSent() uint64       // sequence number of the last AppendEntries request
-	leadsIn(term uint64) bool
+	LastSentSeq() uint64    // sequence number of the last AppendEntries request
+	isLeaderInTerm(term uint64) bool
 	sendHeartbeats() // blocks until raft responds
-	Down() <-chan struct{}
+	Done() <-chan struct{}
 }
 
 var _ heartbeatSender = (*Instance)(nil)
 
 func (m *Instance) servers() []raft.Server { return m.Raft.GetConfiguration().Configuration().Servers }
 
-// LastSent returns the number of AppendEntries requests that this instance has sent.
-func (m *Instance) LastSent() uint64 { return m.Transport.LastSent() }
+// LastSentSeq returns the number of AppendEntries requests that this instance has sent.
+func (m *Instance) LastSentSeq() uint64 { return m.Transport.LastAppendSeq() }
 
-// leadsIn reports whether raft considers this node the leader of term. In a single-voter cluster this is the only
-// evidence available. In a larger cluster the acknowledgments are what matters: a quorum that was still in this term
-// after the read arrived cannot have elected another leader by then.
-func (m *Instance) leadsIn(term uint64) bool { return m.IsRaftLeader() && m.Raft.CurrentTerm() == term }
+// isLeaderInTerm reports whether raft considers this node the leader of term. That proves leadership only if this node
+// is the only voter. Otherwise the proof comes from the acknowledgments: if a quorum was still in this term after a
+// read arrived, no other leader can have been elected before the read.
+func (m *Instance) isLeaderInTerm(term uint64) bool {
+	return m.IsRaftLeader() && m.Raft.CurrentTerm() == term
+}
 
-// sendHeartbeats makes raft send heartbeats and ignores the result. It also returns on shutdown, because raft never
-// completes a call that it had not yet received by then.
-func (m *Instance) sendHeartbeats() { _ = failOnShutdown(m.Raft.VerifyLeader(), m.down).Error() }
+// sendHeartbeats makes raft send heartbeats immediately, by calling its VerifyLeader and ignoring the result. It
+// blocks until raft responds or shuts down.
+func (m *Instance) sendHeartbeats() { _ = failOnShutdown(m.Raft.VerifyLeader(), m.shutdownCh).Error() }
 
+// readBatch is a set of linearizable reads that share one verification of leadership.
 type readBatch struct {
 	done chan struct{}
 	err  error
 }
 
 const (
-	verifyTimeout       = time.Second // per batch; a leader that cannot reach a quorum in this time has lost it
+	verifyLeaderTimeout = time.Second // per batch; a leader that cannot reach a quorum in this time has lost it
 	verifyRetryInterval = 20 * time.Millisecond
 )
 
 func newLeaderVerifier(m heartbeatSender, self raft.ServerID, term uint64, timeout time.Duration) *leaderVerifier {
-	return &leaderVerifier{member: m, self: self, term: term, timeout: timeout, acks: map[raft.ServerID]uint64{},
-		acked: NewNotifier()}
+	return &leaderVerifier{sender: m, self: self, term: term, timeout: timeout, ackedSeqByPeer: map[raft.ServerID]uint64{},
+		ackReceived: NewNotifier()}
 }
 
 // recordAck records that peer responded successfully to the AppendEntries request with the given sequence number.
@@ -75,21 +81,21 @@ func (c *leaderVerifier) recordAck(peer raft.ServerID, term, number uint64) {
 		return
 	}
 	c.mu.Lock()
-	c.acks[peer] = max(c.acks[peer], number)
+	c.ackedSeqByPeer[peer] = max(c.ackedSeqByPeer[peer], number)
 	c.mu.Unlock()
-	c.acked.Notify()
+	c.ackReceived.Notify()
 }
 
 // verify returns nil once a quorum of voters has confirmed this node's leadership in a batch that started after the
 // call. At that point, this node has applied every write that was acknowledged before the call.
 func (c *leaderVerifier) verify(ctx context.Context) error {
 	c.mu.Lock()
-	if c.next == nil {
-		c.next = &readBatch{done: make(chan struct{})}
+	if c.pendingBatch == nil {
+		c.pendingBatch = &readBatch{done: make(chan struct{})}
 	}
-	batch := c.next
-	if !c.running {
-		c.running = true
+	batch := c.pendingBatch
+	if !c.batchLoopRunning {
+		c.batchLoopRunning = true
 		go c.runBatches()
 	}
 	c.mu.Unlock()
@@ -105,32 +111,32 @@ func (c *leaderVerifier) verify(ctx context.Context) error {
 func (c *leaderVerifier) runBatches() {
 	for {
 		c.mu.Lock()
-		batch := c.next
-		c.next = nil
+		batch := c.pendingBatch
+		c.pendingBatch = nil
 		if batch == nil {
-			c.running = false
+			c.batchLoopRunning = false
 			c.mu.Unlock()
 			return
 		}
 		c.mu.Unlock()
-		batch.err = c.awaitQuorum(c.member.servers, c.timeout)
+		batch.err = c.awaitQuorum(c.sender.servers, c.timeout)
 		close(batch.done)
 	}
 }
 
 // awaitQuorum returns nil once a quorum of voters has acknowledged a request sent after the call.
 func (c *leaderVerifier) awaitQuorum(servers func() []raft.Server, timeout time.Duration) error {
-	after := c.member.LastSent()
+	after := c.sender.LastSentSeq()
 	deadline := time.NewTimer(timeout)
 	defer deadline.Stop()
 	hasQuorum := func() bool {
 		current := servers()
 		c.mu.Lock()
 		defer c.mu.Unlock()
-		return hasQuorumAcks(current, c.self, c.acks, after)
+		return hasQuorumAcks(current, c.self, c.ackedSeqByPeer, after)
 	}
 	for {
-		if !c.member.leadsIn(c.term) {
+		if !c.sender.isLeaderInTerm(c.term) {
 			return ErrNotLeader
 		}
 		if hasQuorum() {
@@ -146,13 +152,14 @@ func (c *leaderVerifier) awaitQuorum(servers func() []raft.Server, timeout time.
 	}
 }
 
-// triggerHeartbeats makes raft send heartbeats immediately. At most one such call is outstanding, because raft's
-// channel for them is small and is not drained while raft writes to disk.
+// triggerHeartbeats makes raft send heartbeats, without waiting for them. It does nothing if an earlier request for
+// heartbeats is still pending. Such requests would otherwise pile up while raft writes to disk, because raft does
+// not read its small channel for them in that time.
 func (c *leaderVerifier) triggerHeartbeats() {
 	if c.heartbeatPending.CompareAndSwap(false, true) {
 		go func() {
 			defer c.heartbeatPending.Store(false)
-			c.member.sendHeartbeats()
+			c.sender.sendHeartbeats()
 		}()
 	}
 }
@@ -161,13 +168,13 @@ func (c *leaderVerifier) triggerHeartbeats() {
 func (c *leaderVerifier) awaitAcks(hasQuorum func() bool, retry, deadline <-chan time.Time) bool {
 	for {
 		select {
-		case <-c.acked:
+		case <-c.ackReceived:
 			if hasQuorum() {
 				return true
 			}
 		case <-retry:
 			return true
-		case <-c.member.Down(): // raft has been shut down
+		case <-c.sender.Done(): // raft has been shut down
 			return true
 		case <-deadline:
 			return false
@@ -177,16 +184,16 @@ func (c *leaderVerifier) awaitAcks(hasQuorum func() bool, retry, deadline <-chan
 
 // hasQuorumAcks reports whether a quorum of voters has acknowledged a request with a sequence number greater than
 // after. This node counts as having done so if it is a voter.
-func hasQuorumAcks(servers []raft.Server, self raft.ServerID, acks map[raft.ServerID]uint64, after uint64) bool {
-	voters, acked := 0, 0
+func hasQuorumAcks(servers []raft.Server, self raft.ServerID, ackedSeq map[raft.ServerID]uint64, after uint64) bool {
+	voters, ackCount := 0, 0
 	for _, s := range servers {
 		if s.Suffrage != raft.Voter {
 			continue
 		}
 		voters++
-		if s.ID == self || acks[s.ID] > after {
-			acked++
+		if s.ID == self || ackedSeq[s.ID] > after {
+			ackCount++
 		}
 	}
-	return 2*acked > voters
+	return 2*ackCount > voters
 }

@@ -20,16 +20,16 @@ type fakeHeartbeatSender struct {
 func (f *fakeHeartbeatSender) servers() []raft.Server {
 	return []raft.Server{{ID: "self"}, {ID: "b"}, {ID: "c"}, {ID: "non-voter", Suffrage: raft.Nonvoter}}
 }
-func (f *fakeHeartbeatSender) LastSent() uint64         { return f.sent.Load() }
-func (f *fakeHeartbeatSender) leadsIn(term uint64) bool { return term == 7 }
-func (f *fakeHeartbeatSender) sendHeartbeats()          { f.sent.Add(1) }
-func (f *fakeHeartbeatSender) Down() <-chan struct{}    { return f.down }
+func (f *fakeHeartbeatSender) LastSentSeq() uint64             { return f.sent.Load() }
+func (f *fakeHeartbeatSender) isLeaderInTerm(term uint64) bool { return term == 7 }
+func (f *fakeHeartbeatSender) sendHeartbeats()                 { f.sent.Add(1) }
+func (f *fakeHeartbeatSender) Done() <-chan struct{}           { return f.down }
 
 func TestVerifyLeader_StaleOrNonVoterAcks_DoNotCount(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := &fakeHeartbeatSender{down: make(chan struct{})}
 		f.sent.Store(100)
-		c := newLeaderVerifier(f, "self", 7, verifyTimeout)
+		c := newLeaderVerifier(f, "self", 7, verifyLeaderTimeout)
 		startVerify := func() chan error {
 			done := make(chan error, 1)
 			go func() { done <- c.verify(context.Background()) }()
@@ -50,7 +50,7 @@ func TestVerifyLeader_StaleOrNonVoterAcks_DoNotCount(t *testing.T) {
 		wantPending(first, "an ack of a request sent before the verification")
 		c.recordAck("non-voter", 7, 1000)
 		wantPending(first, "a non-voter's ack")
-		c.recordAck("stranger", 7, 1000)
+		c.recordAck("unknown", 7, 1000)
 		wantPending(first, "a non-member's ack")
 		c.recordAck("self", 7, 1000)
 		wantPending(first, "the leader's own ack, counted twice")
@@ -95,10 +95,10 @@ func TestHasQuorumAcks_CountsOnlyVoters(t *testing.T) {
 func TestAwaitAcks_RaftShutDown_Returns(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := &fakeHeartbeatSender{down: make(chan struct{})}
-		c := newLeaderVerifier(m, "a", 7, verifyTimeout)
+		c := newLeaderVerifier(m, "a", 7, verifyLeaderTimeout)
 		start := time.Now()
 		time.AfterFunc(time.Millisecond, func() { close(m.down) })
-		c.awaitAcks(func() bool { return false }, time.After(verifyRetryInterval), time.After(verifyTimeout))
+		c.awaitAcks(func() bool { return false }, time.After(verifyRetryInterval), time.After(verifyLeaderTimeout))
 		if took := time.Since(start); took != time.Millisecond {
 			t.Errorf("returned after %v, want 1ms", took)
 		}

@@ -11,7 +11,7 @@ import (
 // that is older than the caller's index must not report a change.
 func TestWatch_ResourceEvicted_IsOutdated(t *testing.T) {
 	settings := lease.DefaultSettings()
-	settings.MaxIdle = 1
+	settings.MaxIdleResources = 1
 	state, index, session := lease.New(), uint64(0), lease.SessionID(0)
 	apply := func(c lease.Command) lease.Result {
 		t.Helper()
@@ -24,30 +24,30 @@ func TestWatch_ResourceEvicted_IsOutdated(t *testing.T) {
 		return results[0]
 	}
 	apply(lease.Command{Op: lease.OpConfigure, Settings: &settings, MinToken: 1})
-	session = apply(lease.Command{Op: lease.OpOpenSession, Node: "n"}).Session
+	session = apply(lease.Command{Op: lease.OpOpenSession, NodeName: "n"}).Session
 
-	known := Watch{WatchKey: WatchKey{Space: lease.Locks, Name: "a"}}
+	known := Watch{WatchKey: WatchKey{Space: lease.KindLock, Name: "a"}}
 	if known.IsOutdated(state) {
 		t.Error("a name that was never used has changed")
 	}
 	names := []string{"a", "b"}
 	for _, name := range names {
-		apply(lease.Command{Op: lease.OpAcquire, Space: lease.Locks, Name: name, Lease: testLeaseID(name), Owner: name,
-			TTL: time.Minute, Limit: 1, Attempt: 1})
+		apply(lease.Command{Op: lease.OpAcquire, Kind: lease.KindLock, Name: name, Lease: testLeaseID(name), Owner: name,
+			TTL: time.Minute, HolderLimit: 1, AcquireAttemptID: 1})
 		if name == "a" {
-			known.Index = state.IndexOf(lease.Locks, "a")
+			known.LastSeenIndex = state.LastChangeIndex(lease.KindLock, "a")
 		}
 	}
 	if known.IsOutdated(state) {
 		t.Error("nothing has happened")
 	}
 	for _, name := range names {
-		apply(lease.Command{Op: lease.OpRelease, Space: lease.Locks, Name: name, Lease: testLeaseID(name)})
+		apply(lease.Command{Op: lease.OpRelease, Kind: lease.KindLock, Name: name, Lease: testLeaseID(name)})
 	}
-	if state.IndexOf(lease.Locks, "a") != 0 || !known.IsOutdated(state) {
+	if state.LastChangeIndex(lease.KindLock, "a") != 0 || !known.IsOutdated(state) {
 		t.Error("the release is missed")
 	}
-	known.Index = state.Index() + 1
+	known.LastSeenIndex = state.Index() + 1
 	if known.IsOutdated(state) {
 		t.Error("a state from before it reports a change")
 	}

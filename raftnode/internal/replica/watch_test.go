@@ -10,19 +10,19 @@ func TestWatchers_MatchingEvent_NotifiesOnce(t *testing.T) {
 	w := NewWatchers()
 	count := map[string]int{}
 	add := func(who string, at WatchKey) *Watcher {
-		return w.Add(Watch{WatchKey: at, Standing: lease.Waiting}, func() { count[who]++ })
+		return w.Add(Watch{WatchKey: at, LastSeenState: lease.ClaimWaiting}, func() { count[who]++ })
 	}
-	key := WatchKey{lease.Locks, "l", "lease-1"}
+	key := WatchKey{lease.KindLock, "l", "lease-1"}
 	add("mine", key)
 	add("also mine", key)
-	add("other name", WatchKey{lease.Locks, "m", "lease-1"})
-	add("other lease", WatchKey{lease.Locks, "l", "lease-2"})
-	add("election", WatchKey{lease.Elections, "l", "lease-1"})
+	add("other name", WatchKey{lease.KindLock, "m", "lease-1"})
+	add("other lease", WatchKey{lease.KindLock, "l", "lease-2"})
+	add("election", WatchKey{lease.KindElection, "l", "lease-1"})
 	removed := add("gone", key)
 	w.Remove(removed)
 
-	granted := []lease.Event{{Kind: lease.EventGranted, Space: lease.Locks, Name: "l", Lease: "lease-1"}}
-	w.Notify([]lease.Event{{Kind: lease.EventQueued, Space: lease.Locks, Name: "l", Lease: "lease-1"}})
+	granted := []lease.Event{{Type: lease.EventGranted, Kind: lease.KindLock, Name: "l", Lease: "lease-1"}}
+	w.Notify([]lease.Event{{Type: lease.EventQueued, Kind: lease.KindLock, Name: "l", Lease: "lease-1"}})
 	if len(count) != 0 {
 		t.Errorf("its own enqueueing woke %v", count)
 	}
@@ -45,23 +45,23 @@ func TestWatchers_MatchingEvent_NotifiesOnce(t *testing.T) {
 }
 
 func TestWatchers_AlreadySeenEvent_DoesNotNotify(t *testing.T) {
-	key := WatchKey{lease.Locks, "l", "lease-1"}
+	key := WatchKey{lease.KindLock, "l", "lease-1"}
 	for _, c := range []struct {
 		what string
 		i    Watch
-		kind lease.EventKind
+		kind lease.EventType
 		want bool
 	}{
-		{"a waiter is granted", Watch{WatchKey: key, Standing: lease.Waiting}, lease.EventGranted, true},
-		{"a holder's own grant, applied late", Watch{WatchKey: key, Standing: lease.Holding}, lease.EventGranted, false},
-		{"a holder is forced out", Watch{WatchKey: key, Standing: lease.Holding}, lease.EventForceReleased, true},
-		{"a holder expires", Watch{WatchKey: key, Standing: lease.Holding}, lease.EventExpired, true},
-		{"a waiter queues for the name", Watch{WatchKey: WatchKey{lease.Locks, "l", ""}}, lease.EventQueued, true},
-		{"the name is granted", Watch{WatchKey: WatchKey{lease.Locks, "l", ""}}, lease.EventGranted, true},
+		{"a waiter is granted", Watch{WatchKey: key, LastSeenState: lease.ClaimWaiting}, lease.EventGranted, true},
+		{"a holder's own grant, applied late", Watch{WatchKey: key, LastSeenState: lease.ClaimHolding}, lease.EventGranted, false},
+		{"a holder is force-released", Watch{WatchKey: key, LastSeenState: lease.ClaimHolding}, lease.EventForceReleased, true},
+		{"a holder expires", Watch{WatchKey: key, LastSeenState: lease.ClaimHolding}, lease.EventExpired, true},
+		{"a waiter queues for the name", Watch{WatchKey: WatchKey{lease.KindLock, "l", ""}}, lease.EventQueued, true},
+		{"the name is granted", Watch{WatchKey: WatchKey{lease.KindLock, "l", ""}}, lease.EventGranted, true},
 	} {
 		w, woken := NewWatchers(), false
 		watcher := w.Add(c.i, func() { woken = true })
-		w.Notify([]lease.Event{{Kind: c.kind, Space: lease.Locks, Name: "l", Lease: "lease-1"}})
+		w.Notify([]lease.Event{{Type: c.kind, Kind: lease.KindLock, Name: "l", Lease: "lease-1"}})
 		if woken != c.want {
 			t.Errorf("%s: woken %v", c.what, woken)
 		}

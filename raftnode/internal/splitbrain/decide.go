@@ -13,46 +13,70 @@ import (
 // Relation describes how the cluster of a responding node relates to this node's cluster.
 type Relation string
 
-// The possible relations. The last four make this node shut down, or make a proxy leave its cluster.
+// With these relations, this node keeps running in its cluster.
 const (
-	Same                Relation = "same"
-	Unrelated           Relation = "unrelated"
-	ProbeSource         Relation = "probe_source"         // probe the recovery source, then decide again
-	Undecided           Relation = "undecided"            // decide again later
-	Clone               Relation = "clone"                // the other cluster is a clone of all our disks and must stop
-	RecoveredFromCopy   Relation = "recovered_from_copy"  // recovered from a copy of one of our directories; we continue
-	PossibleReplacement Relation = "possible_replacement" // without a cluster name, an operator must decide
+	// SameCluster means that the other node belongs to this cluster, or that no other cluster responds.
+	SameCluster Relation = "same"
+	// Unrelated means that the other cluster has no known connection to this one.
+	Unrelated Relation = "unrelated"
+	// NeedsSourceProbe means that the caller must probe the node whose data directory was recovered, and then decide again.
+	NeedsSourceProbe Relation = "probe_source"
+	// Undecided means that the caller must decide again later.
+	Undecided Relation = "undecided"
+	// OtherIsClone means that the other cluster was started from copies of all of this cluster's disks, and must stop.
+	OtherIsClone Relation = "clone"
+	// RecoveredFromCopy means that the other cluster was recovered from a copy of a member's data directory, while
+	// that member is still running in this cluster.
+	RecoveredFromCopy Relation = "recovered_from_copy"
+	// PossibleReplacement means that the other cluster may have replaced this one. The two clusters do not share a
+	// cluster name that would confirm it, so an operator must decide.
+	PossibleReplacement Relation = "possible_replacement"
+)
 
-	Replacement Relation = "replacement"  // the other cluster has replaced this one
-	CloneSource Relation = "clone_source" // this cluster is a clone of the other
-	Conflicting Relation = "conflicting"  // the other cluster works; this one was recovered needlessly
-	ClusterLost Relation = "lost"         // no cluster responds, and this one cannot come back
+// With these relations, this node shuts down or, if it is a proxy, may leave its cluster instead.
+const (
+	// OtherIsReplacement means that the other cluster has replaced this one.
+	OtherIsReplacement Relation = "replacement"
+	// OtherIsOriginal means that this cluster was started from copies of all of the other cluster's disks.
+	OtherIsOriginal Relation = "clone_source"
+	// NeedlessRecovery means that this cluster was created by a recovery although the other cluster still works.
+	NeedlessRecovery Relation = "conflicting"
+	// ClusterLost means that no cluster responds, and that this one cannot come back because it had no
+	// persistent disks.
+	ClusterLost Relation = "lost"
 )
 
 // Timeouts after which a node draws conclusions from the absence of responses.
 const (
-	// GracePeriod is how long a node waits for its Raft leader, the other members or the recovery source before it
-	// abandons them for another cluster. It is longer than an election or a restart.
-	GracePeriod = 10 * time.Second
-	// EphemeralTimeout is how long a cluster waits for an unreachable member that has no persistent disk, and how
+	// UnresponsiveGracePeriod is how long a node waits for its own cluster to respond before it accepts that another cluster
+	// has replaced it. It is longer than a Raft election or the restart of a node.
+	UnresponsiveGracePeriod = 10 * time.Second
+	// EphemeralMemberTimeout is how long a cluster waits for an unreachable member that has no persistent disk, and how
 	// long a proxy waits for a cluster of such members.
-	EphemeralTimeout = time.Minute
-	ProbeTimeout     = 500 * time.Millisecond // how long to wait for responses before deciding
+	EphemeralMemberTimeout = time.Minute
+	ProbeTimeout           = 500 * time.Millisecond // how long to wait for responses before deciding
 	// AdmissionTimeout is how long a node waits to be admitted to a cluster, which may have lost its quorum.
 	AdmissionTimeout = 30 * time.Second
-	// CloneConfirmDelay is how long a node must keep seeing an older epoch of its own cluster before it shuts down. A
-	// node that was partitioned while its cluster started a new epoch stops advertising the old one sooner than that.
+	// CloneConfirmDelay is how long a node must keep seeing a peer with the same cluster ID and an older epoch
+	// before it concludes that its own cluster is a clone, and shuts down.
+	//
+	// The delay rules out a harmless cause. A node of the same cluster may have been partitioned while a new
+	// epoch began. Such a node stops advertising the old epoch before the delay has passed.
 	CloneConfirmDelay = 4 * time.Second
 
 	leaderContactTTL = 1500 * time.Millisecond // how long a response proves that the leader is alive
-	// epochAnnounceDelay is how long a node waits before it advertises a new epoch. By then, every node that knew the
-	// previous epoch considers that epoch's leader lost.
+	// epochAnnounceDelay is how long a node waits before it advertises a new epoch. The delay gives all nodes
+	// that still know the previous epoch time to notice that its Raft leader is gone. Otherwise one cluster
+	// could look like two clusters that each have a leader.
 	epochAnnounceDelay = 2 * leaderContactTTL
 	leaderlessEpochTTL = epochAnnounceDelay + CloneConfirmDelay - time.Second // how long a leaderless node advertises its epoch
 )
 
-// AdvertisedEpoch returns the epoch that a node advertises to its peers. age is how long the node has known the
-// epoch, and sinceLeaderContact is the time since the Raft leader last responded.
+// AdvertisedEpoch returns the epoch that a node advertises to its peers. It returns the zero Epoch if the epoch
+// is too new to advertise, or if the node has been without a Raft leader for too long.
+//
+// age is how long the node has known the epoch, and sinceLeaderContact is the time since the Raft leader last
+// responded.
 func AdvertisedEpoch(epoch peer.Epoch, age, sinceLeaderContact time.Duration) peer.Epoch {
 	if age < epochAnnounceDelay || sinceLeaderContact > leaderlessEpochTTL {
 		return peer.Epoch{}
@@ -63,63 +87,64 @@ func AdvertisedEpoch(epoch peer.Epoch, age, sinceLeaderContact time.Duration) pe
 
 // Observations holds what a node knows about its own cluster and another one, apart from their identities.
 type Observations struct {
-	Recovered  bool // this node was recovered and has had no Raft leader since
-	SoleMember bool // this node is the only member of its cluster
-	IsProxy    bool // this node is a proxy
-	HasState   bool // this proxy has a log or a bootstrap promise of its cluster
-	Ephemeral  bool // no member has a persistent disk
+	JustRecovered       bool // this node was recovered and has had no Raft leader since
+	IsSoleMember        bool // this node is the only member of its cluster
+	IsProxy             bool // this node is a proxy
+	HasLogOrPromise     bool // this proxy has a log or a bootstrap promise of its cluster
+	AllMembersEphemeral bool // no member has a persistent disk
 
-	HasLeader    bool          // this node's cluster has a Raft leader
-	SinceLeader  time.Duration // time since this node last had a Raft leader
-	SinceContact time.Duration // time since any member last responded
+	HasLeader          bool          // this node's cluster has a Raft leader
+	SinceLastLeader    time.Duration // time since this node last had a Raft leader
+	SinceMemberContact time.Duration // time since any member last responded
 
-	OtherHasLeader bool          // the other cluster has a Raft leader
-	NoThirdCluster bool          // no third cluster responds
-	SinceFirstSeen time.Duration // how long the other cluster has been seen continuously
-	Previous       Relation      // result of the previous decision
+	OtherHasLeader   bool          // the other cluster has a Raft leader
+	NoThirdCluster   bool          // no third cluster responds
+	SinceFirstSeen   time.Duration // how long the other cluster has been seen continuously
+	PreviousRelation Relation      // result of the previous decision
 
 	// The recovery source is the node whose data directory was recovered. If it is still alive in the replaced
 	// cluster, the recovery used a copy of its directory.
-	SourceProbed       bool // this node has probed the recovery source
-	SourceAlive        bool // the recovery source is alive in the replaced cluster
-	SinceSourceContact time.Duration
+	RecoverySourceProbed       bool // this node has probed the recovery source
+	RecoverySourceAlive        bool // the recovery source is alive in the replaced cluster
+	SinceRecoverySourceContact time.Duration
 }
 
 // Decide returns the relation of other's cluster to this node's cluster, own. An empty cluster ID in other means that
 // no other cluster responds.
 func Decide(own, other peer.Identity, obs Observations) Relation {
-	hasReplaced := slices.Contains(own.Ancestors, other.ClusterID) && obs.OtherHasLeader && obs.SoleMember
+	hasReplaced := slices.Contains(own.ReplacedClusterIDs, other.ClusterID) && obs.OtherHasLeader && obs.IsSoleMember
 	switch {
 	case other.ClusterID == "":
 		return obs.classifyIsolated()
 	case other.ClusterID == own.ClusterID:
 		return compareEpochs(own.Epoch, other.Epoch, obs.SinceFirstSeen)
-	case obs.Recovered && obs.OtherHasLeader:
-		return Conflicting
-	case slices.Contains(other.Ancestors, own.ClusterID):
+	case obs.JustRecovered && obs.OtherHasLeader:
+		return NeedlessRecovery
+	case slices.Contains(other.ReplacedClusterIDs, own.ClusterID):
 		return obs.classifyReplacement()
-	case hasReplaced && !obs.SourceProbed:
-		return ProbeSource
-	case hasReplaced && obs.SourceAlive:
-		return Conflicting // with more members, this cluster would keep its grants and continue
-	case !obs.IsProxy || obs.HasLeader || !obs.NoThirdCluster || obs.SinceContact < GracePeriod:
+	case hasReplaced && !obs.RecoverySourceProbed:
+		return NeedsSourceProbe
+	case hasReplaced && obs.RecoverySourceAlive:
+		return NeedlessRecovery // only a sole member yields; a larger cluster keeps its grants and continues
+	case !obs.IsProxy || obs.HasLeader || !obs.NoThirdCluster || obs.SinceMemberContact < UnresponsiveGracePeriod:
 		return Unrelated
 	case other.ClusterName == "" || other.ClusterName != own.ClusterName:
 		return PossibleReplacement // another deployment may have taken over an address
 	}
-	return Replacement
+	return OtherIsReplacement
 }
 
-// compareEpochs compares the epochs of two nodes with the same cluster ID. If two clusters with that ID are alive,
-// the one with the younger epoch must stop.
+// compareEpochs returns the relation between two nodes that have the same cluster ID. If their epochs differ and
+// both have a Raft leader, one cluster is a clone of the other. The cluster whose epoch started later is taken
+// to be the clone, and must stop.
 func compareEpochs(own, other peer.Epoch, sinceFirstSeen time.Duration) Relation {
 	switch {
 	case !own.Differs(other):
-		return Same
+		return SameCluster
 	case other.HasLeader && own.IsOlder(other):
-		return Clone
+		return OtherIsClone
 	case other.HasLeader && sinceFirstSeen >= CloneConfirmDelay:
-		return CloneSource
+		return OtherIsOriginal
 	}
 	return Undecided
 }
@@ -127,23 +152,27 @@ func compareEpochs(own, other peer.Epoch, sinceFirstSeen time.Duration) Relation
 // classifyReplacement classifies a cluster that claims to have replaced this one through a recovery.
 func (obs *Observations) classifyReplacement() Relation {
 	switch {
-	case obs.Previous == RecoveredFromCopy:
+	case obs.PreviousRelation == RecoveredFromCopy:
 		return RecoveredFromCopy
-	case !obs.SourceProbed:
-		return ProbeSource
-	case obs.SourceAlive && obs.HasLeader:
+	case !obs.RecoverySourceProbed:
+		return NeedsSourceProbe
+	case obs.RecoverySourceAlive && obs.HasLeader:
 		return RecoveredFromCopy
-	case !obs.HasLeader && obs.SinceLeader < GracePeriod, obs.SinceSourceContact <= GracePeriod:
+	case !obs.HasLeader && obs.SinceLastLeader < UnresponsiveGracePeriod, obs.SinceRecoverySourceContact <= UnresponsiveGracePeriod:
 		return Undecided
 	}
-	return Replacement
+	return OtherIsReplacement
 }
 
-// classifyIsolated handles the case in which no other cluster responds. A proxy must not direct new nodes to a lost
-// cluster forever. It stays, however, if it can become a member again or if members rely on its bootstrap promise.
+// classifyIsolated returns the relation when no other cluster responds. It returns ClusterLost if this node is a
+// proxy and its cluster, which had no persistent disks, has not responded for EphemeralMemberTimeout. Otherwise the
+// proxy would forever direct new nodes to a cluster that cannot come back.
+//
+// A proxy that has a log or a bootstrap promise never gives up its cluster. With a log it can become a member
+// again, and the members may rely on its promise.
 func (obs *Observations) classifyIsolated() Relation {
-	if obs.IsProxy && !obs.HasState && obs.Ephemeral && !obs.HasLeader && obs.SinceContact >= EphemeralTimeout {
+	if obs.IsProxy && !obs.HasLogOrPromise && obs.AllMembersEphemeral && !obs.HasLeader && obs.SinceMemberContact >= EphemeralMemberTimeout {
 		return ClusterLost
 	}
-	return Same
+	return SameCluster
 }

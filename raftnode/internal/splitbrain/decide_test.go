@@ -10,20 +10,20 @@ import (
 )
 
 // own is this node's identity. Its cluster has replaced the cluster "former" through a recovery.
-var own = peer.Identity{ClusterName: "web", ClusterID: "own", Ancestors: []string{"former"}, Epoch: peer.Epoch{ID: "r", StartedAt: 5}}
+var own = peer.Identity{ClusterName: "web", ClusterID: "own", ReplacedClusterIDs: []string{"former"}, Epoch: peer.Epoch{ID: "r", StartedAt: 5}}
 
 // others are the identities of other nodes.
 var others = map[string]peer.Identity{
-	"nobody":     {},
+	"none":       {},
 	"starting":   {ClusterID: "own"},
-	"colleague":  {ClusterID: "own", Epoch: peer.Epoch{ID: "r", StartedAt: 5, HasLeader: true}},
+	"same epoch": {ClusterID: "own", Epoch: peer.Epoch{ID: "r", StartedAt: 5, HasLeader: true}},
 	"younger":    {ClusterID: "own", Epoch: peer.Epoch{ID: "s", StartedAt: 6, HasLeader: true}},
 	"older":      {ClusterID: "own", Epoch: peer.Epoch{ID: "q", StartedAt: 4, HasLeader: true}},
 	"leaderless": {ClusterID: "own", Epoch: peer.Epoch{ID: "q", StartedAt: 4}},
 	"former":     {ClusterID: "former", ClusterName: "web"},
-	"heir":       {ClusterID: "heir", ClusterName: "web", Ancestors: []string{"between", "own", "former"}},
-	"namesake":   {ClusterID: "other", ClusterName: "web"},
-	"stranger":   {ClusterID: "other", ClusterName: "mail"},
+	"successor":  {ClusterID: "successor", ClusterName: "web", ReplacedClusterIDs: []string{"between", "own", "former"}},
+	"same name":  {ClusterID: "other", ClusterName: "web"},
+	"unrelated":  {ClusterID: "other", ClusterName: "mail"},
 	"nameless":   {ClusterID: "other"},
 }
 
@@ -33,96 +33,108 @@ var observationSetters = map[string]func(*Observations){
 
 	// this node
 	"member":    func(*Observations) {},
-	"alone":     func(f *Observations) { f.SoleMember = true },
-	"recovered": func(f *Observations) { f.Recovered = true },
+	"alone":     func(f *Observations) { f.IsSoleMember = true },
+	"recovered": func(f *Observations) { f.JustRecovered = true },
 	"proxy":     func(f *Observations) { f.IsProxy = true },
-	"bound":     func(f *Observations) { f.IsProxy, f.HasState = true, true },
+	"bound":     func(f *Observations) { f.IsProxy, f.HasLogOrPromise = true, true },
 
 	// its cluster
-	"led":      func(f *Observations) { f.HasLeader, f.SinceLeader, f.SinceContact = true, time.Hour, time.Hour },
-	"electing": func(f *Observations) { f.SinceLeader, f.SinceContact = GracePeriod-1, GracePeriod-1 },
-	"stuck":    func(f *Observations) { f.SinceLeader, f.SinceContact = GracePeriod, 0 },
-	"silent":   func(f *Observations) { f.SinceLeader, f.SinceContact = GracePeriod, GracePeriod },
-	"lost": func(f *Observations) {
-		f.SinceLeader, f.SinceContact, f.Ephemeral = EphemeralTimeout, EphemeralTimeout, true
+	"led": func(f *Observations) {
+		f.HasLeader, f.SinceLastLeader, f.SinceMemberContact = true, time.Hour, time.Hour
 	},
-	"away": func(f *Observations) { f.SinceLeader, f.SinceContact = time.Hour, time.Hour }, // its disks are persistent
+	"electing": func(f *Observations) {
+		f.SinceLastLeader, f.SinceMemberContact = UnresponsiveGracePeriod-1, UnresponsiveGracePeriod-1
+	},
+	"stuck": func(f *Observations) { f.SinceLastLeader, f.SinceMemberContact = UnresponsiveGracePeriod, 0 },
+	"silent": func(f *Observations) {
+		f.SinceLastLeader, f.SinceMemberContact = UnresponsiveGracePeriod, UnresponsiveGracePeriod
+	},
+	"lost": func(f *Observations) {
+		f.SinceLastLeader, f.SinceMemberContact, f.AllMembersEphemeral = EphemeralMemberTimeout, EphemeralMemberTimeout, true
+	},
+	"away": func(f *Observations) { f.SinceLastLeader, f.SinceMemberContact = time.Hour, time.Hour }, // its disks are persistent
 
 	// the other cluster
 	"leads": func(f *Observations) { f.OtherHasLeader = true },
 	"again": func(f *Observations) { f.OtherHasLeader, f.SinceFirstSeen = true, CloneConfirmDelay },
 	"idle":  func(*Observations) {},
 	"third": func(f *Observations) { f.OtherHasLeader, f.NoThirdCluster = true, false },
-	"known": func(f *Observations) { f.OtherHasLeader, f.Previous = true, RecoveredFromCopy },
+	"known": func(f *Observations) { f.OtherHasLeader, f.PreviousRelation = true, RecoveredFromCopy },
 
 	// the recovery source
-	"alive": func(f *Observations) { f.SourceProbed, f.SourceAlive = true, true },
-	"down":      func(f *Observations) { f.SourceProbed, f.SinceSourceContact = true, GracePeriod },
-	"gone":      func(f *Observations) { f.SourceProbed, f.SinceSourceContact = true, GracePeriod+1 },
-	"restored":  func(f *Observations) { f.SourceProbed, f.SourceAlive, f.SinceSourceContact = true, true, GracePeriod+1 },
+	"running": func(f *Observations) { f.RecoverySourceProbed, f.RecoverySourceAlive = true, true },
+	"down": func(f *Observations) {
+		f.RecoverySourceProbed, f.SinceRecoverySourceContact = true, UnresponsiveGracePeriod
+	},
+	"gone": func(f *Observations) {
+		f.RecoverySourceProbed, f.SinceRecoverySourceContact = true, UnresponsiveGracePeriod+1
+	},
+	"restored": func(f *Observations) {
+		f.RecoverySourceProbed, f.RecoverySourceAlive, f.SinceRecoverySourceContact = true, true, UnresponsiveGracePeriod+1
+	},
 }
 
 func TestDecide_EachCase_ReturnsRelation(t *testing.T) {
 	for _, c := range []struct {
-		other, node, group, theirs, survivor string
-		want                                 Relation
+		other, node, ownCluster, otherCluster, source string
+		want                                          Relation
 	}{
 		// The same cluster ID means one cluster, or a clone of all its disks.
-		{"starting", "member", "led", "idle", "-", Same},
-		{"colleague", "member", "led", "leads", "-", Same},
-		{"colleague", "proxy", "silent", "leads", "-", Same},
+		{"starting", "member", "led", "idle", "-", SameCluster},
+		{"same epoch", "member", "led", "leads", "-", SameCluster},
+		{"same epoch", "proxy", "silent", "leads", "-", SameCluster},
 		{"leaderless", "member", "led", "idle", "-", Undecided},
-		{"younger", "member", "led", "leads", "-", Clone},
-		{"younger", "member", "led", "again", "-", Clone},
+		{"younger", "member", "led", "leads", "-", OtherIsClone},
+		{"younger", "member", "led", "again", "-", OtherIsClone},
 		{"older", "member", "led", "leads", "-", Undecided},
-		{"older", "member", "led", "again", "-", CloneSource},
-		{"older", "proxy", "led", "again", "-", CloneSource},
+		{"older", "member", "led", "again", "-", OtherIsOriginal},
+		{"older", "proxy", "led", "again", "-", OtherIsOriginal},
 
 		// A recovered directory starts for the first time.
 		{"former", "recovered", "stuck", "idle", "-", Unrelated},
-		{"former", "recovered", "stuck", "leads", "-", Conflicting},
-		{"stranger", "recovered", "stuck", "idle", "-", Unrelated},
-		{"stranger", "recovered", "stuck", "leads", "-", Conflicting},
+		{"former", "recovered", "stuck", "leads", "-", NeedlessRecovery},
+		{"unrelated", "recovered", "stuck", "idle", "-", Unrelated},
+		{"unrelated", "recovered", "stuck", "leads", "-", NeedlessRecovery},
 
 		// This cluster was recovered and discovers its predecessor.
 		{"former", "member", "led", "leads", "-", Unrelated},
 		{"former", "alone", "led", "idle", "-", Unrelated},
-		{"former", "alone", "led", "leads", "-", ProbeSource},
+		{"former", "alone", "led", "leads", "-", NeedsSourceProbe},
 		{"former", "alone", "led", "leads", "gone", Unrelated},
-		{"former", "alone", "led", "leads", "alive", Conflicting},
+		{"former", "alone", "led", "leads", "running", NeedlessRecovery},
 
 		// The other cluster was recovered and claims to replace this one.
-		{"heir", "member", "led", "leads", "-", ProbeSource},
-		{"heir", "member", "led", "leads", "alive", RecoveredFromCopy},
-		{"heir", "member", "electing", "known", "-", RecoveredFromCopy},
-		{"heir", "member", "electing", "leads", "alive", Undecided},
-		{"heir", "member", "electing", "leads", "gone", Undecided},
-		{"heir", "member", "led", "leads", "down", Undecided},
-		{"heir", "member", "led", "leads", "gone", Replacement},
-		{"heir", "member", "stuck", "leads", "gone", Replacement},
-		{"heir", "member", "stuck", "leads", "restored", Replacement},
-		{"heir", "proxy", "silent", "idle", "gone", Replacement},
+		{"successor", "member", "led", "leads", "-", NeedsSourceProbe},
+		{"successor", "member", "led", "leads", "running", RecoveredFromCopy},
+		{"successor", "member", "electing", "known", "-", RecoveredFromCopy},
+		{"successor", "member", "electing", "leads", "running", Undecided},
+		{"successor", "member", "electing", "leads", "gone", Undecided},
+		{"successor", "member", "led", "leads", "down", Undecided},
+		{"successor", "member", "led", "leads", "gone", OtherIsReplacement},
+		{"successor", "member", "stuck", "leads", "gone", OtherIsReplacement},
+		{"successor", "member", "stuck", "leads", "restored", OtherIsReplacement},
+		{"successor", "proxy", "silent", "idle", "gone", OtherIsReplacement},
 
 		// Nothing is known about the other cluster.
-		{"stranger", "member", "led", "leads", "-", Unrelated},
-		{"namesake", "member", "silent", "leads", "-", Unrelated},
-		{"namesake", "proxy", "led", "leads", "-", Unrelated},
-		{"namesake", "proxy", "electing", "leads", "-", Unrelated},
-		{"namesake", "proxy", "stuck", "leads", "-", Unrelated},
-		{"namesake", "proxy", "silent", "third", "-", Unrelated},
-		{"namesake", "proxy", "silent", "leads", "-", Replacement},
-		{"stranger", "proxy", "silent", "leads", "-", PossibleReplacement},
+		{"unrelated", "member", "led", "leads", "-", Unrelated},
+		{"same name", "member", "silent", "leads", "-", Unrelated},
+		{"same name", "proxy", "led", "leads", "-", Unrelated},
+		{"same name", "proxy", "electing", "leads", "-", Unrelated},
+		{"same name", "proxy", "stuck", "leads", "-", Unrelated},
+		{"same name", "proxy", "silent", "third", "-", Unrelated},
+		{"same name", "proxy", "silent", "leads", "-", OtherIsReplacement},
+		{"unrelated", "proxy", "silent", "leads", "-", PossibleReplacement},
 		{"nameless", "proxy", "silent", "leads", "-", PossibleReplacement},
 
-		{"nobody", "proxy", "lost", "idle", "-", ClusterLost},
-		{"nobody", "proxy", "led", "idle", "-", Same},
-		{"nobody", "proxy", "silent", "idle", "-", Same},
-		{"nobody", "proxy", "away", "idle", "-", Same},
-		{"nobody", "bound", "lost", "idle", "-", Same},
-		{"nobody", "member", "lost", "idle", "-", Same},
+		{"none", "proxy", "lost", "idle", "-", ClusterLost},
+		{"none", "proxy", "led", "idle", "-", SameCluster},
+		{"none", "proxy", "silent", "idle", "-", SameCluster},
+		{"none", "proxy", "away", "idle", "-", SameCluster},
+		{"none", "bound", "lost", "idle", "-", SameCluster},
+		{"none", "member", "lost", "idle", "-", SameCluster},
 	} {
 		f := Observations{NoThirdCluster: true}
-		for _, word := range []string{c.node, c.group, c.theirs, c.survivor} {
+		for _, word := range []string{c.node, c.ownCluster, c.otherCluster, c.source} {
 			observationSetters[word](&f)
 		}
 		if got := Decide(own, others[c.other], f); got != c.want {
@@ -135,7 +147,7 @@ func TestDecide_EachCase_ReturnsRelation(t *testing.T) {
 func TestDecide_NeitherHasName_OperatorDecides(t *testing.T) {
 	nameless := own
 	nameless.ClusterName = ""
-	if got := Decide(nameless, others["nameless"], Observations{IsProxy: true, NoThirdCluster: true, SinceContact: time.Hour}); got != PossibleReplacement {
+	if got := Decide(nameless, others["nameless"], Observations{IsProxy: true, NoThirdCluster: true, SinceMemberContact: time.Hour}); got != PossibleReplacement {
 		t.Error(got)
 	}
 }
@@ -146,8 +158,8 @@ func TestDecide_SplitBrainOfClones_ExactlyOneStops(t *testing.T) {
 			return peer.Identity{ClusterID: "own", Epoch: peer.Epoch{ID: id, StartedAt: rapid.Int64Range(0, 3).Draw(t, id), HasLeader: true}}
 		}
 		a, b, f := run("a"), run("b"), Observations{SinceFirstSeen: CloneConfirmDelay}
-		if verdicts := [2]Relation{Decide(a, b, f), Decide(b, a, f)}; verdicts != [2]Relation{CloneSource, Clone} &&
-			verdicts != [2]Relation{Clone, CloneSource} {
+		if verdicts := [2]Relation{Decide(a, b, f), Decide(b, a, f)}; verdicts != [2]Relation{OtherIsOriginal, OtherIsClone} &&
+			verdicts != [2]Relation{OtherIsClone, OtherIsOriginal} {
 			t.Errorf("%+v and %+v: %s", a.Epoch, b.Epoch, verdicts)
 		}
 	})
@@ -156,17 +168,17 @@ func TestDecide_SplitBrainOfClones_ExactlyOneStops(t *testing.T) {
 // Both clusters have the same information and have waited long enough, so one of them stops. The only exception is a
 // cluster recovered from a copy that already has other members, which keeps running alongside its source.
 func TestDecide_AfterRecovery_BothSidesAgree(t *testing.T) {
-	before, after := peer.Identity{ClusterID: "a"}, peer.Identity{ClusterID: "b", Ancestors: []string{"a"}}
+	before, after := peer.Identity{ClusterID: "a"}, peer.Identity{ClusterID: "b", ReplacedClusterIDs: []string{"a"}}
 	for i := range 8 {
 		copied, led, alone := i&1 > 0, i&2 > 0, i&4 > 0
 		t.Run(fmt.Sprintf("copied %v, led %v, alone %v", copied, led, alone), func(t *testing.T) {
-			old := Decide(before, after, Observations{HasLeader: led, OtherHasLeader: true, SinceLeader: GracePeriod, SourceProbed: true, SourceAlive: copied,
-				SinceSourceContact: GracePeriod + 1})
-			recovered := Decide(after, before, Observations{HasLeader: true, OtherHasLeader: led, SoleMember: alone, SourceProbed: true, SourceAlive: copied})
-			want := [2]Relation{Replacement, Unrelated}
+			old := Decide(before, after, Observations{HasLeader: led, OtherHasLeader: true, SinceLastLeader: UnresponsiveGracePeriod, RecoverySourceProbed: true, RecoverySourceAlive: copied,
+				SinceRecoverySourceContact: UnresponsiveGracePeriod + 1})
+			recovered := Decide(after, before, Observations{HasLeader: true, OtherHasLeader: led, IsSoleMember: alone, RecoverySourceProbed: true, RecoverySourceAlive: copied})
+			want := [2]Relation{OtherIsReplacement, Unrelated}
 			switch {
 			case copied && led && alone:
-				want = [2]Relation{RecoveredFromCopy, Conflicting}
+				want = [2]Relation{RecoveredFromCopy, NeedlessRecovery}
 			case copied && led:
 				want = [2]Relation{RecoveredFromCopy, Unrelated}
 			}
@@ -200,7 +212,7 @@ func TestDecide_PartitionedDuringNewEpoch_NodeStays(t *testing.T) {
 		for now := met; now < met+2*CloneConfirmDelay; now += step {
 			own := peer.Identity{ClusterID: "own", Epoch: AdvertisedEpoch(old, time.Hour, now)}
 			other := peer.Identity{ClusterID: "own", Epoch: AdvertisedEpoch(next, now, 0)}
-			if got := Decide(own, other, Observations{SinceFirstSeen: now - met}); got != Same && got != Undecided {
+			if got := Decide(own, other, Observations{SinceFirstSeen: now - met}); got != SameCluster && got != Undecided {
 				t.Fatalf("%v after the node was cut off, %v after it met the new run: %s", now, now-met, got)
 			}
 		}

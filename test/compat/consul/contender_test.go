@@ -107,7 +107,7 @@ func (c *contender) run(lock *api.Lock) {
 			}
 		}
 	}
-	extend := c.contest.recorder.Begin(key, "the client at "+c.node.Name, 0)
+	extend := c.contest.recorder.StartInterval(key, "the client at "+c.node.Name, 0)
 	c.contest.grants <- c
 	select {
 	case <-lost:

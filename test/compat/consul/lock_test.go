@@ -52,10 +52,10 @@ func TestLock_Faults_KeepsMutualExclusion(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			g := chaos.StartLinked(t, 3)
+			g := chaos.StartWithLinks(t, 3)
 			nodes := g.Nodes
 			if name == "Raft leader killed" {
-				nodes = g.Others(g.Leader())
+				nodes = g.NodesExcept(g.Leader())
 			}
 			test(t, g, startContest(t, nodes, fastLockOptions))
 		})

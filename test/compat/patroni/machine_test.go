@@ -100,7 +100,7 @@ func (m *machine) start(parts ...component) {
 func (m *machine) quit(p component) {
 	m.t.Helper()
 	main := m.runs[p][len(m.runs[p])-1].Process
-	chaos.Until(m.t, healthyTimeout, m.name+" to stop "+string(p), func() error {
+	chaos.Eventually(m.t, healthyTimeout, m.name+" to stop "+string(p), func() error {
 		if err := main.Signal(syscall.SIGTERM); !errors.Is(err, os.ErrProcessDone) {
 			return fmt.Errorf("it still runs: %v", err)
 		}

@@ -34,7 +34,7 @@ func TestPatroni_MovesFromEtcd_ClientsKeepWriting(t *testing.T) {
 		c.configure(m)
 	}
 	primary.start(database)
-	chaos.UntilSeldom(t, healthyTimeout, "the primary to have the lock", primary.leads)
+	chaos.EventuallyWithSlowPoll(t, healthyTimeout, "the primary to have the lock", primary.leads)
 	for _, m := range c.machines {
 		if m != primary {
 			m.start(database)

@@ -41,15 +41,15 @@ func run(ctx context.Context, args []string) error {
 	}
 	switch command := strings.Join(args[:min(1, len(args))], ""); {
 	case command == "observe" && len(args) == 2:
-		return observe(ctx, c, host, args[1])
+		return logLossesAndOutages(ctx, c, host, args[1])
 	case command == "compete" && len(args) == 2:
-		return compete(ctx, c, filepath.Join(args[1], host))
+		return contendForLock(ctx, c, filepath.Join(args[1], host))
 	case command == "lead" && len(args) == 2:
-		return lead(ctx, c, filepath.Join(args[1], host))
+		return workAsLeader(ctx, c, filepath.Join(args[1], host))
 	case command == "check" && len(args) == 2:
 		return checkExclusive(args[1])
 	case command == "times" && len(args) == 4:
-		return printTimes(args[1], args[2], args[3])
+		return printIdleAndOverlapTime(args[1], args[2], args[3])
 	}
 	return fmt.Errorf("unknown arguments: %q", args)
 }

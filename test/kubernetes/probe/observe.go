@@ -10,9 +10,9 @@ import (
 	"github.com/sidelock/sidelock/client"
 )
 
-// observe holds one lock and repeatedly acquires another until ctx is done. Each process logs to its own file in dir,
+// logLossesAndOutages holds one lock and repeatedly acquires another until ctx is done. Each process logs to its own file in dir,
 // because a pod's log is deleted with the pod.
-func observe(ctx context.Context, c *client.Client, host, dir string) error {
+func logLossesAndOutages(ctx context.Context, c *client.Client, host, dir string) error {
 	file, err := os.CreateTemp(dir, host+"-")
 	if err != nil {
 		return err

@@ -18,16 +18,16 @@ type grant interface {
 	Release(context.Context) error
 }
 
-// compete repeatedly acquires one lock and works for 1 s and 40 s alternately. The long term exceeds the TTL, so a
+// contendForLock repeatedly acquires one lock and works for 1 s and 40 s alternately. The long term exceeds the TTL, so a
 // holder that is partitioned during it must notice the loss.
-func compete(ctx context.Context, c *client.Client, name string) error {
+func contendForLock(ctx context.Context, c *client.Client, name string) error {
 	return workLoop(ctx, name, []time.Duration{time.Second, 40 * time.Second}, func() (grant, error) {
 		return c.Lock(ctx, "common", client.LockOptions{})
 	})
 }
 
-// lead campaigns in an election and works while it is the leader.
-func lead(ctx context.Context, c *client.Client, name string) error {
+// workAsLeader campaigns in an election and works while it is the leader.
+func workAsLeader(ctx context.Context, c *client.Client, name string) error {
 	return workLoop(ctx, name, []time.Duration{1000 * time.Hour}, func() (grant, error) {
 		return c.Campaign(ctx, "leader", "", client.LeaseOptions{})
 	})
@@ -46,7 +46,7 @@ func workLoop(ctx context.Context, name string, terms []time.Duration, acquire f
 		if err != nil {
 			continue // the client has already retried with backoff
 		}
-		if err := workOnce(ctx, file, terms[grants%len(terms)], h); err != nil {
+		if err := workForOneTerm(ctx, file, terms[grants%len(terms)], h); err != nil {
 			return err
 		}
 		grants++
@@ -54,11 +54,11 @@ func workLoop(ctx context.Context, name string, terms []time.Duration, acquire f
 	return nil
 }
 
-func workOnce(ctx context.Context, file *os.File, term time.Duration, h grant) error {
+func workForOneTerm(ctx context.Context, file *os.File, term time.Duration, h grant) error {
 	defer h.Release(context.Background())
 	end := time.Now().Add(term)
 	mayWork := func() bool { return h.Context().Err() == nil && ctx.Err() == nil && time.Now().Before(end) }
-	if err := work.Do(mayWork, file, h.Token()); err != nil {
+	if err := work.RecordWhile(mayWork, file, h.Token()); err != nil {
 		return err
 	}
 	if h.Context().Err() != nil {
@@ -69,11 +69,11 @@ func workOnce(ctx context.Context, file *os.File, term time.Duration, h grant) e
 }
 
 func checkExclusive(dir string) error {
-	records, err := work.Read(dir)
+	records, err := work.ReadRecords(dir)
 	if err != nil {
 		return err
 	}
-	terms := work.Terms(records)
+	terms := work.GroupIntoTerms(records)
 	holders, lost := map[string]bool{}, 0
 	for _, t := range terms {
 		holders[t.Program] = true
@@ -81,7 +81,7 @@ func checkExclusive(dir string) error {
 			lost++
 		}
 	}
-	margin, err := work.Check(terms)
+	margin, err := work.CheckExclusive(terms)
 	if err != nil {
 		return err
 	}
@@ -93,8 +93,8 @@ func checkExclusive(dir string) error {
 	return nil
 }
 
-func printTimes(dir, from, to string) error {
-	records, err := work.Read(dir)
+func printIdleAndOverlapTime(dir, from, to string) error {
+	records, err := work.ReadRecords(dir)
 	if err != nil {
 		return err
 	}
@@ -106,7 +106,7 @@ func printTimes(dir, from, to string) error {
 		}
 		limits[i] = time.UnixMicro(int64(seconds * 1e6))
 	}
-	none, two := work.Times(records, limits[0], limits[1])
+	none, two := work.IdleAndOverlapTime(records, limits[0], limits[1])
 	fmt.Printf("%.1f %.1f\n", none.Seconds(), two.Seconds())
 	return nil
 }

@@ -16,8 +16,8 @@ type Term struct {
 	Lost        bool
 }
 
-// Terms groups the records into terms, sorted by token.
-func Terms(records []Record) []Term {
+// GroupIntoTerms groups the records into terms, sorted by token.
+func GroupIntoTerms(records []Record) []Term {
 	type key struct {
 		program string
 		token   uint64
@@ -45,10 +45,10 @@ func Terms(records []Record) []Term {
 	return sorted
 }
 
-// Check verifies that there was one holder at a time and that tokens increased: it returns an error if a term started
+// CheckExclusive verifies that there was one holder at a time and that tokens increased: it returns an error if a term started
 // before one with a smaller token finished. It also returns the shortest time between a detected loss and the next
 // term, or 0 if no loss was followed by another term.
-func Check(terms []Term) (margin time.Duration, err error) {
+func CheckExclusive(terms []Term) (margin time.Duration, err error) {
 	intervals := make([]history.Interval, len(terms))
 	for i, t := range terms {
 		// The program was still working at t.Last, but an interval excludes its end.

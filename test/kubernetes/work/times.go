@@ -10,14 +10,14 @@ import (
 // only delays records, whereas a paused program writes none.
 const maxRecordGap = 250 * time.Millisecond
 
-// Times returns how long no program was working between from and to, and how long two or more were.
-func Times(records []Record, from, to time.Time) (none, two time.Duration) {
+// IdleAndOverlapTime returns how long no program was working between from and to, and how long two or more were.
+func IdleAndOverlapTime(records []Record, from, to time.Time) (none, two time.Duration) {
 	type change struct {
 		time time.Time
 		by   int // change in the number of working programs
 	}
 	changes := []change{{to, 0}}
-	for _, s := range spans(records) {
+	for _, s := range workingSpans(records) {
 		if s.from.Before(from) {
 			s.from = from
 		}
@@ -44,8 +44,8 @@ func Times(records []Record, from, to time.Time) (none, two time.Duration) {
 
 type span struct{ from, to time.Time }
 
-// spans returns the intervals in which each program worked without a pause. Each record covers one recordInterval.
-func spans(records []Record) []span {
+// workingSpans returns the intervals in which each program worked without a pause. Each record covers one recordInterval.
+func workingSpans(records []Record) []span {
 	records = slices.Clone(records)
 	slices.SortFunc(records, func(a, b Record) int {
 		return cmp.Or(cmp.Compare(a.Program, b.Program), a.Time.Compare(b.Time))

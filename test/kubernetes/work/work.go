@@ -23,13 +23,13 @@ type Record struct {
 	Lost    bool   // the program lost this term
 }
 
-// Do writes a record every 5 ms until mayWork returns false. Each program needs its own file. Writes are unbuffered,
+// RecordWhile writes a record every 5 ms until mayWork returns false. Each program needs its own file. Writes are unbuffered,
 // so the records survive if the process is killed.
-func Do(mayWork func() bool, file *os.File, token uint64) error {
+func RecordWhile(mayWork func() bool, file *os.File, token uint64) error {
 	ticker := time.NewTicker(recordInterval)
 	defer ticker.Stop()
 	for mayWork() {
-		if err := write(file, token, ""); err != nil {
+		if err := writeRecord(file, token, ""); err != nil {
 			return err
 		}
 		<-ticker.C
@@ -39,16 +39,16 @@ func Do(mayWork func() bool, file *os.File, token uint64) error {
 
 // RecordLoss records that the program has noticed the loss of its term.
 func RecordLoss(file *os.File, token uint64) error {
-	return write(file, token, " lost")
+	return writeRecord(file, token, " lost")
 }
 
-func write(file *os.File, token uint64, suffix string) error {
+func writeRecord(file *os.File, token uint64, suffix string) error {
 	_, err := fmt.Fprintf(file, "%s %d%s\n", time.Now().Format(time.RFC3339Nano), token, suffix)
 	return err
 }
 
-// Read returns all records in the files of a directory.
-func Read(dir string) ([]Record, error) {
+// ReadRecords returns all records in the files of a directory.
+func ReadRecords(dir string) ([]Record, error) {
 	files, err := filepath.Glob(filepath.Join(dir, "*"))
 	if err != nil {
 		return nil, err

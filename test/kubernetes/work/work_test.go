@@ -21,9 +21,9 @@ func TestTimes_PausedLeader_CountsGapsAndOverlap(t *testing.T) {
 	records := workRecords("a", 1, 0, 1000)                        // paused for 3 s
 	records = append(records, workRecords("a", 1, 4000, 5000)...)  // resumes and acts as a stale leader for 1 s
 	records = append(records, workRecords("b", 2, 3000, 10000)...) // its successor
-	none, two := Times(records, time.Unix(0, 0), time.Unix(12, 0))
+	none, two := IdleAndOverlapTime(records, time.Unix(0, 0), time.Unix(12, 0))
 	if want := 4 * time.Second; none != want {
-		t.Errorf("nobody worked for %v, want %v", none, want)
+		t.Errorf("idle time = %v, want %v", none, want)
 	}
 	if want := time.Second; two != want {
 		t.Errorf("two worked for %v, want %v", two, want)
@@ -32,7 +32,7 @@ func TestTimes_PausedLeader_CountsGapsAndOverlap(t *testing.T) {
 
 func TestTimes_Window_ClipsRecords(t *testing.T) {
 	records := append(workRecords("a", 1, 0, 5000), workRecords("b", 2, 0, 5000)...)
-	none, two := Times(records, time.Unix(1, 0), time.Unix(2, 0))
+	none, two := IdleAndOverlapTime(records, time.Unix(1, 0), time.Unix(2, 0))
 	if none != 0 || two != time.Second {
 		t.Errorf("got %v and %v, want 0s and 1s", none, two)
 	}
@@ -41,7 +41,7 @@ func TestTimes_Window_ClipsRecords(t *testing.T) {
 func TestCheck_LossBeforeNextTerm_ReturnsMargin(t *testing.T) {
 	records := append(workRecords("a", 1, 0, 1000), Record{Program: "a", Token: 1, Time: time.Unix(1, 0), Lost: true})
 	records = append(records, workRecords("b", 2, 1300, 2000)...)
-	warned, err := Check(Terms(records))
+	warned, err := CheckExclusive(GroupIntoTerms(records))
 	if err != nil || warned != 300*time.Millisecond {
 		t.Errorf("got %v and %v, want 300ms", warned, err)
 	}
@@ -54,7 +54,7 @@ func TestCheck_TwoHoldersOrDecreasingTokens_Fails(t *testing.T) {
 		"falling tokens": append(workRecords("a", 2, 0, 1000), workRecords("b", 1, 1100, 2000)...),
 		"one token":      append(workRecords("a", 1, 0, 1000), workRecords("b", 1, 900, 2000)...),
 	} {
-		if _, err := Check(Terms(records)); err == nil {
+		if _, err := CheckExclusive(GroupIntoTerms(records)); err == nil {
 			t.Errorf("%s: no error", name)
 		}
 	}
@@ -69,14 +69,14 @@ func TestRecords_RoundTrip(t *testing.T) {
 		}
 		defer file.Close()
 		end := time.Now().Add(18 * time.Millisecond)
-		if err := Do(func() bool { return time.Now().Before(end) }, file, 7); err != nil {
+		if err := RecordWhile(func() bool { return time.Now().Before(end) }, file, 7); err != nil {
 			t.Fatal(err)
 		}
 		if err := RecordLoss(file, 7); err != nil {
 			t.Fatal(err)
 		}
 	})
-	records, err := Read(dir)
+	records, err := ReadRecords(dir)
 	if err != nil || len(records) != 5 {
 		t.Fatalf("got %d records and %v, want 5", len(records), err)
 	}

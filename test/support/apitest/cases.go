@@ -5,8 +5,8 @@ import (
 	"strings"
 )
 
-// Secret is the lease ID that the cases use. It must not appear in any error except outcome_unknown.
-const Secret = "Zm9yYmlkZGVuLXNlY3JldC1sZWFzZQ"
+// SecretLeaseID is the lease ID that the cases use. It must not appear in any error except outcome_unknown.
+const SecretLeaseID = "Zm9yYmlkZGVuLXNlY3JldC1sZWFzZQ"
 
 const (
 	formHeader = "Content-Type: application/x-www-form-urlencoded"
@@ -26,12 +26,12 @@ func get(target string, headers ...string) string {
 
 // badRequest returns a case that expects status 400.
 func badRequest(name, raw, code string) Case {
-	return Case{Name: name, Raw: raw, Status: 400, Code: code}
+	return Case{Name: name, RawRequest: raw, WantStatus: 400, WantCode: code}
 }
 
-// Cases returns the input validation cases. They leave no state that a later case could observe, except for a few
+// InvalidInputCases returns the input validation cases. They leave no state that a later case could observe, except for a few
 // grants of locks that only they use.
-func Cases() []Case {
+func InvalidInputCases() []Case {
 	var all []Case
 	for _, group := range [][]Case{
 		nameCases(), durationCases(), numberCases(), textCases(), leaseCases(), metadataCases(), misplacedParamCases(), valueCases(), jsonSyntaxCases(), jsonTypeCases(), querySyntaxCases(),
@@ -56,13 +56,13 @@ func nameCases() []Case {
 	}
 	return append(cases,
 		badRequest("name in an acquire", formRequest("POST", "/v1/locks/a%00b", "ttl=15s"), "invalid_name"),
-		badRequest("name in a renewal", formRequest("PUT", "/v1/locks/-a", "lease="+Secret), "invalid_name"),
-		badRequest("name in a release", formRequest("DELETE", "/v1/locks/-a", "lease="+Secret), "invalid_name"),
+		badRequest("name in a renewal", formRequest("PUT", "/v1/locks/-a", "lease="+SecretLeaseID), "invalid_name"),
+		badRequest("name in a release", formRequest("DELETE", "/v1/locks/-a", "lease="+SecretLeaseID), "invalid_name"),
 		badRequest("name in a campaign", formRequest("POST", "/v1/elections/_a", "ttl=15s"), "invalid_name"),
 		badRequest("name of an election", get("/v1/elections/a%00b"), "invalid_name"),
 		badRequest("name of a lease", get("/v1/leases/short"), "invalid_lease"),
-		badRequest("name of a lease with NUL", rawRequest("PUT", "/v1/leases/"+Secret+"%00", ""), "invalid_lease"),
-		badRequest("name of a lease with a slash", rawRequest("DELETE", "/v1/leases/"+Secret+"%2F", ""), "invalid_lease"),
+		badRequest("name of a lease with NUL", rawRequest("PUT", "/v1/leases/"+SecretLeaseID+"%00", ""), "invalid_lease"),
+		badRequest("name of a lease with a slash", rawRequest("DELETE", "/v1/leases/"+SecretLeaseID+"%2F", ""), "invalid_lease"),
 	)
 }
 
@@ -103,10 +103,10 @@ func numberCases() []Case {
 		cases = append(cases, badRequest("round: "+bad, formRequest("POST", lockPath, bad), "invalid_round"))
 	}
 	for _, bad := range []string{"exit_code=-1", "exit_code=256", "exit_code=x", "exit_code=0&not_started=true"} {
-		cases = append(cases, badRequest("round: "+bad, formRequest("DELETE", lockPath, bad+"&lease="+Secret), "invalid_round"))
+		cases = append(cases, badRequest("round: "+bad, formRequest("DELETE", lockPath, bad+"&lease="+SecretLeaseID), "invalid_round"))
 	}
 	for _, bad := range []string{"0", "-1", "9007199254740992", "1.5", "1e3", "x", "", "99999999999999999999"} {
-		cases = append(cases, badRequest("token is "+bad, formRequest("DELETE", lockPath, "token="+bad+"&lease="+Secret), "invalid_token"))
+		cases = append(cases, badRequest("token is "+bad, formRequest("DELETE", lockPath, "token="+bad+"&lease="+SecretLeaseID), "invalid_token"))
 	}
 	for _, bad := range []string{"0", "1001", "-5", "all", ""} {
 		cases = append(cases, badRequest("page size is "+bad, get("/v1/locks?page_size="+bad), "invalid_request"))
@@ -132,20 +132,20 @@ func valueCases() []Case {
 		"32 KiB and one": {"value=" + large, "invalid_value"}, "invalid UTF-8": {"value=%ff", "invalid_request"},
 		"token is 0": {"value=x&token=0", "invalid_token"}, "version is negative": {"value=x&version=-1", "invalid_request"},
 		"version beyond 2^53": {"value=x&version=9007199254740992", "invalid_request"},
-		"a lease":             {"value=x&lease=" + Secret, "invalid_request"},
+		"a lease":             {"value=x&lease=" + SecretLeaseID, "invalid_request"},
 	} {
 		cases = append(cases, badRequest("value: "+what, formRequest("PUT", path, c.body), c.code))
 	}
 	return append(cases,
 		badRequest("value: a number in JSON", jsonRequest("PUT", path, `{"value":4}`), "invalid_value"),
-		Case{Name: "value: body over its limit", Raw: rawRequest("PUT", path, "value=x", formHeader, "Content-Length: 200705"),
-			Status: 413, Code: "body_too_large"},
+		Case{Name: "value: body over its limit", RawRequest: rawRequest("PUT", path, "value=x", formHeader, "Content-Length: 200705"),
+			WantStatus: 413, WantCode: "body_too_large"},
 		badRequest("value: name", formRequest("PUT", "/v1/values/a%2Fb", "value=x"), "invalid_name"),
 		badRequest("value: wait without version", get(path+"?wait=30s"), "invalid_request"),
 		badRequest("value: index", get(path+"?index=5"), "invalid_request"),
 		badRequest("value: deletion with a value", formRequest("DELETE", path, "value=x"), "invalid_request"),
 		badRequest("value: page size", get("/v1/values?page_size=0"), "invalid_request"),
-		Case{Name: "value: none", Raw: get("/v1/values/bad-input-none"), Status: 404, Code: "no_value"},
+		Case{Name: "value: none", RawRequest: get("/v1/values/bad-input-none"), WantStatus: 404, WantCode: "no_value"},
 	)
 }
 
@@ -166,11 +166,11 @@ func textCases() []Case {
 		cases = append(cases, badRequest("consistency is "+bad, get(lockPath+"?consistency="+bad), "invalid_consistency"))
 	}
 	return append(cases,
-		badRequest("consistency of a lease", get("/v1/leases/"+Secret+"?consistency=no"), "invalid_consistency"),
+		badRequest("consistency of a lease", get("/v1/leases/"+SecretLeaseID+"?consistency=no"), "invalid_consistency"),
 		badRequest("consistency of the cluster", get("/v1/cluster?consistency=linearizable"), "invalid_consistency"),
 		badRequest("value of 1025 bytes", formRequest("POST", campPath, "value="+strings.Repeat("v", 1025)), "invalid_value"),
 		badRequest("value with a control character", formRequest("POST", campPath, "value=a%07"), "invalid_value"),
-		badRequest("value of a renewal", formRequest("PUT", campPath, "lease="+Secret+"&value=%00"), "invalid_value"),
+		badRequest("value of a renewal", formRequest("PUT", campPath, "lease="+SecretLeaseID+"&value=%00"), "invalid_value"),
 		badRequest("prefix with a star", get("/v1/locks?prefix=a*"), "invalid_name"),
 		badRequest("prefix too long", get("/v1/locks?prefix="+strings.Repeat("a", 129)), "invalid_name"),
 		badRequest("after with NUL", get("/v1/elections?after=%00"), "invalid_name"),
@@ -185,9 +185,9 @@ func textCases() []Case {
 func leaseCases() []Case {
 	var cases []Case
 	for what, id := range map[string]string{
-		"empty": "", "21 characters": strings.Repeat("a", 21), "65 characters": strings.Repeat("a", 65), "dot": Secret + ".",
-		"NUL":   Secret + "%00",
-		"space": Secret + "+", "beyond ASCII": Secret + "%C3%A9", "newline": Secret + "%0A",
+		"empty": "", "21 characters": strings.Repeat("a", 21), "65 characters": strings.Repeat("a", 65), "dot": SecretLeaseID + ".",
+		"NUL":   SecretLeaseID + "%00",
+		"space": SecretLeaseID + "+", "beyond ASCII": SecretLeaseID + "%C3%A9", "newline": SecretLeaseID + "%0A",
 	} {
 		cases = append(cases, badRequest("lease: "+what, formRequest("POST", lockPath, "lease="+id), "invalid_lease"))
 	}
@@ -199,13 +199,13 @@ func leaseCases() []Case {
 		badRequest("lease missing in resigning", rawRequest("DELETE", campPath, ""), "invalid_lease"),
 		badRequest("lease header is short", rawRequest("PUT", lockPath, "", "Sidelock-Lease: abc"), "invalid_lease"),
 		badRequest("lease header is empty", rawRequest("PUT", lockPath, "", "Sidelock-Lease:"), "invalid_lease"),
-		badRequest("lease in header and query", rawRequest("PUT", lockPath+"?lease="+Secret, "", "Sidelock-Lease: "+Secret), "invalid_request"),
-		badRequest("lease in header and body", rawRequest("PUT", lockPath, "lease="+Secret, formHeader, "Sidelock-Lease: "+Secret), "invalid_request"),
-		badRequest("lease in header and JSON", rawRequest("PUT", lockPath, `{"lease":"`+Secret+`"}`, jsonHeader, "Sidelock-Lease: "+Secret), "invalid_request"),
-		badRequest("lease header twice", rawRequest("PUT", lockPath, "", "Sidelock-Lease: "+Secret, "Sidelock-Lease: "+Secret), "invalid_request"),
-		badRequest("lease header where none is taken", get(lockPath, "Sidelock-Lease: "+Secret), "invalid_request"),
-		badRequest("lease given to its own path", formRequest("PUT", "/v1/leases/"+Secret, "lease="+Secret), "invalid_request"),
-		badRequest("lease and reason", formRequest("DELETE", lockPath, "message=why&lease="+Secret), "invalid_request"),
+		badRequest("lease in header and query", rawRequest("PUT", lockPath+"?lease="+SecretLeaseID, "", "Sidelock-Lease: "+SecretLeaseID), "invalid_request"),
+		badRequest("lease in header and body", rawRequest("PUT", lockPath, "lease="+SecretLeaseID, formHeader, "Sidelock-Lease: "+SecretLeaseID), "invalid_request"),
+		badRequest("lease in header and JSON", rawRequest("PUT", lockPath, `{"lease":"`+SecretLeaseID+`"}`, jsonHeader, "Sidelock-Lease: "+SecretLeaseID), "invalid_request"),
+		badRequest("lease header twice", rawRequest("PUT", lockPath, "", "Sidelock-Lease: "+SecretLeaseID, "Sidelock-Lease: "+SecretLeaseID), "invalid_request"),
+		badRequest("lease header where none is taken", get(lockPath, "Sidelock-Lease: "+SecretLeaseID), "invalid_request"),
+		badRequest("lease given to its own path", formRequest("PUT", "/v1/leases/"+SecretLeaseID, "lease="+SecretLeaseID), "invalid_request"),
+		badRequest("lease and reason", formRequest("DELETE", lockPath, "message=why&lease="+SecretLeaseID), "invalid_request"),
 	)
 }
 
@@ -229,7 +229,7 @@ func metadataCases() []Case {
 		badRequest("metadata key twice in JSON", jsonRequest("POST", lockPath, `{"metadata":{"a":"1","a":"1"}}`), "invalid_request"),
 		badRequest("metadata twice in JSON", jsonRequest("POST", lockPath, `{"metadata":{"a":"1"},"metadata":{"b":"1"}}`), "invalid_request"),
 		badRequest("metadata with a dot in JSON", jsonRequest("POST", lockPath, `{"metadata.a":"1"}`), "invalid_request"),
-		badRequest("metadata where none is taken", formRequest("PUT", lockPath, "metadata.a=1&lease="+Secret), "invalid_request"),
+		badRequest("metadata where none is taken", formRequest("PUT", lockPath, "metadata.a=1&lease="+SecretLeaseID), "invalid_request"),
 	}
 }
 
@@ -255,7 +255,7 @@ func misplacedParamCases() []Case {
 		bad("query and form", formRequest("POST", lockPath+"?ttl=15s", "ttl=15s")),
 		bad("query and JSON", jsonRequest("POST", lockPath+"?ttl=15s", `{"ttl":"15s"}`)),
 		bad("limit twice", formRequest("POST", lockPath+"?limit=1", "limit=1")),
-		bad("ttl in a renewal", formRequest("PUT", lockPath, "ttl=15s&lease="+Secret)),
+		bad("ttl in a renewal", formRequest("PUT", lockPath, "ttl=15s&lease="+SecretLeaseID)),
 		bad("value of a lock", formRequest("POST", lockPath, "value=x")),
 		bad("limit of an election", formRequest("POST", campPath, "limit=2")),
 		bad("wait of a campaign", formRequest("POST", campPath, "wait=5s")),
@@ -311,8 +311,8 @@ func jsonTypeCases() []Case {
 		bad(`{"owner":["a"]}`, "invalid_owner"), bad(`{"owner":"\u0000"}`, "invalid_owner"),
 		bad(`{"owner":""}`, "invalid_owner"), bad(`{"lease":1234567890123456789012}`, "invalid_lease"),
 		bad(`{"mode":true}`, "invalid_mode"), bad(`{"round":60}`, "invalid_round"),
-		badRequest("JSON type: token is a string", jsonRequest("DELETE", lockPath, `{"token":"5","lease":"`+Secret+`"}`), "invalid_token"),
-		badRequest("JSON type: token beyond doubles", jsonRequest("DELETE", lockPath, `{"token":9007199254740993,"lease":"`+Secret+`"}`), "invalid_token"),
+		badRequest("JSON type: token is a string", jsonRequest("DELETE", lockPath, `{"token":"5","lease":"`+SecretLeaseID+`"}`), "invalid_token"),
+		badRequest("JSON type: token beyond doubles", jsonRequest("DELETE", lockPath, `{"token":9007199254740993,"lease":"`+SecretLeaseID+`"}`), "invalid_token"),
 		badRequest("JSON type: immediate is a number", jsonRequest("DELETE", holderPath, `{"message":"x","immediate":1}`), "invalid_request"),
 		badRequest("JSON type: value is a number", jsonRequest("POST", campPath, `{"value":5}`), "invalid_value"),
 	}

@@ -20,25 +20,25 @@ const (
 // consulCases covers the Consul-compatible endpoints.
 func consulCases() []Case {
 	return append(append(consulKeyCases(), consulSessionCases()...),
-		Case{Name: "Consul: transaction", Raw: rawRequest("PUT", "/v1/txn", "[]"), Status: 400, Text: noTxn},
-		Case{Name: "Consul: service", Raw: rawRequest("PUT", "/v1/agent/service/register", "{}"), Status: 400, Text: noServices},
-		Case{Name: "Consul: other method", Raw: rawRequest("POST", keyPath, ""), Status: 405, Code: "method_not_allowed"},
-		Case{Name: "Consul: another part of its API", Raw: get("/v1/catalog/nodes"), Status: 404, Code: "not_found"},
-		Case{Name: "Consul: from a web page", Raw: get(keyPath, "Origin: http://evil.example"), Status: 403,
-			Text: "cross-origin browser requests are not allowed"},
-		Case{Name: "lease of a Consul session, renewed", Raw: rawRequest("PUT", "/v1/leases/sl_consul-"+unknownSessionID, ""),
-			Status: 400, Code: "invalid_lease"},
-		Case{Name: "lease of a Consul session, released", Raw: formRequest("DELETE", lockPath, "token=1&lease=sl_consul-"+unknownSessionID),
-			Status: 400, Code: "invalid_lease"},
+		Case{Name: "Consul: transaction", RawRequest: rawRequest("PUT", "/v1/txn", "[]"), WantStatus: 400, WantBody: noTxn},
+		Case{Name: "Consul: service", RawRequest: rawRequest("PUT", "/v1/agent/service/register", "{}"), WantStatus: 400, WantBody: noServices},
+		Case{Name: "Consul: other method", RawRequest: rawRequest("POST", keyPath, ""), WantStatus: 405, WantCode: "method_not_allowed"},
+		Case{Name: "Consul: another part of its API", RawRequest: get("/v1/catalog/nodes"), WantStatus: 404, WantCode: "not_found"},
+		Case{Name: "Consul: from a web page", RawRequest: get(keyPath, "Origin: http://evil.example"), WantStatus: 403,
+			WantBody: "cross-origin browser requests are not allowed"},
+		Case{Name: "lease of a Consul session, renewed", RawRequest: rawRequest("PUT", "/v1/leases/sl_consul-"+unknownSessionID, ""),
+			WantStatus: 400, WantCode: "invalid_lease"},
+		Case{Name: "lease of a Consul session, released", RawRequest: formRequest("DELETE", lockPath, "token=1&lease=sl_consul-"+unknownSessionID),
+			WantStatus: 400, WantCode: "invalid_lease"},
 	)
 }
 
 func consulKeyCases() []Case {
 	var cases []Case
 	for _, key := range []string{"", "%00", "a%20b", "_a", "a:b", "a/b%2Bc", "caf%C3%A9", strings.Repeat("a", 129)} {
-		cases = append(cases, Case{Name: "Consul: read the key " + key, Raw: get("/v1/kv/" + key), Status: 404},
-			Case{Name: "Consul: write the key " + key, Raw: rawRequest("PUT", "/v1/kv/"+key, "x"), Status: 400, Text: badKey},
-			Case{Name: "Consul: delete the key " + key, Raw: rawRequest("DELETE", "/v1/kv/"+key, ""), Status: 400, Text: badKey})
+		cases = append(cases, Case{Name: "Consul: read the key " + key, RawRequest: get("/v1/kv/" + key), WantStatus: 404},
+			Case{Name: "Consul: write the key " + key, RawRequest: rawRequest("PUT", "/v1/kv/"+key, "x"), WantStatus: 400, WantBody: badKey},
+			Case{Name: "Consul: delete the key " + key, RawRequest: rawRequest("DELETE", "/v1/kv/"+key, ""), WantStatus: 400, WantBody: badKey})
 	}
 	for _, c := range []struct {
 		method, query string
@@ -56,16 +56,16 @@ func consulKeyCases() []Case {
 		{"PUT", "acquire=" + unknownSessionID + "&flags=18446744073709551616", 400, "flags must be an integer from 0 to 2^64-1"},
 		{"PUT", "acquire=" + unknownSessionID, 500, noSession},
 		{"PUT", "acquire=" + strings.ToUpper("abcdef00-0000-4000-8000-000000000000"), 500, noSession},
-		{"PUT", "acquire=" + Secret, 500, noSession},
+		{"PUT", "acquire=" + SecretLeaseID, 500, noSession},
 		{"PUT", "release=" + unknownSessionID, 200, "false"},
 		{"DELETE", "cas=x", 400, "cas must be an integer from 0 to 2^64-1"},
 		{"DELETE", "", 200, "true"},
 	} {
 		cases = append(cases, Case{Name: "Consul: " + c.method + " key?" + c.query,
-			Raw: rawRequest(c.method, keyPath+"?"+c.query, ""), Status: c.status, Text: c.text})
+			RawRequest: rawRequest(c.method, keyPath+"?"+c.query, ""), WantStatus: c.status, WantBody: c.text})
 	}
-	return append(cases, Case{Name: "Consul: large value", Raw: rawRequest("PUT", keyPath+"?acquire="+unknownSessionID,
-		strings.Repeat("a", 32<<10+1)), Status: 400, Text: "lock value must be at most 32768 bytes, got 32769"})
+	return append(cases, Case{Name: "Consul: large value", RawRequest: rawRequest("PUT", keyPath+"?acquire="+unknownSessionID,
+		strings.Repeat("a", 32<<10+1)), WantStatus: 400, WantBody: "lock value must be at most 32768 bytes, got 32769"})
 }
 
 func consulSessionCases() []Case {
@@ -90,19 +90,19 @@ func consulSessionCases() []Case {
 		{`{"TTL": "15s", "Name": "a\u0000b"}`, 400, "keys and values must be printable UTF-8, and keys must not be empty"},
 		{`{"TTL": "15s", "Node": "a\nb"}`, 400, "owner must be 1 to 256 bytes of printable UTF-8"},
 	} {
-		cases = append(cases, Case{Name: "Consul: session " + c.body, Raw: rawRequest("PUT", "/v1/session/create", c.body),
-			Status: c.status, Text: c.text})
+		cases = append(cases, Case{Name: "Consul: session " + c.body, RawRequest: rawRequest("PUT", "/v1/session/create", c.body),
+			WantStatus: c.status, WantBody: c.text})
 	}
 	return append(cases,
-		Case{Name: "Consul: renew an unknown session", Raw: rawRequest("PUT", "/v1/session/renew/"+unknownSessionID, ""), Status: 404,
-			Text: "session has expired, was destroyed, or never existed"},
-		Case{Name: "Consul: renew no session ID", Raw: rawRequest("PUT", "/v1/session/renew/..%2Fa", ""), Status: 404,
-			Text: "session has expired, was destroyed, or never existed"},
-		Case{Name: "Consul: destroy an unknown session", Raw: rawRequest("PUT", "/v1/session/destroy/"+unknownSessionID, ""), Status: 200,
-			Text: "true"},
-		Case{Name: "Consul: wait for a session wrongly", Raw: get("/v1/session/info/" + unknownSessionID + "?index=-1"), Status: 400,
-			Text: "index must be an integer from 0 to 2^64-1"},
-		Case{Name: "Consul: describe an unknown session", Raw: get("/v1/session/info/" + unknownSessionID), Status: 200, Text: "[]"},
+		Case{Name: "Consul: renew an unknown session", RawRequest: rawRequest("PUT", "/v1/session/renew/"+unknownSessionID, ""), WantStatus: 404,
+			WantBody: "session has expired, was destroyed, or never existed"},
+		Case{Name: "Consul: renew no session ID", RawRequest: rawRequest("PUT", "/v1/session/renew/..%2Fa", ""), WantStatus: 404,
+			WantBody: "session has expired, was destroyed, or never existed"},
+		Case{Name: "Consul: destroy an unknown session", RawRequest: rawRequest("PUT", "/v1/session/destroy/"+unknownSessionID, ""), WantStatus: 200,
+			WantBody: "true"},
+		Case{Name: "Consul: wait for a session wrongly", RawRequest: get("/v1/session/info/" + unknownSessionID + "?index=-1"), WantStatus: 400,
+			WantBody: "index must be an integer from 0 to 2^64-1"},
+		Case{Name: "Consul: describe an unknown session", RawRequest: get("/v1/session/info/" + unknownSessionID), WantStatus: 200, WantBody: "[]"},
 	)
 }
 
@@ -110,22 +110,22 @@ func consulSessionCases() []Case {
 func consulTokenCases() []Case {
 	const reach = "API key team has no access to the name "
 	return []Case{
-		{Name: "Consul: no token", Raw: get("/v1/kv/team-a/x"), Status: 401,
-			Text: "missing API key; pass it as the Consul token: CONSUL_HTTP_TOKEN=KEY"},
-		{Name: "Consul: wrong token", Raw: get("/v1/kv/team-a/x", "X-Consul-Token: "+wrongKey), Status: 401,
-			Text: "unknown API key: it is mistyped or no longer in this sidecar's auth file"},
-		{Name: "Consul: token header", Raw: rawRequest("PUT", "/v1/kv/team-a/x?release="+unknownSessionID, "", "X-Consul-Token: "+
-			TeamKey), Status: 200, Text: "false"},
-		{Name: "Consul: bearer token", Raw: rawRequest("PUT", "/v1/kv/team-a/x?release="+unknownSessionID, "", bearer(TeamKey)),
-			Status: 200, Text: "false"},
-		{Name: "Consul: token in the query string", Raw: rawRequest("PUT", "/v1/kv/team-a/x?release="+unknownSessionID+"&token="+TeamKey,
-			""), Status: 200, Text: "false"},
-		{Name: "Consul: key out of reach", Raw: get("/v1/kv/team-b/x", "X-Consul-Token: "+TeamKey), Status: 403,
-			Text: reach + `"team-b:x": its prefixes are shared.config, team-a`},
-		{Name: "Consul: an administrator deletes a free key", Raw: rawRequest("DELETE", "/v1/kv/team-a/x", "", bearer(AdminKey)),
-			Status: 200, Text: "true"},
-		{Name: "Consul: a reader acquires", Raw: rawRequest("PUT", "/v1/kv/team-a/x?acquire="+unknownSessionID, "", "X-Consul-Token: "+
-			ReadKey), Status: 403,
-			Text: "API key reader does not have the required verb write (it has: read)"},
+		{Name: "Consul: no token", RawRequest: get("/v1/kv/team-a/x"), WantStatus: 401,
+			WantBody: "missing API key; pass it as the Consul token: CONSUL_HTTP_TOKEN=KEY"},
+		{Name: "Consul: wrong token", RawRequest: get("/v1/kv/team-a/x", "X-Consul-Token: "+wrongKey), WantStatus: 401,
+			WantBody: "unknown API key: it is mistyped or no longer in this sidecar's auth file"},
+		{Name: "Consul: token header", RawRequest: rawRequest("PUT", "/v1/kv/team-a/x?release="+unknownSessionID, "", "X-Consul-Token: "+
+			TeamKey), WantStatus: 200, WantBody: "false"},
+		{Name: "Consul: bearer token", RawRequest: rawRequest("PUT", "/v1/kv/team-a/x?release="+unknownSessionID, "", bearer(TeamKey)),
+			WantStatus: 200, WantBody: "false"},
+		{Name: "Consul: token in the query string", RawRequest: rawRequest("PUT", "/v1/kv/team-a/x?release="+unknownSessionID+"&token="+TeamKey,
+			""), WantStatus: 200, WantBody: "false"},
+		{Name: "Consul: key out of reach", RawRequest: get("/v1/kv/team-b/x", "X-Consul-Token: "+TeamKey), WantStatus: 403,
+			WantBody: reach + `"team-b:x": its prefixes are shared.config, team-a`},
+		{Name: "Consul: an administrator deletes a free key", RawRequest: rawRequest("DELETE", "/v1/kv/team-a/x", "", bearer(AdminKey)),
+			WantStatus: 200, WantBody: "true"},
+		{Name: "Consul: a reader acquires", RawRequest: rawRequest("PUT", "/v1/kv/team-a/x?acquire="+unknownSessionID, "", "X-Consul-Token: "+
+			ReadKey), WantStatus: 403,
+			WantBody: "API key reader does not have the required verb write (it has: read)"},
 	}
 }

@@ -6,8 +6,8 @@ import "strings"
 
 func bodyCases() []Case {
 	typed := func(name, contentType string) Case {
-		return Case{Name: "type: " + name, Raw: rawRequest("POST", lockPath, "ttl=15s", contentType), Status: 415,
-			Code: "unsupported_media_type"}
+		return Case{Name: "type: " + name, RawRequest: rawRequest("POST", lockPath, "ttl=15s", contentType), WantStatus: 415,
+			WantCode: "unsupported_media_type"}
 	}
 	big := strings.Repeat("a", 64<<10)
 	return []Case{
@@ -19,33 +19,33 @@ func bodyCases() []Case {
 		typed("Latin-1", "Content-Type: application/x-www-form-urlencoded; charset=iso-8859-1"),
 		typed("UTF-16", "Content-Type: application/json; charset=utf-16"),
 		typed("malformed", "Content-Type: application/json;;"), typed("a list", "Content-Type: application/json, text/plain"),
-		{Name: "type: compressed", Raw: rawRequest("POST", lockPath, "{}", jsonHeader, "Content-Encoding: gzip"), Status: 415,
-			Code: "unsupported_media_type"},
-		{Name: "type: plain text of a read", Raw: rawRequest("GET", lockPath, "x", "Content-Type: text/plain"), Status: 415,
-			Code: "unsupported_media_type"},
-		{Name: "body over 64 KiB", Raw: formRequest("POST", lockPath, "owner="+big), Status: 413, Code: "body_too_large"},
-		{Name: "body over 64 KiB, announced only", Raw: rawRequest("POST", lockPath, "owner=a", formHeader,
-			"Content-Length: 1000000000"), Status: 413, Code: "body_too_large"},
-		{Name: "body over 64 KiB in chunks", Raw: rawRequest("POST", lockPath, chunk("owner="+big)+chunk(big)+chunk(""),
-			formHeader, "Transfer-Encoding: chunked"), Status: 413, Code: "body_too_large"},
-		{Name: "body over 64 KiB of a renewal", Raw: jsonRequest("PUT", lockPath, `{"lease":"`+big+`"}`), Status: 413,
-			Code: "body_too_large"},
-		{Name: "body shorter than announced", Raw: rawRequest("POST", lockPath, "ttl=15s", formHeader, "Content-Length: 20"),
-			Status: 400, Code: "invalid_request", Close: true},
-		{Name: "body shorter than announced, JSON", Raw: rawRequest("POST", lockPath, `{"ttl":"15s"}`, jsonHeader,
-			"Content-Length: 20"), Status: 400, Code: "invalid_request", Close: true},
-		{Name: "body missing", Raw: rawRequest("POST", lockPath, "", formHeader, "Content-Length: 7"), Status: 400,
-			Code: "invalid_request", Close: true},
-		{Name: "chunks cut off", Raw: rawRequest("POST", lockPath, "7\r\nttl=1", formHeader, "Transfer-Encoding: chunked"),
-			Status: 400, Code: "invalid_request", Close: true},
-		{Name: "chunks without end", Raw: rawRequest("POST", lockPath, chunk("ttl=15s"), formHeader,
-			"Transfer-Encoding: chunked"), Status: 400, Code: "invalid_request", Close: true},
-		{Name: "chunk of nonsense", Raw: rawRequest("POST", lockPath, "zz\r\nttl=15s\r\n", formHeader,
-			"Transfer-Encoding: chunked"), Status: 400, Code: "invalid_request"},
+		{Name: "type: compressed", RawRequest: rawRequest("POST", lockPath, "{}", jsonHeader, "Content-Encoding: gzip"), WantStatus: 415,
+			WantCode: "unsupported_media_type"},
+		{Name: "type: plain text of a read", RawRequest: rawRequest("GET", lockPath, "x", "Content-Type: text/plain"), WantStatus: 415,
+			WantCode: "unsupported_media_type"},
+		{Name: "body over 64 KiB", RawRequest: formRequest("POST", lockPath, "owner="+big), WantStatus: 413, WantCode: "body_too_large"},
+		{Name: "body over 64 KiB, announced only", RawRequest: rawRequest("POST", lockPath, "owner=a", formHeader,
+			"Content-Length: 1000000000"), WantStatus: 413, WantCode: "body_too_large"},
+		{Name: "body over 64 KiB in chunks", RawRequest: rawRequest("POST", lockPath, encodeChunk("owner="+big)+encodeChunk(big)+encodeChunk(""),
+			formHeader, "Transfer-Encoding: chunked"), WantStatus: 413, WantCode: "body_too_large"},
+		{Name: "body over 64 KiB of a renewal", RawRequest: jsonRequest("PUT", lockPath, `{"lease":"`+big+`"}`), WantStatus: 413,
+			WantCode: "body_too_large"},
+		{Name: "body shorter than announced", RawRequest: rawRequest("POST", lockPath, "ttl=15s", formHeader, "Content-Length: 20"),
+			WantStatus: 400, WantCode: "invalid_request", HalfClose: true},
+		{Name: "body shorter than announced, JSON", RawRequest: rawRequest("POST", lockPath, `{"ttl":"15s"}`, jsonHeader,
+			"Content-Length: 20"), WantStatus: 400, WantCode: "invalid_request", HalfClose: true},
+		{Name: "body missing", RawRequest: rawRequest("POST", lockPath, "", formHeader, "Content-Length: 7"), WantStatus: 400,
+			WantCode: "invalid_request", HalfClose: true},
+		{Name: "chunks cut off", RawRequest: rawRequest("POST", lockPath, "7\r\nttl=1", formHeader, "Transfer-Encoding: chunked"),
+			WantStatus: 400, WantCode: "invalid_request", HalfClose: true},
+		{Name: "chunks without end", RawRequest: rawRequest("POST", lockPath, encodeChunk("ttl=15s"), formHeader,
+			"Transfer-Encoding: chunked"), WantStatus: 400, WantCode: "invalid_request", HalfClose: true},
+		{Name: "chunk of nonsense", RawRequest: rawRequest("POST", lockPath, "zz\r\nttl=15s\r\n", formHeader,
+			"Transfer-Encoding: chunked"), WantStatus: 400, WantCode: "invalid_request"},
 	}
 }
 
-func chunk(s string) string {
+func encodeChunk(s string) string {
 	const hex = "0123456789abcdef"
 	n, digits := len(s), ""
 	for n > 0 || digits == "" {
@@ -64,29 +64,29 @@ func hostCases() []Case {
 		"",
 	} {
 		cases = append(cases,
-			Case{Name: "host " + host, Raw: get(lockPath, "Host: "+host), Status: 403, Code: "host_not_allowed"})
+			Case{Name: "host " + host, RawRequest: get(lockPath, "Host: "+host), WantStatus: 403, WantCode: "host_not_allowed"})
 	}
 	return append(cases,
-		Case{Name: "host of the metrics", Raw: get("/metrics", "Host: evil.example"), Status: 403, Code: "host_not_allowed"},
-		Case{Name: "host of the index", Raw: get("/", "Host: evil.example"), Status: 403, Code: "host_not_allowed"},
-		Case{Name: "host of an acquire", Raw: rawRequest("POST", lockPath, "ttl=15s", formHeader, "Host: evil.example"),
-			Status: 403, Code: "host_not_allowed"},
-		Case{Name: "host of no route", Raw: get("/nothing", "Host: evil.example"), Status: 403, Code: "host_not_allowed"},
-		Case{Name: "no host, HTTP/1.0", Raw: "GET " + lockPath + " HTTP/1.0\r\n\r\n", Status: 403, Code: "host_not_allowed"},
-		Case{Name: "no host, HTTP/1.1", Raw: "GET " + lockPath + " HTTP/1.1\r\n\r\n", Status: 400},
-		Case{Name: "two hosts", Raw: get(lockPath, "Host: localhost", "Host: evil.example"), Status: 400},
-		Case{Name: "another host in the request line", Raw: get("http://evil.example" + lockPath), Status: 403,
-			Code: "host_not_allowed"},
-		Case{Name: "forwarded host does not help", Raw: get(lockPath, "Host: evil.example", "X-Forwarded-Host: localhost",
-			"Forwarded: host=localhost"), Status: 403, Code: "host_not_allowed"},
-		Case{Name: "forwarded address does not help", Raw: get(lockPath, "Host: evil.example", "X-Forwarded-For: 127.0.0.1",
-			"X-Real-Ip: 127.0.0.1"), Status: 403, Code: "host_not_allowed"},
+		Case{Name: "host of the metrics", RawRequest: get("/metrics", "Host: evil.example"), WantStatus: 403, WantCode: "host_not_allowed"},
+		Case{Name: "host of the index", RawRequest: get("/", "Host: evil.example"), WantStatus: 403, WantCode: "host_not_allowed"},
+		Case{Name: "host of an acquire", RawRequest: rawRequest("POST", lockPath, "ttl=15s", formHeader, "Host: evil.example"),
+			WantStatus: 403, WantCode: "host_not_allowed"},
+		Case{Name: "host of no route", RawRequest: get("/nothing", "Host: evil.example"), WantStatus: 403, WantCode: "host_not_allowed"},
+		Case{Name: "no host, HTTP/1.0", RawRequest: "GET " + lockPath + " HTTP/1.0\r\n\r\n", WantStatus: 403, WantCode: "host_not_allowed"},
+		Case{Name: "no host, HTTP/1.1", RawRequest: "GET " + lockPath + " HTTP/1.1\r\n\r\n", WantStatus: 400},
+		Case{Name: "two hosts", RawRequest: get(lockPath, "Host: localhost", "Host: evil.example"), WantStatus: 400},
+		Case{Name: "another host in the request line", RawRequest: get("http://evil.example" + lockPath), WantStatus: 403,
+			WantCode: "host_not_allowed"},
+		Case{Name: "forwarded host does not help", RawRequest: get(lockPath, "Host: evil.example", "X-Forwarded-Host: localhost",
+			"Forwarded: host=localhost"), WantStatus: 403, WantCode: "host_not_allowed"},
+		Case{Name: "forwarded address does not help", RawRequest: get(lockPath, "Host: evil.example", "X-Forwarded-For: 127.0.0.1",
+			"X-Real-Ip: 127.0.0.1"), WantStatus: 403, WantCode: "host_not_allowed"},
 	)
 }
 
 func originCases() []Case {
 	cross := func(name, raw string) Case {
-		return Case{Name: "origin: " + name, Raw: raw, Status: 403, Code: "cross_origin"}
+		return Case{Name: "origin: " + name, RawRequest: raw, WantStatus: 403, WantCode: "cross_origin"}
 	}
 	return []Case{
 		cross("another site posts", rawRequest("POST", lockPath, "", "Sec-Fetch-Site: cross-site")),
@@ -118,7 +118,7 @@ func pathCases() []Case {
 		"/v1/locks/a/holds", "/v1/locks/a/hold/b", "/v1/leases/a/history", "/v1/event", "/health/leader", "/health/leader/",
 		"/health", "/ui/", "/ui/none", "/ui/index.html", "/ui/a/b",
 	} {
-		cases = append(cases, Case{Name: "path " + path, Raw: get(path), Status: 404, Code: "not_found"})
+		cases = append(cases, Case{Name: "path " + path, RawRequest: get(path), WantStatus: 404, WantCode: "not_found"})
 	}
 	for _, call := range []string{
 		"PATCH " + lockPath, "OPTIONS " + lockPath, "TRACE " + lockPath, "PURGE " + lockPath, "PUT /v1/locks",
@@ -129,55 +129,55 @@ func pathCases() []Case {
 		cases = append(cases, methodNotAllowed(call))
 	}
 	return append(cases,
-		Case{Name: "forced release", Raw: formRequest("DELETE", holderPath+"?message=stuck", ""), Status: 403,
-			Code: "forbidden"},
-		Case{Name: "forced release at once", Raw: formRequest("DELETE", holderPath, "message=stuck&immediate=true"),
-			Status: 403, Code: "forbidden"},
-		Case{Name: "forced resignation", Raw: jsonRequest("DELETE", campPath+"/holders/5", `{"message":"stuck","immediate":true}`),
-			Status: 403, Code: "forbidden"},
-		Case{Name: "removal of a member", Raw: rawRequest("DELETE", "/v1/cluster/members/n_nobody", ""), Status: 403,
-			Code: "forbidden"},
-		Case{Name: "change of limits", Raw: formRequest("PUT", "/v1/cluster/limits", "max_leases=1000"), Status: 403,
-			Code: "forbidden"},
-		Case{Name: "removal of what is no ID", Raw: rawRequest("DELETE", "/v1/cluster/members/%00", ""), Status: 403,
-			Code: "forbidden"},
-		Case{Name: "removal with a parameter", Raw: formRequest("DELETE", "/v1/cluster/members/n_nobody", "message=gone"),
-			Status: 400, Code: "invalid_request"},
-		Case{Name: "HEAD is refused like GET", Raw: rawRequest("HEAD", "/v1/locks/-a", ""), Status: 400,
-			Code: "not JSON: unexpected end of JSON input"},
+		Case{Name: "forced release", RawRequest: formRequest("DELETE", holderPath+"?message=stuck", ""), WantStatus: 403,
+			WantCode: "forbidden"},
+		Case{Name: "immediate force release", RawRequest: formRequest("DELETE", holderPath, "message=stuck&immediate=true"),
+			WantStatus: 403, WantCode: "forbidden"},
+		Case{Name: "forced resignation", RawRequest: jsonRequest("DELETE", campPath+"/holders/5", `{"message":"stuck","immediate":true}`),
+			WantStatus: 403, WantCode: "forbidden"},
+		Case{Name: "removal of a member", RawRequest: rawRequest("DELETE", "/v1/cluster/members/n_nobody", ""), WantStatus: 403,
+			WantCode: "forbidden"},
+		Case{Name: "change of limits", RawRequest: formRequest("PUT", "/v1/cluster/limits", "max_leases=1000"), WantStatus: 403,
+			WantCode: "forbidden"},
+		Case{Name: "removal of what is no ID", RawRequest: rawRequest("DELETE", "/v1/cluster/members/%00", ""), WantStatus: 403,
+			WantCode: "forbidden"},
+		Case{Name: "removal with a parameter", RawRequest: formRequest("DELETE", "/v1/cluster/members/n_nobody", "message=gone"),
+			WantStatus: 400, WantCode: "invalid_request"},
+		Case{Name: "HEAD is rejected like GET", RawRequest: rawRequest("HEAD", "/v1/locks/-a", ""), WantStatus: 400,
+			WantCode: "not JSON: unexpected end of JSON input"},
 	)
 }
 
 // methodNotAllowed returns a case for a path that exists but does not support the method.
 func methodNotAllowed(call string) Case {
 	method, path, _ := strings.Cut(call, " ")
-	return Case{Name: "method " + call, Raw: rawRequest(method, path, ""), Status: 405, Code: "method_not_allowed"}
+	return Case{Name: "method " + call, RawRequest: rawRequest(method, path, ""), WantStatus: 405, WantCode: "method_not_allowed"}
 }
 
 func rawHTTPCases() []Case {
 	return []Case{
-		{Name: "raw: not HTTP", Raw: "hello\r\n\r\n", Status: 400},
-		{Name: "raw: a bad escape in the path", Raw: get("/v1/locks/%zz"), Status: 400},
-		{Name: "raw: a control character in the path", Raw: get("/v1/locks/a\x01b"), Status: 400},
-		{Name: "raw: a space in a header name", Raw: get(lockPath, "Sidelock Lease: x"), Status: 400},
-		{Name: "raw: NUL in a header", Raw: get(lockPath, "Sidelock-Lease: a\x00b"), Status: 400},
-		{Name: "raw: two lengths", Raw: rawRequest("POST", lockPath, "ttl=15s", formHeader, "Content-Length: 7",
-			"Content-Length: 8"), Status: 400},
-		{Name: "raw: a negative length", Raw: rawRequest("POST", lockPath, "ttl=15s", formHeader, "Content-Length: -7"),
-			Status: 400},
-		{Name: "raw: an unknown encoding", Raw: rawRequest("POST", lockPath, "ttl=15s", formHeader, "Transfer-Encoding: gzip"),
-			Status: 501},
-		{Name: "raw: headers over 16 KiB", Raw: get(lockPath, "X-Filler: "+strings.Repeat("x", 17<<10)), Status: 431},
-		{Name: "raw: a request line over 16 KiB", Raw: get(lockPath + "?prefix=" + strings.Repeat("x", 17<<10)), Status: 431},
-		{Name: "raw: an unknown expectation", Raw: get(lockPath, "Expect: miracles"), Status: 417},
-		{Name: "raw: HTTP/3.0", Raw: "GET / HTTP/3.0\r\nHost: localhost\r\n\r\n", Status: 505},
+		{Name: "raw: not HTTP", RawRequest: "hello\r\n\r\n", WantStatus: 400},
+		{Name: "raw: a bad escape in the path", RawRequest: get("/v1/locks/%zz"), WantStatus: 400},
+		{Name: "raw: a control character in the path", RawRequest: get("/v1/locks/a\x01b"), WantStatus: 400},
+		{Name: "raw: a space in a header name", RawRequest: get(lockPath, "Sidelock Lease: x"), WantStatus: 400},
+		{Name: "raw: NUL in a header", RawRequest: get(lockPath, "Sidelock-Lease: a\x00b"), WantStatus: 400},
+		{Name: "raw: two lengths", RawRequest: rawRequest("POST", lockPath, "ttl=15s", formHeader, "Content-Length: 7",
+			"Content-Length: 8"), WantStatus: 400},
+		{Name: "raw: a negative length", RawRequest: rawRequest("POST", lockPath, "ttl=15s", formHeader, "Content-Length: -7"),
+			WantStatus: 400},
+		{Name: "raw: an unknown encoding", RawRequest: rawRequest("POST", lockPath, "ttl=15s", formHeader, "Transfer-Encoding: gzip"),
+			WantStatus: 501},
+		{Name: "raw: headers over 16 KiB", RawRequest: get(lockPath, "X-Filler: "+strings.Repeat("x", 17<<10)), WantStatus: 431},
+		{Name: "raw: a request line over 16 KiB", RawRequest: get(lockPath + "?prefix=" + strings.Repeat("x", 17<<10)), WantStatus: 431},
+		{Name: "raw: an unknown expectation", RawRequest: get(lockPath, "Expect: miracles"), WantStatus: 417},
+		{Name: "raw: HTTP/3.0", RawRequest: "GET / HTTP/3.0\r\nHost: localhost\r\n\r\n", WantStatus: 505},
 	}
 }
 
 // acceptedCases covers valid requests that resemble invalid ones and must keep working.
 func acceptedCases() []Case {
 	ok := func(name, raw string, status int) Case {
-		return Case{Name: "accepted: " + name, Raw: raw, Status: status}
+		return Case{Name: "accepted: " + name, RawRequest: raw, WantStatus: status}
 	}
 	return []Case{
 		ok("no body", rawRequest("POST", "/v1/locks/bad-input-ok-1", ""), 201),
@@ -188,7 +188,7 @@ func acceptedCases() []Case {
 			"Content-Type: application/json; charset=UTF-8"), 201),
 		ok("empty pairs", formRequest("POST", "/v1/locks/bad-input-ok-5", "&ttl=15s&"), 201),
 		ok("white space around JSON", jsonRequest("POST", "/v1/locks/bad-input-ok-6", "\n {\"ttl\" : \"1m30s\"} \n"), 201),
-		ok("chunks", rawRequest("POST", "/v1/locks/bad-input-ok-7", chunk("ttl=")+chunk("15s")+chunk(""), formHeader,
+		ok("chunks", rawRequest("POST", "/v1/locks/bad-input-ok-7", encodeChunk("ttl=")+encodeChunk("15s")+encodeChunk(""), formHeader,
 			"Transfer-Encoding: chunked"), 201),
 		ok("query, form and JSON names mixed", jsonRequest("POST", "/v1/locks/bad-input-ok-8?ttl=15s&metadata.a=1",
 			`{"owner":"web-0 é","limit":2,"metadata":{"b":"2"}}`), 201),

@@ -7,7 +7,7 @@ import (
 	"github.com/sidelock/sidelock/test/support/openapicheck"
 )
 
-// The API keys in KeysFile.
+// The API keys in AuthFile.
 const (
 	TeamKey   = "team-key-5c1d8e0f3a7b4926d1c8e5f2a9b3"    // reads and writes team-a and shared.config
 	ReadKey   = "read-key-0a9b8c7d6e5f4a3b2c1d0e9f8a7b"    // reads team-a
@@ -18,8 +18,8 @@ const (
 	hashedSum = "689ac4892a0cc3bb3ccc8d971ed23ef848e773f6c655575bfeec40558d9a5298"
 )
 
-// KeysFile is the API key file that [KeyCases] assumes.
-const KeysFile = `keys:
+// AuthFile is the API key file that [AuthCases] assumes.
+const AuthFile = `keys:
   - {name: team, key: ` + TeamKey + `, verbs: [read, write], prefixes: [team-a, shared.config]}
   - {name: reader, key: ` + ReadKey + `, verbs: [read], prefixes: [team-a]}
   - {name: writer, key: ` + WriteKey + `, verbs: [write], prefixes: [team-a]}
@@ -35,17 +35,17 @@ func Secrets() []string {
 
 const wrongKey = "wrong-key-ffeeddccbbaa99887766554433"
 
-// KeyInput sends all [KeyCases] to a server configured with [KeysFile], using dial to connect.
-func KeyInput(t *testing.T, dial Dial, check *openapicheck.Checker) {
-	for _, c := range KeyCases() {
+// RunAuthCases sends all [AuthCases] to a server configured with [AuthFile], using dial to connect.
+func RunAuthCases(t *testing.T, dial DialFunc, check *openapicheck.Checker) {
+	for _, c := range AuthCases() {
 		t.Run(c.Name, func(t *testing.T) { runCase(t, dial, c, check) })
 	}
 }
 
 func bearer(key string) string { return "Authorization: Bearer " + key }
 
-// KeyCases returns the authorization cases. Only the successful acquires leave state behind.
-func KeyCases() []Case {
+// AuthCases returns the authorization cases. Only the successful acquires leave state behind.
+func AuthCases() []Case {
 	var all []Case
 	for _, group := range [][]Case{publicEndpointCases(), missingKeyCases(), invalidKeyCases(), missingVerbCases(), outOfScopeCases(),
 		inScopeCases(), preAuthCases(), consulTokenCases()} {
@@ -58,8 +58,8 @@ func publicEndpointCases() []Case {
 	var cases []Case
 	for _, target := range []string{"/", "/livez", "/readyz", "/readyz?quorum=1", "/openapi.yaml", "/ui", "/ui/app.js"} {
 		cases = append(cases,
-			Case{Name: "open: " + target, Raw: get(target), Status: 200},
-			Case{Name: "open, with a wrong key: " + target, Raw: get(target, bearer(wrongKey)), Status: 200})
+			Case{Name: "open: " + target, RawRequest: get(target), WantStatus: 200},
+			Case{Name: "open, with a wrong key: " + target, RawRequest: get(target, bearer(wrongKey)), WantStatus: 200})
 	}
 	return cases
 }
@@ -70,34 +70,34 @@ func missingKeyCases() []Case {
 		"GET /v1/locks/team-a", "POST /v1/locks/team-a", "PUT /v1/locks/team-a", "DELETE /v1/locks/team-a",
 		"POST /v1/locks/team-a/hold", "GET /v1/locks/team-a/history", "GET /v1/locks",
 		"POST /v1/locks",
-		"POST /v1/leases", "GET /v1/leases/" + Secret, "PUT /v1/leases/" + Secret, "DELETE /v1/leases/" + Secret,
+		"POST /v1/leases", "GET /v1/leases/" + SecretLeaseID, "PUT /v1/leases/" + SecretLeaseID, "DELETE /v1/leases/" + SecretLeaseID,
 		"GET /v1/elections/team-a", "POST /v1/elections/team-a", "POST /v1/elections/team-a/hold", "GET /v1/elections",
 		"GET /v1/events",
 		"GET /v1/cluster", "GET /v1/cluster/leader", "DELETE /v1/cluster/members/n_nobody", "PUT /v1/cluster/limits", "GET /metrics",
 		"GET /health/leader/team-a", "GET /nothing", "PATCH /v1/locks/team-a", "GET /v1/locks/-a",
 	} {
 		method, target, _ := strings.Cut(call, " ")
-		cases = append(cases, Case{Name: "no key: " + call, Raw: rawRequest(method, target, ""), Status: 401,
-			Code: "unauthenticated"})
+		cases = append(cases, Case{Name: "no key: " + call, RawRequest: rawRequest(method, target, ""), WantStatus: 401,
+			WantCode: "unauthenticated"})
 	}
 	return append(cases,
-		Case{Name: "no key: HEAD", Raw: rawRequest("HEAD", "/v1/locks/team-a", ""), Status: 401,
-			Code: "not JSON: unexpected end of JSON input"},
-		Case{Name: "no key: bad parameters are not looked at", Raw: formRequest("POST", "/v1/locks/team-a", "ttl=nonsense"),
-			Status: 401, Code: "unauthenticated"},
-		Case{Name: "no key: a large body is not read", Raw: rawRequest("POST", "/v1/locks/team-a", "owner=a", formHeader,
-			"Content-Length: 1000000000"), Status: 401, Code: "unauthenticated"},
-		Case{Name: "no key: one in the query", Raw: get("/v1/locks/team-a?key=" + EveryKey), Status: 401,
-			Code: "unauthenticated"},
-		Case{Name: "no key: one in another header", Raw: get("/v1/locks/team-a", "X-Api-Key: "+EveryKey), Status: 401,
-			Code: "unauthenticated"},
+		Case{Name: "no key: HEAD", RawRequest: rawRequest("HEAD", "/v1/locks/team-a", ""), WantStatus: 401,
+			WantCode: "not JSON: unexpected end of JSON input"},
+		Case{Name: "no key: bad parameters are not looked at", RawRequest: formRequest("POST", "/v1/locks/team-a", "ttl=nonsense"),
+			WantStatus: 401, WantCode: "unauthenticated"},
+		Case{Name: "no key: a large body is not read", RawRequest: rawRequest("POST", "/v1/locks/team-a", "owner=a", formHeader,
+			"Content-Length: 1000000000"), WantStatus: 401, WantCode: "unauthenticated"},
+		Case{Name: "no key: one in the query", RawRequest: get("/v1/locks/team-a?key=" + EveryKey), WantStatus: 401,
+			WantCode: "unauthenticated"},
+		Case{Name: "no key: one in another header", RawRequest: get("/v1/locks/team-a", "X-Api-Key: "+EveryKey), WantStatus: 401,
+			WantCode: "unauthenticated"},
 	)
 }
 
 func invalidKeyCases() []Case {
 	refused := func(name string, headers ...string) Case {
-		return Case{Name: "wrong key: " + name, Raw: get("/v1/locks/team-a", headers...), Status: 401,
-			Code: "unauthenticated"}
+		return Case{Name: "wrong key: " + name, RawRequest: get("/v1/locks/team-a", headers...), WantStatus: 401,
+			WantCode: "unauthenticated"}
 	}
 	return []Case{
 		refused("unknown", bearer(wrongKey)),
@@ -121,10 +121,10 @@ func invalidKeyCases() []Case {
 
 func missingVerbCases() []Case {
 	forbidden := func(who, key, method, target, body string) Case {
-		return Case{Name: "verb: " + who + " " + method + " " + target, Raw: formRequest(method, target, body, bearer(key)),
-			Status: 403, Code: "forbidden"}
+		return Case{Name: "verb: " + who + " " + method + " " + target, RawRequest: formRequest(method, target, body, bearer(key)),
+			WantStatus: 403, WantCode: "forbidden"}
 	}
-	lease := "lease=" + Secret
+	lease := "lease=" + SecretLeaseID
 	return []Case{
 		forbidden("reader", ReadKey, "POST", "/v1/locks/team-a", ""), forbidden("reader", ReadKey, "PUT", "/v1/locks/team-a",
 			lease),
@@ -132,13 +132,13 @@ func missingVerbCases() []Case {
 		forbidden("reader", ReadKey, "POST", "/v1/locks/team-a/hold", ""),
 		forbidden("reader", ReadKey, "POST", "/v1/elections/team-a", ""),
 		forbidden("reader", ReadKey, "PUT", "/v1/elections/team-a", lease),
-		forbidden("reader", ReadKey, "POST", "/v1/leases", ""), forbidden("reader", ReadKey, "PUT", "/v1/leases/"+Secret, ""),
-		forbidden("reader", ReadKey, "DELETE", "/v1/leases/"+Secret, ""),
+		forbidden("reader", ReadKey, "POST", "/v1/leases", ""), forbidden("reader", ReadKey, "PUT", "/v1/leases/"+SecretLeaseID, ""),
+		forbidden("reader", ReadKey, "DELETE", "/v1/leases/"+SecretLeaseID, ""),
 		forbidden("hashed", hashedKey, "POST", "/v1/locks/team-a", ""),
 		forbidden("writer", WriteKey, "GET", "/v1/locks/team-a", ""), forbidden("writer", WriteKey, "GET", "/v1/locks", ""),
 		forbidden("writer", WriteKey, "GET", "/v1/events", ""),
 		forbidden("writer", WriteKey, "GET", "/v1/elections/team-a/history", ""),
-		forbidden("writer", WriteKey, "GET", "/v1/leases/"+Secret, ""),
+		forbidden("writer", WriteKey, "GET", "/v1/leases/"+SecretLeaseID, ""),
 		forbidden("writer", WriteKey, "GET", "/v1/cluster", ""), forbidden("writer", WriteKey, "GET", "/metrics", ""),
 		forbidden("writer", WriteKey, "GET", "/health/leader/team-a", ""),
 		forbidden("writer, by force,", WriteKey, "DELETE", "/v1/locks/team-a/holders/5", "message=stuck"),
@@ -156,8 +156,8 @@ func missingVerbCases() []Case {
 
 func outOfScopeCases() []Case {
 	forbidden := func(key, method, target string) Case {
-		return Case{Name: "reach: " + method + " " + target, Raw: formRequest(method, target, "", bearer(key)), Status: 403,
-			Code: "forbidden"}
+		return Case{Name: "reach: " + method + " " + target, RawRequest: formRequest(method, target, "", bearer(key)), WantStatus: 403,
+			WantCode: "forbidden"}
 	}
 	return []Case{
 		forbidden(TeamKey, "GET", "/v1/locks/team-b"), forbidden(TeamKey, "POST", "/v1/locks/team-b"),
@@ -178,7 +178,7 @@ func outOfScopeCases() []Case {
 
 func inScopeCases() []Case {
 	ok := func(name, key, method, target, body string, status int) Case {
-		return Case{Name: "may: " + name, Raw: formRequest(method, target, body, bearer(key)), Status: status}
+		return Case{Name: "may: " + name, RawRequest: formRequest(method, target, body, bearer(key)), WantStatus: status}
 	}
 	return []Case{
 		ok("the name itself", TeamKey, "GET", "/v1/locks/team-a", "", 200),
@@ -192,43 +192,43 @@ func inScopeCases() []Case {
 		ok("a lease", WriteKey, "POST", "/v1/leases", "", 201),
 		ok("a list", ReadKey, "GET", "/v1/locks", "", 200), ok("a list of fewer", ReadKey, "GET", "/v1/locks?prefix=team-a.x",
 			"", 200), ok("a list of more", ReadKey, "GET", "/v1/elections?prefix=te", "", 200),
-		ok("the group", ReadKey, "GET", "/v1/cluster", "", 200), ok("metrics", EveryKey, "GET", "/metrics", "", 200),
+		ok("cluster status", ReadKey, "GET", "/v1/cluster", "", 200), ok("metrics", EveryKey, "GET", "/metrics", "", 200),
 		ok("by digest", hashedKey, "GET", "/v1/locks/team-a", "", 200),
 		ok("any name", EveryKey, "GET", "/v1/locks/whatever", "", 200),
 		ok("acquire any name", EveryKey, "POST", "/v1/locks/key-ok-4", "", 201),
-		{Name: "may: bearer in small letters", Raw: get("/v1/locks/team-a", "Authorization: bearer "+TeamKey), Status: 200},
-		{Name: "may: more space", Raw: get("/v1/locks/team-a", "Authorization: BEARER   "+TeamKey+" "), Status: 200},
-		{Name: "may: whether it leads", Raw: get("/health/leader/team-a", bearer(ReadKey)), Status: 503, Code: "not_leader"},
-		{Name: "may: and asks for what is not there", Raw: get("/nothing", bearer(ReadKey)), Status: 404, Code: "not_found"},
-		{Name: "may: and uses another method", Raw: rawRequest("PATCH", "/v1/locks/team-a", "", bearer(ReadKey)), Status: 405,
-			Code: "method_not_allowed"},
-		{Name: "may: and has a bad name", Raw: get("/v1/locks/-a", bearer(EveryKey)), Status: 400, Code: "invalid_name"},
-		{Name: "may: and has a bad parameter", Raw: formRequest("POST", "/v1/locks/team-a", "ttl=15", bearer(TeamKey)), Status: 400,
-			Code: "invalid_ttl"},
-		{Name: "may: and removes nobody", Raw: rawRequest("DELETE", "/v1/cluster/members/n_nobody", "", bearer(AdminKey)),
-			Status: 404, Code: "no_such_member"},
-		{Name: "may: and sets a limit that is too low", Raw: formRequest("PUT", "/v1/cluster/limits", "max_leases=99",
-			bearer(AdminKey)), Status: 400, Code: "invalid_request"},
-		{Name: "may: and sets a shortest TTL that is too long", Raw: formRequest("PUT", "/v1/cluster/limits",
-			"min_ttl=11s", bearer(AdminKey)), Status: 400, Code: "invalid_ttl"},
-		{Name: "may: and removes what is no ID", Raw: rawRequest("DELETE", "/v1/cluster/members/a%00b", "", bearer(EveryKey)),
-			Status: 404, Code: "no_such_member"},
-		{Name: "may: and forces without a reason", Raw: formRequest("DELETE", "/v1/locks/team-a/holders/5", "", bearer(AdminKey)),
-			Status: 400, Code: "invalid_message"},
+		{Name: "may: bearer in small letters", RawRequest: get("/v1/locks/team-a", "Authorization: bearer "+TeamKey), WantStatus: 200},
+		{Name: "may: more space", RawRequest: get("/v1/locks/team-a", "Authorization: BEARER   "+TeamKey+" "), WantStatus: 200},
+		{Name: "may: whether it leads", RawRequest: get("/health/leader/team-a", bearer(ReadKey)), WantStatus: 503, WantCode: "not_leader"},
+		{Name: "may: and asks for what is not there", RawRequest: get("/nothing", bearer(ReadKey)), WantStatus: 404, WantCode: "not_found"},
+		{Name: "may: and uses another method", RawRequest: rawRequest("PATCH", "/v1/locks/team-a", "", bearer(ReadKey)), WantStatus: 405,
+			WantCode: "method_not_allowed"},
+		{Name: "may: and has a bad name", RawRequest: get("/v1/locks/-a", bearer(EveryKey)), WantStatus: 400, WantCode: "invalid_name"},
+		{Name: "may: and has a bad parameter", RawRequest: formRequest("POST", "/v1/locks/team-a", "ttl=15", bearer(TeamKey)), WantStatus: 400,
+			WantCode: "invalid_ttl"},
+		{Name: "may: remove an unknown member", RawRequest: rawRequest("DELETE", "/v1/cluster/members/n_nobody", "", bearer(AdminKey)),
+			WantStatus: 404, WantCode: "no_such_member"},
+		{Name: "may: and sets a limit that is too low", RawRequest: formRequest("PUT", "/v1/cluster/limits", "max_leases=99",
+			bearer(AdminKey)), WantStatus: 400, WantCode: "invalid_request"},
+		{Name: "may: and sets a shortest TTL that is too long", RawRequest: formRequest("PUT", "/v1/cluster/limits",
+			"min_ttl=11s", bearer(AdminKey)), WantStatus: 400, WantCode: "invalid_ttl"},
+		{Name: "may: and removes what is no ID", RawRequest: rawRequest("DELETE", "/v1/cluster/members/a%00b", "", bearer(EveryKey)),
+			WantStatus: 404, WantCode: "no_such_member"},
+		{Name: "may: and forces without a reason", RawRequest: formRequest("DELETE", "/v1/locks/team-a/holders/5", "", bearer(AdminKey)),
+			WantStatus: 400, WantCode: "invalid_message"},
 	}
 }
 
 // preAuthCases covers requests that are rejected before authentication, whichever key they carry.
 func preAuthCases() []Case {
 	return []Case{
-		{Name: "first: host", Raw: get("/v1/locks/team-a", "Host: evil.example", bearer(EveryKey)), Status: 403,
-			Code: "host_not_allowed"},
-		{Name: "first: host, without a key", Raw: get("/v1/locks/team-a", "Host: evil.example"), Status: 403,
-			Code: "host_not_allowed"},
-		{Name: "first: origin", Raw: get("/v1/locks/team-a", "Origin: http://evil.example", bearer(EveryKey)), Status: 403,
-			Code: "cross_origin"},
-		{Name: "first: a preflight", Raw: rawRequest("OPTIONS", "/v1/locks/team-a", "", "Origin: http://evil.example",
-			"Access-Control-Request-Headers: authorization"), Status: 403, Code: "cross_origin"},
-		{Name: "first: NUL in the header", Raw: get("/v1/locks/team-a", "Authorization: Bearer a\x00b"), Status: 400},
+		{Name: "first: host", RawRequest: get("/v1/locks/team-a", "Host: evil.example", bearer(EveryKey)), WantStatus: 403,
+			WantCode: "host_not_allowed"},
+		{Name: "first: host, without a key", RawRequest: get("/v1/locks/team-a", "Host: evil.example"), WantStatus: 403,
+			WantCode: "host_not_allowed"},
+		{Name: "first: origin", RawRequest: get("/v1/locks/team-a", "Origin: http://evil.example", bearer(EveryKey)), WantStatus: 403,
+			WantCode: "cross_origin"},
+		{Name: "first: a preflight", RawRequest: rawRequest("OPTIONS", "/v1/locks/team-a", "", "Origin: http://evil.example",
+			"Access-Control-Request-Headers: authorization"), WantStatus: 403, WantCode: "cross_origin"},
+		{Name: "first: NUL in the header", RawRequest: get("/v1/locks/team-a", "Authorization: Bearer a\x00b"), WantStatus: 400},
 	}
 }

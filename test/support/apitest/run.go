@@ -21,28 +21,30 @@ const responseTimeout = 20 * time.Second
 
 // Case is a request and its expected response.
 type Case struct {
-	Name   string
-	Raw    string // the bytes sent
-	Status int
-	Code   string // problem code; empty on success or if net/http rejects the request
-	Text   string // entire body, for the Consul API, which has no codes
-	Close  bool   // half-close the connection after sending Raw
+	Name       string
+	RawRequest string // the bytes sent
+	WantStatus int
+	WantCode   string // problem code; empty on success or if net/http rejects the request
+	WantBody   string // entire body, for the Consul API, which has no codes
+	HalfClose  bool   // half-close the connection after sending Raw
 }
 
-// Dial opens a connection to a server.
-type Dial func() (net.Conn, error)
+// DialFunc opens a connection to a server.
+type DialFunc func() (net.Conn, error)
 
-// To returns a Dial that connects to addr (host:port).
-func To(addr string) Dial { return func() (net.Conn, error) { return net.Dial("tcp", addr) } }
+// TCPDialer returns a Dial that connects to addr (host:port).
+func TCPDialer(addr string) DialFunc {
+	return func() (net.Conn, error) { return net.Dial("tcp", addr) }
+}
 
-// BadInput sends all [Cases] to the server at addr (host:port) and validates the responses against the OpenAPI spec.
-func BadInput(t *testing.T, addr string, check *openapicheck.Checker) {
-	for _, c := range Cases() {
-		t.Run(c.Name, func(t *testing.T) { runCase(t, To(addr), c, check) })
+// RunInvalidInputCases sends all [InvalidInputCases] to the server at addr (host:port) and validates the responses against the OpenAPI spec.
+func RunInvalidInputCases(t *testing.T, addr string, check *openapicheck.Checker) {
+	for _, c := range InvalidInputCases() {
+		t.Run(c.Name, func(t *testing.T) { runCase(t, TCPDialer(addr), c, check) })
 	}
 }
 
-func runCase(t *testing.T, dial Dial, c Case, check *openapicheck.Checker) {
+func runCase(t *testing.T, dial DialFunc, c Case, check *openapicheck.Checker) {
 	conn, err := dial()
 	if err != nil {
 		t.Fatal(err)
@@ -53,34 +55,34 @@ func runCase(t *testing.T, dial Dial, c Case, check *openapicheck.Checker) {
 	}
 	// A server that rejects a large request early may close the connection while we are still sending. Its response
 	// can be read regardless.
-	_, sendErr := io.WriteString(conn, c.Raw)
-	if c.Close {
+	_, sendErr := io.WriteString(conn, c.RawRequest)
+	if c.HalfClose {
 		if err := conn.(interface{ CloseWrite() error }).CloseWrite(); err != nil {
 			t.Fatal(err)
 		}
 	}
-	method, target := requestLine(c.Raw)
+	method, target := requestLine(c.RawRequest)
 	resp, err := http.ReadResponse(bufio.NewReader(conn), &http.Request{Method: method})
 	if err != nil {
-		t.Fatalf("no answer: %v (sending: %v)", err, sendErr)
+		t.Fatalf("read response: %v (send error: %v)", err, sendErr)
 	}
 	body, err := io.ReadAll(resp.Body)
 	if err != nil {
 		t.Fatal(err)
 	}
 	resp.Body = io.NopCloser(strings.NewReader(string(body)))
-	if resp.StatusCode != c.Status {
-		t.Fatalf("status %d, want %d: %s", resp.StatusCode, c.Status, body)
+	if resp.StatusCode != c.WantStatus {
+		t.Fatalf("status %d, want %d: %s", resp.StatusCode, c.WantStatus, body)
 	}
-	if got := problemCode(resp, body); got != c.Code {
-		t.Fatalf("code %q, want %q: %s", got, c.Code, body)
+	if got := problemCode(resp, body); got != c.WantCode {
+		t.Fatalf("code %q, want %q: %s", got, c.WantCode, body)
 	}
-	if c.Text != "" && string(body) != c.Text+"\n" {
-		t.Fatalf("%q, want %q", body, c.Text)
+	if c.WantBody != "" && string(body) != c.WantBody+"\n" {
+		t.Fatalf("%q, want %q", body, c.WantBody)
 	}
 	checkResponseInvariants(t, resp, body)
 	u, err := url.Parse(target)
-	if check == nil || err != nil || c.Code == "" && c.Text == "" {
+	if check == nil || err != nil || c.WantCode == "" && c.WantBody == "" {
 		return // not covered by the OpenAPI spec
 	}
 	check.Validate(t, &http.Request{Method: method, URL: u, Header: http.Header{}}, resp)
@@ -91,22 +93,22 @@ func checkResponseInvariants(t *testing.T, resp *http.Response, body []byte) {
 	t.Helper()
 	for name := range resp.Header {
 		if strings.HasPrefix(name, "Access-Control-") {
-			t.Errorf("a CORS header: %s", name)
+			t.Errorf("unexpected CORS header %s", name)
 		}
 	}
-	if strings.Contains(string(body), Secret) {
-		t.Errorf("a lease ID is repeated in an error: %s", body)
+	if strings.Contains(string(body), SecretLeaseID) {
+		t.Errorf("the error response leaks a lease ID: %s", body)
 	}
 	for _, key := range Secrets() {
 		if strings.Contains(string(body), key) {
-			t.Errorf("an API key is repeated in an answer: %s", body)
+			t.Errorf("the response leaks an API key: %s", body)
 		}
 	}
 	if (resp.StatusCode == http.StatusUnauthorized) != (resp.Header.Get("WWW-Authenticate") == `Bearer realm="sidelock"`) {
 		t.Errorf("%d with WWW-Authenticate %q", resp.StatusCode, resp.Header.Get("WWW-Authenticate"))
 	}
 	if resp.Header.Get("Content-Type") == "application/problem+json" && resp.Header.Get("Cache-Control") != "no-store" {
-		t.Errorf("an error may be cached")
+		t.Errorf("the error response is missing Cache-Control: no-store")
 	}
 }
 

@@ -22,32 +22,32 @@ import (
 // Sidecar is an [http.RoundTripper] that passes each request to the test. It does not support pipelining, so its
 // clients fall back to unary requests.
 type Sidecar struct {
-	t        *testing.T
-	calls    chan *Call
-	Down     atomic.Bool // if set, connections are refused
-	finished atomic.Bool // the test has returned; all leases are reported as ended
+	t            *testing.T
+	pending      chan *Request
+	Down         atomic.Bool // if set, connections are refused
+	testFinished atomic.Bool // the test has returned; every request gets a lease_ended error
 }
 
-// Call is a request that awaits a response from the test.
-type Call struct {
-	What      string     // method and path
-	Values    url.Values // query and body parameters
-	Lease     string
-	request   *http.Request
-	responses chan *http.Response
-	stream    *io.PipeWriter
+// Request is a request that awaits a response from the test.
+type Request struct {
+	Endpoint    string     // method and path
+	Params      url.Values // query and body parameters
+	Lease       string
+	httpRequest *http.Request
+	responses   chan *http.Response
+	stream      *io.PipeWriter
 }
 
 // Run runs f in a synctest bubble, and then gives background goroutines a minute of fake time to exit.
 func Run(t *testing.T, f func(t *testing.T, s *Sidecar)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
-		s := &Sidecar{t: t, calls: make(chan *Call, 100)}
+		s := &Sidecar{t: t, pending: make(chan *Request, 100)}
 		f(t, s)
-		s.finished.Store(true)
+		s.testFinished.Store(true)
 		s.Down.Store(false)
-		for len(s.calls) > 0 {
-			(<-s.calls).Refuse(http.StatusGone, "lease_ended")
+		for len(s.pending) > 0 {
+			(<-s.pending).Reject(http.StatusGone, "lease_ended")
 		}
 		time.Sleep(time.Minute)
 	})
@@ -71,23 +71,23 @@ func (s *Sidecar) RoundTrip(r *http.Request) (*http.Response, error) {
 	if s.Down.Load() {
 		return nil, &net.OpError{Op: "dial", Net: "test", Err: errRefused}
 	}
-	c := &Call{What: r.Method + " " + r.URL.Path, Values: r.URL.Query(), Lease: r.Header.Get("Sidelock-Lease"),
-		request: r, responses: make(chan *http.Response, 1)}
+	c := &Request{Endpoint: r.Method + " " + r.URL.Path, Params: r.URL.Query(), Lease: r.Header.Get("Sidelock-Lease"),
+		httpRequest: r, responses: make(chan *http.Response, 1)}
 	switch {
 	case r.URL.Path == "/v1/pipeline":
 		_ = r.Body.Close()
-		c.reject(http.StatusNotFound, "not_found")
-	case s.finished.Load():
-		c.reject(http.StatusGone, "lease_ended")
+		c.sendProblem(http.StatusNotFound, "not_found")
+	case s.testFinished.Load():
+		c.sendProblem(http.StatusGone, "lease_ended")
 	default:
 		if r.Body != nil {
 			text, _ := io.ReadAll(r.Body)
 			form, _ := url.ParseQuery(string(text))
 			for name, values := range form {
-				c.Values[name] = values
+				c.Params[name] = values
 			}
 		}
-		s.calls <- c
+		s.pending <- c
 	}
 	select {
 	case resp := <-c.responses:
@@ -100,46 +100,46 @@ func (s *Sidecar) RoundTrip(r *http.Request) (*http.Response, error) {
 	}
 }
 
-// Next returns the next request, and fails the test unless its method and path equal what.
-func (s *Sidecar) Next(what string) *Call {
+// Expect returns the next request, and fails the test unless its method and path equal what.
+func (s *Sidecar) Expect(what string) *Request {
 	s.t.Helper()
-	c := s.Any()
-	if c.What != what {
-		s.t.Fatalf("asked %s, want %s", c.What, what)
+	c := s.NextRequest()
+	if c.Endpoint != what {
+		s.t.Fatalf("got request %s, want %s", c.Endpoint, what)
 	}
 	return c
 }
 
-// Any returns the next request, regardless of its method and path.
-func (s *Sidecar) Any() *Call {
+// NextRequest returns the next request, regardless of its method and path.
+func (s *Sidecar) NextRequest() *Request {
 	s.t.Helper()
 	select {
-	case c := <-s.calls:
+	case c := <-s.pending:
 		return c
 	case <-time.After(time.Hour):
-		s.t.Fatal("nobody asked anything")
+		s.t.Fatal("the client sent no request within an hour")
 		return nil
 	}
 }
 
-// Quiet fails the test if there is a request that the test has not yet received.
-func (s *Sidecar) Quiet() {
+// ExpectNoRequest fails the test if there is a request that the test has not yet received.
+func (s *Sidecar) ExpectNoRequest() {
 	s.t.Helper()
 	synctest.Wait()
 	select {
-	case c := <-s.calls:
-		s.t.Fatalf("asked %s, want nothing", c.What)
+	case c := <-s.pending:
+		s.t.Fatalf("got request %s, want none", c.Endpoint)
 	default:
 	}
 }
 
-// Answer responds to the request. The header arguments are alternating names and values.
-func (c *Call) Answer(status int, body string, header ...string) {
-	c.respond(status, io.NopCloser(strings.NewReader(body)), header...)
+// Respond responds to the request. The header arguments are alternating names and values.
+func (c *Request) Respond(status int, body string, header ...string) {
+	c.sendResponse(status, io.NopCloser(strings.NewReader(body)), header...)
 	synctest.Wait()
 }
 
-func (c *Call) respond(status int, body io.ReadCloser, header ...string) {
+func (c *Request) sendResponse(status int, body io.ReadCloser, header ...string) {
 	h := http.Header{"Content-Type": {"application/json"}}
 	if status >= http.StatusMultipleChoices {
 		h.Set("Content-Type", "application/problem+json")
@@ -150,42 +150,42 @@ func (c *Call) respond(status int, body io.ReadCloser, header ...string) {
 	c.responses <- &http.Response{StatusCode: status, Header: h, Body: body}
 }
 
-// Refuse responds with a problem document. The extra arguments are additional JSON members.
-func (c *Call) Refuse(status int, code string, extra ...string) {
-	c.reject(status, code, extra...)
+// Reject responds with a problem document. The extra arguments are additional JSON members.
+func (c *Request) Reject(status int, code string, extra ...string) {
+	c.sendProblem(status, code, extra...)
 	synctest.Wait()
 }
 
-func (c *Call) reject(status int, code string, extra ...string) {
+func (c *Request) sendProblem(status int, code string, extra ...string) {
 	members := append([]string{fmt.Sprintf(`"code":%q,"title":"a title","detail":"a detail","status":%d`, code, status)}, extra...)
-	c.respond(status, io.NopCloser(strings.NewReader("{"+strings.Join(members, ",")+"}")))
+	c.sendResponse(status, io.NopCloser(strings.NewReader("{"+strings.Join(members, ",")+"}")))
 }
 
-// Grant responds that the lock or the leadership is granted for 15 s.
-func (c *Call) Grant(token int) {
+// RespondGranted responds that the lock or the leadership is granted for 15 s.
+func (c *Request) RespondGranted(token int) {
 	state := "held"
-	if strings.Contains(c.What, "/elections/") {
+	if strings.Contains(c.Endpoint, "/elections/") {
 		state = "leading"
 	}
-	c.Answer(http.StatusOK, fmt.Sprintf(`{"name":"x","state":%q,"lease":%q,"token":%d,"ttl_ms":15000,"valid_for_ms":15000}`, state,
+	c.Respond(http.StatusOK, fmt.Sprintf(`{"name":"x","state":%q,"lease":%q,"token":%d,"ttl_ms":15000,"valid_for_ms":15000}`, state,
 		c.Lease, token))
 }
 
-// Standby responds that another candidate is the leader of the election.
-func (c *Call) Standby() {
-	c.Answer(http.StatusOK, fmt.Sprintf(
+// RespondStandby responds that another candidate is the leader of the election.
+func (c *Request) RespondStandby() {
+	c.Respond(http.StatusOK, fmt.Sprintf(
 		`{"name":"x","state":"standby","lease":%q,"ttl_ms":15000,"valid_for_ms":15000,"position":1}`, c.Lease))
 }
 
-// Released responds that the resource has been released.
-func (c *Call) Released() { c.Answer(http.StatusOK, `{"name":"x","state":"released"}`) }
+// RespondReleased responds that the resource has been released.
+func (c *Request) RespondReleased() { c.Respond(http.StatusOK, `{"name":"x","state":"released"}`) }
 
-// Say writes lines to a streaming response, starting the response if necessary.
-func (c *Call) Say(lines ...string) {
+// WriteLines writes lines to a streaming response, starting the response if necessary.
+func (c *Request) WriteLines(lines ...string) {
 	if c.stream == nil {
 		var body *io.PipeReader
 		body, c.stream = io.Pipe()
-		c.respond(http.StatusOK, body, "Content-Type", "application/x-ndjson")
+		c.sendResponse(http.StatusOK, body, "Content-Type", "application/x-ndjson")
 	}
 	for _, line := range lines {
 		_, _ = io.WriteString(c.stream, line+"\n")
@@ -193,14 +193,14 @@ func (c *Call) Say(lines ...string) {
 	synctest.Wait()
 }
 
-// Gone reports whether the client has canceled the request.
-func (c *Call) Gone() bool {
+// Canceled reports whether the client has canceled the request.
+func (c *Request) Canceled() bool {
 	synctest.Wait()
-	return c.request.Context().Err() != nil
+	return c.httpRequest.Context().Err() != nil
 }
 
-// Break aborts a streaming response with [io.ErrUnexpectedEOF].
-func (c *Call) Break() {
+// AbortStream aborts a streaming response with [io.ErrUnexpectedEOF].
+func (c *Request) AbortStream() {
 	_ = c.stream.CloseWithError(io.ErrUnexpectedEOF)
 	synctest.Wait()
 }

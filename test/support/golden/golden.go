@@ -19,12 +19,12 @@ var update = flag.Bool("update", false, "rewrite the files in testdata")
 
 const messagesFile = "testdata/messages.json"
 
-// Messages fails the test if the JSON encoding of a message differs from the one in testdata/messages.json. Zero
+// CheckMessages fails the test if the JSON encoding of a message differs from the one in testdata/messages.json. Zero
 // fields are filled in first, so that the file shows the name and type of every field.
 //
 // Other releases read these messages, so never rename a field or change its type. A new field must be safe for
 // earlier releases to ignore. After adding one, run the test with -update.
-func Messages(t *testing.T, messages ...any) {
+func CheckMessages(t *testing.T, messages ...any) {
 	t.Helper()
 	byType := map[string]any{}
 	for _, m := range messages {
@@ -51,16 +51,16 @@ func Messages(t *testing.T, messages ...any) {
 		t.Fatal(err)
 	}
 	if !bytes.Equal(got, want) {
-		t.Errorf("%s differs: other releases may misread this one; run this test with -update, and read the difference", messagesFile)
+		t.Errorf("message encoding differs from %s, which may break compatibility with other releases. To fix: run this test with -update and review the diff", messagesFile)
 	}
 }
 
-// Lines fails the test if any of lines is missing from the given file in testdata. It returns all lines of that file,
+// CheckLines fails the test if any of lines is missing from the given file in testdata. It returns all lines of that file,
 // and the caller must verify that this release can read them.
 //
 // Until the first release, -update rewrites the file. After that, the lines of every release must be kept when new
 // ones are added.
-func Lines(t *testing.T, file string, lines []string) (golden []string) {
+func CheckLines(t *testing.T, file string, lines []string) (golden []string) {
 	t.Helper()
 	file = filepath.Join("testdata", file)
 	if *update {
@@ -75,7 +75,7 @@ func Lines(t *testing.T, file string, lines []string) (golden []string) {
 	golden = strings.Split(strings.TrimSpace(string(text)), "\n")
 	for _, line := range lines {
 		if !slices.Contains(golden, line) {
-			t.Errorf("%s lacks this line: other releases may misread it\n%s", file, line)
+			t.Errorf("this line is missing from %s, so other releases may not be able to read it:\n%s", file, line)
 		}
 	}
 	return golden

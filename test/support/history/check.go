@@ -46,15 +46,16 @@ func CheckHolderLimit(intervals []Interval) (found []Violation) {
 	return found
 }
 
-// CheckExclusive checks exclusive locks for mutual exclusion and increasing tokens. It reports each interval,
-// even an empty one, that starts before the end of an interval of the same lock with a smaller token. Several
-// intervals may share a token only if they have the same holder, as when a client resumes its hold.
+// CheckExclusive checks exclusive locks for mutual exclusion and increasing tokens. When the intervals of a lock are
+// sorted by token, each must start only after all earlier ones are over. This applies to empty intervals too.
+//
+// Several intervals may share a token only if they have the same holder, as when a client resumes its hold.
 func CheckExclusive(intervals []Interval) (found []Violation) {
 	ordered := sorted(intervals, func(a, b Interval) int {
 		return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(a.Token, b.Token), a.Start.Compare(b.Start))
 	})
-	// Among the lock's intervals so far, latest is the one that ends last, and predecessor is the one that ends last
-	// among those with a smaller token.
+	// latest is the interval with the greatest End among those of the current lock seen so far. predecessor is the
+	// same, but considers only intervals whose token is smaller than the current one.
 	var latest, predecessor *Interval
 	for i := range ordered {
 		next := &ordered[i]
@@ -68,7 +69,7 @@ func CheckExclusive(intervals []Interval) (found []Violation) {
 		}
 		if predecessor != nil && next.Start.Before(predecessor.End) {
 			found = append(found, Violation{
-				fmt.Sprintf("%s had two holders or a decreasing token: token %d was granted %v before token %d ended",
+				fmt.Sprintf("%s had two holders or a decreasing token: token %d was granted %v before the holder of token %d stopped",
 					next.Name, next.Token, predecessor.End.Sub(next.Start), predecessor.Token),
 				[]Interval{*predecessor, *next}})
 		}
@@ -79,17 +80,17 @@ func CheckExclusive(intervals []Interval) (found []Violation) {
 	return found
 }
 
-// CheckTokenOrder checks that tokens increase in real time across all locks. It reports each grant whose
-// token is not greater than that of a grant that had been acknowledged before it was requested. Concurrent
-// requests may get their tokens in any order. It ignores End.
+// CheckTokenOrder checks that tokens increase in real time across all locks. If grant A was acknowledged before
+// grant B was requested, B must have the greater token. Concurrent requests may get their tokens in any order. The
+// End of an interval is ignored.
 func CheckTokenOrder(intervals []Interval) (found []Violation) {
 	acknowledged := sorted(intervals, func(a, b Interval) int { return a.Start.Compare(b.Start) })
 	var highest *Interval
-	for _, next := range sorted(intervals, func(a, b Interval) int { return a.Requested.Compare(b.Requested) }) {
-		if next.Requested.IsZero() { // nothing precedes the zero time, so the check would always pass
+	for _, next := range sorted(intervals, func(a, b Interval) int { return a.RequestedAt.Compare(b.RequestedAt) }) {
+		if next.RequestedAt.IsZero() { // nothing precedes the zero time, so the check would always pass
 			found = append(found, Violation{"the time of the request was not recorded", []Interval{next}})
 		}
-		for ; len(acknowledged) > 0 && acknowledged[0].Start.Before(next.Requested); acknowledged = acknowledged[1:] {
+		for ; len(acknowledged) > 0 && acknowledged[0].Start.Before(next.RequestedAt); acknowledged = acknowledged[1:] {
 			if highest == nil || acknowledged[0].Token > highest.Token {
 				highest = &acknowledged[0]
 			}

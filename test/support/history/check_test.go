@@ -17,7 +17,7 @@ func held(token uint64, start, end int) Interval {
 func (i Interval) of(name string) Interval        { i.Name = name; return i }
 func (i Interval) by(holder string) Interval      { i.Holder = holder; return i }
 func (i Interval) limit(n int) Interval           { i.Limit = n; return i }
-func (i Interval) requested(seconds int) Interval { i.Requested = at(seconds); return i }
+func (i Interval) requested(seconds int) Interval { i.RequestedAt = at(seconds); return i }
 
 type checkCase struct {
 	name       string

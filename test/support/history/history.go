@@ -17,9 +17,9 @@ type Interval struct {
 	Token  uint64 // the fencing token
 	Limit  int    // the number of concurrent holders that this holder allows; 0 is the same as 1
 
-	Requested time.Time // when the client sent the request; only [CheckTokenOrder] needs it
-	Start     time.Time // when the client learned of the grant
-	End       time.Time // when it stopped relying on the grant
+	RequestedAt time.Time // when the client sent the request; only [CheckTokenOrder] needs it
+	Start       time.Time // when the client learned of the grant
+	End         time.Time // when it stopped relying on the grant
 }
 
 // String describes the interval for a failure message.
@@ -39,9 +39,9 @@ type Recorder struct {
 	intervals []Interval
 }
 
-// Begin records that a client has just learned that it holds an exclusive lock. The interval is empty until
+// StartInterval records that a client has just learned that it holds an exclusive lock. The interval is empty until
 // the client calls extend, which moves its end to the current time and may be called repeatedly.
-func (r *Recorder) Begin(name, holder string, token uint64) (extend func()) {
+func (r *Recorder) StartInterval(name, holder string, token uint64) (extend func()) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	now, i := time.Now(), len(r.intervals)

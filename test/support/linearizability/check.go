@@ -44,19 +44,21 @@ type Request struct {
 
 // Response holds what a client learned from the response to a request.
 type Response struct {
-	// Unknown is set if the request timed out or failed with outcome_unknown. Such a request may take
+	// OutcomeUnknown is set if the request timed out or failed with outcome_unknown. Such a request may take
 	// effect at any time after it was sent, or never. The other fields are ignored.
-	Unknown bool
+	OutcomeUnknown bool
 
-	Code    string // the error code, or empty on success
-	Token   uint64 // of the grant, or of the holder that Get or lock_held reported; 0 means none
-	Forced  bool   // Get reported that the holder has been force-released
-	Data    string // returned by Get
-	Version uint64 // returned by Get, Put, Delete or value_changed; 0 means none
+	Code          string // the error code, or empty on success
+	Token         uint64 // of the grant, or of the holder that Get or lock_held reported; 0 means none
+	ForceReleased bool   // Get reported that the holder has been force-released
+	Data          string // returned by Get
+	Version       uint64 // returned by Get, Put, Delete or version_mismatch; 0 means none
 }
 
-// Operation is a request and its response. A history must leave out requests that the API guarantees to
-// have had no effect, such as those rejected with 503, so that the check fails if they had one.
+// Operation is a request and its response.
+//
+// Leave a request out of the history if the API guarantees that it had no effect, as it does for status 503. If such a
+// request did take effect, the model then cannot explain the later responses, and the check fails.
 type Operation struct {
 	Client         int
 	Request        Request
@@ -91,9 +93,9 @@ func Visualize(ops []Operation, timeout time.Duration, path string) error {
 }
 
 var model = (&porcupine.NondeterministicModel{
-	Init: func() []any { return []any{state{}} },
+	Init: func() []any { return []any{lockState{}} },
 	Step: func(before, op, _ any) (after []any) {
-		for _, s := range before.(state).successors(op.(*Operation)) {
+		for _, s := range before.(lockState).successors(op.(*Operation)) {
 			after = append(after, s)
 		}
 		return after
@@ -107,14 +109,14 @@ func toPorcupine(ops []Operation) []porcupine.Operation {
 	converted := make([]porcupine.Operation, len(ops))
 	for i := range ops {
 		op := &ops[i]
-		converted[i] = porcupine.Operation{ClientId: op.Client, Input: op, Call: int64(op.Sent), Return: int64(op.deadline())}
+		converted[i] = porcupine.Operation{ClientId: op.Client, Input: op, Call: int64(op.Sent), Return: int64(op.latestEffectTime())}
 	}
 	return converted
 }
 
-// deadline returns the latest time at which the operation can have taken effect.
-func (op *Operation) deadline() time.Duration {
-	if op.Response.Unknown {
+// latestEffectTime returns the latest time at which the operation can have taken effect.
+func (op *Operation) latestEffectTime() time.Duration {
+	if op.Response.OutcomeUnknown {
 		return math.MaxInt64
 	}
 	return op.Received
@@ -140,7 +142,7 @@ func (op *Operation) String() string {
 	b.WriteString(" -> " + resp.Outcome())
 	field("value", resp.Data, resp.Data != "")
 	field("token", resp.Token, resp.Token != 0)
-	field("force_released", true, resp.Forced)
+	field("force_released", true, resp.ForceReleased)
 	field("version", resp.Version, resp.Version != 0)
 	return b.String()
 }
@@ -148,7 +150,7 @@ func (op *Operation) String() string {
 // Outcome returns "ok", "unknown" or the error code.
 func (r *Response) Outcome() string {
 	switch {
-	case r.Unknown:
+	case r.OutcomeUnknown:
 		return "unknown"
 	case r.Code == "":
 		return "ok"

@@ -6,31 +6,32 @@ import (
 	"github.com/sidelock/sidelock/api"
 )
 
-// state is the sequential model of one lock and its value.
-type state struct {
-	lease      string        // the holder's lease; empty if the lock is free
-	token      sequence      // token of the current or most recent grant
-	forced     bool          // the grant was force-released, but the lock is not free yet
-	validUntil time.Duration // the lease cannot expire before this time
-	lastExpiry time.Duration // the earliest time at which the most recent expiry can have happened
+// lockState is the sequential model of one lock and its value.
+type lockState struct {
+	lease         string           // the holder's lease; empty if the lock is free
+	token         increasingNumber // token of the current or most recent grant
+	forceReleased bool             // the grant was force-released, but the lock is not free yet
+	validUntil    time.Duration    // the lease cannot expire before this time
+	lastExpiry    time.Duration    // the earliest time at which the most recent expiry can have happened
 
-	data               string   // empty if there is no value
-	version            sequence // version of the most recent write or deletion
-	deletedDuringGrant bool     // the value was deleted after the current grant began
+	data               string           // empty if there is no value
+	version            increasingNumber // version of the most recent write or deletion
+	deletedDuringGrant bool             // the value was deleted after the current grant started
 }
 
-// sequence is a strictly increasing number, namely a token or a version. After a request whose response
+// increasingNumber is a strictly increasing number, namely a token or a version. After a request whose response
 // did not report the new number, only a lower bound is known until a later response reveals it.
-type sequence struct {
+type increasingNumber struct {
 	n     uint64
 	exact bool // if false, the number is greater than n
 }
 
-// advance moves on to a greater number that is not known yet.
-func (s *sequence) advance() { s.exact = false }
+// advance records that the number has increased to a value that is not known yet.
+func (s *increasingNumber) advance() { s.exact = false }
 
-// observe reports whether the number can be n. If it can, it is n from now on.
-func (s *sequence) observe(n uint64) bool {
+// observe reports whether n, a value seen in a response, is consistent with what is known about the number. If so,
+// it records n as the exact value.
+func (s *increasingNumber) observe(n uint64) bool {
 	if !s.exact && n > s.n {
 		s.n, s.exact = n, true
 	}
@@ -38,19 +39,19 @@ func (s *sequence) observe(n uint64) bool {
 }
 
 // successors returns every state that can follow op. It returns none if op is impossible in s.
-func (s state) successors(op *Operation) []state {
-	if op.deadline() < s.lastExpiry {
+func (s lockState) successors(op *Operation) []lockState {
+	if op.latestEffectTime() < s.lastExpiry {
 		return nil
 	}
-	candidates := []state{s}
-	if s.lease != "" && op.deadline() >= s.validUntil {
+	candidates := []lockState{s}
+	if s.lease != "" && op.latestEffectTime() >= s.validUntil {
 		expired := s
 		expired.lastExpiry = max(s.lastExpiry, s.validUntil)
-		expired.free()
+		expired.clearHolder()
 		candidates = append(candidates, expired)
 	}
-	var next []state
-	if op.Response.Unknown {
+	var next []lockState
+	if op.Response.OutcomeUnknown {
 		next = append(next, s) // the request was lost or rejected
 	}
 	for _, candidate := range candidates {
@@ -63,10 +64,10 @@ func (s state) successors(op *Operation) []state {
 
 // apply updates s and reports whether the response is possible. It treats an unknown outcome as a success.
 // If it returns false, s must be discarded.
-func (s *state) apply(op *Operation) bool {
+func (s *lockState) apply(op *Operation) bool {
 	req, resp := &op.Request, op.Response
-	if resp.Unknown {
-		resp = Response{Unknown: true}
+	if resp.OutcomeUnknown {
+		resp = Response{OutcomeUnknown: true}
 	}
 	switch req.Kind {
 	case Acquire:
@@ -85,14 +86,14 @@ func (s *state) apply(op *Operation) bool {
 	return false
 }
 
-func (s *state) free() {
-	s.lease, s.forced, s.validUntil, s.deletedDuringGrant = "", false, 0, false
+func (s *lockState) clearHolder() {
+	s.lease, s.forceReleased, s.validUntil, s.deletedDuringGrant = "", false, 0, false
 }
 
-// held reports whether the lock has a holder that may still renew it and write with its token.
-func (s *state) held() bool { return s.lease != "" && !s.forced }
+// hasValidHolder reports whether the lock has a holder that may still renew it and write with its token.
+func (s *lockState) hasValidHolder() bool { return s.lease != "" && !s.forceReleased }
 
-func (s *state) acquire(req *Request, resp *Response, sent time.Duration) bool {
+func (s *lockState) acquire(req *Request, resp *Response, sent time.Duration) bool {
 	if resp.Code != "" {
 		return resp.Code == api.CodeLockHeld && s.lease != "" && s.token.observe(resp.Token)
 	}
@@ -101,7 +102,7 @@ func (s *state) acquire(req *Request, resp *Response, sent time.Duration) bool {
 	}
 	s.lease, s.deletedDuringGrant = req.Lease, false
 	s.token.advance()
-	if resp.Unknown {
+	if resp.OutcomeUnknown {
 		// The sidecar releases a grant whose client has disconnected, so this one can end at any time.
 		return true
 	}
@@ -109,40 +110,40 @@ func (s *state) acquire(req *Request, resp *Response, sent time.Duration) bool {
 	return s.token.observe(resp.Token)
 }
 
-func (s *state) renew(req *Request, resp *Response, sent time.Duration) bool {
-	if !s.held() || s.lease != req.Lease {
+func (s *lockState) renew(req *Request, resp *Response, sent time.Duration) bool {
+	if !s.hasValidHolder() || s.lease != req.Lease {
 		return resp.Code == api.CodeLeaseEnded
 	}
-	if resp.Unknown {
+	if resp.OutcomeUnknown {
 		return true
 	}
 	s.validUntil = max(s.validUntil, sent+req.TTL)
 	return resp.Code == "" && s.token.observe(resp.Token)
 }
 
-func (s *state) release(req *Request, resp *Response) bool {
+func (s *lockState) release(req *Request, resp *Response) bool {
 	if s.lease != req.Lease {
 		return resp.Code == "" || resp.Code == api.CodeLeaseEnded // a repeated release succeeds
 	}
-	s.free()
+	s.clearHolder()
 	return resp.Code == ""
 }
 
-func (s *state) forceRelease(req *Request, resp *Response) bool {
+func (s *lockState) forceRelease(req *Request, resp *Response) bool {
 	if resp.Code != "" {
-		return resp.Code == api.CodeStaleToken && (s.lease == "" || s.token != sequence{req.Token, true})
+		return resp.Code == api.CodeStaleToken && (s.lease == "" || s.token != increasingNumber{req.Token, true})
 	}
 	if s.lease == "" || !s.token.observe(req.Token) {
 		return false
 	}
-	s.forced = true
+	s.forceReleased = true
 	if req.Immediate {
-		s.free()
+		s.clearHolder()
 	}
 	return true
 }
 
-func (s *state) get(resp *Response) bool {
+func (s *lockState) get(resp *Response) bool {
 	if s.data == "" {
 		return resp.Code == api.CodeNoValue
 	}
@@ -152,15 +153,15 @@ func (s *state) get(resp *Response) bool {
 	if s.lease == "" {
 		return resp.Token == 0
 	}
-	return s.token.observe(resp.Token) && s.forced == resp.Forced
+	return s.token.observe(resp.Token) && s.forceReleased == resp.ForceReleased
 }
 
 // write applies a Put or a Delete. The token is checked before the version.
-func (s *state) write(req *Request, resp *Response) bool {
+func (s *lockState) write(req *Request, resp *Response) bool {
 	if resp.Code == api.CodeStaleToken {
-		return req.Token != 0 && (!s.held() || s.token != sequence{req.Token, true})
+		return req.Token != 0 && (!s.hasValidHolder() || s.token != increasingNumber{req.Token, true})
 	}
-	if req.Token != 0 && (!s.held() || !s.token.observe(req.Token)) {
+	if req.Token != 0 && (!s.hasValidHolder() || !s.token.observe(req.Token)) {
 		return false
 	}
 	if resp.Code != "" {
@@ -179,20 +180,20 @@ func (s *state) write(req *Request, resp *Response) bool {
 	}
 	s.data, s.deletedDuringGrant = req.Data, false
 	s.version.advance()
-	return resp.Unknown || s.version.observe(resp.Version)
+	return resp.OutcomeUnknown || s.version.observe(resp.Version)
 }
 
-// hasVersion reports whether version can be the one that the condition of req was compared with.
-func (s *state) hasVersion(version uint64, req *Request) bool {
+// hasVersion reports whether the value can have had the given version when the server evaluated req.IfVersion.
+func (s *lockState) hasVersion(version uint64, req *Request) bool {
 	if s.data == "" {
 		return s.missingValueHasVersion(version, req)
 	}
 	return s.version.observe(version)
 }
 
-// missingValueHasVersion is hasVersion for a lock without a value. A missing value has version 0, except for
-// a holder during whose grant it was deleted: that holder sees the version of the deletion.
-func (s *state) missingValueHasVersion(version uint64, req *Request) bool {
+// missingValueHasVersion is hasVersion for a lock without a value. A missing value normally has version 0.
+// However, if the value was deleted during the current grant, the holder sees the version of that deletion.
+func (s *lockState) missingValueHasVersion(version uint64, req *Request) bool {
 	if req.Token != 0 && s.deletedDuringGrant {
 		return version != 0 && s.version.observe(version)
 	}

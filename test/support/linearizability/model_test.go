@@ -45,7 +45,7 @@ func (op Operation) withToken(token uint64) Operation   { op.Request.Token = tok
 func (op Operation) ifVersion(version uint64) Operation { op.Request.IfVersion = &version; return op }
 func (op Operation) heldBy(token uint64) Operation      { op.Response.Token = token; return op }
 func (op Operation) fails(code string) Operation        { op.Response.Code = code; return op }
-func (op Operation) unknown() Operation                 { op.Response = Response{Unknown: true}; return op }
+func (op Operation) unknown() Operation                 { op.Response = Response{OutcomeUnknown: true}; return op }
 
 // during sets the times of an operation, in milliseconds.
 func (op Operation) during(sent, received time.Duration) Operation {
@@ -77,10 +77,10 @@ func checkViolations(t *testing.T, cases map[string]violation) {
 	t.Helper()
 	for name, c := range cases {
 		if err := Check(inOrder(append(c.prefix, c.correct)...), time.Minute); err != nil {
-			t.Errorf("%s: history that ends with %s: %v", name, &c.correct, err)
+			t.Errorf("%s: history with last operation %s: %v", name, &c.correct, err)
 		}
 		if err := Check(inOrder(append(c.prefix, c.wrong)...), time.Minute); !errors.Is(err, ErrNotLinearizable) {
-			t.Errorf("%s: history that ends with %s: got %v, want %v", name, &c.wrong, err, ErrNotLinearizable)
+			t.Errorf("%s: history with last operation %s: got %v, want %v", name, &c.wrong, err, ErrNotLinearizable)
 		}
 	}
 }
@@ -94,7 +94,7 @@ func TestCheck_StaleRead_IsRejected(t *testing.T) {
 		"released holder":   {inOrder(put("x", 1), acquire("a", 2), release("a")), get("x", 1), get("x", 1).heldBy(2)},
 		"missing holder":    {inOrder(put("x", 1), acquire("a", 2)), get("x", 1).heldBy(2), get("x", 1)},
 		"missed forced release": {inOrder(put("x", 1), acquire("a", 2), forceRelease(2, false)),
-			Operation{Request: Request{Kind: Get}, Response: Response{Data: "x", Version: 1, Token: 2, Forced: true}},
+			Operation{Request: Request{Kind: Get}, Response: Response{Data: "x", Version: 1, Token: 2, ForceReleased: true}},
 			get("x", 1).heldBy(2)},
 		"older than an earlier read": {inOrder(put("x", 1), put("y", 2).during(10, 100), get("y", 2).during(20, 30)),
 			get("y", 2), get("x", 1)},

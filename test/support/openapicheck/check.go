@@ -30,7 +30,7 @@ const (
 
 // Checker validates responses against an OpenAPI spec. It is safe for concurrent use.
 type Checker struct {
-	root map[string]any
+	specRoot map[string]any
 
 	mu       sync.Mutex // guards compiler and schemas
 	compiler *jsonschema.Compiler
@@ -42,20 +42,20 @@ type Checker struct {
 func New(spec []byte) (*Checker, error) {
 	var raw any
 	if err := yaml.Unmarshal(spec, &raw); err != nil {
-		return nil, fmt.Errorf("openapicheck: read: %w", err)
+		return nil, fmt.Errorf("openapicheck: parse the spec: %w", err)
 	}
 	text, err := json.Marshal(raw)
 	if err != nil {
-		return nil, fmt.Errorf("openapicheck: read: %w", err)
+		return nil, fmt.Errorf("openapicheck: parse the spec: %w", err)
 	}
 	doc, err := jsonschema.UnmarshalJSON(bytes.NewReader(text))
 	if err != nil {
-		return nil, fmt.Errorf("openapicheck: read: %w", err)
+		return nil, fmt.Errorf("openapicheck: parse the spec: %w", err)
 	}
 	doc = makeStrict(doc)
 	meta, err := jsonschema.UnmarshalJSON(bytes.NewReader(metaschema))
 	if err != nil {
-		return nil, fmt.Errorf("openapicheck: read the schema of OpenAPI: %w", err)
+		return nil, fmt.Errorf("openapicheck: read the OpenAPI metaschema: %w", err)
 	}
 	c := &Checker{compiler: jsonschema.NewCompiler(), schemas: map[string]*jsonschema.Schema{}}
 	c.compiler.DefaultDraft(jsonschema.Draft2020)
@@ -65,14 +65,14 @@ func New(spec []byte) (*Checker, error) {
 	}
 	valid, err := c.compiler.Compile(metaschemaURL)
 	if err != nil {
-		return nil, fmt.Errorf("openapicheck: compile the schema of OpenAPI: %w", err)
+		return nil, fmt.Errorf("openapicheck: compile the OpenAPI metaschema: %w", err)
 	}
 	if err := valid.Validate(doc); err != nil {
-		return nil, fmt.Errorf("openapicheck: not a valid description: %w", err)
+		return nil, fmt.Errorf("openapicheck: invalid OpenAPI document: %w", err)
 	}
-	c.root = doc.(map[string]any)
+	c.specRoot = doc.(map[string]any)
 	if c.lookup("components", "schemas", "Problem").fields == nil {
-		return nil, errors.New("openapicheck: there is no schema Problem")
+		return nil, errors.New("openapicheck: the spec has no schema named Problem")
 	}
 	return c, nil
 }
@@ -113,7 +113,7 @@ type specNode struct {
 }
 
 func (c *Checker) lookup(keys ...string) specNode {
-	return c.lookupIn(specNode{fields: c.root}, keys...)
+	return c.lookupIn(specNode{fields: c.specRoot}, keys...)
 }
 
 // lookupIn returns the object at the path keys below n, following references.
@@ -131,7 +131,7 @@ func (c *Checker) lookupIn(n specNode, keys ...string) specNode {
 // validate checks a JSON value against the schema at n.
 func (c *Checker) validate(n specNode, value any) error {
 	if n.fields == nil {
-		return errors.New("no schema is described")
+		return errors.New("no schema is described in the spec")
 	}
 	c.mu.Lock()
 	schema := c.schemas[n.pointer]
@@ -150,10 +150,10 @@ func (c *Checker) validate(n specNode, value any) error {
 func (c *Checker) validateJSON(n specNode, text []byte) error {
 	value, err := jsonschema.UnmarshalJSON(bytes.NewReader(text))
 	if err != nil {
-		return fmt.Errorf("not JSON as described: %w: %s", err, text)
+		return fmt.Errorf("the body is not JSON as described in the spec: %w: %s", err, text)
 	}
 	if err := c.validate(n, value); err != nil {
-		return fmt.Errorf("not as described: %w\nin: %s", err, text)
+		return fmt.Errorf("the body is not as described in the spec: %w\nin: %s", err, text)
 	}
 	return nil
 }
@@ -177,7 +177,7 @@ func (c *Checker) Check(req *http.Request, resp *http.Response) error {
 	}
 	body, err := io.ReadAll(resp.Body)
 	if err != nil {
-		return fmt.Errorf("read the answer: %w", err)
+		return fmt.Errorf("read the response body: %w", err)
 	}
 	resp.Body.Close()
 	resp.Body = io.NopCloser(bytes.NewReader(body))
@@ -185,12 +185,12 @@ func (c *Checker) Check(req *http.Request, resp *http.Response) error {
 	unrouted := resp.StatusCode == http.StatusNotFound || resp.StatusCode == http.StatusMethodNotAllowed
 	switch {
 	// A path such as a%2Fb/c matches the spec here, but not in the router.
-	case c.operation(req).fields == nil, unrouted && spec.fields == nil:
+	case c.findOperation(req).fields == nil, unrouted && spec.fields == nil:
 		return c.checkUnknownEndpoint(resp, body)
 	case spec.fields == nil:
-		return fmt.Errorf("status %d is not described: %s", resp.StatusCode, body)
+		return fmt.Errorf("status %d is not described in the spec: %s", resp.StatusCode, body)
 	case req.Method == http.MethodHead && len(body) > 0:
-		return errors.New("HEAD is answered with a body")
+		return errors.New("the response to HEAD has a body")
 	case req.Method == http.MethodHead:
 		return nil
 	}
@@ -203,9 +203,9 @@ func (c *Checker) Check(req *http.Request, resp *http.Response) error {
 	return nil
 }
 
-// operation returns the operation whose method and path template match req. It ignores parameter patterns, because
+// findOperation returns the operation whose method and path template match req. It ignores parameter patterns, because
 // tests may send malformed names.
-func (c *Checker) operation(req *http.Request) specNode {
+func (c *Checker) findOperation(req *http.Request) specNode {
 	method := strings.ToLower(req.Method)
 	if method == "head" {
 		method = "get"
@@ -241,17 +241,17 @@ func matchesTemplate(template, path []string) bool {
 
 // responseSpec returns the spec of the response to req with the given status.
 func (c *Checker) responseSpec(req *http.Request, status int) specNode {
-	return c.lookupIn(c.operation(req), "responses", fmt.Sprint(status))
+	return c.lookupIn(c.findOperation(req), "responses", fmt.Sprint(status))
 }
 
 // checkHeaders checks the media type and the headers of a response.
 func (c *Checker) checkHeaders(spec specNode, resp *http.Response) error {
 	if spec.fields == nil {
-		return fmt.Errorf("status %d is not described for this call", resp.StatusCode)
+		return fmt.Errorf("status %d is not described for this endpoint", resp.StatusCode)
 	}
 	if media := mediaType(resp); c.lookupIn(spec, "content", media).fields == nil &&
 		(media != "" || len(c.lookupIn(spec, "content").fields) > 0) {
-		return fmt.Errorf("media type %q is not described", media)
+		return fmt.Errorf("media type %q is not described in the spec", media)
 	}
 	headers := c.lookupIn(spec, "headers")
 	for name := range headers.fields {
@@ -267,7 +267,7 @@ func (c *Checker) checkHeaders(spec specNode, resp *http.Response) error {
 			value = json.Number(got)
 		}
 		if err := c.validate(schema, value); err != nil {
-			return fmt.Errorf("the header %s: %q is not as described: %w", name, got, err)
+			return fmt.Errorf("the header %s: %q is not as described in the spec: %w", name, got, err)
 		}
 	}
 	return nil
@@ -277,13 +277,13 @@ func (c *Checker) checkUnknownEndpoint(resp *http.Response, body []byte) error {
 	switch resp.StatusCode {
 	case http.StatusNotFound, http.StatusMethodNotAllowed, http.StatusForbidden, http.StatusUnauthorized:
 	default:
-		return fmt.Errorf("a call that is not described is answered %d, not 404 or 405: %s", resp.StatusCode, body)
+		return fmt.Errorf("an endpoint that is not described in the spec returned status %d, want 404 or 405: %s", resp.StatusCode, body)
 	}
 	if resp.StatusCode == http.StatusMethodNotAllowed && resp.Header.Get("Allow") == "" {
-		return errors.New("405 without Allow")
+		return errors.New("the 405 response has no Allow header")
 	}
 	if got := resp.Header.Get("Content-Type"); got != "application/problem+json" {
-		return fmt.Errorf("%d is no problem document but %s", resp.StatusCode, got)
+		return fmt.Errorf("the %d response has media type %s, want application/problem+json", resp.StatusCode, got)
 	}
 	if len(body) == 0 && resp.Request != nil && resp.Request.Method == http.MethodHead {
 		return nil
@@ -310,7 +310,7 @@ func mediaType(resp *http.Response) string {
 func (c *Checker) CheckFrame(req *http.Request, resp *http.Response, frame []byte) error {
 	schema := c.lookupIn(c.responseSpec(req, resp.StatusCode), "content", mediaType(resp), "schema")
 	if schema.fields == nil {
-		return fmt.Errorf("a stream of media type %q is not described for this call and status %d", mediaType(resp),
+		return fmt.Errorf("a stream of media type %q is not described for this endpoint and status %d", mediaType(resp),
 			resp.StatusCode)
 	}
 	return c.validateJSON(schema, frame)

@@ -55,7 +55,7 @@ func TestCheck_DetectsSpecViolations(t *testing.T) {
 		ok                   bool
 	}{
 		{"as described", "GET", "/things/a", newResponse(200, jsonType, `{"a":1}`, "X-Index", "5"), true},
-		{"described refusal of a bad name", "GET", "/things/A-1", newResponse(400, problem, `{"code":"x"}`), true},
+		{"documented error for an invalid name", "GET", "/things/A-1", newResponse(400, problem, `{"code":"x"}`), true},
 		{"known value", "GET", "/things/a", newResponse(200, jsonType, `{"a":1,"b":"x"}`, "X-Index", "5"), true},
 		{"unknown value", "GET", "/things/a", newResponse(200, jsonType, `{"a":1,"b":"y"}`, "X-Index", "5"), false},
 		{"unknown field", "GET", "/things/a", newResponse(200, jsonType, `{"a":1,"c":2}`, "X-Index", "5"), false},
@@ -72,7 +72,7 @@ func TestCheck_DetectsSpecViolations(t *testing.T) {
 		{"HEAD", "HEAD", "/things/a", newResponse(200, jsonType, ""), true},
 		{"HEAD with a status not described", "HEAD", "/things/a", newResponse(500, jsonType, ""), false},
 		{"path not described", "GET", "/nothing", newResponse(404, problem, `{"code":"x"}`), true},
-		{"path not described and answered", "GET", "/nothing", newResponse(200, jsonType, `{"a":1}`), false},
+		{"success on an undocumented path", "GET", "/nothing", newResponse(200, jsonType, `{"a":1}`), false},
 		{"method not described", "PUT", "/things/a", newResponse(405, problem, `{"code":"x"}`, "Allow", "GET"), true},
 		{"method not described, without Allow", "PUT", "/things/a", newResponse(405, problem, `{"code":"x"}`), false},
 		{"path not described, plain text", "GET", "/nothing", newResponse(404, "text/plain", "404"), false},

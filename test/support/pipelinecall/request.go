@@ -19,8 +19,8 @@ type Request struct {
 	Form, Query  url.Values
 }
 
-// ToRequest translates a hold, resume, renew or release request. For any other operation, Method is empty.
-func ToRequest(c *api.PipelineRequest) Request {
+// ToHTTPRequest translates a hold, resume, renew or release request. For any other operation, Method is empty.
+func ToHTTPRequest(c *api.PipelineRequest) Request {
 	r := Request{Path: "/v1/locks/" + c.Name, Form: url.Values{}, Query: url.Values{}}
 	if c.Kind == "election" {
 		r.Path = "/v1/elections/" + c.Name

@@ -8,13 +8,15 @@ import (
 	"time"
 )
 
-// These constants limit one direction of a connection. A writer blocks once sendBuffer chunks are queued. The buffer
-// is large so that a goroutine rarely blocks in Write while it holds a mutex, which would stop fake time. Slow links
-// get a smaller buffer, because TCP has far less data in flight on them, and a sender that gives up loses the rest.
+// These constants size the send buffer of one direction of a connection. Write blocks when the buffer is full.
+//
+// The buffer is normally large, because a goroutine that blocks in Write while it holds a mutex can stop fake time. A
+// rate-limited link gets a small buffer, because real TCP has far less data in flight on a slow link. A sender that
+// times out there must lose the data that it has not sent yet.
 const (
-	chunkSize      = 32 << 10
-	sendBuffer     = 512 // chunks: 16 MiB at most
-	slowSendBuffer = 8   // chunks, if the link is rate-limited when the connection is opened
+	chunkSize            = 32 << 10
+	sendBufferChunks     = 512 // chunks: 16 MiB at most
+	slowSendBufferChunks = 8   // chunks, if the link is rate-limited when the connection is opened
 )
 
 // These are the initial and maximum delays before data lost on a cut link is sent again. They model TCP's
@@ -35,7 +37,7 @@ type duplex struct {
 	dialer, acceptor         string
 	dialerPipe, acceptorPipe net.Conn    // the network's sides of the two pipes
 	crashed                  atomic.Bool // one endpoint lost power, so its close is not delivered
-	unacked                  atomic.Bool // the other endpoint has sent data since the crash
+	sentSinceCrash           atomic.Bool // the other endpoint has sent data since the crash
 	done                     chan struct{}
 	once                     sync.Once
 }
@@ -73,9 +75,9 @@ func newDuplex(n *Net, dialer, acceptor, addr string) (*duplex, net.Conn, net.Co
 // startForwarding starts the two goroutines for one direction. One reads from the sender, and the other writes to the
 // receiver.
 func (d *duplex) startForwarding(from, to string, src, dst net.Conn) {
-	size := sendBuffer
+	size := sendBufferChunks
 	if d.net.isRateLimited(from, to) {
-		size = slowSendBuffer
+		size = slowSendBufferChunks
 	}
 	queue := make(chan *chunk, size)
 	go func() {
@@ -84,7 +86,7 @@ func (d *duplex) startForwarding(from, to string, src, dst net.Conn) {
 		for {
 			n, err := src.Read(buf[:])
 			if n > 0 {
-				d.unacked.Store(d.crashed.Load())
+				d.sentSinceCrash.Store(d.crashed.Load())
 				d.enqueue(queue, &chunk{bytes.Clone(buf[:n]), d.deliveryTime(from, to)})
 			}
 			if err != nil {
@@ -116,10 +118,10 @@ func (d *duplex) deliverLoop(from, to string, queue <-chan *chunk, dst net.Conn)
 		case <-d.done:
 			return
 		}
-		if !d.wait(time.Until(c.deliverAt)) {
+		if !d.sleepUnlessClosed(time.Until(c.deliverAt)) {
 			return
 		}
-		if !d.waitLink(from, to, len(c.data)) || !d.wait(d.net.reserveBandwidth(from, to, len(c.data))) {
+		if !d.waitForLink(from, to, len(c.data)) || !d.sleepUnlessClosed(d.net.reserveBandwidth(from, to, len(c.data))) {
 			return
 		}
 		if c.data == nil {
@@ -139,7 +141,7 @@ func (d *duplex) deliverLoop(from, to string, queue <-chan *chunk, dst net.Conn)
 		if _, err := dst.Write(c.data); err != nil {
 			// The receiver has closed, or lost the connection in a crash. The sender gets a reset as soon as the
 			// reverse link works.
-			if d.waitLink(to, from, 0) {
+			if d.waitForLink(to, from, 0) {
 				d.reset()
 			}
 			return
@@ -147,21 +149,21 @@ func (d *duplex) deliverLoop(from, to string, queue <-chan *chunk, dst net.Conn)
 	}
 }
 
-// waitLink retries with exponential backoff until the link can carry a write of the given size. It returns false if
+// waitForLink retries with exponential backoff until the link can carry a write of the given size. It returns false if
 // the connection is closed first.
-func (d *duplex) waitLink(from, to string, size int) bool {
+func (d *duplex) waitForLink(from, to string, size int) bool {
 	for rto := initialRTO; ; rto = min(2*rto, maxRTO) {
 		if ok, _ := d.net.canDeliver(from, to); ok && d.net.fitsMTU(from, to, size) {
 			return true
 		}
-		if !d.wait(rto) {
+		if !d.sleepUnlessClosed(rto) {
 			return false
 		}
 	}
 }
 
-// wait sleeps for t. It returns false if the connection is closed first.
-func (d *duplex) wait(t time.Duration) bool {
+// sleepUnlessClosed sleeps for t. It returns false if the connection is closed first.
+func (d *duplex) sleepUnlessClosed(t time.Duration) bool {
 	if t <= 0 {
 		return true
 	}
@@ -197,7 +199,7 @@ func (d *duplex) crashEndpoint(host string) {
 		d.acceptorPipe.Close()
 	}
 	time.AfterFunc(keepAliveTimeout, func() {
-		if !d.unacked.Load() {
+		if !d.sentSinceCrash.Load() {
 			d.reset()
 		}
 	})

@@ -25,7 +25,7 @@ func (h *Host) Name() string { return h.name }
 // Listen listens on ":port" or "name:port". Port 0 selects a free port.
 func (h *Host) Listen(addr string) (net.Listener, error) { return h.net.listen(h.name, addr) }
 
-// Dial connects to "host:port". The connection is refused immediately if there is no listener. While the link is cut
+// Dial connects to "host:port". It fails immediately with ECONNREFUSED if there is no listener. While the link is cut
 // in either direction or the host is down, Dial keeps retrying until ctx is done.
 func (h *Host) Dial(ctx context.Context, addr string) (net.Conn, error) {
 	target, _, err := net.SplitHostPort(addr)
@@ -33,7 +33,7 @@ func (h *Host) Dial(ctx context.Context, addr string) (net.Conn, error) {
 		return nil, fmt.Errorf("sim: dial %q: %w", addr, err)
 	}
 	h.net.mu.Lock()
-	h.net.dials++
+	h.net.dialCount++
 	h.net.mu.Unlock()
 	for wait := initialSYNBackoff; ; wait *= 2 {
 		forwardOK, d1 := h.net.canDeliver(h.name, target)
@@ -54,7 +54,7 @@ func (h *Host) connect(ctx context.Context, target, addr string) (net.Conn, erro
 	h.net.mu.Lock()
 	l := h.net.listeners[addr]
 	h.net.mu.Unlock()
-	if l == nil || h.net.refusesDial(h.name, target) {
+	if l == nil || h.net.rejectsDial(h.name, target) {
 		return nil, dialError(h.name, addr, syscall.ECONNREFUSED)
 	}
 	d, near, far := newDuplex(h.net, h.name, target, addr)

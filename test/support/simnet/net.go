@@ -11,15 +11,15 @@ import (
 // Net is a network of named hosts. All methods may be called at any time from
 // any goroutine.
 type Net struct {
-	mu        sync.Mutex // never held while blocking
-	links     map[link]*linkState
-	listeners map[string]*listener // by "host:port"
-	down      map[string]bool
-	killed    map[string]bool
-	conns     map[*duplex]struct{}
-	nextPort  int
-	closed    bool
-	dials     int
+	mu           sync.Mutex // never held while blocking
+	links        map[link]*linkState
+	listeners    map[string]*listener // by "host:port"
+	crashedHosts map[string]bool
+	killedHosts  map[string]bool
+	conns        map[*duplex]struct{}
+	nextPort     int
+	closed       bool
+	dialCount    int
 }
 
 // link is a directed link between two hosts.
@@ -27,7 +27,7 @@ type link struct{ from, to string }
 
 type linkState struct {
 	cut         bool
-	refuseDials bool // new connections are refused
+	rejectDials bool // new connections are rejected
 	delay       time.Duration
 	mtu         int       // largest write that is delivered, in bytes; 0 means no limit
 	rate        int       // bytes per second; 0 means no limit
@@ -40,12 +40,12 @@ const firstEphemeralPort = 40000
 // New returns a network without faults. Close it when done.
 func New() *Net {
 	return &Net{
-		links:     make(map[link]*linkState),
-		listeners: make(map[string]*listener),
-		down:      make(map[string]bool),
-		killed:    make(map[string]bool),
-		conns:     make(map[*duplex]struct{}),
-		nextPort:  firstEphemeralPort,
+		links:        make(map[link]*linkState),
+		listeners:    make(map[string]*listener),
+		crashedHosts: make(map[string]bool),
+		killedHosts:  make(map[string]bool),
+		conns:        make(map[*duplex]struct{}),
+		nextPort:     firstEphemeralPort,
 	}
 }
 
@@ -67,10 +67,10 @@ func (n *Net) Partition(a string, others ...string) {
 	}
 }
 
-// Refuse makes dials from one host to another fail immediately, like a firewall that rejects connections. Established
+// RejectDials makes dials from one host to another fail immediately, like a firewall that rejects connections. Established
 // connections are unaffected.
-func (n *Net) Refuse(from, to string) {
-	n.updateLink(from, to, func(l *linkState) { l.refuseDials = true })
+func (n *Net) RejectDials(from, to string) {
+	n.updateLink(from, to, func(l *linkState) { l.rejectDials = true })
 }
 
 // LimitMTU makes one direction drop every write larger than mtu bytes. It simulates an MTU black hole, such as a
@@ -86,12 +86,12 @@ func (n *Net) fitsMTU(from, to string, size int) bool {
 	return l == nil || l.mtu == 0 || size <= l.mtu
 }
 
-// HealAll undoes Cut, Refuse and LimitMTU on every link. Delays and bandwidth limits remain.
+// HealAll undoes Cut, [Net.RejectDials] and LimitMTU on every link. Delays and bandwidth limits remain.
 func (n *Net) HealAll() {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	for _, l := range n.links {
-		l.cut, l.refuseDials, l.mtu = false, false, 0
+		l.cut, l.rejectDials, l.mtu = false, false, 0
 	}
 }
 
@@ -142,12 +142,12 @@ func (n *Net) ResetConns(a, b string) {
 // connections fail after keepAliveTimeout. Until Restart, dials to the host hang and data sent to it is not
 // delivered.
 func (n *Net) Crash(host string) {
-	n.stopHost(n.down, host, func(d *duplex) { d.crashEndpoint(host) })
+	n.stopHost(n.crashedHosts, host, func(d *duplex) { d.crashEndpoint(host) })
 }
 
 // Kill simulates the death of the host's process. It closes the host's listeners and connections, and its peers
-// notice immediately. Until Restart, dials to and from the host are refused.
-func (n *Net) Kill(host string) { n.stopHost(n.killed, host, (*duplex).reset) }
+// notice immediately. Until Restart, dials to and from the host fail with ECONNREFUSED.
+func (n *Net) Kill(host string) { n.stopHost(n.killedHosts, host, (*duplex).reset) }
 
 // stopHost adds a host to set, closes its listeners, and calls f for each of its connections.
 func (n *Net) stopHost(set map[string]bool, host string, f func(*duplex)) {
@@ -173,19 +173,19 @@ func (n *Net) stopHost(set map[string]bool, host string, f func(*duplex)) {
 func (n *Net) Restart(host string) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	delete(n.down, host)
-	delete(n.killed, host)
+	delete(n.crashedHosts, host)
+	delete(n.killedHosts, host)
 }
 
-// Dials returns the total number of dials started.
-func (n *Net) Dials() int {
+// DialCount returns the total number of dials started.
+func (n *Net) DialCount() int {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	return n.dials
+	return n.dialCount
 }
 
-// Conns returns the number of open connections, including half-open ones.
-func (n *Net) Conns() int {
+// OpenConnCount returns the number of open connections, including half-open ones.
+func (n *Net) OpenConnCount() int {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return len(n.conns)
@@ -223,7 +223,7 @@ func (n *Net) updateLink(from, to string, f func(*linkState)) {
 func (n *Net) canDeliver(from, to string) (bool, time.Duration) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if n.down[from] || n.down[to] {
+	if n.crashedHosts[from] || n.crashedHosts[to] {
 		return false, 0
 	}
 	if l := n.links[link{from, to}]; l != nil {
@@ -235,15 +235,15 @@ func (n *Net) canDeliver(from, to string) (bool, time.Duration) {
 func (n *Net) isKilled(host string) bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	return n.killed[host]
+	return n.killedHosts[host]
 }
 
-// refusesDial reports whether a dial from one host to another is refused.
-func (n *Net) refusesDial(from, to string) bool {
+// rejectsDial reports whether a dial from one host to another fails with ECONNREFUSED.
+func (n *Net) rejectsDial(from, to string) bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	l := n.links[link{from, to}]
-	return n.killed[from] || l != nil && l.refuseDials
+	return n.killedHosts[from] || l != nil && l.rejectDials
 }
 
 func (n *Net) filterConns(match func(*duplex) bool) []*duplex {
@@ -268,7 +268,7 @@ func (n *Net) listen(host, addr string) (net.Listener, error) {
 	}
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if n.closed || n.down[host] || n.killed[host] {
+	if n.closed || n.crashedHosts[host] || n.killedHosts[host] {
 		return nil, fmt.Errorf("sim: host %s is down", host)
 	}
 	if port == "0" {

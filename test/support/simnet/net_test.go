@@ -85,7 +85,7 @@ func TestDelay_AddsLatencyInOneDirection(t *testing.T) {
 		b.Write([]byte("y"))
 		mustRead(t, a, "y")
 		if d := time.Since(start); d != 70*time.Millisecond {
-			t.Fatalf("the other way was delayed: %v", d)
+			t.Fatalf("the reverse direction was delayed: %v", d)
 		}
 	})
 }
@@ -110,10 +110,10 @@ func TestDial_RefusedWithoutListener_HangsOnCutLink(t *testing.T) {
 	runWithNet(t, func(t *testing.T, n *Net) {
 		start := time.Now()
 		if _, err := n.Host("a").Dial(t.Context(), "b:1"); !errors.Is(err, syscall.ECONNREFUSED) {
-			t.Fatalf("nobody listens: %v", err)
+			t.Fatalf("dial without a listener: %v", err)
 		}
 		if time.Since(start) != 0 {
-			t.Fatal("a refusal took time")
+			t.Fatal("dial without a listener did not fail immediately")
 		}
 		l, _ := n.Host("b").Listen(":1")
 		defer l.Close()
@@ -139,7 +139,7 @@ func TestCrash_HalfOpenConnection_IsResetAfterRestart(t *testing.T) {
 		}
 		a.SetReadDeadline(time.Now().Add(keepAliveTimeout / 2))
 		if _, err := a.Read(make([]byte, 1)); err == nil || !err.(net.Error).Timeout() {
-			t.Fatalf("the other end was told of the crash: %v", err)
+			t.Fatalf("the peer noticed the crash: %v", err)
 		}
 		n.Restart("b")
 		a.SetReadDeadline(time.Time{})
@@ -147,14 +147,14 @@ func TestCrash_HalfOpenConnection_IsResetAfterRestart(t *testing.T) {
 		if _, err := a.Read(make([]byte, 1)); !errors.Is(err, io.EOF) {
 			t.Fatalf("writing to a forgotten connection: %v", err)
 		}
-		if n.Conns() != 0 {
-			t.Fatalf("%d connections left", n.Conns())
+		if n.OpenConnCount() != 0 {
+			t.Fatalf("%d connections left", n.OpenConnCount())
 		}
 	})
 }
 
 func TestCrash_IdleConnection_ClosesAfterKeepAlive(t *testing.T) {
-	for name, sends := range map[string]bool{"idle": false, "with data on the way": true} {
+	for name, sends := range map[string]bool{"idle": false, "with data in flight": true} {
 		t.Run(name, func(t *testing.T) {
 			runWithNet(t, func(t *testing.T, n *Net) {
 				near, _ := connPair(t, n)
@@ -166,7 +166,7 @@ func TestCrash_IdleConnection_ClosesAfterKeepAlive(t *testing.T) {
 				near.SetReadDeadline(start.Add(time.Hour))
 				near.Read(make([]byte, 1))
 				if took := time.Since(start); !sends && took != keepAliveTimeout || sends && took != time.Hour {
-					t.Errorf("the connection ended after %v", took)
+					t.Errorf("the connection closed after %v", took)
 				}
 			})
 		})
@@ -190,7 +190,7 @@ func TestResetConns_ClosesBothEndpoints(t *testing.T) {
 func TestKill_OtherConnectionsDeliverNothingMeanwhile(t *testing.T) {
 	runWithNet(t, func(t *testing.T, n *Net) {
 		a, b := connPair(t, n)
-		n.stopHost(n.killed, "b", func(*duplex) {}) // Kill, before it reaches this connection
+		n.stopHost(n.killedHosts, "b", func(*duplex) {}) // Kill, before it reaches this connection
 		go b.Write([]byte("x"))
 		if _, err := a.Read(make([]byte, 1)); err == nil {
 			t.Error("received data from a killed host")

@@ -49,9 +49,9 @@ func (ca *CA) Pool() *x509.CertPool {
 	return pool
 }
 
-// Server issues a server certificate for localhost and returns it with its private key, both in PEM format. The
+// IssueServerCert issues a server certificate for localhost and returns it with its private key, both in PEM format. The
 // modifiers may change the template before it is signed.
-func (ca *CA) Server(t testing.TB, modifiers ...func(*x509.Certificate)) (cert, key []byte) {
+func (ca *CA) IssueServerCert(t testing.TB, modifiers ...func(*x509.Certificate)) (cert, key []byte) {
 	t.Helper()
 	template := &x509.Certificate{
 		SerialNumber: newSerialNumber(t), Subject: pkix.Name{CommonName: "test server"},
@@ -74,8 +74,8 @@ func (ca *CA) Server(t testing.TB, modifiers ...func(*x509.Certificate)) (cert, 
 	return encodePEM("CERTIFICATE", raw), encodePEM("PRIVATE KEY", keyDER)
 }
 
-// Until returns a modifier that makes a certificate valid for the 24 hours before notAfter.
-func Until(notAfter time.Time) func(*x509.Certificate) {
+// ExpiresAt returns a modifier that makes a certificate valid for the 24 hours before notAfter.
+func ExpiresAt(notAfter time.Time) func(*x509.Certificate) {
 	return func(c *x509.Certificate) { c.NotBefore, c.NotAfter = notAfter.Add(-24*time.Hour), notAfter }
 }
 

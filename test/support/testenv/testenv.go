@@ -42,9 +42,9 @@ func Unavailable(t testing.TB, format string, args ...any) {
 	}
 }
 
-// Cases returns how many cases a randomized or exhaustive test should try: quick by default, and
+// NumCases returns how many cases a randomized or exhaustive test should try: quick by default, and
 // thorough in the end-to-end suite (build tag e2e).
-func Cases(quick, thorough int) int {
+func NumCases(quick, thorough int) int {
 	if e2e {
 		return thorough
 	}
@@ -66,10 +66,10 @@ func SetParallel(n int) {
 	}
 }
 
-// RestoreSignals gives signals their default action in the processes that tests start. Otherwise
+// RestoreIgnoredSignals gives signals their default action in the processes that tests start. Otherwise
 // they inherit what this process ignores: SIGHUP under nohup, and SIGINT and SIGQUIT in a background
 // job of a script.
-func RestoreSignals() {
+func RestoreIgnoredSignals() {
 	for _, s := range []os.Signal{syscall.SIGHUP, syscall.SIGINT, syscall.SIGQUIT} {
 		if signal.Ignored(s) {
 			signal.Notify(make(chan os.Signal, 1), s)

@@ -22,7 +22,7 @@ var simulationMutants = [][]string{
 	{"status: a dead voter delays the others"},
 	{"broken link: no other route to the Raft leader is tried"},
 	{"compaction floor: the log after a snapshot is not kept"},
-	{"bootstrap: agents do not learn that their cluster has shut down"},
+	{"bootstrap: proxies do not learn that their cluster has shut down"},
 	{"lend: a lent connection is not used"},
 	{"stalled leader: a Raft leader that commits nothing does not step down"},
 	{"broken link: a route that loses large packets is kept"},
@@ -30,19 +30,19 @@ var simulationMutants = [][]string{
 }
 
 // mutantsNamed returns the mutants with the given names.
-func mutantsNamed(t *testing.T, names []string) (bugs []*mutant) {
+func mutantsNamed(t *testing.T, names []string) (mutants []*mutant) {
 	t.Helper()
 	for _, name := range names {
 		i := slices.IndexFunc(table, func(m mutant) bool { return m.Name == name })
 		if i < 0 {
 			t.Fatalf("no mutant is named %q", name)
 		}
-		bugs = append(bugs, &table[i])
+		mutants = append(mutants, &table[i])
 	}
-	return bugs
+	return mutants
 }
 
-func TestSearched_NamesExistingMutants(t *testing.T) {
+func TestSimulationMutants_ExistInTable(t *testing.T) {
 	for _, names := range simulationMutants {
 		mutantsNamed(t, names)
 	}

@@ -12,13 +12,13 @@ import (
 )
 
 func TestLoad_InvalidFile_KeepsPreviousKeys(t *testing.T) {
-	ring, err := load([]byte("keys:\n" + fileEntry("web", webKey, "[read]", "[web]")))
+	ring, err := load([]byte("keys:\n" + authFileEntry("web", webKey, "[read]", "[web]")))
 	if err != nil {
 		t.Fatal(err)
 	}
 	web := ring.Find(webKey)
-	for _, broken := range []string{"", "keys: []", "keys:\n" + fileEntry("ops", opsKey, "[read]", "[web]") +
-		fileEntry("short", "x", "[read]", "[web]")} {
+	for _, broken := range []string{"", "keys: []", "keys:\n" + authFileEntry("ops", opsKey, "[read]", "[web]") +
+		authFileEntry("short", "x", "[read]", "[web]")} {
 		if err := ring.Load([]byte(broken)); err == nil {
 			t.Errorf("accepted: %q", broken)
 		}
@@ -29,22 +29,22 @@ func TestLoad_InvalidFile_KeepsPreviousKeys(t *testing.T) {
 }
 
 func TestLoad_PermissionsChanged_CancelsKeyContext(t *testing.T) {
-	before := fileEntry("web", webKey, "[read, write]", "[web, jobs]")
+	before := authFileEntry("web", webKey, "[read, write]", "[web, jobs]")
 	for name, tc := range map[string]struct {
 		after string
 		stays bool
 	}{
 		"nothing changed":            {before, true},
-		"another key came":           {before + fileEntry("ops", opsKey, "[read]", "['*']"), true},
-		"another order":              {fileEntry("ops", opsKey, "[read]", "['*']") + fileEntry("web", webKey, "[write, read]", "[jobs, web]"), true},
+		"another key came":           {before + authFileEntry("ops", opsKey, "[read]", "['*']"), true},
+		"another order":              {authFileEntry("ops", opsKey, "[read]", "['*']") + authFileEntry("web", webKey, "[write, read]", "[jobs, web]"), true},
 		"its digest instead":         {"  - {name: web, sha256: " + digest(webKey) + ", verbs: [read, write], prefixes: [web, jobs]}\n", true},
-		"it is gone":                 {fileEntry("ops", opsKey, "[read]", "['*']"), false},
-		"a verb less":                {fileEntry("web", webKey, "[read]", "[web, jobs]"), false},
-		"a prefix less":              {fileEntry("web", webKey, "[read, write]", "[web]"), false},
-		"every name":                 {fileEntry("web", webKey, "[read, write]", "['*']"), false},
-		"another name":               {fileEntry("www", webKey, "[read, write]", "[web, jobs]"), false},
-		"another key of the name":    {fileEntry("web", otherKey, "[read, write]", "[web, jobs]"), false},
-		"replaced with a second key": {fileEntry("web", otherKey, "[read, write]", "[web, jobs]") + fileEntry("old", webKey, "[read, write]", "[web, jobs]"), false},
+		"it is gone":                 {authFileEntry("ops", opsKey, "[read]", "['*']"), false},
+		"a verb less":                {authFileEntry("web", webKey, "[read]", "[web, jobs]"), false},
+		"a prefix less":              {authFileEntry("web", webKey, "[read, write]", "[web]"), false},
+		"every name":                 {authFileEntry("web", webKey, "[read, write]", "['*']"), false},
+		"another name":               {authFileEntry("www", webKey, "[read, write]", "[web, jobs]"), false},
+		"another key of the name":    {authFileEntry("web", otherKey, "[read, write]", "[web, jobs]"), false},
+		"replaced with a second key": {authFileEntry("web", otherKey, "[read, write]", "[web, jobs]") + authFileEntry("old", webKey, "[read, write]", "[web, jobs]"), false},
 	} {
 		ring, err := load([]byte("keys:\n" + before))
 		if err != nil {
@@ -66,9 +66,9 @@ func TestLoad_PermissionsChanged_CancelsKeyContext(t *testing.T) {
 func TestLoad_ChangedFile_ReportsChangedKeys(t *testing.T) {
 	var got [][]string
 	ring := &keys.Keyring{OnChange: func(ended, added []string) { got = append(got, ended, added) }}
-	web, ops := fileEntry("web", webKey, "[read]", "[web]"), fileEntry("ops", opsKey, "[read]", "[web]")
-	last := fileEntry("ops", webKey, "[read]", "[web]")
-	for _, file := range []string{web + ops, ops + fileEntry("jobs", otherKey, "[read]", "[web]"), last, last,
+	web, ops := authFileEntry("web", webKey, "[read]", "[web]"), authFileEntry("ops", opsKey, "[read]", "[web]")
+	last := authFileEntry("ops", webKey, "[read]", "[web]")
+	for _, file := range []string{web + ops, ops + authFileEntry("jobs", otherKey, "[read]", "[web]"), last, last,
 		last + "    max_leases: 5\n"} {
 		if err := ring.Load([]byte("keys:\n" + file)); err != nil {
 			t.Fatal(err)
@@ -80,7 +80,7 @@ func TestLoad_ChangedFile_ReportsChangedKeys(t *testing.T) {
 }
 
 func TestLoad_QuotaChanged_KeepsKeyContext(t *testing.T) {
-	file := "keys:\n" + fileEntry("web", webKey, "[read, write]", "[web]")
+	file := "keys:\n" + authFileEntry("web", webKey, "[read, write]", "[web]")
 	ring, err := load([]byte(file))
 	if err != nil {
 		t.Fatal(err)
@@ -89,17 +89,17 @@ func TestLoad_QuotaChanged_KeepsKeyContext(t *testing.T) {
 	if err := ring.Load([]byte(file + "    max_leases: 5\n")); err != nil {
 		t.Fatal(err)
 	}
-	if _, quota := before.Quota(); ring.Find(webKey) != before || quota != 5 || before.Context.Err() != nil {
+	if _, quota := before.LeaseQuota(); ring.Find(webKey) != before || quota != 5 || before.Context.Err() != nil {
 		t.Errorf("an open pipeline has a quota of %d, and its life is over: %v", quota, before.Context.Err())
 	}
-	if err := ring.Load([]byte("keys:\n" + fileEntry("ops", opsKey, "[read]", "[web]"))); err != nil ||
+	if err := ring.Load([]byte("keys:\n" + authFileEntry("ops", opsKey, "[read]", "[web]"))); err != nil ||
 		before.Context.Err() == nil {
 		t.Errorf("Load() = %v, want nil and the removed key's context canceled", err)
 	}
 }
 
 func TestKeyring_ConcurrentLoadAndFind(t *testing.T) {
-	both := "keys:\n" + fileEntry("web", webKey, "[read]", "[web]") + fileEntry("ops", opsKey, "[read]", "['*']")
+	both := "keys:\n" + authFileEntry("web", webKey, "[read]", "[web]") + authFileEntry("ops", opsKey, "[read]", "['*']")
 	ring, err := load([]byte(both))
 	if err != nil {
 		t.Fatal(err)
@@ -118,7 +118,7 @@ func TestKeyring_ConcurrentLoadAndFind(t *testing.T) {
 	for i := range 200 {
 		file := both
 		if i%2 == 0 {
-			file = "keys:\n" + fileEntry("web", webKey, "[read]", "[web]")
+			file = "keys:\n" + authFileEntry("web", webKey, "[read]", "[web]")
 		}
 		if err := ring.Load([]byte(file)); err != nil {
 			t.Fatal(err)

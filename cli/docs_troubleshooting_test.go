@@ -18,12 +18,12 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-const onCallPage = "../docs/operations/troubleshooting.md"
+const troubleshootingPage = "../docs/operations/troubleshooting.md"
 
-// onCallSection returns one section of the troubleshooting page.
-func onCallSection(t *testing.T, title string) string {
+// troubleshootingSection returns one section of the troubleshooting page.
+func troubleshootingSection(t *testing.T, title string) string {
 	t.Helper()
-	return readSection(t, onCallPage, title)
+	return readSection(t, troubleshootingPage, title)
 }
 
 // wantRows checks that each word appears, formatted as code, in the first column of exactly one row of the section's
@@ -31,7 +31,7 @@ func onCallSection(t *testing.T, title string) string {
 func wantRows(t *testing.T, title string, words ...string) {
 	t.Helper()
 	rows := map[string]int{}
-	for line := range strings.Lines(onCallSection(t, title)) {
+	for line := range strings.Lines(troubleshootingSection(t, title)) {
 		cells := strings.Split(line, "|")
 		if len(cells) < 4 || slices.ContainsFunc(cells[1:len(cells)-1],
 			func(c string) bool { return strings.TrimSpace(c) == "" }) {
@@ -43,7 +43,7 @@ func wantRows(t *testing.T, title string, words ...string) {
 	}
 	for _, word := range words {
 		if rows[word] != 1 {
-			t.Errorf("%s, %q: %d rows for %s", onCallPage, title, rows[word], word)
+			t.Errorf("%s, %q: %d rows for %s", troubleshootingPage, title, rows[word], word)
 		}
 	}
 	if len(words) == 0 {
@@ -55,10 +55,10 @@ func wantRows(t *testing.T, title string, words ...string) {
 func alertRunbooks(t *testing.T) map[string]string {
 	t.Helper()
 	runbooks := map[string]string{}
-	for _, entry := range strings.Split(onCallSection(t, "Alert runbooks"), "\n### ")[1:] {
+	for _, entry := range strings.Split(troubleshootingSection(t, "Alert runbooks"), "\n### ")[1:] {
 		alert, text, _ := strings.Cut(entry, "\n")
 		if _, duplicate := runbooks[alert]; duplicate {
-			t.Errorf("%s has more than one runbook for %s", onCallPage, alert)
+			t.Errorf("%s has more than one runbook for %s", troubleshootingPage, alert)
 		}
 		runbooks[alert] = strings.TrimSpace(text)
 	}
@@ -66,7 +66,7 @@ func alertRunbooks(t *testing.T) map[string]string {
 }
 
 // The alert carries only an error code, because metrics have no detail message.
-func TestOnCallPage_RejectionAlert_ExplainsEveryCode(t *testing.T) {
+func TestTroubleshootingPage_RejectionAlert_ExplainsEveryCode(t *testing.T) {
 	rules, err := os.ReadFile("../deploy/prometheus/sidelock.rules.yaml")
 	codes := regexp.MustCompile(`sidelock_requests_total\{code=~"([^"]+)"`).FindSubmatch(rules)
 	if err != nil || codes == nil {
@@ -75,13 +75,13 @@ func TestOnCallPage_RejectionAlert_ExplainsEveryCode(t *testing.T) {
 	runbook := alertRunbooks(t)["SidelockRequestsRejected"]
 	for code := range strings.SplitSeq(string(codes[1]), "|") {
 		if !strings.Contains(runbook, "`"+code+"`") {
-			t.Errorf("%s: the runbook of SidelockRequestsRejected does not explain %s", onCallPage, code)
+			t.Errorf("%s: the runbook of SidelockRequestsRejected does not explain %s", troubleshootingPage, code)
 		}
 	}
 }
 
 // Every alert must link to its own runbook, and the page must not describe an alert that does not exist.
-func TestOnCallPage_DocumentsEveryAlert(t *testing.T) {
+func TestTroubleshootingPage_DocumentsEveryAlert(t *testing.T) {
 	raw, err := os.ReadFile("../deploy/prometheus/sidelock.rules.yaml")
 	if err != nil {
 		t.Fatal(err)
@@ -103,9 +103,9 @@ func TestOnCallPage_DocumentsEveryAlert(t *testing.T) {
 		for _, r := range g.Rules {
 			alerts = append(alerts, r.Alert)
 			if runbooks[r.Alert] == "" {
-				t.Errorf("%s has no runbook for %s", onCallPage, r.Alert)
+				t.Errorf("%s has no runbook for %s", troubleshootingPage, r.Alert)
 			}
-			want := strings.TrimPrefix(onCallPage, "..") + "#" + strings.ToLower(r.Alert)
+			want := strings.TrimPrefix(troubleshootingPage, "..") + "#" + strings.ToLower(r.Alert)
 			if url := r.Annotations["runbook_url"]; !strings.HasSuffix(url, want) {
 				t.Errorf("%s: got runbook_url %s, want one that ends in %s", r.Alert, url, want)
 			}
@@ -122,15 +122,15 @@ func TestOnCallPage_DocumentsEveryAlert(t *testing.T) {
 	}
 	for alert := range runbooks {
 		if !slices.Contains(alerts, alert) {
-			t.Errorf("%s has a runbook for %s, which the rules do not define", onCallPage, alert)
+			t.Errorf("%s has a runbook for %s, which the rules do not define", troubleshootingPage, alert)
 		}
 	}
 }
 
 func TestCLIPage_DocumentsEveryExitCode(t *testing.T) {
 	text := readSection(t, cliPage, "Exit codes")
-	for _, code := range []int{ExitOK, ExitFailed, ExitUsage, ExitDegraded, ExitNoLeader, ExitUnknown, ExitHeld,
-		ExitLost, ExitNotExecutable, ExitNotFound, ExitSignal} {
+	for _, code := range []int{ExitOK, ExitFailed, ExitUsage, ExitDegraded, ExitNoLeader, ExitOutcomeUnknown, ExitLockHeld,
+		ExitLockLost, ExitNotExecutable, ExitCommandNotFound, ExitSignalBase} {
 		if !regexp.MustCompile(`(?m)^\| [^|]*\b` + strconv.Itoa(code) + `\b[^|]*\|`).MatchString(text) {
 			t.Errorf("exit code %d has no row", code)
 		}
@@ -157,7 +157,7 @@ func parseSources(t *testing.T, dir string) (files []*ast.File) {
 	return files
 }
 
-func TestOnCallPage_DocumentsEveryPeerRejectionCode(t *testing.T) {
+func TestTroubleshootingPage_DocumentsEveryPeerRejectionCode(t *testing.T) {
 	var codes []string
 	for _, file := range parseSources(t, "../internal/peer") {
 		ast.Inspect(file, func(n ast.Node) bool {
@@ -189,8 +189,8 @@ func mustUnquote(t *testing.T, literal *ast.BasicLit) string {
 
 // Messages that are written at the point where the node stops are found in the source. The others are listed in this
 // test.
-func TestOnCallPage_DocumentsEveryFatalError(t *testing.T) {
-	text := onCallSection(t, "Fatal errors")
+func TestTroubleshootingPage_DocumentsEveryFatalError(t *testing.T) {
+	text := troubleshootingSection(t, "Fatal errors")
 	found := 0
 	for _, dir := range []string{"..", "../raftnode", "../raftnode/internal/membership", "../raftnode/internal/replica",
 		"../internal/store"} {
@@ -199,7 +199,7 @@ func TestOnCallPage_DocumentsEveryFatalError(t *testing.T) {
 				for _, format := range fatalErrorFormats(t, n) {
 					found++
 					if phrase := firstPhrase(format); !strings.Contains(text, phrase) {
-						t.Errorf("%q, of %q, is not on %s", phrase, format, onCallPage)
+						t.Errorf("%q, of %q, is not on %s", phrase, format, troubleshootingPage)
 					}
 				}
 				return true
@@ -211,48 +211,48 @@ func TestOnCallPage_DocumentsEveryFatalError(t *testing.T) {
 	}
 	for phrase, err := range map[string]error{
 		"this node's data cannot be trusted. To fix:":      &store.CorruptError{File: "f"},
-		"does not support mmap":                            &store.DiskError{File: "f", Err: store.ErrNoMap},
+		"does not support mmap":                            &store.DiskError{File: "f", Err: store.ErrMmapUnsupported},
 		"could not be written":                             &store.DiskError{File: "f", Err: syscall.ENOSPC},
 		"a failed write is never retried":                  &store.DiskError{File: "f", Err: syscall.ENOSPC},
-		"could not be read":                                &store.DiskError{File: "f", Read: true, Err: syscall.EIO},
-		"has not completed after 30s: the disk is stalled": &store.StallError{File: "f", What: "a write"},
+		"could not be read":                                &store.DiskError{File: "f", IsRead: true, Err: syscall.EIO},
+		"has not completed after 30s: the disk is stalled": &store.DiskStallError{File: "f", Operation: "a write"},
 		"promised to bootstrap a cluster of":               &bootstrap.ConflictError{},
 		"promise is missing from its data directory":       &bootstrap.LostPromiseError{},
 		"run the release of sidelock that wrote it":        &store.FormatError{File: "f"},
 	} {
 		if !strings.Contains(err.Error(), phrase) {
-			t.Errorf("%q is no word of %T: %v", phrase, err, err)
+			t.Errorf("%q is not in the message of %T: %v", phrase, err, err)
 		}
 		if !strings.Contains(text, phrase) {
-			t.Errorf("%q, of %T, is not on %s", phrase, err, onCallPage)
+			t.Errorf("%q, of %T, is not on %s", phrase, err, troubleshootingPage)
 		}
 	}
 }
 
 // fatalErrorFormats returns the format strings of the errors with which n stops the process.
 func fatalErrorFormats(t *testing.T, n ast.Node) (formats []string) {
-	var ends []ast.Expr
+	var errExprs []ast.Expr
 	switch n := n.(type) {
 	case *ast.CallExpr:
 		if s, ok := n.Fun.(*ast.SelectorExpr); ok &&
 			slices.Contains([]string{"Fatal", "Stop", "stop", "stopWithError", "fail", "report"}, s.Sel.Name) {
-			ends = n.Args
+			errExprs = n.Args
 		}
 	case *ast.CompositeLit:
 		if of, ok := n.Type.(*ast.Ident); ok && (of.Name == "died" || of.Name == "StaleError") {
-			ends = n.Elts
+			errExprs = n.Elts
 		}
 	case *ast.FuncDecl:
 		if slices.Contains([]string{"splitBrainError", "NewReplacedError", "NewCopyError"}, n.Name.Name) { // these errors are fatal too
 			ast.Inspect(n.Body, func(inner ast.Node) bool {
 				if call, ok := inner.(*ast.CallExpr); ok {
-					ends = append(ends, call)
+					errExprs = append(errExprs, call)
 				}
 				return true
 			})
 		}
 	}
-	for _, e := range ends {
+	for _, e := range errExprs {
 		call, ok := e.(*ast.CallExpr)
 		if !ok || len(call.Args) == 0 {
 			continue

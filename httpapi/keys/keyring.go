@@ -17,7 +17,7 @@ import (
 type Keyring struct {
 	// OnChange, if set, is called when a reload changes the keys, with the names of the removed and the added keys. A
 	// modified key appears in both lists, even if only its quota changed.
-	OnChange func(ended, added []string)
+	OnChange func(removed, added []string)
 
 	loadMu sync.Mutex
 	keys   atomic.Value // []*Key
@@ -26,16 +26,16 @@ type Keyring struct {
 // Load replaces all keys with those in the given file content, and cancels the Context of each removed or changed
 // key. On error, the previous keys stay in effect. The error never contains a secret.
 func (r *Keyring) Load(file []byte) error {
-	loaded, err := parseFile(file)
+	loaded, err := parseAuthFile(file)
 	if err != nil {
 		return err
 	}
 	r.loadMu.Lock()
 	defer r.loadMu.Unlock()
-	previous := r.all()
+	previous := r.currentKeys()
 	retained, removed, added := map[*Key]bool{}, []string{}, []string{}
 	for i, k := range loaded {
-		if at := slices.IndexFunc(previous, k.equal); at >= 0 {
+		if at := slices.IndexFunc(previous, k.sameSecretAndPermissions); at >= 0 {
 			old := previous[at]
 			quota := k.maxLeases.Load()
 			if old.maxLeases.Swap(quota) != quota { // update in place, so that open pipelines see it too
@@ -52,7 +52,7 @@ func (r *Keyring) Load(file []byte) error {
 	r.keys.Store(loaded)
 	for _, old := range previous {
 		if !retained[old] {
-			old.cancel()
+			old.cancelContext()
 			removed = append(removed, old.Name)
 		}
 	}
@@ -64,32 +64,32 @@ func (r *Keyring) Load(file []byte) error {
 
 func (k *Key) initContext() {
 	if k.Expires.IsZero() {
-		k.Context, k.cancel = context.WithCancel(context.Background())
+		k.Context, k.cancelContext = context.WithCancel(context.Background())
 	} else {
-		k.Context, k.cancel = context.WithDeadline(context.Background(), k.Expires)
+		k.Context, k.cancelContext = context.WithDeadline(context.Background(), k.Expires)
 	}
 }
 
-// ExpiryWarning returns a message that lists the keys that expire within mtls.ExpiryWarning, with their dates, or ""
+// ExpiryWarning returns a message that lists the keys that expire within mtls.ExpiryWarningPeriod, with their dates, or ""
 // if there are none. A nil Keyring has no keys.
 func (r *Keyring) ExpiryWarning(now time.Time) string {
 	var soon []string
-	for _, k := range r.all() {
-		if left := k.Expires.Sub(now); left > 0 && left < mtls.ExpiryWarning {
+	for _, k := range r.currentKeys() {
+		if left := k.Expires.Sub(now); left > 0 && left < mtls.ExpiryWarningPeriod {
 			soon = append(soon, k.Name+" on "+k.Expires.UTC().Format(time.DateOnly))
 		}
 	}
 	if len(soon) == 0 {
 		return ""
 	}
-	return "API keys expire: " + strings.Join(soon, ", ") +
+	return "API keys are about to expire: " + strings.Join(soon, ", ") +
 		"; issue new keys to their clients, or change `expires` in the auth file"
 }
 
 // Len returns the number of keys. A nil Keyring has no keys.
-func (r *Keyring) Len() int { return len(r.all()) }
+func (r *Keyring) Len() int { return len(r.currentKeys()) }
 
-func (r *Keyring) all() []*Key {
+func (r *Keyring) currentKeys() []*Key {
 	if r == nil {
 		return nil
 	}
@@ -100,7 +100,7 @@ func (r *Keyring) all() []*Key {
 // Find returns the key that a caller presented, or nil if it is unknown. Its timing reveals nothing about the keys,
 // because it always compares all digests in constant time.
 func (r *Keyring) Find(sent string) *Key {
-	sum, keys := sha256.Sum256([]byte(sent)), r.all()
+	sum, keys := sha256.Sum256([]byte(sent)), r.currentKeys()
 	found := -1
 	for i := range keys {
 		found = subtle.ConstantTimeSelect(subtle.ConstantTimeCompare(sum[:], keys[i].digest[:]), i, found)

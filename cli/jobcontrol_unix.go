@@ -1,0 +1,191 @@
+//go:build unix
+
+package cli
+
+import (
+	"os"
+	"os/signal"
+	"syscall"
+	"time"
+
+	"golang.org/x/sys/unix"
+)
+
+// This file implements job control. A command runs in its own process group, which is not the terminal's foreground
+// process group. This process therefore receives Ctrl-C and Ctrl-Z, and forwards them.
+//
+// If the command reads from the terminal, as an editor or a password prompt does, the kernel stops it with SIGTTIN or
+// SIGTTOU. This process then moves the command's process group to the foreground and resumes it.
+//
+// Whenever the terminal suspends this process, the command is suspended too. A suspended supervisor could not
+// terminate the command before the lock expires.
+
+// notifyForwardedSignals returns a channel of the signals, other than SIGINT and SIGTERM, that are forwarded to the
+// command, and a function that stops their delivery. A signal that was ignored when this process started remains
+// ignored, by the command as well.
+func notifyForwardedSignals() (<-chan os.Signal, func()) {
+	ch := make(chan os.Signal, 16)
+	for _, s := range []os.Signal{syscall.SIGHUP, syscall.SIGQUIT, syscall.SIGUSR1, syscall.SIGUSR2, syscall.SIGWINCH,
+		syscall.SIGTSTP} {
+		if !signal.Ignored(s) {
+			signal.Notify(ch, s)
+		}
+	}
+	// A write to a closed stderr must not kill this process before the command. The command's own handling of SIGPIPE
+	// is unaffected.
+	drop := make(chan os.Signal, 1)
+	signal.Notify(drop, syscall.SIGPIPE)
+	return ch, func() { signal.Stop(ch); signal.Stop(drop) }
+}
+
+// notifySuspendSignals returns a channel that receives Ctrl-Z, and a function that stops the delivery. It receives nothing
+// in a container's init process, which cannot be suspended.
+func notifySuspendSignals() (<-chan os.Signal, func()) {
+	ch := make(chan os.Signal, 1)
+	if os.Getpid() != 1 && !signal.Ignored(syscall.SIGTSTP) {
+		signal.Notify(ch, syscall.SIGTSTP)
+	}
+	return ch, func() { signal.Stop(ch) }
+}
+
+// ignoreSIGTTOU makes this process ignore SIGTTOU. With stty tostop, the kernel sends that signal to a background
+// process that writes to the terminal. While the command is in the foreground, printing a message would thus
+// suspend this process, which could then not terminate the command in time.
+//
+// The command must not inherit the ignored signal; see catchSIGTTOU.
+func ignoreSIGTTOU() { signal.Ignore(syscall.SIGTTOU) }
+
+// catchSIGTTOU undoes ignoreSIGTTOU, so that the next child starts with the default action for SIGTTOU. A child
+// inherits an ignored signal, and signal.Reset does not change that. A caught signal, however, reverts to its
+// default action in the child, so catchSIGTTOU installs a handler.
+func catchSIGTTOU() {
+	if signal.Ignored(syscall.SIGTTOU) {
+		signal.Notify(make(chan os.Signal, 1), syscall.SIGTTOU)
+	}
+}
+
+// jobControl manages this process's controlling terminal, if it has one.
+type jobControl struct {
+	tty               *os.File
+	childInForeground bool // the command's group owns the terminal
+}
+
+func openJobControl() jobControl {
+	tty, err := os.OpenFile("/dev/tty", os.O_RDWR|unix.O_NOCTTY, 0)
+	if err != nil {
+		return jobControl{}
+	}
+	return jobControl{tty: tty}
+}
+
+// close makes this process's group the foreground group again.
+func (j *jobControl) close() {
+	if j.tty != nil {
+		j.reclaimTerminal()
+		j.tty.Close()
+	}
+}
+
+// moveToForeground moves the process group pgid to the terminal's foreground, and reports whether it is there now. It
+// gives the terminal away only if this process has it, and never takes it from another job.
+func (j *jobControl) moveToForeground(pgid int) bool {
+	if j.tty == nil {
+		return false
+	}
+	switch foreground, err := unix.IoctlGetInt(int(j.tty.Fd()), unix.TIOCGPGRP); {
+	case err != nil:
+		return false
+	case foreground == pgid:
+		return true
+	case foreground != unix.Getpgrp():
+		return false
+	}
+	j.childInForeground = j.setForeground(pgid)
+	return j.childInForeground
+}
+
+// reclaimTerminal makes this process's group the foreground group again.
+func (j *jobControl) reclaimTerminal() {
+	if j.childInForeground {
+		j.setForeground(unix.Getpgrp())
+		j.childInForeground = false
+	}
+}
+
+// setForeground sets the foreground process group. It must be called after ignoreSIGTTOU, because calling it from the
+// background raises SIGTTOU.
+func (j *jobControl) setForeground(pgid int) bool {
+	return unix.IoctlSetPointerInt(int(j.tty.Fd()), unix.TIOCSPGRP, pgid) == nil
+}
+
+// forwardSignal forwards a signal to the command.
+func (g *supervisor) forwardSignal(ch *childProcess, s os.Signal) {
+	if s == syscall.SIGTSTP {
+		g.suspend(ch)
+		return
+	}
+	ch.signal(s)
+}
+
+// resumeOrSuspendJob reacts to the signal s having suspended the command. If the command tried to use the terminal,
+// it is moved to the foreground and resumed. If that is impossible, or if the user pressed Ctrl-Z, this process
+// suspends itself too, so that the shell sees a stopped job.
+func (g *supervisor) resumeOrSuspendJob(ch *childProcess, s syscall.Signal) {
+	switch {
+	case s == syscall.SIGTTIN || s == syscall.SIGTTOU:
+		if g.jobControl.moveToForeground(ch.pgid) {
+			ch.signalGroup(syscall.SIGCONT)
+		} else {
+			g.suspend(ch) // until the shell moves this job to the foreground
+		}
+	case s == syscall.SIGTSTP && g.jobControl.childInForeground:
+		g.suspend(ch)
+	}
+	// Any other stop signal was sent to the command alone, and its sender will resume it.
+}
+
+// suspend stops the command and then this process's own process group, as Ctrl-Z does. When the shell resumes
+// this process, suspend resumes the command, but only if the lock is still held.
+//
+// There may be no shell to resume the job, as under ssh -t. Both processes then continue after a second, because
+// the lock would otherwise be held forever.
+func (g *supervisor) suspend(ch *childProcess) {
+	if os.Getpid() == 1 {
+		return // a container's init process cannot be suspended
+	}
+	ch.signalAll(syscall.SIGSTOP)
+	wasForeground := g.jobControl.childInForeground
+	g.jobControl.reclaimTerminal()
+	start := time.Now()
+	suspendOwnProcessGroup()
+	// This check takes into account everything that the sidecar sent during the suspension.
+	if g.lossCause() != nil {
+		g.suspendedFor = time.Since(start)
+		return
+	}
+	if wasForeground {
+		g.jobControl.moveToForeground(ch.pgid)
+	}
+	ch.signalAll(syscall.SIGCONT)
+}
+
+// suspendTimeout is how long this process waits for a stop signal that it sent to itself to take effect.
+const suspendTimeout = time.Second
+
+// suspendOwnProcessGroup stops the process group of this process, and returns when it is resumed.
+//
+// It sends a job control signal rather than SIGSTOP. The kernel discards job control signals for an orphaned
+// process group, which no shell could resume. In that case suspendOwnProcessGroup returns after suspendTimeout.
+//
+// The signal is SIGTTIN rather than SIGTSTP, because the Go runtime keeps catching SIGTSTP once signal.Notify has
+// been called for it.
+func suspendOwnProcessGroup() {
+	resumed := make(chan os.Signal, 1)
+	signal.Notify(resumed, syscall.SIGCONT)
+	defer signal.Stop(resumed)
+	_ = syscall.Kill(0, syscall.SIGTTIN)
+	select {
+	case <-resumed:
+	case <-time.After(suspendTimeout): // the stop takes effect asynchronously, if at all
+	}
+}

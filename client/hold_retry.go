@@ -1,0 +1,110 @@
+package client
+
+import (
+	"errors"
+	"time"
+
+	"github.com/sidelock/sidelock/api"
+)
+
+const (
+	// localReconnectInterval is the longest time between attempts to reach a local sidecar that is restarting.
+	localReconnectInterval = 20 * time.Millisecond
+	// requeueBackoff is how long an acquire of several locks stays out of the queues after its wait has timed out. The
+	// pause lets other clients acquire those of the locks that are free.
+	requeueBackoff = time.Second
+)
+
+// retryOrFail schedules a retry of a failed request after a backoff. If the error is final, it fails the acquire
+// or cancels the grant instead. The caller must hold connManager.mu.
+func (h *hold) retryOrFail(req *pipelineRequest, err error) {
+	if !h.failUnlessRetryable(err) {
+		return
+	}
+	if errors.Is(err, ErrTooManyRequests) && h.phase == phaseHeld && h.remainingValidity(h.client.now()) < h.ttl/2 {
+		h.sendRenewal(req.pipeline)
+	}
+	if req != nil && isRetryable(err) {
+		h.connManager.failOver(req.pipeline)
+	}
+	h.consecutiveFailures++
+	d := min(h.maxRetryDelay(true), retryBackoff(h.consecutiveFailures, err))
+	if isWaitTimeout(err) {
+		d = requeueBackoff
+	} else {
+		h.client.reportRetry(err)
+	}
+	time.AfterFunc(d, func() {
+		h.connManager.mu.Lock()
+		defer h.connManager.mu.Unlock()
+		h.sendAcquireOrResume()
+	})
+}
+
+// maxRetryDelay returns the maximum delay before the hold's next request. responded tells whether the sidecar responded
+// to the last attempt.
+//
+// A sidecar may ask for a long delay with Retry-After. A held resource could expire in that time, and a non-blocking
+// acquire would exceed its retry timeout, so both have a lower limit. The limit is lowest if a local sidecar does not
+// respond, because that sidecar is probably restarting and will be back soon.
+func (h *hold) maxRetryDelay(responded bool) time.Duration {
+	switch {
+	case h.phase == phaseHeld && !responded && !h.client.sidecarIsRemote:
+		return localReconnectInterval
+	case h.phase == phaseHeld:
+		return max(initialBackoff, h.remainingValidity(h.client.now())/4)
+	case h.noWait:
+		return max(minBackoff, h.remainingRetryTime())
+	}
+	return forever
+}
+
+// remainingRetryTime returns how much longer a non-blocking acquire may retry.
+func (h *hold) remainingRetryTime() time.Duration {
+	return h.client.retryTimeout - h.client.now().since(h.startedAt)
+}
+
+// failUnlessRetryable decides what a failed request or pipeline means for the hold, and reports whether to retry. It fails a
+// pending acquire that cannot be retried, and cancels a held resource if err shows that it is lost. The caller must
+// hold connManager.mu.
+func (h *hold) failUnlessRetryable(err error) (retry bool) {
+	switch h.phase {
+	case phaseWaiting:
+		leaseEnded := errorCode(err) == api.CodeLeaseEnded || isWaitTimeout(err) && !h.noWait
+		mayRetry := (leaseEnded || isRetryable(err)) && !isLeaseReleasedError(err)
+		if !mayRetry || h.noWait && h.remainingRetryTime() <= 0 {
+			h.failAcquire(err)
+			return false
+		}
+		if leaseEnded { // start over with a new lease
+			h.cancelRequests()
+			h.leaseID, h.queuePosition = newLeaseID(), 0
+		}
+		h.lastErr = err
+		return true
+	case phaseHeld:
+		return !h.cancelIfLost(err)
+	}
+	return false
+}
+
+// sendRenewal sends a single renewal request to extend the deadline. It is the fallback when the sidecar rejects a resume
+// request because it is overloaded. The renewal can still succeed, because the sidecar reserves capacity for renewals.
+func (h *hold) sendRenewal(p *pipeline) {
+	r := h.requestTemplate
+	r.pipelineOp, r.leaseID, r.form = "renew", h.leaseID, nil
+	if p.ctx.Err() != nil || p.unaryMode {
+		return
+	}
+	p.enqueue(&pipelineRequest{payload: r.pipelinePayload(), priority: priorityNormal, onResponse: func(msg *pipelineMessage) {
+		switch {
+		case msg == nil || h.phase != phaseHeld:
+		case msg.Status >= 400:
+			h.cancelIfLost(msg.toError(h.describeOperation()))
+		case msg.Token != h.token:
+			h.releaseRecreatedLease()
+		default:
+			h.confirmValidUntil(deadline{msg.sentAt, min(msg.ValidFor.Duration(), h.ttl)})
+		}
+	}})
+}

@@ -1,0 +1,220 @@
+package httpapi
+
+import (
+	"time"
+
+	"github.com/sidelock/sidelock/api"
+	"github.com/sidelock/sidelock/lease"
+	"github.com/sidelock/sidelock/raftnode/locks"
+)
+
+// The functions in this file convert the node's results to the types of package api.
+
+// mapSlice applies fn to each element of list. It never returns nil, because omitzero would drop a nil list from the
+// response.
+func mapSlice[A, B any](list []A, fn func(*A) B) []B {
+	out := make([]B, len(list))
+	for i := range list {
+		out[i] = fn(&list[i])
+	}
+	return out
+}
+
+// nilIfZero returns nil for the zero value and a pointer to v otherwise.
+func nilIfZero[T comparable](v T) *T {
+	var zero T
+	if v == zero {
+		return nil
+	}
+	return &v
+}
+
+func millis(d time.Duration) api.Milliseconds { return api.MillisecondsOf(d) }
+
+func toMetadata(pairs []lease.MetadataPair) map[string]string {
+	if len(pairs) == 0 {
+		return nil // encoded as {}
+	}
+	m := make(map[string]string, len(pairs))
+	for _, p := range pairs {
+		m[p.Key] = p.Value
+	}
+	return m
+}
+
+func toLockGrant(name string, out locks.TimedResult) any {
+	return &api.LockGrant{
+		Name: name, State: "held", Lease: string(out.Lease), Owner: out.Owner, Token: uint64(out.Token),
+		Limit: nilIfZero(int(out.HolderLimit)),
+		TTL:   millis(out.TTL), ValidFor: millis(out.ValidFor),
+	}
+}
+
+func toCandidacy(name string, out locks.TimedResult) any {
+	c := &api.Candidacy{
+		Name: name, State: "standby", Lease: string(out.Lease), Owner: out.Owner, Value: out.ClaimValue,
+		Token: nilIfZero(uint64(out.Token)),
+		TTL:   millis(out.TTL), ValidFor: millis(out.ValidFor), Position: int(out.QueuePosition),
+	}
+	if out.State == lease.ClaimHolding {
+		c.State = "leading"
+	}
+	return c
+}
+
+func toForceReleaseResponse(name string, out *locks.TimedResult) *api.ForceReleaseResponse {
+	return &api.ForceReleaseResponse{Name: name, State: "force_released", Owner: out.Owner, Token: uint64(out.Token),
+		FreeIn: millis(out.FreeIn)}
+}
+
+func toLeaseGrant(out *locks.TimedResult) *api.LeaseGrant {
+	return &api.LeaseGrant{
+		Lease: string(out.Lease), Owner: out.Owner, TTL: millis(out.TTL), ValidFor: millis(out.ValidFor),
+		Claims: toClaims(out.Claims),
+	}
+}
+
+func toLease(id lease.ID, info *lease.Result) *api.Lease {
+	return &api.Lease{
+		Lease: string(id), Explicit: info.ExplicitLease, Owner: info.Owner, TTL: millis(info.TTL),
+		ExpiresIn: millis(info.RemainingTTL),
+		Metadata:  toMetadata(info.Metadata), Claims: toClaims(info.Claims),
+	}
+}
+
+func toClaims(list []lease.Claim) (claims api.Claims) {
+	for _, p := range list {
+		held := api.HeldClaim{Name: p.Name, Token: uint64(p.Token)}
+		switch {
+		case p.State == lease.ClaimWaiting:
+			claims.Waiting = append(claims.Waiting, api.PendingClaim{Kind: resourceKindOf(p.Kind).name, Name: p.Name, Position: int(p.QueuePosition)})
+		case p.State != lease.ClaimHolding:
+		case p.Kind == lease.KindElection:
+			claims.Elections = append(claims.Elections, held)
+		default:
+			claims.Locks = append(claims.Locks, held)
+		}
+	}
+	return claims
+}
+
+// toHolderSummary converts a holder to the short form used in error responses. toHolderDetail adds more fields.
+func toHolderSummary(h *lease.Holder) api.Holder {
+	return api.Holder{
+		Owner: h.Owner, Token: uint64(h.Token), Limit: nilIfZero(int(h.HolderLimit)), HeldFor: heldFor(h),
+		ExpiresIn: millis(h.ExpiresIn),
+		Metadata:  toMetadata(h.Metadata), EndReason: endReason(h),
+	}
+}
+
+// heldFor returns how long a holder has held its lock.
+//
+// It uses this sidecar's wall clock, because the cluster's own clock stops while there is no Raft leader. The wall
+// clock may be behind that of the node that made the grant, so the duration by the cluster's clock serves as a lower
+// bound.
+func heldFor(h *lease.Holder) api.Milliseconds {
+	return millis(max(h.HeldFor, time.Since(time.UnixMicro(h.GrantedAtMicros))))
+}
+
+func toHolderDetail(h *lease.Holder) api.Holder {
+	out := toHolderSummary(h)
+	out.GrantInfo = new(toGrantInfo(h))
+	return out
+}
+
+func toGrantInfo(h *lease.Holder) api.GrantInfo {
+	return api.GrantInfo{GrantedAt: time.UnixMicro(h.GrantedAtMicros), LastRenewedAgo: millis(h.LastRenewedAgo), ViaNode: h.ViaNode}
+}
+
+// endReason returns the reason why a holder's grant was terminated, or "" if the grant is active. A terminated holder
+// can still be listed, because the lock stays unavailable until it may safely be granted again.
+func endReason(h *lease.Holder) string {
+	if h.EndReason == lease.NotEnded {
+		return ""
+	}
+	return h.EndReason.String()
+}
+
+func toLock(info *lease.ResourceInfo) api.Lock {
+	l := api.Lock{
+		Name: info.Name, State: "free", Limit: nilIfZero(int(info.HolderLimit)), Holders: mapSlice(info.Holders, toHolderDetail),
+		Index: info.Index,
+		Queue: mapSlice(info.Queue, func(w *lease.Holder) api.Waiter {
+			return api.Waiter{Owner: w.Owner, Limit: nilIfZero(int(w.HolderLimit)), Waited: millis(w.WaitedFor)}
+		}),
+	}
+	if len(info.Holders) > 0 {
+		l.State = "held"
+	}
+	if info.Round != nil {
+		l.Round = toRound(info.Round)
+	}
+	if s := info.LockValue; s != nil {
+		l.ValueInfo = toValueInfo(s.Version, s.Size)
+	}
+	return l
+}
+
+func toRound(r *lease.Round) *api.Round {
+	out := &api.Round{Name: r.Name, State: r.State.String(), Attempt: r.Attempt, Owner: r.Owner, ViaNode: r.ViaNode,
+		StartedAt: time.UnixMicro(r.StartedAt), PreviousOwner: r.PreviousOwner}
+	finishedAt := time.Now()
+	if r.State != lease.RoundStateRunning {
+		finishedAt = time.UnixMicro(r.EndedAt)
+	}
+	out.Duration = millis(finishedAt.Sub(out.StartedAt))
+	if r.State == lease.RoundStateDone || r.State == lease.RoundStateFailed {
+		out.ExitCode = new(int(r.ExitCode))
+	}
+	if r.NextRunAtMicros != 0 {
+		out.NextRunAt = new(time.UnixMicro(r.NextRunAtMicros))
+	}
+	return out
+}
+
+// toLockSummary converts a lock to the short form used in lists.
+func toLockSummary(info *lease.ResourceInfo) api.Lock {
+	l := toLock(info)
+	l.Queue, l.HolderCount, l.QueueLength = nil, new(int(info.HolderCount)), new(int(info.QueueLength))
+	return l
+}
+
+func toElection(info *lease.ResourceInfo) api.Election {
+	e := api.Election{Name: info.Name, Index: info.Index, Candidates: mapSlice(info.Queue, toCandidate)}
+	if len(info.Holders) > 0 {
+		h := &info.Holders[0]
+		e.Leader = &api.Leader{
+			Owner: h.Owner, Value: h.ClaimValue, Token: uint64(h.Token), HeldFor: heldFor(h), ExpiresIn: millis(h.ExpiresIn),
+			Metadata: toMetadata(h.Metadata), GrantInfo: toGrantInfo(h), EndReason: endReason(h),
+		}
+	}
+	return e
+}
+
+func toCandidate(w *lease.Holder) api.Candidate {
+	return api.Candidate{Owner: w.Owner, Value: w.ClaimValue, Waited: millis(w.WaitedFor), Metadata: toMetadata(w.Metadata),
+		ViaNode: w.ViaNode}
+}
+
+func toElectionSummary(info *lease.ResourceInfo) api.Election {
+	e := toElection(info)
+	e.Candidates, e.CandidateCount = nil, new(int(info.QueueLength))
+	return e
+}
+
+func toHistoryEvent(p *lease.Event) api.HistoryEvent {
+	at := time.UnixMicro(p.WallMicros)
+	out := api.HistoryEvent{
+		Event: p.Type.String(), Owner: p.Owner, Token: uint64(p.Token), At: at, ViaNode: p.ViaNode, Message: p.Message,
+		// Use this sidecar's wall clock, because cluster time stands still while there is no Raft leader.
+		Ago:       millis(time.Since(at)),
+		ValueInfo: toValueInfo(p.LockValueVersion, p.LockValueSize),
+	}
+	switch p.Type {
+	case lease.EventGranted:
+		out.Waited = new(millis(p.WaitedFor))
+	case lease.EventReleased, lease.EventExpired, lease.EventDisconnected, lease.EventForceReleased:
+		out.Waited, out.HeldFor, out.LastRenewedAgo = new(millis(p.WaitedFor)), new(millis(p.HeldFor)), new(millis(p.LastRenewedAgo))
+	}
+	return out
+}

@@ -1,0 +1,182 @@
+package httpapi
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"strconv"
+	"time"
+
+	"github.com/sidelock/sidelock/api"
+	"github.com/sidelock/sidelock/httpapi/keys"
+	"github.com/sidelock/sidelock/lease"
+	"github.com/sidelock/sidelock/raftnode"
+	"github.com/sidelock/sidelock/raftnode/locks"
+)
+
+// RequestTimeout is the time allowed for one request, in addition to any wait that the client asked for. It includes
+// internal retries while there is no Raft leader.
+const RequestTimeout = 5 * time.Second
+
+// newTimeoutContext returns a context that times out after RequestTimeout plus the requested wait. For a blocking request, it
+// is also canceled when the caller's key is revoked or changed.
+func (req *request) newTimeoutContext() (context.Context, context.CancelFunc) {
+	ctx := req.httpReq.Context()
+	if req.params.wait > 0 && req.clientMayRetry() {
+		ctx = locks.WithRetryableCancel(ctx)
+	}
+	ctx, cancel := context.WithTimeout(ctx, RequestTimeout+req.params.wait)
+	if req.key == keys.Unrestricted || req.params.wait == 0 {
+		return ctx, cancel
+	}
+	stop := context.AfterFunc(req.key.Context, cancel)
+	return ctx, func() { stop(); cancel() }
+}
+
+// executeCommand runs a command, sets the index header and returns the result. A rejection by the state machine is returned
+// as a problem.
+func (req *request) executeCommand(c lease.Command) (locks.TimedResult, *problem) {
+	ctx, cancel := req.newTimeoutContext()
+	defer cancel()
+	out, err := req.proposeCommand(ctx, c)
+	// Revoking the API key cancels a waiting acquire, and the node then withdraws any grant that it made meanwhile.
+	// The result must therefore not be reported, even if it shows a grant.
+	if req.params.wait > 0 && req.apiKeyRevoked() {
+		return out, req.keyRevokedProblem()
+	}
+	p := req.resultToProblem(&out, err)
+	if p == nil {
+		req.setIndexHeader(out.Index)
+	}
+	return out, p
+}
+
+// authorizeCommand returns a problem if the caller's API key does not have the verb that the command needs. This check
+// is independent of the verbs that the route requires. On success, it marks the request as proposed and creates its
+// audit entry.
+//
+// It must be called before every command that is passed to the node.
+func (req *request) authorizeCommand(c *lease.Command) *problem {
+	needs := needsWrite
+	if c.Op == lease.OpConfigure || c.Op == lease.OpForceRelease && c.Lease == "" {
+		needs = needsAdmin
+	}
+	if p := req.requireVerb(needs); p != nil {
+		return p
+	}
+	req.commandProposed, req.lease, req.pendingAudit = true, c.Lease, req.newAuditEntry(c)
+	return nil
+}
+
+// proposeCommand authorizes a command, passes it to the node, waits for the result and writes it to the audit log.
+func (req *request) proposeCommand(ctx context.Context, c lease.Command) (out locks.TimedResult, err error) {
+	if p := req.authorizeCommand(&c); p != nil {
+		return locks.TimedResult{}, &raftnode.Error{Code: p.code, Detail: p.detail}
+	}
+	switch {
+	case c.Op == lease.OpAcquire && c.Kind == lease.KindLock:
+		out, err = req.api.node.AcquireUntil(ctx, c, req.params.wait, nil)
+	case c.Op == lease.OpRenew && req.params.wait > 0:
+		out, err = req.api.node.RenewUntilChange(ctx, c, req.params.wait)
+	default:
+		out, err = req.api.node.Do(ctx, c)
+	}
+	req.pendingAudit.logResult(&out, err)
+	if c.Op == lease.OpForceRelease && err == nil && out.Code == lease.OK {
+		req.api.log.Info("grant force-released", resourceKindOf(c.Kind).name, c.Name, "owner", out.Owner, "fencing_token", uint64(out.Token),
+			"message", c.Message, "immediate", c.FreeImmediately, "key", req.key.Name)
+	}
+	return out, err
+}
+
+// resultToProblem converts an error from the node, or a rejection by the state machine, to a problem. It returns nil
+// on success. The problem points to a copy of the result, so that out does not escape to the heap.
+func (req *request) resultToProblem(out *locks.TimedResult, err error) *problem {
+	switch {
+	case err != nil:
+		return req.errToProblem(err)
+	case out.Code != lease.OK:
+		result := out.Result
+		return &problem{code: out.Code, param: out.InvalidParam, result: &result, lockNames: req.params.lockNames}
+	}
+	return nil
+}
+
+// executeQuery runs a query. If the request has an index parameter, it blocks until there is a change. A rejection is
+// returned as a problem.
+func (req *request) executeQuery(query lease.Query) (lease.QueryResult, *problem) {
+	ctx, cancel := req.newTimeoutContext()
+	defer cancel()
+	var result lease.QueryResult
+	var info locks.ReadInfo
+	var err error
+	if req.params.given.has(paramIndex) {
+		watch, p := req.acquireLimiterSlot(req.api.limits.WatchLimiter, detailTooManyWatches)
+		if p != nil {
+			return result, p
+		}
+		defer watch.Release()
+		result, info, err = req.api.node.BlockingQuery(ctx, query, req.params.consistency, req.params.index, req.params.wait)
+	} else {
+		result, info, err = req.api.node.Query(ctx, query, req.params.consistency)
+	}
+	if err != nil {
+		return result, req.errToProblem(err)
+	}
+	if req.params.wait > 0 && req.apiKeyRevoked() { // a local read returns no error when it is canceled
+		return result, req.keyRevokedProblem()
+	}
+	req.setReadHeaders(info)
+	if result.Code == lease.OK {
+		return result, nil
+	}
+	rejection := cmp.Or(result.Lease, &lease.Result{Code: result.Code})
+	rejection.Index = result.Index
+	if result.Resource != nil {
+		rejection.Holders = result.Resource.Holders
+	}
+	return result, &problem{code: result.Code, result: rejection}
+}
+
+// setReadHeaders sets the index header and, for a local read, the staleness header. If a response needs several
+// reads, it reports the index of the first and the maximum staleness.
+func (req *request) setReadHeaders(info locks.ReadInfo) {
+	h := req.ginCtx.Writer.Header()
+	if _, set := h[indexHeader]; !set {
+		req.setIndexHeader(info.Index)
+	}
+	if req.params.consistency == locks.Local {
+		req.maxStaleness = max(req.maxStaleness, info.Staleness)
+		h[stalenessHeader] = []string{strconv.FormatInt(req.maxStaleness.Milliseconds(), 10)}
+	}
+}
+
+// keyRevokedProblem returns the problem for a blocking request whose API key was revoked or changed.
+func (req *request) keyRevokedProblem() *problem {
+	p := req.problemOrOutcomeUnknown(api.CodeUnauthenticated)
+	p.detail = "the API key expired, was removed, or had its permissions changed while the request was waiting"
+	return p
+}
+
+func (req *request) errToProblem(err error) *problem {
+	switch {
+	case req.httpReq.Context().Err() != nil:
+		return &problem{code: codeClientGone}
+	case req.params.wait > 0 && req.apiKeyRevoked():
+		return req.keyRevokedProblem()
+	}
+	if e, ok := errors.AsType[*raftnode.Error](err); ok {
+		if _, known := errorCodeTable[e.Code]; known {
+			p := &problem{code: e.Code, detail: e.Detail}
+			if e.Code == raftnode.OutcomeUnknown {
+				p.lease = req.lease
+			}
+			return p
+		}
+	}
+	req.api.log.Error("request failed with unexpected error", "op", req.route.operationID, "err", err)
+	if errors.Is(err, context.DeadlineExceeded) {
+		return req.problemOrOutcomeUnknown(raftnode.NoQuorum)
+	}
+	return req.problemOrOutcomeUnknown(api.CodeInternal)
+}

@@ -1,0 +1,61 @@
+package lease
+
+// QueryType is the type of a query.
+type QueryType uint8
+
+// The query types. Their numeric values are sent between nodes, so they must never be changed or reused.
+const (
+	QueryResource      QueryType = 1 // returns one resource in Resource
+	QueryList          QueryType = 2 // returns a page of resources, sorted by name, in Resources
+	QueryLease         QueryType = 3 // returns one lease in Lease
+	QueryHistory       QueryType = 4 // returns one resource, and its events in History and AbnormalEvents
+	QueryClaimsViaNode QueryType = 5 // counts the claims made through the node called Name
+	QueryBarrier       QueryType = 6 // returns no data; used to confirm that the Raft leader has a quorum
+)
+
+// Query is a read-only request to the state. It needs no log entry.
+type Query struct {
+	Type  QueryType
+	Kind  ResourceKind
+	Name  string
+	Lease ID
+	// Token applies to QueryResource. If it is not 0, the result lists only the current holder with this token. If
+	// there is no such holder, the result has the code StaleToken.
+	Token          Token
+	Prefix         string // QueryList
+	StartAfter     string // QueryList: only names greater than this one
+	PageSize       int    // QueryList: 1 to MaxListLimit
+	OnlyInUse      bool   // QueryList: omit idle resources that are retained for their history
+	OnlyWithRounds bool   // QueryList: only locks with rounds
+	// WithLockValues includes the data of lock values in the result. In a QueryList, it also omits the locks that have
+	// no value.
+	WithLockValues bool
+	// WithTaggedHolders applies to a QueryList that has WithLockValues set. It adds the locks that have no value but
+	// have a tagged holder, that is, a holder that set [Command.ClaimValue] when it acquired the lock.
+	WithTaggedHolders bool
+}
+
+// QueryResult is the result of a Query as of log index Index.
+type QueryResult struct {
+	Code           Code
+	Index          uint64      // index of the last log entry included
+	Now            ClusterTime // cluster time from which its durations are calculated
+	Resource       *ResourceInfo
+	Resources      []ResourceInfo
+	NextPageCursor string  // last name of this page, if there are more pages
+	Lease          *Result // QueryLease: the lease, or how it ended
+
+	History         []Event // QueryHistory: the last HistoryLength events, oldest first
+	AbnormalEvents  []Event // QueryHistory: the last events other than ordinary grants and releases
+	ClaimCount      int     // QueryClaimsViaNode: number of holding or waiting claims
+	LockValuesIndex uint64  // QueryList: log index of the last change to any lock with a value
+}
+
+// LastChangeIndex returns the log index of the last change to the data in the result. It returns false if that data
+// does not support blocking queries.
+func (r *QueryResult) LastChangeIndex() (uint64, bool) {
+	if r.Resource != nil {
+		return r.Resource.Index, true
+	}
+	return r.LockValuesIndex, r.LockValuesIndex != 0
+}

@@ -1,0 +1,229 @@
+package lease
+
+import (
+	"cmp"
+	"fmt"
+	"strings"
+	"time"
+	"unicode"
+	"unicode/utf8"
+)
+
+// ValidationError describes an invalid parameter. A nil *ValidationError means that the input is valid.
+type ValidationError struct {
+	Code   Code
+	Param  string
+	Detail string
+}
+
+func (e *ValidationError) Error() string { return string(e.Code) + ": " + e.Param + ": " + e.Detail }
+
+// ValidateName checks the name of a lock or an election: a letter or digit, then up to 127 of
+// [A-Za-z0-9._:-].
+func ValidateName(name string) *ValidationError {
+	ok := len(name) >= 1 && len(name) <= MaxNameLen && isAlphanumeric(name[0])
+	for i := 0; ok && i < len(name); i++ {
+		ok = isAlphanumeric(name[i]) || strings.IndexByte("._:-", name[i]) >= 0
+	}
+	if !ok {
+		return &ValidationError{InvalidName, "name", fmt.Sprintf(
+			"name must be a letter or digit followed by up to %d characters from A-Z a-z 0-9 . _ : -",
+			MaxNameLen-1)}
+	}
+	return nil
+}
+
+// ValidateLeaseID checks the syntax of a lease ID, whether sidelock or a client generated it.
+func ValidateLeaseID(id ID) *ValidationError {
+	ok := len(id) >= MinLeaseIDLen && len(id) <= MaxLeaseIDLen
+	for i := 0; ok && i < len(id); i++ {
+		ok = isAlphanumeric(id[i]) || id[i] == '_' || id[i] == '-'
+	}
+	if !ok {
+		return &ValidationError{InvalidLease, "lease", fmt.Sprintf(
+			"lease ID must be %d to %d random characters from A-Z a-z 0-9 _ - (got %d)", MinLeaseIDLen, MaxLeaseIDLen,
+			len(id))}
+	}
+	return nil
+}
+
+// textRule specifies the allowed length of a string parameter in bytes, and the error to report.
+type textRule struct {
+	code           Code
+	param          string
+	minLen, maxLen int
+}
+
+var (
+	ownerRule      = textRule{InvalidOwner, "owner", 1, MaxOwnerLen}
+	claimValueRule = textRule{InvalidValue, "value", 0, MaxClaimValueBytes}
+	messageRule    = textRule{InvalidMessage, "message", 0, MaxMessageLen}
+	apiKeyNameRule = textRule{InvalidRequest, "account", 0, MaxAPIKeyNameLen}
+	roundNameRule  = textRule{InvalidRound, "round", 1, MaxRoundNameLen}
+	nodeNameRule   = textRule{InvalidRequest, "node", 0, MaxOwnerLen}
+)
+
+func (r *textRule) validate(s string, allowed charsetFunc) *ValidationError {
+	if len(s) < r.minLen || len(s) > r.maxLen || !allowed(s) {
+		return &ValidationError{r.code, r.param,
+			fmt.Sprintf("%s must be %d to %d bytes of printable UTF-8", r.param, r.minLen, r.maxLen)}
+	}
+	return nil
+}
+
+// ValidateOwner checks the name of a lease's owner: 1 to MaxOwnerLen bytes of printable UTF-8.
+func ValidateOwner(owner string) *ValidationError { return ownerRule.validate(owner, isPrintableUTF8) }
+
+// ValidateClaimValue checks the value of a claim, such as the address that a candidate publishes.
+func ValidateClaimValue(value string) *ValidationError {
+	return claimValueRule.validate(value, isPrintableUTF8)
+}
+
+// ValidateMessage checks the explanation given for a forced release.
+func ValidateMessage(message string) *ValidationError {
+	return messageRule.validate(message, isPrintableUTF8)
+}
+
+// ValidateTTL checks that a TTL is between MinTTL and MaxTTL. The cluster's settings may impose a higher minimum on
+// new leases.
+func ValidateTTL(ttl time.Duration) *ValidationError {
+	if ttl < MinTTL || ttl > MaxTTL {
+		return &ValidationError{InvalidTTL, "ttl", fmt.Sprintf("ttl must be from %v to %v", MinTTL, MaxTTL)}
+	}
+	return nil
+}
+
+// ValidateHolderLimit checks the maximum number of holders that a request allows. A limit of 0 is valid and requests a
+// shared lock.
+func ValidateHolderLimit(limit uint32) *ValidationError {
+	if limit > MaxHolders {
+		return &ValidationError{InvalidLimit, "limit", fmt.Sprintf("limit must be from 1 to %d", MaxHolders)}
+	}
+	return nil
+}
+
+// ValidateRoundName checks the name of a round: 1 to MaxRoundNameLen bytes of printable UTF-8.
+func ValidateRoundName(name string) *ValidationError {
+	return roundNameRule.validate(name, isPrintableUTF8)
+}
+
+// ValidateMetadata checks that the pairs are sorted, unique, printable and within MaxMetadataBytes.
+func ValidateMetadata(pairs []MetadataPair) *ValidationError {
+	return validateMetadata(pairs, isPrintableUTF8)
+}
+
+func validateMetadata(pairs []MetadataPair, allowed charsetFunc) *ValidationError {
+	invalid := func(format string, args ...any) *ValidationError {
+		return &ValidationError{InvalidMetadata, "metadata", fmt.Sprintf(format, args...)}
+	}
+	if n := metadataBytes(pairs); n > MaxMetadataBytes {
+		return invalid("keys and values must total at most %d bytes, got %d", MaxMetadataBytes, n)
+	}
+	for i, p := range pairs {
+		if p.Key == "" || !allowed(p.Key) || !allowed(p.Value) {
+			return invalid("keys and values must be printable UTF-8, and keys must not be empty")
+		}
+		if i > 0 && pairs[i-1].Key >= p.Key {
+			return invalid("keys must be sorted and unique")
+		}
+	}
+	return nil
+}
+
+func isAlphanumeric(b byte) bool {
+	return b >= 'a' && b <= 'z' || b >= 'A' && b <= 'Z' || b >= '0' && b <= '9'
+}
+
+// charsetFunc reports whether a string contains only allowed characters.
+type charsetFunc func(string) bool
+
+// isControlFreeUTF8 reports whether s is valid UTF-8 without control characters. Apply uses this check rather than
+// isPrintableUTF8 because Apply must give the same result in every build. The set of characters that Go considers
+// printable grows with each Unicode version.
+func isControlFreeUTF8(s string) bool {
+	return utf8.ValidString(s) &&
+		!strings.ContainsFunc(s, func(r rune) bool { return r < 0x20 || r >= 0x7f && r < 0xa0 })
+}
+
+// isPrintableUTF8 reports whether s is UTF-8 with only printable characters. Requests are checked with it
+// before they are proposed.
+func isPrintableUTF8(s string) bool {
+	return utf8.ValidString(s) && !strings.ContainsFunc(s, func(r rune) bool { return !unicode.IsPrint(r) })
+}
+
+func metadataBytes(pairs []MetadataPair) int {
+	n := 0
+	for _, p := range pairs {
+		n += len(p.Key) + len(p.Value)
+	}
+	return n
+}
+
+func (c *Command) validateOpenSession() *ValidationError {
+	return nodeNameRule.validate(c.NodeName, isControlFreeUTF8)
+}
+
+func (c *Command) validateConfigure() *ValidationError {
+	if c.MinToken > maxToken {
+		return &ValidationError{Code: InvalidToken, Param: "token"}
+	}
+	return nil
+}
+
+func (c *Command) validateCreateLease() *ValidationError {
+	if c.LockDelay != 0 && (c.LockDelay < 0 || c.LockDelay >= c.TTL) {
+		return &ValidationError{Code: InvalidTTL, Param: "ttl"}
+	}
+	return cmp.Or(ValidateLeaseID(c.Lease), ownerRule.validate(c.Owner, isControlFreeUTF8), ValidateTTL(c.TTL),
+		validateMetadata(c.Metadata, isControlFreeUTF8), apiKeyNameRule.validate(c.APIKeyName, isControlFreeUTF8))
+}
+
+// validateLeaseOp validates OpRenewLease and OpRevokeLease, which target a whole lease.
+func (c *Command) validateLeaseOp() *ValidationError {
+	return cmp.Or(ValidateLeaseID(c.Lease), messageRule.validate(c.Message, isControlFreeUTF8))
+}
+
+func (c *Command) validateAcquire() *ValidationError {
+	if c.Kind == KindElection && c.HolderLimit != 1 {
+		return &ValidationError{Code: InvalidLimit, Param: "limit"}
+	}
+	if c.ReclaimRevoked && c.Round != nil {
+		return &ValidationError{Code: InvalidRound, Param: "round"}
+	}
+	return cmp.Or(c.validateResourceAndLease(), ownerRule.validate(c.Owner, isControlFreeUTF8), ValidateTTL(c.TTL),
+		ValidateHolderLimit(c.HolderLimit),
+		c.validateRound(), validateMetadata(c.Metadata, isControlFreeUTF8),
+		claimValueRule.validate(c.ClaimValue, isControlFreeUTF8),
+		apiKeyNameRule.validate(c.APIKeyName, isControlFreeUTF8), c.validateMultiLock(), c.validateNewLockValue())
+}
+
+// validateClaimOp validates the operations that target a lease's existing claim on one resource.
+func (c *Command) validateClaimOp() *ValidationError {
+	if c.SpecifiedFields&FieldClaimValue != 0 && c.Kind != KindElection { // only a candidate may change its claim value
+		return &ValidationError{Code: InvalidRequest, Param: "value"}
+	}
+	return cmp.Or(c.validateResourceAndLease(), claimValueRule.validate(c.ClaimValue, isControlFreeUTF8))
+}
+
+func (c *Command) validateForceRelease() *ValidationError {
+	return cmp.Or(validateResourceKind(c.Kind), ValidateName(c.Name),
+		messageRule.validate(c.Message, isControlFreeUTF8))
+}
+
+func (c *Command) validateRenewals() *ValidationError {
+	if len(c.Renewals) > MaxRenewalsPerCommand {
+		return &ValidationError{Code: InvalidRequest, Param: "leases"}
+	}
+	return nil
+}
+
+func (c *Command) validateResourceAndLease() *ValidationError {
+	return cmp.Or(validateResourceKind(c.Kind), ValidateName(c.Name), ValidateLeaseID(c.Lease))
+}
+
+func validateResourceKind(kind ResourceKind) *ValidationError {
+	if !kind.isValid() {
+		return &ValidationError{Code: InvalidRequest, Param: "space"}
+	}
+	return nil
+}

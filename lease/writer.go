@@ -1,0 +1,198 @@
+package lease
+
+import (
+	"time"
+
+	"github.com/tidwall/btree"
+)
+
+// stateWriter is the layer that updates the tables and the data derived from them: sizes, counts and deadline indexes.
+type stateWriter struct {
+	deduplicator
+	totals usageTotals
+	// claimsByAPIKey counts what an API key's quota limits: explicit leases, and claims that are holding, waiting or
+	// revoked. An implicit lease counts only through its claims.
+	claimsByAPIKey     apiKeyUsage[string]
+	roundsByAPIKey     apiKeyUsage[string] // number of locks with a round history
+	valueBytesByAPIKey apiKeyUsage[string] // bytes of lock values
+	holderLimits       holderLimitIndex
+	roundExpiries      *btree.BTreeG[deadline] // when each lock's round history is evicted
+}
+
+// usageTotals holds totals over the whole state.
+type usageTotals struct {
+	heldByKind   [2]int // resources that have a holder: locks, then elections
+	waiterCount  int    // waiting claims
+	stateBytes   uint64 // size of leases and claims
+	historyBytes uint64 // size of resource histories
+	valueBytes   int    // size of lock values
+}
+
+// addResource adds a resource to the totals, or subtracts it if sign is -1.
+func (u *usageTotals) addResource(kind ResourceKind, res *resource, sign int) {
+	if res.holderCount > 0 {
+		u.heldByKind[kind-KindLock] += sign
+	}
+	u.waiterCount += sign * res.waiterCount
+	u.historyBytes += uint64(sign) * uint64(len(res.recentHistory)) // a negative sign wraps around, which subtracts
+}
+
+// apiKeyUsage counts how much of something each API key uses. Only keys that have a quota are counted. The counts are
+// derived from the tables and are not part of a snapshot.
+type apiKeyUsage[K string | apiKeyHash] map[K]int
+
+// add adds n to the count of an API key, unless the key is the zero value.
+func (a apiKeyUsage[K]) add(keyName K, n int) {
+	if keyName == *new(K) {
+		return
+	}
+	if a[keyName] += n; a[keyName] == 0 {
+		delete(a, keyName)
+	}
+}
+
+// addClaim adds a new claim to a lease. The caller must store the claim and the lease.
+func (s *stateWriter) addClaim(r *leaseRecord, cl *claim) {
+	cl.id, cl.lease, cl.enqueuedAt = s.nextSerial(), r.id, s.clock
+	s.totals.stateBytes += cl.accountedBytes()
+	s.claimsByAPIKey.add(cl.apiKeyName, +1)
+	r.claims = r.claims.with(cl.id)
+}
+
+// setClaimDeadline sets a claim's own deadline and stores the claim. A deadline of 0 means that the claim expires
+// with its lease.
+func (s *stateWriter) setClaimDeadline(cl *claim, until ClusterTime) {
+	s.clearClaimDeadline(cl)
+	if cl.expiresAt = until; until > 0 {
+		s.deadlines.Set(deadline{at: until, claimID: cl.id})
+	}
+	if cl.endReason != NotEnded {
+		s.revokedClaims.Set(cl.revokedKey())
+	}
+	s.claims.Set(cl.id, *cl)
+}
+
+// refreshClaimDeadline stores a claim after a command has shown that it is still needed, and sets or clears the claim's
+// own deadline.
+//
+// When a sidecar crashes, the requests that were waiting for a lock through it should leave the queue quickly. An
+// implicit lease simply expires in that case; see effectiveTTL. An explicit lease may not, because its client can keep
+// renewing it for the sake of other resources. Its claim therefore gets a separate deadline, WaiterTTL from now, which
+// the sidecar must keep extending. The deadline is cleared once the lock has been granted and the grant has been
+// reported to a client.
+func (s *stateWriter) refreshClaimDeadline(r *leaseRecord, cl *claim) {
+	until := ClusterTime(0)
+	if r.explicit && cl.kind == KindLock && !cl.grantReportedToAny() {
+		until = s.clock.Add(WaiterTTL)
+	}
+	s.setClaimDeadline(cl, until)
+}
+
+func (s *stateWriter) clearClaimDeadline(cl *claim) {
+	if cl.expiresAt > 0 {
+		s.deadlines.Delete(deadline{at: cl.expiresAt, claimID: cl.id})
+	}
+}
+
+func (s *stateWriter) deleteClaim(cl claim) {
+	if cl.expiresAt > 0 {
+		s.clearClaimDeadline(&cl)
+		s.revokedClaims.Delete(cl.revokedKey())
+	}
+	s.claims.Delete(cl.id)
+	s.totals.stateBytes -= cl.accountedBytes()
+	s.claimsByAPIKey.add(cl.apiKeyName, -1)
+}
+
+// deleteLease removes a lease that has no claims left, without leaving a tombstone.
+func (s *stateWriter) deleteLease(r *leaseRecord) {
+	s.leases.Delete(r.id)
+	s.clearDeadlines(r)
+	s.totals.stateBytes -= r.accountedBytes()
+	s.claimsByAPIKey.add(r.apiKeyName, -1)
+}
+
+// tombstoneLease removes a lease that has no claims left and adds a tombstone, from which the former holder can learn
+// why the lease is gone. last is one of the claims that the lease had, or the zero value. For an implicit lease, it
+// supplies the tombstone's token and API key.
+func (s *stateWriter) tombstoneLease(r *leaseRecord, last *claim, reason EndReason) {
+	s.deleteLease(r)
+	if r.explicit {
+		s.addTombstone(hashLease(r.id), reason, 0, r.apiKeyName)
+	} else {
+		s.addTombstone(hashLease(r.id), reason, last.token, last.apiKeyName)
+	}
+}
+
+// addTombstone records the end of a lease or a grant. The tombstone counts toward the given API key.
+func (s *stateWriter) addTombstone(lease leaseHash, reason EndReason, token Token, keyName string) {
+	s.tombstones.add(tombstone{lease, s.clock, token, hashAPIKeyName(keyName), reason})
+}
+
+// evictRetainedData deletes expired tombstones and round histories. It then deletes idle resources, oldest first, until
+// their number and the total size of histories are within their limits.
+func (s *stateWriter) evictRetainedData() {
+	s.tombstones.evictBefore(s.clock - ClusterTime(TombstoneTTL))
+	s.evictRoundHistories()
+	for uint64(s.idleResources.Len()) > s.settings.MaxIdleResources || s.idleResources.Len() > 0 &&
+		s.totals.historyBytes > s.settings.maxHistoryBytes() {
+		_, k, _ := s.idleResources.PopMin()
+		s.evictResource(k)
+	}
+}
+
+// extendLease renews a lease to expire d from now. Callers may move the deadline to an earlier time only if no client
+// relies on the old one, as is the case while the lease is waiting.
+func (s *stateWriter) extendLease(r *leaseRecord, d time.Duration) {
+	s.clearDeadlines(r)
+	s.storeLease(r, d)
+}
+
+// storeLease stores a lease that expires d from now.
+func (s *stateWriter) storeLease(r *leaseRecord, d time.Duration) {
+	r.deadline, r.renewedAt = s.clock.Add(d), s.clock
+	r.id = s.leases.Set(*r)
+	s.deadlines.Set(deadline{at: r.deadline, lease: r.id})
+	if r.lockDelay > 0 {
+		s.deadlines.Set(r.lockDelayStart())
+	}
+}
+
+// storeResource stores a resource after a change to its holders, queue or value. If the resource has neither holders
+// nor waiters, it is marked as idle and goes to the back of the eviction order.
+func (s *stateWriter) storeResource(k resourceKey, res resource) {
+	res.index = s.index
+	if res.idleSerial != 0 {
+		s.idleResources.Delete(res.idleSerial)
+		res.idleSerial = 0
+	}
+	if !res.inUse() {
+		res.idleSerial = s.nextSerial()
+		s.idleResources.Set(res.idleSerial, k)
+	}
+	resources := s.resourcesOfKind(k.kind)
+	before := resources.decodeRow(k.name, resources.Set(k.name, res))
+	s.totals.addResource(k.kind, &before, -1)
+	s.totals.addResource(k.kind, &res, +1)
+}
+
+func (s *stateWriter) nextSerial() uint64 {
+	s.lastSerial++
+	return s.lastSerial
+}
+
+// Fixed sizes that are charged against Settings.MaxStateBytes, so that many small leases and claims also reach that
+// limit. Replicas must agree on these constants, so changing one requires a new feature level.
+const (
+	leaseOverheadBytes = 160
+	claimOverheadBytes = 240
+	roundHistoryBytes  = 1536 // per lock, regardless of the length of round names and owners
+)
+
+func (r *leaseRecord) accountedBytes() uint64 {
+	return uint64(leaseOverheadBytes + len(r.id) + len(r.owner) + metadataBytes(r.metadata))
+}
+
+func (cl *claim) accountedBytes() uint64 {
+	return uint64(claimOverheadBytes + len(cl.name) + len(cl.owner) + len(cl.value) + metadataBytes(cl.metadata))
+}

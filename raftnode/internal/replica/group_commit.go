@@ -1,0 +1,262 @@
+package replica
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/hashicorp/raft"
+	"github.com/sidelock/sidelock/lease"
+)
+
+// Limits and timeouts for batching commands into log entries.
+const (
+	// maxEntriesInFlight is the number of log entries that may be proposed but not yet applied.
+	maxEntriesInFlight = 1
+	// noLingerBatchSize is the size of recent batches up to which the leader does not wait for more commands.
+	noLingerBatchSize = 2
+	// lingerTimeout is how long the leader waits for a batch to grow to the size of recent ones.
+	lingerTimeout = 400 * time.Microsecond
+	// largeWriteLingerTimeout is how long the leader delays a large write in case an ordinary command arrives.
+	largeWriteLingerTimeout = 3 * time.Millisecond
+	// enqueueTimeout is how long the leader waits for raft to accept an entry.
+	enqueueTimeout = 2 * time.Second
+	// commitIndexBroadcastDelay is how long the leader must be idle before it sends the commit index in a separate
+	// request.
+	commitIndexBroadcastDelay = 10 * time.Millisecond
+)
+
+// Intervals and timeouts for advancing cluster time.
+const (
+	// clockReadInterval is how often the leader advances cluster time while leases exist. It must be shorter than
+	// maxClockStep, or cluster time would fall behind.
+	clockReadInterval = 250 * time.Millisecond
+	// diskStallTimeout is how long cluster time keeps advancing while the leader waits for an entry to commit.
+	diskStallTimeout = 2 * time.Second
+	// emptyEntryInterval is the longest time between log entries while leases exist. If no command arrives, the leader
+	// writes an empty entry to record cluster time.
+	emptyEntryInterval = 5 * time.Second
+	// idleEmptyEntryInterval replaces emptyEntryInterval when there are no leases but retained data has yet to expire.
+	// It limits how much elapsed time a failover can lose, which would delay that expiry.
+	idleEmptyEntryInterval = time.Hour
+)
+
+// runProposalLoop proposes batches until ctx is done or the term is over.
+func (l *LeaderTerm) runProposalLoop(ctx context.Context) {
+	defer l.deliveryWG.Wait()
+	defer l.queue.Close(ErrNotLeader)
+	timer := time.NewTimer(0)
+	defer timer.Stop()
+	idle := time.NewTimer(commitIndexBroadcastDelay)
+	defer idle.Stop()
+	for {
+		wait, propose, armed := l.nextWakeup()
+		if armed {
+			timer.Reset(wait)
+		} else {
+			timer.Stop()
+		}
+		tick := false
+		select {
+		case <-ctx.Done():
+			return
+		case <-l.termCtx.Done():
+			return
+		case <-l.entryApplied:
+			idle.Reset(commitIndexBroadcastDelay)
+			continue
+		case <-idle.C:
+			if len(l.inFlightSem) == 0 { // otherwise raft is about to send the commit index anyway
+				l.broadcastCommitIndex()
+			}
+			continue
+		case <-timer.C:
+			if !propose {
+				continue // nextWakeup reads the clock
+			}
+			tick = true
+		case <-l.queue.Ready():
+		}
+		if !l.acquireInFlightSlot(ctx) {
+			return
+		}
+		l.waitForFullerBatch(ctx)
+		batch := l.queue.TakeBatch()
+		l.targetBatchSize = max(len(batch), l.targetBatchSize*7/8)
+		if len(batch) == 0 && !tick {
+			<-l.inFlightSem
+			continue
+		}
+		l.proposeBatch(batch)
+	}
+}
+
+// acquireInFlightSlot blocks until fewer than maxEntriesInFlight entries are in flight, and takes a slot. Under load,
+// the next batch grows in the meantime. It returns false if ctx is done or the term is over.
+//
+// It keeps advancing cluster time while it waits. With a slow disk, the leader spends most of its time here, and
+// leases would otherwise last several times their TTL. However, renewals are waiting in the queue too, and their
+// leases must not expire because the disk has stalled. Cluster time therefore stops once the wait exceeds
+// diskStallTimeout.
+func (l *LeaderTerm) acquireInFlightSlot(ctx context.Context) bool {
+	select {
+	case l.inFlightSem <- struct{}{}:
+		return true
+	default:
+	}
+	ticker := time.NewTicker(clockReadInterval)
+	defer ticker.Stop()
+	for ticks := 0; ; {
+		select {
+		case <-ctx.Done():
+			return false
+		case <-l.termCtx.Done():
+			return false
+		case l.inFlightSem <- struct{}{}:
+			return true
+		case <-ticker.C:
+			if ticks++; ticks <= int(diskStallTimeout/clockReadInterval) {
+				l.advanceClusterTime()
+			}
+		}
+	}
+}
+
+// waitForFullerBatch waits up to lingerTimeout for the queue to reach the size of recent batches. Clients that have
+// just received a response tend to send their next command soon, and one full log entry is cheaper than several small
+// ones.
+//
+// If only large writes are queued and they have just been passed over, it instead waits up to largeWriteLingerTimeout
+// for one ordinary command. That command would otherwise have to wait until the large write is committed.
+func (l *LeaderTerm) waitForFullerBatch(ctx context.Context) {
+	wanted, timeout := l.targetBatchSize, lingerTimeout
+	if l.queue.IsLargeWriteDeferred() {
+		wanted, timeout = 1, largeWriteLingerTimeout
+	} else if l.targetBatchSize <= noLingerBatchSize {
+		return
+	}
+	timer := time.NewTimer(timeout)
+	defer timer.Stop()
+	select {
+	case <-l.queue.NotifyAtLen(wanted):
+	case <-timer.C:
+	case <-ctx.Done():
+	}
+}
+
+// broadcastCommitIndex sends the commit index to all other members. On its own, raft sends it only with the next entry
+// or after commitTimeout. Until then, followers would not apply the last entry, so their events and local reads would
+// lag.
+func (l *LeaderTerm) broadcastCommitIndex() {
+	for _, s := range l.Instance.servers() {
+		if s.ID != l.Instance.id {
+			l.Instance.wg.Go(func() { l.SendCommitIndex(s.ID) })
+		}
+	}
+}
+
+// SendCommitIndex sends the commit index to a member and waits for the response. It ignores failures, because raft
+// sends the commit index again later.
+func (l *LeaderTerm) SendCommitIndex(to raft.ServerID) {
+	l.Instance.Transport.SendCommitIndex(to, l.Term, l.Instance.CommitIndex())
+}
+
+// nextWakeup returns how long the proposal loop may sleep if no command arrives. If propose is true, the loop must
+// then propose an empty entry to advance the replicated cluster time. If armed is false, it may sleep indefinitely.
+//
+// While leases exist, an entry is due when the earliest one expires. One is also due every emptyEntryInterval, so that
+// little cluster time is lost if all nodes restart. In between, the loop wakes up every clockReadInterval only to
+// read the clock; see [leaderClock.advance]. Without leases, an entry is needed only to expire retained data.
+func (l *LeaderTerm) nextWakeup() (wait time.Duration, propose, armed bool) {
+	deadline, ok := l.fsm.nextDeadline()
+	if !ok {
+		cleanup := lease.ClusterTime(l.fsm.nextCleanupTime.Load())
+		if cleanup <= l.lastProposedTime { // no cleanup is pending, or its entry is already proposed
+			return 0, false, false
+		}
+		return l.leaderClock.durationUntil(min(cleanup, l.lastProposedTime.Add(idleEmptyEntryInterval))), true, true
+	}
+	due := l.lastProposedTime.Add(emptyEntryInterval)
+	if deadline > l.lastProposedTime { // otherwise the entry that expires it is already proposed
+		due = min(due, deadline)
+	}
+	wait = max(due.Sub(l.advanceClusterTime()), 0)
+	return min(wait, clockReadInterval), wait <= clockReadInterval, true
+}
+
+// proposeBatch stamps a batch with the current cluster time and proposes it as one log entry. The batch must be
+// complete. A command that arrived after the time was read would have its TTL counted from before its arrival, and
+// its lease could expire early.
+func (l *LeaderTerm) proposeBatch(batch []*Proposal) {
+	size := 0
+	for _, p := range batch {
+		size += len(p.Command)
+	}
+	start := time.Now()
+	// Check for other entries in flight before checking for leases, because such an entry could create a lease.
+	alone := len(l.inFlightSem) == 1
+	if _, leases := l.fsm.nextDeadline(); alone && !leases {
+		l.leaderClock.advanceUnbounded()
+	}
+	l.lastProposedTime = l.advanceClusterTime()
+	data := lease.AppendEntryHeader(make([]byte, 0, size+32), l.Term, l.lastProposedTime, time.Now().UnixMicro(), len(batch))
+	for _, p := range batch {
+		data = append(data, p.Command...)
+	}
+	l.Instance.inFlightSince.Store(&start)
+	future := l.raft.Apply(data, enqueueTimeout)
+	l.deliveryWG.Add(1)
+	go func() {
+		defer l.deliveryWG.Done()
+		l.deliverResults(batch, future)
+		l.recorder.RecordBatchSize(len(batch))
+		l.recorder.RecordCommitDuration(time.Since(start).Seconds())
+	}()
+}
+
+// deliverResults waits for an entry to be applied and passes each command's result to its proposal.
+func (l *LeaderTerm) deliverResults(batch []*Proposal, future raft.ApplyFuture) {
+	err := failOnShutdown(future, l.raftShutdownCh).Error() // after a shutdown the outcome is unknown
+	l.Instance.inFlightSince.Store(nil)
+	<-l.inFlightSem
+	var results []lease.Result
+	if err == nil {
+		switch response := future.Response().(type) {
+		case []lease.Result:
+			results = response
+		case error:
+			err = response // this node could not apply the entry, but other nodes may have
+		}
+		if results == nil && err == nil {
+			err = ErrNotLeader // the state machine ignored the entry because of its term
+		}
+	} else {
+		err = classifyApplyError(err)
+	}
+	if err != nil {
+		l.cancelTerm()
+		for _, p := range batch {
+			p.OnResult(lease.Result{}, err)
+		}
+		return
+	}
+	l.entryApplied.Notify()
+	for i, p := range batch {
+		if left := results[i].RemainingBeforeRenewal; left > 0 {
+			l.recorder.RecordRenewalMargin(float64(left) / float64(results[i].TTL))
+		}
+		p.OnResult(results[i], nil)
+	}
+}
+
+// classifyApplyError wraps ErrNotApplied around the raft errors that prove an entry was not accepted. raft returns
+// ErrRaftShutdown both before and after accepting an entry, so in that case the outcome is unknown.
+func classifyApplyError(err error) error {
+	switch {
+	case errors.Is(err, raft.ErrNotLeader), errors.Is(err, raft.ErrEnqueueTimeout),
+		errors.Is(err, raft.ErrLeadershipTransferInProgress):
+		return fmt.Errorf("%w: %w", ErrNotApplied, err)
+	}
+	return err
+}
