@@ -71,7 +71,8 @@ type hostEnv struct {
 	outgoingAddr  func(join []string) (netip.Addr, error)
 	isLocalAddr   func(netip.Addr) bool // reports whether the address is assigned to this machine
 	isTerminal    func(io.Writer) bool  // reports whether the writer is a terminal
-	timeZone      *time.Location        // time zone for output
+	timeZone      *time.Location        // time zone of this process, used for output
+	timeZoneFile  string                // defines the machine's time zone, which $TZ does not affect
 	clientOptions []client.Option       // test overrides applied to every client
 }
 
@@ -84,7 +85,8 @@ func Main(args, env []string, stdout, stderr io.Writer, app App) int {
 	defer stopDelivery()
 	return runCommandLine(args, &invocation{
 		app: app, env: newEnvironment(env), stdin: os.Stdin,
-		host:   hostEnv{hostname: os.Hostname, outgoingAddr: outgoingAddr, isLocalAddr: isLocalAddr, isTerminal: isTerminal, timeZone: time.Local},
+		host: hostEnv{hostname: os.Hostname, outgoingAddr: outgoingAddr, isLocalAddr: isLocalAddr, isTerminal: isTerminal,
+			timeZone: time.Local, timeZoneFile: "/etc/localtime"},
 		stdout: stdout, stderr: stderr, shutdownSignals: signals, exit: os.Exit,
 	})
 }

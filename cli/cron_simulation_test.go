@@ -210,7 +210,7 @@ func (y *cronSim) startRun(h *cronHost, minute *int64, retries int) {
 	s := &simRun{host: h, retries: retries, lease: lease.ID(fmt.Sprintf("start-%032d", y.serial))}
 	s.LockNames, s.OncePer, s.MaxAttempts = []string{"nightly"}, y.line.fields, 1
 	now := h.localTime(y.now)
-	if err := s.chooseRound(&invocation{}, now); err != nil {
+	if err := s.chooseRound(&invocation{host: hostEnv{timeZone: h.zone}}, now); err != nil {
 		y.t.Fatal(err)
 	}
 	if minute != nil && cmp.Or(y.names[*minute], s.round.name) != s.round.name {

@@ -27,15 +27,11 @@ func (r *runCommand) chooseRound(c *invocation, now time.Time) error {
 		return c.flagError("round", "contradicts --once-per, which derives the name of the round from its schedule")
 	case r.OncePer != "":
 		flag = "once-per"
-		times, err := parseSchedule(r.OncePer)
-		if _, parseErr := time.ParseDuration(r.OncePer); parseErr == nil {
-			err = errors.New(r.OncePer + " is a duration, not a cron schedule, so it cannot identify a round")
+		var err error
+		if r.round, err = c.scheduledRoundAt(r.OncePer, now); err != nil {
+			return c.flagError(flag, "%v", err)
 		}
-		if err != nil {
-			return c.flagError(flag, "%v: use the same schedule as the crontab entry, such as --once-per '0 3 * * *', "+
-				"or @daily", err)
-		}
-		r.round = times.roundAt(now)
+		c.flushWarnings()
 	case r.Round != "":
 		if f := lease.ValidateRoundName(r.Round); f != nil {
 			return c.flagError(flag, "%s", f.Detail)

@@ -19,7 +19,7 @@ type runCommand struct {
 	NoWait      bool          `flag:"no-wait" help:"Do not wait: exit with 75 if the lock is held."`
 	Shared      bool          `flag:"shared" help:"Hold the lock together with other shared holders."`
 	MaxHolders  int           `flag:"limit" placeholder:"N" help:"Maximum number of holders, including this one. Default: 1."`
-	OncePer     string        `flag:"once-per" placeholder:"'0 3 * * *'" help:"Run CMD once per scheduled time, even if cron starts it on several machines. Use the same schedule as the crontab entry: five fields, or an alias such as @daily. Raises the default --ttl to at most 5m."`
+	OncePer     string        `flag:"once-per" placeholder:"'0 3 * * *'" help:"Run CMD once per scheduled time, even if cron starts it on several machines. Use the same schedule as the crontab entry: five fields, or an alias such as @daily. Prefix CRON_TZ=ZONE to name the scheduler's time zone. Raises the default --ttl to at most 5m."`
 	Round       string        `flag:"round" placeholder:"NAME" help:"Run CMD once for this name, such as 2026-12-22. For schedulers other than cron."`
 	MaxAttempts int           `flag:"max-attempts" placeholder:"N" default:"1" help:"Maximum number of attempts per round, across all machines."`
 	holdFlags

@@ -2,6 +2,8 @@ package cli
 
 import (
 	"fmt"
+	"math/bits"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -15,14 +17,23 @@ import (
 type cronSchedule struct {
 	minute, hour, day, month, weekday uint64
 	matchDayOrWeekday                 bool // matching either the day of the month or the weekday suffices
+	daysAmbiguous                     bool // schedulers disagree about matchDayOrWeekday
+	wildcard                          bool // the job follows the clock when it changes; see roundAt
 }
 
 // scheduleAliases holds the schedules that anacron and systemd have names for.
 var scheduleAliases = map[string]string{"@hourly": "0 * * * *", "@daily": "0 0 * * *", "@midnight": "0 0 * * *",
 	"@weekly": "0 0 * * 0", "@monthly": "0 0 1 * *", "@yearly": "0 0 1 1 *", "@annually": "0 0 1 1 *"}
 
-// allHoursMask is the bit set of an hour field that allows all 24 hours.
-const allHoursMask = 1<<24 - 1
+// The bit sets of fields that allow every value.
+const (
+	allHoursMask    = 1<<24 - 1
+	allDaysMask     = 1<<32 - 2
+	allWeekdaysMask = 1<<7 - 1
+)
+
+// weekdayField is the index of the weekday in cronFields.
+const weekdayField = 4
 
 // cronFields describes the fields of a crontab entry, in order.
 var cronFields = []struct {
@@ -32,12 +43,20 @@ var cronFields = []struct {
 	{1, 12, strings.Split(" jan feb mar apr may jun jul aug sep oct nov dec", " ")},
 	{0, 7, strings.Split("sun mon tue wed thu fri sat", " ")}}
 
-// parseSchedule parses an alias or the five fields of a crontab entry, following the rules of Debian's cron.
+// kubernetesSyntax matches what Kubernetes accepts and Debian's cron does not: ? for *, and a step that follows a
+// single value, as in 1/6.
+var kubernetesSyntax = regexp.MustCompile(`\?|(^|[\s,])\w+/`)
+
+// parseSchedule parses an alias or the five fields of a crontab entry. It follows the rules of Debian's cron, or
+// those of Kubernetes if the schedule uses [kubernetesSyntax].
 func parseSchedule(text string) (s cronSchedule, err error) {
+	if _, err := time.ParseDuration(strings.TrimPrefix(text, "@every ")); err == nil {
+		return s, fmt.Errorf("%s is a duration, not a cron schedule, so it cannot identify a round", text)
+	}
 	if fields, known := scheduleAliases[text]; known {
 		text = fields
 	}
-	fields := strings.Fields(strings.ToLower(text))
+	fields := strings.Fields(strings.ReplaceAll(strings.ToLower(text), "?", "*"))
 	if len(fields) != len(cronFields) {
 		return s, fmt.Errorf("%q is not a five-field cron schedule", text)
 	}
@@ -46,8 +65,20 @@ func parseSchedule(text string) (s cronSchedule, err error) {
 			return s, err
 		}
 	}
-	s.weekday |= s.weekday >> 7 & 1 // 7 is Sunday too
-	s.matchDayOrWeekday = fields[2][0] != '*' && fields[4][0] != '*'
+	s.weekday = s.weekday&allWeekdaysMask | s.weekday>>7 // 7 is Sunday too
+
+	// Either day field suffices if both are restricted. To Debian's cron, a field is unrestricted if it begins
+	// with *. To Kubernetes, it is unrestricted only if the * has no step.
+	eitherInDebian := fields[2][0] != '*' && fields[4][0] != '*'
+	eitherInKubernetes := !slices.ContainsFunc(strings.Split(fields[2]+","+fields[4], ","),
+		func(part string) bool { return part == "*" || part == "*/1" })
+	if kubernetesSyntax.MatchString(text) {
+		s.matchDayOrWeekday, s.wildcard = eitherInKubernetes, true
+	} else {
+		s.matchDayOrWeekday = eitherInDebian
+		s.daysAmbiguous = eitherInDebian != eitherInKubernetes && (s.day != allDaysMask || s.weekday != allWeekdaysMask)
+		s.wildcard = fields[0][0] == '*' || fields[1][0] == '*' || s.hour == allHoursMask
+	}
 	if s.nearestMatch(time.Unix(0, 0).UTC(), time.Minute).IsZero() {
 		return s, fmt.Errorf("%q never matches any date", text)
 	}
@@ -73,15 +104,20 @@ func parseCronField(text string, field int) (set uint64, err error) {
 		first, last, step := rule.least, rule.most, 1
 		if values != "*" {
 			first = value(from)
-			if last = first; ranged {
+			switch {
+			case ranged:
 				last = value(to)
+			case !stepped:
+				last = first
+			case field == weekdayField:
+				last = int(time.Saturday) // in Kubernetes, 7 is not a weekday
 			}
 		}
 		if stepped {
 			step, _ = strconv.Atoi(by)
 			step = min(step, rule.most+1) // prevents overflow below
 		}
-		if err == nil && (first > last || step < 1 || stepped && !ranged && values != "*") {
+		if err == nil && (first > last || step < 1) {
 			err = fmt.Errorf("%q is not a valid cron range or step, such as 1-5 or */10", part)
 		}
 		if err != nil {
@@ -92,6 +128,60 @@ func parseCronField(text string, field int) (set uint64, err error) {
 		}
 	}
 	return set, nil
+}
+
+// String returns the five fields in canonical form, which is the same for all schedules that match the same
+// wall-clock times, however their lists, ranges, steps and names are written.
+func (s cronSchedule) String() string {
+	day, weekday := formatCronField(s.day, 2), formatCronList(s.weekday)
+	switch everyDay, everyWeekday := s.day == allDaysMask, s.weekday == allWeekdaysMask; {
+	case s.matchDayOrWeekday && (everyDay || everyWeekday):
+		day, weekday = "*", "*"
+	case s.matchDayOrWeekday:
+		day = strings.Replace(day, "*", "1-31", 1)
+	case everyWeekday:
+		weekday = "*"
+	case day[0] == '*':
+	case hasBit(s.day, 1): // both fields must match, which only a leading * can express
+		day = "*/31," + day
+	default:
+		weekday = "*/7," + weekday
+	}
+	return strings.Join([]string{
+		formatCronField(s.minute, 0), formatCronField(s.hour, 1), day, formatCronField(s.month, 3), weekday}, " ")
+}
+
+// formatCronField formats a set as * or a step if it can, and otherwise as a list.
+func formatCronField(set uint64, field int) string {
+	rule := &cronFields[field]
+	first, last, count := bits.TrailingZeros64(set), bits.Len64(set)-1, bits.OnesCount64(set)
+	if count == rule.most-rule.least+1 {
+		return "*"
+	}
+	if step := bits.TrailingZeros64(set>>(first+1)) + 1; count > 2 && step > 1 {
+		for _, text := range []string{fmt.Sprintf("*/%d", step), fmt.Sprintf("%d-%d/%d", first, last, step)} {
+			if stepped, _ := parseCronField(text, field); stepped == set {
+				return text
+			}
+		}
+	}
+	return formatCronList(set)
+}
+
+// formatCronList formats a set as a list of values and ranges.
+func formatCronList(set uint64) string {
+	var parts []string
+	for set != 0 {
+		first := bits.TrailingZeros64(set)
+		count := bits.TrailingZeros64(^(set >> first))
+		part := strconv.Itoa(first)
+		if count > 1 {
+			part += "-" + strconv.Itoa(first+count-1)
+		}
+		parts = append(parts, part)
+		set &^= 1<<(first+count) - 1
+	}
+	return strings.Join(parts, ",")
 }
 
 func hasBit(set uint64, value int) bool { return set>>value&1 == 1 }
@@ -118,89 +208,4 @@ func (s *cronSchedule) nearestMatch(t time.Time, step time.Duration) time.Time {
 		t = t.Add(step)
 	}
 	return time.Time{}
-}
-
-// wallClock returns the wall-clock reading of t, represented as a time in UTC.
-func wallClock(t time.Time) time.Time {
-	_, offset := t.Zone()
-	return t.UTC().Add(time.Duration(offset) * time.Second)
-}
-
-// fromWallClock is the inverse of wallClock. It returns the instant at which clocks in zone show the time t. If
-// they show it twice because they are set back, it returns the first instant. If they skip it because they are
-// set forward, it returns the instant of the change.
-func fromWallClock(t time.Time, zone *time.Location) time.Time {
-	at := time.Date(t.Year(), t.Month(), t.Day(), t.Hour(), t.Minute(), 0, 0, zone)
-	since, until := at.ZoneBounds()
-	switch shown := wallClock(at); {
-	case shown.Before(t):
-		return until
-	case shown.After(t):
-		return since
-	case !since.IsZero(): // t may also have occurred before the clocks were set back
-		if first := at.Add(wallClock(since).Sub(wallClock(since.Add(-time.Second))) - time.Second); first.Before(since) {
-			return first
-		}
-	}
-	return at
-}
-
-// scheduledRound identifies the occurrence of a periodic job that an invocation belongs to.
-type scheduledRound struct {
-	name      string
-	nextDueAt time.Time     // when the next round is due; zero if unknown
-	period    time.Duration // time from this round to the next
-}
-
-// earlyStartTolerance is how long before a scheduled time an invocation may start and still belong to that time's
-// round. The clock may be set back slightly just after cron has started the job, which would otherwise put the
-// job in the previous round.
-const earlyStartTolerance = 2 * time.Second
-
-// maxSameDayGap applies to schedules whose hour field is *. Within a day, their scheduled times are never further
-// apart than this. A longer gap means that the schedule skips whole days, during which the UTC offset may change.
-const maxSameDayGap = 2 * time.Hour
-
-// roundAt returns the round of an invocation that starts at now. That round is the most recent scheduled time in
-// this machine's time zone.
-//
-// If daylight saving time skips a scheduled time, its round starts when the clocks change. If it repeats a
-// scheduled time, there is only one round for both occurrences, unless the job runs every hour.
-//
-// Rounds are named so that machines in different time zones agree on the name. A job that runs every hour is
-// named by its time in UTC, and any other job by its wall-clock time.
-func (s *cronSchedule) roundAt(now time.Time) scheduledRound {
-	now = now.Add(earlyStartTolerance)
-	shown := wallClock(now)
-	if s.hour == allHoursMask {
-		last, next := s.nearestMatch(shown, -time.Minute), s.nearestMatch(shown.Add(time.Minute), time.Minute)
-		start, due := now.Add(last.Sub(shown)), now.Add(next.Sub(shown))
-		if shown.Sub(last) > maxSameDayGap { // the UTC offset may have changed since then
-			start = fromWallClock(last, now.Location())
-		}
-		if next.Sub(shown) > maxSameDayGap {
-			due = fromWallClock(next, now.Location())
-		}
-		return scheduledRound{start.UTC().Format("2006-01-02T15:04Z"), due, next.Sub(last)}
-	}
-	if since, _ := now.ZoneBounds(); !since.IsZero() {
-		if before := wallClock(since.Add(-time.Second)); before.After(shown) {
-			shown = before // the clock was set back
-		}
-	}
-	last, next := s.nearestMatch(shown, -time.Minute), s.nearestMatch(shown.Add(time.Minute), time.Minute)
-	return scheduledRound{last.Format("2006-01-02T15:04"), fromWallClock(next, now.Location()), next.Sub(last)}
-}
-
-// waitDeadline returns when an invocation stops waiting for the lock, which is shortly before the next round is
-// due. The invocation must have exited by then, because systemd does not start a timer's service while it is
-// still active.
-func (r *scheduledRound) waitDeadline(now time.Time) time.Time {
-	return r.nextDueAt.Add(-min(time.Minute, r.period/10, r.nextDueAt.Sub(now)/2))
-}
-
-// startsSuspiciouslyLate reports whether now is so close to the next round that the crontab entry probably has a
-// different schedule than --once-per.
-func (r *scheduledRound) startsSuspiciouslyLate(now time.Time) bool {
-	return r.nextDueAt.Sub(now) < min(r.period/10, time.Hour)
 }

@@ -4,7 +4,6 @@ import (
 	"math/rand/v2"
 	"testing"
 	"time"
-	_ "time/tzdata" // of zones that change their clocks
 )
 
 func parseInZone(t *testing.T, zone, text string) time.Time {
@@ -46,6 +45,18 @@ func TestSchedule_MapsStartTimeToRound(t *testing.T) {
 		{"30 2 * * *", berlin, "2026-10-25T02:10:00+01:00", "2026-10-25T02:30", "2026-10-26T02:30:00+01:00"},
 		{"30 2 * * *", berlin, "2026-10-25T02:31:00+01:00", "2026-10-25T02:30", "2026-10-26T02:30:00+01:00"},
 		{"30 2 * * *", berlin, "2026-10-25T02:59:59+02:00", "2026-10-25T02:30", "2026-10-26T02:30:00+01:00"},
+		// A wildcard job has no round for a skipped time, and two for a repeated one.
+		{"0 */2 * * *", berlin, "2026-03-29T00:00:01+01:00", "2026-03-29T00:00", "2026-03-29T04:00:00+02:00"},
+		{"0 */2 * * *", berlin, "2026-03-29T03:30:00+02:00", "2026-03-29T00:00", "2026-03-29T04:00:00+02:00"},
+		{"0 0-23/2 * * *", berlin, "2026-03-29T03:00:01+02:00", "2026-03-29T02:00", "2026-03-29T04:00:00+02:00"}, // not a wildcard
+		{"*/20 0-6 * * *", berlin, "2026-10-25T02:40:01+02:00", "2026-10-25T02:40", "2026-10-25T02:00:00+01:00"},
+		{"*/20 0-6 * * *", berlin, "2026-10-25T02:00:01+01:00", "2026-10-25T02:00+01:00", "2026-10-25T02:20:00+01:00"},
+		{"*/20 0-6 * * *", berlin, "2026-10-25T03:00:01+01:00", "2026-10-25T03:00", "2026-10-25T03:20:00+01:00"},
+		{"0 */2 * * *", berlin, "2040-12-31T12:00:01+01:00", "2040-12-31T12:00", "2040-12-31T14:00:00+01:00"},
+		// Kubernetes treats every job as a wildcard job.
+		{"0 2/6 * * ?", berlin, "2026-03-29T03:30:00+02:00", "2026-03-28T20:00", "2026-03-29T08:00:00+02:00"},
+		// Kubernetes and BusyBox start this job on a Saturday with an odd date, and Debian's cron does not.
+		{"0 3 */2 * 1", berlin, "2026-12-19T03:00:01+01:00", "2026-12-19T03:00", "2026-12-21T03:00:00+01:00"},
 		// An hourly job runs in both of the repeated hours.
 		{"0 * * * *", berlin, "2026-10-25T02:00:01+02:00", "2026-10-25T00:00Z", "2026-10-25T02:00:00+01:00"},
 		{"0 * * * *", berlin, "2026-10-25T02:00:01+01:00", "2026-10-25T01:00Z", "2026-10-25T03:00:00+01:00"},
@@ -89,7 +100,7 @@ func TestSchedule_NearestMatch_AgreesWithLinearSearch(t *testing.T) {
 
 func TestSchedule_InvalidFields_AreRejected(t *testing.T) {
 	for _, text := range []string{"", "24h", "@reboot", "0 3 * *", "0 0 3 * * *", "60 3 * * *", "0 3 0 * *", "0 3 * * mo", "0 3 * * ,",
-		"0 5-3 * * *", "0 */0 * * *", "0 0 30 2 *", "5/2 * * * *", "-1 * * * *", "1--2 * * * *", "0 3 * * 8", "0 3 * 0 *"} {
+		"0 5-3 * * *", "0 */0 * * *", "0 0 30 2 *", "60/2 * * * *", "@every 1h", "0 3 * * 7/2", "-1 * * * *", "1--2 * * * *", "0 3 * * 8", "0 3 * 0 *"} {
 		if s, err := parseSchedule(text); err == nil {
 			t.Errorf("%q: %+v", text, s)
 		}
@@ -126,7 +137,7 @@ func TestSchedule_RoundNameChangesAtNextTime(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		for _, line := range []string{"30 2 * * *", "0 0 * * *", "59 23 * * 0", "*/20 1-4 * * *", "0 * * * *", "15 * * * 1-5"} {
+		for _, line := range []string{"30 2 * * *", "0 0 * * *", "59 23 * * 0", "*/20 1-4 * * *", "0 * * * *", "15 * * * 1-5", "0 */2 * * *"} {
 			s, err := parseSchedule(line)
 			if err != nil {
 				t.Fatal(err)
@@ -141,6 +152,28 @@ func TestSchedule_RoundNameChangesAtNextTime(t *testing.T) {
 					t.Errorf("%q at %s: round %s until %s, then %s", line, now, here.name, here.nextDueAt, s.roundAt(here.nextDueAt).name)
 					break
 				}
+			}
+		}
+	}
+}
+
+func TestSchedule_String_IsCanonical(t *testing.T) {
+	for want, spellings := range map[string][]string{
+		"0 0 * * *":           {"@daily", "00  00 * * ?", "0 0 1-31 jan-dec 0-7", "0 0 5 * 0-6", "0 0 */1 * *"},
+		"*/15 9-17 * * 1-5":   {"0,15,30,45 9-17 ? * MON-FRI", "0/15 9-12,13-17 * * 5,4,1-3"},
+		"0 1-19/6 * * *":      {"0 1/6 * * *", "0 1-23/6 * * *", "0 1,7,13,19 * * *"},
+		"0 3 * * 0":           {"0 3 * * 7", "0 3 * * sun"},
+		"0 3 * * 1,3,5":       {"0 3 * * 1/2"},
+		"0 3 */2 * *":         {"0 3 1-31/2 * *"},
+		"0 3 */2 * 1":         {"0 3 */2 * mon"},                // both day fields must match
+		"0 3 1-31/2 * 1":      {"0 3 1/2 * 1", "0 3 */2 ? mon"}, // either suffices
+		"0 3 */31,1-7 * 0":    {"0 3 1-7 * */7"},
+		"0 3 8-14 * */7,0":    {"0 3 8-14 * */7"},
+		"1-2,4,59 0,12 * 2 *": {"59,4,2,1 */12 * feb *"},
+	} {
+		for _, text := range append(spellings, want) {
+			if s, err := parseSchedule(text); err != nil || s.String() != want {
+				t.Errorf("%q: got %q, %v; want %q", text, s, err, want)
 			}
 		}
 	}

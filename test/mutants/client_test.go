@@ -23,7 +23,7 @@ var clientBugs = []mutant{
 	{"elector: connections are not limited", "cli/elector.go", "admission.NewConnLimiter(httpapi.MaxOpsConnections, log)", "(*admission.ConnLimiter)(nil)", "./cli", "TestElector_ManyIdle"},
 	{"run: only the first reason of an outage is reported", "cli/progress.go", "failureKind{errorCode(err), !dialFailed(err)}", "failureKind{}", "./cli", "TestProgress_"},
 	{"api: JSON without a Content-Type is parsed as a form", "httpapi/decode.go", "[]byte(\"{\")", "[]byte(\"[\")", "./httpapi", "TestDecode_JSONAsForm"},
-	{"run: a round is that of the next time", "cli/schedule.go", "last.Format(\"2006-01-02T15:04\")", "nextDueAt.Format(\"2006-01-02T15:04\")", "./cli", "TestSchedule_"},
+	{"run: a round is that of the next time", "cli/schedule_round.go", "name: last.Format(roundNameLayout)", "name: next.Format(roundNameLayout)", "./cli", "TestSchedule_"},
 	{"run: a nightly job exits on a short outage of its sidecar", "cli/round.go", "max(r.TTL, longest)", "max(r.TTL, 0*longest)", "./cli", "TestRunOncePer_NoTTL"},
 	{"run: a failure of another machine is a success", "cli/round.go", "and will not be retried\", where, orZero(latest.ExitCode)), ExitLockHeld", "and will not be retried\", where, orZero(latest.ExitCode)), ExitOK", "./cli", "TestRound_"},
 	{"run: a command that never ran counts as a run", "cli/hold.go", "isLock && !v.commandStarted", "isLock && v.commandStarted", "./cli", "TestRun_InvalidCommand_FailsBeforeWaiting"},
