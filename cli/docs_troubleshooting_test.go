@@ -166,7 +166,7 @@ func TestTroubleshootingPage_DocumentsEveryPeerRejectionCode(t *testing.T) {
 				return true
 			}
 			of, named := spec.Type.(*ast.Ident)
-			if value, literal := spec.Values[0].(*ast.BasicLit); named && of.Name == "Code" && literal {
+			if value, literal := spec.Values[0].(*ast.BasicLit); named && of.Name == "RejectionCode" && literal {
 				codes = append(codes, mustUnquote(t, value))
 			}
 			return true
@@ -235,15 +235,15 @@ func fatalErrorFormats(t *testing.T, n ast.Node) (formats []string) {
 	switch n := n.(type) {
 	case *ast.CallExpr:
 		if s, ok := n.Fun.(*ast.SelectorExpr); ok &&
-			slices.Contains([]string{"Fatal", "Stop", "stop", "stopWithError", "fail", "report"}, s.Sel.Name) {
+			slices.Contains([]string{"Fatal", "StopNode", "stop", "stopWithError", "failStop", "failFatally", "onFatal", "reportFatal"}, s.Sel.Name) {
 			errExprs = n.Args
 		}
 	case *ast.CompositeLit:
-		if of, ok := n.Type.(*ast.Ident); ok && (of.Name == "died" || of.Name == "StaleError") {
+		if of, ok := n.Type.(*ast.Ident); ok && of.Name == "StaleNodeError" {
 			errExprs = n.Elts
 		}
 	case *ast.FuncDecl:
-		if slices.Contains([]string{"splitBrainError", "NewReplacedError", "NewCopyError"}, n.Name.Name) { // these errors are fatal too
+		if slices.Contains([]string{"splitBrainError", "NewClusterReplacedError", "NewClonedClusterError"}, n.Name.Name) { // these errors are fatal too
 			ast.Inspect(n.Body, func(inner ast.Node) bool {
 				if call, ok := inner.(*ast.CallExpr); ok {
 					errExprs = append(errExprs, call)
@@ -258,7 +258,11 @@ func fatalErrorFormats(t *testing.T, n ast.Node) (formats []string) {
 			continue
 		}
 		s, ok := call.Fun.(*ast.SelectorExpr)
-		if literal, isText := call.Args[0].(*ast.BasicLit); ok && s.Sel.Name == "Errorf" && isText {
+		first := call.Args[0]
+		for sum, isSum := first.(*ast.BinaryExpr); isSum; sum, isSum = first.(*ast.BinaryExpr) {
+			first = sum.X // a long format is a concatenation of literals
+		}
+		if literal, isText := first.(*ast.BasicLit); ok && s.Sel.Name == "Errorf" && isText {
 			formats = append(formats, mustUnquote(t, literal))
 		}
 	}

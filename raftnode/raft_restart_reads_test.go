@@ -74,6 +74,6 @@ func TestReadUntil_RaftStopped_DoesNotReadState(t *testing.T) {
 
 // hangTransfer makes Raft's next shutdown take two seconds, as if a leadership transfer were hanging.
 func hangTransfer(m *replica.Instance) {
-	transfer := reflect.ValueOf(m).Elem().FieldByName("transfer")
+	transfer := reflect.ValueOf(m).Elem().FieldByName("transferSem")
 	*(*chan struct{})(transfer.Addr().UnsafePointer()) <- struct{}{}
 }

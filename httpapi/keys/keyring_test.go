@@ -130,7 +130,7 @@ func TestKeyring_ConcurrentLoadAndFind(t *testing.T) {
 // Timing measurements are too imprecise, so this test inspects the source of Find. It must compare digests with
 // crypto/subtle, in a single loop over all keys that has no branches or early exits.
 func TestFind_IsConstantTime(t *testing.T) {
-	file, err := parser.ParseFile(token.NewFileSet(), "ring.go", nil, 0)
+	file, err := parser.ParseFile(token.NewFileSet(), "keyring.go", nil, 0)
 	if err != nil {
 		t.Fatal(err)
 	}

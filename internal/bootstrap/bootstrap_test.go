@@ -283,7 +283,7 @@ func TestBootstrap_ConflictingPromises_ErrorNamesBoth(t *testing.T) {
 		time.Sleep(10 * time.Second)
 		var conflict *ConflictError
 		if err := w.nodes[0].failure(); !errors.As(err, &conflict) || !strings.Contains(err.Error(), "n_x") ||
-			!strings.Contains(err.Error(), "n_c") || !strings.Contains(err.Error(), "To recover") {
+			!strings.Contains(err.Error(), "n_c") || !strings.Contains(err.Error(), "To fix") {
 			t.Errorf("error: %v", err)
 		}
 		if len(w.nodes[1].storedPromises()) > 0 || !strings.Contains(w.nodes[1].waitReason(), "different clusters") {
