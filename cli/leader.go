@@ -29,7 +29,7 @@ func (l *leaderCommand) Run(ctx context.Context, c *invocation) error {
 	}
 	election, err := cl.GetElection(ctx, l.Name)
 	if err != nil {
-		return err
+		return fmt.Errorf("cannot determine the leader of election %s: %s", l.Name, c.describeError(err))
 	}
 	if l.wantsJSON() {
 		c.out.printJSON(election)

@@ -31,7 +31,9 @@ func TestLeader_NoLeader_HasOwnExitCode(t *testing.T) {
 func TestLeader_NoQuorum_Fails(t *testing.T) {
 	s := newFakeSidecar(t)
 	s.on("GET /v1/elections/boss", 503, `{"code":"no_quorum","status":503,"retryable":true,"detail":"the cluster has no quorum"}`)
-	if out := invokeOn(t, s, ExitFailed, "leader", "boss"); out.stdout != "" {
+	out := invokeOn(t, s, ExitFailed, "leader", "boss")
+	mustContain(t, out.stderr, "cannot determine the leader of election boss")
+	if out.stdout != "" {
 		t.Errorf("stdout = %q, want nothing", out.stdout)
 	}
 	for _, request := range s.requests() {

@@ -184,7 +184,7 @@ func (e *LostError) Error() string {
 	what := fmt.Sprintf("%s %s (token %d)", e.Kind, e.Name, e.Token)
 	switch {
 	case e.Reason == reasonDeadline:
-		return fmt.Sprintf("sidelock: %s is in doubt: no sidecar confirmed the lease before the safe deadline", what)
+		return fmt.Sprintf("sidelock: %s is considered lost: no sidecar confirmed the lease before the safe deadline", what)
 	case e.Message != "":
 		return fmt.Sprintf("sidelock: %s is lost: %s: %s", what, e.Reason, e.Message)
 	}

@@ -15,7 +15,7 @@ const (
 	electionPage  = "docs/guides/leader-election.md"
 	fencingPage   = "docs/concepts/fencing.md"
 	languagesPage = "docs/guides/other-languages.md"
-	tourPage      = "docs/getting-started/quickstart.md"
+	tourPage      = "docs/getting-started/tutorial.md"
 
 	devBlock = "```console dev" // opens a block with the output of `sidelock dev`
 
