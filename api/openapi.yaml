@@ -59,6 +59,10 @@ tags:
     description: >-
       A lock can store a value of up to 32 KiB, such as a checkpoint. The value persists after the lock is released, so
       the next holder can continue where the previous one stopped.
+  - name: Rounds
+    description: >-
+      A round is one scheduled run of a recurring job. The cluster retains the last 16 rounds of each lock for 400 days.
+      See the [scheduled jobs guide](../docs/guides/scheduled-jobs.md).
   - name: Leases
     description: >-
       Every grant belongs to a lease, which expires unless it is renewed within its time to live (TTL). Acquiring a lock
@@ -113,6 +117,7 @@ x-error-codes:
   method_not_allowed: The `Allow` header lists the methods that the path supports.
   not_holder: The lease is active but does not hold this lock or election. Stop the work that relied on it.
   token_required: The lease is explicit, so the request must identify the grant with `token`.
+  round_conflict: The request conflicts with the lock's rounds, for example because it has a different schedule.
   round_done: The round has already completed successfully.
   round_failed: The round failed or its holder was lost, and it has no attempts left.
   not_a_member: The node is a proxy, not a member. To remove it, stop it.
@@ -777,6 +782,68 @@ paths:
         '429': {$ref: '#/components/responses/TooManyRequests'}
         '500': {$ref: '#/components/responses/InternalError'}
         '503': {$ref: '#/components/responses/Unavailable'}
+  /v1/rounds:
+    get:
+      operationId: round_list
+      tags: [Rounds]
+      summary: List the locks that have rounds
+      description: >-
+        Returns every lock that has rounds, with its latest round, sorted by name. A lock whose first round has been
+        requested but has not started has no `round`. To get the next page, pass the `next` field of the response as
+        `after`.
+      parameters:
+        - $ref: '#/components/parameters/prefix'
+        - $ref: '#/components/parameters/after'
+        - $ref: '#/components/parameters/pageSize'
+        - $ref: '#/components/parameters/consistency'
+      security: [{apiKey: [read]}, {}]
+      responses:
+        '200':
+          description: A page of locks.
+          headers:
+            Sidelock-Index: {$ref: '#/components/headers/Index'}
+            Sidelock-Node: {$ref: '#/components/headers/Node'}
+            Sidelock-Staleness-Ms: {$ref: '#/components/headers/Staleness'}
+          content:
+            application/json: {schema: {$ref: '#/components/schemas/LockList'}}
+        '400': {$ref: '#/components/responses/BadRequest'}
+        '401': {$ref: '#/components/responses/Unauthenticated'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '413': {$ref: '#/components/responses/BodyTooLarge'}
+        '415': {$ref: '#/components/responses/UnsupportedMediaType'}
+        '429': {$ref: '#/components/responses/TooManyRequests'}
+        '500': {$ref: '#/components/responses/InternalError'}
+        '503': {$ref: '#/components/responses/Unavailable'}
+    delete:
+      operationId: round_forget
+      tags: [Rounds]
+      summary: Forget rounds
+      description: >-
+        Deletes the rounds and the schedule of one lock, or of all locks with a prefix. **Rounds that were done may then
+        run again.** A round that is running continues, and is recorded when it ends. Pass either `name` or `prefix`;
+        the API key must cover all of it. After an error, some locks may have been forgotten already; repeat the request.
+      parameters:
+        - $ref: '#/components/parameters/forgetName'
+        - $ref: '#/components/parameters/forgetPrefix'
+      security: [{apiKey: [admin]}, {}]
+      responses:
+        '200':
+          description: The rounds were forgotten, or there were none.
+          headers:
+            Sidelock-Index: {$ref: '#/components/headers/Index'}
+            Sidelock-Node: {$ref: '#/components/headers/Node'}
+          content:
+            application/json:
+              schema: {$ref: '#/components/schemas/ForgetRoundsResponse'}
+              example: {forgotten: 3}
+        '400': {$ref: '#/components/responses/BadRequest'}
+        '401': {$ref: '#/components/responses/Unauthenticated'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '413': {$ref: '#/components/responses/BodyTooLarge'}
+        '415': {$ref: '#/components/responses/UnsupportedMediaType'}
+        '500': {$ref: '#/components/responses/InternalError'}
+        '503': {$ref: '#/components/responses/Unavailable'}
+        '504': {$ref: '#/components/responses/OutcomeUnknown'}
   /v1/leases:
     post:
       operationId: lease_create
@@ -2129,6 +2196,16 @@ components:
       description: >-
         Include only names with this prefix. The request is rejected if the API key has no access to any such name.
       schema: {type: string, maxLength: 128}
+    forgetName:
+      name: name
+      in: query
+      description: Forget the rounds of this lock.
+      schema: {$ref: '#/components/schemas/Name'}
+    forgetPrefix:
+      name: prefix
+      in: query
+      description: Forget the rounds of all locks whose names have this prefix.
+      schema: {$ref: '#/components/schemas/Name'}
     after:
       name: after
       in: query
@@ -2369,7 +2446,7 @@ components:
                   code: {x-extensible-enum: [unsupported_media_type]}
                   status: {const: 415}
     LeaseMismatch:
-      description: The request does not match the lease that it names.
+      description: The request does not match the lease that it names, or the rounds of the lock.
       headers:
         Sidelock-Index: {$ref: '#/components/headers/Index'}
         Sidelock-Node: {$ref: '#/components/headers/Node'}
@@ -2379,7 +2456,7 @@ components:
             allOf:
               - $ref: '#/components/schemas/Problem'
               - properties:
-                  code: {x-extensible-enum: [lease_mismatch]}
+                  code: {x-extensible-enum: [lease_mismatch, round_conflict]}
                   status: {const: 422}
     Locked:
       description: The request was not granted. The body lists the current holders and the length of the queue.
@@ -2556,6 +2633,10 @@ components:
       type: string
       minLength: 1
       maxLength: 128
+    Schedule:
+      description: The schedule of a recurring job, in any notation. Schedules are only compared for equality.
+      type: string
+      maxLength: 256
     ExitCode:
       description: The exit code of a job. 0 means success.
       type: integer
@@ -2611,6 +2692,29 @@ components:
         next_run_in:
           $ref: '#/components/schemas/Duration'
           description: The time until the next round is due. It is used only for display and alerts.
+        schedule:
+          $ref: '#/components/schemas/Schedule'
+          description: >-
+            The job's schedule, which is stored with the round. From then on, a request for a round of this lock fails
+            with `round_conflict` if it has another schedule, or if it has none and names a new round.
+        previous_schedule:
+          $ref: '#/components/schemas/Schedule'
+          description: >-
+            The schedule that `schedule` may replace. If this round is due less than half a period after the last round
+            of that schedule, it counts as the same round and does not run again.
+        start_delay:
+          $ref: '#/components/schemas/Duration'
+          description: The time since this round was due. The next round is expected to start about as late.
+        retry_window:
+          $ref: '#/components/schemas/Duration'
+          description: >-
+            How long after completing this round the same host gets `round_done`. Later, it gets `round_conflict`. The
+            host is `owner` without a `:PID` suffix. It requires `schedule` and `start_delay`.
+        rerun:
+          type: boolean
+          description: >-
+            Allows another attempt at the lock's latest round if it failed or was lost, regardless of `max_attempts`.
+            Without `schedule`, the request fails with `round_conflict` if the lock has had no such round.
         metadata: {$ref: '#/components/schemas/Metadata'}
     AcquireMultipleRequest:
       description: The parameters for acquiring several locks atomically.
@@ -2787,6 +2891,11 @@ components:
         round: {$ref: '#/components/schemas/RoundName'}
         max_attempts: {type: integer, minimum: 1, maximum: 100, description: The maximum number of attempts for the round.}
         next_run_in: {$ref: '#/components/schemas/Duration', description: The time until the next round is due.}
+        schedule: {$ref: '#/components/schemas/Schedule', description: The job's schedule.}
+        previous_schedule: {$ref: '#/components/schemas/Schedule', description: The schedule that `schedule` may replace.}
+        start_delay: {$ref: '#/components/schemas/Duration', description: The time since this round was due.}
+        retry_window: {$ref: '#/components/schemas/Duration', description: How long after completing the round a host may retry it.}
+        rerun: {type: boolean, description: Allows another attempt at a round that failed or was lost.}
         metadata: {$ref: '#/components/schemas/Metadata'}
         token: {$ref: '#/components/schemas/Token', description: 'For `release`, the fencing token of the grant.'}
         not_started: {type: boolean, description: 'For `release`, indicates that the round''s job never started.'}
@@ -2994,7 +3103,7 @@ components:
                 stream.
             reason:
               type: string
-              x-extensible-enum: [expired, released, disconnected, force_released, cluster_replaced, stale_node, wait_timeout, round_done, round_failed]
+              x-extensible-enum: [expired, released, disconnected, force_released, cluster_replaced, stale_node, wait_timeout, round_done, round_failed, round_conflict]
               description: The cause of the loss.
             message:
               type: string
@@ -3344,6 +3453,30 @@ components:
           format: date-time
           pattern: Z$
           description: When the next round is due, if a request specified `next_run_in`.
+        schedule: {$ref: '#/components/schemas/Schedule', description: 'The job''s schedule, if a request specified it.'}
+        last_success_at:
+          type: string
+          format: date-time
+          pattern: Z$
+          description: The end of the last attempt that succeeded, in this round or an earlier one.
+        failing_since:
+          type: string
+          format: date-time
+          pattern: Z$
+          description: The end of the first attempt that failed or was lost since the last success.
+        overdue_at:
+          type: string
+          format: date-time
+          pattern: Z$
+          description: >-
+            The time from which the job is overdue unless a round succeeds. It is `failing_since`, or else
+            `next_run_at` plus an allowance for `start_delay`.
+    ForgetRoundsResponse:
+      description: The response to forgetting rounds.
+      type: object
+      required: [forgotten]
+      properties:
+        forgotten: {type: integer, minimum: 0, description: The number of locks whose rounds were forgotten.}
     LockList:
       description: One page of locks.
       type: object

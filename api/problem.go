@@ -63,6 +63,7 @@ const (
 	CodeLeaseMismatch        = "lease_mismatch"
 	CodeLockHeld             = "lock_held"
 	CodeWaitTimeout          = "wait_timeout"
+	CodeRoundConflict        = "round_conflict"
 	CodeRoundDone            = "round_done"
 	CodeRoundFailed          = "round_failed"
 	CodeTooManyWaiters       = "too_many_waiters"

@@ -30,10 +30,11 @@ var goTypes = map[string]any{
 	"History":              api.History{},
 	"HistoryEvent":         api.HistoryEvent{},
 
-	"Value":               api.Value{},
-	"ValueList":           api.ValueList{},
-	"PutValueResponse":    api.PutValueResponse{},
-	"DeleteValueResponse": api.DeleteValueResponse{},
+	"Value":                api.Value{},
+	"ValueList":            api.ValueList{},
+	"PutValueResponse":     api.PutValueResponse{},
+	"ForgetRoundsResponse": api.ForgetRoundsResponse{},
+	"DeleteValueResponse":  api.DeleteValueResponse{},
 
 	"Candidacy":            api.Candidacy{},
 	"Election":             api.Election{},

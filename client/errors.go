@@ -27,6 +27,10 @@ var (
 	// ErrRoundFailed indicates that a round has used up all of its attempts without succeeding. Each attempt either
 	// failed or lost the lock. The corresponding API error code is round_failed.
 	ErrRoundFailed = errors.New("round has failed")
+	// ErrRoundConflict indicates that the request conflicts with the lock's rounds, so the job was not run and must not
+	// be assumed to be done. See [LockOptions].Schedule, RetryWindow and Rerun for the causes. The corresponding API
+	// error code is round_conflict.
+	ErrRoundConflict = errors.New("conflicts with the lock's rounds")
 	// ErrLost indicates that the lock or leadership is no longer held, so the caller must stop its work. It matches
 	// every [*LostError], and the API error codes not_holder and lease_ended.
 	ErrLost = errors.New("no longer held")
@@ -114,6 +118,7 @@ var (
 		api.CodeWaitTimeout:    ErrHeld,
 		api.CodeRoundDone:      ErrRoundDone,
 		api.CodeRoundFailed:    ErrRoundFailed,
+		api.CodeRoundConflict:  ErrRoundConflict,
 		api.CodeNotHolder:      ErrLost,
 		api.CodeLeaseEnded:     ErrLost,
 		api.CodeStaleToken:     ErrStaleToken,

@@ -33,6 +33,22 @@ type LockOptions struct {
 	Round       string
 	MaxAttempts int           // how many times the round may be attempted; zero means 1
 	NextRunIn   time.Duration // time until the next round is due; used only for display and alerts
+	// Schedule describes when the job runs, in any notation of up to 256 bytes, and is stored with the round. From then
+	// on, a call for that lock with another Schedule fails with [ErrRoundConflict]. So does a call without one, unless
+	// it names a round that the lock has already had. This detects two jobs that share a lock.
+	Schedule string
+	// PreviousSchedule allows Schedule to replace this schedule. If the requested round is due less than half a period
+	// after the last round of the previous schedule, it counts as that round and is not run again.
+	PreviousSchedule string
+	// StartDelay is the time since the round was due. The next round is expected to start about as late.
+	StartDelay time.Duration
+	// RetryWindow is how long after completing a round the same host gets [ErrRoundDone] for it. Later, it gets
+	// [ErrRoundConflict]. The host is the Owner without a ":PID" suffix. RetryWindow requires Schedule and StartDelay.
+	// Zero means no limit.
+	RetryWindow time.Duration
+	// Rerun allows another attempt at the lock's latest round if it failed or was lost, regardless of MaxAttempts.
+	// Without Schedule, it fails with [ErrRoundConflict] if the lock has had no such round.
+	Rerun bool
 
 	// TTL is how long the lock remains held after the holder's machine fails. It must be between 1 s and 24 h; zero
 	// means 15 s. The sidecar renews the lock for as long as the program is running, even if it hangs, so TTL does
@@ -71,7 +87,9 @@ func (o *LeaseOptions) params(owner string) url.Values {
 
 // leaseOptionsAndParams returns the options that are shared with [LeaseOptions], and the remaining ones as HTTP API parameters.
 func (o *LockOptions) leaseOptionsAndParams() (LeaseOptions, url.Values) {
-	form := buildParams("limit", o.Limit, "round", o.Round, "max_attempts", o.MaxAttempts, "next_run_in", o.NextRunIn)
+	form := buildParams("limit", o.Limit, "round", o.Round, "max_attempts", o.MaxAttempts, "next_run_in", o.NextRunIn,
+		"schedule", o.Schedule, "previous_schedule", o.PreviousSchedule, "start_delay", o.StartDelay,
+		"retry_window", o.RetryWindow, "rerun", o.Rerun)
 	if o.Limit == NoLimit {
 		form.Del("limit")
 		form.Set("mode", "shared")
@@ -128,7 +146,7 @@ func (c *Client) TryLock(ctx context.Context, name string, o LockOptions) (*Lock
 }
 
 func (c *Client) lock(ctx context.Context, name string, o LockOptions, noWait bool) (*Lock, error) {
-	if msg := missingUnitMessage("NextRunIn", o.NextRunIn); msg != "" {
+	if msg := cmp.Or(missingUnitMessage("NextRunIn", o.NextRunIn), missingUnitMessage("RetryWindow", o.RetryWindow)); msg != "" {
 		return nil, newInvalidError("acquire lock "+name, api.CodeInvalidRound, msg)
 	}
 	options, form := o.leaseOptionsAndParams()

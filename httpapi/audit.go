@@ -23,6 +23,7 @@ var auditEventByOp = map[lease.Op]string{
 	lease.OpForceRelease:   "force_released",
 	lease.OpStoreLockValue: "value_stored",
 	lease.OpConfigure:      "limits_changed",
+	lease.OpForgetRounds:   "rounds_forgotten",
 }
 
 // callerLogAttrs returns log attributes that identify the caller: its API key, and its address or user ID.
@@ -77,6 +78,10 @@ func (req *request) newAuditEntry(c *lease.Command) *auditEntry {
 	e := &auditEntry{log: req.auditLog, command: *c,
 		claims: []lease.Claim{{Kind: c.Kind, Name: strings.Join(c.Names(), ","), Token: c.Token}}}
 	switch c.Op {
+	case lease.OpForgetRounds:
+		if c.Prefix != "" {
+			e.claims[0].Name = c.Prefix + "*"
+		}
 	case lease.OpRenew:
 		e.priorLeaderToken, _, _ = req.api.node.IsLeader(c.Name)
 	case lease.OpRevokeLease:

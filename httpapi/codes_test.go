@@ -33,7 +33,7 @@ func TestErrorCodes_HaveDocumentedStatus(t *testing.T) {
 		412: {lease.StaleToken, lease.VersionMismatch},
 		413: {api.CodeBodyTooLarge},
 		415: {api.CodeUnsupportedMediaType},
-		422: {lease.LeaseMismatch},
+		422: {lease.RoundConflict, lease.LeaseMismatch},
 		423: {lease.LockHeld, lease.WaitTimeout},
 		429: {lease.TooManyWaiters, lease.TooManyLeases, lease.QuotaExceeded, lease.ValueQuotaExceeded, raftnode.Overloaded, api.CodeTooManyRequests},
 		500: {api.CodeInternal},

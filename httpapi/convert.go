@@ -157,7 +157,9 @@ func toLock(info *lease.ResourceInfo) api.Lock {
 
 func toRound(r *lease.Round) *api.Round {
 	out := &api.Round{Name: r.Name, State: r.State.String(), Attempt: r.Attempt, Owner: r.Owner, ViaNode: r.ViaNode,
-		StartedAt: time.UnixMicro(r.StartedAt), PreviousOwner: r.PreviousOwner}
+		StartedAt: time.UnixMicro(r.StartedAt), PreviousOwner: r.PreviousOwner, Schedule: r.Schedule,
+		NextRunAt: optionalTime(r.NextRunAtMicros), LastSuccessAt: optionalTime(r.LastSuccessAt),
+		FailingSince: optionalTime(r.FailingSince), OverdueAt: optionalTime(r.OverdueAt())}
 	finishedAt := time.Now()
 	if r.State != lease.RoundStateRunning {
 		finishedAt = time.UnixMicro(r.EndedAt)
@@ -166,10 +168,15 @@ func toRound(r *lease.Round) *api.Round {
 	if r.State == lease.RoundStateDone || r.State == lease.RoundStateFailed {
 		out.ExitCode = new(int(r.ExitCode))
 	}
-	if r.NextRunAtMicros != 0 {
-		out.NextRunAt = new(time.UnixMicro(r.NextRunAtMicros))
-	}
 	return out
+}
+
+// optionalTime converts Unix microseconds to a time, and 0 to nil.
+func optionalTime(micros int64) *time.Time {
+	if micros == 0 {
+		return nil
+	}
+	return new(time.UnixMicro(micros))
 }
 
 // toLockSummary converts a lock to the short form used in lists.

@@ -205,8 +205,11 @@ func (d *paramDecoder) validateCombination() *problem {
 	if d.params.given.has(paramLimit) && d.params.given.has(paramMode) {
 		return invalidParam(paramLimit, "pass limit or mode, not both: exclusive means limit=1, and shared means no limit")
 	}
-	if d.params.given&newParamSet(paramMaxAttempts, paramNextRunIn) != 0 && !d.params.given.has(paramRound) {
-		return invalidParam(paramRound, "max_attempts and next_run_in require a round; also pass round=NAME")
+	if options := d.params.given & roundOptionParams; options != 0 && !d.params.given.has(paramRound) {
+		return invalidParam(paramRound, options.names()[0]+" requires a round; also pass round=NAME")
+	}
+	if d.params.given.has(paramRetryWindow) && d.params.round.Schedule == "" {
+		return invalidParam(paramSchedule, "retry_window requires a schedule; also pass schedule and start_delay")
 	}
 	if d.params.given.has(paramRound) && d.params.given&newParamSet(paramLimit, paramMode) != 0 && d.params.holderLimit != 1 {
 		return invalidParam(paramRound, "a round requires an exclusive lock; omit limit and mode")

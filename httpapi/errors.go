@@ -70,6 +70,9 @@ var errorCodeTable = map[lease.Code]errorCodeInfo{
 	lease.RoundDone: {409, "this round of the job is already done; GET the lock to see who ran it and when"},
 	lease.RoundFailed: {409,
 		"this round of the job failed, or its holder was lost, and it may not run again; GET the lock for details"},
+	// Clients treat 409 as a reason to skip a round. A conflict must not be skipped, so it has the status of LeaseMismatch.
+	lease.RoundConflict: {422,
+		"the request conflicts with the lock's latest round, so the job was not run; GET the lock to compare the schedules"},
 	lease.LeaseEnded: {410,
 		"stop the work that relied on this lease, and acquire again with a new lease ID or without one"},
 	lease.StaleToken:             {412, "no current holder has this token"},
@@ -198,10 +201,18 @@ func (p *problem) rejectionMessage() string {
 			"retry later, or use one lease for many locks"
 	case lease.DetailAPIKeyRoundQuota:
 		return "this API key has used too many locks for rounds, which are retained for 400 days each; " +
-			"use one lock for all rounds of a job"
+			"use one lock for all rounds of a job, and free the others with `sidelock jobs forget`"
 	case lease.DetailMaxRoundHistories:
 		return fmt.Sprintf("the cluster has reached its limit of %d locks with rounds, which are retained for 400 days each; "+
-			"use one lock for all rounds of a job", r.ExceededLimit)
+			"use one lock for all rounds of a job, and free the others with `sidelock jobs forget`", r.ExceededLimit)
+	case lease.DetailScheduleMismatch:
+		return "this lock's rounds have a different schedule; use one lock per job and the same schedule on every host, " +
+			"or pass previous_schedule to change it"
+	case lease.DetailRoundRepeated:
+		return "this host has already started this round, and retry_window has passed; " +
+			"check that the schedule and its time zone are those of the scheduler"
+	case lease.DetailUnknownRound:
+		return "this lock has no such round to rerun; GET the lock for the name of its latest round"
 	case lease.DetailValueDeleted:
 		return fmt.Sprintf("the value was deleted during this grant, so this write was rejected as a possible "+
 			"delayed duplicate; to write a new value, pass version=%d", r.ValueVersion)

@@ -77,7 +77,7 @@ func (k *resourceKind) newAcquireCommand(req *request) lease.Command {
 	c.Kind, c.Name, c.AcquireAttemptID = k.space, req.resourceName, rand.Uint64()
 	c.HolderLimit, c.ClaimValue = DefaultHolderLimit, req.params.candidateValue
 	if req.params.given.has(paramRound) {
-		c.Round = &req.params.round
+		c.Round = req.roundRequest()
 	}
 	if req.params.given.has(paramLimit) || req.params.given.has(paramMode) {
 		c.HolderLimit = req.params.holderLimit

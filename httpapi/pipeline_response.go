@@ -172,7 +172,7 @@ func (p *pipeline) writeHoldLost(pr *pipelineRequest, state *locks.HoldState) {
 		p.writeEvent(pr, "lost", 0, string(state.LostReason), state.Message)
 	case state.LostReason == locks.WaitTimeout:
 		p.writeProblem(pr, &problem{code: lease.WaitTimeout})
-	case lease.Code(state.LostReason) == lease.RoundDone, lease.Code(state.LostReason) == lease.RoundFailed:
+	case slices.Contains([]lease.Code{lease.RoundDone, lease.RoundFailed, lease.RoundConflict}, lease.Code(state.LostReason)):
 		p.writeProblem(pr, &problem{code: lease.Code(state.LostReason)})
 	default:
 		p.writeProblem(pr, &problem{code: lease.LeaseEnded, leaseEndReason: string(state.LostReason), releaseMessage: state.Message,

@@ -132,6 +132,7 @@ var opHandlers = []opHandler{
 	OpDetach:         {(*Command).validateClaimOp, (*commandExecutor).withdrawOnDetach},
 	OpStoreLockValue: {(*Command).validateStoreLockValue, (*commandExecutor).storeLockValue},
 	OpResume:         {(*Command).validateRenewals, (*commandExecutor).resumeHolds},
+	OpForgetRounds:   {(*Command).validateForgetRounds, (*commandExecutor).forgetRounds},
 }
 
 // isSupported reports whether this build implements the operation.

@@ -118,6 +118,7 @@ func (c *codec) command(m *Command) {
 	value(m.SessionNonce != 0, func() { codecUvarint(c, &m.SessionNonce) })
 	value(m.MinToken != 0, func() { codecUvarint(c, &m.MinToken) })
 	value(m.TombstoneSalt != 0, func() { codecUvarint(c, &m.TombstoneSalt) })
+	value(m.Prefix != "", func() { codecString(c, &m.Prefix) })
 	if !c.decoding {
 		var buf [binary.MaxVarintLen64]byte
 		c.out = slices.Insert(c.out, start, binary.AppendUvarint(buf[:0], set)...)
@@ -140,6 +141,12 @@ func (c *codec) roundRequest(q *RoundRequest) {
 	codecString(c, &q.Name)
 	codecUvarint(c, &q.MaxAttempts)
 	codecVarint(c, &q.NextRunAtMicros)
+	codecString(c, &q.Schedule)
+	codecVarint(c, &q.ScheduledAtMicros)
+	codecVarint(c, &q.StartDelay)
+	codecString(c, &q.PreviousSchedule)
+	codecVarint(c, &q.RetryWindow)
+	c.boolean(&q.Rerun)
 	c.extensionFields()
 }
 
@@ -230,6 +237,7 @@ func (c *codec) result(r *Result) {
 	codecUvarint(c, &r.ValueVersion)
 	c.boolean(&r.ValueDeleted)
 	codecVarint(c, &r.FreeIn)
+	codecUvarint(c, &r.ForgottenCount)
 	codecUvarint(c, &r.Session)
 	codecOptional(c, &r.Settings, c.settings)
 	codecVarint(c, &r.RemainingBeforeRenewal)
@@ -342,6 +350,8 @@ func (c *codec) round(r *Round) {
 	codecVarint(c, &r.StartedAt)
 	codecVarint(c, &r.EndedAt)
 	codecString(c, &r.PreviousOwner)
+	codecVarint(c, &r.LastSuccessAt)
+	codecVarint(c, &r.FailingSince)
 	c.extensionFields()
 }
 

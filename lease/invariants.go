@@ -78,6 +78,10 @@ func (c *invariantChecker) verifyTables() {
 		c.require(r.earlierRounds.len() < MaxRetainedRounds &&
 			(r.latestRound.Name == "" || r.latestRound.State != RoundStateRunning),
 			"round history has too many rounds or contains a round that is still running")
+		last := &r.latestRound
+		c.require(last.RoundRequest == last.withoutConditions(), "round history contains the conditions of a request")
+		c.require(last.State != RoundStateDone || last.FailingSince == 0 && last.LastSuccessAt == last.EndedAt,
+			"round is done, but is not recorded as the job's last success")
 	}
 	for name, v := range s.lockValues.Scan {
 		c.rowName = name

@@ -234,7 +234,7 @@ func (g *modelRunner) compareState() {
 	for lock, all := range w.rounds {
 		known, _ := s.roundHistories.Get(lock)
 		last := all[len(all)-1]
-		if l := known.latestRound; l.Name != last.name || l.State != last.how {
+		if l := known.latestRound; l.Name != last.name || l.State != last.how || l.Schedule != last.schedule {
 			g.fatalf("%s: got last round %+v, model has %+v", lock, l, last)
 		}
 	}
@@ -295,10 +295,11 @@ var (
 	allIDs   = []ID{id("s1"), id("s2"), id("i1"), id("i2"), id("i3"), id("i4"), id("i5"), id("sl_1")}
 	allOps   = []Op{OpAcquire, OpAcquire, OpAcquire, OpAcquire, OpAcquire, OpRelease, OpRelease, OpRelease, OpRenew,
 		OpEndWait, OpDisconnect, OpDisconnect, OpDetach,
-		OpCreateLease, OpCreateLease, OpRenewLease, OpRevokeLease, OpForceRelease, OpForceRelease, OpKeepAlive, OpOpenSession, OpConfigure, OpStoreLockValue, OpStoreLockValue}
-	allTTLs   = []time.Duration{15 * time.Second, 15 * time.Second, time.Second, 5 * time.Second, time.Minute, MaxTTL, MaxTTL, MaxTTL}
-	allRounds = []string{"", "", "mon", "mon", "tue", "wed"}
-	changes   = []Settings{{MinTTL: MinTTL}, {MinTTL: 10 * time.Second}, {MinTTL: time.Hour}, {MaxLeases: 1}, {MaxLeases: 6},
+		OpCreateLease, OpCreateLease, OpRenewLease, OpRevokeLease, OpForceRelease, OpForceRelease, OpKeepAlive, OpOpenSession, OpConfigure, OpStoreLockValue, OpStoreLockValue, OpForgetRounds}
+	allTTLs      = []time.Duration{15 * time.Second, 15 * time.Second, time.Second, 5 * time.Second, time.Minute, MaxTTL, MaxTTL, MaxTTL}
+	allSchedules = []string{"", "daily", "weekly"}
+	allRounds    = []string{"", "", "mon", "mon", "tue", "wed"}
+	changes      = []Settings{{MinTTL: MinTTL}, {MinTTL: 10 * time.Second}, {MinTTL: time.Hour}, {MaxLeases: 1}, {MaxLeases: 6},
 		{MaxWaiters: 1}, {MaxWaiters: 3, MinTTL: MinTTL}, {MaxTombstones: 1}, {MaxTombstones: 9, MaxLeases: 3}, {MaxIdleResources: 1}}
 )
 
@@ -375,6 +376,11 @@ func (g *modelRunner) newCommand() Command {
 	switch c.Op {
 	case OpOpenSession:
 		return Command{Op: OpOpenSession, NodeName: "n3"}
+	case OpForgetRounds:
+		if g.oneIn("prefix", 2) {
+			return Command{Op: OpForgetRounds, Prefix: k.name[:1]}
+		}
+		return Command{Op: OpForgetRounds, Name: k.name}
 	case OpConfigure:
 		return Command{Op: OpConfigure, Settings: new(pick(g, "limits", changes))}
 	case OpCreateLease:
@@ -421,6 +427,10 @@ func (g *modelRunner) newCommand() Command {
 			c.Name, c.ExtraNames, c.HolderLimit = names[0], names[1:], 1
 		} else if round := pick(g, "round", g.style.rounds); round != "" {
 			c.HolderLimit, c.Round = 1, &RoundRequest{Name: round, MaxAttempts: uint32(rapid.IntRange(0, 3).Draw(g.t, "runs"))}
+			if g.oneIn("scheduled", 2) {
+				c.Round.Schedule, c.Round.PreviousSchedule = pick(g, "schedule", allSchedules), pick(g, "previous", allSchedules)
+				c.Round.Rerun = g.oneIn("rerun", 4)
+			}
 		}
 		c.AcquireAttemptID = pick(g, "attempt", attempts)
 		if !c.Wait && c.Kind == KindLock && len(c.ExtraNames) == 0 && g.oneIn("writes", 2) {

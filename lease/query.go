@@ -65,7 +65,7 @@ func (s *stateReader) leaseEndedResult(e *leaseEndInfo) Result {
 	if e.reason != NotEnded {
 		result.EndedAgo = s.elapsedSince(e.at)
 	}
-	if e.reason == ReasonRoundDone || e.reason == ReasonRoundFailed {
+	if e.reason.RejectsRound() {
 		result.Code = Code(e.reason.String())
 	}
 	return result
@@ -229,6 +229,9 @@ func (in *ResourceInfo) Size() int {
 	}
 	for i := range in.Queue {
 		n += in.Queue[i].size()
+	}
+	if r := in.Round; r != nil {
+		n += 64 + len(r.Name) + len(r.Schedule) + len(r.Owner) + len(r.PreviousOwner) + len(r.ViaNode)
 	}
 	if in.LockValue != nil {
 		n += len(in.LockValue.Data)

@@ -33,8 +33,9 @@ type modelValue struct {
 
 // modelRound is one run of a round of a lock.
 type modelRound struct {
-	name string
-	how  RoundState
+	name     string
+	how      RoundState
+	schedule string
 }
 
 type modelLease struct {
@@ -53,7 +54,7 @@ type modelClaim struct {
 	lease       ID
 	limit       uint32
 	round       string // empty if there is none
-	runs        int    // maximum that the request allows
+	request     RoundRequest
 	metadata    []MetadataPair
 	value       string
 	attempts    []uint64
@@ -175,7 +176,7 @@ func (w *refModel) grantToWaiters() {
 		k := w.vacated[i]
 		for queue := w.claimsAt(k, false); len(queue) > 0; queue = w.claimsAt(k, false) {
 			p := queue[0]
-			if over := w.roundRejectionReason(k, p.round, p.runs); over != NotEnded {
+			if over := w.roundRejectionReason(k, p.request); over != NotEnded {
 				if l := w.lease(p.lease); l.explicit {
 					w.drop(p)
 				} else {
@@ -241,7 +242,11 @@ func (p *modelClaim) permanentlyNotified() bool { return slices.Contains(p.notif
 
 // roundRejectionReason returns the reason why a round may no longer run. While the round is running, other requests wait
 // for it to finish.
-func (w *refModel) roundRejectionReason(k resourceKey, round string, runs int) EndReason {
+func (w *refModel) roundRejectionReason(k resourceKey, req RoundRequest) EndReason {
+	round, runs := req.Name, int(req.MaxAttempts)
+	if round != "" && w.roundConflicts(k, req) {
+		return ReasonRoundConflict
+	}
 	if round == "" || slices.ContainsFunc(w.claimsAt(k, true), func(p *modelClaim) bool { return p.round == round }) {
 		return NotEnded
 	}
@@ -258,18 +263,60 @@ func (w *refModel) roundRejectionReason(k resourceKey, round string, runs int) E
 			ran++
 		}
 	}
-	if ran > 0 && ran >= runs {
+	if ran > 0 && ran >= runs && !req.Rerun {
 		return ReasonRoundFailed
 	}
 	return NotEnded
 }
 
+// roundConflicts reports whether a request disagrees with the lock's rounds, and applies a change of the schedule that
+// keeps the name of the last round. The model has no scheduled times; round_conflicts_test.go covers those.
+func (w *refModel) roundConflicts(k resourceKey, req RoundRequest) bool {
+	runs := w.rounds[k.name]
+	holders := w.claimsAt(k, true)
+	if len(holders) > 0 && holders[0].round != "" {
+		runs = append(slices.Clone(runs), w.newRun(holders[0], RoundStateRunning))
+	}
+	if req.Schedule == "" && slices.ContainsFunc(runs, func(r modelRound) bool { return r.name == req.Name }) {
+		return false
+	}
+	if req.Schedule == "" && req.Rerun {
+		return true
+	}
+	if len(runs) == 0 {
+		return false
+	}
+	last := &runs[len(runs)-1]
+	if last.schedule != "" && last.schedule == req.PreviousSchedule && last.name == req.Name {
+		last.schedule = req.Schedule
+	}
+	return !slices.Contains([]string{"", req.Schedule, req.PreviousSchedule}, last.schedule)
+}
+
+// newRun describes a holder's run. A run without a schedule inherits that of an earlier run of the same round.
+func (w *refModel) newRun(p *modelClaim, how RoundState) modelRound {
+	run := modelRound{p.round, how, p.request.Schedule}
+	if all := w.rounds[p.at.name]; run.schedule == "" && len(all) > 0 && all[len(all)-1].name == run.name {
+		run.schedule = all[len(all)-1].schedule
+	}
+	return run
+}
+
+func (w *refModel) forgetRounds(c *Command) Result {
+	for lock := range w.rounds {
+		if lock == c.Name || c.Prefix != "" && strings.HasPrefix(lock, c.Prefix) {
+			delete(w.rounds, lock)
+		}
+	}
+	return Result{}
+}
+
 // recordRun records the outcome of a holder's round, unless the job cannot have started.
 func (w *refModel) recordRun(p *modelClaim, how RoundState) {
 	if p.round != "" && p.token > 0 && (p.grantReportedToAny() || how != RoundStateLost) {
-		w.rounds[p.at.name] = append(w.rounds[p.at.name], modelRound{p.round, how})
+		w.rounds[p.at.name] = append(w.rounds[p.at.name], w.newRun(p, how))
 	}
-	p.round = ""
+	p.round, p.request = "", RoundRequest{}
 }
 
 // drop removes a claim. If it was behind another waiter, that waiter remains blocked as before.
@@ -410,7 +457,7 @@ func (w *refModel) leaseEndedResult(id ID) Result {
 	}
 	out := Result{Code: LeaseEnded, EndReason: e.reason, EndedAgo: w.clock.Sub(e.when)}
 	switch {
-	case e.reason == ReasonRoundDone || e.reason == ReasonRoundFailed:
+	case e.reason.RejectsRound():
 		out.Code = Code(e.reason.String())
 	case e.reason == ReasonForceReleased && last != nil && last.endedAt == e.when:
 		out.Message = last.why
@@ -526,6 +573,8 @@ func (w *refModel) do(c Command) Result {
 func (w *refModel) run(c *Command) Result {
 	k := resourceKey{c.Kind, c.Name}
 	switch c.Op {
+	case OpForgetRounds:
+		return w.forgetRounds(c)
 	case OpConfigure:
 		return w.configure(c.Settings)
 	case OpCreateLease:
@@ -797,10 +846,10 @@ func (w *refModel) acquire(c *Command, k resourceKey) Result {
 			}
 		}()
 	}
-	round, runs := "", 1
+	var round RoundRequest
 	if c.Round != nil {
-		round, runs = c.Round.Name, int(c.Round.MaxAttempts)
-		if over := w.roundRejectionReason(k, round, runs); over != NotEnded {
+		round = *c.Round
+		if over := w.roundRejectionReason(k, round); over != NotEnded {
 			return Result{Code: Code(over.String())}
 		}
 	}
@@ -828,7 +877,7 @@ func (w *refModel) acquire(c *Command, k resourceKey) Result {
 	}
 	var all []*modelClaim
 	for _, k := range names {
-		all = append(all, &modelClaim{at: k, lease: c.Lease, limit: c.HolderLimit, round: round, runs: runs, metadata: c.Metadata,
+		all = append(all, &modelClaim{at: k, lease: c.Lease, limit: c.HolderLimit, round: round.Name, request: round, metadata: c.Metadata,
 			value: c.ClaimValue, account: c.APIKeyName, multiLock: len(names) > 1, came: w.clock})
 	}
 	p := all[0]

@@ -1,7 +1,9 @@
 package lease
 
 import (
+	"cmp"
 	"encoding/binary"
+	"strings"
 	"time"
 )
 
@@ -24,7 +26,31 @@ const RoundHistoryTTL = 400 * 24 * time.Hour
 type RoundRequest struct {
 	Name            string
 	MaxAttempts     uint32 // maximum number of attempts at the round; 0 means 1
-	NextRunAtMicros int64  // when the next round is due, in Unix microseconds; for display only
+	NextRunAtMicros int64  // when the next round is due, in Unix microseconds; 0 if unknown
+
+	// The remaining fields are optional; see round_conflicts.go.
+	Schedule          string        // the job's schedule, which is only compared for equality
+	ScheduledAtMicros int64         // when this round was due, in Unix microseconds; 0 if unknown
+	StartDelay        time.Duration // how long after that time the scheduler started the job
+
+	// These conditions apply to one request. They are zero in a [Round].
+	PreviousSchedule string        // the schedule that Schedule may replace
+	RetryWindow      time.Duration // how long after running the round a host may ask for it again; 0 is unlimited
+	Rerun            bool          // attempt the latest round again even if it has no attempts left
+}
+
+func (q *RoundRequest) withoutConditions() RoundRequest {
+	stored := *q
+	stored.PreviousSchedule, stored.RetryWindow, stored.Rerun = "", 0, false
+	return stored
+}
+
+// accountedBytes returns the size of the request's schedules, which counts toward the state limit.
+func (q *RoundRequest) accountedBytes() uint64 {
+	if q == nil {
+		return 0
+	}
+	return uint64(len(q.Schedule) + len(q.PreviousSchedule))
 }
 
 func (q *RoundRequest) name() string {
@@ -58,6 +84,30 @@ type Round struct {
 	StartedAt     int64  // start of the last attempt, in Unix microseconds
 	EndedAt       int64
 	PreviousOwner string // owner of the preceding attempt, which did not succeed
+
+	// These fields describe the job rather than one round, in Unix microseconds.
+	LastSuccessAt int64 // end of the last attempt that succeeded; 0 if there is none
+	FailingSince  int64 // end of the first attempt that did not succeed since then; 0 if there is none
+}
+
+// maxStartJitter is how much later than last time a scheduler that delays its jobs is assumed to start the next round.
+// It covers the default RANDOM_DELAY of anacron, which is 45 minutes.
+const maxStartJitter = time.Hour
+
+// NextStartDeadline returns when the next round counts as missed, in Unix microseconds, or 0 if that is unknown. A
+// scheduler that started this round late, as anacron does, is expected to start the next one about as late.
+func (r *Round) NextStartDeadline() int64 {
+	if r.NextRunAtMicros == 0 {
+		return 0
+	}
+	return r.NextRunAtMicros + (r.StartDelay + min(r.StartDelay, maxStartJitter)).Microseconds()
+}
+
+// OverdueAt returns the time from which the job is overdue unless a round succeeds, in Unix microseconds. It is the
+// earlier of FailingSince and [Round.NextStartDeadline], or 0 if neither is set.
+func (r *Round) OverdueAt() int64 {
+	deadline := r.NextStartDeadline()
+	return min(cmp.Or(r.FailingSince, deadline), cmp.Or(deadline, r.FailingSince))
 }
 
 // roundHistory holds the retained rounds of a lock.
@@ -77,36 +127,36 @@ func hashRoundName(name string) uint64 {
 // RoundStateRunning.
 func (r *roundHistory) stateOf(req *RoundRequest) RoundState {
 	if r.latestRound.Name == req.Name {
-		if r.latestRound.State == RoundStateDone || r.latestRound.Attempt >= int(max(1, req.MaxAttempts)) {
+		exhausted := !req.Rerun && r.latestRound.Attempt >= int(max(1, req.MaxAttempts))
+		if r.latestRound.State == RoundStateDone || exhausted {
 			return r.latestRound.State
 		}
 		return RoundStateRunning
 	}
-	hash := hashRoundName(req.Name)
-	for before := range r.earlierRounds.all() {
-		if before&^3 == hash {
-			return RoundState(before & 3)
-		}
-	}
-	return RoundStateRunning
+	state, _ := r.earlierState(req.Name)
+	return state
 }
 
-// roundRejectionReason returns the reason why the lock can no longer be granted for the requested round: the round is
-// done, or it has failed and has no attempts left. It returns NotEnded if the request has no round, or if the round may
-// still run or is running now.
-func (s *stateReader) roundRejectionReason(lock string, req *RoundRequest) EndReason {
-	if req == nil {
-		return NotEnded
+// earlierState returns the outcome of a round that precedes the latest one, or RoundStateRunning and false.
+func (r *roundHistory) earlierState(name string) (RoundState, bool) {
+	hash := hashRoundName(name)
+	for before := range r.earlierRounds.all() {
+		if before&^3 == hash {
+			return RoundState(before & 3), true
+		}
 	}
-	hist, _ := s.roundHistories.Get(lock)
-	state := hist.stateOf(req)
-	switch {
-	case state == RoundStateRunning, s.firstHolderOf(lock).round.name() == req.Name:
-		return NotEnded
-	case state == RoundStateDone:
-		return ReasonRoundDone
+	return RoundStateRunning, false
+}
+
+// setLatestRound replaces the latest round. If that had another name, it becomes an earlier round.
+func (r *roundHistory) setLatestRound(round *Round) {
+	if prev := &r.latestRound; prev.Name != "" && prev.Name != round.Name {
+		if r.earlierRounds.len() == MaxRetainedRounds-1 {
+			r.earlierRounds = r.earlierRounds[uint64Size:]
+		}
+		r.earlierRounds = r.earlierRounds.with(hashRoundName(prev.Name) | uint64(prev.State))
 	}
-	return ReasonRoundFailed
+	r.latestRound = *round
 }
 
 func (s *stateReader) firstHolderOf(lock string) claim {
@@ -132,10 +182,17 @@ func (s *stateReader) latestRound(k resourceKey) *Round {
 
 // currentAttempt describes the round attempt that is running under the grant of cl.
 func (r *roundHistory) currentAttempt(cl *claim) *Round {
-	next := Round{RoundRequest: *cl.round, Attempt: 1, Owner: cl.owner, ViaNode: cl.viaNode,
-		StartedAt: cl.grantedAtMicros}
-	if r.latestRound.Name == next.Name {
-		next.Attempt, next.PreviousOwner = r.latestRound.Attempt+1, r.latestRound.Owner
+	last := &r.latestRound
+	next := Round{RoundRequest: cl.round.withoutConditions(), Attempt: 1, Owner: cl.owner, ViaNode: cl.viaNode,
+		StartedAt: cl.grantedAtMicros, LastSuccessAt: last.LastSuccessAt, FailingSince: last.FailingSince}
+	if cl.round.Rerun { // the time of a manual run says nothing about the scheduler
+		next.StartDelay = 0
+	}
+	if last.Name == next.Name {
+		next.Attempt, next.PreviousOwner = last.Attempt+1, last.Owner
+		next.Schedule, next.StartDelay = cmp.Or(next.Schedule, last.Schedule), last.StartDelay
+		next.ScheduledAtMicros = cmp.Or(next.ScheduledAtMicros, last.ScheduledAtMicros)
+		next.NextRunAtMicros = cmp.Or(next.NextRunAtMicros, last.NextRunAtMicros)
 	}
 	return &next
 }
@@ -144,6 +201,7 @@ func (r *roundHistory) currentAttempt(cl *claim) *Round {
 // exit code, or nil if it is unknown. Nothing is recorded if the job cannot have started, because the lock was not
 // granted or the grant was never reported to a client. The caller must store the claim.
 func (s *stateWriter) recordRoundOutcome(cl *claim, exit *uint8) {
+	s.totals.stateBytes -= cl.round.accountedBytes()
 	if cl.token == 0 || exit == nil && !cl.grantReportedToAny() {
 		cl.round = nil
 	}
@@ -161,13 +219,12 @@ func (s *stateWriter) recordRoundOutcome(cl *claim, exit *uint8) {
 	default:
 		last.State, last.ExitCode = RoundStateFailed, *exit
 	}
-	if prev := &hist.latestRound; prev.Name != "" && prev.Name != last.Name {
-		if hist.earlierRounds.len() == MaxRetainedRounds-1 {
-			hist.earlierRounds = hist.earlierRounds[uint64Size:]
-		}
-		hist.earlierRounds = hist.earlierRounds.with(hashRoundName(prev.Name) | uint64(prev.State))
+	if last.State == RoundStateDone {
+		last.LastSuccessAt, last.FailingSince = last.EndedAt, 0
+	} else if last.FailingSince == 0 {
+		last.FailingSince = last.EndedAt
 	}
-	hist.latestRound = *last
+	hist.setLatestRound(last)
 	s.storeRoundHistory(cl.name, hist)
 }
 
@@ -185,22 +242,27 @@ func (s *stateWriter) storeRoundHistory(lock string, r roundHistory) {
 
 func (s *stateWriter) evictRoundHistories() {
 	for oldest, ok := s.roundExpiries.Min(); ok && oldest.at <= s.clock; oldest, ok = s.roundExpiries.Min() {
-		s.roundExpiries.Delete(oldest)
-		lock := string(oldest.lease)
-		hist := s.roundHistories.decodeRow(lock, s.roundHistories.Delete(lock))
-		s.totals.stateBytes -= roundHistoryBytes
-		s.roundsByAPIKey.add(hist.apiKeyName, -1)
+		s.deleteRoundHistory(string(oldest.lease))
 	}
 }
 
-// checkRoundAdmission rejects a request whose round is done or has no attempts left.
+// deleteRoundHistory deletes and returns a lock's round history, which must exist.
+func (s *stateWriter) deleteRoundHistory(lock string) roundHistory {
+	hist := s.roundHistories.decodeRow(lock, s.roundHistories.Delete(lock))
+	s.roundExpiries.Delete(deadline{at: hist.expiresAt, lease: ID(lock)})
+	s.totals.stateBytes -= roundHistoryBytes
+	s.roundsByAPIKey.add(hist.apiKeyName, -1)
+	return hist
+}
+
+// checkRoundAdmission rejects a request whose round is done, has no attempts left or conflicts with the lock's rounds.
 //
 // If the lock has no round history yet, it also checks that there is capacity for one and returns its size. The cluster
 // limits the number of round histories. In addition, an API key with a quota is rejected once it has as many histories
 // as the cluster has free slots; see checkQuota.
-func (s *commandExecutor) checkRoundAdmission(c *Command) (extraBytes uint64, rejected Result) {
-	if reason := s.roundRejectionReason(c.Name, c.Round); reason != NotEnded {
-		return 0, Result{Code: Code(reason.String())}
+func (s *commandExecutor) checkRoundAdmission(c *Command, owner string) (extraBytes uint64, rejected Result) {
+	if reason, detail := s.decideRound(c.Name, c.Round, owner); reason != NotEnded {
+		return 0, Result{Code: Code(reason.String()), Detail: detail}
 	}
 	if _, known := s.roundHistories.rows.Get(c.Name); c.Round == nil || known {
 		return 0, Result{}
@@ -221,6 +283,44 @@ func (c *Command) validateRound() *ValidationError {
 		return nil
 	case c.Kind != KindLock || c.HolderLimit != 1 || len(c.ExtraNames) > 0 || c.Round.MaxAttempts > MaxRoundAttempts:
 		return &ValidationError{Code: InvalidRound, Param: "round"}
+	case c.Round.StartDelay < 0 || c.Round.RetryWindow < 0:
+		return &ValidationError{Code: InvalidRound, Param: "round"}
 	}
-	return roundNameRule.validate(c.Round.Name, isControlFreeUTF8)
+	return cmp.Or(roundNameRule.validate(c.Round.Name, isControlFreeUTF8),
+		scheduleRule.validate(c.Round.Schedule, isControlFreeUTF8),
+		scheduleRule.validate(c.Round.PreviousSchedule, isControlFreeUTF8))
+}
+
+// MaxForgottenPerCommand is the maximum number of locks whose rounds one OpForgetRounds command forgets. A caller that
+// gets this count repeats the command.
+const MaxForgottenPerCommand = 1000
+
+// forgetRounds deletes the round history of the lock c.Name, or of the locks whose names start with c.Prefix. A lock
+// that is in use keeps an empty history, which reserves the space for the outcome of a running or waiting round.
+func (s *commandExecutor) forgetRounds(c *Command) (result Result) {
+	var locks []string
+	s.roundHistories.rows.Ascend(cmp.Or(c.Name, c.Prefix), func(lock, row string) bool {
+		if c.Name != "" && lock != c.Name || !strings.HasPrefix(lock, c.Prefix) {
+			return false
+		}
+		res := s.resource(resourceKey{KindLock, lock})
+		if !res.inUse() || s.roundHistories.decodeRow(lock, row).latestRound.Name != "" {
+			locks = append(locks, lock)
+		}
+		return len(locks) < MaxForgottenPerCommand
+	})
+	for _, lock := range locks {
+		hist := s.deleteRoundHistory(lock)
+		if res := s.resource(resourceKey{KindLock, lock}); res.inUse() {
+			s.storeRoundHistory(lock, roundHistory{apiKeyName: hist.apiKeyName})
+		}
+	}
+	return Result{ForgottenCount: len(locks)}
+}
+
+func (c *Command) validateForgetRounds() *ValidationError {
+	if c.Name != "" && c.Prefix != "" {
+		return &ValidationError{Code: InvalidRequest, Param: "prefix"}
+	}
+	return ValidateName(cmp.Or(c.Name, c.Prefix))
 }

@@ -60,6 +60,7 @@ var (
 	messageRule    = textRule{InvalidMessage, "message", 0, MaxMessageLen}
 	apiKeyNameRule = textRule{InvalidRequest, "account", 0, MaxAPIKeyNameLen}
 	roundNameRule  = textRule{InvalidRound, "round", 1, MaxRoundNameLen}
+	scheduleRule   = textRule{InvalidRound, "schedule", 0, MaxScheduleLen}
 	nodeNameRule   = textRule{InvalidRequest, "node", 0, MaxOwnerLen}
 )
 
@@ -105,6 +106,11 @@ func ValidateHolderLimit(limit uint32) *ValidationError {
 // ValidateRoundName checks the name of a round: 1 to MaxRoundNameLen bytes of printable UTF-8.
 func ValidateRoundName(name string) *ValidationError {
 	return roundNameRule.validate(name, isPrintableUTF8)
+}
+
+// ValidateSchedule checks the schedule of a round: up to MaxScheduleLen bytes of printable UTF-8.
+func ValidateSchedule(schedule string) *ValidationError {
+	return scheduleRule.validate(schedule, isPrintableUTF8)
 }
 
 // ValidateMetadata checks that the pairs are sorted, unique, printable and within MaxMetadataBytes.

@@ -186,7 +186,7 @@ func (s *stateWriter) nextSerial() uint64 {
 const (
 	leaseOverheadBytes = 160
 	claimOverheadBytes = 240
-	roundHistoryBytes  = 1536 // per lock, regardless of the length of round names and owners
+	roundHistoryBytes  = 2048 // per lock, regardless of the length of round names, schedules and owners
 )
 
 func (r *leaseRecord) accountedBytes() uint64 {
@@ -194,5 +194,6 @@ func (r *leaseRecord) accountedBytes() uint64 {
 }
 
 func (cl *claim) accountedBytes() uint64 {
-	return uint64(claimOverheadBytes + len(cl.name) + len(cl.owner) + len(cl.value) + metadataBytes(cl.metadata))
+	return uint64(claimOverheadBytes+len(cl.name)+len(cl.owner)+len(cl.value)+metadataBytes(cl.metadata)) +
+		cl.round.accountedBytes()
 }

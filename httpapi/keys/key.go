@@ -95,6 +95,11 @@ func (k *Key) AllowsName(name string) bool {
 	return slices.ContainsFunc(k.prefixes, func(prefix string) bool { return prefixCovers(prefix, name) })
 }
 
+// AllowsPrefix reports whether the key may access every name that starts with prefix.
+func (k *Key) AllowsPrefix(prefix string) bool {
+	return k.AllowsName(prefix + "\x00") // stands for any continuation, because no key's prefix contains it
+}
+
 func prefixCovers(prefix, name string) bool {
 	rest, ok := strings.CutPrefix(name, prefix)
 	return ok && (rest == "" || strings.IndexByte(prefixDelimiters, rest[0]) >= 0)

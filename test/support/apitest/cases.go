@@ -99,6 +99,7 @@ func numberCases() []Case {
 		cases = append(cases, badRequest("limit is "+bad, formRequest("POST", lockPath, "limit="+strings.ReplaceAll(bad, "+", "%2B")), "invalid_limit"))
 	}
 	for _, bad := range []string{"round=", "round=a%0Ab", "round=" + strings.Repeat("x", 129), "max_attempts=2", "next_run_in=24h",
+		"schedule=daily", "rerun=1", "round=x&schedule=a%0Ab", "round=x&start_delay=-1s", "round=x&retry_window=5m",
 		"round=x&next_run_in=5", "round=x&next_run_in=-1s", "round=x&max_attempts=0", "round=x&max_attempts=101", "round=x&limit=2", "round=x&mode=shared"} {
 		cases = append(cases, badRequest("round: "+bad, formRequest("POST", lockPath, bad), "invalid_round"))
 	}

@@ -37,7 +37,9 @@ func ToHTTPRequest(c *api.PipelineRequest) Request {
 		r.Method = http.MethodDelete
 	}
 	for name, value := range map[string]string{"owner": c.Owner, "ttl": c.TTL, "wait": c.Wait, "mode": c.Mode,
-		"round": c.Round, "next_run_in": c.NextRunIn, "value": c.Value, "names": strings.Join(c.Names, ",")} {
+		"round": c.Round, "next_run_in": c.NextRunIn, "value": c.Value, "names": strings.Join(c.Names, ","),
+		"schedule": c.Schedule, "previous_schedule": c.PreviousSchedule, "start_delay": c.StartDelay,
+		"retry_window": c.RetryWindow} {
 		if value != "" {
 			r.Form.Set(name, value)
 		}
@@ -49,6 +51,9 @@ func ToHTTPRequest(c *api.PipelineRequest) Request {
 	}
 	for key, value := range c.Metadata {
 		r.Form.Set("metadata."+key, value)
+	}
+	if c.Rerun {
+		r.Form.Set("rerun", "true")
 	}
 	if c.NotStarted {
 		r.Query.Set("not_started", "true")

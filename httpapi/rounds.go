@@ -1,0 +1,58 @@
+package httpapi
+
+import (
+	"time"
+
+	"github.com/sidelock/sidelock/api"
+	"github.com/sidelock/sidelock/lease"
+)
+
+// roundRequest returns the round that an acquire asks for.
+func (req *request) roundRequest() *lease.RoundRequest {
+	round := &req.params.round
+	round.Rerun = req.params.trueBooleans.has(paramRerun)
+	if round.Schedule != "" {
+		round.ScheduledAtMicros = time.Now().Add(-round.StartDelay).UnixMicro()
+	}
+	return round
+}
+
+// listRounds lists the locks that have rounds. Unlike the list of locks, it includes those that have been idle for so
+// long that their event history is gone.
+func listRounds(req *request) *problem {
+	page, p := req.queryPage(lease.Query{Kind: lease.KindLock, OnlyWithRounds: true})
+	if p != nil {
+		return p
+	}
+	return req.sendOK(lockKind.toListResponse(&page))
+}
+
+// forgetRounds deletes the rounds of a lock or of a prefix, at an administrator's request.
+func forgetRounds(req *request) *problem {
+	name, prefix := req.params.resourceName, req.params.prefix
+	switch {
+	case !req.isAdmin && !req.apiKeyRequired:
+		return &problem{code: api.CodeForbidden, detail: "only administrators can forget rounds; " +
+			"use the admin.sock socket in the sidecar's data directory, or sidelock jobs forget"}
+	case (name == "") == (prefix == ""):
+		return invalidParam(paramName, "pass either name or a prefix that is not empty")
+	case name != "" && !req.key.AllowsName(name):
+		return req.outOfScopeProblem("name " + name)
+	case prefix != "" && !req.key.AllowsPrefix(prefix):
+		return req.outOfScopeProblem("prefix " + prefix)
+	}
+	var response api.ForgetRoundsResponse
+	for more := true; more; {
+		out, p := req.executeCommand(lease.Command{Op: lease.OpForgetRounds, Kind: lease.KindLock, Name: name, Prefix: prefix})
+		if p != nil && response.Forgotten > 0 && p.code != codeClientGone {
+			// Any other code would claim that the request had no effect.
+			return &problem{code: api.CodeOutcomeUnknown, detail: "only some of the rounds were forgotten; repeat the request"}
+		} else if p != nil {
+			return p
+		}
+		req.api.log.Info("rounds forgotten", "name", name, "prefix", prefix, "locks", out.ForgottenCount, "key", req.key.Name)
+		response.Forgotten += out.ForgottenCount
+		more = out.ForgottenCount == lease.MaxForgottenPerCommand
+	}
+	return req.sendOK(&response)
+}

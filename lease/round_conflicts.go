@@ -1,0 +1,112 @@
+package lease
+
+import (
+	"strings"
+	"time"
+)
+
+// A round's name alone does not prove that two requests mean the same run of the same job. A request may therefore
+// also state its schedule, which is stored with the round. It is rejected with RoundConflict, instead of being granted
+// or told that its round is done, in these cases:
+//
+//   - Its schedule differs from that of the lock's latest round. Either two jobs share the lock, or the hosts disagree
+//     about the schedule. A request changes the schedule deliberately by naming the previous one.
+//   - Its host has already run the round, and starts it again after the retry window. The scheduler then evidently
+//     has more start times than the schedule that the request states.
+//   - It asks to rerun a round that the lock does not have.
+
+// roundConflict returns the way in which a request by owner conflicts with the lock's rounds, or 0 if it does not.
+// latest is the running round, or else the last one.
+func (r *roundHistory) roundConflict(latest *Round, req *RoundRequest, owner string) RejectionDetail {
+	_, isEarlier := r.earlierState(req.Name)
+	namesKnownRound := req.Name == latest.Name || isEarlier
+	switch {
+	case req.Schedule == "" && namesKnownRound:
+		return 0
+	case req.Schedule == "" && req.Rerun:
+		return DetailUnknownRound
+	case latest.Schedule != "" && latest.Schedule != req.Schedule && latest.Schedule != req.PreviousSchedule:
+		return DetailScheduleMismatch
+	case latest.isRepeatedBy(req, owner):
+		return DetailRoundRepeated
+	}
+	return 0
+}
+
+// isRepeatedBy reports whether req is a second start of the round by a host that has run it or is running it, too late
+// to be a retry. It compares times relative to the scheduled time, so the clocks of the host and the cluster may differ.
+func (r *Round) isRepeatedBy(req *RoundRequest, owner string) bool {
+	host := ownerHost(owner)
+	if req.RetryWindow == 0 || req.Rerun || req.Name != r.Name || req.Schedule != r.Schedule ||
+		host != ownerHost(r.Owner) && host != ownerHost(r.PreviousOwner) {
+		return false
+	}
+	switch r.State {
+	case RoundStateRunning:
+		return r.Attempt == 1 && req.StartDelay-r.StartDelay > req.RetryWindow
+	case RoundStateDone:
+		endedAfter := time.Duration(r.EndedAt-r.ScheduledAtMicros) * time.Microsecond
+		return req.StartDelay-max(r.StartDelay, endedAfter) > req.RetryWindow
+	}
+	return false // MaxAttempts decides whether a round that did not succeed runs again
+}
+
+// ownerHost returns the host of an owner of the form HOST:PID. Any other owner is returned unchanged.
+func ownerHost(owner string) string {
+	if host, ok := strings.CutSuffix(strings.TrimRight(owner, "0123456789"), ":"); ok && host != "" {
+		return host
+	}
+	return owner
+}
+
+// isMovedBy reports whether req changes the schedule and asks for what is merely r at another time. That is the case if
+// the requested round has the same name, or is scheduled less than half a period after r. The shorter of the two
+// schedules' periods applies.
+func (r *Round) isMovedBy(req *RoundRequest) bool {
+	if req.Schedule == "" || r.Schedule == "" || req.Schedule == r.Schedule || req.PreviousSchedule != r.Schedule {
+		return false
+	}
+	period := min(r.NextRunAtMicros-r.ScheduledAtMicros, req.NextRunAtMicros-req.ScheduledAtMicros)
+	return req.Name == r.Name || period > 0 && req.ScheduledAtMicros-r.ScheduledAtMicros < period/2
+}
+
+// applyScheduleChange transfers the outcome of the lock's last round to the requested round if a change of the schedule
+// has only moved that round, so that it does not run twice. Any other change takes effect when its first round runs.
+func (s *stateWriter) applyScheduleChange(lock string, req *RoundRequest) {
+	if req.PreviousSchedule == "" || s.firstHolderOf(lock).round != nil {
+		return
+	}
+	hist, _ := s.roundHistories.Get(lock)
+	if _, isEarlier := hist.earlierState(req.Name); isEarlier || !hist.latestRound.isMovedBy(req) {
+		return
+	}
+	moved := hist.latestRound
+	moved.RoundRequest = req.withoutConditions()
+	hist.setLatestRound(&moved)
+	s.storeRoundHistory(lock, hist)
+}
+
+// decideRound decides whether the lock may be granted to owner for the requested round. It returns NotEnded if the
+// request has no round, or if the round may still run or is running now. Otherwise it returns the reason for the
+// rejection and, for a conflict, its kind. It also applies a change of the schedule.
+func (s *stateWriter) decideRound(lock string, req *RoundRequest, owner string) (EndReason, RejectionDetail) {
+	if req == nil {
+		return NotEnded, 0
+	}
+	s.applyScheduleChange(lock, req)
+	hist, _ := s.roundHistories.Get(lock)
+	latest, holder := &hist.latestRound, s.firstHolderOf(lock)
+	if holder.round != nil {
+		latest = hist.currentAttempt(&holder)
+	}
+	if conflict := hist.roundConflict(latest, req, owner); conflict != 0 {
+		return ReasonRoundConflict, conflict
+	}
+	switch state := hist.stateOf(req); {
+	case state == RoundStateRunning, holder.round.name() == req.Name:
+		return NotEnded, 0
+	case state == RoundStateDone:
+		return ReasonRoundDone, 0
+	}
+	return ReasonRoundFailed, 0
+}
