@@ -27,8 +27,7 @@ type LeaseReleaseResponse struct {
 	State string `json:"state"` // always "released"
 }
 
-// Claims lists a lease's claims: the resources that it holds or is waiting for. It is embedded in [Lease] and
-// [LeaseGrant].
+// Claims lists the resources that a lease holds or is waiting for. It is embedded in [Lease] and [LeaseGrant].
 type Claims struct {
 	Locks     []HeldClaim    `json:"locks"`
 	Elections []HeldClaim    `json:"elections"`
@@ -48,8 +47,8 @@ type PendingClaim struct {
 	Position int    `json:"position,omitzero"` // 1-based queue position; set only in responses to GET
 }
 
-// ClientList lists the holds and waiting requests that one sidecar maintains for its clients, along with recently
-// lost holds.
+// ClientList lists the clients that hold or are waiting for a resource through one sidecar. It also lists the locks and
+// leaderships that the sidecar's clients have recently lost.
 type ClientList struct {
 	Clients    []ConnectedClient `json:"clients"`
 	Total      int               `json:"total"`
@@ -57,7 +56,7 @@ type ClientList struct {
 	Lost       []LostGrant       `json:"lost"`
 }
 
-// ConnectedClient is a client with a hold or a waiting request.
+// ConnectedClient is a client that holds or is waiting for a lock or leadership.
 type ConnectedClient struct {
 	Kind     string        `json:"kind"` // lock, election
 	Name     string        `json:"name"`
@@ -72,7 +71,7 @@ type ConnectedClient struct {
 	Reason   *string       `json:"reason"` // error code of the last renewal, if it failed
 }
 
-// LostGrant describes a lock or a leadership that a client lost while the sidecar was renewing it as a hold.
+// LostGrant describes a lock or leadership that was lost while the sidecar was renewing it on behalf of a client.
 type LostGrant struct {
 	Kind       string       `json:"kind"` // lock, election
 	Name       string       `json:"name"`

@@ -19,10 +19,11 @@ type Problem struct {
 	Reason      string        `json:"reason,omitzero"` // why the lease is no longer valid
 	EndedAgo    *Milliseconds `json:"ended_ago_ms,omitzero"`
 	Message     string        `json:"message,omitzero"` // message given with a forced release
-	// Version is the current version of the lock's value after a version mismatch, or zero if there is no
+	// Version is set in a version_mismatch error. It is the current version of the lock's value, or zero if there is no
 	// value.
 	Version uint64 `json:"version,omitzero"`
-	// Deleted reports that the value was deleted during the caller's grant. Version then identifies the deletion.
+	// Deleted reports that the value was deleted while the caller held the lock. Version is then the version number
+	// that the deletion was given.
 	Deleted bool `json:"deleted,omitzero"`
 }
 

@@ -2,10 +2,11 @@ package api
 
 import "time"
 
-// HoldEvent is a message on a hold stream. It covers the schemas LockHoldEvent and ElectionHoldEvent.
+// HoldEvent is a message on a hold stream, the response that stays open while a client waits for or holds a resource.
+// It covers the schemas LockHoldEvent and ElectionHoldEvent.
 type HoldEvent struct {
-	// Event is queued or held for a lock, standby or leading for an election, or keepalive, jeopardy or lost for
-	// either.
+	// Event is "queued" or "held" for a lock, and "standby" or "leading" for an election. Both streams also use
+	// "keepalive", "jeopardy" and "lost".
 	Event    string        `json:"event"`
 	Position int           `json:"position,omitzero"` // 1-based queue position
 	Lease    string        `json:"lease,omitzero"`

@@ -52,7 +52,7 @@ type PutValueResponse struct {
 type DeleteValueResponse struct {
 	Name  string `json:"name"`
 	State string `json:"state"` // always "deleted"
-	// Version is the version of the deletion. It is set only if the request had a fencing token. The next
-	// conditional write with that token must specify this version instead of 0.
+	// Version is the version number that the deletion was given. It is set only if the request had a fencing token. The
+	// next conditional write with that token must specify this version instead of 0.
 	Version uint64 `json:"version,omitzero"`
 }

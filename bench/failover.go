@@ -47,8 +47,8 @@ const (
 	faultJitter   = 500 * time.Millisecond
 )
 
-// measureFailover fails the Raft leader o.failover times. Meanwhile, clients acquire and release locks through all
-// nodes.
+// measureFailover repeatedly kills or freezes the Raft leader, and measures how long the cluster is unavailable.
+// o.failover is the number of trials. Meanwhile, clients acquire and release locks through all nodes.
 func measureFailover(ctx context.Context, cl *cluster, o options, clients int) (failoverResult, error) {
 	loading, stop := context.WithCancel(ctx)
 	var load sync.WaitGroup

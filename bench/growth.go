@@ -88,7 +88,7 @@ func scaleLocks(ctx context.Context, o options, emit func(dataPoint)) error {
 	return nil
 }
 
-// preloadLocks acquires the locks numbered from (inclusive) through to (exclusive).
+// preloadLocks acquires one lock for each number in the range [from, to).
 func (cl *cluster) preloadLocks(from, to int) error {
 	l := &loadRun{}
 	for i := range min(preloadClients, to-from) {

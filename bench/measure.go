@@ -100,8 +100,8 @@ func (l *loadRun) forEachClient(do func(*client) error) error {
 	return errors.Join(errs...)
 }
 
-// run generates load and returns the latencies, the CPU time of the nodes and of this process, and the elapsed time,
-// all excluding the warmup.
+// run generates load. It returns the request latencies, the CPU time used by the nodes, the CPU time used by this
+// process, and the elapsed time. None of the results include the warmup.
 func (l *loadRun) run(ctx context.Context, cl *cluster, o options) (samples []time.Duration, nodes, driver,
 	took time.Duration) {
 	ctx, cancel := context.WithCancel(ctx)

@@ -52,7 +52,7 @@ func openPipeline(addr string) (*pipelineConn, error) {
 	return p, nil
 }
 
-// writeLoop sends all buffered requests as one HTTP chunk whenever ready is signaled.
+// writeLoop sends all buffered requests as one HTTP chunk whenever p.ready is signaled.
 func (p *pipelineConn) writeLoop() {
 	var chunk, spare []byte
 	for range p.ready {

@@ -82,8 +82,8 @@ func newLockFunc(addr string) (func(string) (func() error, error), error) {
 	}, nil
 }
 
-// tryLock calls TryLock and Release on the Go client. Such a lock is renewed automatically, and is released if the
-// program dies.
+// tryLock calls TryLock and Release on the Go client. The client renews the lock automatically, and the sidecar
+// releases it if the program dies.
 func tryLock(c *client) (time.Duration, error) {
 	start := time.Now()
 	release, err := c.shared.lock(fmt.Sprintf("own-%d", c.number))

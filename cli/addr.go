@@ -103,8 +103,8 @@ func localAddrToward(join []string, r discover.Resolver) (netip.Addr, error) {
 }
 
 // routeLookupTargets yields the destinations that localAddrToward tries: first the addresses that the --join entries
-// resolve to, and then two addresses reserved for documentation. An entry is resolved only when it is needed, and
-// is skipped once discover.LookupTimeout has passed. If r is nil, the system resolver is used.
+// resolve to, and then two addresses reserved for documentation. Entries are resolved lazily. An entry is skipped if
+// discover.LookupTimeout expires before it is resolved. If r is nil, the system resolver is used.
 func routeLookupTargets(join []string, r discover.Resolver) iter.Seq[string] {
 	return func(yield func(string) bool) {
 		ctx, cancel := context.WithTimeout(context.Background(), discover.LookupTimeout)

@@ -38,7 +38,8 @@ const (
 	ExitSignalBase      = 128 // plus the number of the signal that killed the child or interrupted the wait
 )
 
-// App holds the functions that run or modify a node. Package main supplies them, and tests substitute fakes.
+// App holds the functions that `serve` and `recover` call to run a node or to recover its data directory. Package main
+// supplies them, and tests substitute fakes.
 type App struct {
 	// Serve runs a node until ctx is done, then shuts it down gracefully and returns nil. An error means that the
 	// node failed to start or was forced to stop.
@@ -170,9 +171,9 @@ func newRootCommand(c *invocation) *cobra.Command {
 	return root
 }
 
-// newCommand makes the cobra command cmd execute command, and returns cmd. command is a pointer to a struct that
-// has a Run method and whose tagged fields are the flags. If Run takes a context, the first SIGINT or SIGTERM
-// cancels that context.
+// newCommand connects a cobra command to its implementation, and returns cmd. The command parameter is the
+// implementation: a pointer to a struct with a Run method. The struct's tagged fields become the flags. If Run takes a
+// context, the first SIGINT or SIGTERM cancels that context.
 //
 // If the struct has a setArguments method, that method receives the positional arguments. Otherwise the command
 // takes at most one argument, which is stored in the struct's first field.

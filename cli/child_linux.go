@@ -24,9 +24,9 @@ func waitPIDArgument(*childProcess) int { return -1 }
 // escapedPIDs finds only the processes whose parent is still running.
 func adoptOrphans() { _ = unix.Prctl(unix.PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0) }
 
-// escapedPIDs returns the running descendants of the command that have left its process group, and that a signal
-// to the process group would therefore miss. timeout(1) and shells with set -m create such processes. Processes
-// that have started their own session (setsid) are excluded, because they detached deliberately.
+// escapedPIDs returns the running descendants of the command that have left its process group. A signal to the group
+// does not reach them. timeout(1) and shells with set -m create such processes. Processes that have started their own
+// session (setsid) are excluded, because they detached deliberately.
 func (ch *childProcess) escapedPIDs() []int {
 	session, err := unix.Getsid(0)
 	if err != nil {
@@ -44,9 +44,9 @@ func (ch *childProcess) escapedPIDs() []int {
 
 // isSelfOrDescendant reports whether pid is the command or one of its descendants, by following the chain of parents.
 //
-// The chain of an adopted orphan leads to this process without passing through the command. So does the chain of
-// an unrelated child, which a container's entry point may have started before it execed sidelock. inheritedGrantEnv
-// distinguishes the two.
+// Two kinds of process descend from this process without descending from the command. One is an orphan of the command
+// that this process has adopted. The other is an unrelated child that a container's entry point started before it
+// execed sidelock. inheritedGrantEnv tells them apart.
 func (ch *childProcess) isSelfOrDescendant(pid int, procs map[int]procInfo) bool {
 	for range procs { // bounded, because reused PIDs can form a cycle
 		switch parent := procs[pid].parentPID; {

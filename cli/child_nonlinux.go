@@ -4,7 +4,8 @@ package cli
 
 import "syscall"
 
-// These systems do not reveal which processes have left the command's process group, so only the group is terminated.
+// Unix systems other than Linux do not reveal which processes have left the command's process group, so only the group
+// is terminated.
 
 func waitPIDArgument(ch *childProcess) int { return ch.pgid }
 
@@ -14,7 +15,7 @@ func (*childProcess) escapedPIDs() []int { return nil }
 
 func (*childProcess) escapedProcessesExited() bool { return true }
 
-// groupHasOnlyZombies always returns false, because init reaps zombies promptly on these systems.
+// groupHasOnlyZombies always returns false, because init reaps zombies promptly on systems other than Linux.
 func groupHasOnlyZombies(int) bool { return false }
 
 // childSysProcAttr returns the attributes that start a child in its own process group. The child and its

@@ -124,9 +124,8 @@ type queryFlags struct {
 
 // newQueryClient returns a client for reads, along with the sidecar's view of the cluster.
 //
-// If the cluster has no quorum, the client reads the sidecar's last known state, which may be stale. With
-// --output json it does not, and the reads fail instead, so that a script cannot mistake stale data for current
-// data.
+// If the cluster has no quorum, the client reads the sidecar's last known state, which may be stale. With --output
+// json, reads fail without a quorum, so that a script cannot mistake stale data for current data.
 func (r *queryFlags) newQueryClient(ctx context.Context, c *invocation) (*admin.Admin, *api.Cluster, error) {
 	cl, err := r.newOneShotClient(c)
 	if err != nil {

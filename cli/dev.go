@@ -143,9 +143,9 @@ func (g *devCluster) serveArgs(n *devNode) []string {
 	return append(args, g.listenArgs(n.ports)...)
 }
 
-// listenArgs returns the flags that set a node's listen addresses. In a container, the API listens on all
-// interfaces so that `docker run -p` can reach it. Each node then also opens an ops port, which for the first
-// node is the one that the image's health check probes.
+// listenArgs returns the flags that set a node's listen addresses. In a container, the API listens on all interfaces so
+// that `docker run -p` can reach it. Each node then also opens an ops port. The image's health check probes that of the
+// first node.
 func (g *devCluster) listenArgs(p nodePorts) []string {
 	if !g.listenOnAllInterfaces {
 		return []string{"--peer-addr", p.peerAddr(), "--api-addr", p.apiAddr()}
@@ -296,7 +296,8 @@ func allocateDevPorts(base, count int) ([]nodePorts, error) {
 		if p.peer, err = reserve("127.0.0.1", p.peer); err != nil {
 			return nil, err
 		}
-		// `serve` listens on this address too. Any other error means that this machine has no IPv6.
+		// `serve` also listens on ::1, so the API port must be free there too. Errors other than EADDRINUSE are
+		// ignored, because they mean that this machine has no IPv6.
 		if _, err := reserve("::1", p.api); errors.Is(err, syscall.EADDRINUSE) {
 			return nil, err
 		}

@@ -88,7 +88,7 @@ func (g *devCluster) kill() {
 	}
 }
 
-// reportNodeExit reports that a node has exited, and then which node is the Raft leader.
+// reportNodeExit prints that a node has exited. It then prints which node is now the Raft leader.
 func (g *devCluster) reportNodeExit(ctx context.Context, n *devNode, err error) {
 	var running []*devNode
 	for _, other := range g.nodes {

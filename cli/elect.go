@@ -69,8 +69,8 @@ func (e *electCommand) validate(c *invocation) error {
 	return e.holdFlags.validate(c)
 }
 
-// runWhileLeading runs the command for as long as the leadership lasts. done reports whether to stop campaigning, as
-// when the command exited on its own.
+// runWhileLeading runs the command for as long as the leadership lasts. The result done is true if the caller should
+// stop campaigning, for example because the command exited on its own.
 func (e *electCommand) runWhileLeading(h *holdRunner, leadership grant) (done bool, err error) {
 	h.progress.print("leading %s, token %d", e.Name, leadership.Token())
 	v, err := h.runAndRelease(leadership)
@@ -85,8 +85,8 @@ func (e *electCommand) runWhileLeading(h *holdRunner, leadership grant) (done bo
 	return false, nil
 }
 
-// leadWithoutCommand prints one line when leadership is acquired and another when it is lost or released. done
-// reports whether to stop campaigning, as after a signal.
+// leadWithoutCommand prints one line when leadership is acquired and another when it is lost or released. The result
+// done is true if the caller should stop campaigning, for example after a signal.
 func (e *electCommand) leadWithoutCommand(h *holdRunner, leadership grant) (done bool, err error) {
 	suspended, stopDelivery := notifySuspendSignals()
 	defer stopDelivery()

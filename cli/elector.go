@@ -95,7 +95,8 @@ func (e *electorCommand) validate(c *invocation) error {
 		e.PollInterval = e.TTL / 2
 	}
 	if e.PollInterval < 0 || e.PollInterval > e.TTL/2 {
-		return c.flagError("poll", "%s is not between 0s and half of the TTL, %s: raise --ttl", e.PollInterval, e.TTL/2)
+		return c.flagError("poll", "%s is not between 0s and %s (half of the TTL): lower --poll or raise --ttl",
+			e.PollInterval, e.TTL/2)
 	}
 	if e.ID == "" {
 		host, err := c.host.hostname()
@@ -126,9 +127,8 @@ func (e *electorCommand) listen(c *invocation) (net.Listener, error) {
 	return l, nil
 }
 
-// resignWithNotice withdraws the candidate from the election, and returns no earlier than after the notice
-// period. The elector keeps serving during that period, so every application polls once more and learns that
-// there is no leader.
+// resignWithNotice withdraws the candidate from the election and blocks until the notice period has passed. The elector
+// keeps serving during that period, so every application polls once more and learns that there is no leader.
 func resignWithNotice(cand *candidate.Candidate, notice time.Duration) error {
 	ctx, cancel := context.WithTimeout(context.Background(), notice+releaseTimeout)
 	defer cancel()
@@ -146,10 +146,11 @@ func resignWithNotice(cand *candidate.Candidate, notice time.Duration) error {
 // identical to those of the Kubernetes leader-elector image, which it replaces: {"name":"ID"}, or just a status
 // code for /health.
 //
-// Existing readiness probes decide whether their pod is the leader by searching curl's whole output for the pod's
-// host name. A response header that contained the host name would make every pod look like the leader.
+// Existing readiness probes decide whether their pod is the leader by searching curl's whole output for the pod's host
+// name. No response header may therefore contain the host name, or every pod would look like the leader.
 type leaderNameHandler struct {
-	// lookupLeader returns the name of the leader, or "" unless it is certain to remain the leader for validity.
+	// lookupLeader returns the name of the leader. It returns "" if the leadership might end within the duration
+	// validity.
 	lookupLeader      func(ctx context.Context, validity time.Duration) string
 	timeout           time.Duration // maximum time to serve a request
 	minLeaderValidity time.Duration // how long the reported leader must remain the leader

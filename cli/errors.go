@@ -120,7 +120,8 @@ func takesChildCommand(cmd *cobra.Command) bool { return strings.Contains(cmd.Us
 func (c *invocation) explainFlagError(cmd *cobra.Command, err error) error {
 	if unknown, ok := errors.AsType[*pflag.NotExistError](err); ok {
 		if unknown.GetSpecifiedShortnames() != "" {
-			return fmt.Errorf("%w: flags begin with --, and an argument that begins with - needs -- before it", err)
+			return fmt.Errorf(
+				"%w: flags take two dashes; to pass an argument that starts with a dash, put -- before it", err)
 		}
 		return fmt.Errorf("%w; usage: %s; see --help", err, cmd.UseLine())
 	}
@@ -213,8 +214,9 @@ func dialFailed(err error) bool {
 	return errors.As(err, &op) && op.Op == "dial"
 }
 
-// codesWithCLIAdvice lists the error codes whose detail text the command line omits. The sidecar writes that text
-// for callers of the HTTP API, so [invocation.adviceForError] supplies advice in terms of flags and commands instead.
+// codesWithCLIAdvice lists the error codes for which the command line prints its own advice instead of the sidecar's
+// detail text. That text is written for callers of the HTTP API, whereas [invocation.adviceForError] refers to flags
+// and commands.
 var codesWithCLIAdvice = []string{api.CodeNoLeader, api.CodeNoQuorum, api.CodeUnauthenticated}
 
 // errorText returns the message of err without the "sidelock: " prefix that the client package adds, because

@@ -105,7 +105,7 @@ func (v *flagValue) Set(text string) (err error) {
 		return errors.New("the value is empty: provide a value or omit the setting")
 	}
 	if strings.HasPrefix(text, "--") { // pflag consumes the next flag if the value is missing
-		return fmt.Errorf("the value is missing: %q begins with --", text)
+		return fmt.Errorf("needs a value, but %q looks like a flag", text)
 	}
 	if path := slices.Contains([]string{"DIR", "FILE", "PATH"}, v.Type()); path && strings.ContainsAny(text[:1], `"'`) {
 		return fmt.Errorf("%s begins with a quote: remove the quotes (`docker run --env-file` keeps them)", text)
@@ -240,8 +240,8 @@ func readConfigFile(path string, flags *pflag.FlagSet) (map[string]flagSetting, 
 		origin := fmt.Sprintf("%s:%d", path, value.Line)
 		flag := flags.Lookup(key)
 		if flag == nil || key == "config" || !isSettableFromEnv(flag) {
-			return nil, fmt.Errorf("%s: unknown key %q: keys are the flags of this command, without dashes", origin,
-				key)
+			return nil, fmt.Errorf("%s: unknown key %q: keys are the flags of this command, without the leading --",
+				origin, key)
 		}
 		items := make([]string, 1)
 		if flag.Value.(*flagValue).field.Kind() == reflect.Slice && value.Kind == yaml.SequenceNode {

@@ -20,11 +20,11 @@ const (
 	holderLookupTimeout = time.Second
 	// releaseTimeout bounds the release of a grant that is still held.
 	releaseTimeout = 10 * time.Second
-	// shortReleaseTimeout bounds a release that is not worth a long wait, because the grant is already lost or the
-	// user has interrupted the program.
+	// shortReleaseTimeout replaces releaseTimeout if the grant is already lost or the user has interrupted the program.
+	// A long wait is not worthwhile in those cases.
 	shortReleaseTimeout = time.Second
-	// roundResultTimeout bounds a release that reports the exit code of a round. It equals the longest time for which
-	// the client retries.
+	// roundResultTimeout is how long `run` keeps trying to release the lock of a scheduled job and report the job's
+	// exit code. It matches the client's own retry limit.
 	roundResultTimeout = time.Hour
 )
 
@@ -75,9 +75,9 @@ type holdRunner struct {
 	roundDeadline  time.Time       // shortly before the next round is due; zero if there is none
 }
 
-// commandMetadataKey is the metadata key under which `run` and `elect` record the name of their command. The key also
-// shows `sidelock release` that the holder is a sidelock process, which terminates the command itself when the
-// grant is lost.
+// commandMetadataKey is the metadata key under which `run` and `elect` record the name of their command. `sidelock
+// release` also uses the key to recognize a holder that is a sidelock process. Such a holder terminates its own command
+// when it loses the grant.
 const commandMetadataKey = "command"
 
 // newHoldRunner returns a holdRunner for the named resources. It looks up the command's executable and creates the
@@ -194,11 +194,11 @@ const dequeueDelay = 100 * time.Millisecond
 // errSuspended interrupts a wait when job control suspends the program.
 var errSuspended = errors.New("suspended")
 
-// acquire calls request, which waits for a grant, and returns its result. The context passed to request is
-// canceled when acquire returns. SIGINT or SIGTERM aborts the wait with a [signalError].
+// acquire waits for a lock or leadership by calling the request function, and returns its result. The context passed to
+// that function is canceled when acquire returns. SIGINT or SIGTERM aborts the wait with a [signalError].
 //
-// On Ctrl-Z, acquire leaves the queue before it suspends the program, because a suspended waiter would block
-// those behind it. It calls request again when the program is resumed.
+// On Ctrl-Z, acquire leaves the queue before it suspends the program, because a suspended waiter would block those
+// behind it. It calls the request function again when the program is resumed.
 func (h *holdRunner) acquire(request func(context.Context) (grant, error)) (grant, error) {
 	for {
 		g, err := h.acquireOnce(request)
@@ -214,9 +214,9 @@ func (h *holdRunner) acquire(request func(context.Context) (grant, error)) (gran
 	}
 }
 
-// acquireOnce calls request once. It cancels the request if a signal arrives, or if the progress reporter gives
-// up waiting for a sidecar. If the request obtains a grant despite being canceled, acquireOnce releases the
-// grant.
+// acquireOnce makes a single call to the request function. It cancels the request if a signal arrives, or if the
+// progress reporter gives up waiting for a sidecar. If the request obtains a grant despite being canceled, acquireOnce
+// releases the grant.
 func (h *holdRunner) acquireOnce(request func(context.Context) (grant, error)) (grant, error) {
 	suspended, stopDelivery := notifySuspendSignals()
 	defer stopDelivery()
@@ -270,8 +270,8 @@ func (h *holdRunner) runAndRelease(held grant) (runResult, error) {
 
 // release releases g, and prints a message if that fails while g is still held.
 //
-// For a round, the release also reports the command's exit code to the cluster. It does not if g was lost,
-// because the supervisor then terminated the command, and the exit code says nothing about the job.
+// If the command ran as a round of a scheduled job, the release also reports its exit code to the cluster. The exit
+// code is omitted if g was lost: the supervisor then terminated the command, so the code says nothing about the job.
 func (h *holdRunner) release(g grant, v runResult) {
 	release, lost, timeout := g.Release, v.lossCause, releaseTimeout
 	switch l, isLock := g.(*client.Lock); {

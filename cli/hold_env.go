@@ -30,7 +30,8 @@ func (h *holdRunner) checkNestedDeadlock() error {
 		return nil
 	}
 	for _, name := range h.names {
-		// If the lookup fails, the deadlock goes undetected, but the progress message of the wait names the holder.
+		// If the lookup fails, a deadlock goes undetected. The user can still spot it, because the message printed
+		// while waiting names the holder.
 		for _, other := range h.lookupResource(context.Background(), name).Holders {
 			exclusive := orZero(other.Limit) == 1 || h.options.Limit == 0 || h.options.Limit == 1
 			if exclusive && slices.Contains(enclosing, h.heldGrantEntry(name, other.Token)) {

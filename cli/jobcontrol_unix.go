@@ -20,9 +20,9 @@ import (
 // Whenever the terminal suspends this process, the command is suspended too. A suspended supervisor could not
 // terminate the command before the lock expires.
 
-// notifyForwardedSignals returns a channel of the signals, other than SIGINT and SIGTERM, that are forwarded to the
-// command, and a function that stops their delivery. A signal that was ignored when this process started remains
-// ignored, by the command as well.
+// notifyForwardedSignals returns a channel that receives the signals to forward to the command, and a function that
+// stops their delivery. SIGINT and SIGTERM are not included. A signal that was ignored when this process started
+// remains ignored, both here and in the command.
 func notifyForwardedSignals() (<-chan os.Signal, func()) {
 	ch := make(chan os.Signal, 16)
 	for _, s := range []os.Signal{syscall.SIGHUP, syscall.SIGQUIT, syscall.SIGUSR1, syscall.SIGUSR2, syscall.SIGWINCH,
@@ -38,8 +38,8 @@ func notifyForwardedSignals() (<-chan os.Signal, func()) {
 	return ch, func() { signal.Stop(ch); signal.Stop(drop) }
 }
 
-// notifySuspendSignals returns a channel that receives Ctrl-Z, and a function that stops the delivery. It receives nothing
-// in a container's init process, which cannot be suspended.
+// notifySuspendSignals returns a channel that receives Ctrl-Z, and a function that stops the delivery. The channel
+// receives nothing in a container's init process, which cannot be suspended.
 func notifySuspendSignals() (<-chan os.Signal, func()) {
 	ch := make(chan os.Signal, 1)
 	if os.Getpid() != 1 && !signal.Ignored(syscall.SIGTSTP) {
@@ -87,7 +87,7 @@ func (j *jobControl) close() {
 }
 
 // moveToForeground moves the process group pgid to the terminal's foreground, and reports whether it is there now. It
-// gives the terminal away only if this process has it, and never takes it from another job.
+// does so only if this process is in the foreground, so it never takes the terminal from another job.
 func (j *jobControl) moveToForeground(pgid int) bool {
 	if j.tty == nil {
 		return false
@@ -127,7 +127,7 @@ func (g *supervisor) forwardSignal(ch *childProcess, s os.Signal) {
 	ch.signal(s)
 }
 
-// resumeOrSuspendJob reacts to the signal s having suspended the command. If the command tried to use the terminal,
+// resumeOrSuspendJob is called when the signal s has suspended the command. If the command tried to use the terminal,
 // it is moved to the foreground and resumed. If that is impossible, or if the user pressed Ctrl-Z, this process
 // suspends itself too, so that the shell sees a stopped job.
 func (g *supervisor) resumeOrSuspendJob(ch *childProcess, s syscall.Signal) {
@@ -158,7 +158,7 @@ func (g *supervisor) suspend(ch *childProcess) {
 	g.jobControl.reclaimTerminal()
 	start := time.Now()
 	suspendOwnProcessGroup()
-	// This check takes into account everything that the sidecar sent during the suspension.
+	// lossCause first processes what the sidecar sent during the suspension, so its result is up to date.
 	if g.lossCause() != nil {
 		g.suspendedFor = time.Since(start)
 		return

@@ -142,7 +142,8 @@ func (t summaryCounts) print(p *printer, noun, preposition string) {
 	p.printLine("%d %s: %s", total, noun, strings.Join(shown, ", "))
 }
 
-// printSummaries summarizes a long list by the hosts that hold the most and the resources with the most waiters.
+// printSummaries prints two summaries of a long list: the hosts that hold the most grants, and the resources that have
+// the most waiters.
 func printSummaries(p *printer, views []*resourceView) {
 	held, waiting := summaryCounts{}, summaryCounts{}
 	for _, e := range views {

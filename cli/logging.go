@@ -48,8 +48,8 @@ const (
 	maxLogRepeatKeys = 1000 // distinct keys tracked
 )
 
-// rateLimitedLogHandler logs at most maxLogRepeats identical warnings or errors per logRepeatWindow. The next such line that
-// is logged reports how many were suppressed.
+// rateLimitedLogHandler logs at most maxLogRepeats identical warnings or errors per logRepeatWindow. When the message
+// is next logged, the line includes the number of suppressed repeats.
 type rateLimitedLogHandler struct {
 	slog.Handler
 	counter        *logRepeatCounter
@@ -87,9 +87,9 @@ func (h rateLimitedLogHandler) Handle(ctx context.Context, r slog.Record) error 
 	return h.Handler.Handle(ctx, r)
 }
 
-// logDedupKey returns the key by which repeated log records are recognized. It consists of the message, the "code"
-// and "err" attributes, and the attributes that identify the caller (see callerIdentityFromAttrs). Digits are removed from all
-// but the caller, so that records that differ only in a port or a count have the same key.
+// logDedupKey returns the key by which repeated log records are recognized. It consists of the message, the "code" and
+// "err" attributes, and the attributes that identify the caller (see callerIdentityFromAttrs). Digits are removed from
+// the message, "code" and "err", so that records that differ only in a port or a count have the same key.
 func logDedupKey(r slog.Record) string {
 	text, caller := r.Message, ""
 	r.Attrs(func(a slog.Attr) bool {

@@ -31,8 +31,8 @@ type progressReporter struct {
 	sidecarReached bool                      // a sidecar has responded
 }
 
-// failureKind classifies failed attempts. Their messages cannot be compared, because details such as the port may
-// differ each time.
+// failureKind classifies failed attempts, so that a repeated failure can be recognized. Comparing error messages would
+// not work, because details such as the port may differ each time.
 type failureKind struct {
 	code      string // code of the sidecar's error response
 	connected bool   // a connection to the sidecar was established
@@ -48,8 +48,8 @@ func (m *progressReporter) print(format string, args ...any) {
 	fmt.Fprintf(m.out, "%s: %s\n", m.invocation.commandPath, fmt.Sprintf(format, args...))
 }
 
-// setWaitDeadline sets the time that [progressReporter.reportFailure] prints as the end of a round's wait. An empty
-// string clears it.
+// setWaitDeadline sets the time of day at which a scheduled job will stop waiting for its lock.
+// [progressReporter.reportFailure] prints it as "waiting until …". An empty string clears it.
 func (m *progressReporter) setWaitDeadline(clock string) {
 	m.mu.Lock()
 	defer m.mu.Unlock()

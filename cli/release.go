@@ -27,14 +27,14 @@ type releaseCommand struct {
 	adminFlags
 }
 
-// Run force-releases the selected grants. If --message is missing, or NAME is given without --token, it only
-// lists them.
+// Run force-releases the selected grants. It lists the grants without releasing them if --message is missing, or if
+// NAME is given without --token.
 func (l *releaseCommand) Run(ctx context.Context, c *invocation) error {
 	if !l.Force {
 		return c.flagError("force", "is required, because this revokes the grants of other clients")
 	}
 	if many := l.Prefix != "" || l.Owner != ""; many == (l.Name != "") || many && l.Token != 0 {
-		return usageError("specify either NAME, with its --token, or --prefix or --owner to select several grants")
+		return usageError("select either one grant with NAME and --token, or several with --prefix or --owner")
 	}
 	cl, err := l.adminClient(ctx, c)
 	if err != nil {
@@ -102,7 +102,8 @@ func (l *releaseCommand) selectGrants(ctx context.Context, cl *admin.Admin) (sel
 			}
 		}
 	}
-	// Even the response for a single resource may omit some holders, so try a token that it does not list.
+	// The sidecar may omit some holders, even from the response for a single resource. If --token matched no listed
+	// holder, try to release it anyway.
 	if len(selected) == 0 && l.Token != 0 && l.Message != "" {
 		selected = []namedGrant{{l.Name, api.Holder{Token: l.Token}}}
 	}
@@ -122,7 +123,7 @@ func (l *releaseCommand) dryRunError(grants []namedGrant) error {
 }
 
 // stopHolderAdvice returns advice on how to stop a force-released holder that may still be running. The text ends with
-// a condition, and the caller completes the sentence.
+// an unfinished sentence, such as "If it is certainly dead", which the caller completes.
 //
 // It never suggests killing a `sidelock run` process. That process is already terminating its command, and the
 // command's processes could survive if it were killed.

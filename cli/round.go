@@ -12,14 +12,15 @@ import (
 	"github.com/sidelock/sidelock/lease"
 )
 
-// roundEnvVar names the variable that holds the round of a command run with --once-per or --round.
+// roundEnvVar names the environment variable that passes the round's name to the command. It is set with --once-per or
+// --round.
 const roundEnvVar = envPrefix + "ROUND"
 
-// maxDefaultRoundTTL is the upper bound on the TTL that a round gets if --ttl is not set.
+// maxDefaultRoundTTL is the upper bound on the default of --ttl for a job that runs with --once-per or --round.
 const maxDefaultRoundTTL = 5 * time.Minute
 
-// chooseRound validates --once-per, --round and --max-attempts, and sets r.round to the round that this
-// invocation belongs to. For a round, it also raises the default TTL.
+// chooseRound validates --once-per, --round and --max-attempts, and sets r.round to the round that this invocation
+// belongs to. If there is such a round, it also raises the default TTL.
 func (r *runCommand) chooseRound(c *invocation, now time.Time) error {
 	flag := "round"
 	switch {
@@ -57,8 +58,8 @@ func (r *runCommand) chooseRound(c *invocation, now time.Time) error {
 	return validateRange(c, "max-attempts", r.MaxAttempts, 1, lease.MaxRoundAttempts)
 }
 
-// maxWait returns how long to wait for the lock, or 0 for no limit. A round waits until shortly before the next one
-// is due.
+// maxWait returns how long to wait for the lock, or 0 for no limit. A scheduled job waits until shortly before its next
+// round is due.
 func (r *runCommand) maxWait(now time.Time) time.Duration {
 	if r.round.nextDueAt.IsZero() {
 		return r.Wait
@@ -94,9 +95,9 @@ func (h *holdRunner) latestRound() *api.Round {
 // printableOwnerHost returns the host part of a host:PID owner, sanitized for printing.
 func printableOwnerHost(owner string) string { return sanitize(hostOfOwner(owner)) }
 
-// skippedRoundError returns the command's result when it did not acquire the lock for its round, for the reason
-// err. If the round has already succeeded elsewhere, it prints that and returns nil. Otherwise it returns an
-// error with the exit code. Either message is a single line, because cron mails it.
+// skippedRoundError returns the result of a scheduled job that did not run because acquiring its lock failed with err.
+// If the round has already succeeded elsewhere, it prints that and returns nil. Otherwise it returns an error with the
+// exit code. Either message is a single line, because cron mails it.
 func (r *runCommand) skippedRoundError(h *holdRunner, err error) error {
 	latest, interactive := h.latestRound(), h.invocation.host.isTerminal(h.invocation.stderr)
 	text, code := r.describeRoundOutcome(err, cmp.Or(latest, &api.Round{}), h.invocation.formatTimeOfDay)

@@ -130,7 +130,7 @@ func (r *runCommand) validate(c *invocation) error {
 	case r.NoWait && c.isFlagSet("wait"):
 		return c.flagError("no-wait", "contradicts --wait")
 	case r.Shared && c.isFlagSet("limit"):
-		return c.flagError("limit", "contradicts --shared, which has no limit")
+		return c.flagError("limit", "contradicts --shared, which allows any number of holders")
 	case c.isFlagSet("limit"):
 		if err := validateRange(c, "limit", r.MaxHolders, 1, lease.MaxHolders); err != nil {
 			return err
@@ -167,8 +167,8 @@ func (r *runCommand) acquireError(h *holdRunner, err error) error {
 	return &exitError{code: ExitLockHeld, message: sanitize(text)}
 }
 
-// lockLostError returns the error for a run whose lock was lost. It includes the reason for the loss only if the
-// command never started, because the supervisor has otherwise printed the reason already.
+// lockLostError returns the error for a run whose lock was lost. The error includes the reason for the loss only if the
+// command never started. If the command did start, the supervisor has already printed the reason.
 func (r *runCommand) lockLostError(v runResult, command string) error {
 	what := fmt.Sprintf("lock %s was lost while %s ran; it %s, and its work may be incomplete", strings.Join(r.LockNames, ","),
 		command, v.status.describe())

@@ -113,7 +113,7 @@ func (s *serveCommand) checkNetworkReady(h hostEnv) error {
 	for _, l := range s.listenAddrs() {
 		addr, err := netip.ParseAddrPort(*l.configured)
 		if err == nil && !addr.Addr().IsLoopback() && !h.isLocalAddr(addr.Addr()) { // an empty host (all interfaces) does not parse
-			return fmt.Errorf("this machine does not have the address of --%s %s; if it is wrong, correct it", l.flag, addr)
+			return fmt.Errorf("this machine does not have the address in --%s %s; check the flag for a mistake", l.flag, addr)
 		}
 	}
 	if s.advertiseErr != nil {

@@ -55,14 +55,14 @@ func (s *serveCommand) validateListenAddrs(c *invocation) (peer netip.AddrPort, 
 	return addrs[len(addrs)-1].addr, errors.Join(errs...)
 }
 
-// describeExposureRisk is used for a listener, named by its flag, that other machines can reach. It returns the end
-// of an error message: what an attacker could do, and which flags would secure the listener or accept the risk.
-// It returns "" if the configuration already allows the listener to be exposed.
+// describeExposureRisk explains why other machines must not be able to reach the listener that the given flag
+// configures. The result is the end of an error message. It says what an attacker could do, and which flags would
+// secure the listener or accept the risk. It returns "" if the configuration already allows the listener to be exposed.
 func (s *serveCommand) describeExposureRisk(flag string) string {
 	switch flag {
 	case "api-addr":
 		var add []string
-		// validateAPIFilePaths reports a certificate without a key, and vice versa.
+		// Either flag counts as TLS here, because validateAPIFilePaths reports an error if only one is set.
 		if s.APITLSCert == "" && s.APITLSKey == "" && !s.APIInsecureNoTLS {
 			add = append(add, "--api-tls-cert and --api-tls-key, or --api-insecure-no-tls")
 		}

@@ -78,7 +78,7 @@ func TestServe_BadValue_NamesFlag(t *testing.T) {
 		{"unknown short flag", nil, "-x", []string{"unknown shorthand flag: 'x' in -x"}},
 		{"stray argument", nil, "now", []string{"unexpected argument now"}},
 		{"value missing", nil, "--node", []string{"--node: the value is missing: write --node NAME"}},
-		{"value missing before another flag", nil, "--voters --api-insecure-no-tls", []string{`--voters: the value is missing: "--api-insecure-no-tls" begins with --`}},
+		{"value missing before another flag", nil, "--voters --api-insecure-no-tls", []string{`--voters: needs a value, but "--api-insecure-no-tls" looks like a flag`}},
 		{"empty value", nil, "--data-dir=", []string{"--data-dir: the value is empty"}},
 		{"bad node", nil, "--node=-x", []string{`--node: "-x"`}},
 		{"long node", nil, "--node " + strings.Repeat("n", 129), []string{"--node: "}},

@@ -150,7 +150,8 @@ func (s *serveCommand) peersUseTLS() bool {
 }
 
 // restrictLoopbackPeerPort keeps other users of this machine from bypassing the API keys through an unauthenticated
-// peer port on loopback. They could join the cluster there, and a member can read every lock without a key.
+// peer port on loopback. Those users could join the cluster through that port, and a member can read every lock without
+// a key.
 //
 // A single-node cluster does not need its peer port, so the function disables it. For any other cluster, it
 // returns an error unless --peer-insecure accepts the risk.

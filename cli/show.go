@@ -18,8 +18,8 @@ import (
 )
 
 const (
-	// minReportedLeaderlessTime is the shortest period without a Raft leader that the history mentions. A shorter one may be
-	// only the difference between the clocks of two Raft leaders.
+	// minReportedLeaderlessTime is the shortest period without a Raft leader that the history mentions. A shorter
+	// period may not be real: it can result from clock skew between two successive Raft leaders.
 	minReportedLeaderlessTime = time.Second
 	// timelineWidth is the width of the timeline, in characters.
 	timelineWidth = 60
@@ -55,8 +55,8 @@ func (s *showCommand) Run(ctx context.Context, c *invocation) error {
 	return nil
 }
 
-// fetchStateAndHistory fetches the resource's state and history. Without --kind, the name is taken to be a lock unless only the
-// election of that name has a history.
+// fetchStateAndHistory fetches the resource's state and history. Without --kind, it assumes that the name refers to a
+// lock. It uses the election of that name instead if the election has a history and the lock has none.
 func (s *showCommand) fetchStateAndHistory(ctx context.Context, cl *admin.Admin) (e *resourceView, history *api.History, err error) {
 	kind := client.Kind(cmp.Or(s.Kind, string(client.KindLock)))
 	history, err = cl.History(ctx, kind, s.Name)
@@ -224,8 +224,8 @@ func mergeHistory(h *api.History) []api.HistoryEvent {
 	return merged
 }
 
-// eventDetail returns the DETAIL column of a history event. For an event that terminates a grant, granted is the
-// time at which that grant started. It is zero if the start is no longer in the history.
+// eventDetail returns the DETAIL column of a history event. If the event terminates a grant, the granted parameter is
+// the time at which that grant started. It is zero if the start is no longer in the history.
 func eventDetail(e api.HistoryEvent, granted time.Time) string {
 	var parts []string
 	switch e.Event {
@@ -238,8 +238,8 @@ func eventDetail(e api.HistoryEvent, granted time.Time) string {
 		return ""
 	}
 	held := orZero(e.HeldFor).Duration()
-	// Lease time stands still while there is no Raft leader, so the excess of wall-clock time over held is that
-	// period.
+	// HeldFor is measured in lease time, which stops while there is no Raft leader. Subtracting it from the elapsed
+	// wall-clock time therefore gives the time without a Raft leader.
 	if stalled := e.At.Sub(granted) - held; held > 0 && !granted.IsZero() && stalled > minReportedLeaderlessTime {
 		parts = append(parts, fmt.Sprintf("held %s, %s of that without a Raft leader", formatDuration(held+stalled),
 			formatDuration(stalled)))

@@ -68,7 +68,7 @@ func awaitSecondSignal(first os.Signal, signals <-chan os.Signal, quit <-chan st
 // signalError indicates that a command was interrupted by a signal.
 type signalError struct{ signal os.Signal }
 
-// Error names the signal, which is one of those from [notifyShutdownSignals].
+// Error returns a message that names the signal, either SIGINT or SIGTERM.
 func (i *signalError) Error() string {
 	if i.signal == os.Interrupt {
 		return "got SIGINT"

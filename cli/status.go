@@ -104,9 +104,9 @@ func memberDisplayName(m api.MemberRef) string {
 	return m.ID
 }
 
-// isClusterStable reports whether the status is worth printing now, rather than after polling again. It returns false if
-// the cluster has a Raft leader and a quorum, yet a member looks unhealthy or the cluster looks unavailable. That
-// often lasts only a moment after a member has joined or restarted, or after a Raft leader change.
+// isClusterStable reports whether the status is worth printing now, rather than after polling again. It returns false
+// if the cluster has a Raft leader and a quorum, yet a member looks unhealthy or the cluster looks unavailable. Such a
+// state often lasts only a moment after a member has joined or restarted, or after a Raft leader change.
 func isClusterStable(g *api.Cluster) bool {
 	return g.RaftLeader == nil || g.FailureTolerance < 0 ||
 		g.Health.State != stateUnavailable && !slices.ContainsFunc(g.Members, func(m api.Member) bool { return !m.Healthy })

@@ -17,8 +17,8 @@ import (
 )
 
 const (
-	// superviseInterval is how often `run` and `elect` check that they may still signal the command, and whether a
-	// failing renewal has recovered.
+	// superviseInterval is how often `run` and `elect` check that they still have permission to signal the command, and
+	// whether a failing renewal has recovered.
 	superviseInterval = 250 * time.Millisecond
 	// exitPollInterval is how often the supervisor checks whether a terminated command has exited.
 	exitPollInterval = 20 * time.Millisecond
@@ -38,7 +38,7 @@ type grant interface {
 	Release(context.Context) error
 }
 
-// Reasons of a [client.LostError].
+// Values of the Reason field of a [client.LostError].
 const (
 	lossReasonDeadline      = "deadline"
 	lossReasonForceReleased = "force_released"

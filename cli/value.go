@@ -85,7 +85,8 @@ type valueWriteFlags struct {
 	Version uint64 `flag:"version" placeholder:"N" help:"Write only if the value has this version, as shown by value list. 0 means that it must not exist."`
 }
 
-// write calls change with the conditions given by the flags.
+// write modifies the value by calling the change function. It passes the fencing token and version that the flags
+// require.
 func (w *valueWriteFlags) write(ctx context.Context, c *invocation, change func(*admin.Admin, admin.Condition) error) error {
 	if c.isFlagSet("token") && w.Token == 0 {
 		return c.flagError("token", "0 is not a valid fencing token: tokens start at 1")
@@ -108,9 +109,8 @@ func (w *valueWriteFlags) write(ctx context.Context, c *invocation, change func(
 	// Every request names the version that it replaces, so that a delayed duplicate cannot undo a later change.
 	// Without --version the user accepts any version, so a mismatch is retried with the current one.
 	//
-	// If an earlier attempt may have succeeded, only a holder of the lock retries. Without a fencing token, the
-	// current version may come from another client that has already read our value, and a retry would undo that
-	// client's change.
+	// If an earlier attempt may have succeeded, retry only with a fencing token. Without one, another client may have
+	// read our value and replaced it, and a retry would undo that client's change.
 	for !c.isFlagSet("version") && errorCode(err) == api.CodeVersionMismatch && (!unknown || w.Token != 0) {
 		rejected, _ := errors.AsType[*client.Error](err)
 		if rejected.Version == *cond.Version {
@@ -123,7 +123,7 @@ func (w *valueWriteFlags) write(ctx context.Context, c *invocation, change func(
 	return w.explainError(c, err, unknown)
 }
 
-// explainError maps the result of a write to a message and an exit code. unknown reports whether any attempt
+// explainError maps the result of a write to a message and an exit code. The unknown parameter is true if any attempt
 // may have taken effect.
 func (w *valueWriteFlags) explainError(c *invocation, err error, unknown bool) error {
 	switch {

@@ -61,7 +61,7 @@ func (i *importValuesCommand) Run(ctx context.Context, c *invocation) error {
 		}
 	}
 	if err == nil && export.Values == nil {
-		err = errors.New("it has no values")
+		err = errors.New("the JSON has no list of values")
 	}
 	if err != nil {
 		return fmt.Errorf("nothing was written: standard input is not the output of `sidelock value export`: %v", err)

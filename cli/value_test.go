@@ -104,7 +104,7 @@ func TestValue_Set_RejectsEmptyOversizedOrChanged(t *testing.T) {
 		{"", ExitUsage, "set a -", "the value is empty, and nothing was written"},
 		{strings.Repeat("a", 32<<10+1), ExitUsage, "set a -", "exceeds the limit of 32768 bytes"},
 		{"a\x00\xff\n", ExitOK, "set a --version 0 -", ""},
-		{"", ExitUsage, "set a -5", "an argument that begins with - needs -- before it"},
+		{"", ExitUsage, "set a -5", "to pass an argument that starts with a dash, put -- before it"},
 		{"", ExitLockHeld, "set a --version 0 -- -5", "has changed since version 0"},
 		{"", ExitLockHeld, "delete a --version 7", "has changed since version 7"},
 	} {

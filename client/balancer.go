@@ -122,7 +122,7 @@ func (lb *balancer) resolve(ctx context.Context, host string) ([]string, error) 
 // rotateAddrs makes the next address the current one, and closes idle connections to the previous sidecar.
 //
 // addrs is the address list that was in effect when the caller sent its failed request. If the list has changed since
-// then, nothing happens, so that concurrent failures of one sidecar cause only one failover.
+// then, rotateAddrs does nothing. Concurrent failures of one sidecar thus cause only one failover.
 func (lb *balancer) rotateAddrs(addrs *[]string) {
 	if len(*addrs) > 0 {
 		next := slices.Concat((*addrs)[1:], (*addrs)[:1])

@@ -15,8 +15,8 @@ const (
 )
 
 // bootClock returns a clock reading that keeps advancing while the machine is suspended. The reading is the raw
-// monotonic clock plus the total time spent in suspend, so neither NTP nor setting the system time affects it. It
-// corresponds to some moment between the first and the last system call.
+// monotonic clock plus the total time spent in suspend, so neither NTP nor setting the system time affects it. Taking
+// the reading requires several system calls, and the result corresponds to some moment during them.
 //
 // If the clocks cannot be read, bootClock falls back to the wall clock time in t.
 func bootClock(t time.Time) time.Duration {

@@ -12,7 +12,8 @@ import (
 )
 
 const (
-	// keepAlivesPerTTL is the number of keepalives that the client sends during the shortest TTL of its holds.
+	// keepAlivesPerTTL is the number of keepalives that the client sends per TTL. If its locks have different TTLs, the
+	// shortest one applies.
 	keepAlivesPerTTL = 12
 	// maxKeepAliveInterval is the longest time between two keepalives from the client.
 	maxKeepAliveInterval = 2 * time.Second
@@ -22,22 +23,22 @@ const (
 	// maxSidecarSilence is the longest gap between two messages from a healthy sidecar. A pipeline that is
 	// silent for longer is presumed dead, whatever the TTLs of its holds.
 	maxSidecarSilence = 5 * time.Second
-	// minStablePipelineAge is how long a pipeline must have been open for the client to reconnect without a backoff
-	// when it breaks.
+	// minStablePipelineAge is the age at which a pipeline counts as stable. If a stable pipeline breaks, the client
+	// reconnects without a backoff.
 	minStablePipelineAge = time.Second
-	// failoverDelayPerHold limits how often holds move between sidecars. Before a failover, the pipeline must have been
-	// open for this long for each hold that it carries.
+	// failoverDelayPerHold limits how often holds move between sidecars. The client fails over only if the age of the
+	// pipeline exceeds this delay multiplied by the number of its holds.
 	failoverDelayPerHold = time.Millisecond
-	// maxOverloadedSidecars is how often the client tries another remote sidecar when its pipeline is rejected because
-	// of overload. After that, it falls back to unary mode.
+	// maxOverloadedSidecars is how many other remote sidecars the client tries if an overloaded one rejects its
+	// pipeline. After that, it falls back to unary mode, which uses separate HTTP requests.
 	maxOverloadedSidecars = 3
 	// maxUnaryFallbackDuration is the longest time that the client stays in unary mode before it tries full duplex again.
 	maxUnaryFallbackDuration = time.Minute
 )
 
-// connManager maintains the locks and leaderships of a [Client]. They all share one [pipeline] to the sidecar. If
-// that pipeline closes or is unresponsive for too long, the manager opens another and resumes the holds on it as soon
-// as it responds.
+// connManager maintains the locks and leaderships of a [Client]. They all share one [pipeline] to the sidecar. If that
+// pipeline closes or is unresponsive for too long, the manager opens another and moves the holds to it as soon as the
+// sidecar responds there.
 //
 // Holds have no goroutines of their own. A single monitor goroutine checks all of their deadlines, and runs only
 // while it is needed.
@@ -117,8 +118,8 @@ func (cm *connManager) isPipelineUnresponsive() bool {
 // draining or partitioned from its cluster.
 //
 // It does nothing if the sidecar is local, because there is no other. It also does nothing if p was opened only
-// recently, so that a large number of holds does not keep moving between sidecars; see [failoverDelayPerHold]. The
-// caller must hold mu.
+// recently. That keeps many holds from moving back and forth between sidecars; see [failoverDelayPerHold]. The caller
+// must hold mu.
 func (cm *connManager) failOver(p *pipeline) {
 	if p == cm.activePipeline && cm.client.sidecarIsRemote && cm.client.now().since(p.openedAt) > time.Duration(p.holdCount)*failoverDelayPerHold {
 		p.needsReplacement = true

@@ -8,8 +8,8 @@ const (
 	// processPauseThreshold is how late a tick must be for the client to conclude that the process was paused or starved of
 	// CPU.
 	processPauseThreshold = 50 * time.Millisecond
-	// maxPauseResyncTimeout limits how long the client waits for a keepalive response after a process pause, before it
-	// enforces the deadlines of its holds.
+	// maxPauseResyncTimeout limits how long the client postpones its deadline checks after the process was paused.
+	// During that time it waits for a keepalive response that may extend the deadlines.
 	maxPauseResyncTimeout = 500 * time.Millisecond
 )
 
@@ -94,8 +94,8 @@ func (cm *connManager) enforceDeadlines(now instant) {
 	cm.deadlineCheckDone = make(chan struct{})
 }
 
-// scheduleDeadlineCheck ensures that the next deadline check happens no later than remaining from now. The caller
-// must hold mu.
+// scheduleDeadlineCheck moves the next deadline check forward, if necessary, so that it happens by now+remaining. The
+// caller must hold mu.
 func (cm *connManager) scheduleDeadlineCheck(remaining time.Duration, now instant) {
 	if elapsed := now.since(cm.deadlinesCheckedAt); remaining < cm.deadlineCheckInterval-elapsed {
 		cm.deadlineCheckInterval = elapsed + remaining

@@ -16,7 +16,7 @@ import (
 type Leadership struct{ *grant }
 
 // Campaign enters an election and blocks until this program is the leader. As with [Client.Lock], ctx bounds only the
-// wait. value, which may be up to 1 KiB, is published to observers; a typical value is the leader's address. Run the
+// wait. The given value, typically the leader's address, is published to observers and may be up to 1 KiB long. Run the
 // leader's work under [Leadership.Context].
 //
 // If the leadership is lost, release it and call Campaign again. Package elector does this automatically for programs

@@ -43,8 +43,8 @@ var (
 	// or no response arrived before the connection broke or the context was done. If the request created a lease, that
 	// lease expires on its own.
 	//
-	// Test for this error before the others, because the same error also matches the result of the last attempt. For
-	// example, a retry can fail with [ErrStaleToken] precisely because the first attempt succeeded.
+	// Test for ErrOutcomeUnknown first, because an error that matches it may also match the sentinel error of the last
+	// attempt. For example, a retry can fail with [ErrStaleToken] precisely because the first attempt succeeded.
 	ErrOutcomeUnknown = errors.New("the request may have taken effect")
 	// ErrTooManyRequests indicates that the sidecar or its cluster has reached a limit (429).
 	ErrTooManyRequests = errors.New("limit exceeded")
@@ -155,7 +155,7 @@ func errorFromProblem(op string, p api.Problem) *Error {
 	return e
 }
 
-// Values of [LostError].Reason that this package depends on.
+// The values of [LostError].Reason that this package sets or checks for.
 const (
 	reasonExpired       = "expired"
 	reasonReleased      = "released"
@@ -251,8 +251,8 @@ func (e *unreachableError) Is(target error) bool {
 
 func (e *unreachableError) Unwrap() error { return e.err }
 
-// errTimeout is the error of an attempt that timed out, and the cause of contexts that this package times out. It is
-// distinct from context.DeadlineExceeded, which is reserved for the caller's own context.
+// errTimeout is returned for an attempt that timed out. It is also the context cause when one of this package's own
+// timeouts expires. It is distinct from context.DeadlineExceeded, which is reserved for the caller's own context.
 var errTimeout = errors.New("request timed out")
 
 // errNoResponse reports that a call's context was done before any sidecar responded.
@@ -273,8 +273,8 @@ func wrapOutcomeUnknown(err error) error {
 
 // contextError returns the error for a call whose context is done. last is the error of the last attempt, if any.
 //
-// Normally the result combines the context's cause with last. If the cause is one of this package's own timeouts, it
-// means nothing to the caller, so the result is just last.
+// Normally the result combines the context's cause with the last attempt's error. The cause is omitted if it is one of
+// this package's own timeouts, which would mean nothing to the caller.
 func contextError(ctx context.Context, op string, last error) error {
 	switch cause := context.Cause(ctx); {
 	case cause == errTimeout && last != nil:

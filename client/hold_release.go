@@ -34,8 +34,8 @@ func (h *hold) cancelIfLost(err error) bool {
 // releaseRecreatedLease reports the grant as lost and releases its lease in the background.
 //
 // It is called when the sidecar reports a queue position or a different fencing token for a resource that the client
-// believed it held. This means that the original lease has expired, and that the cluster took the request for a new
-// acquire and created another lease with the same ID.
+// believed it held. This means that the original lease has expired. The cluster then treated the client's request as a
+// new acquire, and created another lease with the same ID.
 func (h *hold) releaseRecreatedLease() {
 	h.cancelAsLost(h.newLostError(reasonExpired, ""))
 	go h.releaseAndClose()
@@ -58,9 +58,9 @@ func (h *hold) handleLostEvent(msg *pipelineMessage) {
 	}
 }
 
-// cancelAsLost cancels the grant's context with lost as the cause. It does not release the lease, which may still be valid,
-// and it leaves the hold's requests open until Release. That gives a program that notices the cancellation late time to
-// finish its current step.
+// cancelAsLost cancels the grant's context with lost as the cause. It does not release the lease, which may still be
+// valid, and it leaves the hold's requests open until Release. If the program notices the cancellation late, it thus
+// still has time to finish its current step.
 func (h *hold) cancelAsLost(lost *LostError) {
 	if lost.Reason != reasonDeadline && lost.Reason != reasonForceReleased {
 		h.resourceFreed.Store(true)

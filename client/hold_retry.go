@@ -10,8 +10,8 @@ import (
 const (
 	// localReconnectInterval is the longest time between attempts to reach a local sidecar that is restarting.
 	localReconnectInterval = 20 * time.Millisecond
-	// requeueBackoff is how long an acquire of several locks stays out of the queues after its wait has timed out. The
-	// pause lets other clients acquire those of the locks that are free.
+	// requeueBackoff is how long an acquire of several locks stays out of the queues after its wait has timed out. Some
+	// of the locks may be free, and the pause lets other clients acquire them.
 	requeueBackoff = time.Second
 )
 
@@ -41,12 +41,12 @@ func (h *hold) retryOrFail(req *pipelineRequest, err error) {
 	})
 }
 
-// maxRetryDelay returns the maximum delay before the hold's next request. responded tells whether the sidecar responded
-// to the last attempt.
+// maxRetryDelay returns the maximum delay before the hold's next request. The responded parameter is true if the
+// sidecar responded to the last attempt.
 //
-// A sidecar may ask for a long delay with Retry-After. A held resource could expire in that time, and a non-blocking
-// acquire would exceed its retry timeout, so both have a lower limit. The limit is lowest if a local sidecar does not
-// respond, because that sidecar is probably restarting and will be back soon.
+// A sidecar may ask for a long delay with Retry-After. The delay is capped if the resource is held, because it could
+// expire in that time. It is also capped for a non-blocking acquire, which must stay within its retry timeout. The cap
+// is lowest if a local sidecar does not respond, because that sidecar is probably restarting and will be back soon.
 func (h *hold) maxRetryDelay(responded bool) time.Duration {
 	switch {
 	case h.phase == phaseHeld && !responded && !h.client.sidecarIsRemote:
@@ -64,9 +64,8 @@ func (h *hold) remainingRetryTime() time.Duration {
 	return h.client.retryTimeout - h.client.now().since(h.startedAt)
 }
 
-// failUnlessRetryable decides what a failed request or pipeline means for the hold, and reports whether to retry. It fails a
-// pending acquire that cannot be retried, and cancels a held resource if err shows that it is lost. The caller must
-// hold connManager.mu.
+// failUnlessRetryable reports whether the hold's request should be retried after err. If not, it fails the pending
+// acquire, or cancels the grant's context if err shows that the resource is lost. The caller must hold connManager.mu.
 func (h *hold) failUnlessRetryable(err error) (retry bool) {
 	switch h.phase {
 	case phaseWaiting:
@@ -88,8 +87,9 @@ func (h *hold) failUnlessRetryable(err error) (retry bool) {
 	return false
 }
 
-// sendRenewal sends a single renewal request to extend the deadline. It is the fallback when the sidecar rejects a resume
-// request because it is overloaded. The renewal can still succeed, because the sidecar reserves capacity for renewals.
+// sendRenewal sends a single renewal request to extend the deadline. It is the fallback when an overloaded sidecar
+// refuses to resume renewing the hold. The renewal can still succeed, because the sidecar reserves capacity for
+// renewals.
 func (h *hold) sendRenewal(p *pipeline) {
 	r := h.requestTemplate
 	r.pipelineOp, r.leaseID, r.form = "renew", h.leaseID, nil

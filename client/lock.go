@@ -80,12 +80,13 @@ type LeaseOptions struct {
 	OnJeopardy func(validFor time.Duration, reason string)
 }
 
-// params returns the options as HTTP API parameters. owner is used if o.Owner is empty.
+// params returns the options as HTTP API parameters. The owner argument is the default for o.Owner.
 func (o *LeaseOptions) params(owner string) url.Values {
 	return buildParams("ttl", o.TTL, "owner", cmp.Or(o.Owner, owner), "metadata", o.Metadata)
 }
 
-// leaseOptionsAndParams returns the options that are shared with [LeaseOptions], and the remaining ones as HTTP API parameters.
+// leaseOptionsAndParams splits o in two. It returns the fields that [LeaseOptions] also has as a LeaseOptions, and the
+// other fields as HTTP API parameters.
 func (o *LockOptions) leaseOptionsAndParams() (LeaseOptions, url.Values) {
 	form := buildParams("limit", o.Limit, "round", o.Round, "max_attempts", o.MaxAttempts, "next_run_in", o.NextRunIn,
 		"schedule", o.Schedule, "previous_schedule", o.PreviousSchedule, "start_delay", o.StartDelay,
@@ -106,7 +107,7 @@ func defaultGrace(ttl time.Duration) time.Duration { return max(50*time.Millisec
 type Lock struct{ *grant }
 
 // ReleaseNotStarted is like Release, but also reports that the work never started, for example because a program could
-// not be executed. The grant then does not count toward the MaxAttempts of its round.
+// not be executed. If the lock was acquired for a round, this attempt does not count toward MaxAttempts.
 func (l *Lock) ReleaseNotStarted(ctx context.Context) error {
 	return l.releaseWithParams(ctx, notStartedParams)
 }
@@ -129,8 +130,9 @@ func (l *Lock) ReleaseWithExitCode(ctx context.Context, code uint8) error {
 // another client can acquire the lock. Call Release even if the lock is lost: until then, the lock may remain
 // unavailable to others so that the work has time to stop.
 //
-// Lock.Context inherits the values of ctx but not its cancellation, such as on a shutdown signal. If the work must
-// also stop when ctx is done, use [Client.With] or acquire the lock through [Client.NewLockGroup].
+// Lock.Context inherits the values of ctx but not its cancellation, so a shutdown signal that cancels ctx does not stop
+// the work. If the work must also stop when ctx is done, use [Client.With] or acquire the lock through
+// [Client.NewLockGroup].
 //
 // If a program never calls Release, other clients wait for as long as it runs; [Client.With] releases the lock
 // automatically. When the program exits or crashes, a sidecar on the same machine releases the lock immediately. When

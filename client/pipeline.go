@@ -75,8 +75,8 @@ type pipelineRequest struct {
 	granted            bool // the request was granted and the hold knows the token
 }
 
-// sendPriority determines the order in which requests are sent, so that new acquires never delay locks that are
-// already held.
+// sendPriority determines the order in which requests are sent, so that new acquires never delay the requests for locks
+// that are already held.
 type sendPriority int
 
 const (
@@ -118,7 +118,8 @@ var (
 	errPipelineUnused      = errors.New("pipeline is no longer in use")
 )
 
-// Read implements the HTTP request body. It blocks until there are requests to send.
+// Read implements [io.Reader], so that the pipeline can serve as the body of its HTTP request. It blocks until there
+// are requests to send.
 func (p *pipeline) Read(b []byte) (int, error) {
 	for len(p.unsentBytes) == 0 {
 		reqs, closed := p.nextBatch()
@@ -237,8 +238,8 @@ func (p *pipeline) cancelRequest(req *pipelineRequest) {
 // tick sends a keepalive if one is due, and returns the time until the next one. It also closes the pipeline if it has
 // been idle for too long.
 //
-// runTime is how long the process has been running since the previous tick. paused tells whether the process was also
-// paused in that time, in which case a keepalive is sent immediately. The caller must hold connManager.mu.
+// runTime is how long the process has been running since the previous tick. If paused is true, the process was also
+// paused since then, and a keepalive is sent immediately. The caller must hold connManager.mu.
 func (p *pipeline) tick(now instant, runTime time.Duration, paused bool) time.Duration {
 	if p.pendingKeepAlives > 0 {
 		p.unresponsiveTime += runTime
@@ -257,8 +258,8 @@ func (p *pipeline) tick(now instant, runTime time.Duration, paused bool) time.Du
 	return p.connManager.keepAliveInterval - now.since(p.keepAliveSentAt)
 }
 
-// close closes a pipeline that is no longer needed. The sidecar releases its holds unless they were resumed on
-// another connection. The caller must hold connManager.mu.
+// close closes a pipeline that is no longer needed. The sidecar releases the resources held through the pipeline,
+// except those that have moved to another connection. The caller must hold connManager.mu.
 func (p *pipeline) close() {
 	p.cancel(errPipelineUnused)
 	if p.connManager.activePipeline == p {
@@ -290,7 +291,8 @@ func (p *pipeline) roundTrip(ctx context.Context, r *request) error {
 		return nil
 	case <-ctx.Done():
 		cm.mu.Lock()
-		// A nonzero unresponsiveTime makes further releases bypass the pipeline until it responds to a keepalive.
+		// Mark the pipeline as unresponsive by making unresponsiveTime nonzero. Later releases then use separate HTTP
+		// requests until the sidecar responds to a keepalive.
 		if p.unresponsiveTime++; p.pendingKeepAlives == 0 && p.ctx.Err() == nil {
 			p.sendKeepAlive()
 		}

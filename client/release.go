@@ -13,9 +13,9 @@ import (
 const (
 	// releaseTimeout is how long Release waits for a response.
 	releaseTimeout = 5 * time.Second
-	// maxOutageDuration is the longest outage through which a release is retried. Waiting for the lease to expire is no
-	// alternative: cluster time stops while there is no Raft leader, so after an outage of any length, an unreleased
-	// lease can still last for its full TTL.
+	// maxOutageDuration is the longest outage through which a release is retried. The client cannot count on the lease
+	// expiring during the outage, because cluster time stops while there is no Raft leader. An unreleased lease can
+	// still last for its full TTL afterward.
 	maxOutageDuration = time.Hour
 	// maxConcurrentReleases limits the number of background release requests in flight.
 	maxConcurrentReleases = 8
@@ -23,8 +23,8 @@ const (
 	maxAcquireCleanups = 1000
 )
 
-// notStartedParams are the parameters of a release that reports that the work never started. Such a grant does not
-// count as an attempt of its round.
+// notStartedParams tell the cluster, as part of a release, that the work never started. If the lock was acquired for a
+// round, the attempt then does not count toward MaxAttempts.
 var notStartedParams = url.Values{"not_started": {"true"}}
 
 // sendRelease releases a resource, retrying until ctx is done. query describes the outcome of the work, as in
@@ -54,8 +54,8 @@ func isFinalReleaseResult(err error) bool {
 }
 
 // retryRelease retries a release until the cluster responds or ctx is done. It runs in the background and does not
-// report its retries. If a sidecar keeps rejecting the request, for example because of the API key, it gives up after
-// the TTL, when the lease expires anyway.
+// report its retries. If a sidecar keeps rejecting the request, for example because of the API key, retryRelease gives
+// up after the TTL, when the lease expires anyway.
 //
 // The program may have reacquired the resource in the meantime. The release cannot affect the new grant, because
 // every grant has its own lease.
@@ -84,9 +84,10 @@ func backgroundReleaseContext(ttl time.Duration) (context.Context, context.Cance
 	return context.WithTimeoutCause(context.Background(), maxOutageDuration+ttl, errTimeout)
 }
 
-// releaseWithRetries calls release, and then unblocks the callers of [grant.Release]. If the cluster has not responded by then,
-// releaseWithRetries keeps retrying until ctx is done. Otherwise the resource could stay locked for the rest of its TTL, which
-// may be hours, and not even this program could acquire it again.
+// releaseWithRetries calls the release function, and then passes its result to the callers that are waiting in
+// [grant.Release]. If the cluster gave no definitive response, releaseWithRetries goes on retrying until ctx is done.
+// Otherwise the resource could stay locked for the rest of its TTL, which may be hours, and not even this program could
+// acquire it again.
 //
 // The callers normally wait for at most [releaseTimeout]. If the release carries the exit code of a round and the lock
 // has not been lost, they wait for up to [maxOutageDuration].

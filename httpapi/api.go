@@ -41,13 +41,14 @@ type Config struct {
 	// Keys holds the API keys that Handler and UnixSocketHandler accept. nil disables authentication.
 	Keys    *keys.Keyring
 	Version string // version of the program, for display
-	// DataDir is the absolute path of the directory that contains the admin socket. It is only displayed.
+	// DataDir is the absolute path of the directory that contains the admin socket. It is used only for display; the
+	// API does not access the directory.
 	DataDir       string
 	DisableConsul bool // omits the Consul-compatible endpoints
-	// ConnectionLimit is the maximum number of connections that the servers for Handler and UnixSocketHandler accept
-	// together. Zero means MaxConnections.
+	// ConnectionLimit is the maximum total number of connections to the servers of Handler and UnixSocketHandler. Zero
+	// means MaxConnections.
 	ConnectionLimit int
-	// Clock is the clock of Node. nil means the system clock.
+	// Clock must be the same clock that Node uses. nil means the system clock.
 	Clock raftnode.Clock
 }
 
@@ -146,7 +147,8 @@ type listenerPolicy struct {
 	enforceRequestLimit  bool // requests count against the limit on concurrent requests
 }
 
-// newRouter returns a router that serves the routes for which include returns true, under the given policy.
+// newRouter returns a router that applies the given policy. It serves only the routes that the include function
+// accepts.
 func (a *API) newRouter(include func(*route) bool, policy listenerPolicy) *gin.Engine {
 	gin.SetMode(gin.ReleaseMode)
 	e := gin.New()
@@ -174,7 +176,7 @@ func (a *API) newRouter(include func(*route) bool, policy listenerPolicy) *gin.E
 	return e
 }
 
-// NewServer returns an HTTP server configured with this package's limits. limit may be nil.
+// NewServer returns an HTTP server configured with this package's limits. The connection limiter may be nil.
 //
 // The server has no write timeout, because that would abort blocking requests. Instead, connections from Listen and
 // NewCloseTrackingListener set a deadline for each write.
@@ -206,7 +208,8 @@ func NewServer(h http.Handler, log *slog.Logger, limit *admission.ConnLimiter) *
 type Recorder interface {
 	// RecordRequest records a completed request with its operation, result code and latency.
 	RecordRequest(op, code string, seconds float64)
-	// RecordJeopardy records that a client was warned that its hold has not been renewed and may be lost.
+	// RecordJeopardy records a jeopardy warning, which tells a client that renewals are failing and that it may lose
+	// its lock or leadership.
 	RecordJeopardy()
 	// RecordPipelineRequest records that a request was read from a pipeline.
 	RecordPipelineRequest()

@@ -13,8 +13,8 @@ import (
 	"github.com/sidelock/sidelock/raftnode/locks"
 )
 
-// auditEventByOp maps each audited operation to its event name in the audit log. Operations that are not listed have
-// no effect on other clients.
+// auditEventByOp maps each audited operation to its event name in the audit log. The other operations are not audited,
+// because they have no effect on other clients.
 var auditEventByOp = map[lease.Op]string{
 	lease.OpAcquire:        "granted",
 	lease.OpRenew:          "granted", // a standby learns from a renewal that it has become the leader
@@ -64,8 +64,8 @@ type auditEntry struct {
 	log     *slog.Logger // carries the caller's attributes
 	command lease.Command
 	claims  []lease.Claim // claims that the command affects
-	// priorLeaderToken applies to OpRenew. It is the fencing token that the leader on this sidecar had before the
-	// renewal. A renewal that returns the same token is not a new grant.
+	// priorLeaderToken is set only for renewals. It is the fencing token that the leader on this sidecar
+	// had before the renewal. If the renewal returns the same token, the leader has not changed and no grant is logged.
 	priorLeaderToken lease.Token
 }
 
@@ -131,8 +131,8 @@ func (e *auditEntry) logResult(out *locks.TimedResult, err error) {
 	}
 }
 
-// loggerForHold returns an audit logger for the hold that the command created. The hold uses it later to record its
-// grant and release. It returns nil if e is nil.
+// loggerForHold returns the audit logger for a hold that the command created, or nil if e is nil. The hold uses the
+// logger to record when its lock is granted and released.
 func (e *auditEntry) loggerForHold(out *locks.TimedResult) *slog.Logger {
 	if e == nil {
 		return nil

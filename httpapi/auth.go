@@ -28,8 +28,8 @@ func (a *permissions) requireVerb(oneOf keys.Verb) *problem {
 		a.key.Name, strings.ReplaceAll(oneOf.String(), ", ", " or "), a.key.Verbs))
 }
 
-// outOfScopeProblem returns the problem for a request that reaches beyond the name prefixes of the caller's API key.
-// what describes the object of the request.
+// outOfScopeProblem returns the "forbidden" problem for a request that the prefixes of the caller's API key do not
+// cover. The argument names what the caller tried to access, and appears in the message.
 func (a *permissions) outOfScopeProblem(what string) *problem {
 	return forbiddenProblem(fmt.Sprintf("API key %s has no access to the %s: its prefixes are %s", a.key.Name, what,
 		a.key.DescribePrefixes()))
@@ -51,7 +51,7 @@ func (a *permissions) visibleNameRanges(prefix string) ([]keys.NameRange, *probl
 func (a *permissions) apiKeyRevoked() bool { return a.key.Context.Err() != nil }
 
 // identifyCaller returns the identity to which per-caller limits apply: the API key if there is one, and otherwise the
-// IP address. Local clients of an API without keys all get the zero Caller.
+// IP address. If the API requires no keys, all local clients share the zero Caller.
 func (a *permissions) identifyCaller(r *http.Request) admission.Caller {
 	if a.key != keys.Unrestricted {
 		return admission.Caller{Key: a.key}

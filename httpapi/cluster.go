@@ -76,8 +76,9 @@ func toRaftLeader(s *raftnode.Status) *api.MemberRef {
 	return new(toMemberRef(s.Leader))
 }
 
-// requireClusterAdmin returns a problem unless the caller is an administrator of the whole cluster. A key that is
-// limited to some prefixes is not sufficient. command is the equivalent CLI command, which the error suggests.
+// requireClusterAdmin returns a problem unless the caller is an administrator of the whole cluster. An API key that is
+// limited to some prefixes is not sufficient. The error message names the setting being changed (what) and suggests the
+// equivalent CLI command (command).
 func (req *request) requireClusterAdmin(what, command string) *problem {
 	switch {
 	case !req.isAdmin:

@@ -22,8 +22,8 @@ const (
 	ResponseWriteTimeout = 5 * time.Second
 	// MaxSocketUnsentBytes is how much response data the kernel buffers while the client's receive window is full.
 	MaxSocketUnsentBytes = 32 << 10
-	// MaxSocketUnreadBytes is the size of the receive buffer of a connection. It holds data that the server has not
-	// read yet, such as requests sent behind a blocking one. The kernel may use twice as much memory.
+	// MaxSocketUnreadBytes is the size of a connection's receive buffer. The buffer holds data that the server has not
+	// read yet, such as requests that a client sends after a blocking request. The kernel may allocate twice this size.
 	MaxSocketUnreadBytes = 8 << 10
 	// maxUnreadBytesWhileBlocking is how much further data a client may send while its request is blocking. If it
 	// sends more, the request is canceled.
@@ -32,8 +32,9 @@ const (
 	disconnectPollInterval = time.Second
 )
 
-// The lock of a hold is released only if the client itself closes the connection. A client that has merely lost
-// connectivity may still be running, and it relies on the lock until the last deadline that it received.
+// A hold is a lock that the sidecar keeps for as long as the client's connection is open. The sidecar releases that
+// lock only if the client itself closes the connection. A client that has merely lost connectivity may still be
+// running, and may rely on the lock until the last deadline that it received.
 //
 // net/http reports that a connection is gone, but not why. The connections in this file therefore record the cause.
 
@@ -180,8 +181,8 @@ func isConnClosed(ctx context.Context) bool {
 // net/http usually cancels the context first. However, it stops watching the connection once the client has sent any
 // data after its request.
 //
-// A client that sends more than maxUnreadBytesWhileBlocking of such data is treated as disconnected. If it filled the
-// receive buffer, its close could no longer reach this side.
+// The request is also canceled if the client sends more than maxUnreadBytesWhileBlocking after it. Otherwise the client
+// could fill the receive buffer, and TCP could then no longer deliver the client's close.
 func (req *request) cancelOnDisconnect() {
 	if connFromContext(req.httpReq.Context()) == nil {
 		return
@@ -214,24 +215,24 @@ func (c *closeTrackingConn) pollPeerClosed() bool {
 	return closed
 }
 
-// closedByClient reports whether the client itself closed a request's connection. It returns false if this side or an
-// HTTP proxy closed it, if the client is unreachable, or if the connection is not tracked. In those cases the client
-// may still be running. local indicates that the client is on this host.
+// closedByClient reports whether the client itself closed a request's connection. It returns false if the sidecar or an
+// HTTP proxy closed the connection, if the client is unreachable, or if the connection is not tracked. In those cases
+// the client may still be running. The local argument is true if the client is on this host.
 func closedByClient(ctx context.Context, local bool) bool {
 	return isConnClosed(ctx) && isPeerCloseErr(*connFromContext(ctx).firstErr.Load(), local)
 }
 
-// isPeerCloseErr reports whether err means that the client closed the connection. EOF always does. A TCP reset does
-// only if the client is on this host, where it means that the process was killed. On a remote connection, a firewall
-// may send a reset while the client keeps working.
+// isPeerCloseErr reports whether err means that the client closed the connection. EOF always means that. A TCP reset
+// counts only if the client is on this host, where a reset shows that its process was killed. On a remote connection, a
+// firewall may send a reset while the client keeps working.
 func isPeerCloseErr(err error, local bool) bool {
 	return errors.Is(err, io.EOF) || local && (errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE))
 }
 
 type connLimiterContextKey struct{}
 
-// setConnActive reports to the server's connection limiter, if there is one, whether the sidecar is working on this
-// request. The limiter never evicts an active connection. Sending the response does not count as work, so that a
+// setConnActive tells the server's connection limiter, if there is one, whether the sidecar is working on this request.
+// The limiter never evicts an active connection. A connection is not active while its response is being sent, so a
 // client that reads slowly can be evicted.
 func (req *request) setConnActive(active bool) {
 	ctx := req.httpReq.Context()

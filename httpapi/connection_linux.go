@@ -73,8 +73,8 @@ func pollHangup(c net.Conn) (closed bool, cause error) {
 		if code, err := unix.GetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_ERROR); err == nil && code != 0 {
 			cause = os.NewSyscallError("read", syscall.Errno(code))
 		} else if _, tcp := c.(*net.TCPConn); tcp && poll[0].Revents&unix.POLLHUP != 0 {
-			// POLLHUP means that both directions are closed, whereas a normal close leaves our sending side open. The
-			// connection was therefore reset, and an earlier write has consumed the error.
+			// The connection was reset, and an earlier write has consumed the error. POLLHUP shows this: it means that
+			// both directions are closed, whereas a normal close leaves our sending side open.
 			cause = os.NewSyscallError("read", syscall.ECONNRESET)
 		}
 	})

@@ -109,9 +109,9 @@ func toHolderSummary(h *lease.Holder) api.Holder {
 
 // heldFor returns how long a holder has held its lock.
 //
-// It uses this sidecar's wall clock, because the cluster's own clock stops while there is no Raft leader. The wall
-// clock may be behind that of the node that made the grant, so the duration by the cluster's clock serves as a lower
-// bound.
+// It uses this sidecar's wall clock, because the cluster's clock stops while there is no Raft leader. However, the wall
+// clock may be behind that of the node that granted the lock. The result is therefore never less than the duration that
+// the cluster measured.
 func heldFor(h *lease.Holder) api.Milliseconds {
 	return millis(max(h.HeldFor, time.Since(time.UnixMicro(h.GrantedAtMicros))))
 }
@@ -126,8 +126,8 @@ func toGrantInfo(h *lease.Holder) api.GrantInfo {
 	return api.GrantInfo{GrantedAt: time.UnixMicro(h.GrantedAtMicros), LastRenewedAgo: millis(h.LastRenewedAgo), ViaNode: h.ViaNode}
 }
 
-// endReason returns the reason why a holder's grant was terminated, or "" if the grant is active. A terminated holder
-// can still be listed, because the lock stays unavailable until it may safely be granted again.
+// endReason returns why a holder lost its lock, or "" if the holder still has it. A former holder remains in the list
+// of holders until the lock may safely be granted again.
 func endReason(h *lease.Holder) string {
 	if h.EndReason == lease.NotEnded {
 		return ""

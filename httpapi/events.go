@@ -72,8 +72,8 @@ func streamEvents(req *request) *problem {
 	for s.sendNextEvents(ctx, sub, f) == nil {
 		s.lastFrameAt = time.Now()
 		if s.replicaStaleness > relayMaxStaleness && (req.fromProxyNode || len(req.api.node.EventSourceMembers()) > 0) {
-			// This member has lost contact with the cluster. When the client resumes, another member will supply the
-			// events.
+			// This member has lost contact with the cluster. Close the stream, so that the client reconnects and gets
+			// its events from another member.
 			return nil
 		}
 	}
@@ -166,9 +166,9 @@ func (s *responseStream) sendReservedFrame(frame []byte, inFlight *admission.Res
 // errMemoryBudgetExhausted terminates an event stream whose state cannot be sent within the memory budget.
 var errMemoryBudgetExhausted = errors.New("no memory available for the state of an event stream")
 
-// encodeStateFrame encodes the next frame of a full state. It first waits for the encoder that all streams share, and
-// for free memory. It reserves the frame's memory before it releases the encoder, so that the next stream sees an
-// accurate total.
+// encodeStateFrame encodes the next frame of a full state. All streams share one encoder, so it first waits for that
+// encoder and for free memory. It reserves memory for the frame before releasing the encoder, so that the next stream
+// sees how much memory is really in use.
 //
 // The caller must pass the frame and its reservation to sendReservedFrame.
 func (s *responseStream) encodeStateFrame(ctx context.Context, next func() (*api.StateEvent, bool)) (

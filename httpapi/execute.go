@@ -39,8 +39,8 @@ func (req *request) executeCommand(c lease.Command) (locks.TimedResult, *problem
 	ctx, cancel := req.newTimeoutContext()
 	defer cancel()
 	out, err := req.proposeCommand(ctx, c)
-	// Revoking the API key cancels a waiting acquire, and the node then withdraws any grant that it made meanwhile.
-	// The result must therefore not be reported, even if it shows a grant.
+	// If the API key is revoked while an acquire is waiting, the acquire is canceled, and the node releases the lock if
+	// it was granted in the meantime. Do not report the result: it may show a lock that the client no longer holds.
 	if req.params.wait > 0 && req.apiKeyRevoked() {
 		return out, req.keyRevokedProblem()
 	}
@@ -52,8 +52,8 @@ func (req *request) executeCommand(c lease.Command) (locks.TimedResult, *problem
 }
 
 // authorizeCommand returns a problem if the caller's API key does not have the verb that the command needs. This check
-// is independent of the verbs that the route requires. On success, it marks the request as proposed and creates its
-// audit entry.
+// is independent of the verbs that the route requires. On success, it sets req.commandProposed and creates the
+// command's audit entry.
 //
 // It must be called before every command that is passed to the node.
 func (req *request) authorizeCommand(c *lease.Command) *problem {
@@ -138,8 +138,8 @@ func (req *request) executeQuery(query lease.Query) (lease.QueryResult, *problem
 	return result, &problem{code: result.Code, result: rejection}
 }
 
-// setReadHeaders sets the index header and, for a local read, the staleness header. If a response needs several
-// reads, it reports the index of the first and the maximum staleness.
+// setReadHeaders sets the index header and, for a local read, the staleness header. If it is called for several reads
+// of one request, the headers report the index of the first read and the highest staleness of any read.
 func (req *request) setReadHeaders(info locks.ReadInfo) {
 	h := req.ginCtx.Writer.Header()
 	if _, set := h[indexHeader]; !set {

@@ -20,8 +20,9 @@ import (
 // shorter, that is used instead.
 const HoldKeepAliveInterval = 5 * time.Second
 
-// serveHold acquires a lock or campaigns in an election, and then streams the status of that claim for as long as the
-// client keeps the connection open. The claim is released only if the client itself closes the connection.
+// serveHold acquires a lock or campaigns in an election, and then streams status updates for as long as the client
+// keeps the connection open. It releases the lock or leaves the election only if the client itself closes the
+// connection.
 //
 // A client may close only its sending side and keep reading. The handler therefore sends a "lost" event before it
 // releases the claim.
@@ -59,9 +60,9 @@ func (k *resourceKind) serveHold(req *request) *problem {
 	return nil
 }
 
-// acquireStreamSlot acquires a slot in the stream limiter for a hold. If the ordinary slots are taken, a client that
-// already holds the resource may use a reserved slot. Such a client is reconnecting, and would lose its lock if it
-// could not resume before its lease expires.
+// acquireStreamSlot acquires a slot in the stream limiter for a hold. If all ordinary slots are taken, a client that
+// already holds the resource may use a reserved slot. Such a client is reconnecting, and rejecting it could make it
+// lose its lock.
 func (k *resourceKind) acquireStreamSlot(req *request) (admission.Ticket, bool) {
 	slot, ok := req.api.limits.StreamLimiter.Acquire(req.caller)
 	if ok || !req.params.given.has(paramLease) || !k.leaseHoldsResource(req) {
@@ -99,11 +100,11 @@ func (h *holdStream) isClientGone() bool {
 	return h.req.httpReq.Context().Err() != nil || isConnClosed(h.req.httpReq.Context())
 }
 
-// clientMayRetry reports whether the client of a blocking request might retry with the same lease after its connection
-// is closed. That is the case for a remote client that chose its own lease ID, because a load balancer may have closed
-// the connection.
+// clientMayRetry reports whether the client of a blocking request might reconnect and retry with the same lease. This
+// is assumed for a remote client that chose its own lease ID, because a load balancer may have closed the connection
+// against the client's will.
 //
-// The claim of such a client stays in the queue until its lease expires, as it would after a crash of this sidecar.
+// Such a client keeps its place in the queue until its lease expires, as it would after a crash of this sidecar.
 func (req *request) clientMayRetry() bool {
 	return req.params.given.has(paramLease) && !isLocalClient(req.httpReq)
 }
@@ -120,8 +121,8 @@ func isViaHTTPProxy(r *http.Request) bool {
 
 // isLocalClient reports whether the client is on this host and connected directly.
 //
-// Only for such a client is the state of the connection reliable. A remote client's close may still be in transit
-// while the connection looks open, and a reset may come from a firewall instead of the client.
+// The state of a connection is reliable only for such a client. The connection of a remote client may look open while
+// its close is still in transit, and a reset may come from a firewall instead of the client.
 func isLocalClient(r *http.Request) bool {
 	if isViaHTTPProxy(r) {
 		return false
@@ -202,12 +203,13 @@ func (h *holdStream) nextFrame(state *locks.HoldState) *api.HoldEvent {
 	return h.withValidity(state, &api.HoldEvent{Event: "keepalive"})
 }
 
-// jeopardyReason returns why a hold in jeopardy was not renewed. last is the error code of the last renewal, or OK if
-// that renewal has had no response yet.
+// jeopardyReason returns the error code that explains why a hold's lease was not renewed in time. The argument is the
+// result of the last renewal attempt. OK means that the attempt has had no response yet, which is reported as NoQuorum.
 func jeopardyReason(last lease.Code) lease.Code { return cmp.Or(last, raftnode.NoQuorum) }
 
-// withValidity sets the two fields from which the client computes its deadline. at_ms is the time from the arrival of
-// the request until the state was read. valid_for_ms is how long the lease was valid from then on.
+// withValidity sets the two fields from which the client computes its deadline. The field at_ms is the time between the
+// arrival of the request and the moment at which the hold's state was read. The field valid_for_ms is the time that the
+// lease had left at that moment.
 //
 // The client adds both to the time at which it sent the request. The deadline thus does not depend on when the frame
 // arrives, so a delayed frame cannot extend it.
@@ -229,8 +231,8 @@ func (h *holdStream) timeUntilNextFrame(state *locks.HoldState) time.Duration {
 // cluster, so it also works during an outage. Clients whose lease is in jeopardy are listed first. Clients beyond the
 // page size are counted but not listed.
 //
-// The response also lists recently lost grants. If a hold was lost while the cluster was unavailable, only this
-// sidecar knows about it.
+// The response also lists locks that clients have recently lost. Only this sidecar knows about a loss that happened
+// while the cluster was unavailable.
 func listClients(req *request) *problem {
 	if _, p := req.visibleNameRanges(req.params.prefix); p != nil {
 		return p

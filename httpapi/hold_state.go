@@ -41,8 +41,8 @@ const (
 type holdCloseReason int
 
 const (
-	// closeNotByClient means that the client did not ask for the close: the sidecar or an HTTP proxy closed the
-	// connection, or the hold was lost. The claim is not released.
+	// closeNotByClient means that the client did not ask to close the hold. Either the sidecar or an HTTP proxy closed
+	// the connection, or the lock was lost. Closing a hold for this reason does not release its lock.
 	closeNotByClient holdCloseReason = iota
 	// closeByClientDisconnect means that the client closed the connection.
 	closeByClientDisconnect
@@ -63,7 +63,8 @@ func (req *request) newClientHold(h locks.Hold, out *locks.TimedResult, err erro
 	return c, nil
 }
 
-// State returns the current state of the hold, and records a new grant in the audit log.
+// State returns the current state of the hold. If the lock has been granted since the last call, State also records
+// that in the audit log.
 func (h *clientHold) State() locks.HoldState {
 	state := h.Hold.State()
 	switch {
@@ -77,8 +78,8 @@ func (h *clientHold) State() locks.HoldState {
 	return state
 }
 
-// takeNextTransition compares state with what the client has been notified of, and returns the next change to report.
-// It records that change as reported, so the caller must send it.
+// takeNextTransition returns the next change in state that the client has not been told about. It marks that change as
+// reported, so the caller must send it to the client.
 //
 // A lease is normally renewed after a third of its TTL. If half of the TTL passes without a renewal, the hold is in
 // jeopardy.
@@ -113,13 +114,13 @@ func timeUntilNextTransition(state *locks.HoldState) time.Duration {
 	return state.ValidFor - state.TTL/2 + time.Millisecond
 }
 
-// closeOptions decides whether closing the hold releases its claim.
+// closeOptions decides whether closing the hold also releases its lock or gives up its place in the queue.
 //
-// The claim is released only if the client canceled the hold or closed the connection. If anything else closed the
-// connection, the client may still be working under the lock.
+// That happens only if the client canceled the hold or closed the connection. If anything else closed the connection,
+// the client may still be working under the lock.
 //
-// There is one exception. If a remote client that chose its own lease ID disconnects while it is still waiting, its
-// claim stays in the queue. A load balancer may have closed the connection, and the client may be about to reconnect.
+// There is one exception: a waiting client keeps its place in the queue if it is remote and chose its own lease ID. A
+// load balancer may have closed the connection, and the client may be about to reconnect.
 func (h *clientHold) closeOptions(reason holdCloseReason) locks.CloseOptions {
 	return locks.CloseOptions{
 		Release:           reason == closeByClientCancel || reason == closeByClientDisconnect && (h.grantReported || !h.req.clientMayRetry()),

@@ -16,8 +16,8 @@ const (
 	MaxPipelineWaitingRequests = 2048
 	// MaxPipelineHolds is the maximum number of locks held across all pipelines.
 	MaxPipelineHolds = 16384
-	// reservedSlotsDivisor reserves 1/8 of the connections for renewals, releases and probes, and 1/8 of the streams
-	// for clients that resume a hold.
+	// reservedSlotsDivisor sets the fraction of slots that are reserved. One eighth of the connections is reserved for
+	// renewals, releases and probes, and one eighth of the streams for clients that resume a hold.
 	reservedSlotsDivisor = 8
 )
 

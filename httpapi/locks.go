@@ -70,8 +70,8 @@ func (k *resourceKind) serveAcquire(req *request) *problem {
 	return req.sendBufferedJSON(createdOrOKStatus(&out))
 }
 
-// newAcquireCommand returns the command that acquires a lock or campaigns in an election. An election command always
-// queues, because becoming a standby counts as success.
+// newAcquireCommand returns the command that acquires a lock or campaigns in an election. A candidate always joins the
+// queue if the election already has a leader, because becoming a standby counts as success.
 func (k *resourceKind) newAcquireCommand(req *request) lease.Command {
 	c := newLeaseCommand(req, lease.OpAcquire)
 	c.Kind, c.Name, c.AcquireAttemptID = k.space, req.resourceName, rand.Uint64()
@@ -117,7 +117,7 @@ func (k *resourceKind) serveGet(req *request) *problem {
 }
 
 // getHolder returns the lock holder that has the fencing token in the path, or fails if that token is stale. A storage
-// system that cannot compare tokens itself can use it to validate a token.
+// system that cannot compare tokens itself can call this endpoint to validate a token.
 func getHolder(req *request) *problem {
 	result, p := lockKind.queryResource(req, lease.QueryResource)
 	if p != nil {
@@ -253,8 +253,8 @@ func restrictQueryToRange(query *lease.Query, span keys.NameRange) bool {
 	return !span.Exact && strings.HasPrefix(query.StartAfter, span.Prefix)
 }
 
-// validateAndSortNames validates the lock names of a multi-lock request and sorts them in place. msg describes the
-// first error, and is empty if there is none.
+// validateAndSortNames validates the lock names of a multi-lock request and sorts them in place. It returns a message
+// that describes the first error, or "" if the names are valid.
 func validateAndSortNames(names []string) (sorted []string, msg string) {
 	if len(names) > lease.MaxLocksPerAcquire {
 		return nil, fmt.Sprintf("at most %d locks can be acquired in one request", lease.MaxLocksPerAcquire)

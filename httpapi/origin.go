@@ -55,8 +55,8 @@ func (g originChecker) hostAllowed(host string) bool {
 var crossOriginProtection = http.NewCrossOriginProtection()
 
 // isCrossOrigin reports whether r is a cross-origin browser request, using [http.CrossOriginProtection]. That check
-// exempts GET and HEAD requests. Under /v1 they are checked like POST requests, because even a read would leak data to
-// a foreign page.
+// normally exempts GET and HEAD requests. isCrossOrigin does not exempt them under /v1, because even a read would leak
+// data to a foreign page.
 func isCrossOrigin(r *http.Request) bool {
 	site, origin := r.Header["Sec-Fetch-Site"], r.Header["Origin"]
 	if len(site) == 0 && len(origin) == 0 {

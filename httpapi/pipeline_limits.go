@@ -29,11 +29,12 @@ const detailTooManyPipelineLocks = "request was not applied: this sidecar has re
 
 // acquireRunningSlot counts a request against the limits on running requests.
 //
-// If the pipeline is at its limit, most requests block until a slot is free. An acquire is rejected instead. Blocking
-// on it would stop the reader goroutine, and renewals later in the body would not be read in time.
+// If the pipeline is at its limit, acquireRunningSlot blocks until a slot is free, unless the request is a lock
+// acquisition. Those are rejected instead, because blocking would stop the reader goroutine from reading later renewals
+// in time.
 //
-// While the sidecar or the caller is over MaxPipelineRunningRequests or its share of it, each pipeline gets only a few
-// slots.
+// Each pipeline gets only a few slots while the sidecar exceeds MaxPipelineRunningRequests, or while the caller exceeds
+// its share of that limit.
 func (p *pipeline) acquireRunningSlot(pr *pipelineRequest) (prob *problem) {
 	pr.concurrencyClass = pr.operation.concurrencyClass
 	limit, limitNew := MaxRunningPerPipeline, MaxRunningPerPipeline
@@ -85,8 +86,8 @@ func (p *pipeline) trackRequest(pr *pipelineRequest, limit *admission.Limiter) *
 	return nil
 }
 
-// moveToHoldLimiter moves a request that has been granted its lock from the limiter for waiting requests to the
-// limiter for held locks.
+// moveToHoldLimiter is called when a waiting request is granted its lock. From then on, the request counts against the
+// limit on held locks instead of the limit on waiting requests.
 func (p *pipeline) moveToHoldLimiter(pr *pipelineRequest) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

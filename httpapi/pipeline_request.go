@@ -36,8 +36,8 @@ type pipelineRequest struct {
 	concurrencyClass concurrencyClass // selects the limit that applies while it runs
 	acquireAttemptID uint64           // identifies an acquire request
 	problem          *problem
-	// waitLimitProblem is set if a hold may not wait because too many other requests are waiting. It becomes the
-	// response if the lock turns out to be held.
+	// waitLimitProblem is set if this hold request may not join a queue because too many requests are already waiting.
+	// The request still tries to get the lock, and fails with this problem if the lock is not free.
 	waitLimitProblem *problem
 	result           locks.TimedResult
 	cancelWait       chan struct{} // closed to cancel a blocking acquire; nil for other requests
@@ -307,7 +307,7 @@ func (p *pipeline) startHold(pr *pipelineRequest) *problem {
 	return nil
 }
 
-// addToResumeBatch adds a hold to the pending batch of resumes.
+// addToResumeBatch queues a request to resume a hold. submitResumeBatch later submits the queued requests together.
 func (p *pipeline) addToResumeBatch(pr *pipelineRequest) *problem {
 	if pr.params.lease == "" {
 		return invalidRequest("lease", "lease is required; pass the lease that holds the lock or leads the election")

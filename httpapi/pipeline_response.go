@@ -13,8 +13,8 @@ import (
 	"github.com/sidelock/sidelock/raftnode/locks"
 )
 
-// validityGroupingMillis is how much the remaining validities of holds may differ for a keepalive response to report
-// them in one entry. The entry reports the shortest of them.
+// validityGroupingMillis controls how a keepalive response groups holds. Holds whose remaining times differ by at most
+// this many milliseconds share one entry, which reports the shortest of those times.
 const validityGroupingMillis = 10
 
 // writePendingUpdate writes whatever has not yet been reported about a request.
@@ -64,8 +64,8 @@ func (p *pipeline) writeResponse(pr *pipelineRequest, resp any) {
 	p.req.api.recorder.RecordRequest(pr.operation.operationID, codeMetricLabel(lease.OK), time.Since(pr.startTime).Seconds())
 }
 
-// writeGrant writes the response to a request that was granted its lock. If the lease's validity has already run out,
-// another client may hold the lock by now, so the response is outcome_unknown instead.
+// writeGrant writes the response to a request that was granted its lock. If the lease may already have expired, it
+// responds with outcome_unknown instead, because another client may hold the lock by now.
 func (p *pipeline) writeGrant(pr *pipelineRequest, validFor time.Duration) {
 	if validFor <= 0 {
 		p.writeProblem(pr, &problem{code: raftnode.OutcomeUnknown, lease: pr.lease,
@@ -122,9 +122,10 @@ func (p *pipeline) writeHoldUpdates(pr *pipelineRequest) {
 	}
 }
 
-// closeSupersededHold responds to a waiting hold that the node has closed, and closes it in the pipeline too. This
-// happens when another connection starts to wait with the same lease. It also happens during a shutdown, in which case
-// nothing is written, because the whole pipeline is about to close.
+// closeSupersededHold handles a hold that the node closed while the hold was waiting for its lock. The node does that
+// when another connection starts to wait with the same lease. closeSupersededHold responds with outcome_unknown and
+// closes the hold in the pipeline too. The node also closes waiting holds when it shuts down. In that case
+// closeSupersededHold does nothing, because the whole pipeline is about to close.
 func (p *pipeline) closeSupersededHold(pr *pipelineRequest) {
 	select {
 	case <-p.req.api.node.ShutdownCh():
@@ -134,16 +135,16 @@ func (p *pipeline) closeSupersededHold(pr *pipelineRequest) {
 	}
 }
 
-// writeOutcomeUnknown responds to a hold request with outcome_unknown. It is used when the request is closed although
-// its lease may still be waiting for the lock or holding it.
+// writeOutcomeUnknown responds to a hold request with outcome_unknown. It is used when the pipeline stops serving a
+// request whose lease may still be waiting for the lock or holding it.
 func (p *pipeline) writeOutcomeUnknown(pr *pipelineRequest) {
 	p.writeProblem(pr, &problem{code: raftnode.OutcomeUnknown, lease: pr.lease,
 		detail: "another request with this lease is queued or holds the lock, or this request is being closed; " +
 			"retry with the same lease ID"})
 }
 
-// writeHoldTransitions writes a response or event for each unreported state change of a hold. The hold must not be
-// lost.
+// writeHoldTransitions writes a response or event for each unreported state change of a hold. It must not be called for
+// a hold that has lost its lock.
 func (p *pipeline) writeHoldTransitions(pr *pipelineRequest, state *locks.HoldState) {
 	for {
 		switch pr.hold.takeNextTransition(state) {
@@ -181,8 +182,8 @@ func (p *pipeline) writeHoldLost(pr *pipelineRequest, state *locks.HoldState) {
 	p.closeHold(pr, closeNotByClient)
 }
 
-// closeHold closes a hold. A hold that was ever queued is closed in the background, because it may still be leaving
-// the queue, which can take a while.
+// closeHold closes a hold. If the hold ever waited in a queue, it is closed in the background, because removing it from
+// the queue may still be in progress and can take a while.
 func (p *pipeline) closeHold(pr *pipelineRequest, reason holdCloseReason) {
 	if pr.hold.grantReported && pr.hold.reportedQueuePosition == 0 {
 		pr.hold.closeAndAudit(reason)
@@ -202,8 +203,8 @@ func (p *pipeline) recordHoldValidity(pr *pipelineRequest, state *locks.HoldStat
 	p.scheduleJeopardyCheck(timeUntilNextTransition(state) + time.Millisecond)
 }
 
-// scheduleJeopardyCheck ensures that reportOverdueHolds runs within d. A renewal wakes up the pipeline by itself, but
-// a missing renewal does not, so a timer is needed to report it.
+// scheduleJeopardyCheck ensures that reportOverdueHolds runs within d. A successful renewal wakes up the pipeline, but
+// nothing does so when a renewal is overdue, so that case needs a timer.
 func (p *pipeline) scheduleJeopardyCheck(d time.Duration) {
 	if at := time.Now().Add(d); p.jeopardyCheckAt.IsZero() || at.Before(p.jeopardyCheckAt) {
 		p.jeopardyCheckAt = at

@@ -17,8 +17,9 @@ import (
 const (
 	// listReservationBytes is the memory reserved for a response whose size is not known in advance, such as a list.
 	listReservationBytes = 4 << 20
-	// maxWaitWhenOverloaded caps the wait of a request that was admitted above the request limit, such as a blocking
-	// renewal. It keeps such requests from occupying the reserved connections for long.
+	// maxWaitWhenOverloaded is the longest that a request may block if it was admitted although the request limit was
+	// reached. Blocking renewals are an example. The cap keeps such requests from occupying the reserved connections
+	// for long.
 	maxWaitWhenOverloaded = 1 * time.Second
 )
 
@@ -92,7 +93,8 @@ func (req *request) serve(policy *listenerPolicy) (code lease.Code) {
 		p = req.parsePathParams()
 	}
 	if p == nil {
-		// If keys are required, an unauthenticated caller must not be able to protect its connection from eviction.
+		// Marking the connection as active protects it from eviction. If API keys are required, do not extend that
+		// protection to routes that anyone can call without a key.
 		if !req.apiKeyRequired || req.route.requiredVerbs != needsNoKey {
 			req.setConnActive(true)
 		}
@@ -238,9 +240,8 @@ func (req *request) handlePanic(cause any) lease.Code {
 	return p.code
 }
 
-// problemOrOutcomeUnknown returns the problem for a request that failed midway. An error with the given code promises
-// the client that nothing was applied. That cannot be promised once a command has been passed to the node, so the code
-// is then replaced with outcome_unknown.
+// problemOrOutcomeUnknown returns the problem for a request that failed midway. The problem has the given code if no
+// command has been passed to the node. Otherwise the command may have been applied, so the code is outcome_unknown.
 func (req *request) problemOrOutcomeUnknown(code lease.Code) *problem {
 	if req.commandProposed {
 		return &problem{code: raftnode.OutcomeUnknown, lease: req.lease}

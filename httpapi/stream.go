@@ -37,8 +37,8 @@ func (req *request) writeStreamHeader(media string, index uint64) {
 	req.setIndexHeader(index)
 	req.ginCtx.Writer.WriteHeader(http.StatusOK)
 	req.ginCtx.Writer.WriteHeaderNow()
-	// The client is waiting for the headers, and the first frame may come much later. If Flush fails, so will the
-	// first frame.
+	// Flush the headers now, because the first frame may come much later. An error can be ignored, since writing the
+	// first frame will then fail too.
 	_ = req.responseController().Flush()
 	req.latency = time.Since(req.startTime)
 }

@@ -3,10 +3,10 @@ package lease
 // Apply applies one committed log entry, given its index and term. It returns one result per command and the resulting
 // events in order.
 //
-// If the entry was stamped in a term other than the one in which it was appended, Apply ignores it: it only updates the
-// index and returns nil results. This can happen when a Raft leader stamps an entry, loses its leadership and is
-// re-elected before it appends the entry. The timestamp then comes from the clock of the old term, which may be seconds
-// ahead.
+// Each entry records the term in which the Raft leader gave it its timestamp. If that differs from the term of the log
+// entry, Apply only updates the index and returns nil results. This can happen when a Raft leader stamps an entry,
+// loses its leadership and is re-elected before it appends the entry. The timestamp then comes from the clock of the
+// old term, which may be seconds ahead.
 //
 // Results and events may share memory with the state and must not be modified.
 func (s *State) Apply(index, term uint64, e Entry) ([]Result, []Event) {
@@ -57,9 +57,9 @@ func (s *State) advanceClock(now ClusterTime) {
 
 // applyDeduplicated executes a command and caches its result. For a duplicate it returns the cached result.
 //
-// Even renewals need deduplication, because a renewal records that the caller has learned of the lease's grants. A
-// delayed copy could arrive after a later grant and mark that grant as reported, although no caller receives the copy's
-// result.
+// Even renewals need deduplication. A renewal's result lists the lease's grants, so the renewal marks them as reported
+// to the client. Nobody receives the result of a delayed duplicate, so executing it could mark a newer grant as
+// reported although the client has never seen it.
 func (s *State) applyDeduplicated(c *Command) Result {
 	if c.Op == OpOpenSession || c.Op == OpConfigure && c.Session == 0 {
 		result := s.execute(c)
@@ -150,8 +150,8 @@ func (s *commandExecutor) execute(c *Command) Result {
 }
 
 // validate checks a command read from the log. Callers already validate commands before proposing them; this second
-// check keeps the state within its bounds regardless of which version proposed the command. Its errors need no
-// human-readable detail.
+// check keeps the state within its bounds regardless of which version proposed the command. The first check reports
+// problems to the user, so the errors returned here need no detailed message.
 func (c *Command) validate() *ValidationError {
 	if !c.Op.isSupported() {
 		return &ValidationError{Code: InvalidRequest}

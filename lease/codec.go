@@ -34,8 +34,8 @@ func checkFormatVersion(format, supported uint8) error {
 //		codecString(c, &p.Value)
 //	}
 //
-// Encoding appends to out and does not modify the value. Decoding consumes in and sets each field. After the first
-// error all further fields are set to zero, so callers need to check the error only once.
+// Encoding appends to c.out and does not modify the value. Decoding reads from c.in and sets each field. After the
+// first error all further fields are set to zero, so callers need to check the error only once.
 type codec struct {
 	decoding     bool
 	out          []byte

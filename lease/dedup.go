@@ -12,8 +12,8 @@ const (
 	SessionIdleTimeout = 60 * time.Second // cluster time after which an unused session expires
 	MaxSessions        = 1024             // opening one more evicts the least recently used session
 	MaxSessionResults  = 1 << 14          // cached results per session
-	// MaxSessionResultBytes limits the total size of a session's cached results. It is more than the connections of one
-	// node can request at a time.
+	// MaxSessionResultBytes limits the total size of a session's cached results. The limit exceeds the total size of
+	// the results that one node's clients can be waiting for at once.
 	MaxSessionResultBytes = 16 << 20
 )
 
@@ -45,8 +45,8 @@ type deduplicator struct {
 	scratch codec
 }
 
-// cancelCommand ensures that a command that its node has abandoned is not executed if it reaches the log later. It
-// caches a StaleCommand result for the command, which is then treated as a duplicate. If the command has already been
+// cancelCommand prevents an abandoned command from being executed if it reaches the log later. It caches a StaleCommand
+// result under the command's sequence number, so the command is treated as a duplicate. If the command has already been
 // executed, cancelCommand does nothing.
 func (s *deduplicator) cancelCommand(sess *dedupSession, seq uint64) {
 	if _, ran := sess.results.Get(seq); !ran && seq >= sess.minPendingSeq {
@@ -62,7 +62,7 @@ func (s *deduplicator) cacheResult(sess *dedupSession, seq uint64, result *Resul
 	for sess.results.Len() > MaxSessionResults || sess.resultBytes > MaxSessionResultBytes {
 		first, encoded, _ := sess.results.PopMin()
 		sess.resultBytes -= len(encoded)
-		// A delayed command can leave a result below minPendingSeq, which must not move backward.
+		// Never lower minPendingSeq. The evicted result may be from a delayed command with a lower sequence number.
 		sess.minPendingSeq = max(sess.minPendingSeq, first+1)
 	}
 }

@@ -12,9 +12,9 @@
 // claim belongs to a lease. An explicit lease is created by a command of its own and can have many claims. An implicit
 // lease is created by an acquire and ends together with that acquire's claims.
 //
-// A single admission rule (admission.go) covers all requests: a request is granted if no waiter is ahead of it and both
-// its own holder limit and those of the current holders allow one more holder. Exclusive locks, shared locks,
-// semaphores and elections differ only in the parameters of that rule.
+// A single admission rule (admission.go) covers all requests. A request is granted if no waiter is ahead of it and
+// there is room for one more holder. There is room only if the request's holder limit and the limits of all current
+// holders allow it. Exclusive locks, shared locks, semaphores and elections differ only in the parameters of that rule.
 //
 // A forced release ends a grant but leaves its claim in place as a revoked claim. The revoked claim keeps the resource
 // blocked for as long as the former holder may still believe that it holds it.
@@ -23,8 +23,8 @@
 //
 // A lock value is data that is stored under the name of a lock and that can outlive its holders (values.go). A claim
 // value is a short string that belongs to one claim and disappears with it. In an election, the claim value is the text
-// that the candidate publishes. On a lock, it is an immutable tag in which the Consul API describes the grant, and a
-// holder that has such a tag is called a tagged holder.
+// that the candidate publishes. On a lock, it is an immutable tag that the Consul API uses to describe the grant. A
+// holder with such a tag is called a tagged holder.
 //
 // # Acquire attempts and round attempts
 //

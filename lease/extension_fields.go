@@ -14,7 +14,7 @@ func (s *stateReader) FeatureLevel() FeatureLevel { return s.featureLevel }
 //	}
 //
 // Fields are listed in the order in which they were introduced. A field may be set only once the cluster's feature
-// level includes it; see [firstReleaseByLevel]. Until then, a release writes the same bytes as its predecessor.
+// level includes it; see [firstReleaseByLevel]. Until then, the encoding is identical to that of the previous release.
 func (c *codec) extensionFields(fields ...bool) (has uint64) {
 	for i, set := range fields {
 		if set {

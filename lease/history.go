@@ -9,7 +9,7 @@ import (
 // bytes.
 //
 // The list retains a window of the most recent events, and in addition some abnormal events from before that window.
-// Such an older event has outsideWindowFlag set in its first byte, because the events that followed it may be missing.
+// These older events have outsideWindowFlag set in their first byte, to show that there may be a gap after them.
 //
 // Every change to a resource rewrites its whole table row, so the row holds only the last few events. When there are
 // maxInlineEvents of them, they move to the resource's archive, which is stored separately.
@@ -83,8 +83,8 @@ func (h encodedHistory) withoutLastWrite() encodedHistory {
 // because it is abnormal.
 func (h encodedHistory) isOutsideWindow() bool { return h[0]&outsideWindowFlag != 0 }
 
-// appendTrimmed appends to b the events of h that should be retained: the most recent ones and the most recent abnormal
-// ones, up to keep of each.
+// appendTrimmed appends a trimmed copy of h to b. The copy retains the most recent events and the most recent abnormal
+// events. The keep argument is the maximum number of events in each group.
 func (h encodedHistory) appendTrimmed(b []byte, keep int) []byte {
 	events, abnormal := 0, 0
 	for e := range h.all() {
@@ -140,7 +140,7 @@ func (s *stateWriter) appendHistory(res *resource, e *Event) {
 	binary.BigEndian.PutUint16(c.out[at:], uint16(len(c.out)-at-eventSizePrefixLen))
 	res.recentHistory = encodedHistory(c.out)
 
-	// Histories stay over their budget only if there are no idle resources left to evict.
+	// Idle resources are evicted first, so exceeding the budget here means that the histories in use must be shortened.
 	overBudget := s.totals.historyBytes > s.settings.maxHistoryBytes()
 	if res.recentHistory.len() < maxInlineEvents && !overBudget {
 		return
@@ -160,8 +160,8 @@ func (s *stateWriter) appendHistory(res *resource, e *Event) {
 
 // evictResource deletes an idle resource and its history.
 //
-// If the resource is a lock with a value, the value remains, and the log index of the lock's last change is copied to
-// it. Otherwise the index that queries report for the lock would decrease, and a blocking query could miss a release.
+// If the resource is a lock with a value, the value remains and takes over the log index of the lock's last change.
+// Otherwise the index that queries report for the lock would decrease, and a blocking query could miss a release.
 func (s *stateWriter) evictResource(k resourceKey) {
 	resources := s.resourcesOfKind(k.kind)
 	res := resources.decodeRow(k.name, resources.Delete(k.name))

@@ -11,7 +11,8 @@ import (
 // Most resources have at most one holder, which is stored in the resource's row. Further holders are kept in ordered
 // sets derived from the claims, so that a change does not have to rewrite a list of all holders.
 
-// holdersOf iterates over the claims that hold a resource in grant order, which is also their order of arrival.
+// holdersOf iterates over the claims that hold a resource. They are in the order in which they were granted, which is
+// also their order of arrival.
 func (t *tables) holdersOf(k resourceKey, res *resource) iter.Seq[uint64] {
 	return func(yield func(uint64) bool) {
 		if res.holderCount == 0 || !yield(res.firstHolder) || res.holderCount == 1 {
@@ -32,7 +33,7 @@ func (t *tables) hasCurrentGrant(k resourceKey, res *resource) bool {
 }
 
 // holderByToken returns the claim that holds resource k with the given token, or the zero value if there is none.
-// Holders are ordered by arrival and therefore also by token, so it can use binary search.
+// Holders are ordered by arrival and therefore also by token, which allows a binary search.
 func (t *tables) holderByToken(k resourceKey, token Token) claim {
 	res := t.resource(k)
 	cl, _ := t.claims.Get(res.firstHolder)

@@ -69,9 +69,9 @@ func (s *commandExecutor) renewLease(c *Command) Result {
 	return s.renewAndListClaims(&r, d)
 }
 
-// renewAndListClaims renews a lease to expire d from now and returns all its claims. The caller learns of the lease's
-// grants from that list, so they are marked as reported. The exception is a grant that a waiting request has yet to
-// pick up, which claimsOf lists as still waiting.
+// renewAndListClaims renews a lease to expire d from now and returns all its claims. The result tells the client which
+// resources it holds, so those grants are marked as reported. A lock that was granted from the queue is the exception.
+// It is listed as waiting, and is not marked, until the acquire request itself has received the grant.
 func (s *commandExecutor) renewAndListClaims(r *leaseRecord, d time.Duration) Result {
 	if s.inLockDelay(r) { // too late to renew: the lease's ephemeral lock values are already deleted
 		return s.leaseEndedResult(&leaseEndInfo{reason: ReasonExpired, at: r.lockDelayStart().at})
@@ -117,8 +117,8 @@ func (s *commandExecutor) renewClaim(c *Command) Result {
 	return result
 }
 
-// markGrantReportedByRenewal records that the result of a renewal reveals the grant to the client. A renewal is not an
-// acquire attempt, so this is recorded on the claim itself.
+// markGrantReportedByRenewal records that the client has been told of the grant by the result of a renewal. This is
+// normally recorded per acquire attempt, but a renewal has no attempt, so the flag is set on the claim.
 func (s *commandExecutor) markGrantReportedByRenewal(r *leaseRecord, cl *claim) {
 	if cl.state() == ClaimHolding && !cl.grantReported {
 		cl.grantReported = true
@@ -126,8 +126,8 @@ func (s *commandExecutor) markGrantReportedByRenewal(r *leaseRecord, cl *claim) 
 	}
 }
 
-// keepAlive renews the leases that a sidecar maintains on behalf of its clients, which are those of holds and of
-// requests that wait for a lock. It returns the state of each lease.
+// keepAlive renews leases on behalf of a sidecar's clients and returns the state of each lease. A sidecar does this for
+// holds and for requests that are waiting for a lock.
 //
 // An explicit lease is never extended here, because its client renews it. If such a lease is waiting for a lock, only
 // the deadline of the waiting claim is extended.
@@ -139,8 +139,8 @@ func (s *commandExecutor) keepAlive(c *Command) Result {
 	return Result{Renewals: results}
 }
 
-// resumeHolds moves holds to the command's sidecar after their clients lost the connection to the previous
-// one. It returns one result per renewal, like keepAlive.
+// resumeHolds transfers holds to the sidecar that sent the command. Clients request this after losing the connection to
+// their previous sidecar. It returns one result per renewal, like keepAlive.
 func (s *commandExecutor) resumeHolds(c *Command) Result {
 	results := make([]RenewalResult, len(c.Renewals))
 	for i := range c.Renewals {
@@ -149,9 +149,9 @@ func (s *commandExecutor) resumeHolds(c *Command) Result {
 	return Result{Renewals: results}
 }
 
-// resumeHold moves one hold to the command's sidecar by attaching a new acquire attempt to its claim. The lease must be
-// implicit and must hold exactly the resources that req names, because a successful result tells the client that it
-// still holds all of them.
+// resumeHold transfers one hold to the sidecar that sent the command, by adding that sidecar's acquire attempt to the
+// hold's claim. The lease must be implicit and must hold exactly the resources that req names, because a successful
+// result tells the client that it still holds all of them.
 func (s *commandExecutor) resumeHold(c *Command, req *Renewal) RenewalResult {
 	r, alive := s.lease(req.Lease)
 	if !alive {

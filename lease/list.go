@@ -52,8 +52,8 @@ func (s *stateReader) queryList(q Query, result *QueryResult) {
 	}
 }
 
-// ascendLocksWithValueOrTag iterates over the locks that have a value, a tagged holder or both. It calls yield once for
-// each name that is not less than from, in ascending order, until yield returns false.
+// ascendLocksWithValueOrTag iterates over the locks that have a value, a tagged holder or both. It visits their names
+// in ascending order, starting at the given name, until yield returns false.
 func (s *stateReader) ascendLocksWithValueOrTag(from string, yield func(lock, _ string) bool) {
 	for {
 		next := ""

@@ -9,8 +9,8 @@ import "math"
 // therefore a deadline of its own, at which a log entry deletes them. If each node merely hid the values according to
 // its own clock, writers and readers could disagree on whether a value exists.
 
-// lockDelayMarker takes the place of a claim ID in a deadline to mark it as the start of a lock-delay. No claim has
-// this ID.
+// lockDelayMarker is a reserved claim ID. A deadline with this ID marks the start of a lock-delay rather than the
+// expiry of a claim.
 const lockDelayMarker = math.MaxUint64
 
 // lockDelayStart returns the deadline at which the lease's lock-delay starts.

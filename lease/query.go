@@ -44,8 +44,8 @@ func (s *stateReader) lockHeldResult(k resourceKey, nameIndex int) Result {
 	return result
 }
 
-// blockingResource returns the resource to report as the obstacle to a waiting request, and its position in claims. It
-// is the first of the requested resources that has a holder, or the last one if none has.
+// blockingResource returns the resource that a waiting request is blocked on, and its position in claims. It picks the
+// first requested resource that has a holder, or the last requested resource if none has a holder.
 func (s *stateReader) blockingResource(claims []claim) (k resourceKey, nameIndex int) {
 	for i := range claims {
 		k, nameIndex = claims[i].key(), i
@@ -78,8 +78,8 @@ func (s *stateReader) leaseResult(r *leaseRecord) Result {
 }
 
 // claimsOf returns the claims of a lease without their queue positions. A lock that was granted from the queue is
-// listed as waiting until the waiting request has picked up the grant. Until then the claim has its own short deadline,
-// so the client must not rely on the lock.
+// listed as waiting until the acquire request itself has received the grant. Before that, the claim can expire much
+// sooner than the lease, so the client must not rely on the lock.
 func (s *stateReader) claimsOf(r *leaseRecord) []Claim {
 	list := make([]Claim, 0, r.claims.len())
 	for id := range r.claims.all() {

@@ -30,8 +30,9 @@ type Query struct {
 	// WithLockValues includes the data of lock values in the result. In a QueryList, it also omits the locks that have
 	// no value.
 	WithLockValues bool
-	// WithTaggedHolders applies to a QueryList that has WithLockValues set. It adds the locks that have no value but
-	// have a tagged holder, that is, a holder that set [Command.ClaimValue] when it acquired the lock.
+	// WithTaggedHolders applies to a QueryList that has WithLockValues set. The result then also includes locks without
+	// a value, if they have a tagged holder. A tagged holder is one that set [Command.ClaimValue] when it acquired the
+	// lock.
 	WithTaggedHolders bool
 }
 

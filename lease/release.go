@@ -37,8 +37,8 @@ func (s *commandExecutor) release(c *Command) Result {
 }
 
 // releaseEarlierGrant handles a release that does not match the lease's current claim, typically because it is for a
-// grant that the lease has already released or lost. cl is the current claim on the resource, or the zero value. It may
-// be a newer grant or a waiter, and is left unchanged.
+// grant that the lease has already released or lost. cl is the current claim on the resource, or the zero value. That
+// claim may be holding or waiting, and the release does not change it.
 func (s *commandExecutor) releaseEarlierGrant(r *leaseRecord, cl *claim, c *Command) Result {
 	revoked, found := s.findRevokedClaim(c)
 	switch {
@@ -58,8 +58,8 @@ func (s *commandExecutor) releaseEarlierGrant(r *leaseRecord, cl *claim, c *Comm
 }
 
 // releaseAfterLeaseEnd handles a release for a lease that is no longer alive. If the lease still has a revoked claim on
-// the resource, the release frees that claim, even if the lease's tombstone has been evicted. If the lease was already
-// released, the release succeeds again. Otherwise it fails with the reason in e.
+// the resource, the release frees that claim, even if the lease's tombstone has been evicted. If the lease ended
+// because it was released, the repeated release succeeds. Otherwise the release fails with the end reason in e.
 func (s *commandExecutor) releaseAfterLeaseEnd(c *Command, e *leaseEndInfo) Result {
 	if revoked, found := s.findRevokedClaim(c); found {
 		if e.reason != ReasonReleased { // make repeated releases succeed, whatever ended the lease
@@ -105,9 +105,9 @@ func (s *commandExecutor) forceRelease(c *Command) Result {
 		ValueDeleted: hadValue && c.DeleteLockValue}
 }
 
-// freeOwnRevokedClaim frees a lock that is blocked only by a revoked claim of the command's own lease, so that the lease can
-// acquire it again. It does nothing if there are waiters or other holders. If the acquire would exceed a limit,
-// freeOwnRevokedClaim returns the rejection and the lock stays blocked.
+// freeOwnRevokedClaim lets a lease reacquire a lock after a forced release. If the lease's own revoked claim is all
+// that blocks the lock, it removes that claim. It does nothing if there are waiters or other holders. If the acquire
+// would exceed a limit, freeOwnRevokedClaim returns the rejection and the lock stays blocked.
 func (s *commandExecutor) freeOwnRevokedClaim(c *Command, r *leaseRecord) Result {
 	revoked, found := s.findRevokedClaim(c)
 	if res := s.resource(resourceKey{c.Kind, c.Name}); !found || res.waiterCount > 0 || res.holderCount > 1 {

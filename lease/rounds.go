@@ -8,9 +8,9 @@ import (
 )
 
 // A round is one occurrence of a recurring job, such as tonight's backup. A request identifies its round by a name,
-// which is only compared for equality. Each grant of the lock for that round is one attempt at it. The lock is granted
-// for a round until an attempt succeeds or the request's maximum number of attempts is used up. The log entry that
-// grants the lock also makes this decision, so there is no race between the check and the grant.
+// which is only compared for equality. Each grant of the lock for that round is one attempt at it. The lock can be
+// granted again for the same round until an attempt succeeds or the request's maximum number of attempts is reached.
+// This check and the grant happen in the same log entry, so there is no race between them.
 //
 // A running attempt is stored in the holder's claim, and is added to the round history only when the grant is over. If
 // the grant was never reported to a client, the job cannot have started, and the attempt is discarded instead.
@@ -164,8 +164,8 @@ func (s *stateReader) firstHolderOf(lock string) claim {
 	return cl
 }
 
-// latestRound returns the round that is running under a lock, or else the last one. It returns nil if there is
-// neither.
+// latestRound returns the lock's running round or, if none is running, its most recent round. It returns nil if there
+// is neither.
 func (s *stateReader) latestRound(k resourceKey) *Round {
 	hist, found := s.roundHistories.Get(k.name)
 	if !found || k.kind != KindLock {

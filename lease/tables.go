@@ -68,7 +68,7 @@ func (t table[K, V]) Delete(key K) (before string) {
 	return before
 }
 
-// Ascend calls f for each value from the key from onwards, in key order, until f returns false.
+// Ascend calls f for each value in key order, starting at the given key, until f returns false.
 func (t table[K, V]) Ascend(from K, f func(K, V) bool) {
 	t.rows.Ascend(from, func(key K, row string) bool { return f(key, t.decodeRow(key, row)) })
 }

@@ -63,7 +63,7 @@ func hashGrant(id ID, name string, token Token) leaseHash {
 	return hashLease(id + ID("/"+name+"/"+strconv.FormatUint(uint64(token), 10)))
 }
 
-// apiKeyHash identifies an API key with a quota. 0 means that there is none.
+// apiKeyHash is the hash of the name of an API key that has a quota. It is 0 for a request without such a key.
 type apiKeyHash uint32
 
 func hashAPIKeyName(keyName string) apiKeyHash {
@@ -72,7 +72,7 @@ func hashAPIKeyName(keyName string) apiKeyHash {
 
 func (t *tombstoneTable) len() int { return int(t.addedCount - t.evictedCount) }
 
-// at returns the tombstone with the given number and the link to the next one in its chain.
+// at returns the tombstone with sequence number seq, and a pointer to its link in the hash chain.
 func (t *tombstoneTable) at(seq uint64) (*tombstone, *uint64) {
 	chunk := t.chunks[(seq-1)/tombstonesPerChunk-t.evictedCount/tombstonesPerChunk]
 	i := (seq - 1) % tombstonesPerChunk

@@ -5,9 +5,9 @@ import (
 	"fmt"
 )
 
-// A lock can have a small value stored under its name. The value persists when the lock is released, so the next
-// holder can resume from the previous holder's checkpoint. A write can be fenced by a grant, in which case it
-// succeeds only while that grant is current. The check happens when the write's log entry is applied, so a delayed
+// A lock can have a small value stored under its name. The value persists when the lock is released, so the next holder
+// can resume from the previous holder's checkpoint. A write can carry a fencing token, in which case it succeeds only
+// while the lock is still held with that token. The check happens when the write's log entry is applied, so a delayed
 // write by a former holder never takes effect.
 
 // LockValueWrite is a new value for a lock.
@@ -76,12 +76,12 @@ func (s *commandExecutor) storeLockValue(c *Command) Result {
 	return Result{ValueVersion: next.version}
 }
 
-// checkWritePreconditions returns a rejection unless the command's IfIndex and IfVersion match the state. If the
-// command has a fencing token, by is the claim that holds that token.
+// checkWritePreconditions returns a rejection unless the command's IfIndex and IfVersion match the state. The writer's
+// claim is the one with the command's fencing token, if the command has a token.
 //
 // A missing value normally has version 0, so a holder creates a value by writing with IfVersion 0. If the value is then
 // deleted, a delayed copy of that write would match again and bring the value back (the ABA problem). To prevent this,
-// a holder during whose grant the value was deleted must specify the version of the deletion instead of 0.
+// the deletion gets a version of its own. For the rest of its grant, the holder must specify that version instead of 0.
 func (s *stateReader) checkWritePreconditions(c *Command, current *lockValueRecord, by *claim) Result {
 	if c.IfIndex != nil && *c.IfIndex != s.LastChangeIndex(KindLock, c.Name) {
 		return Result{Code: VersionMismatch, InvalidParam: "index", ValueVersion: current.version}
@@ -155,8 +155,8 @@ func (s *stateReader) currentHolderByToken(name string, token Token) claim {
 }
 
 // checkValueQuota rejects a write that would exceed the byte limit for lock values. A small ephemeral value is checked
-// against the limit for leases and claims instead; see countsAsStateBytes. In addition, an API key with a quota may not
-// use more bytes for values than remain free in the cluster, so that it cannot take all of them.
+// against the limit for leases and claims instead; see countsAsStateBytes. In addition, the values of an API key with a
+// quota may not take more bytes than are still free for values. This keeps one key from using up the whole budget.
 func (s *commandExecutor) checkValueQuota(c *Command, ephemeral bool) Result {
 	next := lockValueRecord{data: c.NewLockValue.Data}
 	if ephemeral {
@@ -181,13 +181,14 @@ func (s *commandExecutor) checkValueQuota(c *Command, ephemeral bool) Result {
 	case size > limit-used:
 		return Result{Code: ValueQuotaExceeded, ExceededLimit: uint64(limit)}
 	case c.APIKeyName != "" && usedByKey+size > limit-used:
-		// This is not QuotaExceeded, because values do not expire like leases and a retry would not help.
+		// Do not use QuotaExceeded, which suggests a retry. Unlike leases, values do not expire, so a retry would
+		// not help.
 		return Result{Code: ValueQuotaExceeded, Detail: DetailAPIKeyValueQuota}
 	}
 	return Result{}
 }
 
-// writeLockValue fills in v from the command and stores it. by is the writer's claim.
+// writeLockValue fills in v from the command and stores it as the lock's value, on behalf of the given claim.
 func (s *admissionController) writeLockValue(c *Command, by *claim, v *lockValueRecord) {
 	if v.createIndex = s.removeLockValueRow(c.Name).createIndex; v.createIndex == 0 {
 		holder, _ := s.claims.Get(s.taggedHolders.first(resourceKey{KindLock, c.Name}))
@@ -211,16 +212,16 @@ func (s *admissionController) deleteEphemeralValue(cl *claim) {
 	}
 }
 
-// deleteLockValue deletes the existing value of the lock that by names. It returns the version of the deletion, or 0 if
-// none is needed; see recordValueDeletion.
+// deleteLockValue deletes a lock's value, which must exist. The given claim identifies the lock. It returns the version
+// of the deletion, or 0 if none is needed; see recordValueDeletion.
 func (s *admissionController) deleteLockValue(by *claim) ValueVersion {
 	s.emitLockValueEvent(EventLockValueDeleted, by) // first, so that the event has the value's version and size
 	s.removeLockValueRow(by.name)
 	return s.recordValueDeletion(by.name)
 }
 
-// emitLockValueEvent emits an event about a lock's value. by is the writer's claim, or a placeholder that only names
-// the lock.
+// emitLockValueEvent emits an event about a lock's value. The given claim is either the writer's or a placeholder that
+// only names the lock.
 //
 // A write is added to the lock's history only if the lock is in the resource table. A deletion is always added, which
 // creates the resource if necessary. The resource then keeps the log index of the lock's last change, which would

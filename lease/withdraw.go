@@ -10,8 +10,9 @@ import (
 // another one drops the oldest.
 const MaxAcquireAttemptsPerClaim = 8
 
-// NewAcquireAttemptID returns an ID for an acquire attempt. The lower 32 bits come from random. The upper 32 bits are a
-// hash of the sidecar's name, so that Apply can tell whether two attempts came through the same sidecar.
+// NewAcquireAttemptID returns an ID for an acquire attempt. The lower 32 bits are taken from the given random number.
+// The upper 32 bits are a hash of the sidecar's name, so that Apply can tell whether two attempts came through the same
+// sidecar.
 func NewAcquireAttemptID(sidecar string, random uint64) uint64 {
 	return uint64(crc32.ChecksumIEEE([]byte(sidecar)))<<32 | random&math.MaxUint32
 }
@@ -28,9 +29,9 @@ func (cl *claim) acquireAttemptIndex(id uint64) int {
 	return slices.IndexFunc(cl.acquireAttempts, func(a acquireAttempt) bool { return a.id == id })
 }
 
-// attachAcquireAttempt adds an acquire attempt to a claim. granted is true if the response to the attempt reports a
-// grant. An attempt with ID 0 cannot be withdrawn and is not added; if it is granted, that is recorded on the claim
-// itself.
+// attachAcquireAttempt adds an acquire attempt to a claim. The granted argument says whether the response to this
+// attempt tells the client that it holds the resource. An attempt with ID 0 can never be withdrawn, so it is not added
+// to the list. If its response reports a grant, cl.grantReported is set instead.
 //
 // A claim keeps a set of attempts, and not just the latest one, because a client's retry may reach the log before its
 // original request. The claim is abandoned only when the set becomes empty.
@@ -47,8 +48,8 @@ func (cl *claim) attachAcquireAttempt(id uint64, granted bool) {
 		acquireAttempt{id: id, grantReported: granted})
 }
 
-// markGrantReported records that the response to the given acquire attempt reports the grant. It does nothing unless
-// granted is true. If the attempt is not attached, the report is recorded on the claim itself.
+// markGrantReported records that the client is told of the grant in the response to the given acquire attempt. If the
+// claim does not list that attempt, it sets cl.grantReported instead. It does nothing if the granted argument is false.
 func (cl *claim) markGrantReported(id uint64, granted bool) {
 	switch i := cl.acquireAttemptIndex(id); {
 	case granted && i >= 0:
@@ -87,9 +88,9 @@ func (cl *claim) effectiveDeadline(r *leaseRecord) ClusterTime {
 //	OpDisconnect  the caller has disconnected
 //	OpDetach      the sidecar has closed the connection; the caller may resume its hold
 //
-// Only OpDisconnect can undo a grant, because only after a disconnect does the sidecar know for certain whether it sent
-// the grant to the caller. When a wait times out, the caller is still connected, and a concurrent renewal may be
-// reporting the grant to it at that moment.
+// Only OpDisconnect can undo a grant. Once the caller has disconnected, the sidecar knows for certain whether it sent
+// the grant. When a wait times out, the caller is still connected, and a concurrent renewal may be reporting the grant
+// to it at that moment.
 
 // withdrawOnWaitTimeout handles an acquire attempt whose wait has timed out. There are three outcomes:
 //   - If the resource has been granted in the meantime, the caller receives the grant.
@@ -143,7 +144,8 @@ func (s *commandExecutor) withdrawOnDisconnect(c *Command) Result {
 	}
 	holding := cl.state() == ClaimHolding
 	earlier := slices.DeleteFunc(cl.acquireAttempts[:i], func(a acquireAttempt) bool {
-		// If this attempt delivered the grant, it has taken over the hold from any earlier, detached attempt.
+		// A detached attempt is a placeholder for a hold's previous connection. Drop it if the client has received the
+		// grant through this attempt, because the hold has then moved to this connection.
 		return a.detached && c.GrantDelivered || c.supersedesAttempt(a.id, holding)
 	})
 	cl.acquireAttempts = append(earlier, cl.acquireAttempts[i+1:]...)
@@ -161,8 +163,8 @@ func (s *commandExecutor) withdrawOnDisconnect(c *Command) Result {
 	return Result{}
 }
 
-// supersedesAttempt reports whether the OpDisconnect command c also withdraws another acquire attempt, which precedes
-// the command's own attempt in the log. holding reports whether the claim has been granted.
+// supersedesAttempt reports whether the OpDisconnect command c should also withdraw an earlier acquire attempt on the
+// same claim. The holding argument is true if the claim has been granted.
 func (c *Command) supersedesAttempt(earlier uint64, holding bool) bool {
 	switch {
 	case !c.SupersedesEarlierAttempts: // the other attempt may be a retry that overtook this one
@@ -197,8 +199,8 @@ func (s *commandExecutor) withdrawOnDetach(c *Command) Result {
 	}
 	detached := cl.acquireAttempts[i]
 	cl.acquireAttempts = slices.Delete(cl.acquireAttempts, i, i+1)
-	// If the client knows of the grant, keep the attempt as a placeholder until the hold is resumed. It moves to the
-	// end of the list, so that only an attempt that is attached from now on can replace it.
+	// If the client knows that it holds the lock, keep the attempt as a placeholder until the client reconnects. Move
+	// the placeholder to the end of the list, so that only a future attempt can replace it.
 	if detached.grantReported {
 		detached.detached = true
 		cl.acquireAttempts = append(cl.acquireAttempts, detached)
@@ -208,9 +210,9 @@ func (s *commandExecutor) withdrawOnDetach(c *Command) Result {
 	return Result{}
 }
 
-// shortenUndeliveredGrant makes a grant expire within WaiterTTL if it has not been reported to any client, so that an
-// abandoned grant does not block the lock for a full TTL. This does not harm a client that is still waiting, because
-// that client picks up the grant immediately.
+// shortenUndeliveredGrant makes a grant expire within WaiterTTL if no client has been told about it. Otherwise a client
+// that has gone away would block the lock for a full TTL. A client that is still waiting is not affected, because it
+// receives the grant immediately.
 func (s *commandExecutor) shortenUndeliveredGrant(r *leaseRecord, cl *claim) {
 	switch d := effectiveTTL(r, cl.kind, false); {
 	case cl.state() != ClaimHolding:

@@ -10,8 +10,8 @@ import (
 type stateWriter struct {
 	deduplicator
 	totals usageTotals
-	// claimsByAPIKey counts what an API key's quota limits: explicit leases, and claims that are holding, waiting or
-	// revoked. An implicit lease counts only through its claims.
+	// claimsByAPIKey is each API key's usage of its quota. It counts the key's explicit leases and all its claims,
+	// whether holding, waiting or revoked. An implicit lease counts only through its claims.
 	claimsByAPIKey     apiKeyUsage[string]
 	roundsByAPIKey     apiKeyUsage[string] // number of locks with a round history
 	valueBytesByAPIKey apiKeyUsage[string] // bytes of lock values
@@ -72,14 +72,14 @@ func (s *stateWriter) setClaimDeadline(cl *claim, until ClusterTime) {
 	s.claims.Set(cl.id, *cl)
 }
 
-// refreshClaimDeadline stores a claim after a command has shown that it is still needed, and sets or clears the claim's
-// own deadline.
+// refreshClaimDeadline extends or clears a claim's own deadline and stores the claim. It is called when a command shows
+// that the claim is still needed.
 //
 // When a sidecar crashes, the requests that were waiting for a lock through it should leave the queue quickly. An
-// implicit lease simply expires in that case; see effectiveTTL. An explicit lease may not, because its client can keep
-// renewing it for the sake of other resources. Its claim therefore gets a separate deadline, WaiterTTL from now, which
-// the sidecar must keep extending. The deadline is cleared once the lock has been granted and the grant has been
-// reported to a client.
+// implicit lease simply expires in that case; see effectiveTTL. An explicit lease might stay alive, because its client
+// can keep renewing it for the sake of other resources. Its claim therefore gets a separate deadline, WaiterTTL from
+// now, which the sidecar must keep extending. The deadline is cleared once the lock has been granted and the grant has
+// been reported to a client.
 func (s *stateWriter) refreshClaimDeadline(r *leaseRecord, cl *claim) {
 	until := ClusterTime(0)
 	if r.explicit && cl.kind == KindLock && !cl.grantReportedToAny() {
@@ -113,8 +113,8 @@ func (s *stateWriter) deleteLease(r *leaseRecord) {
 }
 
 // tombstoneLease removes a lease that has no claims left and adds a tombstone, from which the former holder can learn
-// why the lease is gone. last is one of the claims that the lease had, or the zero value. For an implicit lease, it
-// supplies the tombstone's token and API key.
+// why the lease is gone. For an implicit lease, the tombstone's token and API key are taken from the given claim, which
+// is one that the lease had or the zero value.
 func (s *stateWriter) tombstoneLease(r *leaseRecord, last *claim, reason EndReason) {
 	s.deleteLease(r)
 	if r.explicit {

@@ -8,7 +8,7 @@ import (
 )
 
 // UnknownValue is the value to store in a field of Gauges if the node does not know the real value. The series is then
-// omitted, because reporting 0 could trigger alerts. The series of a limit is also omitted if its field is 0.
+// omitted, because reporting 0 could trigger alerts. For a field that holds a limit, the value 0 also omits the series.
 const UnknownValue = -1
 
 // Gauges is a snapshot of a node's gauge values.

@@ -41,9 +41,9 @@ type Metrics struct {
 // this many resources for their own series. Separately, the round series cover at most this many locks.
 const MaxLabeledResources = 100
 
-// New creates the metrics and registers them with reg, along with the Go runtime and process collectors. versions
-// provides the labels of sidelock_build_info, and names lists the locks and elections that get their own series. New
-// panics if reg already has a metric with the same name, so each node needs its own registry.
+// New creates the metrics and registers them with reg, along with the Go runtime and process collectors. The versions
+// map provides the labels of sidelock_build_info. The names argument lists the locks and elections that get their own
+// series. New panics if reg already has a metric with the same name, so each node needs its own registry.
 func New(reg *prometheus.Registry, versions map[string]string, names []string) *Metrics {
 	m := newEventMetrics(reg)
 	reg.MustRegister(
@@ -104,8 +104,8 @@ func (m *Metrics) initSeriesAtZero(names []string) {
 
 const namespace = "sidelock"
 
-// These help text suffixes explain how to aggregate a series across nodes. A series with neither describes a single
-// node.
+// These help text suffixes explain how to aggregate a series across nodes. A series without either suffix describes a
+// single node.
 const (
 	helpSuffixMax = " The same on every node: take max, not sum."
 	helpSuffixSum = " Counted by the Raft leader only: sum over nodes."

@@ -25,9 +25,9 @@ func (m *Metrics) RecordMembershipChange(change string) {
 	m.membershipChanges.WithLabelValues(change).Inc()
 }
 
-// RecordGrant counts a grant of a lock or an election. waited is how long the client was queued, in seconds of cluster
-// time, or 0 if the resource was free. To count each grant once per cluster, only the Raft leader may call it, and only
-// for entries of its own term.
+// RecordGrant counts a grant of a lock or an election. The waited argument is how long the client was queued, in
+// seconds of cluster time, or 0 if the resource was free. To count each grant once per cluster, only the Raft leader
+// may call it, and only for entries of its own term.
 func (m *Metrics) RecordGrant(kind, name string, waited float64) {
 	m.grants.WithLabelValues(kind).Inc()
 	if waited > 0 {
@@ -46,7 +46,8 @@ func (m *Metrics) RecordGrantEnd(kind, name, reason string) {
 	}
 }
 
-// RecordJeopardy counts one hold of this node that was not renewed within half of its TTL.
+// RecordJeopardy counts a hold on this node that is at risk of expiring, because half of its TTL has passed without a
+// successful renewal.
 func (m *Metrics) RecordJeopardy() { m.holdsInJeopardy.Inc() }
 
 // RecordPipelineRequest counts a request that a client sent through a pipeline.

@@ -19,9 +19,9 @@ import (
 // ErrNoReplica is returned when this node is a proxy, which has no replica of the state.
 var ErrNoReplica = errors.New("this node has no replica of the cluster state")
 
-// Subscribe returns a subscription to the events that follow the position after. If after is nil, the
-// subscription starts with a snapshot of the current state. It also starts with a snapshot if some of the
-// requested events are no longer buffered. The context applies only to this call, not to the subscription.
+// Subscribe returns a subscription to the events that follow the given position. If the position is nil, the
+// subscription starts with a snapshot of the current state. It also starts with a snapshot if some of the requested
+// events are no longer buffered. The context applies only to this call, not to the subscription.
 //
 // The error is an *Error or ErrNoReplica. In the latter case, the caller can subscribe through a member instead;
 // see [Node.EventSourceMembers].
@@ -115,8 +115,8 @@ func (n *Node) DialEvents(ctx context.Context, member string) (net.Conn, error) 
 }
 
 // EventListener returns a listener for the connections that proxies open with DialEvents. The connections arrive
-// through the peer port, so the peer's identity has already been verified. It must be called only once. Accept fails
-// after the listener or the node has been closed.
+// through the peer port, so the peer's identity has already been verified. EventListener must be called only once.
+// Accept fails after the listener or the node has been closed.
 func (n *Node) EventListener() net.Listener { return n.eventListener }
 
 // connListener is a net.Listener for connections that the peer port has accepted.

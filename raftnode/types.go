@@ -27,7 +27,7 @@ type (
 	RecoveryResult = recovery.Result
 )
 
-// These constants are the roles, health states and errors of the aliased types.
+// These constants re-export the node roles, health states and error codes of the internal packages.
 const (
 	Voter    = peers.Voter
 	NonVoter = peers.NonVoter

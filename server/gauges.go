@@ -78,7 +78,8 @@ func (g gaugeSource) resourceGauges() (resources []metrics.Resource) {
 	return resources
 }
 
-// roundGauges returns the rounds of up to [metrics.MaxLabeledResources] locks, read from the local replica.
+// roundGauges returns the metrics of the latest round of each lock that uses rounds, for up to
+// [metrics.MaxLabeledResources] locks. It reads them from the local replica.
 func (g gaugeSource) roundGauges(now time.Time) (rounds []metrics.Round) {
 	q := lease.Query{Type: lease.QueryList, Kind: lease.KindLock, PageSize: metrics.MaxLabeledResources, OnlyWithRounds: true}
 	result, _, err := g.node.Query(context.Background(), q, locks.Local)
@@ -106,7 +107,7 @@ func (g gaugeSource) roundGauges(now time.Time) (rounds []metrics.Round) {
 	return rounds
 }
 
-// certificateGauges returns, for each use, the certificate that expires first.
+// certificateGauges groups the node's certificates by purpose, and returns the one in each group that expires first.
 func (g gaugeSource) certificateGauges() map[string]metrics.Certificate {
 	first := map[string]metrics.Certificate{}
 	for _, e := range g.certExpiries() {

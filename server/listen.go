@@ -40,11 +40,11 @@ type httpFrontend struct {
 }
 
 // listenAndServe starts all of the node's HTTP servers, and returns the URL of the API. The servers listen on the API
-// addresses, the API socket, the admin socket and the ops address. Another one serves requests from other nodes on the
-// events listener.
+// addresses, the API socket, the admin socket and the ops address. A further server accepts connections from other
+// nodes on the events listener, and relays events to them.
 //
-// clients limits the connections to the API, and maxOpsConns those to the ops address. After an error, the caller must
-// shut down the servers that have already started.
+// The clients limiter caps the connections to the API, and maxOpsConns caps the connections to the ops address. After
+// an error, the caller must shut down the servers that have already started.
 func (f *httpFrontend) listenAndServe(events net.Listener, clients *admission.ConnLimiter, maxOpsConns int) (url string, err error) {
 	addresses, err := f.listenAPI()
 	f.serve(f.api.Handler(), clients, addresses...)

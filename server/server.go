@@ -44,7 +44,8 @@ func Serve(ctx context.Context, cfg config.Serve, log *slog.Logger) error {
 	if os.Getenv("GOGC") == "" {
 		debug.SetGCPercent(gcPercent)
 	}
-	// Watch files until Serve returns, because the node still serves clients while it drains.
+	// Keep reloading the credential files until Serve returns, even after ctx is done, because the node still serves
+	// clients while it drains.
 	watchCtx, stopWatching := context.WithCancel(context.WithoutCancel(ctx))
 	defer stopWatching()
 	ctx, stop := context.WithCancelCause(ctx)
@@ -133,8 +134,8 @@ func newMetrics(names []string) *metrics.Metrics {
 
 // reportReadiness keeps systemd informed of the node's state, and blocks until ctx is done.
 //
-// During startup, it reports what the node is waiting for. Once the node is ready, as defined by /readyz, it reports
-// that and logs url, the URL of the API. When ctx is done, it reports that the node is stopping.
+// During startup, it reports what the node is waiting for. Once the node is ready, as defined by /readyz, it notifies
+// systemd and logs the API's URL. When ctx is done, it reports that the node is stopping.
 func reportReadiness(ctx context.Context, log *slog.Logger, url string, status func() raftnode.Status) {
 	defer notifySystemd(log, "STOPPING=1")
 	ticker := time.NewTicker(readyPollInterval)

@@ -26,11 +26,12 @@ const (
 	httpShutdownTimeout = 2 * time.Second
 	// closeTimeout is how long shutdown waits for the node to transfer Raft leadership and close.
 	closeTimeout = 5 * time.Second
-	// fatalExitTimeout is how long after a fatal error the process exits, even if the graceful shutdown hangs.
+	// fatalExitTimeout is how long a graceful shutdown may take after a fatal error. The process then exits regardless.
 	fatalExitTimeout = 2 * time.Second
 )
 
-// fatalExitCode is the exit status after a fatal error. It matches that of any other failed command.
+// fatalExitCode is the exit status after a fatal error. It is the same status that other sidelock commands exit with
+// when they fail.
 const fatalExitCode = 1
 
 // fatalError is the cause of a shutdown after an error.
@@ -53,9 +54,9 @@ func fatalCause(ctx context.Context) error {
 	return nil
 }
 
-// drain gives clients time to release their locks before the node shuts down. It rejects new acquires, and waits for at
-// most timeout until no client holds anything through this node. It does not release locks itself: a lock that is still
-// held afterward expires after its TTL.
+// drain gives clients time to release their locks before the node shuts down. It rejects new acquires and waits until
+// no client holds anything through this node, or until the timeout expires. It does not release locks itself: a lock
+// that is still held afterward expires after its TTL.
 //
 // The drain stops early if the cluster loses its quorum, as happens when all nodes are stopped together. Clients can
 // then neither renew nor release their locks, so there is no point in waiting.

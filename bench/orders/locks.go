@@ -44,7 +44,7 @@ var (
 	redisAcquireScript = redis.NewScript(
 		`if redis.call("set", KEYS[1], ARGV[1], "nx", "px", 15000) then return redis.call("incr", KEYS[2]) end return 0`)
 
-	// redisReleaseScript deletes a lock only if it still has the holder's value.
+	// redisReleaseScript deletes a lock's key, but only if the key still contains the value that the caller stored.
 	redisReleaseScript = redis.NewScript(
 		`if redis.call("get", KEYS[1]) == ARGV[1] then return redis.call("del", KEYS[1]) end`)
 )
@@ -64,7 +64,8 @@ func (s *servers) withRedis(ctx context.Context, id int, callService func()) err
 	return s.processFenced(ctx, id, token, callService)
 }
 
-// withoutLock does the same database work without any lock. It is the upper bound for withSidelock and withRedis.
+// withoutLock does the same database work without any lock. Its throughput is the upper bound for withSidelock and
+// withRedis.
 func (s *servers) withoutLock(ctx context.Context, id int, callService func()) error {
 	return s.processFenced(ctx, id, 0, callService)
 }

@@ -1,6 +1,6 @@
 // Command orders measures how many orders per second an application can process with one lock per order, and prints a
-// Markdown table. It compares sidelock with a Redis lock and with no lock, all doing the same work in the database,
-// and with a PostgreSQL row lock. It requires PostgreSQL and Redis, and must run as root.
+// Markdown table. It compares four variants: sidelock, a Redis lock, no lock, and a PostgreSQL row lock. The first
+// three do the same work in the database. It requires PostgreSQL and Redis, and must run as root.
 //
 //	cd bench/orders && go run .
 package main
@@ -92,8 +92,8 @@ type result struct {
 	p50, p99  time.Duration
 }
 
-// measure processes random orders for length. Orders that are in progress at the deadline are completed and counted,
-// so that no write or lock is left over for the next run.
+// measure processes random orders for the given length of time. Orders that are in progress at the deadline are
+// completed and counted, so that no write or lock is left over for the next run.
 func measure(ctx context.Context, process processFunc, workers int, length, serviceLatency time.Duration) (result, error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)

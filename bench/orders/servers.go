@@ -66,7 +66,7 @@ func (s *servers) start(c *exec.Cmd) error {
 	return nil
 }
 
-// startPostgres starts PostgreSQL as the user postgres, because the server does not run as root.
+// startPostgres starts PostgreSQL as the user postgres, because the server refuses to run as root.
 func (s *servers) startPostgres(ctx context.Context) error {
 	programs, _ := filepath.Glob("/usr/lib/postgresql/*/bin")
 	owner, err := user.Lookup("postgres")
@@ -147,7 +147,7 @@ func (s *servers) startSidecars(ctx context.Context) error {
 	return lines.Err()
 }
 
-// retryUntilSuccess calls do until it succeeds, for at most 30 seconds.
+// retryUntilSuccess calls the given function until it succeeds, for at most 30 seconds.
 func retryUntilSuccess(ctx context.Context, do func(context.Context) error) error {
 	ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
 	defer cancel()

@@ -11,10 +11,10 @@
 //
 // The date and commit of each run are recorded in docs/internals/performance.md.
 //
-// It builds the version of etcd that go.mod requires. The command is a separate module so that sidelock does not
-// depend on etcd.
+// The command builds the version of etcd that go.mod requires. It is a separate module so that sidelock does not depend
+// on etcd.
 //
-// Without these flags, the command measures etcd alone. The -work flag then selects a workload:
+// Without any of the flags above, the command measures etcd alone. The -work flag then selects a workload:
 //   - acquire: put if absent with an existing lease, then delete
 //   - fresh: grant a new lease, put if absent, then revoke
 //   - renew: unary keepalives for 10,000 leases

@@ -24,7 +24,7 @@ type point struct {
 	Value float64 `json:"value"`
 }
 
-// curve is a series of measurements of one cost as a function of one count.
+// curve is a series of measurements that shows how a cost grows with a count, such as the number of locks.
 type curve struct {
 	of, cost string
 	points   plotter.XYs

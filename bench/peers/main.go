@@ -80,7 +80,7 @@ type measurement struct {
 	Median    float64 `json:"median_ms"`    // failover
 	Worst     float64 `json:"worst_ms"`     // failover
 
-	// Only sidelock's benchmark reports these.
+	// The following fields are set only for sidelock, not for etcd.
 	Count      int    `json:"count"`
 	Errors     int    `json:"errors"`
 	FirstError string `json:"first_error"`
@@ -150,7 +150,7 @@ func (c *cluster) measureFailover(ctx context.Context, freeze bool) (measurement
 	return measurement{Median: millis(gaps[failoverTrials/2]), Worst: millis(gaps[failoverTrials-1])}, nil
 }
 
-// load runs a workload in a closed loop and measures it for length after a warmup.
+// load runs a workload in a closed loop. After a warmup, it measures for the given length of time.
 func (c *cluster) load(ctx context.Context, w workload, clients []*client, length time.Duration) (measurement, error) {
 	if w.prepare != nil {
 		if err := forEachClient(clients, func(cl *client) error { return w.prepare(ctx, cl) }); err != nil {

@@ -50,7 +50,8 @@ func replaceBlock(name, text string) error {
 	return replaceInFile(resultsPage, "(?s)"+begin+".*?"+end, begin+"\n"+text+"\n"+end)
 }
 
-// recordRun records the current date and commit in the row of the performance page that belongs to a flag.
+// recordRun notes in docs/internals/performance.md that the report for flagName was regenerated. It writes the current
+// date and commit to that flag's table row.
 func recordRun(flagName string) error {
 	commit, err := exec.Command("git", "rev-parse", "--short=8", "HEAD").Output()
 	if err != nil {

@@ -142,7 +142,8 @@ func (s *suite) writeOrders(ctx context.Context) error {
 	return replaceBlock("orders", string(out)+s.roundsNote())
 }
 
-// roundsNote returns a paragraph that says how the rows of a table were obtained.
+// roundsNote returns a paragraph that tells the reader of a table how many runs each row is based on, and how long they
+// took.
 func (s *suite) roundsNote() string {
 	if s.rounds == 1 {
 		return fmt.Sprintf("\nEach row is one run of %v.\n", s.length)

@@ -33,9 +33,9 @@ type Options struct {
 // A Candidate campaigns in an election until [Candidate.Release] is called. If it loses leadership, it campaigns
 // again. Its methods are safe for concurrent use.
 //
-// A Candidate renews its lease itself instead of using a hold. A hold would give up leadership as soon as this
-// program crashed, while applications still rely on having been told that it is the leader. With a plain lease,
-// no other candidate can take over until the TTL has passed.
+// A Candidate renews its lease itself instead of letting the sidecar do so. The sidecar would give up the leadership as
+// soon as this program crashed, but applications may still believe that this candidate is the leader. With a plain
+// lease, no other candidate can take over until the TTL has passed.
 type Candidate struct {
 	Options
 	client *client.Client
@@ -77,8 +77,8 @@ func Campaign(c *client.Client, o Options) *Candidate {
 func (x *Candidate) renewLoop(ctx context.Context) {
 	defer close(x.renewLoopDone)
 	for ctx.Err() == nil {
-		// A standby's request is a long poll and needs no pause. The minimum pause prevents a busy loop when a sidecar
-		// that is shutting down responds immediately.
+		// A standby's request is a long poll, so the next one could follow immediately. Wait for minBackoff anyway,
+		// because a sidecar that is shutting down responds at once and would cause a busy loop.
 		sent, delay := x.Clock(), minBackoff
 		switch err := x.joinOrRenew(ctx, sent); {
 		case err == nil:
@@ -116,8 +116,8 @@ func (x *Candidate) joinOrRenew(ctx context.Context, sent time.Duration) error {
 		params = url.Values{"ttl": {x.TTL.String()}, "owner": {x.Owner}}
 	case !x.valuePublished:
 		params.Set("value", x.Value)
-		// Release must wait for this request. Otherwise the cluster could publish the value after Release has
-		// withdrawn it.
+		// Do not let Release cancel this request; it must wait for the response. Otherwise the cluster could publish
+		// the value after Release has withdrawn it.
 		ctx = context.WithoutCancel(ctx)
 	case x.leadershipDeadline.Load() == 0:
 		params.Set("wait", standbyWaitTimeout.String())
@@ -157,9 +157,9 @@ func (x *Candidate) leadershipTimeLeft() time.Duration {
 	return max(0, time.Duration(deadline)-x.Clock())
 }
 
-// Leader returns the leader's value if that leader is certain to keep its leadership for longer than validity,
-// counted from the start of the call. Otherwise it returns "". That includes the cases in which there is no
-// leader, the sidecar or the quorum is unavailable, or [Candidate.Release] has been called.
+// Leader returns the value of the current leader, or "" if the leadership might not last long enough. The leadership
+// must be certain to outlast the duration validity, counted from the start of the call. Leader also returns "" if there
+// is no leader, if the sidecar or the quorum is unavailable, or if [Candidate.Release] has been called.
 //
 // If this candidate is not the leader, Leader queries the sidecar, and ctx bounds that request.
 //

@@ -36,7 +36,7 @@ func (d *checker) checkPeers(ctx context.Context) {
 		d.reportWarning(CheckPeer, "correct the secret or the certificates first", "peer checks were skipped")
 		return
 	}
-	// The identity has no node ID, so the peers do not record the probe.
+	// Connect without a node ID, so that the peers do not record the probe.
 	port, err := peer.Listen(peer.Config{Network: dialOnlyNetwork{}, Security: d.peerSecurity,
 		Identity: func() peer.Identity {
 			return peer.Identity{

@@ -148,9 +148,9 @@ func listAllPages[P, T any](ctx context.Context, a *Admin, path string, o ListOp
 	}
 }
 
-// ForceRelease revokes another holder's grant, identified by its fencing token. message is shown to that holder. The
-// error matches [client.ErrStaleToken] if the token is not current. If it also matches [client.ErrOutcomeUnknown], an
-// earlier attempt of this call may have revoked the grant.
+// ForceRelease revokes another holder's grant, identified by its fencing token. The given message is shown to that
+// holder. The error matches [client.ErrStaleToken] if the token is not current. If it also matches
+// [client.ErrOutcomeUnknown], an earlier attempt of this call may have revoked the grant.
 //
 // ForceRelease requires administrator access. Without API keys it works only on the admin socket in the sidecar's
 // data directory (unix:///…/admin.sock), and returns [client.ErrForbidden] elsewhere.
@@ -241,8 +241,8 @@ func (a *Admin) PutValue(ctx context.Context, name string, data []byte, cond Con
 	return a.putValue(ctx, name, data, cond.params())
 }
 
-// RestoreValue is like [Admin.PutValue] for a value that was read earlier, possibly from another cluster. It also
-// writes the value's Consul flags.
+// RestoreValue is like [Admin.PutValue], but writes back a value that was read earlier, possibly from another cluster.
+// It also writes the value's Consul flags.
 func (a *Admin) RestoreValue(ctx context.Context, v *api.Value, cond Condition) (uint64, error) {
 	p := cond.params()
 	if v.Flags != "" {
@@ -269,9 +269,9 @@ func (a *Admin) DeleteValue(ctx context.Context, name string, cond Condition) er
 
 // writeOrDeleteValue writes or deletes a value.
 //
-// A caller passes version 0 to require that no value exists. However, if the value was deleted during the caller's
-// grant, the cluster expects the version of that deletion and rejects version 0. In that case, writeOrDeleteValue retries with
-// the expected version.
+// A caller passes version 0 to require that no value exists. However, a deletion made while the caller holds the lock
+// gets a version of its own. The cluster then expects that version and rejects 0. In that case, writeOrDeleteValue
+// retries with the expected version.
 func writeOrDeleteValue[T any](ctx context.Context, a *Admin, method, name string, p url.Values) (*T, error) {
 	resp, err := doRequest[T](ctx, a, method, valuePath(name), p)
 	rejected, ok := errors.AsType[*client.Error](err)

@@ -107,8 +107,8 @@ func (a *Admin) streamEvents(ctx context.Context, o *EventsOptions, yield func(E
 			return true, err
 		}
 		idleTimer.Stop() // time spent in yield is not idle time
-		// Only the last part of a snapshot has an ID, so a stream that breaks between parts restarts with a new
-		// snapshot.
+		// Only the last part of a snapshot has an ID, so o.After is cleared by the other parts. If the stream breaks
+		// between parts, it restarts with a new snapshot.
 		o.After = e.ID
 		if e.Event != "keepalive" && !yield(e, nil) {
 			return false, nil

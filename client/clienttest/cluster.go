@@ -59,8 +59,8 @@ func newCluster() *cluster {
 	return cl
 }
 
-// update calls f with the cluster locked. It then removes expired claims, grants the waiting claims that can be
-// granted, and wakes blocking queries.
+// update calls f with the cluster locked. It then removes expired claims, grants resources to waiters where possible,
+// and wakes blocking queries.
 func (cl *cluster) update(f func()) {
 	cl.mu.Lock()
 	defer cl.mu.Unlock()
@@ -96,7 +96,7 @@ func (cl *cluster) update(f func()) {
 	cl.changed = make(chan struct{})
 }
 
-// bumpIndex records a change to the resources of p.
+// bumpIndex advances the index of each resource that p names, so that blocking queries see a change.
 func (cl *cluster) bumpIndex(p *claim) {
 	cl.lastIndex++
 	for _, name := range p.names {
@@ -150,7 +150,7 @@ func (cl *cluster) roundRejectionCode(p *claim) string {
 	return ""
 }
 
-// sendQueuePosition sends the claim at index i its queue position if that has changed.
+// sendQueuePosition notifies the client of the claim at index i if its queue position has changed.
 func (cl *cluster) sendQueuePosition(i int) {
 	p, position := cl.claims[i], 1
 	for _, q := range cl.claims[:i] {
@@ -190,8 +190,8 @@ func (cl *cluster) rejectWaiter(p *claim, status int, code string) {
 	p.send(&api.PipelineProblem{ID: p.req.ID, Status: status, Problem: *prob})
 }
 
-// release releases a lease. It is idempotent. exitCode is the result of the lease's round. If notStarted is true, the
-// grant does not count as an attempt of that round.
+// release releases a lease. It is idempotent. If the lease was for a round of a recurring job, exitCode is the job's
+// exit code. notStarted means that the job never ran, so the attempt is not counted.
 func (cl *cluster) release(lease, exitCode string, notStarted bool) *api.Problem {
 	if p := cl.findClaim(lease); p != nil {
 		state := cl.roundOf(p)
@@ -212,8 +212,8 @@ func (cl *cluster) leaseEndedProblem(lease string) *api.Problem {
 	return p
 }
 
-// stopRenewals stops renewing the claims that are attached to s, so that they expire after their TTL. It calls f for
-// each of those claims.
+// stopRenewals makes the sidecar s stop renewing its clients' claims, so that they expire after their TTL. It calls f
+// for each of those claims.
 func (cl *cluster) stopRenewals(s *Sidecar, f func(*claim)) {
 	for _, p := range cl.claims {
 		if p.conn != nil && p.conn.sidecar == s {

@@ -72,7 +72,7 @@ func (s *Sidecar) handlePipeline(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// close releases all claims that are attached to the connection.
+// close releases everything that the client holds or is waiting for through this connection.
 func (c *pipelineConn) close() {
 	cl := c.sidecar.cluster
 	delete(cl.conns, c)
@@ -131,7 +131,8 @@ func (c *pipelineConn) reject(id uint64, p *api.Problem) {
 	c.send(&api.PipelineProblem{ID: id, Status: p.Status, Problem: *p})
 }
 
-// renewClaim renews a claim. Unless the operation is renew, it also attaches the claim to this connection.
+// renewClaim handles a request for an existing claim. A "renew" request just gets the current grant in response. Any
+// other request moves the claim to this connection, which then keeps it alive.
 func (c *pipelineConn) renewClaim(p *claim, req *api.PipelineRequest) {
 	if req.Op == "renew" {
 		resp := p.grantMessage(http.StatusOK)

@@ -93,7 +93,7 @@ func (l *Locker) acquire(ctx context.Context, name string, e *lockEntry,
 	return nil
 }
 
-// removeEntry makes the name available to other calls.
+// removeEntry deletes the entry for name, so that another call can acquire that lock.
 func (l *Locker) removeEntry(name string, e *lockEntry) {
 	l.entries.Delete(name)
 	close(e.removed)

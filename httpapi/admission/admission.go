@@ -67,8 +67,8 @@ func New(c Config) *Controller {
 }
 
 // AwaitResponseMemory waits until the memory of earlier large responses has been freed, so that another one may be
-// built. On a busy machine, that memory can linger in two forms: as responses to clients that are still being
-// disconnected, and as uncollected garbage.
+// built. On a busy machine, that memory can linger in two forms: as responses to slow clients whose disconnection is
+// not complete, and as uncollected garbage.
 //
 // It first waits for the responses, and returns false if ctx is done or [ReserveTimeout] passes. It then runs a
 // garbage collection if necessary, which has no time limit.
@@ -81,7 +81,8 @@ func (c *Controller) AwaitResponseMemory(ctx context.Context) bool {
 }
 
 // AcquireStateEncoder waits until no other event stream is encoding a frame of its initial state. The caller must call
-// done when it has encoded its own frame. If ctx is done first, its error is returned.
+// the returned function after encoding its own frame. If ctx is done first, AcquireStateEncoder returns the context's
+// error.
 //
 // Streams take turns because hundreds of them encoding concurrently would delay all other requests for seconds.
 func (c *Controller) AcquireStateEncoder(ctx context.Context) (done func(), err error) {

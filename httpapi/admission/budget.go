@@ -56,8 +56,8 @@ func NewMemoryBudget(limit int, log *slog.Logger) *MemoryBudget {
 // ForceReserve reserves memory for a response that has already been built. It never waits or fails. If the budget is
 // exceeded, it evicts the clients with the oldest reservations.
 //
-// evict is called if this reservation is evicted in turn. It must make the write to the client fail, and must not
-// block. The caller must call Release after the write.
+// The evict function is called if the budget later evicts this reservation. It must make the write to the client fail,
+// and must not block. The caller must call Release after the write.
 func (b *MemoryBudget) ForceReserve(size int, evict func()) *Reservation {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -69,8 +69,8 @@ func (b *MemoryBudget) ForceReserve(size int, evict func()) *Reservation {
 // evicts clients whose transfers have taken longer than [SlowClientTimeout]. It returns nil after [ReserveTimeout] or
 // when ctx is done.
 //
-// evict is called if this reservation is evicted in turn. If it is nil, the reservation is never evicted. The caller
-// must call Release.
+// The evict function is called if the budget later evicts this reservation. If it is nil, the reservation is never
+// evicted. The caller must call Release.
 func (b *MemoryBudget) Reserve(ctx context.Context, size int, evict func()) (r *Reservation) {
 	b.waitForMemory(ctx, size, func() bool {
 		if b.usedBytes+size <= b.limitBytes {
@@ -88,9 +88,9 @@ func (b *MemoryBudget) waitUntilBelowTwiceLimit(ctx context.Context) bool {
 	return b.waitForMemory(ctx, 0, func() bool { return b.usedBytes < 2*b.limitBytes })
 }
 
-// waitForMemory blocks until try returns true. It calls try with b.mu held, first immediately and then whenever memory
-// is released. While it waits, slow clients are evicted to free size bytes. It returns false after ReserveTimeout or
-// when ctx is done.
+// waitForMemory blocks until the try function returns true. It calls try with b.mu held, first immediately and then
+// whenever memory is released. While it waits, slow clients are evicted to free the number of bytes given by size. It
+// returns false after ReserveTimeout or when ctx is done.
 func (b *MemoryBudget) waitForMemory(ctx context.Context, size int, try func() bool) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -149,9 +149,9 @@ func (b *MemoryBudget) admitWaitersLocked() {
 	}
 }
 
-// evictUntilSlotFreeLocked evicts clients, oldest reservation first, until another size bytes will fit in the budget.
-// It skips reservations that are younger than minAge. It returns how long to wait before trying again, which is at
-// most minAge. b.mu must be held.
+// evictSlowClientsLocked disconnects clients, oldest reservation first, until a new reservation of the given size will
+// fit in the budget. It skips reservations that are younger than minAge. It returns how long to wait before trying
+// again, which is at most minAge. b.mu must be held.
 func (b *MemoryBudget) evictSlowClientsLocked(size int, minAge time.Duration) (retry time.Duration) {
 	shortfall, retry := b.usedBytes+size-b.limitBytes, minAge
 	for e := b.reservations.Front(); e != nil && shortfall > 0; e = e.Next() {

@@ -120,8 +120,8 @@ func (l *ConnLimiter) evictUntilSlotFreeLocked(c net.Conn) {
 }
 
 // chooseConnToEvictLocked chooses the connection to evict so that the new connection c can be served. If no other
-// connection is idle, it chooses c itself. grace is how long the caller must wait before it may evict the victim. l.mu
-// must be held.
+// connection is idle, it chooses c itself. It also returns how long the caller must wait before evicting that
+// connection. l.mu must be held.
 func (l *ConnLimiter) chooseConnToEvictLocked(c net.Conn) (victim net.Conn, grace time.Duration) {
 	victim, oldest := c, idleConn{idleSince: l.idleConns[c].idleSince}
 	for conn, idle := range l.idleConns {

@@ -9,8 +9,8 @@ import (
 // minGarbageBytesBeforeGC is the heap growth, in bytes, below which a garbage collection is never forced.
 const minGarbageBytesBeforeGC = 32 << 20
 
-// garbageLimiter applies backpressure to bulk responses (lists, and the initial state of an event
-// stream), so that their garbage is bounded however late the collector runs.
+// garbageLimiter applies backpressure to bulk responses (lists, and the initial state of an event stream), to bound the
+// garbage that they produce even if the collector falls behind.
 //
 // Building such a response allocates several times its size, so a few clients can produce hundreds of
 // megabytes of garbage per second. GOGC and GOMEMLIMIT are only targets: the runtime caps the

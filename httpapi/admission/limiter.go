@@ -26,8 +26,8 @@ type Limiter struct {
 	inUseByCaller map[Caller]int
 }
 
-// NewLimiter returns a limiter with limit ordinary slots. It has another reserve slots that only
-// [Limiter.AcquireReserved] can use.
+// NewLimiter returns a new Limiter. The limit parameter is the number of ordinary slots, and reserve is the number of
+// extra slots that only [Limiter.AcquireReserved] can use.
 func NewLimiter(limit, reserve int) *Limiter {
 	return &Limiter{limit: limit, reservedSlots: reserve, inUseByCaller: map[Caller]int{}}
 }
@@ -50,7 +50,7 @@ func (l *Limiter) Acquire(c Caller) (Ticket, bool) {
 }
 
 // AcquireReserved is like Acquire, but may also use the reserved slots, and ignores the per-caller limit. It is for a
-// client that reconnects to resume a hold.
+// client that reconnects in order to keep a lock or leadership that it already holds.
 func (l *Limiter) AcquireReserved(c Caller) (Ticket, bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

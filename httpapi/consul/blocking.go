@@ -14,8 +14,8 @@ import (
 const (
 	// keyReadTimeout is the time allowed to read who holds a key. It is less than MinLockDelay.
 	keyReadTimeout = 3 * time.Second
-	// finalReadGracePeriod is the extra time allowed for a last read of a session after it has expired for its client.
-	// It includes one clockPollInterval.
+	// finalReadGracePeriod is how long a read may continue after the session has expired from the client's point of
+	// view. The period includes up to one clockPollInterval for noticing that the deadline has passed.
 	finalReadGracePeriod = 750 * time.Millisecond
 	// clockPollInterval is how often a blocking query compares the boot clock with its deadline.
 	clockPollInterval = 250 * time.Millisecond
@@ -29,8 +29,8 @@ const (
 
 // errReadUnconfirmed is the error for a read of a key or session that a quorum did not confirm in time.
 //
-// Its status is 503, because the alternatives are unsafe. A client would take 404 to mean that the key was deleted. It
-// would retry after 500, and a lock holder would keep working during those retries.
+// Its status is 503, because the alternatives are unsafe. A client would take 404 to mean that the key was deleted.
+// After a 500, the client would retry, and would keep working under its lock in the meantime.
 var errReadUnconfirmed = &Error{Result: lease.Result{Code: raftnode.NoQuorum}, Status: http.StatusServiceUnavailable,
 	Text: "no quorum confirmed this read in time; a session that held a lock must treat it as lost"}
 
@@ -85,8 +85,8 @@ func keyStateOf(in *lease.ResourceInfo, sentAt time.Duration) keyState {
 	return s
 }
 
-// expireSessionIfDue marks the key as no longer held if its session has expired for the client by now. The replicated
-// state does not change at that moment, so it also increments the key's ModifyIndex to make blocking queries return.
+// expireSessionIfDue marks the key as no longer held if now is at or past sessionExpiresAt. It also increments the
+// key's ModifyIndex so that blocking queries return, because the replicated state does not change at that moment.
 func (s *keyState) expireSessionIfDue(now time.Duration) {
 	if s.held && s.sessionExpiresAt <= now {
 		s.held = false
@@ -94,9 +94,9 @@ func (s *keyState) expireSessionIfDue(now time.Duration) {
 	}
 }
 
-// blockUntil calls step repeatedly until it returns true or an error, until wait has passed, or until this sidecar
-// shuts down. step receives the deadline by the boot clock. The request counts against the limit on blocking queries
-// meanwhile.
+// blockUntil calls step repeatedly until step returns true or an error, the wait times out, or this sidecar shuts down.
+// Each call receives the boot clock time at which the wait times out. While blockUntil runs, the request counts against
+// the limit on blocking queries.
 func (c *RequestContext) blockUntil(wait time.Duration, step func(deadline time.Duration) (bool, error)) error {
 	ctx, done, err := c.AdmitBlockingQuery()
 	if err != nil {
@@ -144,7 +144,7 @@ func (c *RequestContext) respondToInvalidKeyRead(w blockingOptions) (*Response, 
 	})
 }
 
-// sleep waits for d, or until the request is canceled, its key is revoked, or the sidecar shuts down.
+// sleep waits for d, or until the request is canceled, the caller's API key is revoked, or the sidecar shuts down.
 func (c *RequestContext) sleep(d time.Duration) {
 	select {
 	case <-time.After(d):
@@ -221,11 +221,12 @@ func (c *RequestContext) readKey(ctx context.Context, query lease.Query) (keySta
 	return s, nil
 }
 
-// waitForKeyChange waits for the key to change from state s, and returns its new state. It waits at most until
-// deadline, so the state may be unchanged.
+// waitForKeyChange waits until the key's state differs from s, and returns the new state. If the deadline passes first,
+// the returned state is unchanged.
 //
-// If the key is held, it returns after half of the session's remaining time, so that the caller learns whether the
-// session was renewed. If there is no quorum, it returns errReadUnconfirmed at the time when the session would expire.
+// If the key is held, waitForKeyChange waits for at most half of the session's remaining time, so that the caller
+// learns whether the session was renewed. Without a quorum, it returns errReadUnconfirmed when the session is due to
+// expire.
 func (c *RequestContext) waitForKeyChange(query lease.Query, s keyState, deadline time.Duration) (keyState, error) {
 	now := c.Boot()
 	wait, readDeadline := deadline-now, deadline+keyReadTimeout
@@ -255,7 +256,8 @@ func (c *RequestContext) waitForKeyChange(query lease.Query, s keyState, deadlin
 	return s, nil
 }
 
-// quorumReadDeadline returns the deadline for a linearizable read of a session that expires at sessionExpiresAt.
+// quorumReadDeadline returns the deadline for a linearizable read of a session, given the session's expiry time and
+// lock-delay.
 //
 // The deadline extends slightly into the lock-delay. Otherwise a read that starts just before the expiry would time
 // out, and the client would get an error even though the cluster has a quorum.
@@ -263,8 +265,8 @@ func quorumReadDeadline(expiresAt, delay time.Duration) time.Duration {
 	return expiresAt + min(delay, finalReadGracePeriod)
 }
 
-// withBootClockDeadline returns a context that is canceled at the given boot clock time, or when the caller's key is
-// revoked. It polls the clock, because Go's timers do not count time during which the machine is suspended.
+// withBootClockDeadline returns a context that is canceled at the given boot clock time, or when the caller's API key
+// is revoked. It polls the clock, because Go's timers do not advance while the machine is suspended.
 func (c *RequestContext) withBootClockDeadline(deadline time.Duration) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancel(c.Request.Context())
 	go func() {

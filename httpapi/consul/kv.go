@@ -53,8 +53,8 @@ func HandleKV(c *RequestContext) (*Response, error) {
 var errInvalidKey = newError(lease.InvalidName,
 	"key must be a letter or digit followed by up to 127 characters from A-Z a-z 0-9 . _ - /")
 
-// Consul's own lock and semaphore clients, which Vault and `consul lock` also use, set these values as the Flags of
-// their keys. Those clients never read the value of a key that is not held, so the value can be deleted on release.
+// Consul's lock and semaphore clients mark their keys with these Flags. Vault and `consul lock` use those clients too.
+// The clients never read the value of a key that is not held, so a marked key's value can be deleted on release.
 const (
 	lockClientFlag      = 0x2ddccbc058a50c18
 	semaphoreClientFlag = 0xe0f69a2baa414de0
@@ -63,8 +63,9 @@ const (
 // valueToWrite returns the value to store when the session acquires or releases a key, or nil if the value should stay
 // unchanged.
 //
-// A client that uses the key only as a lock never deletes it. To avoid leaking values, an empty body is not stored,
-// and the values of Consul's lock and semaphore clients are ephemeral: they are deleted with the grant.
+// A client that uses a key only as a lock never deletes the key, so its value would leak. An empty body is therefore
+// not stored. For the same reason, the values of Consul's lock and semaphore clients are ephemeral: they are deleted
+// when the session stops holding the key.
 func (s *Session) valueToWrite(r *kvRequest, body []byte) *lease.LockValueWrite {
 	ephemeral := s.Behavior == behaviorDelete || r.Flags == lockClientFlag || r.Flags == semaphoreClientFlag
 	if len(body) == 0 && !ephemeral {
@@ -76,9 +77,9 @@ func (s *Session) valueToWrite(r *kvRequest, body []byte) *lease.LockValueWrite 
 // acquireKey acquires a key for a session, and responds with true if the session now holds it. Repeating the request
 // replaces the value.
 //
-// If the caller disconnects, a grant that was already made is kept, unlike in the native API. The client may later
-// read the key, see that its session holds it, and proceed. A command that is still waiting for a Raft leader is
-// abandoned, however, because it could otherwise overwrite the value of a later request.
+// Unlike in the native API, the session keeps a lock that it was granted even if the caller disconnects. The client may
+// later read the key, see that its session holds the lock, and proceed. However, if the command is still waiting for a
+// Raft leader when the caller disconnects, it is abandoned. It could otherwise overwrite the value of a later request.
 func (c *RequestContext) acquireKey(r *kvRequest) (*Response, error) {
 	c.Request = c.Request.WithContext(locks.WithRetryableCancel(c.Request.Context()))
 	session, err := c.authorizeSession(r.Acquire)
@@ -115,8 +116,8 @@ func (c *RequestContext) acquireKey(r *kvRequest) (*Response, error) {
 var errInvalidSession = newError(lease.LeaseEnded,
 	"invalid session: it has expired, was destroyed, or never existed; create a new one")
 
-// releaseKey releases a key, and responds with false if the session does not hold it. A session that has expired for
-// its client cannot release its keys, so their lock-delay runs in full.
+// releaseKey releases a key, and responds with false if the session does not hold it. Once a session has been reported
+// as expired, it cannot release its keys. They stay unavailable for the whole lock-delay.
 func (c *RequestContext) releaseKey(r *kvRequest) (*Response, error) {
 	session, err := c.authorizeSession(r.Release)
 	if err != nil {
@@ -186,7 +187,7 @@ func (c *RequestContext) writeKey(lock string, w *lease.LockValueWrite, cas *uin
 		if out, err := c.Do(c.Request.Context(), store); out.Code != lease.VersionMismatch {
 			return out.Result, err
 		}
-		// The lock changed after the read, possibly in a manner that Consul clients cannot see, so try again.
+		// The lock changed after the read. The change may not have affected the key's ModifyIndex, so compare again.
 	}
 }
 
@@ -220,9 +221,9 @@ func (c *RequestContext) deleteKey(r *kvRequest) (*Response, error) {
 
 // deleteCommand returns the command that deletes a key in state s.
 //
-// Deleting a held key force-releases its lock. Only an administrator, or a caller that may use the holder's session,
-// is allowed to do that. The holder may not notice the deletion right away, so the lock stays unavailable until its
-// lease would have expired. The exception is a session whose effective lock-delay is zero.
+// Deleting a held key force-releases its lock. Only an administrator, or a caller that may use the holder's session, is
+// allowed to do that. The holder may not notice the deletion right away, so the lock stays unavailable until the
+// holder's lease would have expired. If the session's effective lock-delay is zero, the lock is freed immediately.
 func (c *RequestContext) deleteCommand(lock string, s *keyState) (lease.Command, error) {
 	if !s.held {
 		remove := c.storeCommand(lock, nil)

@@ -131,16 +131,16 @@ type KeyEntry struct {
 	ModifyIndex uint64
 }
 
-// HolderInfo identifies the Consul session that holds a lock, with the settings that apply to its key. It is encoded
-// into the value field of the lease's claim. The native API exposes that field only for elections, so its clients can
-// neither read nor forge this data.
+// HolderInfo identifies the Consul session that holds a lock, and records the lock-delay and flags of the key. It is
+// stored in the value field of the lease's claim on the lock. The native API exposes that field only for elections, so
+// native clients can neither read nor forge a HolderInfo.
 type HolderInfo struct {
 	Session   string
 	LockDelay time.Duration // see Session.EffectiveLockDelay
 	Flags     uint64        // used if the key has no value
 }
 
-// Encode returns the grant as printable text.
+// Encode returns the session ID, lock-delay and flags as printable text that parseHolderInfo can parse.
 func (g *HolderInfo) Encode() string {
 	return fmt.Sprintf("%s %d %d", g.Session, g.LockDelay.Milliseconds(), g.Flags)
 }

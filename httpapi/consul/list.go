@@ -18,9 +18,10 @@ const (
 	listPollInterval = 250 * time.Millisecond
 )
 
-// A list contains the keys that have a value or a session. Unlike a read of a single key, it keeps showing an expired
-// session until the lock-delay is over. Consul's semaphore clients list their contenders' keys, and take over a slot
-// as soon as its session disappears, so hiding the session earlier would bypass the lock-delay.
+// A list contains the keys that have a value or a session. A list keeps showing an expired session until its lock-delay
+// is over, whereas a read of a single key hides the session as soon as it expires. The reason is that Consul's
+// semaphore clients list the keys of all contenders and take over a slot as soon as its session disappears. Hiding the
+// session earlier would let them bypass the lock-delay.
 
 // keyList holds the keys that start with a prefix.
 type keyList struct {
@@ -78,9 +79,10 @@ func (c *RequestContext) deleteKeysWithPrefix(r *kvRequest) (*Response, error) {
 // readListBlocking returns the keys with a prefix. If the request has an index, it first blocks until one of those
 // keys changes or the wait times out.
 //
-// All prefixes share one index, so the client's index can be outdated although no listed key is newer. Either a listed
-// key was deleted, or only unrelated keys have changed. The two cases cannot be distinguished, so the list is returned
-// after a short delay. Without the delay, clients would poll in a tight loop while others are writing.
+// All prefixes share one index, so the client's index can be outdated even though no key under the prefix is newer.
+// This means either that a key under the prefix was deleted or that only unrelated keys have changed. The two cases
+// cannot be distinguished, so the list is returned in both, after a short delay. Without the delay, clients would poll
+// in a tight loop while others are writing.
 func (c *RequestContext) readListBlocking(r *kvRequest) (keyList, error) {
 	release, err := c.ReserveListMemory()
 	if err != nil {
@@ -111,8 +113,8 @@ func (c *RequestContext) readListBlocking(r *kvRequest) (keyList, error) {
 	return l, err
 }
 
-// waitForAnyKeyChange waits until any key changes or deadline passes. If the list contains held keys, it returns
-// before the first of their sessions would expire, so that the caller can check for renewals.
+// waitForAnyKeyChange waits until any key changes or the deadline passes. If l contains held keys, it returns before
+// the earliest of their sessions is due to expire, so that the caller can check whether the sessions were renewed.
 //
 // If the cluster is unreachable, it returns an error before other sessions can take over those keys.
 func (c *RequestContext) waitForAnyKeyChange(prefix string, l *keyList, deadline time.Duration) error {
@@ -135,8 +137,8 @@ func (c *RequestContext) waitForAnyKeyChange(prefix string, l *keyList, deadline
 
 // readList returns the keys with a prefix that the caller may see.
 //
-// A long list is read in several pages, and gets the index of the first page. Later pages may contain newer changes. A
-// client that blocks on the list's index is then notified of those changes a second time, but never misses one.
+// A long list is read in several pages. Its index is that of the first page, although later pages may contain newer
+// changes. A client that blocks on that index may thus see a change twice, but never misses one.
 func (c *RequestContext) readList(prefix string, values bool) (l keyList, err error) {
 	for query := prefixQuery(prefix); ; {
 		result, info, err := c.Query(c.Request.Context(), query, locks.Linearizable)

@@ -34,8 +34,8 @@ type Backend interface {
 	// AdmitBlockingQuery admits a blocking request, unless there are too many already. ctx is canceled when the client disconnects.
 	// The caller must call done after the wait.
 	AdmitBlockingQuery() (ctx context.Context, done func(), err error)
-	// ReserveListMemory reserves memory for a list before it is read. The caller must call release unless the list becomes the
-	// response.
+	// ReserveListMemory reserves memory for a list of keys before the list is read. The caller must call release if it
+	// does not send the list as its response.
 	ReserveListMemory() (release func(), err error)
 	Boot() time.Duration // see raftnode.Clock
 
@@ -57,14 +57,15 @@ type Response struct {
 // IndexFromLogIndex converts a Raft log index to a Consul index by doubling it. Log index 0 becomes 1, because a
 // Consul index is never 0.
 //
-// Doubling leaves the odd numbers free for session expiries. Clients see an expiry as a change, but it has no log
-// entry of its own, so it gets the index of the key's previous change plus one.
+// Doubling leaves the odd numbers free for session expiries. Clients must see an expiry as a change to the key, but an
+// expiry has no log entry of its own. Its index is therefore that of the key's previous change plus one.
 func IndexFromLogIndex(logIndex uint64) uint64 { return max(1, 2*logIndex) }
 
 // RawBody is a response body that is sent verbatim.
 type RawBody []byte
 
-// Error is a rejection by this package or by the cluster. All other errors come from the [Backend].
+// Error reports that a request was rejected, either by a handler in this package or by the cluster's state machine. If
+// a handler returns an error of any other type, that error came from the [Backend].
 type Error struct {
 	lease.Result
 	Text   string // message of a rejection by this package
@@ -81,8 +82,9 @@ func invalidRequest(format string, args ...any) error {
 	return newError(lease.InvalidRequest, fmt.Sprintf(format, args...))
 }
 
-// HTTPStatus returns the HTTP status with which to report an error to a Consul client. status and retryable describe
-// the error in the native API. Retryable errors become 500, because Consul clients retry only that status.
+// HTTPStatus returns the HTTP status with which to report an error to a Consul client. The arguments give the error's
+// code, its status in the native API, and whether it is retryable. Retryable errors become 500, because Consul clients
+// retry only that status.
 func HTTPStatus(code lease.Code, status int, retryable bool) int {
 	if retryable || code == lease.InvalidTTL || code == lease.LeaseEnded {
 		return http.StatusInternalServerError

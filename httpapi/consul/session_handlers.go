@@ -43,8 +43,8 @@ func (c *RequestContext) leaseCommand(op lease.Op, s *Session) lease.Command {
 	return command
 }
 
-// RenewSession renews a session. A session that has expired for its client cannot be renewed, even though its lease
-// still exists during the lock-delay. The client may already have been notified that it lost its locks.
+// RenewSession renews a session. The renewal fails once the session counts as expired, even though its lease lives on
+// during the lock-delay, because the client may already have been told that it lost its locks.
 func RenewSession(c *RequestContext) (*Response, error) {
 	found, err := c.authorizeSession(c.SessionID)
 	if err != nil {
@@ -93,7 +93,8 @@ func GetSession(c *RequestContext) (*Response, error) {
 // A single command both invalidates the session and blocks its keys. With two commands, the session could acquire
 // another lock in between, and that lock would be freed without a delay.
 //
-// A session that has already expired for its client is left alone, so that its lock-delay runs in full.
+// If the session has already expired and is in its lock-delay, DestroySession changes nothing, so that the delay is not
+// cut short.
 func DestroySession(c *RequestContext) (*Response, error) {
 	found, err := c.authorizeSession(c.SessionID)
 	if err != nil {
@@ -122,8 +123,8 @@ type sessionState struct {
 	creator   sessionCreator
 }
 
-// The indexes of a session. A session never changes until it is invalidated, so a client that waits for a different
-// index is waiting for the invalidation.
+// The Consul indexes of a session before and after its invalidation. Two values suffice, because invalidation is the
+// only change that a blocking query on a session can observe.
 const (
 	activeSessionIndex      = 1
 	invalidatedSessionIndex = 2
@@ -146,9 +147,9 @@ func (s *sessionState) fencingTokenFor(name string) lease.Token {
 	return 0
 }
 
-// authorizeSession looks up a session that the request is about to modify or lock with. It rejects a session that
-// belongs to another API key, because session IDs are not secret: anyone who may read one of the session's locks can
-// see its ID.
+// authorizeSession looks up a session that the request is about to modify or use for locking. It returns an error if
+// the session belongs to another API key. Knowing the session ID is not enough, because anyone who may read one of the
+// session's locks can see that ID.
 func (c *RequestContext) authorizeSession(session string) (sessionState, error) {
 	found, err := c.findSession(c.Request.Context(), session)
 	if err == nil && !found.creator.permitsAPIKey(c.APIKey) {

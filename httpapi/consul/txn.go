@@ -78,9 +78,9 @@ func HandleTransaction(c *RequestContext) (*Response, error) {
 
 // entryAfterWrite returns the entry that a transaction reports for the key that it has just written.
 //
-// It reads the key back, because one Raft log entry can contain several writes, so the log index alone does not
-// identify this one. If the read fails or shows a different write, it deliberately returns outdated indexes. The
-// client's next cas then fails, instead of overwriting a value that the client has not seen.
+// One Raft log entry can contain several writes, so the log index alone does not identify this write. entryAfterWrite
+// therefore reads the key back. If the read fails or shows a different write, the entry deliberately has outdated
+// indexes. The client's next cas then fails, instead of overwriting a value that the client has not seen.
 func (c *RequestContext) entryAfterWrite(lock string, write *lease.Result) KeyEntry {
 	s, err := c.readKey(c.Request.Context(), keyQuery(lock))
 	if err == nil && s.storedValue != nil && s.storedValue.Version == write.ValueVersion {

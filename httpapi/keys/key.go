@@ -10,7 +10,7 @@ import (
 	"time"
 )
 
-// Verb is a permission of a key, or a set of permissions.
+// Verb is a bit set of the permissions (read, write and admin) that an API key can have.
 type Verb uint8
 
 // The verbs are independent: none implies another.
@@ -63,7 +63,8 @@ type Key struct {
 var Unrestricted = &Key{Verbs: Read | Write | Admin, Context: context.Background()}
 
 // NewReadOnlyKey returns a read-only key for the names under prefixes, or for all names if prefixes is empty. A member
-// uses it for an event stream that a proxy node relays, because the proxy has already authenticated the client.
+// uses such a key to filter an event stream that it serves through a proxy node. The key needs no secret, because the
+// proxy has already authenticated the client.
 func NewReadOnlyKey(prefixes []string) *Key {
 	return &Key{Verbs: Read, prefixes: prefixes, Context: context.Background()}
 }

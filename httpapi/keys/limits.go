@@ -12,7 +12,8 @@ const (
 	// MaxKeys is the maximum number of keys in a file. It is small because each request's key is compared with all of
 	// them.
 	MaxKeys = 256
-	// MaxPrefixes is the maximum number of prefixes of one key. A list request needs separate queries for each.
+	// MaxPrefixes is the maximum number of prefixes of one key. It is small because a list request runs separate
+	// queries for each prefix.
 	MaxPrefixes = 32
 	// MaxFileBytes is the maximum size of the auth file.
 	MaxFileBytes = 1 << 20

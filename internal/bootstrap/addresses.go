@@ -13,8 +13,8 @@ const (
 	// more reports its candidates as incomplete, which blocks the bootstrap.
 	MaxKnownAddresses = 256
 
-	// AddressTTL is how long an address remains a candidate after it was last reported. Other nodes keep the
-	// addresses that they learn from this node for another AddressTTL.
+	// AddressTTL is how long a node remembers an address after the address was last reported. An address that this node
+	// passes on to other nodes can thus survive there for one more AddressTTL.
 	//
 	// Retaining addresses keeps the set stable when one is missing from a single discovery result. They must expire
 	// eventually, however, or one wrong address would block the bootstrap until all nodes restart.
@@ -101,7 +101,7 @@ func (a *addressSet) retainClusterAddresses(cluster Result) {
 	}
 }
 
-// releaseClusterAddresses reverses retainClusterAddresses: the pinned addresses now expire after AddressTTL like any
+// releaseClusterAddresses reverses retainClusterAddresses: the cluster's addresses now expire after AddressTTL like any
 // others. It also forgets the last discovery lookup, so that this node cannot propose a member list before a new lookup
 // has completed.
 func (a *addressSet) releaseClusterAddresses() {
@@ -120,14 +120,14 @@ func (a *addressSet) firstHandAddresses() []string {
 	return a.addressesFromSources(sourceDiscovery, sourceDirectContact)
 }
 
-// isOwnAddress reports whether addr belongs to this node, which it knows if another node has reached it by dialing
-// addr. This node may be unable to reach itself there, because many hosts map their own name to a loopback address and
-// many routers do not support NAT hairpinning.
+// isOwnAddress reports whether addr is known to belong to this node. The node learns this when another node reaches it
+// by dialing addr. Dialing addr itself would not be a reliable test, because many hosts map their own name to a
+// loopback address and many routers do not support NAT hairpinning.
 func (a *addressSet) isOwnAddress(addr string) bool {
 	return isFuture(a.expiry[addr][sourceOwnAddress])
 }
 
-// allAddresses returns the sorted candidates of this node and its peers.
+// allAddresses returns, in sorted order, the addresses that this node knows first-hand or has learned from its peers.
 func (a *addressSet) allAddresses() []string {
 	return a.addressesFromSources(sourceDiscovery, sourceDirectContact, sourcePeerReport)
 }
@@ -149,9 +149,9 @@ func (a *addressSet) addressesFromSources(wanted ...addrSource) (addrs []string)
 
 func isFuture(t time.Time) bool { return time.Until(t) > 0 }
 
-// incompleteReason explains why this node may not know all addresses yet, or returns "" if its discovery has
-// succeeded. The reason is sent in this node's status. It keeps the nodes that receive it from proposing a member
-// list, but not from adopting an existing promise or joining a cluster.
+// incompleteReason explains why this node may not know all addresses yet, or returns "" if its discovery has succeeded.
+// The reason is sent in this node's status. A node that receives a reason does not propose a member list, but may still
+// adopt an existing promise or join a cluster.
 func (a *addressSet) incompleteReason() string {
 	switch {
 	case isFuture(a.reportOverflowUntil):

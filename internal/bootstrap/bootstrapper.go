@@ -135,7 +135,8 @@ func New(cfg Config, store Store, prober Prober) (*Bootstrapper, error) {
 	return b, nil
 }
 
-// setPromise publishes a promise that has been persisted. The caller must hold b.mu.
+// setPromise puts p into the status that other nodes see. The promise must already be persisted, and the caller must
+// hold b.mu.
 func (b *Bootstrapper) setPromise(p Promise) { b.status.Phase, b.status.Promise = PhasePromised, &p }
 
 func (b *Bootstrapper) setJoined(cluster string) {
@@ -186,8 +187,8 @@ func (b *Bootstrapper) statusLocked() Status {
 	return s
 }
 
-// recordPeerStatus records the name, address and candidate addresses from another node's validated status. inbound is
-// true if that node probed this one, and false if it responded to a probe.
+// recordPeerStatus records the name, address and candidate addresses from another node's validated status. The inbound
+// argument is true if the status arrived in a probe, and false if it arrived in the response to one.
 //
 // Once this node has promised a member list, it ignores the candidates of nodes that are not on the list. Their
 // addresses could otherwise lead the listed nodes to a different cluster. The caller must hold b.mu.
@@ -202,8 +203,8 @@ func (b *Bootstrapper) recordPeerStatus(s Status, inbound bool) {
 		b.addrs.add(s.Address, sourceDirectContact)
 	}
 	if s.Phase == PhaseJoined {
-		// Ignore the candidates of a cluster member, so that the cluster's addresses can expire once discovery no
-		// longer returns them.
+		// Ignore the addresses that a cluster member reports. Recording them would keep them from expiring after
+		// discovery has stopped returning them.
 		return
 	}
 	for _, a := range s.CandidateAddresses {

@@ -33,7 +33,7 @@ type addressAgreement struct {
 	since       time.Time
 }
 
-// action is what a node does after a round of probes. At most one of the first five fields is set.
+// action is what a node does after a round of probes. Apart from agreement, at most one field is set.
 type action struct {
 	promiseToSave  *Promise         // persist this promise
 	createCluster  bool             // every listed node has promised; create the cluster
@@ -118,8 +118,8 @@ func (o *observations) decideAfterPromise() (action, error) {
 		". If one of them is permanently lost, move the data directories of all nodes away and restart"}, nil
 }
 
-// decideBeforePromise returns the action for a node that has not promised. The node joins an existing cluster,
-// follows another node's promise, or proposes a list.
+// decideBeforePromise returns the next action for a node that has not yet promised a member list. The node joins an
+// existing cluster, adopts another node's promise, or proposes a list of its own.
 func (o *observations) decideBeforePromise() (action, error) {
 	bound, conflict, err := o.findPromisedOrJoinedNode()
 	if err != nil || conflict != "" {
@@ -152,7 +152,8 @@ func (o *observations) decideBeforePromise() (action, error) {
 	return o.proposeMemberList(), nil
 }
 
-// proposeMemberList computes a member list and promises it once the agreement has been stable for long enough.
+// proposeMemberList returns an action that promises a new member list once all nodes have agreed on the same addresses
+// for the stability window. Until then, it returns an action that waits.
 func (o *observations) proposeMemberList() action {
 	s := action{agreement: o.lastAgreement}
 	if fingerprint := o.agreementFingerprint(); s.agreement.fingerprint != fingerprint {
@@ -173,7 +174,8 @@ func (o *observations) proposeMemberList() action {
 	return s
 }
 
-// agreementFingerprint encodes the union, with the node and process at each address, as a comparable string.
+// agreementFingerprint returns a string that lists every known address with the node and process that responded there.
+// Comparing the strings of two rounds shows whether anything has changed.
 func (o *observations) agreementFingerprint() string {
 	var b strings.Builder
 	for _, addr := range o.self.AddressUnion {
@@ -186,8 +188,8 @@ func (o *observations) agreementFingerprint() string {
 // has joined a cluster to one that has only promised, and returns nil if there is neither. If the nodes are committed
 // to different clusters, it returns a description of the conflict instead.
 //
-// If any node has joined a cluster, promises that list this node are ignored. This node will join the existing
-// cluster, so those promises can never be completed.
+// If any node has joined a cluster, promises that include this node in their member list are ignored. Such a list can
+// never become a cluster, because this node will join the existing one instead.
 //
 // The error is a *LostPromiseError if a cluster was bootstrapped with a promise that this node no longer has.
 func (o *observations) findPromisedOrJoinedNode() (first *Status, conflict string, err error) {
@@ -218,8 +220,8 @@ func promisedOrJoinedClusterID(s Status) string {
 	return s.Promise.ClusterID()
 }
 
-// existingCluster returns the Result for joining the cluster that the node first belongs to. It merges the
-// addresses and member lists of all probed nodes that have joined that cluster.
+// existingCluster returns the Result for joining the cluster of the given node. It merges the addresses and member
+// lists of all probed nodes that have joined that cluster.
 func (o *observations) existingCluster(first Status) *Result {
 	cluster := &Result{MustJoin: true, ClusterID: first.ClusterID, Address: first.Address, Members: map[string]NodeInfo{}}
 	for _, id := range slices.Sorted(maps.Keys(o.nodes)) {
@@ -239,8 +241,8 @@ func (o *observations) existingCluster(first Status) *Result {
 	return cluster
 }
 
-// probedAllAddresses reports whether this node has looked up --join and has probed every address of its union in this
-// round.
+// probedAllAddresses reports whether this node has looked up the --join entries and has probed every address that it
+// knows of in this round.
 func (o *observations) probedAllAddresses() bool {
 	return !o.lookupStartedAt.IsZero() && !slices.ContainsFunc(o.self.AddressUnion, func(addr string) bool {
 		_, probed := o.probes[addr]
@@ -267,10 +269,10 @@ func (o *observations) joinOnlyWaitReason() string {
 	return reason
 }
 
-// canAdoptPromise reports whether this node may adopt p, a promise by another node that lists this node. The cluster
-// size and number of voters must match this node's configuration, and this node must support the feature level. Every
-// listed node must have responded, and must be fresh or have a promise. findPromisedOrJoinedNode has already checked
-// that all promises are for the same list.
+// canAdoptPromise reports whether this node may adopt p, another node's promise whose member list includes this node.
+// The cluster size and number of voters in p must match this node's configuration, and this node must support p's
+// feature level. Every listed node must have responded, and must either be fresh or have made a promise.
+// findPromisedOrJoinedNode has already checked that all promises are for the same list.
 func (o *observations) canAdoptPromise(p Promise) bool {
 	absent := func(id string) bool {
 		n, found := o.nodes[id]

@@ -91,7 +91,8 @@ func (e *ConflictError) Error() string {
 		formatPromise(e.LocalPromise), e.LocalPromise.ClusterID(), e.PeerID, e.Address, e.PeerCommitment)
 }
 
-// LostPromiseError reports that a cluster relies on a promise that is missing from this node's data directory.
+// LostPromiseError reports that a cluster was bootstrapped with this node as a member, but the promise that this node
+// made is missing from its data directory.
 type LostPromiseError struct {
 	ID        string
 	ClusterID string

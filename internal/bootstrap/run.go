@@ -67,7 +67,7 @@ func (b *Bootstrapper) Run(ctx context.Context) (Result, error) {
 			changed = time.Now()
 			continue // no delay: other nodes are waiting for this promise
 		case next.retractPromise:
-			b.cfg.Logger.Info("listed node joined another cluster; retracting bootstrap promise")
+			b.cfg.Logger.Info("a proposed member joined another cluster; retracting bootstrap promise")
 			if err := b.RetractPromise(); err != nil {
 				return Result{}, err
 			}
@@ -109,8 +109,8 @@ func (b *Bootstrapper) decideNextAction(probes map[string]probeResult) (action, 
 	return s, err
 }
 
-// resetJoining makes the node fresh again if an earlier call to Run discovered a cluster that then did not admit
-// it. That cluster may have lost its quorum, so the search starts over.
+// resetJoining returns the node to PhaseFresh if an earlier call to Run found a cluster but the node was not admitted
+// to it. That cluster may have lost its quorum, so the search starts over.
 func (b *Bootstrapper) resetJoining() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -120,8 +120,8 @@ func (b *Bootstrapper) resetJoining() {
 	}
 }
 
-// RetractPromise discards this node's promise and cluster and makes it fresh again. Call it only if the cluster that
-// the node has joined or promised can no longer exist.
+// RetractPromise discards this node's promise and cluster ID, and returns the node to PhaseFresh. Call it only if the
+// cluster that the node has joined or promised to create can no longer exist.
 func (b *Bootstrapper) RetractPromise() error {
 	if err := b.store.ClearMembership(); err != nil {
 		return fmt.Errorf("remove the bootstrap promise and cluster ID from the data directory: %w", err)
@@ -149,8 +149,8 @@ func (b *Bootstrapper) runDiscovery(ctx context.Context) {
 	}
 }
 
-// logWaitReason logs the reason when it changes, but at most once per WaitReasonLogInterval, because the text of a
-// network error may differ on every attempt.
+// logWaitReason logs why the node is still waiting for a cluster, if the reason has changed. It logs at most once per
+// WaitReasonLogInterval, because the text of a network error may differ on every attempt.
 func (b *Bootstrapper) logWaitReason(reason string) {
 	if reason == b.lastLoggedReason || time.Since(b.lastLoggedAt) < WaitReasonLogInterval {
 		return
@@ -159,8 +159,8 @@ func (b *Bootstrapper) logWaitReason(reason string) {
 	b.cfg.Logger.Info("waiting to bootstrap or join a cluster", "reason", reason)
 }
 
-// waitForNextRound sleeps until the next round of probes. unchanged is the time since the last change in the node's
-// situation. The delay is normally ProbeInterval, and MaxProbeInterval once unchanged exceeds ProbeBackoffThreshold.
+// waitForNextRound sleeps until the next round of probes. The delay is normally ProbeInterval. The argument is how long
+// the node's situation has stayed the same. Once that exceeds ProbeBackoffThreshold, the delay is MaxProbeInterval.
 //
 // The normal delay is capped at the stability window. A node that needs no peers has a very short window, and the
 // cap lets it start quickly.
@@ -230,7 +230,7 @@ type probeResult struct {
 	err    error
 }
 
-// probeAll probes every address in this node's union except its own, and returns the results by address.
+// probeAll probes every address that this node knows of, except its own, and returns the results by address.
 func (b *Bootstrapper) probeAll(ctx context.Context, self Status) map[string]probeResult {
 	addrs := slices.DeleteFunc(slices.Clone(self.AddressUnion), func(a string) bool { return a == self.Address })
 	results := make([]probeResult, len(addrs))

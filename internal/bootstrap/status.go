@@ -14,8 +14,9 @@ const (
 // Phase is a node's progress in the bootstrap protocol.
 type Phase string
 
-// The phases of the bootstrap protocol. A node that bootstraps a cluster goes through the first three and then
-// becomes a member. A node that finds an existing cluster goes from fresh to joining to joined.
+// The phases of the bootstrap protocol. Every node starts in PhaseFresh and ends in PhaseJoined. A node that bootstraps
+// a cluster passes through PhaseSavingPromise and PhasePromised. A node that finds an existing cluster passes through
+// PhaseJoining instead.
 const (
 	PhaseFresh         Phase = "fresh"    // the node has neither a promise nor a cluster
 	PhaseSavingPromise Phase = "writing"  // the node is persisting its promise, and counts as neither fresh nor promised

@@ -44,7 +44,7 @@ type Finder struct {
 	sources []addressSource
 }
 
-// A addressSource looks up one --join entry, or a part of one.
+// An addressSource looks up the addresses of one --join entry, or of a part of one.
 type addressSource func(ctx context.Context, r Resolver) lookupResult
 
 // lookupResult is the result of a lookup. The addresses are valid even if there are errors.

@@ -36,12 +36,12 @@ func parseJoinEntry(spec string) (addressSource, error) {
 		return parseDNSEntry(spec, rest)
 	case "srv":
 		if !isHostName(rest) || isIPAddress(rest) {
-			return nil, fmt.Errorf("%q is not srv:name, such as srv:_peer._tcp.sidelock.example", spec)
+			return nil, fmt.Errorf("%q must have the form srv:name, such as srv:_peer._tcp.sidelock.example", spec)
 		}
 		return srvSource(rest), nil
 	case "file":
 		if rest == "" {
-			return nil, fmt.Errorf("%q is not file:path", spec)
+			return nil, fmt.Errorf("%q must have the form file:path", spec)
 		}
 		return fileSource(rest), nil
 	}
@@ -55,7 +55,7 @@ func parseDNSEntry(spec, rest string) (addressSource, error) {
 	name, port, err := splitHostPort(rest)
 	switch {
 	case err != nil || name == "":
-		return nil, fmt.Errorf("%q is not dns:name:port, such as dns:sidelock.default.svc:5626", spec)
+		return nil, fmt.Errorf("%q must have the form dns:name:port, such as dns:sidelock.default.svc:5626", spec)
 	case isIPAddress(name):
 		return nil, fmt.Errorf("%q: %s is already an IP address; omit the dns: prefix", spec, name)
 	case !isHostName(name):

@@ -153,8 +153,9 @@ func (s *rpcSender) SendCommitIndex(id raft.ServerID, term, index uint64) {
 		PrevLogEntry: index, PrevLogTerm: term, LeaderCommitIndex: index}, new(raft.AppendEntriesResponse))
 }
 
-// clampCommitIndex returns a copy of the request whose commit index exceeds neither the request's last entry nor
-// durable, the last index that is synced to this node's disk. It makes a copy because raft still uses the original.
+// clampCommitIndex returns a copy of the request with its commit index capped at the request's last entry. The index is
+// also capped at the durable argument, which is the last index synced to this node's disk. The copy is needed because
+// raft still uses the original.
 func clampCommitIndex(args *raft.AppendEntriesRequest, durable uint64) *raft.AppendEntriesRequest {
 	req := *args
 	req.LeaderCommitIndex = min(req.LeaderCommitIndex, req.PrevLogEntry+uint64(len(req.Entries)), durable)
@@ -170,9 +171,9 @@ func isHeartbeat(r *raft.AppendEntriesRequest) bool {
 // waitToRetry sleeps after a failed request and then reports whether the request should be retried. The delay grows
 // with the number of failures, because a peer may be down for days.
 //
-// It returns false if the peer has been removed or this node is no longer the leader in term. The latter includes
-// raft's Shutdown state. That case matters because raft waits for its goroutines before it closes the transport, so
-// a goroutine that kept retrying would block the shutdown.
+// It returns false if the peer has been removed, or if this node is no longer the leader in the given term. In
+// particular, it returns false once raft is shutting down. Raft waits for its goroutines before it closes the
+// transport, so a goroutine that kept retrying would block the shutdown.
 func (s *rpcSender) waitToRetry(id raft.ServerID, term uint64, failures int) bool {
 	if !s.isLeaderOfPeer(id, term) {
 		return false
@@ -187,7 +188,7 @@ func (s *rpcSender) waitToRetry(id raft.ServerID, term uint64, failures int) boo
 	return s.isLeaderOfPeer(id, term)
 }
 
-// isLeaderOfPeer reports whether this node is the leader in term and the peer is in the configuration.
+// isLeaderOfPeer reports whether this node is the leader in the given term and the peer is still a cluster member.
 func (s *rpcSender) isLeaderOfPeer(id raft.ServerID, term uint64) bool {
 	return s.isLeaderInTerm(term) && s.raftView().IsMember(id)
 }
@@ -198,7 +199,7 @@ func (s *rpcSender) isLeaderInTerm(term uint64) bool {
 	return v != nil && s.ctx.Err() == nil && v.State() == raft.Leader && v.CurrentTerm() == term
 }
 
-// stepDownError returns an error while this node must not act as leader, either because a log write or sync hangs or
+// leaderStallError returns an error while this node must not act as leader, either because a log write or sync hangs or
 // because its entries do not reach a quorum.
 func (s *rpcSender) leaderStallError() error {
 	if since, writing := s.cfg.Store.WriteInProgress(); writing && time.Since(since) > StoreStallTimeout {

@@ -68,8 +68,8 @@ func (w *commitStallMonitor) removePeer(id raft.ServerID) {
 	delete(w.peers, id)
 }
 
-// recordEntriesSent computes the time by which entries should have reached a peer. It is called before the first
-// attempt to send them, but not for retries.
+// recordEntriesSent records the time by which the given entries should have reached a peer. It is called before the
+// first attempt to send the entries, but not before retries.
 func (w *commitStallMonitor) recordEntriesSent(id raft.ServerID, entries []*raft.Log) {
 	size := 0
 	for _, e := range entries {

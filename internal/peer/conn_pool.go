@@ -70,9 +70,9 @@ func (p *connPool) closeMatching(match func(*pooledConn) bool) {
 
 func (p *connPool) closeAll() { p.closeMatching(func(*pooledConn) bool { return true }) }
 
-// pooledConn is an outbound connection for raft's transport. The transport sets one deadline for a whole request
-// regardless of its size, and pooledConn replaces it with one that depends on the size. Only one goroutine uses the
-// connection at a time.
+// pooledConn is an outbound connection for raft's transport. The transport sets the same timeout for every request,
+// however large. pooledConn replaces that timeout with one that grows with the request's size. Only one goroutine uses
+// the connection at a time.
 type pooledConn struct {
 	net.Conn
 	pool            *connPool
@@ -121,9 +121,9 @@ func (o *pooledConn) Close() error {
 	return o.Conn.Close()
 }
 
-// closeIdleConnsOnError closes the pool's idle connections if err is the first error on this connection. They lead to
-// the same peer and are probably broken too. Once they are closed, a request that picks one of them fails immediately
-// instead of timing out. Connections with a request in flight stay open.
+// closeIdleConnsOnError closes the pool's idle connections if err is the first error on this connection. The idle
+// connections lead to the same peer and are probably broken too. Closing them makes a request that picks one fail
+// immediately instead of timing out. Connections with a request in flight stay open.
 func (o *pooledConn) closeIdleConnsOnError(err error) {
 	if err == nil || o.failed.Swap(true) {
 		return

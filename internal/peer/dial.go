@@ -23,7 +23,7 @@ func (p *Mux) dialWithTimeout(ctx context.Context, connectTimeout time.Duration,
 	if address := p.cfg.Registry.Get(nodeID).Address; address != "" {
 		conn, h, err = p.dialAddr(ctx, connectTimeout, k, address, nodeID)
 	} else {
-		err = fmt.Errorf("%w for node %s: wait until it is rediscovered", ErrNoAddress, nodeID)
+		err = fmt.Errorf("%w for node %s: waiting for discovery to find it", ErrNoAddress, nodeID)
 	}
 	if err != nil && p.cfg.OnDialError != nil {
 		p.cfg.OnDialError(nodeID, err)
@@ -113,8 +113,7 @@ func (p *Mux) exchangeHellos(ctx context.Context, c net.Conn, k ConnKind, addr, 
 }
 
 // verifyHelloResponse checks the response to this node's hello. It returns an error if the remote node rejected the
-// hello. It also verifies the remote node in turn, and returns an error if that is not the node that was dialed or
-// if its identity is not acceptable.
+// hello, is not the node that was dialed, or has an identity that this node does not accept.
 func (p *Mux) verifyHelloResponse(conn net.Conn, self Identity, k ConnKind, addr, target string, resp helloResponse) error {
 	remote := resp.Hello.Identity
 	reject := func(code RejectionCode, message string, locally bool) error {

@@ -29,16 +29,16 @@ func (p *Mux) DialStatus(addr string) DialStatus {
 	return p.dialStatuses[addr]
 }
 
-// clearDialStatus records that no process listens at addr.
+// clearDialStatus forgets the problem recorded for addr. It is called when that address is unreachable.
 func (p *Mux) clearDialStatus(addr string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	delete(p.dialStatuses, addr)
 }
 
-// setDialStatus records the result of dialing addr with a connection of kind k. A successful dial normally clears
-// the recorded problem. A successful probe, however, does not clear the rejection of another kind of connection,
-// because nodes accept probes even from callers that they otherwise reject.
+// setDialStatus records the result of dialing addr with a connection of kind k. A successful dial normally clears the
+// recorded problem. The exception is a successful probe after a connection of another kind was rejected. It proves
+// nothing, because nodes accept probes even from callers that they otherwise reject.
 func (p *Mux) setDialStatus(addr string, k ConnKind, f DialStatus) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

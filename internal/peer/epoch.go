@@ -36,9 +36,9 @@ func clonedClusterMessage(h Hello) string {
 		h.displayName())
 }
 
-// IsFromClone reports whether the sender of h, which has this cluster's ID, is a copy: either its whole cluster was
-// cloned, or another live process has its node ID. Such a sender may have been talking to a copy of this node, so
-// the progress that it remembers for this node is no evidence of a rollback.
+// IsFromClone reports whether the sender of h, which has this cluster's ID, is a copy of a node. That is the case if
+// its whole cluster was cloned, or if another live process has its node ID. Such a sender may have been talking to a
+// copy of this node. What it remembers about this node therefore does not prove that this node was rolled back.
 func (p *Mux) IsFromClone(h Hello) bool {
 	return p.cfg.Identity().Epoch.Differs(h.Epoch) || p.cfg.Registry.isDuplicateProcess(h)
 }

@@ -39,7 +39,7 @@ const (
 	KindProbe   ConnKind = "probe"   // a status request; also allowed before bootstrap and between clusters
 )
 
-// Hello is the first message of each side of a connection. It describes the sender.
+// Hello is the first message that each side of a connection sends. It describes the sender.
 type Hello struct {
 	Identity
 
@@ -118,7 +118,8 @@ const (
 	CodeClusterFull         RejectionCode = "cluster_full"   // the cluster has reached its maximum number of nodes
 )
 
-// isTemporary reports whether a rejection resolves by itself because the node is starting, is stopping or has moved.
+// isTemporary reports whether the rejection needs no action from an operator, because its cause is that the rejecting
+// node is starting, is stopping or has moved.
 func (c RejectionCode) isTemporary() bool {
 	return c == CodeWrongTargetNode || c == CodeNotBootstrapped || c == CodeUnavailable
 }

@@ -139,9 +139,9 @@ func (in *rpcInbox) delayResponseUntilDurable(rpc raft.RPC) raft.RPC {
 	return rpc
 }
 
-// rewriteRequest applies the workarounds for AppendEntries and vote requests, and returns the request to pass to
-// Raft's main thread. That thread may write other entries before it gets to the request, so a rewrite must not
-// depend on state that such writes can invalidate.
+// rewriteRequest applies the workarounds for AppendEntries and vote requests, and returns the request to pass to Raft's
+// main thread. That thread may append other log entries before it handles the request, so the rewritten request must
+// remain correct if the log changes.
 func (in *rpcInbox) rewriteRequest(command any) any {
 	view := in.raftView()
 	switch req := command.(type) {
@@ -211,8 +211,8 @@ func isSnapshotRequest(rpc raft.RPC) bool {
 // configuration. A voter that was removed cannot take advantage of this: it lacks entries that a quorum has, so it
 // loses the pre-vote and does not raise the term.
 //
-// Second, raft rejects every candidate while it believes that it has a leader. If isLeaderDown is true, that leader
-// is known to be down, and the request is changed so that raft skips this check too.
+// Second, raft rejects every candidate while it believes that it has a leader. If leaderDown is true, that leader is
+// known to be down, and the request is changed so that raft skips this check too.
 func rewriteVoteRequest(command any, view RaftView, leaderDown bool) any {
 	switch req := command.(type) {
 	case *raft.RequestVoteRequest:
@@ -228,8 +228,8 @@ func rewriteVoteRequest(command any, view RaftView, leaderDown bool) any {
 		rewritten := *req
 		rewritten.ID = []byte(voters[0]) // raft always looks up the ID, so substitute that of a known voter
 		if leaderDown {
-			// Raft skips the check for a request from its current leader, so use that leader's address. This has no
-			// lasting effect, because pre-votes are not stored.
+			// While raft has a leader, it rejects pre-votes from every other node. Make the request appear to come from
+			// that leader. This has no lasting effect, because pre-votes are not stored.
 			rewritten.Addr = []byte(view.Leader())
 		}
 		return &rewritten

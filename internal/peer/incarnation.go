@@ -75,7 +75,8 @@ func (reg *Registry) verifyIncarnation(h Hello) (RejectionCode, string) {
 					"its data directory was copied or rolled back, so it could vote twice. To fix: stop that process; "+
 					"if no other copy is running, move its data directory away and restart it to join as a new member",
 				h.NodeID, h.Name, prev.BootCount, cur.BootCount)
-	// Compare progress only across processes, because hellos from one process may arrive out of order.
+	// Compare terms and log indexes only if the hello comes from a different process than the previous one. Hellos from
+	// a single process may arrive out of order, which would look like a rollback.
 	case isOtherProcess && (r.rolledBackInstanceID == cur.InstanceID || cur.Term < prev.Term || cur.LastIndex < prev.CommitIndex):
 		r.rolledBackInstanceID = cur.InstanceID
 		return CodeDataRolledBack,
@@ -132,9 +133,9 @@ func (r *registryEntry) mergeIncarnation(cur Incarnation) {
 	r.Incarnation = cur
 }
 
-// trackConn registers a connection whose hello was accepted, so that the registry can tell when the remote process
-// last sent data. The caller must use tracked instead of c, and call done when the connection has closed. stale
-// lists the connections from earlier processes of the same node, which the caller must close.
+// trackConn registers a connection whose hello was accepted, so that the registry can tell when the remote process last
+// sent data. The caller must use the returned connection instead of c, and call done when it has closed. The caller
+// must also close the connections in stale, which come from earlier processes of the same node.
 func (reg *Registry) trackConn(c net.Conn, h Hello) (tracked net.Conn, stale []net.Conn, done func()) {
 	conn := &idleTrackingConn{Conn: c, instanceID: h.Incarnation.InstanceID, bootCount: h.Incarnation.BootCount, openedAt: time.Now()}
 	reg.mu.Lock()
@@ -169,9 +170,9 @@ func (p *Mux) isProbeFromGenuineNode(self Identity, h Hello, dialedAddr string) 
 // returns a message that explains why this node must stop. Otherwise it returns "". The caller must read self after
 // h has arrived.
 //
-// The term and log are compared even if the sender remembers this very process, because a virtual machine can be
-// reverted to a snapshot that includes its memory. Peers cannot detect that case themselves, since hellos from one
-// process may reach them out of order.
+// The term and log are compared even if the sender's information comes from the current process of this node. A virtual
+// machine can be reverted to a snapshot that includes its memory, which rolls back a process without restarting it.
+// Peers cannot detect that case themselves, since hellos from one process may reach them out of order.
 func detectRollback(self Identity, h Hello) string {
 	cur, seen := self.Incarnation, h.PeerIncarnation
 	switch {
@@ -218,8 +219,8 @@ func (p *Mux) probeForDuplicate(h Hello, dialedAddr string) bool {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), p.WithRTTAllowance(duplicateProbeTimeout))
 	defer cancel()
-	// Name the target in the probe. A node that receives a probe with a target does not check the caller for
-	// duplicates. If it did, two nodes could keep probing each other forever.
+	// Include the target's node ID in the probe, so that the receiver skips its own check for duplicates. Otherwise two
+	// nodes could keep probing each other forever.
 	conn, remote, err := p.dialAddr(ctx, 0, KindProbe, last.Address, h.NodeID)
 	if err != nil {
 		return false

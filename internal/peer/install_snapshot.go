@@ -24,9 +24,9 @@ import (
 // index, because installing a snapshot raises that index before raft learns the new commit index.
 func knownCommitIndex(v RaftView) uint64 { return max(v.CommitIndex(), v.AppliedIndex()) }
 
-// dropCommittedEntries removes the entries that this node has already committed from an AppendEntries request. index is
-// this node's commit index. If the entry that precedes the request is committed, the result also makes raft skip
-// the consistency check for that entry. req itself is not modified.
+// dropCommittedEntries returns req without the entries up to index, which is this node's commit index. If the entry
+// that precedes the request is committed, the returned request also makes raft skip the consistency check for that
+// entry. The original request is not modified.
 func dropCommittedEntries(req *raft.AppendEntriesRequest, index uint64) *raft.AppendEntriesRequest {
 	if req.PrevLogEntry > index || req.PrevLogEntry == 0 && len(req.Entries) == 0 {
 		return req

@@ -192,7 +192,7 @@ func (p *Mux) acceptConn(c net.Conn) {
 	if p.closed || p.acceptedConnCount >= p.cfg.MaxConns || p.pendingHelloCount >= p.cfg.MaxPendingHellos {
 		c.Close()
 		if !p.closed {
-			p.cfg.Log.Warn("peer port is full; closing new connections", "connections", p.acceptedConnCount,
+			p.cfg.Log.Warn("too many peer connections; rejecting new ones", "connections", p.acceptedConnCount,
 				"pending_handshakes", p.pendingHelloCount)
 		}
 		return
@@ -258,7 +258,8 @@ func (p *Mux) verifyHello(conn net.Conn, self Identity, h Hello) (RejectionCode,
 	return "", ""
 }
 
-// serverHandshake reads a hello and responds to it. If it returns no handler, the caller must close the connection.
+// serverHandshake secures an accepted connection, reads the caller's hello and responds to it. It returns the secured
+// connection, the hello and the handler for the connection. If the handler is nil, the connection must be closed.
 func (p *Mux) serverHandshake(c net.Conn) (net.Conn, Hello, func(net.Conn, Hello)) {
 	ctx, cancel := context.WithTimeout(context.Background(), p.WithRTTAllowance(HelloTimeout))
 	defer cancel()
@@ -330,9 +331,9 @@ func isDisconnectError(err error) bool {
 		errors.Is(err, net.ErrClosed)
 }
 
-// isRepeatedRejection reports whether peer, which is a node ID or a host, was already rejected with the same code
-// within rejectionLogInterval. If not, it records the rejection. A rejected node retries indefinitely, so this
-// check keeps it from flooding the log.
+// isRepeatedRejection reports whether the given node ID or host was already rejected with the same code within
+// rejectionLogInterval. If not, it records the rejection. A rejected node retries indefinitely, and would flood the log
+// without this check.
 func (p *Mux) isRepeatedRejection(peer string, code RejectionCode) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -191,7 +191,7 @@ func (DisabledNetwork) Listen(addr string) (net.Listener, error) {
 }
 
 func (DisabledNetwork) Dial(context.Context, string) (net.Conn, error) {
-	return nil, errors.New("the peer port of this node is closed")
+	return nil, errors.New("peer networking is disabled on this node")
 }
 
 type disabledListener struct {

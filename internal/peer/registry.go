@@ -12,8 +12,8 @@ const (
 	MaxRegistrySize = 4096
 
 	// blockedAddressReportDelay is how long dials to a live node must keep failing before Registry.BlockedAddresses
-	// reports its address. A node that has exited stops counting as alive sooner than that, so it is not mistaken for
-	// one behind a firewall.
+	// reports its address. The delay is longer than it takes to notice that a node has exited, so that such a node is
+	// not mistaken for one behind a firewall.
 	blockedAddressReportDelay = 5 * time.Second
 )
 
@@ -171,9 +171,9 @@ func (reg *Registry) SetEndpoint(id string, e Endpoint) bool {
 	return true
 }
 
-// currentState returns a copy of the entry's state. It omits the forwarding connection unless that is open or was
-// used within disconnectedNodeRetention. Older details may be wrong, because the node may since have restarted and
-// connected to another Raft leader.
+// currentState returns a copy of the entry's state. It includes the details of the forwarding connection only if the
+// connection is open or was used within disconnectedNodeRetention. Older details may be wrong, because the node may
+// since have restarted and connected to another Raft leader.
 func (r *registryEntry) currentState() NodeState {
 	state := r.NodeState
 	if !state.IsRecentlyConnected() {

@@ -20,7 +20,8 @@ type relayRequest struct {
 	TargetNodeID string `json:"target"` // ID of the node to which the relay connects the caller
 }
 
-// DialViaRelay is like Dial but connects through the node relay, which must serve KindRelay connections.
+// DialViaRelay is like Dial but connects through a third node, whose ID is given by the relay argument. That node must
+// serve KindRelay connections.
 func (p *Mux) DialViaRelay(ctx context.Context, k ConnKind, nodeID, relay string) (net.Conn, Hello, error) {
 	address := p.cfg.Registry.Get(nodeID).Address
 	if address == "" {

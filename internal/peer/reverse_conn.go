@@ -93,8 +93,8 @@ func (p *Mux) handleReverseConn(conn net.Conn, h Hello) {
 	rc := &reverseConn{Conn: conn, readerStopped: make(chan struct{}), release: release}
 	go func() {
 		defer close(rc.readerStopped)
-		// The dialer sends nothing, so this returns when the connection closes or reverseConn.activate interrupts
-		// it.
+		// The other node sends nothing on an idle reverse connection. Read therefore blocks until the connection closes
+		// or reverseConn.activate interrupts the read.
 		conn.Read(make([]byte, 1))
 	}()
 	select {

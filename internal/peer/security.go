@@ -27,7 +27,7 @@ type Security interface {
 	Client(ctx context.Context, c net.Conn, addr string) (net.Conn, error)
 	// VerifyIdentity returns an error if the certificate of the other side does not match its hello.
 	VerifyIdentity(c net.Conn, h Hello) error
-	// ClusterName returns the name of the cluster in this node's certificate; "" if none names it.
+	// ClusterName returns the cluster name in this node's certificate, or "" if there is no such name.
 	ClusterName() string
 	// ExplainError adds the cause and remedy, if known, to an error from reading or writing c. With TLS 1.3, a client
 	// does not learn that its certificate was rejected until its first read.
@@ -39,11 +39,11 @@ type Security interface {
 	OnChange(f func())
 }
 
-// CertificateError is found in the error chain when a Security rejects the certificate of a peer.
+// CertificateError is the error that a Security reports, possibly wrapped, when it rejects a peer's certificate.
 type CertificateError interface {
 	error
-	// UnknownIssuer returns the issuer of the certificate if this node does not know that secret or CA, and ""
-	// otherwise. Peers with the same issuer accept each other.
+	// UnknownIssuer returns the issuer of the rejected certificate if this node does not trust that issuer's secret or
+	// CA, and "" otherwise. Rejected peers that have the same issuer accept each other.
 	UnknownIssuer() string
 }
 
@@ -98,8 +98,8 @@ func (PlaintextSecurity) Revalidate(net.Conn) error { return nil }
 
 func (PlaintextSecurity) OnChange(func()) {}
 
-// IsPlaintext reports whether a connection that starts with first carries a plaintext hello or hello response. first
-// must have at least five bytes.
+// IsPlaintext reports whether the given bytes are the start of a plaintext hello or hello response. The slice must
+// contain at least the first five bytes received on the connection.
 func IsPlaintext(first []byte) bool {
 	return len(first) >= 5 && first[0] == 0 && first[1] == 0 && int(first[2])<<8|int(first[3]) <= MaxHelloBytes &&
 		first[4] == '{'

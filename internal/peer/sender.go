@@ -61,8 +61,8 @@ func (s *rpcSender) raftView() RaftView {
 // function.
 func (s *rpcSender) OnAppendSuccess(f AppendSuccessFunc) { s.onAppendSuccess.Store(&f) }
 
-// LastAppendSeq returns the sequence number of the last AppendEntries request that this node sent. Any request with a
-// higher number is sent after LastAppendSeq was called.
+// LastAppendSeq returns the sequence number of the last AppendEntries request that this node sent. A request with a
+// higher number is guaranteed to have been sent after the call to LastAppendSeq.
 func (s *rpcSender) LastAppendSeq() uint64 { return s.lastAppendSeq.Load() }
 
 // RPCHeader returns the header of this node's requests.
@@ -149,9 +149,9 @@ func (s *rpcSender) TimeoutNow(id raft.ServerID, _ raft.ServerAddress, req *raft
 	return s.sendWithRedial(raftAddress(id), func() error { return s.netTransport.TimeoutNow(id, raftAddress(id), req, resp) })
 }
 
-// InstallSnapshot implements raft.Transport. Like AppendEntries, it retries failed requests itself, because raft's
-// own backoff grows too long. data can be read only once, so it retries only after failures that occur before any
-// data was sent.
+// InstallSnapshot implements raft.Transport. Like AppendEntries, it retries failed requests itself, because raft's own
+// backoff grows too long. The snapshot can be read only once, so a request is retried only if it failed before any of
+// the snapshot was sent.
 func (s *rpcSender) InstallSnapshot(id raft.ServerID, _ raft.ServerAddress, req *raft.InstallSnapshotRequest,
 	resp *raft.InstallSnapshotResponse, data io.Reader) (err error) {
 	s.peerProgress.Store(id, followerProgress{lastIndex: req.LastLogIndex, receivingSnapshot: true})

@@ -13,12 +13,12 @@ import (
 )
 
 const (
-	// DefaultConnectTimeout limits how long it may take to open a TCP connection to a peer. The kernel retransmits
-	// a lost SYN only after 1 s. If that is too late for an election, set TransportConfig.ConnectTimeout to half
-	// the election timeout.
+	// DefaultConnectTimeout limits how long it may take to open a TCP connection to a peer. The kernel retransmits a
+	// lost SYN only after 1 s. If an election cannot wait that long, set TransportConfig.ConnectTimeout to half the
+	// election timeout.
 	//
-	// The hello that follows has a separate limit, HelloTimeout. It can take much longer on a CPU-starved machine,
-	// which would never manage to connect if one short timeout covered both steps.
+	// The hello exchange that follows has a separate limit, HelloTimeout, because it can take much longer on a
+	// CPU-starved machine. Such a machine would never manage to connect if one short timeout covered both steps.
 	DefaultConnectTimeout = time.Second
 
 	// DefaultIOTimeout limits one Raft request and its response. For a large request, the timeout is extended by
@@ -87,9 +87,9 @@ type LogWriteStatus interface {
 	AwaitDurable(index uint64) error
 }
 
-// AppendSuccessFunc is called after a peer has accepted an AppendEntries request. number is the request's sequence
-// number, and sent is the time at which it was sent, according to TransportConfig.TimeSinceBoot. The function is called
-// from Raft's goroutines and must not block.
+// AppendSuccessFunc is called after a peer has accepted an AppendEntries request. It receives the request's term, its
+// sequence number, and the time at which it was sent, according to TransportConfig.TimeSinceBoot. The function is
+// called from Raft's goroutines and must not block.
 type AppendSuccessFunc func(peer raft.ServerID, term, number uint64, sent time.Duration)
 
 // TransportConfig is the configuration of a Transport.
@@ -193,8 +193,8 @@ func (t *Transport) BindRaft(v RaftView) {
 	}
 }
 
-// RemovePeer drops the state of a peer that has left the configuration, in particular its idle connections. As a side
-// effect, the idle connections to other peers have to be redialed.
+// RemovePeer discards the state and the idle connections of a peer that has left the Raft configuration. It closes the
+// idle connections to all other peers too, because raft's transport cannot close those of a single peer.
 func (t *Transport) RemovePeer(id raft.ServerID) {
 	t.peerProgress.Delete(id)
 	t.commitMonitor.removePeer(id)
@@ -203,8 +203,8 @@ func (t *Transport) RemovePeer(id raft.ServerID) {
 }
 
 // Close implements raft.WithClose. It cancels all requests, closes all Raft connections and waits for the transport's
-// goroutines. The Mux stays open. Close it after the transport, because its Raft handlers return only once the
-// transport is closed.
+// goroutines. It does not close the Mux. Close the Mux only after the transport, because Mux.Close waits for Raft
+// handlers that return only once the transport is closed.
 func (t *Transport) Close() error {
 	t.closeOnce.Do(func() {
 		t.cfg.Mux.Handle(KindRaft, nil)

@@ -26,7 +26,7 @@ type Report struct {
 	Health Health      `json:"health"`
 }
 
-// Health is the cluster's health as seen by the probed node, as shown by `sidelock status`.
+// Health is the cluster's health as seen by the probed node. It is the summary that `sidelock status` shows.
 type Health struct {
 	State   string `json:"state"`
 	Message string `json:"message"`
@@ -75,7 +75,8 @@ func Send(ctx context.Context, mux *peer.Mux, addr string, self bootstrap.Status
 	return res
 }
 
-// Serve handles one probe on conn. It passes the caller's status to report and responds with the result.
+// Serve handles one probe on conn. It reads the probing node's bootstrap status, passes it to the report function, and
+// sends back the resulting Report.
 func Serve(mux *peer.Mux, conn net.Conn, report func(remote bootstrap.Status) Report) {
 	if conn.SetDeadline(time.Now().Add(mux.WithRTTAllowance(Timeout))) != nil {
 		return
@@ -84,6 +85,6 @@ func Serve(mux *peer.Mux, conn net.Conn, report func(remote bootstrap.Status) Re
 	if json.NewDecoder(io.LimitReader(conn, maxMessageBytes)).Decode(&remote) != nil {
 		return // the caller is not a sidelock node or has disconnected
 	}
-	// An error means that the caller has disconnected. It will probe again.
+	// Ignore a write error: it means that the probing node has disconnected, and that node will probe again.
 	_ = json.NewEncoder(conn).Encode(report(remote))
 }

@@ -29,13 +29,13 @@ const (
 // fails, Watch returns the error and does not start watching.
 //
 // Watch polls the files at the given interval, or at [DefaultPollInterval] if it is 0. It calls load only after two
-// consecutive reads return the same new content, so partially written or briefly missing files do not trigger a
-// reload. A change is picked up within two intervals. A file that stays unreadable counts as a change, and so does
-// its becoming readable again.
+// consecutive reads return the same new content, so partially written or briefly missing files do not trigger a reload.
+// A change is picked up within two intervals. It also counts as a change if a file stays unreadable for two reads, or
+// later becomes readable again.
 //
-// Watch calls remind after each load, and also once a day. It passes the error of the most recent load, or nil, so that
-// the caller can keep logging a problem until it is fixed. Callbacks are never called concurrently. The returned
-// channel is closed after the last callback returns.
+// Watch calls the remind callback after each load, and also once a day. The argument is the error of the most recent
+// load, or nil, so that the caller can keep logging a problem until it is fixed. Callbacks are never called
+// concurrently. The returned channel is closed after the last callback returns.
 func Watch(ctx context.Context, interval time.Duration, files []string, load func() error,
 	remind func(loadErr error)) (<-chan struct{}, error) {
 	loaded := readFileStates(files) // before the first load, so that no change is missed
@@ -92,7 +92,7 @@ func ReadFile(file string) ([]byte, error) {
 	if info, err := os.Stat(file); err != nil {
 		return nil, err
 	} else if !info.Mode().IsRegular() {
-		return nil, fmt.Errorf("%s is not a regular file, so it could not be reloaded on change", file)
+		return nil, fmt.Errorf("%s is not a regular file; only regular files can be reloaded when they change", file)
 	}
 	f, err := os.Open(file)
 	if err != nil {

@@ -20,8 +20,8 @@ import (
 // raftStateKey is the key of the only record in raft.db.
 const raftStateKey = "SidelockState"
 
-// recreateRaftDB replaces raft.db with a new file that contains s, and opens it. A crash leaves either the old file or
-// the complete new one.
+// recreateRaftDB replaces raft.db with a new file that contains the state s, and opens the new file. A crash leaves
+// either the old file or the complete new one.
 //
 // The file is recreated at every start because bbolt trusts the content of its memory-mapped file. If the file is
 // corrupt, bbolt can return an older record or panic, sometimes on a goroutine where the panic cannot be recovered.
@@ -151,9 +151,9 @@ type boltMeta struct {
 	Transaction, Checksum           uint64
 }
 
-// readLatestMeta returns the newer of bbolt's two meta pages, or an error if either is corrupt. It does not fall
-// back to the intact page as bbolt would, because that page may predate the last transaction, and a vote could be
-// lost. A power failure cannot cause this error, since a meta page fits in one sector and is written atomically.
+// readLatestMeta returns the newer of bbolt's two meta pages, or an error if either is corrupt. Unlike bbolt, it does
+// not fall back to the intact page. That page may predate the last transaction, so the node could forget a vote. A
+// power failure cannot cause this error, since a meta page fits in one sector and is written atomically.
 func readLatestMeta(content []byte) (boltMeta, error) {
 	first, err := readBoltMeta(content, 0)
 	if err != nil {

@@ -17,9 +17,9 @@ import (
 
 // Options configures a data directory when it is opened.
 type Options struct {
-	// Fatal is called once, with the first error that requires the process to exit: a corrupt entry, or a write that
-	// failed or hangs. All later uses of the stores return that error. Fatal may be called on any goroutine,
-	// including raft's own, so it must not wait for raft to stop. It is required.
+	// Fatal is called once, with the first error that requires the process to exit, such as a corrupt entry or a failed
+	// or stalled write. All later uses of the stores return that error. Fatal may be called on any goroutine, including
+	// raft's own, so it must not wait for raft to stop. Fatal must not be nil.
 	Fatal func(error)
 	// OnFsync, if set, is called after each sync of new log entries, with the duration of the write and the number
 	// of entries. Writing Raft's term or vote takes two syncs, so OnFsync is then called twice, each time with half
@@ -27,8 +27,8 @@ type Options struct {
 	OnFsync func(seconds float64, entries int)
 	// Logger receives events of interest to an operator. If it is nil, nothing is logged.
 	Logger *slog.Logger
-	// ReleaseVersion is the version of this sidelock build. It is stored in the files, so that an older version that
-	// cannot read them can name the version to use instead.
+	// ReleaseVersion is the version of this sidelock build. It is stored in the files that this build writes. If an
+	// older version cannot read a file, its error can then say which version wrote it.
 	ReleaseVersion string
 
 	// WrapLogDir, if set, wraps or replaces the log directory, so that tests can simulate a disk.
@@ -138,9 +138,9 @@ func (d *Dir) loadOrInitialize() error {
 	return d.incrementBootCount()
 }
 
-// incrementBootCount increments the boot count, first in raft.db and then in the log. If a crash interrupts it, the
-// next Open completes this increment instead of starting another. Reusing the count is safe because no peer has
-// seen it yet.
+// incrementBootCount increments the boot count, first in raft.db and then in the log. After a crash between the two
+// writes, the next Open keeps the count in raft.db and only writes it to the log. Using that count for a second start
+// is safe, because no peer has seen it yet.
 func (d *Dir) incrementBootCount() error {
 	err := d.stable.updateAndSave(func(next *raftState) {
 		if !next.BootCountPending {
@@ -169,8 +169,8 @@ func (d *Dir) BootCount() uint64 { return d.bootCount }
 // Err returns the error that stopped the store, ErrClosed after Close, or nil.
 func (d *Dir) Err() error { return d.failStop.stopError() }
 
-// Close closes the directory and releases its lock. Close raft first. Later uses return ErrClosed,
-// which is not fatal. A second Close does nothing.
+// Close closes the directory and releases its lock. The caller must shut down raft first. After Close, operations
+// return ErrClosed, which is not reported to Fatal. A second Close does nothing.
 func (d *Dir) Close() error {
 	d.writeMu.Lock()
 	defer d.writeMu.Unlock()
@@ -179,7 +179,7 @@ func (d *Dir) Close() error {
 	}
 	d.failStop.close()
 	err := d.closeRaft()
-	// Closing the descriptor releases the lock. The file is left in place, because a second process could otherwise
-	// lock a file that is being removed.
+	// Closing the descriptor releases the lock. The lock file is not deleted, because another process might be locking
+	// it at the same moment.
 	return errors.Join(err, d.dirLock.Close())
 }

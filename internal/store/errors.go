@@ -17,7 +17,7 @@ var ErrClosed = errors.New("data directory is closed")
 
 // ErrMembershipImmutable is returned on an attempt to change the bootstrap promise or the cluster that the node has
 // joined.
-var ErrMembershipImmutable = errors.New("membership is already decided and cannot be changed")
+var ErrMembershipImmutable = errors.New("this node has already committed to a cluster")
 
 // ErrNotDataDir is returned by OpenOffline if there is no data directory at the path.
 var ErrNotDataDir = errors.New("not a sidecar data directory")
@@ -49,7 +49,8 @@ func (e *CorruptError) Error() string {
 
 func (e *CorruptError) Unwrap() error { return e.Err }
 
-// FormatError means that another release of sidelock wrote a file, or that it was edited by hand.
+// FormatError means that this release does not understand the format of a file. Either another release of sidelock
+// wrote the file, or someone edited it by hand.
 type FormatError struct {
 	File          string
 	Reason        string
@@ -64,8 +65,8 @@ func (e *FormatError) Error() string {
 
 func (e *FormatError) Unwrap() error { return e.Err }
 
-// appendReleaseVersion appends a sidelock version in parentheses to text. It returns text unchanged if the version is
-// empty.
+// appendReleaseVersion returns text followed by the release version in parentheses. If the version is empty, it returns
+// text unchanged.
 func appendReleaseVersion(text, release string) string {
 	if release == "" {
 		return text
@@ -108,8 +109,8 @@ func withSuggestedFix(dir string, err error) error {
 }
 
 // SuggestFix returns advice on how to fix a file system error in the data directory. isNew means that the directory
-// contains no data yet. Only then may the advice be to choose another directory, because existing data must not be
-// abandoned.
+// contains no data yet. SuggestFix suggests choosing another directory only in that case, so that the operator never
+// abandons existing data.
 func SuggestFix(err error, isNew bool) string {
 	isErrno := func(errno syscall.Errno) bool { // bbolt does not wrap errors, so also compare the text
 		return errors.Is(err, errno) || strings.Contains(err.Error(), errno.Error())

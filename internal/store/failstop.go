@@ -13,8 +13,8 @@ import (
 // The Raft transport stops sending requests much earlier, so that another node can become the leader.
 const StallTimeout = 30 * time.Second
 
-// failStop makes the first disk error final. After that error, all reads and writes of the data directory fail with
-// it, and the process is expected to exit. This is the "Hung disk" workaround.
+// failStop stops the store permanently at the first disk error. After that error, all reads and writes of the data
+// directory fail with it, and the process is expected to exit. This is the "Hung disk" workaround.
 type failStop struct {
 	onFatal func(error)
 
@@ -64,7 +64,8 @@ func (f *failStop) runDiskOp(file string, op diskOp, operation func() error) err
 		return err
 	}
 	done := make(chan struct{})
-	// Start watching only after the first tick, so that fast operations do not need a goroutine.
+	// Start the stall detection only if the operation outlasts one tick, so that fast operations do not need a
+	// goroutine.
 	slow := time.AfterFunc(stallTickInterval, func() {
 		if waitForStall(done, time.Tick(stallTickInterval)) {
 			// The stalled operation may never return, so report the error from here.
@@ -80,9 +81,9 @@ func (f *failStop) runDiskOp(file string, op diskOp, operation func() error) err
 	return nil
 }
 
-// ticksPerStallTimeout is the number of ticks into which StallTimeout is divided. The timeout is measured by counting
-// ticks so that a process that was suspended during a write does not mistake the pause for a stalled disk: however long
-// the pause, only one tick fires afterward.
+// ticksPerStallTimeout is the number of ticks into which StallTimeout is divided. Counting ticks, rather than elapsed
+// time, keeps a suspended process from mistaking the pause for a stalled disk. However long the pause lasts, only one
+// tick fires afterward.
 const ticksPerStallTimeout = 10
 
 const stallTickInterval = StallTimeout / ticksPerStallTimeout
@@ -100,8 +101,8 @@ func waitForStall(done <-chan struct{}, tick <-chan time.Time) bool {
 	return true
 }
 
-// wrapDiskError converts the error from a disk operation to one of this package's errors, which include advice. file is
-// the path of the file or of the log directory.
+// wrapDiskError converts the error from a disk operation to one of this package's errors, which tell the operator how
+// to fix the problem. file is the path of the file or of the log directory.
 func wrapDiskError(file string, read bool, err error) error {
 	corrupt, ok := errors.AsType[*wal.CorruptError](err)
 	switch {

@@ -39,8 +39,8 @@ func lockDir(dir string, offline bool) (*os.File, error) {
 	return f, nil
 }
 
-// tryLockOrReadPID tries to take an exclusive or shared lock on f, which is held until f is closed. It reports whether
-// another process holds the lock, and that process's PID or 0 if it is unknown.
+// tryLockOrReadPID tries to take an exclusive or shared lock on f. The lock is held until f is closed. If another
+// process holds the lock, tryLockOrReadPID returns true and the PID of that process, or 0 if the PID is unknown.
 func tryLockOrReadPID(f *os.File, shared bool) (inUse bool, holder int, err error) {
 	switch err := tryLock(f, shared); {
 	case errors.Is(err, errLocked):

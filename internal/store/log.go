@@ -11,8 +11,8 @@ import (
 
 const logDirName = "log"
 
-// maxRetainedLogBytes limits how much of the log is exempt from compaction for members that are catching up; see
-// [Log.SetCompactionFloor]. A member that lags further behind must install another snapshot.
+// maxRetainedLogBytes is the maximum size of the entries that compaction keeps for members that are still catching up;
+// see [Log.SetCompactionFloor]. A member that lags further behind must install another snapshot.
 const maxRetainedLogBytes = 256 << 20
 
 // Log is the raft.LogStore of a data directory. It wraps the write-ahead log, stops the node after a disk error,
@@ -86,8 +86,8 @@ func (l *Log) LastIndex() (uint64, error) {
 	return l.inner.LastIndex()
 }
 
-// GetLog reads and verifies an entry. If there is none, it returns raft.ErrLogNotFound. Any other
-// error has been reported to Fatal.
+// GetLog reads and verifies an entry. If there is none, it returns raft.ErrLogNotFound. It reports any other error to
+// [Options.Fatal] before returning it.
 func (l *Log) GetLog(index uint64, out *raft.Log) error {
 	missing := false
 	err := l.failStop.runDiskOp(l.path, opReadLog, func() error {
@@ -176,7 +176,8 @@ func (l *Log) SetDeferredSync(f func(entries []*raft.Log) bool) {
 	l.shouldDeferSync = f
 }
 
-// DurableIndex returns an index up to which all entries are durable, or math.MaxUint64 if the whole log is.
+// DurableIndex returns an index up to which all entries are durable. It returns math.MaxUint64 if the whole log is
+// durable.
 func (l *Log) DurableIndex() uint64 {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -230,7 +231,8 @@ func (l *Log) DeleteRange(min, max uint64) error {
 	})
 }
 
-// clampCompaction returns the highest index, at most max, up to which the log may be compacted.
+// clampCompaction returns the last index that a compaction may delete. This is max, or a lower index if a lagging
+// member still needs some of the entries; see SetCompactionFloor.
 func (l *Log) clampCompaction(max uint64) uint64 {
 	l.mu.Lock()
 	floor := l.compactionFloor
@@ -267,8 +269,9 @@ func (l *Log) WriteInProgress() (since time.Time, writing bool) {
 	return l.storeLogsStart, l.inStoreLogs
 }
 
-// OnBusy registers f to be called at the start of each StoreLogs, once Busy reports true. It replaces any previous
-// function, and nil removes it. f runs on the goroutine that called StoreLogs and must not block.
+// OnBusy registers a callback that runs at the start of each StoreLogs call, just after Busy begins to report true. It
+// replaces any previous callback, and a nil f removes the callback. f runs on the goroutine that called StoreLogs and
+// must not block.
 func (l *Log) OnBusy(f func()) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -31,12 +31,11 @@ type Membership struct {
 	// ReplacedByClusterID is the ID of the cluster that `sidelock recover` created to replace this one, if this node
 	// has learned of it. The node must then not take part in the old cluster again.
 	ReplacedByClusterID string `json:"replaced_by,omitempty"`
-	// CloneOf is set if this node's cluster was started from copies of the disks of another cluster that is still
-	// running. The node must not take part in the copy again while it can reach the original.
+	// CloneOf is set if this node's cluster is a clone, that is, if it was started from copies of another running
+	// cluster's disks. The node must not rejoin the clone while it can reach the original cluster.
 	CloneOf *CloneSource `json:"clone_of,omitempty"`
-	// CompetingClusterID is the ID of a different cluster that was found running while this node's cluster had no Raft
-	// leader. Recovering this directory would cause a split brain, because both clusters would grant the same
-	// locks.
+	// CompetingClusterID identifies another cluster that this node discovered while its own cluster had no Raft leader.
+	// Recovering this directory would cause a split brain, because both clusters would grant the same locks.
 	CompetingClusterID string `json:"other_cluster,omitempty"`
 	// LogInitialized is set once this node's log has its first entry. From then on, an empty log means that the log
 	// was lost.
@@ -145,8 +144,8 @@ func (d *Dir) saveMembership(next Membership) error {
 // newNodeID generates a node ID with 128 random bits.
 func newNodeID() string { return "n_" + strings.ToLower(rand.Text()) }
 
-// loadMembership reads the node ID and the membership. If the directory is not in use yet, it
-// returns fs.ErrNotExist.
+// loadMembership reads the node ID and the membership. If the directory has not been initialized yet, it returns
+// fs.ErrNotExist.
 func (d *Dir) loadMembership() error {
 	path := filepath.Join(d.path, membershipFile)
 	var m Membership // a new value, because decoding keeps fields that the file omits
@@ -171,9 +170,10 @@ func (d *Dir) loadMembership() error {
 	return nil
 }
 
-// requireNoRaftFiles returns an error if the directory contains Raft data although the membership file, whose path is
-// missingPath, does not exist. Such a directory must not be initialized again. With a new node ID, the same log
-// could vote under two IDs, and with a new bootstrap promise, the node could help to bootstrap a second cluster.
+// requireNoRaftFiles returns an error if the directory contains Raft data. It is called when the membership file at
+// missingPath does not exist. A directory with Raft data must not be initialized again: the node would get a new ID and
+// could vote twice with the same log. It could also make a new bootstrap promise and help to bootstrap a second
+// cluster.
 func (d *Dir) requireNoRaftFiles(missingPath string) error {
 	for _, name := range []string{raftDBFile, logDirName, snapshotsDir} {
 		found, err := exists(filepath.Join(d.path, name))
@@ -188,9 +188,9 @@ func (d *Dir) requireNoRaftFiles(missingPath string) error {
 	return nil
 }
 
-// UpdateMembership calls change with a copy of the membership and durably stores the result. It returns
-// ErrMembershipImmutable if change modifies the bootstrap promise or the cluster ID; use SetPromise, SetJoinedCluster,
-// SwitchCluster or ClearMembership for those.
+// UpdateMembership lets the given function modify a copy of the membership, and then durably stores that copy. It
+// returns ErrMembershipImmutable if the function modifies the bootstrap promise or the cluster ID; use SetPromise,
+// SetJoinedCluster, SwitchCluster or ClearMembership for those.
 func (d *Dir) UpdateMembership(change func(*Membership)) error {
 	d.writeMu.Lock()
 	defer d.writeMu.Unlock()
@@ -231,9 +231,9 @@ func (d *Dir) replaceMembership(next Membership) error {
 
 const peersFile = "peers.json"
 
-// Peers reads what SavePeers last stored about other nodes, keyed by node ID. If the file is unreadable, Peers logs
-// a warning and returns nil. That is not fatal, because discovery finds the peers again. This node merely forgets
-// their last known progress, which it uses to detect a peer whose data directory was copied or rolled back.
+// Peers returns the information about other nodes that SavePeers last stored, keyed by node ID. If the file is
+// unreadable, Peers logs a warning and returns nil. That is not fatal, because discovery finds the peers again. Only
+// their last known progress is lost, which helps to detect a peer whose data directory was copied or rolled back.
 func (d *Dir) Peers() map[string]peer.PersistedPeer {
 	peers := map[string]peer.PersistedPeer{}
 	err := d.readRecord(filepath.Join(d.path, peersFile), &peers)

@@ -16,10 +16,10 @@ var (
 
 func tryLock(*os.File, bool) error { return errUnsupportedOS }
 
-// DiskSpace returns an error: it is not supported on this system.
+// DiskSpace always returns an error, because the sidecar does not support this operating system.
 func DiskSpace(string) (free, size int64, err error) { return 0, 0, errUnsupportedOS }
 
-// CheckMmapSupport returns an error: it is not supported on this system.
+// CheckMmapSupport always returns an error, because the sidecar does not support this operating system.
 func CheckMmapSupport(*os.File) error { return errUnsupportedOS }
 
 func fileOwner(fs.FileInfo) (uid, gid int, ok bool) { return 0, 0, false }

@@ -23,7 +23,7 @@ func tryLock(f *os.File, shared bool) error {
 	return unix.Flock(int(f.Fd()), how|unix.LOCK_NB)
 }
 
-// DiskSpace returns the free bytes and the size of the file system of a directory.
+// DiskSpace returns the free space and the total size, in bytes, of the file system that contains dir.
 func DiskSpace(dir string) (free, size int64, err error) {
 	var st unix.Statfs_t
 	if err := unix.Statfs(dir, &st); err != nil {

@@ -56,8 +56,8 @@ func (d *Dir) openRaft() error {
 	return d.failStop.runDiskOp(path, opWriteState, func() error { return d.recreateRaftDB(path, state) })
 }
 
-// createLog creates an empty log. It is called when raft.db, whose path is given, does not exist. That is only
-// legitimate for a new node, so createLog returns a CorruptError if the directory shows signs of earlier use.
+// createLog creates an empty log. It is called when raft.db does not exist at path. Only a new node may lack that file,
+// so createLog returns a CorruptError if the directory shows signs of earlier use.
 func (d *Dir) createLog(path string, snapshot uint64) error {
 	if d.membership.HasJoinedCluster() || snapshot > 0 { // a node that forgot its vote could vote twice in one term
 		return &CorruptError{File: path, Reason: "the file is missing, but this node is a member of a cluster"}
@@ -149,7 +149,7 @@ func (d *Dir) checkLogMatchesMembership(m Membership) error {
 	return nil
 }
 
-// closeRaft closes what openRaft has opened.
+// closeRaft closes the log and raft.db, if they are open.
 func (d *Dir) closeRaft() (err error) {
 	if d.wal != nil {
 		err = d.wal.Close()
@@ -202,8 +202,8 @@ func (d *Dir) LastTermAndIndex() (term, index uint64, err error) {
 	return entry.Term, last, err
 }
 
-// SaveTerm returns nil once Raft's current term is on disk. No message that depends on the term may leave the process
-// before then. Any error has been reported to Fatal.
+// SaveTerm writes Raft's current term to disk, unless it is already there. The node must not send any message that
+// depends on the term until SaveTerm has returned nil. Any error has been reported to Fatal.
 func (d *Dir) SaveTerm() error { return d.stable.SaveTerm() }
 
 // StoredTerm returns Raft's term as it is on disk.
@@ -221,9 +221,9 @@ func (d *Dir) LastTermWriteDuration() time.Duration {
 // StoredTermAndIndex returns Raft's current term and the index of the last entry, as stored on disk. Each is zero
 // if there is none, and both are zero after Close.
 //
-// It is safe to call while raft is changing the log, because it does not read any entry. It reads the log's last
-// index before the snapshot's. In the opposite order, it could miss both if raft installed a snapshot and emptied
-// the log in between.
+// It is safe to call while raft is changing the log, because it does not read any entry. It reads the log's last index
+// first and the snapshot's index second. In the opposite order, raft could install a snapshot and empty the log between
+// the two reads, and the result would be too low.
 func (d *Dir) StoredTermAndIndex() (term, last uint64) {
 	term = d.StoredTerm()
 	last, err := d.log.LastIndex()
@@ -237,9 +237,9 @@ func (d *Dir) StoredTermAndIndex() (term, last uint64) {
 	return term, max(last, snapshot.Index)
 }
 
-// RaftStores returns the log store and the stable store to pass to raft.NewRaft, and the underlying Log for all
-// other callers. Only raft may use the first two results, because after a disk error they terminate the calling
-// goroutine instead of returning an error on which raft would panic.
+// RaftStores returns the log store and the stable store to pass to raft.NewRaft, and the underlying Log for all other
+// callers. Only raft may use the first two results. After a disk error they terminate the calling goroutine, because
+// raft would panic if they returned the error.
 func (d *Dir) RaftStores() (raft.LogStore, raft.StableStore, *Log) {
 	cached, err := raft.NewLogCache(LogCacheEntries, d.log)
 	if err != nil {
@@ -249,9 +249,9 @@ func (d *Dir) RaftStores() (raft.LogStore, raft.StableStore, *Log) {
 }
 
 // failStopLog and failStopStableStore keep raft from panicking after a disk error. Raft panics if it cannot read an
-// entry or write a term, so in those cases they call runtime.Goexit instead of returning the error. The error has
-// been reported to Fatal, and the process is already shutting down. A panic would add a stack trace and change the
-// exit code.
+// entry or write a term, so these wrappers call runtime.Goexit instead of returning such an error. The error has been
+// reported to Fatal, and the process is already shutting down. A panic would add a stack trace and change the exit
+// code.
 type (
 	failStopLog         struct{ *raft.LogCache }
 	failStopStableStore struct{ *StableStore }

@@ -44,7 +44,7 @@ func recordChecksum(raw []byte) string {
 	return fmt.Sprintf("crc32c:%08x", crc32.Checksum(raw, castagnoli))
 }
 
-// encodeRecord returns v as the content of the file at path.
+// encodeRecord encodes v as JSON and wraps it in a recordEnvelope. The result is the content to write to path.
 func (d *Dir) encodeRecord(path string, v any) ([]byte, error) {
 	body, err := json.Marshal(v, json.Deterministic(true))
 	if err != nil {
@@ -148,12 +148,11 @@ func createTempFile(path string) (*os.File, error) {
 	return f, preserveOwner(f, path)
 }
 
-// preserveOwner gives f the same owner as the file at path, if this process runs as root. Without it, an
-// administrator who ran a command as root on a stopped node's directory would leave files that the node cannot
-// open.
+// preserveOwner gives f the same owner as the file at path, if this process runs as root. Otherwise, running a command
+// as root on a stopped node's directory would leave files that the node cannot open.
 //
-// For other users it does nothing, because they are not allowed to change a file's owner. They can still replace
-// another user's file if they have write access to the directory.
+// If the process is not root, preserveOwner does nothing, because only root may change a file's owner. Such a process
+// can still replace another user's file, given write access to the directory.
 func preserveOwner(f *os.File, path string) error {
 	if os.Geteuid() != 0 {
 		return nil

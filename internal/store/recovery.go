@@ -8,7 +8,8 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// MaxPreviousClusterIDs is the maximum number of cluster IDs from before recoveries that the membership retains.
+// MaxPreviousClusterIDs is the maximum length of [Membership.PreviousClusterIDs]. Each recovery adds one ID to that
+// list.
 const MaxPreviousClusterIDs = 16
 
 // RecoveryIntent describes a recovery in progress. It is stored before the recovery changes anything else, so that an
@@ -34,8 +35,8 @@ func (e *UnfinishedRecoveryError) Error() string {
 // directory must have been opened with OpenOffline, its cluster must have lost quorum, and the caller must have
 // obtained the operator's confirmation.
 //
-// entries returns the entries to append, with the given term and starting at the given index. It must be
-// deterministic, except for purely informational text.
+// Recover calls the entries function to build the entries to append, passing their term and the index of the first one.
+// That function must be deterministic, except for purely informational text.
 //
 // Recover does not use raft.RecoverCluster, because that is not crash-safe. It records the new members only in a new
 // snapshot, and then empties the log in many separate writes. A crash partway would leave the new configuration under

@@ -83,8 +83,8 @@ func (k *snapshotSink) ID() string { return k.meta.ID }
 
 func (k *snapshotSink) Write(b []byte) (int, error) { return k.buffer.Write(b) }
 
-// Close makes the snapshot durable and complete, and removes the oldest ones beyond
-// RetainedSnapshots. It returns an error if there is a newer snapshot.
+// Close finishes the snapshot and makes it durable. It then removes old snapshots, keeping the newest
+// RetainedSnapshots. It returns an error if the store already has a newer snapshot than this one.
 func (k *snapshotSink) Close() error {
 	if k.closed {
 		return nil
@@ -97,7 +97,7 @@ func (k *snapshotSink) Close() error {
 		return err
 	}
 	k.meta.Checksum = k.sum.Sum32()
-	// This also syncs the directory, and with it the name of the state file.
+	// writeRecord also syncs the directory, which makes the directory entry of the state file durable too.
 	if err := k.store.writeRecord(filepath.Join(k.tempDir, snapshotMetaFile), k.meta); err != nil {
 		return err
 	}

@@ -62,11 +62,12 @@ var snapshotIDPattern = regexp.MustCompile(`^\d{10}-\d{16}-\d{13}$`)
 
 var opWriteSnapshot = diskOp{description: "a write of a snapshot"}
 
-// Snapshots returns the store for Raft's snapshots. It keeps RetainedSnapshots of them, lists only the newest, and
-// verifies the checksum of the whole snapshot when opening it. Corruption and failed writes are reported to Fatal.
+// Snapshots returns the store for Raft's snapshots. The store keeps the last RetainedSnapshots snapshots, lists only
+// the newest, and verifies the checksum of the whole snapshot when opening it. Corruption and failed writes are
+// reported to Fatal.
 //
-// Call Snapshots before each start of raft, and never while raft is running, because it removes incomplete snapshots
-// and a log that the newest snapshot supersedes.
+// Call Snapshots before each start of raft, and never while raft is running. It deletes incomplete snapshots, and
+// empties the log if the newest snapshot supersedes it.
 func (d *Dir) Snapshots() (raft.SnapshotStore, error) {
 	s := d.newSnapshotStore()
 	if d.offline {
@@ -186,7 +187,7 @@ func (s *snapshotStore) openAndVerify(id string) (m snapshotMeta, f *os.File, er
 	return m, nil, errors.Join(err, f.Close())
 }
 
-// removeOld removes the oldest snapshots beyond RetainedSnapshots.
+// removeOld removes all snapshots except the newest RetainedSnapshots.
 func (s *snapshotStore) removeOld() error {
 	ids, err := s.listIDs()
 	for ; err == nil && len(ids) > RetainedSnapshots; ids = ids[1:] {

@@ -20,7 +20,7 @@ type raftState struct {
 	VotedFor string `json:"candidate,omitempty"` // candidate of the last vote
 }
 
-// The keys that raft uses.
+// These are the keys under which raft stores its term and vote.
 const (
 	keyCurrentTerm  = "CurrentTerm"
 	keyLastVoteTerm = "LastVoteTerm"
@@ -59,9 +59,9 @@ var _ raft.StableStore = (*StableStore)(nil)
 
 var opWriteState = diskOp{description: "a write of Raft's term or vote"}
 
-// voteCoalesceDelay is how long SaveTerm waits before it writes a new term, in case a vote follows. A candidate
-// sends its vote requests, which calls SaveTerm, just before it records its vote for itself. The delay lets the
-// term and that vote share one transaction. It is only an optimization.
+// voteCoalesceDelay is how long SaveTerm waits before it writes a new term, in case a vote follows. A candidate first
+// sends its vote requests, which makes the transport call SaveTerm, and records its own vote just afterward. The delay
+// lets the term and that vote share one transaction. It is only an optimization.
 const voteCoalesceDelay = 2 * time.Millisecond
 
 func newStableStore(file string, fail *failStop, state raftState, save func(raftState) error) *StableStore {
@@ -91,7 +91,8 @@ func (s *StableStore) SetUint64(key []byte, val uint64) error {
 	return s.failStop.stopError()
 }
 
-// Set stores the candidate of a vote, with the term. Any error has been reported to Fatal.
+// Set durably records which candidate this node voted for, together with the current term and the term of the vote. Any
+// error has been reported to Fatal.
 func (s *StableStore) Set(key, val []byte) error {
 	if string(key) != keyLastVoteCand {
 		return fmt.Errorf("%s: unknown key %q", s.file, key)
@@ -102,7 +103,7 @@ func (s *StableStore) Set(key, val []byte) error {
 	})
 }
 
-// SaveTerm returns nil once the current term is stored. Any error has been reported to Fatal.
+// SaveTerm writes the current term to disk, unless it is already there. Any error has been reported to Fatal.
 func (s *StableStore) SaveTerm() error {
 	if s.isTermSaved() {
 		return nil
@@ -126,7 +127,7 @@ func (s *StableStore) isTermSaved() bool {
 	return s.currentTerm == s.persisted.Term
 }
 
-// storedTerm returns the highest term that a crash cannot undo.
+// storedTerm returns the term that is on disk, which may be lower than the current term in memory.
 func (s *StableStore) storedTerm() uint64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -160,8 +161,8 @@ func (s *StableStore) Get(key []byte) ([]byte, error) {
 	return []byte(s.persisted.VotedFor), nil
 }
 
-// updateAndSave applies change and stores the result together with the current term. It rejects a change that could
-// lead to a second vote in one term.
+// updateAndSave lets the given function modify the state, and then stores the result together with the current term. It
+// rejects a change that could lead to a second vote in one term.
 func (s *StableStore) updateAndSave(change func(next *raftState)) error {
 	s.writeSem <- struct{}{}
 	defer func() { <-s.writeSem }()

@@ -14,7 +14,7 @@ var (
 	ErrTooSlow = errors.New("subscriber is too slow: unread events have been discarded")
 	// ErrReplicaStopped is returned when this node's replica has stopped because the node is closing, restarting Raft
 	// or becoming a proxy.
-	ErrReplicaStopped = errors.New("this node's replica has stopped; resume after the last event")
+	ErrReplicaStopped = errors.New("this node's replica has stopped; subscribe again, starting after the last event received")
 )
 
 // Filter selects the events of a subscription.
@@ -33,8 +33,8 @@ func (f Filter) Matches(e *lease.Event) bool {
 // Replica is the local copy of the replicated state, whose changes a feed records. It must not be used after it
 // has stopped.
 type Replica interface {
-	// Snapshot returns a copy of the state. It calls read while the state is locked, so that the caller can
-	// record the feed position that matches the copy.
+	// Snapshot returns a copy of the state. It calls the given function while the state is locked, so that the caller
+	// can record the feed position that matches the copy.
 	Snapshot(read func()) lease.Snapshot
 	// LastCaughtUp returns the last time at which the state had all committed entries.
 	LastCaughtUp() time.Time
@@ -79,8 +79,8 @@ type subscription struct {
 	caughtUpAt    time.Time // all entries committed by this time have been delivered or filtered out
 }
 
-// Subscribe returns a subscription to the events after the given position. If after is nil, or the feed is missing
-// any later event, the first delivery is a snapshot of the whole state.
+// Subscribe returns a subscription to the events after the given position. If the position is nil, or the feed is
+// missing any later event, the first delivery is a snapshot of the whole state.
 func (f *Feed) Subscribe(r Replica, after *ID, filter Filter) Subscription {
 	s := &subscription{feed: f, replica: r, filter: filter, needsSnapshot: true}
 	_, head := f.endCursor()
@@ -163,8 +163,8 @@ func (s *subscription) Staleness() time.Duration {
 	return max(0, time.Since(s.caughtUpAt))
 }
 
-// updateCaughtUpAt records that the subscription has processed all entries committed by the given time, provided that
-// it is at the end of the feed.
+// updateCaughtUpAt records that the subscription was up to date at the given time. It does nothing if the feed still
+// has unread events.
 func (s *subscription) updateCaughtUpAt(committed time.Time) {
 	if end, _ := s.feed.endCursor(); end == s.cursor {
 		s.caughtUpAt = committed

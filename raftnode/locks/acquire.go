@@ -15,9 +15,9 @@ const (
 	withdrawTimeout = 10 * time.Second          // timeout for withdrawing an acquire request
 )
 
-// AcquireUntil acquires a lock, waiting in its queue until wait has elapsed or abortWait is closed. It returns when
-// the lease holds the lock or can no longer get it, or with code WaitTimeout once the lease has been dequeued. This
-// node renews an implicit lease during the wait.
+// AcquireUntil acquires a lock, waiting in its queue until wait has elapsed or abortWait is closed. It returns when the
+// lease holds the lock or can no longer get it. If the wait ends first, the lease is removed from the queue and the
+// result code is WaitTimeout. This node renews an implicit lease during the wait.
 //
 // The deadline of ctx must be later than wait, to leave time for a Raft election. Canceling ctx signals that the
 // caller has disconnected. The request is then withdrawn in the background, and the error is OutcomeUnknown even if
@@ -47,8 +47,9 @@ func (s *Service) acquire(ctx context.Context, c lease.Command, wait time.Durati
 	return out, err
 }
 
-// ErrRetryableCancel is the cancellation cause for a caller that may only have lost its connection and may retry with
-// the same lease. The caller's claim stays queued until the lease expires, as it would if this sidecar had crashed.
+// ErrRetryableCancel is a context cancellation cause. It means that the caller's connection broke, and that the caller
+// may reconnect and retry with the same lease. The caller's claim stays queued until the lease expires, as it would if
+// this sidecar had crashed.
 var ErrRetryableCancel = fmt.Errorf("connection was interrupted: %w", context.Canceled)
 
 // WithRetryableCancel returns a context that is canceled with cause ErrRetryableCancel when ctx is done. The caller
@@ -59,7 +60,8 @@ func WithRetryableCancel(ctx context.Context) context.Context {
 	return caller
 }
 
-// withdrawalOp returns the operation that withdraws the request of a disconnected caller.
+// withdrawalOp returns the operation that cancels the acquire request of a caller that has disconnected. The choice
+// depends on whether ctx was canceled with ErrRetryableCancel.
 func withdrawalOp(ctx context.Context) lease.Op {
 	if errors.Is(context.Cause(ctx), ErrRetryableCancel) {
 		return lease.OpDetach
@@ -104,9 +106,10 @@ func (s *Service) newAcquisition(c *lease.Command, wait time.Duration) *acquisit
 // acquireOrWait sends the acquire command and waits until its result is final. While the request is queued, it resends the
 // command whenever the claim may have changed.
 //
-// Normally the resent command finds the existing claim. If it creates a new claim instead, another request with
-// the same lease has withdrawn the original one. The client was then told that it is no longer queued, and it
-// may have abandoned this request without closing the connection. The new claim is therefore withdrawn as well.
+// Normally the resent command finds the lease still in the queue. If it queues the lease anew, then the client has left
+// the queue in the meantime, through another request with the same lease. That client believes that it is no longer
+// waiting, and may have abandoned this request without closing the connection. acquireOrWait therefore removes the
+// lease from the queue again.
 func (a *acquisition) acquireOrWait(ctx context.Context) (TimedResult, error) {
 	s := a.service
 	for {
@@ -161,7 +164,7 @@ func (a *acquisition) leaveQueue(ctx context.Context, reason wakeReason) (TimedR
 	return out, a.asOutcomeUnknownIfQueued(err)
 }
 
-// switchToZeroWait turns a request that does not wait into one that joins the queue and times out immediately.
+// switchToZeroWait changes a non-waiting request so that it joins the queue and then times out immediately.
 //
 // It is used when an earlier request with the same lease is still queued, perhaps through a sidecar that has
 // crashed. Timing out removes both requests from the queue. If the new request were simply rejected, the earlier
@@ -263,13 +266,13 @@ func (s *Service) Withdraw(c lease.Command) {
 	s.startWithdrawal(commandSubmission{command: s.newAcquisition(&c, 0).withdrawalCommand(lease.OpDisconnect)}, c.TTL)
 }
 
-// startWithdrawal submits a withdrawal command in the background and retries it for withdrawTimeout plus ttl. A
-// failure is only logged.
+// startWithdrawal submits, in the background, a command that cancels an acquire request. It keeps retrying for
+// withdrawTimeout plus ttl, and logs a warning if it does not succeed.
 func (s *Service) startWithdrawal(sub commandSubmission, ttl time.Duration) {
 	s.submitAsync(s.ctx, sub, withdrawTimeout+ttl, func(TimedResult, commandID) {}, func(ctx context.Context, first *firstAttempt) {
 		sub.firstAttempt = first
 		if _, _, err := s.submit(ctx, sub); err != nil {
-			s.cfg.Log.Warn("failed to withdraw abandoned acquire; its lease will expire", "name", sub.command.Name,
+			s.cfg.Log.Warn("failed to cancel an abandoned acquire request; its lease will expire", "name", sub.command.Name,
 				"err", err)
 		}
 	})

@@ -12,9 +12,9 @@ import (
 // asyncSubmitTimeout is the timeout of a command that is submitted with Start, StartHold or Resume.
 const asyncSubmitTimeout = 5 * time.Second
 
-// Start submits a command on a lock without blocking. It behaves like Do, or like AcquireUntil without a wait if
-// the command is an acquire. It suits callers with many commands in flight, because a command that succeeds on
-// its first attempt needs no goroutine.
+// Start submits a command on a lock without blocking. An acquire command behaves like AcquireUntil without a wait, and
+// any other command behaves like Do. Start suits callers with many commands in flight, because a command that succeeds
+// on its first attempt needs no goroutine.
 //
 // The done callback receives the result. It is called exactly once, possibly before Start returns, and must not
 // block. Canceling ctx signals that the caller has disconnected.
@@ -30,8 +30,9 @@ func (s *Service) Start(ctx context.Context, c lease.Command, done func(TimedRes
 		})
 }
 
-// StartHold is the asynchronous form of Hold for locks; see Start. changed is called when the state of the hold may
-// have changed, possibly before done. Neither callback may block or call methods of the hold.
+// StartHold is the asynchronous form of Hold for locks; see Start. The changed callback is called whenever the state of
+// the hold may have changed, possibly even before the done callback. Neither callback may block or call methods of the
+// hold.
 func (s *Service) StartHold(ctx context.Context, c lease.Command, wait time.Duration, changed func(),
 	done func(Hold, TimedResult, error)) {
 	s.addNodeIDToAttempt(&c)
@@ -92,7 +93,8 @@ func (s *Service) submitAsync(ctx context.Context, sub commandSubmission, timeou
 	}
 }
 
-// send proposes the command. It returns false if that requires opening a session or waiting for a Raft leader first.
+// send proposes the command. It returns false without sending anything if a session must be opened first or no Raft
+// leader is available.
 func (p *asyncProposal) send() bool {
 	s := p.service
 	id, open := s.dedupSession.tryNextCommandID()
@@ -133,9 +135,9 @@ func (p *asyncProposal) onResult(res lease.Result, err error) {
 	p.runSlowPath(&p.firstAttempt)
 }
 
-// needsSlowPath reports whether the result of the first attempt cannot be returned as it is. That is the case if
-// the deduplication session rejected the command. For an acquire, it is also the case if an earlier request with
-// the same lease is still queued, or if the caller has disconnected.
+// needsSlowPath reports whether the result of the first attempt needs more work before it can be returned. That is the
+// case if the deduplication session rejected the command. For an acquire, it is also the case if an earlier request
+// with the same lease is still queued, or if the caller has disconnected.
 func (p *asyncProposal) needsSlowPath() bool {
 	switch p.result.Code {
 	case lease.UnknownSession, lease.StaleCommand:

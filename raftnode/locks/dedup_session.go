@@ -7,8 +7,8 @@ import (
 	"github.com/sidelock/sidelock/lease"
 )
 
-// commandID identifies a command for deduplication. It includes the cluster because session IDs are unique only
-// within one.
+// commandID identifies a command for deduplication. It includes the cluster ID, because session IDs are unique only
+// within a cluster.
 type commandID struct {
 	lease.CommandID
 	clusterID string
@@ -31,8 +31,8 @@ type dedupSession struct {
 
 type sessionOpener func(context.Context) (cluster string, id lease.SessionID, err error)
 
-// nextCommandID returns the ID for a new command. If there is no session, it calls open, which only one caller does at a
-// time.
+// nextCommandID returns the ID for a new command. If there is no session, it calls open to create one. Only one
+// goroutine at a time calls open.
 func (s *dedupSession) nextCommandID(ctx context.Context, open sessionOpener) (commandID, error) {
 	if id, opened := s.tryNextCommandID(); opened {
 		return id, nil

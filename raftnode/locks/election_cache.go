@@ -15,9 +15,9 @@ const (
 	maxResponseDelay = time.Minute
 )
 
-// ElectionCache tracks the elections led by this sidecar's candidates, each with the safe deadline of its lease on
-// the local clock. It lets the sidecar check leadership without a network request. It never reports a leadership
-// after the cluster may have granted it to another candidate.
+// ElectionCache tracks the elections led by this sidecar's candidates, each with the safe deadline of its lease on the
+// local clock. It lets the sidecar check leadership without a network request. It stops reporting a candidate as leader
+// before the cluster can elect another one.
 //
 // All times are in boot time. All methods are safe for concurrent use.
 type ElectionCache struct {
@@ -59,9 +59,9 @@ func NewElectionCache() *ElectionCache {
 		pendingResignations: map[candidate]int{}}
 }
 
-// recordLeadership records that a lease leads an election until the given deadline. sent is the time at which the command
-// that reported the leadership was sent. The call is ignored if the leadership has been invalidated since then,
-// if the candidate is resigning, or if the cache already has a later deadline.
+// recordLeadership records that a lease leads an election until the given deadline. sent is the time at which this
+// sidecar sent the command whose result shows the leadership. The call is ignored if the leadership was invalidated
+// after that time, if the candidate is resigning, or if the cache already has a later deadline.
 func (ec *ElectionCache) recordLeadership(name string, id lease.ID, token lease.Token, sent, until time.Duration) {
 	ec.mu.Lock()
 	defer ec.mu.Unlock()
@@ -118,7 +118,8 @@ func (ec *ElectionCache) invalidateGrant(c candidate, token lease.Token, now tim
 	}
 }
 
-// invalidateBeforeSubmit invalidates any leadership that c could terminate, because c may take effect as soon as it is sent.
+// invalidateBeforeSubmit invalidates any leadership that the command c could end. It must be called before c is sent,
+// because c may take effect immediately.
 func (ec *ElectionCache) invalidateBeforeSubmit(c *lease.Command, now time.Duration) {
 	switch {
 	case c.Kind != lease.KindElection:
@@ -200,8 +201,8 @@ func (ec *ElectionCache) OnRestore(s *lease.State, now time.Duration) {
 	})
 }
 
-// setWatched sets whether a leadership is being watched. It returns false if the flag already had that value or the
-// leadership is over.
+// setWatched sets whether a leadership is being watched. It reports whether the flag changed, and returns false if the
+// leadership is no longer in the cache.
 func (ec *ElectionCache) setWatched(c candidate, token lease.Token, watched bool) bool {
 	ec.mu.Lock()
 	defer ec.mu.Unlock()
@@ -214,7 +215,8 @@ func (ec *ElectionCache) setWatched(c candidate, token lease.Token, watched bool
 	return true
 }
 
-// lookup returns the unexpired leadership of an election that has the latest deadline.
+// lookup returns the cached, unexpired leadership of the named election. If there are several, it returns the one with
+// the latest deadline.
 func (ec *ElectionCache) lookup(name string, now time.Duration) (found leadership, ok bool) {
 	ec.mu.Lock()
 	defer ec.mu.Unlock()

@@ -9,9 +9,9 @@ import (
 	"github.com/sidelock/sidelock/raftnode/internal/replica"
 )
 
-// A Hold is a claim that this sidecar maintains for as long as its client stays connected. It waits in the queue,
-// accepts the grant, renews the lease in batches with other leases, and tracks how long the lease is guaranteed to
-// be valid. The caller of Service.Hold must call Close. All methods are safe for concurrent use.
+// A Hold keeps a lock or an election campaign alive on behalf of a client, for as long as that client stays connected.
+// It waits in the queue, accepts the grant, renews the lease in batches with other leases, and tracks how long the
+// lease is guaranteed to be valid. The caller of Service.Hold must call Close. All methods are safe for concurrent use.
 type Hold interface {
 	// State returns the current state. A hold is lost once its safe deadline has passed, even if no Raft leader is
 	// reachable.
@@ -19,8 +19,8 @@ type Hold interface {
 	// Changed returns a channel that is signaled when State may have changed. It is nil for holds from
 	// StartHold and Resume, which use a callback instead.
 	Changed() <-chan struct{}
-	// CancelWait stops waiting in the queue and does not block. Unless the hold has already been granted, it is lost
-	// with reason [WaitTimeout] once its lease has been dequeued.
+	// CancelWait stops waiting in the queue and does not block. If the lock has not been granted yet, the lease is
+	// removed from the queue and the hold is then marked as lost with reason [WaitTimeout].
 	CancelWait()
 	// Close closes the hold. If the hold is lost, Close has no effect on the cluster.
 	Close(CloseOptions)
@@ -28,8 +28,8 @@ type Hold interface {
 	MarkReleased()
 }
 
-// hold implements Hold. It runs a goroutine only while it is queued. After the grant, the renewer reports all
-// changes.
+// hold implements Hold. It runs a goroutine only while it is queued. Once the lock is granted, the hold learns of all
+// changes from the renewer.
 type hold struct {
 	service        *Service
 	acquisition    *acquisition
@@ -69,19 +69,20 @@ func (s *HoldState) InJeopardy() bool {
 	return s.ClaimState == lease.ClaimHolding && s.ValidFor < s.TTL/2
 }
 
-// LostReason is the reason why a hold was lost. It is either the end reason of the lease or one of the constants
+// LostReason is the reason why a hold was lost. It is either the reason why the lease ended or one of the constants
 // below.
 type LostReason string
 
-// These loss reasons do not correspond to an end reason of the lease.
+// These reasons are determined by the sidecar, and do not come from the lease in the replicated state.
 const (
 	WaitTimeout     LostReason = "wait_timeout"     // the hold was not granted in time
 	ClusterReplaced LostReason = "cluster_replaced" // the cluster no longer exists
 	StaleNode       LostReason = "stale_node"       // the sidecar is stopping and its state is stale
 )
 
-// Hold acquires a lock or campaigns in an election using the lease in c, which must not be used for anything else.
-// The request stays queued for at most wait. A negative wait means no limit, and zero means not to queue.
+// Hold acquires a lock or campaigns in an election, and keeps the lease alive until the hold is closed. The lease in c
+// must not be used for anything else. The request stays queued for at most wait. A negative wait means no limit, and
+// zero means not to queue.
 //
 // If the result's Code is not OK, no hold is returned and no claim or lease is left behind. ctx applies only to this
 // call; canceling it signals that the caller has disconnected.
@@ -120,7 +121,7 @@ func (s *Service) openHold(ctx context.Context, c lease.Command, wait time.Durat
 	return s.newHold(a, &out, onChange), out, nil
 }
 
-// newHold returns a hold for the claim that a has obtained.
+// newHold returns a hold for an acquire request that has been granted or queued.
 func (s *Service) newHold(a *acquisition, out *TimedResult, onChange func()) *hold {
 	h := &hold{service: s, acquisition: a, owner: out.Owner, onChange: onChange,
 		state: HoldState{TTL: out.TTL}}
@@ -129,7 +130,8 @@ func (s *Service) newHold(a *acquisition, out *TimedResult, onChange func()) *ho
 	s.renewer.add(h.lease)
 	s.holds.add(h)
 	h.applyRenewalResult(toRenewalResult(out), out.sentAt)
-	// MarkAllHoldsLost and CancelWaits may have run before the hold was added.
+	// MarkAllHoldsLost or CancelWaits may have run just before this hold was added to the set, and missed it. Apply
+	// their effects now.
 	if s.cfg.State.ClusterID() != a.lastCommandID.clusterID {
 		h.markLost(ClusterReplaced)
 	}

@@ -9,8 +9,8 @@ import (
 	"github.com/sidelock/sidelock/raftnode/internal/replica"
 )
 
-// waitInQueue follows the hold's claim while it waits in the queue. It returns when the claim is granted or lost, or
-// when Close is called.
+// waitInQueue keeps the hold's state up to date while its lease waits in the queue. It returns when the lock is
+// granted, the hold is lost, or Close is called.
 func (h *hold) waitInQueue() {
 	defer close(h.queueWaitDone)
 	for h.ctx.Err() == nil && h.State().ClaimState == lease.ClaimWaiting {
@@ -66,8 +66,8 @@ func (h *hold) startWatch() {
 	}
 }
 
-// startWatchIfHolding starts to watch the lease if the hold has been granted. It does not wait for the renewer's next
-// check, which would otherwise start the watch.
+// startWatchIfHolding starts to watch the lease right away if the lock has been granted, instead of leaving that to the
+// renewer's next check.
 func (h *hold) startWatchIfHolding() {
 	if h.State().ClaimState == lease.ClaimHolding {
 		h.service.renewer.cancelScheduledWatch(h.lease)
@@ -88,8 +88,8 @@ func (h *hold) cancelWatch() {
 // renew renews this hold's lease, outside the renewer's batches, and updates the hold from the response. If the
 // lock has been granted in the meantime, the renewal also accepts the grant.
 //
-// Resending the acquire command would return the same information. However, it could recreate a claim that the
-// client has since withdrawn through another request.
+// Resending the acquire command would return the same information. However, it could put the lease back in the queue
+// after the client has left the queue through another request.
 func (h *hold) renew() {
 	c := lease.Command{Op: lease.OpKeepAlive, Renewals: []lease.Renewal{h.lease.renewal}}
 	out, _, err := h.service.submit(h.ctx, commandSubmission{command: c, retryWhenOverloaded: true})
@@ -134,17 +134,17 @@ const detachTimeout = time.Second
 
 // CloseOptions controls how a hold is closed.
 type CloseOptions struct {
-	// Release reports that the client gave up the hold, so its claim is released. The other fields apply only if
-	// Release is set.
+	// Release means that the client is done with the hold, so the lock is released or the lease leaves the queue. The
+	// other fields apply only if Release is set.
 	//
 	// If Release is false, the sidecar is merely closing the connection. The lease then stays valid until its
 	// TTL elapses, and the client can resume the hold with the same lease.
 	Release bool
 	// GrantDelivered reports that the client was notified of the grant and may have acted on it.
 	GrantDelivered bool
-	// SupersedesEarlier makes the release also withdraw the client's earlier requests with this lease, such as
-	// those made through a sidecar that has crashed. Set it only if the client's connection is known to have
-	// been open when the claim was made, which proves that this request was the client's latest.
+	// SupersedesEarlier makes the release also cancel the client's earlier acquire requests with this lease, such as
+	// those sent through a sidecar that has crashed. Set it only if this request is known to be the client's latest.
+	// That is proven if the client's connection was still open when the request took effect.
 	//
 	// It is ignored if this sidecar has another open hold for the lease.
 	SupersedesEarlier bool
@@ -170,7 +170,7 @@ func (h *hold) Close(opts CloseOptions) {
 	ctx, cancel := context.WithTimeout(s.ctx, detachTimeout)
 	defer cancel()
 	if _, _, err := s.submit(ctx, commandSubmission{command: a.withdrawalCommand(lease.OpDetach)}); err != nil {
-		s.cfg.Log.Debug("failed to detach from active hold", "name", a.claimKey.Name, "err", err)
+		s.cfg.Log.Debug("failed to tell the cluster that a hold was closed", "name", a.claimKey.Name, "err", err)
 	}
 }
 

@@ -80,8 +80,8 @@ func (s *Service) HoldCounts() (c HoldCounts) {
 	return c
 }
 
-// ActiveClient describes a claim that this sidecar maintains for a connected client. It shows operators which clients
-// depend on this process, and does not include the lease ID.
+// ActiveClient describes a connected client that holds or waits for a lock or leadership through this sidecar. It shows
+// operators which clients depend on this process, and does not include the lease ID.
 type ActiveClient struct {
 	Space            lease.ResourceKind
 	Name             string
@@ -97,8 +97,8 @@ func (s *Service) HasActiveClients() bool {
 	return len(s.renewer.trackedLeases) > 0
 }
 
-// ActiveClients returns the claims that this sidecar maintains for connected clients, sorted by name. It does not
-// contact the cluster.
+// ActiveClients returns the connected clients that hold or wait for something through this sidecar, sorted by resource
+// name. It does not contact the cluster.
 func (s *Service) ActiveClients() []ActiveClient {
 	var clients []ActiveClient
 	for _, l := range s.renewer.leases() {
@@ -118,9 +118,9 @@ func (s *Service) ActiveClients() []ActiveClient {
 	return clients
 }
 
-// newRequestDescriber returns a function that describes a waiting request for ActiveClients. The description is
-// based on out, the result from the start of the wait. It does not need to be updated, because the request
-// completes as soon as its claim changes state.
+// newRequestDescriber returns a function that describes a waiting request for ActiveClients. The description is based
+// on out, the result from the start of the wait. That result never becomes stale, because the request completes as soon
+// as its state changes.
 func (s *Service) newRequestDescriber(c *lease.Command, out TimedResult) func() ActiveClient {
 	k := ActiveClient{c.Kind, c.Name, out.Owner, true,
 		HoldState{ClaimState: out.State, QueuePosition: out.QueuePosition, Token: out.Token, TTL: out.TTL}}
@@ -133,9 +133,9 @@ func (s *Service) newRequestDescriber(c *lease.Command, out TimedResult) func() 
 	}
 }
 
-// LostGrant records that a client of this sidecar lost a lock or leadership that it had through a hold. Not every loss
-// appears in the Raft log: while no leader is reachable, a hold is lost at its safe deadline even though its lease
-// may remain valid for longer.
+// LostGrant records that one of this sidecar's holds lost its lock or leadership. Not every loss appears in the Raft
+// log: while no leader is reachable, a hold is lost at its safe deadline even though its lease may remain valid for
+// longer.
 type LostGrant struct {
 	Space     lease.ResourceKind
 	Name      string

@@ -28,7 +28,7 @@ func (s *Service) IsLeader(election string) (token lease.Token, validFor time.Du
 // called before the command is sent. The caller must call finish once the command has completed or been
 // abandoned.
 //
-// A command that closes a hold leaves the leadership in the cache if this sidecar has another open hold for the
+// As an exception, closing one hold does not invalidate the leadership if this sidecar has another open hold for the
 // same lease.
 func (s *Service) invalidateBeforeSubmit(c *lease.Command, now time.Duration) (finish func()) {
 	if c.Op != lease.OpDisconnect || !s.holds.has(replica.WatchKey{Space: c.Kind, Name: c.Name, Lease: c.Lease}) {
@@ -37,8 +37,8 @@ func (s *Service) invalidateBeforeSubmit(c *lease.Command, now time.Duration) (f
 	return s.cfg.ElectionCache.beginResign(c, s.cfg.BootTime)
 }
 
-// watchLeadership watches a leadership on the Raft leader and invalidates the cached entry when it is over. Only
-// proxies need this; a node with a replica finds out by applying the log.
+// watchLeadership asks the Raft leader to report changes to a candidate's leadership, and invalidates the cached entry
+// when the leadership ends. Only proxies need this; a node with a replica finds out by applying the log.
 func (s *Service) watchLeadership(c candidate, token lease.Token) {
 	cache := s.cfg.ElectionCache
 	if s.cfg.State.HasReplica() || !cache.setWatched(c, token, true) {
@@ -58,8 +58,9 @@ func (s *Service) watchLeadership(c candidate, token lease.Token) {
 	close(watching)
 }
 
-// verifyLeadership queries the Raft leader and reports whether a leadership is still current, invalidating it if not.
-// If no Raft leader responds, the leadership lasts until its safe deadline.
+// verifyLeadership asks the Raft leader whether a candidate still leads its election, and reports the answer. If the
+// candidate does not, the cached entry is invalidated. If no Raft leader responds, the entry stays valid until its safe
+// deadline.
 func (s *Service) verifyLeadership(c candidate, token lease.Token) bool {
 	ctx, cancel := context.WithTimeout(s.ctx, renewTimeout)
 	defer cancel()

@@ -60,11 +60,12 @@ func (s *Service) VerifyLeader(ctx context.Context) error {
 	return err
 }
 
-// BlockingQuery is like Query, but first waits until the queried data has changed at a log index greater than
-// after, or until wait has elapsed. q must select either a single resource or all locks that have values.
+// BlockingQuery is like Query, but first waits for the queried data to change, for at most the given duration. The
+// after parameter is a log index, and only changes at a higher index count. q must select either a single resource or
+// all locks that have values.
 //
-// A linearizable query does not wait if after is beyond the cluster's own index, because such an index must come
-// from a cluster that this one has replaced.
+// A linearizable query returns immediately if that index is higher than the cluster's current one. Such an index must
+// come from an earlier cluster that this one has replaced.
 //
 // The deadline of ctx must be later than wait, to leave time for a Raft election.
 func (s *Service) BlockingQuery(ctx context.Context, q lease.Query, c Consistency, after uint64,

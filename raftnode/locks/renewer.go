@@ -89,7 +89,7 @@ func renewInterval(ttl time.Duration, hold bool) time.Duration {
 // scheduleAfterGrant updates the schedule of a hold that has just been granted. From now on, its lease is renewed at a
 // third of its own TTL.
 //
-// It also schedules a watch on the lease for the renewer's next check. The watch is not started right away
+// It also arranges for the renewer to start watching the lease at its next check. The watch is not started right away
 // because most locks are released before that check and never need one.
 func (r *renewer) scheduleAfterGrant(l *trackedLease, ttl time.Duration) {
 	r.mu.Lock()
@@ -98,7 +98,7 @@ func (r *renewer) scheduleAfterGrant(l *trackedLease, ttl time.Duration) {
 	l.nextRenewalAt, l.startWatchAt = time.Now().Add(l.interval), time.Now()
 }
 
-// cancelScheduledWatch cancels the scheduled watch of a lease that is already being watched.
+// cancelScheduledWatch tells the renewer not to start a watch on the lease, because one is already running.
 func (r *renewer) cancelScheduledWatch(l *trackedLease) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -209,7 +209,7 @@ func renewErrCode(err error) lease.Code {
 // reschedule updates the schedule of the leases in batch after an attempt to renew them. If the attempt failed,
 // they become due again immediately.
 //
-// If it succeeded, each lease whose watch has fired gets a new watch at the next check. No watch is restarted
+// If the attempt succeeded, any watch that has fired is restarted at the renewer's next check. No watch is restarted
 // after a failure, because there may be no Raft leader, and the new watch would then fire immediately.
 func (r *renewer) reschedule(batch []*trackedLease, renewed bool) {
 	r.mu.Lock()

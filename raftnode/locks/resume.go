@@ -7,8 +7,8 @@ import (
 	"github.com/sidelock/sidelock/raftnode/internal/replica"
 )
 
-// Resume reopens holds for locks that the clients' leases still hold, for example after a client has
-// reconnected. It uses a single command for all of them.
+// Resume reopens holds, for example after a client has reconnected. Each lease must still hold its lock. It uses a
+// single command for all of them.
 //
 // Each element of acquires is the command that would be passed to StartHold for that hold. The changed and done
 // callbacks work as in StartHold, and additionally receive the index of the command in acquires.

@@ -26,9 +26,9 @@ type ReplicatedState interface {
 	RequireJoined() error
 	// ClusterID returns the ID of the cluster that this node belongs to. On a proxy, the ID can change.
 	ClusterID() string
-	// Propose sends a command to the Raft leader without retrying and passes the result to p.Done. If the leader
-	// belongs to a different cluster, the command is not sent and the result code is lease.UnknownSession. If Propose
-	// returns an error, nothing was sent and p.Done is not called.
+	// Propose sends a command to the Raft leader without retrying and passes the result to p.OnResult. If the leader
+	// does not belong to the given cluster, the command is not sent and the result code is lease.UnknownSession. If
+	// Propose returns an error, nothing was sent and p.OnResult is not called.
 	Propose(cluster string, p *replica.Proposal, r replica.QueueOptions) error
 	// ReadLinearizable sends a linearizable query to the Raft leader without retrying. The leader verifies its leadership with a
 	// quorum before it responds.

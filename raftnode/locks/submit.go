@@ -49,7 +49,7 @@ type commandSubmission struct {
 	firstAttempt        *firstAttempt // set if the command has already been sent
 }
 
-// setCommandID stores in the command the deduplication ID for its next attempt. If the submission cancels an earlier
+// setCommandID sets the deduplication ID that the command is sent with next. If the submission cancels an earlier
 // command of the same session, setCommandID also stores that command's sequence number.
 func (sub *commandSubmission) setCommandID(id commandID) {
 	sub.command.CommandID, sub.command.CancelSeq = id.CommandID, 0
@@ -58,8 +58,8 @@ func (sub *commandSubmission) setCommandID(id commandID) {
 	}
 }
 
-// submit retries a command until it has a result or ctx is done. It also returns the ID that the command was last
-// sent with, which is zero if the command is known not to have been applied.
+// submit retries a command until it has a result or ctx is done. It also returns the deduplication ID of the last
+// attempt, or the zero ID if the command is known not to have been applied.
 func (s *Service) submit(ctx context.Context, sub commandSubmission) (TimedResult, commandID, error) {
 	c := &sub.command
 	var id commandID
@@ -86,7 +86,7 @@ func (s *Service) submit(ctx context.Context, sub commandSubmission) (TimedResul
 			if !r.maybeApplied {
 				continue
 			}
-			// The command may have been applied while the session was alive.
+			// The outcome is unknown, because an earlier attempt may have been applied before the session expired.
 			return TimedResult{}, id, r.outcomeUnknownError(errors.New("the sidecar's deduplication session expired"))
 		case res.Code == lease.StaleCommand:
 			return TimedResult{}, id, r.outcomeUnknownError(errors.New("the cluster no longer has the result of the command"))
@@ -136,7 +136,8 @@ func (r *retrier) proposeOnce(ctx context.Context, cluster string, c *lease.Comm
 
 func encodeCommand(c *lease.Command) []byte { return lease.AppendMessage(make([]byte, 0, 192), c) }
 
-// proposeWithRetries sends the command to the given cluster, and no other, retrying until it gets a result or has to give up.
+// proposeWithRetries sends the command and retries until it gets a result or has to give up. It never sends the command
+// to a cluster other than the given one.
 func (r *retrier) proposeWithRetries(ctx context.Context, cluster string, c *lease.Command) (lease.Result, error) {
 	s := r.service
 	for {
@@ -199,9 +200,9 @@ func (r *retrier) outcomeUnknownError(err error) error {
 // openSession opens a deduplication session for this sidecar. It returns the session's ID and the ID of the
 // cluster in which it was opened.
 //
-// The request carries a nonce that is reused until a session has been opened, so a retry after a lost response
-// gets the same session. Without the nonce, every lost response would leave an unused session behind, and those
-// could evict the sessions of other sidecars.
+// Every attempt carries the same nonce until one succeeds, so a retry after a lost response gets the same session.
+// Without the nonce, every lost response would leave an unused session behind, and those could evict the sessions of
+// other sidecars.
 func (s *Service) openSession(ctx context.Context) (cluster string, id lease.SessionID, err error) {
 	r := retrier{service: s, retryWhenOverloaded: true}
 	cluster = s.cfg.State.ClusterID()
@@ -254,14 +255,14 @@ func (s *Service) newTimedResult(res lease.Result, sent time.Duration) TimedResu
 // Another lease may hold its locks by now, so they must not be reported to the caller as held. The command is
 // retried instead, which renews the lease.
 //
-// A result does not count as late if its safe deadline had already passed when the command was sent. That
-// happens when a nearly expired explicit lease acquires a lock, and a retry would not help, because an acquire
-// does not renew an explicit lease.
+// A result does not count as late if its safe deadline had already passed when the command was sent. That happens when
+// an explicit lease acquires a lock just before it expires. A retry would not help, because an acquire does not renew
+// an explicit lease.
 func (r *TimedResult) arrivedAfterSafeDeadline() bool {
 	return r.Code == lease.OK && r.State != lease.ClaimWaiting && r.safeDeadline > r.sentAt && r.ValidFor == 0
 }
 
-// ValidForAt returns how long the lease is guaranteed to remain valid as of now, which is in boot time.
+// ValidForAt returns how much longer the lease is guaranteed to remain valid at the given boot clock time.
 func (r *TimedResult) ValidForAt(now time.Duration) time.Duration {
 	if r.safeDeadline == 0 {
 		return r.ValidFor

@@ -12,7 +12,7 @@ import (
 // An address must be known before its process starts and must stay free while the process is down. FreeAddresses lets
 // the kernel choose the port, closes the listener, and gives each address its own IP in 127.0.0.0/8. Outgoing
 // connections never use these IPs as their source, so they cannot take the port in the meantime. On systems that have
-// only 127.0.0.1 they can, in which case the process fails to start and reports the conflict.
+// only 127.0.0.1, an outgoing connection can take the port. The process then fails to start and reports the conflict.
 func FreeAddresses(t testing.TB, count int) []string {
 	t.Helper()
 	subnet := fmt.Sprintf("127.%d.%d.", 1+rand.IntN(254), rand.IntN(256))

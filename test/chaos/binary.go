@@ -86,14 +86,14 @@ func build(dir, target, tags string) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	// Unlike "go build", "go run" keeps the linked program in Go's build cache. Only the first test
-	// package links it, and the others copy it.
+	// Use "go run -exec" to copy the program, because unlike "go build", it keeps the linked program in Go's build
+	// cache. Only the first test package then has to link it.
 	_, err = goCommand("run", "-tags", buildSetting("-tags")+","+tags, "-exec", "'"+self+"' "+copyProgramArg, target, path)
 	return path, err
 }
 
-// copyProgramArg makes a test binary copy a program instead of running tests: "copy-program FROM TO". It
-// stands in for cp, because the default test suite may need nothing but Go on the PATH.
+// copyProgramArg makes a test binary copy a program instead of running tests: "copy-program FROM TO". It replaces cp,
+// because the default test suite must not require any program other than Go.
 const copyProgramArg = "copy-program"
 
 func init() {
@@ -156,8 +156,8 @@ type startRequest struct {
 	done chan<- error
 }
 
-// processStarterLoop starts every process from a single thread that lives as long as the test binary. Linux sends a child
-// its Pdeathsig (see sysProcAttr) when the thread that started it exits.
+// processStarterLoop starts every process from a single thread that lives as long as the test binary. This matters
+// because Linux sends a child its Pdeathsig (see sysProcAttr) as soon as the thread that started the child exits.
 func processStarterLoop() {
 	runtime.LockOSThread()
 	for r := range startRequests {

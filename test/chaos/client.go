@@ -152,7 +152,7 @@ func (a *Response) roundTrip(client *http.Client, req *http.Request) {
 	a.readResponse(resp)
 }
 
-// readResponse reads the entire response into a.
+// readResponse reads all of resp and stores the result in the receiver.
 func (a *Response) readResponse(resp *http.Response) {
 	defer resp.Body.Close()
 	raw, err := io.ReadAll(io.LimitReader(resp.Body, maxResponseBytes))
@@ -198,7 +198,8 @@ func (n *Node) DoAsyncContext(ctx context.Context, method, path string, pairs ..
 	return result
 }
 
-// Want fails the test unless the response has the given status and, if one is given, error code.
+// Want fails the test unless the response has the given status. If an error code is given, the response must have that
+// code too.
 func (a Response) Want(n interface {
 	Helper()
 	Fatalf(string, ...any)

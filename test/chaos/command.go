@@ -23,7 +23,7 @@ func (n *Node) RunWithNodeFlags(name string, more ...string) CommandResult {
 	return n.runProgram(slices.Concat([]string{name}, n.serveArgs()[1:], n.args, more))
 }
 
-// Run runs the program under test with these arguments only.
+// Run runs the program under test with the given arguments, without adding the node's flags.
 func (n *Node) Run(args ...string) CommandResult {
 	n.t.Helper()
 	return n.runProgram(args)

@@ -97,8 +97,8 @@ func RunUnderStrace(t testing.TB, rules []string, args ...string) (calls []strin
 		options = append(options, "-e", r)
 	}
 	cmd := exec.Command("strace", append(append(options, Binary()), args...)...)
-	// With GOMAXPROCS=1, one thread makes nearly all system calls, so strace's per-thread counts are effectively
-	// counts for the whole program.
+	// strace counts system calls per thread. With GOMAXPROCS=1, one thread makes nearly all of them, so a rule for the
+	// nth call effectively applies to the whole program.
 	cmd.Env = []string{"GOMAXPROCS=1", "PATH=" + os.Getenv("PATH"), "HOME=" + filepath.Dir(log)}
 	cmd.SysProcAttr = sysProcAttr()
 	out, err := cmd.CombinedOutput()

@@ -30,8 +30,8 @@ func (g *faultGate) update(change func(*faultGate)) {
 	g.changed = make(chan struct{})
 }
 
-// waitUntilDeliverable blocks until bytes that arrived at receivedAt may be forwarded, to the client if toClient is set and to the
-// server otherwise. It returns false if done is closed first.
+// waitUntilDeliverable blocks until the gate lets through bytes that arrived at receivedAt. toClient gives their
+// direction. It returns false if done is closed first.
 func (g *faultGate) waitUntilDeliverable(receivedAt time.Time, toClient bool, done <-chan struct{}) bool {
 	for {
 		g.mu.Lock()
@@ -117,8 +117,9 @@ func (p *proxyConn) close(reset bool) {
 	}
 }
 
-// connect waits until the link is not cut, dials the target, and sends it prefix, the bytes already read from the
-// client. It waits for the link's delay three times, to simulate the SYN, the SYN-ACK and the first data packet.
+// connect dials the target as soon as the link is not cut. It then forwards prefix, which holds the bytes already read
+// from the client. It waits for the link's delay three times, to simulate the SYN, the SYN-ACK and the first data
+// packet.
 func (p *proxyConn) connect(target string, prefix []byte) bool {
 	for range 3 {
 		if !p.gate.waitUntilDeliverable(time.Now(), false, p.done) {

@@ -69,8 +69,8 @@ func (l *Links) nodeNames() []string {
 	return slices.Clone(l.names)
 }
 
-// addNode puts a proxy in front of a node's peer port and creates the node's links. It sets n.Peer, which the node
-// advertises and other nodes join, to the address of the proxy.
+// addNode puts a proxy in front of a node's peer port and creates the node's links. It sets n.Peer to the proxy's
+// address, so that the node advertises that address and other nodes connect through the proxy.
 func (l *Links) addNode(n *Node) {
 	n.t.Helper()
 	n.proxy = startProxy(n.t, n.Peer, func(c net.Conn) (*faultGate, []byte, error) { return l.identifyLink(c, n.Name) })
@@ -111,12 +111,12 @@ func NewUnstartedWithLinks(t testing.TB, size int, extra ...string) *Cluster {
 	return c
 }
 
-// maxHelloBytes is the maximum size of the JSON object in the first frame of a peer connection, which identifies the
-// dialing node. The frame has a 4-byte length prefix.
+// maxHelloBytes is the maximum size of the first frame of a peer connection. That frame holds a JSON object that
+// identifies the dialing node. The frame has a 4-byte length prefix.
 const maxHelloBytes = 64 << 10
 
-// identifyLink reads the first frame of a connection to the node named to. It returns the gate of the connection's
-// link and the bytes that it consumed.
+// identifyLink determines which link an incoming peer connection belongs to, by reading the dialing node's name from
+// the first frame. It returns the link's gate and the bytes that it read.
 func (l *Links) identifyLink(c net.Conn, to string) (*faultGate, []byte, error) {
 	head := make([]byte, 4)
 	if _, err := io.ReadFull(c, head); err != nil {

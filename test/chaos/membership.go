@@ -28,7 +28,7 @@ func NewEmptyCluster(t testing.TB) *Cluster {
 // cleanup kills the cluster's remaining processes and prints their logs if the test has failed.
 //
 // It must run before the nodes' proxies are closed, or the logs would fill with connection errors. Cleanups run in
-// reverse order, so [Cluster.AddNode] registers this one after it has started the node's proxy.
+// reverse order, so [Cluster.AddNode] registers this cleanup after starting the node's proxy.
 func (c *Cluster) cleanup() {
 	for _, n := range c.Nodes {
 		n.cleanup()
@@ -131,9 +131,9 @@ func copyFiles(from, to string) error {
 	})
 }
 
-// ReassignAddresses replaces the stopped node n with a node that has the same name, data and arguments but new addresses, and
-// returns the replacement without starting it. The replacement has no proxy, even if the cluster uses Links. Do not
-// start n again.
+// ReassignAddresses simulates moving the stopped node n to new addresses. It returns a replacement node with the same
+// name, data and arguments, which it does not start. The replacement has no proxy, even if the cluster uses Links. Do
+// not start n again.
 func (c *Cluster) ReassignAddresses(n *Node) *Node {
 	c.t.Helper()
 	n.requireStopped()

@@ -147,8 +147,8 @@ func (n *Node) Signal(s syscall.Signal) {
 	}
 }
 
-// Kill sends SIGKILL and waits for the process to exit. Connections to the node's peer port are then refused, even if
-// the port belongs to a proxy.
+// Kill sends SIGKILL and waits for the process to exit. If the node has a proxy, Kill also closes the proxy's listener,
+// so that connections to the peer address are refused.
 func (n *Node) Kill() {
 	n.t.Helper()
 	n.Signal(syscall.SIGKILL)

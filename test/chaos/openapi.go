@@ -29,8 +29,8 @@ func (c validatingTransport) RoundTrip(req *http.Request) (*http.Response, error
 	return resp, err
 }
 
-// sharedTransport is used by all tests. It does not use an HTTP proxy. The processes that it connects to may die at
-// any moment.
+// sharedTransport is the HTTP transport of all tests. It connects directly, ignoring any proxy settings in the
+// environment. Its connections can break at any time, because tests kill the servers.
 var sharedTransport = &http.Transport{MaxIdleConnsPerHost: 64}
 
 func newValidatingClient(t testing.TB) *http.Client {

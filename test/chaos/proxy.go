@@ -15,7 +15,8 @@ type proxy struct {
 	address  string
 	listener net.Listener // nil after closeListener
 	target   string
-	// selectGate returns the gate for a connection and any bytes that it consumed to choose the gate.
+	// selectGate chooses the gate for a connection. It also returns any bytes that it had to read from the connection
+	// to decide.
 	selectGate func(net.Conn) (*faultGate, []byte, error)
 
 	mu     sync.Mutex

@@ -61,8 +61,8 @@ type Frame struct {
 	Elections         []api.Election
 }
 
-// Deadline returns the time until which the frame guarantees the lock. It is computed from the time at which the
-// request was sent, so it is safe even if the frame was delayed.
+// Deadline returns the time until which the frame guarantees the lock. The deadline is counted from the time at which
+// the request was sent, so it is safe even if the frame was delayed.
 func (f Frame) Deadline() time.Time {
 	return f.RequestSentAt.Add(time.Duration(f.AtMs+f.ValidFor) * time.Millisecond)
 }

@@ -18,7 +18,8 @@ type Usage struct {
 	Memory    int64         // resident set size in bytes
 }
 
-// clockTicks is USER_HZ, the unit of times in /proc: 100 a second on every architecture of Linux.
+// clockTicks is USER_HZ, the number of ticks per second in the CPU times in /proc. It is 100 on every Linux
+// architecture.
 const clockTicks = 100
 
 // Usage returns the resource usage of a running node.
@@ -47,7 +48,7 @@ func (n *Node) Usage() (u Usage) {
 		Memory: number(24) * int64(os.Getpagesize())}
 }
 
-// ResetPeakMemory resets the value reported by Peak to the node's current memory usage.
+// ResetPeakMemory resets the value reported by PeakMemory to the node's current memory usage.
 func (n *Node) ResetPeakMemory() {
 	n.t.Helper()
 	if err := os.WriteFile(fmt.Sprintf("/proc/%d/clear_refs", n.lastProcess().cmd.Process.Pid), []byte("5"), 0); err != nil {

@@ -37,11 +37,13 @@ func RunOnLeader(ctx context.Context, c *client.Client, job func()) error {
 	return nil
 }
 
-// JobLocker is a gocron.Locker for jobs that start on whole minutes, like those of gocron.CronJob. The minute
-// identifies the round, so a scheduler with a slow clock does not run a job a second time.
+// JobLocker is a gocron.Locker for jobs that start on whole minutes, like those of gocron.CronJob. It uses the current
+// minute as the lock's round, and each round runs only once. A scheduler with a slow clock therefore cannot run a job a
+// second time.
 type JobLocker struct{ Client *client.Client }
 
-// Lock takes the lock of a job, or returns an error if another scheduler runs it or has done it.
+// Lock acquires the lock for a job. It returns an error if another scheduler is running the job or has already run it
+// for this minute.
 func (l JobLocker) Lock(ctx context.Context, job string) (gocron.Lock, error) {
 	minute := time.Now().Round(time.Minute).UTC().Format(time.RFC3339)
 	lock, err := l.Client.TryLock(ctx, "jobs."+job, client.LockOptions{Round: minute})
@@ -53,5 +55,6 @@ func (l JobLocker) Lock(ctx context.Context, job string) (gocron.Lock, error) {
 
 type jobLock struct{ lock *client.Lock }
 
-// Unlock releases the lock, also if ctx has ended. gocron does not tell whether the job succeeded.
+// Unlock releases the lock, even if ctx is done. It cannot report a failed job, because gocron does not pass on the
+// job's result.
 func (l jobLock) Unlock(ctx context.Context) error { return l.lock.ReleaseWithExitCode(ctx, 0) }

@@ -16,8 +16,8 @@ var goTestCommandPattern = regexp.MustCompile("(?:cd ([^ `]+) && )?go test ([^`\
 // testNamePattern matches a test name or a prefix of one.
 var testNamePattern = regexp.MustCompile(`\bTest[A-Z]\w*`)
 
-// checkDocumentedTests reports test names in Markdown pages that do not exist, and commands whose -run, -fuzz or
-// -bench pattern matches no test. Such a command would run nothing and still report success.
+// checkDocumentedTests reports Markdown pages that mention a test that does not exist. It also reports go test commands
+// whose -run, -fuzz or -bench pattern matches no test. Such a command would run nothing and still report success.
 func checkDocumentedTests(t *sourceTree, report reportFunc) {
 	for p, text := range t.textFiles {
 		if !strings.HasSuffix(p, ".md") {
@@ -38,8 +38,8 @@ func checkDocumentedTests(t *sourceTree, report reportFunc) {
 	}
 }
 
-// unmatchedPatterns returns a message for each pattern of a go test command that matches no test when the command is
-// run in dir.
+// unmatchedPatterns checks the test patterns of a go test command that is run in dir. It returns a message for each
+// pattern that matches no test.
 func (t *sourceTree) unmatchedPatterns(dir, command string) (problems []string) {
 	args := splitCommand(command)
 	var packages []string

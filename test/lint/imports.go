@@ -16,14 +16,14 @@ type importRule struct {
 	allowed []string
 }
 
-// layerOrder orders the top-level directories. Non-test code may import only from its own directory
-// and from those that are listed after it.
+// layerOrder orders the top-level directories. Non-test code may import only from its own directory and from
+// directories later in the list.
 var layerOrder = []string{
 	".", "bench", "tools", "test", "cli", "server", "httpapi", "raftnode", "lease", "metrics", "client", "api", "internal",
 }
 
-// allowedImports is the complete import graph, and every package must match an entry. The first match applies. No
-// entry may contradict layers.
+// allowedImports is the complete import graph, and every package must match an entry. The first match applies. No entry
+// may contradict layerOrder.
 var allowedImports = []importRule{
 	{".", []string{"cli", "server", "raftnode", "internal/timerslack"}},
 	{"cli/candidate", []string{"client", "api"}},
@@ -78,7 +78,8 @@ var allowedImports = []importRule{
 		"lease/...", "internal/reload"}},
 }
 
-// allowedThirdParty lists the packages that may import no third-party modules other than the given ones.
+// allowedThirdParty restricts the third-party imports of some packages. Each entry names a package and the only
+// third-party modules that it may import.
 var allowedThirdParty = []importRule{
 	{"lease/...", []string{"github.com/tidwall/btree"}},
 	{"metrics", []string{"github.com/prometheus/client_golang/..."}},

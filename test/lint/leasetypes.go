@@ -29,7 +29,8 @@ func checkLeaseMapOrder(t *sourceTree, report reportFunc) {
 						"range over a map: its order differs between replicas; use an ordered map, or slices.Sorted(maps.Keys(m))")
 				}
 			case *ast.CallExpr:
-				// Parents are visited first, so the argument of slices.Sorted is exempted before it is checked.
+				// A call is visited before its arguments, so the argument of slices.Sorted is marked as exempt here
+				// before the check reaches it.
 				if p, name, ok := f.pkgSelector(n.Fun); ok && p == "slices" && name == "Sorted" && len(n.Args) == 1 {
 					sorted[n.Args[0]] = true
 				}
@@ -151,8 +152,8 @@ func (p *typedPackage) typeCheck(t *sourceTree) {
 	_, p.err = conf.Check(modulePath+"/"+p.dir, t.fset, syntax, p.info)
 }
 
-// inDefaultBuild reports whether a build without custom tags includes the file. A file behind a custom tag may
-// redeclare identifiers.
+// inDefaultBuild reports whether a build without custom tags includes the file. Other files must not be type-checked
+// along with these, because they may redeclare identifiers.
 func (f *goFile) inDefaultBuild() bool {
 	for _, group := range f.ast.Comments {
 		for _, c := range group.List {

@@ -29,7 +29,8 @@ func checkVagueNames(t *sourceTree, report reportFunc) {
 // docs/getting-started/installation.md.
 var publicPackages = []string{"api", "client/..."}
 
-// noCompatibilityNotice must appear in the package comment of every importable package that is not a library.
+// noCompatibilityNotice must appear in the package comment of every importable package that is not listed in
+// publicPackages.
 const noCompatibilityNotice = "not intended for use by other modules, and any release may change it."
 
 func checkCompatibilityNotices(t *sourceTree, report reportFunc) {

@@ -230,8 +230,8 @@ func checkSelectors(m *manifest, _ serverFacts, errorf reportFunc) {
 	}
 }
 
-// checkBootstrap checks that enough pods start in parallel to bootstrap the cluster, and too few to bootstrap two
-// clusters.
+// checkBootstrap checks the number of pods that start in parallel. There must be enough to bootstrap one cluster, but
+// not enough to bootstrap two.
 func checkBootstrap(m *manifest, _ serverFacts, errorf reportFunc) {
 	for _, w := range m.workloads() {
 		size, err := strconv.Atoi(w.flagValue("bootstrap-expect"))
@@ -267,8 +267,8 @@ func checkRollout(m *manifest, _ serverFacts, errorf reportFunc) {
 	}
 }
 
-// minReadySeconds is how long a cluster needs to reassign its roles: 5 seconds until a voter is replaced, plus a
-// margin.
+// minReadySeconds is how long a rolling update must pause after each pod, so that the cluster can reassign its roles.
+// Replacing a voter takes 5 seconds, and the rest is a margin.
 const minReadySeconds = 10
 
 // checkJobIsProxy checks that the sidecar of a job is a proxy, so that it never votes, and that other sidecars are

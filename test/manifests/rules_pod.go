@@ -11,8 +11,8 @@ import (
 	"k8s.io/apimachinery/pkg/api/resource"
 )
 
-// checkNativeSidecar checks that the sidecar starts before the application, which waits for it, and stops after the
-// application.
+// checkNativeSidecar checks that the application starts only after the sidecar has started, and that the sidecar stops
+// only after the application has exited.
 func checkNativeSidecar(w workload, errorf reportFunc) {
 	c := w.sidecar()
 	if c.RestartPolicy == nil || *c.RestartPolicy != corev1.ContainerRestartPolicyAlways || c.StartupProbe == nil {
@@ -87,8 +87,7 @@ func addrPort(addr string) int {
 // until the application has exited.
 const appStopTimeout = 30 * time.Second
 
-// checkGracePeriod checks that the termination grace period covers the application's default time plus the sidecar's
-// entire shutdown.
+// checkGracePeriod checks that the termination grace period covers appStopTimeout plus the sidecar's entire shutdown.
 func checkGracePeriod(m *manifest, f serverFacts, errorf reportFunc) {
 	for _, w := range m.workloads() {
 		drain := f.drainTimeout

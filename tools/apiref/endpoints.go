@@ -5,7 +5,7 @@ import (
 	"strings"
 )
 
-// section is a tag with its endpoints.
+// section is one section of the page: an OpenAPI tag and the endpoints that have it.
 type section struct {
 	name, description string
 	endpoints         []endpoint
@@ -49,8 +49,9 @@ func groupByTag(root *node) (sections []*section) {
 	return sections
 }
 
-// describePermission returns the verbs of which an API key must have one. The empty security requirement stands for
-// a sidecar without an auth file, which the introduction explains.
+// describePermission describes the permissions that an API key needs for an operation, or returns "None". It skips the
+// empty security requirement, which stands for a sidecar without an auth file and is explained in the page's
+// introduction.
 func describePermission(op *node) string {
 	var verbs []string
 	for _, requirement := range op.require("security").childNodes() {
@@ -96,7 +97,8 @@ func yesNo(b bool) string {
 	return "No"
 }
 
-// writeRequestBody lists the fields of the body with the endpoint, because most parameters are sent there.
+// writeRequestBody writes the media types, fields and examples of a request body. The fields are listed in the
+// endpoint's own section rather than linked, because most parameters are sent in the body.
 func (p *page) writeRequestBody(content *node) {
 	p.block("**Request body**")
 	p.paragraph(describeContent(content) + ".")
@@ -130,7 +132,8 @@ func describeContent(content *node) string {
 	}), ", or ")
 }
 
-// writeExamples writes the examples of a body. Named examples are the consecutive lines of a stream.
+// writeExamples writes the examples of a body. Named examples are written together in one block, because they represent
+// consecutive lines of a stream.
 func (p *page) writeExamples(title string, content *node) {
 	for _, media := range content.childNodes() {
 		if example := media.get("example"); example != nil {
@@ -150,7 +153,8 @@ func (p *page) writeExamples(title string, content *node) {
 	}
 }
 
-// writeResponses writes the responses of an endpoint. Shared responses are errors, and link to the section on errors.
+// writeResponses writes the responses of an endpoint. Responses that several endpoints share are all errors, and are
+// written as links to the section on errors.
 func (p *page) writeResponses(responses *node) {
 	var rows [][]string
 	var common, headers []string

@@ -9,8 +9,8 @@ import (
 
 const problemMediaType = "application/problem+json"
 
-// narrowedProblemProperties returns the properties with which an error response narrows the Problem schema. It returns nil if
-// the body is not a problem document.
+// narrowedProblemProperties returns the part of an error response's schema that restricts the generic Problem schema to
+// a specific code and status. It returns nil if the body is not a problem document.
 func narrowedProblemProperties(response *node) *node {
 	schema := response.get("content", problemMediaType, "schema")
 	if schema == nil {

@@ -60,7 +60,8 @@ func (s *spec) newNode(y *yaml.Node, key, path string) *node {
 	return n
 }
 
-// err returns the failures so far, and one more for each part of the document that has not been read.
+// err returns all recorded failures as one error. It first records a failure for each part of the document that the
+// generator has not read.
 func (s *spec) err() error {
 	s.root.reportUnreadParts()
 	return errors.Join(s.errs...)

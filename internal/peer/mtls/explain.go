@@ -43,7 +43,8 @@ func (s *tlsState) explainHandshakeError(addr string, err error) error {
 		remote, expected = "peer "+addr, "sidelock peer port"
 	}
 	if e, ok := errors.AsType[*tls.CertificateVerificationError](err); ok {
-		// crypto/tls verifies the chain first, but verifyPeerChain has better messages.
+		// crypto/tls rejected the certificate chain. Verify it again with verifyPeerChain, which explains the cause
+		// better.
 		if r := s.verifyPeerChain(e.UnverifiedCertificates); r != nil {
 			err = r
 		}

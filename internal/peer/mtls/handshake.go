@@ -11,8 +11,9 @@ import (
 	"github.com/sidelock/sidelock/internal/peer"
 )
 
-// alpnProtocol is negotiated in the handshake. It lets a peer port reject connections that are meant for other
-// services with the same certificates, and lets a dialer recognize the ports of such services.
+// alpnProtocol is the application protocol that peers negotiate in the TLS handshake. Other services may use the same
+// certificates as sidelock. The protocol name lets the peer port reject their clients, and lets a dialer notice that it
+// has reached one of them.
 const alpnProtocol = "sidelock/1"
 
 // buildTLSConfigs builds the client and server TLS configurations. It must be called after all other fields of s are
@@ -28,7 +29,7 @@ func (s *tlsState) buildTLSConfigs() {
 		ClientCAs:        s.rootCAs,
 		Time:             s.now,
 		VerifyConnection: s.verifyConnection,
-		// A resumed session could use a certificate that was verified with older credentials.
+		// Disable session resumption, which would skip checking the peer's certificate against the current credentials.
 		SessionTicketsDisabled: true,
 	}
 	s.clientConfig = &tls.Config{

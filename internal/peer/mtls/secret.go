@@ -77,7 +77,7 @@ func parseSecrets(content string) ([]string, error) {
 		return nil, errors.New("it contains no secret, only comments or blank lines; " + generateSecretHint)
 	}
 	if len(secrets) > MaxSecrets {
-		return nil, fmt.Errorf("it has %d secrets, at most %d are allowed. "+
+		return nil, fmt.Errorf("it has %d secrets, but at most %d are allowed. "+
 			"To fix: remove the old secrets that no longer come first in any node's file", len(secrets),
 			MaxSecrets)
 	}
@@ -90,7 +90,7 @@ func isNonPrintableASCII(r rune) bool {
 
 // DescribeWeakSecret describes an obvious weakness of a secret or API key, or returns "" if it finds none. A secret
 // must be random, because an attacker who can reach the peer port can test guesses offline against this node's
-// certificate. Weakness cannot prove randomness, but it catches typical hand-typed secrets.
+// certificate. The check cannot prove that a secret is random, but it catches typical hand-typed secrets.
 func DescribeWeakSecret(s string) string {
 	distinct := map[byte]bool{}
 	sequential := 0

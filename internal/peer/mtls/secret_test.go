@@ -53,7 +53,7 @@ func TestFromSecret_InvalidSecret_IsRejectedWithHint(t *testing.T) {
 		"another script":           {strings.Repeat("Schlüssel", 4), "not printable ASCII"},
 		"byte order mark":          {"\uFEFF" + oldSecret, "not printable ASCII"},
 		"a private key":            {"-----BEGIN PRIVATE KEY-----\n" + oldSecret, "PEM"},
-		"too many":                 {many, "9 secrets, at most 8"},
+		"too many":                 {many, "9 secrets, but at most 8"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			file := filepath.Join(t.TempDir(), "s")

@@ -71,7 +71,8 @@ func (s *tlsState) explainX509Error(leaf *x509.Certificate, err error) string {
 	invalid, isInvalid := errors.AsType[x509.CertificateInvalidError](err)
 	_, unknown := errors.AsType[x509.UnknownAuthorityError](err)
 	switch {
-	// If one side uses a secret and the other uses certificates, report only that.
+	// If one side uses a shared secret and the other uses certificate files, report that mismatch instead of the x509
+	// error that it causes.
 	case s.secretFingerprints != nil && !isSecretDerived(leaf):
 		return fmt.Sprintf("(issuer %s) is not derived from a secret, but this node uses one. To fix: %s", quoteUntrusted(leaf.Issuer.String()),
 			s.securityMismatchHint())

@@ -62,12 +62,12 @@ func parseHeader(b []byte) (h batchHeader, err error) {
 	return h, err
 }
 
-// sizeOnDisk returns the bytes that the batch takes in its segment.
+// sizeOnDisk returns the number of bytes that the batch occupies in its segment.
 func (h batchHeader) sizeOnDisk() int64 { return alignToSector(batchHeaderBytes + int64(h.EntryBytes)) }
 
 func alignToSector(n int64) int64 { return (n + sectorSize - 1) / sectorSize * sectorSize }
 
-// batchSize returns the bytes that a batch with these entries takes in its segment.
+// batchSize returns the number of bytes that a batch with these entries occupies in its segment.
 func batchSize(entries []*raft.Log) int64 {
 	size := batchHeaderBytes
 	for _, e := range entries {
@@ -76,8 +76,8 @@ func batchSize(entries []*raft.Log) int64 {
 	return alignToSector(int64(size))
 }
 
-// encodeBatch encodes a batch into b, replacing its content. It also returns h with the fields that describe the
-// entries filled in.
+// encodeBatch encodes a batch, reusing b as the buffer. It returns the encoded batch and the completed header, which is
+// h plus the fields that describe the entries.
 func encodeBatch(b []byte, h batchHeader, entries []*raft.Log) ([]byte, batchHeader) {
 	b = append(b[:0], make([]byte, batchHeaderBytes)...)
 	for _, e := range entries {

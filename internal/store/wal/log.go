@@ -140,7 +140,7 @@ func (l *Log) GetLog(index uint64, out *raft.Log) error {
 	var e raft.Log
 	err := parseEntry(b, &e)
 	if err == nil && e.Index != index {
-		err = fmt.Errorf("found entry %d in its position", e.Index)
+		err = fmt.Errorf("entry %d is stored where this entry should be", e.Index)
 	}
 	if err != nil {
 		return &CorruptError{File: segmentName(p.segment), Index: index, Err: err}
@@ -268,8 +268,9 @@ func (l *Log) deleteEntries(min, max uint64) error {
 	return nil
 }
 
-// removeUnusedSegments deletes the segment files that precede the log's first entry. It does not sync the directory: if
-// a crash brings a file back, that is harmless, because the caller has a snapshot that covers its entries.
+// removeUnusedSegments deletes the segment files that precede the log's first entry. It does not sync the directory, so
+// a deleted file may reappear after a crash. That is harmless, because the caller has a snapshot that covers the file's
+// entries.
 func (l *Log) removeUnusedSegments() error {
 	l.removeMu.Lock()
 	defer l.removeMu.Unlock()

@@ -22,8 +22,8 @@ func segmentName(number uint64) string { return fmt.Sprintf("%010d%s", number, s
 // ErrNoLog is returned by Open if the directory has no segment.
 var ErrNoLog = errors.New("the directory contains no log segments")
 
-// Create creates a log in an empty directory. A crash leaves either a complete log or none. owner must be a number
-// that no other log has.
+// Create creates a log in an empty directory. A crash leaves either a complete log or none. The owner argument
+// identifies the log and must differ from that of every other log.
 func Create(dir Dir, owner uint64) error { return create(dir, owner, segmentBytes) }
 
 func create(dir Dir, owner uint64, size int64) error {
@@ -83,7 +83,7 @@ func (l *Log) listSegments() (numbers []uint64, err error) {
 	return numbers[first:], nil
 }
 
-// loadSegment reads and indexes a segment. following holds the numbers of the segments after it.
+// loadSegment reads and indexes a segment. The second argument lists the numbers of all later segments.
 func (l *Log) loadSegment(number uint64, following []uint64) error {
 	s, err := l.openSegment(number)
 	if err != nil {
@@ -125,10 +125,9 @@ func (l *Log) readWholeSegment(s *segment) ([]byte, error) {
 	return buf, err
 }
 
-// removeUnusedNextSegment handles segments that follow s although s has no marker that announces them. That is
-// legitimate only after a crash during rotateSegment, which leaves a single following segment without entries.
-// removeUnusedNextSegment removes such a segment. In any other case, s has lost its last batches, and it returns a
-// CorruptError.
+// removeUnusedNextSegment is called when s is not sealed, yet later segments exist. A crash during rotateSegment can
+// cause this, by leaving one new segment without entries. In that case, the new segment is removed. In any other case,
+// s has lost its last batches, and the result is a CorruptError.
 func (l *Log) removeUnusedNextSegment(s *segment, following []uint64) error {
 	next, err := l.openSegment(following[0])
 	if err != nil {
@@ -159,7 +158,7 @@ func (l *Log) scanBatches(s *segment, buf []byte) (full bool, err error) {
 			err = l.checkHeader(h)
 		}
 		if err == nil && h.sizeOnDisk() > int64(len(b)) {
-			err = errors.New("it extends past the end of the file")
+			err = errors.New("the batch extends past the end of the file")
 		}
 		if err != nil {
 			return false, s.corruptBatchError(err)
@@ -184,18 +183,18 @@ func (s *segment) corruptBatchError(err error) error {
 	return &CorruptError{File: s.name(), Err: fmt.Errorf("invalid batch at offset %d: %w", s.endOffset, err)}
 }
 
-// checkHeader verifies that a batch is the next one of this log.
+// checkHeader verifies that a batch belongs to this log and has the next sequence number.
 func (l *Log) checkHeader(h batchHeader) error {
 	switch {
 	case h.OwnerID != l.ownerID:
-		return errors.New("it belongs to another node's log")
+		return errors.New("the batch belongs to another node's log")
 	case l.nextSeq != 0 && h.Seq != l.nextSeq:
-		return fmt.Errorf("it has sequence number %d, expected %d", h.Seq, l.nextSeq)
+		return fmt.Errorf("the batch has sequence number %d, expected %d", h.Seq, l.nextSeq)
 	}
 	return nil
 }
 
-// checkEntries verifies the entries of a batch, and that they continue the log.
+// checkEntries verifies that the entries of a batch are intact and directly follow the log's last entry.
 func (l *Log) checkEntries(s *segment, h batchHeader, batch []byte) error {
 	var entries []*raft.Log
 	for rest := batch[batchHeaderBytes : batchHeaderBytes+h.EntryBytes]; len(rest) > 0; {
@@ -215,12 +214,12 @@ func (l *Log) checkEntries(s *segment, h batchHeader, batch []byte) error {
 	return nil
 }
 
-// checkNoLaterBatch returns an error if b, the rest of the segment after a missing or torn batch, contains another
-// batch. A power failure can damage only the last batch, so a later one proves that durable data was lost.
+// checkNoLaterBatch returns an error if another batch follows a missing or torn one. b is the rest of the segment. A
+// power failure can damage only the last batch, so a later one proves that durable data was lost.
 func (l *Log) checkNoLaterBatch(s *segment, b []byte) error {
 	for ; len(b) > 0; b = b[sectorSize:] {
 		if h, err := parseHeader(b); err == nil && h.OwnerID == l.ownerID {
-			return s.corruptBatchError(errors.New("it is missing or incomplete, but later batches exist"))
+			return s.corruptBatchError(errors.New("the batch is missing or incomplete, but later batches exist"))
 		}
 	}
 	return nil

@@ -91,9 +91,9 @@ func (l *Log) addBatchToIndex(s *segment, h batchHeader, b []byte) {
 	l.bootCount, l.nextSeq = h.BootCount, h.Seq+1
 }
 
-// createSegment creates a segment whose first batch is a marker with the header h. The file is large enough for a
-// further batch of the given size and for the marker that seals the segment. It is renamed into place once its
-// content is durable.
+// createSegment creates a segment that starts with a marker whose header is h. The file also has room for one batch of
+// the given size and for the final marker that seals the segment. The file is renamed into place once its content is
+// durable.
 func (l *Log) createSegment(number uint64, size int64, h batchHeader) (*segment, error) {
 	f, err := l.dir.Create(tempSegmentName)
 	if err != nil {

@@ -51,7 +51,8 @@ type Step struct {
 	Demote  string   // voter to demote
 	Remove  []string // non-voters to remove
 	Add     string   // proxy to add as a non-voter
-	// TransferLeadership asks the leader to transfer leadership to another voter, so that it can be demoted.
+	// TransferLeadership means that the leader itself should be demoted, and must first hand leadership to another
+	// voter.
 	TransferLeadership bool
 }
 
@@ -170,9 +171,9 @@ func (g clusterState) pickVoterToDemote(proxies []Proxy) (id string, transfer bo
 	return "", false
 }
 
-// canDemote reports whether the cluster can continue without the voter m. The remaining voters must include a
-// healthy quorum and at least one voter that is staying. If m is leaving, another healthy voter that is also
-// leaving is enough, so that all voters but the last can leave together.
+// canDemote reports whether the cluster can continue without the voter m. The remaining voters must include a healthy
+// quorum and at least one voter that is staying. If m is leaving, the second condition is relaxed: any other healthy
+// voter is enough, even one that is also leaving. This lets all voters but the last leave together.
 func (g clusterState) canDemote(m Member) bool {
 	rest := g.countMembers(func(o Member) bool {
 		return o.ID != m.ID && (isEligibleVoter(o) || m.Leaving && o.Voter && o.Healthy)
@@ -193,9 +194,9 @@ func (g clusterState) replacementPending(proxies []Proxy) bool {
 
 // shouldDemoteWithoutReplacement reports whether the dead voter m should be demoted even though no other member can replace it.
 //
-// This applies only to voters that have been dead for longer than their removal timeout. Demoting all of those
-// must either let the cluster tolerate more failures, or allow a healthy voter to leave. While a healthy voter
-// is waiting to leave, a failed voter with an ephemeral disk qualifies without the timeout.
+// The voter must have been dead for longer than its removal timeout. In addition, demoting all such voters must either
+// increase the number of failures that the cluster tolerates or allow a healthy voter to leave. While a healthy voter
+// is waiting to leave, the timeout is waived for failed voters with an ephemeral disk.
 func (g clusterState) shouldDemoteWithoutReplacement(m Member) bool {
 	leaves := g.countMembers(func(v Member) bool { return v.Voter && v.Healthy && v.Leaving }) > 0
 	longDead := func(v Member) bool {
@@ -208,8 +209,8 @@ func (g clusterState) shouldDemoteWithoutReplacement(m Member) bool {
 	return (leaves || without/2 < g.countVoters()/2) && hasQuorum(g.countHealthyVoters(), without)
 }
 
-// pickSurplusVoter returns the least preferred eligible voter other than the leader. If the leader is the only voter with
-// an ephemeral disk, it requests a leadership transfer instead.
+// pickSurplusVoter returns the least preferred eligible voter other than the leader. If the leader is the only voter
+// with an ephemeral disk, the leader should be demoted instead, so the result asks for a leadership transfer.
 func (g clusterState) pickSurplusVoter() (id string, transfer bool) {
 	var worst Member
 	for _, m := range g.members {
@@ -223,9 +224,9 @@ func (g clusterState) pickSurplusVoter() (id string, transfer bool) {
 	return worst.ID, false
 }
 
-// removeTimeout returns how long the cluster waits for an unreachable member before removing it. The timeout is
-// shorter for a member with an ephemeral disk, which has no data to come back with. It is also shorter for a
-// member that can still connect to the leader, which can keep serving as a proxy.
+// removeTimeout returns how long the cluster waits for an unreachable member before removing it. The timeout is shorter
+// for a member with an ephemeral disk, which has no data to come back with. It is also shorter for a member that can
+// still connect to the leader, because that member can keep serving as a proxy after its removal.
 func (g clusterState) removeTimeout(m Member) time.Duration {
 	if m.Ephemeral || m.Connected {
 		return g.cfg.EphemeralRemoveTimeout

@@ -42,7 +42,7 @@ func ComputeUpgradeProgress(current uint32, supported map[string]uint32, prev Fe
 	return u
 }
 
-// RemainingDelay returns how much longer the cluster waits once all nodes support the level.
+// RemainingDelay returns how much longer all nodes must support the next feature level before the cluster enables it.
 func (u FeatureLevelUpgrade) RemainingDelay() time.Duration {
 	return max(0, featureLevelUpgradeDelay-u.SupportedFor)
 }

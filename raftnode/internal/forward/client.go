@@ -106,8 +106,8 @@ func (c *Client) LeaderChanged() <-chan struct{} { return c.cfg.Peers.LeaderChan
 // PingNow sends this node's state to the leader without waiting for the next ping interval.
 func (c *Client) PingNow() { c.pingTrigger.Notify() }
 
-// Run maintains a connection to the leader, whenever that is another node, until ctx is done. It closes the
-// connection to a former leader so that pending requests are retried on the new one.
+// Run maintains a connection to the Raft leader until ctx is done. No connection is needed while this node is the
+// leader. It closes the connection to a former leader so that pending requests are retried on the new one.
 func (c *Client) Run(ctx context.Context) {
 	defer c.supersededConns.Wait()
 	defer c.closeConn()
@@ -229,8 +229,9 @@ func (c *Client) shouldRelay(leader string, err error) bool {
 	return time.Since(c.unreachableSince) >= c.cfg.PeerPort.WithRTTAllowance(relayDelay)
 }
 
-// RecordRejection records and logs why the given node, usually the leader, rejects this node. If the node was merely
-// unreachable, it only logs a debug message.
+// RecordRejection handles a failed connection to the given node, usually the leader. If that node rejected this one,
+// RecordRejection logs the reason and stores it for RejectionReason. If the node was merely unreachable, it only logs a
+// debug message.
 func (c *Client) RecordRejection(id string, err error) {
 	helloErr, ok := errors.AsType[*peer.HelloError](err)
 	if !ok || helloErr.Code == peer.CodeWrongTargetNode || helloErr.Code == peer.CodeUnavailable ||

@@ -56,9 +56,9 @@ func (c *Conn) readLoop() {
 	}
 }
 
-// close closes the connection and fails all pending requests with an error that wraps errConnLost. That error
-// includes the text of err but deliberately does not wrap it. err might match ErrNotApplied, which would be
-// wrong for these requests: they were already sent and may have been applied.
+// close closes the connection and fails all pending requests with an error that wraps errConnLost. The cause, err, is
+// included as text only and is deliberately not wrapped. The cause might match ErrNotApplied, but the pending requests
+// were already sent and may have been applied.
 func (c *Conn) close(err error) {
 	c.writer.closeWithError(err)
 	c.mu.Lock()
@@ -86,7 +86,7 @@ func (c *Conn) isBroken() bool {
 	return c.err != nil
 }
 
-// send sends a request and returns its ID. If it returns an error, nothing was sent and done is not called.
+// send sends a request and returns its ID. If it returns an error, nothing was sent and the callback is not called.
 func (c *Conn) send(kind byte, payload []byte, done func(payload []byte, err error)) (uint64, error) {
 	c.mu.Lock()
 	if c.err != nil {
@@ -137,8 +137,8 @@ func (c *Conn) roundTrip(ctx context.Context, kind byte, request []byte) ([]byte
 	}
 }
 
-// Propose sends a command without waiting; p.Done receives the result. If Propose returns an error, nothing was sent
-// and p.Done is not called. After the call, p can no longer be canceled.
+// Propose sends a command without waiting; p.OnResult receives the result. If Propose returns an error, nothing was
+// sent and p.OnResult is not called. After the call, p can no longer be canceled.
 func (c *Conn) Propose(p *replica.Proposal) error {
 	if c.RelayID != "" {
 		c.client.cfg.OnRelayed()

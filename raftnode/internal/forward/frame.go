@@ -187,7 +187,8 @@ func readFrame(in *bufio.Reader) (id uint64, kind byte, payload []byte, err erro
 	return binary.BigEndian.Uint64(head[4:]), head[12], payload, err
 }
 
-// toJSON encodes a request that has only strings and numbers, so it cannot fail.
+// toJSON encodes a message as JSON. It returns no error, because messages consist only of values that can always be
+// encoded.
 func toJSON(v any) []byte {
 	b, _ := json.Marshal(v)
 	return b

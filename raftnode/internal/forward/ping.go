@@ -48,8 +48,9 @@ func (c *Client) buildPing() (p ping) {
 
 // pong is the leader's response to a ping.
 type pong struct {
-	// AppliedIndex is the leader's applied index, from which a follower learns how far behind it is. AppendEntries
-	// cannot tell it that, because the commit index in those requests is capped at the last entry sent.
+	// AppliedIndex is the leader's applied index, from which a follower learns how far behind it is. A follower cannot
+	// learn this from AppendEntries requests, because the commit index in those requests is capped at the last entry
+	// sent.
 	AppliedIndex       uint64             `json:"applied"`
 	SinceQuorumContact time.Duration      `json:"since_quorum"` // time since a quorum was last known to follow the leader
 	Nodes              []nodeUpdate       `json:"nodes"`
@@ -77,8 +78,8 @@ func (c *serverConn) handlePing(payload []byte) ([]byte, error) {
 	if code, reason := c.AdmitPeer(h); code != "" { // the feature level has been raised since the node connected
 		c.writer.closeWithError(errors.New(reason))
 	}
-	// Only the last voter, which dissolves the cluster as it leaves, announces the dissolution. Any other node that
-	// considers the cluster dissolved may be mistaken.
+	// Announce that the cluster is dissolved only if this node dissolved it, by leaving as the last voter. Any other
+	// node may be mistaken about the dissolution.
 	switch dissolved := table.RecordIncomingPing(h, p.Leaving, p.LogPosition, p.NodeStatus) && table.Self.Leaving.Load(); {
 	case dissolved && table.Self.Meta.Ephemeral:
 		return toJSON(pong{DissolvedClusterID: table.Self.ClusterID()}), nil
@@ -117,8 +118,8 @@ func (c *serverConn) handlePing(payload []byte) ([]byte, error) {
 // A member whose state is unchanged slows down to IdlePingInterval, because every ping wakes up two machines. It
 // returns to PingInterval when the leader reports an update. PingNow triggers a ping immediately.
 //
-// A member does not slow down while clients hold locks through it. If its machine is paused and resumed, it only
-// notices the lost connection at the next ping, and those clients need to know quickly.
+// A member does not slow down while clients hold locks through it. After its machine is paused and resumed, the member
+// notices a lost connection only at its next ping. The clients must learn quickly that their locks are at risk.
 func (c *Conn) pingLoop() {
 	client := c.client
 	updates, last := c.watchClusterUpdates(), ping{}
@@ -153,8 +154,8 @@ func (c *Conn) pingLoop() {
 	}
 }
 
-// watchClusterUpdates returns a channel that is closed when the leader has a new cluster view, or when another node connects
-// to it or disconnects.
+// watchClusterUpdates returns a channel that is closed when the leader has a new cluster view, or when another node
+// connects to the leader or disconnects from it.
 func (c *Conn) watchClusterUpdates() <-chan struct{} {
 	changed := make(chan struct{})
 	c.send(frameAwaitUpdate, nil, func(_ []byte, err error) {

@@ -84,8 +84,8 @@ func (c *Client) testRoute(ctx context.Context, conn net.Conn) error {
 	return conn.SetDeadline(time.Time{})
 }
 
-// switchToBetterRoute looks for a better route to the leader while current is in use. It prefers the direct route, and tries a
-// relay if the direct route fails its test. It returns the connection to use from now on.
+// switchToBetterRoute looks for a better route to the leader while the current connection stays in use. It prefers the
+// direct route, and tries a relay if the direct route fails its test. It returns the connection to use from now on.
 func (c *Client) switchToBetterRoute(ctx context.Context, current *Conn) *Conn {
 	leaderCtx, cancel := c.cancelOnLeaderChange(ctx, current.leaderID)
 	defer cancel()

@@ -141,8 +141,8 @@ const (
 	newClusterPeriod    = time.Hour       // after bootstrap, holders of older locks may still be running
 )
 
-// remountAdvice describes how to get back data that only appears to be lost: an empty data directory may be the mount
-// point of an unmounted disk.
+// remountAdvice returns advice for members that seem to have lost their data. Their data directory may be empty only
+// because its disk is not mounted.
 func remountAdvice(lost []string) string {
 	return "is the data disk mounted on " + joinNames(lost) + "? If not, stop the node, mount the disk, and restart the " +
 		"node; no data will be lost"

@@ -137,9 +137,8 @@ func (s *memberSummary) describeProblems(leader string, justStarted bool) []stri
 	return causes
 }
 
-// credentialAdvice tells the operator which nodes have the wrong peer secret or CA. It sorts the members that
-// this node does not trust by the issuer of their certificates, and assumes that a quorum of voters with the
-// same issuer has the right one. It returns "" if this node trusts all members.
+// credentialAdvice tells the operator which nodes have the wrong peer secret or CA. If a quorum of voters shares the
+// same secret or CA, it assumes that theirs is the right one. It returns "" if this node trusts all members.
 func (s *memberSummary) credentialAdvice() string {
 	var untrusted []string
 	byIssuer := map[string][]string{} // voters by issuer
@@ -312,7 +311,7 @@ func formatCount(n int, noun string) string {
 	return fmt.Sprintf("%d %ss", n, noun)
 }
 
-// namesAreRunningPhrase returns a phrase such as "a is running" or "a and b are running".
+// namesAreRunningPhrase returns a phrase such as "node1 is running" or "node1 and node2 are running".
 func namesAreRunningPhrase(names []string) string {
 	if len(names) == 1 {
 		return names[0] + " is running"
@@ -320,7 +319,7 @@ func namesAreRunningPhrase(names []string) string {
 	return joinNames(names) + " are running"
 }
 
-// namesHavePhrase returns a phrase such as "a has" or "a and b have".
+// namesHavePhrase returns a phrase such as "node1 has" or "node1 and node2 have".
 func namesHavePhrase(names []string) string {
 	if len(names) == 1 {
 		return names[0] + " has"

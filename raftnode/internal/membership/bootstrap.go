@@ -50,9 +50,8 @@ func (s bootstrapStore) SavePromise(p bootstrap.Promise, members map[string]boot
 // SaveJoined writes the initial Raft configuration, which is identical on all initial voters. Node IDs serve as
 // Raft addresses, so a node can change its address without a membership change.
 //
-// It does the work of raft.BootstrapCluster, which is not used because it cannot be retried after a crash
-// between its two writes. Repeating the writes here is safe, because this node has not started Raft yet and so
-// has not voted.
+// It replaces raft.BootstrapCluster, which cannot be retried after a crash between its two writes. Repeating the writes
+// here is safe, because this node has not started Raft yet and so has not voted.
 func (s bootstrapStore) SaveJoined(p bootstrap.Promise) error {
 	logs, stable, _ := s.Dir.RaftStores()
 	last, err := logs.LastIndex()
@@ -61,7 +60,8 @@ func (s bootstrapStore) SaveJoined(p bootstrap.Promise) error {
 	}
 	first := initialConfiguration(p)
 	if last == 0 && replica.ContainsServer(first, raft.ServerID(s.Self.ID)) {
-		// A node that previously belonged to a cluster but has no log keeps its higher term.
+		// Set the term to 1 only if none is stored. A node that was in another cluster may have a higher term, which
+		// must not decrease.
 		if term, err := stable.GetUint64([]byte(raftTermKey)); err != nil || term == 0 {
 			if err := errors.Join(err, stable.SetUint64([]byte(raftTermKey), 1)); err != nil {
 				return fmt.Errorf("write initial Raft term: %w", err)

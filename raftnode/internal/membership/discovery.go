@@ -30,10 +30,10 @@ const (
 
 // discovery probes other nodes to find the Raft leader, members whose address has changed, and other clusters.
 //
-// It runs a round of probes once per DiscoveryInterval and after every failed dial. While no leader is known, it
-// uses leaderlessDiscoveryInterval instead. Members and recently joined nodes use fastDiscoveryInterval. Their
-// frequent probes tell newly started nodes about this cluster before those nodes bootstrap a second one (see
-// package bootstrap).
+// It runs a round of probes once per DiscoveryInterval and after every failed dial. While no leader is known, the
+// interval is leaderlessDiscoveryInterval instead. Otherwise, members and recently joined nodes use
+// fastDiscoveryInterval. Their frequent probes tell newly started nodes about this cluster before those nodes bootstrap
+// a second one (see package bootstrap).
 //
 // All fields except dialFailed and inboundProbes are owned by the run goroutine.
 type discovery struct {
@@ -204,13 +204,13 @@ func (d *discovery) recordProbeResponse(a probe.Result) {
 	}
 }
 
-// OnDialError is called when a dial to a peer has failed. It schedules a round of probes, because the peer may
-// have a new address. If the peer has permanently rejected this node, it stops the node instead.
+// OnDialError is called when a dial to a peer has failed. It schedules a round of probes, because the peer may have a
+// new address. If the peer has permanently rejected this node, OnDialError stops this node instead.
 //
-// A peer may also reject this node because of a duplicate node ID or a different cluster name. Such a rejection
-// is recorded for the health report only while no leader is known. In that situation the leader itself may be
-// the duplicate, so no rejection would ever come from it. While a leader is known, only the leader's response
-// counts, because other peers also reject a node for up to 3 seconds after it restarts from a power failure.
+// A peer may also reject this node because of a duplicate node ID or a different cluster name. OnDialError records such
+// a rejection for the health report only while no leader is known. The missing leader may be the very node with the
+// duplicate ID, so only other peers can report the problem. While a leader is known, rejections by other peers are
+// ignored. They also occur for up to 3 seconds after this node restarts from a power failure.
 func (g *Manager) OnDialError(id string, err error) {
 	if g.stopIfRolledBack(err) {
 		return

@@ -78,11 +78,12 @@ func (r *reconciler) initialStatus(id string) peers.HealthStatus {
 	return v.HealthOf(id)
 }
 
-// updateHealth updates h from the member's latest reported state. end is the end of the leader's log.
+// updateHealth updates h from the member's latest reported state. The end argument is the position of the leader's last
+// log entry.
 //
-// A member is not blamed for time during which the leader could not observe it. Its lag and its time without
-// contact are therefore counted from when this leader first saw it, or from this process's last pause if that is
-// later.
+// Time during which the leader could not observe a member does not count against that member. Lag and time without
+// contact are measured from when this leader first saw the member. If the leader's process has been paused since then,
+// they are measured from that pause.
 func (r *reconciler) updateHealth(id string, h *memberHealth, end peer.LogPosition, now time.Time) {
 	if id == r.Self.ID {
 		h.status, h.healthySince, h.lastProgress = peers.Healthy, conditionStartTime(h.healthySince, now, true), now
@@ -152,7 +153,7 @@ func (r *reconciler) logStatusChange(id string, v peers.HealthStatus) {
 	}
 }
 
-// maxLag returns the maximum age of an entry that a healthy member may be missing.
+// maxLag returns how far, in time, a member may lag behind the leader's log and still count as healthy.
 func (r *reconciler) maxLag() time.Duration { return max(maxLag, 3*r.Timing.ElectionTimeout) }
 
 // sampleLog records the current end of the leader's log. Lag is measured in time rather than entries: entry sizes
@@ -198,8 +199,9 @@ func (r *reconciler) toAutopilotMember(server raft.Server, h memberHealth, now t
 	}
 }
 
-// isLeaving reports whether a member has announced that it is leaving, or is being removed by an administrator. This
-// includes disconnected members, because a node may have been added as a non-voter just as it made the announcement.
+// isLeaving reports whether a member has announced that it is leaving, or is being removed by an administrator. The
+// announcement still counts after the node has disconnected, because the leader may have added the node as a non-voter
+// just as it was leaving.
 func (r *reconciler) isLeaving(id string) bool {
 	return r.Peers.Get(id).ForwardConn.Leaving || r.isRemovalRequested(id) || id == r.Self.ID && r.Self.Leaving.Load()
 }
@@ -207,9 +209,9 @@ func (r *reconciler) isLeaving(id string) bool {
 // membersWithLostData returns the members that should be removed now because their data directory has been
 // deleted. Each of them can then return as a new member.
 //
-// Such a member keeps working until its next snapshot and then exits. If several voters are affected, they would
-// all exit at about the same time, so they are replaced before that happens. To preserve the quorum, the result
-// contains at most one voter, and only if at least two other voters are healthy.
+// A member without a data directory keeps working until its next snapshot and then exits. If several voters are
+// affected, they would all exit at about the same time, so they are replaced before that happens. To preserve the
+// quorum, the result contains at most one voter, and only if at least two other voters are healthy.
 func (r *reconciler) membersWithLostData(c raft.Configuration) (ids []raft.ServerID) {
 	var voter raft.ServerID
 	others := 0

@@ -54,8 +54,8 @@ type StaleNodeError struct{ Err error }
 
 func (e StaleNodeError) Error() string { return e.Err.Error() }
 
-// stopIfRolledBack stops the node if err shows that a peer rejects it because its data directory was rolled back or
-// superseded. It reports whether it did so.
+// stopIfRolledBack checks whether err is a peer's rejection of this node's data directory as rolled back or superseded.
+// If so, it stops this node and returns true.
 func (c *Config) stopIfRolledBack(err error) bool {
 	helloErr, ok := errors.AsType[*peer.HelloError](err)
 	if !ok || helloErr.RejectedLocally || helloErr.Code != peer.CodeProcessSuperseded && helloErr.Code != peer.CodeDataRolledBack ||
@@ -138,8 +138,8 @@ func (g *Manager) ManageMembership(ctx context.Context, l *replica.LeaderTerm) {
 	r.run(ctx)
 }
 
-// ReportClusterReplaced reports that this node's cluster has been replaced by another one. cluster is the ID of the
-// replaced cluster, and by is the handshake from a node of the new cluster.
+// ReportClusterReplaced reports that this node's cluster has been replaced by another one. Its arguments are the ID of
+// the replaced cluster and the handshake received from a node of the new cluster.
 //
 // It does not block: the Run goroutine acts on the report. If another report is already pending, this one is
 // dropped, and discovery repeats it later.

@@ -198,14 +198,15 @@ func configChanges(s autopilot.Step) []replica.ConfigChange {
 	return slices.DeleteFunc(list, func(c replica.ConfigChange) bool { return c.ID == "" })
 }
 
-// applyConfigChange makes one change, based on the configuration at index, and waits until it is committed.
+// applyConfigChange makes one change to the Raft configuration c, whose log index is given. It waits until the change
+// is committed and reports whether it succeeded.
 func (r *reconciler) applyConfigChange(ctx context.Context, c raft.Configuration, index uint64, next replica.ConfigChange) bool {
 	if next.Kind == "added" && !r.canDial(ctx, string(next.ID)) {
 		return false
 	}
 	log := r.Log.With("change", next.Kind, "id", next.ID, "name", r.Peers.NameOf(string(next.ID)))
 	if !r.verifyQuorumAfterChange(next, c.Servers) {
-		log.Debug("postponing membership change; no quorum of the resulting voters is reachable")
+		log.Debug("postponing membership change because too few voters would be reachable afterward")
 		return false
 	}
 	if next.Kind == "added" && !r.canBecomeMember(string(next.ID)) {
@@ -259,8 +260,9 @@ func (r *reconciler) canDial(ctx context.Context, id string) bool {
 	return false
 }
 
-// verifyQuorumAfterChange reports whether a quorum of the voters that would result from a change is responding right now. A
-// member being promoted must respond itself; if it does not, another non-voter may be available.
+// verifyQuorumAfterChange reports whether a quorum of the voters that would result from a change is responding right
+// now. For a promotion, the promoted member must also respond. If it does not, it is better to promote another
+// non-voter.
 func (r *reconciler) verifyQuorumAfterChange(next replica.ConfigChange, servers []raft.Server) bool {
 	timeout := 2 * r.Timing.LeaderLeaseTimeout
 	if next.Kind == "promoted" && !r.leaderTerm.VerifyQuorum([]raft.Server{{ID: next.ID, Suffrage: raft.Voter}}, timeout) {

@@ -30,7 +30,8 @@ func (g *Manager) Leave(ctx context.Context) error {
 	return nil
 }
 
-// Poll calls done once per pollInterval until it returns true. It returns ctx.Err() if ctx is done first.
+// Poll calls the given function once per pollInterval until the function returns true. Poll returns ctx.Err() if ctx is
+// done first.
 func Poll(ctx context.Context, done func() bool) error {
 	ticker := time.NewTicker(pollInterval)
 	defer ticker.Stop()
@@ -75,8 +76,8 @@ func (g *Manager) canExitAfterLeave(start time.Time) bool {
 		g.Peers.DissolveClusterUnless(func() bool { return g.hasRemainingNodes(c) }) && g.proxiesKnowOfDissolution()
 }
 
-// proxiesKnowOfDissolution reports whether all connected proxies have learned from their regular pings that the cluster is
-// dissolved. It stops waiting for them after proxyReconnectTimeout.
+// proxiesKnowOfDissolution reports whether all connected proxies have learned from their regular pings that the cluster
+// is dissolved. After proxyReconnectTimeout it returns true in any case.
 func (g *Manager) proxiesKnowOfDissolution() bool {
 	if g.dissolvedAt.IsZero() {
 		g.dissolvedAt = time.Now()

@@ -14,8 +14,8 @@ import (
 	"github.com/sidelock/sidelock/raftnode/internal/splitbrain"
 )
 
-// Run joins a cluster and maintains this node's role in it until ctx is done. If the node is a proxy and its cluster
-// is permanently lost, Run starts over.
+// Run joins a cluster and maintains this node's role in it until ctx is done. If the node is a proxy and its cluster is
+// permanently lost, Run goes back to finding or bootstrapping a cluster.
 func (g *Manager) Run(ctx context.Context) {
 	defer g.wg.Wait()
 	for former := ""; ctx.Err() == nil; {
@@ -86,8 +86,8 @@ func (g *Manager) join(ctx context.Context) error {
 	}
 }
 
-// awaitAdmission waits until the leader of a cluster lists this node, and then persists that the node has joined. It
-// gives up if the cluster is dissolved, or after splitbrain.AdmissionTimeout.
+// awaitAdmission waits until the leader of a cluster includes this node in its cluster view, and then persists that the
+// node has joined. It gives up if the cluster is dissolved, or after splitbrain.AdmissionTimeout.
 func (g *Manager) awaitAdmission(ctx context.Context, cluster bootstrap.Result) (admitted bool, err error) {
 	g.Log.Info("requesting to join cluster", "cluster", cluster.ClusterID, "at", cluster.Address)
 	ctx, cancel := context.WithTimeout(ctx, splitbrain.AdmissionTimeout)
@@ -230,8 +230,8 @@ func (g *Manager) viewConfirmsRemoval(m *replica.Instance, view *peers.ClusterVi
 // markLogInitialized records in the data directory that this node has a Raft log, and whether it has ever had
 // peers. With that record, the node can detect at startup that its log has gone missing.
 //
-// The node does not report its log position to the leader until the record is written. It therefore cannot
-// become a voter while a lost log would go unnoticed.
+// The node does not report its log position to the leader until the record is written. It therefore becomes a voter
+// only once it is able to detect the loss of its log.
 func (g *Manager) markLogInitialized() error {
 	m := g.Replica.Instance()
 	if m == nil || m.Raft.LastIndex() == 0 {

@@ -25,8 +25,8 @@ type foreignCluster struct {
 	sameNodeIDAddr string   // address of its member that has this node's ID, if any
 }
 
-// merge returns o updated with a probe response. It prefers the hello with the most ancestors, because a node that is
-// still joining does not know yet which clusters its own has replaced.
+// merge returns a copy of o that includes the information from a probe response. It keeps the handshake that lists the
+// most replaced clusters, because a node that is still joining may not know that list yet.
 func (o foreignCluster) merge(a probe.Result, self string) foreignCluster {
 	if o.ClusterID == "" || len(o.ReplacedClusterIDs) < len(a.Hello.ReplacedClusterIDs) {
 		o.Hello = a.Hello
@@ -45,7 +45,7 @@ type clusterSighting struct {
 }
 
 // gatherObservations collects what this node knows about its own cluster and the foreign cluster o, as input for
-// splitbrain.Decide. only reports that o is the only foreign cluster that responded.
+// splitbrain.Decide. The second argument is true if no foreign cluster other than o responded.
 func (d *discovery) gatherObservations(o foreignCluster, only bool) splitbrain.Observations {
 	_, last := d.Dir.StoredTermAndIndex()
 	v, isMember := d.Peers.View(), d.Replica.Instance() != nil
@@ -125,9 +125,9 @@ var relationWarnings = map[splitbrain.Relation]struct{ message, hint string }{
 			"proxies switch automatically if both clusters have the same --cluster-name"},
 }
 
-// probeRecoverySource checks whether the recovery source is still running in the cluster that a recovery has
-// replaced, and records the result in f. The recovery source is the node whose data directory was recovered. If
-// it is still running there, the recovery used a copy of its directory.
+// probeRecoverySource detects a recovery that was made from a copy of a data directory, and records the result in f.
+// The recovery source is the node whose directory was recovered. If that node is still running in the replaced cluster,
+// the recovery must have used a copy.
 //
 // The replaced cluster may be either this node's cluster or o.
 func (d *discovery) probeRecoverySource(ctx context.Context, o foreignCluster, f *splitbrain.Observations) {
@@ -184,8 +184,8 @@ func (d *discovery) ensureNoOtherClusterAfterRecovery(ctx context.Context) error
 // recovery. It must be called before this node starts Raft. Otherwise the old members could form a quorum again
 // and grant locks alongside the recovered cluster.
 //
-// This node also stops if the other old members are running but cannot elect a leader without it. That may mean
-// that the whole old cluster is restarting, which must be prevented.
+// It also returns an error if other members of the replaced cluster are running but need this node to elect a leader.
+// The whole replaced cluster may be restarting in that case, and this node must not complete its quorum.
 func (d *discovery) ensureClusterNotReplaced(ctx context.Context) error {
 	probeCtx, cancel := context.WithTimeout(ctx, d.PeerPort.WithRTTAllowance(splitbrain.ProbeTimeout))
 	defer cancel()
@@ -208,8 +208,8 @@ func (d *discovery) ensureClusterNotReplaced(ctx context.Context) error {
 	return ctx.Err() // the check may be incomplete if the node is shutting down
 }
 
-// splitBrainError returns the error with which this node must stop, given its relation to another cluster. It
-// returns nil if the node may continue.
+// splitBrainError returns an error if this node must stop because of its relation to another cluster, and nil
+// otherwise.
 //
 // If this node's cluster has been replaced or is a clone, splitBrainError also records that in the data
 // directory, so that a restart does not bring the node back alongside the other cluster.
@@ -240,7 +240,8 @@ func NewClusterReplacedError(cluster, dir, by string) error {
 		"To fix: move the data directory away and restart to join that cluster as a new member", cluster, dir, by)}
 }
 
-// NewClonedClusterError returns the error for a node whose cluster is a copy. node identifies a node of the original cluster.
+// NewClonedClusterError returns the error for a node whose cluster is a copy. The error names the given node, which
+// belongs to the original cluster.
 func NewClonedClusterError(dir, node string) error {
 	return StaleNodeError{fmt.Errorf("the data directory %s belongs to a copy of a cluster that has been running longer "+
 		"(node %s), and both would grant the same locks. To fix: move the directory away, or run the copy separately "+

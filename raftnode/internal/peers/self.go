@@ -44,7 +44,7 @@ func (s *Self) Address() string {
 // SetAddress sets the host:port that peers dial.
 func (s *Self) SetAddress(address string) { s.address.Store(&address) }
 
-// Status returns the status that this node reports to its peers, which show it to operators.
+// Status returns the status that this node reports to its peers. The peers show it to operators.
 func (s *Self) Status() peer.NodeStatus {
 	if c := s.status.Load(); c != nil {
 		return *c
@@ -93,7 +93,8 @@ func (s *Self) Identity(incarnation peer.Incarnation) peer.Identity {
 		NodeID: s.ID, Name: s.Name, Address: s.Address(), Incarnation: incarnation, Meta: s.Meta}
 }
 
-// Describe returns this node's entry for the cluster view, with the role set to Proxy.
+// Describe returns this node's entry for the cluster view. Self does not know the Raft configuration, so the role
+// defaults to Proxy, and the caller must correct it if this node is a member.
 func (s *Self) Describe() Node {
 	return Node{ID: s.ID, Name: s.Name, Address: s.Address(), Role: Proxy, Zone: s.Meta.Zone, Release: s.Meta.ReleaseVersion,
 		Ephemeral: s.Meta.Ephemeral, MaxFeatureLevel: s.Meta.FeatureLevel, NodeStatus: s.Status()}

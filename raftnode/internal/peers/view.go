@@ -20,7 +20,8 @@ const (
 	Proxy    Role = "proxy"     // has no replica
 )
 
-// HealthStatus is the leader's assessment of a member. All other components take a member's health from here.
+// HealthStatus is the leader's assessment of a member. Other components use this assessment instead of judging a
+// member's health themselves.
 type HealthStatus string
 
 // The health statuses.

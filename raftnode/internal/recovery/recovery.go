@@ -65,7 +65,8 @@ func recoverDir(d *store.Dir, confirm func(SourceDir) error) (Result, error) {
 	if err := cmp.Or(confirm(s), s.UnrecoverableErr); err != nil {
 		return Result{}, err
 	}
-	// If an interrupted recovery has already raised the tokens, the callback is not called and this token is final.
+	// The callback below is not called if an interrupted recovery has already raised the tokens. In that case,
+	// s.LastToken is already the new token floor.
 	result := Result{OldClusterID: s.ClusterID, TokenFloor: s.LastToken}
 	result.ClusterID, err = d.Recover(newClusterID(s.NodeID), func(term, index uint64) []*raft.Log {
 		result.TokenFloor = r.minToken
@@ -221,13 +222,13 @@ type entryBuilder struct {
 // tokenSafetyMargin is how far a recovery raises the last known fencing token if it cannot rely on the wall clock.
 //
 // Tokens start at the cluster's creation time in microseconds and increase by one per grant. The current time in
-// microseconds is therefore normally far above any token, and serves as the new minimum. If the clock is not ahead
-// of the last known token, this margin is added to that token instead. It exceeds the number of tokens that the
-// lost members can have granted without this node's knowledge.
+// microseconds is therefore normally far above any token, and serves as the new minimum. If the clock is not ahead of
+// the last known token, this margin is added to that token instead. The margin is larger than the number of tokens that
+// the lost members could have granted without this node's knowledge.
 const tokenSafetyMargin = 1 << 32
 
-// chooseMinToken chooses the value that all future fencing tokens must exceed. It applies the resulting entry to the
-// replayed state, in memory only, to check that the state machine accepts it.
+// chooseMinToken chooses the value that all future fencing tokens must exceed. To check that the state machine accepts
+// this value, it applies the token-raising entry to the replayed state, in memory only.
 func (r *entryBuilder) chooseMinToken(p *ReplayResult) error {
 	if err := replica.CheckWallClock(r.now); err != nil {
 		return err
@@ -269,8 +270,8 @@ func (r *entryBuilder) buildEntries(term, index uint64) []*raft.Log {
 	return logs
 }
 
-// newClusterID returns a random ID for a cluster that is recovered from the given node's directory. The node ID is
-// its suffix, which is how IsRecoveredFrom recognizes it.
+// newClusterID returns a random ID for a cluster that is recovered from the given node's directory. The ID ends with
+// the node's ID, so that IsRecoveredFrom can tell which node the cluster came from.
 func newClusterID(node string) string { return rand.Text() + "-" + node }
 
 // IsRecoveredFrom reports whether the cluster was recovered from the given node's directory.

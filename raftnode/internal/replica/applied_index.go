@@ -41,9 +41,9 @@ func (g *nonCommandTracker) recordSnapshot(index uint64) {
 	g.snapshotIndex = max(g.snapshotIndex, index)
 }
 
-// advanceAppliedIndex returns the applied index, given the index of the last applied command. It moves past a newer
-// snapshot and past the non-command entries that directly follow, but not beyond limit. It also discards the recorded
-// indexes that are no longer needed.
+// advanceAppliedIndex returns the applied index, given the index of the last applied command. The result also covers a
+// newer snapshot and any non-command entries that directly follow, as long as their indexes do not exceed limit. It
+// also discards the recorded indexes that are no longer needed.
 func (g *nonCommandTracker) advanceAppliedIndex(command, limit uint64) uint64 {
 	g.mu.Lock()
 	defer g.mu.Unlock()

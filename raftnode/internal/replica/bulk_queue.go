@@ -15,11 +15,11 @@ const (
 type QueueOptions struct {
 	Priority     bool // the command may use the reserved capacity
 	IsLargeWrite bool // the command writes a large value and may be overtaken
-	// LockName is the name of the lock whose value the command writes, or that it releases. The command never overtakes
-	// an earlier write to that lock's value. This matters when a client writes a value and then releases the lock
-	// without waiting for the write to finish.
+	// LockName names the lock that the command releases or whose value it writes. The command never overtakes an
+	// earlier write to that lock's value. This matters when a client writes a value and then releases the lock without
+	// waiting for the write to finish.
 	//
-	// It is empty for a command that revokes a whole lease, so such a command can overtake writes. Otherwise it
+	// LockName is empty for a command that revokes a whole lease, which lets that command overtake writes. Otherwise it
 	// would have to wait for the writes to all locks, and would delay every command behind it.
 	LockName string
 }
@@ -38,9 +38,10 @@ func QueueOptionsFor(c *lease.Command) QueueOptions {
 	return r
 }
 
-// bulkQueue holds writes of large values, so that they do not delay lock operations. It also holds later commands
-// for the same locks, which must stay behind those writes. Its order is FIFO. A log entry carries at most one large
-// value, and while ordinary commands are waiting, up to maxBulkQueueSkips entries in a row carry none.
+// bulkQueue holds writes of large values, so that they do not delay lock operations. It also holds later commands for
+// the same locks, which must stay behind those writes. Commands leave it in FIFO order. Each log entry carries at most
+// one large value. While ordinary commands are waiting, the bulk queue is skipped for up to maxBulkQueueSkips entries
+// in a row.
 type bulkQueue struct {
 	proposals    []*Proposal
 	queuedBytes  int
@@ -55,8 +56,8 @@ func (l *bulkQueue) push(p *Proposal) {
 }
 
 // takeBatch removes and returns the commands to include in the next batch: at most one large write, and the small
-// commands around it in the queue. If othersWaiting is true, it returns nil instead so that ordinary commands go
-// first, but at most maxBulkQueueSkips times in a row.
+// commands around it in the queue. If othersWaiting is true, it returns nil so that ordinary commands go first. It does
+// so at most maxBulkQueueSkips times in a row.
 func (l *bulkQueue) takeBatch(othersWaiting bool) (batch []*Proposal) {
 	if len(l.proposals) == 0 {
 		return nil

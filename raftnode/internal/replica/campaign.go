@@ -18,8 +18,9 @@ const (
 // connection after five idle minutes.
 const prewarmInterval = time.Minute
 
-// maybeCampaign starts a Raft election if raft would be slow to start one itself and this node would win. It returns a
-// channel that fires when the next attempt is due, or nil if no retry is needed. It acts in two cases.
+// maybeCampaign starts a Raft election early, instead of waiting for raft to start one, provided that this node would
+// win. It returns a channel that fires when the next attempt is due, or nil if no retry is needed. It acts in two
+// cases.
 //
 // In the first case, the transport has found that the leader is down. On its own, raft would wait for the heartbeat
 // timeout.
@@ -114,9 +115,9 @@ func (m *raftMonitor) wouldWinElection(c raft.Configuration, downLeader raft.Ser
 	return granted >= quorum
 }
 
-// shouldDeferTo reports whether the other voter should campaign instead of this one if their logs are equal. If
-// only one of the two is still replaying its log, the one that has finished is preferred. Otherwise the one with
-// the greater ID is. The check may send one request to the other voter.
+// shouldDeferTo reports whether the other voter should campaign instead of this one if their logs are equal. A voter
+// that has finished replaying its log is preferred over one that has not. If that does not decide it, the voter with
+// the greater ID is preferred. The check may send one request to the other voter.
 func (m *raftMonitor) shouldDeferTo(other raft.ServerID) bool {
 	if m.IsReplayingLog() {
 		return other > m.cfg.ID || !m.instance.Transport.IsPeerReplayingLog(other)
@@ -125,8 +126,8 @@ func (m *raftMonitor) shouldDeferTo(other raft.ServerID) bool {
 }
 
 // updateReverseConnOffers starts offering reverse connections to new members, and stops offering them to former
-// members. A reverse connection is one that this node dials for the other member's use, in case that member cannot dial
-// this node.
+// members. This node dials a reverse connection and lets the other member send requests over it, in case that member
+// cannot dial this node.
 func (m *raftMonitor) updateReverseConnOffers() {
 	c, _ := m.instance.Configuration()
 	for _, s := range c.Servers {

@@ -100,8 +100,8 @@ type lastLeaderTime struct {
 	clusterTime lease.ClusterTime
 }
 
-// record stores the cluster time received from the leader of term. It ignores a time from an earlier term, and an
-// earlier time from the same term.
+// record stores the cluster time received from the leader of term. The call is ignored if the stored time is from a
+// later term, or is from the same term and higher.
 func (h *lastLeaderTime) record(term uint64, received lease.ClusterTime) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -113,8 +113,8 @@ func (h *lastLeaderTime) record(term uint64, received lease.ClusterTime) {
 // claimTerm records that this member is the leader of term, and returns the cluster time to continue from. leads
 // is false if this member has already seen a leader of a later term.
 //
-// From then on, record ignores delayed requests from earlier leaders. Such a request could lower the stored time
-// after this leader has already sent that time to its followers, and its own clock would then start behind theirs.
+// From then on, record ignores delayed requests from earlier leaders. Such a request could lower the stored time after
+// this leader has sent that time to its followers. The leader's clock would then start behind its followers' clocks.
 func (h *lastLeaderTime) claimTerm(term uint64) (now lease.ClusterTime, leads bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()

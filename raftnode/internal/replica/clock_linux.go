@@ -18,8 +18,8 @@ var _ Clock = SystemClock{}
 func (SystemClock) Monotonic() time.Duration { return readClock(unix.CLOCK_MONOTONIC_RAW) }
 
 // Boot returns Monotonic plus the time that the machine has spent suspended. It does not use CLOCK_BOOTTIME directly
-// because NTP can slow that clock by 8%. The result is within 1.1 ms of the true value at some moment during the
-// call, so it can be slightly lower than the previous result.
+// because NTP can slow that clock by 8%. The result is accurate to within 1.1 ms, so it can be slightly lower than the
+// result of the previous call.
 func (SystemClock) Boot() time.Duration {
 	now := time.Now()
 	return suspendedTime(now) + monotonicAt(now)
@@ -45,7 +45,8 @@ func monotonicAt(now time.Time) time.Duration {
 		return last.monotonic + now.Sub(last.at)
 	}
 	reading := SystemClock{}.Monotonic()
-	// If the process was paused after now was read, later estimates are off by at most monotonicCacheTTL.
+	// The process may have been paused between reading now and reading the clock. Even then, estimates based on this
+	// pair are off by at most monotonicCacheTTL.
 	cachedMonotonic.Store(&monotonicReading{now, reading})
 	return reading
 }

@@ -9,9 +9,9 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// committedConfig is the latest Raft configuration that is known to be committed, along with its index. It is
-// updated from applied entries and snapshots, because raft provides neither: raft exposes only its latest
-// configuration, committed or not, and since v1.7 reports the index as 0.
+// committedConfig is the latest Raft configuration that is known to be committed, along with its index. It is tracked
+// from applied entries and snapshots, because raft does not provide it. raft exposes only its latest configuration,
+// committed or not, and since v1.7 reports that configuration's index as 0.
 type committedConfig struct {
 	mu            sync.Mutex
 	index         uint64
@@ -67,8 +67,8 @@ func (s trackingSnapshotStore) loadConfigs() error {
 	return nil
 }
 
-// Create implements raft.SnapshotStore. It records c, because a snapshot contains only committed
-// data.
+// Create implements raft.SnapshotStore. It also records c as a committed configuration, which is safe because a
+// snapshot contains only committed data.
 func (s trackingSnapshotStore) Create(version raft.SnapshotVersion, index, term uint64, c raft.Configuration, cIndex uint64,
 	t raft.Transport) (raft.SnapshotSink, error) {
 	sink, err := s.SnapshotStore.Create(version, index, term, c, cIndex, t)

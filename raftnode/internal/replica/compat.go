@@ -8,8 +8,8 @@ import (
 	"github.com/sidelock/sidelock/lease"
 )
 
-// WithUpgradeHint adds advice for the operator to an error about data written by a newer release, unless the error
-// already names that release. It returns other errors unchanged.
+// WithUpgradeHint adds upgrade advice to err if err is about data that a newer release has written. It returns err
+// unchanged if it is any other error, or if it already names the newer release.
 func WithUpgradeHint(err error) error {
 	if _, named := errors.AsType[*lease.NewerVersionError](err); named || !errors.Is(err, lease.ErrNewerVersion) {
 		return err
@@ -19,7 +19,8 @@ func WithUpgradeHint(err error) error {
 }
 
 // checkFormatSupported returns an error if a log entry or the newest snapshot was written in the format of a newer
-// release. Since it reads the log anyway, it also records the snapshot and the non-command entries in gaps.
+// release. Since it reads the log anyway, it also passes the indexes of the snapshot and of the non-command entries to
+// the gaps tracker.
 //
 // It must run before raft starts. Otherwise raft would fall back to an older snapshot, and would take part in the
 // cluster until it reached the first entry that this release cannot apply.

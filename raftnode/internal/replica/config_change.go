@@ -30,8 +30,9 @@ func (c ConfigChange) ApplyTo(before []raft.Server) []raft.Server {
 // is not made.
 const configChangeStartTimeout = 50 * time.Millisecond
 
-// ChangeConfig applies c to the configuration at index and waits until the change is committed. If that configuration
-// is no longer the latest, ChangeConfig changes nothing and returns an error.
+// ChangeConfig applies c to the Raft configuration and waits until the change is committed. index is the log index of
+// the configuration that the change is based on. If that configuration is no longer the latest, ChangeConfig changes
+// nothing and returns an error.
 func (l *LeaderTerm) ChangeConfig(ctx context.Context, c ConfigChange, index uint64) error {
 	address := raft.ServerAddress(c.ID)
 	var future raft.IndexFuture

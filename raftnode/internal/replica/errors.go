@@ -36,7 +36,8 @@ func (e *Error) Error() string {
 
 func (e *Error) Unwrap() error { return e.Err }
 
-// ErrNotApplied is wrapped by every error which guarantees that a command has not been applied and never will be.
+// ErrNotApplied means that a command has not been applied and never will be. Every error that gives this guarantee
+// wraps it.
 var ErrNotApplied = errors.New("request was not applied")
 
 // Reasons why a command or a query had no effect.

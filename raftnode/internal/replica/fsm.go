@@ -76,7 +76,7 @@ func newFSM(c *Config) *fsm {
 	return m
 }
 
-// Apply implements raft.FSM. It returns a []lease.Result with one result per command, which is nil if the state
+// Apply implements raft.FSM. It returns a []lease.Result with one result per command. The slice is nil if the state
 // machine ignored the entry. If this node can no longer apply entries, it returns an error instead.
 func (m *fsm) Apply(l *raft.Log) any {
 	entry, err := lease.DecodeEntry(l.Data)
@@ -111,8 +111,8 @@ func (m *fsm) Apply(l *raft.Log) any {
 	return results
 }
 
-// StoreConfiguration implements raft.ConfigurationStore. It stores nothing, because the log has the
-// configuration.
+// StoreConfiguration implements raft.ConfigurationStore. It reports a committed configuration to onConfigCommitted. It
+// does not need to store the configuration, which is already in the log.
 func (m *fsm) StoreConfiguration(index uint64, c raft.Configuration) {
 	if m.onConfigCommitted != nil {
 		m.onConfigCommitted(index, c)
@@ -153,7 +153,7 @@ func (m *fsm) recordMetrics(events []lease.Event) {
 	}
 }
 
-// LastCommandIndex returns the index of the last command in the state.
+// LastCommandIndex returns the log index of the last command that was applied to the state.
 func (m *fsm) LastCommandIndex() uint64 { return m.lastCommandIndex.Load() }
 
 // FeatureLevel returns the cluster's feature level, or 0 if the state does not have one yet.
@@ -168,7 +168,8 @@ func (m *fsm) CopyState(f func()) lease.Snapshot {
 	return m.state.Snapshot()
 }
 
-// nextDeadline returns the next deadline of the state; false if none is pending.
+// nextDeadline returns the cluster time of the earliest pending deadline in the state. It returns false if there is
+// none.
 func (m *fsm) nextDeadline() (lease.ClusterTime, bool) {
 	d := m.nextDeadlineTime.Load()
 	return lease.ClusterTime(d), d != 0
@@ -181,7 +182,7 @@ func (m *fsm) ReadState(f func(*lease.State)) {
 	f(m.state)
 }
 
-// IsOutdated reports whether the state has changed since the watch's caller last saw it.
+// IsOutdated reports whether the state contains a change that the creator of w has not seen yet.
 func (m *fsm) IsOutdated(w Watch) (outdated bool) {
 	m.ReadState(func(s *lease.State) { outdated = w.IsOutdated(s) })
 	return outdated
@@ -228,9 +229,9 @@ func (m *fsm) replaceState(state *lease.State, hook func(*lease.State)) {
 // gcMu guards the garbage collector setting, which is process-wide.
 var gcMu sync.Mutex
 
-// restoreWithoutGC decodes a snapshot with the garbage collector disabled. Almost everything that it allocates stays in
-// use, so collections would free little and would take a quarter of the time. The collector still runs if memory use
-// reaches GOMEMLIMIT.
+// restoreWithoutGC decodes a snapshot with the garbage collector disabled. Almost everything that decoding allocates
+// stays in use, so collections would free little memory while accounting for a quarter of the restore time. The
+// collector still runs if memory use reaches GOMEMLIMIT.
 func restoreWithoutGC(src io.Reader) (*lease.State, error) {
 	gcMu.Lock()
 	defer gcMu.Unlock()

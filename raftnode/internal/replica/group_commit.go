@@ -14,7 +14,8 @@ import (
 const (
 	// maxEntriesInFlight is the number of log entries that may be proposed but not yet applied.
 	maxEntriesInFlight = 1
-	// noLingerBatchSize is the size of recent batches up to which the leader does not wait for more commands.
+	// noLingerBatchSize is the batch size that indicates a light load. If recent batches were no larger, the leader
+	// proposes commands right away instead of waiting for more.
 	noLingerBatchSize = 2
 	// lingerTimeout is how long the leader waits for a batch to grow to the size of recent ones.
 	lingerTimeout = 400 * time.Microsecond
@@ -22,8 +23,8 @@ const (
 	largeWriteLingerTimeout = 3 * time.Millisecond
 	// enqueueTimeout is how long the leader waits for raft to accept an entry.
 	enqueueTimeout = 2 * time.Second
-	// commitIndexBroadcastDelay is how long the leader must be idle before it sends the commit index in a separate
-	// request.
+	// commitIndexBroadcastDelay is how long the leader waits for another entry to carry the commit index to the
+	// followers. If no entry follows in that time, it sends the index in a separate request.
 	commitIndexBroadcastDelay = 10 * time.Millisecond
 )
 
@@ -37,8 +38,9 @@ const (
 	// emptyEntryInterval is the longest time between log entries while leases exist. If no command arrives, the leader
 	// writes an empty entry to record cluster time.
 	emptyEntryInterval = 5 * time.Second
-	// idleEmptyEntryInterval replaces emptyEntryInterval when there are no leases but retained data has yet to expire.
-	// It limits how much elapsed time a failover can lose, which would delay that expiry.
+	// idleEmptyEntryInterval replaces emptyEntryInterval when there are no leases but some retained data has yet to
+	// expire. A failover can lose the cluster time since the last entry, so this interval limits how long a failover
+	// can delay that expiry.
 	idleEmptyEntryInterval = time.Hour
 )
 
@@ -127,8 +129,9 @@ func (l *LeaderTerm) acquireInFlightSlot(ctx context.Context) bool {
 // just received a response tend to send their next command soon, and one full log entry is cheaper than several small
 // ones.
 //
-// If only large writes are queued and they have just been passed over, it instead waits up to largeWriteLingerTimeout
-// for one ordinary command. That command would otherwise have to wait until the large write is committed.
+// It behaves differently if the queue holds only large writes, which were left out of the previous batch. It then waits
+// up to largeWriteLingerTimeout for one ordinary command. That command would otherwise have to wait until the large
+// write is committed.
 func (l *LeaderTerm) waitForFullerBatch(ctx context.Context) {
 	wanted, timeout := l.targetBatchSize, lingerTimeout
 	if l.queue.IsLargeWriteDeferred() {
@@ -162,8 +165,9 @@ func (l *LeaderTerm) SendCommitIndex(to raft.ServerID) {
 	l.Instance.Transport.SendCommitIndex(to, l.Term, l.Instance.CommitIndex())
 }
 
-// nextWakeup returns how long the proposal loop may sleep if no command arrives. If propose is true, the loop must
-// then propose an empty entry to advance the replicated cluster time. If armed is false, it may sleep indefinitely.
+// nextWakeup returns how long the proposal loop may sleep if no command arrives. If propose is true, the loop must then
+// propose an empty entry to advance the replicated cluster time. If armed is false, no wakeup is needed and the loop
+// may sleep indefinitely.
 //
 // While leases exist, an entry is due when the earliest one expires. One is also due every emptyEntryInterval, so that
 // little cluster time is lost if all nodes restart. In between, the loop wakes up every clockReadInterval only to
@@ -185,16 +189,17 @@ func (l *LeaderTerm) nextWakeup() (wait time.Duration, propose, armed bool) {
 	return min(wait, clockReadInterval), wait <= clockReadInterval, true
 }
 
-// proposeBatch stamps a batch with the current cluster time and proposes it as one log entry. The batch must be
-// complete. A command that arrived after the time was read would have its TTL counted from before its arrival, and
-// its lease could expire early.
+// proposeBatch stamps a batch with the current cluster time and proposes it as one log entry. No command may be added
+// to the batch after the time is read. Its TTL would be counted from before it arrived, and its lease could expire
+// early.
 func (l *LeaderTerm) proposeBatch(batch []*Proposal) {
 	size := 0
 	for _, p := range batch {
 		size += len(p.Command)
 	}
 	start := time.Now()
-	// Check for other entries in flight before checking for leases, because such an entry could create a lease.
+	// The clock may skip ahead only if there are no leases. An entry that is still in flight could create one, so check
+	// for such entries first.
 	alone := len(l.inFlightSem) == 1
 	if _, leases := l.fsm.nextDeadline(); alone && !leases {
 		l.leaderClock.advanceUnbounded()

@@ -143,9 +143,9 @@ func (r *Replica) PendingCommitAge() time.Duration {
 	return 0
 }
 
-// TransferLeadership transfers Raft leadership to another voter, which saves the cluster an election timeout. It does
-// nothing if this node is not the leader. It returns when the transfer completes, transferTimeout expires or ctx is
-// done.
+// TransferLeadership transfers Raft leadership to another voter, so that the cluster does not have to wait for an
+// election timeout. It does nothing if this node is not the leader. It returns when the transfer completes,
+// transferTimeout expires or ctx is done.
 func (r *Replica) TransferLeadership(ctx context.Context) {
 	m := r.Instance()
 	if m == nil || !m.IsRaftLeader() {

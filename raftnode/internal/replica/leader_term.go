@@ -13,9 +13,9 @@ import (
 	"github.com/sidelock/sidelock/lease"
 )
 
-// LeaderTerm does the work of the Raft leader during one term of this node. It batches commands into log entries
-// (group commit), generates cluster time and serves linearizable reads. It stops when the term is over, and is safe
-// for concurrent use.
+// LeaderTerm does the work of the Raft leader for one term in which this node leads. It batches commands into log
+// entries (group commit), generates cluster time and serves linearizable reads. It stops when the term is over, and is
+// safe for concurrent use.
 type LeaderTerm struct {
 	Term     uint64
 	Instance *Instance // the Raft instance that won the term
@@ -58,8 +58,8 @@ func (l *LeaderTerm) initialize(ctx context.Context, settings lease.Settings, le
 	if err := awaitFuture(ctx, failOnShutdown(l.raft.Barrier(0), l.raftShutdownCh)); err != nil {
 		return fmt.Errorf("wait for earlier log entries to be applied: %w", err)
 	}
-	// This node may have lost leadership while it waited for the barrier. The state and the last leader time could
-	// then belong to a later term, and this term's clock must not start from them.
+	// This node may have lost leadership while it waited for the barrier. The state's cluster time and the time last
+	// received from a leader could then belong to a later term. This term's clock must not start from either of them.
 	leaderTime, leads := l.Instance.leaderTime.claimTerm(l.Term)
 	if !leads || !l.IsCurrent() {
 		return ErrNotLeader

@@ -157,9 +157,9 @@ func (q *Queue) TakeBatch() []*Proposal {
 	return append(batch, bulk...)
 }
 
-// IsLargeWriteDeferred reports whether no ordinary commands are queued, and a large write was left out of the previous
-// batch and may be left out again. The clients of that batch are likely to send further commands soon, so it is worth
-// delaying the write briefly.
+// IsLargeWriteDeferred reports whether it is worth delaying a large write briefly. That is the case if no ordinary
+// commands are queued, the write was left out of the previous batch, and it may be skipped again. The clients of the
+// previous batch are likely to send further commands soon.
 func (q *Queue) IsLargeWriteDeferred() bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()

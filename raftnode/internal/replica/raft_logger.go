@@ -11,8 +11,8 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// raftLogger forwards hashicorp/raft's log messages to slog, each at the next lower severity. raft logs errors for
-// conditions that are routine for sidelock, such as an unreachable peer.
+// raftLogger forwards hashicorp/raft's log messages to slog, lowering the severity of each by one level. raft logs
+// errors for conditions that are routine for sidelock, such as an unreachable peer.
 type raftLogger struct {
 	logger *slog.Logger
 	// lastLogged maps each message to the time at which it was last logged. It is used for rate limiting, because

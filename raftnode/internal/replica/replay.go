@@ -13,13 +13,13 @@ import (
 //   - It lets other voters campaign first, and is never the target of a leadership transfer.
 //   - If it is elected anyway, it transfers leadership to another voter.
 
-// commitIndexTimeout is how long a member waits for Raft to deliver the commit index, counted from the first time
-// that the leader reported its progress to this node.
+// commitIndexTimeout is how long a member waits to receive the commit index through Raft replication. The wait starts
+// when the leader first reports its applied index to this member.
 const commitIndexTimeout = 3 * time.Second
 
 // IsReplayingLog reports whether this member is still applying the log that it had on disk when raft started. Entries
-// beyond the leader's reported progress are ignored, because they may never be committed. It returns false on a
-// proxy.
+// beyond the applied index that the leader has reported do not count, because they may never be committed. It returns
+// false on a proxy.
 func (r *Replica) IsReplayingLog() bool {
 	m := r.Instance()
 	if m == nil || r.ActiveLeaderTerm() != nil {
@@ -35,12 +35,12 @@ func (r *Replica) IsReplayingLog() bool {
 	return m.nonCommands.advanceAppliedIndex(r.LastCommandIndex(), target) < target
 }
 
-// IsCatchingUp reports whether this member has not caught up with the leader since raft started, and can expect to do
-// so. It returns false on a proxy.
+// IsCatchingUp reports whether this member is still catching up with the leader for the first time since raft started.
+// It returns false on a proxy.
 //
-// It also returns false if the member has applied all that it knows to be committed and is unlikely to receive
-// more. That is the case if relayed is true, which means that the member reaches the leader only through another
-// node. It is also assumed after commitIndexTimeout, because Raft traffic may be unable to reach this member.
+// It also returns false if the member has applied every entry that it knows to be committed and is unlikely to receive
+// more. No more entries are expected if relayed is true, which means that the member reaches the leader only through
+// another node. Nor are any expected after commitIndexTimeout, because Raft traffic may be unable to reach this member.
 func (r *Replica) IsCatchingUp(relayed bool) bool {
 	m := r.Instance()
 	switch {
@@ -72,7 +72,7 @@ func (r *Replica) transferLeadershipIfReplaying(ctx context.Context, m *Instance
 			}
 			c, _ := m.Configuration()
 			if applied, committed := m.AppliedIndex(), m.CommitIndex(); applied < committed && r.hooks.TransferTarget(c) != "" {
-				r.cfg.Log.Info("transferring leadership while the log is being applied",
+				r.cfg.Log.Info("transferring Raft leadership because this node is still replaying its log",
 					"applied_index", applied, "commit_index", committed)
 				r.TransferLeadership(ctx)
 			}

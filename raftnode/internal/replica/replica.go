@@ -34,11 +34,11 @@ type Config struct {
 	TestHooks      TestHooks          // for tests only
 }
 
-// Hooks connects a replica to the rest of its node. The methods are called concurrently. They must not block,
-// except for the one that manages the membership.
+// Hooks connects a replica to the rest of its node. The methods are called concurrently. They must not block, except
+// for ManageMembership.
 type Hooks interface {
-	// Leader returns the ID of the leader according to the local raft instance or other nodes, or "" if it is
-	// unknown.
+	// Leader returns the ID of the Raft leader, or "" if it is unknown. The ID comes from the local raft instance or
+	// from other nodes.
 	Leader() string
 	// LeaderChanged is called when the Raft leader changes, and when this node starts or stops serving as the
 	// leader.
@@ -165,9 +165,9 @@ func (r *Replica) Stop(keepState bool) error {
 	return err
 }
 
-// recordAck is called for each successful AppendEntries response. It records the time at which the request was sent
-// as the last contact with the peer. The time of the response would be misleading, because the response may have
-// been delayed.
+// recordAck is called for each successful AppendEntries response. As the time of the last contact with the peer, it
+// records when the request was sent. The time of the response would be misleading, because the response may have been
+// delayed.
 func (r *Replica) recordAck(peer raft.ServerID, term, number uint64, sent time.Duration) {
 	r.cfg.OnPeerSeen(string(peer), r.fromBootTime(sent))
 	r.lastAck.Store(peer, sent)
@@ -176,8 +176,8 @@ func (r *Replica) recordAck(peer raft.ServerID, term, number uint64, sent time.D
 	}
 }
 
-// wakeMonitor is called by raft for each observation, and must not block. It returns false, so that
-// raft sends nothing to the observer's channel.
+// wakeMonitor wakes the runMonitor goroutine when raft reports a change. raft calls it as an observer's filter, so it
+// must not block. It returns false, so that raft sends nothing to the observer's channel.
 func (r *Replica) wakeMonitor(o *raft.Observation) bool {
 	switch o.Data.(type) {
 	case raft.LeaderObservation, raft.RaftState:
@@ -186,8 +186,8 @@ func (r *Replica) wakeMonitor(o *raft.Observation) bool {
 	return false
 }
 
-// Incarnation returns this node's boot count, term and log indexes. Peers remember them, and reject the node if its
-// progress later goes backward because its data directory was copied or restored from a backup. This is the "Disk
+// Incarnation returns this node's boot count, term and log indexes. Peers remember these values and reject the node if
+// they later decrease, which happens when a data directory is copied or restored from a backup. This is the "Disk
 // rollback" workaround.
 func (r *Replica) Incarnation() peer.Incarnation {
 	l := peer.Incarnation{BootCount: r.cfg.Dir.BootCount()}

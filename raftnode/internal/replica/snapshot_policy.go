@@ -15,13 +15,14 @@ const (
 	snapshotThresholdCommands = 1 << 18   // number of commands in the entries
 )
 
-// These limit how much of the log is retained behind a snapshot, for followers that lag.
+// These constants limit how much of the log is kept after a snapshot, so that lagging followers can catch up from it.
 const (
 	maxTrailingLogBytes   = 64 << 20
 	maxTrailingLogEntries = 4096
 )
 
-// These configure raft's own trigger for snapshots. They are variables so that the upgrade test can lower them.
+// These settings determine when raft takes a snapshot on its own. They are variables so that the upgrade test can lower
+// them.
 var (
 	snapshotCheckInterval    = 10 * time.Second // how often raft checks whether a snapshot is due
 	snapshotThresholdEntries = uint64(8192)     // number of new log entries that makes a snapshot due
@@ -37,8 +38,8 @@ type snapshotPolicy struct {
 	recentEntrySizes [maxTrailingLogEntries]uint32 // ring buffer of the most recent entry sizes
 	nextSizeSlot     int
 
-	// These count what has been applied since the last snapshot. reset sets them to negative values, which
-	// postpones the next snapshot.
+	// These fields count the bytes and commands applied since the last snapshot. The reset method starts them below
+	// zero in order to postpone the next snapshot.
 	bytesSinceSnapshot, commandsSinceSnapshot int
 }
 
@@ -73,7 +74,7 @@ func countCommands(e *lease.Entry) (n int) {
 	return n
 }
 
-// entriesToRetain returns how many of the last entries fit into maxTrailingLogBytes; at least one.
+// entriesToRetain returns how many of the most recent entries fit into maxTrailingLogBytes. The result is at least 1.
 func (r *snapshotPolicy) entriesToRetain() uint64 {
 	total := uint64(0)
 	for n := range len(r.recentEntrySizes) {

@@ -45,7 +45,7 @@ func (f *stalenessTracker) setCaughtUpAtLocked(at time.Duration) {
 	}
 }
 
-// recordLeaderReport records the applied index that the leader reported for the given time.
+// recordLeaderReport records the leader's report that it had applied the log up to the given index at the given time.
 func (f *stalenessTracker) recordLeaderReport(at time.Duration, leaderApplied uint64) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -57,8 +57,8 @@ func (f *stalenessTracker) recordLeaderReport(at time.Duration, leaderApplied ui
 	}
 }
 
-// leaderReport returns the applied index from the leader's latest report and the time of its first report. ok is false
-// if no leader has reported yet.
+// leaderReport returns the applied index that the leader most recently reported. since is the time of the first report
+// that this node received. ok is false if no leader has reported yet.
 func (f *stalenessTracker) leaderReport() (applied uint64, since time.Duration, ok bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()

@@ -48,9 +48,9 @@ func (m *Instance) servers() []raft.Server { return m.Raft.GetConfiguration().Co
 // LastSentSeq returns the number of AppendEntries requests that this instance has sent.
 func (m *Instance) LastSentSeq() uint64 { return m.Transport.LastAppendSeq() }
 
-// isLeaderInTerm reports whether raft considers this node the leader of term. That proves leadership only if this node
-// is the only voter. Otherwise the proof comes from the acknowledgments: if a quorum was still in this term after a
-// read arrived, no other leader can have been elected before the read.
+// isLeaderInTerm reports whether raft considers this node the leader of term. On its own, that proves leadership only
+// if this node is the only voter. With more voters, a quorum must also acknowledge the term after the read has arrived,
+// which shows that no other leader was elected before the read.
 func (m *Instance) isLeaderInTerm(term uint64) bool {
 	return m.IsRaftLeader() && m.Raft.CurrentTerm() == term
 }
@@ -86,8 +86,9 @@ func (c *leaderVerifier) recordAck(peer raft.ServerID, term, number uint64) {
 	c.ackReceived.Notify()
 }
 
-// verify returns nil once a quorum of voters has confirmed this node's leadership in a batch that started after the
-// call. At that point, this node has applied every write that was acknowledged before the call.
+// verify waits until a quorum of voters has confirmed this node's leadership, and then returns nil. Only a verification
+// that starts after the call counts. On success, this node has applied every write that was acknowledged before the
+// call.
 func (c *leaderVerifier) verify(ctx context.Context) error {
 	c.mu.Lock()
 	if c.pendingBatch == nil {
@@ -153,8 +154,8 @@ func (c *leaderVerifier) awaitQuorum(servers func() []raft.Server, timeout time.
 }
 
 // triggerHeartbeats makes raft send heartbeats, without waiting for them. It does nothing if an earlier request for
-// heartbeats is still pending. Such requests would otherwise pile up while raft writes to disk, because raft does
-// not read its small channel for them in that time.
+// heartbeats is still pending. raft does not process these requests while it writes to disk, so they would otherwise
+// pile up.
 func (c *leaderVerifier) triggerHeartbeats() {
 	if c.heartbeatPending.CompareAndSwap(false, true) {
 		go func() {
@@ -182,8 +183,8 @@ func (c *leaderVerifier) awaitAcks(hasQuorum func() bool, retry, deadline <-chan
 	}
 }
 
-// hasQuorumAcks reports whether a quorum of voters has acknowledged a request with a sequence number greater than
-// after. This node counts as having done so if it is a voter.
+// hasQuorumAcks reports whether a quorum of voters has acknowledged a request that was sent later than the one with the
+// given sequence number. If this node is a voter, it counts toward the quorum.
 func hasQuorumAcks(servers []raft.Server, self raft.ServerID, ackedSeq map[raft.ServerID]uint64, after uint64) bool {
 	voters, ackCount := 0, 0
 	for _, s := range servers {

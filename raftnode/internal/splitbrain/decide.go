@@ -19,7 +19,8 @@ const (
 	SameCluster Relation = "same"
 	// Unrelated means that the other cluster has no known connection to this one.
 	Unrelated Relation = "unrelated"
-	// NeedsSourceProbe means that the caller must probe the node whose data directory was recovered, and then decide again.
+	// NeedsSourceProbe means that the other cluster was recovered from some node's data directory. The caller must
+	// check whether that node is still running, and then call Decide again.
 	NeedsSourceProbe Relation = "probe_source"
 	// Undecided means that the caller must decide again later.
 	Undecided Relation = "undecided"
@@ -39,7 +40,8 @@ const (
 	OtherIsReplacement Relation = "replacement"
 	// OtherIsOriginal means that this cluster was started from copies of all of the other cluster's disks.
 	OtherIsOriginal Relation = "clone_source"
-	// NeedlessRecovery means that this cluster was created by a recovery although the other cluster still works.
+	// NeedlessRecovery means that this cluster was created by `sidelock recover`, but the original cluster is still
+	// working.
 	NeedlessRecovery Relation = "conflicting"
 	// ClusterLost means that no cluster responds, and that this one cannot come back because it had no
 	// persistent disks.
@@ -57,17 +59,17 @@ const (
 	ProbeTimeout           = 500 * time.Millisecond // how long to wait for responses before deciding
 	// AdmissionTimeout is how long a node waits to be admitted to a cluster, which may have lost its quorum.
 	AdmissionTimeout = 30 * time.Second
-	// CloneConfirmDelay is how long a node must keep seeing a peer with the same cluster ID and an older epoch
-	// before it concludes that its own cluster is a clone, and shuts down.
+	// CloneConfirmDelay is how long a node waits before it concludes that its own cluster is a clone, and shuts down.
+	// Throughout that time, it must keep seeing a peer with the same cluster ID and an older epoch.
 	//
 	// The delay rules out a harmless cause. A node of the same cluster may have been partitioned while a new
 	// epoch began. Such a node stops advertising the old epoch before the delay has passed.
 	CloneConfirmDelay = 4 * time.Second
 
 	leaderContactTTL = 1500 * time.Millisecond // how long a response proves that the leader is alive
-	// epochAnnounceDelay is how long a node waits before it advertises a new epoch. The delay gives all nodes
-	// that still know the previous epoch time to notice that its Raft leader is gone. Otherwise one cluster
-	// could look like two clusters that each have a leader.
+	// epochAnnounceDelay is how long a node waits before it advertises a new epoch. During the delay, nodes that are
+	// still in the previous epoch notice that their Raft leader is gone and stop advertising that epoch. Otherwise one
+	// cluster could look like two clusters that each have a leader.
 	epochAnnounceDelay = 2 * leaderContactTTL
 	leaderlessEpochTTL = epochAnnounceDelay + CloneConfirmDelay - time.Second // how long a leaderless node advertises its epoch
 )
@@ -109,7 +111,7 @@ type Observations struct {
 	SinceRecoverySourceContact time.Duration
 }
 
-// Decide returns the relation of other's cluster to this node's cluster, own. An empty cluster ID in other means that
+// Decide returns how the other node's cluster relates to this node's cluster. An empty cluster ID in other means that
 // no other cluster responds.
 func Decide(own, other peer.Identity, obs Observations) Relation {
 	hasReplaced := slices.Contains(own.ReplacedClusterIDs, other.ClusterID) && obs.OtherHasLeader && obs.IsSoleMember
@@ -168,8 +170,8 @@ func (obs *Observations) classifyReplacement() Relation {
 // proxy and its cluster, which had no persistent disks, has not responded for EphemeralMemberTimeout. Otherwise the
 // proxy would forever direct new nodes to a cluster that cannot come back.
 //
-// A proxy that has a log or a bootstrap promise never gives up its cluster. With a log it can become a member
-// again, and the members may rely on its promise.
+// A proxy that has a log or a bootstrap promise never gives up its cluster. A log allows the proxy to become a member
+// again, and a promise may still be relied on by the members.
 func (obs *Observations) classifyIsolated() Relation {
 	if obs.IsProxy && !obs.HasLogOrPromise && obs.AllMembersEphemeral && !obs.HasLeader && obs.SinceMemberContact >= EphemeralMemberTimeout {
 		return ClusterLost

@@ -1,5 +1,5 @@
-// Lease records work while it is the leader of a client-go election, using the same durations as the Kubernetes
-// control plane. Usage:
+// The lease command takes part in a client-go leader election and writes work records while it is the leader. It uses
+// the same election timeouts as the Kubernetes control plane. Usage:
 //
 //	lease DIR KUBECONFIG
 //

@@ -18,8 +18,8 @@ type grant interface {
 	Release(context.Context) error
 }
 
-// contendForLock repeatedly acquires one lock and works for 1 s and 40 s alternately. The long term exceeds the TTL, so a
-// holder that is partitioned during it must notice the loss.
+// contendForLock repeatedly acquires one lock and holds it, alternating between 1 s and 40 s of work. The longer period
+// exceeds the TTL, so a holder that is partitioned during that period must notice that it has lost the lock.
 func contendForLock(ctx context.Context, c *client.Client, name string) error {
 	return workLoop(ctx, name, []time.Duration{time.Second, 40 * time.Second}, func() (grant, error) {
 		return c.Lock(ctx, "common", client.LockOptions{})
@@ -33,8 +33,8 @@ func workAsLeader(ctx context.Context, c *client.Client, name string) error {
 	})
 }
 
-// workLoop repeatedly calls acquire, works, and releases the grant until ctx is done. It cycles through terms for the
-// duration of each period of work.
+// workLoop repeatedly calls acquire, works, and releases the grant until ctx is done. The durations of the work periods
+// are taken from the terms slice in rotation.
 func workLoop(ctx context.Context, name string, terms []time.Duration, acquire func() (grant, error)) error {
 	file, err := os.OpenFile(name, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o644)
 	if err != nil {

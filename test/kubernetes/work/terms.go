@@ -45,13 +45,13 @@ func GroupIntoTerms(records []Record) []Term {
 	return sorted
 }
 
-// CheckExclusive verifies that there was one holder at a time and that tokens increased: it returns an error if a term started
-// before one with a smaller token finished. It also returns the shortest time between a detected loss and the next
-// term, or 0 if no loss was followed by another term.
+// CheckExclusive verifies that there was one holder at a time and that tokens increased. It returns an error if a term
+// started before a term with a smaller token had finished. Otherwise it returns the shortest gap between a term that
+// ended in a loss and the next term, or 0 if there is no such gap.
 func CheckExclusive(terms []Term) (margin time.Duration, err error) {
 	intervals := make([]history.Interval, len(terms))
 	for i, t := range terms {
-		// The program was still working at t.Last, but an interval excludes its end.
+		// An interval excludes its end, but the program was still working at t.Last, so add a nanosecond.
 		intervals[i] = history.Interval{Name: "the lock", Holder: t.Program, Token: t.Token, Start: t.First,
 			End: t.Last.Add(time.Nanosecond)}
 	}

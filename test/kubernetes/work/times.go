@@ -6,11 +6,12 @@ import (
 	"time"
 )
 
-// maxRecordGap is the longest gap between two records for which a program still counts as working. A busy machine
-// only delays records, whereas a paused program writes none.
+// maxRecordGap is the longest gap between two records during which a program still counts as working. It distinguishes
+// records that were delayed by a busy machine from a real pause.
 const maxRecordGap = 250 * time.Millisecond
 
-// IdleAndOverlapTime returns how long no program was working between from and to, and how long two or more were.
+// IdleAndOverlapTime returns two totals for the given period: how long no program was working, and how long two or more
+// were working at once.
 func IdleAndOverlapTime(records []Record, from, to time.Time) (none, two time.Duration) {
 	type change struct {
 		time time.Time

@@ -29,8 +29,8 @@ func badRequest(name, raw, code string) Case {
 	return Case{Name: name, RawRequest: raw, WantStatus: 400, WantCode: code}
 }
 
-// InvalidInputCases returns the input validation cases. They leave no state that a later case could observe, except for a few
-// grants of locks that only they use.
+// InvalidInputCases returns the input validation cases. The cases are independent of each other: the few that acquire a
+// lock use names that no other case uses.
 func InvalidInputCases() []Case {
 	var all []Case
 	for _, group := range [][]Case{

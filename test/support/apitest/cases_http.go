@@ -2,7 +2,7 @@ package apitest
 
 import "strings"
 
-// The cases that are about HTTP rather than parameters.
+// This file holds the cases that test HTTP itself rather than the API's parameters.
 
 func bodyCases() []Case {
 	typed := func(name, contentType string) Case {

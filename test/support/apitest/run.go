@@ -32,7 +32,7 @@ type Case struct {
 // DialFunc opens a connection to a server.
 type DialFunc func() (net.Conn, error)
 
-// TCPDialer returns a Dial that connects to addr (host:port).
+// TCPDialer returns a DialFunc that connects to addr (host:port).
 func TCPDialer(addr string) DialFunc {
 	return func() (net.Conn, error) { return net.Dial("tcp", addr) }
 }

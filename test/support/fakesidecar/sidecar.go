@@ -100,7 +100,8 @@ func (s *Sidecar) RoundTrip(r *http.Request) (*http.Response, error) {
 	}
 }
 
-// Expect returns the next request, and fails the test unless its method and path equal what.
+// Expect returns the next request. It fails the test unless the request has the given method and path, such as "GET
+// /v1/cluster".
 func (s *Sidecar) Expect(what string) *Request {
 	s.t.Helper()
 	c := s.NextRequest()

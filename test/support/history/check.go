@@ -23,9 +23,9 @@ func (v Violation) Error() string {
 	return b.String()
 }
 
-// CheckHolderLimit reports each time that a lock had more concurrent holders than one of them allows. It
-// ignores tokens, so it suits semaphores and clients that never see a token. It also ignores empty intervals,
-// such as that of a client that learned of its grant only after the deadline.
+// CheckHolderLimit reports every moment at which a lock had too many concurrent holders. If the holders specified
+// different limits, the lowest one applies. It ignores tokens, so it suits semaphores and clients that never see a
+// token. It also ignores empty intervals, which occur when a client learns of its grant only after the deadline.
 func CheckHolderLimit(intervals []Interval) (found []Violation) {
 	var active []Interval
 	for _, next := range sorted(intervals, func(a, b Interval) int {
@@ -54,8 +54,8 @@ func CheckExclusive(intervals []Interval) (found []Violation) {
 	ordered := sorted(intervals, func(a, b Interval) int {
 		return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(a.Token, b.Token), a.Start.Compare(b.Start))
 	})
-	// latest is the interval with the greatest End among those of the current lock seen so far. predecessor is the
-	// same, but considers only intervals whose token is smaller than the current one.
+	// Among the intervals seen so far for the current lock, latest is the one that ends last. predecessor is the one
+	// that ends last among those with a smaller token than the current interval's.
 	var latest, predecessor *Interval
 	for i := range ordered {
 		next := &ordered[i]

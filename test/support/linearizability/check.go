@@ -1,10 +1,10 @@
 // Package linearizability checks the history of one exclusive lock and its value against a sequential
 // model, using Porcupine (https://github.com/anishathalye/porcupine).
 //
-// The model covers acquiring without a wait, renewing, releasing and force-releasing the lock, and
-// reading, writing and deleting the value, optionally conditional on a fencing token and a version. A
-// lease may expire at any time once its TTL has passed since the last acknowledged acquire or renewal was
-// sent. The model does not cover queues, semaphores or streams.
+// The model covers acquiring without a wait, renewing, releasing and force-releasing the lock, and reading, writing and
+// deleting the value, optionally conditional on a fencing token and a version. A lease's TTL is counted from when its
+// last acknowledged acquire or renewal was sent, and the lease may expire at any time after that. The model does not
+// cover queues, semaphores or streams.
 package linearizability
 
 import (

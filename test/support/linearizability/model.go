@@ -19,8 +19,8 @@ type lockState struct {
 	deletedDuringGrant bool             // the value was deleted after the current grant started
 }
 
-// increasingNumber is a strictly increasing number, namely a token or a version. After a request whose response
-// did not report the new number, only a lower bound is known until a later response reveals it.
+// increasingNumber is a strictly increasing number, namely a token or a version. If a response does not report the new
+// number, only a lower bound is known until a later response reveals the value.
 type increasingNumber struct {
 	n     uint64
 	exact bool // if false, the number is greater than n
@@ -62,8 +62,8 @@ func (s lockState) successors(op *Operation) []lockState {
 	return next
 }
 
-// apply updates s and reports whether the response is possible. It treats an unknown outcome as a success.
-// If it returns false, s must be discarded.
+// apply applies op to s, and reports whether the model could have produced the operation's response. It treats an
+// unknown outcome as a success. If it returns false, s must be discarded.
 func (s *lockState) apply(op *Operation) bool {
 	req, resp := &op.Request, op.Response
 	if resp.OutcomeUnknown {
@@ -103,7 +103,8 @@ func (s *lockState) acquire(req *Request, resp *Response, sent time.Duration) bo
 	s.lease, s.deletedDuringGrant = req.Lease, false
 	s.token.advance()
 	if resp.OutcomeUnknown {
-		// The sidecar releases a grant whose client has disconnected, so this one can end at any time.
+		// The client may have disconnected, in which case the sidecar releases the lock. The lease therefore gets no
+		// guaranteed validity.
 		return true
 	}
 	s.validUntil = sent + req.TTL
@@ -183,7 +184,8 @@ func (s *lockState) write(req *Request, resp *Response) bool {
 	return resp.OutcomeUnknown || s.version.observe(resp.Version)
 }
 
-// hasVersion reports whether the value can have had the given version when the server evaluated req.IfVersion.
+// hasVersion reports whether the stored value could have had the given version at the time when the server checked
+// req.IfVersion.
 func (s *lockState) hasVersion(version uint64, req *Request) bool {
 	if s.data == "" {
 		return s.missingValueHasVersion(version, req)

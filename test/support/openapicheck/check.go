@@ -37,8 +37,8 @@ type Checker struct {
 	schemas  map[string]*jsonschema.Schema // keyed by JSON pointer
 }
 
-// New parses spec, which must be a valid OpenAPI 3.1 document with a schema named Problem. Whereas clients must
-// tolerate fields, values and events that the spec does not list, the Checker rejects them; see [makeStrict].
+// New parses spec, which must be a valid OpenAPI 3.1 document with a schema named Problem. The Checker is stricter than
+// a client may be: it rejects fields, values and events that the spec does not list; see [makeStrict].
 func New(spec []byte) (*Checker, error) {
 	var raw any
 	if err := yaml.Unmarshal(spec, &raw); err != nil {
@@ -184,7 +184,8 @@ func (c *Checker) Check(req *http.Request, resp *http.Response) error {
 
 	unrouted := resp.StatusCode == http.StatusNotFound || resp.StatusCode == http.StatusMethodNotAllowed
 	switch {
-	// A path such as a%2Fb/c matches the spec here, but not in the router.
+	// A path such as a%2Fb/c matches an operation in the spec, but the server's router does not recognize it. Treat an
+	// undocumented 404 or 405 as a response to an unknown endpoint.
 	case c.findOperation(req).fields == nil, unrouted && spec.fields == nil:
 		return c.checkUnknownEndpoint(resp, body)
 	case spec.fields == nil:

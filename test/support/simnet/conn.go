@@ -12,7 +12,7 @@ import (
 //
 // The buffer is normally large, because a goroutine that blocks in Write while it holds a mutex can stop fake time. A
 // rate-limited link gets a small buffer, because real TCP has far less data in flight on a slow link. A sender that
-// times out there must lose the data that it has not sent yet.
+// times out on such a link must lose its unsent data, which a large buffer would still deliver.
 const (
 	chunkSize            = 32 << 10
 	sendBufferChunks     = 512 // chunks: 16 MiB at most
@@ -133,8 +133,8 @@ func (d *duplex) deliverLoop(from, to string, queue <-chan *chunk, dst net.Conn)
 			return
 		}
 		if d.net.isKilled(from) {
-			// Kill is about to reset this connection. Until then, the host's goroutines must not be
-			// able to respond to peers that have already seen other connections close.
+			// The sending host has been killed, but Kill has not reset this connection yet. Drop the data, so that a
+			// peer that has seen the host's other connections close gets no further response from it.
 			d.reset()
 			return
 		}

@@ -55,7 +55,7 @@ func (n *Net) Host(name string) *Host { return &Host{net: n, name: name} }
 // Cut blocks all traffic from one host to another. The reverse direction is unaffected.
 func (n *Net) Cut(from, to string) { n.updateLink(from, to, func(l *linkState) { l.cut = true }) }
 
-// Heal undoes Cut for one direction. As with TCP, data sent in the meantime arrives with the sender's next
+// Heal undoes Cut for one direction. As with TCP, data sent while the link was cut arrives with the sender's next
 // retransmission.
 func (n *Net) Heal(from, to string) { n.updateLink(from, to, func(l *linkState) { l.cut = false }) }
 
@@ -138,9 +138,8 @@ func (n *Net) ResetConns(a, b string) {
 	}
 }
 
-// Crash simulates a power loss. It closes the host's endpoints and listeners without notifying its peers, whose idle
-// connections fail after keepAliveTimeout. Until Restart, dials to the host hang and data sent to it is not
-// delivered.
+// Crash simulates a power loss. It closes the host's endpoints and listeners without notifying its peers. Their idle
+// connections fail after keepAliveTimeout. Until Restart, dials to the host hang and data sent to it is not delivered.
 func (n *Net) Crash(host string) {
 	n.stopHost(n.crashedHosts, host, func(d *duplex) { d.crashEndpoint(host) })
 }

@@ -66,9 +66,9 @@ func SetParallel(n int) {
 	}
 }
 
-// RestoreIgnoredSignals gives signals their default action in the processes that tests start. Otherwise
-// they inherit what this process ignores: SIGHUP under nohup, and SIGINT and SIGQUIT in a background
-// job of a script.
+// RestoreIgnoredSignals makes sure that processes started by tests do not ignore signals. They would otherwise inherit
+// the signals that this process ignores, such as SIGHUP under nohup, or SIGINT and SIGQUIT in a script's background
+// job.
 func RestoreIgnoredSignals() {
 	for _, s := range []os.Signal{syscall.SIGHUP, syscall.SIGINT, syscall.SIGQUIT} {
 		if signal.Ignored(s) {
