@@ -60,7 +60,7 @@ func (e *electorCommand) Run(ctx context.Context, c *invocation) error {
 		return err
 	}
 	cand := candidate.Campaign(cl, candidate.Options{Election: e.electionName(), Value: e.ID, Owner: e.ID, TTL: e.TTL,
-		Clock: raftnode.SystemClock{}.Boot, OnError: m.reportFailure})
+		Clock: raftnode.SystemClock{}.SinceBoot, OnError: m.reportFailure})
 	return e.serveLeaderName(ctx, cand, listener, m)
 }
 

@@ -90,4 +90,4 @@ func TestConsul_StatusCodes_MatchOpenAPI(t *testing.T) {
 type synctestClock struct{ start time.Time }
 
 func (c synctestClock) Monotonic() time.Duration { return time.Since(c.start) }
-func (c synctestClock) Boot() time.Duration      { return time.Since(c.start) }
+func (c synctestClock) SinceBoot() time.Duration { return time.Since(c.start) }

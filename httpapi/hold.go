@@ -35,7 +35,7 @@ func (k *resourceKind) serveHold(req *request) *problem {
 		return &problem{code: api.CodeTooManyRequests}
 	}
 	defer slot.Release()
-	arrived := req.api.clock.Boot()
+	arrived := req.api.clock.SinceBoot()
 	ctx, cancel := req.newTimeoutContext()
 	defer cancel()
 	if p := req.authorizeCommand(&c); p != nil {
@@ -140,7 +140,7 @@ func (h *holdStream) streamUntilClosed() holdCloseReason {
 	defer timer.Stop()
 	for {
 		// Read the clock before the state, so that a pause in between cannot extend the reported validity.
-		h.sinceArrival = h.req.api.clock.Boot() - h.arrivedAt
+		h.sinceArrival = h.req.api.clock.SinceBoot() - h.arrivedAt
 		state := h.State()
 		if state.SidecarClosing {
 			return closeNotByClient

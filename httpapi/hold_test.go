@@ -98,7 +98,7 @@ var (
 type manualClock struct{ at atomic.Int64 }
 
 func (c *manualClock) Monotonic() time.Duration { return time.Duration(c.at.Load()) }
-func (c *manualClock) Boot() time.Duration      { return time.Duration(c.at.Load()) }
+func (c *manualClock) SinceBoot() time.Duration { return time.Duration(c.at.Load()) }
 func (c *manualClock) advance(d time.Duration)  { c.at.Add(int64(d)) }
 
 // streamClient reads a stream line by line over a real connection.

@@ -176,7 +176,7 @@ func (s *commandExecutor) keepLeaseAlive(req *Renewal) RenewalResult {
 	}
 	cl, found := s.findClaim(&r, resourceKey{req.Kind, req.Name})
 	if !found || r.explicit &&
-		req.IsHold || req.AcquireAttemptID != 0 && cl.acquireAttemptIndex(req.AcquireAttemptID) < 0 {
+		req.IsHold || req.AcquireAttemptID != 0 && cl.indexOfAcquireAttempt(req.AcquireAttemptID) < 0 {
 		return RenewalResult{Code: LeaseMismatch}
 	}
 	if req.IsHold && cl.state() == ClaimHolding && !cl.grantReportedTo(req.AcquireAttemptID) {

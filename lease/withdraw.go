@@ -25,7 +25,7 @@ type acquireAttempt struct {
 	detached      bool   // the sidecar closed the connection, and the client may resume the hold
 }
 
-func (cl *claim) acquireAttemptIndex(id uint64) int {
+func (cl *claim) indexOfAcquireAttempt(id uint64) int {
 	return slices.IndexFunc(cl.acquireAttempts, func(a acquireAttempt) bool { return a.id == id })
 }
 
@@ -36,7 +36,7 @@ func (cl *claim) acquireAttemptIndex(id uint64) int {
 // A claim keeps a set of attempts, and not just the latest one, because a client's retry may reach the log before its
 // original request. The claim is abandoned only when the set becomes empty.
 func (cl *claim) attachAcquireAttempt(id uint64, granted bool) {
-	if id == 0 || cl.acquireAttemptIndex(id) >= 0 {
+	if id == 0 || cl.indexOfAcquireAttempt(id) >= 0 {
 		cl.markGrantReported(id, granted)
 		return
 	}
@@ -51,7 +51,7 @@ func (cl *claim) attachAcquireAttempt(id uint64, granted bool) {
 // markGrantReported records that the client is told of the grant in the response to the given acquire attempt. If the
 // claim does not list that attempt, it sets cl.grantReported instead. It does nothing if the granted argument is false.
 func (cl *claim) markGrantReported(id uint64, granted bool) {
-	switch i := cl.acquireAttemptIndex(id); {
+	switch i := cl.indexOfAcquireAttempt(id); {
 	case granted && i >= 0:
 		cl.acquireAttempts[i].grantReported = true
 	case granted:
@@ -62,7 +62,7 @@ func (cl *claim) markGrantReported(id uint64, granted bool) {
 // grantReportedTo reports whether the grant was reported to the given acquire attempt. If that attempt is not attached,
 // it returns the claim's own grantReported flag.
 func (cl *claim) grantReportedTo(id uint64) bool {
-	if i := cl.acquireAttemptIndex(id); i >= 0 {
+	if i := cl.indexOfAcquireAttempt(id); i >= 0 {
 		return cl.acquireAttempts[i].grantReported
 	}
 	return cl.grantReported
@@ -99,7 +99,7 @@ func (cl *claim) effectiveDeadline(r *leaseRecord) ClusterTime {
 //   - Otherwise the claim is dequeued and the result has the code WaitTimeout.
 func (s *commandExecutor) withdrawOnWaitTimeout(c *Command) Result {
 	r, cl, rejected, found := s.lookupLeaseAndClaim(c)
-	i := cl.acquireAttemptIndex(c.AcquireAttemptID)
+	i := cl.indexOfAcquireAttempt(c.AcquireAttemptID)
 	switch {
 	case !found:
 		return rejected
@@ -135,7 +135,7 @@ func (s *commandExecutor) lookupLeaseAndClaim(c *Command) (r leaseRecord, cl cla
 // the effect is as if the request had never been made.
 func (s *commandExecutor) withdrawOnDisconnect(c *Command) Result {
 	r, cl, rejected, _ := s.lookupLeaseAndClaim(c)
-	i := cl.acquireAttemptIndex(c.AcquireAttemptID)
+	i := cl.indexOfAcquireAttempt(c.AcquireAttemptID)
 	if i < 0 {
 		if !c.GrantDelivered {
 			s.withdrawFromRevokedClaim(c)
@@ -193,7 +193,7 @@ func (s *commandExecutor) abandonClaim(r leaseRecord, cl claim, reason EndReason
 // and a holder keeps the lock.
 func (s *commandExecutor) withdrawOnDetach(c *Command) Result {
 	r, cl, rejected, _ := s.lookupLeaseAndClaim(c)
-	i := cl.acquireAttemptIndex(c.AcquireAttemptID)
+	i := cl.indexOfAcquireAttempt(c.AcquireAttemptID)
 	if i < 0 {
 		return rejected
 	}
@@ -229,7 +229,7 @@ func (s *commandExecutor) shortenUndeliveredGrant(r *leaseRecord, cl *claim) {
 // This case arises when a client gives up and revokes its own grant before its sidecar notices the disconnect.
 func (s *commandExecutor) withdrawFromRevokedClaim(c *Command) {
 	cl, found := s.findRevokedClaim(c)
-	i := cl.acquireAttemptIndex(c.AcquireAttemptID)
+	i := cl.indexOfAcquireAttempt(c.AcquireAttemptID)
 	if !found || i < 0 {
 		return
 	}

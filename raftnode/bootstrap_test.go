@@ -88,7 +88,7 @@ type fakeClock struct{}
 var _ Clock = fakeClock{}
 
 func (fakeClock) Monotonic() time.Duration { return time.Since(replica.MinWallClock) }
-func (fakeClock) Boot() time.Duration      { return time.Since(replica.MinWallClock) }
+func (fakeClock) SinceBoot() time.Duration { return time.Since(replica.MinWallClock) }
 
 func TestBootstrapImmediately_AllPresent_BootstrapsQuickly(t *testing.T) {
 	runCluster(t, 3, func(*testCluster) {}, func(tc *testCluster) {

@@ -108,7 +108,7 @@ func (p *simProgram) clock() time.Duration {
 	if p.resumed != nil {
 		return p.pausedAt
 	}
-	return p.sidecar.Clock.Boot()
+	return p.sidecar.Clock.SinceBoot()
 }
 
 // pause pauses the program for d. When the program resumes, the caller runs first.

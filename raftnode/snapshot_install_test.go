@@ -42,7 +42,7 @@ func (tc *testCluster) installSnapshotThen(fault func(leader, follower *testHost
 	_, _, log := follower.runningNode().dataDir.RaftStores()
 	var once atomic.Bool
 	member := follower.runningNode().replica.Instance()
-	log.OnBusy(func() {
+	log.OnStoreLogsStart(func() {
 		if member.Raft.AppliedIndex() > 50 && once.CompareAndSwap(false, true) {
 			fault(leader, follower)
 		}

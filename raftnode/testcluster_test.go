@@ -458,7 +458,7 @@ func (c *skewedClock) Monotonic() time.Duration {
 	return time.Duration(float64(time.Since(c.start))*c.rate) + c.jump
 }
 
-func (c *skewedClock) Boot() time.Duration {
+func (c *skewedClock) SinceBoot() time.Duration {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return time.Duration(float64(time.Since(c.start))*c.rate) + c.jump + c.suspended

@@ -104,8 +104,8 @@ func (c *RequestContext) blockUntil(wait time.Duration, step func(deadline time.
 	}
 	defer done()
 	c.Request = c.Request.WithContext(ctx)
-	deadline, finished := c.Boot()+wait, false
-	for !finished && err == nil && c.Boot() < deadline {
+	deadline, finished := c.SinceBoot()+wait, false
+	for !finished && err == nil && c.SinceBoot() < deadline {
 		select {
 		case <-c.ShutdownCh():
 			return nil
@@ -165,7 +165,7 @@ func (c *RequestContext) readSessionBlocking(w blockingOptions) (sessionState, e
 		return found, err
 	}
 	err = c.blockUntil(w.Wait, func(deadline time.Duration) (bool, error) {
-		now := c.Boot()
+		now := c.SinceBoot()
 		pause := min(sessionPollInterval, deadline-now)
 		if found.active {
 			pause = min(pause, found.expiresAt-now)
@@ -181,7 +181,7 @@ func (c *RequestContext) readSessionBlocking(w blockingOptions) (sessionState, e
 			defer cancel()
 			if latest, err := c.findSession(ctx, c.SessionID); err == nil {
 				found = latest
-			} else if c.Boot() >= found.expiresAt {
+			} else if c.SinceBoot() >= found.expiresAt {
 				return true, errReadUnconfirmed
 			}
 		}
@@ -197,7 +197,7 @@ var ErrAPIKeyRevoked = errors.New("the API key was revoked")
 // readKeyWithTimeout reads the current state of a key. It returns errReadUnconfirmed if the read takes longer than
 // keyReadTimeout.
 func (c *RequestContext) readKeyWithTimeout(query lease.Query) (keyState, error) {
-	ctx, cancel := c.withBootClockDeadline(c.Boot() + keyReadTimeout)
+	ctx, cancel := c.withBootClockDeadline(c.SinceBoot() + keyReadTimeout)
 	defer cancel()
 	s, err := c.readKey(ctx, query)
 	switch {
@@ -217,7 +217,7 @@ func (c *RequestContext) readKey(ctx context.Context, query lease.Query) (keySta
 		return keyState{}, err
 	}
 	s := keyStateOf(result.Resource, info.SentAt)
-	s.expireSessionIfDue(c.Boot())
+	s.expireSessionIfDue(c.SinceBoot())
 	return s, nil
 }
 
@@ -228,7 +228,7 @@ func (c *RequestContext) readKey(ctx context.Context, query lease.Query) (keySta
 // learns whether the session was renewed. Without a quorum, it returns errReadUnconfirmed when the session is due to
 // expire.
 func (c *RequestContext) waitForKeyChange(query lease.Query, s keyState, deadline time.Duration) (keyState, error) {
-	now := c.Boot()
+	now := c.SinceBoot()
 	wait, readDeadline := deadline-now, deadline+keyReadTimeout
 	if s.held {
 		wait, readDeadline = min(wait, max((s.sessionExpiresAt-now)/2, clockPollInterval)), quorumReadDeadline(s.sessionExpiresAt, s.holder.LockDelay)
@@ -239,7 +239,7 @@ func (c *RequestContext) waitForKeyChange(query lease.Query, s keyState, deadlin
 	switch {
 	case err == nil:
 		next := keyStateOf(result.Resource, info.SentAt)
-		next.expireSessionIfDue(c.Boot())
+		next.expireSessionIfDue(c.SinceBoot())
 		return next, nil
 	case c.APIKey.Context.Err() != nil:
 		return s, ErrAPIKeyRevoked
@@ -250,7 +250,7 @@ func (c *RequestContext) waitForKeyChange(query lease.Query, s keyState, deadlin
 	case <-ctx.Done():
 	case <-time.After(clockPollInterval):
 	}
-	if !s.held || c.Boot() >= s.sessionExpiresAt {
+	if !s.held || c.SinceBoot() >= s.sessionExpiresAt {
 		return s, errReadUnconfirmed
 	}
 	return s, nil
@@ -273,7 +273,7 @@ func (c *RequestContext) withBootClockDeadline(deadline time.Duration) (context.
 		defer cancel()
 		ticker := time.NewTicker(clockPollInterval)
 		defer ticker.Stop()
-		for c.Boot() < deadline {
+		for c.SinceBoot() < deadline {
 			select {
 			case <-ticker.C:
 			case <-c.APIKey.Context.Done():

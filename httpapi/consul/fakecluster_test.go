@@ -40,11 +40,11 @@ func newFakeCluster(t *testing.T) *fakeCluster {
 
 func (g *fakeCluster) apply(c ...lease.Command) lease.Result {
 	g.index++
-	results, _ := g.state.Apply(g.index, 1, lease.Entry{Term: 1, Now: lease.ClusterTime(g.Boot()), Commands: c})
+	results, _ := g.state.Apply(g.index, 1, lease.Entry{Term: 1, Now: lease.ClusterTime(g.SinceBoot()), Commands: c})
 	return append(results, lease.Result{})[0]
 }
 
-func (g *fakeCluster) Boot() time.Duration         { return time.Since(g.start) }
+func (g *fakeCluster) SinceBoot() time.Duration    { return time.Since(g.start) }
 func (g *fakeCluster) Status() raftnode.Status     { return raftnode.Status{Name: "n1"} }
 func (g *fakeCluster) ShutdownCh() <-chan struct{} { return nil }
 func (g *fakeCluster) AdmitBlockingQuery() (context.Context, func(), error) {
@@ -81,14 +81,14 @@ func (g *fakeCluster) Query(ctx context.Context, q lease.Query, _ locks.Consiste
 		g.mu.Lock()
 		return lease.QueryResult{}, locks.ReadInfo{}, ctx.Err()
 	}
-	return g.state.QueryAt(q, lease.ClusterTime(g.Boot())), locks.ReadInfo{SentAt: g.Boot()}, nil
+	return g.state.QueryAt(q, lease.ClusterTime(g.SinceBoot())), locks.ReadInfo{SentAt: g.SinceBoot()}, nil
 }
 
 func (g *fakeCluster) BlockingQuery(ctx context.Context, q lease.Query, c locks.Consistency, after uint64,
 	wait time.Duration) (lease.QueryResult, locks.ReadInfo, error) {
-	for end := g.Boot() + wait; ; {
+	for end := g.SinceBoot() + wait; ; {
 		answer, info, err := g.Query(ctx, q, c)
-		if last, _ := answer.LastChangeIndex(); err != nil || last > after || g.Boot() >= end {
+		if last, _ := answer.LastChangeIndex(); err != nil || last > after || g.SinceBoot() >= end {
 			return answer, info, err
 		}
 		select {

@@ -44,12 +44,12 @@ func (s *fakeSidecar) Do(ctx context.Context, c lease.Command) (locks.TimedResul
 
 func (s *fakeSidecar) Query(ctx context.Context, _ lease.Query, _ locks.Consistency) (lease.QueryResult,
 	locks.ReadInfo, error) {
-	info := locks.ReadInfo{SentAt: s.Boot()}
+	info := locks.ReadInfo{SentAt: s.SinceBoot()}
 	answer, err := s.query(ctx)
 	return answer, info, err
 }
 
-func (s *fakeSidecar) Boot() time.Duration {
+func (s *fakeSidecar) SinceBoot() time.Duration {
 	if s.start.IsZero() {
 		return time.Duration(s.clock.Load())
 	}
@@ -242,17 +242,17 @@ func TestGetSession_WithIndex_BlocksUntilInvalidated(t *testing.T) {
 			alive, asked := s.query, 0
 			s.query = func(ctx context.Context) (lease.QueryResult, error) {
 				asked++
-				if c.ends != nil && s.Boot() >= 4*time.Second {
+				if c.ends != nil && s.SinceBoot() >= 4*time.Second {
 					return lease.QueryResult{}, c.ends(ctx)
 				}
 				answer, err := alive(ctx)
 				info := *answer.Lease
-				info.RemainingTTL = 25050*time.Millisecond - s.Boot()
+				info.RemainingTTL = 25050*time.Millisecond - s.SinceBoot()
 				return lease.QueryResult{Lease: &info}, err
 			}
 			answer, err := GetSession(s.newRequest("GET", c.query))
 			if name == "no quorum" {
-				if took := s.Boot().Round(time.Second); !errors.Is(err, errReadUnconfirmed) || took != c.after {
+				if took := s.SinceBoot().Round(time.Second); !errors.Is(err, errReadUnconfirmed) || took != c.after {
 					t.Errorf("%s: %+v, %v after %v", name, answer, err, took)
 				}
 				return
@@ -261,7 +261,7 @@ func TestGetSession_WithIndex_BlocksUntilInvalidated(t *testing.T) {
 				t.Fatalf("%s: %v", name, err)
 			}
 			list := answer.Body.([]Session)
-			if took := s.Boot().Round(time.Second); took != c.after || len(list) == 1 != c.alive || asked > 15 ||
+			if took := s.SinceBoot().Round(time.Second); took != c.after || len(list) == 1 != c.alive || asked > 15 ||
 				answer.Index != map[bool]uint64{true: activeSessionIndex, false: invalidatedSessionIndex}[c.alive] {
 				t.Errorf("%s: %+v after %v and %d questions", name, answer, took, asked)
 			}

@@ -63,8 +63,8 @@ func TestListKeys_HeldKeyWithoutValue_IsListedAndDeleted(t *testing.T) {
 		list, _ := HandleKV(g.newRequest("GET", "sem/?recurse", ""))
 		time.AfterFunc(time.Second, func() { g.doKV("PUT", "sem/a?acquire=S1", "") })
 		g.expect("GET", fmt.Sprintf("sem/?recurse&wait=10s&index=%d", list.Index), "", "sem/a=@S1 sem/b=stored@")
-		if g.Boot() > 2*time.Second {
-			t.Errorf("the blocking query returned after %v", g.Boot())
+		if g.SinceBoot() > 2*time.Second {
+			t.Errorf("the blocking query returned after %v", g.SinceBoot())
 		}
 		g.doKV("PUT", "sem/b?acquire=S2", "")
 		g.doKV("PUT", "sem/c?acquire=S2", "")

@@ -121,11 +121,11 @@ func TestKey_SessionExpires_AcquirableOnceShownFree(t *testing.T) {
 		time.Sleep(20 * time.Second)
 		g.createSession("P2", patroni)
 		const ends = 30*time.Second + 600*time.Millisecond // twice the TTL, and late
-		time.AfterFunc(ends-g.Boot(), g.expire)
+		time.AfterFunc(ends-g.SinceBoot(), g.expire)
 		if got := g.doKV("GET", fmt.Sprintf("leader?wait=1m&index=%d", g.indexOf("leader")), ""); got != "<nil>" {
 			t.Errorf("after the wait: %s", got)
 		}
-		if after := g.Boot().Round(50 * time.Millisecond); after != ends {
+		if after := g.SinceBoot().Round(50 * time.Millisecond); after != ends {
 			t.Errorf("the key was shown as free after %v, want %v", after, ends)
 		}
 		if got := g.doKV("PUT", "leader?acquire=P2", "pg2"); got != "true" {
@@ -153,10 +153,10 @@ func TestListKeys_WithIndex_BlocksUntilPrefixChanges(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			began := g.Boot()
+			began := g.SinceBoot()
 			time.AfterFunc(5*time.Second, func() { g.doKV(c.method, c.target, "") })
 			_, err = HandleKV(g.newRequest("GET", fmt.Sprintf("app?recurse&wait=9s&index=%d", list.Index), ""))
-			if took := (g.Boot() - began).Round(time.Second); err != nil || took != c.after {
+			if took := (g.SinceBoot() - began).Round(time.Second); err != nil || took != c.after {
 				t.Errorf("%s %s: responded after %v with error %v", c.method, c.target, took, err)
 			}
 		}
@@ -189,7 +189,7 @@ func TestGetKey_NoQuorum_IsUnconfirmedInTime(t *testing.T) {
 				g.unreachable = true
 			}
 			got := g.doKV("GET", c.target, "")
-			if took := g.Boot().Round(time.Second); got != c.want || took != c.after {
+			if took := g.SinceBoot().Round(time.Second); got != c.want || took != c.after {
 				t.Errorf("%s: %s after %v", c.target, got, took)
 			}
 		})
@@ -252,7 +252,7 @@ func TestListKeys_OthersWrite_ClientDoesNotSpin(t *testing.T) {
 			}
 		}()
 		answers, index := 0, uint64(0)
-		for g.Boot() < 10*time.Second {
+		for g.SinceBoot() < 10*time.Second {
 			answer, err := HandleKV(g.newRequest("GET", fmt.Sprintf("app?recurse&wait=10s&index=%d", index), ""))
 			if err != nil {
 				t.Fatal(err)

@@ -99,7 +99,7 @@ func (c *RequestContext) readListBlocking(r *kvRequest) (keyList, error) {
 	err = c.blockUntil(wait, func(deadline time.Duration) (bool, error) {
 		l.entries = nil // free the memory, because the wait may be long
 		release()
-		c.sleep(min(pause, deadline-c.Boot()))
+		c.sleep(min(pause, deadline-c.SinceBoot()))
 		pause = listPollInterval
 		if err := c.waitForAnyKeyChange(r.lockName, &l, deadline); err != nil {
 			return true, err
@@ -118,7 +118,7 @@ func (c *RequestContext) readListBlocking(r *kvRequest) (keyList, error) {
 //
 // If the cluster is unreachable, it returns an error before other sessions can take over those keys.
 func (c *RequestContext) waitForAnyKeyChange(prefix string, l *keyList, deadline time.Duration) error {
-	now := c.Boot()
+	now := c.SinceBoot()
 	wait, readDeadline := deadline-now, deadline+keyReadTimeout
 	if l.earliestSessionExpiry != 0 {
 		wait = min(wait, max((l.earliestSessionExpiry-now)/2, clockPollInterval))
@@ -153,7 +153,7 @@ func (c *RequestContext) readList(prefix string, values bool) (l keyList, err er
 				if !values && in.LockValue != nil {
 					in.LockValue.Data = ""
 				}
-				l.addKey(in.Name, keyStateOf(in, info.SentAt), c.Boot())
+				l.addKey(in.Name, keyStateOf(in, info.SentAt), c.SinceBoot())
 			}
 		}
 		if l.valueBytes > maxListBytes {

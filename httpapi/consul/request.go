@@ -37,7 +37,7 @@ type Backend interface {
 	// ReserveListMemory reserves memory for a list of keys before the list is read. The caller must call release if it
 	// does not send the list as its response.
 	ReserveListMemory() (release func(), err error)
-	Boot() time.Duration // see raftnode.Clock
+	SinceBoot() time.Duration // see raftnode.Clock
 
 	// These methods behave like those of *raftnode.Node.
 	Query(context.Context, lease.Query, locks.Consistency) (lease.QueryResult, locks.ReadInfo, error)

@@ -173,7 +173,7 @@ func (c *RequestContext) findSession(ctx context.Context, session string) (found
 		found.Session, found.creator = sessionFromMetadata(in.Metadata)
 		found.CreateIndex, found.ModifyIndex = activeSessionIndex, activeSessionIndex
 		found.expiresAt = info.SentAt + remainingClientTTL(in.RemainingTTL, found.EffectiveLockDelay())
-		found.expireIfDue(c.Boot())
+		found.expireIfDue(c.SinceBoot())
 	}
 	return found, err
 }

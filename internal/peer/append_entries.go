@@ -36,7 +36,7 @@ const (
 // up to the last entry in the request. If its log ends with stale entries that the leader has not yet overwritten,
 // it would apply them. To prevent this, the commit index in a request never exceeds the request's last entry, or
 // its PrevLogEntry if it has no entries. The commit index also never exceeds what is durable on this node; see
-// canSyncAsync in package replica.
+// canDeferSync in package replica.
 //
 // Replaced log. Raft reads the entries of a request while its main thread may be replacing the log with that of a new
 // leader. A request could then mix old and new entries, and the peer would keep both. The log cannot have been

@@ -36,17 +36,17 @@ type slowStore struct {
 var _ LogWriteStatus = (*slowStore)(nil)
 
 func (s *slowStore) WriteInProgress() (time.Time, bool) {
-	_, since, busy := s.Busy()
+	_, since, busy := s.StoreLogsInProgress()
 	return since, busy
 }
 
-func (s *slowStore) Busy() (uint64, time.Time, bool) {
+func (s *slowStore) StoreLogsInProgress() (uint64, time.Time, bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.epoch, s.since, s.busy
 }
 
-func (s *slowStore) OnBusy(f func()) {
+func (s *slowStore) OnStoreLogsStart(f func()) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.onBusy = append(s.onBusy, f)

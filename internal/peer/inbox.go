@@ -36,7 +36,7 @@ type rpcInbox struct {
 
 // start receives requests in the background until ctx is canceled.
 func (in *rpcInbox) start() {
-	in.cfg.Store.OnBusy(func() {
+	in.cfg.Store.OnStoreLogsStart(func() {
 		select {
 		case in.logWriteStarted <- struct{}{}:
 		default:
@@ -111,7 +111,7 @@ func (in *rpcInbox) observeClusterTime(command any) {
 // delayResponseUntilDurable wraps an AppendEntries RPC so that its response is delayed until its entries are durable on
 // this node.
 //
-// This matters only on a former Raft leader. A leader may sync its own entries in the background (see canSyncAsync
+// This matters only on a former Raft leader. A leader may sync its own entries in the background (see canDeferSync
 // in package replica). If the new leader sends the same entries, raft finds them in the log and would acknowledge
 // them immediately, even if the sync has not finished.
 func (in *rpcInbox) delayResponseUntilDurable(rpc raft.RPC) raft.RPC {
@@ -253,14 +253,14 @@ func (in *rpcInbox) ackHeartbeatDuringLogWrite(rpc raft.RPC) bool {
 	if !ok || view == nil || in.cfg.Store == nil || !isHeartbeat(req) {
 		return false
 	}
-	writeID, since, busy := in.cfg.Store.Busy()
+	writeID, since, busy := in.cfg.Store.StoreLogsInProgress()
 	if !busy || time.Since(since) > StoreStallTimeout {
 		return false
 	}
 	if view.State() != raft.Follower || view.CurrentTerm() != req.Term {
 		return false
 	}
-	if currentID, _, stillBusy := in.cfg.Store.Busy(); !stillBusy || currentID != writeID {
+	if currentID, _, stillBusy := in.cfg.Store.StoreLogsInProgress(); !stillBusy || currentID != writeID {
 		return false
 	}
 	rpc.Respond(&raft.AppendEntriesResponse{

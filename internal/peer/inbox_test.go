@@ -22,8 +22,8 @@ type scriptedStore struct {
 	results []bool
 }
 
-func (s *scriptedStore) OnBusy(func()) {}
-func (s *scriptedStore) Busy() (uint64, time.Time, bool) {
+func (s *scriptedStore) OnStoreLogsStart(func()) {}
+func (s *scriptedStore) StoreLogsInProgress() (uint64, time.Time, bool) {
 	a := s.results[0]
 	if len(s.results) > 1 {
 		s.results = s.results[1:]
@@ -37,8 +37,8 @@ type steppingStore struct {
 	epoch uint64
 }
 
-func (s *steppingStore) OnBusy(func()) {}
-func (s *steppingStore) Busy() (uint64, time.Time, bool) {
+func (s *steppingStore) OnStoreLogsStart(func()) {}
+func (s *steppingStore) StoreLogsInProgress() (uint64, time.Time, bool) {
 	s.epoch++
 	return s.epoch, time.Now(), true
 }
@@ -48,8 +48,8 @@ type stalledStore struct {
 	since time.Time
 }
 
-func (s stalledStore) OnBusy(func())                   {}
-func (s stalledStore) Busy() (uint64, time.Time, bool) { return 1, s.since, true }
+func (s stalledStore) OnStoreLogsStart(func())                        {}
+func (s stalledStore) StoreLogsInProgress() (uint64, time.Time, bool) { return 1, s.since, true }
 
 func TestRespondWhileBusy_OnlyIfRaftWouldAccept(t *testing.T) {
 	busy := &scriptedStore{results: []bool{true}}
@@ -171,10 +171,12 @@ type deferredSyncStore struct {
 	done chan struct{}
 }
 
-func (s deferredSyncStore) OnBusy(func())                   {}
-func (s deferredSyncStore) Busy() (uint64, time.Time, bool) { return 0, time.Time{}, false }
-func (s deferredSyncStore) DurableIndex() uint64            { return 4 }
-func (s deferredSyncStore) AwaitDurable(uint64) error       { <-s.done; return nil }
+func (s deferredSyncStore) OnStoreLogsStart(func()) {}
+func (s deferredSyncStore) StoreLogsInProgress() (uint64, time.Time, bool) {
+	return 0, time.Time{}, false
+}
+func (s deferredSyncStore) DurableIndex() uint64      { return 4 }
+func (s deferredSyncStore) AwaitDurable(uint64) error { <-s.done; return nil }
 
 // This happens when a former Raft leader has written the entry itself.
 func TestAppendEntries_EntryNotSynced_IsAcknowledgedLater(t *testing.T) {

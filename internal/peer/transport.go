@@ -74,11 +74,11 @@ func (v RaftViewAdapter) IsMember(id raft.ServerID) bool {
 
 // LogWriteStatus gives the transport information about writes to this node's Raft log.
 type LogWriteStatus interface {
-	// Busy reports whether a StoreLogs call is running and when it started. writeID uniquely identifies that call.
-	Busy() (writeID uint64, since time.Time, busy bool)
-	// OnBusy registers f to be called at the start of each StoreLogs call. By then, the call is already reported as
+	// StoreLogsInProgress reports whether a StoreLogs call is running and when it started. writeID uniquely identifies that call.
+	StoreLogsInProgress() (writeID uint64, since time.Time, busy bool)
+	// OnStoreLogsStart registers f to be called at the start of each StoreLogs call. By then, the call is already reported as
 	// running. f must not block.
-	OnBusy(f func())
+	OnStoreLogsStart(f func())
 	// WriteInProgress reports whether entries are being written or synced, and since when.
 	WriteInProgress() (since time.Time, writing bool)
 	// DurableIndex returns an index up to which all entries are durable, or math.MaxUint64 if the whole log is.

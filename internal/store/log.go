@@ -246,14 +246,14 @@ func (l *Log) clampCompaction(max uint64) uint64 {
 	return max
 }
 
-// Busy reports whether a StoreLogs call is running, which includes waiting for an earlier deferred sync. It also
+// StoreLogsInProgress reports whether a StoreLogs call is running, which includes waiting for an earlier deferred sync. It also
 // returns the ID and the start time of that call, or of the last call if none is running. Busy does not wait for
 // the disk.
 //
 // Each StoreLogs call has a higher ID than the previous one. If two calls to Busy return true with the same ID,
 // raft's main thread was blocked in StoreLogs all the time in between, so its term and state cannot have changed.
 // The "Heartbeat race" workaround relies on this.
-func (l *Log) Busy() (writeID uint64, since time.Time, busy bool) {
+func (l *Log) StoreLogsInProgress() (writeID uint64, since time.Time, busy bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.writeID, l.storeLogsStart, l.inStoreLogs
@@ -269,16 +269,16 @@ func (l *Log) WriteInProgress() (since time.Time, writing bool) {
 	return l.storeLogsStart, l.inStoreLogs
 }
 
-// OnBusy registers a callback that runs at the start of each StoreLogs call, just after Busy begins to report true. It
+// OnStoreLogsStart registers a callback that runs at the start of each StoreLogs call, just after Busy begins to report true. It
 // replaces any previous callback, and a nil f removes the callback. f runs on the goroutine that called StoreLogs and
 // must not block.
-func (l *Log) OnBusy(f func()) {
+func (l *Log) OnStoreLogsStart(f func()) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.onBusy = f
 }
 
-// beginStoreLogs records the start of a StoreLogs call and runs the OnBusy callback. It reports whether the entries
+// beginStoreLogs records the start of a StoreLogs call and runs the OnStoreLogsStart callback. It reports whether the entries
 // should be synced in the background.
 func (l *Log) beginStoreLogs(now time.Time, entries []*raft.Log) (deferSync bool) {
 	l.mu.Lock()

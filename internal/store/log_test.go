@@ -215,18 +215,18 @@ func TestBusy_ReportsEachStoreLogs(t *testing.T) {
 	fsyncs := 0
 	l := &Log{inner: f, path: "log", failStop: &failStop{onFatal: func(err error) { t.Error(err) }},
 		onFsync: func(_ float64, n int) { fsyncs += n }}
-	if epoch, _, busy := l.Busy(); busy || epoch != 0 {
+	if epoch, _, busy := l.StoreLogsInProgress(); busy || epoch != 0 {
 		t.Fatal("busy before the first StoreLogs")
 	}
 	calls := 0
-	l.OnBusy(func() {
+	l.OnStoreLogsStart(func() {
 		calls++
-		if epoch, since, busy := l.Busy(); !busy || epoch != uint64(calls) || since.IsZero() {
+		if epoch, since, busy := l.StoreLogsInProgress(); !busy || epoch != uint64(calls) || since.IsZero() {
 			t.Errorf("call %d: epoch %d, busy %v", calls, epoch, busy)
 		}
 	})
 	f.during = func() {
-		if epoch, _, busy := l.Busy(); !busy || epoch != uint64(calls) {
+		if epoch, _, busy := l.StoreLogsInProgress(); !busy || epoch != uint64(calls) {
 			t.Errorf("within: epoch %d of %d, busy %v", epoch, calls, busy)
 		}
 	}
@@ -234,7 +234,7 @@ func TestBusy_ReportsEachStoreLogs(t *testing.T) {
 		if err := l.StoreLogs(testEntries(2*i+1, 2*i+2)); err != nil {
 			t.Fatal(err)
 		}
-		if epoch, _, busy := l.Busy(); busy || epoch != i+1 {
+		if epoch, _, busy := l.StoreLogsInProgress(); busy || epoch != i+1 {
 			t.Fatalf("after: epoch %d, busy %v", epoch, busy)
 		}
 	}
@@ -255,7 +255,7 @@ func TestStoreLogs_AwaitsEarlierSync_IsBusy(t *testing.T) {
 			}}
 		l.SetDeferredSync(func(e []*raft.Log) bool { return e[0].Index == 1 })
 		calls := 0
-		l.OnBusy(func() { calls++ })
+		l.OnStoreLogsStart(func() { calls++ })
 		began := time.Now()
 		if err := l.StoreLog(testEntry(1)); err != nil {
 			t.Fatal(err)
@@ -267,14 +267,14 @@ func TestStoreLogs_AwaitsEarlierSync_IsBusy(t *testing.T) {
 			}
 		}()
 		synctest.Wait()
-		if _, since, busy := l.Busy(); !busy || since.Sub(began) != time.Second || calls != 2 {
+		if _, since, busy := l.StoreLogsInProgress(); !busy || since.Sub(began) != time.Second || calls != 2 {
 			t.Errorf("busy %v since %v, reported %d times", busy, since.Sub(began), calls)
 		}
 		if since, is := l.WriteInProgress(); !is || !since.Equal(began) {
 			t.Errorf("writing %v since %v", is, since.Sub(began))
 		}
 		time.Sleep(2 * time.Second)
-		if _, _, busy := l.Busy(); busy {
+		if _, _, busy := l.StoreLogsInProgress(); busy {
 			t.Error("busy after the end")
 		}
 	})

@@ -17,7 +17,7 @@ var clientBugs = []mutant{
 	{"elector: a candidate publishes its value immediately", "cli/candidate/candidate.go", "\"owner\": {x.Owner}}", "\"owner\": {x.Owner}, \"value\": {x.Value}}", "./cli/candidate", "TestCandidate_"},
 	{"elector: a candidate resigns while others rely on it", "cli/candidate/candidate.go", "			case <-time.After(notice):", "			case <-time.After(0):", "./cli/candidate", "TestCandidate_Release"},
 	{"client: an Elector resigns while a job may run", "client/elector/elector.go", "\t\tsleep(ctx, min(e.gracePeriod, l.UntilDeadline()))\n", "", "./client/elector", "TestElector_LeadershipLost"},
-	{"hold stream: a pause of the sidecar prolongs a line", "httpapi/hold.go", "l.At, l.ValidFor = new(millis(h.sinceArrival)),", "l.At, l.ValidFor = new(millis(h.req.api.clock.Boot()-h.arrivedAt)),", "./httpapi", "TestHoldStream_SidecarPaused"},
+	{"hold stream: a pause of the sidecar prolongs a line", "httpapi/hold.go", "l.At, l.ValidFor = new(millis(h.sinceArrival)),", "l.At, l.ValidFor = new(millis(h.req.api.clock.SinceBoot()-h.arrivedAt)),", "./httpapi", "TestHoldStream_SidecarPaused"},
 	{"client: an outage outlasts the release of a lost lease", "client/release.go", "maxOutageDuration = time.Hour", "maxOutageDuration = releaseTimeout", "./client", "TestRelease_Outage"},
 	{"client: a remote sidecar is relied on to notice a canceled request", "client/hold_release.go", "h.client.sidecarIsRemote || h.requestTemplate", "h.requestTemplate", "./client", "TestLock_CanceledWithGrantInFlight_ReleasesAsNotStarted"},
 	{"elector: connections are not limited", "cli/elector.go", "admission.NewConnLimiter(httpapi.MaxOpsConnections, log)", "(*admission.ConnLimiter)(nil)", "./cli", "TestElector_ManyIdle"},

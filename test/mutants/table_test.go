@@ -33,7 +33,7 @@ var stateBugs = []mutant{
 	{"multi-lock: each position is searched at every renewal", "lease/leases.go", "result.QueuePosition = s.queuePosition(&cl)", "for id := range r.claims.all() {\n\t\t\tq, _ := s.claims.Get(id)\n\t\t\tresult.QueuePosition = max(result.QueuePosition, s.queuePosition(&q))\n\t\t}", "./lease", "TestMultiLock_KeepAlive_CostsSameAsSingleLock"},
 	{"multi-lock: single requests overtake", "lease/acquire.go", "case res.waiterCount == 0 && res.hasCapacity", "case res.hasCapacity", "./lease", "TestMultiLock_ContendedLocks_IsNotStarved"},
 	{"multi-lock: repeats keep a free one closed", "lease/acquire.go", "MaxMultiLockWait+WaiterTTL-s.elapsedSince(cl.enqueuedAt)", "WaiterTTL", "./lease", "TestMultiLock_Retr"},
-	{"multi-lock: a holder of one is reported to hold all", "lease/leases.go", " || req.AcquireAttemptID != 0 && cl.acquireAttemptIndex(req.AcquireAttemptID) < 0", "", "./lease", "TestMultiLock_LeaseHoldsOnlyOne_ReportsNoGrant"},
+	{"multi-lock: a holder of one is reported to hold all", "lease/leases.go", " || req.AcquireAttemptID != 0 && cl.indexOfAcquireAttempt(req.AcquireAttemptID) < 0", "", "./lease", "TestMultiLock_LeaseHoldsOnlyOne_ReportsNoGrant"},
 	{"a hold takes over the grant of a later request", "raftnode/locks/renewer.go", "AcquireAttemptID: c.AcquireAttemptID, IsHold", "IsHold", "./raftnode/locks", "TestHold_"},
 	{"limits read from a constant", "lease/acquire.go", ">= s.settings.MaxWaiters", ">= 1000", "./lease", "."},
 	{"lower limits reject a value that takes no bytes", "lease/acquire.go", "case extraBytes > 0 && ", "case ", "./lease", "Configure"},

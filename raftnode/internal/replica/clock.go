@@ -17,9 +17,9 @@ type Clock interface {
 	// Monotonic returns a reading that excludes time spent suspended and, where the system supports it, is not slewed
 	// by NTP. The leader derives cluster time from it, so it must never run fast.
 	Monotonic() time.Duration
-	// Boot is like Monotonic but includes time spent suspended, as CLOCK_BOOTTIME does. It determines how long a
+	// SinceBoot is like Monotonic but includes time spent suspended, as CLOCK_BOOTTIME does. It determines how long a
 	// holder may rely on its lease, so it must never run slow.
-	Boot() time.Duration
+	SinceBoot() time.Duration
 }
 
 // leaderClock generates cluster time, the replicated clock by which leases expire, during one term of one Raft

@@ -17,10 +17,10 @@ var _ Clock = SystemClock{}
 // Monotonic reads CLOCK_MONOTONIC_RAW, which NTP does not slew.
 func (SystemClock) Monotonic() time.Duration { return readClock(unix.CLOCK_MONOTONIC_RAW) }
 
-// Boot returns Monotonic plus the time that the machine has spent suspended. It does not use CLOCK_BOOTTIME directly
+// SinceBoot returns Monotonic plus the time that the machine has spent suspended. It does not use CLOCK_BOOTTIME directly
 // because NTP can slow that clock by 8%. The result is accurate to within 1.1 ms, so it can be slightly lower than the
 // result of the previous call.
-func (SystemClock) Boot() time.Duration {
+func (SystemClock) SinceBoot() time.Duration {
 	now := time.Now()
 	return suspendedTime(now) + monotonicAt(now)
 }

@@ -12,7 +12,7 @@ func TestSystemClock_Boot_TracksMonotonic(t *testing.T) {
 	asleep := readSuspendedTime()
 	for end := time.Now().Add(50 * time.Millisecond); time.Now().Before(end); {
 		before := clock.Monotonic()
-		got := clock.Boot() - asleep
+		got := clock.SinceBoot() - asleep
 		after := clock.Monotonic()
 		const tolerance = 3 * time.Millisecond // monotonicCacheTTL plus minSuspendTime plus a margin
 		if got < before-tolerance || got > after+tolerance {

@@ -15,5 +15,5 @@ var processStart = time.Now()
 // Monotonic returns the time since the process started.
 func (SystemClock) Monotonic() time.Duration { return time.Since(processStart) }
 
-// Boot returns the same value as Monotonic.
-func (SystemClock) Boot() time.Duration { return time.Since(processStart) }
+// SinceBoot returns the same value as Monotonic.
+func (SystemClock) SinceBoot() time.Duration { return time.Since(processStart) }

@@ -14,7 +14,7 @@ type manualClock struct{ at time.Duration }
 var _ Clock = (*manualClock)(nil)
 
 func (c *manualClock) Monotonic() time.Duration { return c.at }
-func (c *manualClock) Boot() time.Duration      { return c.at }
+func (c *manualClock) SinceBoot() time.Duration { return c.at }
 
 func TestLeaderClock_StartsAtStateTime(t *testing.T) {
 	c := &manualClock{at: 90 * time.Hour}

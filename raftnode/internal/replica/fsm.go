@@ -36,7 +36,7 @@ type fsm struct {
 	Watchers  *Watchers // watches on this replica's resources and claims
 	feed      EventFeed
 	observer  Observer
-	bootClock func() time.Duration // see Clock.Boot
+	bootClock func() time.Duration // see Clock.SinceBoot
 	recorder  Recorder
 	onFatal   func(error)
 	testHooks TestHooks
@@ -56,7 +56,7 @@ var (
 	_ raft.ConfigurationStore = (*fsm)(nil)
 )
 
-// Observer is notified of changes to the replicated state. In both methods, now is a reading of [Clock.Boot].
+// Observer is notified of changes to the replicated state. In both methods, now is a reading of [Clock.SinceBoot].
 type Observer interface {
 	OnApply(events []lease.Event, now time.Duration)
 	OnRestore(s *lease.State, now time.Duration) // s does not change until OnRestore returns
@@ -69,7 +69,7 @@ type EventFeed interface {
 }
 
 func newFSM(c *Config) *fsm {
-	m := &fsm{state: lease.New(), Watchers: NewWatchers(), feed: c.Feed, observer: c.Observer, bootClock: c.Clock.Boot,
+	m := &fsm{state: lease.New(), Watchers: NewWatchers(), feed: c.Feed, observer: c.Observer, bootClock: c.Clock.SinceBoot,
 		recorder: c.Recorder, onFatal: c.Fatal, testHooks: c.TestHooks,
 		awaitDurable: func(uint64) error { return nil }, snapshotDue: NewNotifier()}
 	m.updateAtomics()

@@ -52,7 +52,7 @@ func (r *Replica) IsCatchingUp(relayed bool) bool {
 		return false
 	}
 	_, since, reported := m.staleness.leaderReport()
-	return !reported || r.cfg.Clock.Boot()-since <= r.peerMux.WithRTTAllowance(commitIndexTimeout)
+	return !reported || r.cfg.Clock.SinceBoot()-since <= r.peerMux.WithRTTAllowance(commitIndexTimeout)
 }
 
 // transferLeadershipIfReplaying starts a goroutine that checks, once per election timeout, whether this new leader is

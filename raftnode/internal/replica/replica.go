@@ -109,7 +109,7 @@ func (r *Replica) Start(ctx context.Context) error {
 	m.leaderTime.term, m.lastIndexAtStart = r.cfg.Dir.StoredTermAndIndex()
 	m.Transport, err = peer.NewTransport(peer.TransportConfig{Mux: r.peerMux, ID: r.cfg.ID, Store: log, Log: r.raftLog,
 		ConnectTimeout: r.cfg.Timing.ElectionTimeout / 2, OnRaftRestartNeeded: r.hooks.RequestRaftRestart, OnLeaderDown: r.stateChanged.Notify,
-		TimeSinceBoot: r.cfg.Clock.Boot, BeforeSend: r.cfg.Dir.SaveTerm, IsReplayingLog: r.IsReplayingLog,
+		TimeSinceBoot: r.cfg.Clock.SinceBoot, BeforeSend: r.cfg.Dir.SaveTerm, IsReplayingLog: r.IsReplayingLog,
 		ClusterTime: func(term uint64) int64 {
 			now, _ := m.leaderTime.claimTerm(term)
 			return int64(now)

@@ -67,7 +67,7 @@ func (f *stalenessTracker) leaderReport() (applied uint64, since time.Duration, 
 
 // fromBootTime converts a boot clock reading to a time.Time.
 func (r *Replica) fromBootTime(boot time.Duration) time.Time {
-	return time.Now().Add(boot - r.cfg.Clock.Boot())
+	return time.Now().Add(boot - r.cfg.Clock.SinceBoot())
 }
 
 // LastCaughtUp returns the last time at which this replica had applied all committed entries. It returns the zero
@@ -121,7 +121,7 @@ func (r *Replica) lastQuorumContact() (at time.Duration, known bool) {
 		}
 		voters++
 		if s.ID == r.cfg.ID {
-			contacts = append(contacts, r.cfg.Clock.Boot())
+			contacts = append(contacts, r.cfg.Clock.SinceBoot())
 		} else if at, ok := r.lastAck.Load(s.ID); ok {
 			contacts = append(contacts, at.(time.Duration))
 		}

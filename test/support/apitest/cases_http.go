@@ -126,7 +126,7 @@ func pathCases() []Case {
 		"PUT /v1/leases", "POST /v1/cluster", "DELETE /v1/cluster/leader", "GET /v1/cluster/members/n_a",
 		"PUT /v1/cluster/members/n_a", "POST /livez", "PUT /metrics", "DELETE /", "get " + lockPath,
 	} {
-		cases = append(cases, methodNotAllowed(call))
+		cases = append(cases, methodNotAllowedCase(call))
 	}
 	return append(cases,
 		Case{Name: "forced release", RawRequest: formRequest("DELETE", holderPath+"?message=stuck", ""), WantStatus: 403,
@@ -148,8 +148,8 @@ func pathCases() []Case {
 	)
 }
 
-// methodNotAllowed returns a case for a path that exists but does not support the method.
-func methodNotAllowed(call string) Case {
+// methodNotAllowedCase returns a case for a path that exists but does not support the method.
+func methodNotAllowedCase(call string) Case {
 	method, path, _ := strings.Cut(call, " ")
 	return Case{Name: "method " + call, RawRequest: rawRequest(method, path, ""), WantStatus: 405, WantCode: "method_not_allowed"}
 }

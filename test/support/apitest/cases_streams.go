@@ -49,7 +49,7 @@ func streamCases() []Case {
 	}
 	for _, call := range []string{"GET " + holdPath, "PUT " + holdPath, "DELETE " + campaignHold, "POST /v1/events",
 		"POST " + lockPath + "/history", "POST /health/leader/a"} {
-		cases = append(cases, methodNotAllowed(call))
+		cases = append(cases, methodNotAllowedCase(call))
 	}
 	return cases
 }
