@@ -26,12 +26,18 @@ type Health struct {
 
 // NodeInfo describes the node that sent the response.
 type NodeInfo struct {
-	Name    string   `json:"name"`
-	ID      string   `json:"id"`
-	Role    *string  `json:"role"` // null until the node has joined the cluster
-	Version *string  `json:"version"`
-	DataDir *string  `json:"data_dir"` // lets administrative commands on that host find the directory
-	Alarms  []string `json:"alarms"`   // problems of this node that need an operator's attention
+	Name    string  `json:"name"`
+	ID      string  `json:"id"`
+	Role    *string `json:"role"` // null until the node has joined the cluster
+	Version *string `json:"version"`
+	DataDir *string `json:"data_dir"` // lets administrative commands on that host find the directory
+	Alarms  []Alarm `json:"alarms"`   // lasting problems that this node has found
+}
+
+// Alarm is a lasting problem that needs an operator's attention. It is reported until the problem is gone.
+type Alarm struct {
+	Type    string `json:"type"`    // stable identifier, such as "auth_file_reload_failed"; later releases may add types
+	Message string `json:"message"` // the problem and its remedy
 }
 
 // Member describes one node of the cluster.

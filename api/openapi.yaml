@@ -3909,9 +3909,21 @@ components:
             The path of the node's data directory. `sidelock release --force` uses it to find the admin socket.
         alarms:
           type: array
-          items: {type: string}
+          items: {$ref: '#/components/schemas/Alarm'}
           description: >-
-            Problems on this node that need an operator, such as an incorrect clock or a deleted data directory.
+            The lasting problems that this node has found, such as an auth file that failed to reload or a deleted
+            data directory.
+    Alarm:
+      description: A lasting problem that needs an operator. It is reported until the problem is gone.
+      type: object
+      required: [type, message]
+      properties:
+        type:
+          type: string
+          description: >-
+            A stable identifier, such as `auth_file_reload_failed`, which is also the `type` label of the metric
+            `sidelock_alarm`. Later releases may add types.
+        message: {type: string, description: The problem and its remedy.}
     UpdateLimitsRequest:
       description: The cluster limits to change. Omitted limits keep their current values.
       type: object

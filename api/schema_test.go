@@ -63,6 +63,7 @@ var goTypes = map[string]any{
 	"Cluster":              api.Cluster{},
 	"Health":               api.Health{},
 	"NodeInfo":             api.NodeInfo{},
+	"Alarm":                api.Alarm{},
 	"Member":               api.Member{},
 	"MemberRef":            api.MemberRef{},
 	"RaftLeaderResponse":   api.RaftLeaderResponse{},

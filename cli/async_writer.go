@@ -2,6 +2,7 @@ package cli
 
 import (
 	"bytes"
+	"context"
 	"io"
 	"sync/atomic"
 	"time"
@@ -19,19 +20,31 @@ const (
 type asyncWriter struct {
 	dst                io.Writer
 	reportDropped      func(dropped int) // called in the background once writes succeed again
+	onDrop             func()            // if set before the first write, called for each dropped write; must not block
 	pendingWrites      chan func()
+	writing            atomic.Bool  // the writing goroutine is running
 	droppedSinceReport atomic.Int64 // since the last report
 	totalDropped       atomic.Int64 // never reset
 }
 
 func newAsyncWriter(to io.Writer, capacity int, report func(dropped int)) *asyncWriter {
-	w := &asyncWriter{dst: to, reportDropped: report, pendingWrites: make(chan func(), capacity)}
-	go func() { // runs for the lifetime of the process
-		for next := range w.pendingWrites {
-			next()
+	return &asyncWriter{dst: to, reportDropped: report, pendingWrites: make(chan func(), capacity)}
+}
+
+// startWriting starts the writing goroutine unless it is running. The goroutine exits when no writes are pending.
+func (w *asyncWriter) startWriting() {
+	if !w.writing.CompareAndSwap(false, true) {
+		return
+	}
+	go func() {
+		for len(w.pendingWrites) > 0 {
+			(<-w.pendingWrites)()
+		}
+		w.writing.Store(false)
+		if len(w.pendingWrites) > 0 { // queued by a caller that still saw this goroutine running
+			w.startWriting()
 		}
 	}()
-	return w
 }
 
 // Write queues p, which should be one line. It never blocks and never fails.
@@ -39,6 +52,7 @@ func (w *asyncWriter) Write(p []byte) (int, error) {
 	line := bytes.Clone(p)
 	select {
 	case w.pendingWrites <- func() { w.write(line) }:
+		w.startWriting()
 	default:
 		w.countDroppedWrite()
 	}
@@ -48,6 +62,9 @@ func (w *asyncWriter) Write(p []byte) (int, error) {
 func (w *asyncWriter) countDroppedWrite() {
 	w.droppedSinceReport.Add(1)
 	w.totalDropped.Add(1)
+	if w.onDrop != nil {
+		w.onDrop()
+	}
 }
 
 func (w *asyncWriter) write(line []byte) {
@@ -60,14 +77,23 @@ func (w *asyncWriter) write(line []byte) {
 
 // flush waits until all pending writes are done or flushTimeout has passed.
 func (w *asyncWriter) flush() {
-	written, timeout := make(chan struct{}), time.After(flushTimeout)
+	ctx, cancel := context.WithTimeout(context.Background(), flushTimeout)
+	defer cancel()
+	w.runInOrder(ctx.Done(), func() {})
+}
+
+// runInOrder calls f on the writing goroutine after the pending writes. It waits until f has returned or cancel is
+// closed.
+func (w *asyncWriter) runInOrder(cancel <-chan struct{}, f func()) {
+	done := make(chan struct{})
 	select {
-	case w.pendingWrites <- func() { close(written) }:
-	case <-timeout:
+	case w.pendingWrites <- func() { f(); close(done) }:
+		w.startWriting()
+	case <-cancel:
 		return
 	}
 	select {
-	case <-written:
-	case <-timeout:
+	case <-done:
+	case <-cancel:
 	}
 }

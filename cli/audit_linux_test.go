@@ -2,12 +2,17 @@ package cli
 
 import (
 	"bytes"
+	"errors"
 	"io"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
 
+	"github.com/sidelock/sidelock/internal/alarm"
 	"github.com/sidelock/sidelock/server/config"
 )
 
@@ -77,4 +82,83 @@ func TestAuditLog_BadPath_IsRejected(t *testing.T) {
 			t.Errorf("%s: %v", path, err)
 		}
 	}
+}
+
+// openTestAuditLog opens an audit log at path, or on stdout if path is "-". It must run in fake time.
+func openTestAuditLog(t *testing.T, path string, stdout io.Writer) *serveCommand {
+	t.Helper()
+	s := &serveCommand{Serve: config.Serve{AuditLog: path, Alarms: new(alarm.Set)}}
+	closeLog, err := s.openAuditLog(&invocation{stdout: stdout}, newLogger(io.Discard, "info", LogFormatText))
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(closeLog)
+	return s
+}
+
+// wantAuditState lets the audit log settle, and checks its count of dropped records and its alarms.
+func wantAuditState(t *testing.T, s *serveCommand, dropped int64, types ...alarm.Type) {
+	t.Helper()
+	time.Sleep(time.Minute)
+	var got []alarm.Type
+	for _, a := range s.Alarms.Active() {
+		got = append(got, a.Type)
+	}
+	if s.AuditRecordsDropped() != dropped || !slices.Equal(got, types) {
+		t.Errorf("got %d dropped records and alarms %v, want %d and %v", s.AuditRecordsDropped(), got, dropped, types)
+	}
+}
+
+func TestAuditLog_ReopenFails_CountsRecordsOnceOldFileIsDeleted(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "audit")
+	synctest.Test(t, func(t *testing.T) {
+		s := openTestAuditLog(t, path, nil)
+		must := func(err error) {
+			if err != nil {
+				t.Fatal(err)
+			}
+		}
+		must(errors.Join(os.Rename(path, path+".1"), os.Mkdir(path, 0o700))) // even root cannot open a directory
+		s.AuditLogger.Info("reaches the old file")
+		wantAuditState(t, s, 0, alarm.AuditLogUnwritable)
+		must(os.Remove(path + ".1"))
+		s.AuditLogger.Info("lost")
+		s.AuditLogger.Info("lost")
+		wantAuditState(t, s, 2, alarm.AuditLogUnwritable, alarm.AuditRecordsDropped)
+		must(os.Remove(path))
+		wantAuditState(t, s, 2, alarm.AuditRecordsDropped) // recovers without a new record
+		time.Sleep(auditDropAlarmTTL)
+		wantAuditState(t, s, 2)
+		if text, _ := os.ReadFile(path); strings.Count(string(text), "\n") != 1 || !strings.Contains(string(text), `"count":2`) {
+			t.Errorf("got %q, want one record that marks the gap", text)
+		}
+	})
+}
+
+func TestAuditLog_StdoutDeleted_CountsRecords(t *testing.T) {
+	stdout, err := os.Create(filepath.Join(t.TempDir(), "stdout"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer stdout.Close()
+	synctest.Test(t, func(t *testing.T) {
+		s := openTestAuditLog(t, "-", stdout)
+		if err := os.Remove(stdout.Name()); err != nil {
+			t.Fatal(err)
+		}
+		s.AuditLogger.Info("lost")
+		wantAuditState(t, s, 1, alarm.AuditLogUnwritable, alarm.AuditRecordsDropped)
+	})
+}
+
+func TestAuditLog_WriteBlocks_RaisesAlarmUntilItCompletes(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		reader, stdout := io.Pipe()
+		defer stdout.Close()
+		s := openTestAuditLog(t, "-", stdout)
+		s.AuditLogger.Info("granted")
+		wantAuditState(t, s, 0, alarm.AuditLogUnwritable)
+		go io.Copy(io.Discard, reader)
+		wantAuditState(t, s, 0)
+	})
 }

@@ -13,6 +13,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/sidelock/sidelock/internal/alarm"
 	"github.com/sidelock/sidelock/internal/bootstrap"
 	"github.com/sidelock/sidelock/internal/store"
 	"go.yaml.in/yaml/v3"
@@ -123,6 +124,15 @@ func TestTroubleshootingPage_DocumentsEveryAlert(t *testing.T) {
 	for alert := range runbooks {
 		if !slices.Contains(alerts, alert) {
 			t.Errorf("%s has a runbook for %s, which the rules do not define", troubleshootingPage, alert)
+		}
+	}
+}
+
+func TestTroubleshootingPage_DocumentsEveryAlarm(t *testing.T) {
+	runbook := alertRunbooks(t)["SidelockAlarm"]
+	for _, alarmType := range alarm.Types() {
+		if !strings.Contains(runbook, "\n| `"+string(alarmType)+"` |") {
+			t.Errorf("%s: the runbook of SidelockAlarm has no row for %s", troubleshootingPage, alarmType)
 		}
 	}
 }

@@ -11,6 +11,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/sidelock/sidelock/internal/alarm"
 	"github.com/sidelock/sidelock/internal/systemd"
 	"github.com/sidelock/sidelock/server/config"
 )
@@ -37,6 +38,10 @@ All nodes share the same peer.secret. Generate it once:
 
 To try a cluster on one machine, run "sidelock dev".`
 
+// logDropAlarmTTL is how long the alarm stays active after a log line was dropped. It is long because a healthy node
+// rarely logs, so a blocked output causes few drops.
+const logDropAlarmTTL = 15 * time.Minute
+
 // Run validates the configuration and serves until it receives a signal.
 func (s *serveCommand) Run(c *invocation) error {
 	if err := s.validate(c); err != nil {
@@ -46,6 +51,11 @@ func (s *serveCommand) Run(c *invocation) error {
 	lines := newAsyncWriter(c.stderr, maxPendingLogLines, func(lost int) {
 		log.Warn("dropped log lines because the log output was blocked", "lines", lost)
 	})
+	s.Alarms = new(alarm.Set)
+	lines.onDrop = func() {
+		s.Alarms.RaiseFor(alarm.LogLinesDropped, logDropAlarmTTL, "log lines were dropped in the last 15 minutes; "+
+			"check the program or file that receives this node's standard error")
+	}
 	defer lines.flush()
 	log = newLogger(lines, s.LogLevel, s.LogFormat)
 	for _, w := range s.Warnings {

@@ -19,7 +19,7 @@ import (
 func TestServe_NoFlags_IsSingleNodeOnLoopback(t *testing.T) {
 	got := mustServe(t, nil)
 	mustContain(t, strings.Join(got.Warnings, "\n"), "locks are not shared with other nodes", "`sidelock serve --help`")
-	got.Warnings = nil
+	got.Warnings, got.Alarms = nil, nil
 	want := config.Serve{
 		Node: "box", DataDir: "/h/.local/state/sidelock",
 		APIAddr: []string{"127.0.0.1:5625"}, PeerAddr: "127.0.0.1:5626",

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/sidelock/sidelock/api"
+	"github.com/sidelock/sidelock/internal/alarm"
 	"github.com/sidelock/sidelock/lease"
 	"github.com/sidelock/sidelock/raftnode"
 	"github.com/sidelock/sidelock/raftnode/locks"
@@ -29,11 +30,13 @@ func getCluster(req *request) *problem {
 		CommitIndex: s.CommitIndex, AppliedIndex: s.AppliedIndex, FailureTolerance: s.FailureTolerance,
 		FeatureLevel: uint32(s.FeatureLevel),
 		Node: api.NodeInfo{Name: s.Name, ID: s.ID, Role: nilIfZero(string(s.Role)), Version: nilIfZero(req.api.config.Version),
-			DataDir: nilIfZero(req.api.config.DataDir), Alarms: s.Alarms},
+			DataDir: nilIfZero(req.api.config.DataDir), Alarms: mapSlice(s.Alarms, toAlarm)},
 		Health: api.Health{State: string(s.Health.State), Message: s.Health.Message, Available: s.Health.Available, Causes: s.Health.Problems,
 			Notes: s.Health.Notes},
 	})
 }
+
+func toAlarm(a *alarm.Alarm) api.Alarm { return api.Alarm{Type: string(a.Type), Message: a.Message} }
 
 func getRaftLeader(req *request) *problem {
 	s, p := clusterStatus(req)

@@ -255,6 +255,16 @@ func (s *stateWriter) deleteRoundHistory(lock string) roundHistory {
 	return hist
 }
 
+// MaxRoundHistories returns the number of locks that can have a round history. The histories may use half of
+// MaxStateBytes.
+func (s *Settings) MaxRoundHistories() uint64 { return s.MaxStateBytes / 2 / roundHistoryBytes }
+
+// RoundsFull reports whether a request for a round is rejected unless its lock already has a round history.
+func (s *State) RoundsFull() bool {
+	settings, bootstrapped := s.Settings()
+	return bootstrapped && uint64(s.roundHistories.Len()) >= settings.MaxRoundHistories()
+}
+
 // checkRoundAdmission rejects a request whose round is done, has no attempts left or conflicts with the lock's rounds.
 //
 // If the lock has no round history yet, it also checks that there is capacity for one and returns its size. The cluster
@@ -267,7 +277,7 @@ func (s *commandExecutor) checkRoundAdmission(c *Command, owner string) (extraBy
 	if _, known := s.roundHistories.rows.Get(c.Name); c.Round == nil || known {
 		return 0, Result{}
 	}
-	limit, used := s.settings.MaxStateBytes/2/roundHistoryBytes, uint64(s.roundHistories.Len())
+	limit, used := s.settings.MaxRoundHistories(), uint64(s.roundHistories.Len())
 	switch {
 	case used >= limit:
 		return 0, Result{Code: TooManyLeases, Detail: DetailMaxRoundHistories, ExceededLimit: limit}

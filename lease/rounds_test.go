@@ -103,6 +103,9 @@ func TestRounds_TooManyLocks_RejectsOnlyNewLocks(t *testing.T) {
 	}
 	for i := range most {
 		r.wantHeld(job(i, "mon"))
+		if full := r.s.RoundsFull(); full != (i == most-1) {
+			t.Errorf("RoundsFull() = %v with %d of %d locks", full, i+1, most)
+		}
 	}
 	if got := r.want(job(most, "mon"), TooManyLeases); got.Detail != DetailMaxRoundHistories || got.ExceededLimit != most {
 		t.Errorf("%+v", got)

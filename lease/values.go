@@ -47,6 +47,14 @@ func (v *lockValueRecord) countsAsStateBytes() bool {
 // granted when it is exhausted.
 func (s *Settings) MaxTotalLockValueBytes() int { return int(s.MaxStateBytes / 4) }
 
+// ValuesFull reports whether the storage for lock values has no room for another value of the maximum size. It is
+// therefore true whenever a write is rejected because of [Settings.MaxTotalLockValueBytes].
+func (s *State) ValuesFull() bool {
+	const largestValueBytes = lockValueOverheadBytes + MaxNameLen + MaxLockValueBytes
+	settings, bootstrapped := s.Settings()
+	return bootstrapped && s.totals.valueBytes+largestValueBytes > settings.MaxTotalLockValueBytes()
+}
+
 // storeLockValue writes or deletes a lock's value if the preconditions of the command hold.
 func (s *commandExecutor) storeLockValue(c *Command) Result {
 	before, found := s.lockValues.Get(c.Name)

@@ -16,7 +16,7 @@ const UnknownValue = -1
 // Each field with a gauge tag is exported as a series of that name. A name with the suffix _total is exported as a
 // counter. The tag nodes:"max" marks a value that is the same on every node, and adds a note to its help text.
 type Gauges struct {
-	Ready                    bool    `gauge:"ready" help:"1 if this node has joined, has caught up, is not shutting down and needs no operator action."`
+	Ready                    bool    `gauge:"ready" help:"1 if this node has joined, has caught up, is accepted by the cluster and is not shutting down, as in /readyz."`
 	HasRaftLeader            bool    `gauge:"raft_has_leader" help:"1 if this node knows a Raft leader."`
 	IsRaftLeader             bool    `gauge:"raft_is_leader" help:"1 if this node is the Raft leader."`
 	HealthyVoters            int     `gauge:"raft_healthy_voters" help:"Voters that are alive and caught up. Absent if unknown." nodes:"max"`
@@ -54,6 +54,9 @@ type Gauges struct {
 	LockValueBytes    uint64 `gauge:"value_bytes" help:"Size of lock values in bytes, including overhead." nodes:"max"`
 	MaxLockValueBytes uint64 `gauge:"value_limit_bytes" help:"Limit on sidelock_value_bytes: a quarter of sidelock_state_limit_bytes." nodes:"max"`
 
+	RoundHistories    int    `gauge:"round_histories" help:"Locks whose rounds are recorded: one for each scheduled job." nodes:"max"`
+	MaxRoundHistories uint64 `gauge:"round_histories_limit" help:"Limit on sidelock_round_histories: 341 for each MiB of sidelock_state_limit_bytes." nodes:"max"`
+
 	FeatureLevel uint32 `gauge:"feature_level" help:"Feature level of the cluster. It increases one day after all nodes are upgraded." nodes:"max"`
 
 	DataDirBytes        int64 `gauge:"data_dir_size_bytes" help:"Size of the data directory in bytes."`
@@ -65,6 +68,7 @@ type Gauges struct {
 	// The remaining fields are exported as labeled series.
 	ClusterID    string                 // empty until the node has a cluster; the series is omitted until then
 	Role         string                 // "voter", "non-voter" or "proxy"; empty until the node has joined
+	Alarms       map[string]bool        // whether each type of alarm is active
 	NodesByRole  map[string]int         // nil if unknown
 	Certificates map[string]Certificate // by use: "peer", "ca" or "api"
 	Holds        HoldCounts             // holds open on this node
@@ -141,6 +145,10 @@ func (gc gaugeCollector) Collect(ch chan<- prometheus.Metric) {
 		if g.Role != "" {
 			emit("role", has, prometheus.Labels{"role": role}, "1 for the role of this node: voter, non-voter or proxy.")
 		}
+	}
+	for alarmType, active := range g.Alarms {
+		emit("alarm", gaugeValue(reflect.ValueOf(active)), prometheus.Labels{"type": alarmType},
+			"1 while this node has a lasting problem of this type, otherwise 0. sidelock status shows the details.")
 	}
 	for role, count := range g.NodesByRole {
 		emit("nodes", float64(count), prometheus.Labels{"role": role},

@@ -2,15 +2,17 @@ package raftnode
 
 import (
 	"context"
+	"fmt"
 	"os"
 	"slices"
 	"strings"
-	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/sidelock/sidelock/internal/alarm"
 	"github.com/sidelock/sidelock/internal/peer"
+	"github.com/sidelock/sidelock/lease"
 )
 
 // A clock that is wrong at bootstrap could make fencing tokens go backward, so the node grants nothing and reports
@@ -49,23 +51,22 @@ func TestStatus_CertificateExpires_WarnsThenRaisesAlarm(t *testing.T) {
 	runCluster(t, 3, func(tc *testCluster) {
 		h := tc.hosts[0]
 		h.stop()
-		var ended, soon atomic.Value
-		ended.Store("")
-		soon.Store("the certificate expires soon")
-		h.configureDeps = func(d *Deps) {
-			d.CertificateProblems = func() (string, string) { return ended.Load().(string), soon.Load().(string) }
-		}
+		alarms := new(alarm.Set)
+		alarms.Raise(alarm.CertificateExpiring, "the certificate expires soon")
+		h.configureDeps = func(d *Deps) { d.Alarms = alarms }
 		h.start()
 		other := tc.hosts[1]
 		tc.eventually(30*time.Second, "another node to name the certificate", func() bool {
 			st := other.runningNode().Status()
 			return st.Health.State == Healthy && slices.Contains(st.Health.Notes, h.name+": the certificate expires soon")
 		})
-		ended.Store("the certificate has expired")
+		alarms.Raise(alarm.CertificateExpired, "the certificate has expired")
 		tc.eventually(30*time.Second, "another node to report the expiry", func() bool {
 			st := other.runningNode().Status()
 			return st.Health.State == Degraded && slices.Contains(st.Health.Problems, h.name+": the certificate has expired")
 		})
+		alarms.Clear(alarm.CertificateExpired)
+		tc.eventually(30*time.Second, "the alarm to clear", func() bool { return other.runningNode().Status().Health.State == Healthy })
 	})
 }
 
@@ -112,5 +113,59 @@ func TestStatus_DiskHangs_ReportsNoOtherCause(t *testing.T) {
 		}
 		h.disk.extraLatency.Store(0)
 		tc.eventually(time.Minute, "all is well", func() bool { return tc.leader().runningNode().Status().Health.State == Healthy })
+	})
+}
+
+func TestStatus_AlarmsActive_StaysReadyAndDoesNotBlockRollout(t *testing.T) {
+	runCluster(t, 3, func(tc *testCluster) {
+		h := tc.follower()
+		h.stop()
+		alarms := new(alarm.Set)
+		h.configureDeps = func(d *Deps) { d.Alarms = alarms }
+		alarms.Raise(alarm.AuthFileReloadFailed, "the auth file is broken")
+		alarms.Raise(alarm.AuditLogUnwritable, "the audit log is broken")
+		h.start()
+		tc.eventually(rolloutBlockTimeout/2, "a degraded node that is ready", func() bool {
+			st := h.runningNode().Status()
+			return st.Ready && st.RolloutBlocker == "" && st.Health.State == Degraded && st.Health.Available &&
+				slices.Equal(st.Health.Problems, []string{h.name + ": the audit log is broken", h.name + ": the auth file is broken"})
+		})
+	})
+}
+
+// The proxy has no replica, and must learn of the alarm from the members.
+func TestStatus_ValuesFull_IsReportedOnceByEveryNode(t *testing.T) {
+	runCluster(t, 4, func(tc *testCluster) {
+		tc.awaitRoles(time.Minute, 3, 0, 1)
+		setLimit := func(bytes uint64) {
+			tc.mustSubmit(tc.hosts[0], lease.Command{Op: lease.OpConfigure, Settings: &lease.Settings{MaxStateBytes: bytes}})
+		}
+		awaitHealth := func(want string, problems int) {
+			for _, h := range tc.hosts {
+				tc.eventually(10*time.Second, h.name+" reports "+want, func() bool {
+					health := h.runningNode().Status().Health
+					return strings.Contains(health.Text(), want) && len(health.Problems) == problems
+				})
+			}
+		}
+		setLimit(1 << 20)
+		for i := range 7 {
+			tc.mustSubmit(tc.hosts[0], lease.Command{Op: lease.OpStoreLockValue, Kind: lease.KindLock, Name: fmt.Sprint("v", i),
+				NewLockValue: &lease.LockValueWrite{Data: strings.Repeat("x", lease.MaxLockValueBytes)}})
+		}
+		awaitHealth("a storage limit has been reached; the storage for lock values is full", 1)
+		setLimit(2 << 20)
+		awaitHealth("healthy", 0)
+	}, withThreeVoters(0))
+}
+
+func TestStatus_MemberUnreachable_RaisesAlarmOnRaftLeader(t *testing.T) {
+	runCluster(t, 3, func(tc *testCluster) {
+		leader := tc.leader().runningNode()
+		isRaised := func() bool { return alarm.Contains(leader.Status().Alarms, alarm.MemberUnhealthy) }
+		tc.isolate(tc.follower())
+		tc.eventually(10*time.Second, "the alarm", isRaised)
+		tc.net.HealAll()
+		tc.eventually(time.Minute, "the alarm to clear", func() bool { return !isRaised() })
 	})
 }

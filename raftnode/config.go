@@ -5,6 +5,7 @@ import (
 	"log/slog"
 
 	"github.com/hashicorp/raft"
+	"github.com/sidelock/sidelock/internal/alarm"
 	"github.com/sidelock/sidelock/internal/peer"
 	"github.com/sidelock/sidelock/internal/store"
 	"github.com/sidelock/sidelock/lease"
@@ -49,10 +50,9 @@ type Deps struct {
 	Clock    Clock    // nil means SystemClock
 	Network  Network  // nil means TCP
 	Security Security // nil means no authentication or encryption
-	// CertificateProblems returns two messages for the operator. The first describes the certificates that have
-	// expired, and the second those that expire soon. A message is empty if there are no such certificates. If
-	// the function is nil, no certificate is reported.
-	CertificateProblems func() (expired, expiring string)
+	// Alarms holds the lasting problems that the node reports. The node adds its own to those that the caller raises.
+	// If it is nil, the node uses a new set.
+	Alarms *alarm.Set
 	// Fatal is called at most once, when the node cannot continue. For example, its disk has failed, or the log
 	// contains an entry that this release cannot decode. Fatal must exit the process. If it returns, the node
 	// rejects all requests.
@@ -71,7 +71,7 @@ func setDefaults(c *Config, d *Deps) {
 		c.Settings.MinTTL = c.Timing.MinTTL
 	}
 	d.Clock, d.Security = cmp.Or[Clock](d.Clock, SystemClock{}), cmp.Or[Security](d.Security, peer.PlaintextSecurity{})
-	if d.CertificateProblems == nil {
-		d.CertificateProblems = func() (expired, expiring string) { return "", "" }
+	if d.Alarms == nil {
+		d.Alarms = new(alarm.Set)
 	}
 }

@@ -1,6 +1,7 @@
 package raftnode
 
 import (
+	"github.com/sidelock/sidelock/internal/alarm"
 	"github.com/sidelock/sidelock/internal/peer"
 	"github.com/sidelock/sidelock/lease"
 	"github.com/sidelock/sidelock/raftnode/internal/health"
@@ -101,6 +102,6 @@ type Status struct {
 	NotReadyReason   string             // human-readable reason if not Ready
 	RolloutBlocker   string             // why a rolling update should not stop the next node yet; set only if Ready
 	Health           Health
-	Alarms           []string // local problems that need an operator
+	Alarms           []alarm.Alarm // lasting problems that this node has found
 	Draining         bool
 }

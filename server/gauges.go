@@ -7,6 +7,7 @@ import (
 
 	"github.com/sidelock/sidelock/httpapi"
 	"github.com/sidelock/sidelock/httpapi/admission"
+	"github.com/sidelock/sidelock/internal/alarm"
 	"github.com/sidelock/sidelock/internal/peer/mtls"
 	"github.com/sidelock/sidelock/internal/store"
 	"github.com/sidelock/sidelock/lease"
@@ -30,7 +31,7 @@ func (g gaugeSource) read() metrics.Gauges {
 	st, counts, limits := g.node.Status(), g.node.StateCounts(), g.node.LocalSettings()
 	running, waiting, held := g.api.PipelineStats()
 	out := metrics.Gauges{
-		ClusterID: st.ClusterID, Ready: st.Ready && len(st.Alarms) == 0, Role: string(st.Role),
+		ClusterID: st.ClusterID, Ready: st.Ready, Alarms: alarmGauges(st.Alarms), Role: string(st.Role),
 		HasRaftLeader: st.Leader != nil, IsRaftLeader: st.IsRaftLeader,
 		HealthyVoters: st.HealthyVoters, FailureTolerance: max(metrics.UnknownValue, st.FailureTolerance), Term: st.Term,
 		FeatureLevel: uint32(st.FeatureLevel),
@@ -46,6 +47,7 @@ func (g gaugeSource) read() metrics.Gauges {
 		Waiters: counts.Waiters, StateBytes: counts.StateBytes, Resources: g.resourceGauges(), Rounds: g.roundGauges(time.Now()),
 		MaxLeases: limits.MaxLeases, MaxStateBytes: limits.MaxStateBytes,
 		LockValues: counts.LockValues, LockValueBytes: counts.LockValueBytes, MaxLockValueBytes: uint64(limits.MaxTotalLockValueBytes()),
+		RoundHistories: counts.RoundHistories, MaxRoundHistories: limits.MaxRoundHistories(),
 		DataDirBytes: raftnode.DiskUsage(g.cfg.DataDir), FilesystemFreeBytes: metrics.UnknownValue, FilesystemSizeBytes: metrics.UnknownValue,
 		AuditRecordsDropped: metrics.UnknownValue,
 	}
@@ -59,6 +61,15 @@ func (g gaugeSource) read() metrics.Gauges {
 		out.FilesystemFreeBytes, out.FilesystemSizeBytes = free, size
 	}
 	return out
+}
+
+// alarmGauges returns whether each type of alarm is active. Inactive types are included so that their series exist.
+func alarmGauges(active []alarm.Alarm) map[string]bool {
+	gauges := map[string]bool{}
+	for _, t := range alarm.Types() {
+		gauges[string(t)] = alarm.Contains(active, t)
+	}
+	return gauges
 }
 
 // resourceGauges returns the locks and elections selected by --metrics-names, read from the local replica. It returns nil

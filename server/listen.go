@@ -17,6 +17,7 @@ import (
 	"github.com/sidelock/sidelock/httpapi"
 	"github.com/sidelock/sidelock/httpapi/admission"
 	"github.com/sidelock/sidelock/httpapi/keys"
+	"github.com/sidelock/sidelock/internal/alarm"
 	"github.com/sidelock/sidelock/internal/peer"
 	"github.com/sidelock/sidelock/server/config"
 )
@@ -63,6 +64,8 @@ func (f *httpFrontend) listenAndServe(events net.Listener, clients *admission.Co
 	f.serve(f.api.EventRelayHandler(), nil, events)
 	if l, err := listenUnixSocket(filepath.Join(f.cfg.DataDir, config.AdminSocketName), adminSocketMode); err != nil {
 		f.log.Warn("failed to create admin socket", "err", err, "hint", "admin requests are unavailable on this node")
+		f.cfg.Alarms.Raise(alarm.AdminSocketUnavailable, "the admin socket could not be created, so admin commands need an "+
+			"API key; fix the error that the node logged at startup, and restart it")
 	} else {
 		f.serve(f.api.AdminHandler(), nil, httpapi.NewCloseTrackingListener(l))
 	}

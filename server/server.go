@@ -1,7 +1,6 @@
 package server
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"log/slog"
@@ -14,6 +13,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/sidelock/sidelock/httpapi"
 	"github.com/sidelock/sidelock/httpapi/admission"
+	"github.com/sidelock/sidelock/httpapi/keys"
+	"github.com/sidelock/sidelock/internal/alarm"
 	"github.com/sidelock/sidelock/internal/peer"
 	"github.com/sidelock/sidelock/internal/peer/mtls"
 	"github.com/sidelock/sidelock/internal/systemd"
@@ -50,6 +51,9 @@ func Serve(ctx context.Context, cfg config.Serve, log *slog.Logger) error {
 	defer stopWatching()
 	ctx, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
+	if cfg.Alarms == nil {
+		cfg.Alarms = new(alarm.Set)
+	}
 	recorder := newMetrics(cfg.MetricsNames)
 	peerTrust, err := cfg.LoadPeerCredentials(watchCtx, log)
 	if err != nil {
@@ -67,6 +71,7 @@ func Serve(ctx context.Context, cfg config.Serve, log *slog.Logger) error {
 	if peerTrust != nil {
 		security, expiries = peerTrust, func() []mtls.CertExpiry { return append(peerTrust.Expiries(), cfg.APICertExpiry(cert)...) }
 	}
+	registerExpiryAlarms(cfg.Alarms, expiries, keys)
 	dataDir, err := filepath.Abs(cfg.DataDir)
 	if err != nil {
 		return err
@@ -74,10 +79,7 @@ func Serve(ctx context.Context, cfg config.Serve, log *slog.Logger) error {
 	budget := fdlimit.AllocateBudget(fdlimit.ProcessLimit())
 	node, err := openNode(cfg, budget, raftnode.Deps{
 		Logger: log, Recorder: recorder, Security: security, Fatal: func(err error) { stopAfterFatalError(log, stop, err) },
-		CertificateProblems: func() (expired, soon string) {
-			expired, soon = mtls.DescribeExpiries(time.Now(), expiries())
-			return expired, cmp.Or(soon, keys.ExpiryWarning(time.Now()))
-		},
+		Alarms: cfg.Alarms,
 	})
 	if err != nil {
 		return err
@@ -86,6 +88,7 @@ func Serve(ctx context.Context, cfg config.Serve, log *slog.Logger) error {
 		MetricsHandler: recorder.Handler(), Keys: keys, Version: version.Get().Version, DataDir: dataDir,
 		ConnectionLimit: budget.ClientConns, DisableConsul: cfg.DisableConsulAPI})
 	clients := admission.NewConnLimiter(budget.ClientConns, log)
+	clients.Alarms = cfg.Alarms
 	recorder.SetGaugeSource(gaugeSource{node, api, clients, budget.ClientConns, cfg, expiries}.read)
 	f := httpFrontend{cfg: cfg, log: log, api: api, keys: keys, cert: cert, stopNode: stop}
 	url, err := f.listenAndServe(node.EventListener(), clients, budget.OpsConns)
@@ -101,6 +104,20 @@ func Serve(ctx context.Context, cfg config.Serve, log *slog.Logger) error {
 		leaveCluster(node, log)
 	}
 	return shutdown(node, f.servers)
+}
+
+// registerExpiryAlarms registers the alarms for certificates and API keys that have expired or soon will. ring may be
+// nil.
+func registerExpiryAlarms(alarms *alarm.Set, expiries func() []mtls.CertExpiry, ring *keys.Keyring) {
+	alarms.Register(alarm.CertificateExpired, func() string {
+		expired, _ := mtls.DescribeExpiries(time.Now(), expiries())
+		return expired
+	})
+	alarms.Register(alarm.CertificateExpiring, func() string {
+		_, expiring := mtls.DescribeExpiries(time.Now(), expiries())
+		return expiring
+	})
+	alarms.Register(alarm.APIKeyExpiring, func() string { return ring.ExpiryWarning(time.Now()) })
 }
 
 // openNode opens the data directory and starts the Raft node. If the peer port is disabled, the node gets a network

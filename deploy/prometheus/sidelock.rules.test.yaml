@@ -345,6 +345,74 @@ tests:
               description: "Held locks are still renewed. `sidelock locks` shows who holds the most. Release unused locks, or raise the limit."
               runbook_url: https://github.com/sidelock/sidelock/blob/main/docs/operations/troubleshooting.md#sidelockleaselimitreached
 
+  - name: alarms are raised and cleared
+    interval: 1m
+    input_series:
+      - {series: 'sidelock_alarm{job="sidelock", instance="a", type="auth_file_reload_failed"}', values: '1x10 0x10'}
+      - {series: 'sidelock_alarm{job="sidelock", instance="b", type="peer_port_overloaded"}', values: '0x5 1 1 0x13'}
+      - {series: 'sidelock_alarm{job="sidelock", instance="b", type="certificate_expired"}', values: '1x20'}
+      - {series: 'sidelock_alarm{job="sidelock", instance="a", type="rounds_full"}', values: '0x4 1x5 0x10'}
+      - {series: 'sidelock_alarm{job="sidelock", instance="b", type="rounds_full"}', values: '0x4 1x5 0x10'}
+    alert_rule_test:
+      - {alertname: SidelockAlarm, eval_time: 4m, exp_alerts: []}
+      - alertname: SidelockAlarm
+        eval_time: 7m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: sidelock, instance: a, type: auth_file_reload_failed}
+            exp_annotations:
+              summary: "sidelock: a has the alarm auth_file_reload_failed"
+              description: "Run `sidelock status` on that node for the details and the remedy. The runbook explains each type of alarm."
+              runbook_url: https://github.com/sidelock/sidelock/blob/main/docs/operations/troubleshooting.md#sidelockalarm
+          - exp_labels: {severity: critical, job: sidelock, type: rounds_full}
+            exp_annotations:
+              summary: "sidelock: the cluster has the alarm rounds_full"
+              description: "Run `sidelock status` on any node for the details and the remedy. The runbook explains each type of alarm."
+              runbook_url: https://github.com/sidelock/sidelock/blob/main/docs/operations/troubleshooting.md#sidelockalarm
+      - {alertname: SidelockAlarm, eval_time: 12m, exp_alerts: []}
+
+  - name: one node is rejected and another is partitioned
+    interval: 1m
+    input_series:
+      - {series: 'sidelock_ready{job="sidelock", instance="a"}', values: '0x2 1x8'}
+      - {series: 'sidelock_raft_has_leader{job="sidelock", instance="a"}', values: '1x10'}
+      - {series: 'sidelock_ready{job="sidelock", instance="rejected"}', values: '0x10'}
+      - {series: 'sidelock_raft_has_leader{job="sidelock", instance="rejected"}', values: '1x10'}
+      - {series: 'sidelock_ready{job="sidelock", instance="partitioned"}', values: '1x10'}
+      - {series: 'sidelock_raft_has_leader{job="sidelock", instance="partitioned"}', values: '0x10'}
+      - {series: 'sidelock_ready{job="sidelock-leaderless", instance="a"}', values: '1x10'}
+      - {series: 'sidelock_raft_has_leader{job="sidelock-leaderless", instance="a"}', values: '0x10'}
+    alert_rule_test:
+      - {alertname: SidelockNodeUnavailable, eval_time: 4m, exp_alerts: []}
+      - alertname: SidelockNodeUnavailable
+        eval_time: 6m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: sidelock, instance: rejected}
+            exp_annotations:
+              summary: "sidelock: rejected is running but cannot grant locks"
+              description: "Clients of this node cannot acquire locks. Run `sidelock status` on that machine to see why."
+              runbook_url: https://github.com/sidelock/sidelock/blob/main/docs/operations/troubleshooting.md#sidelocknodeunavailable
+          - exp_labels: {severity: warning, job: sidelock, instance: partitioned}
+            exp_annotations:
+              summary: "sidelock: partitioned is running but cannot grant locks"
+              description: "Clients of this node cannot acquire locks. Run `sidelock status` on that machine to see why."
+              runbook_url: https://github.com/sidelock/sidelock/blob/main/docs/operations/troubleshooting.md#sidelocknodeunavailable
+
+  - name: the table of rounds fills up
+    interval: 1m
+    input_series:
+      - {series: 'sidelock_round_histories{job="sidelock", instance="a"}', values: '100x9 900x10'}
+      - {series: 'sidelock_round_histories_limit{job="sidelock", instance="a"}', values: '1000x20'}
+    alert_rule_test:
+      - {alertname: SidelockNearLimit, eval_time: 9m, exp_alerts: []}
+      - alertname: SidelockNearLimit
+        eval_time: 16m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: sidelock, limit: rounds}
+            exp_annotations:
+              summary: "sidelock: locks with rounds are at 90% of the limit"
+              description: "At the limit, new scheduled jobs are rejected. Existing jobs still run. Forget the rounds of retired jobs, or raise the limit."
+              runbook_url: https://github.com/sidelock/sidelock/blob/main/docs/operations/troubleshooting.md#sidelocknearlimit
+
   - name: a queue keeps growing
     interval: 1m
     input_series:

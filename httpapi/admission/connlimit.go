@@ -6,6 +6,8 @@ import (
 	"net/http"
 	"sync"
 	"time"
+
+	"github.com/sidelock/sidelock/internal/alarm"
 )
 
 // minIdleBeforeEviction is how long a connection must have been idle before it may be evicted. Without this minimum,
@@ -18,6 +20,9 @@ const minIdleBeforeEviction = 200 * time.Millisecond
 // At the limit, accepting a new connection closes an idle one. Connections that have never completed an authorized
 // request are closed first, and then the least recently used.
 type ConnLimiter struct {
+	// Alarms, if set before the first connection, receives an alarm while the limit is being reached.
+	Alarms *alarm.Set
+
 	limit int
 	log   *slog.Logger
 
@@ -96,6 +101,8 @@ func (l *ConnLimiter) forgetConnLocked(c net.Conn) {
 func (l *ConnLimiter) evictUntilSlotFreeLocked(c net.Conn) {
 	l.log.Warn("too many client connections; closing idle connections", "limit", l.limit,
 		"hint", "check that clients reuse their connections")
+	l.Alarms.RaiseFor(alarm.ClientConnLimitReached, alarm.RecurrenceWindow, "the limit on client connections was "+
+		"recently reached; check that clients reuse their connections, or raise the limit on open files")
 	for l.openCount > l.limit && l.isIdle(c) { // otherwise another listener has evicted c
 		victim, grace := l.chooseConnToEvictLocked(c)
 		if grace <= 0 {

@@ -12,6 +12,8 @@ import (
 	"sync"
 	"syscall"
 	"time"
+
+	"github.com/sidelock/sidelock/internal/alarm"
 )
 
 const (
@@ -40,6 +42,7 @@ type Config struct {
 	Identity func() Identity
 	Registry *Registry // defaults to an empty registry
 	Log      *slog.Logger
+	Alarms   *alarm.Set // may be nil
 	// OnDialError, if not nil, is called after each failed Mux.Dial. The node may have moved, so the callback can
 	// start a search for its new address. It must not block.
 	OnDialError func(nodeID string, err error)
@@ -181,8 +184,14 @@ func (p *Mux) acceptLoop() {
 			return
 		case <-timer.C:
 			p.cfg.Log.Warn("failed to accept peer connection; retrying", "err", err)
+			p.raiseOverloadAlarm()
 		}
 	}
+}
+
+func (p *Mux) raiseOverloadAlarm() {
+	p.cfg.Alarms.RaiseFor(alarm.PeerPortOverloaded, alarm.RecurrenceWindow, "the peer port recently could not accept "+
+		"connections; check what else connects to it, and the limit on open files")
 }
 
 // acceptConn starts a goroutine to serve an accepted connection, or closes it if a connection limit has been reached.
@@ -194,6 +203,7 @@ func (p *Mux) acceptConn(c net.Conn) {
 		if !p.closed {
 			p.cfg.Log.Warn("too many peer connections; rejecting new ones", "connections", p.acceptedConnCount,
 				"pending_handshakes", p.pendingHelloCount)
+			p.raiseOverloadAlarm()
 		}
 		return
 	}

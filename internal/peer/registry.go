@@ -5,6 +5,8 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"github.com/sidelock/sidelock/internal/alarm"
 )
 
 const (
@@ -63,10 +65,8 @@ type NodeStatus struct {
 	DataLost bool `json:"data_lost,omitempty"`
 	// FatalError describes the error that forced the node to stop.
 	FatalError string `json:"failure,omitempty"`
-	// Alarm describes a problem on the node that an operator must fix now.
-	Alarm string `json:"alarm,omitempty"`
-	// Warning describes a problem on the node that an operator will soon have to fix.
-	Warning string `json:"warning,omitempty"`
+	// Alarms lists the node's lasting problems. The slice is shared and must not be modified.
+	Alarms []alarm.Alarm `json:"alarms,omitempty"`
 	// BlockedAddresses lists the addresses of live members that the node cannot dial. See Registry.BlockedAddresses.
 	BlockedAddresses string `json:"blocked,omitempty"`
 	// ConflictingCluster describes another cluster that grants the same locks (split brain), if the node has found one.

@@ -31,10 +31,11 @@ const (
 // Watch polls the files at the given interval, or at [DefaultPollInterval] if it is 0. It calls load only after two
 // consecutive reads return the same new content, so partially written or briefly missing files do not trigger a reload.
 // A change is picked up within two intervals. It also counts as a change if a file stays unreadable for two reads, or
-// later becomes readable again.
+// later becomes readable again. A failed load is retried at every poll, because the same content can become valid, such
+// as a certificate whose validity period has not begun yet.
 //
-// Watch calls the remind callback after each load, and also once a day. The argument is the error of the most recent
-// load, or nil, so that the caller can keep logging a problem until it is fixed. Callbacks are never called
+// Watch calls the remind callback after each load except a failed retry, and also once a day. The argument is the error
+// of the most recent load, or nil, so that the caller can report a problem until it is fixed. Callbacks are never called
 // concurrently. The returned channel is closed after the last callback returns.
 func Watch(ctx context.Context, interval time.Duration, files []string, load func() error,
 	remind func(loadErr error)) (<-chan struct{}, error) {
@@ -58,9 +59,15 @@ func Watch(ctx context.Context, interval time.Duration, files []string, load fun
 				remind(loadErr)
 			case <-reads.C:
 				current := readFileStates(files)
-				if slices.Equal(current, previous) && !slices.Equal(current, loaded) {
+				switch {
+				case !slices.Equal(current, previous):
+				case !slices.Equal(current, loaded):
 					loaded, loadErr = current, load()
 					remind(loadErr)
+				case loadErr != nil:
+					if loadErr = load(); loadErr == nil {
+						remind(nil)
+					}
 				}
 				previous = current
 			}

@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -39,7 +40,7 @@ func TestWatch_ReloadFails_RemindsDailyUntilFixed(t *testing.T) {
 		pass(RemindInterval)
 		cancel()
 		<-done
-		if want := []string{"good", "bad", "better"}; !slices.Equal(loaded, want) {
+		if want := []string{"good", "bad", "better"}; !slices.Equal(slices.Compact(loaded), want) {
 			t.Errorf("loaded %q, want %q", loaded, want)
 		}
 		if want := []error{nil, broken, broken, broken, nil, nil}; !slices.Equal(reminded, want) {
@@ -54,6 +55,31 @@ func TestWatch_FirstLoadFails_ReturnsError(t *testing.T) {
 		_, err := Watch(t.Context(), 0, nil, func() error { return broken }, func(error) { t.Error("reminded") })
 		if !errors.Is(err, broken) {
 			t.Errorf("error %v, want %v", err, broken)
+		}
+	})
+}
+
+func TestWatch_LoadFailsTemporarily_RetriesUnchangedFile(t *testing.T) {
+	file := filepath.Join(t.TempDir(), "cert")
+	synctest.Test(t, func(t *testing.T) {
+		var rejecting atomic.Bool
+		results := make(chan error, 100)
+		notYetValid := errors.New("not yet valid")
+		_, err := Watch(t.Context(), time.Second, []string{file}, func() error {
+			if rejecting.Load() {
+				return notYetValid
+			}
+			return nil
+		}, func(err error) { results <- err })
+		rejecting.Store(true)
+		if err := errors.Join(err, os.WriteFile(file, []byte("new"), 0o600)); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(time.Minute)
+		rejecting.Store(false)
+		time.Sleep(time.Minute)
+		if n := len(results); n != 3 || <-results != nil || <-results != notYetValid || <-results != nil {
+			t.Errorf("got %d reminders, want a success, one failure and a success", n)
 		}
 	})
 }

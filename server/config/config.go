@@ -7,6 +7,8 @@ package config
 import (
 	"log/slog"
 	"time"
+
+	"github.com/sidelock/sidelock/internal/alarm"
 )
 
 // Serve is the configuration of a node: the flags of `sidelock serve` and the values that package cli derives from
@@ -67,6 +69,7 @@ type Serve struct {
 	PeerPortDisabled    bool         // do not open the peer port; no node may join this single-node cluster
 	DrainSingleNode     bool         // drain even a single-node cluster, because DrainTimeout was set
 	Warnings            []string     // already logged by `serve`
+	Alarms              *alarm.Set   // receives the lasting problems of the node; may be nil
 	AuditLogger         *slog.Logger // nil if there is no audit log
 	AuditRecordsDropped func() int64 // returns the number of dropped audit log lines
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/sidelock/sidelock/httpapi"
 	"github.com/sidelock/sidelock/httpapi/keys"
+	"github.com/sidelock/sidelock/internal/alarm"
 	"github.com/sidelock/sidelock/internal/peer/mtls"
 	"github.com/sidelock/sidelock/internal/reload"
 )
@@ -17,9 +18,9 @@ import (
 func (cfg *Serve) LoadPeerCredentials(ctx context.Context, log *slog.Logger) (*mtls.Manager, error) {
 	switch {
 	case cfg.PeerSecretFile != "":
-		return mtls.FromSecret(ctx, cfg.PeerSecretFile, log)
+		return mtls.FromSecret(ctx, cfg.PeerSecretFile, log, mtls.WithAlarms(cfg.Alarms))
 	case cfg.PeerTLSCert != "":
-		t, err := mtls.FromCertificates(ctx, cfg.PeerTLSCA, cfg.PeerTLSCert, cfg.PeerTLSKey, log)
+		t, err := mtls.FromCertificates(ctx, cfg.PeerTLSCA, cfg.PeerTLSCert, cfg.PeerTLSKey, log, mtls.WithAlarms(cfg.Alarms))
 		if err == nil && cfg.ClusterName != "" && cfg.ClusterName != t.ClusterName() {
 			t.Close()
 			return nil, fmt.Errorf(
@@ -52,12 +53,13 @@ func (cfg *Serve) LoadAPIKeys(ctx context.Context, log *slog.Logger) (ring *keys
 		}
 		return ring.Load(content)
 	}
-	warnExpiring := func() {
+	report := func(loadErr error) {
+		cfg.Alarms.ReportReload(alarm.AuthFileReloadFailed, loadErr, file, "the previous API keys, including any removed ones,")
 		if soon := ring.ExpiryWarning(time.Now()); soon != "" {
 			log.Warn(soon)
 		}
 	}
-	if err := watchFiles(ctx, log, load, warnExpiring, file); err != nil {
+	if err := watchFiles(ctx, log, load, report, file); err != nil {
 		return nil, fmt.Errorf("--api-auth-file %s: %w", file, err)
 	}
 	return ring, nil
@@ -81,8 +83,12 @@ func (cfg *Serve) LoadAPICertificate(ctx context.Context, log *slog.Logger) (cer
 		}
 		return cert.Load(chain, key)
 	}
-	warnExpiring := func() { mtls.LogExpiryWarnings(log, time.Now(), cfg.APICertExpiry(cert)) }
-	if err := watchFiles(ctx, log, load, warnExpiring, cfg.APITLSCert, cfg.APITLSKey); err != nil {
+	report := func(loadErr error) {
+		cfg.Alarms.ReportReload(alarm.APICertificateReloadFailed, loadErr, cfg.APITLSCert+" and "+cfg.APITLSKey,
+			"the previous certificate and key")
+		mtls.LogExpiryWarnings(log, time.Now(), cfg.APICertExpiry(cert))
+	}
+	if err := watchFiles(ctx, log, load, report, cfg.APITLSCert, cfg.APITLSKey); err != nil {
 		return nil, fmt.Errorf("--api-tls-cert %s and --api-tls-key %s: %w", cfg.APITLSCert, cfg.APITLSKey, err)
 	}
 	return cert, nil
@@ -97,8 +103,8 @@ func (cfg *Serve) APICertExpiry(cert *httpapi.Certificate) []mtls.CertExpiry {
 }
 
 // watchFiles calls load immediately and again whenever one of the files changes. If a reload fails, the previous
-// content stays in effect. It calls warnExpiring after each load and once a day.
-func watchFiles(ctx context.Context, log *slog.Logger, load func() error, warnExpiring func(), files ...string) error {
+// content stays in effect. It calls report with the result of each load, and again once a day.
+func watchFiles(ctx context.Context, log *slog.Logger, load func() error, report func(loadErr error), files ...string) error {
 	first := true
 	_, err := reload.Watch(ctx, 0, files, func() error {
 		err := load()
@@ -112,7 +118,7 @@ func watchFiles(ctx context.Context, log *slog.Logger, load func() error, warnEx
 			log.Error("failed to reload API credentials", "file", files[0], "err", loadErr,
 				"hint", "the previous content remains in effect; fix the file, or this node will fail to restart")
 		}
-		warnExpiring()
+		report(loadErr)
 	})
 	for _, file := range mtls.WorldReadableFiles(files[len(files)-1]) { // the last file holds the secret
 		log.Warn("file is world-readable", "file", file, "hint", "run chmod 600")

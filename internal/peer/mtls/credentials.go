@@ -6,10 +6,12 @@ import (
 	"crypto/x509"
 	"log/slog"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	"github.com/sidelock/sidelock/internal/alarm"
 	"github.com/sidelock/sidelock/internal/peer"
 	"github.com/sidelock/sidelock/internal/reload"
 )
@@ -53,7 +55,11 @@ type Option func(*options)
 type options struct {
 	pollInterval time.Duration
 	now          func() time.Time
+	alarms       *alarm.Set
 }
+
+// WithAlarms makes the Manager raise an alarm in alarms while its files cannot be reloaded.
+func WithAlarms(alarms *alarm.Set) Option { return func(o *options) { o.alarms = alarms } }
 
 // FromSecret returns a Manager that trusts every node with one of the secrets in file. The file is reloaded after
 // every change until Close is called or ctx is done.
@@ -84,7 +90,11 @@ func newManager(ctx context.Context, kind string, files []string, log *slog.Logg
 	ctx, cancel := context.WithCancel(ctx)
 	m := &Manager{credentialKind: kind, log: log, now: o.now, stopWatching: cancel}
 	done, err := reload.Watch(ctx, o.pollInterval, files,
-		func() error { return m.loadCredentials(func() (*tlsState, error) { return load(o.now) }) }, m.logCredentialProblems)
+		func() error { return m.loadCredentials(func() (*tlsState, error) { return load(o.now) }) },
+		func(loadErr error) {
+			o.alarms.ReportReload(alarm.PeerCredentialsReloadFailed, loadErr, strings.Join(files, ", "), "the previous peer credentials")
+			m.logCredentialProblems(loadErr)
+		})
 	if err != nil {
 		cancel()
 		return nil, err

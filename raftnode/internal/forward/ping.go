@@ -3,9 +3,11 @@ package forward
 import (
 	"encoding/json"
 	"errors"
+	"reflect"
 	"time"
 
 	"github.com/hashicorp/raft"
+	"github.com/sidelock/sidelock/internal/alarm"
 	"github.com/sidelock/sidelock/internal/peer"
 	"github.com/sidelock/sidelock/raftnode/internal/peers"
 	"github.com/sidelock/sidelock/raftnode/internal/replica"
@@ -133,7 +135,7 @@ func (c *Conn) pingLoop() {
 			}
 		})
 		interval := PingInterval
-		if state == last && client.cfg.Replica.Instance() != nil && !client.cfg.HasActiveClients() {
+		if reflect.DeepEqual(state, last) && client.cfg.Replica.Instance() != nil && !client.cfg.HasActiveClients() {
 			interval = IdlePingInterval
 		}
 		last = state
@@ -173,6 +175,8 @@ func (c *Client) handlePong(sentAt time.Time, boot time.Duration, leader string,
 	var p pong
 	if err := json.Unmarshal(payload, &p); err != nil {
 		c.cfg.Log.Warn("failed to decode ping response from Raft leader", "err", err, "hint", "this node and the leader may run incompatible sidelock releases")
+		table.Self.Alarms.RaiseFor(alarm.IncompatibleLeader, alarm.RecurrenceWindow,
+			"this node cannot decode the Raft leader's responses; run the same sidelock release on both")
 		return
 	}
 	if p.DissolvedClusterID != "" {

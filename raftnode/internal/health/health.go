@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/sidelock/sidelock/internal/alarm"
 	"github.com/sidelock/sidelock/internal/peer"
 	"github.com/sidelock/sidelock/raftnode/internal/peers"
 )
@@ -123,7 +124,9 @@ func Evaluate(in Input) Report {
 	case atRisk:
 		r.State, r.Available, r.Message = Degraded, true, "degraded: one more voter failure will cause quorum loss"
 		r.Problems = append(r.Problems, s.missingVoterAdvice(in)...)
-	case s.hasAlarm:
+	case s.hasAlarm(alarm.Type.IsClusterWide):
+		r.State, r.Available, r.Message = Degraded, true, "degraded: locks are available, but a storage limit has been reached"
+	case s.hasAlarm(degradesNode):
 		r.State, r.Available, r.Message = Degraded, true, "degraded: locks are available, but a node needs attention"
 	default:
 		r.State, r.Available, r.Message = Healthy, true, "healthy: "+s.describeTolerance()

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sidelock/sidelock/internal/alarm"
 	"github.com/sidelock/sidelock/internal/peer"
 	"github.com/sidelock/sidelock/raftnode/internal/peers"
 )
@@ -55,9 +56,9 @@ func parseMembers(specs ...string) (all []MemberStatus) {
 			case '%':
 				m.DataLost = true
 			case '?':
-				m.Alarm = "the disk is gone"
+				m.Alarms = append(m.Alarms, alarm.Alarm{Type: alarm.DataDirMissing, Message: "the disk is gone"})
 			case '~':
-				m.Warning = "a certificate expires soon"
+				m.Alarms = append(m.Alarms, alarm.Alarm{Type: alarm.CertificateExpiring, Message: "a certificate expires soon"})
 			}
 		}
 		all = append(all, m)

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/sidelock/sidelock/internal/alarm"
 	"github.com/sidelock/sidelock/raftnode/internal/peers"
 )
 
@@ -19,8 +20,7 @@ type memberSummary struct {
 	quorum               int
 	failureTolerance     int // voters that may fail; negative without a quorum
 	healthyNonVoters     int
-	expectedNonVoters    int // non-voters that were not stopped gracefully
-	hasAlarm             bool
+	expectedNonVoters    int      // non-voters that were not stopped gracefully
 	rejectingVoters      int      // running voters that reject this node or are rejected by it
 	votersInOtherCluster []string // voters whose node now runs in another cluster
 	votersWithLostData   []string // voters that have permanently lost their data
@@ -31,7 +31,6 @@ type memberSummary struct {
 func summarizeMembers(members []MemberStatus) (s memberSummary) {
 	s.members = slices.SortedStableFunc(slices.Values(members), func(a, b MemberStatus) int { return cmp.Compare(a.Name, b.Name) })
 	for _, m := range s.members {
-		s.hasAlarm = s.hasAlarm || m.hasAlarm()
 		if m.Role != peers.Voter {
 			if m.Healthy && m.Role != peers.Proxy {
 				s.healthyNonVoters++
@@ -123,6 +122,7 @@ func (s *memberSummary) describeProblems(leader string, justStarted bool) []stri
 			causes = append(causes, cause)
 		}
 	}
+	causes = append(causes, s.describeAlarms(func(t alarm.Type) bool { return !t.IsAdvisory() && !explainsOutage(t) })...)
 	unreachable := s.namesMatching(func(m MemberStatus) bool {
 		return !m.Healthy && !m.Stopped && m.RelayName == "" && m.outageCause(leader) == "" && !explained(m)
 	})
@@ -201,15 +201,12 @@ func (s *memberSummary) describeSplitBrain() (causes []string) {
 	return causes
 }
 
-// hasAlarm reports whether a running member has reported a problem that needs an operator.
-func (m MemberStatus) hasAlarm() bool { return m.Alarm != "" && (m.Healthy || m.ConnectedToLeader) }
-
 // outageCause describes why a member is failing or about to fail, and what to do about it. It returns "" if the cause
 // is unknown.
 func (m MemberStatus) outageCause(leader string) string {
-	switch {
-	case m.hasAlarm():
-		return m.Name + ": " + m.Alarm
+	switch alarms := m.describeAlarms(explainsOutage); {
+	case len(alarms) > 0:
+		return strings.Join(alarms, "; ")
 	case m.Healthy || m.RelayName != "":
 		return ""
 	case m.Health == peers.Lagging:
@@ -239,11 +236,7 @@ func (s *memberSummary) informationalNotes(atRisk bool) []string {
 		notes = append(notes, name+" was shut down gracefully; restart it, or run `sidelock remove "+name+
 			"` to remove it permanently")
 	}
-	for _, m := range s.members {
-		if m.Warning != "" && m.Healthy {
-			notes = append(notes, m.Name+": "+m.Warning)
-		}
-	}
+	notes = append(notes, s.describeAlarms(alarm.Type.IsAdvisory)...)
 	for _, m := range s.members {
 		if from := s.membersUnableToDial(m); len(from) > 0 {
 			_, port, _ := net.SplitHostPort(m.Address)

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/sidelock/sidelock/internal/alarm"
 	"github.com/sidelock/sidelock/internal/bootstrap"
 	"github.com/sidelock/sidelock/internal/peer"
 	"github.com/sidelock/sidelock/internal/probe"
@@ -174,9 +175,8 @@ func (d *discovery) runProbeRound(ctx context.Context, leaderless bool) {
 func (d *discovery) addrsToProbe(ctx context.Context, leaderless bool, foreignAddrs []string) []string {
 	addrs, errs := d.lookupJoinAddrs(ctx)
 	addrs = append(addrs, foreignAddrs...)
-	if err := errors.Join(errs...); err != nil && err.Error() != d.lastLookupErr && ctx.Err() == nil {
-		d.lastLookupErr = err.Error()
-		d.Log.Warn("failed to resolve some --join addresses; continuing with known addresses", "err", err)
+	if ctx.Err() == nil {
+		d.reportLookupResult(errors.Join(errs...))
 	}
 	members := d.Peers.MemberAddresses()
 	if len(members) == 0 {
@@ -188,6 +188,21 @@ func (d *discovery) addrsToProbe(ctx context.Context, leaderless bool, foreignAd
 		return append(addrs, d.reportedMemberAddrs...)
 	}
 	return slices.DeleteFunc(addrs, func(a string) bool { return !d.probedAt[a].IsZero() || d.Peers.HasReachableNodeAt(a) })
+}
+
+// reportLookupResult raises an alarm while --join addresses cannot be resolved, and logs each new error.
+func (d *discovery) reportLookupResult(err error) {
+	if err == nil {
+		d.lastLookupErr = ""
+		d.Self.Alarms.Clear(alarm.JoinLookupFailed)
+		return
+	}
+	d.Self.Alarms.Raise(alarm.JoinLookupFailed, "some --join addresses cannot be resolved, so the node may not find "+
+		"peers that move; its log names them. Correct --join or the DNS records")
+	if err.Error() != d.lastLookupErr {
+		d.lastLookupErr = err.Error()
+		d.Log.Warn("failed to resolve some --join addresses; continuing with known addresses", "err", err)
+	}
 }
 
 // recordProbeResponse processes a probe response from a node of this cluster.

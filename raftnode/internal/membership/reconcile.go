@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+	"github.com/sidelock/sidelock/internal/alarm"
 	"github.com/sidelock/sidelock/internal/bootstrap"
 	"github.com/sidelock/sidelock/internal/peer"
 	"github.com/sidelock/sidelock/internal/probe"
@@ -145,6 +146,7 @@ func (r *reconciler) raiseFeatureLevelIfDue(ctx context.Context) {
 	defer cancel()
 	if err := r.leaderTerm.RaiseFeatureLevel(ctx, lease.FeatureLevel(r.levelUpgrade.TargetLevel)); err != nil {
 		r.Log.Warn("failed to raise feature level; retrying", "err", err)
+		r.raiseReconfigurationAlarm("raise the feature level")
 		return
 	}
 	r.Log.Info("raised feature level; earlier releases can no longer read this cluster's data",
@@ -217,8 +219,10 @@ func (r *reconciler) applyConfigChange(ctx context.Context, c raft.Configuration
 	defer cancel()
 	if err := r.leaderTerm.ChangeConfig(ctx, next, index); err != nil {
 		log.Warn("failed to change cluster membership; retrying", "err", err)
+		r.raiseReconfigurationAlarm("change the cluster membership")
 		return false
 	}
+	r.Self.Alarms.Clear(alarm.ReconfigurationFailed)
 	r.OnConfigChange(next.Kind)
 	switch next.Kind {
 	case "added":
@@ -227,6 +231,11 @@ func (r *reconciler) applyConfigChange(ctx context.Context, c raft.Configuration
 		r.leaderTerm.Instance.Transport.RemovePeer(next.ID)
 	}
 	return true
+}
+
+func (r *reconciler) raiseReconfigurationAlarm(action string) {
+	r.Self.Alarms.RaiseFor(alarm.ReconfigurationFailed, alarm.RecurrenceWindow,
+		"as Raft leader, this node recently failed to "+action+"; if this persists, see its log for the reason")
 }
 
 const (
@@ -248,6 +257,9 @@ func (r *reconciler) canDial(ctx context.Context, id string) bool {
 	defer cancel()
 	a := probe.Send(dialing, r.PeerPort, to.Address, bootstrap.Status{})
 	if a.Err == nil && a.Hello.NodeID == id {
+		if _, failedBefore := r.failedDials[id]; failedBefore {
+			r.Self.Alarms.Clear(alarm.ProxyUnreachable) // any other unreachable proxy raises it again
+		}
 		delete(r.failedDials, id)
 		return true
 	}
@@ -255,6 +267,10 @@ func (r *reconciler) canDial(ctx context.Context, id string) bool {
 	if last == 0 && ctx.Err() == nil {
 		r.Log.Warn("failed to reach peer port of prospective member; it remains a proxy",
 			"id", id, "name", to.Name, "addr", to.Address, "responding_id", a.Hello.NodeID, "err", a.Err)
+	}
+	if ctx.Err() == nil {
+		r.Self.Alarms.RaiseFor(alarm.ProxyUnreachable, 2*maxDialBackoff, to.Name+" cannot become a member because the Raft "+
+			"leader cannot reach it at "+to.Address+"; open that port, correct its --peer-advertise, or give it --role proxy")
 	}
 	r.failedDials[id] = failedDial{time.Now(), min(max(minDialBackoff, 2*last), maxDialBackoff)}
 	return false

@@ -4,6 +4,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/sidelock/sidelock/internal/alarm"
 	"github.com/sidelock/sidelock/internal/peer"
 )
 
@@ -16,6 +17,7 @@ type Self struct {
 	ClusterName func() string // returns "" if the cluster has no name
 	InstanceID  string        // chosen at random on each start
 	StartedAt   time.Time
+	Alarms      *alarm.Set // the node's lasting problems
 
 	Joined  atomic.Bool // the node belongs to a cluster
 	Leaving atomic.Bool // the node is leaving its cluster
@@ -52,13 +54,13 @@ func (s *Self) Status() peer.NodeStatus {
 	return peer.NodeStatus{}
 }
 
-// UpdateStatus applies f to the node's status and reports whether the status changed. f may be called more than once.
-func (s *Self) UpdateStatus(f func(*peer.NodeStatus)) bool {
+// UpdateStatus applies f to the node's status. f may be called more than once.
+func (s *Self) UpdateStatus(f func(*peer.NodeStatus)) {
 	for {
 		old, changed := s.status.Load(), s.Status()
 		f(&changed)
 		if s.status.CompareAndSwap(old, &changed) {
-			return old == nil && changed != (peer.NodeStatus{}) || old != nil && *old != changed
+			return
 		}
 	}
 }

@@ -1,0 +1,53 @@
+package health
+
+import (
+	"slices"
+
+	"github.com/sidelock/sidelock/internal/alarm"
+)
+
+// currentAlarms returns the alarms of a running member. Those of any other member may be out of date.
+func (m MemberStatus) currentAlarms() []alarm.Alarm {
+	if m.Healthy || m.ConnectedToLeader {
+		return m.Alarms
+	}
+	return nil
+}
+
+// explainsOutage reports whether an alarm of type t accounts for a member being unreachable or lagging.
+func explainsOutage(t alarm.Type) bool {
+	return t == alarm.DiskStalled || t == alarm.DataDirMissing || t == alarm.CertificateExpired
+}
+
+func degradesNode(t alarm.Type) bool { return !t.IsAdvisory() && !t.IsClusterWide() }
+
+// describeAlarms returns the messages of a member's alarms whose type matches. Each starts with the member's name,
+// unless it concerns the whole cluster.
+func (m MemberStatus) describeAlarms(match func(alarm.Type) bool) (messages []string) {
+	for _, a := range m.currentAlarms() {
+		switch {
+		case !match(a.Type):
+		case a.Type.IsClusterWide():
+			messages = append(messages, a.Message)
+		default:
+			messages = append(messages, m.Name+": "+a.Message)
+		}
+	}
+	return messages
+}
+
+// describeAlarms returns the distinct messages of all members' alarms whose type matches.
+func (s *memberSummary) describeAlarms(match func(alarm.Type) bool) (messages []string) {
+	for _, m := range s.members {
+		for _, message := range m.describeAlarms(match) {
+			if !slices.Contains(messages, message) {
+				messages = append(messages, message)
+			}
+		}
+	}
+	return messages
+}
+
+func (s *memberSummary) hasAlarm(match func(alarm.Type) bool) bool {
+	return len(s.describeAlarms(match)) > 0
+}
