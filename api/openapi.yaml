@@ -2859,12 +2859,13 @@ components:
       properties:
         id: {type: integer, minimum: 1, description: A unique number for this request. Its response and events carry the same ID.}
         op:
-          enum: [acquire, hold, resume, renew, release, keepalive, cancel]
+          enum: [acquire, hold, resume, renew, release, keepalive, cancel, abandon]
           description: >-
             The operation. `acquire`, `renew` and `release` work like the standalone requests. `hold` acquires a lock or
             campaigns, and the sidecar then renews and releases the lease as it does for a hold stream. `resume` takes
             over a hold from a connection that has closed. `keepalive` lists the holds that were renewed since the
-            previous `keepalive`. `cancel` cancels a request that is waiting or holding.
+            previous `keepalive`. `cancel` cancels a request that is waiting or holding. `abandon` does the same, but
+            does not release a lock that the request holds: the sidecar stops renewing it, and it expires after its TTL.
         kind:
           enum: [lock, election]
           default: lock
@@ -2900,7 +2901,7 @@ components:
         token: {$ref: '#/components/schemas/Token', description: 'For `release`, the fencing token of the grant.'}
         not_started: {type: boolean, description: 'For `release`, indicates that the round''s job never started.'}
         exit_code: {$ref: '#/components/schemas/ExitCode', description: 'For `release`, the exit code of the round''s job.'}
-        request_id: {type: integer, minimum: 1, description: 'For `cancel`, the `id` of the request to cancel.'}
+        request_id: {type: integer, minimum: 1, description: 'For `cancel` and `abandon`, the `id` of the request to cancel.'}
     PipelineMessage:
       description: >-
         One line that the sidecar sends on a pipeline. It is either a response, which has a `status`, or an `event`

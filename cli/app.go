@@ -33,6 +33,7 @@ const (
 	ExitLockHeld       = 75 // held by another client (EX_TEMPFAIL in sysexits.h)
 	ExitLockLost       = 76 // lost while held; the child was terminated
 
+	ExitTimedOut        = 124 // run: the child was terminated after --timeout, as with timeout(1)
 	ExitNotExecutable   = 126 // the command was found but cannot be executed
 	ExitCommandNotFound = 127 // the command was not found
 	ExitSignalBase      = 128 // plus the number of the signal that killed the child or interrupted the wait

@@ -38,6 +38,9 @@ func (s *fakeSidecar) pipeline(w http.ResponseWriter, r *http.Request) {
 		switch c.Op {
 		case "keepalive":
 			p.write(p.validity(c.ID))
+		case "abandon":
+			s.abandons.Add(1)
+			fallthrough
 		case "cancel":
 			p.cancelHold(c.RequestID)
 			p.write(&api.PipelineCancelResponse{ID: c.ID, Status: http.StatusOK, Found: true})

@@ -9,6 +9,7 @@ import (
 	"net/url"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 )
@@ -16,8 +17,9 @@ import (
 // fakeSidecar is a sidecar whose responses are scripted by the test.
 type fakeSidecar struct {
 	*httptest.Server
-	streams chan *fakeStream // hold streams, as they are opened
-	deletes chan fakeRelease // releases that are waiting for a response
+	streams  chan *fakeStream // hold streams, as they are opened
+	deletes  chan fakeRelease // releases that are waiting for a response
+	abandons atomic.Int32     // number of holds that were abandoned
 
 	mu         sync.Mutex
 	responses  map[string]fakeResponse     // keyed like "GET /v1/locks/nightly", with or without a query

@@ -23,6 +23,9 @@ const (
 	// shortReleaseTimeout replaces releaseTimeout if the grant is already lost or the user has interrupted the program.
 	// A long wait is not worthwhile in those cases.
 	shortReleaseTimeout = time.Second
+	// stopReleaseTimeout bounds the release after SIGINT or SIGTERM has stopped the command. Whoever sent the signal
+	// is waiting for this process to exit, and the sidecar may have been stopped already.
+	stopReleaseTimeout = 3 * time.Second
 	// roundResultTimeout is how long `run` keeps trying to release the lock of a scheduled job and report the job's
 	// exit code. It matches the client's own retry limit.
 	roundResultTimeout = time.Hour
@@ -33,7 +36,7 @@ type holdFlags struct {
 	TTL           time.Duration `flag:"ttl" placeholder:"TIME" default:"15s" help:"Time until others can take over if this machine fails. A longer TTL lets CMD survive a longer outage of its sidecar."`
 	Owner         string        `flag:"owner" placeholder:"TEXT" help:"Owner name shown to other clients. Default: host name and process ID."`
 	KillAfter     time.Duration `flag:"kill-after" placeholder:"TIME" help:"Time from SIGTERM to SIGKILL for CMD. Default: a fifth of the TTL, at most 10s."`
-	OnLostCommand string        `flag:"on-lost" placeholder:"LINE" help:"Shell command to run if the lock is lost, before others can acquire it. Use it to stop work that CMD started elsewhere, such as 'docker kill NAME' if CMD is docker run."`
+	OnLostCommand string        `flag:"on-lost" placeholder:"LINE" help:"Shell command that stops work that CMD started elsewhere, such as 'docker rm -f NAME' if CMD is docker run. It runs if the lock is lost or CMD is told to stop. If it fails, the lock expires instead of being released."`
 	clientFlags
 }
 
@@ -67,6 +70,7 @@ type holdRunner struct {
 	options        client.LockOptions // for a single lock; see also leaseOptions
 	command        resolvedCommand    // zero if there is no command
 	killAfter      time.Duration
+	timeout        time.Duration // how long the command may run; 0 means no limit
 	onLostCommand  string
 	clientFlags    clientFlags
 	client         *client.Client
@@ -95,7 +99,7 @@ func (f *holdFlags) newHoldRunner(c *invocation, kind client.Kind, names []strin
 		}
 		if f.OnLostCommand == "" && startsRemoteWork(c.childArgs) {
 			h.progress.print("%s starts work in another process, which keeps running alongside the next holder "+
-				"if the %s is lost. Stop that work with --on-lost, such as 'docker kill NAME'", h.command.name(), kind)
+				"if the %s is lost. Stop that work with --on-lost, such as 'docker rm -f NAME'", h.command.name(), kind)
 		}
 		h.options.Metadata = map[string]string{commandMetadataKey: h.command.name()}
 		h.options.Grace = f.KillAfter + killSafetyMargin(f.TTL)
@@ -261,11 +265,35 @@ func (h *holdRunner) acquireOnce(request func(context.Context) (grant, error)) (
 
 // runAndRelease runs the command under a grant, and then releases the grant.
 func (h *holdRunner) runAndRelease(held grant) (runResult, error) {
-	g := supervisor{invocation: h.invocation, grant: held, killAfter: h.killAfter, onLostCommand: h.onLostCommand, killSafetyMargin: killSafetyMargin(h.options.TTL),
-		printf: h.progress.print}
+	g := supervisor{invocation: h.invocation, grant: held, killAfter: h.killAfter, timeout: h.timeout,
+		killSafetyMargin: killSafetyMargin(h.options.TTL), printf: h.progress.print,
+		onLost: onLostHook{command: h.onLostCommand, env: h.onLostEnv(held.Token()), output: h.invocation.stderr,
+			printf: h.progress.print}}
 	v, err := g.run(h.command, h.childEnv(held.Token()))
-	h.release(held, v)
+	if h.options.Round != "" && h.onLostCommand != "" && v.stopRequested && v.lossCause == nil && v.status.code == ExitOK {
+		h.progress.print("%s exited with code 0, but the round counts as failed because --on-lost stopped its work",
+			h.command.name())
+		v.status.code = ExitFailed
+	}
+	if v.onLostFailed {
+		h.abandon(held)
+	} else {
+		h.release(held, v)
+	}
 	return v, err
+}
+
+// abandon lets g expire instead of releasing it, so that work that could not be stopped has as long as possible to
+// finish before the next holder starts.
+func (h *holdRunner) abandon(g grant) {
+	ctx, cancel := context.WithTimeout(context.Background(), stopReleaseTimeout)
+	defer cancel()
+	switch err := g.Abandon(ctx); {
+	case err != nil:
+		h.progress.print("%s should be left to expire, but the sidecar may release it earlier (%s)", h, errorText(err))
+	case g.UntilDeadline() > 0:
+		h.progress.print("%s was not released; it expires within %s", h, formatDuration(h.options.TTL))
+	}
 }
 
 // release releases g, and prints a message if that fails while g is still held.
@@ -274,10 +302,12 @@ func (h *holdRunner) runAndRelease(held grant) (runResult, error) {
 // code is omitted if g was lost: the supervisor then terminated the command, so the code says nothing about the job.
 func (h *holdRunner) release(g grant, v runResult) {
 	release, lost, timeout := g.Release, v.lossCause, releaseTimeout
+	reportsResult := false
 	switch l, isLock := g.(*client.Lock); {
 	case isLock && !v.commandStarted:
 		release = l.ReleaseNotStarted
 	case isLock && h.options.Round != "" && lost == nil:
+		reportsResult = true
 		release = func(ctx context.Context) error {
 			ctx, cancel := h.cancelOnSignal(ctx)
 			defer cancel()
@@ -289,6 +319,8 @@ func (h *holdRunner) release(g grant, v runResult) {
 	}
 	if lost != nil {
 		timeout = shortReleaseTimeout
+	} else if v.stopRequested {
+		timeout = stopReleaseTimeout
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
@@ -297,7 +329,7 @@ func (h *holdRunner) release(g grant, v runResult) {
 	case err == nil || lost != nil:
 	case errors.Is(err, client.ErrLost):
 		h.progress.print("%s was lost before it was released: the command may have finished without holding it", h)
-	case timeout > releaseTimeout:
+	case reportsResult:
 		h.progress.print("%s: failed to report that round %s finished with exit code %d; "+
 			"the cluster will record the round as lost (%s)",
 			h.joinedNames(), h.options.Round, v.status.code, errorText(err))

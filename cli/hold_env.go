@@ -45,6 +45,12 @@ func (h *holdRunner) checkNestedDeadlock() error {
 	return nil
 }
 
+// onLostEnv returns the environment for the --on-lost command. It is that of the command, except that
+// [heldGrantsEnvVar] does not list this grant, which would mark the hook as one of the processes to terminate.
+func (h *holdRunner) onLostEnv(token uint64) []string {
+	return append(h.childEnv(token), heldGrantsEnvVar+"="+h.invocation.env[heldGrantsEnvVar]) // the last value wins
+}
+
 // childEnv returns the environment for the command: that of this process, plus variables that describe the grant.
 //
 // Connection flags such as --server are passed on as variables too, so that a nested `sidelock value` uses the

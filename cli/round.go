@@ -82,8 +82,11 @@ func (r *runCommand) warnScheduleMismatch(h *holdRunner, now time.Time) {
 	}
 }
 
-// formatTimeOfDay formats t as hours and minutes.
+// formatTimeOfDay formats t as hours and minutes, preceded by the date if t is a day or more away.
 func (c *invocation) formatTimeOfDay(t time.Time) string {
+	if time.Until(t).Abs() >= 24*time.Hour {
+		return t.In(c.host.timeZone).Format("2006-01-02 15:04")
+	}
 	return t.In(c.host.timeZone).Format("15:04")
 }
 
@@ -96,8 +99,8 @@ func (h *holdRunner) latestRound() *api.Round {
 func printableOwnerHost(owner string) string { return sanitize(hostOfOwner(owner)) }
 
 // skippedRoundError returns the result of a scheduled job that did not run because acquiring its lock failed with err.
-// If the round has already succeeded elsewhere, it prints that and returns nil. Otherwise it returns an error with the
-// exit code. Either message is a single line, because cron mails it.
+// If the round has already succeeded elsewhere, it returns nil, and says so only at a terminal or with --verbose,
+// because cron mails all output. Otherwise it returns an error with the exit code and a one-line message.
 func (r *runCommand) skippedRoundError(h *holdRunner, err error) error {
 	latest, interactive := h.latestRound(), h.invocation.host.isTerminal(h.invocation.stderr)
 	text, code := r.describeRoundOutcome(err, cmp.Or(latest, &api.Round{}), h.invocation.formatTimeOfDay)
@@ -109,7 +112,9 @@ func (r *runCommand) skippedRoundError(h *holdRunner, err error) error {
 	}
 	text = fmt.Sprintf("%s: %s %s", r.LockNames[0], sanitize(r.round.name), text)
 	if code == ExitOK {
-		h.progress.print("%s", text)
+		if interactive || r.Verbose {
+			h.progress.print("%s", text)
+		}
 		return nil
 	}
 	return &exitError{code: code, message: text}
@@ -134,6 +139,8 @@ func (r *runCommand) describeRoundOutcome(err error, latest *api.Round, clock fu
 		return "was not run on this machine", ExitFailed
 	case same && latest.State == "running" && r.NoWait:
 		return "is running on " + where, ExitLockHeld
+	case same && latest.State == "running" && r.waitFlagApplies:
+		return fmt.Sprintf("is still running on %s; waited %s", where, formatDuration(r.Wait)), ExitLockHeld
 	case same && latest.State == "running":
 		return fmt.Sprintf("is still running on %s; the next round is due", where), ExitLockHeld
 	case latest.State == "running":

@@ -73,7 +73,7 @@ func TestProgress_RoundWaitsForQuorum_ReportsOnce(t *testing.T) {
 // oncePerArgs returns the arguments for a daily job whose round started in the current hour, so that the next round
 // is far away whenever the test runs.
 func oncePerArgs(more ...string) []string {
-	return append([]string{"run", "nightly", "--once-per", fmt.Sprintf("0 %d * * *", time.Now().Hour())}, more...)
+	return append([]string{"run", "nightly", "--once-per", fmt.Sprintf("0 %d * * *", time.Now().UTC().Hour())}, more...)
 }
 
 func TestRunOncePer_Granted_SendsRoundAndExitCode(t *testing.T) {
@@ -108,16 +108,40 @@ func TestRunOncePer_NoTTLFlag_UsesLongTTL(t *testing.T) {
 	}
 }
 
-func TestRunOncePer_DoneByAnother_ExitsWithZero(t *testing.T) {
+func TestRunOncePer_DoneByAnother_IsSilentUnlessVerbose(t *testing.T) {
+	t.Parallel()
+	for _, verbose := range []bool{false, true} {
+		s := newFakeSidecar(t)
+		p := startSidelock(t, s, append(oncePerArgs(fmt.Sprint("--verbose=", verbose)), shellArgs("echo ran")...)...)
+		h, want := s.nextStream(t), ""
+		h.send(`{"code":"round_done","title":"Round is done","status":409}`)
+		p.wantExit(0)
+		if verbose {
+			want = "sidelock run: nightly: " + h.form.Get("round") + " is done\n"
+		}
+		if p.log.String() != want || p.out.String() != "" {
+			t.Errorf("got %q, want %q; output %q", p.log, want, p.out)
+		}
+	}
+}
+
+func TestRunOncePer_WaitExpires_DoesNotBlameNextRound(t *testing.T) {
 	t.Parallel()
 	s := newFakeSidecar(t)
-	p := startSidelock(t, s, append(oncePerArgs(), shellArgs("echo ran")...)...)
+	p := startSidelock(t, s, oncePerArgs("--wait", "1h", "--", "true")...)
 	h := s.nextStream(t)
-	h.send(`{"code":"round_done","title":"Round is done","status":409}`)
-	p.wantExit(0)
-	want := "sidelock run: nightly: " + h.form.Get("round") + " is done\n"
-	if p.log.String() != want || strings.Contains(p.out.String(), "pid") {
-		t.Errorf("got %q, want %q; output %q", p.log, want, p.out)
+	s.on("GET /v1/locks/nightly", 200, fmt.Sprintf(`{"round":{"name":%q,"state":"running","owner":"web-0:1"}}`, h.form.Get("round")))
+	h.send(`{"code":"lock_held","title":"Lock is held","status":423}`)
+	p.wantExit(ExitLockHeld)
+	mustContain(t, p.log.String(), "is still running on web-0; waited 1h")
+}
+
+func TestFormatTimeOfDay_DistantTime_HasDate(t *testing.T) {
+	c := &invocation{host: hostEnv{timeZone: time.UTC}}
+	for hours, layout := range map[time.Duration]string{23: "15:04", -23: "15:04", 25: "2006-01-02 15:04", -25: "2006-01-02 15:04"} {
+		if at := time.Now().UTC().Add(hours * time.Hour); c.formatTimeOfDay(at) != at.Format(layout) {
+			t.Errorf("in %d hours: got %s", hours, c.formatTimeOfDay(at))
+		}
 	}
 }
 
@@ -147,4 +171,36 @@ func TestRunOncePer_SignalDuringOutage_CancelsRelease(t *testing.T) {
 	p.signal(syscall.SIGTERM)
 	p.wantExit(0)
 	mustContain(t, p.log.String(), "failed to report that")
+}
+
+func TestRunOncePer_StoppedDuringOutage_ExitsAfterOneSignal(t *testing.T) {
+	t.Parallel()
+	s := newFakeSidecar(t)
+	p := startSidelock(t, s, oncePerArgs("--", "sh", "-c", "echo ready; exec sleep 1000")...)
+	s.nextStream(t).grantLock(17, 5*time.Minute, 5*time.Minute)
+	p.out.await(t, "ready")
+	p.signal(syscall.SIGTERM)
+	s.nextRelease(t) // never gets a response
+	p.wantExit(ExitSignalBase + int(syscall.SIGTERM))
+	mustContain(t, p.log.String(), "failed to report that")
+}
+
+// A job that was cut short must not complete its round, whatever its exit code.
+func TestRunOncePer_WorkIsStopped_RoundFails(t *testing.T) {
+	t.Parallel()
+	for flag, code := range map[string]int{"--timeout=500ms": ExitTimedOut, "--on-lost=true": ExitFailed} {
+		s := newFakeSidecar(t)
+		p := startSidelock(t, s, oncePerArgs(flag, "--", "sh", "-c", "trap 'exit 0' TERM; echo ready; while :; do sleep 0.1; done")...)
+		s.nextStream(t).grantLock(17, 5*time.Minute, 5*time.Minute)
+		if code == ExitFailed {
+			p.out.await(t, "ready")
+			p.signal(syscall.SIGTERM)
+		}
+		d := s.nextRelease(t)
+		if got := d.form.Get("exit_code"); got != fmt.Sprint(code) {
+			t.Errorf("%s: reported exit code %q, want %d", flag, got, code)
+		}
+		close(d.proceed)
+		p.wantExit(code)
+	}
 }

@@ -17,14 +17,17 @@ type runCommand struct {
 	LockNames   []string      // the locks, which are acquired atomically
 	Wait        time.Duration `flag:"wait" placeholder:"TIME" help:"Maximum time to wait for the lock. Default: no limit."`
 	NoWait      bool          `flag:"no-wait" help:"Do not wait: exit with 75 if the lock is held."`
+	Timeout     time.Duration `flag:"timeout" placeholder:"TIME" help:"Terminate CMD and exit with 124 if it runs for longer than this. Default: no limit."`
 	Shared      bool          `flag:"shared" help:"Hold the lock together with other shared holders."`
 	MaxHolders  int           `flag:"limit" placeholder:"N" help:"Maximum number of holders, including this one. Default: 1."`
 	OncePer     string        `flag:"once-per" placeholder:"'0 3 * * *'" help:"Run CMD once per scheduled time, even if cron starts it on several machines. Use the same schedule as the crontab entry: five fields, or an alias such as @daily. Prefix CRON_TZ=ZONE to name the scheduler's time zone. Raises the default --ttl to at most 5m."`
 	Round       string        `flag:"round" placeholder:"NAME" help:"Run CMD once for this name, such as 2026-12-22. For schedulers other than cron."`
 	MaxAttempts int           `flag:"max-attempts" placeholder:"N" default:"1" help:"Maximum number of attempts per round, across all machines."`
+	Verbose     bool          `flag:"verbose" help:"Print a line if the round is already done, even without a terminal."`
 	holdFlags
 
-	round scheduledRound // this invocation's round; the name is empty if there is none
+	round           scheduledRound // this invocation's round; the name is empty if there is none
+	waitFlagApplies bool           // --wait ends the wait before the next round does
 }
 
 const runHelp = `Hold the lock NAME while CMD runs. Several names are acquired atomically. CMD
@@ -35,6 +38,7 @@ N killed it), or:
   2    usage error
   75   another client holds the lock (--no-wait, --wait)
   76   the lock was lost while CMD ran, and CMD was terminated
+  124  CMD was terminated after --timeout
   126  CMD cannot be run
   127  CMD does not exist
 
@@ -44,8 +48,8 @@ This line in the crontab of every machine runs a nightly job on one of them:
 
 Give --once-per the same schedule as the crontab entry, such as '0 3 * * *'. The
 job runs once per scheduled time, on the first machine to acquire the lock. The
-others wait for the result: they exit with 0 if the job succeeded, and with 75
-if it failed. The name of the round is in $SIDELOCK_ROUND.
+others wait for the result: they exit silently with 0 if the job succeeded, and
+with 75 if it failed. The name of the round is in $SIDELOCK_ROUND.
 
 If the lock cannot be renewed, CMD and all processes that it started get
 SIGTERM, and SIGKILL after --kill-after, before another client can get the lock.
@@ -80,6 +84,7 @@ func (r *runCommand) Run(c *invocation) error {
 	}
 	defer h.progress.out.flush()
 	maxWait := r.maxWait(now)
+	h.timeout, r.waitFlagApplies = r.Timeout, c.isFlagSet("wait") && r.Wait <= maxWait
 	h.progress.sidecarTimeout = max(sidecarWaitTimeout, maxWait) // --wait 10m also waits for a sidecar that starts late
 	if !r.round.nextDueAt.IsZero() {
 		h.roundDeadline = r.round.waitDeadline(now)
@@ -129,6 +134,8 @@ func (r *runCommand) validate(c *invocation) error {
 		return usageError(fmt.Sprintf("got %d lock names; at most %d can be acquired together", len(r.LockNames), lease.MaxLocksPerAcquire))
 	case r.NoWait && c.isFlagSet("wait"):
 		return c.flagError("no-wait", "contradicts --wait")
+	case r.Timeout < 0:
+		return c.flagError("timeout", "must not be negative; 0 means no limit")
 	case r.Shared && c.isFlagSet("limit"):
 		return c.flagError("limit", "contradicts --shared, which allows any number of holders")
 	case c.isFlagSet("limit"):

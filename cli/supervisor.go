@@ -5,11 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"os/exec"
-	"path/filepath"
-	"runtime"
-	"slices"
 	"strconv"
+	"syscall"
 	"time"
 
 	"github.com/sidelock/sidelock/client"
@@ -36,6 +33,8 @@ type grant interface {
 	UntilDeadline() time.Duration
 	Token() uint64
 	Release(context.Context) error
+	// Abandon lets the grant expire instead of releasing it.
+	Abandon(context.Context) error
 }
 
 // Values of the Reason field of a [client.LostError].
@@ -56,12 +55,14 @@ type supervisor struct {
 	grant            grant
 	killAfter        time.Duration // delay between SIGTERM and SIGKILL
 	killSafetyMargin time.Duration // SIGKILL is sent at least this long before the grant's deadline
-	onLostCommand    string        // optional shell command that stops remote work if the grant is lost
+	timeout          time.Duration // how long the command may run; 0 means no limit
+	onLost           onLostHook
 	printf           func(format string, args ...any)
 
 	signalsToForward   <-chan os.Signal // signals to forward, in addition to SIGINT and SIGTERM
 	jobControl         jobControl
 	stopRequested      bool          // SIGINT or SIGTERM was received
+	mayHaveQuit        bool          // SIGHUP or SIGQUIT was forwarded, which stops some commands but not others
 	warnedCannotSignal bool          // the failure to signal the command has been reported
 	suspendedFor       time.Duration // how long this process was suspended, if the grant was lost meanwhile
 }
@@ -72,6 +73,7 @@ type runResult struct {
 	lossCause      error // why the grant was lost; nil if it was held throughout
 	commandStarted bool
 	stopRequested  bool // SIGINT or SIGTERM was received
+	onLostFailed   bool // the work that --on-lost should have stopped may still be running
 }
 
 // run starts the command and returns once all of its processes have exited. It returns an error if the command could
@@ -97,24 +99,31 @@ func (g *supervisor) run(p resolvedCommand, env []string) (runResult, error) {
 		return runResult{}, err
 	}
 	v := g.supervise(ch, p.name())
-	v.stopRequested = g.stopRequested
+	v.stopRequested, v.onLostFailed = g.stopRequested, !g.onLost.wait()
+	if v.onLostFailed && v.lossCause == nil && v.status.code == ExitOK {
+		v.status.code = ExitFailed
+	}
 	return v, nil
 }
 
-// supervise forwards signals to the command and terminates it if the grant is lost. It returns once all of the
-// command's processes have exited.
+// supervise forwards signals to the command and terminates it if the grant is lost or the timeout expires. It
+// returns once all of the command's processes have exited.
 func (g *supervisor) supervise(ch *childProcess, name string) runResult {
 	ticker := time.NewTicker(superviseInterval)
 	defer ticker.Stop()
+	var timedOut <-chan time.Time
+	if g.timeout > 0 {
+		timedOut = time.After(g.timeout)
+	}
 	for {
 		if lost := g.lossCause(); lost != nil {
 			g.printf("%s; terminating %s", g.describeLoss(lost), name)
-			awaitOnLost := g.startOnLostCommand()
+			g.onLost.forgetFinishedRun()
+			g.startOnLost()
 			if !g.deadlineNear() {
 				ch.terminate()
 			}
 			status := g.awaitExit(ch, nil, name)
-			awaitOnLost()
 			return runResult{status: status, lossCause: lost, commandStarted: true}
 		}
 		select {
@@ -125,8 +134,18 @@ func (g *supervisor) supervise(ch *childProcess, name string) runResult {
 			g.resumeOrSuspendJob(ch, s)
 		case s := <-g.invocation.shutdownSignals:
 			g.stopRequested = true
+			g.startOnLost() // without waiting for the command, which may not exit until its remote work has stopped
 			ch.signal(s)
+		case <-timedOut:
+			g.printf("%s is still running after %s (--timeout); terminating it", name, formatFlagValue(g.timeout))
+			g.onLost.forgetFinishedRun()
+			g.startOnLost()
+			ch.terminate()
+			status := g.awaitExit(ch, nil, name)
+			status.code = ExitTimedOut // even if the command handled SIGTERM by exiting with 0
+			return g.cleanUpAfterExit(ch, status, name)
 		case s := <-g.signalsToForward:
+			g.mayHaveQuit = g.mayHaveQuit || s == syscall.SIGHUP || s == syscall.SIGQUIT
 			g.forwardSignal(ch, s)
 		case <-ticker.C:
 			g.warnIfCannotSignal(ch, name)
@@ -145,21 +164,31 @@ func (g *supervisor) warnIfCannotSignal(ch *childProcess, name string) {
 	}
 }
 
-// cleanUpAfterExit cleans up after a command that exited on its own, and returns the result. It terminates any
-// processes that the command left behind, which would otherwise run without the lock. It then checks the grant
-// once more, because the command may have finished its work just after the lock was lost.
+// cleanUpAfterExit cleans up after a command that has exited, and returns the result. It terminates any processes
+// that the command left behind, which would otherwise run without the lock. It then checks the grant once more,
+// because the command may have finished its work just after the lock was lost.
 func (g *supervisor) cleanUpAfterExit(ch *childProcess, status exitStatus, name string) runResult {
 	v := runResult{status: status, commandStarted: true}
+	if status.signal != "" || g.mayHaveQuit {
+		g.startOnLost()
+	}
 	if !ch.allExited() {
 		g.printf("%s exited and left processes behind; terminating them", name)
+		g.startOnLost()
 		ch.terminate()
 		g.awaitExit(ch, &status, name)
 	}
 	if v.lossCause = g.lossCause(); v.lossCause != nil {
 		g.printf("%s, just as %s exited", g.describeLoss(v.lossCause), name)
-		g.startOnLostCommand()()
+		g.startOnLost()
 	}
 	return v
+}
+
+// startOnLost starts the --on-lost command, unless it has been started already. It may run until the grant's
+// current deadline or for killAfter, whichever is longer.
+func (g *supervisor) startOnLost() {
+	g.onLost.start(max(g.killAfter, g.grant.UntilDeadline()))
 }
 
 // awaitExit waits until the command and all of its descendants have exited, and returns the command's exit
@@ -237,53 +266,6 @@ func describeLoss(err error) string {
 			lost.Kind, lost.Name, lost.Token)
 	}
 	return errorText(err)
-}
-
-// remoteWorkCommands lists programs, such as docker and ssh, that start work in a daemon or on another machine.
-// Terminating such a program does not stop that work. Each entry holds the subcommands that start work, or nil if
-// every invocation does.
-var remoteWorkCommands = map[string][]string{
-	"docker": {"run", "exec", "start", "compose"}, "podman": {"run", "exec", "start"}, "nerdctl": {"run", "exec", "start"},
-	"docker-compose": {"run", "exec", "up", "start"}, "kubectl": {"exec", "run"}, "ssh": nil,
-	"systemctl": {"start", "restart"}, "systemd-run": nil,
-}
-
-// startsRemoteWork reports whether command matches an entry in remoteWorkCommands.
-func startsRemoteWork(command []string) bool {
-	starts, known := remoteWorkCommands[filepath.Base(command[0])]
-	return known && (starts == nil || slices.ContainsFunc(command[1:], func(word string) bool {
-		return slices.Contains(starts, word)
-	}))
-}
-
-// startOnLostCommand starts the --on-lost command and returns a function that waits for it to exit. The command is killed at
-// the grant's deadline or after killAfter, whichever is later.
-func (g *supervisor) startOnLostCommand() (wait func()) {
-	if g.onLostCommand == "" {
-		return func() {}
-	}
-	limit := max(g.killAfter, g.grant.UntilDeadline())
-	done := make(chan struct{})
-	go func() {
-		defer close(done)
-		runtime.LockOSThread() // see childSysProcAttr
-		defer runtime.UnlockOSThread()
-		ctx, cancel := context.WithTimeout(context.Background(), limit)
-		defer cancel()
-		cmd := exec.CommandContext(ctx, "/bin/sh", "-c", g.onLostCommand)
-		cmd.Stdout, cmd.Stderr, cmd.SysProcAttr = g.invocation.stderr, g.invocation.stderr, childSysProcAttr()
-		cmd.Cancel = func() error { return killProcessGroup(cmd.Process) }
-		cmd.WaitDelay = exitPollInterval
-		err := cmd.Run()
-		switch {
-		case ctx.Err() != nil:
-			g.printf("--on-lost was killed after %s: the work it should stop may overlap with the next holder",
-				formatDuration(limit))
-		case errors.As(err, new(*exec.Error)):
-			g.printf("failed to run --on-lost: %v", err)
-		}
-	}()
-	return func() { <-done }
 }
 
 // feedWatchdog pings systemd's watchdog until ctx is done. It does nothing unless the watchdog is enabled for

@@ -22,6 +22,7 @@ func (permanentGrant) Context() context.Context      { return context.Background
 func (permanentGrant) UntilDeadline() time.Duration  { return time.Hour }
 func (permanentGrant) Token() uint64                 { return 17 }
 func (permanentGrant) Release(context.Context) error { return nil }
+func (permanentGrant) Abandon(context.Context) error { return nil }
 
 // The warning must come early. By the time the command has to be terminated, it is too late to start it differently.
 func TestSupervisor_CommandOfOtherUser_WarnsEarly(t *testing.T) {

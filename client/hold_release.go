@@ -204,6 +204,41 @@ func (h *hold) releaseAndClose() {
 	})
 }
 
+// abandon closes all of the hold's requests in a way that does not release the lease, and waits for the sidecars to
+// confirm that.
+func (h *hold) abandon(ctx context.Context) error {
+	h.connManager.mu.Lock()
+	h.phase = phaseDone
+	delete(h.connManager.holds, h)
+	responses, sent := make(chan *pipelineMessage, len(h.requests)), 0
+	h.dropRequests(func(p *pipeline, req *pipelineRequest) {
+		if p.requests[req.id] != req || !req.written || p.unaryMode {
+			p.removeRequest(req)
+			return
+		}
+		sent++
+		p.enqueue(&pipelineRequest{payload: api.PipelineRequest{Op: "abandon", RequestID: req.id},
+			onResponse: func(msg *pipelineMessage) {
+				p.removeRequest(req) // not earlier, because this may close the connection
+				responses <- msg
+			}})
+	})
+	h.connManager.mu.Unlock()
+	op := fmt.Sprintf("abandon %s %s", h.kind, h.name)
+	for range sent {
+		select {
+		case msg := <-responses:
+			// If there is no message, the sidecar has closed the connection, which does not release anything.
+			if msg != nil && msg.Status >= 400 {
+				return msg.toError(op)
+			}
+		case <-ctx.Done():
+			return &unreachableError{op, errNoResponse}
+		}
+	}
+	return nil
+}
+
 // isWaitTimeout reports whether err means that the request was removed from the queue because its wait timed out. The
 // sidecar lets an acquire of several locks wait for only a minute. The hold then reenters the queue after
 // [requeueBackoff].

@@ -50,6 +50,7 @@ type pipelineRequest struct {
 	// These fields apply to holds and are owned by the handler goroutine.
 	hold       *clientHold
 	canceled   bool          // the client has canceled the request
+	abandoned  bool          // the client has canceled the request, but its lock must not be released
 	validUntil time.Duration // boot clock time until which the client may rely on the lock
 }
 
@@ -82,6 +83,7 @@ var pipelineOperations = map[string]*pipelineOperation{
 	"release":   {classRenewOrRelease, "lock_release", releaseParams | newParamSet(paramKind, paramName), newRenewOrReleaseStarter(lease.OpRelease), (*pipeline).respondToRelease},
 	"keepalive": {classNoCommand, opPipeline, 0, nil, (*pipeline).respondToKeepAlive},
 	"cancel":    {classNoCommand, opPipeline, newParamSet(paramRequestID), nil, (*pipeline).respondToCancel},
+	"abandon":   {classNoCommand, opPipeline, newParamSet(paramRequestID), nil, (*pipeline).respondToAbandon},
 }
 
 const opPipeline = "pipeline"
@@ -173,7 +175,7 @@ func (pr *pipelineRequest) parseLine(line []byte) *problem {
 	case pr.params.pipelineRequestID == 0:
 		return invalidRequest("id", "id is required and must be a positive integer; the response carries the same id")
 	case !known:
-		return invalidRequest("op", "op must be one of acquire, hold, resume, renew, release, keepalive or cancel")
+		return invalidRequest("op", "op must be one of acquire, hold, resume, renew, release, keepalive, cancel or abandon")
 	}
 	pr.operation = operation
 	return pr.validateParams()

@@ -48,6 +48,15 @@ func (p *pipeline) respondToCancel(pr *pipelineRequest) {
 	p.writeResponse(pr, &api.PipelineCancelResponse{ID: pr.params.pipelineRequestID, Status: http.StatusOK, Found: p.cancelRequest(pr.params.requestIDToCancel)})
 }
 
+func (p *pipeline) respondToAbandon(pr *pipelineRequest) {
+	p.mu.Lock()
+	if target := p.trackedByID[pr.params.requestIDToCancel]; target != nil {
+		target.abandoned = true
+	}
+	p.mu.Unlock()
+	p.respondToCancel(pr)
+}
+
 func (p *pipeline) respondToRelease(pr *pipelineRequest) {
 	held := p.latestHoldByLease[pr.params.lease]
 	if held != nil && held.hold.grantReported && (held.resourceName == pr.resourceName || slices.Contains(held.params.lockNames, pr.resourceName)) {
@@ -263,8 +272,13 @@ func (p *pipeline) cancelRequest(id uint64) bool {
 }
 
 // cancelHold notifies the client that a hold is over, and closes the hold. The effect on the lock is the same as if
-// the client had closed the connection of a hold stream.
+// the client had closed the connection of a hold stream, except that an abandoned grant is left to expire.
 func (p *pipeline) cancelHold(pr *pipelineRequest) {
+	if pr.abandoned && pr.hold.grantReported {
+		pr.hold.MarkReleased() // stops the renewals without notifying the cluster
+		p.untrackRequest(pr)
+		return
+	}
 	if pr.hold.grantReported {
 		p.writeEvent(pr, "lost", 0, lease.ReasonDisconnected.String(), "")
 	} else {

@@ -675,6 +675,20 @@ func TestPipeline_HoldCanceled_RespondsAfterDequeue(t *testing.T) {
 	c.wantResponse(1, 423, "code", "wait_timeout")
 }
 
+func TestPipeline_HoldAbandoned_StopsWithoutRelease(t *testing.T) {
+	h := newFakeHold(holding)
+	c := openPipeline(t, serve(t, httpapi.Config{Node: nodeWithHold(h)}))
+	c.send(`{"id":1,"op":"hold","name":"a","lease":"` + clientLeaseID + `"}`)
+	c.wantResponse(1, 201)
+	c.send(`{"id":2,"op":"abandon","request_id":1}`)
+	c.wantResponse(2, 200, "found", true)
+	if got := receive(t, h.ended); got != "released" { // MarkReleased, which sends nothing to the cluster
+		t.Errorf("unexpected hold termination: %s", got)
+	}
+	c.send(`{"id":3,"op":"cancel","request_id":1}`)
+	c.wantResponse(3, 200, "found", false)
+}
+
 // This request stops waiting, but its lease stays in the queue.
 func TestPipeline_SupersededByOtherConnection_Responds(t *testing.T) {
 	h := newFakeHold(waiting)

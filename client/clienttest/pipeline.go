@@ -103,6 +103,15 @@ func (c *pipelineConn) handleRequest(req *api.PipelineRequest) {
 			}
 		}
 		c.send(&api.PipelineCancelResponse{ID: req.ID, Status: http.StatusOK, Found: true})
+	case "abandon":
+		for _, p := range cl.claims {
+			if p.conn == c && p.req.ID == req.RequestID {
+				if p.conn = nil; p.expiresAt.IsZero() {
+					p.expiresAt = time.Now().Add(p.ttl)
+				}
+			}
+		}
+		c.send(&api.PipelineCancelResponse{ID: req.ID, Status: http.StatusOK, Found: true})
 	case "release":
 		exit := ""
 		if req.ExitCode != nil {

@@ -181,3 +181,25 @@ func TestSidecar_SavedValue_IsVisibleToNextHolder(t *testing.T) {
 		}
 	})
 }
+
+func TestSidecar_Abandon_LockIsHeldUntilItExpires(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, options := clienttest.New(t), client.LockOptions{TTL: time.Minute}
+		lock, err := s.Client().Lock(t.Context(), "a", options)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if err := errors.Join(lock.Abandon(t.Context()), lock.Release(t.Context())); err != nil || lock.Context().Err() == nil {
+			t.Fatalf("got error %v and context error %v", err, lock.Context().Err())
+		}
+		start := time.Now()
+		next, err := s.Client().Lock(t.Context(), "a", options)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer next.Release(t.Context())
+		if waited := time.Since(start); waited != options.TTL {
+			t.Errorf("the next holder waited %s, want %s", waited, options.TTL)
+		}
+	})
+}

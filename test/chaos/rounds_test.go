@@ -16,7 +16,7 @@ func TestRounds_LateMachines_ReportResult(t *testing.T) {
 	g := chaos.Start(t, 3)
 	run := func(at int, round string, job string) chaos.CommandResult {
 		n := g.Nodes[at]
-		return n.Run("run", "--server", n.API, "nightly", "--round", round, "--", "sh", "-c", job)
+		return n.Run("run", "--server", n.API, "nightly", "--round", round, "--verbose", "--", "sh", "-c", job)
 	}
 	want := func(got chaos.CommandResult, code int, printed, said string) {
 		t.Helper()

@@ -268,3 +268,14 @@ func TestSidecar_ExistingDeployment_PreservesPodSpec(t *testing.T) {
 		t.Errorf("the application may no longer run as root: %+v", s)
 	}
 }
+
+func TestCronJob_OncePer_MatchesScheduleAndTimeZone(t *testing.T) {
+	spec := buildVariant(t, "cronjob").cronJobs[0].Spec
+	if spec.TimeZone == nil {
+		t.Fatal("the CronJob has no timeZone")
+	}
+	command := strings.Join(spec.JobTemplate.Spec.Template.Spec.Containers[0].Command, "|")
+	if want := "|--once-per|CRON_TZ=" + *spec.TimeZone + " " + spec.Schedule + "|"; !strings.Contains(command, want) {
+		t.Errorf("command %s does not contain %s", command, want)
+	}
+}

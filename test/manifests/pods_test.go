@@ -153,7 +153,7 @@ func TestCronJob_RunsUnderLock_SidecarExits(t *testing.T) {
 	done := startProcess(t, append(job.Command[1:], job.Args...), []string{"SIDELOCK_SERVER=http://" + proxy.api(),
 		"PATH=" + os.Getenv("PATH")})
 	done.wantExit(startupTimeout, 0)
-	if out := done.log.String(); !strings.HasPrefix(out, "token 1") {
+	if out := done.log.String(); !strings.Contains(out, "token 1") {
 		t.Errorf("the job printed %q, want its fencing token", out)
 	}
 	proxy.stop(proxy.gracePeriod())

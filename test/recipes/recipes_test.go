@@ -117,6 +117,6 @@ func TestMigrationPage_Crontabs_AreMutuallyExclusive(t *testing.T) {
 	for _, line := range lines[:2] {
 		term.do(here.Replace(line[1]), "reporting")
 	}
-	term.do(here.Replace(lines[2][1]), "sidelock run: nightly: … is done (…)")
+	term.do(strings.Replace(here.Replace(lines[2][1]), " -- ", " --verbose -- ", 1), "sidelock run: nightly: … is done (…)")
 	term.do("echo $?", "0")
 }

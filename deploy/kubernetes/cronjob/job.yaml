@@ -26,8 +26,8 @@ spec:
             # Your job's image. It must contain sidelock: `COPY --from=sidelock:1.0.0 /sidelock /usr/local/bin/`
             image: nightly:1.0.0
             # If the lock is lost, the job is stopped before another job can acquire it. A replacement pod waits until
-            # the old pod releases the lock or its lease expires.
-            command: [sidelock, run, nightly, --wait, 5m, --]
+            # the old pod releases the lock or its lease expires. --max-attempts is backoffLimit plus one.
+            command: [sidelock, run, nightly, --once-per, "CRON_TZ=Etc/UTC 30 2 * * *", --max-attempts, "3", --timeout, 1h, --]
             args: [sh, -c, 'echo "token $FENCING_TOKEN"']
             securityContext:
               runAsNonRoot: true

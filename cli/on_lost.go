@@ -1,0 +1,113 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"runtime"
+	"slices"
+	"strings"
+	"time"
+)
+
+// remoteWorkCommands lists programs, such as docker and ssh, that start work in a daemon or on another machine.
+// Terminating such a program does not stop that work. Each entry holds the subcommands that start work, or nil if
+// every invocation does.
+var remoteWorkCommands = map[string][]string{
+	"docker": {"run", "exec", "start", "compose"}, "podman": {"run", "exec", "start"}, "nerdctl": {"run", "exec", "start"},
+	"docker-compose": {"run", "exec", "up", "start"}, "kubectl": {"exec", "run"}, "ssh": nil,
+	"systemctl": {"start", "restart"}, "systemd-run": nil,
+}
+
+// startsRemoteWork reports whether command matches an entry in remoteWorkCommands.
+func startsRemoteWork(command []string) bool {
+	starts, known := remoteWorkCommands[filepath.Base(command[0])]
+	return known && (starts == nil || slices.ContainsFunc(command[1:], func(word string) bool {
+		return slices.Contains(starts, word)
+	}))
+}
+
+// onLostHook runs the --on-lost command, which stops work that the supervised command has started elsewhere. Its
+// methods must be called from a single goroutine.
+type onLostHook struct {
+	command string // a shell command line; empty if there is no hook
+	env     []string
+	output  io.Writer
+	printf  func(format string, args ...any)
+
+	done chan struct{} // closed when the command has exited; nil until it is started
+	err  error         // set before done is closed
+}
+
+// start starts the command in the background, unless it has been started already. The command is killed after limit.
+func (k *onLostHook) start(limit time.Duration) {
+	if k.command == "" || k.done != nil {
+		return
+	}
+	done := make(chan struct{})
+	k.done = done
+	go func() {
+		defer close(done)
+		if k.err = k.run(limit); k.err != nil {
+			k.printf("--on-lost %v: the work it should stop may still be running, and may overlap with the next holder", k.err)
+		}
+	}()
+}
+
+// forgetFinishedRun lets start run the command again if it has finished. A supervised command that survived an
+// earlier signal may have started more work since.
+func (k *onLostHook) forgetFinishedRun() {
+	select {
+	case <-k.done:
+		k.done, k.err = nil, nil
+	default:
+	}
+}
+
+// wait waits for the command to exit. It reports whether the command succeeded or was never started.
+func (k *onLostHook) wait() bool {
+	if k.done != nil {
+		<-k.done
+	}
+	return k.err == nil
+}
+
+// run runs the command. The text of its error follows "--on-lost" in a message.
+func (k *onLostHook) run(limit time.Duration) error {
+	runtime.LockOSThread() // see childSysProcAttr
+	defer runtime.UnlockOSThread()
+	ctx, cancel := context.WithTimeout(context.Background(), limit)
+	defer cancel()
+
+	// The supervisor reaps every child of this process (see waitPIDArgument), so os/exec may never see the exit code.
+	// An outer shell writes it to a pipe instead.
+	r, w, err := os.Pipe()
+	if err != nil {
+		return fmt.Errorf("could not be started (%w)", err)
+	}
+	defer r.Close()
+	cmd := exec.CommandContext(ctx, "/bin/sh", "-c", `/bin/sh -c "$1" >&2; echo $?`, "sh", k.command)
+	cmd.Env, cmd.Stdout, cmd.Stderr, cmd.SysProcAttr = k.env, w, k.output, childSysProcAttr()
+	cmd.Cancel = func() error { return killProcessGroup(cmd.Process) }
+	cmd.WaitDelay = exitPollInterval
+	err = cmd.Start()
+	w.Close()
+	if err != nil {
+		return fmt.Errorf("could not be started (%w)", err)
+	}
+	text, _ := io.ReadAll(r) // a failed read leaves the exit code unknown, which counts as a failure
+	_ = cmd.Wait()
+	switch code := strings.TrimSpace(string(text)); {
+	case code == "0":
+		return nil
+	case code != "":
+		return fmt.Errorf("failed with exit code %s", code)
+	case ctx.Err() != nil:
+		return fmt.Errorf("was killed after %s", formatDuration(limit))
+	}
+	return errors.New("was killed by a signal")
+}

@@ -1,0 +1,145 @@
+//go:build unix
+
+package cli
+
+import (
+	"os"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+)
+
+// The container of `docker run` keeps running after the client exits.
+func TestRun_LockLost_OnLostFinishesBeforeRelease(t *testing.T) {
+	t.Parallel()
+	stopped := t.TempDir() + "/stopped"
+	s, p, h, _ := runNightly(t, longTTL, longTTL,
+		append([]string{"--on-lost", "sleep 0.5; echo $$ >" + stopped}, shellArgs("exec sleep 1000")...)...)
+	h.send(`{"event":"lost","reason":"force_released"}`)
+	d := s.nextRelease(t)
+	if _, err := os.Stat(stopped); err != nil {
+		t.Errorf("lock was released before --on-lost finished: %v", err)
+	}
+	close(d.proceed)
+	p.wantExit(ExitLockLost)
+}
+
+func TestRun_OnLostHangs_IsKilled(t *testing.T) {
+	t.Parallel()
+	_, p, h, _ := runNightly(t, 2*time.Second, 2*time.Second,
+		append([]string{"--on-lost", "sleep 1000 & wait"}, shellArgs("exec sleep 1000")...)...)
+	h.send(`{"event":"lost","reason":"expired"}`)
+	p.wantExit(ExitLockLost)
+	mustContain(t, p.log.String(), "--on-lost was killed after")
+}
+
+func TestRun_CommandIsStopped_RunsOnLostOnce(t *testing.T) {
+	t.Parallel()
+	const traps = "trap 'exit 7' HUP TERM; echo ready; while :; do sleep 0.1; done"
+	for name, c := range map[string]struct {
+		flag, script string
+		signal       syscall.Signal
+		code, runs   int
+	}{
+		"SIGTERM":            {script: traps, signal: syscall.SIGTERM, code: 7, runs: 1},
+		"SIGINT":             {script: "echo ready; exec sleep 1000", signal: syscall.SIGINT, code: 130, runs: 1},
+		"SIGHUP":             {script: traps, signal: syscall.SIGHUP, code: 7, runs: 1},
+		"SIGTERM is ignored": {script: `trap '' TERM; echo ready; until [ -e "$ALIVE.stop" ]; do sleep 0.1; done`, signal: syscall.SIGTERM, runs: 1},
+		"timeout":            {flag: "--timeout=100ms", script: "exec sleep 1000", code: ExitTimedOut, runs: 1},
+		"command is killed":  {script: "kill -9 $$", code: 137, runs: 1},
+		"leftover process":   {script: "sleep 1000 &", runs: 1},
+		"command fails":      {flag: "--timeout=1h", script: "exit 3", code: 3},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			hook := `touch "$ALIVE.stop"; sleep 0.2; echo "stopped $SIDELOCK_LOCK $FENCING_TOKEN" | tee "$ALIVE.done"`
+			s := newFakeSidecar(t)
+			p := startSidelock(t, s, append(append(strings.Fields("run nightly "+c.flag), "--on-lost", hook), shellArgs(c.script)...)...)
+			s.nextStream(t).grantLock(17, longTTL, longTTL)
+			if c.signal != 0 {
+				p.out.await(t, "ready")
+				p.signal(c.signal)
+			}
+			d := s.nextRelease(t)
+			if _, err := os.Stat(p.fifo + ".done"); err != nil && c.runs > 0 {
+				t.Errorf("lock was released before --on-lost finished: %v", err)
+			}
+			close(d.proceed)
+			p.wantExit(c.code)
+			if runs := strings.Count(p.log.String(), "stopped nightly 17\n"); runs != c.runs {
+				t.Errorf("--on-lost ran %d times, want %d:\n%s", runs, c.runs, p.log)
+			}
+		})
+	}
+}
+
+func TestRun_OnLostFails_LetsLockExpire(t *testing.T) {
+	t.Parallel()
+	for hook, want := range map[string]string{"exit 3": "exit code 3", "/no/such/program": "exit code 127", "kill -9 0": "killed by a signal"} {
+		s, p, _, _ := runNightly(t, longTTL, longTTL,
+			append([]string{"--on-lost", hook}, shellArgs("trap 'exit 0' TERM; echo ready; while :; do sleep 0.1; done")...)...)
+		p.out.await(t, "ready")
+		p.signal(syscall.SIGTERM)
+		p.wantExit(ExitFailed)
+		mustContain(t, p.log.String(), want, "may still be running", "lock nightly was not released")
+		s.wantNoRelease(t)
+		if n := s.abandons.Load(); n != 1 {
+			t.Errorf("%s: %d holds were abandoned, want 1", hook, n)
+		}
+	}
+}
+
+func TestRun_OnLostFailsAfterForceRelease_DoesNotRelease(t *testing.T) {
+	t.Parallel()
+	s, p, h, _ := runNightly(t, longTTL, longTTL, append([]string{"--on-lost", "exit 1"}, shellArgs("exec sleep 1000")...)...)
+	h.send(`{"event":"lost","reason":"force_released"}`)
+	p.wantExit(ExitLockLost)
+	mustContain(t, p.log.String(), "--on-lost failed with exit code 1")
+	s.wantNoRelease(t)
+}
+
+func TestRun_Timeout_KillsCommandThatIgnoresSIGTERM(t *testing.T) {
+	t.Parallel()
+	s := newFakeSidecar(t)
+	p := startSidelock(t, s, append(strings.Fields("run nightly --timeout 500ms --kill-after 50ms"),
+		shellArgs("trap '' TERM; "+loopForever)...)...)
+	s.nextStream(t).grantLock(17, longTTL, longTTL)
+	close(s.nextRelease(t).proceed)
+	p.wantExit(ExitTimedOut)
+	mustContain(t, p.log.String(), "still running after 500ms (--timeout)")
+}
+
+func TestStartsRemoteWork_RecognizesRemoteClients(t *testing.T) {
+	for command, want := range map[string]bool{
+		"docker run --rm report": true, "/usr/bin/docker --context prod exec web report": true, "docker ps": false,
+		"docker compose run report": true, "ssh db ./report": true, "kubectl exec web-0 -- report": true,
+		"kubectl get pods": false, "systemctl start report": true, "systemctl status report": false, "./report run": false,
+	} {
+		if startsRemoteWork(strings.Fields(command)) != want {
+			t.Errorf("%s: want %v", command, want)
+		}
+	}
+}
+
+func TestRun_DockerWithoutOnLost_PrintsHint(t *testing.T) {
+	t.Parallel()
+	docker := t.TempDir() + "/docker"
+	if err := os.WriteFile(docker, []byte("#!/bin/sh\nexit 0\n"), 0o700); err != nil {
+		t.Fatal(err)
+	}
+	for _, onLost := range []string{"", "docker kill report"} {
+		s := newFakeSidecar(t)
+		args := []string{"run", "nightly", "--", docker, "run", "report"}
+		if onLost != "" {
+			args = append([]string{"run", "--on-lost", onLost}, args[1:]...)
+		}
+		p := startSidelock(t, s, args...)
+		s.nextStream(t).grantLock(17, longTTL, longTTL)
+		close(s.nextRelease(t).proceed)
+		p.wantExit(0)
+		if hint := strings.Contains(p.log.String(), "--on-lost"); hint != (onLost == "") {
+			t.Errorf("--on-lost %q: said %q", onLost, p.log)
+		}
+	}
+}
