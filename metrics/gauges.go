@@ -55,7 +55,7 @@ type Gauges struct {
 	MaxLockValueBytes uint64 `gauge:"value_limit_bytes" help:"Limit on sidelock_value_bytes: a quarter of sidelock_state_limit_bytes." nodes:"max"`
 
 	RoundHistories    int    `gauge:"round_histories" help:"Locks whose rounds are recorded: one for each scheduled job." nodes:"max"`
-	MaxRoundHistories uint64 `gauge:"round_histories_limit" help:"Limit on sidelock_round_histories: 341 for each MiB of sidelock_state_limit_bytes." nodes:"max"`
+	MaxRoundHistories uint64 `gauge:"round_histories_limit" help:"Limit on sidelock_round_histories, in proportion to sidelock_state_limit_bytes." nodes:"max"`
 
 	FeatureLevel uint32 `gauge:"feature_level" help:"Feature level of the cluster. It increases one day after all nodes are upgraded." nodes:"max"`
 
