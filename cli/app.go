@@ -32,6 +32,7 @@ const (
 	ExitOutcomeUnknown = 74 // a response was lost, so the change may or may not have been made
 	ExitLockHeld       = 75 // held by another client (EX_TEMPFAIL in sysexits.h)
 	ExitLockLost       = 76 // lost while held; the child was terminated
+	ExitRoundConflict  = 78 // the round conflicts with the lock's rounds (EX_CONFIG in sysexits.h)
 
 	ExitTimedOut        = 124 // run: the child was terminated after --timeout, as with timeout(1)
 	ExitNotExecutable   = 126 // the command was found but cannot be executed
@@ -158,7 +159,11 @@ func newRootCommand(c *invocation) *cobra.Command {
 	add(&listCommand{kind: client.KindLock}, "locks", "List locks with their holders and waiter counts", "")
 	add(&listCommand{kind: client.KindElection}, "elections", "List elections with their leaders and candidate counts", "")
 	add(&showCommand{}, "show NAME", "Show one lock or election: holders, queue, history", "")
-	root.AddCommand(value)
+	jobs := c.newCommand(&jobsCommand{}, &cobra.Command{Use: "jobs", Long: jobsHelp,
+		Short: "List scheduled jobs with their results and next runs"})
+	jobs.AddCommand(c.newCommand(&forgetJobsCommand{}, &cobra.Command{Use: "forget [NAME]", Long: forgetJobsHelp,
+		Short: "Forget the rounds of a job, so that they may run again"}))
+	root.AddCommand(jobs, value)
 	add(&watchCommand{}, "watch", "Stream lock and election events", "")
 	add(&releaseCommand{}, "release [NAME]", "Force-release one or more locks", "")
 	add(&transferLeaderCommand{}, "transfer-leader NAME", "Transfer an election's leadership to the next candidate", transferLeaderHelp)

@@ -69,7 +69,7 @@ func TestPages_CommandExamples_UseExistingFlags(t *testing.T) {
 		for _, example := range examples {
 			args := strings.Fields(example)
 			cmd, _, err := root.Find(args)
-			if err != nil || cmd == root || cmd.HasSubCommands() {
+			if err != nil || cmd == root || cmd.HasSubCommands() && !cmd.HasAvailableLocalFlags() { // a mere group has no flags
 				t.Errorf("%s: unknown command: sidelock %s", page, example)
 				continue
 			}

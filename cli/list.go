@@ -78,6 +78,12 @@ func printResources(p *printer, views []*resourceView) {
 		rows = append(rows, []string{e.Name, cmp.Or(h.EndReason, e.State), owner, formatToken(h.Token),
 			formatDuration(h.HeldFor.Duration()), formatTimeLeft(h), waiting})
 	}
+	if slices.ContainsFunc(views, func(e *resourceView) bool { return e.Round != nil }) {
+		rows[0] = append(rows[0], "LAST ROUND")
+		for i, e := range views {
+			rows[i+1] = append(rows[i+1], formatRoundResult(cmp.Or(e.Round, &api.Round{})))
+		}
+	}
 	p.printTable(rows)
 }
 

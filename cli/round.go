@@ -19,7 +19,7 @@ const roundEnvVar = envPrefix + "ROUND"
 // maxDefaultRoundTTL is the upper bound on the default of --ttl for a job that runs with --once-per or --round.
 const maxDefaultRoundTTL = 5 * time.Minute
 
-// chooseRound validates --once-per, --round and --max-attempts, and sets r.round to the round that this invocation
+// chooseRound validates the flags that concern rounds, and sets r.round to the round that this invocation
 // belongs to. If there is such a round, it also raises the default TTL.
 func (r *runCommand) chooseRound(c *invocation, now time.Time) error {
 	flag := "round"
@@ -38,10 +38,16 @@ func (r *runCommand) chooseRound(c *invocation, now time.Time) error {
 			return c.flagError(flag, "%s", f.Detail)
 		}
 		r.round.name = r.Round
-	case c.isFlagSet("max-attempts"):
-		return c.flagError("max-attempts", "requires --once-per or --round")
 	default:
+		for _, other := range []string{"max-attempts", "rerun", "previous-schedule"} {
+			if c.isFlagSet(other) {
+				return c.flagError(other, "requires --once-per or --round")
+			}
+		}
 		return nil
+	}
+	if err := r.validateSchedules(c); err != nil {
+		return err
 	}
 	for _, other := range []string{"shared", "limit"} {
 		if c.isFlagSet(other) {
@@ -75,7 +81,7 @@ func (r *runCommand) maxWait(now time.Time) time.Duration {
 // the crontab entry has a different schedule than --once-per. With mismatched schedules, two invocations can fall
 // into the same round, and the second one is then rejected.
 func (r *runCommand) warnScheduleMismatch(h *holdRunner, now time.Time) {
-	if next := r.round.nextDueAt; !next.IsZero() && r.round.startsSuspiciouslyLate(now) {
+	if next := r.round.nextDueAt; !next.IsZero() && !r.Rerun && r.round.startsSuspiciouslyLate(now) {
 		h.progress.print("warning: this job started only %s before the next round is due at %s; "+
 			"check that --once-per has the same schedule as the crontab entry",
 			formatDuration(next.Sub(now).Round(time.Second)), h.invocation.formatTimeOfDay(next))
@@ -104,6 +110,7 @@ func printableOwnerHost(owner string) string { return sanitize(hostOfOwner(owner
 func (r *runCommand) skippedRoundError(h *holdRunner, err error) error {
 	latest, interactive := h.latestRound(), h.invocation.host.isTerminal(h.invocation.stderr)
 	text, code := r.describeRoundOutcome(err, cmp.Or(latest, &api.Round{}), h.invocation.formatTimeOfDay)
+	interactive = interactive || r.Rerun // an operator reads the output, even through a pipe
 	if code == ExitFailed {
 		text += ": " + h.invocation.describeError(err)
 	}
@@ -124,8 +131,12 @@ func (r *runCommand) skippedRoundError(h *holdRunner, err error) error {
 // is the lock's running or most recent round.
 func (r *runCommand) describeRoundOutcome(err error, latest *api.Round, clock func(time.Time) string) (text string, code int) {
 	where, same := printableOwnerHost(latest.Owner), latest.Name == r.round.name
+	// The round may have finished just after the wait. After any other error, the cluster has not checked for a conflict.
+	checked := errors.Is(err, client.ErrRoundDone) || errors.Is(err, client.ErrHeld) && !r.hasOtherSchedule(latest)
 	switch {
-	case same && latest.State == "done": // it may have finished just after the wait
+	case errors.Is(err, client.ErrRoundConflict):
+		return r.describeRoundConflict(latest, clock), ExitRoundConflict
+	case same && latest.State == "done" && checked:
 		return fmt.Sprintf("is done (%s, %s)", where, clock(latest.StartedAt.Add(latest.Duration.Duration()))), ExitOK
 	case errors.Is(err, client.ErrRoundDone):
 		return "is done", ExitOK

@@ -14,16 +14,18 @@ import (
 
 // runCommand implements `sidelock run NAME… -- CMD…`.
 type runCommand struct {
-	LockNames   []string      // the locks, which are acquired atomically
-	Wait        time.Duration `flag:"wait" placeholder:"TIME" help:"Maximum time to wait for the lock. Default: no limit."`
-	NoWait      bool          `flag:"no-wait" help:"Do not wait: exit with 75 if the lock is held."`
-	Timeout     time.Duration `flag:"timeout" placeholder:"TIME" help:"Terminate CMD and exit with 124 if it runs for longer than this. Default: no limit."`
-	Shared      bool          `flag:"shared" help:"Hold the lock together with other shared holders."`
-	MaxHolders  int           `flag:"limit" placeholder:"N" help:"Maximum number of holders, including this one. Default: 1."`
-	OncePer     string        `flag:"once-per" placeholder:"'0 3 * * *'" help:"Run CMD once per scheduled time, even if cron starts it on several machines. Use the same schedule as the crontab entry: five fields, or an alias such as @daily. Prefix CRON_TZ=ZONE to name the scheduler's time zone. Raises the default --ttl to at most 5m."`
-	Round       string        `flag:"round" placeholder:"NAME" help:"Run CMD once for this name, such as 2026-12-22. For schedulers other than cron."`
-	MaxAttempts int           `flag:"max-attempts" placeholder:"N" default:"1" help:"Maximum number of attempts per round, across all machines."`
-	Verbose     bool          `flag:"verbose" help:"Print a line if the round is already done, even without a terminal."`
+	LockNames        []string      // the locks, which are acquired atomically
+	Wait             time.Duration `flag:"wait" placeholder:"TIME" help:"Maximum time to wait for the lock. Default: no limit."`
+	NoWait           bool          `flag:"no-wait" help:"Do not wait: exit with 75 if the lock is held."`
+	Timeout          time.Duration `flag:"timeout" placeholder:"TIME" help:"Terminate CMD and exit with 124 if it runs for longer than this. Default: no limit."`
+	Shared           bool          `flag:"shared" help:"Hold the lock together with other shared holders."`
+	MaxHolders       int           `flag:"limit" placeholder:"N" help:"Maximum number of holders, including this one. Default: 1."`
+	OncePer          string        `flag:"once-per" placeholder:"'0 3 * * *'" help:"Run CMD once per scheduled time, even if cron starts it on several machines. Use the same schedule as the crontab entry: five fields, or an alias such as @daily. Prefix CRON_TZ=ZONE to name the scheduler's time zone. Raises the default --ttl to at most 5m."`
+	Round            string        `flag:"round" placeholder:"NAME" help:"Run CMD once for this name, such as 2026-12-22. For schedulers other than cron."`
+	MaxAttempts      int           `flag:"max-attempts" placeholder:"N" default:"1" help:"Maximum number of attempts per round, across all machines."`
+	Verbose          bool          `flag:"verbose" help:"Print a line if the round is already done, even without a terminal."`
+	Rerun            bool          `flag:"rerun" help:"Run a round that failed or was missed, regardless of --max-attempts. For manual use, with --once-per or --round."`
+	PreviousSchedule string        `flag:"previous-schedule" placeholder:"SCHEDULE" help:"Change the job's schedule: the previous value of --once-per."`
 	holdFlags
 
 	round           scheduledRound // this invocation's round; the name is empty if there is none
@@ -38,6 +40,7 @@ N killed it), or:
   2    usage error
   75   another client holds the lock (--no-wait, --wait)
   76   the lock was lost while CMD ran, and CMD was terminated
+  78   the job has another schedule, or this machine ran the round earlier
   124  CMD was terminated after --timeout
   126  CMD cannot be run
   127  CMD does not exist
@@ -72,12 +75,7 @@ func (r *runCommand) Run(c *invocation) error {
 	if r.Shared {
 		options.Limit = client.NoLimit
 	}
-	if r.round.name != "" {
-		options.Round, options.MaxAttempts = r.round.name, r.MaxAttempts
-	}
-	if !r.round.nextDueAt.IsZero() {
-		options.NextRunIn = r.round.nextDueAt.Sub(now)
-	}
+	r.setRoundOptions(&options, now)
 	h, err := r.newHoldRunner(c, client.KindLock, r.LockNames, options)
 	if err != nil {
 		return err
@@ -184,7 +182,7 @@ func (r *runCommand) lockLostError(v runResult, command string) error {
 	}
 	again := "run it again once that is fixed"
 	if r.round.name != "" && v.commandStarted { // rerunning the same command would find the round lost
-		again += ", without --once-per and --round"
+		again += ", with --rerun"
 	}
 	return &exitError{code: ExitLockLost,
 		message: fmt.Sprintf("%s. `sidelock show %s` shows why; %s", what, r.LockNames[0], again)}

@@ -134,20 +134,15 @@ func (c *invocation) showHolders(holders []api.Holder, cluster *api.Cluster, now
 
 // roundTableRow returns the table row for the running or most recent round.
 func (c *invocation) roundTableRow(r *api.Round, now time.Time) []string {
-	result, next := r.State, ""
-	if r.State == "failed" {
-		result += fmt.Sprintf(" (exit code %d)", orZero(r.ExitCode))
-	}
-	if r.Attempt > 1 {
-		result += fmt.Sprintf(", attempt %d", r.Attempt)
-	}
+	next := ""
 	if r.NextRunAt != nil {
 		next = c.formatTime(*r.NextRunAt, now)
-		if late := now.Sub(*r.NextRunAt); late > 0 {
+		// A scheduler that starts its jobs late is not overdue at the scheduled time.
+		if late := now.Sub(*r.NextRunAt); late > 0 && now.After(orZero(r.OverdueAt)) {
 			next += fmt.Sprintf(": overdue by %s", formatDuration(late))
 		}
 	}
-	return []string{r.Name, result, r.Owner, c.formatTime(r.StartedAt, now), formatDuration(r.Duration.Duration()), next}
+	return []string{r.Name, formatRoundResult(r), r.Owner, c.formatTime(r.StartedAt, now), formatDuration(r.Duration.Duration()), next}
 }
 
 // formatMetadata formats the metadata that is shown after an owner.

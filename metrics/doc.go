@@ -19,6 +19,6 @@
 //     counts nothing.
 //
 // Clients cannot choose label values: owners and lease IDs are never labels, and resource names are labels only if an
-// operator has selected them (see [New]). The exception is the round series, which are labeled by lock name and
-// limited to [MaxLabeledResources] locks.
+// operator has selected them (see [New]). The exception is the round series, which are labeled by lock name;
+// see [MaxOnTimeJobs].
 package metrics

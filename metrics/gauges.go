@@ -73,7 +73,7 @@ type Gauges struct {
 	Certificates map[string]Certificate // by use: "peer", "ca" or "api"
 	Holds        HoldCounts             // holds open on this node
 	Resources    []Resource             // resources selected for their own series
-	Rounds       []Round                // for up to MaxLabeledResources locks
+	Rounds       []Round                // every overdue job, and up to MaxOnTimeJobs others
 }
 
 // Certificate holds the times at which a certificate expires and should be renewed, in Unix seconds.
@@ -91,8 +91,9 @@ type Round struct {
 	LockName, ViaNode string  // Node is the sidecar that the round was started through
 	StartedAt         float64 // Unix seconds
 	DurationSeconds   float64 // seconds; the time so far if still running
-	NextRunAt         float64 // Unix seconds when the next round is due; 0 if unknown
-	OverdueSeconds    float64 // seconds since the round failed or the next one became due; otherwise 0
+	NextStartDeadline float64 // Unix seconds by which the next round should start; 0 if unknown
+	LastSuccessAt     float64 // Unix seconds; 0 if no round has succeeded
+	OverdueSeconds    float64 // seconds since the job started failing or missed a round; otherwise 0
 }
 
 // Resource holds the number of holders and waiters of a lock or an election.
@@ -172,9 +173,14 @@ func (gc gaugeCollector) Collect(ch chan<- prometheus.Metric) {
 			"Unix time when a job's last round started, labeled with the node that it was started through."+helpSuffixMax)
 		emit("round_duration_seconds", r.DurationSeconds, lock, "Duration of a job's last or running round, in seconds."+helpSuffixMax)
 		emit("round_overdue_seconds", r.OverdueSeconds, lock,
-			"Seconds since a job's last round failed or its next round became due. 0 if neither is the case."+helpSuffixMax)
-		if r.NextRunAt != 0 {
-			emit("round_next_timestamp_seconds", r.NextRunAt, lock, "Unix time when the next round of a job is due."+helpSuffixMax)
+			"Seconds since a job's first failure after its last success, or since it missed a round. Otherwise 0. "+
+				"Every overdue job has the round series, and up to 1,000 other jobs do."+helpSuffixMax)
+		emit("round_last_success_timestamp_seconds", r.LastSuccessAt, lock,
+			"Unix time when a round of a job last succeeded. 0 if none has."+helpSuffixMax)
+		if r.NextStartDeadline != 0 {
+			emit("round_next_timestamp_seconds", r.NextStartDeadline, lock,
+				"Unix time by which the next round of a job should start: its scheduled time, or later if the last round "+
+					"started late."+helpSuffixMax)
 		}
 	}
 	for _, n := range g.Resources {

@@ -38,8 +38,12 @@ type Metrics struct {
 }
 
 // MaxLabeledResources bounds the number of series that are labeled with a resource name. An operator may select at most
-// this many resources for their own series. Separately, the round series cover at most this many locks.
+// this many resources for their own series.
 const MaxLabeledResources = 100
+
+// MaxOnTimeJobs bounds the number of jobs that have the round series although they are not overdue. Overdue jobs always
+// have them, and are bounded only by the cluster's limit on locks with rounds.
+const MaxOnTimeJobs = 1000
 
 // New creates the metrics and registers them with reg, along with the Go runtime and process collectors. The versions
 // map provides the labels of sidelock_build_info. The names argument lists the locks and elections that get their own

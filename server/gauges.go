@@ -89,35 +89,6 @@ func (g gaugeSource) resourceGauges() (resources []metrics.Resource) {
 	return resources
 }
 
-// roundGauges returns the metrics of the latest round of each lock that uses rounds, for up to
-// [metrics.MaxLabeledResources] locks. It reads them from the local replica.
-func (g gaugeSource) roundGauges(now time.Time) (rounds []metrics.Round) {
-	q := lease.Query{Type: lease.QueryList, Kind: lease.KindLock, PageSize: metrics.MaxLabeledResources, OnlyWithRounds: true}
-	result, _, err := g.node.Query(context.Background(), q, locks.Local)
-	if err != nil {
-		return nil
-	}
-	seconds := func(micros int64) float64 { return float64(micros) / 1e6 }
-	for _, i := range result.Resources {
-		r := i.Round
-		if r == nil { // no round has run yet
-			continue
-		}
-		ended, overdue := r.EndedAt, int64(0)
-		if r.State == lease.RoundStateRunning {
-			ended = now.UnixMicro()
-		}
-		if r.State == lease.RoundStateFailed || r.State == lease.RoundStateLost {
-			overdue = now.UnixMicro() - ended
-		} else if r.NextRunAtMicros != 0 {
-			overdue = max(0, now.UnixMicro()-r.NextRunAtMicros)
-		}
-		rounds = append(rounds, metrics.Round{LockName: i.Name, ViaNode: r.ViaNode, StartedAt: seconds(r.StartedAt), DurationSeconds: seconds(ended - r.StartedAt),
-			NextRunAt: seconds(r.NextRunAtMicros), OverdueSeconds: seconds(overdue)})
-	}
-	return rounds
-}
-
 // certificateGauges groups the node's certificates by purpose, and returns the one in each group that expires first.
 func (g gaugeSource) certificateGauges() map[string]metrics.Certificate {
 	first := map[string]metrics.Certificate{}

@@ -13,6 +13,7 @@ import (
 	"encoding/base64"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"iter"
 	"net/http"
 	"net/url"
@@ -116,6 +117,38 @@ func (a *Admin) Locks(ctx context.Context, o ListOptions) iter.Seq2[api.Lock, er
 func (a *Admin) Elections(ctx context.Context, o ListOptions) iter.Seq2[api.Election, error] {
 	return listAllPages(ctx, a, "/v1/elections", o,
 		func(p *api.ElectionList) ([]api.Election, *string) { return p.Elections, p.Next })
+}
+
+// Rounds is like [Admin.Locks], but lists the locks that have rounds, whether or not they are in use. It ignores o.All.
+// The Round of a lock is nil until its first round starts.
+func (a *Admin) Rounds(ctx context.Context, o ListOptions) iter.Seq2[api.Lock, error] {
+	o.All = false
+	return listAllPages(ctx, a, "/v1/rounds", o, func(p *api.LockList) ([]api.Lock, *string) { return p.Locks, p.Next })
+}
+
+// ForgetRounds deletes the rounds and the schedule of a lock, so rounds that were done may run again. It returns 1, or
+// 0 if the lock has no rounds, which may be because an internal retry has already deleted them. Like
+// [Admin.ForceRelease], it requires administrator access.
+func (a *Admin) ForgetRounds(ctx context.Context, name string) (forgotten int, err error) {
+	return a.forgetRounds(ctx, buildParams("name", name))
+}
+
+// ForgetRoundsWithPrefix is like [Admin.ForgetRounds] for all locks with a prefix, which must not be empty. It returns
+// the number of locks.
+func (a *Admin) ForgetRoundsWithPrefix(ctx context.Context, prefix string) (forgotten int, err error) {
+	return a.forgetRounds(ctx, buildParams("prefix", prefix))
+}
+
+func (a *Admin) forgetRounds(ctx context.Context, params url.Values) (int, error) {
+	// The client rejects a response that leaves its result zero, but a count of 0 is valid.
+	resp := api.ForgetRoundsResponse{Forgotten: -1}
+	if err := a.client.Do(ctx, http.MethodDelete, "/v1/rounds", params, &struct{ *api.ForgetRoundsResponse }{&resp}); err != nil {
+		return 0, err
+	}
+	if resp.Forgotten < 0 {
+		return 0, fmt.Errorf("forget rounds: %w", client.ErrUnexpectedResponse)
+	}
+	return resp.Forgotten, nil
 }
 
 // listAllPages returns an iterator over the entries of a paginated list. unpack returns the entries of a page and the cursor of

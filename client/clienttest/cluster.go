@@ -16,7 +16,7 @@ type cluster struct {
 	claims          []*claim          // in order of arrival
 	tombstones      map[string]string // lease ID to the reason why the lease no longer exists
 	conns           map[*pipelineConn]struct{}
-	rounds          map[roundKey]*roundState
+	jobs            map[string]job        // by lock name
 	values          map[string]*api.Value // by lock name
 	lastToken       uint64
 	lastIndex       uint64
@@ -27,15 +27,6 @@ type cluster struct {
 
 // resourceKey identifies a lock or an election.
 type resourceKey struct{ kind, name string }
-
-// roundKey identifies a round of a lock.
-type roundKey struct{ lock, name string }
-
-// roundState records how often a round has run and whether it is done.
-type roundState struct {
-	attempts int
-	done     bool
-}
 
 // claim represents a lease that holds, or is waiting for, one or more resources.
 type claim struct {
@@ -52,7 +43,7 @@ type claim struct {
 
 func newCluster() *cluster {
 	cl := &cluster{tombstones: map[string]string{}, resourceIndexes: map[resourceKey]uint64{}, conns: map[*pipelineConn]struct{}{},
-		rounds: map[roundKey]*roundState{}, values: map[string]*api.Value{}, lastToken: uint64(time.Now().UnixMicro()),
+		jobs: map[string]job{}, values: map[string]*api.Value{}, lastToken: uint64(time.Now().UnixMicro()),
 		changed: make(chan struct{})}
 	cl.expiryTimer = time.AfterFunc(time.Hour, func() { cl.update(func() {}) })
 	cl.expiryTimer.Stop()
@@ -71,17 +62,15 @@ func (cl *cluster) update(f func()) {
 			cl.removeClaim(p, "expired")
 		}
 	}
-	for _, p := range slices.Clone(cl.claims) {
-		if code := cl.roundRejectionCode(p); p.token == 0 && code != "" {
-			cl.rejectWaiter(p, http.StatusConflict, code)
-		}
-	}
 	next := time.Hour
-	for i, p := range cl.claims {
-		if p.token == 0 && cl.canGrant(i) {
+	for _, p := range slices.Clone(cl.claims) {
+		if cl.rejectIfRoundMayNotRun(p) { // an earlier iteration may have started a conflicting round
+			continue
+		}
+		if i := slices.Index(cl.claims, p); p.token == 0 && cl.canGrant(i) {
 			cl.lastToken++
 			p.token, p.grantedAt = cl.lastToken, time.Now()
-			cl.roundOf(p).attempts++
+			cl.startRound(p)
 			cl.bumpIndex(p)
 			p.send(p.grantMessage(201))
 		} else if p.token == 0 {
@@ -123,31 +112,6 @@ func (cl *cluster) canGrant(i int) bool {
 		}
 	}
 	return true
-}
-
-func (cl *cluster) roundOf(p *claim) *roundState {
-	key := roundKey{p.names[0], p.req.Round}
-	if cl.rounds[key] == nil {
-		cl.rounds[key] = &roundState{}
-	}
-	return cl.rounds[key]
-}
-
-// roundRejectionCode returns an error code if the round of p may not run again, and "" otherwise.
-func (cl *cluster) roundRejectionCode(p *claim) string {
-	state := cl.roundOf(p)
-	running := slices.ContainsFunc(cl.claims, func(q *claim) bool {
-		return q.token != 0 && q.includesResource(p.names[0]) && q.req.Round == p.req.Round
-	})
-	switch {
-	case p.req.Round == "" || running:
-		return ""
-	case state.done:
-		return api.CodeRoundDone
-	case state.attempts >= max(1, p.req.MaxAttempts):
-		return api.CodeRoundFailed
-	}
-	return ""
 }
 
 // sendQueuePosition notifies the client of the claim at index i if its queue position has changed.
@@ -194,10 +158,7 @@ func (cl *cluster) rejectWaiter(p *claim, status int, code string) {
 // exit code. notStarted means that the job never ran, so the attempt is not counted.
 func (cl *cluster) release(lease, exitCode string, notStarted bool) *api.Problem {
 	if p := cl.findClaim(lease); p != nil {
-		state := cl.roundOf(p)
-		if state.done = exitCode == "0"; notStarted && p.token != 0 {
-			state.attempts--
-		}
+		cl.finishRound(p, exitCode, notStarted)
 		cl.removeClaim(p, "released")
 	}
 	if cl.tombstones[lease] != "released" {

@@ -114,6 +114,36 @@ func TestSidecar_Round_RunsUntilDone(t *testing.T) {
 	})
 }
 
+func TestSidecar_RoundWithSchedule_DetectsConflicts(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := clienttest.New(t).Client()
+		const day = 24 * time.Hour
+		for i, step := range []struct {
+			options  client.LockOptions
+			exitCode uint8
+			want     error
+		}{
+			{client.LockOptions{Round: "mon", Schedule: "daily"}, 1, nil},
+			{client.LockOptions{Round: "mon", Schedule: "weekly"}, 0, client.ErrRoundConflict},
+			{client.LockOptions{Round: "other"}, 0, client.ErrRoundConflict},
+			{client.LockOptions{Round: "mon"}, 0, client.ErrRoundFailed},
+			{client.LockOptions{Round: "mon", Rerun: true, NextRunIn: day}, 0, nil},
+			{client.LockOptions{Round: "mon", Schedule: "daily", RetryWindow: time.Hour}, 0, client.ErrRoundDone},
+			{client.LockOptions{Round: "mon", Schedule: "daily", RetryWindow: time.Hour, StartDelay: 2 * time.Hour}, 0, client.ErrRoundConflict},
+			{client.LockOptions{Round: "moved", Schedule: "later", PreviousSchedule: "daily", NextRunIn: day}, 0, client.ErrRoundDone},
+			{client.LockOptions{Round: "tue", Schedule: "later"}, 0, nil},
+		} {
+			l, err := c.Lock(t.Context(), "report", step.options)
+			if err == nil {
+				err = l.ReleaseWithExitCode(t.Context(), step.exitCode)
+			}
+			if !errors.Is(err, step.want) {
+				t.Errorf("step %d: got %v, want %v", i, err, step.want)
+			}
+		}
+	})
+}
+
 func TestSidecar_Election_IsObserved(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := clienttest.New(t)

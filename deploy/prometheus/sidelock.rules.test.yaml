@@ -53,7 +53,7 @@ tests:
       - {series: 'sidelock_round_overdue_seconds{job="sidelock", instance="a", name="nightly"}', values: '0x3 0+300x20'}
       - {series: 'sidelock_round_overdue_seconds{job="sidelock", instance="b", name="nightly"}', values: '0x3 0+300x20'}
       - {series: 'sidelock_round_overdue_seconds{job="sidelock", instance="a", name="report"}', values: '0x3 300 600 0x20'} # started late
-      - {series: 'sidelock_round_overdue_seconds{job="sidelock", instance="a", name="retired"}', values: '604200+300x20'} # for a week
+      - {series: 'sidelock_round_overdue_seconds{job="sidelock", instance="a", name="sync"}', values: '0x10 691200+300x20'} # failing for over a week
     alert_rule_test:
       - {alertname: SidelockRoundOverdue, eval_time: 35m, exp_alerts: []}
       - alertname: SidelockRoundOverdue
@@ -62,7 +62,12 @@ tests:
           - exp_labels: {severity: warning, job: sidelock, name: nightly}
             exp_annotations:
               summary: "sidelock: job nightly has been overdue for 1h 0m 0s"
-              description: "A round of this job is due but has not started, or has failed. `sidelock show nightly` shows the last round, with its machine and exit code."
+              description: "This job has been failing, or has missed a round. `sidelock jobs --prefix nightly` shows its last result and its last success."
+              runbook_url: https://github.com/sidelock/sidelock/blob/main/docs/operations/troubleshooting.md#sidelockroundoverdue
+          - exp_labels: {severity: warning, job: sidelock, name: sync}
+            exp_annotations:
+              summary: "sidelock: job sync has been overdue for 8d 0h 25m 0s"
+              description: "This job has been failing, or has missed a round. `sidelock jobs --prefix sync` shows its last result and its last success."
               runbook_url: https://github.com/sidelock/sidelock/blob/main/docs/operations/troubleshooting.md#sidelockroundoverdue
 
   - name: the Raft leader cannot commit

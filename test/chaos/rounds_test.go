@@ -5,6 +5,7 @@ package chaos_test
 import (
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/sidelock/sidelock/test/chaos"
 )
@@ -48,4 +49,35 @@ func TestRounds_LateMachines_ReportResult(t *testing.T) {
 
 	g.Nodes[0].Post("/v1/locks/nightly", "round", "thursday", "ttl", "1s", "owner", "web-0:17").Want(t, 201)
 	want(run(1, "thursday", again), 75, "", "nightly: thursday started on web-0 but did not finish\n")
+}
+
+// TestRounds_ScheduledJob_ConflictRerunAndForget follows a job through a conflict, a manual rerun, a change of its
+// schedule and its retirement.
+func TestRounds_ScheduledJob_ConflictRerunAndForget(t *testing.T) {
+	t.Parallel()
+	n := chaos.Start(t, 1).Nodes[0]
+	want := func(code int, output string, args ...string) {
+		t.Helper()
+		got := n.Run(args...)
+		if got.ExitCode != code || !strings.Contains(got.Stdout+got.Stderr, output) {
+			t.Fatalf("%q: %+v, want exit code %d and %q", args, got, code, output)
+		}
+	}
+	run := func(schedule string, more ...string) []string {
+		return append([]string{"run", "--server", n.API, "report", "--once-per", schedule}, more...)
+	}
+	// The schedules are yearly and were due yesterday, so that the test stays within one round.
+	date := time.Now().UTC().AddDate(0, 0, -1).Format("2 1 *")
+	first, moved := "CRON_TZ=UTC 0 3 "+date, "CRON_TZ=UTC 0 5 "+date
+
+	want(1, "", run(first, "--", "false")...)
+	want(78, "--previous-schedule", run(moved, "--", "true")...)
+	want(0, "", "run", "--server", n.API, "report", "--", "true")
+	want(0, "failed (exit code 1)", "jobs", "--server", n.API)
+	want(0, "ran", run(first, "--rerun", "--", "echo", "ran")...)
+	want(0, "done, attempt 2", "jobs", "--server", n.API)
+	want(0, "", run(moved, "--previous-schedule", first, "--", "false")...)
+	want(78, "", run(first, "--", "true")...)
+	want(0, "may run again", "jobs", "forget", "--server", n.API, "report", "--force")
+	want(0, "ran", run(first, "--", "echo", "ran")...)
 }

@@ -1,0 +1,81 @@
+package cli
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/sidelock/sidelock/api"
+	"github.com/sidelock/sidelock/client"
+	"github.com/sidelock/sidelock/lease"
+)
+
+// maxRetryWindow is how long after finishing a round a host may start it again and be told that it is done. It allows
+// for a supervisor that restarts the command. A later start suggests that the scheduler has another schedule.
+const maxRetryWindow = 5 * time.Minute
+
+// retryWindow returns the retry window of the round, which is shorter for a frequent job.
+func (r *scheduledRound) retryWindow() time.Duration { return min(maxRetryWindow, r.period/2) }
+
+// validateSchedules checks that the cluster can store the round's schedule, and converts --previous-schedule to the
+// canonical form in which the cluster has stored it.
+func (r *runCommand) validateSchedules(c *invocation) error {
+	if f := lease.ValidateSchedule(r.round.schedule); f != nil {
+		return c.flagError("once-per", "%s; use ranges and steps to shorten it", f.Detail)
+	}
+	if !c.isFlagSet("previous-schedule") {
+		return nil
+	}
+	prefix, fields := cutZonePrefix(r.PreviousSchedule)
+	s, err := parseSchedule(fields)
+	if err != nil {
+		return c.flagError("previous-schedule", "%v: use the previous value of --once-per", err)
+	}
+	zone, err := c.chooseScheduleZone(prefix)
+	if err != nil {
+		return c.flagError("previous-schedule", "%v", err)
+	}
+	r.PreviousSchedule = canonicalSchedule(s, zone)
+	return nil
+}
+
+// setRoundOptions adds the round of an invocation that starts at now to o.
+func (r *runCommand) setRoundOptions(o *client.LockOptions, now time.Time) {
+	if r.round.name == "" {
+		return
+	}
+	o.Round, o.MaxAttempts, o.Rerun, o.PreviousSchedule = r.round.name, r.MaxAttempts, r.Rerun, r.PreviousSchedule
+	if r.round.schedule != "" {
+		o.Schedule, o.RetryWindow = r.round.schedule, r.round.retryWindow()
+		o.StartDelay, o.NextRunIn = max(0, now.Sub(r.round.dueAt)), r.round.nextDueAt.Sub(now)
+	}
+}
+
+// hasOtherSchedule reports whether the lock's latest round has a schedule that this invocation neither has nor replaces.
+func (r *runCommand) hasOtherSchedule(latest *api.Round) bool {
+	return latest.Schedule != "" && latest.Schedule != r.round.schedule && latest.Schedule != r.PreviousSchedule
+}
+
+// describeRoundConflict explains why the cluster rejected this invocation's round as a conflict. latest is the lock's
+// running or most recent round, and is empty if it could not be read.
+func (r *runCommand) describeRoundConflict(latest *api.Round, clock func(time.Time) string) string {
+	where, stored := printableOwnerHost(latest.Owner), sanitize(latest.Schedule)
+	switch {
+	case r.Rerun && r.round.schedule == "":
+		return "was not run: the lock has had no such round; `sidelock jobs` shows its last one"
+	case r.hasOtherSchedule(latest):
+		own := "no schedule"
+		if r.round.schedule != "" {
+			own = "'" + r.round.schedule + "'"
+		}
+		return fmt.Sprintf("was not run: this start has %s, but the lock's last round, on %s, had '%s'. Give each job its "+
+			"own lock, and every machine the same schedule and time zone. To change the schedule, add "+
+			"--previous-schedule '%[3]s'", own, where, stored)
+	case latest.Name == r.round.name:
+		return fmt.Sprintf("was not run: this machine already started that round (last attempt at %s), and the %s in which "+
+			"a start counts as a retry have passed. Check that '%s' is the scheduler's schedule and time zone, and that no "+
+			"other job uses this lock. To run the job outside its schedule, omit --once-per",
+			clock(latest.StartedAt), formatDuration(r.round.retryWindow()), r.round.schedule)
+	}
+	return "was not run: the lock's last round has another schedule, or this machine has already run this round; " +
+		"`sidelock jobs` shows the schedule"
+}

@@ -1,0 +1,52 @@
+package cli
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/sidelock/sidelock/api"
+	"github.com/sidelock/sidelock/client"
+)
+
+// In each case, the lock's latest round has the requested name and is done.
+func TestRound_DoneButNotVerified_IsNotReportedAsDone(t *testing.T) {
+	for _, c := range []struct {
+		err          error
+		stored, text string
+		code         int
+	}{
+		{client.ErrRoundConflict, "0 3 * * 0", "--previous-schedule '0 3 * * 0'", ExitRoundConflict},
+		{client.ErrRoundConflict, "0 3 * * *", "the 5m in which a start counts as a retry", ExitRoundConflict},
+		{client.ErrHeld, "0 3 * * 0", "was skipped", ExitLockHeld},
+		{client.ErrUnavailable, "0 3 * * *", "was not run", ExitFailed},
+	} {
+		r := &runCommand{round: scheduledRound{name: "mon", schedule: "0 3 * * *", period: 24 * time.Hour}}
+		text, code := r.describeRoundOutcome(c.err, &api.Round{Name: "mon", State: "done", Schedule: c.stored}, time.Time.String)
+		if code != c.code || !strings.Contains(text, c.text) {
+			t.Errorf("%v, %s: %q and %d, want %q and %d", c.err, c.stored, text, code, c.text, c.code)
+		}
+	}
+}
+
+func TestRunOncePer_Conflict_SendsScheduleAndFails(t *testing.T) {
+	t.Parallel()
+	s := newFakeSidecar(t)
+	p := startSidelock(t, s, "run", "nightly", "--once-per", "CRON_TZ=UTC @daily", "--rerun",
+		"--previous-schedule", "CRON_TZ=Asia/Tokyo @weekly", "--", "sh", "-c", ":")
+	h := s.nextStream(t)
+	for name, want := range map[string]string{"schedule": "CRON_TZ=UTC 0 0 * * *", "retry_window": "5m0s", "rerun": "true",
+		"previous_schedule": "CRON_TZ=Asia/Tokyo 0 0 * * 0"} {
+		if got := h.form.Get(name); got != want {
+			t.Errorf("%s is %q, want %q", name, got, want)
+		}
+	}
+	delay, _ := time.ParseDuration(h.form.Get("start_delay"))
+	next, _ := time.ParseDuration(h.form.Get("next_run_in"))
+	if (delay + next).Round(time.Minute) != 24*time.Hour {
+		t.Errorf("start_delay is %v and next_run_in is %v", delay, next)
+	}
+	h.send(`{"code":"round_conflict","title":"Round conflict","status":422}`)
+	p.wantExit(ExitRoundConflict)
+	mustContain(t, p.log.String(), "was not run")
+}
