@@ -140,15 +140,17 @@ func (a *Admin) ForgetRoundsWithPrefix(ctx context.Context, prefix string) (forg
 }
 
 func (a *Admin) forgetRounds(ctx context.Context, params url.Values) (int, error) {
-	// The client rejects a response that leaves its result zero, but a count of 0 is valid.
-	resp := api.ForgetRoundsResponse{Forgotten: -1}
-	if err := a.client.Do(ctx, http.MethodDelete, "/v1/rounds", params, &struct{ *api.ForgetRoundsResponse }{&resp}); err != nil {
+	// The client rejects an api.ForgetRoundsResponse that is zero, but a count of 0 is valid.
+	resp, err := doRequest[struct {
+		Forgotten *int `json:"forgotten"`
+	}](ctx, a, http.MethodDelete, "/v1/rounds", params)
+	if err != nil {
 		return 0, err
 	}
-	if resp.Forgotten < 0 {
+	if resp.Forgotten == nil {
 		return 0, fmt.Errorf("forget rounds: %w", client.ErrUnexpectedResponse)
 	}
-	return resp.Forgotten, nil
+	return *resp.Forgotten, nil
 }
 
 // listAllPages returns an iterator over the entries of a paginated list. unpack returns the entries of a page and the cursor of

@@ -72,7 +72,7 @@ func missingKeyCases() []Case {
 		"POST /v1/locks",
 		"POST /v1/leases", "GET /v1/leases/" + SecretLeaseID, "PUT /v1/leases/" + SecretLeaseID, "DELETE /v1/leases/" + SecretLeaseID,
 		"GET /v1/elections/team-a", "POST /v1/elections/team-a", "POST /v1/elections/team-a/hold", "GET /v1/elections",
-		"GET /v1/events",
+		"GET /v1/events", "GET /v1/rounds", "DELETE /v1/rounds?name=team-a",
 		"GET /v1/cluster", "GET /v1/cluster/leader", "DELETE /v1/cluster/members/n_nobody", "PUT /v1/cluster/limits", "GET /metrics",
 		"GET /health/leader/team-a", "GET /nothing", "PATCH /v1/locks/team-a", "GET /v1/locks/-a",
 	} {
@@ -150,6 +150,8 @@ func missingVerbCases() []Case {
 		forbidden("reader", ReadKey, "DELETE", "/v1/cluster/members/n_nobody", ""),
 		forbidden("team", TeamKey, "DELETE", "/v1/cluster/members/n_nobody", ""),
 		forbidden("everything but admin", TeamKey, "PUT", "/v1/cluster/limits", "max_leases=1000"),
+		forbidden("everything but admin", TeamKey, "DELETE", "/v1/rounds", "name=team-a"),
+		forbidden("writer", WriteKey, "GET", "/v1/rounds", ""),
 		forbidden("operator, by lease,", AdminKey, "DELETE", "/v1/locks/team-a", lease),
 	}
 }
@@ -171,7 +173,7 @@ func outOfScopeCases() []Case {
 		forbidden(TeamKey, "GET", "/health/leader/team-b"), forbidden(TeamKey, "GET", "/v1/locks/-a"),
 		forbidden(TeamKey, "GET", "/v1/locks/a%00b"),
 		forbidden(TeamKey, "GET", "/v1/locks?prefix=team-b"), forbidden(TeamKey, "GET", "/v1/locks?prefix=team-a-"),
-		forbidden(TeamKey, "GET", "/v1/elections?prefix=team-ab"),
+		forbidden(TeamKey, "GET", "/v1/elections?prefix=team-ab"), forbidden(TeamKey, "GET", "/v1/rounds?prefix=team-b"),
 		forbidden(TeamKey, "GET", "/v1/events?prefix=team-b"), forbidden(ReadKey, "GET", "/metrics"),
 	}
 }
@@ -189,6 +191,7 @@ func inScopeCases() []Case {
 		ok("acquire", TeamKey, "POST", "/v1/locks/team-a.key-ok-1", "ttl=15s", 201),
 		ok("acquire, write alone", WriteKey, "POST", "/v1/locks/team-a.key-ok-2", "ttl=15s", 201),
 		ok("campaign", TeamKey, "POST", "/v1/elections/team-a.key-ok-3", "value=x", 201),
+		ok("list rounds", ReadKey, "GET", "/v1/rounds", "", 200),
 		ok("a lease", WriteKey, "POST", "/v1/leases", "", 201),
 		ok("a list", ReadKey, "GET", "/v1/locks", "", 200), ok("a list of fewer", ReadKey, "GET", "/v1/locks?prefix=team-a.x",
 			"", 200), ok("a list of more", ReadKey, "GET", "/v1/elections?prefix=te", "", 200),
