@@ -80,6 +80,10 @@ tags:
     description: >-
       These endpoints report the status of the cluster and change its limits and
       [membership](../docs/operations/cluster-membership.md).
+  - name: Backup and restore
+    description: >-
+      `sidelock backup` and `sidelock restore` use these endpoints. Prefer those commands, which add a checksum and
+      validate a whole backup before they restore it. See [Backup and restore](../docs/operations/backup-and-restore.md).
   - name: Health and metrics
     description: >-
       These endpoints are for orchestrators, load balancers and [monitoring](../docs/operations/monitoring.md). They are
@@ -1920,6 +1924,88 @@ paths:
         '403': {$ref: '#/components/responses/Forbidden'}
         '413': {$ref: '#/components/responses/BodyTooLarge'}
         '415': {$ref: '#/components/responses/UnsupportedMediaType'}
+        '500': {$ref: '#/components/responses/InternalError'}
+        '503': {$ref: '#/components/responses/Unavailable'}
+        '504': {$ref: '#/components/responses/OutcomeUnknown'}
+  /v1/backup:
+    get:
+      operationId: backup_get
+      tags: [Backup and restore]
+      summary: Read a page of a backup
+      description: >-
+        Returns the persistent values and the finished rounds of locks, sorted by name. Ephemeral values and running
+        attempts are left out. The value and the rounds of one lock are read at the same instant, but different locks
+        may be read at different times. To get the next page, pass the `next` field of the response as `after`.
+      parameters:
+        - $ref: '#/components/parameters/prefix'
+        - $ref: '#/components/parameters/after'
+        - $ref: '#/components/parameters/pageSize'
+        - $ref: '#/components/parameters/consistency'
+      security: [{apiKey: [read]}, {}]
+      responses:
+        '200':
+          description: A page of the backup.
+          headers:
+            Sidelock-Index: {$ref: '#/components/headers/Index'}
+            Sidelock-Node: {$ref: '#/components/headers/Node'}
+            Sidelock-Staleness-Ms: {$ref: '#/components/headers/Staleness'}
+          content:
+            application/json:
+              schema: {$ref: '#/components/schemas/BackupPage'}
+              example:
+                version: 1
+                cluster_id: 3e5cdea5-9249-8e8c-a5f9-503416d1d54f
+                read_at: '2026-12-22T04:00:00Z'
+                last_token: 1763846400000057
+                records:
+                  - name: import
+                    value: {value_base64: cm93IDQ=, version: 1763846400000042, written_at: '2026-12-22T02:00:00Z'}
+                next: null
+        '400': {$ref: '#/components/responses/BadRequest'}
+        '401': {$ref: '#/components/responses/Unauthenticated'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '413': {$ref: '#/components/responses/BodyTooLarge'}
+        '415': {$ref: '#/components/responses/UnsupportedMediaType'}
+        '429': {$ref: '#/components/responses/TooManyRequests'}
+        '500': {$ref: '#/components/responses/InternalError'}
+        '503': {$ref: '#/components/responses/Unavailable'}
+  /v1/restore:
+    post:
+      operationId: backup_restore
+      tags: [Backup and restore]
+      summary: Restore a record of a backup
+      description: >-
+        Makes all future fencing tokens and versions greater than `last_token`, and merges one record into the cluster.
+        A round that is done in the record or in the cluster stays done. An existing value is replaced only with
+        `overwrite`, or if it was itself restored from an older backup and has not been written since. The request is
+        atomic and idempotent. The API key must have the verbs `admin` and `write`, and the prefix `"*"`.
+      requestBody:
+        content:
+          application/x-www-form-urlencoded: {schema: {$ref: '#/components/schemas/RestoreRequest'}}
+          application/json:
+            schema: {$ref: '#/components/schemas/RestoreRequest'}
+            example:
+              last_token: 1763846400000057
+              record:
+                name: import
+                value: {value_base64: cm93IDQ=, version: 1763846400000042, written_at: '2026-12-22T02:00:00Z'}
+      security: [{apiKey: [admin]}, {}]
+      responses:
+        '200':
+          description: The record was merged.
+          headers:
+            Sidelock-Index: {$ref: '#/components/headers/Index'}
+            Sidelock-Node: {$ref: '#/components/headers/Node'}
+          content:
+            application/json:
+              schema: {$ref: '#/components/schemas/RestoreResponse'}
+              example: {last_token: 1763846400000057, value: restored}
+        '400': {$ref: '#/components/responses/BadRequest'}
+        '401': {$ref: '#/components/responses/Unauthenticated'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '413': {$ref: '#/components/responses/BodyTooLarge'}
+        '415': {$ref: '#/components/responses/UnsupportedMediaType'}
+        '429': {$ref: '#/components/responses/TooManyRequests'}
         '500': {$ref: '#/components/responses/InternalError'}
         '503': {$ref: '#/components/responses/Unavailable'}
         '504': {$ref: '#/components/responses/OutcomeUnknown'}
@@ -3925,6 +4011,114 @@ components:
             A stable identifier, such as `auth_file_reload_failed`, which is also the `type` label of the metric
             `sidelock_alarm`. Later releases may add types.
         message: {type: string, description: The problem and its remedy.}
+    BackupPage:
+      description: One page of a backup.
+      type: object
+      required: [version, cluster_id, read_at, last_token, records, next]
+      properties:
+        version: {type: integer, description: 'The version of the backup format, currently 1.'}
+        cluster_id: {type: string, description: The ID of the cluster.}
+        read_at: {type: string, format: date-time, pattern: Z$, description: The time on the sidecar's clock.}
+        staleness_ms:
+          $ref: '#/components/schemas/Milliseconds'
+          description: The time since the sidecar's replica was last known to be current. It is present for a local read.
+        key_prefixes:
+          type: array
+          items: {type: string}
+          description: The prefixes of the API key. It is present if the key cannot read all names, so the backup is partial.
+        last_token:
+          type: integer
+          minimum: 0
+          description: An upper bound on the fencing tokens and versions that the cluster had issued when it read the records.
+        records: {type: array, items: {$ref: '#/components/schemas/BackupRecord'}, description: 'The records, sorted by name.'}
+        next:
+          type: [string, 'null']
+          description: The value to pass as `after` to get the next page, or null on the last page.
+    BackupRecord:
+      description: The data of one lock in a backup. It has a value, rounds, or both.
+      type: object
+      required: [name]
+      properties:
+        name: {$ref: '#/components/schemas/Name', description: The name of the lock.}
+        value: {$ref: '#/components/schemas/BackupValue', description: The value of the lock.}
+        rounds: {$ref: '#/components/schemas/BackupRounds', description: The finished rounds of the lock.}
+    BackupValue:
+      description: The value of a lock in a backup.
+      type: object
+      required: [value_base64, version, written_at]
+      properties:
+        value_base64: {type: string, contentEncoding: base64, description: The value in base64.}
+        flags: {type: string, pattern: '^[0-9]+$', description: The `Flags` of the Consul API. It is omitted if it is 0.}
+        version: {$ref: '#/components/schemas/Version', description: The version in the cluster that was backed up.}
+        written_at: {type: string, format: date-time, pattern: Z$, description: The time of the last write.}
+    BackupRounds:
+      description: The finished rounds of a lock in a backup.
+      type: object
+      required: [latest, earlier]
+      properties:
+        latest: {$ref: '#/components/schemas/BackupRound', description: The round whose attempt finished most recently.}
+        earlier:
+          type: array
+          items: {$ref: '#/components/schemas/EarlierRound'}
+          description: Up to 15 earlier rounds, oldest first.
+    BackupRound:
+      description: The latest finished round of a lock in a backup.
+      type: object
+      required: [name, state, exit_code, attempt, owner]
+      properties:
+        name: {type: string, description: The name of the round.}
+        state: {type: string, x-extensible-enum: [done, failed, lost], description: The outcome of the last attempt.}
+        exit_code: {type: integer, minimum: 0, maximum: 255, description: The exit code of a failed attempt. Otherwise it is 0.}
+        attempt: {type: integer, minimum: 1, description: The number of the last attempt.}
+        max_attempts: {type: integer, description: The maximum number of attempts that the last attempt requested.}
+        owner: {type: string, description: The owner of the last attempt.}
+        previous_owner: {type: string, description: The owner of the attempt before it.}
+        via_node: {type: string, description: The node through which the last attempt was requested.}
+        started_at: {type: string, format: date-time, pattern: Z$, description: When the last attempt started.}
+        ended_at: {type: string, format: date-time, pattern: Z$, description: When the last attempt ended.}
+        next_run_at: {type: string, format: date-time, pattern: Z$, description: When the next round is due.}
+        schedule: {type: string, description: The schedule of the job.}
+        scheduled_at: {type: string, format: date-time, pattern: Z$, description: When this round was due.}
+        start_delay_ms:
+          $ref: '#/components/schemas/Milliseconds'
+          description: How long after `scheduled_at` the scheduler started the job.
+        last_success_at: {type: string, format: date-time, pattern: Z$, description: When the last successful attempt of the job ended.}
+        failing_since: {type: string, format: date-time, pattern: Z$, description: When the first unsuccessful attempt since then ended.}
+    EarlierRound:
+      description: The outcome of a round of which the cluster retains only a hash of the name.
+      type: object
+      required: [name_hash, state]
+      properties:
+        name_hash: {type: string, pattern: '^[0-9a-f]{16}$', description: An opaque hash of the round's name.}
+        state: {type: string, x-extensible-enum: [done, failed, lost], description: The outcome of the round.}
+    RestoreRequest:
+      description: The part of a backup to restore.
+      type: object
+      additionalProperties: false
+      required: [last_token]
+      properties:
+        last_token:
+          type: integer
+          minimum: 0
+          maximum: 4503599627370496
+          description: The largest `last_token` of the backup's pages.
+        record:
+          $ref: '#/components/schemas/BackupRecord'
+          description: The record to restore. In a form, pass it as JSON text. Without it, only the token counter is restored.
+        overwrite: {type: boolean, description: Replace an existing value even if it may be newer.}
+    RestoreResponse:
+      description: What a restore did with a record.
+      type: object
+      required: [last_token]
+      properties:
+        last_token: {type: integer, minimum: 0, description: All future fencing tokens and versions are greater than this one.}
+        value:
+          type: string
+          x-extensible-enum: [restored, unchanged, kept, in_use]
+          description: >-
+            The outcome for the record's value, if it has one. `kept` means that the cluster has a different value, which
+            may be newer. `in_use` means that the cluster has an ephemeral value, which a restore never replaces.
+        rounds: {type: string, x-extensible-enum: [restored, unchanged], description: "The outcome for the record's rounds, if it has any."}
     UpdateLimitsRequest:
       description: The cluster limits to change. Omitted limits keep their current values.
       type: object

@@ -36,6 +36,14 @@ var goTypes = map[string]any{
 	"ForgetRoundsResponse": api.ForgetRoundsResponse{},
 	"DeleteValueResponse":  api.DeleteValueResponse{},
 
+	"BackupPage":      api.BackupPage{},
+	"BackupRecord":    api.BackupRecord{},
+	"BackupValue":     api.BackupValue{},
+	"BackupRounds":    api.BackupRounds{},
+	"BackupRound":     api.BackupRound{},
+	"EarlierRound":    api.EarlierRound{},
+	"RestoreResponse": api.RestoreResponse{},
+
 	"Candidacy":            api.Candidacy{},
 	"Election":             api.Election{},
 	"ElectionSummary":      api.Election{},

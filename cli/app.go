@@ -147,8 +147,6 @@ func newRootCommand(c *invocation) *cobra.Command {
 	add(&setValueCommand{}, "set NAME VALUE", "Set the value of a lock; - reads it from standard input", "")
 	add(&deleteValueCommand{}, "delete NAME", "Delete the value of a lock", "")
 	add(&listValuesCommand{}, "list", "List the locks that have a value", "")
-	add(&exportValuesCommand{}, "export", "Print all values as JSON, for import", "")
-	add(&importValuesCommand{}, "import", "Import exported values from standard input", importHelp)
 	parent = root
 	add(&serveCommand{}, "serve", "Run a sidecar (by default, a single-node cluster)", serveHelp)
 	add(&devCommand{}, "dev", "Run a local cluster for development", "")
@@ -172,6 +170,8 @@ func newRootCommand(c *invocation) *cobra.Command {
 	add(&membersCommand{}, "members", "List cluster members with their IDs and roles", "")
 	add(&removeCommand{}, "remove MEMBER", "Remove a permanently lost member from the cluster", removeHelp)
 	add(&limitsCommand{}, "limits", "Show or change the cluster's limits", limitsHelp)
+	add(&backupCommand{}, "backup [FILE]", "Save the values and rounds to a file", backupHelp)
+	add(&restoreCommand{}, "restore [FILE]", "Merge a backup into the cluster", restoreHelp)
 	add(&recoverCommand{}, "recover", "Rebuild the cluster from one node after quorum loss", "")
 	add(&versionCommand{}, "version", "Print the version, commit, and Go and raft versions", "")
 	return root
@@ -186,7 +186,7 @@ func newRootCommand(c *invocation) *cobra.Command {
 func (c *invocation) newCommand(command any, cmd *cobra.Command) *cobra.Command {
 	fields := reflect.ValueOf(command).Elem()
 	addFlags(cmd, fields)
-	if !takesChildCommand(cmd) {
+	if !takesChildCommand(cmd) && !strings.Contains(cmd.Use, "FILE") {
 		cmd.ValidArgsFunction = cobra.NoFileCompletions
 	}
 	cmd.Args = validateArguments

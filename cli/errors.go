@@ -82,7 +82,7 @@ func validateArguments(cmd *cobra.Command, args []string) error {
 		return fmt.Errorf("%s is missing; usage: %s", strings.TrimSuffix(placeholders[len(args)], "…"), cmd.UseLine())
 	}
 	for i, arg := range args {
-		if placeholders[min(i, len(placeholders)-1)] == "VALUE" {
+		if p := placeholders[min(i, len(placeholders)-1)]; p == "VALUE" || p == "[FILE]" {
 			continue
 		}
 		if err := validateResourceName(arg); err != nil {

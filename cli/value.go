@@ -219,31 +219,26 @@ func (d *deleteValueCommand) Run(ctx context.Context, c *invocation) error {
 	})
 }
 
-// valueListFlags holds the flags of the commands that read many values.
-type valueListFlags struct {
+// listValuesCommand implements `sidelock value list`.
+type listValuesCommand struct {
 	Prefix string `flag:"prefix" placeholder:"TEXT" help:"Include only names with this prefix."`
 	clientFlags
+	outputFlag
 }
 
-func (v *valueListFlags) fetchValues(ctx context.Context, c *invocation) ([]api.Value, error) {
-	cl, err := v.connectAndPing(ctx, c)
+func (l *listValuesCommand) fetchValues(ctx context.Context, c *invocation) ([]api.Value, error) {
+	cl, err := l.connectAndPing(ctx, c)
 	if err != nil {
 		return nil, err
 	}
 	values := []api.Value{}
-	for value, err := range cl.Values(ctx, admin.ListOptions{Prefix: v.Prefix}) {
+	for value, err := range cl.Values(ctx, admin.ListOptions{Prefix: l.Prefix}) {
 		if err != nil {
 			return nil, err
 		}
 		values = append(values, value)
 	}
 	return values, nil
-}
-
-// listValuesCommand implements `sidelock value list`.
-type listValuesCommand struct {
-	valueListFlags
-	outputFlag
 }
 
 // Run prints a table of values, truncating long ones.

@@ -116,32 +116,14 @@ func TestValue_Set_RejectsEmptyOversizedOrChanged(t *testing.T) {
 	v.wantOutput("", "get", "a")
 }
 
-// TestValue_ExportImport_KeepsBytesAndNewerValues moves values to another cluster.
-func TestValue_ExportImport_KeepsBytesAndNewerValues(t *testing.T) {
+func TestValue_List_FiltersByPrefixAndSanitizes(t *testing.T) {
 	t.Parallel()
-	from, to := newValueFixture(t), newValueFixture(t)
-	for lock, data := range map[string]string{"bytes": "\x00\xff\n", "text": "<row 4>\n", "newer": "old", "older": "new"} {
-		if lock == "older" {
-			to.run("old", ExitOK, "set", lock, "-")
-		}
-		from.run(data, ExitOK, "set", lock, "-")
-	}
-	to.wantOutput("", "set", "newer", "new")
-	export, _ := from.run("", ExitOK, "export")
-	for _, wrong := range []string{export[:len(export)-9], export + export, `{"values":[{"name":"bytes"}]}`} {
-		_, stderr := to.run(wrong, ExitFailed, "import")
-		mustContain(t, stderr, "nothing was written: standard input is not the output of `sidelock value export`")
-	}
-	to.wantOutput("", "get", "bytes")
-	for range 2 { // importing is idempotent
-		stdout, _ := to.run(export, ExitOK, "import")
-		mustContain(t, stdout, "newer: kept, because it was written after the export", "3 values written")
-		for lock, data := range map[string]string{"bytes": "\x00\xff\n", "text": "<row 4>\n", "newer": "new", "older": "new"} {
-			to.wantOutput(data, "get", lock)
-		}
-	}
-	to.run(export, ExitOK, "import", "--overwrite")
-	to.wantOutput("old", "get", "newer")
-	table, _ := to.run("", ExitOK, "list", "--prefix", "t")
+	v := newValueFixture(t)
+	v.run("<row 4>\n", ExitOK, "set", "text", "-")
+	v.wantOutput("", "set", "other", "1")
+	table, _ := v.run("", ExitOK, "list", "--prefix", "t")
 	mustContain(t, table, "LOCK  VALUE     BYTES  VERSION", "text  <row 4>\uFFFD  8")
+	if strings.Contains(table, "other") {
+		t.Errorf("listed a name without the prefix:\n%s", table)
+	}
 }

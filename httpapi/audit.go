@@ -24,6 +24,7 @@ var auditEventByOp = map[lease.Op]string{
 	lease.OpStoreLockValue: "value_stored",
 	lease.OpConfigure:      "limits_changed",
 	lease.OpForgetRounds:   "rounds_forgotten",
+	lease.OpRestore:        "restored",
 }
 
 // callerLogAttrs returns log attributes that identify the caller: its API key, and its address or user ID.
@@ -113,6 +114,11 @@ func (e *auditEntry) logResult(out *locks.TimedResult, err error) {
 			log, event = log.With("possible_event", event), string(raftnode.OutcomeUnknown)
 		}
 		log.With(resourceKindOf(space).name, name, "owner", owner, "token", uint64(token)).Info(event, attrs...)
+	}
+	if c.Op == lease.OpRestore {
+		write(auditEventByOp[c.Op], lease.KindLock, c.Name, "", c.Restore.LastToken,
+			"value", restoreOutcomeNames[out.ValueOutcome], "rounds", restoreOutcomeNames[out.RoundsOutcome])
+		return
 	}
 	owner := cmp.Or(out.Owner, c.Owner)
 	for i := range e.claims {

@@ -226,6 +226,7 @@ func (req *request) queryPage(query lease.Query) (page lease.QueryResult, p *pro
 		if p != nil {
 			return page, p
 		}
+		page.LastToken = max(page.LastToken, result.LastToken)
 		for i := range result.Resources {
 			if in := &result.Resources[i]; !span.Exact || in.Name == span.Prefix {
 				page.Resources = append(page.Resources, *in)

@@ -133,6 +133,7 @@ var opHandlers = []opHandler{
 	OpStoreLockValue: {(*Command).validateStoreLockValue, (*commandExecutor).storeLockValue},
 	OpResume:         {(*Command).validateRenewals, (*commandExecutor).resumeHolds},
 	OpForgetRounds:   {(*Command).validateForgetRounds, (*commandExecutor).forgetRounds},
+	OpRestore:        {(*Command).validateRestore, (*commandExecutor).restoreBackup},
 }
 
 // isSupported reports whether this build implements the operation.

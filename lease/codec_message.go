@@ -119,6 +119,7 @@ func (c *codec) command(m *Command) {
 	value(m.MinToken != 0, func() { codecUvarint(c, &m.MinToken) })
 	value(m.TombstoneSalt != 0, func() { codecUvarint(c, &m.TombstoneSalt) })
 	value(m.Prefix != "", func() { codecString(c, &m.Prefix) })
+	value(m.Restore != nil, func() { codecPointer(c, &m.Restore, c.restoreRequest) })
 	if !c.decoding {
 		var buf [binary.MaxVarintLen64]byte
 		c.out = slices.Insert(c.out, start, binary.AppendUvarint(buf[:0], set)...)
@@ -253,7 +254,10 @@ func (c *codec) result(r *Result) {
 		codecUvarint(c, &k.HolderLimit)
 		c.extensionFields()
 	})
-	c.extensionFields()
+	if c.extensionFields(r.ValueOutcome != RestoreAbsent || r.RoundsOutcome != RestoreAbsent) != 0 {
+		codecByte(c, &r.ValueOutcome)
+		codecByte(c, &r.RoundsOutcome)
+	}
 }
 
 func (c *codec) claimList(v *[]Claim) {
@@ -299,6 +303,7 @@ func (c *codec) query(q *Query) {
 	c.boolean(&q.OnlyWithRounds)
 	c.boolean(&q.WithLockValues)
 	c.boolean(&q.WithTaggedHolders)
+	c.boolean(&q.ForBackup)
 	c.extensionFields()
 }
 
@@ -314,6 +319,7 @@ func (c *codec) queryResult(r *QueryResult) {
 	codecList(c, &r.AbnormalEvents, c.event)
 	codecUvarint(c, &r.ClaimCount)
 	codecUvarint(c, &r.LockValuesIndex)
+	codecUvarint(c, &r.LastToken)
 	c.extensionFields()
 }
 
@@ -327,6 +333,7 @@ func (c *codec) resourceInfo(in *ResourceInfo) {
 	codecUvarint(c, &in.HolderCount)
 	codecUvarint(c, &in.QueueLength)
 	codecOptional(c, &in.Round, c.round)
+	codecOptional(c, &in.Backup, c.backupRecord)
 	codecOptional(c, &in.LockValue, func(v *LockValue) {
 		codecString(c, &v.Data)
 		codecUvarint(c, &v.Size)

@@ -75,7 +75,7 @@ func (c *invariantChecker) verifyTables() {
 		c.rowName = lock
 		c.require(r.expiresAt > s.clock && r.expiresAt <= s.clock.Add(RoundHistoryTTL),
 			"round history expiry is out of range")
-		c.require(r.earlierRounds.len() < MaxRetainedRounds &&
+		c.require(r.earlierRounds.len() < maxMergedRounds &&
 			(r.latestRound.Name == "" || r.latestRound.State != RoundStateRunning),
 			"round history has too many rounds or contains a round that is still running")
 		last := &r.latestRound
@@ -88,6 +88,8 @@ func (c *invariantChecker) verifyTables() {
 		c.require(v.version != 0 && v.version <= ValueVersion(s.lastToken) && v.index <= s.index &&
 			len(v.data) <= MaxLockValueBytes,
 			"lock value is too large, or has a version or log index that has not been reached yet")
+		c.require(v.backupVersion <= ValueVersion(s.lastToken) && (v.backupVersion == 0 || v.ephemeralToken == 0),
+			"restored lock value is ephemeral, or the token counter is below its version in the backup")
 		c.require(v.ephemeralToken == 0 || s.currentHolderByToken(name, v.ephemeralToken).id != 0,
 			"ephemeral lock value still exists although its grant is no longer held")
 	}

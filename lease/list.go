@@ -34,13 +34,21 @@ func (s *stateReader) queryList(q Query, result *QueryResult) {
 			result.NextPageCursor = result.Resources[len(result.Resources)-1].Name
 			return false
 		}
-		info := s.resourceInfo(resourceKey{q.Kind, key}, &res, MaxListedHolders, q.WithLockValues)
+		info := ResourceInfo{Kind: q.Kind, Name: key}
+		if !q.ForBackup {
+			info = s.resourceInfo(resourceKey{q.Kind, key}, &res, MaxListedHolders, q.WithLockValues)
+		} else if info.Backup = s.backupRecordOf(key); info.Backup == nil {
+			return true
+		}
 		size += info.Size()
 		result.Resources = append(result.Resources, info)
 		return true
 	}
 	addLock := func(lock, _ string) bool { return add(lock, s.resource(resourceKey{KindLock, lock})) }
 	switch from := max(q.Prefix, q.StartAfter); {
+	case q.ForBackup:
+		result.LastToken = s.lastToken
+		s.ascendLocksWithValueOrRounds(from, addLock)
 	case q.OnlyWithRounds:
 		s.roundHistories.rows.Ascend(from, addLock)
 	case q.WithLockValues && q.WithTaggedHolders:

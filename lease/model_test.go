@@ -295,7 +295,7 @@ var (
 	allIDs   = []ID{id("s1"), id("s2"), id("i1"), id("i2"), id("i3"), id("i4"), id("i5"), id("sl_1")}
 	allOps   = []Op{OpAcquire, OpAcquire, OpAcquire, OpAcquire, OpAcquire, OpRelease, OpRelease, OpRelease, OpRenew,
 		OpEndWait, OpDisconnect, OpDisconnect, OpDetach,
-		OpCreateLease, OpCreateLease, OpRenewLease, OpRevokeLease, OpForceRelease, OpForceRelease, OpKeepAlive, OpOpenSession, OpConfigure, OpStoreLockValue, OpStoreLockValue, OpForgetRounds}
+		OpCreateLease, OpCreateLease, OpRenewLease, OpRevokeLease, OpForceRelease, OpForceRelease, OpKeepAlive, OpOpenSession, OpConfigure, OpStoreLockValue, OpStoreLockValue, OpForgetRounds, OpRestore}
 	allTTLs      = []time.Duration{15 * time.Second, 15 * time.Second, time.Second, 5 * time.Second, time.Minute, MaxTTL, MaxTTL, MaxTTL}
 	allSchedules = []string{"", "daily", "weekly"}
 	allRounds    = []string{"", "", "mon", "mon", "tue", "wed"}
@@ -381,6 +381,8 @@ func (g *modelRunner) newCommand() Command {
 			return Command{Op: OpForgetRounds, Prefix: k.name[:1]}
 		}
 		return Command{Op: OpForgetRounds, Name: k.name}
+	case OpRestore:
+		return g.restoreCommand(k.name)
 	case OpConfigure:
 		return Command{Op: OpConfigure, Settings: new(pick(g, "limits", changes))}
 	case OpCreateLease:
@@ -533,6 +535,8 @@ func diffResults(got, want *Result) string {
 			}
 		}
 		return ""
+	case got.ValueOutcome != want.ValueOutcome:
+		return "outcome of the restore"
 	case got.ValueVersion != want.ValueVersion:
 		return "version"
 	case want.Code != OK:

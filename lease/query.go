@@ -236,6 +236,9 @@ func (in *ResourceInfo) Size() int {
 	if in.LockValue != nil {
 		n += len(in.LockValue.Data)
 	}
+	if in.Backup != nil {
+		n += in.Backup.size()
+	}
 	return n
 }
 

@@ -34,6 +34,8 @@ type Query struct {
 	// a value, if they have a tagged holder. A tagged holder is one that set [Command.ClaimValue] when it acquired the
 	// lock.
 	WithTaggedHolders bool
+	// ForBackup makes a QueryList return the locks that have data to back up, with only their Kind, Name and Backup set.
+	ForBackup bool
 }
 
 // QueryResult is the result of a Query as of log index Index.
@@ -50,6 +52,7 @@ type QueryResult struct {
 	AbnormalEvents  []Event // QueryHistory: the last events other than ordinary grants and releases
 	ClaimCount      int     // QueryClaimsViaNode: number of holding or waiting claims
 	LockValuesIndex uint64  // QueryList: log index of the last change to any lock with a value
+	LastToken       Token   // QueryList with ForBackup: the token counter
 }
 
 // LastChangeIndex returns the log index of the last change to the data in the result. It returns false if that data

@@ -28,7 +28,8 @@ type refModel struct {
 type modelValue struct {
 	data       string
 	version    ValueVersion
-	grantToken Token // the grant that an ephemeral value is tied to
+	grantToken Token        // the grant that an ephemeral value is tied to
+	fromBackup ValueVersion // version in the backup, until the value is written again
 }
 
 // modelRound is one run of a round of a lock.
@@ -36,6 +37,7 @@ type modelRound struct {
 	name     string
 	how      RoundState
 	schedule string
+	age      int // 1 if the run is from a backup from long ago, -1 if from one from the far future
 }
 
 type modelLease struct {
@@ -295,7 +297,7 @@ func (w *refModel) roundConflicts(k resourceKey, req RoundRequest) bool {
 
 // newRun describes a holder's run. A run without a schedule inherits that of an earlier run of the same round.
 func (w *refModel) newRun(p *modelClaim, how RoundState) modelRound {
-	run := modelRound{p.round, how, p.request.Schedule}
+	run := modelRound{name: p.round, how: how, schedule: p.request.Schedule}
 	if all := w.rounds[p.at.name]; run.schedule == "" && len(all) > 0 && all[len(all)-1].name == run.name {
 		run.schedule = all[len(all)-1].schedule
 	}
@@ -314,7 +316,13 @@ func (w *refModel) forgetRounds(c *Command) Result {
 // recordRun records the outcome of a holder's round, unless the job cannot have started.
 func (w *refModel) recordRun(p *modelClaim, how RoundState) {
 	if p.round != "" && p.token > 0 && (p.grantReportedToAny() || how != RoundStateLost) {
-		w.rounds[p.at.name] = append(w.rounds[p.at.name], w.newRun(p, how))
+		switch runs := w.rounds[p.at.name]; {
+		case hasRun(runs, p.round, RoundStateDone): // restored while it was running
+		case countLastRuns(runs, p.round) == 0:
+			w.rounds[p.at.name] = append(withoutRound(runs, p.round), w.newRun(p, how))
+		default:
+			w.rounds[p.at.name] = append(runs, w.newRun(p, how))
+		}
 	}
 	p.round, p.request = "", RoundRequest{}
 }
@@ -575,6 +583,8 @@ func (w *refModel) run(c *Command) Result {
 	switch c.Op {
 	case OpForgetRounds:
 		return w.forgetRounds(c)
+	case OpRestore:
+		return w.restore(c.Name, c.Restore)
 	case OpConfigure:
 		return w.configure(c.Settings)
 	case OpCreateLease:
@@ -670,7 +680,7 @@ func (w *refModel) store(c *Command) Result {
 
 func (w *refModel) write(c *Command, ends Token) {
 	w.token++
-	w.values[c.Name] = modelValue{c.NewLockValue.Data, ValueVersion(w.token), ends}
+	w.values[c.Name] = modelValue{data: c.NewLockValue.Data, version: ValueVersion(w.token), grantToken: ends}
 }
 
 func (w *refModel) keepAlive(c *Command) (out Result) {

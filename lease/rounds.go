@@ -151,7 +151,10 @@ func (r *roundHistory) earlierState(name string) (RoundState, bool) {
 // setLatestRound replaces the latest round. If that had another name, it becomes an earlier round.
 func (r *roundHistory) setLatestRound(round *Round) {
 	if prev := &r.latestRound; prev.Name != "" && prev.Name != round.Name {
-		if r.earlierRounds.len() == MaxRetainedRounds-1 {
+		if state, found := r.earlierState(round.Name); found { // a restore added the round while it was running
+			r.earlierRounds = r.earlierRounds.without(hashRoundName(round.Name) | uint64(state))
+		}
+		if r.earlierRounds.len() >= MaxRetainedRounds-1 { // it can be greater after a restore
 			r.earlierRounds = r.earlierRounds[uint64Size:]
 		}
 		r.earlierRounds = r.earlierRounds.with(hashRoundName(prev.Name) | uint64(prev.State))
@@ -209,6 +212,10 @@ func (s *stateWriter) recordRoundOutcome(cl *claim, exit *uint8) {
 		return
 	}
 	hist, _ := s.roundHistories.Get(cl.name)
+	if hist.stateOf(cl.round) == RoundStateDone { // a restore has marked the round as done while this attempt was running
+		cl.round = nil
+		return
+	}
 	last := hist.currentAttempt(cl)
 	cl.round = nil
 	switch last.EndedAt = s.wallMicros; {
@@ -274,14 +281,23 @@ func (s *commandExecutor) checkRoundAdmission(c *Command, owner string) (extraBy
 	if reason, detail := s.decideRound(c.Name, c.Round, owner); reason != NotEnded {
 		return 0, Result{Code: Code(reason.String()), Detail: detail}
 	}
-	if _, known := s.roundHistories.rows.Get(c.Name); c.Round == nil || known {
+	if c.Round == nil {
+		return 0, Result{}
+	}
+	return s.checkRoundCapacity(c.Name, c.APIKeyName)
+}
+
+// checkRoundCapacity checks that a lock has a round history or that there is capacity for one, and returns the number
+// of bytes that it would add.
+func (s *commandExecutor) checkRoundCapacity(lock, apiKeyName string) (extraBytes uint64, rejected Result) {
+	if _, known := s.roundHistories.rows.Get(lock); known {
 		return 0, Result{}
 	}
 	limit, used := s.settings.MaxRoundHistories(), uint64(s.roundHistories.Len())
 	switch {
 	case used >= limit:
 		return 0, Result{Code: TooManyLeases, Detail: DetailMaxRoundHistories, ExceededLimit: limit}
-	case uint64(s.roundsByAPIKey[c.APIKeyName]) >= limit-used:
+	case uint64(s.roundsByAPIKey[apiKeyName]) >= limit-used:
 		return 0, Result{Code: QuotaExceeded, Detail: DetailAPIKeyRoundQuota}
 	}
 	return roundHistoryBytes, Result{}

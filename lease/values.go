@@ -27,6 +27,9 @@ type lockValueRecord struct {
 	writtenAtMicros int64
 	ephemeralToken  Token  // the grant that an ephemeral value is tied to; 0 if persistent
 	apiKeyName      string // API key with a quota that wrote it, or ""
+	// backupVersion is the version that the value had in the backup from which it was restored. Any other write resets
+	// it to 0.
+	backupVersion ValueVersion
 }
 
 // lockValueOverheadBytes is the accounted size of a value, excluding its name and data. Replicas must agree on it.

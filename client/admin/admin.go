@@ -273,20 +273,7 @@ func (a *Admin) GetValue(ctx context.Context, name string) (*api.Value, error) {
 // An error that matches [client.ErrOutcomeUnknown] means that the value may have been written, even if
 // it also reports a failed condition. See [client.Client.Do] for the conditions that allow a retry.
 func (a *Admin) PutValue(ctx context.Context, name string, data []byte, cond Condition) (uint64, error) {
-	return a.putValue(ctx, name, data, cond.params())
-}
-
-// RestoreValue is like [Admin.PutValue], but writes back a value that was read earlier, possibly from another cluster.
-// It also writes the value's Consul flags.
-func (a *Admin) RestoreValue(ctx context.Context, v *api.Value, cond Condition) (uint64, error) {
 	p := cond.params()
-	if v.Flags != "" {
-		p.Set("flags", v.Flags)
-	}
-	return a.putValue(ctx, v.Name, v.Data(), p)
-}
-
-func (a *Admin) putValue(ctx context.Context, name string, data []byte, p url.Values) (uint64, error) {
 	p.Set("value_base64", base64.StdEncoding.EncodeToString(data))
 	stored, err := writeOrDeleteValue[api.PutValueResponse](ctx, a, http.MethodPut, name, p)
 	if err != nil {

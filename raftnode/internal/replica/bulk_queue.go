@@ -30,6 +30,11 @@ func QueueOptionsFor(c *lease.Command) QueueOptions {
 	switch c.Op {
 	case lease.OpStoreLockValue, lease.OpRelease, lease.OpForceRelease, lease.OpDisconnect:
 		r.LockName = c.Name
+	case lease.OpRestore:
+		r.LockName = c.Name
+		if c.Restore != nil && c.Restore.Record.Value != nil {
+			r.IsLargeWrite = len(c.Restore.Record.Value.Data) > largeValueThresholdBytes
+		}
 	case lease.OpAcquire:
 		if c.NewLockValue != nil {
 			r.LockName = c.Name

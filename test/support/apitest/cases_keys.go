@@ -73,6 +73,7 @@ func missingKeyCases() []Case {
 		"POST /v1/leases", "GET /v1/leases/" + SecretLeaseID, "PUT /v1/leases/" + SecretLeaseID, "DELETE /v1/leases/" + SecretLeaseID,
 		"GET /v1/elections/team-a", "POST /v1/elections/team-a", "POST /v1/elections/team-a/hold", "GET /v1/elections",
 		"GET /v1/events", "GET /v1/rounds", "DELETE /v1/rounds?name=team-a",
+		"GET /v1/backup", "POST /v1/restore",
 		"GET /v1/cluster", "GET /v1/cluster/leader", "DELETE /v1/cluster/members/n_nobody", "PUT /v1/cluster/limits", "GET /metrics",
 		"GET /health/leader/team-a", "GET /nothing", "PATCH /v1/locks/team-a", "GET /v1/locks/-a",
 	} {
@@ -152,6 +153,9 @@ func missingVerbCases() []Case {
 		forbidden("everything but admin", TeamKey, "PUT", "/v1/cluster/limits", "max_leases=1000"),
 		forbidden("everything but admin", TeamKey, "DELETE", "/v1/rounds", "name=team-a"),
 		forbidden("writer", WriteKey, "GET", "/v1/rounds", ""),
+		forbidden("team", TeamKey, "POST", "/v1/restore", "last_token=4000000000000000"),
+		forbidden("operator", AdminKey, "POST", "/v1/restore", "last_token=4000000000000000"),
+		forbidden("writer", WriteKey, "GET", "/v1/backup", ""),
 		forbidden("operator, by lease,", AdminKey, "DELETE", "/v1/locks/team-a", lease),
 	}
 }
@@ -208,6 +212,9 @@ func inScopeCases() []Case {
 		{Name: "may: and has a bad name", RawRequest: get("/v1/locks/-a", bearer(EveryKey)), WantStatus: 400, WantCode: "invalid_name"},
 		{Name: "may: and has a bad parameter", RawRequest: formRequest("POST", "/v1/locks/team-a", "ttl=15", bearer(TeamKey)), WantStatus: 400,
 			WantCode: "invalid_ttl"},
+		{Name: "may: back up its own names", RawRequest: get("/v1/backup", bearer(ReadKey)), WantStatus: 200},
+		{Name: "may: and restores a token counter that is too high", RawRequest: formRequest("POST", "/v1/restore",
+			"last_token=4503599627370497", bearer(EveryKey)), WantStatus: 400, WantCode: "invalid_token"},
 		{Name: "may: remove an unknown member", RawRequest: rawRequest("DELETE", "/v1/cluster/members/n_nobody", "", bearer(AdminKey)),
 			WantStatus: 404, WantCode: "no_such_member"},
 		{Name: "may: and sets a limit that is too low", RawRequest: formRequest("PUT", "/v1/cluster/limits", "max_leases=99",

@@ -1,0 +1,127 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"runtime"
+	"strings"
+
+	"github.com/sidelock/sidelock/client"
+	"github.com/sidelock/sidelock/client/admin"
+)
+
+const backupHelp = `Save the cluster's values and the rounds of its jobs to FILE, or to standard
+output. An existing FILE is replaced only by a complete backup.
+
+  sidelock backup sidelock.backup
+  sidelock restore sidelock.backup
+
+Locks, leases and values that end with a grant are not included.`
+
+// backupCommand implements `sidelock backup`.
+type backupCommand struct {
+	File   string
+	Prefix string `flag:"prefix" placeholder:"TEXT" help:"Include only names with this prefix."`
+	Stale  bool   `flag:"stale" help:"Read the sidecar's own replica. Works without a quorum, but may miss recent changes."`
+	clientFlags
+}
+
+// isStandardStream reports whether a FILE argument stands for standard input or output.
+func isStandardStream(file string) bool { return file == "" || file == "-" }
+
+// Run reads the whole backup before it writes anything.
+func (b *backupCommand) Run(ctx context.Context, c *invocation) error {
+	cl, err := b.connectAndPing(ctx, c)
+	if err != nil {
+		return err
+	}
+	if b.Stale {
+		cl = cl.Local()
+	}
+	backup, err := cl.Backup(ctx, b.Prefix)
+	if errors.Is(err, client.ErrUnavailable) && errorCode(err) != "" {
+		if b.Stale {
+			return fmt.Errorf("no backup was written: %w; --stale needs a voter or non-voter that has not been "+
+				"restarted since the quorum was lost", err)
+		}
+		return fmt.Errorf("no backup was written: %w; without a quorum, --stale backs up this sidecar's replica", err)
+	}
+	if err != nil {
+		return fmt.Errorf("no backup was written: %w", err)
+	}
+	if isStandardStream(b.File) {
+		_, err = backup.WriteTo(c.stdout)
+	} else if err = saveBackup(backup, b.File); err == nil {
+		c.out.printLine("saved %s to %s", describeBackupContent(backup), b.File)
+	}
+	if err != nil {
+		return fmt.Errorf("failed to write the backup: %w", err)
+	}
+	c.warnAboutBackup(backup)
+	return nil
+}
+
+// saveBackup replaces the file at path atomically and durably. Only its owner can read the new file.
+func saveBackup(backup *admin.Backup, path string) error {
+	switch info, err := os.Stat(path); {
+	case errors.Is(err, fs.ErrNotExist):
+	case err != nil:
+		return err
+	case !info.Mode().IsRegular():
+		return fmt.Errorf("%s is not a regular file; omit it to write to standard output", path)
+	default:
+		if path, err = filepath.EvalSymlinks(path); err != nil {
+			return err
+		}
+	}
+	temp, err := os.CreateTemp(filepath.Dir(path), "."+filepath.Base(path)+".*")
+	if err != nil {
+		return err
+	}
+	defer os.Remove(temp.Name())
+	_, err = backup.WriteTo(temp)
+	if err := errors.Join(err, temp.Sync(), temp.Close()); err != nil {
+		return err
+	}
+	if err := os.Rename(temp.Name(), path); err != nil || runtime.GOOS == "windows" { // Windows cannot sync a directory
+		return err
+	}
+	dir, err := os.Open(filepath.Dir(path))
+	if err != nil {
+		return err
+	}
+	return errors.Join(dir.Sync(), dir.Close())
+}
+
+func describeBackupContent(b *admin.Backup) string {
+	values, jobs := 0, 0
+	for _, r := range b.Records {
+		if r.Value != nil {
+			values++
+		}
+		if r.Rounds != nil {
+			jobs++
+		}
+	}
+	return formatCount(values, "value") + " and the rounds of " + formatCount(jobs, "job")
+}
+
+// warnAboutBackup prints a warning for each way in which a backup may lack data.
+func (c *invocation) warnAboutBackup(b *admin.Backup) {
+	if b.KeyPrefixes != nil {
+		c.warnings = append(c.warnings, fmt.Sprintf("the backup is partial: its API key could read only the prefixes %s; "+
+			`a complete backup needs a key with the prefix "*"`, sanitize(strings.Join(b.KeyPrefixes, ", "))))
+	}
+	if b.Prefix != "" {
+		c.warnings = append(c.warnings, "the backup is partial: it has only the names that start with "+sanitize(b.Prefix))
+	}
+	if b.Staleness != nil {
+		c.warnings = append(c.warnings, fmt.Sprintf("the backup is stale: it was read without a quorum, and may lack "+
+			"the changes of the last %s before it was taken", formatDuration(b.Staleness.Duration())))
+	}
+	c.flushWarnings()
+}

@@ -1,0 +1,178 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/sidelock/sidelock/api"
+	"github.com/sidelock/sidelock/client"
+	"github.com/sidelock/sidelock/client/admin"
+	"github.com/sidelock/sidelock/httpapi"
+)
+
+const restoreHelp = `Merge a backup from FILE, or from standard input, into a running cluster.
+Restore before you start the cluster's clients.
+
+Values that may be newer than the backup are kept unless --overwrite is given.
+Rounds that are done in the backup or in the cluster stay done. New fencing
+tokens and versions are greater than those in the backup. If the command is
+interrupted, run it again.`
+
+// restoreConcurrency is the number of records that are restored at once, so that they can share a log entry.
+const restoreConcurrency = 16
+
+// restoreCommand implements `sidelock restore`.
+type restoreCommand struct {
+	File      string
+	Prefix    string `flag:"prefix" placeholder:"TEXT" help:"Restore only names with this prefix."`
+	Overwrite bool   `flag:"overwrite" help:"Also replace values that may be newer than those in the backup."`
+	adminFlags
+}
+
+// Run validates the whole backup before it writes anything.
+func (r *restoreCommand) Run(ctx context.Context, c *invocation) error {
+	backup, err := r.readBackup(c)
+	if err != nil {
+		return fmt.Errorf("nothing was restored: %w", err)
+	}
+	c.out.printLine("backup of cluster %s, %s\nit has %s", sanitize(backup.ClusterID),
+		describeBackupAge(backup.CreatedAt, time.Now()), describeBackupContent(backup))
+	c.warnAboutBackup(backup)
+	records := slices.DeleteFunc(backup.Records, func(rec api.BackupRecord) bool { return !strings.HasPrefix(rec.Name, r.Prefix) })
+	if len(records) == 0 && r.Prefix != "" {
+		return fmt.Errorf("nothing was restored: no name in the backup starts with %s", r.Prefix)
+	}
+	cl, err := r.adminClient(ctx, c)
+	if err == nil {
+		err = r.checkSameCluster(ctx, c, cl)
+	}
+	if err != nil {
+		return fmt.Errorf("nothing was restored: %w", err)
+	}
+	// The token counter is restored on its own, because a backup may have no records.
+	if _, err := cl.Restore(ctx, backup.LastToken, nil, false); err != nil {
+		return incompleteRestoreError("the fencing token counter", err)
+	}
+	values, rounds := map[string]int{}, map[string]int{} // counts by outcome
+	for batch := range slices.Chunk(records, restoreConcurrency) {
+		outcomes, err := r.restoreBatch(ctx, cl, backup.LastToken, batch)
+		for i, outcome := range outcomes {
+			values[outcome.Value]++
+			rounds[outcome.Rounds]++
+			c.reportKeptValue(batch[i].Name, outcome.Value)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	c.out.printLine("values: %d restored, %d unchanged, %d kept", values[api.RestoreWritten], values[api.RestoreUnchanged],
+		values[api.RestoreKept]+values[api.RestoreInUse])
+	c.out.printLine("jobs: %d restored, %d unchanged", rounds[api.RestoreWritten], rounds[api.RestoreUnchanged])
+	c.out.printLine("new fencing tokens and versions are greater than %d", backup.LastToken)
+	return nil
+}
+
+// readBackup reads the backup and checks that the cluster would accept each of its records.
+func (r *restoreCommand) readBackup(c *invocation) (*admin.Backup, error) {
+	input, name := c.stdin, "standard input"
+	if !isStandardStream(r.File) {
+		file, err := os.Open(r.File)
+		if err != nil {
+			return nil, err
+		}
+		defer file.Close()
+		input, name = file, r.File
+	}
+	backup, err := admin.ReadBackup(input)
+	if err == nil {
+		err = httpapi.ValidateRestore(nil, backup.LastToken)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", name, err)
+	}
+	for i := range backup.Records {
+		if err := httpapi.ValidateRestore(&backup.Records[i], backup.LastToken); err != nil {
+			return nil, fmt.Errorf("%s: invalid record %q: %w", name, backup.Records[i].Name, err)
+		}
+	}
+	return backup, nil
+}
+
+// checkSameCluster returns an error unless target belongs to the cluster that --server names. Without an API key, target
+// is an admin socket on this machine. During a migration, that socket may well belong to the old cluster.
+func (r *restoreCommand) checkSameCluster(ctx context.Context, c *invocation, target *admin.Admin) error {
+	targetURL := c.serverURL
+	if targetURL == r.serverURL() || !c.isFlagSet("server") ||
+		c.isFlagOnCommandLine("data-dir") && !c.isFlagOnCommandLine("server") {
+		return nil
+	}
+	actual, err := c.getCluster(ctx, target)
+	if err != nil {
+		return err
+	}
+	server, err := r.newOneShotClient(c)
+	if err != nil {
+		return err
+	}
+	wanted, err := c.getCluster(ctx, server)
+	if err != nil {
+		return fmt.Errorf("failed to identify the cluster of --server (to use only the admin socket, pass --data-dir "+
+			"without --server): %w", err)
+	}
+	if orZero(wanted.ID) != orZero(actual.ID) {
+		return fmt.Errorf("the admin socket %s belongs to a different cluster than %s; run the command on that "+
+			"sidecar's machine, or use an API key with admin permission", targetURL, r.serverURL())
+	}
+	c.serverURL = targetURL
+	return nil
+}
+
+// restoreBatch restores records concurrently. The outcome of a record that failed is empty.
+func (r *restoreCommand) restoreBatch(ctx context.Context, cl *admin.Admin, lastToken uint64,
+	batch []api.BackupRecord) ([]api.RestoreResponse, error) {
+	outcomes, errs := make([]api.RestoreResponse, len(batch)), make([]error, len(batch))
+	var wg sync.WaitGroup
+	for i := range batch {
+		wg.Go(func() {
+			outcome, err := cl.Restore(ctx, lastToken, &batch[i], r.Overwrite)
+			if outcomes[i] = orZero(outcome); err != nil {
+				errs[i] = incompleteRestoreError(batch[i].Name, err)
+			}
+		})
+	}
+	wg.Wait()
+	return outcomes, cmp.Or(errs...)
+}
+
+func incompleteRestoreError(what string, err error) error {
+	const prefix = "the restore is incomplete and can be repeated: failed to restore"
+	if errors.Is(err, client.ErrOutcomeUnknown) {
+		return unknownOutcomeError("%s %s: %s", prefix, what, errorText(err))
+	}
+	return fmt.Errorf("%s %s: %w", prefix, what, err)
+}
+
+func (c *invocation) reportKeptValue(name, outcome string) {
+	switch outcome {
+	case api.RestoreKept:
+		c.out.printLine("%s: kept the cluster's value, which may be newer; --overwrite replaces it", name)
+	case api.RestoreInUse:
+		c.out.printLine("%s: kept the cluster's value, which belongs to a live Consul session", name)
+	}
+}
+
+// describeBackupAge says when a backup was taken and how long ago that is.
+func describeBackupAge(createdAt, now time.Time) string {
+	taken, age := "taken at "+createdAt.UTC().Format(time.RFC3339), now.Sub(createdAt).Round(time.Second)
+	if age < 0 {
+		return fmt.Sprintf("%s (%s in the future; check the clocks)", taken, formatDuration(-age))
+	}
+	return fmt.Sprintf("%s (%s ago)", taken, formatDuration(max(age, time.Second)))
+}

@@ -1,0 +1,181 @@
+package httpapi
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"strconv"
+	"time"
+
+	"github.com/go-json-experiment/json"
+
+	"github.com/sidelock/sidelock/api"
+	"github.com/sidelock/sidelock/lease"
+	"github.com/sidelock/sidelock/raftnode/locks"
+)
+
+// getBackupPage returns one page of the values and rounds that the caller may read.
+func getBackupPage(req *request) *problem {
+	page, p := req.queryPage(lease.Query{Kind: lease.KindLock, ForBackup: true})
+	if p != nil {
+		return p
+	}
+	out := api.BackupPage{Version: api.BackupVersion, ClusterID: req.api.node.Status().ClusterID, ReadAt: time.Now(),
+		KeyPrefixes: req.key.Prefixes(), LastToken: uint64(page.LastToken),
+		Records: mapSlice(page.Resources, toBackupRecord), Next: nilIfZero(page.NextPageCursor)}
+	if req.params.consistency == locks.Local {
+		out.Staleness = new(millis(req.maxStaleness))
+	}
+	return req.sendOK(&out)
+}
+
+var restoreOutcomeNames = map[lease.RestoreOutcome]string{lease.RestoreWritten: api.RestoreWritten,
+	lease.RestoreUnchanged: api.RestoreUnchanged, lease.RestoreKept: api.RestoreKept, lease.RestoreInUse: api.RestoreInUse}
+
+// restoreBackup restores the token counter of a backup and at most one of its records. The counter is shared by all
+// names, so the caller must be an administrator of the whole cluster.
+func restoreBackup(req *request) *problem {
+	p := cmp.Or(req.requireClusterAdmin("cluster's data with a restore", "sidelock restore"), req.requireVerb(needsWrite))
+	if p != nil {
+		return p
+	}
+	if !req.params.given.has(paramLastToken) {
+		return invalidParam(paramLastToken, "last_token is required; pass the largest last_token of the backup's pages")
+	}
+	c, err := newRestoreCommand(req.params.backupRecord, req.params.lastToken)
+	if err != nil {
+		return invalidParam(paramRecord, err.Error())
+	}
+	c.Restore.Overwrite = req.params.trueBooleans.has(paramOverwrite)
+	out, p := req.executeCommand(c)
+	if p != nil {
+		return p
+	}
+	return req.sendOK(&api.RestoreResponse{LastToken: uint64(req.params.lastToken),
+		Value: restoreOutcomeNames[out.ValueOutcome], Rounds: restoreOutcomeNames[out.RoundsOutcome]})
+}
+
+func (v *paramValues) parseBackupRecord(s string) string {
+	v.backupRecord = new(api.BackupRecord)
+	if err := json.Unmarshal([]byte(s), v.backupRecord, json.RejectUnknownMembers(true)); err != nil {
+		return fmt.Sprintf("must be one of the records of a backup, in JSON: %.200v", err)
+	}
+	return ""
+}
+
+// ValidateRestore returns the error for which the API would reject a request to restore a record of a backup with the
+// given token counter. If record is nil, it checks only the counter.
+func ValidateRestore(record *api.BackupRecord, lastToken uint64) error {
+	_, err := newRestoreCommand(record, lease.Token(lastToken))
+	return err
+}
+
+// newRestoreCommand returns a validated OpRestore command. record may be nil.
+func newRestoreCommand(record *api.BackupRecord, lastToken lease.Token) (lease.Command, error) {
+	c := lease.Command{Op: lease.OpRestore, Restore: &lease.RestoreRequest{LastToken: lastToken}}
+	if record != nil {
+		if invalid := lease.ValidateName(record.Name); invalid != nil {
+			return c, errors.New(invalid.Detail)
+		}
+		value, valueErr := fromBackupValue(record.Value)
+		rounds, roundsErr := fromBackupRounds(record.Rounds)
+		if err := cmp.Or(valueErr, roundsErr); err != nil {
+			return c, err
+		}
+		c.Name, c.Restore.Record = record.Name, lease.BackupRecord{Value: value, Rounds: rounds}
+	}
+	if invalid := c.Restore.Validate(c.Name); invalid != nil {
+		return c, errors.New(invalid.Detail)
+	}
+	return c, nil
+}
+
+func toBackupRecord(info *lease.ResourceInfo) api.BackupRecord {
+	out := api.BackupRecord{Name: info.Name, Rounds: toBackupRounds(info.Backup.Rounds)}
+	if v := info.Backup.Value; v != nil {
+		out.Value = &api.BackupValue{Data: []byte(v.Data), Version: uint64(v.Version),
+			WrittenAt: time.UnixMicro(v.WrittenAtMicros)}
+		if v.Flags != 0 {
+			out.Value.Flags = strconv.FormatUint(v.Flags, 10)
+		}
+	}
+	return out
+}
+
+func fromBackupValue(v *api.BackupValue) (*lease.BackupValue, error) {
+	if v == nil {
+		return nil, nil
+	}
+	flags, err := strconv.ParseUint(cmp.Or(v.Flags, "0"), 10, 64)
+	switch {
+	case err != nil:
+		return nil, errors.New("flags must be an integer from 0 to 2^64-1")
+	case v.Data == nil:
+		return nil, errors.New("value_base64 is required")
+	}
+	return &lease.BackupValue{Data: string(v.Data), Flags: flags, Version: lease.ValueVersion(v.Version),
+		WrittenAtMicros: microsOrZero(v.WrittenAt)}, nil
+}
+
+func toBackupRounds(b *lease.BackupRounds) *api.BackupRounds {
+	if b == nil {
+		return nil
+	}
+	r := &b.Latest
+	return &api.BackupRounds{
+		Latest: api.BackupRound{Name: r.Name, State: r.State.String(), ExitCode: int(r.ExitCode), Attempt: r.Attempt,
+			MaxAttempts: r.MaxAttempts, Owner: r.Owner, PreviousOwner: r.PreviousOwner, ViaNode: r.ViaNode,
+			StartedAt: timeOrZero(r.StartedAt), EndedAt: timeOrZero(r.EndedAt), NextRunAt: timeOrZero(r.NextRunAtMicros),
+			Schedule: r.Schedule, ScheduledAt: timeOrZero(r.ScheduledAtMicros), StartDelay: millis(r.StartDelay),
+			LastSuccessAt: timeOrZero(r.LastSuccessAt), FailingSince: timeOrZero(r.FailingSince)},
+		Earlier: mapSlice(b.Earlier, func(e *lease.EarlierRound) api.EarlierRound {
+			return api.EarlierRound{NameHash: fmt.Sprintf("%016x", e.NameHash), State: e.State.String()}
+		}),
+	}
+}
+
+// finalRoundStates maps the states that a round can have in a backup. Any other name yields RoundStateRunning, which
+// fails validation.
+var finalRoundStates = map[string]lease.RoundState{
+	"done": lease.RoundStateDone, "failed": lease.RoundStateFailed, "lost": lease.RoundStateLost}
+
+func fromBackupRounds(b *api.BackupRounds) (*lease.BackupRounds, error) {
+	if b == nil {
+		return nil, nil
+	}
+	r := &b.Latest
+	if r.ExitCode < 0 || r.ExitCode > 255 {
+		return nil, errors.New("exit_code must be from 0 to 255")
+	}
+	out := &lease.BackupRounds{Latest: lease.Round{
+		RoundRequest: lease.RoundRequest{Name: r.Name, MaxAttempts: r.MaxAttempts, NextRunAtMicros: microsOrZero(r.NextRunAt),
+			Schedule: r.Schedule, ScheduledAtMicros: microsOrZero(r.ScheduledAt), StartDelay: r.StartDelay.Duration()},
+		State: finalRoundStates[r.State], ExitCode: uint8(r.ExitCode), Attempt: r.Attempt, Owner: r.Owner,
+		PreviousOwner: r.PreviousOwner, ViaNode: r.ViaNode, StartedAt: microsOrZero(r.StartedAt),
+		EndedAt: microsOrZero(r.EndedAt), LastSuccessAt: microsOrZero(r.LastSuccessAt),
+		FailingSince: microsOrZero(r.FailingSince)}}
+	for _, e := range b.Earlier {
+		hash, err := strconv.ParseUint(e.NameHash, 16, 64)
+		if err != nil {
+			return nil, errors.New("name_hash must be 16 hexadecimal digits")
+		}
+		out.Earlier = append(out.Earlier, lease.EarlierRound{NameHash: hash, State: finalRoundStates[e.State]})
+	}
+	return out, nil
+}
+
+// timeOrZero converts Unix microseconds, where 0 means that the time is not set.
+func timeOrZero(micros int64) time.Time {
+	if micros == 0 {
+		return time.Time{}
+	}
+	return time.UnixMicro(micros)
+}
+
+// microsOrZero is the inverse of [timeOrZero].
+func microsOrZero(t time.Time) int64 {
+	if t.IsZero() {
+		return 0
+	}
+	return t.UnixMicro()
+}

@@ -1,0 +1,189 @@
+package lease
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+)
+
+// A backup consists of the token counter and one record for each lock that has a persistent value or a finished round.
+// It is read with [Query.ForBackup], and OpRestore merges one record at a time into a running cluster. Restoring a
+// record again changes nothing, so an interrupted restore can be repeated.
+
+const (
+	// MaxRestoredToken is the largest token counter that a backup may have. A cluster's counter starts at the Unix time
+	// in microseconds, which reaches this limit in the year 2112. The limit leaves half of the token space unused, so
+	// that not even a forged backup can exhaust it.
+	MaxRestoredToken = Token(1) << 52
+
+	// RestoreTokenMargin is how far a restore raises the token counter beyond that of the backup if the cluster's
+	// counter is lower. It covers the tokens that the original cluster issued after the backup was taken.
+	RestoreTokenMargin = Token(1) << 32
+)
+
+// BackupRecord is the data of one lock that outlives its grants.
+type BackupRecord struct {
+	Value  *BackupValue  // nil if the lock has no value, or an ephemeral one
+	Rounds *BackupRounds // nil if no round has finished
+}
+
+// BackupValue is a lock's value in a backup.
+type BackupValue struct {
+	Data            string
+	Flags           uint64
+	Version         ValueVersion // version in the cluster that was backed up
+	WrittenAtMicros int64        // Unix microseconds
+}
+
+// RestoreRequest holds the parameters of OpRestore.
+type RestoreRequest struct {
+	LastToken Token        // token counter of the backup
+	Record    BackupRecord // data for the lock [Command.Name]; empty if the command only restores the token counter
+	Overwrite bool         // replace an existing value even if it may be newer
+}
+
+// RestoreOutcome says what OpRestore did with the value or with the rounds of a record.
+type RestoreOutcome uint8
+
+// The outcomes of a restore. Their numeric values appear in snapshots and must never change.
+const (
+	RestoreAbsent    RestoreOutcome = 0 // the record has no such data
+	RestoreWritten   RestoreOutcome = 1
+	RestoreUnchanged RestoreOutcome = 2 // the cluster already had the data
+	RestoreKept      RestoreOutcome = 3 // the cluster has a different value, which may be newer
+	RestoreInUse     RestoreOutcome = 4 // the cluster has an ephemeral value, which belongs to the lock's holder
+)
+
+// backupRecordOf returns the record of a lock, or nil if it has nothing to back up.
+func (s *stateReader) backupRecordOf(lock string) *BackupRecord {
+	hist, _ := s.roundHistories.Get(lock)
+	record := BackupRecord{Rounds: hist.backup()}
+	if v, found := s.lockValues.Get(lock); found && v.ephemeralToken == 0 {
+		record.Value = &BackupValue{Data: v.data, Flags: v.flags, Version: v.version, WrittenAtMicros: v.writtenAtMicros}
+	}
+	if record == (BackupRecord{}) {
+		return nil
+	}
+	return &record
+}
+
+// size returns the approximate size of the record in a query result, in bytes.
+func (r *BackupRecord) size() (n int) {
+	if r.Value != nil {
+		n += len(r.Value.Data)
+	}
+	if r.Rounds != nil {
+		n += roundHistoryBytes
+	}
+	return n
+}
+
+// ascendLocksWithValueOrRounds calls yield once for each lock that has a value or a round history and whose name is not
+// less than from, in ascending order, until yield returns false.
+func (s *stateReader) ascendLocksWithValueOrRounds(from string, yield func(lock, _ string) bool) {
+	for {
+		var names []string
+		first := func(lock, _ string) bool { names = append(names, lock); return false }
+		s.lockValues.rows.Ascend(from, first)
+		s.roundHistories.rows.Ascend(from, first)
+		if len(names) == 0 || !yield(slices.Min(names), "") {
+			return
+		}
+		from = slices.Min(names) + "\x00"
+	}
+}
+
+// restoreBackup raises the token counter above that of a backup, and merges one of its records into the state. If the
+// record does not fit within the cluster's limits, nothing changes.
+func (s *commandExecutor) restoreBackup(c *Command) Result {
+	req, result := c.Restore, Result{}
+	value, rounds := req.Record.Value, req.Record.Rounds
+	var write Command
+	if value != nil {
+		write = Command{Name: c.Name, NewLockValue: &LockValueWrite{Data: value.Data, Flags: value.Flags}}
+		if result.ValueOutcome = s.decideValueRestore(c.Name, value, req.Overwrite); result.ValueOutcome == RestoreWritten {
+			if rejected := s.checkValueQuota(&write, false); rejected.Code != OK {
+				return rejected
+			}
+		}
+	}
+	if rounds != nil {
+		if rejected := s.checkRestoredRoundsFit(c.Name); rejected.Code != OK {
+			return rejected
+		}
+		result.RoundsOutcome = s.restoreRounds(c.Name, rounds)
+	}
+	if s.lastToken < req.LastToken {
+		s.lastToken = req.LastToken + RestoreTokenMargin
+	}
+	switch result.ValueOutcome {
+	case RestoreWritten:
+		by := claim{name: c.Name, viaNode: s.nodeOfSession(c.Session)}
+		next := lockValueRecord{backupVersion: value.Version}
+		s.writeLockValue(&write, &by, &next)
+		next.writtenAtMicros = value.WrittenAtMicros
+		s.lockValues.Set(c.Name, next)
+		result.ValueVersion = next.version
+	case RestoreUnchanged:
+		if current, _ := s.lockValues.Get(c.Name); current.backupVersion != 0 {
+			current.backupVersion = max(current.backupVersion, value.Version)
+			s.lockValues.Set(c.Name, current)
+		}
+	}
+	return result
+}
+
+// decideValueRestore decides whether a value from a backup is written.
+//
+// Timestamps and versions of different clusters both derive from wall clocks. Comparing them would let a cluster whose
+// clock is behind lose its newest writes. An existing value therefore counts as older only if it was itself restored
+// from an older backup and has not been written since.
+func (s *stateReader) decideValueRestore(lock string, v *BackupValue, overwrite bool) RestoreOutcome {
+	switch current, found := s.lockValues.Get(lock); {
+	case !found:
+		return RestoreWritten
+	case current.ephemeralToken != 0:
+		return RestoreInUse
+	case current.data == v.Data && current.flags == v.Flags:
+		return RestoreUnchanged
+	case overwrite, current.backupVersion != 0 && current.backupVersion < v.Version:
+		return RestoreWritten
+	}
+	return RestoreKept
+}
+
+func (c *Command) validateRestore() *ValidationError {
+	if c.Restore == nil {
+		return &ValidationError{Code: InvalidRequest, Param: "last_token"}
+	}
+	return c.Restore.Validate(c.Name)
+}
+
+// Validate checks a request that restores the named lock. The name must be empty if the record is.
+func (r *RestoreRequest) Validate(lock string) *ValidationError {
+	if r.LastToken > MaxRestoredToken {
+		return &ValidationError{InvalidToken, "last_token", fmt.Sprintf(
+			"last_token must be at most %d, so that the cluster does not run out of fencing tokens", MaxRestoredToken)}
+	}
+	if r.Record == (BackupRecord{}) {
+		if lock != "" {
+			return invalidRecord("record must have a value or rounds")
+		}
+		return nil
+	}
+	return cmp.Or(ValidateName(lock), r.Record.Value.validate(r.LastToken), r.Record.Rounds.validate())
+}
+
+func (v *BackupValue) validate(lastToken Token) *ValidationError {
+	switch {
+	case v == nil:
+		return nil
+	case v.Version == 0 || v.Version > ValueVersion(lastToken):
+		return invalidRecord("record has a value whose version is not between 1 and last_token")
+	}
+	return ValidateLockValue(v.Data)
+}
+
+func invalidRecord(detail string) *ValidationError {
+	return &ValidationError{InvalidRequest, "record", detail}
+}

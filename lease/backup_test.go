@@ -1,0 +1,228 @@
+package lease
+
+import (
+	"fmt"
+	"reflect"
+	"strings"
+	"testing"
+	"time"
+)
+
+// backup returns the commands that restore the fixture's state. It reads one lock per page.
+func (r *fixture) backup() (commands []Command) {
+	q := Query{Type: QueryList, Kind: KindLock, ForBackup: true, PageSize: 1}
+	for {
+		page := r.s.Query(q)
+		for _, in := range page.Resources {
+			commands = append(commands, Command{Op: OpRestore, Name: in.Name,
+				Restore: &RestoreRequest{LastToken: page.LastToken, Record: *in.Backup}})
+		}
+		if q.StartAfter = page.NextPageCursor; q.StartAfter == "" {
+			return commands
+		}
+	}
+}
+
+func overwrite(c *Command) {
+	req := *c.Restore
+	req.Overwrite = true
+	c.Restore = &req
+}
+
+// runRound runs one attempt of a round of the lock "job".
+func (r *fixture) runRound(name string, code uint8, options ...option) {
+	r.t.Helper()
+	lease := fmt.Sprint("run", r.seq)
+	r.advance(time.Second)
+	r.wantHeld(r.do(with(acquire("job", lease, round(name)), options)))
+	r.want(r.do(release("job", lease, exit(code))), OK)
+}
+
+func (r *fixture) wantRound(name string, code Code, options ...option) {
+	r.t.Helper()
+	if got := r.do(with(acquire("job", fmt.Sprint("try", r.seq), round(name)), options)); got.Code != code {
+		r.t.Errorf("round %s: got %q, want %q", name, got.Code, code)
+	}
+}
+
+func TestBackup_OmitsEphemeralValuesAndRunningRounds(t *testing.T) {
+	r := newFixture(t)
+	r.do(acquire("a-leader", "a", withWrite("pg-0", true)))
+	r.do(store("config", "1"))
+	r.runRound("mon", 0)
+	r.do(store("job", "row 4"))
+	r.do(acquire("job", "b", round("tue")))
+	r.do(acquire("new-job", "c", round("tue")))
+	got := r.backup()
+	if len(got) != 2 || got[0].Name != "config" || got[1].Name != "job" || got[1].Restore.Record.Value.Data != "row 4" ||
+		got[1].Restore.Record.Rounds.Latest.Name != "mon" || got[0].Restore.LastToken != r.s.LastToken() {
+		t.Errorf("got backup %+v", got)
+	}
+}
+
+func TestRestore_CounterBehindBackup_RaisesTokensAndVersionsOnce(t *testing.T) {
+	old, r := newFixture(t), newFixture(t)
+	old.apply(Command{Op: OpConfigure, MinToken: 1 << 40})
+	old.do(store("v", "1"))
+	old.do(acquire("db", "a")) // this token is greater than every version
+	backup := old.backup()[0]
+	afterBackup := old.do(acquire("other", "b")).Token
+	if got := r.want(r.do(backup), OK); got.ValueVersion <= ValueVersion(afterBackup) {
+		t.Errorf("restored version %d is not above %d", got.ValueVersion, afterBackup)
+	}
+	last := r.s.LastToken()
+	r.restore()
+	r.want(r.do(backup), OK)
+	if got := r.do(acquire("db", "a")).Token; got != last+1 {
+		t.Errorf("got token %d after a repeated restore, want %d", got, last+1)
+	}
+}
+
+func TestRestore_CounterNearEndOfTokenSpace_IsRejected(t *testing.T) {
+	r := newFixture(t)
+	r.want(r.do(Command{Op: OpRestore, Restore: &RestoreRequest{LastToken: MaxRestoredToken + 1}}), InvalidToken)
+	r.want(r.do(Command{Op: OpRestore}), InvalidRequest)
+	if r.s.LastToken() != firstToken {
+		t.Errorf("a rejected restore raised the counter to %d", r.s.LastToken())
+	}
+	r.want(r.do(Command{Op: OpRestore, Restore: &RestoreRequest{LastToken: MaxRestoredToken}}), OK)
+	if left := maxToken - r.s.LastToken(); left < 1<<51 {
+		t.Errorf("only %d tokens are left", left)
+	}
+}
+
+func TestRestore_ExistingValue_IsReplacedOnlyIfKnownToBeOlder(t *testing.T) {
+	old := newFixture(t)
+	old.apply(Command{Op: OpConfigure, MinToken: 1 << 40})
+	old.advance(time.Hour) // the clock and the versions of the new cluster are behind
+	var backups []Command
+	for _, data := range []string{"first", "second", "third"} {
+		old.do(store("v", data))
+		backups = append(backups, old.backup()[0])
+	}
+	for _, c := range []struct {
+		name      string
+		before    []Command
+		overwrite bool
+		want      RestoreOutcome
+		data      string
+	}{
+		{"missing", nil, false, RestoreWritten, "second"},
+		{"repeated", backups[1:2], true, RestoreUnchanged, "second"},
+		{"from an older backup", backups[:1], false, RestoreWritten, "second"},
+		{"from a newer backup", backups[2:], false, RestoreKept, "third"},
+		{"written before the restore", []Command{store("v", "own")}, false, RestoreKept, "own"},
+		{"written after a restore", []Command{backups[0], store("v", "own")}, false, RestoreKept, "own"},
+		{"overwritten", []Command{store("v", "own")}, true, RestoreWritten, "second"},
+		{"ephemeral", []Command{acquire("v", "a", withWrite("own", true))}, true, RestoreInUse, "own"},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			r, restore := newFixture(t), backups[1]
+			r.doBatch(append([]Command(nil), c.before...)...)
+			r.restore()
+			if c.overwrite {
+				overwrite(&restore)
+			}
+			if got := r.want(r.do(restore), OK).ValueOutcome; got != c.want {
+				t.Errorf("got outcome %d, want %d", got, c.want)
+			}
+			r.wantValue("v", c.data)
+		})
+	}
+}
+
+func TestRestore_BothHistoriesFull_NoDoneRoundRunsAgain(t *testing.T) {
+	for _, skew := range []time.Duration{-time.Hour, time.Hour} {
+		r := newFixture(t)
+		r.wall += skew.Microseconds()
+		for i := range MaxRetainedRounds {
+			r.runRound(fmt.Sprint("own", i), 0)
+		}
+		for _, cluster := range []string{"a", "b", "c"} { // the later restores exceed maxMergedRounds
+			old := newFixture(t)
+			for i := range MaxRetainedRounds {
+				old.runRound(fmt.Sprint(cluster, i), 0)
+			}
+			for _, want := range []RestoreOutcome{RestoreWritten, RestoreUnchanged} {
+				if got := r.do(old.backup()[0]).RoundsOutcome; got != want {
+					t.Errorf("got outcome %d, want %d", got, want)
+				}
+				r.restore()
+				for i := range MaxRetainedRounds {
+					r.wantRound(fmt.Sprint(cluster, i), RoundDone)
+					if cluster == "a" || skew > 0 {
+						r.wantRound(fmt.Sprint("own", i), RoundDone)
+					}
+				}
+			}
+		}
+		r.runRound("next", 0)
+		r.want(newFixture(t).do(r.backup()[0]), OK)
+	}
+}
+
+func TestRestore_RoundFailedOnOneSide_StaysDone(t *testing.T) {
+	for _, later := range []string{"", "tue"} {
+		done, failed := newFixture(t), newFixture(t)
+		done.runRound("mon", 0)
+		failed.runRound("mon", 1)
+		if later != "" {
+			done.runRound(later, 1)
+		}
+		fromDone, fromFailed := done.backup()[0], failed.backup()[0]
+		failed.do(fromDone)
+		done.do(with(fromFailed, []option{overwrite}))
+		failed.wantRound("mon", RoundDone, runs(5))
+		done.wantRound("mon", RoundDone, runs(5))
+	}
+}
+
+func TestRestore_WhileRoundIsRunning_WaitersAndRetriesDoNotRunIt(t *testing.T) {
+	old, r := newFixture(t), newFixture(t)
+	old.runRound("mon", 0)
+	r.wantHeld(r.do(acquire("job", "a", round("mon"), runs(5))))
+	waiter := acquire("job", "b", round("mon"), runs(5), wait)
+	r.wantQueued(r.do(waiter), 1)
+	r.do(old.backup()[0])
+	r.do(release("job", "a", exit(1)))
+	r.want(r.do(waiter), RoundDone)
+	r.wantRound("mon", RoundDone, runs(5))
+}
+
+func TestRestore_FailedRound_KeepsItsDetailsAndRemainingAttempts(t *testing.T) {
+	old, r := newFixture(t), newFixture(t)
+	old.runRound("sun", 0)
+	old.runRound("mon", 3, runs(2), func(c *Command) { c.Round.Schedule = "@daily" })
+	r.do(old.backup()[0])
+	if got, want := r.backup()[0].Restore.Record, old.backup()[0].Restore.Record; !reflect.DeepEqual(got, want) {
+		t.Errorf("got %+v, want %+v", got.Rounds, want.Rounds)
+	}
+	r.runRound("mon", 3, runs(2))
+	r.do(old.backup()[0])
+	r.wantRound("mon", RoundFailed, runs(2))
+}
+
+func TestRestore_RecordExceedsLimits_ChangesNothing(t *testing.T) {
+	for data, code := range map[string]Code{strings.Repeat("x", MaxLockValueBytes): ValueQuotaExceeded, "x": TooManyLeases} {
+		old, r := newFixture(t), newFixture(t, func(s *Settings) { s.MaxStateBytes = roundHistoryBytes })
+		old.runRound("mon", 0)
+		old.do(store("job", data))
+		r.want(r.do(old.backup()[0]), code)
+		if len(r.backup()) != 0 || r.s.LastToken() != firstToken {
+			t.Errorf("%s: the rejected record was partly restored", code)
+		}
+	}
+}
+
+func TestRestore_JobFailsInNewCluster_KeepsLastSuccessAndFirstFailure(t *testing.T) {
+	old, r := newFixture(t), newFixture(t)
+	old.runRound("sun", 0)
+	old.runRound("mon", 1)
+	r.advance(time.Hour)
+	r.runRound("tue", 1)
+	r.do(old.backup()[0])
+	got, want := r.backup()[0].Restore.Record.Rounds.Latest, old.backup()[0].Restore.Record.Rounds.Latest
+	if got.Name != "tue" || got.LastSuccessAt != want.LastSuccessAt || got.FailingSince != want.FailingSince {
+		t.Errorf("got %+v after restoring %+v", got, want)
+	}
+}

@@ -1,0 +1,112 @@
+package lease
+
+import "slices"
+
+// restoreCommand returns a command that restores a random record. Its rounds started long before or long after all
+// rounds of the model.
+func (g *modelRunner) restoreCommand(lock string) Command {
+	req := &RestoreRequest{LastToken: pick(g, "last token", []Token{3, g.twin.token, g.twin.token + 1}),
+		Overwrite: g.oneIn("overwrite", 4)}
+	if g.oneIn("has value", 2) {
+		req.Record.Value = &BackupValue{Data: pick(g, "data", []string{"", "1", "2"}),
+			Version: pick(g, "version in backup", []ValueVersion{1, 2, 3})}
+	}
+	if g.oneIn("has rounds", 2) {
+		states := []RoundState{RoundStateDone, RoundStateFailed, RoundStateLost}
+		names := pick(g, "rounds in backup", [][]string{{"mon"}, {"tue"}, {"mon", "tue"}, {"wed", "mon"}, {"mon", "tue", "wed"}})
+		rounds := &BackupRounds{Latest: Round{State: pick(g, "state", states), Attempt: 1 + draw(g.t, "attempt", 2), Owner: "o",
+			RoundRequest: RoundRequest{Name: names[len(names)-1], Schedule: pick(g, "schedule", allSchedules)},
+			StartedAt:    pick(g, "started", []int64{-1 << 60, 1 << 60})}}
+		for _, name := range names[:len(names)-1] {
+			rounds.Earlier = append(rounds.Earlier, EarlierRound{hashRoundName(name), pick(g, "state", states)})
+		}
+		req.Record.Rounds = rounds
+	}
+	if req.Record == (BackupRecord{}) {
+		lock = ""
+	}
+	return Command{Op: OpRestore, Name: lock, Restore: req}
+}
+
+func (w *refModel) restore(lock string, req *RestoreRequest) (out Result) {
+	if w.token < req.LastToken {
+		w.token = req.LastToken + 1<<32
+	}
+	if req.Record.Rounds != nil {
+		w.restoreRounds(lock, req.Record.Rounds)
+	}
+	v := req.Record.Value
+	switch own, found := w.values[lock]; {
+	case v == nil:
+	case own.grantToken != 0:
+		out.ValueOutcome = RestoreInUse
+	case found && own.data == v.Data:
+		if out.ValueOutcome = RestoreUnchanged; own.fromBackup != 0 && own.fromBackup < v.Version {
+			own.fromBackup = v.Version
+			w.values[lock] = own
+		}
+	case found && !req.Overwrite && (own.fromBackup == 0 || own.fromBackup >= v.Version):
+		out.ValueOutcome = RestoreKept
+	default:
+		w.token++
+		w.values[lock] = modelValue{data: v.Data, version: ValueVersion(w.token), fromBackup: v.Version}
+		out.ValueOutcome, out.ValueVersion = RestoreWritten, ValueVersion(w.token)
+	}
+	return out
+}
+
+// restoreRounds puts the runs of the more recent history after those of the other one.
+func (w *refModel) restoreRounds(lock string, b *BackupRounds) {
+	var restored []modelRound
+	for _, e := range b.Earlier {
+		i := slices.IndexFunc(allRounds, func(name string) bool { return hashRoundName(name) == e.NameHash })
+		restored = append(restored, modelRound{name: allRounds[i], how: e.State})
+	}
+	latest := modelRound{name: b.Latest.Name, how: b.Latest.State, schedule: b.Latest.Schedule, age: -int(b.Latest.StartedAt >> 60)}
+	restored = append(restored, slices.Repeat([]modelRound{latest}, b.Latest.Attempt)...)
+
+	own, backupIsNewer := w.rounds[lock], true
+	if len(own) > 0 {
+		switch last := own[len(own)-1]; {
+		case last.name == latest.name:
+			backupIsNewer = last.how != RoundStateDone &&
+				(latest.how == RoundStateDone || b.Latest.Attempt > countLastRuns(own, last.name))
+		case hasRun(own, latest.name):
+			backupIsNewer = false
+		case !hasRun(restored, last.name):
+			backupIsNewer = latest.age < last.age
+		}
+	}
+	older, newer := restored, slices.Clone(own)
+	if backupIsNewer {
+		older, newer = own, restored
+	}
+	for i, run := range newer {
+		if hasRun(older, run.name, RoundStateDone) {
+			newer[i].how = RoundStateDone
+		}
+	}
+	for _, run := range newer {
+		older = withoutRound(older, run.name)
+	}
+	w.rounds[lock] = append(older, newer...)
+}
+
+// hasRun reports whether a round has a run. If outcomes are given, the run must have one of them.
+func hasRun(runs []modelRound, round string, outcomes ...RoundState) bool {
+	return slices.ContainsFunc(runs, func(r modelRound) bool {
+		return r.name == round && (outcomes == nil || slices.Contains(outcomes, r.how))
+	})
+}
+
+func withoutRound(runs []modelRound, round string) []modelRound {
+	return slices.DeleteFunc(slices.Clone(runs), func(r modelRound) bool { return r.name == round })
+}
+
+// countLastRuns returns the number of runs of a round at the end of the list.
+func countLastRuns(runs []modelRound, round string) (n int) {
+	for n < len(runs) && runs[len(runs)-1-n].name == round {
+		n++
+	}
+	return n
+}
