@@ -19,7 +19,7 @@ import (
 // latest is the running round, or else the last one.
 func (r *roundHistory) roundConflict(latest *Round, req *RoundRequest, owner string) RejectionDetail {
 	_, isEarlier := r.earlierState(req.Name)
-	namesKnownRound := req.Name == latest.Name || isEarlier
+	namesKnownRound := req.Name == latest.Name || req.Name == r.latestRound.Name || isEarlier
 	switch {
 	case req.Schedule == "" && namesKnownRound:
 		return 0
