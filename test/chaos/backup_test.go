@@ -142,7 +142,9 @@ func TestBackup_NarrowKey_SaysThatItIsPartial(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	n := chaos.Start(t, 1, "--api-auth-file", dir+"/keys", "--audit-log", dir+"/audit", "--peer-insecure").Nodes[0]
+	n := chaos.NewUnstarted(t, 1, "--api-auth-file", dir+"/keys", "--audit-log", dir+"/audit", "--peer-insecure").Nodes[0]
+	n.Start()
+	n.AwaitReady()
 	for _, name := range []string{"web.row", "billing.row"} {
 		requestWithKey(t, n, all, "PUT", "/v1/values/"+name+"?value=1", "")
 	}
