@@ -22,11 +22,11 @@ import (
 
 // cluster is a set of sidelock processes started for one measurement.
 type cluster struct {
-	dir   string
-	flags []string   // command line that all nodes have in common
-	args  [][]string // command line of each node
-	nodes []*exec.Cmd
-	api   []string // host:port of each node's API
+	dir         string
+	commonFlags []string   // command line that all nodes have in common
+	nodeArgs    [][]string // command line of each node
+	nodes       []*exec.Cmd
+	apiAddrs    []string // host:port of each node's API
 }
 
 const (
@@ -62,11 +62,11 @@ func startCluster(ctx context.Context, n int, timing string) (*cluster, error) {
 	for i := range n {
 		join = append(join, "127.0.0.1:"+ports[n+i])
 	}
-	cl.flags = []string{bin, "serve", "--raft-timing", timing, "--max-leases", "1000000", "--max-state-mib", "1024",
+	cl.commonFlags = []string{bin, "serve", "--raft-timing", timing, "--max-leases", "1000000", "--max-state-mib", "1024",
 		"--log-level", "warn"}
 	if n > 1 {
 		voters := strconv.Itoa(min(n, maxVoters))
-		cl.flags = append(cl.flags, "--bootstrap-expect", voters, "--voters", voters, "--join", strings.Join(join, ","))
+		cl.commonFlags = append(cl.commonFlags, "--bootstrap-expect", voters, "--voters", voters, "--join", strings.Join(join, ","))
 	}
 	for i := range n {
 		if err := cl.addNode(ports[i], ports[n+i]); err != nil {
@@ -86,9 +86,9 @@ func (cl *cluster) addNode(apiPort, peerPort string, extraFlags ...string) error
 	i, addr := len(cl.nodes), "127.0.0.1:"+apiPort
 	own := []string{"--node", fmt.Sprintf("n%d", i+1), "--data-dir", filepath.Join(cl.dir, strconv.Itoa(i)),
 		"--api-addr", addr, "--peer-addr", "127.0.0.1:" + peerPort}
-	cl.args = append(cl.args, slices.Concat(cl.flags, own, extraFlags))
-	cl.nodes, cl.api = append(cl.nodes, nil), append(cl.api, addr)
-	return cl.start(i)
+	cl.nodeArgs = append(cl.nodeArgs, slices.Concat(cl.commonFlags, own, extraFlags))
+	cl.nodes, cl.apiAddrs = append(cl.nodes, nil), append(cl.apiAddrs, addr)
+	return cl.startNode(i)
 }
 
 // addProxy starts a proxy as the last node and waits until it is ready.
@@ -103,9 +103,9 @@ func (cl *cluster) addProxy(ctx context.Context) error {
 	return cl.waitReady(ctx)
 }
 
-// start starts or restarts node i.
-func (cl *cluster) start(i int) error {
-	cmd := exec.Command(cl.args[i][0], cl.args[i][1:]...)
+// startNode starts or restarts node i.
+func (cl *cluster) startNode(i int) error {
+	cmd := exec.Command(cl.nodeArgs[i][0], cl.nodeArgs[i][1:]...)
 	cmd.Stdout, cmd.Stderr = os.Stderr, os.Stderr
 	if err := cmd.Start(); err != nil {
 		return err
@@ -137,7 +137,7 @@ func freePorts(n int) ([]string, error) {
 func (cl *cluster) waitReady(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, readyTimeout)
 	defer cancel()
-	for _, addr := range cl.api {
+	for _, addr := range cl.apiAddrs {
 		for {
 			if resp, err := statusClient.Get("http://" + addr + "/readyz?quorum=1"); err == nil {
 				resp.Body.Close()
@@ -157,15 +157,15 @@ func (cl *cluster) waitReady(ctx context.Context) error {
 
 // targetAddrs returns the API addresses to send load to: those of all nodes, of the Raft leader, or of the followers.
 func (cl *cluster) targetAddrs(via string) ([]string, error) {
-	if via == "all" || len(cl.api) == 1 {
-		return cl.api, nil
+	if via == "all" || len(cl.apiAddrs) == 1 {
+		return cl.apiAddrs, nil
 	}
-	leader, err := cl.leader()
+	leader, err := cl.raftLeaderIndex()
 	if err != nil {
 		return nil, err
 	}
 	var chosen []string
-	for i, addr := range cl.api {
+	for i, addr := range cl.apiAddrs {
 		if (i == leader) == (via == "leader") {
 			chosen = append(chosen, addr)
 		}
@@ -176,9 +176,9 @@ func (cl *cluster) targetAddrs(via string) ([]string, error) {
 	return chosen, nil
 }
 
-// leader returns the index of the Raft leader.
-func (cl *cluster) leader() (int, error) {
-	for i, addr := range cl.api {
+// raftLeaderIndex returns the index of the Raft leader.
+func (cl *cluster) raftLeaderIndex() (int, error) {
+	for i, addr := range cl.apiAddrs {
 		var got api.Cluster
 		resp, err := statusClient.Get("http://" + addr + "/v1/cluster")
 		if err != nil {

@@ -58,7 +58,7 @@ func measureFailover(ctx context.Context, cl *cluster, o options, clients int) (
 		load.Go(func() { cl.generateLoad(loading, i) })
 	}
 	var gaps []time.Duration
-	for trial := range o.failover {
+	for trial := range o.failoverTrials {
 		sleep(ctx, faultInterval+rand.N(faultJitter))
 		gap, err := cl.failLeader(ctx, o, trial)
 		if err != nil {
@@ -79,13 +79,13 @@ func measureFailover(ctx context.Context, cl *cluster, o options, clients int) (
 // failLeader injects o.fault into the Raft leader and returns the time until an acquire through another node
 // succeeds. It then resumes or restarts the failed node.
 func (cl *cluster) failLeader(ctx context.Context, o options, trial int) (time.Duration, error) {
-	leader, err := cl.leader()
+	leader, err := cl.raftLeaderIndex()
 	if err != nil {
 		return 0, err
 	}
-	survivor := cl.api[(leader+1+trial%(o.nodes-1))%o.nodes]
-	if o.via == "proxy" {
-		survivor = cl.api[len(cl.api)-1]
+	survivor := cl.apiAddrs[(leader+1+trial%(o.nodes-1))%o.nodes]
+	if o.targetNodes == "proxy" {
+		survivor = cl.apiAddrs[len(cl.apiAddrs)-1]
 	}
 	sig := syscall.SIGKILL
 	if o.fault == faultFreeze {
@@ -101,7 +101,7 @@ func (cl *cluster) failLeader(ctx context.Context, o options, trial int) (time.D
 		return gap, errors.Join(err, process.Signal(syscall.SIGCONT))
 	}
 	_ = cl.nodes[leader].Wait() // reports the signal
-	return gap, errors.Join(err, cl.start(leader))
+	return gap, errors.Join(err, cl.startNode(leader))
 }
 
 // acquireFreeLock acquires a lock, retrying immediately whenever the request is rejected. Each attempt uses a new
@@ -127,7 +127,7 @@ func acquireFreeLock(ctx context.Context, addr string) error {
 // generateLoad acquires and releases a lock until ctx is done. After an error it fails over to the next node.
 func (cl *cluster) generateLoad(ctx context.Context, number int) {
 	for node := number; ctx.Err() == nil; node++ {
-		conn, err := dial(cl.api[node%len(cl.api)])
+		conn, err := dial(cl.apiAddrs[node%len(cl.apiAddrs)])
 		if err != nil {
 			sleep(ctx, 10*time.Millisecond)
 			continue
@@ -160,12 +160,12 @@ func runFailoverCluster(ctx context.Context, o options) error {
 		return err
 	}
 	defer cl.stop()
-	if o.via == "proxy" {
+	if o.targetNodes == "proxy" {
 		if err := cl.addProxy(ctx); err != nil {
 			return err
 		}
 	}
-	for _, clients := range o.clients {
+	for _, clients := range o.clientCounts {
 		r, err := measureFailover(ctx, cl, o, clients)
 		if err != nil {
 			return err

@@ -18,31 +18,31 @@ func measureIdle(ctx context.Context, cl *cluster, o options) result {
 	sleep(ctx, idleWarmup)
 	before := cl.cpuTime()
 	sleep(ctx, o.duration)
-	return result{Work: o.work, Nodes: o.nodes, NodeCPU: float64((cl.cpuTime() - before).Microseconds()) / o.duration.Seconds(),
-		Memory: float64(cl.memory()) / float64(o.nodes)}
+	return result{Work: o.workloadName, Nodes: o.nodes, NodeCPU: float64((cl.cpuTime() - before).Microseconds()) / o.duration.Seconds(),
+		Memory: float64(cl.totalResidentBytes()) / float64(o.nodes)}
 }
 
-// measureHeld acquires o.leases locks and reports how much memory each of them takes on each node.
-func measureHeld(cl *cluster, o options, clients int) (result, error) {
-	before := cl.memory()
+// measureMemoryPerLock acquires o.leases locks and reports how much memory each of them takes on each node.
+func measureMemoryPerLock(cl *cluster, o options, clients int) (result, error) {
+	before := cl.totalResidentBytes()
 	l := &loadRun{}
 	for i := range clients {
-		c, err := dial(cl.api[i%len(cl.api)])
+		c, err := dial(cl.apiAddrs[i%len(cl.apiAddrs)])
 		if err != nil {
 			return result{}, err
 		}
 		defer c.Close()
 		l.clients = append(l.clients, &client{conn: c, number: i})
 	}
-	if err := l.forEachClient(func(c *client) error { return acquireShare(c, o, clients) }); err != nil {
+	if err := l.forEachClient(func(c *client) error { return acquireAssignedLocks(c, o, clients) }); err != nil {
 		return result{}, err
 	}
-	return result{Work: o.work, Nodes: o.nodes, Clients: clients, Count: o.leases,
-		Memory: float64(cl.memory()-before) / float64(o.nodes) / float64(o.leases)}, nil
+	return result{Work: o.workloadName, Nodes: o.nodes, Clients: clients, Count: o.leases,
+		Memory: float64(cl.totalResidentBytes()-before) / float64(o.nodes) / float64(o.leases)}, nil
 }
 
-// memory returns the total resident memory of all nodes in bytes, or zero if the system has no /proc.
-func (cl *cluster) memory() (total int64) {
+// totalResidentBytes returns the total resident memory of all nodes in bytes, or zero if the system has no /proc.
+func (cl *cluster) totalResidentBytes() (total int64) {
 	for _, n := range cl.nodes {
 		b, err := os.ReadFile(fmt.Sprintf("/proc/%d/statm", n.Process.Pid))
 		if err != nil {

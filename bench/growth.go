@@ -12,10 +12,10 @@ import (
 
 // dataPoint is one measurement of a cost at a given scale.
 type dataPoint struct {
-	Of    string  `json:"of"` // the scaled quantity: locks, nodes or waiters
-	Count int     `json:"count"`
-	Cost  string  `json:"cost"`
-	Value float64 `json:"value"`
+	ScaledQuantity string  `json:"of"` // the scaled quantity: locks, nodes or waiters
+	Count          int     `json:"count"`
+	Cost           string  `json:"cost"`
+	Value          float64 `json:"value"`
 }
 
 // The scales at which costs are measured.
@@ -33,13 +33,13 @@ const (
 
 // runGrowth measures how costs grow with the number of locks, of nodes, and of waiters for one lock.
 func runGrowth(ctx context.Context, o options) error {
-	o.duration, o.warmup, o.via = growthRunDuration, time.Second, "all"
-	for _, grow := range []func(context.Context, options, func(dataPoint)) error{scaleLocks, scaleNodes, scaleWaiters} {
+	o.duration, o.warmup, o.targetNodes = growthRunDuration, time.Second, "all"
+	for _, grow := range []func(context.Context, options, func(dataPoint)) error{measureLockScaling, measureNodeScaling, measureWaiterScaling} {
 		err := grow(ctx, o, func(p dataPoint) {
 			if o.json {
 				_ = json.NewEncoder(os.Stdout).Encode(p)
 			} else {
-				fmt.Printf("%9d %-8s  %10.2f  %s\n", p.Count, p.Of, p.Value, p.Cost)
+				fmt.Printf("%9d %-8s  %10.2f  %s\n", p.Count, p.ScaledQuantity, p.Value, p.Cost)
 			}
 		})
 		if err != nil {
@@ -54,12 +54,12 @@ func runGrowth(ctx context.Context, o options) error {
 func measureWithoutErrors(ctx context.Context, cl *cluster, o options, clients int) (result, error) {
 	r, err := measure(ctx, cl, o, clients)
 	if err == nil && r.Errors > 0 {
-		err = fmt.Errorf("%s with %d clients: %d requests failed, first: %s", o.work, clients, r.Errors, r.Error)
+		err = fmt.Errorf("%s with %d clients: %d requests failed, first: %s", o.workloadName, clients, r.Errors, r.Error)
 	}
 	return r, err
 }
 
-func scaleLocks(ctx context.Context, o options, emit func(dataPoint)) error {
+func measureLockScaling(ctx context.Context, o options, emit func(dataPoint)) error {
 	cl, err := startCluster(ctx, 3, o.timing)
 	if err != nil {
 		return err
@@ -71,14 +71,14 @@ func scaleLocks(ctx context.Context, o options, emit func(dataPoint)) error {
 			return err
 		}
 		held = count - 1
-		o.work = "acquire"
+		o.workloadName = "acquire"
 		r, err := measureWithoutErrors(ctx, cl, o, 1)
 		if err != nil {
 			return err
 		}
 		emit(dataPoint{"locks", count, "acquire latency, p50 (ms)", r.P50})
 		emit(dataPoint{"locks", count, "acquire latency, p99 (ms)", r.P99})
-		emit(dataPoint{"locks", count, "memory per node (MiB)", float64(cl.memory()) / 3 / (1 << 20)})
+		emit(dataPoint{"locks", count, "memory per node (MiB)", float64(cl.totalResidentBytes()) / 3 / (1 << 20)})
 		took, err := cl.restartFollower(ctx)
 		if err != nil {
 			return err
@@ -92,7 +92,7 @@ func scaleLocks(ctx context.Context, o options, emit func(dataPoint)) error {
 func (cl *cluster) preloadLocks(from, to int) error {
 	l := &loadRun{}
 	for i := range min(preloadClients, to-from) {
-		c, err := dial(cl.api[i%len(cl.api)])
+		c, err := dial(cl.apiAddrs[i%len(cl.apiAddrs)])
 		if err != nil {
 			return err
 		}
@@ -101,7 +101,7 @@ func (cl *cluster) preloadLocks(from, to int) error {
 	}
 	return l.forEachClient(func(c *client) error {
 		for i := from + c.number; i < to; i += len(l.clients) {
-			if err := c.expect("acquire", http.MethodPost, fmt.Sprintf("/v1/locks/held-%d", i), "ttl=24h",
+			if err := c.doExpectingStatus("acquire", http.MethodPost, fmt.Sprintf("/v1/locks/held-%d", i), "ttl=24h",
 				http.StatusCreated); err != nil {
 				return err
 			}
@@ -112,7 +112,7 @@ func (cl *cluster) preloadLocks(from, to int) error {
 
 // restartFollower kills and restarts a follower, and returns the time from its start until it is ready.
 func (cl *cluster) restartFollower(ctx context.Context) (time.Duration, error) {
-	leader, err := cl.leader()
+	leader, err := cl.raftLeaderIndex()
 	if err != nil {
 		return 0, err
 	}
@@ -122,14 +122,14 @@ func (cl *cluster) restartFollower(ctx context.Context) (time.Duration, error) {
 	}
 	_ = cl.nodes[n].Wait()
 	start := time.Now()
-	if err := cl.start(n); err != nil {
+	if err := cl.startNode(n); err != nil {
 		return 0, err
 	}
 	err = cl.waitReady(ctx)
 	return time.Since(start), err
 }
 
-func scaleNodes(ctx context.Context, o options, emit func(dataPoint)) error {
+func measureNodeScaling(ctx context.Context, o options, emit func(dataPoint)) error {
 	for _, count := range nodeCounts {
 		cl, err := startCluster(ctx, count, o.timing)
 		if err != nil {
@@ -138,7 +138,7 @@ func scaleNodes(ctx context.Context, o options, emit func(dataPoint)) error {
 		o.nodes = count
 		sleep(ctx, 10*time.Second) // new nodes run discovery more often
 		idle := measureIdle(ctx, cl, o)
-		o.work = "acquire"
+		o.workloadName = "acquire"
 		r, err := measureWithoutErrors(ctx, cl, o, 1)
 		cl.stop()
 		if err != nil {
@@ -150,13 +150,13 @@ func scaleNodes(ctx context.Context, o options, emit func(dataPoint)) error {
 	return nil
 }
 
-func scaleWaiters(ctx context.Context, o options, emit func(dataPoint)) error {
+func measureWaiterScaling(ctx context.Context, o options, emit func(dataPoint)) error {
 	for _, count := range waiterCounts {
 		cl, err := startCluster(ctx, max(3, (count+waitersPerNode-1)/waitersPerNode), o.timing)
 		if err != nil {
 			return err
 		}
-		o.work = "handover"
+		o.workloadName = "handover"
 		r, err := measureWithoutErrors(ctx, cl, o, count+1)
 		cl.stop()
 		if err != nil {

@@ -13,10 +13,10 @@ import (
 // with the nodes that it measures.
 type conn struct {
 	net.Conn
-	in   *bufio.Reader
-	host string
-	out  []byte
-	body []byte
+	in           *bufio.Reader
+	host         string
+	out          []byte
+	responseBody []byte
 }
 
 func dial(addr string) (*conn, error) {
@@ -41,10 +41,10 @@ func (c *conn) do(method, path, form string) (int, error) {
 	if _, err := c.Write(c.out); err != nil {
 		return 0, err
 	}
-	return c.read()
+	return c.readResponse()
 }
 
-func (c *conn) read() (int, error) {
+func (c *conn) readResponse() (int, error) {
 	line, err := c.in.ReadSlice('\n')
 	if err != nil {
 		return 0, err
@@ -71,17 +71,17 @@ func (c *conn) read() (int, error) {
 			}
 		}
 	}
-	if cap(c.body) < length {
-		c.body = make([]byte, length)
+	if cap(c.responseBody) < length {
+		c.responseBody = make([]byte, length)
 	}
-	c.body = c.body[:length]
-	_, err = io.ReadFull(c.in, c.body)
+	c.responseBody = c.responseBody[:length]
+	_, err = io.ReadFull(c.in, c.responseBody)
 	return status, err
 }
 
-// field returns a string field of the JSON response.
-func (c *conn) field(name string) string {
-	_, after, ok := bytes.Cut(c.body, []byte(`"`+name+`":"`))
+// responseField returns a string field of the JSON response.
+func (c *conn) responseField(name string) string {
+	_, after, ok := bytes.Cut(c.responseBody, []byte(`"`+name+`":"`))
 	if !ok {
 		return ""
 	}

@@ -14,20 +14,20 @@ import (
 )
 
 type options struct {
-	work         string
-	clients      []int
-	nodes        int
-	duration     time.Duration
-	warmup       time.Duration
-	rate         int
-	leases       int
-	via          string
-	timing       string
-	json         bool
-	growth       bool
-	failover     int
-	fault        string
-	clusterSizes []int // used by -failover
+	workloadName   string
+	clientCounts   []int
+	nodes          int
+	duration       time.Duration
+	warmup         time.Duration
+	rate           int
+	leases         int
+	targetNodes    string
+	timing         string
+	json           bool
+	growth         bool
+	failoverTrials int
+	fault          string
+	clusterSizes   []int // used by -failover
 }
 
 func main() {
@@ -37,7 +37,7 @@ func main() {
 	if err == nil {
 		start := run
 		switch {
-		case o.failover > 0:
+		case o.failoverTrials > 0:
 			start = runFailover
 		case o.growth:
 			start = runGrowth
@@ -53,15 +53,15 @@ func main() {
 func parseFlags() (options, error) {
 	var o options
 	clients := flag.String("clients", "1,64,256", "comma-separated client counts, one run for each")
-	flag.StringVar(&o.work, "work", "acquire", "workload: acquire, pipeline, lock, renew, read, handover, idle or hold")
+	flag.StringVar(&o.workloadName, "work", "acquire", "workload: acquire, pipeline, lock, renew, read, handover, idle or hold")
 	flag.IntVar(&o.nodes, "nodes", 3, "number of nodes")
 	flag.DurationVar(&o.duration, "for", 10*time.Second, "duration of each run")
 	flag.DurationVar(&o.warmup, "warmup", 2*time.Second, "duration of the unmeasured warmup before each run")
 	flag.IntVar(&o.rate, "rate", 0, "requests per second on a fixed schedule (open loop); 0 means closed loop")
 	flag.IntVar(&o.leases, "leases", 10000, "number of held locks for the renew, read and hold workloads")
-	flag.StringVar(&o.via, "via", "all", "nodes that receive requests: all, leader or follower; with -failover, all or proxy")
+	flag.StringVar(&o.targetNodes, "via", "all", "nodes that receive requests: all, leader or follower; with -failover, all or proxy")
 	flag.StringVar(&o.timing, "raft-timing", "lan", "Raft timing profile of the cluster")
-	flag.IntVar(&o.failover, "failover", 0, "measure this many failovers of the Raft leader instead of a workload")
+	flag.IntVar(&o.failoverTrials, "failover", 0, "measure this many failovers of the Raft leader instead of a workload")
 	flag.StringVar(&o.fault, "fault", faultKill, "how -failover fails the leader: kill (SIGKILL) or freeze (SIGSTOP)")
 	flag.BoolVar(&o.growth, "growth", false,
 		"measure how costs scale with the number of locks, nodes and waiters instead of a workload (about 10 minutes)")
@@ -70,27 +70,27 @@ func parseFlags() (options, error) {
 	set := map[string]bool{}
 	flag.Visit(func(f *flag.Flag) { set[f.Name] = true })
 	o.clusterSizes = []int{o.nodes}
-	if o.failover > 0 && !set["nodes"] {
+	if o.failoverTrials > 0 && !set["nodes"] {
 		o.clusterSizes = []int{3, 5}
 	}
-	if o.failover > 0 && !set["clients"] {
+	if o.failoverTrials > 0 && !set["clients"] {
 		*clients = "0,64"
 	}
 	for _, s := range strings.Split(*clients, ",") {
 		n, err := strconv.Atoi(s)
-		if err != nil || n < 0 || n == 0 && o.failover == 0 && o.work != "idle" {
+		if err != nil || n < 0 || n == 0 && o.failoverTrials == 0 && o.workloadName != "idle" {
 			return o, fmt.Errorf("invalid -clients %q: must be comma-separated positive numbers", *clients)
 		}
-		o.clients = append(o.clients, n)
+		o.clientCounts = append(o.clientCounts, n)
 	}
-	if workloads[o.work] == nil && o.work != "idle" && o.work != "hold" {
-		return o, fmt.Errorf("invalid -work %q: must be acquire, pipeline, lock, renew, read, handover, idle or hold", o.work)
+	if workloads[o.workloadName] == nil && o.workloadName != "idle" && o.workloadName != "hold" {
+		return o, fmt.Errorf("invalid -work %q: must be acquire, pipeline, lock, renew, read, handover, idle or hold", o.workloadName)
 	}
 	if o.fault != faultKill && o.fault != faultFreeze {
 		return o, fmt.Errorf("invalid -fault %q: must be kill or freeze", o.fault)
 	}
-	if o.failover > 0 && o.via != "all" && o.via != "proxy" {
-		return o, fmt.Errorf("invalid -via %q: must be all or proxy with -failover", o.via)
+	if o.failoverTrials > 0 && o.targetNodes != "all" && o.targetNodes != "proxy" {
+		return o, fmt.Errorf("invalid -via %q: must be all or proxy with -failover", o.targetNodes)
 	}
 	return o, nil
 }
@@ -104,13 +104,13 @@ func run(ctx context.Context, o options) error {
 	if !o.json {
 		fmt.Println(resultHeader)
 	}
-	for _, clients := range o.clients {
+	for _, clients := range o.clientCounts {
 		var r result
-		switch o.work {
+		switch o.workloadName {
 		case "idle":
 			r = measureIdle(ctx, cl, o)
 		case "hold":
-			r, err = measureHeld(cl, o, clients)
+			r, err = measureMemoryPerLock(cl, o, clients)
 		default:
 			r, err = measure(ctx, cl, o, clients)
 		}

@@ -44,23 +44,23 @@ func (r result) String() string {
 
 // loadRun is one run of a workload with a fixed number of clients.
 type loadRun struct {
-	work     *workload
-	clients  []*client
-	interval time.Duration // between a client's requests; 0 means closed loop
+	workload        *workload
+	clients         []*client
+	requestInterval time.Duration // between a client's requests; 0 means closed loop
 
-	counting atomic.Bool
-	errors   atomic.Int64
-	firstErr atomic.Pointer[error]
+	measuring atomic.Bool
+	errors    atomic.Int64
+	firstErr  atomic.Pointer[error]
 }
 
 func measure(ctx context.Context, cl *cluster, o options, clients int) (result, error) {
-	addrs, err := cl.targetAddrs(o.via)
+	addrs, err := cl.targetAddrs(o.targetNodes)
 	if err != nil {
 		return result{}, err
 	}
-	l := &loadRun{work: workloads[o.work]}
+	l := &loadRun{workload: workloads[o.workloadName]}
 	if o.rate > 0 {
-		l.interval = time.Duration(clients) * time.Second / time.Duration(o.rate)
+		l.requestInterval = time.Duration(clients) * time.Second / time.Duration(o.rate)
 	}
 	shared := make([]sharedConns, len(addrs))
 	for i := range clients {
@@ -70,10 +70,10 @@ func measure(ctx context.Context, cl *cluster, o options, clients int) (result, 
 		}
 		defer c.Close()
 		l.clients = append(l.clients, &client{conn: c, number: i, addr: addrs[i%len(addrs)],
-			shared: &shared[i%len(addrs)]})
+			sharedConns: &shared[i%len(addrs)]})
 	}
-	if l.work.prepare != nil {
-		if err := l.forEachClient(func(c *client) error { return l.work.prepare(c, o, clients) }); err != nil {
+	if l.workload.prepare != nil {
+		if err := l.forEachClient(func(c *client) error { return l.workload.prepare(c, o, clients) }); err != nil {
 			return result{}, fmt.Errorf("prepare: %w", err)
 		}
 	}
@@ -81,9 +81,9 @@ func measure(ctx context.Context, cl *cluster, o options, clients int) (result, 
 	if err := ctx.Err(); err != nil {
 		return result{}, err
 	}
-	r := result{Work: o.work, Nodes: o.nodes, Via: o.via, Clients: clients, Rate: o.rate, Count: len(samples),
+	r := result{Work: o.workloadName, Nodes: o.nodes, Via: o.targetNodes, Clients: clients, Rate: o.rate, Count: len(samples),
 		Errors: l.errors.Load()}
-	r.fill(samples, nodes, driver, took)
+	r.setStatistics(samples, nodes, driver, took)
 	if first := l.firstErr.Load(); first != nil {
 		r.Error = (*first).Error()
 	}
@@ -114,9 +114,9 @@ func (l *loadRun) run(ctx context.Context, cl *cluster, o options) (samples []ti
 	sleep(ctx, o.warmup)
 	nodes, driver = cl.cpuTime(), processCPU(os.Getpid())
 	start := time.Now()
-	l.counting.Store(true)
+	l.measuring.Store(true)
 	sleep(ctx, o.duration)
-	l.counting.Store(false)
+	l.measuring.Store(false)
 	took = time.Since(start)
 	nodes, driver = cl.cpuTime()-nodes, processCPU(os.Getpid())-driver
 	cancel()
@@ -137,14 +137,14 @@ func (l *loadRun) runClient(ctx context.Context, c *client) (samples []time.Dura
 	due := time.Now()
 	for ctx.Err() == nil {
 		late := time.Duration(0)
-		if l.interval > 0 {
-			due = due.Add(l.interval)
+		if l.requestInterval > 0 {
+			due = due.Add(l.requestInterval)
 			sleep(ctx, time.Until(due))
 			late = max(0, time.Since(due))
 		}
-		took, err := l.work.step(c)
+		took, err := l.workload.step(c)
 		switch {
-		case !l.counting.Load():
+		case !l.measuring.Load():
 		case err != nil:
 			l.errors.Add(1)
 			l.firstErr.CompareAndSwap(nil, &err)
@@ -159,7 +159,7 @@ func (l *loadRun) runClient(ctx context.Context, c *client) (samples []time.Dura
 	return samples
 }
 
-func (r *result) fill(samples []time.Duration, nodes, driver, took time.Duration) {
+func (r *result) setStatistics(samples []time.Duration, nodes, driver, took time.Duration) {
 	if len(samples) == 0 {
 		return
 	}

@@ -13,13 +13,13 @@ import (
 // client is one of the simulated clients that generate load.
 type client struct {
 	*conn
-	number  int
-	addr    string
-	shared  *sharedConns     // shared by all clients of the same node
-	request *pipelineRequest // sent over shared.pipeline
-	names   []string         // locks that the client holds
-	leases  []string
-	next    int
+	number          int
+	addr            string
+	sharedConns     *sharedConns     // shared by all clients of the same node
+	pipelineRequest *pipelineRequest // sent over shared.pipeline
+	heldLockNames   []string         // locks that the client holds
+	leases          []string
+	next            int
 }
 
 // workload defines the requests that each client sends.
@@ -30,8 +30,8 @@ type workload struct {
 
 var workloads = map[string]*workload{
 	"acquire":  {step: acquireRelease},
-	"renew":    {prepare: acquireShare, step: renew},
-	"read":     {prepare: acquireShare, step: read},
+	"renew":    {prepare: acquireAssignedLocks, step: renew},
+	"read":     {prepare: acquireAssignedLocks, step: read},
 	"handover": {step: acquireContended},
 	"pipeline": {prepare: preparePipeline, step: acquireReleasePipelined},
 	"lock":     {prepare: prepareGoClient, step: tryLock},
@@ -46,26 +46,26 @@ type sharedConns struct {
 }
 
 func preparePipeline(c *client, _ options, _ int) error {
-	c.request = &pipelineRequest{done: make(chan struct{}, 1)}
-	c.shared.once.Do(func() { c.shared.pipeline, c.shared.err = openPipeline(c.addr) })
-	return c.shared.err
+	c.pipelineRequest = &pipelineRequest{done: make(chan struct{}, 1)}
+	c.sharedConns.once.Do(func() { c.sharedConns.pipeline, c.sharedConns.err = openPipeline(c.addr) })
+	return c.sharedConns.err
 }
 
 // acquireReleasePipelined is like acquireRelease, but uses a pipeline.
 func acquireReleasePipelined(c *client) (time.Duration, error) {
 	name := fmt.Sprintf("own-%d", c.number)
 	start := time.Now()
-	if err := c.shared.pipeline.do(c.request, http.StatusCreated, `,"op":"acquire","name":"`, name, `","ttl":"30s"`); err != nil {
+	if err := c.sharedConns.pipeline.do(c.pipelineRequest, http.StatusCreated, `,"op":"acquire","name":"`, name, `","ttl":"30s"`); err != nil {
 		return 0, err
 	}
 	took := time.Since(start)
-	return took, c.shared.pipeline.do(c.request, http.StatusOK, `,"op":"release","name":"`, name, `","lease":"`, c.request.lease, `"`)
+	return took, c.sharedConns.pipeline.do(c.pipelineRequest, http.StatusOK, `,"op":"release","name":"`, name, `","lease":"`, c.pipelineRequest.lease, `"`)
 }
 
 // prepareGoClient creates one Go client per node, as an application would.
 func prepareGoClient(c *client, _ options, _ int) error {
-	c.shared.once.Do(func() { c.shared.lock, c.shared.err = newLockFunc(c.addr) })
-	return c.shared.err
+	c.sharedConns.once.Do(func() { c.sharedConns.lock, c.sharedConns.err = newLockFunc(c.addr) })
+	return c.sharedConns.err
 }
 
 func newLockFunc(addr string) (func(string) (func() error, error), error) {
@@ -86,7 +86,7 @@ func newLockFunc(addr string) (func(string) (func() error, error), error) {
 // releases it if the program dies.
 func tryLock(c *client) (time.Duration, error) {
 	start := time.Now()
-	release, err := c.shared.lock(fmt.Sprintf("own-%d", c.number))
+	release, err := c.sharedConns.lock(fmt.Sprintf("own-%d", c.number))
 	if err != nil {
 		return 0, &responseError{op: err.Error()}
 	}
@@ -102,13 +102,13 @@ type responseError struct {
 
 func (u *responseError) Error() string { return fmt.Sprintf("%s: %d %.200s", u.op, u.status, u.body) }
 
-func (c *client) expect(what, method, path, form string, want int) error {
+func (c *client) doExpectingStatus(what, method, path, form string, want int) error {
 	status, err := c.do(method, path, form)
 	if err != nil {
 		return err
 	}
 	if status != want {
-		return &responseError{what, status, string(c.body)}
+		return &responseError{what, status, string(c.responseBody)}
 	}
 	return nil
 }
@@ -118,38 +118,38 @@ func (c *client) expect(what, method, path, form string, want int) error {
 func acquireRelease(c *client) (time.Duration, error) {
 	path := fmt.Sprintf("/v1/locks/own-%d", c.number)
 	start := time.Now()
-	if err := c.expect("acquire", http.MethodPost, path, "ttl=30s", http.StatusCreated); err != nil {
+	if err := c.doExpectingStatus("acquire", http.MethodPost, path, "ttl=30s", http.StatusCreated); err != nil {
 		return 0, err
 	}
 	took := time.Since(start)
-	return took, c.expect("release", http.MethodDelete, path, "lease="+c.field("lease"), http.StatusOK)
+	return took, c.doExpectingStatus("release", http.MethodDelete, path, "lease="+c.responseField("lease"), http.StatusOK)
 }
 
-// acquireShare acquires this client's share of the o.leases locks.
-func acquireShare(c *client, o options, clients int) error {
+// acquireAssignedLocks acquires this client's share of the o.leases locks.
+func acquireAssignedLocks(c *client, o options, clients int) error {
 	for i := c.number; i < o.leases; i += clients {
 		name := fmt.Sprintf("held-%d", i)
-		if err := c.expect("acquire", http.MethodPost, "/v1/locks/"+name, "ttl=1h", http.StatusCreated); err != nil {
+		if err := c.doExpectingStatus("acquire", http.MethodPost, "/v1/locks/"+name, "ttl=1h", http.StatusCreated); err != nil {
 			return err
 		}
-		c.names, c.leases = append(c.names, name), append(c.leases, c.field("lease"))
+		c.heldLockNames, c.leases = append(c.heldLockNames, name), append(c.leases, c.responseField("lease"))
 	}
 	return nil
 }
 
 func renew(c *client) (time.Duration, error) {
-	i := c.next % len(c.names)
+	i := c.next % len(c.heldLockNames)
 	c.next++
 	start := time.Now()
-	err := c.expect("renew", http.MethodPut, "/v1/locks/"+c.names[i], "lease="+c.leases[i], http.StatusOK)
+	err := c.doExpectingStatus("renew", http.MethodPut, "/v1/locks/"+c.heldLockNames[i], "lease="+c.leases[i], http.StatusOK)
 	return time.Since(start), err
 }
 
 func read(c *client) (time.Duration, error) {
-	i := c.next % len(c.names)
+	i := c.next % len(c.heldLockNames)
 	c.next++
 	start := time.Now()
-	err := c.expect("read", http.MethodGet, "/v1/locks/"+c.names[i], "", http.StatusOK)
+	err := c.doExpectingStatus("read", http.MethodGet, "/v1/locks/"+c.heldLockNames[i], "", http.StatusOK)
 	return time.Since(start), err
 }
 
@@ -157,18 +157,18 @@ func read(c *client) (time.Duration, error) {
 // result is the throughput: every grant is a handoff, so the mean time between grants is the handoff latency.
 func acquireContended(c *client) (time.Duration, error) {
 	start := time.Now()
-	if err := c.expect("acquire", http.MethodPost, "/v1/locks/contended", "ttl=30s&wait=60s",
+	if err := c.doExpectingStatus("acquire", http.MethodPost, "/v1/locks/contended", "ttl=30s&wait=60s",
 		http.StatusCreated); err != nil {
 		return 0, err
 	}
 	took := time.Since(start)
-	return took, c.expect("release", http.MethodDelete, "/v1/locks/contended", "lease="+c.field("lease"), http.StatusOK)
+	return took, c.doExpectingStatus("release", http.MethodDelete, "/v1/locks/contended", "lease="+c.responseField("lease"), http.StatusOK)
 }
 
 // releaseAll releases the locks that the workload's prepare function acquired.
 func releaseAll(c *client) error {
-	for i, name := range c.names {
-		if err := c.expect("release", http.MethodDelete, "/v1/locks/"+name, "lease="+c.leases[i], http.StatusOK); err != nil {
+	for i, name := range c.heldLockNames {
+		if err := c.doExpectingStatus("release", http.MethodDelete, "/v1/locks/"+name, "lease="+c.leases[i], http.StatusOK); err != nil {
 			return err
 		}
 	}

@@ -68,9 +68,9 @@ func isLoopback(host string) bool {
 	return err == nil && addr.Unmap().IsLoopback()
 }
 
-// isLocalAddr reports whether addr is assigned to this machine, by trying to listen on it. If listening fails for
+// isAssignedToMachine reports whether addr is assigned to this machine, by trying to listen on it. If listening fails for
 // an unrelated reason, it returns true.
-func isLocalAddr(addr netip.Addr) bool {
+func isAssignedToMachine(addr netip.Addr) bool {
 	l, err := net.ListenTCP("tcp", net.TCPAddrFromAddrPort(netip.AddrPortFrom(addr, 0)))
 	if err == nil {
 		l.Close()

@@ -48,7 +48,7 @@ type App struct {
 	Serve func(ctx context.Context, cfg config.Serve, log *slog.Logger) error
 	// Recover turns the data directory of a stopped node into a single-node cluster. It first calls confirm with
 	// a description of the directory's contents, and aborts if confirm returns an error.
-	Recover func(dir, version string, confirm func(raftnode.RecoverySource) error) (raftnode.RecoveryResult, error)
+	Recover func(dir, version string, confirm func(raftnode.RecoverySourceDir) error) (raftnode.RecoveryResult, error)
 }
 
 // invocation holds the state of one run of the program.
@@ -64,7 +64,7 @@ type invocation struct {
 	exit            func(code int)    // exits the process immediately
 	flagOrigins     map[string]string // by flag: the variable or file:line that set it; "" for the command line
 	childArgs       []string          // the arguments after --; nil if there is no --
-	warnings        []string          // not yet printed
+	pendingWarnings []string          // not yet printed
 	serverURL       string            // URL of the sidecar, for messages
 }
 
@@ -88,7 +88,7 @@ func Main(args, env []string, stdout, stderr io.Writer, app App) int {
 	defer stopDelivery()
 	return runCommandLine(args, &invocation{
 		app: app, env: newEnvironment(env), stdin: os.Stdin,
-		host: hostEnv{hostname: os.Hostname, outgoingAddr: outgoingAddr, isLocalAddr: isLocalAddr, isTerminal: isTerminal,
+		host: hostEnv{hostname: os.Hostname, outgoingAddr: outgoingAddr, isLocalAddr: isAssignedToMachine, isTerminal: isTerminal,
 			timeZone: time.Local, timeZoneFile: "/etc/localtime"},
 		stdout: stdout, stderr: stderr, shutdownSignals: signals, exit: os.Exit,
 	})
@@ -102,9 +102,9 @@ func runCommandLine(args []string, c *invocation) int {
 	}
 	root := newRootCommand(c)
 	root.SetArgs(append([]string{}, args...)) // given nil, cobra would use os.Args
-	c.warnings = unknownEnvVarWarnings(root, c.env)
+	c.pendingWarnings = unknownEnvVarWarnings(root, c.env)
 	command, err := root.ExecuteC()
-	err = cmp.Or(err, c.out.err)
+	err = cmp.Or(err, c.out.firstWriteErr)
 	if err != nil && c.commandPath == "" { // no command was started
 		err = usageError(err.Error())
 	}
@@ -152,7 +152,7 @@ func newRootCommand(c *invocation) *cobra.Command {
 	add(&devCommand{}, "dev", "Run a local cluster for development", "")
 	add(&runCommand{}, "run NAME… [flags] -- CMD…", "Hold a lock while a command runs", runHelp)
 	add(&electCommand{}, "elect NAME [flags] [-- CMD…]", "Campaign in an election; run a command while leading", electHelp)
-	add(&leaderCommand{}, "leader NAME", "Print the leader of an election", leaderHelp)
+	add(&electionLeaderCommand{}, "leader NAME", "Print the leader of an election", leaderHelp)
 	add(&electorCommand{}, "kubernetes-elector", "Replace the retired Kubernetes leader-elector sidecar", electorHelp)
 	add(&listCommand{kind: client.KindLock}, "locks", "List locks with their holders and waiter counts", "")
 	add(&listCommand{kind: client.KindElection}, "elections", "List elections with their leaders and candidate counts", "")
@@ -164,7 +164,7 @@ func newRootCommand(c *invocation) *cobra.Command {
 	root.AddCommand(jobs, value)
 	add(&watchCommand{}, "watch", "Stream lock and election events", "")
 	add(&releaseCommand{}, "release [NAME]", "Force-release one or more locks", "")
-	add(&transferLeaderCommand{}, "transfer-leader NAME", "Transfer an election's leadership to the next candidate", transferLeaderHelp)
+	add(&transferElectionLeaderCommand{}, "transfer-leader NAME", "Transfer an election's leadership to the next candidate", transferLeaderHelp)
 	add(&doctorCommand{}, "doctor", "Diagnose why a sidecar cannot start or join", doctorHelp)
 	add(&statusCommand{}, "status", "Show cluster status and health", "")
 	add(&membersCommand{}, "members", "List cluster members with their IDs and roles", "")
@@ -281,10 +281,10 @@ func silentExitError(code int) error {
 
 // flushWarnings prints the pending warnings and clears them.
 func (c *invocation) flushWarnings() {
-	for _, w := range c.warnings {
+	for _, w := range c.pendingWarnings {
 		fmt.Fprintf(c.stderr, "%s: warning: %s\n", c.commandPath, w)
 	}
-	c.warnings = nil
+	c.pendingWarnings = nil
 }
 
 // Command returns the command tree, for generating manual pages and completion scripts.

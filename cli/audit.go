@@ -57,7 +57,7 @@ func (s *serveCommand) openAuditLog(c *invocation, log *slog.Logger) (close func
 		s.AuditLogger.Error("records_dropped")
 	}
 	ctx, stop := context.WithCancel(context.Background())
-	go f.monitor(ctx, lines, slog.New(slog.NewJSONHandler(f, nil)).With("node", s.Node))
+	go f.keepAlarmCurrent(ctx, lines, slog.New(slog.NewJSONHandler(f, nil)).With("node", s.Node))
 	return func() {
 		stop()
 		lines.flush()
@@ -72,15 +72,15 @@ type auditFile struct {
 	log    *slog.Logger
 	alarms *alarm.Set
 
-	out            io.Writer
-	wasLinked      bool  // out had a name when it was opened
-	hasPartialLine bool  // the file ends with a partial line
-	lastErr        error // why the last record did not reach the file at path; nil if it did
+	out               io.Writer
+	hadNameWhenOpened bool  // out had a name when it was opened
+	hasPartialLine    bool  // the file ends with a partial line
+	lastErr           error // why the last record did not reach the file at path; nil if it did
 }
 
 func (f *auditFile) setOutput(out io.Writer) {
 	f.out = out
-	f.wasLinked = !isUnlinked(f.stat())
+	f.hadNameWhenOpened = !isUnlinked(f.stat())
 }
 
 // stat describes the open file. It returns nil if the output is not a file or cannot be examined.
@@ -144,7 +144,7 @@ func (f *auditFile) Write(line []byte) (n int, err error) {
 	}
 	n, err = f.out.Write(line)
 	f.hasPartialLine = err != nil && (f.hasPartialLine || n > 0)
-	if err == nil && f.wasLinked && isUnlinked(f.stat()) {
+	if err == nil && f.hadNameWhenOpened && isUnlinked(f.stat()) {
 		err = errAuditFileDeleted
 	}
 	if err != nil {
@@ -164,9 +164,9 @@ func (f *auditFile) setError(err error) {
 		"permissions and the free space on its disk", err))
 }
 
-// monitor keeps the alarm accurate while no record completes, either because there are none or because a write is
+// keepAlarmCurrent keeps the alarm accurate while no record completes, either because there are none or because a write is
 // blocked. lines is the queue in front of f, and direct logs to f without it. It returns when ctx is done.
-func (f *auditFile) monitor(ctx context.Context, lines *asyncWriter, direct *slog.Logger) {
+func (f *auditFile) keepAlarmCurrent(ctx context.Context, lines *asyncWriter, direct *slog.Logger) {
 	for {
 		select {
 		case <-ctx.Done():
@@ -176,14 +176,14 @@ func (f *auditFile) monitor(ctx context.Context, lines *asyncWriter, direct *slo
 		stalled := time.AfterFunc(auditStallTimeout, func() {
 			f.alarms.Raise(alarm.AuditLogUnwritable, "writes to the audit log are blocked; check its disk or its reader")
 		})
-		lines.runInOrder(ctx.Done(), func() { f.retry(lines, direct) })
+		lines.runInOrder(ctx.Done(), func() { f.recheckWritable(lines, direct) })
 		stalled.Stop()
 	}
 }
 
-// retry checks whether the log is writable again after a failure. It tests the file with the record that marks the
+// recheckWritable checks whether the log is writable again after a failure. It tests the file with the record that marks the
 // gap, which bypasses the queue so that a failed test does not count as another dropped record.
-func (f *auditFile) retry(lines *asyncWriter, direct *slog.Logger) {
+func (f *auditFile) recheckWritable(lines *asyncWriter, direct *slog.Logger) {
 	if f.lastErr == nil {
 		f.setError(nil) // a write may have been blocked
 		return

@@ -113,14 +113,14 @@ func describeBackupContent(b *admin.Backup) string {
 // warnAboutBackup prints a warning for each way in which a backup may lack data.
 func (c *invocation) warnAboutBackup(b *admin.Backup) {
 	if b.KeyPrefixes != nil {
-		c.warnings = append(c.warnings, fmt.Sprintf("the backup is partial: its API key could read only the prefixes %s; "+
-			`a complete backup needs a key with the prefix "*"`, sanitize(strings.Join(b.KeyPrefixes, ", "))))
+		c.pendingWarnings = append(c.pendingWarnings, fmt.Sprintf("the backup is partial: its API key could read only the prefixes %s; "+
+			`a complete backup needs a key with the prefix "*"`, replaceUnprintable(strings.Join(b.KeyPrefixes, ", "))))
 	}
 	if b.Prefix != "" {
-		c.warnings = append(c.warnings, "the backup is partial: it has only the names that start with "+sanitize(b.Prefix))
+		c.pendingWarnings = append(c.pendingWarnings, "the backup is partial: it has only the names that start with "+replaceUnprintable(b.Prefix))
 	}
 	if b.Staleness != nil {
-		c.warnings = append(c.warnings, fmt.Sprintf("the backup is stale: it was read without a quorum, and may lack "+
+		c.pendingWarnings = append(c.pendingWarnings, fmt.Sprintf("the backup is stale: it was read without a quorum, and may lack "+
 			"the changes of the last %s before it was taken", formatDuration(b.Staleness.Duration())))
 	}
 	c.flushWarnings()

@@ -90,8 +90,8 @@ type childProcess struct {
 	cmd  *exec.Cmd
 	pgid int // process group ID, equal to the command's PID
 	// exited receives one value when the command itself exits. Its descendants may still be running.
-	exited      chan exitStatus
-	stopSignals chan syscall.Signal // signaled each time job control stops the command
+	exited            chan exitStatus
+	suspendedBySignal chan syscall.Signal // signaled each time job control stops the command
 
 	sendSignal   func(pid int, s syscall.Signal) error // syscall.Kill, except in tests
 	signalDenied bool                                  // signaling the command or a descendant failed with EPERM
@@ -135,7 +135,7 @@ func (p resolvedCommand) withSystemdPIDs(env []string) resolvedCommand {
 // startProcess starts p, along with a goroutine that waits for it and sends its exit status on the exited
 // channel.
 func startProcess(p resolvedCommand, env []string, c *invocation) (*childProcess, error) {
-	ch := &childProcess{exited: make(chan exitStatus, 1), stopSignals: make(chan syscall.Signal, 1)}
+	ch := &childProcess{exited: make(chan exitStatus, 1), suspendedBySignal: make(chan syscall.Signal, 1)}
 	ch.initProcessTracking()
 	ch.cmd = &exec.Cmd{Path: p.path, Args: p.args, Env: env, Stdout: c.stdout, Stderr: c.stderr,
 		SysProcAttr: childSysProcAttr()}

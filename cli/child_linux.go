@@ -20,14 +20,14 @@ import (
 func waitPIDArgument(*childProcess) int { return -1 }
 
 // adoptOrphans makes this process a subreaper: a descendant whose parent exits becomes a child of this process
-// instead of init. That lets escapedPIDs find all of the command's processes. If the kernel rejects the request,
-// escapedPIDs finds only the processes whose parent is still running.
+// instead of init. That lets pidsOutsideGroup find all of the command's processes. If the kernel rejects the request,
+// pidsOutsideGroup finds only the processes whose parent is still running.
 func adoptOrphans() { _ = unix.Prctl(unix.PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0) }
 
-// escapedPIDs returns the running descendants of the command that have left its process group. A signal to the group
+// pidsOutsideGroup returns the running descendants of the command that have left its process group. A signal to the group
 // does not reach them. timeout(1) and shells with set -m create such processes. Processes that have started their own
 // session (setsid) are excluded, because they detached deliberately.
-func (ch *childProcess) escapedPIDs() []int {
+func (ch *childProcess) pidsOutsideGroup() []int {
 	session, err := unix.Getsid(0)
 	if err != nil {
 		return nil
@@ -46,7 +46,7 @@ func (ch *childProcess) escapedPIDs() []int {
 //
 // Two kinds of process descend from this process without descending from the command. One is an orphan of the command
 // that this process has adopted. The other is an unrelated child that a container's entry point started before it
-// execed sidelock. inheritedGrantEnv tells them apart.
+// execed sidelock. processInheritedGrantEnv tells them apart.
 func (ch *childProcess) isSelfOrDescendant(pid int, procs map[int]procInfo) bool {
 	for range procs { // bounded, because reused PIDs can form a cycle
 		switch parent := procs[pid].parentPID; {
@@ -55,7 +55,7 @@ func (ch *childProcess) isSelfOrDescendant(pid int, procs map[int]procInfo) bool
 		case parent == 0:
 			return false
 		case parent == os.Getpid():
-			return ch.inheritedGrantEnv(pid)
+			return ch.processInheritedGrantEnv(pid)
 		default:
 			pid = parent
 		}
@@ -63,23 +63,23 @@ func (ch *childProcess) isSelfOrDescendant(pid int, procs map[int]procInfo) bool
 	return false
 }
 
-// inheritedGrantEnv reports whether the process was started with the same value of [heldGrantsEnvVar] as the command. The value
+// processInheritedGrantEnv reports whether the process was started with the same value of [heldGrantsEnvVar] as the command. The value
 // includes the grant's fencing token, so a process that has it must have inherited it from the command.
-func (ch *childProcess) inheritedGrantEnv(pid int) bool {
+func (ch *childProcess) processInheritedGrantEnv(pid int) bool {
 	environ, err := os.ReadFile(fmt.Sprintf("/proc/%d/environ", pid))
 	return err == nil && slices.ContainsFunc(ch.cmd.Env, func(pair string) bool {
 		return strings.HasPrefix(pair, heldGrantsEnvVar+"=") && bytes.Contains(environ, []byte(pair))
 	})
 }
 
-// escapedProcessesExited reports whether escapedPIDs finds no process, and reaps any zombies that the command left behind. It
+// escapedProcessesExited reports whether pidsOutsideGroup finds no process, and reaps any zombies that the command left behind. It
 // must be called only after the command has exited, when ch.wait is no longer running.
 func (ch *childProcess) escapedProcessesExited() bool {
 	if unix.Waitid(unix.P_ALL, 0, nil, unix.WEXITED|unix.WNOHANG|unix.WNOWAIT, nil) == unix.ECHILD {
 		return true // no children at all, the usual case
 	}
 	for range 2 { // scan twice, as in groupHasOnlyZombies
-		if len(ch.escapedPIDs()) > 0 {
+		if len(ch.pidsOutsideGroup()) > 0 {
 			return false
 		}
 	}

@@ -11,7 +11,7 @@ func waitPIDArgument(ch *childProcess) int { return ch.pgid }
 
 func adoptOrphans() {}
 
-func (*childProcess) escapedPIDs() []int { return nil }
+func (*childProcess) pidsOutsideGroup() []int { return nil }
 
 func (*childProcess) escapedProcessesExited() bool { return true }
 

@@ -22,7 +22,7 @@ func (ch *childProcess) initProcessTracking() {
 }
 
 // wait waits for the command to exit and returns its status. Each time a signal suspends the command in the
-// meantime, wait sends that signal on [childProcess.stopSignals]. It calls wait4 directly because os/exec cannot
+// meantime, wait sends that signal on [childProcess.suspendedBySignal]. It calls wait4 directly because os/exec cannot
 // report suspensions.
 func (ch *childProcess) wait() exitStatus {
 	for {
@@ -35,7 +35,7 @@ func (ch *childProcess) wait() exitStatus {
 		case pid != ch.pgid: // an adopted orphan
 		case status.Stopped():
 			select {
-			case ch.stopSignals <- status.StopSignal():
+			case ch.suspendedBySignal <- status.StopSignal():
 			default: // already reported
 			}
 		case status.Signaled():
@@ -63,7 +63,7 @@ func (ch *childProcess) signalGroup(s syscall.Signal) {
 // signalAll signals the process group and every process that has escaped from it.
 func (ch *childProcess) signalAll(s syscall.Signal) {
 	ch.signalGroup(s)
-	for _, pid := range ch.escapedPIDs() {
+	for _, pid := range ch.pidsOutsideGroup() {
 		ch.recordSignalError(ch.sendSignal(pid, s))
 	}
 }
@@ -97,7 +97,7 @@ func (ch *childProcess) allExited() bool {
 
 // describeRemainingProcesses lists the command's remaining processes.
 func (ch *childProcess) describeRemainingProcesses() string {
-	if escaped := ch.escapedPIDs(); len(escaped) > 0 {
+	if escaped := ch.pidsOutsideGroup(); len(escaped) > 0 {
 		return fmt.Sprintf("process group %d and processes %v", ch.pgid, escaped)
 	}
 	return fmt.Sprintf("process group %d", ch.pgid)

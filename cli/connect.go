@@ -77,7 +77,7 @@ func (s *clientFlags) newClient(c *invocation, options ...client.Option) (*clien
 		options = append(options, client.WithCA(pem))
 	}
 	if u, err := url.Parse(s.serverURL()); err == nil && u.Scheme == "http" && !isLoopback(u.Hostname()) && s.hasAPIKey(c) {
-		c.warnings = append(c.warnings, fmt.Sprintf(
+		c.pendingWarnings = append(c.pendingWarnings, fmt.Sprintf(
 			"the API key is sent to %s in plain text: use https://, or a sidecar on this machine", u.Host))
 		c.flushWarnings()
 	}
@@ -146,7 +146,7 @@ func (r *queryFlags) newQueryClient(ctx context.Context, c *invocation) (*admin.
 func (c *invocation) warnIfStale(cluster *api.Cluster) {
 	if cluster.Health.State == stateUnavailable {
 		c.out.printLine("\nshowing the sidecar's last known state because the cluster is unavailable: %s; "+
-			"run `sidelock status` for details", sanitize(cluster.Health.Message))
+			"run `sidelock status` for details", replaceUnprintable(cluster.Health.Message))
 	}
 }
 

@@ -53,7 +53,7 @@ func (d *devCommand) Run(c *invocation) error {
 	if err != nil {
 		return err
 	}
-	g := &devCluster{devCommand: *d, listenOnAllInterfaces: inContainerNetwork(), env: devEnv(c.env), stdout: c.stdout, stderr: c.stderr}
+	g := &devCluster{devCommand: *d, listenOnAllInterfaces: inContainerNetwork(), env: withoutSidecarEnvVars(c.env), stdout: c.stdout, stderr: c.stderr}
 	for i, p := range ports {
 		g.nodes = append(g.nodes, &devNode{name: "n" + strconv.Itoa(i+1), ports: p})
 	}
@@ -69,8 +69,8 @@ func (d *devCommand) Run(c *invocation) error {
 	return g.run(ctx)
 }
 
-// devEnv returns env without the variables that configure a sidecar.
-func devEnv(env environment) []string {
+// withoutSidecarEnvVars returns env without the variables that configure a sidecar.
+func withoutSidecarEnvVars(env environment) []string {
 	var out []string
 	for name, value := range env {
 		if !strings.HasPrefix(name, envPrefix) {
@@ -124,7 +124,7 @@ func (g *devCluster) awaitBootstrap(ctx context.Context) (*api.Cluster, error) {
 			return nil, fmt.Errorf("%s is not ready after %s: %w", n, devReadyTimeout, err)
 		}
 	}
-	return awaitLeader(ctx, g.nodes[0].ports.url(), "")
+	return awaitNewRaftLeader(ctx, g.nodes[0].ports.url(), "")
 }
 
 // serveArgs returns the command line of a node.
@@ -173,8 +173,8 @@ func awaitReady(ctx context.Context, url string) error {
 	})
 }
 
-// awaitLeader waits until the node at url knows a Raft leader other than oldLeader.
-func awaitLeader(ctx context.Context, url, oldLeader string) (view *api.Cluster, err error) {
+// awaitNewRaftLeader waits until the node at url knows a Raft leader other than oldLeader.
+func awaitNewRaftLeader(ctx context.Context, url, oldLeader string) (view *api.Cluster, err error) {
 	err = pollNode(ctx, url, func(node *admin.Admin) error {
 		var err error
 		if view, err = node.Cluster(ctx); err == nil && (view.RaftLeader == nil || view.RaftLeader.Name == oldLeader) {

@@ -102,7 +102,7 @@ func (g *devCluster) reportNodeExit(ctx context.Context, n *devNode, err error) 
 		fmt.Fprintln(g.stdout, "Quorum lost: requests are rejected until it is restored.")
 		return
 	}
-	if view, err := awaitLeader(ctx, running[0].ports.url(), n.name); err == nil {
+	if view, err := awaitNewRaftLeader(ctx, running[0].ports.url(), n.name); err == nil {
 		fmt.Fprintf(g.stdout, "%s is Raft leader.\n", view.RaftLeader.Name)
 	}
 }

@@ -286,7 +286,7 @@ func TestAwaitLeader_IgnoresOldLeader(t *testing.T) {
 	defer server.Close()
 	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	defer cancel()
-	view, err := awaitLeader(ctx, server.URL, "n1")
+	view, err := awaitNewRaftLeader(ctx, server.URL, "n1")
 	if err != nil || view.RaftLeader.Name != "n3" || describeRole(view, "n3") != "Raft leader" ||
 		describeRole(view, "n9") != "not in the cluster" {
 		t.Errorf("%+v, %v", view, err)

@@ -63,5 +63,5 @@ func printFinding(p *printer, f doctor.Finding) {
 		text += ". To fix: " + f.Advice
 	}
 	// Errors from libraries may span several lines.
-	p.printLine("%-4s  %-15s  %s", f.Severity, f.Check, sanitize(strings.Join(strings.Fields(text), " ")))
+	p.printLine("%-4s  %-15s  %s", f.Severity, f.Check, replaceUnprintable(strings.Join(strings.Fields(text), " ")))
 }

@@ -122,7 +122,7 @@ func (e *electCommand) leadWithoutCommand(h *holdRunner, leadership grant) (done
 func (e *electCommand) printLeadershipChange(c *invocation, event string, leadership grant, reason string) error {
 	now := time.Now()
 	line := fmt.Sprintf("%s  %-8s  %s  token %d  %s", c.formatTime(now, now), event, e.Name, leadership.Token(),
-		sanitize(reason))
+		replaceUnprintable(reason))
 	_, err := fmt.Fprintln(c.stdout, strings.TrimSpace(line))
 	return err
 }

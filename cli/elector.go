@@ -70,7 +70,7 @@ func (e *electorCommand) electionName() string { return e.ElectionNamespace + ".
 // serveLeaderName serves the leader's name to applications until ctx is done, and then resigns.
 func (e *electorCommand) serveLeaderName(ctx context.Context, cand *candidate.Candidate, l net.Listener, m *progressReporter) error {
 	responseTimeout := min(maxElectorResponseTimeout, e.TTL/20)
-	a := &leaderNameHandler{lookupLeader: cand.Leader, timeout: responseTimeout, minLeaderValidity: e.PollInterval + responseTimeout}
+	a := &leaderNameHandler{lookupLeader: cand.Leader, timeout: responseTimeout, minRemainingLeadership: e.PollInterval + responseTimeout}
 	log := newLogger(m.out, slog.LevelWarn.String(), LogFormatText)
 	server := httpapi.NewServer(a, log, admission.NewConnLimiter(httpapi.MaxOpsConnections, log))
 	server.WriteTimeout = electorWriteTimeout // responses are small; only a client that is not reading takes longer
@@ -80,7 +80,7 @@ func (e *electorCommand) serveLeaderName(ctx context.Context, cand *candidate.Ca
 		go func() { _ = server.Serve(l) }() // returns on Close
 	}
 	<-ctx.Done()
-	return resignWithNotice(cand, a.minLeaderValidity)
+	return resignAndAwaitNotice(cand, a.minRemainingLeadership)
 }
 
 // validate returns an error if a flag is out of range. It fills in the defaults of --id and --poll.
@@ -105,7 +105,7 @@ func (e *electorCommand) validate(c *invocation) error {
 		}
 		e.ID = host
 	}
-	if len(e.ID) > lease.MaxOwnerLen || e.ID != sanitize(e.ID) {
+	if len(e.ID) > lease.MaxOwnerLen || e.ID != replaceUnprintable(e.ID) {
 		return c.flagError("id", "must be at most %d bytes of printable characters", lease.MaxOwnerLen)
 	}
 	return nil
@@ -127,9 +127,9 @@ func (e *electorCommand) listen(c *invocation) (net.Listener, error) {
 	return l, nil
 }
 
-// resignWithNotice withdraws the candidate from the election and blocks until the notice period has passed. The elector
+// resignAndAwaitNotice withdraws the candidate from the election and blocks until the notice period has passed. The elector
 // keeps serving during that period, so every application polls once more and learns that there is no leader.
-func resignWithNotice(cand *candidate.Candidate, notice time.Duration) error {
+func resignAndAwaitNotice(cand *candidate.Candidate, notice time.Duration) error {
 	ctx, cancel := context.WithTimeout(context.Background(), notice+releaseTimeout)
 	defer cancel()
 	noticeTimer := time.NewTimer(notice)
@@ -151,15 +151,15 @@ func resignWithNotice(cand *candidate.Candidate, notice time.Duration) error {
 type leaderNameHandler struct {
 	// lookupLeader returns the name of the leader. It returns "" if the leadership might end within the duration
 	// validity.
-	lookupLeader      func(ctx context.Context, validity time.Duration) string
-	timeout           time.Duration // maximum time to serve a request
-	minLeaderValidity time.Duration // how long the reported leader must remain the leader
+	lookupLeader           func(ctx context.Context, validity time.Duration) string
+	timeout                time.Duration // maximum time to serve a request
+	minRemainingLeadership time.Duration // how long the reported leader must remain the leader
 }
 
 func (a *leaderNameHandler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	ctx, cancel := context.WithTimeout(r.Context(), a.timeout)
 	defer cancel()
-	leader := a.lookupLeader(ctx, a.minLeaderValidity)
+	leader := a.lookupLeader(ctx, a.minRemainingLeadership)
 	if r.URL.Path == "/health" {
 		if leader == "" {
 			w.WriteHeader(http.StatusInternalServerError)

@@ -20,12 +20,12 @@ const (
 	holderLookupTimeout = time.Second
 	// releaseTimeout bounds the release of a grant that is still held.
 	releaseTimeout = 10 * time.Second
-	// shortReleaseTimeout replaces releaseTimeout if the grant is already lost or the user has interrupted the program.
+	// lostOrInterruptedReleaseTimeout replaces releaseTimeout if the grant is already lost or the user has interrupted the program.
 	// A long wait is not worthwhile in those cases.
-	shortReleaseTimeout = time.Second
-	// stopReleaseTimeout bounds the release after SIGINT or SIGTERM has stopped the command. Whoever sent the signal
+	lostOrInterruptedReleaseTimeout = time.Second
+	// releaseAfterSignalTimeout bounds the release after SIGINT or SIGTERM has stopped the command. Whoever sent the signal
 	// is waiting for this process to exit, and the sidecar may have been stopped already.
-	stopReleaseTimeout = 3 * time.Second
+	releaseAfterSignalTimeout = 3 * time.Second
 	// roundResultTimeout is how long `run` keeps trying to release the lock of a scheduled job and report the job's
 	// exit code. It matches the client's own retry limit.
 	roundResultTimeout = time.Hour
@@ -46,7 +46,7 @@ func killSafetyMargin(ttl time.Duration) time.Duration { return max(50*time.Mill
 
 // validate returns an error if a flag is out of range, and fills in the defaults that depend on other flags.
 func (f *holdFlags) validate(c *invocation) error {
-	if len(f.Owner) > lease.MaxOwnerLen || f.Owner != sanitize(f.Owner) {
+	if len(f.Owner) > lease.MaxOwnerLen || f.Owner != replaceUnprintable(f.Owner) {
 		return c.flagError("owner", "must be at most %d bytes of printable characters", lease.MaxOwnerLen)
 	}
 	if err := validateRange(c, "ttl", f.TTL, lease.MinTTL, lease.MaxTTL); err != nil {
@@ -70,7 +70,7 @@ type holdRunner struct {
 	options        client.LockOptions // for a single lock; see also leaseOptions
 	command        resolvedCommand    // zero if there is no command
 	killAfter      time.Duration
-	timeout        time.Duration // how long the command may run; 0 means no limit
+	commandTimeout time.Duration // how long the command may run; 0 means no limit
 	onLostCommand  string
 	clientFlags    clientFlags
 	client         *client.Client
@@ -188,12 +188,12 @@ func (h *holdRunner) reportQueuePosition(ctx context.Context, position int) {
 		text += ", " + holder
 	}
 	if ctx.Err() == nil {
-		h.progress.print("%s", sanitize(text))
+		h.progress.print("%s", replaceUnprintable(text))
 	}
 }
 
-// dequeueDelay is the time allowed for the client to notify the sidecar that it is leaving the queue.
-const dequeueDelay = 100 * time.Millisecond
+// leaveQueueGracePeriod is the time allowed for the client to notify the sidecar that it is leaving the queue.
+const leaveQueueGracePeriod = 100 * time.Millisecond
 
 // errSuspended interrupts a wait when job control suspends the program.
 var errSuspended = errors.New("suspended")
@@ -213,7 +213,7 @@ func (h *holdRunner) acquire(request func(context.Context) (grant, error)) (gran
 			}
 			return g, err
 		}
-		time.Sleep(dequeueDelay) // a suspended process cannot send anything
+		time.Sleep(leaveQueueGracePeriod) // a suspended process cannot send anything
 		suspendOwnProcessGroup()
 	}
 }
@@ -265,7 +265,7 @@ func (h *holdRunner) acquireOnce(request func(context.Context) (grant, error)) (
 
 // runAndRelease runs the command under a grant, and then releases the grant.
 func (h *holdRunner) runAndRelease(held grant) (runResult, error) {
-	g := supervisor{invocation: h.invocation, grant: held, killAfter: h.killAfter, timeout: h.timeout,
+	g := supervisor{invocation: h.invocation, grant: held, killAfter: h.killAfter, commandTimeout: h.commandTimeout,
 		killSafetyMargin: killSafetyMargin(h.options.TTL), printf: h.progress.print,
 		onLost: onLostHook{command: h.onLostCommand, env: h.onLostEnv(held.Token()), output: h.invocation.stderr,
 			printf: h.progress.print}}
@@ -276,17 +276,17 @@ func (h *holdRunner) runAndRelease(held grant) (runResult, error) {
 		v.status.code = ExitFailed
 	}
 	if v.onLostFailed {
-		h.abandon(held)
+		h.letGrantExpire(held)
 	} else {
 		h.release(held, v)
 	}
 	return v, err
 }
 
-// abandon lets g expire instead of releasing it, so that work that could not be stopped has as long as possible to
+// letGrantExpire lets g expire instead of releasing it, so that work that could not be stopped has as long as possible to
 // finish before the next holder starts.
-func (h *holdRunner) abandon(g grant) {
-	ctx, cancel := context.WithTimeout(context.Background(), stopReleaseTimeout)
+func (h *holdRunner) letGrantExpire(g grant) {
+	ctx, cancel := context.WithTimeout(context.Background(), releaseAfterSignalTimeout)
 	defer cancel()
 	switch err := g.Abandon(ctx); {
 	case err != nil:
@@ -318,9 +318,9 @@ func (h *holdRunner) release(g grant, v runResult) {
 		}
 	}
 	if lost != nil {
-		timeout = shortReleaseTimeout
+		timeout = lostOrInterruptedReleaseTimeout
 	} else if v.stopRequested {
-		timeout = stopReleaseTimeout
+		timeout = releaseAfterSignalTimeout
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
@@ -347,7 +347,7 @@ func (h *holdRunner) cancelOnSignal(parent context.Context) (context.Context, co
 	go func() {
 		select {
 		case <-h.invocation.shutdownSignals:
-			time.AfterFunc(shortReleaseTimeout, cancel)
+			time.AfterFunc(lostOrInterruptedReleaseTimeout, cancel)
 		case <-ctx.Done():
 		}
 	}()

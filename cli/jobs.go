@@ -130,7 +130,7 @@ func (f *forgetJobsCommand) Run(ctx context.Context, c *invocation) error {
 		return errNoSuchJob
 	}
 	c.out.printLine("forgot the rounds of %s", formatCount(forgotten, "lock"))
-	c.warnings = append(c.warnings, "these jobs may run again, even for rounds that were done")
+	c.pendingWarnings = append(c.pendingWarnings, "these jobs may run again, even for rounds that were done")
 	c.flushWarnings()
 	return nil
 }
@@ -149,7 +149,7 @@ func (f *forgetJobsCommand) dryRunError(ctx context.Context, cl *admin.Admin) er
 			continue
 		}
 		if count++; count <= maxDetailRows {
-			names += "\n  " + sanitize(job.Name)
+			names += "\n  " + replaceUnprintable(job.Name)
 		}
 	}
 	if count == 0 {

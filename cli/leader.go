@@ -5,8 +5,8 @@ import (
 	"fmt"
 )
 
-// leaderCommand implements `sidelock leader NAME`.
-type leaderCommand struct {
+// electionLeaderCommand implements `sidelock leader NAME`.
+type electionLeaderCommand struct {
 	Name string
 	queryFlags
 }
@@ -22,7 +22,7 @@ quorum. If the election has no leader, the exit code is 4.`
 
 // Run prints the leader. Unlike show, it never falls back to the sidecar's last known state, because scripts act on
 // its output.
-func (l *leaderCommand) Run(ctx context.Context, c *invocation) error {
+func (l *electionLeaderCommand) Run(ctx context.Context, c *invocation) error {
 	cl, err := l.newOneShotClient(c)
 	if err != nil {
 		return err
@@ -40,7 +40,7 @@ func (l *leaderCommand) Run(ctx context.Context, c *invocation) error {
 		return &exitError{code: ExitNoLeader, message: fmt.Sprintf("election %s has no leader", l.Name)}
 	}
 	if !l.wantsJSON() {
-		c.out.write(sanitize(leader.Owner) + "\t" + sanitize(leader.Value) + "\n")
+		c.out.write(replaceUnprintable(leader.Owner) + "\t" + replaceUnprintable(leader.Value) + "\n")
 	}
 	return nil
 }

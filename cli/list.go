@@ -72,8 +72,8 @@ func printResources(p *printer, views []*resourceView) {
 		if e.holderCount > 1 {
 			owner += fmt.Sprintf(" and %d more", e.holderCount-1)
 		}
-		if e.leaderValue != "" {
-			owner += " (" + e.leaderValue + ")"
+		if e.electionLeaderValue != "" {
+			owner += " (" + e.electionLeaderValue + ")"
 		}
 		rows = append(rows, []string{e.Name, cmp.Or(h.EndReason, e.State), owner, formatToken(h.Token),
 			formatDuration(h.HeldFor.Duration()), formatTimeLeft(h), waiting})
@@ -140,7 +140,7 @@ func (t summaryCounts) print(p *printer, noun, preposition string) {
 	keys := slices.SortedFunc(maps.Keys(t), func(a, b string) int { return cmp.Or(t[b]-t[a], strings.Compare(a, b)) })
 	for _, key := range keys[:min(len(keys), maxSummaryEntries)] {
 		named += t[key]
-		shown = append(shown, fmt.Sprintf("%d %s %s", t[key], preposition, sanitize(key)))
+		shown = append(shown, fmt.Sprintf("%d %s %s", t[key], preposition, replaceUnprintable(key)))
 	}
 	if total > named {
 		shown = append(shown, fmt.Sprintf("%d %s others", total-named, preposition))

@@ -37,7 +37,7 @@ func TestMain(m *testing.M) {
 	os.Setenv("PATH", os.Getenv("PATH")+":/usr/bin:/bin")
 	testenv.RestoreIgnoredSignals()
 	cobra.EnableCommandSorting = false // as Main does
-	testenv.SetParallel(10)
+	testenv.SetDefaultParallelism(10)
 	os.Exit(m.Run())
 }
 

@@ -36,13 +36,13 @@ func isTerminal(w io.Writer) bool {
 
 // printer writes a command's output. It records the first write error, which then fails the command.
 type printer struct {
-	w   io.Writer
-	err error
+	w             io.Writer
+	firstWriteErr error
 }
 
 func (p *printer) write(s string) {
-	if p.err == nil {
-		_, p.err = io.WriteString(p.w, s)
+	if p.firstWriteErr == nil {
+		_, p.firstWriteErr = io.WriteString(p.w, s)
 	}
 }
 
@@ -51,8 +51,8 @@ func (p *printer) printJSON(document any) {
 	encoder := json.NewEncoder(p.w)
 	encoder.SetIndent("", "  ")
 	encoder.SetEscapeHTML(false)
-	if p.err == nil {
-		p.err = encoder.Encode(document)
+	if p.firstWriteErr == nil {
+		p.firstWriteErr = encoder.Encode(document)
 	}
 }
 
@@ -68,7 +68,7 @@ func (p *printer) printTable(rows [][]string) {
 	for _, row := range rows {
 		var cells []string
 		for _, cell := range row {
-			cells = append(cells, sanitize(cmp.Or(cell, "-")))
+			cells = append(cells, replaceUnprintable(cmp.Or(cell, "-")))
 		}
 		fmt.Fprintln(columns, strings.Join(cells, "\t"))
 	}
@@ -76,9 +76,9 @@ func (p *printer) printTable(rows [][]string) {
 	p.write(text.String())
 }
 
-// sanitize replaces unprintable characters so that owners, reasons and metadata cannot inject terminal control
+// replaceUnprintable replaces unprintable characters so that owners, reasons and metadata cannot inject terminal control
 // sequences.
-func sanitize(text string) string {
+func replaceUnprintable(text string) string {
 	return strings.Map(func(r rune) rune {
 		if unicode.IsPrint(r) {
 			return r
@@ -94,8 +94,8 @@ func (c *invocation) confirm(ctx context.Context, question string, accept ...str
 	if c.stdin == nil || !c.host.isTerminal(c.stdin) {
 		return errNoTerminal
 	}
-	if c.out.write(question); c.out.err != nil {
-		return c.out.err
+	if c.out.write(question); c.out.firstWriteErr != nil {
+		return c.out.firstWriteErr
 	}
 	replies := make(chan string, 1)
 	go func() { // after a signal, this goroutine blocks until the process exits

@@ -447,7 +447,7 @@ func TestConfirm_PromptNotWritten_Fails(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer in.Close()
-	c := &invocation{stdin: in, host: hostEnv{isTerminal: func(io.Writer) bool { return true }}, out: &printer{err: io.ErrClosedPipe}}
+	c := &invocation{stdin: in, host: hostEnv{isTerminal: func(io.Writer) bool { return true }}, out: &printer{firstWriteErr: io.ErrClosedPipe}}
 	if err := c.confirm(t.Context(), "Type yes: ", "yes"); !errors.Is(err, io.ErrClosedPipe) {
 		t.Errorf("%v", err)
 	}

@@ -25,10 +25,10 @@ type progressReporter struct {
 	abortCommand   context.CancelCauseFunc // aborts the command if no sidecar is found; nil means keep waiting
 	sidecarTimeout time.Duration           // how long to wait for a sidecar's first response
 
-	mu             sync.Mutex
-	waitDeadline   string                    // time of day at which a round stops waiting; may be empty
-	lastReportedAt map[failureKind]time.Time // when each failure was last printed; cleared on success
-	sidecarReached bool                      // a sidecar has responded
+	mu               sync.Mutex
+	waitDeadlineText string                    // time of day at which a round stops waiting; may be empty
+	lastReportedAt   map[failureKind]time.Time // when each failure was last printed; cleared on success
+	sidecarReached   bool                      // a sidecar has responded
 }
 
 // failureKind classifies failed attempts, so that a repeated failure can be recognized. Comparing error messages would
@@ -53,7 +53,7 @@ func (m *progressReporter) print(format string, args ...any) {
 func (m *progressReporter) setWaitDeadline(clock string) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.waitDeadline = clock
+	m.waitDeadlineText = clock
 }
 
 // shouldReport reports whether a failure should be printed now, and if so records it as printed. The first
@@ -63,7 +63,7 @@ func (m *progressReporter) shouldReport(kind failureKind) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	last, seen := m.lastReportedAt[kind]
-	due := !seen || m.waitDeadline == "" && time.Since(last) >= failureReportInterval
+	due := !seen || m.waitDeadlineText == "" && time.Since(last) >= failureReportInterval
 	if due {
 		m.lastReportedAt[kind] = time.Now()
 	}
@@ -86,7 +86,7 @@ func (m *progressReporter) reportFailure(err error) {
 	kind := failureKind{errorCode(err), !dialFailed(err)}
 	report := m.shouldReport(kind)
 	m.mu.Lock()
-	deadline := m.waitDeadline
+	deadline := m.waitDeadlineText
 	m.sidecarReached = m.sidecarReached || kind.connected
 	absent := !m.sidecarReached && time.Since(m.start) >= m.sidecarTimeout
 	m.mu.Unlock()

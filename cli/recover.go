@@ -36,7 +36,7 @@ func (v *recoverCommand) Run(ctx context.Context, c *invocation) error {
 	if v.SkipConfirmation {
 		signal.Ignore(syscall.SIGPIPE) // a reader such as head may exit before the recovery is done
 	}
-	result, err := c.app.Recover(dir, version.Get().Version, func(s raftnode.RecoverySource) error {
+	result, err := c.app.Recover(dir, version.Get().Version, func(s raftnode.RecoverySourceDir) error {
 		c.printRecoverySource(s)
 		switch {
 		case v.ShowOnly && s.UnrecoverableErr != nil:
@@ -68,12 +68,12 @@ func (v *recoverCommand) Run(ctx context.Context, c *invocation) error {
 		"away, and start those with --cluster-state existing: they join as new members.",
 		result.ClusterID, result.OldClusterID, result.TokenFloor)
 	if v.SkipConfirmation {
-		c.out.err = nil // the recovery succeeded even if its output was not read
+		c.out.firstWriteErr = nil // the recovery succeeded even if its output was not read
 	}
 	return nil
 }
 
-func (c *invocation) printRecoverySource(s raftnode.RecoverySource) {
+func (c *invocation) printRecoverySource(s raftnode.RecoverySourceDir) {
 	written := "write time unknown"
 	if !s.LastEntryTime.IsZero() {
 		now := time.Now()
@@ -87,9 +87,9 @@ func (c *invocation) printRecoverySource(s raftnode.RecoverySource) {
 		line("", "which has replaced "+strings.Join(s.PreviousClusterIDs, ", "))
 	}
 	line("last entry", fmt.Sprintf("term %d, index %d, %s", s.LastTerm, s.LastIndex, written))
-	line("contents", fmt.Sprintf("%s, %s, %s, %s; last fencing token %d\n", formatCount(s.Counts.Leases, "lease"),
-		formatCount(s.Counts.LocksHeld, "held lock"), formatCount(s.Counts.ElectionsWithLeader, "led election"),
-		formatCount(s.Counts.Waiters, "waiter"), s.LastToken))
+	line("contents", fmt.Sprintf("%s, %s, %s, %s; last fencing token %d\n", formatCount(s.StateCounts.Leases, "lease"),
+		formatCount(s.StateCounts.LocksHeld, "held lock"), formatCount(s.StateCounts.ElectionsWithLeader, "led election"),
+		formatCount(s.StateCounts.Waiters, "waiter"), s.LastToken))
 	members := [][]string{{"MEMBER", "ROLE", "ADDRESS", "ID"}}
 	for _, m := range s.Members {
 		if m.ID == s.NodeID {

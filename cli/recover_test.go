@@ -13,13 +13,13 @@ import (
 	"github.com/sidelock/sidelock/raftnode"
 )
 
-var survivorOfThree = raftnode.RecoverySource{
+var survivorOfThree = raftnode.RecoverySourceDir{
 	Dir: "/var/lib/sidelock", NodeID: "n_me", ClusterID: "cluster-a", PreviousClusterIDs: []string{"cluster-z"}, LastTerm: 7, LastIndex: 914,
 	LastToken:     48,
 	LastEntryTime: time.Date(2026, 1, 5, 3, 12, 5, 0, time.UTC),
 	Members: []raftnode.NodeInfo{{ID: "n_me", Role: raftnode.Voter}, {ID: "n_b", Name: "web-1", Address: "10.0.0.2:5626",
 		Role: raftnode.Voter}, {ID: "n_c", Role: raftnode.NonVoter}},
-	Counts: lease.Counts{Leases: 3, LocksHeld: 1, ElectionsWithLeader: 2},
+	StateCounts: lease.Counts{Leases: 3, LocksHeld: 1, ElectionsWithLeader: 2},
 }
 
 // recoveryResult is the result of running `sidelock recover` in a test.
@@ -37,7 +37,7 @@ func recoverWith(t *testing.T, terminal bool, typed string, args ...string) *rec
 	return recoverFrom(t, survivorOfThree, terminal, typed, args...)
 }
 
-func recoverFrom(t *testing.T, s raftnode.RecoverySource, terminal bool, typed string, args ...string) *recoveryResult {
+func recoverFrom(t *testing.T, s raftnode.RecoverySourceDir, terminal bool, typed string, args ...string) *recoveryResult {
 	t.Helper()
 	var stdout, stderr bytes.Buffer
 	in, out, err := os.Pipe()
@@ -53,7 +53,7 @@ func recoverFrom(t *testing.T, s raftnode.RecoverySource, terminal bool, typed s
 	}
 	r := &recoveryResult{}
 	c := &invocation{
-		app: App{Recover: func(dir, release string, ask func(raftnode.RecoverySource) error) (raftnode.RecoveryResult, error) {
+		app: App{Recover: func(dir, release string, ask func(raftnode.RecoverySourceDir) error) (raftnode.RecoveryResult, error) {
 			r.dir, r.shown = dir, true
 			if r.err = ask(s); r.err != nil {
 				return raftnode.RecoveryResult{}, r.err

@@ -114,7 +114,7 @@ func (l *releaseCommand) selectGrants(ctx context.Context, cl *admin.Admin) (sel
 func (l *releaseCommand) dryRunError(grants []namedGrant) error {
 	text, add := fmt.Sprintf("nothing was done. This selects %s:", formatCount(len(grants), "grant")), "--message '…'"
 	for _, g := range grants[:min(len(grants), maxDetailRows)] {
-		text += "\n  " + sanitize(g.name+": "+describeHolder(client.KindLock, g.Holder))
+		text += "\n  " + replaceUnprintable(g.name+": "+describeHolder(client.KindLock, g.Holder))
 	}
 	if l.Name != "" {
 		add = fmt.Sprintf("--token %d %s", grants[0].Token, add)
@@ -132,7 +132,7 @@ func stopHolderAdvice(h api.Holder) string {
 	switch command := h.Metadata[commandMetadataKey]; {
 	case command != "":
 		return fmt.Sprintf("sidelock is terminating %s of %s; wait for it. Do not kill sidelock, or the job will "+
-			"overlap with the next one. If its machine is certainly dead", sanitize(command), sanitize(h.Owner))
+			"overlap with the next one. If its machine is certainly dead", replaceUnprintable(command), replaceUnprintable(h.Owner))
 	case process != nil && process[2] != "1": // kill has no effect on a container's PID 1
 		return fmt.Sprintf("The job may still be running: on %s, `kill -9 %s` and its child processes. If it is certainly dead",
 			process[1], process[2])

@@ -11,11 +11,11 @@ import (
 // resourceView presents a lock or an election uniformly. An election appears as a lock whose holder is the leader.
 type resourceView struct {
 	api.Lock
-	kind        client.Kind
-	leaderValue string // the leader's value
-	holderCount int    // may exceed len(Holders), because list responses omit some holders
-	waiterCount int
-	response    any // the original API response, for --output json
+	kind                client.Kind
+	electionLeaderValue string // the leader's value
+	holderCount         int    // may exceed len(Holders), because list responses omit some holders
+	waiterCount         int
+	response            any // the original API response, for --output json
 }
 
 func lockView(l api.Lock) *resourceView {
@@ -27,7 +27,7 @@ func electionView(e api.Election) *resourceView {
 	view := &resourceView{kind: client.KindElection, response: e, waiterCount: max(orZero(e.CandidateCount), len(e.Candidates)),
 		Lock: api.Lock{Name: e.Name, State: "free", Index: e.Index, Staleness: e.Staleness}}
 	if l := e.Leader; l != nil {
-		view.State, view.leaderValue, view.holderCount = "led", l.Value, 1
+		view.State, view.electionLeaderValue, view.holderCount = "led", l.Value, 1
 		view.Holders = []api.Holder{{Owner: l.Owner, Token: l.Token, HeldFor: l.HeldFor, ExpiresIn: l.ExpiresIn,
 			Metadata: l.Metadata, GrantInfo: &l.GrantInfo, EndReason: l.EndReason}}
 	}

@@ -42,7 +42,7 @@ func (r *restoreCommand) Run(ctx context.Context, c *invocation) error {
 	if err != nil {
 		return fmt.Errorf("nothing was restored: %w", err)
 	}
-	c.out.printLine("backup of cluster %s, %s\nit has %s", sanitize(backup.ClusterID),
+	c.out.printLine("backup of cluster %s, %s\nit has %s", replaceUnprintable(backup.ClusterID),
 		describeBackupAge(backup.CreatedAt, time.Now()), describeBackupContent(backup))
 	c.warnAboutBackup(backup)
 	records := slices.DeleteFunc(backup.Records, func(rec api.BackupRecord) bool { return !strings.HasPrefix(rec.Name, r.Prefix) })

@@ -102,7 +102,7 @@ func (h *holdRunner) latestRound() *api.Round {
 }
 
 // printableOwnerHost returns the host part of a host:PID owner, sanitized for printing.
-func printableOwnerHost(owner string) string { return sanitize(hostOfOwner(owner)) }
+func printableOwnerHost(owner string) string { return replaceUnprintable(hostOfOwner(owner)) }
 
 // skippedRoundError returns the result of a scheduled job that did not run because acquiring its lock failed with err.
 // If the round has already succeeded elsewhere, it returns nil, and says so only at a terminal or with --verbose,
@@ -117,7 +117,7 @@ func (r *runCommand) skippedRoundError(h *holdRunner, err error) error {
 	if code == ExitOK && interactive {
 		text += ". To run it anyway, omit --once-per"
 	}
-	text = fmt.Sprintf("%s: %s %s", r.LockNames[0], sanitize(r.round.name), text)
+	text = fmt.Sprintf("%s: %s %s", r.LockNames[0], replaceUnprintable(r.round.name), text)
 	if code == ExitOK {
 		if interactive || r.Verbose {
 			h.progress.print("%s", text)
@@ -150,12 +150,12 @@ func (r *runCommand) describeRoundOutcome(err error, latest *api.Round, clock fu
 		return "was not run on this machine", ExitFailed
 	case same && latest.State == "running" && r.NoWait:
 		return "is running on " + where, ExitLockHeld
-	case same && latest.State == "running" && r.waitFlagApplies:
+	case same && latest.State == "running" && r.waitEndsBeforeNextRound:
 		return fmt.Sprintf("is still running on %s; waited %s", where, formatDuration(r.Wait)), ExitLockHeld
 	case same && latest.State == "running":
 		return fmt.Sprintf("is still running on %s; the next round is due", where), ExitLockHeld
 	case latest.State == "running":
-		return fmt.Sprintf("was skipped: %s is still running %s", where, sanitize(latest.Name)), ExitLockHeld
+		return fmt.Sprintf("was skipped: %s is still running %s", where, replaceUnprintable(latest.Name)), ExitLockHeld
 	}
 	return "was skipped: the lock is held", ExitLockHeld
 }

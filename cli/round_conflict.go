@@ -58,7 +58,7 @@ func (r *runCommand) hasOtherSchedule(latest *api.Round) bool {
 // describeRoundConflict explains why the cluster rejected this invocation's round as a conflict. latest is the lock's
 // running or most recent round, and is empty if it could not be read.
 func (r *runCommand) describeRoundConflict(latest *api.Round, clock func(time.Time) string) string {
-	where, stored := printableOwnerHost(latest.Owner), sanitize(latest.Schedule)
+	where, stored := printableOwnerHost(latest.Owner), replaceUnprintable(latest.Schedule)
 	switch {
 	case r.Rerun && r.round.schedule == "":
 		return "was not run: the lock has had no such round; `sidelock jobs` shows its last one"

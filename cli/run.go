@@ -28,8 +28,8 @@ type runCommand struct {
 	PreviousSchedule string        `flag:"previous-schedule" placeholder:"SCHEDULE" help:"Change the job's schedule: the previous value of --once-per."`
 	holdFlags
 
-	round           scheduledRound // this invocation's round; the name is empty if there is none
-	waitFlagApplies bool           // --wait ends the wait before the next round does
+	round                   scheduledRound // this invocation's round; the name is empty if there is none
+	waitEndsBeforeNextRound bool           // --wait ends the wait before the next round does
 }
 
 const runHelp = `Hold the lock NAME while CMD runs. Several names are acquired atomically. CMD
@@ -82,7 +82,7 @@ func (r *runCommand) Run(c *invocation) error {
 	}
 	defer h.progress.out.flush()
 	maxWait := r.maxWait(now)
-	h.timeout, r.waitFlagApplies = r.Timeout, c.isFlagSet("wait") && r.Wait <= maxWait
+	h.commandTimeout, r.waitEndsBeforeNextRound = r.Timeout, c.isFlagSet("wait") && r.Wait <= maxWait
 	h.progress.sidecarTimeout = max(sidecarWaitTimeout, maxWait) // --wait 10m also waits for a sidecar that starts late
 	if !r.round.nextDueAt.IsZero() {
 		h.roundDeadline = r.round.waitDeadline(now)
@@ -169,7 +169,7 @@ func (r *runCommand) acquireError(h *holdRunner, err error) error {
 	if r.Wait > 0 {
 		text += fmt.Sprintf("; waited %s", formatDuration(r.Wait))
 	}
-	return &exitError{code: ExitLockHeld, message: sanitize(text)}
+	return &exitError{code: ExitLockHeld, message: replaceUnprintable(text)}
 }
 
 // lockLostError returns the error for a run whose lock was lost. The error includes the reason for the loss only if the

@@ -17,8 +17,8 @@ import (
 type cronSchedule struct {
 	minute, hour, day, month, weekday uint64
 	matchDayOrWeekday                 bool // matching either the day of the month or the weekday suffices
-	daysAmbiguous                     bool // schedulers disagree about matchDayOrWeekday
-	wildcard                          bool // the job follows the clock when it changes; see roundAt
+	dayMatchingAmbiguous              bool // schedulers disagree about matchDayOrWeekday
+	followsClockChanges               bool // the job follows the clock when it changes; see roundAt
 }
 
 // scheduleAliases holds the schedules that anacron and systemd have names for.
@@ -43,12 +43,12 @@ var cronFields = []struct {
 	{1, 12, strings.Split(" jan feb mar apr may jun jul aug sep oct nov dec", " ")},
 	{0, 7, strings.Split("sun mon tue wed thu fri sat", " ")}}
 
-// kubernetesSyntax matches what Kubernetes accepts and Debian's cron does not: ? for *, and a step that follows a
+// kubernetesCronPattern matches what Kubernetes accepts and Debian's cron does not: ? for *, and a step that follows a
 // single value, as in 1/6.
-var kubernetesSyntax = regexp.MustCompile(`\?|(^|[\s,])\w+/`)
+var kubernetesCronPattern = regexp.MustCompile(`\?|(^|[\s,])\w+/`)
 
 // parseSchedule parses an alias or the five fields of a crontab entry. It follows the rules of Debian's cron, or
-// those of Kubernetes if the schedule uses [kubernetesSyntax].
+// those of Kubernetes if the schedule uses [kubernetesCronPattern].
 func parseSchedule(text string) (s cronSchedule, err error) {
 	if _, err := time.ParseDuration(strings.TrimPrefix(text, "@every ")); err == nil {
 		return s, fmt.Errorf("%s is a duration, not a cron schedule, so it cannot identify a round", text)
@@ -72,14 +72,14 @@ func parseSchedule(text string) (s cronSchedule, err error) {
 	eitherInDebian := fields[2][0] != '*' && fields[4][0] != '*'
 	eitherInKubernetes := !slices.ContainsFunc(strings.Split(fields[2]+","+fields[4], ","),
 		func(part string) bool { return part == "*" || part == "*/1" })
-	if kubernetesSyntax.MatchString(text) {
-		s.matchDayOrWeekday, s.wildcard = eitherInKubernetes, true
+	if kubernetesCronPattern.MatchString(text) {
+		s.matchDayOrWeekday, s.followsClockChanges = eitherInKubernetes, true
 	} else {
 		s.matchDayOrWeekday = eitherInDebian
-		s.daysAmbiguous = eitherInDebian != eitherInKubernetes && (s.day != allDaysMask || s.weekday != allWeekdaysMask)
-		s.wildcard = fields[0][0] == '*' || fields[1][0] == '*' || s.hour == allHoursMask
+		s.dayMatchingAmbiguous = eitherInDebian != eitherInKubernetes && (s.day != allDaysMask || s.weekday != allWeekdaysMask)
+		s.followsClockChanges = fields[0][0] == '*' || fields[1][0] == '*' || s.hour == allHoursMask
 	}
-	if s.nearestMatch(time.Unix(0, 0).UTC(), time.Minute).IsZero() {
+	if s.nearestWallClockMatch(time.Unix(0, 0).UTC(), time.Minute).IsZero() {
 		return s, fmt.Errorf("%q never matches any date", text)
 	}
 	return s, nil
@@ -191,9 +191,9 @@ func (s *cronSchedule) matchesDay(t time.Time) bool {
 	return hasBit(s.month, int(t.Month())) && (day && weekday || s.matchDayOrWeekday && (day || weekday))
 }
 
-// nearestMatch searches from t for the nearest time that matches the schedule. step is one minute to search forward, or
+// nearestWallClockMatch searches from t for the nearest time that matches the schedule. step is one minute to search forward, or
 // minus one minute to search backward. It returns the zero time if there is no match within 40 years.
-func (s *cronSchedule) nearestMatch(t time.Time, step time.Duration) time.Time {
+func (s *cronSchedule) nearestWallClockMatch(t time.Time, step time.Duration) time.Time {
 	t = t.Truncate(time.Minute)
 	for range 40*366 + 2*24*60 { // a day that does not match is skipped in one step
 		switch midnight := t.Truncate(24 * time.Hour); {

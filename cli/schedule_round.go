@@ -61,11 +61,11 @@ func (s *cronSchedule) roundAt(now time.Time) scheduledRound {
 	either := *s
 	either.matchDayOrWeekday = true
 	find := (*cronSchedule).fixedTimeRoundAt
-	if s.wildcard {
+	if s.followsClockChanges {
 		find = (*cronSchedule).wildcardRoundAt
 	}
 	round := find(s, now)
-	if s.daysAmbiguous {
+	if s.dayMatchingAmbiguous {
 		if other := find(&either, now); other.dueAt.Format(time.DateOnly) == now.Format(time.DateOnly) {
 			round.name, round.dueAt = other.name, other.dueAt
 		}
@@ -80,13 +80,13 @@ func (s *cronSchedule) fixedTimeRoundAt(now time.Time) scheduledRound {
 			shown = before // the clock was set back
 		}
 	}
-	last, next := s.nearestMatch(shown, -time.Minute), s.nearestMatch(shown.Add(time.Minute), time.Minute)
+	last, next := s.nearestWallClockMatch(shown, -time.Minute), s.nearestWallClockMatch(shown.Add(time.Minute), time.Minute)
 	return scheduledRound{name: last.Format(roundNameLayout), dueAt: fromWallClock(last, now.Location()),
 		nextDueAt: fromWallClock(next, now.Location()), period: next.Sub(last)}
 }
 
 func (s *cronSchedule) wildcardRoundAt(now time.Time) scheduledRound {
-	last, next := s.nearestInstant(now, -time.Minute), s.nearestInstant(now.Add(time.Nanosecond), time.Minute)
+	last, next := s.nearestMatchingInstant(now, -time.Minute), s.nearestMatchingInstant(now.Add(time.Nanosecond), time.Minute)
 	name := last.Format(roundNameLayout)
 	switch {
 	case s.hour == allHoursMask:
@@ -97,16 +97,16 @@ func (s *cronSchedule) wildcardRoundAt(now time.Time) scheduledRound {
 	return scheduledRound{name: name, dueAt: last, nextDueAt: next, period: next.Sub(last)}
 }
 
-// nearestInstant is like nearestMatch for real time: it returns the first instant at which the clocks in the zone of
+// nearestMatchingInstant is like nearestWallClockMatch for real time: it returns the first instant at which the clocks in the zone of
 // t show a matching time. It returns the zero time if daylight saving time skips every match.
-func (s *cronSchedule) nearestInstant(t time.Time, step time.Duration) time.Time {
+func (s *cronSchedule) nearestMatchingInstant(t time.Time, step time.Duration) time.Time {
 	for range 200 { // each iteration searches one period with a constant UTC offset
 		shown := wallClock(t)
 		from := shown
 		if step > 0 {
-			from = shown.Add(time.Minute - time.Nanosecond) // nearestMatch rounds down
+			from = shown.Add(time.Minute - time.Nanosecond) // nearestWallClockMatch rounds down
 		}
-		at := t.Add(s.nearestMatch(from, step).Sub(shown))
+		at := t.Add(s.nearestWallClockMatch(from, step).Sub(shown))
 		since, until := t.ZoneBounds()
 		if !until.IsZero() && !until.After(t) { // ZoneBounds ends a leap year one day early
 			until = until.Add(24 * time.Hour)
@@ -123,7 +123,7 @@ func (s *cronSchedule) nearestInstant(t time.Time, step time.Duration) time.Time
 	return time.Time{}
 }
 
-// waitDeadline returns when an invocation stops waiting for the lock, which is shortly before the next round is
+// waitDeadlineText returns when an invocation stops waiting for the lock, which is shortly before the next round is
 // due. The invocation must have exited by then, because systemd does not start a timer's service while it is
 // still active.
 func (r *scheduledRound) waitDeadline(now time.Time) time.Time {

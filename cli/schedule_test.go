@@ -91,7 +91,7 @@ func TestSchedule_NearestMatch_AgreesWithLinearSearch(t *testing.T) {
 			for !s.matchesDay(want) || !hasBit(s.hour, want.Hour()) || !hasBit(s.minute, want.Minute()) {
 				want = want.Add(step)
 			}
-			if got := s.nearestMatch(now, step); !got.Equal(want) {
+			if got := s.nearestWallClockMatch(now, step); !got.Equal(want) {
 				t.Fatalf("%+v from %s by %s: %s, want %s", s, now, step, got, want)
 			}
 		}

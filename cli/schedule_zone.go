@@ -20,9 +20,9 @@ const (
 
 // scheduleZone is the time zone in which a schedule is evaluated.
 type scheduleZone struct {
-	location *time.Location
-	name     string // in the IANA database; empty if the zone comes from a file that does not reveal it
-	variable string // the environment variable that selected the zone, if any
+	location     *time.Location
+	name         string // in the IANA database; empty if the zone comes from a file that does not reveal it
+	sourceEnvVar string // the environment variable that selected the zone, if any
 }
 
 // scheduledRoundAt returns the round of an invocation that starts at now, given the value of --once-per. It adds
@@ -44,8 +44,8 @@ func (c *invocation) scheduledRoundAt(text string, now time.Time) (scheduledRoun
 		return scheduledRound{}, fmt.Errorf("%q only matches times that daylight saving time skips", fields)
 	}
 	round.schedule = canonicalSchedule(s, zone)
-	if s.daysAmbiguous {
-		c.warnings = append(c.warnings, fmt.Sprintf("schedulers disagree about %q: some start the job when both the day "+
+	if s.dayMatchingAmbiguous {
+		c.pendingWarnings = append(c.pendingWarnings, fmt.Sprintf("schedulers disagree about %q: some start the job when both the day "+
 			"of the month and the weekday match, others when either does. For either, write both fields without *; "+
 			"for both, set one field to * and check the date in the job", fields))
 	}
@@ -58,13 +58,13 @@ func (c *invocation) scheduledRoundAt(text string, now time.Time) (scheduledRoun
 		return round, nil //nolint:nilerr // without the machine's zone, there is nothing to compare
 	}
 	mismatch := fmt.Sprintf("this start matches %q in the machine's time zone (%s), but not in %s", fields, machine, zone)
-	if zone.variable == "" {
-		c.warnings = append(c.warnings, mismatch+"; check that CRON_TZ names the time zone that the scheduler uses")
+	if zone.sourceEnvVar == "" {
+		c.pendingWarnings = append(c.pendingWarnings, mismatch+"; check that CRON_TZ names the time zone that the scheduler uses")
 		return round, nil
 	}
 	return scheduledRound{}, fmt.Errorf("%s, which $%s selects. The scheduler seems to ignore that variable, as "+
 		"Debian's cron does, so runs would be skipped. Name the scheduler's time zone: --once-per 'CRON_TZ=%s %s'",
-		mismatch, zone.variable, machine, fields)
+		mismatch, zone.sourceEnvVar, machine, fields)
 }
 
 // cutZonePrefix splits a schedule into its CRON_TZ=ZONE or TZ=ZONE prefix, if it has one, and the rest.
@@ -88,7 +88,7 @@ func (c *invocation) chooseScheduleZone(prefix string) (scheduleZone, error) {
 			if err != nil {
 				return zone, fmt.Errorf("$%s: %w", variable, err)
 			}
-			zone.variable = variable
+			zone.sourceEnvVar = variable
 			return zone, nil
 		}
 	}

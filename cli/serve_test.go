@@ -242,7 +242,7 @@ func TestServe_AddressAssignedLate_Waits(t *testing.T) {
 
 func TestIsLocalAddr_AcceptsOnlyOwnAddresses(t *testing.T) {
 	for addr, want := range map[string]bool{"127.0.0.1": true, "192.0.2.1": false, "0.0.0.0": true} {
-		if isLocalAddr(netip.MustParseAddr(addr)) != want {
+		if isAssignedToMachine(netip.MustParseAddr(addr)) != want {
 			t.Errorf("%s: want %v", addr, want)
 		}
 	}

@@ -38,7 +38,7 @@ const (
 // validate fills in derived settings and validates the configuration. The returned error has one line for each mistake.
 // `serve` does not start if there is an error; `doctor` reports it.
 func (s *serveCommand) validate(c *invocation) error {
-	s.Warnings = c.warnings
+	s.Warnings = c.pendingWarnings
 	if !c.isFlagSet("bootstrap-expect") {
 		s.BootstrapExpect = 1
 	}
@@ -178,7 +178,7 @@ func (s *serveCommand) validateJoinAddrs(c *invocation) error {
 	if len(errs) > 0 {
 		return errors.Join(errs...)
 	}
-	if item := s.unreachableJoinEntry(); item != "" {
+	if item := s.joinEntryUnableToDialBack(); item != "" {
 		return c.flagError("peer-advertise",
 			"is %s, which %s cannot dial: set --peer-addr or --peer-advertise to an address that peers can reach",
 			s.PeerAdvertise, item)
@@ -223,10 +223,10 @@ func (s *serveCommand) validateBootstrapFlags(c *invocation, peer netip.AddrPort
 	return nil
 }
 
-// unreachableJoinEntry finds a peer that could not connect back to this node. If this node advertises a loopback
+// joinEntryUnableToDialBack finds a peer that could not connect back to this node. If this node advertises a loopback
 // address, it returns the first --join entry that is on another machine. Otherwise it returns "". Entries that
 // refer to files or SRV records are skipped, because their addresses are not known yet.
-func (s *serveCommand) unreachableJoinEntry() string {
+func (s *serveCommand) joinEntryUnableToDialBack() string {
 	host, _, err := net.SplitHostPort(s.PeerAdvertise)
 	if err != nil || !isLoopback(host) {
 		return ""

@@ -79,15 +79,15 @@ func (c *invocation) showResource(e *resourceView, cluster *api.Cluster, now tim
 		state += ": this name was never used, or is no longer remembered"
 	case len(e.Holders) > 0 && !slices.ContainsFunc(e.Holders, func(h api.Holder) bool { return h.EndReason == "" }):
 		state = "not held, but not yet available"
-	case e.leaderValue != "":
-		state += ", value " + e.leaderValue
+	case e.electionLeaderValue != "":
+		state += ", value " + e.electionLeaderValue
 	case len(e.Holders) > 0 && e.kind == client.KindLock:
 		state += ", " + formatHolderLimit(orZero(e.Limit))
 	}
 	if e.Staleness > 0 {
 		state += fmt.Sprintf(", as last seen by this sidecar %s ago", formatDuration(e.Staleness))
 	}
-	c.out.printLine("%s %s is %s", e.kind, e.Name, sanitize(state))
+	c.out.printLine("%s %s is %s", e.kind, e.Name, replaceUnprintable(state))
 	if r := e.Round; r != nil {
 		c.out.printLine("")
 		c.out.printTable([][]string{{"ROUND", "RESULT", "OWNER", "STARTED", "DURATION", "NEXT RUN"}, c.roundTableRow(r, now)})

@@ -57,16 +57,16 @@ const (
 )
 
 func printStatus(p *printer, g *api.Cluster) {
-	p.printLine("%s", sanitize(g.Health.Message))
+	p.printLine("%s", replaceUnprintable(g.Health.Message))
 	for _, cause := range g.Health.Causes {
-		p.printLine("  %s", sanitize(cause))
+		p.printLine("  %s", replaceUnprintable(cause))
 	}
 	for _, note := range g.Health.Notes {
-		p.printLine("note: %s", sanitize(note))
+		p.printLine("note: %s", replaceUnprintable(note))
 	}
 	leader := "none known"
 	if g.RaftLeader != nil {
-		leader = sanitize(memberDisplayName(*g.RaftLeader))
+		leader = replaceUnprintable(memberDisplayName(*g.RaftLeader))
 	}
 	p.printLine("")
 	p.printLine("Raft leader  %s, term %d", leader, g.Term)
@@ -76,10 +76,10 @@ func printStatus(p *printer, g *api.Cluster) {
 	}
 	p.printLine("log          committed %d, applied here %d%s", g.CommitIndex, g.AppliedIndex, lag)
 	if g.Name != nil {
-		p.printLine("name         %s", sanitize(*g.Name))
+		p.printLine("name         %s", replaceUnprintable(*g.Name))
 	}
 	if g.ID != nil {
-		p.printLine("cluster      %s", sanitize(*g.ID))
+		p.printLine("cluster      %s", replaceUnprintable(*g.ID))
 	}
 	if len(g.Members) == 0 {
 		return

@@ -55,14 +55,14 @@ type supervisor struct {
 	grant            grant
 	killAfter        time.Duration // delay between SIGTERM and SIGKILL
 	killSafetyMargin time.Duration // SIGKILL is sent at least this long before the grant's deadline
-	timeout          time.Duration // how long the command may run; 0 means no limit
+	commandTimeout   time.Duration // how long the command may run; 0 means no limit
 	onLost           onLostHook
 	printf           func(format string, args ...any)
 
 	signalsToForward   <-chan os.Signal // signals to forward, in addition to SIGINT and SIGTERM
 	jobControl         jobControl
 	stopRequested      bool          // SIGINT or SIGTERM was received
-	mayHaveQuit        bool          // SIGHUP or SIGQUIT was forwarded, which stops some commands but not others
+	forwardedHupOrQuit bool          // SIGHUP or SIGQUIT was forwarded, which stops some commands but not others
 	warnedCannotSignal bool          // the failure to signal the command has been reported
 	suspendedFor       time.Duration // how long this process was suspended, if the grant was lost meanwhile
 }
@@ -112,15 +112,15 @@ func (g *supervisor) supervise(ch *childProcess, name string) runResult {
 	ticker := time.NewTicker(superviseInterval)
 	defer ticker.Stop()
 	var timedOut <-chan time.Time
-	if g.timeout > 0 {
-		timedOut = time.After(g.timeout)
+	if g.commandTimeout > 0 {
+		timedOut = time.After(g.commandTimeout)
 	}
 	for {
 		if lost := g.lossCause(); lost != nil {
 			g.printf("%s; terminating %s", g.describeLoss(lost), name)
 			g.onLost.forgetFinishedRun()
-			g.startOnLost()
-			if !g.deadlineNear() {
+			g.startOnLostHook()
+			if !g.withinKillSafetyMargin() {
 				ch.terminate()
 			}
 			status := g.awaitExit(ch, nil, name)
@@ -130,22 +130,22 @@ func (g *supervisor) supervise(ch *childProcess, name string) runResult {
 		case <-g.grant.Context().Done():
 		case status := <-ch.exited:
 			return g.cleanUpAfterExit(ch, status, name)
-		case s := <-ch.stopSignals:
+		case s := <-ch.suspendedBySignal:
 			g.resumeOrSuspendJob(ch, s)
 		case s := <-g.invocation.shutdownSignals:
 			g.stopRequested = true
-			g.startOnLost() // without waiting for the command, which may not exit until its remote work has stopped
+			g.startOnLostHook() // without waiting for the command, which may not exit until its remote work has stopped
 			ch.signal(s)
 		case <-timedOut:
-			g.printf("%s is still running after %s (--timeout); terminating it", name, formatFlagValue(g.timeout))
+			g.printf("%s is still running after %s (--timeout); terminating it", name, formatFlagValue(g.commandTimeout))
 			g.onLost.forgetFinishedRun()
-			g.startOnLost()
+			g.startOnLostHook()
 			ch.terminate()
 			status := g.awaitExit(ch, nil, name)
 			status.code = ExitTimedOut // even if the command handled SIGTERM by exiting with 0
 			return g.cleanUpAfterExit(ch, status, name)
 		case s := <-g.signalsToForward:
-			g.mayHaveQuit = g.mayHaveQuit || s == syscall.SIGHUP || s == syscall.SIGQUIT
+			g.forwardedHupOrQuit = g.forwardedHupOrQuit || s == syscall.SIGHUP || s == syscall.SIGQUIT
 			g.forwardSignal(ch, s)
 		case <-ticker.C:
 			g.warnIfCannotSignal(ch, name)
@@ -169,25 +169,25 @@ func (g *supervisor) warnIfCannotSignal(ch *childProcess, name string) {
 // because the command may have finished its work just after the lock was lost.
 func (g *supervisor) cleanUpAfterExit(ch *childProcess, status exitStatus, name string) runResult {
 	v := runResult{status: status, commandStarted: true}
-	if status.signal != "" || g.mayHaveQuit {
-		g.startOnLost()
+	if status.signal != "" || g.forwardedHupOrQuit {
+		g.startOnLostHook()
 	}
 	if !ch.allExited() {
 		g.printf("%s exited and left processes behind; terminating them", name)
-		g.startOnLost()
+		g.startOnLostHook()
 		ch.terminate()
 		g.awaitExit(ch, &status, name)
 	}
 	if v.lossCause = g.lossCause(); v.lossCause != nil {
 		g.printf("%s, just as %s exited", g.describeLoss(v.lossCause), name)
-		g.startOnLost()
+		g.startOnLostHook()
 	}
 	return v
 }
 
-// startOnLost starts the --on-lost command, unless it has been started already. It may run until the grant's
+// startOnLostHook starts the --on-lost command, unless it has been started already. It may run until the grant's
 // current deadline or for killAfter, whichever is longer.
-func (g *supervisor) startOnLost() {
+func (g *supervisor) startOnLostHook() {
 	g.onLost.start(max(g.killAfter, g.grant.UntilDeadline()))
 }
 
@@ -206,7 +206,7 @@ func (g *supervisor) awaitExit(ch *childProcess, status *exitStatus, name string
 			return *status
 		}
 		now := time.Now()
-		if killed.IsZero() && (now.Sub(start) >= g.killAfter || g.deadlineNear()) {
+		if killed.IsZero() && (now.Sub(start) >= g.killAfter || g.withinKillSafetyMargin()) {
 			killed, reported = now, now
 		}
 		g.warnIfCannotSignal(ch, name)
@@ -227,15 +227,15 @@ func (g *supervisor) awaitExit(ch *childProcess, status *exitStatus, name string
 				ch.signal(s)
 			}
 		case <-g.signalsToForward:
-		case <-ch.stopSignals:
+		case <-ch.suspendedBySignal:
 		case <-ticker.C:
 		}
 	}
 }
 
-// deadlineNear reports whether the grant's deadline is at most the safety margin away, or has passed. There is
+// withinKillSafetyMargin reports whether the grant's deadline is at most the safety margin away, or has passed. There is
 // then no time for a graceful exit, and the command must be killed immediately.
-func (g *supervisor) deadlineNear() bool {
+func (g *supervisor) withinKillSafetyMargin() bool {
 	return g.grant.UntilDeadline() <= g.killSafetyMargin
 }
 

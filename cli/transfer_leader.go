@@ -10,8 +10,8 @@ import (
 	"github.com/sidelock/sidelock/client"
 )
 
-// transferLeaderCommand implements `sidelock transfer-leader NAME`.
-type transferLeaderCommand struct {
+// transferElectionLeaderCommand implements `sidelock transfer-leader NAME`.
+type transferElectionLeaderCommand struct {
 	Name string
 	adminFlags
 }
@@ -23,7 +23,7 @@ Like release --force, this must run on a sidecar's machine as that sidecar's
 user or root, or with an API key that has admin permission.`
 
 // Run force-releases the current leadership and waits until another candidate takes over.
-func (h *transferLeaderCommand) Run(ctx context.Context, c *invocation) error {
+func (h *transferElectionLeaderCommand) Run(ctx context.Context, c *invocation) error {
 	cl, err := h.adminClient(ctx, c)
 	if err != nil {
 		return err
@@ -35,7 +35,7 @@ func (h *transferLeaderCommand) Run(ctx context.Context, c *invocation) error {
 	case before.Leader == nil:
 		return fmt.Errorf("nothing was done: election %s has no leader", h.Name)
 	case len(before.Candidates) == 0:
-		return fmt.Errorf("nothing was done: %s is the only candidate in election %s", sanitize(before.Leader.Owner), h.Name)
+		return fmt.Errorf("nothing was done: %s is the only candidate in election %s", replaceUnprintable(before.Leader.Owner), h.Name)
 	}
 	released, err := cl.ForceRelease(ctx, client.KindElection, h.Name, before.Leader.Token,
 		"leadership was transferred to the next candidate", false)
@@ -49,24 +49,24 @@ func (h *transferLeaderCommand) Run(ctx context.Context, c *invocation) error {
 	case err != nil:
 		return err
 	}
-	timeout := released.FreeIn.Duration() + transferTimeout
+	timeout := released.FreeIn.Duration() + electionTakeoverTimeout
 	ctx, cancel := context.WithTimeoutCause(ctx, timeout, fmt.Errorf("election %s still has no leader after %s", h.Name,
 		formatDuration(timeout)))
 	defer cancel()
 	var after *api.Election
-	pollUntil(ctx, transferPollInterval, func() bool {
+	pollUntil(ctx, electionTakeoverPollInterval, func() bool {
 		after, err = cl.GetElection(ctx, h.Name)
 		return err == nil && after.Leader != nil && after.Leader.Token > released.Token
 	})
 	if ctx.Err() != nil {
 		return context.Cause(ctx)
 	}
-	c.out.printLine("election %s: %s took over from %s", h.Name, sanitize(after.Leader.Owner), sanitize(released.Owner))
+	c.out.printLine("election %s: %s took over from %s", h.Name, replaceUnprintable(after.Leader.Owner), replaceUnprintable(released.Owner))
 	return nil
 }
 
 // Timing of `sidelock transfer-leader`.
 const (
-	transferTimeout      = 5 * time.Second // for the next candidate to take over after the leader stops
-	transferPollInterval = 50 * time.Millisecond
+	electionTakeoverTimeout      = 5 * time.Second // for the next candidate to take over after the leader stops
+	electionTakeoverPollInterval = 50 * time.Millisecond
 )

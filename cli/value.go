@@ -36,9 +36,9 @@ type valueFlags struct {
 
 func (v *valueFlags) setArguments(args []string) { v.Name = args[0] }
 
-// enclosingLocks returns the names of the resources that the nearest enclosing `sidelock run` or `sidelock elect`
+// enclosingRunResourceNames returns the names of the resources that the nearest enclosing `sidelock run` or `sidelock elect`
 // holds, according to the environment.
-func (c *invocation) enclosingLocks() []string {
+func (c *invocation) enclosingRunResourceNames() []string {
 	return strings.FieldsFunc(cmp.Or(c.env[lockEnvVar], c.env[electionEnvVar]), func(r rune) bool { return r == ',' })
 }
 
@@ -93,7 +93,7 @@ func (w *valueWriteFlags) write(ctx context.Context, c *invocation, change func(
 	}
 	var err error
 	if w.Token == 0 {
-		if w.Token, err = c.enclosingToken(w.Name); err != nil {
+		if w.Token, err = c.enclosingRunFencingToken(w.Name); err != nil {
 			return err
 		}
 	}
@@ -148,10 +148,10 @@ func (w *valueWriteFlags) explainError(c *invocation, err error, unknown bool) e
 	return err
 }
 
-// enclosingToken returns the fencing token with which an enclosing command holds the lock, or 0 if there is none.
-func (c *invocation) enclosingToken(lock string) (uint64, error) {
+// enclosingRunFencingToken returns the fencing token with which an enclosing command holds the lock, or 0 if there is none.
+func (c *invocation) enclosingRunFencingToken(lock string) (uint64, error) {
 	text := ""
-	if slices.Contains(c.enclosingLocks(), lock) {
+	if slices.Contains(c.enclosingRunResourceNames(), lock) {
 		text = cmp.Or(c.env[fencingTokenEnvVar], "missing")
 	}
 	for _, held := range strings.Fields(c.env[heldGrantsEnvVar]) { // includes the outer grants

@@ -44,7 +44,7 @@ func (w *watchCommand) Run(ctx context.Context, c *invocation) error {
 		default:
 			printEvent(c.out, c.formatTime(e.At, time.Now()), e)
 		}
-		if c.out.err != nil {
+		if c.out.firstWriteErr != nil {
 			return nil
 		}
 	}
@@ -95,5 +95,5 @@ func printEvent(p *printer, at string, e admin.Event) {
 	if e.Message != "" {
 		parts = append(parts, "because: "+e.Message)
 	}
-	p.printLine("%-8s  %-14s  %-8s  %s  %s", at, sanitize(e.Event), e.Kind, sanitize(e.Name), sanitize(strings.Join(parts, ", ")))
+	p.printLine("%-8s  %-14s  %-8s  %s  %s", at, replaceUnprintable(e.Event), e.Kind, replaceUnprintable(e.Name), replaceUnprintable(strings.Join(parts, ", ")))
 }

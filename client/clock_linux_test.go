@@ -9,9 +9,9 @@ func TestLock_WallClockSetForward_StaysHeld(t *testing.T) {
 	runWithFakeSidecar(t, func(t *testing.T, s *fakeSidecar) {
 		ahead := time.Duration(0)
 		c := s.newClient()
-		c.now = func() instant {
+		c.now = func() dualClockInstant {
 			t := time.Now()
-			return instant{mono: t, boot: bootClock(t.Add(ahead))} // simulate setting only the wall clock
+			return dualClockInstant{mono: t, boot: bootClock(t.Add(ahead))} // simulate setting only the wall clock
 		}
 		l, _ := s.acquireLock(background, c, LockOptions{})
 		ahead = time.Hour

@@ -29,9 +29,9 @@ const (
 	// failoverDelayPerHold limits how often holds move between sidecars. The client fails over only if the age of the
 	// pipeline exceeds this delay multiplied by the number of its holds.
 	failoverDelayPerHold = time.Millisecond
-	// maxOverloadedSidecars is how many other remote sidecars the client tries if an overloaded one rejects its
+	// maxSidecarsTriedOnOverload is how many other remote sidecars the client tries if an overloaded one rejects its
 	// pipeline. After that, it falls back to unary mode, which uses separate HTTP requests.
-	maxOverloadedSidecars = 3
+	maxSidecarsTriedOnOverload = 3
 	// maxUnaryFallbackDuration is the longest time that the client stays in unary mode before it tries full duplex again.
 	maxUnaryFallbackDuration = time.Minute
 )
@@ -58,13 +58,13 @@ type connManager struct {
 	unaryFallbackUntil    time.Time     // use unary requests until this time
 
 	// State of the monitor goroutine.
-	keepAliveInterval     time.Duration // derived from the shortest TTL
-	deadlinesCheckedAt    instant       // when the deadlines were last checked
-	deadlineCheckInterval time.Duration // time from deadlinesCheckedAt to the next check
-	pauseEndedAt          instant       // when the process last resumed from a pause
-	pauseResyncTimeout    time.Duration // how long to wait for a response after pauseEndedAt
-	resyncingAfterPause   bool          // waiting to learn whether the sidecar renewed the leases during a pause
-	deadlineCheckDone     chan struct{} // closed after the next deadline check
+	keepAliveInterval     time.Duration    // derived from the shortest TTL
+	deadlinesCheckedAt    dualClockInstant // when the deadlines were last checked
+	deadlineCheckInterval time.Duration    // time from deadlinesCheckedAt to the next check
+	processPauseEndedAt   dualClockInstant // when the process last resumed from a pause
+	pauseResyncTimeout    time.Duration    // how long to wait for a response after processPauseEndedAt
+	resyncingAfterPause   bool             // waiting to learn whether the sidecar renewed the leases during a pause
+	deadlineCheckDone     chan struct{}    // closed after the next deadline check
 }
 
 func newConnManager(c *Client) *connManager {
@@ -111,7 +111,7 @@ func (cm *connManager) maybeOpenPipeline() {
 func (cm *connManager) isPipelineUnresponsive() bool {
 	limit := min(maxSidecarSilence, maxMissedKeepAlives*cm.keepAliveInterval)
 	// Give up on a remote sidecar sooner, because there may be another one to fail over to.
-	return cm.activePipeline.unresponsiveTime > limit || cm.client.sidecarIsRemote && cm.activePipeline.unresponsiveTime > limit/2
+	return cm.activePipeline.timeAwaitingResponse > limit || cm.client.sidecarIsRemote && cm.activePipeline.timeAwaitingResponse > limit/2
 }
 
 // failOver starts moving the holds on p to another sidecar. It is called when the current sidecar is overloaded,
@@ -132,7 +132,7 @@ func (cm *connManager) failOver(p *pipeline) {
 //
 // An unresponsive active pipeline gets a short time to recover before it is replaced. If the sidecar was merely
 // stalled, it responds on both pipelines at about the same time, and no lock has to move. The caller must hold mu.
-func (cm *connManager) maybeSwitchPipeline(now instant) {
+func (cm *connManager) maybeSwitchPipeline(now dualClockInstant) {
 	switch next := cm.pendingPipeline; {
 	case next == nil || !next.hasResponded:
 	case cm.activePipeline != nil && !cm.activePipeline.needsReplacement && !cm.isPipelineUnresponsive():
@@ -173,7 +173,7 @@ func (cm *connManager) handlePipelineClosed(p *pipeline, err error) {
 		}
 	}
 	cm.resyncingAfterPause = cm.resyncingAfterPause && cm.activePipeline != nil
-	if errors.Is(err, errPipelineUnsupported) || errors.Is(err, ErrTooManyRequests) && (!cm.client.sidecarIsRemote || cm.consecutiveFailures >= maxOverloadedSidecars) {
+	if errors.Is(err, errPipelineUnsupported) || errors.Is(err, ErrTooManyRequests) && (!cm.client.sidecarIsRemote || cm.consecutiveFailures >= maxSidecarsTriedOnOverload) {
 		cm.unaryFallbackDuration = min(maxUnaryFallbackDuration, max(time.Second, 2*cm.unaryFallbackDuration))
 		cm.unaryFallbackUntil, cm.reconnectAt = time.Now().Add(cm.unaryFallbackDuration), time.Time{}
 	} else if !unused {
@@ -236,11 +236,11 @@ func (cm *connManager) handleKeepAliveResponse(p *pipeline, msg *pipelineMessage
 		return
 	}
 	p.pendingKeepAlives--
-	p.unresponsiveTime = 0
+	p.timeAwaitingResponse = 0
 	for _, valid := range msg.Holds {
 		for _, id := range valid.RequestIDs {
 			if req := p.requests[id]; req != nil && req.granted {
-				req.hold.confirmValidUntil(deadline{msg.sentAt, min(valid.ValidFor.Duration(), req.hold.ttl)})
+				req.hold.recordConfirmedDeadline(deadline{msg.sentAt, min(valid.ValidFor.Duration(), req.hold.ttl)})
 			}
 		}
 	}
@@ -251,7 +251,7 @@ func (cm *connManager) handleKeepAliveResponse(p *pipeline, msg *pipelineMessage
 	if msg.Draining {
 		cm.failOver(p)
 	}
-	if cm.resyncingAfterPause && p == cm.activePipeline && msg.sentAt.since(cm.pauseEndedAt) >= 0 && !msg.sentAt.mono.Before(cm.pauseEndedAt.mono) {
+	if cm.resyncingAfterPause && p == cm.activePipeline && msg.sentAt.since(cm.processPauseEndedAt) >= 0 && !msg.sentAt.mono.Before(cm.processPauseEndedAt.mono) {
 		cm.resyncingAfterPause, cm.deadlineCheckInterval = false, 0
 		cm.wakeMonitor.notify()
 	}
@@ -274,7 +274,7 @@ func (n notifier) notify() {
 func (cm *connManager) responsivePipeline() *pipeline {
 	cm.mu.Lock()
 	defer cm.mu.Unlock()
-	if p := cm.activePipeline; p != nil && !p.unaryMode && p.unresponsiveTime == 0 {
+	if p := cm.activePipeline; p != nil && !p.unaryMode && p.timeAwaitingResponse == 0 {
 		return p
 	}
 	return nil

@@ -154,7 +154,7 @@ func TestLock_SidecarSlowAfterDisconnect_ReopensPipeline(t *testing.T) {
 		f := &grantingSidecar{t: t}
 		c := f.newClient(s)
 		held := holdMany(t, c, 10, 15*time.Second)
-		f.openDelay.Store(int64(pipelineOpenTimeout + time.Second))
+		f.openDelay.Store(int64(pipelineFirstResponseTimeout + time.Second))
 		c.breakPipeline()
 		time.Sleep(30 * time.Second)
 		if streams := f.rejected.Load(); streams != 1 {

@@ -45,10 +45,10 @@ func (cm *connManager) runMonitor() {
 //
 // It is safe to trust that response. Its validity counts from when the keepalive was sent, on a clock that keeps
 // running during a pause.
-func (cm *connManager) tick(now instant, runTime, pauseTime time.Duration) (wait time.Duration) {
+func (cm *connManager) tick(now dualClockInstant, runTime, pauseTime time.Duration) (wait time.Duration) {
 	paused := pauseTime > processPauseThreshold
 	if paused && !cm.resyncingAfterPause { // repeated pauses must not postpone the deadline check forever
-		cm.pauseEndedAt, cm.resyncingAfterPause = now, cm.activePipeline != nil
+		cm.processPauseEndedAt, cm.resyncingAfterPause = now, cm.activePipeline != nil
 		cm.pauseResyncTimeout = min(pauseTime, maxPauseResyncTimeout)
 	}
 	wait = maxTickInterval
@@ -66,7 +66,7 @@ func (cm *connManager) tick(now instant, runTime, pauseTime time.Duration) (wait
 	case cm.activePipeline == nil:
 		wait = min(wait, time.Until(cm.reconnectAt))
 	}
-	if remaining := cm.pauseResyncTimeout - now.since(cm.pauseEndedAt); cm.resyncingAfterPause && remaining > 0 {
+	if remaining := cm.pauseResyncTimeout - now.since(cm.processPauseEndedAt); cm.resyncingAfterPause && remaining > 0 {
 		return min(wait, remaining)
 	}
 	if cm.resyncingAfterPause || now.since(cm.deadlinesCheckedAt) >= cm.deadlineCheckInterval {
@@ -77,7 +77,7 @@ func (cm *connManager) tick(now instant, runTime, pauseTime time.Duration) (wait
 }
 
 // enforceDeadlines checks the deadline of every hold. The caller must hold mu.
-func (cm *connManager) enforceDeadlines(now instant) {
+func (cm *connManager) enforceDeadlines(now dualClockInstant) {
 	cm.keepAliveInterval = maxKeepAliveInterval
 	nearest := maxKeepAliveInterval
 	for h := range cm.holds {
@@ -96,7 +96,7 @@ func (cm *connManager) enforceDeadlines(now instant) {
 
 // scheduleDeadlineCheck moves the next deadline check forward, if necessary, so that it happens by now+remaining. The
 // caller must hold mu.
-func (cm *connManager) scheduleDeadlineCheck(remaining time.Duration, now instant) {
+func (cm *connManager) scheduleDeadlineCheck(remaining time.Duration, now dualClockInstant) {
 	if elapsed := now.since(cm.deadlinesCheckedAt); remaining < cm.deadlineCheckInterval-elapsed {
 		cm.deadlineCheckInterval = elapsed + remaining
 		cm.wakeMonitor.notify()

@@ -35,7 +35,7 @@ func (c *Client) Campaign(ctx context.Context, election, value string, o LeaseOp
 // Candidate values are not versioned, so an attempt that timed out can still reach the cluster after a later SetValue
 // and overwrite the newer value. Use [Leadership.Save] for data that must never be rolled back.
 func (l *Leadership) SetValue(ctx context.Context, value string) error {
-	ctx, cancel := mergeCancel(ctx, l.ctx)
+	ctx, cancel := contextCanceledByEither(ctx, l.ctx)
 	defer cancel()
 	r := newRequest("set value of", http.MethodPut, KindElection, l.name)
 	r.leaseID, r.form = l.leaseID, url.Values{"value": {value}}

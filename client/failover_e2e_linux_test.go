@@ -42,7 +42,7 @@ func startCentralCluster(t *testing.T) (*chaos.Cluster, *Client) {
 // findHoldingSidecar returns the only sidecar that holds the lock for a client.
 func findHoldingSidecar(g *chaos.Cluster, name string) (keeper *chaos.Node, err error) {
 	for _, n := range g.Nodes {
-		if !n.Responsive() || !strings.Contains(n.Get("/v1/clients", "prefix", name).RawBody, `"state":"held"`) {
+		if !n.RunningUnpaused() || !strings.Contains(n.Get("/v1/clients", "prefix", name).RawBody, `"state":"held"`) {
 			continue
 		}
 		if keeper != nil {

@@ -24,7 +24,7 @@ type fakePipeline struct {
 	mu sync.Mutex
 
 	requests map[uint64]*fakeRequest
-	listed   map[uint64]instant // deadlines of the holds renewed since the last keepalive
+	listed   map[uint64]dualClockInstant // deadlines of the holds renewed since the last keepalive
 	mute     bool
 	closed   bool
 }
@@ -35,7 +35,7 @@ func (s *fakeSidecar) handlePipeline(w http.ResponseWriter, r *http.Request) {
 		w.WriteHeader(http.StatusTooManyRequests)
 		return
 	}
-	p := &fakePipeline{s: s, w: w, r: r, requests: map[uint64]*fakeRequest{}, listed: map[uint64]instant{}}
+	p := &fakePipeline{s: s, w: w, r: r, requests: map[uint64]*fakeRequest{}, listed: map[uint64]dualClockInstant{}}
 	control := http.NewResponseController(w)
 	_ = control.EnableFullDuplex()
 	w.Header().Set("Content-Type", "application/x-ndjson")
@@ -153,7 +153,7 @@ func (p *fakePipeline) sendLines(c *fakeRequest, text string) {
 			continue
 		}
 		now := p.s.now()
-		until := instant{now.mono.Add(e.ValidFor.Duration()), now.boot + e.ValidFor.Duration()}
+		until := dualClockInstant{now.mono.Add(e.ValidFor.Duration()), now.boot + e.ValidFor.Duration()}
 		switch e.Event {
 		case "held", "leading": // as in a real sidecar, the next keepalive response lists the hold
 			p.mu.Lock()

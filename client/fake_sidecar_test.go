@@ -26,7 +26,7 @@ type fakeSidecar struct {
 	down     atomic.Bool // dials fail
 	testDone atomic.Bool // every lease is reported as expired
 	server   *http.Server
-	now      func() instant // same as the clients' clock unless a test simulates two machines
+	now      func() dualClockInstant // same as the clients' clock unless a test simulates two machines
 
 	mu        sync.Mutex
 	open      []*fakeRequest
@@ -69,9 +69,9 @@ func (s *fakeSidecar) Addr() net.Addr { return &net.UnixAddr{Name: "pipe"} }
 var errRefused = errors.New("connection refused by the test")
 
 // fakeNow reads both clocks from synctest's fake time, which the kernel's boot clock does not follow.
-func fakeNow() instant {
+func fakeNow() dualClockInstant {
 	t := time.Now()
-	return instant{mono: t, boot: time.Duration(t.UnixNano())}
+	return dualClockInstant{mono: t, boot: time.Duration(t.UnixNano())}
 }
 
 func (s *fakeSidecar) dial(ctx context.Context, _, _ string) (net.Conn, error) {
@@ -179,7 +179,7 @@ func (s *fakeSidecar) expectNoRequest() {
 // fakeRequest is a request received by a [fakeSidecar].
 type fakeRequest struct {
 	s           *fakeSidecar
-	arrived     instant
+	arrived     dualClockInstant
 	route       string
 	op          string // pipeline operation, if any
 	lease       string

@@ -31,12 +31,12 @@ func (h *hold) cancelIfLost(err error) bool {
 	return true
 }
 
-// releaseRecreatedLease reports the grant as lost and releases its lease in the background.
+// reportLostAndRelease reports the grant as lost and releases its lease in the background.
 //
 // It is called when the sidecar reports a queue position or a different fencing token for a resource that the client
 // believed it held. This means that the original lease has expired. The cluster then treated the client's request as a
 // new acquire, and created another lease with the same ID.
-func (h *hold) releaseRecreatedLease() {
+func (h *hold) reportLostAndRelease() {
 	h.cancelAsLost(h.newLostError(reasonExpired, ""))
 	go h.releaseAndClose()
 }
@@ -66,7 +66,7 @@ func (h *hold) cancelAsLost(lost *LostError) {
 		h.resourceFreed.Store(true)
 	}
 	h.cancel(lost)
-	h.phase = phaseCanceled
+	h.phase = phaseCanceledAwaitingRelease
 }
 
 // discardWithoutRelease discards a hold whose lease no longer exists.
@@ -204,9 +204,9 @@ func (h *hold) releaseAndClose() {
 	})
 }
 
-// abandon closes all of the hold's requests in a way that does not release the lease, and waits for the sidecars to
+// closeWithoutRelease closes all of the hold's requests in a way that does not release the lease, and waits for the sidecars to
 // confirm that.
-func (h *hold) abandon(ctx context.Context) error {
+func (h *hold) closeWithoutRelease(ctx context.Context) error {
 	h.connManager.mu.Lock()
 	h.phase = phaseDone
 	delete(h.connManager.holds, h)
@@ -241,7 +241,7 @@ func (h *hold) abandon(ctx context.Context) error {
 
 // isWaitTimeout reports whether err means that the request was removed from the queue because its wait timed out. The
 // sidecar lets an acquire of several locks wait for only a minute. The hold then reenters the queue after
-// [requeueBackoff].
+// [multiLockRequeueBackoff].
 func isWaitTimeout(err error) bool {
 	apiErr, ok := errors.AsType[*Error](err)
 	return ok && api.CodeWaitTimeout == cmp.Or(apiErr.Reason, apiErr.Code)

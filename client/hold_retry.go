@@ -10,9 +10,9 @@ import (
 const (
 	// localReconnectInterval is the longest time between attempts to reach a local sidecar that is restarting.
 	localReconnectInterval = 20 * time.Millisecond
-	// requeueBackoff is how long an acquire of several locks stays out of the queues after its wait has timed out. Some
+	// multiLockRequeueBackoff is how long an acquire of several locks stays out of the queues after its wait has timed out. Some
 	// of the locks may be free, and the pause lets other clients acquire them.
-	requeueBackoff = time.Second
+	multiLockRequeueBackoff = time.Second
 )
 
 // retryOrFail schedules a retry of a failed request after a backoff. If the error is final, it fails the acquire
@@ -22,7 +22,7 @@ func (h *hold) retryOrFail(req *pipelineRequest, err error) {
 		return
 	}
 	if errors.Is(err, ErrTooManyRequests) && h.phase == phaseHeld && h.remainingValidity(h.client.now()) < h.ttl/2 {
-		h.sendRenewal(req.pipeline)
+		h.sendFallbackRenewal(req.pipeline)
 	}
 	if req != nil && isRetryable(err) {
 		h.connManager.failOver(req.pipeline)
@@ -30,7 +30,7 @@ func (h *hold) retryOrFail(req *pipelineRequest, err error) {
 	h.consecutiveFailures++
 	d := min(h.maxRetryDelay(true), retryBackoff(h.consecutiveFailures, err))
 	if isWaitTimeout(err) {
-		d = requeueBackoff
+		d = multiLockRequeueBackoff
 	} else {
 		h.client.reportRetry(err)
 	}
@@ -87,10 +87,10 @@ func (h *hold) failUnlessRetryable(err error) (retry bool) {
 	return false
 }
 
-// sendRenewal sends a single renewal request to extend the deadline. It is the fallback when an overloaded sidecar
+// sendFallbackRenewal sends a single renewal request to extend the deadline. It is the fallback when an overloaded sidecar
 // refuses to resume renewing the hold. The renewal can still succeed, because the sidecar reserves capacity for
 // renewals.
-func (h *hold) sendRenewal(p *pipeline) {
+func (h *hold) sendFallbackRenewal(p *pipeline) {
 	r := h.requestTemplate
 	r.pipelineOp, r.leaseID, r.form = "renew", h.leaseID, nil
 	if p.ctx.Err() != nil || p.unaryMode {
@@ -102,9 +102,9 @@ func (h *hold) sendRenewal(p *pipeline) {
 		case msg.Status >= 400:
 			h.cancelIfLost(msg.toError(h.describeOperation()))
 		case msg.Token != h.token:
-			h.releaseRecreatedLease()
+			h.reportLostAndRelease()
 		default:
-			h.confirmValidUntil(deadline{msg.sentAt, min(msg.ValidFor.Duration(), h.ttl)})
+			h.recordConfirmedDeadline(deadline{msg.sentAt, min(msg.ValidFor.Duration(), h.ttl)})
 		}
 	}})
 }

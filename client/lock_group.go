@@ -45,7 +45,7 @@ func (g *LockGroup) TryLock(ctx context.Context, name string, o LockOptions) (*L
 }
 
 func (g *LockGroup) lock(ctx context.Context, name string, o LockOptions, noWait bool) (*Lock, error) {
-	ctx, cancel := mergeCancel(ctx, g.ctx)
+	ctx, cancel := contextCanceledByEither(ctx, g.ctx)
 	defer cancel()
 	l, err := g.client.lock(ctx, name, o, noWait)
 	if err != nil {

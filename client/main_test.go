@@ -23,7 +23,7 @@ func TestMain(m *testing.M) {
 			return
 		}
 	}
-	testenv.SetParallel(6)
+	testenv.SetDefaultParallelism(6)
 	os.Exit(chaos.BuildAndRun(func() int {
 		s := &suiteTB{}
 		defer s.runCleanups()

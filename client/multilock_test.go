@@ -26,7 +26,7 @@ func TestLockAll_WaitTimeout_RequeuesAfterBackoff(t *testing.T) {
 		first.finish()
 		left := time.Now()
 		second := s.expect("POST /v1/holds")
-		if pause := time.Since(left); pause != requeueBackoff {
+		if pause := time.Since(left); pause != multiLockRequeueBackoff {
 			t.Errorf("it keeps the free lock from others again after %v", pause)
 		}
 		second.sendHeld(7, 15000)

@@ -43,16 +43,16 @@ type pipeline struct {
 	requests         map[uint64]*pipelineRequest
 	lastRequestID    uint64 // most recently assigned request ID
 	holdCount        int    // number of requests that belong to holds
-	openedAt         instant
+	openedAt         dualClockInstant
 	needsReplacement bool // to be replaced as soon as another pipeline responds
 
 	// Keepalive state.
-	hasResponded      bool // at least one keepalive got a response
-	firstResponseAt   instant
-	keepAliveSentAt   instant       // when the last keepalive was sent
-	pendingKeepAlives int           // keepalives awaiting a response
-	unresponsiveTime  time.Duration // time spent awaiting a response, excluding process pauses
-	idleTime          time.Duration // time without any request
+	hasResponded         bool // at least one keepalive got a response
+	firstResponseAt      dualClockInstant
+	keepAliveSentAt      dualClockInstant // when the last keepalive was sent
+	pendingKeepAlives    int              // keepalives awaiting a response
+	timeAwaitingResponse time.Duration    // time spent awaiting a response, excluding process pauses
+	idleTime             time.Duration    // time without any request
 }
 
 // pipelineRequest is a request on a pipeline. An ordinary request is complete after its first response. The request of
@@ -66,8 +66,8 @@ type pipelineRequest struct {
 	onResponse         func(*pipelineMessage) // called with connManager.mu held; gets nil if the pipeline closes first
 	unaryRequest       *request               // the hold's HTTP request, in unary mode
 	cancelUnaryRequest context.CancelFunc     // cancels that HTTP request
-	createdAt          instant                // when the request was enqueued
-	sentAt             instant                // no later than the actual send time
+	createdAt          dualClockInstant       // when the request was enqueued
+	sentAt             dualClockInstant       // no later than the actual send time
 	written            bool
 	inFlight           bool // counted in pipeline.inFlight
 	gotResponse        bool // a message for this request has arrived
@@ -98,8 +98,8 @@ type pipelineMessage struct {
 	Holds    []api.LeaseValidity `json:"holds"`
 	Draining bool                `json:"draining"`
 
-	sentAt instant // when the corresponding request was sent
-	err    error   // set if a unary request failed
+	sentAt dualClockInstant // when the corresponding request was sent
+	err    error            // set if a unary request failed
 }
 
 // toError returns the error for a message that reports a failed request.
@@ -240,11 +240,11 @@ func (p *pipeline) cancelRequest(req *pipelineRequest) {
 //
 // runTime is how long the process has been running since the previous tick. If paused is true, the process was also
 // paused since then, and a keepalive is sent immediately. The caller must hold connManager.mu.
-func (p *pipeline) tick(now instant, runTime time.Duration, paused bool) time.Duration {
+func (p *pipeline) tick(now dualClockInstant, runTime time.Duration, paused bool) time.Duration {
 	if p.pendingKeepAlives > 0 {
-		p.unresponsiveTime += runTime
+		p.timeAwaitingResponse += runTime
 	}
-	if p.idleTime += runTime; p.holdCount > 0 || len(p.requests) > 0 && p.unresponsiveTime < responseTimeout {
+	if p.idleTime += runTime; p.holdCount > 0 || len(p.requests) > 0 && p.timeAwaitingResponse < responseTimeout {
 		p.idleTime = 0
 	} else if p.idleTime >= pipelineIdleTimeout {
 		p.close()
@@ -291,9 +291,9 @@ func (p *pipeline) roundTrip(ctx context.Context, r *request) error {
 		return nil
 	case <-ctx.Done():
 		cm.mu.Lock()
-		// Mark the pipeline as unresponsive by making unresponsiveTime nonzero. Later releases then use separate HTTP
+		// Mark the pipeline as unresponsive by making timeAwaitingResponse nonzero. Later releases then use separate HTTP
 		// requests until the sidecar responds to a keepalive.
-		if p.unresponsiveTime++; p.pendingKeepAlives == 0 && p.ctx.Err() == nil {
+		if p.timeAwaitingResponse++; p.pendingKeepAlives == 0 && p.ctx.Err() == nil {
 			p.sendKeepAlive()
 		}
 		cm.mu.Unlock()

@@ -15,9 +15,9 @@ import (
 	"github.com/sidelock/sidelock/api"
 )
 
-// pipelineOpenTimeout is how long a new pipeline waits for its first response. If none arrives, there may be an HTTP
+// pipelineFirstResponseTimeout is how long a new pipeline waits for its first response. If none arrives, there may be an HTTP
 // proxy in between that does not support full duplex.
-const pipelineOpenTimeout = 2 * time.Second
+const pipelineFirstResponseTimeout = 2 * time.Second
 
 // openPipeline starts opening a pipeline in the background. The caller must hold mu.
 func (cm *connManager) openPipeline(unary bool) *pipeline {
@@ -49,7 +49,7 @@ func (p *pipeline) runStream() error {
 	}
 	req.Header.Set("Content-Type", "application/x-ndjson")
 	req.Close = true // otherwise a sidecar without this endpoint waits for the whole body before responding
-	timer := time.AfterFunc(pipelineOpenTimeout, p.cancelIfNoResponse)
+	timer := time.AfterFunc(pipelineFirstResponseTimeout, p.cancelIfNoResponse)
 	defer timer.Stop()
 	resp, err := c.httpClient.Do(req)
 	if err == nil {

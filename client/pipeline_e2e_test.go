@@ -92,7 +92,7 @@ func TestLock_PipelineNeverResponds_FallsBackToUnary(t *testing.T) {
 	for range 3 {
 		mustRelease(t, mustHold(t, c, "nightly", LockOptions{}))
 	}
-	if took := time.Since(began); took > pipelineOpenTimeout+time.Second {
+	if took := time.Since(began); took > pipelineFirstResponseTimeout+time.Second {
 		t.Errorf("three locks took %v", took)
 	}
 }

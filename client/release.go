@@ -13,10 +13,10 @@ import (
 const (
 	// releaseTimeout is how long Release waits for a response.
 	releaseTimeout = 5 * time.Second
-	// maxOutageDuration is the longest outage through which a release is retried. The client cannot count on the lease
+	// maxReleaseRetryDuration is the longest outage through which a release is retried. The client cannot count on the lease
 	// expiring during the outage, because cluster time stops while there is no Raft leader. An unreleased lease can
 	// still last for its full TTL afterward.
-	maxOutageDuration = time.Hour
+	maxReleaseRetryDuration = time.Hour
 	// maxConcurrentReleases limits the number of background release requests in flight.
 	maxConcurrentReleases = 8
 	// maxAcquireCleanups limits the number of failed acquires that are cleaned up concurrently.
@@ -35,7 +35,7 @@ func (c *Client) sendRelease(ctx context.Context, kind Kind, name, lease string,
 	r.timeout = releaseTimeout / 2 // leave time to try another connection if this one is dead
 	err := c.doWithRetries(ctx, &r, new(api.ReleaseResponse), forever)
 	if !errors.Is(err, ErrUnavailable) {
-		c.releaseTimedOutAt.Store(nil)
+		c.lastReleaseTimeoutAt.Store(nil)
 	}
 	if apiErr, ok := errors.AsType[*Error](err); ok && apiErr.Code == api.CodeLeaseEnded &&
 		(apiErr.Reason == reasonReleased || apiErr.Reason == reasonDisconnected) {
@@ -81,7 +81,7 @@ func (c *Client) retryRelease(ctx context.Context, ttl time.Duration,
 
 // backgroundReleaseContext returns the context that bounds a background release.
 func backgroundReleaseContext(ttl time.Duration) (context.Context, context.CancelFunc) {
-	return context.WithTimeoutCause(context.Background(), maxOutageDuration+ttl, errTimeout)
+	return context.WithTimeoutCause(context.Background(), maxReleaseRetryDuration+ttl, errTimeout)
 }
 
 // releaseWithRetries calls the release function, and then passes its result to the callers that are waiting in
@@ -90,14 +90,14 @@ func backgroundReleaseContext(ttl time.Duration) (context.Context, context.Cance
 // acquire it again.
 //
 // The callers normally wait for at most [releaseTimeout]. If the release carries the exit code of a round and the lock
-// has not been lost, they wait for up to [maxOutageDuration].
+// has not been lost, they wait for up to [maxReleaseRetryDuration].
 //
 // The callers do not wait at all if another release has just timed out. A program that shuts down during an outage may
 // release thousands of locks one after another, and should not wait for each of them.
 func (g *grant) releaseWithRetries(ctx context.Context, ttl time.Duration, release func(context.Context, *Client) error) {
 	timeout := releaseTimeout
-	if last := g.client.releaseTimedOutAt.Load(); g.hasExitCode() && !errors.Is(context.Cause(g.ctx), ErrLost) {
-		timeout = maxOutageDuration
+	if last := g.client.lastReleaseTimeoutAt.Load(); g.hasExitCode() && !errors.Is(context.Cause(g.ctx), ErrLost) {
+		timeout = maxReleaseRetryDuration
 	} else if last != nil && g.client.now().since(*last) < releaseTimeout {
 		timeout = 0
 	}
@@ -105,7 +105,7 @@ func (g *grant) releaseWithRetries(ctx context.Context, ttl time.Duration, relea
 	err := release(firstCtx, g.client)
 	cancel()
 	if now := g.client.now(); timeout > 0 && errors.Is(err, ErrUnavailable) {
-		g.client.releaseTimedOutAt.Store(&now)
+		g.client.lastReleaseTimeoutAt.Store(&now)
 	}
 	if g.releaseErr = err; g.asLostError(err) != nil {
 		g.releaseErr = g.asLostError(err)

@@ -65,7 +65,7 @@ func TestACL_Lists_ShowOnlyAllowedNames(t *testing.T) {
 		key, query string
 		want       []string
 	}{
-		{apitest.TeamKey, "", append([]string{"shared.config", "shared.config.x", "shared.config:y"}, teamA...)},
+		{apitest.TeamReadWriteKey, "", append([]string{"shared.config", "shared.config.x", "shared.config:y"}, teamA...)},
 		{apitest.ReadKey, "", teamA},
 		{apitest.ReadKey, "prefix=team-a", teamA},
 		{apitest.ReadKey, "prefix=te", teamA},
@@ -75,8 +75,8 @@ func TestACL_Lists_ShowOnlyAllowedNames(t *testing.T) {
 		{apitest.ReadKey, "after=team-a", teamA[1:]},
 		{apitest.ReadKey, "after=a", teamA},
 		{apitest.ReadKey, "after=z", nil},
-		{apitest.TeamKey, "prefix=shared.c&after=shared.config", []string{"shared.config.x", "shared.config:y"}},
-		{apitest.EveryKey, "", everyName},
+		{apitest.TeamReadWriteKey, "prefix=shared.c&after=shared.config", []string{"shared.config.x", "shared.config:y"}},
+		{apitest.AllPermissionsKey, "", everyName},
 	} {
 		for _, space := range []string{"locks", "elections", "values"} {
 			for _, limit := range []int{1, 2, 3, 100} {
@@ -100,7 +100,7 @@ func TestACL_Lists_ShowOnlyAllowedNames(t *testing.T) {
 	}
 	asked = 0
 	doRequest(t, h, withKey(formRequest("GET", "/v1/locks?prefix=team-a.", ""), apitest.ReadKey))
-	doRequest(t, h, withKey(formRequest("GET", "/v1/locks", ""), apitest.EveryKey))
+	doRequest(t, h, withKey(formRequest("GET", "/v1/locks", ""), apitest.AllPermissionsKey))
 	if asked != 2 {
 		t.Errorf("%d questions for two pages that are one run of names each", asked)
 	}
@@ -157,7 +157,7 @@ func TestACL_PageAcrossManyRanges_IsBoundedInBytes(t *testing.T) {
 	}
 	h := httpapi.New(httpapi.Config{Node: node, Keys: newKeyring(t, apitest.AuthFile)}).Handler()
 	w := httptest.NewRecorder()
-	h.ServeHTTP(w, withKey(formRequest("GET", "/v1/locks?page_size=1000", ""), apitest.TeamKey))
+	h.ServeHTTP(w, withKey(formRequest("GET", "/v1/locks?page_size=1000", ""), apitest.TeamReadWriteKey))
 	var page struct{ Next string }
 	if err := json.Unmarshal(w.Body.Bytes(), &page); err != nil || page.Next != "shared.config.199" &&
 		page.Next != "shared.config.099" {
@@ -194,9 +194,9 @@ func TestACL_Events_ShowOnlyAllowedNames(t *testing.T) {
 		not                []string
 	}{
 		{apitest.ReadKey, "", "team-a", []string{`"team-a"`, `"team-a:1"`, `"id":"915.4"`, `"id":"915.6"`}, []string{"team-b", "team-a-x", "team-ab", `"z"`, "shared", `"id":"915.3"`}},
-		{apitest.TeamKey, "", "", []string{`"shared.config:y"`, `"team-a.3"`, `"team-a.9"`}, []string{"team-b", "shared.config-b", `"shared"`, "team-a_x", `"z"`}},
+		{apitest.TeamReadWriteKey, "", "", []string{`"shared.config:y"`, `"team-a.3"`, `"team-a.9"`}, []string{"team-b", "shared.config-b", `"shared"`, "team-a_x", `"z"`}},
 		{apitest.ReadKey, "prefix=team-a.", "team-a.", []string{`"team-a.1"`}, []string{`"team-a:1"`, "team-b"}},
-		{apitest.EveryKey, "", "", []string{`"team-b"`, `"z"`, "team-a-x", `"id":"915.2"`}, nil},
+		{apitest.AllPermissionsKey, "", "", []string{`"team-b"`, `"z"`, "team-a-x", `"id":"915.2"`}, nil},
 	} {
 		text := follow(c.key, c.query, func(_ *testing.T, member *fakeNode) *fakeNode { return member })
 		if relayed := follow(c.key, c.query, proxyFor); relayed != text {

@@ -55,15 +55,15 @@ type Config struct {
 // API serves the HTTP API of one sidecar. It is safe for concurrent use. It starts no goroutines
 // that outlive their request.
 type API struct {
-	config        Config
-	node          Node
-	recorder      Recorder
-	log           *slog.Logger
-	clock         raftnode.Clock
-	originChecker originChecker
-	routes        []route
-	nodeName      []string // value of the Sidelock-Node header, and the default owner
-	limits        *admission.Controller
+	config              Config
+	node                Node
+	recorder            Recorder
+	log                 *slog.Logger
+	clock               raftnode.Clock
+	originChecker       originChecker
+	routes              []route
+	nodeName            []string // value of the Sidelock-Node header, and the default owner
+	admissionController *admission.Controller
 }
 
 // New returns an API. It reads the name of the node once, because the name can only change with a
@@ -81,7 +81,7 @@ func New(c Config) *API {
 	// The request limit is lower than the connection limit, so that some connections always remain for renewals,
 	// releases and probes.
 	connections := cmp.Or(c.ConnectionLimit, MaxConnections)
-	a.limits = admission.New(admission.Config{
+	a.admissionController = admission.New(admission.Config{
 		MaxRequests:            connections - connections/reservedSlotsDivisor,
 		MaxWatches:             min(MaxWatches, connections/4),
 		MaxStreams:             MaxStreams - MaxStreams/reservedSlotsDivisor,
@@ -128,12 +128,12 @@ func (a *API) EventRelayHandler() http.Handler {
 func includeAllRoutes(*route) bool { return true }
 
 // OpenStreams returns the number of open streams.
-func (a *API) OpenStreams() int { return a.limits.StreamLimiter.InUse() }
+func (a *API) OpenStreams() int { return a.admissionController.StreamLimiter.InUse() }
 
 // PipelineStats returns three counts of pipelined requests: those that are running, those that are waiting for a lock,
 // and those that hold a lock.
 func (a *API) PipelineStats() (running, waiting, held int) {
-	return a.limits.PipelineRunningLimiter.InUse(), a.limits.PipelineWaitingLimiter.InUse(), a.limits.PipelineHoldLimiter.InUse()
+	return a.admissionController.PipelineRunningLimiter.InUse(), a.admissionController.PipelineWaitingLimiter.InUse(), a.admissionController.PipelineHoldLimiter.InUse()
 }
 
 // listenerPolicy holds the rules that apply to all requests on one listener.

@@ -36,7 +36,7 @@ func (req *request) callerLogAttrs() (attrs []any) {
 		return append(attrs, "from", from.Addr().Unmap().String())
 	}
 	if c := connFromContext(req.httpReq.Context()); c != nil {
-		if uid, known := peerUID(c.Conn); known {
+		if uid, known := unixSocketCallerUID(c.Conn); known {
 			attrs = append(attrs, "uid", uid)
 		}
 	}
@@ -65,9 +65,9 @@ type auditEntry struct {
 	log     *slog.Logger // carries the caller's attributes
 	command lease.Command
 	claims  []lease.Claim // claims that the command affects
-	// priorLeaderToken is set only for renewals. It is the fencing token that the leader on this sidecar
+	// tokenBeforeRenewal is set only for renewals. It is the fencing token that the leader on this sidecar
 	// had before the renewal. If the renewal returns the same token, the leader has not changed and no grant is logged.
-	priorLeaderToken lease.Token
+	tokenBeforeRenewal lease.Token
 }
 
 // newAuditEntry returns the entry for a command, or nil if the command is not audited.
@@ -84,7 +84,7 @@ func (req *request) newAuditEntry(c *lease.Command) *auditEntry {
 			e.claims[0].Name = c.Prefix + "*"
 		}
 	case lease.OpRenew:
-		e.priorLeaderToken, _, _ = req.api.node.IsLeader(c.Name)
+		e.tokenBeforeRenewal, _, _ = req.api.node.IsLeader(c.Name)
 	case lease.OpRevokeLease:
 		ctx, cancel := req.newTimeoutContext()
 		defer cancel()
@@ -104,14 +104,14 @@ func (e *auditEntry) logResult(out *locks.TimedResult, err error) {
 	}
 	c := &e.command
 	failure, failed := errors.AsType[*raftnode.Error](err)
-	if out.Code != lease.OK || out.State == lease.ClaimWaiting || failed && failure.Code != raftnode.OutcomeUnknown ||
-		c.Op == lease.OpRenew && (err != nil || out.Token == e.priorLeaderToken) {
+	if out.Code != lease.OK || out.State == lease.ClaimWaiting || failed && failure.Code != raftnode.CodeOutcomeUnknown ||
+		c.Op == lease.OpRenew && (err != nil || out.Token == e.tokenBeforeRenewal) {
 		return
 	}
 	write := func(event string, space lease.ResourceKind, name, owner string, token lease.Token, attrs ...any) {
 		log := e.log
 		if err != nil {
-			log, event = log.With("possible_event", event), string(raftnode.OutcomeUnknown)
+			log, event = log.With("possible_event", event), string(raftnode.CodeOutcomeUnknown)
 		}
 		log.With(resourceKindOf(space).name, name, "owner", owner, "token", uint64(token)).Info(event, attrs...)
 	}

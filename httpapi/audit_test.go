@@ -31,7 +31,7 @@ func TestAudit_QueuedHold_RecordsGrantAndDisconnect(t *testing.T) {
 	h, log := newFakeHold(waiting), &safeBuffer{}
 	addr := serve(t, httpapi.Config{Node: nodeWithHold(h), Keys: newKeyring(t, apitest.AuthFile),
 		AuditLogger: slog.New(slog.NewTextHandler(log, nil))})
-	s := dialStream(t, addr, rawPost("/v1/locks/team-a/hold", "Authorization: Bearer "+apitest.TeamKey))
+	s := dialStream(t, addr, rawPost("/v1/locks/team-a/hold", "Authorization: Bearer "+apitest.TeamReadWriteKey))
 	s.line()
 	if got := auditEvents(t, log, "team"); got != "" {
 		t.Errorf("while it waits: %s", got)
@@ -54,7 +54,7 @@ func TestAudit_PollingCandidate_RecordsLeadershipOnce(t *testing.T) {
 		AuditLogger: slog.New(slog.NewTextHandler(log, nil))}).Handler()
 	for _, leads := range []string{"", "team-a"} { // this sidecar learns it from the first renewal
 		node.leads = leads
-		r := withKey(formRequest("PUT", "/v1/elections/team-a?lease="+clientLeaseID, ""), apitest.TeamKey)
+		r := withKey(formRequest("PUT", "/v1/elections/team-a?lease="+clientLeaseID, ""), apitest.TeamReadWriteKey)
 		if resp := doRequest(t, h, r); resp.StatusCode != 200 || node.lastCommand(t).Op != lease.OpRenew {
 			t.Errorf("status %d", resp.StatusCode)
 		}
@@ -98,7 +98,7 @@ func TestAudit_DeleteOfMissingValue_IsNotRecorded(t *testing.T) {
 		}
 		h := httpapi.New(httpapi.Config{Node: node, Keys: newKeyring(t, apitest.AuthFile),
 			AuditLogger: slog.New(slog.NewTextHandler(log, nil))}).Handler()
-		doRequest(t, h, withKey(formRequest("DELETE", "/v1/values/team-a", ""), apitest.TeamKey))
+		doRequest(t, h, withKey(formRequest("DELETE", "/v1/values/team-a", ""), apitest.TeamReadWriteKey))
 		if got := auditEvents(t, log, "team"); got != want {
 			t.Errorf("deleted %v: recorded %q", deleted, got)
 		}

@@ -50,9 +50,9 @@ func (a *permissions) visibleNameRanges(prefix string) ([]keys.NameRange, *probl
 
 func (a *permissions) apiKeyRevoked() bool { return a.key.Context.Err() != nil }
 
-// identifyCaller returns the identity to which per-caller limits apply: the API key if there is one, and otherwise the
+// callerForLimits returns the identity to which per-caller limits apply: the API key if there is one, and otherwise the
 // IP address. If the API requires no keys, all local clients share the zero Caller.
-func (a *permissions) identifyCaller(r *http.Request) admission.Caller {
+func (a *permissions) callerForLimits(r *http.Request) admission.Caller {
 	if a.key != keys.Unrestricted {
 		return admission.Caller{Key: a.key}
 	}

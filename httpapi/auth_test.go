@@ -119,11 +119,11 @@ func TestAuth_Forbidden_NamesMissingPermission(t *testing.T) {
 	for _, c := range []struct{ key, method, target, body, want string }{
 		{apitest.ReadKey, "POST", "/v1/locks/team-a", "", "API key reader does not have the required verb write (it has: read)"},
 		{apitest.ReadKey, "DELETE", "/v1/locks/team-a", "lease=" + clientLeaseID, "API key reader does not have the required verb write (it has: read)"},
-		{apitest.TeamKey, "DELETE", "/v1/locks/team-a/holders/5", "message=stuck", "API key team does not have the required verb admin (it has: read, write)"},
+		{apitest.TeamReadWriteKey, "DELETE", "/v1/locks/team-a/holders/5", "message=stuck", "API key team does not have the required verb admin (it has: read, write)"},
 		{apitest.ReadKey, "PUT", "/v1/values/team-a", "value=x", "API key reader does not have the required verb write (it has: read)"},
-		{apitest.TeamKey, "PUT", "/v1/values/team-b", "value=x", `API key team has no access to the name "team-b": its prefixes are shared.config, team-a`},
-		{apitest.TeamKey, "GET", "/v1/locks/team-b", "", `API key team has no access to the name "team-b": its prefixes are shared.config, team-a`},
-		{apitest.TeamKey, "GET", "/v1/locks?prefix=team-b", "", `API key team has no access to the names with prefix "team-b": its prefixes are shared.config, team-a`},
+		{apitest.TeamReadWriteKey, "PUT", "/v1/values/team-b", "value=x", `API key team has no access to the name "team-b": its prefixes are shared.config, team-a`},
+		{apitest.TeamReadWriteKey, "GET", "/v1/locks/team-b", "", `API key team has no access to the name "team-b": its prefixes are shared.config, team-a`},
+		{apitest.TeamReadWriteKey, "GET", "/v1/locks?prefix=team-b", "", `API key team has no access to the names with prefix "team-b": its prefixes are shared.config, team-a`},
 	} {
 		resp := doRequest(t, h, withKey(formRequest(c.method, c.target, c.body), c.key))
 		if d := decodeProblem(t, resp); resp.StatusCode != 403 || d.Code != "forbidden" || d.Detail != c.want {
@@ -191,7 +191,7 @@ func TestAuth_KeysRequiredOnlyOnAPIListener(t *testing.T) {
 			t.Errorf("%s: %d, want %d", name, got, c.want)
 		}
 	}
-	r := withKey(formRequest("GET", "/v1/locks/team-a", ""), apitest.TeamKey)
+	r := withKey(formRequest("GET", "/v1/locks/team-a", ""), apitest.TeamReadWriteKey)
 	r.Host = "whatever.example"
 	if resp := doRequest(t, keyed.UnixSocketHandler(), r); resp.StatusCode != 200 {
 		t.Errorf("the socket looks at Host: %d", resp.StatusCode)
@@ -215,13 +215,13 @@ func TestAuth_LeaseIDIsCapability_NamesStillChecked(t *testing.T) {
 	for call, want := range map[string]int{"PUT /v1/leases/" + clientLeaseID: 200, "GET /v1/leases/" + clientLeaseID: 200,
 		"DELETE /v1/leases/" + clientLeaseID: 200} {
 		method, target, _ := strings.Cut(call, " ")
-		if resp := doRequest(t, h, withKey(formRequest(method, target, ""), apitest.TeamKey)); resp.StatusCode != want {
+		if resp := doRequest(t, h, withKey(formRequest(method, target, ""), apitest.TeamReadWriteKey)); resp.StatusCode != want {
 			t.Errorf("%s: %d", call, resp.StatusCode)
 		}
 	}
 	for name, want := range map[string]int{"team-a.x": 201, "team-b": 403} {
 		if resp := doRequest(t, h, withKey(formRequest("POST", "/v1/locks/"+name, "lease="+clientLeaseID),
-			apitest.TeamKey)); resp.StatusCode != want {
+			apitest.TeamReadWriteKey)); resp.StatusCode != want {
 			t.Errorf("attached to %s: %d", name, resp.StatusCode)
 		}
 	}
@@ -230,7 +230,7 @@ func TestAuth_LeaseIDIsCapability_NamesStillChecked(t *testing.T) {
 // The cluster enforces the quota, so that it is exact across all sidecars.
 func TestQuota_KeyWithMaxLeases_IsSentWithCommand(t *testing.T) {
 	node := newFakeNode()
-	file := "keys:\n  - {name: web, key: " + apitest.TeamKey + ", verbs: [write], prefixes: [web], max_leases: 5}\n" +
+	file := "keys:\n  - {name: web, key: " + apitest.TeamReadWriteKey + ", verbs: [write], prefixes: [web], max_leases: 5}\n" +
 		"  - {name: free, key: " + apitest.AdminKey + ", verbs: [write], prefixes: [web]}\n"
 	h := httpapi.New(httpapi.Config{Node: node, Keys: newKeyring(t, file)}).Handler()
 	for _, path := range []string{"/v1/locks/web", "/v1/locks/web/hold", "/v1/elections/web", "/v1/elections/web/hold",
@@ -239,7 +239,7 @@ func TestQuota_KeyWithMaxLeases_IsSentWithCommand(t *testing.T) {
 		if strings.HasPrefix(path, "/v1/values") {
 			method = "PUT"
 		}
-		doRequest(t, h, withKey(formRequest(method, path, ""), apitest.TeamKey))
+		doRequest(t, h, withKey(formRequest(method, path, ""), apitest.TeamReadWriteKey))
 		if c := node.lastCommand(t); c.APIKeyName != "web" || c.APIKeyQuota != 5 {
 			t.Errorf("%s: a quota of %d for %q", path, c.APIKeyQuota, c.APIKeyName)
 		}
@@ -251,7 +251,7 @@ func TestQuota_KeyWithMaxLeases_IsSentWithCommand(t *testing.T) {
 	node.do = func(context.Context, lease.Command) (locks.TimedResult, error) {
 		return locks.TimedResult{Result: lease.Result{Code: lease.QuotaExceeded, Detail: lease.DetailAPIKeyTombstoneQuota}}, nil
 	}
-	resp := doRequest(t, h, withKey(formRequest("POST", "/v1/leases", ""), apitest.TeamKey))
+	resp := doRequest(t, h, withKey(formRequest("POST", "/v1/leases", ""), apitest.TeamReadWriteKey))
 	if d := decodeProblem(t, resp); resp.StatusCode != 429 || d.Code != "quota_exceeded" || !strings.Contains(d.Detail, "too many leases of this API key") {
 		t.Errorf("%d %+v", resp.StatusCode, d)
 	}

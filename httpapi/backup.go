@@ -24,7 +24,7 @@ func getBackupPage(req *request) *problem {
 		KeyPrefixes: req.key.Prefixes(), LastToken: uint64(page.LastToken),
 		Records: mapSlice(page.Resources, toBackupRecord), Next: nilIfZero(page.NextPageCursor)}
 	if req.params.consistency == locks.Local {
-		out.Staleness = new(millis(req.maxStaleness))
+		out.Staleness = new(millis(req.worstReadStaleness))
 	}
 	return req.sendOK(&out)
 }

@@ -17,16 +17,16 @@ import (
 func TestListClients_SortsJeopardyFirst(t *testing.T) {
 	node := newFakeNode()
 	node.clients = []locks.ActiveClient{
-		{Space: lease.KindLock, Name: "job.a", Owner: "web-0", HoldState: locks.HoldState{ClaimState: lease.ClaimHolding, Token: 7, TTL: 10 * time.Second, ValidFor: 8 * time.Second}},
-		{Space: lease.KindLock, Name: "job.b", Owner: "web-1", IsWaitingRequest: true, HoldState: locks.HoldState{ClaimState: lease.ClaimWaiting, QueuePosition: 2, TTL: 10 * time.Second}},
-		{Space: lease.KindElection, Name: "job.c", Owner: "web-2", HoldState: locks.HoldState{ClaimState: lease.ClaimHolding, Token: 8, TTL: 10 * time.Second, ValidFor: 4 * time.Second}},
-		{Space: lease.KindLock, Name: "other", Owner: "web-3", HoldState: locks.HoldState{ClaimState: lease.ClaimHolding, Token: 9, TTL: 10 * time.Second, ValidFor: time.Second, RenewErr: raftnode.NoLeader}},
+		{ResourceKind: lease.KindLock, Name: "job.a", Owner: "web-0", HoldState: locks.HoldState{ClaimState: lease.ClaimHolding, Token: 7, TTL: 10 * time.Second, ValidFor: 8 * time.Second}},
+		{ResourceKind: lease.KindLock, Name: "job.b", Owner: "web-1", IsWaitingRequest: true, HoldState: locks.HoldState{ClaimState: lease.ClaimWaiting, QueuePosition: 2, TTL: 10 * time.Second}},
+		{ResourceKind: lease.KindElection, Name: "job.c", Owner: "web-2", HoldState: locks.HoldState{ClaimState: lease.ClaimHolding, Token: 8, TTL: 10 * time.Second, ValidFor: 4 * time.Second}},
+		{ResourceKind: lease.KindLock, Name: "other", Owner: "web-3", HoldState: locks.HoldState{ClaimState: lease.ClaimHolding, Token: 9, TTL: 10 * time.Second, ValidFor: time.Second, LastRenewalCode: raftnode.CodeNoLeader}},
 	}
 	node.losses = []locks.LostGrant{
-		{Space: lease.KindLock, Name: "job.d", Owner: "web-4", Token: 6, Reason: "expired", RenewErr: raftnode.NoQuorum, SinceLoss: 1500 * time.Millisecond},
-		{Space: lease.KindElection, Name: "other.2", Owner: "web-5", Token: 5, Reason: "force_released", Message: "it hung", SinceLoss: time.Minute},
+		{ResourceKind: lease.KindLock, Name: "job.d", Owner: "web-4", Token: 6, Reason: "expired", LastRenewalCode: raftnode.CodeNoQuorum, SinceLoss: 1500 * time.Millisecond},
+		{ResourceKind: lease.KindElection, Name: "other.2", Owner: "web-5", Token: 5, Reason: "force_released", Message: "it hung", SinceLoss: time.Minute},
 	}
-	ring := newKeyring(t, "keys:\n  - {name: job, key: "+apitest.TeamKey+", verbs: [read], prefixes: [job]}\n")
+	ring := newKeyring(t, "keys:\n  - {name: job, key: "+apitest.TeamReadWriteKey+", verbs: [read], prefixes: [job]}\n")
 	for _, tc := range []struct {
 		target, order string
 		keyed         bool
@@ -43,7 +43,7 @@ func TestListClients_SortsJeopardyFirst(t *testing.T) {
 		r := formRequest("GET", tc.target, "")
 		if tc.keyed {
 			c.Keys = ring
-			r.Header.Set("Authorization", "Bearer "+apitest.TeamKey)
+			r.Header.Set("Authorization", "Bearer "+apitest.TeamReadWriteKey)
 		}
 		resp := doRequest(t, httpapi.New(c).Handler(), r)
 		body, err := io.ReadAll(resp.Body)

@@ -29,7 +29,7 @@ func getCluster(req *request) *problem {
 		RaftLeader: toRaftLeader(&s), Term: s.Term,
 		CommitIndex: s.CommitIndex, AppliedIndex: s.AppliedIndex, FailureTolerance: s.FailureTolerance,
 		FeatureLevel: uint32(s.FeatureLevel),
-		Node: api.NodeInfo{Name: s.Name, ID: s.ID, Role: nilIfZero(string(s.Role)), Version: nilIfZero(req.api.config.Version),
+		Node: api.NodeInfo{Name: s.Name, ID: s.ID, Role: nilIfZero(string(s.MembershipRole)), Version: nilIfZero(req.api.config.Version),
 			DataDir: nilIfZero(req.api.config.DataDir), Alarms: mapSlice(s.Alarms, toAlarm)},
 		Health: api.Health{State: string(s.Health.State), Message: s.Health.Message, Available: s.Health.Available, Causes: s.Health.Problems,
 			Notes: s.Health.Notes},
@@ -45,7 +45,7 @@ func getRaftLeader(req *request) *problem {
 	}
 	req.setIndexHeader(s.AppliedIndex)
 	if s.Leader == nil {
-		return &problem{code: raftnode.NoLeader, detail: "no Raft leader is currently known to this sidecar"}
+		return &problem{code: raftnode.CodeNoLeader, detail: "no Raft leader is currently known to this sidecar"}
 	}
 	return req.sendOK(&api.RaftLeaderResponse{RaftLeader: toRaftLeader(&s), Term: s.Term})
 }

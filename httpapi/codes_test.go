@@ -35,10 +35,10 @@ func TestErrorCodes_HaveDocumentedStatus(t *testing.T) {
 		415: {api.CodeUnsupportedMediaType},
 		422: {lease.RoundConflict, lease.LeaseMismatch},
 		423: {lease.LockHeld, lease.WaitTimeout},
-		429: {lease.TooManyWaiters, lease.TooManyLeases, lease.QuotaExceeded, lease.ValueQuotaExceeded, raftnode.Overloaded, api.CodeTooManyRequests},
+		429: {lease.TooManyWaiters, lease.TooManyLeases, lease.QuotaExceeded, lease.ValueQuotaExceeded, raftnode.CodeOverloaded, api.CodeTooManyRequests},
 		500: {api.CodeInternal},
-		503: {raftnode.NoLeader, raftnode.NoQuorum, raftnode.NotReady, raftnode.Draining, api.CodeNotLeader},
-		504: {raftnode.OutcomeUnknown},
+		503: {raftnode.CodeNoLeader, raftnode.CodeNoQuorum, raftnode.CodeNodeNotReady, raftnode.CodeDraining, api.CodeNotLeader},
+		504: {raftnode.CodeOutcomeUnknown},
 	}
 	for _, code := range allCodes() {
 		c, ok := errorCodeTable[code]

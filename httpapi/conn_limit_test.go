@@ -442,7 +442,7 @@ func TestConnectionLimit_Unauthenticated_EvictedFirst(t *testing.T) {
 			l <- server
 			return client
 		}
-		const key = "Authorization: Bearer " + apitest.EveryKey + "\r\n"
+		const key = "Authorization: Bearer " + apitest.AllPermissionsKey + "\r\n"
 		known := dial()
 		defer known.Close()
 		if got := ask(known, "/v1/cluster", key); got != http.StatusOK {

@@ -90,7 +90,7 @@ func (c *closeTrackingConn) SetWriteDeadline(t time.Time) error {
 func (c *closeTrackingConn) Read(b []byte) (int, error) {
 	n, err := c.Conn.Read(b)
 	if errors.Is(err, io.EOF) {
-		c.pollPeerClosed() // the EOF may have been caused by a reset
+		c.pollClientClosed() // the EOF may have been caused by a reset
 	}
 	c.recordFirstErr(err)
 	return n, err
@@ -167,12 +167,12 @@ func disconnectClient(ctx context.Context) {
 	}
 }
 
-// isConnClosed reports whether the peer has closed the connection. It polls the socket itself, because net/http may
+// hasClientHungUp reports whether the peer has closed the connection. It polls the socket itself, because net/http may
 // not have noticed yet. For example, a client may have disconnected while this process was paused, before its request
 // was read.
-func isConnClosed(ctx context.Context) bool {
+func hasClientHungUp(ctx context.Context) bool {
 	c := connFromContext(ctx)
-	return c != nil && (c.firstErr.Load() != nil || c.pollPeerClosed())
+	return c != nil && (c.firstErr.Load() != nil || c.pollClientClosed())
 }
 
 // cancelOnDisconnect cancels the context of a blocking request when the client closes the connection. It polls the
@@ -198,7 +198,7 @@ func (req *request) cancelOnDisconnect() {
 			case <-ctx.Done():
 				return
 			case <-ticker.C:
-				if isConnClosed(ctx) || unreadBytes(connFromContext(ctx).Conn) > maxUnreadBytesWhileBlocking {
+				if hasClientHungUp(ctx) || socketUnreadBytes(connFromContext(ctx).Conn) > maxUnreadBytesWhileBlocking {
 					return
 				}
 			}
@@ -206,8 +206,8 @@ func (req *request) cancelOnDisconnect() {
 	}()
 }
 
-// pollPeerClosed reports whether the peer has closed the connection, even if unread data remains, and records the cause.
-func (c *closeTrackingConn) pollPeerClosed() bool {
+// pollClientClosed reports whether the peer has closed the connection, even if unread data remains, and records the cause.
+func (c *closeTrackingConn) pollClientClosed() bool {
 	closed, cause := pollHangup(c.Conn)
 	if closed {
 		c.recordFirstErr(cause)
@@ -219,13 +219,13 @@ func (c *closeTrackingConn) pollPeerClosed() bool {
 // HTTP proxy closed the connection, if the client is unreachable, or if the connection is not tracked. In those cases
 // the client may still be running. The local argument is true if the client is on this host.
 func closedByClient(ctx context.Context, local bool) bool {
-	return isConnClosed(ctx) && isPeerCloseErr(*connFromContext(ctx).firstErr.Load(), local)
+	return hasClientHungUp(ctx) && isClientCloseErr(*connFromContext(ctx).firstErr.Load(), local)
 }
 
-// isPeerCloseErr reports whether err means that the client closed the connection. EOF always means that. A TCP reset
+// isClientCloseErr reports whether err means that the client closed the connection. EOF always means that. A TCP reset
 // counts only if the client is on this host, where a reset shows that its process was killed. On a remote connection, a
 // firewall may send a reset while the client keeps working.
-func isPeerCloseErr(err error, local bool) bool {
+func isClientCloseErr(err error, local bool) bool {
 	return errors.Is(err, io.EOF) || local && (errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE))
 }
 

@@ -60,7 +60,7 @@ func TestConnection_Closed_DetectedBeforeRead(t *testing.T) {
 		}
 		defer server.Close()
 		ctx := contextWithConn(t.Context(), server)
-		if isConnClosed(ctx) {
+		if hasClientHungUp(ctx) {
 			t.Errorf("%s: an open connection is over", network)
 		}
 		read := make(chan error, 1)
@@ -68,7 +68,7 @@ func TestConnection_Closed_DetectedBeforeRead(t *testing.T) {
 			_, err := server.Read(make([]byte, 1))
 			read <- err
 		}()
-		if isConnClosed(ctx) {
+		if hasClientHungUp(ctx) {
 			t.Errorf("%s: a connection with a reader is over", network)
 		}
 		if err := client.Close(); err != nil {
@@ -77,7 +77,7 @@ func TestConnection_Closed_DetectedBeforeRead(t *testing.T) {
 		if err := <-read; err != io.EOF {
 			t.Errorf("%s: %v", network, err)
 		}
-		if !isConnClosed(ctx) || !closedByClient(ctx, false) {
+		if !hasClientHungUp(ctx) || !closedByClient(ctx, false) {
 			t.Errorf("%s: a closed connection is not over", network)
 		}
 	}

@@ -43,14 +43,14 @@ func withSocketFD(c net.Conn, f func(fd int)) bool {
 	return err == nil && raw.Control(func(fd uintptr) { f(int(fd)) }) == nil
 }
 
-// unreadBytes returns the number of bytes that have been received but not yet read.
-func unreadBytes(c net.Conn) (bytes int) {
+// socketUnreadBytes returns the number of bytes that have been received but not yet read.
+func socketUnreadBytes(c net.Conn) (bytes int) {
 	withSocketFD(c, func(fd int) { bytes, _ = unix.IoctlGetInt(fd, unix.TIOCINQ) })
 	return bytes
 }
 
-// peerUID returns the ID of the user who opened a Unix socket connection.
-func peerUID(c net.Conn) (uid int, known bool) {
+// unixSocketCallerUID returns the ID of the user who opened a Unix socket connection.
+func unixSocketCallerUID(c net.Conn) (uid int, known bool) {
 	withSocketFD(c, func(fd int) {
 		if peer, err := unix.GetsockoptUcred(fd, unix.SOL_SOCKET, unix.SO_PEERCRED); err == nil {
 			uid, known = int(peer.Uid), true

@@ -38,7 +38,7 @@ func TestWait_ClientDisconnects_IsCanceled(t *testing.T) {
 				close(waiting)
 				<-ctx.Done()
 				left <- ctx.Err()
-				return locks.TimedResult{}, &raftnode.Error{Code: raftnode.OutcomeUnknown, Err: ctx.Err()}
+				return locks.TimedResult{}, &raftnode.Error{Code: raftnode.CodeOutcomeUnknown, Err: ctx.Err()}
 			}
 			conn, err := net.Dial("tcp", serve(t, httpapi.Config{Node: node, Recorder: recorded}))
 			if err != nil {
@@ -82,7 +82,7 @@ func TestAcquire_ClientHalfCloses_ReturnsOutcomeUnknown(t *testing.T) {
 	node := newFakeNode()
 	node.acquire = func(ctx context.Context, _ lease.Command, _ time.Duration) (locks.TimedResult, error) {
 		hangUp()
-		return locks.TimedResult{}, &raftnode.Error{Code: raftnode.OutcomeUnknown, Err: ctx.Err()}
+		return locks.TimedResult{}, &raftnode.Error{Code: raftnode.CodeOutcomeUnknown, Err: ctx.Err()}
 	}
 	w := httptest.NewRecorder()
 	httpapi.New(httpapi.Config{Node: node}).Handler().ServeHTTP(w, formRequest("POST", "/v1/locks/a", "").WithContext(ctx))

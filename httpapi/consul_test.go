@@ -37,7 +37,7 @@ func TestConsul_Keys_MatchOpenAPI(t *testing.T) {
 		holder := lease.Holder{Token: 17, ClaimValue: grant.Encode(), ExpiresIn: time.Minute}
 		in := lease.ResourceInfo{Name: "app:lock", Index: 900, Holders: []lease.Holder{holder}, LockValue: &lease.LockValue{Data: "me", CreateIndex: 700}}
 		if q.Type == lease.QueryList {
-			return lease.QueryResult{LockValuesIndex: 900, Resources: []lease.ResourceInfo{in, {Name: "app:next", Index: 800, LockValue: in.LockValue}}}, locks.ReadInfo{}, nil
+			return lease.QueryResult{LockValuesChangeIndex: 900, Resources: []lease.ResourceInfo{in, {Name: "app:next", Index: 800, LockValue: in.LockValue}}}, locks.ReadInfo{}, nil
 		}
 		return lease.QueryResult{Resource: &in}, locks.ReadInfo{}, nil
 	}
@@ -64,7 +64,7 @@ func TestConsul_StatusCodes_MatchOpenAPI(t *testing.T) {
 		node.query = func(ctx context.Context, q lease.Query, _ locks.Consistency) (lease.QueryResult, locks.ReadInfo, error) {
 			if q.Name == "cut-off" {
 				<-ctx.Done()
-				return lease.QueryResult{}, locks.ReadInfo{}, &raftnode.Error{Code: raftnode.NoLeader}
+				return lease.QueryResult{}, locks.ReadInfo{}, &raftnode.Error{Code: raftnode.CodeNoLeader}
 			}
 			return lease.QueryResult{Resource: new(lease.ResourceInfo)}, locks.ReadInfo{}, nil
 		}

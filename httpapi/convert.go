@@ -64,7 +64,7 @@ func toCandidacy(name string, out locks.TimedResult) any {
 
 func toForceReleaseResponse(name string, out *locks.TimedResult) *api.ForceReleaseResponse {
 	return &api.ForceReleaseResponse{Name: name, State: "force_released", Owner: out.Owner, Token: uint64(out.Token),
-		FreeIn: millis(out.FreeIn)}
+		FreeIn: millis(out.MaxTimeUntilFree)}
 }
 
 func toLeaseGrant(out *locks.TimedResult) *api.LeaseGrant {
@@ -103,7 +103,7 @@ func toHolderSummary(h *lease.Holder) api.Holder {
 	return api.Holder{
 		Owner: h.Owner, Token: uint64(h.Token), Limit: nilIfZero(int(h.HolderLimit)), HeldFor: heldFor(h),
 		ExpiresIn: millis(h.ExpiresIn),
-		Metadata:  toMetadata(h.Metadata), EndReason: endReason(h),
+		Metadata:  toMetadata(h.Metadata), EndReason: holderEndReason(h),
 	}
 }
 
@@ -126,9 +126,9 @@ func toGrantInfo(h *lease.Holder) api.GrantInfo {
 	return api.GrantInfo{GrantedAt: time.UnixMicro(h.GrantedAtMicros), LastRenewedAgo: millis(h.LastRenewedAgo), ViaNode: h.ViaNode}
 }
 
-// endReason returns why a holder lost its lock, or "" if the holder still has it. A former holder remains in the list
+// holderEndReason returns why a holder lost its lock, or "" if the holder still has it. A former holder remains in the list
 // of holders until the lock may safely be granted again.
-func endReason(h *lease.Holder) string {
+func holderEndReason(h *lease.Holder) string {
 	if h.EndReason == lease.NotEnded {
 		return ""
 	}
@@ -192,7 +192,7 @@ func toElection(info *lease.ResourceInfo) api.Election {
 		h := &info.Holders[0]
 		e.Leader = &api.Leader{
 			Owner: h.Owner, Value: h.ClaimValue, Token: uint64(h.Token), HeldFor: heldFor(h), ExpiresIn: millis(h.ExpiresIn),
-			Metadata: toMetadata(h.Metadata), GrantInfo: toGrantInfo(h), EndReason: endReason(h),
+			Metadata: toMetadata(h.Metadata), GrantInfo: toGrantInfo(h), EndReason: holderEndReason(h),
 		}
 	}
 	return e

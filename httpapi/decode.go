@@ -44,9 +44,9 @@ const (
 // readBody reads the whole request body. A large body must first reserve memory. If the body carries a lock's value,
 // the reservation is kept until the value is stored.
 func (req *request) readBody() ([]byte, *problem) {
-	maxBytes, budget := int64(MaxBodyBytes), req.api.limits.RequestBodyBudget
+	maxBytes, budget := int64(MaxBodyBytes), req.api.admissionController.RequestBodyBudget
 	if req.route.hasFlag(allowsLargeBody) {
-		maxBytes, budget = MaxValueBodyBytes, req.api.limits.ValueWriteBudget
+		maxBytes, budget = MaxValueBodyBytes, req.api.admissionController.ValueWriteBudget
 	}
 	if size := req.httpReq.ContentLength; size > maxSmallBodyBytes && size <= maxBytes || size < 0 {
 		if size < 0 {
@@ -56,7 +56,7 @@ func (req *request) readBody() ([]byte, *problem) {
 		reservation := budget.Reserve(req.httpReq.Context(), int(max(size, MaxBodyBytes)), abort)
 		if reservation == nil {
 			req.ginCtx.Writer.Header().Set("Connection", "close")
-			return nil, &problem{code: raftnode.Overloaded,
+			return nil, &problem{code: raftnode.CodeOverloaded,
 				detail: "request was not applied: this sidecar has reached its memory limit for large requests; " +
 					"retry later"}
 		}

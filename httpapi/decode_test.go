@@ -30,8 +30,8 @@ func TestDecode_QueryFormAndJSON_AreEquivalent(t *testing.T) {
 		given: newParamSet(paramOwner, paramTTL, paramWait, paramLease, paramLimit, paramRound, paramMaxAttempts, paramMetadata, paramToken, paramCandidateValue), owner: "web-0 é",
 		ttl:  90 * time.Second,
 		wait: 500 * time.Millisecond, lease: "0123456789012345678901", holderLimit: 1, round: lease.RoundRequest{Name: "mon 1", MaxAttempts: 2},
-		metadata: []lease.MetadataPair{{Key: "a", Value: "=&"}, {Key: "b", Value: "2"}},
-		token:    1763846400000042, candidateValue: "http://x:1/",
+		metadata:     []lease.MetadataPair{{Key: "a", Value: "=&"}, {Key: "b", Value: "2"}},
+		fencingToken: 1763846400000042, candidateValue: "http://x:1/",
 	}
 	for name, in := range map[string][3]string{
 		"query": {asForm, "", ""}, "form": {"", formMediaType, asForm}, "JSON": {"", jsonMediaType, asJSON},
@@ -116,7 +116,7 @@ func FuzzDecode(f *testing.F) {
 		if v.given.has(paramTTL) && lease.ValidateTTL(v.ttl) != nil || v.wait < 0 || v.wait > lease.MaxWait ||
 			v.given.has(paramOwner) && lease.ValidateOwner(v.owner) != nil || lease.ValidateMetadata(v.metadata) != nil ||
 			v.given.has(paramLease) && lease.ValidateLeaseID(v.lease) != nil || lease.ValidateHolderLimit(v.holderLimit) != nil ||
-			v.token > MaxSafeJSONInteger {
+			v.fencingToken > MaxSafeJSONInteger {
 			t.Fatalf("accepted: %+v", v)
 		}
 	})

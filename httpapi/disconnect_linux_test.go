@@ -80,7 +80,7 @@ func TestConnection_UnreadData_CloseCauseIsDetected(t *testing.T) {
 			}
 			c := &closeTrackingConn{Conn: server}
 			ctx := contextWithConn(t.Context(), c)
-			if isConnClosed(ctx) || closedByClient(ctx, true) {
+			if hasClientHungUp(ctx) || closedByClient(ctx, true) {
 				t.Fatal("an open connection is over")
 			}
 			if err := tc.end(t, server, client); err != nil {
@@ -117,7 +117,7 @@ func TestConnection_ResetConsumedByWrite_IsNotClientClose(t *testing.T) {
 	}
 	c := &closeTrackingConn{Conn: server}
 	ctx := contextWithConn(t.Context(), c)
-	if !isConnClosed(ctx) || closedByClient(ctx, false) {
+	if !hasClientHungUp(ctx) || closedByClient(ctx, false) {
 		t.Errorf("seen at the socket, a firewall's reset is a close: %v", *c.firstErr.Load())
 	}
 	c = &closeTrackingConn{Conn: server}

@@ -88,16 +88,16 @@ var errorCodeTable = map[lease.Code]errorCodeInfo{
 	lease.TooManyLeases:      {429, "the cluster has reached its limit; retry after leases are released or expire"},
 	lease.QuotaExceeded:      {429, "the API key has reached its lease quota; release some leases, or raise its max_leases"},
 	lease.ValueQuotaExceeded: {429, "delete unused values; locks can still be acquired"},
-	raftnode.Overloaded:      {429, "request was not applied; retry later"},
+	raftnode.CodeOverloaded:  {429, "request was not applied; retry later"},
 	api.CodeTooManyRequests: {429, "request was not applied: this sidecar has reached its total or per-caller limit on " +
 		"requests and streams; try another sidecar; renewals and releases are still served"},
-	api.CodeInternal:  {500, "request was not applied; see this sidecar's log for details"},
-	api.CodeNotLeader: {503, "another candidate is the leader, there is no leader, or this sidecar cannot confirm leadership"},
-	raftnode.NoLeader: {503, "request was not applied: the cluster has no Raft leader, or the leader is unreachable"},
-	raftnode.NoQuorum: {503, "request was not applied: the Raft leader could not reach a quorum"},
-	raftnode.NotReady: {503, "request was not applied: this sidecar has not joined the cluster or caught up yet"},
-	raftnode.Draining: {503, "request was not applied: this sidecar is not accepting new acquires; try another sidecar"},
-	raftnode.OutcomeUnknown: {504,
+	api.CodeInternal:          {500, "request was not applied; see this sidecar's log for details"},
+	api.CodeNotLeader:         {503, "another candidate is the leader, there is no leader, or this sidecar cannot confirm leadership"},
+	raftnode.CodeNoLeader:     {503, "request was not applied: the cluster has no Raft leader, or the leader is unreachable"},
+	raftnode.CodeNoQuorum:     {503, "request was not applied: the Raft leader could not reach a quorum"},
+	raftnode.CodeNodeNotReady: {503, "request was not applied: this sidecar has not joined the cluster or caught up yet"},
+	raftnode.CodeDraining:     {503, "request was not applied: this sidecar is not accepting new acquires; try another sidecar"},
+	raftnode.CodeOutcomeUnknown: {504,
 		"request may have been applied; retry with the same lease ID to resolve its outcome"},
 }
 
@@ -107,14 +107,14 @@ func codeMetricLabel(c lease.Code) string { return cmp.Or(string(c), "ok") }
 // problem is an error to be returned to the caller. The native API sends it as application/problem+json. Only code is
 // required.
 type problem struct {
-	code           lease.Code
-	detail         string
-	param          string
-	lease          lease.ID      // for outcome_unknown, the lease ID with which to retry
-	result         *lease.Result // result of the state machine, if any
-	lockNames      []string      // lock names of a multi-lock request
-	leaseEndReason string        // for lease_ended without a result, why the lease was terminated
-	releaseMessage string        // free text that accompanies reason
+	code             lease.Code
+	detail           string
+	param            string
+	leaseToRetryWith lease.ID      // for outcome_unknown, the lease ID with which to retry
+	result           *lease.Result // result of the state machine, if any
+	lockNames        []string      // lock names of a multi-lock request
+	leaseEndReason   string        // for lease_ended without a result, why the lease was terminated
+	releaseMessage   string        // free text that accompanies reason
 
 	consulStatus int // overrides the status in Consul's API; 0 keeps the default
 }
@@ -123,7 +123,7 @@ func (p *problem) toResponseBody(c errorCodeInfo) *api.Problem {
 	out := &api.Problem{
 		Type: api.ProblemTypePrefix + string(p.code), Code: string(p.code), Title: errorCodeTitle(p.code), Status: c.status,
 		Retryable: c.retryable(),
-		Detail:    p.message(c), Param: p.param, Lease: string(p.lease),
+		Detail:    p.message(c), Param: p.param, Lease: string(p.leaseToRetryWith),
 	}
 	r := p.result
 	if r == nil {

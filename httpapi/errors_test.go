@@ -144,9 +144,9 @@ func TestProblem_ReplicationErrors(t *testing.T) {
 		d := decodeProblem(t, resp)
 		want := 503
 		switch code {
-		case raftnode.Overloaded:
+		case raftnode.CodeOverloaded:
 			want = 429
-		case raftnode.OutcomeUnknown:
+		case raftnode.CodeOutcomeUnknown:
 			want = 504
 			if d.Lease != string(node.lastCommand(t).Lease) || d.Lease == "" {
 				t.Errorf("outcome_unknown does not say with which lease to repeat: %+v", d)
@@ -203,7 +203,7 @@ func TestProblem_FailedRead_IsNotOutcomeUnknown(t *testing.T) {
 		"panic":    {func() error { panic("oh no") }, 500, "internal"},
 		"unknown":  {func() error { return errors.New("x") }, 500, "internal"},
 		"deadline": {func() error { return context.DeadlineExceeded }, 503, "no_quorum"},
-		"code":     {func() error { return &raftnode.Error{Code: raftnode.NoQuorum} }, 503, "no_quorum"},
+		"code":     {func() error { return &raftnode.Error{Code: raftnode.CodeNoQuorum} }, 503, "no_quorum"},
 		"empty":    {func() error { return nil }, 500, "internal"},
 	} {
 		node := newFakeNode()

@@ -40,25 +40,25 @@ func streamEvents(req *request) *problem {
 	if p != nil {
 		return p
 	}
-	watch, p := req.acquireLimiterSlot(req.api.limits.WatchLimiter, detailTooManyWatches)
+	watch, p := req.acquireLimiterSlot(req.api.admissionController.WatchLimiter, detailTooManyWatches)
 	if p != nil {
 		return p
 	}
 	defer watch.Release()
-	slot, p := req.acquireLimiterSlot(req.api.limits.StreamLimiter, "")
+	slot, p := req.acquireLimiterSlot(req.api.admissionController.StreamLimiter, "")
 	if p != nil {
 		return p
 	}
 	defer slot.Release()
 	ctx, cancel := newStreamContext(req)
 	defer cancel()
-	f := events.Filter{Space: req.params.kind, Prefix: keys.CommonPrefix(spans), AllowsName: req.key.AllowsName}
+	f := events.Filter{ResourceKind: req.params.kind, Prefix: keys.CommonPrefixOfRanges(spans), AllowsName: req.key.AllowsName}
 	subscribeCtx, cancelSubscribe := req.newTimeoutContext()
 	sub, err := req.api.node.Subscribe(subscribeCtx, after, f)
 	cancelSubscribe()
 	switch {
 	case errors.Is(err, raftnode.ErrNoReplica) && req.fromProxyNode:
-		return &problem{code: raftnode.NotReady, detail: "this sidecar is no longer a member of the cluster"}
+		return &problem{code: raftnode.CodeNodeNotReady, detail: "this sidecar is no longer a member of the cluster"}
 	case errors.Is(err, raftnode.ErrNoReplica):
 		return relayEvents(req, ctx)
 	case err != nil:
@@ -71,7 +71,7 @@ func streamEvents(req *request) *problem {
 	s.lastFrameAt = time.Now()
 	for s.sendNextEvents(ctx, sub, f) == nil {
 		s.lastFrameAt = time.Now()
-		if s.replicaStaleness > relayMaxStaleness && (req.fromProxyNode || len(req.api.node.EventSourceMembers()) > 0) {
+		if s.replicaStaleness > maxStalenessToServeRelay && (req.fromProxyNode || len(req.api.node.MembersToRelayEventsFrom()) > 0) {
 			// This member has lost contact with the cluster. Close the stream, so that the client reconnects and gets
 			// its events from another member.
 			return nil
@@ -149,7 +149,7 @@ func (s *responseStream) sendFullState(ctx context.Context, d events.Delivery, f
 			return err
 		}
 		start := time.Now()
-		if err := s.sendReservedFrame(frame, inFlight); err != nil || !more {
+		if err := s.sendAndReleaseReservation(frame, inFlight); err != nil || !more {
 			return err
 		}
 		remaining -= time.Since(start)
@@ -157,8 +157,8 @@ func (s *responseStream) sendFullState(ctx context.Context, d events.Delivery, f
 	return os.ErrDeadlineExceeded
 }
 
-// sendReservedFrame sends a frame whose memory has already been reserved, and then releases the reservation.
-func (s *responseStream) sendReservedFrame(frame []byte, inFlight *admission.Reservation) error {
+// sendAndReleaseReservation sends a frame whose memory has already been reserved, and then releases the reservation.
+func (s *responseStream) sendAndReleaseReservation(frame []byte, inFlight *admission.Reservation) error {
 	defer inFlight.Release()
 	return s.req.writeAndFlush(frame, StreamWriteTimeout)
 }
@@ -170,16 +170,16 @@ var errMemoryBudgetExhausted = errors.New("no memory available for the state of 
 // encoder and for free memory. It reserves memory for the frame before releasing the encoder, so that the next stream
 // sees how much memory is really in use.
 //
-// The caller must pass the frame and its reservation to sendReservedFrame.
+// The caller must pass the frame and its reservation to sendAndReleaseReservation.
 func (s *responseStream) encodeStateFrame(ctx context.Context, next func() (*api.StateEvent, bool)) (
 	frame []byte, inFlight *admission.Reservation, more bool, err error) {
 	a := s.req.api
-	done, err := a.limits.AcquireStateEncoder(ctx)
+	done, err := a.admissionController.AcquireStateEncoder(ctx)
 	if err != nil {
 		return nil, nil, false, err
 	}
 	defer done()
-	if !a.limits.AwaitResponseMemory(ctx) {
+	if !a.admissionController.AwaitResponseMemory(ctx) {
 		if ctx.Err() == nil {
 			a.log.Warn("closing event stream because unsent responses exceed the memory budget",
 				"limit_bytes", ResponseBudgetBytes)
@@ -226,7 +226,7 @@ func (req *request) resourcesInUse(state *lease.Snapshot, f events.Filter) iter.
 	return func(yield func(lease.ResourceKind, *lease.ResourceInfo) bool) {
 		for _, space := range []lease.ResourceKind{lease.KindLock, lease.KindElection} {
 			var page lease.QueryResult
-			for more := f.Space == 0 || f.Space == space; more; more = page.NextPageCursor != "" {
+			for more := f.ResourceKind == 0 || f.ResourceKind == space; more; more = page.NextPageCursor != "" {
 				page = state.Query(lease.Query{
 					Type: lease.QueryList, Kind: space, Prefix: f.Prefix, StartAfter: page.NextPageCursor,
 					PageSize: lease.DefaultListLimit, OnlyInUse: true,

@@ -230,8 +230,8 @@ func TestEventStream_ResumesFromRequestedPosition(t *testing.T) {
 	}{
 		{"/v1/events", "", "", events.Filter{}},
 		{"/v1/events?after=913.2", "", "913.2", events.Filter{}},
-		{"/v1/events?after=1.1&kind=lock&prefix=app.", "913.0", "913.0", events.Filter{Space: lease.KindLock, Prefix: "app."}}, // as when a browser reconnects
-		{"/v1/events?kind=election", "", "", events.Filter{Space: lease.KindElection}},
+		{"/v1/events?after=1.1&kind=lock&prefix=app.", "913.0", "913.0", events.Filter{ResourceKind: lease.KindLock, Prefix: "app."}}, // as when a browser reconnects
+		{"/v1/events?kind=election", "", "", events.Filter{ResourceKind: lease.KindElection}},
 	} {
 		n := nodeWithDeliveries()
 		var after *events.ID
@@ -250,7 +250,7 @@ func TestEventStream_ResumesFromRequestedPosition(t *testing.T) {
 		if after != nil {
 			got = after.String()
 		}
-		if resp.StatusCode != 200 || got != c.after || filter.Space != c.filter.Space ||
+		if resp.StatusCode != 200 || got != c.after || filter.ResourceKind != c.filter.ResourceKind ||
 			filter.Prefix != c.filter.Prefix {
 			t.Errorf("%s %s: status %d, after %q, %+v", c.target, c.header, resp.StatusCode, got, filter)
 		}
@@ -317,7 +317,7 @@ func TestHistory_ReportsOwnerTimeAndReason(t *testing.T) {
 func TestForceRelease_RequiresAdmin(t *testing.T) {
 	n := newFakeNode()
 	n.do = func(_ context.Context, c lease.Command) (locks.TimedResult, error) {
-		return locks.TimedResult{Result: lease.Result{Index: 914, Owner: "web-0", Token: c.Token, FreeIn: 8 * time.Second}},
+		return locks.TimedResult{Result: lease.Result{Index: 914, Owner: "web-0", Token: c.Token, MaxTimeUntilFree: 8 * time.Second}},
 			nil
 	}
 	api := httpapi.New(httpapi.Config{Node: n})

@@ -22,7 +22,7 @@ const RequestTimeout = 5 * time.Second
 // is also canceled when the caller's key is revoked or changed.
 func (req *request) newTimeoutContext() (context.Context, context.CancelFunc) {
 	ctx := req.httpReq.Context()
-	if req.params.wait > 0 && req.clientMayRetry() {
+	if req.params.wait > 0 && req.clientMayReconnect() {
 		ctx = locks.WithRetryableCancel(ctx)
 	}
 	ctx, cancel := context.WithTimeout(ctx, RequestTimeout+req.params.wait)
@@ -65,7 +65,7 @@ func (req *request) authorizeCommand(c *lease.Command) *problem {
 	if p := req.requireVerb(needs); p != nil {
 		return p
 	}
-	req.commandProposed, req.lease, req.pendingAudit = true, c.Lease, req.newAuditEntry(c)
+	req.commandProposed, req.proposedLeaseID, req.pendingAudit = true, c.Lease, req.newAuditEntry(c)
 	return nil
 }
 
@@ -78,7 +78,7 @@ func (req *request) proposeCommand(ctx context.Context, c lease.Command) (out lo
 	case c.Op == lease.OpAcquire && c.Kind == lease.KindLock:
 		out, err = req.api.node.AcquireUntil(ctx, c, req.params.wait, nil)
 	case c.Op == lease.OpRenew && req.params.wait > 0:
-		out, err = req.api.node.RenewUntilChange(ctx, c, req.params.wait)
+		out, err = req.api.node.RenewCampaignUntilChange(ctx, c, req.params.wait)
 	default:
 		out, err = req.api.node.Do(ctx, c)
 	}
@@ -112,12 +112,12 @@ func (req *request) executeQuery(query lease.Query) (lease.QueryResult, *problem
 	var info locks.ReadInfo
 	var err error
 	if req.params.given.has(paramIndex) {
-		watch, p := req.acquireLimiterSlot(req.api.limits.WatchLimiter, detailTooManyWatches)
+		watch, p := req.acquireLimiterSlot(req.api.admissionController.WatchLimiter, detailTooManyWatches)
 		if p != nil {
 			return result, p
 		}
 		defer watch.Release()
-		result, info, err = req.api.node.BlockingQuery(ctx, query, req.params.consistency, req.params.index, req.params.wait)
+		result, info, err = req.api.node.BlockingQuery(ctx, query, req.params.consistency, req.params.blockingQueryIndex, req.params.wait)
 	} else {
 		result, info, err = req.api.node.Query(ctx, query, req.params.consistency)
 	}
@@ -147,8 +147,8 @@ func (req *request) setReadHeaders(info locks.ReadInfo) {
 		req.setIndexHeader(info.Index)
 	}
 	if req.params.consistency == locks.Local {
-		req.maxStaleness = max(req.maxStaleness, info.Staleness)
-		h[stalenessHeader] = []string{strconv.FormatInt(req.maxStaleness.Milliseconds(), 10)}
+		req.worstReadStaleness = max(req.worstReadStaleness, info.Staleness)
+		h[stalenessHeader] = []string{strconv.FormatInt(req.worstReadStaleness.Milliseconds(), 10)}
 	}
 }
 
@@ -169,15 +169,15 @@ func (req *request) errToProblem(err error) *problem {
 	if e, ok := errors.AsType[*raftnode.Error](err); ok {
 		if _, known := errorCodeTable[e.Code]; known {
 			p := &problem{code: e.Code, detail: e.Detail}
-			if e.Code == raftnode.OutcomeUnknown {
-				p.lease = req.lease
+			if e.Code == raftnode.CodeOutcomeUnknown {
+				p.leaseToRetryWith = req.proposedLeaseID
 			}
 			return p
 		}
 	}
 	req.api.log.Error("request failed with unexpected error", "op", req.route.operationID, "err", err)
 	if errors.Is(err, context.DeadlineExceeded) {
-		return req.problemOrOutcomeUnknown(raftnode.NoQuorum)
+		return req.problemOrOutcomeUnknown(raftnode.CodeNoQuorum)
 	}
 	return req.problemOrOutcomeUnknown(api.CodeInternal)
 }

@@ -57,14 +57,14 @@ func newFakeNode() *fakeNode {
 		Role: raftnode.Voter, Zone: "a", Release: "1.0.0"}}
 	n2 := raftnode.Member{Node: raftnode.NodeInfo{ID: "id-2", Name: "n2", Role: raftnode.Voter}, LastContact: -1}
 	return &fakeNode{withdrawn: make(chan lease.Command, 16), status: raftnode.Status{
-		ID: "id-1", Name: "n1", Role: raftnode.Voter, ClusterID: "c-1", Members: []raftnode.Member{n1, n2}, Leader: &n1,
+		ID: "id-1", Name: "n1", MembershipRole: raftnode.Voter, ClusterID: "c-1", Members: []raftnode.Member{n1, n2}, Leader: &n1,
 		IsRaftLeader: true,
 		Term:         3, CommitIndex: 913, AppliedIndex: 912, HealthyVoters: 1, FailureTolerance: 0, FeatureLevel: lease.NewestLevel(), Ready: true,
 		Health: raftnode.Health{State: raftnode.Degraded, Message: "at risk", Available: true, Problems: []string{"n2 is away"}},
 	}}
 }
 
-func (n *fakeNode) EventSourceMembers() []string { return n.members }
+func (n *fakeNode) MembersToRelayEventsFrom() []string { return n.members }
 
 func (n *fakeNode) DialEvents(ctx context.Context, member string) (net.Conn, error) {
 	return n.dial(ctx, member)
@@ -124,7 +124,7 @@ func (n *fakeNode) Start(ctx context.Context, c lease.Command, done func(locks.T
 	go func() { done(n.Acquire(ctx, c, 0)) }()
 }
 
-func (n *fakeNode) Withdraw(c lease.Command) { n.withdrawn <- c }
+func (n *fakeNode) UndoAcquire(c lease.Command) { n.withdrawn <- c }
 
 func (n *fakeNode) StartHold(ctx context.Context, c lease.Command, wait time.Duration, changed func(),
 	done func(locks.Hold, locks.TimedResult, error)) {
@@ -141,7 +141,7 @@ func (n *fakeNode) StartHold(ctx context.Context, c lease.Command, wait time.Dur
 	}()
 }
 
-func (n *fakeNode) Resume(ctx context.Context, list []lease.Command, changed func(int),
+func (n *fakeNode) ResumeHolds(ctx context.Context, list []lease.Command, changed func(int),
 	done func(int, locks.Hold, locks.TimedResult, error)) {
 	n.resumed.Add(1)
 	for i, c := range list {
@@ -173,7 +173,7 @@ func (n *fakeNode) BlockingQuery(ctx context.Context, q lease.Query, c locks.Con
 	return n.Query(ctx, q, c)
 }
 
-func (n *fakeNode) RenewUntilChange(ctx context.Context, c lease.Command, wait time.Duration) (locks.TimedResult,
+func (n *fakeNode) RenewCampaignUntilChange(ctx context.Context, c lease.Command, wait time.Duration) (locks.TimedResult,
 	error) {
 	n.waited = wait
 	return n.Do(ctx, c)
@@ -194,7 +194,7 @@ func (n *fakeNode) Hold(ctx context.Context, c lease.Command, wait time.Duration
 func (n *fakeNode) Subscribe(ctx context.Context, after *events.ID, f events.Filter) (events.Subscription,
 	error) {
 	if n.subscribe == nil {
-		return nil, &raftnode.Error{Code: raftnode.NotReady, Detail: "not caught up"}
+		return nil, &raftnode.Error{Code: raftnode.CodeNodeNotReady, Detail: "not caught up"}
 	}
 	return n.subscribe(ctx, after, f)
 }
@@ -207,7 +207,7 @@ func (n *fakeNode) IsLeader(election string) (lease.Token, time.Duration, bool) 
 }
 
 func (n *fakeNode) ActiveClients() []locks.ActiveClient { return n.clients }
-func (n *fakeNode) Losses() []locks.LostGrant           { return n.losses }
+func (n *fakeNode) RecentLostGrants() []locks.LostGrant { return n.losses }
 
 func (n *fakeNode) ShutdownCh() <-chan struct{} { return n.shutdown }
 

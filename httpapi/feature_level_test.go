@@ -38,7 +38,7 @@ func TestFeatureLevel_EndpointsAndParameters_MatchGolden(t *testing.T) {
 		}
 		slices.Sort(calls)
 		file := fmt.Sprintf("calls-%d.txt", level)
-		if !slices.Equal(golden.CheckLines(t, file, calls), calls) {
+		if !slices.Equal(golden.CheckContainsLines(t, file, calls), calls) {
 			t.Errorf("%s differs: if %s is released, new calls and parameters need a later level in since: see docs/internals/design.md",
 				file, level.FirstRelease())
 		}

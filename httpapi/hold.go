@@ -64,11 +64,11 @@ func (k *resourceKind) serveHold(req *request) *problem {
 // already holds the resource may use a reserved slot. Such a client is reconnecting, and rejecting it could make it
 // lose its lock.
 func (k *resourceKind) acquireStreamSlot(req *request) (admission.Ticket, bool) {
-	slot, ok := req.api.limits.StreamLimiter.Acquire(req.caller)
+	slot, ok := req.api.admissionController.StreamLimiter.Acquire(req.caller)
 	if ok || !req.params.given.has(paramLease) || !k.leaseHoldsResource(req) {
 		return slot, ok
 	}
-	return req.api.limits.StreamLimiter.AcquireReserved(req.caller)
+	return req.api.admissionController.StreamLimiter.AcquireReserved(req.caller)
 }
 
 // leaseHoldsResource reports whether the request's lease currently holds the resource.
@@ -77,7 +77,7 @@ func (k *resourceKind) leaseHoldsResource(req *request) bool {
 	defer cancel()
 	a, _, err := req.api.node.Query(ctx, lease.Query{Type: lease.QueryLease, Lease: req.params.lease}, locks.Linearizable)
 	return err == nil && a.Lease != nil && slices.ContainsFunc(a.Lease.Claims, func(p lease.Claim) bool {
-		return p.Kind == k.space && p.Name == req.resourceName && p.State == lease.ClaimHolding
+		return p.Kind == k.leaseKind && p.Name == req.resourceName && p.State == lease.ClaimHolding
 	})
 }
 
@@ -92,20 +92,20 @@ type holdStream struct {
 	arrivedAt    time.Duration // when the request arrived, by the boot clock
 	sinceArrival time.Duration // time from arrivedAt until the current state was read
 
-	lastFrameAt      time.Time
-	reportedDeadline time.Time // when the most recently sent validity runs out
+	lastFrameAt        time.Time
+	reportedValidUntil time.Time // when the most recently sent validity runs out
 }
 
 func (h *holdStream) isClientGone() bool {
-	return h.req.httpReq.Context().Err() != nil || isConnClosed(h.req.httpReq.Context())
+	return h.req.httpReq.Context().Err() != nil || hasClientHungUp(h.req.httpReq.Context())
 }
 
-// clientMayRetry reports whether the client of a blocking request might reconnect and retry with the same lease. This
+// clientMayReconnect reports whether the client of a blocking request might reconnect and retry with the same lease. This
 // is assumed for a remote client that chose its own lease ID, because a load balancer may have closed the connection
 // against the client's will.
 //
 // Such a client keeps its place in the queue until its lease expires, as it would after a crash of this sidecar.
-func (req *request) clientMayRetry() bool {
+func (req *request) clientMayReconnect() bool {
 	return req.params.given.has(paramLease) && !isLocalClient(req.httpReq)
 }
 
@@ -150,7 +150,7 @@ func (h *holdStream) streamUntilClosed() holdCloseReason {
 		}
 		if event := h.nextFrame(&state); event != nil {
 			h.lastFrameAt = time.Now()
-			h.reportedDeadline = h.lastFrameAt.Add(state.ValidFor)
+			h.reportedValidUntil = h.lastFrameAt.Add(state.ValidFor)
 			if h.sendFrame(event) != nil {
 				return h.req.connCloseReason()
 			}
@@ -183,13 +183,13 @@ func (h *holdStream) sendFrame(event *api.HoldEvent) error {
 func (h *holdStream) nextFrame(state *locks.HoldState) *api.HoldEvent {
 	switch h.takeNextTransition(state) {
 	case holdLost:
-		return &api.HoldEvent{Event: "lost", Reason: string(state.LostReason), Message: state.Message}
+		return &api.HoldEvent{Event: "lost", Reason: string(state.LostReason), Message: state.LostMessage}
 	case holdGranted:
 		return h.withValidity(state, &api.HoldEvent{
 			Event: h.kind.holdingStateName, Lease: string(h.lease), Token: uint64(state.Token), TTL: millis(state.TTL),
 		})
 	case holdUnchanged:
-		renewed := h.grantReported && state.ValidFor > time.Until(h.reportedDeadline)+h.keepAliveInterval/2
+		renewed := h.grantReported && state.ValidFor > time.Until(h.reportedValidUntil)+h.keepAliveInterval/2
 		if !renewed && time.Since(h.lastFrameAt) < h.keepAliveInterval {
 			return nil
 		}
@@ -198,14 +198,14 @@ func (h *holdStream) nextFrame(state *locks.HoldState) *api.HoldEvent {
 	case state.ClaimState == lease.ClaimWaiting:
 		return &api.HoldEvent{Event: h.kind.waitingStateName, Position: state.QueuePosition, Lease: string(h.lease)}
 	case h.jeopardyReported:
-		return h.withValidity(state, &api.HoldEvent{Event: "jeopardy", Reason: string(jeopardyReason(state.RenewErr))})
+		return h.withValidity(state, &api.HoldEvent{Event: "jeopardy", Reason: string(jeopardyReason(state.LastRenewalCode))})
 	}
 	return h.withValidity(state, &api.HoldEvent{Event: "keepalive"})
 }
 
 // jeopardyReason returns the error code that explains why a hold's lease was not renewed in time. The argument is the
 // result of the last renewal attempt. OK means that the attempt has had no response yet, which is reported as NoQuorum.
-func jeopardyReason(last lease.Code) lease.Code { return cmp.Or(last, raftnode.NoQuorum) }
+func jeopardyReason(last lease.Code) lease.Code { return cmp.Or(last, raftnode.CodeNoQuorum) }
 
 // withValidity sets the two fields from which the client computes its deadline. The field at_ms is the time between the
 // arrival of the request and the moment at which the hold's state was read. The field valid_for_ms is the time that the
@@ -250,7 +250,7 @@ func listClients(req *request) *problem {
 	clients := append(inJeopardy, healthy...)
 	n := min(cmp.Or(req.params.pageSize, lease.DefaultListLimit), len(clients))
 	list := &api.ClientList{Clients: mapSlice(clients[:n], toConnectedClient), Total: len(clients), InJeopardy: len(inJeopardy)}
-	for _, l := range req.api.node.Losses() {
+	for _, l := range req.api.node.RecentLostGrants() {
 		if strings.HasPrefix(l.Name, req.params.prefix) && req.key.AllowsName(l.Name) {
 			list.Lost = append(list.Lost, toLostGrant(&l))
 		}
@@ -259,13 +259,13 @@ func listClients(req *request) *problem {
 }
 
 func toConnectedClient(k *locks.ActiveClient) api.ConnectedClient {
-	kind := resourceKindOf(k.Space)
+	kind := resourceKindOf(k.ResourceKind)
 	out := api.ConnectedClient{
 		Kind: kind.name, Name: k.Name, Owner: k.Owner, State: kind.waitingStateName, Stream: !k.IsWaitingRequest, Position: k.QueuePosition,
-		Token: nilIfZero(uint64(k.Token)), TTL: millis(k.TTL), Jeopardy: k.InJeopardy(), Reason: nilIfZero(string(k.RenewErr)),
+		Token: nilIfZero(uint64(k.Token)), TTL: millis(k.TTL), Jeopardy: k.InJeopardy(), Reason: nilIfZero(string(k.LastRenewalCode)),
 	}
 	if k.InJeopardy() {
-		out.Reason = new(string(jeopardyReason(k.RenewErr)))
+		out.Reason = new(string(jeopardyReason(k.LastRenewalCode)))
 	}
 	if k.ClaimState == lease.ClaimHolding {
 		out.State, out.ValidFor = kind.holdingStateName, new(millis(k.ValidFor))
@@ -275,7 +275,7 @@ func toConnectedClient(k *locks.ActiveClient) api.ConnectedClient {
 
 func toLostGrant(l *locks.LostGrant) api.LostGrant {
 	return api.LostGrant{
-		Kind: resourceKindOf(l.Space).name, Name: l.Name, Owner: l.Owner, Token: uint64(l.Token), Reason: string(l.Reason),
-		Message: nilIfZero(l.Message), RenewError: nilIfZero(string(l.RenewErr)), LostAgo: millis(l.SinceLoss),
+		Kind: resourceKindOf(l.ResourceKind).name, Name: l.Name, Owner: l.Owner, Token: uint64(l.Token), Reason: string(l.Reason),
+		Message: nilIfZero(l.Message), RenewError: nilIfZero(string(l.LastRenewalCode)), LostAgo: millis(l.SinceLoss),
 	}
 }

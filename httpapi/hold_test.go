@@ -46,7 +46,7 @@ func (h *fakeHold) State() locks.HoldState {
 
 func (h *fakeHold) Close(e locks.CloseOptions) {
 	who := map[bool]string{true: "client", false: "sidecar"}[e.Release]
-	h.ended <- fmt.Sprintf("by %s, delivered %v, supersedes %v", who, e.GrantDelivered, e.SupersedesEarlier)
+	h.ended <- fmt.Sprintf("by %s, delivered %v, supersedes %v", who, e.GrantDelivered, e.CancelEarlierAcquires)
 }
 
 func (h *fakeHold) CancelWait() { h.ended <- "no longer waiting" }
@@ -179,12 +179,14 @@ func TestHoldStream_ReportsStateTransitions(t *testing.T) {
 		clock.advance(7461*time.Millisecond + 999*time.Microsecond)                 // reported times are rounded down
 		h.update(func(s *locks.HoldState) { s.ValidFor = 7499 * time.Millisecond }) // less than half is left
 		s.want(`{"event":"jeopardy","at_ms":16461,"valid_for_ms":7499,"reason":"no_quorum"}`)
-		h.update(func(s *locks.HoldState) { s.RenewErr = raftnode.NoLeader }) // nothing new to report
-		h.update(func(s *locks.HoldState) { s.ValidFor, s.RenewErr = 14*time.Second, lease.OK })
+		h.update(func(s *locks.HoldState) { s.LastRenewalCode = raftnode.CodeNoLeader }) // nothing new to report
+		h.update(func(s *locks.HoldState) { s.ValidFor, s.LastRenewalCode = 14*time.Second, lease.OK })
 		s.want(`{"event":"keepalive","at_ms":16461,"valid_for_ms":14000}`)
-		h.update(func(s *locks.HoldState) { s.ValidFor, s.RenewErr = 6*time.Second, raftnode.NoLeader })
+		h.update(func(s *locks.HoldState) { s.ValidFor, s.LastRenewalCode = 6*time.Second, raftnode.CodeNoLeader })
 		s.want(`{"event":"jeopardy","at_ms":16461,"valid_for_ms":6000,"reason":"no_leader"}`)
-		h.update(func(s *locks.HoldState) { *s = locks.HoldState{LostReason: "force_released", Message: "stuck \"job\""} })
+		h.update(func(s *locks.HoldState) {
+			*s = locks.HoldState{LostReason: "force_released", LostMessage: "stuck \"job\""}
+		})
 		s.want(`{"event":"lost","reason":"force_released","message":"stuck \"job\""}`)
 		if rest, err := io.ReadAll(s.in); err != nil || len(rest) > 0 {
 			t.Errorf("after the loss: %q %v", rest, err)
@@ -286,7 +288,7 @@ func TestHoldStream_Closed_ReleaseDependsOnCause(t *testing.T) {
 		{"a proxy in between closes", holding, func(s *streamClient, _ *fakeHold) { s.conn.Close() }, "by sidecar, delivered true, supersedes false"},
 		{"the sidecar drains", holding, func(_ *streamClient, h *fakeHold) { h.update(func(s *locks.HoldState) { s.SidecarClosing = true }) }, "by sidecar, delivered true, supersedes true"},
 		{"it is lost", waiting, func(_ *streamClient, h *fakeHold) {
-			h.update(func(s *locks.HoldState) { *s = locks.HoldState{LostReason: locks.WaitTimeout} })
+			h.update(func(s *locks.HoldState) { *s = locks.HoldState{LostReason: locks.LostWaitTimeout} })
 		}, "by sidecar, delivered false, supersedes true"},
 	} {
 		t.Run(c.what, func(t *testing.T) {
@@ -428,7 +430,7 @@ func TestHoldStream_Rejected_ReturnsOrdinaryProblem(t *testing.T) {
 		t.Errorf("waits %v: %+v", n.waited, c)
 	}
 	n.hold = func(context.Context, lease.Command, time.Duration) (locks.Hold, locks.TimedResult, error) {
-		return nil, locks.TimedResult{}, &raftnode.Error{Code: raftnode.OutcomeUnknown, Detail: "cut off"}
+		return nil, locks.TimedResult{}, &raftnode.Error{Code: raftnode.CodeOutcomeUnknown, Detail: "cut off"}
 	}
 	resp = doRequest(t, h, formRequest("POST", "/v1/locks/a/hold", "lease="+clientLeaseID))
 	var p struct{ Code, Lease string }

@@ -56,7 +56,7 @@ func TestKeyRevoked_Streams_CloseWithoutRelease(t *testing.T) {
 			return []byte(strings.Replace(apitest.AuthFile, "team-a, shared.config", "team-a.x", 1))
 		},
 		"another's place": func(*testing.T) []byte {
-			return []byte(strings.Replace(apitest.AuthFile, apitest.TeamKey, apitest.TeamKey+"x", 1))
+			return []byte(strings.Replace(apitest.AuthFile, apitest.TeamReadWriteKey, apitest.TeamReadWriteKey+"x", 1))
 		},
 	} {
 		t.Run(what, func(t *testing.T) {
@@ -67,9 +67,9 @@ func TestKeyRevoked_Streams_CloseWithoutRelease(t *testing.T) {
 				return fakeSubscription{make(chan events.Delivery)}, nil
 			}
 			addr := serve(t, httpapi.Config{Node: node, Keys: ring})
-			events := dialStream(t, addr, rawGet("/v1/events", apitest.TeamKey))
-			others := dialStream(t, addr, rawGet("/v1/events", apitest.EveryKey))
-			s := dialStream(t, addr, rawPost("/v1/locks/team-a/hold", "Authorization: Bearer "+apitest.TeamKey))
+			events := dialStream(t, addr, rawGet("/v1/events", apitest.TeamReadWriteKey))
+			others := dialStream(t, addr, rawGet("/v1/events", apitest.AllPermissionsKey))
+			s := dialStream(t, addr, rawPost("/v1/locks/team-a/hold", "Authorization: Bearer "+apitest.TeamReadWriteKey))
 			s.line()
 			loadKeys(t, ring, []byte(apitest.AuthFile+"# nothing else\n"))
 			loadKeys(t, ring, after(t))
@@ -81,7 +81,7 @@ func TestKeyRevoked_Streams_CloseWithoutRelease(t *testing.T) {
 					t.Errorf("after its key was gone: %q %v", rest, err)
 				}
 			}
-			again := dialStream(t, addr, rawPost("/v1/locks/team-a/hold", "Authorization: Bearer "+apitest.TeamKey))
+			again := dialStream(t, addr, rawPost("/v1/locks/team-a/hold", "Authorization: Bearer "+apitest.TeamReadWriteKey))
 			if status := again.resp.StatusCode; status != 401 && status != 403 {
 				t.Errorf("reconnect: got status %d, want 401 or 403", status)
 			}
@@ -131,7 +131,7 @@ func TestKeyRevoked_BlockingRequests_AreCanceled(t *testing.T) {
 				close(waits)
 				<-ctx.Done()
 				causes <- context.Cause(ctx)
-				return &raftnode.Error{Code: raftnode.OutcomeUnknown, Detail: "client disconnected", Err: ctx.Err()}
+				return &raftnode.Error{Code: raftnode.CodeOutcomeUnknown, Detail: "client disconnected", Err: ctx.Err()}
 			}
 			node := newFakeNode()
 			node.acquire = func(ctx context.Context, command lease.Command, _ time.Duration) (locks.TimedResult, error) {
@@ -154,7 +154,7 @@ func TestKeyRevoked_BlockingRequests_AreCanceled(t *testing.T) {
 			}
 			h := httpapi.New(httpapi.Config{Node: node, Keys: ring}).Handler()
 			w, done := httptest.NewRecorder(), make(chan struct{})
-			r := withKey(formRequest(c.method, c.target, ""), apitest.TeamKey)
+			r := withKey(formRequest(c.method, c.target, ""), apitest.TeamReadWriteKey)
 			go func() { defer close(done); h.ServeHTTP(w, r) }()
 			receive(t, waits)
 			loadKeys(t, ring, keysFileWithout(t, "reader")) // revoke an unrelated key
@@ -186,9 +186,9 @@ func TestKey_Expired_IsRejectedAndClosesStreams(t *testing.T) {
 		var audit bytes.Buffer
 		h := httpapi.New(httpapi.Config{Node: newFakeNode(), Keys: ring,
 			AuditLogger: slog.New(slog.NewTextHandler(&audit, nil))}).Handler()
-		life := ring.Find(apitest.TeamKey).Context
+		life := ring.Find(apitest.TeamReadWriteKey).Context
 		request := func() *http.Response {
-			return doRequest(t, h, withKey(formRequest("GET", "/v1/locks/team-a", ""), apitest.TeamKey))
+			return doRequest(t, h, withKey(formRequest("GET", "/v1/locks/team-a", ""), apitest.TeamReadWriteKey))
 		}
 		if status, soon := request().StatusCode, ring.ExpiryWarning(time.Now()); status != 200 || life.Err() != nil ||
 			!strings.Contains(soon, "team on 2000-01-03") {
@@ -215,7 +215,7 @@ func TestKeyReload_AppliesNewKeysAndIgnoresInvalidFile(t *testing.T) {
 	ring := newKeyring(t, string(keysFileWithout(t, "team")))
 	h := httpapi.New(httpapi.Config{Node: newFakeNode(), Keys: ring}).Handler()
 	status := func() int {
-		return doRequest(t, h, withKey(formRequest("GET", "/v1/locks/team-a", ""), apitest.TeamKey)).StatusCode
+		return doRequest(t, h, withKey(formRequest("GET", "/v1/locks/team-a", ""), apitest.TeamReadWriteKey)).StatusCode
 	}
 	if got := status(); got != 401 {
 		t.Errorf("before: %d", got)

@@ -22,7 +22,7 @@ const DefaultHolderLimit = 1
 // share, and its fields capture how their responses differ.
 type resourceKind struct {
 	name             string
-	space            lease.ResourceKind
+	leaseKind        lease.ResourceKind
 	waitingStateName string // what responses and events call a claim that is waiting
 	holdingStateName string // what they call a claim that has been granted
 
@@ -33,7 +33,7 @@ type resourceKind struct {
 }
 
 var lockKind = &resourceKind{
-	name: "lock", space: lease.KindLock, waitingStateName: "queued", holdingStateName: "held", toGrantResponse: toLockGrant,
+	name: "lock", leaseKind: lease.KindLock, waitingStateName: "queued", holdingStateName: "held", toGrantResponse: toLockGrant,
 	toGetResponse: func(in *lease.ResourceInfo) any { return new(toLock(in)) },
 	toListResponse: func(page *lease.QueryResult) any {
 		return &api.LockList{Locks: mapSlice(page.Resources, toLockSummary), Next: nilIfZero(page.NextPageCursor)}
@@ -41,7 +41,7 @@ var lockKind = &resourceKind{
 }
 
 var electionKind = &resourceKind{
-	name: "election", space: lease.KindElection, waitingStateName: "standby", holdingStateName: "leading",
+	name: "election", leaseKind: lease.KindElection, waitingStateName: "standby", holdingStateName: "leading",
 	toGrantResponse: toCandidacy,
 	toGetResponse:   func(in *lease.ResourceInfo) any { return new(toElection(in)) },
 	toListResponse: func(page *lease.QueryResult) any {
@@ -74,7 +74,7 @@ func (k *resourceKind) serveAcquire(req *request) *problem {
 // queue if the election already has a leader, because becoming a standby counts as success.
 func (k *resourceKind) newAcquireCommand(req *request) lease.Command {
 	c := newLeaseCommand(req, lease.OpAcquire)
-	c.Kind, c.Name, c.AcquireAttemptID = k.space, req.resourceName, rand.Uint64()
+	c.Kind, c.Name, c.AcquireAttemptID = k.leaseKind, req.resourceName, rand.Uint64()
 	c.HolderLimit, c.ClaimValue = DefaultHolderLimit, req.params.candidateValue
 	if req.params.given.has(paramRound) {
 		c.Round = req.roundRequest()
@@ -140,7 +140,7 @@ func (k *resourceKind) serveHistory(req *request) *problem {
 
 // queryResource queries the resource named in the path.
 func (k *resourceKind) queryResource(req *request, query lease.QueryType) (lease.QueryResult, *problem) {
-	return req.executeQuery(lease.Query{Type: query, Kind: k.space, Name: req.resourceName, Token: req.params.token})
+	return req.executeQuery(lease.Query{Type: query, Kind: k.leaseKind, Name: req.resourceName, Token: req.params.fencingToken})
 }
 
 // newRenewOrReleaseCommand returns the command that renews or releases a lease's claim on a resource.
@@ -149,7 +149,7 @@ func (k *resourceKind) newRenewOrReleaseCommand(req *request, op lease.Op) (leas
 		return lease.Command{}, invalidParam(paramLease,
 			"lease is required; pass the ID returned by acquire as lease=… or in the header "+leaseHeader)
 	}
-	c := lease.Command{Op: op, Kind: k.space, Name: req.resourceName, Lease: req.params.lease, Token: req.params.token,
+	c := lease.Command{Op: op, Kind: k.leaseKind, Name: req.resourceName, Lease: req.params.lease, Token: req.params.fencingToken,
 		JobNotStarted: req.params.trueBooleans.has(paramNotStarted)}
 	if req.params.given.has(paramCandidateValue) {
 		c.ClaimValue, c.SpecifiedFields = req.params.candidateValue, lease.FieldClaimValue
@@ -186,7 +186,7 @@ func (k *resourceKind) serveForceRelease(req *request) *problem {
 	if !req.params.given.has(paramMessage) {
 		return invalidParam(paramMessage, "message is required and is reported to the former holder; pass message=…")
 	}
-	out, p := req.executeCommand(lease.Command{Op: lease.OpForceRelease, Kind: k.space, Name: req.resourceName, Token: req.params.token,
+	out, p := req.executeCommand(lease.Command{Op: lease.OpForceRelease, Kind: k.leaseKind, Name: req.resourceName, Token: req.params.fencingToken,
 		Message: req.params.releaseMessage, FreeImmediately: req.params.trueBooleans.has(paramImmediate)})
 	if p != nil {
 		return p
@@ -195,7 +195,7 @@ func (k *resourceKind) serveForceRelease(req *request) *problem {
 }
 
 func (k *resourceKind) serveList(req *request) *problem {
-	page, p := req.queryPage(lease.Query{Kind: k.space, OnlyInUse: !req.params.trueBooleans.has(paramAll)})
+	page, p := req.queryPage(lease.Query{Kind: k.leaseKind, OnlyInUse: !req.params.trueBooleans.has(paramAll)})
 	if p != nil {
 		return p
 	}

@@ -8,6 +8,6 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	testenv.SetParallel(16) // the tests mostly wait for server timeouts
+	testenv.SetDefaultParallelism(16) // the tests mostly wait for server timeouts
 	os.Exit(m.Run())
 }

@@ -82,9 +82,9 @@ func TestRemoveMember_Rejected_ReportsReason(t *testing.T) {
 		{raftnode.ErrIsProxy, 409, "not_a_member"},
 		{raftnode.ErrLastVoter, 409, "last_voter"},
 		{raftnode.ErrWouldLoseQuorum, 409, "would_lose_quorum"},
-		{&raftnode.Error{Code: raftnode.NoLeader, Detail: "no Raft leader"}, 503, "no_leader"},
-		{&raftnode.Error{Code: raftnode.NoQuorum, Detail: "not in time"}, 503, "no_quorum"},
-		{&raftnode.Error{Code: raftnode.OutcomeUnknown, Detail: "perhaps"}, 504, "outcome_unknown"},
+		{&raftnode.Error{Code: raftnode.CodeNoLeader, Detail: "no Raft leader"}, 503, "no_leader"},
+		{&raftnode.Error{Code: raftnode.CodeNoQuorum, Detail: "not in time"}, 503, "no_quorum"},
+		{&raftnode.Error{Code: raftnode.CodeOutcomeUnknown, Detail: "perhaps"}, 504, "outcome_unknown"},
 		{errors.New("never seen before"), 504, "outcome_unknown"},
 	} {
 		node.remove = func(context.Context, string) error { return tc.err }
@@ -114,7 +114,7 @@ func TestRemoveMember_PrefixScopedKey_IsForbidden(t *testing.T) {
 		return doRequest(t, h, withKey(formRequest("DELETE", "/v1/cluster/members/id-2", ""), key))
 	}
 	wantRejection(t, with(teamAdmin), 403, "forbidden")
-	wantRejection(t, with(apitest.TeamKey), 403, "forbidden")
+	wantRejection(t, with(apitest.TeamReadWriteKey), 403, "forbidden")
 	if removed != 0 {
 		t.Fatal("removed")
 	}

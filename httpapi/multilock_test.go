@@ -48,7 +48,7 @@ func TestMultiLock_HoldWithoutWait_WaitsOneMinute(t *testing.T) {
 func TestMultiLock_OneNameOutOfScope_IsForbidden(t *testing.T) {
 	h := httpapi.New(httpapi.Config{Node: newFakeNode(), Keys: newKeyring(t, apitest.AuthFile)}).Handler()
 	for names, want := range map[string]int{"team-a.x,team-a.y": 201, "team-a.x,team-b": 403} {
-		if resp := doRequest(t, h, withKey(formRequest("POST", "/v1/locks", "names="+names), apitest.TeamKey)); resp.StatusCode != want {
+		if resp := doRequest(t, h, withKey(formRequest("POST", "/v1/locks", "names="+names), apitest.TeamReadWriteKey)); resp.StatusCode != want {
 			t.Errorf("%s: %d, want %d", names, resp.StatusCode, want)
 		}
 	}

@@ -25,7 +25,7 @@ var _ Node = (*raftnode.Node)(nil)
 // LockService executes the commands and queries of clients.
 type LockService interface {
 	Do(ctx context.Context, c lease.Command) (locks.TimedResult, error)
-	RenewUntilChange(ctx context.Context, c lease.Command, wait time.Duration) (locks.TimedResult, error)
+	RenewCampaignUntilChange(ctx context.Context, c lease.Command, wait time.Duration) (locks.TimedResult, error)
 	AcquireUntil(ctx context.Context, c lease.Command, wait time.Duration, stopWaiting <-chan struct{}) (locks.TimedResult, error)
 	Hold(ctx context.Context, c lease.Command, wait time.Duration) (locks.Hold, locks.TimedResult, error)
 	Query(ctx context.Context, q lease.Query, c locks.Consistency) (lease.QueryResult, locks.ReadInfo, error)
@@ -36,14 +36,14 @@ type LockService interface {
 	Start(ctx context.Context, c lease.Command, done func(locks.TimedResult, error))
 	StartHold(ctx context.Context, c lease.Command, wait time.Duration, changed func(),
 		done func(locks.Hold, locks.TimedResult, error))
-	Resume(ctx context.Context, list []lease.Command, changed func(i int),
+	ResumeHolds(ctx context.Context, list []lease.Command, changed func(i int),
 		done func(i int, h locks.Hold, out locks.TimedResult, err error))
-	Withdraw(c lease.Command)
+	UndoAcquire(c lease.Command)
 
 	// These methods use only local state.
 	IsLeader(election string) (token lease.Token, validFor time.Duration, ok bool)
 	ActiveClients() []locks.ActiveClient
-	Losses() []locks.LostGrant
+	RecentLostGrants() []locks.LostGrant
 	Draining() bool
 	ShutdownCh() <-chan struct{}
 }
@@ -51,7 +51,7 @@ type LockService interface {
 // EventSource provides event streams, from the local replica or from another member.
 type EventSource interface {
 	Subscribe(ctx context.Context, after *events.ID, f events.Filter) (events.Subscription, error)
-	EventSourceMembers() []string
+	MembersToRelayEventsFrom() []string
 	DialEvents(ctx context.Context, member string) (net.Conn, error)
 }
 

@@ -23,11 +23,11 @@ func readyz(req *request) *problem {
 	req.setIndexHeader(s.AppliedIndex)
 	switch {
 	case s.Draining:
-		return &problem{code: raftnode.Draining, detail: "this sidecar is shutting down"}
+		return &problem{code: raftnode.CodeDraining, detail: "this sidecar is shutting down"}
 	case !s.Ready:
-		return &problem{code: raftnode.NotReady, detail: s.NotReadyReason}
+		return &problem{code: raftnode.CodeNodeNotReady, detail: s.NotReadyReason}
 	case req.params.trueBooleans.has(paramStable) && s.RolloutBlocker != "":
-		return &problem{code: raftnode.NotReady, detail: "cluster is not stable yet: " + s.RolloutBlocker}
+		return &problem{code: raftnode.CodeNodeNotReady, detail: "cluster is not stable yet: " + s.RolloutBlocker}
 	}
 	if req.params.trueBooleans.has(paramQuorum) {
 		if err := req.api.node.VerifyQuorum(req.httpReq.Context()); err != nil {
@@ -37,10 +37,10 @@ func readyz(req *request) *problem {
 	return req.sendOK(api.ReadinessResponse{Ready: true})
 }
 
-// serveLeaderHealthCheck is a health check for load balancers. It succeeds if a candidate connected to this sidecar
+// serveElectionLeaderHealth is a health check for load balancers. It succeeds if a candidate connected to this sidecar
 // leads the election in the path. It does not contact other nodes. If this sidecar is partitioned, the check starts to
 // fail before another candidate can become the leader.
-func serveLeaderHealthCheck(req *request) *problem {
+func serveElectionLeaderHealth(req *request) *problem {
 	token, validFor, leads := req.api.node.IsLeader(req.resourceName)
 	if !leads {
 		return &problem{code: api.CodeNotLeader}
@@ -78,9 +78,9 @@ func serveOpenAPI(req *request) *problem {
 	return nil
 }
 
-// serveIndex lists the endpoints that are currently available. It helps new users explore the API, and lets newer
+// serveEndpointList lists the endpoints that are currently available. It helps new users explore the API, and lets newer
 // clients find out what this cluster supports. Browsers are redirected to /ui.
-func serveIndex(req *request) *problem {
+func serveEndpointList(req *request) *problem {
 	if acceptsMediaType(req.httpReq, "text/html") {
 		req.ginCtx.Writer.Header()["Location"] = []string{"ui"}
 		req.sendResponse(http.StatusSeeOther, nil)

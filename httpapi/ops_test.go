@@ -52,7 +52,9 @@ func TestReadyz_QuorumLost_FailsOnlyWithQuorumParam(t *testing.T) {
 }
 
 func readiness(t *testing.T) {
-	noQuorum := func(context.Context) error { return &raftnode.Error{Code: raftnode.NoLeader, Detail: "no Raft leader"} }
+	noQuorum := func(context.Context) error {
+		return &raftnode.Error{Code: raftnode.CodeNoLeader, Detail: "no Raft leader"}
+	}
 	for name, tc := range map[string]struct {
 		change func(*fakeNode)
 		target string

@@ -9,9 +9,9 @@ const (
 	// MaxRunningPerPipeline is the number of non-blocking requests of each concurrency class that one pipeline may
 	// have in progress.
 	MaxRunningPerPipeline = 512
-	// guaranteedRunningPerPipeline is the number of renewals and releases that a pipeline may have in progress even if
+	// guaranteedRenewOrReleaseSlots is the number of renewals and releases that a pipeline may have in progress even if
 	// the sidecar has reached MaxPipelineRunningRequests.
-	guaranteedRunningPerPipeline = 16
+	guaranteedRenewOrReleaseSlots = 16
 )
 
 // A pipelined request is "running" from when it is read until its response is written. It is "tracked" for as long as
@@ -38,17 +38,17 @@ const detailTooManyPipelineLocks = "request was not applied: this sidecar has re
 func (p *pipeline) acquireRunningSlot(pr *pipelineRequest) (prob *problem) {
 	pr.concurrencyClass = pr.operation.concurrencyClass
 	limit, limitNew := MaxRunningPerPipeline, MaxRunningPerPipeline
-	ticket, withinLimit := p.req.api.limits.PipelineRunningLimiter.ForceAcquire(p.req.caller)
+	ticket, withinLimit := p.req.api.admissionController.PipelineRunningLimiter.ForceAcquire(p.req.caller)
 	if !withinLimit {
-		limit, limitNew = guaranteedRunningPerPipeline, 1
+		limit, limitNew = guaranteedRenewOrReleaseSlots, 1
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if pr.concurrencyClass == classAcquire && p.runningByClass[classAcquire] >= limitNew {
-		prob = p.recordLimitRejection(&problem{code: raftnode.Overloaded, detail: detailTooManyAcquires})
+		prob = p.recordLimitRejection(&problem{code: raftnode.CodeOverloaded, detail: detailTooManyAcquires})
 		pr.concurrencyClass = classNoCommand
 	}
-	for pr.concurrencyClass != classAcquire && p.runningByClass[pr.concurrencyClass] >= limit && !p.stopped {
+	for pr.concurrencyClass != classAcquire && p.runningByClass[pr.concurrencyClass] >= limit && !p.rejectsNewRequests {
 		p.slotFreed.Wait()
 	}
 	p.runningByClass[pr.concurrencyClass]++
@@ -69,19 +69,19 @@ func (p *pipeline) releaseRunningSlots(reqs []*pipelineRequest) {
 	p.slotFreed.Signal()
 }
 
-// trackRequest registers a request that may wait in a queue or hold a lock, and counts it against limit.
-func (p *pipeline) trackRequest(pr *pipelineRequest, limit *admission.Limiter) *problem {
+// trackWaitingOrHolding registers a request that may wait in a queue or hold a lock, and counts it against limit.
+func (p *pipeline) trackWaitingOrHolding(pr *pipelineRequest, limit *admission.Limiter) *problem {
 	ticket, prob := pr.acquireLimiterSlot(limit, detailTooManyPipelineLocks)
 	if prob != nil {
 		return p.recordLimitRejection(prob)
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.trackedByID[pr.params.pipelineRequestID] != nil {
+	if p.waitingOrHoldingByID[pr.params.pipelineRequestID] != nil {
 		ticket.Release()
 		return invalidRequest("id", "a request with this id is still queued or holding its lock; use a unique id for each request")
 	}
-	p.trackedByID[pr.params.pipelineRequestID] = pr
+	p.waitingOrHoldingByID[pr.params.pipelineRequestID] = pr
 	pr.waitingOrHeldTicket = ticket
 	return nil
 }
@@ -91,21 +91,21 @@ func (p *pipeline) trackRequest(pr *pipelineRequest, limit *admission.Limiter) *
 func (p *pipeline) moveToHoldLimiter(pr *pipelineRequest) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if held := p.req.api.limits.PipelineHoldLimiter; pr.waitingOrHeldTicket.Limiter() != held {
+	if held := p.req.api.admissionController.PipelineHoldLimiter; pr.waitingOrHeldTicket.Limiter() != held {
 		pr.waitingOrHeldTicket.Release()
 		pr.waitingOrHeldTicket, _ = held.ForceAcquire(p.req.caller) // even above the limit, because it already has the lock
 	}
 }
 
-// untrackRequest unregisters a tracked request. It does nothing if the request is not tracked.
-func (p *pipeline) untrackRequest(pr *pipelineRequest) {
+// untrackWaitingOrHolding unregisters a tracked request. It does nothing if the request is not tracked.
+func (p *pipeline) untrackWaitingOrHolding(pr *pipelineRequest) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if pr.waitingOrHeldTicket.Limiter() == nil {
 		return
 	}
 	pr.waitingOrHeldTicket.Release()
-	delete(p.trackedByID, pr.params.pipelineRequestID)
+	delete(p.waitingOrHoldingByID, pr.params.pipelineRequestID)
 	delete(p.renewedHolds, pr)
 	if p.latestHoldByLease[pr.params.lease] == pr {
 		delete(p.latestHoldByLease, pr.params.lease)

@@ -48,10 +48,10 @@ type pipelineRequest struct {
 	hasResult           bool             // the fields result, problem and hold have been set
 
 	// These fields apply to holds and are owned by the handler goroutine.
-	hold       *clientHold
-	canceled   bool          // the client has canceled the request
-	abandoned  bool          // the client has canceled the request, but its lock must not be released
-	validUntil time.Duration // boot clock time until which the client may rely on the lock
+	hold                   *clientHold
+	canceled               bool          // the client has canceled the request
+	canceledWithoutRelease bool          // the client has canceled the request, but its lock must not be released
+	validUntil             time.Duration // boot clock time until which the client may rely on the lock
 }
 
 // concurrencyClass is a category of pipelined requests that has its own concurrency limit.
@@ -141,10 +141,10 @@ func (p *pipeline) startRequest(seq int, line []byte, tooLong bool) bool {
 		}
 	}
 	p.mu.Lock()
-	stopped := p.stopped
+	stopped := p.rejectsNewRequests
 	p.mu.Unlock()
 	if stopped {
-		prob = &problem{code: raftnode.Draining} // sent only if this sidecar is shutting down
+		prob = &problem{code: raftnode.CodeDraining} // sent only if this sidecar is shutting down
 	}
 	if prob == nil && pr.operation.start != nil {
 		if prob = pr.operation.start(p, pr); prob == nil {
@@ -225,7 +225,7 @@ func (p *pipeline) startAcquire(pr *pipelineRequest) *problem {
 		return p.startCommand(pr, lockKind.newAcquireCommand(&pr.request))
 	}
 	pr.cancelWait = make(chan struct{})
-	if prob := p.trackRequest(pr, pr.api.limits.PipelineWaitingLimiter); prob != nil {
+	if prob := p.trackWaitingOrHolding(pr, pr.api.admissionController.PipelineWaitingLimiter); prob != nil {
 		return prob
 	}
 	p.releaseRunningSlots([]*pipelineRequest{pr}) // let other requests run while this one waits
@@ -238,7 +238,7 @@ func (p *pipeline) startAcquire(pr *pipelineRequest) *problem {
 		ctx, cancel := context.WithTimeout(p.ctx, RequestTimeout+pr.params.wait)
 		defer cancel()
 		out, err := pr.api.node.AcquireUntil(ctx, c, pr.params.wait, pr.cancelWait)
-		p.completeCommand(pr, &out, err)
+		p.recordCommandOutcome(pr, &out, err)
 	}()
 	return nil
 }
@@ -260,12 +260,12 @@ func (p *pipeline) startCommand(pr *pipelineRequest, c lease.Command) *problem {
 		return prob
 	}
 	pr.acquireAttemptID = c.AcquireAttemptID
-	pr.api.node.Start(p.ctx, c, func(out locks.TimedResult, err error) { p.completeCommand(pr, &out, err) })
+	pr.api.node.Start(p.ctx, c, func(out locks.TimedResult, err error) { p.recordCommandOutcome(pr, &out, err) })
 	return nil
 }
 
-// completeCommand records the outcome of a command that creates no hold.
-func (p *pipeline) completeCommand(pr *pipelineRequest, out *locks.TimedResult, err error) {
+// recordCommandOutcome records the outcome of a command that creates no hold.
+func (p *pipeline) recordCommandOutcome(pr *pipelineRequest, out *locks.TimedResult, err error) {
 	pr.pendingAudit.logResult(out, err)
 	if pr.problem = pr.resultToProblem(out, err); pr.problem == nil {
 		pr.result = *out
@@ -273,8 +273,8 @@ func (p *pipeline) completeCommand(pr *pipelineRequest, out *locks.TimedResult, 
 	p.enqueueCompleted(pr)
 }
 
-// completeHold records the outcome of a hold request.
-func (p *pipeline) completeHold(pr *pipelineRequest, h locks.Hold, out *locks.TimedResult, err error) {
+// recordHoldOutcome records the outcome of a hold request.
+func (p *pipeline) recordHoldOutcome(pr *pipelineRequest, h locks.Hold, out *locks.TimedResult, err error) {
 	if pr.hold, pr.problem = pr.newClientHold(h, out, err); pr.problem == nil {
 		pr.result = *out
 	} else if pr.problem.code == lease.LockHeld && pr.waitLimitProblem != nil {
@@ -285,14 +285,14 @@ func (p *pipeline) completeHold(pr *pipelineRequest, h locks.Hold, out *locks.Ti
 
 // startHold starts a hold. Without a wait parameter, the hold waits indefinitely.
 func (p *pipeline) startHold(pr *pipelineRequest) *problem {
-	wait, limit := pr.holdWaitTimeout(), pr.api.limits.PipelineWaitingLimiter
+	wait, limit := pr.holdWaitTimeout(), pr.api.admissionController.PipelineWaitingLimiter
 	if wait == 0 {
-		limit = pr.api.limits.PipelineHoldLimiter
+		limit = pr.api.admissionController.PipelineHoldLimiter
 	}
-	prob := p.trackRequest(pr, limit)
+	prob := p.trackWaitingOrHolding(pr, limit)
 	if prob != nil && prob.code == api.CodeTooManyRequests && wait != 0 { // a free lock can be acquired without queueing
 		pr.waitLimitProblem, wait = prob, 0
-		prob = p.trackRequest(pr, pr.api.limits.PipelineHoldLimiter)
+		prob = p.trackWaitingOrHolding(pr, pr.api.admissionController.PipelineHoldLimiter)
 	}
 	if prob != nil {
 		return prob
@@ -304,7 +304,7 @@ func (p *pipeline) startHold(pr *pipelineRequest) *problem {
 	}
 	pr.params.lease = c.Lease
 	pr.api.node.StartHold(p.ctx, c, wait, func() { p.enqueueChangedHold(pr) }, func(h locks.Hold, out locks.TimedResult, err error) {
-		p.completeHold(pr, h, &out, err)
+		p.recordHoldOutcome(pr, h, &out, err)
 	})
 	return nil
 }
@@ -318,7 +318,7 @@ func (p *pipeline) addToResumeBatch(pr *pipelineRequest) *problem {
 	if prob := pr.authorizeCommand(&c); prob != nil {
 		return prob
 	}
-	if prob := p.trackRequest(pr, pr.api.limits.PipelineHoldLimiter); prob != nil {
+	if prob := p.trackWaitingOrHolding(pr, pr.api.admissionController.PipelineHoldLimiter); prob != nil {
 		return prob
 	}
 	p.pendingResumes, p.pendingResumeCommands = append(p.pendingResumes, pr), append(p.pendingResumeCommands, c)
@@ -334,7 +334,9 @@ func (p *pipeline) submitResumeBatch() {
 	reqs, commands := p.pendingResumes, p.pendingResumeCommands
 	p.pendingResumes, p.pendingResumeCommands = nil, nil
 	if len(commands) > 0 {
-		p.req.api.node.Resume(p.ctx, commands, func(i int) { p.enqueueChangedHold(reqs[i]) },
-			func(i int, h locks.Hold, out locks.TimedResult, err error) { p.completeHold(reqs[i], h, &out, err) })
+		p.req.api.node.ResumeHolds(p.ctx, commands, func(i int) { p.enqueueChangedHold(reqs[i]) },
+			func(i int, h locks.Hold, out locks.TimedResult, err error) {
+				p.recordHoldOutcome(reqs[i], h, &out, err)
+			})
 	}
 }

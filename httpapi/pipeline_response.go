@@ -28,7 +28,7 @@ func (p *pipeline) writePendingUpdate(pr *pipelineRequest) {
 	default:
 		pr.operation.respond(p, pr)
 	}
-	p.untrackRequest(pr)
+	p.untrackWaitingOrHolding(pr)
 }
 
 func (p *pipeline) respondWithGrant(pr *pipelineRequest) {
@@ -50,8 +50,8 @@ func (p *pipeline) respondToCancel(pr *pipelineRequest) {
 
 func (p *pipeline) respondToAbandon(pr *pipelineRequest) {
 	p.mu.Lock()
-	if target := p.trackedByID[pr.params.requestIDToCancel]; target != nil {
-		target.abandoned = true
+	if target := p.waitingOrHoldingByID[pr.params.requestIDToCancel]; target != nil {
+		target.canceledWithoutRelease = true
 	}
 	p.mu.Unlock()
 	p.respondToCancel(pr)
@@ -61,7 +61,7 @@ func (p *pipeline) respondToRelease(pr *pipelineRequest) {
 	held := p.latestHoldByLease[pr.params.lease]
 	if held != nil && held.hold.grantReported && (held.resourceName == pr.resourceName || slices.Contains(held.params.lockNames, pr.resourceName)) {
 		held.hold.MarkReleased()
-		p.untrackRequest(held)
+		p.untrackWaitingOrHolding(held)
 	}
 	p.writeResponse(pr, &api.PipelineReleaseResponse{ID: pr.params.pipelineRequestID, Status: http.StatusOK,
 		ReleaseResponse: api.ReleaseResponse{Name: pr.resourceName, State: "released"}})
@@ -77,7 +77,7 @@ func (p *pipeline) writeResponse(pr *pipelineRequest, resp any) {
 // responds with outcome_unknown instead, because another client may hold the lock by now.
 func (p *pipeline) writeGrant(pr *pipelineRequest, validFor time.Duration) {
 	if validFor <= 0 {
-		p.writeProblem(pr, &problem{code: raftnode.OutcomeUnknown, lease: pr.lease,
+		p.writeProblem(pr, &problem{code: raftnode.CodeOutcomeUnknown, leaseToRetryWith: pr.proposedLeaseID,
 			detail: "the lease may have expired before this response was sent; retry with the same lease ID"})
 		return
 	}
@@ -147,7 +147,7 @@ func (p *pipeline) closeSupersededHold(pr *pipelineRequest) {
 // writeOutcomeUnknown responds to a hold request with outcome_unknown. It is used when the pipeline stops serving a
 // request whose lease may still be waiting for the lock or holding it.
 func (p *pipeline) writeOutcomeUnknown(pr *pipelineRequest) {
-	p.writeProblem(pr, &problem{code: raftnode.OutcomeUnknown, lease: pr.lease,
+	p.writeProblem(pr, &problem{code: raftnode.CodeOutcomeUnknown, leaseToRetryWith: pr.proposedLeaseID,
 		detail: "another request with this lease is queued or holds the lock, or this request is being closed; " +
 			"retry with the same lease ID"})
 }
@@ -165,7 +165,7 @@ func (p *pipeline) writeHoldTransitions(pr *pipelineRequest, state *locks.HoldSt
 			pr.result.Created = pr.result.Created || pr.hold.reportedQueuePosition > 0
 			p.writeGrant(pr, state.ValidFor)
 		case holdInJeopardy:
-			p.writeEvent(pr, "jeopardy", 0, string(jeopardyReason(state.RenewErr)), "")
+			p.writeEvent(pr, "jeopardy", 0, string(jeopardyReason(state.LastRenewalCode)), "")
 		case holdJeopardyCleared: // reported by the next keepalive response
 		case holdUnchanged, holdLost:
 			if state.ClaimState == lease.ClaimHolding {
@@ -179,13 +179,13 @@ func (p *pipeline) writeHoldTransitions(pr *pipelineRequest, state *locks.HoldSt
 func (p *pipeline) writeHoldLost(pr *pipelineRequest, state *locks.HoldState) {
 	switch {
 	case pr.hold.grantReported:
-		p.writeEvent(pr, "lost", 0, string(state.LostReason), state.Message)
-	case state.LostReason == locks.WaitTimeout:
+		p.writeEvent(pr, "lost", 0, string(state.LostReason), state.LostMessage)
+	case state.LostReason == locks.LostWaitTimeout:
 		p.writeProblem(pr, &problem{code: lease.WaitTimeout})
 	case slices.Contains([]lease.Code{lease.RoundDone, lease.RoundFailed, lease.RoundConflict}, lease.Code(state.LostReason)):
 		p.writeProblem(pr, &problem{code: lease.Code(state.LostReason)})
 	default:
-		p.writeProblem(pr, &problem{code: lease.LeaseEnded, leaseEndReason: string(state.LostReason), releaseMessage: state.Message,
+		p.writeProblem(pr, &problem{code: lease.LeaseEnded, leaseEndReason: string(state.LostReason), releaseMessage: state.LostMessage,
 			detail: "the lease was terminated before the lock was granted"})
 	}
 	p.closeHold(pr, closeNotByClient)
@@ -199,13 +199,13 @@ func (p *pipeline) closeHold(pr *pipelineRequest, reason holdCloseReason) {
 	} else {
 		p.closingHolds.Go(func() { pr.hold.closeAndAudit(reason) })
 	}
-	p.untrackRequest(pr)
+	p.untrackWaitingOrHolding(pr)
 }
 
 // recordHoldValidity records how long a granted hold remains valid, so that the next keepalive response can report it.
 // It also schedules a check for the time at which the hold would enter jeopardy or be lost without another renewal.
 func (p *pipeline) recordHoldValidity(pr *pipelineRequest, state *locks.HoldState) {
-	if state.RenewErr == lease.OK {
+	if state.LastRenewalCode == lease.OK {
 		pr.validUntil = p.batchTime + state.ValidFor
 		p.renewedHolds[pr] = struct{}{}
 	}
@@ -252,7 +252,7 @@ func (p *pipeline) takeRenewedValidities() []api.LeaseValidity {
 // cancelRequest cancels a waiting request or a hold. It returns false if there is no such request.
 func (p *pipeline) cancelRequest(id uint64) bool {
 	p.mu.Lock()
-	pr := p.trackedByID[id]
+	pr := p.waitingOrHoldingByID[id]
 	completed := pr != nil && pr.hasResult
 	p.mu.Unlock()
 	switch {
@@ -274,9 +274,9 @@ func (p *pipeline) cancelRequest(id uint64) bool {
 // cancelHold notifies the client that a hold is over, and closes the hold. The effect on the lock is the same as if
 // the client had closed the connection of a hold stream, except that an abandoned grant is left to expire.
 func (p *pipeline) cancelHold(pr *pipelineRequest) {
-	if pr.abandoned && pr.hold.grantReported {
+	if pr.canceledWithoutRelease && pr.hold.grantReported {
 		pr.hold.MarkReleased() // stops the renewals without notifying the cluster
-		p.untrackRequest(pr)
+		p.untrackWaitingOrHolding(pr)
 		return
 	}
 	if pr.hold.grantReported {

@@ -301,11 +301,11 @@ func TestPipeline_HeldLock_FollowsItsLease(t *testing.T) {
 	clock.advance(time.Second)
 	c.send(`{"id":3,"op":"keepalive"}`)
 	c.wantResponse(3, 200, "holds", []any{})
-	h.update(func(s *locks.HoldState) { s.ValidFor, s.RenewErr = 7*time.Second, raftnode.NoQuorum })
+	h.update(func(s *locks.HoldState) { s.ValidFor, s.LastRenewalCode = 7*time.Second, raftnode.CodeNoQuorum })
 	c.wantResponse(1, "jeopardy", "reason", "no_quorum")
-	h.update(func(s *locks.HoldState) { s.ValidFor, s.RenewErr = 14*time.Second, lease.OK })
+	h.update(func(s *locks.HoldState) { s.ValidFor, s.LastRenewalCode = 14*time.Second, lease.OK })
 	h.update(func(s *locks.HoldState) {
-		s.ClaimState, s.LostReason, s.Message = lease.ClaimAbsent, "force_released", "repairs"
+		s.ClaimState, s.LostReason, s.LostMessage = lease.ClaimAbsent, "force_released", "repairs"
 	})
 	c.wantResponse(1, "lost", "reason", "force_released", "message", "repairs")
 	c.send(`{"id":4,"op":"cancel","request_id":1}`)
@@ -589,7 +589,7 @@ func TestPipeline_TooManyConnections_StaysOpen(t *testing.T) {
 func TestPipeline_KeyRevoked_ClosesWithoutRelease(t *testing.T) {
 	ring, h := newKeyring(t, apitest.AuthFile), newFakeHold(holding)
 	addr := serve(t, httpapi.Config{Node: nodeWithHold(h), Keys: ring})
-	c := openPipeline(t, addr, "Authorization: Bearer "+apitest.TeamKey)
+	c := openPipeline(t, addr, "Authorization: Bearer "+apitest.TeamReadWriteKey)
 	c.send(`{"id":1,"op":"hold","name":"team-a"}`, `{"id":2,"op":"acquire","name":"another"}`)
 	answers := []string{c.line(), c.line()}
 	if all := strings.Join(answers, "\n"); !strings.Contains(all, `"id":1,"status":201`) ||
@@ -603,7 +603,7 @@ func TestPipeline_KeyRevoked_ClosesWithoutRelease(t *testing.T) {
 	if rest, err := io.ReadAll(c.in); err != nil || len(rest) > 0 {
 		t.Errorf("after its key was gone: %q %v", rest, err)
 	}
-	again := openPipeline(t, addr, "Authorization: Bearer "+apitest.TeamKey)
+	again := openPipeline(t, addr, "Authorization: Bearer "+apitest.TeamReadWriteKey)
 	if again.resp.StatusCode != http.StatusUnauthorized {
 		t.Errorf("%s", again.resp.Status)
 	}
@@ -671,7 +671,7 @@ func TestPipeline_HoldCanceled_RespondsAfterDequeue(t *testing.T) {
 	if got := receive(t, h.ended); got != "no longer waiting" {
 		t.Errorf("unexpected hold termination: %s", got)
 	}
-	h.update(func(s *locks.HoldState) { s.ClaimState, s.LostReason = lease.ClaimAbsent, locks.WaitTimeout })
+	h.update(func(s *locks.HoldState) { s.ClaimState, s.LostReason = lease.ClaimAbsent, locks.LostWaitTimeout })
 	c.wantResponse(1, 423, "code", "wait_timeout")
 }
 

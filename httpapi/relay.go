@@ -15,9 +15,9 @@ const (
 	relayResponseTimeout = 3 * time.Second
 	// relayIdleTimeout is how long a relayed stream may be idle before the member is considered to have failed.
 	relayIdleTimeout = EventsKeepAliveInterval + 5*time.Second
-	// relayMaxStaleness is how stale a member's replica may become before it closes its event streams, so that their
+	// maxStalenessToServeRelay is how stale a member's replica may become before it closes its event streams, so that their
 	// clients resume from another member.
-	relayMaxStaleness = 5 * time.Second
+	maxStalenessToServeRelay = 5 * time.Second
 	// relayBufferSize is the size in bytes of the buffer through which a stream is copied.
 	relayBufferSize = 16 << 10
 )
@@ -35,11 +35,11 @@ const keyPrefixesHeader = "Sidelock-Scope"
 
 // relayEvents relays a member's event stream to the client. It tries the members in turn for at most RequestTimeout.
 func relayEvents(req *request, ctx context.Context) *problem {
-	p := &problem{code: raftnode.NotReady,
+	p := &problem{code: raftnode.CodeNodeNotReady,
 		detail: "this sidecar is a proxy and could not reach a cluster member to relay events from; " +
 			"try another sidecar, or retry shortly"}
 	deadline := time.Now().Add(RequestTimeout)
-	for _, member := range req.api.node.EventSourceMembers() {
+	for _, member := range req.api.node.MembersToRelayEventsFrom() {
 		timeout := min(relayResponseTimeout, time.Until(deadline))
 		if timeout <= 0 {
 			break
@@ -51,7 +51,7 @@ func relayEvents(req *request, ctx context.Context) *problem {
 		case status == http.StatusOK:
 			return nil
 		case status == http.StatusTooManyRequests:
-			p = &problem{code: raftnode.Overloaded,
+			p = &problem{code: raftnode.CodeOverloaded,
 				detail: "the cluster members have reached their limit on event streams for proxies; " +
 					"connect to a member directly, or retry shortly"}
 		}

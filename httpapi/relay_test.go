@@ -22,7 +22,7 @@ import (
 // newProxyNode returns a node without a replica. dial connects it to the members.
 func newProxyNode(dial func(ctx context.Context, member string) (net.Conn, error), members ...string) *fakeNode {
 	n := newFakeNode()
-	n.status.Role = raftnode.Proxy
+	n.status.MembershipRole = raftnode.Proxy
 	n.members, n.dial = members, dial
 	n.subscribe = func(context.Context, *events.ID, events.Filter) (events.Subscription, error) {
 		return nil, raftnode.ErrNoReplica

@@ -36,7 +36,7 @@ type request struct {
 	// commandProposed is set once a command has been passed to the node. After that, an internal failure must be reported as
 	// an unknown outcome.
 	commandProposed bool
-	lease           lease.ID     // lease of the proposed command
+	proposedLeaseID lease.ID     // lease of the proposed command
 	pendingAudit    *auditEntry  // audit entry of the proposed command
 	auditLog        *slog.Logger // carries the caller's attributes; nil if auditing is disabled
 
@@ -52,7 +52,7 @@ type request struct {
 
 	memoryReservation *admission.Reservation // held until a list is sent or a value is stored; may be nil
 
-	maxStaleness time.Duration // highest staleness among the local reads for this response
+	worstReadStaleness time.Duration // highest staleness among the local reads for this response
 }
 
 func (a *API) routeHandler(r *route, policy listenerPolicy) gin.HandlerFunc {
@@ -124,10 +124,10 @@ func (req *request) checkAccess(policy *listenerPolicy) (p *problem) {
 	}
 	req.ginCtx.Writer.Header()[nodeHeader] = req.api.nodeName
 	if policy.callersAreProxyNodes {
-		req.fromProxyNode, req.caller, req.key = true, req.identifyCaller(req.httpReq), keys.NewReadOnlyKey(req.httpReq.Header[keyPrefixesHeader])
+		req.fromProxyNode, req.caller, req.key = true, req.callerForLimits(req.httpReq), keys.NewReadOnlyKey(req.httpReq.Header[keyPrefixesHeader])
 	}
 	if policy.enforceRequestLimit {
-		req.caller = req.identifyCaller(req.httpReq)
+		req.caller = req.callerForLimits(req.httpReq)
 	}
 	if req.api.config.AuditLogger != nil {
 		req.auditLog = req.api.config.AuditLogger.With(req.callerLogAttrs()...)
@@ -142,7 +142,7 @@ func (req *request) checkAccess(policy *listenerPolicy) (p *problem) {
 // slots.
 func (req *request) admitRequest() *problem {
 	var withinLimit bool
-	req.limiterTicket, withinLimit = req.api.limits.RequestLimiter.ForceAcquire(req.caller)
+	req.limiterTicket, withinLimit = req.api.admissionController.RequestLimiter.ForceAcquire(req.caller)
 	if req.overRequestLimit = !withinLimit; req.overRequestLimit && !req.route.exemptFromRequestLimit() {
 		req.ginCtx.Writer.Header().Set("Connection", "close")
 		return &problem{code: api.CodeTooManyRequests}
@@ -154,8 +154,8 @@ func (req *request) admitRequest() *problem {
 // available within [admission.ReserveTimeout].
 func (req *request) reserveListMemory() *problem {
 	ctx := req.httpReq.Context()
-	if req.memoryReservation = req.api.limits.ListBudget.Reserve(ctx, listReservationBytes, nil); req.memoryReservation == nil || !req.api.limits.AwaitResponseMemory(ctx) {
-		return &problem{code: raftnode.Overloaded,
+	if req.memoryReservation = req.api.admissionController.ListBudget.Reserve(ctx, listReservationBytes, nil); req.memoryReservation == nil || !req.api.admissionController.AwaitResponseMemory(ctx) {
+		return &problem{code: raftnode.CodeOverloaded,
 			detail: "request was not applied: this sidecar has reached its memory limit for list responses; retry later"}
 	}
 	return nil
@@ -203,7 +203,7 @@ func (req *request) readParams(policy *listenerPolicy) *problem {
 		req.cancelOnDisconnect()
 	}
 	if req.route.hasFlag(rejectWhenDraining) && !req.params.given.has(paramLease) && req.api.node.Draining() {
-		return &problem{code: raftnode.Draining}
+		return &problem{code: raftnode.CodeDraining}
 	}
 	return nil
 }
@@ -244,7 +244,7 @@ func (req *request) handlePanic(cause any) lease.Code {
 // command has been passed to the node. Otherwise the command may have been applied, so the code is outcome_unknown.
 func (req *request) problemOrOutcomeUnknown(code lease.Code) *problem {
 	if req.commandProposed {
-		return &problem{code: raftnode.OutcomeUnknown, lease: req.lease}
+		return &problem{code: raftnode.CodeOutcomeUnknown, leaseToRetryWith: req.proposedLeaseID}
 	}
 	return &problem{code: code}
 }

@@ -49,7 +49,7 @@ func (req *request) setIndexHeader(index uint64) {
 // sendErrorResponse sends p as the error response, in the format of the route's API.
 func (req *request) sendErrorResponse(p *problem) {
 	if p.code == codeClientGone { // the client may still be reading if it closed only its sending side
-		if p = req.problemOrOutcomeUnknown(raftnode.NoLeader); !req.commandProposed {
+		if p = req.problemOrOutcomeUnknown(raftnode.CodeNoLeader); !req.commandProposed {
 			p.detail = "request was canceled because the client closed its side of the connection"
 		}
 	}
@@ -126,7 +126,7 @@ func (req *request) chargeResponseBudget(b []byte) *admission.Reservation {
 		return nil
 	}
 	ctx := req.httpReq.Context()
-	return req.api.limits.ResponseBudget.ForceReserve(len(b), func() { disconnectClient(ctx) })
+	return req.api.admissionController.ResponseBudget.ForceReserve(len(b), func() { disconnectClient(ctx) })
 }
 
 // writeWithinBudget is like [request.writeAndFlush], but counts b against ResponseBudgetBytes while it is being

@@ -50,9 +50,9 @@ func forgetRounds(req *request) *problem {
 		} else if p != nil {
 			return p
 		}
-		req.api.log.Info("rounds forgotten", "name", name, "prefix", prefix, "locks", out.ForgottenCount, "key", req.key.Name)
-		response.Forgotten += out.ForgottenCount
-		more = out.ForgottenCount == lease.MaxForgottenPerCommand
+		req.api.log.Info("rounds forgotten", "name", name, "prefix", prefix, "locks", out.RoundHistoriesForgotten, "key", req.key.Name)
+		response.Forgotten += out.RoundHistoriesForgotten
+		more = out.RoundHistoriesForgotten == lease.MaxHistoriesForgottenPerCommand
 	}
 	return req.sendOK(&response)
 }

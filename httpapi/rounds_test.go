@@ -32,9 +32,9 @@ func TestForgetRounds_ManyLocks_RepeatsCommand(t *testing.T) {
 	var counts []int // results of the next commands; after those, the quorum is lost
 	n.do = func(context.Context, lease.Command) (out locks.TimedResult, err error) {
 		if len(counts) == 0 {
-			return out, &raftnode.Error{Code: raftnode.NoQuorum}
+			return out, &raftnode.Error{Code: raftnode.CodeNoQuorum}
 		}
-		out.Index, out.ForgottenCount, counts = 1, counts[0], counts[1:]
+		out.Index, out.RoundHistoriesForgotten, counts = 1, counts[0], counts[1:]
 		return out, nil
 	}
 	api := httpapi.New(httpapi.Config{Node: n})
@@ -42,11 +42,11 @@ func TestForgetRounds_ManyLocks_RepeatsCommand(t *testing.T) {
 	for _, body := range []string{"", "prefix=", "name=a&prefix=a"} {
 		wantRejection(t, doRequest(t, api.AdminHandler(), formRequest("DELETE", "/v1/rounds", body)), 400, "invalid_name")
 	}
-	counts = []int{lease.MaxForgottenPerCommand, 7}
+	counts = []int{lease.MaxHistoriesForgottenPerCommand, 7}
 	got, _ := io.ReadAll(doRequest(t, api.AdminHandler(), formRequest("DELETE", "/v1/rounds", "prefix=a")).Body)
 	if c := n.lastCommand(t); string(got) != `{"forgotten":1007}`+"\n" || c.Prefix != "a" || c.Name != "" {
 		t.Errorf("got %s for %+v", got, c)
 	}
-	counts = []int{lease.MaxForgottenPerCommand}
+	counts = []int{lease.MaxHistoriesForgottenPerCommand}
 	wantRejection(t, doRequest(t, api.AdminHandler(), formRequest("DELETE", "/v1/rounds", "prefix=a")), 504, "outcome_unknown")
 }

@@ -308,7 +308,7 @@ func withIndex(resp *http.Response) *http.Response {
 
 func TestIndex_ExampleMatchesListener(t *testing.T) {
 	server := serveTLS(t, httpapi.Config{Node: newFakeNode(),
-		Keys: newKeyring(t, "keys: [{name: a, key: "+apitest.TeamKey+", verbs: [read], prefixes: ['*']}]")})
+		Keys: newKeyring(t, "keys: [{name: a, key: "+apitest.TeamReadWriteKey+", verbs: [read], prefixes: ['*']}]")})
 	s := server.open(t, tls.VersionTLS13, "GET / HTTP/1.1\r\nHost: localhost:5625\r\n\r\n")
 	var page struct{ Example string }
 	if err := json.NewDecoder(s.in).Decode(&page); err != nil ||

@@ -17,7 +17,7 @@ import (
 )
 
 func TestUI_Files_ArePublicWithSecurityHeaders(t *testing.T) {
-	ring := newKeyring(t, "keys:\n  - {name: job, key: "+apitest.TeamKey+", verbs: [read], prefixes: [job]}\n")
+	ring := newKeyring(t, "keys:\n  - {name: job, key: "+apitest.TeamReadWriteKey+", verbs: [read], prefixes: [job]}\n")
 	h := httpapi.New(httpapi.Config{Node: newFakeNode(), Keys: ring}).Handler()
 	paths := []string{"/ui"}
 	err := fs.WalkDir(os.DirFS("ui"), ".", func(p string, d fs.DirEntry, err error) error {

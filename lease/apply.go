@@ -10,7 +10,7 @@ package lease
 //
 // Results and events may share memory with the state and must not be modified.
 func (s *State) Apply(index, term uint64, e Entry) ([]Result, []Event) {
-	s.index = index
+	s.appliedIndex = index
 	if e.Term != term {
 		return nil, nil
 	}
@@ -44,7 +44,7 @@ func (s *State) advanceClock(now ClusterTime) {
 		switch r, _ := s.leases.Get(d.lease); {
 		case d.lease == "":
 			s.expireClaim(d.claimID)
-		case d.claimID == lockDelayMarker:
+		case d.claimID == lockDelayStartClaimID:
 			s.startLockDelay(&r)
 		default:
 			s.endLease(r, ReasonExpired, "")
@@ -63,18 +63,18 @@ func (s *State) advanceClock(now ClusterTime) {
 func (s *State) applyDeduplicated(c *Command) Result {
 	if c.Op == OpOpenSession || c.Op == OpConfigure && c.Session == 0 {
 		result := s.execute(c)
-		result.Index = s.index
+		result.Index = s.appliedIndex
 		return result
 	}
 	if _, bootstrapped := s.Settings(); !bootstrapped {
-		return Result{Code: NotBootstrapped, Index: s.index}
+		return Result{Code: NotBootstrapped, Index: s.appliedIndex}
 	}
 	sess, ok := s.sessions.Get(c.Session)
 	if !ok {
-		return Result{Code: UnknownSession, Index: s.index}
+		return Result{Code: UnknownSession, Index: s.appliedIndex}
 	}
 	if c.Seq < sess.minPendingSeq {
-		return Result{Code: StaleCommand, Index: s.index}
+		return Result{Code: StaleCommand, Index: s.appliedIndex}
 	}
 	if cached, ok := sess.results.Get(c.Seq); ok {
 		var result Result
@@ -84,11 +84,11 @@ func (s *State) applyDeduplicated(c *Command) Result {
 	}
 	sess.lastUsed = s.clock
 	sess.evictResultsBelow(c.MinPendingSeq)
-	if c.CancelSeq != 0 {
-		s.cancelCommand(sess, c.CancelSeq)
+	if c.AbandonedSeq != 0 {
+		s.blockAbandonedCommand(sess, c.AbandonedSeq)
 	}
 	result := s.execute(c)
-	result.Index = s.index
+	result.Index = s.appliedIndex
 	s.cacheResult(sess, c.Seq, &result)
 	return result
 }
@@ -120,8 +120,8 @@ var opHandlers = []opHandler{
 	OpOpenSession:    {(*Command).validateOpenSession, (*commandExecutor).openSession},
 	OpConfigure:      {(*Command).validateConfigure, (*commandExecutor).configure},
 	OpCreateLease:    {(*Command).validateCreateLease, (*commandExecutor).createLease},
-	OpRenewLease:     {(*Command).validateLeaseOp, (*commandExecutor).renewLease},
-	OpRevokeLease:    {(*Command).validateLeaseOp, (*commandExecutor).revokeLease},
+	OpRenewLease:     {(*Command).validateRenewOrRevokeLease, (*commandExecutor).renewLease},
+	OpRevokeLease:    {(*Command).validateRenewOrRevokeLease, (*commandExecutor).revokeLease},
 	OpAcquire:        {(*Command).validateAcquire, (*commandExecutor).acquireAndWriteValue},
 	OpRenew:          {(*Command).validateClaimOp, (*commandExecutor).renewClaim},
 	OpRelease:        {(*Command).validateClaimOp, (*commandExecutor).release},

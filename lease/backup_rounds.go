@@ -145,7 +145,7 @@ func (b *BackupRounds) validate() *ValidationError {
 	switch {
 	case !r.State.isFinal() || r.Attempt < 1 || r.Attempt > math.MaxInt32/2 || r.MaxAttempts > MaxRoundAttempts:
 		return invalidRecord("record has a round with an invalid state or number of attempts")
-	case r.StartDelay < 0 || r.RoundRequest != r.withoutConditions() ||
+	case r.StartDelay < 0 || r.RoundRequest != r.withoutPerRequestFields() ||
 		r.State == RoundStateDone && (r.FailingSince != 0 || r.LastSuccessAt != r.EndedAt):
 		return invalidRecord("record has a round with inconsistent times")
 	case len(b.Earlier) >= MaxRetainedRounds:

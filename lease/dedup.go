@@ -19,7 +19,7 @@ const (
 
 // dedupSession holds the deduplication state for the commands of one node.
 type dedupSession struct {
-	node          string      // name of the node, for display
+	nodeName      string      // name of the node, for display
 	minPendingSeq uint64      // the node has completed or abandoned all commands below this number
 	lastUsed      ClusterTime // time of the last command
 	nonce         uint64      // nonce of the command that opened the session
@@ -45,12 +45,12 @@ type deduplicator struct {
 	scratch codec
 }
 
-// cancelCommand prevents an abandoned command from being executed if it reaches the log later. It caches a StaleCommand
+// blockAbandonedCommand prevents an abandoned command from being executed if it reaches the log later. It caches a StaleCommand
 // result under the command's sequence number, so the command is treated as a duplicate. If the command has already been
-// executed, cancelCommand does nothing.
-func (s *deduplicator) cancelCommand(sess *dedupSession, seq uint64) {
+// executed, blockAbandonedCommand does nothing.
+func (s *deduplicator) blockAbandonedCommand(sess *dedupSession, seq uint64) {
 	if _, ran := sess.results.Get(seq); !ran && seq >= sess.minPendingSeq {
-		s.cacheResult(sess, seq, &Result{Code: StaleCommand, Index: s.index})
+		s.cacheResult(sess, seq, &Result{Code: StaleCommand, Index: s.appliedIndex})
 	}
 }
 
@@ -93,7 +93,7 @@ func (s *deduplicator) openSession(c *Command) Result {
 	}
 	s.lastSessionID++
 	s.sessions.Set(s.lastSessionID,
-		&dedupSession{node: strings.Clone(c.NodeName), lastUsed: s.clock, nonce: c.SessionNonce,
+		&dedupSession{nodeName: strings.Clone(c.NodeName), lastUsed: s.clock, nonce: c.SessionNonce,
 			results: new(btree.Map[uint64, string])})
 	return Result{Session: s.lastSessionID}
 }

@@ -132,7 +132,7 @@ func TestSession_UnusualSequenceNumbers_KeepInvariants(t *testing.T) {
 		r := newFixture(t)
 		identity.Session = r.session
 		for _, cancel := range []uint64{identity.Seq, most, 1} {
-			r.apply(Command{Op: OpKeepAlive, CommandID: identity, CancelSeq: cancel})
+			r.apply(Command{Op: OpKeepAlive, CommandID: identity, AbandonedSeq: cancel})
 		}
 		r.tick(2 * SessionIdleTimeout)
 		if n := countCachedResults(r.s); n != 0 {

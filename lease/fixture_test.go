@@ -278,7 +278,7 @@ func value(v string) option {
 }
 func owner(o string) option            { return func(c *Command) { c.Owner = o; c.SpecifiedFields |= FieldOwner } }
 func from(session SessionID) option    { return func(c *Command) { c.Session = session } }
-func canceling(seq uint64) option      { return func(c *Command) { c.CancelSeq = seq } }
+func canceling(seq uint64) option      { return func(c *Command) { c.AbandonedSeq = seq } }
 func withMessage(reason string) option { return func(c *Command) { c.Message = reason } }
 func metadata(pairs ...MetadataPair) option {
 	return func(c *Command) { c.Metadata = pairs; c.SpecifiedFields |= FieldMetadata }

@@ -67,9 +67,9 @@ func (h encodedHistory) isAbnormal() bool {
 	return true
 }
 
-// withoutLastWrite returns h without its last event if that event is a write of the lock's value. It is used to keep
+// withoutTrailingValueWrite returns h without its last event if that event is a write of the lock's value. It is used to keep
 // only the latest of several consecutive writes.
-func (h encodedHistory) withoutLastWrite() encodedHistory {
+func (h encodedHistory) withoutTrailingValueWrite() encodedHistory {
 	var last encodedHistory
 	for last = range h.all() {
 	}
@@ -79,9 +79,9 @@ func (h encodedHistory) withoutLastWrite() encodedHistory {
 	return h
 }
 
-// isOutsideWindow reports whether the single event in h is older than the window of recent events, and is retained only
+// isRetainedOnlyAsAbnormal reports whether the single event in h is older than the window of recent events, and is retained only
 // because it is abnormal.
-func (h encodedHistory) isOutsideWindow() bool { return h[0]&outsideWindowFlag != 0 }
+func (h encodedHistory) isRetainedOnlyAsAbnormal() bool { return h[0]&outsideWindowFlag != 0 }
 
 // appendTrimmed appends a trimmed copy of h to b. The copy retains the most recent events and the most recent abnormal
 // events. The keep argument is the maximum number of events in each group.
@@ -130,7 +130,7 @@ func (t *tables) fullHistory(res *resource) encodedHistory {
 // appendHistory adds an event to a resource's history. The caller must store the resource.
 func (s *stateWriter) appendHistory(res *resource, e *Event) {
 	if e.Type == EventLockValueStored {
-		res.recentHistory = res.recentHistory.withoutLastWrite()
+		res.recentHistory = res.recentHistory.withoutTrailingValueWrite()
 	}
 	c := &s.scratch
 	c.out = append(c.out[:0], res.recentHistory...)
@@ -158,11 +158,11 @@ func (s *stateWriter) appendHistory(res *resource, e *Event) {
 	res.recentHistory = ""
 }
 
-// evictResource deletes an idle resource and its history.
+// evictIdleResource deletes an idle resource and its history.
 //
 // If the resource is a lock with a value, the value remains and takes over the log index of the lock's last change.
 // Otherwise the index that queries report for the lock would decrease, and a blocking query could miss a release.
-func (s *stateWriter) evictResource(k resourceKey) {
+func (s *stateWriter) evictIdleResource(k resourceKey) {
 	resources := s.resourcesOfKind(k.kind)
 	res := resources.decodeRow(k.name, resources.Delete(k.name))
 	s.totals.addResource(k.kind, &res, -1)
@@ -171,8 +171,8 @@ func (s *stateWriter) evictResource(k resourceKey) {
 	if k.kind != KindLock {
 		return
 	}
-	if v, found := s.lockValues.Get(k.name); found && v.index < res.index {
-		v.index = res.index
+	if v, found := s.lockValues.Get(k.name); found && v.lastChangeIndex < res.lastChangeIndex {
+		v.lastChangeIndex = res.lastChangeIndex
 		s.lockValues.Set(k.name, v)
 	}
 }

@@ -18,7 +18,7 @@ func (t *tables) holdersOf(k resourceKey, res *resource) iter.Seq[uint64] {
 		if res.holderCount == 0 || !yield(res.firstHolder) || res.holderCount == 1 {
 			return
 		}
-		t.extraHolders.forResource(k)(yield)
+		t.holdersAfterFirst.forResource(k)(yield)
 	}
 }
 
@@ -38,9 +38,9 @@ func (t *tables) holderByToken(k resourceKey, token Token) claim {
 	res := t.resource(k)
 	cl, _ := t.claims.Get(res.firstHolder)
 	if res.holderCount > 1 && cl.token < token {
-		first := t.extraHolders.rank(claimRef{k, 0})
+		first := t.holdersAfterFirst.rank(claimRef{k, 0})
 		at := func(i int) claim {
-			found, _ := t.extraHolders.GetAt(first + i)
+			found, _ := t.holdersAfterFirst.GetAt(first + i)
 			cl, _ := t.claims.Get(found.claimID)
 			return cl
 		}
@@ -58,7 +58,7 @@ func (s *stateWriter) addHolder(k resourceKey, res *resource, cl *claim) {
 	if res.holderCount++; res.holderCount == 1 {
 		res.firstHolder = cl.id
 	} else {
-		s.extraHolders.Set(claimRef{k, cl.id})
+		s.holdersAfterFirst.Set(claimRef{k, cl.id})
 	}
 	s.holderLimits.add(k, res, cl)
 }
@@ -70,10 +70,10 @@ func (s *stateWriter) removeHolder(k resourceKey, res *resource, cl claim) {
 	case res.holderCount == 0:
 		res.firstHolder = 0
 	case cl.id == res.firstHolder: // move the next holder into the row
-		res.firstHolder = s.extraHolders.first(k)
-		s.extraHolders.Delete(claimRef{k, res.firstHolder})
+		res.firstHolder = s.holdersAfterFirst.first(k)
+		s.holdersAfterFirst.Delete(claimRef{k, res.firstHolder})
 	default:
-		s.extraHolders.Delete(claimRef{k, cl.id})
+		s.holdersAfterFirst.Delete(claimRef{k, cl.id})
 	}
 	s.holderLimits.remove(k, res, &cl)
 	s.deleteClaim(cl)

@@ -79,13 +79,13 @@ func (c *invariantChecker) verifyTables() {
 			(r.latestRound.Name == "" || r.latestRound.State != RoundStateRunning),
 			"round history has too many rounds or contains a round that is still running")
 		last := &r.latestRound
-		c.require(last.RoundRequest == last.withoutConditions(), "round history contains the conditions of a request")
+		c.require(last.RoundRequest == last.withoutPerRequestFields(), "round history contains the conditions of a request")
 		c.require(last.State != RoundStateDone || last.FailingSince == 0 && last.LastSuccessAt == last.EndedAt,
 			"round is done, but is not recorded as the job's last success")
 	}
 	for name, v := range s.lockValues.Scan {
 		c.rowName = name
-		c.require(v.version != 0 && v.version <= ValueVersion(s.lastToken) && v.index <= s.index &&
+		c.require(v.version != 0 && v.version <= ValueVersion(s.lastToken) && v.lastChangeIndex <= s.appliedIndex &&
 			len(v.data) <= MaxLockValueBytes,
 			"lock value is too large, or has a version or log index that has not been reached yet")
 		c.require(v.backupVersion <= ValueVersion(s.lastToken) && (v.backupVersion == 0 || v.ephemeralToken == 0),
@@ -205,17 +205,17 @@ func (c *invariantChecker) verifyDerivedData() {
 		c.require(s.tombstones.find(e.lease) != nil, "a tombstone is missing from the index")
 	}
 	c.require(s.totals == want.totals, "usage totals are %+v, want %+v", s.totals, want.totals)
-	c.require(maps.Equal(s.claimsByAPIKey, want.claimsByAPIKey) && maps.Equal(s.roundsByAPIKey, want.roundsByAPIKey) &&
+	c.require(maps.Equal(s.quotaUsageByAPIKey, want.quotaUsageByAPIKey) && maps.Equal(s.roundHistoriesByAPIKey, want.roundHistoriesByAPIKey) &&
 		maps.Equal(s.valueBytesByAPIKey, want.valueBytesByAPIKey),
 		"usage per API key is claims %v, rounds %v, value bytes %v; want %v, %v, %v",
-		s.claimsByAPIKey, s.roundsByAPIKey, s.valueBytesByAPIKey,
-		want.claimsByAPIKey, want.roundsByAPIKey, want.valueBytesByAPIKey)
+		s.quotaUsageByAPIKey, s.roundHistoriesByAPIKey, s.valueBytesByAPIKey,
+		want.quotaUsageByAPIKey, want.roundHistoriesByAPIKey, want.valueBytesByAPIKey)
 	requireSameItems(c, "deadlines", s.deadlines, want.deadlines)
 	requireSameItems(c, "queues", s.waiters.BTreeG, want.waiters.BTreeG)
-	requireSameItems(c, "holders", s.extraHolders.BTreeG, want.extraHolders.BTreeG)
+	requireSameItems(c, "holders", s.holdersAfterFirst.BTreeG, want.holdersAfterFirst.BTreeG)
 	requireSameItems(c, "tagged holders", s.taggedHolders.BTreeG, want.taggedHolders.BTreeG)
 	requireSameItems(c, "limits", s.holderLimits.BTreeG, want.holderLimits.BTreeG)
-	requireSameItems(c, "revoked claims", s.revokedClaims, want.revokedClaims)
+	requireSameItems(c, "revoked claims", s.blockingRevokedClaims, want.blockingRevokedClaims)
 	requireSameItems(c, "rounds", s.roundExpiries, want.roundExpiries)
 	c.require(slices.Equal(s.idleResources.Keys(), want.idleResources.Keys()) &&
 		slices.Equal(s.idleResources.Values(), want.idleResources.Values()),

@@ -64,13 +64,13 @@ func TestCheckInvariants_DetectsEachViolation(t *testing.T) {
 			s.storeResource(resourceKey{KindLock, "nowhere"}, resource{firstHolder: s.resource(doc).firstHolder})
 		}},
 		{"holder twice", func(s *State) {
-			s.extraHolders.Set(claimRef{doc, s.resource(doc).firstHolder})
+			s.holdersAfterFirst.Set(claimRef{doc, s.resource(doc).firstHolder})
 		}},
 		{"holders out of order", func(s *State) {
 			n := s.resource(doc)
-			second := s.extraHolders.first(doc)
-			s.extraHolders.Delete(claimRef{doc, second})
-			s.extraHolders.Set(claimRef{doc, n.firstHolder})
+			second := s.holdersAfterFirst.first(doc)
+			s.holdersAfterFirst.Delete(claimRef{doc, second})
+			s.holdersAfterFirst.Set(claimRef{doc, n.firstHolder})
 			n.firstHolder = second
 			s.storeResource(doc, n)
 		}},
@@ -81,7 +81,7 @@ func TestCheckInvariants_DetectsEachViolation(t *testing.T) {
 		}},
 		{"strictest limit forgotten", func(s *State) { n := s.resource(doc); n.minHolderLimit = 0; s.storeResource(doc, n) }},
 		{"looser limit forgotten", func(s *State) { s.holderLimits.PopMin() }},
-		{"kept place forgotten", func(s *State) { s.revokedClaims.PopMin() }},
+		{"kept place forgotten", func(s *State) { s.blockingRevokedClaims.PopMin() }},
 		{"waiter lost", func(s *State) { n := s.resource(doc); n.waiterCount = 0; s.storeResource(doc, n) }},
 		{"waiter that could hold", func(s *State) {
 			p := s.nextWaiter(doc)

@@ -37,7 +37,7 @@ func (s *commandExecutor) createLease(c *Command) Result {
 			return rejected
 		}
 		s.totals.stateBytes += r.accountedBytes()
-		s.claimsByAPIKey.add(r.apiKeyName, +1)
+		s.quotaUsageByAPIKey.add(r.apiKeyName, +1)
 		s.storeLease(&r, r.ttl)
 		result := s.leaseResult(&r)
 		result.Created = true
@@ -159,10 +159,10 @@ func (s *commandExecutor) resumeHold(c *Command, req *Renewal) RenewalResult {
 	}
 	cl, found := s.findClaim(&r, resourceKey{req.Kind, req.Name})
 	if !found || r.explicit ||
-		cl.state() != ClaimHolding || !s.claimsExactly(&r, append([]string{req.Name}, req.ExtraNames...)) {
+		cl.state() != ClaimHolding || !s.claimsExactlyResources(&r, append([]string{req.Name}, req.ExtraNames...)) {
 		return RenewalResult{Code: LeaseMismatch}
 	}
-	s.attachAndRenew(&Command{CommandID: c.CommandID, AcquireAttemptID: req.AcquireAttemptID}, r, cl)
+	s.attachAttemptAndRenew(&Command{CommandID: c.CommandID, AcquireAttemptID: req.AcquireAttemptID}, r, cl)
 	result := s.keepLeaseAlive(req)
 	result.Owner, result.HolderLimit = cl.owner, cl.holderLimit
 	return result
@@ -172,7 +172,7 @@ func (s *commandExecutor) resumeHold(c *Command, req *Renewal) RenewalResult {
 func (s *commandExecutor) keepLeaseAlive(req *Renewal) RenewalResult {
 	r, alive := s.lease(req.Lease)
 	if !alive {
-		return RenewalResult{Code: LeaseEnded, EndReason: r.endInfo.reason, Message: r.endInfo.message}
+		return RenewalResult{Code: LeaseEnded, EndReason: r.endInfo.reason, Message: r.endInfo.forceReleaseMessage}
 	}
 	cl, found := s.findClaim(&r, resourceKey{req.Kind, req.Name})
 	if !found || r.explicit &&

@@ -19,7 +19,7 @@ func (s *stateReader) queryList(q Query, result *QueryResult) {
 		return
 	}
 	if q.WithLockValues {
-		result.LockValuesIndex = max(1, s.lockValuesIndex)
+		result.LockValuesChangeIndex = max(1, s.lockValuesChangeIndex)
 	}
 	size := 0
 	add := func(key string, res resource) bool {

@@ -9,13 +9,13 @@ import "math"
 // therefore a deadline of its own, at which a log entry deletes them. If each node merely hid the values according to
 // its own clock, writers and readers could disagree on whether a value exists.
 
-// lockDelayMarker is a reserved claim ID. A deadline with this ID marks the start of a lock-delay rather than the
+// lockDelayStartClaimID is a reserved claim ID. A deadline with this ID marks the start of a lock-delay rather than the
 // expiry of a claim.
-const lockDelayMarker = math.MaxUint64
+const lockDelayStartClaimID = math.MaxUint64
 
 // lockDelayStart returns the deadline at which the lease's lock-delay starts.
 func (r *leaseRecord) lockDelayStart() deadline {
-	return deadline{at: r.deadline.Add(-r.lockDelay), lease: r.id, claimID: lockDelayMarker}
+	return deadline{at: r.deadline.Add(-r.lockDelay), lease: r.id, claimID: lockDelayStartClaimID}
 }
 
 // inLockDelay reports whether the lock-delay of a live lease has started.

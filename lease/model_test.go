@@ -329,7 +329,7 @@ func (g *modelRunner) command() Command {
 	c := g.newCommand()
 	if len(g.made) > 0 && g.oneIn("repeat", 6) {
 		c = pick(g, "repeated", g.made) // the caller retries
-		c.CommandID, c.CancelSeq = CommandID{}, 0
+		c.CommandID, c.AbandonedSeq = CommandID{}, 0
 	}
 	if c.Op == OpOpenSession {
 		return c
@@ -341,7 +341,7 @@ func (g *modelRunner) command() Command {
 	}
 	if slices.Contains([]Op{OpEndWait, OpDisconnect, OpDetach}, c.Op) && len(g.made) > 0 && g.oneIn("cancel", 3) {
 		victim := pick(g, "victim", g.made)
-		c.Session, c.CancelSeq, c.AcquireAttemptID = victim.Session, victim.Seq, victim.AcquireAttemptID
+		c.Session, c.AbandonedSeq, c.AcquireAttemptID = victim.Session, victim.Seq, victim.AcquireAttemptID
 	}
 	g.made = append(g.made, c)
 	if g.oneIn("late", 10) { // delay it and let another command overtake
@@ -547,7 +547,7 @@ func diffResults(got, want *Result) string {
 		return "created, standing or position"
 	case !slices.Equal(got.Renewals, want.Renewals):
 		return "kept"
-	case got.RemainingTTL != want.RemainingTTL || got.FreeIn != want.FreeIn:
+	case got.RemainingTTL != want.RemainingTTL || got.MaxTimeUntilFree != want.MaxTimeUntilFree:
 		return "remaining"
 	case !slices.Equal(got.Claims, want.Claims):
 		return "places"

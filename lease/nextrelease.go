@@ -10,7 +10,7 @@ var OpNext = Op(len(opHandlers))
 
 func init() {
 	firstReleaseByLevel = append(firstReleaseByLevel, "v99.0.0")
-	opHandlers = append(opHandlers, opHandler{(*Command).validateLeaseOp, (*commandExecutor).renewLease})
+	opHandlers = append(opHandlers, opHandler{(*Command).validateRenewOrRevokeLease, (*commandExecutor).renewLease})
 }
 
 // atNextReleaseLevel is true while this process's cluster is at the simulated release's feature level. It is not

@@ -61,7 +61,7 @@ func (s *stateReader) elapsedSince(t ClusterTime) time.Duration { return s.clock
 
 // leaseEndedResult returns the result for a lease that is not alive. e describes how it ended, if that is known.
 func (s *stateReader) leaseEndedResult(e *leaseEndInfo) Result {
-	result := Result{Code: LeaseEnded, EndReason: e.reason, Message: e.message, Token: e.token}
+	result := Result{Code: LeaseEnded, EndReason: e.reason, Message: e.forceReleaseMessage, Token: e.token}
 	if e.reason != NotEnded {
 		result.EndedAgo = s.elapsedSince(e.at)
 	}
@@ -96,7 +96,7 @@ func (s *stateReader) claimsOf(r *leaseRecord) []Claim {
 // nodeOfSession returns the name of the node that opened a session.
 func (s *stateReader) nodeOfSession(id SessionID) string {
 	if sess, ok := s.sessions.Get(id); ok {
-		return sess.node
+		return sess.nodeName
 	}
 	return ""
 }
@@ -113,7 +113,7 @@ func (s *stateReader) countClaimsViaNode(node string) (claims int) {
 }
 
 // Index returns the log index of the last applied entry.
-func (s *stateReader) Index() uint64 { return s.index }
+func (s *stateReader) Index() uint64 { return s.appliedIndex }
 
 // Now returns the cluster time of the last applied entry.
 func (s *stateReader) Now() ClusterTime { return s.clock }
@@ -150,7 +150,7 @@ func (s *State) NextCleanup() (at ClusterTime, ok bool) {
 
 // Query evaluates a query against the current state without modifying it.
 func (s *stateReader) Query(q Query) QueryResult {
-	out := QueryResult{Index: s.index, Now: s.clock}
+	out := QueryResult{Index: s.appliedIndex, Now: s.clock}
 	switch q.Type {
 	case QueryResource:
 		s.queryResource(q, &out)
@@ -215,7 +215,7 @@ func (s *stateReader) queryLease(q Query, out *QueryResult) {
 
 func (s *stateReader) resourceInfo(k resourceKey, res *resource, limit int, withData bool) ResourceInfo {
 	value, written := s.lockValueOf(k, withData)
-	return ResourceInfo{Kind: k.kind, Name: k.name, Index: max(res.index, written), HolderLimit: res.minHolderLimit,
+	return ResourceInfo{Kind: k.kind, Name: k.name, Index: max(res.lastChangeIndex, written), HolderLimit: res.minHolderLimit,
 		Holders: s.describeClaims(s.holdersOf(k, res), limit), HolderCount: res.holderCount,
 		QueueLength: res.waiterCount, Round: s.latestRound(k),
 		LockValue: value}
@@ -283,7 +283,7 @@ func (s *stateReader) queryHistory(q Query, out *QueryResult) {
 		res := s.resource(resourceKey{q.Kind, q.Name})
 		for encoded := range s.fullHistory(&res).all() {
 			e, _ := encoded.decodeEvent()
-			if !encoded.isOutsideWindow() {
+			if !encoded.isRetainedOnlyAsAbnormal() {
 				out.History = append(out.History, e)
 			}
 			if encoded.isAbnormal() {
@@ -316,8 +316,8 @@ func (s *stateReader) ClaimStateOf(kind ResourceKind, name string, id ID) (Claim
 // that has a value.
 func (s *stateReader) LastChangeIndex(kind ResourceKind, name string) uint64 {
 	if name == "" {
-		return max(1, s.lockValuesIndex)
+		return max(1, s.lockValuesChangeIndex)
 	}
 	_, written := s.lockValueOf(resourceKey{kind, name}, false)
-	return max(s.tables.resource(resourceKey{kind, name}).index, written)
+	return max(s.tables.resource(resourceKey{kind, name}).lastChangeIndex, written)
 }

@@ -48,11 +48,11 @@ type QueryResult struct {
 	NextPageCursor string  // last name of this page, if there are more pages
 	Lease          *Result // QueryLease: the lease, or how it ended
 
-	History         []Event // QueryHistory: the last HistoryLength events, oldest first
-	AbnormalEvents  []Event // QueryHistory: the last events other than ordinary grants and releases
-	ClaimCount      int     // QueryClaimsViaNode: number of holding or waiting claims
-	LockValuesIndex uint64  // QueryList: log index of the last change to any lock with a value
-	LastToken       Token   // QueryList with ForBackup: the token counter
+	History               []Event // QueryHistory: the last HistoryLength events, oldest first
+	AbnormalEvents        []Event // QueryHistory: the last events other than ordinary grants and releases
+	ClaimCount            int     // QueryClaimsViaNode: number of holding or waiting claims
+	LockValuesChangeIndex uint64  // QueryList: log index of the last change to any lock with a value
+	LastToken             Token   // QueryList with ForBackup: the token counter
 }
 
 // LastChangeIndex returns the log index of the last change to the data in the result. It returns false if that data
@@ -61,5 +61,5 @@ func (r *QueryResult) LastChangeIndex() (uint64, bool) {
 	if r.Resource != nil {
 		return r.Resource.Index, true
 	}
-	return r.LockValuesIndex, r.LockValuesIndex != 0
+	return r.LockValuesChangeIndex, r.LockValuesChangeIndex != 0
 }

@@ -26,7 +26,7 @@ func TestQuota_LeaseOrClaimEnds_FreesQuota(t *testing.T) {
 	r.want(r.do(onLease(OpRevokeLease, "explicit")), OK)
 	r.wantHeld(r.do(acquire("b", "b", quota)))
 	r.tick(time.Minute) // all leases expire
-	if len(r.s.claimsByAPIKey) != 0 {
-		t.Errorf("%v is still counted", r.s.claimsByAPIKey)
+	if len(r.s.quotaUsageByAPIKey) != 0 {
+		t.Errorf("%v is still counted", r.s.quotaUsageByAPIKey)
 	}
 }

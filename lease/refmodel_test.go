@@ -397,7 +397,7 @@ func (w *refModel) claimsOf(l *modelLease) (list []*modelClaim) {
 	return list
 }
 
-// claimsExactly reports whether an implicit lease has claims on exactly these names.
+// claimsExactlyResources reports whether an implicit lease has claims on exactly these names.
 func (w *refModel) claimsExactly(l *modelLease, name string, more []string) bool {
 	return l.explicit || slices.EqualFunc(append([]string{name}, more...), w.claimsOf(l),
 		func(name string, p *modelClaim) bool { return name == p.at.name })
@@ -569,8 +569,8 @@ func (w *refModel) do(c Command) Result {
 		return before
 	}
 	s.used, s.low = w.clock, max(s.low, c.MinPendingSeq)
-	if _, ran := s.answers[c.CancelSeq]; c.CancelSeq != 0 && !ran {
-		s.answers[c.CancelSeq] = Result{Code: StaleCommand}
+	if _, ran := s.answers[c.AbandonedSeq]; c.AbandonedSeq != 0 && !ran {
+		s.answers[c.AbandonedSeq] = Result{Code: StaleCommand}
 	}
 	out := w.run(&c)
 	s.answers[c.Seq] = out
@@ -1117,14 +1117,14 @@ func (w *refModel) forceRelease(c *Command, k resourceKey) Result {
 				w.dropAll(p)
 				return Result{Token: p.token}
 			}
-			return Result{Token: p.token, FreeIn: p.until.Sub(w.clock)}
+			return Result{Token: p.token, MaxTimeUntilFree: p.until.Sub(w.clock)}
 		}
 		l := w.lease(p.lease)
 		until := p.deadline(l)
 		if c.FreeImmediately {
 			until = 0
 		}
-		out := Result{Token: p.token, FreeIn: max(0, until.Sub(w.clock))}
+		out := Result{Token: p.token, MaxTimeUntilFree: max(0, until.Sub(w.clock))}
 		all := w.siblings(p)
 		for _, q := range all {
 			w.vacate(q, ReasonForceReleased, c.Message, until)

@@ -45,11 +45,11 @@ func (s *commandExecutor) releaseEarlierGrant(r *leaseRecord, cl *claim, c *Comm
 	case found && c.Token == 0:
 		return Result{Code: TokenRequired, InvalidParam: "token"}
 	case found: // by releasing, the former holder confirms that it has stopped its work
-		s.addTombstone(hashGrant(r.id, revoked.name, revoked.token), ReasonReleased, revoked.token,
+		s.addTombstone(releasedGrantTombstoneKey(r.id, revoked.name, revoked.token), ReasonReleased, revoked.token,
 			revoked.apiKeyName)
 		s.freeWithSiblings(&revoked)
 		return Result{Lease: r.id, Owner: revoked.owner, Token: revoked.token}
-	case c.Token != 0 && s.tombstones.find(hashGrant(r.id, c.Name, c.Token)) != nil:
+	case c.Token != 0 && s.tombstones.find(releasedGrantTombstoneKey(r.id, c.Name, c.Token)) != nil:
 		return Result{Lease: r.id, Owner: r.owner, Token: c.Token}
 	case cl.id != 0:
 		return Result{Code: StaleToken, InvalidParam: "token", Token: cl.token}
@@ -101,7 +101,7 @@ func (s *commandExecutor) forceRelease(c *Command) Result {
 		until = 0
 		s.freeWithSiblings(&cl)
 	}
-	return Result{Owner: cl.owner, Token: cl.token, FreeIn: max(0, until.Sub(s.clock)),
+	return Result{Owner: cl.owner, Token: cl.token, MaxTimeUntilFree: max(0, until.Sub(s.clock)),
 		ValueDeleted: hadValue && c.DeleteLockValue}
 }
 
@@ -138,9 +138,9 @@ func newRevokedClaimIndex() *btree.BTreeG[revokedClaimKey] {
 	return btree.NewBTreeGOptions(less, btree.Options{NoLocks: true})
 }
 
-// revokedKey returns the claim's entry in the index of revoked claims. The hashes are taken from SHA-256, so that
+// revokedIndexKey returns the claim's entry in the index of revoked claims. The hashes are taken from SHA-256, so that
 // clients cannot choose lease IDs or names that collide.
-func (cl *claim) revokedKey() revokedClaimKey {
+func (cl *claim) revokedIndexKey() revokedClaimKey {
 	hash := func(id ID) uint64 {
 		sum := hashLease(id)
 		return binary.BigEndian.Uint64(sum[:])
@@ -155,8 +155,8 @@ func (s *stateWriter) findRevokedClaim(c *Command) (cl claim, found bool) {
 		cl = s.holderByToken(resourceKey{c.Kind, c.Name}, c.Token)
 		return cl, cl.lease == c.Lease && cl.endReason != NotEnded
 	}
-	last := (&claim{lease: c.Lease, kind: c.Kind, name: c.Name, id: math.MaxUint64}).revokedKey()
-	s.revokedClaims.Descend(last, func(next revokedClaimKey) bool {
+	last := (&claim{lease: c.Lease, kind: c.Kind, name: c.Name, id: math.MaxUint64}).revokedIndexKey()
+	s.blockingRevokedClaims.Descend(last, func(next revokedClaimKey) bool {
 		cl, _ = s.claims.Get(next.claimID)
 		found = cl.lease == c.Lease && cl.name == c.Name && cl.kind == c.Kind
 		return !found && next.leaseIDHash == last.leaseIDHash && next.resourceHash == last.resourceHash
@@ -166,11 +166,11 @@ func (s *stateWriter) findRevokedClaim(c *Command) (cl claim, found bool) {
 
 // lastRevokedClaim returns the most recently revoked claim of a lease, if any remains.
 func (t *tables) lastRevokedClaim(id ID) (cl claim, found bool) {
-	if t.revokedClaims.Len() == 0 {
+	if t.blockingRevokedClaims.Len() == 0 {
 		return cl, false
 	}
-	first := revokedClaimKey{leaseIDHash: (&claim{lease: id}).revokedKey().leaseIDHash}
-	t.revokedClaims.Ascend(first, func(next revokedClaimKey) bool {
+	first := revokedClaimKey{leaseIDHash: (&claim{lease: id}).revokedIndexKey().leaseIDHash}
+	t.blockingRevokedClaims.Ascend(first, func(next revokedClaimKey) bool {
 		if next.leaseIDHash != first.leaseIDHash {
 			return false
 		}
@@ -190,7 +190,7 @@ func (s *stateWriter) notHolderResult(r *leaseRecord, c *Command) Result {
 	}
 	result := Result{Code: NotHolder, Lease: r.id}
 	if revoked, found := s.findRevokedClaim(c); found {
-		result.EndReason, result.Message = revoked.endReason, revoked.message
+		result.EndReason, result.Message = revoked.endReason, revoked.forceReleaseMessage
 	}
 	return result
 }

@@ -323,8 +323,8 @@ func TestForceRelease_HolderMayWork_KeepsLockUntilDeadline(t *testing.T) {
 	}
 	r, grant := held()
 	for range 2 {
-		if got := r.want(r.do(forceRelease("job", grant)), OK); got.FreeIn != 15*time.Second {
-			t.Errorf("free in %v", got.FreeIn)
+		if got := r.want(r.do(forceRelease("job", grant)), OK); got.MaxTimeUntilFree != 15*time.Second {
+			t.Errorf("free in %v", got.MaxTimeUntilFree)
 		}
 		r.want(r.do(acquire("job", "b")), LockHeld)
 	}

@@ -18,7 +18,7 @@ import (
 // roundConflict returns the way in which a request by owner conflicts with the lock's rounds, or 0 if it does not.
 // latest is the running round, or else the last one.
 func (r *roundHistory) roundConflict(latest *Round, req *RoundRequest, owner string) RejectionDetail {
-	_, isEarlier := r.earlierState(req.Name)
+	_, isEarlier := r.earlierRoundOutcome(req.Name)
 	namesKnownRound := req.Name == latest.Name || req.Name == r.latestRound.Name || isEarlier
 	switch {
 	case req.Schedule == "" && namesKnownRound:
@@ -27,15 +27,15 @@ func (r *roundHistory) roundConflict(latest *Round, req *RoundRequest, owner str
 		return DetailUnknownRound
 	case latest.Schedule != "" && latest.Schedule != req.Schedule && latest.Schedule != req.PreviousSchedule:
 		return DetailScheduleMismatch
-	case latest.isRepeatedBy(req, owner):
+	case latest.isLateRepeatBy(req, owner):
 		return DetailRoundRepeated
 	}
 	return 0
 }
 
-// isRepeatedBy reports whether req is a second start of the round by a host that has run it or is running it, too late
+// isLateRepeatBy reports whether req is a second start of the round by a host that has run it or is running it, too late
 // to be a retry. It compares times relative to the scheduled time, so the clocks of the host and the cluster may differ.
-func (r *Round) isRepeatedBy(req *RoundRequest, owner string) bool {
+func (r *Round) isLateRepeatBy(req *RoundRequest, owner string) bool {
 	host := ownerHost(owner)
 	if req.RetryWindow == 0 || req.Rerun || req.Name != r.Name || req.Schedule != r.Schedule ||
 		host != ownerHost(r.Owner) && host != ownerHost(r.PreviousOwner) {
@@ -59,10 +59,10 @@ func ownerHost(owner string) string {
 	return owner
 }
 
-// isMovedBy reports whether req changes the schedule and asks for what is merely r at another time. That is the case if
+// isRescheduledBy reports whether req changes the schedule and asks for what is merely r at another time. That is the case if
 // the requested round has the same name, or is scheduled less than half a period after r. The shorter of the two
 // schedules' periods applies.
-func (r *Round) isMovedBy(req *RoundRequest) bool {
+func (r *Round) isRescheduledBy(req *RoundRequest) bool {
 	if req.Schedule == "" || r.Schedule == "" || req.Schedule == r.Schedule || req.PreviousSchedule != r.Schedule {
 		return false
 	}
@@ -77,11 +77,11 @@ func (s *stateWriter) applyScheduleChange(lock string, req *RoundRequest) {
 		return
 	}
 	hist, _ := s.roundHistories.Get(lock)
-	if _, isEarlier := hist.earlierState(req.Name); isEarlier || !hist.latestRound.isMovedBy(req) {
+	if _, isEarlier := hist.earlierRoundOutcome(req.Name); isEarlier || !hist.latestRound.isRescheduledBy(req) {
 		return
 	}
 	moved := hist.latestRound
-	moved.RoundRequest = req.withoutConditions()
+	moved.RoundRequest = req.withoutPerRequestFields()
 	hist.setLatestRound(&moved)
 	s.storeRoundHistory(lock, hist)
 }
@@ -102,7 +102,7 @@ func (s *stateWriter) decideRound(lock string, req *RoundRequest, owner string) 
 	if conflict := hist.roundConflict(latest, req, owner); conflict != 0 {
 		return ReasonRoundConflict, conflict
 	}
-	switch state := hist.stateOf(req); {
+	switch state := hist.finalStateOf(req); {
 	case state == RoundStateRunning, holder.round.name() == req.Name:
 		return NotEnded, 0
 	case state == RoundStateDone:

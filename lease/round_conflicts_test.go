@@ -170,7 +170,7 @@ func TestForgetRounds_NameOrPrefix_LetsOnlyThoseRunAgain(t *testing.T) {
 	r.want(r.do(Command{Op: OpForgetRounds}), InvalidName)
 	for i, c := range []Command{{Name: "aa"}, {Name: "a"}, {Prefix: "a"}} {
 		c.Op = OpForgetRounds
-		if got := r.do(c).ForgottenCount; got != i {
+		if got := r.do(c).RoundHistoriesForgotten; got != i {
 			t.Errorf("%q or prefix %q: forgot %d locks, want %d", c.Name, c.Prefix, got, i)
 		}
 	}

@@ -39,7 +39,7 @@ type RoundRequest struct {
 	Rerun            bool          // attempt the latest round again even if it has no attempts left
 }
 
-func (q *RoundRequest) withoutConditions() RoundRequest {
+func (q *RoundRequest) withoutPerRequestFields() RoundRequest {
 	stored := *q
 	stored.PreviousSchedule, stored.RetryWindow, stored.Rerun = "", 0, false
 	return stored
@@ -123,9 +123,9 @@ func hashRoundName(name string) uint64 {
 	return binary.BigEndian.Uint64(sum[:]) &^ 3
 }
 
-// stateOf returns the final state of the requested round. If the round is unknown or has attempts left, it returns
+// finalStateOf returns the final state of the requested round. If the round is unknown or has attempts left, it returns
 // RoundStateRunning.
-func (r *roundHistory) stateOf(req *RoundRequest) RoundState {
+func (r *roundHistory) finalStateOf(req *RoundRequest) RoundState {
 	if r.latestRound.Name == req.Name {
 		exhausted := !req.Rerun && r.latestRound.Attempt >= int(max(1, req.MaxAttempts))
 		if r.latestRound.State == RoundStateDone || exhausted {
@@ -133,12 +133,12 @@ func (r *roundHistory) stateOf(req *RoundRequest) RoundState {
 		}
 		return RoundStateRunning
 	}
-	state, _ := r.earlierState(req.Name)
+	state, _ := r.earlierRoundOutcome(req.Name)
 	return state
 }
 
-// earlierState returns the outcome of a round that precedes the latest one, or RoundStateRunning and false.
-func (r *roundHistory) earlierState(name string) (RoundState, bool) {
+// earlierRoundOutcome returns the outcome of a round that precedes the latest one, or RoundStateRunning and false.
+func (r *roundHistory) earlierRoundOutcome(name string) (RoundState, bool) {
 	hash := hashRoundName(name)
 	for before := range r.earlierRounds.all() {
 		if before&^3 == hash {
@@ -151,7 +151,7 @@ func (r *roundHistory) earlierState(name string) (RoundState, bool) {
 // setLatestRound replaces the latest round. If that had another name, it becomes an earlier round.
 func (r *roundHistory) setLatestRound(round *Round) {
 	if prev := &r.latestRound; prev.Name != "" && prev.Name != round.Name {
-		if state, found := r.earlierState(round.Name); found { // a restore added the round while it was running
+		if state, found := r.earlierRoundOutcome(round.Name); found { // a restore added the round while it was running
 			r.earlierRounds = r.earlierRounds.without(hashRoundName(round.Name) | uint64(state))
 		}
 		if r.earlierRounds.len() >= MaxRetainedRounds-1 { // it can be greater after a restore
@@ -186,7 +186,7 @@ func (s *stateReader) latestRound(k resourceKey) *Round {
 // currentAttempt describes the round attempt that is running under the grant of cl.
 func (r *roundHistory) currentAttempt(cl *claim) *Round {
 	last := &r.latestRound
-	next := Round{RoundRequest: cl.round.withoutConditions(), Attempt: 1, Owner: cl.owner, ViaNode: cl.viaNode,
+	next := Round{RoundRequest: cl.round.withoutPerRequestFields(), Attempt: 1, Owner: cl.owner, ViaNode: cl.viaNode,
 		StartedAt: cl.grantedAtMicros, LastSuccessAt: last.LastSuccessAt, FailingSince: last.FailingSince}
 	if cl.round.Rerun { // the time of a manual run says nothing about the scheduler
 		next.StartDelay = 0
@@ -212,7 +212,7 @@ func (s *stateWriter) recordRoundOutcome(cl *claim, exit *uint8) {
 		return
 	}
 	hist, _ := s.roundHistories.Get(cl.name)
-	if hist.stateOf(cl.round) == RoundStateDone { // a restore has marked the round as done while this attempt was running
+	if hist.finalStateOf(cl.round) == RoundStateDone { // a restore has marked the round as done while this attempt was running
 		cl.round = nil
 		return
 	}
@@ -239,7 +239,7 @@ func (s *stateWriter) recordRoundOutcome(cl *claim, exit *uint8) {
 func (s *stateWriter) storeRoundHistory(lock string, r roundHistory) {
 	if _, known := s.roundHistories.rows.Get(lock); !known {
 		s.totals.stateBytes += roundHistoryBytes
-		s.roundsByAPIKey.add(r.apiKeyName, +1)
+		s.roundHistoriesByAPIKey.add(r.apiKeyName, +1)
 	}
 	s.roundExpiries.Delete(deadline{at: r.expiresAt, lease: ID(lock)})
 	r.expiresAt = s.clock.Add(RoundHistoryTTL)
@@ -258,7 +258,7 @@ func (s *stateWriter) deleteRoundHistory(lock string) roundHistory {
 	hist := s.roundHistories.decodeRow(lock, s.roundHistories.Delete(lock))
 	s.roundExpiries.Delete(deadline{at: hist.expiresAt, lease: ID(lock)})
 	s.totals.stateBytes -= roundHistoryBytes
-	s.roundsByAPIKey.add(hist.apiKeyName, -1)
+	s.roundHistoriesByAPIKey.add(hist.apiKeyName, -1)
 	return hist
 }
 
@@ -297,7 +297,7 @@ func (s *commandExecutor) checkRoundCapacity(lock, apiKeyName string) (extraByte
 	switch {
 	case used >= limit:
 		return 0, Result{Code: TooManyLeases, Detail: DetailMaxRoundHistories, ExceededLimit: limit}
-	case uint64(s.roundsByAPIKey[apiKeyName]) >= limit-used:
+	case uint64(s.roundHistoriesByAPIKey[apiKeyName]) >= limit-used:
 		return 0, Result{Code: QuotaExceeded, Detail: DetailAPIKeyRoundQuota}
 	}
 	return roundHistoryBytes, Result{}
@@ -317,9 +317,9 @@ func (c *Command) validateRound() *ValidationError {
 		scheduleRule.validate(c.Round.PreviousSchedule, isControlFreeUTF8))
 }
 
-// MaxForgottenPerCommand is the maximum number of locks whose rounds one OpForgetRounds command forgets. A caller that
+// MaxHistoriesForgottenPerCommand is the maximum number of locks whose rounds one OpForgetRounds command forgets. A caller that
 // gets this count repeats the command.
-const MaxForgottenPerCommand = 1000
+const MaxHistoriesForgottenPerCommand = 1000
 
 // forgetRounds deletes the round history of the lock c.Name, or of the locks whose names start with c.Prefix. A lock
 // that is in use keeps an empty history, which reserves the space for the outcome of a running or waiting round.
@@ -333,7 +333,7 @@ func (s *commandExecutor) forgetRounds(c *Command) (result Result) {
 		if !res.inUse() || s.roundHistories.decodeRow(lock, row).latestRound.Name != "" {
 			locks = append(locks, lock)
 		}
-		return len(locks) < MaxForgottenPerCommand
+		return len(locks) < MaxHistoriesForgottenPerCommand
 	})
 	for _, lock := range locks {
 		hist := s.deleteRoundHistory(lock)
@@ -341,7 +341,7 @@ func (s *commandExecutor) forgetRounds(c *Command) (result Result) {
 			s.storeRoundHistory(lock, roundHistory{apiKeyName: hist.apiKeyName})
 		}
 	}
-	return Result{ForgottenCount: len(locks)}
+	return Result{RoundHistoriesForgotten: len(locks)}
 }
 
 func (c *Command) validateForgetRounds() *ValidationError {

@@ -58,8 +58,8 @@ func hashLease(id ID) leaseHash {
 	return leaseHash(sum[:len(leaseHash{})])
 }
 
-// hashGrant returns the key of the tombstone that records the release of one grant of an explicit lease.
-func hashGrant(id ID, name string, token Token) leaseHash {
+// releasedGrantTombstoneKey returns the key of the tombstone that records the release of one grant of an explicit lease.
+func releasedGrantTombstoneKey(id ID, name string, token Token) leaseHash {
 	return hashLease(id + ID("/"+name+"/"+strconv.FormatUint(uint64(token), 10)))
 }
 

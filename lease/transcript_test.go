@@ -229,7 +229,7 @@ func (s *scriptRunner) parameter(c *Command, key, arg string, given bool, sideca
 	case key == "reason":
 		c.Message = arg
 	case key == "cancels":
-		c.CancelSeq = s.labels[arg].Seq
+		c.AbandonedSeq = s.labels[arg].Seq
 	case key == "via":
 		*sidecar = arg
 	default:

@@ -184,8 +184,8 @@ func (c *Command) validateCreateLease() *ValidationError {
 		validateMetadata(c.Metadata, isControlFreeUTF8), apiKeyNameRule.validate(c.APIKeyName, isControlFreeUTF8))
 }
 
-// validateLeaseOp validates OpRenewLease and OpRevokeLease, which target a whole lease.
-func (c *Command) validateLeaseOp() *ValidationError {
+// validateRenewOrRevokeLease validates OpRenewLease and OpRevokeLease, which target a whole lease.
+func (c *Command) validateRenewOrRevokeLease() *ValidationError {
 	return cmp.Or(ValidateLeaseID(c.Lease), messageRule.validate(c.Message, isControlFreeUTF8))
 }
 

@@ -22,7 +22,7 @@ type lockValueRecord struct {
 	data            string
 	flags           uint64
 	version         ValueVersion // greater than that of any earlier write, even after a recovery
-	index           uint64       // log index of the last write, or of a later change; see evictResource
+	lastChangeIndex uint64       // log index of the last write, or of a later change; see evictIdleResource
 	createIndex     uint64       // see [LockValue.CreateIndex]
 	writtenAtMicros int64
 	ephemeralToken  Token  // the grant that an ephemeral value is tied to; 0 if persistent
@@ -203,11 +203,11 @@ func (s *commandExecutor) checkValueQuota(c *Command, ephemeral bool) Result {
 func (s *admissionController) writeLockValue(c *Command, by *claim, v *lockValueRecord) {
 	if v.createIndex = s.removeLockValueRow(c.Name).createIndex; v.createIndex == 0 {
 		holder, _ := s.claims.Get(s.taggedHolders.first(resourceKey{KindLock, c.Name}))
-		v.createIndex = cmp.Or(holder.grantIndex, s.index)
+		v.createIndex = cmp.Or(holder.grantIndex, s.appliedIndex)
 	}
 	s.lastToken++
 	v.data, v.flags, v.apiKeyName = c.NewLockValue.Data, c.NewLockValue.Flags, c.APIKeyName
-	v.version, v.index, v.writtenAtMicros = ValueVersion(s.lastToken), s.index, s.wallMicros
+	v.version, v.lastChangeIndex, v.writtenAtMicros = ValueVersion(s.lastToken), s.appliedIndex, s.wallMicros
 	s.lockValues.Set(c.Name, *v)
 	s.totals.addLockValue(c.Name, v, s.valueBytesByAPIKey, +1)
 	s.emitLockValueEvent(EventLockValueStored, by)
@@ -239,7 +239,7 @@ func (s *admissionController) deleteLockValue(by *claim) ValueVersion {
 // otherwise be lost together with the value.
 func (s *admissionController) emitLockValueEvent(eventType EventType, by *claim) {
 	subject := *by
-	subject.kind, subject.value, subject.endReason, subject.message = KindLock, "", NotEnded, ""
+	subject.kind, subject.value, subject.endReason, subject.forceReleaseMessage = KindLock, "", NotEnded, ""
 	e, k := s.emitEvent(eventType, &subject), resourceKey{KindLock, by.name}
 	if res, known := s.resourcesOfKind(KindLock).Get(by.name); known || eventType == EventLockValueDeleted {
 		s.appendHistory(&res, e)
@@ -295,7 +295,7 @@ func (s *stateReader) lockValueOf(k resourceKey, withData bool) (*LockValue, uin
 	if withData {
 		out.Data = v.data
 	}
-	return &out, v.index
+	return &out, v.lastChangeIndex
 }
 
 func (c *Command) validateStoreLockValue() *ValidationError {

@@ -104,14 +104,14 @@ func (s *commandExecutor) withdrawOnWaitTimeout(c *Command) Result {
 	case !found:
 		return rejected
 	case i >= 0 && cl.state() == ClaimHolding:
-		return s.attachAndRenew(c, r, cl)
+		return s.attachAttemptAndRenew(c, r, cl)
 	case i < 0 || i+1 < len(cl.acquireAttempts):
 		cl.acquireAttempts = cl.acquireAttempts[i+1:]
 		s.claims.Set(cl.id, cl)
 		return Result{Lease: r.id, State: ClaimWaiting}
 	}
 	k, nameIndex := s.blockingResource(s.siblingClaims(&cl))
-	s.abandonClaim(r, cl, ReasonWaitTimeout)
+	s.undoClaim(r, cl, ReasonWaitTimeout)
 	rejected = s.lockHeldResult(k, nameIndex)
 	rejected.Code = WaitTimeout
 	return rejected
@@ -158,7 +158,7 @@ func (s *commandExecutor) withdrawOnDisconnect(c *Command) Result {
 	case holding && c.GrantDelivered && !r.explicit:
 		s.endLease(r, ReasonDisconnected, "")
 	default:
-		s.abandonClaim(r, cl, ReasonDisconnected)
+		s.undoClaim(r, cl, ReasonDisconnected)
 	}
 	return Result{}
 }
@@ -178,8 +178,8 @@ func (c *Command) supersedesAttempt(earlier uint64, holding bool) bool {
 	return earlier>>32 == c.AcquireAttemptID>>32
 }
 
-// abandonClaim removes a claim, and its lease if that is implicit, as if the request had never been made.
-func (s *commandExecutor) abandonClaim(r leaseRecord, cl claim, reason EndReason) {
+// undoClaim removes a claim, and its lease if that is implicit, as if the request had never been made.
+func (s *commandExecutor) undoClaim(r leaseRecord, cl claim, reason EndReason) {
 	for _, sibling := range s.siblingClaims(&cl) {
 		s.endClaim(&r, sibling, reason, "")
 	}

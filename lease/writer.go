@@ -10,13 +10,13 @@ import (
 type stateWriter struct {
 	deduplicator
 	totals usageTotals
-	// claimsByAPIKey is each API key's usage of its quota. It counts the key's explicit leases and all its claims,
+	// quotaUsageByAPIKey is each API key's usage of its quota. It counts the key's explicit leases and all its claims,
 	// whether holding, waiting or revoked. An implicit lease counts only through its claims.
-	claimsByAPIKey     apiKeyUsage[string]
-	roundsByAPIKey     apiKeyUsage[string] // number of locks with a round history
-	valueBytesByAPIKey apiKeyUsage[string] // bytes of lock values
-	holderLimits       holderLimitIndex
-	roundExpiries      *btree.BTreeG[deadline] // when each lock's round history is evicted
+	quotaUsageByAPIKey     apiKeyUsage[string]
+	roundHistoriesByAPIKey apiKeyUsage[string] // number of locks with a round history
+	valueBytesByAPIKey     apiKeyUsage[string] // bytes of lock values
+	holderLimits           holderLimitIndex
+	roundExpiries          *btree.BTreeG[deadline] // when each lock's round history is evicted
 }
 
 // usageTotals holds totals over the whole state.
@@ -55,7 +55,7 @@ func (a apiKeyUsage[K]) add(keyName K, n int) {
 func (s *stateWriter) addClaim(r *leaseRecord, cl *claim) {
 	cl.id, cl.lease, cl.enqueuedAt = s.nextSerial(), r.id, s.clock
 	s.totals.stateBytes += cl.accountedBytes()
-	s.claimsByAPIKey.add(cl.apiKeyName, +1)
+	s.quotaUsageByAPIKey.add(cl.apiKeyName, +1)
 	r.claims = r.claims.with(cl.id)
 }
 
@@ -67,7 +67,7 @@ func (s *stateWriter) setClaimDeadline(cl *claim, until ClusterTime) {
 		s.deadlines.Set(deadline{at: until, claimID: cl.id})
 	}
 	if cl.endReason != NotEnded {
-		s.revokedClaims.Set(cl.revokedKey())
+		s.blockingRevokedClaims.Set(cl.revokedIndexKey())
 	}
 	s.claims.Set(cl.id, *cl)
 }
@@ -97,11 +97,11 @@ func (s *stateWriter) clearClaimDeadline(cl *claim) {
 func (s *stateWriter) deleteClaim(cl claim) {
 	if cl.expiresAt > 0 {
 		s.clearClaimDeadline(&cl)
-		s.revokedClaims.Delete(cl.revokedKey())
+		s.blockingRevokedClaims.Delete(cl.revokedIndexKey())
 	}
 	s.claims.Delete(cl.id)
 	s.totals.stateBytes -= cl.accountedBytes()
-	s.claimsByAPIKey.add(cl.apiKeyName, -1)
+	s.quotaUsageByAPIKey.add(cl.apiKeyName, -1)
 }
 
 // deleteLease removes a lease that has no claims left, without leaving a tombstone.
@@ -109,7 +109,7 @@ func (s *stateWriter) deleteLease(r *leaseRecord) {
 	s.leases.Delete(r.id)
 	s.clearDeadlines(r)
 	s.totals.stateBytes -= r.accountedBytes()
-	s.claimsByAPIKey.add(r.apiKeyName, -1)
+	s.quotaUsageByAPIKey.add(r.apiKeyName, -1)
 }
 
 // tombstoneLease removes a lease that has no claims left and adds a tombstone, from which the former holder can learn
@@ -137,7 +137,7 @@ func (s *stateWriter) evictRetainedData() {
 	for uint64(s.idleResources.Len()) > s.settings.MaxIdleResources || s.idleResources.Len() > 0 &&
 		s.totals.historyBytes > s.settings.maxHistoryBytes() {
 		_, k, _ := s.idleResources.PopMin()
-		s.evictResource(k)
+		s.evictIdleResource(k)
 	}
 }
 
@@ -161,7 +161,7 @@ func (s *stateWriter) storeLease(r *leaseRecord, d time.Duration) {
 // storeResource stores a resource after a change to its holders, queue or value. If the resource has neither holders
 // nor waiters, it is marked as idle and goes to the back of the eviction order.
 func (s *stateWriter) storeResource(k resourceKey, res resource) {
-	res.index = s.index
+	res.lastChangeIndex = s.appliedIndex
 	if res.idleSerial != 0 {
 		s.idleResources.Delete(res.idleSerial)
 		res.idleSerial = 0

@@ -31,12 +31,12 @@ type Gauges struct {
 	OpenStreams int `gauge:"streams" help:"Open hold streams and event streams."`
 	MaxStreams  int `gauge:"streams_limit" help:"Maximum number of open streams."`
 
-	RequestsInFlight     int `gauge:"pipeline_requests_in_flight" help:"Pipelined requests in progress."`
-	MaxRequestsInFlight  int `gauge:"pipeline_requests_in_flight_limit" help:"Limit on sidelock_pipeline_requests_in_flight."`
-	RequestsWaiting      int `gauge:"pipeline_requests_waiting" help:"Pipelined requests that are waiting for a lock."`
-	MaxRequestsWaiting   int `gauge:"pipeline_requests_waiting_limit" help:"Limit on sidelock_pipeline_requests_waiting."`
-	PipelineLocksHeld    int `gauge:"pipeline_locks_held" help:"Locks that are held through pipelines."`
-	MaxPipelineLocksHeld int `gauge:"pipeline_locks_held_limit" help:"Limit on sidelock_pipeline_locks_held."`
+	PipelineRequestsInFlight    int `gauge:"pipeline_requests_in_flight" help:"Pipelined requests in progress."`
+	MaxPipelineRequestsInFlight int `gauge:"pipeline_requests_in_flight_limit" help:"Limit on sidelock_pipeline_requests_in_flight."`
+	PipelineRequestsWaiting     int `gauge:"pipeline_requests_waiting" help:"Pipelined requests that are waiting for a lock."`
+	MaxPipelineRequestsWaiting  int `gauge:"pipeline_requests_waiting_limit" help:"Limit on sidelock_pipeline_requests_waiting."`
+	PipelineLocksHeld           int `gauge:"pipeline_locks_held" help:"Locks that are held through pipelines."`
+	MaxPipelineLocksHeld        int `gauge:"pipeline_locks_held_limit" help:"Limit on sidelock_pipeline_locks_held."`
 
 	Connections    int `gauge:"connections" help:"Open client connections."`
 	MaxConnections int `gauge:"connections_limit" help:"Maximum number of open client connections. At the limit, idle connections are closed."`
@@ -50,9 +50,9 @@ type Gauges struct {
 	StateBytes          uint64 `gauge:"state_bytes" help:"Size of names, owners, metadata and candidates' values in bytes, including overhead." nodes:"max"`
 	MaxStateBytes       uint64 `gauge:"state_limit_bytes" help:"Limit on sidelock_state_bytes." nodes:"max"`
 
-	LockValues        int    `gauge:"values" help:"Locks that have a value." nodes:"max"`
-	LockValueBytes    uint64 `gauge:"value_bytes" help:"Size of lock values in bytes, including overhead." nodes:"max"`
-	MaxLockValueBytes uint64 `gauge:"value_limit_bytes" help:"Limit on sidelock_value_bytes: a quarter of sidelock_state_limit_bytes." nodes:"max"`
+	LockValues             int    `gauge:"values" help:"Locks that have a value." nodes:"max"`
+	LockValueBytes         uint64 `gauge:"value_bytes" help:"Size of lock values in bytes, including overhead." nodes:"max"`
+	MaxTotalLockValueBytes uint64 `gauge:"value_limit_bytes" help:"Limit on sidelock_value_bytes: a quarter of sidelock_state_limit_bytes." nodes:"max"`
 
 	RoundHistories    int    `gauge:"round_histories" help:"Locks whose rounds are recorded: one for each scheduled job." nodes:"max"`
 	MaxRoundHistories uint64 `gauge:"round_histories_limit" help:"Limit on sidelock_round_histories, in proportion to sidelock_state_limit_bytes." nodes:"max"`
@@ -66,14 +66,14 @@ type Gauges struct {
 	AuditRecordsDropped int64 `gauge:"audit_records_dropped_total" help:"Audit log records dropped because they could not be written. Absent without --audit-log."`
 
 	// The remaining fields are exported as labeled series.
-	ClusterID    string                 // empty until the node has a cluster; the series is omitted until then
-	Role         string                 // "voter", "non-voter" or "proxy"; empty until the node has joined
-	Alarms       map[string]bool        // whether each type of alarm is active
-	NodesByRole  map[string]int         // nil if unknown
-	Certificates map[string]Certificate // by use: "peer", "ca" or "api"
-	Holds        HoldCounts             // holds open on this node
-	Resources    []Resource             // resources selected for their own series
-	Rounds       []Round                // every overdue job, and up to MaxOnTimeJobs others
+	ClusterID      string                 // empty until the node has a cluster; the series is omitted until then
+	MembershipRole string                 // "voter", "non-voter" or "proxy"; empty until the node has joined
+	Alarms         map[string]bool        // whether each type of alarm is active
+	NodesByRole    map[string]int         // nil if unknown
+	Certificates   map[string]Certificate // by use: "peer", "ca" or "api"
+	Holds          HoldCounts             // holds open on this node
+	Resources      []Resource             // resources selected for their own series
+	Rounds         []Round                // every overdue job, and up to MaxOnTimeJobs others
 }
 
 // Certificate holds the times at which a certificate expires and should be renewed, in Unix seconds.
@@ -140,10 +140,10 @@ func (gc gaugeCollector) Collect(ch chan<- prometheus.Metric) {
 	}
 	for _, role := range []string{"voter", "non-voter", "proxy"} {
 		has := 0.0
-		if role == g.Role {
+		if role == g.MembershipRole {
 			has = 1
 		}
-		if g.Role != "" {
+		if g.MembershipRole != "" {
 			emit("role", has, prometheus.Labels{"role": role}, "1 for the role of this node: voter, non-voter or proxy.")
 		}
 	}

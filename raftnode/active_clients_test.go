@@ -32,7 +32,7 @@ func TestActiveClients_ListsClaimsRenewedBySidecar(t *testing.T) {
 		}
 		var got []seen
 		for _, k := range h.runningNode().ActiveClients() {
-			got = append(got, seen{k.Name, k.Owner, k.Space, k.ClaimState, k.IsWaitingRequest, k.QueuePosition, k.InJeopardy()})
+			got = append(got, seen{k.Name, k.Owner, k.ResourceKind, k.ClaimState, k.IsWaitingRequest, k.QueuePosition, k.InJeopardy()})
 			if holding := k.ClaimState == lease.ClaimHolding; holding != (k.Token > 0) || holding != (k.ValidFor > 9*time.Second) {
 				t.Errorf("%+v", k)
 			}
@@ -52,20 +52,20 @@ func TestActiveClients_ListsClaimsRenewedBySidecar(t *testing.T) {
 			}
 		}
 
-		if lost := h.runningNode().Losses(); len(lost) != 0 {
+		if lost := h.runningNode().RecentLostGrants(); len(lost) != 0 {
 			t.Errorf("nothing was lost: %+v", lost)
 		}
 		tc.isolate(h)
 		tc.eventually(10*time.Second, "what is held is in jeopardy", func() bool {
 			keeps := h.runningNode().ActiveClients()
-			return len(keeps) > 1 && keeps[0].InJeopardy() && keeps[1].InJeopardy() && keeps[0].RenewErr != lease.OK
+			return len(keeps) > 1 && keeps[0].InJeopardy() && keeps[1].InJeopardy() && keeps[0].LastRenewalCode != lease.OK
 		})
-		tc.eventually(10*time.Second, "what was held is lost", func() bool { return len(h.runningNode().Losses()) == 2 })
+		tc.eventually(10*time.Second, "what was held is lost", func() bool { return len(h.runningNode().RecentLostGrants()) == 2 })
 		tc.sleep(time.Second)
-		l := h.runningNode().Losses()
+		l := h.runningNode().RecentLostGrants()
 		for _, name := range []string{"a", "b"} {
 			at := slices.IndexFunc(l, func(l locks.LostGrant) bool { return l.Name == name })
-			if at < 0 || l[at].Reason != "expired" || l[at].RenewErr == lease.OK || l[at].Token == 0 || l[at].SinceLoss < time.Second ||
+			if at < 0 || l[at].Reason != "expired" || l[at].LastRenewalCode == lease.OK || l[at].Token == 0 || l[at].SinceLoss < time.Second ||
 				l[at].SinceLoss > 11*time.Second {
 				t.Errorf("what was lost at %s: %+v", name, l)
 			}
@@ -77,7 +77,7 @@ func TestActiveClients_ListsClaimsRenewedBySidecar(t *testing.T) {
 			one.Close(disconnectWhileHolding)
 		}
 		tc.eventually(5*time.Second, "nothing is kept", func() bool { return len(h.runningNode().ActiveClients()) == 0 })
-		if lost := h.runningNode().Losses(); len(lost) != 2 {
+		if lost := h.runningNode().RecentLostGrants(); len(lost) != 2 {
 			t.Errorf("what a client gave up was not lost: %+v", lost)
 		}
 	})

@@ -43,9 +43,9 @@ func (n *Node) registerCapacityAlarms() {
 		"may be rejected. Delete unused values (`sidelock value delete`) or raise --max-state-mib (`sidelock limits --help`)")
 }
 
-// statusAlarms returns alarms for the problems that the health report describes in its own terms. They exist for the
+// alarmsFromHealthReport returns alarms for the problems that the health report describes in its own terms. They exist for the
 // metric and the API, and are not sent to other nodes, which would then report each problem twice.
-func (n *Node) statusAlarms(st *Status) (alarms []alarm.Alarm) {
+func (n *Node) alarmsFromHealthReport(st *Status) (alarms []alarm.Alarm) {
 	if reason := n.replica.LeaderInitError(); reason != "" {
 		alarms = append(alarms, alarm.Alarm{Type: alarm.LeaderInitFailed,
 			Message: "this node was elected Raft leader but cannot serve: " + reason})
@@ -56,7 +56,7 @@ func (n *Node) statusAlarms(st *Status) (alarms []alarm.Alarm) {
 	}
 	var unhealthy []string
 	for _, m := range st.Members {
-		if st.IsRaftLeader && m.Health != peers.Healthy && !m.Stopped {
+		if st.IsRaftLeader && m.Health != peers.Healthy && !m.StoppedGracefully {
 			unhealthy = append(unhealthy, m.Name+" is "+string(m.Health))
 		}
 	}
@@ -73,9 +73,9 @@ func (n *Node) runSelfChecks() {
 	defer ticker.Stop()
 	for {
 		n.checkDataDir()
-		before, alarms, blocked := n.self.Status().Alarms, n.deps.Alarms.Active(), n.peers.BlockedAddresses()
+		before, alarms, blocked := n.self.Status().Alarms, n.deps.Alarms.Active(), n.peers.UndialableLiveAddresses()
 		n.self.UpdateStatus(func(c *peer.NodeStatus) {
-			c.Alarms, c.DataLost, c.BlockedAddresses = alarms, alarm.Contains(alarms, alarm.DataDirMissing), blocked
+			c.Alarms, c.DataDirDeleted, c.UndialableLiveAddresses = alarms, alarm.Contains(alarms, alarm.DataDirMissing), blocked
 		})
 		logAlarmChanges(n.log, before, alarms)
 		select {

@@ -119,14 +119,14 @@ func TestRenewUntilChange_Standby_ReturnsWhenElected(t *testing.T) {
 			renew := lease.Command{Op: lease.OpRenew, Kind: lease.KindElection, Name: name, Lease: leaseIDFor("second" + name),
 				ClaimValue: "v", SpecifiedFields: lease.FieldClaimValue}
 			begin := time.Now()
-			out, err = h.runningNode().RenewUntilChange(timeoutCtx(10*time.Second), renew, 5*time.Second)
+			out, err = h.runningNode().RenewCampaignUntilChange(timeoutCtx(10*time.Second), renew, 5*time.Second)
 			if took := time.Since(begin); err != nil || out.State != lease.ClaimWaiting || took < 5*time.Second ||
 				took > 6*time.Second || out.ValidFor < 500*time.Millisecond {
 				t.Fatalf("no change: after %v %+v %v", took, out, err)
 			}
 			back := make(chan acquireResult, 1)
 			go func() {
-				out, err := h.runningNode().RenewUntilChange(timeoutCtx(time.Minute), renew, 50*time.Second)
+				out, err := h.runningNode().RenewCampaignUntilChange(timeoutCtx(time.Minute), renew, 50*time.Second)
 				back <- acquireResult{out, err, time.Now()}
 			}()
 			tc.sleep(10 * time.Second)
@@ -200,14 +200,14 @@ func TestRenewUntilChange_Partition_OutcomeIsUnknown(t *testing.T) {
 			SpecifiedFields: lease.FieldClaimValue}
 		back := make(chan acquireResult, 1)
 		go func() {
-			out, err := h.runningNode().RenewUntilChange(timeoutCtx(25*time.Second), renew, 20*time.Second)
+			out, err := h.runningNode().RenewCampaignUntilChange(timeoutCtx(25*time.Second), renew, 20*time.Second)
 			back <- acquireResult{out, err, time.Now()}
 		}()
 		tc.sleep(10 * time.Second)
 		tc.isolate(h)
 		a := <-back
 		var nodeErr *Error
-		if !errors.As(a.err, &nodeErr) || nodeErr.Code != OutcomeUnknown {
+		if !errors.As(a.err, &nodeErr) || nodeErr.Code != CodeOutcomeUnknown {
 			t.Errorf("%+v %v", a.out, a.err)
 		}
 	})
@@ -221,7 +221,7 @@ func TestRenewUntilChange_Leader_ReturnsBeforeExpiry(t *testing.T) {
 		renew := lease.Command{Op: lease.OpRenew, Kind: lease.KindElection, Name: "e", Lease: leaseIDFor("chief")}
 		for range 5 {
 			begin := time.Now()
-			out, err := h.runningNode().RenewUntilChange(timeoutCtx(25*time.Second), renew, 20*time.Second)
+			out, err := h.runningNode().RenewCampaignUntilChange(timeoutCtx(25*time.Second), renew, 20*time.Second)
 			if took := time.Since(begin); err != nil || out.State != lease.ClaimHolding || took > 3*time.Second ||
 				out.ValidFor < 5*time.Second {
 				t.Fatalf("after %v: %+v %v", took, out, err)

@@ -22,7 +22,7 @@ func TestBootstrap_PowerLossMidway_Restarts(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if err := dir.SetPromise(store.Promise{NodeIDs: []string{dir.NodeID()}, Voters: 1}); err != nil {
+		if err := dir.SetBootstrapPromise(store.Promise{NodeIDs: []string{dir.NodeID()}, Voters: 1}); err != nil {
 			t.Fatal(err)
 		}
 		_, stable, _ := dir.RaftStores()
@@ -55,7 +55,7 @@ func TestBootstrap_DowngradeBeforeFirstLeader_Serves(t *testing.T) {
 			t.Fatal(err)
 		}
 		promise := store.Promise{NodeIDs: []string{dir.NodeID()}, Voters: 1, FeatureLevel: uint32(lease.NewestLevel()) + 1}
-		if err := errors.Join(dir.SetPromise(promise), dir.Close()); err != nil {
+		if err := errors.Join(dir.SetBootstrapPromise(promise), dir.Close()); err != nil {
 			t.Fatal(err)
 		}
 		n := openSingleNode(t, root)

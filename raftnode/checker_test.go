@@ -205,7 +205,7 @@ func (c *testClient) campaign() {
 		case got.err == nil && got.out.State == lease.ClaimHolding:
 			c.renewAndRelease(cmd, got)
 			return
-		case got.code() == OutcomeUnknown && got.op == lease.OpAcquire:
+		case got.code() == CodeOutcomeUnknown && got.op == lease.OpAcquire:
 			got = c.send(cmd, 0, 0)
 			continue
 		}
@@ -243,7 +243,7 @@ func (c *testClient) runRandomOp() {
 		}
 	}
 	got := c.send(cmd, wait, cancelAfter)
-	for tries := 0; got.code() == OutcomeUnknown && !got.disconnected && tries < 4; tries++ {
+	for tries := 0; got.code() == CodeOutcomeUnknown && !got.disconnected && tries < 4; tries++ {
 		got = c.send(cmd, wait, 0) // retry with the same lease, since it may have been applied
 	}
 	if got.err != nil || got.out.Code != lease.OK || got.out.State != lease.ClaimHolding {
@@ -285,11 +285,11 @@ func (c *testClient) runHold() {
 				interval.End = minTime(interval.End, time.Now())
 				c.history.mu.Unlock()
 			}
-			h.Close(locks.CloseOptions{Release: true, GrantDelivered: interval != nil, SupersedesEarlier: true})
+			h.Close(locks.CloseOptions{Release: true, GrantDelivered: interval != nil, CancelEarlierAcquires: true})
 			c.recordRelease(cmd.Lease, on)
 			return
 		}
-		h.Close(locks.CloseOptions{GrantDelivered: interval != nil, SupersedesEarlier: true})
+		h.Close(locks.CloseOptions{GrantDelivered: interval != nil, CancelEarlierAcquires: true})
 	}
 }
 
@@ -480,16 +480,16 @@ func (v *historyChecker) checkFailedOpsHadNoEffect() {
 		surplus[id]++
 	}
 	for _, c := range v.history.calls {
-		if c.op == lease.OpRelease && (c.err == nil || c.code() == OutcomeUnknown) {
+		if c.op == lease.OpRelease && (c.err == nil || c.code() == CodeOutcomeUnknown) {
 			surplus[c.lease]--
 		}
 	}
 	for _, c := range v.history.calls {
 		code := c.code()
-		if code == OutcomeUnknown {
+		if code == CodeOutcomeUnknown {
 			v.unknown++
 		}
-		if c.err == nil || code == OutcomeUnknown {
+		if c.err == nil || code == CodeOutcomeUnknown {
 			continue
 		}
 		if c.op == lease.OpRelease && surplus[c.lease] > 0 {
@@ -585,7 +585,7 @@ func (v *historyChecker) describeLease(id lease.ID) string {
 				func(r lease.Renewal) bool { return r.Lease == id }) {
 				fmt.Fprintf(&s,
 					"  log %d at %s, term %d now %v: op %d session %d seq %d attempt %d cancel %d: %q standing %d remaining %v\n", i, formatTime(v.replay.appliedAt[i]), e.Term,
-					time.Duration(e.Now), c.Op, c.Session, c.Seq, c.AcquireAttemptID, c.CancelSeq, res.Code, res.State, res.RemainingTTL)
+					time.Duration(e.Now), c.Op, c.Session, c.Seq, c.AcquireAttemptID, c.AbandonedSeq, res.Code, res.State, res.RemainingTTL)
 			}
 		}
 	}

@@ -24,17 +24,17 @@ var ErrNoReplica = errors.New("this node has no replica of the cluster state")
 // events are no longer buffered. The context applies only to this call, not to the subscription.
 //
 // The error is an *Error or ErrNoReplica. In the latter case, the caller can subscribe through a member instead;
-// see [Node.EventSourceMembers].
+// see [Node.MembersToRelayEventsFrom].
 func (n *Node) Subscribe(ctx context.Context, after *events.ID, f events.Filter) (events.Subscription, error) {
 	if err := n.requireJoined(); err != nil {
 		return nil, err
 	}
 	m := n.replica.Instance()
-	if m == nil || !n.forwarder.IsReplicating() {
+	if m == nil || !n.forwarder.IsReceivingLog() {
 		return nil, ErrNoReplica
 	}
 	if n.replica.LastCaughtUp().IsZero() {
-		return nil, &Error{Code: NotReady,
+		return nil, &Error{Code: CodeNodeNotReady,
 			Detail: "this replica has not caught up since it started; retry shortly or use another sidecar"}
 	}
 	if after != nil {
@@ -54,15 +54,15 @@ func (n *Node) Subscribe(ctx context.Context, after *events.ID, f events.Filter)
 // If even the Raft leader has not reached the ID, the ID comes from another cluster, and awaitEventPosition returns
 // nil without waiting.
 func (n *Node) awaitEventPosition(ctx context.Context, id events.ID) error {
-	if !n.eventFeed.Head().Before(id) {
+	if !n.eventFeed.AppliedPosition().Before(id) {
 		return nil
 	}
 	a, _, err := n.Query(ctx, lease.Query{Type: lease.QueryBarrier}, locks.Linearizable)
 	if err != nil || (events.ID{Index: a.Index + 1}).Before(id) {
 		return err
 	}
-	if membership.Poll(ctx, func() bool { return !n.eventFeed.Head().Before(id) }) != nil {
-		return &Error{Code: NotReady, Detail: "this replica has not yet reached the event to resume from; " +
+	if membership.Poll(ctx, func() bool { return !n.eventFeed.AppliedPosition().Before(id) }) != nil {
+		return &Error{Code: CodeNodeNotReady, Detail: "this replica has not yet reached the event to resume from; " +
 			"retry shortly or use another sidecar"}
 	}
 	return nil
@@ -81,14 +81,14 @@ func (r memberReplica) Snapshot(read func()) lease.Snapshot { return r.CopyState
 
 func (r memberReplica) Down() <-chan struct{} { return r.raftInstance.Done() }
 
-// EventSourceMembers returns the IDs of the members from which this node can stream events. It returns nil if this
+// MembersToRelayEventsFrom returns the IDs of the members from which this node can stream events. It returns nil if this
 // node is replicating the log itself and therefore needs no other source.
 //
 // The members are in order of preference. Healthy followers come first, in random order. The Raft leader comes
 // next, because it is the busiest member. Unhealthy members come last.
-func (n *Node) EventSourceMembers() []string {
+func (n *Node) MembersToRelayEventsFrom() []string {
 	view := n.peers.View()
-	if view == nil || n.forwarder.IsReplicating() {
+	if view == nil || n.forwarder.IsReceivingLog() {
 		return nil
 	}
 	leader := n.forwarder.LeaderID()
@@ -108,16 +108,16 @@ func (n *Node) EventSourceMembers() []string {
 	return append(preferred, others...)
 }
 
-// DialEvents connects to the event server of a member. See [Node.EventListener].
+// DialEvents connects to the event server of a member. See [Node.ProxyEventListener].
 func (n *Node) DialEvents(ctx context.Context, member string) (net.Conn, error) {
 	conn, _, err := n.peerPort.Dial(ctx, peer.KindEvents, member)
 	return conn, err
 }
 
-// EventListener returns a listener for the connections that proxies open with DialEvents. The connections arrive
-// through the peer port, so the peer's identity has already been verified. EventListener must be called only once.
+// ProxyEventListener returns a listener for the connections that proxies open with DialEvents. The connections arrive
+// through the peer port, so the peer's identity has already been verified. ProxyEventListener must be called only once.
 // Accept fails after the listener or the node has been closed.
-func (n *Node) EventListener() net.Listener { return n.eventListener }
+func (n *Node) ProxyEventListener() net.Listener { return n.eventListener }
 
 // connListener is a net.Listener for connections that the peer port has accepted.
 type connListener struct {

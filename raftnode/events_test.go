@@ -227,7 +227,7 @@ func TestSubscription_Partition_ReportsAge(t *testing.T) {
 
 func TestSubscribe_Filter_DeliversOnlyMatchingEvents(t *testing.T) {
 	runCluster(t, 3, func(tc *testCluster) {
-		sub, err := tc.follower().runningNode().Subscribe(timeoutCtx(time.Second), nil, events.Filter{Space: lease.KindElection, Prefix: "app."})
+		sub, err := tc.follower().runningNode().Subscribe(timeoutCtx(time.Second), nil, events.Filter{ResourceKind: lease.KindElection, Prefix: "app."})
 		if err != nil {
 			t.Fatal(err)
 		}

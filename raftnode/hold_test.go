@@ -12,8 +12,8 @@ import (
 
 // These options close a hold as a client disconnect does.
 var (
-	disconnectWhileHolding = locks.CloseOptions{Release: true, GrantDelivered: true, SupersedesEarlier: true}
-	disconnectWhileWaiting = locks.CloseOptions{Release: true, SupersedesEarlier: true}
+	disconnectWhileHolding = locks.CloseOptions{Release: true, GrantDelivered: true, CancelEarlierAcquires: true}
+	disconnectWhileWaiting = locks.CloseOptions{Release: true, CancelEarlierAcquires: true}
 )
 
 func (tc *testCluster) mustOpenHold(h *testHost, c lease.Command, wait time.Duration) locks.Hold {
@@ -96,7 +96,7 @@ func TestHold_NoWaitOrTimeout_LeavesQueueEmpty(t *testing.T) {
 			t.Fatalf("%+v %v", out, err)
 		}
 		waited := tc.mustOpenHold(tc.hosts[2], lockCommand("l", "patient", time.Minute, 3), 3*time.Second)
-		if now := tc.awaitHoldState(waited, lease.ClaimAbsent, 4*time.Second, "the end of its wait"); now.LostReason != locks.WaitTimeout {
+		if now := tc.awaitHoldState(waited, lease.ClaimAbsent, 4*time.Second, "the end of its wait"); now.LostReason != locks.LostWaitTimeout {
 			t.Errorf("%+v", now)
 		}
 		waited.Close(disconnectWhileWaiting)
@@ -141,7 +141,7 @@ func TestHold_Partition_IsLostBeforeNextGrant(t *testing.T) {
 							t.Errorf("lost for %q", now.LostReason)
 						}
 					}
-					jeopardy = jeopardy || now.ClaimState == lease.ClaimHolding && now.ValidFor < 5*time.Second && now.RenewErr != lease.OK
+					jeopardy = jeopardy || now.ClaimState == lease.ClaimHolding && now.ValidFor < 5*time.Second && now.LastRenewalCode != lease.OK
 					inJeopardy = max(inJeopardy, cut.runningNode().HoldCounts().InJeopardy)
 					if _, _, leads := cut.runningNode().IsLeader("e"); !leads && deposed.IsZero() {
 						deposed = time.Now()
@@ -203,8 +203,8 @@ func TestHold_ClosedBySidecar_IsNotReleased(t *testing.T) {
 			last := tc.hosts[(i+2)%3].acquireAsync(context.Background(), lockCommand(name, "last"+name, time.Minute, 3), time.Hour)
 			tc.awaitQueueLength(name, 2)
 			token := hold.State().Token
-			hold.Close(locks.CloseOptions{GrantDelivered: true, SupersedesEarlier: true})
-			waiting.Close(locks.CloseOptions{GrantDelivered: false, SupersedesEarlier: true})
+			hold.Close(locks.CloseOptions{GrantDelivered: true, CancelEarlierAcquires: true})
+			waiting.Close(locks.CloseOptions{GrantDelivered: false, CancelEarlierAcquires: true})
 			tc.sleep(8 * time.Second)
 			if info := tc.lockInfo(name); info.HolderCount != 1 || info.Holders[0].Token != token || info.QueueLength != 2 {
 				t.Fatalf("%s: the sidecar's end released something: %+v", h.name, info)
@@ -237,18 +237,18 @@ func TestHold_DrainingSidecar_IsResumed(t *testing.T) {
 			hold := tc.mustOpenHold(h, c, -1)
 			token := hold.State().Token
 			h.runningNode().Drain()
-			hold.Close(locks.CloseOptions{GrantDelivered: true, SupersedesEarlier: true})
+			hold.Close(locks.CloseOptions{GrantDelivered: true, CancelEarlierAcquires: true})
 			c.AcquireAttemptID = 2
 			resumed := tc.mustOpenHold(h, c, -1)
 			tc.sleep(time.Minute)
 			if now := resumed.State(); now.ClaimState != lease.ClaimHolding || now.Token != token {
 				t.Errorf("%s: resumed as %+v", h.name, now)
 			}
-			if _, _, err := h.runningNode().Hold(timeoutCtx(time.Second), newcomer, -1); errorCode(err) != Draining {
+			if _, _, err := h.runningNode().Hold(timeoutCtx(time.Second), newcomer, -1); errorCode(err) != CodeDraining {
 				t.Errorf("%s: a new hold: %v", h.name, err)
 			}
 			c.Name += "-another"
-			if _, err := h.runningNode().Acquire(timeoutCtx(time.Second), c, 0); errorCode(err) != Draining {
+			if _, err := h.runningNode().Acquire(timeoutCtx(time.Second), c, 0); errorCode(err) != CodeDraining {
 				t.Errorf("%s: a new acquire with the same lease: %v", h.name, err)
 			}
 			resumed.Close(disconnectWhileHolding)
@@ -329,7 +329,7 @@ func TestHold_ForceRelease_NotifiesHolderImmediately(t *testing.T) {
 				t.Fatalf("%+v %v", out, err)
 			}
 			now := tc.awaitHoldState(hold, lease.ClaimAbsent, 200*time.Millisecond, "the news")
-			if now.LostReason != "force_released" || now.Message != "message" {
+			if now.LostReason != "force_released" || now.LostMessage != "message" {
 				t.Errorf("%+v", now)
 			}
 			hold.Close(disconnectWhileHolding) // sends no command; the lock becomes free at the old deadline
@@ -355,7 +355,7 @@ func TestHold_LocalDeadlinePasses_DoesNotRelease(t *testing.T) {
 		tc.sleep(5 * time.Second)
 		tc.mustRenew(other, "l", "holder")
 		tc.awaitHoldState(hold, lease.ClaimAbsent, 10*time.Second, "its deadline")
-		hold.Close(locks.CloseOptions{Release: true, GrantDelivered: true, SupersedesEarlier: true})
+		hold.Close(locks.CloseOptions{Release: true, GrantDelivered: true, CancelEarlierAcquires: true})
 		tc.net.HealAll()
 		tc.awaitReady()
 		tc.mustRenew(other, "l", "holder")
@@ -388,8 +388,8 @@ func TestHold_UndeliveredResume_KeepsEarlierGrant(t *testing.T) {
 	runCluster(t, 3, func(tc *testCluster) {
 		first, second := tc.hosts[0], tc.hosts[1]
 		c := lockCommand("l", "holder", time.Minute, 1)
-		tc.mustOpenHold(first, c, -1).Close(locks.CloseOptions{GrantDelivered: true, SupersedesEarlier: true}) // drained
-		for n, e := range []locks.CloseOptions{{Release: true}, {Release: true, SupersedesEarlier: true}} {
+		tc.mustOpenHold(first, c, -1).Close(locks.CloseOptions{GrantDelivered: true, CancelEarlierAcquires: true}) // drained
+		for n, e := range []locks.CloseOptions{{Release: true}, {Release: true, CancelEarlierAcquires: true}} {
 			c.AcquireAttemptID = uint64(2 + n)
 			tc.mustOpenHold(second, c, -1).Close(e)
 			tc.sleep(time.Second)

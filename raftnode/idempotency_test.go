@@ -69,7 +69,7 @@ func TestIdempotent_RetryAfterUnknownOutcome_AppliesOnce(t *testing.T) {
 			}
 			out, err := f.runningNode().Acquire(timeoutCtx(600*time.Millisecond), lockCommand("l", who, time.Minute, uint64(2*i)), 0)
 			tc.net.HealAll()
-			if errorCode(err) != OutcomeUnknown {
+			if errorCode(err) != CodeOutcomeUnknown {
 				t.Fatalf("without a response: got %+v, %v; want OutcomeUnknown", out, err)
 			}
 			tc.awaitReady()

@@ -86,7 +86,7 @@ func (tc *testCluster) reportStatuses(hosts []*testHost) {
 		if n := h.runningNode(); n != nil {
 			st := n.Status()
 			tc.t.Errorf("%s: cluster %.8s role %q ready %v, voters %d of which healthy %d; because %q", h.name,
-				st.ClusterID, st.Role, st.Ready, st.Voters, st.HealthyVoters, st.NotReadyReason)
+				st.ClusterID, st.MembershipRole, st.Ready, st.Voters, st.HealthyVoters, st.NotReadyReason)
 		}
 	}
 }

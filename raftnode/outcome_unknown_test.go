@@ -19,7 +19,7 @@ func TestAcquire_ProposedWithoutQuorum_OutcomeIsUnknown(t *testing.T) {
 			tc.mustAcquire(f, lockCommand("warm2"+name, "warm2"+name, time.Hour, 1))
 			tc.isolate(l)
 			if _, err := l.runningNode().Acquire(timeoutCtx(timeout), lockCommand(name, name, time.Minute, 1),
-				0); errorCode(err) != OutcomeUnknown {
+				0); errorCode(err) != CodeOutcomeUnknown {
 				t.Errorf("proposed by a leader without a majority, after %v: %v", timeout, err)
 			}
 			tc.net.HealAll()
@@ -36,7 +36,7 @@ func TestAcquire_CanceledBeforeProposal_HasNoEffect(t *testing.T) {
 		l.clock.freeze()
 		tc.sleep(time.Second)
 		_, err := l.runningNode().Acquire(timeoutCtx(time.Second), lockCommand("l", "late", time.Minute, 1), 0)
-		if c := errorCode(err); c != NoLeader {
+		if c := errorCode(err); c != CodeNoLeader {
 			t.Errorf("got %v, want NoLeader", err)
 		}
 		l.clock.thaw()
@@ -57,7 +57,7 @@ func TestAcquire_NoLeader_HasNoEffect(t *testing.T) {
 		tc.sleep(2 * time.Second)
 		for _, h := range tc.hosts {
 			_, err := h.runningNode().Acquire(timeoutCtx(2*time.Second), lockCommand("l", h.name, time.Minute, 1), time.Second)
-			if errorCode(err) != NoLeader {
+			if errorCode(err) != CodeNoLeader {
 				t.Errorf("%s: %v", h.name, err)
 			}
 		}

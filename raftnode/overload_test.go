@@ -25,7 +25,7 @@ func TestBackpressure_QueueFull_RejectsAsOverloaded(t *testing.T) {
 		}
 		for _, h := range []*testHost{l, f} {
 			if _, err := h.runningNode().Acquire(timeoutCtx(time.Second), lockCommand("n", "late"+h.name, tc.timing.MinTTL, 1),
-				0); errorCode(err) != Overloaded {
+				0); errorCode(err) != CodeOverloaded {
 				t.Errorf("%s: %v", h.name, err)
 			}
 		}

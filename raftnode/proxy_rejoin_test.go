@@ -45,7 +45,7 @@ func testProxyOfLostCluster(t *testing.T, announced bool, loseCluster func(tc *t
 		tc.awaitQueueLength("a", 1)
 		defer func() { hangUp(); <-waiting }()
 		loseCluster(tc, members)
-		took := tc.eventually(40*time.Second, "the hold is lost", func() bool { return hold.State().LostReason == locks.ClusterReplaced })
+		took := tc.eventually(40*time.Second, "the hold is lost", func() bool { return hold.State().LostReason == locks.LostClusterReplaced })
 		if announced && took > 5*time.Second {
 			t.Errorf("lost after %v", took)
 		}

@@ -98,7 +98,7 @@ func TestProxy_Hold_ReportsStateChanges(t *testing.T) {
 			t.Fatalf("%+v", out)
 		}
 		if now := tc.awaitHoldState(second, lease.ClaimAbsent, 200*time.Millisecond, "the news"); now.LostReason != "force_released" ||
-			now.Message != "stuck" {
+			now.LostMessage != "stuck" {
 			t.Errorf("%+v", now)
 		}
 		second.Close(disconnectWhileHolding)
@@ -108,7 +108,7 @@ func TestProxy_Hold_ReportsStateChanges(t *testing.T) {
 		next := other.acquireAsync(context.Background(), lockCommand("l", "next", time.Minute, 5), time.Hour)
 		tc.awaitQueueLength("l", 1)
 		tc.isolate(proxy)
-		tc.eventually(5*time.Second, "doubt", func() bool { return third.State().RenewErr != lease.OK })
+		tc.eventually(5*time.Second, "doubt", func() bool { return third.State().LastRenewalCode != lease.OK })
 		if now := tc.awaitHoldState(third, lease.ClaimAbsent, 6*time.Second, "its deadline"); now.LostReason != "expired" {
 			t.Errorf("%+v", now)
 		}
@@ -140,7 +140,7 @@ func TestProxy_ServesElections(t *testing.T) {
 		go func() {
 			renew := lease.Command{Op: lease.OpRenew, Kind: lease.KindElection, Name: "e", Lease: leaseIDFor("standby"), ClaimValue: "v",
 				SpecifiedFields: lease.FieldClaimValue}
-			out, err := other.runningNode().RenewUntilChange(timeoutCtx(time.Minute), renew, 30*time.Second)
+			out, err := other.runningNode().RenewCampaignUntilChange(timeoutCtx(time.Minute), renew, 30*time.Second)
 			back <- acquireResult{out, err, time.Now()}
 		}()
 		tc.sleep(5 * time.Second)
@@ -248,7 +248,7 @@ func TestProxy_ServesQueries(t *testing.T) {
 		if len(a.History) != 2 || a.History[1].Type != lease.EventReleased || a.History[0].ViaNode != other.name {
 			t.Errorf("%+v", a.History)
 		}
-		if _, _, err := proxy.runningNode().BlockingQuery(timeoutCtx(time.Second), q, locks.Local, 0, time.Second); errorCode(err) != NotReady {
+		if _, _, err := proxy.runningNode().BlockingQuery(timeoutCtx(time.Second), q, locks.Local, 0, time.Second); errorCode(err) != CodeNodeNotReady {
 			t.Errorf("a local read: %v", err)
 		}
 		if err := proxy.runningNode().VerifyQuorum(timeoutCtx(time.Second)); err != nil {

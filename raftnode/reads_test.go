@@ -166,7 +166,7 @@ func TestLocalRead_ReportsStalenessAndIsMonotonic(t *testing.T) {
 				tc.isolate(f)
 				f.start()
 				tc.sleep(2 * time.Second)
-				if _, err := readLocal(f); errorCode(err) != NotReady {
+				if _, err := readLocal(f); errorCode(err) != CodeNodeNotReady {
 					t.Errorf("restarted and partitioned: got %v, want NotReady", err)
 				}
 				tc.net.HealAll()
@@ -184,12 +184,12 @@ func TestLinearizableRead_LeaderWithoutQuorum_IsRejected(t *testing.T) {
 		tc.isolate(l)
 		_, _, err := l.runningNode().Query(timeoutCtx(1500*time.Millisecond), lease.Query{Type: lease.QueryList, Kind: lease.KindLock,
 			PageSize: 1}, locks.Linearizable)
-		if c := errorCode(err); c != NoQuorum && c != NoLeader {
+		if c := errorCode(err); c != CodeNoQuorum && c != CodeNoLeader {
 			t.Errorf("got %v, want NoQuorum or NoLeader", err)
 		}
 		start, limit := time.Now(), l.runningNode().peerPort.WithRTTAllowance(time.Second)
 		c := errorCode(l.runningNode().VerifyQuorum(context.Background()))
-		if took := time.Since(start); c != NoQuorum && c != NoLeader || took > limit {
+		if took := time.Since(start); c != CodeNoQuorum && c != CodeNoLeader || took > limit {
 			t.Errorf("confirmed after %v: %v", took, c)
 		}
 	}, withWANTiming)

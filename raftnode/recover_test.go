@@ -18,7 +18,7 @@ import (
 
 var errDeclined = errors.New("the operator declined")
 
-func confirmRecovery(RecoverySource) error { return nil }
+func confirmRecovery(RecoverySourceDir) error { return nil }
 
 // loseQuorum isolates one follower, grants locks that it never sees, and then crashes all hosts. It returns that
 // follower as the survivor, and the highest token granted.
@@ -41,9 +41,9 @@ func (tc *testCluster) loseQuorum() (*testHost, lease.Token) {
 }
 
 // mustRecover recovers the host's data directory, as an operator would.
-func (h *testHost) mustRecover() (s RecoverySource, done RecoveryResult) {
+func (h *testHost) mustRecover() (s RecoverySourceDir, done RecoveryResult) {
 	h.cluster.t.Helper()
-	done, err := Recover(h.dir, "test", func(found RecoverySource) error { s = found; return nil })
+	done, err := Recover(h.dir, "test", func(found RecoverySourceDir) error { s = found; return nil })
 	if err != nil {
 		h.cluster.t.Fatalf("recover %s: %v", h.name, err)
 	}
@@ -73,7 +73,7 @@ func TestRecover_KeepsLeasesAndRaisesTokens(t *testing.T) {
 		survivor, greatest := tc.loseQuorum()
 		before := survivor.offlineState()
 		s, done := survivor.mustRecover()
-		if len(s.Members) != 3 || s.LastTerm == 0 || s.LastIndex < before.Index() || s.Counts.LocksHeld != 1 || s.LastToken >= greatest ||
+		if len(s.Members) != 3 || s.LastTerm == 0 || s.LastIndex < before.Index() || s.StateCounts.LocksHeld != 1 || s.LastToken >= greatest ||
 			time.Since(s.LastEntryTime) < 0 || time.Since(s.LastEntryTime) > time.Minute || s.RecoveryInterrupted {
 			t.Errorf("the operator was shown %+v", s)
 		}
@@ -126,7 +126,7 @@ func TestRecover_CompactedLog_UsesSnapshot(t *testing.T) {
 		survivor, greatest := tc.loseQuorum()
 		before := survivor.offlineState()
 		s, done := survivor.mustRecover()
-		if s.Counts.LocksHeld != 91 || len(s.Members) != 3 || done.TokenFloor <= greatest {
+		if s.StateCounts.LocksHeld != 91 || len(s.Members) != 3 || done.TokenFloor <= greatest {
 			t.Errorf("shown %+v, recovered as %+v", s, done)
 		}
 		if after := survivor.offlineState(); after.Counts() != before.Counts() || after.Now() != before.Now() ||
@@ -223,7 +223,7 @@ func TestRecover_Declined_ChangesNothing(t *testing.T) {
 	runCluster(t, 3, func(tc *testCluster) {
 		survivor, _ := tc.loseQuorum()
 		before := stateDigest(survivor.offlineState())
-		if _, err := Recover(survivor.dir, "test", func(RecoverySource) error { return errDeclined }); !errors.Is(err, errDeclined) {
+		if _, err := Recover(survivor.dir, "test", func(RecoverySourceDir) error { return errDeclined }); !errors.Is(err, errDeclined) {
 			t.Fatal(err)
 		}
 		if stateDigest(survivor.offlineState()) != before {
@@ -251,7 +251,7 @@ func TestRecover_NothingToRecover_IsRejected(t *testing.T) {
 		h.stop()
 		wantRejection("does not need recovery")
 		shown := errors.New("shown")
-		if _, err := Recover(h.dir, "test", func(s RecoverySource) error {
+		if _, err := Recover(h.dir, "test", func(s RecoverySourceDir) error {
 			if s.LastIndex == 0 || s.UnrecoverableErr == nil {
 				t.Errorf("shown: %+v", s)
 			}

@@ -55,7 +55,7 @@ func TestRemoveMember_VoterFailsMidway_OutcomeIsUnknown(t *testing.T) {
 		tc.net.HealAll()
 		tc.sleep(20 * time.Second)
 		c, _ := leader.runningNode().replica.Instance().Configuration()
-		if e, ok := errors.AsType[*Error](err); !ok || e.Code != OutcomeUnknown {
+		if e, ok := errors.AsType[*Error](err); !ok || e.Code != CodeOutcomeUnknown {
 			t.Errorf("%v; the configuration has it: %v", err, replica.ContainsServer(c, id))
 		}
 	}, withThreeVoters(0), func(tc *testCluster) { tc.timing = LANTiming })

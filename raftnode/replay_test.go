@@ -41,7 +41,7 @@ func (tc *testCluster) restartReplaying(downtime time.Duration) (replaying, upTo
 func (tc *testCluster) followersByPrecedence() []*testHost {
 	leader := tc.leader()
 	followers := slices.DeleteFunc(slices.Clone(tc.hosts), func(h *testHost) bool {
-		return h == leader || h.runningNode().Status().Role != Voter
+		return h == leader || h.runningNode().Status().MembershipRole != Voter
 	})
 	slices.SortFunc(followers, func(a, b *testHost) int { return cmp.Compare(b.runningNode().self.ID, a.runningNode().self.ID) })
 	return followers

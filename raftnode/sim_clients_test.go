@@ -64,7 +64,7 @@ func (s *simulation) waitAndGiveUp(c *testClient) {
 		if got.err == nil && got.out.State == lease.ClaimHolding {
 			return
 		}
-		if got.code() != OutcomeUnknown {
+		if got.code() != CodeOutcomeUnknown {
 			break
 		}
 		wait = time.Duration(100+c.rng.IntN(1000)) * time.Millisecond

@@ -22,7 +22,7 @@ func serveHTTPAPI(n *raftnode.Node, clock raftnode.Clock, l net.Listener) (stop 
 	server := httpapi.NewServer(api.Handler(), nil, nil)
 	events := httpapi.NewServer(api.EventRelayHandler(), nil, nil)
 	go func() { _ = server.Serve(httpapi.NewCloseTrackingListener(process)) }()
-	go func() { _ = events.Serve(n.EventListener()) }()
+	go func() { _ = events.Serve(n.ProxyEventListener()) }()
 	return func() {
 		process.exited.Store(true)
 		_ = l.Close() // the server closes it only if it has started serving

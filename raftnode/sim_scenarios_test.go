@@ -258,7 +258,7 @@ func (s *simulation) abandonedWaitScenario() {
 		if got.code() == lease.WaitTimeout {
 			s.mustBeDequeued(c, waiter)
 		}
-		if got.code() != OutcomeUnknown {
+		if got.code() != CodeOutcomeUnknown {
 			break
 		}
 	}

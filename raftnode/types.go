@@ -16,16 +16,16 @@ type (
 	Clock       = replica.Clock
 	SystemClock = replica.SystemClock
 	Timing      = replica.Timing
-	Error       = replica.Error // a failed request, which had no effect unless Code is OutcomeUnknown
+	Error       = replica.Error // a failed request, which had no effect unless Code is CodeOutcomeUnknown
 
-	Network        = peer.Network  // listens on the peer port and dials other nodes
-	Security       = peer.Security // secures the connections between peers
-	Role           = peers.Role
-	NodeInfo       = peers.Node
-	Member         = health.MemberStatus
-	Health         = health.Report
-	RecoverySource = recovery.SourceDir
-	RecoveryResult = recovery.Result
+	Network           = peer.Network  // listens on the peer port and dials other nodes
+	Security          = peer.Security // secures the connections between peers
+	Role              = peers.Role
+	NodeInfo          = peers.Node
+	Member            = health.MemberStatus
+	Health            = health.Report
+	RecoverySourceDir = recovery.SourceDir
+	RecoveryResult    = recovery.Result
 )
 
 // These constants re-export the node roles, health states and error codes of the internal packages.
@@ -40,12 +40,12 @@ const (
 	Unavailable  = health.Unavailable
 
 	// These error codes come from replication. Package lease defines the others.
-	NoLeader       = replica.NoLeader
-	NoQuorum       = replica.NoQuorum
-	NotReady       = replica.NotReady
-	Overloaded     = replica.Overloaded
-	Draining       = replica.Draining
-	OutcomeUnknown = replica.OutcomeUnknown
+	CodeNoLeader       = replica.CodeNoLeader
+	CodeNoQuorum       = replica.CodeNoQuorum
+	CodeNodeNotReady   = replica.CodeNodeNotReady
+	CodeOverloaded     = replica.CodeOverloaded
+	CodeDraining       = replica.CodeDraining
+	CodeOutcomeUnknown = replica.CodeOutcomeUnknown
 
 	// Node.RemoveMember returns these errors in addition to *Error.
 	ErrNoSuchMember    = membership.ErrNoSuchMember
@@ -69,7 +69,7 @@ func TimingByName(name string) (Timing, error) { return replica.TimingByName(nam
 // confirm returns an error. The release argument is the version of this build.
 //
 // See docs/operations/quorum-loss.md for when to use it.
-func Recover(dir, release string, confirm func(RecoverySource) error) (RecoveryResult, error) {
+func Recover(dir, release string, confirm func(RecoverySourceDir) error) (RecoveryResult, error) {
 	return recovery.Run(dir, release, confirm)
 }
 
@@ -95,7 +95,7 @@ type Status struct {
 	AppliedIndex     uint64 // last log index that the state machine has applied
 	Voters           int
 	HealthyVoters    int
-	Role             Role               // this node's role; empty until it has joined
+	MembershipRole   Role               // this node's role; empty until it has joined
 	FailureTolerance int                // how many more voters may fail; negative without a quorum
 	FeatureLevel     lease.FeatureLevel // the cluster's feature level, or 0 if unknown
 	Ready            bool               // the node has caught up and can serve; stays true during a quorum loss

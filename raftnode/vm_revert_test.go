@@ -28,7 +28,7 @@ func TestHold_MachineReverted_IsLostBeforeNodeStops(t *testing.T) {
 		tc.net.ResetConns(reverted.name, tc.leader().name) // the next connection starts with a hello
 		select {
 		case err := <-reverted.fatalErrs:
-			if now := hold.State(); now.ClaimState != lease.ClaimAbsent || now.LostReason != locks.StaleNode {
+			if now := hold.State(); now.ClaimState != lease.ClaimAbsent || now.LostReason != locks.LostStaleNode {
 				t.Errorf("the node stops (%v), and its client has %+v", err, now)
 			}
 		case <-time.After(20 * time.Second):

@@ -87,7 +87,7 @@ func TestWaitTimeout_LaterAttemptWaits_IsUnknown(t *testing.T) {
 		tc.awaitQueueLength("a", 1)
 		second := tc.leader().acquireAsync(timeoutCtx(time.Minute), lockCommand("a", "b", time.Minute, 2), 30*time.Second)
 		var nodeErr *Error
-		if got := <-first; !errors.As(got.err, &nodeErr) || nodeErr.Code != OutcomeUnknown {
+		if got := <-first; !errors.As(got.err, &nodeErr) || nodeErr.Code != CodeOutcomeUnknown {
 			t.Errorf("%+v, %v", got.out, got.err)
 		}
 		tc.awaitQueueLength("a", 1)
@@ -116,7 +116,7 @@ func TestDisconnect_DuringGrant_IsNotReportedAsHeld(t *testing.T) {
 		n := tc.leader().runningNode()
 		for _, space := range []lease.ResourceKind{lease.KindLock, lease.KindElection} {
 			closed := new(atomic.Bool)
-			n.replica.Watchers.Add(replica.Watch{WatchKey: replica.WatchKey{Space: space, Name: "l"}}, func() { closed.Store(true) })
+			n.replica.Watchers.Add(replica.Watch{WatchKey: replica.WatchKey{ResourceKind: space, Name: "l"}}, func() { closed.Store(true) })
 			ctx := halfClosedContext{timeoutCtx(5 * time.Second), closed}
 			c := lockCommand("l", "first-"+space.String(), time.Minute, 1)
 			c.Kind, c.Wait = space, space == lease.KindElection
@@ -125,7 +125,7 @@ func TestDisconnect_DuringGrant_IsNotReportedAsHeld(t *testing.T) {
 				acquire = func(ctx context.Context, c lease.Command) (locks.TimedResult, error) { return n.Acquire(ctx, c, 0) }
 			}
 			var nodeErr *Error
-			if out, err := acquire(ctx, c); !errors.As(err, &nodeErr) || nodeErr.Code != OutcomeUnknown {
+			if out, err := acquire(ctx, c); !errors.As(err, &nodeErr) || nodeErr.Code != CodeOutcomeUnknown {
 				t.Errorf("%v: got %v, %v; want OutcomeUnknown", space, out.State, err)
 			}
 			tc.sleep(time.Second)

@@ -349,7 +349,7 @@ func TestWaiter_DrainingSidecar_IsStillGranted(t *testing.T) {
 		tc.awaitQueueLength("l", 1)
 		f.runningNode().Drain()
 		if _, err := f.runningNode().Acquire(timeoutCtx(time.Second), lockCommand("m", "late", time.Minute, 3),
-			0); errorCode(err) != Draining {
+			0); errorCode(err) != CodeDraining {
 			t.Errorf("a new acquire at a draining sidecar: %v", err)
 		}
 		tc.mustRelease(f, "l", "holder")
@@ -375,7 +375,7 @@ func TestWaiter_PartitionWhileQueued_OutcomeIsUnknown(t *testing.T) {
 		back := f.acquireAsync(ctx, lockCommand("l", "waiter", time.Minute, 2), 4*time.Second)
 		tc.awaitQueueLength("l", 1)
 		tc.isolate(f)
-		if a := <-back; errorCode(a.err) != OutcomeUnknown {
+		if a := <-back; errorCode(a.err) != CodeOutcomeUnknown {
 			t.Errorf("got %+v, %v; want OutcomeUnknown", a.out, a.err)
 		}
 	})
@@ -442,7 +442,7 @@ func TestWatch_GrantBeforeRegistration_IsNotMissed(t *testing.T) {
 			tc.mustRelease(h, name, "holder-"+name)
 			tc.sleep(time.Second) // all nodes apply the grant before the watch is registered
 			granted := replica.NewNotifier()
-			waiting := replica.Watch{WatchKey: replica.WatchKey{Space: lease.KindLock, Name: name, Lease: c.Lease}, LastSeenState: lease.ClaimWaiting}
+			waiting := replica.Watch{WatchKey: replica.WatchKey{ResourceKind: lease.KindLock, Name: name, Lease: c.Lease}, LastSeenClaimState: lease.ClaimWaiting}
 			stop := h.runningNode().replicatedState().Watch(waiting, locks.Linearizable, granted.Notify)
 			select {
 			case <-granted:
@@ -467,7 +467,7 @@ func TestWaiter_SidecarStops_ReturnsDraining(t *testing.T) {
 			h.runningNode().CancelWaits()
 			got := <-back
 			var nodeErr *Error
-			if !errors.As(got.err, &nodeErr) || nodeErr.Code != Draining {
+			if !errors.As(got.err, &nodeErr) || nodeErr.Code != CodeDraining {
 				t.Errorf("the waiter at %s got %v, %v; want Draining", h.name, got.out.Code, got.err)
 			}
 			tc.awaitQueueLength("lock-"+h.name, 0)

@@ -28,10 +28,10 @@ type gaugeSource struct {
 }
 
 func (g gaugeSource) read() metrics.Gauges {
-	st, counts, limits := g.node.Status(), g.node.StateCounts(), g.node.LocalSettings()
+	st, counts, limits := g.node.Status(), g.node.StateCounts(), g.node.ReplicaClusterSettings()
 	running, waiting, held := g.api.PipelineStats()
 	out := metrics.Gauges{
-		ClusterID: st.ClusterID, Ready: st.Ready, Alarms: alarmGauges(st.Alarms), Role: string(st.Role),
+		ClusterID: st.ClusterID, Ready: st.Ready, Alarms: alarmGauges(st.Alarms), MembershipRole: string(st.MembershipRole),
 		HasRaftLeader: st.Leader != nil, IsRaftLeader: st.IsRaftLeader,
 		HealthyVoters: st.HealthyVoters, FailureTolerance: max(metrics.UnknownValue, st.FailureTolerance), Term: st.Term,
 		FeatureLevel: uint32(st.FeatureLevel),
@@ -39,14 +39,14 @@ func (g gaugeSource) read() metrics.Gauges {
 		OldestUncommittedSeconds: g.node.OldestUncommittedAge().Seconds(),
 		NodesByRole:              countNodesByRole(st), Certificates: g.certificateGauges(),
 		Holds: metrics.HoldCounts(g.node.HoldCounts()), OpenStreams: g.api.OpenStreams(), MaxStreams: httpapi.MaxStreams,
-		RequestsInFlight: running, MaxRequestsInFlight: httpapi.MaxPipelineRunningRequests,
-		RequestsWaiting: waiting, MaxRequestsWaiting: httpapi.MaxPipelineWaitingRequests,
+		PipelineRequestsInFlight: running, MaxPipelineRequestsInFlight: httpapi.MaxPipelineRunningRequests,
+		PipelineRequestsWaiting: waiting, MaxPipelineRequestsWaiting: httpapi.MaxPipelineWaitingRequests,
 		PipelineLocksHeld: held, MaxPipelineLocksHeld: httpapi.MaxPipelineHolds,
 		Connections: g.clientConnLimit.OpenCount(), MaxConnections: g.maxConns,
 		Leases: counts.Leases, LocksHeld: counts.LocksHeld, ElectionsWithLeader: counts.ElectionsWithLeader,
-		Waiters: counts.Waiters, StateBytes: counts.StateBytes, Resources: g.resourceGauges(), Rounds: g.roundGauges(time.Now()),
+		Waiters: counts.Waiters, StateBytes: counts.StateBytes, Resources: g.resourceGauges(), Rounds: g.lockRoundGauges(time.Now()),
 		MaxLeases: limits.MaxLeases, MaxStateBytes: limits.MaxStateBytes,
-		LockValues: counts.LockValues, LockValueBytes: counts.LockValueBytes, MaxLockValueBytes: uint64(limits.MaxTotalLockValueBytes()),
+		LockValues: counts.LockValues, LockValueBytes: counts.LockValueBytes, MaxTotalLockValueBytes: uint64(limits.MaxTotalLockValueBytes()),
 		RoundHistories: counts.RoundHistories, MaxRoundHistories: limits.MaxRoundHistories(),
 		DataDirBytes: raftnode.DiskUsage(g.cfg.DataDir), FilesystemFreeBytes: metrics.UnknownValue, FilesystemSizeBytes: metrics.UnknownValue,
 		AuditRecordsDropped: metrics.UnknownValue,

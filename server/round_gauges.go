@@ -10,8 +10,8 @@ import (
 	"github.com/sidelock/sidelock/raftnode/locks"
 )
 
-// roundGauges returns the rounds to export, read from the local replica. It returns nil on a proxy.
-func (g gaugeSource) roundGauges(now time.Time) []metrics.Round {
+// lockRoundGauges returns the rounds to export, read from the local replica. It returns nil on a proxy.
+func (g gaugeSource) lockRoundGauges(now time.Time) []metrics.Round {
 	var rounds []metrics.Round
 	q := lease.Query{Type: lease.QueryList, Kind: lease.KindLock, PageSize: lease.MaxListLimit, OnlyWithRounds: true}
 	for {

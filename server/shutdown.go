@@ -93,7 +93,7 @@ func sinceQuorumContact(members []raftnode.Member) time.Duration {
 	for _, m := range members {
 		switch {
 		case m.Role != raftnode.Voter:
-		case !m.Healthy && (m.Stopped || m.LastContact < 0):
+		case !m.Healthy && (m.StoppedGracefully || m.LastContact < 0):
 			ages = append(ages, math.MaxInt64)
 		default:
 			ages = append(ages, m.LastContact)

@@ -26,7 +26,7 @@ func TestSinceQuorumContact_VotersDown_CountsFromQuorumLoss(t *testing.T) {
 	self := raftnode.Member{Node: voter, Healthy: true}
 	unreachable := func(d time.Duration) raftnode.Member { return raftnode.Member{Node: voter, LastContact: d} }
 	ended := unreachable(time.Second)
-	ended.Stopped = true
+	ended.StoppedGracefully = true
 	nonVoter := raftnode.Member{Node: raftnode.NodeInfo{Role: raftnode.NonVoter}, LastContact: time.Hour}
 	for name, c := range map[string]struct {
 		members []raftnode.Member

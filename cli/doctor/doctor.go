@@ -71,7 +71,7 @@ func Run(ctx context.Context, cfg config.Serve, release string, report func(Find
 	ctx, stop := context.WithCancel(ctx) // stops the file watchers that checkPeerTLS starts
 	defer stop()
 	d := &checker{cfg: cfg, programVersion: release, report: report}
-	for _, check := range []func(context.Context){d.checkDataDir, d.checkDisk, d.checkOpenFiles, d.checkPeerTLS,
+	for _, check := range []func(context.Context){d.checkDataDir, d.checkDisk, d.checkOpenFileLimit, d.checkPeerTLS,
 		d.checkAPICertificate, d.checkAPIKeys, d.checkPorts, d.checkPeers} {
 		if ctx.Err() == nil {
 			check(ctx)

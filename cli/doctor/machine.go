@@ -123,9 +123,9 @@ func measureFsync(dir string) (time.Duration, error) {
 	return latencies[(len(latencies)-1)*99/100].Round(10 * time.Microsecond), nil
 }
 
-// checkOpenFiles checks how many connections the open file limit allows. A service may run with a different limit
+// checkOpenFileLimit checks how many connections the open file limit allows. A service may run with a different limit
 // than this process.
-func (d *checker) checkOpenFiles(context.Context) {
+func (d *checker) checkOpenFileLimit(context.Context) {
 	const raise = "raise the limit: LimitNOFILE= in a systemd unit, --ulimit nofile= for a container, ulimit -Hn in a shell"
 	limit := fdlimit.ProcessLimit()
 	switch clients := fdlimit.AllocateBudget(limit).ClientConns; {

@@ -12,6 +12,6 @@ import (
 
 // TestMain builds the program for the tests that run real nodes.
 func TestMain(m *testing.M) {
-	testenv.SetParallel(4)
+	testenv.SetDefaultParallelism(4)
 	os.Exit(chaos.Main(m))
 }

@@ -45,14 +45,14 @@ func newCluster() *cluster {
 	cl := &cluster{tombstones: map[string]string{}, resourceIndexes: map[resourceKey]uint64{}, conns: map[*pipelineConn]struct{}{},
 		jobs: map[string]job{}, values: map[string]*api.Value{}, lastToken: uint64(time.Now().UnixMicro()),
 		changed: make(chan struct{})}
-	cl.expiryTimer = time.AfterFunc(time.Hour, func() { cl.update(func() {}) })
+	cl.expiryTimer = time.AfterFunc(time.Hour, func() { cl.mutateAndSettle(func() {}) })
 	cl.expiryTimer.Stop()
 	return cl
 }
 
-// update calls f with the cluster locked. It then removes expired claims, grants resources to waiters where possible,
+// mutateAndSettle calls f with the cluster locked. It then removes expired claims, grants resources to waiters where possible,
 // and wakes blocking queries.
-func (cl *cluster) update(f func()) {
+func (cl *cluster) mutateAndSettle(f func()) {
 	cl.mu.Lock()
 	defer cl.mu.Unlock()
 	f()

@@ -38,7 +38,7 @@ func (s *Sidecar) handlePipeline(w http.ResponseWriter, r *http.Request) {
 	_ = control.EnableFullDuplex()
 	w.Header().Set("Content-Type", "application/x-ndjson")
 	_ = control.Flush()
-	cl.update(func() { cl.conns[c] = struct{}{} })
+	cl.mutateAndSettle(func() { cl.conns[c] = struct{}{} })
 	closed := make(chan struct{})
 	go func() {
 		defer close(closed)
@@ -47,7 +47,7 @@ func (s *Sidecar) handlePipeline(w http.ResponseWriter, r *http.Request) {
 			if dec.Decode(&req) != nil || !s.waitUntilResponsive() {
 				return
 			}
-			cl.update(func() { c.handleRequest(&req) })
+			cl.mutateAndSettle(func() { c.handleRequest(&req) })
 		}
 	}()
 	for enc := json.NewEncoder(w); ; {
@@ -64,7 +64,7 @@ func (s *Sidecar) handlePipeline(w http.ResponseWriter, r *http.Request) {
 			_ = control.Flush()
 		case <-closed:
 			s.waitUntilResponsive()
-			cl.update(c.close)
+			cl.mutateAndSettle(c.close)
 			return
 		case <-c.stopped:
 			panic(http.ErrAbortHandler)
@@ -158,7 +158,7 @@ func (c *pipelineConn) renewClaim(p *claim, req *api.PipelineRequest) {
 	}
 }
 
-// addClaim enqueues a claim. The enclosing [cluster.update] then grants it or reports its position.
+// addClaim enqueues a claim. The enclosing [cluster.mutateAndSettle] then grants it or reports its position.
 func (c *pipelineConn) addClaim(req *api.PipelineRequest) {
 	cl, p := c.sidecar.cluster, &claim{req: *req, conn: c, names: req.Names, ttl: 15 * time.Second}
 	if len(p.names) == 0 {
@@ -179,7 +179,7 @@ func (c *pipelineConn) addClaim(req *api.PipelineRequest) {
 		return
 	}
 	time.AfterFunc(wait, func() {
-		cl.update(func() {
+		cl.mutateAndSettle(func() {
 			if p.token == 0 && cl.findClaim(req.Lease) == p {
 				cl.rejectWaiter(p, http.StatusLocked, api.CodeWaitTimeout)
 			}

@@ -76,7 +76,7 @@ func (s *Sidecar) Client(options ...client.Option) *client.Client {
 // ForceRelease revokes the current grants of a lock or election, as an administrator would. Their contexts are
 // canceled immediately. Other clients can acquire the lock once its holder has released it or the TTL has expired.
 func (s *Sidecar) ForceRelease(name string) {
-	s.cluster.update(func() {
+	s.cluster.mutateAndSettle(func() {
 		for _, p := range s.cluster.claims {
 			if p.token != 0 && p.includesResource(name) && !p.forceReleased {
 				p.forceReleased, p.expiresAt = true, time.Now().Add(p.ttl)
@@ -90,7 +90,7 @@ func (s *Sidecar) ForceRelease(name string) {
 // Stop simulates killing the sidecar with SIGKILL. Its clients keep their locks until the TTL expires, or longer if
 // [Sidecar.Start] is called before then.
 func (s *Sidecar) Stop() {
-	s.cluster.update(func() {
+	s.cluster.mutateAndSettle(func() {
 		s.stopped = true
 		s.cluster.stopRenewals(s, func(p *claim) { p.conn = nil })
 		for c := range s.cluster.conns {
@@ -103,7 +103,7 @@ func (s *Sidecar) Stop() {
 
 // Hang freezes the sidecar. Its connections stay open, but it neither responds to requests nor renews locks.
 func (s *Sidecar) Hang() {
-	s.cluster.update(func() {
+	s.cluster.mutateAndSettle(func() {
 		select {
 		case <-s.responsive:
 			s.responsive = make(chan struct{})
@@ -115,7 +115,7 @@ func (s *Sidecar) Hang() {
 
 // Start restores the sidecar after [Sidecar.Stop] or [Sidecar.Hang].
 func (s *Sidecar) Start() {
-	s.cluster.update(func() {
+	s.cluster.mutateAndSettle(func() {
 		s.stopped = false
 		select {
 		case <-s.responsive:
@@ -205,7 +205,7 @@ func (s *Sidecar) handleBlockingQuery(w http.ResponseWriter, r *http.Request, st
 }
 
 func (s *Sidecar) handleSetCandidateValue(w http.ResponseWriter, r *http.Request) {
-	s.cluster.update(func() {
+	s.cluster.mutateAndSettle(func() {
 		p := s.cluster.findClaim(leaseFromRequest(r))
 		if p == nil {
 			writeJSON(w, http.StatusGone, s.cluster.leaseEndedProblem(leaseFromRequest(r)))
@@ -227,7 +227,7 @@ func leaseFromRequest(r *http.Request) string {
 }
 
 func (s *Sidecar) handleRelease(w http.ResponseWriter, r *http.Request) {
-	s.cluster.update(func() {
+	s.cluster.mutateAndSettle(func() {
 		if prob := s.cluster.release(leaseFromRequest(r), r.FormValue("exit_code"), r.FormValue("not_started") == "true"); prob != nil {
 			writeJSON(w, prob.Status, prob)
 			return

@@ -46,7 +46,7 @@ func (s *Sidecar) handleWriteValue(w http.ResponseWriter, r *http.Request) {
 	if encoded := r.FormValue("value_base64"); encoded != "" {
 		data, _ = base64.StdEncoding.DecodeString(encoded) // package client always sends valid base64
 	}
-	s.cluster.update(func() {
+	s.cluster.mutateAndSettle(func() {
 		cl := s.cluster
 		if prob := cl.checkWritePreconditions(name, r.FormValue("token"), r.FormValue("version")); prob != nil {
 			writeJSON(w, prob.Status, prob)

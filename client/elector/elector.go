@@ -116,13 +116,13 @@ func (e *Elector) run(ctx context.Context) {
 			e.releaseErr = e.holdLeadership(ctx, l)
 		case ctx.Err() == nil: // rejected, for example because of the API key
 			e.latestResult.Store(&campaignResult{err: err})
-			sleep(ctx, retryInterval)
+			sleep(ctx, campaignRetryInterval)
 		}
 	}
 }
 
-// retryInterval is the delay before a rejected campaign is retried.
-const retryInterval = 2 * time.Second
+// campaignRetryInterval is the delay before a rejected campaign is retried.
+const campaignRetryInterval = 2 * time.Second
 
 // holdLeadership blocks until l is lost or ctx is done, and then releases l. After a loss it first waits for the grace
 // period, because a job may have started just after [Elector.IsLeader] returned nil and needs time to finish.

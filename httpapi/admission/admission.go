@@ -43,8 +43,8 @@ type Controller struct {
 	RequestBodyBudget *MemoryBudget // large request bodies
 	ValueWriteBudget  *MemoryBudget // large values, until they are stored
 
-	garbageLimiter   garbageLimiter
-	encoderSemaphore chan struct{} // semaphore, see AcquireStateEncoder
+	garbageLimiter  garbageLimiter
+	stateEncoderSem chan struct{} // semaphore, see AcquireStateEncoder
 }
 
 // New returns a controller with the given limits.
@@ -62,7 +62,7 @@ func New(c Config) *Controller {
 		RequestBodyBudget: NewMemoryBudget(c.RequestBodyBudgetBytes, c.Logger),
 		ValueWriteBudget:  NewMemoryBudget(c.ValueWriteBudgetBytes, c.Logger),
 
-		encoderSemaphore: make(chan struct{}, 1),
+		stateEncoderSem: make(chan struct{}, 1),
 	}
 }
 
@@ -90,8 +90,8 @@ func (c *Controller) AcquireStateEncoder(ctx context.Context) (done func(), err 
 		return nil, err
 	}
 	select {
-	case c.encoderSemaphore <- struct{}{}:
-		return func() { <-c.encoderSemaphore }, nil
+	case c.stateEncoderSem <- struct{}{}:
+		return func() { <-c.stateEncoderSem }, nil
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}

@@ -40,12 +40,12 @@ type memoryWaiter struct {
 
 // Reservation is the share of a [MemoryBudget] that one request or response occupies.
 type Reservation struct {
-	budget    *MemoryBudget
-	element   *list.Element // nil after Release
-	size      int
-	createdAt time.Time
-	evict     func() // disconnects the client; nil if the reservation cannot be evicted
-	evicted   bool   // the memory will be released soon
+	budget           *MemoryBudget
+	element          *list.Element // nil after Release
+	size             int
+	createdAt        time.Time
+	disconnectClient func() // disconnects the client; nil if the reservation cannot be evicted
+	evicted          bool   // the memory will be released soon
 }
 
 // NewMemoryBudget returns a budget of limit bytes.
@@ -156,13 +156,13 @@ func (b *MemoryBudget) evictSlowClientsLocked(size int, minAge time.Duration) (r
 	shortfall, retry := b.usedBytes+size-b.limitBytes, minAge
 	for e := b.reservations.Front(); e != nil && shortfall > 0; e = e.Next() {
 		r := e.Value.(*Reservation)
-		if r.evict != nil && !r.evicted {
+		if r.disconnectClient != nil && !r.evicted {
 			if age := time.Since(r.createdAt); age < minAge {
 				retry = min(retry, minAge-age)
 				continue
 			}
 			r.evicted = true
-			r.evict()
+			r.disconnectClient()
 			b.log.Warn("disconnecting slow client to free memory", "limit_bytes", b.limitBytes)
 		}
 		if r.evicted {
@@ -174,7 +174,7 @@ func (b *MemoryBudget) evictSlowClientsLocked(size int, minAge time.Duration) (r
 
 // addReservationLocked adds a reservation. b.mu must be held.
 func (b *MemoryBudget) addReservationLocked(size int, evict func()) *Reservation {
-	r := &Reservation{budget: b, size: size, createdAt: time.Now(), evict: evict}
+	r := &Reservation{budget: b, size: size, createdAt: time.Now(), disconnectClient: evict}
 	b.usedBytes += size
 	r.element = b.reservations.PushBack(r)
 	return r
@@ -184,7 +184,7 @@ func (b *MemoryBudget) addReservationLocked(size int, evict func()) *Reservation
 func (r *Reservation) DisableEviction() {
 	r.budget.mu.Lock()
 	defer r.budget.mu.Unlock()
-	r.evict = nil
+	r.disconnectClient = nil
 }
 
 // Release returns the memory to the budget. It does nothing after the first call, or if r is nil.

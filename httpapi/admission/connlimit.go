@@ -34,8 +34,8 @@ type ConnLimiter struct {
 
 // idleConn describes a connection that may be evicted.
 type idleConn struct {
-	idleSince time.Time
-	neverUsed bool // it has never sent a complete, authorized request
+	idleSince       time.Time
+	neverAuthorized bool // it has never sent a complete, authorized request
 }
 
 // NewConnLimiter returns a ConnLimiter that allows limit open connections.
@@ -132,8 +132,8 @@ func (l *ConnLimiter) evictUntilSlotFreeLocked(c net.Conn) {
 func (l *ConnLimiter) chooseConnToEvictLocked(c net.Conn) (victim net.Conn, grace time.Duration) {
 	victim, oldest := c, idleConn{idleSince: l.idleConns[c].idleSince}
 	for conn, idle := range l.idleConns {
-		idle.neverUsed = idle.neverUsed && time.Since(idle.idleSince) >= minIdleBeforeEviction
-		if conn != c && (idle.neverUsed && !oldest.neverUsed || idle.neverUsed == oldest.neverUsed && !idle.idleSince.After(oldest.idleSince)) {
+		idle.neverAuthorized = idle.neverAuthorized && time.Since(idle.idleSince) >= minIdleBeforeEviction
+		if conn != c && (idle.neverAuthorized && !oldest.neverAuthorized || idle.neverAuthorized == oldest.neverAuthorized && !idle.idleSince.After(oldest.idleSince)) {
 			victim, oldest = conn, idle
 		}
 	}

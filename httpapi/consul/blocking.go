@@ -31,20 +31,20 @@ const (
 //
 // Its status is 503, because the alternatives are unsafe. A client would take 404 to mean that the key was deleted.
 // After a 500, the client would retry, and would keep working under its lock in the meantime.
-var errReadUnconfirmed = &Error{Result: lease.Result{Code: raftnode.NoQuorum}, Status: http.StatusServiceUnavailable,
+var errReadUnconfirmed = &Error{Result: lease.Result{Code: raftnode.CodeNoQuorum}, Status: http.StatusServiceUnavailable,
 	Text: "no quorum confirmed this read in time; a session that held a lock must treat it as lost"}
 
 // keyState is the state of a key as reported to Consul clients.
 type keyState struct {
 	held             bool
 	holder           HolderInfo
-	token            lease.Token
+	fencingToken     lease.Token
 	grantIndex       uint64           // log index of the grant
 	storedValue      *lease.LockValue // nil if the key has no value
 	modifyIndex      uint64           // Consul index of the last change that clients can see
 	sessionExpiresAt time.Duration    // boot time at which the session expires for its client
 
-	logIndex uint64 // Raft log index of the last change to the lock; 0 if there is none
+	lastChangeLogIndex uint64 // Raft log index of the last change to the lock; 0 if there is none
 }
 
 func (s *keyState) exists() bool { return s.held || s.storedValue != nil }
@@ -59,7 +59,7 @@ func (s *keyState) matchesCAS(cas *uint64) bool {
 func (s *keyState) toKeyEntry(key string) KeyEntry {
 	e := KeyEntry{Key: key, CreateIndex: IndexFromLogIndex(s.grantIndex), ModifyIndex: s.modifyIndex}
 	if s.held {
-		e.Session, e.LockIndex, e.Flags = s.holder.Session, uint64(s.token), s.holder.Flags
+		e.Session, e.LockIndex, e.Flags = s.holder.Session, uint64(s.fencingToken), s.holder.Flags
 	}
 	if s.storedValue != nil {
 		e.Flags, e.CreateIndex = s.storedValue.Flags, IndexFromLogIndex(s.storedValue.CreateIndex)
@@ -73,13 +73,13 @@ func (s *keyState) toKeyEntry(key string) KeyEntry {
 // If a client of the native API holds the lock, the key is reported without a session. Consul clients see a key that
 // is free but cannot be acquired, just as during a lock-delay.
 func keyStateOf(in *lease.ResourceInfo, sentAt time.Duration) keyState {
-	s := keyState{storedValue: in.LockValue, modifyIndex: IndexFromLogIndex(in.Index), logIndex: in.Index}
+	s := keyState{storedValue: in.LockValue, modifyIndex: IndexFromLogIndex(in.Index), lastChangeLogIndex: in.Index}
 	if len(in.Holders) == 0 || in.Holders[0].EndReason != lease.NotEnded {
 		return s
 	}
 	h := &in.Holders[0]
 	if grant, ok := parseHolderInfo(h.ClaimValue); ok {
-		s.held, s.holder, s.token, s.sessionExpiresAt = true, grant, h.Token, sentAt+grant.RemainingClientTTL(h.ExpiresIn)
+		s.held, s.holder, s.fencingToken, s.sessionExpiresAt = true, grant, h.Token, sentAt+grant.RemainingClientTTL(h.ExpiresIn)
 		s.grantIndex = h.GrantIndex
 	}
 	return s
@@ -235,7 +235,7 @@ func (c *RequestContext) waitForKeyChange(query lease.Query, s keyState, deadlin
 	}
 	ctx, cancel := c.withBootClockDeadline(readDeadline)
 	defer cancel()
-	result, info, err := c.BlockingQuery(ctx, query, locks.Linearizable, s.logIndex, wait)
+	result, info, err := c.BlockingQuery(ctx, query, locks.Linearizable, s.lastChangeLogIndex, wait)
 	switch {
 	case err == nil:
 		next := keyStateOf(result.Resource, info.SentAt)

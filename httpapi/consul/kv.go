@@ -33,7 +33,7 @@ func HandleKV(c *RequestContext) (*Response, error) {
 	case r.ByPrefix:
 		return c.deleteKeysWithPrefix(&r)
 	case reads:
-		return c.getKey(&r)
+		return c.handleGetKey(&r)
 	case c.Request.Method == http.MethodDelete:
 		return c.deleteKey(&r)
 	}
@@ -46,7 +46,7 @@ func HandleKV(c *RequestContext) (*Response, error) {
 	case r.Release != "":
 		return c.releaseKey(&r)
 	}
-	return c.putKey(&r)
+	return c.handlePutKey(&r)
 }
 
 // errInvalidKey rejects a write to a key that does not map to a valid lock name.
@@ -90,7 +90,7 @@ func (c *RequestContext) acquireKey(r *kvRequest) (*Response, error) {
 		return nil, errInvalidSession
 	}
 	grant := HolderInfo{Session: session.ID, LockDelay: session.EffectiveLockDelay(), Flags: r.Flags}
-	acquire := c.leaseCommand(lease.OpAcquire, &session.Session)
+	acquire := c.newSessionLeaseCommand(lease.OpAcquire, &session.Session)
 	acquire.Kind, acquire.Name, acquire.AcquireAttemptID = lease.KindLock, r.lockName, rand.Uint64()
 	acquire.HolderLimit, acquire.ClaimValue, acquire.SpecifiedFields = 1, grant.Encode(), lease.FieldLease
 	acquire.NewLockValue, acquire.ReclaimRevoked = session.valueToWrite(r, c.Body), true
@@ -130,7 +130,7 @@ func (c *RequestContext) releaseKey(r *kvRequest) (*Response, error) {
 	var out locks.TimedResult
 	var quotaErr error // the value exceeds the quota, but the key is still released
 	if w := session.valueToWrite(r, c.Body); w != nil && !w.Ephemeral {
-		store := c.storeCommand(r.lockName, w)
+		store := c.newStoreValueCommand(r.lockName, w)
 		store.Token = token
 		if out, err = c.Do(c.Request.Context(), store); out.Code == lease.ValueQuotaExceeded {
 			quotaErr, err = err, nil
@@ -149,15 +149,15 @@ func (c *RequestContext) releaseKey(r *kvRequest) (*Response, error) {
 	return nil, err
 }
 
-// storeCommand returns a command that writes a lock's value, or deletes it if w is nil.
-func (c *RequestContext) storeCommand(lock string, w *lease.LockValueWrite) lease.Command {
+// newStoreValueCommand returns a command that writes a lock's value, or deletes it if w is nil.
+func (c *RequestContext) newStoreValueCommand(lock string, w *lease.LockValueWrite) lease.Command {
 	store := lease.Command{Op: lease.OpStoreLockValue, Name: lock, NewLockValue: w}
 	store.APIKeyName, store.APIKeyQuota = c.APIKey.LeaseQuota()
 	return store
 }
 
-// putKey writes a value, regardless of who holds the key. With cas, it responds with false if the key has changed.
-func (c *RequestContext) putKey(r *kvRequest) (*Response, error) {
+// handlePutKey writes a value, regardless of who holds the key. With cas, it responds with false if the key has changed.
+func (c *RequestContext) handlePutKey(r *kvRequest) (*Response, error) {
 	result, err := c.writeKey(r.lockName, &lease.LockValueWrite{Data: string(c.Body), Flags: r.Flags}, r.CAS)
 	if err != nil {
 		return nil, err
@@ -173,16 +173,16 @@ func (c *RequestContext) putKey(r *kvRequest) (*Response, error) {
 // write conditional on the lock not having changed since that read.
 func (c *RequestContext) writeKey(lock string, w *lease.LockValueWrite, cas *uint64) (lease.Result, error) {
 	for {
-		store := c.storeCommand(lock, w)
+		store := c.newStoreValueCommand(lock, w)
 		if cas != nil {
 			s, err := c.readKey(c.Request.Context(), keyQuery(lock))
 			if err != nil {
 				return lease.Result{}, err
 			}
 			if !s.matchesCAS(cas) {
-				return lease.Result{Code: lease.VersionMismatch, Index: s.logIndex}, nil
+				return lease.Result{Code: lease.VersionMismatch, Index: s.lastChangeLogIndex}, nil
 			}
-			store.IfIndex = &s.logIndex
+			store.IfIndex = &s.lastChangeLogIndex
 		}
 		if out, err := c.Do(c.Request.Context(), store); out.Code != lease.VersionMismatch {
 			return out.Result, err
@@ -202,12 +202,12 @@ func (c *RequestContext) deleteKey(r *kvRequest) (*Response, error) {
 		if !s.exists() || !s.matchesCAS(r.CAS) {
 			return &Response{Index: s.modifyIndex, Body: !s.exists()}, nil
 		}
-		remove, err := c.deleteCommand(r.lockName, &s)
+		remove, err := c.newDeleteKeyCommand(r.lockName, &s)
 		if err != nil {
 			return nil, err
 		}
 		if r.CAS != nil {
-			remove.IfIndex = &s.logIndex
+			remove.IfIndex = &s.lastChangeLogIndex
 		}
 		switch out, err := c.Do(c.Request.Context(), remove); {
 		case err == nil:
@@ -219,18 +219,18 @@ func (c *RequestContext) deleteKey(r *kvRequest) (*Response, error) {
 	}
 }
 
-// deleteCommand returns the command that deletes a key in state s.
+// newDeleteKeyCommand returns the command that deletes a key in state s.
 //
 // Deleting a held key force-releases its lock. Only an administrator, or a caller that may use the holder's session, is
 // allowed to do that. The holder may not notice the deletion right away, so the lock stays unavailable until the
 // holder's lease would have expired. If the session's effective lock-delay is zero, the lock is freed immediately.
-func (c *RequestContext) deleteCommand(lock string, s *keyState) (lease.Command, error) {
+func (c *RequestContext) newDeleteKeyCommand(lock string, s *keyState) (lease.Command, error) {
 	if !s.held {
-		remove := c.storeCommand(lock, nil)
+		remove := c.newStoreValueCommand(lock, nil)
 		remove.IfVersion = &s.storedValue.Version // a session may have acquired the key since, with a new value
 		return remove, nil
 	}
-	force := lease.Command{Op: lease.OpForceRelease, Kind: lease.KindLock, Name: lock, Token: s.token,
+	force := lease.Command{Op: lease.OpForceRelease, Kind: lease.KindLock, Name: lock, Token: s.fencingToken,
 		Message: "its key was deleted through Consul's API", FreeImmediately: s.holder.LockDelay == 0,
 		DeleteLockValue: c.APIKey.HasAnyVerb(keys.Write)} // the admin verb alone allows no writes
 	if !c.APIKey.HasAnyVerb(keys.Admin) {
@@ -246,8 +246,8 @@ func keyQuery(lock string) lease.Query {
 	return lease.Query{Type: lease.QueryResource, Kind: lease.KindLock, Name: lock, WithLockValues: true}
 }
 
-// getKey returns a key. With an index parameter, it blocks until the key changes.
-func (c *RequestContext) getKey(r *kvRequest) (*Response, error) {
+// handleGetKey returns a key. With an index parameter, it blocks until the key changes.
+func (c *RequestContext) handleGetKey(r *kvRequest) (*Response, error) {
 	s, err := c.readKeyBlocking(r)
 	if err != nil {
 		return nil, err

@@ -122,11 +122,11 @@ func (c *RequestContext) waitForAnyKeyChange(prefix string, l *keyList, deadline
 	wait, readDeadline := deadline-now, deadline+keyReadTimeout
 	if l.earliestSessionExpiry != 0 {
 		wait = min(wait, max((l.earliestSessionExpiry-now)/2, clockPollInterval))
-		readDeadline = max(l.earliestSessionExpiry, now+wait+expiryReportTimeout)
+		readDeadline = max(l.earliestSessionExpiry, now+wait+expiryConfirmationTimeout)
 	}
 	ctx, cancel := c.withBootClockDeadline(readDeadline)
 	defer cancel()
-	query := prefixQuery(prefix)
+	query := keysWithPrefixQuery(prefix)
 	query.PageSize = 1 // the result is not used
 	_, _, err := c.BlockingQuery(ctx, query, locks.Linearizable, l.logIndex, wait)
 	if c.APIKey.Context.Err() != nil {
@@ -140,13 +140,13 @@ func (c *RequestContext) waitForAnyKeyChange(prefix string, l *keyList, deadline
 // A long list is read in several pages. Its index is that of the first page, although later pages may contain newer
 // changes. A client that blocks on that index may thus see a change twice, but never misses one.
 func (c *RequestContext) readList(prefix string, values bool) (l keyList, err error) {
-	for query := prefixQuery(prefix); ; {
+	for query := keysWithPrefixQuery(prefix); ; {
 		result, info, err := c.Query(c.Request.Context(), query, locks.Linearizable)
 		if err != nil {
 			return l, err
 		}
 		if query.StartAfter == "" {
-			l.consulIndex, l.logIndex = IndexFromLogIndex(result.LockValuesIndex), result.LockValuesIndex
+			l.consulIndex, l.logIndex = IndexFromLogIndex(result.LockValuesChangeIndex), result.LockValuesChangeIndex
 		}
 		for i := range result.Resources {
 			if in := &result.Resources[i]; c.APIKey.AllowsName(in.Name) {
@@ -176,8 +176,8 @@ func (l *keyList) addKey(lock string, s keyState, now time.Duration) {
 	}
 }
 
-// prefixQuery returns a query for the locks with the given prefix that have a value or a session.
-func prefixQuery(prefix string) lease.Query {
+// keysWithPrefixQuery returns a query for the locks with the given prefix that have a value or a session.
+func keysWithPrefixQuery(prefix string) lease.Query {
 	return lease.Query{Type: lease.QueryList, Kind: lease.KindLock, Prefix: prefix, WithLockValues: true, WithTaggedHolders: true,
 		PageSize: lease.MaxListLimit}
 }

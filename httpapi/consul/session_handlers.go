@@ -18,7 +18,7 @@ func CreateSession(c *RequestContext) (*Response, error) {
 		return nil, err
 	}
 	s.ID, s.Node = newSessionID(), cmp.Or(s.Node, c.Status().Name)
-	create := c.leaseCommand(lease.OpCreateLease, &s)
+	create := c.newSessionLeaseCommand(lease.OpCreateLease, &s)
 	create.Metadata, create.LockDelay = s.ToLeaseMetadata(c.APIKey), s.EffectiveLockDelay()
 	for _, f := range []*lease.ValidationError{
 		lease.ValidateOwner(create.Owner), lease.ValidateMetadata([]lease.MetadataPair{{Key: "name", Value: s.Name}}),
@@ -35,8 +35,8 @@ func CreateSession(c *RequestContext) (*Response, error) {
 	return &Response{Index: IndexFromLogIndex(out.Index), Body: map[string]string{"ID": s.ID}}, nil
 }
 
-// leaseCommand returns a command that creates or uses a session's lease.
-func (c *RequestContext) leaseCommand(op lease.Op, s *Session) lease.Command {
+// newSessionLeaseCommand returns a command that creates or uses a session's lease.
+func (c *RequestContext) newSessionLeaseCommand(op lease.Op, s *Session) lease.Command {
 	command := lease.Command{Op: op, Owner: s.Node, TTL: s.LeaseTTL()}
 	command.Lease, _ = leaseIDForSession(s.ID)
 	command.APIKeyName, command.APIKeyQuota = c.APIKey.LeaseQuota()
@@ -117,7 +117,7 @@ func DestroySession(c *RequestContext) (*Response, error) {
 type sessionState struct {
 	Session
 	lease     lease.ID
-	claims    []lease.Claim // locks that it holds
+	heldLocks []lease.Claim // locks that it holds
 	expiresAt time.Duration // boot time at which it expires for its client
 	active    bool          // it exists and has not expired for its client
 	creator   sessionCreator
@@ -139,7 +139,7 @@ func (s *sessionState) expireIfDue(now time.Duration) {
 
 // fencingTokenFor returns the fencing token with which the session holds the named lock, or 0 if it does not hold it.
 func (s *sessionState) fencingTokenFor(name string) lease.Token {
-	for _, p := range s.claims {
+	for _, p := range s.heldLocks {
 		if s.active && p.Name == name {
 			return p.Token
 		}
@@ -169,7 +169,7 @@ func (c *RequestContext) findSession(ctx context.Context, session string) (found
 	query := lease.Query{Type: lease.QueryLease, Lease: id}
 	result, info, err := c.Query(ctx, query, locks.Linearizable)
 	if in := result.Lease; in != nil && in.Code == lease.OK {
-		found = sessionState{lease: id, claims: in.Claims}
+		found = sessionState{lease: id, heldLocks: in.Claims}
 		found.Session, found.creator = sessionFromMetadata(in.Metadata)
 		found.CreateIndex, found.ModifyIndex = activeSessionIndex, activeSessionIndex
 		found.expiresAt = info.SentAt + remainingClientTTL(in.RemainingTTL, found.EffectiveLockDelay())

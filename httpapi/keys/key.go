@@ -149,8 +149,8 @@ func (k *Key) NameRanges(prefix string) []NameRange {
 	return ranges
 }
 
-// CommonPrefix returns the longest common prefix of all names in ranges.
-func CommonPrefix(ranges []NameRange) string {
+// CommonPrefixOfRanges returns the longest common prefix of all names in ranges.
+func CommonPrefixOfRanges(ranges []NameRange) string {
 	if len(ranges) == 0 {
 		return ""
 	}

@@ -64,8 +64,8 @@ func TestNameRanges_CoverExactlyAllowedNames(t *testing.T) {
 						got = append(got, n)
 					}
 				}
-				if !strings.HasPrefix(s.Prefix, keys.CommonPrefix(spans)) {
-					t.Errorf("%s: %q does not have the common prefix %q", prefixes, s.Prefix, keys.CommonPrefix(spans))
+				if !strings.HasPrefix(s.Prefix, keys.CommonPrefixOfRanges(spans)) {
+					t.Errorf("%s: %q does not have the common prefix %q", prefixes, s.Prefix, keys.CommonPrefixOfRanges(spans))
 				}
 			}
 			if !slices.Equal(got, want) {
@@ -74,7 +74,7 @@ func TestNameRanges_CoverExactlyAllowedNames(t *testing.T) {
 		}
 	}
 	for prefixes, want := range map[string]string{"[web.a, web.b]": "web.", "[web]": "web", "[a, b]": "", `["*"]`: ""} {
-		if got := keys.CommonPrefix(keyFor(t, prefixes).NameRanges("")); got != want {
+		if got := keys.CommonPrefixOfRanges(keyFor(t, prefixes).NameRanges("")); got != want {
 			t.Errorf("%s have %q in common, want %q", prefixes, got, want)
 		}
 	}

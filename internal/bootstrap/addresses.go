@@ -34,9 +34,9 @@ const (
 
 // addressSet is the set of addresses at which this node looks for peers. It is guarded by Bootstrapper.mu.
 type addressSet struct {
-	expiry              map[string][numSources]time.Time // per address, when each source's last report expires
-	reportOverflowUntil time.Time                        // until then, the set counts as incomplete because it was full
-	lastLookup          lookupResult
+	expiry          map[string][numSources]time.Time // per address, when each source's last report expires
+	overflowedUntil time.Time                        // until then, the set counts as incomplete because it was full
+	lastLookup      lookupResult
 }
 
 // lookupResult describes one call to Config.DiscoverAddresses.
@@ -60,7 +60,7 @@ func (a *addressSet) addUntil(addr string, from addrSource, expiry time.Time) {
 	}
 	reports, known := a.expiry[addr]
 	if !known && len(a.expiry) >= MaxKnownAddresses {
-		a.reportOverflowUntil = time.Now().Add(AddressTTL)
+		a.overflowedUntil = time.Now().Add(AddressTTL)
 		return
 	}
 	if expiry.After(reports[from]) {
@@ -89,10 +89,10 @@ func (a *addressSet) recordLookup(started time.Time, addrs []string, errs []erro
 	}
 }
 
-// retainClusterAddresses adds the addresses of a discovered cluster to the set, and keeps them from expiring until
-// releaseClusterAddresses is called. This node advertises its addresses to other nodes, so a fresh node that knows only
+// pinClusterAddresses adds the addresses of a discovered cluster to the set, and keeps them from expiring until
+// unpinClusterAddresses is called. This node advertises its addresses to other nodes, so a fresh node that knows only
 // this node will find the cluster too, instead of bootstrapping a second one.
-func (a *addressSet) retainClusterAddresses(cluster Result) {
+func (a *addressSet) pinClusterAddresses(cluster Result) {
 	for _, addr := range cluster.Addresses {
 		a.addUntil(addr, sourceDiscovery, neverExpires)
 	}
@@ -101,10 +101,10 @@ func (a *addressSet) retainClusterAddresses(cluster Result) {
 	}
 }
 
-// releaseClusterAddresses reverses retainClusterAddresses: the cluster's addresses now expire after AddressTTL like any
+// unpinClusterAddresses reverses pinClusterAddresses: the cluster's addresses now expire after AddressTTL like any
 // others. It also forgets the last discovery lookup, so that this node cannot propose a member list before a new lookup
 // has completed.
-func (a *addressSet) releaseClusterAddresses() {
+func (a *addressSet) unpinClusterAddresses() {
 	for addr, reports := range a.expiry {
 		if reports[sourceDiscovery].Equal(neverExpires) {
 			reports[sourceDiscovery] = time.Now().Add(AddressTTL)
@@ -124,7 +124,7 @@ func (a *addressSet) firstHandAddresses() []string {
 // by dialing addr. Dialing addr itself would not be a reliable test, because many hosts map their own name to a
 // loopback address and many routers do not support NAT hairpinning.
 func (a *addressSet) isOwnAddress(addr string) bool {
-	return isFuture(a.expiry[addr][sourceOwnAddress])
+	return isUnexpired(a.expiry[addr][sourceOwnAddress])
 }
 
 // allAddresses returns, in sorted order, the addresses that this node knows first-hand or has learned from its peers.
@@ -136,10 +136,10 @@ func (a *addressSet) allAddresses() []string {
 // also removes addresses whose reports have all expired.
 func (a *addressSet) addressesFromSources(wanted ...addrSource) (addrs []string) {
 	maps.DeleteFunc(a.expiry, func(_ string, reports [numSources]time.Time) bool {
-		return !slices.ContainsFunc(reports[:], isFuture)
+		return !slices.ContainsFunc(reports[:], isUnexpired)
 	})
 	for addr, reports := range a.expiry {
-		if slices.ContainsFunc(wanted, func(s addrSource) bool { return isFuture(reports[s]) }) {
+		if slices.ContainsFunc(wanted, func(s addrSource) bool { return isUnexpired(reports[s]) }) {
 			addrs = append(addrs, addr)
 		}
 	}
@@ -147,14 +147,14 @@ func (a *addressSet) addressesFromSources(wanted ...addrSource) (addrs []string)
 	return addrs
 }
 
-func isFuture(t time.Time) bool { return time.Until(t) > 0 }
+func isUnexpired(t time.Time) bool { return time.Until(t) > 0 }
 
 // incompleteReason explains why this node may not know all addresses yet, or returns "" if its discovery has succeeded.
 // The reason is sent in this node's status. A node that receives a reason does not propose a member list, but may still
 // adopt an existing promise or join a cluster.
 func (a *addressSet) incompleteReason() string {
 	switch {
-	case isFuture(a.reportOverflowUntil):
+	case isUnexpired(a.overflowedUntil):
 		return fmt.Sprintf("has more than %d addresses to probe; list fewer in --join", MaxKnownAddresses)
 	case a.lastLookup.startedAt.IsZero():
 		return "has not resolved --join yet"

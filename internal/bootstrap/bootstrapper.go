@@ -36,7 +36,7 @@ type Store interface {
 	Load() (*Promise, string, error)
 	// SavePromise stores a promise. It is not called again unless the promise has been removed in between. members
 	// holds the names and addresses of the listed nodes. If possible, the addresses should be stored too, and
-	// passed in Config.KnownAddrs after a restart.
+	// passed in Config.LastKnownMemberAddrs after a restart.
 	SavePromise(p Promise, members map[string]NodeInfo) error
 	// SaveJoined makes this node a member. It writes the initial Raft configuration if there is none, and then
 	// records that the node has joined. After a crash between the two steps, it is called again with the same list.
@@ -47,14 +47,14 @@ type Store interface {
 
 // Config is the configuration of a Bootstrapper.
 type Config struct {
-	ID            string   // node ID
-	Name          string   // node name, used in messages
-	Address       string   // advertised host:port
-	KnownAddrs    []string // last known member addresses; used only after a promise
-	ExpectedNodes int      // number of initial members (--bootstrap-expect), from 1 to MaxInitialMembers
-	Voters        int      // number of initial members that become voters; at least 1, and capped at their total
-	FeatureLevel  uint32   // highest feature level that this build supports
-	JoinOnly      bool     // never promise; wait for an existing cluster
+	ID                   string   // node ID
+	Name                 string   // node name, used in messages
+	Address              string   // advertised host:port
+	LastKnownMemberAddrs []string // last known member addresses; used only after a promise
+	ExpectedNodes        int      // number of initial members (--bootstrap-expect), from 1 to MaxInitialMembers
+	Voters               int      // number of initial members that become voters; at least 1, and capped at their total
+	FeatureLevel         uint32   // highest feature level that this build supports
+	JoinOnly             bool     // never promise; wait for an existing cluster
 
 	// DiscoverAddresses looks up the host:port addresses of other nodes. Any error means that addresses may be missing.
 	// While Run is active, a single goroutine calls DiscoverAddresses twice per StabilityWindow. DiscoverAddresses must
@@ -125,7 +125,7 @@ func New(cfg Config, store Store, prober Prober) (*Bootstrapper, error) {
 	b.addrs.addUntil(cfg.Address, sourceDirectContact, neverExpires)
 	if promise != nil {
 		b.setPromise(*promise)
-		for _, addr := range cfg.KnownAddrs { // peers that have already joined do not probe this node
+		for _, addr := range cfg.LastKnownMemberAddrs { // peers that have already joined do not probe this node
 			b.addrs.addUntil(addr, sourceDiscovery, neverExpires)
 		}
 	}
@@ -180,7 +180,7 @@ func (b *Bootstrapper) MarkJoined(cluster string) {
 // statusLocked returns this node's status. The result shares no mutable memory with b. The caller must hold b.mu.
 func (b *Bootstrapper) statusLocked() Status {
 	s := b.status
-	s.CandidateAddresses, s.AddressUnion, s.IncompleteReason = b.addrs.firstHandAddresses(), b.addrs.allAddresses(), b.addrs.incompleteReason()
+	s.CandidateAddresses, s.AddressUnion, s.AddressesIncompleteReason = b.addrs.firstHandAddresses(), b.addrs.allAddresses(), b.addrs.incompleteReason()
 	if s.Phase == PhaseJoined && s.Promise != nil {
 		s.Members = s.Promise.memberInfo(b.nodeInfo)
 	}

@@ -20,7 +20,7 @@ type observations struct {
 	stabilityWindow time.Duration          // how long an agreement must remain unchanged
 	now             time.Time
 
-	nodes                 map[string]Status // by node ID, including this node; set by classifyProbeResults
+	respondedNodes        map[string]Status // by node ID, including this node; set by classifyProbeResults
 	clusterNameMismatches []string          // messages about nodes with another cluster name; set by classifyProbeResults
 	probeFailures         []string          // probe failures, sorted by address; set by classifyProbeResults
 }
@@ -55,7 +55,7 @@ func (o *observations) nextAction() (action, error) {
 // classifyProbeResults sorts the probe results into the statuses of nodes that responded, the nodes that have another
 // cluster name, and the probes that failed.
 func (o *observations) classifyProbeResults() {
-	o.nodes = map[string]Status{o.self.ID: o.self}
+	o.respondedNodes = map[string]Status{o.self.ID: o.self}
 	for _, addr := range slices.Sorted(maps.Keys(o.probes)) {
 		a := o.probes[addr]
 		if errors.Is(a.err, ErrClusterNameMismatch) {
@@ -66,14 +66,14 @@ func (o *observations) classifyProbeResults() {
 			o.probeFailures = append(o.probeFailures, fmt.Sprintf("%s: %v", addr, a.err))
 			continue
 		}
-		if other, duplicate := o.nodes[a.status.ID]; duplicate && other.InstanceID != a.status.InstanceID {
+		if other, duplicate := o.respondedNodes[a.status.ID]; duplicate && other.InstanceID != a.status.InstanceID {
 			o.probeFailures = append(o.probeFailures,
 				fmt.Sprintf("%s: two processes share node ID %s because a data directory was copied; remove the copy", addr,
 					a.status.ID))
 			continue
 		}
 		if a.status.ID != o.self.ID {
-			o.nodes[a.status.ID] = a.status
+			o.respondedNodes[a.status.ID] = a.status
 		}
 	}
 }
@@ -86,8 +86,8 @@ func (o *observations) decideAfterPromise() (action, error) {
 	promise := *o.self.Promise
 	var s action
 	var conflict error
-	for _, id := range slices.Sorted(maps.Keys(o.nodes)) {
-		n := o.nodes[id]
+	for _, id := range slices.Sorted(maps.Keys(o.respondedNodes)) {
+		n := o.respondedNodes[id]
 		same := n.Promise != nil && n.Promise.Equal(promise)
 		switch {
 		case n.Phase == PhaseJoined && n.ClusterID == promise.ClusterID():
@@ -107,7 +107,7 @@ func (o *observations) decideAfterPromise() (action, error) {
 	}
 	var missing []string
 	for _, id := range promise.NodeIDs {
-		if n, ok := o.nodes[id]; !ok || n.Promise == nil {
+		if n, ok := o.respondedNodes[id]; !ok || n.Promise == nil {
 			missing = append(missing, o.describeNode(id))
 		}
 	}
@@ -159,7 +159,7 @@ func (o *observations) proposeMemberList() action {
 	if fingerprint := o.agreementFingerprint(); s.agreement.fingerprint != fingerprint {
 		s.agreement = addressAgreement{fingerprint: fingerprint, since: o.now}
 	}
-	promise := promiseForLowestIDs(o.nodes, o.self.ExpectedNodes, o.self.Voters)
+	promise := promiseForLowestIDs(o.respondedNodes, o.self.ExpectedNodes, o.self.Voters)
 	switch {
 	case o.now.Sub(s.agreement.since) < o.stabilityWindow:
 		s.waitReason = "all candidates agree; waiting for the agreement to remain stable for " + o.stabilityWindow.String()
@@ -193,9 +193,9 @@ func (o *observations) agreementFingerprint() string {
 //
 // The error is a *LostPromiseError if a cluster was bootstrapped with a promise that this node no longer has.
 func (o *observations) findPromisedOrJoinedNode() (first *Status, conflict string, err error) {
-	anyJoined := slices.ContainsFunc(slices.Collect(maps.Values(o.nodes)), func(n Status) bool { return n.Phase == PhaseJoined })
-	for _, id := range slices.Sorted(maps.Keys(o.nodes)) {
-		n := o.nodes[id]
+	anyJoined := slices.ContainsFunc(slices.Collect(maps.Values(o.respondedNodes)), func(n Status) bool { return n.Phase == PhaseJoined })
+	for _, id := range slices.Sorted(maps.Keys(o.respondedNodes)) {
+		n := o.respondedNodes[id]
 		switch {
 		case n.Phase != PhasePromised && n.Phase != PhaseJoined, anyJoined && n.Phase == PhasePromised && n.Promise.HasNode(o.self.ID):
 		case n.Phase == PhaseJoined && n.Promise != nil && n.Promise.HasNode(o.self.ID):
@@ -224,8 +224,8 @@ func promisedOrJoinedClusterID(s Status) string {
 // lists of all probed nodes that have joined that cluster.
 func (o *observations) existingCluster(first Status) *Result {
 	cluster := &Result{MustJoin: true, ClusterID: first.ClusterID, Address: first.Address, Members: map[string]NodeInfo{}}
-	for _, id := range slices.Sorted(maps.Keys(o.nodes)) {
-		n := o.nodes[id]
+	for _, id := range slices.Sorted(maps.Keys(o.respondedNodes)) {
+		n := o.respondedNodes[id]
 		if n.Phase != PhaseJoined {
 			continue
 		}
@@ -254,15 +254,15 @@ func (o *observations) probedAllAddresses() bool {
 func (o *observations) joinOnlyWaitReason() string {
 	reason := fmt.Sprintf(
 		"waiting for an existing cluster (--cluster-state existing or --role proxy): "+
-			"%d other nodes found, none of which belongs to a cluster", len(o.nodes)-1)
+			"%d other nodes found, none of which belongs to a cluster", len(o.respondedNodes)-1)
 	problems := append(o.probeFailures, o.clusterNameMismatches...)
-	if o.self.IncompleteReason != "" {
-		problems = append(problems, "this node "+o.self.IncompleteReason)
+	if o.self.AddressesIncompleteReason != "" {
+		problems = append(problems, "this node "+o.self.AddressesIncompleteReason)
 	}
 	if len(problems) > 0 {
 		reason += "; " + strings.Join(problems, "; ")
 	}
-	if len(o.nodes) > 1 {
+	if len(o.respondedNodes) > 1 {
 		reason += "; if all of the cluster's data is lost, and no disk is merely unmounted, wait for the longest TTL in use, " +
 			"then start all nodes with --cluster-state new"
 	}
@@ -275,7 +275,7 @@ func (o *observations) joinOnlyWaitReason() string {
 // findPromisedOrJoinedNode has already checked that all promises are for the same list.
 func (o *observations) canAdoptPromise(p Promise) bool {
 	absent := func(id string) bool {
-		n, found := o.nodes[id]
+		n, found := o.respondedNodes[id]
 		return !found || n.Phase != PhaseFresh && n.Promise == nil
 	}
 	return len(p.NodeIDs) == o.self.ExpectedNodes && p.Voters == o.self.Voters && p.FeatureLevel <= o.self.FeatureLevel &&
@@ -292,8 +292,8 @@ func (o *observations) noAgreementReason() string {
 		}
 	}
 	eligible, idByName := 0, map[string]string{}
-	for _, id := range slices.Sorted(maps.Keys(o.nodes)) {
-		n := o.nodes[id]
+	for _, id := range slices.Sorted(maps.Keys(o.respondedNodes)) {
+		n := o.respondedNodes[id]
 		if !n.JoinOnly {
 			eligible++
 			if other, taken := idByName[n.Name]; taken {
@@ -322,7 +322,7 @@ func (o *observations) noAgreementReason() string {
 			advice = strings.Join(o.clusterNameMismatches, "; ") + "; set the same --cluster-name on all nodes, or correct --join"
 		}
 		reason := fmt.Sprintf("%d of %d nodes found; %s", eligible, o.self.ExpectedNodes, advice)
-		if others := len(o.nodes) - eligible; others > 0 {
+		if others := len(o.respondedNodes) - eligible; others > 0 {
 			reason += fmt.Sprintf("; %d more waiting for an existing cluster (--cluster-state existing or --role proxy)", others)
 		}
 		return reason
@@ -336,8 +336,8 @@ func (o *observations) disagreementReason(n Status) string {
 	switch {
 	case n.Phase == PhaseJoining:
 		return describeCommitment(n)
-	case n.IncompleteReason != "":
-		return n.IncompleteReason
+	case n.AddressesIncompleteReason != "":
+		return n.AddressesIncompleteReason
 	case !n.JoinOnly && (n.ExpectedNodes != o.self.ExpectedNodes || n.Voters != o.self.Voters):
 		return fmt.Sprintf("has --bootstrap-expect %d and %d voters, but this node has %d and %d; use the same values on all nodes",
 			n.ExpectedNodes, n.Voters, o.self.ExpectedNodes, o.self.Voters)

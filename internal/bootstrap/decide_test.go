@@ -67,7 +67,7 @@ func TestDecide_AnyRuleViolated_NoPromise(t *testing.T) {
 	existing.JoinOnly = true
 	namesake := c
 	namesake.Name = "b"
-	partial.IncompleteReason = "failed to resolve --join: no such host"
+	partial.AddressesIncompleteReason = "failed to resolve --join: no such host"
 	joining.Phase, joining.ClusterID = PhaseJoining, "another"
 	later := withPromise(b, "a", "b", "c")
 	later.Promise.FeatureLevel = 1

@@ -235,11 +235,11 @@ func TestDiscovery_TooManyAddresses_ReportsIncomplete(t *testing.T) {
 	}
 	f.addrs.recordLookup(time.Now(), nil, nil)
 	for i := range MaxKnownAddresses - 1 {
-		if why := f.HandleProbe(freshStatus(fmt.Sprintf("n%d", i))).IncompleteReason; why != "" {
+		if why := f.HandleProbe(freshStatus(fmt.Sprintf("n%d", i))).AddressesIncompleteReason; why != "" {
 			t.Fatalf("after %d: %s", i, why)
 		}
 	}
-	if s := f.HandleProbe(freshStatus("late")); !strings.Contains(s.IncompleteReason, "256") || s.Validate() != nil {
-		t.Errorf("%q, %v", s.IncompleteReason, s.Validate())
+	if s := f.HandleProbe(freshStatus("late")); !strings.Contains(s.AddressesIncompleteReason, "256") || s.Validate() != nil {
+		t.Errorf("%q, %v", s.AddressesIncompleteReason, s.Validate())
 	}
 }

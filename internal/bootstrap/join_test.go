@@ -247,7 +247,7 @@ func TestJoin_LostClusterExpires_AllowsNewBootstrap(t *testing.T) {
 		d.set(nil)
 		time.Sleep(time.Minute) // no address expires while the node is joining
 		d.setDelay(time.Hour)
-		if r, err := n.runAgain(time.Second); err == nil || !strings.Contains(n.running().Status().IncompleteReason, "not resolved") {
+		if r, err := n.runAgain(time.Second); err == nil || !strings.Contains(n.running().Status().AddressesIncompleteReason, "not resolved") {
 			t.Errorf("what was looked up before still counts: %+v, %+v", r, n.running().Status())
 		}
 		d.setDelay(0)

@@ -40,7 +40,7 @@ func (b *Bootstrapper) Run(ctx context.Context) (Result, error) {
 	if s := b.Status(); s.Phase == PhaseJoined {
 		return Result{ClusterID: s.ClusterID, Members: s.Members}, nil
 	}
-	b.resetJoining()
+	b.abandonFailedJoin()
 	discoveryCtx, stop := context.WithCancel(ctx)
 	var lookups sync.WaitGroup
 	lookups.Go(func() { b.runDiscovery(discoveryCtx) })
@@ -103,20 +103,20 @@ func (b *Bootstrapper) decideNextAction(probes map[string]probeResult) (action, 
 		b.cfg.Logger.Info("discovered existing cluster; requesting to join", "cluster_id", s.clusterToJoin.ClusterID, "address",
 			s.clusterToJoin.Address)
 		b.status.Phase, b.status.ClusterID = PhaseJoining, s.clusterToJoin.ClusterID // so that others do not list this node
-		b.addrs.retainClusterAddresses(*s.clusterToJoin)
+		b.addrs.pinClusterAddresses(*s.clusterToJoin)
 	}
 	b.waitReason, b.lastAgreement = s.waitReason, s.agreement
 	return s, err
 }
 
-// resetJoining returns the node to PhaseFresh if an earlier call to Run found a cluster but the node was not admitted
+// abandonFailedJoin returns the node to PhaseFresh if an earlier call to Run found a cluster but the node was not admitted
 // to it. That cluster may have lost its quorum, so the search starts over.
-func (b *Bootstrapper) resetJoining() {
+func (b *Bootstrapper) abandonFailedJoin() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.status.Phase == PhaseJoining {
 		b.status.Phase, b.status.ClusterID = PhaseFresh, ""
-		b.addrs.releaseClusterAddresses()
+		b.addrs.unpinClusterAddresses()
 	}
 }
 
@@ -129,7 +129,7 @@ func (b *Bootstrapper) RetractPromise() error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.status.Phase, b.status.Promise, b.status.ClusterID = PhaseFresh, nil, ""
-	b.addrs.releaseClusterAddresses()
+	b.addrs.unpinClusterAddresses()
 	return nil
 }
 

@@ -247,7 +247,7 @@ func (k simStore) SavePromise(p Promise, members map[string]NodeInfo) error {
 	return k.write(func() {
 		k.n.promises = append(k.n.promises, p)
 		for _, l := range members {
-			k.n.cfg.KnownAddrs = append(k.n.cfg.KnownAddrs, l.Address)
+			k.n.cfg.LastKnownMemberAddrs = append(k.n.cfg.LastKnownMemberAddrs, l.Address)
 		}
 	})
 }

@@ -49,11 +49,11 @@ type Status struct {
 	CandidateAddresses []string `json:"candidates"`
 	// AddressUnion lists the node's own candidates together with those that other nodes have reported to it, in sorted
 	// order.
-	AddressUnion     []string            `json:"union"`
-	IncompleteReason string              `json:"incomplete,omitempty"` // why addresses may be missing; empty if none are
-	Promise          *Promise            `json:"bootstrap_vote,omitempty"`
-	ClusterID        string              `json:"cluster_id,omitempty"` // when joining or joined
-	Members          map[string]NodeInfo `json:"members,omitempty"`    // by node ID, when joined
+	AddressUnion              []string            `json:"union"`
+	AddressesIncompleteReason string              `json:"incomplete,omitempty"` // why addresses may be missing; empty if none are
+	Promise                   *Promise            `json:"bootstrap_vote,omitempty"`
+	ClusterID                 string              `json:"cluster_id,omitempty"` // when joining or joined
+	Members                   map[string]NodeInfo `json:"members,omitempty"`    // by node ID, when joined
 }
 
 // Validate returns an error if a status received from another node must not be used. The status of a node that has

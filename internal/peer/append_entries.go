@@ -142,11 +142,11 @@ func (s *rpcSender) SendCommitIndex(id raft.ServerID, term, index uint64) {
 	if last, ok := s.peerProgress.Load(id); !ok || last.(followerProgress).lastIndex < index {
 		return // the follower may not have the entry, and would log its rejection of the request
 	}
-	if _, inFlight := s.commitSendsInFlight.LoadOrStore(id, nil); inFlight {
+	if _, inFlight := s.commitIndexSendsInFlight.LoadOrStore(id, nil); inFlight {
 		return
 	}
-	defer s.commitSendsInFlight.Delete(id)
-	if s.leaderStallError() != nil || !s.isLeaderOfPeer(id, term) {
+	defer s.commitIndexSendsInFlight.Delete(id)
+	if s.leaderStallError() != nil || !s.isLeaderAndPeerIsMember(id, term) {
 		return
 	}
 	_ = s.sendAppendEntries(id, dedicatedPoolAddress(id, "commit"), &raft.AppendEntriesRequest{RPCHeader: s.RPCHeader(), Term: term,
@@ -175,7 +175,7 @@ func isHeartbeat(r *raft.AppendEntriesRequest) bool {
 // particular, it returns false once raft is shutting down. Raft waits for its goroutines before it closes the
 // transport, so a goroutine that kept retrying would block the shutdown.
 func (s *rpcSender) waitToRetry(id raft.ServerID, term uint64, failures int) bool {
-	if !s.isLeaderOfPeer(id, term) {
+	if !s.isLeaderAndPeerIsMember(id, term) {
 		return false
 	}
 	timer := time.NewTimer(min(RetryBackoff<<min(failures-1, 4), MaxRetryBackoff))
@@ -185,11 +185,11 @@ func (s *rpcSender) waitToRetry(id raft.ServerID, term uint64, failures int) boo
 	case <-s.ctx.Done():
 		return false
 	}
-	return s.isLeaderOfPeer(id, term)
+	return s.isLeaderAndPeerIsMember(id, term)
 }
 
-// isLeaderOfPeer reports whether this node is the leader in the given term and the peer is still a cluster member.
-func (s *rpcSender) isLeaderOfPeer(id raft.ServerID, term uint64) bool {
+// isLeaderAndPeerIsMember reports whether this node is the leader in the given term and the peer is still a cluster member.
+func (s *rpcSender) isLeaderAndPeerIsMember(id raft.ServerID, term uint64) bool {
 	return s.isLeaderInTerm(term) && s.raftView().IsMember(id)
 }
 

@@ -13,9 +13,9 @@ const (
 	// response.
 	CommitStallTimeout = StoreStallTimeout + DefaultIOTimeout
 
-	// stepDownDuration is how long a leader that failed to commit entries refrains from sending heartbeats and
+	// postStepDownQuietPeriod is how long a leader that failed to commit entries refrains from sending heartbeats and
 	// requesting votes. The other voters need this long to elect a new leader if their disks are slow.
-	stepDownDuration = 10 * time.Second
+	postStepDownQuietPeriod = 10 * time.Second
 
 	// voterLivenessTimeout is how long a voter counts as alive after its last response to a heartbeat.
 	voterLivenessTimeout = 2 * time.Second
@@ -25,7 +25,7 @@ const (
 // its heartbeats. This happens, for example, if the network drops large packets: heartbeats arrive, but log entries
 // do not. Raft itself would keep such a leader indefinitely.
 //
-// To step down, the node stops sending heartbeats for stepDownDuration, so that the other voters elect a leader
+// To step down, the node stops sending heartbeats for postStepDownQuietPeriod, so that the other voters elect a leader
 // whose links may be better. It also stops requesting votes during that time, because it has the longest log and
 // would win the election again.
 //
@@ -42,13 +42,13 @@ type commitStallMonitor struct {
 	commitIndex           uint64    // the commit index at the last heartbeat response
 	lastHeartbeatResponse time.Time // time of the last heartbeat response from any peer
 	stalledSince          time.Time // start of the stall that is measured against CommitStallTimeout
-	stepDownUntil         time.Time // end of the period in which this node must not act as leader
+	leadershipBarredUntil time.Time // end of the period in which this node must not act as leader
 }
 
 // followerTiming is the timing information that a leader tracks for a peer.
 type followerTiming struct {
-	lastHeartbeat    time.Time // when it last responded to a heartbeat
-	transferDeadline time.Time // when the entries being sent to it should have arrived
+	lastHeartbeatResponse  time.Time // when it last responded to a heartbeat
+	entriesArrivalDeadline time.Time // when the entries being sent to it should have arrived
 }
 
 // timingForPeerLocked returns the timing information for a peer, creating it if necessary. w.mu must be held.
@@ -77,7 +77,7 @@ func (w *commitStallMonitor) recordEntriesSent(id raft.ServerID, entries []*raft
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.timingForPeerLocked(id).transferDeadline = time.Now().Add(2 * time.Duration(size) * time.Second / MinBandwidth)
+	w.timingForPeerLocked(id).entriesArrivalDeadline = time.Now().Add(2 * time.Duration(size) * time.Second / MinBandwidth)
 }
 
 // recordHeartbeatResponse records that a peer has responded to a heartbeat. It reports whether this node must now step
@@ -89,7 +89,7 @@ func (w *commitStallMonitor) recordHeartbeatResponse(id raft.ServerID, v RaftVie
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	now := time.Now()
-	w.timingForPeerLocked(id).lastHeartbeat = now
+	w.timingForPeerLocked(id).lastHeartbeatResponse = now
 	paused := now.Sub(w.lastHeartbeatResponse) > voterLivenessTimeout+w.rttAllowance
 	w.lastHeartbeatResponse = now
 	if commit := v.CommitIndex(); paused || commit != w.commitIndex || commit == v.LastIndex() {
@@ -98,10 +98,10 @@ func (w *commitStallMonitor) recordHeartbeatResponse(id raft.ServerID, v RaftVie
 	}
 	voters, alive := v.Voters(), 0
 	for _, voter := range voters {
-		if p := w.peers[voter]; p != nil && now.Sub(p.lastHeartbeat) <= voterLivenessTimeout+w.rttAllowance {
+		if p := w.peers[voter]; p != nil && now.Sub(p.lastHeartbeatResponse) <= voterLivenessTimeout+w.rttAllowance {
 			alive++
-			if p.transferDeadline.After(w.stalledSince) {
-				w.stalledSince = p.transferDeadline
+			if p.entriesArrivalDeadline.After(w.stalledSince) {
+				w.stalledSince = p.entriesArrivalDeadline
 			}
 		}
 	}
@@ -111,15 +111,15 @@ func (w *commitStallMonitor) recordHeartbeatResponse(id raft.ServerID, v RaftVie
 	if now.Sub(w.stalledSince) <= CommitStallTimeout+w.rttAllowance {
 		return false
 	}
-	w.stalledSince, w.stepDownUntil = now, now.Add(stepDownDuration)
+	w.stalledSince, w.leadershipBarredUntil = now, now.Add(postStepDownQuietPeriod)
 	return true
 }
 
-// stepDownError returns ErrCommitStalled for stepDownDuration after this node has stepped down, and nil otherwise.
+// stepDownError returns ErrCommitStalled for postStepDownQuietPeriod after this node has stepped down, and nil otherwise.
 func (w *commitStallMonitor) stepDownError() error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if time.Now().Before(w.stepDownUntil) {
+	if time.Now().Before(w.leadershipBarredUntil) {
 		return ErrCommitStalled
 	}
 	return nil

@@ -136,7 +136,7 @@ func TestCommitMonitor_TimeoutRunsOnlyWhileElectionHelps(t *testing.T) {
 				if !heartbeat(w, more, "b", "c") || w.stepDownError() == nil {
 					t.Error("the stalled leader was not detected")
 				}
-				time.Sleep(stepDownDuration)
+				time.Sleep(postStepDownQuietPeriod)
 				if w.stepDownError() != nil {
 					t.Error("it may never lead again")
 				}

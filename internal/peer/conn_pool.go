@@ -53,8 +53,8 @@ func (p *connPool) add(c net.Conn, cfg TransportConfig) net.Conn {
 	return o
 }
 
-// closeMatching closes the connections for which match returns true.
-func (p *connPool) closeMatching(match func(*pooledConn) bool) {
+// closeConnsMatching closes the connections for which match returns true.
+func (p *connPool) closeConnsMatching(match func(*pooledConn) bool) {
 	p.mu.Lock()
 	var found []*pooledConn
 	for o := range p.conns {
@@ -68,7 +68,7 @@ func (p *connPool) closeMatching(match func(*pooledConn) bool) {
 	}
 }
 
-func (p *connPool) closeAll() { p.closeMatching(func(*pooledConn) bool { return true }) }
+func (p *connPool) closeAll() { p.closeConnsMatching(func(*pooledConn) bool { return true }) }
 
 // pooledConn is an outbound connection for raft's transport. The transport sets the same timeout for every request,
 // however large. pooledConn replaces that timeout with one that grows with the request's size. Only one goroutine uses
@@ -99,7 +99,7 @@ func (o *pooledConn) SetDeadline(t time.Time) error {
 	return o.Conn.SetDeadline(t)
 }
 
-// Write implements net.Conn. Each write may take up to transferStallTimeout. The read deadline allows for sending the
+// Write implements net.Conn. Each write may take up to ioStallTimeout. The read deadline allows for sending the
 // whole request at MinBandwidth.
 func (o *pooledConn) Write(b []byte) (int, error) {
 	o.inUse.Store(true)
@@ -107,7 +107,7 @@ func (o *pooledConn) Write(b []byte) (int, error) {
 		return 0, err
 	}
 	o.requestBytes += len(b)
-	o.Conn.SetWriteDeadline(time.Now().Add(transferStallTimeout))
+	o.Conn.SetWriteDeadline(time.Now().Add(ioStallTimeout))
 	n, err := o.Conn.Write(b)
 	o.Conn.SetReadDeadline(time.Now().Add(o.responseTimeout + time.Duration(o.requestBytes)*time.Second/MinBandwidth))
 	o.closeIdleConnsOnError(err)
@@ -128,7 +128,7 @@ func (o *pooledConn) closeIdleConnsOnError(err error) {
 	if err == nil || o.failed.Swap(true) {
 		return
 	}
-	o.pool.closeMatching(func(c *pooledConn) bool { return !c.inUse.Load() })
+	o.pool.closeConnsMatching(func(c *pooledConn) bool { return !c.inUse.Load() })
 	if !errors.Is(err, os.ErrDeadlineExceeded) {
 		o.pool.brokenConnCount.Add(1)
 	}

@@ -91,7 +91,7 @@ func (p *Mux) exchangeHellos(ctx context.Context, c net.Conn, k ConnKind, addr, 
 	}
 	self := p.cfg.Identity()
 	hello := self.newHello(k, target)
-	hello.PeerIncarnation, hello.RelayName = p.cfg.Registry.Get(target).Incarnation, via
+	hello.LastSeenReceiverIncarnation, hello.RelayName = p.cfg.Registry.Get(target).Incarnation, via
 	if err := writeFrame(conn, hello); err != nil {
 		return nil, Hello{}, p.cfg.Security.ExplainError(conn, addr, fmt.Errorf("sending the hello: %w", err))
 	}

@@ -13,19 +13,19 @@ import "fmt"
 // alive. If two running nodes have the same cluster ID but different epochs, one of them belongs to a clone. They
 // reject each other, and the side with the younger epoch shuts down (raftnode/internal/splitbrain).
 
-// An Epoch identifies a period in which the cluster has been running continuously. A Raft leader starts a new epoch
+// An UptimeEpoch identifies a period in which the cluster has been running continuously. A Raft leader starts a new epoch
 // if it knows of none. Nodes keep the epoch only in memory, so it ends when all nodes have stopped.
-type Epoch struct {
+type UptimeEpoch struct {
 	ID        string `json:"id"`
 	StartedAt int64  `json:"started_at"` // Unix milliseconds on the clock of the leader that started it
 	HasLeader bool   `json:"has_leader"` // the node has a Raft leader now; if false, it had one recently
 }
 
 // Differs reports whether both epochs are known and differ.
-func (e Epoch) Differs(o Epoch) bool { return e.ID != "" && o.ID != "" && e.ID != o.ID }
+func (e UptimeEpoch) Differs(o UptimeEpoch) bool { return e.ID != "" && o.ID != "" && e.ID != o.ID }
 
 // IsOlder reports whether e started before o. Of two different epochs, exactly one is older.
-func (e Epoch) IsOlder(o Epoch) bool {
+func (e UptimeEpoch) IsOlder(o UptimeEpoch) bool {
 	return e.StartedAt < o.StartedAt || e.StartedAt == o.StartedAt && e.ID < o.ID
 }
 
@@ -40,7 +40,7 @@ func clonedClusterMessage(h Hello) string {
 // its whole cluster was cloned, or if another live process has its node ID. Such a sender may have been talking to a
 // copy of this node. What it remembers about this node therefore does not prove that this node was rolled back.
 func (p *Mux) IsFromClone(h Hello) bool {
-	return p.cfg.Identity().Epoch.Differs(h.Epoch) || p.cfg.Registry.isDuplicateProcess(h)
+	return p.cfg.Identity().UptimeEpoch.Differs(h.UptimeEpoch) || p.cfg.Registry.isDuplicateProcess(h)
 }
 
 // isDuplicateProcess reports whether the node ID in h is in use by another process that is known to be alive.

@@ -48,9 +48,9 @@ type Hello struct {
 	Kind       ConnKind `json:"kind"`
 	// TargetNodeID is the ID of the node that the sender wants to reach. It is empty in a probe of an address.
 	TargetNodeID string `json:"target"`
-	// PeerIncarnation is the receiver's incarnation as the sender last saw it. The receiver compares it with its
+	// LastSeenReceiverIncarnation is the receiver's incarnation as the sender last saw it. The receiver compares it with its
 	// actual state to detect that its own data directory was rolled back.
-	PeerIncarnation Incarnation `json:"peer_incarnation,omitzero"`
+	LastSeenReceiverIncarnation Incarnation `json:"peer_incarnation,omitzero"`
 	// RelayName is the name of the node that relays this connection. It is empty for a direct connection.
 	RelayName string `json:"via,omitempty"`
 }
@@ -65,7 +65,7 @@ type Identity struct {
 	Address     string      `json:"address"` // advertised host:port of its peer port
 	Meta        NodeMeta    `json:"node_meta"`
 	Incarnation Incarnation `json:"incarnation"`
-	Epoch       Epoch       `json:"epoch,omitzero"`
+	UptimeEpoch UptimeEpoch `json:"epoch,omitzero"`
 	// ReplacedClusterIDs lists the IDs of the earlier clusters that this cluster has replaced through recovery, newest
 	// first.
 	ReplacedClusterIDs []string `json:"ancestors,omitempty"`
@@ -157,7 +157,7 @@ func validateHello(self Identity, h Hello) (RejectionCode, string) {
 		return CodeNotBootstrapped, fmt.Sprintf("node %s has not joined a cluster yet: retry after it has joined", self.NodeID)
 	case h.ClusterID != self.ClusterID:
 		return CodeForeignCluster, foreignClusterMessage(h.Identity, self)
-	case self.Epoch.HasLeader && h.Epoch.HasLeader && self.Epoch.Differs(h.Epoch):
+	case self.UptimeEpoch.HasLeader && h.UptimeEpoch.HasLeader && self.UptimeEpoch.Differs(h.UptimeEpoch):
 		return CodeDuplicateNode, clonedClusterMessage(h)
 	case h.TargetNodeID != self.NodeID:
 		return CodeWrongTargetNode, wrongTargetMessage(h.TargetNodeID, self)
@@ -211,7 +211,7 @@ func readFrame(r io.Reader, v any) error {
 	}
 	size := binary.BigEndian.Uint32(head[:])
 	if size > MaxHelloBytes {
-		return &frameError{fmt.Sprintf("hello of %d bytes exceeds the limit of %d: is the other side a sidelock peer port?",
+		return &notHelloError{fmt.Sprintf("hello of %d bytes exceeds the limit of %d: is the other side a sidelock peer port?",
 			size, MaxHelloBytes)}
 	}
 	body := make([]byte, size)
@@ -220,12 +220,12 @@ func readFrame(r io.Reader, v any) error {
 	}
 	// Ignore unknown fields: a later release may send more.
 	if err := json.NewDecoder(bytes.NewReader(body)).Decode(v); err != nil {
-		return &frameError{"the hello is not JSON: is the other side a sidelock peer port?"}
+		return &notHelloError{"the hello is not JSON: is the other side a sidelock peer port?"}
 	}
 	return nil
 }
 
-// frameError means that the peer sent bytes that are not a hello.
-type frameError struct{ msg string }
+// notHelloError means that the peer sent bytes that are not a hello.
+type notHelloError struct{ msg string }
 
-func (e *frameError) Error() string { return e.msg }
+func (e *notHelloError) Error() string { return e.msg }

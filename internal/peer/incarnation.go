@@ -158,14 +158,14 @@ func (reg *Registry) trackConn(c net.Conn, h Hello) (tracked net.Conn, stale []n
 // from another cluster or a copied data directory. The result determines only whether the node's address is
 // recorded in the registry. The probe itself proceeds either way.
 func (p *Mux) isProbeFromGenuineNode(self Identity, h Hello, dialedAddr string) bool {
-	if self.ClusterID == "" || h.ClusterID != self.ClusterID || self.Epoch.Differs(h.Epoch) {
+	if self.ClusterID == "" || h.ClusterID != self.ClusterID || self.UptimeEpoch.Differs(h.UptimeEpoch) {
 		return false
 	}
 	code, _ := p.verifyNodeNotCopied(h, dialedAddr)
 	return code == ""
 }
 
-// detectRollback checks whether this node's own state was rolled back. It compares self with h.PeerIncarnation,
+// detectRollback checks whether this node's own state was rolled back. It compares self with h.LastSeenReceiverIncarnation,
 // which is what the sender of h remembers about this node. If the sender remembers a later state, detectRollback
 // returns a message that explains why this node must stop. Otherwise it returns "". The caller must read self after
 // h has arrived.
@@ -174,7 +174,7 @@ func (p *Mux) isProbeFromGenuineNode(self Identity, h Hello, dialedAddr string) 
 // machine can be reverted to a snapshot that includes its memory, which rolls back a process without restarting it.
 // Peers cannot detect that case themselves, since hellos from one process may reach them out of order.
 func detectRollback(self Identity, h Hello) string {
-	cur, seen := self.Incarnation, h.PeerIncarnation
+	cur, seen := self.Incarnation, h.LastSeenReceiverIncarnation
 	switch {
 	case h.TargetNodeID != self.NodeID || seen.InstanceID == "":
 		return ""

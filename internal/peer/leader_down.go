@@ -25,7 +25,7 @@ func (t *Transport) LeaderDown() bool {
 	v := t.raftView()
 	t.streamLayer.mu.Lock()
 	defer t.streamLayer.mu.Unlock()
-	return v != nil && t.streamLayer.downPeer != "" && t.streamLayer.downPeer == v.Leader()
+	return v != nil && t.streamLayer.lastDownPeer != "" && t.streamLayer.lastDownPeer == v.Leader()
 }
 
 // detectLeaderExit finds out whether the Raft leader's process has exited. It is called when the last connection from a
@@ -59,8 +59,8 @@ func (t *Transport) detectLeaderExit(id raft.ServerID) {
 // mark. s.mu must be held.
 func (s *streamLayer) addConnLocked(id raft.ServerID) {
 	s.inboundConnCounts[id]++
-	if s.downPeer == id {
-		s.downPeer = ""
+	if s.lastDownPeer == id {
+		s.lastDownPeer = ""
 	}
 }
 
@@ -91,6 +91,6 @@ func (s *streamLayer) markPeerDown(id raft.ServerID) bool {
 	if s.inboundConnCounts[id] > 0 {
 		return false
 	}
-	s.downPeer = id
+	s.lastDownPeer = id
 	return true
 }

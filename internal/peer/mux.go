@@ -50,10 +50,10 @@ type Config struct {
 	// which it forwards requests to this node. It returns a rejection code and message, or an empty code to accept the
 	// connection. It must not block.
 	AdmitForwardConn func(Hello) (RejectionCode, string)
-	// OnRollback, if not nil, is called when this node finds that its own data directory was rolled back, because a
+	// OnDataDirRollback, if not nil, is called when this node finds that its own data directory was rolled back, because a
 	// peer remembers a later boot count, term or commit index for it.
-	OnRollback func(reason string)
-	Security   Security // defaults to PlaintextSecurity
+	OnDataDirRollback func(reason string)
+	Security          Security // defaults to PlaintextSecurity
 
 	// RTTAllowance is added to every timeout for a response from another node. See Mux.WithRTTAllowance.
 	RTTAllowance time.Duration
@@ -252,11 +252,11 @@ func (p *Mux) verifyHello(conn net.Conn, self Identity, h Hello) (RejectionCode,
 	if h.Kind == KindProbe || self.ClusterID == "" || h.ClusterID != self.ClusterID {
 		return "", ""
 	}
-	if reason := detectRollback(self, h); reason != "" && p.cfg.OnRollback != nil {
+	if reason := detectRollback(self, h); reason != "" && p.cfg.OnDataDirRollback != nil {
 		if p.IsFromClone(h) {
 			return CodeDuplicateNode, clonedClusterMessage(h)
 		}
-		p.cfg.OnRollback(reason)
+		p.cfg.OnDataDirRollback(reason)
 		return CodeUnavailable, "remote node detected a rollback of its data directory and is shutting down"
 	}
 	if code, message := p.verifyNodeNotCopied(h, ""); code != "" {
@@ -282,7 +282,7 @@ func (p *Mux) serverHandshake(c net.Conn) (net.Conn, Hello, func(net.Conn, Hello
 	}
 	var h Hello
 	if err := readFrame(conn, &h); err != nil {
-		if fe, ok := errors.AsType[*frameError](err); ok {
+		if fe, ok := errors.AsType[*notHelloError](err); ok {
 			// Do not reveal this node's identity to a caller without a valid hello.
 			writeFrame(conn, helloResponse{Code: CodeBadHello, Message: fe.msg})
 			DiscardUnreadInput(conn)
@@ -315,7 +315,7 @@ func (p *Mux) serverHandshake(c net.Conn) (net.Conn, Hello, func(net.Conn, Hello
 		p.recordEndpoint(self, h)
 	}
 	hello := self.newHello(h.Kind, h.NodeID)
-	hello.PeerIncarnation = p.cfg.Registry.Get(h.NodeID).Incarnation
+	hello.LastSeenReceiverIncarnation = p.cfg.Registry.Get(h.NodeID).Incarnation
 	if err := writeFrame(conn, helloResponse{OK: code == "", Code: code, Message: message, Hello: hello}); err != nil {
 		return nil, Hello{}, nil
 	}

@@ -13,10 +13,10 @@ const (
 	// MaxRegistrySize is the maximum number of nodes in a Registry.
 	MaxRegistrySize = 4096
 
-	// blockedAddressReportDelay is how long dials to a live node must keep failing before Registry.BlockedAddresses
+	// undialableReportDelay is how long dials to a live node must keep failing before Registry.UndialableLiveAddresses
 	// reports its address. The delay is longer than it takes to notice that a node has exited, so that such a node is
 	// not mistaken for one behind a firewall.
-	blockedAddressReportDelay = 5 * time.Second
+	undialableReportDelay = 5 * time.Second
 )
 
 // Endpoint is the name and address of a node.
@@ -34,11 +34,11 @@ type PersistedPeer struct {
 // NodeState is what this node knows about another node. Unknown fields are zero.
 type NodeState struct {
 	PersistedPeer
-	LastContact         time.Time   // when Raft or the Raft leader last knew the node to be alive
-	LastProbeResponse   time.Time   // when it last responded to a probe, while this node had no Raft leader
-	ForwardConn         ForwardConn // the connection over which it forwards requests to this node
-	ConnectedToLeaderAt time.Time   // when the Raft leader last listed it as connected
-	DialsFailingSince   time.Time   // when dials to it began to fail although it is alive; zero if they succeed
+	LastContact       time.Time   // when Raft or the Raft leader last knew the node to be alive
+	LastProbeResponse time.Time   // when it last responded to a probe, while this node had no Raft leader
+	ForwardConn       ForwardConn // the connection over which it forwards requests to this node
+	ListedByLeaderAt  time.Time   // when the Raft leader last listed it as connected
+	DialsFailingSince time.Time   // when dials to it began to fail although it is alive; zero if they succeed
 }
 
 // ForwardConn describes the connection over which another node forwards requests to this node, along with the state
@@ -59,16 +59,16 @@ type ForwardConn struct {
 
 // NodeStatus is the status that a node reports about itself, for other nodes to show to an operator.
 type NodeStatus struct {
-	// Stopped means that the node has shut down gracefully. It is cleared when a new process of the node starts.
-	Stopped bool `json:"stopped,omitempty"`
-	// DataLost means that the node's data directory was deleted while the node was running.
-	DataLost bool `json:"data_lost,omitempty"`
+	// StoppedGracefully means that the node has shut down gracefully. It is cleared when a new process of the node starts.
+	StoppedGracefully bool `json:"stopped,omitempty"`
+	// DataDirDeleted means that the node's data directory was deleted while the node was running.
+	DataDirDeleted bool `json:"data_lost,omitempty"`
 	// FatalError describes the error that forced the node to stop.
 	FatalError string `json:"failure,omitempty"`
 	// Alarms lists the node's lasting problems. The slice is shared and must not be modified.
 	Alarms []alarm.Alarm `json:"alarms,omitempty"`
-	// BlockedAddresses lists the addresses of live members that the node cannot dial. See Registry.BlockedAddresses.
-	BlockedAddresses string `json:"blocked,omitempty"`
+	// UndialableLiveAddresses lists the addresses of live members that the node cannot dial. See Registry.UndialableLiveAddresses.
+	UndialableLiveAddresses string `json:"blocked,omitempty"`
 	// ConflictingCluster describes another cluster that grants the same locks (split brain), if the node has found one.
 	ConflictingCluster ConflictingCluster `json:"conflicting_cluster,omitzero"`
 }
@@ -100,7 +100,7 @@ const pingLivenessTimeout = 1500 * time.Millisecond
 // IsConnected reports whether a process of the node is currently alive, that is, connected to this node or to the
 // Raft leader.
 func (r *NodeState) IsConnected() bool {
-	return r.ForwardConn.OpenConns > 0 && time.Since(r.ForwardConn.LastPing) < pingLivenessTimeout || time.Since(r.ConnectedToLeaderAt) < pingLivenessTimeout
+	return r.ForwardConn.OpenConns > 0 && time.Since(r.ForwardConn.LastPing) < pingLivenessTimeout || time.Since(r.ListedByLeaderAt) < pingLivenessTimeout
 }
 
 // disconnectedNodeRetention is how long the connection details of a disconnected node are retained.
@@ -231,8 +231,8 @@ func (reg *Registry) RecordProbeResponse(id string, at time.Time) {
 	}
 }
 
-// RecordConnect records that a node has opened a forwarding connection to this node.
-func (reg *Registry) RecordConnect(h Hello) {
+// RecordForwardConnOpened records that a node has opened a forwarding connection to this node.
+func (reg *Registry) RecordForwardConnOpened(h Hello) {
 	reg.mu.Lock()
 	defer reg.mu.Unlock()
 	c := &reg.entryLocked(h.NodeID).ForwardConn
@@ -246,8 +246,8 @@ func (reg *Registry) RecordConnect(h Hello) {
 	c.OpenConns++
 }
 
-// RecordDisconnect records that a forwarding connection has closed.
-func (reg *Registry) RecordDisconnect(h Hello) {
+// RecordForwardConnClosed records that a forwarding connection has closed.
+func (reg *Registry) RecordForwardConnClosed(h Hello) {
 	reg.mu.Lock()
 	defer reg.mu.Unlock()
 	if c := &reg.entryLocked(h.NodeID).ForwardConn; c.instanceID == h.Incarnation.InstanceID && c.OpenConns > 0 {
@@ -255,8 +255,8 @@ func (reg *Registry) RecordDisconnect(h Hello) {
 	}
 }
 
-// CountConnected returns the number of nodes that have a forwarding connection to this node.
-func (reg *Registry) CountConnected() (n int) {
+// CountForwardingNodes returns the number of nodes that have a forwarding connection to this node.
+func (reg *Registry) CountForwardingNodes() (n int) {
 	reg.mu.Lock()
 	defer reg.mu.Unlock()
 	for _, r := range reg.entries {
@@ -281,10 +281,10 @@ func (reg *Registry) SetConnectedToLeader(ids ...string) {
 	reg.mu.Lock()
 	defer reg.mu.Unlock()
 	for _, r := range reg.entries {
-		r.ConnectedToLeaderAt = time.Time{}
+		r.ListedByLeaderAt = time.Time{}
 	}
 	for _, id := range ids {
-		reg.entryLocked(id).ConnectedToLeaderAt = time.Now()
+		reg.entryLocked(id).ListedByLeaderAt = time.Now()
 	}
 }
 
@@ -311,12 +311,12 @@ func (reg *Registry) recordDialResult(id string, connected bool) {
 	}
 }
 
-// BlockedAddresses returns the space-separated addresses of the nodes that are alive but do not accept new
+// UndialableLiveAddresses returns the space-separated addresses of the nodes that are alive but do not accept new
 // connections from this node. [Mux.OfferReverseConns] detects them.
-func (reg *Registry) BlockedAddresses() string {
+func (reg *Registry) UndialableLiveAddresses() string {
 	var addresses []string
 	for _, r := range reg.All() {
-		if !r.DialsFailingSince.IsZero() && r.IsConnected() && time.Since(r.DialsFailingSince) >= blockedAddressReportDelay {
+		if !r.DialsFailingSince.IsZero() && r.IsConnected() && time.Since(r.DialsFailingSince) >= undialableReportDelay {
 			addresses = append(addresses, r.Address)
 		}
 	}

@@ -30,7 +30,7 @@ const (
 // whenever the node has taken the previous one, and at least once per reverseConnTTL.
 //
 // The regular dials also reveal a firewall that has started to block the node's port while leaving established
-// connections open. Registry.BlockedAddresses reports such nodes.
+// connections open. Registry.UndialableLiveAddresses reports such nodes.
 func (p *Mux) OfferReverseConns(ctx context.Context, nodeID string) {
 	defer p.cfg.Registry.recordDialResult(nodeID, true)
 	for ctx.Err() == nil {

@@ -134,22 +134,22 @@ func TestBlockedAddresses_PortBlocked_IsListed(t *testing.T) {
 					b.Registry().SetConnectedToLeader("id-a")
 				}
 			}
-			return b.Registry().BlockedAddresses()
+			return b.Registry().UndialableLiveAddresses()
 		}
 		if got := blocked(2*reverseConnTTL, true); got != "" {
 			t.Fatalf("open, and listed: %q", got)
 		}
 		n.RejectDials("b", "a")
-		if got := blocked(reverseConnTTL+2*blockedAddressReportDelay, true); got != "a:5626" {
+		if got := blocked(reverseConnTTL+2*undialableReportDelay, true); got != "a:5626" {
 			t.Errorf("closed: %q", got)
 		}
-		if got := blocked(2*blockedAddressReportDelay, false); got != "" {
+		if got := blocked(2*undialableReportDelay, false); got != "" {
 			t.Errorf("dead: %q", got)
 		}
 		if got := blocked(time.Second, true); got != "" {
 			t.Errorf("just started: %q", got)
 		}
-		if got := blocked(2*blockedAddressReportDelay, true); got != "a:5626" {
+		if got := blocked(2*undialableReportDelay, true); got != "a:5626" {
 			t.Errorf("closed: %q", got)
 		}
 		n.HealAll()

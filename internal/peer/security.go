@@ -98,9 +98,9 @@ func (PlaintextSecurity) Revalidate(net.Conn) error { return nil }
 
 func (PlaintextSecurity) OnChange(func()) {}
 
-// IsPlaintext reports whether the given bytes are the start of a plaintext hello or hello response. The slice must
+// IsPlaintextHello reports whether the given bytes are the start of a plaintext hello or hello response. The slice must
 // contain at least the first five bytes received on the connection.
-func IsPlaintext(first []byte) bool {
+func IsPlaintextHello(first []byte) bool {
 	return len(first) >= 5 && first[0] == 0 && first[1] == 0 && int(first[2])<<8|int(first[3]) <= MaxHelloBytes &&
 		first[4] == '{'
 }

@@ -29,7 +29,7 @@ func TestPlain_TLSCaller_IsRejectedInPlaintext(t *testing.T) {
 		defer c.Close()
 		err = tls.Client(c, &tls.Config{InsecureSkipVerify: true}).HandshakeContext(timeoutContext(t, time.Second))
 		e, ok := errors.AsType[tls.RecordHeaderError](err)
-		if !ok || !IsPlaintext(e.RecordHeader[:]) {
+		if !ok || !IsPlaintextHello(e.RecordHeader[:]) {
 			t.Fatalf("got %v, want a plaintext response", err)
 		}
 		c.Close()
@@ -65,7 +65,7 @@ func TestIsPlaintext_RecognizesHelloPrefix(t *testing.T) {
 		"\x00\x00\x01\x00{\"ver": true, "\x00\x00\x10\x00{": true, "\x00\x00\x10\x01{": false, "\x00\x01\x00\x00{": false, "\x00\x00\x01\x00[": false,
 		"\x00\x00\x01\x00": false, "": false, "\x16\x03\x01\x02\x00": false, "GET / HT": false, "HTTP/1.1": false, "\x15\x03\x03\x00\x02": false,
 	} {
-		if got := IsPlaintext([]byte(first)); got != want {
+		if got := IsPlaintextHello([]byte(first)); got != want {
 			t.Errorf("%q: %v", first, got)
 		}
 	}

@@ -23,21 +23,21 @@ type rpcSender struct {
 	netTransport *raft.NetworkTransport
 	streamLayer  *streamLayer
 
-	boundRaftView       atomic.Pointer[RaftView]
-	onAppendSuccess     atomic.Pointer[AppendSuccessFunc]
-	lastAppendSeq       atomic.Uint64 // sequence number of the last AppendEntries sent
-	commitSendsInFlight sync.Map      // set of peer IDs with a SendCommitIndex in flight
-	peerProgress        sync.Map      // peer ID to followerProgress
+	boundRaftView            atomic.Pointer[RaftView]
+	onAppendSuccess          atomic.Pointer[AppendSuccessFunc]
+	lastAppendSeq            atomic.Uint64 // sequence number of the last AppendEntries sent
+	commitIndexSendsInFlight sync.Map      // set of peer IDs with a SendCommitIndex in flight
+	peerProgress             sync.Map      // peer ID to followerProgress
 
 	commitMonitor commitStallMonitor
 }
 
 // followerProgress is how much of this node's log a peer has.
 type followerProgress struct {
-	lastIndex         uint64    // last entry that it acknowledged or that its snapshot contains
-	ackedAt           time.Time // when it acknowledged lastIndex
-	receivingSnapshot bool      // a snapshot is being sent to it
-	catchingUp        bool      // it has the snapshot but not yet all later entries
+	lastIndex               uint64    // last entry that it acknowledged or that its snapshot contains
+	ackedAt                 time.Time // when it acknowledged lastIndex
+	receivingSnapshot       bool      // a snapshot is being sent to it
+	catchingUpAfterSnapshot bool      // it has the snapshot but not yet all later entries
 }
 
 // recordAck records that a peer has acknowledged the log up to index last.
@@ -46,7 +46,7 @@ func (s *rpcSender) recordAck(id raft.ServerID, last uint64) {
 	prev, _ := before.(followerProgress)
 	v := s.raftView()
 	s.peerProgress.Store(id, followerProgress{lastIndex: last, ackedAt: time.Now(),
-		catchingUp: prev.catchingUp && v != nil && last < v.LastIndex()})
+		catchingUpAfterSnapshot: prev.catchingUpAfterSnapshot && v != nil && last < v.LastIndex()})
 }
 
 // raftView returns the state of the local Raft instance, or nil if Transport.BindRaft has not been called yet.
@@ -84,7 +84,7 @@ func (s *rpcSender) MinIndexNeededByFollowers() (first uint64) {
 		return first
 	}
 	s.peerProgress.Range(func(_, value any) bool {
-		if p := value.(followerProgress); p.receivingSnapshot || p.catchingUp && time.Since(p.ackedAt) < followerCatchUpTimeout {
+		if p := value.(followerProgress); p.receivingSnapshot || p.catchingUpAfterSnapshot && time.Since(p.ackedAt) < followerCatchUpTimeout {
 			first = min(first, p.lastIndex)
 		}
 		return true
@@ -160,7 +160,7 @@ func (s *rpcSender) InstallSnapshot(id raft.ServerID, _ raft.ServerAddress, req 
 			s.peerProgress.Delete(id) // the next attempt sends the newest snapshot
 			return
 		}
-		s.peerProgress.Store(id, followerProgress{lastIndex: req.LastLogIndex, ackedAt: time.Now(), catchingUp: true})
+		s.peerProgress.Store(id, followerProgress{lastIndex: req.LastLogIndex, ackedAt: time.Now(), catchingUpAfterSnapshot: true})
 	}()
 	for failures := 1; ; failures++ {
 		err = s.leaderStallError()

@@ -18,10 +18,10 @@ const (
 	// inboundIdleTimeout is how long an accepted Raft connection may be idle between requests.
 	inboundIdleTimeout = 5 * time.Minute
 
-	// transferStallTimeout is how long one read or write may block while a request or response is being transferred.
+	// ioStallTimeout is how long one read or write may block while a request or response is being transferred.
 	// Raft's main thread reads snapshot data directly from the connection, so without this limit a sender that
 	// disappears would block that thread.
-	transferStallTimeout = 10 * time.Second
+	ioStallTimeout = 10 * time.Second
 )
 
 // streamLayer provides raft.NetworkTransport with connections that are accepted or dialed by the Mux.
@@ -38,7 +38,7 @@ type streamLayer struct {
 	closed            bool
 	pools             map[raft.ServerAddress]*connPool // keyed by the address passed to Dial
 	inboundConnCounts map[raft.ServerID]int            // number of accepted connections per peer
-	downPeer          raft.ServerID                    // the last peer found to be down, if any
+	lastDownPeer      raft.ServerID                    // the last peer found to be down, if any
 }
 
 var _ raft.StreamLayer = (*streamLayer)(nil)
@@ -208,7 +208,7 @@ type inboundConn struct {
 func (c *inboundConn) Read(b []byte) (int, error) {
 	limit := inboundIdleTimeout
 	if c.inRequest.Load() {
-		limit = transferStallTimeout
+		limit = ioStallTimeout
 	}
 	c.Conn.SetReadDeadline(time.Now().Add(limit))
 	n, err := c.Conn.Read(b)
@@ -227,7 +227,7 @@ func (c *inboundConn) Write(b []byte) (int, error) {
 	c.inRequest.Store(false)
 	err := c.beforeSend()
 	if err == nil {
-		c.Conn.SetWriteDeadline(time.Now().Add(transferStallTimeout))
+		c.Conn.SetWriteDeadline(time.Now().Add(ioStallTimeout))
 		_, err = c.Conn.Write(b)
 	}
 	if err != nil {

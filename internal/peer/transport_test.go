@@ -437,7 +437,7 @@ func TestInstallSnapshot_SenderDisappears_DoesNotBlockRaft(t *testing.T) {
 		n.Cut(a.host, b.host)
 		start := time.Now()
 		got, _ := io.Copy(io.Discard, rpc.Reader)
-		if d := time.Since(start); got >= 1<<20 || d > transferStallTimeout+time.Second {
+		if d := time.Since(start); got >= 1<<20 || d > ioStallTimeout+time.Second {
 			t.Fatalf("%d bytes, held for %v", got, d)
 		}
 		rpc.Respond(nil, io.ErrUnexpectedEOF)

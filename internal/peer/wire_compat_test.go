@@ -126,7 +126,7 @@ func TestWireCompat_RecordedRaftRequests_AreUnderstood(t *testing.T) {
 			own[name] = understood{*lastRequest, answer}
 		})
 	}
-	for _, line := range golden.CheckLines(t, "requests.txt", lines) {
+	for _, line := range golden.CheckContainsLines(t, "requests.txt", lines) {
 		var name, sent, answered string
 		if _, err := fmt.Sscanf(line, "%s %q %q", &name, &sent, &answered); err != nil {
 			t.Fatal(err)

@@ -25,7 +25,7 @@ const raftStateKey = "SidelockState"
 //
 // The file is recreated at every start because bbolt trusts the content of its memory-mapped file. If the file is
 // corrupt, bbolt can return an older record or panic, sometimes on a goroutine where the panic cannot be recovered.
-// bbolt is therefore never given a file from an earlier process; findState parses that file instead. This is the
+// bbolt is therefore never given a file from an earlier process; extractRaftStateRecord parses that file instead. This is the
 // "Term checksum" workaround.
 func (d *Dir) recreateRaftDB(path string, s raftState) error {
 	f, err := createTempFile(path)
@@ -42,7 +42,7 @@ func (d *Dir) recreateRaftDB(path string, s raftState) error {
 		}
 		return err
 	}
-	if err := d.saveState(s); err != nil {
+	if err := d.saveRaftState(s); err != nil {
 		return err
 	}
 	if err := os.Rename(f.Name(), path); err != nil {
@@ -58,9 +58,9 @@ func boltOptions(path string) raftboltdb.Options {
 	}}
 }
 
-// saveState stores the state in one transaction. A panic in bbolt or a fault on its memory map is returned as a
+// saveRaftState stores the state in one transaction. A panic in bbolt or a fault on its memory map is returned as a
 // CorruptError.
-func (d *Dir) saveState(s raftState) (err error) {
+func (d *Dir) saveRaftState(s raftState) (err error) {
 	path := filepath.Join(d.path, raftDBFile)
 	raw, err := d.encodeRecord(path, s)
 	if err != nil {
@@ -94,13 +94,13 @@ func (d *Dir) saveState(s raftState) (err error) {
 	return nil
 }
 
-// readState reads and verifies the state in raft.db. It returns fs.ErrNotExist if there is no file.
-func (d *Dir) readState(path string) (s raftState, err error) {
+// readRaftState reads and verifies the state in raft.db. It returns fs.ErrNotExist if there is no file.
+func (d *Dir) readRaftState(path string) (s raftState, err error) {
 	content, err := os.ReadFile(path)
 	if err != nil {
 		return s, fmt.Errorf("read term and vote: %w", err)
 	}
-	raw, err := findState(content)
+	raw, err := extractRaftStateRecord(content)
 	if err != nil {
 		return s, &CorruptError{File: path, Reason: fmt.Sprintf("the file is corrupt or truncated (%v)", err), Err: err}
 	}
@@ -114,15 +114,15 @@ const (
 	pageHeaderBytes = 16
 )
 
-// maxRaftStateBytes is the maximum size of the record in raft.db. findState searches only the root page, so the record
+// maxRaftStateBytes is the maximum size of the record in raft.db. extractRaftStateRecord searches only the root page, so the record
 // must be small enough for bbolt to store it there. bbolt does that for a bucket that takes at most a quarter of a
 // page, and the smallest page size is 4 KiB.
 const maxRaftStateBytes = 900
 
-// findState extracts the Raft state record from the content of a bbolt file, without using bbolt. It searches the
+// extractRaftStateRecord extracts the Raft state record from the content of a bbolt file, without using bbolt. It searches the
 // root page of the last transaction for the record's key. The rest of the page is not verified, because the record
 // has its own checksum.
-func findState(content []byte) ([]byte, error) {
+func extractRaftStateRecord(content []byte) ([]byte, error) {
 	m, err := readLatestMeta(content)
 	if err != nil {
 		return nil, err

@@ -130,7 +130,7 @@ func (d *Dir) loadOrInitialize() error {
 		err = d.saveMembership(Membership{})
 	}
 	if err == nil {
-		err = d.openRaft()
+		err = d.openRaftStores()
 	}
 	if err != nil || d.offline {
 		return err
@@ -178,7 +178,7 @@ func (d *Dir) Close() error {
 		return nil
 	}
 	d.failStop.close()
-	err := d.closeRaft()
+	err := d.closeRaftStores()
 	// Closing the descriptor releases the lock. The lock file is not deleted, because another process might be locking
 	// it at the same moment.
 	return errors.Join(err, d.dirLock.Close())

@@ -79,11 +79,11 @@ func TestMembership_PromiseAndCluster_AreImmutable(t *testing.T) {
 	self := d.NodeID()
 	p := Promise{NodeIDs: []string{self, "n_~"}, Voters: 1}
 	for range 2 {
-		if err := d.SetPromise(p); err != nil {
+		if err := d.SetBootstrapPromise(p); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if err := d.SetPromise(Promise{NodeIDs: []string{self, "n_~~"}, Voters: 1}); !errors.Is(err, ErrMembershipImmutable) {
+	if err := d.SetBootstrapPromise(Promise{NodeIDs: []string{self, "n_~~"}, Voters: 1}); !errors.Is(err, ErrMembershipImmutable) {
 		t.Fatalf("another promise before joining: %v", err)
 	}
 	if err := d.SetJoinedCluster("one"); err == nil {
@@ -98,7 +98,7 @@ func TestMembership_PromiseAndCluster_AreImmutable(t *testing.T) {
 	}
 	for range 2 {
 		for _, other := range []Promise{{NodeIDs: []string{self, "n_~"}, Voters: 2}, {NodeIDs: []string{self}, Voters: 1}} {
-			if err := d.SetPromise(other); !errors.Is(err, ErrMembershipImmutable) {
+			if err := d.SetBootstrapPromise(other); !errors.Is(err, ErrMembershipImmutable) {
 				t.Fatalf("promise %v: %v", other, err)
 			}
 		}
@@ -117,7 +117,7 @@ func TestSetPromise_Invalid_IsRejected(t *testing.T) {
 	d, _ := mustOpen(t, t.TempDir())
 	for _, p := range []Promise{{}, {NodeIDs: []string{"b", "a"}, Voters: 1}, {NodeIDs: []string{"a", "a"}, Voters: 1},
 		{NodeIDs: []string{"a"}, Voters: 2}, {NodeIDs: []string{"a"}}, {NodeIDs: make([]string, bootstrap.MaxInitialMembers+1), Voters: 1}} {
-		if err := d.SetPromise(p); err == nil {
+		if err := d.SetBootstrapPromise(p); err == nil {
 			t.Errorf("promised %v", p)
 		}
 	}
@@ -144,7 +144,7 @@ func TestOpen_FileMissing_IsRejected(t *testing.T) {
 func TestOpen_PromiseLost_IsRejected(t *testing.T) {
 	path := t.TempDir()
 	d, _ := mustOpen(t, path)
-	if err := d.SetPromise(Promise{NodeIDs: []string{d.NodeID()}, Voters: 1}); err != nil {
+	if err := d.SetBootstrapPromise(Promise{NodeIDs: []string{d.NodeID()}, Voters: 1}); err != nil {
 		t.Fatal(err)
 	}
 	mustClose(t, d)

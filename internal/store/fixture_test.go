@@ -72,7 +72,7 @@ func testEntries(first, last uint64) (es []*raft.Log) {
 func bootstrapDir(t *testing.T, path string, last uint64) {
 	t.Helper()
 	d, _ := mustOpen(t, path)
-	if err := d.SetPromise(Promise{NodeIDs: []string{d.NodeID()}, Voters: 1}); err != nil {
+	if err := d.SetBootstrapPromise(Promise{NodeIDs: []string{d.NodeID()}, Voters: 1}); err != nil {
 		t.Fatal(err)
 	}
 	logs, stable, _ := d.rawStores()

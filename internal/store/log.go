@@ -27,14 +27,14 @@ type Log struct {
 	beforeSync func(deferSync bool) // see Options.BeforeSync
 	saveTerm   func() error         // stores Raft's term; may be nil
 
-	mu              sync.Mutex                     // guards the fields below; never held during a disk operation
-	writeID         uint64                         // incremented by each StoreLogs; see Busy
-	storeLogsStart  time.Time                      // when the latest StoreLogs started
-	inStoreLogs     bool                           // a StoreLogs call is running
-	pendingSync     *pendingSync                   // nil if all entries are durable
-	onBusy          func()                         // may be nil
-	shouldDeferSync func(entries []*raft.Log) bool // may be nil
-	compactionFloor func() (first uint64)          // may be nil
+	mu               sync.Mutex                     // guards the fields below; never held during a disk operation
+	writeID          uint64                         // incremented by each StoreLogs; see Busy
+	storeLogsStart   time.Time                      // when the latest StoreLogs started
+	inStoreLogs      bool                           // a StoreLogs call is running
+	pendingSync      *pendingSync                   // nil if all entries are durable
+	onStoreLogsStart func()                         // may be nil
+	shouldDeferSync  func(entries []*raft.Log) bool // may be nil
+	compactionFloor  func() (first uint64)          // may be nil
 }
 
 // pendingSync is a deferred sync: one that is still running in the background after StoreLogs has returned.
@@ -134,7 +134,7 @@ func (l *Log) StoreLogs(entries []*raft.Log) error {
 		return err
 	case deferSync:
 		p := &pendingSync{start, entries[0].Index, make(chan struct{})}
-		l.setPending(p)
+		l.setPendingSync(p)
 		go l.runDeferredSync(p, len(entries))
 	default:
 		l.observeSync(start, len(entries))
@@ -149,7 +149,7 @@ func (l *Log) runDeferredSync(p *pendingSync, entries int) {
 		l.beforeSync(true)
 	}
 	if l.failStop.runDiskOp(l.path, opSyncLog, l.inner.Sync) == nil { // after a failure, the entries never count as durable
-		l.setPending(nil)
+		l.setPendingSync(nil)
 		l.observeSync(p.writeStart, entries)
 	}
 }
@@ -160,7 +160,7 @@ func (l *Log) observeSync(start time.Time, entries int) {
 	}
 }
 
-func (l *Log) setPending(p *pendingSync) {
+func (l *Log) setPendingSync(p *pendingSync) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.pendingSync = p
@@ -275,7 +275,7 @@ func (l *Log) WriteInProgress() (since time.Time, writing bool) {
 func (l *Log) OnStoreLogsStart(f func()) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.onBusy = f
+	l.onStoreLogsStart = f
 }
 
 // beginStoreLogs records the start of a StoreLogs call and runs the OnStoreLogsStart callback. It reports whether the entries
@@ -285,7 +285,7 @@ func (l *Log) beginStoreLogs(now time.Time, entries []*raft.Log) (deferSync bool
 	l.writeID++
 	l.storeLogsStart, l.inStoreLogs = now, true
 	deferSync = l.shouldDeferSync != nil && len(entries) > 0 && l.shouldDeferSync(entries)
-	f := l.onBusy
+	f := l.onStoreLogsStart
 	l.mu.Unlock()
 	if f != nil {
 		f()

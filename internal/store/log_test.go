@@ -200,7 +200,7 @@ func TestDir_UseAfterClose_IsNotFatal(t *testing.T) {
 	var e raft.Log
 	_, getErr := stable.Get(voteCandKey)
 	for _, err := range []error{logs.GetLog(1, &e), stable.SetUint64(currentTermKey, 3), getErr,
-		d.SetPromise(Promise{NodeIDs: []string{"a"}, Voters: 1}), d.SetJoinedCluster("x"), d.Close()} {
+		d.SetBootstrapPromise(Promise{NodeIDs: []string{"a"}, Voters: 1}), d.SetJoinedCluster("x"), d.Close()} {
 		if err != nil && !errors.Is(err, ErrClosed) {
 			t.Fatal(err)
 		}

@@ -76,10 +76,10 @@ func (d *Dir) Membership() Membership {
 	return d.membership
 }
 
-// SetPromise durably stores the bootstrap promise. Storing the same promise again has no effect. It returns
+// SetBootstrapPromise durably stores the bootstrap promise. Storing the same promise again has no effect. It returns
 // ErrMembershipImmutable if the node has made a different promise, or has joined a cluster without making one. A node
 // that agreed to two member lists could help to bootstrap two separate clusters.
-func (d *Dir) SetPromise(p Promise) error {
+func (d *Dir) SetBootstrapPromise(p Promise) error {
 	if err := p.Validate(); err != nil {
 		return fmt.Errorf("invalid bootstrap promise: %w", err)
 	}
@@ -189,7 +189,7 @@ func (d *Dir) requireNoRaftFiles(missingPath string) error {
 }
 
 // UpdateMembership lets the given function modify a copy of the membership, and then durably stores that copy. It
-// returns ErrMembershipImmutable if the function modifies the bootstrap promise or the cluster ID; use SetPromise,
+// returns ErrMembershipImmutable if the function modifies the bootstrap promise or the cluster ID; use SetBootstrapPromise,
 // SetJoinedCluster, SwitchCluster or ClearMembership for those.
 func (d *Dir) UpdateMembership(change func(*Membership)) error {
 	d.writeMu.Lock()

@@ -18,15 +18,15 @@ import (
 // commands, so the cache takes at most 16 MiB.
 const LogCacheEntries = 64
 
-// openRaft opens and verifies raft.db, the log and the metadata of the newest snapshot, and checks that they are
+// openRaftStores opens and verifies raft.db, the log and the metadata of the newest snapshot, and checks that they are
 // consistent with each other and with the membership.
-func (d *Dir) openRaft() error {
+func (d *Dir) openRaftStores() error {
 	snapshot, err := d.newSnapshotStore().newestMeta()
 	if err != nil {
 		return err
 	}
 	path := filepath.Join(d.path, raftDBFile)
-	state, err := d.readState(path)
+	state, err := d.readRaftState(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		err = d.createLog(path, snapshot.Index)
 	}
@@ -36,7 +36,7 @@ func (d *Dir) openRaft() error {
 	if d.wal, err = d.openLog(); err != nil {
 		return err
 	}
-	d.stable = newStableStore(path, d.failStop, state, d.saveState)
+	d.stable = newStableStore(path, d.failStop, state, d.saveRaftState)
 	d.log = &Log{inner: d.wal, path: d.logDir().path, failStop: d.failStop, onFsync: d.options.OnFsync,
 		beforeSync: d.options.BeforeSync, saveTerm: d.stable.saveTermNow}
 	if start := d.wal.StartIndex(); start > snapshot.Index+1 {
@@ -50,10 +50,10 @@ func (d *Dir) openRaft() error {
 	if err := d.checkLogMatchesMembership(d.membership); err != nil {
 		return err
 	}
-	if err := d.dropStaleLog(); err != nil {
+	if err := d.dropSupersededLog(); err != nil {
 		return err
 	}
-	return d.failStop.runDiskOp(path, opWriteState, func() error { return d.recreateRaftDB(path, state) })
+	return d.failStop.runDiskOp(path, opWriteRaftState, func() error { return d.recreateRaftDB(path, state) })
 }
 
 // createLog creates an empty log. It is called when raft.db does not exist at path. Only a new node may lack that file,
@@ -149,8 +149,8 @@ func (d *Dir) checkLogMatchesMembership(m Membership) error {
 	return nil
 }
 
-// closeRaft closes the log and raft.db, if they are open.
-func (d *Dir) closeRaft() (err error) {
+// closeRaftStores closes the log and raft.db, if they are open.
+func (d *Dir) closeRaftStores() (err error) {
 	if d.wal != nil {
 		err = d.wal.Close()
 	}
@@ -160,11 +160,11 @@ func (d *Dir) closeRaft() (err error) {
 	return err
 }
 
-// dropStaleLog empties the log if the newest snapshot supersedes it. That is the case if the log stops short of the
+// dropSupersededLog empties the log if the newest snapshot supersedes it. That is the case if the log stops short of the
 // snapshot's last index, or has an entry with a different term at that index. Raft normally empties the log itself
 // after it installs a snapshot, but it can be stopped between the two steps. This is part of the "Stale log"
 // workaround.
-func (d *Dir) dropStaleLog() error {
+func (d *Dir) dropSupersededLog() error {
 	snapshot, err := d.newSnapshotStore().newestMeta()
 	if err != nil {
 		return err

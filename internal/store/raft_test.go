@@ -48,7 +48,7 @@ func TestRaftStores_BootstrapSnapshotRestart_KeepState(t *testing.T) {
 		_, trans := raft.NewInmemTransport(raft.ServerAddress(id))
 		if boot == 0 {
 			found := raft.Configuration{Servers: []raft.Server{{ID: raft.ServerID(id), Address: raft.ServerAddress(id)}}}
-			if err := d.SetPromise(Promise{NodeIDs: []string{id}, Voters: 1}); err != nil {
+			if err := d.SetBootstrapPromise(Promise{NodeIDs: []string{id}, Voters: 1}); err != nil {
 				t.Fatal(err)
 			}
 			if err := raft.BootstrapCluster(conf, logs, stable, snaps, trans, found); err != nil {

@@ -80,7 +80,7 @@ func (d *Dir) Snapshots() (raft.SnapshotStore, error) {
 		return s.removeUnfinished()
 	})
 	if err == nil {
-		err = d.dropStaleLog()
+		err = d.dropSupersededLog()
 	}
 	return s, err
 }

@@ -57,7 +57,7 @@ type StableStore struct {
 
 var _ raft.StableStore = (*StableStore)(nil)
 
-var opWriteState = diskOp{description: "a write of Raft's term or vote"}
+var opWriteRaftState = diskOp{description: "a write of Raft's term or vote"}
 
 // voteCoalesceDelay is how long SaveTerm waits before it writes a new term, in case a vote follows. A candidate first
 // sends its vote requests, which makes the transport call SaveTerm, and records its own vote just afterward. The delay
@@ -181,7 +181,7 @@ func (s *StableStore) updateAndSave(change func(next *raftState)) error {
 		return s.failStop.reportFatal(fmt.Errorf("%s: second vote in term %d: already voted for %q, now asked to vote for %q",
 			s.file, cur.VoteTerm, cur.VotedFor, next.VotedFor))
 	}
-	err := s.failStop.runDiskOp(s.file, opWriteState, func() error { return s.saveToDisk(next) })
+	err := s.failStop.runDiskOp(s.file, opWriteRaftState, func() error { return s.saveToDisk(next) })
 	if err == nil {
 		s.mu.Lock()
 		s.persisted = next

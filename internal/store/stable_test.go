@@ -90,7 +90,7 @@ func TestTerm_CrashBeforeSave_IsLost(t *testing.T) {
 		t.Run(what, func(t *testing.T) {
 			path := t.TempDir()
 			d, _ := mustOpen(t, path)
-			if err := errors.Join(d.SetPromise(Promise{NodeIDs: []string{d.NodeID()}, Voters: 1}), vote(d.stable, 4, "n_old"),
+			if err := errors.Join(d.SetBootstrapPromise(Promise{NodeIDs: []string{d.NodeID()}, Voters: 1}), vote(d.stable, 4, "n_old"),
 				setTerm(d.stable, 4), d.stable.SetUint64(currentTermKey, 5), c.use(d)); err != nil {
 				t.Fatal(err)
 			}
@@ -184,7 +184,7 @@ func TestFindState_BitFlipped_NeverReturnsWrongTerm(t *testing.T) {
 	for bit := range len(content) * 8 {
 		content[bit/8] ^= 1 << (bit % 8)
 		var state raftState
-		raw, err := findState(content)
+		raw, err := extractRaftStateRecord(content)
 		if err == nil {
 			err = d.decodeRecord(raftDBFile, raw, &state)
 		}
@@ -200,7 +200,7 @@ func TestFindState_BitFlipped_NeverReturnsWrongTerm(t *testing.T) {
 	}
 }
 
-// findState expects the record to fit in the root page.
+// extractRaftStateRecord expects the record to fit in the root page.
 func TestSaveState_LongestRecord_CanBeRead(t *testing.T) {
 	const most = math.MaxUint64
 	path := t.TempDir()
@@ -209,15 +209,15 @@ func TestSaveState_LongestRecord_CanBeRead(t *testing.T) {
 		t.Fatal(err)
 	}
 	want := raftState{BootCount: most, BootCountPending: true, Term: most, VoteTerm: most, VotedFor: d.NodeID()}
-	if err := d.saveState(want); err != nil {
+	if err := d.saveRaftState(want); err != nil {
 		t.Fatal(err)
 	}
 	mustClose(t, d)
-	if got, err := d.readState(filepath.Join(path, raftDBFile)); err != nil || got != want {
+	if got, err := d.readRaftState(filepath.Join(path, raftDBFile)); err != nil || got != want {
 		t.Errorf("read %+v, %v", got, err)
 	}
 	d.options.ReleaseVersion = strings.Repeat("1", maxRaftStateBytes)
-	if err := d.saveState(want); err == nil {
+	if err := d.saveRaftState(want); err == nil {
 		t.Error("a record that may not fit was written")
 	}
 }

@@ -20,12 +20,12 @@ import (
 
 // These constants limit the size of a feed and of its reads.
 const (
-	minRetainedEvents = 1 << 15               // number of events retained regardless of age
-	minRetentionTime  = 5 * time.Second       // newer events are also retained, so that a subscriber has time to load a snapshot
-	maxFeedBytes      = 16 << 20              // approximate limit on the total size of a feed
-	maxBatchEvents    = 64                    // maximum number of events per read
-	maxBatchBytes     = 16 << 10              // a batch is complete at this encoded size; bounds the memory per subscriber
-	maxSkippedEvents  = minRetainedEvents / 4 // after this many filtered-out events, a subscriber is sent its position
+	minRetainedEvents               = 1 << 15               // number of events retained regardless of age
+	minRetentionTime                = 5 * time.Second       // newer events are also retained, so that a subscriber has time to load a snapshot
+	maxFeedBytes                    = 16 << 20              // approximate limit on the total size of a feed
+	maxBatchEvents                  = 64                    // maximum number of events per read
+	maxBatchBytes                   = 16 << 10              // a batch is complete at this encoded size; bounds the memory per subscriber
+	filteredEventsPerPositionUpdate = minRetainedEvents / 4 // after this many filtered-out events, a subscriber is sent its position
 )
 
 // ID is the position of an event in the cluster's history. It consists of the log index of the event's entry and the
@@ -78,16 +78,16 @@ func (e *storedEvent) size() int { return int(unsafe.Sizeof(*e)) + len(e.encoded
 // The feed keeps no state for its subscribers. Each subscriber has its own cursor into the feed. If the event at
 // that cursor has been evicted, the subscription fails with ErrTooSlow.
 type Feed struct {
-	mu            sync.Mutex
-	entries       []storedEvent // oldest first
-	firstAddAt    time.Time     // when the first event was added
-	firstSeq      uint64        // sequence number of entries[0]
-	totalBytes    int           // total size of entries
-	generation    uint64        // incremented when the state is replaced, which leaves a gap in the events
-	discardedUpTo ID            // events up to this position have been evicted or discarded
-	head          ID            // position after all applied entries
-	updates       replica.Broadcast
-	encodeBuf     []byte // scratch space for Add
+	mu              sync.Mutex
+	entries         []storedEvent // oldest first
+	firstAddAt      time.Time     // when the first event was added
+	firstSeq        uint64        // sequence number of entries[0]
+	totalBytes      int           // total size of entries
+	stateGeneration uint64        // incremented when the state is replaced, which leaves a gap in the events
+	discardedUpTo   ID            // events up to this position have been evicted or discarded
+	appliedPosition ID            // position after all applied entries
+	updates         replica.Broadcast
+	encodeBuf       []byte // scratch space for Add
 }
 
 // Add appends the events of one log entry.
@@ -106,7 +106,7 @@ func (f *Feed) Add(index uint64, events []lease.Event) {
 	for f.totalBytes > maxFeedBytes || len(f.entries) > minRetainedEvents && now-f.entries[0].addedAt > minRetentionTime {
 		f.evictOldest()
 	}
-	f.head = ID{index + 1, 0}
+	f.appliedPosition = ID{index + 1, 0}
 	f.mu.Unlock()
 	if len(events) > 0 {
 		f.updates.NotifyAll()
@@ -130,15 +130,15 @@ func (f *Feed) nextSeq() uint64 { return f.firstSeq + uint64(len(f.entries)) }
 func (f *Feed) Reset(index uint64) {
 	f.mu.Lock()
 	f.entries, f.firstSeq, f.totalBytes = nil, 0, 0
-	f.generation++
-	f.head = ID{index + 1, 0}
-	f.discardedUpTo = f.head
+	f.stateGeneration++
+	f.appliedPosition = ID{index + 1, 0}
+	f.discardedUpTo = f.appliedPosition
 	f.mu.Unlock()
 	f.updates.NotifyAll()
 }
 
-// Head returns the position after all applied entries.
-func (f *Feed) Head() ID {
+// AppliedPosition returns the position after all applied entries.
+func (f *Feed) AppliedPosition() ID {
 	_, id := f.endCursor()
 	return id
 }
@@ -153,7 +153,7 @@ type cursor struct {
 func (f *Feed) endCursor() (cursor, ID) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return cursor{f.generation, f.nextSeq()}, f.head
+	return cursor{f.stateGeneration, f.nextSeq()}, f.appliedPosition
 }
 
 // seek returns the cursor after the given position. It returns false if the feed is missing any event after that
@@ -165,7 +165,7 @@ func (f *Feed) seek(after ID) (cursor, bool) {
 		return cursor{}, false
 	}
 	i := sort.Search(len(f.entries), func(i int) bool { return after.Before(f.entries[i].id) })
-	return cursor{f.generation, f.firstSeq + uint64(i)}, true
+	return cursor{f.stateGeneration, f.firstSeq + uint64(i)}, true
 }
 
 // readStatus is the outcome of reading a batch of events from a feed.
@@ -183,7 +183,7 @@ func (f *Feed) readBatch(c cursor) ([]Event, cursor, ID, readStatus) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	switch {
-	case c.generation != f.generation:
+	case c.generation != f.stateGeneration:
 		return nil, c, ID{}, readStateReplaced
 	case c.nextSeq < f.firstSeq:
 		return nil, c, ID{}, readTooSlow
@@ -196,7 +196,7 @@ func (f *Feed) readBatch(c cursor) ([]Event, cursor, ID, readStatus) {
 		size += len(unread[i].encoded)
 	}
 	c.nextSeq += uint64(len(events))
-	at := f.head
+	at := f.appliedPosition
 	if c.nextSeq < f.nextSeq() {
 		at = events[len(events)-1].ID
 	}

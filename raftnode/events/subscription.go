@@ -19,14 +19,14 @@ var (
 
 // Filter selects the events of a subscription.
 type Filter struct {
-	Space      lease.ResourceKind     // 0 matches both locks and elections
-	Prefix     string                 // prefix of the resource name
-	AllowsName func(name string) bool // nil allows all names
+	ResourceKind lease.ResourceKind     // 0 matches both locks and elections
+	Prefix       string                 // prefix of the resource name
+	AllowsName   func(name string) bool // nil allows all names
 }
 
 // Matches reports whether e passes the filter.
 func (f Filter) Matches(e *lease.Event) bool {
-	return (f.Space == 0 || f.Space == e.Kind) && strings.HasPrefix(e.Name, f.Prefix) &&
+	return (f.ResourceKind == 0 || f.ResourceKind == e.Kind) && strings.HasPrefix(e.Name, f.Prefix) &&
 		(f.AllowsName == nil || f.AllowsName(e.Name))
 }
 
@@ -72,11 +72,11 @@ type subscription struct {
 	filter     Filter
 	startIndex uint64
 
-	cursor        cursor
-	position      ID
-	needsSnapshot bool      // the next delivery is a snapshot
-	skippedEvents int       // events filtered out since the last delivery
-	caughtUpAt    time.Time // all entries committed by this time have been delivered or filtered out
+	cursor                cursor
+	position              ID
+	needsSnapshot         bool      // the next delivery is a snapshot
+	filteredSinceDelivery int       // events filtered out since the last delivery
+	caughtUpAt            time.Time // all entries committed by this time have been delivered or filtered out
 }
 
 // Subscribe returns a subscription to the events after the given position. If the position is nil, or the feed is
@@ -119,8 +119,8 @@ func (s *subscription) Next(ctx context.Context) (Delivery, error) {
 		s.cursor, s.position = at, id
 		s.updateCaughtUpAt(committed)
 		matched := s.filterEvents(events)
-		if s.skippedEvents += len(events); len(matched) > 0 || s.skippedEvents >= maxSkippedEvents {
-			s.skippedEvents = 0
+		if s.filteredSinceDelivery += len(events); len(matched) > 0 || s.filteredSinceDelivery >= filteredEventsPerPositionUpdate {
+			s.filteredSinceDelivery = 0
 			return Delivery{Events: matched, Position: id}, nil
 		}
 		if !caughtUp && ctx.Err() == nil {

@@ -77,10 +77,10 @@ func TestSubscription_FilterExcludesMany_ReturnsPosition(t *testing.T) {
 	var f Feed
 	others := func(e string) bool { return e != "other" }
 	s := f.Subscribe(&fakeReplica{down: make(chan struct{})}, &ID{}, Filter{AllowsName: others})
-	for i := range uint64(2*maxSkippedEvents + 10) {
+	for i := range uint64(2*filteredEventsPerPositionUpdate + 10) {
 		f.Add(i+1, []lease.Event{grantedEvent("other")})
 	}
-	for want := uint64(maxSkippedEvents); want <= 2*maxSkippedEvents; want += maxSkippedEvents {
+	for want := uint64(filteredEventsPerPositionUpdate); want <= 2*filteredEventsPerPositionUpdate; want += filteredEventsPerPositionUpdate {
 		if d, err := s.Next(t.Context()); err != nil || len(d.Events) > 0 || d.Position != (ID{want, 1}) {
 			t.Errorf("%+v, %v; want the position after %d events", d, err, want)
 		}

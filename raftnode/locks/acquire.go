@@ -15,9 +15,9 @@ const (
 	withdrawTimeout = 10 * time.Second          // timeout for withdrawing an acquire request
 )
 
-// AcquireUntil acquires a lock, waiting in its queue until wait has elapsed or abortWait is closed. It returns when the
+// AcquireUntil acquires a lock, waiting in its queue until wait has elapsed or waitAborted is closed. It returns when the
 // lease holds the lock or can no longer get it. If the wait ends first, the lease is removed from the queue and the
-// result code is WaitTimeout. This node renews an implicit lease during the wait.
+// result code is LostWaitTimeout. This node renews an implicit lease during the wait.
 //
 // The deadline of ctx must be later than wait, to leave time for a Raft election. Canceling ctx signals that the
 // caller has disconnected. The request is then withdrawn in the background, and the error is OutcomeUnknown even if
@@ -36,7 +36,7 @@ func (s *Service) acquire(ctx context.Context, c lease.Command, wait time.Durati
 	}
 	c.Wait = wait > 0
 	a := s.newAcquisition(&c, wait)
-	a.abortWait, a.firstAttempt = abortWait, first
+	a.waitAborted, a.firstAttempt = abortWait, first
 	out, err := a.acquireOrWait(ctx)
 	if callerDisconnected(ctx) && s.withdrawInBackground(a, a.withdrawalCommand(withdrawalOp(ctx)), c.TTL) {
 		return TimedResult{}, errDisconnected(ctx)
@@ -78,7 +78,7 @@ func callerDisconnected(ctx context.Context) bool {
 // errDisconnected returns the error for a request that is being withdrawn because its caller has disconnected.
 // The caller may still receive this error if it has closed only the sending half of its connection.
 func errDisconnected(ctx context.Context) error {
-	return &replica.Error{Code: replica.OutcomeUnknown, Detail: "client disconnected", Err: ctx.Err()}
+	return &replica.Error{Code: replica.CodeOutcomeUnknown, Detail: "client disconnected", Err: ctx.Err()}
 }
 
 // acquisition tracks a single request to acquire a lock.
@@ -87,7 +87,7 @@ type acquisition struct {
 	command       lease.Command
 	claimKey      replica.WatchKey
 	waitDeadline  time.Time       // when to stop waiting in the queue
-	abortWait     <-chan struct{} // closed to stop waiting early; may be nil
+	waitAborted   <-chan struct{} // closed to stop waiting early; may be nil
 	lastCommandID commandID       // ID of the last acquire command sent
 	wasQueued     bool            // the request has been queued
 	zeroWait      bool            // the caller did not ask to wait; see switchToZeroWait
@@ -99,7 +99,7 @@ func (s *Service) newAcquisition(c *lease.Command, wait time.Duration) *acquisit
 	if wait <= 0 {
 		wait = unlimitedWait
 	}
-	return &acquisition{service: s, command: *c, claimKey: replica.WatchKey{Space: c.Kind, Name: c.Name, Lease: c.Lease},
+	return &acquisition{service: s, command: *c, claimKey: replica.WatchKey{ResourceKind: c.Kind, Name: c.Name, Lease: c.Lease},
 		waitDeadline: time.Now().Add(wait)}
 }
 
@@ -154,7 +154,7 @@ func (a *acquisition) leaveQueue(ctx context.Context, reason wakeReason) (TimedR
 	switch {
 	case err != nil:
 	case out.isQueued(): // a later request from the caller owns the claim
-		err = &replica.Error{Code: replica.OutcomeUnknown,
+		err = &replica.Error{Code: replica.CodeOutcomeUnknown,
 			Detail: "another request with this lease is queued or holds the lock; retry with the same lease ID"}
 	case out.Code == lease.WaitTimeout && reason == wakeShutdown:
 		return TimedResult{}, replica.NewDrainingError(nil)
@@ -187,10 +187,10 @@ func (a *acquisition) asOutcomeUnknownIfQueued(err error) error {
 // earlier command of the same request has been applied.
 func asOutcomeUnknown(err error, detail string) error {
 	var replicaErr *replica.Error
-	if !errors.As(err, &replicaErr) || replicaErr.Code == replica.OutcomeUnknown {
+	if !errors.As(err, &replicaErr) || replicaErr.Code == replica.CodeOutcomeUnknown {
 		return err
 	}
-	return &replica.Error{Code: replica.OutcomeUnknown, Detail: detail, Err: err}
+	return &replica.Error{Code: replica.CodeOutcomeUnknown, Detail: detail, Err: err}
 }
 
 // wakeReason is the reason why awaitClaimChange returned.
@@ -211,7 +211,7 @@ func (a *acquisition) awaitClaimChange(ctx context.Context) wakeReason {
 	s := a.service
 	waitCtx, cancel := context.WithDeadline(ctx, a.waitDeadline)
 	defer cancel()
-	changed := s.awaitChange(waitCtx, replica.Watch{WatchKey: a.claimKey, LastSeenState: lease.ClaimWaiting}, Linearizable, a.abortWait)
+	changed := s.awaitChange(waitCtx, replica.Watch{WatchKey: a.claimKey, LastSeenClaimState: lease.ClaimWaiting}, Linearizable, a.waitAborted)
 	switch {
 	case callerDisconnected(ctx): // checked first: a timeout would also withdraw earlier requests with this lease
 		return wakeDisconnected
@@ -227,7 +227,7 @@ func (a *acquisition) awaitClaimChange(ctx context.Context) wakeReason {
 // command's result. It keeps trying for up to withdrawTimeout, even if ctx is already done.
 //
 // If the lease turns out not to be in the queue, there was nothing left to cancel, and the result code is
-// WaitTimeout.
+// LostWaitTimeout.
 func (a *acquisition) withdraw(ctx context.Context, op lease.Op) (TimedResult, error) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), withdrawTimeout)
 	defer cancel()
@@ -241,7 +241,7 @@ func (a *acquisition) withdraw(ctx context.Context, op lease.Op) (TimedResult, e
 // withdrawalCommand returns the command that cancels the acquire request. op states the reason, such as a
 // timeout or a disconnected client.
 func (a *acquisition) withdrawalCommand(op lease.Op) lease.Command {
-	return lease.Command{Op: op, Kind: a.claimKey.Space, Name: a.claimKey.Name, Lease: a.claimKey.Lease, AcquireAttemptID: a.command.AcquireAttemptID}
+	return lease.Command{Op: op, Kind: a.claimKey.ResourceKind, Name: a.claimKey.Name, Lease: a.claimKey.Lease, AcquireAttemptID: a.command.AcquireAttemptID}
 }
 
 // withdrawInBackground starts to cancel an acquire request, and does not wait for the result. It returns false
@@ -259,9 +259,9 @@ func (s *Service) withdrawInBackground(a *acquisition, withdrawal lease.Command,
 	return true
 }
 
-// Withdraw undoes a successful acquire whose result cannot be delivered to the caller. c is the command that was
+// UndoAcquire undoes a successful acquire whose result cannot be delivered to the caller. c is the command that was
 // passed to Start or AcquireUntil. Withdraw does not block.
-func (s *Service) Withdraw(c lease.Command) {
+func (s *Service) UndoAcquire(c lease.Command) {
 	s.addNodeIDToAttempt(&c)
 	s.startWithdrawal(commandSubmission{command: s.newAcquisition(&c, 0).withdrawalCommand(lease.OpDisconnect)}, c.TTL)
 }

@@ -72,7 +72,7 @@ type asyncProposal struct {
 	timeoutTimer     *time.Timer
 	slowPathDeadline time.Time // deadline of slowPath
 	resultReceived   atomic.Bool
-	finishResign     func() // see invalidateBeforeSubmit
+	finishResign     func() // see invalidateElectionCacheFor
 	onComplete       func(TimedResult, commandID)
 	slowPath         func(context.Context, *firstAttempt)
 }
@@ -85,7 +85,7 @@ type asyncProposal struct {
 func (s *Service) submitAsync(ctx context.Context, sub commandSubmission, timeout time.Duration, onComplete func(TimedResult, commandID),
 	slowPath func(context.Context, *firstAttempt)) {
 	p := &asyncProposal{service: s, ctx: ctx, submission: sub, onComplete: onComplete, slowPath: slowPath, slowPathDeadline: time.Now().Add(timeout),
-		finishResign: s.invalidateBeforeSubmit(&sub.command, s.cfg.BootTime())}
+		finishResign: s.invalidateElectionCacheFor(&sub.command, s.cfg.BootTime())}
 	admitted := sub.command.Op != lease.OpAcquire || !s.draining.Load()
 	if !admitted || s.cfg.State.RequireJoined() != nil || !p.send() {
 		p.finishResign()

@@ -42,7 +42,7 @@ func TestStart_NoRaftLeader_FailsInTime(t *testing.T) {
 		g.down.Store(true)
 		began := time.Now()
 		_, err := startAndWait(t.Context(), s, acquireCmd(lease.KindLock, "l", "holder"))
-		if replicaErr, ok := errors.AsType[*replica.Error](err); !ok || replicaErr.Code != replica.NoLeader ||
+		if replicaErr, ok := errors.AsType[*replica.Error](err); !ok || replicaErr.Code != replica.CodeNoLeader ||
 			time.Since(began) != asyncSubmitTimeout {
 			t.Errorf("after %v: %v", time.Since(began), err)
 		}
@@ -99,12 +99,12 @@ func TestWithdraw_GrantNotDelivered_ReleasesLock(t *testing.T) {
 		if _, err := startAndWait(t.Context(), s, repeated); err != nil {
 			t.Fatal(err)
 		}
-		s.Withdraw(c)
+		s.UndoAcquire(c)
 		synctest.Wait()
 		if standing, _ := g.state.ClaimStateOf(lease.KindLock, "l", c.Lease); standing != lease.ClaimHolding {
 			t.Errorf("standing %v, although another call of the client has the lock", standing)
 		}
-		s.Withdraw(repeated)
+		s.UndoAcquire(repeated)
 		synctest.Wait()
 		if standing, _ := g.state.ClaimStateOf(lease.KindLock, "l", c.Lease); standing != lease.ClaimAbsent {
 			t.Errorf("standing %v after the last withdrawal", standing)

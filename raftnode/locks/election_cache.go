@@ -22,18 +22,18 @@ const (
 // All times are in boot time. All methods are safe for concurrent use.
 type ElectionCache struct {
 	mu                  sync.Mutex
-	leaderships         map[candidate]leadership
+	leaderships         map[candidate]electionLeadership
 	tombstones          map[candidate]leadershipTombstone
 	pendingResignations map[candidate]int // number of in-flight resignations
 	lastSweep           time.Duration     // when expired entries were last removed
 }
 
-// leadership describes a lease that leads an election.
-type leadership struct {
+// electionLeadership describes a lease that leads an election.
+type electionLeadership struct {
 	token        lease.Token
 	safeDeadline time.Duration
 
-	watched bool // a watch is registered on the Raft leader; see Service.watchLeadership
+	watched bool // a watch is registered on the Raft leader; see Service.watchElectionLeadership
 }
 
 // candidate identifies a lease in an election.
@@ -55,7 +55,7 @@ type leadershipTombstone struct {
 
 // NewElectionCache returns an empty cache.
 func NewElectionCache() *ElectionCache {
-	return &ElectionCache{leaderships: map[candidate]leadership{}, tombstones: map[candidate]leadershipTombstone{},
+	return &ElectionCache{leaderships: map[candidate]electionLeadership{}, tombstones: map[candidate]leadershipTombstone{},
 		pendingResignations: map[candidate]int{}}
 }
 
@@ -76,7 +76,7 @@ func (ec *ElectionCache) recordLeadership(name string, id lease.ID, token lease.
 	if old.token == token && until < old.safeDeadline {
 		return
 	}
-	ec.leaderships[cand] = leadership{token, until, old.watched && old.token == token}
+	ec.leaderships[cand] = electionLeadership{token, until, old.watched && old.token == token}
 }
 
 // invalidate records that a lease may no longer lead the named election. An empty name matches every election.
@@ -85,12 +85,12 @@ func (ec *ElectionCache) invalidate(name string, id lease.ID, now time.Duration)
 	ec.removeLocked(candidate{name, id}, leadershipTombstone{invalidatedAt: now}, now)
 	ec.mu.Unlock()
 	if name == "" {
-		ec.invalidateIf(now, func(c candidate, _ leadership) bool { return c.leaseID == id })
+		ec.invalidateIf(now, func(c candidate, _ electionLeadership) bool { return c.leaseID == id })
 	}
 }
 
 // invalidateIf invalidates every leadership for which match returns true.
-func (ec *ElectionCache) invalidateIf(now time.Duration, match func(candidate, leadership) bool) {
+func (ec *ElectionCache) invalidateIf(now time.Duration, match func(candidate, electionLeadership) bool) {
 	ec.mu.Lock()
 	defer ec.mu.Unlock()
 	for c, lead := range ec.leaderships {
@@ -118,7 +118,7 @@ func (ec *ElectionCache) invalidateGrant(c candidate, token lease.Token, now tim
 	}
 }
 
-// invalidateBeforeSubmit invalidates any leadership that the command c could end. It must be called before c is sent,
+// invalidateElectionCacheFor invalidates any leadership that the command c could end. It must be called before c is sent,
 // because c may take effect immediately.
 func (ec *ElectionCache) invalidateBeforeSubmit(c *lease.Command, now time.Duration) {
 	switch {
@@ -126,7 +126,9 @@ func (ec *ElectionCache) invalidateBeforeSubmit(c *lease.Command, now time.Durat
 	case c.Op == lease.OpDisconnect:
 		ec.invalidate(c.Name, c.Lease, now)
 	case c.Op == lease.OpForceRelease && c.FreeImmediately:
-		ec.invalidateIf(now, func(cand candidate, lead leadership) bool { return cand.election == c.Name && lead.token == c.Token })
+		ec.invalidateIf(now, func(cand candidate, lead electionLeadership) bool {
+			return cand.election == c.Name && lead.token == c.Token
+		})
 	}
 }
 
@@ -195,7 +197,7 @@ func (ec *ElectionCache) OnApply(events []lease.Event, now time.Duration) {
 // OnRestore is called when the local state has been replaced by s, for example from a snapshot. It invalidates
 // the cached leaderships that s does not contain. A leadership that was granted after s was taken is kept.
 func (ec *ElectionCache) OnRestore(s *lease.State, now time.Duration) {
-	ec.invalidateIf(now, func(c candidate, lead leadership) bool {
+	ec.invalidateIf(now, func(c candidate, lead electionLeadership) bool {
 		state, _ := s.ClaimStateOf(lease.KindElection, c.election, c.leaseID)
 		return state != lease.ClaimHolding && lead.token <= s.LastToken()
 	})
@@ -217,7 +219,7 @@ func (ec *ElectionCache) setWatched(c candidate, token lease.Token, watched bool
 
 // lookup returns the cached, unexpired leadership of the named election. If there are several, it returns the one with
 // the latest deadline.
-func (ec *ElectionCache) lookup(name string, now time.Duration) (found leadership, ok bool) {
+func (ec *ElectionCache) lookup(name string, now time.Duration) (found electionLeadership, ok bool) {
 	ec.mu.Lock()
 	defer ec.mu.Unlock()
 	for c, lead := range ec.leaderships {
@@ -235,6 +237,6 @@ func (ec *ElectionCache) removeExpired(now time.Duration) {
 		return
 	}
 	ec.lastSweep = now
-	maps.DeleteFunc(ec.leaderships, func(_ candidate, lead leadership) bool { return lead.safeDeadline <= now })
+	maps.DeleteFunc(ec.leaderships, func(_ candidate, lead electionLeadership) bool { return lead.safeDeadline <= now })
 	maps.DeleteFunc(ec.tombstones, func(_ candidate, t leadershipTombstone) bool { return t.expiresAt <= now })
 }

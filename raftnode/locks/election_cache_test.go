@@ -159,7 +159,7 @@ type lostCluster struct {
 	watched atomic.Int32
 }
 
-func (g *lostCluster) RequireJoined() error { return &replica.Error{Code: replica.NotReady} }
+func (g *lostCluster) RequireJoined() error { return &replica.Error{Code: replica.CodeNodeNotReady} }
 
 func (g *lostCluster) Watch(_ replica.Watch, _ Consistency, notify func()) (stop func()) {
 	if g.watched.Add(1) < 1000 {

@@ -20,7 +20,7 @@ type Hold interface {
 	// StartHold and Resume, which use a callback instead.
 	Changed() <-chan struct{}
 	// CancelWait stops waiting in the queue and does not block. If the lock has not been granted yet, the lease is
-	// removed from the queue and the hold is then marked as lost with reason [WaitTimeout].
+	// removed from the queue and the hold is then marked as lost with reason [LostWaitTimeout].
 	CancelWait()
 	// Close closes the hold. If the hold is lost, Close has no effect on the cluster.
 	Close(CloseOptions)
@@ -52,15 +52,15 @@ type hold struct {
 
 // HoldState is the state of a hold.
 type HoldState struct {
-	ClaimState     lease.ClaimState // Waiting, Holding, or Absent if the hold is lost
-	QueuePosition  int              // queue position, starting at 1
-	Token          lease.Token
-	TTL            time.Duration
-	ValidFor       time.Duration // while Holding, the remaining guaranteed validity
-	RenewErr       lease.Code    // error code of the last renewal, or OK
-	LostReason     LostReason
-	Message        string // explains the loss: the administrator's message, or why a renewal was missed
-	SidecarClosing bool   // the sidecar is shutting down and will disconnect without releasing
+	ClaimState      lease.ClaimState // Waiting, Holding, or Absent if the hold is lost
+	QueuePosition   int              // queue position, starting at 1
+	Token           lease.Token
+	TTL             time.Duration
+	ValidFor        time.Duration // while Holding, the remaining guaranteed validity
+	LastRenewalCode lease.Code    // error code of the last renewal, or OK
+	LostReason      LostReason
+	LostMessage     string // explains the loss: the administrator's message, or why a renewal was missed
+	SidecarClosing  bool   // the sidecar is shutting down and will disconnect without releasing
 }
 
 // InJeopardy reports whether a held lease has gone unrenewed for half of its TTL. Renewals are due after a third of
@@ -75,9 +75,9 @@ type LostReason string
 
 // These reasons are determined by the sidecar, and do not come from the lease in the replicated state.
 const (
-	WaitTimeout     LostReason = "wait_timeout"     // the hold was not granted in time
-	ClusterReplaced LostReason = "cluster_replaced" // the cluster no longer exists
-	StaleNode       LostReason = "stale_node"       // the sidecar is stopping and its state is stale
+	LostWaitTimeout     LostReason = "wait_timeout"     // the hold was not granted in time
+	LostClusterReplaced LostReason = "cluster_replaced" // the cluster no longer exists
+	LostStaleNode       LostReason = "stale_node"       // the sidecar is stopping and its state is stale
 )
 
 // Hold acquires a lock or campaigns in an election, and keeps the lease alive until the hold is closed. The lease in c
@@ -133,7 +133,7 @@ func (s *Service) newHold(a *acquisition, out *TimedResult, onChange func()) *ho
 	// MarkAllHoldsLost or CancelWaits may have run just before this hold was added to the set, and missed it. Apply
 	// their effects now.
 	if s.cfg.State.ClusterID() != a.lastCommandID.clusterID {
-		h.markLost(ClusterReplaced)
+		h.markLost(LostClusterReplaced)
 	}
 	if s.shutdownCtx.Err() != nil {
 		h.askCallerToClose()
@@ -141,7 +141,7 @@ func (s *Service) newHold(a *acquisition, out *TimedResult, onChange func()) *ho
 	if out.State == lease.ClaimWaiting {
 		h.ctx, h.cancel = context.WithCancel(s.ctx)
 		waitCtx, cancelWait := context.WithCancel(h.ctx)
-		a.abortWait, h.cancelWait = waitCtx.Done(), cancelWait
+		a.waitAborted, h.cancelWait = waitCtx.Done(), cancelWait
 		h.queueWaitDone = make(chan struct{})
 		if !s.cfg.StartGoroutine(h.waitInQueue) {
 			close(h.queueWaitDone)
@@ -170,15 +170,15 @@ func (h *hold) State() HoldState {
 
 func (h *hold) asActiveClient() ActiveClient {
 	key := h.acquisition.claimKey
-	return ActiveClient{key.Space, key.Name, h.owner, false, h.State()}
+	return ActiveClient{key.ResourceKind, key.Name, h.owner, false, h.State()}
 }
 
 // onRenewal handles a result from the renewer.
 func (h *hold) onRenewal(r renewalResult) {
 	if r.errCode != lease.OK {
 		h.mu.Lock()
-		h.state.RenewErr = r.errCode
-		h.state.SidecarClosing = h.state.SidecarClosing || r.errCode == replica.Draining
+		h.state.LastRenewalCode = r.errCode
+		h.state.SidecarClosing = h.state.SidecarClosing || r.errCode == replica.CodeDraining
 		h.mu.Unlock()
 		h.onChange()
 		return
@@ -203,7 +203,7 @@ func (h *hold) applyRenewalResult(k lease.RenewalResult, sent time.Duration) {
 		h.markLostLocked(LostReason(reason.String()), k.Message)
 		return
 	}
-	h.state.RenewErr = lease.OK
+	h.state.LastRenewalCode = lease.OK
 	until := computeSafeDeadline(k.RemainingTTL, h.state.TTL, sent)
 	switch {
 	case k.State == lease.ClaimWaiting && h.state.ClaimState == lease.ClaimHolding:
@@ -219,7 +219,7 @@ func (h *hold) applyRenewalResult(k lease.RenewalResult, sent time.Duration) {
 		return
 	}
 	h.safeDeadline = max(h.safeDeadline, until)
-	if key := h.acquisition.claimKey; key.Space == lease.KindElection {
+	if key := h.acquisition.claimKey; key.ResourceKind == lease.KindElection {
 		h.service.cfg.ElectionCache.recordLeadership(key.Name, key.Lease, k.Token, sent, h.safeDeadline)
 	}
 }
@@ -241,14 +241,14 @@ func (h *hold) markLostLocked(reason LostReason, message string) {
 	}
 	if h.state.ClaimState == lease.ClaimHolding && !h.closed {
 		for _, name := range h.lease.resourceNames {
-			s.holds.addLoss(LostGrant{Space: key.Space, Name: name, Owner: h.owner, Token: h.state.Token,
-				Reason: reason, Message: message, RenewErr: h.state.RenewErr, SinceLoss: s.cfg.BootTime()})
+			s.holds.addLostGrant(LostGrant{ResourceKind: key.ResourceKind, Name: name, Owner: h.owner, Token: h.state.Token,
+				Reason: reason, Message: message, LastRenewalCode: h.state.LastRenewalCode, SinceLoss: s.cfg.BootTime()})
 		}
 	}
 	h.state.ClaimState, h.state.QueuePosition, h.state.ValidFor = lease.ClaimAbsent, 0, 0
-	h.state.LostReason, h.state.Message = reason, message
+	h.state.LostReason, h.state.LostMessage = reason, message
 	s.renewer.remove(h.lease)
-	if key.Space == lease.KindElection {
+	if key.ResourceKind == lease.KindElection {
 		s.cfg.ElectionCache.invalidate(key.Name, key.Lease, s.cfg.BootTime())
 	}
 	h.onChange()

@@ -30,7 +30,7 @@ func (h *hold) awaitGrant() {
 		switch {
 		case err == nil && out.Code == lease.WaitTimeout:
 			h.mu.Lock()
-			h.markLostLocked(WaitTimeout, "")
+			h.markLostLocked(LostWaitTimeout, "")
 			h.mu.Unlock()
 		case err == nil && out.isQueued():
 			h.askCallerToCloseAndWait() // a newer connection of this client is waiting with the same lease
@@ -52,7 +52,7 @@ func (h *hold) CancelWait() {
 // changed, for example through a force release, the watch triggers an immediate renewal. The response to that
 // renewal tells the hold what happened.
 func (h *hold) startWatch() {
-	stop := h.service.cfg.State.Watch(replica.Watch{WatchKey: h.acquisition.claimKey, LastSeenState: lease.ClaimHolding}, Linearizable,
+	stop := h.service.cfg.State.Watch(replica.Watch{WatchKey: h.acquisition.claimKey, LastSeenClaimState: lease.ClaimHolding}, Linearizable,
 		func() { h.service.renewer.renewNow(h.lease) })
 	h.mu.Lock()
 	stopPrevious, finished := h.stopWatch, h.closed || h.state.LostReason != ""
@@ -107,7 +107,7 @@ func (h *hold) applyCommandResult(out TimedResult, err error) {
 	switch {
 	case err == nil:
 		h.applyRenewalResult(toRenewalResult(&out), out.sentAt)
-	case errors.As(err, &replicaErr) && replicaErr.Code == replica.Draining:
+	case errors.As(err, &replicaErr) && replicaErr.Code == replica.CodeDraining:
 		h.askCallerToCloseAndWait()
 	case h.ctx.Err() == nil:
 		_ = replica.AwaitRetry(h.ctx, h.service.ctx, h.service.cfg.State.LeaderChanged()) // waitInQueue checks ctx
@@ -129,8 +129,8 @@ func (h *hold) askCallerToCloseAndWait() {
 	<-h.ctx.Done()
 }
 
-// detachTimeout is the timeout of the command that closes a hold without releasing its lease.
-const detachTimeout = time.Second
+// holdDetachTimeout is the timeout of the command that closes a hold without releasing its lease.
+const holdDetachTimeout = time.Second
 
 // CloseOptions controls how a hold is closed.
 type CloseOptions struct {
@@ -142,12 +142,12 @@ type CloseOptions struct {
 	Release bool
 	// GrantDelivered reports that the client was notified of the grant and may have acted on it.
 	GrantDelivered bool
-	// SupersedesEarlier makes the release also cancel the client's earlier acquire requests with this lease, such as
+	// CancelEarlierAcquires makes the release also cancel the client's earlier acquire requests with this lease, such as
 	// those sent through a sidecar that has crashed. Set it only if this request is known to be the client's latest.
 	// That is proven if the client's connection was still open when the request took effect.
 	//
 	// It is ignored if this sidecar has another open hold for the lease.
-	SupersedesEarlier bool
+	CancelEarlierAcquires bool
 }
 
 // Close closes the hold. If the hold is lost, Close sends nothing to the cluster.
@@ -163,11 +163,11 @@ func (h *hold) Close(opts CloseOptions) {
 	if opts.Release {
 		c := a.withdrawalCommand(lease.OpDisconnect)
 		c.GrantDelivered = opts.GrantDelivered
-		c.SupersedesEarlierAttempts = opts.SupersedesEarlier && !s.holds.has(a.claimKey) // the client may rely on another connection
+		c.SupersedesEarlierAttempts = opts.CancelEarlierAcquires && !s.holds.has(a.claimKey) // the client may rely on another connection
 		s.withdrawInBackground(a, c, h.state.TTL)
 		return
 	}
-	ctx, cancel := context.WithTimeout(s.ctx, detachTimeout)
+	ctx, cancel := context.WithTimeout(s.ctx, holdDetachTimeout)
 	defer cancel()
 	if _, _, err := s.submit(ctx, commandSubmission{command: a.withdrawalCommand(lease.OpDetach)}); err != nil {
 		s.cfg.Log.Debug("failed to tell the cluster that a hold was closed", "name", a.claimKey.Name, "err", err)

@@ -12,9 +12,9 @@ import (
 
 // holdSet is the set of a sidecar's open holds. It is safe for concurrent use.
 type holdSet struct {
-	mu           sync.Mutex
-	byKey        map[replica.WatchKey][]*hold
-	recentLosses []LostGrant // recent losses, oldest first; here, SinceLoss holds the boot time of the loss
+	mu               sync.Mutex
+	byKey            map[replica.WatchKey][]*hold
+	recentLostGrants []LostGrant // recent losses, oldest first; here, SinceLoss holds the boot time of the loss
 }
 
 func (s *holdSet) add(h *hold) {
@@ -52,7 +52,7 @@ func (s *holdSet) list() (holds []*hold) {
 
 // MarkAllHoldsLost marks all leaderships and holds of this sidecar as lost without contacting the cluster.
 func (s *Service) MarkAllHoldsLost(reason LostReason) {
-	s.cfg.ElectionCache.invalidateIf(s.cfg.BootTime(), func(candidate, leadership) bool { return true })
+	s.cfg.ElectionCache.invalidateIf(s.cfg.BootTime(), func(candidate, electionLeadership) bool { return true })
 	for _, h := range s.holds.list() {
 		h.markLost(reason)
 	}
@@ -83,7 +83,7 @@ func (s *Service) HoldCounts() (c HoldCounts) {
 // ActiveClient describes a connected client that holds or waits for a lock or leadership through this sidecar. It shows
 // operators which clients depend on this process, and does not include the lease ID.
 type ActiveClient struct {
-	Space            lease.ResourceKind
+	ResourceKind     lease.ResourceKind
 	Name             string
 	Owner            string
 	IsWaitingRequest bool // true for a waiting request, false for a hold
@@ -112,7 +112,7 @@ func (s *Service) ActiveClients() []ActiveClient {
 		}
 	}
 	slices.SortFunc(clients, func(a, b ActiveClient) int {
-		return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(a.Space, b.Space), -cmp.Compare(a.ClaimState, b.ClaimState),
+		return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(a.ResourceKind, b.ResourceKind), -cmp.Compare(a.ClaimState, b.ClaimState),
 			cmp.Compare(a.QueuePosition, b.QueuePosition), cmp.Compare(a.Token, b.Token), cmp.Compare(a.Owner, b.Owner))
 	})
 	return clients
@@ -137,30 +137,30 @@ func (s *Service) newRequestDescriber(c *lease.Command, out TimedResult) func() 
 // log: while no leader is reachable, a hold is lost at its safe deadline even though its lease may remain valid for
 // longer.
 type LostGrant struct {
-	Space     lease.ResourceKind
-	Name      string
-	Owner     string
-	Token     lease.Token
-	Reason    LostReason
-	Message   string        // the administrator's message for a force release, or why a renewal was missed
-	RenewErr  lease.Code    // error code of the last renewal, or OK
-	SinceLoss time.Duration // time since the loss, measured by the local clock
+	ResourceKind    lease.ResourceKind
+	Name            string
+	Owner           string
+	Token           lease.Token
+	Reason          LostReason
+	Message         string        // the administrator's message for a force release, or why a renewal was missed
+	LastRenewalCode lease.Code    // error code of the last renewal, or OK
+	SinceLoss       time.Duration // time since the loss, measured by the local clock
 }
 
-// MaxRecentLosses is the number of recent losses that a sidecar keeps in memory.
-const MaxRecentLosses = 100
+// MaxRecentLostGrants is the number of recent losses that a sidecar keeps in memory.
+const MaxRecentLostGrants = 100
 
-func (s *holdSet) addLoss(l LostGrant) {
+func (s *holdSet) addLostGrant(l LostGrant) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.recentLosses = append(s.recentLosses[max(0, len(s.recentLosses)+1-MaxRecentLosses):], l)
+	s.recentLostGrants = append(s.recentLostGrants[max(0, len(s.recentLostGrants)+1-MaxRecentLostGrants):], l)
 }
 
-// Losses returns the recent losses of this sidecar's holds, newest first. It does not contact the cluster.
-func (s *Service) Losses() []LostGrant {
+// RecentLostGrants returns the recent losses of this sidecar's holds, newest first. It does not contact the cluster.
+func (s *Service) RecentLostGrants() []LostGrant {
 	s.ActiveClients() // reading an overdue hold's state records its loss
 	s.holds.mu.Lock()
-	losses := slices.Clone(s.holds.recentLosses)
+	losses := slices.Clone(s.holds.recentLostGrants)
 	s.holds.mu.Unlock()
 	slices.Reverse(losses)
 	now := s.cfg.BootTime()

@@ -96,7 +96,7 @@ func TestAcquire_DisconnectedWithoutLeader_LeavesNothing(t *testing.T) {
 		} {
 			ctx, disconnect := context.WithCancel(t.Context())
 			time.AfterFunc(time.Second, disconnect)
-			if replicaErr, ok := errors.AsType[*replica.Error](call(ctx)); !ok || replicaErr.Code != replica.NoLeader {
+			if replicaErr, ok := errors.AsType[*replica.Error](call(ctx)); !ok || replicaErr.Code != replica.CodeNoLeader {
 				t.Errorf("%s: %v", what, replicaErr)
 			}
 		}

@@ -24,22 +24,22 @@ func (s *Service) IsLeader(election string) (token lease.Token, validFor time.Du
 	return lead.token, lead.safeDeadline - now, true
 }
 
-// invalidateBeforeSubmit removes from the election cache any leadership that the command could terminate. It must be
+// invalidateElectionCacheFor removes from the election cache any leadership that the command could terminate. It must be
 // called before the command is sent. The caller must call finish once the command has completed or been
 // abandoned.
 //
 // As an exception, closing one hold does not invalidate the leadership if this sidecar has another open hold for the
 // same lease.
-func (s *Service) invalidateBeforeSubmit(c *lease.Command, now time.Duration) (finish func()) {
-	if c.Op != lease.OpDisconnect || !s.holds.has(replica.WatchKey{Space: c.Kind, Name: c.Name, Lease: c.Lease}) {
+func (s *Service) invalidateElectionCacheFor(c *lease.Command, now time.Duration) (finish func()) {
+	if c.Op != lease.OpDisconnect || !s.holds.has(replica.WatchKey{ResourceKind: c.Kind, Name: c.Name, Lease: c.Lease}) {
 		s.cfg.ElectionCache.invalidateBeforeSubmit(c, now)
 	}
 	return s.cfg.ElectionCache.beginResign(c, s.cfg.BootTime)
 }
 
-// watchLeadership asks the Raft leader to report changes to a candidate's leadership, and invalidates the cached entry
+// watchElectionLeadership asks the Raft leader to report changes to a candidate's leadership, and invalidates the cached entry
 // when the leadership ends. Only proxies need this; a node with a replica finds out by applying the log.
-func (s *Service) watchLeadership(c candidate, token lease.Token) {
+func (s *Service) watchElectionLeadership(c candidate, token lease.Token) {
 	cache := s.cfg.ElectionCache
 	if s.cfg.State.HasReplica() || !cache.setWatched(c, token, true) {
 		return
@@ -49,19 +49,19 @@ func (s *Service) watchLeadership(c candidate, token lease.Token) {
 	changed := func() {
 		<-watching
 		stop()
-		if cache.setWatched(c, token, false) && s.verifyLeadership(c, token) {
-			s.watchLeadership(c, token)
+		if cache.setWatched(c, token, false) && s.verifyElectionLeadership(c, token) {
+			s.watchElectionLeadership(c, token)
 		}
 	}
-	w := replica.Watch{WatchKey: replica.WatchKey{Space: lease.KindElection, Name: c.election, Lease: c.leaseID}, LastSeenState: lease.ClaimHolding}
+	w := replica.Watch{WatchKey: replica.WatchKey{ResourceKind: lease.KindElection, Name: c.election, Lease: c.leaseID}, LastSeenClaimState: lease.ClaimHolding}
 	stop = s.cfg.State.Watch(w, Linearizable, sync.OnceFunc(func() { s.cfg.StartGoroutine(changed) }))
 	close(watching)
 }
 
-// verifyLeadership asks the Raft leader whether a candidate still leads its election, and reports the answer. If the
+// verifyElectionLeadership asks the Raft leader whether a candidate still leads its election, and reports the answer. If the
 // candidate does not, the cached entry is invalidated. If no Raft leader responds, the entry stays valid until its safe
 // deadline.
-func (s *Service) verifyLeadership(c candidate, token lease.Token) bool {
+func (s *Service) verifyElectionLeadership(c candidate, token lease.Token) bool {
 	ctx, cancel := context.WithTimeout(s.ctx, renewTimeout)
 	defer cancel()
 	q := lease.Query{Type: lease.QueryResource, Kind: lease.KindElection, Name: c.election, Token: token}

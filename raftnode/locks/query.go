@@ -81,13 +81,13 @@ func (s *Service) BlockingQuery(ctx context.Context, q lease.Query, c Consistenc
 		if err != nil || timedOut || !watchable || foreign || replica.ResourceChangedSince(last, info.Index, after) {
 			return a, info, err
 		}
-		w := replica.Watch{WatchKey: replica.WatchKey{Space: q.Kind, Name: q.Name}, LastSeenIndex: after}
+		w := replica.Watch{WatchKey: replica.WatchKey{ResourceKind: q.Kind, Name: q.Name}, LastSeenIndex: after}
 		timedOut = !s.awaitChange(waitCtx, w, c, nil)
 	}
 }
 
 // awaitChange blocks and returns true when the watched state may have changed. It returns false if ctx is done,
-// abortWait is closed, or this sidecar is shutting down.
+// waitAborted is closed, or this sidecar is shutting down.
 func (s *Service) awaitChange(ctx context.Context, w replica.Watch, c Consistency, abortWait <-chan struct{}) bool {
 	wake := replica.NewNotifier()
 	defer s.cfg.State.Watch(w, c, wake.Notify)()
@@ -101,7 +101,7 @@ func (s *Service) awaitChange(ctx context.Context, w replica.Watch, c Consistenc
 	return false
 }
 
-// RenewUntilChange implements the long-polling renewal of a candidate. It renews the campaign, and then waits
+// RenewCampaignUntilChange implements the long-polling renewal of a candidate. It renews the campaign, and then waits
 // until the candidate becomes leader, the campaign is over, or wait has elapsed. It then renews the campaign
 // again and returns that result. The sidecar keeps the lease alive during the wait.
 //
@@ -109,12 +109,12 @@ func (s *Service) awaitChange(ctx context.Context, w replica.Watch, c Consistenc
 // long as its last response guarantees, so it needs the next response well before then.
 //
 // The deadline of ctx must be later than wait, to leave time for a Raft election.
-func (s *Service) RenewUntilChange(ctx context.Context, c lease.Command, wait time.Duration) (TimedResult, error) {
+func (s *Service) RenewCampaignUntilChange(ctx context.Context, c lease.Command, wait time.Duration) (TimedResult, error) {
 	out, err := s.Do(ctx, c)
 	if err != nil || out.Code != lease.OK || wait <= 0 {
 		return out, err
 	}
-	key := replica.WatchKey{Space: c.Kind, Name: c.Name, Lease: c.Lease}
+	key := replica.WatchKey{ResourceKind: c.Kind, Name: c.Name, Lease: c.Lease}
 	ttl := out.TTL // the renewer must not read out, which changes below
 	l := newTrackedLease(&c, true, ttl, func(r renewalResult) {
 		if r.errCode == lease.OK && r.Code == lease.OK && r.State == lease.ClaimHolding {
@@ -131,7 +131,7 @@ func (s *Service) RenewUntilChange(ctx context.Context, c lease.Command, wait ti
 	waitCtx, cancel := context.WithTimeout(ctx, wait)
 	defer cancel()
 	for timedOut := false; !timedOut && out.State == state; {
-		timedOut = !s.awaitChange(waitCtx, replica.Watch{WatchKey: key, LastSeenState: state}, Linearizable, nil)
+		timedOut = !s.awaitChange(waitCtx, replica.Watch{WatchKey: key, LastSeenClaimState: state}, Linearizable, nil)
 		if ctx.Err() != nil {
 			break
 		}

@@ -21,7 +21,7 @@ func TestRenewUntilChange_RenewedMeanwhile_HasNoRace(t *testing.T) {
 			}
 		}
 		renew := lease.Command{Op: lease.OpRenew, Kind: c.Kind, Name: c.Name, Lease: c.Lease}
-		if out, err := s.RenewUntilChange(t.Context(), renew, time.Minute); err != nil || out.State != lease.ClaimHolding {
+		if out, err := s.RenewCampaignUntilChange(t.Context(), renew, time.Minute); err != nil || out.State != lease.ClaimHolding {
 			t.Errorf("%+v %v", out, err)
 		}
 		time.Sleep(2 * time.Second)

@@ -200,10 +200,10 @@ func (r *renewer) renewBatch(ctx context.Context, batch []*trackedLease) {
 // reported as NoQuorum, because the renewal was not confirmed.
 func renewErrCode(err error) lease.Code {
 	var replicaErr *replica.Error
-	if errors.As(err, &replicaErr) && replicaErr.Code != replica.OutcomeUnknown {
+	if errors.As(err, &replicaErr) && replicaErr.Code != replica.CodeOutcomeUnknown {
 		return replicaErr.Code
 	}
-	return replica.NoQuorum
+	return replica.CodeNoQuorum
 }
 
 // reschedule updates the schedule of the leases in batch after an attempt to renew them. If the attempt failed,

@@ -7,12 +7,12 @@ import (
 	"github.com/sidelock/sidelock/raftnode/internal/replica"
 )
 
-// Resume reopens holds, for example after a client has reconnected. Each lease must still hold its lock. It uses a
+// ResumeHolds reopens holds, for example after a client has reconnected. Each lease must still hold its lock. It uses a
 // single command for all of them.
 //
 // Each element of acquires is the command that would be passed to StartHold for that hold. The changed and done
 // callbacks work as in StartHold, and additionally receive the index of the command in acquires.
-func (s *Service) Resume(ctx context.Context, acquires []lease.Command, changed func(i int),
+func (s *Service) ResumeHolds(ctx context.Context, acquires []lease.Command, changed func(i int),
 	done func(i int, h Hold, out TimedResult, err error)) {
 	sub := commandSubmission{command: lease.Command{Op: lease.OpResume}, retryWhenOverloaded: true}
 	for i := range acquires {
@@ -50,7 +50,7 @@ func (s *Service) Resume(ctx context.Context, acquires []lease.Command, changed 
 // extractResumeResult extracts the result for the i'th lease from the result of a resume command.
 func (s *Service) extractResumeResult(c *lease.Command, batch *TimedResult, i int) (TimedResult, error) {
 	if len(batch.Renewals) <= i {
-		return TimedResult{}, &replica.Error{Code: replica.OutcomeUnknown, Detail: errResultCountMismatch.Error()}
+		return TimedResult{}, &replica.Error{Code: replica.CodeOutcomeUnknown, Detail: errResultCountMismatch.Error()}
 	}
 	k := &batch.Renewals[i]
 	out := s.newTimedResult(lease.Result{Code: k.Code, Index: batch.Index, State: k.State, Lease: c.Lease,
@@ -60,7 +60,7 @@ func (s *Service) extractResumeResult(c *lease.Command, batch *TimedResult, i in
 	case out.Code == lease.LeaseMismatch:
 		out.Code = lease.NotHolder
 	case out.arrivedAfterSafeDeadline():
-		return TimedResult{}, &replica.Error{Code: replica.OutcomeUnknown, Detail: errLateResponse.Error()}
+		return TimedResult{}, &replica.Error{Code: replica.CodeOutcomeUnknown, Detail: errLateResponse.Error()}
 	}
 	return out, nil
 }

@@ -23,7 +23,7 @@ func TestResume_SomeLeasesHold_OthersAreRejected(t *testing.T) {
 			list[i].AcquireAttemptID = 2
 		}
 		holds, codes := make([]Hold, 3), make([]lease.Code, 3)
-		s.Resume(t.Context(), list, func(int) {}, func(i int, h Hold, out TimedResult, err error) {
+		s.ResumeHolds(t.Context(), list, func(int) {}, func(i int, h Hold, out TimedResult, err error) {
 			if holds[i], codes[i] = h, out.Code; err != nil {
 				t.Error(err)
 			}
@@ -38,7 +38,7 @@ func TestResume_SomeLeasesHold_OthersAreRejected(t *testing.T) {
 			if now := h.State(); now.ClaimState != lease.ClaimHolding || now.TTL != x.TTL {
 				t.Errorf("%+v", now)
 			}
-			h.Close(CloseOptions{Release: true, GrantDelivered: true, SupersedesEarlier: true})
+			h.Close(CloseOptions{Release: true, GrantDelivered: true, CancelEarlierAcquires: true})
 		}
 		synctest.Wait()
 		if out, err := s.Do(t.Context(), z); err != nil || out.State != lease.ClaimHolding {

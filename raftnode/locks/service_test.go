@@ -43,7 +43,7 @@ func TestDo_DelayedResponseThenNoSession_OutcomeUnknown(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
 		_, err := s.Do(ctx, c)
-		if replicaErr, ok := errors.AsType[*replica.Error](err); !ok || replicaErr.Code != replica.OutcomeUnknown {
+		if replicaErr, ok := errors.AsType[*replica.Error](err); !ok || replicaErr.Code != replica.CodeOutcomeUnknown {
 			t.Errorf("%v", err)
 		}
 	})
@@ -55,14 +55,14 @@ func TestHold_ClusterReplacedBeforeRegistration_IsLost(t *testing.T) {
 		g.beforeResponse = func(applied *lease.Command) {
 			if applied.Op == lease.OpAcquire {
 				g.reset("second")
-				s.MarkAllHoldsLost(ClusterReplaced)
+				s.MarkAllHoldsLost(LostClusterReplaced)
 			}
 		}
 		h, _, err := s.Hold(t.Context(), acquireCmd(lease.KindLock, "l", "holder"), 0)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if state := h.State(); state.LostReason != ClusterReplaced {
+		if state := h.State(); state.LostReason != LostClusterReplaced {
 			t.Errorf("%+v", state)
 		}
 	})

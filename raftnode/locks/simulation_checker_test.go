@@ -78,7 +78,7 @@ func (s *simulation) recordResponse(c *lease.Command, code lease.Code, err error
 	s.tracefLocked("%.12s gets a response for %v: %q, %v", c.Lease, c.Names(), code, err)
 	replicaErr, ok := errors.AsType[*replica.Error](err)
 	switch {
-	case ok && replicaErr.Code != replica.OutcomeUnknown:
+	case ok && replicaErr.Code != replica.CodeOutcomeUnknown:
 		s.rejected[uint32(c.AcquireAttemptID)] = err
 	case code == lease.WaitTimeout || code == lease.LockHeld:
 		for _, name := range c.Names() {

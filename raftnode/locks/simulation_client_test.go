@@ -142,7 +142,7 @@ func (c *simClient) renew(cmd lease.Command) (TimedResult, error) {
 	}
 	ctx, cancel := context.WithTimeout(c.t.Context(), 5*time.Second)
 	defer cancel()
-	return c.sidecar().RenewUntilChange(ctx, cmd, c.upTo(2*time.Second))
+	return c.sidecar().RenewCampaignUntilChange(ctx, cmd, c.upTo(2*time.Second))
 }
 
 // release retries a release until it gets a response. It returns false if the client gives up first.
@@ -180,7 +180,7 @@ func (c *simClient) hold(cmd lease.Command) {
 			c.recordStop(cmd.Lease)
 		}
 		c.tracef("%.12s closes its hold of %v: lost %v, release %v, notified %v", cmd.Lease, cmd.Names(), lost, release, notified)
-		h.Close(CloseOptions{Release: release, GrantDelivered: notified, SupersedesEarlier: c.chance(75)})
+		h.Close(CloseOptions{Release: release, GrantDelivered: notified, CancelEarlierAcquires: c.chance(75)})
 		if lost || release {
 			return
 		}
@@ -192,7 +192,7 @@ func (c *simClient) watchHold(h Hold, cmd *lease.Command) (notified bool) {
 	for until := time.Now().Add(c.upTo(12 * time.Second)); time.Now().Before(until); {
 		now := h.State()
 		switch {
-		case now.LostReason == WaitTimeout:
+		case now.LostReason == LostWaitTimeout:
 			c.recordResponse(cmd, lease.WaitTimeout, nil)
 			return notified
 		case now.LostReason != "":

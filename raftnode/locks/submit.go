@@ -52,9 +52,9 @@ type commandSubmission struct {
 // setCommandID sets the deduplication ID that the command is sent with next. If the submission cancels an earlier
 // command of the same session, setCommandID also stores that command's sequence number.
 func (sub *commandSubmission) setCommandID(id commandID) {
-	sub.command.CommandID, sub.command.CancelSeq = id.CommandID, 0
+	sub.command.CommandID, sub.command.AbandonedSeq = id.CommandID, 0
 	if old := sub.commandToCancel; old.Session == id.Session && old.clusterID == id.clusterID {
-		sub.command.CancelSeq = old.Seq
+		sub.command.AbandonedSeq = old.Seq
 	}
 }
 
@@ -67,7 +67,7 @@ func (s *Service) submit(ctx context.Context, sub commandSubmission) (TimedResul
 	if sub.firstAttempt != nil {
 		sent = sub.firstAttempt.sentAt
 	}
-	defer s.invalidateBeforeSubmit(c, sent)()
+	defer s.invalidateElectionCacheFor(c, sent)()
 	r := retrier{service: s, retryWhenOverloaded: sub.retryWhenOverloaded || replica.HasPriority(c.Op), firstAttempt: sub.firstAttempt}
 	for {
 		next, err := r.nextCommandID(ctx)
@@ -97,7 +97,7 @@ func (s *Service) submit(ctx context.Context, sub commandSubmission) (TimedResul
 			r.maybeApplied, r.lastErr = true, errLateResponse
 			continue
 		}
-		s.cfg.ElectionCache.updateFromResult(c, &out, s.cfg.BootTime, s.watchLeadership)
+		s.cfg.ElectionCache.updateFromResult(c, &out, s.cfg.BootTime, s.watchElectionLeadership)
 		return out, id, nil
 	}
 }
@@ -181,18 +181,18 @@ func (r *retrier) toCallerError(err error) error {
 	case errors.Is(err, replica.ErrClosing):
 		return replica.NewDrainingError(err)
 	case errors.Is(err, replica.ErrQueueFull):
-		return &replica.Error{Code: replica.Overloaded,
+		return &replica.Error{Code: replica.CodeOverloaded,
 			Detail: "too many requests are waiting to be written to the Raft log; retry shortly", Err: err}
 	case errors.Is(r.lastErr, replica.ErrNoQuorum):
-		return &replica.Error{Code: replica.NoQuorum,
+		return &replica.Error{Code: replica.CodeNoQuorum,
 			Detail: "the Raft leader cannot reach a quorum of voters; see GET /v1/cluster", Err: r.lastErr}
 	}
-	return &replica.Error{Code: replica.NoLeader, Detail: "no Raft leader could be reached in time; see GET /v1/cluster",
+	return &replica.Error{Code: replica.CodeNoLeader, Detail: "no Raft leader could be reached in time; see GET /v1/cluster",
 		Err: errors.Join(err, r.lastErr)}
 }
 
 func (r *retrier) outcomeUnknownError(err error) error {
-	return &replica.Error{Code: replica.OutcomeUnknown,
+	return &replica.Error{Code: replica.CodeOutcomeUnknown,
 		Detail: "the command may or may not have been applied; retry with the same lease ID",
 		Err:    errors.Join(err, r.lastErr)}
 }
@@ -213,8 +213,8 @@ func (s *Service) openSession(ctx context.Context) (cluster string, id lease.Ses
 		SessionNonce: s.dedupSession.openNonce})
 	if err != nil {
 		var replicaErr *replica.Error
-		if errors.As(err, &replicaErr) && replicaErr.Code == replica.OutcomeUnknown {
-			return "", 0, &replica.Error{Code: replica.NoLeader, Detail: "no Raft leader responded in time; see GET /v1/cluster",
+		if errors.As(err, &replicaErr) && replicaErr.Code == replica.CodeOutcomeUnknown {
+			return "", 0, &replica.Error{Code: replica.CodeNoLeader, Detail: "no Raft leader responded in time; see GET /v1/cluster",
 				Err: err}
 		}
 		return "", 0, err
@@ -223,7 +223,7 @@ func (s *Service) openSession(ctx context.Context) (cluster string, id lease.Ses
 		return s.openSession(ctx)
 	}
 	if res.Code != lease.OK || res.Session == 0 {
-		return "", 0, &replica.Error{Code: replica.NotReady, Detail: "the Raft leader rejected this sidecar's request for a deduplication session",
+		return "", 0, &replica.Error{Code: replica.CodeNodeNotReady, Detail: "the Raft leader rejected this sidecar's request for a deduplication session",
 			Err: fmt.Errorf("result code %s", res.Code)}
 	}
 	return cluster, res.Session, nil

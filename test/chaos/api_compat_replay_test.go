@@ -39,7 +39,7 @@ func replayRecording(t *testing.T, n *chaos.Node, conversation string) {
 		c := calls[e.Call]
 		switch {
 		case e.Ask != "":
-			calls[e.Call] = startRequest(ctx, t, n, e)
+			calls[e.Call] = processStartRequest(ctx, t, n, e)
 		case e.Sent != nil:
 			if _, err := c.body.Write(append(e.Sent, '\n')); err != nil {
 				t.Fatalf("%s%v", text, err)
@@ -65,8 +65,8 @@ func replayRecording(t *testing.T, n *chaos.Node, conversation string) {
 	}
 }
 
-// startRequest sends a request in the background. The resp channel receives the response, or nil on error.
-func startRequest(ctx context.Context, t *testing.T, n *chaos.Node, e recordedEvent) *replayedRequest {
+// processStartRequest sends a request in the background. The resp channel receives the response, or nil on error.
+func processStartRequest(ctx context.Context, t *testing.T, n *chaos.Node, e recordedEvent) *replayedRequest {
 	c := &replayedRequest{resp: make(chan *http.Response, 1)}
 	body := io.Reader(strings.NewReader(e.Body))
 	if strings.HasSuffix(e.Ask, "/v1/pipeline") {

@@ -109,7 +109,7 @@ func wantPrompt(t *testing.T, g *chaos.Cluster, term uint64, from, at time.Time,
 // highestTerm returns the highest Raft term reported by any running node.
 func highestTerm(g *chaos.Cluster) (highest uint64) {
 	for _, n := range g.Nodes {
-		if n.Responsive() {
+		if n.RunningUnpaused() {
 			highest = max(highest, n.Get("/v1/cluster").Body.Term)
 		}
 	}

@@ -24,17 +24,17 @@ var binaryPath string
 
 // Binary returns the path of the program under test.
 func Binary() string {
-	dependOnSources()
+	invalidateTestCacheOnSourceChange()
 	return binaryPath
 }
 
 // sourceDirs lists the directories of this module's packages that are linked into the program.
 var sourceDirs []string
 
-// dependOnSources reads the program's source directories, so that a change to the server invalidates the results that
+// invalidateTestCacheOnSourceChange reads the program's source directories, so that a change to the server invalidates the results that
 // go test has cached. The cache tracks only the packages that a test imports and the files that it opens. These tests
 // run the server as a separate program, so go test would otherwise report a stale success.
-func dependOnSources() {
+func invalidateTestCacheOnSourceChange() {
 	for _, dir := range sourceDirs {
 		_, _ = os.ReadDir(dir) // the cache records the call even if it fails
 	}
@@ -148,10 +148,10 @@ func buildSetting(key string) string {
 	return ""
 }
 
-// startRequests carries requests to processStarterLoop, which responds to each with the result of cmd.Start.
-var startRequests = make(chan startRequest)
+// processStartRequests carries requests to processStarterLoop, which responds to each with the result of cmd.Start.
+var processStartRequests = make(chan processStartRequest)
 
-type startRequest struct {
+type processStartRequest struct {
 	cmd  *exec.Cmd
 	done chan<- error
 }
@@ -160,13 +160,13 @@ type startRequest struct {
 // because Linux sends a child its Pdeathsig (see sysProcAttr) as soon as the thread that started the child exits.
 func processStarterLoop() {
 	runtime.LockOSThread()
-	for r := range startRequests {
+	for r := range processStartRequests {
 		r.done <- r.cmd.Start()
 	}
 }
 
 func startProcess(cmd *exec.Cmd) error {
 	done := make(chan error, 1)
-	startRequests <- startRequest{cmd, done}
+	processStartRequests <- processStartRequest{cmd, done}
 	return <-done
 }

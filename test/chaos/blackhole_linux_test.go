@@ -72,7 +72,7 @@ func TestHold_ClientBlackholed_KeepsLockUntilDeadline(t *testing.T) {
 	vanished := time.Now()
 	waiting := other.Hold("/v1/locks/job", "ttl", "60s", "owner", "next").WantStarted(t)
 	next := waiting.Await(httpapi.DeadClientTimeout+ttl+30*time.Second, "held")
-	if early := keepalive.Deadline().Sub(next.ReceivedAt); early > 0 {
+	if early := keepalive.SafeDeadline().Sub(next.ReceivedAt); early > 0 {
 		t.Errorf("granted to another %s before the last deadline that the vanished client received", early)
 	}
 	// The bound covers the wait for the next frame, the detection of its loss, and a full TTL from the last renewal.

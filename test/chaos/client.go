@@ -17,9 +17,9 @@ import (
 )
 
 const (
-	requestTimeout   = 60 * time.Second // default timeout of a request
-	probeTimeout     = 2 * time.Second  // timeout of a request to a process that may be paused or hung
-	maxResponseBytes = 16 << 20         // maximum size of a response body
+	requestTimeout      = 60 * time.Second // default timeout of a request
+	quickRequestTimeout = 2 * time.Second  // timeout of a request to a process that may be paused or hung
+	maxResponseBytes    = 16 << 20         // maximum size of a response body
 )
 
 // Response is the response to one request, or the error that prevented a response.
@@ -107,7 +107,7 @@ func (n *Node) doWithTimeout(method, path string, pairs []string) Response {
 }
 
 func (n *Node) quickGet(path string) Response {
-	ctx, cancel := context.WithTimeout(context.Background(), probeTimeout)
+	ctx, cancel := context.WithTimeout(context.Background(), quickRequestTimeout)
 	defer cancel()
 	return n.Do(ctx, "GET", path)
 }

@@ -104,7 +104,7 @@ func RunConcurrentSubtests[T any](t *testing.T, tests []T, name func(T) string, 
 func (c *Cluster) AwaitReady() {
 	c.t.Helper()
 	for _, n := range c.Nodes {
-		if n.Responsive() {
+		if n.RunningUnpaused() {
 			n.AwaitReady()
 		}
 	}
@@ -131,7 +131,7 @@ func (c *Cluster) Leader() *Node {
 		leader = nil
 		var term uint64
 		for _, n := range c.Nodes {
-			if !n.Responsive() {
+			if !n.RunningUnpaused() {
 				continue
 			}
 			a := n.quickGet("/v1/cluster")

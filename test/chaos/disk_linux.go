@@ -49,12 +49,12 @@ func (n *Node) InjectSyscallFaults(expr string) (stop func()) {
 	return stop
 }
 
-// Exiting reports whether the process has exited, apart from threads that are still blocked in a disk sync.
+// ExitedExceptDiskSync reports whether the process has exited, apart from threads that are still blocked in a disk sync.
 //
 // It counts the threads that are still alive. At most two can be blocked, one syncing the log and one syncing raft.db,
 // whereas a running Go program always has more than two. Checking only the main thread would not work, because that
 // thread may be one of the blocked ones.
-func (n *Node) Exiting() bool {
+func (n *Node) ExitedExceptDiskSync() bool {
 	threads, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/stat", n.lastProcess().cmd.Process.Pid))
 	alive := 0
 	for _, t := range threads {

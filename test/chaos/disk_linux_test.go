@@ -126,7 +126,7 @@ func TestDisk_SyncHangs_NodeExits(t *testing.T) {
 	}
 	wantHolder(t, others[1], "kept", "holder", held.Token)
 	chaos.EventuallyWithSlowPoll(t, 60*time.Second, "the node whose disk hangs to end by itself", func() error {
-		if !leader.Exiting() {
+		if !leader.ExitedExceptDiskSync() {
 			return fmt.Errorf("it runs")
 		}
 		return nil

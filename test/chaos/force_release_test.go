@@ -131,7 +131,7 @@ func TestForceRelease_ReleasedOrImmediate_SkipsLockDelay(t *testing.T) {
 				if a := n.Get(path).Want(t, 200); a.Body.State == "free" {
 					t.Errorf("free before its deadline: %s", a)
 				}
-				if f := waiting.Drain(); hasEvent(f, word) {
+				if f := waiting.TakeBufferedFrames(); hasEvent(f, word) {
 					t.Fatalf("%s: granted before the holder had let go: %v", path, f)
 				}
 				from = time.Now()

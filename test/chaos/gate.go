@@ -126,7 +126,7 @@ func (p *proxyConn) connect(target string, prefix []byte) bool {
 			return false
 		}
 	}
-	server, err := net.DialTimeout("tcp", target, probeTimeout)
+	server, err := net.DialTimeout("tcp", target, quickRequestTimeout)
 	if err != nil {
 		return false
 	}

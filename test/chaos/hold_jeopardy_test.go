@@ -175,10 +175,10 @@ func TestPause_SidecarResumes_SendsNoStaleFrames(t *testing.T) {
 
 		paused.Pause()
 		next, leads := waiting.Await(ttl+2*maxExpiryDelay, "held"), standby.Await(ttl+2*maxExpiryDelay, "leading")
-		wantAfterDeadline(t, "lock", lastDeadline(append([]chaos.Frame{held}, hold.Drain()...)), next.ReceivedAt)
-		wantAfterDeadline(t, "election", lastDeadline(append([]chaos.Frame{led}, lead.Drain()...)), leads.ReceivedAt)
+		wantAfterDeadline(t, "lock", lastDeadline(append([]chaos.Frame{held}, hold.TakeBufferedFrames()...)), next.ReceivedAt)
+		wantAfterDeadline(t, "election", lastDeadline(append([]chaos.Frame{led}, lead.TakeBufferedFrames()...)), leads.ReceivedAt)
 		standbyToo.Await(ttl+2*maxExpiryDelay, "leading")
-		long.Drain()
+		long.TakeBufferedFrames()
 		var asked []<-chan chaos.Response
 		for range 4 {
 			asked = append(asked, paused.DoAsync("GET", "/health/leader/chief"),

@@ -63,7 +63,7 @@ func lastDeadline(frames []chaos.Frame) (last time.Time) {
 		if f.ValidFor == 0 {
 			continue
 		}
-		if d := f.Deadline(); f.Event != "jeopardy" || last.IsZero() || d.Before(last) {
+		if d := f.SafeDeadline(); f.Event != "jeopardy" || last.IsZero() || d.Before(last) {
 			last = d
 		}
 	}
@@ -124,7 +124,7 @@ func TestHold_SidecarKilled_LastsForTTLAndResumes(t *testing.T) {
 		lost.AwaitReady()
 		// The first command opens the node's session and closes that of its previous incarnation.
 		lost.Post("/v1/locks/its-first-command", "ttl", "5m").Want(t, 201)
-		if f := returned.WantOpen().Drain(); hasEvent(f, "lost") || hasEvent(places["returned"].waiting.Drain(), "held") {
+		if f := returned.WantOpen().TakeBufferedFrames(); hasEvent(f, "lost") || hasEvent(places["returned"].waiting.TakeBufferedFrames(), "held") {
 			t.Fatalf("a resumed hold was lost: %v", f)
 		}
 		wantHolder(t, lost, places["returned"].path[len("/v1/locks/"):], "returned", places["returned"].held.Token)
@@ -203,7 +203,7 @@ func TestDrain_OpenHolds_AreNotReleased(t *testing.T) {
 		if code := stops.Wait(); code != 0 {
 			t.Errorf("exit code %d, want 0", code)
 		}
-		if hasEvent(waiting.Drain(), "held") {
+		if hasEvent(waiting.TakeBufferedFrames(), "held") {
 			t.Fatal("granted to another while it was held")
 		}
 		wantHolder(t, other, "job", "worker", held.Token)

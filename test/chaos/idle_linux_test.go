@@ -17,9 +17,9 @@ func TestIdleSidecar_RarelyWakesUp(t *testing.T) {
 	n := chaos.Start(t, 1).Nodes[0]
 	n.AwaitReady()
 	sleep(t.Context(), rest) // let startup activity die down
-	before := n.WakeUps()
+	before := n.VoluntaryContextSwitches()
 	sleep(t.Context(), rest)
-	each := float64(n.WakeUps()-before) / rest.Seconds()
+	each := float64(n.VoluntaryContextSwitches()-before) / rest.Seconds()
 	t.Logf("%.0f wake-ups a second", each)
 	if each > most {
 		t.Errorf("at most %d are expected", most)

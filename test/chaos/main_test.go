@@ -29,7 +29,7 @@ func TestMain(m *testing.M) {
 		}
 		return
 	}
-	testenv.SetParallel(10)
+	testenv.SetDefaultParallelism(10)
 	os.Exit(chaos.Main(m))
 }
 

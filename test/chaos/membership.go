@@ -94,7 +94,7 @@ func (n *Node) requireStopped() {
 // CopyDataTo copies the node's data to dir. The node must be stopped or paused so that it does not write during the copy.
 func (n *Node) CopyDataTo(dir string) {
 	n.t.Helper()
-	if n.Responsive() {
+	if n.RunningUnpaused() {
 		n.t.Fatalf("%s is running", n.Name)
 	}
 	CopyFiles(n.t, n.Dir, dir)
@@ -185,8 +185,8 @@ func (n *Node) Members() []api.Member {
 	return n.quickGet("/v1/cluster").Body.Members
 }
 
-// IsMember reports whether m is this node.
-func (n *Node) IsMember(m api.Member) bool { return m.Address != nil && *m.Address == n.Peer }
+// MatchesMember reports whether m is this node.
+func (n *Node) MatchesMember(m api.Member) bool { return m.Address != nil && *m.Address == n.Peer }
 
 // SortedNames returns the names of nodes, sorted.
 func SortedNames(nodes ...*Node) (names []string) {

@@ -186,7 +186,7 @@ func (c *membershipNemesis) replace(old ...*chaos.Node) {
 func (c *membershipNemesis) removePermanently(n *chaos.Node) {
 	chaos.Eventually(c.t, convergeTimeout, n.Name+" to be put out", func() error {
 		for _, m := range c.g.Leader().Members() {
-			if n.IsMember(m) && m.Role != "proxy" {
+			if n.MatchesMember(m) && m.Role != "proxy" {
 				if a := c.g.Leader().AdminRequest("DELETE", "/v1/cluster/members/"+m.ID); a.Status != 200 && a.Status != 404 {
 					return fmt.Errorf("%s", a)
 				}

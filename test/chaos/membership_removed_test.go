@@ -66,7 +66,7 @@ func TestMembership_RemovedMember_ContinuesAsProxy(t *testing.T) {
 func wantProxy(t *testing.T, g *chaos.Cluster, n *chaos.Node, id string) {
 	t.Helper()
 	for _, m := range g.Leader().Members() {
-		if n.IsMember(m) && (m.Role != "proxy" || m.ID != id) {
+		if n.MatchesMember(m) && (m.Role != "proxy" || m.ID != id) {
 			t.Errorf("%s was put out as %s, and is now %+v", n.Name, id, m)
 		}
 	}

@@ -41,7 +41,7 @@ func replayClusterLog(t *testing.T, g *chaos.Cluster) *logReplay {
 	var members []*chaos.Node
 	for _, m := range leader.Members() {
 		for _, n := range runningNodes(g) {
-			if m.Role != "proxy" && n.IsMember(m) {
+			if m.Role != "proxy" && n.MatchesMember(m) {
 				members = append(members, n)
 			}
 		}

@@ -55,7 +55,7 @@ func nodesWithRole(t *testing.T, g *chaos.Cluster, n *chaos.Node, role string) (
 	t.Helper()
 	for _, m := range n.Members() {
 		for _, candidate := range g.Nodes {
-			if m.Role == role && candidate.IsMember(m) {
+			if m.Role == role && candidate.MatchesMember(m) {
 				nodes = append(nodes, candidate)
 			}
 		}

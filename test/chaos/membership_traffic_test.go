@@ -22,7 +22,7 @@ const (
 	trafficWorkers           = 8
 	trafficDurabilityClients = 2
 	trafficProbers           = 3
-	probeTimeout             = time.Second // for one availability probe
+	quickRequestTimeout      = time.Second // for one availability probe
 	// steadyTTL must outlast a third of itself, a cluster outage and an unresponsive sidecar in sequence.
 	steadyTTL           = 25 * time.Second
 	steadyRenewInterval = 700 * time.Millisecond
@@ -142,7 +142,7 @@ func (tr *traffic) addHolder(n *chaos.Node, run func(*steadyHolder, context.Cont
 // probe repeatedly acquires a new lock and records the time of each success.
 func (tr *traffic) probe(w *worker) {
 	for i := 0; tr.ctx.Err() == nil; i++ {
-		a := w.send(probeTimeout, "POST", fmt.Sprintf("/v1/locks/probe-%d-%d", w.id, i), "ttl", "1s")
+		a := w.send(quickRequestTimeout, "POST", fmt.Sprintf("/v1/locks/probe-%d-%d", w.id, i), "ttl", "1s")
 		if a.Status == 201 {
 			tr.mu.Lock()
 			tr.served = append(tr.served, a.ReceivedAt)
@@ -174,7 +174,7 @@ func (tr *traffic) longestOutage(since time.Time) (worst time.Duration, at time.
 // awaitService waits until a prober is granted another lock.
 func (tr *traffic) awaitService(t *testing.T, within time.Duration) {
 	t.Helper()
-	from := time.Now().Add(probeTimeout / 100)
+	from := time.Now().Add(quickRequestTimeout / 100)
 	chaos.Eventually(t, within, "a lock to be granted", func() error {
 		tr.mu.Lock()
 		defer tr.mu.Unlock()

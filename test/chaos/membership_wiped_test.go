@@ -81,7 +81,7 @@ func TestMembership_VoterWiped_PromotesNonVoter(t *testing.T) {
 func memberID(t *testing.T, asked, of *chaos.Node) string {
 	t.Helper()
 	for _, m := range asked.Members() {
-		if of.IsMember(m) {
+		if of.MatchesMember(m) {
 			return m.ID
 		}
 	}

@@ -127,8 +127,8 @@ func (n *Node) Running() bool {
 	}
 }
 
-// Responsive reports whether the process is running and not paused.
-func (n *Node) Responsive() bool {
+// RunningUnpaused reports whether the process is running and not paused.
+func (n *Node) RunningUnpaused() bool {
 	n.mu.Lock()
 	paused := n.paused
 	n.mu.Unlock()

@@ -233,7 +233,7 @@ func (r *retryClient) wantHeldThenRelease() {
 	awaitQueue(r.t, r.second, r.lock, "next")
 	term, closed := highestTerm(r.cluster), time.Now()
 	if r.hold {
-		if f := r.stream.WantOpen().Drain(); hasEvent(f, "lost") || hasEvent(f, "jeopardy") {
+		if f := r.stream.WantOpen().TakeBufferedFrames(); hasEvent(f, "lost") || hasEvent(f, "jeopardy") {
 			r.t.Errorf("the second attempt received lost or jeopardy: %v", f)
 		}
 		r.stream.Close()

@@ -38,7 +38,7 @@ func TestHold_TLSClientBlackholed_KeepsLockUntilDeadline(t *testing.T) {
 		t.Fatal(err)
 	}
 	granted := time.Now()
-	if early := keepalive.Deadline().Sub(granted); early > 0 {
+	if early := keepalive.SafeDeadline().Sub(granted); early > 0 {
 		t.Errorf("granted to another %s before the last deadline that the vanished client received", early)
 	}
 	if took, most := granted.Sub(vanished), ttl/3+httpapi.DeadClientTimeout+5*time.Second+ttl+maxExpiryDelay; took > most {

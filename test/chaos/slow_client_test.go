@@ -147,7 +147,7 @@ func TestHold_HalfOpenConnection_KeepsLock(t *testing.T) {
 			t.Fatalf("the unreachable client lost its hold: %s %v", f, err)
 		}
 	}
-	told := lastDeadline(append([]chaos.Frame{held}, hold.Drain()...))
+	told := lastDeadline(append([]chaos.Frame{held}, hold.TakeBufferedFrames()...))
 	if !told.Before(time.Now()) {
 		t.Fatalf("the client received data over a cut link; its deadline is in %s", time.Until(told))
 	}

@@ -61,9 +61,9 @@ type Frame struct {
 	Elections         []api.Election
 }
 
-// Deadline returns the time until which the frame guarantees the lock. The deadline is counted from the time at which
+// SafeDeadline returns the time until which the frame guarantees the lock. The deadline is counted from the time at which
 // the request was sent, so it is safe even if the frame was delayed.
-func (f Frame) Deadline() time.Time {
+func (f Frame) SafeDeadline() time.Time {
 	return f.RequestSentAt.Add(time.Duration(f.AtMs+f.ValidFor) * time.Millisecond)
 }
 

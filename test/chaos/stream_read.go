@@ -78,8 +78,8 @@ func (s *Stream) AwaitEnd(timeout time.Duration) ([]Frame, error) {
 	}
 }
 
-// Drain returns the buffered frames without blocking.
-func (s *Stream) Drain() []Frame {
+// TakeBufferedFrames returns the buffered frames without blocking.
+func (s *Stream) TakeBufferedFrames() []Frame {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	frames := s.frames

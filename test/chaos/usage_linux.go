@@ -18,9 +18,9 @@ type Usage struct {
 	Memory    int64         // resident set size in bytes
 }
 
-// clockTicks is USER_HZ, the number of ticks per second in the CPU times in /proc. It is 100 on every Linux
+// clockTicksPerSecond is USER_HZ, the number of ticks per second in the CPU times in /proc. It is 100 on every Linux
 // architecture.
-const clockTicks = 100
+const clockTicksPerSecond = 100
 
 // Usage returns the resource usage of a running node.
 func (n *Node) Usage() (u Usage) {
@@ -44,7 +44,7 @@ func (n *Node) Usage() (u Usage) {
 		}
 		return v
 	}
-	return Usage{CPU: time.Duration(number(14)+number(15)) * time.Second / clockTicks, OpenFiles: len(fds),
+	return Usage{CPU: time.Duration(number(14)+number(15)) * time.Second / clockTicksPerSecond, OpenFiles: len(fds),
 		Memory: number(24) * int64(os.Getpagesize())}
 }
 
@@ -72,8 +72,8 @@ func (n *Node) PeakMemory() int64 {
 	return kib << 10
 }
 
-// WakeUps returns the total number of voluntary context switches of the node's threads.
-func (n *Node) WakeUps() (sum int) {
+// VoluntaryContextSwitches returns the total number of voluntary context switches of the node's threads.
+func (n *Node) VoluntaryContextSwitches() (sum int) {
 	n.t.Helper()
 	files, err := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/status", n.lastProcess().cmd.Process.Pid))
 	if err != nil {

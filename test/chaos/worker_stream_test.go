@@ -93,7 +93,7 @@ func (w *worker) awaitGrant(s *chaos.Stream, g *observedGrant, wait time.Duratio
 
 // recordDeadline records the deadline carried by a frame.
 func (w *worker) recordDeadline(g *observedGrant, f chaos.Frame) {
-	g.safeUntil = f.Deadline()
+	g.safeUntil = f.SafeDeadline()
 	g.earliestExpiry = g.safeUntil
 	g.latestExpiry = f.ReceivedAt.Add(time.Hour) // the sidecar keeps renewing
 }

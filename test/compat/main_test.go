@@ -14,6 +14,6 @@ func TestMain(m *testing.M) {
 		schedulerMain(sidecar, os.Args[1], os.Args[2])
 		return
 	}
-	testenv.SetParallel(4)
+	testenv.SetDefaultParallelism(4)
 	os.Exit(chaos.Main(m))
 }

@@ -17,7 +17,7 @@ func TestMain(m *testing.M) {
 		runGoProgram()
 		return
 	}
-	testenv.SetParallel(3)
+	testenv.SetDefaultParallelism(3)
 	os.Exit(chaos.BuildAndRun(func() int {
 		defer func() { _ = os.RemoveAll(javaClassDir) }()
 		if err := compileJava(); err != nil {

@@ -74,7 +74,7 @@ func TestCatalog_HostileClients_OthersKeepLocks(t *testing.T) {
 			if peak += unread; peak > memoryLimit {
 				t.Errorf("a sidecar took %d MiB, with %d MiB in the kernel", peak>>20, unread>>20)
 			}
-			for _, f := range hold.Drain() {
+			for _, f := range hold.TakeBufferedFrames() {
 				if f.Event == "lost" {
 					t.Errorf("the hold of another client: %s", f)
 				}

@@ -25,12 +25,12 @@ func checkDocumentedTests(t *sourceTree, report reportFunc) {
 		}
 		for n, line := range strings.Split(string(text), "\n") {
 			for _, name := range testNamePattern.FindAllString(line, -1) {
-				if !t.hasTest(".", []string{"./..."}, allTags, "Test", "^"+name) {
+				if !t.hasTest(".", []string{"./..."}, testBuildTags, "Test", "^"+name) {
 					report(fmt.Sprintf("%s:%d", p, n+1), "there is no test %s", name)
 				}
 			}
 			for _, m := range goTestCommandPattern.FindAllStringSubmatch(line, -1) {
-				for _, problem := range t.unmatchedPatterns(m[1], m[2]) {
+				for _, problem := range t.unmatchedTestPatterns(m[1], m[2]) {
 					report(fmt.Sprintf("%s:%d", p, n+1), "%s", problem)
 				}
 			}
@@ -38,10 +38,10 @@ func checkDocumentedTests(t *sourceTree, report reportFunc) {
 	}
 }
 
-// unmatchedPatterns checks the test patterns of a go test command that is run in dir. It returns a message for each
+// unmatchedTestPatterns checks the test patterns of a go test command that is run in dir. It returns a message for each
 // pattern that matches no test.
-func (t *sourceTree) unmatchedPatterns(dir, command string) (problems []string) {
-	args := splitCommand(command)
+func (t *sourceTree) unmatchedTestPatterns(dir, command string) (problems []string) {
+	args := splitShellWords(command)
 	var packages []string
 	for _, a := range args {
 		if strings.HasPrefix(a, "./") || a == "." {
@@ -78,8 +78,8 @@ func (t *sourceTree) unmatchedPatterns(dir, command string) (problems []string) 
 	return problems
 }
 
-// splitCommand splits a command into words as a shell does, up to a comment or the next command.
-func splitCommand(s string) (words []string) {
+// splitShellWords splits a command into words as a shell does, up to a comment or the next command.
+func splitShellWords(s string) (words []string) {
 	for _, m := range regexp.MustCompile(`'([^']*)'|(\S+)`).FindAllStringSubmatch(s, -1) {
 		if strings.HasPrefix(m[2], "#") || m[2] == "&&" || m[2] == ";" {
 			return words
@@ -120,8 +120,8 @@ func (t *sourceTree) hasTest(dir string, packages, tags []string, kind, pattern 
 // testDeclPattern matches the declaration of a test, example, fuzz test or benchmark.
 var testDeclPattern = regexp.MustCompile(`(?m)^func ((?:Test|Example|Fuzz|Benchmark)\w*)\(`)
 
-// allTags are the build tags that enable tests.
-var allTags = []string{"e2e", "long", "knownfault", "nextrelease"}
+// testBuildTags are the build tags that enable tests.
+var testBuildTags = []string{"e2e", "long", "knownfault", "nextrelease"}
 
 // tagsFlagPattern finds the build tags of a go test command.
 var tagsFlagPattern = regexp.MustCompile(`-tags[= ](\S+)`)

@@ -5,20 +5,20 @@ import (
 	"go/token"
 )
 
-// leaseDir contains the replicated state machine. Every replica must compute the same state from the same log, so
+// stateMachineDir contains the replicated state machine. Every replica must compute the same state from the same log, so
 // nothing in it may depend on where or when it runs.
-const leaseDir = "lease"
+const stateMachineDir = "lease"
 
-func (t *sourceTree) forEachLeaseFile(visit func(*goFile)) {
+func (t *sourceTree) forEachStateMachineFile(visit func(*goFile)) {
 	t.forEachNonTestFile(func(f *goFile) {
-		if f.inDir(leaseDir) {
+		if f.inDir(stateMachineDir) {
 			visit(f)
 		}
 	})
 }
 
-func checkLeaseConcurrency(t *sourceTree, report reportFunc) {
-	t.forEachLeaseFile(func(f *goFile) {
+func checkStateMachineConcurrency(t *sourceTree, report reportFunc) {
+	t.forEachStateMachineFile(func(f *goFile) {
 		ast.Inspect(f.ast, func(n ast.Node) bool {
 			var what string
 			switch n := n.(type) {

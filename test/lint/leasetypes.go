@@ -17,9 +17,9 @@ import (
 	"strings"
 )
 
-// checkLeaseMapOrder reports map iteration, whose nondeterministic order could affect the replicated state.
-func checkLeaseMapOrder(t *sourceTree, report reportFunc) {
-	t.forEachTypedLeaseFile(func(f *goFile, info *types.Info) {
+// checkStateMachineMapOrder reports map iteration, whose nondeterministic order could affect the replicated state.
+func checkStateMachineMapOrder(t *sourceTree, report reportFunc) {
+	t.forEachTypedStateMachineFile(func(f *goFile, info *types.Info) {
 		sorted := map[ast.Node]bool{}
 		ast.Inspect(f.ast, func(n ast.Node) bool {
 			switch n := n.(type) {
@@ -59,10 +59,10 @@ func mayBeMap(t types.Type) bool {
 	return ok
 }
 
-// checkLeaseFloat reports floating-point expressions, whose results may differ between processors (fused
+// checkStateMachineFloat reports floating-point expressions, whose results may differ between processors (fused
 // multiply-add) and therefore between replicas.
-func checkLeaseFloat(t *sourceTree, report reportFunc) {
-	t.forEachTypedLeaseFile(func(f *goFile, info *types.Info) {
+func checkStateMachineFloat(t *sourceTree, report reportFunc) {
+	t.forEachTypedStateMachineFile(func(f *goFile, info *types.Info) {
 		ast.Inspect(f.ast, func(n ast.Node) bool {
 			e, ok := n.(ast.Expr)
 			if !ok {
@@ -85,20 +85,20 @@ func underlying(t types.Type) types.Type {
 	return t.Underlying()
 }
 
-// checkLeaseCompiles reports type-checking errors, which would otherwise silently disable the rules that need types.
-func checkLeaseCompiles(t *sourceTree, report reportFunc) {
-	for _, p := range t.leasePackages() {
+// checkStateMachineCompiles reports type-checking errors, which would otherwise silently disable the rules that need types.
+func checkStateMachineCompiles(t *sourceTree, report reportFunc) {
+	for _, p := range t.stateMachinePackages() {
 		if p.err != nil {
 			report(p.dir, "type checking failed: %v", p.err)
 		}
 	}
 }
 
-// forEachTypedLeaseFile calls visit for every file of the state machine whose package type-checks.
-func (t *sourceTree) forEachTypedLeaseFile(visit func(*goFile, *types.Info)) {
-	for _, p := range t.leasePackages() {
+// forEachTypedStateMachineFile calls visit for every file of the state machine whose package type-checks.
+func (t *sourceTree) forEachTypedStateMachineFile(visit func(*goFile, *types.Info)) {
+	for _, p := range t.stateMachinePackages() {
 		if p.err != nil {
-			continue // reported by checkLeaseCompiles
+			continue // reported by checkStateMachineCompiles
 		}
 		for _, f := range p.files {
 			visit(f, p.info)
@@ -114,13 +114,13 @@ type typedPackage struct {
 	err   error
 }
 
-// leasePackages type-checks the state machine's packages and caches the result.
-func (t *sourceTree) leasePackages() []*typedPackage {
-	if t.typedLeasePackages != nil {
-		return t.typedLeasePackages
+// stateMachinePackages type-checks the state machine's packages and caches the result.
+func (t *sourceTree) stateMachinePackages() []*typedPackage {
+	if t.typedStateMachinePackages != nil {
+		return t.typedStateMachinePackages
 	}
 	var packages []*typedPackage
-	t.forEachLeaseFile(func(f *goFile) {
+	t.forEachStateMachineFile(func(f *goFile) {
 		if !f.inDefaultBuild() {
 			return
 		}
@@ -134,7 +134,7 @@ func (t *sourceTree) leasePackages() []*typedPackage {
 	for _, p := range packages {
 		p.typeCheck(t)
 	}
-	t.typedLeasePackages = packages
+	t.typedStateMachinePackages = packages
 	return packages
 }
 
@@ -173,7 +173,7 @@ func (t *sourceTree) resolveImports(root, dir string) error {
 	if _, err := os.Stat(root + "/" + dir); errors.Is(err, os.ErrNotExist) {
 		return nil
 	}
-	compiled, err := compile(root, "./"+dir+"/...")
+	compiled, err := buildExportFiles(root, "./"+dir+"/...")
 	if err != nil {
 		return err
 	}
@@ -184,8 +184,8 @@ func (t *sourceTree) resolveImports(root, dir string) error {
 // exportFiles maps import paths to the files that hold their export data.
 type exportFiles map[string]string
 
-// compile runs the go command to compile packages and their dependencies.
-func compile(root string, packages ...string) (exportFiles, error) {
+// buildExportFiles runs the go command to compile packages and their dependencies.
+func buildExportFiles(root string, packages ...string) (exportFiles, error) {
 	args := []string{"list", "-export", "-deps", "-f", "{{if .Export}}{{.ImportPath}} {{.Export}}{{end}}"}
 	cmd := exec.Command("go", append(args, packages...)...)
 	cmd.Dir = root

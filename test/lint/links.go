@@ -15,8 +15,8 @@ var (
 	nonAnchorChars = regexp.MustCompile(`[^\p{L}\p{N}_ -]`)
 )
 
-// checkLinks reports Markdown links to files or headings that do not exist.
-func checkLinks(t *sourceTree, report reportFunc) {
+// checkMarkdownLinks reports Markdown links to files or headings that do not exist.
+func checkMarkdownLinks(t *sourceTree, report reportFunc) {
 	for p, text := range t.textFiles {
 		if !strings.HasSuffix(p, ".md") {
 			continue

@@ -21,7 +21,7 @@ func TestRules_SourceTree_HasNoViolations(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := tree.resolveImports(root, leaseDir); err != nil {
+	if err := tree.resolveImports(root, stateMachineDir); err != nil {
 		t.Fatal(err)
 	}
 	if len(tree.goFiles) < 10 {
@@ -58,7 +58,7 @@ func sampleTree(t *testing.T, text string) *sourceTree {
 
 // sampleExports returns export data for the packages that the type-checked samples of package lease import.
 var sampleExports = sync.OnceValues(func() (exportFiles, error) {
-	return compile(root, "maps", "slices", "time")
+	return buildExportFiles(root, "maps", "slices", "time")
 })
 
 // violatedRules returns the distinct names of the rules that a sample violates.

@@ -30,17 +30,17 @@ func rules() []rule {
 		{"parse", checkParse},
 		{"import-direction", checkImports},
 		{"third-party", checkThirdParty},
-		{"lease-concurrency", checkLeaseConcurrency},
-		{"lease-types", checkLeaseCompiles},
-		{"lease-map-order", checkLeaseMapOrder},
-		{"lease-float", checkLeaseFloat},
+		{"lease-concurrency", checkStateMachineConcurrency},
+		{"lease-types", checkStateMachineCompiles},
+		{"lease-map-order", checkStateMachineMapOrder},
+		{"lease-float", checkStateMachineFloat},
 		{"sleeping-test", checkSleepingTests},
 		{"documented-test", checkDocumentedTests},
-		{"dead-link", checkLinks},
+		{"dead-link", checkMarkdownLinks},
 		{"package-name", checkVagueNames},
 		{"library", checkCompatibilityNotices},
 		{"whole-node", checkNodeBackReferences},
-		{"machine-path", checkLocalPaths},
+		{"machine-path", checkDeveloperMachinePaths},
 	}
 }
 

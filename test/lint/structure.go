@@ -73,7 +73,7 @@ func checkNodeBackReferences(t *sourceTree, report reportFunc) {
 // digit, which excludes the paths of URLs.
 var localPathPattern = regexp.MustCompile(`(^|[^A-Za-z0-9_.~-])/((work|root)/|(home|Users)/[A-Za-z0-9])`)
 
-func checkLocalPaths(t *sourceTree, report reportFunc) {
+func checkDeveloperMachinePaths(t *sourceTree, report reportFunc) {
 	for _, p := range slices.Sorted(maps.Keys(t.textFiles)) {
 		for i, line := range bytes.Split(t.textFiles[p], []byte("\n")) {
 			if m := localPathPattern.Find(line); m != nil {

@@ -33,13 +33,13 @@ type goFile struct {
 
 // sourceTree holds the project's source files.
 type sourceTree struct {
-	fset               *token.FileSet
-	goFiles            []*goFile
-	textFiles          map[string][]byte   // every text file, Go or not
-	tests              map[string]testFile // every test file, including those of other modules
-	paths              map[string]bool     // every file and directory, including those of other modules
-	importer           types.Importer      // for rules that need types; if nil, imports are not resolved
-	typedLeasePackages []*typedPackage     // cached result of leasePackages
+	fset                      *token.FileSet
+	goFiles                   []*goFile
+	textFiles                 map[string][]byte   // every text file, Go or not
+	tests                     map[string]testFile // every test file, including those of other modules
+	paths                     map[string]bool     // every file and directory, including those of other modules
+	importer                  types.Importer      // for rules that need types; if nil, imports are not resolved
+	typedStateMachinePackages []*typedPackage     // cached result of stateMachinePackages
 }
 
 // loadTree reads the source tree from fsys. It skips .git, records only the paths and tests of nested modules, and
@@ -127,7 +127,7 @@ func parseGoFile(fset *token.FileSet, p string, src []byte) *goFile {
 		return f
 	}
 	for _, spec := range f.ast.Imports {
-		f.imports[localName(spec)] = importPath(spec)
+		f.imports[importLocalName(spec)] = importPath(spec)
 	}
 	return f
 }
@@ -140,9 +140,9 @@ func importPath(spec *ast.ImportSpec) string {
 	return p
 }
 
-// localName returns the name by which a file refers to an import: the explicit name, or else the last path element
+// importLocalName returns the name by which a file refers to an import: the explicit name, or else the last path element
 // that is not a version.
-func localName(spec *ast.ImportSpec) string {
+func importLocalName(spec *ast.ImportSpec) string {
 	if spec.Name != nil {
 		return spec.Name.Name
 	}

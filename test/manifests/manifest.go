@@ -82,30 +82,30 @@ func (m *manifest) addObject(text []byte) error {
 	}
 	switch typeMeta.APIVersion + " " + typeMeta.Kind {
 	case "apps/v1 StatefulSet":
-		return appendStrict(&m.statefulSets, text)
+		return decodeStrictAndAppend(&m.statefulSets, text)
 	case "apps/v1 Deployment":
-		return appendStrict(&m.deployments, text)
+		return decodeStrictAndAppend(&m.deployments, text)
 	case "batch/v1 CronJob":
-		return appendStrict(&m.cronJobs, text)
+		return decodeStrictAndAppend(&m.cronJobs, text)
 	case "v1 Service":
-		return appendStrict(&m.services, text)
+		return decodeStrictAndAppend(&m.services, text)
 	case "v1 Secret":
-		return appendStrict(&m.secrets, text)
+		return decodeStrictAndAppend(&m.secrets, text)
 	case "networking.k8s.io/v1 NetworkPolicy":
-		return appendStrict(&m.networkPolicies, text)
+		return decodeStrictAndAppend(&m.networkPolicies, text)
 	case "policy/v1 PodDisruptionBudget":
-		return appendStrict(&m.disruptionBudgets, text)
+		return decodeStrictAndAppend(&m.disruptionBudgets, text)
 	case "autoscaling/v2 HorizontalPodAutoscaler":
-		return appendStrict(&m.autoscalers, text)
+		return decodeStrictAndAppend(&m.autoscalers, text)
 	case "monitoring.coreos.com/v1 PodMonitor":
-		return appendStrict(&m.podMonitors, text)
+		return decodeStrictAndAppend(&m.podMonitors, text)
 	}
 	return fmt.Errorf("unsupported object kind %s %s", typeMeta.APIVersion, typeMeta.Kind)
 }
 
-// appendStrict decodes an object and appends it to *to. Like an API server with strict field validation, it rejects
+// decodeStrictAndAppend decodes an object and appends it to *to. Like an API server with strict field validation, it rejects
 // unknown, duplicate and wrongly capitalized fields.
-func appendStrict[T any](to *[]T, text []byte) error {
+func decodeStrictAndAppend[T any](to *[]T, text []byte) error {
 	raw, err := yaml.YAMLToJSONStrict(text)
 	if err != nil {
 		return err

@@ -199,7 +199,7 @@ func TestServe_RequiredSettingMissing_Fails(t *testing.T) {
 func TestRecoverPod_OneVolume_RestoresCluster(t *testing.T) {
 	t.Parallel()
 	var recoverers []corev1.Pod
-	if err := appendStrict(&recoverers, []byte(readFile(t, kubernetesDir+"/recover.yaml"))); err != nil {
+	if err := decodeStrictAndAppend(&recoverers, []byte(readFile(t, kubernetesDir+"/recover.yaml"))); err != nil {
 		t.Fatal(err)
 	}
 	c := newCluster(t)

@@ -30,9 +30,9 @@ func selectorMatches(s *metav1.LabelSelector, on map[string]string) bool {
 // canBeMember reports whether the sidecars of a workload can be Raft members.
 func (w workload) canBeMember() bool { return w.flagValue("role") != "proxy" }
 
-// checkSecret checks that only the sidecar mounts the peer secret, and that the secret can be rotated without a
+// checkPeerSecret checks that only the sidecar mounts the peer secret, and that the secret can be rotated without a
 // restart.
-func checkSecret(m *manifest, _ serverFacts, errorf reportFunc) {
+func checkPeerSecret(m *manifest, _ serverFacts, errorf reportFunc) {
 	for _, w := range m.workloads() {
 		file := w.flagValue("peer-secret-file")
 		mounted, ok := findMount(w.sidecar(), file)
@@ -72,8 +72,8 @@ func mountsVolume(c corev1.Container, name string) bool {
 	return false
 }
 
-// checkVolumes checks that the data directory is on a persistent volume, or else that --ephemeral is set.
-func checkVolumes(m *manifest, _ serverFacts, errorf reportFunc) {
+// checkDataDirVolume checks that the data directory is on a persistent volume, or else that --ephemeral is set.
+func checkDataDirVolume(m *manifest, _ serverFacts, errorf reportFunc) {
 	for _, w := range m.workloads() {
 		mounted, ok := findMount(w.sidecar(), w.flagValue("data-dir"))
 		if !ok || mounted.ReadOnly {
@@ -121,9 +121,9 @@ func checkAPINotExposed(m *manifest, _ serverFacts, errorf reportFunc) {
 	}
 }
 
-// checkService checks that --join names a headless Service that resolves to all members, including those that are not
+// checkHeadlessJoinService checks that --join names a headless Service that resolves to all members, including those that are not
 // ready.
-func checkService(m *manifest, _ serverFacts, errorf reportFunc) {
+func checkHeadlessJoinService(m *manifest, _ serverFacts, errorf reportFunc) {
 	for _, w := range m.workloads() {
 		name, port, _ := strings.Cut(strings.TrimPrefix(w.flagValue("join"), "dns:"), ":")
 		if port != strconv.Itoa(peerPort) || addrPort(w.flagValue("peer-addr")) != peerPort ||
@@ -230,9 +230,9 @@ func checkSelectors(m *manifest, _ serverFacts, errorf reportFunc) {
 	}
 }
 
-// checkBootstrap checks the number of pods that start in parallel. There must be enough to bootstrap one cluster, but
+// checkBootstrapPodCount checks the number of pods that start in parallel. There must be enough to bootstrap one cluster, but
 // not enough to bootstrap two.
-func checkBootstrap(m *manifest, _ serverFacts, errorf reportFunc) {
+func checkBootstrapPodCount(m *manifest, _ serverFacts, errorf reportFunc) {
 	for _, w := range m.workloads() {
 		size, err := strconv.Atoi(w.flagValue("bootstrap-expect"))
 		if err != nil || w.canBeMember() && (size > w.replicas || size*2 <= w.replicas) {

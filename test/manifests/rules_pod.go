@@ -104,8 +104,8 @@ func checkGracePeriod(m *manifest, f serverFacts, errorf reportFunc) {
 	}
 }
 
-// checkImages checks that every image has a version tag.
-func checkImages(w workload, errorf reportFunc) {
+// checkImageVersionTags checks that every image has a version tag.
+func checkImageVersionTags(w workload, errorf reportFunc) {
 	for _, c := range w.containers() {
 		_, tag, ok := strings.Cut(path.Base(c.Image), ":")
 		if !ok || tag == "" || tag == "latest" {

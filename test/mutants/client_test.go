@@ -18,7 +18,7 @@ var clientBugs = []mutant{
 	{"elector: a candidate resigns while others rely on it", "cli/candidate/candidate.go", "			case <-time.After(notice):", "			case <-time.After(0):", "./cli/candidate", "TestCandidate_Release"},
 	{"client: an Elector resigns while a job may run", "client/elector/elector.go", "\t\tsleep(ctx, min(e.gracePeriod, l.UntilDeadline()))\n", "", "./client/elector", "TestElector_LeadershipLost"},
 	{"hold stream: a pause of the sidecar prolongs a line", "httpapi/hold.go", "l.At, l.ValidFor = new(millis(h.sinceArrival)),", "l.At, l.ValidFor = new(millis(h.req.api.clock.SinceBoot()-h.arrivedAt)),", "./httpapi", "TestHoldStream_SidecarPaused"},
-	{"client: an outage outlasts the release of a lost lease", "client/release.go", "maxOutageDuration = time.Hour", "maxOutageDuration = releaseTimeout", "./client", "TestRelease_Outage"},
+	{"client: an outage outlasts the release of a lost lease", "client/release.go", "maxReleaseRetryDuration = time.Hour", "maxReleaseRetryDuration = releaseTimeout", "./client", "TestRelease_Outage"},
 	{"client: a remote sidecar is relied on to notice a canceled request", "client/hold_release.go", "h.client.sidecarIsRemote || h.requestTemplate", "h.requestTemplate", "./client", "TestLock_CanceledWithGrantInFlight_ReleasesAsNotStarted"},
 	{"elector: connections are not limited", "cli/elector.go", "admission.NewConnLimiter(httpapi.MaxOpsConnections, log)", "(*admission.ConnLimiter)(nil)", "./cli", "TestElector_ManyIdle"},
 	{"run: only the first reason of an outage is reported", "cli/progress.go", "failureKind{errorCode(err), !dialFailed(err)}", "failureKind{}", "./cli", "TestProgress_"},

@@ -13,7 +13,7 @@ var saveBugs = []mutant{
 	{"backup: includes ephemeral values", "lease/backup.go", "found && v.ephemeralToken == 0", "found", "./lease", "TestBackup_OmitsEphemeral"},
 	{"value: version 0 matches after a deletion", "lease/values.go", "deletion > ValueVersion(by.token)", "deletion > ValueVersion(maxToken)", "./lease", "DoesNotResurrect"},
 	{"value: the index goes back when its lock is forgotten", "lease/history.go",
-		"found && v.index < res.index", "found && false", "./lease", "TestClock_IsMonotonic|TestIndexOf_LockWithValue_IsMonotonic"},
+		"found && v.lastChangeIndex < res.lastChangeIndex", "found && false", "./lease", "TestClock_IsMonotonic|TestIndexOf_LockWithValue_IsMonotonic"},
 	{"value: a wrong clock freezes timestamps", "lease/apply.go",
 		"if e.WallMicros != 0 {", "if e.WallMicros > s.wallMicros {", "./lease", "WrongClock"},
 	{"value: a rejected retry denies the first attempt", "client/retry.go",

@@ -68,7 +68,7 @@ var nodeBugs = []mutant{
 	{"renewal acknowledged before commit", "raftnode/internal/replica/group_commit.go", "\terr := failOnShutdown(future, l.raftShutdownCh).Error() //", "\tvar err error\n\tif !l.IsCurrent() {\n\t\terr = failOnShutdown(future, l.raftShutdownCh).Error()\n\t} //", "./raftnode", "."},
 	{"read from a deposed leader", "raftnode/internal/replica/leader_term.go", "\tif err := l.verifier.verify(ctx); err != nil {\n\t\treturn a, err\n\t}\n\tif !l.fsm", "\tif !l.fsm", "./raftnode", "."},
 	{"requests lost at a leader change", "raftnode/internal/forward/conn.go", "\tfor _, done := range pending {\n\t\tdone(nil, connErr)\n\t}\n", "\t_, _ = pending, connErr\n", "./raftnode", "."},
-	{"wake-up lost between check and wait", "raftnode/replication.go", "\t\tif r.replica.IsOutdated(w) {\n\t\t\tnotify()\n\t\t}\n", "", "./raftnode", "."},
+	{"wake-up lost between check and wait", "raftnode/replication.go", "\t\tif r.replica.IsWatchOutdated(w) {\n\t\t\tnotify()\n\t\t}\n", "", "./raftnode", "."},
 	{"holder counts from the response, not the request", "raftnode/locks/submit.go", "safeDeadline: computeSafeDeadline(res.RemainingTTL, res.TTL, sent)", "safeDeadline: computeSafeDeadline(res.RemainingTTL, res.TTL, s.cfg.BootTime())", "./raftnode", "."},
 	{"a lease that could have expired is reported as held", "raftnode/locks/submit.go", "\t\tif out.arrivedAfterSafeDeadline() {", "\t\tif false && out.arrivedAfterSafeDeadline() {", "./raftnode", "TestCampaign_ResponseAfterDeadline_IsRetried"},
 	{"timeout reported as failure", "raftnode/locks/submit.go", "\t\t\tr.maybeApplied = true\n", "", "./raftnode", "."},
@@ -78,7 +78,7 @@ var nodeBugs = []mutant{
 	{"replica continues after an entry it cannot apply", "raftnode/internal/replica/fsm.go", "\t\treturn *fatalErr // without", "\t\t_ = *fatalErr // without", "./raftnode/internal/replica", "TestFSM_CorruptEntry_StopsApplying"},
 	{"oversized response closes the connection", "raftnode/internal/forward/frame.go", "kind, payload = frameTooLarge, nil", "_ = frameTooLarge", "./raftnode/internal/forward", "TestFrameWriter_OversizedResponse_KeepsConnectionOpen"},
 	{"waiting requests cut off at shutdown", "raftnode/locks/query.go", "\tcase <-s.shutdownCtx.Done():\n", "", "./raftnode", "TestWaiter_SidecarStops_ReturnsDraining"},
-	{"renewals rejected under load", "raftnode/internal/replica/queue.go", "!r.Priority && q.len() >= maxQueuedCommands,", "q.len() >= maxQueuedCommands,", "./raftnode/internal/replica", "."},
+	{"renewals rejected under load", "raftnode/internal/replica/queue.go", "!r.MayUseReservedCapacity && q.len() >= maxQueuedCommands,", "q.len() >= maxQueuedCommands,", "./raftnode/internal/replica", "."},
 }
 
 // Each of these mutants removes one workaround for a fault in hashicorp/raft. The part of the name before the colon is

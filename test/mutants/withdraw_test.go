@@ -16,7 +16,7 @@ var withdrawBugs = []mutant{
 	{"withdraw: a hold stream closes without a lost event", "httpapi/hold.go", "h.closeOptions(reason).Release {", "false {", "./httpapi", "TestHoldStream_ClientHalfCloses_SendsLost"},
 	{"withdraw: a run counts though a client gave up before the response", "lease/release.go", "cl.acquireAttempts, cl.grantReported = nil, false", "", "./lease", "TestRelease_NotStarted_RoundMayRun"},
 	{"withdraw: the Go client does not say that a grant is unused", "client/hold_release.go", "h.client.sidecarIsRemote || h.requestTemplate.form.Has(\"round\")", "h.client.sidecarIsRemote", "./client", "TestLock_CanceledWithGrantInFlight_ReleasesAsNotStarted"},
-	{"withdraw: wait_timeout leaves the lease in the queue", "lease/withdraw.go", "\ts.abandonClaim(r, cl, ReasonWaitTimeout)\n", "", "./raftnode/locks", "TestService_RandomFaults"},
+	{"withdraw: wait_timeout leaves the lease in the queue", "lease/withdraw.go", "\ts.undoClaim(r, cl, ReasonWaitTimeout)\n", "", "./raftnode/locks", "TestService_RandomFaults"},
 	{"withdraw: a sidecar renews the lease of a closed hold", "raftnode/locks/hold_lifecycle.go", "	h.service.renewer.remove(h.lease)\n", "", "./raftnode/locks", "TestService_RandomFaults"},
 	{"withdraw: an applied command is reported as not applied", "raftnode/locks/submit.go", "\tcase r.maybeApplied: // even if no session could be opened for the retry\n\t\treturn r.outcomeUnknownError(err)\n", "", "./raftnode/locks", "TestService_RandomFaults"},
 }

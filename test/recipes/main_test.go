@@ -12,6 +12,6 @@ import (
 
 func TestMain(m *testing.M) {
 	testenv.RestoreIgnoredSignals()
-	testenv.SetParallel(3)
+	testenv.SetDefaultParallelism(3)
 	os.Exit(chaos.Main(m))
 }

@@ -53,9 +53,9 @@ func (s *tlsState) explainHandshakeError(addr string, err error) error {
 		return fmt.Errorf("%s is not trusted: its certificate %w", remote, r)
 	}
 	if code, ok := tlsAlertCode(err); ok {
-		return s.explainAlert(remote, code, err)
+		return s.explainTLSAlert(remote, code, err)
 	}
-	if e, ok := errors.AsType[tls.RecordHeaderError](err); ok && peer.IsPlaintext(e.RecordHeader[:]) {
+	if e, ok := errors.AsType[tls.RecordHeaderError](err); ok && peer.IsPlaintextHello(e.RecordHeader[:]) {
 		return fmt.Errorf("%s uses plaintext, but this node uses TLS. To fix: %s", remote, s.securityMismatchHint())
 	}
 	return fmt.Errorf(
@@ -71,7 +71,7 @@ func (m *Manager) ExplainError(c net.Conn, addr string, err error) error {
 	}
 	remote := "peer " + addr
 	if code, ok := tlsAlertCode(err); ok {
-		return s.explainAlert(remote, code, err)
+		return s.explainTLSAlert(remote, code, err)
 	}
 	return fmt.Errorf(
 		"%s did not respond to the hello: it is unresponsive, is shutting down, "+
@@ -79,9 +79,9 @@ func (m *Manager) ExplainError(c net.Conn, addr string, err error) error {
 		remote, err)
 }
 
-// explainAlert explains a peer's alert about this node's certificate. An alert is a single byte and can have several
+// explainTLSAlert explains a peer's alert about this node's certificate. An alert is a single byte and can have several
 // causes; the exact one is in the peer's log.
-func (s *tlsState) explainAlert(remote string, code uint64, err error) error {
+func (s *tlsState) explainTLSAlert(remote string, code uint64, err error) error {
 	leaf := s.keyPair.Leaf
 	switch code {
 	case alertNoApplicationProtocol:

@@ -79,7 +79,7 @@ func (m *Manager) Server(ctx context.Context, c net.Conn) (net.Conn, error) {
 	if err == nil {
 		return s.newConn(secured, c), nil
 	}
-	if e, ok := errors.AsType[tls.RecordHeaderError](err); ok && peer.IsPlaintext(e.RecordHeader[:]) {
+	if e, ok := errors.AsType[tls.RecordHeaderError](err); ok && peer.IsPlaintextHello(e.RecordHeader[:]) {
 		peer.RejectInPlaintext(c, "this node uses TLS for peer connections, but the caller uses plaintext. To fix: "+
 			s.securityMismatchHint())
 	} else if ctx.Err() == nil {

@@ -28,16 +28,16 @@ var (
 
 // batchHeader is the header of a batch. On disk, its checksum precedes it.
 type batchHeader struct {
-	Version      uint8
-	Flags        uint8
-	_            uint16
-	OwnerID      uint64 // identifies the node that the log belongs to
-	Seq          uint64 // sequence number; increases by one per batch
-	BootCount    uint64 // see Log.SetBootCount
-	TruncateFrom uint64 // if not 0, removes the entries from this index on
-	FirstIndex   uint64 // index of the first entry; in the marker that starts a segment, the next index
-	EntryBytes   uint32 // total size of the entries in bytes
-	ZeroSectors  uint32 // number of sectors, not counting the header's, that were all zero when written
+	Version       uint8
+	Flags         uint8
+	_             uint16
+	OwnerNodeHash uint64 // identifies the node that the log belongs to
+	Seq           uint64 // sequence number; increases by one per batch
+	BootCount     uint64 // see Log.SetBootCount
+	TruncateFrom  uint64 // if not 0, removes the entries from this index on
+	FirstIndex    uint64 // index of the first entry; in the marker that starts a segment, the next index
+	EntryBytes    uint32 // total size of the entries in bytes
+	ZeroSectors   uint32 // number of sectors, not counting the header's, that were all zero when written
 }
 
 func (h batchHeader) encodeTo(b []byte) {

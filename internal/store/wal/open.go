@@ -186,7 +186,7 @@ func (s *segment) corruptBatchError(err error) error {
 // checkHeader verifies that a batch belongs to this log and has the next sequence number.
 func (l *Log) checkHeader(h batchHeader) error {
 	switch {
-	case h.OwnerID != l.ownerID:
+	case h.OwnerNodeHash != l.ownerID:
 		return errors.New("the batch belongs to another node's log")
 	case l.nextSeq != 0 && h.Seq != l.nextSeq:
 		return fmt.Errorf("the batch has sequence number %d, expected %d", h.Seq, l.nextSeq)
@@ -218,7 +218,7 @@ func (l *Log) checkEntries(s *segment, h batchHeader, batch []byte) error {
 // power failure can damage only the last batch, so a later one proves that durable data was lost.
 func (l *Log) checkNoLaterBatch(s *segment, b []byte) error {
 	for ; len(b) > 0; b = b[sectorSize:] {
-		if h, err := parseHeader(b); err == nil && h.OwnerID == l.ownerID {
+		if h, err := parseHeader(b); err == nil && h.OwnerNodeHash == l.ownerID {
 			return s.corruptBatchError(errors.New("the batch is missing or incomplete, but later batches exist"))
 		}
 	}

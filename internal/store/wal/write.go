@@ -24,7 +24,7 @@ func (l *Log) appendBatch(h batchHeader, entries []*raft.Log, deferSync bool) er
 
 // writeBatch writes a batch to the tail segment, which must have space for it.
 func (l *Log) writeBatch(h batchHeader, entries []*raft.Log, deferSync bool) error {
-	h.OwnerID, h.Seq, h.BootCount = l.ownerID, l.nextSeq, cmp.Or(h.BootCount, l.bootCount)
+	h.OwnerNodeHash, h.Seq, h.BootCount = l.ownerID, l.nextSeq, cmp.Or(h.BootCount, l.bootCount)
 	b, h := encodeBatch(l.writeBuf, h, entries)
 	if l.writeBuf = b; cap(b) > maxRetainedBufferBytes {
 		l.writeBuf = nil
@@ -100,7 +100,7 @@ func (l *Log) createSegment(number uint64, size int64, h batchHeader) (*segment,
 		return nil, err
 	}
 	s := &segment{number: number, file: f}
-	h.OwnerID = l.ownerID
+	h.OwnerNodeHash = l.ownerID
 	b, _ := encodeBatch(nil, h, nil)
 	s.endOffset = int64(len(b))
 	if err = f.Truncate(max(l.segmentSize, s.endOffset+size+markerBatchBytes)); err == nil {

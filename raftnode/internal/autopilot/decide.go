@@ -8,19 +8,19 @@ import (
 
 // Member is one server in the Raft configuration, as seen by the leader.
 type Member struct {
-	ID                   string
-	Voter                bool
-	Leader               bool
-	Healthy              bool          // recently in contact and not far behind
-	Stable               bool          // healthy for long enough to have caught up
-	StableEnoughToSwap   bool          // healthy for long enough to replace a voter that is itself healthy
-	SinceContact         time.Duration // time since the last contact
-	SinceCatchUpProgress time.Duration // for a reachable but lagging member, time since it last made progress
-	Zone                 string        // "" if unknown, which counts as a zone of its own
+	ID                    string
+	Voter                 bool
+	Leader                bool
+	Healthy               bool          // recently in contact and not far behind
+	StableEnoughToPromote bool          // healthy for long enough to have caught up
+	StableEnoughToSwap    bool          // healthy for long enough to replace a voter that is itself healthy
+	SinceContact          time.Duration // time since the last contact
+	SinceCatchUpProgress  time.Duration // for a reachable but lagging member, time since it last made progress
+	Zone                  string        // "" if unknown, which counts as a zone of its own
 
 	ProxyOnly         bool // configured never to be a member
 	Ephemeral         bool // its disk is lost when it stops
-	Connected         bool // it can reach the leader, even if the leader cannot reach it
+	ConnectedToLeader bool // it can reach the leader, even if the leader cannot reach it
 	Leaving           bool // it asked to leave, or an administrator is removing it
 	LeaveOverdue      bool // it is leaving and has waited too long for a replacement
 	RejoinedWithNewID bool // it lost its data and has come back with the same name but a new ID
@@ -41,16 +41,16 @@ type Config struct {
 
 	DeadVoterTimeout       time.Duration // a voter that is unreachable this long is replaced
 	StuckVoterTimeout      time.Duration // a lagging voter that makes no progress for this long is replaced
-	RemoveTimeout          time.Duration // a non-voter that is unreachable this long is removed
-	EphemeralRemoveTimeout time.Duration // replaces RemoveTimeout for a member with an ephemeral disk
+	DeadNonVoterTimeout    time.Duration // a non-voter that is unreachable this long is removed
+	EphemeralRemoveTimeout time.Duration // replaces DeadNonVoterTimeout for a member with an ephemeral disk
 }
 
 // Step is the next membership change. It promotes or demotes at most one voter.
 type Step struct {
-	Promote string   // non-voter to promote
-	Demote  string   // voter to demote
-	Remove  []string // non-voters to remove
-	Add     string   // proxy to add as a non-voter
+	Promote       string   // non-voter to promote
+	Demote        string   // voter to demote
+	Remove        []string // non-voters to remove
+	AddAsNonVoter string   // proxy to add as a non-voter
 	// TransferLeadership means that the leader itself should be demoted, and must first hand leadership to another
 	// voter.
 	TransferLeadership bool
@@ -70,7 +70,7 @@ func Decide(cfg Config, members []Member, proxies []Proxy) Step {
 		s.Demote, s.TransferLeadership = g.pickVoterToDemote(proxies)
 	}
 	s.Remove = g.pickNonVotersToRemove()
-	s.Add = g.pickProxyToAdd(proxies)
+	s.AddAsNonVoter = g.pickProxyToAdd(proxies)
 	return s
 }
 
@@ -85,7 +85,7 @@ func isEligibleToVote(m Member) bool {
 	return m.Healthy && !m.Leaving && !m.ProxyOnly && !m.RejoinedWithNewID
 }
 
-func isPromotable(m Member) bool { return !m.Voter && m.Stable && isEligibleToVote(m) }
+func isPromotable(m Member) bool { return !m.Voter && m.StableEnoughToPromote && isEligibleToVote(m) }
 
 // isEligibleVoter reports whether a member is a voter and should remain one.
 func isEligibleVoter(m Member) bool { return m.Voter && isEligibleToVote(m) }
@@ -228,10 +228,10 @@ func (g clusterState) pickSurplusVoter() (id string, transfer bool) {
 // for a member with an ephemeral disk, which has no data to come back with. It is also shorter for a member that can
 // still connect to the leader, because that member can keep serving as a proxy after its removal.
 func (g clusterState) removeTimeout(m Member) time.Duration {
-	if m.Ephemeral || m.Connected {
+	if m.Ephemeral || m.ConnectedToLeader {
 		return g.cfg.EphemeralRemoveTimeout
 	}
-	return g.cfg.RemoveTimeout
+	return g.cfg.DeadNonVoterTimeout
 }
 
 // pickNonVotersToRemove returns the non-voters that are no longer useful or exceed the configured number. A non-voter with a
@@ -248,7 +248,7 @@ func (g clusterState) pickNonVotersToRemove() (ids []string) {
 		}
 	}
 	slices.SortStableFunc(nonVoters, func(a, b Member) int {
-		return cmp.Or(compareBool(a.Ephemeral, b.Ephemeral), compareBool(!a.Stable, !b.Stable))
+		return cmp.Or(compareBool(a.Ephemeral, b.Ephemeral), compareBool(!a.StableEnoughToPromote, !b.StableEnoughToPromote))
 	})
 	// Retain non-voters that will soon be needed as voters.
 	keep := g.cfg.NonVoters + max(0, g.cfg.Voters-g.countMembers(isEligibleVoter))

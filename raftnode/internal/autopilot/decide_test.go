@@ -10,29 +10,29 @@ import (
 	"pgregory.net/rapid"
 )
 
-var testConfig = Config{Voters: 3, NonVoters: 2, DeadVoterTimeout: 5 * time.Second, StuckVoterTimeout: 15 * time.Second, RemoveTimeout: 15 * time.Minute,
+var testConfig = Config{Voters: 3, NonVoters: 2, DeadVoterTimeout: 5 * time.Second, StuckVoterTimeout: 15 * time.Second, DeadNonVoterTimeout: 15 * time.Minute,
 	EphemeralRemoveTimeout: time.Minute}
 
 // parseMember builds a Member from a spec: a one-letter ID, then 'v' for a voter or 's' for a non-voter, then any of
 // the modifiers below.
 func parseMember(spec string) Member {
-	m := Member{ID: spec[:1], Voter: spec[1] == 'v', Healthy: true, Stable: true, StableEnoughToSwap: true}
+	m := Member{ID: spec[:1], Voter: spec[1] == 'v', Healthy: true, StableEnoughToPromote: true, StableEnoughToSwap: true}
 	for _, c := range spec[2:] {
 		switch c {
 		case '*':
 			m.Leader = true
 		case '?': // briefly unreachable
-			m.Healthy, m.Stable, m.StableEnoughToSwap, m.SinceContact = false, false, false, 2*time.Second
+			m.Healthy, m.StableEnoughToPromote, m.StableEnoughToSwap, m.SinceContact = false, false, false, 2*time.Second
 		case '!': // dead
-			m.Healthy, m.Stable, m.StableEnoughToSwap, m.SinceContact = false, false, false, 10*time.Second
+			m.Healthy, m.StableEnoughToPromote, m.StableEnoughToSwap, m.SinceContact = false, false, false, 10*time.Second
 		case '#': // long dead
-			m.Healthy, m.Stable, m.StableEnoughToSwap, m.SinceContact = false, false, false, time.Hour
+			m.Healthy, m.StableEnoughToPromote, m.StableEnoughToSwap, m.SinceContact = false, false, false, time.Hour
 		case '|': // reachable, but briefly lagging
-			m.Healthy, m.Stable, m.StableEnoughToSwap, m.SinceCatchUpProgress = false, false, false, 10*time.Second
+			m.Healthy, m.StableEnoughToPromote, m.StableEnoughToSwap, m.SinceCatchUpProgress = false, false, false, 10*time.Second
 		case '^': // reachable, but without progress for a long time
-			m.Healthy, m.Stable, m.StableEnoughToSwap, m.SinceCatchUpProgress = false, false, false, 20*time.Second
+			m.Healthy, m.StableEnoughToPromote, m.StableEnoughToSwap, m.SinceCatchUpProgress = false, false, false, 20*time.Second
 		case '~': // not caught up
-			m.Stable, m.StableEnoughToSwap = false, false
+			m.StableEnoughToPromote, m.StableEnoughToSwap = false, false
 		case '1': // healthy for a second
 			m.StableEnoughToSwap = false
 		case 'e':
@@ -46,7 +46,7 @@ func parseMember(spec string) Member {
 		case '-':
 			m.ProxyOnly = true
 		case 'u': // running, but unreachable from the leader for two minutes
-			m.Healthy, m.Stable, m.StableEnoughToSwap, m.SinceContact, m.Connected = false, false, false, 2*time.Minute, true
+			m.Healthy, m.StableEnoughToPromote, m.StableEnoughToSwap, m.SinceContact, m.ConnectedToLeader = false, false, false, 2*time.Minute, true
 		case 'x', 'y', 'z':
 			m.Zone = string(c)
 		}
@@ -77,7 +77,7 @@ func TestDecide_Scenarios(t *testing.T) {
 		want    Step
 	}{
 		{"all is well", parseMembers("av*", "bv", "cv", "ds", "es"), parseProxies("f"), Step{}},
-		{"one alone takes the next in", parseMembers("av*"), parseProxies("b"), Step{Add: "b"}},
+		{"one alone takes the next in", parseMembers("av*"), parseProxies("b"), Step{AddAsNonVoter: "b"}},
 		{"two do not vote where one survives as much", parseMembers("av*", "bs"), nil, Step{}},
 		{"three do", parseMembers("av*", "bs", "cs"), nil, Step{Promote: "b"}},
 		{"the second non-voter is promoted immediately", parseMembers("av*", "bv", "cs"), nil, Step{Promote: "c"}},
@@ -85,7 +85,7 @@ func TestDecide_Scenarios(t *testing.T) {
 		{"a voter that is silent for a moment is waited for", parseMembers("av*", "bv", "cv?", "ds", "es"), parseProxies("f"), Step{}},
 		{"a dead one is replaced", parseMembers("av*", "bv", "cv!", "ds", "es"), nil, Step{Promote: "d"}},
 		{"and demoted when its successor votes", parseMembers("av*", "bv", "cv!", "dv", "es"), nil, Step{Demote: "c"}},
-		{"a dead non-voter is replaced by a proxy", parseMembers("av*", "bv", "dv", "cs!", "es"), parseProxies("f"), Step{Add: "f"}},
+		{"a dead non-voter is replaced by a proxy", parseMembers("av*", "bv", "dv", "cs!", "es"), parseProxies("f"), Step{AddAsNonVoter: "f"}},
 		{"a voter whose log is behind for a moment is waited for", parseMembers("av*", "bv", "cv|", "ds", "es"), nil, Step{}},
 		{"one whose log comes no nearer is replaced", parseMembers("av*", "bv", "cv^", "ds", "es"), nil, Step{Promote: "d"}},
 		{"and demoted when its successor votes", parseMembers("av*", "bv", "cv^", "dv", "es"), nil, Step{Demote: "c"}},
@@ -112,11 +112,11 @@ func TestDecide_Scenarios(t *testing.T) {
 		{"then removed", parseMembers("av*", "bv", "dv", "cs>"), nil, Step{Remove: []string{"c"}}},
 		{"a leaving voter waits for a non-voter to catch up", parseMembers("av*", "bv", "cv>", "ds~"), nil, Step{}},
 		{"but not for long", parseMembers("av*", "bv", "cv<", "ds~"), nil, Step{Demote: "c"}},
-		{"and for a proxy that can become one", parseMembers("av*", "bv", "cv>"), parseProxies("d"), Step{Add: "d"}},
+		{"and for a proxy that can become one", parseMembers("av*", "bv", "cv>"), parseProxies("d"), Step{AddAsNonVoter: "d"}},
 		{"a leaving voter does not wait if there is no replacement", parseMembers("av*", "bv", "cv>"), nil, Step{Demote: "c"}},
 		{"nor for one that would not vote, for of two nodes only one does", parseMembers("av*", "bv>", "cv>", "ds"), nil,
 			Step{Demote: "b"}},
-		{"be it a proxy", parseMembers("av*", "bv>"), parseProxies("d"), Step{Demote: "b", Add: "d"}},
+		{"be it a proxy", parseMembers("av*", "bv>"), parseProxies("d"), Step{Demote: "b", AddAsNonVoter: "d"}},
 		{"a Raft leader that leaves hands over first", parseMembers("av*>", "bv", "cv"), nil, Step{TransferLeadership: true}},
 		{"the last voter never goes", parseMembers("av*>"), nil, Step{}},
 		{"nor the last but one that is dead", parseMembers("av*>", "bv!"), nil, Step{}},
@@ -124,11 +124,11 @@ func TestDecide_Scenarios(t *testing.T) {
 		{"a wiped node's old ID is removed immediately", parseMembers("av*", "bv", "dv", "cs?%"), nil, Step{Remove: []string{"c"}}},
 		{"too many non-voters", parseMembers("av*", "bv", "cv", "ds", "es~", "fs"), nil, Step{Remove: []string{"e"}}},
 		{"too many voters", parseMembers("av*", "bv", "cv", "dv", "ev"), nil, Step{Demote: "e"}},
-		{"a node configured never to be a member is removed", parseMembers("av*", "bv", "cv", "ds-"), parseProxies("e"), Step{Remove: []string{"d"}, Add: "e"}},
+		{"a node configured never to be a member is removed", parseMembers("av*", "bv", "cv", "ds-"), parseProxies("e"), Step{Remove: []string{"d"}, AddAsNonVoter: "e"}},
 		{"zones: the new voter comes from the emptiest", parseMembers("av*x", "bvy", "cv!z", "dsx", "esz"), nil, Step{Promote: "e"}},
 		{"zones: a crowded one is relieved", parseMembers("av*x", "bvx", "cvy", "dsz"), nil, Step{Promote: "d"}},
 		{"zones: by the one too many", parseMembers("av*x", "bvx", "cvy", "dvz"), nil, Step{Demote: "b"}},
-		{"zones: the proxy too", parseMembers("av*x", "bvy", "cvy"), parseProxies("dx", "ez"), Step{Add: "e"}},
+		{"zones: the proxy too", parseMembers("av*x", "bvy", "cvy"), parseProxies("dx", "ez"), Step{AddAsNonVoter: "e"}},
 		{"zones: rebalancing is immediate", parseMembers("av*x", "bvx", "cvy", "dsz1"), nil, Step{Promote: "d"}},
 		{"disks: a non-voter with a disk replaces a voter without one", parseMembers("av*", "bv", "cve", "ds"), nil, Step{Promote: "d"}},
 		{"disks: which is demoted then", parseMembers("av*", "bve", "cv", "dv"), nil, Step{Demote: "b"}},
@@ -144,7 +144,7 @@ func TestDecide_Scenarios(t *testing.T) {
 		{"disks: the other voter without one goes before it", parseMembers("av*e", "bv", "cve", "dv"), nil, Step{Demote: "c"}},
 		{"disks: the surplus non-voter without a disk is removed", parseMembers("av*", "bv", "cv", "dse", "es", "fs"), nil, Step{Remove: []string{"d"}}},
 		{"disks: a proxy with a disk replaces a non-voter without one", parseMembers("av*", "bv", "cv", "dse", "es"), parseProxies("fe", "g"),
-			Step{Add: "g"}},
+			Step{AddAsNonVoter: "g"}},
 		{"disks: and is not too many where it can vote", parseMembers("av*", "bv", "cve", "ds", "es", "fs1"), parseProxies("g"),
 			Step{Promote: "d"}},
 		{"one that is alive but not reached is soon a proxy again", parseMembers("av*", "bv", "cv", "dsu"), nil,
@@ -206,7 +206,7 @@ func TestDecide_AnyCluster_Converges(t *testing.T) {
 		members, proxies := converge(t, w, members, drawProxies(t))
 		checkConverged(t, w, members, proxies)
 		for i := range members {
-			members[i].Stable, members[i].StableEnoughToSwap = members[i].Healthy, members[i].Healthy
+			members[i].StableEnoughToPromote, members[i].StableEnoughToSwap = members[i].Healthy, members[i].Healthy
 		}
 		members, proxies = converge(t, w, members, proxies)
 		checkConverged(t, w, members, proxies)
@@ -222,10 +222,10 @@ func converge(t *rapid.T, w Config, members []Member, proxies []Proxy) ([]Member
 			return members, proxies
 		}
 		members = applyStep(members, s)
-		if s.Add != "" {
-			i := slices.IndexFunc(proxies, func(a Proxy) bool { return a.ID == s.Add })
-			members = append(members, Member{ID: s.Add, Zone: proxies[i].Zone, Ephemeral: proxies[i].Ephemeral, Healthy: true,
-				Stable: true, StableEnoughToSwap: true})
+		if s.AddAsNonVoter != "" {
+			i := slices.IndexFunc(proxies, func(a Proxy) bool { return a.ID == s.AddAsNonVoter })
+			members = append(members, Member{ID: s.AddAsNonVoter, Zone: proxies[i].Zone, Ephemeral: proxies[i].Ephemeral, Healthy: true,
+				StableEnoughToPromote: true, StableEnoughToSwap: true})
 			proxies = slices.Delete(proxies, i, i+1)
 		}
 		for _, id := range s.Remove {
@@ -271,7 +271,7 @@ func checkConverged(t *rapid.T, w Config, members []Member, proxies []Proxy) {
 	}
 	waits := func(m Member) bool { return m.Voter && m.Leaving && m.Healthy }
 	pending := func(m Member) bool {
-		return m.Healthy && !m.Stable || !m.Healthy && m.SinceContact <= g.removeTimeout(m)
+		return m.Healthy && !m.StableEnoughToPromote || !m.Healthy && m.SinceContact <= g.removeTimeout(m)
 	}
 	if g.countMembers(waits) > 0 && g.countMembers(pending) == 0 {
 		t.Fatalf("a voter that leaves waits for nothing: %+v", members)
@@ -334,9 +334,9 @@ func drawMembers(t *rapid.T) (members []Member) {
 			m.SinceCatchUpProgress = rapid.SampledFrom([]time.Duration{0, 0, 0, 10 * time.Second, time.Hour}).Draw(t, "stuck")
 		}
 		m.Healthy = m.SinceContact == 0 && m.SinceCatchUpProgress == 0
-		m.Stable = m.Healthy && rapid.IntRange(0, 3).Draw(t, "stable") > 0
-		m.StableEnoughToSwap = m.Stable && rapid.Bool().Draw(t, "lasting")
-		m.Connected = !m.Healthy && rapid.IntRange(0, 3).Draw(t, "connected") == 0
+		m.StableEnoughToPromote = m.Healthy && rapid.IntRange(0, 3).Draw(t, "stable") > 0
+		m.StableEnoughToSwap = m.StableEnoughToPromote && rapid.Bool().Draw(t, "lasting")
+		m.ConnectedToLeader = !m.Healthy && rapid.IntRange(0, 3).Draw(t, "connected") == 0
 		m.Leaving, m.RejoinedWithNewID = rapid.IntRange(0, 7).Draw(t, "leaving") == 0, !m.Healthy &&
 			rapid.IntRange(0, 7).Draw(t, "replaced") == 0
 		m.ProxyOnly, m.Ephemeral = rapid.IntRange(0, 15).Draw(t, "proxy") == 0, rapid.Bool().Draw(t, "ephemeral")

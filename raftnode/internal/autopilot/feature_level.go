@@ -14,9 +14,9 @@ var featureLevelUpgradeDelay = 24 * time.Hour
 
 // FeatureLevelUpgrade describes a cluster's progress toward its next feature level.
 type FeatureLevelUpgrade struct {
-	TargetLevel   uint32        `json:"level"`                   // 0 if no node supports a level above the current one
-	BlockingNodes []string      `json:"unsupported,omitempty"`   // sorted names of the nodes that do not support TargetLevel
-	SupportedFor  time.Duration `json:"supported_for,omitempty"` // how long all nodes have supported TargetLevel
+	TargetLevel       uint32        `json:"level"`                   // 0 if no node supports a level above the current one
+	BlockingNodes     []string      `json:"unsupported,omitempty"`   // sorted names of the nodes that do not support TargetLevel
+	SupportedByAllFor time.Duration `json:"supported_for,omitempty"` // how long all nodes have supported TargetLevel
 }
 
 // ComputeUpgradeProgress computes the progress toward the next feature level. prev is the result of the previous call, and
@@ -37,14 +37,14 @@ func ComputeUpgradeProgress(current uint32, supported map[string]uint32, prev Fe
 	case u.TargetLevel == 0:
 		return FeatureLevelUpgrade{}
 	case u.TargetLevel == prev.TargetLevel && len(u.BlockingNodes)+len(prev.BlockingNodes) == 0:
-		u.SupportedFor = prev.SupportedFor + elapsed
+		u.SupportedByAllFor = prev.SupportedByAllFor + elapsed
 	}
 	return u
 }
 
 // RemainingDelay returns how much longer all nodes must support the next feature level before the cluster enables it.
 func (u FeatureLevelUpgrade) RemainingDelay() time.Duration {
-	return max(0, featureLevelUpgradeDelay-u.SupportedFor)
+	return max(0, featureLevelUpgradeDelay-u.SupportedByAllFor)
 }
 
 // IsDue reports whether the level can be enabled now.
@@ -66,10 +66,10 @@ func (u FeatureLevelUpgrade) Message(current uint32) string {
 		"Until then, you can roll back to the previous release", current, u.TargetLevel, u.RemainingDelay().Hours())
 }
 
-// WithRoundedDuration returns u with SupportedFor rounded down, normally to whole minutes. The result is stored in the
+// WithRoundedDuration returns u with SupportedByAllFor rounded down, normally to whole minutes. The result is stored in the
 // cluster view, which is sent to all nodes whenever it changes. Without the rounding, the view would change
 // constantly.
 func (u FeatureLevelUpgrade) WithRoundedDuration() FeatureLevelUpgrade {
-	u.SupportedFor = u.SupportedFor.Truncate(featureLevelUpgradeDelay / (24 * 60))
+	u.SupportedByAllFor = u.SupportedByAllFor.Truncate(featureLevelUpgradeDelay / (24 * 60))
 	return u
 }

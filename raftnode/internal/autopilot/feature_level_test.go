@@ -19,14 +19,14 @@ func TestNextUpgrade_WaitsForAllNodesAndUpgradeDelay(t *testing.T) {
 			"feature level 1: level 2 will be enabled a day after all sidecars support it. Upgrade a, c"},
 		"the last one is upgraded": {map[string]uint32{"a": 2, "b": 2}, FeatureLevelUpgrade{TargetLevel: 2, BlockingNodes: []string{"a"}}, FeatureLevelUpgrade{TargetLevel: 2},
 			"feature level 1: level 2 will be enabled in 24.0 hours. Until then, you can roll back to the previous release"},
-		"the delay keeps running": {map[string]uint32{"a": 2, "b": 2}, FeatureLevelUpgrade{TargetLevel: 2}, FeatureLevelUpgrade{TargetLevel: 2, SupportedFor: 10 * time.Minute},
+		"the delay keeps running": {map[string]uint32{"a": 2, "b": 2}, FeatureLevelUpgrade{TargetLevel: 2}, FeatureLevelUpgrade{TargetLevel: 2, SupportedByAllFor: 10 * time.Minute},
 			"feature level 1: level 2 will be enabled in 23.8 hours. Until then, you can roll back to the previous release"},
-		"the day is over": {map[string]uint32{"a": 2, "b": 2}, FeatureLevelUpgrade{TargetLevel: 2, SupportedFor: almostDue},
-			FeatureLevelUpgrade{TargetLevel: 2, SupportedFor: 24 * time.Hour}, "due"},
-		"one went back": {map[string]uint32{"a": 2, "b": 1}, FeatureLevelUpgrade{TargetLevel: 2, SupportedFor: almostDue}, FeatureLevelUpgrade{TargetLevel: 2, BlockingNodes: []string{"b"}},
+		"the day is over": {map[string]uint32{"a": 2, "b": 2}, FeatureLevelUpgrade{TargetLevel: 2, SupportedByAllFor: almostDue},
+			FeatureLevelUpgrade{TargetLevel: 2, SupportedByAllFor: 24 * time.Hour}, "due"},
+		"one went back": {map[string]uint32{"a": 2, "b": 1}, FeatureLevelUpgrade{TargetLevel: 2, SupportedByAllFor: almostDue}, FeatureLevelUpgrade{TargetLevel: 2, BlockingNodes: []string{"b"}},
 			"feature level 1: level 2 will be enabled a day after all sidecars support it. Upgrade b"},
-		"all went back": {map[string]uint32{"a": 1, "b": 1}, FeatureLevelUpgrade{TargetLevel: 2, SupportedFor: almostDue}, FeatureLevelUpgrade{}, ""},
-		"a release is skipped": {map[string]uint32{"a": 3, "b": 2}, FeatureLevelUpgrade{TargetLevel: 3, SupportedFor: almostDue}, FeatureLevelUpgrade{TargetLevel: 2},
+		"all went back": {map[string]uint32{"a": 1, "b": 1}, FeatureLevelUpgrade{TargetLevel: 2, SupportedByAllFor: almostDue}, FeatureLevelUpgrade{}, ""},
+		"a release is skipped": {map[string]uint32{"a": 3, "b": 2}, FeatureLevelUpgrade{TargetLevel: 3, SupportedByAllFor: almostDue}, FeatureLevelUpgrade{TargetLevel: 2},
 			"feature level 1: level 2 will be enabled in 24.0 hours. Until then, you can roll back to the previous release"},
 		"one is not known": {map[string]uint32{"a": 2, "b": 0}, FeatureLevelUpgrade{}, FeatureLevelUpgrade{TargetLevel: 2, BlockingNodes: []string{"b"}},
 			"feature level 1: level 2 will be enabled a day after all sidecars support it. Upgrade b"},
@@ -36,7 +36,7 @@ func TestNextUpgrade_WaitsForAllNodesAndUpgradeDelay(t *testing.T) {
 			t.Errorf("%s: %+v, due: %v; want %+v\n%s", name, got, got.IsDue(), c.want, got.Message(1))
 		}
 	}
-	if got := ComputeUpgradeProgress(2, map[string]uint32{"a": 2}, FeatureLevelUpgrade{TargetLevel: 2, SupportedFor: almostDue}, time.Hour); got.TargetLevel != 0 {
+	if got := ComputeUpgradeProgress(2, map[string]uint32{"a": 2}, FeatureLevelUpgrade{TargetLevel: 2, SupportedByAllFor: almostDue}, time.Hour); got.TargetLevel != 0 {
 		t.Errorf("after the level was raised: %+v", got)
 	}
 }

@@ -8,7 +8,7 @@ import (
 // compareAsVoters orders members by their suitability as voters: first those with a persistent disk, then those in the zone
 // with the fewest eligible voters.
 func (g clusterState) compareAsVoters(a, b Member) int {
-	return cmp.Or(compareBool(a.Ephemeral, b.Ephemeral), cmp.Compare(g.votersInZone(a.Zone), g.votersInZone(b.Zone)))
+	return cmp.Or(compareBool(a.Ephemeral, b.Ephemeral), cmp.Compare(g.countVotersInZone(a.Zone), g.countVotersInZone(b.Zone)))
 }
 
 // compareBool orders false before true.
@@ -32,7 +32,7 @@ func (g clusterState) mostPreferredMember(filter func(Member) bool) (best Member
 	return best
 }
 
-func (g clusterState) votersInZone(zone string) int { return g.countInZone(zone, isEligibleVoter) }
+func (g clusterState) countVotersInZone(zone string) int { return g.countInZone(zone, isEligibleVoter) }
 
 // countInZone counts the members in a zone that match f. A node without a zone is in a zone of its own.
 func (g clusterState) countInZone(zone string, f func(Member) bool) int {
@@ -55,6 +55,6 @@ func (g clusterState) wouldImproveVoterSet(c Member) bool {
 		if !isEligibleVoter(v) || v.Ephemeral != c.Ephemeral {
 			return isEligibleVoter(v) && v.Ephemeral
 		}
-		return !v.Leader && c.Zone != "" && g.votersInZone(v.Zone) >= g.votersInZone(c.Zone)+2
+		return !v.Leader && c.Zone != "" && g.countVotersInZone(v.Zone) >= g.countVotersInZone(c.Zone)+2
 	})
 }

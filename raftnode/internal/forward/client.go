@@ -22,7 +22,7 @@ import (
 )
 
 const (
-	dialTimeout = time.Second // timeout for dialing the leader directly
+	directDialTimeout = time.Second // timeout for dialing the leader directly
 
 	dialBackoff        = 100 * time.Millisecond // delay between dials while there is no connection
 	rejectedBackoff    = 500 * time.Millisecond // delay between dials while the leader rejects this node
@@ -118,7 +118,7 @@ func (c *Client) Run(ctx context.Context) {
 		case err != nil:
 			c.closeConn()
 			conn = c.connect(ctx)
-		case conn.RelayID != "" && time.Since(c.lastDirectDialAt) >= directDialInterval, conn.RelayID == "" && conn.leaderID == c.routeTestLeaderID:
+		case conn.RelayID != "" && time.Since(c.lastDirectDialAt) >= directRouteRetryInterval, conn.RelayID == "" && conn.leaderID == c.routeTestLeaderID:
 			conn = c.switchToBetterRoute(ctx, conn)
 		}
 		var broken <-chan struct{}
@@ -208,13 +208,13 @@ func (c *Client) cancelOnLeaderChange(ctx context.Context, leader string) (conte
 // dial connects to the node that this node believes to be the Raft leader.
 func (c *Client) dial(ctx context.Context, leader string) (net.Conn, peer.Hello, error) {
 	c.lastDirectDialAt = time.Now()
-	ctx, cancel := context.WithTimeout(ctx, c.cfg.PeerPort.WithRTTAllowance(dialTimeout))
+	ctx, cancel := context.WithTimeout(ctx, c.cfg.PeerPort.WithRTTAllowance(directDialTimeout))
 	defer cancel()
 	return c.cfg.PeerPort.Dial(ctx, peer.KindForward, leader)
 }
 
 // shouldRelay reports whether to try to reach the leader through another member, given the error from the latest
-// direct dial. It returns true once the leader has been unreachable for relayDelay.
+// direct dial. It returns true once the leader has been unreachable for relayFallbackDelay.
 //
 // The delay avoids needless relaying when the leader has crashed. Dials then fail immediately, but a new leader
 // is elected before the delay has passed.
@@ -226,7 +226,7 @@ func (c *Client) shouldRelay(leader string, err error) bool {
 	if c.unreachableLeaderID != leader {
 		c.unreachableLeaderID, c.unreachableSince = leader, c.lastDirectDialAt
 	}
-	return time.Since(c.unreachableSince) >= c.cfg.PeerPort.WithRTTAllowance(relayDelay)
+	return time.Since(c.unreachableSince) >= c.cfg.PeerPort.WithRTTAllowance(relayFallbackDelay)
 }
 
 // RecordRejection handles a failed connection to the given node, usually the leader. If that node rejected this one,

@@ -31,14 +31,14 @@ const (
 // Frame kinds. The numbers are shared by all releases and must never change. A node rejects an unknown request kind
 // with errUnknownRequest, and treats an unknown response kind as an unknown outcome.
 const (
-	frameCommand      byte = 1 // a lease.Command; the response is a lease.Result
-	frameQuery        byte = 2 // a lease.Query; the response is a linearizable lease.QueryResult
-	frameWatch        byte = 3 // a replica.Watch as JSON; the response is sent when it is outdated
-	frameUnwatch      byte = 4 // cancels the watch with this request ID; has no response
-	framePing         byte = 5 // a ping as JSON; the response is a pong
-	frameAwaitUpdate  byte = 6 // long poll; the response is sent when the cluster view or a connection changes
-	frameRemoveMember byte = 7 // a member ID; the response is sent once the member is removed
-	frameEcho         byte = 8 // arbitrary bytes, which the response repeats
+	frameCommand            byte = 1 // a lease.Command; the response is a lease.Result
+	frameQuery              byte = 2 // a lease.Query; the response is a linearizable lease.QueryResult
+	frameWatch              byte = 3 // a replica.Watch as JSON; the response is sent when it is outdated
+	frameUnwatch            byte = 4 // cancels the watch with this request ID; has no response
+	framePing               byte = 5 // a ping as JSON; the response is a pong
+	frameAwaitClusterUpdate byte = 6 // long poll; the response is sent when the cluster view or a connection changes
+	frameRemoveMember       byte = 7 // a member ID; the response is sent once the member is removed
+	frameEcho               byte = 8 // arbitrary bytes, which the response repeats
 
 	frameOK             byte = 128 // success; the payload depends on the request
 	frameNotApplied     byte = 129 // not applied; the payload is the reason
@@ -49,17 +49,17 @@ const (
 	frameTooLarge       byte = 134 // the response exceeds maxFrameSize; a command was still applied
 )
 
-// RejectedError is the error for a request that the leader rejected, and that therefore had no effect. It wraps
+// RequestRejectedError is the error for a request that the leader rejected, and that therefore had no effect. It wraps
 // [replica.ErrNotApplied]. It is a string so that it can be sent to another node and still be compared with a
 // constant there.
-type RejectedError string
+type RequestRejectedError string
 
-func (e RejectedError) Error() string { return string(e) }
+func (e RequestRejectedError) Error() string { return string(e) }
 
-func (RejectedError) Unwrap() error { return replica.ErrNotApplied }
+func (RequestRejectedError) Unwrap() error { return replica.ErrNotApplied }
 
 // errUnknownRequest rejects a request that the leader cannot decode.
-const errUnknownRequest RejectedError = "the Raft leader does not understand this request. To fix: upgrade the leader"
+const errUnknownRequest RequestRejectedError = "the Raft leader does not understand this request. To fix: upgrade the leader"
 
 // errorFrame returns the frame that reports err to the caller. It is the inverse of [errorFromFrame].
 func errorFrame(err error) (kind byte, payload []byte) {
@@ -88,7 +88,7 @@ func errorFromFrame(kind byte, payload []byte) error {
 	case frameOverloaded:
 		return replica.ErrQueueFull
 	case frameNotApplied:
-		return RejectedError(payload)
+		return RequestRejectedError(payload)
 	}
 	return fmt.Errorf("the Raft leader reported an unknown outcome: %s", payload)
 }

@@ -124,7 +124,7 @@ func TestConn_Closed_PendingRequestsHaveUnknownOutcome(t *testing.T) {
 }
 
 func TestErrorFrame_RoundTrip_PreservesError(t *testing.T) {
-	for _, err := range []error{replica.ErrQueueFull, replica.ErrNotLeader, replica.ErrNoQuorum, RejectedError("message"),
+	for _, err := range []error{replica.ErrQueueFull, replica.ErrNotLeader, replica.ErrNoQuorum, RequestRejectedError("message"),
 		errUnknownRequest} {
 		if got := errorFromFrame(errorFrame(err)); got != err {
 			t.Errorf("%v arrives as %v", err, got)

@@ -10,7 +10,7 @@ import (
 func TestMessages_Format_IsUnchanged(t *testing.T) {
 	golden.CheckMessages(t, ping{}, pong{}, replica.Watch{}, map[string]byte{
 		"command": frameCommand, "query": frameQuery, "watch": frameWatch, "unwatch": frameUnwatch, "ping": framePing,
-		"news": frameAwaitUpdate, "remove": frameRemoveMember, "echo": frameEcho, "answer": frameOK, "not applied": frameNotApplied,
+		"news": frameAwaitClusterUpdate, "remove": frameRemoveMember, "echo": frameEcho, "answer": frameOK, "not applied": frameNotApplied,
 		"outcome unknown": frameOutcomeUnknown, "full": frameOverloaded, "not leader": frameNotLeader,
 		"no quorum": frameNoQuorum, "too large": frameTooLarge,
 	})

@@ -93,7 +93,7 @@ func (c *serverConn) handlePing(payload []byte) ([]byte, error) {
 	v, at, leading := table.View(), c.Replica.LastQuorumContact(), c.Replica.ActiveLeaderTerm()
 	if leading == nil || v == nil || v.LeaderID != table.Self.ID || at.IsZero() {
 		if c.Replica.IsRaftLeader() {
-			return nil, RejectedError("the Raft leader was just elected and is not ready to serve yet")
+			return nil, RequestRejectedError("the Raft leader was just elected and is not ready to serve yet")
 		}
 		return nil, replica.ErrNotLeader
 	}
@@ -160,7 +160,7 @@ func (c *Conn) pingLoop() {
 // connects to the leader or disconnects from it.
 func (c *Conn) watchClusterUpdates() <-chan struct{} {
 	changed := make(chan struct{})
-	c.send(frameAwaitUpdate, nil, func(_ []byte, err error) {
+	c.send(frameAwaitClusterUpdate, nil, func(_ []byte, err error) {
 		if err == nil {
 			close(changed)
 		}

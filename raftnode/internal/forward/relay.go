@@ -16,10 +16,10 @@ import (
 // other (see peer/relay.go), so a relayed connection has the same guarantees as a direct one.
 
 const (
-	maxRelayCandidates = 5                       // members asked in parallel to relay a connection
-	relayDelay         = dialTimeout             // how long the leader must be unreachable before a relay is tried
-	relayHopTimeout    = 1500 * time.Millisecond // timeout for each of the two hops of a relayed connection
-	directDialInterval = 5 * time.Second         // how often a relayed node retries the direct route
+	maxRelayCandidates       = 5                       // members asked in parallel to relay a connection
+	relayFallbackDelay       = directDialTimeout       // how long the leader must be unreachable before a relay is tried
+	relayHopTimeout          = 1500 * time.Millisecond // timeout for each of the two hops of a relayed connection
+	directRouteRetryInterval = 5 * time.Second         // how often a relayed node retries the direct route
 
 	// routeTestBytes is the size of the echo request that tests a new route. It fills several TCP segments. A larger
 	// request would delay Raft heartbeats on a link as slow as peer.MinBandwidth.
@@ -110,7 +110,7 @@ func (c *Client) switchToBetterRoute(ctx context.Context, current *Conn) *Conn {
 	}
 	c.supersededConns.Go(func() { // let in-flight responses arrive; slower requests are retried
 		select {
-		case <-time.After(c.cfg.PeerPort.WithRTTAllowance(dialTimeout)):
+		case <-time.After(c.cfg.PeerPort.WithRTTAllowance(directDialTimeout)):
 		case <-current.writer.closed:
 		case <-ctx.Done():
 		}
@@ -119,9 +119,9 @@ func (c *Client) switchToBetterRoute(ctx context.Context, current *Conn) *Conn {
 	return c.setConn(better)
 }
 
-// IsReplicating reports whether this node is a member that is receiving the log. Raft traffic is never relayed, so a
+// IsReceivingLog reports whether this node is a member that is receiving the log. Raft traffic is never relayed, so a
 // member's replica falls behind while it can only reach the leader through a relay.
-func (c *Client) IsReplicating() bool {
+func (c *Client) IsReceivingLog() bool {
 	conn, err := c.LeaderConn()
 	return c.cfg.Replica.Instance() != nil &&
 		(err != nil || conn.RelayID == "" && c.cfg.Peers.View().HealthOf(c.cfg.Peers.Self.ID) == peers.Healthy)

@@ -17,12 +17,12 @@ import (
 )
 
 const (
-	// MaxNodes is the maximum number of other nodes that may be connected to the leader. It is lower than
+	// MaxConnectedNodes is the maximum number of other nodes that may be connected to the leader. It is lower than
 	// peer.DefaultMaxConns and lease.MaxSessions, which leaves capacity for members, probes and restarted nodes.
-	MaxNodes = 800
+	MaxConnectedNodes = 800
 
-	maxPendingRequests = 1 << 15                // limit on the slow requests in progress on one connection
-	leaderReadyTimeout = 100 * time.Millisecond // how long a request waits for a new leader to become ready
+	maxAsyncRequestsPerConn = 1 << 15                // limit on the slow requests in progress on one connection
+	leaderReadyTimeout      = 100 * time.Millisecond // how long a request waits for a new leader to become ready
 )
 
 // Server handles requests forwarded by other nodes while this node is the leader. All fields are required. All
@@ -86,8 +86,8 @@ func (c *serverConn) dispatch(id uint64, kind byte, payload []byte) {
 		}
 	case frameRemoveMember:
 		c.serveAsync(id, func() ([]byte, error) { return nil, c.RemoveMember(c.ctx, string(payload)) })
-	case frameAwaitUpdate:
-		changed := c.Peers.Changed()
+	case frameAwaitClusterUpdate:
+		changed := c.Peers.ViewOrConnChanged()
 		c.serveAsync(id, func() ([]byte, error) {
 			select {
 			case <-changed:
@@ -116,7 +116,7 @@ func (c *serverConn) respond(id uint64, payload []byte, err error) {
 
 // serveAsync handles a slow request in its own goroutine.
 func (c *serverConn) serveAsync(id uint64, serve func() ([]byte, error)) {
-	if c.asyncRequestCount.Load() > maxPendingRequests {
+	if c.asyncRequestCount.Load() > maxAsyncRequestsPerConn {
 		c.respond(id, nil, replica.ErrQueueFull)
 		return
 	}
@@ -195,13 +195,13 @@ func (c *serverConn) handleQuery(payload []byte) ([]byte, error) {
 // steps may trigger a response, in which case the caller ignores the second one.
 func (c *serverConn) handleWatch(id uint64, payload []byte) {
 	var w replica.Watch
-	if json.Unmarshal(payload, &w) != nil || w.Space != lease.KindLock && w.Space != lease.KindElection {
+	if json.Unmarshal(payload, &w) != nil || w.ResourceKind != lease.KindLock && w.ResourceKind != lease.KindElection {
 		c.respond(id, nil, errUnknownRequest)
 		return
 	}
 	notify := func() { c.respond(id, nil, nil) }
 	c.watches[id] = c.Replica.Watchers.Add(w, notify)
-	if c.Replica.ActiveLeaderTerm() == nil || c.Replica.IsOutdated(w) {
+	if c.Replica.ActiveLeaderTerm() == nil || c.Replica.IsWatchOutdated(w) {
 		notify()
 	}
 }
@@ -210,7 +210,7 @@ func (c *serverConn) handleWatch(id uint64, payload []byte) {
 // empty strings to accept.
 //
 // Every node rejects a peer whose release does not support the cluster's feature level. The leader also rejects
-// a peer that uses the name of another live node, and any new node once MaxNodes are connected.
+// a peer that uses the name of another live node, and any new node once MaxConnectedNodes are connected.
 func (s *Server) AdmitPeer(h peer.Hello) (peer.RejectionCode, string) {
 	table := s.Peers
 	view := table.View()
@@ -229,7 +229,7 @@ func (s *Server) AdmitPeer(h peer.Hello) (peer.RejectionCode, string) {
 	}
 	if isNodeLimitReached(table, view, h.NodeID) {
 		return peer.CodeClusterFull, fmt.Sprintf("the cluster has reached its limit of %d sidecars; stop some, "+
-			"let applications share one, or start another cluster", MaxNodes)
+			"let applications share one, or start another cluster", MaxConnectedNodes)
 	}
 	return "", ""
 }
@@ -237,5 +237,5 @@ func (s *Server) AdmitPeer(h peer.Hello) (peer.RejectionCode, string) {
 // isNodeLimitReached reports whether the cluster has no capacity for a node that is not connected yet. Nodes in the view are
 // always admitted, because they are members, or were connected to the previous leader and may hold locks.
 func isNodeLimitReached(table *peers.Table, view *peers.ClusterView, id string) bool {
-	return table.CountConnected() >= MaxNodes && view.Get(id).ID == ""
+	return table.CountForwardingNodes() >= MaxConnectedNodes && view.Get(id).ID == ""
 }

@@ -175,11 +175,11 @@ func TestAdmit_ClusterFull_AdmitsOnlyKnownNodes(t *testing.T) {
 	table := peers.NewTable(&peers.Self{ClusterName: func() string { return "" }, ID: "me", Name: "n1"}, peer.NewRegistry(nil),
 		time.Second)
 	view := &peers.ClusterView{Nodes: []peers.Node{{ID: "known", Role: peers.Proxy}}}
-	for i := range MaxNodes {
+	for i := range MaxConnectedNodes {
 		if isNodeLimitReached(table, view, "new") {
 			t.Fatalf("the cluster is full with only %d sidecars", i)
 		}
-		table.Registry.RecordConnect(peer.Hello{Identity: peer.Identity{NodeID: fmt.Sprint("node-", i)}})
+		table.Registry.RecordForwardConnOpened(peer.Hello{Identity: peer.Identity{NodeID: fmt.Sprint("node-", i)}})
 	}
 	if !isNodeLimitReached(table, view, "new") || isNodeLimitReached(table, view, "known") {
 		t.Errorf("isFull = %v for a new node and %v for a known one, want true and false", isNodeLimitReached(table, view, "new"), isNodeLimitReached(table, view, "known"))

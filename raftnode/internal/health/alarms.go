@@ -14,12 +14,12 @@ func (m MemberStatus) currentAlarms() []alarm.Alarm {
 	return nil
 }
 
-// explainsOutage reports whether an alarm of type t accounts for a member being unreachable or lagging.
-func explainsOutage(t alarm.Type) bool {
+// alarmExplainsOutage reports whether an alarm of type t accounts for a member being unreachable or lagging.
+func alarmExplainsOutage(t alarm.Type) bool {
 	return t == alarm.DiskStalled || t == alarm.DataDirMissing || t == alarm.CertificateExpired
 }
 
-func degradesNode(t alarm.Type) bool { return !t.IsAdvisory() && !t.IsClusterWide() }
+func alarmDegradesNode(t alarm.Type) bool { return !t.IsAdvisory() && !t.IsClusterWide() }
 
 // describeAlarms returns the messages of a member's alarms whose type matches. Each starts with the member's name,
 // unless it concerns the whole cluster.

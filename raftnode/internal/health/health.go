@@ -37,8 +37,8 @@ type Input struct {
 	OldestUncommittedAge time.Duration // on the Raft leader, age of the oldest uncommitted entry
 	LeaderName           string        // name of the Raft leader; empty if none is known
 	LeaderReachable      bool          // this node is the Raft leader or has a route to it
-	CaughtUp             bool          // this node has caught up at least once since it started
-	MaxVoters            int           // target number of voters
+	HasEverCaughtUp      bool          // this node has caught up at least once since it started
+	TargetVoters         int           // target number of voters
 	BootstrapExpect      int           // the value of --bootstrap-expect on this node
 	DataDir              string        // this node's data directory
 	SinceBootstrap       time.Duration // time since this process bootstrapped the cluster; 0 if it did not
@@ -89,7 +89,7 @@ func Evaluate(in Input) Report {
 		r.Problems = append(r.Problems, "if this persists, run `sidelock status` on a voter")
 	case s.failureTolerance < 0 && s.healthyVoters+len(s.votersInOtherCluster) >= s.quorum:
 		r.Message = fmt.Sprintf("unavailable: %s in another cluster", namesAreRunningPhrase(s.votersInOtherCluster))
-	case s.failureTolerance < 0 && s.healthyVoters+s.rejectingVoters >= s.quorum:
+	case s.failureTolerance < 0 && s.healthyVoters+s.votersWithHandshakeRejection >= s.quorum:
 		r.Message = "unavailable: the other voters are running but reject this node"
 	case s.failureTolerance < 0 && in.JustStarted:
 		r.Message = fmt.Sprintf("starting: %d of %s reachable so far", s.healthyVoters, formatCount(s.voters, "voter"))
@@ -113,7 +113,7 @@ func Evaluate(in Input) Report {
 		r.Message = "interrupted: this node is the Raft leader but cannot commit log entries"
 		r.Problems = append(r.Problems, fmt.Sprintf("an entry has been uncommitted for %s; check the voters' disks and the network "+
 			"between them, especially its MTU", in.OldestUncommittedAge.Round(time.Second)))
-	case !in.CaughtUp:
+	case !in.HasEverCaughtUp:
 		r.Message = "starting: this node has not caught up with the cluster yet"
 	case in.LimitReached != "":
 		r.State, r.Message = LimitReached, "full: new locks are rejected; held locks can still be renewed"
@@ -126,11 +126,11 @@ func Evaluate(in Input) Report {
 		r.Problems = append(r.Problems, s.missingVoterAdvice(in)...)
 	case s.hasAlarm(alarm.Type.IsClusterWide):
 		r.State, r.Available, r.Message = Degraded, true, "degraded: locks are available, but a storage limit has been reached"
-	case s.hasAlarm(degradesNode):
+	case s.hasAlarm(alarmDegradesNode):
 		r.State, r.Available, r.Message = Degraded, true, "degraded: locks are available, but a node needs attention"
 	default:
 		r.State, r.Available, r.Message = Healthy, true, "healthy: "+s.describeTolerance()
-		if in.SinceBootstrap > 0 && in.SinceBootstrap < newClusterPeriod && in.BootstrapExpect > 1 && len(r.Problems) == 0 { // the note would distract from a fault
+		if in.SinceBootstrap > 0 && in.SinceBootstrap < newClusterWarningPeriod && in.BootstrapExpect > 1 && len(r.Problems) == 0 { // the note would distract from a fault
 			r.Notes = append(r.Notes, fmt.Sprintf("this cluster was bootstrapped %s ago and has no earlier locks. If it replaced "+
 				"a previous cluster, check that the data disks are mounted, because the old locks may still be in use",
 				in.SinceBootstrap.Round(time.Second)))
@@ -140,8 +140,8 @@ func Evaluate(in Input) Report {
 }
 
 const (
-	slowCommitThreshold = 5 * time.Second // longer than a commit takes even on slow disks
-	newClusterPeriod    = time.Hour       // after bootstrap, holders of older locks may still be running
+	slowCommitThreshold     = 5 * time.Second // longer than a commit takes even on slow disks
+	newClusterWarningPeriod = time.Hour       // after bootstrap, holders of older locks may still be running
 )
 
 // remountAdvice returns advice for members that seem to have lost their data. Their data directory may be empty only

@@ -36,7 +36,7 @@ func parseMembers(specs ...string) (all []MemberStatus) {
 			case '!':
 				m.Healthy = false
 			case '.':
-				m.Healthy, m.Stopped = false, true
+				m.Healthy, m.StoppedGracefully = false, true
 			case '=':
 				m.Healthy, m.Unresponsive = false, true
 			case '|':
@@ -54,7 +54,7 @@ func parseMembers(specs ...string) (all []MemberStatus) {
 			case '$':
 				m.Healthy, m.FatalError = false, "the disk is full"
 			case '%':
-				m.DataLost = true
+				m.DataDirDeleted = true
 			case '?':
 				m.Alarms = append(m.Alarms, alarm.Alarm{Type: alarm.DataDirMissing, Message: "the disk is gone"})
 			case '~':
@@ -68,7 +68,7 @@ func parseMembers(specs ...string) (all []MemberStatus) {
 
 // clusterWithLeader returns the input for a cluster whose Raft leader this node can reach.
 func clusterWithLeader(words ...string) Input {
-	return Input{LeaderName: "n1", LeaderReachable: true, CaughtUp: true, MaxVoters: 3, BootstrapExpect: 1, Members: parseMembers(words...)}
+	return Input{LeaderName: "n1", LeaderReachable: true, HasEverCaughtUp: true, TargetVoters: 3, BootstrapExpect: 1, Members: parseMembers(words...)}
 }
 
 func modified(g Input, change func(*Input)) Input {
@@ -82,8 +82,8 @@ var partitionedVoter = modified(clusterWithLeader("n1:v", "n2:v", "n3:v!"), func
 
 var firewalledVoter = modified(clusterWithLeader("n1:v", "n2:v", "n3:v"), func(g *Input) {
 	g.Members[2].Address = "10.0.0.3:5626"
-	g.Members[0].BlockedAddresses = "10.0.0.3:5626"
-	g.Members[1].BlockedAddresses = g.Members[0].BlockedAddresses
+	g.Members[0].UndialableLiveAddresses = "10.0.0.3:5626"
+	g.Members[1].UndialableLiveAddresses = g.Members[0].UndialableLiveAddresses
 })
 
 // splitBrainInput returns the input for a three-node cluster in which two nodes have discovered another cluster of
@@ -167,7 +167,7 @@ var scenarios = []struct {
 		modified(clusterWithLeader("n1:v", "n2:v"), func(g *Input) { g.RejectionReason = "REASON" })},
 	{"this sidecar has just started", Unavailable,
 		"starting: this node has not caught up with the cluster yet",
-		modified(clusterWithLeader("n1:v", "n2:v", "n3:v"), func(g *Input) { g.CaughtUp = false })},
+		modified(clusterWithLeader("n1:v", "n2:v", "n3:v"), func(g *Input) { g.HasEverCaughtUp = false })},
 	{"this sidecar has just started, and others have not responded yet", Unavailable,
 		"starting: 1 of 3 voters reachable so far", modified(clusterWithLeader("n1:v", "n2:v!", "n3:v!"), func(g *Input) {
 			dropLeader(g)
@@ -251,7 +251,7 @@ func TestEvaluate_Causes_IncludeRemedy(t *testing.T) {
 			[]string{"n3 is unreachable"}, nil},
 		"just bootstrapped, and a non-voter is dead": {modified(clusterWithLeader("n1:v", "n2:v", "n3:v", "n4:s!"), func(g *Input) { g.BootstrapExpect, g.SinceBootstrap = 3, 40*time.Second }),
 			[]string{"n4 is unreachable"}, nil},
-		"bootstrapped long ago": {modified(clusterWithLeader("n1:v", "n2:v", "n3:v"), func(g *Input) { g.BootstrapExpect, g.SinceBootstrap = 3, newClusterPeriod }), nil, nil},
+		"bootstrapped long ago": {modified(clusterWithLeader("n1:v", "n2:v", "n3:v"), func(g *Input) { g.BootstrapExpect, g.SinceBootstrap = 3, newClusterWarningPeriod }), nil, nil},
 		"two voters":            {clusterWithLeader("n1:v", "n2:v"), nil, []string{"losing either of the two voters will cause quorum loss"}},
 		"full": {modified(clusterWithLeader("n1:v", "n2:v", "n3:v!"), func(g *Input) { g.LimitReached = "40000 leases" }),
 			[]string{"the cluster has reached its limit of 40000 leases; `sidelock locks` shows who holds the most", "n3 is unreachable"}, nil},

@@ -13,19 +13,19 @@ import (
 
 // memberSummary counts and classifies the members of a cluster by their condition.
 type memberSummary struct {
-	members              []MemberStatus
-	voters               int
-	healthyVoters        int
-	laggingVoters        int // voters that respond but lag behind the log
-	quorum               int
-	failureTolerance     int // voters that may fail; negative without a quorum
-	healthyNonVoters     int
-	expectedNonVoters    int      // non-voters that were not stopped gracefully
-	rejectingVoters      int      // running voters that reject this node or are rejected by it
-	votersInOtherCluster []string // voters whose node now runs in another cluster
-	votersWithLostData   []string // voters that have permanently lost their data
-	votersWithData       []string
-	otherClusterAddrs    []string // addresses of nodes in another cluster
+	members                      []MemberStatus
+	voters                       int
+	healthyVoters                int
+	laggingVoters                int // voters that respond but lag behind the log
+	quorum                       int
+	failureTolerance             int // voters that may fail; negative without a quorum
+	healthyNonVoters             int
+	nonVotersExpectedUp          int      // non-voters that were not stopped gracefully
+	votersWithHandshakeRejection int      // running voters that reject this node or are rejected by it
+	votersInOtherCluster         []string // voters whose node now runs in another cluster
+	votersWithLostData           []string // voters that have permanently lost their data
+	votersWithData               []string
+	otherClusterAddrs            []string // addresses of nodes in another cluster
 }
 
 func summarizeMembers(members []MemberStatus) (s memberSummary) {
@@ -35,8 +35,8 @@ func summarizeMembers(members []MemberStatus) (s memberSummary) {
 			if m.Healthy && m.Role != peers.Proxy {
 				s.healthyNonVoters++
 			}
-			if !m.Stopped && m.Role != peers.Proxy {
-				s.expectedNonVoters++
+			if !m.StoppedGracefully && m.Role != peers.Proxy {
+				s.nonVotersExpectedUp++
 			}
 			continue
 		}
@@ -46,12 +46,12 @@ func summarizeMembers(members []MemberStatus) (s memberSummary) {
 		} else if m.Health == peers.Lagging {
 			s.laggingVoters++
 		} else if m.RejectionMessage != "" {
-			s.rejectingVoters++
+			s.votersWithHandshakeRejection++
 			if m.InOtherCluster {
 				s.votersInOtherCluster = append(s.votersInOtherCluster, m.Name)
 			}
 		}
-		if m.DataLost && !m.Healthy {
+		if m.DataDirDeleted && !m.Healthy {
 			s.votersWithLostData = append(s.votersWithLostData, m.Name)
 		} else {
 			s.votersWithData = append(s.votersWithData, m.Name)
@@ -65,12 +65,12 @@ func summarizeMembers(members []MemberStatus) (s memberSummary) {
 // lacksExpectedTolerance reports whether one more voter failure would cause quorum loss in a cluster that is meant to
 // tolerate a failure. It returns false for a cluster that was deliberately set up with only one or two voters.
 func (s *memberSummary) lacksExpectedTolerance(in Input) bool {
-	return s.failureTolerance == 0 && (s.voters > 2 || s.voters < min(in.MaxVoters, in.BootstrapExpect) || s.promotionPending(in))
+	return s.failureTolerance == 0 && (s.voters > 2 || s.voters < min(in.TargetVoters, in.BootstrapExpect) || s.promotionPending(in))
 }
 
 // promotionPending reports whether the cluster is about to promote a non-voter.
 func (s *memberSummary) promotionPending(in Input) bool {
-	return s.healthyNonVoters > 0 && s.healthyVoters < in.MaxVoters && s.healthyVoters+s.healthyNonVoters > 2
+	return s.healthyNonVoters > 0 && s.healthyVoters < in.TargetVoters && s.healthyVoters+s.healthyNonVoters > 2
 }
 
 // missingVoterAdvice describes how a degraded cluster can get another voter.
@@ -78,9 +78,9 @@ func (s *memberSummary) missingVoterAdvice(in Input) []string {
 	switch {
 	case s.promotionPending(in):
 		return []string{"a non-voter will be promoted to voter in a few seconds; no action is needed"}
-	case s.voters < min(in.MaxVoters, in.BootstrapExpect):
+	case s.voters < min(in.TargetVoters, in.BootstrapExpect):
 		return []string{fmt.Sprintf("the cluster has %s, down from %d; start the missing nodes or add new ones, which are "+
-			"promoted to voter after a few seconds", formatCount(s.voters, "voter"), min(in.MaxVoters, in.BootstrapExpect))}
+			"promoted to voter after a few seconds", formatCount(s.voters, "voter"), min(in.TargetVoters, in.BootstrapExpect))}
 	}
 	return nil
 }
@@ -109,7 +109,7 @@ func (s *memberSummary) describeProblems(leader string, justStarted bool) []stri
 			" data; the cluster will replace the old voter. Start the node if it is not running")
 	}
 	if len(s.votersInOtherCluster) > 0 && len(s.otherClusterAddrs) == 0 {
-		causes = append(causes, namesAreRunningPhrase(s.votersInOtherCluster)+" in another cluster; "+s.rejoinAdvice())
+		causes = append(causes, namesAreRunningPhrase(s.votersInOtherCluster)+" in another cluster; "+s.mergeClustersAdvice())
 	}
 	if advice := s.credentialAdvice(); advice != "" {
 		causes = append(causes, advice)
@@ -122,9 +122,9 @@ func (s *memberSummary) describeProblems(leader string, justStarted bool) []stri
 			causes = append(causes, cause)
 		}
 	}
-	causes = append(causes, s.describeAlarms(func(t alarm.Type) bool { return !t.IsAdvisory() && !explainsOutage(t) })...)
+	causes = append(causes, s.describeAlarms(func(t alarm.Type) bool { return !t.IsAdvisory() && !alarmExplainsOutage(t) })...)
 	unreachable := s.namesMatching(func(m MemberStatus) bool {
-		return !m.Healthy && !m.Stopped && m.RelayName == "" && m.outageCause(leader) == "" && !explained(m)
+		return !m.Healthy && !m.StoppedGracefully && m.RelayName == "" && m.outageCause(leader) == "" && !explained(m)
 	})
 	if justStarted && (leader == "" || s.failureTolerance < 0) {
 		return causes
@@ -165,8 +165,8 @@ func (s *memberSummary) credentialAdvice() string {
 	return "cannot determine which node has the wrong secret or CA; copy it from one node to all the others"
 }
 
-// rejoinAdvice describes how to bring the nodes of two clusters back into one.
-func (s *memberSummary) rejoinAdvice() string {
+// mergeClustersAdvice describes how to bring the nodes of two clusters back into one.
+func (s *memberSummary) mergeClustersAdvice() string {
 	const join = "to join %s cluster, stop %s node, move its data directory away, and restart it"
 	if s.failureTolerance >= 0 {
 		return fmt.Sprintf(join, "this", "that")
@@ -204,7 +204,7 @@ func (s *memberSummary) describeSplitBrain() (causes []string) {
 // outageCause describes why a member is failing or about to fail, and what to do about it. It returns "" if the cause
 // is unknown.
 func (m MemberStatus) outageCause(leader string) string {
-	switch alarms := m.describeAlarms(explainsOutage); {
+	switch alarms := m.describeAlarms(alarmExplainsOutage); {
 	case len(alarms) > 0:
 		return strings.Join(alarms, "; ")
 	case m.Healthy || m.RelayName != "":
@@ -231,7 +231,7 @@ func (m MemberStatus) outageCause(leader string) string {
 func (s *memberSummary) informationalNotes(atRisk bool) []string {
 	notes := []string{}
 	for _, name := range s.namesMatching(func(m MemberStatus) bool {
-		return !m.Healthy && m.Stopped && !m.DataLost && m.outageCause("") == ""
+		return !m.Healthy && m.StoppedGracefully && !m.DataDirDeleted && m.outageCause("") == ""
 	}) {
 		notes = append(notes, name+" was shut down gracefully; restart it, or run `sidelock remove "+name+
 			"` to remove it permanently")
@@ -256,7 +256,7 @@ func (s *memberSummary) informationalNotes(atRisk bool) []string {
 func (s *memberSummary) membersUnableToDial(m MemberStatus) []string {
 	return s.namesMatching(func(from MemberStatus) bool {
 		return m.Healthy && from.Healthy && m.RelayName == "" && from.RelayName == "" &&
-			slices.Contains(strings.Fields(from.BlockedAddresses), m.Address)
+			slices.Contains(strings.Fields(from.UndialableLiveAddresses), m.Address)
 	})
 }
 
@@ -279,8 +279,8 @@ func (s *memberSummary) describeTolerance() string {
 	if s.healthyVoters < s.voters {
 		msg = fmt.Sprintf("%d of %s", s.healthyVoters, msg)
 	}
-	if s.healthyNonVoters < s.expectedNonVoters {
-		msg += fmt.Sprintf(", %d of %s", s.healthyNonVoters, formatCount(s.expectedNonVoters, "non-voter"))
+	if s.healthyNonVoters < s.nonVotersExpectedUp {
+		msg += fmt.Sprintf(", %d of %s", s.healthyNonVoters, formatCount(s.nonVotersExpectedUp, "non-voter"))
 	} else if s.healthyNonVoters > 0 {
 		msg += ", " + formatCount(s.healthyNonVoters, "non-voter")
 	}

@@ -15,18 +15,18 @@ import (
 	"github.com/sidelock/sidelock/raftnode/internal/replica"
 )
 
-// immediateStabilityWindow is how long the set of discovered nodes must stay unchanged before they bootstrap a
+// immediateBootstrapStabilityWindow is how long the set of discovered nodes must stay unchanged before they bootstrap a
 // cluster, if Config.BootstrapImmediately is set. It is so short that the nodes effectively do not wait.
-const immediateStabilityWindow = time.Millisecond
+const immediateBootstrapStabilityWindow = time.Millisecond
 
 // newBootstrapper returns the component that bootstraps a new cluster or finds an existing one.
 func newBootstrapper(c *Config, p bootstrap.Prober) (*bootstrap.Bootstrapper, error) {
-	cfg := bootstrap.Config{ID: c.Self.ID, Name: c.Self.Name, Address: c.Self.Address(), KnownAddrs: c.Peers.Addresses(),
+	cfg := bootstrap.Config{ID: c.Self.ID, Name: c.Self.Name, Address: c.Self.Address(), LastKnownMemberAddrs: c.Peers.Addresses(),
 		ExpectedNodes: c.BootstrapExpect, Voters: c.Self.Meta.MaxVoters, FeatureLevel: c.Self.Meta.FeatureLevel,
 		JoinOnly: c.JoinOnly, DiscoverAddresses: c.JoinAddrFinder.Find, ProbeTimeout: c.PeerPort.WithRTTAllowance(bootstrap.DefaultProbeTimeout),
 		StabilityWindow: 2 * c.PeerPort.WithRTTAllowance(fastDiscoveryInterval), Logger: c.Log}
 	if c.BootstrapImmediately {
-		cfg.StabilityWindow = immediateStabilityWindow
+		cfg.StabilityWindow = immediateBootstrapStabilityWindow
 	}
 	return bootstrap.New(cfg, bootstrapStore{c}, p)
 }
@@ -44,7 +44,7 @@ func (s bootstrapStore) Load() (*bootstrap.Promise, string, error) {
 func (s bootstrapStore) SavePromise(p bootstrap.Promise, members map[string]bootstrap.NodeInfo) error {
 	s.learnAddresses(members)
 	s.Peers.Save(s.Dir, s.Log) // the bootstrap vote only has the members' IDs
-	return s.Dir.SetPromise(p)
+	return s.Dir.SetBootstrapPromise(p)
 }
 
 // SaveJoined writes the initial Raft configuration, which is identical on all initial voters. Node IDs serve as

@@ -25,8 +25,8 @@ const (
 	dnsLookupTimeout            = 250 * time.Millisecond               // how long to wait for a fresh DNS response
 	maxConcurrentProbes         = 16                                   // addresses probed in parallel
 	fastDiscoveryPeriod         = time.Minute                          // how long a node counts as new after it joins
-	maxSightings                = 64                                   // maximum number of other clusters to remember
-	conflictTTL                 = 3 * DiscoveryInterval                // how long a conflicting cluster stays reported
+	maxClusterSightings         = 64                                   // maximum number of other clusters to remember
+	conflictingClusterTTL       = 3 * DiscoveryInterval                // how long a conflicting cluster stays reported
 )
 
 // discovery probes other nodes to find the Raft leader, members whose address has changed, and other clusters.
@@ -44,13 +44,13 @@ type discovery struct {
 	lastLeaderAt        time.Time        // when this node last had a leader
 	lastMemberContactAt time.Time        // when a member last responded, or a leader was known
 
-	probedAt            map[string]time.Time       // addresses known to belong to a cluster; skipped for DiscoveryInterval
-	sightings           map[string]clusterSighting // foreign clusters by cluster ID, and epochs of this one by epoch ID
-	inboundProbes       chan peer.Hello            // nodes that have probed this one since the last search
-	conflictingCluster  peer.ConflictingCluster    // a conflicting cluster, if one was seen
-	conflictSeenAt      time.Time                  // when it was last seen
-	lastLookupErr       string                     // the last lookup error that was logged
-	reportedMemberAddrs []string                   // member addresses from the responses to the last search
+	clusteredAddrProbedAt map[string]time.Time       // addresses known to belong to a cluster; skipped for DiscoveryInterval
+	sightings             map[string]clusterSighting // foreign clusters by cluster ID, and epochs of this one by epoch ID
+	inboundProbes         chan peer.Hello            // nodes that have probed this one since the last search
+	conflictingCluster    peer.ConflictingCluster    // a conflicting cluster, if one was seen
+	conflictSeenAt        time.Time                  // when it was last seen
+	lastLookupErr         string                     // the last lookup error that was logged
+	reportedMemberAddrs   []string                   // member addresses from the responses to the last search
 }
 
 func (d *discovery) run(ctx context.Context) {
@@ -73,7 +73,7 @@ func (d *discovery) run(ctx context.Context) {
 		wait, cancel := context.WithTimeout(ctx, delay)
 		d.awaitLeaderChange(wait, false, d.dialFailed)
 		if wait.Err() == nil { // a peer may have moved
-			clear(d.probedAt)
+			clear(d.clusteredAddrProbedAt)
 		}
 		cancel()
 		d.lastLeaderAt, d.lastMemberContactAt = time.Now(), time.Now()
@@ -136,7 +136,7 @@ func (d *discovery) runProbeRound(ctx context.Context, leaderless bool) {
 		if a.Err != nil || a.Hello.ClusterID == "" || clusterID != d.Self.ClusterID() { // this node may have switched clusters
 			continue
 		}
-		d.probedAt[a.Addr] = probedAt
+		d.clusteredAddrProbedAt[a.Addr] = probedAt
 		if a.Hello.ClusterID != clusterID {
 			foreign[a.Hello.ClusterID] = foreign[a.Hello.ClusterID].merge(a, d.Self.ID)
 		} else if d.classifyAndActOnCluster(ctx, foreignCluster{Hello: a.Hello}, splitbrain.Observations{}) == splitbrain.SameCluster {
@@ -158,9 +158,9 @@ func (d *discovery) runProbeRound(ctx context.Context, leaderless bool) {
 		if leaderless && o.hasLeader {
 			conflictID = o.ClusterID
 		}
-		d.recordConflict(o, d.classifyAndActOnCluster(ctx, o, d.gatherObservations(o, len(foreign) == 1)))
+		d.recordConflictingCluster(o, d.classifyAndActOnCluster(ctx, o, d.gatherObservations(o, len(foreign) == 1)))
 	}
-	if time.Since(d.conflictSeenAt) > conflictTTL {
+	if time.Since(d.conflictSeenAt) > conflictingClusterTTL {
 		d.conflictingCluster = peer.ConflictingCluster{}
 	}
 	d.Self.UpdateStatus(func(c *peer.NodeStatus) { c.ConflictingCluster = d.conflictingCluster })
@@ -176,22 +176,22 @@ func (d *discovery) addrsToProbe(ctx context.Context, leaderless bool, foreignAd
 	addrs, errs := d.lookupJoinAddrs(ctx)
 	addrs = append(addrs, foreignAddrs...)
 	if ctx.Err() == nil {
-		d.reportLookupResult(errors.Join(errs...))
+		d.reportJoinLookupResult(errors.Join(errs...))
 	}
 	members := d.Peers.MemberAddresses()
 	if len(members) == 0 {
 		members = d.Peers.Addresses() // fall back to the nodes of the cluster that this one was recovered from
 	}
 	addrs = append(addrs, members...)
-	maps.DeleteFunc(d.probedAt, func(_ string, at time.Time) bool { return time.Since(at) >= DiscoveryInterval })
+	maps.DeleteFunc(d.clusteredAddrProbedAt, func(_ string, at time.Time) bool { return time.Since(at) >= DiscoveryInterval })
 	if leaderless {
 		return append(addrs, d.reportedMemberAddrs...)
 	}
-	return slices.DeleteFunc(addrs, func(a string) bool { return !d.probedAt[a].IsZero() || d.Peers.HasReachableNodeAt(a) })
+	return slices.DeleteFunc(addrs, func(a string) bool { return !d.clusteredAddrProbedAt[a].IsZero() || d.Peers.HasReachableNodeAt(a) })
 }
 
-// reportLookupResult raises an alarm while --join addresses cannot be resolved, and logs each new error.
-func (d *discovery) reportLookupResult(err error) {
+// reportJoinLookupResult raises an alarm while --join addresses cannot be resolved, and logs each new error.
+func (d *discovery) reportJoinLookupResult(err error) {
 	if err == nil {
 		d.lastLookupErr = ""
 		d.Self.Alarms.Clear(alarm.JoinLookupFailed)
@@ -215,7 +215,7 @@ func (d *discovery) recordProbeResponse(a probe.Result) {
 		d.reportedMemberAddrs = append(d.reportedMemberAddrs, member.Address)
 	}
 	if message := a.Report.Health.Message; message != "" {
-		d.Peers.SetPeerHealthMessage(a.Hello.Name, message)
+		d.Peers.SetClusterHealthFromPeer(a.Hello.Name, message)
 	}
 }
 

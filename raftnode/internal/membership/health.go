@@ -16,11 +16,11 @@ import (
 const (
 	maxLag                  = 3 * time.Second  // a healthy member has applied all entries older than this
 	PromotionStablePeriod   = time.Second      // a non-voter must be healthy this long to be promoted
-	swapStablePeriod        = time.Minute      // a non-voter must be healthy this long to replace a healthy voter
+	voterSwapStablePeriod   = time.Minute      // a non-voter must be healthy this long to replace a healthy voter
 	proxyStablePeriod       = time.Second      // a proxy must be connected this long to become a non-voter
 	voterReplacementTimeout = 8 * time.Second  // how long a leaving voter waits for its replacement
 	flapWindow              = 15 * time.Minute // how long a loss of contact is remembered
-	toleratedFlaps          = 2                // losses of contact that are not reported; allows for two restarts
+	maxUnreportedFlaps      = 2                // losses of contact that are not reported; allows for two restarts
 )
 
 // memberHealth is what the leader tracks about a member during its term.
@@ -32,10 +32,10 @@ type memberHealth struct {
 	leavingSince time.Time   // zero if it is not leaving
 	flapTimes    []time.Time // when it became unreachable without a known cause, within flapWindow
 
-	lastProgress   time.Time // when it last made progress catching up, or was not lagging
-	backlogEntries uint64    // entries still to receive and to apply at that time
-	snapshotBytes  int64     // snapshot bytes received at that time
-	appliedIndex   uint64    // its applied index at that time
+	lastCatchUpProgressAt       time.Time // when it last made progress catching up, or was not lagging
+	backlogAtLastProgress       uint64    // entries still to receive and to apply at that time
+	snapshotBytesAtLastProgress int64     // snapshot bytes received at that time
+	appliedAtLastProgress       uint64    // its applied index at that time
 }
 
 // updateAllMemberHealth updates the health of the members of a configuration and returns them as input for autopilot.Decide.
@@ -50,12 +50,12 @@ func (r *reconciler) updateAllMemberHealth(c raft.Configuration) (members []auto
 		h, known := r.memberHealth[server.ID]
 		before := h.status
 		if !known {
-			h = memberHealth{firstSeen: now, status: r.initialStatus(id), backlogEntries: math.MaxUint64}
+			h = memberHealth{firstSeen: now, status: r.initialHealthStatus(id), backlogAtLastProgress: math.MaxUint64}
 		}
 		r.updateHealth(id, &h, end, now)
 		if h.status != before {
 			r.logStatusChange(id, h.status)
-			if s := r.Peers.DescribeNode(id); h.status == peers.Unreachable && !s.Stopped && s.FatalError == "" {
+			if s := r.Peers.DescribeNode(id); h.status == peers.Unreachable && !s.StoppedGracefully && s.FatalError == "" {
 				h.flapTimes = append(h.flapTimes, now)
 			}
 		}
@@ -67,10 +67,10 @@ func (r *reconciler) updateAllMemberHealth(c raft.Configuration) (members []auto
 	return members
 }
 
-// initialStatus returns the health status to assume for a member that this leader has not evaluated yet. It is
+// initialHealthStatus returns the health status to assume for a member that this leader has not evaluated yet. It is
 // Unreachable if this node has had no recent contact with the member. Otherwise it is the status that the
 // previous leader assigned.
-func (r *reconciler) initialStatus(id string) peers.HealthStatus {
+func (r *reconciler) initialHealthStatus(id string) peers.HealthStatus {
 	v, p := r.Peers.View(), r.Peers.Get(id)
 	if (v == nil || v.HasMember(id)) && r.Peers.IsUnreachable(min(p.SinceLastContact(), time.Since(p.LastProbeResponse))) {
 		return peers.Unreachable
@@ -86,11 +86,11 @@ func (r *reconciler) initialStatus(id string) peers.HealthStatus {
 // they are measured from that pause.
 func (r *reconciler) updateHealth(id string, h *memberHealth, end peer.LogPosition, now time.Time) {
 	if id == r.Self.ID {
-		h.status, h.healthySince, h.lastProgress = peers.Healthy, conditionStartTime(h.healthySince, now, true), now
+		h.status, h.healthySince, h.lastCatchUpProgressAt = peers.Healthy, conditionStartTime(h.healthySince, now, true), now
 		return
 	}
 	p := r.Peers.Get(id)
-	if p.ForwardConn.LogPosition.SnapshotBytesReceived > h.snapshotBytes { // it does not respond to heartbeats while installing a snapshot
+	if p.ForwardConn.LogPosition.SnapshotBytesReceived > h.snapshotBytesAtLastProgress { // it does not respond to heartbeats while installing a snapshot
 		r.Peers.RecordContact(id, now)
 		p.LastContact = now
 	}
@@ -113,17 +113,17 @@ func (r *reconciler) updateHealth(id string, h *memberHealth, end peer.LogPositi
 		h.status = peers.Healthy
 	}
 	h.healthySince = conditionStartTime(h.healthySince, now, h.status == peers.Healthy && !h.caughtUpAt.IsZero() && p.ForwardConn.OpenConns > 0)
-	h.trackProgress(end, p.ForwardConn.LogPosition, now)
+	h.trackCatchUpProgress(end, p.ForwardConn.LogPosition, now)
 }
 
-// trackProgress records whether a lagging member is making progress toward catching up. Any of three things
+// trackCatchUpProgress records whether a lagging member is making progress toward catching up. Any of three things
 // counts as progress: its backlog has reached a new minimum, it has received more of a snapshot, or it has
 // replayed more of its own log.
-func (o *memberHealth) trackProgress(end, log peer.LogPosition, now time.Time) {
+func (o *memberHealth) trackCatchUpProgress(end, log peer.LogPosition, now time.Time) {
 	backlog := end.Index - min(end.Index, log.Index) + end.AppliedIndex - min(end.AppliedIndex, log.AppliedIndex)
-	replayed := log.Replaying && log.AppliedIndex != o.appliedIndex // a restart moves the index back
-	if o.status != peers.Lagging || backlog < o.backlogEntries || log.SnapshotBytesReceived > o.snapshotBytes || replayed {
-		o.lastProgress, o.backlogEntries, o.snapshotBytes, o.appliedIndex = now, backlog, log.SnapshotBytesReceived, log.AppliedIndex
+	replayed := log.Replaying && log.AppliedIndex != o.appliedAtLastProgress // a restart moves the index back
+	if o.status != peers.Lagging || backlog < o.backlogAtLastProgress || log.SnapshotBytesReceived > o.snapshotBytesAtLastProgress || replayed {
+		o.lastCatchUpProgressAt, o.backlogAtLastProgress, o.snapshotBytesAtLastProgress, o.appliedAtLastProgress = now, backlog, log.SnapshotBytesReceived, log.AppliedIndex
 	}
 }
 
@@ -191,11 +191,11 @@ func (r *reconciler) toAutopilotMember(server raft.Server, h memberHealth, now t
 	}
 	return autopilot.Member{
 		ID: id, Voter: server.Suffrage == raft.Voter, Leader: isSelf, Zone: s.Zone, Ephemeral: s.Ephemeral,
-		Healthy: !h.healthySince.IsZero(), Stable: healthy >= PromotionStablePeriod, StableEnoughToSwap: healthy >= swapStablePeriod,
-		SinceContact: sinceContact, SinceCatchUpProgress: min(now.Sub(h.lastProgress), r.PauseDetector.SinceLastPause()),
+		Healthy: !h.healthySince.IsZero(), StableEnoughToPromote: healthy >= PromotionStablePeriod, StableEnoughToSwap: healthy >= voterSwapStablePeriod,
+		SinceContact: sinceContact, SinceCatchUpProgress: min(now.Sub(h.lastCatchUpProgressAt), r.PauseDetector.SinceLastPause()),
 		RejoinedWithNewID: r.Peers.RejoinedWithNewID(id, s.Name),
 		Leaving:           !h.leavingSince.IsZero(), LeaveOverdue: !h.leavingSince.IsZero() && now.Sub(h.leavingSince) > voterReplacementTimeout,
-		ProxyOnly: isSelf && r.Self.Meta.ProxyOnly || p.ForwardConn.Meta.ProxyOnly, Connected: p.ForwardConn.OpenConns > 0,
+		ProxyOnly: isSelf && r.Self.Meta.ProxyOnly || p.ForwardConn.Meta.ProxyOnly, ConnectedToLeader: p.ForwardConn.OpenConns > 0,
 	}
 }
 
@@ -217,7 +217,7 @@ func (r *reconciler) membersWithLostData(c raft.Configuration) (ids []raft.Serve
 	others := 0
 	for _, server := range c.Servers {
 		id := string(server.ID)
-		lost := r.Peers.DescribeNode(id).DataLost
+		lost := r.Peers.DescribeNode(id).DataDirDeleted
 		switch {
 		case server.Suffrage != raft.Voter && lost:
 			ids = append(ids, server.ID)
@@ -262,6 +262,6 @@ func (r *reconciler) eligibleProxies(c raft.Configuration) (proxies []autopilot.
 // its data directory, is not configured as a proxy, and is not leaving.
 func (r *reconciler) canBecomeMember(id string) bool {
 	c := r.Peers.Get(id).ForwardConn
-	return c.OpenConns > 0 && c.RelayName == "" && time.Since(c.ConnectedAt) >= proxyStablePeriod && !c.Leaving && !c.DataLost &&
+	return c.OpenConns > 0 && c.RelayName == "" && time.Since(c.ConnectedAt) >= proxyStablePeriod && !c.Leaving && !c.DataDirDeleted &&
 		!c.Meta.ProxyOnly && !r.isRemovalRequested(id)
 }

@@ -85,13 +85,13 @@ func (c *Config) setCluster(cluster string) {
 // methods are safe for concurrent use.
 type Manager struct {
 	*Config
-	shutdownCtx        context.Context // canceled when the node shuts down
-	bootstrapper       *bootstrap.Bootstrapper
-	discovery          *discovery
-	restartRequests    chan string            // receives the reason when raft must be restarted
-	replacementReports chan replacementReport // receives a report when this node's cluster has been replaced
-	backgroundStarted  bool                   // whether discovery and the forwarding client are running
-	wg                 sync.WaitGroup
+	shutdownCtx            context.Context // canceled when the node shuts down
+	bootstrapper           *bootstrap.Bootstrapper
+	discovery              *discovery
+	raftRestartRequests    chan string                // receives the reason when raft must be restarted
+	clusterReplacedReports chan clusterReplacedReport // receives a report when this node's cluster has been replaced
+	backgroundStarted      bool                       // whether discovery and the forwarding client are running
+	wg                     sync.WaitGroup
 
 	dissolvedAt     time.Time // when this node, as the last voter, dissolved the cluster; used only by Leave
 	removalRequests sync.Map  // pending and recent removal requests, by node ID
@@ -99,9 +99,9 @@ type Manager struct {
 
 // New returns a Manager, which does nothing until Run is called. ctx must be canceled when the node shuts down.
 func New(ctx context.Context, cfg Config) (*Manager, error) {
-	g := &Manager{Config: &cfg, shutdownCtx: ctx, restartRequests: make(chan string, 1), replacementReports: make(chan replacementReport, 1)}
-	g.discovery = &discovery{Manager: g, dialFailed: replica.NewNotifier(), inboundProbes: make(chan peer.Hello, maxSightings),
-		sightings: map[string]clusterSighting{}, probedAt: map[string]time.Time{}}
+	g := &Manager{Config: &cfg, shutdownCtx: ctx, raftRestartRequests: make(chan string, 1), clusterReplacedReports: make(chan clusterReplacedReport, 1)}
+	g.discovery = &discovery{Manager: g, dialFailed: replica.NewNotifier(), inboundProbes: make(chan peer.Hello, maxClusterSightings),
+		sightings: map[string]clusterSighting{}, clusteredAddrProbedAt: map[string]time.Time{}}
 	var err error
 	if g.bootstrapper, err = newBootstrapper(&cfg, g.discovery); err != nil {
 		return nil, err
@@ -127,7 +127,7 @@ func (g *Manager) TransferTarget(c raft.Configuration) raft.ServerID {
 // RequestRaftRestart implements [replica.Hooks] by requesting a restart of raft on this node.
 func (g *Manager) RequestRaftRestart(reason string) {
 	select {
-	case g.restartRequests <- reason:
+	case g.raftRestartRequests <- reason:
 	default:
 	}
 }
@@ -145,7 +145,7 @@ func (g *Manager) ManageMembership(ctx context.Context, l *replica.LeaderTerm) {
 // dropped, and discovery repeats it later.
 func (g *Manager) ReportClusterReplaced(cluster string, by peer.Hello) {
 	select {
-	case g.replacementReports <- replacementReport{cluster, by}:
+	case g.clusterReplacedReports <- clusterReplacedReport{cluster, by}:
 	default:
 	}
 }

@@ -102,11 +102,11 @@ func (r *reconciler) buildView() *peers.ClusterView {
 	}
 	v := &peers.ClusterView{ClusterID: r.Self.ClusterID(), Term: r.leaderTerm.Term, ConfigIndex: index, LeaderID: r.Self.ID,
 		MinTTL: int64(r.Timing.MinTTL), FeatureLevel: uint32(r.Replica.FeatureLevel()), ReplacedClusterIDs: r.Self.ReplacedClusterIDs(),
-		Nodes: r.Peers.DescribeMembers(c), Epoch: r.clusterEpoch()}
+		Nodes: r.Peers.DescribeMembers(c), UptimeEpoch: r.clusterUptimeEpoch()}
 	for i, s := range v.Nodes {
 		seen := r.memberHealth[raft.ServerID(s.ID)]
 		v.Nodes[i].Health = seen.status
-		if len(seen.flapTimes) > toleratedFlaps {
+		if len(seen.flapTimes) > maxUnreportedFlaps {
 			v.Nodes[i].FlapCount = len(seen.flapTimes)
 		}
 	}
@@ -170,21 +170,21 @@ func (r *reconciler) recentlyReachedLimit() string {
 	return r.limitReached
 }
 
-// clusterEpoch returns the cluster's current epoch, which lets nodes tell a cluster from its clone. Epochs are
+// clusterUptimeEpoch returns the cluster's current epoch, which lets nodes tell a cluster from its clone. Epochs are
 // kept only in memory and passed on in the cluster view. If this leader has not received one since it started,
 // it begins a new epoch.
-func (r *reconciler) clusterEpoch() peer.Epoch {
-	if v := r.Peers.View(); v != nil && v.Epoch.ID != "" {
-		return v.Epoch
+func (r *reconciler) clusterUptimeEpoch() peer.UptimeEpoch {
+	if v := r.Peers.View(); v != nil && v.UptimeEpoch.ID != "" {
+		return v.UptimeEpoch
 	}
-	return peer.Epoch{ID: rand.Text(), StartedAt: time.Now().UnixMilli()}
+	return peer.UptimeEpoch{ID: rand.Text(), StartedAt: time.Now().UnixMilli()}
 }
 
 // autopilotConfig returns the desired state of the cluster, according to the leader's flags.
 func (r *reconciler) autopilotConfig() autopilot.Config {
 	return autopilot.Config{Voters: r.Self.Meta.MaxVoters, NonVoters: r.Self.Meta.NonVoters,
 		DeadVoterTimeout: max(deadVoterTimeout, 3*r.Timing.ElectionTimeout), StuckVoterTimeout: 5 * r.maxLag(),
-		RemoveTimeout: DeadNonVoterTimeout, EphemeralRemoveTimeout: splitbrain.EphemeralMemberTimeout}
+		DeadNonVoterTimeout: DeadNonVoterTimeout, EphemeralRemoveTimeout: splitbrain.EphemeralMemberTimeout}
 }
 
 // configChanges lists the changes in a step, in the order in which they are attempted.
@@ -192,7 +192,7 @@ func configChanges(s autopilot.Step) []replica.ConfigChange {
 	list := []replica.ConfigChange{
 		{Kind: "promoted", ID: raft.ServerID(s.Promote)},
 		{Kind: "demoted", ID: raft.ServerID(s.Demote)},
-		{Kind: "added", ID: raft.ServerID(s.Add)},
+		{Kind: "added", ID: raft.ServerID(s.AddAsNonVoter)},
 	}
 	for _, id := range s.Remove {
 		list = append(list, replica.ConfigChange{Kind: "removed", ID: raft.ServerID(id)})

@@ -15,8 +15,8 @@ import (
 
 // removalRequest is an administrator's request to the leader to remove a member.
 type removalRequest struct {
-	requestedAt  time.Time
-	maxBootCount uint64 // the request is void once the node's boot count exceeds this; a restarted node may rejoin
+	requestedAt           time.Time
+	validThroughBootCount uint64 // the request is void once the node's boot count exceeds this; a restarted node may rejoin
 }
 
 // Leave gracefully removes this node from the Raft configuration. See raftnode.Node.Leave.
@@ -51,7 +51,7 @@ const (
 	proxyReconnectTimeout  = time.Second      // how long the last voter waits for a disconnected proxy
 	memberReconnectTimeout = 10 * time.Second // the same for a member, which has all the data and may be restarting
 	removeMemberTimeout    = 10 * time.Second // timeout for removing a member at an administrator's request
-	removalTTL             = time.Minute      // how long a removed member is kept from becoming a member again
+	removalRequestTTL      = time.Minute      // how long a removed member is kept from becoming a member again
 )
 
 // canExitAfterLeave reports whether this node, which began to leave at time start, can exit now.
@@ -73,7 +73,7 @@ func (g *Manager) canExitAfterLeave(start time.Time) bool {
 	}
 	c, index := m.Configuration()
 	return index <= m.CommitIndex() && replica.CountVoters(c) == 1 && m.IsRaftLeader() &&
-		g.Peers.DissolveClusterUnless(func() bool { return g.hasRemainingNodes(c) }) && g.proxiesKnowOfDissolution()
+		g.Peers.DissolveClusterUnless(func() bool { return g.isNeededByOtherNodes(c) }) && g.proxiesKnowOfDissolution()
 }
 
 // proxiesKnowOfDissolution reports whether all connected proxies have learned from their regular pings that the cluster
@@ -93,10 +93,10 @@ func (g *Manager) proxiesKnowOfDissolution() bool {
 	return true
 }
 
-// hasRemainingNodes reports whether the last voter must keep running for the sake of another node. That is the
+// isNeededByOtherNodes reports whether the last voter must keep running for the sake of another node. That is the
 // case if a connected node could take over as voter, or is itself still leaving. A node that has just
 // disconnected counts too, because it may reconnect to learn that it was removed.
-func (g *Manager) hasRemainingNodes(c raft.Configuration) bool {
+func (g *Manager) isNeededByOtherNodes(c raft.Configuration) bool {
 	for id, p := range g.Peers.All() {
 		linger, isMember := proxyReconnectTimeout, replica.ContainsServer(c, raft.ServerID(id))
 		if isMember {
@@ -109,7 +109,7 @@ func (g *Manager) hasRemainingNodes(c raft.Configuration) bool {
 	return false
 }
 
-// isRemovalRequested reports whether an administrator requested a member's removal within the last removalTTL, and the member
+// isRemovalRequested reports whether an administrator requested a member's removal within the last removalRequestTTL, and the member
 // has not restarted since.
 func (g *Manager) isRemovalRequested(id string) bool {
 	v, ok := g.removalRequests.Load(id)
@@ -117,16 +117,16 @@ func (g *Manager) isRemovalRequested(id string) bool {
 		return false
 	}
 	req := v.(removalRequest)
-	return time.Since(req.requestedAt) < removalTTL && g.Peers.Get(id).Incarnation.BootCount <= req.maxBootCount
+	return time.Since(req.requestedAt) < removalRequestTTL && g.Peers.Get(id).Incarnation.BootCount <= req.validThroughBootCount
 }
 
 // RemoveMember returns these errors in addition to [replica.Error]. Their strings must not change, because they are
 // sent to other nodes, which may run another release.
 const (
-	ErrNoSuchMember    forward.RejectedError = "no_such_member"
-	ErrNotMember       forward.RejectedError = "not_a_member"
-	ErrLastVoter       forward.RejectedError = "last_voter"
-	ErrWouldLoseQuorum forward.RejectedError = "would_lose_quorum"
+	ErrNoSuchMember    forward.RequestRejectedError = "no_such_member"
+	ErrNotMember       forward.RequestRejectedError = "not_a_member"
+	ErrLastVoter       forward.RequestRejectedError = "last_voter"
+	ErrWouldLoseQuorum forward.RequestRejectedError = "would_lose_quorum"
 )
 
 // RemoveMember asks the leader to remove a member from the Raft configuration. See raftnode.Node.RemoveMember.
@@ -134,7 +134,7 @@ func (g *Manager) RemoveMember(ctx context.Context, id string) error {
 	for maybeApplied := false; ; {
 		changed := g.Peers.LeaderChange.Changed()
 		err := g.tryRemoveMember(ctx, id)
-		rejection, isRejected := errors.AsType[forward.RejectedError](err)
+		rejection, isRejected := errors.AsType[forward.RequestRejectedError](err)
 		switch {
 		case err == nil:
 			return nil
@@ -149,10 +149,10 @@ func (g *Manager) RemoveMember(ctx context.Context, id string) error {
 			continue
 		}
 		if maybeApplied {
-			return &replica.Error{Code: replica.OutcomeUnknown,
+			return &replica.Error{Code: replica.CodeOutcomeUnknown,
 				Detail: "the member may or may not have been removed; check GET /v1/cluster and retry", Err: err}
 		}
-		return &replica.Error{Code: replica.NoLeader,
+		return &replica.Error{Code: replica.CodeNoLeader,
 			Detail: "timed out trying to reach the Raft leader; see GET /v1/cluster", Err: err}
 	}
 }
@@ -161,7 +161,7 @@ func (g *Manager) RemoveMember(ctx context.Context, id string) error {
 // the outcome is unknown.
 func (g *Manager) tryRemoveMember(ctx context.Context, id string) error {
 	if g.Replica.ActiveLeaderTerm() != nil {
-		return g.RemoveAsLeader(ctx, id)
+		return g.RemoveMemberAsLeader(ctx, id)
 	}
 	conn, err := g.Forwarder.LeaderConn()
 	if err != nil {
@@ -170,10 +170,10 @@ func (g *Manager) tryRemoveMember(ctx context.Context, id string) error {
 	return conn.RemoveMember(ctx, id)
 }
 
-// RemoveAsLeader handles a removal request on the leader and waits until the reconciler has removed the member. If
+// RemoveMemberAsLeader handles a removal request on the leader and waits until the reconciler has removed the member. If
 // the error does not wrap replica.ErrNotApplied, the outcome is unknown. After an error, the reconciler starts no
 // further changes for this request.
-func (g *Manager) RemoveAsLeader(ctx context.Context, id string) error {
+func (g *Manager) RemoveMemberAsLeader(ctx context.Context, id string) error {
 	l := g.Replica.ActiveLeaderTerm()
 	if l == nil {
 		return replica.ErrNotLeader

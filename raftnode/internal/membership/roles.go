@@ -104,7 +104,7 @@ func (g *Manager) awaitAdmission(ctx context.Context, cluster bootstrap.Result) 
 		}
 		select {
 		case <-ctx.Done():
-		case r := <-g.replacementReports:
+		case r := <-g.clusterReplacedReports:
 			g.switchClusterOrStop(r)
 		case <-changed:
 		case <-time.After(leaderlessDiscoveryInterval):
@@ -125,24 +125,24 @@ func (g *Manager) maintainRole(ctx context.Context) {
 			saved = time.Now()
 			g.Peers.Save(g.Dir, g.Log)
 		}
-		changed := g.Peers.Changed()
+		changed := g.Peers.ViewOrConnChanged()
 		if g.Peers.IsClusterDissolved() && g.Replica.Instance() == nil {
 			if _, last := g.Dir.StoredTermAndIndex(); last == 0 {
 				return
 			}
 		}
-		err := g.syncRole(ctx)
+		err := g.syncRaftWithRole(ctx)
 		if err != nil && ctx.Err() == nil {
 			g.StopNode(fmt.Errorf("change this node's role: %w", err))
 		}
 		select {
 		case <-ctx.Done():
 			return
-		case reason := <-g.restartRequests:
+		case reason := <-g.raftRestartRequests:
 			if err := g.restartRaft(ctx, reason); err != nil && ctx.Err() == nil {
 				g.StopNode(fmt.Errorf("restart raft: %w", err))
 			}
-		case r := <-g.replacementReports:
+		case r := <-g.clusterReplacedReports:
 			g.switchClusterOrStop(r)
 		case <-changed:
 		case <-ticker.C:
@@ -160,7 +160,7 @@ func (g *Manager) restartRaft(ctx context.Context, reason string) error {
 		return err // a closing node keeps its state, so raft must not replay the log onto it
 	}
 	select {
-	case <-g.restartRequests: // discard a request that was meant for the stopped instance
+	case <-g.raftRestartRequests: // discard a request that was meant for the stopped instance
 	default:
 	}
 	return g.Replica.Start(ctx)
@@ -171,8 +171,8 @@ const (
 	savePeersInterval = 5 * time.Second // how often the peers' log positions are saved, to detect rolled-back disks
 )
 
-// syncRole starts or stops raft on this node to match the leader's view of the cluster.
-func (g *Manager) syncRole(ctx context.Context) error {
+// syncRaftWithRole starts or stops raft on this node to match the leader's view of the cluster.
+func (g *Manager) syncRaftWithRole(ctx context.Context) error {
 	if err := g.markLogInitialized(); err != nil {
 		return err
 	}
@@ -243,8 +243,8 @@ func (g *Manager) markLogInitialized() error {
 	})
 }
 
-// replacementReport is a report that a cluster has been replaced by another.
-type replacementReport struct {
+// clusterReplacedReport is a report that a cluster has been replaced by another.
+type clusterReplacedReport struct {
 	replacedClusterID string     // ID of the replaced cluster
 	newClusterHello   peer.Hello // a node of the new cluster
 }
@@ -254,7 +254,7 @@ type replacementReport struct {
 // A proxy without a log joins the new cluster and notifies its clients that their holds are lost. A node that
 // has a log from the old cluster stops instead, because it must neither bring that log into the new cluster nor
 // revive the old one.
-func (g *Manager) switchClusterOrStop(r replacementReport) {
+func (g *Manager) switchClusterOrStop(r clusterReplacedReport) {
 	by := r.newClusterHello
 	if r.replacedClusterID != g.Self.ClusterID() {
 		return // this node has switched clusters since the report

@@ -50,10 +50,10 @@ func (d *discovery) gatherObservations(o foreignCluster, only bool) splitbrain.O
 	_, last := d.Dir.StoredTermAndIndex()
 	v, isMember := d.Peers.View(), d.Replica.Instance() != nil
 	return splitbrain.Observations{IsProxy: !isMember && d.Self.Joined.Load(),
-		IsSoleMember:        isMember && len(d.Peers.MemberAddresses()) == 0,
-		HasLogOrPromise:     last > 0 || d.Dir.Membership().BootstrapPromise != nil,
-		AllMembersEphemeral: v != nil && v.AreMembersEphemeral(),
-		HasLeader:           !d.Forwarder.IsLeaderless(), SinceLastLeader: time.Since(d.lastLeaderAt), SinceMemberContact: time.Since(d.lastMemberContactAt),
+		IsSoleMember:             isMember && len(d.Peers.MemberAddresses()) == 0,
+		HasLogOrBootstrapPromise: last > 0 || d.Dir.Membership().BootstrapPromise != nil,
+		AllMembersEphemeral:      v != nil && v.AreMembersEphemeral(),
+		HasLeader:                !d.Forwarder.IsLeaderless(), SinceLastLeader: time.Since(d.lastLeaderAt), SinceMemberContact: time.Since(d.lastMemberContactAt),
 		OtherHasLeader: o.hasLeader, NoThirdCluster: only}
 }
 
@@ -62,21 +62,21 @@ func (d *discovery) gatherObservations(o foreignCluster, only bool) splitbrain.O
 // been replaced or lost.
 func (d *discovery) classifyAndActOnCluster(ctx context.Context, o foreignCluster, f splitbrain.Observations) splitbrain.Relation {
 	own, key := d.Self.Identity(peer.Incarnation{}), o.ClusterID
-	own.Epoch = d.Peers.Epoch()
+	own.UptimeEpoch = d.Peers.UptimeEpoch()
 	if key == own.ClusterID {
-		key = o.Epoch.ID
+		key = o.UptimeEpoch.ID
 	}
 	seen, now := d.sightings[key], time.Now()
 	if now.Sub(seen.lastSeen) > 2*DiscoveryInterval {
 		seen.firstSeen = now
 	}
-	f.SinceFirstSeen, f.PreviousRelation = now.Sub(seen.firstSeen), seen.relation
+	f.SinceOtherFirstSeen, f.PreviousRelation = now.Sub(seen.firstSeen), seen.relation
 	v := splitbrain.Decide(own, o.Identity, f)
-	if v == splitbrain.NeedsSourceProbe {
-		d.probeRecoverySource(ctx, o, &f)
+	if v == splitbrain.NeedsRecoverySourceProbe {
+		d.probeRecoverySourceNode(ctx, o, &f)
 		v = splitbrain.Decide(own, o.Identity, f)
 	}
-	if len(d.sightings) >= maxSightings {
+	if len(d.sightings) >= maxClusterSightings {
 		clear(d.sightings)
 	}
 	d.sightings[key] = clusterSighting{seen.firstSeen, now, v}
@@ -85,14 +85,14 @@ func (d *discovery) classifyAndActOnCluster(ctx context.Context, o foreignCluste
 		d.ReportClusterReplaced(own.ClusterID, o.Hello)
 	case splitbrain.OtherIsOriginal, splitbrain.NeedlessRecovery:
 		d.StopNode(d.splitBrainError(v, o.Hello))
-	case splitbrain.ClusterLost:
+	case splitbrain.EphemeralClusterLost:
 		d.Peers.MarkClusterDissolved(own.ClusterID)
 	default:
 		level := slog.LevelError
 		if v == splitbrain.Unrelated {
 			level = slog.LevelWarn
 		}
-		if w, ok := relationWarnings[v]; ok && v != f.PreviousRelation {
+		if w, ok := foreignClusterWarnings[v]; ok && v != f.PreviousRelation {
 			d.Log.Log(ctx, level, w.message, "addrs", o.addrs, "peer_cluster", o.ClusterID, "own_cluster", own.ClusterID,
 				"peer_id", o.NodeID, "peer_name", o.Name, "peer_addr", o.Address, "hint", w.hint)
 		}
@@ -100,8 +100,8 @@ func (d *discovery) classifyAndActOnCluster(ctx context.Context, o foreignCluste
 	return v
 }
 
-// recordConflict records o as a conflicting cluster if both it and this node's cluster are granting locks.
-func (d *discovery) recordConflict(o foreignCluster, v splitbrain.Relation) {
+// recordConflictingCluster records o as a conflicting cluster if both it and this node's cluster are granting locks.
+func (d *discovery) recordConflictingCluster(o foreignCluster, v splitbrain.Relation) {
 	if !o.hasLeader || d.Forwarder.IsLeaderless() || v != splitbrain.Unrelated && v != splitbrain.RecoveredFromCopy {
 		return
 	}
@@ -111,8 +111,8 @@ func (d *discovery) recordConflict(o foreignCluster, v splitbrain.Relation) {
 	d.conflictingCluster.MemberCount, d.conflictSeenAt = o.memberCount, time.Now()
 }
 
-// relationWarnings holds the message and hint to log when the relation to a foreign cluster changes.
-var relationWarnings = map[splitbrain.Relation]struct{ message, hint string }{
+// foreignClusterWarnings holds the message and hint to log when the relation to a foreign cluster changes.
+var foreignClusterWarnings = map[splitbrain.Relation]struct{ message, hint string }{
 	splitbrain.Unrelated: {"peer address belongs to another cluster",
 		"correct --join on this node or that one; if both should be in one cluster, this is a split brain"},
 	splitbrain.OtherIsClone: {"detected a copy of this cluster that grants the same locks",
@@ -125,37 +125,37 @@ var relationWarnings = map[splitbrain.Relation]struct{ message, hint string }{
 			"proxies switch automatically if both clusters have the same --cluster-name"},
 }
 
-// probeRecoverySource detects a recovery that was made from a copy of a data directory, and records the result in f.
+// probeRecoverySourceNode detects a recovery that was made from a copy of a data directory, and records the result in f.
 // The recovery source is the node whose directory was recovered. If that node is still running in the replaced cluster,
 // the recovery must have used a copy.
 //
 // The replaced cluster may be either this node's cluster or o.
-func (d *discovery) probeRecoverySource(ctx context.Context, o foreignCluster, f *splitbrain.Observations) {
+func (d *discovery) probeRecoverySourceNode(ctx context.Context, o foreignCluster, f *splitbrain.Observations) {
 	source, cluster, addresses := d.Self.ID, o.ClusterID, []string{o.sameNodeIDAddr}
 	if i := slices.Index(o.ReplacedClusterIDs, d.Self.ClusterID()); i >= 0 {
 		recoveredID := slices.Insert(slices.Clone(o.ReplacedClusterIDs), 0, o.ClusterID)[i] // may since have been replaced itself
 		source, cluster = "", d.Self.ClusterID()
 		for id := range d.Peers.All() {
-			if recovery.IsRecoveredFrom(recoveredID, id) {
+			if recovery.IsRecoveredFromNode(recoveredID, id) {
 				source = id
 			}
 		}
 		addresses = append(d.Peers.MemberAddresses(), d.Peers.Get(source).Address)
-		f.RecoverySourceAlive = source == d.Self.ID
+		f.RecoverySourceNodeAlive = source == d.Self.ID
 	}
 	ctx, cancel := context.WithTimeout(ctx, d.PeerPort.WithRTTAllowance(splitbrain.ProbeTimeout))
 	defer cancel()
 	for a := range d.probeAll(ctx, addresses) {
 		if a.Err == nil && a.Hello.ClusterID == cluster {
-			f.RecoverySourceAlive = f.RecoverySourceAlive || a.Hello.NodeID == source
+			f.RecoverySourceNodeAlive = f.RecoverySourceNodeAlive || a.Hello.NodeID == source
 			f.HasLeader = f.HasLeader || a.Report.Leader != nil
 		}
-		if f.RecoverySourceAlive && f.HasLeader {
+		if f.RecoverySourceNodeAlive && f.HasLeader {
 			break
 		}
 	}
 	r := d.Peers.Get(source)
-	f.RecoverySourceProbed, f.SinceRecoverySourceContact = true, min(r.SinceLastContact(), time.Since(r.ForwardConn.LastPing), time.Since(d.Self.StartedAt))
+	f.RecoverySourceNodeProbed, f.SinceRecoverySourceContact = true, min(r.SinceLastContact(), time.Since(r.ForwardConn.LastPing), time.Since(d.Self.StartedAt))
 }
 
 // ensureNoOtherClusterAfterRecovery runs on the first start after `sidelock recover`, and returns an error if another cluster

@@ -95,9 +95,9 @@ func (s *Self) Identity(incarnation peer.Incarnation) peer.Identity {
 		NodeID: s.ID, Name: s.Name, Address: s.Address(), Incarnation: incarnation, Meta: s.Meta}
 }
 
-// Describe returns this node's entry for the cluster view. Self does not know the Raft configuration, so the role
+// ClusterViewEntry returns this node's entry for the cluster view. Self does not know the Raft configuration, so the role
 // defaults to Proxy, and the caller must correct it if this node is a member.
-func (s *Self) Describe() Node {
+func (s *Self) ClusterViewEntry() Node {
 	return Node{ID: s.ID, Name: s.Name, Address: s.Address(), Role: Proxy, Zone: s.Meta.Zone, Release: s.Meta.ReleaseVersion,
 		Ephemeral: s.Meta.Ephemeral, MaxFeatureLevel: s.Meta.FeatureLevel, NodeStatus: s.Status()}
 }

@@ -34,15 +34,15 @@ const (
 // ClusterView is the cluster as seen by its leader, covering both members and proxies. The leader sends it in its responses
 // to pings, so every node has a copy. GET /v1/cluster shows it.
 type ClusterView struct {
-	ClusterID    string     `json:"cluster"`
-	Term         uint64     `json:"term"`
-	ConfigIndex  uint64     `json:"index"` // index of the Raft configuration
-	LeaderID     string     `json:"leader"`
-	MinTTL       int64      `json:"min_ttl,omitempty"` // shortest TTL that the leader's timing allows, in nanoseconds
-	FeatureLevel uint32     `json:"feature_level"`     // the cluster's feature level
-	LimitReached string     `json:"full,omitempty"`    // the limit that is causing new leases to be rejected, or ""
-	Nodes        []Node     `json:"nodes"`
-	Epoch        peer.Epoch `json:"epoch"`
+	ClusterID    string           `json:"cluster"`
+	Term         uint64           `json:"term"`
+	ConfigIndex  uint64           `json:"index"` // index of the Raft configuration
+	LeaderID     string           `json:"leader"`
+	MinTTL       int64            `json:"min_ttl,omitempty"` // shortest TTL that the leader's timing allows, in nanoseconds
+	FeatureLevel uint32           `json:"feature_level"`     // the cluster's feature level
+	LimitReached string           `json:"full,omitempty"`    // the limit that is causing new leases to be rejected, or ""
+	Nodes        []Node           `json:"nodes"`
+	UptimeEpoch  peer.UptimeEpoch `json:"epoch"`
 
 	Upgrade autopilot.FeatureLevelUpgrade `json:"upgrade,omitzero"` // progress toward the next feature level
 

@@ -60,7 +60,7 @@ func recoverDir(d *store.Dir, confirm func(SourceDir) error) (Result, error) {
 	s := p.describeSource(d)
 	r := entryBuilder{nodeID: s.NodeID, now: time.Now()}
 	if s.UnrecoverableErr = s.checkRecoverable(); s.UnrecoverableErr == nil {
-		s.UnrecoverableErr = r.chooseMinToken(p)
+		s.UnrecoverableErr = r.chooseTokenFloor(p)
 	}
 	if err := cmp.Or(confirm(s), s.UnrecoverableErr); err != nil {
 		return Result{}, err
@@ -69,7 +69,7 @@ func recoverDir(d *store.Dir, confirm func(SourceDir) error) (Result, error) {
 	// s.LastToken is already the new token floor.
 	result := Result{OldClusterID: s.ClusterID, TokenFloor: s.LastToken}
 	result.ClusterID, err = d.Recover(newClusterID(s.NodeID), func(term, index uint64) []*raft.Log {
-		result.TokenFloor = r.minToken
+		result.TokenFloor = r.tokenFloor
 		return r.buildEntries(term, index)
 	})
 	return result, err
@@ -88,8 +88,8 @@ type SourceDir struct {
 	LastEntryTime       time.Time    // when the Raft leader wrote that entry; zero if unknown
 	Members             []peers.Node // the latest configuration in the log, with last known names and addresses
 
-	Counts    lease.Counts
-	LastToken lease.Token // the last token granted, according to this directory
+	StateCounts lease.Counts
+	LastToken   lease.Token // the last token granted, according to this directory
 
 	RecoveryInterrupted bool  // a recovery of this directory was interrupted
 	UnrecoverableErr    error // why this directory cannot be recovered; nil if it can
@@ -174,7 +174,7 @@ func (p *ReplayResult) applyEntry(l *raft.Log) error {
 func (p *ReplayResult) describeSource(d *store.Dir) SourceDir {
 	m := d.Membership()
 	s := SourceDir{Dir: d.Path(), NodeID: d.NodeID(), ClusterID: m.ClusterID, PreviousClusterIDs: m.PreviousClusterIDs, ReplacedByClusterID: m.ReplacedByClusterID,
-		CompetingClusterID: m.CompetingClusterID, LastTerm: p.lastTerm, LastIndex: p.lastIndex, LastEntryTime: p.lastEntryTime, Counts: p.State.Counts(),
+		CompetingClusterID: m.CompetingClusterID, LastTerm: p.lastTerm, LastIndex: p.lastIndex, LastEntryTime: p.lastEntryTime, StateCounts: p.State.Counts(),
 		LastToken: p.State.LastToken(), RecoveryInterrupted: m.UnfinishedRecovery != nil}
 	known := d.Peers()
 	for _, server := range p.configuration.Servers {
@@ -214,9 +214,9 @@ func (s *SourceDir) checkRecoverable() error {
 
 // entryBuilder builds the entries that a recovery adds to the log.
 type entryBuilder struct {
-	nodeID   string
-	now      time.Time
-	minToken lease.Token // 0 if the cluster never had a leader
+	nodeID     string
+	now        time.Time
+	tokenFloor lease.Token // 0 if the cluster never had a leader
 }
 
 // tokenSafetyMargin is how far a recovery raises the last known fencing token if it cannot rely on the wall clock.
@@ -227,24 +227,24 @@ type entryBuilder struct {
 // the lost members could have granted without this node's knowledge.
 const tokenSafetyMargin = 1 << 32
 
-// chooseMinToken chooses the value that all future fencing tokens must exceed. To check that the state machine accepts
+// chooseTokenFloor chooses the value that all future fencing tokens must exceed. To check that the state machine accepts
 // this value, it applies the token-raising entry to the replayed state, in memory only.
-func (r *entryBuilder) chooseMinToken(p *ReplayResult) error {
+func (r *entryBuilder) chooseTokenFloor(p *ReplayResult) error {
 	if err := replica.CheckWallClock(r.now); err != nil {
 		return err
 	}
 	if _, configured := p.State.Settings(); !configured {
 		return nil
 	}
-	r.minToken = lease.Token(r.now.UnixMicro())
-	if last := p.State.LastToken(); r.minToken <= last {
-		r.minToken = last + tokenSafetyMargin
+	r.tokenFloor = lease.Token(r.now.UnixMicro())
+	if last := p.State.LastToken(); r.tokenFloor <= last {
+		r.tokenFloor = last + tokenSafetyMargin
 	}
 	term, index := p.lastTerm+1, p.lastIndex+2
 	results, _ := p.State.Apply(index, term, r.raiseTokensEntry(term))
-	if len(results) != 1 || results[0].Code != lease.OK || p.State.LastToken() != r.minToken {
+	if len(results) != 1 || results[0].Code != lease.OK || p.State.LastToken() != r.tokenFloor {
 		return fmt.Errorf("failed to raise fencing tokens to %d, a value based on the system time %s (result: %+v). "+
-			"To fix: correct the clock", r.minToken, r.now.UTC().Format(time.RFC3339), results)
+			"To fix: correct the clock", r.tokenFloor, r.now.UTC().Format(time.RFC3339), results)
 	}
 	return nil
 }
@@ -252,7 +252,7 @@ func (r *entryBuilder) chooseMinToken(p *ReplayResult) error {
 // raiseTokensEntry returns the entry that raises tokens. It does not advance cluster time.
 func (r *entryBuilder) raiseTokensEntry(term uint64) lease.Entry {
 	return lease.Entry{Term: term, WallMicros: r.now.UnixMicro(),
-		Commands: []lease.Command{{Op: lease.OpConfigure, MinToken: r.minToken}}}
+		Commands: []lease.Command{{Op: lease.OpConfigure, MinToken: r.tokenFloor}}}
 }
 
 // buildEntries returns the log entries to append, starting at index: a configuration with this node as the only voter,
@@ -262,7 +262,7 @@ func (r *entryBuilder) buildEntries(term, index uint64) []*raft.Log {
 		Suffrage: raft.Voter}}}
 	logs := []*raft.Log{{Index: index, Term: term, Type: raft.LogConfiguration, Data: raft.EncodeConfiguration(alone),
 		AppendedAt: r.now}}
-	if r.minToken != 0 {
+	if r.tokenFloor != 0 {
 		raise := r.raiseTokensEntry(term)
 		logs = append(logs, &raft.Log{Index: index + 1, Term: term, Type: raft.LogCommand,
 			Data: lease.AppendEntry(nil, &raise), AppendedAt: r.now})
@@ -271,8 +271,8 @@ func (r *entryBuilder) buildEntries(term, index uint64) []*raft.Log {
 }
 
 // newClusterID returns a random ID for a cluster that is recovered from the given node's directory. The ID ends with
-// the node's ID, so that IsRecoveredFrom can tell which node the cluster came from.
+// the node's ID, so that IsRecoveredFromNode can tell which node the cluster came from.
 func newClusterID(node string) string { return rand.Text() + "-" + node }
 
-// IsRecoveredFrom reports whether the cluster was recovered from the given node's directory.
-func IsRecoveredFrom(cluster, node string) bool { return strings.HasSuffix(cluster, "-"+node) }
+// IsRecoveredFromNode reports whether the cluster was recovered from the given node's directory.
+func IsRecoveredFromNode(cluster, node string) bool { return strings.HasSuffix(cluster, "-"+node) }

@@ -54,7 +54,7 @@ func TestRun_Resumed_ReportsTokenFromLog(t *testing.T) {
 	log, err := ReplayLog(d)
 	must(t, err)
 	first := entryBuilder{nodeID: d.NodeID(), now: time.Now()}
-	must(t, first.chooseMinToken(log))
+	must(t, first.chooseTokenFloor(log))
 	var midRecovery []byte
 	_, err = d.Recover("new", func(term, index uint64) []*raft.Log {
 		midRecovery, err = os.ReadFile(file)
@@ -68,14 +68,14 @@ func TestRun_Resumed_ReportsTokenFromLog(t *testing.T) {
 	d = open(t, store.OpenOffline, dir)
 	log, err = ReplayLog(d)
 	must(t, err, d.Close())
-	if last := log.State.LastToken(); !s.RecoveryInterrupted || result.TokenFloor != last || last != first.minToken {
+	if last := log.State.LastToken(); !s.RecoveryInterrupted || result.TokenFloor != last || last != first.tokenFloor {
 		t.Errorf("tokens are to be above %d, and the last one is %d; unfinished: %v", result.TokenFloor, last, s.RecoveryInterrupted)
 	}
 }
 
 func TestNewClusterID_IdentifiesSourceNode(t *testing.T) {
 	id := newClusterID("n_a")
-	if !IsRecoveredFrom(id, "n_a") || IsRecoveredFrom(id, "n_b") || IsRecoveredFrom("", "n_a") || id == newClusterID("n_a") {
+	if !IsRecoveredFromNode(id, "n_a") || IsRecoveredFromNode(id, "n_b") || IsRecoveredFromNode("", "n_a") || id == newClusterID("n_a") {
 		t.Errorf("%s does not name its node alone, or is not random", id)
 	}
 }

@@ -5,16 +5,16 @@ import "github.com/sidelock/sidelock/lease"
 const (
 	// largeValueThresholdBytes is the size above which a value write waits in the bulk queue.
 	largeValueThresholdBytes = 1 << 10
-	// maxBulkQueueSkips is the number of consecutive batches that may leave out a waiting large write.
-	maxBulkQueueSkips = 3
-	// maxBulkQueueBytes limits the total size of the commands in the bulk queue.
-	maxBulkQueueBytes = 4 << 20
+	// maxLargeWriteSkips is the number of consecutive batches that may leave out a waiting large write.
+	maxLargeWriteSkips = 3
+	// maxLargeWriteQueueBytes limits the total size of the commands in the bulk queue.
+	maxLargeWriteQueueBytes = 4 << 20
 )
 
 // QueueOptions controls how a command is scheduled in a [Queue].
 type QueueOptions struct {
-	Priority     bool // the command may use the reserved capacity
-	IsLargeWrite bool // the command writes a large value and may be overtaken
+	MayUseReservedCapacity bool // the command may use the reserved capacity
+	IsLargeWrite           bool // the command writes a large value and may be overtaken
 	// LockName names the lock that the command releases or whose value it writes. The command never overtakes an
 	// earlier write to that lock's value. This matters when a client writes a value and then releases the lock without
 	// waiting for the write to finish.
@@ -26,7 +26,7 @@ type QueueOptions struct {
 
 // QueueOptionsFor returns the queue options for a command.
 func QueueOptionsFor(c *lease.Command) QueueOptions {
-	r := QueueOptions{Priority: HasPriority(c.Op), IsLargeWrite: c.NewLockValue != nil && len(c.NewLockValue.Data) > largeValueThresholdBytes}
+	r := QueueOptions{MayUseReservedCapacity: HasPriority(c.Op), IsLargeWrite: c.NewLockValue != nil && len(c.NewLockValue.Data) > largeValueThresholdBytes}
 	switch c.Op {
 	case lease.OpStoreLockValue, lease.OpRelease, lease.OpForceRelease, lease.OpDisconnect:
 		r.LockName = c.Name
@@ -43,18 +43,18 @@ func QueueOptionsFor(c *lease.Command) QueueOptions {
 	return r
 }
 
-// bulkQueue holds writes of large values, so that they do not delay lock operations. It also holds later commands for
+// largeWriteQueue holds writes of large values, so that they do not delay lock operations. It also holds later commands for
 // the same locks, which must stay behind those writes. Commands leave it in FIFO order. Each log entry carries at most
-// one large value. While ordinary commands are waiting, the bulk queue is skipped for up to maxBulkQueueSkips entries
+// one large value. While ordinary commands are waiting, the bulk queue is skipped for up to maxLargeWriteSkips entries
 // in a row.
-type bulkQueue struct {
+type largeWriteQueue struct {
 	proposals    []*Proposal
 	queuedBytes  int
 	countByLock  map[string]int // number of queued commands per lock; later ones must queue behind them
 	timesSkipped int            // number of batches that have left out the first write
 }
 
-func (l *bulkQueue) push(p *Proposal) {
+func (l *largeWriteQueue) push(p *Proposal) {
 	l.proposals = append(l.proposals, p)
 	l.countByLock[p.opts.LockName]++
 	l.queuedBytes += len(p.Command)
@@ -62,12 +62,12 @@ func (l *bulkQueue) push(p *Proposal) {
 
 // takeBatch removes and returns the commands to include in the next batch: at most one large write, and the small
 // commands around it in the queue. If othersWaiting is true, it returns nil so that ordinary commands go first. It does
-// so at most maxBulkQueueSkips times in a row.
-func (l *bulkQueue) takeBatch(othersWaiting bool) (batch []*Proposal) {
+// so at most maxLargeWriteSkips times in a row.
+func (l *largeWriteQueue) takeBatch(othersWaiting bool) (batch []*Proposal) {
 	if len(l.proposals) == 0 {
 		return nil
 	}
-	if othersWaiting && l.timesSkipped < maxBulkQueueSkips {
+	if othersWaiting && l.timesSkipped < maxLargeWriteSkips {
 		l.timesSkipped++
 		return nil
 	}

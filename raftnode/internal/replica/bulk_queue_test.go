@@ -106,7 +106,7 @@ func TestTake_RevokeAndRelease_OvertakeWritesToOtherLocks(t *testing.T) {
 func TestPush_BulkQueueFull_AcceptsOtherCommands(t *testing.T) {
 	q := NewQueue()
 	value := QueueOptions{IsLargeWrite: true, LockName: "a"}
-	for range maxBulkQueueBytes / (32 << 10) {
+	for range maxLargeWriteQueueBytes / (32 << 10) {
 		if err := q.Push(newTestProposal(32<<10), value); err != nil {
 			t.Fatal(err)
 		}

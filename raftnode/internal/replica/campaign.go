@@ -14,9 +14,9 @@ const (
 	maxCampaignBackoff = 16 * time.Millisecond
 )
 
-// prewarmInterval is how often a voter uses its connections to the other voters to keep them open. Peers close a
+// voterConnPrewarmInterval is how often a voter uses its connections to the other voters to keep them open. Peers close a
 // connection after five idle minutes.
-const prewarmInterval = time.Minute
+const voterConnPrewarmInterval = time.Minute
 
 // maybeCampaign starts a Raft election early, instead of waiting for raft to start one, provided that this node would
 // win. It returns a channel that fires when the next attempt is due, or nil if no retry is needed. It acts in two
@@ -45,7 +45,7 @@ func (m *raftMonitor) maybeCampaign(now time.Time) <-chan time.Time {
 		return nil
 	}
 	m.leaderlessSince = now
-	if m.wouldWinElection(c, downLeader) && len(m.stateChanged) == 0 { // otherwise raft's state has changed meanwhile
+	if m.wouldWinElection(c, downLeader) && len(m.raftStateChanged) == 0 { // otherwise raft's state has changed meanwhile
 		m.instance.Transport.StartElection()
 		m.cfg.Log.Info("triggered an election", "lost_leader", m.hooks.NameOf(string(leader)))
 		return nil
@@ -59,7 +59,7 @@ func (m *raftMonitor) maybeCampaign(now time.Time) <-chan time.Time {
 // rejects it. It gives up and returns false if raft's state changes in the meantime.
 //
 // A voter rejects the pre-vote if it is still in contact with a leader, or if its own log is longer. Several voters
-// usually notice a leader's failure at the same time, so shouldDeferTo breaks the tie between equal logs and only
+// usually notice a leader's failure at the same time, so shouldYieldCampaignTo breaks the tie between equal logs and only
 // one of them campaigns.
 func (m *raftMonitor) wouldWinElection(c raft.Configuration, downLeader raft.ServerID) bool {
 	responses := make(chan *raft.RequestPreVoteResponse, len(c.Servers)) // nil if the request failed
@@ -77,7 +77,7 @@ func (m *raftMonitor) wouldWinElection(c raft.Configuration, downLeader raft.Ser
 			Term: term, LastLogIndex: end.Index, LastLogTerm: end.Term}
 		pending++
 		m.instance.wg.Go(func() {
-			if m.shouldDeferTo(s.ID) {
+			if m.shouldYieldCampaignTo(s.ID) {
 				req.LastLogIndex-- // understate our log, so that a voter with an equal log rejects the pre-vote
 			}
 			resp := &raft.RequestPreVoteResponse{}
@@ -105,8 +105,8 @@ func (m *raftMonitor) wouldWinElection(c raft.Configuration, downLeader raft.Ser
 			}
 		case <-timer.C:
 			return granted >= quorum
-		case <-m.stateChanged:
-			m.stateChanged.Notify()
+		case <-m.raftStateChanged:
+			m.raftStateChanged.Notify()
 			return false
 		case <-m.ctx.Done():
 			return false
@@ -115,10 +115,10 @@ func (m *raftMonitor) wouldWinElection(c raft.Configuration, downLeader raft.Ser
 	return granted >= quorum
 }
 
-// shouldDeferTo reports whether the other voter should campaign instead of this one if their logs are equal. A voter
+// shouldYieldCampaignTo reports whether the other voter should campaign instead of this one if their logs are equal. A voter
 // that has finished replaying its log is preferred over one that has not. If that does not decide it, the voter with
 // the greater ID is preferred. The check may send one request to the other voter.
-func (m *raftMonitor) shouldDeferTo(other raft.ServerID) bool {
+func (m *raftMonitor) shouldYieldCampaignTo(other raft.ServerID) bool {
 	if m.IsReplayingLog() {
 		return other > m.cfg.ID || !m.instance.Transport.IsPeerReplayingLog(other)
 	}
@@ -146,13 +146,13 @@ func (m *raftMonitor) updateReverseConnOffers() {
 }
 
 // prewarmVoterConns keeps connections to the other voters open, so that an election is not delayed by dialing. It
-// connects after each configuration change and then once per prewarmInterval.
+// connects after each configuration change and then once per voterConnPrewarmInterval.
 //
 // It does nothing while no leader is known. This node might be a former leader that has just restarted, and its
 // followers would take a new connection as a sign that it is still leading.
 func (m *raftMonitor) prewarmVoterConns(now time.Time) {
 	c, index := m.instance.Configuration()
-	if m.lastLeaderID == "" || index == m.prewarmedConfigIndex && now.Sub(m.prewarmedAt) < prewarmInterval || !IsVoter(c, m.cfg.ID) {
+	if m.lastLeaderID == "" || index == m.prewarmedConfigIndex && now.Sub(m.prewarmedAt) < voterConnPrewarmInterval || !IsVoter(c, m.cfg.ID) {
 		return
 	}
 	m.prewarmedConfigIndex, m.prewarmedAt = index, now

@@ -60,8 +60,8 @@ type suspendReading struct {
 var cachedSuspend atomic.Pointer[suspendReading]
 
 const (
-	suspendCacheTTL = time.Second      // how long a reading is valid
-	minSuspendTime  = time.Millisecond // smaller differences are measurement noise
+	suspendCacheTTL       = time.Second      // how long a reading is valid
+	suspendNoiseThreshold = time.Millisecond // smaller differences are measurement noise
 )
 
 // suspendedTime returns the total time that the machine has spent suspended. Reading it requires system calls, so the
@@ -71,12 +71,12 @@ func suspendedTime(now time.Time) time.Duration {
 	last := cachedSuspend.Load()
 	if last != nil {
 		awake := now.Sub(last.at)
-		if jump := now.Round(0).Sub(last.at.Round(0)) - awake; awake < suspendCacheTTL && jump.Abs() < minSuspendTime {
+		if jump := now.Round(0).Sub(last.at.Round(0)) - awake; awake < suspendCacheTTL && jump.Abs() < suspendNoiseThreshold {
 			return last.total
 		}
 	}
 	total := readSuspendedTime()
-	if last != nil && (total-last.total).Abs() < minSuspendTime {
+	if last != nil && (total-last.total).Abs() < suspendNoiseThreshold {
 		total = last.total
 	}
 	cachedSuspend.Store(&suspendReading{now, total})

@@ -14,7 +14,7 @@ func TestSystemClock_Boot_TracksMonotonic(t *testing.T) {
 		before := clock.Monotonic()
 		got := clock.SinceBoot() - asleep
 		after := clock.Monotonic()
-		const tolerance = 3 * time.Millisecond // monotonicCacheTTL plus minSuspendTime plus a margin
+		const tolerance = 3 * time.Millisecond // monotonicCacheTTL plus suspendNoiseThreshold plus a margin
 		if got < before-tolerance || got > after+tolerance {
 			t.Fatalf("Boot returns %v between two readings of %v and %v", got, before, after)
 		}

@@ -9,18 +9,18 @@ import (
 	"github.com/sidelock/sidelock/lease"
 )
 
-// Error codes for replication failures, in addition to the codes of package lease. All except OutcomeUnknown
+// Error codes for replication failures, in addition to the codes of package lease. All except CodeOutcomeUnknown
 // guarantee that the request had no effect.
 const (
-	NoLeader       lease.Code = "no_leader"       // there is no leader, or it is unreachable
-	NoQuorum       lease.Code = "no_quorum"       // the leader could not verify its leadership
-	NotReady       lease.Code = "not_ready"       // this node has not joined or caught up
-	Overloaded     lease.Code = "overloaded"      // a bounded queue is full
-	Draining       lease.Code = "draining"        // this node is shutting down
-	OutcomeUnknown lease.Code = "outcome_unknown" // the request may have been applied; retry with the same lease
+	CodeNoLeader       lease.Code = "no_leader"       // there is no leader, or it is unreachable
+	CodeNoQuorum       lease.Code = "no_quorum"       // the leader could not verify its leadership
+	CodeNodeNotReady   lease.Code = "not_ready"       // this node has not joined or caught up
+	CodeOverloaded     lease.Code = "overloaded"      // a bounded queue is full
+	CodeDraining       lease.Code = "draining"        // this node is shutting down
+	CodeOutcomeUnknown lease.Code = "outcome_unknown" // the request may have been applied; retry with the same lease
 )
 
-// Error is a replication failure. Unless its Code is OutcomeUnknown, the request had no effect.
+// Error is a replication failure. Unless its Code is CodeOutcomeUnknown, the request had no effect.
 type Error struct {
 	Code   lease.Code
 	Detail string // human-readable description and advice
@@ -50,7 +50,7 @@ var (
 
 // NewDrainingError returns the error for a request that is rejected because the node is shutting down.
 func NewDrainingError(cause error) *Error {
-	return &Error{Draining, "this sidecar is shutting down; use another sidecar, or retry after it restarts", cause}
+	return &Error{CodeDraining, "this sidecar is shutting down; use another sidecar, or retry after it restarts", cause}
 }
 
 // retryBackoff is the delay before a failed request is retried, unless the Raft leader changes sooner.

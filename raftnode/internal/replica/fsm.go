@@ -72,7 +72,7 @@ func newFSM(c *Config) *fsm {
 	m := &fsm{state: lease.New(), Watchers: NewWatchers(), feed: c.Feed, observer: c.Observer, bootClock: c.Clock.SinceBoot,
 		recorder: c.Recorder, onFatal: c.Fatal, testHooks: c.TestHooks,
 		awaitDurable: func(uint64) error { return nil }, snapshotDue: NewNotifier()}
-	m.updateAtomics()
+	m.updateLockFreeFields()
 	return m
 }
 
@@ -98,7 +98,7 @@ func (m *fsm) Apply(l *raft.Log) any {
 	m.mu.Lock()
 	results, events := m.state.Apply(l.Index, l.Term, entry)
 	m.feed.Add(l.Index, events)
-	m.updateAtomics() // after feed.Add, so that the events are available once the new index is visible
+	m.updateLockFreeFields() // after feed.Add, so that the events are available once the new index is visible
 	if m.testHooks.AfterApply != nil {
 		m.testHooks.AfterApply(l, m.state)
 	}
@@ -126,9 +126,9 @@ func (m *fsm) failFatally(err error) {
 	m.onFatal(err)
 }
 
-// updateAtomics copies frequently read values from the state into atomic fields, so that they can be read without
+// updateLockFreeFields copies frequently read values from the state into atomic fields, so that they can be read without
 // locking. m.mu must be held.
-func (m *fsm) updateAtomics() {
+func (m *fsm) updateLockFreeFields() {
 	m.lastCommandIndex.Store(m.state.Index())
 	next, _ := m.state.NextDeadline() // 0 if none is pending
 	m.nextDeadlineTime.Store(int64(next))
@@ -182,8 +182,8 @@ func (m *fsm) ReadState(f func(*lease.State)) {
 	f(m.state)
 }
 
-// IsOutdated reports whether the state contains a change that the creator of w has not seen yet.
-func (m *fsm) IsOutdated(w Watch) (outdated bool) {
+// IsWatchOutdated reports whether the state contains a change that the creator of w has not seen yet.
+func (m *fsm) IsWatchOutdated(w Watch) (outdated bool) {
 	m.ReadState(func(s *lease.State) { outdated = w.IsOutdated(s) })
 	return outdated
 }
@@ -194,7 +194,7 @@ func (m *fsm) Snapshot() (raft.FSMSnapshot, error) {
 		return nil, *fatalErr
 	}
 	snapshot := m.CopyState(func() {})
-	m.snapshotPolicy.reset(snapshot.RecordCount())
+	m.snapshotPolicy.reset(snapshot.ApproxRecordCount())
 	m.setTrailingLogs(m.snapshotPolicy.entriesToRetain())
 	return fsmSnapshot{snapshot}, nil
 }
@@ -216,7 +216,7 @@ func (m *fsm) Restore(src io.ReadCloser) error {
 func (m *fsm) replaceState(state *lease.State, hook func(*lease.State)) {
 	m.mu.Lock()
 	m.state = state
-	m.updateAtomics()
+	m.updateLockFreeFields()
 	m.feed.Reset(state.Index())
 	m.observer.OnRestore(state, m.bootClock())
 	if hook != nil {

@@ -21,8 +21,8 @@ const (
 	lingerTimeout = 400 * time.Microsecond
 	// largeWriteLingerTimeout is how long the leader delays a large write in case an ordinary command arrives.
 	largeWriteLingerTimeout = 3 * time.Millisecond
-	// enqueueTimeout is how long the leader waits for raft to accept an entry.
-	enqueueTimeout = 2 * time.Second
+	// raftEnqueueTimeout is how long the leader waits for raft to accept an entry.
+	raftEnqueueTimeout = 2 * time.Second
 	// commitIndexBroadcastDelay is how long the leader waits for another entry to carry the commit index to the
 	// followers. If no entry follows in that time, it sends the index in a separate request.
 	commitIndexBroadcastDelay = 10 * time.Millisecond
@@ -30,9 +30,9 @@ const (
 
 // Intervals and timeouts for advancing cluster time.
 const (
-	// clockReadInterval is how often the leader advances cluster time while leases exist. It must be shorter than
+	// clusterTimeAdvanceInterval is how often the leader advances cluster time while leases exist. It must be shorter than
 	// maxClockStep, or cluster time would fall behind.
-	clockReadInterval = 250 * time.Millisecond
+	clusterTimeAdvanceInterval = 250 * time.Millisecond
 	// diskStallTimeout is how long cluster time keeps advancing while the leader waits for an entry to commit.
 	diskStallTimeout = 2 * time.Second
 	// emptyEntryInterval is the longest time between log entries while leases exist. If no command arrives, the leader
@@ -107,7 +107,7 @@ func (l *LeaderTerm) acquireInFlightSlot(ctx context.Context) bool {
 		return true
 	default:
 	}
-	ticker := time.NewTicker(clockReadInterval)
+	ticker := time.NewTicker(clusterTimeAdvanceInterval)
 	defer ticker.Stop()
 	for ticks := 0; ; {
 		select {
@@ -118,7 +118,7 @@ func (l *LeaderTerm) acquireInFlightSlot(ctx context.Context) bool {
 		case l.inFlightSem <- struct{}{}:
 			return true
 		case <-ticker.C:
-			if ticks++; ticks <= int(diskStallTimeout/clockReadInterval) {
+			if ticks++; ticks <= int(diskStallTimeout/clusterTimeAdvanceInterval) {
 				l.advanceClusterTime()
 			}
 		}
@@ -134,7 +134,7 @@ func (l *LeaderTerm) acquireInFlightSlot(ctx context.Context) bool {
 // write is committed.
 func (l *LeaderTerm) waitForFullerBatch(ctx context.Context) {
 	wanted, timeout := l.targetBatchSize, lingerTimeout
-	if l.queue.IsLargeWriteDeferred() {
+	if l.queue.ShouldDelayLargeWrite() {
 		wanted, timeout = 1, largeWriteLingerTimeout
 	} else if l.targetBatchSize <= noLingerBatchSize {
 		return
@@ -149,7 +149,7 @@ func (l *LeaderTerm) waitForFullerBatch(ctx context.Context) {
 }
 
 // broadcastCommitIndex sends the commit index to all other members. On its own, raft sends it only with the next entry
-// or after commitTimeout. Until then, followers would not apply the last entry, so their events and local reads would
+// or after raftCommitTimeout. Until then, followers would not apply the last entry, so their events and local reads would
 // lag.
 func (l *LeaderTerm) broadcastCommitIndex() {
 	for _, s := range l.Instance.servers() {
@@ -170,7 +170,7 @@ func (l *LeaderTerm) SendCommitIndex(to raft.ServerID) {
 // may sleep indefinitely.
 //
 // While leases exist, an entry is due when the earliest one expires. One is also due every emptyEntryInterval, so that
-// little cluster time is lost if all nodes restart. In between, the loop wakes up every clockReadInterval only to
+// little cluster time is lost if all nodes restart. In between, the loop wakes up every clusterTimeAdvanceInterval only to
 // read the clock; see [leaderClock.advance]. Without leases, an entry is needed only to expire retained data.
 func (l *LeaderTerm) nextWakeup() (wait time.Duration, propose, armed bool) {
 	deadline, ok := l.fsm.nextDeadline()
@@ -186,7 +186,7 @@ func (l *LeaderTerm) nextWakeup() (wait time.Duration, propose, armed bool) {
 		due = min(due, deadline)
 	}
 	wait = max(due.Sub(l.advanceClusterTime()), 0)
-	return min(wait, clockReadInterval), wait <= clockReadInterval, true
+	return min(wait, clusterTimeAdvanceInterval), wait <= clusterTimeAdvanceInterval, true
 }
 
 // proposeBatch stamps a batch with the current cluster time and proposes it as one log entry. No command may be added
@@ -209,8 +209,8 @@ func (l *LeaderTerm) proposeBatch(batch []*Proposal) {
 	for _, p := range batch {
 		data = append(data, p.Command...)
 	}
-	l.Instance.inFlightSince.Store(&start)
-	future := l.raft.Apply(data, enqueueTimeout)
+	l.Instance.entryInFlightSince.Store(&start)
+	future := l.raft.Apply(data, raftEnqueueTimeout)
 	l.deliveryWG.Add(1)
 	go func() {
 		defer l.deliveryWG.Done()
@@ -223,7 +223,7 @@ func (l *LeaderTerm) proposeBatch(batch []*Proposal) {
 // deliverResults waits for an entry to be applied and passes each command's result to its proposal.
 func (l *LeaderTerm) deliverResults(batch []*Proposal, future raft.ApplyFuture) {
 	err := failOnShutdown(future, l.raftShutdownCh).Error() // after a shutdown the outcome is unknown
-	l.Instance.inFlightSince.Store(nil)
+	l.Instance.entryInFlightSince.Store(nil)
 	<-l.inFlightSem
 	var results []lease.Result
 	if err == nil {

@@ -21,18 +21,18 @@ type Instance struct {
 	Raft      *raft.Raft
 	Transport *peer.Transport
 
-	id                 raft.ServerID
-	log                *store.Log
-	fsm                *fsm
-	nonCommands        nonCommandTracker
-	lastIndexAtStart   uint64   // last index of the log when raft was started
-	transferRejections struct { // counts entries that raft rejected during a leadership transfer
+	id                            raft.ServerID
+	log                           *store.Log
+	fsm                           *fsm
+	nonCommands                   nonCommandTracker
+	lastIndexAtStart              uint64   // last index of the log when raft was started
+	entriesRejectedDuringTransfer struct { // counts entries that raft rejected during a leadership transfer
 		term  uint64
 		times int
 	}
 	transferSem chan struct{} // semaphore held while a leadership transfer is pending
 
-	inFlightSince atomic.Pointer[time.Time] // when the leader proposed the entry in flight; nil if there is none
+	entryInFlightSince atomic.Pointer[time.Time] // when the leader proposed the entry in flight; nil if there is none
 
 	config   *raft.Config // the configuration that raft was started with
 	reloadMu sync.Mutex
@@ -129,14 +129,14 @@ func IsVoter(c raft.Configuration, id raft.ServerID) bool {
 	return slices.ContainsFunc(c.Servers, func(s raft.Server) bool { return s.ID == id && s.Suffrage == raft.Voter })
 }
 
-// transferTimeout limits the duration of a leadership transfer.
-const transferTimeout = 2 * time.Second
+// leadershipTransferTimeout limits the duration of a leadership transfer.
+const leadershipTransferTimeout = 2 * time.Second
 
 // PendingCommitAge returns how long this node, as the Raft leader, has been waiting for its current entry to be
 // committed and applied. It returns 0 if no entry is in flight.
 func (r *Replica) PendingCommitAge() time.Duration {
 	if m := r.Instance(); m != nil {
-		if since := m.inFlightSince.Load(); since != nil {
+		if since := m.entryInFlightSince.Load(); since != nil {
 			return time.Since(*since)
 		}
 	}
@@ -145,7 +145,7 @@ func (r *Replica) PendingCommitAge() time.Duration {
 
 // TransferLeadership transfers Raft leadership to another voter, so that the cluster does not have to wait for an
 // election timeout. It does nothing if this node is not the leader. It returns when the transfer completes,
-// transferTimeout expires or ctx is done.
+// leadershipTransferTimeout expires or ctx is done.
 func (r *Replica) TransferLeadership(ctx context.Context) {
 	m := r.Instance()
 	if m == nil || !m.IsRaftLeader() {
@@ -156,7 +156,7 @@ func (r *Replica) TransferLeadership(ctx context.Context) {
 	if to == "" {
 		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, r.peerMux.WithRTTAllowance(transferTimeout))
+	ctx, cancel := context.WithTimeout(ctx, r.peerMux.WithRTTAllowance(leadershipTransferTimeout))
 	defer cancel()
 	select {
 	case m.transferSem <- struct{}{}:
@@ -182,9 +182,9 @@ func (r *Replica) TransferLeadership(ctx context.Context) {
 
 // awaitTransfer waits for a pending leadership transfer to complete. It must be called before raft is shut down, or
 // the goroutine that waits for the transfer could block forever. A transfer can also hang (hashicorp/raft#696), so
-// the wait is limited to transferTimeout.
+// the wait is limited to leadershipTransferTimeout.
 func (m *Instance) awaitTransfer() {
-	timer := time.NewTimer(transferTimeout)
+	timer := time.NewTimer(leadershipTransferTimeout)
 	defer timer.Stop()
 	select {
 	case m.transferSem <- struct{}{}:

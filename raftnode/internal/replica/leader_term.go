@@ -53,8 +53,8 @@ func newLeaderTerm(r *Replica, m *Instance, term uint64) *LeaderTerm {
 // the cluster's settings if the log does not contain them yet.
 func (l *LeaderTerm) initialize(ctx context.Context, settings lease.Settings, level lease.FeatureLevel) error {
 	start := time.Now()
-	l.Instance.inFlightSince.Store(&start)
-	defer l.Instance.inFlightSince.Store(nil)
+	l.Instance.entryInFlightSince.Store(&start)
+	defer l.Instance.entryInFlightSince.Store(nil)
 	if err := awaitFuture(ctx, failOnShutdown(l.raft.Barrier(0), l.raftShutdownCh)); err != nil {
 		return fmt.Errorf("wait for earlier log entries to be applied: %w", err)
 	}
@@ -81,7 +81,7 @@ func (l *LeaderTerm) initialize(ctx context.Context, settings lease.Settings, le
 	entry := lease.Entry{Term: l.Term, Now: l.advanceClusterTime(), WallMicros: wall.UnixMicro(), Commands: []lease.Command{
 		{Op: lease.OpConfigure, MinToken: lease.Token(wall.UnixMicro()), Settings: &settings, FeatureLevel: level,
 			TombstoneSalt: rand.Uint64()}}}
-	future := l.raft.Apply(lease.AppendEntry(nil, &entry), enqueueTimeout)
+	future := l.raft.Apply(lease.AppendEntry(nil, &entry), raftEnqueueTimeout)
 	if err := awaitFuture(ctx, failOnShutdown(future, l.raftShutdownCh)); err != nil {
 		return fmt.Errorf("write cluster settings: %w", err)
 	}
@@ -97,7 +97,7 @@ func (l *LeaderTerm) Push(p *Proposal, r QueueOptions) error { return l.queue.Pu
 // RaiseFeatureLevel raises the cluster's feature level. Every node must support the new level.
 func (l *LeaderTerm) RaiseFeatureLevel(ctx context.Context, to lease.FeatureLevel) error {
 	p := Proposal{Command: lease.AppendMessage(nil, &lease.Command{Op: lease.OpConfigure, FeatureLevel: to})}
-	_, err := p.SubmitAndWait(ctx, func(p *Proposal) error { return l.Push(p, QueueOptions{Priority: true}) })
+	_, err := p.SubmitAndWait(ctx, func(p *Proposal) error { return l.Push(p, QueueOptions{MayUseReservedCapacity: true}) })
 	return err
 }
 

@@ -12,9 +12,9 @@ const (
 	monitorInterval = time.Second
 	// leaderInitBackoff is the delay before a leader that failed to initialize tries again.
 	leaderInitBackoff = time.Second
-	// maxTransferRejections is how many times a pending leadership transfer may make the leader's initialization fail.
+	// maxRejectionsDuringTransfer is how many times a pending leadership transfer may make the leader's initialization fail.
 	// After that, raft is restarted.
-	maxTransferRejections = 4
+	maxRejectionsDuringTransfer = 4
 	// maxElectionTimeout caps the election timeout on a slow disk, so that one slow write cannot delay the next
 	// election for long.
 	maxElectionTimeout = 6 * time.Second
@@ -40,7 +40,7 @@ func (r *Replica) runMonitor(ctx context.Context, inst *Instance) {
 		case <-m.termDone:
 		case <-r.snapshotDue:
 			inst.wg.Go(func() { inst.Raft.Snapshot() }) // blocks while raft is taking another snapshot
-		case <-r.stateChanged:
+		case <-r.raftStateChanged:
 		case <-ticker.C:
 		}
 	}

@@ -69,7 +69,7 @@ func (p *Proposal) Abandon(cause error) error {
 type Queue struct {
 	mu               sync.Mutex
 	proposals        []*Proposal
-	bulk             bulkQueue
+	largeWrites      largeWriteQueue
 	closeErr         error
 	ready            Notifier
 	targetLen        int      // queue length that the last NotifyAtLen call asked for
@@ -78,7 +78,7 @@ type Queue struct {
 
 // NewQueue returns an empty queue.
 func NewQueue() *Queue {
-	return &Queue{bulk: bulkQueue{countByLock: map[string]int{}}, ready: NewNotifier()}
+	return &Queue{largeWrites: largeWriteQueue{countByLock: map[string]int{}}, ready: NewNotifier()}
 }
 
 // Ready returns a channel that is signaled when proposals are waiting.
@@ -93,11 +93,11 @@ func (q *Queue) Push(p *Proposal, r QueueOptions) error {
 	switch {
 	case q.closeErr != nil:
 		return q.closeErr
-	case q.len() >= maxQueuedCommands+priorityQueueReserve, !r.Priority && q.len() >= maxQueuedCommands,
-		r.IsLargeWrite && q.bulk.queuedBytes+len(p.Command) > maxBulkQueueBytes:
+	case q.len() >= maxQueuedCommands+priorityQueueReserve, !r.MayUseReservedCapacity && q.len() >= maxQueuedCommands,
+		r.IsLargeWrite && q.largeWrites.queuedBytes+len(p.Command) > maxLargeWriteQueueBytes:
 		return ErrQueueFull
-	case r.IsLargeWrite || q.bulk.countByLock[r.LockName] > 0:
-		q.bulk.push(p)
+	case r.IsLargeWrite || q.largeWrites.countByLock[r.LockName] > 0:
+		q.largeWrites.push(p)
 	default:
 		q.proposals = append(q.proposals, p)
 	}
@@ -125,14 +125,14 @@ func (q *Queue) notifyIfAtTargetLenLocked() {
 }
 
 // len returns the number of queued commands. q.mu must be held.
-func (q *Queue) len() int { return len(q.proposals) + len(q.bulk.proposals) }
+func (q *Queue) len() int { return len(q.proposals) + len(q.largeWrites.proposals) }
 
 // TakeBatch removes and returns the next batch, limited to what fits in one log entry. The proposals in it can no
-// longer be canceled. They are in FIFO order, except for large writes; see bulkQueue.
+// longer be canceled. They are in FIFO order, except for large writes; see largeWriteQueue.
 func (q *Queue) TakeBatch() []*Proposal {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	bulk := q.bulk.takeBatch(len(q.proposals) > 0)
+	bulk := q.largeWrites.takeBatch(len(q.proposals) > 0)
 	var batch []*Proposal
 	bytes, n := 0, 0
 	for _, p := range bulk {
@@ -157,21 +157,21 @@ func (q *Queue) TakeBatch() []*Proposal {
 	return append(batch, bulk...)
 }
 
-// IsLargeWriteDeferred reports whether it is worth delaying a large write briefly. That is the case if no ordinary
+// ShouldDelayLargeWrite reports whether it is worth delaying a large write briefly. That is the case if no ordinary
 // commands are queued, the write was left out of the previous batch, and it may be skipped again. The clients of the
 // previous batch are likely to send further commands soon.
-func (q *Queue) IsLargeWriteDeferred() bool {
+func (q *Queue) ShouldDelayLargeWrite() bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	return len(q.proposals) == 0 && 0 < q.bulk.timesSkipped && q.bulk.timesSkipped < maxBulkQueueSkips
+	return len(q.proposals) == 0 && 0 < q.largeWrites.timesSkipped && q.largeWrites.timesSkipped < maxLargeWriteSkips
 }
 
 // Close fails all queued proposals with err and makes Push return err from now on.
 func (q *Queue) Close(err error) {
 	q.mu.Lock()
 	q.closeErr = err
-	pending := append(q.proposals, q.bulk.proposals...)
-	q.proposals, q.bulk = nil, bulkQueue{}
+	pending := append(q.proposals, q.largeWrites.proposals...)
+	q.proposals, q.largeWrites = nil, largeWriteQueue{}
 	q.mu.Unlock()
 	for _, p := range pending {
 		if p.TryTakeOwnership() {

@@ -23,15 +23,15 @@ func TestQueue_Full_AcceptsPriorityCommands(t *testing.T) {
 		t.Errorf("beyond the limit: %v", err)
 	}
 	for range priorityQueueReserve {
-		if err := q.Push(newTestProposal(1), QueueOptions{Priority: true}); err != nil {
+		if err := q.Push(newTestProposal(1), QueueOptions{MayUseReservedCapacity: true}); err != nil {
 			t.Fatalf("a renewal was rejected: %v", err)
 		}
 	}
-	if err := q.Push(newTestProposal(1), QueueOptions{Priority: true}); !errors.Is(err, ErrQueueFull) {
+	if err := q.Push(newTestProposal(1), QueueOptions{MayUseReservedCapacity: true}); !errors.Is(err, ErrQueueFull) {
 		t.Errorf("beyond the reserve: %v", err)
 	}
 	q.TakeBatch()
-	if err := q.Push(newTestProposal(1), QueueOptions{Priority: true}); err != nil {
+	if err := q.Push(newTestProposal(1), QueueOptions{MayUseReservedCapacity: true}); err != nil {
 		t.Errorf("after a batch was taken: %v", err)
 	}
 }
@@ -128,7 +128,7 @@ func TestQueue_Close_FailsPendingAsNotApplied(t *testing.T) {
 	if calls["waiting"] != 1 || calls["sealed"] != 0 || calls["cancelled"] != 0 {
 		t.Errorf("got calls %v, want one, for the waiting proposal", calls)
 	}
-	if err := q.Push(newTestProposal(1), QueueOptions{Priority: true}); !errors.Is(err, ErrNotApplied) {
+	if err := q.Push(newTestProposal(1), QueueOptions{MayUseReservedCapacity: true}); !errors.Is(err, ErrNotApplied) {
 		t.Errorf("a closed queue took a command: %v", err)
 	}
 }
@@ -143,7 +143,7 @@ func TestNotifyAtLen_EnoughCommands_IsSignaled(t *testing.T) {
 		t.Fatal("2 commands count as 3")
 	default:
 	}
-	q.Push(newTestProposal(1), QueueOptions{Priority: true})
+	q.Push(newTestProposal(1), QueueOptions{MayUseReservedCapacity: true})
 	<-reached
 	<-q.NotifyAtLen(3) // the commands are still queued
 }

@@ -13,9 +13,9 @@ import (
 //   - It lets other voters campaign first, and is never the target of a leadership transfer.
 //   - If it is elected anyway, it transfers leadership to another voter.
 
-// commitIndexTimeout is how long a member waits to receive the commit index through Raft replication. The wait starts
+// commitIndexArrivalTimeout is how long a member waits to receive the commit index through Raft replication. The wait starts
 // when the leader first reports its applied index to this member.
-const commitIndexTimeout = 3 * time.Second
+const commitIndexArrivalTimeout = 3 * time.Second
 
 // IsReplayingLog reports whether this member is still applying the log that it had on disk when raft started. Entries
 // beyond the applied index that the leader has reported do not count, because they may never be committed. It returns
@@ -40,7 +40,7 @@ func (r *Replica) IsReplayingLog() bool {
 //
 // It also returns false if the member has applied every entry that it knows to be committed and is unlikely to receive
 // more. No more entries are expected if relayed is true, which means that the member reaches the leader only through
-// another node. Nor are any expected after commitIndexTimeout, because Raft traffic may be unable to reach this member.
+// another node. Nor are any expected after commitIndexArrivalTimeout, because Raft traffic may be unable to reach this member.
 func (r *Replica) IsCatchingUp(relayed bool) bool {
 	m := r.Instance()
 	switch {
@@ -52,7 +52,7 @@ func (r *Replica) IsCatchingUp(relayed bool) bool {
 		return false
 	}
 	_, since, reported := m.staleness.leaderReport()
-	return !reported || r.cfg.Clock.SinceBoot()-since <= r.peerMux.WithRTTAllowance(commitIndexTimeout)
+	return !reported || r.cfg.Clock.SinceBoot()-since <= r.peerMux.WithRTTAllowance(commitIndexArrivalTimeout)
 }
 
 // transferLeadershipIfReplaying starts a goroutine that checks, once per election timeout, whether this new leader is

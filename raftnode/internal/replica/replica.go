@@ -64,16 +64,16 @@ type Replica struct {
 	peerMux *peer.Mux // the peer port
 	hooks   Hooks
 
-	instance     atomic.Pointer[Instance]        // nil while this node is a proxy
-	activeTerm   atomic.Pointer[LeaderTerm]      // non-nil while this node is the leader and ready to serve
-	initErr      atomic.Pointer[leaderInitError] // the last failure to initialize as leader, if any
-	lastAck      sync.Map                        // by peer ID: when the last acknowledged request was sent (boot clock)
-	stateChanged Notifier                        // signaled when raft's state or leader changes
+	instance            atomic.Pointer[Instance]        // nil while this node is a proxy
+	activeTerm          atomic.Pointer[LeaderTerm]      // non-nil while this node is the leader and ready to serve
+	leaderInitErr       atomic.Pointer[leaderInitError] // the last failure to initialize as leader, if any
+	lastAckedSendByPeer sync.Map                        // by peer ID: when the last acknowledged request was sent (boot clock)
+	raftStateChanged    Notifier                        // signaled when raft's state or leader changes
 }
 
 // New returns a replica that is not running raft yet.
 func New(cfg Config) *Replica {
-	r := &Replica{cfg: cfg, stateChanged: NewNotifier(), raftLog: newRaftLogger(cfg.Log)}
+	r := &Replica{cfg: cfg, raftStateChanged: NewNotifier(), raftLog: newRaftLogger(cfg.Log)}
 	r.fsm = newFSM(&cfg)
 	r.fsm.setTrailingLogs = r.reloadTrailingLogs
 	return r
@@ -108,7 +108,7 @@ func (r *Replica) Start(ctx context.Context) error {
 		shutdownCh: make(chan struct{}), transferSem: make(chan struct{}, 1)}
 	m.leaderTime.term, m.lastIndexAtStart = r.cfg.Dir.StoredTermAndIndex()
 	m.Transport, err = peer.NewTransport(peer.TransportConfig{Mux: r.peerMux, ID: r.cfg.ID, Store: log, Log: r.raftLog,
-		ConnectTimeout: r.cfg.Timing.ElectionTimeout / 2, OnRaftRestartNeeded: r.hooks.RequestRaftRestart, OnLeaderDown: r.stateChanged.Notify,
+		ConnectTimeout: r.cfg.Timing.ElectionTimeout / 2, OnRaftRestartNeeded: r.hooks.RequestRaftRestart, OnLeaderDown: r.raftStateChanged.Notify,
 		TimeSinceBoot: r.cfg.Clock.SinceBoot, BeforeSend: r.cfg.Dir.SaveTerm, IsReplayingLog: r.IsReplayingLog,
 		ClusterTime: func(term uint64) int64 {
 			now, _ := m.leaderTime.claimTerm(term)
@@ -170,7 +170,7 @@ func (r *Replica) Stop(keepState bool) error {
 // delayed.
 func (r *Replica) recordAck(peer raft.ServerID, term, number uint64, sent time.Duration) {
 	r.cfg.OnPeerSeen(string(peer), r.fromBootTime(sent))
-	r.lastAck.Store(peer, sent)
+	r.lastAckedSendByPeer.Store(peer, sent)
 	if l := r.activeTerm.Load(); l != nil {
 		l.verifier.recordAck(peer, term, number)
 	}
@@ -181,7 +181,7 @@ func (r *Replica) recordAck(peer raft.ServerID, term, number uint64, sent time.D
 func (r *Replica) wakeMonitor(o *raft.Observation) bool {
 	switch o.Data.(type) {
 	case raft.LeaderObservation, raft.RaftState:
-		r.stateChanged.Notify()
+		r.raftStateChanged.Notify()
 	}
 	return false
 }
@@ -256,23 +256,23 @@ func (r *Replica) abortLeaderInit(ctx context.Context, l *LeaderTerm, err error)
 		r.restartRaftIfTransferStuck(l)
 		return
 	}
-	r.initErr.Store(&leaderInitError{l, err.Error()})
+	r.leaderInitErr.Store(&leaderInitError{l, err.Error()})
 	r.cfg.Log.Error("failed to initialize as Raft leader", "term", l.Term, "err", err)
 	r.TransferLeadership(ctx)
 }
 
 // restartRaftIfTransferStuck records that raft has rejected an entry because a leadership transfer is in progress.
-// After more than maxTransferRejections of these in one term, it requests a restart of raft.
+// After more than maxRejectionsDuringTransfer of these in one term, it requests a restart of raft.
 //
 // A transfer normally finishes within about an election timeout. If replication to the target hangs, however, raft
 // waits forever, remains the leader and rejects every entry (hashicorp/raft#696). This is the "Leadership transfer"
 // workaround.
 func (r *Replica) restartRaftIfTransferStuck(l *LeaderTerm) {
-	s := &l.Instance.transferRejections
+	s := &l.Instance.entriesRejectedDuringTransfer
 	if s.term != l.Term {
 		s.term, s.times = l.Term, 0
 	}
-	if s.times++; s.times > maxTransferRejections {
+	if s.times++; s.times > maxRejectionsDuringTransfer {
 		r.hooks.RequestRaftRestart("raft has rejected every entry since a leadership transfer was attempted")
 	}
 }
@@ -286,7 +286,7 @@ type leaderInitError struct {
 // LeaderInitError returns the reason why this node cannot serve although it is the elected leader. It returns "" if
 // the node is serving or is not the leader.
 func (r *Replica) LeaderInitError() string {
-	u := r.initErr.Load()
+	u := r.leaderInitErr.Load()
 	if u == nil || r.ActiveLeaderTerm() != nil || !u.term.IsCurrent() {
 		return ""
 	}

@@ -51,7 +51,7 @@ func startSingleNode(t testing.TB, path string) *singleNode {
 	c.SnapshotInterval = time.Hour
 	address, transport := raft.NewInmemTransport("")
 	if last, err := logs.LastIndex(); err == nil && last == 0 {
-		s.must(s.dir.SetPromise(store.Promise{NodeIDs: []string{id}, Voters: 1}))
+		s.must(s.dir.SetBootstrapPromise(store.Promise{NodeIDs: []string{id}, Voters: 1}))
 		servers := []raft.Server{{ID: c.LocalID, Address: address}}
 		s.must(raft.BootstrapCluster(c, logs, stable, snapshots, transport, raft.Configuration{Servers: servers}))
 		s.must(s.dir.SetJoinedCluster("cluster"))

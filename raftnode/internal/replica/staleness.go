@@ -122,7 +122,7 @@ func (r *Replica) lastQuorumContact() (at time.Duration, known bool) {
 		voters++
 		if s.ID == r.cfg.ID {
 			contacts = append(contacts, r.cfg.Clock.SinceBoot())
-		} else if at, ok := r.lastAck.Load(s.ID); ok {
+		} else if at, ok := r.lastAckedSendByPeer.Load(s.ID); ok {
 			contacts = append(contacts, at.(time.Duration))
 		}
 	}

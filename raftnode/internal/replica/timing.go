@@ -10,8 +10,8 @@ import (
 const (
 	// maxAppendEntries is the maximum number of log entries in one request to a follower.
 	maxAppendEntries = 64
-	// commitTimeout is how long raft waits without new entries before it sends the commit index to followers.
-	commitTimeout = time.Second
+	// raftCommitTimeout is how long raft waits without new entries before it sends the commit index to followers.
+	raftCommitTimeout = time.Second
 )
 
 // Timing is a named set of Raft timeouts that suits one kind of network.
@@ -53,7 +53,7 @@ func (r *Replica) raftConfig() *raft.Config {
 	t := r.cfg.Timing
 	c.LocalID = r.cfg.ID
 	c.HeartbeatTimeout, c.ElectionTimeout, c.LeaderLeaseTimeout = t.HeartbeatTimeout, r.electionTimeout(), t.LeaderLeaseTimeout
-	c.CommitTimeout = commitTimeout
+	c.CommitTimeout = raftCommitTimeout
 	c.SnapshotInterval, c.SnapshotThreshold, c.TrailingLogs = snapshotCheckInterval, snapshotThresholdEntries, maxTrailingLogEntries
 	c.MaxAppendEntries = maxAppendEntries
 	c.BatchApplyCh = false // if enabled, futures can hang at shutdown

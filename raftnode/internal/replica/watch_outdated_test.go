@@ -26,7 +26,7 @@ func TestWatch_ResourceEvicted_IsOutdated(t *testing.T) {
 	apply(lease.Command{Op: lease.OpConfigure, Settings: &settings, MinToken: 1})
 	session = apply(lease.Command{Op: lease.OpOpenSession, NodeName: "n"}).Session
 
-	known := Watch{WatchKey: WatchKey{Space: lease.KindLock, Name: "a"}}
+	known := Watch{WatchKey: WatchKey{ResourceKind: lease.KindLock, Name: "a"}}
 	if known.IsOutdated(state) {
 		t.Error("a name that was never used has changed")
 	}

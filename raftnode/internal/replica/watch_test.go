@@ -10,7 +10,7 @@ func TestWatchers_MatchingEvent_NotifiesOnce(t *testing.T) {
 	w := NewWatchers()
 	count := map[string]int{}
 	add := func(who string, at WatchKey) *Watcher {
-		return w.Add(Watch{WatchKey: at, LastSeenState: lease.ClaimWaiting}, func() { count[who]++ })
+		return w.Add(Watch{WatchKey: at, LastSeenClaimState: lease.ClaimWaiting}, func() { count[who]++ })
 	}
 	key := WatchKey{lease.KindLock, "l", "lease-1"}
 	add("mine", key)
@@ -52,10 +52,10 @@ func TestWatchers_AlreadySeenEvent_DoesNotNotify(t *testing.T) {
 		kind lease.EventType
 		want bool
 	}{
-		{"a waiter is granted", Watch{WatchKey: key, LastSeenState: lease.ClaimWaiting}, lease.EventGranted, true},
-		{"a holder's own grant, applied late", Watch{WatchKey: key, LastSeenState: lease.ClaimHolding}, lease.EventGranted, false},
-		{"a holder is force-released", Watch{WatchKey: key, LastSeenState: lease.ClaimHolding}, lease.EventForceReleased, true},
-		{"a holder expires", Watch{WatchKey: key, LastSeenState: lease.ClaimHolding}, lease.EventExpired, true},
+		{"a waiter is granted", Watch{WatchKey: key, LastSeenClaimState: lease.ClaimWaiting}, lease.EventGranted, true},
+		{"a holder's own grant, applied late", Watch{WatchKey: key, LastSeenClaimState: lease.ClaimHolding}, lease.EventGranted, false},
+		{"a holder is force-released", Watch{WatchKey: key, LastSeenClaimState: lease.ClaimHolding}, lease.EventForceReleased, true},
+		{"a holder expires", Watch{WatchKey: key, LastSeenClaimState: lease.ClaimHolding}, lease.EventExpired, true},
 		{"a waiter queues for the name", Watch{WatchKey: WatchKey{lease.KindLock, "l", ""}}, lease.EventQueued, true},
 		{"the name is granted", Watch{WatchKey: WatchKey{lease.KindLock, "l", ""}}, lease.EventGranted, true},
 	} {

@@ -19,9 +19,9 @@ const (
 	SameCluster Relation = "same"
 	// Unrelated means that the other cluster has no known connection to this one.
 	Unrelated Relation = "unrelated"
-	// NeedsSourceProbe means that the other cluster was recovered from some node's data directory. The caller must
+	// NeedsRecoverySourceProbe means that the other cluster was recovered from some node's data directory. The caller must
 	// check whether that node is still running, and then call Decide again.
-	NeedsSourceProbe Relation = "probe_source"
+	NeedsRecoverySourceProbe Relation = "probe_source"
 	// Undecided means that the caller must decide again later.
 	Undecided Relation = "undecided"
 	// OtherIsClone means that the other cluster was started from copies of all of this cluster's disks, and must stop.
@@ -43,9 +43,9 @@ const (
 	// NeedlessRecovery means that this cluster was created by `sidelock recover`, but the original cluster is still
 	// working.
 	NeedlessRecovery Relation = "conflicting"
-	// ClusterLost means that no cluster responds, and that this one cannot come back because it had no
+	// EphemeralClusterLost means that no cluster responds, and that this one cannot come back because it had no
 	// persistent disks.
-	ClusterLost Relation = "lost"
+	EphemeralClusterLost Relation = "lost"
 )
 
 // Timeouts after which a node draws conclusions from the absence of responses.
@@ -67,21 +67,21 @@ const (
 	CloneConfirmDelay = 4 * time.Second
 
 	leaderContactTTL = 1500 * time.Millisecond // how long a response proves that the leader is alive
-	// epochAnnounceDelay is how long a node waits before it advertises a new epoch. During the delay, nodes that are
+	// uptimeEpochAnnounceDelay is how long a node waits before it advertises a new epoch. During the delay, nodes that are
 	// still in the previous epoch notice that their Raft leader is gone and stop advertising that epoch. Otherwise one
 	// cluster could look like two clusters that each have a leader.
-	epochAnnounceDelay = 2 * leaderContactTTL
-	leaderlessEpochTTL = epochAnnounceDelay + CloneConfirmDelay - time.Second // how long a leaderless node advertises its epoch
+	uptimeEpochAnnounceDelay = 2 * leaderContactTTL
+	leaderlessUptimeEpochTTL = uptimeEpochAnnounceDelay + CloneConfirmDelay - time.Second // how long a leaderless node advertises its epoch
 )
 
-// AdvertisedEpoch returns the epoch that a node advertises to its peers. It returns the zero Epoch if the epoch
+// AdvertisedUptimeEpoch returns the epoch that a node advertises to its peers. It returns the zero Epoch if the epoch
 // is too new to advertise, or if the node has been without a Raft leader for too long.
 //
 // age is how long the node has known the epoch, and sinceLeaderContact is the time since the Raft leader last
 // responded.
-func AdvertisedEpoch(epoch peer.Epoch, age, sinceLeaderContact time.Duration) peer.Epoch {
-	if age < epochAnnounceDelay || sinceLeaderContact > leaderlessEpochTTL {
-		return peer.Epoch{}
+func AdvertisedUptimeEpoch(epoch peer.UptimeEpoch, age, sinceLeaderContact time.Duration) peer.UptimeEpoch {
+	if age < uptimeEpochAnnounceDelay || sinceLeaderContact > leaderlessUptimeEpochTTL {
+		return peer.UptimeEpoch{}
 	}
 	epoch.HasLeader = sinceLeaderContact < leaderContactTTL
 	return epoch
@@ -89,25 +89,25 @@ func AdvertisedEpoch(epoch peer.Epoch, age, sinceLeaderContact time.Duration) pe
 
 // Observations holds what a node knows about its own cluster and another one, apart from their identities.
 type Observations struct {
-	JustRecovered       bool // this node was recovered and has had no Raft leader since
-	IsSoleMember        bool // this node is the only member of its cluster
-	IsProxy             bool // this node is a proxy
-	HasLogOrPromise     bool // this proxy has a log or a bootstrap promise of its cluster
-	AllMembersEphemeral bool // no member has a persistent disk
+	JustRecovered            bool // this node was recovered and has had no Raft leader since
+	IsSoleMember             bool // this node is the only member of its cluster
+	IsProxy                  bool // this node is a proxy
+	HasLogOrBootstrapPromise bool // this proxy has a log or a bootstrap promise of its cluster
+	AllMembersEphemeral      bool // no member has a persistent disk
 
 	HasLeader          bool          // this node's cluster has a Raft leader
 	SinceLastLeader    time.Duration // time since this node last had a Raft leader
 	SinceMemberContact time.Duration // time since any member last responded
 
-	OtherHasLeader   bool          // the other cluster has a Raft leader
-	NoThirdCluster   bool          // no third cluster responds
-	SinceFirstSeen   time.Duration // how long the other cluster has been seen continuously
-	PreviousRelation Relation      // result of the previous decision
+	OtherHasLeader      bool          // the other cluster has a Raft leader
+	NoThirdCluster      bool          // no third cluster responds
+	SinceOtherFirstSeen time.Duration // how long the other cluster has been seen continuously
+	PreviousRelation    Relation      // result of the previous decision
 
 	// The recovery source is the node whose data directory was recovered. If it is still alive in the replaced
 	// cluster, the recovery used a copy of its directory.
-	RecoverySourceProbed       bool // this node has probed the recovery source
-	RecoverySourceAlive        bool // the recovery source is alive in the replaced cluster
+	RecoverySourceNodeProbed   bool // this node has probed the recovery source
+	RecoverySourceNodeAlive    bool // the recovery source is alive in the replaced cluster
 	SinceRecoverySourceContact time.Duration
 }
 
@@ -119,14 +119,14 @@ func Decide(own, other peer.Identity, obs Observations) Relation {
 	case other.ClusterID == "":
 		return obs.classifyIsolated()
 	case other.ClusterID == own.ClusterID:
-		return compareEpochs(own.Epoch, other.Epoch, obs.SinceFirstSeen)
+		return relationFromUptimeEpochs(own.UptimeEpoch, other.UptimeEpoch, obs.SinceOtherFirstSeen)
 	case obs.JustRecovered && obs.OtherHasLeader:
 		return NeedlessRecovery
 	case slices.Contains(other.ReplacedClusterIDs, own.ClusterID):
 		return obs.classifyReplacement()
-	case hasReplaced && !obs.RecoverySourceProbed:
-		return NeedsSourceProbe
-	case hasReplaced && obs.RecoverySourceAlive:
+	case hasReplaced && !obs.RecoverySourceNodeProbed:
+		return NeedsRecoverySourceProbe
+	case hasReplaced && obs.RecoverySourceNodeAlive:
 		return NeedlessRecovery // only a sole member yields; a larger cluster keeps its grants and continues
 	case !obs.IsProxy || obs.HasLeader || !obs.NoThirdCluster || obs.SinceMemberContact < UnresponsiveGracePeriod:
 		return Unrelated
@@ -136,10 +136,10 @@ func Decide(own, other peer.Identity, obs Observations) Relation {
 	return OtherIsReplacement
 }
 
-// compareEpochs returns the relation between two nodes that have the same cluster ID. If their epochs differ and
+// relationFromUptimeEpochs returns the relation between two nodes that have the same cluster ID. If their epochs differ and
 // both have a Raft leader, one cluster is a clone of the other. The cluster whose epoch started later is taken
 // to be the clone, and must stop.
-func compareEpochs(own, other peer.Epoch, sinceFirstSeen time.Duration) Relation {
+func relationFromUptimeEpochs(own, other peer.UptimeEpoch, sinceFirstSeen time.Duration) Relation {
 	switch {
 	case !own.Differs(other):
 		return SameCluster
@@ -156,9 +156,9 @@ func (obs *Observations) classifyReplacement() Relation {
 	switch {
 	case obs.PreviousRelation == RecoveredFromCopy:
 		return RecoveredFromCopy
-	case !obs.RecoverySourceProbed:
-		return NeedsSourceProbe
-	case obs.RecoverySourceAlive && obs.HasLeader:
+	case !obs.RecoverySourceNodeProbed:
+		return NeedsRecoverySourceProbe
+	case obs.RecoverySourceNodeAlive && obs.HasLeader:
 		return RecoveredFromCopy
 	case !obs.HasLeader && obs.SinceLastLeader < UnresponsiveGracePeriod, obs.SinceRecoverySourceContact <= UnresponsiveGracePeriod:
 		return Undecided
@@ -166,15 +166,15 @@ func (obs *Observations) classifyReplacement() Relation {
 	return OtherIsReplacement
 }
 
-// classifyIsolated returns the relation when no other cluster responds. It returns ClusterLost if this node is a
+// classifyIsolated returns the relation when no other cluster responds. It returns EphemeralClusterLost if this node is a
 // proxy and its cluster, which had no persistent disks, has not responded for EphemeralMemberTimeout. Otherwise the
 // proxy would forever direct new nodes to a cluster that cannot come back.
 //
 // A proxy that has a log or a bootstrap promise never gives up its cluster. A log allows the proxy to become a member
 // again, and a promise may still be relied on by the members.
 func (obs *Observations) classifyIsolated() Relation {
-	if obs.IsProxy && !obs.HasLogOrPromise && obs.AllMembersEphemeral && !obs.HasLeader && obs.SinceMemberContact >= EphemeralMemberTimeout {
-		return ClusterLost
+	if obs.IsProxy && !obs.HasLogOrBootstrapPromise && obs.AllMembersEphemeral && !obs.HasLeader && obs.SinceMemberContact >= EphemeralMemberTimeout {
+		return EphemeralClusterLost
 	}
 	return SameCluster
 }

@@ -10,16 +10,16 @@ import (
 )
 
 // own is this node's identity. Its cluster has replaced the cluster "former" through a recovery.
-var own = peer.Identity{ClusterName: "web", ClusterID: "own", ReplacedClusterIDs: []string{"former"}, Epoch: peer.Epoch{ID: "r", StartedAt: 5}}
+var own = peer.Identity{ClusterName: "web", ClusterID: "own", ReplacedClusterIDs: []string{"former"}, UptimeEpoch: peer.UptimeEpoch{ID: "r", StartedAt: 5}}
 
 // others are the identities of other nodes.
 var others = map[string]peer.Identity{
 	"none":       {},
 	"starting":   {ClusterID: "own"},
-	"same epoch": {ClusterID: "own", Epoch: peer.Epoch{ID: "r", StartedAt: 5, HasLeader: true}},
-	"younger":    {ClusterID: "own", Epoch: peer.Epoch{ID: "s", StartedAt: 6, HasLeader: true}},
-	"older":      {ClusterID: "own", Epoch: peer.Epoch{ID: "q", StartedAt: 4, HasLeader: true}},
-	"leaderless": {ClusterID: "own", Epoch: peer.Epoch{ID: "q", StartedAt: 4}},
+	"same epoch": {ClusterID: "own", UptimeEpoch: peer.UptimeEpoch{ID: "r", StartedAt: 5, HasLeader: true}},
+	"younger":    {ClusterID: "own", UptimeEpoch: peer.UptimeEpoch{ID: "s", StartedAt: 6, HasLeader: true}},
+	"older":      {ClusterID: "own", UptimeEpoch: peer.UptimeEpoch{ID: "q", StartedAt: 4, HasLeader: true}},
+	"leaderless": {ClusterID: "own", UptimeEpoch: peer.UptimeEpoch{ID: "q", StartedAt: 4}},
 	"former":     {ClusterID: "former", ClusterName: "web"},
 	"successor":  {ClusterID: "successor", ClusterName: "web", ReplacedClusterIDs: []string{"between", "own", "former"}},
 	"same name":  {ClusterID: "other", ClusterName: "web"},
@@ -36,7 +36,7 @@ var observationSetters = map[string]func(*Observations){
 	"alone":     func(f *Observations) { f.IsSoleMember = true },
 	"recovered": func(f *Observations) { f.JustRecovered = true },
 	"proxy":     func(f *Observations) { f.IsProxy = true },
-	"bound":     func(f *Observations) { f.IsProxy, f.HasLogOrPromise = true, true },
+	"bound":     func(f *Observations) { f.IsProxy, f.HasLogOrBootstrapPromise = true, true },
 
 	// its cluster
 	"led": func(f *Observations) {
@@ -56,21 +56,21 @@ var observationSetters = map[string]func(*Observations){
 
 	// the other cluster
 	"leads": func(f *Observations) { f.OtherHasLeader = true },
-	"again": func(f *Observations) { f.OtherHasLeader, f.SinceFirstSeen = true, CloneConfirmDelay },
+	"again": func(f *Observations) { f.OtherHasLeader, f.SinceOtherFirstSeen = true, CloneConfirmDelay },
 	"idle":  func(*Observations) {},
 	"third": func(f *Observations) { f.OtherHasLeader, f.NoThirdCluster = true, false },
 	"known": func(f *Observations) { f.OtherHasLeader, f.PreviousRelation = true, RecoveredFromCopy },
 
 	// the recovery source
-	"running": func(f *Observations) { f.RecoverySourceProbed, f.RecoverySourceAlive = true, true },
+	"running": func(f *Observations) { f.RecoverySourceNodeProbed, f.RecoverySourceNodeAlive = true, true },
 	"down": func(f *Observations) {
-		f.RecoverySourceProbed, f.SinceRecoverySourceContact = true, UnresponsiveGracePeriod
+		f.RecoverySourceNodeProbed, f.SinceRecoverySourceContact = true, UnresponsiveGracePeriod
 	},
 	"gone": func(f *Observations) {
-		f.RecoverySourceProbed, f.SinceRecoverySourceContact = true, UnresponsiveGracePeriod+1
+		f.RecoverySourceNodeProbed, f.SinceRecoverySourceContact = true, UnresponsiveGracePeriod+1
 	},
 	"restored": func(f *Observations) {
-		f.RecoverySourceProbed, f.RecoverySourceAlive, f.SinceRecoverySourceContact = true, true, UnresponsiveGracePeriod+1
+		f.RecoverySourceNodeProbed, f.RecoverySourceNodeAlive, f.SinceRecoverySourceContact = true, true, UnresponsiveGracePeriod+1
 	},
 }
 
@@ -99,12 +99,12 @@ func TestDecide_EachCase_ReturnsRelation(t *testing.T) {
 		// This cluster was recovered and discovers its predecessor.
 		{"former", "member", "led", "leads", "-", Unrelated},
 		{"former", "alone", "led", "idle", "-", Unrelated},
-		{"former", "alone", "led", "leads", "-", NeedsSourceProbe},
+		{"former", "alone", "led", "leads", "-", NeedsRecoverySourceProbe},
 		{"former", "alone", "led", "leads", "gone", Unrelated},
 		{"former", "alone", "led", "leads", "running", NeedlessRecovery},
 
 		// The other cluster was recovered and claims to replace this one.
-		{"successor", "member", "led", "leads", "-", NeedsSourceProbe},
+		{"successor", "member", "led", "leads", "-", NeedsRecoverySourceProbe},
 		{"successor", "member", "led", "leads", "running", RecoveredFromCopy},
 		{"successor", "member", "electing", "known", "-", RecoveredFromCopy},
 		{"successor", "member", "electing", "leads", "running", Undecided},
@@ -126,7 +126,7 @@ func TestDecide_EachCase_ReturnsRelation(t *testing.T) {
 		{"unrelated", "proxy", "silent", "leads", "-", PossibleReplacement},
 		{"nameless", "proxy", "silent", "leads", "-", PossibleReplacement},
 
-		{"none", "proxy", "lost", "idle", "-", ClusterLost},
+		{"none", "proxy", "lost", "idle", "-", EphemeralClusterLost},
 		{"none", "proxy", "led", "idle", "-", SameCluster},
 		{"none", "proxy", "silent", "idle", "-", SameCluster},
 		{"none", "proxy", "away", "idle", "-", SameCluster},
@@ -155,12 +155,12 @@ func TestDecide_NeitherHasName_OperatorDecides(t *testing.T) {
 func TestDecide_SplitBrainOfClones_ExactlyOneStops(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		run := func(id string) peer.Identity {
-			return peer.Identity{ClusterID: "own", Epoch: peer.Epoch{ID: id, StartedAt: rapid.Int64Range(0, 3).Draw(t, id), HasLeader: true}}
+			return peer.Identity{ClusterID: "own", UptimeEpoch: peer.UptimeEpoch{ID: id, StartedAt: rapid.Int64Range(0, 3).Draw(t, id), HasLeader: true}}
 		}
-		a, b, f := run("a"), run("b"), Observations{SinceFirstSeen: CloneConfirmDelay}
+		a, b, f := run("a"), run("b"), Observations{SinceOtherFirstSeen: CloneConfirmDelay}
 		if verdicts := [2]Relation{Decide(a, b, f), Decide(b, a, f)}; verdicts != [2]Relation{OtherIsOriginal, OtherIsClone} &&
 			verdicts != [2]Relation{OtherIsClone, OtherIsOriginal} {
-			t.Errorf("%+v and %+v: %s", a.Epoch, b.Epoch, verdicts)
+			t.Errorf("%+v and %+v: %s", a.UptimeEpoch, b.UptimeEpoch, verdicts)
 		}
 	})
 }
@@ -172,9 +172,9 @@ func TestDecide_AfterRecovery_BothSidesAgree(t *testing.T) {
 	for i := range 8 {
 		copied, led, alone := i&1 > 0, i&2 > 0, i&4 > 0
 		t.Run(fmt.Sprintf("copied %v, led %v, alone %v", copied, led, alone), func(t *testing.T) {
-			old := Decide(before, after, Observations{HasLeader: led, OtherHasLeader: true, SinceLastLeader: UnresponsiveGracePeriod, RecoverySourceProbed: true, RecoverySourceAlive: copied,
+			old := Decide(before, after, Observations{HasLeader: led, OtherHasLeader: true, SinceLastLeader: UnresponsiveGracePeriod, RecoverySourceNodeProbed: true, RecoverySourceNodeAlive: copied,
 				SinceRecoverySourceContact: UnresponsiveGracePeriod + 1})
-			recovered := Decide(after, before, Observations{HasLeader: true, OtherHasLeader: led, IsSoleMember: alone, RecoverySourceProbed: true, RecoverySourceAlive: copied})
+			recovered := Decide(after, before, Observations{HasLeader: true, OtherHasLeader: led, IsSoleMember: alone, RecoverySourceNodeProbed: true, RecoverySourceNodeAlive: copied})
 			want := [2]Relation{OtherIsReplacement, Unrelated}
 			switch {
 			case copied && led && alone:
@@ -192,13 +192,13 @@ func TestDecide_AfterRecovery_BothSidesAgree(t *testing.T) {
 // By the time the first node advertises a new epoch, every node that knew the previous epoch considers its leader
 // lost.
 func TestAdvertisedEpoch_NewEpoch_NeverTwoWithLeader(t *testing.T) {
-	old, next := peer.Epoch{ID: "old"}, peer.Epoch{ID: "new"}
+	old, next := peer.UptimeEpoch{ID: "old"}, peer.UptimeEpoch{ID: "new"}
 	for since := time.Duration(0); since < 20*time.Second; since += 100 * time.Millisecond {
-		former, now := AdvertisedEpoch(old, time.Hour, since), AdvertisedEpoch(next, since, 0)
+		former, now := AdvertisedUptimeEpoch(old, time.Hour, since), AdvertisedUptimeEpoch(next, since, 0)
 		if former.HasLeader && now.HasLeader {
 			t.Errorf("both are led after %v", since)
 		}
-		if wanted := since >= epochAnnounceDelay; now.HasLeader != wanted || (former.ID == "") != (since > leaderlessEpochTTL) {
+		if wanted := since >= uptimeEpochAnnounceDelay; now.HasLeader != wanted || (former.ID == "") != (since > leaderlessUptimeEpochTTL) {
 			t.Errorf("after %v: %+v and %+v", since, former, now)
 		}
 	}
@@ -206,13 +206,13 @@ func TestAdvertisedEpoch_NewEpoch_NeverTwoWithLeader(t *testing.T) {
 
 // The new Raft leader's clock may be behind, which makes its epoch appear older.
 func TestDecide_PartitionedDuringNewEpoch_NodeStays(t *testing.T) {
-	old, next := peer.Epoch{ID: "old", StartedAt: 2}, peer.Epoch{ID: "new", StartedAt: 1}
+	old, next := peer.UptimeEpoch{ID: "old", StartedAt: 2}, peer.UptimeEpoch{ID: "new", StartedAt: 1}
 	const step = 100 * time.Millisecond
-	for met := epochAnnounceDelay; met < 20*time.Second; met += step { // time since the partition
+	for met := uptimeEpochAnnounceDelay; met < 20*time.Second; met += step { // time since the partition
 		for now := met; now < met+2*CloneConfirmDelay; now += step {
-			own := peer.Identity{ClusterID: "own", Epoch: AdvertisedEpoch(old, time.Hour, now)}
-			other := peer.Identity{ClusterID: "own", Epoch: AdvertisedEpoch(next, now, 0)}
-			if got := Decide(own, other, Observations{SinceFirstSeen: now - met}); got != SameCluster && got != Undecided {
+			own := peer.Identity{ClusterID: "own", UptimeEpoch: AdvertisedUptimeEpoch(old, time.Hour, now)}
+			other := peer.Identity{ClusterID: "own", UptimeEpoch: AdvertisedUptimeEpoch(next, now, 0)}
+			if got := Decide(own, other, Observations{SinceOtherFirstSeen: now - met}); got != SameCluster && got != Undecided {
 				t.Fatalf("%v after the node was cut off, %v after it met the new run: %s", now, now-met, got)
 			}
 		}

@@ -9,6 +9,6 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	testenv.SetParallel(8) // the tests mostly wait for sessions to expire
+	testenv.SetDefaultParallelism(8) // the tests mostly wait for sessions to expire
 	os.Exit(chaos.Main(m))
 }

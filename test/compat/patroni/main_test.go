@@ -9,6 +9,6 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	testenv.SetParallel(16) // the clusters are mostly idle
+	testenv.SetDefaultParallelism(16) // the clusters are mostly idle
 	os.Exit(chaos.Main(m))
 }

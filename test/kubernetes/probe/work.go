@@ -46,7 +46,7 @@ func workLoop(ctx context.Context, name string, terms []time.Duration, acquire f
 		if err != nil {
 			continue // the client has already retried with backoff
 		}
-		if err := workForOneTerm(ctx, file, terms[grants%len(terms)], h); err != nil {
+		if err := workForOneTenure(ctx, file, terms[grants%len(terms)], h); err != nil {
 			return err
 		}
 		grants++
@@ -54,11 +54,11 @@ func workLoop(ctx context.Context, name string, terms []time.Duration, acquire f
 	return nil
 }
 
-func workForOneTerm(ctx context.Context, file *os.File, term time.Duration, h grant) error {
+func workForOneTenure(ctx context.Context, file *os.File, term time.Duration, h grant) error {
 	defer h.Release(context.Background())
 	end := time.Now().Add(term)
 	mayWork := func() bool { return h.Context().Err() == nil && ctx.Err() == nil && time.Now().Before(end) }
-	if err := work.RecordWhile(mayWork, file, h.Token()); err != nil {
+	if err := work.WriteRecordsWhile(mayWork, file, h.Token()); err != nil {
 		return err
 	}
 	if h.Context().Err() != nil {
@@ -73,7 +73,7 @@ func checkExclusive(dir string) error {
 	if err != nil {
 		return err
 	}
-	terms := work.GroupIntoTerms(records)
+	terms := work.GroupIntoTenures(records)
 	holders, lost := map[string]bool{}, 0
 	for _, t := range terms {
 		holders[t.Program] = true

@@ -8,25 +8,25 @@ import (
 	"github.com/sidelock/sidelock/test/support/history"
 )
 
-// A Term is the interval from the first to the last record that a program wrote with one token.
-type Term struct {
+// A TokenTenure is the interval from the first to the last record that a program wrote with one token.
+type TokenTenure struct {
 	Program     string
 	Token       uint64
 	First, Last time.Time
 	Lost        bool
 }
 
-// GroupIntoTerms groups the records into terms, sorted by token.
-func GroupIntoTerms(records []Record) []Term {
+// GroupIntoTenures groups the records into terms, sorted by token.
+func GroupIntoTenures(records []Record) []TokenTenure {
 	type key struct {
 		program string
 		token   uint64
 	}
-	terms := map[key]*Term{}
+	terms := map[key]*TokenTenure{}
 	for _, r := range records {
 		t := terms[key{r.Program, r.Token}]
 		if t == nil {
-			t = &Term{Program: r.Program, Token: r.Token, First: r.Time, Last: r.Time}
+			t = &TokenTenure{Program: r.Program, Token: r.Token, First: r.Time, Last: r.Time}
 			terms[key{r.Program, r.Token}] = t
 		}
 		if r.Time.Before(t.First) {
@@ -37,18 +37,18 @@ func GroupIntoTerms(records []Record) []Term {
 		}
 		t.Lost = t.Lost || r.Lost
 	}
-	var sorted []Term
+	var sorted []TokenTenure
 	for _, t := range terms {
 		sorted = append(sorted, *t)
 	}
-	slices.SortFunc(sorted, func(a, b Term) int { return cmp.Compare(a.Token, b.Token) })
+	slices.SortFunc(sorted, func(a, b TokenTenure) int { return cmp.Compare(a.Token, b.Token) })
 	return sorted
 }
 
 // CheckExclusive verifies that there was one holder at a time and that tokens increased. It returns an error if a term
 // started before a term with a smaller token had finished. Otherwise it returns the shortest gap between a term that
 // ended in a loss and the next term, or 0 if there is no such gap.
-func CheckExclusive(terms []Term) (margin time.Duration, err error) {
+func CheckExclusive(terms []TokenTenure) (margin time.Duration, err error) {
 	intervals := make([]history.Interval, len(terms))
 	for i, t := range terms {
 		// An interval excludes its end, but the program was still working at t.Last, so add a nanosecond.

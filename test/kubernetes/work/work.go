@@ -23,9 +23,9 @@ type Record struct {
 	Lost    bool   // the program lost this term
 }
 
-// RecordWhile writes a record every 5 ms until mayWork returns false. Each program needs its own file. Writes are unbuffered,
+// WriteRecordsWhile writes a record every 5 ms until mayWork returns false. Each program needs its own file. Writes are unbuffered,
 // so the records survive if the process is killed.
-func RecordWhile(mayWork func() bool, file *os.File, token uint64) error {
+func WriteRecordsWhile(mayWork func() bool, file *os.File, token uint64) error {
 	ticker := time.NewTicker(recordInterval)
 	defer ticker.Stop()
 	for mayWork() {
@@ -55,7 +55,7 @@ func ReadRecords(dir string) ([]Record, error) {
 	}
 	var all []Record
 	for _, name := range files {
-		records, err := readFile(name)
+		records, err := readRecordFile(name)
 		if err != nil {
 			return nil, err
 		}
@@ -64,7 +64,7 @@ func ReadRecords(dir string) ([]Record, error) {
 	return all, nil
 }
 
-func readFile(name string) ([]Record, error) {
+func readRecordFile(name string) ([]Record, error) {
 	file, err := os.Open(name)
 	if err != nil {
 		return nil, err

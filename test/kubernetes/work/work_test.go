@@ -41,7 +41,7 @@ func TestTimes_Window_ClipsRecords(t *testing.T) {
 func TestCheck_LossBeforeNextTerm_ReturnsMargin(t *testing.T) {
 	records := append(workRecords("a", 1, 0, 1000), Record{Program: "a", Token: 1, Time: time.Unix(1, 0), Lost: true})
 	records = append(records, workRecords("b", 2, 1300, 2000)...)
-	warned, err := CheckExclusive(GroupIntoTerms(records))
+	warned, err := CheckExclusive(GroupIntoTenures(records))
 	if err != nil || warned != 300*time.Millisecond {
 		t.Errorf("got %v and %v, want 300ms", warned, err)
 	}
@@ -54,7 +54,7 @@ func TestCheck_TwoHoldersOrDecreasingTokens_Fails(t *testing.T) {
 		"falling tokens": append(workRecords("a", 2, 0, 1000), workRecords("b", 1, 1100, 2000)...),
 		"one token":      append(workRecords("a", 1, 0, 1000), workRecords("b", 1, 900, 2000)...),
 	} {
-		if _, err := CheckExclusive(GroupIntoTerms(records)); err == nil {
+		if _, err := CheckExclusive(GroupIntoTenures(records)); err == nil {
 			t.Errorf("%s: no error", name)
 		}
 	}
@@ -69,7 +69,7 @@ func TestRecords_RoundTrip(t *testing.T) {
 		}
 		defer file.Close()
 		end := time.Now().Add(18 * time.Millisecond)
-		if err := RecordWhile(func() bool { return time.Now().Before(end) }, file, 7); err != nil {
+		if err := WriteRecordsWhile(func() bool { return time.Now().Before(end) }, file, 7); err != nil {
 			t.Fatal(err)
 		}
 		if err := RecordLoss(file, 7); err != nil {

@@ -9,11 +9,11 @@ import (
 const SecretLeaseID = "Zm9yYmlkZGVuLXNlY3JldC1sZWFzZQ"
 
 const (
-	formHeader = "Content-Type: application/x-www-form-urlencoded"
-	jsonHeader = "Content-Type: application/json"
-	lockPath   = "/v1/locks/bad-input"
-	campPath   = "/v1/elections/bad-input"
-	holderPath = lockPath + "/holders/5"
+	formHeader   = "Content-Type: application/x-www-form-urlencoded"
+	jsonHeader   = "Content-Type: application/json"
+	lockPath     = "/v1/locks/bad-input"
+	campaignPath = "/v1/elections/bad-input"
+	holderPath   = lockPath + "/holders/5"
 )
 
 func formRequest(method, path, body string, headers ...string) string {
@@ -24,8 +24,8 @@ func get(target string, headers ...string) string {
 	return rawRequest("GET", target, "", headers...)
 }
 
-// badRequest returns a case that expects status 400.
-func badRequest(name, raw, code string) Case {
+// badRequestCase returns a case that expects status 400.
+func badRequestCase(name, raw, code string) Case {
 	return Case{Name: name, RawRequest: raw, WantStatus: 400, WantCode: code}
 }
 
@@ -35,7 +35,7 @@ func InvalidInputCases() []Case {
 	var all []Case
 	for _, group := range [][]Case{
 		nameCases(), durationCases(), numberCases(), textCases(), leaseCases(), metadataCases(), misplacedParamCases(), valueCases(), jsonSyntaxCases(), jsonTypeCases(), querySyntaxCases(),
-		bodyCases(), hostCases(), originCases(), pathCases(), holdCases(), streamCases(), rawHTTPCases(), consulCases(), acceptedCases(),
+		bodyCases(), hostCases(), originCases(), pathCases(), holdCases(), streamCases(), rawHTTPCases(), consulCases(), validLookalikeCases(),
 	} {
 		all = append(all, group...)
 	}
@@ -52,17 +52,17 @@ func nameCases() []Case {
 		"129 characters": strings.Repeat("a", 129), "percent": "a%25", "question mark": "a%3Fb",
 		"right-to-left": "a%E2%80%AEb", "brackets": "a[0]",
 	} {
-		cases = append(cases, badRequest("name with "+what, get("/v1/locks/"+escaped), "invalid_name"))
+		cases = append(cases, badRequestCase("name with "+what, get("/v1/locks/"+escaped), "invalid_name"))
 	}
 	return append(cases,
-		badRequest("name in an acquire", formRequest("POST", "/v1/locks/a%00b", "ttl=15s"), "invalid_name"),
-		badRequest("name in a renewal", formRequest("PUT", "/v1/locks/-a", "lease="+SecretLeaseID), "invalid_name"),
-		badRequest("name in a release", formRequest("DELETE", "/v1/locks/-a", "lease="+SecretLeaseID), "invalid_name"),
-		badRequest("name in a campaign", formRequest("POST", "/v1/elections/_a", "ttl=15s"), "invalid_name"),
-		badRequest("name of an election", get("/v1/elections/a%00b"), "invalid_name"),
-		badRequest("name of a lease", get("/v1/leases/short"), "invalid_lease"),
-		badRequest("name of a lease with NUL", rawRequest("PUT", "/v1/leases/"+SecretLeaseID+"%00", ""), "invalid_lease"),
-		badRequest("name of a lease with a slash", rawRequest("DELETE", "/v1/leases/"+SecretLeaseID+"%2F", ""), "invalid_lease"),
+		badRequestCase("name in an acquire", formRequest("POST", "/v1/locks/a%00b", "ttl=15s"), "invalid_name"),
+		badRequestCase("name in a renewal", formRequest("PUT", "/v1/locks/-a", "lease="+SecretLeaseID), "invalid_name"),
+		badRequestCase("name in a release", formRequest("DELETE", "/v1/locks/-a", "lease="+SecretLeaseID), "invalid_name"),
+		badRequestCase("name in a campaign", formRequest("POST", "/v1/elections/_a", "ttl=15s"), "invalid_name"),
+		badRequestCase("name of an election", get("/v1/elections/a%00b"), "invalid_name"),
+		badRequestCase("name of a lease", get("/v1/leases/short"), "invalid_lease"),
+		badRequestCase("name of a lease with NUL", rawRequest("PUT", "/v1/leases/"+SecretLeaseID+"%00", ""), "invalid_lease"),
+		badRequestCase("name of a lease with a slash", rawRequest("DELETE", "/v1/leases/"+SecretLeaseID+"%2F", ""), "invalid_lease"),
 	)
 }
 
@@ -77,18 +77,18 @@ func durationCases() []Case {
 		if strings.HasSuffix(bad, ";") {
 			code = "invalid_request" // a semicolon is rejected before values are parsed
 		}
-		cases = append(cases, badRequest("ttl is "+bad, formRequest("POST", lockPath, "ttl="+bad), code))
+		cases = append(cases, badRequestCase("ttl is "+bad, formRequest("POST", lockPath, "ttl="+bad), code))
 	}
 	for _, bad := range []string{"5", "-1s", "24h0m1s", "forever", "", "1.5", "null"} {
-		cases = append(cases, badRequest("wait is "+bad, formRequest("POST", lockPath, "wait="+bad), "invalid_wait"))
+		cases = append(cases, badRequestCase("wait is "+bad, formRequest("POST", lockPath, "wait="+bad), "invalid_wait"))
 	}
 	return append(cases,
-		badRequest("ttl of a lease", formRequest("POST", "/v1/leases", "ttl=1"), "invalid_ttl"),
-		badRequest("ttl of a campaign", formRequest("POST", campPath, "ttl=25h"), "invalid_ttl"),
-		badRequest("ttl in the query string", rawRequest("POST", lockPath+"?ttl=-5s", ""), "invalid_ttl"),
-		badRequest("ttl is a number in JSON", jsonRequest("POST", lockPath, `{"ttl":15}`), "invalid_ttl"),
-		badRequest("wait is a number in JSON", jsonRequest("POST", lockPath, `{"wait":0}`), "invalid_wait"),
-		badRequest("ttl is negative in JSON", jsonRequest("POST", lockPath, `{"ttl":"-15s"}`), "invalid_ttl"),
+		badRequestCase("ttl of a lease", formRequest("POST", "/v1/leases", "ttl=1"), "invalid_ttl"),
+		badRequestCase("ttl of a campaign", formRequest("POST", campaignPath, "ttl=25h"), "invalid_ttl"),
+		badRequestCase("ttl in the query string", rawRequest("POST", lockPath+"?ttl=-5s", ""), "invalid_ttl"),
+		badRequestCase("ttl is a number in JSON", jsonRequest("POST", lockPath, `{"ttl":15}`), "invalid_ttl"),
+		badRequestCase("wait is a number in JSON", jsonRequest("POST", lockPath, `{"wait":0}`), "invalid_wait"),
+		badRequestCase("ttl is negative in JSON", jsonRequest("POST", lockPath, `{"ttl":"-15s"}`), "invalid_ttl"),
 	)
 }
 
@@ -96,29 +96,29 @@ func numberCases() []Case {
 	var cases []Case
 	for _, bad := range []string{"0", "-1", "10001", "1.0", "1e2", "01", "+1", " 1", "", "one", "0x1",
 		"18446744073709551617", "4294967297"} {
-		cases = append(cases, badRequest("limit is "+bad, formRequest("POST", lockPath, "limit="+strings.ReplaceAll(bad, "+", "%2B")), "invalid_limit"))
+		cases = append(cases, badRequestCase("limit is "+bad, formRequest("POST", lockPath, "limit="+strings.ReplaceAll(bad, "+", "%2B")), "invalid_limit"))
 	}
 	for _, bad := range []string{"round=", "round=a%0Ab", "round=" + strings.Repeat("x", 129), "max_attempts=2", "next_run_in=24h",
 		"schedule=daily", "rerun=1", "round=x&schedule=a%0Ab", "round=x&start_delay=-1s", "round=x&retry_window=5m",
 		"round=x&next_run_in=5", "round=x&next_run_in=-1s", "round=x&max_attempts=0", "round=x&max_attempts=101", "round=x&limit=2", "round=x&mode=shared"} {
-		cases = append(cases, badRequest("round: "+bad, formRequest("POST", lockPath, bad), "invalid_round"))
+		cases = append(cases, badRequestCase("round: "+bad, formRequest("POST", lockPath, bad), "invalid_round"))
 	}
 	for _, bad := range []string{"exit_code=-1", "exit_code=256", "exit_code=x", "exit_code=0&not_started=true"} {
-		cases = append(cases, badRequest("round: "+bad, formRequest("DELETE", lockPath, bad+"&lease="+SecretLeaseID), "invalid_round"))
+		cases = append(cases, badRequestCase("round: "+bad, formRequest("DELETE", lockPath, bad+"&lease="+SecretLeaseID), "invalid_round"))
 	}
 	for _, bad := range []string{"0", "-1", "9007199254740992", "1.5", "1e3", "x", "", "99999999999999999999"} {
-		cases = append(cases, badRequest("token is "+bad, formRequest("DELETE", lockPath, "token="+bad+"&lease="+SecretLeaseID), "invalid_token"))
+		cases = append(cases, badRequestCase("token is "+bad, formRequest("DELETE", lockPath, "token="+bad+"&lease="+SecretLeaseID), "invalid_token"))
 	}
 	for _, bad := range []string{"0", "1001", "-5", "all", ""} {
-		cases = append(cases, badRequest("page size is "+bad, get("/v1/locks?page_size="+bad), "invalid_request"))
+		cases = append(cases, badRequestCase("page size is "+bad, get("/v1/locks?page_size="+bad), "invalid_request"))
 	}
 	return append(cases,
-		badRequest("limit and mode", formRequest("POST", lockPath, "limit=1&mode=exclusive"), "invalid_limit"),
-		badRequest("page size of an election list", get("/v1/elections?page_size=1001"), "invalid_request"),
-		badRequest("token of a holder", get(holderPath+"x"), "invalid_token"),
-		badRequest("token of a forced release", formRequest("DELETE", lockPath+"/holders/0", "message=x"), "invalid_token"),
-		badRequest("quorum is yes", get("/readyz?quorum=yes"), "invalid_request"),
-		badRequest("quorum is empty", get("/readyz?quorum="), "invalid_request"),
+		badRequestCase("limit and mode", formRequest("POST", lockPath, "limit=1&mode=exclusive"), "invalid_limit"),
+		badRequestCase("page size of an election list", get("/v1/elections?page_size=1001"), "invalid_request"),
+		badRequestCase("token of a holder", get(holderPath+"x"), "invalid_token"),
+		badRequestCase("token of a forced release", formRequest("DELETE", lockPath+"/holders/0", "message=x"), "invalid_token"),
+		badRequestCase("quorum is yes", get("/readyz?quorum=yes"), "invalid_request"),
+		badRequestCase("quorum is empty", get("/readyz?quorum="), "invalid_request"),
 	)
 }
 
@@ -135,17 +135,17 @@ func valueCases() []Case {
 		"version beyond 2^53": {"value=x&version=9007199254740992", "invalid_request"},
 		"a lease":             {"value=x&lease=" + SecretLeaseID, "invalid_request"},
 	} {
-		cases = append(cases, badRequest("value: "+what, formRequest("PUT", path, c.body), c.code))
+		cases = append(cases, badRequestCase("value: "+what, formRequest("PUT", path, c.body), c.code))
 	}
 	return append(cases,
-		badRequest("value: a number in JSON", jsonRequest("PUT", path, `{"value":4}`), "invalid_value"),
+		badRequestCase("value: a number in JSON", jsonRequest("PUT", path, `{"value":4}`), "invalid_value"),
 		Case{Name: "value: body over its limit", RawRequest: rawRequest("PUT", path, "value=x", formHeader, "Content-Length: 200705"),
 			WantStatus: 413, WantCode: "body_too_large"},
-		badRequest("value: name", formRequest("PUT", "/v1/values/a%2Fb", "value=x"), "invalid_name"),
-		badRequest("value: wait without version", get(path+"?wait=30s"), "invalid_request"),
-		badRequest("value: index", get(path+"?index=5"), "invalid_request"),
-		badRequest("value: deletion with a value", formRequest("DELETE", path, "value=x"), "invalid_request"),
-		badRequest("value: page size", get("/v1/values?page_size=0"), "invalid_request"),
+		badRequestCase("value: name", formRequest("PUT", "/v1/values/a%2Fb", "value=x"), "invalid_name"),
+		badRequestCase("value: wait without version", get(path+"?wait=30s"), "invalid_request"),
+		badRequestCase("value: index", get(path+"?index=5"), "invalid_request"),
+		badRequestCase("value: deletion with a value", formRequest("DELETE", path, "value=x"), "invalid_request"),
+		badRequestCase("value: page size", get("/v1/values?page_size=0"), "invalid_request"),
 		Case{Name: "value: none", RawRequest: get("/v1/values/bad-input-none"), WantStatus: 404, WantCode: "no_value"},
 	)
 }
@@ -158,28 +158,28 @@ func textCases() []Case {
 		"129 letters of two bytes": strings.Repeat("%C3%A9", 129), "bidi override": "a%E2%80%AEb",
 		"line separator": "a%E2%80%A8b", "C1 control": "a%C2%85",
 	} {
-		cases = append(cases, badRequest("owner: "+what, formRequest("POST", lockPath, "owner="+escaped), "invalid_owner"))
+		cases = append(cases, badRequestCase("owner: "+what, formRequest("POST", lockPath, "owner="+escaped), "invalid_owner"))
 	}
 	for _, bad := range []string{"", "Shared", "share", "exclusive+", "1"} {
-		cases = append(cases, badRequest("mode is "+bad, formRequest("POST", lockPath, "mode="+bad), "invalid_mode"))
+		cases = append(cases, badRequestCase("mode is "+bad, formRequest("POST", lockPath, "mode="+bad), "invalid_mode"))
 	}
 	for _, bad := range []string{"", "Local", "stale", "eventual"} {
-		cases = append(cases, badRequest("consistency is "+bad, get(lockPath+"?consistency="+bad), "invalid_consistency"))
+		cases = append(cases, badRequestCase("consistency is "+bad, get(lockPath+"?consistency="+bad), "invalid_consistency"))
 	}
 	return append(cases,
-		badRequest("consistency of a lease", get("/v1/leases/"+SecretLeaseID+"?consistency=no"), "invalid_consistency"),
-		badRequest("consistency of the cluster", get("/v1/cluster?consistency=linearizable"), "invalid_consistency"),
-		badRequest("value of 1025 bytes", formRequest("POST", campPath, "value="+strings.Repeat("v", 1025)), "invalid_value"),
-		badRequest("value with a control character", formRequest("POST", campPath, "value=a%07"), "invalid_value"),
-		badRequest("value of a renewal", formRequest("PUT", campPath, "lease="+SecretLeaseID+"&value=%00"), "invalid_value"),
-		badRequest("prefix with a star", get("/v1/locks?prefix=a*"), "invalid_name"),
-		badRequest("prefix too long", get("/v1/locks?prefix="+strings.Repeat("a", 129)), "invalid_name"),
-		badRequest("after with NUL", get("/v1/elections?after=%00"), "invalid_name"),
-		badRequest("reason is empty", formRequest("DELETE", holderPath, "message="), "invalid_message"),
-		badRequest("reason is too long", formRequest("DELETE", holderPath, "message="+strings.Repeat("r", 257)), "invalid_message"),
-		badRequest("immediate is maybe", formRequest("DELETE", holderPath, "message=x&immediate=maybe"), "invalid_request"),
-		badRequest("unused is maybe", formRequest("DELETE", lockPath, "not_started=maybe"), "invalid_request"),
-		badRequest("unused forced release", formRequest("DELETE", holderPath, "message=x&not_started=true"), "invalid_request"),
+		badRequestCase("consistency of a lease", get("/v1/leases/"+SecretLeaseID+"?consistency=no"), "invalid_consistency"),
+		badRequestCase("consistency of the cluster", get("/v1/cluster?consistency=linearizable"), "invalid_consistency"),
+		badRequestCase("value of 1025 bytes", formRequest("POST", campaignPath, "value="+strings.Repeat("v", 1025)), "invalid_value"),
+		badRequestCase("value with a control character", formRequest("POST", campaignPath, "value=a%07"), "invalid_value"),
+		badRequestCase("value of a renewal", formRequest("PUT", campaignPath, "lease="+SecretLeaseID+"&value=%00"), "invalid_value"),
+		badRequestCase("prefix with a star", get("/v1/locks?prefix=a*"), "invalid_name"),
+		badRequestCase("prefix too long", get("/v1/locks?prefix="+strings.Repeat("a", 129)), "invalid_name"),
+		badRequestCase("after with NUL", get("/v1/elections?after=%00"), "invalid_name"),
+		badRequestCase("reason is empty", formRequest("DELETE", holderPath, "message="), "invalid_message"),
+		badRequestCase("reason is too long", formRequest("DELETE", holderPath, "message="+strings.Repeat("r", 257)), "invalid_message"),
+		badRequestCase("immediate is maybe", formRequest("DELETE", holderPath, "message=x&immediate=maybe"), "invalid_request"),
+		badRequestCase("unused is maybe", formRequest("DELETE", lockPath, "not_started=maybe"), "invalid_request"),
+		badRequestCase("unused forced release", formRequest("DELETE", holderPath, "message=x&not_started=true"), "invalid_request"),
 	)
 }
 
@@ -190,53 +190,53 @@ func leaseCases() []Case {
 		"NUL":   SecretLeaseID + "%00",
 		"space": SecretLeaseID + "+", "beyond ASCII": SecretLeaseID + "%C3%A9", "newline": SecretLeaseID + "%0A",
 	} {
-		cases = append(cases, badRequest("lease: "+what, formRequest("POST", lockPath, "lease="+id), "invalid_lease"))
+		cases = append(cases, badRequestCase("lease: "+what, formRequest("POST", lockPath, "lease="+id), "invalid_lease"))
 	}
 	return append(cases,
-		badRequest("lease missing in a renewal", rawRequest("PUT", lockPath, ""), "invalid_lease"),
-		badRequest("lease missing in a release", rawRequest("DELETE", lockPath, ""), "invalid_lease"),
-		badRequest("lease missing, token alone", formRequest("DELETE", lockPath, "token=5"), "invalid_lease"),
-		badRequest("lease missing in a candidacy", rawRequest("PUT", campPath, ""), "invalid_lease"),
-		badRequest("lease missing in resigning", rawRequest("DELETE", campPath, ""), "invalid_lease"),
-		badRequest("lease header is short", rawRequest("PUT", lockPath, "", "Sidelock-Lease: abc"), "invalid_lease"),
-		badRequest("lease header is empty", rawRequest("PUT", lockPath, "", "Sidelock-Lease:"), "invalid_lease"),
-		badRequest("lease in header and query", rawRequest("PUT", lockPath+"?lease="+SecretLeaseID, "", "Sidelock-Lease: "+SecretLeaseID), "invalid_request"),
-		badRequest("lease in header and body", rawRequest("PUT", lockPath, "lease="+SecretLeaseID, formHeader, "Sidelock-Lease: "+SecretLeaseID), "invalid_request"),
-		badRequest("lease in header and JSON", rawRequest("PUT", lockPath, `{"lease":"`+SecretLeaseID+`"}`, jsonHeader, "Sidelock-Lease: "+SecretLeaseID), "invalid_request"),
-		badRequest("lease header twice", rawRequest("PUT", lockPath, "", "Sidelock-Lease: "+SecretLeaseID, "Sidelock-Lease: "+SecretLeaseID), "invalid_request"),
-		badRequest("lease header where none is taken", get(lockPath, "Sidelock-Lease: "+SecretLeaseID), "invalid_request"),
-		badRequest("lease given to its own path", formRequest("PUT", "/v1/leases/"+SecretLeaseID, "lease="+SecretLeaseID), "invalid_request"),
-		badRequest("lease and reason", formRequest("DELETE", lockPath, "message=why&lease="+SecretLeaseID), "invalid_request"),
+		badRequestCase("lease missing in a renewal", rawRequest("PUT", lockPath, ""), "invalid_lease"),
+		badRequestCase("lease missing in a release", rawRequest("DELETE", lockPath, ""), "invalid_lease"),
+		badRequestCase("lease missing, token alone", formRequest("DELETE", lockPath, "token=5"), "invalid_lease"),
+		badRequestCase("lease missing in a candidacy", rawRequest("PUT", campaignPath, ""), "invalid_lease"),
+		badRequestCase("lease missing in resigning", rawRequest("DELETE", campaignPath, ""), "invalid_lease"),
+		badRequestCase("lease header is short", rawRequest("PUT", lockPath, "", "Sidelock-Lease: abc"), "invalid_lease"),
+		badRequestCase("lease header is empty", rawRequest("PUT", lockPath, "", "Sidelock-Lease:"), "invalid_lease"),
+		badRequestCase("lease in header and query", rawRequest("PUT", lockPath+"?lease="+SecretLeaseID, "", "Sidelock-Lease: "+SecretLeaseID), "invalid_request"),
+		badRequestCase("lease in header and body", rawRequest("PUT", lockPath, "lease="+SecretLeaseID, formHeader, "Sidelock-Lease: "+SecretLeaseID), "invalid_request"),
+		badRequestCase("lease in header and JSON", rawRequest("PUT", lockPath, `{"lease":"`+SecretLeaseID+`"}`, jsonHeader, "Sidelock-Lease: "+SecretLeaseID), "invalid_request"),
+		badRequestCase("lease header twice", rawRequest("PUT", lockPath, "", "Sidelock-Lease: "+SecretLeaseID, "Sidelock-Lease: "+SecretLeaseID), "invalid_request"),
+		badRequestCase("lease header where none is taken", get(lockPath, "Sidelock-Lease: "+SecretLeaseID), "invalid_request"),
+		badRequestCase("lease given to its own path", formRequest("PUT", "/v1/leases/"+SecretLeaseID, "lease="+SecretLeaseID), "invalid_request"),
+		badRequestCase("lease and reason", formRequest("DELETE", lockPath, "message=why&lease="+SecretLeaseID), "invalid_request"),
 	)
 }
 
 func metadataCases() []Case {
 	big := fmt.Sprintf("metadata.k=%s", strings.Repeat("m", 4096))
 	return []Case{
-		badRequest("metadata without key", formRequest("POST", lockPath, "metadata=x"), "invalid_metadata"),
-		badRequest("metadata with an empty key", formRequest("POST", lockPath, "metadata.=x"), "invalid_metadata"),
-		badRequest("metadata key twice", formRequest("POST", lockPath, "metadata.a=1&metadata.a=2"), "invalid_request"),
-		badRequest("metadata key in query and body", formRequest("POST", lockPath+"?metadata.a=1", "metadata.a=2"), "invalid_request"),
-		badRequest("metadata key in query and JSON", jsonRequest("POST", lockPath+"?metadata.a=1", `{"metadata":{"a":"2"}}`), "invalid_request"),
-		badRequest("metadata of 4097 bytes", formRequest("POST", lockPath, big), "invalid_metadata"),
-		badRequest("metadata with a control character", formRequest("POST", lockPath, "metadata.a=%01"), "invalid_metadata"),
-		badRequest("metadata key with NUL", formRequest("POST", lockPath, "metadata.%00=x"), "invalid_metadata"),
-		badRequest("metadata is a string in JSON", jsonRequest("POST", lockPath, `{"metadata":"x"}`), "invalid_metadata"),
-		badRequest("metadata is an array", jsonRequest("POST", lockPath, `{"metadata":[]}`), "invalid_metadata"),
-		badRequest("metadata is null", jsonRequest("POST", lockPath, `{"metadata":null}`), "invalid_request"),
-		badRequest("metadata of numbers", jsonRequest("POST", lockPath, `{"metadata":{"a":1}}`), "invalid_metadata"),
-		badRequest("metadata of objects", jsonRequest("POST", lockPath, `{"metadata":{"a":{}}}`), "invalid_metadata"),
-		badRequest("metadata of nulls", jsonRequest("POST", lockPath, `{"metadata":{"a":null}}`), "invalid_request"),
-		badRequest("metadata key twice in JSON", jsonRequest("POST", lockPath, `{"metadata":{"a":"1","a":"1"}}`), "invalid_request"),
-		badRequest("metadata twice in JSON", jsonRequest("POST", lockPath, `{"metadata":{"a":"1"},"metadata":{"b":"1"}}`), "invalid_request"),
-		badRequest("metadata with a dot in JSON", jsonRequest("POST", lockPath, `{"metadata.a":"1"}`), "invalid_request"),
-		badRequest("metadata where none is taken", formRequest("PUT", lockPath, "metadata.a=1&lease="+SecretLeaseID), "invalid_request"),
+		badRequestCase("metadata without key", formRequest("POST", lockPath, "metadata=x"), "invalid_metadata"),
+		badRequestCase("metadata with an empty key", formRequest("POST", lockPath, "metadata.=x"), "invalid_metadata"),
+		badRequestCase("metadata key twice", formRequest("POST", lockPath, "metadata.a=1&metadata.a=2"), "invalid_request"),
+		badRequestCase("metadata key in query and body", formRequest("POST", lockPath+"?metadata.a=1", "metadata.a=2"), "invalid_request"),
+		badRequestCase("metadata key in query and JSON", jsonRequest("POST", lockPath+"?metadata.a=1", `{"metadata":{"a":"2"}}`), "invalid_request"),
+		badRequestCase("metadata of 4097 bytes", formRequest("POST", lockPath, big), "invalid_metadata"),
+		badRequestCase("metadata with a control character", formRequest("POST", lockPath, "metadata.a=%01"), "invalid_metadata"),
+		badRequestCase("metadata key with NUL", formRequest("POST", lockPath, "metadata.%00=x"), "invalid_metadata"),
+		badRequestCase("metadata is a string in JSON", jsonRequest("POST", lockPath, `{"metadata":"x"}`), "invalid_metadata"),
+		badRequestCase("metadata is an array", jsonRequest("POST", lockPath, `{"metadata":[]}`), "invalid_metadata"),
+		badRequestCase("metadata is null", jsonRequest("POST", lockPath, `{"metadata":null}`), "invalid_request"),
+		badRequestCase("metadata of numbers", jsonRequest("POST", lockPath, `{"metadata":{"a":1}}`), "invalid_metadata"),
+		badRequestCase("metadata of objects", jsonRequest("POST", lockPath, `{"metadata":{"a":{}}}`), "invalid_metadata"),
+		badRequestCase("metadata of nulls", jsonRequest("POST", lockPath, `{"metadata":{"a":null}}`), "invalid_request"),
+		badRequestCase("metadata key twice in JSON", jsonRequest("POST", lockPath, `{"metadata":{"a":"1","a":"1"}}`), "invalid_request"),
+		badRequestCase("metadata twice in JSON", jsonRequest("POST", lockPath, `{"metadata":{"a":"1"},"metadata":{"b":"1"}}`), "invalid_request"),
+		badRequestCase("metadata with a dot in JSON", jsonRequest("POST", lockPath, `{"metadata.a":"1"}`), "invalid_request"),
+		badRequestCase("metadata where none is taken", formRequest("PUT", lockPath, "metadata.a=1&lease="+SecretLeaseID), "invalid_request"),
 	}
 }
 
 // misplacedParamCases covers misplaced, duplicate and misspelled parameters.
 func misplacedParamCases() []Case {
-	bad := func(name, raw string) Case { return badRequest(name, raw, "invalid_request") }
+	bad := func(name, raw string) Case { return badRequestCase(name, raw, "invalid_request") }
 	return []Case{
 		bad("unknown in the form", formRequest("POST", lockPath, "tll=15s")),
 		bad("unknown in the query", rawRequest("POST", lockPath+"?tll=15s", "")),
@@ -258,8 +258,8 @@ func misplacedParamCases() []Case {
 		bad("limit twice", formRequest("POST", lockPath+"?limit=1", "limit=1")),
 		bad("ttl in a renewal", formRequest("PUT", lockPath, "ttl=15s&lease="+SecretLeaseID)),
 		bad("value of a lock", formRequest("POST", lockPath, "value=x")),
-		bad("limit of an election", formRequest("POST", campPath, "limit=2")),
-		bad("wait of a campaign", formRequest("POST", campPath, "wait=5s")),
+		bad("limit of an election", formRequest("POST", campaignPath, "limit=2")),
+		bad("wait of a campaign", formRequest("POST", campaignPath, "wait=5s")),
 		bad("consistency of an acquire", formRequest("POST", lockPath, "consistency=local")),
 		bad("wait of a read", get(lockPath+"?wait=5s")),
 		bad("token of a lock", get(lockPath+"?token=5")),
@@ -293,14 +293,14 @@ func jsonSyntaxCases() []Case {
 		"deep nesting":     `{"ttl":` + strings.Repeat("[", 20000),
 		"null for a value": `{"ttl":null}`, "null for an owner": `{"owner":null}`, "null for a number": `{"limit":null}`,
 	} {
-		cases = append(cases, badRequest("JSON: "+what, jsonRequest("POST", lockPath, body), "invalid_request"))
+		cases = append(cases, badRequestCase("JSON: "+what, jsonRequest("POST", lockPath, body), "invalid_request"))
 	}
 	return cases
 }
 
 func jsonTypeCases() []Case {
 	bad := func(body, code string) Case {
-		return badRequest("JSON type: "+body, jsonRequest("POST", lockPath, body), code)
+		return badRequestCase("JSON type: "+body, jsonRequest("POST", lockPath, body), code)
 	}
 	return []Case{
 		bad(`{"limit":"1"}`, "invalid_limit"), bad(`{"limit":1.0}`, "invalid_limit"), bad(`{"limit":1e2}`, "invalid_limit"),
@@ -312,10 +312,10 @@ func jsonTypeCases() []Case {
 		bad(`{"owner":["a"]}`, "invalid_owner"), bad(`{"owner":"\u0000"}`, "invalid_owner"),
 		bad(`{"owner":""}`, "invalid_owner"), bad(`{"lease":1234567890123456789012}`, "invalid_lease"),
 		bad(`{"mode":true}`, "invalid_mode"), bad(`{"round":60}`, "invalid_round"),
-		badRequest("JSON type: token is a string", jsonRequest("DELETE", lockPath, `{"token":"5","lease":"`+SecretLeaseID+`"}`), "invalid_token"),
-		badRequest("JSON type: token beyond doubles", jsonRequest("DELETE", lockPath, `{"token":9007199254740993,"lease":"`+SecretLeaseID+`"}`), "invalid_token"),
-		badRequest("JSON type: immediate is a number", jsonRequest("DELETE", holderPath, `{"message":"x","immediate":1}`), "invalid_request"),
-		badRequest("JSON type: value is a number", jsonRequest("POST", campPath, `{"value":5}`), "invalid_value"),
+		badRequestCase("JSON type: token is a string", jsonRequest("DELETE", lockPath, `{"token":"5","lease":"`+SecretLeaseID+`"}`), "invalid_token"),
+		badRequestCase("JSON type: token beyond doubles", jsonRequest("DELETE", lockPath, `{"token":9007199254740993,"lease":"`+SecretLeaseID+`"}`), "invalid_token"),
+		badRequestCase("JSON type: immediate is a number", jsonRequest("DELETE", holderPath, `{"message":"x","immediate":1}`), "invalid_request"),
+		badRequestCase("JSON type: value is a number", jsonRequest("POST", campaignPath, `{"value":5}`), "invalid_value"),
 	}
 }
 
@@ -327,11 +327,11 @@ func querySyntaxCases() []Case {
 		"own%ff=x", "owner=a%", "a=1;b=2",
 	} {
 		cases = append(cases,
-			badRequest("form: "+body, formRequest("POST", lockPath, body), "invalid_request"),
-			badRequest("query: "+body, rawRequest("POST", lockPath+"?"+body, ""), "invalid_request"))
+			badRequestCase("form: "+body, formRequest("POST", lockPath, body), "invalid_request"),
+			badRequestCase("query: "+body, rawRequest("POST", lockPath+"?"+body, ""), "invalid_request"))
 	}
 	return append(cases,
-		badRequest("form: raw invalid UTF-8 in an owner", formRequest("POST", lockPath, "owner=web\xff"), "invalid_request"),
-		badRequest("query: a second question mark", get(lockPath+"?consistency=local?"), "invalid_consistency"),
+		badRequestCase("form: raw invalid UTF-8 in an owner", formRequest("POST", lockPath, "owner=web\xff"), "invalid_request"),
+		badRequestCase("query: a second question mark", get(lockPath+"?consistency=local?"), "invalid_consistency"),
 	)
 }

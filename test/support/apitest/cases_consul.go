@@ -5,23 +5,23 @@ import "strings"
 const (
 	keyPath          = "/v1/kv/bad/input"
 	unknownSessionID = "00000000-0000-4000-8000-000000000000" // no session has this ID
-	noTxn            = "sidelock supports only transactions that consist of a single KV operation with the verb set or cas; " +
+	noTxnMessage     = "sidelock supports only transactions that consist of a single KV operation with the verb set or cas; " +
 		"change one key at a time, with cas=INDEX if it must not have changed"
-	noServices = "sidelock does not register services; remove service_registration from Vault's configuration, " +
+	noServicesMessage = "sidelock does not register services; remove service_registration from Vault's configuration, " +
 		"and register other programs in Consul itself"
-	noSession = "invalid session: it has expired, was destroyed, or never existed; create a new one"
-	badKey    = "key must be a letter or digit followed by up to 127 characters from A-Z a-z 0-9 . _ - /"
-	badTTL    = "ttl: a session needs a TTL from 10s to 24h0m0s: " +
+	noSessionMessage = "invalid session: it has expired, was destroyed, or never existed; create a new one"
+	badKeyMessage    = "key must be a letter or digit followed by up to 127 characters from A-Z a-z 0-9 . _ - /"
+	badTTLMessage    = "ttl: a session needs a TTL from 10s to 24h0m0s: " +
 		"sidelock does not run health checks, so a session expires only if it is not renewed"
-	otherChecks = "sidelock does not run health checks: a session may specify serfHealth " +
+	otherChecksMessage = "sidelock does not run health checks: a session may specify serfHealth " +
 		"or no checks, and expires if it is not renewed"
 )
 
 // consulCases covers the Consul-compatible endpoints.
 func consulCases() []Case {
 	return append(append(consulKeyCases(), consulSessionCases()...),
-		Case{Name: "Consul: transaction", RawRequest: rawRequest("PUT", "/v1/txn", "[]"), WantStatus: 400, WantBody: noTxn},
-		Case{Name: "Consul: service", RawRequest: rawRequest("PUT", "/v1/agent/service/register", "{}"), WantStatus: 400, WantBody: noServices},
+		Case{Name: "Consul: transaction", RawRequest: rawRequest("PUT", "/v1/txn", "[]"), WantStatus: 400, WantBody: noTxnMessage},
+		Case{Name: "Consul: service", RawRequest: rawRequest("PUT", "/v1/agent/service/register", "{}"), WantStatus: 400, WantBody: noServicesMessage},
 		Case{Name: "Consul: other method", RawRequest: rawRequest("POST", keyPath, ""), WantStatus: 405, WantCode: "method_not_allowed"},
 		Case{Name: "Consul: another part of its API", RawRequest: get("/v1/catalog/nodes"), WantStatus: 404, WantCode: "not_found"},
 		Case{Name: "Consul: from a web page", RawRequest: get(keyPath, "Origin: http://evil.example"), WantStatus: 403,
@@ -37,8 +37,8 @@ func consulKeyCases() []Case {
 	var cases []Case
 	for _, key := range []string{"", "%00", "a%20b", "_a", "a:b", "a/b%2Bc", "caf%C3%A9", strings.Repeat("a", 129)} {
 		cases = append(cases, Case{Name: "Consul: read the key " + key, RawRequest: get("/v1/kv/" + key), WantStatus: 404},
-			Case{Name: "Consul: write the key " + key, RawRequest: rawRequest("PUT", "/v1/kv/"+key, "x"), WantStatus: 400, WantBody: badKey},
-			Case{Name: "Consul: delete the key " + key, RawRequest: rawRequest("DELETE", "/v1/kv/"+key, ""), WantStatus: 400, WantBody: badKey})
+			Case{Name: "Consul: write the key " + key, RawRequest: rawRequest("PUT", "/v1/kv/"+key, "x"), WantStatus: 400, WantBody: badKeyMessage},
+			Case{Name: "Consul: delete the key " + key, RawRequest: rawRequest("DELETE", "/v1/kv/"+key, ""), WantStatus: 400, WantBody: badKeyMessage})
 	}
 	for _, c := range []struct {
 		method, query string
@@ -54,9 +54,9 @@ func consulKeyCases() []Case {
 		{"PUT", "acquire=", 400, "acquire and release require a session ID"},
 		{"PUT", "acquire=" + unknownSessionID + "&release=" + unknownSessionID, 400, "acquire, release and cas are mutually exclusive"},
 		{"PUT", "acquire=" + unknownSessionID + "&flags=18446744073709551616", 400, "flags must be an integer from 0 to 2^64-1"},
-		{"PUT", "acquire=" + unknownSessionID, 500, noSession},
-		{"PUT", "acquire=" + strings.ToUpper("abcdef00-0000-4000-8000-000000000000"), 500, noSession},
-		{"PUT", "acquire=" + SecretLeaseID, 500, noSession},
+		{"PUT", "acquire=" + unknownSessionID, 500, noSessionMessage},
+		{"PUT", "acquire=" + strings.ToUpper("abcdef00-0000-4000-8000-000000000000"), 500, noSessionMessage},
+		{"PUT", "acquire=" + SecretLeaseID, 500, noSessionMessage},
 		{"PUT", "release=" + unknownSessionID, 200, "false"},
 		{"DELETE", "cas=x", 400, "cas must be an integer from 0 to 2^64-1"},
 		{"DELETE", "", 200, "true"},
@@ -75,18 +75,18 @@ func consulSessionCases() []Case {
 		status int
 		text   string
 	}{
-		{``, 500, badTTL},
-		{`{}`, 500, badTTL},
-		{`{"ttl": "9s"}`, 500, badTTL},
-		{`{"TTL": "24h1s"}`, 500, badTTL},
-		{`{"TTL": "15"}`, 500, badTTL},
+		{``, 500, badTTLMessage},
+		{`{}`, 500, badTTLMessage},
+		{`{"ttl": "9s"}`, 500, badTTLMessage},
+		{`{"TTL": "24h1s"}`, 500, badTTLMessage},
+		{`{"TTL": "15"}`, 500, badTTLMessage},
 		{`{"TTL": "15s"} {}`, 400, "unexpected data after the session in the request body"},
 		{`{"TTL": "15s", "Behavior": "keep"}`, 400, "session Behavior must be release or delete"},
 		{`{"TTL": "15s", "LockDelay": "soon"}`, 400, `the session is not valid JSON: LockDelay must be a duration such as "15s"`},
 		{`{"TTL": "15s", "LockDelay": -1}`, 400, "the session is not valid JSON: LockDelay is negative"},
-		{`{"TTL": "15s", "Checks": ["serfHealth", "disk"]}`, 400, otherChecks},
-		{`{"TTL": "15s", "NodeChecks": ["disk"]}`, 400, otherChecks},
-		{`{"TTL": "15s", "ServiceChecks": [{"ID": "web"}]}`, 400, otherChecks},
+		{`{"TTL": "15s", "Checks": ["serfHealth", "disk"]}`, 400, otherChecksMessage},
+		{`{"TTL": "15s", "NodeChecks": ["disk"]}`, 400, otherChecksMessage},
+		{`{"TTL": "15s", "ServiceChecks": [{"ID": "web"}]}`, 400, otherChecksMessage},
 		{`{"TTL": "15s", "Name": "a\u0000b"}`, 400, "keys and values must be printable UTF-8, and keys must not be empty"},
 		{`{"TTL": "15s", "Node": "a\nb"}`, 400, "owner must be 1 to 256 bytes of printable UTF-8"},
 	} {
@@ -115,12 +115,12 @@ func consulTokenCases() []Case {
 		{Name: "Consul: wrong token", RawRequest: get("/v1/kv/team-a/x", "X-Consul-Token: "+wrongKey), WantStatus: 401,
 			WantBody: "unknown API key: it is mistyped or no longer in this sidecar's auth file"},
 		{Name: "Consul: token header", RawRequest: rawRequest("PUT", "/v1/kv/team-a/x?release="+unknownSessionID, "", "X-Consul-Token: "+
-			TeamKey), WantStatus: 200, WantBody: "false"},
-		{Name: "Consul: bearer token", RawRequest: rawRequest("PUT", "/v1/kv/team-a/x?release="+unknownSessionID, "", bearer(TeamKey)),
+			TeamReadWriteKey), WantStatus: 200, WantBody: "false"},
+		{Name: "Consul: bearer token", RawRequest: rawRequest("PUT", "/v1/kv/team-a/x?release="+unknownSessionID, "", bearer(TeamReadWriteKey)),
 			WantStatus: 200, WantBody: "false"},
-		{Name: "Consul: token in the query string", RawRequest: rawRequest("PUT", "/v1/kv/team-a/x?release="+unknownSessionID+"&token="+TeamKey,
+		{Name: "Consul: token in the query string", RawRequest: rawRequest("PUT", "/v1/kv/team-a/x?release="+unknownSessionID+"&token="+TeamReadWriteKey,
 			""), WantStatus: 200, WantBody: "false"},
-		{Name: "Consul: key out of reach", RawRequest: get("/v1/kv/team-b/x", "X-Consul-Token: "+TeamKey), WantStatus: 403,
+		{Name: "Consul: key out of reach", RawRequest: get("/v1/kv/team-b/x", "X-Consul-Token: "+TeamReadWriteKey), WantStatus: 403,
 			WantBody: reach + `"team-b:x": its prefixes are shared.config, team-a`},
 		{Name: "Consul: an administrator deletes a free key", RawRequest: rawRequest("DELETE", "/v1/kv/team-a/x", "", bearer(AdminKey)),
 			WantStatus: 200, WantBody: "true"},

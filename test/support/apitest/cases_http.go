@@ -133,7 +133,7 @@ func pathCases() []Case {
 			WantCode: "forbidden"},
 		Case{Name: "immediate force release", RawRequest: formRequest("DELETE", holderPath, "message=stuck&immediate=true"),
 			WantStatus: 403, WantCode: "forbidden"},
-		Case{Name: "forced resignation", RawRequest: jsonRequest("DELETE", campPath+"/holders/5", `{"message":"stuck","immediate":true}`),
+		Case{Name: "forced resignation", RawRequest: jsonRequest("DELETE", campaignPath+"/holders/5", `{"message":"stuck","immediate":true}`),
 			WantStatus: 403, WantCode: "forbidden"},
 		Case{Name: "removal of a member", RawRequest: rawRequest("DELETE", "/v1/cluster/members/n_nobody", ""), WantStatus: 403,
 			WantCode: "forbidden"},
@@ -174,8 +174,8 @@ func rawHTTPCases() []Case {
 	}
 }
 
-// acceptedCases covers valid requests that resemble invalid ones and must keep working.
-func acceptedCases() []Case {
+// validLookalikeCases covers valid requests that resemble invalid ones and must keep working.
+func validLookalikeCases() []Case {
 	ok := func(name, raw string, status int) Case {
 		return Case{Name: "accepted: " + name, RawRequest: raw, WantStatus: status}
 	}

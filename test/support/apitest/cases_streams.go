@@ -6,14 +6,14 @@ import "strings"
 func streamCases() []Case {
 	cases := []Case{
 		badStreamRequest("wait without index", get(lockPath+"?wait=5s"), "invalid_request"),
-		badStreamRequest("wait without index, of an election", get(campPath+"?wait=5s"), "invalid_request"),
+		badStreamRequest("wait without index, of an election", get(campaignPath+"?wait=5s"), "invalid_request"),
 		badStreamRequest("wait of a long poll without unit", get(lockPath+"?index=5&wait=5"), "invalid_wait"),
-		badStreamRequest("wait of a long poll beyond a day", get(campPath+"?index=5&wait=25h"), "invalid_wait"),
+		badStreamRequest("wait of a long poll beyond a day", get(campaignPath+"?index=5&wait=25h"), "invalid_wait"),
 		badStreamRequest("index of a list", get("/v1/locks?index=5"), "invalid_request"),
 		badStreamRequest("index of a lease", get("/v1/leases/"+SecretLeaseID+"?index=5&wait=5s"), "invalid_request"),
 		badStreamRequest("index of a history", get(lockPath+"/history?index=5"), "invalid_request"),
 		badStreamRequest("wait in the renewal of a lock", formRequest("PUT", lockPath, "wait=5s&lease="+SecretLeaseID), "invalid_request"),
-		badStreamRequest("negative wait in the renewal of a candidacy", formRequest("PUT", campPath, "wait=-5s&lease="+SecretLeaseID), "invalid_wait"),
+		badStreamRequest("negative wait in the renewal of a candidacy", formRequest("PUT", campaignPath, "wait=-5s&lease="+SecretLeaseID), "invalid_wait"),
 
 		badStreamRequest("events of an unknown kind", get("/v1/events?kind=locks"), "invalid_request"),
 		badStreamRequest("events of an empty kind", get("/v1/events?kind="), "invalid_request"),
@@ -47,7 +47,7 @@ func streamCases() []Case {
 			badStreamRequest("events after "+id, get("/v1/events?after="+id), "invalid_request"),
 			badStreamRequest("events, last event "+id, get("/v1/events", "Last-Event-ID: "+id), "invalid_request"))
 	}
-	for _, call := range []string{"GET " + holdPath, "PUT " + holdPath, "DELETE " + campaignHold, "POST /v1/events",
+	for _, call := range []string{"GET " + holdPath, "PUT " + holdPath, "DELETE " + campaignHoldPath, "POST /v1/events",
 		"POST " + lockPath + "/history", "POST /health/leader/a"} {
 		cases = append(cases, methodNotAllowedCase(call))
 	}
@@ -74,8 +74,8 @@ func holdCases() []Case {
 		badStreamRequest("several locks with a round", formRequest("POST", "/v1/locks", "names=a,b&round=x"), "invalid_request"),
 		badStreamRequest("hold with limit and mode", formRequest("POST", holdPath, "limit=2&mode=shared"), "invalid_limit"),
 		badStreamRequest("hold with a number in JSON", jsonRequest("POST", holdPath, `{"ttl":15}`), "invalid_ttl"),
-		badStreamRequest("hold of an election with a limit", formRequest("POST", campaignHold, "limit=2"), "invalid_request"),
-		badStreamRequest("hold of an election with a long value", formRequest("POST", campaignHold, "value=a%07"), "invalid_value"),
+		badStreamRequest("hold of an election with a limit", formRequest("POST", campaignHoldPath, "limit=2"), "invalid_request"),
+		badStreamRequest("hold of an election with a long value", formRequest("POST", campaignHoldPath, "value=a%07"), "invalid_value"),
 		badStreamRequest("hold of an ill-formed election", formRequest("POST", "/v1/elections/-a/hold", ""), "invalid_name"),
 	}
 }
@@ -86,6 +86,6 @@ func badStreamRequest(name, raw, code string) Case {
 
 // The paths of the hold endpoints.
 const (
-	holdPath     = lockPath + "/hold"
-	campaignHold = campPath + "/hold"
+	holdPath         = lockPath + "/hold"
+	campaignHoldPath = campaignPath + "/hold"
 )

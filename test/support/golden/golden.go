@@ -55,12 +55,12 @@ func CheckMessages(t *testing.T, messages ...any) {
 	}
 }
 
-// CheckLines fails the test if any of lines is missing from the given file in testdata. It returns all lines of that file,
+// CheckContainsLines fails the test if any of lines is missing from the given file in testdata. It returns all lines of that file,
 // and the caller must verify that this release can read them.
 //
 // Until the first release, -update may rewrite the file. After that, new lines may only be added, because the lines of
 // earlier releases must stay in the file.
-func CheckLines(t *testing.T, file string, lines []string) (golden []string) {
+func CheckContainsLines(t *testing.T, file string, lines []string) (golden []string) {
 	t.Helper()
 	file = filepath.Join("testdata", file)
 	if *update {

@@ -51,9 +51,9 @@ func NumCases(quick, thorough int) int {
 	return quick
 }
 
-// SetParallel changes the default of the -parallel flag to n. It is meant for the TestMain of a
+// SetDefaultParallelism changes the default of the -parallel flag to n. It is meant for the TestMain of a
 // package whose tests mostly wait, and which can therefore run more tests than there are CPUs.
-func SetParallel(n int) {
+func SetDefaultParallelism(n int) {
 	const name = "test.parallel"
 	flag.Parse()
 	given := false
