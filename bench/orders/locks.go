@@ -52,7 +52,7 @@ var (
 // withRedis processes an order under a single-instance Redis lock. The usual Redis lock has no fencing token, so this
 // one adds a counter in order to do the same database work as withSidelock.
 func (s *servers) withRedis(ctx context.Context, id int, callService func()) error {
-	key, holderID := "order-"+strconv.Itoa(id), strconv.FormatUint(s.number.Add(1), 10)
+	key, holderID := "order-"+strconv.Itoa(id), strconv.FormatUint(s.lastRedisLockValue.Add(1), 10)
 	token, err := redisAcquireScript.Run(ctx, s.redis, []string{key, "token"}, holderID).Uint64()
 	if err != nil {
 		return err
@@ -89,8 +89,8 @@ func (s *servers) updateOrder(ctx context.Context, update string, id int, token 
 	return err
 }
 
-// resetTokens clears the stored fencing tokens between runs, because each kind of lock has its own counter.
-func (s *servers) resetTokens(ctx context.Context) error {
+// resetFencingTokens clears the stored fencing tokens between runs, because each kind of lock has its own counter.
+func (s *servers) resetFencingTokens(ctx context.Context) error {
 	_, err := s.db.Exec(ctx, "UPDATE orders SET token = 0")
 	return err
 }

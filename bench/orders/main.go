@@ -20,8 +20,8 @@ import (
 )
 
 const (
-	orders      = 10_000
-	connections = 20 // a typical size for a database pool
+	orderCount = 10_000
+	dbPoolSize = 20 // a typical size for a database pool
 )
 
 // errOrderLocked means that another worker is processing the order.
@@ -66,7 +66,7 @@ func run(ctx context.Context, workers int, length time.Duration, rounds int) err
 		results := make([][]result, len(locks))
 		for range rounds {
 			for i, l := range locks {
-				if err := s.resetTokens(ctx); err != nil {
+				if err := s.resetFencingTokens(ctx); err != nil {
 					return err
 				}
 				r, err := measure(ctx, l.process, workers, length, serviceLatency)
@@ -104,7 +104,7 @@ func measure(ctx context.Context, process processFunc, workers int, length, serv
 		wg.Go(func() {
 			for ctx.Err() == nil && time.Since(start) < length {
 				orderStart := time.Now()
-				err := process(ctx, rand.IntN(orders), func() { time.Sleep(serviceLatency) })
+				err := process(ctx, rand.IntN(orderCount), func() { time.Sleep(serviceLatency) })
 				if err == nil {
 					samples[i] = append(samples[i], time.Since(orderStart))
 				} else if !errors.Is(err, errOrderLocked) {

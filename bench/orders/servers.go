@@ -24,12 +24,12 @@ import (
 
 // servers holds PostgreSQL, Redis and three sidecars, all with default settings.
 type servers struct {
-	dir       string
-	processes []*exec.Cmd
-	db        *pgxpool.Pool
-	redis     *redis.Client
-	sidecars  []*client.Client
-	number    atomic.Uint64 // value of the most recent Redis lock
+	dir                string
+	processes          []*exec.Cmd
+	db                 *pgxpool.Pool
+	redis              *redis.Client
+	sidecars           []*client.Client
+	lastRedisLockValue atomic.Uint64 // value of the most recent Redis lock
 }
 
 func startServers(ctx context.Context) (s *servers, err error) {
@@ -57,7 +57,7 @@ func (s *servers) stop() {
 	os.RemoveAll(s.dir)
 }
 
-func (s *servers) start(c *exec.Cmd) error {
+func (s *servers) startProcess(c *exec.Cmd) error {
 	c.Stderr = os.Stderr
 	if err := c.Start(); err != nil {
 		return err
@@ -87,10 +87,10 @@ func (s *servers) startPostgres(ctx context.Context) error {
 	server := exec.Command(programs[0]+"/postgres", "-D", s.dir+"/pg/data", "-k", s.dir+"/pg", "-c", "listen_addresses=",
 		"-c", "log_min_messages=fatal")
 	server.SysProcAttr, server.Dir = as, s.dir+"/pg"
-	if err := s.start(server); err != nil {
+	if err := s.startProcess(server); err != nil {
 		return err
 	}
-	s.db, err = pgxpool.New(ctx, fmt.Sprintf("host=%s/pg user=postgres pool_max_conns=%d", s.dir, connections))
+	s.db, err = pgxpool.New(ctx, fmt.Sprintf("host=%s/pg user=postgres pool_max_conns=%d", s.dir, dbPoolSize))
 	if err != nil {
 		return err
 	}
@@ -98,7 +98,7 @@ func (s *servers) startPostgres(ctx context.Context) error {
 		return err
 	}
 	_, err = s.db.Exec(ctx, fmt.Sprintf(`CREATE TABLE orders (id int PRIMARY KEY, steps int DEFAULT 0, token bigint NOT NULL DEFAULT 0)
-		WITH (fillfactor = 50); INSERT INTO orders (id) SELECT generate_series(0, %d)`, orders-1))
+		WITH (fillfactor = 50); INSERT INTO orders (id) SELECT generate_series(0, %d)`, orderCount-1))
 	return err
 }
 
@@ -109,7 +109,7 @@ func (s *servers) startRedis(ctx context.Context) error {
 	}
 	port := strconv.Itoa(l.Addr().(*net.TCPAddr).Port)
 	l.Close()
-	if err := s.start(exec.Command("redis-server", "--port", port, "--bind", "127.0.0.1", "--dir", s.dir, "--save", "",
+	if err := s.startProcess(exec.Command("redis-server", "--port", port, "--bind", "127.0.0.1", "--dir", s.dir, "--save", "",
 		"--appendonly", "yes")); err != nil {
 		return fmt.Errorf("start Redis (install it with apt-get install redis-server): %w", err)
 	}
@@ -129,7 +129,7 @@ func (s *servers) startSidecars(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if err := s.start(cluster); err != nil {
+	if err := s.startProcess(cluster); err != nil {
 		return err
 	}
 	row := regexp.MustCompile(`^n\d+ +(http\S+)`)

@@ -36,7 +36,7 @@ func startEtcd(binary string) (*cluster, error) {
 	}
 	c := &cluster{binary: binary, dir: dir, members: make([]*exec.Cmd, nodes)}
 	for i := range nodes {
-		if err := c.run(i); err != nil {
+		if err := c.startMember(i); err != nil {
 			c.stop()
 			return nil, err
 		}
@@ -44,8 +44,8 @@ func startEtcd(binary string) (*cluster, error) {
 	return c, nil
 }
 
-// run starts or restarts member i.
-func (c *cluster) run(i int) error {
+// startMember starts or restarts member i.
+func (c *cluster) startMember(i int) error {
 	var members []string
 	for m := range nodes {
 		members = append(members, fmt.Sprintf("e%d=http://127.0.0.1:%d", m, basePort+10*m+1))
@@ -61,7 +61,7 @@ func (c *cluster) run(i int) error {
 	return nil
 }
 
-func (c *cluster) kill(i int) {
+func (c *cluster) killMember(i int) {
 	if c.members[i] != nil && c.members[i].Process.Signal(syscall.SIGKILL) == nil {
 		c.members[i].Wait()
 	}
@@ -69,13 +69,13 @@ func (c *cluster) kill(i int) {
 
 func (c *cluster) stop() {
 	for i := range c.members {
-		c.kill(i)
+		c.killMember(i)
 	}
 	os.RemoveAll(c.dir)
 }
 
-// leader returns the index of the member that is the Raft leader.
-func (c *cluster) leader(ctx context.Context) (int, error) {
+// raftLeaderIndex returns the index of the member that is the Raft leader.
+func (c *cluster) raftLeaderIndex(ctx context.Context) (int, error) {
 	for i := range nodes {
 		client, err := connect(i)
 		if err != nil {
@@ -100,8 +100,8 @@ func connect(i int) (*clientv3.Client, error) {
 		Logger: zap.NewNop()})
 }
 
-// usage returns the cumulative CPU time and the current resident memory in bytes, summed over all members.
-func (c *cluster) usage() (cpu time.Duration, memory int64) {
+// cpuAndMemoryUsage returns the cumulative CPU time and the current resident memory in bytes, summed over all members.
+func (c *cluster) cpuAndMemoryUsage() (cpu time.Duration, memory int64) {
 	for _, m := range c.members {
 		dir := fmt.Sprintf("/proc/%d/", m.Process.Pid)
 		threads, _ := filepath.Glob(dir + "task/*/schedstat") // fails only for a malformed pattern

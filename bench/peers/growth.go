@@ -16,18 +16,18 @@ import (
 	"gonum.org/v1/plot/vg/vgsvg"
 )
 
-// point is one line of the output of `bench -growth -json`.
-type point struct {
-	Of    string  `json:"of"`
-	Count int     `json:"count"`
-	Cost  string  `json:"cost"`
-	Value float64 `json:"value"`
+// growthPoint is one line of the output of `bench -growth -json`.
+type growthPoint struct {
+	ScaledQuantity string  `json:"of"`
+	Count          int     `json:"count"`
+	Cost           string  `json:"cost"`
+	Value          float64 `json:"value"`
 }
 
 // curve is a series of measurements that shows how a cost grows with a count, such as the number of locks.
 type curve struct {
-	of, cost string
-	points   plotter.XYs
+	scaledQuantity, cost string
+	points               plotter.XYs
 }
 
 const (
@@ -36,8 +36,8 @@ const (
 	columns    = 2
 )
 
-// writeGrowth measures how sidelock's costs scale and plots them in bench/growth.svg.
-func (s *suite) writeGrowth(ctx context.Context) error {
+// writeGrowthReport measures how sidelock's costs scale and plots them in bench/growth.svg.
+func (s *suite) writeGrowthReport(ctx context.Context) error {
 	cmd := s.benchCommand(ctx, "-growth")
 	out, err := cmd.StdoutPipe()
 	if err != nil {
@@ -48,11 +48,11 @@ func (s *suite) writeGrowth(ctx context.Context) error {
 	}
 	var curves []*curve
 	for lines := bufio.NewScanner(out); lines.Scan(); {
-		var p point
+		var p growthPoint
 		if err := json.Unmarshal(lines.Bytes(), &p); err != nil {
 			return fmt.Errorf("%s: %w", lines.Bytes(), err)
 		}
-		fmt.Printf("%9d %-9s %10.2f  %s\n", p.Count, p.Of, p.Value, p.Cost)
+		fmt.Printf("%9d %-9s %10.2f  %s\n", p.Count, p.ScaledQuantity, p.Value, p.Cost)
 		curves = addPoint(curves, p)
 	}
 	if err := cmd.Wait(); err != nil {
@@ -61,15 +61,15 @@ func (s *suite) writeGrowth(ctx context.Context) error {
 	return drawCurves(curves, "../growth.svg")
 }
 
-func addPoint(curves []*curve, p point) []*curve {
+func addPoint(curves []*curve, p growthPoint) []*curve {
 	at := plotter.XY{X: float64(p.Count), Y: p.Value}
 	for _, c := range curves {
-		if c.of == p.Of && c.cost == p.Cost {
+		if c.scaledQuantity == p.ScaledQuantity && c.cost == p.Cost {
 			c.points = append(c.points, at)
 			return curves
 		}
 	}
-	return append(curves, &curve{p.Of, p.Cost, plotter.XYs{at}})
+	return append(curves, &curve{p.ScaledQuantity, p.Cost, plotter.XYs{at}})
 }
 
 // drawCurves draws each curve in a separate plot. Both axes are logarithmic, so a cost that is proportional to the
@@ -108,8 +108,8 @@ func drawCurves(curves []*curve, path string) error {
 	return f.Close()
 }
 
-// shortTicks labels the powers of ten in abbreviated form, such as 1k for 1000.
-func shortTicks(low, high float64) []plot.Tick {
+// abbreviatedLogTicks labels the powers of ten in abbreviated form, such as 1k for 1000.
+func abbreviatedLogTicks(low, high float64) []plot.Tick {
 	ticks := plot.LogTicks{Prec: -1}.Ticks(low, high)
 	for i := range ticks {
 		switch v := ticks[i].Value; {
@@ -127,9 +127,9 @@ func shortTicks(low, high float64) []plot.Tick {
 func drawCurve(c *curve) (*plot.Plot, error) {
 	p := plot.New()
 	p.Title.Text = c.cost
-	p.X.Label.Text = c.of
+	p.X.Label.Text = c.scaledQuantity
 	for _, axis := range []*plot.Axis{&p.X, &p.Y} {
-		axis.Scale, axis.Tick.Marker = plot.LogScale{}, plot.TickerFunc(shortTicks)
+		axis.Scale, axis.Tick.Marker = plot.LogScale{}, plot.TickerFunc(abbreviatedLogTicks)
 	}
 	line, dots, err := plotter.NewLinePoints(c.points)
 	if err != nil {

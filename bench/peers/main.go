@@ -21,8 +21,8 @@ func main() {
 	work := flag.String("work", "acquire", "etcd workload: acquire, fresh, renew, read, handover, idle, hold, kill or freeze")
 	clients := flag.Int("clients", 64, "number of clients for -work")
 	s := &suite{}
-	flag.DurationVar(&s.length, "for", 5*time.Second, "duration of each run")
-	flag.IntVar(&s.rounds, "rounds", 3, "number of runs for each row of -short-locks and -orders")
+	flag.DurationVar(&s.runDuration, "for", 5*time.Second, "duration of each run")
+	flag.IntVar(&s.runsPerRow, "rounds", 3, "number of runs for each row of -short-locks and -orders")
 	enabled := make([]*bool, len(reports))
 	for i, r := range reports {
 		enabled[i] = flag.Bool(r.flag, false, r.usage)
@@ -42,10 +42,10 @@ func main() {
 
 // run writes the selected reports. If there are none, it runs one workload against etcd and prints the result.
 func (s *suite) run(ctx context.Context, selected []report, work string, clients int) (err error) {
-	if s.dir, err = os.MkdirTemp("", "sidelock-peers-"); err != nil {
+	if s.binDir, err = os.MkdirTemp("", "sidelock-peers-"); err != nil {
 		return err
 	}
-	defer os.RemoveAll(s.dir)
+	defer os.RemoveAll(s.binDir)
 	if err := s.build(ctx); err != nil {
 		return err
 	}
@@ -61,7 +61,7 @@ func (s *suite) run(ctx context.Context, selected []report, work string, clients
 	for _, r := range selected {
 		err := r.write(s, ctx)
 		if err == nil {
-			err = recordRun(r.flag)
+			err = recordReportDate(r.flag)
 		}
 		if err != nil {
 			errs = append(errs, fmt.Errorf("-%s: %w", r.flag, err))
@@ -100,17 +100,17 @@ func (c *cluster) measure(ctx context.Context, name string, n int, length time.D
 			return measurement{}, err
 		}
 		defer conn.Close()
-		clients[i] = &client{Client: conn, number: i, of: n}
+		clients[i] = &client{Client: conn, number: i, clientCount: n}
 	}
 	switch w, ok := workloads[name]; {
 	case ok:
-		return c.load(ctx, w, clients, length)
+		return c.measureLoad(ctx, w, clients, length)
 	case name == "idle":
-		return c.idle(ctx, length), nil
+		return c.measureIdle(ctx, length), nil
 	case name == "hold":
-		_, before := c.usage()
+		_, before := c.cpuAndMemoryUsage()
 		err := holdLocks(ctx, clients, heldLocks)
-		_, after := c.usage()
+		_, after := c.cpuAndMemoryUsage()
 		return measurement{Memory: float64(after-before) / nodes / heldLocks}, err
 	case name == "kill", name == "freeze":
 		return c.measureFailover(ctx, name == "freeze")
@@ -122,11 +122,11 @@ func (c *cluster) measure(ctx context.Context, name string, n int, length time.D
 // directory.
 const idleWarmup = 10 * time.Second
 
-func (c *cluster) idle(ctx context.Context, length time.Duration) measurement {
+func (c *cluster) measureIdle(ctx context.Context, length time.Duration) measurement {
 	sleepContext(ctx, idleWarmup)
-	before, _ := c.usage()
+	before, _ := c.cpuAndMemoryUsage()
 	sleepContext(ctx, length)
-	after, memory := c.usage()
+	after, memory := c.cpuAndMemoryUsage()
 	return measurement{CPU: float64((after - before).Microseconds()) / length.Seconds(), Memory: float64(memory) / nodes}
 }
 
@@ -150,8 +150,8 @@ func (c *cluster) measureFailover(ctx context.Context, freeze bool) (measurement
 	return measurement{Median: millis(gaps[failoverTrials/2]), Worst: millis(gaps[failoverTrials-1])}, nil
 }
 
-// load runs a workload in a closed loop. After a warmup, it measures for the given length of time.
-func (c *cluster) load(ctx context.Context, w workload, clients []*client, length time.Duration) (measurement, error) {
+// measureLoad runs a workload in a closed loop. After a warmup, it measures for the given length of time.
+func (c *cluster) measureLoad(ctx context.Context, w workload, clients []*client, length time.Duration) (measurement, error) {
 	if w.prepare != nil {
 		if err := forEachClient(clients, func(cl *client) error { return w.prepare(ctx, cl) }); err != nil {
 			return measurement{}, fmt.Errorf("prepare: %w", err)
@@ -172,13 +172,13 @@ func (c *cluster) load(ctx context.Context, w workload, clients []*client, lengt
 		})
 	}
 	sleepContext(ctx, warmup)
-	before, _ := c.usage()
+	before, _ := c.cpuAndMemoryUsage()
 	start := time.Now()
 	counting.Store(true)
 	sleepContext(ctx, length)
 	counting.Store(false)
 	took := time.Since(start)
-	after, _ := c.usage()
+	after, _ := c.cpuAndMemoryUsage()
 	cancel()
 	wg.Wait()
 	latencies := slices.Concat(samples...)

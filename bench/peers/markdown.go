@@ -32,8 +32,8 @@ func (t *table) addRow(cells ...string) {
 	t.WriteString(row)
 }
 
-// withUnit formats f with about three significant digits.
-func withUnit(f float64, unit string) string {
+// formatWithUnit formats f with about three significant digits.
+func formatWithUnit(f float64, unit string) string {
 	decimals := 2
 	switch {
 	case f >= 100:
@@ -44,15 +44,15 @@ func withUnit(f float64, unit string) string {
 	return strconv.FormatFloat(f, 'f', decimals, 64) + " " + unit
 }
 
-// replaceBlock replaces the text between the comments "begin NAME" and "end NAME" in RESULTS.md.
-func replaceBlock(name, text string) error {
+// replaceResultsBlock replaces the text between the comments "begin NAME" and "end NAME" in RESULTS.md.
+func replaceResultsBlock(name, text string) error {
 	begin, end := "<!-- begin "+name+" -->\n", "<!-- end "+name+" -->"
 	return replaceInFile(resultsPage, "(?s)"+begin+".*?"+end, begin+"\n"+text+"\n"+end)
 }
 
-// recordRun notes in docs/internals/performance.md that the report for flagName was regenerated. It writes the current
+// recordReportDate notes in docs/internals/performance.md that the report for flagName was regenerated. It writes the current
 // date and commit to that flag's table row.
-func recordRun(flagName string) error {
+func recordReportDate(flagName string) error {
 	commit, err := exec.Command("git", "rev-parse", "--short=8", "HEAD").Output()
 	if err != nil {
 		return fmt.Errorf("git rev-parse: %w", err)

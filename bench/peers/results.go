@@ -17,15 +17,15 @@ type report struct {
 }
 
 var reports = []report{
-	{"failover", "regenerate the failover table of bench/RESULTS.md", (*suite).writeFailover},
-	{"results", "regenerate the throughput and resource usage tables of bench/RESULTS.md", (*suite).writeComparison},
-	{"short-locks", "regenerate the table of client types in bench/RESULTS.md", (*suite).writeShortLocks},
-	{"orders", "regenerate the orders table of bench/RESULTS.md", (*suite).writeOrders},
-	{"growth", "measure how sidelock's costs scale and draw bench/growth.svg", (*suite).writeGrowth},
+	{"failover", "regenerate the failover table of bench/RESULTS.md", (*suite).writeFailoverReport},
+	{"results", "regenerate the throughput and resource usage tables of bench/RESULTS.md", (*suite).writeEtcdComparison},
+	{"short-locks", "regenerate the table of client types in bench/RESULTS.md", (*suite).writeShortLocksReport},
+	{"orders", "regenerate the orders table of bench/RESULTS.md", (*suite).writeOrdersReport},
+	{"growth", "measure how sidelock's costs scale and draw bench/growth.svg", (*suite).writeGrowthReport},
 }
 
-// writeFailover measures the failover time after a process kill and after a simulated host failure.
-func (s *suite) writeFailover(ctx context.Context) error {
+// writeFailoverReport measures the failover time after a process kill and after a simulated host failure.
+func (s *suite) writeFailoverReport(ctx context.Context) error {
 	t := newTable(2, "Failure of the Raft leader", "Request sent to", "p50", "Max")
 	for _, fault := range []struct{ name, title string }{{"kill", "Process killed"}, {"freeze", "Host failure"}} {
 		for _, via := range []struct{ name, title string }{{"all", "sidelock voter"}, {"proxy", "sidelock proxy"}} {
@@ -34,19 +34,19 @@ func (s *suite) writeFailover(ctx context.Context) error {
 			if err != nil {
 				return err
 			}
-			t.addRow(fault.title, via.title, withUnit(m.Median, "ms"), withUnit(m.Worst, "ms"))
+			t.addRow(fault.title, via.title, formatWithUnit(m.Median, "ms"), formatWithUnit(m.Worst, "ms"))
 		}
 		m, err := s.measureEtcd(ctx, fault.name, 0)
 		if err != nil {
 			return err
 		}
-		t.addRow(fault.title, "etcd member", withUnit(m.Median, "ms"), withUnit(m.Worst, "ms"))
+		t.addRow(fault.title, "etcd member", formatWithUnit(m.Median, "ms"), formatWithUnit(m.Worst, "ms"))
 	}
-	return replaceBlock("failover", fmt.Sprintf("%s\nEach row is based on %d failovers.\n", t, failoverTrials))
+	return replaceResultsBlock("failover", fmt.Sprintf("%s\nEach row is based on %d failovers.\n", t, failoverTrials))
 }
 
-// loadRows are the workloads of the throughput table.
-var loadRows = []struct {
+// throughputWorkloads are the workloads of the throughput table.
+var throughputWorkloads = []struct {
 	title, work string
 	clients     int
 }{
@@ -58,10 +58,10 @@ var loadRows = []struct {
 	{"One contended lock, 50 clients", "handover", 50},
 }
 
-// writeComparison compares the throughput, latency and resource usage of sidelock and etcd.
-func (s *suite) writeComparison(ctx context.Context) error {
+// writeEtcdComparison compares the throughput, latency and resource usage of sidelock and etcd.
+func (s *suite) writeEtcdComparison(ctx context.Context) error {
 	t := newTable(2, "Workload", "System", "Operations/s", "p50", "p99", "CPU time per operation")
-	for _, r := range loadRows {
+	for _, r := range throughputWorkloads {
 		sidelock, etcd, err := s.measureBoth(ctx, r.work, r.clients)
 		if err != nil {
 			return err
@@ -69,16 +69,16 @@ func (s *suite) writeComparison(ctx context.Context) error {
 		t.addRow(loadCells(r.title, "sidelock", sidelock)...)
 		t.addRow(loadCells("", "etcd", etcd)...)
 	}
-	text := fmt.Sprintf("%s\nEach row is one run of %v. The version of etcd is %s.\n", t, s.length, etcdVersion())
-	if err := replaceBlock("throughput", text); err != nil {
+	text := fmt.Sprintf("%s\nEach row is one run of %v. The version of etcd is %s.\n", t, s.runDuration, etcdVersion())
+	if err := replaceResultsBlock("throughput", text); err != nil {
 		return err
 	}
 	return s.writeResourceUsage(ctx)
 }
 
 func loadCells(title, detail string, m measurement) []string {
-	return []string{title, detail, strconv.FormatFloat(m.PerSecond, 'f', 0, 64), withUnit(m.P50, "ms"), withUnit(m.P99, "ms"),
-		withUnit(m.CPU, "µs")}
+	return []string{title, detail, strconv.FormatFloat(m.PerSecond, 'f', 0, 64), formatWithUnit(m.P50, "ms"), formatWithUnit(m.P99, "ms"),
+		formatWithUnit(m.CPU, "µs")}
 }
 
 func (s *suite) writeResourceUsage(ctx context.Context) error {
@@ -87,17 +87,17 @@ func (s *suite) writeResourceUsage(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	t.addRow("CPU time when idle", withUnit(sidelock.CPU/nodes/1000, "ms/s"), withUnit(etcd.CPU/nodes/1000, "ms/s"))
-	t.addRow("Resident memory when idle", withUnit(sidelock.Memory/(1<<20), "MiB"), withUnit(etcd.Memory/(1<<20), "MiB"))
+	t.addRow("CPU time when idle", formatWithUnit(sidelock.CPU/nodes/1000, "ms/s"), formatWithUnit(etcd.CPU/nodes/1000, "ms/s"))
+	t.addRow("Resident memory when idle", formatWithUnit(sidelock.Memory/(1<<20), "MiB"), formatWithUnit(etcd.Memory/(1<<20), "MiB"))
 	if sidelock, etcd, err = s.measureBoth(ctx, "hold", 64); err != nil {
 		return err
 	}
-	t.addRow("Resident memory per lock, with 100,000 locks held", withUnit(sidelock.Memory, "bytes"),
-		withUnit(etcd.Memory, "bytes"))
-	return replaceBlock("resources", t.String())
+	t.addRow("Resident memory per lock, with 100,000 locks held", formatWithUnit(sidelock.Memory, "bytes"),
+		formatWithUnit(etcd.Memory, "bytes"))
+	return replaceResultsBlock("resources", t.String())
 }
 
-// shortLockRows are the ways of acquiring short-lived locks that writeShortLocks compares.
+// shortLockRows are the ways of acquiring short-lived locks that writeShortLocksReport compares.
 var shortLockRows = []struct {
 	title, work   string
 	clients, rate int // a rate of 0 means closed loop
@@ -109,11 +109,11 @@ var shortLockRows = []struct {
 	{"Plain HTTP, paced at 50/s", "acquire", 1, 50},
 }
 
-// writeShortLocks compares the Go client, pipelining and plain HTTP. It alternates between them, so that a change in
+// writeShortLocksReport compares the Go client, pipelining and plain HTTP. It alternates between them, so that a change in
 // the machine's speed affects all of them alike.
-func (s *suite) writeShortLocks(ctx context.Context) error {
+func (s *suite) writeShortLocksReport(ctx context.Context) error {
 	results := make([][]measurement, len(shortLockRows))
-	for range s.rounds {
+	for range s.runsPerRow {
 		for i, r := range shortLockRows {
 			m, err := s.measureSidelock(ctx, r.work, r.clients, "-rate", strconv.Itoa(r.rate))
 			if err != nil {
@@ -125,28 +125,28 @@ func (s *suite) writeShortLocks(ctx context.Context) error {
 	t := newTable(1, "Client", "Concurrency", "Operations/s", "p50", "p99", "CPU time per operation")
 	for i, r := range shortLockRows {
 		slices.SortFunc(results[i], func(a, b measurement) int { return cmp.Compare(a.PerSecond, b.PerSecond) })
-		t.addRow(loadCells(r.title, strconv.Itoa(r.clients), results[i][s.rounds/2])...)
+		t.addRow(loadCells(r.title, strconv.Itoa(r.clients), results[i][s.runsPerRow/2])...)
 	}
-	return replaceBlock("short-locks", t.String()+s.roundsNote())
+	return replaceResultsBlock("short-locks", t.String()+s.runsPerRowNote())
 }
 
-// writeOrders runs bench/orders, which is a separate module, and stores the table that it prints.
-func (s *suite) writeOrders(ctx context.Context) error {
-	cmd := exec.CommandContext(ctx, "go", "run", ".", "-for", s.length.String(), "-rounds", strconv.Itoa(s.rounds))
+// writeOrdersReport runs bench/orders, which is a separate module, and stores the table that it prints.
+func (s *suite) writeOrdersReport(ctx context.Context) error {
+	cmd := exec.CommandContext(ctx, "go", "run", ".", "-for", s.runDuration.String(), "-rounds", strconv.Itoa(s.runsPerRow))
 	cmd.Dir, cmd.Stderr = "../orders", os.Stderr
 	out, err := cmd.Output()
 	fmt.Printf("%s", out)
 	if err != nil {
 		return err
 	}
-	return replaceBlock("orders", string(out)+s.roundsNote())
+	return replaceResultsBlock("orders", string(out)+s.runsPerRowNote())
 }
 
-// roundsNote returns a paragraph that tells the reader of a table how many runs each row is based on, and how long they
+// runsPerRowNote returns a paragraph that tells the reader of a table how many runs each row is based on, and how long they
 // took.
-func (s *suite) roundsNote() string {
-	if s.rounds == 1 {
-		return fmt.Sprintf("\nEach row is one run of %v.\n", s.length)
+func (s *suite) runsPerRowNote() string {
+	if s.runsPerRow == 1 {
+		return fmt.Sprintf("\nEach row is one run of %v.\n", s.runDuration)
 	}
-	return fmt.Sprintf("\nEach row is the run with the median throughput among %d runs of %v.\n", s.rounds, s.length)
+	return fmt.Sprintf("\nEach row is the run with the median throughput among %d runs of %v.\n", s.runsPerRow, s.runDuration)
 }

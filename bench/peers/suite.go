@@ -13,9 +13,9 @@ import (
 
 // suite runs measurements of sidelock and etcd. Each measurement starts a new cluster.
 type suite struct {
-	dir    string        // contains the binaries
-	length time.Duration // of each run
-	rounds int
+	binDir      string        // contains the binaries
+	runDuration time.Duration // of each run
+	runsPerRow  int
 }
 
 // build builds sidelock, the benchmark in the parent directory, and etcd.
@@ -25,7 +25,7 @@ func (s *suite) build(ctx context.Context) error {
 		{"bench", "../..", "./bench"},
 		{"etcd", ".", "go.etcd.io/etcd/server/v3"},
 	} {
-		cmd := exec.CommandContext(ctx, "go", "build", "-o", filepath.Join(s.dir, b.name), b.pkg)
+		cmd := exec.CommandContext(ctx, "go", "build", "-o", filepath.Join(s.binDir, b.name), b.pkg)
 		cmd.Dir, cmd.Env = b.module, append(os.Environ(), "CGO_ENABLED=0") // as in both projects' release builds
 		if out, err := cmd.CombinedOutput(); err != nil {
 			return fmt.Errorf("build %s: %w: %s", b.name, err, out)
@@ -36,8 +36,8 @@ func (s *suite) build(ctx context.Context) error {
 
 // benchCommand returns a command that runs sidelock's benchmark with JSON output.
 func (s *suite) benchCommand(ctx context.Context, args ...string) *exec.Cmd {
-	args = append([]string{"-json", "-program", filepath.Join(s.dir, "sidelock")}, args...)
-	cmd := exec.CommandContext(ctx, filepath.Join(s.dir, "bench"), args...)
+	args = append([]string{"-json", "-program", filepath.Join(s.binDir, "sidelock")}, args...)
+	cmd := exec.CommandContext(ctx, filepath.Join(s.binDir, "bench"), args...)
 	cmd.Cancel = func() error { return cmd.Process.Signal(os.Interrupt) } // lets it stop its nodes
 	cmd.Stderr = os.Stderr
 	return cmd
@@ -61,7 +61,7 @@ func (s *suite) runBench(ctx context.Context, args ...string) (m measurement, er
 
 // measureSidelock runs one workload against sidelock.
 func (s *suite) measureSidelock(ctx context.Context, work string, clients int, extraFlags ...string) (measurement, error) {
-	args := []string{"-work", work, "-clients", strconv.Itoa(clients), "-for", s.length.String(), "-warmup", warmup.String()}
+	args := []string{"-work", work, "-clients", strconv.Itoa(clients), "-for", s.runDuration.String(), "-warmup", warmup.String()}
 	if work == "hold" {
 		args = append(args, "-leases", strconv.Itoa(heldLocks))
 	}
@@ -70,12 +70,12 @@ func (s *suite) measureSidelock(ctx context.Context, work string, clients int, e
 
 // measureEtcd runs one workload against etcd.
 func (s *suite) measureEtcd(ctx context.Context, work string, clients int) (measurement, error) {
-	c, err := startEtcd(filepath.Join(s.dir, "etcd"))
+	c, err := startEtcd(filepath.Join(s.binDir, "etcd"))
 	if err != nil {
 		return measurement{}, err
 	}
 	defer c.stop()
-	m, err := c.measure(ctx, work, clients, s.length)
+	m, err := c.measure(ctx, work, clients, s.runDuration)
 	if err != nil {
 		return m, fmt.Errorf("etcd %s: %w", work, err)
 	}

@@ -15,12 +15,12 @@ const renewLeaseCount = 10000
 
 type client struct {
 	*clientv3.Client
-	number int
-	of     int // number of clients; part of the key, to avoid leftovers of earlier runs
-	lease  clientv3.LeaseID
-	leases []clientv3.LeaseID
-	mutex  *concurrency.Mutex
-	next   int
+	number      int
+	clientCount int // number of clients; part of the key, to avoid leftovers of earlier runs
+	lease       clientv3.LeaseID
+	leases      []clientv3.LeaseID
+	mutex       *concurrency.Mutex
+	next        int
 }
 
 // workload is a kind of load. Its optional prepare function runs once per client. Its step function performs one
@@ -57,7 +57,7 @@ func acquire(ctx context.Context, c *client) (time.Duration, error) {
 	return took, err
 }
 
-func (c *client) key() string { return fmt.Sprintf("own-%d-%d", c.of, c.number) }
+func (c *client) key() string { return fmt.Sprintf("own-%d-%d", c.clientCount, c.number) }
 
 // putIfAbsent creates key, or returns an error if it already exists.
 func putIfAbsent(ctx context.Context, c *clientv3.Client, key string, lease clientv3.LeaseID) error {
@@ -84,7 +84,7 @@ func acquireWithNewLease(ctx context.Context, c *client) (time.Duration, error) 
 }
 
 func grantManyLeases(ctx context.Context, c *client) error {
-	for i := c.number; i < renewLeaseCount; i += c.of {
+	for i := c.number; i < renewLeaseCount; i += c.clientCount {
 		l, err := c.Grant(ctx, 3600)
 		if err != nil {
 			return err
@@ -133,7 +133,7 @@ func lockAndUnlock(ctx context.Context, c *client) (time.Duration, error) {
 // failLeader kills or freezes the leader and returns the time until a write through another member succeeds. It
 // restarts or resumes the failed member before it returns.
 func (c *cluster) failLeader(ctx context.Context, trial int, freeze bool) (time.Duration, error) {
-	leader, err := c.leader(ctx)
+	leader, err := c.raftLeaderIndex(ctx)
 	if err != nil {
 		return 0, err
 	}
@@ -147,7 +147,7 @@ func (c *cluster) failLeader(ctx context.Context, trial int, freeze bool) (time.
 	}
 	start := time.Now()
 	if !freeze {
-		c.kill(leader)
+		c.killMember(leader)
 	} else if err := c.members[leader].Process.Signal(syscall.SIGSTOP); err != nil {
 		return 0, err
 	}
@@ -166,7 +166,7 @@ func (c *cluster) failLeader(ctx context.Context, trial int, freeze bool) (time.
 	if freeze {
 		err = c.members[leader].Process.Signal(syscall.SIGCONT)
 	} else {
-		err = c.run(leader)
+		err = c.startMember(leader)
 	}
 	if err != nil {
 		return 0, err
@@ -183,7 +183,7 @@ func (c *cluster) failLeader(ctx context.Context, trial int, freeze bool) (time.
 // holdLocks creates n leases with one key each.
 func holdLocks(ctx context.Context, clients []*client, n int) error {
 	return forEachClient(clients, func(c *client) error {
-		for i := c.number; i < n; i += c.of {
+		for i := c.number; i < n; i += c.clientCount {
 			l, err := c.Grant(ctx, 3600)
 			if err == nil {
 				err = putIfAbsent(ctx, c.Client, fmt.Sprintf("held-%d", i), l.ID)
