@@ -117,8 +117,13 @@ func (l *Lock) ReleaseNotStarted(ctx context.Context) error {
 // as lost.
 //
 // During an outage, ReleaseWithExitCode waits up to an hour for the cluster to record the result, or until ctx is done.
-// If the lock has already been lost, it waits only as long as Release does.
+//
+// If the lock has already been lost, the work was probably interrupted. ReleaseWithExitCode then ignores code and
+// behaves like Release, so that the round is recorded as lost and not as done.
 func (l *Lock) ReleaseWithExitCode(ctx context.Context, code uint8) error {
+	if held := l.Context(); held.Err() != nil && errors.Is(context.Cause(held), ErrLost) {
+		return l.Release(ctx)
+	}
 	return l.releaseWithParams(ctx, url.Values{"exit_code": {strconv.Itoa(int(code))}})
 }
 

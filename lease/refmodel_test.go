@@ -947,6 +947,8 @@ func (w *refModel) release(c *Command, k resourceKey) Result {
 	e := w.findTombstone(c.Lease)
 	if l == nil {
 		switch {
+		case former != nil && c.ExitCode != nil && (e == nil || e.reason != ReasonReleased): // too late to record the result
+			defer w.dropAll(former)
 		case former != nil:
 			if e == nil || e.reason != ReasonReleased {
 				w.tombstones = append(w.tombstones, modelTombstone{id: c.Lease, reason: ReasonReleased, when: w.clock, token: former.token, keyName: former.account})
@@ -985,6 +987,8 @@ func (w *refModel) release(c *Command, k resourceKey) Result {
 	switch {
 	case former != nil && c.Token == 0:
 		return Result{Code: TokenRequired}
+	case former != nil && c.ExitCode != nil:
+		defer w.dropAll(former)
 	case former != nil:
 		w.recordRelease(l, former)
 		w.dropAll(former)

@@ -44,6 +44,10 @@ func (s *commandExecutor) releaseEarlierGrant(r *leaseRecord, cl *claim, c *Comm
 	switch {
 	case found && c.Token == 0:
 		return Result{Code: TokenRequired, InvalidParam: "token"}
+	case found && c.ExitCode != nil: // see releaseAfterLeaseEnd
+		rejected := s.notHolderResult(r, c)
+		s.freeWithSiblings(&revoked)
+		return rejected
 	case found: // by releasing, the former holder confirms that it has stopped its work
 		s.addTombstone(releasedGrantTombstoneKey(r.id, revoked.name, revoked.token), ReasonReleased, revoked.token,
 			revoked.apiKeyName)
@@ -60,8 +64,15 @@ func (s *commandExecutor) releaseEarlierGrant(r *leaseRecord, cl *claim, c *Comm
 // releaseAfterLeaseEnd handles a release for a lease that is no longer alive. If the lease still has a revoked claim on
 // the resource, the release frees that claim, even if the lease's tombstone has been evicted. If the lease ended
 // because it was released, the repeated release succeeds. Otherwise the release fails with the end reason in e.
+//
+// A release with an exit code also frees a revoked claim, but it fails. The round was recorded as lost when the claim
+// was revoked, and success would tell the holder that its exit code has been recorded.
 func (s *commandExecutor) releaseAfterLeaseEnd(c *Command, e *leaseEndInfo) Result {
 	if revoked, found := s.findRevokedClaim(c); found {
+		if c.ExitCode != nil && e.reason != ReasonReleased {
+			s.freeWithSiblings(&revoked)
+			return s.leaseEndedResult(e)
+		}
 		if e.reason != ReasonReleased { // make repeated releases succeed, whatever ended the lease
 			s.addTombstone(hashLease(c.Lease), ReasonReleased, revoked.token, revoked.apiKeyName)
 		}

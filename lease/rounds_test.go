@@ -135,3 +135,24 @@ func TestRounds_KeyWithQuota_CannotExhaustTable(t *testing.T) {
 	r.tick(RoundHistoryTTL)
 	r.wantHeld(run("busy", "more"))
 }
+
+// A forced release records the round as lost. A holder that reports its exit code afterward must not be told that the
+// code was recorded.
+func TestRound_ExitCodeAfterForcedRelease_IsRejectedButFreesLock(t *testing.T) {
+	for _, explicit := range []bool{false, true} {
+		r, want := newFixture(t), LeaseEnded
+		if explicit {
+			r.want(r.do(onLease(OpCreateLease, "a")), OK)
+			want = NotHolder
+		}
+		token := r.wantHeld(r.do(acquire("job", "a", round("mon")))).Token
+		r.want(r.do(forceRelease("job", token)), OK)
+		done := release("job", "a", exit(0), func(c *Command) { c.Token = token })
+		if got := r.want(r.do(done), want); got.EndReason != ReasonForceReleased {
+			t.Errorf("explicit %v: reason = %v, want %v", explicit, got.EndReason, ReasonForceReleased)
+		}
+		r.want(r.do(done), want) // a retry must not succeed either
+		r.want(r.do(acquire("job", "b", round("mon"))), RoundFailed)
+		r.wantHeld(r.do(acquire("job", "c")))
+	}
+}
