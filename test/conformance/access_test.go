@@ -5,16 +5,19 @@ package conformance
 import (
 	"crypto/x509"
 	"errors"
+	"fmt"
 	"io"
 	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"sync/atomic"
 	"testing"
+	"time"
 
+	"github.com/sidelock/sidelock/client"
 	"github.com/sidelock/sidelock/test/chaos"
 	"github.com/sidelock/sidelock/test/support/testca"
-	"github.com/sidelock/sidelock/test/support/testenv"
 )
 
 // TestClient_TLSAndAPIKey_Authenticates covers a key in a file, a key in the environment, and an invalid key.
@@ -43,12 +46,68 @@ func TestClient_TLSAndAPIKey_Authenticates(t *testing.T) {
 	for _, p := range append(startAll(t, "https://"+n.API, inFile...),
 		startAll(t, "https://"+n.API, append(env, "SIDELOCK_API_KEY="+key+"\n")...)...) {
 		p.acquire("a", p.lockName("secured"), ttl)
-		p.send("end", "a")
+		p.send("finish", "a")
 		p.await("a", "done")
 	}
 	for _, p := range startAll(t, "https://"+n.API, append(env, "SIDELOCK_API_KEY=wrong-"+key)...) {
 		p.send("lock", "a", p.lockName("secured"), "-", ttl)
-		p.await("a", "refused")
+		p.await("a", "forbidden")
+	}
+}
+
+// TestClient_APIKeyRotated_KeepsLock follows the documented order: add the new key, switch the clients to it, and
+// remove the old key. The last step closes the connections that were opened with the old key.
+func TestClient_APIKeyRotated_KeepsLock(t *testing.T) {
+	t.Parallel()
+	const oldKey, newKey = "old-0a9b8c7d6e5f4a3b2c1d0e9f8a7b", "new-0a9b8c7d6e5f4a3b2c1d0e9f8a7b"
+	authFile, keyFile := filepath.Join(t.TempDir(), "auth"), filepath.Join(t.TempDir(), "api-key")
+	accept := func(keys ...string) {
+		content := "keys:\n"
+		for _, key := range keys {
+			content += fmt.Sprintf("  - {name: %.3s, key: %s, verbs: [read, write], prefixes: ['*']}\n", key, key)
+		}
+		replaceFile(t, authFile, content)
+	}
+	accept(oldKey, newKey)
+	replaceFile(t, keyFile, oldKey)
+	n := chaos.NewUnstarted(t, 1).Nodes[0]
+	n.SetArgs("--api-auth-file", authFile)
+	n.Start()
+	url := "http://" + n.API
+	f := newFixture(t, nil, url, url, client.WithAPIKey(newKey))
+	programs := startAll(t, url, "SIDELOCK_API_KEY_FILE="+keyFile)
+	for _, p := range programs {
+		p.acquire("holder", p.lockName("rotated"), ttl)
+		p.send("lock", "waiter", p.lockName("rotated"), "-", ttl)
+		f.awaitQueueLength(p.lockName("rotated"), 1)
+	}
+
+	replaceFile(t, keyFile, newKey)
+	accept(newKey)
+	revoked := newFixture(t, nil, url, url, client.WithAPIKey(oldKey)).competitor
+	chaos.Eventually(t, eventTimeout, "the revocation of the old key", func() error {
+		if _, err := revoked.GetElection(t.Context(), "any"); !errors.Is(err, client.ErrForbidden) {
+			return fmt.Errorf("a request with the old key returned %v", err) //nolint:errorlint // err may be nil
+		}
+		return nil
+	})
+	<-time.After((ttl + 1) * time.Second) // a lease that is no longer renewed has now expired
+	for _, p := range programs {
+		p.wantHolding("holder")
+		p.finish("holder")
+		p.await("waiter", "acquired")
+		p.finish("waiter")
+	}
+}
+
+// replaceFile atomically replaces the content of a file.
+func replaceFile(t *testing.T, path, content string) {
+	t.Helper()
+	if err := os.WriteFile(path+".new", []byte(content), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	if err := os.Rename(path+".new", path); err != nil {
+		t.Fatal(err)
 	}
 }
 
@@ -60,10 +119,10 @@ func TestClient_UnixSocket_WorksOrIsRejected(t *testing.T) {
 	for _, p := range startAll(t, "unix://"+filepath.Join(n.Dir, "admin.sock")) {
 		p.send("lock", "a", p.lockName("socket"), "-", ttl)
 		if p.name == "java" { // Java has no timeouts for Unix sockets
-			p.await("a", "refused")
+			p.await("a", "invalid")
 			continue
 		}
-		p.await("a", "in")
+		p.await("a", "acquired")
 		p.send("save", "a", "04")
 		p.await("a", "saved")
 	}
@@ -78,7 +137,7 @@ func TestClient_NativeTestSuites_Pass(t *testing.T) {
 		"javascript": {"node", "--test", "test.mjs"},
 	} {
 		t.Run(dir, func(t *testing.T) {
-			testenv.Require(t, command[0])
+			requireLanguage(t, dir, command[0])
 			run := exec.Command(command[0], command[1:]...)
 			run.Dir, run.Env = filepath.Join("..", "..", "sdk", dir), append(os.Environ(), "SIDELOCK_SERVER=http://"+n.API)
 			out, err := run.CombinedOutput()
@@ -95,7 +154,7 @@ func TestClient_NativeTestSuites_Pass(t *testing.T) {
 // Python and JavaScript clients cover this case in their own test suites.
 func TestJava_SidecarHangsAtEndOfRound_FailsOver(t *testing.T) {
 	t.Parallel()
-	testenv.Require(t, "java")
+	requireLanguage(t, "java", "java")
 	nodes := chaos.Start(t, 3).Nodes
 	host, port, err := net.SplitHostPort(nodes[0].API)
 	if err != nil {
@@ -109,22 +168,29 @@ func TestJava_SidecarHangsAtEndOfRound_FailsOver(t *testing.T) {
 	}
 	command := []string{"java", "-Djdk.net.hosts.file=" + hosts, "-cp", javaClassDir, "Program"}
 	p := start(t, language{"java", command}, []string{"SIDELOCK_SERVER=http://localhost:" + port})
-	p.send("lock", "a", "nightly", "-", 60, "monday")
-	p.await("a", "in")
+	p.send("lock", "a", "nightly", "-", 60, "round=monday")
+	p.await("a", "acquired")
 	t.Cleanup(nodes[0].Resume)
 	nodes[0].Pause()
-	p.send("end", "a")
+	p.send("finish", "a")
 	p.await("a", "done")
 }
 
+// tcpProxy forwards TCP connections and counts them.
+type tcpProxy struct {
+	addr string
+	open atomic.Int64 // connections that are currently open
+}
+
 // startTCPProxy listens on from and forwards connections to the address to, until the test finishes.
-func startTCPProxy(t *testing.T, from, to string) {
+func startTCPProxy(t *testing.T, from, to string) *tcpProxy {
 	t.Helper()
 	l, err := net.Listen("tcp", from)
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = l.Close() })
+	proxy := &tcpProxy{addr: l.Addr().String()}
 	go func() {
 		for {
 			c, err := l.Accept()
@@ -136,7 +202,9 @@ func startTCPProxy(t *testing.T, from, to string) {
 				_ = c.Close()
 				continue
 			}
+			proxy.open.Add(1)
 			go func() {
+				defer proxy.open.Add(-1)
 				_, _ = io.Copy(upstream, c)
 				_ = upstream.Close()
 			}()
@@ -146,4 +214,5 @@ func startTCPProxy(t *testing.T, from, to string) {
 			}()
 		}
 	}()
+	return proxy
 }

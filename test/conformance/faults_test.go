@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"net"
 	"slices"
-	"strconv"
 	"syscall"
 	"testing"
 	"time"
@@ -26,8 +25,8 @@ const lossDetectionTimeout = 1500 * time.Millisecond
 func TestClient_ConcurrentTasks_AreMutuallyExclusive(t *testing.T) {
 	forEachBackend(t, func(f *fixture, programs []*program) {
 		for _, p := range programs {
-			orders := map[string]string{"a": "end", "b": "fail", "c": "end", "d": "end"}
-			outcomes := map[string]string{"end": "done", "fail": "failed"}
+			orders := map[string]string{"a": "finish", "b": "fail", "c": "finish", "d": "finish"}
+			outcomes := map[string]string{"finish": "done", "fail": "failed"}
 			for task := range orders {
 				p.send("lock", task, p.lockName("shared"), "-", ttl)
 			}
@@ -43,7 +42,7 @@ func TestClient_ConcurrentTasks_AreMutuallyExclusive(t *testing.T) {
 				delete(orders, in.task)
 			}
 			if n := f.holderCount(p.lockName("shared")); n != 0 {
-				f.t.Errorf("%s: %d hold the lock after the last work", p.name, n)
+				f.t.Errorf("%s: the lock has %d holders after the last task", p.name, n)
 			}
 		}
 	})
@@ -52,9 +51,9 @@ func TestClient_ConcurrentTasks_AreMutuallyExclusive(t *testing.T) {
 // awaitSoleHolder waits until one of the tasks holds the lock, and fails the test if two do.
 func (p *program) awaitSoleHolder(tasks map[string]string) (in outputLine) {
 	p.t.Helper()
-	chaos.Eventually(p.t, eventTimeout, p.name+": a work", func() error {
+	chaos.Eventually(p.t, eventTimeout, p.name+": a task to acquire the lock", func() error {
 		for task := range tasks {
-			if l, ok := p.find(task, "in"); ok && in.task != "" {
+			if l, ok := p.find(task, "acquired"); ok && in.task != "" {
 				p.t.Fatalf("%s: %s and %s have the lock", p.name, in.task, task)
 			} else if ok {
 				in = l
@@ -73,7 +72,7 @@ func TestClient_LockAlreadyHeld_ReportsHeld(t *testing.T) {
 	forEachBackend(t, func(f *fixture, programs []*program) {
 		for _, p := range programs {
 			p.acquire("first", p.lockName("again"), 2)
-			p.send("end", "first")
+			p.send("finish", "first")
 			p.await("first", "done")
 			p.acquire("second", p.lockName("again"), 2)
 			p.send("lock", "at-once", p.lockName("again"), 0, 2)
@@ -81,7 +80,7 @@ func TestClient_LockAlreadyHeld_ReportsHeld(t *testing.T) {
 			p.send("lock", "wrong", "no/such/name", "-", ttl)
 		}
 		for _, p := range programs {
-			p.await("wrong", "refused")
+			p.await("wrong", "invalid")
 			if early, late := p.await("at-once", "held"), p.await("later", "held"); late.at.Sub(early.at) < 2*time.Second {
 				f.t.Errorf("%s: waited only %s longer", p.name, late.at.Sub(early.at))
 			}
@@ -137,15 +136,15 @@ func TestClient_SidecarRestarts_KeepsLock(t *testing.T) {
 		for _, p := range programs {
 			p.acquire("holder", p.lockName("restart"), long)
 			p.send("lead", "leader", p.lockName("restart"), long)
-			p.await("leader", "in")
+			p.await("leader", "acquired")
 			granted[p] = f.startCompetitor(p.lockName("restart"), false)
-			p.send("lock", "leaver", p.lockName("outage"), "-", 60, "monday")
-			p.await("leaver", "in")
+			p.send("lock", "leaver", p.lockName("outage"), "-", 60, "round=monday")
+			p.await("leaver", "acquired")
 		}
 		killed := time.Now()
 		f.restart(func() {
 			for _, p := range programs {
-				p.send("end", "leaver")
+				p.send("finish", "leaver")
 			}
 		})
 		for _, p := range programs {
@@ -156,17 +155,17 @@ func TestClient_SidecarRestarts_KeepsLock(t *testing.T) {
 				}
 				return nil
 			})
-			p.send("lock", "late", p.lockName("outage"), "-", 60, "monday")
-			p.await("late", "held")
+			p.send("lock", "late", p.lockName("outage"), "-", 60, "round=monday")
+			p.await("late", "round-done")
 		}
 		<-time.After(time.Until(killed.Add((long + 2) * time.Second)))
 		for _, p := range programs {
 			p.wantHolding("holder")
 			p.wantHolding("leader")
 			ended := time.Now()
-			p.send("end", "holder")
+			p.send("finish", "holder")
 			if at := <-granted[p]; at.Before(ended) || at.Sub(ended) > 3*time.Second {
-				f.t.Errorf("%s: another client has the lock %s after the end of the work", p.name, at.Sub(ended))
+				f.t.Errorf("%s: another client has the lock %s after the task finished", p.name, at.Sub(ended))
 			}
 			p.await("holder", "done")
 		}
@@ -178,10 +177,10 @@ func TestClient_SidecarHangs_StopsBeforeNextGrant(t *testing.T) {
 	forEachBackend(t, func(f *fixture, programs []*program) {
 		locks, elections := map[*program]<-chan time.Time{}, map[*program]<-chan time.Time{}
 		for _, p := range programs {
-			p.send("lock", "holder", p.lockName("hang"), "-", ttl, "monday") // completing a round may block, but not once the lock is lost
-			p.await("holder", "in")
+			p.send("lock", "holder", p.lockName("hang"), "-", ttl, "round=monday") // completing a round may block, but not once the lock is lost
+			p.await("holder", "acquired")
 			p.send("lead", "leader", p.lockName("hang"), ttl)
-			p.await("leader", "in")
+			p.await("leader", "acquired")
 			locks[p], elections[p] = f.startCompetitor(p.lockName("hang"), false), f.startCompetitor(p.lockName("hang"), true)
 		}
 		f.hang()
@@ -198,10 +197,7 @@ func TestClient_ForceRelease_StopsBeforeNextGrant(t *testing.T) {
 	forEachBackend(t, func(f *fixture, programs []*program) {
 		for _, p := range programs {
 			p.send("lock", "a", p.lockName("force_released"), "-", 2*ttl)
-			token, err := strconv.ParseUint(p.await("a", "in").arg, 10, 64)
-			if err != nil {
-				f.t.Fatal(err)
-			}
+			token := p.token("a")
 			granted := f.startCompetitor(p.lockName("force_released"), false)
 			f.forceRelease(p.lockName("force_released"), token)
 			p.wantStoppedBefore("a", <-granted)
@@ -225,7 +221,7 @@ func TestClient_DelayedResponses_StopsBeforeNextGrant(t *testing.T) {
 	}
 	granted, renewed := map[*program]<-chan time.Time{}, time.Time{}
 	for _, p := range programs {
-		renewed = p.await("a", "in").at.Add(long * time.Second / 3)
+		renewed = p.await("a", "acquired").at.Add(long * time.Second / 3)
 		granted[p] = f.startCompetitor(p.lockName("late"), false)
 	}
 	<-time.After(time.Until(renewed))

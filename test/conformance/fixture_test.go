@@ -4,6 +4,7 @@ package conformance
 
 import (
 	"context"
+	"fmt"
 	"io"
 	"net"
 	"net/http"
@@ -14,6 +15,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sidelock/sidelock/api"
 	"github.com/sidelock/sidelock/client"
 	"github.com/sidelock/sidelock/client/admin"
 	"github.com/sidelock/sidelock/client/clienttest"
@@ -46,7 +48,7 @@ func forEachBackend(t *testing.T, test func(f *fixture, all []*program)) {
 		f := newFixture(t, &realSidecar{t, nodes.Nodes[0]}, "http://"+nodes.Nodes[0].API, "http://"+nodes.Nodes[1].API)
 		test(f, startAll(t, f.url))
 	})
-	if *customProgram != "" {
+	if !isSelected("go") {
 		return
 	}
 	t.Run("clienttest", func(t *testing.T) {
@@ -65,8 +67,20 @@ func forEachBackend(t *testing.T, test func(f *fixture, all []*program)) {
 	})
 }
 
-func newFixture(t *testing.T, s faultInjector, url, other string) *fixture {
-	c, err := client.New(other, client.WithOwner("rival"))
+// forEachLanguage runs test as a subtest for each language. The subtests share a single-node cluster.
+func forEachLanguage(t *testing.T, test func(f *fixture, p *program)) {
+	t.Parallel()
+	n := chaos.Start(t, 1).Nodes[0]
+	url := "http://" + n.API
+	for _, l := range languages(t) {
+		t.Run(l.name, func(t *testing.T) {
+			test(newFixture(t, &realSidecar{t, n}, url, url), start(t, l, []string{"SIDELOCK_SERVER=" + url}))
+		})
+	}
+}
+
+func newFixture(t *testing.T, s faultInjector, url, other string, options ...client.Option) *fixture {
+	c, err := client.New(other, append(options, client.WithOwner("competitor"))...)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -95,7 +109,7 @@ func (f *fixture) startCompetitor(name string, lead bool) <-chan time.Time {
 		}
 		granted <- time.Now()
 		if err != nil {
-			f.t.Errorf("the rival for %s: %v", name, err)
+			f.t.Errorf("the competitor for %s: %v", name, err)
 			return
 		}
 		_ = l.Release(ctx)
@@ -103,19 +117,49 @@ func (f *fixture) startCompetitor(name string, lead bool) <-chan time.Time {
 	select {
 	case <-queued:
 	case <-ctx.Done():
-		f.t.Fatalf("the rival does not wait for %s", name)
+		f.t.Fatalf("the competitor is not queued for %s", name)
 	}
 	return granted
 }
 
-// holderCount returns the number of holders of a lock.
-func (f *fixture) holderCount(lock string) int {
+// lockState returns the state of a lock.
+func (f *fixture) lockState(lock string) *api.Lock {
 	f.t.Helper()
 	state, err := admin.New(f.competitor).GetLock(f.t.Context(), lock)
 	if err != nil {
 		f.t.Fatal(err)
 	}
-	return len(state.Holders)
+	return state
+}
+
+// holderCount returns the number of holders of a lock.
+func (f *fixture) holderCount(lock string) int {
+	f.t.Helper()
+	return len(f.lockState(lock).Holders)
+}
+
+// awaitQueueLength waits until a lock has exactly want waiters.
+func (f *fixture) awaitQueueLength(lock string, want int) {
+	f.t.Helper()
+	chaos.Eventually(f.t, 2*eventTimeout, "the queue of "+lock, func() error {
+		if n := len(f.lockState(lock).Queue); n != want {
+			return fmt.Errorf("it has %d waiters, want %d", n, want)
+		}
+		return nil
+	})
+}
+
+// awaitElection waits until an election has the given leader value and number of other candidates. An empty value
+// means that there is no leader.
+func (f *fixture) awaitElection(name, value string, waiting int) {
+	f.t.Helper()
+	chaos.Eventually(f.t, eventTimeout, "election "+name, func() error {
+		state, err := f.competitor.GetElection(f.t.Context(), name)
+		if err == nil && (state.Value != value || state.Waiting != waiting || (state.Leader == nil) != (value == "")) {
+			return fmt.Errorf("its state is %+v, want value %q and %d waiting", state, value, waiting)
+		}
+		return err
+	})
 }
 
 // realSidecar is a sidecar process.
@@ -163,12 +207,16 @@ func (r *realSidecar) serveErrors(d time.Duration) {
 }
 
 func (r *realSidecar) forceRelease(lock string, token uint64) {
+	r.forceReleaseResource(client.KindLock, lock, token)
+}
+
+func (r *realSidecar) forceReleaseResource(kind client.Kind, name string, token uint64) {
 	c, err := client.New("unix://" + filepath.Join(r.Dir, "admin.sock"))
 	if err != nil {
 		r.t.Fatal(err)
 	}
 	defer c.Close()
-	if _, err := admin.New(c).ForceRelease(r.t.Context(), client.KindLock, lock, token, "stuck", false); err != nil {
+	if _, err := admin.New(c).ForceRelease(r.t.Context(), kind, name, token, "stuck", false); err != nil {
 		r.t.Fatal(err)
 	}
 }

@@ -4,6 +4,7 @@ package conformance
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"encoding/hex"
 	"errors"
@@ -12,7 +13,6 @@ import (
 	"os/exec"
 	"strconv"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/sidelock/sidelock/client"
@@ -21,13 +21,21 @@ import (
 // goProgramEnv names the environment variable that makes this test binary run as the Go conformance program.
 const goProgramEnv = "CONFORMANCE_GO"
 
-var errTaskFailed = errors.New("the work has failed")
+var errTaskFailed = errors.New("task failed")
 
 // worker runs the tasks of the Go conformance program.
 type worker struct {
-	c        *client.Client
-	mu       sync.Mutex
-	commands map[string]chan string
+	c     *client.Client
+	tasks map[string]*task // used only by the goroutine that reads the commands
+}
+
+// task is a piece of work that runs under a lock or a leadership.
+type task struct {
+	name     string
+	options  map[string]string
+	commands chan []string
+	ctx      context.Context // done after the cancel command
+	cancel   context.CancelFunc
 }
 
 func runGoProgram() {
@@ -44,64 +52,97 @@ func runGoProgram() {
 	if err != nil {
 		panic(err)
 	}
-	w := &worker{c: c, commands: map[string]chan string{}}
+	w := &worker{c: c, tasks: map[string]*task{}}
 	for lines := bufio.NewScanner(os.Stdin); lines.Scan(); {
-		word := strings.Fields(lines.Text())
-		switch word[0] {
+		words := strings.Fields(lines.Text())
+		switch command, name, args := words[0], words[1], words[2:]; command {
 		case "lock":
-			go w.lock(word[1], word[2], word[3], client.LockOptions{TTL: parseSeconds(word[4]), Round: strings.Join(word[5:], "")})
+			go w.lock(w.newTask(name, args[3:]), args[0], args[1], parseSeconds(args[2]))
+		case "trylock":
+			go w.tryLock(w.newTask(name, args[2:]), args[0], parseSeconds(args[1]))
 		case "lead":
-			go w.lead(word[1], word[2], parseSeconds(word[3]))
+			go w.lead(w.newTask(name, args[2:]), args[0], parseSeconds(args[1]))
+		case "leader":
+			go w.printLeader(name, args[0])
+		case "cancel":
+			w.tasks[name].cancel()
 		default:
-			w.commandChan(word[1]) <- word[0] + " " + strings.Join(word[2:], " ")
+			w.tasks[name].commands <- append([]string{command}, args...)
 		}
 	}
 }
 
 func parseSeconds(text string) time.Duration {
-	n, err := strconv.ParseFloat(text, 64)
+	d, err := time.ParseDuration(text + "s")
 	if err != nil {
 		panic(err)
 	}
-	return time.Duration(n * float64(time.Second))
+	return d
 }
 
-func (w *worker) commandChan(task string) chan string {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	if w.commands[task] == nil {
-		w.commands[task] = make(chan string, 1)
+func (w *worker) newTask(name string, options []string) *task {
+	t := &task{name: name, options: map[string]string{}, commands: make(chan []string, 1)}
+	t.ctx, t.cancel = context.WithCancel(context.Background())
+	for _, option := range options {
+		key, value, _ := strings.Cut(option, "=")
+		t.options[key] = value
 	}
-	return w.commands[task]
+	w.tasks[name] = t
+	return t
 }
 
-func (w *worker) lock(task, name, wait string, o client.LockOptions) {
-	var l *client.Lock
-	var err error
-	switch wait {
-	case "-":
-		l, err = w.c.Lock(context.Background(), name, o)
-	case "0":
-		l, err = w.c.TryLock(context.Background(), name, o)
-	default:
-		ctx, cancel := context.WithTimeout(context.Background(), parseSeconds(wait))
-		l, err = w.c.Lock(ctx, name, o)
-		cancel()
+func (t *task) emit(words ...any) { fmt.Println(append([]any{t.name}, words...)...) }
+
+func (t *task) lockOptions(ttl time.Duration) client.LockOptions {
+	o := client.LockOptions{TTL: ttl, Round: t.options["round"]}
+	o.Limit, _ = strconv.Atoi(t.options["limit"]) // zero if the option is not set
+	o.MaxAttempts, _ = strconv.Atoi(t.options["max_attempts"])
+	if t.options["shared"] == "true" {
+		o.Limit = client.NoLimit
 	}
+	return o
+}
+
+func (w *worker) lock(t *task, name, wait string, ttl time.Duration) {
+	ctx, lock, lockAll := t.ctx, w.c.Lock, w.c.LockAll
+	if wait == "0" {
+		lock, lockAll = w.c.TryLock, w.c.TryLockAll
+	} else if wait != "-" {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, parseSeconds(wait))
+		defer cancel()
+	}
+	if names := strings.Split(name, ","); len(names) > 1 {
+		t.complete(lockAll(ctx, names, client.LeaseOptions{TTL: ttl}))
+		return
+	}
+	t.complete(lock(ctx, name, t.lockOptions(ttl)))
+}
+
+func (w *worker) tryLock(t *task, name string, ttl time.Duration) {
+	l, err := w.c.TryLock(t.ctx, name, t.lockOptions(ttl))
+	if errors.Is(err, client.ErrHeld) {
+		t.emit("not-acquired")
+		return
+	}
+	t.complete(l, err)
+}
+
+// complete takes the result of an acquire. If it succeeded, complete runs the task and releases the lock. It then
+// reports the outcome.
+func (t *task) complete(l *client.Lock, err error) {
 	if err == nil {
-		err = w.runTask(task, l)
-		if lost := release(l, o.Round, err); lost != nil {
-			err = lost
-		}
+		err = t.run(l)
+		err = cmp.Or(t.release(l, err), err)
 	}
-	fmt.Println(task, outcome(err))
+	t.emit(outcome(err))
 }
 
 // release releases the lock and, if it belongs to a round, reports an exit code.
-func release(l *client.Lock, round string, failed error) error {
+func (t *task) release(l *client.Lock, failed error) error {
 	ctx := context.Background()
 	switch {
-	case round == "":
+	case t.options["round"] == "":
 		return l.Release(ctx)
 	case failed != nil:
 		return l.ReleaseWithExitCode(ctx, 1)
@@ -110,32 +151,43 @@ func release(l *client.Lock, round string, failed error) error {
 }
 
 func outcome(err error) string {
-	switch {
-	case err == nil:
-		return "done"
-	case errors.Is(err, errTaskFailed):
-		return "failed"
-	case errors.Is(err, client.ErrHeld), errors.Is(err, client.ErrRoundDone):
-		return "held"
-	case errors.Is(err, client.ErrLost):
-		return "lost"
-	case errors.Is(err, client.ErrUnavailable):
-		return "unavailable"
+	for _, o := range []struct {
+		err  error
+		name string
+	}{
+		{nil, "done"}, {errTaskFailed, "failed"}, {client.ErrLost, "lost"}, {context.Canceled, "canceled"},
+		{client.ErrRoundDone, "round-done"}, {client.ErrRoundFailed, "round-failed"}, {client.ErrHeld, "held"},
+		{client.ErrUnavailable, "unavailable"}, {client.ErrForbidden, "forbidden"}, {client.ErrInvalid, "invalid"},
+	} {
+		if errors.Is(err, o.err) {
+			return o.name
+		}
 	}
-	return "refused"
+	return "error " + err.Error()
 }
 
-func (w *worker) lead(task, name string, ttl time.Duration) {
+// lead is the leader loop that the documentation of [client.Client.Campaign] describes.
+func (w *worker) lead(t *task, name string, ttl time.Duration) {
 	for {
-		l, err := w.c.Campaign(context.Background(), name, "", client.LeaseOptions{TTL: ttl})
-		if err != nil {
-			panic(err)
+		l, err := w.c.Campaign(t.ctx, name, t.options["value"], client.LeaseOptions{TTL: ttl})
+		if err == nil {
+			err = t.run(l)
+			_ = l.Release(context.Background()) // run has already returned any loss
 		}
-		err = w.runTask(task, l)
-		if l.Release(context.Background()) == nil && err == nil {
+		if !errors.Is(err, client.ErrLost) {
+			t.emit(outcome(err))
 			return
 		}
 	}
+}
+
+func (w *worker) printLeader(label, election string) {
+	state, err := w.c.GetElection(context.Background(), election)
+	if err != nil {
+		fmt.Println(label, outcome(err))
+		return
+	}
+	fmt.Println(label, "leader", cmp.Or(state.Value, "-"))
 }
 
 // grant is a lock or a leadership.
@@ -146,51 +198,83 @@ type grant interface {
 	Save(ctx context.Context, data []byte) error
 }
 
-// runTask executes commands for a task while it holds l. It returns nil, errTaskFailed, or the reason why the lock
-// was lost.
-func (w *worker) runTask(task string, l grant) error {
-	ctx := l.Context()
-	fmt.Println(task, "in", l.Token())
-	defer fmt.Println(task, "out")
+// run executes commands while the task holds g. It returns nil after the finish command, and otherwise the reason why
+// the task stopped.
+func (t *task) run(g grant) error {
+	ctx := g.Context()
+	context.AfterFunc(ctx, func() {
+		if errors.Is(context.Cause(ctx), client.ErrLost) {
+			t.emit("on-lost")
+		}
+	})
+	lost := ctx.Done()
+	if t.options["ignore_loss"] == "true" {
+		lost = nil
+	}
+	t.emit("acquired", g.Token())
+	defer t.emit("stopped")
 	for {
 		select {
-		case <-ctx.Done():
+		case <-lost:
 			return context.Cause(ctx)
-		case order := <-w.commandChan(task):
-			order, data, _ := strings.Cut(order, " ")
-			switch order {
-			case "save":
-				bytes, err := hex.DecodeString(data)
-				if err != nil { // "-" stands for no value
-					bytes = nil
-				}
-				if err := l.Save(ctx, bytes); err != nil {
-					fmt.Println(task, "save-failed", err)
-					return err
-				}
-				fmt.Println(task, "saved")
-				continue
-			case "load":
-				data, err := l.Load(ctx)
-				if err != nil {
-					return err
-				}
-				text := hex.EncodeToString(data)
-				if data == nil {
-					text = "-"
-				}
-				fmt.Println(task, "loaded", text)
-				continue
-			case "end":
+		case <-t.ctx.Done():
+			return t.ctx.Err()
+		case words := <-t.commands:
+			if words[0] == "finish" {
 				return nil
-			case "fail":
-				return errTaskFailed
 			}
-			child := exec.Command("sleep", "600")
-			if err := child.Start(); err != nil {
+			if err := t.execute(g, words[0], strings.Join(words[1:], "")); err != nil {
 				return err
 			}
-			fmt.Println(task, "child", child.Process.Pid)
 		}
 	}
+}
+
+// execute executes one command. An error ends the task.
+func (t *task) execute(g grant, command, arg string) error {
+	ctx := g.Context()
+	switch command {
+	case "fail":
+		return errTaskFailed
+	case "save":
+		data, err := hex.DecodeString(arg)
+		if err != nil { // "-" stands for no value
+			data = nil
+		}
+		if err := g.Save(ctx, data); err != nil {
+			t.emit("save-failed", err)
+			return err
+		}
+		t.emit("saved")
+	case "load":
+		data, err := g.Load(ctx)
+		if err != nil {
+			return err
+		}
+		text := hex.EncodeToString(data)
+		if data == nil {
+			text = "-"
+		}
+		t.emit("loaded", text)
+	case "spin":
+		t.emit("spinning")
+		var last int64
+		for now := time.Now(); ctx.Err() == nil; now = time.Now() {
+			last = now.UnixMilli()
+			<-time.After(5 * time.Millisecond)
+		}
+		t.emit("last-check", last)
+		return context.Cause(ctx)
+	case "nest":
+		t.emit("nested", "unsupported") // goroutines have no identity
+	case "child":
+		child := exec.Command("sleep", "600")
+		if err := child.Start(); err != nil {
+			return err
+		}
+		t.emit("child", child.Process.Pid)
+	default:
+		return fmt.Errorf("unknown command %q", command)
+	}
+	return nil
 }

@@ -35,8 +35,8 @@ func compileJava() (err error) {
 	if javaClassDir, err = os.MkdirTemp("", "conformance-"); err != nil {
 		return err
 	}
-	if _, err := exec.LookPath("javac"); err != nil {
-		return nil // the tests report that Java is missing
+	if _, err := exec.LookPath("javac"); err != nil || !isSelected("java") {
+		return nil // the tests that need Java report that it is missing
 	}
 	out, err := exec.Command("javac", "-d", javaClassDir, "-sourcepath", "../../sdk/java", "Program.java").CombinedOutput()
 	if err != nil {

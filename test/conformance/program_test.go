@@ -25,6 +25,23 @@ const eventTimeout = 30 * time.Second // for a program's output on a busy machin
 
 var customProgram = flag.String("program", "", "test only this program; a command, such as 'ruby program.rb'")
 
+var onlyLanguage = flag.String("language", "", "test only this client: go, python, javascript or java")
+
+// isSelected reports whether the flags select the client for the named language.
+func isSelected(name string) bool {
+	return *customProgram == "" && (*onlyLanguage == "" || *onlyLanguage == name)
+}
+
+// requireLanguage skips a test that is specific to one language unless that language is selected, and then requires
+// the given executable.
+func requireLanguage(t *testing.T, name, executable string) {
+	t.Helper()
+	if !isSelected(name) {
+		t.Skipf("the %s client is not selected", name)
+	}
+	testenv.Require(t, executable)
+}
+
 // language describes how to run the conformance program for one client.
 type language struct {
 	name    string
@@ -36,17 +53,24 @@ func languages(t *testing.T) []language {
 	if *customProgram != "" {
 		return []language{{"other", strings.Fields(*customProgram)}}
 	}
-	result := []language{{"go", []string{os.Args[0]}}}
+	var result []language
 	for _, l := range []language{
+		{"go", []string{os.Args[0]}},
 		{"python", []string{"python3", "program.py"}},
 		{"javascript", []string{"node", "program.mjs"}},
 		{"java", []string{"java", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-cp", javaClassDir, "Program"}},
 	} {
+		if !isSelected(l.name) {
+			continue
+		}
 		if _, err := exec.LookPath(l.command[0]); err == nil {
 			result = append(result, l)
 		} else {
 			t.Run(l.name, func(t *testing.T) { testenv.Require(t, l.command[0]) })
 		}
+	}
+	if len(result) == 0 {
+		t.Fatalf("no client is available for -language=%s", *onlyLanguage)
 	}
 	return result
 }
@@ -68,6 +92,8 @@ type outputLine struct {
 	task, event, arg string
 	at               time.Time
 }
+
+func (l outputLine) String() string { return fmt.Sprintf("(%s %s %.200s)", l.task, l.event, l.arg) }
 
 // startAll starts the program of every language against the given sidecar, with the additional environment variables
 // in env.
@@ -146,10 +172,27 @@ func (p *program) send(command string, words ...any) {
 }
 
 // acquire has a task acquire a lock, and waits until it is granted.
-func (p *program) acquire(task, lock string, ttl int) {
+func (p *program) acquire(task, lock string, ttl int, options ...any) {
 	p.t.Helper()
-	p.send("lock", task, lock, "-", ttl)
-	p.await(task, "in")
+	p.send("lock", append([]any{task, lock, "-", ttl}, options...)...)
+	p.await(task, "acquired")
+}
+
+// finish has a task return normally, and waits until it has released its lock.
+func (p *program) finish(task string) {
+	p.t.Helper()
+	p.send("finish", task)
+	p.await(task, "done")
+}
+
+// token returns the fencing token of the task's latest grant.
+func (p *program) token(task string) uint64 {
+	p.t.Helper()
+	token, err := strconv.ParseUint(p.await(task, "acquired").arg, 10, 64)
+	if err != nil {
+		p.t.Fatal(err)
+	}
+	return token
 }
 
 // lockName returns the name of a lock that only this program uses.
@@ -177,23 +220,54 @@ func (p *program) await(task, event string) (found outputLine) {
 		}
 		p.mu.Lock()
 		defer p.mu.Unlock()
-		return fmt.Errorf("it has said %v", p.lines)
+		return fmt.Errorf("its latest output is %v", p.lines[max(0, len(p.lines)-20):])
 	})
 	return found
+}
+
+// count returns how often a task has reported the given event. An empty task matches all tasks.
+func (p *program) count(task, event string) (n int) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for _, l := range p.lines {
+		if (task == "" || l.task == task) && l.event == event {
+			n++
+		}
+	}
+	return n
+}
+
+// awaitCount waits until [program.count] returns want.
+func (p *program) awaitCount(task, event string, want int) {
+	p.t.Helper()
+	chaos.Eventually(p.t, 2*eventTimeout, fmt.Sprintf("%s: %s %s", p.name, task, event), func() error {
+		if n := p.count(task, event); n != want {
+			return fmt.Errorf("reported %d times, want %d", n, want)
+		}
+		return nil
+	})
+}
+
+// wantCount fails the test unless [program.count] returns want.
+func (p *program) wantCount(task, event string, want int) {
+	p.t.Helper()
+	if n := p.count(task, event); n != want {
+		p.t.Errorf("%s: %s %s was reported %d times, want %d", p.name, task, event, n, want)
+	}
 }
 
 // wantHolding fails the test unless the task still holds its lock.
 func (p *program) wantHolding(task string) {
 	p.t.Helper()
-	if l, ok := p.find(task, "out"); ok {
-		p.t.Errorf("%s: the work %s has stopped at %s", p.name, task, l.at)
+	if l, ok := p.find(task, "stopped"); ok {
+		p.t.Errorf("%s: task %s stopped at %s", p.name, task, l.at)
 	}
 }
 
 // wantStoppedBefore fails the test unless the task stopped before its lock was granted to another client.
 func (p *program) wantStoppedBefore(task string, granted time.Time) {
 	p.t.Helper()
-	if l, ok := p.find(task, "out"); !ok || l.at.After(granted) {
+	if l, ok := p.find(task, "stopped"); !ok || l.at.After(granted) {
 		p.t.Errorf("%s: task %s is still running while another client has the lock", p.name, task)
 	}
 }

@@ -39,9 +39,9 @@ func TestClient_Save_IsVisibleToNextHolder(t *testing.T) {
 				}
 				p.send("save", task, data)
 				p.await(task, "saved")
-				f.wantLastWriteToken(p.lockName("saved"), p.await(task, "in").arg)
+				f.wantLastWriteToken(p.lockName("saved"), p.await(task, "acquired").arg)
 				saved = data
-				p.send("end", task)
+				p.send("finish", task)
 				p.await(task, "done")
 			}
 			if v, err := admin.New(f.competitor).GetValue(f.t.Context(), p.lockName("saved")); v != nil || err != nil {
@@ -59,10 +59,7 @@ func TestClient_SaveAfterLockLost_IsRejected(t *testing.T) {
 			p.acquire("a", p.lockName("stale"), ttl)
 			p.send("save", "a", "04")
 			p.await("a", "saved")
-			token, err := strconv.ParseUint(p.await("a", "in").arg, 10, 64)
-			if err != nil {
-				f.t.Fatal(err)
-			}
+			token := p.token("a")
 			p.signal(syscall.SIGSTOP)
 			f.forceRelease(p.lockName("stale"), token)
 			p.send("save", "a", "05")
@@ -106,10 +103,7 @@ func TestClient_SaveResponseLost_ReportsUnknownOutcome(t *testing.T) {
 	for _, p := range startAll(t, relay.URL) {
 		lock := p.lockName("unknown")
 		p.acquire("a", lock, ttl)
-		token, err := strconv.ParseUint(p.await("a", "in").arg, 10, 64)
-		if err != nil {
-			t.Fatal(err)
-		}
+		token := p.token("a")
 		p.send("save", "a", "04")
 		chaos.Eventually(t, eventTimeout, "the value is written", func() error {
 			if _, ok := dropped.Load(lock); !ok {
