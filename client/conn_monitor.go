@@ -52,6 +52,9 @@ func (cm *connManager) tick(now dualClockInstant, runTime, pauseTime time.Durati
 		cm.pauseResyncTimeout = min(pauseTime, maxPauseResyncTimeout)
 	}
 	wait = maxTickInterval
+	if paused && cm.activePipeline != nil {
+		cm.activePipeline.excludePause(now, pauseTime)
+	}
 	if cm.activePipeline != nil {
 		wait = min(wait, cm.activePipeline.tick(now, runTime, paused))
 	}

@@ -67,6 +67,7 @@ type pipelineRequest struct {
 	unaryRequest       *request               // the hold's HTTP request, in unary mode
 	cancelUnaryRequest context.CancelFunc     // cancels that HTTP request
 	createdAt          dualClockInstant       // when the request was enqueued
+	pausedFor          time.Duration          // how long the process has been paused since createdAt
 	sentAt             dualClockInstant       // no later than the actual send time
 	written            bool
 	inFlight           bool // counted in pipeline.inFlight

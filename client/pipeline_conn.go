@@ -49,8 +49,10 @@ func (p *pipeline) runStream() error {
 	}
 	req.Header.Set("Content-Type", "application/x-ndjson")
 	req.Close = true // otherwise a sidecar without this endpoint waits for the whole body before responding
-	timer := time.AfterFunc(pipelineFirstResponseTimeout, p.cancelIfNoResponse)
-	defer timer.Stop()
+	opening, cancel := withResponseTimeout(context.Background(), 0, pipelineFirstResponseTimeout)
+	defer cancel()
+	stop := context.AfterFunc(opening, p.cancelIfNoResponse)
+	defer stop()
 	resp, err := c.httpClient.Do(req)
 	if err == nil {
 		defer resp.Body.Close()
@@ -97,7 +99,7 @@ func (p *pipeline) cancelIfNoResponse() {
 
 // probeLiveness reports whether the sidecar promptly responds to GET /livez.
 func (c *Client) probeLiveness() bool {
-	ctx, cancel := context.WithTimeoutCause(context.Background(), time.Second, errTimeout)
+	ctx, cancel := withResponseTimeout(context.Background(), 0, time.Second)
 	defer cancel()
 	resp, err := c.sendHTTP(ctx, &request{op: "probe", method: http.MethodGet, path: "/livez"}, "application/json")
 	if err != nil {

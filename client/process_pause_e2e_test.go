@@ -7,6 +7,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"net/http/httputil"
+	"net/url"
 	"os"
 	"os/exec"
 	"strings"
@@ -20,6 +24,7 @@ import (
 func init() {
 	helperPrograms[pausedRole] = pausedMain
 	helperPrograms[manyLocksRole] = manyLocksMain
+	helperPrograms[pendingRequestsRole] = pendingRequestsMain
 }
 
 // pausedRole is the environment variable that selects [pausedMain]. Its value is the sidecar's address.
@@ -93,6 +98,73 @@ func TestLock_ProcessPausedWithManyLocks_AllStayHeld(t *testing.T) {
 	}
 	if lines.Text() != "0" {
 		t.Errorf("%s of %d locks are lost", lines.Text(), manyLocks)
+	}
+}
+
+// pendingRequestsRole is the environment variable that selects [pendingRequestsMain]. Its value is the sidecar's
+// address.
+const pendingRequestsRole = "SIDELOCK_TEST_PAUSED_WITH_REQUESTS"
+
+// pendingRequestsMain concurrently makes a long poll and releases a lock, and prints the result of each. The timeouts
+// of both are shorter than the pause of [pauseBeyondTTL].
+func pendingRequestsMain() {
+	ctx := context.Background()
+	c, err := New(os.Getenv(pendingRequestsRole), WithRetryTimeout(time.Second))
+	if err != nil {
+		fmt.Println(err)
+		return
+	}
+	l, err := c.Lock(ctx, "nightly", LockOptions{TTL: time.Minute})
+	if err != nil {
+		fmt.Println(err)
+		return
+	}
+	go func() {
+		r := newRequest("observe", http.MethodGet, KindElection, "mailer")
+		r.wait, r.timeout = time.Second, 4*time.Second
+		fmt.Println(c.doWithRetries(ctx, &r, new(any), c.retryTimeout))
+	}()
+	fmt.Println(l.Release(ctx))
+	select {}
+}
+
+// The timers of the requests expire during the pause. When the process continues, they race with the responses. A proxy
+// delays the responses slightly so that the timers always run first.
+func TestRequest_ProcessPausedBeyondTimeout_ReturnsResponse(t *testing.T) {
+	t.Parallel()
+	proxy := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: chaos.Start(t, 1).Nodes[0].API})
+	arrived, resumed := make(chan struct{}, 100), make(chan struct{})
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		switch {
+		case r.URL.Path == "/v1/pipeline": // force unary mode, in which the release is a request of its own
+			w.Header().Set("Connection", "close")
+			w.WriteHeader(http.StatusNotFound)
+			return
+		case r.Method == http.MethodGet, r.Method == http.MethodDelete:
+			arrived <- struct{}{}
+			select {
+			case <-resumed:
+			case <-r.Context().Done():
+				return
+			}
+		}
+		proxy.ServeHTTP(w, r)
+	}))
+	t.Cleanup(server.Close)
+	process, lines := startRole(t, pendingRequestsRole, server.URL)
+	for range 2 {
+		select {
+		case <-arrived:
+		case <-time.After(time.Minute):
+			t.Fatal("timed out waiting for the requests")
+		}
+	}
+	pauseBeyondTTL(t, process)
+	time.AfterFunc(300*time.Millisecond, func() { close(resumed) })
+	for range 2 {
+		if !lines.Scan() || lines.Text() != "<nil>" {
+			t.Errorf("a request returned %q, want no error", lines.Text())
+		}
 	}
 }
 

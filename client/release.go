@@ -101,7 +101,7 @@ func (g *grant) releaseWithRetries(ctx context.Context, ttl time.Duration, relea
 	} else if last != nil && g.client.now().since(*last) < releaseTimeout {
 		timeout = 0
 	}
-	firstCtx, cancel := context.WithTimeoutCause(ctx, timeout, errTimeout)
+	firstCtx, cancel := withResponseTimeout(ctx, 0, timeout)
 	err := release(firstCtx, g.client)
 	cancel()
 	if now := g.client.now(); timeout > 0 && errors.Is(err, ErrUnavailable) {

@@ -10,6 +10,7 @@ var clientBugs = []mutant{
 	{"client: holds go through the environment's proxy", "client/balancer.go", "\t\tDialContext:            lb.dial,\n", "\t\tDialContext: lb.dial, Proxy: http.ProxyFromEnvironment,\n", "./client", "TestTransport_Proxy"},
 	{"client: a lock group continues without one of its locks", "client/lock_group.go", "\t\tg.cancel(cause)\n", "", "./client", "TestLockGroup_OneLockLost"},
 	{"client: LockGroup.Err relies on the background expiry check", "client/lock_group.go", "		if l.Context().Err() != nil {", "\t\tif l.ctx.Err() != nil {", "./client", "TestLockGroup_MachineSuspended"},
+	{"client: a process pause counts toward the timeout of an acquire", "client/hold.go", "timeout + req.pausedFor - ", "timeout - ", "./client", "TestTryLock_ProcessPausedBeforeResponse"},
 	{"client: Do puts the lease ID in the URL", "client/request.go", "	delete(parameters, \"lease\")\n", "", "./client", "TestDo_LeaseParameter_IsNotInURL"},
 	{"elector: a candidate's lead counts from the response", "cli/candidate/candidate.go", "int64(sent + resp.ValidFor", "int64(x.Clock() + resp.ValidFor", "./cli/candidate", "TestCandidate_LateGrant"},
 	{"elector: a candidate mistakes an earlier process for itself", "cli/candidate/candidate.go", "e.Value == x.Value", "e.Value == \"\"", "./cli/candidate", "TestCandidate_OtherLeader_ReportedWhileCertain"},
