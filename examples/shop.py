@@ -1,38 +1,41 @@
 # Demonstrates a lock for each order, a job that runs once a day, and leader election.
-# Run: PYTHONPATH=../sdk/python python3 shop.py pay|report|mail
+# Run: PYTHONPATH=../sdk/python/src python3 shop.py pay|report|mail
 import datetime
 import sys
-import time
 
-from sidelock import Held, lock, on_leading
+import sidelock
+
+client = sidelock.Client()
 
 
 def pay(order):
-    # Raises Held if another process is already paying this order.
-    with lock(f"order-{order}", wait=0) as grant:
+    # Raises LockHeldError if another process is already paying this order.
+    with client.lock(f"order-{order}", wait=0) as grant:
         # Check that the order is still unpaid, then pay it.
+        grant.check()  # raises LockLostError if the lock is lost
         print("paying order", order, "token", grant.token)
 
 
 def report():
-    # Raises Held if today's round has already completed or failed.
-    with lock("report", round=str(datetime.date.today())):
+    # Raises RoundDoneError or RoundFailedError if today's round is over.
+    with client.lock("report", round=str(datetime.date.today())):
         print("reporting", flush=True)
 
 
 def send_mail(leadership):
     while True:
         print("sending mail, token", leadership.token, flush=True)
-        time.sleep(1)
+        if leadership.wait(1):  # sleeps for a second, unless the leadership ends
+            return
 
 
 try:
     if sys.argv[1] == "pay":
         pay(17)
     elif sys.argv[1] == "mail":
-        on_leading("mailer", send_mail)  # campaigns again if leadership is lost
+        client.leader_loop("mailer", send_mail).run()  # campaigns again if leadership is lost
     else:
         report()
-except Held as error:
+except (sidelock.LockHeldError, sidelock.RoundDoneError, sidelock.RoundFailedError) as error:
     print("not started:", error)
-    sys.exit(0 if error.code == "round_done" else 75)
+    sys.exit(0 if isinstance(error, sidelock.RoundDoneError) else 75)

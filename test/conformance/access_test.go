@@ -133,7 +133,7 @@ func TestClient_NativeTestSuites_Pass(t *testing.T) {
 	t.Parallel()
 	n := chaos.Start(t, 1).Nodes[0]
 	for dir, command := range map[string][]string{
-		"python":     {"python3", "test_sidelock.py"},
+		"python":     {"python3", "-m", "unittest", "discover", "-s", "tests"},
 		"javascript": {"node", "--test", "test.mjs"},
 	} {
 		t.Run(dir, func(t *testing.T) {

@@ -2,94 +2,207 @@
 
 Run: SIDELOCK_SERVER=URL python3 program.py
 """
+import asyncio
 import functools
 import os
+import queue
 import sys
 import threading
 import time
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "sdk", "python"))
+sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "sdk", "python", "src"))
 import sidelock  # noqa: E402
-
-locks = {}  # lock objects, shared by all tasks with the same parameters
-pending = {}  # the next command for each task
-saving = set()  # the tasks that are currently in save()
 
 
 class TaskError(Exception):
     pass
 
 
-def emit(*words):
-    os.write(1, (" ".join(map(str, words)) + "\n").encode())  # one write, so lines do not interleave
+OUTCOMES = {
+    TaskError: "failed",
+    asyncio.CancelledError: "canceled",
+    sidelock.LockLostError: "lost",
+    sidelock.LockHeldError: "held",
+    sidelock.RoundDoneError: "round-done",
+    sidelock.RoundFailedError: "round-failed",
+    sidelock.UnavailableError: "unavailable",
+    sidelock.ForbiddenError: "forbidden",
+    sidelock.InvalidRequestError: "invalid",
+}
+OPTION_TYPES = {"max_attempts": int, "limit": int, "shared": bool}
+
+client = sidelock.Client()
+loop = asyncio.new_event_loop()
+tasks = {}
 
 
-def work(name, grant):
-    emit(name, "in", grant.token)
-    try:
-        while True:
-            command, *data = pending.pop(name, [None])
-            if command == "end":
-                return
-            if command == "save":
-                saving.add(name)
-                grant.save(None if data == ["-"] else bytes.fromhex("".join(data)))
-                saving.remove(name)
-                emit(name, "saved")
-            if command == "load":
-                saved = grant.load()
-                emit(name, "loaded", "-" if saved is None else saved.hex())
-            if command == "fail" or command == "child" and not fork(name):
-                raise TaskError
-            time.sleep(0.005)
-    finally:
-        emit(name, "out")
+def outcome_of(error):
+    return next((outcome for kind, outcome in OUTCOMES.items() if isinstance(error, kind)), f"error {error!r}")
 
 
-def fork(name):
-    child = os.fork()
-    if child:
-        emit(name, "child", child)
+def spawn(function, *args):
+    threading.Thread(target=function, args=args, daemon=True).start()
+
+
+def acquire(api, name, **options):
+    return api.lock_all(name.split(","), **options) if "," in name else api.lock(name, **options)
+
+
+class Task:
+    def __init__(self, label, name):
+        self.label, self.name = label, name
+
+    def emit(self, *words):
+        os.write(1, (" ".join(map(str, (self.label, *words))) + "\n").encode())  # one write, so lines do not interleave
+
+
+class ThreadTask(Task):
+    def __init__(self, label, name, ignore_loss=False):
+        super().__init__(label, name)
+        self.ignore_loss, self.commands, self.leader_loop = ignore_loss, queue.SimpleQueue(), None
+
+    def send(self, command, *args):
+        if command == "cancel":
+            self.leader_loop.stop()
+        else:
+            self.commands.put((command, *args))
+
+    def run(self, get_grant):
+        parent = os.getpid()
+        try:
+            outcome = "not-acquired"
+            if grant := get_grant():
+                with grant:
+                    self.work(grant)
+                outcome = "done"
+        except Exception as error:
+            outcome = outcome_of(error)
+        if os.getpid() != parent:
+            time.sleep(600)  # keep the child alive
+        self.emit(outcome)
+
+    def lead(self):
+        self.leader_loop.run()
+        self.emit("canceled")
+
+    def read_leader(self):
+        try:
+            leader = client.leader(self.name)
+            self.emit("leader", leader.value if leader else "-")
+        except sidelock.SidelockError as error:
+            self.emit(outcome_of(error))
+
+    def work(self, grant):
+        grant.on_lost(lambda error: self.emit("on-lost"))
+        self.emit("acquired", grant.token)
+        try:
+            while True:
+                if self.commands.empty() and not self.ignore_loss:
+                    if grant.wait(0.02):
+                        return  # the `with` statement raises the loss
+                    continue
+                command, *args = self.commands.get()
+                if command == "finish":
+                    return
+                getattr(self, "do_" + command)(grant, *args)
+        finally:
+            self.emit("stopped")
+
+    def do_fail(self, grant):
+        raise TaskError
+
+    def do_save(self, grant, data=""):
+        try:
+            grant.save(None if data == "-" else bytes.fromhex(data))
+        except sidelock.SidelockError as error:
+            self.emit("save-failed", error)
+            raise
+        self.emit("saved")
+
+    def do_load(self, grant):
+        saved = grant.load()
+        self.emit("loaded", "-" if saved is None else saved.hex())
+
+    def do_spin(self, grant):
+        self.emit("spinning")
+        last = 0
+        try:
+            while True:
+                before = time.time()
+                grant.check()
+                last = before
+                time.sleep(0.005)
+        finally:
+            self.emit("last-check", int(last * 1000))
+
+    def do_nest(self, grant):
+        try:
+            acquire(client, self.name)
+            self.emit("nested", "acquired")
+        except sidelock.InvalidRequestError:
+            self.emit("nested", "rejected")
+
+    def do_child(self, grant):
+        if child := os.fork():
+            self.emit("child", child)
+            return
+        os.dup2(os.open(os.devnull, os.O_WRONLY), 1)
+        raise TaskError
+
+
+class AsyncTask(Task):
+    def start(self, options):
+        self.finished = asyncio.Event()
+        self.task = loop.create_task(self.run(options))
+        self.task.add_done_callback(self.report)
+
+    def send(self, command):
+        loop.call_soon_threadsafe(lambda: self.task.cancel() if command == "cancel" else self.finished.set())
+
+    async def run(self, options):
+        async with acquire(client.aio, self.name, **options) as grant:
+            grant.on_lost(lambda error: self.emit("on-lost"))
+            self.emit("acquired", grant.token)
+            try:
+                await self.finished.wait()
+            finally:
+                self.emit("stopped")
+
+    def report(self, task):
+        try:
+            task.result()
+            self.emit("done")
+        except (Exception, asyncio.CancelledError) as error:
+            self.emit(outcome_of(error))
+
+
+def start(command, label, name, *args):
+    options = {"wait": None if args[0] == "-" else float(args[0])} if command == "lock" else {}
+    ttl, *pairs = args[len(options):]
+    options["ttl"] = float(ttl)
+    for key, value in (pair.split("=", 1) for pair in pairs):
+        options[key] = OPTION_TYPES.get(key, str)(value)
+    if options.pop("async", False):
+        task = AsyncTask(label, name)
+        loop.call_soon_threadsafe(task.start, options)
+        return task
+    task = ThreadTask(label, name, options.pop("ignore_loss", False))
+    if command == "lead":
+        task.leader_loop = client.leader_loop(name, task.work, **options)
+        spawn(task.lead)
+    elif command == "trylock":
+        spawn(task.run, functools.partial(client.try_lock, name, **options))
     else:
-        os.close(1)
-        os.open(os.devnull, os.O_WRONLY)
-    return child
+        spawn(task.run, functools.partial(acquire, client, name, **options))
+    return task
 
 
-def run(name, resource):
-    parent = os.getpid()
-    try:
-        with resource as grant:
-            work(name, grant)
-        outcome = "done"
-    except sidelock.Held:
-        outcome = "held"
-    except sidelock.Lost as error:
-        if name in saving:
-            emit(name, "save-failed", error)
-        outcome = "lost"
-    except sidelock.Unavailable:
-        outcome = "unavailable"
-    except (ValueError, PermissionError):
-        outcome = "refused"
-    except TaskError:
-        outcome = "failed"
-    if os.getpid() != parent:
-        time.sleep(600)  # keep the child alive
-    emit(name, outcome)
-
-
+spawn(loop.run_forever)
 for line in sys.stdin:
-    command, name, *args = line.split()
-    if command == "lock":
-        lock, wait, ttl, *round_args = args
-        parameters = {"round": round_args[0]} if round_args else {}
-        wait = None if wait == "-" else float(wait)
-        shared = locks.setdefault(tuple(args), sidelock.lock(lock, wait, float(ttl), **parameters))
-        threading.Thread(target=run, args=(name, shared), daemon=True).start()
-    elif command == "lead":
-        election, ttl = args
-        lead = functools.partial(sidelock.on_leading, election, functools.partial(work, name))
-        threading.Thread(target=lead, kwargs={"ttl": float(ttl)}, daemon=True).start()
+    command, label, *args = line.split()
+    if command in ("lock", "trylock", "lead"):
+        tasks[label] = start(command, label, *args)
+    elif command == "leader":
+        spawn(ThreadTask(label, *args).read_leader)
     else:
-        pending[name] = command, *args
+        tasks[label].send(command, *args)

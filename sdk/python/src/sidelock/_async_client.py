@@ -1,0 +1,208 @@
+"""The client for asyncio."""
+
+from __future__ import annotations
+
+import asyncio
+import functools
+from collections.abc import Awaitable, Callable, Generator, Iterable, Mapping
+from typing import Any, TypeVar
+
+from ._core import CLOSE_TIMEOUT, Core, raise_if_failed
+from ._endpoint import Path
+from ._errors import InvalidRequestError, LockHeldError, LockLostError, UnavailableError
+from ._grant import AsyncGrant, run_blocking
+from ._options import DEFAULT_TTL, Duration, Spec, to_names
+from ._sync import log
+from ._unary import Leader, read_leader
+
+T = TypeVar("T")
+
+
+class AsyncClient:
+    """The asyncio counterpart of Client, whose documentation describes the arguments and errors.
+
+    It is not bound to an event loop, so it can be created at import time. Canceling a call that waits
+    for a lock leaves the queue.
+    """
+
+    def __init__(
+        self,
+        server: str | None = None,
+        *,
+        api_key: str | None = None,
+        api_key_file: Path | None = None,
+        ca_file: Path | None = None,
+        owner: str | None = None,
+        unavailable_timeout: Duration = 5,
+    ) -> None:
+        self._core = Core(server, api_key, api_key_file, ca_file, owner, unavailable_timeout)
+
+    @classmethod
+    def _from_core(cls, core: Core) -> AsyncClient:
+        client = cls.__new__(cls)
+        client._core = core
+        return client
+
+    def lock(
+        self,
+        name: str,
+        *,
+        ttl: Duration = DEFAULT_TTL,
+        wait: Duration | None = None,
+        limit: int | None = None,
+        shared: bool = False,
+        owner: str | None = None,
+        metadata: Mapping[str, str] | None = None,
+        grace: Duration | None = None,
+        round: str | None = None,
+        max_attempts: int | None = None,
+        next_run_in: Duration | None = None,
+    ) -> PendingGrant:
+        """Acquires a lock. Use the result in `async with`, or await it and release the grant."""
+        spec = Spec(
+            "lock", (name,), self._core.owner(owner), ttl=ttl, wait=wait, limit=limit, shared=shared,
+            metadata=metadata, grace=grace, round=round, max_attempts=max_attempts, next_run_in=next_run_in,
+        )
+        return PendingGrant(self._core, spec)
+
+    async def try_lock(
+        self,
+        name: str,
+        *,
+        ttl: Duration = DEFAULT_TTL,
+        limit: int | None = None,
+        shared: bool = False,
+        owner: str | None = None,
+        metadata: Mapping[str, str] | None = None,
+        grace: Duration | None = None,
+        round: str | None = None,
+        max_attempts: int | None = None,
+        next_run_in: Duration | None = None,
+    ) -> AsyncGrant | None:
+        """Is like lock, but returns None instead of waiting if the lock is held."""
+        spec = Spec(
+            "lock", (name,), self._core.owner(owner), ttl=ttl, wait=0, limit=limit, shared=shared,
+            metadata=metadata, grace=grace, round=round, max_attempts=max_attempts, next_run_in=next_run_in,
+        )
+        try:
+            return await _acquire(self._core, spec)
+        except LockHeldError:
+            return None
+
+    def lock_all(
+        self,
+        names: Iterable[str],
+        *,
+        ttl: Duration = DEFAULT_TTL,
+        wait: Duration | None = None,
+        owner: str | None = None,
+        metadata: Mapping[str, str] | None = None,
+        grace: Duration | None = None,
+    ) -> PendingGrant:
+        """Is like lock, but acquires several exclusive locks atomically, with one token."""
+        owner = self._core.owner(owner)
+        spec = Spec("lock", to_names(names), owner, ttl=ttl, wait=wait, metadata=metadata, grace=grace)
+        return PendingGrant(self._core, spec)
+
+    def campaign(
+        self,
+        name: str,
+        value: str | None = None,
+        *,
+        ttl: Duration = DEFAULT_TTL,
+        wait: Duration | None = None,
+        owner: str | None = None,
+        metadata: Mapping[str, str] | None = None,
+        grace: Duration | None = None,
+    ) -> PendingGrant:
+        """Is like lock, but waits until this process leads the election, and publishes value."""
+        owner = self._core.owner(owner)
+        spec = Spec("election", (name,), owner, ttl=ttl, wait=wait, metadata=metadata, grace=grace, value=value)
+        return PendingGrant(self._core, spec)
+
+    async def lead(
+        self,
+        name: str,
+        work: Callable[[AsyncGrant], Awaitable[T]],
+        value: str | None = None,
+        *,
+        ttl: Duration = DEFAULT_TTL,
+        owner: str | None = None,
+        metadata: Mapping[str, str] | None = None,
+        grace: Duration | None = None,
+    ) -> T | None:
+        """Awaits work each time this process becomes the leader. Cancel the task to stop.
+
+        A loss cancels the work, and lead campaigns again, as it does after an outage. If the work
+        returns or raises, lead resigns and does the same. It returns None once the client is closed.
+        """
+        owner = self._core.owner(owner)
+        spec = Spec("election", (name,), owner, ttl=ttl, wait=None, metadata=metadata, grace=grace, value=value)
+        last_message = None
+        while not self._core.closed:
+            try:
+                async with PendingGrant(self._core, spec) as grant:
+                    last_message = None
+                    return await work(grant)
+            except (LockLostError, UnavailableError) as error:
+                if not self._core.closed:
+                    if str(error) != last_message:  # log once per outage
+                        last_message = str(error)
+                        log.warning("%s; campaigning again", error)
+                    await asyncio.sleep(1)
+        return None
+
+    async def leader(self, name: str) -> Leader | None:
+        """Returns the leader of an election, or None if it has none. It raises if that is unknown."""
+        core = self._core
+        core.check_open()
+        return await run_blocking(functools.partial(read_leader, core.endpoint, name, core.unavailable_timeout))
+
+    async def aclose(self) -> None:
+        """See Client.close."""
+        if manager := self._core.close():
+            await manager.stopped.wait_async(CLOSE_TIMEOUT)
+
+    async def __aenter__(self) -> AsyncClient:
+        return self
+
+    async def __aexit__(self, exc_type: object, error: object, traceback: object) -> None:
+        await self.aclose()
+
+
+class PendingGrant:
+    """An acquire that starts when it is awaited, or entered with `async with`. It is for one use."""
+
+    def __init__(self, core: Core, spec: Spec) -> None:
+        self._core, self._spec = core, spec
+        self._used = False
+        self._grant: AsyncGrant
+
+    def __await__(self) -> Generator[Any, None, AsyncGrant]:
+        if self._used:
+            raise InvalidRequestError(f"{self._spec.label}: call the client again for each acquire")
+        self._used = True
+        return _acquire(self._core, self._spec).__await__()
+
+    async def __aenter__(self) -> AsyncGrant:
+        self._grant = await self
+        return await self._grant.__aenter__()
+
+    async def __aexit__(self, exc_type: object, error: BaseException | None, traceback: object) -> None:
+        await self._grant.__aexit__(exc_type, error, traceback)
+
+    def __del__(self) -> None:
+        if not self._used:
+            log.warning("%s was never acquired; use `async with` or `await`", self._spec.label)
+
+
+async def _acquire(core: Core, spec: Spec) -> AsyncGrant:
+    hold = core.new_hold(spec, asyncio.current_task())
+    try:
+        hold.manager.post(hold.start, hold)
+        await hold.acquired.wait_async()
+        raise_if_failed(hold)
+        return AsyncGrant(hold, core)
+    except BaseException:  # including a cancellation that races with the grant
+        hold.manager.post(hold.abandon, hold)
+        raise

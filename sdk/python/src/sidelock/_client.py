@@ -1,0 +1,257 @@
+"""The blocking client, for threads and greenlets."""
+
+from __future__ import annotations
+
+import functools
+import inspect
+import sys
+import threading
+from collections.abc import Callable, Iterable, Mapping
+from typing import Generic, TypeVar
+
+from ._async_client import AsyncClient
+from ._core import CLOSE_TIMEOUT, Core, raise_if_failed
+from ._endpoint import Path
+from ._errors import InvalidRequestError, LockHeldError, LockLostError, UnavailableError
+from ._grant import Grant
+from ._hold import Hold
+from ._options import DEFAULT_TTL, Duration, Spec, to_names
+from ._sync import Latch, log
+from ._unary import Leader, read_leader
+
+T = TypeVar("T")
+
+
+class Client:
+    """A client for one sidecar. Create one per process, and share it between threads.
+
+    All of its locks use one connection and one background thread, which start on first use. After a
+    fork the child gets its own, and neither holds nor releases the parent's grants.
+
+    Args:
+        server: The sidecar's URL, or unix:///path. Defaults to SIDELOCK_SERVER, or localhost:5625.
+        api_key: Defaults to SIDELOCK_API_KEY.
+        api_key_file: A file with the API key, which is read for each connection. It is used if there
+            is no api_key, and defaults to SIDELOCK_API_KEY_FILE.
+        ca_file: The CA certificates for an https:// URL. Defaults to SIDELOCK_API_CA.
+        owner: How others see this client. Defaults to the host name and process ID.
+        unavailable_timeout: How long a call waits for an unavailable sidecar before it raises
+            UnavailableError. For the rest of that outage, acquires and releases wait at most 1 s.
+    """
+
+    def __init__(
+        self,
+        server: str | None = None,
+        *,
+        api_key: str | None = None,
+        api_key_file: Path | None = None,
+        ca_file: Path | None = None,
+        owner: str | None = None,
+        unavailable_timeout: Duration = 5,
+    ) -> None:
+        self._core = Core(server, api_key, api_key_file, ca_file, owner, unavailable_timeout)
+
+    @property
+    def aio(self) -> AsyncClient:
+        """An AsyncClient that shares this client's connection. Closing either closes both."""
+        return AsyncClient._from_core(self._core)
+
+    def lock(
+        self,
+        name: str,
+        *,
+        ttl: Duration = DEFAULT_TTL,
+        wait: Duration | None = None,
+        limit: int | None = None,
+        shared: bool = False,
+        owner: str | None = None,
+        metadata: Mapping[str, str] | None = None,
+        grace: Duration | None = None,
+        round: str | None = None,
+        max_attempts: int | None = None,
+        next_run_in: Duration | None = None,
+    ) -> Grant:
+        """Blocks until the lock is acquired. Use the result in a `with` statement, or release it.
+
+        Args:
+            name: 1 to 128 characters from A-Z a-z 0-9 . _ : -, starting with a letter or a digit.
+            ttl: How long the lock stays held after this machine fails.
+            wait: How long to wait while others hold the lock. None waits indefinitely.
+            limit: The maximum number of holders, which makes the lock a semaphore.
+            shared: Acquires a read lock, which excludes only holders that are not shared.
+            owner: Overrides the client's owner.
+            metadata: Labels that others can read.
+            grace: How long before the lease can expire the grant counts as lost, which is the time
+                that the work has to stop. Defaults to a twentieth of ttl, and is at most half of it.
+            round: The name of a scheduled run. The lock is granted only until that round is done,
+                which it is when a `with` block exits without an exception.
+            max_attempts: How many times the round may run until it succeeds. Defaults to 1.
+            next_run_in: When the next round is due, for monitoring.
+
+        Raises:
+            LockHeldError: The lock did not become available within wait.
+            RoundDoneError, RoundFailedError: The round is over.
+            UnavailableError: No sidecar responded, or the cluster has no quorum.
+            ForbiddenError: The API key was rejected.
+            InvalidRequestError: An argument is invalid, or an enclosing block holds the lock.
+        """
+        spec = Spec(
+            "lock", (name,), self._core.owner(owner), ttl=ttl, wait=wait, limit=limit, shared=shared,
+            metadata=metadata, grace=grace, round=round, max_attempts=max_attempts, next_run_in=next_run_in,
+        )
+        return self._acquire(spec)
+
+    def try_lock(
+        self,
+        name: str,
+        *,
+        ttl: Duration = DEFAULT_TTL,
+        limit: int | None = None,
+        shared: bool = False,
+        owner: str | None = None,
+        metadata: Mapping[str, str] | None = None,
+        grace: Duration | None = None,
+        round: str | None = None,
+        max_attempts: int | None = None,
+        next_run_in: Duration | None = None,
+    ) -> Grant | None:
+        """Is like lock, but returns None instead of waiting if the lock is held."""
+        spec = Spec(
+            "lock", (name,), self._core.owner(owner), ttl=ttl, wait=0, limit=limit, shared=shared,
+            metadata=metadata, grace=grace, round=round, max_attempts=max_attempts, next_run_in=next_run_in,
+        )
+        try:
+            return self._acquire(spec)
+        except LockHeldError:
+            return None
+
+    def lock_all(
+        self,
+        names: Iterable[str],
+        *,
+        ttl: Duration = DEFAULT_TTL,
+        wait: Duration | None = None,
+        owner: str | None = None,
+        metadata: Mapping[str, str] | None = None,
+        grace: Duration | None = None,
+    ) -> Grant:
+        """Is like lock, but acquires several exclusive locks atomically, with one token."""
+        owner = self._core.owner(owner)
+        spec = Spec("lock", to_names(names), owner, ttl=ttl, wait=wait, metadata=metadata, grace=grace)
+        return self._acquire(spec)
+
+    def campaign(
+        self,
+        name: str,
+        value: str | None = None,
+        *,
+        ttl: Duration = DEFAULT_TTL,
+        wait: Duration | None = None,
+        owner: str | None = None,
+        metadata: Mapping[str, str] | None = None,
+        grace: Duration | None = None,
+    ) -> Grant:
+        """Blocks until this process leads the election, and publishes value. See lock for the rest."""
+        owner = self._core.owner(owner)
+        spec = Spec("election", (name,), owner, ttl=ttl, wait=wait, metadata=metadata, grace=grace, value=value)
+        return self._acquire(spec)
+
+    def leader_loop(
+        self,
+        name: str,
+        work: Callable[[Grant], T],
+        value: str | None = None,
+        *,
+        ttl: Duration = DEFAULT_TTL,
+        owner: str | None = None,
+        metadata: Mapping[str, str] | None = None,
+        grace: Duration | None = None,
+    ) -> LeaderLoop[T]:
+        """Returns a loop that calls work each time this process becomes the leader. Call its run method."""
+        if inspect.iscoroutinefunction(work):
+            raise InvalidRequestError("work is a coroutine function; use AsyncClient.lead")
+        owner = self._core.owner(owner)
+        spec = Spec("election", (name,), owner, ttl=ttl, wait=None, metadata=metadata, grace=grace, value=value)
+        return LeaderLoop(self._core, spec, work)
+
+    def leader(self, name: str) -> Leader | None:
+        """Returns the leader of an election, or None if it has none. It raises if that is unknown."""
+        return read_leader(self._core.endpoint, name, self._core.unavailable_timeout, self._core.check_open)
+
+    def close(self) -> None:
+        """Fails all waiting calls, and closes the connection. It blocks for up to 2 s, and is idempotent.
+
+        Grants that are still held are reported as lost. Each lock is freed when its grant is released,
+        or at its deadline, so that the work has time to stop.
+        """
+        if manager := self._core.close():
+            manager.stopped.wait(CLOSE_TIMEOUT)
+
+    def __enter__(self) -> Client:
+        return self
+
+    def __exit__(self, exc_type: object, error: object, traceback: object) -> None:
+        self.close()
+
+    def _acquire(self, spec: Spec) -> Grant:
+        if sys._getframe(2).f_code.co_flags & (inspect.CO_COROUTINE | inspect.CO_ASYNC_GENERATOR):
+            raise InvalidRequestError(f"{spec.label}: Client would block the event loop; use client.aio or AsyncClient")
+        return _acquire(self._core, self._core.new_hold(spec, threading.get_ident()))
+
+
+def _acquire(core: Core, hold: Hold) -> Grant:
+    try:
+        hold.manager.post(hold.start, hold)
+        hold.acquired.wait()
+        raise_if_failed(hold)
+        return Grant(hold, core)
+    except BaseException:  # including KeyboardInterrupt, and timeouts from gevent or Celery
+        hold.manager.post(hold.abandon, hold)
+        raise
+
+
+class LeaderLoop(Generic[T]):
+    """Runs work while this process is the leader, and campaigns again after a loss or an outage.
+
+    The work must return or raise once its grant ends, for example with `while not grant.wait(1)`.
+    """
+
+    def __init__(self, core: Core, spec: Spec, work: Callable[[Grant], T]) -> None:
+        self._core, self._spec, self._work = core, spec, work
+        self._stopped: Latch[None] = Latch()
+
+    def run(self) -> T | None:
+        """Blocks until the loop is stopped or the client is closed, and then returns None.
+
+        If the work returns or raises while it still leads, run resigns and does the same.
+        """
+        last_message = None
+        while not self._stopped.values and not self._core.closed:
+            hold = self._core.new_hold(self._spec, threading.get_ident())
+            interrupt = functools.partial(self._interrupt, hold)
+            self._stopped.add_listener(interrupt)
+            try:
+                with _acquire(self._core, hold) as grant:
+                    last_message = None
+                    return self._work(grant)
+            except (LockLostError, UnavailableError) as error:
+                if not self._stopped.values and not self._core.closed:
+                    if str(error) != last_message:  # log once per outage
+                        last_message = str(error)
+                        log.warning("%s; campaigning again", error)
+                    self._stopped.wait(1)
+            finally:
+                self._stopped.remove_listener(interrupt)
+        return None
+
+    def stop(self) -> None:
+        """Ends the campaign or the grant, without blocking. Any thread or a signal handler may call it.
+
+        The leadership is kept until the work has returned.
+        """
+        self._stopped.set(None)
+
+    @staticmethod
+    def _interrupt(hold: Hold) -> None:
+        if not hold.acquired.set(UnavailableError("the leader loop was stopped")):
+            hold.ended.set(hold.lost_error("stopped"))

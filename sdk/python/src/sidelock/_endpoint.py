@@ -1,0 +1,137 @@
+"""The sidecar's address and credentials, and connections to it."""
+
+from __future__ import annotations
+
+import ipaddress
+import os
+import socket
+import ssl
+import threading
+import urllib.parse
+import weakref
+from typing import Any, Protocol, Union
+
+from ._errors import InvalidRequestError
+from ._sync import now
+
+Address = tuple[int, Any]  # an address family and a socket address
+Path = Union[str, "os.PathLike[str]"]
+
+
+class _Closable(Protocol):
+    def close(self) -> None: ...
+
+
+# A forked child closes the descriptors that it inherits. They would otherwise keep the parent's
+# locks alive after the parent dies.
+descriptors: weakref.WeakSet[_Closable] = weakref.WeakSet()
+fork_lock = threading.RLock()  # held during a fork, and until a new descriptor is registered
+
+
+def _after_fork_in_child() -> None:
+    try:
+        for descriptor in list(descriptors):
+            descriptor.close()
+    finally:
+        fork_lock.release()
+
+
+if hasattr(os, "register_at_fork"):
+    os.register_at_fork(
+        before=fork_lock.acquire, after_in_parent=fork_lock.release, after_in_child=_after_fork_in_child
+    )
+
+
+class Endpoint:
+    """Opens connections to the sidecar. It is safe for concurrent use."""
+
+    def __init__(
+        self, server: str | None, api_key: str | None, api_key_file: Path | None, ca_file: Path | None
+    ) -> None:
+        server = server or os.environ.get("SIDELOCK_SERVER") or "localhost:5625"
+        self.url = server if "://" in server else "http://" + server
+        try:
+            url = urllib.parse.urlsplit(self.url)
+            self._port = url.port or (443 if url.scheme == "https" else 80)
+        except ValueError as error:
+            raise InvalidRequestError(f"server URL {server} is invalid: {error}") from None
+        if not (url.path if url.scheme == "unix" else url.scheme in ("http", "https") and url.hostname):
+            raise InvalidRequestError(f"server URL {server} must be http://HOST, https://HOST or unix:///PATH")
+        self._socket_path = url.path if url.scheme == "unix" else None
+        self._hostname = url.hostname or "localhost"
+        self.host_header = "localhost" if self._socket_path else url.netloc
+        self.path_prefix = "" if self._socket_path else url.path.rstrip("/")
+        self.is_remote = not self._socket_path and not _is_loopback(self._hostname)
+
+        if not api_key and not api_key_file:
+            api_key, api_key_file = os.environ.get("SIDELOCK_API_KEY"), os.environ.get("SIDELOCK_API_KEY_FILE")
+        self._api_key, self._api_key_file = (api_key or "").strip(), api_key_file
+        try:
+            self.authorization()
+            ca_file = ca_file or os.environ.get("SIDELOCK_API_CA") or None
+            self._tls = ssl.create_default_context(cafile=ca_file) if url.scheme == "https" else None
+        except (OSError, ValueError) as error:
+            raise InvalidRequestError(f"failed to load the API key or the CA certificate: {error}") from error
+
+        self._addresses: list[Address] = []  # the result of the latest lookup
+        self._failed_at: dict[Address, float] = {}
+
+    def authorization(self) -> str | None:
+        """Returns the Authorization header. It reads the key file each time, because keys are rotated."""
+        key = self._api_key
+        if not key and self._api_key_file:
+            with open(self._api_key_file, encoding="ascii") as file:
+                key = file.read().strip()
+        if not (key.isascii() and key.isprintable()):
+            raise ValueError("the API key must be a single line of ASCII characters")
+        return f"Bearer {key}" if key else None
+
+    def demote(self, address: Address) -> None:
+        """Makes later connections try the host's other addresses first."""
+        self._failed_at[address] = now()
+
+    def dial(self, timeout: float, skip_lookup: bool = False) -> tuple[socket.socket, Address]:
+        """Connects to the first address that accepts, and blocks for up to timeout on each."""
+        if not (skip_lookup and self._addresses):
+            self._addresses = self._resolve()
+            self._failed_at = {address: self._failed_at.get(address, 0) for address in self._addresses}
+        failure = OSError(f"{self._hostname} has no address")
+        for address in sorted(self._addresses, key=lambda address: self._failed_at.get(address, 0)):
+            try:
+                return self._connect(address, timeout), address
+            except OSError as error:
+                self.demote(address)
+                failure = error
+        raise failure
+
+    def _resolve(self) -> list[Address]:
+        if self._socket_path:
+            return [(socket.AF_UNIX, self._socket_path)]
+        # The arguments are positional because eventlet names them differently.
+        return [(info[0], info[4]) for info in socket.getaddrinfo(self._hostname, self._port, 0, socket.SOCK_STREAM)]
+
+    def _connect(self, address: Address, timeout: float) -> socket.socket:
+        with fork_lock:
+            sock = socket.socket(address[0], socket.SOCK_STREAM)
+            descriptors.add(sock)
+        try:
+            sock.settimeout(timeout)
+            sock.connect(address[1])
+            if not self._socket_path:
+                sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+            if self._tls:
+                with fork_lock:
+                    sock = self._tls.wrap_socket(sock, server_hostname=self._hostname, do_handshake_on_connect=False)
+                    descriptors.add(sock)
+                sock.do_handshake()
+        except BaseException:
+            sock.close()
+            raise
+        return sock
+
+
+def _is_loopback(hostname: str) -> bool:
+    try:
+        return ipaddress.ip_address(hostname).is_loopback
+    except ValueError:
+        return hostname == "localhost"

@@ -1,0 +1,88 @@
+"""The client's exceptions, and their mapping from the API's error responses."""
+
+from __future__ import annotations
+
+from typing import Any
+
+Message = dict[str, Any]  # a JSON object from the sidecar
+
+
+class SidelockError(Exception):
+    """The base class of all errors that this package raises.
+
+    Attributes:
+        code: The API error code, such as "wait_timeout", or None if no response caused the error.
+    """
+
+    def __init__(self, message: str, code: str | None = None) -> None:
+        super().__init__(message)
+        self.code = code
+
+
+class LockHeldError(SidelockError):
+    """The lock did not become available within the wait."""
+
+
+class LockLostError(SidelockError):
+    """The lock or leadership is no longer held. The work may be incomplete.
+
+    Attributes:
+        reason: A reason from the sidecar, such as "expired" or "force_released", or one from the
+            client: "deadline", "released", "stopped", "closed", "client_failed" or "forked".
+    """
+
+    def __init__(self, message: str, code: str | None = None, reason: str = "") -> None:
+        super().__init__(message, code)
+        self.reason = reason
+
+
+class UnavailableError(SidelockError):
+    """No sidecar responded, the cluster has no quorum, or it is at one of its limits."""
+
+
+class OutcomeUnknownError(SidelockError):
+    """A write got no response, and may have taken effect."""
+
+
+class RoundDoneError(SidelockError):
+    """The round has already completed."""
+
+
+class RoundFailedError(SidelockError):
+    """The round has failed, and has no attempts left."""
+
+
+class ForbiddenError(SidelockError):
+    """The API key is missing or unknown, or does not permit the request."""
+
+
+class InvalidRequestError(SidelockError, ValueError):
+    """An argument is invalid, or the client was used incorrectly. Retrying will not help."""
+
+
+class LostDuringSaveError(LockLostError, OutcomeUnknownError):
+    """The lock was lost after an attempt to save a value got no response."""
+
+
+def is_retryable(problem: Message) -> bool:
+    """Reports whether the same request may succeed later, other than by waiting for a lock."""
+    status: int = problem["status"]
+    return status >= 500 or status in (408, 429)
+
+
+def error_from_problem(label: str, problem: Message) -> SidelockError:
+    """Converts an error response about the resource that label describes."""
+    status, code = problem["status"], problem.get("code")
+    message = f"{label}: {problem.get('detail') or problem.get('title') or f'HTTP status {status}'}"
+    if status == 423:
+        owners = ", ".join(holder["owner"] for holder in problem.get("holders") or ())
+        return LockHeldError(f"{label} is held by {owners}" if owners else message, code)
+    if code == "round_done":
+        return RoundDoneError(message, code)
+    if code == "round_failed":
+        return RoundFailedError(message, code)
+    if status in (401, 403):
+        return ForbiddenError(message, code)
+    if is_retryable(problem):
+        return UnavailableError(message, code)
+    return InvalidRequestError(message, code)

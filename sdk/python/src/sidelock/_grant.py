@@ -1,0 +1,328 @@
+"""Grants: the caller's side of a held lock or leadership."""
+
+from __future__ import annotations
+
+import asyncio
+import contextvars
+import copy
+import functools
+import os
+import sys
+import threading
+import types
+import weakref
+from collections.abc import Callable
+from typing import TYPE_CHECKING, Any, TypeVar
+
+from ._errors import InvalidRequestError, LockHeldError, LockLostError, UnavailableError
+from ._hold import Hold
+from ._options import Duration, Spec, to_seconds
+from ._sync import call_in_loop, log
+from ._unary import Check, ValueStore
+
+T = TypeVar("T")
+
+# The holds of the enclosing blocks, each with the thread or task that entered it. Unlike a
+# thread-local, a context variable does not leak between the requests that share a pool thread.
+_enclosing: contextvars.ContextVar[tuple[tuple[Hold, object], ...]] = contextvars.ContextVar("sidelock", default=())
+
+
+def reject_nested_acquire(spec: Spec, url: str, caller: object) -> None:
+    """Raises an error if the caller would wait for a lock that an enclosing block of its own holds."""
+    for hold, holder in _enclosing.get():
+        if holder != caller or hold.ended.values or hold.manager.pid != os.getpid():
+            continue
+        if hold.has_left_block() or hold.manager.endpoint.url != url or hold.spec.kind != spec.kind:
+            continue
+        if set(hold.spec.names) & set(spec.names) and (spec.is_exclusive or hold.spec.is_exclusive):
+            message = f"{spec.label} is already held by an enclosing block"
+            if spec.wait is None:
+                raise InvalidRequestError(f"{message}; waiting for it would deadlock")
+            raise LockHeldError(message)
+
+
+async def run_blocking(function: Callable[[Check], T]) -> T:
+    """Runs a retry loop in a thread, and keeps it from making another attempt after a cancellation."""
+    abandoned = False
+
+    def check() -> None:
+        if abandoned:
+            raise UnavailableError("the call was canceled")
+
+    try:
+        return await asyncio.to_thread(function, check)
+    finally:
+        abandoned = True
+
+
+class _BaseGrant:
+    def __init__(self, hold: Hold, client: object) -> None:
+        self._hold = hold
+        self._client = client  # a client that is garbage collected closes itself
+        self._values = ValueStore(hold)
+
+    def __repr__(self) -> str:
+        return f"<{type(self).__name__} of {self._hold.spec.label}, token {self.token}>"
+
+    @property
+    def name(self) -> str:
+        """The name of the lock or election. For several locks, their names joined by commas."""
+        return self._hold.spec.name
+
+    @property
+    def token(self) -> int:
+        """The fencing token. Send it with every write to the system that the lock protects."""
+        return self._hold.token
+
+    def check(self) -> None:
+        """Raises LockLostError unless this process is guaranteed to hold the lock.
+
+        It reads the clock and sends no request, so it is cheap enough for a tight loop. Right after a
+        process pause, it blocks for up to 1.5 s while the sidecar confirms the lock.
+        """
+        hold = self._hold
+        if self._is_inherited():
+            raise hold.lost_error("forked")
+        if not hold.is_valid():
+            raise self._loss() or hold.lost_error("released")
+
+    def _is_inherited(self) -> bool:
+        return self._hold.manager.pid != os.getpid()
+
+    def _loss(self) -> LockLostError | None:
+        """Returns a copy of the loss, because several threads may raise it."""
+        ended = self._hold.ended.values
+        return copy.copy(ended[0]) if ended and ended[0] else None
+
+    def _has_ended(self) -> bool:
+        return self._is_inherited() or not self._hold.is_valid()
+
+    def _add_loss_listener(
+        self, callback: Callable[[LockLostError], object], schedule: Callable[[Callable[[], None]], None]
+    ) -> None:
+        if self._is_inherited():
+            raise self._hold.lost_error("forked")
+        ended = self._hold.ended
+
+        def run() -> None:
+            try:
+                if error := ended.values[0]:
+                    callback(copy.copy(error))
+            except Exception:
+                log.exception("on_lost callback failed")
+
+        ended.add_listener(lambda: schedule(run) if ended.values[0] else None)
+
+    def _enter(self, caller: object) -> None:
+        active = [entry for entry in _enclosing.get() if not entry[0].ended.values]
+        _enclosing.set((*active, (self._hold, caller)))
+
+    def _start_release(self, exit_code: int | None) -> None:
+        hold = self._hold
+        if exit_code is not None and (type(exit_code) is not int or not 0 <= exit_code <= 255):
+            raise InvalidRequestError(f"exit_code must be an integer from 0 to 255, not {exit_code!r}")
+        hold.block_ref = None
+        try:
+            hold.is_valid()  # detects a missed deadline
+        finally:
+            hold.ended.set(None)
+            # Work that was told to stop may have returned early, so it must not complete its round.
+            if hold.ended.values[0] or not hold.spec.has_round:
+                exit_code = None
+            hold.manager.post(functools.partial(hold.release, exit_code), hold)
+
+    def _finish_release(self) -> None:
+        if loss := self._loss():
+            raise loss
+        if error := self._hold.released.values[0]:
+            raise copy.copy(error)
+
+    def _finish_block(self, error: BaseException | None) -> None:
+        """Raises the outcome of the release, unless that would hide the block's own exception."""
+        outcome = self._hold.released.values[0]
+        if outcome and not self._loss():
+            log.warning("%s", outcome)
+            if isinstance(outcome, UnavailableError) and not (self._hold.spec.has_round and _exit_code(error) == 0):
+                return  # the work was protected, and the release is retried in the background
+        if _exit_code(error) == 0:
+            self._finish_release()
+
+
+def _exit_code(error: BaseException | None) -> int:
+    return 0 if error is None or isinstance(error, SystemExit) and not error.code else 1
+
+
+def _start_callback_thread(run: Callable[[], None]) -> None:
+    try:
+        threading.Thread(target=run, name="sidelock-on-lost", daemon=True).start()
+    except RuntimeError:  # no thread is available, but the loss must not be missed
+        run()
+
+
+class _TrackedExit:
+    """A descriptor for Grant.__exit__.
+
+    An exception from a signal handler, such as KeyboardInterrupt, can be raised on entry to __exit__
+    and skip its body. The `with` statement references the bound method until the block exits, so the
+    I/O thread can detect this case through a weak reference, and release the lock.
+    """
+
+    def __init__(self, function: Callable[..., None]) -> None:
+        self._function = function
+
+    def __get__(self, grant: Grant | None, owner: object = None) -> Callable[..., None]:
+        if grant is None:  # ExitStack looks the function up on the class
+            return self._function
+        method = types.MethodType(self._function, grant)
+        grant._exit_ref = weakref.ref(method)
+        return method
+
+
+class Grant(_BaseGrant):
+    """A held lock or leadership. It is safe for concurrent use, and any thread may release it.
+
+    Use it in a `with` statement, which releases it and raises LockLostError if it was lost. A loss
+    does not interrupt the block: the work must call check, wait or on_lost to stop in time.
+    """
+
+    _exit_ref: Callable[[], object] | None = None
+
+    def wait(self, timeout: Duration | None = None) -> bool:
+        """Blocks until the grant is lost or released, and returns True. Returns False after timeout.
+
+        Use it in place of time.sleep: `while not grant.wait(1): step()`.
+        """
+        if not self._has_ended():
+            self._hold.ended.wait(None if timeout is None else to_seconds("timeout", timeout))
+        return self._has_ended()
+
+    def on_lost(self, callback: Callable[[LockLostError], object]) -> None:
+        """Calls callback once, in a new thread, when the grant is lost or if it has been lost already."""
+        self._add_loss_listener(callback, _start_callback_thread)
+
+    def load(self) -> bytes | None:
+        """Returns what this or an earlier holder saved, or None. It retries until the grant is lost."""
+        return self._values.load(self.check)
+
+    def save(self, data: bytes | str | None) -> None:
+        """Saves up to 32 KiB for the next holder. None deletes the value.
+
+        Raises:
+            LockLostError: The grant was lost. Nothing is written after the loss.
+            OutcomeUnknownError: An attempt got no response, and may have saved the value. If the
+                grant was lost too, the exception is an instance of both classes.
+        """
+        self._values.save(data, self.check)
+
+    def release(self, exit_code: int | None = None) -> None:
+        """Releases the grant. Stop the work first. It is idempotent, and does nothing in a forked child.
+
+        Args:
+            exit_code: The outcome of the round, if there is one. 0 completes it, and blocks for up to
+                an hour until the cluster has recorded that. None records the round as lost.
+
+        Raises:
+            LockLostError: The grant had been lost.
+            UnavailableError: No sidecar responded. The release is retried in the background.
+            OutcomeUnknownError: The cluster never confirmed that the round is done.
+        """
+        if not self._is_inherited():
+            self._start_release(exit_code)
+            self._hold.released.wait()
+            self._finish_release()
+
+    def __enter__(self) -> Grant:
+        if self._has_ended():  # it was lost between the acquire and the block
+            self.release()
+            self.check()
+        self._enter(threading.get_ident())
+        if self._exit_ref and self._exit_ref():
+            self._hold.block_ref = self._exit_ref
+        return self
+
+    def __exit__(self, exc_type: object, error: BaseException | None, traceback: object) -> None:
+        if not self._is_inherited():
+            self._start_release(_exit_code(error))
+            self._hold.released.wait()
+            self._finish_block(error)
+
+    if not TYPE_CHECKING:
+        __exit__ = _TrackedExit(__exit__)
+
+
+class AsyncGrant(_BaseGrant):
+    """A held lock or leadership, for asyncio. Its methods are those of Grant.
+
+    If it is lost inside `async with`, the task that entered the block is canceled, and the statement
+    raises LockLostError in place of the CancelledError.
+    """
+
+    _task: asyncio.Task[Any] | None = None  # the task to cancel; None outside the block
+    _canceled_task: asyncio.Task[Any] | None = None
+    _prior_cancellations = 0
+
+    async def wait(self, timeout: Duration | None = None) -> bool:
+        """Waits until the grant is lost or released, and returns True. Returns False after timeout."""
+        if not self._has_ended():
+            await self._hold.ended.wait_async(None if timeout is None else to_seconds("timeout", timeout))
+        return self._has_ended()
+
+    def on_lost(self, callback: Callable[[LockLostError], object]) -> None:
+        """Calls a plain function once, in the running event loop, when the grant is or has been lost."""
+        if asyncio.iscoroutinefunction(callback):
+            raise InvalidRequestError("on_lost does not await its callback; in a task, use `await grant.wait()`")
+        self._add_loss_listener(callback, functools.partial(call_in_loop, asyncio.get_running_loop()))
+
+    async def load(self) -> bytes | None:
+        """See Grant.load."""
+        return await run_blocking(lambda check: self._values.load(self._with_check(check)))
+
+    async def save(self, data: bytes | str | None) -> None:
+        """See Grant.save. If the call is canceled, an attempt that is in flight may still succeed."""
+        await run_blocking(lambda check: self._values.save(data, self._with_check(check)))
+
+    def _with_check(self, other: Check) -> Check:
+        def check() -> None:
+            other()
+            self.check()
+
+        return check
+
+    async def release(self, exit_code: int | None = None) -> None:
+        """See Grant.release. If the call is canceled, the release continues in the background."""
+        if not self._is_inherited():
+            self._start_release(exit_code)
+            self._task = None
+            await self._hold.released.wait_async()
+            self._finish_release()
+
+    async def __aenter__(self) -> AsyncGrant:
+        if self._has_ended():
+            await self.release()
+            self.check()
+        self._task = task = asyncio.current_task()
+        if task and sys.version_info >= (3, 11):
+            self._prior_cancellations = task.cancelling()
+        self._enter(task)
+        self._add_loss_listener(self._cancel_task, functools.partial(call_in_loop, asyncio.get_running_loop()))
+        return self
+
+    def _cancel_task(self, error: LockLostError) -> None:
+        if self._task and self._task.cancel(str(error)):
+            self._canceled_task = self._task
+
+    async def __aexit__(self, exc_type: object, error: BaseException | None, traceback: object) -> None:
+        self._task = None
+        if self._is_inherited():
+            return
+        self._start_release(_exit_code(error))
+        if isinstance(error, GeneratorExit):  # a coroutine that is being closed must not suspend
+            return
+        if task := self._canceled_task:
+            also_canceled_by_others = False
+            if sys.version_info >= (3, 11):
+                also_canceled_by_others = task.uncancel() > self._prior_cancellations
+            if isinstance(error, asyncio.CancelledError) and not also_canceled_by_others:
+                error = None
+        await self._hold.released.wait_async()
+        self._finish_block(error)

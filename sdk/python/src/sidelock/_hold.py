@@ -1,0 +1,368 @@
+"""The state machine of one acquisition, from the request to the release."""
+
+from __future__ import annotations
+
+import enum
+import math
+import os
+import random
+from typing import TYPE_CHECKING
+
+from ._errors import (
+    LockHeldError,
+    Message,
+    OutcomeUnknownError,
+    SidelockError,
+    UnavailableError,
+    error_from_problem,
+    is_retryable,
+)
+from ._hold_status import HoldStatus
+from ._options import Spec, format_duration
+from ._pipeline import Request
+from ._sync import now
+
+if TYPE_CHECKING:
+    from ._manager import Manager
+
+# All durations are in seconds.
+_MAX_MULTI_LOCK_WAIT = 60  # the sidecar's limit; the hold queues again afterward
+_SLOW_RESPONSE_TIMEOUT = 15  # extra time for a sidecar that responds to keepalives
+_MAX_OUTAGE = 3600  # how long a release is retried; leases do not expire while there is no quorum
+_SKIPPED_EXIT_TIMEOUT = 2
+
+
+class Phase(enum.Enum):
+    WAITING = enum.auto()
+    HELD = enum.auto()  # the caller has the grant, which may since have been lost
+    RELEASING = enum.auto()
+    DONE = enum.auto()
+
+
+class Hold(HoldStatus):
+    """Acquires a lock or leadership, tracks its deadline, and releases it.
+
+    Whatever it adds to HoldStatus belongs to the I/O thread, which callers reach through Manager.post.
+    """
+
+    def __init__(self, manager: Manager, spec: Spec) -> None:
+        super().__init__(manager, spec)
+        self.phase = Phase.WAITING
+        self.lease = os.urandom(16).hex()  # a lease per grant makes every request idempotent
+        self._started_at = now()
+        self._wait_until = math.inf if spec.wait is None else self._started_at + spec.wait
+        # The open hold and resume requests, oldest first. An older one must stay open until the
+        # sidecar has responded to a newer one, because closing it earlier would release the lock.
+        self._requests: list[Request] = []
+        self._release_request: Request | None = None
+        self._release_fields = ""
+        self._release_repeated = False  # an earlier release or cancellation may have taken effect
+        self._lease_may_exist = False  # apart from what the open requests may have created
+        self._retry_at = 0.0
+        self._failures = 0
+        self._problem: Message | None = None  # the latest retryable error response
+        self._stalled = 0.0  # time without progress in this phase, excluding process pauses
+        self._resync_budget: float | None = None  # see _enforce_deadline
+
+    # Commands from callers.
+
+    def start(self) -> None:
+        self.manager.holds[self] = None
+        if self.manager.closing:
+            self.close()
+        elif not self.acquired.values:  # otherwise the caller has given up already
+            self.send()
+
+    def abandon(self) -> None:
+        """Gives up an acquire whose caller will not start the work, and leaves nothing behind."""
+        self.acquired.set(LockHeldError(f"{self.spec.label}: the wait was canceled"))
+        self.ended.set(None)
+        if self.phase is Phase.WAITING and not self.manager.has_cleanup_capacity():
+            self._finish(None)
+        else:
+            self._start_release(',"not_started":true')
+
+    def release(self, exit_code: int | None = None) -> None:
+        self._start_release("" if exit_code is None else f',"exit_code":{exit_code}')
+
+    def close(self) -> None:
+        if self.phase is Phase.WAITING:
+            self._fail(UnavailableError(f"{self.spec.label}: the client was closed"))
+        elif self.phase is Phase.HELD:
+            self.lose("closed")
+
+    # Requests.
+
+    def send(self) -> None:
+        """Sends the request that this phase needs, unless the active pipeline already has it."""
+        pipeline = self.manager.active
+        if not pipeline or self._retry_at:
+            return
+        lease = f',"lease":"{self.lease}",'
+        if self.phase is Phase.RELEASING:
+            if previous := self._release_request:
+                if previous.pipeline is pipeline:
+                    return
+                previous.pipeline.forget(previous)
+                self._release_repeated = True
+            fields = lease + self.spec.release_fields + self._release_fields
+            self._release_request = pipeline.send("release", fields, self)
+        elif self.ended.values or self._requests and self._requests[-1].pipeline is pipeline:
+            pass
+        elif self.phase is Phase.WAITING:
+            self._requests.append(pipeline.send("hold", lease + self._acquire_fields(), self))
+        elif self.phase is Phase.HELD:
+            self._requests.append(pipeline.send("resume", lease + self.spec.resume_fields, self))
+
+    def _acquire_fields(self) -> str:
+        spec, fields = self.spec, self.spec.acquire_fields
+        wait = min(self._wait_until - now(), _MAX_MULTI_LOCK_WAIT if len(spec.names) > 1 else math.inf)
+        if wait < math.inf:
+            fields += f',"wait":"{format_duration(max(0, wait))}"'
+        if spec.next_run_in is not None:  # it is relative to the request, which an outage may have delayed
+            remaining = max(min(1, spec.next_run_in), spec.next_run_in - (now() - self._started_at))
+            fields += f',"next_run_in":"{format_duration(remaining)}"'
+        return fields
+
+    def _retry_later(self, problem: Message) -> None:
+        self._problem = problem
+        self._failures += 1
+        limit = 0.2 if self.phase is Phase.HELD else 1
+        self._retry_at = now() + min(limit, 0.05 * self._failures**2) * random.uniform(0.5, 1)
+        if problem["status"] >= 500:
+            self.manager.fail_over()
+
+    def _cancel_requests(self) -> None:
+        for request in self._requests:
+            request.pipeline.cancel(request)
+        self._requests.clear()
+
+    def handle_disconnect(self, request: Request) -> None:
+        if request is self._release_request:
+            self._release_request, self._release_repeated = None, True
+        else:
+            self._requests.remove(request)
+            self._lease_may_exist |= bool(request.sent_at)
+
+    def handle_message(self, request: Request, message: Message) -> None:
+        if request is self._release_request:
+            self._handle_release_response(request, message)
+            return
+        status, event = message.get("status", 0), message.get("event")
+        if status >= 400 or event == "lost":
+            self._requests.remove(request)
+            request.pipeline.forget(request)
+            self._lease_may_exist |= status == 504
+            if self.phase is Phase.WAITING:
+                self._handle_acquire_failure(message if status else {**message, "status": 410})
+            elif self.phase is Phase.HELD:
+                self._handle_hold_failure(message)
+            return
+        self._lease_may_exist = True
+        while self._requests[0] is not request:  # the sidecar has moved the hold to this request
+            superseded = self._requests.pop(0)
+            superseded.pipeline.forget(superseded)
+        if event == "jeopardy":  # the deadline covers it, but another sidecar may do better
+            self.manager.fail_over()
+        elif event == "queued" or status:
+            self._handle_progress(request, message)
+
+    def _handle_progress(self, request: Request, message: Message) -> None:
+        """Handles a grant or a position in the queue."""
+        self.manager.outage_seen_at = -math.inf
+        self._problem, self._failures = None, 0
+        token = message.get("token", 0)
+        if self.phase is Phase.HELD and token != self.token:
+            self.lose("expired")  # the cluster had forgotten the lease, and took this for a new acquire
+            self.release()
+        elif not token:
+            request.queued, self.token, self.stop_at = True, 0, 0.0
+        elif message["lease"] != self.lease:
+            raise ValueError("grant does not match the request")
+        else:
+            request.granted, self.token = True, token
+            if not request.queued:
+                self.confirm(request.sent_at, message["valid_for_ms"])
+            if now() >= self.stop_at:  # validity counts from the request, so a wait uses it up
+                request.pipeline.send_keepalive()
+
+    def confirm(self, sent_at: float, valid_for_ms: float) -> None:
+        """Extends the deadline with the response to a request that was sent at sent_at."""
+        if self.ended.values:
+            return
+        self.stop_at = max(self.stop_at, sent_at + min(valid_for_ms / 1000, self.spec.ttl) - self.spec.grace)
+        if self.phase is Phase.WAITING:
+            self.manager.confirmed.append(self)
+
+    def complete_acquire(self) -> None:
+        """Lets the work start, unless a message that arrived with the grant has revoked it."""
+        if self.phase is Phase.WAITING and now() < self.stop_at:
+            self.phase, self._stalled = Phase.HELD, 0.0
+            self.manager.tick_by(self.stop_at)
+            self.acquired.set(None)
+
+    def _handle_acquire_failure(self, problem: Message) -> None:
+        status, code = problem["status"], problem.get("code")
+        if code == "outcome_unknown" and self._requests:
+            return  # a newer request has superseded this one
+        requeue = code == "wait_timeout" and len(self.spec.names) > 1 and now() + 1 < self._wait_until
+        if status == 410 or requeue:
+            self._cancel_requests()
+            self.lease, self.token, self.stop_at = os.urandom(16).hex(), 0, 0.0
+            self._lease_may_exist, self._stalled = False, 0.0
+            self._retry_at = now() + (1 if requeue else 0.05)  # a second lets others take the free locks
+        elif is_retryable(problem):
+            if status == 429 and not self._failures:
+                self.manager.warn_throttled("%s; retrying", error_from_problem(self.spec.label, problem))
+            self._retry_later(problem)
+        else:
+            if status in (409, 423):
+                self.manager.outage_seen_at = -math.inf
+            self.reject(problem)
+
+    def reject(self, problem: Message) -> None:
+        if self.phase is Phase.WAITING:
+            self._fail(error_from_problem(self.spec.label, problem))
+
+    def _fail(self, error: SidelockError) -> None:
+        self.acquired.set(error)
+        self.abandon()
+
+    def _handle_hold_failure(self, message: Message) -> None:
+        if message.get("status", 410) not in (409, 410, 423):
+            self._retry_later(message)
+            return
+        reason = message.get("reason") or "expired"
+        self.lose(reason, message.get("message"))
+        if reason != "force_released":  # such a claim blocks the lock until it is released
+            self._finish(None)
+
+    # Release.
+
+    def _start_release(self, fields: str) -> None:
+        if self.phase not in (Phase.WAITING, Phase.HELD):
+            return
+        if not self._lease_may_exist and not any(request.sent_at for request in self._requests):
+            self._finish(None)
+            return
+        if self.phase is Phase.WAITING:
+            self.manager.cleanups.add(self)
+        self.phase, self._release_fields = Phase.RELEASING, fields
+        self._stalled, self._retry_at, self._failures, self._problem = 0.0, 0.0, 0, None
+        self.send()
+
+    def _reports_exit_code(self) -> bool:
+        return "exit_code" in self._release_fields
+
+    def _handle_release_response(self, request: Request, message: Message) -> None:
+        request.pipeline.forget(request)
+        self._release_request = None
+        status, reason = message["status"], message.get("reason") or "expired"
+        if status < 300:
+            self.manager.outage_seen_at = -math.inf
+            if self._requests and self._requests[-1].granted and self._requests[-1].pipeline is request.pipeline:
+                request.pipeline.forget(self._requests.pop())  # the release has ended it
+            self._finish(None)
+        elif status in (409, 410):
+            ours = reason == "released" or reason == "disconnected" and not self._reports_exit_code()
+            self._finish(None if ours and self._release_repeated else self.lost_error(reason, message.get("message")))
+        elif is_retryable(message):
+            self._release_repeated = True
+            self._retry_later(message)
+        else:
+            self._finish(error_from_problem(self.spec.label, message))
+
+    def _finish(self, error: SidelockError | None) -> None:
+        self._cancel_requests()
+        if self._release_request:
+            self._release_request.pipeline.forget(self._release_request)
+            self._release_request = None
+        self.phase = Phase.DONE
+        self.manager.holds.pop(self, None)
+        self.manager.cleanups.discard(self)
+        self.released.set(error)
+
+    # Timers.
+
+    def tick(self, at: float, run_time: float) -> None:
+        """Does what is due. run_time is the time since the previous tick, excluding process pauses."""
+        if self.phase is Phase.HELD:
+            self._tick_held(at, run_time)
+        elif self.phase is Phase.WAITING:
+            self._tick_waiting(at, run_time)
+        elif self.phase is Phase.RELEASING:
+            self._tick_releasing(run_time)
+        if 0 < self._retry_at <= at:
+            self._retry_at = 0.0
+            self.send()
+
+    def _tick_waiting(self, at: float, run_time: float) -> None:
+        manager, request = self.manager, self._requests[-1] if self._requests else None
+        responsive = manager.active is not None and manager.active.silence < 1
+        queued = request is not None and request.queued and not request.granted
+        throttled = self._problem is not None and self._problem["status"] == 429
+        if responsive and (queued or throttled) and at < self._wait_until:
+            self._stalled = 0.0
+            return
+        self._stalled += run_time
+        timeout = manager.outage_timeout(at)
+        if responsive and not queued and not self._problem and not manager.in_outage(at):
+            timeout += _SLOW_RESPONSE_TIMEOUT
+        if self._stalled <= timeout:
+            return
+        if responsive and queued:
+            self._fail(LockHeldError(f"{self.spec.label} did not become available in time", "wait_timeout"))
+            return
+        if not throttled:
+            manager.outage_seen_at = at
+        self._fail(manager.unavailable_error(self.spec.label, self._problem))
+
+    def _tick_held(self, at: float, run_time: float) -> None:
+        if self.has_left_block():  # an exception from a signal handler skipped __exit__
+            self._stalled += run_time
+            if self._stalled > _SKIPPED_EXIT_TIMEOUT:
+                self.ended.set(None)
+                self.release()
+        elif self.ended.values:
+            if self.manager.closing and at >= self.stop_at + self.spec.grace:
+                self.release()
+        elif at < self.stop_at:
+            self._resync_budget = None
+            self.manager.tick_by(self.stop_at)
+        else:
+            self._enforce_deadline(run_time)
+
+    def _enforce_deadline(self, run_time: float) -> None:
+        """Reports the loss, unless the sidecar may have renewed the lease while this process was paused.
+
+        In that case a keepalive gets a short time to extend the deadline. The budget is not refilled,
+        so repeated pauses cannot postpone the loss forever.
+        """
+        pipeline = self.manager.active
+        if self._resync_budget is None:
+            self._resync_budget = self.manager.resync_timeout()
+            if pipeline:
+                pipeline.send_keepalive()
+        else:
+            self._resync_budget -= run_time
+        if not pipeline or self._resync_budget <= 0 or pipeline.confirmed_at >= self.stop_at:
+            self.lose("deadline")
+        else:
+            self.manager.tick_by(now() + 0.02)
+
+    def _tick_releasing(self, run_time: float) -> None:
+        self._stalled += run_time
+        label, must_arrive = self.spec.label, self._reports_exit_code()
+        if self._stalled > 1 and self._requests and not must_arrive:
+            self._cancel_requests()  # this frees the lock too, but would record a round as lost
+            self._release_repeated = True
+        if self._stalled > _MAX_OUTAGE + self.spec.ttl:
+            self._finish(OutcomeUnknownError(f"{label}: no response to the release; the round may have been recorded"))
+        elif self.released.values:
+            pass
+        elif must_arrive and self._release_fields.endswith(":0"):  # a completed round must not run again
+            if self._stalled > 2:
+                self.manager.warn_throttled("%s: failed to report the completed round; retrying", label)
+        elif self._stalled > (1 if self.ended.values[0] else self.manager.outage_timeout(now())):
+            self.manager.outage_seen_at = now()
+            self.released.set(self.manager.unavailable_error(f"release of {label}", self._problem))

@@ -1,0 +1,75 @@
+"""The part of a hold that its callers share with the I/O thread."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable
+from typing import TYPE_CHECKING
+
+from ._errors import LockLostError, SidelockError
+from ._options import Spec
+from ._sync import Latch, now
+
+if TYPE_CHECKING:
+    from ._manager import Manager
+
+_CONFIRMATION_TIMEOUT = 1.5  # seconds that a caller waits for the I/O thread once the deadline has passed
+
+_REASON_TEXT = {
+    "deadline": "no sidecar confirmed the lease before its deadline",
+    "closed": "the client was closed",
+    "client_failed": "the client's I/O thread failed",
+    "forked": "it belongs to the parent of this forked process",
+    "stopped": "the leader loop was stopped",
+}
+
+
+class HoldStatus:
+    """The outcomes and the deadline of a hold. Any thread may use it."""
+
+    def __init__(self, manager: Manager, spec: Spec) -> None:
+        self.manager, self.spec = manager, spec
+        self.acquired: Latch[SidelockError | None] = Latch()
+        self.ended: Latch[LockLostError | None] = Latch()  # None if the caller released it in time
+        self.released: Latch[SidelockError | None] = Latch()
+        self.token = 0
+        self.stop_at = 0.0  # when the work must stop: one grace period before the lease can expire
+        self.block_ref: Callable[[], object] | None = None  # returns None once the `with` block is over
+
+    def lost_error(self, reason: str, message: str | None = None) -> LockLostError:
+        text = _REASON_TEXT.get(reason, reason) + (f": {message}" if message else "")
+        return LockLostError(f"{self.spec.label} was lost (token {self.token}): {text}", reason=reason)
+
+    def lose(self, reason: str, message: str | None = None) -> None:
+        """Tells the caller to stop. The lease is kept until the release, so the current step can finish."""
+        error = self.lost_error(reason, message)
+        if self.ended.set(error):
+            self.manager.warn("%s", error)
+
+    def is_valid(self) -> bool:
+        """Reports whether the grant is guaranteed at this moment.
+
+        After a process pause the deadline may have passed although the sidecar kept renewing. Waiting
+        for the I/O thread to find out is safe, because the caller does no work in the meantime.
+        """
+        budget = _CONFIRMATION_TIMEOUT
+        while not self.ended.values:
+            start = now()
+            if start < self.stop_at:
+                return True
+            if budget <= 0:
+                self.lose("deadline")
+            time.sleep(0.002)
+            budget -= min(now() - start, 0.1)
+        return False
+
+    def has_left_block(self) -> bool:
+        """Reports whether the `with` statement is over, although __exit__ has not run."""
+        block_ref = self.block_ref
+        return block_ref is not None and block_ref() is None
+
+    def abort(self, error: SidelockError) -> None:
+        """Wakes every caller, because the I/O thread has failed."""
+        self.acquired.set(error)
+        if self.acquired.values[0] is None:
+            self.lose("client_failed")

@@ -1,0 +1,379 @@
+"""The I/O thread, which multiplexes all of a client's holds over one pipeline."""
+
+from __future__ import annotations
+
+import contextlib
+import functools
+import math
+import os
+import random
+import selectors
+import socket
+import threading
+import time
+from collections import deque
+from collections.abc import Callable
+
+from ._endpoint import Endpoint, descriptors, fork_lock
+from ._errors import Message, UnavailableError, is_retryable
+from ._hold import Hold, Phase
+from ._pipeline import Pipeline, RejectedError
+from ._sync import Latch, log, now
+
+# All durations are in seconds.
+_TICK_INTERVAL = 0.1
+_PAUSE_THRESHOLD = 0.05  # a tick that is later than this means that the process was paused
+_MAX_RESYNC_TIMEOUT = 0.5
+_KEEPALIVES_PER_TTL = 12
+_MAX_KEEPALIVE_INTERVAL = 0.5
+_CONNECT_TIMEOUT = 2  # after this long without a response, another connection is tried
+_IDLE_TIMEOUT = 30  # how long an unused pipeline stays open
+_OUTAGE_MEMORY = 30  # how long calls fail fast after one has timed out
+_MAX_CLEANUPS = 1000  # failed acquires beyond this are canceled, but not explicitly released
+
+
+class Manager:
+    """Drives the holds of one client in one process.
+
+    The I/O thread owns all state, and never blocks on the network. Other threads only append to its
+    command queue, so there is no mutex that an exception from a signal handler could leave locked.
+    """
+
+    def __init__(self, endpoint: Endpoint, unavailable_timeout: float) -> None:
+        """Creates the descriptors. The caller must hold fork_lock."""
+        self.endpoint, self._unavailable_timeout = endpoint, unavailable_timeout
+        self.pid = os.getpid()
+        self.holds: dict[Hold, None] = {}  # in the order of their start
+        self.cleanups: set[Hold] = set()  # failed acquires that are being released
+        self.confirmed: list[Hold] = []  # waiting holds that may start after this batch of messages
+        self.active: Pipeline | None = None  # carries all new requests
+        self.outage_seen_at = -math.inf
+        self.closing = False
+        self.failure: UnavailableError | None = None  # set if the I/O thread has failed
+        self.stopped: Latch[None] = Latch()
+
+        self._pipelines: list[Pipeline] = []  # also those that holds are still moving away from
+        self._candidate: Pipeline | None = None  # becomes active once the sidecar responds on it
+        self._connect_at = 0.0  # the earliest time for another connection attempt
+        self._connect_failures = 0
+        self._connect_error = ""
+        self._last_tick = self._next_tick = self._used_at = now()
+        self._pause = 0.0  # the length of the latest process pause
+        self._since_pause = math.inf
+        self._warnings: deque[tuple[str, object]] = deque()
+        self._throttled_until = 0.0
+        self._thread: threading.Thread | None = None
+
+        self._commands: deque[tuple[Callable[[], object], Hold | None]] = deque()
+        self._sleeping = False
+        self._wake_reader, self._wake_writer = socket.socketpair()
+        self._wake_reader.setblocking(False)
+        self._wake_writer.setblocking(False)
+        self._selector = selectors.DefaultSelector()
+        self._selector.register(self._wake_reader, selectors.EVENT_READ)
+        descriptors.update((self._wake_reader, self._wake_writer, self._selector))
+
+    # Methods for any thread.
+
+    def start(self) -> None:
+        self._thread = threading.Thread(target=self._run, name="sidelock", daemon=True)
+        try:
+            self._thread.start()
+        except RuntimeError as error:
+            self.failure = UnavailableError(f"failed to start the client's I/O thread: {error}")
+            self.close_descriptors()
+
+    def post(self, command: Callable[[], object], hold: Hold | None = None) -> None:
+        """Runs a command in the I/O thread. If that has ended, it wakes the callers of hold instead."""
+        self._commands.append((command, hold))
+        if self.failure:
+            self._abort_commands(self.failure)
+        elif self._sleeping:
+            self._sleeping = False
+            try:
+                self._wake_writer.send(b"\0")
+            except OSError:  # the thread has been woken already, or has ended
+                pass
+
+    def warn(self, template: str, argument: object) -> None:
+        """Logs a warning. The I/O thread defers it, so that a slow handler cannot delay other losses."""
+        if threading.current_thread() is self._thread:
+            self._warnings.append((template, argument))
+        else:
+            log.warning(template, argument)
+
+    def close_descriptors(self) -> None:
+        self._selector.close()
+        for sock in self._wake_reader, self._wake_writer, *(pipeline.socket for pipeline in self._pipelines):
+            sock.close()
+
+    def _abort_commands(self, error: UnavailableError) -> None:
+        with contextlib.suppress(IndexError):
+            while True:
+                if hold := self._commands.popleft()[1]:
+                    hold.abort(error)
+                    hold.released.set(error)
+
+    # The event loop.
+
+    def close(self) -> None:
+        self.closing = True
+        for hold in list(self.holds):
+            hold.close()
+
+    def _run(self) -> None:
+        try:
+            while self.holds or not self.closing:
+                self._run_once()
+            for pipeline in self._pipelines:
+                pipeline.flush()
+            self.failure = UnavailableError("the client was closed")
+            self._abort_commands(self.failure)
+        except BaseException as error:
+            if os.getpid() == self.pid:  # with gevent, the thread survives a fork
+                self._fail(error)
+        finally:
+            if os.getpid() == self.pid:
+                self.close_descriptors()
+                self.stopped.set(None)
+
+    def _fail(self, cause: BaseException) -> None:
+        """Reports every grant as lost, and keeps the connections open while the work stops."""
+        self.failure = error = UnavailableError(f"the client's I/O thread failed: {cause!r}")
+        for hold in self.holds:
+            hold.abort(error)
+            if hold.phase is not Phase.HELD:
+                hold.released.set(error)
+        self._abort_commands(error)
+        log.error("I/O thread failed; all locks of this client are lost", exc_info=cause)
+        self._log_warnings()
+        while any(not hold.released.values and now() < hold.stop_at + hold.spec.grace for hold in self.holds):
+            time.sleep(0.02)
+
+    def _run_once(self) -> None:
+        self._sleeping = True
+        events = self._selector.select(0 if self._commands else max(0, self._next_tick - now()))
+        self._sleeping = False
+        if os.getpid() != self.pid:
+            raise SystemExit
+        for key, mask in events:
+            if key.data is None:
+                with contextlib.suppress(BlockingIOError):
+                    self._wake_reader.recv(4096)
+            elif mask & selectors.EVENT_READ:
+                self._read(key.data)
+        while self.confirmed:
+            self.confirmed.pop().complete_acquire()
+        if not self.holds:  # time without holds is neither a pause nor a stall
+            self._last_tick = now()
+        for _ in range(len(self._commands)):
+            self._commands[0][0]()  # it stays queued, so that _fail finds its hold
+            self._commands.popleft()
+        if self.holds:
+            self._used_at = now()
+            self.tick_by(self._last_tick + _TICK_INTERVAL if self.active else self._connect_at_or_tick())
+        if now() >= self._next_tick:
+            self._tick()
+        self._flush()
+        self._log_warnings()
+
+    def _connect_at_or_tick(self) -> float:
+        return min(self._last_tick + _TICK_INTERVAL, math.inf if self._candidate else self._connect_at)
+
+    def _flush(self) -> None:
+        for pipeline in self._pipelines[:]:
+            blocked = pipeline.flush()
+            if not pipeline.requests and pipeline is not self.active and pipeline is not self._candidate:
+                self._discard(pipeline)
+            elif blocked != pipeline.awaits_writable:
+                pipeline.awaits_writable = blocked
+                events = selectors.EVENT_READ | (selectors.EVENT_WRITE if blocked else 0)
+                self._selector.unregister(pipeline.socket)
+                self._selector.register(pipeline.socket, events, pipeline)
+
+    def _log_warnings(self) -> None:
+        while self._warnings:
+            log.warning(*self._warnings.popleft())
+
+    def _tick(self) -> None:
+        at = now()
+        late = at - max(self._next_tick, self._last_tick)
+        run_time = min(at - self._last_tick, _TICK_INTERVAL + _PAUSE_THRESHOLD)
+        self._since_pause += run_time
+        if late > _PAUSE_THRESHOLD:
+            self._pause, self._since_pause = late, 0.0
+        interval = min([_MAX_KEEPALIVE_INTERVAL, *(hold.spec.ttl / _KEEPALIVES_PER_TTL for hold in self.holds)])
+        interval = max(0.05, interval)
+        self._last_tick, self._next_tick = at, at + (min(_TICK_INTERVAL, interval) if self.holds else _IDLE_TIMEOUT / 6)
+        for pipeline in self._pipelines:
+            if pipeline.keepalives:
+                pipeline.silence += run_time
+        if self.active and self.holds and at - self.active.keepalive_sent_at >= interval:
+            if len(self.active.keepalives) < 16:
+                self.active.send_keepalive()
+        self._manage_connections(at, interval)
+        for hold in list(self.holds):
+            hold.tick(at, run_time)
+
+    # Methods for holds.
+
+    def tick_by(self, deadline: float) -> None:
+        if deadline < self._next_tick:
+            self._next_tick = deadline
+
+    def resync_timeout(self) -> float:
+        """Returns how long a passed deadline may wait for a keepalive: zero unless a pause can explain it."""
+        if self._since_pause > _MAX_RESYNC_TIMEOUT or not self.active or self.active.silence > _MAX_RESYNC_TIMEOUT:
+            return 0
+        return min(self._pause, _MAX_RESYNC_TIMEOUT)
+
+    def in_outage(self, at: float) -> bool:
+        return at - self.outage_seen_at < _OUTAGE_MEMORY
+
+    def outage_timeout(self, at: float) -> float:
+        """Returns how long a call may stall. In a long outage, calls must not tie up all of a server's threads."""
+        return min(1, self._unavailable_timeout) if self.in_outage(at) else self._unavailable_timeout
+
+    def has_cleanup_capacity(self) -> bool:
+        return len(self.cleanups) < _MAX_CLEANUPS
+
+    def unavailable_error(self, label: str, problem: Message | None) -> UnavailableError:
+        problem = problem or {}
+        cause = self._connect_error or problem.get("detail")
+        if not cause:
+            responsive = self.active and self.active.silence < 1
+            cause = "the cluster did not respond" if responsive else "it is hung, or a proxy is buffering responses"
+        return UnavailableError(f"{label}: sidecar at {self.endpoint.url} is unavailable: {cause}", problem.get("code"))
+
+    def warn_throttled(self, template: str, argument: object) -> None:
+        if now() >= self._throttled_until:
+            self._throttled_until = now() + 30
+            self.warn(template, argument)
+
+    def fail_over(self) -> None:
+        """Starts moving to another sidecar, because this one is draining or cut off from its cluster.
+
+        A local sidecar has no alternative. The minimum age keeps many holds from moving all the time.
+        """
+        if self.active and self.endpoint.is_remote and now() - self.active.opened_at > 1 + len(self.holds) / 1000:
+            self.active.needs_replacement = True
+
+    # Connections.
+
+    def _needs_pipeline(self, keepalive_interval: float) -> bool:
+        active, max_silence = self.active, (2 if self.endpoint.is_remote else 4) * keepalive_interval
+        return not active or active.needs_replacement or active.silence > max_silence
+
+    def _manage_connections(self, at: float, keepalive_interval: float) -> None:
+        if not self.holds:
+            if at - self._used_at > _IDLE_TIMEOUT:
+                self.active = self._candidate = None
+        elif not self._needs_pipeline(keepalive_interval):
+            self._candidate = None
+        elif self._candidate and self._candidate.confirmed_at:
+            self._activate(self._candidate)
+        elif self._candidate:
+            if self._candidate.silence > max(_CONNECT_TIMEOUT, self._connect_failures):
+                self._handle_disconnect(self._candidate, TimeoutError("it is hung, or a proxy is buffering responses"))
+        elif at >= self._connect_at:
+            self._connect(at)
+
+    def _connect(self, at: float) -> None:
+        """Connects in a short-lived thread, because a name lookup or a TLS handshake blocks."""
+        if self.active:
+            self.endpoint.demote(self.active.address)
+        self._connect_failures += 1  # until the sidecar responds
+        self._connect_at = at + _CONNECT_TIMEOUT
+        # Every other attempt reuses the known addresses, so that a DNS outage does not cost the locks.
+        skip_lookup = self._connect_failures % 2 == 1 and any(hold.token for hold in self.holds)
+
+        def dial() -> None:
+            try:
+                pipeline = Pipeline(self.endpoint, skip_lookup)
+            except (OSError, ValueError) as error:
+                self.post(functools.partial(self._schedule_reconnect, str(error)))
+            else:
+                self.post(functools.partial(self._add_candidate, pipeline))
+
+        try:
+            threading.Thread(target=dial, name="sidelock-dial", daemon=True).start()
+        except RuntimeError as error:
+            self._schedule_reconnect(str(error))
+
+    def _schedule_reconnect(self, cause: str) -> None:
+        self._connect_error = cause
+        urgent = not self.endpoint.is_remote and any(hold.phase is Phase.HELD for hold in self.holds)
+        backoff = min(0.05 if urgent else 0.25, 0.02 * self._connect_failures)
+        self._connect_at = now() + backoff * random.uniform(0.5, 1)
+
+    def _add_candidate(self, pipeline: Pipeline) -> None:
+        if self._candidate:  # an attempt that was presumed dead has succeeded after all
+            pipeline.socket.close()
+            return
+        self._candidate = pipeline
+        self._pipelines.append(pipeline)
+        self._selector.register(pipeline.socket, selectors.EVENT_READ, pipeline)
+        pipeline.send_keepalive()
+
+    def _activate(self, pipeline: Pipeline) -> None:
+        """Moves the holds to a pipeline: granted ones by their deadline, and waiters in their order."""
+        self.active, self._candidate = pipeline, None
+        self._connect_failures, self._connect_error, self._connect_at = 0, "", now() + 0.05
+        for hold in sorted(self.holds, key=lambda hold: hold.stop_at):
+            hold.send()
+
+    def _discard(self, pipeline: Pipeline) -> None:
+        self._pipelines.remove(pipeline)
+        self._selector.unregister(pipeline.socket)
+        pipeline.socket.close()
+
+    def _handle_disconnect(self, pipeline: Pipeline, error: Exception) -> None:
+        for request in pipeline.requests.values():
+            assert request.hold
+            request.hold.handle_disconnect(request)
+        pipeline.requests.clear()
+        self._discard(pipeline)
+        self.endpoint.demote(pipeline.address)
+        if pipeline is self.active:
+            self.active, self._connect_error = None, str(error)
+        elif pipeline is self._candidate:
+            self._candidate = None
+            self._schedule_reconnect(str(error))
+        if isinstance(error, RejectedError) and not is_retryable(error.problem) and not self.active:
+            for hold in list(self.holds):
+                hold.reject(error.problem)
+
+    def _read(self, pipeline: Pipeline) -> None:
+        try:
+            messages = pipeline.receive()
+        except (OSError, RejectedError) as error:
+            self._handle_disconnect(pipeline, error)
+            return
+        except ValueError as error:
+            if pipeline.confirmed_at:  # closing this connection would release its locks
+                raise
+            self._handle_disconnect(pipeline, ValueError(f"the server is not a sidecar: {error}"))
+            return
+        for message in messages:
+            request_id = message.get("id", 0) if isinstance(message, dict) else 0
+            if request := pipeline.requests.get(request_id):
+                request.free_slot()
+                assert request.hold
+                request.hold.handle_message(request, message)
+            elif request := pipeline.keepalives.pop(request_id, None):
+                if message.get("status") == 200:
+                    self._handle_keepalive(pipeline, request.sent_at, message)
+
+    def _handle_keepalive(self, pipeline: Pipeline, sent_at: float, message: Message) -> None:
+        pipeline.silence, pipeline.confirmed_at = 0.0, sent_at
+        for group in message["holds"]:
+            for request_id in group["request_ids"]:
+                request = pipeline.requests.get(request_id)
+                if request and request.granted and request.hold:
+                    request.hold.confirm(sent_at, group["valid_for_ms"])
+        if pipeline is self._candidate and not self.active:
+            self._activate(pipeline)
+        elif pipeline is self.active:
+            self._connect_error = ""
+            if message.get("draining"):
+                self.fail_over()

@@ -1,0 +1,200 @@
+"""One full-duplex POST /v1/pipeline. Requests and responses are lines of JSON."""
+
+from __future__ import annotations
+
+import json
+import socket
+import ssl
+from collections import deque
+from typing import TYPE_CHECKING
+
+from ._endpoint import Address, Endpoint
+from ._errors import Message
+from ._sync import now
+
+if TYPE_CHECKING:
+    from ._hold import Hold
+
+# The limit on unanswered acquires, and separately on releases. It is well below the sidecar's, at
+# which the sidecar would stop reading keepalives too.
+_MAX_IN_FLIGHT = 128
+_MAX_BUFFERED_BYTES = 4 << 20
+_WOULD_BLOCK = (BlockingIOError, ssl.SSLWantReadError, ssl.SSLWantWriteError, socket.timeout)
+
+
+class RejectedError(Exception):
+    """The server responded to the pipeline request itself with an error."""
+
+    def __init__(self, problem: Message) -> None:
+        super().__init__(problem.get("detail") or f"HTTP status {problem['status']}")
+        self.problem = problem
+
+
+class Window:
+    """Requests of one class that wait for their turn to be sent."""
+
+    def __init__(self, size: float) -> None:
+        self.free = size
+        self.queue: deque[Request] = deque()
+
+
+class Request:
+    """A request on a pipeline. A hold or resume stays open, and receives events until it ends."""
+
+    __slots__ = ("fields", "granted", "hold", "id", "op", "pipeline", "queued", "sent_at", "window")
+
+    def __init__(self, pipeline: Pipeline, id: int, op: str, fields: str, hold: Hold | None) -> None:
+        self.pipeline, self.id, self.op, self.fields, self.hold = pipeline, id, op, fields, hold
+        self.sent_at = 0.0  # no later than the actual time; zero until it is sent
+        self.window: Window | None = None  # set while the request occupies a slot
+        self.queued = self.granted = False
+
+    def free_slot(self) -> None:
+        if self.window:
+            self.window.free += 1
+            self.window = None
+
+
+class Pipeline:
+    """A non-blocking connection. Only the I/O thread uses it once it is open."""
+
+    def __init__(self, endpoint: Endpoint, skip_lookup: bool) -> None:
+        """Connects, which blocks."""
+        authorization = endpoint.authorization()
+        self._output = bytearray(
+            f"POST {endpoint.path_prefix}/v1/pipeline HTTP/1.1\r\nHost: {endpoint.host_header}\r\n"
+            "Content-Type: application/x-ndjson\r\nTransfer-Encoding: chunked\r\nConnection: close\r\n".encode()
+            + (f"Authorization: {authorization}\r\n\r\n" if authorization else "\r\n").encode()
+        )
+        self.socket: socket.socket
+        self.address: Address
+        self.socket, self.address = endpoint.dial(2, skip_lookup)
+        self.socket.setblocking(False)
+        self.opened_at = now()
+        self.requests: dict[int, Request] = {}  # the open requests of holds
+        self.keepalives: dict[int, Request] = {}  # those without a response
+        self.keepalive_sent_at = 0.0
+        self.confirmed_at = 0.0  # when the latest keepalive that got a response was sent
+        self.silence = 0.0  # time spent waiting for a keepalive response, excluding process pauses
+        self.needs_replacement = False
+        self.awaits_writable = False
+
+        self._last_id = 0
+        self._urgent = Window(float("inf"))  # keepalive, resume and cancel
+        self._releases, self._acquires = Window(_MAX_IN_FLIGHT), Window(_MAX_IN_FLIGHT)
+        self._status = 0  # zero until the response header has arrived
+        self._chunked = False
+        self._input = b""  # received, but not yet decoded
+        self._partial_line = b""
+
+    def send(self, op: str, fields: str = "", hold: Hold | None = None) -> Request:
+        """Queues a request for the next flush. New acquires never delay locks that are already held."""
+        self._last_id += 1
+        request = Request(self, self._last_id, op, fields, hold)
+        if hold:
+            self.requests[request.id] = request
+        window = self._acquires if op == "hold" else self._releases if op == "release" else self._urgent
+        window.queue.append(request)
+        return request
+
+    def send_keepalive(self) -> None:
+        """Asks for the validity of the holds, unless an unsent keepalive will do so already."""
+        if not any(request.op == "keepalive" for request in self._urgent.queue):
+            request = self.send("keepalive")
+            self.keepalives[request.id] = request
+            self.keepalive_sent_at = now()
+
+    def forget(self, request: Request) -> None:
+        """Ignores further messages for a request, and does not send it if it is still queued."""
+        self.requests.pop(request.id, None)
+        request.free_slot()
+
+    def cancel(self, request: Request) -> None:
+        """Ends a request, with the same effect on its lock as closing the connection."""
+        if request.sent_at and request.id in self.requests:
+            self.send("cancel", f',"request_id":{request.id}')
+        self.forget(request)
+
+    def flush(self) -> bool:
+        """Writes as much as the socket accepts, and reports whether output remains."""
+        lines = []
+        for window in self._urgent, self._releases, self._acquires:
+            while window.queue and window.free > 0:
+                request = window.queue.popleft()
+                if request.hold and request.id not in self.requests:
+                    continue
+                window.free -= 1
+                request.window, request.sent_at = window, now()
+                lines.append(f'{{"id":{request.id},"op":"{request.op}"{request.fields}}}\n')
+        if lines:
+            data = "".join(lines).encode()
+            self._output += b"%x\r\n%s\r\n" % (len(data), data)
+        if self._output:
+            try:
+                del self._output[: self.socket.send(self._output)]
+            except _WOULD_BLOCK:
+                pass
+            except OSError:  # the next read reports it, after any messages that explain why
+                self._output.clear()
+        return bool(self._output)
+
+    def receive(self) -> list[Message]:
+        """Returns the messages that have arrived.
+
+        Raises:
+            OSError: The connection is broken.
+            RejectedError: The server responded with an error.
+            ValueError: The response is malformed.
+        """
+        try:
+            # This is larger than a TLS record, so no decrypted data is left where select cannot see it.
+            data = self.socket.recv(65536)
+        except _WOULD_BLOCK:
+            return []
+        self._input += data
+        if len(self._input) + len(self._partial_line) > _MAX_BUFFERED_BYTES:
+            raise ValueError("response line is too long")
+        if not self._status:
+            self._parse_header()
+        body = self._decode_body() if self._status else b""
+        if self._status not in (0, 200):
+            self._partial_line += body
+            self._raise_rejection(at_end=not data)
+            return []
+        if not data:
+            raise ConnectionError("connection closed by the server")
+        *lines, self._partial_line = (self._partial_line + body).split(b"\n")
+        messages: list[Message] = json.loads(b"[%s]" % b",".join(filter(None, lines)))
+        return messages
+
+    def _parse_header(self) -> None:
+        header, found, rest = self._input.partition(b"\r\n\r\n")
+        if found:
+            self._status, self._input = int(header[9:12]), rest
+            self._chunked = b"transfer-encoding: chunked" in header.lower()
+
+    def _decode_body(self) -> bytes:
+        """Consumes the input, and returns it without the framing of HTTP chunks."""
+        data = self._input
+        if not self._chunked:
+            self._input = b""
+            return data
+        chunks, position = [], 0
+        while (line_end := data.find(b"\r\n", position)) >= 0:
+            end = line_end + 2 + int(data[position:line_end].partition(b";")[0], 16)
+            if len(data) < end + 2:
+                break
+            chunks.append(data[line_end + 2 : end])
+            position = end + 2
+        self._input = data[position:]
+        return b"".join(chunks)
+
+    def _raise_rejection(self, at_end: bool) -> None:
+        """Raises RejectedError, unless the body of the error response is still incomplete."""
+        try:
+            problem = {**json.loads(self._partial_line)}
+        except (TypeError, ValueError):
+            if not at_end:
+                return
+            problem = {}
+        raise RejectedError({**problem, "status": self._status})

@@ -1,0 +1,151 @@
+"""Requests that the pipeline does not carry: values, and reading an election. They block."""
+
+from __future__ import annotations
+
+import base64
+import http.client
+import json
+import time
+import urllib.parse
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass
+
+from ._endpoint import Endpoint
+from ._errors import (
+    InvalidRequestError,
+    LockLostError,
+    LostDuringSaveError,
+    Message,
+    OutcomeUnknownError,
+    SidelockError,
+    UnavailableError,
+    error_from_problem,
+    is_retryable,
+)
+from ._hold import Hold
+from ._sync import now
+
+_RESPONSE_TIMEOUT = 3
+_RETRY_INTERVAL = 0.2
+
+Check = Callable[[], None]  # called before each attempt; raises to stop the retries
+
+
+@dataclass(frozen=True)
+class Leader:
+    """The leader of an election. It may have changed by the time you read this."""
+
+    owner: str
+    value: str
+    token: int
+    metadata: Mapping[str, str]
+
+
+def _request(endpoint: Endpoint, method: str, path: str, body: Message | None = None) -> tuple[int, Message]:
+    """Makes one attempt. A failure to connect is returned as status 503, and a missing response as 504."""
+    try:
+        authorization = endpoint.authorization()
+        sock, address = endpoint.dial(_RESPONSE_TIMEOUT)
+    except (OSError, ValueError) as error:
+        return 503, {"status": 503, "detail": str(error)}
+    connection = http.client.HTTPConnection(endpoint.host_header)
+    connection.sock = sock
+    headers = {"Host": endpoint.host_header, "Content-Type": "application/json", "Connection": "close"}
+    if authorization:
+        headers["Authorization"] = authorization
+    try:
+        connection.request(method, endpoint.path_prefix + path, json.dumps(body) if body else None, headers)
+        with connection.getresponse() as response:
+            status, data = response.status, response.read()
+    except (OSError, http.client.HTTPException) as error:
+        endpoint.demote(address)
+        return 504, {"status": 504, "detail": str(error)}
+    finally:
+        connection.close()
+    try:
+        return status, {**json.loads(data), "status": status}
+    except (TypeError, ValueError):  # from a proxy, which may have forwarded the request
+        status = status if 400 <= status < 500 else 504
+        return status, {"status": status, "detail": f"unexpected response with HTTP status {response.status}"}
+
+
+def read_leader(endpoint: Endpoint, name: str, timeout: float, check: Check) -> Leader | None:
+    if not isinstance(name, str) or not name:
+        raise InvalidRequestError(f"name must be a non-empty string, not {name!r}")
+    deadline = now() + timeout
+    while True:
+        check()
+        status, response = _request(endpoint, "GET", "/v1/elections/" + urllib.parse.quote(name, safe=":"))
+        if status == 200:
+            leader = response["leader"]
+            if not leader or leader.get("end_reason"):  # a force-released leader is listed until it has stopped
+                return None
+            return Leader(leader["owner"], leader["value"], leader["token"], leader["metadata"] or {})
+        if not is_retryable(response):
+            raise error_from_problem(f"election {name}", response)
+        if now() >= deadline:
+            message = f"election {name}: sidecar at {endpoint.url} is unavailable: {response.get('detail')}"
+            raise UnavailableError(message, response.get("code"))
+        time.sleep(_RETRY_INTERVAL)
+
+
+class ValueStore:
+    """Reads and writes the value of a hold's lock."""
+
+    def __init__(self, hold: Hold) -> None:
+        self._hold = hold
+        self._version = 0  # the last known version; zero if there is no value
+
+    def _attempt(self, method: str, query: str = "", body: Message | None = None) -> tuple[int, Message]:
+        spec = self._hold.spec
+        if len(spec.names) > 1:
+            raise InvalidRequestError(f"{spec.label}: load and save require a single lock")
+        return _request(self._hold.manager.endpoint, method, f"/v1/values/{spec.name}{query}", body)
+
+    def _back_off_or_raise(self, problem: Message) -> None:
+        if problem.get("code") == "stale_token":
+            self._hold.lose("expired")  # the next check raises
+        elif is_retryable(problem) and problem.get("code") != "value_quota_exceeded":
+            self._hold.ended.wait(_RETRY_INTERVAL)
+        else:
+            raise error_from_problem(self._hold.spec.label, problem)
+
+    def load(self, check: Check) -> bytes | None:
+        while True:
+            check()
+            status, response = self._attempt("GET")
+            if status == 200:
+                self._version = response["version"]
+                if "value_base64" in response:
+                    return base64.b64decode(response["value_base64"])
+                return str(response["value"]).encode()
+            if response.get("code") == "no_value":
+                return None
+            self._back_off_or_raise(response)
+
+    def save(self, data: bytes | str | None, check: Check) -> None:
+        data = data.encode() if isinstance(data, str) else data
+        if not isinstance(data, (bytes, bytearray, memoryview, type(None))):
+            raise InvalidRequestError(f"{self._hold.spec.label}: value must be str, bytes or None, not {data!r}")
+        body = None if data is None else {"value_base64": base64.b64encode(data).decode()}
+        in_doubt = False
+        try:
+            while True:
+                check()
+                # The version check prevents a delayed duplicate from overwriting a later save.
+                query = f"?token={self._hold.token}&version={self._version}"
+                status, response = self._attempt("PUT" if body else "DELETE", query, body)
+                in_doubt |= status in (502, 504)
+                if status != 200 and response.get("code") != "version_mismatch":
+                    self._back_off_or_raise(response)
+                    continue
+                self._version = response.get("version", 0)
+                if status == 200:
+                    return
+        except SidelockError as error:
+            if not in_doubt:
+                raise
+            message = f"{error}; an earlier attempt may have saved the value"
+            if isinstance(error, LockLostError):
+                raise LostDuringSaveError(message, reason=error.reason) from None
+            raise OutcomeUnknownError(message, error.code) from error

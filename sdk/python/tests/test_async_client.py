@@ -1,0 +1,126 @@
+"""Tests of the client for asyncio."""
+
+import asyncio
+import functools
+import sys
+import unittest
+
+from support import TIMEOUT, TestCase, lock_state, revoke
+
+from sidelock import InvalidRequestError, LockLostError
+
+
+def async_test(test):
+    @functools.wraps(test)
+    def run(self):
+        asyncio.run(asyncio.wait_for(test(self), TIMEOUT))
+
+    return run
+
+
+class AsyncClientTest(TestCase):
+    def setUp(self):
+        super().setUp()
+        self.aio = self.client.aio
+
+    async def use_lock(self):
+        async with self.aio.lock(self.name) as grant:
+            return grant.token
+
+    @async_test
+    async def test_loss_cancels_task_and_raises(self):
+        errors = []
+        with self.assertRaises(LockLostError):
+            async with self.aio.lock(self.name) as grant:
+                grant.on_lost(errors.append)
+                revoke(grant)
+                await asyncio.Event().wait()
+        await asyncio.sleep(0)
+        self.assertEqual(len(errors), 1)
+        if sys.version_info >= (3, 11):
+            self.assertEqual(asyncio.current_task().cancelling(), 0)
+
+    @async_test
+    async def test_swallowed_cancellation_still_raises(self):
+        with self.assertRaises(LockLostError):
+            async with self.aio.lock(self.name) as grant:
+                revoke(grant)
+                with self.assertRaises(asyncio.CancelledError):
+                    await asyncio.Event().wait()
+
+    @async_test
+    async def test_loss_does_not_cancel_task_after_block(self):
+        with self.assertRaises(LockLostError):
+            async with self.aio.lock(self.name) as grant:
+                revoke(grant)
+                grant._hold.ended.wait(TIMEOUT)  # blocks the loop, so the cancellation is still scheduled
+        await self.use_lock()
+
+    @unittest.skipIf(sys.version_info < (3, 11), "cancellations are not counted")
+    @async_test
+    async def test_loss_does_not_swallow_another_cancellation(self):
+        async def work():
+            async with self.aio.lock(self.name) as grant:
+                revoke(grant)
+                try:
+                    await asyncio.Event().wait()
+                finally:
+                    task.cancel()
+                    await asyncio.sleep(0)
+
+        task = asyncio.create_task(work())
+        await asyncio.wait([task])
+        self.assertTrue(task.cancelled())
+
+    @async_test
+    async def test_canceled_wait_leaves_queue(self):
+        async with self.aio.lock(self.name):
+            waiter = asyncio.create_task(self.use_lock())  # another task, so this is not nested use
+            await asyncio.to_thread(self.await_queue, 1)
+            waiter.cancel()
+            await asyncio.to_thread(self.await_queue, 0)
+        self.assertEqual(lock_state(self.name)["state"], "free")
+
+    @async_test
+    async def test_cancellation_that_races_with_grant_does_not_use_up_round(self):
+        waiter = asyncio.ensure_future(self.aio.lock(self.name, round="monday", ttl=60))
+        await asyncio.sleep(0)
+        while lock_state(self.name)["state"] == "free":  # blocks the loop, so the waiter cannot resume
+            pass
+        waiter.cancel()
+        async with self.aio.lock(self.name, round="monday"):
+            self.assertTrue(waiter.cancelled())
+
+    @async_test
+    async def test_nested_acquire_raises(self):
+        async with self.aio.lock(self.name):
+            with self.assertRaisesRegex(InvalidRequestError, "deadlock"):
+                await self.use_lock()
+
+    @async_test
+    async def test_grant_without_block(self):
+        grant = await self.aio.lock(self.name)
+        self.assertIsNone(await self.aio.try_lock(self.name))
+        await grant.save("row 4")
+        self.assertEqual(await grant.load(), b"row 4")
+        self.assertFalse(await grant.wait(0))
+        revoke(grant)
+        self.assertTrue(await grant.wait())
+        with self.assertRaises(LockLostError):
+            await grant.release()
+
+    @async_test
+    async def test_lead_campaigns_again_until_canceled(self):
+        grants = asyncio.Queue()
+
+        async def work(grant):
+            grants.put_nowait(grant)
+            await asyncio.Event().wait()
+
+        task = asyncio.create_task(self.aio.lead(self.name, work, "me"))
+        revoke(await grants.get())
+        second = await grants.get()
+        self.assertEqual((await self.aio.leader(self.name)).token, second.token)
+        task.cancel()
+        await asyncio.wait([task])
+        self.assertIsNone(await self.aio.leader(self.name))

@@ -1,0 +1,248 @@
+"""Tests of the blocking client. The conformance test (sdk/README.md) covers sidecar failures."""
+
+import asyncio
+import contextlib
+import contextvars
+import datetime
+import gc
+import pickle
+import queue
+import threading
+from unittest import mock
+
+from support import TIMEOUT, TestCase, call, eventually, lock_state, revoke
+
+import sidelock
+from sidelock import InvalidRequestError, LockHeldError, LockLostError
+
+
+class LockTest(TestCase):
+    def test_options_reach_the_sidecar(self):
+        ttl = datetime.timedelta(minutes=2)
+        with self.client.lock(self.name, ttl=ttl, owner="me", metadata={"k": "v"}, round="r", next_run_in=60):
+            state = lock_state(self.name)
+        holder = state["holders"][0]
+        self.assertEqual((holder["owner"], holder["metadata"]), ("me", {"k": "v"}))
+        self.assertGreater(holder["expires_in_ms"], 60_000)
+        self.assertIn("next_run_at", state["round"])
+
+    def test_invalid_argument_raises_descriptive_error(self):
+        cases = {
+            "must be a string, not 17": {"name": 17},
+            "timedelta, not '1s'": {"wait": "1s"},
+            "timedelta, not nan": {"ttl": float("nan")},
+            "half of the TTL": {"grace": 10},
+            "wrong type": {"metadata": object()},
+            "exceeds 16 KiB": {"metadata": {"k": "v" * 20_000}},
+            "A-Z a-z": {"name": "a/b"},
+        }
+        for message, arguments in cases.items():
+            with self.assertRaisesRegex(InvalidRequestError, message):
+                self.client.lock(**{"name": self.name, **arguments})
+        with self.assertRaisesRegex(InvalidRequestError, "list of strings"):
+            self.client.lock_all("ab")
+        with self.assertRaisesRegex(InvalidRequestError, "must be http://"):
+            sidelock.Client("ftp://localhost")
+        with self.assertRaisesRegex(InvalidRequestError, "no-such-file"):
+            sidelock.Client(api_key_file="no-such-file")
+
+    def test_nested_acquire_raises(self):
+        with self.client.lock(self.name):
+            with self.assertRaisesRegex(InvalidRequestError, "deadlock"):
+                self.client.lock_all([self.name + "-2", self.name])
+            with self.assertRaisesRegex(LockHeldError, "enclosing block"):
+                self.client.lock(self.name, wait=TIMEOUT)
+            self.assertIsNone(self.client.try_lock(self.name))
+        with self.client.lock(self.name, shared=True), self.client.lock(self.name, shared=True):
+            pass
+
+    def test_block_may_span_pool_threads(self):
+        """FastAPI runs a dependency with yield like this: each half in some thread, with a copied context."""
+
+        def dependency():
+            with self.client.lock(self.name):
+                yield
+
+        first, second = dependency(), dependency()
+        contextvars.copy_context().run(next, first)
+        self.pool.submit(lambda: (self.await_queue(1), first.close()))
+        contextvars.copy_context().run(next, second)
+        second.close()
+        self.assertEqual(lock_state(self.name)["state"], "free")
+
+    def test_use_in_coroutine_raises(self):
+        async def work():
+            self.client.lock(self.name)
+
+        with self.assertRaisesRegex(InvalidRequestError, "AsyncClient"):
+            asyncio.run(work())
+
+    def test_grant_ends_with_its_block(self):
+        with contextlib.ExitStack() as stack:
+            grant = stack.enter_context(self.client.lock(self.name))
+            grant.check()
+            self.assertFalse(grant.wait(0))
+        self.assertTrue(grant.wait())
+        with self.assertRaisesRegex(LockLostError, "released"):
+            grant.check()
+        with self.assertRaises(LockLostError), grant:
+            self.fail("the block ran without the lock")
+        grant.release()
+
+    def test_round_records_outcome_of_block(self):
+        def nightly(round="monday"):
+            return self.client.lock(self.name, round=round, max_attempts=2)
+
+        with self.assertRaises(KeyError), nightly():
+            raise KeyError
+        self.assertEqual(lock_state(self.name)["round"]["state"], "failed")
+        with self.assertRaises(SystemExit), nightly():
+            raise SystemExit(0)
+        with self.assertRaises(sidelock.RoundDoneError):
+            nightly()
+        nightly("tuesday").release(exit_code=7)
+        self.assertEqual(lock_state(self.name)["round"]["exit_code"], 7)
+
+    def test_work_that_stops_early_does_not_complete_round(self):
+        with self.assertRaises(LockLostError), self.client.lock(self.name, round="monday") as grant:
+            grant._hold.lose("deadline")  # the lease itself is still valid
+        self.await_free()
+        self.assertEqual(lock_state(self.name)["round"]["state"], "lost")
+
+    def test_save_distinguishes_empty_value_from_none(self):
+        with self.client.lock(self.name) as grant:
+            grant.save("")
+            self.assertEqual(grant.load(), b"")
+            grant.save(None)
+            self.assertIsNone(grant.load())
+            with self.assertRaisesRegex(InvalidRequestError, "str, bytes or None, not 4"):
+                grant.save(4)
+
+    def test_many_locks_share_one_thread(self):
+        before = set(threading.enumerate())
+        grants = [self.client.lock(f"{self.name}-{i}") for i in range(20)]
+        eventually(lambda: len(set(threading.enumerate()) - before) == 1)
+        for grant in grants:
+            grant.release()
+
+    def test_unreferenced_client_stops_its_thread(self):
+        grant = sidelock.Client().lock(self.name)
+        manager = grant._hold.manager
+        gc.collect()
+        grant.release()
+        del grant
+        self.assertTrue(manager.stopped.wait(TIMEOUT))
+
+
+class LossTest(TestCase):
+    def test_loss_is_reported_in_every_way(self):
+        errors = queue.SimpleQueue()
+        with self.assertLogs("sidelock", "WARNING") as logs:
+            with self.assertRaises(LockLostError) as raised, self.client.lock(self.name) as grant:
+                grant.on_lost(lambda error: 1 / 0)
+                grant.on_lost(errors.put)
+                revoke(grant)
+                self.assertTrue(grant.wait(TIMEOUT))
+                self.assertRaises(LockLostError, grant.check)
+                self.assertRaises(LockLostError, grant.save, "late")
+                grant.on_lost(errors.put)
+            eventually(lambda: len(logs.records) == 2)
+        self.assertEqual([errors.get(timeout=TIMEOUT).reason for _ in range(2)], ["released"] * 2)
+        self.assertEqual(pickle.loads(pickle.dumps(raised.exception)).reason, "released")
+
+    def test_loss_does_not_mask_exception_from_block(self):
+        with self.assertRaises(KeyError), self.client.lock(self.name) as grant:
+            revoke(grant)
+            raise KeyError
+
+    def test_blocked_callback_does_not_delay_other_losses(self):
+        second_reported = threading.Event()
+        first, second = self.client.lock(self.name), self.client.lock(self.name + "-2")
+        first.on_lost(lambda error: second_reported.wait())
+        second.on_lost(lambda error: second_reported.set())
+        revoke(first)
+        revoke(second)
+        self.assertTrue(second_reported.wait(TIMEOUT))
+
+    def test_failure_of_io_thread_loses_grants(self):
+        grant = self.client.lock(self.name)
+        waiter = self.pool.submit(self.client.lock, self.name)
+        self.await_queue(1)
+        with mock.patch.object(grant._hold.manager, "_tick", side_effect=MemoryError):
+            self.assertTrue(grant.wait(TIMEOUT))
+        self.assertIsInstance(waiter.exception(TIMEOUT), sidelock.UnavailableError)
+        self.assertEqual(lock_state(self.name)["holders"][0]["token"], grant.token)  # while the work stops
+        with self.assertRaisesRegex(LockLostError, "I/O thread failed"):
+            grant.release()
+        self.client.lock(self.name, wait=TIMEOUT).release()
+
+    def test_check_reads_the_clock_if_io_thread_hangs(self):
+        grant, resume = self.client.lock(self.name, ttl=2, grace=1), threading.Event()
+        self.addCleanup(resume.set)
+        grant._hold.manager.post(resume.wait)
+        eventually(lambda: grant.wait(0))
+        self.assertRaisesRegex(LockLostError, "deadline", grant.check)
+
+    def test_block_does_not_start_if_loss_arrives_with_grant(self):
+        receive, lost = sidelock._pipeline.Pipeline.receive, []
+
+        def receive_with_loss(pipeline):
+            messages = receive(pipeline)
+            for message in messages[:]:
+                if "token" in message and not lost:
+                    lost.append(message["token"])
+                    call("DELETE", f"locks/{self.name}", lease=message["lease"])
+                    messages.append({"id": message["id"], "event": "lost", "reason": "expired"})
+            return messages
+
+        with mock.patch.object(sidelock._pipeline.Pipeline, "receive", receive_with_loss):
+            with self.client.lock(self.name) as grant:
+                self.assertGreater(grant.token, lost[0])
+
+    def test_close_fails_waiters_and_loses_grants(self):
+        grant = self.client.lock(self.name, ttl=60)
+        waiter = self.pool.submit(self.client.lock, self.name)
+        self.await_queue(1)
+        closed = self.pool.submit(self.client.close)
+        self.assertIsInstance(waiter.exception(TIMEOUT), sidelock.UnavailableError)
+        self.assertTrue(grant.wait(TIMEOUT))
+        self.assertEqual(lock_state(self.name)["holders"][0]["token"], grant.token)
+        self.assertRaisesRegex(LockLostError, "closed", grant.release)
+        closed.result(TIMEOUT)
+        self.await_free()
+        self.assertRaisesRegex(InvalidRequestError, "closed", self.client.lock, self.name)
+
+
+class LeaderLoopTest(TestCase):
+    def test_campaigns_again_after_loss(self):
+        tokens = []
+
+        def work(grant):
+            tokens.append(grant.token)
+            if len(tokens) == 1:
+                revoke(grant)
+                grant.wait()
+            return len(tokens)
+
+        self.assertEqual(self.client.leader_loop(self.name, work).run(), 2)
+        self.assertLess(*tokens)
+
+    def test_stop_keeps_leadership_until_work_returns(self):
+        leaders = []
+
+        def work(grant):
+            loop.stop()
+            self.assertTrue(grant.wait(TIMEOUT))
+            leaders.append(self.client.leader(self.name).value)
+
+        loop = self.client.leader_loop(self.name, work, "me")
+        loop.run()
+        self.assertEqual(leaders, ["me"])
+        eventually(lambda: self.client.leader(self.name) is None)
+
+    def test_logs_outage_once(self):
+        errors = [sidelock.UnavailableError("a"), sidelock.UnavailableError("a"), LockLostError("b"), KeyError]
+        with mock.patch("sidelock._client._acquire", side_effect=errors), mock.patch("sidelock._sync.Latch.wait"):
+            with self.assertLogs("sidelock") as logs, self.assertRaises(KeyError):
+                self.client.leader_loop(self.name, print).run()
+        self.assertEqual(len(logs.records), 2)

@@ -1,0 +1,105 @@
+"""Tests of broken, hung and unsuitable servers."""
+
+import contextlib
+import http.server
+import os
+import socket
+import threading
+import time
+import urllib.parse
+from unittest import mock
+
+from support import TIMEOUT, TestCase, lock_state
+
+from sidelock import UnavailableError
+
+
+class Proxy:
+    """Forwards connections to the sidecar, until it is told to hang."""
+
+    def __init__(self, test):
+        self.listener = socket.create_server(("127.0.0.1", 0))
+        self.address = socket.AF_INET, self.listener.getsockname()
+        self.hung, self.sockets = False, [self.listener]
+        test.addCleanup(self.close)
+        threading.Thread(target=self.accept, daemon=True).start()
+
+    def close(self):
+        for sock in self.sockets:
+            with contextlib.suppress(OSError), sock:
+                sock.shutdown(socket.SHUT_RDWR)
+
+    def accept(self):
+        url = urllib.parse.urlsplit(os.environ["SIDELOCK_SERVER"])
+        with contextlib.suppress(OSError):
+            while True:
+                pair = self.listener.accept()[0], socket.create_connection((url.hostname, url.port))
+                self.sockets += pair
+                for direction in pair, pair[::-1]:
+                    threading.Thread(target=self.copy, args=direction, daemon=True).start()
+
+    def copy(self, source, target):
+        with contextlib.suppress(OSError):
+            while (data := source.recv(65536)) and not self.hung:
+                target.sendall(data)
+
+
+class ConnectionTest(TestCase):
+    def client_with_two_addresses(self):
+        """Returns a client, and the proxy that it tries first."""
+        first, second, client = Proxy(self), Proxy(self), self.new_client()
+        client._core.endpoint._resolve = mock.Mock(return_value=[first.address, second.address])
+        return client, first
+
+    def test_round_completion_fails_over_to_another_address(self):
+        client, first = self.client_with_two_addresses()
+        with client.lock(self.name, round="monday", ttl=60):
+            first.hung = True
+        self.assertEqual(lock_state(self.name)["round"]["state"], "done")
+
+    def test_holder_and_waiter_fail_over_without_dns(self):
+        client, first = self.client_with_two_addresses()
+        with client.lock(self.name, ttl=4) as grant:
+            waiter = self.pool.submit(client.lock, self.name)
+            self.await_queue(1)
+            client._core.endpoint._resolve.side_effect = socket.gaierror("no DNS")
+            first.hung = True
+            self.assertFalse(grant.wait(4))
+        waiter.result(TIMEOUT).release()
+
+    def test_release_without_response_raises_only_outside_block(self):
+        proxy = Proxy(self)
+        client = self.new_client("%s:%d" % proxy.address[1], unavailable_timeout=0.5)
+        grant = client.lock(self.name + "-2", ttl=60)
+        with self.assertLogs("sidelock", "WARNING"), client.lock(self.name, ttl=60):
+            proxy.hung = True
+        self.assertRaises(UnavailableError, grant.release)
+        proxy.hung = False
+        self.await_free()
+
+    def test_gateway_error_raises_unavailable(self):
+        class Gateway(http.server.BaseHTTPRequestHandler):
+            def do_POST(self):
+                self.send_response(502)
+                self.end_headers()
+                self.wfile.write(b'"Bad gateway"')
+
+            do_GET = do_POST
+
+            def log_message(self, *_):
+                pass
+
+        with http.server.HTTPServer(("127.0.0.1", 0), Gateway) as gateway:
+            threading.Thread(target=gateway.serve_forever, daemon=True).start()
+            self.addCleanup(gateway.shutdown)
+            client = self.new_client(f"127.0.0.1:{gateway.server_port}", unavailable_timeout=0.3)
+            self.assertRaises(UnavailableError, client.try_lock, self.name)
+            self.assertRaises(UnavailableError, client.leader, self.name)
+
+    def test_known_outage_fails_fast(self):
+        client, durations = self.new_client("127.0.0.1:1", unavailable_timeout=2.5), []
+        for _ in range(2):
+            started = time.monotonic()
+            self.assertRaisesRegex(UnavailableError, "refused", client.lock, self.name)
+            durations.append(time.monotonic() - started)
+        self.assertLess(durations[1], durations[0] * 0.8)

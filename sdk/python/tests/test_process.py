@@ -1,0 +1,79 @@
+"""Tests of forks, signals, a starved interpreter, and gevent."""
+
+import ctypes
+import importlib.util
+import os
+import signal
+import unittest
+
+from support import TIMEOUT, TestCase, lock_state
+
+from sidelock import LockLostError
+
+
+class ProcessTest(TestCase):
+    def test_forked_child_neither_holds_nor_releases(self):
+        words = self.run_script("""
+            import os, sys, sidelock
+            client, name = sidelock.Client(), sys.argv[1]
+            with client.lock(name) as grant:
+                if child := os.fork():
+                    os.waitpid(child, 0)
+                    grant.save("the parent still holds the lock")
+                    sys.exit()
+                try:
+                    grant.check()
+                except sidelock.LockLostError as error:
+                    print(error.reason)
+            print(client.try_lock(name))
+            with client.lock(name + "-child"):
+                print("acquired")
+            client.close()
+        """)
+        self.assertEqual(words, ["forked", "None", "acquired"])
+
+    def test_exception_from_signal_handler_leaves_queue(self):
+        def stop(signum, frame):
+            raise TimeoutError("from handler")
+
+        self.addCleanup(signal.signal, signal.SIGALRM, signal.signal(signal.SIGALRM, stop))
+        holder = self.client.lock(self.name)
+        self.pool.submit(lambda: (self.await_queue(1), os.kill(os.getpid(), signal.SIGALRM)))
+        with self.assertRaisesRegex(TimeoutError, "from handler"):
+            self.client.lock(self.name)
+        self.await_queue(0)
+        holder.release()
+        self.assertEqual(lock_state(self.name)["state"], "free")
+
+    def test_keyboard_interrupt_during_exit_releases_lock(self):
+        self.addCleanup(signal.signal, signal.SIGINT, signal.signal(signal.SIGINT, signal.default_int_handler))
+        signal_self = getattr(ctypes.CDLL(None), "raise")
+        with self.assertRaises(KeyboardInterrupt):
+            with self.client.lock(self.name) as grant:
+                (_,) = map(signal_self, [signal.SIGINT])  # Python notices it only in __exit__
+        self.client.lock(self.name, wait=TIMEOUT).release()
+        self.assertRaises(LockLostError, grant.check)
+
+    def test_lock_survives_gil_starvation(self):
+        with self.client.lock(self.name, ttl=2) as grant:
+            ctypes.PyDLL(None).sleep(3)  # holds the GIL
+            grant.check()
+
+    @unittest.skipUnless(importlib.util.find_spec("gevent"), "gevent is not installed")
+    def test_loss_reaches_greenlet(self):
+        words = self.run_script("""
+            from gevent import monkey; monkey.patch_all()
+            import sys, gevent, support, sidelock
+            client = sidelock.Client()
+            def work():
+                try:
+                    with client.lock(sys.argv[1]) as grant:
+                        greenlet = gevent.getcurrent()
+                        grant.on_lost(lambda error: greenlet.kill(error, block=False))
+                        support.revoke(grant)
+                        gevent.sleep(600)
+                except sidelock.LockLostError as error:
+                    print(error.reason)
+            gevent.joinall([gevent.spawn(work), gevent.spawn(work)])
+        """)
+        self.assertEqual(words, ["released", "released"])
