@@ -1,46 +1,57 @@
 // Demonstrates a lock for each order, a job that runs once a day, and leader election.
-// Run: javac -d . ../sdk/java/sidelock/Sidelock.java && java -cp . Shop.java pay|report|mail
+// Run: javac -d . -sourcepath ../sdk/java/src/main/java Shop.java && java -cp . Shop pay|report|mail
+import io.github.sidelock.LockHeldException;
+import io.github.sidelock.LockOptions;
+import io.github.sidelock.RoundDoneException;
+import io.github.sidelock.RoundFailedException;
+import io.github.sidelock.SidelockClient;
 import java.time.Duration;
 import java.time.LocalDate;
-import java.util.Map;
-import sidelock.Sidelock;
+import java.util.concurrent.ExecutionException;
 
 class Shop {
-    static void pay(int order) throws InterruptedException {
-        // Throws Held if another process is already paying this order.
-        try (var lock = Sidelock.lock("order-" + order, Map.of("wait", Duration.ZERO))) {
+    static void pay(SidelockClient client, int order) throws InterruptedException {
+        var noWait = LockOptions.builder().maxWait(Duration.ZERO).build();
+        // Throws LockHeldException if another process is already paying this order.
+        try (var lock = client.lock("order-" + order, noWait)) {
             // Check that the order is still unpaid, then pay it.
+            lock.check();
             System.out.println("paying order " + order + " token " + lock.token());
         }
     }
 
-    static void report() throws InterruptedException {
-        // Throws Held if today's round has already completed or failed.
-        try (var lock = Sidelock.lock("report", Map.of("round", LocalDate.now()))) {
+    static void report(SidelockClient client) throws InterruptedException {
+        var today = LockOptions.builder().round(LocalDate.now().toString()).build();
+        // Throws RoundDoneException or RoundFailedException if today's round is over.
+        try (var lock = client.lock("report", today)) {
             System.out.println("reporting");
-            lock.done();
+            lock.release(0); // marks the round as done
         }
     }
 
-    static void sendMail() throws InterruptedException {
-        try (var leadership = Sidelock.lead("mailer", Map.of("value", "10.0.0.1:8080"))) {
-            for (;;) {
+    static void sendMail(SidelockClient client) throws InterruptedException, ExecutionException {
+        // The task is interrupted if the leadership is lost, and runs again once it is regained.
+        try (var loop = client.lead("mailer", "10.0.0.1:8080", leadership -> {
+            while (true) {
+                leadership.check();
                 System.out.println("sending mail, token " + leadership.token());
                 Thread.sleep(1000);
             }
+        })) {
+            loop.await();
         }
     }
 
-    public static void main(String[] args) throws InterruptedException {
-        try {
+    public static void main(String[] args) throws Exception {
+        try (var client = SidelockClient.create()) {
             switch (args[0]) {
-                case "pay" -> pay(17);
-                case "mail" -> sendMail();
-                default -> report();
+                case "pay" -> pay(client, 17);
+                case "mail" -> sendMail(client);
+                default -> report(client);
             }
-        } catch (Sidelock.Held e) {
+        } catch (LockHeldException | RoundDoneException | RoundFailedException e) {
             System.out.println("not started: " + e.getMessage());
-            System.exit(e.code.equals("round_done") ? 0 : 75);
+            System.exit(e instanceof RoundDoneException ? 0 : 75);
         }
     }
 }

@@ -1,87 +1,168 @@
+import io.github.sidelock.ForbiddenException;
+import io.github.sidelock.Grant;
+import io.github.sidelock.InvalidRequestException;
+import io.github.sidelock.Leader;
+import io.github.sidelock.LockHeldException;
+import io.github.sidelock.LockLostException;
+import io.github.sidelock.LockOptions;
+import io.github.sidelock.RoundDoneException;
+import io.github.sidelock.RoundFailedException;
+import io.github.sidelock.SidelockClient;
+import io.github.sidelock.SidelockException;
+import io.github.sidelock.UnavailableException;
 import java.io.BufferedReader;
+import java.io.IOException;
 import java.io.InputStreamReader;
 import java.time.Duration;
 import java.util.HashMap;
 import java.util.HexFormat;
+import java.util.List;
 import java.util.Map;
 import java.util.concurrent.BlockingQueue;
-import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.LinkedBlockingQueue;
-import sidelock.Sidelock;
 
-/** The Java conformance test driver. sdk/README.md describes its input and output. */
+/** The Java conformance test driver. sdk/README.md describes its input and output. Each instance is a task. */
 class Program {
-    /** The pending commands of each task. */
-    static final Map<String, BlockingQueue<String>> commands = new ConcurrentHashMap<>();
-
     static class TaskException extends RuntimeException {}
 
-    static synchronized void emit(Object... words) {
-        var line = new StringBuilder();
-        for (var word : words) line.append(word).append(' ');
-        System.out.println(line.toString().strip());
+    private static SidelockClient client;
+
+    private final String[] words;
+    private final Map<String, String> options = new HashMap<>();
+    private final BlockingQueue<String[]> commands = new LinkedBlockingQueue<>();
+    private final Thread thread = new Thread(this::run);
+
+    Program(String[] words) {
+        this.words = words;
+        for (var word : words) {
+            if (word.contains("=")) options.put(word.split("=", 2)[0], word.split("=", 2)[1]);
+        }
     }
 
-    static void work(String name, Sidelock lock) throws Exception {
-        emit(name, "in", lock.token());
+    /** Creates the client on first use, so that a task can report an invalid configuration. */
+    static synchronized SidelockClient client() {
+        if (client == null) client = SidelockClient.create();
+        return client;
+    }
+
+    void emit(String event) {
+        System.out.println(words[1] + " " + event);
+    }
+
+    void run() {
         try {
-            for (;;) {
-                var command = commands.get(name).take();
-                if (command.equals("end")) return;
-                if (command.equals("fail")) throw new TaskException();
-                if (command.startsWith("save")) {
-                    var data = command.substring(4).strip();
-                    try {
-                        lock.save(data.equals("-") ? null : HexFormat.of().parseHex(data));
-                    } catch (Sidelock.Lost e) {
-                        emit(name, "save-failed", e.getMessage());
-                        throw e;
-                    }
-                    emit(name, "saved");
-                    continue;
+            emit(switch (words[0]) {
+                case "lead" -> lead();
+                case "leader" -> "leader " + client().leader(words[2]).map(Leader::value).orElse("-");
+                default -> lock();
+            });
+        } catch (Exception e) {
+            emit(outcome(e));
+        }
+    }
+
+    static String outcome(Exception e) {
+        if (e instanceof TaskException) return "failed";
+        if (e instanceof LockLostException || e.getCause() instanceof LockLostException) return "lost";
+        if (e instanceof InterruptedException) return "canceled";
+        if (e instanceof LockHeldException) return "held";
+        if (e instanceof RoundDoneException) return "round-done";
+        if (e instanceof RoundFailedException) return "round-failed";
+        if (e instanceof UnavailableException) return "unavailable";
+        if (e instanceof ForbiddenException) return "forbidden";
+        if (e instanceof InvalidRequestException) return "invalid";
+        return "error " + e;
+    }
+
+    String lock() throws Exception {
+        boolean isTry = words[0].equals("trylock");
+        var builder = LockOptions.builder().ttl(seconds(words[isTry ? 3 : 4]));
+        if (!isTry && !words[3].equals("-")) builder.maxWait(seconds(words[3]));
+        if (options.containsKey("round")) builder.round(options.get("round"));
+        if (options.containsKey("max_attempts")) builder.maxAttempts(Integer.parseInt(options.get("max_attempts")));
+        if (options.containsKey("limit")) builder.limit(Integer.parseInt(options.get("limit")));
+        if (options.containsKey("shared")) builder.shared();
+        try (var grant = isTry ? client().tryLock(words[2], builder.build()).orElse(null)
+                : client().lockAll(List.of(words[2].split(",")), builder.build())) {
+            if (grant == null) return "not-acquired";
+            if (options.containsKey("ignore_loss")) {
+                work(grant);
+            } else {
+                grant.runInterruptibly(() -> work(grant));
+            }
+            grant.release(0);
+            return "done";
+        }
+    }
+
+    /** Runs the leader loop until the thread is interrupted. */
+    String lead() throws Exception {
+        var ttl = LockOptions.builder().ttl(seconds(words[3])).build();
+        try (var loop = client().lead(words[2], options.getOrDefault("value", ""), ttl, this::work)) {
+            loop.await();
+            return "done";
+        }
+    }
+
+    void work(Grant grant) throws IOException, InterruptedException {
+        grant.onLost(e -> emit("on-lost"));
+        emit("acquired " + grant.token());
+        try {
+            for (String[] command; !(command = commands.take())[0].equals("finish"); ) {
+                switch (command[0]) {
+                    case "fail" -> throw new TaskException();
+                    case "save" -> save(grant, command.length > 2 ? command[2] : "");
+                    case "load" -> emit("loaded " + grant.load().map(HexFormat.of()::formatHex).orElse("-"));
+                    case "spin" -> spin(grant);
+                    case "nest" -> nest(grant);
+                    case "child" -> emit("child " + new ProcessBuilder("sleep", "600").start().pid());
+                    default -> throw new IllegalArgumentException(command[0]);
                 }
-                if (command.equals("load")) {
-                    var saved = lock.load();
-                    emit(name, "loaded", saved == null ? "-" : HexFormat.of().formatHex(saved));
-                    continue;
-                }
-                emit(name, "child", new ProcessBuilder("sleep", "600").start().pid());
             }
         } finally {
-            emit(name, "out");
+            emit("stopped");
         }
     }
 
-    static void lock(String name, String lock, String wait, String ttl, String round) {
-        var parameters = new HashMap<String, Object>(Map.of("ttl", seconds(ttl)));
-        if (!wait.equals("-")) parameters.put("wait", seconds(wait));
-        if (round != null) parameters.put("round", round);
-        var outcome = "done";
-        try (var grant = Sidelock.lock(lock, parameters)) {
-            work(name, grant);
-            grant.done();
-        } catch (Sidelock.Held e) {
-            outcome = "held";
-        } catch (Sidelock.Lost | InterruptedException e) {
-            outcome = "lost";
-        } catch (Sidelock.Unavailable e) {
-            outcome = "unavailable";
-        } catch (IllegalArgumentException e) {
-            outcome = "refused";
-        } catch (Exception e) {
-            outcome = "failed";
-        }
-        emit(name, outcome);
-    }
-
-    static void lead(String name, String election, String ttl) {
-        for (;;) {
-            try (var leadership = Sidelock.lead(election, Map.of("ttl", seconds(ttl)))) {
-                work(name, leadership);
-                return;
-            } catch (Exception e) {
-                System.err.println(e + "; retrying");
+    void save(Grant grant, String hex) throws InterruptedException {
+        try {
+            if (hex.equals("-")) {
+                grant.deleteValue();
+            } else {
+                grant.save(HexFormat.of().parseHex(hex));
             }
+        } catch (SidelockException e) {
+            emit("save-failed " + e.getMessage());
+            throw e;
+        }
+        emit("saved");
+    }
+
+    /** Ignores interrupts, so that only check() can end the loop. */
+    void spin(Grant grant) {
+        emit("spinning");
+        long lastCheck = 0;
+        try {
+            while (true) {
+                long now = System.currentTimeMillis();
+                grant.check();
+                lastCheck = now;
+                try {
+                    Thread.sleep(5);
+                } catch (InterruptedException e) {
+                    continue;
+                }
+            }
+        } finally {
+            emit("last-check " + lastCheck);
+        }
+    }
+
+    void nest(Grant grant) throws InterruptedException {
+        try (var inner = client().lockAll(grant.names())) {
+            emit("nested " + inner);
+        } catch (InvalidRequestException e) {
+            emit("nested " + (e.code().equals("nested_lock") ? "rejected" : e));
         }
     }
 
@@ -89,21 +170,20 @@ class Program {
         return Duration.ofMillis(Math.round(1000 * Double.parseDouble(text)));
     }
 
-    public static void main(String[] args) throws Exception {
+    public static void main(String[] args) throws IOException {
+        var tasks = new HashMap<String, Program>();
         var input = new BufferedReader(new InputStreamReader(System.in));
         for (String line; (line = input.readLine()) != null; ) {
-            var fields = line.split(" ");
-            if (!fields[0].equals("lock") && !fields[0].equals("lead")) {
-                commands.get(fields[1]).add(fields.length > 2 ? fields[0] + " " + fields[2] : fields[0]);
-                continue;
+            var words = line.split(" ");
+            switch (words[0]) {
+                case "lock", "trylock", "lead", "leader" -> {
+                    tasks.put(words[1], new Program(words));
+                    tasks.get(words[1]).thread.start();
+                }
+                case "cancel" -> tasks.get(words[1]).thread.interrupt();
+                default -> tasks.get(words[1]).commands.add(words);
             }
-            commands.put(fields[1], new LinkedBlockingQueue<>());
-            Runnable run = fields[0].equals("lock")
-                ? () -> lock(fields[1], fields[2], fields[3], fields[4], fields.length > 5 ? fields[5] : null)
-                : () -> lead(fields[1], fields[2], fields[3]);
-            var thread = new Thread(run);
-            thread.setDaemon(true);
-            thread.start();
         }
+        System.exit(0);
     }
 }

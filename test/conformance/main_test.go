@@ -38,7 +38,7 @@ func compileJava() (err error) {
 	if _, err := exec.LookPath("javac"); err != nil || !isSelected("java") {
 		return nil // the tests that need Java report that it is missing
 	}
-	out, err := exec.Command("javac", "-d", javaClassDir, "-sourcepath", "../../sdk/java", "Program.java").CombinedOutput()
+	out, err := exec.Command("javac", "-d", javaClassDir, "-sourcepath", "../../sdk/java/src/main/java", "Program.java").CombinedOutput()
 	if err != nil {
 		return fmt.Errorf("javac: %w\n%s", err, out)
 	}

@@ -1,0 +1,378 @@
+package io.github.sidelock;
+
+import static io.github.sidelock.BootClock.FOREVER;
+import static io.github.sidelock.BootClock.MILLISECOND;
+import static io.github.sidelock.BootClock.SECOND;
+
+import java.util.ArrayList;
+import java.util.Comparator;
+import java.util.LinkedHashSet;
+import java.util.List;
+import java.util.Set;
+import java.util.concurrent.locks.Condition;
+import java.util.concurrent.locks.LockSupport;
+import java.util.concurrent.locks.ReentrantLock;
+
+/**
+ * Maintains the holds of a client on one pipeline. If that pipeline closes or stops responding, the manager opens
+ * another and resumes the holds on it. A monitor thread drives keepalives, retries and deadlines while it is needed.
+ *
+ * <p>One lock guards the manager, its pipelines and its holds. Application code never runs under it.
+ */
+final class ConnectionManager {
+    private static final long MAX_TICK_INTERVAL = 100 * MILLISECOND;
+    private static final int KEEPALIVES_PER_TTL = 12;
+    private static final long MAX_KEEPALIVE_INTERVAL = 2 * SECOND;
+    private static final int MAX_MISSED_KEEPALIVES = 4;
+    private static final long MAX_SILENCE = 5 * SECOND;
+    private static final long IDLE_TIMEOUT = 30 * SECOND;
+    /** How long an acquire retries if an earlier one has already found the cluster unavailable. */
+    private static final long FAIL_FAST_TIMEOUT = SECOND;
+    /** How long an outage is remembered if no request shows that it is over. */
+    private static final long OUTAGE_MEMORY = 30 * SECOND;
+    /** The longest wait for a keepalive response after a process pause, before deadlines are enforced. */
+    static final long MAX_RESYNC_TIMEOUT = 500 * MILLISECOND;
+
+    /** The body of one of the client's threads. */
+    interface ThreadBody {
+        void run() throws InterruptedException;
+    }
+
+    final ReentrantLock lock = new ReentrantLock();
+    final Endpoint endpoint;
+    final long retryTimeout;
+    final NestingGuard nestingGuard = new NestingGuard();
+    Pipeline active; // carries all new requests; null until a pipeline responds
+    String lastFailure = ""; // why the last pipeline failed, if none has responded since
+    int abandonedAcquires; // failed acquires whose leases are being released
+
+    private final Condition tickDue = lock.newCondition();
+    private final Condition holdRemoved = lock.newCondition();
+    private final Set<Hold> holds = new LinkedHashSet<>();
+    private Pipeline pending; // opened but not yet active
+    private Thread monitor;
+    private boolean closed;
+    private int failures; // consecutive pipeline failures
+    private long reconnectAt;
+    private long nextTickAt;
+    private long lastUsedAt;
+    private long keepaliveInterval = MAX_KEEPALIVE_INTERVAL;
+    private long pauseEndedAt;
+    private long resyncUntil; // 0 unless the client is catching up after a pause
+    private boolean progressed; // the cluster has answered a request since the last tick
+    private volatile long outageUntil;
+
+    ConnectionManager(Endpoint endpoint, long retryTimeout) {
+        this.endpoint = endpoint;
+        this.retryTimeout = retryTimeout;
+    }
+
+    void locked(Runnable action) {
+        lock.lock();
+        try {
+            action.run();
+        } finally {
+            lock.unlock();
+        }
+    }
+
+    void add(Hold hold) {
+        if (closed) {
+            throw new IllegalStateException("the client is closed");
+        }
+        if (monitor == null) {
+            monitor = startThread("sidelock-monitor", this::runMonitor);
+        }
+        holds.add(hold);
+        lastUsedAt = BootClock.now();
+        hold.sendRequest();
+        if (active == null) {
+            scheduleTick(0);
+        }
+    }
+
+    void remove(Hold hold) {
+        holds.remove(hold);
+        holdRemoved.signalAll();
+    }
+
+    boolean isInUse(Pipeline pipeline) {
+        return pipeline == active || pipeline == pending;
+    }
+
+    /** Makes the monitor run no later than the given time. */
+    void scheduleTick(long time) {
+        if (time < nextTickAt) {
+            nextTickAt = time;
+            tickDue.signal();
+        }
+    }
+
+    /** Records that the cluster has answered a request. */
+    void recordProgress() {
+        progressed = true;
+        outageUntil = 0;
+    }
+
+    /** Records that a request has timed out, so that the outage does not tie up all of the application's threads. */
+    void recordOutage() {
+        outageUntil = BootClock.now() + OUTAGE_MEMORY;
+    }
+
+    /** Returns how long a new request may wait for the cluster. The lock is not required. */
+    long currentRetryTimeout() {
+        return BootClock.now() < outageUntil ? Math.min(FAIL_FAST_TIMEOUT, retryTimeout) : retryTimeout;
+    }
+
+    Thread startThread(String name, ThreadBody body) {
+        var thread = Notifier.newDaemon(name, () -> {
+            try {
+                body.run();
+            } catch (Throwable e) {
+                // The cause may be a full heap, in which case the recovery can fail as well.
+                while (!tryRecover(e)) {
+                    LockSupport.parkNanos(10 * MILLISECOND);
+                }
+            }
+        });
+        thread.start();
+        return thread;
+    }
+
+    /**
+     * Handles the death of one of the client's threads. Its work may be half done, so all grants count as lost. Their
+     * pipeline stays open until they are released, and new requests get a new one.
+     */
+    private boolean tryRecover(Throwable cause) {
+        try {
+            while (lock.isHeldByCurrentThread()) {
+                lock.unlock();
+            }
+            locked(() -> {
+                for (var hold : new ArrayList<>(holds)) {
+                    hold.abort("client_failed", "a thread of the client died: " + cause, cause);
+                }
+                retire(active);
+                retire(pending);
+                if (monitor == Thread.currentThread()) {
+                    monitor = startThread("sidelock-monitor", this::runMonitor);
+                }
+            });
+            return true;
+        } catch (Throwable e) {
+            return false;
+        }
+    }
+
+    private void runMonitor() throws InterruptedException {
+        lock.lock();
+        try {
+            long last = BootClock.now();
+            nextTickAt = last;
+            while (!holds.isEmpty() || active != null || pending != null) {
+                long now = BootClock.now();
+                long runTime = Math.min(now - last, MAX_TICK_INTERVAL);
+                long pauseTime = now - last - runTime;
+                last = now;
+                nextTickAt = now + MAX_TICK_INTERVAL;
+                tick(now, runTime, pauseTime);
+                tickDue.awaitNanos(Math.max(MILLISECOND, nextTickAt - BootClock.now()));
+            }
+            monitor = null;
+        } finally {
+            lock.unlock();
+        }
+    }
+
+    /**
+     * Performs all work that is due. {@code runTime} and {@code pauseTime} are how long the process was running and
+     * paused since the previous tick.
+     *
+     * <p>After a long pause the deadlines have passed, although the sidecar may have kept renewing the locks. The
+     * manager therefore waits briefly for a keepalive response before it declares them lost. {@link Grant#check} does
+     * not succeed in the meantime.
+     */
+    private void tick(long now, long runTime, long pauseTime) {
+        if (pauseTime > keepaliveInterval && resyncUntil == 0 && active != null) {
+            pauseEndedAt = now;
+            resyncUntil = now + Math.min(pauseTime, MAX_RESYNC_TIMEOUT);
+            active.sendKeepalive();
+        } else if (now >= resyncUntil) {
+            resyncUntil = 0;
+        }
+        boolean connecting = active == null && pending != null && pending.isBusyConnecting(now);
+        keepaliveInterval = MAX_KEEPALIVE_INTERVAL;
+        for (var hold : new ArrayList<>(holds)) {
+            keepaliveInterval = Math.min(keepaliveInterval, hold.ttl() / KEEPALIVES_PER_TTL);
+            hold.tick(now, connecting ? 0 : runTime, progressed, resyncUntil == 0);
+        }
+        progressed = false;
+        tickActive(now, runTime);
+        tickPending(now, runTime);
+    }
+
+    private void tickActive(long now, long runTime) {
+        if (!holds.isEmpty()) {
+            lastUsedAt = now;
+        } else if (closed || now - lastUsedAt > IDLE_TIMEOUT) {
+            retire(active);
+            retire(pending);
+        }
+        if (active == null) {
+            return;
+        }
+        if (active.pendingKeepalives > 0) {
+            active.unresponsiveTime += runTime;
+        }
+        if (!holds.isEmpty() && active.pendingKeepalives < MAX_MISSED_KEEPALIVES) {
+            if (now - active.keepaliveSentAt >= keepaliveInterval) {
+                active.sendKeepalive();
+            }
+            scheduleTick(active.keepaliveSentAt + keepaliveInterval);
+        }
+    }
+
+    private void tickPending(long now, long runTime) {
+        if (pending == null) {
+            if (holds.isEmpty() || isActiveHealthy()) {
+                return;
+            } else if (now < reconnectAt) {
+                scheduleTick(reconnectAt);
+                return;
+            }
+            if (active != null) {
+                endpoint.avoid(active.connection.address());
+            }
+            pending = new Pipeline(this);
+            // While locks are held, only every other attempt depends on DNS.
+            pending.start(failures % 2 == 0 && holds.stream().anyMatch(Hold::isHeld));
+        } else if (pending.hasResponded()) {
+            maybeSwitch(now);
+        } else if (!pending.isBusyConnecting(now)) {
+            pending.unresponsiveTime += runTime;
+            // Give up early only if another sidecar might respond sooner.
+            if (pending.unresponsiveTime > SECOND * (endpoint.hasAlternatives() ? Math.min(1 + failures, 4) : 4)) {
+                handleFailure(pending, null, "timed out; the sidecar is hung or a proxy is buffering responses");
+            }
+        }
+    }
+
+    private boolean isActiveHealthy() {
+        if (active == null || active.needsReplacement) {
+            return false;
+        }
+        long limit = Math.min(MAX_SILENCE, MAX_MISSED_KEEPALIVES * keepaliveInterval);
+        return active.unresponsiveTime <= limit / 2 || active.unresponsiveTime <= limit && !endpoint.hasAlternatives();
+    }
+
+    /**
+     * Moves the holds to the pending pipeline, which has responded. A sidecar that was only stalled responds on both
+     * pipelines at about the same time, so the active one gets a moment to recover.
+     */
+    private void maybeSwitch(long now) {
+        if (isActiveHealthy()) {
+            retire(pending);
+        } else if (active == null || active.needsReplacement || now - pending.respondedAt >= keepaliveInterval / 2) {
+            retire(active);
+            active = pending;
+            pending = null;
+            lastFailure = "";
+            var ordered = new ArrayList<>(holds);
+            ordered.sort(Comparator.comparingLong(hold -> hold.isHeld() ? hold.stopAt : FOREVER));
+            ordered.forEach(Hold::sendRequest);
+        }
+    }
+
+    /** Stops using a pipeline. It stays open while it has holds, because closing it would release them. */
+    private void retire(Pipeline pipeline) {
+        if (pipeline == null) {
+            return;
+        }
+        active = active == pipeline ? null : active;
+        pending = pending == pipeline ? null : pending;
+        if (pipeline.holdRequests() == 0) {
+            pipeline.close();
+        }
+    }
+
+    /** Starts moving the holds away from a sidecar that is draining, overloaded or cut off from its cluster. */
+    void failOver(Pipeline pipeline) {
+        long minAge = SECOND + pipeline.holdRequests() * MILLISECOND; // keeps the holds from moving constantly
+        if (pipeline == active && BootClock.now() - pipeline.openedAt > minAge && endpoint.hasAlternatives()) {
+            pipeline.needsReplacement = true;
+            scheduleTick(0);
+        }
+    }
+
+    /** Schedules a reconnect. {@code problem} is the response if a sidecar rejected the pipeline, or else null. */
+    void handleFailure(Pipeline pipeline, Message problem, String cause) {
+        if (!isInUse(pipeline)) {
+            return;
+        }
+        retire(pipeline);
+        endpoint.avoid(pipeline.connection.address());
+        lastFailure = cause;
+        long now = BootClock.now();
+        failures = now - pipeline.respondedAt > SECOND ? 0 : failures + 1;
+        long maxBackoff = holds.stream().anyMatch(Hold::isHeld) && !endpoint.hasAlternatives() ? 20 : 200;
+        reconnectAt = now + Math.min(maxBackoff, 10L * failures) * MILLISECOND;
+        if (problem != null && !problem.isTransient() && active == null) {
+            new ArrayList<>(holds).forEach(hold -> hold.handleRejection(problem));
+        }
+        scheduleTick(reconnectAt);
+    }
+
+    void handleKeepalive(Pipeline.Request keepalive, Message response) {
+        var pipeline = keepalive.pipeline();
+        for (var entry : response.list("holds")) {
+            var validity = Message.nested(entry);
+            for (var id : validity.list("request_ids")) {
+                var request = id instanceof Long number ? pipeline.find(number) : null;
+                if (request != null && request.granted) {
+                    request.hold.confirm(keepalive.sentAt, validity.duration("valid_for_ms"));
+                }
+            }
+        }
+        if (pipeline == pending && !pipeline.hasResponded()) {
+            pipeline.respondedAt = BootClock.now();
+            maybeSwitch(pipeline.respondedAt);
+        }
+        if (response.flag("draining")) {
+            failOver(pipeline);
+        }
+        if (resyncUntil != 0 && pipeline == active && keepalive.sentAt >= pauseEndedAt) {
+            resyncUntil = pauseEndedAt;
+            scheduleTick(0);
+        }
+    }
+
+    /** Declares all grants lost, gives their work the grace period to stop, and releases them. Takes the lock. */
+    void close() {
+        locked(() -> {
+            closed = true;
+            long grace = holds.stream().filter(Hold::isHeld).mapToLong(Hold::grace).max().orElse(0);
+            List.copyOf(holds).forEach(hold -> hold.abort("client_closed", "the client was closed", null));
+            awaitNoHolds(grace);
+            List.copyOf(holds).forEach(hold -> hold.startRelease(null));
+            awaitNoHolds(Math.min(2 * SECOND, currentRetryTimeout()));
+            List.copyOf(holds).forEach(hold -> hold.finish(null));
+            retire(active);
+            retire(pending);
+            scheduleTick(0);
+        });
+    }
+
+    private void awaitNoHolds(long timeout) {
+        boolean interrupted = false;
+        for (long deadline = BootClock.now() + timeout; !holds.isEmpty() && BootClock.now() < deadline; ) {
+            try {
+                holdRemoved.awaitNanos(deadline - BootClock.now());
+            } catch (InterruptedException e) {
+                interrupted = true;
+            }
+        }
+        if (interrupted) {
+            Thread.currentThread().interrupt();
+        }
+    }
+}

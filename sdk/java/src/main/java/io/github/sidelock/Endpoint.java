@@ -1,0 +1,125 @@
+package io.github.sidelock;
+
+import java.io.IOException;
+import java.net.InetAddress;
+import java.net.URI;
+import java.net.URISyntaxException;
+import java.net.UnknownHostException;
+import java.nio.file.Files;
+import java.nio.file.Path;
+import java.security.GeneralSecurityException;
+import java.security.KeyStore;
+import java.security.cert.CertificateFactory;
+import java.util.ArrayList;
+import java.util.Collections;
+import java.util.List;
+import javax.net.ssl.SSLContext;
+import javax.net.ssl.SSLSocketFactory;
+import javax.net.ssl.TrustManagerFactory;
+
+/** The address and credentials of a sidecar. It is safe for concurrent use. */
+final class Endpoint {
+    final URI url;
+    /** Null unless the URL starts with https. */
+    final SSLSocketFactory tls;
+
+    private final String apiKey;
+    private final Path apiKeyFile;
+    private volatile List<InetAddress> addresses = List.of();
+    private volatile InetAddress lastFailed;
+
+    /** All parameters but {@code server} may be null. */
+    Endpoint(String server, String apiKey, Path apiKeyFile, Path caFile, SSLContext sslContext) {
+        url = parseUrl(server);
+        this.apiKey = apiKey;
+        this.apiKeyFile = apiKeyFile;
+        try {
+            readApiKey();
+            tls = !url.getScheme().equals("https") ? null
+                : (sslContext != null ? sslContext : newSslContext(caFile)).getSocketFactory();
+        } catch (IOException | GeneralSecurityException e) {
+            throw new InvalidRequestException("invalid_config", "failed to load the API key or the CA file: " + e, e);
+        }
+    }
+
+    private static URI parseUrl(String server) {
+        try {
+            var url = new URI((server.contains("://") ? server : "http://" + server).replaceAll("/+$", ""));
+            if (url.getHost() != null && url.getPort() <= 65535
+                    && ("http".equals(url.getScheme()) || "https".equals(url.getScheme()))) {
+                return url;
+            }
+        } catch (URISyntaxException e) {
+            // The message below says what is expected.
+        }
+        throw new InvalidRequestException("invalid_config",
+            "server address " + server + " is not supported; use http://HOST:PORT or https://HOST:PORT", null);
+    }
+
+    private static SSLContext newSslContext(Path caFile) throws IOException, GeneralSecurityException {
+        if (caFile == null) {
+            return SSLContext.getDefault();
+        }
+        var trusted = KeyStore.getInstance(KeyStore.getDefaultType());
+        trusted.load(null, null);
+        try (var file = Files.newInputStream(caFile)) {
+            for (var certificate : CertificateFactory.getInstance("X.509").generateCertificates(file)) {
+                trusted.setCertificateEntry("ca" + trusted.size(), certificate);
+            }
+        }
+        if (trusted.size() == 0) {
+            throw new IOException(caFile + " contains no certificate");
+        }
+        var managers = TrustManagerFactory.getInstance(TrustManagerFactory.getDefaultAlgorithm());
+        managers.init(trusted);
+        var context = SSLContext.getInstance("TLS");
+        context.init(null, managers.getTrustManagers(), null);
+        return context;
+    }
+
+    int port() {
+        return url.getPort() >= 0 ? url.getPort() : tls != null ? 443 : 80;
+    }
+
+    /** Returns the API key, or "". The key file is read every time, because the key may have been rotated. */
+    String readApiKey() throws IOException {
+        var key = (apiKey != null ? apiKey : apiKeyFile != null ? Files.readString(apiKeyFile) : "").strip();
+        if (key.chars().anyMatch(Character::isISOControl)) {
+            throw new IOException("the API key must be a single line");
+        }
+        return key;
+    }
+
+    /**
+     * Returns the addresses to try, starting after the one that failed last. The previous addresses are used if
+     * {@code preferCached} is set or the lookup fails, so that an outage of DNS does not cost any locks.
+     */
+    List<InetAddress> resolve(boolean preferCached) throws UnknownHostException {
+        if (!preferCached || addresses.isEmpty()) {
+            try {
+                addresses = List.of(InetAddress.getAllByName(url.getHost()));
+            } catch (UnknownHostException e) {
+                if (addresses.isEmpty()) {
+                    throw e;
+                }
+            }
+        }
+        var ordered = new ArrayList<>(addresses);
+        Collections.rotate(ordered, -(ordered.indexOf(lastFailed) + 1));
+        return ordered;
+    }
+
+    /** Makes the next connection try the other addresses first. */
+    void avoid(InetAddress address) {
+        if (address != null) {
+            lastFailed = address;
+        }
+    }
+
+    /** Reports whether a new connection might reach a different sidecar. */
+    boolean hasAlternatives() {
+        var all = addresses;
+        return all.stream().anyMatch(address -> !address.isLoopbackAddress())
+            || all.stream().filter(address -> address.getAddress().length == 4).count() > 1;
+    }
+}

@@ -1,0 +1,292 @@
+package io.github.sidelock;
+
+import static io.github.sidelock.BootClock.MILLISECOND;
+import static io.github.sidelock.BootClock.SECOND;
+
+import java.lang.ref.Reference;
+import java.time.Duration;
+import java.util.List;
+import java.util.Objects;
+import java.util.Optional;
+import java.util.concurrent.ExecutionException;
+import java.util.concurrent.TimeUnit;
+import java.util.concurrent.TimeoutException;
+import java.util.concurrent.atomic.AtomicBoolean;
+import java.util.concurrent.locks.LockSupport;
+import java.util.function.Consumer;
+
+/**
+ * A held lock or leadership. The sidecar renews it until it is released, even while this process is busy. Any thread
+ * may use and release it.
+ *
+ * <p>A grant can be lost, for example if the sidecar fails. The client cannot stop your work, so use at least one of
+ * {@link #check}, {@link #awaitLoss(Duration)}, {@link #onLost} and {@link #runInterruptibly}, and send the
+ * {@link #token} with every write. A loss is also logged, and {@link #close} throws it.
+ *
+ * <p>A grant that is never closed is released once its thread has ended and it has been garbage collected, unless it
+ * is {@linkplain #detach detached} or has an {@code onLost} callback.
+ */
+public final class Grant implements AutoCloseable {
+    /**
+     * Work that runs under a grant.
+     *
+     * @param <E> the checked exception that the work throws, if any
+     */
+    @FunctionalInterface
+    public interface Task<E extends Exception> {
+        /** Does the work. */
+        void run() throws E, InterruptedException;
+    }
+
+    private final ConnectionManager manager;
+    private final Hold hold;
+    private final ValueStore values;
+    private final AtomicBoolean released = new AtomicBoolean();
+
+    Grant(ConnectionManager manager, Hold hold) {
+        this.manager = manager;
+        this.hold = hold;
+        values = new ValueStore(manager, hold);
+    }
+
+    /** Returns the names of the locks, or the name of the election. */
+    public List<String> names() {
+        return hold.resource.names();
+    }
+
+    /** Returns the fencing token, which increases with every grant. Send it with every write. */
+    public long token() {
+        return hold.token;
+    }
+
+    /**
+     * Reports whether the grant is still guaranteed. It reads the clock, so it does not depend on any other thread. If
+     * the process was paused past the deadline, it waits up to a second to learn whether the lease was renewed.
+     */
+    public boolean isHeld() {
+        long giveUpAt = 0;
+        while (!released.get() && hold.signal.loss == null) {
+            long now = BootClock.now();
+            if (now < hold.stopAt) {
+                return true;
+            } else if (giveUpAt == 0) {
+                giveUpAt = now + 2 * ConnectionManager.MAX_RESYNC_TIMEOUT;
+                manager.locked(() -> manager.scheduleTick(0));
+            } else if (now >= giveUpAt) {
+                manager.locked(hold::loseIfExpired);
+            }
+            LockSupport.parkNanos(MILLISECOND);
+        }
+        return false;
+    }
+
+    /**
+     * Throws unless the grant {@linkplain #isHeld is held}. It is cheap, so call it before every step of the work.
+     *
+     * @throws LockLostException if the grant is lost or has been released
+     */
+    public void check() {
+        if (!isHeld()) {
+            var loss = hold.signal.loss;
+            throw loss != null ? loss.toException()
+                : new LockLostException("released", hold.resource + " has already been released", null);
+        }
+    }
+
+    /** Tells the work to stop as if the grant were lost. The resource stays reserved until the release. */
+    void revoke(String reason, String detail) {
+        manager.locked(() -> {
+            hold.signal.suppressLog();
+            hold.lose(reason, detail, null);
+        });
+    }
+
+    boolean wasLost() {
+        return hold.signal.loss != null;
+    }
+
+    /** Blocks until the grant is lost or released. */
+    public void awaitLoss() throws InterruptedException {
+        hold.signal.ended.await();
+    }
+
+    /**
+     * Blocks until the grant is lost or released, or the timeout elapses. Use it instead of {@code Thread.sleep}.
+     *
+     * @return true if the grant is no longer held
+     */
+    public boolean awaitLoss(Duration timeout) throws InterruptedException {
+        return hold.signal.ended.await(BootClock.nanos(timeout), TimeUnit.NANOSECONDS) || !isHeld();
+    }
+
+    /**
+     * Registers a callback that runs once, on a thread of its own, when the grant is lost or if it already is. It does
+     * not run after a regular release.
+     */
+    public void onLost(Consumer<? super LockLostException> callback) {
+        Objects.requireNonNull(callback);
+        manager.locked(() -> hold.signal.addCallback(callback));
+    }
+
+    /**
+     * Runs a task on the current thread, and interrupts it if the grant is lost. The interrupt is cleared before this
+     * method returns, so it never reaches other work of the thread.
+     *
+     * @throws LockLostException if the grant was lost. Whatever the task threw is a suppressed exception.
+     * @throws InterruptedException if the task was interrupted for another reason
+     */
+    public <E extends Exception> void runInterruptibly(Task<E> task) throws E, InterruptedException {
+        check();
+        manager.locked(hold.signal::startInterrupting);
+        try {
+            try {
+                task.run();
+            } finally {
+                manager.locked(hold.signal::stopInterrupting);
+            }
+        } catch (Exception e) {
+            // An unknown outcome says more than the loss that caused it.
+            if (hold.signal.loss == null || e instanceof LockLostException || e instanceof OutcomeUnknownException) {
+                throw e;
+            }
+            var lost = hold.signal.loss.toException();
+            lost.addSuppressed(e);
+            throw lost;
+        }
+        if (!released.get()) {
+            check();
+        }
+    }
+
+    /**
+     * Declares that the grant no longer belongs to the thread that acquired it. Call it before you hand the grant to
+     * another thread, so that the first one can wait for the same lock again without an error about nested use.
+     *
+     * @return this grant
+     */
+    public Grant detach() {
+        manager.locked(hold::detach);
+        return this;
+    }
+
+    /**
+     * Returns the value that this or an earlier holder saved. It retries for as long as the grant is held.
+     *
+     * @throws LockLostException if the grant is lost
+     */
+    public Optional<byte[]> load() throws InterruptedException {
+        return values.load(this);
+    }
+
+    /**
+     * Saves up to 32 KiB for the next holder. It retries for as long as the grant is held, and the cluster accepts the
+     * write only during that time.
+     *
+     * @throws LockLostException if the grant is lost and nothing was written
+     * @throws OutcomeUnknownException if an attempt without a response may have written the value
+     * @throws InterruptedException if the thread was interrupted and nothing was written
+     */
+    public void save(byte[] value) throws InterruptedException {
+        values.write(this, Objects.requireNonNull(value, "value is null; use deleteValue() to delete it"));
+    }
+
+    /** Deletes the saved value. It throws the same exceptions as {@link #save}. */
+    public void deleteValue() throws InterruptedException {
+        values.write(this, null);
+    }
+
+    /**
+     * Releases the grant, unless it has already been released. Stop the work first. A round is recorded as failed,
+     * because only {@link #release(int)} can mark it as done.
+     *
+     * <p>If the cluster does not respond within the client's retry timeout, the method logs a warning and returns, and
+     * the client keeps trying in the background.
+     *
+     * @throws LockLostException if the grant was lost before it was released
+     */
+    public void release() {
+        if (hold.options.hasRound() && !released.get() && hold.signal.loss == null) {
+            Notifier.warn(hold.resource + ": recording the round as failed; call release(0) when it succeeds");
+        }
+        release(1, false);
+    }
+
+    /**
+     * Releases the grant and records the result of its round, if it has one: 0 means done, and 1 to 255 mean failed.
+     * During an outage it blocks for up to an hour, because a round that is not recorded may run again.
+     *
+     * @throws LockLostException if the grant was lost before it was released
+     * @throws OutcomeUnknownException if the result may not have been recorded, because the hour has passed, the
+     *     client was closed or the thread was interrupted
+     */
+    public void release(int exitCode) {
+        LockOptions.require(exitCode >= 0 && exitCode <= 255, "exitCode must be between 0 and 255");
+        release(exitCode, hold.options.hasRound());
+    }
+
+    /** Calls {@link #release()}. */
+    @Override
+    public void close() {
+        release();
+    }
+
+    private void release(int exitCode, boolean mustRecord) {
+        isHeld(); // detects a missed deadline
+        if (released.getAndSet(true)) {
+            return;
+        }
+        manager.locked(() -> hold.startRelease(hold.options.hasRound() ? exitCode : null));
+        Reference.reachabilityFence(this);
+        if (hold.signal.loss != null) {
+            // A missed deadline shows that the cluster is unlikely to respond.
+            awaitRelease(hold.signal.loss.reason().equals("deadline") ? SECOND : manager.currentRetryTimeout(), false);
+            throw hold.signal.loss.toException();
+        }
+        var response = awaitRelease(manager.currentRetryTimeout(), false);
+        if (response == null) {
+            Notifier.warn(hold.resource + ": the cluster has not confirmed the release; retrying");
+            if (!mustRecord) {
+                manager.recordOutage();
+                return;
+            }
+            response = awaitRelease(Release.MAX_RETRY_TIME, true);
+        }
+        if (response == null) {
+            throw new OutcomeUnknownException("outcome_unknown",
+                hold.resource + ": the result of the round may not have been recorded, so it may run again", null);
+        } else if (response.isLoss()) {
+            var reason = response.string("reason").isEmpty() ? response.code() : response.string("reason");
+            var loss = hold.newLoss(reason, reason + " before the release", null);
+            manager.locked(() -> hold.signal.raise(loss));
+            throw loss.toException();
+        } else if (response.status() >= 400) {
+            throw response.toException(hold.resource.toString());
+        }
+    }
+
+    /** Returns the response to the release, or null. It preserves the thread's interrupt status. */
+    private Message awaitRelease(long timeout, boolean interruptible) {
+        boolean interrupted = false;
+        try {
+            for (long deadline = BootClock.now() + timeout; !(interrupted && interruptible); ) {
+                try {
+                    return hold.released.get(deadline - BootClock.now(), TimeUnit.NANOSECONDS);
+                } catch (InterruptedException e) {
+                    interrupted = true;
+                }
+            }
+            return null;
+        } catch (ExecutionException | TimeoutException e) {
+            return null;
+        } finally {
+            if (interrupted) {
+                Thread.currentThread().interrupt();
+            }
+        }
+    }
+
+    @Override
+    public String toString() {
+        return hold.resource + " (token " + hold.token + ")";
+    }
+}

@@ -1,0 +1,399 @@
+package io.github.sidelock;
+
+import static io.github.sidelock.BootClock.FOREVER;
+import static io.github.sidelock.BootClock.MILLISECOND;
+import static io.github.sidelock.BootClock.SECOND;
+
+import io.github.sidelock.Pipeline.Priority;
+import io.github.sidelock.Pipeline.Request;
+import java.lang.ref.WeakReference;
+import java.util.ArrayList;
+import java.util.List;
+import java.util.Map;
+import java.util.UUID;
+import java.util.concurrent.CompletableFuture;
+import java.util.function.Supplier;
+
+/**
+ * The state machine of one lease, from the acquire to the release. It has no thread of its own: the manager drives it
+ * with messages and ticks. All methods require the manager's lock.
+ */
+final class Hold {
+    /** The longest wait that a sidecar accepts for several locks. After that, the hold enters the queues again. */
+    private static final long MAX_MULTI_LOCK_WAIT = 60 * SECOND;
+    private static final int MAX_ABANDONED_ACQUIRES = 1000;
+
+    private enum Phase { WAITING, HELD, LOST, RELEASING, DONE }
+
+    final Resource resource;
+    final LockOptions options;
+    final LossSignal signal = new LossSignal();
+    /** Yields null once the work may start, or else the error, which the caller creates for its stack trace. */
+    final CompletableFuture<Supplier<SidelockException>> acquired = new CompletableFuture<>();
+    /** Yields the cluster's response to the release, or null if there is none. */
+    final CompletableFuture<Message> released = new CompletableFuture<>();
+    volatile long token;
+    /** When the work must stop, which is a grace period before the lease can expire. */
+    volatile long stopAt;
+
+    private final ConnectionManager manager;
+    private final Map<String, Object> extraFields;
+    private final long startedAt = BootClock.now();
+    private final long waitDeadline;
+    /**
+     * The open hold and resume requests, oldest first. There are several while the hold moves to a new pipeline. An
+     * older one must stay open until the sidecar has responded to a newer one, or it would release the resource.
+     */
+    private final List<Request> requests = new ArrayList<>(2);
+    private Phase phase = Phase.WAITING;
+    private String lease = UUID.randomUUID().toString(); // makes all requests idempotent
+    private long ttl;
+    private boolean leaseMayExist;
+    private boolean wasQueued;
+    private long stalledTime; // how long the acquire has made no progress
+    private String lastError = "";
+    private int failures;
+    private long retryAt = FOREVER;
+    private Thread thread; // the thread that acquired the grant; null once it is detached
+    private WeakReference<Grant> grant;
+    private Release release;
+    private boolean abandoned; // the application never saw a grant
+
+    Hold(ConnectionManager manager, Resource resource, LockOptions options, long wait,
+            Map<String, Object> extraFields) {
+        this.manager = manager;
+        this.resource = resource;
+        this.options = options;
+        this.extraFields = extraFields;
+        waitDeadline = Math.min(FOREVER, startedAt + wait);
+        ttl = options.ttlNanos();
+    }
+
+    long ttl() {
+        return ttl;
+    }
+
+    long grace() {
+        return options.graceNanos(ttl);
+    }
+
+    boolean isHeld() {
+        return phase == Phase.HELD;
+    }
+
+    /** Associates the hold with the grant that the current thread is about to return. */
+    void attach(Grant handle) {
+        grant = new WeakReference<>(handle);
+        if (phase == Phase.HELD || phase == Phase.LOST) {
+            thread = Thread.currentThread();
+            manager.nestingGuard.add(thread, this);
+        }
+    }
+
+    void detach() {
+        if (thread != null) {
+            manager.nestingGuard.remove(thread, this);
+            thread = null;
+        }
+    }
+
+    /** Sends the request that the current phase needs, unless the active pipeline already has it. */
+    void sendRequest() {
+        var pipeline = manager.active;
+        retryAt = FOREVER;
+        if (pipeline == null) {
+            return;
+        }
+        if (phase == Phase.RELEASING) {
+            release.send(pipeline);
+        } else if (phase == Phase.HELD && activeRequest() == null) {
+            requests.add(pipeline.send(this, Priority.CONTROL, resource.newRequest("resume", lease)));
+        } else if (phase == Phase.WAITING && activeRequest() == null) {
+            long now = BootClock.now();
+            var fields = resource.newRequest("hold", lease);
+            fields.putAll(extraFields);
+            options.addTo(fields, now - startedAt);
+            if (waitDeadline - now <= MAX_MULTI_LOCK_WAIT) { // a longer wait is timed by tickWaiting
+                fields.put("wait", LockOptions.format(Math.max(0, waitDeadline - now)));
+            }
+            leaseMayExist = true;
+            requests.add(pipeline.send(this, Priority.ACQUIRE, fields));
+        }
+    }
+
+    private Request activeRequest() {
+        var last = requests.isEmpty() ? null : requests.get(requests.size() - 1);
+        return last != null && last.pipeline() == manager.active ? last : null;
+    }
+
+    /** Drops a request that is no longer open. */
+    void forget(Request request) {
+        requests.remove(request);
+    }
+
+    private void remove(Request request) {
+        forget(request);
+        request.pipeline().remove(request);
+    }
+
+    void removeGrantedRequest(Pipeline pipeline) {
+        if (requests.size() == 1 && requests.get(0).granted && requests.get(0).pipeline() == pipeline) {
+            remove(requests.get(0));
+        }
+    }
+
+    void cancelRequests() {
+        while (!requests.isEmpty()) {
+            var request = requests.remove(0);
+            request.pipeline().cancel(request);
+        }
+    }
+
+    void handleMessage(Request request, Message message) {
+        var event = message.string("event");
+        if (request.priority == Priority.RELEASE) {
+            release.handleResponse(message);
+        } else if (message.status() >= 400) {
+            remove(request);
+            handleError(request, message);
+        } else if (event.equals("lost")) {
+            remove(request);
+            handleLostEvent(message);
+        } else if (phase == Phase.WAITING || phase == Phase.HELD) {
+            while (requests.indexOf(request) > 0) { // the sidecar has moved the hold to this request
+                remove(requests.get(0));
+            }
+            if (message.status() != 0) {
+                handleGrant(request, message);
+            } else if (event.equals("jeopardy")) {
+                manager.failOver(request.pipeline());
+            } else if (event.equals("queued") && phase == Phase.HELD) {
+                lose("expired", "the lease expired", null);
+            } else if (event.equals("queued")) {
+                request.queued = true;
+                wasQueued = true;
+                manager.recordProgress();
+            }
+        }
+    }
+
+    private void handleGrant(Request request, Message response) {
+        if (!response.string("lease").equals(lease) || response.number("token") == 0
+                || response.number("ttl_ms") <= 0) {
+            forget(request);
+            request.pipeline().cancel(request);
+            retryLater("the grant does not match the request");
+            return;
+        } else if (phase == Phase.HELD && response.number("token") != token) {
+            lose("expired", "the lease expired", null); // the cluster has created another lease with the same ID
+            return;
+        }
+        manager.recordProgress();
+        token = response.number("token");
+        ttl = response.duration("ttl_ms");
+        request.granted = true;
+        failures = 0;
+        if (!request.queued) {
+            confirm(request.sentAt, response.duration("valid_for_ms"));
+        }
+        if (phase == Phase.WAITING) { // the wait has used up the validity, which counts from the request
+            request.pipeline().sendKeepalive();
+        }
+    }
+
+    /** Extends the deadline to {@code validFor} after a request was sent, which may complete the acquire. */
+    void confirm(long sentAt, long validFor) {
+        long deadline = sentAt + Math.min(validFor, ttl) - grace();
+        if (phase == Phase.HELD) {
+            stopAt = Math.max(stopAt, deadline);
+        } else if (phase == Phase.WAITING && deadline > BootClock.now()) {
+            stopAt = deadline;
+            phase = Phase.HELD;
+            manager.scheduleTick(deadline);
+            acquired.complete(null);
+        }
+    }
+
+    private void handleLostEvent(Message event) {
+        var reason = event.string("reason");
+        if (phase == Phase.WAITING) {
+            startOver(reason);
+        } else if (phase == Phase.HELD) {
+            var message = event.string("message");
+            lose(reason, message.isEmpty() ? reason : reason + ": " + message, null);
+        }
+    }
+
+    private void handleError(Request request, Message problem) {
+        if (phase == Phase.HELD && problem.isLoss()) {
+            var reason = problem.string("reason").isEmpty() ? "expired" : problem.string("reason");
+            lose(reason, reason, null);
+        } else if (phase == Phase.HELD || phase == Phase.WAITING && problem.isTransient()) {
+            if (problem.code().equals("too_many_requests") && BootClock.now() < waitDeadline) {
+                stalledTime = 0; // the sidecar is healthy but has no room for another waiter, so wait here
+            }
+            manager.failOver(request.pipeline());
+            retryLater(problem.detail());
+        } else if (phase != Phase.WAITING) {
+            return;
+        } else if (problem.status() == 410) {
+            startOver(problem.detail());
+        } else if (problem.code().equals("wait_timeout") && waitDeadline - BootClock.now() > SECOND) {
+            startOver(problem.detail());
+            stalledTime = 0;
+            retryAt = BootClock.now() + SECOND; // lets others acquire those of several locks that are free
+        } else {
+            if (problem.isLoss()) {
+                manager.recordProgress();
+            }
+            leaseMayExist = !requests.isEmpty() || failures > 0 && !problem.isLoss();
+            failAcquire(() -> problem.toException(resource.toString()));
+        }
+    }
+
+    /** Handles the rejection of a whole pipeline. A held lock keeps trying, because the key may be replaced. */
+    void handleRejection(Message problem) {
+        if (phase == Phase.WAITING) {
+            failAcquire(() -> problem.toException(resource.toString()));
+        }
+    }
+
+    /** Enters the queue again with a new lease, because the old one has ended. */
+    private void startOver(String cause) {
+        cancelRequests();
+        lease = UUID.randomUUID().toString();
+        leaseMayExist = false;
+        retryLater(cause);
+    }
+
+    void retryLater(String cause) {
+        lastError = cause;
+        long backoff = 20 * MILLISECOND << Math.min(failures++, phase == Phase.HELD ? 2 : 5);
+        retryAt = BootClock.now() + backoff;
+        manager.scheduleTick(retryAt);
+    }
+
+    /**
+     * Performs the work that is due.
+     *
+     * @param waitedTime how long the client has been waiting for the sidecar since the previous tick
+     * @param progressed whether the cluster has answered any request since the previous tick
+     */
+    void tick(long now, long waitedTime, boolean progressed, boolean enforceDeadline) {
+        if (now >= retryAt) {
+            sendRequest();
+        }
+        manager.scheduleTick(retryAt);
+        if (phase == Phase.WAITING) {
+            tickWaiting(now, waitedTime, progressed);
+        } else if (phase == Phase.RELEASING) {
+            release.tick(now);
+        } else if (thread != null && !thread.isAlive() && grant.refersTo(null) && !signal.hasCallbacks()) {
+            lose("leaked", "its thread ended without closing the grant; use try-with-resources", null);
+            startRelease(null);
+        } else if (phase == Phase.HELD && now < stopAt) {
+            manager.scheduleTick(stopAt);
+        } else if (enforceDeadline) {
+            loseIfExpired();
+        }
+    }
+
+    private void tickWaiting(long now, long waitedTime, boolean progressed) {
+        var request = activeRequest();
+        boolean acknowledged = request != null && (request.queued || request.granted);
+        if (acknowledged) {
+            stalledTime = request.pipeline().unresponsiveTime;
+        } else {
+            stalledTime = progressed && request != null && !request.sent ? 0 : stalledTime + waitedTime;
+        }
+        if (stalledTime > (wasQueued ? manager.retryTimeout : manager.currentRetryTimeout())) {
+            var cause = !manager.lastFailure.isEmpty() ? manager.lastFailure
+                : !lastError.isEmpty() ? lastError : "no response; the sidecar is hung or the cluster has no quorum";
+            manager.recordOutage();
+            failAcquire(() -> new UnavailableException("unavailable",
+                resource + ": sidecar at " + manager.endpoint.url + " is unavailable: " + cause, null));
+        } else if (acknowledged && !request.granted && now > Math.max(waitDeadline, request.sentAt) + SECOND) {
+            failAcquire(() -> new LockHeldException("wait_timeout", resource + " was still held after the wait"));
+        }
+    }
+
+    private void failAcquire(Supplier<SidelockException> error) {
+        acquired.complete(error);
+        abandon();
+    }
+
+    /** Gives up an acquire. A grant may be on its way, so the lease is released unless it cannot exist. */
+    void abandon() {
+        if (phase == Phase.RELEASING || phase == Phase.DONE) {
+            return;
+        } else if (!leaseMayExist || manager.abandonedAcquires >= MAX_ABANDONED_ACQUIRES) {
+            finish(null);
+            return;
+        }
+        if (!options.hasRound()) { // canceling first would count as an attempt of the round
+            cancelRequests();
+        }
+        abandoned = true;
+        manager.abandonedAcquires++;
+        startRelease(null);
+    }
+
+    /** Fails the acquire or loses the grant, because the client cannot continue. */
+    void abort(String reason, String detail, Throwable cause) {
+        if (phase == Phase.WAITING) {
+            failAcquire(() -> new UnavailableException(reason, resource + ": " + detail, cause));
+        } else {
+            lose(reason, detail, cause);
+        }
+    }
+
+    void loseIfExpired() {
+        if (phase == Phase.HELD && BootClock.now() >= stopAt) {
+            var cause = manager.lastFailure.isEmpty() ? "" : ": " + manager.lastFailure;
+            lose("deadline", "no sidecar confirmed the lease in time" + cause, null);
+        }
+    }
+
+    /** Reports a loss. The requests stay open, so that the lock stays reserved until the work stops if it can. */
+    void lose(String reason, String detail, Throwable cause) {
+        if (phase == Phase.HELD || phase == Phase.LOST) {
+            signal.raise(newLoss(reason, detail, cause));
+            phase = Phase.LOST;
+        }
+    }
+
+    LossSignal.Loss newLoss(String reason, String detail, Throwable cause) {
+        return new LossSignal.Loss(reason, resource + " was lost (token " + token + "): " + detail, cause);
+    }
+
+    /** Starts the release, unless it has already started. {@code exitCode} is the result of a round, or null. */
+    void startRelease(Integer exitCode) {
+        if (phase == Phase.RELEASING || phase == Phase.DONE) {
+            return;
+        }
+        var fields = resource.newRequest("release", lease);
+        if (abandoned) {
+            fields.put("not_started", true);
+        } else if (exitCode != null) {
+            fields.put("exit_code", exitCode);
+        }
+        release = new Release(manager, this, fields);
+        phase = Phase.RELEASING;
+        failures = 0;
+        detach();
+        signal.ended.countDown();
+        sendRequest();
+    }
+
+    /** Discards the hold. {@code response} is the cluster's response to the release, or null. */
+    void finish(Message response) {
+        phase = Phase.DONE;
+        manager.abandonedAcquires -= abandoned ? 1 : 0;
+        cancelRequests();
+        if (release != null) {
+            release.dropRequest();
+        }
+        manager.remove(this);
+        released.complete(response);
+    }
+}

@@ -1,0 +1,243 @@
+package io.github.sidelock;
+
+import static java.nio.charset.StandardCharsets.UTF_8;
+
+import java.io.BufferedInputStream;
+import java.io.ByteArrayOutputStream;
+import java.io.EOFException;
+import java.io.FilterInputStream;
+import java.io.IOException;
+import java.io.InputStream;
+import java.io.OutputStream;
+import java.net.InetAddress;
+import java.net.InetSocketAddress;
+import java.net.ProtocolException;
+import java.net.Proxy;
+import java.net.Socket;
+import java.net.SocketException;
+import java.util.Locale;
+import javax.net.ssl.SSLSocket;
+
+/**
+ * A connection that carries one HTTP/1.1 request. The JDK's HTTP clients are unsuitable: they are not full duplex, and
+ * they close connections and repeat requests on their own, whereas closing a pipeline releases its locks.
+ *
+ * <p>One thread may read while another writes, and any thread may close the connection.
+ */
+final class HttpConnection implements AutoCloseable {
+    private static final int CONNECT_TIMEOUT_MILLIS = 2000;
+    private static final int MAX_LINE_BYTES = 4 << 20;
+
+    private final Endpoint endpoint;
+    private volatile Socket socket;
+    private volatile InetAddress address;
+    private volatile boolean waitingForPeer;
+    private volatile boolean closed;
+    private InputStream in;
+    private OutputStream out;
+
+    // The state of the response body.
+    private final ByteArrayOutputStream line = new ByteArrayOutputStream();
+    private final byte[] buffer = new byte[8192];
+    private int position;
+    private int limit;
+    private boolean chunked;
+    private long remaining = Long.MAX_VALUE; // bytes left in the body, or in its current chunk
+
+    HttpConnection(Endpoint endpoint) {
+        this.endpoint = endpoint;
+    }
+
+    /** Returns the address that was tried last, or null. */
+    InetAddress address() {
+        return address;
+    }
+
+    /** Reports whether the connection is blocked on the network, rather than computing. */
+    boolean isWaitingForPeer() {
+        return waitingForPeer;
+    }
+
+    /** Connects to the first address that accepts. {@code readTimeoutMillis} applies to each read; 0 means none. */
+    void connect(boolean preferCachedAddresses, int readTimeoutMillis) throws IOException {
+        waitingForPeer = true;
+        var candidates = endpoint.resolve(preferCachedAddresses).iterator();
+        while (true) {
+            address = candidates.next();
+            socket = new ObservedSocket();
+            try {
+                if (closed) {
+                    throw new SocketException("connection is closed");
+                }
+                socket.connect(new InetSocketAddress(address, endpoint.port()), CONNECT_TIMEOUT_MILLIS);
+                break;
+            } catch (IOException e) {
+                socket.close();
+                if (closed || !candidates.hasNext()) {
+                    throw e;
+                }
+            }
+        }
+        waitingForPeer = false;
+        socket.setTcpNoDelay(true);
+        socket.setSoTimeout(readTimeoutMillis);
+        var stream = endpoint.tls == null ? socket : startTls();
+        in = new BufferedInputStream(stream.getInputStream());
+        out = stream.getOutputStream();
+    }
+
+    private Socket startTls() throws IOException {
+        var tls = (SSLSocket) endpoint.tls.createSocket(socket, endpoint.url.getHost(), endpoint.port(), true);
+        var parameters = tls.getSSLParameters();
+        parameters.setEndpointIdentificationAlgorithm("HTTPS");
+        tls.setSSLParameters(parameters);
+        tls.startHandshake();
+        return tls;
+    }
+
+    /** Starts a request whose body follows through {@link #writeChunk}. */
+    void startStream(String path) throws IOException {
+        writeRequest("POST", path, "Content-Type: application/x-ndjson\r\nTransfer-Encoding: chunked\r\n\r\n");
+    }
+
+    void writeChunk(String text) throws IOException {
+        var data = text.getBytes(UTF_8);
+        var chunk = new ByteArrayOutputStream(data.length + 12);
+        chunk.writeBytes(Integer.toHexString(data.length).concat("\r\n").getBytes(UTF_8));
+        chunk.writeBytes(data);
+        chunk.write('\r');
+        chunk.write('\n');
+        chunk.writeTo(out);
+    }
+
+    /** Sends a complete request and reads its response. {@code body} is JSON or empty. */
+    Message exchange(String method, String path, String body) throws IOException {
+        writeRequest(method, path, body.isEmpty() ? "\r\n"
+            : "Content-Type: application/json\r\nContent-Length: " + body.getBytes(UTF_8).length + "\r\n\r\n" + body);
+        return readBody(readHead());
+    }
+
+    private void writeRequest(String method, String path, String rest) throws IOException {
+        var key = endpoint.readApiKey();
+        var request = method + " " + endpoint.url.getRawPath() + path + " HTTP/1.1\r\n"
+            + "Host: " + endpoint.url.getRawAuthority() + "\r\n"
+            + "User-Agent: sidelock-java/" + SidelockClient.VERSION + "\r\n"
+            + (key.isEmpty() ? "" : "Authorization: Bearer " + key + "\r\n")
+            + "Connection: close\r\n" + rest;
+        out.write(request.getBytes(UTF_8));
+    }
+
+    /** Reads the status line and the headers, and returns the status. */
+    int readHead() throws IOException {
+        var statusLine = readFramingLine();
+        if (!statusLine.startsWith("HTTP/1.") || statusLine.length() < 12) {
+            throw new ProtocolException("response is not HTTP");
+        }
+        for (String header; !(header = readFramingLine().toLowerCase(Locale.ROOT)).isEmpty(); ) {
+            if (header.startsWith("transfer-encoding:") && header.endsWith("chunked")) {
+                chunked = true;
+            } else if (header.startsWith("content-length:")) {
+                remaining = parseNumber(header.substring("content-length:".length()), 10);
+            }
+        }
+        if (chunked) {
+            remaining = 0;
+        }
+        return (int) parseNumber(statusLine.substring(9, 12), 10);
+    }
+
+    Message readBody(int status) throws IOException {
+        var body = new ByteArrayOutputStream();
+        while (body.size() < MAX_LINE_BYTES && fill()) {
+            body.write(buffer, 0, limit);
+        }
+        return Message.parseBody(status, body.toString(UTF_8));
+    }
+
+    /** Returns the next line of the body. A stream has no regular end, so its end is an EOFException. */
+    String readLine() throws IOException {
+        line.reset();
+        while (line.size() < MAX_LINE_BYTES) {
+            if (position == limit && !fill()) {
+                throw new EOFException("connection closed by the server");
+            }
+            int start = position;
+            while (position < limit && buffer[position] != '\n') {
+                position++;
+            }
+            line.write(buffer, start, position - start);
+            if (position < limit) {
+                position++;
+                return line.toString(UTF_8);
+            }
+        }
+        throw new ProtocolException("response line is too long");
+    }
+
+    /** Reads the next part of the body into the buffer, and returns false at its end. */
+    private boolean fill() throws IOException {
+        if (chunked && remaining == 0) {
+            var size = readFramingLine();
+            remaining = parseNumber((size.isEmpty() ? readFramingLine() : size).split(";", 2)[0], 16);
+        }
+        position = 0;
+        limit = remaining == 0 ? 0 : Math.max(0, in.read(buffer, 0, (int) Math.min(remaining, buffer.length)));
+        remaining -= limit;
+        return limit > 0;
+    }
+
+    private String readFramingLine() throws IOException {
+        var text = new StringBuilder();
+        for (int c; (c = in.read()) != '\n'; text.append((char) c)) {
+            if (c < 0) {
+                throw new EOFException("connection closed by the server");
+            } else if (text.length() > buffer.length) {
+                throw new ProtocolException("response header is too long");
+            }
+        }
+        return text.toString().strip();
+    }
+
+    private static long parseNumber(String text, int radix) throws ProtocolException {
+        try {
+            return Integer.toUnsignedLong(Integer.parseUnsignedInt(text.strip(), radix));
+        } catch (NumberFormatException e) {
+            throw new ProtocolException("response is not valid HTTP");
+        }
+    }
+
+    /** Closes the TCP socket without a TLS alert, which could block. */
+    @Override
+    public void close() {
+        closed = true;
+        try {
+            if (socket != null) {
+                socket.close();
+            }
+        } catch (IOException e) {
+            // The socket is closed regardless.
+        }
+    }
+
+    /** A socket that bypasses the JVM's proxy settings and records when a read is in progress. */
+    private final class ObservedSocket extends Socket {
+        ObservedSocket() {
+            super(Proxy.NO_PROXY);
+        }
+
+        @Override
+        public InputStream getInputStream() throws IOException {
+            return new FilterInputStream(super.getInputStream()) {
+                @Override
+                public int read(byte[] data, int offset, int length) throws IOException {
+                    waitingForPeer = true;
+                    try {
+                        return super.read(data, offset, length);
+                    } finally {
+                        waitingForPeer = false;
+                    }
+                }
+            };
+        }
+    }
+}

@@ -1,0 +1,10 @@
+package io.github.sidelock;
+
+/** Thrown if a grant is no longer guaranteed. The work must stop, and may have overlapped with the next holder. */
+public final class LockLostException extends SidelockException {
+    private static final long serialVersionUID = 1;
+
+    LockLostException(String code, String message, Throwable cause) {
+        super(code, message, cause);
+    }
+}

@@ -1,0 +1,206 @@
+package io.github.sidelock;
+
+import java.time.Duration;
+import java.util.Map;
+import java.util.Objects;
+
+/**
+ * The options of a lock or a candidacy. Instances are immutable and can be shared between threads.
+ *
+ * <pre>{@code
+ * var options = LockOptions.builder().ttl(Duration.ofSeconds(30)).maxWait(Duration.ofSeconds(5)).build();
+ * }</pre>
+ *
+ * <p>Limits and rounds apply only to single locks, not to elections or {@link SidelockClient#lockAll}.
+ */
+public final class LockOptions {
+    /** An exclusive lock with a TTL of 15 seconds and an unlimited wait. */
+    public static final LockOptions DEFAULT = builder().build();
+
+    private final Duration ttl;
+    private final Duration maxWait;
+    private final Duration grace;
+    private final int limit;
+    private final boolean shared;
+    private final String owner;
+    private final Map<String, String> metadata;
+    private final String round;
+    private final int maxAttempts;
+    private final Duration nextRunIn;
+
+    private LockOptions(Builder builder) {
+        ttl = builder.ttl;
+        maxWait = builder.maxWait;
+        grace = builder.grace;
+        limit = builder.limit;
+        shared = builder.shared;
+        owner = builder.owner;
+        metadata = builder.metadata;
+        round = builder.round;
+        maxAttempts = builder.maxAttempts;
+        nextRunIn = builder.nextRunIn;
+    }
+
+    /** Returns a builder with the default options. */
+    public static Builder builder() {
+        return new Builder();
+    }
+
+    long ttlNanos() {
+        return ttl.toNanos();
+    }
+
+    long maxWaitNanos(long byDefault) {
+        return maxWait == null ? byDefault : BootClock.nanos(maxWait);
+    }
+
+    long graceNanos(long grantedTtl) {
+        return grace == null ? grantedTtl / 20 : grace.toNanos();
+    }
+
+    int holderLimit() {
+        return shared ? Integer.MAX_VALUE : Math.max(1, limit);
+    }
+
+    boolean hasRound() {
+        return round != null;
+    }
+
+    /** Adds the options to a request that is sent {@code elapsed} nanoseconds after the acquire started. */
+    void addTo(Map<String, Object> fields, long elapsed) {
+        fields.put("ttl", format(ttl.toNanos()));
+        if (limit != 0) {
+            fields.put("limit", limit);
+        }
+        if (shared) {
+            fields.put("mode", "shared");
+        }
+        if (owner != null) {
+            fields.put("owner", owner);
+        }
+        if (!metadata.isEmpty()) {
+            fields.put("metadata", metadata);
+        }
+        if (round != null) {
+            fields.put("round", round);
+        }
+        if (maxAttempts != 0) {
+            fields.put("max_attempts", maxAttempts);
+        }
+        if (nextRunIn != null) {
+            fields.put("next_run_in", format(Math.max(BootClock.SECOND, BootClock.nanos(nextRunIn) - elapsed)));
+        }
+    }
+
+    /** Formats a duration for the HTTP API, rounded up to milliseconds. */
+    static String format(long nanos) {
+        return (nanos + BootClock.MILLISECOND - 1) / BootClock.MILLISECOND + "ms";
+    }
+
+    static void require(boolean condition, String message) {
+        if (!condition) {
+            throw new InvalidRequestException("invalid_request", message, null);
+        }
+    }
+
+    /** Builds {@link LockOptions}. Its methods throw {@link InvalidRequestException} for invalid values. */
+    public static final class Builder {
+        private Duration ttl = Duration.ofSeconds(15);
+        private Duration maxWait;
+        private Duration grace;
+        private int limit;
+        private boolean shared;
+        private String owner;
+        private Map<String, String> metadata = Map.of();
+        private String round;
+        private int maxAttempts;
+        private Duration nextRunIn;
+
+        private Builder() {}
+
+        /**
+         * Sets how long the lock remains held after this machine fails, from 1 second to 24 hours. The default is 15
+         * seconds. It does not limit the duration of the work, because the sidecar renews the lock.
+         */
+        public Builder ttl(Duration ttl) {
+            require(ttl.compareTo(Duration.ofSeconds(1)) >= 0 && ttl.compareTo(Duration.ofHours(24)) <= 0,
+                "ttl must be between 1 second and 24 hours");
+            this.ttl = ttl;
+            return this;
+        }
+
+        /** Sets how long to wait in the queue. By default, {@code tryLock} does not wait and others wait forever. */
+        public Builder maxWait(Duration maxWait) {
+            require(!maxWait.isNegative(), "maxWait must not be negative");
+            this.maxWait = maxWait;
+            return this;
+        }
+
+        /**
+         * Sets how long before the lease can expire the grant counts as lost. The work must stop within this period.
+         * The default is 5% of the TTL, and the maximum is half of it.
+         */
+        public Builder grace(Duration grace) {
+            require(!grace.isNegative() && !grace.isZero(), "grace must be positive");
+            this.grace = grace;
+            return this;
+        }
+
+        /** Makes the lock a semaphore with at most this many holders. The lowest limit of all holders applies. */
+        public Builder limit(int limit) {
+            require(limit > 0, "limit must be at least 1; use shared() for no limit");
+            this.limit = limit;
+            return this;
+        }
+
+        /** Acquires the lock in shared mode, like a read lock. */
+        public Builder shared() {
+            shared = true;
+            return this;
+        }
+
+        /** Sets the name under which others see this holder. The default is the client's owner. */
+        public Builder owner(String owner) {
+            this.owner = Objects.requireNonNull(owner);
+            return this;
+        }
+
+        /** Attaches up to 4 KiB of information that others can read. */
+        public Builder metadata(Map<String, String> metadata) {
+            this.metadata = Map.copyOf(metadata);
+            return this;
+        }
+
+        /**
+         * Names one run of a recurring job, such as "2026-12-22". The lock is not granted for that round again once
+         * a holder has called {@link Grant#release(int) release(0)}, or its attempts are used up.
+         */
+        public Builder round(String round) {
+            require(!round.isEmpty(), "round must not be empty");
+            this.round = round;
+            return this;
+        }
+
+        /** Sets how many times the round may run until it succeeds. The default is 1. */
+        public Builder maxAttempts(int maxAttempts) {
+            require(maxAttempts > 0, "maxAttempts must be at least 1");
+            this.maxAttempts = maxAttempts;
+            return this;
+        }
+
+        /** Sets the time until the next round is due, for display and alerts. */
+        public Builder nextRunIn(Duration nextRunIn) {
+            require(!nextRunIn.isNegative() && !nextRunIn.isZero(), "nextRunIn must be positive");
+            this.nextRunIn = nextRunIn;
+            return this;
+        }
+
+        /** Returns the options. */
+        public LockOptions build() {
+            require(grace == null || grace.compareTo(ttl.dividedBy(2)) <= 0, "grace must be at most half of the TTL");
+            require(!shared || limit == 0, "a shared lock has no limit; set only one of them");
+            require(round != null || maxAttempts == 0 && nextRunIn == null, "maxAttempts and nextRunIn need a round");
+            return new LockOptions(this);
+        }
+    }
+}

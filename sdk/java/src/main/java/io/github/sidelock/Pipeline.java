@@ -1,0 +1,257 @@
+package io.github.sidelock;
+
+import java.io.IOException;
+import java.net.ProtocolException;
+import java.util.ArrayDeque;
+import java.util.ArrayList;
+import java.util.HashMap;
+import java.util.List;
+import java.util.Map;
+import java.util.concurrent.locks.Condition;
+
+/**
+ * A full-duplex POST /v1/pipeline request with a reader thread and a writer thread (docs/adr/0019). Its state is
+ * guarded by the manager's lock, which is never held during I/O.
+ */
+final class Pipeline {
+    /**
+     * The limit on unanswered acquires, and separately on unanswered releases. It is below the sidecar's limits, at
+     * which the sidecar stops reading and would not see keepalives either.
+     */
+    private static final int MAX_IN_FLIGHT = 128;
+
+    /** The longest time that the client's own work on a new connection does not count toward timeouts. */
+    private static final long MAX_SETUP_TIME = 30 * BootClock.SECOND;
+
+    /** The order in which requests are sent, so that new acquires never delay the locks that are already held. */
+    enum Priority { CONTROL, RELEASE, ACQUIRE }
+
+    /** A request on a pipeline. That of a hold stays open for as long as the resource is awaited or held. */
+    final class Request {
+        final long id = ++lastId;
+        final Hold hold; // null for a keepalive
+        final Priority priority;
+        final String line;
+        boolean sent;
+        long sentAt; // no later than the actual time
+        boolean inFlight;
+        boolean queued; // the sidecar has reported a position in the queue
+        boolean granted;
+
+        private Request(Hold hold, Priority priority, Map<String, Object> fields) {
+            this.hold = hold;
+            this.priority = priority;
+            fields.put("id", id);
+            line = Json.encode(fields);
+        }
+
+        Pipeline pipeline() {
+            return Pipeline.this;
+        }
+    }
+
+    final HttpConnection connection;
+    final long openedAt = BootClock.now();
+    long respondedAt = BootClock.FOREVER; // when the first keepalive response arrived
+    long keepaliveSentAt;
+    long unresponsiveTime; // time spent awaiting a keepalive response, excluding the client's own delays
+    int pendingKeepalives;
+    boolean needsReplacement;
+
+    private final ConnectionManager manager;
+    private final Condition writable;
+    private final Map<Long, Request> requests = new HashMap<>();
+    private final List<ArrayDeque<Request>> sendQueues =
+        List.of(new ArrayDeque<>(), new ArrayDeque<>(), new ArrayDeque<>());
+    private final int[] inFlight = new int[sendQueues.size()];
+    private Request lastKeepalive;
+    private long lastId;
+    private int holdRequests;
+    private boolean closed;
+
+    Pipeline(ConnectionManager manager) {
+        this.manager = manager;
+        connection = new HttpConnection(manager.endpoint);
+        writable = manager.lock.newCondition();
+    }
+
+    void start(boolean preferCachedAddresses) {
+        sendKeepalive();
+        manager.startThread("sidelock-reader", () -> readResponses(preferCachedAddresses));
+    }
+
+    boolean hasResponded() {
+        return respondedAt != BootClock.FOREVER;
+    }
+
+    /**
+     * Reports whether a new pipeline is delayed by this process rather than by the sidecar. The first TLS handshake of
+     * a JVM loads hundreds of classes, which takes seconds on a busy machine and must not count as an outage.
+     */
+    boolean isBusyConnecting(long now) {
+        return !connection.isWaitingForPeer() && now - openedAt < MAX_SETUP_TIME;
+    }
+
+    /** Returns the number of open requests that belong to holds. */
+    int holdRequests() {
+        return holdRequests;
+    }
+
+    /** Returns an open request, or null. */
+    Request find(long id) {
+        return requests.get(id);
+    }
+
+    Request send(Hold hold, Priority priority, Map<String, Object> fields) {
+        var request = new Request(hold, priority, fields);
+        requests.put(request.id, request);
+        holdRequests += hold != null ? 1 : 0;
+        sendQueues.get(priority.ordinal()).add(request);
+        writable.signal();
+        return request;
+    }
+
+    /** Asks for the validity of the holds, unless such a request is still waiting to be written. */
+    void sendKeepalive() {
+        keepaliveSentAt = BootClock.now();
+        if (lastKeepalive == null || lastKeepalive.sent) {
+            lastKeepalive = send(null, Priority.CONTROL, new HashMap<>(Map.of("op", "keepalive")));
+            pendingKeepalives++;
+        }
+    }
+
+    /** Cancels the request of a hold, which releases its lease unless another request holds it. */
+    void cancel(Request request) {
+        if (request.sent && find(request.id) != null) {
+            var fields = new HashMap<String, Object>(Map.of("op", "cancel", "request_id", request.id));
+            send(null, Priority.CONTROL, fields);
+        }
+        remove(request);
+    }
+
+    /** Stops tracking a request. A pipeline that has been replaced closes with its last hold. */
+    void remove(Request request) {
+        if (requests.remove(request.id) == null) {
+            return;
+        }
+        freeSlot(request);
+        if (request.hold != null && --holdRequests == 0 && !manager.isInUse(this)) {
+            close();
+        }
+    }
+
+    private void freeSlot(Request request) {
+        if (request.inFlight) {
+            request.inFlight = false;
+            if (inFlight[request.priority.ordinal()]-- == MAX_IN_FLIGHT) {
+                writable.signal();
+            }
+        }
+    }
+
+    /** Closes the connection. The sidecar releases the holds on it that have not been resumed elsewhere. */
+    void close() {
+        closed = true;
+        connection.close();
+        writable.signal();
+        for (var request : requests.values()) {
+            if (request.hold != null) {
+                request.hold.forget(request);
+            }
+        }
+        requests.clear();
+        holdRequests = 0;
+    }
+
+    private void readResponses(boolean preferCachedAddresses) {
+        try {
+            connection.connect(preferCachedAddresses, 0);
+            connection.startStream("/v1/pipeline");
+            manager.startThread("sidelock-writer", this::writeRequests);
+            int status = connection.readHead();
+            if (status != 200) {
+                var problem = connection.readBody(status);
+                manager.locked(() -> fail(problem, problem.detail(), true));
+                return;
+            }
+            while (true) {
+                var message = Message.parseLine(connection.readLine());
+                manager.locked(() -> dispatch(message));
+            }
+        } catch (IOException e) {
+            // After a malformed response the sidecar may still be there, and closing would release the holds.
+            manager.locked(() -> fail(null, e.toString(), !(e instanceof ProtocolException)));
+        }
+    }
+
+    private void fail(Message problem, String cause, boolean disconnected) {
+        if (!closed) {
+            if (disconnected || holdRequests == 0) {
+                close();
+            }
+            manager.handleFailure(this, problem, cause);
+        }
+    }
+
+    private void dispatch(Message message) {
+        var request = find(message.number("id"));
+        if (request == null) {
+            return;
+        }
+        freeSlot(request);
+        if (request.hold != null) {
+            request.hold.handleMessage(request, message);
+            return;
+        }
+        remove(request);
+        if (message.fields().containsKey("holds")) {
+            pendingKeepalives--;
+            unresponsiveTime = 0;
+            manager.handleKeepalive(request, message);
+        }
+    }
+
+    private void writeRequests() throws InterruptedException {
+        try {
+            for (List<Request> batch; (batch = awaitBatch()) != null; ) {
+                var lines = new StringBuilder();
+                for (var request : batch) {
+                    lines.append(request.line).append('\n');
+                }
+                connection.writeChunk(lines.toString());
+            }
+        } catch (IOException e) {
+            // The reader fails too, but first reads the response that explains why.
+        }
+    }
+
+    /** Blocks until there are requests to write. Returns null once the pipeline is closed. */
+    private List<Request> awaitBatch() throws InterruptedException {
+        var batch = new ArrayList<Request>();
+        manager.lock.lock();
+        try {
+            for (; !closed; writable.await()) {
+                long now = BootClock.now();
+                for (int i = 0; i < sendQueues.size(); i++) {
+                    var queue = sendQueues.get(i);
+                    while (!queue.isEmpty() && inFlight[i] < MAX_IN_FLIGHT) {
+                        var request = queue.remove();
+                        if (find(request.id) != null) {
+                            request.sent = true;
+                            request.sentAt = now;
+                            request.inFlight = request.priority != Priority.CONTROL;
+                            inFlight[i] += request.inFlight ? 1 : 0;
+                            batch.add(request);
+                        }
+                    }
+                }
+                if (!batch.isEmpty()) {
+                    return batch;
+                }
+            }
+            return null;
+        } finally {
+            manager.lock.unlock();
+        }
+    }
+}

@@ -1,0 +1,10 @@
+package io.github.sidelock;
+
+/** Thrown if the requested round has already succeeded, so there is nothing left to do. */
+public final class RoundDoneException extends SidelockException {
+    private static final long serialVersionUID = 1;
+
+    RoundDoneException(String code, String message) {
+        super(code, message, null);
+    }
+}

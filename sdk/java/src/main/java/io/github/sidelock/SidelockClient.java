@@ -1,0 +1,319 @@
+package io.github.sidelock;
+
+import java.io.IOException;
+import java.net.InetAddress;
+import java.nio.file.Files;
+import java.nio.file.Path;
+import java.time.Duration;
+import java.util.Collection;
+import java.util.HashMap;
+import java.util.List;
+import java.util.Map;
+import java.util.Objects;
+import java.util.Optional;
+import java.util.Set;
+import java.util.concurrent.ConcurrentHashMap;
+import java.util.concurrent.ExecutionException;
+import java.util.function.Supplier;
+import javax.net.ssl.SSLContext;
+
+/**
+ * A client of a sidelock sidecar. It is safe for concurrent use. Create one per process: all of its locks share one
+ * connection and three daemon threads.
+ *
+ * <pre>{@code
+ * try (var client = SidelockClient.create(); var lock = client.lock("payments")) {
+ *     for (var order : orders) {
+ *         lock.check();
+ *         charge(order, lock.token());
+ *     }
+ * }
+ * }</pre>
+ *
+ * <p>Every method that contacts the sidecar can throw {@link UnavailableException}, {@link ForbiddenException} and
+ * {@link InvalidRequestException}. After {@link #close}, they throw {@link IllegalStateException}.
+ */
+public final class SidelockClient implements AutoCloseable {
+    /** The version of this library. */
+    public static final String VERSION = "1.0.0";
+
+    private static final int READ_TIMEOUT_MILLIS = 2500;
+    private static final long RETRY_BACKOFF_MILLIS = 100;
+
+    private final ConnectionManager manager;
+    private final String owner;
+    private final Set<LeaderLoop> loops = ConcurrentHashMap.newKeySet();
+    private volatile boolean closed;
+
+    private SidelockClient(Endpoint endpoint, String owner, Duration retryTimeout) {
+        manager = new ConnectionManager(endpoint, BootClock.nanos(retryTimeout));
+        this.owner = owner;
+    }
+
+    /** Returns a client that is configured by the environment; see {@link Builder}. */
+    public static SidelockClient create() {
+        return builder().build();
+    }
+
+    /** Returns a builder whose defaults come from the environment. */
+    public static Builder builder() {
+        return new Builder();
+    }
+
+    /** Acquires an exclusive lock, waiting for as long as it takes. */
+    public Grant lock(String name) throws InterruptedException {
+        return lock(name, LockOptions.DEFAULT);
+    }
+
+    /**
+     * Acquires a lock. Waiters are served in order. Locks are not reentrant: if the thread would wait for its own
+     * grant, the method throws {@link InvalidRequestException}.
+     *
+     * @throws LockHeldException if the lock is still held after {@link LockOptions.Builder#maxWait}
+     * @throws RoundDoneException if the round has already succeeded
+     * @throws RoundFailedException if the round has no attempts left
+     * @throws InterruptedException if the thread is interrupted, in which case it leaves the queue
+     */
+    public Grant lock(String name, LockOptions options) throws InterruptedException {
+        return lockAll(List.of(name), options);
+    }
+
+    /** Acquires an exclusive lock if it is free, and returns an empty result otherwise. */
+    public Optional<Grant> tryLock(String name) throws InterruptedException {
+        return tryLock(name, LockOptions.DEFAULT);
+    }
+
+    /**
+     * Like {@link #lock(String, LockOptions)}, but returns an empty result if the lock is held, and waits only if the
+     * options have a {@link LockOptions.Builder#maxWait}. An outage is an exception, never an empty result.
+     */
+    public Optional<Grant> tryLock(String name, LockOptions options) throws InterruptedException {
+        try {
+            var resource = new Resource("lock", List.of(name));
+            return Optional.of(acquire(resource, options, options.maxWaitNanos(0), Map.of("owner", owner)));
+        } catch (LockHeldException e) {
+            return Optional.empty();
+        }
+    }
+
+    /** Acquires several exclusive locks at once, waiting for as long as it takes. */
+    public Grant lockAll(Collection<String> names) throws InterruptedException {
+        return lockAll(names, LockOptions.DEFAULT);
+    }
+
+    /**
+     * Acquires all of the locks or none, which cannot deadlock. They share one token, and are released and lost
+     * together. It throws the same exceptions as {@link #lock(String, LockOptions)}.
+     */
+    public Grant lockAll(Collection<String> names, LockOptions options) throws InterruptedException {
+        LockOptions.require(!names.isEmpty(), "names must not be empty");
+        var resource = new Resource("lock", List.copyOf(names));
+        return acquire(resource, options, options.maxWaitNanos(BootClock.FOREVER), Map.of("owner", owner));
+    }
+
+    /** Blocks until this process leads the election. Others can read {@code value}, such as its address. */
+    public Grant campaign(String election, String value) throws InterruptedException {
+        return campaign(election, value, LockOptions.DEFAULT);
+    }
+
+    /** Like {@link #campaign(String, String)}, with the exceptions of {@link #lock(String, LockOptions)}. */
+    public Grant campaign(String election, String value, LockOptions options) throws InterruptedException {
+        return acquire(new Resource("election", List.of(election)), options, options.maxWaitNanos(BootClock.FOREVER),
+            Map.of("owner", owner, "value", value));
+    }
+
+    /** Starts a {@link LeaderLoop} that runs the task whenever this process leads the election. */
+    public LeaderLoop lead(String election, String value, LeaderLoop.Task task) {
+        return lead(election, value, LockOptions.DEFAULT, task);
+    }
+
+    /** Like {@link #lead(String, String, LeaderLoop.Task)}, with options for each candidacy. */
+    public LeaderLoop lead(String election, String value, LockOptions options, LeaderLoop.Task task) {
+        requireOpen();
+        var loop = new LeaderLoop(election, () -> campaign(election, value, options), Objects.requireNonNull(task));
+        loops.add(loop);
+        loop.finished.whenComplete((result, error) -> loops.remove(loop));
+        loop.start();
+        return loop;
+    }
+
+    /** Returns the leader of an election, or an empty result if it has none or the leader was force-released. */
+    public Optional<Leader> leader(String election) throws InterruptedException {
+        requireOpen();
+        LockOptions.require(!election.isEmpty(), "the name of the election must not be empty");
+        var resource = new Resource("election", List.of(election));
+        var leader = get(resource, "/v1/elections/" + resource.pathSegment()).object("leader");
+        if (leader.fields().isEmpty() || !leader.string("end_reason").isEmpty()) {
+            return Optional.empty();
+        }
+        var metadata = new HashMap<String, String>();
+        leader.object("metadata").fields().forEach((key, value) -> metadata.put((String) key, String.valueOf(value)));
+        return Optional.of(
+            new Leader(leader.string("owner"), leader.string("value"), leader.number("token"), Map.copyOf(metadata)));
+    }
+
+    /**
+     * Stops the leader loops, fails the pending acquires and closes the connection. Grants that are still held are
+     * lost, and are released once their grace period has passed.
+     */
+    @Override
+    public void close() {
+        loops.forEach(LeaderLoop::close);
+        closed = true;
+        manager.close();
+    }
+
+    private void requireOpen() {
+        if (closed) {
+            throw new IllegalStateException("the client is closed");
+        }
+    }
+
+    private Grant acquire(Resource resource, LockOptions options, long wait, Map<String, Object> extraFields)
+            throws InterruptedException {
+        if (Thread.interrupted()) {
+            throw new InterruptedException();
+        }
+        var hold = new Hold(manager, resource, options, wait, extraFields);
+        Supplier<SidelockException> error;
+        try {
+            manager.locked(() -> {
+                if (wait > 0) {
+                    manager.nestingGuard.check(Thread.currentThread(), resource, options.holderLimit());
+                }
+                manager.add(hold);
+            });
+            if ((error = hold.acquired.get()) == null) {
+                var grant = new Grant(manager, hold);
+                manager.locked(() -> hold.attach(grant));
+                grant.check(); // the process may have been paused since the grant arrived
+                return grant;
+            }
+        } catch (ExecutionException e) {
+            throw new AssertionError(e); // the future never fails
+        } catch (LockLostException e) {
+            manager.locked(hold::abandon);
+            throw new UnavailableException(e.code(), e.getMessage() + "; the work has not started", e);
+        } catch (InterruptedException | RuntimeException | Error e) {
+            manager.locked(hold::abandon);
+            throw e;
+        }
+        throw error.get();
+    }
+
+    /** Sends a GET request, and retries it until the retry timeout. */
+    private Message get(Resource resource, String path) throws InterruptedException {
+        for (long deadline = BootClock.now() + manager.currentRetryTimeout(); ; Thread.sleep(RETRY_BACKOFF_MILLIS)) {
+            var connection = new HttpConnection(manager.endpoint);
+            SidelockException error;
+            try (connection) {
+                connection.connect(false, READ_TIMEOUT_MILLIS);
+                var response = connection.exchange("GET", path, "");
+                if (response.status() == 200) {
+                    return response;
+                }
+                error = response.toException(resource.toString());
+            } catch (IOException e) {
+                error = new UnavailableException("unavailable",
+                    resource + ": sidecar at " + manager.endpoint.url + " is unavailable: " + e, e);
+            }
+            if (!(error instanceof UnavailableException) || BootClock.now() >= deadline) {
+                throw error;
+            }
+            manager.endpoint.avoid(connection.address());
+        }
+    }
+
+    /** Builds a {@link SidelockClient}. Each setting overrides the environment variable that it names. */
+    public static final class Builder {
+        private String server = Objects.requireNonNullElse(env("SIDELOCK_SERVER"), "http://localhost:5625");
+        private String apiKey = env("SIDELOCK_API_KEY");
+        private Path apiKeyFile = envPath("SIDELOCK_API_KEY_FILE");
+        private Path caFile = envPath("SIDELOCK_API_CA");
+        private SSLContext sslContext;
+        private String owner;
+        private Duration retryTimeout = Duration.ofSeconds(5);
+
+        private Builder() {}
+
+        private static String env(String name) {
+            var value = System.getenv(name);
+            return value == null || value.isBlank() ? null : value;
+        }
+
+        private static Path envPath(String name) {
+            return env(name) == null ? null : Path.of(env(name));
+        }
+
+        /**
+         * Sets the sidecar's URL or {@code HOST:PORT} ({@code SIDELOCK_SERVER}). The default is
+         * {@code http://localhost:5625}. Unix sockets are not supported.
+         */
+        public Builder server(String server) {
+            this.server = Objects.requireNonNull(server);
+            return this;
+        }
+
+        /** Sets the API key ({@code SIDELOCK_API_KEY}). */
+        public Builder apiKey(String apiKey) {
+            this.apiKey = Objects.requireNonNull(apiKey);
+            apiKeyFile = null;
+            return this;
+        }
+
+        /** Sets a file with the API key ({@code SIDELOCK_API_KEY_FILE}), which is read for each connection. */
+        public Builder apiKeyFile(Path apiKeyFile) {
+            this.apiKeyFile = Objects.requireNonNull(apiKeyFile);
+            apiKey = null;
+            return this;
+        }
+
+        /** Sets a PEM file with the certificates to trust instead of the JVM's ({@code SIDELOCK_API_CA}). */
+        public Builder caFile(Path caFile) {
+            this.caFile = Objects.requireNonNull(caFile);
+            return this;
+        }
+
+        /** Sets the TLS configuration, which takes precedence over {@link #caFile}. */
+        public Builder sslContext(SSLContext sslContext) {
+            this.sslContext = Objects.requireNonNull(sslContext);
+            return this;
+        }
+
+        /** Sets the name under which others see this client's grants. The default is {@code HOSTNAME:PID}. */
+        public Builder owner(String owner) {
+            this.owner = Objects.requireNonNull(owner);
+            return this;
+        }
+
+        /**
+         * Sets how long a call retries during an outage before it throws {@link UnavailableException}. The default is
+         * 5 seconds. Later calls during the same outage fail after a second. It does not affect held locks.
+         */
+        public Builder retryTimeout(Duration retryTimeout) {
+            LockOptions.require(!retryTimeout.isNegative() && !retryTimeout.isZero(), "retryTimeout must be positive");
+            this.retryTimeout = retryTimeout;
+            return this;
+        }
+
+        /**
+         * Returns the client, which connects when it is first used.
+         *
+         * @throws InvalidRequestException if the address is invalid or a file cannot be read
+         */
+        public SidelockClient build() {
+            var endpoint = new Endpoint(server, apiKey, apiKeyFile, caFile, sslContext);
+            var name = owner != null ? owner : hostname() + ":" + ProcessHandle.current().pid();
+            return new SidelockClient(endpoint, name, retryTimeout);
+        }
+
+        private static String hostname() {
+            try {
+                var file = Path.of("/proc/sys/kernel/hostname"); // avoids a DNS lookup
+                return Files.exists(file) ? Files.readAllLines(file).get(0) : InetAddress.getLocalHost().getHostName();
+            } catch (IOException e) {
+                return "java";
+            }
+        }
+    }
+}

@@ -1,0 +1,80 @@
+package io.github.sidelock;
+
+import java.io.IOException;
+import java.net.InetAddress;
+import java.net.ServerSocket;
+import java.net.Socket;
+import java.nio.charset.StandardCharsets;
+import java.util.List;
+import java.util.concurrent.CopyOnWriteArrayList;
+import java.util.regex.Pattern;
+
+/** A TCP proxy in front of the sidecar that records requests and can drop them. */
+final class Relay implements AutoCloseable {
+    private final ServerSocket listener;
+    private final List<Socket> clients = new CopyOnWriteArrayList<>();
+    private final StringBuffer requests = new StringBuffer();
+    volatile boolean dropRequests;
+
+    Relay(Endpoint sidecar) throws IOException {
+        this(sidecar, new ServerSocket(0, 50, InetAddress.getLoopbackAddress()));
+    }
+
+    Relay(Endpoint sidecar, ServerSocket listener) {
+        this.listener = listener;
+        Notifier.newDaemon("relay", () -> {
+            try {
+                while (true) {
+                    var client = listener.accept();
+                    var upstream = new Socket(sidecar.url.getHost(), sidecar.port());
+                    clients.add(client);
+                    Notifier.newDaemon("relay", () -> copy(client, upstream, true)).start();
+                    Notifier.newDaemon("relay", () -> copy(upstream, client, false)).start();
+                }
+            } catch (IOException e) {
+                // The relay is closed.
+            }
+        }).start();
+    }
+
+    String address() {
+        return "127.0.0.1:" + listener.getLocalPort();
+    }
+
+    int connectionCount() {
+        return clients.size();
+    }
+
+    boolean hasSeen(String text) {
+        return requests.indexOf(text) >= 0;
+    }
+
+    String lastLease() {
+        return Pattern.compile("\"lease\":\"([^\"]+)").matcher(requests.toString()).results()
+            .reduce((first, second) -> second).orElseThrow().group(1);
+    }
+
+    private void copy(Socket from, Socket to, boolean isRequest) {
+        try (from; to) {
+            var data = new byte[8192];
+            for (int n; (n = from.getInputStream().read(data)) > 0; ) {
+                if (isRequest) {
+                    requests.append(new String(data, 0, n, StandardCharsets.ISO_8859_1));
+                }
+                if (!isRequest || !dropRequests) {
+                    to.getOutputStream().write(data, 0, n);
+                }
+            }
+        } catch (IOException e) {
+            // One side has closed the connection.
+        }
+    }
+
+    @Override
+    public void close() throws IOException {
+        listener.close();
+        for (var client : clients) {
+            client.close();
+        }
+    }
+}

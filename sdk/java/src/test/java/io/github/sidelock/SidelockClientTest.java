@@ -1,0 +1,311 @@
+package io.github.sidelock;
+
+import static org.junit.Assert.assertEquals;
+import static org.junit.Assert.assertFalse;
+import static org.junit.Assert.assertNotEquals;
+import static org.junit.Assert.assertThrows;
+import static org.junit.Assert.assertTrue;
+import static org.junit.Assume.assumeNotNull;
+
+import java.io.IOException;
+import java.net.InetAddress;
+import java.nio.file.Path;
+import java.security.KeyStore;
+import java.security.cert.X509Certificate;
+import java.time.Duration;
+import java.util.ArrayList;
+import java.util.HashSet;
+import java.util.List;
+import java.util.Map;
+import java.util.Optional;
+import java.util.Set;
+import java.util.UUID;
+import java.util.concurrent.Callable;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.CountDownLatch;
+import java.util.concurrent.ExecutionException;
+import java.util.concurrent.ExecutorService;
+import java.util.concurrent.Executors;
+import java.util.concurrent.FutureTask;
+import java.util.concurrent.LinkedBlockingQueue;
+import java.util.concurrent.TimeUnit;
+import java.util.logging.Handler;
+import java.util.logging.LogRecord;
+import java.util.logging.Logger;
+import javax.net.ssl.KeyManagerFactory;
+import javax.net.ssl.SSLContext;
+import javax.net.ssl.TrustManager;
+import javax.net.ssl.X509TrustManager;
+import org.junit.After;
+import org.junit.Before;
+import org.junit.Rule;
+import org.junit.Test;
+import org.junit.rules.TemporaryFolder;
+import org.junit.rules.Timeout;
+
+/** Tests what is specific to Java against a real sidecar. The conformance test covers the protocol. */
+public class SidelockClientTest {
+    @Rule public final Timeout timeout = Timeout.seconds(60);
+    @Rule public final TemporaryFolder folder = new TemporaryFolder();
+
+    private final String name = "java-" + UUID.randomUUID();
+    private final Set<Thread> earlierThreads = Thread.getAllStackTraces().keySet();
+    private final ExecutorService pool = Executors.newSingleThreadExecutor();
+    private Endpoint sidecar;
+    private Relay relay;
+    private SidelockClient client;
+
+    @Before
+    public void connect() throws IOException {
+        var server = System.getenv("SIDELOCK_SERVER");
+        assumeNotNull(server);
+        sidecar = new Endpoint(server, null, null, null, null);
+        relay = new Relay(sidecar);
+        client = SidelockClient.builder().server(relay.address()).retryTimeout(Duration.ofSeconds(30)).build();
+    }
+
+    @After
+    public void disconnect() throws IOException {
+        pool.shutdownNow();
+        if (client != null) {
+            client.close();
+            relay.close();
+        }
+    }
+
+    private Message request(String method, String path) throws IOException {
+        try (var connection = new HttpConnection(sidecar)) {
+            connection.connect(false, 30_000);
+            return connection.exchange(method, path, "");
+        }
+    }
+
+    /** Releases the latest lease behind the client's back. */
+    private void revoke(String collection) throws IOException {
+        assertEquals(200, request("DELETE", "/v1/" + collection + "/" + name + "?lease=" + relay.lastLease()).status());
+    }
+
+    private int count(String field) throws IOException {
+        return request("GET", "/v1/locks/" + name).list(field).size();
+    }
+
+    private static void eventually(Callable<Boolean> condition) throws Exception {
+        while (!condition.call()) {
+            Thread.sleep(10);
+        }
+    }
+
+    private List<Thread> clientThreads() {
+        var threads = new HashSet<>(Thread.getAllStackTraces().keySet());
+        threads.removeAll(earlierThreads);
+        return threads.stream().filter(thread -> thread.getName().startsWith("sidelock-")).toList();
+    }
+
+    @Test
+    public void nestedLockIsRejectedOnlyIfItWouldDeadlock() throws Exception {
+        try (var outer = client.lock(name)) {
+            assertEquals("nested_lock", assertThrows(InvalidRequestException.class, () -> client.lock(name)).code());
+            assertThrows(InvalidRequestException.class, () -> client.lockAll(List.of(name + "-other", name)));
+            assertEquals(Optional.empty(), client.tryLock(name));
+            outer.detach();
+            var brief = LockOptions.builder().maxWait(Duration.ofMillis(10)).build();
+            assertThrows(LockHeldException.class, () -> client.lock(name, brief));
+        }
+        var two = LockOptions.builder().limit(2).build();
+        try (var first = client.lock(name, two); var second = client.lock(name, two)) {
+            assertThrows(InvalidRequestException.class, () -> client.lock(name, two));
+        }
+    }
+
+    @Test
+    public void lossIsLoggedAndThrownButDoesNotInterruptThePool() throws Exception {
+        var logged = new CountDownLatch(1);
+        var logger = Logger.getLogger("io.github.sidelock");
+        logger.addHandler(new Handler() {
+            @Override public void publish(LogRecord record) {
+                if (record.getMessage().contains(name + " was lost")) {
+                    logged.countDown();
+                }
+            }
+            @Override public void flush() {}
+            @Override public void close() {}
+        });
+        var lock = pool.submit(() -> {
+            var grant = client.lock(name);
+            grant.runInterruptibly(() -> {});
+            return grant;
+        }).get();
+        var notified = new CompletableFuture<LockLostException>();
+        lock.onLost(e -> notified.join()); // a callback that blocks must not delay the next one
+        lock.onLost(notified::complete);
+        var unrelated = pool.submit(() -> notified.get());
+        revoke("locks");
+        assertEquals("released", unrelated.get().code());
+        logged.await();
+        assertTrue(lock.awaitLoss(Duration.ZERO));
+        assertThrows(LockLostException.class, lock::close);
+        lock.close();
+    }
+
+    @Test
+    public void runInterruptiblyThrowsTheLossAndClearsTheInterrupt() throws Exception {
+        var lock = client.lock(name);
+        var lost = assertThrows(LockLostException.class, () -> lock.runInterruptibly(() -> {
+            try {
+                revoke("locks");
+                new CountDownLatch(1).await();
+            } finally {
+                Thread.currentThread().interrupt();
+            }
+        }));
+        assertTrue(lost.getSuppressed()[0] instanceof InterruptedException);
+        assertFalse(Thread.interrupted());
+    }
+
+    @Test
+    public void interruptedThreadReleasesAndKeepsItsStatus() throws Exception {
+        var lock = client.lock(name);
+        Thread.currentThread().interrupt();
+        lock.close();
+        assertTrue(Thread.interrupted());
+        assertEquals(0, count("holders"));
+        assertThrows(LockLostException.class, lock::check);
+    }
+
+    @Test
+    public void deathOfAClientThreadLosesGrantsButKeepsThemReserved() throws Exception {
+        for (var victim : List.of("sidelock-monitor", "sidelock-writer")) {
+            var lock = client.lock(name);
+            clientThreads().stream().filter(thread -> thread.getName().equals(victim)).forEach(Thread::interrupt);
+            lock.awaitLoss();
+            assertEquals(1, count("holders"));
+            assertEquals("client_failed", assertThrows(LockLostException.class, lock::close).code());
+        }
+        client.lock(name).close();
+    }
+
+    @Test
+    public void leakedGrantIsReleasedUnlessDetached() throws Exception {
+        var thread = new Thread(new FutureTask<>(
+            () -> client.lock(name + "-kept").detach().token() + client.lock(name).token()));
+        thread.start();
+        thread.join();
+        eventually(() -> {
+            System.gc();
+            return count("holders") == 0;
+        });
+        assertEquals(Optional.empty(), client.tryLock(name + "-kept"));
+    }
+
+    @Test
+    public void manyLocksShareOneConnectionAndThreeThreads() throws Exception {
+        var locks = new ArrayList<Grant>();
+        for (int i = 0; i < 50; i++) {
+            locks.add(client.lock(name + i));
+        }
+        assertEquals(3, clientThreads().size());
+        assertEquals(1, relay.connectionCount());
+        locks.forEach(Grant::close);
+        client.close();
+        eventually(() -> clientThreads().isEmpty());
+    }
+
+    @Test
+    public void closeFailsWaitersAndLosesGrants() throws Exception {
+        var lock = client.lock(name);
+        var waiter = pool.submit(() -> client.lock(name));
+        eventually(() -> count("queue") == 1);
+        client.close();
+        assertTrue(assertThrows(ExecutionException.class, waiter::get).getCause() instanceof UnavailableException);
+        assertEquals("client_closed", assertThrows(LockLostException.class, lock::close).code());
+        eventually(() -> count("holders") == 0);
+        assertThrows(IllegalStateException.class, () -> client.lock(name));
+    }
+
+    @Test
+    public void unconfirmedRoundIsAnUnknownOutcome() throws Exception {
+        var lock = client.lock(name, LockOptions.builder().round("monday").build());
+        relay.dropRequests = true;
+        var release = pool.submit(() -> lock.release(0));
+        eventually(() -> relay.hasSeen("exit_code"));
+        client.close();
+        assertTrue(assertThrows(ExecutionException.class, release::get).getCause() instanceof OutcomeUnknownException);
+    }
+
+    @Test
+    public void leaderLoopCampaignsAgainAndReportsAFailure() throws Exception {
+        var terms = new LinkedBlockingQueue<Long>();
+        var fail = new CountDownLatch(1);
+        var options = LockOptions.builder().owner("web-0").metadata(Map.of("zone", "\"a\"")).build();
+        try (var loop = client.lead(name, "10.0.0.1", options, leadership -> {
+            terms.add(leadership.token());
+            fail.await();
+            throw new IOException("disk full");
+        })) {
+            long first = terms.take();
+            assertEquals(Optional.of(new Leader("web-0", "10.0.0.1", first, Map.of("zone", "\"a\""))),
+                client.leader(name));
+            revoke("elections");
+            assertNotEquals(first, (long) terms.take());
+            fail.countDown();
+            assertEquals("disk full", assertThrows(ExecutionException.class, loop::await).getCause().getMessage());
+            assertEquals(Optional.empty(), client.leader(name));
+        }
+    }
+
+    @Test
+    public void closingALeaderLoopStopsATaskThatIgnoresInterrupts() throws Exception {
+        var leading = new CountDownLatch(1);
+        var loop = client.lead(name, "", leadership -> {
+            for (leading.countDown(); ; Thread.yield()) {
+                leadership.check();
+            }
+        });
+        leading.await();
+        loop.close();
+        loop.await();
+        assertEquals(Optional.empty(), client.leader(name));
+    }
+
+    /** The first handshake of a JVM can take seconds. A slow trust manager has the same effect. */
+    @Test
+    public void slowTlsHandshakeDoesNotUseUpTheRetryTimeout() throws Exception {
+        var serverContext = SSLContext.getInstance("TLS");
+        serverContext.init(newKeyManagers().getKeyManagers(), null, null);
+        var sockets = serverContext.getServerSocketFactory();
+        try (var secure = new Relay(sidecar, sockets.createServerSocket(0, 50, InetAddress.getLoopbackAddress()))) {
+            var builder = SidelockClient.builder().server("https://" + secure.address());
+            try (var fast = builder.sslContext(slowContext(0)).retryTimeout(Duration.ofSeconds(30)).build()) {
+                fast.lock(name).close(); // warms up the relay, which runs in this JVM too
+            }
+            try (var slow = builder.sslContext(slowContext(4)).retryTimeout(Duration.ofSeconds(3)).build()) {
+                slow.lock(name).close();
+            }
+        }
+    }
+
+    private static SSLContext slowContext(int delaySeconds) throws Exception {
+        var context = SSLContext.getInstance("TLS");
+        context.init(null, new TrustManager[] {new X509TrustManager() {
+            @Override public void checkServerTrusted(X509Certificate[] chain, String authType) {
+                new CompletableFuture<Void>().completeOnTimeout(null, delaySeconds, TimeUnit.SECONDS).join();
+            }
+            @Override public void checkClientTrusted(X509Certificate[] chain, String authType) {}
+            @Override public X509Certificate[] getAcceptedIssuers() {
+                return new X509Certificate[0];
+            }
+        }}, null);
+        return context;
+    }
+
+    private KeyManagerFactory newKeyManagers() throws Exception {
+        var file = folder.getRoot().toPath().resolve("keys.p12").toFile();
+        var keytool = Path.of(System.getProperty("java.home"), "bin", "keytool").toString();
+        assertEquals(0, new ProcessBuilder(keytool, "-J-XX:TieredStopAtLevel=1", "-genkeypair", "-keyalg", "EC",
+            "-dname", "CN=test", "-ext", "san=ip:127.0.0.1", "-storepass", "secret", "-keystore", file.toString())
+            .start().waitFor());
+        var managers = KeyManagerFactory.getInstance(KeyManagerFactory.getDefaultAlgorithm());
+        managers.init(KeyStore.getInstance(file, "secret".toCharArray()), "secret".toCharArray());
+        return managers;
+    }
+}

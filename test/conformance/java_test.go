@@ -1,0 +1,52 @@
+//go:build e2e
+
+package conformance
+
+import (
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/sidelock/sidelock/test/chaos"
+	"github.com/sidelock/sidelock/test/support/testenv"
+)
+
+// junitJar is where Debian installs JUnit. The manifest of the jar refers to its dependencies.
+const junitJar = "/usr/share/java/junit4.jar"
+
+// TestJava_NativeTestSuite_Passes builds the Java client and its JUnit tests without Maven, and runs them.
+func TestJava_NativeTestSuite_Passes(t *testing.T) {
+	t.Parallel()
+	requireLanguage(t, "java", "javac")
+	if _, err := os.Stat(junitJar); err != nil {
+		testenv.Unavailable(t, "%s is not installed (.ci/install installs it)", junitJar)
+	}
+	root, err := filepath.Abs(filepath.Join("..", "..", "sdk", "java"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	sources, err := filepath.Glob(filepath.Join(root, "src", "*", "java", "io", "github", "sidelock", "*.java"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	classes := t.TempDir()
+	compile := append([]string{"javac", "-J-XX:TieredStopAtLevel=1", "-Xlint:all,-try,-path", "-Werror",
+		"-cp", junitJar, "-d", classes}, sources...)
+	test := []string{"java", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-cp", classes + ":" + junitJar,
+		"org.junit.runner.JUnitCore"}
+	for _, source := range sources {
+		if class, ok := strings.CutSuffix(filepath.Base(source), "Test.java"); ok {
+			test = append(test, "io.github.sidelock."+class+"Test")
+		}
+	}
+	n := chaos.Start(t, 1).Nodes[0]
+	for _, command := range [][]string{compile, test} {
+		run := exec.Command(command[0], command[1:]...)
+		run.Dir, run.Env = root, append(os.Environ(), "SIDELOCK_SERVER=http://"+n.API)
+		if out, err := run.CombinedOutput(); err != nil {
+			t.Fatalf("%s: %v\n%s", command[0], err, out)
+		}
+	}
+}
