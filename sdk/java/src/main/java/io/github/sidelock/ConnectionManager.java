@@ -199,6 +199,8 @@ final class ConnectionManager {
             active.sendKeepalive();
         } else if (now >= resyncUntil) {
             resyncUntil = 0;
+        } else {
+            scheduleTick(resyncUntil);
         }
         boolean connecting = active == null && pending != null && pending.isBusyConnecting(now);
         keepaliveInterval = MAX_KEEPALIVE_INTERVAL;

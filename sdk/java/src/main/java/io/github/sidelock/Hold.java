@@ -220,7 +220,7 @@ final class Hold {
             startOver(reason);
         } else if (phase == Phase.HELD) {
             var message = event.string("message");
-            lose(reason, message.isEmpty() ? reason : reason + ": " + message, null);
+            lose(reason, message.isEmpty() ? reason : String.join(": ", reason, message), null);
         }
     }
 
@@ -349,8 +349,8 @@ final class Hold {
 
     void loseIfExpired() {
         if (phase == Phase.HELD && BootClock.now() >= stopAt) {
-            var cause = manager.lastFailure.isEmpty() ? "" : ": " + manager.lastFailure;
-            lose("deadline", "no sidecar confirmed the lease in time" + cause, null);
+            var cause = manager.lastFailure.isEmpty() ? "" : ": ".concat(manager.lastFailure);
+            lose("deadline", "no sidecar confirmed the lease in time".concat(cause), null);
         }
     }
 
@@ -363,7 +363,7 @@ final class Hold {
     }
 
     LossSignal.Loss newLoss(String reason, String detail, Throwable cause) {
-        return new LossSignal.Loss(reason, resource + " was lost (token " + token + "): " + detail, cause);
+        return new LossSignal.Loss(resource, token, reason, detail, cause);
     }
 
     /** Starts the release, unless it has already started. {@code exitCode} is the result of a round, or null. */

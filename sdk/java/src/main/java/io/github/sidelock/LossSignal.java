@@ -1,5 +1,6 @@
 package io.github.sidelock;
 
+import java.lang.System.Logger.Level;
 import java.util.ArrayDeque;
 import java.util.ArrayList;
 import java.util.List;
@@ -7,12 +8,21 @@ import java.util.Queue;
 import java.util.concurrent.CountDownLatch;
 import java.util.function.Consumer;
 
-/** Tells the application that a grant is lost. Its methods require the manager's lock, but its fields do not. */
+/**
+ * Tells the application that a grant is lost. Its methods require the manager's lock, but its fields do not.
+ *
+ * <p>The path from a deadline to {@link #raise} avoids lambdas and the {@code +} of strings. The JVM links those on
+ * first use, which on a busy machine takes longer than a grace period.
+ */
 final class LossSignal {
     /** The reason for a loss. Each thread gets its own exception, with its own stack trace. */
-    record Loss(String reason, String message, Throwable cause) {
+    record Loss(Resource resource, long token, String reason, String detail, Throwable cause) {
+        String message() {
+            return resource + " was lost (token " + token + "): " + detail;
+        }
+
         LockLostException toException() {
-            return new LockLostException(reason, message, cause);
+            return new LockLostException(reason, message(), cause);
         }
     }
 
@@ -20,8 +30,9 @@ final class LossSignal {
     final CountDownLatch ended = new CountDownLatch(1);
     volatile Loss loss;
 
-    private final Queue<Consumer<? super LockLostException>> callbacks = new ArrayDeque<>(1);
+    private final Queue<Runnable> callbacks = new ArrayDeque<>(1);
     private final List<Thread> threadsToInterrupt = new ArrayList<>();
+    private final Runnable logLoss = () -> Notifier.warn(loss.message());
     private boolean logged;
 
     /** Records the first loss and notifies everyone. If it fails for lack of memory, it can be called again. */
@@ -34,11 +45,10 @@ final class LossSignal {
             threadsToInterrupt.remove(threadsToInterrupt.size() - 1).interrupt();
         }
         for (; !callbacks.isEmpty(); callbacks.remove()) {
-            var callback = callbacks.element();
-            Notifier.runCallback(() -> callback.accept(loss.toException()));
+            Notifier.CALLBACKS.execute(callbacks.element());
         }
         if (!logged) {
-            Notifier.warnAsync(() -> Notifier.warn(loss.message()));
+            Notifier.LOGGING.execute(logLoss);
             logged = true;
         }
     }
@@ -49,7 +59,13 @@ final class LossSignal {
     }
 
     void addCallback(Consumer<? super LockLostException> callback) {
-        callbacks.add(callback);
+        callbacks.add(() -> {
+            try {
+                callback.accept(loss.toException());
+            } catch (RuntimeException e) {
+                Notifier.logger().log(Level.ERROR, "onLost callback failed", e);
+            }
+        });
         if (loss != null) {
             raise(loss);
         }

@@ -12,9 +12,9 @@ import java.util.concurrent.TimeUnit;
  * neither the client's own threads nor another callback.
  */
 final class Notifier {
-    private static final Executor CALLBACKS = new ThreadPoolExecutor(0, Integer.MAX_VALUE, 1, TimeUnit.SECONDS,
+    static final Executor CALLBACKS = new ThreadPoolExecutor(0, Integer.MAX_VALUE, 1, TimeUnit.SECONDS,
         new SynchronousQueue<>(), task -> newDaemon("sidelock-callback", task));
-    private static final Executor LOGGING = new ThreadPoolExecutor(0, 1, 1, TimeUnit.SECONDS,
+    static final Executor LOGGING = new ThreadPoolExecutor(0, 1, 1, TimeUnit.SECONDS,
         new LinkedBlockingQueue<>(), task -> newDaemon("sidelock-logger", task));
 
     private Notifier() {}
@@ -23,20 +23,6 @@ final class Notifier {
         var thread = new Thread(null, task, name, 0, false);
         thread.setDaemon(true);
         return thread;
-    }
-
-    static void runCallback(Runnable callback) {
-        CALLBACKS.execute(() -> {
-            try {
-                callback.run();
-            } catch (RuntimeException e) {
-                logger().log(Level.ERROR, "onLost callback failed", e);
-            }
-        });
-    }
-
-    static void warnAsync(Runnable warning) {
-        LOGGING.execute(warning);
     }
 
     static void warn(String message) {
