@@ -26,6 +26,7 @@ class Program {
     static class TaskException extends RuntimeException {}
 
     private static SidelockClient client;
+    private static Object ballast;
 
     private final String[] words;
     private final Map<String, String> options = new HashMap<>();
@@ -166,11 +167,29 @@ class Program {
         }
     }
 
+    /** Keeps the heap full for a second. Only the Java driver has this command. */
+    static void exhaustHeap() throws InterruptedException {
+        Thread.sleep(1); // links the call while there is memory
+        for (int size = 1 << 16; size > 0; size /= 4) {
+            try {
+                while (true) {
+                    var block = new Object[size];
+                    block[0] = ballast;
+                    ballast = block;
+                }
+            } catch (OutOfMemoryError e) {
+                continue; // fill the rest with smaller blocks
+            }
+        }
+        Thread.sleep(1000);
+        ballast = null;
+    }
+
     static Duration seconds(String text) {
         return Duration.ofMillis(Math.round(1000 * Double.parseDouble(text)));
     }
 
-    public static void main(String[] args) throws IOException {
+    public static void main(String[] args) throws IOException, InterruptedException {
         var tasks = new HashMap<String, Program>();
         var input = new BufferedReader(new InputStreamReader(System.in));
         for (String line; (line = input.readLine()) != null; ) {
@@ -180,6 +199,7 @@ class Program {
                     tasks.put(words[1], new Program(words));
                     tasks.get(words[1]).thread.start();
                 }
+                case "exhaust-heap" -> exhaustHeap();
                 case "cancel" -> tasks.get(words[1]).thread.interrupt();
                 default -> tasks.get(words[1]).commands.add(words);
             }

@@ -16,6 +16,22 @@ import (
 // junitJar is where Debian installs JUnit. The manifest of the jar refers to its dependencies.
 const junitJar = "/usr/share/java/junit4.jar"
 
+// TestJava_HeapExhausted_StillReportsLoss fills the heap for a second, which kills the client's threads at their next
+// allocation. The client must recover, and report a later loss.
+func TestJava_HeapExhausted_StillReportsLoss(t *testing.T) {
+	t.Parallel()
+	requireLanguage(t, "java", "java")
+	n := chaos.Start(t, 1).Nodes[0]
+	command := []string{"java", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Xmx16m", "-cp", javaClassDir, "Program"}
+	p := start(t, language{"java", command}, []string{"SIDELOCK_SERVER=http://" + n.API})
+	p.acquire("a", "before", ttl)
+	p.send("exhaust-heap")
+	p.acquire("b", "after", ttl)
+	t.Cleanup(n.Resume)
+	n.Pause()
+	p.await("b", "lost")
+}
+
 // TestJava_NativeTestSuite_Passes builds the Java client and its JUnit tests without Maven, and runs them.
 func TestJava_NativeTestSuite_Passes(t *testing.T) {
 	t.Parallel()

@@ -33,6 +33,11 @@ final class ConnectionManager {
     /** The longest wait for a keepalive response after a process pause, before deadlines are enforced. */
     static final long MAX_RESYNC_TIMEOUT = 500 * MILLISECOND;
 
+    static {
+        // Resolving a class allocates memory, so resolve those that the recovery from a full heap needs up front.
+        List.of(Throwable.class, LockSupport.class);
+    }
+
     /** The body of one of the client's threads. */
     interface ThreadBody {
         void run() throws InterruptedException;
