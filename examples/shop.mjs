@@ -1,35 +1,47 @@
 // Demonstrates a lock for each order, a job that runs once a day, and leader election.
-// Run: cp ../sdk/javascript/sidelock.cjs . && node shop.mjs pay|report|mail
+// Run: mkdir -p node_modules && cp -R ../sdk/javascript node_modules/sidelock && node shop.mjs pay|report|mail
 import { setTimeout as sleep } from "node:timers/promises";
-import { Held, onLeading, withLock } from "./sidelock.cjs";
+import { Client, LockHeldError, RoundDoneError, RoundFailedError } from "sidelock";
 
-// Rejects with Held if another process is already paying the order. The signal is aborted if
-// the lock is lost.
-const pay = (order) => withLock(`order-${order}`, async (signal, token) => {
-  // Check that the order is still unpaid, then pay it.
-  console.log("paying order", order, "token", token);
-  await sleep(100, null, { signal });
-}, { wait: 0 });
+const client = new Client();
 
-// Rejects with Held if today's round has already completed or failed.
-const report = () => withLock("report", () => console.log("reporting"), {
-  round: new Date().toDateString(),
-});
+// Rejects with LockHeldError if another process is already paying the order.
+async function pay(order) {
+  await client.withLock(`order-${order}`, { wait: "0s" }, async (lock) => {
+    // Check that the order is still unpaid, then pay it.
+    console.log("paying order", order, "token", lock.token);
+    await sleep(100, null, { signal: lock.signal });
+  });
+}
 
-async function sendMail(signal, token) {
-  for (;;) {
-    console.log("sending mail, token", token);
-    await sleep(1000, null, { signal });
-  }
+// Rejects with RoundDoneError or RoundFailedError if today's round is already over.
+async function report() {
+  const round = new Date().toISOString().slice(0, 10);
+  await client.withLock("report", { round }, () => console.log("reporting"));
+}
+
+// Campaigns again whenever the leadership is lost, and resigns on SIGTERM.
+async function mail() {
+  const stop = new AbortController();
+  process.once("SIGTERM", () => stop.abort());
+  await client.lead("mailer", { signal: stop.signal }, async (leadership) => {
+    for (;;) {
+      leadership.check();
+      console.log("sending mail, token", leadership.token);
+      await sleep(1000, null, { signal: leadership.signal });
+    }
+  });
 }
 
 try {
   const command = process.argv[2];
   if (command === "pay") await pay(17);
-  else if (command === "mail") await onLeading("mailer", sendMail); // campaigns again if leadership is lost
+  else if (command === "mail") await mail();
   else await report();
 } catch (error) {
-  if (!(error instanceof Held)) throw error;
+  if (![LockHeldError, RoundDoneError, RoundFailedError].some((type) => error instanceof type)) throw error;
   console.log("not started:", error.message);
-  process.exitCode = error.code === "round_done" ? 0 : 75;
+  process.exitCode = error instanceof RoundDoneError ? 0 : 75;
+} finally {
+  await client.close();
 }

@@ -134,7 +134,7 @@ func TestClient_NativeTestSuites_Pass(t *testing.T) {
 	n := chaos.Start(t, 1).Nodes[0]
 	for dir, command := range map[string][]string{
 		"python":     {"python3", "-m", "unittest", "discover", "-s", "tests"},
-		"javascript": {"node", "--test", "test.mjs"},
+		"javascript": {"node", "--test", "test/client.test.mjs", "test/faults.test.mjs", "test/package.test.mjs"},
 	} {
 		t.Run(dir, func(t *testing.T) {
 			requireLanguage(t, dir, command[0])

@@ -1,60 +1,154 @@
 // The JavaScript conformance test driver. sdk/README.md describes its input and output.
 // Run: SIDELOCK_SERVER=URL node program.mjs
 import { spawn } from "node:child_process";
-import { createInterface } from "node:readline";
+import { on, EventEmitter } from "node:events";
 import { writeSync } from "node:fs";
-import { Held, Lost, Unavailable, onLeading, withLock } from "../../sdk/javascript/sidelock.cjs";
+import { createInterface } from "node:readline";
+import * as sidelock from "../../sdk/javascript/index.mjs";
 
-const handlers = new Map(); // the command handler of each running task
-const emit = (...words) => writeSync(1, `${words.join(" ")}\n`);
+const client = new sidelock.Client();
+const inbox = new EventEmitter(); // emits the commands for a running task under the task's name
+const cancelers = new Map(); // the AbortController of each task
 
 class TaskError extends Error {}
+class Canceled extends Error {}
 
-const work = (name) => async (signal, token, saved) => {
-  emit(name, "in", token);
+const block = (ms) => Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, ms);
+
+/** Writes a line synchronously, so that it also appears while the event loop is blocked. */
+function emit(...words) {
+  for (let rest = Buffer.from(`${words.join(" ")}\n`); rest.length > 0; ) {
+    try {
+      rest = rest.subarray(writeSync(1, rest));
+    } catch (error) {
+      if (error.code !== "EAGAIN") throw error;
+      block(1);
+    }
+  }
+}
+
+const taskCommands = {
+  fail() {
+    throw new TaskError();
+  },
+  async save(task, grant, data = "") {
+    try {
+      await grant.save(data === "-" ? null : Buffer.from(data, "hex"));
+    } catch (error) {
+      emit(task, "save-failed", error.message);
+      throw error;
+    }
+    emit(task, "saved");
+  },
+  async load(task, grant) {
+    emit(task, "loaded", (await grant.load())?.toString("hex") ?? "-");
+  },
+  spin(task, grant) {
+    emit(task, "spinning");
+    let lastCheck = 0;
+    try {
+      for (;;) {
+        const time = Date.now();
+        grant.check();
+        lastCheck = time;
+        block(5);
+      }
+    } finally {
+      emit(task, "last-check", lastCheck);
+    }
+  },
+  async nest(task, grant) {
+    try {
+      await client.withLock(grant.name, () => emit(task, "nested", "acquired"));
+    } catch (error) {
+      emit(task, "nested", error.code === "deadlock" ? "rejected" : error.message);
+    }
+  },
+  child(task) {
+    emit(task, "child", spawn("sleep", ["600"], { detached: true, stdio: "ignore" }).pid);
+  },
+};
+
+const work = (task, ignoreLoss) => async (grant) => {
+  grant.onLost(() => emit(task, "on-lost"));
+  emit(task, "acquired", grant.token);
   try {
-    await new Promise((resolve, reject) => {
-      signal.addEventListener("abort", () => reject(signal.reason));
-      handlers.set(name, (command, data) => {
-        if (command === "end") resolve();
-        else if (command === "fail") reject(new TaskError());
-        else if (command === "save") {
-          const bytes = data === "-" ? undefined : Buffer.from(data, "hex");
-          saved.save(bytes).then(() => emit(name, "saved"), (error) => {
-            emit(name, "save-failed", error.message);
-            reject(error);
-          });
-        } else if (command === "load") {
-          saved.load().then((value) => emit(name, "loaded", value?.toString("hex") ?? "-"), reject);
-        } else {
-          const child = spawn("sleep", ["600"], { detached: true, stdio: "ignore" });
-          emit(name, "child", child.pid);
-        }
-      });
-    });
+    for await (const [command, data] of on(inbox, task, ignoreLoss ? {} : { signal: grant.signal })) {
+      if (command === "finish") return;
+      await taskCommands[command](task, grant, data);
+    }
   } finally {
-    emit(name, "out");
+    emit(task, "stopped");
   }
 };
 
 const outcomes = [
-  [Held, "held"], [Lost, "lost"], [Unavailable, "unavailable"], [TaskError, "failed"], [Error, "refused"],
+  [TaskError, "failed"],
+  [Canceled, "canceled"],
+  [sidelock.LockLostError, "lost"],
+  [sidelock.LockHeldError, "held"],
+  [sidelock.RoundDoneError, "round-done"],
+  [sidelock.RoundFailedError, "round-failed"],
+  [sidelock.UnavailableError, "unavailable"],
+  [sidelock.ForbiddenError, "forbidden"],
+  [sidelock.InvalidRequestError, "invalid"],
 ];
 
-async function run(name, lock, wait, ttl, round) {
-  try {
-    const options = { ttl: Number(ttl), ...(wait !== "-" && { wait: Number(wait) }), ...(round && { round }) };
-    await withLock(lock, work(name), options);
-    emit(name, "done");
-  } catch (error) {
-    emit(name, outcomes.find(([type]) => error instanceof type)[1]);
-  }
+/** Returns the options for the client, and whether the task ignores a loss. */
+function parseOptions(task, ttl, words) {
+  const given = Object.fromEntries(words.map((word) => word.split("=")));
+  cancelers.set(task, new AbortController());
+  const options = { ttl: `${ttl}s`, signal: cancelers.get(task).signal };
+  if (given.round) options.round = given.round;
+  if (given.value) options.value = given.value;
+  if (given.max_attempts) options.maxAttempts = Number(given.max_attempts);
+  if (given.limit) options.limit = Number(given.limit);
+  if (given.shared) options.shared = true;
+  return [options, Boolean(given.ignore_loss)];
 }
 
+// Each of these commands resolves with the outcome of its task.
+const commands = {
+  async lock(task, name, wait, ttl, ...words) {
+    const [options, ignoreLoss] = parseOptions(task, ttl, words);
+    if (wait !== "-") options.wait = `${wait}s`;
+    await client.withLock(name.includes(",") ? name.split(",") : name, options, work(task, ignoreLoss));
+    return "done";
+  },
+  async trylock(task, name, ttl, ...words) {
+    const [options, ignoreLoss] = parseOptions(task, ttl, words);
+    const names = name.split(",");
+    const grant = await (names.length > 1 ? client.tryLockAll(names, options) : client.tryLock(name, options));
+    if (!grant) return "not-acquired";
+    let exitCode = 1;
+    try {
+      await work(task, ignoreLoss)(grant);
+      exitCode = 0;
+    } finally {
+      await grant.release(options.round ? { exitCode } : {});
+    }
+    return "done";
+  },
+  async lead(task, name, ttl, ...words) {
+    const [options] = parseOptions(task, ttl, words);
+    await client.lead(name, options, work(task, false));
+    return options.signal.aborted ? "canceled" : "done";
+  },
+  async leader(task, name) {
+    return `leader ${(await client.getLeader(name))?.value ?? "-"}`;
+  },
+};
+
 for await (const line of createInterface({ input: process.stdin })) {
-  const [command, name, ...args] = line.split(" ");
-  if (command === "lock") run(name, ...args);
-  else if (command === "lead") onLeading(args[0], work(name), { ttl: Number(args[1]) });
-  else handlers.get(name)(command, ...args);
+  const [command, task, ...args] = line.split(" ");
+  if (command === "cancel") {
+    cancelers.get(task).abort(new Canceled());
+  } else if (command in commands) {
+    commands[command](task, ...args)
+      .catch((error) => outcomes.find(([type]) => error instanceof type)?.[1] ?? `error ${error.message}`)
+      .then((outcome) => emit(task, outcome));
+  } else {
+    inbox.emit(task, command, ...args);
+  }
 }
 process.exit();

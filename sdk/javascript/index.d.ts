@@ -1,0 +1,238 @@
+declare global {
+  // Declared here for programs whose "lib" setting does not include it.
+  interface SymbolConstructor {
+    readonly asyncDispose: unique symbol;
+  }
+}
+
+/** A length of time with its unit, such as "500ms", "30s", "1.5m" or "2h". A bare number is rejected. */
+export type Duration = `${number}${"ms" | "s" | "m" | "h"}`;
+
+export interface ClientOptions {
+  /** HOST:PORT, or an http://, https:// or unix:/// URL. Default: $SIDELOCK_SERVER, or http://localhost:5625. */
+  server?: string | undefined;
+  /** The API key. Default: $SIDELOCK_API_KEY. */
+  apiKey?: string | undefined;
+  /** A file with the API key, which is read again for each connection. Default: $SIDELOCK_API_KEY_FILE. */
+  apiKeyFile?: string | undefined;
+  /** A PEM file with the CA certificate for an https:// server. Default: $SIDELOCK_API_CA, or Node's own CAs. */
+  caFile?: string | undefined;
+  /** The name under which others see this client's locks. Default: "HOSTNAME:PID". */
+  owner?: string | undefined;
+  /**
+   * How long a call retries while the sidecar is unreachable or the cluster has no quorum, before it rejects with
+   * UnavailableError. For the rest of that outage, calls retry for at most 1 s. Default: "5s".
+   */
+  retryTimeout?: Duration | undefined;
+  /** Receives a warning for each lost lock and each failure that no caller sees. Default: console. */
+  logger?: { warn(message: string): void } | undefined;
+}
+
+export interface LeaseOptions {
+  /**
+   * How long the lock remains held after this machine fails, from "1s" to "24h". It does not limit the duration of the
+   * work. The lock survives a sidecar outage that is shorter. Default: "15s".
+   */
+  ttl?: Duration | undefined;
+  /**
+   * How long before its lease can expire the lock is reported as lost. The work must stop within this time. At most
+   * half of the TTL. Default: 5% of the TTL.
+   */
+  grace?: Duration | undefined;
+  /** Overrides the client's owner. */
+  owner?: string | undefined;
+  /** Information for people and tools, at most 4 KiB. */
+  metadata?: Readonly<Record<string, string>> | undefined;
+  /**
+   * Cancels the wait: the call leaves the queue and rejects with the signal's reason. With withLock and lead, it also
+   * aborts the grant's signal.
+   */
+  signal?: AbortSignal | undefined;
+}
+
+export interface WaitOptions extends LeaseOptions {
+  /** How long to wait while others hold the lock, before rejecting with LockHeldError. Default: indefinitely. */
+  wait?: Duration | undefined;
+}
+
+export interface TryLockOptions extends LeaseOptions {
+  /** Makes the lock a semaphore with at most this many holders. Default: 1. */
+  limit?: number | undefined;
+  /** Acquires the lock as a reader, together with any number of other readers. It cannot be combined with limit. */
+  shared?: boolean | undefined;
+  /** Names one run of a recurring job, such as "2026-12-22". Once it is over, the lock is not granted for it again. */
+  round?: string | undefined;
+  /** How many times the round may run until it succeeds. Default: 1. */
+  maxAttempts?: number | undefined;
+  /** The time until the next round is due, for display and alerts. */
+  nextRunIn?: Duration | undefined;
+}
+
+export interface LockOptions extends TryLockOptions, WaitOptions {}
+
+export interface LeadOptions extends LeaseOptions {
+  /** What the leader publishes, such as its address. At most 1 KiB. */
+  value?: string | undefined;
+}
+
+export interface ReleaseOptions {
+  /** The result of the round: 0 marks it as done, and 1 to 255 as failed. Without it, a round is recorded as lost. */
+  exitCode?: number | undefined;
+}
+
+/** The leader of an election. */
+export interface Leader {
+  owner: string;
+  value: string;
+  token: number;
+  metadata: Record<string, string>;
+}
+
+/** A held lock. The sidecar renews it until it is released, even while the event loop is blocked. */
+export interface Grant {
+  /** The name of the lock. The names of several locks are joined with commas. */
+  readonly name: string;
+  /** The fencing token. Send it with every write to the system that the lock protects. */
+  readonly token: number;
+  /**
+   * Aborted when the lock is lost, with a LockLostError as the reason, and when it is released. Only a running event
+   * loop can abort it, so call check or confirm after anything that may have blocked the loop.
+   */
+  readonly signal: AbortSignal;
+  /** Resolves when the lock is lost. It never rejects, and stays pending if the lock is released normally. */
+  readonly lost: Promise<LockLostError>;
+  /** Calls listener once if the lock is lost, or already has been. Returns a function that removes the listener. */
+  onLost(listener: (error: LockLostError) => unknown): () => void;
+  /**
+   * Reads the clock, and throws LockLostError if the lock is lost or its deadline has passed. The deadline advances
+   * only while the event loop runs. After a release, it throws InvalidRequestError.
+   */
+  check(): void;
+  /**
+   * Like check, but if the deadline has passed while the event loop was blocked, it first gives the sidecar about half
+   * a second to confirm that it has kept renewing the lock.
+   */
+  confirm(): Promise<void>;
+  /** Returns what this or an earlier holder has saved, or undefined. It retries for as long as the lock is held. */
+  load(): Promise<Buffer | undefined>;
+  /**
+   * Stores up to 32 KiB for the next holder, or deletes the value if data is null. Saves take effect in the order of
+   * the calls, and only while the lock is held. If it rejects, the value is unchanged, unless the error is an
+   * OutcomeUnknownError.
+   */
+  save(data: string | Uint8Array | null): Promise<void>;
+  /**
+   * Releases the lock. Stop the work first, and call it even after a loss. Further calls return the same result.
+   *
+   * Rejects with LockLostError if the lock had been lost. If the cluster does not respond within 5 s, it rejects with
+   * UnavailableError and keeps trying in the background. With an exit code, it waits for up to an hour, and then
+   * rejects with OutcomeUnknownError.
+   */
+  release(options?: ReleaseOptions): Promise<void>;
+  /** Calls release, for `await using`. An UnavailableError is logged instead of thrown. */
+  [Symbol.asyncDispose](): Promise<void>;
+}
+
+/** A won election. */
+export interface Leadership extends Grant {
+  /** Changes the published value. It retries for as long as the leadership lasts. */
+  setValue(value: string): Promise<void>;
+}
+
+/**
+ * A connection to a sidelock sidecar. Create one for the whole process, or one for each worker thread. It connects on
+ * first use, and keeps the process alive only while it waits for or holds a lock.
+ *
+ * Every method rejects with InvalidRequestError for an invalid argument, with ForbiddenError if the API key is
+ * rejected, and with UnavailableError if the cluster cannot be reached.
+ */
+export class Client {
+  /** Throws InvalidRequestError if an option is invalid. */
+  constructor(options?: ClientOptions);
+
+  /**
+   * Acquires a lock, calls work, releases the lock, and returns the result of work. An array of names is acquired as by
+   * lockAll. A round is done if work returns, and failed if it throws.
+   *
+   * If the lock was lost, it rejects with LockLostError, whatever work did. If work waits for the same lock again, that
+   * call rejects with InvalidRequestError (code "deadlock").
+   */
+  withLock<T>(name: string | readonly string[], work: (grant: Grant) => T): Promise<Awaited<T>>;
+  withLock<T>(name: string, options: LockOptions, work: (grant: Grant) => T): Promise<Awaited<T>>;
+  withLock<T>(names: readonly string[], options: WaitOptions, work: (grant: Grant) => T): Promise<Awaited<T>>;
+
+  /** Waits for a lock. If the round is over, it rejects with RoundDoneError or RoundFailedError. */
+  lock(name: string, options?: LockOptions): Promise<Grant>;
+  /** Like lock, but returns null instead of waiting if the lock is held. */
+  tryLock(name: string, options?: TryLockOptions): Promise<Grant | null>;
+  /** Waits for up to 16 locks and acquires them atomically. They share one token, and are released or lost together. */
+  lockAll(names: readonly string[], options?: WaitOptions): Promise<Grant>;
+  /** Like lockAll, but returns null instead of waiting if any of the locks is held. */
+  tryLockAll(names: readonly string[], options?: LeaseOptions): Promise<Grant | null>;
+
+  /** Waits until this client leads the election, and publishes value. */
+  campaign(name: string, value: string, options?: WaitOptions): Promise<Leadership>;
+  /**
+   * Calls work whenever this client becomes the leader, and campaigns again after a loss or an outage. If work returns
+   * or throws while it still leads, lead resigns and does the same.
+   *
+   * To stop the loop, abort options.signal or close the client. That aborts the leadership's signal, and lead resolves
+   * after work has stopped: with undefined, unless work still returned a result.
+   */
+  lead<T>(name: string, work: (leadership: Leadership) => T): Promise<Awaited<T> | undefined>;
+  lead<T>(name: string, options: LeadOptions, work: (leadership: Leadership) => T): Promise<Awaited<T> | undefined>;
+  /** Returns the current leader of an election, or null if there is none. */
+  getLeader(name: string, options?: { signal?: AbortSignal | undefined }): Promise<Leader | null>;
+
+  /**
+   * Cancels all waits, reports all grants as lost, releases them and disconnects. Before it releases a lock, it waits
+   * for the callback of withLock or lead to finish, or for the grace period of any other grant.
+   */
+  close(): Promise<void>;
+  /** Calls close, for `await using`. */
+  [Symbol.asyncDispose](): Promise<void>;
+}
+
+/** The base class of all errors of this package. */
+export class SidelockError extends Error {
+  /** The error code of the HTTP API, or "unreachable", "lock_lost", "released", "deadlock" or "client_closed". */
+  readonly code: string;
+  readonly cause?: unknown;
+}
+/** The lock was still held by others when the wait was over. */
+export class LockHeldError extends SidelockError {
+  readonly name: "LockHeldError";
+  /** The holders, if the sidecar listed them. It does so only for a request that did not wait. */
+  readonly holders: readonly { owner: string; token: number }[];
+}
+/** The lock was lost, so the work may be incomplete. If the work threw an error of its own, that is the cause. */
+export class LockLostError extends SidelockError {
+  readonly name: "LockLostError";
+  /** For example "deadline", "expired", "force_released", "client_closed" or "client_failed". */
+  readonly reason: string;
+  readonly token: number;
+}
+/** No sidecar responded, the cluster has no quorum, or it has reached a limit. */
+export class UnavailableError extends SidelockError {
+  readonly name: "UnavailableError";
+}
+/** A write got no definite response, and may have taken effect. */
+export class OutcomeUnknownError extends SidelockError {
+  readonly name: "OutcomeUnknownError";
+}
+/** The round has already completed. */
+export class RoundDoneError extends SidelockError {
+  readonly name: "RoundDoneError";
+}
+/** The round has failed, and has no attempts left. */
+export class RoundFailedError extends SidelockError {
+  readonly name: "RoundFailedError";
+}
+/** The API key is missing or unknown, or does not permit the request. */
+export class ForbiddenError extends SidelockError {
+  readonly name: "ForbiddenError";
+}
+/** The client or the sidecar rejected the call. Repeating it does not help. */
+export class InvalidRequestError extends SidelockError {
+  readonly name: "InvalidRequestError";
+}

@@ -1,0 +1,74 @@
+"use strict";
+
+class SidelockError extends Error {
+  constructor(message, { code, cause } = {}) {
+    super(message, cause === undefined ? undefined : { cause });
+    this.code = code;
+  }
+}
+
+class LockHeldError extends SidelockError {
+  constructor(message, { code, holders = [] } = {}) {
+    super(message, { code });
+    this.holders = holders;
+  }
+}
+
+class LockLostError extends SidelockError {
+  constructor(message, { reason, token, cause } = {}) {
+    super(message, { code: "lock_lost", cause });
+    this.reason = reason;
+    this.token = token;
+  }
+}
+
+class UnavailableError extends SidelockError {}
+class OutcomeUnknownError extends SidelockError {}
+class RoundDoneError extends SidelockError {}
+class RoundFailedError extends SidelockError {}
+class ForbiddenError extends SidelockError {}
+class InvalidRequestError extends SidelockError {}
+
+const errorClasses = {
+  ForbiddenError,
+  InvalidRequestError,
+  LockHeldError,
+  LockLostError,
+  OutcomeUnknownError,
+  RoundDoneError,
+  RoundFailedError,
+  SidelockError,
+  UnavailableError,
+};
+for (const [name, type] of Object.entries(errorClasses)) type.prototype.name = name;
+
+const invalidRequest = (message, code = "invalid_request") => new InvalidRequestError(message, { code });
+
+/**
+ * Reports whether a failed request is worth repeating. A problem is the body of an error response together with its
+ * status. It has no code if it did not come from a sidecar, and no status if there was no response at all.
+ */
+function isRetryable({ status, code }) {
+  if (code === undefined) return status !== 401 && status !== 403;
+  return status >= 500 || (status === 429 && code !== "value_quota_exceeded");
+}
+
+/** Returns the error for a problem. label names the lock or election. */
+function errorFromProblem(label, problem) {
+  const { status, code, cause } = problem;
+  const message = `${label}: ${problem.detail || problem.title}`;
+  if (code === "round_done") return new RoundDoneError(message, { code });
+  if (code === "round_failed") return new RoundFailedError(message, { code });
+  if (status === 423) {
+    const holders = (problem.holders ?? []).map(({ owner, token }) => ({ owner, token }));
+    const owners = holders.map(({ owner }) => owner).join(", ");
+    return new LockHeldError(owners ? `${label} is held by ${owners}` : message, { code, holders });
+  }
+  if (status === 401 || status === 403) return new ForbiddenError(message, { code: code ?? "forbidden" });
+  if (isRetryable(problem) || status === 429) {
+    return new UnavailableError(message, { code: code ?? "unreachable", cause });
+  }
+  return new InvalidRequestError(message, { code, cause });
+}
+
+module.exports = { ...errorClasses, errorFromProblem, invalidRequest, isRetryable };

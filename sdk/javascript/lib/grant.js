@@ -1,0 +1,212 @@
+"use strict";
+
+const { setTimeout: sleep } = require("node:timers/promises");
+const { inspect } = require("node:util");
+const { OutcomeUnknownError, UnavailableError, errorFromProblem, invalidRequest } = require("./errors.js");
+const { callback, parseOptions, schemas, string } = require("./options.js");
+
+const CONFIRM_POLL_INTERVAL_MS = 2;
+
+/** A lock that has been granted. index.d.ts documents the public members. */
+class Grant {
+  #session;
+  #hold;
+  #stopSignal;
+  #controller; // created on demand, because many short critical sections never ask for a signal
+  #lost;
+  #lostCallbacks = new Set();
+  #calls = new Set(); // the AbortControllers of the HTTP requests in progress
+  #released; // the result of release, once it has been called
+  #lastWrite = Promise.resolve();
+  #valueVersion = 0;
+  #forwardStop = () => this.#controller.abort(this.#stopSignal.reason);
+
+  /** stopSignal, if any, also aborts the grant's signal. */
+  constructor(session, hold, stopSignal) {
+    this.#session = session;
+    this.#hold = hold;
+    this.#stopSignal = stopSignal;
+    this.name = hold.names.join(",");
+    this.token = hold.token;
+    hold.onLost = (error) => {
+      this.#abort();
+      for (const listener of this.#lostCallbacks) this.#notify(listener, error);
+      this.#lostCallbacks.clear();
+    };
+  }
+
+  get signal() {
+    if (!this.#controller) {
+      this.#controller = new AbortController();
+      if (!this.#hold.isHeld) this.#controller.abort(this.#endError());
+      else if (this.#stopSignal?.aborted) this.#forwardStop();
+      else this.#stopSignal?.addEventListener("abort", this.#forwardStop);
+    }
+    return this.#controller.signal;
+  }
+
+  get lost() {
+    return (this.#lost ??= new Promise((resolve) => this.onLost(resolve)));
+  }
+
+  onLost(listener) {
+    callback("listener", listener);
+    const entry = (error) => listener(error); // the same function may be registered twice
+    if (this.#hold.lostError) this.#notify(entry, this.#hold.lostError);
+    else this.#lostCallbacks.add(entry);
+    return () => void this.#lostCallbacks.delete(entry);
+  }
+
+  check() {
+    const hold = this.#hold;
+    if (hold.isHeld && hold.isOverdue) hold.loseToDeadline();
+    if (!hold.isHeld) throw this.#endError();
+  }
+
+  async confirm() {
+    const hold = this.#hold;
+    // The session either extends the deadline or declares the loss, shortly after the event loop runs again.
+    while (hold.isHeld && hold.isOverdue) await sleep(CONFIRM_POLL_INTERVAL_MS);
+    this.check();
+  }
+
+  async load() {
+    await this.#lastWrite;
+    const { result, problem } = await this.#call("GET", this.#valuePath());
+    if (problem?.code === "no_value") return undefined;
+    if (problem) throw this.#errorFrom(problem);
+    this.#valueVersion = result.version;
+    return result.value_base64 === undefined ? Buffer.from(result.value) : Buffer.from(result.value_base64, "base64");
+  }
+
+  async save(data) {
+    if (data !== null && typeof data !== "string" && !(data instanceof Uint8Array)) {
+      throw invalidRequest(`data must be a string, a Uint8Array, or null to delete the value, not ${inspect(data)}`);
+    }
+    const path = this.#valuePath();
+    const body = data === null ? undefined : { value_base64: Buffer.from(data).toString("base64") };
+    // Every write is a compare-and-swap, so a delayed duplicate cannot overwrite a later write.
+    await this.#write(async (call) => {
+      for (;;) {
+        const query = `?token=${this.token}&version=${this.#valueVersion}`;
+        const response = await call(body ? "PUT" : "DELETE", path + query, body);
+        if (response.problem && response.problem.code !== "version_mismatch") return response.problem;
+        this.#valueVersion = (response.result ?? response.problem).version ?? 0;
+        if (response.result) return undefined;
+      }
+    });
+  }
+
+  async setValue(value) {
+    if (this.#hold.kind !== "election") throw invalidRequest("only a leader publishes a value; use save for a lock");
+    const body = { lease: this.#hold.lease, value: string("value", value) };
+    await this.#write(async (call) => (await call("PUT", `/v1/elections/${this.name}`, body)).problem);
+  }
+
+  async release(options) {
+    const { exitCode } = parseOptions(schemas.release, options);
+    if (exitCode !== undefined && this.#hold.round === undefined) {
+      throw invalidRequest("exitCode is the result of a round, but the lock was acquired without the round option");
+    }
+    await (this.#released ??= this.#release(exitCode));
+  }
+
+  async [Symbol.asyncDispose]() {
+    const { label, round } = this.#hold;
+    if (round !== undefined && this.#hold.isHeld) {
+      this.#session.warn(`${label}: round ${round} is recorded as lost; call release({ exitCode }) to report a result`);
+    }
+    await releaseAfterBlock(this.#session, this);
+  }
+
+  async #release(exitCode) {
+    const hold = this.#hold;
+    const released = hold.release({ exit_code: exitCode });
+    this.#abort(); // runs before the request is written, so leftover work stops before anyone else can start
+    try {
+      await released;
+    } catch (error) {
+      if (!hold.lostError) throw error;
+    }
+    if (hold.lostError) throw hold.lostError;
+  }
+
+  #endError() {
+    return this.#hold.lostError ?? invalidRequest(`${this.#hold.label} has been released`, "released");
+  }
+
+  #abort() {
+    this.#stopSignal?.removeEventListener("abort", this.#forwardStop);
+    this.#controller?.abort(this.#endError());
+    for (const controller of this.#calls) controller.abort();
+  }
+
+  /** Calls a listener outside the client's own state changes. Its failure must not affect other listeners. */
+  #notify(listener, error) {
+    Promise.resolve(error).then(listener).catch((failure) => {
+      this.#session.warn(`${this.#hold.label}: an onLost listener failed: ${inspect(failure)}`);
+    });
+  }
+
+  #valuePath() {
+    if (this.#hold.names.length > 1) throw invalidRequest("load and save require a single lock, not several");
+    return `/v1/values/${this.name}`;
+  }
+
+  /** Sends an HTTP request, and retries it for as long as the grant lasts. */
+  async #call(method, path, body) {
+    await this.confirm();
+    const controller = new AbortController();
+    this.#calls.add(controller);
+    try {
+      this.check();
+      return await this.#session.transport.call(method, path, { body, signal: controller.signal });
+    } finally {
+      this.#calls.delete(controller);
+    }
+  }
+
+  /** Runs writes in the order of their calls. attempt sends requests through its argument, and returns any problem. */
+  #write(attempt) {
+    const write = this.#lastWrite.then(async () => {
+      let inDoubt = false;
+      try {
+        const problem = await attempt(async (...request) => {
+          const response = await this.#call(...request);
+          inDoubt ||= response.inDoubt;
+          return response;
+        });
+        if (problem) throw this.#errorFrom(problem);
+      } catch (cause) {
+        if (!inDoubt) throw cause;
+        const message = `${cause.message}; an earlier attempt may have saved the value`;
+        throw new OutcomeUnknownError(message, { code: "outcome_unknown", cause });
+      }
+    });
+    this.#lastWrite = write.catch(() => {});
+    return write;
+  }
+
+  #errorFrom(problem) {
+    const hold = this.#hold;
+    if (hold.isHeld && ["stale_token", "not_holder", "lease_ended"].includes(problem.code)) {
+      hold.lose(problem.reason ?? "expired", problem.message);
+    }
+    return hold.isHeld ? errorFromProblem(hold.label, problem) : this.#endError();
+  }
+}
+
+/**
+ * Releases a grant at the end of a block. An unconfirmed release is only logged: the work was protected, and an error
+ * would make the caller repeat it.
+ */
+async function releaseAfterBlock(session, grant, options) {
+  try {
+    await grant.release(options);
+  } catch (error) {
+    if (!(error instanceof UnavailableError)) throw error;
+    session.warn(error.message);
+  }
+}
+
+module.exports = { Grant, releaseAfterBlock };

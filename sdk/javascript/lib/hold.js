@@ -1,0 +1,348 @@
+"use strict";
+
+const { randomUUID } = require("node:crypto");
+const { backoff, now } = require("./clock.js");
+const { LockHeldError, LockLostError, SidelockError, errorFromProblem, isRetryable } = require("./errors.js");
+const { leaseTiming } = require("./options.js");
+const { Release } = require("./release.js");
+
+const MIN_RESPONSE_TIMEOUT_MS = 1000; // applies even if the retry timeout is shorter
+const REQUEUE_BACKOFF_MS = 1000; // lets others acquire those of several locks that are free
+
+const WAITING = "waiting"; // queued, or trying to enter the queue
+const HELD = "held"; // the work may run
+const LOST = "lost"; // the work must stop; the requests stay open so that the lock is reserved until it has
+const RELEASING = "releasing"; // the work has stopped, or never started
+
+/**
+ * The state machine that acquires a lock or a leadership, keeps it and releases it. The session drives it with messages
+ * and ticks. All times are in milliseconds, on the clock of now().
+ */
+class Hold {
+  /** A lease ID chosen by the client makes every request idempotent. */
+  lease = randomUUID();
+  token;
+  /** The time until which nobody else can be granted the lock. */
+  validUntil = 0;
+  /** The LockLostError, once the lock is lost. */
+  lostError;
+  /** Called once when the lock is lost. */
+  onLost = () => {};
+  /** Resolves when the lock is granted. */
+  acquired;
+
+  #session;
+  #options;
+  #phase = WAITING;
+  #startedAt = now();
+  #waitDeadline;
+  #resolve;
+  #reject;
+  #release;
+  // The open requests, oldest first. There are several while the hold moves to a new pipeline. An older one must stay
+  // open until the sidecar has responded to a newer one, because closing it earlier would release the lock.
+  #requests = [];
+  #attempts = 0; // acquire requests that may have created the lease
+  #failures = 0;
+  #retryAt = Infinity;
+  #lastProblem;
+  #stalledFor = 0; // how long the process has run since the acquire last made progress
+  #throttled = false; // the latest response was a rejection at one of the sidecar's limits
+
+  constructor(session, kind, names, options) {
+    const { ttl, grace } = leaseTiming(options);
+    this.#session = session;
+    this.#options = options;
+    this.#waitDeadline = this.#startedAt + (options.wait ?? Infinity);
+    this.kind = kind;
+    this.names = names;
+    this.label = `${kind} ${names.join(",")}`;
+    this.round = options.round;
+    this.ttl = ttl;
+    this.grace = grace;
+    this.acquired = new Promise((resolve, reject) => {
+      this.#resolve = resolve;
+      this.#reject = reject;
+    });
+    session.add(this);
+    if (options.wait > 0) session.tickWithin(options.wait);
+  }
+
+  get isWaiting() {
+    return this.#phase === WAITING;
+  }
+
+  get isHeld() {
+    return this.#phase === HELD;
+  }
+
+  get isLost() {
+    return this.#phase === LOST;
+  }
+
+  /** Whether the time at which the work must stop has passed. */
+  get isOverdue() {
+    return now() >= this.validUntil - this.grace;
+  }
+
+  get inBackground() {
+    return this.#release?.inBackground ?? false;
+  }
+
+  /** Sends the request that the phase calls for on the active pipeline, unless it is already open there. */
+  send() {
+    const pipeline = this.#session.active;
+    const op = { [WAITING]: "hold", [HELD]: "resume", [RELEASING]: "release" }[this.#phase];
+    this.#retryAt = Infinity;
+    if (!pipeline || !op) return;
+    const latest = this.#requests.at(-1);
+    if (latest?.pipeline === pipeline && (op !== "release" || latest.op === op)) return;
+    this.#requests.push(pipeline.send(this, op));
+  }
+
+  /** Returns the line for a request that is about to be written. */
+  prepare({ id, op, sentAt }) {
+    const { names, lease } = this;
+    const line = { id, op, kind: this.kind, lease };
+    if (op === "release") return Object.assign(line, { name: names[0] }, this.#release.prepare());
+    const { owner, metadata, value, limit, shared, round, maxAttempts, nextRunIn } = this.#options;
+    Object.assign(line, names.length > 1 ? { names, owner } : { name: names[0], owner });
+    if (op === "resume") return line;
+    this.#attempts++;
+    Object.assign(line, { ttl: `${this.ttl}ms`, metadata, value, limit, round, max_attempts: maxAttempts });
+    if (shared) line.mode = "shared";
+    if (sentAt >= this.#waitDeadline) line.wait = "0s"; // otherwise the client times the wait itself
+    if (nextRunIn !== undefined) {
+      line.next_run_in = `${Math.max(Math.min(1000, nextRunIn), Math.round(nextRunIn - (sentAt - this.#startedAt)))}ms`;
+    }
+    return line;
+  }
+
+  forget(request) {
+    request.pipeline.forget(request);
+    this.#requests = this.#requests.filter((other) => other !== request);
+  }
+
+  /** Cancels the requests that wait for or hold the lock, which releases it. */
+  cancelRequests() {
+    for (const request of this.#requests) {
+      if (request.op !== "release") request.pipeline.cancel(request);
+    }
+    this.#requests = this.#requests.filter(({ op }) => op === "release");
+  }
+
+  /** Removes the hold from the session. releasedOn is the pipeline whose sidecar has already dropped the hold. */
+  discard(releasedOn) {
+    for (const request of this.#requests.splice(0)) {
+      if (request.granted && request.pipeline === releasedOn) request.pipeline.forget(request);
+      else request.pipeline.cancel(request);
+    }
+    this.#session.remove(this);
+  }
+
+  handleMessage(request, message) {
+    const { status, event } = message;
+    if (request.op === "release" || status >= 400 || event === "lost") this.forget(request);
+    if (request.op === "release") {
+      if (!this.#release.handleResponse(request, message)) this.#retryLater(request, message);
+    } else if (event === "lost") {
+      this.#handleLostEvent(message);
+    } else if (this.#phase === LOST || this.#phase === RELEASING) {
+      // Nothing else matters any more.
+    } else if (status >= 400) {
+      this.#handleProblem(request, message);
+    } else if (event === "jeopardy") {
+      this.#session.failOver(request.pipeline);
+    } else if (event === "queued" || status !== undefined) {
+      while (this.#requests[0] !== request) this.forget(this.#requests[0]); // the sidecar has moved the hold
+      this.#recordProgress();
+      if (event) this.#handleQueued(request);
+      else this.#handleGrant(request, message);
+    }
+  }
+
+  /** Handles the failure of the only pipeline, or of an attempt to open one. */
+  handleDisconnect(problem) {
+    if (this.#phase === RELEASING) this.#release.lastProblem = problem;
+    this.#lastProblem = problem;
+    this.#throttled = false;
+    if (this.isWaiting && !isRetryable(problem)) this.cancel(errorFromProblem(this.label, problem));
+  }
+
+  /** Records that the lock is guaranteed for validFor after sentAt. A late response cannot extend that. */
+  extend(request, sentAt, validFor) {
+    if (!request.granted || !(validFor > 0)) return;
+    this.validUntil = Math.max(this.validUntil, sentAt + Math.min(validFor, this.ttl));
+    if (!this.isWaiting || this.isOverdue) return;
+    this.#phase = HELD;
+    this.#session.tickWithin(this.validUntil - this.grace - now());
+    this.#resolve();
+  }
+
+  /** Does the work that is due, and returns the time until there is more. */
+  tick(tick) {
+    const { time } = tick;
+    if (time >= this.#retryAt) this.send();
+    let dueAt = Infinity;
+    if (this.isWaiting) {
+      this.#tickWaiting(tick);
+      dueAt = this.#waitDeadline;
+    } else if (this.isHeld) {
+      dueAt = this.validUntil - this.grace;
+      if (tick.enforceUntil >= dueAt) this.loseToDeadline();
+    } else {
+      this.#release?.tick(tick);
+    }
+    return Math.min(dueAt > time ? dueAt : Infinity, this.#retryAt) - time;
+  }
+
+  /** Fails a pending acquire, and makes sure that it leaves neither a queue entry nor a grant behind. */
+  cancel(error, { waitForRelease = true } = {}) {
+    if (!this.isWaiting) return;
+    const released = this.release({ not_started: true }).catch(() => {});
+    if (waitForRelease) released.then(() => this.#reject(error));
+    else this.#reject(error);
+  }
+
+  /** Ends the wait or the grant because the client cannot continue. */
+  abandon(reason, detail, cause) {
+    if (this.isHeld) this.lose(reason, detail, cause);
+    else this.cancel(new SidelockError(`${this.label}: ${detail}`, { code: reason, cause }));
+  }
+
+  loseToDeadline() {
+    const hint = this.#lastProblem ? ` (${this.#lastProblem.detail})` : "";
+    this.lose("deadline", `no renewal was confirmed in time${hint}`);
+  }
+
+  /** Reports the grant as lost. It does not release the lock, because the work may still be running. */
+  lose(reason, detail, cause) {
+    if (this.lostError) return;
+    const { token } = this;
+    const message = `${this.label} was lost (token ${token}): ${reason}${detail ? `: ${detail}` : ""}`;
+    this.lostError = new LockLostError(message, { reason, token, cause });
+    if (this.isHeld) this.#phase = LOST;
+    this.#session.warn(message);
+    this.onLost(this.lostError);
+  }
+
+  /** Releases the lease, with parameters that describe the outcome of the work. See Release for the result. */
+  release(params) {
+    if (this.#release) return this.#release.settled;
+    this.#phase = RELEASING;
+    this.#release = new Release(this.#session, this, params);
+    for (const request of this.#requests) {
+      if (request.sentAt === undefined) this.forget(request);
+    }
+    if (this.#attempts === 0) this.#release.finish();
+    else this.#release.start();
+    return this.#release.settled;
+  }
+
+  #recordProgress() {
+    this.#session.progressAt = now();
+    this.#stalledFor = this.#failures = 0;
+    this.#lastProblem = undefined;
+    this.#throttled = false;
+  }
+
+  #handleQueued(request) {
+    request.queued = true;
+    if (this.isHeld) this.lose("expired"); // the cluster took the request for a new acquire
+    else this.#cancelIfWaitElapsed(request, now());
+  }
+
+  #handleGrant(request, message) {
+    if (message.lease !== this.lease || !Number.isSafeInteger(message.token) || !(message.ttl_ms > 0)) {
+      throw new Error(`the response for ${this.label} is not a grant of its lease`);
+    }
+    if (this.isHeld && message.token !== this.token) {
+      this.lose("expired"); // the cluster has granted the lock anew
+      return;
+    }
+    if (message.token !== this.token) this.validUntil = 0;
+    this.token = message.token;
+    this.ttl = message.ttl_ms;
+    request.granted = true;
+    // The validity counts from when the request was sent, so a wait in the queue may have used it up.
+    if (!request.queued) this.extend(request, request.sentAt, message.valid_for_ms);
+    if (this.isWaiting) request.pipeline.sendKeepAlive();
+  }
+
+  #handleLostEvent({ reason, message }) {
+    if (this.isWaiting) this.#startOver(0);
+    else if (this.isHeld) this.lose(reason, message);
+    else this.#release?.handleLostEvent(reason, message);
+  }
+
+  #handleProblem(request, problem) {
+    const { status, code } = problem;
+    this.#lastProblem = problem;
+    if (this.isHeld) {
+      if ([409, 410, 423].includes(status)) this.lose(problem.reason ?? "expired", problem.message);
+      else this.#retryLater(request, problem);
+    } else if ((problem.reason ?? code) === "wait_timeout" && request.sentAt < this.#waitDeadline) {
+      this.#startOver(REQUEUE_BACKOFF_MS); // the sidecar lets a request for several locks wait for only a minute
+    } else if (code === "lease_ended") {
+      this.#startOver(backoff(this.#failures++));
+    } else if (isRetryable(problem)) {
+      if (status === 429 && this.#failures === 0) this.#session.warnThrottled(`${this.label}: ${problem.detail}`);
+      this.#throttled = status === 429;
+      if (this.#throttled) this.#attempts--;
+      this.#retryLater(request, problem);
+    } else {
+      this.#recordProgress();
+      this.#attempts--;
+      this.cancel(errorFromProblem(this.label, problem));
+    }
+  }
+
+  #retryLater(request, problem) {
+    if (isRetryable(problem)) this.#session.failOver(request.pipeline);
+    const time = now();
+    const limit = this.isHeld ? Math.max(20, (this.validUntil - time) / 4) : Infinity;
+    const delay = Math.min(limit, backoff(this.#failures++));
+    this.#retryAt = time + delay;
+    this.#session.tickWithin(delay);
+  }
+
+  /** Acquires again with a new lease, because the current one has ended before the work could start. */
+  #startOver(delay) {
+    this.cancelRequests();
+    this.lease = randomUUID();
+    this.token = undefined;
+    this.validUntil = this.#attempts = 0;
+    this.#stalledFor -= delay;
+    this.#retryAt = now() + delay;
+    this.#session.tickWithin(delay);
+  }
+
+  #cancelIfWaitElapsed(request, time) {
+    if (time < this.#waitDeadline || request.granted) return;
+    const message = `${this.label} is still held by another client after ${this.#options.wait}ms`;
+    this.cancel(new LockHeldError(message, { code: "wait_timeout" }));
+  }
+
+  #tickWaiting({ time, runTime, previousTickAt }) {
+    const session = this.#session;
+    const request = this.#requests.at(-1);
+    const isQueued = request?.queued && !request.granted;
+    const isBacklogged = request && request.sentAt === undefined && session.progressAt >= previousTickAt;
+    const isThrottled = this.#throttled && time < this.#waitDeadline;
+    if (isQueued) this.#stalledFor = request.pipeline.silence;
+    else if (isBacklogged || (isThrottled && !session.active?.silence)) this.#stalledFor = 0;
+    else this.#stalledFor += Math.min(runTime, time - this.#startedAt);
+
+    const problem = this.#lastProblem ?? session.connectProblem;
+    if (this.#stalledFor > Math.max(session.retryTimeout, problem ? 0 : MIN_RESPONSE_TIMEOUT_MS)) {
+      if (!this.#throttled) session.recordOutage();
+      const timeout = new Error("no response; the sidecar is hung, or the cluster has no quorum");
+      const cause = problem && isRetryable(problem) ? problem : session.transport.problemFromError(timeout);
+      this.cancel(errorFromProblem(this.label, cause), { waitForRelease: false });
+    } else if (isQueued) {
+      this.#cancelIfWaitElapsed(request, time);
+    }
+  }
+}
+
+module.exports = { Hold };

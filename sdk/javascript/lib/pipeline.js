@@ -1,0 +1,202 @@
+"use strict";
+
+const { now } = require("./clock.js");
+const { parseObject } = require("./transport.js");
+
+// A sidecar stops reading from a pipeline that has too many requests in flight, and would then miss keepalives.
+const MAX_IN_FLIGHT = 128;
+
+/**
+ * One full-duplex POST /v1/pipeline, which carries one JSON object per line in each direction.
+ *
+ * Closing a pipeline releases the locks that it holds. The client therefore closes it only when it has no requests.
+ */
+class Pipeline {
+  /** The open requests of holds, by ID. */
+  requests = new Map();
+  openedAt = now();
+  /** When the first response arrived, or undefined before that. */
+  respondedAt;
+  /** When the latest keepalive was sent. */
+  keepAliveSentAt = -Infinity;
+  /** When the latest keepalive that got a response was sent. */
+  confirmedAt = -Infinity;
+  /** How long the process has run while waiting for a keepalive response. The session advances it. */
+  silence = 0;
+  /** Whether to move to another pipeline as soon as one responds. */
+  needsReplacement = false;
+
+  #session;
+  #httpRequest;
+  #closed = false;
+  #lastId = 0;
+  #keepAlives = new Map(); // the send times of the keepalives without a response, by ID
+  #keepAliveDue = false;
+  #flushScheduled = false;
+  #cancellations = []; // request IDs
+  // Each operation has its own queue and limit, so that acquires never delay the locks that are already held.
+  #lanes = {
+    resume: { unsent: new Set(), slots: Infinity },
+    release: { unsent: new Set(), slots: MAX_IN_FLIGHT },
+    hold: { unsent: new Set(), slots: MAX_IN_FLIGHT },
+  };
+
+  constructor(session) {
+    this.#session = session;
+    try {
+      this.#httpRequest = session.transport.open("POST", "/v1/pipeline", "application/x-ndjson");
+    } catch (error) {
+      process.nextTick(() => this.fail(error));
+      return;
+    }
+    this.#httpRequest.setNoDelay(true);
+    this.#httpRequest
+      .on("socket", (socket) => socket.unref()) // the session's timer keeps the process alive when necessary
+      .on("response", (response) => this.#readResponse(response))
+      .on("error", (error) => this.fail(error));
+    this.sendKeepAlive();
+  }
+
+  get awaitsKeepAlive() {
+    return this.#keepAlives.size > 0;
+  }
+
+  /** Queues a hold, resume or release request. Its parameters are taken from the hold when it is written. */
+  send(hold, op) {
+    const request = { id: ++this.#lastId, op, hold, pipeline: this, sentAt: undefined, inFlight: false };
+    this.requests.set(request.id, request);
+    this.#lanes[op].unsent.add(request);
+    this.#scheduleFlush();
+    return request;
+  }
+
+  /** Asks the sidecar how long the holds remain valid. */
+  sendKeepAlive() {
+    this.#keepAliveDue = true;
+    this.#scheduleFlush();
+  }
+
+  /** Stops tracking a request without telling the sidecar. */
+  forget(request) {
+    this.requests.delete(request.id);
+    this.#lanes[request.op].unsent.delete(request);
+    this.#freeSlot(request);
+  }
+
+  /** Cancels a request, which has the same effect on its lock as closing the connection. */
+  cancel(request) {
+    if (request.sentAt !== undefined && request.op !== "release") {
+      this.#cancellations.push(request.id);
+      this.#scheduleFlush();
+    }
+    this.forget(request);
+  }
+
+  close() {
+    this.#closed = true;
+    this.#httpRequest?.destroy();
+  }
+
+  /** Closes the pipeline and reports the error to the session. */
+  fail(error) {
+    this.#closeWithProblem(this.#session.transport.problemFromError(error));
+  }
+
+  #closeWithProblem(problem) {
+    if (this.#closed) return;
+    this.close();
+    this.#session.guard(() => this.#session.handleClosed(this, problem));
+  }
+
+  #freeSlot(request) {
+    if (!request.inFlight) return;
+    const lane = this.#lanes[request.op];
+    request.inFlight = false;
+    lane.slots++;
+    if (lane.unsent.size > 0) this.#scheduleFlush();
+  }
+
+  #scheduleFlush() {
+    if (this.#flushScheduled) return;
+    this.#flushScheduled = true;
+    process.nextTick(() => this.#session.guard(() => this.#flush()));
+  }
+
+  /** Writes everything that may be sent now with a single system call. */
+  #flush() {
+    this.#flushScheduled = false;
+    if (this.#closed) return;
+    const time = now();
+    let text = "";
+    if (this.#keepAliveDue) {
+      this.#keepAliveDue = false;
+      this.keepAliveSentAt = time;
+      this.#keepAlives.set(++this.#lastId, time);
+      text += `{"id":${this.#lastId},"op":"keepalive"}\n`;
+    }
+    for (const id of this.#cancellations.splice(0)) {
+      text += `{"id":${++this.#lastId},"op":"cancel","request_id":${id}}\n`;
+    }
+    for (const lane of Object.values(this.#lanes)) {
+      for (const request of lane.unsent) {
+        if (lane.slots === 0) break;
+        lane.unsent.delete(request);
+        lane.slots--;
+        request.inFlight = true;
+        request.sentAt = time;
+        text += `${JSON.stringify(request.hold.prepare(request))}\n`;
+      }
+    }
+    if (text) this.#httpRequest.write(text);
+  }
+
+  #readResponse(response) {
+    const { statusCode } = response;
+    let text = "";
+    response.setEncoding("utf8");
+    response.on("error", (error) => this.fail(error));
+    response.on("data", (chunk) => {
+      text += chunk;
+      if (statusCode !== 200) return;
+      const lines = text.split("\n");
+      text = lines.pop();
+      for (const line of lines) {
+        if (line && !this.#closed) this.#session.guard(() => this.#dispatch(parseObject(line)));
+      }
+    });
+    response.on("end", () => {
+      if (statusCode === 200) this.fail(new Error("connection was closed"));
+      else this.#closeWithProblem(this.#session.transport.problemFromResponse(statusCode, text));
+    });
+  }
+
+  #dispatch(message) {
+    if (!message) {
+      if (this.respondedAt === undefined) this.fail(new Error("response is not JSON; is this a sidelock node?"));
+      this.needsReplacement = true; // resuming the holds reveals anything that the line reported
+    } else if (this.#keepAlives.has(message.id)) {
+      this.#handleKeepAlive(message);
+    } else if (this.requests.has(message.id)) {
+      const request = this.requests.get(message.id);
+      this.#freeSlot(request);
+      request.hold.handleMessage(request, message);
+    }
+  }
+
+  #handleKeepAlive(message) {
+    const sentAt = this.#keepAlives.get(message.id);
+    this.#keepAlives.delete(message.id);
+    this.silence = 0;
+    this.confirmedAt = Math.max(this.confirmedAt, sentAt);
+    this.respondedAt ??= now();
+    for (const { request_ids: ids, valid_for_ms: validFor } of message.holds ?? []) {
+      for (const id of ids) {
+        const request = this.requests.get(id);
+        request?.hold.extend(request, sentAt, validFor);
+      }
+    }
+    this.#session.handleKeepAlive(this, message);
+  }
+}
+
+module.exports = { Pipeline };

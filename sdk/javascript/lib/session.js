@@ -1,0 +1,292 @@
+"use strict";
+
+const { backoff, now } = require("./clock.js");
+const { Pipeline } = require("./pipeline.js");
+const { responseTimeout } = require("./transport.js");
+
+const TICK_INTERVAL_MS = 100;
+const KEEPALIVES_PER_TTL = 12;
+const MAX_KEEPALIVE_INTERVAL_MS = 2000;
+const MAX_SILENCE_MS = 2000; // a second pipeline is opened if a keepalive response takes longer
+const RECOVERY_TIMEOUT_MS = 100; // how long a silent pipeline may take to catch up with the second one
+const MIN_STABLE_AGE_MS = 1000; // a pipeline that breaks sooner is reopened only after a backoff
+const IDLE_TIMEOUT_MS = 30_000;
+const LOCAL_RECONNECT_INTERVAL_MS = 20;
+const REMOTE_RECONNECT_INTERVAL_MS = 200;
+const PAUSE_THRESHOLD_MS = 50; // a tick that is later means that the process was paused or its event loop blocked
+const MAX_RESYNC_TIMEOUT_MS = 500;
+const OUTAGE_MEMORY_MS = 30_000;
+const OUTAGE_RETRY_TIMEOUT_MS = 1000;
+const THROTTLE_LOG_INTERVAL_MS = 30_000;
+
+/**
+ * Runs all holds of a client over one pipeline, driven by one timer. If the pipeline closes or goes silent, the session
+ * opens another and moves the holds to it.
+ */
+class Session {
+  holds = new Set();
+  /** The pipeline for new requests, or undefined until one responds. */
+  active;
+  /** Why there is no active pipeline, if that is known. */
+  connectProblem;
+  /** When the cluster last granted, queued or rejected an acquire. */
+  progressAt = -Infinity;
+  /** When a release last timed out. */
+  releaseTimedOutAt = -Infinity;
+  /** The number of holds that nobody waits for, because they only retry a release. */
+  backgroundCount = 0;
+
+  #retryTimeout;
+  #logger;
+  #pending; // opened, but not yet active
+  #retired = new Set(); // replaced, but still carrying holds
+  #connectFailures = 0;
+  #reconnectAt = -Infinity;
+  #keepAliveInterval = MAX_KEEPALIVE_INTERVAL_MS;
+  #outageAt = -Infinity; // when a request last gave up on the cluster
+  #throttleLoggedAt = -Infinity;
+  #usedAt = -Infinity;
+  #timer;
+  #tickedAt;
+  #tickDueAt;
+  #resync; // { since, until } while waiting for the keepalive response that follows a pause
+  #closed = false;
+
+  constructor(transport, retryTimeout, logger) {
+    this.transport = transport;
+    this.#retryTimeout = retryTimeout;
+    this.#logger = logger;
+  }
+
+  /** How long an acquire may go without progress. It is short during an outage, so that callers do not pile up. */
+  get retryTimeout() {
+    const inOutage = this.#outageAt > this.progressAt && now() - this.#outageAt < OUTAGE_MEMORY_MS;
+    return inOutage ? Math.min(this.#retryTimeout, OUTAGE_RETRY_TIMEOUT_MS) : this.#retryTimeout;
+  }
+
+  recordOutage() {
+    this.#outageAt = now();
+  }
+
+  warn(message) {
+    try {
+      this.#logger.warn(`sidelock: ${message}`);
+    } catch (error) { // a faulty logger must not keep a loss from being delivered
+      process.emitWarning(`sidelock: ${message} (the logger failed: ${error})`);
+    }
+  }
+
+  /** Logs that an acquire was rejected at a limit. Thousands may be, so it logs only once in a while. */
+  warnThrottled(message) {
+    if (now() - this.#throttleLoggedAt < THROTTLE_LOG_INTERVAL_MS) return;
+    this.#throttleLoggedAt = now();
+    this.warn(`${message}; retrying`);
+  }
+
+  add(hold) {
+    this.holds.add(hold);
+    this.#keepAliveInterval = Math.min(this.#keepAliveInterval, hold.ttl / KEEPALIVES_PER_TTL);
+    hold.send();
+    if (!this.active) this.#connectIfNeeded(now());
+    this.tickWithin(TICK_INTERVAL_MS);
+    this.updateRef();
+  }
+
+  remove(hold) {
+    this.holds.delete(hold);
+    this.#usedAt = now();
+    this.updateRef();
+  }
+
+  /** Keeps the process alive exactly as long as the program waits for or holds something. */
+  updateRef() {
+    if (this.holds.size > this.backgroundCount) this.#timer?.ref();
+    else this.#timer?.unref();
+  }
+
+  /** Closes all connections. Releases that are still being retried are abandoned. */
+  close() {
+    this.#closed = true;
+    clearTimeout(this.#timer);
+    for (const pipeline of [this.active, this.#pending, ...this.#retired]) pipeline?.close();
+    this.active = this.#pending = this.#timer = undefined;
+  }
+
+  /** Runs one of the session's own callbacks. If it throws, no deadline can be trusted, so every grant is lost. */
+  guard(callback) {
+    try {
+      callback();
+    } catch (error) {
+      for (const hold of this.holds) hold.abandon("client_failed", `the client failed: ${error}`, error);
+    }
+  }
+
+  /** Starts moving to another sidecar, because this one is overloaded, draining or cut off from its cluster. */
+  failOver(pipeline) {
+    const minAge = MIN_STABLE_AGE_MS + pipeline.requests.size; // many holds must not keep moving between sidecars
+    if (this.transport.isRemote && now() - pipeline.openedAt > minAge) pipeline.needsReplacement = true;
+  }
+
+  handleKeepAlive(pipeline, { draining }) {
+    if (draining) this.failOver(pipeline);
+    if (pipeline === this.#pending) this.#switchIfReady(now());
+    if (pipeline === this.active && this.#resync && pipeline.confirmedAt >= this.#resync.since) {
+      this.#resync = undefined;
+      this.tickWithin(0);
+    }
+  }
+
+  handleClosed(pipeline, problem) {
+    const time = now();
+    const wasInUse = pipeline === this.active || pipeline === this.#pending;
+    if (pipeline === this.active) this.active = this.#resync = undefined;
+    if (pipeline === this.#pending) this.#pending = undefined;
+    this.#retired.delete(pipeline);
+    for (const request of pipeline.requests.values()) request.hold.forget(request);
+    if (!wasInUse) return;
+
+    const wasStable = time - pipeline.respondedAt >= MIN_STABLE_AGE_MS;
+    this.#connectFailures = wasStable ? 0 : this.#connectFailures + 1;
+    let delay = wasStable ? 0 : backoff(this.#connectFailures);
+    // While something is at stake, retry often enough to resume it as soon as a restarted sidecar is back.
+    const isRestarting = !this.transport.isRemote && problem.status !== 401 && problem.status !== 403;
+    const urgentDelay = isRestarting ? LOCAL_RECONNECT_INTERVAL_MS : REMOTE_RECONNECT_INTERVAL_MS;
+    if (!this.active) this.connectProblem = problem;
+    for (const hold of this.holds) {
+      if (!this.active) hold.handleDisconnect(problem);
+      if (!hold.inBackground) delay = Math.min(delay, hold.isHeld ? urgentDelay : REMOTE_RECONNECT_INTERVAL_MS);
+    }
+    this.transport.rotateAddresses();
+    this.#reconnectAt = time + delay;
+    this.#switchIfReady(time);
+    this.tickWithin(delay);
+  }
+
+  /** Ensures that the next tick is at most delay milliseconds away. */
+  tickWithin(delay) {
+    if (this.#closed) return;
+    const time = now();
+    if (this.#timer && this.#tickDueAt <= time + delay) return;
+    if (!this.#timer) this.#tickedAt = time;
+    this.#startTimer(time + delay, delay);
+  }
+
+  #startTimer(dueAt, delay) {
+    clearTimeout(this.#timer);
+    this.#tickDueAt = dueAt;
+    this.#timer = setTimeout(() => {
+      this.guard(() => this.#sendKeepAliveIfDue());
+      // Node reads its sockets between timers and immediates, so the tick sees what arrived during a pause.
+      setImmediate(() => this.#runTick());
+    }, delay);
+    this.updateRef();
+  }
+
+  #sendKeepAliveIfDue() {
+    const { active } = this;
+    if (this.holds.size > 0 && active && now() - active.keepAliveSentAt >= this.#keepAliveInterval) {
+      active.sendKeepAlive();
+    }
+  }
+
+  #runTick() {
+    if (this.#closed) return;
+    let delay = TICK_INTERVAL_MS;
+    this.guard(() => (delay = Math.max(1, this.#tick(now()))));
+    if (this.holds.size > 0 || this.active || this.#pending) {
+      this.#startTimer(this.#tickedAt + delay, delay);
+    } else {
+      clearTimeout(this.#timer);
+      this.#timer = undefined;
+    }
+  }
+
+  /** Does all work that is due, and returns the time until the next tick. */
+  #tick(time) {
+    const pauseTime = Math.max(0, time - this.#tickDueAt);
+    const isPause = pauseTime > PAUSE_THRESHOLD_MS;
+    const runTime = time - this.#tickedAt - (isPause ? pauseTime : 0); // a sidecar is not to blame for our pause
+    const previousTickAt = this.#tickedAt;
+    this.#tickedAt = time;
+    if (isPause) this.#startResync(time, pauseTime);
+    if (this.#resync && time >= this.#resync.until) this.#resync = undefined;
+
+    let delay = Math.min(TICK_INTERVAL_MS, this.#keepAliveInterval);
+    let shortestTTL = Infinity;
+    // A deadline that the sidecar did not extend when it was asked afterward is final, even during a resync.
+    const enforceUntil = this.#resync ? this.active.confirmedAt : time;
+    const tick = { time, runTime, previousTickAt, enforceUntil };
+    for (const hold of this.holds) {
+      shortestTTL = Math.min(shortestTTL, hold.ttl);
+      delay = Math.min(delay, hold.tick(tick));
+    }
+    this.#keepAliveInterval = Math.min(MAX_KEEPALIVE_INTERVAL_MS, shortestTTL / KEEPALIVES_PER_TTL);
+    this.#maintainPipelines(time, runTime);
+    if (this.#resync) delay = Math.min(delay, this.#resync.until - time);
+    return this.#reconnectAt > time ? Math.min(delay, this.#reconnectAt - time) : delay;
+  }
+
+  /**
+   * Postpones the deadlines until a keepalive response arrives. They may have passed during the pause, although the
+   * sidecar kept renewing the locks. A further pause does not prolong the wait, or the deadlines could be postponed
+   * forever.
+   */
+  #startResync(time, pauseTime) {
+    if (this.#resync || !this.active || this.holds.size === 0) return;
+    this.#resync = { since: time, until: time + Math.min(pauseTime, MAX_RESYNC_TIMEOUT_MS) };
+    this.active.sendKeepAlive();
+  }
+
+  #maintainPipelines(time, runTime) {
+    for (const pipeline of [this.active, this.#pending]) {
+      if (pipeline?.awaitsKeepAlive) pipeline.silence += Math.min(runTime, time - pipeline.openedAt);
+    }
+    if (this.#pending?.silence > responseTimeout(this.#connectFailures)) {
+      this.#pending.fail(new Error("no response; the sidecar is hung, or a proxy is buffering responses"));
+    }
+    for (const pipeline of this.#retired) {
+      if (pipeline.requests.size > 0) continue;
+      pipeline.close();
+      this.#retired.delete(pipeline);
+    }
+    if (this.holds.size === 0 && time - this.#usedAt > IDLE_TIMEOUT_MS) {
+      this.active?.close();
+      this.active = this.#resync = undefined;
+    }
+    this.#switchIfReady(time);
+    this.#connectIfNeeded(time);
+  }
+
+  get #activeIsUsable() {
+    const maxSilence = Math.min(MAX_SILENCE_MS, 4 * this.#keepAliveInterval);
+    return this.active !== undefined && !this.active.needsReplacement && this.active.silence <= maxSilence;
+  }
+
+  #connectIfNeeded(time) {
+    if (this.#pending || this.#activeIsUsable || this.holds.size === 0 || time < this.#reconnectAt) return;
+    if (this.active) this.transport.rotateAddresses();
+    this.#pending = new Pipeline(this);
+  }
+
+  /**
+   * Activates the pending pipeline once it has responded. A sidecar that was merely stalled responds on both pipelines
+   * at about the same time, and then nothing has to move.
+   */
+  #switchIfReady(time) {
+    const old = this.active;
+    const next = this.#pending;
+    if (next?.respondedAt === undefined) return;
+    if (this.#activeIsUsable) {
+      next.close();
+      this.#pending = undefined;
+    } else if (!old || old.needsReplacement || time - next.respondedAt >= RECOVERY_TIMEOUT_MS) {
+      if (old) this.#retired.add(old);
+      this.active = next;
+      this.#pending = this.connectProblem = undefined;
+      // The nearest deadline goes first. The sort is stable, so waiters keep their order.
+      for (const hold of [...this.holds].sort((a, b) => a.validUntil - b.validUntil)) hold.send();
+    }
+  }
+}
+
+module.exports = { Session };

@@ -1,0 +1,164 @@
+"use strict";
+
+const dns = require("node:dns");
+const fs = require("node:fs");
+const http = require("node:http");
+const https = require("node:https");
+const { setTimeout: sleep } = require("node:timers/promises");
+const { backoff, now } = require("./clock.js");
+const { InvalidRequestError, invalidRequest, isRetryable } = require("./errors.js");
+
+const DEFAULT_SERVER = "http://localhost:5625";
+const FIRST_RESPONSE_TIMEOUT_MS = 2000; // grows with each attempt, up to MAX_RESPONSE_TIMEOUT_MS
+const MAX_RESPONSE_TIMEOUT_MS = 8000;
+
+const responseTimeout = (failures) => Math.min(MAX_RESPONSE_TIMEOUT_MS, FIRST_RESPONSE_TIMEOUT_MS * (failures + 1));
+
+/** Opens HTTP requests to the sidecar, each on its own connection. */
+class Transport {
+  #url;
+  #apiKey;
+  #apiKeyFile;
+  #ca;
+  #firstAddress = 0; // index of the resolved address to try first
+
+  constructor({ server, apiKey, apiKeyFile, caFile }) {
+    const { env } = process;
+    this.#url = parseServer(server ?? (env.SIDELOCK_SERVER || DEFAULT_SERVER));
+    if (apiKey !== undefined && apiKeyFile !== undefined) throw invalidRequest("pass apiKey or apiKeyFile, not both");
+    if (apiKey === undefined && apiKeyFile === undefined) {
+      apiKey = env.SIDELOCK_API_KEY;
+      apiKeyFile = apiKey ? undefined : env.SIDELOCK_API_KEY_FILE;
+    }
+    this.#apiKey = apiKey;
+    this.#apiKeyFile = apiKeyFile;
+    caFile ??= env.SIDELOCK_API_CA;
+    if (caFile && this.#url.protocol === "https:") this.#ca = readSetting("CA certificate", caFile);
+  }
+
+  /** Whether the sidecar is on another machine, in which case there may be others to fail over to. */
+  get isRemote() {
+    return this.#url.protocol !== "unix:" && !/^(localhost|127\.[\d.]+|\[::1\])$/.test(this.#url.hostname);
+  }
+
+  /** Makes new connections prefer the next address that the host name resolves to. */
+  rotateAddresses() {
+    this.#firstAddress++;
+  }
+
+  /** Starts a request. The key file is read every time, because the key may have been rotated. */
+  open(method, path, contentType, skipAddresses = 0) {
+    const headers = { "Content-Type": contentType, Connection: "close" };
+    const key = (this.#apiKeyFile ? readSetting("API key", this.#apiKeyFile) : this.#apiKey)?.trim();
+    if (key && !/^[ -~]+$/.test(key)) throw invalidRequest("the API key must be one line of printable ASCII");
+    if (key) headers.Authorization = `Bearer ${key}`;
+    const { protocol, pathname } = this.#url;
+    const options = { method, headers, agent: false };
+    if (protocol === "unix:") return http.request({ ...options, socketPath: decodeURIComponent(pathname), path });
+    return (protocol === "https:" ? https : http).request(this.#url, {
+      ...options,
+      path: pathname.replace(/\/$/, "") + path,
+      ca: this.#ca,
+      lookup: rotatedLookup(this.#firstAddress + skipAddresses),
+    });
+  }
+
+  /** Returns the problem that describes a request without a response. */
+  problemFromError(error) {
+    if (error instanceof InvalidRequestError) {
+      return { status: 400, code: error.code, detail: error.message, cause: error.cause };
+    }
+    return { detail: `sidecar at ${this.#url.href} is unavailable: ${error.message || error.code}`, cause: error };
+  }
+
+  /** Returns the problem that an error response describes. The response may come from a proxy. */
+  problemFromResponse(status, text) {
+    const body = parseObject(text);
+    if (typeof body?.code === "string") return { ...body, status };
+    return { status, detail: `unexpected response with status ${status}; is ${this.#url.href} a sidelock node?` };
+  }
+
+  /**
+   * Sends a request, and repeats it until the response is final, the timeout elapses or the signal is aborted. It
+   * resolves with the JSON body of a successful response or with the last problem, and never rejects. inDoubt is true
+   * if an attempt without a definite response may have taken effect.
+   */
+  async call(method, path, { body, signal, timeout = Infinity }) {
+    const deadline = now() + timeout;
+    let inDoubt = false;
+    for (let failures = 0; ; failures++) {
+      const { result, problem, sent } = await this.#attempt(method, path, body, signal, failures);
+      if (result) return { result, inDoubt };
+      inDoubt ||= sent && (problem.code === undefined || ["outcome_unknown", "internal"].includes(problem.code));
+      if (!isRetryable(problem) || now() >= deadline) return { problem, inDoubt };
+      await sleep(backoff(failures), undefined, { signal }).catch(() => {});
+      if (signal?.aborted) return { problem, inDoubt };
+    }
+  }
+
+  async #attempt(method, path, body, signal, failures) {
+    let request;
+    let sent = false;
+    const abort = () => request.destroy(new Error("request was canceled"));
+    const timer = setTimeout(() => request.destroy(new Error("request timed out")), responseTimeout(failures));
+    try {
+      request = this.open(method, path, "application/json", failures);
+      request.on("socket", (socket) => socket.on("connect", () => (sent = true)));
+      signal?.addEventListener("abort", abort);
+      const response = await new Promise((resolve, reject) => {
+        request.on("response", resolve).on("error", reject).end(body && JSON.stringify(body));
+      });
+      let text = "";
+      for await (const chunk of response.setEncoding("utf8")) text += chunk;
+      const result = response.statusCode === 200 && parseObject(text);
+      if (typeof result?.name === "string") return { result };
+      return { problem: this.problemFromResponse(response.statusCode, text), sent };
+    } catch (error) {
+      return { problem: this.problemFromError(error), sent };
+    } finally {
+      clearTimeout(timer);
+      signal?.removeEventListener("abort", abort);
+    }
+  }
+}
+
+function parseServer(address) {
+  const text = address.includes("://") ? address : `http://${address}`;
+  const url = URL.canParse(text) && new URL(text);
+  if (!url || !["http:", "https:", "unix:"].includes(url.protocol) || url.username || url.password) {
+    throw invalidRequest("server must be HOST:PORT, or an http://, https:// or unix:/// URL without credentials");
+  }
+  return url;
+}
+
+function readSetting(description, path) {
+  try {
+    return fs.readFileSync(path, "utf8");
+  } catch (cause) {
+    if (cause.code === "EMFILE" || cause.code === "ENFILE") throw cause; // temporary
+    const message = `failed to read the ${description}: ${cause.message}`;
+    throw new InvalidRequestError(message, { code: "invalid_request", cause });
+  }
+}
+
+/** Returns the JSON object in text, or undefined if there is none. */
+function parseObject(text) {
+  try {
+    const value = JSON.parse(text);
+    return typeof value === "object" && value !== null ? value : undefined;
+  } catch {
+    return undefined;
+  }
+}
+
+/** Returns a DNS lookup function whose result starts at the given index. */
+const rotatedLookup = (index) => (host, options, callback) => {
+  dns.lookup(host, { ...options, all: true }, (error, addresses) => {
+    if (error) return callback(error);
+    const start = index % addresses.length;
+    if (options.all) return callback(null, [...addresses.slice(start), ...addresses.slice(0, start)]);
+    return callback(null, addresses[start].address, addresses[start].family);
+  });
+};
+
+module.exports = { Transport, parseObject, responseTimeout };

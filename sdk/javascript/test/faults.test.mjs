@@ -1,0 +1,131 @@
+// Tests against a fake sidecar that sends exact sequences of messages.
+import assert from "node:assert/strict";
+import fs from "node:fs";
+import test from "node:test";
+import { LockLostError } from "sidelock";
+import { blockEventLoop, eventually, grantFor, startFakeSidecar } from "./support.mjs";
+
+const forceReleased = { event: "lost", reason: "force_released", message: "stuck" };
+
+test("a loss reaches every observer, and the lock stays reserved until it is released", async (t) => {
+  const { client, warnings, received } = await startFakeSidecar(t);
+  const lock = await client.lock("a");
+  const calls = [];
+  lock.onLost(() => assert.fail("faulty listener"));
+  lock.onLost(() => calls.push("removed"))();
+  lock.onLost(() => calls.push("before"));
+  const [{ id, pipeline }] = received("hold");
+  pipeline.write({ id, ...forceReleased });
+  const error = await lock.lost;
+  lock.onLost(() => calls.push("after"));
+  assert.equal(error.message, "lock a was lost (token 7): force_released: stuck");
+  assert.equal(lock.signal.reason, error);
+  assert.throws(() => lock.check(), error);
+  await assert.rejects(lock.save("x"), error);
+  assert.deepEqual([received("release"), received("cancel"), pipeline.closed], [[], [], false]);
+  await assert.rejects(lock.release(), error);
+  assert.deepEqual(calls, ["before", "after"]);
+  assert.equal(warnings.length, 2);
+  assert.match(warnings.join(), /was lost.*listener failed/);
+});
+
+test("a loss that is still unread when the callback ends is reported, with the callback's error", async (t) => {
+  const { client, received } = await startFakeSidecar(t);
+  const cause = new Error("boom");
+  await assert.rejects(client.withLock("a", () => {
+    const [{ id, pipeline }] = received("hold");
+    pipeline.write({ id, ...forceReleased });
+    throw cause;
+  }), { name: "LockLostError", reason: "force_released", cause });
+});
+
+test("the callback does not start under a grant that arrives together with its loss", async (t) => {
+  const { client, received } = await startFakeSidecar(t, {
+    hold: (request) =>
+      (received("hold").length === 1 ? [grantFor(request), forceReleased] : [grantFor(request, { token: 8 })]),
+  });
+  assert.equal(await client.withLock("a", ({ token }) => token), 8);
+  assert.equal(received("release")[0].not_started, true);
+});
+
+test("a grant whose validity is used up is not returned before a keepalive extends it", async (t) => {
+  let extensions = 0;
+  const { client, received } = await startFakeSidecar(t, {
+    hold: (request) => [grantFor(request, { valid_for_ms: 1 })],
+    keepalive() {
+      const ids = received("hold").map(({ id }) => id);
+      extensions += ids.length;
+      return [{ status: 200, holds: [{ request_ids: ids, valid_for_ms: 15_000 }] }];
+    },
+  });
+  assert.equal(await client.withLock("a", () => extensions), 1);
+  assert.equal(received("hold").length, 1);
+});
+
+test("a resume that returns another token is a loss", async (t) => {
+  const { client, pipelines } = await startFakeSidecar(t, { resume: (request) => [grantFor(request, { token: 8 })] });
+  const lock = await client.lock("a");
+  pipelines[0].end();
+  assert.equal((await lock.lost).reason, "expired");
+  await assert.rejects(lock.release(), LockLostError);
+});
+
+test("a silent pipeline stays open until its hold has been resumed on another", async (t) => {
+  let silent = false;
+  let openAtResume;
+  const { client, pipelines, received } = await startFakeSidecar(t, {
+    keepalive: ({ pipeline }) => (silent && pipeline.index === 0 ? [] : undefined),
+    resume() {
+      openAtResume = !pipelines[0].closed;
+      return received("resume").length < 4 ? [{ status: 503, code: "no_leader" }] : undefined;
+    },
+  });
+  await client.withLock("a", async () => {
+    silent = true;
+    await eventually(() => pipelines[0].closed);
+  });
+  assert.deepEqual([openAtResume, received("resume").length], [true, 4]);
+});
+
+test("a blocked event loop is not blamed on the sidecar", async (t) => {
+  const { client, pipelines, received } = await startFakeSidecar(t, { hold: () => [] });
+  const acquired = client.lock("a");
+  await eventually(() => received("hold").length === 1);
+  blockEventLoop(5200); // longer than the retry timeout
+  await eventually(() => received("keepalive").length > 2);
+  const [request] = received("hold");
+  request.pipeline.write({ id: request.id, ...grantFor(request) });
+  await (await acquired).release();
+  assert.equal(pipelines.length, 1);
+});
+
+test("unanswered acquires do not delay a release", async (t) => {
+  const { client, received } = await startFakeSidecar(t, { hold: ({ name }) => (name === "a" ? undefined : []) });
+  const lock = await client.lock("a");
+  for (let i = 0; i < 1000; i++) client.lock("b").catch(() => {});
+  await eventually(() => received("hold").length > 128);
+  await lock.release();
+  assert.equal(received("hold").length, 1 + 128);
+});
+
+test("a failure of the client itself loses its grants", async (t) => {
+  const { client, received } = await startFakeSidecar(t);
+  const lock = await client.lock("a");
+  const [{ pipeline }] = received("hold");
+  t.mock.method(Math, "max", () => assert.fail("bug"), { times: 1 });
+  assert.equal((await lock.lost).reason, "client_failed");
+  assert.equal(pipeline.closed, false);
+  await assert.rejects(lock.release(), LockLostError);
+});
+
+// This test comes last, because the clock never goes back.
+test("check counts the time for which the machine was suspended", { skip: process.platform !== "linux" }, async (t) => {
+  const { client } = await startFakeSidecar(t);
+  const lock = await client.lock("a");
+  const uptime = parseFloat(fs.readFileSync("/proc/uptime", "utf8"));
+  const readSync = t.mock.method(fs, "readSync", (fd, buffer) => buffer.write(`${uptime + 60} 0`));
+  blockEventLoop(2);
+  assert.throws(() => lock.check(), { reason: "deadline" });
+  readSync.mock.restore();
+  await assert.rejects(lock.release(), LockLostError);
+});

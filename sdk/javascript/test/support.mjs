@@ -1,0 +1,73 @@
+import { randomUUID } from "node:crypto";
+import { once } from "node:events";
+import http from "node:http";
+import { createInterface } from "node:readline";
+import { setTimeout as sleep } from "node:timers/promises";
+import { Client } from "sidelock";
+
+export const uniqueName = () => `js-${randomUUID()}`;
+
+export const blockEventLoop = (ms) => Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, ms);
+
+export const aborted = (signal) => (signal.aborted ? Promise.resolve() : once(signal, "abort"));
+
+export async function eventually(condition) {
+  for (const deadline = Date.now() + 20_000; !(await condition()); await sleep(5)) {
+    if (Date.now() > deadline) throw new Error(`timed out waiting for ${condition}`);
+  }
+}
+
+/** Returns a client that is closed after the test, and the warnings that it logs. */
+export function newClient(t, options) {
+  const warnings = [];
+  const client = new Client({ logger: { warn: (message) => warnings.push(message) }, ...options });
+  t.after(() => client.close());
+  return { client, warnings };
+}
+
+/** Returns the state of a lock in the real sidecar. */
+export const getLock = async (name) => (await fetch(`${process.env.SIDELOCK_SERVER}/v1/locks/${name}`)).json();
+
+/** Returns the response that grants a request to a fake sidecar. */
+export const grantFor = ({ lease }, fields) => ({
+  status: 201, lease, token: 7, ttl_ms: 15_000, valid_for_ms: 15_000, ...fields,
+});
+
+/**
+ * Starts a fake sidecar, for message sequences that a real one produces only by chance. handlers maps an operation to a
+ * function that returns the lines of the response. By default, every request succeeds, and nothing is renewed.
+ */
+export async function startFakeSidecar(t, handlers = {}) {
+  const defaults = {
+    hold: (request) => [grantFor(request)],
+    resume: (request) => [grantFor(request)],
+    keepalive: () => [{ status: 200, holds: [] }],
+    release: () => [{ status: 200 }],
+    cancel: () => [{ status: 200 }],
+  };
+  const requests = [];
+  const pipelines = [];
+  const server = http.createServer((httpRequest, response) => {
+    const pipeline = {
+      index: pipelines.length,
+      closed: false,
+      write: (...lines) => response.write(lines.map((line) => `${JSON.stringify(line)}\n`).join("")),
+      end: () => response.end(),
+    };
+    pipelines.push(pipeline);
+    httpRequest.socket.on("close", () => (pipeline.closed = true));
+    createInterface({ input: httpRequest }).on("error", () => {}).on("line", (line) => {
+      const request = { ...JSON.parse(line), pipeline };
+      requests.push(request);
+      const lines = handlers[request.op]?.(request) ?? defaults[request.op](request);
+      if (lines.length > 0) pipeline.write(...lines.map((fields) => ({ id: request.id, ...fields })));
+    });
+  });
+  await once(server.listen(0, "127.0.0.1"), "listening");
+  const { client, warnings } = newClient(t, { server: `127.0.0.1:${server.address().port}` });
+  t.after(() => {
+    server.close();
+    server.closeAllConnections();
+  });
+  return { client, warnings, pipelines, received: (op) => requests.filter((request) => request.op === op) };
+}
