@@ -2,6 +2,7 @@
 
 const os = require("node:os");
 const { setTimeout: sleep } = require("node:timers/promises");
+const { inspect } = require("node:util");
 const { Block } = require("./block.js");
 const { LockHeldError, LockLostError, UnavailableError, errorFromProblem, invalidRequest } = require("./errors.js");
 const { Grant, releaseAfterBlock } = require("./grant.js");
@@ -80,6 +81,9 @@ class Client {
         if (!hold && this.#closed) break;
         if (hold ? !hold.lostError : !(error instanceof UnavailableError)) throw error;
         if (!hold && error.message !== lastOutage) this.#session.warn(`${(lastOutage = error.message)}; retrying`);
+        if (hold && error.cause !== undefined && error.cause?.name !== "AbortError") {
+          this.#session.warn(`${hold.label}: the leader's work failed after the loss: ${inspect(error.cause)}`);
+        }
       }
       if (!this.#closed) await sleep(CAMPAIGN_BACKOFF_MS, undefined, { signal }).catch(ignore);
     }

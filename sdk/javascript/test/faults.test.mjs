@@ -39,6 +39,19 @@ test("a loss that is still unread when the callback ends is reported, with the c
   }), { name: "LockLostError", reason: "force_released", cause });
 });
 
+test("lead campaigns again after a loss, and logs the error of the interrupted work", async (t) => {
+  const { client, warnings, received } = await startFakeSidecar(t);
+  const result = await client.lead("a", async ({ lost }) => {
+    const [{ id, pipeline }, second] = received("hold");
+    if (second) return "second term";
+    pipeline.write({ id, ...forceReleased });
+    await lost;
+    throw new Error("boom");
+  });
+  assert.equal(result, "second term");
+  assert.match(warnings[1], /failed after the loss: Error: boom/);
+});
+
 test("the callback does not start under a grant that arrives together with its loss", async (t) => {
   const { client, received } = await startFakeSidecar(t, {
     hold: (request) =>
