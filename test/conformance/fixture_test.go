@@ -94,11 +94,14 @@ func (f *fixture) startCompetitor(name string, lead bool) <-chan time.Time {
 	granted, queued := make(chan time.Time, 1), make(chan struct{})
 	signalQueued := sync.OnceFunc(func() { close(queued) })
 	o := client.LeaseOptions{OnQueued: func(int) { signalQueued() }}
-	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
+	ctx, cancel := context.WithTimeout(f.t.Context(), time.Minute)
 	type held interface {
 		Release(ctx context.Context) error
 	}
+	finished := make(chan struct{})
+	f.t.Cleanup(func() { <-finished }) // reporting an error after the test has completed would panic
 	go func() {
+		defer close(finished)
 		defer cancel()
 		var l held
 		var err error
@@ -109,7 +112,9 @@ func (f *fixture) startCompetitor(name string, lead bool) <-chan time.Time {
 		}
 		granted <- time.Now()
 		if err != nil {
-			f.t.Errorf("the competitor for %s: %v", name, err)
+			if f.t.Context().Err() == nil {
+				f.t.Errorf("the competitor for %s: %v", name, err)
+			}
 			return
 		}
 		_ = l.Release(ctx)

@@ -23,6 +23,9 @@ import (
 
 const eventTimeout = 30 * time.Second // for a program's output on a busy machine
 
+// startupTimeout is the additional time allowed for a program's first event, while its runtime starts.
+const startupTimeout = time.Minute
+
 var customProgram = flag.String("program", "", "test only this program; a command, such as 'ruby program.rb'")
 
 var onlyLanguage = flag.String("language", "", "test only this client: go, python, javascript or java")
@@ -213,7 +216,13 @@ func (p *program) find(task, event string) (outputLine, bool) {
 // await waits for the given event of a task and returns its line.
 func (p *program) await(task, event string) (found outputLine) {
 	p.t.Helper()
-	chaos.Eventually(p.t, eventTimeout, fmt.Sprintf("%s: %s %s", p.name, task, event), func() error {
+	timeout := eventTimeout
+	p.mu.Lock()
+	if len(p.lines) == 0 {
+		timeout += startupTimeout
+	}
+	p.mu.Unlock()
+	chaos.Eventually(p.t, timeout, fmt.Sprintf("%s: %s %s", p.name, task, event), func() error {
 		var ok bool
 		if found, ok = p.find(task, event); ok {
 			return nil
