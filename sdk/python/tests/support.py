@@ -65,10 +65,10 @@ class TestCase(unittest.TestCase):
     def await_free(self):
         eventually(lambda: lock_state(self.name)["state"] == "free")
 
-    def run_script(self, script):
+    def run_script(self, script, python=sys.executable):
         """Runs a program with the lock's name as its argument, and returns the words that it prints."""
         result = subprocess.run(
-            [sys.executable, "-c", textwrap.dedent(script), self.name], capture_output=True, text=True,
+            [python, "-c", textwrap.dedent(script), self.name], capture_output=True, text=True,
             timeout=TIMEOUT, env={**os.environ, "PYTHONPATH": os.pathsep.join([SOURCE, os.path.dirname(__file__)])},
         )
         self.assertEqual((result.returncode, result.stderr), (0, ""))

@@ -109,6 +109,13 @@ class LockTest(TestCase):
         self.await_free()
         self.assertEqual(lock_state(self.name)["round"]["state"], "lost")
 
+    def test_loss_before_block_does_not_use_up_round(self):
+        grant = self.client.lock(self.name, round="monday")
+        grant._hold.lose("deadline")
+        with self.assertRaises(LockLostError), grant:
+            self.fail("the block ran without the lock")
+        self.client.lock(self.name, round="monday").release()
+
     def test_save_distinguishes_empty_value_from_none(self):
         with self.client.lock(self.name) as grant:
             grant.save("")

@@ -11,7 +11,7 @@ from unittest import mock
 
 from support import TIMEOUT, TestCase, lock_state
 
-from sidelock import UnavailableError
+from sidelock import LockLostError, UnavailableError
 
 
 class Proxy:
@@ -76,6 +76,14 @@ class ConnectionTest(TestCase):
         self.assertRaises(UnavailableError, grant.release)
         proxy.hung = False
         self.await_free()
+
+    def test_missed_deadline_is_raised_without_waiting_for_release(self):
+        proxy = Proxy(self)
+        client = self.new_client("%s:%d" % proxy.address[1])
+        with self.assertRaisesRegex(LockLostError, "deadline"), client.lock(self.name, ttl=2, grace=1) as grant:
+            proxy.hung = True
+            self.assertTrue(grant.wait(TIMEOUT))
+        self.assertEqual(grant._hold.released.values, [None])  # not a timeout
 
     def test_gateway_error_raises_unavailable(self):
         class Gateway(http.server.BaseHTTPRequestHandler):

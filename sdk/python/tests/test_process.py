@@ -4,11 +4,22 @@ import ctypes
 import importlib.util
 import os
 import signal
-import unittest
+import subprocess
+import sys
 
 from support import TIMEOUT, TestCase, lock_state
 
 from sidelock import LockLostError
+
+
+def python_with_gevent():
+    """Returns this interpreter, or the system's if only the distribution's package is installed."""
+    if importlib.util.find_spec("gevent"):
+        return sys.executable
+    system = "/usr/bin/python3"
+    if os.path.exists(system) and subprocess.run([system, "-c", "import gevent"], capture_output=True).returncode == 0:
+        return system
+    return None
 
 
 class ProcessTest(TestCase):
@@ -59,8 +70,10 @@ class ProcessTest(TestCase):
             ctypes.PyDLL(None).sleep(3)  # holds the GIL
             grant.check()
 
-    @unittest.skipUnless(importlib.util.find_spec("gevent"), "gevent is not installed")
     def test_loss_reaches_greenlet(self):
+        python = python_with_gevent()
+        if not python:
+            (self.fail if os.environ.get("TEST_NO_SKIP") else self.skipTest)("gevent is not installed")
         words = self.run_script("""
             from gevent import monkey; monkey.patch_all()
             import sys, gevent, support, sidelock
@@ -75,5 +88,5 @@ class ProcessTest(TestCase):
                 except sidelock.LockLostError as error:
                     print(error.reason)
             gevent.joinall([gevent.spawn(work), gevent.spawn(work)])
-        """)
+        """, python)
         self.assertEqual(words, ["released", "released"])

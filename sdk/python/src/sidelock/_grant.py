@@ -113,6 +113,12 @@ class _BaseGrant:
 
         ended.add_listener(lambda: schedule(run) if ended.values[0] else None)
 
+    def _refuse_block(self) -> None:
+        """Raises the loss, and releases the grant without using up an attempt of its round."""
+        if not self._is_inherited():
+            self._hold.manager.post(self._hold.abandon, self._hold)
+        self.check()
+
     def _enter(self, caller: object) -> None:
         active = [entry for entry in _enclosing.get() if not entry[0].ended.values]
         _enclosing.set((*active, (self._hold, caller)))
@@ -233,8 +239,7 @@ class Grant(_BaseGrant):
 
     def __enter__(self) -> Grant:
         if self._has_ended():  # it was lost between the acquire and the block
-            self.release()
-            self.check()
+            self._refuse_block()
         self._enter(threading.get_ident())
         if self._exit_ref and self._exit_ref():
             self._hold.block_ref = self._exit_ref
@@ -298,8 +303,7 @@ class AsyncGrant(_BaseGrant):
 
     async def __aenter__(self) -> AsyncGrant:
         if self._has_ended():
-            await self.release()
-            self.check()
+            self._refuse_block()
         self._task = task = asyncio.current_task()
         if task and sys.version_info >= (3, 11):
             self._prior_cancellations = task.cancelling()

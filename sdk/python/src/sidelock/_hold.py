@@ -84,6 +84,9 @@ class Hold(HoldStatus):
 
     def release(self, exit_code: int | None = None) -> None:
         self._start_release("" if exit_code is None else f',"exit_code":{exit_code}')
+        loss = self.ended.values[0]
+        if loss and loss.reason == "deadline":  # waiting for a dead sidecar would delay the caller's cleanup
+            self.released.set(None)
 
     def close(self) -> None:
         if self.phase is Phase.WAITING:

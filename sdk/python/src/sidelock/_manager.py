@@ -273,7 +273,7 @@ class Manager:
         elif self._candidate and self._candidate.confirmed_at:
             self._activate(self._candidate)
         elif self._candidate:
-            if self._candidate.silence > max(_CONNECT_TIMEOUT, self._connect_failures):
+            if self._candidate.silence > _CONNECT_TIMEOUT * min(3, self._connect_failures or 1):
                 self._handle_disconnect(self._candidate, TimeoutError("it is hung, or a proxy is buffering responses"))
         elif at >= self._connect_at:
             self._connect(at)
