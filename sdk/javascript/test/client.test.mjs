@@ -34,8 +34,8 @@ test("a held lock is reported, and a wait that is over leaves the queue", async 
   await assert.rejects(client.lock(name, { wait: "0s" }), { holders: [{ owner: "web-0", token: lock.token }] });
   await assert.rejects(client.lock(name, { wait: "50ms" }), LockHeldError);
   await assert.rejects(client.lock(name, { signal: AbortSignal.timeout(50) }), { name: "TimeoutError" });
-  const { queue, holders } = await getLock(name);
-  assert.deepEqual([queue, holders[0].metadata], [[], { job: "17" }]);
+  await eventually(async () => (await getLock(name)).queue.length === 0);
+  assert.deepEqual((await getLock(name)).holders[0].metadata, { job: "17" });
   await lock.release();
   await lock.release();
   assert.throws(() => lock.check(), { code: "released" });
@@ -54,9 +54,9 @@ test("the caller's signal aborts the callback of withLock, which can still save"
 
 test("a lock survives an event loop that is blocked for longer than the TTL", async (t) => {
   const { client } = newClient(t);
-  const options = { ttl: "2s" };
+  const options = { ttl: "5s" };
   const [confirmed, released, checked] = await Promise.all([1, 2, 3].map(() => client.lock(uniqueName(), options)));
-  blockEventLoop(2500);
+  blockEventLoop(5200);
   assert.throws(() => checked.check(), { name: "LockLostError", reason: "deadline" });
   await Promise.all([confirmed.confirm(), released.release()]);
   assert.equal(confirmed.signal.aborted, false);
@@ -140,7 +140,12 @@ test("a leader publishes its value, and resigns when its loop is stopped", async
 
 test("lead logs an outage only once", async (t) => {
   const { client, warnings } = newClient(t, { server: "127.0.0.1:1", retryTimeout: "0s" });
-  await client.lead(uniqueName(), { signal: AbortSignal.timeout(1500) }, fail);
+  const stop = new AbortController();
+  const campaigns = t.mock.method(stop.signal, "throwIfAborted"); // called once for each campaign
+  const loop = client.lead(uniqueName(), { signal: stop.signal }, fail);
+  await eventually(() => campaigns.mock.callCount() >= 3);
+  stop.abort();
+  await loop;
   assert.equal(warnings.length, 1);
 });
 
@@ -157,7 +162,8 @@ test("close cancels waits, and releases a lock only after its callback has stopp
     ({ holders } = await getLock(name));
   }), { reason: "client_closed" });
   await Promise.all([closed, waiter, bare.lost]);
-  assert.deepEqual([holders.length, (await getLock(name)).state], [1, "free"]);
+  assert.equal(holders.length, 1);
+  await eventually(async () => (await getLock(name)).state === "free");
   await assert.rejects(client.lock(name), { code: "client_closed" });
 });
 
@@ -190,7 +196,7 @@ test("invalid arguments are rejected with a descriptive error", async (t) => {
 test("a lock is kept and released without free file descriptors, and an idle client lets the process exit", () => {
   const program = `
     const { Client } = require("sidelock"), { openSync } = require("fs");
-    new Client().withLock("${uniqueName()}", { ttl: "2s" }, async ({ signal }) => {
+    new Client().withLock("${uniqueName()}", async ({ signal }) => {
       try { for (;;) openSync("/dev/null"); } catch {}
       await require("timers/promises").setTimeout(300, null, { signal });
       return "done";

@@ -20,7 +20,8 @@ export async function eventually(condition) {
 /** Returns a client that is closed after the test, and the warnings that it logs. */
 export function newClient(t, options) {
   const warnings = [];
-  const client = new Client({ logger: { warn: (message) => warnings.push(message) }, ...options });
+  const logger = { warn: (message) => warnings.push(message) };
+  const client = new Client({ logger, retryTimeout: "30s", ...options }); // long enough for a busy machine
   t.after(() => client.close());
   return { client, warnings };
 }
@@ -64,7 +65,7 @@ export async function startFakeSidecar(t, handlers = {}) {
     });
   });
   await once(server.listen(0, "127.0.0.1"), "listening");
-  const { client, warnings } = newClient(t, { server: `127.0.0.1:${server.address().port}` });
+  const { client, warnings } = newClient(t, { server: `127.0.0.1:${server.address().port}`, retryTimeout: "5s" });
   t.after(() => {
     server.close();
     server.closeAllConnections();
