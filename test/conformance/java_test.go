@@ -26,10 +26,11 @@ func TestJava_HeapExhausted_StillReportsLoss(t *testing.T) {
 	p := start(t, language{"java", command}, []string{"SIDELOCK_SERVER=http://" + n.API})
 	p.acquire("a", "before", ttl)
 	p.send("exhaust-heap")
-	p.acquire("b", "after", ttl)
+	p.send("lead", "b", "after", ttl) // unlike a lock, it tries again if the recovery fails its first request
+	p.await("b", "acquired")
 	t.Cleanup(n.Resume)
 	n.Pause()
-	p.await("b", "lost")
+	p.await("b", "stopped")
 }
 
 // TestJava_NativeTestSuite_Passes builds the Java client and its JUnit tests without Maven, and runs them.
