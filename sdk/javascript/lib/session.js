@@ -14,6 +14,7 @@ const IDLE_TIMEOUT_MS = 30_000;
 const LOCAL_RECONNECT_INTERVAL_MS = 20;
 const REMOTE_RECONNECT_INTERVAL_MS = 200;
 const PAUSE_THRESHOLD_MS = 50; // a tick that is later means that the process was paused or its event loop blocked
+const LONG_PAUSE_MS = 1000; // or a quarter of the shortest TTL, if that is less
 const MAX_RESYNC_TIMEOUT_MS = 500;
 const OUTAGE_MEMORY_MS = 30_000;
 const OUTAGE_RETRY_TIMEOUT_MS = 1000;
@@ -230,9 +231,12 @@ class Session {
    * Postpones the deadlines until a keepalive response arrives. They may have passed during the pause, although the
    * sidecar kept renewing the locks. A further pause does not prolong the wait, or the deadlines could be postponed
    * forever.
+   *
+   * A short pause cannot explain a missed deadline, and waiting after it would only use up the grace period.
    */
   #startResync(time, pauseTime) {
     if (this.#resync || !this.active || this.holds.size === 0) return;
+    if (pauseTime < Math.min(LONG_PAUSE_MS, 3 * this.#keepAliveInterval)) return;
     this.#resync = { since: time, until: time + Math.min(pauseTime, MAX_RESYNC_TIMEOUT_MS) };
     this.active.sendKeepAlive();
   }

@@ -2,6 +2,7 @@
 import assert from "node:assert/strict";
 import fs from "node:fs";
 import test from "node:test";
+import { setImmediate, setTimeout as sleep } from "node:timers/promises";
 import { LockLostError } from "sidelock";
 import { blockEventLoop, eventually, grantFor, startFakeSidecar } from "./support.mjs";
 
@@ -110,6 +111,21 @@ test("a blocked event loop is not blamed on the sidecar", async (t) => {
   request.pipeline.write({ id: request.id, ...grantFor(request) });
   await (await acquired).release();
   assert.equal(pipelines.length, 1);
+});
+
+test("a short pause does not postpone the deadline", async (t) => {
+  const { client, received } = await startFakeSidecar(t, {
+    hold: (request) => [grantFor(request, { valid_for_ms: 3000 })],
+    keepalive: () => (received("hold").length > 0 ? [] : undefined),
+  });
+  const lock = await client.lock("a", { grace: "2s" });
+  const deadline = performance.now() + 1000; // at the latest
+  await eventually(() => performance.now() > deadline - 300);
+  blockEventLoop(350);
+  await sleep(20); // expires after the client's overdue timer
+  await setImmediate();
+  assert.equal(lock.signal.aborted, true);
+  await assert.rejects(lock.release(), LockLostError);
 });
 
 test("unanswered acquires do not delay a release", async (t) => {
