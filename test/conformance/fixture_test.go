@@ -94,7 +94,7 @@ func (f *fixture) startCompetitor(name string, lead bool) <-chan time.Time {
 	granted, queued := make(chan time.Time, 1), make(chan struct{})
 	signalQueued := sync.OnceFunc(func() { close(queued) })
 	o := client.LeaseOptions{OnQueued: func(int) { signalQueued() }}
-	ctx, cancel := context.WithTimeout(f.t.Context(), time.Minute)
+	ctx, cancel := context.WithTimeout(f.t.Context(), time.Minute+startupTimeout) // other programs may be starting
 	type held interface {
 		Release(ctx context.Context) error
 	}
