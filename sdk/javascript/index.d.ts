@@ -76,7 +76,10 @@ export interface LeadOptions extends LeaseOptions {
 }
 
 export interface ReleaseOptions {
-  /** The result of the round: 0 marks it as done, and 1 to 255 as failed. Without it, a round is recorded as lost. */
+  /**
+   * The result of the round: 0 marks it as done, and 1 to 255 as failed. Without it, or after a loss has been reported,
+   * the round is recorded as lost.
+   */
   exitCode?: number | undefined;
 }
 

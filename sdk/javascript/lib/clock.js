@@ -30,7 +30,8 @@ function now() {
   const length = fs.readSync(uptimeFd, uptimeBuffer, 0, uptimeBuffer.length, 0);
   uptimeReadAt = performance.now();
   const difference = 1000 * parseFloat(uptimeBuffer.toString("latin1", 0, length)) - uptimeReadAt;
-  if (difference > offset || offset === 0) offset = difference;
+  // A container may mask the file with an empty one. No deadline would ever pass on a clock that returns NaN.
+  if (!Number.isNaN(difference) && (difference > offset || offset === 0)) offset = difference;
   return uptimeReadAt + offset;
 }
 

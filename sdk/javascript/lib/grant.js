@@ -121,7 +121,8 @@ class Grant {
 
   async #release(exitCode) {
     const hold = this.#hold;
-    const released = hold.release({ exit_code: exitCode });
+    // Work that was told to stop may have returned early, so it must not complete its round.
+    const released = hold.release(hold.lostError ? {} : { exit_code: exitCode });
     this.#abort(); // runs before the request is written, so leftover work stops before anyone else can start
     try {
       await released;

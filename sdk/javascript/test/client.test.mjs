@@ -167,6 +167,17 @@ test("close cancels waits, and releases a lock only after its callback has stopp
   await assert.rejects(client.lock(name), { code: "client_closed" });
 });
 
+test("work that returns because its lock is lost does not complete its round", async (t) => {
+  const { client } = newClient(t);
+  const name = uniqueName();
+  await assert.rejects(client.withLock(name, { round: "monday" }, async ({ lost }) => {
+    client.close(); // the lease is still valid, so the cluster would accept a result
+    await lost;
+  }), { reason: "client_closed" });
+  await eventually(async () => (await getLock(name)).state === "free");
+  assert.equal((await getLock(name)).round.state, "lost");
+});
+
 test("a callback can await close", async (t) => {
   const { client } = newClient(t);
   assert.equal(await client.lead(uniqueName(), () => client.close()), undefined);

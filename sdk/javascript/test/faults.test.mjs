@@ -1,6 +1,7 @@
 // Tests against a fake sidecar that sends exact sequences of messages.
 import assert from "node:assert/strict";
 import fs from "node:fs";
+import { createRequire } from "node:module";
 import test from "node:test";
 import { setImmediate, setTimeout as sleep } from "node:timers/promises";
 import { LockLostError } from "sidelock";
@@ -145,6 +146,16 @@ test("a failure of the client itself loses its grants", async (t) => {
   assert.equal((await lock.lost).reason, "client_failed");
   assert.equal(pipeline.closed, false);
   await assert.rejects(lock.release(), LockLostError);
+});
+
+test("the clock works if a container masks /proc/uptime with an empty file", (t) => {
+  const require = createRequire(import.meta.url);
+  delete require.cache[require.resolve("../lib/clock.js")];
+  const { now } = require("../lib/clock.js");
+  t.mock.method(fs, "readSync", () => 0);
+  const start = now();
+  blockEventLoop(2);
+  assert.ok(now() > start);
 });
 
 // This test comes last, because the clock never goes back.
