@@ -96,12 +96,32 @@ class LockTest(TestCase):
         with self.assertRaises(KeyError), nightly():
             raise KeyError
         self.assertEqual(lock_state(self.name)["round"]["state"], "failed")
-        with self.assertRaises(SystemExit), nightly():
-            raise SystemExit(0)
+        with nightly():
+            pass
         with self.assertRaises(sidelock.RoundDoneError):
             nightly()
         nightly("tuesday").release(exit_code=7)
         self.assertEqual(lock_state(self.name)["round"]["exit_code"], 7)
+
+    def test_system_exit_does_not_complete_round(self):
+        with self.assertRaises(SystemExit), self.client.lock(self.name, round="monday"):
+            raise SystemExit(0)  # as a SIGTERM handler does, in the middle of the work
+        self.assertEqual(lock_state(self.name)["round"]["state"], "failed")
+
+    def test_force_release_that_races_with_completion_raises(self):
+        receive = sidelock._pipeline.Pipeline.receive
+
+        def receive_with_loss(pipeline):
+            """The sidecar records such a round as lost, but responds to its release with 200."""
+            messages = receive(pipeline)
+            if any(message.get("state") == "released" for message in messages):
+                messages.insert(0, {"id": hold_id, "event": "lost", "reason": "force_released"})
+            return messages
+
+        with mock.patch.object(sidelock._pipeline.Pipeline, "receive", receive_with_loss):
+            with self.assertRaisesRegex(LockLostError, "force_released"):
+                with self.client.lock(self.name, round="monday") as grant:
+                    hold_id = grant._hold._requests[0].id
 
     def test_work_that_stops_early_does_not_complete_round(self):
         with self.assertRaises(LockLostError), self.client.lock(self.name, round="monday") as grant:
@@ -161,6 +181,12 @@ class LossTest(TestCase):
         with self.assertRaises(KeyError), self.client.lock(self.name) as grant:
             revoke(grant)
             raise KeyError
+
+    def test_loss_replaces_successful_system_exit(self):
+        with self.assertRaises(LockLostError), self.client.lock(self.name) as grant:
+            revoke(grant)
+            grant.wait(TIMEOUT)
+            raise SystemExit(0)
 
     def test_blocked_callback_does_not_delay_other_losses(self):
         second_reported = threading.Event()

@@ -148,14 +148,15 @@ class _BaseGrant:
         outcome = self._hold.released.values[0]
         if outcome and not self._loss():
             log.warning("%s", outcome)
-            if isinstance(outcome, UnavailableError) and not (self._hold.spec.has_round and _exit_code(error) == 0):
+            if isinstance(outcome, UnavailableError) and not (self._hold.spec.has_round and error is None):
                 return  # the work was protected, and the release is retried in the background
-        if _exit_code(error) == 0:
+        if error is None or isinstance(error, SystemExit) and not error.code:  # either would report success
             self._finish_release()
 
 
 def _exit_code(error: BaseException | None) -> int:
-    return 0 if error is None or isinstance(error, SystemExit) and not error.code else 1
+    """Returns a block's outcome. Even sys.exit(0) is a failure, because signal handlers call it mid-work."""
+    return 0 if error is None else 1
 
 
 def _start_callback_thread(run: Callable[[], None]) -> None:

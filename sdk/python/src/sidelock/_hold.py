@@ -57,6 +57,7 @@ class Hold(HoldStatus):
         self._release_request: Request | None = None
         self._release_fields = ""
         self._release_repeated = False  # an earlier release or cancellation may have taken effect
+        self._late_loss: SidelockError | None = None  # a force release that overtook the release
         self._lease_may_exist = False  # apart from what the open requests may have created
         self._retry_at = 0.0
         self._failures = 0
@@ -160,6 +161,8 @@ class Hold(HoldStatus):
                 self._handle_acquire_failure(message if status else {**message, "status": 410})
             elif self.phase is Phase.HELD:
                 self._handle_hold_failure(message)
+            elif message.get("reason") == "force_released":  # the release will succeed, but a round is lost
+                self._late_loss = self.lost_error("force_released", message.get("message"))
             return
         self._lease_may_exist = True
         while self._requests[0] is not request:  # the sidecar has moved the hold to this request
@@ -265,10 +268,11 @@ class Hold(HoldStatus):
             self.manager.outage_seen_at = -math.inf
             if self._requests and self._requests[-1].granted and self._requests[-1].pipeline is request.pipeline:
                 request.pipeline.forget(self._requests.pop())  # the release has ended it
-            self._finish(None)
+            self._finish(self._late_loss)
         elif status in (409, 410):
             ours = reason == "released" or reason == "disconnected" and not self._reports_exit_code()
-            self._finish(None if ours and self._release_repeated else self.lost_error(reason, message.get("message")))
+            error = None if ours and self._release_repeated else self.lost_error(reason, message.get("message"))
+            self._finish(self._late_loss or error)
         elif is_retryable(message):
             self._release_repeated = True
             self._retry_later(message)
