@@ -124,7 +124,7 @@ func TestLockScript_AddressWithoutScheme_Works(t *testing.T) {
 	term.do("./lock.sh locks/plain 1", "working, token 1763846400000041", "stopped")
 }
 
-// shopExamples maps each interpreter to the example for its single-file client.
+// shopExamples maps each interpreter to the example for its client.
 var shopExamples = map[string]string{"python3": "shop.py", "node": "shop.mjs", "java": "Shop.java"}
 
 // runInstructions matches the run command, and any setup command, in the header of a shop example.
