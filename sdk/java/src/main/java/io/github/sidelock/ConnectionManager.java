@@ -210,7 +210,7 @@ final class ConnectionManager {
         boolean connecting = active == null && pending != null && pending.isBusyConnecting(now);
         keepaliveInterval = MAX_KEEPALIVE_INTERVAL;
         for (var hold : new ArrayList<>(holds)) {
-            keepaliveInterval = Math.min(keepaliveInterval, hold.ttl() / KEEPALIVES_PER_TTL);
+            keepaliveInterval = Math.min(keepaliveInterval, hold.ttl / KEEPALIVES_PER_TTL);
             hold.tick(now, connecting ? 0 : runTime, progressed, resyncUntil == 0);
         }
         progressed = false;
@@ -357,7 +357,7 @@ final class ConnectionManager {
     void close() {
         locked(() -> {
             closed = true;
-            long grace = holds.stream().filter(Hold::isHeld).mapToLong(Hold::grace).max().orElse(0);
+            long grace = holds.stream().filter(Hold::isHeldOrLost).mapToLong(Hold::grace).max().orElse(0);
             List.copyOf(holds).forEach(hold -> hold.abort("client_closed", "the client was closed", null));
             awaitNoHolds(grace);
             List.copyOf(holds).forEach(hold -> hold.startRelease(null));

@@ -11,7 +11,7 @@ import java.util.Optional;
 import java.util.concurrent.ExecutionException;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.TimeoutException;
-import java.util.concurrent.atomic.AtomicBoolean;
+import java.util.concurrent.atomic.AtomicReference;
 import java.util.concurrent.locks.LockSupport;
 import java.util.function.Consumer;
 
@@ -41,7 +41,7 @@ public final class Grant implements AutoCloseable {
     private final ConnectionManager manager;
     private final Hold hold;
     private final ValueStore values;
-    private final AtomicBoolean released = new AtomicBoolean();
+    private final AtomicReference<Integer> releasedWith = new AtomicReference<>(); // the first release's exit code
 
     Grant(ConnectionManager manager, Hold hold) {
         this.manager = manager;
@@ -65,7 +65,7 @@ public final class Grant implements AutoCloseable {
      */
     public boolean isHeld() {
         long giveUpAt = 0;
-        while (!released.get() && hold.signal.loss == null) {
+        while (!isReleased() && hold.signal.loss == null) {
             long now = BootClock.now();
             if (now < hold.stopAt) {
                 return true;
@@ -99,6 +99,10 @@ public final class Grant implements AutoCloseable {
             hold.signal.suppressLog();
             hold.lose(reason, detail, null);
         });
+    }
+
+    private boolean isReleased() {
+        return releasedWith.get() != null;
     }
 
     boolean wasLost() {
@@ -153,7 +157,7 @@ public final class Grant implements AutoCloseable {
             lost.addSuppressed(e);
             throw lost;
         }
-        if (!released.get()) {
+        if (!isReleased()) {
             check();
         }
     }
@@ -205,7 +209,7 @@ public final class Grant implements AutoCloseable {
      * @throws LockLostException if the grant was lost before it was released
      */
     public void release() {
-        if (hold.options.hasRound() && !released.get() && hold.signal.loss == null) {
+        if (hold.options.hasRound() && !isReleased() && hold.signal.loss == null) {
             Notifier.warn(hold.resource + ": recording the round as failed; call release(0) when it succeeds");
         }
         release(1, false);
@@ -213,9 +217,10 @@ public final class Grant implements AutoCloseable {
 
     /**
      * Releases the grant and records the result of its round, if it has one: 0 means done, and 1 to 255 mean failed.
-     * During an outage it blocks for up to an hour, because a round that is not recorded may run again.
+     * During an outage it blocks for up to an hour, because a round that is not recorded may run again. For a
+     * round, a repeated call reports the outcome of the first.
      *
-     * @throws LockLostException if the grant was lost before it was released
+     * @throws LockLostException if the grant was lost, or its round was already released with another exit code
      * @throws OutcomeUnknownException if the result may not have been recorded, because the hour has passed, the
      *     client was closed or the thread was interrupted
      */
@@ -232,8 +237,11 @@ public final class Grant implements AutoCloseable {
 
     private void release(int exitCode, boolean mustRecord) {
         isHeld(); // detects a missed deadline
-        if (released.getAndSet(true)) {
+        if (!releasedWith.compareAndSet(null, exitCode) && !mustRecord) {
             return;
+        } else if (releasedWith.get() != exitCode) {
+            throw new LockLostException("released",
+                hold.resource + " has already been released with exit code " + releasedWith.get(), null);
         }
         manager.locked(() -> hold.startRelease(hold.options.hasRound() ? exitCode : null));
         Reference.reachabilityFence(this);
@@ -251,7 +259,9 @@ public final class Grant implements AutoCloseable {
             }
             response = awaitRelease(Release.MAX_RETRY_TIME, true);
         }
-        if (response == null) {
+        if (hold.signal.loss != null) {
+            throw hold.signal.loss.toException();
+        } else if (response == null) {
             throw new OutcomeUnknownException("outcome_unknown",
                 hold.resource + ": the result of the round may not have been recorded, so it may run again", null);
         } else if (response.isLoss()) {

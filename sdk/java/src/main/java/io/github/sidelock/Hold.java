@@ -32,6 +32,7 @@ final class Hold {
     final CompletableFuture<Supplier<SidelockException>> acquired = new CompletableFuture<>();
     /** Yields the cluster's response to the release, or null if there is none. */
     final CompletableFuture<Message> released = new CompletableFuture<>();
+    long ttl;
     volatile long token;
     /** When the work must stop, which is a grace period before the lease can expire. */
     volatile long stopAt;
@@ -47,7 +48,6 @@ final class Hold {
     private final List<Request> requests = new ArrayList<>(2);
     private Phase phase = Phase.WAITING;
     private String lease = UUID.randomUUID().toString(); // makes all requests idempotent
-    private long ttl;
     private boolean leaseMayExist;
     private boolean wasQueued;
     private long stalledTime; // how long the acquire has made no progress
@@ -59,18 +59,13 @@ final class Hold {
     private Release release;
     private boolean abandoned; // the application never saw a grant
 
-    Hold(ConnectionManager manager, Resource resource, LockOptions options, long wait,
-            Map<String, Object> extraFields) {
+    Hold(ConnectionManager manager, Resource resource, LockOptions options, long wait, Map<String, Object> fields) {
         this.manager = manager;
         this.resource = resource;
         this.options = options;
-        this.extraFields = extraFields;
+        extraFields = fields;
         waitDeadline = Math.min(FOREVER, startedAt + wait);
         ttl = options.ttlNanos();
-    }
-
-    long ttl() {
-        return ttl;
     }
 
     long grace() {
@@ -81,10 +76,14 @@ final class Hold {
         return phase == Phase.HELD;
     }
 
+    boolean isHeldOrLost() {
+        return phase == Phase.HELD || phase == Phase.LOST;
+    }
+
     /** Associates the hold with the grant that the current thread is about to return. */
     void attach(Grant handle) {
         grant = new WeakReference<>(handle);
-        if (phase == Phase.HELD || phase == Phase.LOST) {
+        if (isHeldOrLost()) {
             thread = Thread.currentThread();
             manager.nestingGuard.add(thread, this);
         }
@@ -216,11 +215,13 @@ final class Hold {
 
     private void handleLostEvent(Message event) {
         var reason = event.string("reason");
+        var detail = event.string("message").isEmpty() ? reason : String.join(": ", reason, event.string("message"));
         if (phase == Phase.WAITING) {
             startOver(reason);
         } else if (phase == Phase.HELD) {
-            var message = event.string("message");
-            lose(reason, message.isEmpty() ? reason : String.join(": ", reason, message), null);
+            lose(reason, detail, null);
+        } else if (phase == Phase.RELEASING && !abandoned && reason.equals("force_released")) {
+            signal.raise(newLoss(reason, detail, null)); // the release will succeed, but records no exit code
         }
     }
 
@@ -268,8 +269,7 @@ final class Hold {
 
     void retryLater(String cause) {
         lastError = cause;
-        long backoff = 20 * MILLISECOND << Math.min(failures++, phase == Phase.HELD ? 2 : 5);
-        retryAt = BootClock.now() + backoff;
+        retryAt = BootClock.now() + (20 * MILLISECOND << Math.min(failures++, phase == Phase.HELD ? 2 : 5));
         manager.scheduleTick(retryAt);
     }
 
@@ -330,7 +330,8 @@ final class Hold {
             finish(null);
             return;
         }
-        if (!options.hasRound()) { // canceling first would count as an attempt of the round
+        // Canceling first would count as an attempt of a round. So would an acquire that the release overtakes.
+        if (!options.hasRound() || requests.stream().noneMatch(request -> request.sent)) {
             cancelRequests();
         }
         abandoned = true;
@@ -356,7 +357,7 @@ final class Hold {
 
     /** Reports a loss. The requests stay open, so that the lock stays reserved until the work stops if it can. */
     void lose(String reason, String detail, Throwable cause) {
-        if (phase == Phase.HELD || phase == Phase.LOST) {
+        if (isHeldOrLost()) {
             signal.raise(newLoss(reason, detail, cause));
             phase = Phase.LOST;
         }

@@ -6,15 +6,19 @@ import java.net.ServerSocket;
 import java.net.Socket;
 import java.nio.charset.StandardCharsets;
 import java.util.List;
+import java.util.Map;
+import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.regex.Pattern;
 
-/** A TCP proxy in front of the sidecar that records requests and can drop them. */
+/** A TCP proxy in front of the sidecar that records requests and can drop or delay them. */
 final class Relay implements AutoCloseable {
     private final ServerSocket listener;
     private final List<Socket> clients = new CopyOnWriteArrayList<>();
     private final StringBuffer requests = new StringBuffer();
     volatile boolean dropRequests;
+    /** Requests are forwarded only once this future is complete. */
+    volatile CompletableFuture<Void> gate = CompletableFuture.completedFuture(null);
 
     Relay(Endpoint sidecar) throws IOException {
         this(sidecar, new ServerSocket(0, 50, InetAddress.getLoopbackAddress()));
@@ -54,12 +58,20 @@ final class Relay implements AutoCloseable {
             .reduce((first, second) -> second).orElseThrow().group(1);
     }
 
+    /** Sends an event on the first connection, as if it came from the sidecar. */
+    void inject(Map<String, Object> event) throws IOException {
+        var line = Json.encode(event) + "\n";
+        var chunk = Integer.toHexString(line.length()) + "\r\n" + line + "\r\n";
+        clients.get(0).getOutputStream().write(chunk.getBytes(StandardCharsets.US_ASCII));
+    }
+
     private void copy(Socket from, Socket to, boolean isRequest) {
         try (from; to) {
             var data = new byte[8192];
             for (int n; (n = from.getInputStream().read(data)) > 0; ) {
                 if (isRequest) {
                     requests.append(new String(data, 0, n, StandardCharsets.ISO_8859_1));
+                    gate.join();
                 }
                 if (!isRequest || !dropRequests) {
                     to.getOutputStream().write(data, 0, n);
@@ -72,6 +84,7 @@ final class Relay implements AutoCloseable {
 
     @Override
     public void close() throws IOException {
+        gate.complete(null);
         listener.close();
         for (var client : clients) {
             client.close();

@@ -233,6 +233,77 @@ public class SidelockClientTest {
     }
 
     @Test
+    public void repeatedReleaseDoesNotClaimThatTheRoundIsDone() throws Exception {
+        var failed = client.lock(name, LockOptions.builder().round("monday").build());
+        failed.close();
+        assertEquals("released", assertThrows(LockLostException.class, () -> failed.release(0)).code());
+
+        var done = client.lock(name, LockOptions.builder().round("tuesday").build());
+        done.release(0);
+        done.release(0);
+
+        var unknown = client.lock(name, LockOptions.builder().round("wednesday").build());
+        relay.dropRequests = true;
+        var release = pool.submit(() -> unknown.release(0));
+        unknown.awaitLoss();
+        client.close();
+        assertThrows(ExecutionException.class, release::get);
+        assertThrows(OutcomeUnknownException.class, () -> unknown.release(0));
+        unknown.close();
+    }
+
+    /** The cluster accepts the release of a revoked grant, but does not record its exit code. */
+    @Test
+    public void forceReleaseThatOvertakesTheReleaseIsALoss() throws Exception {
+        var lock = client.lock(name, LockOptions.builder().round("monday").build());
+        var lost = new CountDownLatch(1);
+        lock.onLost(e -> lost.countDown());
+        relay.gate = new CompletableFuture<>();
+        var release = pool.submit(() -> lock.release(0));
+        lock.awaitLoss();
+        // A real force release needs the admin socket. Request 2 is the hold, which follows the first keepalive.
+        relay.inject(Map.of("id", 2, "event", "lost", "reason", "force_released"));
+        lost.await(10, TimeUnit.SECONDS);
+        relay.gate.complete(null);
+        assertTrue(assertThrows(ExecutionException.class, release::get).getCause() instanceof LockLostException);
+    }
+
+    @Test
+    public void acquireThatIsAbandonedBeforeItIsSentDoesNotUseUpTheRound() throws Exception {
+        var manager = new ConnectionManager(new Endpoint(relay.address(), null, null, null, null), BootClock.FOREVER);
+        var first = new Hold(manager, new Resource("lock", List.of(name + "-other")), LockOptions.DEFAULT, 0, Map.of());
+        manager.locked(() -> manager.add(first));
+        first.acquired.get();
+        var monday = LockOptions.builder().round("monday").build();
+        var hold = new Hold(manager, new Resource("lock", List.of(name)), monday, 0, Map.of());
+        manager.locked(() -> { // the writer cannot run in between
+            manager.add(hold);
+            hold.abandon();
+        });
+        hold.released.get();
+        manager.close();
+        client.lock(name, monday).release(0);
+    }
+
+    @Test
+    public void closeGivesLostGrantsTheirGracePeriod() throws Exception {
+        var options = LockOptions.builder().ttl(Duration.ofMinutes(2)).grace(Duration.ofMinutes(1)).build();
+        var lock = client.lock(name, options);
+        lock.revoke("force_released", "test");
+        var closer = new Thread(client::close);
+        closer.start();
+        eventually(() -> closer.getState() == Thread.State.TIMED_WAITING || !closer.isAlive());
+        try (var other = SidelockClient.builder().server(relay.address()).build()) {
+            var brief = LockOptions.builder().maxWait(Duration.ofMillis(200)).build();
+            var stolen = other.tryLock(name, brief);
+            stolen.ifPresent(Grant::close);
+            assertEquals(Optional.empty(), stolen);
+        }
+        assertThrows(LockLostException.class, lock::close);
+        closer.join();
+    }
+
+    @Test
     public void leaderLoopCampaignsAgainAndReportsAFailure() throws Exception {
         var terms = new LinkedBlockingQueue<Long>();
         var fail = new CountDownLatch(1);
