@@ -142,7 +142,7 @@ func TestRound_ExitCodeAfterForcedRelease_IsRejectedButFreesLock(t *testing.T) {
 	for _, explicit := range []bool{false, true} {
 		r, want := newFixture(t), LeaseEnded
 		if explicit {
-			r.want(r.do(onLease(OpCreateLease, "a")), OK)
+			r.want(r.do(create("a")), OK)
 			want = NotHolder
 		}
 		token := r.wantHeld(r.do(acquire("job", "a", round("mon")))).Token

@@ -43,8 +43,8 @@ func (n *Node) registerCapacityAlarms() {
 		"may be rejected. Delete unused values (`sidelock value delete`) or raise --max-state-mib (`sidelock limits --help`)")
 }
 
-// alarmsFromHealthReport returns alarms for the problems that the health report describes in its own terms. They exist for the
-// metric and the API, and are not sent to other nodes, which would then report each problem twice.
+// alarmsFromHealthReport returns alarms for problems that the health report already lists. These alarms appear only in
+// the metric and the API. They are not sent to other nodes, which would then report each problem twice.
 func (n *Node) alarmsFromHealthReport(st *Status) (alarms []alarm.Alarm) {
 	if reason := n.replica.LeaderInitError(); reason != "" {
 		alarms = append(alarms, alarm.Alarm{Type: alarm.LeaderInitFailed,

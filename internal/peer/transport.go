@@ -76,8 +76,8 @@ func (v RaftViewAdapter) IsMember(id raft.ServerID) bool {
 type LogWriteStatus interface {
 	// StoreLogsInProgress reports whether a StoreLogs call is running and when it started. writeID uniquely identifies that call.
 	StoreLogsInProgress() (writeID uint64, since time.Time, busy bool)
-	// OnStoreLogsStart registers f to be called at the start of each StoreLogs call. By then, the call is already reported as
-	// running. f must not block.
+	// OnStoreLogsStart registers f to be called at the start of each StoreLogs call. When f runs,
+	// StoreLogsInProgress already reports that call. f must not block.
 	OnStoreLogsStart(f func())
 	// WriteInProgress reports whether entries are being written or synced, and since when.
 	WriteInProgress() (since time.Time, writing bool)

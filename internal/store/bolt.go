@@ -20,14 +20,14 @@ import (
 // raftStateKey is the key of the only record in raft.db.
 const raftStateKey = "SidelockState"
 
-// recreateRaftDB replaces raft.db with a new file that contains the state s, and opens the new file. A crash leaves
+// rebuildStableStore replaces raft.db with a new file that contains the state s, and opens the new file. A crash leaves
 // either the old file or the complete new one.
 //
 // The file is recreated at every start because bbolt trusts the content of its memory-mapped file. If the file is
 // corrupt, bbolt can return an older record or panic, sometimes on a goroutine where the panic cannot be recovered.
 // bbolt is therefore never given a file from an earlier process; extractRaftStateRecord parses that file instead. This is the
 // "Term checksum" workaround.
-func (d *Dir) recreateRaftDB(path string, s raftState) error {
+func (d *Dir) rebuildStableStore(path string, s raftState) error {
 	f, err := createTempFile(path)
 	if err != nil {
 		return err

@@ -53,7 +53,7 @@ func (d *Dir) openRaftStores() error {
 	if err := d.dropSupersededLog(); err != nil {
 		return err
 	}
-	return d.failStop.runDiskOp(path, opWriteRaftState, func() error { return d.recreateRaftDB(path, state) })
+	return d.failStop.runDiskOp(path, opWriteRaftState, func() error { return d.rebuildStableStore(path, state) })
 }
 
 // createLog creates an empty log. It is called when raft.db does not exist at path. Only a new node may lack that file,

@@ -170,9 +170,9 @@ func (r *reconciler) recentlyReachedLimit() string {
 	return r.limitReached
 }
 
-// clusterUptimeEpoch returns the cluster's current epoch, which lets nodes tell a cluster from its clone. Epochs are
-// kept only in memory and passed on in the cluster view. If this leader has not received one since it started,
-// it begins a new epoch.
+// clusterUptimeEpoch returns the ID of the period for which the cluster has been running continuously. A clone that is
+// started from copied disks gets a different ID. Epochs are kept only in memory and passed on in the cluster view. If
+// this leader has not received one since it started, it starts a new epoch.
 func (r *reconciler) clusterUptimeEpoch() peer.UptimeEpoch {
 	if v := r.Peers.View(); v != nil && v.UptimeEpoch.ID != "" {
 		return v.UptimeEpoch

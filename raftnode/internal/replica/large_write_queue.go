@@ -3,11 +3,11 @@ package replica
 import "github.com/sidelock/sidelock/lease"
 
 const (
-	// largeValueThresholdBytes is the size above which a value write waits in the bulk queue.
+	// largeValueThresholdBytes is the size above which a value write waits in the large-write queue.
 	largeValueThresholdBytes = 1 << 10
 	// maxLargeWriteSkips is the number of consecutive batches that may leave out a waiting large write.
 	maxLargeWriteSkips = 3
-	// maxLargeWriteQueueBytes limits the total size of the commands in the bulk queue.
+	// maxLargeWriteQueueBytes limits the total size of the commands in the large-write queue.
 	maxLargeWriteQueueBytes = 4 << 20
 )
 
@@ -45,7 +45,7 @@ func QueueOptionsFor(c *lease.Command) QueueOptions {
 
 // largeWriteQueue holds writes of large values, so that they do not delay lock operations. It also holds later commands for
 // the same locks, which must stay behind those writes. Commands leave it in FIFO order. Each log entry carries at most
-// one large value. While ordinary commands are waiting, the bulk queue is skipped for up to maxLargeWriteSkips entries
+// one large value. While ordinary commands are waiting, this queue is skipped for up to maxLargeWriteSkips entries
 // in a row.
 type largeWriteQueue struct {
 	proposals    []*Proposal
