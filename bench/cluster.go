@@ -66,7 +66,8 @@ func startCluster(ctx context.Context, n int, timing string) (*cluster, error) {
 		"--log-level", "warn"}
 	if n > 1 {
 		voters := strconv.Itoa(min(n, maxVoters))
-		cl.commonFlags = append(cl.commonFlags, "--bootstrap-expect", voters, "--voters", voters, "--join", strings.Join(join, ","))
+		cl.commonFlags = append(cl.commonFlags, "--bootstrap-expect", voters, "--voters", voters,
+			"--join", strings.Join(join, ","))
 	}
 	for i := range n {
 		if err := cl.addNode(ports[i], ports[n+i]); err != nil {

@@ -18,8 +18,12 @@ func measureIdle(ctx context.Context, cl *cluster, o options) result {
 	sleep(ctx, idleWarmup)
 	before := cl.cpuTime()
 	sleep(ctx, o.duration)
-	return result{Work: o.workloadName, Nodes: o.nodes, NodeCPU: float64((cl.cpuTime() - before).Microseconds()) / o.duration.Seconds(),
-		Memory: float64(cl.totalResidentBytes()) / float64(o.nodes)}
+	return result{
+		Work:    o.workloadName,
+		Nodes:   o.nodes,
+		NodeCPU: float64((cl.cpuTime() - before).Microseconds()) / o.duration.Seconds(),
+		Memory:  float64(cl.totalResidentBytes()) / float64(o.nodes),
+	}
 }
 
 // measureMemoryPerLock acquires o.leases locks and reports how much memory each of them takes on each node.

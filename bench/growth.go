@@ -34,7 +34,9 @@ const (
 // runGrowth measures how costs grow with the number of locks, of nodes, and of waiters for one lock.
 func runGrowth(ctx context.Context, o options) error {
 	o.duration, o.warmup, o.targetNodes = growthRunDuration, time.Second, "all"
-	for _, grow := range []func(context.Context, options, func(dataPoint)) error{measureLockScaling, measureNodeScaling, measureWaiterScaling} {
+	for _, grow := range []func(context.Context, options, func(dataPoint)) error{
+		measureLockScaling, measureNodeScaling, measureWaiterScaling,
+	} {
 		err := grow(ctx, o, func(p dataPoint) {
 			if o.json {
 				_ = json.NewEncoder(os.Stdout).Encode(p)

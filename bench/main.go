@@ -59,7 +59,8 @@ func parseFlags() (options, error) {
 	flag.DurationVar(&o.warmup, "warmup", 2*time.Second, "duration of the unmeasured warmup before each run")
 	flag.IntVar(&o.rate, "rate", 0, "requests per second on a fixed schedule (open loop); 0 means closed loop")
 	flag.IntVar(&o.leases, "leases", 10000, "number of held locks for the renew, read and hold workloads")
-	flag.StringVar(&o.targetNodes, "via", "all", "nodes that receive requests: all, leader or follower; with -failover, all or proxy")
+	flag.StringVar(&o.targetNodes, "via", "all",
+		"nodes that receive requests: all, leader or follower; with -failover, all or proxy")
 	flag.StringVar(&o.timing, "raft-timing", "lan", "Raft timing profile of the cluster")
 	flag.IntVar(&o.failoverTrials, "failover", 0, "measure this many failovers of the Raft leader instead of a workload")
 	flag.StringVar(&o.fault, "fault", faultKill, "how -failover fails the leader: kill (SIGKILL) or freeze (SIGSTOP)")
@@ -84,7 +85,8 @@ func parseFlags() (options, error) {
 		o.clientCounts = append(o.clientCounts, n)
 	}
 	if workloads[o.workloadName] == nil && o.workloadName != "idle" && o.workloadName != "hold" {
-		return o, fmt.Errorf("invalid -work %q: must be acquire, pipeline, lock, renew, read, handover, idle or hold", o.workloadName)
+		return o, fmt.Errorf("invalid -work %q: must be acquire, pipeline, lock, renew, read, handover, idle or hold",
+			o.workloadName)
 	}
 	if o.fault != faultKill && o.fault != faultFreeze {
 		return o, fmt.Errorf("invalid -fault %q: must be kill or freeze", o.fault)

@@ -55,11 +55,13 @@ func preparePipeline(c *client, _ options, _ int) error {
 func acquireReleasePipelined(c *client) (time.Duration, error) {
 	name := fmt.Sprintf("own-%d", c.number)
 	start := time.Now()
-	if err := c.sharedConns.pipeline.do(c.pipelineRequest, http.StatusCreated, `,"op":"acquire","name":"`, name, `","ttl":"30s"`); err != nil {
+	if err := c.sharedConns.pipeline.do(c.pipelineRequest, http.StatusCreated,
+		`,"op":"acquire","name":"`, name, `","ttl":"30s"`); err != nil {
 		return 0, err
 	}
 	took := time.Since(start)
-	return took, c.sharedConns.pipeline.do(c.pipelineRequest, http.StatusOK, `,"op":"release","name":"`, name, `","lease":"`, c.pipelineRequest.lease, `"`)
+	return took, c.sharedConns.pipeline.do(c.pipelineRequest, http.StatusOK,
+		`,"op":"release","name":"`, name, `","lease":"`, c.pipelineRequest.lease, `"`)
 }
 
 // prepareGoClient creates one Go client per node, as an application would.
@@ -162,13 +164,15 @@ func acquireContended(c *client) (time.Duration, error) {
 		return 0, err
 	}
 	took := time.Since(start)
-	return took, c.doExpectingStatus("release", http.MethodDelete, "/v1/locks/contended", "lease="+c.responseField("lease"), http.StatusOK)
+	return took, c.doExpectingStatus("release", http.MethodDelete, "/v1/locks/contended",
+		"lease="+c.responseField("lease"), http.StatusOK)
 }
 
 // releaseAll releases the locks that the workload's prepare function acquired.
 func releaseAll(c *client) error {
 	for i, name := range c.heldLockNames {
-		if err := c.doExpectingStatus("release", http.MethodDelete, "/v1/locks/"+name, "lease="+c.leases[i], http.StatusOK); err != nil {
+		if err := c.doExpectingStatus("release", http.MethodDelete, "/v1/locks/"+name,
+			"lease="+c.leases[i], http.StatusOK); err != nil {
 			return err
 		}
 	}

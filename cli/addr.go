@@ -56,7 +56,8 @@ func splitHostPort(text string) (string, uint16, error) {
 
 // addrsConflict reports whether listening on a would prevent listening on b.
 func addrsConflict(a, b netip.AddrPort) bool {
-	return a.Port() != 0 && a.Port() == b.Port() && (config.ListenAddrCovers(a.Addr(), b.Addr()) || config.ListenAddrCovers(b.Addr(), a.Addr()))
+	return a.Port() != 0 && a.Port() == b.Port() &&
+		(config.ListenAddrCovers(a.Addr(), b.Addr()) || config.ListenAddrCovers(b.Addr(), a.Addr()))
 }
 
 // isLoopback reports whether host is a loopback address, which other machines cannot dial.

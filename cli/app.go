@@ -164,7 +164,8 @@ func newRootCommand(c *invocation) *cobra.Command {
 	root.AddCommand(jobs, value)
 	add(&watchCommand{}, "watch", "Stream lock and election events", "")
 	add(&releaseCommand{}, "release [NAME]", "Force-release one or more locks", "")
-	add(&transferElectionLeaderCommand{}, "transfer-leader NAME", "Transfer an election's leadership to the next candidate", transferLeaderHelp)
+	add(&transferElectionLeaderCommand{}, "transfer-leader NAME",
+		"Transfer an election's leadership to the next candidate", transferLeaderHelp)
 	add(&doctorCommand{}, "doctor", "Diagnose why a sidecar cannot start or join", doctorHelp)
 	add(&statusCommand{}, "status", "Show cluster status and health", "")
 	add(&membersCommand{}, "members", "List cluster members with their IDs and roles", "")

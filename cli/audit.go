@@ -15,7 +15,8 @@ import (
 )
 
 const (
-	// maxPendingAuditRecords is how many audit records may wait to be written. It covers about 3 seconds of heavy locking.
+	// maxPendingAuditRecords is how many audit records may wait to be written. It covers about 3 seconds of heavy
+	// locking.
 	maxPendingAuditRecords = 16000
 	// auditCheckInterval is how often the audit log is checked for a blocked write, and retried after a failure.
 	auditCheckInterval = 2 * time.Second
@@ -164,8 +165,8 @@ func (f *auditFile) setError(err error) {
 		"permissions and the free space on its disk", err))
 }
 
-// keepAlarmCurrent keeps the alarm accurate while no record completes, either because there are none or because a write is
-// blocked. lines is the queue in front of f, and direct logs to f without it. It returns when ctx is done.
+// keepAlarmCurrent keeps the alarm accurate while no record completes, either because there are none or because a write
+// is blocked. lines is the queue in front of f, and direct logs to f without it. It returns when ctx is done.
 func (f *auditFile) keepAlarmCurrent(ctx context.Context, lines *asyncWriter, direct *slog.Logger) {
 	for {
 		select {
@@ -181,8 +182,8 @@ func (f *auditFile) keepAlarmCurrent(ctx context.Context, lines *asyncWriter, di
 	}
 }
 
-// recheckWritable checks whether the log is writable again after a failure. It tests the file with the record that marks the
-// gap, which bypasses the queue so that a failed test does not count as another dropped record.
+// recheckWritable checks whether the log is writable again after a failure. It tests the file with the record that
+// marks the gap, which bypasses the queue so that a failed test does not count as another dropped record.
 func (f *auditFile) recheckWritable(lines *asyncWriter, direct *slog.Logger) {
 	if f.lastErr == nil {
 		f.setError(nil) // a write may have been blocked

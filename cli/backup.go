@@ -113,15 +113,19 @@ func describeBackupContent(b *admin.Backup) string {
 // warnAboutBackup prints a warning for each way in which a backup may lack data.
 func (c *invocation) warnAboutBackup(b *admin.Backup) {
 	if b.KeyPrefixes != nil {
-		c.pendingWarnings = append(c.pendingWarnings, fmt.Sprintf("the backup is partial: its API key could read only the prefixes %s; "+
-			`a complete backup needs a key with the prefix "*"`, replaceUnprintable(strings.Join(b.KeyPrefixes, ", "))))
+		c.pendingWarnings = append(c.pendingWarnings,
+			fmt.Sprintf("the backup is partial: its API key could read only the prefixes %s; "+
+				`a complete backup needs a key with the prefix "*"`,
+				replaceUnprintable(strings.Join(b.KeyPrefixes, ", "))))
 	}
 	if b.Prefix != "" {
-		c.pendingWarnings = append(c.pendingWarnings, "the backup is partial: it has only the names that start with "+replaceUnprintable(b.Prefix))
+		c.pendingWarnings = append(c.pendingWarnings,
+			"the backup is partial: it has only the names that start with "+replaceUnprintable(b.Prefix))
 	}
 	if b.Staleness != nil {
-		c.pendingWarnings = append(c.pendingWarnings, fmt.Sprintf("the backup is stale: it was read without a quorum, and may lack "+
-			"the changes of the last %s before it was taken", formatDuration(b.Staleness.Duration())))
+		c.pendingWarnings = append(c.pendingWarnings,
+			fmt.Sprintf("the backup is stale: it was read without a quorum, and may lack "+
+				"the changes of the last %s before it was taken", formatDuration(b.Staleness.Duration())))
 	}
 	c.flushWarnings()
 }

@@ -63,8 +63,9 @@ func (ch *childProcess) isSelfOrDescendant(pid int, procs map[int]procInfo) bool
 	return false
 }
 
-// processInheritedGrantEnv reports whether the process was started with the same value of [heldGrantsEnvVar] as the command. The value
-// includes the grant's fencing token, so a process that has it must have inherited it from the command.
+// processInheritedGrantEnv reports whether the process was started with the same value of [heldGrantsEnvVar] as the
+// command. The value includes the grant's fencing token, so a process that has it must have inherited it from the
+// command.
 func (ch *childProcess) processInheritedGrantEnv(pid int) bool {
 	environ, err := os.ReadFile(fmt.Sprintf("/proc/%d/environ", pid))
 	return err == nil && slices.ContainsFunc(ch.cmd.Env, func(pair string) bool {
@@ -72,8 +73,8 @@ func (ch *childProcess) processInheritedGrantEnv(pid int) bool {
 	})
 }
 
-// escapedProcessesExited reports whether pidsOutsideGroup finds no process, and reaps any zombies that the command left behind. It
-// must be called only after the command has exited, when ch.wait is no longer running.
+// escapedProcessesExited reports whether pidsOutsideGroup finds no process, and reaps any zombies that the command left
+// behind. It must be called only after the command has exited, when ch.wait is no longer running.
 func (ch *childProcess) escapedProcessesExited() bool {
 	if unix.Waitid(unix.P_ALL, 0, nil, unix.WEXITED|unix.WNOHANG|unix.WNOWAIT, nil) == unix.ECHILD {
 		return true // no children at all, the usual case
@@ -91,8 +92,8 @@ func (ch *childProcess) escapedProcessesExited() bool {
 	return true
 }
 
-// groupHasOnlyZombies reports whether a process group contains no live process. Zombies remain forever in a container whose
-// init process does not reap them.
+// groupHasOnlyZombies reports whether a process group contains no live process. Zombies remain forever in a container
+// whose init process does not reap them.
 func groupHasOnlyZombies(pgid int) bool {
 	for range 2 { // the second scan finds a process that was forked during the first
 		procs := listProcesses()

@@ -99,15 +99,15 @@ func (s *clientFlags) retryingClient(m *progressReporter, options ...client.Opti
 	return s.newClient(m.invocation, append(options, client.WithOnRetry(m.reportFailure))...)
 }
 
-// newOneShotClient returns a client for a one-shot command, such as `sidelock locks`. The client retries only briefly. The
-// sidecar itself retries across a Raft leader change, so an error usually means that no sidecar is running.
+// newOneShotClient returns a client for a one-shot command, such as `sidelock locks`. The client retries only briefly.
+// The sidecar itself retries across a Raft leader change, so an error usually means that no sidecar is running.
 func (s *clientFlags) newOneShotClient(c *invocation) (*admin.Admin, error) {
 	cl, err := s.newClient(c, client.WithRetryTimeout(oneShotRetryTimeout))
 	return admin.New(cl), err
 }
 
-// connectAndPing is like [clientFlags.newOneShotClient], but first checks that the sidecar responds. If the sidecar is hung, the
-// command then fails quickly instead of waiting for the longer timeout of its actual request.
+// connectAndPing is like [clientFlags.newOneShotClient], but first checks that the sidecar responds. If the sidecar is
+// hung, the command then fails quickly instead of waiting for the longer timeout of its actual request.
 func (s *clientFlags) connectAndPing(ctx context.Context, c *invocation) (*admin.Admin, error) {
 	cl, err := s.newOneShotClient(c)
 	if err != nil {
@@ -131,7 +131,9 @@ func (r *queryFlags) newQueryClient(ctx context.Context, c *invocation) (*admin.
 	if err != nil {
 		return nil, nil, err
 	}
-	cluster, err := c.getStableCluster(ctx, cl, func(g *api.Cluster) bool { return g.Health.State != stateUnavailable || r.wantsJSON() })
+	cluster, err := c.getStableCluster(ctx, cl, func(g *api.Cluster) bool {
+		return g.Health.State != stateUnavailable || r.wantsJSON()
+	})
 	switch {
 	case errors.As(err, new(*client.Error)): // the API key may be allowed to read locks but not the cluster
 		return cl, &api.Cluster{}, nil
@@ -223,7 +225,8 @@ func (a *adminFlags) adminClient(ctx context.Context, c *invocation) (*admin.Adm
 		return nil, err
 	}
 	c.serverURL = "unix://" + path
-	cl, err := client.New(c.serverURL, append([]client.Option{client.WithRetryTimeout(oneShotRetryTimeout)}, c.host.clientOptions...)...)
+	cl, err := client.New(c.serverURL,
+		append([]client.Option{client.WithRetryTimeout(oneShotRetryTimeout)}, c.host.clientOptions...)...)
 	if err != nil {
 		return nil, err
 	}
@@ -234,8 +237,8 @@ func (a *adminFlags) adminClient(ctx context.Context, c *invocation) (*admin.Adm
 	return admin.New(cl), nil
 }
 
-// isFlagOnCommandLine reports whether the flag was set on the command line, rather than by a variable or the configuration
-// file.
+// isFlagOnCommandLine reports whether the flag was set on the command line, rather than by a variable or the
+// configuration file.
 func (c *invocation) isFlagOnCommandLine(flag string) bool {
 	return c.isFlagSet(flag) && c.flagOrigins[flag] == ""
 }

@@ -53,7 +53,13 @@ func (d *devCommand) Run(c *invocation) error {
 	if err != nil {
 		return err
 	}
-	g := &devCluster{devCommand: *d, listenOnAllInterfaces: inContainerNetwork(), env: withoutSidecarEnvVars(c.env), stdout: c.stdout, stderr: c.stderr}
+	g := &devCluster{
+		devCommand:            *d,
+		listenOnAllInterfaces: inContainerNetwork(),
+		env:                   withoutSidecarEnvVars(c.env),
+		stdout:                c.stdout,
+		stderr:                c.stderr,
+	}
 	for i, p := range ports {
 		g.nodes = append(g.nodes, &devNode{name: "n" + strconv.Itoa(i+1), ports: p})
 	}

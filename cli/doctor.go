@@ -23,7 +23,8 @@ func (v *doctorCommand) Run(ctx context.Context, c *invocation) error {
 		count[f.Severity]++
 		printFinding(c.out, f)
 	})
-	c.out.printLine("\n%s, %s, %d passed", formatCount(count[doctor.SeverityFail], "failure"), formatCount(count[doctor.SeverityWarn], "warning"),
+	c.out.printLine("\n%s, %s, %d passed",
+		formatCount(count[doctor.SeverityFail], "failure"), formatCount(count[doctor.SeverityWarn], "warning"),
 		count[doctor.SeverityOK])
 	switch {
 	case ctx.Err() != nil:

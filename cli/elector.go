@@ -68,9 +68,15 @@ func (e *electorCommand) Run(ctx context.Context, c *invocation) error {
 func (e *electorCommand) electionName() string { return e.ElectionNamespace + "." + e.Election }
 
 // serveLeaderName serves the leader's name to applications until ctx is done, and then resigns.
-func (e *electorCommand) serveLeaderName(ctx context.Context, cand *candidate.Candidate, l net.Listener, m *progressReporter) error {
+func (e *electorCommand) serveLeaderName(
+	ctx context.Context, cand *candidate.Candidate, l net.Listener, m *progressReporter,
+) error {
 	responseTimeout := min(maxElectorResponseTimeout, e.TTL/20)
-	a := &leaderNameHandler{lookupLeader: cand.Leader, timeout: responseTimeout, minRemainingLeadership: e.PollInterval + responseTimeout}
+	a := &leaderNameHandler{
+		lookupLeader:           cand.Leader,
+		timeout:                responseTimeout,
+		minRemainingLeadership: e.PollInterval + responseTimeout,
+	}
 	log := newLogger(m.out, slog.LevelWarn.String(), LogFormatText)
 	server := httpapi.NewServer(a, log, admission.NewConnLimiter(httpapi.MaxOpsConnections, log))
 	server.WriteTimeout = electorWriteTimeout // responses are small; only a client that is not reading takes longer
@@ -127,8 +133,8 @@ func (e *electorCommand) listen(c *invocation) (net.Listener, error) {
 	return l, nil
 }
 
-// resignAndAwaitNotice withdraws the candidate from the election and blocks until the notice period has passed. The elector
-// keeps serving during that period, so every application polls once more and learns that there is no leader.
+// resignAndAwaitNotice withdraws the candidate from the election and blocks until the notice period has passed. The
+// elector keeps serving during that period, so every application polls once more and learns that there is no leader.
 func resignAndAwaitNotice(cand *candidate.Candidate, notice time.Duration) error {
 	ctx, cancel := context.WithTimeout(context.Background(), notice+releaseTimeout)
 	defer cancel()

@@ -41,7 +41,8 @@ func (c *invocation) flagError(flag, format string, args ...any) error {
 // validateRange returns an error if a flag's value is outside the inclusive range from low to high.
 func validateRange[T int | time.Duration](c *invocation, flag string, value, low, high T) error {
 	if value < low || value > high {
-		return c.flagError(flag, "%s is not between %s and %s", formatFlagValue(value), formatFlagValue(low), formatFlagValue(high))
+		return c.flagError(flag, "%s is not between %s and %s",
+			formatFlagValue(value), formatFlagValue(low), formatFlagValue(high))
 	}
 	return nil
 }

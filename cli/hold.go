@@ -20,11 +20,11 @@ const (
 	holderLookupTimeout = time.Second
 	// releaseTimeout bounds the release of a grant that is still held.
 	releaseTimeout = 10 * time.Second
-	// lostOrInterruptedReleaseTimeout replaces releaseTimeout if the grant is already lost or the user has interrupted the program.
-	// A long wait is not worthwhile in those cases.
+	// lostOrInterruptedReleaseTimeout replaces releaseTimeout if the grant is already lost or the user has interrupted
+	// the program. A long wait is not worthwhile in those cases.
 	lostOrInterruptedReleaseTimeout = time.Second
-	// releaseAfterSignalTimeout bounds the release after SIGINT or SIGTERM has stopped the command. Whoever sent the signal
-	// is waiting for this process to exit, and the sidecar may have been stopped already.
+	// releaseAfterSignalTimeout bounds the release after SIGINT or SIGTERM has stopped the command. Whoever sent the
+	// signal is waiting for this process to exit, and the sidecar may have been stopped already.
 	releaseAfterSignalTimeout = 3 * time.Second
 	// roundResultTimeout is how long `run` keeps trying to release the lock of a scheduled job and report the job's
 	// exit code. It matches the client's own retry limit.
@@ -87,7 +87,9 @@ const commandMetadataKey = "command"
 // newHoldRunner returns a holdRunner for the named resources. It looks up the command's executable and creates the
 // client. It fails if an enclosing command already holds one of the resources, because waiting would then
 // deadlock.
-func (f *holdFlags) newHoldRunner(c *invocation, kind client.Kind, names []string, o client.LockOptions) (h *holdRunner, err error) {
+func (f *holdFlags) newHoldRunner(
+	c *invocation, kind client.Kind, names []string, o client.LockOptions,
+) (h *holdRunner, err error) {
 	sidecarCtx, giveUp := context.WithCancelCause(context.Background())
 	h = &holdRunner{invocation: c, kind: kind, names: names, options: o, killAfter: f.KillAfter, onLostCommand: f.OnLostCommand,
 		clientFlags: f.clientFlags, progress: newProgressReporter(c, giveUp), sidecarWaitCtx: sidecarCtx}

@@ -102,9 +102,9 @@ func logDedupKey(r slog.Record) string {
 	return digitsPattern.ReplaceAllString(text, "") + caller
 }
 
-// callerIdentityFromAttrs returns the attributes that identify who made a request: the name of the API key, the remote address
-// and the user ID. They are part of the logDedupKey, so each caller is rate limited separately. Otherwise a caller
-// that is rejected often would suppress the records about all others.
+// callerIdentityFromAttrs returns the attributes that identify who made a request: the name of the API key, the remote
+// address and the user ID. They are part of the logDedupKey, so each caller is rate limited separately. Otherwise a
+// caller that is rejected often would suppress the records about all others.
 func callerIdentityFromAttrs(attrs ...slog.Attr) (text string) {
 	for _, a := range attrs {
 		if a.Key == "key" || a.Key == "from" || a.Key == "uid" {

@@ -39,8 +39,14 @@ type failureKind struct {
 }
 
 func newProgressReporter(c *invocation, giveUp context.CancelCauseFunc) *progressReporter {
-	return &progressReporter{invocation: c, out: newAsyncWriter(c.stderr, maxPendingLogLines, func(int) {}), start: time.Now(), abortCommand: giveUp,
-		sidecarTimeout: sidecarWaitTimeout, lastReportedAt: map[failureKind]time.Time{}}
+	return &progressReporter{
+		invocation:     c,
+		out:            newAsyncWriter(c.stderr, maxPendingLogLines, func(int) {}),
+		start:          time.Now(),
+		abortCommand:   giveUp,
+		sidecarTimeout: sidecarWaitTimeout,
+		lastReportedAt: map[failureKind]time.Time{},
+	}
 }
 
 // print prints a line that is prefixed with the name of the command.

@@ -132,7 +132,8 @@ func stopHolderAdvice(h api.Holder) string {
 	switch command := h.Metadata[commandMetadataKey]; {
 	case command != "":
 		return fmt.Sprintf("sidelock is terminating %s of %s; wait for it. Do not kill sidelock, or the job will "+
-			"overlap with the next one. If its machine is certainly dead", replaceUnprintable(command), replaceUnprintable(h.Owner))
+			"overlap with the next one. If its machine is certainly dead",
+			replaceUnprintable(command), replaceUnprintable(h.Owner))
 	case process != nil && process[2] != "1": // kill has no effect on a container's PID 1
 		return fmt.Sprintf("The job may still be running: on %s, `kill -9 %s` and its child processes. If it is certainly dead",
 			process[1], process[2])

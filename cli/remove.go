@@ -42,6 +42,7 @@ func (v *removeCommand) Run(ctx context.Context, c *invocation) error {
 		return errors.New("nothing was done: " + c.describeError(err))
 	}
 	c.out.printLine("%s (%s) was removed from the cluster. If still running, it is now a proxy and may rejoin after "+
-		"a minute or a restart, so stop it.", replaceUnprintable(memberDisplayName(found[0].MemberRef)), replaceUnprintable(found[0].ID))
+		"a minute or a restart, so stop it.",
+		replaceUnprintable(memberDisplayName(found[0].MemberRef)), replaceUnprintable(found[0].ID))
 	return nil
 }

@@ -48,7 +48,9 @@ func getResource(ctx context.Context, cl *admin.Admin, kind client.Kind, name st
 }
 
 // listResources returns the locks or elections that match o, sorted by name.
-func listResources(ctx context.Context, cl *admin.Admin, kind client.Kind, o admin.ListOptions) (views []*resourceView, err error) {
+func listResources(
+	ctx context.Context, cl *admin.Admin, kind client.Kind, o admin.ListOptions,
+) (views []*resourceView, err error) {
 	if kind == client.KindElection {
 		for e, err := range cl.Elections(ctx, o) {
 			if err != nil {

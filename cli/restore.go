@@ -45,7 +45,9 @@ func (r *restoreCommand) Run(ctx context.Context, c *invocation) error {
 	c.out.printLine("backup of cluster %s, %s\nit has %s", replaceUnprintable(backup.ClusterID),
 		describeBackupAge(backup.CreatedAt, time.Now()), describeBackupContent(backup))
 	c.warnAboutBackup(backup)
-	records := slices.DeleteFunc(backup.Records, func(rec api.BackupRecord) bool { return !strings.HasPrefix(rec.Name, r.Prefix) })
+	records := slices.DeleteFunc(backup.Records, func(rec api.BackupRecord) bool {
+		return !strings.HasPrefix(rec.Name, r.Prefix)
+	})
 	if len(records) == 0 && r.Prefix != "" {
 		return fmt.Errorf("nothing was restored: no name in the backup starts with %s", r.Prefix)
 	}

@@ -129,7 +129,8 @@ func (r *runCommand) validate(c *invocation) error {
 	}
 	switch {
 	case len(r.LockNames) > lease.MaxLocksPerAcquire:
-		return usageError(fmt.Sprintf("got %d lock names; at most %d can be acquired together", len(r.LockNames), lease.MaxLocksPerAcquire))
+		return usageError(fmt.Sprintf("got %d lock names; at most %d can be acquired together",
+			len(r.LockNames), lease.MaxLocksPerAcquire))
 	case r.NoWait && c.isFlagSet("wait"):
 		return c.flagError("no-wait", "contradicts --wait")
 	case r.Timeout < 0:

@@ -191,8 +191,8 @@ func (s *cronSchedule) matchesDay(t time.Time) bool {
 	return hasBit(s.month, int(t.Month())) && (day && weekday || s.matchDayOrWeekday && (day || weekday))
 }
 
-// nearestWallClockMatch searches from t for the nearest time that matches the schedule. step is one minute to search forward, or
-// minus one minute to search backward. It returns the zero time if there is no match within 40 years.
+// nearestWallClockMatch searches from t for the nearest time that matches the schedule. step is one minute to search
+// forward, or minus one minute to search backward. It returns the zero time if there is no match within 40 years.
 func (s *cronSchedule) nearestWallClockMatch(t time.Time, step time.Duration) time.Time {
 	t = t.Truncate(time.Minute)
 	for range 40*366 + 2*24*60 { // a day that does not match is skipped in one step

@@ -97,8 +97,8 @@ func (s *cronSchedule) wildcardRoundAt(now time.Time) scheduledRound {
 	return scheduledRound{name: name, dueAt: last, nextDueAt: next, period: next.Sub(last)}
 }
 
-// nearestMatchingInstant is like nearestWallClockMatch for real time: it returns the first instant at which the clocks in the zone of
-// t show a matching time. It returns the zero time if daylight saving time skips every match.
+// nearestMatchingInstant is like nearestWallClockMatch for real time: it returns the first instant at which the clocks
+// in the zone of t show a matching time. It returns the zero time if daylight saving time skips every match.
 func (s *cronSchedule) nearestMatchingInstant(t time.Time, step time.Duration) time.Time {
 	for range 200 { // each iteration searches one period with a constant UTC offset
 		shown := wallClock(t)

@@ -122,7 +122,8 @@ func (s *serveCommand) awaitNetwork(ctx context.Context, h hostEnv, log *slog.Lo
 func (s *serveCommand) checkNetworkReady(h hostEnv) error {
 	for _, l := range s.listenAddrs() {
 		addr, err := netip.ParseAddrPort(*l.configured)
-		if err == nil && !addr.Addr().IsLoopback() && !h.isLocalAddr(addr.Addr()) { // an empty host (all interfaces) does not parse
+		// an empty host (all interfaces) does not parse
+		if err == nil && !addr.Addr().IsLoopback() && !h.isLocalAddr(addr.Addr()) {
 			return fmt.Errorf("this machine does not have the address in --%s %s; check the flag for a mistake", l.flag, addr)
 		}
 	}

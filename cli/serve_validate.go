@@ -75,7 +75,8 @@ func (s *serveCommand) validateDataDir(c *invocation) (err error) {
 	if s.DataDir, err = c.resolveDataDir(s.DataDir); err != nil {
 		return err
 	}
-	if socket, err := filepath.Abs(filepath.Join(s.DataDir, config.AdminSocketName)); err == nil && len(socket) > maxSocketPathLen {
+	if socket, err := filepath.Abs(filepath.Join(s.DataDir, config.AdminSocketName)); err == nil &&
+		len(socket) > maxSocketPathLen {
 		s.Warnings = append(s.Warnings, "admin socket is disabled because the path "+socket+
 			" is too long for a socket: choose a shorter --data-dir, or use an API key with admin permission")
 	}
@@ -186,8 +187,8 @@ func (s *serveCommand) validateJoinAddrs(c *invocation) error {
 	return nil
 }
 
-// validateBootstrapFlags checks the flags that control how the cluster is bootstrapped. It guards against split brain: if the
-// flags are omitted, three nodes must not become three single-node clusters that all grant the same lock.
+// validateBootstrapFlags checks the flags that control how the cluster is bootstrapped. It guards against split brain:
+// if the flags are omitted, three nodes must not become three single-node clusters that all grant the same lock.
 func (s *serveCommand) validateBootstrapFlags(c *invocation, peer netip.AddrPort) error {
 	hasJoin, hasExpect := c.isFlagSet("join"), c.isFlagSet("bootstrap-expect")
 	if hasJoin && s.BootstrapExpect == 2 {

@@ -57,7 +57,9 @@ func (s *showCommand) Run(ctx context.Context, c *invocation) error {
 
 // fetchStateAndHistory fetches the resource's state and history. Without --kind, it assumes that the name refers to a
 // lock. It uses the election of that name instead if the election has a history and the lock has none.
-func (s *showCommand) fetchStateAndHistory(ctx context.Context, cl *admin.Admin) (e *resourceView, history *api.History, err error) {
+func (s *showCommand) fetchStateAndHistory(
+	ctx context.Context, cl *admin.Admin,
+) (e *resourceView, history *api.History, err error) {
 	kind := client.Kind(cmp.Or(s.Kind, string(client.KindLock)))
 	history, err = cl.History(ctx, kind, s.Name)
 	if err == nil && s.Kind == "" && len(history.Events) == 0 {
@@ -142,7 +144,10 @@ func (c *invocation) roundTableRow(r *api.Round, now time.Time) []string {
 			next += fmt.Sprintf(": overdue by %s", formatDuration(late))
 		}
 	}
-	return []string{r.Name, formatRoundResult(r), r.Owner, c.formatTime(r.StartedAt, now), formatDuration(r.Duration.Duration()), next}
+	return []string{
+		r.Name, formatRoundResult(r), r.Owner, c.formatTime(r.StartedAt, now),
+		formatDuration(r.Duration.Duration()), next,
+	}
 }
 
 // formatMetadata formats the metadata that is shown after an owner.
@@ -172,7 +177,9 @@ func addRenewalFailures(ctx context.Context, cl *admin.Admin, e *resourceView, e
 		if l.RenewError != nil {
 			reason += fmt.Sprintf(" (%s)", *l.RenewError)
 		}
-		end := slices.IndexFunc(events, func(e api.HistoryEvent) bool { return e.Token == l.Token && timelineEndMarks[e.Event] != "" })
+		end := slices.IndexFunc(events, func(e api.HistoryEvent) bool {
+			return e.Token == l.Token && timelineEndMarks[e.Event] != ""
+		})
 		if end < 0 {
 			end = len(events)
 			events = append(events, api.HistoryEvent{Event: "lost", Owner: l.Owner, Token: l.Token, Ago: l.LostAgo,

@@ -87,7 +87,9 @@ func printStatus(p *printer, g *api.Cluster) {
 	rows := [][]string{{"MEMBER", "ROLE", "HEALTHY", "LAST CONTACT", "ADDRESS", "VERSION"}}
 	for _, m := range sortedMembers(g.Members) {
 		role, healthy, contact := formatMemberColumns(g, m)
-		rows = append(rows, []string{memberDisplayName(m.MemberRef), role, healthy, contact, orZero(m.Address), orZero(m.Version)})
+		rows = append(rows, []string{
+			memberDisplayName(m.MemberRef), role, healthy, contact, orZero(m.Address), orZero(m.Version),
+		})
 	}
 	p.printLine("")
 	p.printTable(rows)

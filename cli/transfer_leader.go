@@ -35,7 +35,8 @@ func (h *transferElectionLeaderCommand) Run(ctx context.Context, c *invocation) 
 	case before.Leader == nil:
 		return fmt.Errorf("nothing was done: election %s has no leader", h.Name)
 	case len(before.Candidates) == 0:
-		return fmt.Errorf("nothing was done: %s is the only candidate in election %s", replaceUnprintable(before.Leader.Owner), h.Name)
+		return fmt.Errorf("nothing was done: %s is the only candidate in election %s",
+			replaceUnprintable(before.Leader.Owner), h.Name)
 	}
 	released, err := cl.ForceRelease(ctx, client.KindElection, h.Name, before.Leader.Token,
 		"leadership was transferred to the next candidate", false)
@@ -61,7 +62,8 @@ func (h *transferElectionLeaderCommand) Run(ctx context.Context, c *invocation) 
 	if ctx.Err() != nil {
 		return context.Cause(ctx)
 	}
-	c.out.printLine("election %s: %s took over from %s", h.Name, replaceUnprintable(after.Leader.Owner), replaceUnprintable(released.Owner))
+	c.out.printLine("election %s: %s took over from %s",
+		h.Name, replaceUnprintable(after.Leader.Owner), replaceUnprintable(released.Owner))
 	return nil
 }
 

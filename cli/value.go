@@ -36,8 +36,8 @@ type valueFlags struct {
 
 func (v *valueFlags) setArguments(args []string) { v.Name = args[0] }
 
-// enclosingRunResourceNames returns the names of the resources that the nearest enclosing `sidelock run` or `sidelock elect`
-// holds, according to the environment.
+// enclosingRunResourceNames returns the names of the resources that the nearest enclosing `sidelock run` or `sidelock
+// elect` holds, according to the environment.
 func (c *invocation) enclosingRunResourceNames() []string {
 	return strings.FieldsFunc(cmp.Or(c.env[lockEnvVar], c.env[electionEnvVar]), func(r rune) bool { return r == ',' })
 }
@@ -148,7 +148,8 @@ func (w *valueWriteFlags) explainError(c *invocation, err error, unknown bool) e
 	return err
 }
 
-// enclosingRunFencingToken returns the fencing token with which an enclosing command holds the lock, or 0 if there is none.
+// enclosingRunFencingToken returns the fencing token with which an enclosing command holds the lock, or 0 if there is
+// none.
 func (c *invocation) enclosingRunFencingToken(lock string) (uint64, error) {
 	text := ""
 	if slices.Contains(c.enclosingRunResourceNames(), lock) {
@@ -262,7 +263,9 @@ func (l *listValuesCommand) Run(ctx context.Context, c *invocation) error {
 		if len(text) > valuePreviewLen {
 			text = append(text[:valuePreviewLen], '…')
 		}
-		rows = append(rows, []string{v.Name, string(text), fmt.Sprint(v.Size), formatToken(v.Version), c.formatTime(v.WrittenAt, now)})
+		rows = append(rows, []string{
+			v.Name, string(text), fmt.Sprint(v.Size), formatToken(v.Version), c.formatTime(v.WrittenAt, now),
+		})
 	}
 	c.out.printTable(rows)
 	return nil

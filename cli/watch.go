@@ -95,5 +95,7 @@ func printEvent(p *printer, at string, e admin.Event) {
 	if e.Message != "" {
 		parts = append(parts, "because: "+e.Message)
 	}
-	p.printLine("%-8s  %-14s  %-8s  %s  %s", at, replaceUnprintable(e.Event), e.Kind, replaceUnprintable(e.Name), replaceUnprintable(strings.Join(parts, ", ")))
+	p.printLine("%-8s  %-14s  %-8s  %s  %s",
+		at, replaceUnprintable(e.Event), e.Kind, replaceUnprintable(e.Name),
+		replaceUnprintable(strings.Join(parts, ", ")))
 }

@@ -68,8 +68,13 @@ type connManager struct {
 }
 
 func newConnManager(c *Client) *connManager {
-	return &connManager{client: c, wakeMonitor: make(notifier, 1), holds: map[*hold]struct{}{}, deadlineCheckDone: make(chan struct{}),
-		keepAliveInterval: maxKeepAliveInterval}
+	return &connManager{
+		client:            c,
+		wakeMonitor:       make(notifier, 1),
+		holds:             map[*hold]struct{}{},
+		deadlineCheckDone: make(chan struct{}),
+		keepAliveInterval: maxKeepAliveInterval,
+	}
 }
 
 // addHold registers h and starts acquiring its resource.
@@ -86,19 +91,20 @@ func (cm *connManager) addHold(h *hold) {
 	}
 }
 
-// shortenIntervalsForTTL shortens the intervals between keepalives and between deadline checks, if they are too long for a
-// lease with the given TTL. The caller must hold mu.
+// shortenIntervalsForTTL shortens the intervals between keepalives and between deadline checks, if they are too long
+// for a lease with the given TTL. The caller must hold mu.
 func (cm *connManager) shortenIntervalsForTTL(ttl time.Duration) {
 	cm.keepAliveInterval = min(cm.keepAliveInterval, ttl/keepAlivesPerTTL)
 	cm.deadlineCheckInterval = min(cm.deadlineCheckInterval, cm.keepAliveInterval)
 }
 
-// maybeOpenPipeline opens a pipeline if there is none, or if the active one is unresponsive or due to be replaced. The caller
-// must hold mu.
+// maybeOpenPipeline opens a pipeline if there is none, or if the active one is unresponsive or due to be replaced. The
+// caller must hold mu.
 func (cm *connManager) maybeOpenPipeline() {
 	now := time.Now()
 	if cm.pendingPipeline == nil && len(cm.holds) > 0 && !now.Before(cm.reconnectAt) &&
-		(cm.activePipeline == nil || cm.isPipelineUnresponsive() || cm.activePipeline.needsReplacement && !now.Before(cm.unaryFallbackUntil)) {
+		(cm.activePipeline == nil || cm.isPipelineUnresponsive() ||
+			cm.activePipeline.needsReplacement && !now.Before(cm.unaryFallbackUntil)) {
 		if cm.activePipeline != nil {
 			cm.client.balancer.rotateAddrs(cm.activePipeline.balancerAddrs)
 		}
@@ -106,12 +112,13 @@ func (cm *connManager) maybeOpenPipeline() {
 	}
 }
 
-// isPipelineUnresponsive reports whether the active pipeline has gone without a response for so long that a lock is at risk.
-// The caller must hold mu.
+// isPipelineUnresponsive reports whether the active pipeline has gone without a response for so long that a lock is at
+// risk. The caller must hold mu.
 func (cm *connManager) isPipelineUnresponsive() bool {
 	limit := min(maxSidecarSilence, maxMissedKeepAlives*cm.keepAliveInterval)
 	// Give up on a remote sidecar sooner, because there may be another one to fail over to.
-	return cm.activePipeline.timeAwaitingResponse > limit || cm.client.sidecarIsRemote && cm.activePipeline.timeAwaitingResponse > limit/2
+	return cm.activePipeline.timeAwaitingResponse > limit ||
+		cm.client.sidecarIsRemote && cm.activePipeline.timeAwaitingResponse > limit/2
 }
 
 // failOver starts moving the holds on p to another sidecar. It is called when the current sidecar is overloaded,
@@ -121,7 +128,8 @@ func (cm *connManager) isPipelineUnresponsive() bool {
 // recently. That keeps many holds from moving back and forth between sidecars; see [failoverDelayPerHold]. The caller
 // must hold mu.
 func (cm *connManager) failOver(p *pipeline) {
-	if p == cm.activePipeline && cm.client.sidecarIsRemote && cm.client.now().since(p.openedAt) > time.Duration(p.holdCount)*failoverDelayPerHold {
+	if p == cm.activePipeline && cm.client.sidecarIsRemote &&
+		cm.client.now().since(p.openedAt) > time.Duration(p.holdCount)*failoverDelayPerHold {
 		p.needsReplacement = true
 		cm.maybeOpenPipeline()
 	}
@@ -137,7 +145,8 @@ func (cm *connManager) maybeSwitchPipeline(now dualClockInstant) {
 	case next == nil || !next.hasResponded:
 	case cm.activePipeline != nil && !cm.activePipeline.needsReplacement && !cm.isPipelineUnresponsive():
 		next.close()
-	case cm.activePipeline == nil || cm.activePipeline.needsReplacement || now.since(next.firstResponseAt) >= cm.keepAliveInterval/2:
+	case cm.activePipeline == nil || cm.activePipeline.needsReplacement ||
+		now.since(next.firstResponseAt) >= cm.keepAliveInterval/2:
 		cm.activatePipeline(next)
 	}
 }
@@ -173,7 +182,9 @@ func (cm *connManager) handlePipelineClosed(p *pipeline, err error) {
 		}
 	}
 	cm.resyncingAfterPause = cm.resyncingAfterPause && cm.activePipeline != nil
-	if errors.Is(err, errPipelineUnsupported) || errors.Is(err, ErrTooManyRequests) && (!cm.client.sidecarIsRemote || cm.consecutiveFailures >= maxSidecarsTriedOnOverload) {
+	if errors.Is(err, errPipelineUnsupported) ||
+		errors.Is(err, ErrTooManyRequests) &&
+			(!cm.client.sidecarIsRemote || cm.consecutiveFailures >= maxSidecarsTriedOnOverload) {
 		cm.unaryFallbackDuration = min(maxUnaryFallbackDuration, max(time.Second, 2*cm.unaryFallbackDuration))
 		cm.unaryFallbackUntil, cm.reconnectAt = time.Now().Add(cm.unaryFallbackDuration), time.Time{}
 	} else if !unused {
@@ -251,7 +262,8 @@ func (cm *connManager) handleKeepAliveResponse(p *pipeline, msg *pipelineMessage
 	if msg.Draining {
 		cm.failOver(p)
 	}
-	if cm.resyncingAfterPause && p == cm.activePipeline && msg.sentAt.since(cm.processPauseEndedAt) >= 0 && !msg.sentAt.mono.Before(cm.processPauseEndedAt.mono) {
+	if cm.resyncingAfterPause && p == cm.activePipeline &&
+		msg.sentAt.since(cm.processPauseEndedAt) >= 0 && !msg.sentAt.mono.Before(cm.processPauseEndedAt.mono) {
 		cm.resyncingAfterPause, cm.deadlineCheckInterval = false, 0
 		cm.wakeMonitor.notify()
 	}
@@ -268,9 +280,9 @@ func (n notifier) notify() {
 	}
 }
 
-// responsivePipeline returns the active pipeline, so that a release can be sent on it. It returns nil if there is no active
-// pipeline, if the pipeline is in unary mode, or if a response on it is overdue. The caller must then send a separate
-// HTTP request.
+// responsivePipeline returns the active pipeline, so that a release can be sent on it. It returns nil if there is no
+// active pipeline, if the pipeline is in unary mode, or if a response on it is overdue. The caller must then send a
+// separate HTTP request.
 func (cm *connManager) responsivePipeline() *pipeline {
 	cm.mu.Lock()
 	defer cm.mu.Unlock()

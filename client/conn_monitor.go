@@ -5,8 +5,8 @@ import "time"
 const (
 	// maxTickInterval is the longest time for which the monitor goroutine sleeps.
 	maxTickInterval = 150 * time.Millisecond
-	// processPauseThreshold is how late a tick must be for the client to conclude that the process was paused or starved of
-	// CPU.
+	// processPauseThreshold is how late a tick must be for the client to conclude that the process was paused or
+	// starved of CPU.
 	processPauseThreshold = 50 * time.Millisecond
 	// maxPauseResyncTimeout limits how long the client postpones its deadline checks after the process was paused.
 	// During that time it waits for a keepalive response that may extend the deadlines.

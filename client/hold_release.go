@@ -47,7 +47,11 @@ func (h *hold) handleLostEvent(msg *pipelineMessage) {
 	switch h.phase {
 	case phaseWaiting:
 		h.retryOrFail(nil, errorFromProblem(h.describeOperation(), api.Problem{
-			Status: http.StatusGone, Code: api.CodeLeaseEnded, Title: "request was removed from the queue", Reason: msg.Reason, Message: msg.Message,
+			Status:  http.StatusGone,
+			Code:    api.CodeLeaseEnded,
+			Title:   "request was removed from the queue",
+			Reason:  msg.Reason,
+			Message: msg.Message,
 		}))
 		return
 	case phaseHeld:
@@ -204,8 +208,8 @@ func (h *hold) releaseAndClose() {
 	})
 }
 
-// closeWithoutRelease closes all of the hold's requests in a way that does not release the lease, and waits for the sidecars to
-// confirm that.
+// closeWithoutRelease closes all of the hold's requests in a way that does not release the lease, and waits for the
+// sidecars to confirm that.
 func (h *hold) closeWithoutRelease(ctx context.Context) error {
 	h.connManager.mu.Lock()
 	h.phase = phaseDone

@@ -10,8 +10,8 @@ import (
 const (
 	// localReconnectInterval is the longest time between attempts to reach a local sidecar that is restarting.
 	localReconnectInterval = 20 * time.Millisecond
-	// multiLockRequeueBackoff is how long an acquire of several locks stays out of the queues after its wait has timed out. Some
-	// of the locks may be free, and the pause lets other clients acquire them.
+	// multiLockRequeueBackoff is how long an acquire of several locks stays out of the queues after its wait has timed
+	// out. Some of the locks may be free, and the pause lets other clients acquire them.
 	multiLockRequeueBackoff = time.Second
 )
 
@@ -87,8 +87,8 @@ func (h *hold) failUnlessRetryable(err error) (retry bool) {
 	return false
 }
 
-// sendFallbackRenewal sends a single renewal request to extend the deadline. It is the fallback when an overloaded sidecar
-// refuses to resume renewing the hold. The renewal can still succeed, because the sidecar reserves capacity for
+// sendFallbackRenewal sends a single renewal request to extend the deadline. It is the fallback when an overloaded
+// sidecar refuses to resume renewing the hold. The renewal can still succeed, because the sidecar reserves capacity for
 // renewals.
 func (h *hold) sendFallbackRenewal(p *pipeline) {
 	r := h.requestTemplate

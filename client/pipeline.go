@@ -15,9 +15,9 @@ import (
 )
 
 const (
-	// maxInFlightRequests is the maximum number of concurrent requests on a pipeline. It must stay below the sidecar's limits
-	// of 512 per pipeline and 768 per user. At those limits the sidecar stops reading from the pipeline, so it would
-	// not see keepalives either.
+	// maxInFlightRequests is the maximum number of concurrent requests on a pipeline. It must stay below the sidecar's
+	// limits of 512 per pipeline and 768 per user. At those limits the sidecar stops reading from the pipeline, so it
+	// would not see keepalives either.
 	maxInFlightRequests = 128
 	// pipelineIdleTimeout is how long a pipeline stays open while it is not in use.
 	pipelineIdleTimeout = 30 * time.Second
@@ -196,7 +196,10 @@ func (p *pipeline) enqueue(req *pipelineRequest) *pipelineRequest {
 func (p *pipeline) sendKeepAlive() {
 	p.pendingKeepAlives++
 	p.keepAliveSentAt = p.connManager.client.now()
-	p.enqueue(&pipelineRequest{payload: api.PipelineRequest{Op: "keepalive"}, onResponse: func(msg *pipelineMessage) { p.connManager.handleKeepAliveResponse(p, msg) }})
+	p.enqueue(&pipelineRequest{
+		payload:    api.PipelineRequest{Op: "keepalive"},
+		onResponse: func(msg *pipelineMessage) { p.connManager.handleKeepAliveResponse(p, msg) },
+	})
 }
 
 // freeInFlightSlot frees the in-flight slot of req, if it has one. The caller must hold connManager.mu.
@@ -231,7 +234,10 @@ func (p *pipeline) removeRequest(req *pipelineRequest) {
 // connManager.mu.
 func (p *pipeline) cancelRequest(req *pipelineRequest) {
 	if p.requests[req.id] == req && req.written && !p.unaryMode {
-		p.enqueue(&pipelineRequest{payload: api.PipelineRequest{Op: "cancel", RequestID: req.id}, onResponse: func(*pipelineMessage) {}})
+		p.enqueue(&pipelineRequest{
+			payload:    api.PipelineRequest{Op: "cancel", RequestID: req.id},
+			onResponse: func(*pipelineMessage) {},
+		})
 	}
 	p.removeRequest(req)
 }
@@ -279,7 +285,11 @@ func (p *pipeline) roundTrip(ctx context.Context, r *request) error {
 		cm.mu.Unlock()
 		return &unreachableError{r.op, errNoResponse}
 	}
-	p.enqueue(&pipelineRequest{payload: r.pipelinePayload(), onResponse: func(msg *pipelineMessage) { respCh <- msg }, priority: priorityNormal})
+	p.enqueue(&pipelineRequest{
+		payload:    r.pipelinePayload(),
+		onResponse: func(msg *pipelineMessage) { respCh <- msg },
+		priority:   priorityNormal,
+	})
 	cm.mu.Unlock()
 	select {
 	case msg := <-respCh:

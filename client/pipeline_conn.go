@@ -15,14 +15,21 @@ import (
 	"github.com/sidelock/sidelock/api"
 )
 
-// pipelineFirstResponseTimeout is how long a new pipeline waits for its first response. If none arrives, there may be an HTTP
-// proxy in between that does not support full duplex.
+// pipelineFirstResponseTimeout is how long a new pipeline waits for its first response. If none arrives, there may be
+// an HTTP proxy in between that does not support full duplex.
 const pipelineFirstResponseTimeout = 2 * time.Second
 
 // openPipeline starts opening a pipeline in the background. The caller must hold mu.
 func (cm *connManager) openPipeline(unary bool) *pipeline {
-	p := &pipeline{connManager: cm, unaryMode: unary, needsReplacement: unary, requestsReady: make(notifier, 1), requests: map[uint64]*pipelineRequest{},
-		openedAt: cm.client.now(), balancerAddrs: cm.client.balancer.addrs.Load()}
+	p := &pipeline{
+		connManager:      cm,
+		unaryMode:        unary,
+		needsReplacement: unary,
+		requestsReady:    make(notifier, 1),
+		requests:         map[uint64]*pipelineRequest{},
+		openedAt:         cm.client.now(),
+		balancerAddrs:    cm.client.balancer.addrs.Load(),
+	}
 	p.ctx, p.cancel = context.WithCancelCause(context.Background())
 	p.sendKeepAlive()
 	run := p.runStream
@@ -122,7 +129,9 @@ func (p *pipeline) runUnary() error {
 		}
 		for _, req := range reqs {
 			if req.hold == nil { // a keepalive; acknowledge it locally, because each hold renews itself
-				p.connManager.dispatchMessage(p, &pipelineMessage{PipelineProblem: api.PipelineProblem{ID: req.id, Status: http.StatusOK}})
+				p.connManager.dispatchMessage(p, &pipelineMessage{
+					PipelineProblem: api.PipelineProblem{ID: req.id, Status: http.StatusOK},
+				})
 				continue
 			}
 			ctx, cancel := context.WithCancel(p.ctx)

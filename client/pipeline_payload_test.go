@@ -8,8 +8,8 @@ import (
 	"testing"
 )
 
-// A Client sends its acquires through a pipeline, so an option that [LockOptions.leaseOptionsAndParams] or [request.pipelinePayload]
-// does not copy would be dropped silently.
+// A Client sends its acquires through a pipeline, so an option that [LockOptions.leaseOptionsAndParams] or
+// [request.pipelinePayload] does not copy would be dropped silently.
 func TestPipelinePayload_IncludesEveryOption(t *testing.T) {
 	o, sent := LockOptions{Metadata: map[string]string{"k": "v"}}, []string{}
 	for field, v := range reflect.ValueOf(&o).Elem().Fields() {

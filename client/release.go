@@ -13,9 +13,9 @@ import (
 const (
 	// releaseTimeout is how long Release waits for a response.
 	releaseTimeout = 5 * time.Second
-	// maxReleaseRetryDuration is the longest outage through which a release is retried. The client cannot count on the lease
-	// expiring during the outage, because cluster time stops while there is no Raft leader. An unreleased lease can
-	// still last for its full TTL afterward.
+	// maxReleaseRetryDuration is the longest outage through which a release is retried. The client cannot count on the
+	// lease expiring during the outage, because cluster time stops while there is no Raft leader. An unreleased lease
+	// can still last for its full TTL afterward.
 	maxReleaseRetryDuration = time.Hour
 	// maxConcurrentReleases limits the number of background release requests in flight.
 	maxConcurrentReleases = 8
@@ -116,12 +116,12 @@ func (g *grant) releaseWithRetries(ctx context.Context, ttl time.Duration, relea
 	}
 }
 
-// releaseFailedAcquire releases the lease of an acquire that has failed. The cluster may have granted the request even though the
-// client saw no response, and the resource would then stay locked until its TTL expires.
+// releaseFailedAcquire releases the lease of an acquire that has failed. The cluster may have granted the request even
+// though the client saw no response, and the resource would then stay locked until its TTL expires.
 //
-// During an outage every acquire may fail, so at most [maxAcquireCleanups] leases are released concurrently. Further leases
-// are left to expire. The earliest ones take precedence because their requests are the most likely to have reached the
-// cluster.
+// During an outage every acquire may fail, so at most [maxAcquireCleanups] leases are released concurrently. Further
+// leases are left to expire. The earliest ones take precedence because their requests are the most likely to have
+// reached the cluster.
 func (c *Client) releaseFailedAcquire(kind Kind, name, lease string, ttl time.Duration) {
 	select {
 	case c.acquireCleanupSem <- struct{}{}:

@@ -46,7 +46,9 @@ func decodeResponse(op string, resp *http.Response, result any) error {
 func readBody(op string, resp *http.Response, limit int64) ([]byte, error) {
 	body, err := io.ReadAll(io.LimitReader(resp.Body, limit+1))
 	if err != nil {
-		return nil, &unreachableError{op, fmt.Errorf("failed to read response: %w", unwrapTransportError(resp.Request.Context(), err))}
+		return nil, &unreachableError{
+			op, fmt.Errorf("failed to read response: %w", unwrapTransportError(resp.Request.Context(), err)),
+		}
 	}
 	if int64(len(body)) > limit {
 		return nil, unexpectedResponseError(op, fmt.Sprintf("body exceeds %d bytes", limit))

@@ -59,7 +59,8 @@ var (
 	searchLog    = flag.Bool("simulate-log", false, "log its faults")
 )
 
-// TestLock_RandomFaults_ActiveContextImpliesHeldLock checks that whenever the client reports a lock as held, the cluster agrees.
+// TestLock_RandomFaults_ActiveContextImpliesHeldLock checks that whenever the client reports a lock as held, the
+// cluster agrees.
 func TestLock_RandomFaults_ActiveContextImpliesHeldLock(t *testing.T) {
 	for seed := *searchSeed; seed < *searchSeed+*searchRounds && !t.Failed(); seed++ {
 		runWithFakeSidecar(t, func(t *testing.T, s *fakeSidecar) { runSimulation(t, s, seed) })

@@ -75,7 +75,8 @@ func (g *grant) doValueRequest(ctx context.Context, verb, method string, params 
 	})()
 	r := newRequest(verb+" value of", method, g.kind, g.name)
 	if strings.Contains(g.name, ",") {
-		r.validationErr = newInvalidError(r.op, api.CodeInvalidName, "Save and Load require a single lock, not several acquired together")
+		r.validationErr = newInvalidError(r.op, api.CodeInvalidName,
+			"Save and Load require a single lock, not several acquired together")
 	}
 	if r.path = "/v1/values/" + g.name; method == http.MethodPut {
 		r.form = params

@@ -99,13 +99,21 @@ func New(c Config) *API {
 
 // Handler returns the handler of the whole API for the API listener.
 func (a *API) Handler() http.Handler {
-	return a.newRouter(includeAllRoutes, listenerPolicy{checkOrigin: a.originChecker.checkHostAndOrigin, keyring: a.config.Keys, enforceRequestLimit: true})
+	return a.newRouter(includeAllRoutes, listenerPolicy{
+		checkOrigin:         a.originChecker.checkHostAndOrigin,
+		keyring:             a.config.Keys,
+		enforceRequestLimit: true,
+	})
 }
 
 // UnixSocketHandler is like Handler, but for a Unix socket. It does not check the Host header: that check defends
 // against DNS rebinding, which cannot reach a Unix socket.
 func (a *API) UnixSocketHandler() http.Handler {
-	return a.newRouter(includeAllRoutes, listenerPolicy{checkOrigin: checkSameOrigin, keyring: a.config.Keys, enforceRequestLimit: true})
+	return a.newRouter(includeAllRoutes, listenerPolicy{
+		checkOrigin:         checkSameOrigin,
+		keyring:             a.config.Keys,
+		enforceRequestLimit: true,
+	})
 }
 
 // AdminHandler returns a handler for the whole API that treats every caller as an administrator and requires no API
@@ -133,7 +141,9 @@ func (a *API) OpenStreams() int { return a.admissionController.StreamLimiter.InU
 // PipelineStats returns three counts of pipelined requests: those that are running, those that are waiting for a lock,
 // and those that hold a lock.
 func (a *API) PipelineStats() (running, waiting, held int) {
-	return a.admissionController.PipelineRunningLimiter.InUse(), a.admissionController.PipelineWaitingLimiter.InUse(), a.admissionController.PipelineHoldLimiter.InUse()
+	return a.admissionController.PipelineRunningLimiter.InUse(),
+		a.admissionController.PipelineWaitingLimiter.InUse(),
+		a.admissionController.PipelineHoldLimiter.InUse()
 }
 
 // listenerPolicy holds the rules that apply to all requests on one listener.
@@ -171,8 +181,18 @@ func (a *API) newRouter(include func(*route) bool, policy listenerPolicy) *gin.E
 	if policy.opsOnly {
 		noRoute = notFoundOnOpsAddr
 	}
-	e.NoRoute(a.routeHandler(&route{operationID: opUnmatchedRoute, requiredVerbs: needsAnyVerb, flags: ignoreParams, handler: noRoute}, policy))
-	e.NoMethod(a.routeHandler(&route{operationID: opUnmatchedRoute, requiredVerbs: needsAnyVerb, flags: ignoreParams, handler: methodNotAllowed}, policy))
+	e.NoRoute(a.routeHandler(&route{
+		operationID:   opUnmatchedRoute,
+		requiredVerbs: needsAnyVerb,
+		flags:         ignoreParams,
+		handler:       noRoute,
+	}, policy))
+	e.NoMethod(a.routeHandler(&route{
+		operationID:   opUnmatchedRoute,
+		requiredVerbs: needsAnyVerb,
+		flags:         ignoreParams,
+		handler:       methodNotAllowed,
+	}, policy))
 	return e
 }
 
@@ -213,7 +233,8 @@ type Recorder interface {
 	RecordJeopardy()
 	// RecordPipelineRequest records that a request was read from a pipeline.
 	RecordPipelineRequest()
-	// RecordPipelineRejection records that a pipelined request was rejected because the node or the caller was at a limit.
+	// RecordPipelineRejection records that a pipelined request was rejected because the node or the caller was at a
+	// limit.
 	RecordPipelineRejection()
 }
 

@@ -128,7 +128,8 @@ func (e *auditEntry) logResult(out *locks.TimedResult, err error) {
 	}
 	switch {
 	case c.NewLockValue != nil:
-		write(auditEventByOp[lease.OpStoreLockValue], c.Kind, c.Name, owner, cmp.Or(out.Token, c.Token), "version", uint64(out.ValueVersion))
+		write(auditEventByOp[lease.OpStoreLockValue], c.Kind, c.Name, owner, cmp.Or(out.Token, c.Token),
+			"version", uint64(out.ValueVersion))
 	case err == nil && !out.ValueDeleted:
 	case c.Op == lease.OpStoreLockValue:
 		write("value_deleted", c.Kind, c.Name, "", c.Token)

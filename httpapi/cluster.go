@@ -29,10 +29,21 @@ func getCluster(req *request) *problem {
 		RaftLeader: toRaftLeader(&s), Term: s.Term,
 		CommitIndex: s.CommitIndex, AppliedIndex: s.AppliedIndex, FailureTolerance: s.FailureTolerance,
 		FeatureLevel: uint32(s.FeatureLevel),
-		Node: api.NodeInfo{Name: s.Name, ID: s.ID, Role: nilIfZero(string(s.MembershipRole)), Version: nilIfZero(req.api.config.Version),
-			DataDir: nilIfZero(req.api.config.DataDir), Alarms: mapSlice(s.Alarms, toAlarm)},
-		Health: api.Health{State: string(s.Health.State), Message: s.Health.Message, Available: s.Health.Available, Causes: s.Health.Problems,
-			Notes: s.Health.Notes},
+		Node: api.NodeInfo{
+			Name:    s.Name,
+			ID:      s.ID,
+			Role:    nilIfZero(string(s.MembershipRole)),
+			Version: nilIfZero(req.api.config.Version),
+			DataDir: nilIfZero(req.api.config.DataDir),
+			Alarms:  mapSlice(s.Alarms, toAlarm),
+		},
+		Health: api.Health{
+			State:     string(s.Health.State),
+			Message:   s.Health.Message,
+			Available: s.Health.Available,
+			Causes:    s.Health.Problems,
+			Notes:     s.Health.Notes,
+		},
 	})
 }
 
@@ -155,7 +166,9 @@ func memberByID(n ClusterService, id string) raftnode.Member {
 
 func removeMemberErrToProblem(req *request, err error) *problem {
 	for target, code := range map[error]lease.Code{
-		raftnode.ErrNoSuchMember: api.CodeNoSuchMember, raftnode.ErrIsProxy: api.CodeNotAMember, raftnode.ErrLastVoter: api.CodeLastVoter,
+		raftnode.ErrNoSuchMember:    api.CodeNoSuchMember,
+		raftnode.ErrIsProxy:         api.CodeNotAMember,
+		raftnode.ErrLastVoter:       api.CodeLastVoter,
 		raftnode.ErrWouldLoseQuorum: api.CodeWouldLoseQuorum,
 	} {
 		if errors.Is(err, target) {

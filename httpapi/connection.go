@@ -42,8 +42,13 @@ const (
 // DeadClientTimeout.
 func Listen(ctx context.Context, network, addr string) (net.Listener, error) {
 	config := net.ListenConfig{
-		KeepAliveConfig: net.KeepAliveConfig{Enable: true, Idle: DeadClientTimeout / 3, Interval: DeadClientTimeout / 3, Count: 2},
-		Control:         setSocketOptions,
+		KeepAliveConfig: net.KeepAliveConfig{
+			Enable:   true,
+			Idle:     DeadClientTimeout / 3,
+			Interval: DeadClientTimeout / 3,
+			Count:    2,
+		},
+		Control: setSocketOptions,
 	}
 	l, err := config.Listen(ctx, network, addr)
 	if err != nil {
@@ -52,8 +57,8 @@ func Listen(ctx context.Context, network, addr string) (net.Listener, error) {
 	return NewCloseTrackingListener(l), nil
 }
 
-// NewCloseTrackingListener wraps l so that its connections record how they were closed. A connection from any other listener
-// is never considered to have been closed by its client.
+// NewCloseTrackingListener wraps l so that its connections record how they were closed. A connection from any other
+// listener is never considered to have been closed by its client.
 func NewCloseTrackingListener(l net.Listener) net.Listener { return closeTrackingListener{Listener: l} }
 
 type closeTrackingListener struct {
@@ -128,8 +133,8 @@ func (c *closeTrackingConn) CloseWrite() error {
 	return nil
 }
 
-// recordFirstErr records the connection's first error. It ignores deadline errors, because net/http sets deadlines to wake
-// up its own reader.
+// recordFirstErr records the connection's first error. It ignores deadline errors, because net/http sets deadlines to
+// wake up its own reader.
 func (c *closeTrackingConn) recordFirstErr(err error) {
 	if err != nil && !errors.Is(err, os.ErrDeadlineExceeded) {
 		first := err // taking the address of err would allocate on every Read and Write
@@ -206,7 +211,8 @@ func (req *request) cancelOnDisconnect() {
 	}()
 }
 
-// pollClientClosed reports whether the peer has closed the connection, even if unread data remains, and records the cause.
+// pollClientClosed reports whether the peer has closed the connection, even if unread data remains, and records the
+// cause.
 func (c *closeTrackingConn) pollClientClosed() bool {
 	closed, cause := pollHangup(c.Conn)
 	if closed {

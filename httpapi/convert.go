@@ -87,7 +87,11 @@ func toClaims(list []lease.Claim) (claims api.Claims) {
 		held := api.HeldClaim{Name: p.Name, Token: uint64(p.Token)}
 		switch {
 		case p.State == lease.ClaimWaiting:
-			claims.Waiting = append(claims.Waiting, api.PendingClaim{Kind: resourceKindOf(p.Kind).name, Name: p.Name, Position: int(p.QueuePosition)})
+			claims.Waiting = append(claims.Waiting, api.PendingClaim{
+				Kind:     resourceKindOf(p.Kind).name,
+				Name:     p.Name,
+				Position: int(p.QueuePosition),
+			})
 		case p.State != lease.ClaimHolding:
 		case p.Kind == lease.KindElection:
 			claims.Elections = append(claims.Elections, held)
@@ -123,11 +127,15 @@ func toHolderDetail(h *lease.Holder) api.Holder {
 }
 
 func toGrantInfo(h *lease.Holder) api.GrantInfo {
-	return api.GrantInfo{GrantedAt: time.UnixMicro(h.GrantedAtMicros), LastRenewedAgo: millis(h.LastRenewedAgo), ViaNode: h.ViaNode}
+	return api.GrantInfo{
+		GrantedAt:      time.UnixMicro(h.GrantedAtMicros),
+		LastRenewedAgo: millis(h.LastRenewedAgo),
+		ViaNode:        h.ViaNode,
+	}
 }
 
-// holderEndReason returns why a holder lost its lock, or "" if the holder still has it. A former holder remains in the list
-// of holders until the lock may safely be granted again.
+// holderEndReason returns why a holder lost its lock, or "" if the holder still has it. A former holder remains in the
+// list of holders until the lock may safely be granted again.
 func holderEndReason(h *lease.Holder) string {
 	if h.EndReason == lease.NotEnded {
 		return ""
@@ -221,7 +229,8 @@ func toHistoryEvent(p *lease.Event) api.HistoryEvent {
 	case lease.EventGranted:
 		out.Waited = new(millis(p.WaitedFor))
 	case lease.EventReleased, lease.EventExpired, lease.EventDisconnected, lease.EventForceReleased:
-		out.Waited, out.HeldFor, out.LastRenewedAgo = new(millis(p.WaitedFor)), new(millis(p.HeldFor)), new(millis(p.LastRenewedAgo))
+		out.Waited, out.HeldFor, out.LastRenewedAgo =
+			new(millis(p.WaitedFor)), new(millis(p.HeldFor)), new(millis(p.LastRenewedAgo))
 	}
 	return out
 }

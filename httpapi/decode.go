@@ -194,7 +194,8 @@ func (d *paramDecoder) addMetadata(key, value string) *problem {
 	// ValidateMetadata checks the total size again later. Checking it here bounds the number of keys, and thus the
 	// cost of the duplicate search above.
 	if d.metadataBytes += len(key) + len(value); d.metadataBytes > lease.MaxMetadataBytes {
-		return invalidParam(paramMetadata, fmt.Sprintf("keys and values must not exceed %d bytes in total", lease.MaxMetadataBytes))
+		return invalidParam(paramMetadata,
+			fmt.Sprintf("keys and values must not exceed %d bytes in total", lease.MaxMetadataBytes))
 	}
 	d.params.metadata = append(d.params.metadata, lease.MetadataPair{Key: key, Value: value})
 	return nil

@@ -70,7 +70,8 @@ var errorCodeTable = map[lease.Code]errorCodeInfo{
 	lease.RoundDone: {409, "this round of the job is already done; GET the lock to see who ran it and when"},
 	lease.RoundFailed: {409,
 		"this round of the job failed, or its holder was lost, and it may not run again; GET the lock for details"},
-	// Clients treat 409 as a reason to skip a round. A conflict must not be skipped, so it has the status of LeaseMismatch.
+	// Clients treat 409 as a reason to skip a round. A conflict must not be skipped, so it has the status of
+	// LeaseMismatch.
 	lease.RoundConflict: {422,
 		"the request conflicts with the lock's latest round, so the job was not run; GET the lock to compare the schedules"},
 	lease.LeaseEnded: {410,
@@ -91,8 +92,10 @@ var errorCodeTable = map[lease.Code]errorCodeInfo{
 	raftnode.CodeOverloaded:  {429, "request was not applied; retry later"},
 	api.CodeTooManyRequests: {429, "request was not applied: this sidecar has reached its total or per-caller limit on " +
 		"requests and streams; try another sidecar; renewals and releases are still served"},
-	api.CodeInternal:          {500, "request was not applied; see this sidecar's log for details"},
-	api.CodeNotLeader:         {503, "another candidate is the leader, there is no leader, or this sidecar cannot confirm leadership"},
+	api.CodeInternal: {500, "request was not applied; see this sidecar's log for details"},
+	api.CodeNotLeader: {
+		503, "another candidate is the leader, there is no leader, or this sidecar cannot confirm leadership",
+	},
 	raftnode.CodeNoLeader:     {503, "request was not applied: the cluster has no Raft leader, or the leader is unreachable"},
 	raftnode.CodeNoQuorum:     {503, "request was not applied: the Raft leader could not reach a quorum"},
 	raftnode.CodeNodeNotReady: {503, "request was not applied: this sidecar has not joined the cluster or caught up yet"},
@@ -235,7 +238,8 @@ func (p *problem) rejectionMessage() string {
 	case r.Code == lease.VersionMismatch && r.ValueVersion == 0:
 		return "request was not applied: the lock currently has no value; pass version=0 to create one"
 	case r.Code == lease.VersionMismatch:
-		return fmt.Sprintf("request was not applied: the value is now at version %d; read it again before retrying", r.ValueVersion)
+		return fmt.Sprintf("request was not applied: the value is now at version %d; read it again before retrying",
+			r.ValueVersion)
 	case r.Code == lease.ValueQuotaExceeded:
 		return fmt.Sprintf("lock values are limited to %d bytes in total; delete unused values, "+
 			"or raise max_state_mib (values may use a quarter of it)", r.ExceededLimit)

@@ -71,7 +71,8 @@ func streamEvents(req *request) *problem {
 	s.lastFrameAt = time.Now()
 	for s.sendNextEvents(ctx, sub, f) == nil {
 		s.lastFrameAt = time.Now()
-		if s.replicaStaleness > maxStalenessToServeRelay && (req.fromProxyNode || len(req.api.node.MembersToRelayEventsFrom()) > 0) {
+		if s.replicaStaleness > maxStalenessToServeRelay &&
+			(req.fromProxyNode || len(req.api.node.MembersToRelayEventsFrom()) > 0) {
 			// This member has lost contact with the cluster. Close the stream, so that the client reconnects and gets
 			// its events from another member.
 			return nil

@@ -18,8 +18,8 @@ import (
 // internal retries while there is no Raft leader.
 const RequestTimeout = 5 * time.Second
 
-// newTimeoutContext returns a context that times out after RequestTimeout plus the requested wait. For a blocking request, it
-// is also canceled when the caller's key is revoked or changed.
+// newTimeoutContext returns a context that times out after RequestTimeout plus the requested wait. For a blocking
+// request, it is also canceled when the caller's key is revoked or changed.
 func (req *request) newTimeoutContext() (context.Context, context.CancelFunc) {
 	ctx := req.httpReq.Context()
 	if req.params.wait > 0 && req.clientMayReconnect() {
@@ -33,8 +33,8 @@ func (req *request) newTimeoutContext() (context.Context, context.CancelFunc) {
 	return ctx, func() { stop(); cancel() }
 }
 
-// executeCommand runs a command, sets the index header and returns the result. A rejection by the state machine is returned
-// as a problem.
+// executeCommand runs a command, sets the index header and returns the result. A rejection by the state machine is
+// returned as a problem.
 func (req *request) executeCommand(c lease.Command) (locks.TimedResult, *problem) {
 	ctx, cancel := req.newTimeoutContext()
 	defer cancel()
@@ -84,7 +84,8 @@ func (req *request) proposeCommand(ctx context.Context, c lease.Command) (out lo
 	}
 	req.pendingAudit.logResult(&out, err)
 	if c.Op == lease.OpForceRelease && err == nil && out.Code == lease.OK {
-		req.api.log.Info("grant force-released", resourceKindOf(c.Kind).name, c.Name, "owner", out.Owner, "fencing_token", uint64(out.Token),
+		req.api.log.Info("grant force-released", resourceKindOf(c.Kind).name, c.Name,
+			"owner", out.Owner, "fencing_token", uint64(out.Token),
 			"message", c.Message, "immediate", c.FreeImmediately, "key", req.key.Name)
 	}
 	return out, err
@@ -117,7 +118,8 @@ func (req *request) executeQuery(query lease.Query) (lease.QueryResult, *problem
 			return result, p
 		}
 		defer watch.Release()
-		result, info, err = req.api.node.BlockingQuery(ctx, query, req.params.consistency, req.params.blockingQueryIndex, req.params.wait)
+		result, info, err = req.api.node.BlockingQuery(ctx, query,
+			req.params.consistency, req.params.blockingQueryIndex, req.params.wait)
 	} else {
 		result, info, err = req.api.node.Query(ctx, query, req.params.consistency)
 	}

@@ -10,7 +10,8 @@ import (
 // that are not listed have existed since the first release.
 var requiredFeatureLevel = map[string]lease.FeatureLevel{}
 
-// needsHigherFeatureLevel reports whether older nodes in the cluster would not understand the named parameter or operation.
+// needsHigherFeatureLevel reports whether older nodes in the cluster would not understand the named parameter or
+// operation.
 func (a *API) needsHigherFeatureLevel(name string) bool {
 	return a.node.FeatureLevel() < requiredFeatureLevel[name]
 }

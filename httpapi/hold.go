@@ -46,7 +46,13 @@ func (k *resourceKind) serveHold(req *request) *problem {
 	if p != nil {
 		return p
 	}
-	h := holdStream{clientHold: hold, kind: k, lease: out.Lease, arrivedAt: arrived, keepAliveInterval: min(out.TTL/3, HoldKeepAliveInterval)}
+	h := holdStream{
+		clientHold:        hold,
+		kind:              k,
+		lease:             out.Lease,
+		arrivedAt:         arrived,
+		keepAliveInterval: min(out.TTL/3, HoldKeepAliveInterval),
+	}
 	reason := closeNotByClient // after a panic, the client may still rely on the hold
 	defer func() { h.closeAndAudit(reason) }()
 	if h.isClientGone() {
@@ -261,8 +267,16 @@ func listClients(req *request) *problem {
 func toConnectedClient(k *locks.ActiveClient) api.ConnectedClient {
 	kind := resourceKindOf(k.ResourceKind)
 	out := api.ConnectedClient{
-		Kind: kind.name, Name: k.Name, Owner: k.Owner, State: kind.waitingStateName, Stream: !k.IsWaitingRequest, Position: k.QueuePosition,
-		Token: nilIfZero(uint64(k.Token)), TTL: millis(k.TTL), Jeopardy: k.InJeopardy(), Reason: nilIfZero(string(k.LastRenewalCode)),
+		Kind:     kind.name,
+		Name:     k.Name,
+		Owner:    k.Owner,
+		State:    kind.waitingStateName,
+		Stream:   !k.IsWaitingRequest,
+		Position: k.QueuePosition,
+		Token:    nilIfZero(uint64(k.Token)),
+		TTL:      millis(k.TTL),
+		Jeopardy: k.InJeopardy(),
+		Reason:   nilIfZero(string(k.LastRenewalCode)),
 	}
 	if k.InJeopardy() {
 		out.Reason = new(string(jeopardyReason(k.LastRenewalCode)))

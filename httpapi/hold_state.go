@@ -123,7 +123,8 @@ func timeUntilNextTransition(state *locks.HoldState) time.Duration {
 // load balancer may have closed the connection, and the client may be about to reconnect.
 func (h *clientHold) closeOptions(reason holdCloseReason) locks.CloseOptions {
 	return locks.CloseOptions{
-		Release:               reason == closeByClientCancel || reason == closeByClientDisconnect && (h.grantReported || !h.req.clientMayReconnect()),
+		Release: reason == closeByClientCancel ||
+			reason == closeByClientDisconnect && (h.grantReported || !h.req.clientMayReconnect()),
 		GrantDelivered:        h.grantReported,
 		CancelEarlierAcquires: (h.connectedAfterClaim || reason == closeByClientCancel) && isLocalClient(h.req.httpReq),
 	}

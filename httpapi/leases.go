@@ -57,8 +57,14 @@ func newLeaseCommand(req *request, op lease.Op) lease.Command {
 	for _, field := range [...]struct {
 		param *param
 		mask  lease.FieldMask
-	}{{paramLease, lease.FieldLease}, {paramOwner, lease.FieldOwner}, {paramTTL, lease.FieldTTL}, {paramMetadata, lease.FieldMetadata},
-		{paramRound, lease.FieldRound}, {paramCandidateValue, lease.FieldClaimValue}} {
+	}{
+		{paramLease, lease.FieldLease},
+		{paramOwner, lease.FieldOwner},
+		{paramTTL, lease.FieldTTL},
+		{paramMetadata, lease.FieldMetadata},
+		{paramRound, lease.FieldRound},
+		{paramCandidateValue, lease.FieldClaimValue},
+	} {
 		if req.params.given.has(field.param) {
 			c.SpecifiedFields |= field.mask
 		}

@@ -133,8 +133,10 @@ func (k *resourceKind) serveHistory(req *request) *problem {
 		return p
 	}
 	return req.sendOK(&api.History{
-		Name: result.Resource.Name, Events: mapSlice(result.History, toHistoryEvent), AbnormalEvents: mapSlice(result.AbnormalEvents, toHistoryEvent),
-		Index: result.Resource.Index,
+		Name:           result.Resource.Name,
+		Events:         mapSlice(result.History, toHistoryEvent),
+		AbnormalEvents: mapSlice(result.AbnormalEvents, toHistoryEvent),
+		Index:          result.Resource.Index,
 	})
 }
 
@@ -186,8 +188,14 @@ func (k *resourceKind) serveForceRelease(req *request) *problem {
 	if !req.params.given.has(paramMessage) {
 		return invalidParam(paramMessage, "message is required and is reported to the former holder; pass message=…")
 	}
-	out, p := req.executeCommand(lease.Command{Op: lease.OpForceRelease, Kind: k.leaseKind, Name: req.resourceName, Token: req.params.fencingToken,
-		Message: req.params.releaseMessage, FreeImmediately: req.params.trueBooleans.has(paramImmediate)})
+	out, p := req.executeCommand(lease.Command{
+		Op:              lease.OpForceRelease,
+		Kind:            k.leaseKind,
+		Name:            req.resourceName,
+		Token:           req.params.fencingToken,
+		Message:         req.params.releaseMessage,
+		FreeImmediately: req.params.trueBooleans.has(paramImmediate),
+	})
 	if p != nil {
 		return p
 	}

@@ -6,7 +6,9 @@ import "github.com/sidelock/sidelock/lease"
 
 func init() {
 	requiredFeatureLevel["next"] = lease.NewestLevel()
-	routes = append(routes, route{"PUT", "/v1/next/:lease", "next", "the operation of the next release", needsWrite, 0, 0, serveNextReleaseOp})
+	routes = append(routes, route{
+		"PUT", "/v1/next/:lease", "next", "the operation of the next release", needsWrite, 0, 0, serveNextReleaseOp,
+	})
 }
 
 // serveNextReleaseOp serves an operation that exists only with the nextrelease build tag. Tests use that build to

@@ -45,7 +45,12 @@ func serveElectionLeaderHealth(req *request) *problem {
 	if !leads {
 		return &problem{code: api.CodeNotLeader}
 	}
-	return req.sendOK(&api.LeaderHealthResponse{Name: req.resourceName, Leading: true, Token: uint64(token), ValidFor: millis(validFor)})
+	return req.sendOK(&api.LeaderHealthResponse{
+		Name:     req.resourceName,
+		Leading:  true,
+		Token:    uint64(token),
+		ValidFor: millis(validFor),
+	})
 }
 
 func serveMetrics(req *request) *problem {
@@ -90,8 +95,12 @@ func serveEndpointList(req *request) *problem {
 		Service: "sidelock", Version: req.api.config.Version, Node: req.api.nodeName[0], Docs: "/openapi.yaml",
 		Example: exampleCurl(req),
 		Endpoints: mapSlice(req.api.routesAtFeatureLevel(), func(r *route) api.Endpoint {
-			return api.Endpoint{Method: r.method, Path: pathParamPattern.ReplaceAllString(r.path, "{$1}"), Description: r.description,
-				Params: slices.DeleteFunc(r.params.names(), req.api.needsHigherFeatureLevel)}
+			return api.Endpoint{
+				Method:      r.method,
+				Path:        pathParamPattern.ReplaceAllString(r.path, "{$1}"),
+				Description: r.description,
+				Params:      slices.DeleteFunc(r.params.names(), req.api.needsHigherFeatureLevel),
+			}
 		}),
 	})
 }

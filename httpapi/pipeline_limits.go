@@ -79,7 +79,8 @@ func (p *pipeline) trackWaitingOrHolding(pr *pipelineRequest, limit *admission.L
 	defer p.mu.Unlock()
 	if p.waitingOrHoldingByID[pr.params.pipelineRequestID] != nil {
 		ticket.Release()
-		return invalidRequest("id", "a request with this id is still queued or holding its lock; use a unique id for each request")
+		return invalidRequest("id",
+			"a request with this id is still queued or holding its lock; use a unique id for each request")
 	}
 	p.waitingOrHoldingByID[pr.params.pipelineRequestID] = pr
 	pr.waitingOrHeldTicket = ticket

@@ -76,11 +76,26 @@ type pipelineOperation struct {
 }
 
 var pipelineOperations = map[string]*pipelineOperation{
-	"acquire":   {classAcquire, "lock_acquire", acquireParams | newParamSet(paramKind, paramName, paramNames), (*pipeline).startAcquire, (*pipeline).respondWithGrant},
-	"hold":      {classAcquire, "lock_hold", acquireParams | newParamSet(paramKind, paramName, paramNames, paramCandidateValue), (*pipeline).startHold, nil},
-	"resume":    {classResume, "lock_hold", newParamSet(paramKind, paramName, paramNames, paramLease, paramOwner), (*pipeline).addToResumeBatch, nil},
-	"renew":     {classRenewOrRelease, "lock_renew", renewParams | newParamSet(paramKind, paramName), newRenewOrReleaseStarter(lease.OpRenew), (*pipeline).respondWithGrant},
-	"release":   {classRenewOrRelease, "lock_release", releaseParams | newParamSet(paramKind, paramName), newRenewOrReleaseStarter(lease.OpRelease), (*pipeline).respondToRelease},
+	"acquire": {
+		classAcquire, "lock_acquire", acquireParams | newParamSet(paramKind, paramName, paramNames),
+		(*pipeline).startAcquire, (*pipeline).respondWithGrant,
+	},
+	"hold": {
+		classAcquire, "lock_hold", acquireParams | newParamSet(paramKind, paramName, paramNames, paramCandidateValue),
+		(*pipeline).startHold, nil,
+	},
+	"resume": {
+		classResume, "lock_hold", newParamSet(paramKind, paramName, paramNames, paramLease, paramOwner),
+		(*pipeline).addToResumeBatch, nil,
+	},
+	"renew": {
+		classRenewOrRelease, "lock_renew", renewParams | newParamSet(paramKind, paramName),
+		newRenewOrReleaseStarter(lease.OpRenew), (*pipeline).respondWithGrant,
+	},
+	"release": {
+		classRenewOrRelease, "lock_release", releaseParams | newParamSet(paramKind, paramName),
+		newRenewOrReleaseStarter(lease.OpRelease), (*pipeline).respondToRelease,
+	},
 	"keepalive": {classNoCommand, opPipeline, 0, nil, (*pipeline).respondToKeepAlive},
 	"cancel":    {classNoCommand, opPipeline, newParamSet(paramRequestID), nil, (*pipeline).respondToCancel},
 	"abandon":   {classNoCommand, opPipeline, newParamSet(paramRequestID), nil, (*pipeline).respondToAbandon},
@@ -89,7 +104,8 @@ var pipelineOperations = map[string]*pipelineOperation{
 const opPipeline = "pipeline"
 
 // pipelineParams is the union of the parameters of all pipeline operations.
-var pipelineParams = acquireParams | renewParams | releaseParams | newParamSet(paramID, paramOp, paramKind, paramName, paramNames, paramRequestID, paramCandidateValue)
+var pipelineParams = acquireParams | renewParams | releaseParams |
+	newParamSet(paramID, paramOp, paramKind, paramName, paramNames, paramRequestID, paramCandidateValue)
 
 // unknownOperation is the placeholder for a request that does not name a valid operation.
 var unknownOperation = &pipelineOperation{operationID: opPipeline}
@@ -126,8 +142,21 @@ func (p *pipeline) readRequests(body io.Reader) error {
 // startRequest parses one line and starts its request. It returns false if the pipeline has stopped.
 func (p *pipeline) startRequest(seq int, line []byte, tooLong bool) bool {
 	p.req.api.recorder.RecordPipelineRequest()
-	pr := &pipelineRequest{request: request{api: p.req.api, route: p.req.route, ginCtx: p.req.ginCtx, httpReq: p.req.httpReq, permissions: p.req.permissions, caller: p.req.caller,
-		auditLog: p.req.auditLog, startTime: time.Now()}, lineNumber: seq, operation: unknownOperation, resourceKind: lockKind}
+	pr := &pipelineRequest{
+		request: request{
+			api:         p.req.api,
+			route:       p.req.route,
+			ginCtx:      p.req.ginCtx,
+			httpReq:     p.req.httpReq,
+			permissions: p.req.permissions,
+			caller:      p.req.caller,
+			auditLog:    p.req.auditLog,
+			startTime:   time.Now(),
+		},
+		lineNumber:   seq,
+		operation:    unknownOperation,
+		resourceKind: lockKind,
+	}
 	var prob *problem
 	if tooLong {
 		prob = &problem{code: api.CodeBodyTooLarge,
@@ -303,9 +332,10 @@ func (p *pipeline) startHold(pr *pipelineRequest) *problem {
 		return prob
 	}
 	pr.params.lease = c.Lease
-	pr.api.node.StartHold(p.ctx, c, wait, func() { p.enqueueChangedHold(pr) }, func(h locks.Hold, out locks.TimedResult, err error) {
-		p.recordHoldOutcome(pr, h, &out, err)
-	})
+	pr.api.node.StartHold(p.ctx, c, wait, func() { p.enqueueChangedHold(pr) },
+		func(h locks.Hold, out locks.TimedResult, err error) {
+			p.recordHoldOutcome(pr, h, &out, err)
+		})
 	return nil
 }
 

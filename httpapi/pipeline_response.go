@@ -40,12 +40,20 @@ func (p *pipeline) respondWithGrant(pr *pipelineRequest) {
 }
 
 func (p *pipeline) respondToKeepAlive(pr *pipelineRequest) {
-	p.writeResponse(pr, &api.PipelineKeepAlive{ID: pr.params.pipelineRequestID, Status: http.StatusOK, Holds: p.takeRenewedValidities(),
-		Draining: p.req.api.node.Draining()})
+	p.writeResponse(pr, &api.PipelineKeepAlive{
+		ID:       pr.params.pipelineRequestID,
+		Status:   http.StatusOK,
+		Holds:    p.takeRenewedValidities(),
+		Draining: p.req.api.node.Draining(),
+	})
 }
 
 func (p *pipeline) respondToCancel(pr *pipelineRequest) {
-	p.writeResponse(pr, &api.PipelineCancelResponse{ID: pr.params.pipelineRequestID, Status: http.StatusOK, Found: p.cancelRequest(pr.params.requestIDToCancel)})
+	p.writeResponse(pr, &api.PipelineCancelResponse{
+		ID:     pr.params.pipelineRequestID,
+		Status: http.StatusOK,
+		Found:  p.cancelRequest(pr.params.requestIDToCancel),
+	})
 }
 
 func (p *pipeline) respondToAbandon(pr *pipelineRequest) {
@@ -59,7 +67,8 @@ func (p *pipeline) respondToAbandon(pr *pipelineRequest) {
 
 func (p *pipeline) respondToRelease(pr *pipelineRequest) {
 	held := p.latestHoldByLease[pr.params.lease]
-	if held != nil && held.hold.grantReported && (held.resourceName == pr.resourceName || slices.Contains(held.params.lockNames, pr.resourceName)) {
+	if held != nil && held.hold.grantReported &&
+		(held.resourceName == pr.resourceName || slices.Contains(held.params.lockNames, pr.resourceName)) {
 		held.hold.MarkReleased()
 		p.untrackWaitingOrHolding(held)
 	}
@@ -94,14 +103,24 @@ func (p *pipeline) writeProblem(pr *pipelineRequest, prob *problem) {
 	}
 	pr.auditDenial(pr.operation.operationID, pr.resourceName, prob)
 	c := errorCodeTable[prob.code]
-	p.responseBuf.encode(&api.PipelineProblem{ID: pr.params.pipelineRequestID, Status: c.status, RetryAfter: prob.retryAfterSeconds(c.status),
-		Problem: *prob.toResponseBody(c)})
+	p.responseBuf.encode(&api.PipelineProblem{
+		ID:         pr.params.pipelineRequestID,
+		Status:     c.status,
+		RetryAfter: prob.retryAfterSeconds(c.status),
+		Problem:    *prob.toResponseBody(c),
+	})
 	p.req.api.recorder.RecordRequest(pr.operation.operationID, string(prob.code), time.Since(pr.startTime).Seconds())
 }
 
 // writeEvent writes an event about a request that is waiting for or holding its lock.
 func (p *pipeline) writeEvent(pr *pipelineRequest, event string, position int, reason, message string) {
-	p.responseBuf.encode(&api.PipelineEvent{ID: pr.params.pipelineRequestID, Event: event, Position: position, Reason: reason, Message: message})
+	p.responseBuf.encode(&api.PipelineEvent{
+		ID:       pr.params.pipelineRequestID,
+		Event:    event,
+		Position: position,
+		Reason:   reason,
+		Message:  message,
+	})
 }
 
 // writeHoldUpdates writes the changes to a hold that the client has not been notified of.
@@ -185,8 +204,12 @@ func (p *pipeline) writeHoldLost(pr *pipelineRequest, state *locks.HoldState) {
 	case slices.Contains([]lease.Code{lease.RoundDone, lease.RoundFailed, lease.RoundConflict}, lease.Code(state.LostReason)):
 		p.writeProblem(pr, &problem{code: lease.Code(state.LostReason)})
 	default:
-		p.writeProblem(pr, &problem{code: lease.LeaseEnded, leaseEndReason: string(state.LostReason), releaseMessage: state.LostMessage,
-			detail: "the lease was terminated before the lock was granted"})
+		p.writeProblem(pr, &problem{
+			code:           lease.LeaseEnded,
+			leaseEndReason: string(state.LostReason),
+			releaseMessage: state.LostMessage,
+			detail:         "the lease was terminated before the lock was granted",
+		})
 	}
 	p.closeHold(pr, closeNotByClient)
 }

@@ -15,8 +15,8 @@ const (
 	relayResponseTimeout = 3 * time.Second
 	// relayIdleTimeout is how long a relayed stream may be idle before the member is considered to have failed.
 	relayIdleTimeout = EventsKeepAliveInterval + 5*time.Second
-	// maxStalenessToServeRelay is how stale a member's replica may become before it closes its event streams, so that their
-	// clients resume from another member.
+	// maxStalenessToServeRelay is how stale a member's replica may become before it closes its event streams, so that
+	// their clients resume from another member.
 	maxStalenessToServeRelay = 5 * time.Second
 	// relayBufferSize is the size in bytes of the buffer through which a stream is copied.
 	relayBufferSize = 16 << 10
@@ -60,8 +60,8 @@ func relayEvents(req *request, ctx context.Context) *problem {
 }
 
 // relayFromMember forwards the client's request to a member, which must start responding before deadline. If the response
-// is a stream, relayFromMember copies it to the client until either side closes it, ctx is done, or the stream is idle for
-// too long.
+// is a stream, relayFromMember copies it to the client until either side closes it, ctx is done, or the stream is idle
+// for too long.
 func relayFromMember(req *request, ctx context.Context, member string, deadline time.Time) (status int, err error) {
 	dialCtx, cancel := context.WithDeadline(ctx, deadline)
 	defer cancel()

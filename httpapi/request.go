@@ -33,8 +33,8 @@ type request struct {
 	body        []byte // set only if the handler decodes the body itself
 	responseBuf jsonBuffer
 
-	// commandProposed is set once a command has been passed to the node. After that, an internal failure must be reported as
-	// an unknown outcome.
+	// commandProposed is set once a command has been passed to the node. After that, an internal failure must be
+	// reported as an unknown outcome.
 	commandProposed bool
 	proposedLeaseID lease.ID     // lease of the proposed command
 	pendingAudit    *auditEntry  // audit entry of the proposed command
@@ -59,7 +59,11 @@ func (a *API) routeHandler(r *route, policy listenerPolicy) gin.HandlerFunc {
 	return func(c *gin.Context) {
 		req := &request{
 			api: a, route: r, ginCtx: c, httpReq: c.Request, startTime: time.Now(),
-			permissions: permissions{apiKeyRequired: policy.keyring != nil, key: keys.Unrestricted, isAdmin: policy.callersAreAdmins},
+			permissions: permissions{
+				apiKeyRequired: policy.keyring != nil,
+				key:            keys.Unrestricted,
+				isAdmin:        policy.callersAreAdmins,
+			},
 		}
 		code := req.serve(&policy)
 		req.setConnActive(false) // net/http may still block on a client that does not read the rest of its response
@@ -124,7 +128,8 @@ func (req *request) checkAccess(policy *listenerPolicy) (p *problem) {
 	}
 	req.ginCtx.Writer.Header()[nodeHeader] = req.api.nodeName
 	if policy.callersAreProxyNodes {
-		req.fromProxyNode, req.caller, req.key = true, req.callerForLimits(req.httpReq), keys.NewReadOnlyKey(req.httpReq.Header[keyPrefixesHeader])
+		req.fromProxyNode, req.caller, req.key =
+			true, req.callerForLimits(req.httpReq), keys.NewReadOnlyKey(req.httpReq.Header[keyPrefixesHeader])
 	}
 	if policy.enforceRequestLimit {
 		req.caller = req.callerForLimits(req.httpReq)
@@ -154,14 +159,17 @@ func (req *request) admitRequest() *problem {
 // available within [admission.ReserveTimeout].
 func (req *request) reserveListMemory() *problem {
 	ctx := req.httpReq.Context()
-	if req.memoryReservation = req.api.admissionController.ListBudget.Reserve(ctx, listReservationBytes, nil); req.memoryReservation == nil || !req.api.admissionController.AwaitResponseMemory(ctx) {
+	if req.memoryReservation = req.api.admissionController.ListBudget.Reserve(
+		ctx, listReservationBytes, nil,
+	); req.memoryReservation == nil || !req.api.admissionController.AwaitResponseMemory(ctx) {
 		return &problem{code: raftnode.CodeOverloaded,
 			detail: "request was not applied: this sidecar has reached its memory limit for list responses; retry later"}
 	}
 	return nil
 }
 
-// acquireLimiterSlot acquires a slot in l for the caller. If none is available, it returns a problem with the given detail.
+// acquireLimiterSlot acquires a slot in l for the caller. If none is available, it returns a problem with the given
+// detail.
 func (req *request) acquireLimiterSlot(l *admission.Limiter, detail string) (admission.Ticket, *problem) {
 	ticket, ok := l.Acquire(req.caller)
 	if !ok {
@@ -232,7 +240,8 @@ func (req *request) handlePanic(cause any) lease.Code {
 	if cause == http.ErrAbortHandler {
 		panic(cause)
 	}
-	req.api.log.Error("recovered from panic in handler", "op", req.route.operationID, "cause", cause, "stack", string(debug.Stack()))
+	req.api.log.Error("recovered from panic in handler",
+		"op", req.route.operationID, "cause", cause, "stack", string(debug.Stack()))
 	p := req.problemOrOutcomeUnknown(api.CodeInternal)
 	if !req.ginCtx.Writer.Written() {
 		req.sendErrorResponse(p)

@@ -119,8 +119,8 @@ func (req *request) sendResponse(status int, contentType []string) {
 	_, _ = w.Write(req.responseBuf.data) // fails only if the client has disconnected
 }
 
-// chargeResponseBudget counts a large response or frame against ResponseBudgetBytes, which may disconnect the slowest clients.
-// It returns nil for a small one. The caller must call Release on the result after the write.
+// chargeResponseBudget counts a large response or frame against ResponseBudgetBytes, which may disconnect the slowest
+// clients. It returns nil for a small one. The caller must call Release on the result after the write.
 func (req *request) chargeResponseBudget(b []byte) *admission.Reservation {
 	if len(b) <= LargeResponseBytes {
 		return nil
@@ -180,8 +180,8 @@ var jsonOptions = json.JoinOptions(
 	})),
 )
 
-// takeBytes returns the buffered bytes and resets the buffer. A large buffer is not reused, because a stream may stay open
-// for days.
+// takeBytes returns the buffered bytes and resets the buffer. A large buffer is not reused, because a stream may stay
+// open for days.
 func (e *jsonBuffer) takeBytes() []byte {
 	text := e.data
 	if e.data = text[:0]; cap(text) > maxRetainedBufferBytes {

@@ -50,7 +50,8 @@ func forgetRounds(req *request) *problem {
 		} else if p != nil {
 			return p
 		}
-		req.api.log.Info("rounds forgotten", "name", name, "prefix", prefix, "locks", out.RoundHistoriesForgotten, "key", req.key.Name)
+		req.api.log.Info("rounds forgotten",
+			"name", name, "prefix", prefix, "locks", out.RoundHistoriesForgotten, "key", req.key.Name)
 		response.Forgotten += out.RoundHistoriesForgotten
 		more = out.RoundHistoriesForgotten == lease.MaxHistoriesForgottenPerCommand
 	}

@@ -38,16 +38,16 @@ func copySessions(sessions *btree.Map[SessionID, *dedupSession]) *btree.Map[Sess
 	return copies
 }
 
-// deduplicator is the layer that caches the encoded result of each command until the proposing node has received it, so that
-// duplicate commands have no effect. It implements the sessions of the Raft dissertation, section 6.3.
+// deduplicator is the layer that caches the encoded result of each command until the proposing node has received it, so
+// that duplicate commands have no effect. It implements the sessions of the Raft dissertation, section 6.3.
 type deduplicator struct {
 	stateReader
 	scratch codec
 }
 
-// blockAbandonedCommand prevents an abandoned command from being executed if it reaches the log later. It caches a StaleCommand
-// result under the command's sequence number, so the command is treated as a duplicate. If the command has already been
-// executed, blockAbandonedCommand does nothing.
+// blockAbandonedCommand prevents an abandoned command from being executed if it reaches the log later. It caches a
+// StaleCommand result under the command's sequence number, so the command is treated as a duplicate. If the command has
+// already been executed, blockAbandonedCommand does nothing.
 func (s *deduplicator) blockAbandonedCommand(sess *dedupSession, seq uint64) {
 	if _, ran := sess.results.Get(seq); !ran && seq >= sess.minPendingSeq {
 		s.cacheResult(sess, seq, &Result{Code: StaleCommand, Index: s.appliedIndex})

@@ -67,8 +67,8 @@ func (h encodedHistory) isAbnormal() bool {
 	return true
 }
 
-// withoutTrailingValueWrite returns h without its last event if that event is a write of the lock's value. It is used to keep
-// only the latest of several consecutive writes.
+// withoutTrailingValueWrite returns h without its last event if that event is a write of the lock's value. It is used
+// to keep only the latest of several consecutive writes.
 func (h encodedHistory) withoutTrailingValueWrite() encodedHistory {
 	var last encodedHistory
 	for last = range h.all() {
@@ -79,8 +79,8 @@ func (h encodedHistory) withoutTrailingValueWrite() encodedHistory {
 	return h
 }
 
-// isRetainedOnlyAsAbnormal reports whether the single event in h is older than the window of recent events, and is retained only
-// because it is abnormal.
+// isRetainedOnlyAsAbnormal reports whether the single event in h is older than the window of recent events, and is
+// retained only because it is abnormal.
 func (h encodedHistory) isRetainedOnlyAsAbnormal() bool { return h[0]&outsideWindowFlag != 0 }
 
 // appendTrimmed appends a trimmed copy of h to b. The copy retains the most recent events and the most recent abnormal

@@ -205,7 +205,8 @@ func (c *invariantChecker) verifyDerivedData() {
 		c.require(s.tombstones.find(e.lease) != nil, "a tombstone is missing from the index")
 	}
 	c.require(s.totals == want.totals, "usage totals are %+v, want %+v", s.totals, want.totals)
-	c.require(maps.Equal(s.quotaUsageByAPIKey, want.quotaUsageByAPIKey) && maps.Equal(s.roundHistoriesByAPIKey, want.roundHistoriesByAPIKey) &&
+	c.require(maps.Equal(s.quotaUsageByAPIKey, want.quotaUsageByAPIKey) &&
+		maps.Equal(s.roundHistoriesByAPIKey, want.roundHistoriesByAPIKey) &&
 		maps.Equal(s.valueBytesByAPIKey, want.valueBytesByAPIKey),
 		"usage per API key is claims %v, rounds %v, value bytes %v; want %v, %v, %v",
 		s.quotaUsageByAPIKey, s.roundHistoriesByAPIKey, s.valueBytesByAPIKey,

@@ -519,8 +519,8 @@ func (w *refModel) leaseResult(l *modelLease) Result {
 	return out
 }
 
-// refreshClaimDeadline records that the request behind an explicit lease's claim is alive. Once a caller has been notified of
-// the grant, the claim no longer needs a request.
+// refreshClaimDeadline records that the request behind an explicit lease's claim is alive. Once a caller has been
+// notified of the grant, the claim no longer needs a request.
 func (w *refModel) refreshClaimDeadline(l *modelLease, p *modelClaim) {
 	p.abandonedAt = 0
 	if l.explicit && p.at.kind == KindLock && !p.grantReportedToAny() {
@@ -1091,8 +1091,8 @@ func (w *refModel) shorten(l *modelLease, p *modelClaim) {
 	}
 }
 
-// withdrawFromRevokedClaim handles a caller that disconnects after its lease has lost the grant. If no caller was notified
-// of that grant, no work ran, and the claim is freed.
+// withdrawFromRevokedClaim handles a caller that disconnects after its lease has lost the grant. If no caller was
+// notified of that grant, no work ran, and the claim is freed.
 func (w *refModel) withdrawFromRevokedClaim(c *Command, k resourceKey) {
 	p := w.findRevokedClaim(c.Lease, k, 0)
 	if p == nil || c.GrantDelivered || !slices.Contains(p.attempts, c.AcquireAttemptID) {

@@ -144,7 +144,11 @@ type revokedClaimKey struct {
 
 func newRevokedClaimIndex() *btree.BTreeG[revokedClaimKey] {
 	less := func(a, b revokedClaimKey) bool {
-		return cmp.Or(cmp.Compare(a.leaseIDHash, b.leaseIDHash), cmp.Compare(a.resourceHash, b.resourceHash), cmp.Compare(a.claimID, b.claimID)) < 0
+		return cmp.Or(
+			cmp.Compare(a.leaseIDHash, b.leaseIDHash),
+			cmp.Compare(a.resourceHash, b.resourceHash),
+			cmp.Compare(a.claimID, b.claimID),
+		) < 0
 	}
 	return btree.NewBTreeGOptions(less, btree.Options{NoLocks: true})
 }

@@ -59,9 +59,9 @@ func ownerHost(owner string) string {
 	return owner
 }
 
-// isRescheduledBy reports whether req changes the schedule and asks for what is merely r at another time. That is the case if
-// the requested round has the same name, or is scheduled less than half a period after r. The shorter of the two
-// schedules' periods applies.
+// isRescheduledBy reports whether req changes the schedule and asks for what is merely r at another time. That is the
+// case if the requested round has the same name, or is scheduled less than half a period after r. The shorter of the
+// two schedules' periods applies.
 func (r *Round) isRescheduledBy(req *RoundRequest) bool {
 	if req.Schedule == "" || r.Schedule == "" || req.Schedule == r.Schedule || req.PreviousSchedule != r.Schedule {
 		return false

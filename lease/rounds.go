@@ -317,8 +317,8 @@ func (c *Command) validateRound() *ValidationError {
 		scheduleRule.validate(c.Round.PreviousSchedule, isControlFreeUTF8))
 }
 
-// MaxHistoriesForgottenPerCommand is the maximum number of locks whose rounds one OpForgetRounds command forgets. A caller that
-// gets this count repeats the command.
+// MaxHistoriesForgottenPerCommand is the maximum number of locks whose rounds one OpForgetRounds command forgets. A
+// caller that gets this count repeats the command.
 const MaxHistoriesForgottenPerCommand = 1000
 
 // forgetRounds deletes the round history of the lock c.Name, or of the locks whose names start with c.Prefix. A lock

@@ -24,7 +24,8 @@ const (
 // TestDataCompat_EarlierReleases_CanBeOpened opens data directories written by earlier builds and continues to use
 // their clusters. Each is stored as a zip file, with a text file that holds the last state that clients could see.
 //
-// The -update flag writes the directories for the next release. Released ones never change; see docs/internals/releasing.md.
+// The -update flag writes the directories for the next release. Released ones never change; see
+// docs/internals/releasing.md.
 func TestDataCompat_EarlierReleases_CanBeOpened(t *testing.T) {
 	if *update {
 		t.Run("update", func(t *testing.T) {

@@ -46,7 +46,9 @@ type httpFrontend struct {
 //
 // The clients limiter caps the connections to the API, and maxOpsConns caps the connections to the ops address. After
 // an error, the caller must shut down the servers that have already started.
-func (f *httpFrontend) listenAndServe(events net.Listener, clients *admission.ConnLimiter, maxOpsConns int) (url string, err error) {
+func (f *httpFrontend) listenAndServe(
+	events net.Listener, clients *admission.ConnLimiter, maxOpsConns int,
+) (url string, err error) {
 	addresses, err := f.listenAPI()
 	f.serve(f.api.Handler(), clients, addresses...)
 	if err != nil {

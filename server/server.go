@@ -69,7 +69,9 @@ func Serve(ctx context.Context, cfg config.Serve, log *slog.Logger) error {
 	}
 	security, expiries := peer.Security(peer.PlaintextSecurity{}), func() []mtls.CertExpiry { return cfg.APICertExpiry(cert) }
 	if peerTrust != nil {
-		security, expiries = peerTrust, func() []mtls.CertExpiry { return append(peerTrust.Expiries(), cfg.APICertExpiry(cert)...) }
+		security, expiries = peerTrust, func() []mtls.CertExpiry {
+			return append(peerTrust.Expiries(), cfg.APICertExpiry(cert)...)
+		}
 	}
 	registerExpiryAlarms(cfg.Alarms, expiries, keys)
 	dataDir, err := filepath.Abs(cfg.DataDir)
@@ -84,7 +86,8 @@ func Serve(ctx context.Context, cfg config.Serve, log *slog.Logger) error {
 	if err != nil {
 		return err
 	}
-	api := httpapi.New(httpapi.Config{Node: node, Recorder: recorder, Logger: log, AuditLogger: cfg.AuditLogger, AllowHosts: cfg.AllowHost,
+	api := httpapi.New(httpapi.Config{Node: node, Recorder: recorder, Logger: log,
+		AuditLogger: cfg.AuditLogger, AllowHosts: cfg.AllowHost,
 		MetricsHandler: recorder.Handler(), Keys: keys, Version: version.Get().Version, DataDir: dataDir,
 		ConnectionLimit: budget.ClientConns, DisableConsul: cfg.DisableConsulAPI})
 	clients := admission.NewConnLimiter(budget.ClientConns, log)
@@ -135,11 +138,24 @@ func openNode(cfg config.Serve, budget fdlimit.Budget, deps raftnode.Deps) (*raf
 	settings := lease.DefaultSettings().WithOverrides(lease.Settings{MinTTL: timing.MinTTL, MaxLeases: uint64(cfg.MaxLeases),
 		MaxStateBytes: uint64(cfg.MaxStateMiB) << 20})
 	return raftnode.Open(raftnode.Config{
-		DataDir: cfg.DataDir, Name: cfg.Node, PeerAddr: cfg.PeerAddr, AdvertiseAddr: cfg.PeerAdvertise, JoinAddrs: cfg.Join,
-		ClusterName: cfg.ClusterName, BootstrapExpect: cfg.BootstrapExpect, BootstrapImmediately: cfg.BootstrapImmediately, JoinOnly: cfg.JoinOnly(),
-		MaxVoters: cfg.Voters, NonVoters: cfg.NonVoters, ProxyOnly: cfg.IsProxy(),
-		Ephemeral: cfg.Ephemeral, Zone: cfg.Zone, Timing: timing, Version: version.Get().Version,
-		MaxPeerConns: budget.PeerConns, Settings: settings,
+		DataDir:              cfg.DataDir,
+		Name:                 cfg.Node,
+		PeerAddr:             cfg.PeerAddr,
+		AdvertiseAddr:        cfg.PeerAdvertise,
+		JoinAddrs:            cfg.Join,
+		ClusterName:          cfg.ClusterName,
+		BootstrapExpect:      cfg.BootstrapExpect,
+		BootstrapImmediately: cfg.BootstrapImmediately,
+		JoinOnly:             cfg.JoinOnly(),
+		MaxVoters:            cfg.Voters,
+		NonVoters:            cfg.NonVoters,
+		ProxyOnly:            cfg.IsProxy(),
+		Ephemeral:            cfg.Ephemeral,
+		Zone:                 cfg.Zone,
+		Timing:               timing,
+		Version:              version.Get().Version,
+		MaxPeerConns:         budget.PeerConns,
+		Settings:             settings,
 	}, deps)
 }
 

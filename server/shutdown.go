@@ -37,8 +37,8 @@ const fatalExitCode = 1
 // fatalError is the cause of a shutdown after an error.
 type fatalError struct{ error }
 
-// stopAfterFatalError starts a graceful shutdown after a fatal error. The process exits after fatalExitTimeout at the latest,
-// because the shutdown may hang on a failed disk.
+// stopAfterFatalError starts a graceful shutdown after a fatal error. The process exits after fatalExitTimeout at the
+// latest, because the shutdown may hang on a failed disk.
 func stopAfterFatalError(log *slog.Logger, stop context.CancelCauseFunc, err error) {
 	log.Error("shutting down after fatal error", "err", err)
 	stop(fatalError{err})

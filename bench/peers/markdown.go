@@ -50,8 +50,8 @@ func replaceResultsBlock(name, text string) error {
 	return replaceInFile(resultsPage, "(?s)"+begin+".*?"+end, begin+"\n"+text+"\n"+end)
 }
 
-// recordReportDate notes in docs/internals/performance.md that the report for flagName was regenerated. It writes the current
-// date and commit to that flag's table row.
+// recordReportDate notes in docs/internals/performance.md that the report for flagName was regenerated. It writes the
+// current date and commit to that flag's table row.
 func recordReportDate(flagName string) error {
 	commit, err := exec.Command("git", "rev-parse", "--short=8", "HEAD").Output()
 	if err != nil {

@@ -77,7 +77,8 @@ func (s *suite) writeEtcdComparison(ctx context.Context) error {
 }
 
 func loadCells(title, detail string, m measurement) []string {
-	return []string{title, detail, strconv.FormatFloat(m.PerSecond, 'f', 0, 64), formatWithUnit(m.P50, "ms"), formatWithUnit(m.P99, "ms"),
+	return []string{title, detail, strconv.FormatFloat(m.PerSecond, 'f', 0, 64),
+		formatWithUnit(m.P50, "ms"), formatWithUnit(m.P99, "ms"),
 		formatWithUnit(m.CPU, "µs")}
 }
 
@@ -88,7 +89,8 @@ func (s *suite) writeResourceUsage(ctx context.Context) error {
 		return err
 	}
 	t.addRow("CPU time when idle", formatWithUnit(sidelock.CPU/nodes/1000, "ms/s"), formatWithUnit(etcd.CPU/nodes/1000, "ms/s"))
-	t.addRow("Resident memory when idle", formatWithUnit(sidelock.Memory/(1<<20), "MiB"), formatWithUnit(etcd.Memory/(1<<20), "MiB"))
+	t.addRow("Resident memory when idle",
+		formatWithUnit(sidelock.Memory/(1<<20), "MiB"), formatWithUnit(etcd.Memory/(1<<20), "MiB"))
 	if sidelock, etcd, err = s.measureBoth(ctx, "hold", 64); err != nil {
 		return err
 	}
@@ -109,8 +111,8 @@ var shortLockRows = []struct {
 	{"Plain HTTP, paced at 50/s", "acquire", 1, 50},
 }
 
-// writeShortLocksReport compares the Go client, pipelining and plain HTTP. It alternates between them, so that a change in
-// the machine's speed affects all of them alike.
+// writeShortLocksReport compares the Go client, pipelining and plain HTTP. It alternates between them, so that a change
+// in the machine's speed affects all of them alike.
 func (s *suite) writeShortLocksReport(ctx context.Context) error {
 	results := make([][]measurement, len(shortLockRows))
 	for range s.runsPerRow {
@@ -142,8 +144,8 @@ func (s *suite) writeOrdersReport(ctx context.Context) error {
 	return replaceResultsBlock("orders", string(out)+s.runsPerRowNote())
 }
 
-// runsPerRowNote returns a paragraph that tells the reader of a table how many runs each row is based on, and how long they
-// took.
+// runsPerRowNote returns a paragraph that tells the reader of a table how many runs each row is based on, and how long
+// they took.
 func (s *suite) runsPerRowNote() string {
 	if s.runsPerRow == 1 {
 		return fmt.Sprintf("\nEach row is one run of %v.\n", s.runDuration)

@@ -16,8 +16,8 @@ import (
 )
 
 const (
-	// lowDiskThresholdBytes is the free space below which the disk check warns. A node needs headroom because its log grows in
-	// 16 MiB steps, and because it writes a new snapshot before it deletes the old one.
+	// lowDiskThresholdBytes is the free space below which the disk check warns. A node needs headroom because its log
+	// grows in 16 MiB steps, and because it writes a new snapshot before it deletes the old one.
 	lowDiskThresholdBytes = 1 << 30
 
 	// slowFsyncThreshold is the fsync latency above which every acquire is slow. Above 100 ms, the cluster may lose
@@ -45,9 +45,12 @@ func (d *checker) checkDataDir(context.Context) {
 		d.reportOK(CheckDataDir, "", "%s is new; a node will be initialized there on first start", dir)
 		return
 	case inspection.InUse && isProcessPaused(inspection.HolderPID):
-		d.reportFailure(CheckDataDir, "", fmt.Sprintf("kill -CONT %d", inspection.HolderPID), "the sidecar using %s is paused", dir)
+		d.reportFailure(CheckDataDir, "", fmt.Sprintf("kill -CONT %d", inspection.HolderPID),
+			"the sidecar using %s is paused", dir)
 	case inspection.InUse:
-		d.reportOK(CheckDataDir, "", "a sidecar is already running on %s (PID %d); `sidelock status` shows its state", dir, inspection.HolderPID)
+		d.reportOK(CheckDataDir, "",
+			"a sidecar is already running on %s (PID %d); `sidelock status` shows its state",
+			dir, inspection.HolderPID)
 	case promise != nil && len(promise.NodeIDs) == 1 && !inspection.Membership.HadPeers && d.cfg.BootstrapExpect > 1:
 		d.reportFailure(CheckDataDir, "",
 			"move the directory away, or start it with --bootstrap-expect 1 and let the others join it (--cluster-state existing)",

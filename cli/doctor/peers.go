@@ -85,7 +85,8 @@ func (d *checker) resolveJoin(ctx context.Context) []string {
 	}
 	addrs, errs := finder.Find(ctx)
 	for _, err := range errs {
-		d.reportFailure(CheckJoin, "", "correct --join or the source it refers to; bootstrap requires every entry to resolve", "%v", err)
+		d.reportFailure(CheckJoin, "",
+			"correct --join or the source it refers to; bootstrap requires every entry to resolve", "%v", err)
 	}
 	slices.Sort(addrs)
 	addrs = slices.Compact(addrs)
@@ -107,7 +108,8 @@ func (dialOnlyNetwork) Dial(ctx context.Context, addr string) (net.Conn, error) 
 // reportPeerProbe reports the findings from the probe of one peer: whether it responded, whether its identity and
 // cluster conflict with this node's, and how it rates the health of the cluster.
 func (d *checker) reportPeerProbe(result probe.Result, latency time.Duration) {
-	addr, err, h, localNodeID, localClusterID := result.Addr, result.Err, result.Hello, d.dataDirState.NodeID, d.dataDirState.Membership.ClusterID
+	addr, err, h, localNodeID, localClusterID :=
+		result.Addr, result.Err, result.Hello, d.dataDirState.NodeID, d.dataDirState.Membership.ClusterID
 	dial, unreachable := errors.AsType[*net.OpError](err)
 	switch {
 	case err != nil && d.dataDirState.InUse && addr == d.cfg.PeerAdvertise:
@@ -134,11 +136,11 @@ func (d *checker) reportPeerProbe(result probe.Result, latency time.Duration) {
 		d.reportFailure(CheckPeer, addr, "give each sidecar its own --node",
 			"the peer has the same name as this node (%s); names must be unique within a cluster", h.Name)
 	case h.ClusterID == "":
-		d.reportOK(CheckPeer, addr, "%s (%s, release %s) responded in %s and has no cluster yet", h.Name, h.NodeID, h.Meta.ReleaseVersion,
-			latency.Round(time.Millisecond/10))
+		d.reportOK(CheckPeer, addr, "%s (%s, release %s) responded in %s and has no cluster yet",
+			h.Name, h.NodeID, h.Meta.ReleaseVersion, latency.Round(time.Millisecond/10))
 	default:
-		d.reportOK(CheckPeer, addr, "%s (%s, release %s) responded in %s and belongs to cluster %s", h.Name, h.NodeID, h.Meta.ReleaseVersion,
-			latency.Round(time.Millisecond/10), h.ClusterID)
+		d.reportOK(CheckPeer, addr, "%s (%s, release %s) responded in %s and belongs to cluster %s",
+			h.Name, h.NodeID, h.Meta.ReleaseVersion, latency.Round(time.Millisecond/10), h.ClusterID)
 	}
 	if status := result.Report.Health; err == nil && status.Message != "" && status.State != string(raftnode.Healthy) {
 		d.report(Finding{Check: CheckCluster, Subject: h.Name, Severity: SeverityWarn, Message: status.Message})

@@ -44,11 +44,13 @@ func (d *checker) checkPort(ctx context.Context, flag, addr string, optional boo
 	case errors.Is(err, syscall.EADDRINUSE) && d.dataDirState.InUse:
 		d.reportOK(CheckPort, subject, "in use, presumably by the running sidecar")
 	case errors.Is(err, syscall.EADDRINUSE):
-		d.reportFailure(CheckPort, subject, "find the process with ss -ltnp. If it is a sidecar, rerun this command with its flags. "+
-			"Otherwise stop it, or choose another address with "+flag, "in use by another process")
+		d.reportFailure(CheckPort, subject,
+			"find the process with ss -ltnp. If it is a sidecar, rerun this command with its flags. "+
+				"Otherwise stop it, or choose another address with "+flag, "in use by another process")
 	case errors.Is(err, syscall.EADDRNOTAVAIL), errors.Is(err, syscall.EAFNOSUPPORT):
 		if !optional {
-			d.reportFailure(CheckPort, subject, "use a local address, or 0.0.0.0 for all interfaces", "address is not assigned to this machine")
+			d.reportFailure(CheckPort, subject, "use a local address, or 0.0.0.0 for all interfaces",
+				"address is not assigned to this machine")
 		}
 	default:
 		d.reportFailure(CheckPort, subject, "", "%v", err)

@@ -43,7 +43,8 @@ func (d *checker) checkAPICertificate(ctx context.Context) {
 	cert, err := d.cfg.LoadAPICertificate(ctx, slog.New(slog.DiscardHandler))
 	switch {
 	case err != nil:
-		d.reportFailure(CheckAPICertificate, "", "correct --api-tls-cert and --api-tls-key", "the certificate cannot be used: %v", err)
+		d.reportFailure(CheckAPICertificate, "", "correct --api-tls-cert and --api-tls-key",
+			"the certificate cannot be used: %v", err)
 	case cert != nil:
 		d.warnWorldReadable(CheckAPICertificate, d.cfg.APITLSKey)
 		d.checkCertificateExpiry(CheckAPICertificate, d.cfg.APITLSCert, cert.NotAfter())

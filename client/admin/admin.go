@@ -153,8 +153,8 @@ func (a *Admin) forgetRounds(ctx context.Context, params url.Values) (int, error
 	return *resp.Forgotten, nil
 }
 
-// listAllPages returns an iterator over the entries of a paginated list. unpack returns the entries of a page and the cursor of
-// the next page.
+// listAllPages returns an iterator over the entries of a paginated list. unpack returns the entries of a page and the
+// cursor of the next page.
 func listAllPages[P, T any](ctx context.Context, a *Admin, path string, o ListOptions,
 	unpack func(*P) ([]T, *string)) iter.Seq2[T, error] {
 	return func(yield func(T, error) bool) {

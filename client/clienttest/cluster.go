@@ -42,16 +42,22 @@ type claim struct {
 }
 
 func newCluster() *cluster {
-	cl := &cluster{tombstones: map[string]string{}, resourceIndexes: map[resourceKey]uint64{}, conns: map[*pipelineConn]struct{}{},
-		jobs: map[string]job{}, values: map[string]*api.Value{}, lastToken: uint64(time.Now().UnixMicro()),
-		changed: make(chan struct{})}
+	cl := &cluster{
+		tombstones:      map[string]string{},
+		resourceIndexes: map[resourceKey]uint64{},
+		conns:           map[*pipelineConn]struct{}{},
+		jobs:            map[string]job{},
+		values:          map[string]*api.Value{},
+		lastToken:       uint64(time.Now().UnixMicro()),
+		changed:         make(chan struct{}),
+	}
 	cl.expiryTimer = time.AfterFunc(time.Hour, func() { cl.mutateAndSettle(func() {}) })
 	cl.expiryTimer.Stop()
 	return cl
 }
 
-// mutateAndSettle calls f with the cluster locked. It then removes expired claims, grants resources to waiters where possible,
-// and wakes blocking queries.
+// mutateAndSettle calls f with the cluster locked. It then removes expired claims, grants resources to waiters where
+// possible, and wakes blocking queries.
 func (cl *cluster) mutateAndSettle(f func()) {
 	cl.mu.Lock()
 	defer cl.mu.Unlock()
@@ -230,7 +236,13 @@ func (p *claim) toAPIHolder() api.Holder {
 
 // lockState returns the response to GET /v1/locks/NAME and its index.
 func (cl *cluster) lockState(name string) (any, uint64) {
-	l := &api.Lock{Name: name, State: "free", Holders: []api.Holder{}, Queue: []api.Waiter{}, Index: cl.resourceIndexes[resourceKey{"lock", name}]}
+	l := &api.Lock{
+		Name:    name,
+		State:   "free",
+		Holders: []api.Holder{},
+		Queue:   []api.Waiter{},
+		Index:   cl.resourceIndexes[resourceKey{"lock", name}],
+	}
 	for _, p := range cl.claims {
 		if p.req.Kind != "lock" || !p.includesResource(name) {
 			continue

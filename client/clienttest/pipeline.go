@@ -121,7 +121,11 @@ func (c *pipelineConn) handleRequest(req *api.PipelineRequest) {
 			c.reject(req.ID, prob)
 			return
 		}
-		c.send(&api.PipelineReleaseResponse{ID: req.ID, Status: http.StatusOK, ReleaseResponse: api.ReleaseResponse{Name: req.Name, State: "released"}})
+		c.send(&api.PipelineReleaseResponse{
+			ID:              req.ID,
+			Status:          http.StatusOK,
+			ReleaseResponse: api.ReleaseResponse{Name: req.Name, State: "released"},
+		})
 	case "renew", "resume", "hold":
 		switch {
 		case p != nil && (p.token != 0 || req.Op == "hold"):

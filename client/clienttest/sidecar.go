@@ -45,7 +45,13 @@ func New(t testing.TB) *Sidecar { return newSidecar(t, newCluster()) }
 func (s *Sidecar) NewPeer() *Sidecar { return newSidecar(s.t, s.cluster) }
 
 func newSidecar(t testing.TB, cl *cluster) *Sidecar {
-	s := &Sidecar{t: t, cluster: cl, acceptQueue: make(chan net.Conn), closed: make(chan struct{}), responsive: make(chan struct{})}
+	s := &Sidecar{
+		t:           t,
+		cluster:     cl,
+		acceptQueue: make(chan net.Conn),
+		closed:      make(chan struct{}),
+		responsive:  make(chan struct{}),
+	}
 	close(s.responsive)
 	server := &http.Server{Handler: s}
 	go func() { _ = server.Serve(memListener{s}) }()
@@ -149,8 +155,12 @@ func (s *Sidecar) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	routes := http.NewServeMux()
 	routes.HandleFunc("POST /v1/pipeline", s.handlePipeline)
-	routes.HandleFunc("GET /v1/locks/{name}", func(w http.ResponseWriter, r *http.Request) { s.handleBlockingQuery(w, r, s.cluster.lockState) })
-	routes.HandleFunc("GET /v1/elections/{name}", func(w http.ResponseWriter, r *http.Request) { s.handleBlockingQuery(w, r, s.cluster.electionState) })
+	routes.HandleFunc("GET /v1/locks/{name}", func(w http.ResponseWriter, r *http.Request) {
+		s.handleBlockingQuery(w, r, s.cluster.lockState)
+	})
+	routes.HandleFunc("GET /v1/elections/{name}", func(w http.ResponseWriter, r *http.Request) {
+		s.handleBlockingQuery(w, r, s.cluster.electionState)
+	})
 	routes.HandleFunc("PUT /v1/elections/{name}", s.handleSetCandidateValue)
 	routes.HandleFunc("GET /v1/values", s.handleListValues)
 	routes.HandleFunc("GET /v1/values/{name}", s.handleGetValue)
@@ -178,8 +188,8 @@ func newProblem(status int, code, detail string) *api.Problem {
 		Retryable: status == http.StatusLocked}
 }
 
-// handleBlockingQuery responds with the state of a resource. If the request has index and wait parameters, it blocks until the
-// index changes or the wait elapses.
+// handleBlockingQuery responds with the state of a resource. If the request has index and wait parameters, it blocks
+// until the index changes or the wait elapses.
 func (s *Sidecar) handleBlockingQuery(w http.ResponseWriter, r *http.Request, state func(name string) (any, uint64)) {
 	wait, _ := time.ParseDuration(r.FormValue("wait"))
 	known, _ := strconv.ParseUint(r.FormValue("index"), 10, 64)
@@ -228,7 +238,8 @@ func leaseFromRequest(r *http.Request) string {
 
 func (s *Sidecar) handleRelease(w http.ResponseWriter, r *http.Request) {
 	s.cluster.mutateAndSettle(func() {
-		if prob := s.cluster.release(leaseFromRequest(r), r.FormValue("exit_code"), r.FormValue("not_started") == "true"); prob != nil {
+		if prob := s.cluster.release(leaseFromRequest(r), r.FormValue("exit_code"),
+			r.FormValue("not_started") == "true"); prob != nil {
 			writeJSON(w, prob.Status, prob)
 			return
 		}

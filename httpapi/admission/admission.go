@@ -1,6 +1,6 @@
 // Package admission protects a sidecar from its clients. It limits concurrent requests ([Limiter]), the memory of
-// large requests and responses ([MemoryBudget]), and open connections ([ConnLimiter]). It is not intended for use by other
-// modules, and any release may change it.
+// large requests and responses ([MemoryBudget]), and open connections ([ConnLimiter]). It is not intended for use by
+// other modules, and any release may change it.
 //
 // The package decides only whether work may proceed. Package httpapi turns a rejection into a response. All types are
 // safe for concurrent use, unless noted otherwise. Blocked callers are woken by events or timers, without polling.

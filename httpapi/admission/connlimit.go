@@ -96,8 +96,9 @@ func (l *ConnLimiter) forgetConnLocked(c net.Conn) {
 	}
 }
 
-// evictUntilSlotFreeLocked blocks until there is a slot for the new connection c, or until c itself is evicted. An evicted connection
-// counts as open until net/http notices that it is closed. l.mu must be held, and is released while waiting.
+// evictUntilSlotFreeLocked blocks until there is a slot for the new connection c, or until c itself is evicted. An
+// evicted connection counts as open until net/http notices that it is closed. l.mu must be held, and is released while
+// waiting.
 func (l *ConnLimiter) evictUntilSlotFreeLocked(c net.Conn) {
 	l.log.Warn("too many client connections; closing idle connections", "limit", l.limit,
 		"hint", "check that clients reuse their connections")

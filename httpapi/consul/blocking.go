@@ -231,7 +231,8 @@ func (c *RequestContext) waitForKeyChange(query lease.Query, s keyState, deadlin
 	now := c.SinceBoot()
 	wait, readDeadline := deadline-now, deadline+keyReadTimeout
 	if s.held {
-		wait, readDeadline = min(wait, max((s.sessionExpiresAt-now)/2, clockPollInterval)), quorumReadDeadline(s.sessionExpiresAt, s.holder.LockDelay)
+		wait, readDeadline = min(wait, max((s.sessionExpiresAt-now)/2, clockPollInterval)),
+			quorumReadDeadline(s.sessionExpiresAt, s.holder.LockDelay)
 	}
 	ctx, cancel := c.withBootClockDeadline(readDeadline)
 	defer cancel()

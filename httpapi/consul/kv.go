@@ -143,7 +143,8 @@ func (c *RequestContext) releaseKey(r *kvRequest) (*Response, error) {
 	switch {
 	case err == nil:
 		return &Response{Index: IndexFromLogIndex(out.Index), Body: true}, quotaErr
-	case out.Code == lease.NotHolder, out.Code == lease.StaleToken, out.Code == lease.LeaseEnded: // changed since the session was read
+	// changed since the session was read
+	case out.Code == lease.NotHolder, out.Code == lease.StaleToken, out.Code == lease.LeaseEnded:
 		return &Response{Index: IndexFromLogIndex(out.Index), Body: false}, nil
 	}
 	return nil, err

@@ -31,8 +31,8 @@ type Backend interface {
 	// Do submits a command to the cluster. If the cluster rejects it, the error is an *Error, and the result carries
 	// its code and index.
 	Do(context.Context, lease.Command) (locks.TimedResult, error)
-	// AdmitBlockingQuery admits a blocking request, unless there are too many already. ctx is canceled when the client disconnects.
-	// The caller must call done after the wait.
+	// AdmitBlockingQuery admits a blocking request, unless there are too many already. ctx is canceled when the client
+	// disconnects. The caller must call done after the wait.
 	AdmitBlockingQuery() (ctx context.Context, done func(), err error)
 	// ReserveListMemory reserves memory for a list of keys before the list is read. The caller must call release if it
 	// does not send the list as its response.

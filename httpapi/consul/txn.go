@@ -69,7 +69,11 @@ func HandleTransaction(c *RequestContext) (*Response, error) {
 	}
 	if result.Code != lease.OK {
 		stale := txnError{What: fmt.Sprintf("failed to set key %q, index is stale", op.Key)}
-		return &Response{Index: IndexFromLogIndex(result.Index), Body: txnResponse{Errors: []txnError{stale}}, Status: http.StatusConflict}, nil
+		return &Response{
+			Index:  IndexFromLogIndex(result.Index),
+			Body:   txnResponse{Errors: []txnError{stale}},
+			Status: http.StatusConflict,
+		}, nil
 	}
 	entry := c.entryAfterWrite(lock, &result)
 	entry.Key, entry.Flags, entry.Value = op.Key, op.Flags, nil

@@ -70,8 +70,8 @@ func (k *Key) initContext() {
 	}
 }
 
-// ExpiryWarning returns a message that lists the keys that expire within mtls.ExpiryWarningPeriod, with their dates, or ""
-// if there are none. A nil Keyring has no keys.
+// ExpiryWarning returns a message that lists the keys that expire within mtls.ExpiryWarningPeriod, with their dates, or
+// "" if there are none. A nil Keyring has no keys.
 func (r *Keyring) ExpiryWarning(now time.Time) string {
 	var soon []string
 	for _, k := range r.currentKeys() {

@@ -118,8 +118,16 @@ func New(cfg Config, store Store, prober Prober) (*Bootstrapper, error) {
 		addrs:        addressSet{expiry: map[string][numSources]time.Time{}},
 		nodeInfo:     map[string]NodeInfo{cfg.ID: {Name: cfg.Name, Address: cfg.Address}},
 		status: Status{
-			ProtocolVersion: ProtocolVersion, ID: cfg.ID, InstanceID: rand.Text(), Name: cfg.Name, Address: cfg.Address,
-			ExpectedNodes: cfg.ExpectedNodes, Voters: cfg.Voters, FeatureLevel: cfg.FeatureLevel, JoinOnly: cfg.JoinOnly, Phase: PhaseFresh,
+			ProtocolVersion: ProtocolVersion,
+			ID:              cfg.ID,
+			InstanceID:      rand.Text(),
+			Name:            cfg.Name,
+			Address:         cfg.Address,
+			ExpectedNodes:   cfg.ExpectedNodes,
+			Voters:          cfg.Voters,
+			FeatureLevel:    cfg.FeatureLevel,
+			JoinOnly:        cfg.JoinOnly,
+			Phase:           PhaseFresh,
 		},
 	}
 	b.addrs.addUntil(cfg.Address, sourceDirectContact, neverExpires)
@@ -180,7 +188,8 @@ func (b *Bootstrapper) MarkJoined(cluster string) {
 // statusLocked returns this node's status. The result shares no mutable memory with b. The caller must hold b.mu.
 func (b *Bootstrapper) statusLocked() Status {
 	s := b.status
-	s.CandidateAddresses, s.AddressUnion, s.AddressesIncompleteReason = b.addrs.firstHandAddresses(), b.addrs.allAddresses(), b.addrs.incompleteReason()
+	s.CandidateAddresses, s.AddressUnion, s.AddressesIncompleteReason =
+		b.addrs.firstHandAddresses(), b.addrs.allAddresses(), b.addrs.incompleteReason()
 	if s.Phase == PhaseJoined && s.Promise != nil {
 		s.Members = s.Promise.memberInfo(b.nodeInfo)
 	}
@@ -196,7 +205,8 @@ func (b *Bootstrapper) recordPeerStatus(s Status, inbound bool) {
 	if _, known := b.nodeInfo[s.ID]; known || len(b.nodeInfo) < MaxStatusMembers {
 		b.nodeInfo[s.ID] = NodeInfo{Name: s.Name, Address: s.Address}
 	}
-	if b.status.Phase == PhaseJoining || b.status.Phase == PhaseJoined || b.status.Promise != nil && !b.status.Promise.HasNode(s.ID) {
+	if b.status.Phase == PhaseJoining || b.status.Phase == PhaseJoined ||
+		b.status.Promise != nil && !b.status.Promise.HasNode(s.ID) {
 		return
 	}
 	if s.ID != b.cfg.ID && (inbound || s.Phase != PhaseJoined) {

@@ -99,7 +99,12 @@ func (o *observations) decideAfterPromise() (action, error) {
 				"listed node to join that cluster. If none does, move the data directories of all listed nodes away and restart",
 				formatPromise(promise), id, n.Address, describeCommitment(n))
 		case n.Phase == PhaseJoined, n.Promise != nil && !same:
-			conflict = &ConflictError{LocalPromise: promise, PeerCommitment: describeCommitment(n), PeerID: id, Address: n.Address}
+			conflict = &ConflictError{
+				LocalPromise:   promise,
+				PeerCommitment: describeCommitment(n),
+				PeerID:         id,
+				Address:        n.Address,
+			}
 		}
 	}
 	if s.retractPromise || conflict != nil || s.waitReason != "" {
@@ -114,7 +119,8 @@ func (o *observations) decideAfterPromise() (action, error) {
 	if len(missing) == 0 {
 		return action{createCluster: true}, nil
 	}
-	return action{waitReason: "this node promised to bootstrap; waiting for the same promise from " + strings.Join(missing, ", ") +
+	return action{waitReason: "this node promised to bootstrap; waiting for the same promise from " +
+		strings.Join(missing, ", ") +
 		". If one of them is permanently lost, move the data directories of all nodes away and restart"}, nil
 }
 
@@ -193,7 +199,9 @@ func (o *observations) agreementFingerprint() string {
 //
 // The error is a *LostPromiseError if a cluster was bootstrapped with a promise that this node no longer has.
 func (o *observations) findPromisedOrJoinedNode() (first *Status, conflict string, err error) {
-	anyJoined := slices.ContainsFunc(slices.Collect(maps.Values(o.respondedNodes)), func(n Status) bool { return n.Phase == PhaseJoined })
+	anyJoined := slices.ContainsFunc(slices.Collect(maps.Values(o.respondedNodes)), func(n Status) bool {
+		return n.Phase == PhaseJoined
+	})
 	for _, id := range slices.Sorted(maps.Keys(o.respondedNodes)) {
 		n := o.respondedNodes[id]
 		switch {
@@ -339,7 +347,8 @@ func (o *observations) disagreementReason(n Status) string {
 	case n.AddressesIncompleteReason != "":
 		return n.AddressesIncompleteReason
 	case !n.JoinOnly && (n.ExpectedNodes != o.self.ExpectedNodes || n.Voters != o.self.Voters):
-		return fmt.Sprintf("has --bootstrap-expect %d and %d voters, but this node has %d and %d; use the same values on all nodes",
+		return fmt.Sprintf(
+			"has --bootstrap-expect %d and %d voters, but this node has %d and %d; use the same values on all nodes",
 			n.ExpectedNodes, n.Voters, o.self.ExpectedNodes, o.self.Voters)
 	case n.Phase == PhaseSavingPromise:
 		return "is writing a promise"

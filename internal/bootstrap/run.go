@@ -93,8 +93,15 @@ func (b *Bootstrapper) Run(ctx context.Context) (Result, error) {
 func (b *Bootstrapper) decideNextAction(probes map[string]probeResult) (action, error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	obs := observations{self: b.statusLocked(), probes: probes, nodeInfo: b.nodeInfo, lookupStartedAt: b.addrs.lastLookup.startedAt,
-		lastAgreement: b.lastAgreement, stabilityWindow: b.cfg.StabilityWindow, now: time.Now()}
+	obs := observations{
+		self:            b.statusLocked(),
+		probes:          probes,
+		nodeInfo:        b.nodeInfo,
+		lookupStartedAt: b.addrs.lastLookup.startedAt,
+		lastAgreement:   b.lastAgreement,
+		stabilityWindow: b.cfg.StabilityWindow,
+		now:             time.Now(),
+	}
 	s, err := obs.nextAction()
 	switch {
 	case s.promiseToSave != nil:
@@ -109,8 +116,8 @@ func (b *Bootstrapper) decideNextAction(probes map[string]probeResult) (action, 
 	return s, err
 }
 
-// abandonFailedJoin returns the node to PhaseFresh if an earlier call to Run found a cluster but the node was not admitted
-// to it. That cluster may have lost its quorum, so the search starts over.
+// abandonFailedJoin returns the node to PhaseFresh if an earlier call to Run found a cluster but the node was not
+// admitted to it. That cluster may have lost its quorum, so the search starts over.
 func (b *Bootstrapper) abandonFailedJoin() {
 	b.mu.Lock()
 	defer b.mu.Unlock()

@@ -62,9 +62,11 @@ func (s Status) Validate() error {
 	if s.ProtocolVersion != ProtocolVersion && s.Phase != PhaseJoined {
 		return fmt.Errorf(
 			"uses bootstrap protocol version %d, but this node uses version %d. "+
-				"To fix: run the same sidelock version on all nodes until the cluster is bootstrapped", s.ProtocolVersion, ProtocolVersion)
+				"To fix: run the same sidelock version on all nodes until the cluster is bootstrapped",
+			s.ProtocolVersion, ProtocolVersion)
 	}
-	if len(s.CandidateAddresses) > MaxKnownAddresses || len(s.AddressUnion) > MaxKnownAddresses || len(s.Members) > MaxStatusMembers {
+	if len(s.CandidateAddresses) > MaxKnownAddresses || len(s.AddressUnion) > MaxKnownAddresses ||
+		len(s.Members) > MaxStatusMembers {
 		return fmt.Errorf("bootstrap status too large: it lists %d discovered addresses, %d addresses in total and %d members",
 			len(s.CandidateAddresses), len(s.AddressUnion), len(s.Members))
 	}

@@ -69,7 +69,9 @@ func (s *rpcSender) AppendEntries(id raft.ServerID, _ raft.ServerAddress, args *
 }
 
 // sendChunkWithRetry sends one request. Unless it is a heartbeat, the request is retried on failure.
-func (s *rpcSender) sendChunkWithRetry(id raft.ServerID, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
+func (s *rpcSender) sendChunkWithRetry(
+	id raft.ServerID, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse,
+) error {
 	req := clampCommitIndex(args, s.cfg.Store.DurableIndex())
 	if len(args.Entries) > 0 {
 		s.commitMonitor.recordEntriesSent(id, args.Entries)
@@ -149,8 +151,13 @@ func (s *rpcSender) SendCommitIndex(id raft.ServerID, term, index uint64) {
 	if s.leaderStallError() != nil || !s.isLeaderAndPeerIsMember(id, term) {
 		return
 	}
-	_ = s.sendAppendEntries(id, dedicatedPoolAddress(id, "commit"), &raft.AppendEntriesRequest{RPCHeader: s.RPCHeader(), Term: term,
-		PrevLogEntry: index, PrevLogTerm: term, LeaderCommitIndex: index}, new(raft.AppendEntriesResponse))
+	_ = s.sendAppendEntries(id, dedicatedPoolAddress(id, "commit"), &raft.AppendEntriesRequest{
+		RPCHeader:         s.RPCHeader(),
+		Term:              term,
+		PrevLogEntry:      index,
+		PrevLogTerm:       term,
+		LeaderCommitIndex: index,
+	}, new(raft.AppendEntriesResponse))
 }
 
 // clampCommitIndex returns a copy of the request with its commit index capped at the request's last entry. The index is
@@ -188,7 +195,8 @@ func (s *rpcSender) waitToRetry(id raft.ServerID, term uint64, failures int) boo
 	return s.isLeaderAndPeerIsMember(id, term)
 }
 
-// isLeaderAndPeerIsMember reports whether this node is the leader in the given term and the peer is still a cluster member.
+// isLeaderAndPeerIsMember reports whether this node is the leader in the given term and the peer is still a cluster
+// member.
 func (s *rpcSender) isLeaderAndPeerIsMember(id raft.ServerID, term uint64) bool {
 	return s.isLeaderInTerm(term) && s.raftView().IsMember(id)
 }

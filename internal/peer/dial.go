@@ -18,8 +18,9 @@ func (p *Mux) Dial(ctx context.Context, k ConnKind, nodeID string) (net.Conn, He
 }
 
 // dialWithTimeout is like Dial with a separate timeout for establishing the connection. Zero means no timeout.
-func (p *Mux) dialWithTimeout(ctx context.Context, connectTimeout time.Duration, k ConnKind, nodeID string) (conn net.Conn, h Hello,
-	err error) {
+func (p *Mux) dialWithTimeout(
+	ctx context.Context, connectTimeout time.Duration, k ConnKind, nodeID string,
+) (conn net.Conn, h Hello, err error) {
 	if address := p.cfg.Registry.Get(nodeID).Address; address != "" {
 		conn, h, err = p.dialAddr(ctx, connectTimeout, k, address, nodeID)
 	} else {
@@ -59,7 +60,9 @@ func (p *Mux) dialAddr(ctx context.Context, connectTimeout time.Duration, k Conn
 
 // clientHandshake secures a new connection and exchanges hellos over it. It closes the connection on error. via is the
 // name of the relay, or empty for a direct connection.
-func (p *Mux) clientHandshake(ctx context.Context, rawConn net.Conn, k ConnKind, addr, target, via string) (net.Conn, Hello, error) {
+func (p *Mux) clientHandshake(
+	ctx context.Context, rawConn net.Conn, k ConnKind, addr, target, via string,
+) (net.Conn, Hello, error) {
 	tracked, err := p.trackDialedConn(rawConn)
 	if err != nil {
 		return nil, Hello{}, err

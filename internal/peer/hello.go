@@ -48,8 +48,8 @@ type Hello struct {
 	Kind       ConnKind `json:"kind"`
 	// TargetNodeID is the ID of the node that the sender wants to reach. It is empty in a probe of an address.
 	TargetNodeID string `json:"target"`
-	// LastSeenReceiverIncarnation is the receiver's incarnation as the sender last saw it. The receiver compares it with its
-	// actual state to detect that its own data directory was rolled back.
+	// LastSeenReceiverIncarnation is the receiver's incarnation as the sender last saw it. The receiver compares it
+	// with its actual state to detect that its own data directory was rolled back.
 	LastSeenReceiverIncarnation Incarnation `json:"peer_incarnation,omitzero"`
 	// RelayName is the name of the node that relays this connection. It is empty for a direct connection.
 	RelayName string `json:"via,omitempty"`
@@ -144,7 +144,8 @@ func validateHello(self Identity, h Hello) (RejectionCode, string) {
 			fmt.Sprintf(
 				"the caller (release %q) supports peer protocols %d to %d, but node %s (release %q) supports %d to %d. "+
 					"To fix: upgrade the older node, one release at a time",
-				h.Meta.ReleaseVersion, h.MinVersion, h.Version, self.NodeID, self.Meta.ReleaseVersion, MinProtocolVersion, ProtocolVersion)
+				h.Meta.ReleaseVersion, h.MinVersion, h.Version,
+				self.NodeID, self.Meta.ReleaseVersion, MinProtocolVersion, ProtocolVersion)
 	case clusterNamesDiffer(self, h.Identity):
 		return CodeClusterNameMismatch, clusterNameMismatchMessage(h.Identity, self)
 	case h.Kind == KindProbe:

@@ -137,7 +137,12 @@ func (r *registryEntry) mergeIncarnation(cur Incarnation) {
 // sent data. The caller must use the returned connection instead of c, and call done when it has closed. The caller
 // must also close the connections in stale, which come from earlier processes of the same node.
 func (reg *Registry) trackConn(c net.Conn, h Hello) (tracked net.Conn, stale []net.Conn, done func()) {
-	conn := &idleTrackingConn{Conn: c, instanceID: h.Incarnation.InstanceID, bootCount: h.Incarnation.BootCount, openedAt: time.Now()}
+	conn := &idleTrackingConn{
+		Conn:       c,
+		instanceID: h.Incarnation.InstanceID,
+		bootCount:  h.Incarnation.BootCount,
+		openedAt:   time.Now(),
+	}
 	reg.mu.Lock()
 	defer reg.mu.Unlock()
 	r := reg.entryLocked(h.NodeID)
@@ -165,10 +170,10 @@ func (p *Mux) isProbeFromGenuineNode(self Identity, h Hello, dialedAddr string) 
 	return code == ""
 }
 
-// detectRollback checks whether this node's own state was rolled back. It compares self with h.LastSeenReceiverIncarnation,
-// which is what the sender of h remembers about this node. If the sender remembers a later state, detectRollback
-// returns a message that explains why this node must stop. Otherwise it returns "". The caller must read self after
-// h has arrived.
+// detectRollback checks whether this node's own state was rolled back. It compares self with
+// h.LastSeenReceiverIncarnation, which is what the sender of h remembers about this node. If the sender remembers a
+// later state, detectRollback returns a message that explains why this node must stop. Otherwise it returns "". The
+// caller must read self after h has arrived.
 //
 // The term and log are compared even if the sender's information comes from the current process of this node. A virtual
 // machine can be reverted to a snapshot that includes its memory, which rolls back a process without restarting it.

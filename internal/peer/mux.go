@@ -50,8 +50,8 @@ type Config struct {
 	// which it forwards requests to this node. It returns a rejection code and message, or an empty code to accept the
 	// connection. It must not block.
 	AdmitForwardConn func(Hello) (RejectionCode, string)
-	// OnDataDirRollback, if not nil, is called when this node finds that its own data directory was rolled back, because a
-	// peer remembers a later boot count, term or commit index for it.
+	// OnDataDirRollback, if not nil, is called when this node finds that its own data directory was rolled back,
+	// because a peer remembers a later boot count, term or commit index for it.
 	OnDataDirRollback func(reason string)
 	Security          Security // defaults to PlaintextSecurity
 

@@ -59,7 +59,8 @@ type ForwardConn struct {
 
 // NodeStatus is the status that a node reports about itself, for other nodes to show to an operator.
 type NodeStatus struct {
-	// StoppedGracefully means that the node has shut down gracefully. It is cleared when a new process of the node starts.
+	// StoppedGracefully means that the node has shut down gracefully. It is cleared when a new process of the node
+	// starts.
 	StoppedGracefully bool `json:"stopped,omitempty"`
 	// DataDirDeleted means that the node's data directory was deleted while the node was running.
 	DataDirDeleted bool `json:"data_lost,omitempty"`
@@ -67,7 +68,8 @@ type NodeStatus struct {
 	FatalError string `json:"failure,omitempty"`
 	// Alarms lists the node's lasting problems. The slice is shared and must not be modified.
 	Alarms []alarm.Alarm `json:"alarms,omitempty"`
-	// UndialableLiveAddresses lists the addresses of live members that the node cannot dial. See Registry.UndialableLiveAddresses.
+	// UndialableLiveAddresses lists the addresses of live members that the node cannot dial. See
+	// Registry.UndialableLiveAddresses.
 	UndialableLiveAddresses string `json:"blocked,omitempty"`
 	// ConflictingCluster describes another cluster that grants the same locks (split brain), if the node has found one.
 	ConflictingCluster ConflictingCluster `json:"conflicting_cluster,omitzero"`
@@ -100,7 +102,8 @@ const pingLivenessTimeout = 1500 * time.Millisecond
 // IsConnected reports whether a process of the node is currently alive, that is, connected to this node or to the
 // Raft leader.
 func (r *NodeState) IsConnected() bool {
-	return r.ForwardConn.OpenConns > 0 && time.Since(r.ForwardConn.LastPing) < pingLivenessTimeout || time.Since(r.ListedByLeaderAt) < pingLivenessTimeout
+	return r.ForwardConn.OpenConns > 0 && time.Since(r.ForwardConn.LastPing) < pingLivenessTimeout ||
+		time.Since(r.ListedByLeaderAt) < pingLivenessTimeout
 }
 
 // disconnectedNodeRetention is how long the connection details of a disconnected node are retained.

@@ -59,7 +59,8 @@ func (PlaintextSecurity) Server(_ context.Context, c net.Conn) (net.Conn, error)
 	first := make([]byte, 2)
 	n, _ := io.ReadFull(c, first) // any error recurs when the hello is read
 	if n == len(first) && first[0] == tlsRecordTypeHandshake && first[1] == tlsMajorVersion {
-		RejectInPlaintext(c, "this node uses plaintext for peer connections, but the caller uses TLS. To fix: "+securityMismatchHint)
+		RejectInPlaintext(c,
+			"this node uses plaintext for peer connections, but the caller uses TLS. To fix: "+securityMismatchHint)
 		return nil, errors.New("the caller uses TLS, but this node does not. To fix: " + securityMismatchHint)
 	}
 	return &peekedConn{Conn: c, reader: io.MultiReader(bytes.NewReader(first[:n]), c)}, nil

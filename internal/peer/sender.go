@@ -84,7 +84,8 @@ func (s *rpcSender) MinIndexNeededByFollowers() (first uint64) {
 		return first
 	}
 	s.peerProgress.Range(func(_, value any) bool {
-		if p := value.(followerProgress); p.receivingSnapshot || p.catchingUpAfterSnapshot && time.Since(p.ackedAt) < followerCatchUpTimeout {
+		if p := value.(followerProgress); p.receivingSnapshot ||
+			p.catchingUpAfterSnapshot && time.Since(p.ackedAt) < followerCatchUpTimeout {
 			first = min(first, p.lastIndex)
 		}
 		return true
@@ -111,7 +112,9 @@ func (s *rpcSender) RequestPreVote(id raft.ServerID, _ raft.ServerAddress, req *
 	if err := s.commitMonitor.stepDownError(); err != nil && req.Term > 0 { // not from IsPeerReplayingLog
 		return err
 	}
-	return s.sendWithRedial(raftAddress(id), func() error { return s.netTransport.RequestPreVote(id, raftAddress(id), req, resp) })
+	return s.sendWithRedial(raftAddress(id), func() error {
+		return s.netTransport.RequestPreVote(id, raftAddress(id), req, resp)
+	})
 }
 
 // IsPeerReplayingLog asks a peer whether it is still applying its log after a restart (see
@@ -160,7 +163,11 @@ func (s *rpcSender) InstallSnapshot(id raft.ServerID, _ raft.ServerAddress, req 
 			s.peerProgress.Delete(id) // the next attempt sends the newest snapshot
 			return
 		}
-		s.peerProgress.Store(id, followerProgress{lastIndex: req.LastLogIndex, ackedAt: time.Now(), catchingUpAfterSnapshot: true})
+		s.peerProgress.Store(id, followerProgress{
+			lastIndex:               req.LastLogIndex,
+			ackedAt:                 time.Now(),
+			catchingUpAfterSnapshot: true,
+		})
 	}()
 	for failures := 1; ; failures++ {
 		err = s.leaderStallError()

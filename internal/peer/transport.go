@@ -74,7 +74,8 @@ func (v RaftViewAdapter) IsMember(id raft.ServerID) bool {
 
 // LogWriteStatus gives the transport information about writes to this node's Raft log.
 type LogWriteStatus interface {
-	// StoreLogsInProgress reports whether a StoreLogs call is running and when it started. writeID uniquely identifies that call.
+	// StoreLogsInProgress reports whether a StoreLogs call is running and when it started. writeID uniquely identifies
+	// that call.
 	StoreLogsInProgress() (writeID uint64, since time.Time, busy bool)
 	// OnStoreLogsStart registers f to be called at the start of each StoreLogs call. When f runs,
 	// StoreLogsInProgress already reports that call. f must not block.
@@ -176,8 +177,16 @@ func NewTransport(cfg TransportConfig) (*Transport, error) {
 		// and pipelined requests would bypass the safeguards in append_entries.go. Batching makes up for it.
 		MaxRPCsInFlight: 1,
 	})
-	t.inbox = rpcInbox{ctx: ctx, cfg: cfg, receivedRPCs: t.netTransport.Consumer(), raftConsumer: make(chan raft.RPC), raftView: t.raftView,
-		isLeaderDown: t.LeaderDown, raftBound: make(chan struct{}, 1), logWriteStarted: make(chan struct{}, 1)}
+	t.inbox = rpcInbox{
+		ctx:             ctx,
+		cfg:             cfg,
+		receivedRPCs:    t.netTransport.Consumer(),
+		raftConsumer:    make(chan raft.RPC),
+		raftView:        t.raftView,
+		isLeaderDown:    t.LeaderDown,
+		raftBound:       make(chan struct{}, 1),
+		logWriteStarted: make(chan struct{}, 1),
+	}
 	t.inbox.start()
 	cfg.Mux.Handle(KindRaft, t.streamLayer.serveConn)
 	return t, nil

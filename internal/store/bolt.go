@@ -25,8 +25,8 @@ const raftStateKey = "SidelockState"
 //
 // The file is recreated at every start because bbolt trusts the content of its memory-mapped file. If the file is
 // corrupt, bbolt can return an older record or panic, sometimes on a goroutine where the panic cannot be recovered.
-// bbolt is therefore never given a file from an earlier process; extractRaftStateRecord parses that file instead. This is the
-// "Term checksum" workaround.
+// bbolt is therefore never given a file from an earlier process; extractRaftStateRecord parses that file instead. This
+// is the "Term checksum" workaround.
 func (d *Dir) rebuildStableStore(path string, s raftState) error {
 	f, err := createTempFile(path)
 	if err != nil {
@@ -114,14 +114,14 @@ const (
 	pageHeaderBytes = 16
 )
 
-// maxRaftStateBytes is the maximum size of the record in raft.db. extractRaftStateRecord searches only the root page, so the record
-// must be small enough for bbolt to store it there. bbolt does that for a bucket that takes at most a quarter of a
-// page, and the smallest page size is 4 KiB.
+// maxRaftStateBytes is the maximum size of the record in raft.db. extractRaftStateRecord searches only the root page,
+// so the record must be small enough for bbolt to store it there. bbolt does that for a bucket that takes at most a
+// quarter of a page, and the smallest page size is 4 KiB.
 const maxRaftStateBytes = 900
 
-// extractRaftStateRecord extracts the Raft state record from the content of a bbolt file, without using bbolt. It searches the
-// root page of the last transaction for the record's key. The rest of the page is not verified, because the record
-// has its own checksum.
+// extractRaftStateRecord extracts the Raft state record from the content of a bbolt file, without using bbolt. It
+// searches the root page of the last transaction for the record's key. The rest of the page is not verified, because
+// the record has its own checksum.
 func extractRaftStateRecord(content []byte) ([]byte, error) {
 	m, err := readLatestMeta(content)
 	if err != nil {

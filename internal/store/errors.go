@@ -23,7 +23,8 @@ var ErrMembershipImmutable = errors.New("this node has already committed to a cl
 var ErrNotDataDir = errors.New("not a sidecar data directory")
 
 // ErrMmapUnsupported means that a directory is on a file system that does not support mmap.
-var ErrMmapUnsupported = errors.New("its file system does not support mmap, which is typical of shared folders in virtual machines")
+var ErrMmapUnsupported = errors.New(
+	"its file system does not support mmap, which is typical of shared folders in virtual machines")
 
 // CorruptError means that a file does not contain what was written to it. The node must stop, or it could apply a
 // wrong entry or replicate it to others.

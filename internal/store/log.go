@@ -246,9 +246,9 @@ func (l *Log) clampCompaction(max uint64) uint64 {
 	return max
 }
 
-// StoreLogsInProgress reports whether a StoreLogs call is running, which includes waiting for an earlier deferred sync. It also
-// returns the ID and the start time of that call, or of the last call if none is running. Busy does not wait for
-// the disk.
+// StoreLogsInProgress reports whether a StoreLogs call is running, which includes waiting for an earlier deferred sync.
+// It also returns the ID and the start time of that call, or of the last call if none is running. Busy does not wait
+// for the disk.
 //
 // Each StoreLogs call has a higher ID than the previous one. If two calls to Busy return true with the same ID,
 // raft's main thread was blocked in StoreLogs all the time in between, so its term and state cannot have changed.
@@ -269,17 +269,17 @@ func (l *Log) WriteInProgress() (since time.Time, writing bool) {
 	return l.storeLogsStart, l.inStoreLogs
 }
 
-// OnStoreLogsStart registers a callback that runs at the start of each StoreLogs call, just after Busy begins to report true. It
-// replaces any previous callback, and a nil f removes the callback. f runs on the goroutine that called StoreLogs and
-// must not block.
+// OnStoreLogsStart registers a callback that runs at the start of each StoreLogs call, just after Busy begins to report
+// true. It replaces any previous callback, and a nil f removes the callback. f runs on the goroutine that called
+// StoreLogs and must not block.
 func (l *Log) OnStoreLogsStart(f func()) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.onStoreLogsStart = f
 }
 
-// beginStoreLogs records the start of a StoreLogs call and runs the OnStoreLogsStart callback. It reports whether the entries
-// should be synced in the background.
+// beginStoreLogs records the start of a StoreLogs call and runs the OnStoreLogsStart callback. It reports whether the
+// entries should be synced in the background.
 func (l *Log) beginStoreLogs(now time.Time, entries []*raft.Log) (deferSync bool) {
 	l.mu.Lock()
 	l.writeID++

@@ -189,8 +189,8 @@ func (d *Dir) requireNoRaftFiles(missingPath string) error {
 }
 
 // UpdateMembership lets the given function modify a copy of the membership, and then durably stores that copy. It
-// returns ErrMembershipImmutable if the function modifies the bootstrap promise or the cluster ID; use SetBootstrapPromise,
-// SetJoinedCluster, SwitchCluster or ClearMembership for those.
+// returns ErrMembershipImmutable if the function modifies the bootstrap promise or the cluster ID; use
+// SetBootstrapPromise, SetJoinedCluster, SwitchCluster or ClearMembership for those.
 func (d *Dir) UpdateMembership(change func(*Membership)) error {
 	d.writeMu.Lock()
 	defer d.writeMu.Unlock()

@@ -50,7 +50,13 @@ func (d *Dir) encodeRecord(path string, v any) ([]byte, error) {
 	if err != nil {
 		return nil, fmt.Errorf("encode %s: %w", path, err)
 	}
-	rec := recordEnvelope{Format: recordFormat, File: filepath.Base(path), NodeID: d.nodeID, WriterVersion: d.options.ReleaseVersion, Body: body}
+	rec := recordEnvelope{
+		Format:        recordFormat,
+		File:          filepath.Base(path),
+		NodeID:        d.nodeID,
+		WriterVersion: d.options.ReleaseVersion,
+		Body:          body,
+	}
 	raw, err := json.Marshal(rec)
 	if err != nil {
 		return nil, fmt.Errorf("encode %s: %w", path, err)
@@ -84,8 +90,12 @@ func (d *Dir) decodeRecord(path string, raw []byte, v any) error {
 	sum, node := recordChecksum(raw), d.nodeID
 	switch {
 	case rec.Format > recordFormat:
-		return &FormatError{File: path, Reason: fmt.Sprintf("the file has format %d, but %s supports only up to %d",
-			rec.Format, appendReleaseVersion("this release", d.options.ReleaseVersion), recordFormat), WriterVersion: rec.WriterVersion}
+		return &FormatError{
+			File: path,
+			Reason: fmt.Sprintf("the file has format %d, but %s supports only up to %d",
+				rec.Format, appendReleaseVersion("this release", d.options.ReleaseVersion), recordFormat),
+			WriterVersion: rec.WriterVersion,
+		}
 	case rec.File != filepath.Base(path):
 		return &FormatError{File: path, Reason: fmt.Sprintf("the file was originally written as %q", rec.File)}
 	case node != "" && rec.NodeID != node:

@@ -42,7 +42,8 @@ func (s *snapshotStore) Create(version raft.SnapshotVersion, index, term uint64,
 		ConfigurationIndex: confIndex}
 	err := k.runDiskOp(func() (err error) {
 		if err = os.Mkdir(k.tempDir, privateDirMode); err == nil {
-			k.file, err = os.OpenFile(filepath.Join(k.tempDir, snapshotStateFile), os.O_WRONLY|os.O_CREATE|os.O_TRUNC, privateFileMode)
+			k.file, err = os.OpenFile(filepath.Join(k.tempDir, snapshotStateFile),
+				os.O_WRONLY|os.O_CREATE|os.O_TRUNC, privateFileMode)
 		}
 		return err
 	})

@@ -65,7 +65,14 @@ var opWriteRaftState = diskOp{description: "a write of Raft's term or vote"}
 const voteCoalesceDelay = 2 * time.Millisecond
 
 func newStableStore(file string, fail *failStop, state raftState, save func(raftState) error) *StableStore {
-	return &StableStore{file: file, failStop: fail, saveToDisk: save, persisted: state, currentTerm: state.Term, writeSem: make(chan struct{}, 1)}
+	return &StableStore{
+		file:        file,
+		failStop:    fail,
+		saveToDisk:  save,
+		persisted:   state,
+		currentTerm: state.Term,
+		writeSem:    make(chan struct{}, 1),
+	}
 }
 
 // SetUint64 sets the current term or the term of a new vote, in memory only. Any error has been reported to Fatal.

@@ -20,12 +20,15 @@ import (
 
 // These constants limit the size of a feed and of its reads.
 const (
-	minRetainedEvents               = 1 << 15               // number of events retained regardless of age
-	minRetentionTime                = 5 * time.Second       // newer events are also retained, so that a subscriber has time to load a snapshot
-	maxFeedBytes                    = 16 << 20              // approximate limit on the total size of a feed
-	maxBatchEvents                  = 64                    // maximum number of events per read
-	maxBatchBytes                   = 16 << 10              // a batch is complete at this encoded size; bounds the memory per subscriber
-	filteredEventsPerPositionUpdate = minRetainedEvents / 4 // after this many filtered-out events, a subscriber is sent its position
+	minRetainedEvents = 1 << 15 // number of events retained regardless of age
+	// newer events are also retained, so that a subscriber has time to load a snapshot
+	minRetentionTime = 5 * time.Second
+	maxFeedBytes     = 16 << 20 // approximate limit on the total size of a feed
+	maxBatchEvents   = 64       // maximum number of events per read
+	// a batch is complete at this encoded size; bounds the memory per subscriber
+	maxBatchBytes = 16 << 10
+	// after this many filtered-out events, a subscriber is sent its position
+	filteredEventsPerPositionUpdate = minRetainedEvents / 4
 )
 
 // ID is the position of an event in the cluster's history. It consists of the log index of the event's entry and the

@@ -103,8 +103,8 @@ func (s *Service) newAcquisition(c *lease.Command, wait time.Duration) *acquisit
 		waitDeadline: time.Now().Add(wait)}
 }
 
-// acquireOrWait sends the acquire command and waits until its result is final. While the request is queued, it resends the
-// command whenever the claim may have changed.
+// acquireOrWait sends the acquire command and waits until its result is final. While the request is queued, it resends
+// the command whenever the claim may have changed.
 //
 // Normally the resent command finds the lease still in the queue. If it queues the lease anew, then the client has left
 // the queue in the meantime, through another request with the same lease. That client believes that it is no longer
@@ -114,7 +114,11 @@ func (a *acquisition) acquireOrWait(ctx context.Context) (TimedResult, error) {
 	s := a.service
 	for {
 		cluster := a.lastCommandID.clusterID
-		out, id, err := s.submit(ctx, commandSubmission{command: a.command, retryWhenOverloaded: a.wasQueued, firstAttempt: a.firstAttempt})
+		out, id, err := s.submit(ctx, commandSubmission{
+			command:             a.command,
+			retryWhenOverloaded: a.wasQueued,
+			firstAttempt:        a.firstAttempt,
+		})
 		a.firstAttempt = nil
 		if id != (commandID{}) {
 			a.lastCommandID = id
@@ -211,7 +215,8 @@ func (a *acquisition) awaitClaimChange(ctx context.Context) wakeReason {
 	s := a.service
 	waitCtx, cancel := context.WithDeadline(ctx, a.waitDeadline)
 	defer cancel()
-	changed := s.awaitChange(waitCtx, replica.Watch{WatchKey: a.claimKey, LastSeenClaimState: lease.ClaimWaiting}, Linearizable, a.waitAborted)
+	changed := s.awaitChange(waitCtx, replica.Watch{WatchKey: a.claimKey, LastSeenClaimState: lease.ClaimWaiting},
+		Linearizable, a.waitAborted)
 	switch {
 	case callerDisconnected(ctx): // checked first: a timeout would also withdraw earlier requests with this lease
 		return wakeDisconnected
@@ -241,7 +246,13 @@ func (a *acquisition) withdraw(ctx context.Context, op lease.Op) (TimedResult, e
 // withdrawalCommand returns the command that cancels the acquire request. op states the reason, such as a
 // timeout or a disconnected client.
 func (a *acquisition) withdrawalCommand(op lease.Op) lease.Command {
-	return lease.Command{Op: op, Kind: a.claimKey.ResourceKind, Name: a.claimKey.Name, Lease: a.claimKey.Lease, AcquireAttemptID: a.command.AcquireAttemptID}
+	return lease.Command{
+		Op:               op,
+		Kind:             a.claimKey.ResourceKind,
+		Name:             a.claimKey.Name,
+		Lease:            a.claimKey.Lease,
+		AcquireAttemptID: a.command.AcquireAttemptID,
+	}
 }
 
 // withdrawInBackground starts to cancel an acquire request, and does not wait for the result. It returns false

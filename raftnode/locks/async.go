@@ -82,10 +82,14 @@ type asyncProposal struct {
 // Otherwise slowPath runs in a new goroutine to finish the command, for example by retrying it. slowPath
 // receives the result of the first attempt, or nil if the command was never sent. Its context expires when
 // timeout has elapsed since the command was submitted.
-func (s *Service) submitAsync(ctx context.Context, sub commandSubmission, timeout time.Duration, onComplete func(TimedResult, commandID),
-	slowPath func(context.Context, *firstAttempt)) {
-	p := &asyncProposal{service: s, ctx: ctx, submission: sub, onComplete: onComplete, slowPath: slowPath, slowPathDeadline: time.Now().Add(timeout),
-		finishResign: s.invalidateElectionCacheFor(&sub.command, s.cfg.BootTime())}
+func (s *Service) submitAsync(
+	ctx context.Context, sub commandSubmission, timeout time.Duration,
+	onComplete func(TimedResult, commandID),
+	slowPath func(context.Context, *firstAttempt),
+) {
+	p := &asyncProposal{service: s, ctx: ctx, submission: sub, onComplete: onComplete, slowPath: slowPath,
+		slowPathDeadline: time.Now().Add(timeout),
+		finishResign:     s.invalidateElectionCacheFor(&sub.command, s.cfg.BootTime())}
 	admitted := sub.command.Op != lease.OpAcquire || !s.draining.Load()
 	if !admitted || s.cfg.State.RequireJoined() != nil || !p.send() {
 		p.finishResign()

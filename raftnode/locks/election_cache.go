@@ -105,7 +105,11 @@ func (ec *ElectionCache) invalidateIf(now time.Duration, match func(candidate, e
 func (ec *ElectionCache) removeLocked(c candidate, t leadershipTombstone, now time.Duration) {
 	delete(ec.leaderships, c)
 	old := ec.tombstones[c]
-	ec.tombstones[c] = leadershipTombstone{max(old.invalidatedAt, t.invalidatedAt), max(old.token, t.token), now + maxResponseDelay}
+	ec.tombstones[c] = leadershipTombstone{
+		max(old.invalidatedAt, t.invalidatedAt),
+		max(old.token, t.token),
+		now + maxResponseDelay,
+	}
 }
 
 // invalidateGrant records that the grant with the given token is over. A newer grant to the same lease is not

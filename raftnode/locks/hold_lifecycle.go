@@ -52,7 +52,8 @@ func (h *hold) CancelWait() {
 // changed, for example through a force release, the watch triggers an immediate renewal. The response to that
 // renewal tells the hold what happened.
 func (h *hold) startWatch() {
-	stop := h.service.cfg.State.Watch(replica.Watch{WatchKey: h.acquisition.claimKey, LastSeenClaimState: lease.ClaimHolding}, Linearizable,
+	stop := h.service.cfg.State.Watch(
+		replica.Watch{WatchKey: h.acquisition.claimKey, LastSeenClaimState: lease.ClaimHolding}, Linearizable,
 		func() { h.service.renewer.renewNow(h.lease) })
 	h.mu.Lock()
 	stopPrevious, finished := h.stopWatch, h.closed || h.state.LostReason != ""

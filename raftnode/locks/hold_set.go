@@ -112,8 +112,14 @@ func (s *Service) ActiveClients() []ActiveClient {
 		}
 	}
 	slices.SortFunc(clients, func(a, b ActiveClient) int {
-		return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(a.ResourceKind, b.ResourceKind), -cmp.Compare(a.ClaimState, b.ClaimState),
-			cmp.Compare(a.QueuePosition, b.QueuePosition), cmp.Compare(a.Token, b.Token), cmp.Compare(a.Owner, b.Owner))
+		return cmp.Or(
+			cmp.Compare(a.Name, b.Name),
+			cmp.Compare(a.ResourceKind, b.ResourceKind),
+			-cmp.Compare(a.ClaimState, b.ClaimState),
+			cmp.Compare(a.QueuePosition, b.QueuePosition),
+			cmp.Compare(a.Token, b.Token),
+			cmp.Compare(a.Owner, b.Owner),
+		)
 	})
 	return clients
 }

@@ -37,8 +37,8 @@ func (s *Service) invalidateElectionCacheFor(c *lease.Command, now time.Duration
 	return s.cfg.ElectionCache.beginResign(c, s.cfg.BootTime)
 }
 
-// watchElectionLeadership asks the Raft leader to report changes to a candidate's leadership, and invalidates the cached entry
-// when the leadership ends. Only proxies need this; a node with a replica finds out by applying the log.
+// watchElectionLeadership asks the Raft leader to report changes to a candidate's leadership, and invalidates the
+// cached entry when the leadership ends. Only proxies need this; a node with a replica finds out by applying the log.
 func (s *Service) watchElectionLeadership(c candidate, token lease.Token) {
 	cache := s.cfg.ElectionCache
 	if s.cfg.State.HasReplica() || !cache.setWatched(c, token, true) {
@@ -53,14 +53,17 @@ func (s *Service) watchElectionLeadership(c candidate, token lease.Token) {
 			s.watchElectionLeadership(c, token)
 		}
 	}
-	w := replica.Watch{WatchKey: replica.WatchKey{ResourceKind: lease.KindElection, Name: c.election, Lease: c.leaseID}, LastSeenClaimState: lease.ClaimHolding}
+	w := replica.Watch{
+		WatchKey:           replica.WatchKey{ResourceKind: lease.KindElection, Name: c.election, Lease: c.leaseID},
+		LastSeenClaimState: lease.ClaimHolding,
+	}
 	stop = s.cfg.State.Watch(w, Linearizable, sync.OnceFunc(func() { s.cfg.StartGoroutine(changed) }))
 	close(watching)
 }
 
-// verifyElectionLeadership asks the Raft leader whether a candidate still leads its election, and reports the answer. If the
-// candidate does not, the cached entry is invalidated. If no Raft leader responds, the entry stays valid until its safe
-// deadline.
+// verifyElectionLeadership asks the Raft leader whether a candidate still leads its election, and reports the answer.
+// If the candidate does not, the cached entry is invalidated. If no Raft leader responds, the entry stays valid until
+// its safe deadline.
 func (s *Service) verifyElectionLeadership(c candidate, token lease.Token) bool {
 	ctx, cancel := context.WithTimeout(s.ctx, renewTimeout)
 	defer cancel()

@@ -118,7 +118,8 @@ func (s *Service) RenewCampaignUntilChange(ctx context.Context, c lease.Command,
 	ttl := out.TTL // the renewer must not read out, which changes below
 	l := newTrackedLease(&c, true, ttl, func(r renewalResult) {
 		if r.errCode == lease.OK && r.Code == lease.OK && r.State == lease.ClaimHolding {
-			s.cfg.ElectionCache.recordLeadership(c.Name, c.Lease, r.Token, r.sentAt, computeSafeDeadline(r.RemainingTTL, ttl, r.sentAt))
+			s.cfg.ElectionCache.recordLeadership(c.Name, c.Lease, r.Token, r.sentAt,
+				computeSafeDeadline(r.RemainingTTL, ttl, r.sentAt))
 		}
 	}, s.newRequestDescriber(&c, out))
 	s.renewer.add(l)

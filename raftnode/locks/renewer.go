@@ -63,7 +63,13 @@ type renewalResult struct {
 func newTrackedLease(c *lease.Command, hold bool, ttl time.Duration, onResult func(renewalResult),
 	describe func() ActiveClient) *trackedLease {
 	r := lease.Renewal{Kind: c.Kind, Name: c.Name, Lease: c.Lease, AcquireAttemptID: c.AcquireAttemptID, IsHold: hold}
-	return &trackedLease{renewal: r, resourceNames: c.Names(), interval: renewInterval(ttl, hold), onResult: onResult, describeClient: describe}
+	return &trackedLease{
+		renewal:        r,
+		resourceNames:  c.Names(),
+		interval:       renewInterval(ttl, hold),
+		onResult:       onResult,
+		describeClient: describe,
+	}
 }
 
 // add starts renewing l at its interval until remove is called.
@@ -151,8 +157,8 @@ func (r *renewer) stopIfIdle() bool {
 	return !r.running
 }
 
-// takeDueLeases returns the leases that are due before the next check and schedules their next renewal. It also returns the
-// leases whose watch should be started.
+// takeDueLeases returns the leases that are due before the next check and schedules their next renewal. It also returns
+// the leases whose watch should be started.
 func (r *renewer) takeDueLeases(now time.Time) (due, unwatched []*trackedLease) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -53,9 +53,19 @@ func (s *Service) extractResumeResult(c *lease.Command, batch *TimedResult, i in
 		return TimedResult{}, &replica.Error{Code: replica.CodeOutcomeUnknown, Detail: errResultCountMismatch.Error()}
 	}
 	k := &batch.Renewals[i]
-	out := s.newTimedResult(lease.Result{Code: k.Code, Index: batch.Index, State: k.State, Lease: c.Lease,
-		Owner: k.Owner, Token: k.Token, HolderLimit: k.HolderLimit, TTL: k.RemainingTTL, RemainingTTL: k.RemainingTTL, // just renewed
-		EndReason: k.EndReason, Message: k.Message}, batch.sentAt)
+	out := s.newTimedResult(lease.Result{
+		Code:         k.Code,
+		Index:        batch.Index,
+		State:        k.State,
+		Lease:        c.Lease,
+		Owner:        k.Owner,
+		Token:        k.Token,
+		HolderLimit:  k.HolderLimit,
+		TTL:          k.RemainingTTL,
+		RemainingTTL: k.RemainingTTL, // just renewed
+		EndReason:    k.EndReason,
+		Message:      k.Message,
+	}, batch.sentAt)
 	switch {
 	case out.Code == lease.LeaseMismatch:
 		out.Code = lease.NotHolder

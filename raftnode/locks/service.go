@@ -30,8 +30,8 @@ type ReplicatedState interface {
 	// does not belong to the given cluster, the command is not sent and the result code is lease.UnknownSession. If
 	// Propose returns an error, nothing was sent and p.OnResult is not called.
 	Propose(cluster string, p *replica.Proposal, r replica.QueueOptions) error
-	// ReadLinearizable sends a linearizable query to the Raft leader without retrying. The leader verifies its leadership with a
-	// quorum before it responds.
+	// ReadLinearizable sends a linearizable query to the Raft leader without retrying. The leader verifies its
+	// leadership with a quorum before it responds.
 	ReadLinearizable(ctx context.Context, q lease.Query) (lease.QueryResult, error)
 	// ReadLocal serves a query from this node's replica.
 	ReadLocal(q lease.Query) (lease.QueryResult, ReadInfo, error)

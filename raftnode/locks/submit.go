@@ -24,8 +24,8 @@ func (s *Service) Do(ctx context.Context, c lease.Command) (TimedResult, error) 
 	return s.executeCommand(ctx, c, nil)
 }
 
-// executeCommand implements Do. If first is not nil, the command has already been sent once, and first holds the result of
-// that attempt.
+// executeCommand implements Do. If first is not nil, the command has already been sent once, and first holds the result
+// of that attempt.
 func (s *Service) executeCommand(ctx context.Context, c lease.Command, first *firstAttempt) (TimedResult, error) {
 	if err := s.admitCommand(ctx, &c, first); err != nil {
 		return TimedResult{}, err
@@ -68,7 +68,11 @@ func (s *Service) submit(ctx context.Context, sub commandSubmission) (TimedResul
 		sent = sub.firstAttempt.sentAt
 	}
 	defer s.invalidateElectionCacheFor(c, sent)()
-	r := retrier{service: s, retryWhenOverloaded: sub.retryWhenOverloaded || replica.HasPriority(c.Op), firstAttempt: sub.firstAttempt}
+	r := retrier{
+		service:             s,
+		retryWhenOverloaded: sub.retryWhenOverloaded || replica.HasPriority(c.Op),
+		firstAttempt:        sub.firstAttempt,
+	}
 	for {
 		next, err := r.nextCommandID(ctx)
 		if err != nil {
@@ -214,8 +218,11 @@ func (s *Service) openSession(ctx context.Context) (cluster string, id lease.Ses
 	if err != nil {
 		var replicaErr *replica.Error
 		if errors.As(err, &replicaErr) && replicaErr.Code == replica.CodeOutcomeUnknown {
-			return "", 0, &replica.Error{Code: replica.CodeNoLeader, Detail: "no Raft leader responded in time; see GET /v1/cluster",
-				Err: err}
+			return "", 0, &replica.Error{
+				Code:   replica.CodeNoLeader,
+				Detail: "no Raft leader responded in time; see GET /v1/cluster",
+				Err:    err,
+			}
 		}
 		return "", 0, err
 	}
@@ -223,8 +230,11 @@ func (s *Service) openSession(ctx context.Context) (cluster string, id lease.Ses
 		return s.openSession(ctx)
 	}
 	if res.Code != lease.OK || res.Session == 0 {
-		return "", 0, &replica.Error{Code: replica.CodeNodeNotReady, Detail: "the Raft leader rejected this sidecar's request for a deduplication session",
-			Err: fmt.Errorf("result code %s", res.Code)}
+		return "", 0, &replica.Error{
+			Code:   replica.CodeNodeNotReady,
+			Detail: "the Raft leader rejected this sidecar's request for a deduplication session",
+			Err:    fmt.Errorf("result code %s", res.Code),
+		}
 	}
 	return cluster, res.Session, nil
 }
@@ -275,8 +285,8 @@ func (s *Service) timeUntilDeadline(until time.Duration) time.Duration {
 	return max(0, until-s.cfg.BootTime())
 }
 
-// computeSafeDeadline returns the safe deadline of a lease: the boot time until which the lease is certain to be valid. It
-// returns 0 if the lease is not alive.
+// computeSafeDeadline returns the safe deadline of a lease: the boot time until which the lease is certain to be valid.
+// It returns 0 if the lease is not alive.
 //
 // remaining is the time that the lease had left when the command was applied. This sidecar does not know when
 // that was, so it counts from the earliest possible moment, which is when it sent the command.

@@ -31,9 +31,9 @@ func Binary() string {
 // sourceDirs lists the directories of this module's packages that are linked into the program.
 var sourceDirs []string
 
-// invalidateTestCacheOnSourceChange reads the program's source directories, so that a change to the server invalidates the results that
-// go test has cached. The cache tracks only the packages that a test imports and the files that it opens. These tests
-// run the server as a separate program, so go test would otherwise report a stale success.
+// invalidateTestCacheOnSourceChange reads the program's source directories, so that a change to the server invalidates
+// the results that go test has cached. The cache tracks only the packages that a test imports and the files that it
+// opens. These tests run the server as a separate program, so go test would otherwise report a stale success.
 func invalidateTestCacheOnSourceChange() {
 	for _, dir := range sourceDirs {
 		_, _ = os.ReadDir(dir) // the cache records the call even if it fails

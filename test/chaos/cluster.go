@@ -84,8 +84,9 @@ func ShortTempDir(t testing.TB) string {
 // maxParallelSubtests is the number of subtests that may use a shared cluster at the same time.
 const maxParallelSubtests = 4
 
-// RunConcurrentSubtests runs subtests that share a cluster, a few at a time, and returns when all have finished. It does not use
-// t.Parallel, which would queue the subtests behind all other tests while the cluster's processes sat idle.
+// RunConcurrentSubtests runs subtests that share a cluster, a few at a time, and returns when all have finished. It
+// does not use t.Parallel, which would queue the subtests behind all other tests while the cluster's processes sat
+// idle.
 func RunConcurrentSubtests[T any](t *testing.T, tests []T, name func(T) string, run func(*testing.T, T)) {
 	t.Helper()
 	var wg sync.WaitGroup
@@ -174,7 +175,8 @@ func Eventually(t testing.TB, timeout time.Duration, what string, try func() err
 	poll(t, pollInterval, timeout, what, try)
 }
 
-// EventuallyWithSlowPoll is like [Eventually], but polls less often. Use it if try starts a process or is similarly expensive.
+// EventuallyWithSlowPoll is like [Eventually], but polls less often. Use it if try starts a process or is similarly
+// expensive.
 func EventuallyWithSlowPoll(t testing.TB, timeout time.Duration, what string, try func() error) {
 	t.Helper()
 	poll(t, slowPollInterval, timeout, what, try)

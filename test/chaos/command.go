@@ -16,8 +16,8 @@ type CommandResult struct {
 	Stdout, Stderr string
 }
 
-// RunWithNodeFlags runs a subcommand of the program under test with the node's flags. It is meant for subcommands that accept
-// the flags of `serve`. The node need not be running.
+// RunWithNodeFlags runs a subcommand of the program under test with the node's flags. It is meant for subcommands that
+// accept the flags of `serve`. The node need not be running.
 func (n *Node) RunWithNodeFlags(name string, more ...string) CommandResult {
 	n.t.Helper()
 	return n.runProgram(slices.Concat([]string{name}, n.serveArgs()[1:], n.args, more))
@@ -48,8 +48,8 @@ func (n *Node) runProgram(args []string) CommandResult {
 	return CommandResult{cmd.ProcessState.ExitCode(), stdout.String(), stderr.String()}
 }
 
-// StartBackgroundProgram runs another program in the background until the test finishes. It returns the path of the file that
-// receives the program's output.
+// StartBackgroundProgram runs another program in the background until the test finishes. It returns the path of the
+// file that receives the program's output.
 func (c *Cluster) StartBackgroundProgram(path string, args ...string) (log string) {
 	c.t.Helper()
 	log = filepath.Join(c.rootDir, filepath.Base(path)+".log")

@@ -15,8 +15,8 @@ import (
 	"github.com/sidelock/sidelock/test/support/testenv"
 )
 
-// InjectSyscallFaults injects system call faults into all threads of the running process. expr is an strace expression, such
-// as "inject=fdatasync:error=EIO". The injection lasts until stop is called or the test finishes.
+// InjectSyscallFaults injects system call faults into all threads of the running process. expr is an strace expression,
+// such as "inject=fdatasync:error=EIO". The injection lasts until stop is called or the test finishes.
 func (n *Node) InjectSyscallFaults(expr string) (stop func()) {
 	n.t.Helper()
 	testenv.Require(n.t, "strace")
@@ -86,8 +86,8 @@ func (n *Node) WaitWithTimeout(within time.Duration) int {
 	return n.lastProcess().cmd.ProcessState.ExitCode()
 }
 
-// RunUnderStrace runs the program to completion under strace with the given rules. It returns the traced system calls, one
-// per element, and the program's output. It is not an error if a rule kills the program.
+// RunUnderStrace runs the program to completion under strace with the given rules. It returns the traced system calls,
+// one per element, and the program's output. It is not an error if a rule kills the program.
 func RunUnderStrace(t testing.TB, rules []string, args ...string) (calls []string, printed string) {
 	t.Helper()
 	testenv.Require(t, "strace")

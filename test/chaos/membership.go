@@ -137,7 +137,15 @@ func copyFiles(from, to string) error {
 func (c *Cluster) ReassignAddresses(n *Node) *Node {
 	c.t.Helper()
 	n.requireStopped()
-	moved := &Node{Name: n.Name, Dir: n.Dir, Program: n.Program, t: n.t, args: n.args, logPath: n.logPath, process: n.lastProcess()}
+	moved := &Node{
+		Name:    n.Name,
+		Dir:     n.Dir,
+		Program: n.Program,
+		t:       n.t,
+		args:    n.args,
+		logPath: n.logPath,
+		process: n.lastProcess(),
+	}
 	moved.assignAddresses()
 	c.Nodes[slices.Index(c.Nodes, n)] = moved
 	return moved

@@ -12,8 +12,8 @@ func sysProcAttr() *syscall.SysProcAttr {
 	return &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
 }
 
-// waitUntilSuspended waits until every thread of a child process has stopped. Some threads keep running briefly after SIGSTOP
-// is sent.
+// waitUntilSuspended waits until every thread of a child process has stopped. Some threads keep running briefly after
+// SIGSTOP is sent.
 func waitUntilSuspended(pid int) error {
 	for {
 		err := unix.Waitid(unix.P_PID, pid, nil, unix.WSTOPPED|unix.WNOWAIT, nil)

@@ -91,8 +91,8 @@ func (n *Node) Events(pairs ...string) *Stream {
 	return n.OpenStream("GET", "/v1/events", nil, pairs...)
 }
 
-// OpenStream opens a stream with additional headers on a dedicated connection. It waits at most n.streamOpenTimeout for the
-// response headers.
+// OpenStream opens a stream with additional headers on a dedicated connection. It waits at most n.streamOpenTimeout for
+// the response headers.
 func (n *Node) OpenStream(method, path string, headers http.Header, pairs ...string) *Stream {
 	n.t.Helper()
 	s := &Stream{t: n.t, changed: make(chan struct{}, 1), done: make(chan struct{})}

@@ -11,8 +11,8 @@ import (
 
 // Next returns the next frame. Buffered frames are returned before the error that terminated the stream.
 //
-// The error is ErrFrameTimeout if no frame arrives in time, ErrClosedByTest if the test closed the stream, and io.EOF if the
-// sidecar closed it gracefully. Any other error describes why the stream broke.
+// The error is ErrFrameTimeout if no frame arrives in time, ErrClosedByTest if the test closed the stream, and io.EOF
+// if the sidecar closed it gracefully. Any other error describes why the stream broke.
 func (s *Stream) Next(timeout time.Duration) (Frame, error) {
 	timer := time.NewTimer(timeout)
 	defer timer.Stop()

@@ -17,9 +17,9 @@ import (
 // samplesPerFailure is the number of times that each failure in a table is measured.
 const samplesPerFailure = 5
 
-// TestTable_TwoRegions measures the table in docs/operations/planning.md, with each node in its own region. Links delay data and
-// connection setup, but not the refusal of a connection. There is no packet loss, and no TLS, whose handshake would
-// add a round trip to each new connection.
+// TestTable_TwoRegions measures the table in docs/operations/planning.md, with each node in its own region. Links delay
+// data and connection setup, but not the refusal of a connection. There is no packet loss, and no TLS, whose handshake
+// would add a round trip to each new connection.
 func TestTable_TwoRegions(t *testing.T) {
 	var rows strings.Builder
 	for _, c := range []struct {
@@ -89,8 +89,8 @@ func TestTable_TwoRegions(t *testing.T) {
 	t.Logf("docs/operations/planning.md:\n%s", &rows)
 }
 
-// TestTable_LostLock measures sidelock's row in docs/concepts/comparison.md. It pauses first only the holder's sidecar and
-// then the holder as well, each time until another client is granted the lock.
+// TestTable_LostLock measures sidelock's row in docs/concepts/comparison.md. It pauses first only the holder's sidecar
+// and then the holder as well, each time until another client is granted the lock.
 func TestTable_LostLock(t *testing.T) {
 	g := chaos.Start(t, 3)
 	var before, after []time.Duration

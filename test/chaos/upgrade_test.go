@@ -65,8 +65,8 @@ func callNextReleaseOp(t *testing.T, n *chaos.Node, lease string) (status int) {
 }
 
 // TestUpgrade_PartialDowngrade_KeepsState runs two releases in one cluster: the current one and a simulated next one,
-// which adds a field to every type that is stored or sent. docs/internals/releasing.md describes how to use the last release as
-// the old one.
+// which adds a field to every type that is stored or sent. docs/internals/releasing.md describes how to use the last
+// release as the old one.
 func TestUpgrade_PartialDowngrade_KeepsState(t *testing.T) {
 	t.Parallel()
 	old, next := "", chaos.Build(t, "", "nextrelease")

@@ -108,8 +108,8 @@ func (w *worker) recordRenewalsStopped(g *observedGrant, ttl time.Duration) {
 // errLost is returned when a stream delivers a "lost" frame.
 var errLost = errors.New("lost")
 
-// readFrames processes the stream's frames for the given duration. It returns ErrFrameTimeout if the stream is still healthy
-// afterward.
+// readFrames processes the stream's frames for the given duration. It returns ErrFrameTimeout if the stream is still
+// healthy afterward.
 func (w *worker) readFrames(s *chaos.Stream, g *observedGrant, duration time.Duration) error {
 	for end := time.Now().Add(duration); ; {
 		f, err := s.Next(time.Until(end))

@@ -85,7 +85,8 @@ func underlying(t types.Type) types.Type {
 	return t.Underlying()
 }
 
-// checkStateMachineCompiles reports type-checking errors, which would otherwise silently disable the rules that need types.
+// checkStateMachineCompiles reports type-checking errors, which would otherwise silently disable the rules that need
+// types.
 func checkStateMachineCompiles(t *sourceTree, report reportFunc) {
 	for _, p := range t.stateMachinePackages() {
 		if p.err != nil {

@@ -10,7 +10,8 @@ func checkSleepingTests(t *sourceTree, report reportFunc) {
 		}
 		ast.Inspect(f.ast, func(n ast.Node) bool {
 			if p, name, ok := f.pkgSelector(n); ok && p == "time" && name == "Sleep" {
-				report(f.position(n), "a test must not call time.Sleep. To fix: wait for the condition itself, or use testing/synctest")
+				report(f.position(n),
+					"a test must not call time.Sleep. To fix: wait for the condition itself, or use testing/synctest")
 			}
 			return true
 		})

@@ -37,8 +37,11 @@ func checkCompatibilityNotices(t *sourceTree, report reportFunc) {
 	t.forEachNonTestFile(func(f *goFile) {
 		doc := strings.Join(strings.Fields(f.ast.Doc.Text()), " ")
 		if strings.HasPrefix(doc, "Package ") && !strings.HasPrefix(f.dir, "internal/") && !strings.HasPrefix(f.dir, "test/") &&
-			!strings.Contains(f.dir, "/internal/") && matchesAnyPackagePattern(publicPackages, f.dir) == strings.Contains(doc, noCompatibilityNotice) {
-			report(f.path, "the package comment must contain %q if and only if the package has no compatibility promise; see docs/getting-started/installation.md", noCompatibilityNotice)
+			!strings.Contains(f.dir, "/internal/") &&
+			matchesAnyPackagePattern(publicPackages, f.dir) == strings.Contains(doc, noCompatibilityNotice) {
+			report(f.path,
+				"the package comment must contain %q if and only if the package has no compatibility promise; see docs/getting-started/installation.md",
+				noCompatibilityNotice)
 		}
 	})
 }
@@ -61,7 +64,8 @@ func checkNodeBackReferences(t *sourceTree, report reportFunc) {
 					continue
 				}
 				if id, ok := star.X.(*ast.Ident); ok && id.Name == "Node" {
-					report(f.position(field), "a component must not hold a *Node. To fix: pass it only the dependencies that it uses")
+					report(f.position(field),
+						"a component must not hold a *Node. To fix: pass it only the dependencies that it uses")
 				}
 			}
 			return true

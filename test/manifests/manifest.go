@@ -103,8 +103,8 @@ func (m *manifest) addObject(text []byte) error {
 	return fmt.Errorf("unsupported object kind %s %s", typeMeta.APIVersion, typeMeta.Kind)
 }
 
-// decodeStrictAndAppend decodes an object and appends it to *to. Like an API server with strict field validation, it rejects
-// unknown, duplicate and wrongly capitalized fields.
+// decodeStrictAndAppend decodes an object and appends it to *to. Like an API server with strict field validation, it
+// rejects unknown, duplicate and wrongly capitalized fields.
 func decodeStrictAndAppend[T any](to *[]T, text []byte) error {
 	raw, err := yaml.YAMLToJSONStrict(text)
 	if err != nil {

@@ -35,7 +35,8 @@ func checkNomadJob(root *hclBlock, f serverFacts) (violations []string) {
 			errorf("the port %s is not mapped to %s", label, env.stringAttr(flag))
 		}
 	}
-	if network.stringAttr("mode") != "bridge" || network.child("port", "api").attrs != nil || env.stringAttr("SIDELOCK_API_ADDR") != "" {
+	if network.stringAttr("mode") != "bridge" || network.child("port", "api").attrs != nil ||
+		env.stringAttr("SIDELOCK_API_ADDR") != "" {
 		errorf("the API must listen only on the loopback interface of the allocation's own network namespace")
 	}
 	if size, err := strconv.Atoi(env.stringAttr("SIDELOCK_BOOTSTRAP_EXPECT")); err != nil || size > group.intAttr("count") ||
@@ -48,7 +49,8 @@ func checkNomadJob(root *hclBlock, f serverFacts) (violations []string) {
 	drain, drainErr := time.ParseDuration(env.stringAttr("SIDELOCK_DRAIN_TIMEOUT"))
 	kill, killErr := time.ParseDuration(task.stringAttr("kill_timeout"))
 	if drainErr != nil || killErr != nil || kill < drain+f.leaveTimeout+f.closeTimeout || kill > nomadMaxKillTimeout {
-		errorf("kill_timeout is %s, want at least the shutdown time of %s and at most Nomad's max_kill_timeout", kill, drain+f.leaveTimeout+f.closeTimeout)
+		errorf("kill_timeout is %s, want at least the shutdown time of %s and at most Nomad's max_kill_timeout",
+			kill, drain+f.leaveTimeout+f.closeTimeout)
 	}
 	if _, tag, ok := strings.Cut(task.child("config", "").stringAttr("image"), ":"); !ok || tag == "latest" {
 		errorf("the image has no version tag")
@@ -62,13 +64,16 @@ func checkNomadTemplates(group, task, env *hclBlock) (violations []string) {
 	for _, t := range task.blocks["template"] {
 		written["/"+t.stringAttr("destination")] = t
 		if t.stringAttr("change_mode") != "noop" {
-			violations = append(violations, fmt.Sprintf("the template for %s must set change_mode = noop, because the sidecar reloads the file",
+			violations = append(violations, fmt.Sprintf(
+				"the template for %s must set change_mode = noop, because the sidecar reloads the file",
 				t.stringAttr("destination")))
 		}
 	}
 	peers, secret := written[strings.TrimPrefix(env.stringAttr("SIDELOCK_JOIN"), "file:")],
 		written[env.stringAttr("SIDELOCK_PEER_SECRET_FILE")]
-	if peers == nil || !strings.Contains(peers.stringAttr("data"), `nomadService "`+group.child("service", "").stringAttr("name")+`"`) ||
+	if peers == nil ||
+		!strings.Contains(peers.stringAttr("data"),
+			`nomadService "`+group.child("service", "").stringAttr("name")+`"`) ||
 		group.child("service", "").stringAttr("port") != "peer" {
 		violations = append(violations, "--join must name a template that lists the Nomad service of the peer port")
 	}

@@ -121,8 +121,8 @@ func checkAPINotExposed(m *manifest, _ serverFacts, errorf reportFunc) {
 	}
 }
 
-// checkHeadlessJoinService checks that --join names a headless Service that resolves to all members, including those that are not
-// ready.
+// checkHeadlessJoinService checks that --join names a headless Service that resolves to all members, including those
+// that are not ready.
 func checkHeadlessJoinService(m *manifest, _ serverFacts, errorf reportFunc) {
 	for _, w := range m.workloads() {
 		name, port, _ := strings.Cut(strings.TrimPrefix(w.flagValue("join"), "dns:"), ":")
@@ -191,7 +191,8 @@ func checkDisruptionBudget(m *manifest, _ serverFacts, errorf reportFunc) {
 		for _, b := range m.disruptionBudgets {
 			if selectorMatches(b.Spec.Selector, w.podTemplate.Labels) {
 				count++
-				if maxUnavailable := b.Spec.MaxUnavailable; maxUnavailable == nil || *maxUnavailable != intstr.FromInt32(1) || b.Spec.MinAvailable != nil {
+				if maxUnavailable := b.Spec.MaxUnavailable; maxUnavailable == nil ||
+					*maxUnavailable != intstr.FromInt32(1) || b.Spec.MinAvailable != nil {
 					errorf("%s: the PodDisruptionBudget must set only maxUnavailable: 1", w.name)
 				}
 			}
@@ -230,8 +231,8 @@ func checkSelectors(m *manifest, _ serverFacts, errorf reportFunc) {
 	}
 }
 
-// checkBootstrapPodCount checks the number of pods that start in parallel. There must be enough to bootstrap one cluster, but
-// not enough to bootstrap two.
+// checkBootstrapPodCount checks the number of pods that start in parallel. There must be enough to bootstrap one
+// cluster, but not enough to bootstrap two.
 func checkBootstrapPodCount(m *manifest, _ serverFacts, errorf reportFunc) {
 	for _, w := range m.workloads() {
 		size, err := strconv.Atoi(w.flagValue("bootstrap-expect"))
@@ -292,8 +293,10 @@ func checkClusterName(w workload, errorf reportFunc) {
 func checkMeshExclusions(w workload, errorf reportFunc) {
 	own := fmt.Sprint(peerPort)
 	for name, want := range map[string]string{
-		"traffic.sidecar.istio.io/excludeInboundPorts": own + "," + fmt.Sprint(opsPort), "traffic.sidecar.istio.io/excludeOutboundPorts": own,
-		"config.linkerd.io/skip-inbound-ports": own + "," + fmt.Sprint(opsPort), "config.linkerd.io/skip-outbound-ports": own,
+		"traffic.sidecar.istio.io/excludeInboundPorts":  own + "," + fmt.Sprint(opsPort),
+		"traffic.sidecar.istio.io/excludeOutboundPorts": own,
+		"config.linkerd.io/skip-inbound-ports":          own + "," + fmt.Sprint(opsPort),
+		"config.linkerd.io/skip-outbound-ports":         own,
 	} {
 		if got := w.podTemplate.Annotations[name]; got != want {
 			errorf("%s: the annotation %s is %q, want %q", w.name, name, got, want)

@@ -23,13 +23,14 @@ func checkNativeSidecar(w workload, errorf reportFunc) {
 	}
 }
 
-// checkEnvMatchesFlags checks that each environment variable corresponds to a flag of serve. At run time, an unknown variable
-// would only log a warning.
+// checkEnvMatchesFlags checks that each environment variable corresponds to a flag of serve. At run time, an unknown
+// variable would only log a warning.
 func checkEnvMatchesFlags(m *manifest, f serverFacts, errorf reportFunc) {
 	for _, w := range m.workloads() {
 		if args := w.sidecar().Args; len(args) != 1 || args[0] != "serve" {
-			errorf("%s: args = %v, want [serve]; use environment variables, because kustomize cannot merge argument lists", w.name,
-				args)
+			errorf(
+				"%s: args = %v, want [serve]; use environment variables, because kustomize cannot merge argument lists",
+				w.name, args)
 		}
 		for _, e := range w.sidecar().Env {
 			ours := strings.HasPrefix(e.Name, "SIDELOCK_")
@@ -157,7 +158,8 @@ func checkServiceLinksDisabled(w workload, errorf reportFunc) {
 func checkTopologySpread(w workload, errorf reportFunc) {
 	keys := map[string]bool{}
 	for _, s := range w.podTemplate.Spec.TopologySpreadConstraints {
-		keys[s.TopologyKey] = selectorMatches(s.LabelSelector, w.podTemplate.Labels) && s.WhenUnsatisfiable == corev1.ScheduleAnyway &&
+		keys[s.TopologyKey] = selectorMatches(s.LabelSelector, w.podTemplate.Labels) &&
+			s.WhenUnsatisfiable == corev1.ScheduleAnyway &&
 			slices.Contains(s.MatchLabelKeys, "pod-template-hash")
 	}
 	if !keys["topology.kubernetes.io/zone"] || !keys["kubernetes.io/hostname"] {

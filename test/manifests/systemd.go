@@ -54,10 +54,13 @@ func checkSystemdUnit(u systemdUnit, f serverFacts) (violations []string) {
 		}
 	}
 	if _, set := u["Service.RestartPreventExitStatus"]; set {
-		violations = append(violations, "RestartPreventExitStatus must not be set: exit code 2 can mean a Go panic as well as a usage error")
+		violations = append(violations,
+			"RestartPreventExitStatus must not be set: exit code 2 can mean a Go panic as well as a usage error")
 	}
-	if stop, err := time.ParseDuration(u.get("Service.TimeoutStopSec")); err != nil || stop < f.drainTimeout+f.leaveTimeout+f.closeTimeout {
-		violations = append(violations, fmt.Sprintf("TimeoutStopSec is less than %s", f.drainTimeout+f.leaveTimeout+f.closeTimeout))
+	if stop, err := time.ParseDuration(u.get("Service.TimeoutStopSec")); err != nil ||
+		stop < f.drainTimeout+f.leaveTimeout+f.closeTimeout {
+		violations = append(violations,
+			fmt.Sprintf("TimeoutStopSec is less than %s", f.drainTimeout+f.leaveTimeout+f.closeTimeout))
 	}
 	words := strings.Fields(u.get("Service.ExecStart"))
 	for _, w := range words {
@@ -68,7 +71,8 @@ func checkSystemdUnit(u systemdUnit, f serverFacts) (violations []string) {
 	name, _, _ := strings.Cut(u.get("Service.LoadCredential"), ":")
 	if len(words) < 2 || words[1] != "serve" || !strings.HasSuffix(u.get("Service.ExecStart"),
 		"--peer-secret-file ${CREDENTIALS_DIRECTORY}/"+name) {
-		violations = append(violations, "ExecStart must run sidelock serve with --peer-secret-file set to the LoadCredential file")
+		violations = append(violations,
+			"ExecStart must run sidelock serve with --peer-secret-file set to the LoadCredential file")
 	}
 	return violations
 }

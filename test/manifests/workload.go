@@ -20,8 +20,8 @@ type workload struct {
 
 func (m *manifest) workloads() (workloads []workload) {
 	for _, o := range m.statefulSets {
-		workloads = append(workloads, workload{"StatefulSet", o.Name, replicasOrDefault(o.Spec.Replicas), o.Spec.Selector, o.Spec.Template,
-			o.Spec.VolumeClaimTemplates})
+		workloads = append(workloads, workload{"StatefulSet", o.Name, replicasOrDefault(o.Spec.Replicas),
+			o.Spec.Selector, o.Spec.Template, o.Spec.VolumeClaimTemplates})
 	}
 	for _, o := range m.deployments {
 		workloads = append(workloads, workload{"Deployment", o.Name, m.minReplicas(o), o.Spec.Selector, o.Spec.Template, nil})

@@ -66,13 +66,21 @@ func (p *page) writeIntroduction(sections []*section) {
 	p.block("## Conventions")
 	var rows [][]string
 	for _, server := range p.root.get("servers").childNodes() {
-		rows = append(rows, []string{"Base URL", inlineCode(server.require("url").text()), markdownText(server.get("description"))})
+		rows = append(rows, []string{
+			"Base URL",
+			inlineCode(server.require("url").text()),
+			markdownText(server.get("description")),
+		})
 	}
 	if scheme := p.root.get("components", "securitySchemes", "apiKey"); scheme != nil {
 		if scheme.get("type").text() != "http" || scheme.get("scheme").text() != "bearer" {
 			scheme.recordError("only bearer authentication is supported")
 		}
-		rows = append(rows, []string{"Credentials", inlineCode("Authorization: Bearer KEY"), markdownText(scheme.get("description"))})
+		rows = append(rows, []string{
+			"Credentials",
+			inlineCode("Authorization: Bearer KEY"),
+			markdownText(scheme.get("description")),
+		})
 	}
 	p.table([]string{"Setting", "Value", "Description"}, rows)
 	p.paragraph(markdownText(info.get("description")))

@@ -122,8 +122,8 @@ func readPEM(flag, file string) ([]byte, error) {
 	if block, _ := pem.Decode(content); block == nil {
 		return nil,
 			fmt.Errorf(
-				"%s (%s) contains no PEM data (no -----BEGIN line). To fix: if it is in DER format, convert it with openssl", file,
-				flag)
+				"%s (%s) contains no PEM data (no -----BEGIN line). To fix: if it is in DER format, convert it with openssl",
+				file, flag)
 	}
 	return content, nil
 }

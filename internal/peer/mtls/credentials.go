@@ -92,7 +92,8 @@ func newManager(ctx context.Context, kind string, files []string, log *slog.Logg
 	done, err := reload.Watch(ctx, o.pollInterval, files,
 		func() error { return m.loadCredentials(func() (*tlsState, error) { return load(o.now) }) },
 		func(loadErr error) {
-			o.alarms.ReportReload(alarm.PeerCredentialsReloadFailed, loadErr, strings.Join(files, ", "), "the previous peer credentials")
+			o.alarms.ReportReload(alarm.PeerCredentialsReloadFailed, loadErr, strings.Join(files, ", "),
+				"the previous peer credentials")
 			m.logCredentialProblems(loadErr)
 		})
 	if err != nil {

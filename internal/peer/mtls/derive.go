@@ -99,8 +99,9 @@ func issueLeafCertificate(ca *x509.Certificate, caKey ed25519.PrivateKey) (tls.C
 }
 
 // signDerivedCertificate makes a certificate that does not expire. If parent is nil, it is self-signed.
-func signDerivedCertificate(template, parent *x509.Certificate, public crypto.PublicKey, key ed25519.PrivateKey) (*x509.Certificate,
-	error) {
+func signDerivedCertificate(
+	template, parent *x509.Certificate, public crypto.PublicKey, key ed25519.PrivateKey,
+) (*x509.Certificate, error) {
 	template.NotBefore, template.NotAfter = minNotBefore, maxNotAfter
 	if parent == nil {
 		parent = template

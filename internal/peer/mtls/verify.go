@@ -74,8 +74,8 @@ func (s *tlsState) explainX509Error(leaf *x509.Certificate, err error) string {
 	// If one side uses a shared secret and the other uses certificate files, report that mismatch instead of the x509
 	// error that it causes.
 	case s.secretFingerprints != nil && !isSecretDerived(leaf):
-		return fmt.Sprintf("(issuer %s) is not derived from a secret, but this node uses one. To fix: %s", quoteUntrusted(leaf.Issuer.String()),
-			s.securityMismatchHint())
+		return fmt.Sprintf("(issuer %s) is not derived from a secret, but this node uses one. To fix: %s",
+			quoteUntrusted(leaf.Issuer.String()), s.securityMismatchHint())
 	case s.secretFingerprints == nil && isSecretDerived(leaf):
 		return "is derived from a --peer-secret-file, but this node uses certificate files. To fix: " + s.securityMismatchHint()
 	case isInvalid && invalid.Reason == x509.Expired:

@@ -84,7 +84,8 @@ func (l *Log) addBatchToIndex(s *segment, h batchHeader, b []byte) {
 	}
 	for offset := int64(batchHeaderBytes); offset < batchHeaderBytes+int64(h.EntryBytes); {
 		size := entrySize(b[offset:])
-		l.entryPositions = append(l.entryPositions, entryPos{s.number, uint32(s.endOffset + offset), uint32(size), entryTerm(b[offset:])})
+		l.entryPositions = append(l.entryPositions,
+			entryPos{s.number, uint32(s.endOffset + offset), uint32(size), entryTerm(b[offset:])})
 		offset += size
 	}
 	s.lastBatchOffset, s.endOffset = s.endOffset, s.endOffset+h.sizeOnDisk()

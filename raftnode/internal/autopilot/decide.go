@@ -123,8 +123,8 @@ func (g clusterState) countHealthyVoters() int {
 
 func hasQuorum(healthy, voters int) bool { return 2*healthy > voters }
 
-// pickNonVoterToPromote returns the non-voter to promote, if the cluster is short of voters or the non-voter is better than a
-// current voter.
+// pickNonVoterToPromote returns the non-voter to promote, if the cluster is short of voters or the non-voter is better
+// than a current voter.
 func (g clusterState) pickNonVoterToPromote() string {
 	have, more := g.countMembers(g.isStayingVoter), g.countMembers(isPromotable)
 	if have < roundDownToOdd(min(g.cfg.Voters, have+more)) {
@@ -134,7 +134,8 @@ func (g clusterState) pickNonVoterToPromote() string {
 	// update then causes one swap at its end, instead of one after every restart.
 	allPersistent := g.countMembers(func(m Member) bool { return isEligibleVoter(m) && m.Ephemeral }) == 0
 	ready := func(m Member) bool { return isPromotable(m) && (m.StableEnoughToSwap || allPersistent) }
-	if best := g.mostPreferredMember(ready); g.countMembers(isEligibleVoter) == g.cfg.Voters && g.countVoters() == g.cfg.Voters && g.wouldImproveVoterSet(best) {
+	if best := g.mostPreferredMember(ready); g.countMembers(isEligibleVoter) == g.cfg.Voters &&
+		g.countVoters() == g.cfg.Voters && g.wouldImproveVoterSet(best) {
 		return best.ID
 	}
 	return ""
@@ -147,8 +148,8 @@ func roundDownToOdd(n int) int {
 	return max(n, 1)
 }
 
-// pickVoterToDemote returns the voter to demote: one that is leaving, one that has failed and been replaced, or one in excess
-// of the configured number.
+// pickVoterToDemote returns the voter to demote: one that is leaving, one that has failed and been replaced, or one in
+// excess of the configured number.
 func (g clusterState) pickVoterToDemote(proxies []Proxy) (id string, transfer bool) {
 	replaced := g.countMembers(isEligibleVoter) >= roundDownToOdd(g.cfg.Voters)
 	for _, m := range g.members {
@@ -188,11 +189,13 @@ func (g clusterState) canDemote(m Member) bool {
 // replacementPending reports whether a non-voter, or a proxy that can become one, will be promoted to replace a
 // leaving voter.
 func (g clusterState) replacementPending(proxies []Proxy) bool {
-	have, more := g.countMembers(g.isStayingVoter), g.countMembers(func(m Member) bool { return !m.Voter && g.isStaying(m) })+len(proxies)
+	have, more := g.countMembers(g.isStayingVoter),
+		g.countMembers(func(m Member) bool { return !m.Voter && g.isStaying(m) })+len(proxies)
 	return more > 0 && have < roundDownToOdd(min(g.cfg.Voters, have+more))
 }
 
-// shouldDemoteWithoutReplacement reports whether the dead voter m should be demoted even though no other member can replace it.
+// shouldDemoteWithoutReplacement reports whether the dead voter m should be demoted even though no other member can
+// replace it.
 //
 // The voter must have been dead for longer than its removal timeout. In addition, demoting all such voters must either
 // increase the number of failures that the cluster tolerates or allow a healthy voter to leave. While a healthy voter
@@ -218,7 +221,8 @@ func (g clusterState) pickSurplusVoter() (id string, transfer bool) {
 			worst = m
 		}
 	}
-	if worst.ID != "" && !worst.Ephemeral && g.countMembers(func(m Member) bool { return m.Leader && isEligibleVoter(m) && m.Ephemeral }) > 0 {
+	if worst.ID != "" && !worst.Ephemeral &&
+		g.countMembers(func(m Member) bool { return m.Leader && isEligibleVoter(m) && m.Ephemeral }) > 0 {
 		return "", true
 	}
 	return worst.ID, false
@@ -234,8 +238,8 @@ func (g clusterState) removeTimeout(m Member) time.Duration {
 	return g.cfg.DeadNonVoterTimeout
 }
 
-// pickNonVotersToRemove returns the non-voters that are no longer useful or exceed the configured number. A non-voter with a
-// persistent disk is retained if it could replace a voter with an ephemeral one.
+// pickNonVotersToRemove returns the non-voters that are no longer useful or exceed the configured number. A non-voter
+// with a persistent disk is retained if it could replace a voter with an ephemeral one.
 func (g clusterState) pickNonVotersToRemove() (ids []string) {
 	var nonVoters []Member
 	for _, m := range g.members {

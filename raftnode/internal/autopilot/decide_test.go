@@ -194,8 +194,8 @@ func TestDecide_AnyCluster_PreservesQuorum(t *testing.T) {
 }
 
 // Without outside changes, a cluster converges within a few steps to a state in which as many members vote as
-// possible and no voter is waiting to leave. Once all healthy members are StableEnoughToSwap it converges again, and then no
-// swap would improve its voters.
+// possible and no voter is waiting to leave. Once all healthy members are StableEnoughToSwap it converges again, and
+// then no swap would improve its voters.
 func TestDecide_AnyCluster_Converges(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		w := drawConfig(t)

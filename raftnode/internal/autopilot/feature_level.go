@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// featureLevelUpgradeDelay is how long all nodes must have supported a feature level before the cluster enables it. Until then,
-// nodes can be downgraded to the previous release.
+// featureLevelUpgradeDelay is how long all nodes must have supported a feature level before the cluster enables it.
+// Until then, nodes can be downgraded to the previous release.
 var featureLevelUpgradeDelay = 24 * time.Hour
 
 // FeatureLevelUpgrade describes a cluster's progress toward its next feature level.
@@ -19,12 +19,14 @@ type FeatureLevelUpgrade struct {
 	SupportedByAllFor time.Duration `json:"supported_for,omitempty"` // how long all nodes have supported TargetLevel
 }
 
-// ComputeUpgradeProgress computes the progress toward the next feature level. prev is the result of the previous call, and
-// elapsed is the time since that call.
+// ComputeUpgradeProgress computes the progress toward the next feature level. prev is the result of the previous call,
+// and elapsed is the time since that call.
 //
 // supported maps each node's name to the highest feature level that the node supports. For a node that is down,
 // this is the level of the release that it last ran.
-func ComputeUpgradeProgress(current uint32, supported map[string]uint32, prev FeatureLevelUpgrade, elapsed time.Duration) FeatureLevelUpgrade {
+func ComputeUpgradeProgress(
+	current uint32, supported map[string]uint32, prev FeatureLevelUpgrade, elapsed time.Duration,
+) FeatureLevelUpgrade {
 	var u FeatureLevelUpgrade
 	for _, name := range slices.Sorted(maps.Keys(supported)) {
 		if level := supported[name]; level <= current {
@@ -66,8 +68,8 @@ func (u FeatureLevelUpgrade) Message(current uint32) string {
 		"Until then, you can roll back to the previous release", current, u.TargetLevel, u.RemainingDelay().Hours())
 }
 
-// WithRoundedDuration returns u with SupportedByAllFor rounded down, normally to whole minutes. The result is stored in the
-// cluster view, which is sent to all nodes whenever it changes. Without the rounding, the view would change
+// WithRoundedDuration returns u with SupportedByAllFor rounded down, normally to whole minutes. The result is stored in
+// the cluster view, which is sent to all nodes whenever it changes. Without the rounding, the view would change
 // constantly.
 func (u FeatureLevelUpgrade) WithRoundedDuration() FeatureLevelUpgrade {
 	u.SupportedByAllFor = u.SupportedByAllFor.Truncate(featureLevelUpgradeDelay / (24 * 60))

@@ -5,8 +5,8 @@ import (
 	"slices"
 )
 
-// compareAsVoters orders members by their suitability as voters: first those with a persistent disk, then those in the zone
-// with the fewest eligible voters.
+// compareAsVoters orders members by their suitability as voters: first those with a persistent disk, then those in the
+// zone with the fewest eligible voters.
 func (g clusterState) compareAsVoters(a, b Member) int {
 	return cmp.Or(compareBool(a.Ephemeral, b.Ephemeral), cmp.Compare(g.countVotersInZone(a.Zone), g.countVotersInZone(b.Zone)))
 }
@@ -42,10 +42,10 @@ func (g clusterState) countInZone(zone string, f func(Member) bool) int {
 	return g.countMembers(func(m Member) bool { return m.Zone == zone && f(m) })
 }
 
-// wouldImproveVoterSet reports whether the non-voter c would be a better voter than one of the current voters. That is the
-// case if c has a persistent disk and some voter does not. It is also the case if a voter with the same kind of
-// disk is in a zone that has at least two more voters than the zone of c. pickSurplusVoter later chooses which voter
-// to demote.
+// wouldImproveVoterSet reports whether the non-voter c would be a better voter than one of the current voters. That is
+// the case if c has a persistent disk and some voter does not. It is also the case if a voter with the same kind of
+// disk is in a zone that has at least two more voters than the zone of c. pickSurplusVoter later chooses which voter to
+// demote.
 //
 // Such swaps cannot continue forever. Each one either reduces the number of voters with an ephemeral disk, or
 // keeps that number and spreads the voters more evenly (it reduces the sum of the squared voter counts per

@@ -28,8 +28,8 @@ const (
 	rejectedBackoff    = 500 * time.Millisecond // delay between dials while the leader rejects this node
 	clusterFullBackoff = 10 * time.Second       // delay while the cluster is full, when many nodes may be retrying
 
-	// leaderRecheckInterval is how often a node that has a leader checks that it still does. A reported leader change triggers
-	// a check immediately.
+	// leaderRecheckInterval is how often a node that has a leader checks that it still does. A reported leader change
+	// triggers a check immediately.
 	leaderRecheckInterval = time.Second
 )
 
@@ -235,7 +235,8 @@ func (c *Client) shouldRelay(leader string, err error) bool {
 func (c *Client) RecordRejection(id string, err error) {
 	helloErr, ok := errors.AsType[*peer.HelloError](err)
 	if !ok || helloErr.Code == peer.CodeWrongTargetNode || helloErr.Code == peer.CodeUnavailable ||
-		helloErr.Code == peer.CodeNotBootstrapped || helloErr.Code == peer.CodeClusterNameMismatch && helloErr.PeerHello.NodeID != id {
+		helloErr.Code == peer.CodeNotBootstrapped ||
+		helloErr.Code == peer.CodeClusterNameMismatch && helloErr.PeerHello.NodeID != id {
 		c.cfg.Log.Debug("failed to reach Raft leader", "leader", c.cfg.Peers.NameOf(id), "err", err)
 		return
 	}
@@ -261,8 +262,8 @@ func (c *Client) closeConn() {
 // IsLeaderless reports whether this node neither leads nor has a connection to the Raft leader.
 func (c *Client) IsLeaderless() bool { return c.LeaderPresumedAliveFor() <= 0 }
 
-// LeaderPresumedAliveFor returns how long the caller may assume that this node has a Raft leader before it must check again.
-// It returns 0 if this node has no leader.
+// LeaderPresumedAliveFor returns how long the caller may assume that this node has a Raft leader before it must check
+// again. It returns 0 if this node has no leader.
 //
 // A proxy does not run Raft, so nothing notifies it when the leader fails. It therefore considers the leader
 // lost after LeaderContactTimeout without contact.

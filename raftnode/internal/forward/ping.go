@@ -58,7 +58,8 @@ type pong struct {
 	Nodes              []nodeUpdate       `json:"nodes"`
 	View               *peers.ClusterView `json:"view,omitempty"` // nil if the sender's view is current
 
-	DissolvedClusterID string `json:"dissolved,omitempty"` // the cluster ID if it is permanently dissolved; all other fields are then empty
+	// the cluster ID if it is permanently dissolved; all other fields are then empty
+	DissolvedClusterID string `json:"dissolved,omitempty"`
 }
 
 // nodeUpdate is the leader's information about one node.
@@ -88,8 +89,13 @@ func (c *serverConn) handlePing(payload []byte) ([]byte, error) {
 	case dissolved: // the cluster can be restarted from this node's disk
 		return nil, replica.ErrNotLeader
 	}
-	table.RecordIncarnation(h.NodeID, peer.Incarnation{InstanceID: h.Incarnation.InstanceID, BootCount: h.Incarnation.BootCount, Term: p.Term, LastIndex: p.CommitIndex,
-		CommitIndex: p.CommitIndex})
+	table.RecordIncarnation(h.NodeID, peer.Incarnation{
+		InstanceID:  h.Incarnation.InstanceID,
+		BootCount:   h.Incarnation.BootCount,
+		Term:        p.Term,
+		LastIndex:   p.CommitIndex,
+		CommitIndex: p.CommitIndex,
+	})
 	v, at, leading := table.View(), c.Replica.LastQuorumContact(), c.Replica.ActiveLeaderTerm()
 	if leading == nil || v == nil || v.LeaderID != table.Self.ID || at.IsZero() {
 		if c.Replica.IsRaftLeader() {
@@ -106,8 +112,12 @@ func (c *serverConn) handlePing(payload []byte) ([]byte, error) {
 		if s.ID == table.Self.ID { // lets peers reject a stale copy of the leader's data directory
 			r.Incarnation = table.Self.Identity(c.Replica.Incarnation()).Incarnation
 		}
-		resp.Nodes = append(resp.Nodes, nodeUpdate{ID: s.ID, SinceContact: table.SinceContact(s, true), Connected: r.IsConnected(),
-			Incarnation: r.Incarnation})
+		resp.Nodes = append(resp.Nodes, nodeUpdate{
+			ID:           s.ID,
+			SinceContact: table.SinceContact(s, true),
+			Connected:    r.IsConnected(),
+			Incarnation:  r.Incarnation,
+		})
 	}
 	if p.Term > 0 && p.CommitIndex < leading.Instance.CommitIndex() { // for example, after a restart
 		c.wg.Go(func() { leading.SendCommitIndex(raft.ServerID(h.NodeID)) })
@@ -174,7 +184,8 @@ func (c *Client) handlePong(sentAt time.Time, boot time.Duration, leader string,
 	table := c.cfg.Peers
 	var p pong
 	if err := json.Unmarshal(payload, &p); err != nil {
-		c.cfg.Log.Warn("failed to decode ping response from Raft leader", "err", err, "hint", "this node and the leader may run incompatible sidelock releases")
+		c.cfg.Log.Warn("failed to decode ping response from Raft leader", "err", err,
+			"hint", "this node and the leader may run incompatible sidelock releases")
 		table.Self.Alarms.RaiseFor(alarm.IncompatibleLeader, alarm.RecurrenceWindow,
 			"this node cannot decode the Raft leader's responses; run the same sidelock release on both")
 		return

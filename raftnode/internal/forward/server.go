@@ -234,8 +234,8 @@ func (s *Server) AdmitPeer(h peer.Hello) (peer.RejectionCode, string) {
 	return "", ""
 }
 
-// isNodeLimitReached reports whether the cluster has no capacity for a node that is not connected yet. Nodes in the view are
-// always admitted, because they are members, or were connected to the previous leader and may hold locks.
+// isNodeLimitReached reports whether the cluster has no capacity for a node that is not connected yet. Nodes in the
+// view are always admitted, because they are members, or were connected to the previous leader and may hold locks.
 func isNodeLimitReached(table *peers.Table, view *peers.ClusterView, id string) bool {
 	return table.CountForwardingNodes() >= MaxConnectedNodes && view.Get(id).ID == ""
 }

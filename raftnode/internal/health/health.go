@@ -71,7 +71,8 @@ type Report struct {
 func Evaluate(in Input) Report {
 	s := summarizeMembers(in.Members)
 	atRisk := s.lacksExpectedTolerance(in)
-	r := Report{State: Unavailable, Problems: s.describeProblems(in.LeaderName, in.JustStarted), Notes: s.informationalNotes(atRisk)}
+	r := Report{State: Unavailable, Problems: s.describeProblems(in.LeaderName, in.JustStarted),
+		Notes: s.informationalNotes(atRisk)}
 	if in.UpgradeBlocker != "" {
 		r.Notes = append(r.Notes, in.UpgradeBlocker)
 	}
@@ -96,7 +97,8 @@ func Evaluate(in Input) Report {
 	case s.failureTolerance < 0 && s.voters-len(s.votersWithLostData) < s.quorum:
 		r.Message = fmt.Sprintf("unavailable: %s lost %s data, so quorum is lost", namesHavePhrase(s.votersWithLostData),
 			possessivePronoun(s.votersWithLostData))
-		r.Problems = slices.Insert(r.Problems, 0, remountAdvice(s.votersWithLostData), recoveryAdvice(cmp.Or(joinNames(s.votersWithData), "a non-voter"), cmp.Or(in.DataDir, "DIR")))
+		r.Problems = slices.Insert(r.Problems, 0, remountAdvice(s.votersWithLostData),
+			recoveryAdvice(cmp.Or(joinNames(s.votersWithData), "a non-voter"), cmp.Or(in.DataDir, "DIR")))
 	case s.failureTolerance < 0 && s.healthyVoters+s.laggingVoters >= s.quorum:
 		r.Message = fmt.Sprintf("unavailable: the log is replicated to %d of %s; quorum requires %d", s.healthyVoters,
 			formatCount(s.voters, "voter"), s.quorum)
@@ -111,8 +113,9 @@ func Evaluate(in Input) Report {
 		r.Problems = append(r.Problems, "check the network between the two nodes and that their peer ports are open")
 	case in.OldestUncommittedAge > slowCommitThreshold:
 		r.Message = "interrupted: this node is the Raft leader but cannot commit log entries"
-		r.Problems = append(r.Problems, fmt.Sprintf("an entry has been uncommitted for %s; check the voters' disks and the network "+
-			"between them, especially its MTU", in.OldestUncommittedAge.Round(time.Second)))
+		r.Problems = append(r.Problems, fmt.Sprintf(
+			"an entry has been uncommitted for %s; check the voters' disks and the network "+
+				"between them, especially its MTU", in.OldestUncommittedAge.Round(time.Second)))
 	case !in.HasEverCaughtUp:
 		r.Message = "starting: this node has not caught up with the cluster yet"
 	case in.LimitReached != "":
@@ -130,7 +133,9 @@ func Evaluate(in Input) Report {
 		r.State, r.Available, r.Message = Degraded, true, "degraded: locks are available, but a node needs attention"
 	default:
 		r.State, r.Available, r.Message = Healthy, true, "healthy: "+s.describeTolerance()
-		if in.SinceBootstrap > 0 && in.SinceBootstrap < newClusterWarningPeriod && in.BootstrapExpect > 1 && len(r.Problems) == 0 { // the note would distract from a fault
+		// the note would distract from a fault
+		if in.SinceBootstrap > 0 && in.SinceBootstrap < newClusterWarningPeriod && in.BootstrapExpect > 1 &&
+			len(r.Problems) == 0 {
 			r.Notes = append(r.Notes, fmt.Sprintf("this cluster was bootstrapped %s ago and has no earlier locks. If it replaced "+
 				"a previous cluster, check that the data disks are mounted, because the old locks may still be in use",
 				in.SinceBootstrap.Round(time.Second)))

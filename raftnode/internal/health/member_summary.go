@@ -29,7 +29,9 @@ type memberSummary struct {
 }
 
 func summarizeMembers(members []MemberStatus) (s memberSummary) {
-	s.members = slices.SortedStableFunc(slices.Values(members), func(a, b MemberStatus) int { return cmp.Compare(a.Name, b.Name) })
+	s.members = slices.SortedStableFunc(slices.Values(members), func(a, b MemberStatus) int {
+		return cmp.Compare(a.Name, b.Name)
+	})
 	for _, m := range s.members {
 		if m.Role != peers.Voter {
 			if m.Healthy && m.Role != peers.Proxy {
@@ -85,8 +87,8 @@ func (s *memberSummary) missingVoterAdvice(in Input) []string {
 	return nil
 }
 
-// describeProblems describes the problems of individual members. If this node has just started and has no leader or quorum yet,
-// unreachable members are omitted, because they may not have had time to respond.
+// describeProblems describes the problems of individual members. If this node has just started and has no leader or
+// quorum yet, unreachable members are omitted, because they may not have had time to respond.
 func (s *memberSummary) describeProblems(leader string, justStarted bool) []string {
 	causes := []string{}
 	if s.failureTolerance >= 0 {
@@ -94,14 +96,16 @@ func (s *memberSummary) describeProblems(leader string, justStarted bool) []stri
 	}
 	for _, m := range s.members {
 		if m.RelayName != "" {
-			causes = append(causes, fmt.Sprintf("%s reaches the Raft leader only through %s; fix the network between %s and %s", m.Name,
-				m.RelayName, m.Name, cmp.Or(leader, "the leader")))
+			causes = append(causes, fmt.Sprintf(
+				"%s reaches the Raft leader only through %s; fix the network between %s and %s",
+				m.Name, m.RelayName, m.Name, cmp.Or(leader, "the leader")))
 		}
 	}
 	for _, m := range s.members {
 		if m.FlapCount > 0 && leader != "" {
-			causes = append(causes, fmt.Sprintf("%s became unreachable %d times in the last 15 minutes; fix the network between %s and %s, "+
-				"or give its machine more CPU time", m.Name, m.FlapCount, m.Name, leader))
+			causes = append(causes, fmt.Sprintf(
+				"%s became unreachable %d times in the last 15 minutes; fix the network between %s and %s, "+
+					"or give its machine more CPU time", m.Name, m.FlapCount, m.Name, leader))
 		}
 	}
 	if len(s.votersWithLostData) > 0 && s.failureTolerance >= 0 {
@@ -115,7 +119,9 @@ func (s *memberSummary) describeProblems(leader string, justStarted bool) []stri
 		causes = append(causes, advice)
 	}
 	explained := func(m MemberStatus) bool {
-		return slices.Contains(s.votersInOtherCluster, m.Name) || slices.Contains(s.votersWithLostData, m.Name) || slices.Contains(s.otherClusterAddrs, m.Address)
+		return slices.Contains(s.votersInOtherCluster, m.Name) ||
+			slices.Contains(s.votersWithLostData, m.Name) ||
+			slices.Contains(s.otherClusterAddrs, m.Address)
 	}
 	for _, m := range s.members {
 		if cause := m.outageCause(leader); cause != "" && !explained(m) {
@@ -132,7 +138,8 @@ func (s *memberSummary) describeProblems(leader string, justStarted bool) []stri
 	if len(unreachable) == 1 {
 		causes = append(causes, unreachable[0]+" is unreachable; check that it is running and the peer ports are open")
 	} else if len(unreachable) > 1 {
-		causes = append(causes, joinNames(unreachable)+" are unreachable; check that they are running and the peer ports are open")
+		causes = append(causes,
+			joinNames(unreachable)+" are unreachable; check that they are running and the peer ports are open")
 	}
 	return causes
 }
@@ -210,8 +217,10 @@ func (m MemberStatus) outageCause(leader string) string {
 	case m.Healthy || m.RelayName != "":
 		return ""
 	case m.Health == peers.Lagging:
-		return fmt.Sprintf("%[1]s responds but lags behind the log: wait if it has just started. Otherwise check its CPU and the "+
-			"network between %[1]s and %[2]s, which may be too slow or drop large packets", m.Name, cmp.Or(leader, "the leader"))
+		return fmt.Sprintf(
+			"%[1]s responds but lags behind the log: wait if it has just started. Otherwise check its CPU and the "+
+				"network between %[1]s and %[2]s, which may be too slow or drop large packets",
+			m.Name, cmp.Or(leader, "the leader"))
 	case m.Unresponsive && m.ReachableByAnyNode:
 		return m.Name + " responds to other nodes but not to this one; fix the network between the two"
 	case m.Unresponsive && !m.ConnectedToLeader:
@@ -227,7 +236,8 @@ func (m MemberStatus) outageCause(leader string) string {
 	return ""
 }
 
-// informationalNotes returns informational messages that do not indicate a fault. atRisk is the result of lacksExpectedTolerance.
+// informationalNotes returns informational messages that do not indicate a fault. atRisk is the result of
+// lacksExpectedTolerance.
 func (s *memberSummary) informationalNotes(atRisk bool) []string {
 	notes := []string{}
 	for _, name := range s.namesMatching(func(m MemberStatus) bool {
@@ -240,8 +250,9 @@ func (s *memberSummary) informationalNotes(atRisk bool) []string {
 	for _, m := range s.members {
 		if from := s.membersUnableToDial(m); len(from) > 0 {
 			_, port, _ := net.SplitHostPort(m.Address)
-			notes = append(notes, fmt.Sprintf("%s is not accepting new connections from %s; open port %s in its firewall, correct "+
-				"its --peer-advertise, or restart it if it has a new address", m.Name, joinNames(from), port))
+			notes = append(notes, fmt.Sprintf(
+				"%s is not accepting new connections from %s; open port %s in its firewall, correct "+
+					"its --peer-advertise, or restart it if it has a new address", m.Name, joinNames(from), port))
 		}
 	}
 	if s.voters == 2 && s.failureTolerance == 0 && !atRisk {

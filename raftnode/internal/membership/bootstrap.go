@@ -21,10 +21,20 @@ const immediateBootstrapStabilityWindow = time.Millisecond
 
 // newBootstrapper returns the component that bootstraps a new cluster or finds an existing one.
 func newBootstrapper(c *Config, p bootstrap.Prober) (*bootstrap.Bootstrapper, error) {
-	cfg := bootstrap.Config{ID: c.Self.ID, Name: c.Self.Name, Address: c.Self.Address(), LastKnownMemberAddrs: c.Peers.Addresses(),
-		ExpectedNodes: c.BootstrapExpect, Voters: c.Self.Meta.MaxVoters, FeatureLevel: c.Self.Meta.FeatureLevel,
-		JoinOnly: c.JoinOnly, DiscoverAddresses: c.JoinAddrFinder.Find, ProbeTimeout: c.PeerPort.WithRTTAllowance(bootstrap.DefaultProbeTimeout),
-		StabilityWindow: 2 * c.PeerPort.WithRTTAllowance(fastDiscoveryInterval), Logger: c.Log}
+	cfg := bootstrap.Config{
+		ID:                   c.Self.ID,
+		Name:                 c.Self.Name,
+		Address:              c.Self.Address(),
+		LastKnownMemberAddrs: c.Peers.Addresses(),
+		ExpectedNodes:        c.BootstrapExpect,
+		Voters:               c.Self.Meta.MaxVoters,
+		FeatureLevel:         c.Self.Meta.FeatureLevel,
+		JoinOnly:             c.JoinOnly,
+		DiscoverAddresses:    c.JoinAddrFinder.Find,
+		ProbeTimeout:         c.PeerPort.WithRTTAllowance(bootstrap.DefaultProbeTimeout),
+		StabilityWindow:      2 * c.PeerPort.WithRTTAllowance(fastDiscoveryInterval),
+		Logger:               c.Log,
+	}
 	if c.BootstrapImmediately {
 		cfg.StabilityWindow = immediateBootstrapStabilityWindow
 	}

@@ -139,7 +139,8 @@ func (d *discovery) runProbeRound(ctx context.Context, leaderless bool) {
 		d.clusteredAddrProbedAt[a.Addr] = probedAt
 		if a.Hello.ClusterID != clusterID {
 			foreign[a.Hello.ClusterID] = foreign[a.Hello.ClusterID].merge(a, d.Self.ID)
-		} else if d.classifyAndActOnCluster(ctx, foreignCluster{Hello: a.Hello}, splitbrain.Observations{}) == splitbrain.SameCluster {
+		} else if d.classifyAndActOnCluster(ctx, foreignCluster{Hello: a.Hello},
+			splitbrain.Observations{}) == splitbrain.SameCluster {
 			d.recordProbeResponse(a)
 			if leaderless { // do not wait for unreachable addresses: the leader may change meanwhile
 				d.Peers.RecordProbeResponse(a.Hello.NodeID, probedAt)
@@ -187,7 +188,9 @@ func (d *discovery) addrsToProbe(ctx context.Context, leaderless bool, foreignAd
 	if leaderless {
 		return append(addrs, d.reportedMemberAddrs...)
 	}
-	return slices.DeleteFunc(addrs, func(a string) bool { return !d.clusteredAddrProbedAt[a].IsZero() || d.Peers.HasReachableNodeAt(a) })
+	return slices.DeleteFunc(addrs, func(a string) bool {
+		return !d.clusteredAddrProbedAt[a].IsZero() || d.Peers.HasReachableNodeAt(a)
+	})
 }
 
 // reportJoinLookupResult raises an alarm while --join addresses cannot be resolved, and logs each new error.

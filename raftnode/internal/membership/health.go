@@ -38,7 +38,8 @@ type memberHealth struct {
 	appliedAtLastProgress       uint64    // its applied index at that time
 }
 
-// updateAllMemberHealth updates the health of the members of a configuration and returns them as input for autopilot.Decide.
+// updateAllMemberHealth updates the health of the members of a configuration and returns them as input for
+// autopilot.Decide.
 func (r *reconciler) updateAllMemberHealth(c raft.Configuration) (members []autopilot.Member) {
 	now := time.Now()
 	maps.DeleteFunc(r.memberHealth, func(id raft.ServerID, _ memberHealth) bool { return !replica.ContainsServer(c, id) })
@@ -97,7 +98,8 @@ func (r *reconciler) updateHealth(id string, h *memberHealth, end peer.LogPositi
 	if at := r.newestSampleReachedAt(p.ForwardConn.LogPosition, end.Term); at.After(h.caughtUpAt) {
 		h.caughtUpAt = at
 	}
-	watched, sinceContact, lag := min(now.Sub(h.firstSeen), r.PauseDetector.SinceLastPause()), p.SinceLastContact(), now.Sub(h.caughtUpAt)
+	watched, sinceContact, lag := min(now.Sub(h.firstSeen), r.PauseDetector.SinceLastPause()),
+		p.SinceLastContact(), now.Sub(h.caughtUpAt)
 	if p.ForwardConn.OpenConns == 0 {
 		sinceContact = max(sinceContact, now.Sub(p.ForwardConn.LastPing))
 	}
@@ -112,7 +114,8 @@ func (r *reconciler) updateHealth(id string, h *memberHealth, end peer.LogPositi
 	case lag <= r.maxLag()/2: // hysteresis: between the two limits the status is unchanged
 		h.status = peers.Healthy
 	}
-	h.healthySince = conditionStartTime(h.healthySince, now, h.status == peers.Healthy && !h.caughtUpAt.IsZero() && p.ForwardConn.OpenConns > 0)
+	h.healthySince = conditionStartTime(h.healthySince, now,
+		h.status == peers.Healthy && !h.caughtUpAt.IsZero() && p.ForwardConn.OpenConns > 0)
 	h.trackCatchUpProgress(end, p.ForwardConn.LogPosition, now)
 }
 
@@ -123,7 +126,8 @@ func (o *memberHealth) trackCatchUpProgress(end, log peer.LogPosition, now time.
 	backlog := end.Index - min(end.Index, log.Index) + end.AppliedIndex - min(end.AppliedIndex, log.AppliedIndex)
 	replayed := log.Replaying && log.AppliedIndex != o.appliedAtLastProgress // a restart moves the index back
 	if o.status != peers.Lagging || backlog < o.backlogAtLastProgress || log.SnapshotBytesReceived > o.snapshotBytesAtLastProgress || replayed {
-		o.lastCatchUpProgressAt, o.backlogAtLastProgress, o.snapshotBytesAtLastProgress, o.appliedAtLastProgress = now, backlog, log.SnapshotBytesReceived, log.AppliedIndex
+		o.lastCatchUpProgressAt, o.backlogAtLastProgress, o.snapshotBytesAtLastProgress, o.appliedAtLastProgress =
+			now, backlog, log.SnapshotBytesReceived, log.AppliedIndex
 	}
 }
 
@@ -171,8 +175,9 @@ type logSample struct {
 	index, applied uint64
 }
 
-// newestSampleReachedAt returns the time of the newest sample that a member has caught up with, in both stored and applied
-// entries. It returns the zero time if the member is behind all samples. term is the term of the leader's last entry.
+// newestSampleReachedAt returns the time of the newest sample that a member has caught up with, in both stored and
+// applied entries. It returns the zero time if the member is behind all samples. term is the term of the leader's last
+// entry.
 func (r *reconciler) newestSampleReachedAt(log peer.LogPosition, term uint64) (at time.Time) {
 	for _, end := range r.logSamples {
 		if log.Term == term && log.Index >= end.index && log.AppliedIndex >= end.applied {
@@ -190,12 +195,21 @@ func (r *reconciler) toAutopilotMember(server raft.Server, h memberHealth, now t
 		sinceContact = min(p.SinceLastContact(), now.Sub(h.firstSeen), r.PauseDetector.SinceLastPause())
 	}
 	return autopilot.Member{
-		ID: id, Voter: server.Suffrage == raft.Voter, Leader: isSelf, Zone: s.Zone, Ephemeral: s.Ephemeral,
-		Healthy: !h.healthySince.IsZero(), StableEnoughToPromote: healthy >= PromotionStablePeriod, StableEnoughToSwap: healthy >= voterSwapStablePeriod,
-		SinceContact: sinceContact, SinceCatchUpProgress: min(now.Sub(h.lastCatchUpProgressAt), r.PauseDetector.SinceLastPause()),
-		RejoinedWithNewID: r.Peers.RejoinedWithNewID(id, s.Name),
-		Leaving:           !h.leavingSince.IsZero(), LeaveOverdue: !h.leavingSince.IsZero() && now.Sub(h.leavingSince) > voterReplacementTimeout,
-		ProxyOnly: isSelf && r.Self.Meta.ProxyOnly || p.ForwardConn.Meta.ProxyOnly, ConnectedToLeader: p.ForwardConn.OpenConns > 0,
+		ID:                    id,
+		Voter:                 server.Suffrage == raft.Voter,
+		Leader:                isSelf,
+		Zone:                  s.Zone,
+		Ephemeral:             s.Ephemeral,
+		Healthy:               !h.healthySince.IsZero(),
+		StableEnoughToPromote: healthy >= PromotionStablePeriod,
+		StableEnoughToSwap:    healthy >= voterSwapStablePeriod,
+		SinceContact:          sinceContact,
+		SinceCatchUpProgress:  min(now.Sub(h.lastCatchUpProgressAt), r.PauseDetector.SinceLastPause()),
+		RejoinedWithNewID:     r.Peers.RejoinedWithNewID(id, s.Name),
+		Leaving:               !h.leavingSince.IsZero(),
+		LeaveOverdue:          !h.leavingSince.IsZero() && now.Sub(h.leavingSince) > voterReplacementTimeout,
+		ProxyOnly:             isSelf && r.Self.Meta.ProxyOnly || p.ForwardConn.Meta.ProxyOnly,
+		ConnectedToLeader:     p.ForwardConn.OpenConns > 0,
 	}
 }
 
@@ -258,8 +272,8 @@ func (r *reconciler) eligibleProxies(c raft.Configuration) (proxies []autopilot.
 	return proxies
 }
 
-// canBecomeMember reports whether a node is eligible to become a member: it has been directly connected for long enough, has
-// its data directory, is not configured as a proxy, and is not leaving.
+// canBecomeMember reports whether a node is eligible to become a member: it has been directly connected for long
+// enough, has its data directory, is not configured as a proxy, and is not leaving.
 func (r *reconciler) canBecomeMember(id string) bool {
 	c := r.Peers.Get(id).ForwardConn
 	return c.OpenConns > 0 && c.RelayName == "" && time.Since(c.ConnectedAt) >= proxyStablePeriod && !c.Leaving && !c.DataDirDeleted &&

@@ -58,7 +58,8 @@ func (e StaleNodeError) Error() string { return e.Err.Error() }
 // If so, it stops this node and returns true.
 func (c *Config) stopIfRolledBack(err error) bool {
 	helloErr, ok := errors.AsType[*peer.HelloError](err)
-	if !ok || helloErr.RejectedLocally || helloErr.Code != peer.CodeProcessSuperseded && helloErr.Code != peer.CodeDataRolledBack ||
+	if !ok || helloErr.RejectedLocally ||
+		helloErr.Code != peer.CodeProcessSuperseded && helloErr.Code != peer.CodeDataRolledBack ||
 		c.PeerPort.IsFromClone(helloErr.PeerHello) {
 		return false
 	}
@@ -99,9 +100,19 @@ type Manager struct {
 
 // New returns a Manager, which does nothing until Run is called. ctx must be canceled when the node shuts down.
 func New(ctx context.Context, cfg Config) (*Manager, error) {
-	g := &Manager{Config: &cfg, shutdownCtx: ctx, raftRestartRequests: make(chan string, 1), clusterReplacedReports: make(chan clusterReplacedReport, 1)}
-	g.discovery = &discovery{Manager: g, dialFailed: replica.NewNotifier(), inboundProbes: make(chan peer.Hello, maxClusterSightings),
-		sightings: map[string]clusterSighting{}, clusteredAddrProbedAt: map[string]time.Time{}}
+	g := &Manager{
+		Config:                 &cfg,
+		shutdownCtx:            ctx,
+		raftRestartRequests:    make(chan string, 1),
+		clusterReplacedReports: make(chan clusterReplacedReport, 1),
+	}
+	g.discovery = &discovery{
+		Manager:               g,
+		dialFailed:            replica.NewNotifier(),
+		inboundProbes:         make(chan peer.Hello, maxClusterSightings),
+		sightings:             map[string]clusterSighting{},
+		clusteredAddrProbedAt: map[string]time.Time{},
+	}
 	var err error
 	if g.bootstrapper, err = newBootstrapper(&cfg, g.discovery); err != nil {
 		return nil, err
@@ -134,7 +145,12 @@ func (g *Manager) RequestRaftRestart(reason string) {
 
 // ManageMembership implements [replica.Hooks]. It reconciles the cluster's membership until ctx is done.
 func (g *Manager) ManageMembership(ctx context.Context, l *replica.LeaderTerm) {
-	r := &reconciler{Manager: g, leaderTerm: l, memberHealth: map[raft.ServerID]memberHealth{}, failedDials: map[string]failedDial{}}
+	r := &reconciler{
+		Manager:      g,
+		leaderTerm:   l,
+		memberHealth: map[raft.ServerID]memberHealth{},
+		failedDials:  map[string]failedDial{},
+	}
 	r.run(ctx)
 }
 

@@ -100,9 +100,17 @@ func (r *reconciler) buildView() *peers.ClusterView {
 	if index > m.CommitIndex() {
 		return nil
 	}
-	v := &peers.ClusterView{ClusterID: r.Self.ClusterID(), Term: r.leaderTerm.Term, ConfigIndex: index, LeaderID: r.Self.ID,
-		MinTTL: int64(r.Timing.MinTTL), FeatureLevel: uint32(r.Replica.FeatureLevel()), ReplacedClusterIDs: r.Self.ReplacedClusterIDs(),
-		Nodes: r.Peers.DescribeMembers(c), UptimeEpoch: r.clusterUptimeEpoch()}
+	v := &peers.ClusterView{
+		ClusterID:          r.Self.ClusterID(),
+		Term:               r.leaderTerm.Term,
+		ConfigIndex:        index,
+		LeaderID:           r.Self.ID,
+		MinTTL:             int64(r.Timing.MinTTL),
+		FeatureLevel:       uint32(r.Replica.FeatureLevel()),
+		ReplacedClusterIDs: r.Self.ReplacedClusterIDs(),
+		Nodes:              r.Peers.DescribeMembers(c),
+		UptimeEpoch:        r.clusterUptimeEpoch(),
+	}
 	for i, s := range v.Nodes {
 		seen := r.memberHealth[raft.ServerID(s.ID)]
 		v.Nodes[i].Health = seen.status
@@ -134,7 +142,8 @@ func (r *reconciler) updateLevelUpgrade(v *peers.ClusterView) autopilot.FeatureL
 			levels[s.Name] = s.MaxFeatureLevel
 		}
 	}
-	r.levelUpgrade, r.levelUpgradeComputedAt = autopilot.ComputeUpgradeProgress(v.FeatureLevel, levels, r.levelUpgrade, now.Sub(r.levelUpgradeComputedAt)), now
+	r.levelUpgrade, r.levelUpgradeComputedAt = autopilot.ComputeUpgradeProgress(
+		v.FeatureLevel, levels, r.levelUpgrade, now.Sub(r.levelUpgradeComputedAt)), now
 	return r.levelUpgrade
 }
 

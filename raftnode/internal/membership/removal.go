@@ -25,7 +25,9 @@ func (g *Manager) Leave(ctx context.Context) error {
 	g.Forwarder.PingNow()
 	start := time.Now()
 	if err := Poll(ctx, func() bool { return g.canExitAfterLeave(start) }); err != nil {
-		return fmt.Errorf("failed to leave the cluster: %w; the cluster will remove this node after it has been unreachable for a while", err)
+		return fmt.Errorf(
+			"failed to leave the cluster: %w; the cluster will remove this node after it has been unreachable for a while",
+			err)
 	}
 	return nil
 }
@@ -102,15 +104,16 @@ func (g *Manager) isNeededByOtherNodes(c raft.Configuration) bool {
 		if isMember {
 			linger = memberReconnectTimeout
 		}
-		if (p.ForwardConn.OpenConns > 0 || time.Since(p.ForwardConn.LastPing) < linger) && (p.ForwardConn.Leaving || isMember || !p.ForwardConn.Meta.ProxyOnly) {
+		if (p.ForwardConn.OpenConns > 0 || time.Since(p.ForwardConn.LastPing) < linger) &&
+			(p.ForwardConn.Leaving || isMember || !p.ForwardConn.Meta.ProxyOnly) {
 			return true
 		}
 	}
 	return false
 }
 
-// isRemovalRequested reports whether an administrator requested a member's removal within the last removalRequestTTL, and the member
-// has not restarted since.
+// isRemovalRequested reports whether an administrator requested a member's removal within the last removalRequestTTL,
+// and the member has not restarted since.
 func (g *Manager) isRemovalRequested(id string) bool {
 	v, ok := g.removalRequests.Load(id)
 	if !ok {

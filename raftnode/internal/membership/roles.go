@@ -181,7 +181,9 @@ func (g *Manager) syncRaftWithRole(ctx context.Context) error {
 		return nil
 	}
 	if len(view.ReplacedClusterIDs) > len(g.Dir.Membership().PreviousClusterIDs) {
-		if err := g.Dir.UpdateMembership(func(m *store.Membership) { m.PreviousClusterIDs = view.ReplacedClusterIDs }); err != nil {
+		if err := g.Dir.UpdateMembership(func(m *store.Membership) {
+			m.PreviousClusterIDs = view.ReplacedClusterIDs
+		}); err != nil {
 			return err
 		}
 		g.setCluster(view.ClusterID)
@@ -224,7 +226,8 @@ func (g *Manager) viewConfirmsRemoval(m *replica.Instance, view *peers.ClusterVi
 		return true
 	}
 	end := m.LastLogPosition()
-	return end.Term < view.Term || end.Term == view.Term && view.ConfigIndex != replica.UncommittedConfigIndex && view.ConfigIndex > end.Index
+	return end.Term < view.Term ||
+		end.Term == view.Term && view.ConfigIndex != replica.UncommittedConfigIndex && view.ConfigIndex > end.Index
 }
 
 // markLogInitialized records in the data directory that this node has a Raft log, and whether it has ever had

@@ -49,18 +49,25 @@ type clusterSighting struct {
 func (d *discovery) gatherObservations(o foreignCluster, only bool) splitbrain.Observations {
 	_, last := d.Dir.StoredTermAndIndex()
 	v, isMember := d.Peers.View(), d.Replica.Instance() != nil
-	return splitbrain.Observations{IsProxy: !isMember && d.Self.Joined.Load(),
+	return splitbrain.Observations{
+		IsProxy:                  !isMember && d.Self.Joined.Load(),
 		IsSoleMember:             isMember && len(d.Peers.MemberAddresses()) == 0,
 		HasLogOrBootstrapPromise: last > 0 || d.Dir.Membership().BootstrapPromise != nil,
 		AllMembersEphemeral:      v != nil && v.AreMembersEphemeral(),
-		HasLeader:                !d.Forwarder.IsLeaderless(), SinceLastLeader: time.Since(d.lastLeaderAt), SinceMemberContact: time.Since(d.lastMemberContactAt),
-		OtherHasLeader: o.hasLeader, NoThirdCluster: only}
+		HasLeader:                !d.Forwarder.IsLeaderless(),
+		SinceLastLeader:          time.Since(d.lastLeaderAt),
+		SinceMemberContact:       time.Since(d.lastMemberContactAt),
+		OtherHasLeader:           o.hasLeader,
+		NoThirdCluster:           only,
+	}
 }
 
 // classifyAndActOnCluster determines how the cluster o is related to this node's cluster, and returns the relation.
 // It also acts on the relation: it may log a warning, stop this node, or report that this node's cluster has
 // been replaced or lost.
-func (d *discovery) classifyAndActOnCluster(ctx context.Context, o foreignCluster, f splitbrain.Observations) splitbrain.Relation {
+func (d *discovery) classifyAndActOnCluster(
+	ctx context.Context, o foreignCluster, f splitbrain.Observations,
+) splitbrain.Relation {
 	own, key := d.Self.Identity(peer.Incarnation{}), o.ClusterID
 	own.UptimeEpoch = d.Peers.UptimeEpoch()
 	if key == own.ClusterID {
@@ -158,8 +165,8 @@ func (d *discovery) probeRecoverySourceNode(ctx context.Context, o foreignCluste
 	f.RecoverySourceNodeProbed, f.SinceRecoverySourceContact = true, min(r.SinceLastContact(), time.Since(r.ForwardConn.LastPing), time.Since(d.Self.StartedAt))
 }
 
-// ensureNoOtherClusterAfterRecovery runs on the first start after `sidelock recover`, and returns an error if another cluster
-// still has a Raft leader. This catches an accidental recovery, or the recovery of a copy on a test machine.
+// ensureNoOtherClusterAfterRecovery runs on the first start after `sidelock recover`, and returns an error if another
+// cluster still has a Raft leader. This catches an accidental recovery, or the recovery of a copy on a test machine.
 //
 // It must be called before this node starts to send the recovered cluster's ID in its handshakes. Members of the
 // old cluster stop as soon as they see that ID.
@@ -198,7 +205,8 @@ func (d *discovery) ensureClusterNotReplaced(ctx context.Context) error {
 		}
 		o := foreignCluster{}.merge(a, d.Self.ID)
 		v := d.classifyAndActOnCluster(ctx, o, d.gatherObservations(o, false))
-		for ; v == splitbrain.Undecided && ctx.Err() == nil; v = d.classifyAndActOnCluster(ctx, o, d.gatherObservations(o, false)) {
+		for ; v == splitbrain.Undecided && ctx.Err() == nil; v = d.classifyAndActOnCluster(ctx, o,
+			d.gatherObservations(o, false)) {
 			time.Sleep(leaderlessDiscoveryInterval)
 		}
 		if err := d.splitBrainError(v, o.Hello); err != nil {
@@ -218,7 +226,8 @@ func (c *Config) splitBrainError(v splitbrain.Relation, by peer.Hello) error {
 	switch v {
 	case splitbrain.OtherIsReplacement:
 		if slices.Contains(by.ReplacedClusterIDs, clusterID) {
-			_ = c.Dir.UpdateMembership(func(m *store.Membership) { m.ReplacedByClusterID = by.ClusterID }) // a failure stops the node
+			// a failure stops the node
+			_ = c.Dir.UpdateMembership(func(m *store.Membership) { m.ReplacedByClusterID = by.ClusterID })
 		}
 		return NewClusterReplacedError(clusterID, dir, by.ClusterID)
 	case splitbrain.OtherIsOriginal:

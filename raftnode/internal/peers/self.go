@@ -83,7 +83,8 @@ func (s *Self) loadLineage() clusterLineage {
 // ClusterID returns the ID of this node's cluster; empty if it has none.
 func (s *Self) ClusterID() string { return s.loadLineage().clusterID }
 
-// ReplacedClusterIDs returns the IDs of the clusters that this node's cluster has replaced through recovery, newest first.
+// ReplacedClusterIDs returns the IDs of the clusters that this node's cluster has replaced through recovery, newest
+// first.
 func (s *Self) ReplacedClusterIDs() []string { return s.loadLineage().replacedClusterIDs }
 
 // Identity returns the identity that this node presents to its peers. incarnation describes how far this node's

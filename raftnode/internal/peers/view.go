@@ -31,8 +31,8 @@ const (
 	Lagging     HealthStatus = "lagging"     // reachable, but has not received or applied recent entries
 )
 
-// ClusterView is the cluster as seen by its leader, covering both members and proxies. The leader sends it in its responses
-// to pings, so every node has a copy. GET /v1/cluster shows it.
+// ClusterView is the cluster as seen by its leader, covering both members and proxies. The leader sends it in its
+// responses to pings, so every node has a copy. GET /v1/cluster shows it.
 type ClusterView struct {
 	ClusterID    string           `json:"cluster"`
 	Term         uint64           `json:"term"`

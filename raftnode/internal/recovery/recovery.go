@@ -173,9 +173,20 @@ func (p *ReplayResult) applyEntry(l *raft.Log) error {
 
 func (p *ReplayResult) describeSource(d *store.Dir) SourceDir {
 	m := d.Membership()
-	s := SourceDir{Dir: d.Path(), NodeID: d.NodeID(), ClusterID: m.ClusterID, PreviousClusterIDs: m.PreviousClusterIDs, ReplacedByClusterID: m.ReplacedByClusterID,
-		CompetingClusterID: m.CompetingClusterID, LastTerm: p.lastTerm, LastIndex: p.lastIndex, LastEntryTime: p.lastEntryTime, StateCounts: p.State.Counts(),
-		LastToken: p.State.LastToken(), RecoveryInterrupted: m.UnfinishedRecovery != nil}
+	s := SourceDir{
+		Dir:                 d.Path(),
+		NodeID:              d.NodeID(),
+		ClusterID:           m.ClusterID,
+		PreviousClusterIDs:  m.PreviousClusterIDs,
+		ReplacedByClusterID: m.ReplacedByClusterID,
+		CompetingClusterID:  m.CompetingClusterID,
+		LastTerm:            p.lastTerm,
+		LastIndex:           p.lastIndex,
+		LastEntryTime:       p.lastEntryTime,
+		StateCounts:         p.State.Counts(),
+		LastToken:           p.State.LastToken(),
+		RecoveryInterrupted: m.UnfinishedRecovery != nil,
+	}
 	known := d.Peers()
 	for _, server := range p.configuration.Servers {
 		member := peers.Node{ID: string(server.ID), Role: peers.NonVoter}

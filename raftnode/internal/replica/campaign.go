@@ -115,9 +115,9 @@ func (m *raftMonitor) wouldWinElection(c raft.Configuration, downLeader raft.Ser
 	return granted >= quorum
 }
 
-// shouldYieldCampaignTo reports whether the other voter should campaign instead of this one if their logs are equal. A voter
-// that has finished replaying its log is preferred over one that has not. If that does not decide it, the voter with
-// the greater ID is preferred. The check may send one request to the other voter.
+// shouldYieldCampaignTo reports whether the other voter should campaign instead of this one if their logs are equal. A
+// voter that has finished replaying its log is preferred over one that has not. If that does not decide it, the voter
+// with the greater ID is preferred. The check may send one request to the other voter.
 func (m *raftMonitor) shouldYieldCampaignTo(other raft.ServerID) bool {
 	if m.IsReplayingLog() {
 		return other > m.cfg.ID || !m.instance.Transport.IsPeerReplayingLog(other)
@@ -152,7 +152,8 @@ func (m *raftMonitor) updateReverseConnOffers() {
 // followers would take a new connection as a sign that it is still leading.
 func (m *raftMonitor) prewarmVoterConns(now time.Time) {
 	c, index := m.instance.Configuration()
-	if m.lastLeaderID == "" || index == m.prewarmedConfigIndex && now.Sub(m.prewarmedAt) < voterConnPrewarmInterval || !IsVoter(c, m.cfg.ID) {
+	if m.lastLeaderID == "" || index == m.prewarmedConfigIndex && now.Sub(m.prewarmedAt) < voterConnPrewarmInterval ||
+		!IsVoter(c, m.cfg.ID) {
 		return
 	}
 	m.prewarmedConfigIndex, m.prewarmedAt = index, now

@@ -30,8 +30,8 @@ const (
 
 // Intervals and timeouts for advancing cluster time.
 const (
-	// clusterTimeAdvanceInterval is how often the leader advances cluster time while leases exist. It must be shorter than
-	// maxClockStep, or cluster time would fall behind.
+	// clusterTimeAdvanceInterval is how often the leader advances cluster time while leases exist. It must be shorter
+	// than maxClockStep, or cluster time would fall behind.
 	clusterTimeAdvanceInterval = 250 * time.Millisecond
 	// diskStallTimeout is how long cluster time keeps advancing while the leader waits for an entry to commit.
 	diskStallTimeout = 2 * time.Second
@@ -170,8 +170,8 @@ func (l *LeaderTerm) SendCommitIndex(to raft.ServerID) {
 // may sleep indefinitely.
 //
 // While leases exist, an entry is due when the earliest one expires. One is also due every emptyEntryInterval, so that
-// little cluster time is lost if all nodes restart. In between, the loop wakes up every clusterTimeAdvanceInterval only to
-// read the clock; see [leaderClock.advance]. Without leases, an entry is needed only to expire retained data.
+// little cluster time is lost if all nodes restart. In between, the loop wakes up every clusterTimeAdvanceInterval only
+// to read the clock; see [leaderClock.advance]. Without leases, an entry is needed only to expire retained data.
 func (l *LeaderTerm) nextWakeup() (wait time.Duration, propose, armed bool) {
 	deadline, ok := l.fsm.nextDeadline()
 	if !ok {

@@ -26,7 +26,10 @@ type QueueOptions struct {
 
 // QueueOptionsFor returns the queue options for a command.
 func QueueOptionsFor(c *lease.Command) QueueOptions {
-	r := QueueOptions{MayUseReservedCapacity: HasPriority(c.Op), IsLargeWrite: c.NewLockValue != nil && len(c.NewLockValue.Data) > largeValueThresholdBytes}
+	r := QueueOptions{
+		MayUseReservedCapacity: HasPriority(c.Op),
+		IsLargeWrite:           c.NewLockValue != nil && len(c.NewLockValue.Data) > largeValueThresholdBytes,
+	}
 	switch c.Op {
 	case lease.OpStoreLockValue, lease.OpRelease, lease.OpForceRelease, lease.OpDisconnect:
 		r.LockName = c.Name
@@ -43,9 +46,9 @@ func QueueOptionsFor(c *lease.Command) QueueOptions {
 	return r
 }
 
-// largeWriteQueue holds writes of large values, so that they do not delay lock operations. It also holds later commands for
-// the same locks, which must stay behind those writes. Commands leave it in FIFO order. Each log entry carries at most
-// one large value. While ordinary commands are waiting, this queue is skipped for up to maxLargeWriteSkips entries
+// largeWriteQueue holds writes of large values, so that they do not delay lock operations. It also holds later commands
+// for the same locks, which must stay behind those writes. Commands leave it in FIFO order. Each log entry carries at
+// most one large value. While ordinary commands are waiting, this queue is skipped for up to maxLargeWriteSkips entries
 // in a row.
 type largeWriteQueue struct {
 	proposals    []*Proposal
@@ -73,7 +76,8 @@ func (l *largeWriteQueue) takeBatch(othersWaiting bool) (batch []*Proposal) {
 	}
 	l.timesSkipped = 0
 	hasLarge, size := false, 0
-	for len(l.proposals) > 0 && !(hasLarge && l.proposals[0].opts.IsLargeWrite) && len(batch) < maxBatchCommands/2 && size < maxBatchBytes/2 {
+	for len(l.proposals) > 0 && !(hasLarge && l.proposals[0].opts.IsLargeWrite) &&
+		len(batch) < maxBatchCommands/2 && size < maxBatchBytes/2 {
 		p := l.proposals[0]
 		l.proposals = l.proposals[1:]
 		l.queuedBytes -= len(p.Command)

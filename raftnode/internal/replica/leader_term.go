@@ -42,9 +42,18 @@ type LeaderTerm struct {
 func newLeaderTerm(r *Replica, m *Instance, term uint64) *LeaderTerm {
 	termCtx, cancelTerm := context.WithCancel(context.Background())
 	return &LeaderTerm{
-		Term: term, Instance: m, raft: m.Raft, fsm: r.fsm, clock: r.cfg.Clock, recorder: r.cfg.Recorder,
-		queue: NewQueue(), verifier: newLeaderVerifier(m, r.cfg.ID, term, r.peerMux.WithRTTAllowance(verifyLeaderTimeout)),
-		entryApplied: NewNotifier(), inFlightSem: make(chan struct{}, maxEntriesInFlight), termCtx: termCtx, cancelTerm: cancelTerm,
+		Term:           term,
+		Instance:       m,
+		raft:           m.Raft,
+		fsm:            r.fsm,
+		clock:          r.cfg.Clock,
+		recorder:       r.cfg.Recorder,
+		queue:          NewQueue(),
+		verifier:       newLeaderVerifier(m, r.cfg.ID, term, r.peerMux.WithRTTAllowance(verifyLeaderTimeout)),
+		entryApplied:   NewNotifier(),
+		inFlightSem:    make(chan struct{}, maxEntriesInFlight),
+		termCtx:        termCtx,
+		cancelTerm:     cancelTerm,
 		raftShutdownCh: m.shutdownCh,
 	}
 }

@@ -12,8 +12,8 @@ const (
 	monitorInterval = time.Second
 	// leaderInitBackoff is the delay before a leader that failed to initialize tries again.
 	leaderInitBackoff = time.Second
-	// maxRejectionsDuringTransfer is how many times a pending leadership transfer may make the leader's initialization fail.
-	// After that, raft is restarted.
+	// maxRejectionsDuringTransfer is how many times a pending leadership transfer may make the leader's initialization
+	// fail. After that, raft is restarted.
 	maxRejectionsDuringTransfer = 4
 	// maxElectionTimeout caps the election timeout on a slow disk, so that one slow write cannot delay the next
 	// election for long.

@@ -13,8 +13,8 @@ import (
 //   - It lets other voters campaign first, and is never the target of a leadership transfer.
 //   - If it is elected anyway, it transfers leadership to another voter.
 
-// commitIndexArrivalTimeout is how long a member waits to receive the commit index through Raft replication. The wait starts
-// when the leader first reports its applied index to this member.
+// commitIndexArrivalTimeout is how long a member waits to receive the commit index through Raft replication. The wait
+// starts when the leader first reports its applied index to this member.
 const commitIndexArrivalTimeout = 3 * time.Second
 
 // IsReplayingLog reports whether this member is still applying the log that it had on disk when raft started. Entries
@@ -40,7 +40,8 @@ func (r *Replica) IsReplayingLog() bool {
 //
 // It also returns false if the member has applied every entry that it knows to be committed and is unlikely to receive
 // more. No more entries are expected if relayed is true, which means that the member reaches the leader only through
-// another node. Nor are any expected after commitIndexArrivalTimeout, because Raft traffic may be unable to reach this member.
+// another node. Nor are any expected after commitIndexArrivalTimeout, because Raft traffic may be unable to reach this
+// member.
 func (r *Replica) IsCatchingUp(relayed bool) bool {
 	m := r.Instance()
 	switch {

@@ -49,8 +49,8 @@ type Hooks interface {
 	TransferTarget(c raft.Configuration) raft.ServerID
 	// ManageMembership manages the cluster's membership on the leader until ctx is done.
 	ManageMembership(ctx context.Context, l *LeaderTerm)
-	// RequestRaftRestart asks the node to restart raft by calling Stop and Start. It is called when raft is stuck in a state
-	// that only a restart clears. It must not wait for the restart.
+	// RequestRaftRestart asks the node to restart raft by calling Stop and Start. It is called when raft is stuck in a
+	// state that only a restart clears. It must not wait for the restart.
 	RequestRaftRestart(reason string)
 }
 
@@ -107,14 +107,23 @@ func (r *Replica) Start(ctx context.Context) error {
 	m := &Instance{id: r.cfg.ID, config: r.raftConfig(), log: log, fsm: r.fsm,
 		shutdownCh: make(chan struct{}), transferSem: make(chan struct{}, 1)}
 	m.leaderTime.term, m.lastIndexAtStart = r.cfg.Dir.StoredTermAndIndex()
-	m.Transport, err = peer.NewTransport(peer.TransportConfig{Mux: r.peerMux, ID: r.cfg.ID, Store: log, Log: r.raftLog,
-		ConnectTimeout: r.cfg.Timing.ElectionTimeout / 2, OnRaftRestartNeeded: r.hooks.RequestRaftRestart, OnLeaderDown: r.raftStateChanged.Notify,
-		TimeSinceBoot: r.cfg.Clock.SinceBoot, BeforeSend: r.cfg.Dir.SaveTerm, IsReplayingLog: r.IsReplayingLog,
+	m.Transport, err = peer.NewTransport(peer.TransportConfig{
+		Mux:                 r.peerMux,
+		ID:                  r.cfg.ID,
+		Store:               log,
+		Log:                 r.raftLog,
+		ConnectTimeout:      r.cfg.Timing.ElectionTimeout / 2,
+		OnRaftRestartNeeded: r.hooks.RequestRaftRestart,
+		OnLeaderDown:        r.raftStateChanged.Notify,
+		TimeSinceBoot:       r.cfg.Clock.SinceBoot,
+		BeforeSend:          r.cfg.Dir.SaveTerm,
+		IsReplayingLog:      r.IsReplayingLog,
 		ClusterTime: func(term uint64) int64 {
 			now, _ := m.leaderTime.claimTerm(term)
 			return int64(now)
 		},
-		OnClusterTime: func(term uint64, now int64) { m.leaderTime.record(term, lease.ClusterTime(now)) }})
+		OnClusterTime: func(term uint64, now int64) { m.leaderTime.record(term, lease.ClusterTime(now)) },
+	})
 	if err != nil {
 		return err
 	}

@@ -62,7 +62,8 @@ func (r *snapshotPolicy) isDue() bool {
 // command constant. Both limits also get up to 25% of random jitter, so that the nodes do not all take a snapshot
 // at the same time.
 func (r *snapshotPolicy) reset(rows int) {
-	r.bytesSinceSnapshot, r.commandsSinceSnapshot = -rand.IntN(snapshotThresholdBytes/4), -rows-rand.IntN(snapshotThresholdCommands/4)
+	r.bytesSinceSnapshot, r.commandsSinceSnapshot =
+		-rand.IntN(snapshotThresholdBytes/4), -rows-rand.IntN(snapshotThresholdCommands/4)
 }
 
 // countCommands returns the number of commands in an entry, as a measure of the time to replay it. A command that

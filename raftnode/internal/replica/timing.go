@@ -54,7 +54,8 @@ func (r *Replica) raftConfig() *raft.Config {
 	c.LocalID = r.cfg.ID
 	c.HeartbeatTimeout, c.ElectionTimeout, c.LeaderLeaseTimeout = t.HeartbeatTimeout, r.electionTimeout(), t.LeaderLeaseTimeout
 	c.CommitTimeout = raftCommitTimeout
-	c.SnapshotInterval, c.SnapshotThreshold, c.TrailingLogs = snapshotCheckInterval, snapshotThresholdEntries, maxTrailingLogEntries
+	c.SnapshotInterval, c.SnapshotThreshold, c.TrailingLogs =
+		snapshotCheckInterval, snapshotThresholdEntries, maxTrailingLogEntries
 	c.MaxAppendEntries = maxAppendEntries
 	c.BatchApplyCh = false // if enabled, futures can hang at shutdown
 	c.NoLegacyTelemetry = true

@@ -19,8 +19,8 @@ const (
 	SameCluster Relation = "same"
 	// Unrelated means that the other cluster has no known connection to this one.
 	Unrelated Relation = "unrelated"
-	// NeedsRecoverySourceProbe means that the other cluster was recovered from some node's data directory. The caller must
-	// check whether that node is still running, and then call Decide again.
+	// NeedsRecoverySourceProbe means that the other cluster was recovered from some node's data directory. The caller
+	// must check whether that node is still running, and then call Decide again.
 	NeedsRecoverySourceProbe Relation = "probe_source"
 	// Undecided means that the caller must decide again later.
 	Undecided Relation = "undecided"
@@ -50,8 +50,8 @@ const (
 
 // Timeouts after which a node draws conclusions from the absence of responses.
 const (
-	// UnresponsiveGracePeriod is how long a node waits for its own cluster to respond before it accepts that another cluster
-	// has replaced it. It is longer than a Raft election or the restart of a node.
+	// UnresponsiveGracePeriod is how long a node waits for its own cluster to respond before it accepts that another
+	// cluster has replaced it. It is longer than a Raft election or the restart of a node.
 	UnresponsiveGracePeriod = 10 * time.Second
 	// EphemeralMemberTimeout is how long a cluster waits for an unreachable member that has no persistent disk, and how
 	// long a proxy waits for a cluster of such members.
@@ -67,11 +67,12 @@ const (
 	CloneConfirmDelay = 4 * time.Second
 
 	leaderContactTTL = 1500 * time.Millisecond // how long a response proves that the leader is alive
-	// uptimeEpochAnnounceDelay is how long a node waits before it advertises a new epoch. During the delay, nodes that are
-	// still in the previous epoch notice that their Raft leader is gone and stop advertising that epoch. Otherwise one
-	// cluster could look like two clusters that each have a leader.
+	// uptimeEpochAnnounceDelay is how long a node waits before it advertises a new epoch. During the delay, nodes that
+	// are still in the previous epoch notice that their Raft leader is gone and stop advertising that epoch. Otherwise
+	// one cluster could look like two clusters that each have a leader.
 	uptimeEpochAnnounceDelay = 2 * leaderContactTTL
-	leaderlessUptimeEpochTTL = uptimeEpochAnnounceDelay + CloneConfirmDelay - time.Second // how long a leaderless node advertises its epoch
+	// how long a leaderless node advertises its epoch
+	leaderlessUptimeEpochTTL = uptimeEpochAnnounceDelay + CloneConfirmDelay - time.Second
 )
 
 // AdvertisedUptimeEpoch returns the epoch that a node advertises to its peers. It returns the zero Epoch if the epoch
@@ -136,9 +137,9 @@ func Decide(own, other peer.Identity, obs Observations) Relation {
 	return OtherIsReplacement
 }
 
-// relationFromUptimeEpochs returns the relation between two nodes that have the same cluster ID. If their epochs differ and
-// both have a Raft leader, one cluster is a clone of the other. The cluster whose epoch started later is taken
-// to be the clone, and must stop.
+// relationFromUptimeEpochs returns the relation between two nodes that have the same cluster ID. If their epochs differ
+// and both have a Raft leader, one cluster is a clone of the other. The cluster whose epoch started later is taken to
+// be the clone, and must stop.
 func relationFromUptimeEpochs(own, other peer.UptimeEpoch, sinceFirstSeen time.Duration) Relation {
 	switch {
 	case !own.Differs(other):
@@ -173,7 +174,8 @@ func (obs *Observations) classifyReplacement() Relation {
 // A proxy that has a log or a bootstrap promise never gives up its cluster. A log allows the proxy to become a member
 // again, and a promise may still be relied on by the members.
 func (obs *Observations) classifyIsolated() Relation {
-	if obs.IsProxy && !obs.HasLogOrBootstrapPromise && obs.AllMembersEphemeral && !obs.HasLeader && obs.SinceMemberContact >= EphemeralMemberTimeout {
+	if obs.IsProxy && !obs.HasLogOrBootstrapPromise && obs.AllMembersEphemeral && !obs.HasLeader &&
+		obs.SinceMemberContact >= EphemeralMemberTimeout {
 		return EphemeralClusterLost
 	}
 	return SameCluster

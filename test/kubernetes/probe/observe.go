@@ -10,8 +10,8 @@ import (
 	"github.com/sidelock/sidelock/client"
 )
 
-// logLossesAndOutages holds one lock and repeatedly acquires another until ctx is done. Each process logs to its own file in dir,
-// because a pod's log is deleted with the pod.
+// logLossesAndOutages holds one lock and repeatedly acquires another until ctx is done. Each process logs to its own
+// file in dir, because a pod's log is deleted with the pod.
 func logLossesAndOutages(ctx context.Context, c *client.Client, host, dir string) error {
 	file, err := os.CreateTemp(dir, host+"-")
 	if err != nil {

@@ -23,8 +23,8 @@ type Record struct {
 	Lost    bool   // the program lost this term
 }
 
-// WriteRecordsWhile writes a record every 5 ms until mayWork returns false. Each program needs its own file. Writes are unbuffered,
-// so the records survive if the process is killed.
+// WriteRecordsWhile writes a record every 5 ms until mayWork returns false. Each program needs its own file. Writes are
+// unbuffered, so the records survive if the process is killed.
 func WriteRecordsWhile(mayWork func() bool, file *os.File, token uint64) error {
 	ticker := time.NewTicker(recordInterval)
 	defer ticker.Stop()

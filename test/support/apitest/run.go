@@ -37,7 +37,8 @@ func TCPDialer(addr string) DialFunc {
 	return func() (net.Conn, error) { return net.Dial("tcp", addr) }
 }
 
-// RunInvalidInputCases sends all [InvalidInputCases] to the server at addr (host:port) and validates the responses against the OpenAPI spec.
+// RunInvalidInputCases sends all [InvalidInputCases] to the server at addr (host:port) and validates the responses
+// against the OpenAPI spec.
 func RunInvalidInputCases(t *testing.T, addr string, check *openapicheck.Checker) {
 	for _, c := range InvalidInputCases() {
 		t.Run(c.Name, func(t *testing.T) { runCase(t, TCPDialer(addr), c, check) })

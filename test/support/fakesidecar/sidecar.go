@@ -158,7 +158,9 @@ func (c *Request) Reject(status int, code string, extra ...string) {
 }
 
 func (c *Request) sendProblem(status int, code string, extra ...string) {
-	members := append([]string{fmt.Sprintf(`"code":%q,"title":"a title","detail":"a detail","status":%d`, code, status)}, extra...)
+	members := append([]string{
+		fmt.Sprintf(`"code":%q,"title":"a title","detail":"a detail","status":%d`, code, status),
+	}, extra...)
 	c.sendResponse(status, io.NopCloser(strings.NewReader("{"+strings.Join(members, ",")+"}")))
 }
 
@@ -168,8 +170,9 @@ func (c *Request) RespondGranted(token int) {
 	if strings.Contains(c.Endpoint, "/elections/") {
 		state = "leading"
 	}
-	c.Respond(http.StatusOK, fmt.Sprintf(`{"name":"x","state":%q,"lease":%q,"token":%d,"ttl_ms":15000,"valid_for_ms":15000}`, state,
-		c.Lease, token))
+	c.Respond(http.StatusOK,
+		fmt.Sprintf(`{"name":"x","state":%q,"lease":%q,"token":%d,"ttl_ms":15000,"valid_for_ms":15000}`,
+			state, c.Lease, token))
 }
 
 // RespondStandby responds that another candidate is the leader of the election.

@@ -51,12 +51,14 @@ func CheckMessages(t *testing.T, messages ...any) {
 		t.Fatal(err)
 	}
 	if !bytes.Equal(got, want) {
-		t.Errorf("message encoding differs from %s, which may break compatibility with other releases. To fix: run this test with -update and review the diff", messagesFile)
+		t.Errorf(
+			"message encoding differs from %s, which may break compatibility with other releases. To fix: run this test with -update and review the diff",
+			messagesFile)
 	}
 }
 
-// CheckContainsLines fails the test if any of lines is missing from the given file in testdata. It returns all lines of that file,
-// and the caller must verify that this release can read them.
+// CheckContainsLines fails the test if any of lines is missing from the given file in testdata. It returns all lines of
+// that file, and the caller must verify that this release can read them.
 //
 // Until the first release, -update may rewrite the file. After that, new lines may only be added, because the lines of
 // earlier releases must stay in the file.

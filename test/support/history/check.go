@@ -69,7 +69,8 @@ func CheckExclusive(intervals []Interval) (found []Violation) {
 		}
 		if predecessor != nil && next.Start.Before(predecessor.End) {
 			found = append(found, Violation{
-				fmt.Sprintf("%s had two holders or a decreasing token: token %d was granted %v before the holder of token %d stopped",
+				fmt.Sprintf(
+					"%s had two holders or a decreasing token: token %d was granted %v before the holder of token %d stopped",
 					next.Name, next.Token, predecessor.End.Sub(next.Start), predecessor.Token),
 				[]Interval{*predecessor, *next}})
 		}

@@ -109,7 +109,12 @@ func toPorcupine(ops []Operation) []porcupine.Operation {
 	converted := make([]porcupine.Operation, len(ops))
 	for i := range ops {
 		op := &ops[i]
-		converted[i] = porcupine.Operation{ClientId: op.Client, Input: op, Call: int64(op.Sent), Return: int64(op.latestEffectTime())}
+		converted[i] = porcupine.Operation{
+			ClientId: op.Client,
+			Input:    op,
+			Call:     int64(op.Sent),
+			Return:   int64(op.latestEffectTime()),
+		}
 	}
 	return converted
 }

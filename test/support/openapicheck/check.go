@@ -278,7 +278,8 @@ func (c *Checker) checkUnknownEndpoint(resp *http.Response, body []byte) error {
 	switch resp.StatusCode {
 	case http.StatusNotFound, http.StatusMethodNotAllowed, http.StatusForbidden, http.StatusUnauthorized:
 	default:
-		return fmt.Errorf("an endpoint that is not described in the spec returned status %d, want 404 or 405: %s", resp.StatusCode, body)
+		return fmt.Errorf("an endpoint that is not described in the spec returned status %d, want 404 or 405: %s",
+			resp.StatusCode, body)
 	}
 	if resp.StatusCode == http.StatusMethodNotAllowed && resp.Header.Get("Allow") == "" {
 		return errors.New("the 405 response has no Allow header")

@@ -67,8 +67,8 @@ func (n *Net) Partition(a string, others ...string) {
 	}
 }
 
-// RejectDials makes dials from one host to another fail immediately, like a firewall that rejects connections. Established
-// connections are unaffected.
+// RejectDials makes dials from one host to another fail immediately, like a firewall that rejects connections.
+// Established connections are unaffected.
 func (n *Net) RejectDials(from, to string) {
 	n.updateLink(from, to, func(l *linkState) { l.rejectDials = true })
 }
