@@ -60,6 +60,7 @@ func TestServe_EveryFlag_ReachesConfiguration(t *testing.T) {
 		PeerInsecure: true,
 		RaftTiming:   "wan", MaxLeases: 500, MaxStateMiB: 7, MetricsNames: []string{"nightly", "scheduler"},
 		DrainTimeout: 90 * time.Second, DrainSingleNode: true, LogLevel: "debug", LogFormat: "json",
+		Alarms: got.Alarms, // created by serve, not set by a flag
 	}
 	if !reflect.DeepEqual(got, want) {
 		t.Errorf("got  %+v\nwant %+v", got, want)

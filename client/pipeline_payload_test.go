@@ -16,6 +16,8 @@ func TestPipelinePayload_IncludesEveryOption(t *testing.T) {
 		switch {
 		case v.Kind() == reflect.Func, field.Name == "Grace": // client-side only
 			continue
+		case v.Kind() == reflect.Bool:
+			v.SetBool(true)
 		case v.CanInt():
 			v.SetInt(60e9)
 		case v.Kind() == reflect.String:
