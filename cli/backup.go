@@ -69,6 +69,9 @@ func (b *backupCommand) Run(ctx context.Context, c *invocation) error {
 func saveBackup(backup *admin.Backup, path string) error {
 	switch info, err := os.Stat(path); {
 	case errors.Is(err, fs.ErrNotExist):
+		if target, err := os.Readlink(path); err == nil { // the target may be on a volume that is not mounted
+			return fmt.Errorf("%s is a symbolic link to %s, which does not exist", path, target)
+		}
 	case err != nil:
 		return err
 	case !info.Mode().IsRegular():
