@@ -199,7 +199,8 @@ type adminFlags struct {
 // socket in the data directory.
 //
 // It uses the API if --api-key-file is on the command line. It also uses the API if a key comes from the
-// environment and --data-dir is not set. In all other cases it uses the admin socket.
+// environment and --data-dir is not set. In all other cases it uses the admin socket, which must belong to the
+// same cluster as --server.
 func (a *adminFlags) adminClient(ctx context.Context, c *invocation) (*admin.Admin, error) {
 	if a.hasAPIKey(c) && (c.isFlagOnCommandLine("api-key-file") || !c.isFlagSet("data-dir")) {
 		return a.connectAndPing(ctx, c)
@@ -234,11 +235,43 @@ func (a *adminFlags) adminClient(ctx context.Context, c *invocation) (*admin.Adm
 		return nil, errors.New(errorText(err) + ". Run this as the sidecar's user or root, on its machine (in a " +
 			"container: inside it), with its --data-dir; or use an API key with admin permission")
 	}
+	if err := a.checkSameCluster(ctx, c, admin.New(cl)); err != nil {
+		return nil, err
+	}
 	return admin.New(cl), nil
 }
 
-// isFlagOnCommandLine reports whether the flag was set on the command line, rather than by a variable or the
-// configuration file.
+// checkSameCluster returns an error unless target belongs to the cluster that --server names. Without an API key, target
+// is an admin socket on this machine. During a migration, that socket may well belong to the old cluster.
+func (a *adminFlags) checkSameCluster(ctx context.Context, c *invocation, target *admin.Admin) error {
+	targetURL := c.serverURL
+	if targetURL == a.serverURL() || !c.isFlagSet("server") ||
+		c.isFlagOnCommandLine("data-dir") && !c.isFlagOnCommandLine("server") {
+		return nil
+	}
+	actual, err := c.getCluster(ctx, target)
+	if err != nil {
+		return err
+	}
+	server, err := a.newOneShotClient(c)
+	if err != nil {
+		return err
+	}
+	wanted, err := c.getCluster(ctx, server)
+	if err != nil {
+		return fmt.Errorf("failed to identify the cluster of --server (to use only the admin socket, pass --data-dir "+
+			"without --server): %w", err)
+	}
+	if orZero(wanted.ID) != orZero(actual.ID) {
+		return fmt.Errorf("the admin socket %s belongs to a different cluster than %s; run the command on that "+
+			"sidecar's machine, or use an API key with admin permission", targetURL, a.serverURL())
+	}
+	c.serverURL = targetURL
+	return nil
+}
+
+// isFlagOnCommandLine reports whether the flag was set on the command line, rather than by a variable or the configuration
+// file.
 func (c *invocation) isFlagOnCommandLine(flag string) bool {
 	return c.isFlagSet(flag) && c.flagOrigins[flag] == ""
 }

@@ -212,3 +212,20 @@ func TestAPIKey_OverPlainHTTP_Warns(t *testing.T) {
 		}
 	}
 }
+
+// Machines of different clusters usually have the same path for their data directory.
+func TestAdminClient_SocketOfOtherCluster_IsRejected(t *testing.T) {
+	local, dir := newAdminSidecar(t)
+	cluster := strings.Replace(clusterJSON(leaderOne, "1", voterOne), `"data_dir":null`, `"data_dir":"`+dir+`"`, 1)
+	local.on("GET /v1/cluster", 200, cluster)
+	remote := newFakeSidecar(t)
+	remote.on("GET /v1/cluster", 200, strings.Replace(cluster, `"id":"c1"`, `"id":"c2"`, 1))
+	for _, command := range []string{"release nightly --force --token 42 --message stuck", "transfer-leader n2",
+		"remove n2", "limits --max-state-mib 2", "jobs forget nightly --force"} {
+		out := invokeOn(t, remote, ExitFailed, strings.Fields(command)...)
+		mustContain(t, out.stderr, "belongs to a different cluster than "+remote.URL)
+	}
+	if got := local.requests(); len(got) > 0 {
+		t.Errorf("the local cluster received %q", got)
+	}
+}

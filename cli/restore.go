@@ -52,9 +52,6 @@ func (r *restoreCommand) Run(ctx context.Context, c *invocation) error {
 		return fmt.Errorf("nothing was restored: no name in the backup starts with %s", r.Prefix)
 	}
 	cl, err := r.adminClient(ctx, c)
-	if err == nil {
-		err = r.checkSameCluster(ctx, c, cl)
-	}
 	if err != nil {
 		return fmt.Errorf("nothing was restored: %w", err)
 	}
@@ -105,35 +102,6 @@ func (r *restoreCommand) readBackup(c *invocation) (*admin.Backup, error) {
 		}
 	}
 	return backup, nil
-}
-
-// checkSameCluster returns an error unless target belongs to the cluster that --server names. Without an API key, target
-// is an admin socket on this machine. During a migration, that socket may well belong to the old cluster.
-func (r *restoreCommand) checkSameCluster(ctx context.Context, c *invocation, target *admin.Admin) error {
-	targetURL := c.serverURL
-	if targetURL == r.serverURL() || !c.isFlagSet("server") ||
-		c.isFlagOnCommandLine("data-dir") && !c.isFlagOnCommandLine("server") {
-		return nil
-	}
-	actual, err := c.getCluster(ctx, target)
-	if err != nil {
-		return err
-	}
-	server, err := r.newOneShotClient(c)
-	if err != nil {
-		return err
-	}
-	wanted, err := c.getCluster(ctx, server)
-	if err != nil {
-		return fmt.Errorf("failed to identify the cluster of --server (to use only the admin socket, pass --data-dir "+
-			"without --server): %w", err)
-	}
-	if orZero(wanted.ID) != orZero(actual.ID) {
-		return fmt.Errorf("the admin socket %s belongs to a different cluster than %s; run the command on that "+
-			"sidecar's machine, or use an API key with admin permission", targetURL, r.serverURL())
-	}
-	c.serverURL = targetURL
-	return nil
 }
 
 // restoreBatch restores records concurrently. The outcome of a record that failed is empty.
