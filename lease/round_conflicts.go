@@ -18,7 +18,7 @@ import (
 // roundConflict returns the way in which a request by owner conflicts with the lock's rounds, or 0 if it does not.
 // latest is the running round, or else the last one.
 func (r *roundHistory) roundConflict(latest *Round, req *RoundRequest, owner string) RejectionDetail {
-	_, isEarlier := r.earlierRoundOutcome(req.Name)
+	_, isEarlier := r.earlierRoundOutcome(req)
 	namesKnownRound := req.Name == latest.Name || req.Name == r.latestRound.Name || isEarlier
 	switch {
 	case req.Schedule == "" && namesKnownRound:
@@ -46,7 +46,8 @@ func (r *Round) isLateRepeatBy(req *RoundRequest, owner string) bool {
 		return r.Attempt == 1 && req.StartDelay-r.StartDelay > req.RetryWindow
 	case RoundStateDone:
 		endedAfter := time.Duration(r.EndedAt-r.ScheduledAtMicros) * time.Microsecond
-		return req.StartDelay-max(r.StartDelay, endedAfter) > req.RetryWindow
+		ranFor := time.Duration(r.EndedAt-r.StartedAt) * time.Microsecond // unaffected by the sidecar's clock
+		return req.StartDelay-max(r.StartDelay+max(0, ranFor), endedAfter) > req.RetryWindow
 	}
 	return false // MaxAttempts decides whether a round that did not succeed runs again
 }
@@ -70,6 +71,14 @@ func (r *Round) isRescheduledBy(req *RoundRequest) bool {
 	return req.Name == r.Name || period > 0 && req.ScheduledAtMicros-r.ScheduledAtMicros < period/2
 }
 
+// isSupersededBy reports whether req has another schedule than r, and both say when they are due. The times then decide
+// whether req repeats a round, and the names of earlier rounds mean nothing: in another time zone, the same name stands
+// for another time.
+func (r *Round) isSupersededBy(req *RoundRequest) bool {
+	return r.Schedule != "" && req.Schedule != "" && r.Schedule != req.Schedule &&
+		r.NextRunAtMicros != 0 && req.NextRunAtMicros != 0
+}
+
 // applyScheduleChange transfers the outcome of the lock's last round to the requested round if a change of the schedule
 // has only moved that round, so that it does not run twice. Any other change takes effect when its first round runs.
 func (s *stateWriter) applyScheduleChange(lock string, req *RoundRequest) {
@@ -77,7 +86,7 @@ func (s *stateWriter) applyScheduleChange(lock string, req *RoundRequest) {
 		return
 	}
 	hist, _ := s.roundHistories.Get(lock)
-	if _, isEarlier := hist.earlierRoundOutcome(req.Name); isEarlier || !hist.latestRound.isRescheduledBy(req) {
+	if _, isEarlier := hist.earlierRoundOutcome(req); isEarlier || !hist.latestRound.isRescheduledBy(req) {
 		return
 	}
 	moved := hist.latestRound

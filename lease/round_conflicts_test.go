@@ -128,6 +128,32 @@ func TestRound_ScheduleChange_DoesNotRepeatMovedRound(t *testing.T) {
 	}
 }
 
+// After a move to a time zone further west, the new schedule has names that the old one used hours ago.
+func TestRound_ScheduleChange_RunsRoundsWhoseNamesWereUsed(t *testing.T) {
+	r := newCronFixture(t)
+	hourly := cronJob{0, time.Hour}
+	for hour := range 3 {
+		r.wantHeld(r.run(hourly, "a", time.Duration(hour)*time.Hour, 0))
+	}
+	for hour := range 3 {
+		west := func(c *Command) {
+			c.Round.Schedule, c.Round.Name = "west", fmt.Sprint(time.Duration(hour)*time.Hour)
+		}
+		at := time.Duration(hour+3) * time.Hour
+		r.wantHeld(r.run(hourly, "a", at, 0, replaces(hourly), west))
+		r.want(r.run(hourly, "b", at, 0, replaces(hourly), west), RoundDone)
+	}
+}
+
+func TestRound_SidecarClockIsAhead_PromptRetryIsDone(t *testing.T) {
+	r := newCronFixture(t)
+	ahead := func(c *Command) { c.Round.ScheduledAtMicros += (10 * time.Minute).Microseconds() }
+	r.wantHeld(r.do(r.request(nightly, "a", 3*time.Hour, ahead)))
+	r.tick(time.Hour)
+	r.do(release("job", "1", exit(0)))
+	r.want(r.run(nightly, "a", 4*time.Hour+time.Minute, 0, ahead), RoundDone)
+}
+
 func TestRound_FailingSince_IsResetOnlyBySuccessfulRound(t *testing.T) {
 	r := newCronFixture(t)
 	r.run(nightly, "a", 3*time.Hour, 0)

@@ -133,13 +133,16 @@ func (r *roundHistory) finalStateOf(req *RoundRequest) RoundState {
 		}
 		return RoundStateRunning
 	}
-	state, _ := r.earlierRoundOutcome(req.Name)
+	state, _ := r.earlierRoundOutcome(req)
 	return state
 }
 
 // earlierRoundOutcome returns the outcome of a round that precedes the latest one, or RoundStateRunning and false.
-func (r *roundHistory) earlierRoundOutcome(name string) (RoundState, bool) {
-	hash := hashRoundName(name)
+func (r *roundHistory) earlierRoundOutcome(req *RoundRequest) (RoundState, bool) {
+	if r.latestRound.isSupersededBy(req) {
+		return RoundStateRunning, false
+	}
+	hash := hashRoundName(req.Name)
 	for before := range r.earlierRounds.all() {
 		if before&^3 == hash {
 			return RoundState(before & 3), true
@@ -148,10 +151,13 @@ func (r *roundHistory) earlierRoundOutcome(name string) (RoundState, bool) {
 	return RoundStateRunning, false
 }
 
-// setLatestRound replaces the latest round. If that had another name, it becomes an earlier round.
+// setLatestRound replaces the latest round. If that had another name, it becomes an earlier round. A new schedule
+// starts without earlier rounds.
 func (r *roundHistory) setLatestRound(round *Round) {
-	if prev := &r.latestRound; prev.Name != "" && prev.Name != round.Name {
-		if state, found := r.earlierRoundOutcome(round.Name); found { // a restore added the round while it was running
+	if prev := &r.latestRound; prev.isSupersededBy(&round.RoundRequest) {
+		r.earlierRounds = ""
+	} else if prev.Name != "" && prev.Name != round.Name {
+		if state, found := r.earlierRoundOutcome(&round.RoundRequest); found { // a restore added the round while it was running
 			r.earlierRounds = r.earlierRounds.without(hashRoundName(round.Name) | uint64(state))
 		}
 		if r.earlierRounds.len() >= MaxRetainedRounds-1 { // it can be greater after a restore

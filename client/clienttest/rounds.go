@@ -78,7 +78,7 @@ func (cl *cluster) rejectIfRoundMayNotRun(p *claim) bool {
 		cl.jobs[p.names[0]] = append(cl.jobs[p.names[0]], want)
 	}
 	j := cl.jobs[p.names[0]]
-	switch attempts := j.attemptsAt(p.req.Round); {
+	switch attempts := slices.DeleteFunc(j.attemptsAt(p.req.Round), want.supersedes); {
 	case j.conflictsWith(p, running):
 		cl.rejectWaiter(p, http.StatusUnprocessableEntity, api.CodeRoundConflict)
 	case running && latest.round == p.req.Round:
@@ -91,6 +91,11 @@ func (cl *cluster) rejectIfRoundMayNotRun(p *claim) bool {
 		return false
 	}
 	return true
+}
+
+// supersedes reports whether a has another schedule than old, so that equal names do not make them the same round.
+func (a *roundAttempt) supersedes(old roundAttempt) bool {
+	return a.schedule != "" && old.schedule != "" && a.schedule != old.schedule && a.period > 0 && old.period > 0
 }
 
 // moves reports whether a replaces the schedule of latest, and is due so soon after it that it is the same round.
