@@ -2722,7 +2722,7 @@ components:
     Schedule:
       description: The schedule of a recurring job, in any notation. Schedules are only compared for equality.
       type: string
-      maxLength: 256
+      maxLength: 320
     ExitCode:
       description: The exit code of a job. 0 means success.
       type: integer

@@ -20,7 +20,7 @@ func (r *scheduledRound) retryWindow() time.Duration { return min(maxRetryWindow
 // canonical form in which the cluster has stored it.
 func (r *runCommand) validateSchedules(c *invocation) error {
 	if f := lease.ValidateSchedule(r.round.schedule); f != nil {
-		return c.flagError("once-per", "%s; use ranges and steps to shorten it", f.Detail)
+		return c.flagError("once-per", "%s; use a shorter name for the time zone", f.Detail)
 	}
 	if !c.isFlagSet("previous-schedule") {
 		return nil
@@ -29,6 +29,10 @@ func (r *runCommand) validateSchedules(c *invocation) error {
 	s, err := parseSchedule(fields)
 	if err != nil {
 		return c.flagError("previous-schedule", "%v: use the previous value of --once-per", err)
+	}
+	if unnamedZonePrefix.MatchString(prefix) {
+		r.PreviousSchedule = prefix + " " + s.String()
+		return nil
 	}
 	zone, err := c.chooseScheduleZone(prefix)
 	if err != nil {

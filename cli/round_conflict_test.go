@@ -50,3 +50,26 @@ func TestRunOncePer_Conflict_SendsScheduleAndFails(t *testing.T) {
 	p.wantExit(ExitRoundConflict)
 	mustContain(t, p.log.String(), "was not run")
 }
+
+// The message about a conflict tells the user to pass the stored schedule as --previous-schedule.
+func TestValidateSchedules_StoredSchedule_IsAcceptedAsPrevious(t *testing.T) {
+	t.Parallel()
+	longest := "CRON_TZ=America/Argentina/ComodRivadavia"
+	for _, field := range cronFields[:weekdayField] {
+		var set uint64
+		for value := field.least; value <= field.most; value++ {
+			if (value-field.least)%3 != 2 {
+				set |= 1 << value
+			}
+		}
+		longest += " " + formatCronList(set)
+	}
+	longest += " 0-1,3-4,6"
+	for _, stored := range []string{longest, "CRON_TZ=+0100/+0200 0 3 * * *", "CRON_TZ=-0330/-0230 0 3 * * *"} {
+		s := newFakeSidecar(t)
+		startSidelock(t, s, "run", "nightly", "--once-per", longest, "--previous-schedule", stored, "--", "true")
+		if form := s.nextStream(t).form; form.Get("schedule") != longest || form.Get("previous_schedule") != stored {
+			t.Errorf("%s: sent %v", stored, form)
+		}
+	}
+}

@@ -1,11 +1,13 @@
 package cli
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"time"
 	_ "time/tzdata" // many container images have no time zone database
@@ -160,21 +162,25 @@ func (z scheduleZone) String() string {
 	return z.name
 }
 
+// unnamedZonePrefix matches the prefix that canonicalSchedule gives to a zone whose name is unknown.
+var unnamedZonePrefix = regexp.MustCompile(`^CRON_TZ=[+-]\d{4}/[+-]\d{4}$`)
+
 // canonicalSchedule returns a schedule with its zone, such as "CRON_TZ=Europe/Berlin 0 3 * * 1-5", in a form that
-// machines can compare. It omits the prefix if the name of the zone is unknown. A schedule that is due at the same
-// instants as in UTC, such as */5 * * * *, is given in UTC, so that machines in different zones agree on it.
+// machines can compare. A zone whose name is unknown is given by its UTC offsets in January and July, as in
+// "CRON_TZ=+0100/+0200". A schedule that is due at the same instants as in UTC, such as */5 * * * *, is given in UTC,
+// so that machines in different zones agree on it.
 func canonicalSchedule(s cronSchedule, zone scheduleZone) string {
-	if zone.name == "" {
-		return s.String()
-	}
+	var offsets []string
 	sameAsUTC := strings.HasSuffix(s.String(), " * * * *")
 	for _, month := range []time.Month{time.January, time.July} {
-		_, offset := time.Date(2026, month, 1, 0, 0, 0, 0, zone.location).Zone() // a fixed year keeps the result stable
+		t := time.Date(2026, month, 1, 0, 0, 0, 0, zone.location) // a fixed year keeps the result stable
+		offsets = append(offsets, t.Format("-0700"))
+		_, offset := t.Zone()
 		shift := (offset/60%60 + 60) % 60
 		sameAsUTC = sameAsUTC && (s.minute<<shift|s.minute>>(60-shift))&(1<<60-1) == s.minute
 	}
 	if sameAsUTC {
 		zone.name = "UTC"
 	}
-	return "CRON_TZ=" + zone.name + " " + s.String()
+	return "CRON_TZ=" + cmp.Or(zone.name, strings.Join(offsets, "/")) + " " + s.String()
 }

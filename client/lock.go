@@ -33,7 +33,7 @@ type LockOptions struct {
 	Round       string
 	MaxAttempts int           // how many times the round may be attempted; zero means 1
 	NextRunIn   time.Duration // time until the next round is due; used only for display and alerts
-	// Schedule describes when the job runs, in any notation of up to 256 bytes, and is stored with the round. From then
+	// Schedule describes when the job runs, in any notation of up to 320 bytes, and is stored with the round. From then
 	// on, a call for that lock with another Schedule fails with [ErrRoundConflict]. So does a call without one, unless
 	// it names a round that the lock has already had. This detects two jobs that share a lock.
 	Schedule string
