@@ -99,9 +99,8 @@ func (f *holdFlags) newHoldRunner(
 		if h.command, err = resolveCommand(c.childArgs); err != nil {
 			return nil, err
 		}
-		if f.OnLostCommand == "" && startsRemoteWork(c.childArgs) {
-			h.progress.print("%s starts work in another process, which keeps running alongside the next holder "+
-				"if the %s is lost. Stop that work with --on-lost, such as 'docker rm -f NAME'", h.command.name(), kind)
+		if o.Round == "" { // see printRoundAdvice
+			h.warnAboutRemoteWork()
 		}
 		h.options.Metadata = map[string]string{commandMetadataKey: h.command.name()}
 		h.options.Grace = f.KillAfter + killSafetyMargin(f.TTL)
@@ -272,9 +271,9 @@ func (h *holdRunner) runAndRelease(held grant) (runResult, error) {
 		onLost: onLostHook{command: h.onLostCommand, env: h.onLostEnv(held.Token()), output: h.invocation.stderr,
 			printf: h.progress.print}}
 	v, err := g.run(h.command, h.childEnv(held.Token()))
-	if h.options.Round != "" && h.onLostCommand != "" && v.stopRequested && v.lossCause == nil && v.status.code == ExitOK {
-		h.progress.print("%s exited with code 0, but the round counts as failed because --on-lost stopped its work",
-			h.command.name())
+	if h.options.Round != "" && (v.stopRequested || v.forwardedHupOrQuit) && v.lossCause == nil && v.status.code == ExitOK {
+		h.progress.print("%s exited with code 0 after a signal to stop, so its work may be incomplete; "+
+			"the round counts as failed", h.command.name())
 		v.status.code = ExitFailed
 	}
 	if v.onLostFailed {

@@ -31,6 +31,14 @@ func startsRemoteWork(command []string) bool {
 	}))
 }
 
+// warnAboutRemoteWork suggests --on-lost if the command needs it and has none.
+func (h *holdRunner) warnAboutRemoteWork() {
+	if h.onLostCommand == "" && startsRemoteWork(h.invocation.childArgs) {
+		h.progress.print("%s starts work in another process, which keeps running alongside the next holder "+
+			"if the %s is lost. Stop that work with --on-lost, such as 'docker rm -f NAME'", h.command.name(), h.kind)
+	}
+}
+
 // onLostHook runs the --on-lost command, which stops work that the supervised command has started elsewhere. Its
 // methods must be called from a single goroutine.
 type onLostHook struct {

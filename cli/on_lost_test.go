@@ -3,6 +3,7 @@
 package cli
 
 import (
+	"fmt"
 	"os"
 	"strings"
 	"syscall"
@@ -120,6 +121,31 @@ func TestStartsRemoteWork_RecognizesRemoteClients(t *testing.T) {
 			t.Errorf("%s: want %v", command, want)
 		}
 	}
+}
+
+// Cron mails all output, so advice about a job comes only from the machine that runs it.
+func TestRunOncePer_Advice_IsPrintedOnlyWhereJobRuns(t *testing.T) {
+	t.Parallel()
+	ssh := t.TempDir() + "/ssh"
+	if err := os.WriteFile(ssh, []byte("#!/bin/sh\nexit 0\n"), 0o700); err != nil {
+		t.Fatal(err)
+	}
+	s := newFakeSidecar(t)
+	now := time.Now().UTC()
+	args := []string{"run", "nightly", "--once-per", fmt.Sprintf("CRON_TZ=UTC 0 %d */2 * %d", now.Hour(), now.Weekday()), "--", ssh}
+
+	p := startSidelock(t, s, args...)
+	s.nextStream(t).send(`{"code":"round_done","title":"Round is done","status":409}`)
+	p.wantExit(0)
+	if p.log.String() != "" {
+		t.Errorf("a machine that skipped the round said %q", p.log)
+	}
+
+	p = startSidelock(t, s, args...)
+	s.nextStream(t).grantLock(17, 5*time.Minute, 5*time.Minute)
+	close(s.nextRelease(t).proceed)
+	p.wantExit(0)
+	mustContain(t, p.log.String(), "--on-lost", "schedulers disagree")
 }
 
 func TestRun_DockerWithoutOnLost_PrintsHint(t *testing.T) {

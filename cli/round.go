@@ -88,6 +88,18 @@ func (r *runCommand) warnScheduleMismatch(h *holdRunner, now time.Time) {
 	}
 }
 
+// printRoundAdvice prints advice about the command line of a round that is about to run. Machines that skip the round
+// do not print it, because cron would mail it from each of them.
+func (r *runCommand) printRoundAdvice(h *holdRunner) {
+	if r.round.name == "" {
+		return
+	}
+	if r.round.warning != "" {
+		h.progress.print("warning: %s", r.round.warning)
+	}
+	h.warnAboutRemoteWork()
+}
+
 // formatTimeOfDay formats t as hours and minutes, preceded by the date if t is a day or more away.
 func (c *invocation) formatTimeOfDay(t time.Time) string {
 	if time.Until(t).Abs() >= 24*time.Hour {

@@ -188,19 +188,31 @@ func TestRunOncePer_StoppedDuringOutage_ExitsAfterOneSignal(t *testing.T) {
 // A job that was cut short must not complete its round, whatever its exit code.
 func TestRunOncePer_WorkIsStopped_RoundFails(t *testing.T) {
 	t.Parallel()
-	for flag, code := range map[string]int{"--timeout=500ms": ExitTimedOut, "--on-lost=true": ExitFailed} {
-		s := newFakeSidecar(t)
-		p := startSidelock(t, s, oncePerArgs(flag, "--", "sh", "-c", "trap 'exit 0' TERM; echo ready; while :; do sleep 0.1; done")...)
-		s.nextStream(t).grantLock(17, 5*time.Minute, 5*time.Minute)
-		if code == ExitFailed {
-			p.out.await(t, "ready")
-			p.signal(syscall.SIGTERM)
-		}
-		d := s.nextRelease(t)
-		if got := d.form.Get("exit_code"); got != fmt.Sprint(code) {
-			t.Errorf("%s: reported exit code %q, want %d", flag, got, code)
-		}
-		close(d.proceed)
-		p.wantExit(code)
+	for _, c := range []struct {
+		flag   string
+		signal syscall.Signal
+		code   int
+	}{
+		{"--timeout=500ms", 0, ExitTimedOut},
+		{"--on-lost=true", syscall.SIGTERM, ExitFailed},
+		{"--on-lost=true", syscall.SIGHUP, ExitFailed},
+		{"--max-attempts=1", syscall.SIGTERM, ExitFailed},
+	} {
+		t.Run(fmt.Sprint(c.flag, " ", c.signal), func(t *testing.T) {
+			t.Parallel()
+			s := newFakeSidecar(t)
+			p := startSidelock(t, s, oncePerArgs(c.flag, "--", "sh", "-c", "trap 'exit 0' HUP TERM; echo ready; while :; do sleep 0.1; done")...)
+			s.nextStream(t).grantLock(17, 5*time.Minute, 5*time.Minute)
+			if c.signal != 0 {
+				p.out.await(t, "ready")
+				p.signal(c.signal)
+			}
+			d := s.nextRelease(t)
+			if got := d.form.Get("exit_code"); got != fmt.Sprint(c.code) {
+				t.Errorf("reported exit code %q, want %d", got, c.code)
+			}
+			close(d.proceed)
+			p.wantExit(c.code)
+		})
 	}
 }

@@ -110,6 +110,7 @@ func (r *runCommand) Run(c *invocation) error {
 		return r.acquireError(h, err)
 	}
 	h.progress.setWaitDeadline("")
+	r.printRoundAdvice(h)
 	v, err := h.runAndRelease(lock)
 	switch {
 	case err != nil:

@@ -34,6 +34,7 @@ type scheduledRound struct {
 	dueAt     time.Time     // when this round was due; zero if unknown
 	nextDueAt time.Time     // when the next round is due; zero if unknown
 	period    time.Duration // time from this round to the next
+	warning   string        // for the machine that runs the round; empty if there is none
 }
 
 // earlyStartTolerance is how long before a scheduled time an invocation may start and still belong to that time's

@@ -28,7 +28,7 @@ type scheduleZone struct {
 }
 
 // scheduledRoundAt returns the round of an invocation that starts at now, given the value of --once-per. It adds
-// any doubts about the schedule to c.warnings.
+// any doubts about the time zone to c.warnings.
 func (c *invocation) scheduledRoundAt(text string, now time.Time) (scheduledRound, error) {
 	prefix, fields := cutZonePrefix(text)
 	s, err := parseSchedule(fields)
@@ -47,10 +47,9 @@ func (c *invocation) scheduledRoundAt(text string, now time.Time) (scheduledRoun
 	}
 	round.schedule = canonicalSchedule(s, zone)
 	if s.dayMatchingAmbiguous {
-		c.pendingWarnings = append(c.pendingWarnings, fmt.Sprintf(
-			"schedulers disagree about %q: some start the job when both the day "+
-				"of the month and the weekday match, others when either does. For either, write both fields without *; "+
-				"for both, set one field to * and check the date in the job", fields))
+		round.warning = fmt.Sprintf("schedulers disagree about %q: some start the job when both the day "+
+			"of the month and the weekday match, others when either does. For either, write both fields without *; "+
+			"for both, set one field to * and check the date in the job", fields)
 	}
 
 	// Debian's cron passes TZ and CRON_TZ from the crontab to the job, but schedules it in the machine's zone.

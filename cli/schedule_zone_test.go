@@ -78,7 +78,7 @@ func TestOncePer_TimeZone(t *testing.T) {
 			if err == nil && (got.name != "2026-12-22T"+c.round || got.schedule != c.schedule) {
 				t.Errorf("got round %s of %q, want %s of %q", got.name, got.schedule, c.round, c.schedule)
 			}
-			if warnings := strings.Join(in.pendingWarnings, "\n"); (warnings != "") != (c.warning != "") || !strings.Contains(warnings, c.warning) {
+			if warnings := strings.Join(in.pendingWarnings, "\n") + got.warning; (warnings != "") != (c.warning != "") || !strings.Contains(warnings, c.warning) {
 				t.Errorf("got warnings %q, want %q", warnings, c.warning)
 			}
 		})

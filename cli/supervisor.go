@@ -69,11 +69,12 @@ type supervisor struct {
 
 // runResult is the outcome of a supervised command.
 type runResult struct {
-	status         exitStatus
-	lossCause      error // why the grant was lost; nil if it was held throughout
-	commandStarted bool
-	stopRequested  bool // SIGINT or SIGTERM was received
-	onLostFailed   bool // the work that --on-lost should have stopped may still be running
+	status             exitStatus
+	lossCause          error // why the grant was lost; nil if it was held throughout
+	commandStarted     bool
+	stopRequested      bool // SIGINT or SIGTERM was received
+	forwardedHupOrQuit bool // SIGHUP or SIGQUIT was forwarded
+	onLostFailed       bool // the work that --on-lost should have stopped may still be running
 }
 
 // run starts the command and returns once all of its processes have exited. It returns an error if the command could
@@ -99,7 +100,7 @@ func (g *supervisor) run(p resolvedCommand, env []string) (runResult, error) {
 		return runResult{}, err
 	}
 	v := g.supervise(ch, p.name())
-	v.stopRequested, v.onLostFailed = g.stopRequested, !g.onLost.wait()
+	v.stopRequested, v.forwardedHupOrQuit, v.onLostFailed = g.stopRequested, g.forwardedHupOrQuit, !g.onLost.wait()
 	if v.onLostFailed && v.lossCause == nil && v.status.code == ExitOK {
 		v.status.code = ExitFailed
 	}
