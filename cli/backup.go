@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -15,7 +16,8 @@ import (
 )
 
 const backupHelp = `Save the cluster's values and the rounds of its jobs to FILE, or to standard
-output. An existing FILE is replaced only by a complete backup.
+output. FILE is replaced atomically. If it holds a backup of another cluster, or
+if it is complete and the new backup is not, --overwrite is required.
 
   sidelock backup sidelock.backup
   sidelock restore sidelock.backup
@@ -24,9 +26,10 @@ Locks, leases and values that end with a grant are not included.`
 
 // backupCommand implements `sidelock backup`.
 type backupCommand struct {
-	File   string
-	Prefix string `flag:"prefix" placeholder:"TEXT" help:"Include only names with this prefix."`
-	Stale  bool   `flag:"stale" help:"Read the sidecar's own replica. Works without a quorum, but may miss recent changes."`
+	File      string
+	Prefix    string `flag:"prefix" placeholder:"TEXT" help:"Include only names with this prefix."`
+	Stale     bool   `flag:"stale" help:"Read the sidecar's own replica. Works without a quorum, but may miss recent changes."`
+	Overwrite bool   `flag:"overwrite" help:"Replace FILE even if it holds data that the new backup may lack."`
 	clientFlags
 }
 
@@ -53,6 +56,11 @@ func (b *backupCommand) Run(ctx context.Context, c *invocation) error {
 	if err != nil {
 		return fmt.Errorf("no backup was written: %w", err)
 	}
+	if !isStandardStream(b.File) && !b.Overwrite {
+		if err := checkReplaceable(b.File, backup); err != nil {
+			return fmt.Errorf("no backup was written: %w; choose another file, or pass --overwrite", err)
+		}
+	}
 	if isStandardStream(b.File) {
 		_, err = backup.WriteTo(c.stdout)
 	} else if err = saveBackup(backup, b.File); err == nil {
@@ -62,6 +70,28 @@ func (b *backupCommand) Run(ctx context.Context, c *invocation) error {
 		return fmt.Errorf("failed to write the backup: %w", err)
 	}
 	c.warnAboutBackup(backup)
+	return nil
+}
+
+// checkReplaceable returns an error if the file at path is a backup that may hold data that next lacks. Without this
+// check, the first scheduled backup after a cluster has lost its data would destroy the only copy of that data.
+func checkReplaceable(path string, next *admin.Backup) error {
+	if info, err := os.Stat(path); err != nil || !info.Mode().IsRegular() {
+		return nil // saveBackup creates the file or reports the problem
+	}
+	data, err := os.ReadFile(path)
+	if err != nil {
+		return err
+	}
+	complete := func(b *admin.Backup) bool { return b.Prefix == "" && b.KeyPrefixes == nil && b.Staleness == nil }
+	switch previous, err := admin.ReadBackup(bytes.NewReader(data)); {
+	case err != nil: // an empty or damaged file cannot be restored
+	case previous.ClusterID != next.ClusterID:
+		return fmt.Errorf("%s holds a backup of another cluster, %s, and may be the only copy of its data", path,
+			replaceUnprintable(previous.ClusterID))
+	case complete(previous) && !complete(next):
+		return fmt.Errorf("%s holds a complete backup, and the new one is partial or stale", path)
+	}
 	return nil
 }
 

@@ -72,6 +72,8 @@ func TestRestore_NewClusterWithClockBehind_KeepsValuesRoundsAndTokenOrder(t *tes
 	}
 	lastToken := old.Post("/v1/locks/db").Want(t, 201).Body.Token
 	runAgainst(t, old, []string{"backup", file}, 0, "saved 2 values and the rounds of 1 job")
+	runAgainst(t, old, []string{"backup", file, "--prefix", "x"}, 1, "holds a complete backup")
+	runAgainst(t, chaos.Start(t, 1).Leader(), []string{"backup", file}, 1, "holds a backup of another cluster")
 	editBackup(t, file, func(b *admin.Backup) { b.CreatedAt = b.CreatedAt.Add(-49 * time.Hour) })
 
 	fresh.Put("/v1/values/newer", "value", "new").Want(t, 200)
