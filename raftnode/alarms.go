@@ -11,7 +11,6 @@ import (
 	"github.com/sidelock/sidelock/internal/alarm"
 	"github.com/sidelock/sidelock/internal/peer"
 	"github.com/sidelock/sidelock/internal/store"
-	"github.com/sidelock/sidelock/lease"
 	"github.com/sidelock/sidelock/raftnode/internal/peers"
 )
 
@@ -26,20 +25,18 @@ const (
 // registerCapacityAlarms registers the alarms for the limits that reject only some requests. A proxy has no replica,
 // so it never raises them, but it shows those of the members.
 func (n *Node) registerCapacityAlarms() {
-	register := func(t alarm.Type, isFull func(*lease.State) bool, message string) {
-		n.deps.Alarms.Register(t, func() (active string) {
-			n.replica.ReadState(func(s *lease.State) {
-				if isFull(s) {
-					active = message
-				}
-			})
-			return active
+	register := func(t alarm.Type, isFull func() bool, message string) {
+		n.deps.Alarms.Register(t, func() string {
+			if isFull() {
+				return message
+			}
+			return ""
 		})
 	}
-	register(alarm.RoundsFull, (*lease.State).RoundsFull, "the cluster cannot record rounds for any more locks, so new "+
+	register(alarm.RoundsFull, n.replica.RoundsFull, "the cluster cannot record rounds for any more locks, so new "+
 		"scheduled jobs are rejected. Forget the rounds of retired jobs (`sidelock jobs forget --help`) or raise "+
 		"--max-state-mib (`sidelock limits --help`)")
-	register(alarm.ValuesFull, (*lease.State).ValuesFull, "the storage for lock values is full, so new or larger values "+
+	register(alarm.ValuesFull, n.replica.ValuesFull, "the storage for lock values is full, so new or larger values "+
 		"may be rejected. Delete unused values (`sidelock value delete`) or raise --max-state-mib (`sidelock limits --help`)")
 }
 

@@ -26,6 +26,8 @@ type fsm struct {
 
 	fatalErr        atomic.Pointer[error] // set once no more entries can be applied
 	featureLevel    atomic.Uint32         // the cluster's feature level; 0 until it is known
+	roundsFull      atomic.Bool           // see [lease.State.RoundsFull]
+	valuesFull      atomic.Bool           // see [lease.State.ValuesFull]
 	snapshotPolicy  snapshotPolicy
 	setTrailingLogs func(keep uint64) // called before a snapshot
 	snapshotDue     Notifier          // signaled when the log has grown enough to need a snapshot
@@ -129,6 +131,8 @@ func (m *fsm) failFatally(err error) {
 // updateLockFreeFields copies frequently read values from the state into atomic fields, so that they can be read without
 // locking. m.mu must be held.
 func (m *fsm) updateLockFreeFields() {
+	m.roundsFull.Store(m.state.RoundsFull())
+	m.valuesFull.Store(m.state.ValuesFull())
 	m.lastCommandIndex.Store(m.state.Index())
 	next, _ := m.state.NextDeadline() // 0 if none is pending
 	m.nextDeadlineTime.Store(int64(next))
@@ -174,6 +178,12 @@ func (m *fsm) nextDeadline() (lease.ClusterTime, bool) {
 	d := m.nextDeadlineTime.Load()
 	return lease.ClusterTime(d), d != 0
 }
+
+// RoundsFull reports whether the state has no capacity for the rounds of another lock. It never blocks.
+func (m *fsm) RoundsFull() bool { return m.roundsFull.Load() }
+
+// ValuesFull reports whether the state has no capacity for a value of the maximum size. It never blocks.
+func (m *fsm) ValuesFull() bool { return m.valuesFull.Load() }
 
 // ReadState calls f with the state, which does not change until f returns.
 func (m *fsm) ReadState(f func(*lease.State)) {
