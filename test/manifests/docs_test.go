@@ -56,7 +56,7 @@ func TestDocs_ReferencesExist(t *testing.T) {
 			}
 		}
 		for _, name := range envVarRE.FindAllString(text, -1) {
-			if !f.serveFlags[flagForEnv(name)] {
+			if name != "SIDELOCK_SERVER" && !f.serveFlags[flagForEnv(name)] { // clients read SIDELOCK_SERVER
 				t.Errorf("%s: %s is no setting of serve", page, name)
 			}
 		}

@@ -216,8 +216,9 @@ func TestNamePrefix_EachVariant_FormsSeparateCluster(t *testing.T) {
 // Kubernetes does not evict a pod that is selected by two disruption budgets.
 func TestOverlay_FromDocs_SelectsOnlyOwnPods(t *testing.T) {
 	const labels = "labels: [{pairs: {sidelock-cluster: staging}, includeSelectors: true}]\n"
-	if !strings.Contains(readFile(t, docPages[0]), labels) {
-		t.Errorf("%s has another overlay", docPages[0])
+	const page = "../../docs/operations/kubernetes.md"
+	if !strings.Contains(readFile(t, page), labels) {
+		t.Errorf("%s has a different overlay", page)
 	}
 	production := buildVariant(t, "statefulset").workloads()[0].podTemplate.Labels
 	m := buildStagingOverlay(t, labels, "../statefulset")
