@@ -7,6 +7,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/sidelock/sidelock/test/support/testenv"
 )
 
 // writeZoneFile writes a TZif file for a zone with a constant UTC offset, and returns its path.
@@ -29,7 +31,7 @@ func writeZoneFile(t *testing.T, name string, offset time.Duration) string {
 func TestOncePer_TimeZone(t *testing.T) {
 	linked, copied := filepath.Join(t.TempDir(), "localtime"), writeZoneFile(t, "localtime", 9*time.Hour)
 	if err := os.Symlink(writeZoneFile(t, "zoneinfo/Asia/Tokyo", 9*time.Hour), linked); err != nil {
-		t.Skip(err)
+		testenv.Unavailable(t, "symbolic links: %v", err)
 	}
 	const office, newYork, tokyo = "0 9-17 * * *", "CRON_TZ=America/New_York ", "CRON_TZ=Asia/Tokyo "
 	for _, c := range []struct {

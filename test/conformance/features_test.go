@@ -175,7 +175,8 @@ func TestClient_NestedUse_IsRejected(t *testing.T) {
 		p.send("nest", "a")
 		result := p.await("a", "nested").arg
 		if result == "unsupported" && (p.name == "go" || *customProgram != "") {
-			f.t.Skip("the language cannot detect nested use")
+			p.finish("a")
+			return // the language cannot detect nested use
 		}
 		if state := f.lockState(lock); result != "rejected" || len(state.Holders) != 1 || len(state.Queue) != 0 {
 			f.t.Errorf("nested use is %s, and leaves the lock as %+v", result, state)

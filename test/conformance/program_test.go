@@ -40,7 +40,7 @@ func isSelected(name string) bool {
 func requireLanguage(t *testing.T, name, executable string) {
 	t.Helper()
 	if !isSelected(name) {
-		t.Skipf("the %s client is not selected", name)
+		t.Skipf("the %s client is not selected", name) //nolint:forbidigo // only -language deselects a client
 	}
 	testenv.Require(t, executable)
 }
