@@ -24,9 +24,11 @@ help: ## list the targets
 test: ## run the default test suite, which needs only Go
 	go test ./...
 
-# test/hostile measures memory and latency, so it runs alone.
+# test/chaos asserts that leaders keep their term, and test/hostile measures memory and latency. Both run alone, because
+# the compilers and JVMs of the other suites can starve a node for longer than its Raft timeouts.
 e2e: ## run the end-to-end suite; .ci/install installs what it needs
-	$(E2E_TEST) $$(go list ./... | grep -v /test/hostile)
+	$(E2E_TEST) $$(go list ./... | grep -v -e /test/chaos -e /test/hostile)
+	$(E2E_TEST) ./test/chaos
 	$(E2E_TEST) ./test/hostile
 	$(E2E_TEST) -tags=nextrelease -run FixedHistory ./lease
 	for module in $(TEST_MODULES); do (cd $$module && $(E2E_TEST) -parallel=4 ./...) || exit; done
