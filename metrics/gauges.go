@@ -167,7 +167,19 @@ func (gc gaugeCollector) Collect(ch chan<- prometheus.Metric) {
 		emit("holds", float64(count), prometheus.Labels{"state": state},
 			"Open hold streams, by state: waiting, holding, or jeopardy (not renewed for half of the TTL).")
 	}
-	for _, r := range g.Rounds {
+	emitRounds(emit, g.Rounds)
+	for _, n := range g.Resources {
+		labels := prometheus.Labels{"kind": n.Kind, "name": n.Name}
+		emit("resource_holders", float64(n.Holders), labels,
+			"Holders of each lock or election listed in --metrics-names."+helpSuffixMax)
+		emit("resource_waiters", float64(n.Waiters), labels,
+			"Waiters for each lock or election listed in --metrics-names."+helpSuffixMax)
+	}
+}
+
+// emitRounds exports the series of each scheduled job.
+func emitRounds(emit func(name string, v float64, labels prometheus.Labels, help string), rounds []Round) {
+	for _, r := range rounds {
 		lock := prometheus.Labels{"name": r.LockName}
 		emit("round_start_timestamp_seconds", r.StartedAt, prometheus.Labels{"name": r.LockName, "node": r.ViaNode},
 			"Unix time when a job's last round started, labeled with the node that it was started through."+helpSuffixMax)
@@ -182,13 +194,6 @@ func (gc gaugeCollector) Collect(ch chan<- prometheus.Metric) {
 				"Unix time by which the next round of a job should start: its scheduled time, or later if the last round "+
 					"started late."+helpSuffixMax)
 		}
-	}
-	for _, n := range g.Resources {
-		labels := prometheus.Labels{"kind": n.Kind, "name": n.Name}
-		emit("resource_holders", float64(n.Holders), labels,
-			"Holders of each lock or election listed in --metrics-names."+helpSuffixMax)
-		emit("resource_waiters", float64(n.Waiters), labels,
-			"Waiters for each lock or election listed in --metrics-names."+helpSuffixMax)
 	}
 }
 
