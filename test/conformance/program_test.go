@@ -28,11 +28,24 @@ const startupTimeout = time.Minute
 
 var customProgram = flag.String("program", "", "test only this program; a command, such as 'ruby program.rb'")
 
-var onlyLanguage = flag.String("language", "", "test only this client: go, python, javascript or java")
+// onlyLanguage is the value of -language. An unknown name is rejected, because the suite would pass without testing
+// any client.
+var onlyLanguage string
+
+func init() {
+	flag.Func("language", "test only this client: go, python, javascript or java", func(name string) error {
+		switch name {
+		case "go", "python", "javascript", "java":
+			onlyLanguage = name
+			return nil
+		}
+		return fmt.Errorf("unknown language %q", name)
+	})
+}
 
 // isSelected reports whether the flags select the client for the named language.
 func isSelected(name string) bool {
-	return *customProgram == "" && (*onlyLanguage == "" || *onlyLanguage == name)
+	return *customProgram == "" && (onlyLanguage == "" || onlyLanguage == name)
 }
 
 // requireLanguage skips a test that is specific to one language unless that language is selected, and then requires
@@ -73,7 +86,7 @@ func languages(t *testing.T) []language {
 		}
 	}
 	if len(result) == 0 {
-		t.Fatalf("no client is available for -language=%s", *onlyLanguage)
+		t.Fatalf("no client is available for -language=%s", onlyLanguage)
 	}
 	return result
 }
