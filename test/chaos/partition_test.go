@@ -39,6 +39,10 @@ func awaitLeader(t *testing.T, g *chaos.Cluster, nodes []*chaos.Node,
 }
 
 // TestPartition_FollowerCutFromLeader_KeepsLocks cuts the link between the Raft leader and another sidecar.
+//
+// It does not check that the leader keeps its term. The leader's quorum depends on a single follower here, so it steps
+// down whenever a busy machine stalls that follower for half a second. TestPartialPartition_FromLeader_RelaysRequests
+// in package raftnode checks the term on a fake clock.
 func TestPartition_FollowerCutFromLeader_KeepsLocks(t *testing.T) {
 	t.Parallel()
 	g := chaos.StartWithLinks(t, 3)
@@ -53,9 +57,6 @@ func TestPartition_FollowerCutFromLeader_KeepsLocks(t *testing.T) {
 	t.Logf("granted after %v", time.Since(began))
 	sleep(t.Context(), 20*time.Second-time.Since(began)) // longer than the TTL
 	wantHolder(t, g.NodesExcept(leader, cut)[0], "job", "old", held.Token)
-	if now := g.Leader(); now != leader {
-		t.Errorf("%s leads now, not %s", now.Name, leader.Name)
-	}
 }
 
 // TestPartition_LeaderIsolated_FailsOverAndRejoins cuts the Raft leader's links, and heals them.
@@ -87,7 +88,8 @@ func TestPartition_LeaderIsolated_FailsOverAndRejoins(t *testing.T) {
 // over the link that it dials.
 func TestLinks_AreDirectedAndBufferWhileCut(t *testing.T) {
 	t.Parallel()
-	g := chaos.StartWithLinks(t, 3)
+	// The test needs a stable leader, and the long timeouts keep a busy machine from causing an election.
+	g := chaos.StartWithLinks(t, 3, "--raft-timing", "wan")
 	leader := g.Leader()
 	follower, third := g.NodesExcept(leader)[0], g.NodesExcept(leader)[1]
 	wantSameLeader := func() {
