@@ -81,6 +81,14 @@ func measureLockScaling(ctx context.Context, o options, emit func(dataPoint)) er
 		emit(dataPoint{"locks", count, "acquire latency, p50 (ms)", r.P50})
 		emit(dataPoint{"locks", count, "acquire latency, p99 (ms)", r.P99})
 		emit(dataPoint{"locks", count, "memory per node (MiB)", float64(cl.totalResidentBytes()) / 3 / (1 << 20)})
+		if count >= minSnapshotLocks {
+			took, r, err := measureSnapshot(ctx, cl)
+			if err != nil {
+				return err
+			}
+			emit(dataPoint{"locks", count, "snapshot time (s)", took.Seconds()})
+			emit(dataPoint{"locks", count, "acquire latency during a snapshot, p99 (ms)", r.P99})
+		}
 		took, err := cl.restartFollower(ctx)
 		if err != nil {
 			return err
