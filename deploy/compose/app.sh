@@ -6,6 +6,8 @@ while read -r lease </proc/sys/kernel/random/uuid; do
     curl -sN --noproxy '*' -X POST "${SIDELOCK_SERVER:-localhost:5625}/v1/elections/scheduler/hold?owner=$name&value=$name&lease=$lease" | {
       last=
       while read -r line; do
+        # Anyone who knows the lease ID can resign on this replica's behalf, so keep it out of the log.
+        case $line in *"$lease"*) line="${line%%"$lease"*}hidden${line#*"$lease"}" ;; esac
         case $line in
           "$last" | *'"event":"keepalive"'*) ;;
           *'"event":"leading"'*) echo "$name is the leader: $line" ;;

@@ -140,7 +140,7 @@ func TestComposeApp_SidecarRestarts_KeepsLeadership(t *testing.T) {
 	}
 	cluster := chaos.Start(t, 3)
 	term := openTerminal(t, cluster, "NAME=web-0", "APP="+app)
-	const leads = `web-0 is the leader: …"token":1763846400000041,…`
+	const leads = `web-0 is the leader: …"lease":"hidden","token":1763846400000041,…` // the lease ID is a secret
 	term.do(`sh "$APP" &`, leads)
 	term.do(`NAME=web-1 SIDELOCK_SERVER=http://localhost:5635 sh "$APP" &`)
 	cluster.Nodes[0].Kill()
