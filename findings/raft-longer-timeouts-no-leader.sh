@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Topic: Raft and write-ahead logs
-# hashicorp/raft 1.8.0: with longer timeouts, a healthy cluster has no leader while it is idle.
+# hashicorp/raft 1.7.3: with longer timeouts, a healthy cluster has no leader while it is idle.
 #
 # Expected by most people: longer timeouts make a cluster slower to replace a dead leader, and more
 # stable otherwise. NewRaft refuses timeouts that do not fit together.
@@ -128,7 +128,7 @@ func TestLeader(t *testing.T) {
 }
 GO
 go mod init finding >/dev/null 2>&1
-go get github.com/hashicorp/raft@v1.8.0 github.com/hashicorp/go-hclog@v1.6.3 >/dev/null 2>&1
+go get github.com/hashicorp/raft@v1.7.3 github.com/hashicorp/go-hclog@v1.6.3 >/dev/null 2>&1
 go mod tidy >/dev/null 2>&1
 go list -m github.com/hashicorp/raft
 go test -vet=off -count=1 -v -run TestLeader . | grep -v '^==='
