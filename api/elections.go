@@ -39,6 +39,7 @@ type Leader struct {
 	Owner     string            `json:"owner"`
 	Value     string            `json:"value"`
 	Token     uint64            `json:"token"`
+	Priority  int               `json:"priority,omitzero"`
 	HeldFor   Milliseconds      `json:"held_ms"`
 	ExpiresIn Milliseconds      `json:"expires_in_ms"`
 	Metadata  map[string]string `json:"metadata"`
@@ -53,6 +54,7 @@ type Candidate struct {
 	Waited   Milliseconds      `json:"waited_ms"`
 	Metadata map[string]string `json:"metadata"`
 	ViaNode  string            `json:"via_node"`
+	Priority int               `json:"priority,omitzero"`
 }
 
 // LeaderHealthResponse is the successful response to /health/leader/NAME. A sidecar sends it only if the current leader

@@ -2714,6 +2714,15 @@ components:
         or an administrator revoked it.
       type: string
       x-extensible-enum: [expired, released, disconnected, force_released]
+    Priority:
+      type: integer
+      minimum: 0
+      maximum: 1000
+      default: 0
+      description: >-
+        The priority of a candidate in an election. The standby with the highest priority leads next, and standbys with
+        equal priorities lead in order of arrival. A candidate never preempts the leader. A retry with the same lease
+        and another priority fails with `lease_mismatch`. Responses omit a priority of 0.
     RoundName:
       description: The name of a round, which is one scheduled run of a recurring job, such as `2026-12-22`.
       type: string
@@ -2908,6 +2917,7 @@ components:
           type: string
           maxLength: 1024
           description: The value to publish, such as the address at which clients can reach this candidate.
+        priority: {$ref: '#/components/schemas/Priority'}
         lease:
           $ref: '#/components/schemas/LeaseID'
           description: >-
@@ -2929,6 +2939,7 @@ components:
           type: string
           maxLength: 1024
           description: The value to publish, such as the address at which clients can reach this candidate.
+        priority: {$ref: '#/components/schemas/Priority'}
         lease:
           $ref: '#/components/schemas/LeaseID'
           description: >-
@@ -2958,6 +2969,7 @@ components:
           description: The kind of resource. `acquire` supports only locks; use `hold` to campaign.
         name: {$ref: '#/components/schemas/Name', description: The name of the lock or election.}
         value: {type: string, maxLength: 1024, description: 'The candidate''s value, for a `hold` in an election.'}
+        priority: {$ref: '#/components/schemas/Priority'}
         names:
           $ref: '#/components/schemas/Names'
           description: Several locks to use atomically instead of `name`, for `acquire`, `hold` and `resume`.
@@ -3768,6 +3780,7 @@ components:
       properties:
         owner: {$ref: '#/components/schemas/Owner', description: The owner that the caller specified.}
         value: {type: string, description: The value that the leader publishes.}
+        priority: {$ref: '#/components/schemas/Priority'}
         token: {$ref: '#/components/schemas/Token', description: The fencing token of the grant.}
         held_ms: {$ref: '#/components/schemas/Milliseconds', description: 'The time since the grant, by the wall clock.'}
         expires_in_ms:
@@ -3794,6 +3807,7 @@ components:
       properties:
         owner: {$ref: '#/components/schemas/Owner', description: The owner that the caller specified.}
         value: {type: string, description: The value that the candidate publishes.}
+        priority: {$ref: '#/components/schemas/Priority'}
         waited_ms: {$ref: '#/components/schemas/Milliseconds', description: The time spent in the queue so far.}
         metadata: {$ref: '#/components/schemas/Metadata'}
         via_node: {type: string, description: The node through which the request was made.}

@@ -13,8 +13,9 @@ import (
 
 // electCommand implements `sidelock elect NAME [-- CMD…]`.
 type electCommand struct {
-	Name  string
-	Value string `flag:"value" placeholder:"TEXT" help:"Text about the leader that others can read, such as its address."`
+	Name     string
+	Value    string `flag:"value" placeholder:"TEXT" help:"Text about the leader that others can read, such as its address."`
+	Priority int    `flag:"priority" placeholder:"N" help:"Priority from 0 to 1000. The standby with the highest priority leads next, but never preempts the leader."`
 	holdFlags
 }
 
@@ -42,7 +43,9 @@ func (e *electCommand) Run(c *invocation) error {
 	}
 	for {
 		leadership, err := h.acquire(func(ctx context.Context) (grant, error) {
-			return h.client.Campaign(ctx, e.Name, e.Value, h.leaseOptions())
+			o := h.leaseOptions()
+			o.Priority = e.Priority
+			return h.client.Campaign(ctx, e.Name, e.Value, o)
 		})
 		if errors.As(err, new(*signalError)) {
 			return nil // a signal while on standby is not a failure
@@ -60,6 +63,9 @@ func (e *electCommand) Run(c *invocation) error {
 func (e *electCommand) validate(c *invocation) error {
 	if len(e.Value) > lease.MaxClaimValueBytes {
 		return c.flagError("value", "has %d bytes, at most %d are allowed", len(e.Value), lease.MaxClaimValueBytes)
+	}
+	if err := validateRange(c, "priority", e.Priority, 0, lease.MaxPriority); err != nil {
+		return err
 	}
 	if c.childArgs != nil {
 		if err := c.requireChildCommand(); err != nil {

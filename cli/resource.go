@@ -2,6 +2,7 @@ package cli
 
 import (
 	"context"
+	"fmt"
 
 	"github.com/sidelock/sidelock/api"
 	"github.com/sidelock/sidelock/client"
@@ -12,8 +13,9 @@ import (
 type resourceView struct {
 	api.Lock
 	kind                client.Kind
-	electionLeaderValue string // the leader's value
-	holderCount         int    // may exceed len(Holders), because list responses omit some holders
+	electionLeaderValue string          // the leader's value
+	standbys            []api.Candidate // of an election, in the order of Queue
+	holderCount         int             // may exceed len(Holders), because list responses omit some holders
 	waiterCount         int
 	response            any // the original API response, for --output json
 }
@@ -31,6 +33,7 @@ func electionView(e api.Election) *resourceView {
 		view.Holders = []api.Holder{{Owner: l.Owner, Token: l.Token, HeldFor: l.HeldFor, ExpiresIn: l.ExpiresIn,
 			Metadata: l.Metadata, GrantInfo: &l.GrantInfo, EndReason: l.EndReason}}
 	}
+	view.standbys = e.Candidates
 	for _, c := range e.Candidates {
 		view.Queue = append(view.Queue, api.Waiter{Owner: c.Owner, Waited: c.Waited})
 	}
@@ -75,4 +78,12 @@ func orZero[T any](p *T) (v T) {
 		v = *p
 	}
 	return v
+}
+
+// describeStandby returns the text for a standby in the MODE column of a queue.
+func describeStandby(c *api.Candidate) string {
+	if c.Priority > 0 {
+		return fmt.Sprintf("standby, priority %d", c.Priority)
+	}
+	return "standby"
 }

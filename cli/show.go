@@ -101,9 +101,9 @@ func (c *invocation) showResource(e *resourceView, cluster *api.Cluster, now tim
 	if len(e.Queue) > 0 {
 		rows, owners := [][]string{{"WAITING", "OWNER", "MODE", "WAITED"}}, summaryCounts{}
 		for i, w := range e.Queue {
-			mode := "standby"
-			if e.kind == client.KindLock {
-				mode = formatHolderLimit(orZero(w.Limit))
+			mode := formatHolderLimit(orZero(w.Limit))
+			if e.kind == client.KindElection {
+				mode = describeStandby(&e.standbys[i])
 			}
 			rows = append(rows, []string{strconv.Itoa(i + 1), w.Owner, mode, formatDuration(w.Waited.Duration())})
 			owners[hostOfOwner(w.Owner)]++

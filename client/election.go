@@ -29,6 +29,19 @@ func (c *Client) Campaign(ctx context.Context, election, value string, o LeaseOp
 	return &Leadership{g}, nil
 }
 
+// MaxPriority is the highest priority of a candidate; see [LeaseOptions].
+const MaxPriority = 1000
+
+func validatePriority(op string, kind Kind, priority int) error {
+	switch {
+	case priority != 0 && kind != KindElection:
+		return newInvalidError(op, api.CodeInvalidRequest, "Priority is only valid for a candidate in an election")
+	case priority < 0 || priority > MaxPriority:
+		return newInvalidError(op, api.CodeInvalidRequest, "Priority must be from 0 to "+strconv.Itoa(MaxPriority))
+	}
+	return nil
+}
+
 // SetValue changes the value that observers see. It retries until it gets a response, ctx is done, or the leadership
 // is lost or released. An error does not affect the leadership.
 //

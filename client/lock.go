@@ -70,7 +70,8 @@ type LockOptions struct {
 	OnJeopardy func(validFor time.Duration, reason string)
 }
 
-// LeaseOptions configures [Client.LockAll] and [Client.Campaign]. Each field has the same meaning as in [LockOptions].
+// LeaseOptions configures [Client.LockAll] and [Client.Campaign]. Except for Priority, each field has the same meaning
+// as in [LockOptions].
 type LeaseOptions struct {
 	TTL        time.Duration // zero means 15 s
 	Grace      time.Duration // zero means 2% of the TTL, but at least 50 ms
@@ -78,11 +79,16 @@ type LeaseOptions struct {
 	Metadata   map[string]string
 	OnQueued   func(position int)
 	OnJeopardy func(validFor time.Duration, reason string)
+
+	// Priority is the priority of a candidate, from 0 to [MaxPriority]. The standby with the highest priority leads
+	// next, and standbys with equal priorities lead in order of arrival. A candidate never preempts the leader. Locks
+	// have no priorities, so LockAll returns [ErrInvalid] unless Priority is 0.
+	Priority int
 }
 
 // params returns the options as HTTP API parameters. The owner argument is the default for o.Owner.
 func (o *LeaseOptions) params(owner string) url.Values {
-	return buildParams("ttl", o.TTL, "owner", cmp.Or(o.Owner, owner), "metadata", o.Metadata)
+	return buildParams("ttl", o.TTL, "owner", cmp.Or(o.Owner, owner), "metadata", o.Metadata, "priority", o.Priority)
 }
 
 // leaseOptionsAndParams splits o in two. It returns the fields that [LeaseOptions] also has as a LeaseOptions, and the

@@ -329,6 +329,7 @@ func (r *request) pipelinePayload() api.PipelineRequest {
 		payload.Kind = string(r.kind)
 	}
 	payload.Limit, _ = strconv.Atoi(r.form.Get("limit"))
+	payload.Priority, _ = strconv.Atoi(r.form.Get("priority"))
 	payload.MaxAttempts, _ = strconv.Atoi(r.form.Get("max_attempts"))
 	if exit, err := strconv.Atoi(r.query.Get("exit_code")); err == nil {
 		payload.ExitCode = &exit

@@ -201,6 +201,7 @@ func toElection(info *lease.ResourceInfo) api.Election {
 		e.Leader = &api.Leader{
 			Owner: h.Owner, Value: h.ClaimValue, Token: uint64(h.Token), HeldFor: heldFor(h), ExpiresIn: millis(h.ExpiresIn),
 			Metadata: toMetadata(h.Metadata), GrantInfo: toGrantInfo(h), EndReason: holderEndReason(h),
+			Priority: int(h.Priority),
 		}
 	}
 	return e
@@ -208,7 +209,7 @@ func toElection(info *lease.ResourceInfo) api.Election {
 
 func toCandidate(w *lease.Holder) api.Candidate {
 	return api.Candidate{Owner: w.Owner, Value: w.ClaimValue, Waited: millis(w.WaitedFor), Metadata: toMetadata(w.Metadata),
-		ViaNode: w.ViaNode}
+		ViaNode: w.ViaNode, Priority: int(w.Priority)}
 }
 
 func toElectionSummary(info *lease.ResourceInfo) api.Election {

@@ -64,6 +64,7 @@ func newLeaseCommand(req *request, op lease.Op) lease.Command {
 		{paramMetadata, lease.FieldMetadata},
 		{paramRound, lease.FieldRound},
 		{paramCandidateValue, lease.FieldClaimValue},
+		{paramPriority, lease.FieldPriority},
 	} {
 		if req.params.given.has(field.param) {
 			c.SpecifiedFields |= field.mask

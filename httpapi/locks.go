@@ -75,7 +75,7 @@ func (k *resourceKind) serveAcquire(req *request) *problem {
 func (k *resourceKind) newAcquireCommand(req *request) lease.Command {
 	c := newLeaseCommand(req, lease.OpAcquire)
 	c.Kind, c.Name, c.AcquireAttemptID = k.leaseKind, req.resourceName, rand.Uint64()
-	c.HolderLimit, c.ClaimValue = DefaultHolderLimit, req.params.candidateValue
+	c.HolderLimit, c.ClaimValue, c.Priority = DefaultHolderLimit, req.params.candidateValue, req.params.priority
 	if req.params.given.has(paramRound) {
 		c.Round = req.roundRequest()
 	}

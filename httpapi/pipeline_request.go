@@ -81,7 +81,7 @@ var pipelineOperations = map[string]*pipelineOperation{
 		(*pipeline).startAcquire, (*pipeline).respondWithGrant,
 	},
 	"hold": {
-		classAcquire, "lock_hold", acquireParams | newParamSet(paramKind, paramName, paramNames, paramCandidateValue),
+		classAcquire, "lock_hold", acquireParams | newParamSet(paramKind, paramName, paramNames, paramCandidateValue, paramPriority),
 		(*pipeline).startHold, nil,
 	},
 	"resume": {
@@ -105,7 +105,7 @@ const opPipeline = "pipeline"
 
 // pipelineParams is the union of the parameters of all pipeline operations.
 var pipelineParams = acquireParams | renewParams | releaseParams |
-	newParamSet(paramID, paramOp, paramKind, paramName, paramNames, paramRequestID, paramCandidateValue)
+	newParamSet(paramID, paramOp, paramKind, paramName, paramNames, paramRequestID, paramCandidateValue, paramPriority)
 
 // unknownOperation is the placeholder for a request that does not name a valid operation.
 var unknownOperation = &pipelineOperation{operationID: opPipeline}
@@ -232,6 +232,8 @@ func (pr *pipelineRequest) validateParams() *problem {
 		}
 	} else if pr.params.given.has(paramCandidateValue) {
 		return invalidParam(paramCandidateValue, "value is only valid for a candidate in an election")
+	} else if pr.params.given.has(paramPriority) {
+		return invalidParam(paramPriority, "priority is only valid for a candidate in an election")
 	}
 	if len(pr.params.lockNames) > 0 {
 		if pr.resourceName != "" {

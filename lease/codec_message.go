@@ -103,6 +103,7 @@ func (c *codec) holders(v *[]Holder) {
 		codecString(c, &h.Owner)
 		codecUvarint(c, &h.Token)
 		codecUvarint(c, &h.HolderLimit)
+		codecUvarint(c, &h.Priority)
 		codecVarint(c, &h.HeldFor)
 		codecVarint(c, &h.WaitedFor)
 		codecVarint(c, &h.ExpiresIn)

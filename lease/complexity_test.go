@@ -46,6 +46,9 @@ func TestApply_ManyHoldersOfOneResource_ConstantCostEach(t *testing.T) {
 	holders := func(n int, options ...option) []Command {
 		return makeCommands(n, func(i int) Command { return acquire("db", numbered("h", i), append(options, longTTL)...) })
 	}
+	standbys := func(n int) []Command {
+		return makeCommands(n, func(i int) Command { return campaign("db", numbered("c", i), priority(uint32(i))) })
+	}
 	kept := func(n int) (all []Command) {
 		all = append(all, create("s", longTTL))
 		for i := range n {
@@ -88,6 +91,12 @@ func TestApply_ManyHoldersOfOneResource_ConstantCostEach(t *testing.T) {
 		}},
 		{name: "the same at the election with the name of the lock", before: kept, entry: func(n int) []Command {
 			return makeCommands(n, func(int) Command { return disconnect("db", "s", 1, election) })
+		}},
+		{name: "candidates with different priorities join", before: standbys, entry: func(n int) []Command {
+			return makeCommands(n, func(i int) Command { return campaign("db", numbered("late", i), priority(uint32(i%7))) })
+		}},
+		{name: "candidates with different priorities lead in turn", before: standbys, entry: func(n int) []Command {
+			return makeCommands(n, func(i int) Command { return release("db", numbered("c", (n-i)%n), election) })
 		}},
 		{name: "waiters behind a release", before: func(n int) []Command {
 			return append([]Command{acquire("db", "first", longTTL)}, makeCommands(n, func(i int) Command {

@@ -73,3 +73,53 @@ func TestElection_Renewal_UpdatesCandidateValue(t *testing.T) {
 		t.Fatalf("value %q", got)
 	}
 }
+
+// wantStandbys fails unless these leases are the standbys of the election, in order.
+func (r *fixture) wantStandbys(name string, want ...string) {
+	r.t.Helper()
+	r.wantClaims("standbys", r.s.waiters.forResource(resourceKey{KindElection, name}), want)
+}
+
+// leader returns the leader of an election, or the zero value.
+func (r *fixture) leader(name string) Holder {
+	if holders := r.s.Query(Query{Type: QueryResource, Kind: KindElection, Name: name}).Resource.Holders; len(holders) > 0 {
+		return holders[0]
+	}
+	return Holder{}
+}
+
+func TestPriority_HighestLeadsNext_EqualsInOrderOfArrival(t *testing.T) {
+	r := newFixture(t)
+	r.wantHeld(r.do(campaign("e", "first")))
+	r.wantQueued(r.do(campaign("e", "low")), 1)
+	r.wantQueued(r.do(campaign("e", "mid1", priority(5))), 1)
+	r.wantQueued(r.do(campaign("e", "mid2", priority(5))), 2)
+	r.wantQueued(r.do(campaign("e", "top", priority(MaxPriority))), 1)
+	r.wantQueued(r.do(renew("e", "low", election)), 4)
+	for _, want := range []string{"first", "top", "mid1", "mid2", "low"} {
+		r.restore()
+		if got := r.leader("e").Owner; got != want {
+			t.Fatalf("%s leads, want %s", got, want)
+		}
+		r.want(r.do(release("e", want, election)), OK)
+	}
+}
+
+func TestPriority_Retry_CannotChangeIt(t *testing.T) {
+	r := newFixture(t)
+	r.doBatch(campaign("e", "leader"), campaign("e", "a", priority(5)), campaign("e", "b", priority(5)))
+	for _, other := range []uint32{0, 6} {
+		if got := r.want(r.do(campaign("e", "b", priority(other))), LeaseMismatch); got.InvalidParam != "priority" {
+			t.Errorf("mismatched parameter is %q", got.InvalidParam)
+		}
+	}
+	r.wantQueued(r.do(campaign("e", "a")), 1) // an omitted priority is not compared
+	r.wantQueued(r.do(campaign("e", "a", priority(5))), 1)
+	r.wantStandbys("e", "a", "b")
+}
+
+func TestPriority_ForLockOrTooHigh_IsRejected(t *testing.T) {
+	r := newFixture(t)
+	r.want(r.do(acquire("l", "a", priority(1))), InvalidRequest)
+	r.want(r.do(campaign("e", "a", priority(MaxPriority+1))), InvalidRequest)
+}

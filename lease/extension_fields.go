@@ -9,7 +9,7 @@ func (s *stateReader) FeatureLevel() FeatureLevel { return s.featureLevel }
 // bitmap. Each argument reports whether one optional field is set. The codec method of every type that is stored or
 // sent must call it after the fixed fields, so that a later release can add fields to that type:
 //
-//	if has := c.extensionFields(cl.apiKeyName != "", cl.priority != 0); has != 0 {
+//	if has := c.extensionFields(cl.apiKeyName != "", cl.round != nil); has != 0 {
 //		...
 //	}
 //

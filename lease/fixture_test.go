@@ -283,3 +283,6 @@ func withMessage(reason string) option { return func(c *Command) { c.Message = r
 func metadata(pairs ...MetadataPair) option {
 	return func(c *Command) { c.Metadata = pairs; c.SpecifiedFields |= FieldMetadata }
 }
+func priority(n uint32) option {
+	return func(c *Command) { c.Priority = n; c.SpecifiedFields |= FieldPriority }
+}

@@ -38,7 +38,7 @@ func (t *tables) holderByToken(k resourceKey, token Token) claim {
 	res := t.resource(k)
 	cl, _ := t.claims.Get(res.firstHolder)
 	if res.holderCount > 1 && cl.token < token {
-		first := t.holdersAfterFirst.rank(claimRef{k, 0})
+		first := rank(t.holdersAfterFirst.BTreeG, claimRef{k, 0})
 		at := func(i int) claim {
 			found, _ := t.holdersAfterFirst.GetAt(first + i)
 			cl, _ := t.claims.Get(found.claimID)

@@ -107,6 +107,7 @@ func (c *invariantChecker) verifyClaim(cl *claim) {
 		"claim has an invalid resource kind, an unassigned token or serial number, or a time in the future")
 	c.require(cl.expiresAt == 0 || cl.expiresAt > s.clock && cl.expiresAt <= s.clock.Add(MaxTTL),
 		"claim expiry is out of range")
+	c.require(cl.priority <= MaxPriority && (cl.priority == 0 || cl.kind == KindElection), "priority is out of range")
 	if cl.endReason != NotEnded {
 		c.require(cl.token > 0 && cl.expiresAt > 0, "a revoked claim has no token or never expires")
 	} else {

@@ -88,8 +88,8 @@ func TestCheckInvariants_DetectsEachViolation(t *testing.T) {
 			p.holderLimit = 0
 			s.claims.Set(p.id, p)
 		}},
-		{"waiter in no queue", func(s *State) { p := s.nextWaiter(doc); s.waiters.Delete(claimRef{doc, p.id}) }},
-		{"waiter for an unknown name", func(s *State) { s.waiters.Set(claimRef{resourceKey{KindLock, "nowhere"}, 1}) }},
+		{"waiter in no queue", func(s *State) { p := s.nextWaiter(doc); s.waiters.Delete(p.queueEntry(doc)) }},
+		{"waiter for an unknown name", func(s *State) { s.waiters.Set(queueEntry{claimRef{resourceKey{KindLock, "nowhere"}, 1}, 0}) }},
 		{"free name in use", func(s *State) { s.idleResources.Set(1, doc) }},
 		{"free name lost", func(s *State) { s.idleResources.PopMin() }},
 		{"counts", func(s *State) { s.totals.waiterCount++ }},

@@ -81,6 +81,10 @@ type workload struct {
 }
 
 func newWorkload(t *rapid.T) workload {
+	if draw(t, "election", 6) == 0 { // many candidates in one election
+		return workload{append([]Op{OpAcquire, OpAcquire, OpAcquire, OpRelease, OpRenew, OpKeepAlive}, drawSubset(t, "ops", allOps)...), allIDs,
+			allNames[3:], together, []time.Duration{15 * time.Second, time.Minute}, pauses[:13], allRounds[:1]}
+	}
 	if draw(t, "long", 3) == 0 { // revoked claims outlive their lease's tombstone
 		return workload{[]Op{OpAcquire, OpForceRelease, OpForceRelease, OpRelease, OpDisconnect, drawSubset(t, "op", allOps)[0]}, allIDs[2:5],
 			allNames[:2], together, []time.Duration{MaxTTL}, []time.Duration{TombstoneTTL + time.Minute}, allRounds[:2]}
@@ -422,6 +426,9 @@ func (g *modelRunner) newCommand() Command {
 		if c.Kind == KindLock || g.oneIn("several leaders", 30) {
 			c.HolderLimit = uint32(rapid.IntRange(0, 3).Draw(g.t, "limit"))
 		}
+		if c.Kind == KindElection || g.oneIn("priority for a lock", 50) {
+			c.Priority = pick(g, "priority", []uint32{0, 0, 0, 1, 1, 2, MaxPriority, MaxPriority, MaxPriority + 1})
+		}
 		if c.Kind == KindElection {
 			c.ClaimValue = pick(g, "value", []string{"", "x", "y"})
 		} else if g.oneIn("together", 3) {
@@ -442,7 +449,7 @@ func (g *modelRunner) newCommand() Command {
 			c.ClaimValue, c.ReclaimRevoked = "tag", true
 		}
 		if g.oneIn("gives parameters", 3) {
-			c.SpecifiedFields = FieldMask(rapid.IntRange(0, 127).Draw(g.t, "given"))
+			c.SpecifiedFields = FieldMask(rapid.IntRange(0, 255).Draw(g.t, "given"))
 		}
 		g.charge(&c)
 	case OpRelease, OpForceRelease:

@@ -24,9 +24,9 @@ var maxMultiLockNames = func() (names []string) {
 // countQueueComparisons counts the comparisons made in the queues from now on.
 func (r *fixture) countQueueComparisons() *int {
 	steps, before := new(int), r.s.waiters
-	less := func(a, b claimRef) bool { *steps++; return claimRefLess(a, b) }
-	r.s.waiters = claimSet{btree.NewBTreeGOptions(less, btree.Options{NoLocks: true})}
-	before.Scan(func(p claimRef) bool { r.s.waiters.Set(p); return true })
+	less := func(a, b queueEntry) bool { *steps++; return queueEntryLess(a, b) }
+	r.s.waiters = waitQueues{btree.NewBTreeGOptions(less, btree.Options{NoLocks: true})}
+	before.Scan(func(p queueEntry) bool { r.s.waiters.Set(p); return true })
 	*steps = 0
 	return steps
 }

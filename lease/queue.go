@@ -2,6 +2,7 @@ package lease
 
 import (
 	"iter"
+	"math"
 	"sort"
 
 	"github.com/tidwall/btree"
@@ -42,12 +43,55 @@ func (s claimSet) first(k resourceKey) uint64 {
 	return 0
 }
 
-// rank returns the number of claims that precede ref, across all resources.
-func (s claimSet) rank(ref claimRef) int {
-	return sort.Search(s.Len(), func(i int) bool {
-		at, _ := s.GetAt(i)
-		return !s.Less(at, ref)
+// rank returns the number of items in a set that precede the given item, across all resources.
+func rank[T any](set *btree.BTreeG[T], item T) int {
+	return sort.Search(set.Len(), func(i int) bool {
+		at, _ := set.GetAt(i)
+		return !set.Less(at, item)
 	})
+}
+
+// waitQueues holds the queues of all resources, derived from the claims table. Each queue is ordered by priority,
+// highest first, and then by arrival. The waiters of a lock all have priority 0.
+type waitQueues struct{ *btree.BTreeG[queueEntry] }
+
+type queueEntry struct {
+	claimRef
+	priority uint32
+}
+
+func queueEntryLess(a, b queueEntry) bool {
+	if a.priority != b.priority && a.resourceKey == b.resourceKey {
+		return a.priority > b.priority
+	}
+	return claimRefLess(a.claimRef, b.claimRef)
+}
+
+func newWaitQueues() waitQueues {
+	return waitQueues{btree.NewBTreeGOptions(queueEntryLess, btree.Options{NoLocks: true})}
+}
+
+// queueEntry returns the entry of a waiting claim in the queue of its resource, whose key is k.
+func (cl *claim) queueEntry(k resourceKey) queueEntry {
+	return queueEntry{claimRef{k, cl.id}, cl.priority}
+}
+
+// queueStart returns an entry that precedes all waiters of a resource.
+func queueStart(k resourceKey) queueEntry { return queueEntry{claimRef{k, 0}, math.MaxUint32} }
+
+// forResource iterates over the waiters of a resource in queue order.
+func (q waitQueues) forResource(k resourceKey) iter.Seq[uint64] {
+	return func(yield func(uint64) bool) {
+		q.Ascend(queueStart(k), func(e queueEntry) bool { return e.resourceKey == k && yield(e.claimID) })
+	}
+}
+
+// first returns the first waiter of a resource, or 0 if there is none.
+func (q waitQueues) first(k resourceKey) uint64 {
+	for id := range q.forResource(k) {
+		return id
+	}
+	return 0
 }
 
 // nextWaiter returns the claim at the head of a resource's queue, or the zero value.
@@ -61,5 +105,5 @@ func (t *tables) nextWaiter(k resourceKey) claim {
 // therefore compute only the position of the first claim.
 func (t *tables) queuePosition(cl *claim) int {
 	k := cl.key()
-	return t.waiters.rank(claimRef{k, cl.id}) - t.waiters.rank(claimRef{k, 0}) + 1
+	return rank(t.waiters.BTreeG, cl.queueEntry(k)) - rank(t.waiters.BTreeG, queueStart(k)) + 1
 }

@@ -55,6 +55,7 @@ type modelClaim struct {
 	at          resourceKey
 	lease       ID
 	limit       uint32
+	priority    uint32
 	round       string // empty if there is none
 	request     RoundRequest
 	metadata    []MetadataPair
@@ -158,6 +159,8 @@ func (w *refModel) claimsAt(k resourceKey, holding bool) (list []*modelClaim) {
 	}
 	if holding {
 		slices.SortFunc(list, func(a, b *modelClaim) int { return int(a.token) - int(b.token) })
+	} else {
+		slices.SortStableFunc(list, func(a, b *modelClaim) int { return int(b.priority) - int(a.priority) })
 	}
 	return list
 }
@@ -833,6 +836,9 @@ func (w *refModel) acquire(c *Command, k resourceKey) Result {
 	if (c.Kind == KindElection || len(c.ExtraNames) > 0) && c.HolderLimit != 1 {
 		return Result{Code: InvalidLimit}
 	}
+	if c.Priority > 1000 || c.Priority > 0 && c.Kind == KindLock {
+		return Result{Code: InvalidRequest}
+	}
 	l := w.lease(c.Lease)
 	if l == nil && w.unusable(c) {
 		return w.leaseEndedResult(c.Lease)
@@ -888,7 +894,7 @@ func (w *refModel) acquire(c *Command, k resourceKey) Result {
 	var all []*modelClaim
 	for _, k := range names {
 		all = append(all, &modelClaim{at: k, lease: c.Lease, limit: c.HolderLimit, round: round.Name, request: round, metadata: c.Metadata,
-			value: c.ClaimValue, account: c.APIKeyName, multiLock: len(names) > 1, came: w.clock})
+			value: c.ClaimValue, account: c.APIKeyName, multiLock: len(names) > 1, came: w.clock, priority: c.Priority})
 	}
 	p := all[0]
 	if c.AcquireAttemptID != 0 {
@@ -914,7 +920,7 @@ func (w *refModel) acquire(c *Command, k resourceKey) Result {
 func (w *refModel) reacquire(c *Command, l *modelLease, p *modelClaim) Result {
 	g := c.SpecifiedFields
 	if (c.IsHold || len(c.ExtraNames) > 0) && l.explicit || paramsDiffer(c, l) || g&FieldLimit != 0 && c.HolderLimit != p.limit || g&FieldRound != 0 &&
-		c.Round.name() != p.round ||
+		c.Round.name() != p.round || g&FieldPriority != 0 && c.Priority != p.priority ||
 		g&FieldMetadata != 0 && !slices.Equal(c.Metadata, p.metadata) || g&FieldClaimValue != 0 && c.ClaimValue != p.value {
 		return Result{Code: LeaseMismatch}
 	}

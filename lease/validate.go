@@ -193,6 +193,9 @@ func (c *Command) validateAcquire() *ValidationError {
 	if c.Kind == KindElection && c.HolderLimit != 1 {
 		return &ValidationError{Code: InvalidLimit, Param: "limit"}
 	}
+	if c.Priority > MaxPriority || c.Priority != 0 && c.Kind != KindElection {
+		return &ValidationError{Code: InvalidRequest, Param: "priority"}
+	}
 	if c.ReclaimRevoked && c.Round != nil {
 		return &ValidationError{Code: InvalidRound, Param: "round"}
 	}

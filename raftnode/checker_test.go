@@ -192,7 +192,7 @@ func (c *testClient) run(until time.Time) {
 func (c *testClient) campaign() {
 	ttl := time.Duration(1000+c.rng.IntN(2000)) * time.Millisecond
 	cmd := lease.Command{Op: lease.OpAcquire, Kind: lease.KindElection, Name: "election", Lease: c.newLeaseID(), TTL: ttl,
-		HolderLimit: 1, Wait: true, ClaimValue: c.name}
+		HolderLimit: 1, Wait: true, ClaimValue: c.name, Priority: uint32(c.rng.IntN(3))}
 	if c.rng.IntN(3) == 0 {
 		c.recordGrant(cmd, c.send(cmd, 0, time.Duration(1+c.rng.IntN(8))*time.Millisecond))
 		return
@@ -263,7 +263,7 @@ func (c *testClient) runHold() {
 	cmd := lease.Command{Op: lease.OpAcquire, Kind: lease.KindLock, Name: name, Lease: c.newLeaseID(), Owner: c.name, HolderLimit: 1,
 		TTL: time.Duration(1000+c.rng.IntN(4000)) * time.Millisecond}
 	if c.rng.IntN(3) == 0 {
-		cmd.Kind, cmd.Name = lease.KindElection, "election"
+		cmd.Kind, cmd.Name, cmd.Priority = lease.KindElection, "election", uint32(c.rng.IntN(3))
 	}
 	var interval *history.Interval
 	for range 1 + c.rng.IntN(3) {
@@ -618,20 +618,28 @@ func (v *historyChecker) report(violations []history.Violation) {
 	}
 }
 
-// checkFIFO checks that waiters are granted in the order in which they were queued (P6).
+// checkFIFO checks that waiters are granted by priority, and then in the order in which they were queued (P6).
 func (v *historyChecker) checkFIFO() {
-	queues := map[string][]lease.ID{}
+	queues, priorities := map[string][]lease.ID{}, map[lease.ID]int{}
+	for _, e := range v.replay.entries {
+		for _, c := range e.Commands {
+			if c.Op == lease.OpAcquire { // the clients give each lease only one priority
+				priorities[c.Lease] = int(c.Priority)
+			}
+		}
+	}
 	for _, e := range v.replay.events {
 		queue := queues[e.Name]
 		switch e.Type {
 		case lease.EventQueued:
 			queues[e.Name] = append(queue, e.Lease)
+			slices.SortStableFunc(queues[e.Name], func(a, b lease.ID) int { return priorities[b] - priorities[a] })
 		case lease.EventDequeued:
 			queues[e.Name] = slices.DeleteFunc(slices.Clone(queue), func(id lease.ID) bool { return id == e.Lease })
 		case lease.EventGranted:
 			switch i := slices.Index(queue, e.Lease); {
 			case i > 0:
-				v.t.Errorf("index %d: %s was granted %s before %s, who came first", e.index, e.Lease, e.Name, queue[0])
+				v.t.Errorf("index %d: %s was granted %s before %s, who was ahead of it", e.index, e.Lease, e.Name, queue[0])
 			case i == 0:
 				v.handovers++
 				queues[e.Name] = slices.Clone(queue[1:])

@@ -13,7 +13,7 @@ import (
 // cluster holds the locks and elections that a set of sidecars share.
 type cluster struct {
 	mu              sync.Mutex
-	claims          []*claim          // in order of arrival
+	claims          []*claim          // in queue order: by priority, then by arrival
 	tombstones      map[string]string // lease ID to the reason why the lease no longer exists
 	conns           map[*pipelineConn]struct{}
 	jobs            map[string]job        // by lock name
@@ -265,10 +265,11 @@ func (cl *cluster) electionState(name string) (any, uint64) {
 			continue
 		}
 		if h := p.toAPIHolder(); p.token == 0 {
-			e.Candidates = append(e.Candidates, api.Candidate{Owner: h.Owner, Value: p.req.Value, Metadata: h.Metadata})
+			e.Candidates = append(e.Candidates, api.Candidate{Owner: h.Owner, Value: p.req.Value, Metadata: h.Metadata,
+				Priority: p.req.Priority})
 		} else {
 			e.Leader = &api.Leader{Owner: h.Owner, Value: p.req.Value, Token: h.Token, HeldFor: h.HeldFor,
-				ExpiresIn: h.ExpiresIn, Metadata: h.Metadata, EndReason: h.EndReason}
+				ExpiresIn: h.ExpiresIn, Metadata: h.Metadata, EndReason: h.EndReason, Priority: p.req.Priority}
 		}
 	}
 	return e, e.Index

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"encoding/json"
 	"net/http"
+	"slices"
 	"strconv"
 	"time"
 
@@ -172,13 +173,17 @@ func (c *pipelineConn) addClaim(req *api.PipelineRequest) {
 		p.ttl, _ = time.ParseDuration(req.TTL)
 	}
 	p.req.Kind = cmp.Or(req.Kind, "lock")
-	cl.claims = append(cl.claims, p)
+	at := slices.IndexFunc(cl.claims, func(q *claim) bool { return q.req.Priority < req.Priority })
+	if at < 0 {
+		at = len(cl.claims)
+	}
+	cl.claims = slices.Insert(cl.claims, at, p)
 	cl.bumpIndex(p)
 	if req.Wait == "" {
 		return
 	}
 	wait, _ := time.ParseDuration(req.Wait)
-	if wait == 0 && !cl.canGrant(len(cl.claims)-1) {
+	if wait == 0 && !cl.canGrant(at) {
 		cl.rejectWaiter(p, http.StatusLocked, api.CodeLockHeld)
 		return
 	}

@@ -43,7 +43,11 @@ export function createDetailPanel(resource) {
   const renderHolders = keyedList(holders, (h) => String(h.token), (h) => createHolderItem(resource, h));
   const renderQueue = keyedList(queue, (w) => [w.owner, w.ordinal].join('\n'), (w) => {
     const since = el('span', { class: 'secondary' });
-    return [el('li', {}, ownerElement(w), ' ', since), (current) => countUp(since, current.waited_ms)];
+    const tag = el('span', { class: 'tag' });
+    return [el('li', {}, ownerElement(w), ' ', since, ' ', tag), (current) => {
+      countUp(since, current.waited_ms);
+      setText(tag, standbyTag(current));
+    }];
   });
   const renderLosses = keyedList(losses, eventKey, createEventItem);
   const renderEvents = keyedList(events, eventKey, createEventItem);
@@ -84,6 +88,9 @@ export function createDetailPanel(resource) {
 }
 
 const maxShown = 100; // applies to holders and to waiters; there may be thousands
+
+/** Returns what explains a standby's position in the queue, or '' if that is only its time of arrival. */
+const standbyTag = (w) => (w.priority ? `priority ${w.priority}` : '');
 
 function summarize(resource, body, holding, waiting) {
   const noun = resource.kind === 'lock' ? 'Lock' : 'Election';
