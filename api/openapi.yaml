@@ -3479,6 +3479,10 @@ components:
           type: array
           items: {$ref: '#/components/schemas/HolderDetail'}
           description: The current holders. At most 1,000 are returned, or about 256 KiB.
+        holder_count:
+          type: integer
+          minimum: 1
+          description: The total number of holders. It is present only if `holders` does not list them all.
         queue:
           type: array
           items: {$ref: '#/components/schemas/Waiter'}

@@ -154,6 +154,9 @@ func toLock(info *lease.ResourceInfo) api.Lock {
 	if len(info.Holders) > 0 {
 		l.State = "held"
 	}
+	if info.HolderCount > len(info.Holders) {
+		l.HolderCount = new(info.HolderCount)
+	}
 	if info.Round != nil {
 		l.Round = toRound(info.Round)
 	}

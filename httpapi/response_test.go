@@ -119,6 +119,8 @@ func TestResponses_Queries_MatchDocumentation(t *testing.T) {
 		{"/v1/locks/deploy", lease.QueryResult{Resource: free}, `{"name":"deploy","state":"free","limit":null,"holders":[],"queue":[],"index":0}`},
 		{"/v1/locks", lease.QueryResult{Resources: []lease.ResourceInfo{*lock, *free}, NextPageCursor: "deploy"}, `{"locks":[{"name":"deploy","state":"held","limit":1,"holders":[` + h1 + "," + h2 + "," + h3 + `],"holder_count":3,"queue_length":2,"index":913},{"name":"deploy","state":"free","limit":null,"holders":[],"holder_count":0,"queue_length":0,"index":0}],"next":"deploy"}`},
 		{"/v1/locks/job", lease.QueryResult{Resource: job}, `{"name":"job","state":"free","limit":null,"holders":[],"queue":[],"round":{"name":"mon","state":"failed","exit_code":3,"attempt":2,"owner":"web-1","via_node":"n1","started_at":"2125-11-22T21:00:00.042Z","duration_ms":5,"next_run_at":"2125-11-22T21:00:00.042Z","previous_owner":"web-0","overdue_at":"2125-11-22T21:00:00.042Z"},"index":0}`},
+		{"/v1/locks/big", lease.QueryResult{Resource: &lease.ResourceInfo{Name: "big", Holders: []lease.Holder{shared}, HolderCount: 1001}},
+			`{"name":"big","state":"held","limit":null,"holders":[` + h2 + `],"holder_count":1001,"queue":[],"index":0}`},
 		{"/v1/locks", lease.QueryResult{}, `{"locks":[],"next":null}`},
 		{"/v1/elections/boss", lease.QueryResult{Resource: election}, `{"name":"boss","leader":` + l + `,"candidates":[{"owner":"web-2","value":"http://y","waited_ms":1200,"metadata":{},"via_node":"n3"}],"index":913}`},
 		{"/v1/elections/boss", lease.QueryResult{Resource: &lease.ResourceInfo{Name: "boss"}}, `{"name":"boss","leader":null,"candidates":[],"index":0}`},
