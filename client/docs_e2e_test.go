@@ -98,7 +98,7 @@ func TestDocs_GoClientExamples_Run(t *testing.T) {
 // compiler report errors under the snippet's name.
 func wrapSnippet(name, code string) string {
 	setup := ""
-	if strings.Contains(code, ".Observe(") { // Observe runs until its context is done
+	if strings.Contains(code, ".Observe") { // an observer runs until its context is done
 		setup = "ctx, cancel := context.WithTimeout(ctx, time.Second)\ndefer cancel()\n"
 	}
 	return fmt.Sprintf("\nfunc(ctx context.Context, c *client.Client) error {\n%s//line %s:1\n%sreturn nil\n},\n",

@@ -197,8 +197,13 @@ func (s *Sidecar) handleBlockingQuery(w http.ResponseWriter, r *http.Request, st
 	defer timer.Stop()
 	for {
 		s.cluster.mu.Lock()
-		current, index := state(r.PathValue("name"))
 		changed := s.cluster.changed
+		s.cluster.mu.Unlock()
+		if !s.waitUntilResponsive() { // Stop and Hang also affect the queries that are in progress
+			panic(http.ErrAbortHandler)
+		}
+		s.cluster.mu.Lock()
+		current, index := state(r.PathValue("name"))
 		s.cluster.mu.Unlock()
 		if index != known || wait == 0 {
 			writeJSON(w, http.StatusOK, current)

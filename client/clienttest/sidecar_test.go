@@ -3,6 +3,7 @@ package clienttest_test
 import (
 	"context"
 	"errors"
+	"iter"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -232,4 +233,46 @@ func TestSidecar_Abandon_LockIsHeldUntilItExpires(t *testing.T) {
 			t.Errorf("the next holder waited %s, want %s", waited, options.TTL)
 		}
 	})
+}
+
+func TestSidecar_Outage_ObservedHoldersAreUnknown(t *testing.T) {
+	for name, fault := range map[string]struct {
+		inject func(*clienttest.Sidecar)
+		delay  time.Duration // until the observer notices
+	}{
+		"stopped": {(*clienttest.Sidecar).Stop, 0},
+		"hung":    {(*clienttest.Sidecar).Hang, 10 * time.Second},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				s := clienttest.New(t)
+				member, err := s.NewPeer().Client().Lock(t.Context(), "members", client.LockOptions{Limit: client.NoLimit})
+				if err != nil {
+					t.Fatal(err)
+				}
+				defer member.Release(t.Context())
+				ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+				defer cancel()
+				next, stop := iter.Pull2(s.Client().ObserveHolders(ctx, "members"))
+				defer stop()
+				wantMember := func() {
+					t.Helper()
+					if holders, err, _ := next(); len(holders) != 1 || holders[0].Token != member.Token() {
+						t.Fatalf("got %v, %v; want the member", holders, err)
+					}
+				}
+				wantMember()
+				time.AfterFunc(time.Millisecond, func() { fault.inject(s) }) // during the blocking query
+				start := time.Now()
+				if holders, err, _ := next(); !errors.Is(err, client.ErrUnavailable) {
+					t.Fatalf("got %v, %v during the outage; want ErrUnavailable", holders, err)
+				}
+				if elapsed := time.Since(start).Truncate(time.Second); elapsed != fault.delay {
+					t.Errorf("the outage was reported after %s, want %s", elapsed, fault.delay)
+				}
+				s.Start()
+				wantMember()
+			})
+		})
+	}
 }

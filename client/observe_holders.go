@@ -1,0 +1,106 @@
+package client
+
+import (
+	"context"
+	"fmt"
+	"iter"
+	"net/http"
+	"net/url"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/sidelock/sidelock/api"
+)
+
+// A sidecar that hangs looks like a lock that does not change. The sum of these two timeouts is therefore how long
+// [Client.ObserveHolders] can take to notice an outage.
+const (
+	// holdersPollTimeout is the wait parameter of a request that blocks until a lock changes.
+	holdersPollTimeout = 3 * time.Second
+	// holdersResponseTimeout is how long the sidecar then has to respond. It exceeds the 5 s after which a sidecar
+	// without a quorum responds with an error that explains the outage.
+	holdersResponseTimeout = 7 * time.Second
+)
+
+// ObserveHolders returns an iterator that yields the current holders of a lock, and then its holders after each change,
+// in the order in which they acquired it. The list is empty if the lock is free. Changes in quick succession are
+// coalesced, and renewals and changes to the queue are not reported. The iterator stops when ctx is done.
+//
+// An error means that the holders are unknown, and that the previous list may be out of date. Unlike [Client.Observe],
+// ObserveHolders reports an outage: within 10 s, it yields one error that matches [ErrUnavailable] or
+// [ErrTooManyRequests]. If the caller continues the loop, the iterator retries, and yields the holders as soon as they
+// are known again, even if they have not changed. It also yields an error, and continues, while the lock has more
+// holders than a sidecar lists, which is 1,000 or about 256 KiB including their metadata. After any other error, such
+// as [ErrForbidden], the iterator stops.
+//
+// The holders can change at any time, so never use the list to decide whether this program may do a lock's work. Only
+// [Lock.Context] can tell it that.
+func (c *Client) ObserveHolders(ctx context.Context, lock string) iter.Seq2[[]Holder, error] {
+	return func(yield func([]Holder, error) bool) {
+		var previous *api.Lock // nil while the holders are unknown
+		for l, err := range c.pollLock(ctx, lock) {
+			switch {
+			case err != nil:
+			case l.HolderCount != nil && *l.HolderCount > len(l.Holders):
+				err = fmt.Errorf("sidelock: observe lock %s: the sidecar lists only %d of %d holders; "+
+					"use fewer holders or less metadata", lock, len(l.Holders), *l.HolderCount)
+			case previous != nil && slices.EqualFunc(previous.Holders, l.Holders, isSameGrant):
+				continue
+			}
+			var holders []Holder
+			if previous = nil; err == nil {
+				previous = l
+				for _, h := range l.Holders {
+					holders = append(holders, holderFromAPI(h))
+				}
+			}
+			if !yield(holders, err) {
+				return
+			}
+		}
+	}
+}
+
+func isSameGrant(a, b api.Holder) bool { return a.Token == b.Token && a.EndReason == b.EndReason }
+
+// pollLock yields the state of a lock whenever its index changes. It yields the first error of each outage, and the
+// state once the outage is over. It stops when ctx is done, or after it has yielded a non-retryable error.
+func (c *Client) pollLock(ctx context.Context, name string) iter.Seq2[*api.Lock, error] {
+	return func(yield func(*api.Lock, error) bool) {
+		r := newRequest("observe", http.MethodGet, KindLock, name)
+		r.timeout = holdersResponseTimeout
+		for failures, inOutage := 0, false; ctx.Err() == nil; {
+			start, l := c.now(), new(api.Lock)
+			err := c.doOnce(ctx, &r, l)
+			if ctx.Err() != nil {
+				return
+			}
+			if err != nil {
+				if !isRetryable(err) {
+					yield(nil, err)
+					return
+				}
+				if !inOutage && !yield(nil, err) {
+					return
+				}
+				failures, inOutage = failures+1, true
+				r.query, r.wait = nil, 0 // a blocking request would delay the news that the outage is over
+				c.waitBeforeRetry(ctx, failures, err, forever)
+				continue
+			}
+			if inOutage = false; r.wait > 0 { // keep backing off if only the blocking requests fail
+				failures = 0
+			}
+			index := strconv.FormatUint(l.Index, 10)
+			if index != r.query.Get("index") {
+				if !yield(l, nil) {
+					return
+				}
+			} else if c.now().since(start) < time.Second {
+				sleep(ctx, time.Second) // an HTTP proxy responded without blocking; avoid a busy loop
+			}
+			r.query, r.wait = url.Values{"index": {index}, "wait": {holdersPollTimeout.String()}}, holdersPollTimeout
+		}
+	}
+}

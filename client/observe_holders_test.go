@@ -1,0 +1,138 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+const getMembers = "GET /v1/locks/members"
+
+// holdersJSON returns a lock that has one holder for each token.
+func holdersJSON(index int, tokens ...int) string {
+	var holders []string
+	for _, token := range tokens {
+		holders = append(holders, fmt.Sprintf(`{"owner":"web-%d","token":%d}`, token, token))
+	}
+	return fmt.Sprintf(`{"name":"members","holders":[%s],"index":%d}`, strings.Join(holders, ","), index)
+}
+
+// startHoldersObserver runs ObserveHolders in the background. The function want checks what it has yielded since the
+// previous call.
+func startHoldersObserver(t *testing.T, c *Client) (want func(string), stop func()) {
+	ctx, cancel := context.WithCancel(background)
+	seen := make(chan string, 100)
+	go func() {
+		for holders, err := range c.ObserveHolders(ctx, "members") {
+			var owners []string
+			for _, h := range holders {
+				owners = append(owners, h.Owner+h.EndReason)
+			}
+			switch {
+			case errors.Is(err, ErrUnavailable):
+				seen <- "unavailable"
+			case err != nil:
+				seen <- "error"
+			default:
+				seen <- fmt.Sprint(owners)
+			}
+		}
+		seen <- "end"
+	}()
+	return func(want string) {
+		t.Helper()
+		synctest.Wait()
+		var got []string
+		for len(seen) > 0 {
+			got = append(got, <-seen)
+		}
+		if strings.Join(got, " ") != want {
+			t.Errorf("yielded %q, want %q", got, want)
+		}
+	}, cancel
+}
+
+func TestObserveHolders_YieldsOnlyChangesToHolders(t *testing.T) {
+	runWithFakeSidecar(t, func(t *testing.T, s *fakeSidecar) {
+		want, stop := startHoldersObserver(t, s.newClient())
+		s.expect(getMembers).respond(200, holdersJSON(0))
+		want("[]")
+		poll := s.expect(getMembers)
+		if poll.query.Get("index") != "0" || poll.query.Get("wait") != "3s" {
+			t.Errorf("the second request has the query %v, want a blocking query", poll.query)
+		}
+		poll.respond(200, holdersJSON(5, 1, 2))
+		want("[web-1 web-2]")
+		s.expect(getMembers).respond(200, holdersJSON(6, 1, 2)) // only the queue has changed
+		want("")
+		s.expect(getMembers).respond(200,
+			strings.Replace(holdersJSON(7, 1, 2), `"token":2`, `"token":2,"end_reason":"!"`, 1))
+		want("[web-1 web-2!]")
+		s.expect(getMembers)
+		stop()
+		want("end")
+	})
+}
+
+func TestObserveHolders_Outage_YieldsOneErrorThenHolders(t *testing.T) {
+	runWithFakeSidecar(t, func(t *testing.T, s *fakeSidecar) {
+		want, stop := startHoldersObserver(t, s.newClient())
+		defer stop()
+		for range 2 { // the first outage precedes the first list
+			s.expect(getMembers).reject(503, "no_leader")
+			s.expect(getMembers).reject(503, "no_leader")
+			want("unavailable")
+			retry := s.expect(getMembers)
+			if retry.query.Has("wait") {
+				t.Errorf("the retry blocks: %v", retry.query)
+			}
+			retry.respond(200, holdersJSON(5, 1))
+			want("[web-1]")
+		}
+	})
+}
+
+func TestObserveHolders_TruncatedList_YieldsErrorAndContinues(t *testing.T) {
+	runWithFakeSidecar(t, func(t *testing.T, s *fakeSidecar) {
+		want, stop := startHoldersObserver(t, s.newClient())
+		defer stop()
+		s.expect(getMembers).respond(200, holdersJSON(5, 1))
+		s.expect(getMembers).respond(200, strings.Replace(holdersJSON(6, 1), `"index"`, `"holder_count":2,"index"`, 1))
+		s.expect(getMembers).respond(200, holdersJSON(7, 1))
+		want("[web-1] error [web-1]")
+	})
+}
+
+func TestObserveHolders_Rejected_YieldsErrorAndStops(t *testing.T) {
+	runWithFakeSidecar(t, func(t *testing.T, s *fakeSidecar) {
+		want, stop := startHoldersObserver(t, s.newClient())
+		defer stop()
+		s.expect(getMembers).reject(503, "no_leader")
+		s.expect(getMembers).reject(403, "forbidden")
+		want("unavailable error end")
+	})
+}
+
+func TestObserveHolders_BlockingQueriesUnsupported_AvoidsBusyLoop(t *testing.T) {
+	for _, rejected := range []bool{false, true} {
+		runWithFakeSidecar(t, func(t *testing.T, s *fakeSidecar) {
+			_, stop := startHoldersObserver(t, s.newClient())
+			defer stop()
+			start := time.Now()
+			for range 40 {
+				if r := s.expect(getMembers); rejected && r.query.Has("wait") {
+					r.respond(502, "")
+				} else {
+					r.respond(200, holdersJSON(5, 1))
+				}
+			}
+			if elapsed := time.Since(start); elapsed < 10*time.Second {
+				t.Errorf("rejected=%v: 40 requests in %s", rejected, elapsed)
+			}
+		})
+	}
+}
