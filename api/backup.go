@@ -58,6 +58,8 @@ type BackupRound struct {
 	EndedAt       time.Time `json:"ended_at,omitzero"`
 	NextRunAt     time.Time `json:"next_run_at,omitzero"`
 
+	Job           string       `json:"job,omitzero"`
+	OffSchedule   bool         `json:"off_schedule,omitzero"` // rerun by hand, or taken over from a previous schedule
 	Schedule      string       `json:"schedule,omitzero"`
 	ScheduledAt   time.Time    `json:"scheduled_at,omitzero"`
 	StartDelay    Milliseconds `json:"start_delay_ms,omitzero"`
@@ -65,10 +67,11 @@ type BackupRound struct {
 	FailingSince  time.Time    `json:"failing_since,omitzero"`
 }
 
-// EarlierRound is the outcome of a round of which the cluster retains only a hash of the name.
+// EarlierRound is the outcome of a round of which the cluster retains only hashes of the name and the job.
 type EarlierRound struct {
 	NameHash string `json:"name_hash"` // 16 hexadecimal digits
-	State    string `json:"state"`     // "done", "failed" or "lost"
+	JobHash  uint32 `json:"job_hash,omitzero"`
+	State    string `json:"state"` // "done", "failed" or "lost"
 }
 
 // RestoreResponse says what a restore did with the value and the rounds of a record. Value or Rounds is empty if the

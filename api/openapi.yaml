@@ -121,7 +121,7 @@ x-error-codes:
   method_not_allowed: The `Allow` header lists the methods that the path supports.
   not_holder: The lease is active but does not hold this lock or election. Stop the work that relied on it.
   token_required: The lease is explicit, so the request must identify the grant with `token`.
-  round_conflict: The request conflicts with the lock's rounds, for example because it has a different schedule.
+  round_conflict: The request conflicts with the lock's rounds, for example because it has a different schedule or job.
   round_done: The round has already completed successfully.
   round_failed: The round failed or its holder was lost, and it has no attempts left.
   not_a_member: The node is a proxy, not a member. To remove it, stop it.
@@ -2728,6 +2728,10 @@ components:
       type: string
       minLength: 1
       maxLength: 128
+    Job:
+      description: The identity of the work that is done in a round. Identities are only compared for equality.
+      type: string
+      maxLength: 64
     Schedule:
       description: The schedule of a recurring job, in any notation. Schedules are only compared for equality.
       type: string
@@ -2787,6 +2791,11 @@ components:
         next_run_in:
           $ref: '#/components/schemas/Duration'
           description: The time until the next round is due. It is used only for display and alerts.
+        job:
+          $ref: '#/components/schemas/Job'
+          description: >-
+            The identity of the job, which is stored with the round. A request for the same round with another identity
+            fails with `round_conflict`, even with `rerun`. A later round may have any identity.
         schedule:
           $ref: '#/components/schemas/Schedule'
           description: >-
@@ -2990,6 +2999,7 @@ components:
         round: {$ref: '#/components/schemas/RoundName'}
         max_attempts: {type: integer, minimum: 1, maximum: 100, description: The maximum number of attempts for the round.}
         next_run_in: {$ref: '#/components/schemas/Duration', description: The time until the next round is due.}
+        job: {$ref: '#/components/schemas/Job', description: The identity of the job.}
         schedule: {$ref: '#/components/schemas/Schedule', description: The job's schedule.}
         previous_schedule: {$ref: '#/components/schemas/Schedule', description: The schedule that `schedule` may replace.}
         start_delay: {$ref: '#/components/schemas/Duration', description: The time since this round was due.}
@@ -3556,6 +3566,7 @@ components:
           format: date-time
           pattern: Z$
           description: When the next round is due, if a request specified `next_run_in`.
+        job: {$ref: '#/components/schemas/Job', description: 'The identity of the job that started the round, if a request specified it.'}
         schedule: {$ref: '#/components/schemas/Schedule', description: 'The job''s schedule, if a request specified it.'}
         last_success_at:
           type: string
@@ -4095,6 +4106,8 @@ components:
         started_at: {type: string, format: date-time, pattern: Z$, description: When the last attempt started.}
         ended_at: {type: string, format: date-time, pattern: Z$, description: When the last attempt ended.}
         next_run_at: {type: string, format: date-time, pattern: Z$, description: When the next round is due.}
+        job: {type: string, description: The identity of the job that started the round.}
+        off_schedule: {type: boolean, description: 'Whether the round was rerun by hand, or taken over from a previous schedule.'}
         schedule: {type: string, description: The schedule of the job.}
         scheduled_at: {type: string, format: date-time, pattern: Z$, description: When this round was due.}
         start_delay_ms:
@@ -4107,6 +4120,7 @@ components:
       type: object
       required: [name_hash, state]
       properties:
+        job_hash: {type: integer, minimum: 1, maximum: 16383, description: 'A hash of the identity of the job, if the round has one.'}
         name_hash: {type: string, pattern: '^[0-9a-f]{16}$', description: An opaque hash of the round's name.}
         state: {type: string, x-extensible-enum: [done, failed, lost], description: The outcome of the round.}
     RestoreRequest:

@@ -267,7 +267,7 @@ func (h *holdRunner) acquireOnce(request func(context.Context) (grant, error)) (
 // runAndRelease runs the command under a grant, and then releases the grant.
 func (h *holdRunner) runAndRelease(held grant) (runResult, error) {
 	g := supervisor{invocation: h.invocation, grant: held, killAfter: h.killAfter, commandTimeout: h.commandTimeout,
-		killSafetyMargin: killSafetyMargin(h.options.TTL), printf: h.progress.print,
+		killSafetyMargin: killSafetyMargin(h.options.TTL), printf: h.progress.print, runsRound: h.options.Round != "",
 		onLost: onLostHook{command: h.onLostCommand, env: h.onLostEnv(held.Token()), output: h.invocation.stderr,
 			printf: h.progress.print}}
 	v, err := g.run(h.command, h.childEnv(held.Token()))

@@ -39,14 +39,14 @@ func (r *runCommand) chooseRound(c *invocation, now time.Time) error {
 		}
 		r.round.name = r.Round
 	default:
-		for _, other := range []string{"max-attempts", "rerun", "previous-schedule"} {
+		for _, other := range []string{"job", "max-attempts", "rerun", "previous-schedule"} {
 			if c.isFlagSet(other) {
 				return c.flagError(other, "requires --once-per or --round")
 			}
 		}
 		return nil
 	}
-	if err := r.validateSchedules(c); err != nil {
+	if err := cmp.Or(r.validateSchedules(c), r.chooseJob(c)); err != nil {
 		return err
 	}
 	for _, other := range []string{"shared", "limit"} {
@@ -144,7 +144,8 @@ func (r *runCommand) skippedRoundError(h *holdRunner, err error) error {
 func (r *runCommand) describeRoundOutcome(err error, latest *api.Round, clock func(time.Time) string) (text string, code int) {
 	where, same := printableOwnerHost(latest.Owner), latest.Name == r.round.name
 	// The round may have finished just after the wait. After any other error, the cluster has not checked for a conflict.
-	checked := errors.Is(err, client.ErrRoundDone) || errors.Is(err, client.ErrHeld) && !r.hasOtherSchedule(latest)
+	checked := errors.Is(err, client.ErrRoundDone) ||
+		errors.Is(err, client.ErrHeld) && !r.hasOtherSchedule(latest) && !r.hasOtherJob(latest)
 	switch {
 	case errors.Is(err, client.ErrRoundConflict):
 		return r.describeRoundConflict(latest, clock), ExitRoundConflict

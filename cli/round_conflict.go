@@ -1,7 +1,9 @@
 package cli
 
 import (
+	"crypto/sha256"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/sidelock/sidelock/api"
@@ -42,12 +44,33 @@ func (r *runCommand) validateSchedules(c *invocation) error {
 	return nil
 }
 
+// chooseJob validates --job, or sets it to its default.
+func (r *runCommand) chooseJob(c *invocation) error {
+	if !c.isFlagSet("job") {
+		r.Job = commandDigest(c.childArgs)
+	} else if r.Job == "" {
+		return c.flagError("job", "must not be empty")
+	}
+	if f := lease.ValidateJob(r.Job); f != nil {
+		return c.flagError("job", "%s", f.Detail)
+	}
+	return nil
+}
+
+// commandDigest identifies a command line without revealing it, because its arguments may be secret. The digest only
+// has to tell apart the few jobs that share a lock. Changing it would make hosts with different releases conflict.
+func commandDigest(args []string) string {
+	sum := sha256.Sum256([]byte(strings.Join(args, "\x00")))
+	return fmt.Sprintf("cmd-%x", sum[:4])
+}
+
 // setRoundOptions adds the round of an invocation that starts at now to o.
 func (r *runCommand) setRoundOptions(o *client.LockOptions, now time.Time) {
 	if r.round.name == "" {
 		return
 	}
 	o.Round, o.MaxAttempts, o.Rerun, o.PreviousSchedule = r.round.name, r.MaxAttempts, r.Rerun, r.PreviousSchedule
+	o.Job = r.Job
 	if r.round.schedule != "" {
 		o.Schedule, o.RetryWindow = r.round.schedule, r.round.retryWindow()
 		o.StartDelay, o.NextRunIn = max(0, now.Sub(r.round.dueAt)), r.round.nextDueAt.Sub(now)
@@ -59,13 +82,22 @@ func (r *runCommand) hasOtherSchedule(latest *api.Round) bool {
 	return latest.Schedule != "" && latest.Schedule != r.round.schedule && latest.Schedule != r.PreviousSchedule
 }
 
+// hasOtherJob reports whether the lock's latest round is this invocation's round, and was started by another job.
+func (r *runCommand) hasOtherJob(latest *api.Round) bool {
+	return latest.Name == r.round.name && latest.Job != "" && latest.Job != r.Job
+}
+
 // describeRoundConflict explains why the cluster rejected this invocation's round as a conflict. latest is the lock's
 // running or most recent round, and is empty if it could not be read.
 func (r *runCommand) describeRoundConflict(latest *api.Round, clock func(time.Time) string) string {
 	where, stored := printableOwnerHost(latest.Owner), replaceUnprintable(latest.Schedule)
 	switch {
+	case r.hasOtherJob(latest) && (r.round.schedule == "" || !r.hasOtherSchedule(latest)):
+		return fmt.Sprintf("was not run: %s started that round with another command or --job ('%s', but this start has "+
+			"'%s'). Give each job its own lock. If both are the same job, add --job '%[2]s' to this start, or give every "+
+			"machine the same --job", where, replaceUnprintable(latest.Job), r.Job)
 	case r.Rerun && r.round.schedule == "":
-		return "was not run: the lock has had no such round; `sidelock jobs` shows its last one"
+		return "was not run: the lock has had no such round of this job; `sidelock jobs` shows its last one"
 	case r.hasOtherSchedule(latest):
 		own := "no schedule"
 		if r.round.schedule != "" {
@@ -80,6 +112,6 @@ func (r *runCommand) describeRoundConflict(latest *api.Round, clock func(time.Ti
 			"other job uses this lock. To run the job outside its schedule, omit --once-per",
 			clock(latest.StartedAt), formatDuration(r.round.retryWindow()), r.round.schedule)
 	}
-	return "was not run: the lock's last round has another schedule, or this machine has already run this round; " +
-		"`sidelock jobs` shows the schedule"
+	return "was not run: that round had another command or --job, the lock's last round has another schedule, or this " +
+		"machine has already run the round; `sidelock jobs` shows the schedule"
 }

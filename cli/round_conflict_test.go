@@ -73,3 +73,33 @@ func TestValidateSchedules_StoredSchedule_IsAcceptedAsPrevious(t *testing.T) {
 		}
 	}
 }
+
+func TestRound_DoneByOtherJob_IsNotReportedAsDone(t *testing.T) {
+	for _, schedule := range []string{"0 3 * * *", ""} {
+		r := &runCommand{Job: "prune", Rerun: schedule == "", round: scheduledRound{name: "mon", schedule: schedule}}
+		latest := &api.Round{Name: "mon", State: "done", Schedule: "0 3 * * *", Job: "backup"}
+		text, code := r.describeRoundOutcome(client.ErrRoundConflict, latest, time.Time.String)
+		if code != ExitRoundConflict || !strings.Contains(text, "add --job 'backup'") {
+			t.Errorf("after a conflict: %q and %d", text, code)
+		}
+		if text, code := r.describeRoundOutcome(client.ErrHeld, latest, time.Time.String); code != ExitLockHeld {
+			t.Errorf("after the wait: %q and %d", text, code)
+		}
+	}
+}
+
+// The digests are fixed because hosts with different releases must agree on them.
+func TestRunRound_Job_DefaultsToDigestOfCommand(t *testing.T) {
+	t.Parallel()
+	for want, args := range map[string][]string{
+		"cmd-c6832767": {"--", "echo", "a", "b"},
+		"cmd-8a0686df": {"--", "echo", "a b"},
+		"report":       {"--job", "report", "--", "echo", "a b"},
+	} {
+		s := newFakeSidecar(t)
+		startSidelock(t, s, append([]string{"run", "nightly", "--round", "mon"}, args...)...)
+		if got := s.nextStream(t).form.Get("job"); got != want {
+			t.Errorf("%q: job is %q, want %q", args, got, want)
+		}
+	}
+}

@@ -22,6 +22,7 @@ type runCommand struct {
 	MaxHolders       int           `flag:"limit" placeholder:"N" help:"Maximum number of holders, including this one. Default: 1."`
 	OncePer          string        `flag:"once-per" placeholder:"'0 3 * * *'" help:"Run CMD once per scheduled time, even if cron starts it on several machines. Use the same schedule as the crontab entry: five fields, or an alias such as @daily. Prefix CRON_TZ=ZONE to name the scheduler's time zone. Raises the default --ttl to at most 5m."`
 	Round            string        `flag:"round" placeholder:"NAME" help:"Run CMD once for this name, such as 2026-12-22. For schedulers other than cron."`
+	Job              string        `flag:"job" placeholder:"ID" help:"Identity of the job, which must be the same for all starts of a round. Set it if CMD differs between machines. Default: a digest of CMD and its arguments."`
 	MaxAttempts      int           `flag:"max-attempts" placeholder:"N" default:"1" help:"Maximum number of attempts per round, across all machines."`
 	Verbose          bool          `flag:"verbose" help:"Print a line if the round is already done, even without a terminal."`
 	Rerun            bool          `flag:"rerun" help:"Run a round that failed or was missed, regardless of --max-attempts. For manual use, with --once-per or --round."`
@@ -40,7 +41,7 @@ N killed it), or:
   2    usage error
   75   another client holds the lock (--no-wait, --wait)
   76   the lock was lost while CMD ran, and CMD was terminated
-  78   the job has another schedule, or this machine ran the round earlier
+  78   the round has another schedule or command, or this machine ran it earlier
   124  CMD was terminated after --timeout
   126  CMD cannot be run
   127  CMD does not exist

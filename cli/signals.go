@@ -22,6 +22,14 @@ func notifyShutdownSignals() (<-chan os.Signal, func()) {
 	return ch, func() { signal.Stop(ch) }
 }
 
+// flushSignals returns once the signals that the runtime has caught have been sent to their channels. It relies on
+// signal.Stop, which waits for deliveries in progress.
+func flushSignals() {
+	ch := make(chan os.Signal, 1)
+	signal.Notify(ch, syscall.SIGTERM)
+	signal.Stop(ch)
+}
+
 // withSignalCancel returns a context that is canceled by the first signal, with a [signalError] as the cause. A
 // second signal calls onSecond, at most once and on another goroutine. The returned function stops watching for
 // signals and waits for that goroutine to exit.

@@ -19,6 +19,8 @@ const (
 	superviseInterval = 250 * time.Millisecond
 	// exitPollInterval is how often the supervisor checks whether a terminated command has exited.
 	exitPollInterval = 20 * time.Millisecond
+	// lateSignalTimeout is how long after the command's exit a stop signal still counts as the cause of that exit.
+	lateSignalTimeout = 100 * time.Millisecond
 	// unkillableReportInterval is the time between warnings about a process that survives SIGKILL.
 	unkillableReportInterval = 10 * time.Second
 )
@@ -56,6 +58,7 @@ type supervisor struct {
 	killAfter        time.Duration // delay between SIGTERM and SIGKILL
 	killSafetyMargin time.Duration // SIGKILL is sent at least this long before the grant's deadline
 	commandTimeout   time.Duration // how long the command may run; 0 means no limit
+	runsRound        bool          // the command is an attempt at a round of a scheduled job
 	onLost           onLostHook
 	printf           func(format string, args ...any)
 
@@ -100,6 +103,9 @@ func (g *supervisor) run(p resolvedCommand, env []string) (runResult, error) {
 		return runResult{}, err
 	}
 	v := g.supervise(ch, p.name())
+	if (g.runsRound || g.onLost.command != "") && v.lossCause == nil && !g.stopRequested {
+		g.awaitLateSignal()
+	}
 	v.stopRequested, v.forwardedHupOrQuit, v.onLostFailed = g.stopRequested, g.forwardedHupOrQuit, !g.onLost.wait()
 	if v.onLostFailed && v.lossCause == nil && v.status.code == ExitOK {
 		v.status.code = ExitFailed
@@ -150,6 +156,27 @@ func (g *supervisor) supervise(ch *childProcess, name string) runResult {
 			g.forwardSignal(ch, s)
 		case <-ticker.C:
 			g.warnIfCannotSignal(ch, name)
+		}
+	}
+}
+
+// awaitLateSignal waits briefly for a stop signal after the command has exited. A service manager signals all processes
+// of a service, so the command may exit, even with code 0, before this process has seen its own signal.
+func (g *supervisor) awaitLateSignal() {
+	time.Sleep(lateSignalTimeout)
+	flushSignals()
+	for {
+		select {
+		case <-g.invocation.shutdownSignals:
+			g.stopRequested = true
+			g.startOnLostHook()
+		case s := <-g.signalsToForward:
+			if s == syscall.SIGHUP || s == syscall.SIGQUIT {
+				g.forwardedHupOrQuit = true
+				g.startOnLostHook()
+			}
+		default:
+			return
 		}
 	}
 }

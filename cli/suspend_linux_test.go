@@ -111,3 +111,25 @@ func TestSuspendedJob_LockLost_PrintsReason(t *testing.T) {
 		})
 	}
 }
+
+// systemd signals all processes of a service. Suspending run lets the job exit before run can handle its own signal.
+func TestRunOncePer_JobExitsBeforeSignalIsHandled_RoundFails(t *testing.T) {
+	t.Parallel()
+	s := newFakeSidecar(t)
+	p := startSidelock(t, s, oncePerArgs(shellArgs("trap 'exit 0' TERM; echo ready; while :; do sleep 0.1; done")...)...)
+	s.nextStream(t).grantLock(17, 5*time.Minute, 5*time.Minute)
+	p.watchCommand()
+	p.out.await(t, "ready")
+	p.signal(syscall.SIGSTOP)
+	awaitState(t, p.programPID(), 'T')
+	p.signal(syscall.SIGTERM)
+	_ = syscall.Kill(p.commandPID(), syscall.SIGTERM) // awaitCommandDead fails if this does
+	p.awaitCommandDead()
+	p.signal(syscall.SIGCONT)
+	release := s.nextRelease(t)
+	if got := release.form.Get("exit_code"); got != "1" {
+		t.Errorf("reported exit code %q, want 1", got)
+	}
+	close(release.proceed)
+	p.wantExit(ExitFailed)
+}

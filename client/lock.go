@@ -33,6 +33,10 @@ type LockOptions struct {
 	Round       string
 	MaxAttempts int           // how many times the round may be attempted; zero means 1
 	NextRunIn   time.Duration // time until the next round is due; used only for display and alerts
+	// Job identifies the work that is done in the round, in up to 64 bytes, and is stored with it. A call for the same
+	// round with another Job fails with [ErrRoundConflict], even with Rerun. A later round may have any Job. This detects
+	// two jobs that share a lock and a schedule. An empty Job matches every job.
+	Job string
 	// Schedule describes when the job runs, in any notation of up to 320 bytes, and is stored with the round. From then
 	// on, a call for that lock with another Schedule fails with [ErrRoundConflict]. So does a call without one, unless
 	// it names a round that the lock has already had. This detects two jobs that share a lock.
@@ -96,7 +100,7 @@ func (o *LeaseOptions) params(owner string) url.Values {
 func (o *LockOptions) leaseOptionsAndParams() (LeaseOptions, url.Values) {
 	form := buildParams("limit", o.Limit, "round", o.Round, "max_attempts", o.MaxAttempts, "next_run_in", o.NextRunIn,
 		"schedule", o.Schedule, "previous_schedule", o.PreviousSchedule, "start_delay", o.StartDelay,
-		"retry_window", o.RetryWindow, "rerun", o.Rerun)
+		"retry_window", o.RetryWindow, "rerun", o.Rerun, "job", o.Job)
 	if o.Limit == NoLimit {
 		form.Del("limit")
 		form.Set("mode", "shared")

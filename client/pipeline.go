@@ -317,7 +317,7 @@ func (r *request) pipelinePayload() api.PipelineRequest {
 	payload := api.PipelineRequest{Op: r.pipelineOp, Lease: r.leaseID, Owner: r.form.Get("owner"), TTL: r.form.Get("ttl"),
 		Wait: r.form.Get("wait"), Mode: r.form.Get("mode"), Round: r.form.Get("round"), NextRunIn: r.form.Get("next_run_in"),
 		Schedule: r.form.Get("schedule"), PreviousSchedule: r.form.Get("previous_schedule"), Rerun: r.form.Has("rerun"),
-		StartDelay: r.form.Get("start_delay"), RetryWindow: r.form.Get("retry_window"),
+		StartDelay: r.form.Get("start_delay"), RetryWindow: r.form.Get("retry_window"), Job: r.form.Get("job"),
 		NotStarted: r.query.Has("not_started"),
 		Value:      r.form.Get("value")}
 	if names := r.form.Get("names"); names != "" {

@@ -127,9 +127,10 @@ func toBackupRounds(b *lease.BackupRounds) *api.BackupRounds {
 			MaxAttempts: r.MaxAttempts, Owner: r.Owner, PreviousOwner: r.PreviousOwner, ViaNode: r.ViaNode,
 			StartedAt: timeOrZero(r.StartedAt), EndedAt: timeOrZero(r.EndedAt), NextRunAt: timeOrZero(r.NextRunAtMicros),
 			Schedule: r.Schedule, ScheduledAt: timeOrZero(r.ScheduledAtMicros), StartDelay: millis(r.StartDelay),
-			LastSuccessAt: timeOrZero(r.LastSuccessAt), FailingSince: timeOrZero(r.FailingSince)},
+			LastSuccessAt: timeOrZero(r.LastSuccessAt), FailingSince: timeOrZero(r.FailingSince),
+			Job: r.Job, OffSchedule: r.OffSchedule},
 		Earlier: mapSlice(b.Earlier, func(e *lease.EarlierRound) api.EarlierRound {
-			return api.EarlierRound{NameHash: fmt.Sprintf("%016x", e.NameHash), State: e.State.String()}
+			return api.EarlierRound{NameHash: fmt.Sprintf("%016x", e.NameHash), State: e.State.String(), JobHash: e.JobHash}
 		}),
 	}
 }
@@ -149,17 +150,19 @@ func fromBackupRounds(b *api.BackupRounds) (*lease.BackupRounds, error) {
 	}
 	out := &lease.BackupRounds{Latest: lease.Round{
 		RoundRequest: lease.RoundRequest{Name: r.Name, MaxAttempts: r.MaxAttempts, NextRunAtMicros: microsOrZero(r.NextRunAt),
-			Schedule: r.Schedule, ScheduledAtMicros: microsOrZero(r.ScheduledAt), StartDelay: r.StartDelay.Duration()},
+			Schedule: r.Schedule, ScheduledAtMicros: microsOrZero(r.ScheduledAt), StartDelay: r.StartDelay.Duration(),
+			Job: r.Job},
 		State: finalRoundStates[r.State], ExitCode: uint8(r.ExitCode), Attempt: r.Attempt, Owner: r.Owner,
 		PreviousOwner: r.PreviousOwner, ViaNode: r.ViaNode, StartedAt: microsOrZero(r.StartedAt),
 		EndedAt: microsOrZero(r.EndedAt), LastSuccessAt: microsOrZero(r.LastSuccessAt),
-		FailingSince: microsOrZero(r.FailingSince)}}
+		FailingSince: microsOrZero(r.FailingSince), OffSchedule: r.OffSchedule}}
 	for _, e := range b.Earlier {
 		hash, err := strconv.ParseUint(e.NameHash, 16, 64)
 		if err != nil {
 			return nil, errors.New("name_hash must be 16 hexadecimal digits")
 		}
-		out.Earlier = append(out.Earlier, lease.EarlierRound{NameHash: hash, State: finalRoundStates[e.State]})
+		out.Earlier = append(out.Earlier,
+			lease.EarlierRound{NameHash: hash, State: finalRoundStates[e.State], JobHash: e.JobHash})
 	}
 	return out, nil
 }

@@ -31,11 +31,12 @@ func fillFields(v reflect.Value, next *int64) {
 // This test fails if a field is added to a round or a value but not to the backup format.
 func TestBackupRecord_JSONRoundTrip_KeepsEveryField(t *testing.T) {
 	want := lease.BackupRecord{Value: &lease.BackupValue{},
-		Rounds: &lease.BackupRounds{Earlier: []lease.EarlierRound{{NameHash: 1<<64 - 4, State: lease.RoundStateLost}}}}
+		Rounds: &lease.BackupRounds{Earlier: []lease.EarlierRound{{NameHash: 1<<64 - 1<<16, State: lease.RoundStateLost, JobHash: 7}}}}
 	fillFields(reflect.ValueOf(want.Value).Elem(), new(int64))
 	latest := &want.Rounds.Latest
 	fillFields(reflect.ValueOf(latest).Elem(), new(int64))
 	latest.State, latest.PreviousSchedule, latest.RetryWindow = lease.RoundStateFailed, "", 0
+	latest.OffSchedule = true
 	for _, data := range []string{"", "\x00\xff"} {
 		want.Value.Data, want.Value.Flags = data, 1<<64-1
 		encoded, err := json.Marshal(toBackupRecord(&lease.ResourceInfo{Name: "job", Backup: &want}))

@@ -168,7 +168,7 @@ func toLock(info *lease.ResourceInfo) api.Lock {
 
 func toRound(r *lease.Round) *api.Round {
 	out := &api.Round{Name: r.Name, State: r.State.String(), Attempt: r.Attempt, Owner: r.Owner, ViaNode: r.ViaNode,
-		StartedAt: time.UnixMicro(r.StartedAt), PreviousOwner: r.PreviousOwner, Schedule: r.Schedule,
+		StartedAt: time.UnixMicro(r.StartedAt), PreviousOwner: r.PreviousOwner, Schedule: r.Schedule, Job: r.Job,
 		NextRunAt: optionalTime(r.NextRunAtMicros), LastSuccessAt: optionalTime(r.LastSuccessAt),
 		FailingSince: optionalTime(r.FailingSince), OverdueAt: optionalTime(r.OverdueAt())}
 	finishedAt := time.Now()

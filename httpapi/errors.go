@@ -211,6 +211,8 @@ func (p *problem) rejectionMessage() string {
 	case lease.DetailScheduleMismatch:
 		return "this lock's rounds have a different schedule; use one lock per job and the same schedule on every host, " +
 			"or pass previous_schedule to change it"
+	case lease.DetailJobMismatch:
+		return "this round was started by a different job; use one lock per job, and the same value of job on every host"
 	case lease.DetailRoundRepeated:
 		return "this host has already started this round, and retry_window has passed; " +
 			"check that the schedule and its time zone are those of the scheduler"

@@ -15,13 +15,13 @@ import (
 func TestAcquire_RoundOptions_ReachCommand(t *testing.T) {
 	n := newFakeNode()
 	doRequest(t, httpapi.New(httpapi.Config{Node: n}).Handler(), formRequest("POST", "/v1/locks/a",
-		"round=mon&schedule=new&previous_schedule=old&start_delay=1h&next_run_in=23h&retry_window=5m&rerun=1"))
+		"round=mon&job=backup&schedule=new&previous_schedule=old&start_delay=1h&next_run_in=23h&retry_window=5m&rerun=1"))
 	got := *n.lastCommand(t).Round
 	if period := time.Duration(got.NextRunAtMicros-got.ScheduledAtMicros) * time.Microsecond; period.Round(time.Hour) != 24*time.Hour {
 		t.Errorf("the period is %v", period)
 	}
 	got.NextRunAtMicros, got.ScheduledAtMicros = 0, 0
-	if want := (lease.RoundRequest{Name: "mon", Schedule: "new", PreviousSchedule: "old", StartDelay: time.Hour,
+	if want := (lease.RoundRequest{Name: "mon", Job: "backup", Schedule: "new", PreviousSchedule: "old", StartDelay: time.Hour,
 		RetryWindow: 5 * time.Minute, Rerun: true}); got != want {
 		t.Errorf("got %+v, want %+v", got, want)
 	}

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"math"
 	"slices"
+	"time"
 )
 
 // maxMergedRounds is the number of rounds that a lock's history can hold after a restore: its own most recent rounds,
@@ -16,26 +17,20 @@ type BackupRounds struct {
 	Earlier []EarlierRound // oldest first; fewer than MaxRetainedRounds
 }
 
-// EarlierRound is the outcome of a round of which only a hash of the name is retained.
-type EarlierRound struct {
-	NameHash uint64 // the low two bits are 0
-	State    RoundState
-}
-
 // outcomes returns the outcomes of all retained rounds, oldest first. The last one is that of the latest round.
 func (r *roundHistory) outcomes() (list []EarlierRound) {
 	for packed := range r.earlierRounds.all() {
-		list = append(list, EarlierRound{packed &^ 3, RoundState(packed & 3)})
+		list = append(list, unpackEarlierRound(packed))
 	}
 	if r.latestRound.Name != "" {
-		list = append(list, EarlierRound{hashRoundName(r.latestRound.Name), r.latestRound.State})
+		list = append(list, r.latestRound.asEarlierRound())
 	}
 	return list
 }
 
 func packEarlierRounds(list []EarlierRound) (packed uint64List) {
 	for _, r := range list {
-		packed = packed.with(r.NameHash | uint64(r.State))
+		packed = packed.with(r.pack())
 	}
 	return packed
 }
@@ -109,11 +104,15 @@ func mergeRoundHistories(current, backup roundHistory) roundHistory {
 	return merged
 }
 
-// inheritJobTimes completes the times of the job's last success and first failure with those of an older round.
+// inheritJobTimes completes the times of the job's last success and first failure with those of an older round. A
+// backup stores times in milliseconds, so a smaller difference means that both rounds describe the same attempt.
 func (r *Round) inheritJobTimes(older *Round) {
-	r.LastSuccessAt = max(r.LastSuccessAt, older.LastSuccessAt)
-	if older.FailingSince > r.LastSuccessAt {
-		r.FailingSince = min(r.FailingSince, older.FailingSince)
+	precision := time.Millisecond.Microseconds()
+	if older.LastSuccessAt-r.LastSuccessAt >= precision {
+		r.LastSuccessAt = older.LastSuccessAt
+	}
+	if older.FailingSince > r.LastSuccessAt && r.FailingSince-older.FailingSince >= precision {
+		r.FailingSince = older.FailingSince
 	}
 }
 
@@ -150,10 +149,11 @@ func (b *BackupRounds) validate() *ValidationError {
 		return invalidRecord("record has a round with inconsistent times")
 	case len(b.Earlier) >= MaxRetainedRounds:
 		return invalidRecord("record has too many earlier rounds")
-	case slices.ContainsFunc(b.Earlier, func(e EarlierRound) bool { return !e.State.isFinal() || e.NameHash&3 != 0 }):
+	case slices.ContainsFunc(b.Earlier, func(e EarlierRound) bool { return !e.isValid() }):
 		return invalidRecord("record has an earlier round with an invalid state or hash")
 	}
 	return cmp.Or(roundNameRule.validate(r.Name, isControlFreeUTF8), ownerRule.validate(r.Owner, isControlFreeUTF8),
 		ownerRule.validate(cmp.Or(r.PreviousOwner, r.Owner), isControlFreeUTF8),
-		nodeNameRule.validate(r.ViaNode, isControlFreeUTF8), scheduleRule.validate(r.Schedule, isControlFreeUTF8))
+		nodeNameRule.validate(r.ViaNode, isControlFreeUTF8), scheduleRule.validate(r.Schedule, isControlFreeUTF8),
+		jobRule.validate(r.Job, isControlFreeUTF8))
 }

@@ -226,3 +226,19 @@ func TestRestore_JobFailsInNewCluster_KeepsLastSuccessAndFirstFailure(t *testing
 		t.Errorf("got %+v after restoring %+v", got, want)
 	}
 }
+
+// The HTTP API truncates the times in a backup to milliseconds.
+func TestRestore_FailedJobInUnchangedCluster_IsUnchanged(t *testing.T) {
+	r := newFixture(t)
+	r.wall += 500
+	r.runRound("sun", 0)
+	r.runRound("mon", 1)
+	restore := r.backup()[0]
+	latest := &restore.Restore.Record.Rounds.Latest
+	for _, micros := range []*int64{&latest.StartedAt, &latest.EndedAt, &latest.LastSuccessAt, &latest.FailingSince} {
+		*micros -= *micros % 1000
+	}
+	if got := r.want(r.do(restore), OK).RoundsOutcome; got != RestoreUnchanged {
+		t.Errorf("got outcome %d, want %d", got, RestoreUnchanged)
+	}
+}

@@ -26,6 +26,7 @@ func (c *codec) backupRounds(b *BackupRounds) {
 	codecList(c, &b.Earlier, func(r *EarlierRound) {
 		codecUvarint(c, &r.NameHash)
 		codecByte(c, &r.State)
+		codecUvarint(c, &r.JobHash)
 		c.extensionFields()
 	})
 	c.extensionFields()

@@ -185,6 +185,7 @@ func (c *codec) round(r *Round) {
 	codecVarint(c, &r.StartedAt)
 	codecVarint(c, &r.EndedAt)
 	codecString(c, &r.PreviousOwner)
+	c.boolean(&r.OffSchedule)
 	codecVarint(c, &r.LastSuccessAt)
 	codecVarint(c, &r.FailingSince)
 	c.extensionFields()

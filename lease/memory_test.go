@@ -58,7 +58,8 @@ func TestRounds_OfOneLock_TakeLittleMemory(t *testing.T) {
 			seq += 2
 			l := fmt.Sprint(i, "-", r)
 			apply(s, seq, acquire(name, l, round(fmt.Sprintf("%0*d", MaxRoundNameLen, r)), owner(strings.Repeat("o", MaxOwnerLen)),
-				func(c *Command) { c.Round.Schedule = strings.Repeat("s", MaxScheduleLen) }))
+				func(c *Command) { c.Round.Schedule = strings.Repeat("s", MaxScheduleLen) },
+				job(strings.Repeat("j", MaxJobLen))))
 			if got := apply(s, seq+1, release(name, l, exit(0))); got.Code != OK {
 				t.Fatal(got.Code)
 			}

@@ -238,7 +238,8 @@ func (g *modelRunner) compareState() {
 	for lock, all := range w.rounds {
 		known, _ := s.roundHistories.Get(lock)
 		last := all[len(all)-1]
-		if l := known.latestRound; l.Name != last.name || l.State != last.how || l.Schedule != last.schedule {
+		if l := known.latestRound; l.Name != last.name || l.State != last.how || l.Schedule != last.schedule ||
+			l.Job != last.job {
 			g.fatalf("%s: got last round %+v, model has %+v", lock, l, last)
 		}
 	}
@@ -301,6 +302,7 @@ var (
 		OpEndWait, OpDisconnect, OpDisconnect, OpDetach,
 		OpCreateLease, OpCreateLease, OpRenewLease, OpRevokeLease, OpForceRelease, OpForceRelease, OpKeepAlive, OpOpenSession, OpConfigure, OpStoreLockValue, OpStoreLockValue, OpForgetRounds, OpRestore}
 	allTTLs      = []time.Duration{15 * time.Second, 15 * time.Second, time.Second, 5 * time.Second, time.Minute, MaxTTL, MaxTTL, MaxTTL}
+	allJobs      = []string{"", "", "backup", "prune"}
 	allSchedules = []string{"", "daily", "weekly"}
 	allRounds    = []string{"", "", "mon", "mon", "tue", "wed"}
 	changes      = []Settings{{MinTTL: MinTTL}, {MinTTL: 10 * time.Second}, {MinTTL: time.Hour}, {MaxLeases: 1}, {MaxLeases: 6},
@@ -436,6 +438,7 @@ func (g *modelRunner) newCommand() Command {
 			c.Name, c.ExtraNames, c.HolderLimit = names[0], names[1:], 1
 		} else if round := pick(g, "round", g.style.rounds); round != "" {
 			c.HolderLimit, c.Round = 1, &RoundRequest{Name: round, MaxAttempts: uint32(rapid.IntRange(0, 3).Draw(g.t, "runs"))}
+			c.Round.Job = pick(g, "job", allJobs)
 			if g.oneIn("scheduled", 2) {
 				c.Round.Schedule, c.Round.PreviousSchedule = pick(g, "schedule", allSchedules), pick(g, "previous", allSchedules)
 				c.Round.Rerun = g.oneIn("rerun", 4)

@@ -231,7 +231,7 @@ func (in *ResourceInfo) Size() int {
 		n += in.Queue[i].size()
 	}
 	if r := in.Round; r != nil {
-		n += 64 + len(r.Name) + len(r.Schedule) + len(r.Owner) + len(r.PreviousOwner) + len(r.ViaNode)
+		n += 64 + len(r.Name) + len(r.Job) + len(r.Schedule) + len(r.Owner) + len(r.PreviousOwner) + len(r.ViaNode)
 	}
 	if in.LockValue != nil {
 		n += len(in.LockValue.Data)

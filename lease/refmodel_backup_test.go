@@ -15,10 +15,12 @@ func (g *modelRunner) restoreCommand(lock string) Command {
 		states := []RoundState{RoundStateDone, RoundStateFailed, RoundStateLost}
 		names := pick(g, "rounds in backup", [][]string{{"mon"}, {"tue"}, {"mon", "tue"}, {"wed", "mon"}, {"mon", "tue", "wed"}})
 		rounds := &BackupRounds{Latest: Round{State: pick(g, "state", states), Attempt: 1 + draw(g.t, "attempt", 2), Owner: "o",
-			RoundRequest: RoundRequest{Name: names[len(names)-1], Schedule: pick(g, "schedule", allSchedules)},
-			StartedAt:    pick(g, "started", []int64{-1 << 60, 1 << 60})}}
+			RoundRequest: RoundRequest{Name: names[len(names)-1], Schedule: pick(g, "schedule", allSchedules),
+				Job: pick(g, "job", allJobs)},
+			StartedAt: pick(g, "started", []int64{-1 << 60, 1 << 60})}}
 		for _, name := range names[:len(names)-1] {
-			rounds.Earlier = append(rounds.Earlier, EarlierRound{hashRoundName(name), pick(g, "state", states)})
+			rounds.Earlier = append(rounds.Earlier,
+				EarlierRound{hashRoundName(name), pick(g, "state", states), hashJob(pick(g, "job", allJobs))})
 		}
 		req.Record.Rounds = rounds
 	}
@@ -60,9 +62,11 @@ func (w *refModel) restoreRounds(lock string, b *BackupRounds) {
 	var restored []modelRound
 	for _, e := range b.Earlier {
 		i := slices.IndexFunc(allRounds, func(name string) bool { return hashRoundName(name) == e.NameHash })
-		restored = append(restored, modelRound{name: allRounds[i], how: e.State})
+		j := slices.IndexFunc(allJobs, func(job string) bool { return hashJob(job) == e.JobHash })
+		restored = append(restored, modelRound{name: allRounds[i], how: e.State, job: allJobs[j]})
 	}
-	latest := modelRound{name: b.Latest.Name, how: b.Latest.State, schedule: b.Latest.Schedule, age: -int(b.Latest.StartedAt >> 60)}
+	latest := modelRound{name: b.Latest.Name, how: b.Latest.State, schedule: b.Latest.Schedule, job: b.Latest.Job,
+		age: -int(b.Latest.StartedAt >> 60)}
 	restored = append(restored, slices.Repeat([]modelRound{latest}, b.Latest.Attempt)...)
 
 	own, backupIsNewer := w.rounds[lock], true

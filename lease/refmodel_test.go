@@ -1,6 +1,7 @@
 package lease
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 	"time"
@@ -37,6 +38,7 @@ type modelRound struct {
 	name     string
 	how      RoundState
 	schedule string
+	job      string
 	age      int // 1 if the run is from a backup from long ago, -1 if from one from the far future
 }
 
@@ -283,7 +285,7 @@ func (w *refModel) roundConflicts(k resourceKey, req RoundRequest) bool {
 		runs = append(slices.Clone(runs), w.newRun(holders[0], RoundStateRunning))
 	}
 	if req.Schedule == "" && slices.ContainsFunc(runs, func(r modelRound) bool { return r.name == req.Name }) {
-		return false
+		return ranAsOtherJob(runs, req)
 	}
 	if req.Schedule == "" && req.Rerun {
 		return true
@@ -293,16 +295,29 @@ func (w *refModel) roundConflicts(k resourceKey, req RoundRequest) bool {
 	}
 	last := &runs[len(runs)-1]
 	if last.schedule != "" && last.schedule == req.PreviousSchedule && last.name == req.Name {
+		if last.schedule != req.Schedule {
+			last.job = cmp.Or(req.Job, last.job)
+		}
 		last.schedule = req.Schedule
 	}
-	return !slices.Contains([]string{"", req.Schedule, req.PreviousSchedule}, last.schedule)
+	return !slices.Contains([]string{"", req.Schedule, req.PreviousSchedule}, last.schedule) || ranAsOtherJob(runs, req)
 }
 
-// newRun describes a holder's run. A run without a schedule inherits that of an earlier run of the same round.
+// ranAsOtherJob reports whether the last run of the requested round had a job other than that of the request.
+func ranAsOtherJob(runs []modelRound, req RoundRequest) bool {
+	for _, r := range slices.Backward(runs) {
+		if r.name == req.Name {
+			return req.Job != "" && r.job != "" && r.job != req.Job
+		}
+	}
+	return false
+}
+
+// newRun describes a holder's run. A run without a schedule or a job inherits that of an earlier run of the same round.
 func (w *refModel) newRun(p *modelClaim, how RoundState) modelRound {
-	run := modelRound{name: p.round, how: how, schedule: p.request.Schedule}
-	if all := w.rounds[p.at.name]; run.schedule == "" && len(all) > 0 && all[len(all)-1].name == run.name {
-		run.schedule = all[len(all)-1].schedule
+	run := modelRound{name: p.round, how: how, schedule: p.request.Schedule, job: p.request.Job}
+	if all := w.rounds[p.at.name]; len(all) > 0 && all[len(all)-1].name == run.name {
+		run.schedule, run.job = cmp.Or(run.schedule, all[len(all)-1].schedule), cmp.Or(run.job, all[len(all)-1].job)
 	}
 	return run
 }

@@ -1,16 +1,19 @@
 package lease
 
 import (
+	"cmp"
 	"strings"
 	"time"
 )
 
 // A round's name alone does not prove that two requests mean the same run of the same job. A request may therefore
-// also state its schedule, which is stored with the round. It is rejected with RoundConflict, instead of being granted
-// or told that its round is done, in these cases:
+// also state its schedule and its job, which are stored with the round. It is rejected with RoundConflict, instead of
+// being granted or told that its round is done, in these cases:
 //
 //   - Its schedule differs from that of the lock's latest round. Either two jobs share the lock, or the hosts disagree
 //     about the schedule. A request changes the schedule deliberately by naming the previous one.
+//   - Its round was started by another job, whatever the outcome. One job must neither be skipped because another has
+//     succeeded, nor complete a round in which another has failed. Each new round may have a different job.
 //   - Its host has already run the round, and starts it again after the retry window. The scheduler then evidently
 //     has more start times than the schedule that the request states.
 //   - It asks to rerun a round that the lock does not have.
@@ -18,26 +21,47 @@ import (
 // roundConflict returns the way in which a request by owner conflicts with the lock's rounds, or 0 if it does not.
 // latest is the running round, or else the last one.
 func (r *roundHistory) roundConflict(latest *Round, req *RoundRequest, owner string) RejectionDetail {
-	_, isEarlier := r.earlierRoundOutcome(req)
+	_, isEarlier := r.findEarlierRound(req)
 	namesKnownRound := req.Name == latest.Name || req.Name == r.latestRound.Name || isEarlier
 	switch {
 	case req.Schedule == "" && namesKnownRound:
-		return 0
+		// The round already has its schedule, if any.
 	case req.Schedule == "" && req.Rerun:
 		return DetailUnknownRound
 	case latest.Schedule != "" && latest.Schedule != req.Schedule && latest.Schedule != req.PreviousSchedule:
 		return DetailScheduleMismatch
+	}
+	switch {
+	case r.belongsToOtherJob(latest, req):
+		return DetailJobMismatch
 	case latest.isLateRepeatBy(req, owner):
 		return DetailRoundRepeated
 	}
 	return 0
 }
 
+// belongsToOtherJob reports whether the requested round was started by a job other than that of req. A request that
+// changes the schedule declares that it continues the lock's job, so it may change the job at the same time.
+func (r *roundHistory) belongsToOtherJob(latest *Round, req *RoundRequest) bool {
+	if req.Job == "" {
+		return false
+	}
+	for _, round := range []*Round{latest, &r.latestRound} {
+		if round.Name == req.Name {
+			return round.Job != "" && round.Job != req.Job && !round.isRescheduledBy(req)
+		}
+	}
+	earlier, _ := r.findEarlierRound(req)
+	return earlier.JobHash != 0 && earlier.JobHash != hashJob(req.Job)
+}
+
 // isLateRepeatBy reports whether req is a second start of the round by a host that has run it or is running it, too late
 // to be a retry. It compares times relative to the scheduled time, so the clocks of the host and the cluster may differ.
+//
+// A round that is off schedule has no late repeats: that a host has run it does not mean that its scheduler started it.
 func (r *Round) isLateRepeatBy(req *RoundRequest, owner string) bool {
 	host := ownerHost(owner)
-	if req.RetryWindow == 0 || req.Rerun || req.Name != r.Name || req.Schedule != r.Schedule ||
+	if req.RetryWindow == 0 || req.Rerun || r.OffSchedule || req.Name != r.Name || req.Schedule != r.Schedule ||
 		host != ownerHost(r.Owner) && host != ownerHost(r.PreviousOwner) {
 		return false
 	}
@@ -86,11 +110,12 @@ func (s *stateWriter) applyScheduleChange(lock string, req *RoundRequest) {
 		return
 	}
 	hist, _ := s.roundHistories.Get(lock)
-	if _, isEarlier := hist.earlierRoundOutcome(req); isEarlier || !hist.latestRound.isRescheduledBy(req) {
+	if _, isEarlier := hist.findEarlierRound(req); isEarlier || !hist.latestRound.isRescheduledBy(req) {
 		return
 	}
 	moved := hist.latestRound
-	moved.RoundRequest = req.withoutPerRequestFields()
+	moved.RoundRequest, moved.OffSchedule = req.withoutPerRequestFields(), true
+	moved.Job = cmp.Or(req.Job, hist.latestRound.Job)
 	hist.setLatestRound(&moved)
 	s.storeRoundHistory(lock, hist)
 }

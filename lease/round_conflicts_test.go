@@ -26,6 +26,7 @@ type cronJob struct{ offset, period time.Duration }
 func (j cronJob) String() string { return fmt.Sprint(j.offset, "/", j.period) }
 
 func replaces(j cronJob) option { return func(c *Command) { c.Round.PreviousSchedule = j.String() } }
+func job(id string) option      { return func(c *Command) { c.Round.Job = id } }
 func rerun(c *Command)          { c.Round.Rerun = true }
 
 // request advances the clock to at, and returns the acquire of a job that host starts then.
@@ -87,6 +88,67 @@ func TestRound_WaiterWithOtherSchedule_ConflictsInsteadOfGrant(t *testing.T) {
 	r.do(release("job", "manual"))
 	r.wantHeld(r.do(first))
 	r.want(r.do(second), RoundConflict)
+}
+
+func TestRound_OtherJob_ConflictsWhateverTheOutcome(t *testing.T) {
+	r := newCronFixture(t)
+	backup, prune := job("backup"), job("prune")
+	r.wantHeld(r.do(r.request(nightly, "a", 3*time.Hour, backup)))
+	r.wantConflict(r.do(r.request(nightly, "b", 3*time.Hour, prune, wait)), DetailJobMismatch)
+	r.do(release("job", "1", exit(1)))
+	r.wantConflict(r.run(nightly, "b", 3*time.Hour, 0, prune, func(c *Command) { c.Round.MaxAttempts = 2 }), DetailJobMismatch)
+	r.wantConflict(r.run(nightly, "b", 3*time.Hour, 0, prune, rerun), DetailJobMismatch)
+	r.wantConflict(r.do(acquire("job", "x", round("3h0m0s"), prune, rerun)), DetailJobMismatch)
+	r.wantHeld(r.run(nightly, "b", 3*time.Hour, 0, rerun)) // a request without a job keeps that of the round
+	r.wantConflict(r.run(nightly, "b", 3*time.Hour, 0, prune), DetailJobMismatch)
+	r.want(r.run(nightly, "c", 3*time.Hour, 0, backup), RoundDone)
+}
+
+func TestRound_JobChangesInLaterRound_EachRoundKeepsItsJob(t *testing.T) {
+	old, restored := newFixture(t), newFixture(t)
+	old.runRound("sun", 0)
+	old.runRound("mon", 0, job("v1"))
+	old.runRound("tue", 0, job("v2"))
+	restored.do(old.backup()[0])
+	for _, r := range []*fixture{old, restored} {
+		r.restore()
+		r.wantRound("sun", RoundDone, job("v2"))
+		r.wantRound("mon", RoundDone, job("v1"))
+		r.wantRound("mon", RoundConflict, job("v2"))
+		r.wantRound("tue", RoundConflict, job("v1"))
+		r.wantRound("tue", RoundDone, job("v2"))
+	}
+}
+
+func TestRound_ScheduleAndJobChangeTogether_DoesNotConflict(t *testing.T) {
+	r, weekly := newCronFixture(t), cronJob{3 * time.Hour, 7 * day}
+	r.wantHeld(r.do(r.request(nightly, "a", 3*time.Hour, job("v1"))))
+	changed := r.request(weekly, "b", 3*time.Hour, job("v2"), replaces(nightly), wait)
+	r.wantQueued(r.do(changed), 1)
+	r.do(release("job", "1", exit(0)))
+	r.want(r.do(changed), RoundDone)
+	r.want(r.run(weekly, "c", 3*time.Hour, 0, job("v2")), RoundDone)
+	r.wantConflict(r.run(weekly, "c", 3*time.Hour, 0, job("other"), replaces(nightly)), DetailJobMismatch)
+}
+
+// Host a sleeps before each start, so another host moves the round that a has run under the previous schedule.
+func TestRound_FirstStartAfterScheduleChange_IsNotARepeat(t *testing.T) {
+	r, later := newCronFixture(t), cronJob{5 * time.Hour, day}
+	r.wantHeld(r.run(nightly, "a", 3*time.Hour+20*time.Minute, 0))
+	r.want(r.run(later, "b", 5*time.Hour, 0, replaces(nightly)), RoundDone)
+	r.want(r.run(later, "a", 5*time.Hour+20*time.Minute, 0, replaces(nightly)), RoundDone)
+	r.wantHeld(r.run(later, "a", day+5*time.Hour, 0))
+	r.wantConflict(r.run(later, "a", day+6*time.Hour, 0), DetailRoundRepeated)
+}
+
+// An operator runs the round by hand before the host's own scheduler, such as anacron, has started it.
+func TestRound_FirstStartAfterManualRerun_IsNotARepeat(t *testing.T) {
+	r := newCronFixture(t)
+	r.wantHeld(r.do(r.request(nightly, "a", 4*time.Hour, rerun)))
+	r.want(r.do(r.request(nightly, "a", 4*time.Hour)), LockHeld)
+	r.do(release("job", "1", exit(1)))
+	r.wantHeld(r.run(nightly, "b", 5*time.Hour, 0, func(c *Command) { c.Round.MaxAttempts = 2 }))
+	r.want(r.run(nightly, "a", 7*time.Hour, 0), RoundDone)
 }
 
 func TestRound_SameHostAfterRetryWindow_Conflicts(t *testing.T) {

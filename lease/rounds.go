@@ -2,7 +2,6 @@ package lease
 
 import (
 	"cmp"
-	"encoding/binary"
 	"strings"
 	"time"
 )
@@ -29,6 +28,7 @@ type RoundRequest struct {
 	NextRunAtMicros int64  // when the next round is due, in Unix microseconds; 0 if unknown
 
 	// The remaining fields are optional; see round_conflicts.go.
+	Job               string        // identifies the work that the round does; only compared for equality
 	Schedule          string        // the job's schedule, which is only compared for equality
 	ScheduledAtMicros int64         // when this round was due, in Unix microseconds; 0 if unknown
 	StartDelay        time.Duration // how long after that time the scheduler started the job
@@ -45,12 +45,12 @@ func (q *RoundRequest) withoutPerRequestFields() RoundRequest {
 	return stored
 }
 
-// accountedBytes returns the size of the request's schedules, which counts toward the state limit.
+// accountedBytes returns the size of the request's job and schedules, which counts toward the state limit.
 func (q *RoundRequest) accountedBytes() uint64 {
 	if q == nil {
 		return 0
 	}
-	return uint64(len(q.Schedule) + len(q.PreviousSchedule))
+	return uint64(len(q.Job) + len(q.Schedule) + len(q.PreviousSchedule))
 }
 
 func (q *RoundRequest) name() string {
@@ -84,6 +84,7 @@ type Round struct {
 	StartedAt     int64  // start of the last attempt, in Unix microseconds
 	EndedAt       int64
 	PreviousOwner string // owner of the preceding attempt, which did not succeed
+	OffSchedule   bool   // the round was rerun by hand, or was taken over from a previous schedule
 
 	// These fields describe the job rather than one round, in Unix microseconds.
 	LastSuccessAt int64 // end of the last attempt that succeeded; 0 if there is none
@@ -113,14 +114,9 @@ func (r *Round) OverdueAt() int64 {
 // roundHistory holds the retained rounds of a lock.
 type roundHistory struct {
 	latestRound   Round       // the round whose attempt finished most recently
-	earlierRounds uint64List  // oldest first; each is a name's hash with the RoundState in its low two bits
+	earlierRounds uint64List  // oldest first; each is a packed EarlierRound
 	expiresAt     ClusterTime // when the history is evicted
 	apiKeyName    string      // API key that is charged for the history, or "" if it has no quota
-}
-
-func hashRoundName(name string) uint64 {
-	sum := hashLease(ID(name))
-	return binary.BigEndian.Uint64(sum[:]) &^ 3
 }
 
 // finalStateOf returns the final state of the requested round. If the round is unknown or has attempts left, it returns
@@ -133,22 +129,8 @@ func (r *roundHistory) finalStateOf(req *RoundRequest) RoundState {
 		}
 		return RoundStateRunning
 	}
-	state, _ := r.earlierRoundOutcome(req)
-	return state
-}
-
-// earlierRoundOutcome returns the outcome of a round that precedes the latest one, or RoundStateRunning and false.
-func (r *roundHistory) earlierRoundOutcome(req *RoundRequest) (RoundState, bool) {
-	if r.latestRound.isSupersededBy(req) {
-		return RoundStateRunning, false
-	}
-	hash := hashRoundName(req.Name)
-	for before := range r.earlierRounds.all() {
-		if before&^3 == hash {
-			return RoundState(before & 3), true
-		}
-	}
-	return RoundStateRunning, false
+	earlier, _ := r.findEarlierRound(req)
+	return earlier.State
 }
 
 // setLatestRound replaces the latest round. If that had another name, it becomes an earlier round. A new schedule
@@ -157,13 +139,13 @@ func (r *roundHistory) setLatestRound(round *Round) {
 	if prev := &r.latestRound; prev.isSupersededBy(&round.RoundRequest) {
 		r.earlierRounds = ""
 	} else if prev.Name != "" && prev.Name != round.Name {
-		if state, found := r.earlierRoundOutcome(&round.RoundRequest); found { // a restore added the round while it was running
-			r.earlierRounds = r.earlierRounds.without(hashRoundName(round.Name) | uint64(state))
+		if e, found := r.findEarlierRound(&round.RoundRequest); found { // a restore added the round while it was running
+			r.earlierRounds = r.earlierRounds.without(e.pack())
 		}
 		if r.earlierRounds.len() >= MaxRetainedRounds-1 { // it can be greater after a restore
 			r.earlierRounds = r.earlierRounds[uint64Size:]
 		}
-		r.earlierRounds = r.earlierRounds.with(hashRoundName(prev.Name) | uint64(prev.State))
+		r.earlierRounds = r.earlierRounds.with(prev.asEarlierRound().pack())
 	}
 	r.latestRound = *round
 }
@@ -195,10 +177,11 @@ func (r *roundHistory) currentAttempt(cl *claim) *Round {
 	next := Round{RoundRequest: cl.round.withoutPerRequestFields(), Attempt: 1, Owner: cl.owner, ViaNode: cl.viaNode,
 		StartedAt: cl.grantedAtMicros, LastSuccessAt: last.LastSuccessAt, FailingSince: last.FailingSince}
 	if cl.round.Rerun { // the time of a manual run says nothing about the scheduler
-		next.StartDelay = 0
+		next.StartDelay, next.OffSchedule = 0, true
 	}
 	if last.Name == next.Name {
 		next.Attempt, next.PreviousOwner = last.Attempt+1, last.Owner
+		next.Job, next.OffSchedule = cmp.Or(next.Job, last.Job), next.OffSchedule || last.OffSchedule
 		next.Schedule, next.StartDelay = cmp.Or(next.Schedule, last.Schedule), last.StartDelay
 		next.ScheduledAtMicros = cmp.Or(next.ScheduledAtMicros, last.ScheduledAtMicros)
 		next.NextRunAtMicros = cmp.Or(next.NextRunAtMicros, last.NextRunAtMicros)
@@ -319,6 +302,7 @@ func (c *Command) validateRound() *ValidationError {
 		return &ValidationError{Code: InvalidRound, Param: "round"}
 	}
 	return cmp.Or(roundNameRule.validate(c.Round.Name, isControlFreeUTF8),
+		jobRule.validate(c.Round.Job, isControlFreeUTF8),
 		scheduleRule.validate(c.Round.Schedule, isControlFreeUTF8),
 		scheduleRule.validate(c.Round.PreviousSchedule, isControlFreeUTF8))
 }

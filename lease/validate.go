@@ -60,6 +60,7 @@ var (
 	messageRule    = textRule{InvalidMessage, "message", 0, MaxMessageLen}
 	apiKeyNameRule = textRule{InvalidRequest, "account", 0, MaxAPIKeyNameLen}
 	roundNameRule  = textRule{InvalidRound, "round", 1, MaxRoundNameLen}
+	jobRule        = textRule{InvalidRound, "job", 0, MaxJobLen}
 	scheduleRule   = textRule{InvalidRound, "schedule", 0, MaxScheduleLen}
 	nodeNameRule   = textRule{InvalidRequest, "node", 0, MaxOwnerLen}
 )
@@ -107,6 +108,9 @@ func ValidateHolderLimit(limit uint32) *ValidationError {
 func ValidateRoundName(name string) *ValidationError {
 	return roundNameRule.validate(name, isPrintableUTF8)
 }
+
+// ValidateJob checks the job of a round: up to MaxJobLen bytes of printable UTF-8.
+func ValidateJob(job string) *ValidationError { return jobRule.validate(job, isPrintableUTF8) }
 
 // ValidateSchedule checks the schedule of a round: up to MaxScheduleLen bytes of printable UTF-8.
 func ValidateSchedule(schedule string) *ValidationError {

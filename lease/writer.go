@@ -186,7 +186,7 @@ func (s *stateWriter) nextSerial() uint64 {
 const (
 	leaseOverheadBytes = 160
 	claimOverheadBytes = 240
-	roundHistoryBytes  = 2176 // per lock, regardless of the length of round names, schedules and owners
+	roundHistoryBytes  = 2240 // per lock, regardless of the length of round names, jobs, schedules and owners
 )
 
 func (r *leaseRecord) accountedBytes() uint64 {

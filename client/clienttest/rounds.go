@@ -16,6 +16,8 @@ type job []roundAttempt
 // roundAttempt is one grant of a lock for a round.
 type roundAttempt struct {
 	round, schedule, host string
+	jobID                 string
+	offSchedule           bool // the round was rerun or moved, so no start of it is a repetition
 	dueAt                 time.Time
 	period                time.Duration
 	lastStartDelay        time.Duration // a start by the same host up to this long after dueAt is not a repetition
@@ -29,7 +31,8 @@ func newRoundAttempt(p *claim) roundAttempt {
 	delay, _ := time.ParseDuration(p.req.StartDelay)
 	next, _ := time.ParseDuration(p.req.NextRunIn)
 	return roundAttempt{round: p.req.Round, schedule: p.req.Schedule, host: pidSuffix.ReplaceAllString(p.req.Owner, ""),
-		dueAt: time.Now().Add(-delay), period: delay + next, lastStartDelay: delay, token: p.token}
+		dueAt: time.Now().Add(-delay), period: delay + next, lastStartDelay: delay, token: p.token, jobID: p.req.Job,
+		offSchedule: p.req.Rerun}
 }
 
 func (j job) latest() roundAttempt {
@@ -49,7 +52,9 @@ func (cl *cluster) startRound(p *claim) {
 		return
 	}
 	attempt, j := newRoundAttempt(p), cl.jobs[p.names[0]]
-	attempt.schedule = cmp.Or(attempt.schedule, j.attemptsAt(attempt.round).latest().schedule)
+	previous := j.attemptsAt(attempt.round).latest()
+	attempt.schedule, attempt.jobID = cmp.Or(attempt.schedule, previous.schedule), cmp.Or(attempt.jobID, previous.jobID)
+	attempt.offSchedule = attempt.offSchedule || previous.offSchedule
 	cl.jobs[p.names[0]] = append(j, attempt)
 }
 
@@ -74,7 +79,7 @@ func (cl *cluster) rejectIfRoundMayNotRun(p *claim) bool {
 	want, latest := newRoundAttempt(p), cl.jobs[p.names[0]].latest()
 	running := slices.ContainsFunc(cl.claims, func(q *claim) bool { return q.token != 0 && q.token == latest.token })
 	if !running && want.moves(&latest, p.req.PreviousSchedule) {
-		want.done, want.host = latest.done, latest.host
+		want.done, want.jobID, want.offSchedule = latest.done, cmp.Or(want.jobID, latest.jobID), true
 		cl.jobs[p.names[0]] = append(cl.jobs[p.names[0]], want)
 	}
 	j := cl.jobs[p.names[0]]
@@ -107,7 +112,11 @@ func (a *roundAttempt) moves(latest *roundAttempt, previousSchedule string) bool
 // conflictsWith reports whether the request of p conflicts with the job. running is true if its latest attempt is.
 func (j job) conflictsWith(p *claim, running bool) bool {
 	want, latest := newRoundAttempt(p), j.latest()
+	previous := slices.DeleteFunc(j.attemptsAt(want.round), want.supersedes).latest()
 	switch {
+	case want.jobID != "" && previous.jobID != "" && want.jobID != previous.jobID &&
+		!want.moves(&previous, p.req.PreviousSchedule):
+		return true
 	case want.schedule == "" && len(j.attemptsAt(want.round)) > 0:
 		return false
 	case want.schedule == "" && p.req.Rerun:
@@ -116,6 +125,6 @@ func (j job) conflictsWith(p *claim, running bool) bool {
 		return true
 	}
 	window, _ := time.ParseDuration(p.req.RetryWindow)
-	return window > 0 && !p.req.Rerun && (latest.done || running) && latest.round == want.round &&
-		latest.host == want.host && want.lastStartDelay-latest.lastStartDelay > window
+	return window > 0 && !p.req.Rerun && !latest.offSchedule && (latest.done || running) &&
+		latest.round == want.round && latest.host == want.host && want.lastStartDelay-latest.lastStartDelay > window
 }

@@ -130,9 +130,13 @@ func TestSidecar_RoundWithSchedule_DetectsConflicts(t *testing.T) {
 			{client.LockOptions{Round: "mon"}, 0, client.ErrRoundFailed},
 			{client.LockOptions{Round: "mon", Rerun: true, NextRunIn: day}, 0, nil},
 			{client.LockOptions{Round: "mon", Schedule: "daily", RetryWindow: time.Hour}, 0, client.ErrRoundDone},
-			{client.LockOptions{Round: "mon", Schedule: "daily", RetryWindow: time.Hour, StartDelay: 2 * time.Hour}, 0, client.ErrRoundConflict},
+			{client.LockOptions{Round: "mon", Schedule: "daily", RetryWindow: time.Hour, StartDelay: 2 * time.Hour}, 0, client.ErrRoundDone}, // it was rerun
 			{client.LockOptions{Round: "moved", Schedule: "later", PreviousSchedule: "daily", NextRunIn: day}, 0, client.ErrRoundDone},
-			{client.LockOptions{Round: "tue", Schedule: "later"}, 0, nil},
+			{client.LockOptions{Round: "tue", Schedule: "later", Job: "v1"}, 0, nil},
+			{client.LockOptions{Round: "tue", Schedule: "later", RetryWindow: time.Hour, StartDelay: 2 * time.Hour}, 0, client.ErrRoundConflict},
+			{client.LockOptions{Round: "tue", Schedule: "later", Job: "v1"}, 0, client.ErrRoundDone},
+			{client.LockOptions{Round: "tue", Schedule: "later", Job: "v2"}, 0, client.ErrRoundConflict},
+			{client.LockOptions{Round: "wed", Schedule: "later", Job: "v2"}, 0, nil},
 		} {
 			l, err := c.Lock(t.Context(), "report", step.options)
 			if err == nil {

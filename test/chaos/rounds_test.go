@@ -17,7 +17,7 @@ func TestRounds_LateMachines_ReportResult(t *testing.T) {
 	g := chaos.Start(t, 3)
 	run := func(at int, round string, job string) chaos.CommandResult {
 		n := g.Nodes[at]
-		return n.Run("run", "--server", n.API, "nightly", "--round", round, "--verbose", "--", "sh", "-c", job)
+		return n.Run("run", "--server", n.API, "nightly", "--round", round, "--job", "mail", "--verbose", "--", "sh", "-c", job)
 	}
 	want := func(got chaos.CommandResult, code int, printed, said string) {
 		t.Helper()
@@ -70,11 +70,13 @@ func TestRounds_ScheduledJob_ConflictRerunAndForget(t *testing.T) {
 	date := time.Now().UTC().AddDate(0, 0, -1).Format("2 1 *")
 	first, moved := "CRON_TZ=UTC 0 3 "+date, "CRON_TZ=UTC 0 5 "+date
 
-	want(1, "", run(first, "--", "false")...)
+	want(1, "", run(first, "--job", "report", "--", "false")...)
 	want(78, "--previous-schedule", run(moved, "--", "true")...)
 	want(0, "", "run", "--server", n.API, "report", "--", "true")
 	want(0, "failed (exit code 1)", "jobs", "--server", n.API)
-	want(0, "ran", run(first, "--rerun", "--", "echo", "ran")...)
+	want(78, "add --job 'report'", run(first, "--rerun", "--", "echo", "ran")...)
+	want(0, "ran", run(first, "--rerun", "--job", "report", "--", "echo", "ran")...)
+	want(78, "another command", run(first, "--", "true")...)
 	want(0, "done, attempt 2", "jobs", "--server", n.API)
 	want(0, "", run(moved, "--previous-schedule", first, "--", "false")...)
 	want(78, "", run(first, "--", "true")...)

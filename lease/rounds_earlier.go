@@ -1,0 +1,63 @@
+package lease
+
+import "encoding/binary"
+
+// The layout of an [EarlierRound] in a uint64, from the most significant bit: the hash of the name, the hash of the job
+// and the state.
+const (
+	roundStateBits = 2
+	maxJobHash     = 1<<14 - 1
+	nameHashMask   = ^uint64(maxJobHash<<roundStateBits | 3)
+)
+
+// EarlierRound is the outcome of a round of which only hashes of the name and the job are retained.
+type EarlierRound struct {
+	NameHash uint64 // the low 16 bits are 0
+	State    RoundState
+	JobHash  uint32 // less than 1<<14; 0 if the round has no job
+}
+
+func hashRoundName(name string) uint64 {
+	sum := hashLease(ID(name))
+	return binary.BigEndian.Uint64(sum[:]) & nameHashMask
+}
+
+func hashJob(job string) uint32 {
+	if job == "" {
+		return 0
+	}
+	sum := hashLease(ID(job))
+	return uint32(1 + binary.BigEndian.Uint64(sum[:])%maxJobHash)
+}
+
+func (r *Round) asEarlierRound() EarlierRound {
+	return EarlierRound{NameHash: hashRoundName(r.Name), State: r.State, JobHash: hashJob(r.Job)}
+}
+
+func (e EarlierRound) pack() uint64 {
+	return e.NameHash | uint64(e.JobHash)<<roundStateBits | uint64(e.State)
+}
+
+func unpackEarlierRound(packed uint64) EarlierRound {
+	return EarlierRound{NameHash: packed & nameHashMask, State: RoundState(packed & 3),
+		JobHash: uint32(packed >> roundStateBits & maxJobHash)}
+}
+
+func (e EarlierRound) isValid() bool {
+	return e.State.isFinal() && e.NameHash&^nameHashMask == 0 && e.JobHash <= maxJobHash
+}
+
+// findEarlierRound returns the requested round if it precedes the latest one. Otherwise it returns false and the zero
+// value, whose state is RoundStateRunning.
+func (r *roundHistory) findEarlierRound(req *RoundRequest) (EarlierRound, bool) {
+	if r.latestRound.isSupersededBy(req) {
+		return EarlierRound{}, false
+	}
+	hash := hashRoundName(req.Name)
+	for packed := range r.earlierRounds.all() {
+		if e := unpackEarlierRound(packed); e.NameHash == hash {
+			return e, true
+		}
+	}
+	return EarlierRound{}, false
+}
