@@ -325,6 +325,7 @@ paths:
                     metadata: {}
                     granted_at: '2026-12-22T02:00:00Z'
                     last_renewed_ago_ms: 5000
+                    last_heard_ago_ms: 5000
                     via_node: n1
                 queue: [{owner: web-1, limit: 1, waited_ms: 1200}]
                 index: 8
@@ -367,6 +368,7 @@ paths:
                 metadata: {}
                 granted_at: '2026-12-22T02:00:00Z'
                 last_renewed_ago_ms: 5000
+                last_heard_ago_ms: 5000
                 via_node: n1
         '400': {$ref: '#/components/responses/BadRequest'}
         '401': {$ref: '#/components/responses/Unauthenticated'}
@@ -565,6 +567,7 @@ paths:
                         metadata: {}
                         granted_at: '2026-12-22T02:00:00Z'
                         last_renewed_ago_ms: 5000
+                        last_heard_ago_ms: 5000
                         via_node: n1
                     holder_count: 1
                     queue_length: 0
@@ -1175,6 +1178,7 @@ paths:
                   metadata: {}
                   granted_at: '2026-12-22T02:00:00Z'
                   last_renewed_ago_ms: 5000
+                  last_heard_ago_ms: 5000
                   via_node: n1
                 candidates: [{owner: web-1, value: '10.0.0.2:8080', waited_ms: 1200, metadata: {}, via_node: n2}]
                 index: 31
@@ -1341,6 +1345,7 @@ paths:
                       metadata: {}
                       granted_at: '2026-12-22T02:00:00Z'
                       last_renewed_ago_ms: 5000
+                      last_heard_ago_ms: 5000
                       via_node: n1
                     candidate_count: 1
                     index: 31
@@ -2708,12 +2713,19 @@ components:
       description: Arbitrary key-value pairs. Keys and values together can be up to 4 KiB.
       type: object
       additionalProperties: {type: string}
+    LastHeardAgo:
+      description: >-
+        The milliseconds since the holder itself, rather than its sidecar, was last heard from. A sidecar reports this
+        with each renewal, so the value can be too high by `last_renewed_ago_ms`. It is null if it is unknown, as it is
+        for a hold stream, whose client sends nothing after its request.
+      type: [integer, 'null']
+      minimum: 0
     EndReason:
       description: >-
         Why a lease or grant is no longer valid: it was not renewed in time, it was released, its client disconnected,
-        or an administrator revoked it.
+        its client exceeded `max_silence`, or an administrator revoked it.
       type: string
-      x-extensible-enum: [expired, released, disconnected, force_released]
+      x-extensible-enum: [expired, released, disconnected, client_silent, force_released]
     Priority:
       type: integer
       minimum: 0
@@ -3002,6 +3014,13 @@ components:
         job: {$ref: '#/components/schemas/Job', description: The identity of the job.}
         schedule: {$ref: '#/components/schemas/Schedule', description: The job's schedule.}
         previous_schedule: {$ref: '#/components/schemas/Schedule', description: The schedule that `schedule` may replace.}
+        max_silence:
+          type: string
+          description: >-
+            For `hold` and `resume`, how long the client may send nothing on this connection before the sidecar
+            terminates the lease with the reason `client_silent`. It is a duration of up to 24h, or `off`. The default
+            is the TTL for an election, and `off` for a lock. `hold` rejects a duration that is shorter than the TTL,
+            and `resume` uses the TTL instead.
         start_delay: {$ref: '#/components/schemas/Duration', description: The time since this round was due.}
         retry_window: {$ref: '#/components/schemas/Duration', description: How long after completing the round a host may retry it.}
         rerun: {type: boolean, description: Allows another attempt at a round that failed or was lost.}
@@ -3212,7 +3231,7 @@ components:
                 stream.
             reason:
               type: string
-              x-extensible-enum: [expired, released, disconnected, force_released, cluster_replaced, stale_node, wait_timeout, round_done, round_failed, round_conflict]
+              x-extensible-enum: [expired, released, disconnected, client_silent, force_released, cluster_replaced, stale_node, wait_timeout, round_done, round_failed, round_conflict]
               description: The cause of the loss.
             message:
               type: string
@@ -3267,10 +3286,10 @@ components:
       properties:
         event:
           type: string
-          x-extensible-enum: [granted, released, expired, disconnected, force_released, queued, dequeued, value_changed, available, value_stored, value_deleted]
+          x-extensible-enum: [granted, released, expired, disconnected, client_silent, force_released, queued, dequeued, value_changed, available, value_stored, value_deleted]
           description: >-
-            The type of the change. `granted` reports a new holder or leader. `released`, `expired`, `disconnected` and
-            `force_released` report how a grant was given up or lost. `available` reports that a force-released grant no
+            The type of the change. `granted` reports a new holder or leader. `released`, `expired`, `disconnected`,
+            `client_silent` and `force_released` report how a grant was given up or lost. `available` reports that a force-released grant no
             longer blocks others. `queued` and `dequeued` report that a waiter joined or left the queue. `value_changed`
             refers to a candidate's value, and `value_stored` and `value_deleted` to a lock's value.
         id: {$ref: '#/components/schemas/EventID'}
@@ -3359,7 +3378,7 @@ components:
       properties:
         event:
           type: string
-          x-extensible-enum: [granted, released, expired, disconnected, force_released, value_changed, value_stored, value_deleted]
+          x-extensible-enum: [granted, released, expired, disconnected, client_silent, force_released, value_changed, value_stored, value_deleted]
           description: The type of the event.
         owner:
           type: string
@@ -3441,7 +3460,7 @@ components:
     HolderDetail:
       description: A holder of a lock, with details about its grant.
       type: object
-      required: [owner, token, limit, held_ms, expires_in_ms, metadata, granted_at, last_renewed_ago_ms, via_node]
+      required: [owner, token, limit, held_ms, expires_in_ms, metadata, granted_at, last_renewed_ago_ms, last_heard_ago_ms, via_node]
       properties:
         owner: {$ref: '#/components/schemas/Owner', description: The owner that the caller specified.}
         token: {$ref: '#/components/schemas/Token', description: The fencing token of the grant.}
@@ -3458,6 +3477,7 @@ components:
           description: >-
             The time of the grant, by the Raft leader's wall clock. It is informational and has no effect on expiration.
         last_renewed_ago_ms: {$ref: '#/components/schemas/Milliseconds', description: The time since the lease was last renewed.}
+        last_heard_ago_ms: {$ref: '#/components/schemas/LastHeardAgo'}
         via_node: {type: string, description: The node through which the request was made.}
         end_reason:
           $ref: '#/components/schemas/EndReason'
@@ -3791,7 +3811,7 @@ components:
     Leader:
       description: The leader of an election, or null if the election has no leader.
       type: [object, 'null']
-      required: [owner, value, token, held_ms, expires_in_ms, metadata, granted_at, last_renewed_ago_ms, via_node]
+      required: [owner, value, token, held_ms, expires_in_ms, metadata, granted_at, last_renewed_ago_ms, last_heard_ago_ms, via_node]
       properties:
         owner: {$ref: '#/components/schemas/Owner', description: The owner that the caller specified.}
         value: {type: string, description: The value that the leader publishes.}
@@ -3809,6 +3829,7 @@ components:
           description: >-
             The time of the grant, by the Raft leader's wall clock. It is informational and has no effect on expiration.
         last_renewed_ago_ms: {$ref: '#/components/schemas/Milliseconds', description: The time since the lease was last renewed.}
+        last_heard_ago_ms: {$ref: '#/components/schemas/LastHeardAgo'}
         via_node: {type: string, description: The node through which the request was made.}
         end_reason:
           $ref: '#/components/schemas/EndReason'

@@ -12,7 +12,8 @@ import (
 // This test fails when an operation is added, to force a decision: either it is audited, or it has no effect on other
 // clients.
 func TestAudit_EveryOperation_IsClassified(t *testing.T) {
-	silent := []string{"OpOpenSession", "OpCreateLease", "OpRenewLease", "OpKeepAlive", "OpResume", "OpEndWait", "OpDisconnect", "OpDetach"}
+	silent := []string{"OpOpenSession", "OpCreateLease", "OpRenewLease", "OpKeepAlive", "OpResume", "OpEndWait", "OpDisconnect", "OpDetach",
+		"OpEndSilentHold"}
 	source, err := os.ReadFile("../lease/command.go")
 	if err != nil {
 		t.Fatal(err)

@@ -127,11 +127,15 @@ func toHolderDetail(h *lease.Holder) api.Holder {
 }
 
 func toGrantInfo(h *lease.Holder) api.GrantInfo {
-	return api.GrantInfo{
+	info := api.GrantInfo{
 		GrantedAt:      time.UnixMicro(h.GrantedAtMicros),
 		LastRenewedAgo: millis(h.LastRenewedAgo),
 		ViaNode:        h.ViaNode,
 	}
+	if h.LastHeardAgo != nil {
+		info.LastHeardAgo = new(millis(*h.LastHeardAgo))
+	}
+	return info
 }
 
 // holderEndReason returns why a holder lost its lock, or "" if the holder still has it. A former holder remains in the
@@ -229,10 +233,10 @@ func toHistoryEvent(p *lease.Event) api.HistoryEvent {
 		Ago:       millis(time.Since(at)),
 		ValueInfo: toValueInfo(p.LockValueVersion, p.LockValueSize),
 	}
-	switch p.Type {
-	case lease.EventGranted:
+	switch {
+	case p.Type == lease.EventGranted:
 		out.Waited = new(millis(p.WaitedFor))
-	case lease.EventReleased, lease.EventExpired, lease.EventDisconnected, lease.EventForceReleased:
+	case p.Type.EndsGrant():
 		out.Waited, out.HeldFor, out.LastRenewedAgo =
 			new(millis(p.WaitedFor)), new(millis(p.HeldFor)), new(millis(p.LastRenewedAgo))
 	}

@@ -48,6 +48,8 @@ const (
 	closeByClientDisconnect
 	// closeByClientCancel means that the client canceled the hold, or replaced it with another request.
 	closeByClientCancel
+	// closeByClientSilence means that the client has exceeded the hold's max_silence.
+	closeByClientSilence
 )
 
 // newClientHold converts the result of a hold request into either a clientHold or a problem.
@@ -116,12 +118,15 @@ func timeUntilNextTransition(state *locks.HoldState) time.Duration {
 
 // closeOptions decides whether closing the hold also releases its lock or gives up its place in the queue.
 //
-// That happens only if the client canceled the hold or closed the connection. If anything else closed the connection,
-// the client may still be working under the lock.
+// That happens only if the client canceled the hold, closed the connection, or was silent for so long that its deadlines
+// have passed. If anything else closed the connection, the client may still be working under the lock.
 //
 // There is one exception: a waiting client keeps its place in the queue if it is remote and chose its own lease ID. A
 // load balancer may have closed the connection, and the client may be about to reconnect.
 func (h *clientHold) closeOptions(reason holdCloseReason) locks.CloseOptions {
+	if reason == closeByClientSilence {
+		return locks.CloseOptions{Release: true, ClientSilent: true}
+	}
 	return locks.CloseOptions{
 		Release: reason == closeByClientCancel ||
 			reason == closeByClientDisconnect && (h.grantReported || !h.req.clientMayReconnect()),
@@ -133,7 +138,11 @@ func (h *clientHold) closeOptions(reason holdCloseReason) locks.CloseOptions {
 // closeAndAudit closes the hold and records any release in the audit log. It may block on the cluster.
 func (h *clientHold) closeAndAudit(reason holdCloseReason) {
 	opts := h.closeOptions(reason)
-	if opts.Release && h.auditedToken != 0 {
+	switch {
+	case h.auditedToken == 0:
+	case opts.ClientSilent:
+		h.auditLog.Info("released", "token", uint64(h.auditedToken), "reason", lease.ReasonClientSilent.String())
+	case opts.Release:
 		h.auditLog.Info("released", "token", uint64(h.auditedToken))
 	}
 	h.Close(opts)

@@ -28,6 +28,7 @@ type fakeHold struct {
 	now     locks.HoldState
 	changed chan struct{}
 	ended   chan string
+	silence func() time.Duration
 }
 
 var _ locks.Hold = (*fakeHold)(nil)
@@ -45,6 +46,10 @@ func (h *fakeHold) State() locks.HoldState {
 }
 
 func (h *fakeHold) Close(e locks.CloseOptions) {
+	if e.Release && e.ClientSilent {
+		h.ended <- "by silence"
+		return
+	}
 	who := map[bool]string{true: "client", false: "sidecar"}[e.Release]
 	h.ended <- fmt.Sprintf("by %s, delivered %v, supersedes %v", who, e.GrantDelivered, e.CancelEarlierAcquires)
 }
@@ -52,6 +57,12 @@ func (h *fakeHold) Close(e locks.CloseOptions) {
 func (h *fakeHold) CancelWait() { h.ended <- "no longer waiting" }
 
 func (h *fakeHold) MarkReleased() { h.ended <- "released" }
+
+func (h *fakeHold) SetSilenceSource(silence func() time.Duration) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.silence = silence
+}
 
 func (h *fakeHold) update(change func(*locks.HoldState)) {
 	h.mu.Lock()

@@ -52,6 +52,7 @@ type pipelineRequest struct {
 	canceled               bool          // the client has canceled the request
 	canceledWithoutRelease bool          // the client has canceled the request, but its lock must not be released
 	validUntil             time.Duration // boot clock time until which the client may rely on the lock
+	silenceNoticedAt       time.Duration // boot clock time at which the silence limit was found exceeded, or 0
 }
 
 // concurrencyClass is a category of pipelined requests that has its own concurrency limit.
@@ -81,11 +82,12 @@ var pipelineOperations = map[string]*pipelineOperation{
 		(*pipeline).startAcquire, (*pipeline).respondWithGrant,
 	},
 	"hold": {
-		classAcquire, "lock_hold", acquireParams | newParamSet(paramKind, paramName, paramNames, paramCandidateValue, paramPriority),
+		classAcquire, "lock_hold", acquireParams | newParamSet(paramKind, paramName, paramNames, paramCandidateValue, paramPriority,
+			paramMaxSilence),
 		(*pipeline).startHold, nil,
 	},
 	"resume": {
-		classResume, "lock_hold", newParamSet(paramKind, paramName, paramNames, paramLease, paramOwner),
+		classResume, "lock_hold", newParamSet(paramKind, paramName, paramNames, paramLease, paramOwner, paramMaxSilence),
 		(*pipeline).addToResumeBatch, nil,
 	},
 	"renew": {
@@ -105,7 +107,8 @@ const opPipeline = "pipeline"
 
 // pipelineParams is the union of the parameters of all pipeline operations.
 var pipelineParams = acquireParams | renewParams | releaseParams |
-	newParamSet(paramID, paramOp, paramKind, paramName, paramNames, paramRequestID, paramCandidateValue, paramPriority)
+	newParamSet(paramID, paramOp, paramKind, paramName, paramNames, paramRequestID, paramCandidateValue, paramPriority,
+		paramMaxSilence)
 
 // unknownOperation is the placeholder for a request that does not name a valid operation.
 var unknownOperation = &pipelineOperation{operationID: opPipeline}
@@ -308,6 +311,7 @@ func (p *pipeline) recordCommandOutcome(pr *pipelineRequest, out *locks.TimedRes
 func (p *pipeline) recordHoldOutcome(pr *pipelineRequest, h locks.Hold, out *locks.TimedResult, err error) {
 	if pr.hold, pr.problem = pr.newClientHold(h, out, err); pr.problem == nil {
 		pr.result = *out
+		h.SetSilenceSource(p.body.silence)
 	} else if pr.problem.code == lease.LockHeld && pr.waitLimitProblem != nil {
 		pr.problem = pr.waitLimitProblem
 	}
@@ -316,6 +320,9 @@ func (p *pipeline) recordHoldOutcome(pr *pipelineRequest, h locks.Hold, out *loc
 
 // startHold starts a hold. Without a wait parameter, the hold waits indefinitely.
 func (p *pipeline) startHold(pr *pipelineRequest) *problem {
+	if prob := pr.validateMaxSilence(); prob != nil {
+		return prob
+	}
 	wait, limit := pr.holdWaitTimeout(), pr.api.admissionController.PipelineWaitingLimiter
 	if wait == 0 {
 		limit = pr.api.admissionController.PipelineHoldLimiter

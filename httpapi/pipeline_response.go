@@ -141,6 +141,8 @@ func (p *pipeline) writeHoldUpdates(pr *pipelineRequest) {
 		pr.hold.CancelWait() // the response will report that the lease has left the queue
 	case pr.canceled, latest != nil && latest.lineNumber > pr.lineNumber:
 		p.cancelHold(pr)
+	case p.checkSilence(pr, state.TTL):
+		p.closeSilentHold(pr, state.TTL)
 	default:
 		p.latestHoldByLease[pr.params.lease] = pr
 		p.writeHoldTransitions(pr, &state)

@@ -134,6 +134,7 @@ var opHandlers = []opHandler{
 	OpResume:         {(*Command).validateRenewals, (*commandExecutor).resumeHolds},
 	OpForgetRounds:   {(*Command).validateForgetRounds, (*commandExecutor).forgetRounds},
 	OpRestore:        {(*Command).validateRestore, (*commandExecutor).restoreBackup},
+	OpEndSilentHold:  {(*Command).validateClaimOp, (*commandExecutor).endSilentHold},
 }
 
 // isSupported reports whether this build implements the operation.

@@ -1,5 +1,7 @@
 package lease
 
+import "time"
+
 // Message is the set of types that [AppendMessage] and [DecodeMessage] accept: those that nodes send to each other, and
 // Event.
 type Message interface {
@@ -108,6 +110,7 @@ func (c *codec) holders(v *[]Holder) {
 		codecVarint(c, &h.WaitedFor)
 		codecVarint(c, &h.ExpiresIn)
 		codecVarint(c, &h.LastRenewedAgo)
+		codecOptional(c, &h.LastHeardAgo, func(d *time.Duration) { codecVarint(c, d) })
 		codecVarint(c, &h.GrantedAtMicros)
 		codecUvarint(c, &h.GrantIndex)
 		codecString(c, &h.ViaNode)

@@ -162,7 +162,7 @@ func (s *commandExecutor) resumeHold(c *Command, req *Renewal) RenewalResult {
 		cl.state() != ClaimHolding || !s.claimsExactlyResources(&r, append([]string{req.Name}, req.ExtraNames...)) {
 		return RenewalResult{Code: LeaseMismatch}
 	}
-	s.attachAttemptAndRenew(&Command{CommandID: c.CommandID, AcquireAttemptID: req.AcquireAttemptID}, r, cl)
+	s.attachAttemptAndRenew(&Command{CommandID: c.CommandID, AcquireAttemptID: req.AcquireAttemptID, IsHold: req.IsHold}, r, cl)
 	result := s.keepLeaseAlive(req)
 	result.Owner, result.HolderLimit = cl.owner, cl.holderLimit
 	return result
@@ -187,7 +187,7 @@ func (s *commandExecutor) keepLeaseAlive(req *Renewal) RenewalResult {
 	case waiting && r.explicit:
 		s.refreshClaimDeadline(&r, &cl)
 	case waiting || req.IsHold:
-		s.extendLease(&r, s.renewalTTL(&r, &cl))
+		s.extendLeaseFor(&r, s.renewalTTL(&r, &cl), req.source())
 	}
 	result := RenewalResult{State: cl.state(), Token: cl.token, RemainingTTL: r.deadline.Sub(s.clock)}
 	if result.State == ClaimWaiting {

@@ -299,7 +299,7 @@ var (
 	together = [][]string{{"a", "b"}, {"a", "c"}, {"b", "c"}, {"a", "b", "c"}}
 	allIDs   = []ID{id("s1"), id("s2"), id("i1"), id("i2"), id("i3"), id("i4"), id("i5"), id("sl_1")}
 	allOps   = []Op{OpAcquire, OpAcquire, OpAcquire, OpAcquire, OpAcquire, OpRelease, OpRelease, OpRelease, OpRenew,
-		OpEndWait, OpDisconnect, OpDisconnect, OpDetach,
+		OpEndWait, OpDisconnect, OpDisconnect, OpDetach, OpEndSilentHold,
 		OpCreateLease, OpCreateLease, OpRenewLease, OpRevokeLease, OpForceRelease, OpForceRelease, OpKeepAlive, OpOpenSession, OpConfigure, OpStoreLockValue, OpStoreLockValue, OpForgetRounds, OpRestore}
 	allTTLs      = []time.Duration{15 * time.Second, 15 * time.Second, time.Second, 5 * time.Second, time.Minute, MaxTTL, MaxTTL, MaxTTL}
 	allJobs      = []string{"", "", "backup", "prune"}
@@ -467,7 +467,7 @@ func (g *modelRunner) newCommand() Command {
 			c.Message, c.FreeImmediately = "why", g.oneIn("immediate", 4)
 			c.DeleteLockValue = c.Kind == KindLock && g.oneIn("deletes value", 4)
 		}
-	case OpEndWait, OpDisconnect, OpDetach:
+	case OpEndWait, OpDisconnect, OpDetach, OpEndSilentHold:
 		c.AcquireAttemptID = pick(g, "attempt", tries)
 		if c.Op == OpDisconnect {
 			c.GrantDelivered, c.SupersedesEarlierAttempts = rapid.Bool().Draw(g.t, "grant delivered"), rapid.Bool().Draw(g.t, "latest")

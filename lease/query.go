@@ -273,6 +273,7 @@ func (s *stateReader) describeClaim(cl *claim) Holder {
 		h.ExpiresIn = max(0, cl.expiresAt.Sub(s.clock))
 	} else if r, ok := s.leases.Get(cl.lease); ok {
 		h.ExpiresIn, h.LastRenewedAgo = max(0, cl.effectiveDeadline(&r).Sub(s.clock)), s.elapsedSince(r.renewedAt)
+		h.LastHeardAgo = r.lastHeardAgo(s.clock)
 	}
 	return h
 }

@@ -50,7 +50,14 @@ type modelLease struct {
 	metadata []MetadataPair
 	deadline ClusterTime
 	gaveUp   []Token
+	renewals []modelRenewal
 	account  string
+}
+
+// modelRenewal records the deadline that a renewal set.
+type modelRenewal struct {
+	hold     uint64 // the attempt of the hold that renewed the lease, or 0
+	deadline ClusterTime
 }
 
 type modelClaim struct {
@@ -554,8 +561,10 @@ func (p *modelClaim) deadline(l *modelLease) ClusterTime {
 	return l.deadline
 }
 
-// renew restarts a lease's TTL. A waiting lock request gets a shorter one.
-func (w *refModel) renew(l *modelLease) {
+func (w *refModel) renew(l *modelLease) { w.renewFor(l, false, 0) }
+
+// renewFor restarts a lease's TTL on behalf of an attempt. A waiting lock request gets a shorter one.
+func (w *refModel) renewFor(l *modelLease, isHold bool, attempt uint64) {
 	d := l.ttl
 	if !l.explicit {
 		if p := w.claimsOf(l)[0]; p.at.kind == KindLock && p.token == 0 {
@@ -565,7 +574,11 @@ func (w *refModel) renew(l *modelLease) {
 			}
 		}
 	}
+	if !isHold {
+		attempt = 0
+	}
 	l.deadline = w.clock.Add(d)
+	l.renewals = append(l.renewals, modelRenewal{attempt, l.deadline})
 }
 
 // do runs one command, once.
@@ -662,7 +675,7 @@ func (w *refModel) run(c *Command) Result {
 		w.refreshClaimDeadline(l, p)
 		w.renew(l)
 		return w.claimResult(l, p)
-	case OpEndWait, OpDisconnect, OpDetach:
+	case OpEndWait, OpDisconnect, OpDetach, OpEndSilentHold:
 		if p := w.findClaim(l, k); p != nil {
 			return w.endAttempt(c, l, p)
 		}
@@ -720,7 +733,7 @@ func (w *refModel) keepAlive(c *Command) (out Result) {
 			}
 			p.markGrantReported(k.AcquireAttemptID)
 			w.refreshClaimDeadline(l, p)
-			w.renew(l)
+			w.renewFor(l, k.IsHold, k.AcquireAttemptID)
 		}
 		if p == nil || l.explicit && k.IsHold || k.AcquireAttemptID != 0 && !slices.Contains(p.attempts, k.AcquireAttemptID) {
 			out.Renewals = append(out.Renewals, RenewalResult{Code: LeaseMismatch})
@@ -733,7 +746,7 @@ func (w *refModel) keepAlive(c *Command) (out Result) {
 		case waits && l.explicit:
 			w.refreshClaimDeadline(l, p)
 		case waits || k.IsHold:
-			w.renew(l)
+			w.renewFor(l, k.IsHold, k.AcquireAttemptID)
 		}
 		r := w.claimResult(l, p)
 		kept := RenewalResult{State: r.State, Token: r.Token, RemainingTTL: r.RemainingTTL, QueuePosition: r.QueuePosition}
@@ -923,7 +936,7 @@ func (w *refModel) acquire(c *Command, k resourceKey) Result {
 	if l == nil {
 		l = &modelLease{id: c.Lease, owner: c.Owner, ttl: c.TTL}
 		w.leases = append(w.leases, l)
-		w.renew(l)
+		w.renewFor(l, c.IsHold, c.AcquireAttemptID)
 	}
 	w.refreshClaimDeadline(l, p)
 	out := w.claimResult(l, p)
@@ -951,7 +964,7 @@ func (w *refModel) reacquire(c *Command, l *modelLease, p *modelClaim) Result {
 	p.markGrantReported(c.AcquireAttemptID)
 	w.refreshClaimDeadline(l, p)
 	if !l.explicit {
-		w.renew(l)
+		w.renewFor(l, c.IsHold, c.AcquireAttemptID)
 	}
 	return w.claimResult(l, p)
 }
@@ -1034,6 +1047,9 @@ func (w *refModel) endAttempt(c *Command, l *modelLease, p *modelClaim) Result {
 		return Result{State: ClaimWaiting}
 	case i < 0:
 		return Result{}
+	case c.Op == OpEndSilentHold:
+		w.endSilentHold(c.AcquireAttemptID, l, p)
+		return Result{}
 	case c.Op == OpDetach:
 		p.attempts = slices.Delete(p.attempts, i, i+1)
 		if p.token > 0 && slices.Contains(p.notified, c.AcquireAttemptID) { // the client's current attempts do not resume this one
@@ -1092,6 +1108,29 @@ func (w *refModel) disconnect(c *Command, l *modelLease, p *modelClaim, i int) {
 	}
 }
 
+// endSilentHold undoes the latest renewals as far as the silent hold made them. The client can still rely only on a
+// deadline that it was given on another path.
+func (w *refModel) endSilentHold(attempt uint64, l *modelLease, p *modelClaim) {
+	if l.explicit {
+		return
+	}
+	until := ClusterTime(0)
+	for _, r := range l.renewals {
+		if r.hold != attempt {
+			until = min(r.deadline, l.deadline)
+		}
+	}
+	if until <= w.clock {
+		w.endLease(l, ReasonClientSilent, "")
+		return
+	}
+	if slices.Contains(p.notified, attempt) {
+		p.markGrantReported(0)
+	}
+	p.attempts = slices.DeleteFunc(p.attempts, func(id uint64) bool { return id == attempt })
+	l.deadline, l.renewals[len(l.renewals)-1].deadline = until, until
+}
+
 func (w *refModel) abandonClaim(l *modelLease, p *modelClaim) {
 	for _, q := range w.siblings(p) {
 		w.vacate(q, ReasonDisconnected, "", 0)
@@ -1105,7 +1144,7 @@ func (w *refModel) abandonClaim(l *modelLease, p *modelClaim) {
 func (w *refModel) shorten(l *modelLease, p *modelClaim) {
 	short := w.clock.Add(min(l.ttl, 10*time.Second))
 	if p.token > 0 && !p.grantReportedToAny() && !l.explicit && p.at.kind == KindLock && l.deadline > short {
-		l.deadline = short
+		l.deadline, l.renewals = short, append(l.renewals, modelRenewal{0, short})
 	}
 	if p.token > 0 && (p.abandonedAt == 0 || p.grantReportedToAny()) {
 		w.refreshClaimDeadline(l, p)

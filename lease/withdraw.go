@@ -219,7 +219,7 @@ func (s *commandExecutor) shortenUndeliveredGrant(r *leaseRecord, cl *claim) {
 	case r.explicit && cl.grantReportedToAny() == (cl.expiresAt > 0): // the claim's own deadline is out of date
 		s.refreshClaimDeadline(r, cl)
 	case !r.explicit && !cl.grantReportedToAny() && r.deadline.Sub(s.clock) > d:
-		s.extendLease(r, d)
+		s.extendLeaseFor(r, d, renewalSource{clientSilence: unknownSilence})
 	}
 }
 

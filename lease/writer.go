@@ -141,9 +141,15 @@ func (s *stateWriter) evictRetainedData() {
 	}
 }
 
-// extendLease renews a lease to expire d from now. Callers may move the deadline to an earlier time only if no client
-// relies on the old one, as is the case while the lease is waiting.
+// extendLease renews a lease to expire d from now, at the request of its client.
 func (s *stateWriter) extendLease(r *leaseRecord, d time.Duration) {
+	s.extendLeaseFor(r, d, renewalSource{})
+}
+
+// extendLeaseFor renews a lease to expire d from now. Callers may move the deadline to an earlier time only if no
+// client relies on the old one, as is the case while the lease is waiting.
+func (s *stateWriter) extendLeaseFor(r *leaseRecord, d time.Duration, source renewalSource) {
+	r.recordRenewalSource(source, s.clock)
 	s.clearDeadlines(r)
 	s.storeLease(r, d)
 }

@@ -127,7 +127,7 @@ func (ec *ElectionCache) invalidateGrant(c candidate, token lease.Token, now tim
 func (ec *ElectionCache) invalidateBeforeSubmit(c *lease.Command, now time.Duration) {
 	switch {
 	case c.Kind != lease.KindElection:
-	case c.Op == lease.OpDisconnect:
+	case closesHold(c.Op):
 		ec.invalidate(c.Name, c.Lease, now)
 	case c.Op == lease.OpForceRelease && c.FreeImmediately:
 		ec.invalidateIf(now, func(cand candidate, lead electionLeadership) bool {
@@ -135,6 +135,9 @@ func (ec *ElectionCache) invalidateBeforeSubmit(c *lease.Command, now time.Durat
 		})
 	}
 }
+
+// closesHold reports whether op withdraws a hold in a way that may terminate its lease.
+func closesHold(op lease.Op) bool { return op == lease.OpDisconnect || op == lease.OpEndSilentHold }
 
 // beginResign invalidates any leadership that a release or revocation command could terminate. It does nothing
 // for other commands. The caller must call finish once the command has completed or been abandoned.
@@ -191,8 +194,7 @@ func (ec *ElectionCache) OnApply(events []lease.Event, now time.Duration) {
 		if e.Kind != lease.KindElection {
 			continue
 		}
-		switch e.Type {
-		case lease.EventReleased, lease.EventExpired, lease.EventDisconnected, lease.EventForceReleased:
+		if e.Type.EndsGrant() {
 			ec.invalidateGrant(candidate{e.Name, e.Lease}, e.Token, now)
 		}
 	}

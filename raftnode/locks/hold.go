@@ -26,6 +26,9 @@ type Hold interface {
 	Close(CloseOptions)
 	// MarkReleased closes a hold whose lease the client has already released.
 	MarkReleased()
+	// SetSilenceSource sets a function that returns how long the sidecar has received nothing from the client. Each
+	// renewal reports its result to the cluster. The function must not block.
+	SetSilenceSource(func() time.Duration)
 }
 
 // hold implements Hold. It runs a goroutine only while it is queued. Once the lock is granted, the hold learns of all
@@ -156,6 +159,8 @@ func toRenewalResult(out *TimedResult) lease.RenewalResult {
 }
 
 func (h *hold) Changed() <-chan struct{} { return h.changeNotifier }
+
+func (h *hold) SetSilenceSource(silence func() time.Duration) { h.lease.clientSilence.Store(&silence) }
 
 func (h *hold) State() HoldState {
 	h.mu.Lock()

@@ -92,7 +92,7 @@ func (h *hold) cancelWatch() {
 // Resending the acquire command would return the same information. However, it could put the lease back in the queue
 // after the client has left the queue through another request.
 func (h *hold) renew() {
-	c := lease.Command{Op: lease.OpKeepAlive, Renewals: []lease.Renewal{h.lease.renewal}}
+	c := lease.Command{Op: lease.OpKeepAlive, Renewals: []lease.Renewal{h.lease.nextRenewal()}}
 	out, _, err := h.service.submit(h.ctx, commandSubmission{command: c, retryWhenOverloaded: true})
 	if err == nil && len(out.Renewals) == 1 {
 		h.applyRenewalResult(out.Renewals[0], out.sentAt)
@@ -149,6 +149,10 @@ type CloseOptions struct {
 	//
 	// It is ignored if this sidecar has another open hold for the lease.
 	CancelEarlierAcquires bool
+	// ClientSilent means that the client has not asked for the release, but has sent nothing for at least the lease's
+	// TTL. The cluster terminates the lease as soon as no validity that it gave to another request remains.
+	// GrantDelivered and CancelEarlierAcquires do not apply.
+	ClientSilent bool
 }
 
 // Close closes the hold. If the hold is lost, Close sends nothing to the cluster.
@@ -161,6 +165,10 @@ func (h *hold) Close(opts CloseOptions) {
 		return
 	}
 	s, a := h.service, h.acquisition
+	if opts.Release && opts.ClientSilent {
+		s.withdrawInBackground(a, a.withdrawalCommand(lease.OpEndSilentHold), h.state.TTL)
+		return
+	}
 	if opts.Release {
 		c := a.withdrawalCommand(lease.OpDisconnect)
 		c.GrantDelivered = opts.GrantDelivered

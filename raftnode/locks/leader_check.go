@@ -31,7 +31,7 @@ func (s *Service) IsLeader(election string) (token lease.Token, validFor time.Du
 // As an exception, closing one hold does not invalidate the leadership if this sidecar has another open hold for the
 // same lease.
 func (s *Service) invalidateElectionCacheFor(c *lease.Command, now time.Duration) (finish func()) {
-	if c.Op != lease.OpDisconnect || !s.holds.has(replica.WatchKey{ResourceKind: c.Kind, Name: c.Name, Lease: c.Lease}) {
+	if !closesHold(c.Op) || !s.holds.has(replica.WatchKey{ResourceKind: c.Kind, Name: c.Name, Lease: c.Lease}) {
 		s.cfg.ElectionCache.invalidateBeforeSubmit(c, now)
 	}
 	return s.cfg.ElectionCache.beginResign(c, s.cfg.BootTime)

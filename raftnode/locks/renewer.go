@@ -6,6 +6,7 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/sidelock/sidelock/lease"
@@ -44,12 +45,22 @@ type trackedLease struct {
 	resourceNames  []string // resources that the lease holds or waits for
 	interval       time.Duration
 	nextRenewalAt  time.Time
-	onResult       func(renewalResult) // called after each attempt; may be nil; must not block
-	describeClient func() ActiveClient // called with no lock held
+	onResult       func(renewalResult)                  // called after each attempt; may be nil; must not block
+	describeClient func() ActiveClient                  // called with no lock held
+	clientSilence  atomic.Pointer[func() time.Duration] // nil if the client sends no keepalives
 
 	startWatch   func()    // holds only: starts a watch that calls renewNow; called with no lock held
 	startWatchAt time.Time // when to call watch; zero if not scheduled
 	watchFired   bool      // the last watch has fired
+}
+
+// nextRenewal returns the renewal to send now.
+func (l *trackedLease) nextRenewal() lease.Renewal {
+	renewal := l.renewal
+	if silence := l.clientSilence.Load(); silence != nil {
+		renewal.ClientSilence = new((*silence)())
+	}
+	return renewal
 }
 
 // renewalResult is the result of one attempt to renew a lease.
@@ -181,7 +192,7 @@ func (r *renewer) renewBatch(ctx context.Context, batch []*trackedLease) {
 	defer cancel()
 	c := lease.Command{Op: lease.OpKeepAlive, Renewals: make([]lease.Renewal, len(batch))}
 	for i, l := range batch {
-		c.Renewals[i] = l.renewal
+		c.Renewals[i] = l.nextRenewal()
 	}
 	out, _, err := r.service.submit(ctx, commandSubmission{command: c, retryWhenOverloaded: true})
 	if err == nil && len(out.Renewals) != len(batch) {

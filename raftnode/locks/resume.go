@@ -2,6 +2,7 @@ package locks
 
 import (
 	"context"
+	"time"
 
 	"github.com/sidelock/sidelock/lease"
 	"github.com/sidelock/sidelock/raftnode/internal/replica"
@@ -20,7 +21,8 @@ func (s *Service) ResumeHolds(ctx context.Context, acquires []lease.Command, cha
 		s.addNodeIDToAttempt(c)
 		c.IsHold = true
 		sub.command.Renewals = append(sub.command.Renewals,
-			lease.Renewal{Kind: c.Kind, Name: c.Name, ExtraNames: c.ExtraNames, Lease: c.Lease, AcquireAttemptID: c.AcquireAttemptID, IsHold: true})
+			lease.Renewal{Kind: c.Kind, Name: c.Name, ExtraNames: c.ExtraNames, Lease: c.Lease, AcquireAttemptID: c.AcquireAttemptID,
+				IsHold: true, ClientSilence: new(time.Duration(0))})
 	}
 	complete := func(batch TimedResult, id commandID) {
 		for i := range acquires {

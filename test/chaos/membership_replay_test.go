@@ -229,7 +229,7 @@ func (m *holderModel) applyEvent(index uint64, e *lease.Event) {
 		}
 		m.last, m.holders[name] = e.Token, e.Token
 		m.granted[e.Token] = *e
-	case lease.EventReleased, lease.EventExpired, lease.EventDisconnected, lease.EventForceReleased:
+	case lease.EventReleased, lease.EventExpired, lease.EventDisconnected, lease.EventClientSilent, lease.EventForceReleased:
 		if m.fromStart && m.holders[name] != e.Token && name != sharedLockName {
 			m.addViolation("%s: at index %d token %d was freed, but the holder was %d", name, index, e.Token, m.holders[name])
 		}

@@ -12,7 +12,7 @@ var holdBugs = []mutant{
 	{"hold: a late disconnect cancels all attempts", "lease/withdraw.go", "append(earlier, cl.acquireAttempts[i+1:]...)", "earlier", "./lease", "."},
 	{"hold: a request that is read too late cancels all earlier attempts", "httpapi/hold.go", "\tif h.isClientGone() {\n\t\treason =", "\tif false && h.isClientGone() {\n\t\treason =", "./httpapi", "TestHoldStream_EarlyDisconnect_WithdrawsOnlyOwnRequest|TestTLS_EarlyDisconnect_WithdrawsOnlyOwnRequest"},
 	{"hold: a close by a proxy is mistaken for a close by the client", "httpapi/hold_state.go", "!isViaHTTPProxy(req.httpReq) && closedByClient", "closedByClient", "./httpapi", "TestHoldStream_Closed_ReleaseDependsOnCause"},
-	{"hold: the older of two streams revokes leadership", "raftnode/locks/leader_check.go", "if c.Op != lease.OpDisconnect || !s", "if c.Op == lease.OpDisconnect || !s", "./raftnode", "OlderStream"},
+	{"hold: the older of two streams revokes leadership", "raftnode/locks/leader_check.go", "if !closesHold(c.Op) || !s", "if c.Op == lease.OpDisconnect || !s", "./raftnode", "OlderStream"},
 	{"hold: the newer of two streams releases a hold", "raftnode/locks/hold_lifecycle.go", "opts.CancelEarlierAcquires && !s.holds.has(a.claimKey)", "opts.CancelEarlierAcquires", "./raftnode", "TestHold_TwoStreams"},
 	{"hold: automatic renewal skips holders", "lease/leases.go", "\tcase waiting || req.IsHold:", "\tcase waiting:", "./lease", "."},
 	{"hold: automatic renewal keeps an unclaimed grant", "lease/leases.go", "\tcase waiting || req.IsHold:", "	default:", "./lease", "."},

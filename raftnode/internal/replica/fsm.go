@@ -145,13 +145,13 @@ func (m *fsm) recordMetrics(events []lease.Event) {
 	for i := range events {
 		e := &events[i]
 		kind := strings.TrimSuffix(e.Kind.String(), "s")
-		switch e.Type {
-		case lease.EventGranted:
+		switch {
+		case e.Type == lease.EventGranted:
 			m.recorder.RecordGrant(kind, e.Name, e.WaitedFor.Seconds())
-		case lease.EventExpired:
+		case e.Type == lease.EventExpired:
 			m.recorder.RecordGrantEnd(kind, e.Name, e.EndReason.String())
 			m.recorder.RecordExpiryDelay(e.ExpiryDelay.Seconds())
-		case lease.EventReleased, lease.EventDisconnected, lease.EventForceReleased:
+		case e.Type.EndsGrant():
 			m.recorder.RecordGrantEnd(kind, e.Name, e.EndReason.String())
 		}
 	}

@@ -31,7 +31,7 @@ func QueueOptionsFor(c *lease.Command) QueueOptions {
 		IsLargeWrite:           c.NewLockValue != nil && len(c.NewLockValue.Data) > largeValueThresholdBytes,
 	}
 	switch c.Op {
-	case lease.OpStoreLockValue, lease.OpRelease, lease.OpForceRelease, lease.OpDisconnect:
+	case lease.OpStoreLockValue, lease.OpRelease, lease.OpForceRelease, lease.OpDisconnect, lease.OpEndSilentHold:
 		r.LockName = c.Name
 	case lease.OpRestore:
 		r.LockName = c.Name

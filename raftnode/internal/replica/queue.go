@@ -185,7 +185,7 @@ func (q *Queue) Close(err error) {
 func HasPriority(op lease.Op) bool {
 	switch op {
 	case lease.OpRenew, lease.OpRenewLease, lease.OpKeepAlive, lease.OpRelease, lease.OpRevokeLease, lease.OpEndWait,
-		lease.OpResume, lease.OpDisconnect, lease.OpDetach, lease.OpOpenSession:
+		lease.OpResume, lease.OpDisconnect, lease.OpDetach, lease.OpEndSilentHold, lease.OpOpenSession:
 		return true
 	}
 	return false

@@ -39,8 +39,9 @@ func TestQueue_Full_AcceptsPriorityCommands(t *testing.T) {
 func TestHasPriority_CoversRenewalsAndReleases(t *testing.T) {
 	wantPriority := map[lease.Op]bool{lease.OpRenew: true, lease.OpRenewLease: true, lease.OpKeepAlive: true, lease.OpResume: true,
 		lease.OpRelease:     true,
-		lease.OpRevokeLease: true, lease.OpEndWait: true, lease.OpDisconnect: true, lease.OpDetach: true, lease.OpOpenSession: true}
-	for op := lease.OpOpenSession; op <= lease.OpResume; op++ {
+		lease.OpRevokeLease: true, lease.OpEndWait: true, lease.OpDisconnect: true, lease.OpDetach: true, lease.OpOpenSession: true,
+		lease.OpEndSilentHold: true}
+	for op := lease.OpOpenSession; op <= lease.OpEndSilentHold; op++ {
 		if HasPriority(op) != wantPriority[op] {
 			t.Errorf("operation %d: vital %v", op, HasPriority(op))
 		}

@@ -1,0 +1,130 @@
+package httpapi
+
+import (
+	"cmp"
+	"fmt"
+	"io"
+	"sync/atomic"
+	"time"
+
+	"github.com/sidelock/sidelock/lease"
+)
+
+// A hold with a silence limit is closed when its client has sent nothing for that long. The limit is at least the TTL,
+// which makes it safe to hand the resource to another client immediately; lease/silence.go has the argument.
+//
+// Safety does not depend on requests that the sidecar has not read yet, because it has given no validity in response to
+// them. Those requests do show that the client is alive, though, so the sidecar must not mistake its own delays for
+// silence of the client.
+
+// silenceConfirmationDelay is how long a pipeline waits before it acts on a silence. If the sidecar itself was paused,
+// its timers may fire before it reads the keepalives that arrived in the meantime.
+const silenceConfirmationDelay = 100 * time.Millisecond
+
+// silenceMeter wraps the body of a pipeline and measures how long the sidecar has been waiting for the client to send
+// something. While the sidecar applies backpressure, it is not waiting for the client.
+type silenceMeter struct {
+	body         io.Reader
+	now          func() time.Duration // boot clock
+	waitingSince atomic.Int64         // boot clock time, or notWaiting
+}
+
+const notWaiting = -1
+
+func newSilenceMeter(body io.Reader, now func() time.Duration) *silenceMeter {
+	m := &silenceMeter{body: body, now: now}
+	m.waitingSince.Store(notWaiting)
+	return m
+}
+
+// Read implements [io.Reader]. At the end of the body, the client falls silent for good.
+func (m *silenceMeter) Read(b []byte) (int, error) {
+	m.waitingSince.Store(int64(m.now()))
+	n, err := m.body.Read(b)
+	if err == nil {
+		m.waitingSince.Store(notWaiting)
+	} else {
+		m.waitingSince.Store(int64(m.now()))
+	}
+	return n, err
+}
+
+// silence returns the length of the current silence. It is safe for concurrent use.
+func (m *silenceMeter) silence() time.Duration {
+	now := m.now() // read first, so that a pause between the two reads cannot lengthen the silence
+	since := m.waitingSince.Load()
+	if since == notWaiting {
+		return 0
+	}
+	return max(0, now-time.Duration(since))
+}
+
+// parseMaxSilence parses the max_silence parameter.
+func (v *paramValues) parseMaxSilence(s string) (msg string) {
+	if s == "off" {
+		return ""
+	}
+	if v.maxSilence, msg = parseDuration(s); msg == "" && (v.maxSilence < lease.MinTTL || v.maxSilence > lease.MaxTTL) {
+		msg = fmt.Sprintf("max_silence must be off, or from %v to %v", lease.MinTTL, lease.MaxTTL)
+	}
+	return msg
+}
+
+// validateMaxSilence rejects a hold request whose silence limit is shorter than its TTL.
+func (pr *pipelineRequest) validateMaxSilence() *problem {
+	if ttl := cmp.Or(pr.params.ttl, DefaultTTL); pr.params.maxSilence != 0 && pr.params.maxSilence < ttl {
+		return invalidParam(paramMaxSilence,
+			fmt.Sprintf("max_silence must be at least the TTL, which is %v; to detect a frozen client sooner, lower ttl", ttl))
+	}
+	return nil
+}
+
+// silenceLimit returns how long the client of a hold may be silent, or 0 if there is no limit. The limit is never
+// shorter than ttl, the TTL of the lease, which a request that resumes the hold does not specify.
+func (pr *pipelineRequest) silenceLimit(ttl time.Duration) time.Duration {
+	if pr.params.maxSilence != 0 || pr.resourceKind == electionKind && !pr.params.given.has(paramMaxSilence) {
+		return max(pr.params.maxSilence, ttl)
+	}
+	return 0
+}
+
+// checkSilence reports whether the client has exceeded the silence limit of a hold. If it has not, checkSilence
+// schedules another check for the time at which it could.
+func (p *pipeline) checkSilence(pr *pipelineRequest, ttl time.Duration) bool {
+	limit := pr.silenceLimit(ttl)
+	if limit == 0 || p.isStopping() {
+		return false
+	}
+	remaining := limit - p.body.silence()
+	if remaining > 0 {
+		pr.silenceNoticedAt = 0
+	} else {
+		now := p.req.api.clock.SinceBoot()
+		pr.silenceNoticedAt = cmp.Or(pr.silenceNoticedAt, now)
+		if remaining = pr.silenceNoticedAt + silenceConfirmationDelay - now; remaining <= 0 {
+			return true
+		}
+	}
+	p.scheduleJeopardyCheck(remaining)
+	return false
+}
+
+// isStopping reports whether the pipeline has stopped reading requests because the sidecar is shutting down.
+func (p *pipeline) isStopping() bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.rejectsNewRequests
+}
+
+// closeSilentHold closes a hold whose client has exceeded its silence limit. It leaves the reason in the connection,
+// where the client finds it when it runs again.
+func (p *pipeline) closeSilentHold(pr *pipelineRequest, ttl time.Duration) {
+	reason := lease.ReasonClientSilent.String()
+	message := fmt.Sprintf("the sidecar received nothing from the client for %v", pr.silenceLimit(ttl))
+	if pr.hold.grantReported {
+		p.writeEvent(pr, "lost", 0, reason, message)
+	} else {
+		p.writeProblem(pr, &problem{code: lease.LeaseEnded, leaseEndReason: reason, detail: message})
+	}
+	p.closeHold(pr, closeByClientSilence)
+}
