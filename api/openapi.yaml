@@ -1622,7 +1622,7 @@ paths:
       - name: key
         in: path
         required: true
-        description: The name of a lock, with `/` in place of each `:`. The key itself cannot contain a colon.
+        description: The name of a lock. Its slashes need not be percent-encoded.
         schema: {type: string}
     get:
       operationId: consul_key_get
@@ -2246,7 +2246,9 @@ components:
       name: name
       in: path
       required: true
-      description: The name of the lock or election.
+      description: >-
+        The name of the lock or election, percent-encoded as one path segment: `a/b` is `a%2Fb`. To detect a proxy that
+        decodes paths, repeat the encoded path in the header `Sidelock-Path`; a mismatch is rejected with 400.
       schema: {$ref: '#/components/schemas/Name'}
     id: {name: id, in: path, required: true, description: The lease ID., schema: {$ref: '#/components/schemas/LeaseID'}}
     member:
@@ -2286,7 +2288,7 @@ components:
       in: query
       description: >-
         Include only names with this prefix. The request is rejected if the API key has no access to any such name.
-      schema: {type: string, maxLength: 128}
+      schema: {type: string, maxLength: 255}
     forgetName:
       name: name
       in: query
@@ -2296,12 +2298,12 @@ components:
       name: prefix
       in: query
       description: Forget the rounds of all locks whose names have this prefix.
-      schema: {$ref: '#/components/schemas/Name'}
+      schema: {type: string, minLength: 1, maxLength: 255}
     after:
       name: after
       in: query
       description: Include only names that sort after this one. Use the `next` field of the previous page.
-      schema: {type: string, maxLength: 128}
+      schema: {type: string, maxLength: 255}
     all:
       name: all
       in: query
@@ -2670,12 +2672,17 @@ components:
       content: {text/plain: {schema: {type: string}}}
   schemas:
     Name:
-      description: The name of a lock or election.
+      description: >-
+        The name of a lock or election: 1 to 255 bytes of UTF-8, other than `.` and `..`. It must not contain control
+        characters, bidirectional controls, U+2028, U+2029, U+FEFF, or U+FFFD to U+FFFF. Names are compared byte for
+        byte, without normalization.
       type: string
-      pattern: '^[A-Za-z0-9][A-Za-z0-9._:-]{0,127}$'
+      minLength: 1
+      maxLength: 255
     Names:
       description: >-
-        The names of the locks to acquire together. In a form or query string, separate them with commas: `names=a,b`.
+        The names of the locks to acquire together. In a form or query string, repeat the parameter:
+        `names=a&names=b`. Names are never split at commas, and a form with a single name that contains one is rejected.
       type: array
       minItems: 1
       maxItems: 16

@@ -55,6 +55,14 @@ func (c *invocation) validateNameFlag(flag, name string) error {
 	return nil
 }
 
+// validateIdentifierFlag returns an error if a flag's value is not valid as the name of a cluster, node or zone.
+func (c *invocation) validateIdentifierFlag(flag, name string) error {
+	if err := lease.ValidateIdentifier(name); err != nil {
+		return c.flagError(flag, "%q is not a valid name: %s", name, err.Detail)
+	}
+	return nil
+}
+
 // validateResourceName returns an error if a positional argument is not a valid name.
 func validateResourceName(name string) error {
 	if err := lease.ValidateName(name); err != nil {

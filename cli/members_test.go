@@ -110,7 +110,7 @@ func TestRemove_NameMustMatchExactlyOneMember(t *testing.T) {
 		mustContain(t, out.stdout, "n3 (n_cccc) was removed from the cluster.", "If still running, it is now a proxy")
 	}
 	g := newFakeCluster(t, voterOne, voterTwo, voterDown, duplicateNameMember)
-	for word, says := range map[string]string{"n3": "2 members named n3", "n9": "0 members named n9", "a/b": `"a/b" is not a valid name`} {
+	for word, says := range map[string]string{"n3": "2 members named n3", "n9": "0 members named n9", "a\nb": `"a\nb" is not a valid name`} {
 		out := g.remove(t, word)
 		if out.code == ExitOK || len(g.removed) > 0 {
 			t.Errorf("%s: exit code %d, removed %v", word, out.code, g.removed)

@@ -107,7 +107,7 @@ func TestRun_MultipleLocks_AreAcquiredAtomically(t *testing.T) {
 	s := newFakeSidecar(t)
 	p := startSidelock(t, s, append([]string{"run", "b", "a"}, shellArgs("echo $SIDELOCK_LOCK, $FENCING_TOKEN, $SIDELOCK_HELD")...)...)
 	h := s.nextStream(t)
-	if got := h.form.Get("names"); h.path != "/v1/holds" || got != "b,a" {
+	if got := strings.Join(h.form["names"], ","); h.path != "/v1/holds" || got != "b,a" {
 		t.Errorf("asked %s for %q", h.path, got)
 	}
 	h.grantLock(17, longTTL, longTTL)

@@ -67,7 +67,7 @@ func (s *serveCommand) validateNodeName(c *invocation) error {
 			return c.flagError("node", "failed to get the host name (%v): specify a node name", err)
 		}
 	}
-	return c.validateNameFlag("node", s.Node)
+	return c.validateIdentifierFlag("node", s.Node)
 }
 
 // validateDataDir fills in the default data directory, and warns if its path is too long for the admin socket.
@@ -103,10 +103,10 @@ func (s *serveCommand) validateNumericFlags(c *invocation) error {
 func (s *serveCommand) validateNameFlags(c *invocation) error {
 	var errs []error
 	if s.Zone != "" {
-		errs = append(errs, c.validateNameFlag("zone", s.Zone))
+		errs = append(errs, c.validateIdentifierFlag("zone", s.Zone))
 	}
 	if s.ClusterName != "" {
-		errs = append(errs, c.validateNameFlag("cluster-name", s.ClusterName))
+		errs = append(errs, c.validateIdentifierFlag("cluster-name", s.ClusterName))
 	}
 	for _, host := range s.AllowHost {
 		if strings.HasSuffix(host, ".") || discover.ValidateHost(host) != nil {

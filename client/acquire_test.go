@@ -425,8 +425,8 @@ func TestLock_InvalidNameOrOptions_SendsNoRequest(t *testing.T) {
 			o    LockOptions
 			code string
 		}{
-			{"", LockOptions{}, "invalid_name"}, {"a/b", LockOptions{}, "invalid_name"},
-			{"..", LockOptions{}, "invalid_name"}, {"a b", LockOptions{}, "invalid_name"},
+			{"", LockOptions{}, "invalid_name"}, {"a\xffb", LockOptions{}, "invalid_name"},
+			{"..", LockOptions{}, "invalid_name"}, {"a\nb", LockOptions{}, "invalid_name"},
 			{"a", LockOptions{Grace: 8 * time.Second}, "invalid_ttl"},
 			{"a", LockOptions{Grace: -1}, "invalid_ttl"},
 		} {

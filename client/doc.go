@@ -30,8 +30,8 @@
 //
 // There is no mutex object or session to create first. Lock returns a handle to the held lock, and every call
 // excludes all other calls, including those in the same program. There is no need to extend a lock: its lease is
-// renewed until Release, and the TTL matters only if the machine fails. A name consists of 1 to 128 characters from
-// A-Z a-z 0-9 . _ : - and must start with a letter or a digit, so "/jobs/nightly" becomes "jobs.nightly".
+// renewed until Release, and the TTL matters only if the machine fails. A name is up to 255 bytes of printable UTF-8,
+// so keys such as "/jobs/nightly" and "lock:{user:1000}" need no change.
 //
 //	etcd                                      redsync                    this package
 //	concurrency.NewMutex(s, name), Lock(ctx)  NewMutex(name), Lock()     c.Lock(ctx, name, o)

@@ -320,9 +320,7 @@ func (r *request) pipelinePayload() api.PipelineRequest {
 		StartDelay: r.form.Get("start_delay"), RetryWindow: r.form.Get("retry_window"), Job: r.form.Get("job"),
 		NotStarted: r.query.Has("not_started"),
 		Value:      r.form.Get("value")}
-	if names := r.form.Get("names"); names != "" {
-		payload.Names = strings.Split(names, ",")
-	} else {
+	if payload.Names = r.form["names"]; payload.Names == nil {
 		payload.Name = r.name
 	}
 	if r.kind == KindElection {

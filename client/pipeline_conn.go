@@ -161,7 +161,7 @@ func (p *pipeline) runUnaryHold(ctx context.Context, req *pipelineRequest) {
 	}
 	if r.pipelineOp == "resume" { // already held, so only renew
 		blocking = false
-		r.method, r.path, r.form = http.MethodPut, "/v1/"+string(r.kind)+"s/"+r.name, url.Values{}
+		r.method, r.path, r.form = http.MethodPut, resourcePath(r.kind, r.name), url.Values{}
 	}
 	for failures := 0; ctx.Err() == nil; {
 		var resp pipelineMessage // covers the fields of both [api.LockGrant] and [api.Candidacy]
@@ -194,7 +194,7 @@ func (p *pipeline) runUnaryHold(ctx context.Context, req *pipelineRequest) {
 			delay = resp.TTL.Duration()/3 - c.now().since(sent)
 		}
 		// All subsequent requests are renewals.
-		r.method, r.path, r.form, r.wait = http.MethodPut, "/v1/"+string(r.kind)+"s/"+r.name, url.Values{}, 0
+		r.method, r.path, r.form, r.wait = http.MethodPut, resourcePath(r.kind, r.name), url.Values{}, 0
 		if r.timeout = max(time.Second, resp.TTL.Duration()/3); resp.State == "standby" {
 			r.wait, r.form = longPollTimeout, buildParams("wait", longPollTimeout)
 		}

@@ -8,7 +8,6 @@ import (
 	"net/http"
 	"net/url"
 	"strconv"
-	"strings"
 
 	"github.com/sidelock/sidelock/api"
 )
@@ -74,11 +73,11 @@ func (g *grant) doValueRequest(ctx context.Context, verb, method string, params 
 		}
 	})()
 	r := newRequest(verb+" value of", method, g.kind, g.name)
-	if strings.Contains(g.name, ",") {
+	if g.multiLock {
 		r.validationErr = newInvalidError(r.op, api.CodeInvalidName,
 			"Save and Load require a single lock, not several acquired together")
 	}
-	if r.path = "/v1/values/" + g.name; method == http.MethodPut {
+	if r.path = "/v1/values/" + url.PathEscape(g.name); method == http.MethodPut {
 		r.form = params
 	} else {
 		r.query = params

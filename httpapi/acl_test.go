@@ -94,7 +94,7 @@ func TestACL_Lists_ShowOnlyAllowedNames(t *testing.T) {
 	}
 	asked = 0
 	resp := doRequest(t, h, withKey(formRequest("GET", "/v1/locks?consistency=local", ""), apitest.ReadKey))
-	if asked != 3 || resp.Header.Get("Sidelock-Index") != "901" || resp.Header.Get("Sidelock-Staleness-Ms") != "3" {
+	if asked != 4 || resp.Header.Get("Sidelock-Index") != "901" || resp.Header.Get("Sidelock-Staleness-Ms") != "4" {
 		t.Errorf("%d questions, as at %s, %s ms old: the index is that of the first, the age of the oldest", asked,
 			resp.Header.Get("Sidelock-Index"), resp.Header.Get("Sidelock-Staleness-Ms"))
 	}

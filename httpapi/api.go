@@ -164,8 +164,7 @@ func (a *API) newRouter(include func(*route) bool, policy listenerPolicy) *gin.E
 	e := gin.New()
 	e.HandleMethodNotAllowed = true
 	e.RedirectTrailingSlash = false
-	// Treat an escaped slash or NUL as part of the name, so that name validation rejects it.
-	e.UseRawPath = true
+	e.UseRawPath, e.UnescapePathValues = true, false // see decodePathParams
 	for i := range a.routes {
 		if r := &a.routes[i]; include(r) {
 			e.Handle(r.method, r.path, a.routeHandler(r, policy))

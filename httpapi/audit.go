@@ -6,7 +6,6 @@ import (
 	"log/slog"
 	"net/http"
 	"net/netip"
-	"strings"
 
 	"github.com/sidelock/sidelock/lease"
 	"github.com/sidelock/sidelock/raftnode"
@@ -77,12 +76,8 @@ func (req *request) newAuditEntry(c *lease.Command) *auditEntry {
 		return nil
 	}
 	e := &auditEntry{log: req.auditLog, command: *c,
-		claims: []lease.Claim{{Kind: c.Kind, Name: strings.Join(c.Names(), ","), Token: c.Token}}}
+		claims: []lease.Claim{{Kind: c.Kind, Name: c.Name, Token: c.Token}}}
 	switch c.Op {
-	case lease.OpForgetRounds:
-		if c.Prefix != "" {
-			e.claims[0].Name = c.Prefix + "*"
-		}
 	case lease.OpRenew:
 		e.tokenBeforeRenewal, _, _ = req.api.node.IsLeader(c.Name)
 	case lease.OpRevokeLease:
@@ -113,7 +108,7 @@ func (e *auditEntry) logResult(out *locks.TimedResult, err error) {
 		if err != nil {
 			log, event = log.With("possible_event", event), string(raftnode.CodeOutcomeUnknown)
 		}
-		log.With(resourceKindOf(space).name, name, "owner", owner, "token", uint64(token)).Info(event, attrs...)
+		log.With(e.resourceAttr(space, name), "owner", owner, "token", uint64(token)).Info(event, attrs...)
 	}
 	if c.Op == lease.OpRestore {
 		write(auditEventByOp[c.Op], lease.KindLock, c.Name, "", c.Restore.LastToken,
@@ -144,5 +139,17 @@ func (e *auditEntry) loggerForHold(out *locks.TimedResult) *slog.Logger {
 	if e == nil {
 		return nil
 	}
-	return e.log.With(resourceKindOf(e.command.Kind).name, e.claims[0].Name, "owner", out.Owner)
+	return e.log.With(e.resourceAttr(e.command.Kind, e.command.Name), "owner", out.Owner)
+}
+
+// resourceAttr returns the attribute that says what a record is about. A list of locks and a prefix have attributes of
+// their own, because any notation for them could also be the name of a single lock.
+func (e *auditEntry) resourceAttr(kind lease.ResourceKind, name string) slog.Attr {
+	switch c := &e.command; {
+	case len(c.ExtraNames) > 0:
+		return slog.Any("locks", c.Names())
+	case c.Prefix != "":
+		return slog.String("prefix", c.Prefix)
+	}
+	return slog.String(resourceKindOf(kind).name, name)
 }

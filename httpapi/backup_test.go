@@ -27,7 +27,7 @@ func TestRestore_InvalidRecord_IsRejected(t *testing.T) {
 	wantRejection(t, doRequest(t, h, formRequest("POST", "/v1/restore", "")), 400, "invalid_token")
 	const latest = `"latest":{"name":"mon","owner":"a","attempt":1,"state":"failed"}`
 	for _, record := range []string{
-		`null`, `{"name":"a"}`, `{"name":"-a","value":{"value_base64":"","version":1}}`,
+		`null`, `{"name":"a"}`, `{"name":"..","value":{"value_base64":"","version":1}}`,
 		`{"name":"a","value":{"version":1}}`,
 		`{"name":"a","value":{"value_base64":"","version":10}}`,
 		`{"name":"a","value":{"value_base64":"","version":1,"flags":"-1"}}`,

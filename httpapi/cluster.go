@@ -134,7 +134,7 @@ func removeMember(req *request) *problem {
 		return p
 	}
 	id := req.ginCtx.Param("id")
-	if lease.ValidateName(id) != nil { // sidecars never generate such an ID
+	if lease.ValidateIdentifier(id) != nil { // sidecars never generate such an ID
 		return &problem{code: api.CodeNoSuchMember}
 	}
 	removed := memberByID(req.api.node, id) // look it up first; it is no longer listed after the removal

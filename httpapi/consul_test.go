@@ -35,9 +35,9 @@ func TestConsul_Keys_MatchOpenAPI(t *testing.T) {
 	node.query = func(_ context.Context, q lease.Query, _ locks.Consistency) (lease.QueryResult, locks.ReadInfo, error) {
 		grant := consul.HolderInfo{Session: consulSession, LockDelay: consul.MinLockDelay}
 		holder := lease.Holder{Token: 17, ClaimValue: grant.Encode(), ExpiresIn: time.Minute}
-		in := lease.ResourceInfo{Name: "app:lock", Index: 900, Holders: []lease.Holder{holder}, LockValue: &lease.LockValue{Data: "me", CreateIndex: 700}}
+		in := lease.ResourceInfo{Name: "app/lock", Index: 900, Holders: []lease.Holder{holder}, LockValue: &lease.LockValue{Data: "me", CreateIndex: 700}}
 		if q.Type == lease.QueryList {
-			return lease.QueryResult{LockValuesChangeIndex: 900, Resources: []lease.ResourceInfo{in, {Name: "app:next", Index: 800, LockValue: in.LockValue}}}, locks.ReadInfo{}, nil
+			return lease.QueryResult{LockValuesChangeIndex: 900, Resources: []lease.ResourceInfo{in, {Name: "app/next", Index: 800, LockValue: in.LockValue}}}, locks.ReadInfo{}, nil
 		}
 		return lease.QueryResult{Resource: &in}, locks.ReadInfo{}, nil
 	}

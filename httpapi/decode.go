@@ -231,6 +231,12 @@ func (d *paramDecoder) decodeForm(s, where string) *problem {
 		return invalidRequest("", "the %s is not correctly URL-encoded: %v", where, err)
 	}
 	for name, list := range pairs {
+		if name == paramNames.name && len(list) > 1 {
+			if p := d.decodeFormLockNames(list); p != nil {
+				return p
+			}
+			continue
+		}
 		for _, value := range list {
 			if !utf8.ValidString(name) || !utf8.ValidString(value) {
 				return invalidRequest("", "the %s has a parameter that is not valid UTF-8", where)
@@ -340,13 +346,26 @@ func (d *paramDecoder) decodeMetadata(object jsontext.Value) *problem {
 }
 
 // decodeLockNames decodes the list of names of a multi-lock request.
-func (d *paramDecoder) decodeLockNames(list jsontext.Value) (p *problem) {
+func (d *paramDecoder) decodeLockNames(list jsontext.Value) *problem {
 	var names []string
-	msg := paramNames.jsonType.mismatchMessage
-	if json.Unmarshal(list, &names) == nil {
-		d.params.lockNames, msg = validateAndSortNames(names)
+	if json.Unmarshal(list, &names) != nil {
+		return invalidParam(paramNames, paramNames.jsonType.mismatchMessage)
 	}
-	if msg != "" {
+	return d.setLockNames(names)
+}
+
+// decodeFormLockNames decodes the names of a multi-lock request from a form or query string, which repeats the
+// parameter for each name.
+func (d *paramDecoder) decodeFormLockNames(names []string) *problem {
+	if _, p := d.lookupAndMarkSeen(paramNames.name); p != nil {
+		return p
+	}
+	return d.setLockNames(mapSlice(names, func(name *string) string { return strings.Clone(*name) })) // see decodeForm
+}
+
+func (d *paramDecoder) setLockNames(names []string) *problem {
+	var msg string
+	if d.params.lockNames, msg = validateAndSortNames(names); msg != "" {
 		return invalidParam(paramNames, msg)
 	}
 	return nil

@@ -54,7 +54,7 @@ var errorCodeTable = map[lease.Code]errorCodeInfo{
 	api.CodeForbidden:          {403, "this operation is not allowed here"},
 	api.CodeHostNotAllowed:     {403, "the Host header must be localhost, an IP address, or a name listed in --allow-host"},
 	api.CodeCrossOrigin:        {403, "cross-origin browser requests are not allowed"},
-	api.CodeNotFound:           {404, "no such endpoint; GET / lists the endpoints, and names cannot contain /"},
+	api.CodeNotFound:           {404, "no such endpoint; GET / lists the endpoints, and a / in a name must be encoded as %2F"},
 	api.CodeNoValue:            {404, "no value has been written under this name, or it was deleted"},
 	api.CodeMethodNotAllowed:   {405, "see the Allow header for the methods that this path supports"},
 	lease.NotHolder:            {409, "the lease is active but does not hold this name; stop the work that relied on it"},

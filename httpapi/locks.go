@@ -291,11 +291,11 @@ func acquireMultipleLocks(req *request) *problem {
 // prepareMultiLock validates a multi-lock request and makes the first lock the request's resource name.
 func (req *request) prepareMultiLock() *problem {
 	if len(req.params.lockNames) == 0 {
-		return invalidParam(paramNames, "names is required; list the locks to acquire as names=a,b")
+		return invalidParam(paramNames, "names is required; list the locks to acquire as names=a&names=b")
 	}
 	for _, name := range req.params.lockNames {
 		if !req.key.AllowsName(name) {
-			return req.outOfScopeProblem("name " + name)
+			return req.outOfScopeProblem("name " + quoteInput(name))
 		}
 	}
 	if req.params.wait > lease.MaxMultiLockWait {

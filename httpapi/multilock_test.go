@@ -17,7 +17,7 @@ import (
 func TestMultiLock_Names_AreSortedAndReturned(t *testing.T) {
 	node := newFakeNode()
 	h := httpapi.New(httpapi.Config{Node: node}).Handler()
-	resp := doRequest(t, h, formRequest("POST", "/v1/locks", "names=b,c,a&wait=1m"))
+	resp := doRequest(t, h, formRequest("POST", "/v1/locks", "names=b&names=c&names=a&wait=1m"))
 	var grant api.LockGrant
 	if err := json.NewDecoder(resp.Body).Decode(&grant); err != nil || resp.StatusCode != 201 {
 		t.Fatal(resp.StatusCode, err)
@@ -47,7 +47,7 @@ func TestMultiLock_HoldWithoutWait_WaitsOneMinute(t *testing.T) {
 
 func TestMultiLock_OneNameOutOfScope_IsForbidden(t *testing.T) {
 	h := httpapi.New(httpapi.Config{Node: newFakeNode(), Keys: newKeyring(t, apitest.AuthFile)}).Handler()
-	for names, want := range map[string]int{"team-a.x,team-a.y": 201, "team-a.x,team-b": 403} {
+	for names, want := range map[string]int{"team-a.x&names=team-a.y": 201, "team-a.x&names=team-b": 403} {
 		if resp := doRequest(t, h, withKey(formRequest("POST", "/v1/locks", "names="+names), apitest.TeamReadWriteKey)); resp.StatusCode != want {
 			t.Errorf("%s: %d, want %d", names, resp.StatusCode, want)
 		}
@@ -69,7 +69,7 @@ func TestMultiLock_Pipeline_AcceptsNames(t *testing.T) {
 		`{"id":2,"op":"renew","names":["a","b"]}`:            "invalid_request",
 		`{"id":2,"op":"hold","names":"a,b"}`:                 "invalid_name",
 		`{"id":2,"op":"hold","names":["a",5]}`:               "invalid_name",
-		`{"id":2,"op":"hold","names":["a,b","c"]}`:           "invalid_name",
+		`{"id":2,"op":"hold","names":["a\n","c"]}`:           "invalid_name",
 	} {
 		c.send(line)
 		c.wantResponse(2, 400, "code", code)

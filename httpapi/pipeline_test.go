@@ -116,7 +116,7 @@ func TestPipeline_InvalidLine_RejectsOnlyThatRequest(t *testing.T) {
 		{`{"id":"5","op":"acquire","name":"a"}`, "invalid_request", "id", 0},
 		{`{"id":5,"op":"steal","name":"a"}`, "invalid_request", "op", 5},
 		{`{"id":5,"op":"acquire"}`, "invalid_request", "name", 5},
-		{`{"id":5,"op":"acquire","name":"/"}`, "invalid_name", "name", 5},
+		{`{"id":5,"op":"acquire","name":".."}`, "invalid_name", "name", 5},
 		{`{"ttl":"15","id":5,"op":"acquire","name":"a"}`, "invalid_ttl", "ttl", 5},
 		{`{"id":5,"op":"acquire","name":"a","token":7}`, "invalid_request", "", 5},
 		{`{"id":5,"op":"acquire","name":"a","reason":"x"}`, "invalid_request", "reason", 5},

@@ -57,6 +57,7 @@ type request struct {
 
 func (a *API) routeHandler(r *route, policy listenerPolicy) gin.HandlerFunc {
 	return func(c *gin.Context) {
+		decodePathParams(c)
 		req := &request{
 			api: a, route: r, ginCtx: c, httpReq: c.Request, startTime: time.Now(),
 			permissions: permissions{
@@ -90,6 +91,9 @@ func (req *request) serve(policy *listenerPolicy) (code lease.Code) {
 		h["Connection"] = []string{"close"} // otherwise a rejection would wait for the whole body
 	}
 	p := req.checkAccess(policy)
+	if p == nil {
+		p = checkPathUnchanged(req.httpReq)
+	}
 	if p == nil && !req.route.hasFlag(ignoreParams) {
 		p = req.readParams(policy)
 	}

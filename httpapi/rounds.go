@@ -37,9 +37,9 @@ func forgetRounds(req *request) *problem {
 	case (name == "") == (prefix == ""):
 		return invalidParam(paramName, "pass either name or a prefix that is not empty")
 	case name != "" && !req.key.AllowsName(name):
-		return req.outOfScopeProblem("name " + name)
+		return req.outOfScopeProblem("name " + quoteInput(name))
 	case prefix != "" && !req.key.AllowsPrefix(prefix):
-		return req.outOfScopeProblem("prefix " + prefix)
+		return req.outOfScopeProblem("prefix " + quoteInput(prefix))
 	}
 	var response api.ForgetRoundsResponse
 	for more := true; more; {

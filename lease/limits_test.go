@@ -120,8 +120,8 @@ func TestApply_InvalidCommand_ChangesNothing(t *testing.T) {
 		code    Code
 	}{
 		{acquire("", "a"), InvalidName},
-		{acquire("-x", "a"), InvalidName},
-		{acquire("a/b", "a"), InvalidName},
+		{acquire("..", "a"), InvalidName},
+		{acquire("a\x00b", "a"), InvalidName},
 		{acquire(long[:MaxNameLen+1], "a"), InvalidName},
 		{with(acquire("db", "a"), []option{func(c *Command) { c.Lease = "short" }}), InvalidLease},
 		{with(acquire("db", "a"), []option{func(c *Command) { c.Lease = ID(long[:MaxLeaseIDLen+1]) }}), InvalidLease},

@@ -29,7 +29,7 @@ func TestHeldLock_TakesLittleMemory(t *testing.T) {
 
 // Revoked claims do not count toward the lease limit, so there can be many of them.
 func TestRevokedClaim_TakesLittleMemory(t *testing.T) {
-	const count, most = 20_000, 700 // bytes
+	const count, most = 20_000, 444 + 2*MaxNameLen // bytes; the name is stored with the lock and with the claim
 	before := memoryInUse()
 	s, _ := newStateWithLeases(t, 0)
 	for i := range uint64(count) {

@@ -115,7 +115,7 @@ func TestMultiLock_InvalidRequest_IsRejected(t *testing.T) {
 	}{
 		{acquire("a", "y", extraNames("a")), InvalidName},
 		{acquire("b", "y", extraNames("a")), InvalidName},
-		{acquire("c", "y", extraNames("not/a/name")), InvalidName},
+		{acquire("c", "y", extraNames("not\na name")), InvalidName},
 		{acquire("c", "y", extraNames(slices.Repeat([]string{"d"}, MaxLocksPerAcquire)...)), InvalidName},
 		{acquire("c", "y", extraNames("d"), round("mon")), InvalidRound},
 		{acquire("c", "y", extraNames("d"), shared), InvalidLimit},

@@ -335,8 +335,11 @@ func (s *commandExecutor) forgetRounds(c *Command) (result Result) {
 }
 
 func (c *Command) validateForgetRounds() *ValidationError {
-	if c.Name != "" && c.Prefix != "" {
+	switch {
+	case c.Prefix == "":
+		return ValidateName(c.Name)
+	case c.Name != "":
 		return &ValidationError{Code: InvalidRequest, Param: "prefix"}
 	}
-	return ValidateName(cmp.Or(c.Name, c.Prefix))
+	return ValidateNamePrefix(c.Prefix)
 }

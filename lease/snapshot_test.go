@@ -217,7 +217,7 @@ func TestSnapshot_RejectedCommands_ContainsNoErrorText(t *testing.T) {
 	r := newFixture(t)
 	r.wantHeld(r.do(acquire("a", "x")))
 	r.do(create("s"))
-	for _, c := range []Command{acquire("bad name", "x"), acquire("b", "x"), acquire("a", "y"), release("a", "s"), renew("a", "s"),
+	for _, c := range []Command{acquire("bad\nname", "x"), acquire("b", "x"), acquire("a", "y"), release("a", "s"), renew("a", "s"),
 		forceRelease("a", 1), acquire("a", "z", extraNames("b")), onLease(OpRenewLease, "unknown"), acquire("a", "x", ttl(MaxTTL))} {
 		if got := r.do(c); got.Code == OK {
 			t.Errorf("not rejected: %+v", c)

@@ -18,21 +18,6 @@ type ValidationError struct {
 
 func (e *ValidationError) Error() string { return string(e.Code) + ": " + e.Param + ": " + e.Detail }
 
-// ValidateName checks the name of a lock or an election: a letter or digit, then up to 127 of
-// [A-Za-z0-9._:-].
-func ValidateName(name string) *ValidationError {
-	ok := len(name) >= 1 && len(name) <= MaxNameLen && isAlphanumeric(name[0])
-	for i := 0; ok && i < len(name); i++ {
-		ok = isAlphanumeric(name[i]) || strings.IndexByte("._:-", name[i]) >= 0
-	}
-	if !ok {
-		return &ValidationError{InvalidName, "name", fmt.Sprintf(
-			"name must be a letter or digit followed by up to %d characters from A-Z a-z 0-9 . _ : -",
-			MaxNameLen-1)}
-	}
-	return nil
-}
-
 // ValidateLeaseID checks the syntax of a lease ID, whether sidelock or a client generated it.
 func ValidateLeaseID(id ID) *ValidationError {
 	ok := len(id) >= MinLeaseIDLen && len(id) <= MaxLeaseIDLen

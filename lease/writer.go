@@ -192,7 +192,7 @@ func (s *stateWriter) nextSerial() uint64 {
 const (
 	leaseOverheadBytes = 160
 	claimOverheadBytes = 240
-	roundHistoryBytes  = 2240 // per lock, regardless of the length of round names, jobs, schedules and owners
+	roundHistoryBytes  = 2368 // per lock, regardless of the length of names, jobs, schedules and owners
 )
 
 func (r *leaseRecord) accountedBytes() uint64 {

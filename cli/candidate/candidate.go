@@ -145,7 +145,7 @@ func (x *Candidate) sendRequest(ctx context.Context, method string, params url.V
 	ctx, cancel := context.WithTimeoutCause(ctx, timeout, errRequestTimeout)
 	defer cancel()
 	params.Set("lease", x.leaseID)
-	return x.client.Do(ctx, method, "/v1/elections/"+x.Election, params, resp)
+	return x.client.Do(ctx, method, "/v1/elections/"+url.PathEscape(x.Election), params, resp)
 }
 
 // leadershipTimeLeft returns the time until the leadership may expire, or 0 if the candidate is not the leader.

@@ -144,8 +144,8 @@ func TestStart_InvalidParameters_ReturnsError(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := Start(c, "a/b", "", client.LeaseOptions{}); !errors.Is(err, client.ErrInvalid) {
-		t.Errorf("a name with a slash: %v", err)
+	if _, err := Start(c, "a\nb", "", client.LeaseOptions{}); !errors.Is(err, client.ErrInvalid) {
+		t.Errorf("a name with a newline: %v", err)
 	}
 	if _, err = Start(c, "a", "", client.LeaseOptions{Grace: time.Minute}); !errors.Is(err, client.ErrInvalid) {
 		t.Errorf("a grace longer than the TTL: %v", err)

@@ -131,19 +131,6 @@ func (c *RequestContext) readKeyBlocking(r *kvRequest) (keyState, error) {
 	return s, err
 }
 
-// respondToInvalidKeyRead responds with "not found" to a read of a key that is not a valid lock name. Such a key can
-// never be created, so a blocking query for it simply sleeps until its wait times out.
-func (c *RequestContext) respondToInvalidKeyRead(w blockingOptions) (*Response, error) {
-	none := &Response{Index: 1}
-	if w.Index != none.Index {
-		return none, nil
-	}
-	return none, c.blockUntil(w.Wait, func(time.Duration) (bool, error) {
-		c.sleep(w.Wait)
-		return true, nil
-	})
-}
-
 // sleep waits for d, or until the request is canceled, the caller's API key is revoked, or the sidecar shuts down.
 func (c *RequestContext) sleep(d time.Duration) {
 	select {

@@ -91,7 +91,7 @@ func TestAcquireKey_CallerDisconnects_KeepsGrant(t *testing.T) {
 		t.Fatalf("%+v, %v after %+v; command's cancellation cause = %v", answer, err, s.commands, s.cause)
 	}
 	c := s.commands[0]
-	if c.Name != "app:lock" || c.Lease != "sl_consul-"+sessionID1 || c.SpecifiedFields != lease.FieldLease ||
+	if c.Name != "app/lock" || c.Lease != "sl_consul-"+sessionID1 || c.SpecifiedFields != lease.FieldLease ||
 		c.HolderLimit != 1 || c.Wait || !strings.HasPrefix(c.ClaimValue, sessionID1) {
 		t.Errorf("%+v", c)
 	}
@@ -109,7 +109,7 @@ func TestAcquireKey_SessionIsFull_IsInvalid(t *testing.T) {
 
 // The caller may lock again with its session.
 func TestReleaseKey_CallerDisconnects_IsAbandoned(t *testing.T) {
-	s := withSession("app:lock")
+	s := withSession("app/lock")
 	_, err := HandleKV(s.newRequest("PUT", "release="+sessionID1))
 	if err != nil || s.cause != context.Canceled || s.commands[0].Op != lease.OpRelease || s.commands[0].Token != 17 {
 		t.Errorf("%+v, %v; command's cancellation cause = %v", s.commands, err, s.cause)
@@ -151,7 +151,7 @@ func TestSession_OtherAPIKey_CannotUseIt(t *testing.T) {
 			"": RenewSession, "end": DestroySession,
 			"acquire=" + sessionID1: HandleKV, "release=" + sessionID1: HandleKV,
 		} {
-			s := withSessionOf(c.creator, "app:lock", "elsewhere")
+			s := withSessionOf(c.creator, "app/lock", "elsewhere")
 			call := s.newRequest("PUT", what)
 			call.APIKey = c.caller
 			if _, err := do(call); (err == nil) != c.allowed || (len(s.commands) > 0) != c.allowed {
@@ -169,7 +169,7 @@ func TestDeleteKey_WithoutAdmin_NamesUsableSession(t *testing.T) {
 		caller *keys.Key
 		want   []lease.ID // leases of the submitted commands
 	}{{creator, []lease.ID{SessionLeasePrefix + sessionID1}}, {other, nil}, {admin, []lease.ID{""}}} {
-		s := withSessionOf(creator, "app:lock")
+		s := withSessionOf(creator, "app/lock")
 		session, grant := s.query, HolderInfo{Session: sessionID1, LockDelay: MinLockDelay}
 		s.query = func(ctx context.Context) (lease.QueryResult, error) {
 			answer, err := session(ctx)

@@ -3,14 +3,14 @@ package consul
 import (
 	"math/rand/v2"
 	"net/http"
-	"strings"
 
 	"github.com/sidelock/sidelock/httpapi/keys"
 	"github.com/sidelock/sidelock/lease"
 	"github.com/sidelock/sidelock/raftnode/locks"
 )
 
-// A Consul key maps to a lock and that lock's value. A session that has acquired the key holds the lock.
+// A Consul key is the name of a lock, and its value is that lock's value. A session that has acquired the key holds the
+// lock.
 
 // HandleKV handles all requests for a key or a key prefix.
 func HandleKV(c *RequestContext) (*Response, error) {
@@ -18,16 +18,16 @@ func HandleKV(c *RequestContext) (*Response, error) {
 	if err != nil {
 		return nil, err
 	}
-	var valid bool
-	if r.lockName, valid = LockNameForKey(c.KVKey); r.ByPrefix {
-		valid = !strings.Contains(c.KVKey, ":") // a prefix need not be a valid name
+	r.lockName = c.KVKey
+	validate := lease.ValidateName
+	if r.ByPrefix {
+		validate = lease.ValidateNamePrefix
+	}
+	if f := validate(r.lockName); f != nil {
+		return nil, invalidKeyError(f)
 	}
 	reads := c.Request.Method != http.MethodPut && c.Request.Method != http.MethodDelete
 	switch {
-	case !valid && reads: // Traefik reads such a key to check that the store responds
-		return c.respondToInvalidKeyRead(r.blockingOptions)
-	case !valid:
-		return nil, errInvalidKey
 	case r.ByPrefix && reads:
 		return c.listKeys(&r)
 	case r.ByPrefix:
@@ -49,9 +49,8 @@ func HandleKV(c *RequestContext) (*Response, error) {
 	return c.handlePutKey(&r)
 }
 
-// errInvalidKey rejects a write to a key that does not map to a valid lock name.
-var errInvalidKey = newError(lease.InvalidName,
-	"key must be a letter or digit followed by up to 127 characters from A-Z a-z 0-9 . _ - /")
+// invalidKeyError rejects a key that is not a valid lock name.
+func invalidKeyError(f *lease.ValidationError) error { return newError(f.Code, "key "+f.Detail) }
 
 // Consul's lock and semaphore clients mark their keys with these Flags. Vault and `consul lock` use those clients too.
 // The clients never read the value of a key that is not held, so a marked key's value can be deleted on release.

@@ -8,8 +8,6 @@ import (
 	"strconv"
 	"strings"
 	"time"
-
-	"github.com/sidelock/sidelock/lease"
 )
 
 const (
@@ -31,7 +29,7 @@ type kvRequest struct {
 	Separator       string  // with KeysOnly: truncate keys after the first separator that follows the prefix
 	Raw             bool    // GET: only the value
 
-	lockName string // name of the lock that the key maps to
+	lockName string // the key, which is the name of a lock; with ByPrefix, the start of such names
 }
 
 // parseKVRequest parses the query string of a KV request. Like Consul, it ignores unknown parameters.
@@ -98,13 +96,6 @@ func parseBlockingOptions(values url.Values) (w blockingOptions, err error) {
 		w.Wait = DefaultBlockingWait
 	}
 	return w, nil
-}
-
-// LockNameForKey maps a key to a lock name by replacing each slash with a colon. ok is false if the key does not map to a
-// valid lock name.
-func LockNameForKey(key string) (name string, ok bool) {
-	name = strings.ReplaceAll(key, "/", ":")
-	return name, !strings.Contains(key, ":") && lease.ValidateName(name) == nil
 }
 
 // APIKeyFromRequest returns the request's API key, or "" if there is none. Consul clients send it in the

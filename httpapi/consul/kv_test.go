@@ -221,12 +221,14 @@ func TestTransaction_UnsupportedOrOutOfScope_WritesNothing(t *testing.T) {
 	const set = `{"KV": {"Verb": "set", "Key": "app/a"}}`
 	withSessions(t, plain, func(g *fakeCluster) {
 		for body, want := range map[string]string{
-			"[" + set + "," + set + "]":                       "single KV operation",
-			`[{"KV": {"Verb": "lock", "Key": "app/a"}}]`:      "single KV operation",
-			`[{"Node": {"Verb": "set"}}]`:                     "single KV operation",
-			`[{"KV": {"Verb": "set", "Key": "other/a"}}]`:     "forbidden",
-			`[{"KV": {"Verb": "set", "Key": "app/a b"}}]`:     "invalid_name",
-			`[{"KV": {"Verb": "set", "Namespace": "teamb"}}]`: "no namespaces",
+			"[" + set + "," + set + "]":                              "single KV operation",
+			`[{"KV": {"Verb": "lock", "Key": "app/a"}}]`:             "single KV operation",
+			`[{"Node": {"Verb": "set"}}]`:                            "single KV operation",
+			`[{"KV": {"Verb": "set", "Key": "other/a"}}]`:            "forbidden",
+			`[{"KV": {"Verb": "set", "Key": "app/a\nb"}}]`:           "invalid_name",
+			`[{"KV": {"Verb": "set", "Key": "app/\ud800"}}]`:         "invalid_name",
+			"[{\"KV\": {\"Verb\": \"set\", \"Key\": \"app/\xff\"}}]": "invalid_name",
+			`[{"KV": {"Verb": "set", "Namespace": "teamb"}}]`:        "no namespaces",
 			set: "not valid JSON",
 		} {
 			c := g.newRequest("PUT", "", body)

@@ -74,13 +74,13 @@ func TestKey_Requests_MatchConsul(t *testing.T) {
 			{"DELETE", "app/?recurse", "", "true"},
 			{"GET", "?recurse", "", "<nil>"},
 
-			// A lock name has a colon where the key has a slash, so colons are rejected to keep two keys from mapping
-			// to one lock.
-			{"PUT", "a:b?acquire=S1", "", errInvalidKey.Error()},
-			{"PUT", "straße", "x", errInvalidKey.Error()},
-			{"DELETE", "a:b", "", errInvalidKey.Error()},
-			{"GET", "a:b", "", "<nil>"},
-			{"GET", "a:?recurse", "", "<nil>"},
+			// A key is the name of a lock, byte for byte.
+			{"PUT", "a:b?acquire=S1", "colon", "true"},
+			{"PUT", "a/b?acquire=S1", "slash", "true"},
+			{"PUT", "a//straße", "x", "true"},
+			{"GET", "a?recurse", "", "a//straße=x@ a/b=slash@S1 a:b=colon@S1"},
+			{"PUT", "..", "x", `invalid_name: key name must not be "." or "..", which cannot be part of a URL`},
+			{"DELETE", "\xc3?recurse", "", "invalid_name: key name must be valid UTF-8"},
 			{"GET", "ajazçuez", "", "<nil>"},
 
 			{"PUT", "a?cas=1&acquire=S1", "", "invalid_request: acquire, release and cas are mutually exclusive"},

@@ -69,9 +69,7 @@ func (c *RequestContext) deleteKeysWithPrefix(r *kvRequest) (*Response, error) {
 	l, err := c.readList(r.lockName, false)
 	release()
 	for i := 0; i < len(l.entries) && err == nil; i++ {
-		keyReq := new(kvRequest)
-		keyReq.lockName, _ = LockNameForKey(l.entries[i].Key)
-		_, err = c.deleteKey(keyReq)
+		_, err = c.deleteKey(&kvRequest{lockName: l.entries[i].Key})
 	}
 	return &Response{Index: l.consulIndex, Body: true}, err
 }
@@ -161,14 +159,13 @@ func (c *RequestContext) readList(prefix string, values bool) (l keyList, err er
 				maxListBytes>>20)
 		}
 		if query.StartAfter = result.NextPageCursor; query.StartAfter == "" {
-			slices.SortFunc(l.entries, func(a, b KeyEntry) int { return strings.Compare(a.Key, b.Key) })
 			return l, nil
 		}
 	}
 }
 
 func (l *keyList) addKey(lock string, s keyState, now time.Duration) {
-	l.entries = append(l.entries, s.toKeyEntry(strings.ReplaceAll(lock, ":", "/")))
+	l.entries = append(l.entries, s.toKeyEntry(lock))
 	l.count, l.maxIndex = len(l.entries), max(l.maxIndex, s.modifyIndex)
 	l.valueBytes += len(l.entries[l.count-1].Value)
 	if s.held && s.sessionExpiresAt > now && (l.earliestSessionExpiry == 0 || s.sessionExpiresAt < l.earliestSessionExpiry) {

@@ -49,12 +49,12 @@ func HandleTransaction(c *RequestContext) (*Response, error) {
 	if err := requireDefaultNamespace(op.Namespace, op.Partition); err != nil {
 		return nil, err
 	}
-	lock, ok := LockNameForKey(op.Key)
-	if !ok {
-		return nil, errInvalidKey
+	lock := op.Key
+	if f := lease.ValidateName(lock); f != nil {
+		return nil, invalidKeyError(f)
 	}
 	if !c.APIKey.AllowsName(lock) { // package httpapi checks only keys in the path
-		return nil, newError(api.CodeForbidden, fmt.Sprintf("the prefixes of API key %s do not cover %s", c.APIKey.Name, lock))
+		return nil, newError(api.CodeForbidden, fmt.Sprintf("the prefixes of API key %s do not cover %q", c.APIKey.Name, lock))
 	}
 	if f := lease.ValidateLockValue(string(op.Value)); f != nil {
 		return nil, newError(f.Code, f.Detail)

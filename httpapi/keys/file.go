@@ -85,7 +85,7 @@ func checkUnique(k *Key, others []*Key) error {
 
 func (e *authFileEntry) toKey() (k *Key, err error) {
 	k = &Key{Name: e.Name}
-	if len(e.Name) > MaxKeyNameBytes || lease.ValidateName(e.Name) != nil {
+	if len(e.Name) > MaxKeyNameBytes || lease.ValidateIdentifier(e.Name) != nil {
 		return nil, fmt.Errorf("`name` must be 1 to %d characters from A-Z a-z 0-9 . _ : - and start with a letter or digit",
 			MaxKeyNameBytes)
 	}
@@ -160,12 +160,20 @@ func parsePrefixes(list []string) ([]string, error) {
 		return nil, nil
 	}
 	for _, p := range list {
-		if lease.ValidateName(p) != nil || strings.IndexByte(prefixDelimiters, p[len(p)-1]) >= 0 {
-			return nil, fmt.Errorf("prefix must be the start of a name, without a trailing . or :%s; "+
-				`"*" matches every name and must be the only prefix`, quoteUnlessSecret(p))
+		if !isValidPrefix(p) {
+			return nil, fmt.Errorf("prefix must be the start of a name, without a trailing . or : or /, "+
+				"surrounding spaces or wildcards%s; "+`"*" matches every name and must be the only prefix`, quoteUnlessSecret(p))
 		}
 	}
 	return removeRedundantPrefixes(list), nil
+}
+
+// isValidPrefix reports whether p may be one of a key's prefixes. A name may contain an asterisk, but in a prefix it
+// is most likely meant as a wildcard. Surrounding spaces would be lost in the HTTP header that carries the prefixes from
+// a proxy node to a member, which would then apply a different prefix.
+func isValidPrefix(p string) bool {
+	return lease.ValidateName(p) == nil && strings.IndexByte(prefixDelimiters, p[len(p)-1]) < 0 &&
+		!strings.Contains(p, wildcardPrefix) && strings.TrimSpace(p) == p
 }
 
 // removeRedundantPrefixes sorts prefixes and removes those that another prefix covers.

@@ -42,7 +42,7 @@ func (v Verb) String() string {
 const wildcardPrefix = "*"
 
 // prefixDelimiters are the characters that may follow a prefix in a name.
-const prefixDelimiters = ".:"
+const prefixDelimiters = "./:"
 
 // Key is one API key, as defined in the auth file. It is immutable except for its quota, and safe for concurrent
 // use.
@@ -88,7 +88,7 @@ func (k *Key) LeaseQuota() (account string, leases uint32) {
 func (k *Key) AllowsAllNames() bool { return k.prefixes == nil }
 
 // AllowsName reports whether the key may access the named resource. A prefix matches a name that equals it, or that
-// continues with "." or ":". For example, the prefix web matches web and web.7, but not web-7.
+// continues with ".", "/" or ":". For example, the prefix web matches web, web.7 and web/7, but not web-7.
 func (k *Key) AllowsName(name string) bool {
 	if k.prefixes == nil {
 		return true

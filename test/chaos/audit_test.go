@@ -80,15 +80,15 @@ func TestAuditLog_EveryAPI_IdentifiesCaller(t *testing.T) {
 	by := `"node":"n1","key":"intern","from":"127.0.0.1",`
 	wantLines(file, `"granted",`+by+`"lock":"job.go","owner":"payroll","token":\d+}`, `"released",`+by+`"lock":"job.go"`)
 
-	requestWithKey(t, n, oldKey, "POST", "/v1/locks?names=job.a,job.b&ttl=1m", "")
+	requestWithKey(t, n, oldKey, "POST", "/v1/locks?names=job.a&names=job.b&ttl=1m", "")
 	var session struct{ ID string }
 	if err := json.Unmarshal([]byte(requestWithKey(t, n, oldKey, "PUT", "/v1/session/create", `{"TTL":"15s"}`)), &session); err != nil {
 		t.Fatal(err)
 	}
 	requestWithKey(t, n, oldKey, "PUT", "/v1/kv/job/consul?acquire="+session.ID, "")
 	requestWithKey(t, n, oldKey, "PUT", "/v1/session/destroy/"+session.ID, "")
-	wantLines(file, `"granted",`+by+`"lock":"job.a,job.b"`, `"granted",`+by+`"lock":"job:consul"`,
-		`"released",`+by+`"lock":"job:consul"`)
+	wantLines(file, `"granted",`+by+`"locks":\["job.a","job.b"\]`, `"granted",`+by+`"lock":"job/consul"`,
+		`"released",`+by+`"lock":"job/consul"`)
 
 	var held struct{ Token uint64 }
 	if err := json.Unmarshal([]byte(requestWithKey(t, n, oldKey, "POST", "/v1/elections/job.x", "")), &held); err != nil {

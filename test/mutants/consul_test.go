@@ -13,8 +13,6 @@ var consulBugs = []mutant{
 	{"Consul: a write with cas ignores a change since the read", "httpapi/consul/kv.go", "store.IfIndex = &s.lastChangeLogIndex", "", "./httpapi/consul", "TestKey_CAS_PreventsLostUpdates"},
 	{"Consul: a key without a lock-delay vanishes before it can be acquired", "httpapi/consul/session.go",
 		"return max(visible, expiryConfirmationTimeout)", "return visible", "./httpapi/consul", "TestKey_SessionExpires_AcquirableOnceShownFree"},
-	{"Consul: a key with a colon is the lock of another", "httpapi/consul/kv_request.go",
-		`!strings.Contains(key, ":") &&`, "", "./httpapi/consul", "TestKey_Requests_MatchConsul"},
 	{"Consul: a destroyed session frees its keys immediately", "lease/admission.go",
 		"\tif reason == ReasonForceReleased {\n\t\ts.setClaimDeadline", "\tif false {\n\t\ts.setClaimDeadline", "./lease", "TestRevokeLease_Forced_BlocksLocksUntilDeadline"},
 	{"Consul: a session ID is a lease ID", "httpapi/consul.go",

@@ -74,10 +74,10 @@ func TestLockScript_SIGTERM_FinishesStepBeforeRelease(t *testing.T) {
 	term.await("the step has ended", "stopped")
 }
 
-func TestLockScript_InvalidName_PrintsAllowedCharacters(t *testing.T) {
+func TestLockScript_InvalidName_PrintsReason(t *testing.T) {
 	t.Parallel()
 	term := openTerminal(t, chaos.Start(t, 1))
-	term.do("./lock.sh locks/- &", "…A-Z a-z 0-9 . _ : -…")
+	term.do("./lock.sh locks/$'a\\tb' &", "…must not contain control characters…")
 }
 
 // lastLine consumes all available output and returns the last line. Earlier lines are ignored because a program on a

@@ -10,7 +10,6 @@ const (
 	noServicesMessage = "sidelock does not register services; remove service_registration from Vault's configuration, " +
 		"and register other programs in Consul itself"
 	noSessionMessage = "invalid session: it has expired, was destroyed, or never existed; create a new one"
-	badKeyMessage    = "key must be a letter or digit followed by up to 127 characters from A-Z a-z 0-9 . _ - /"
 	badTTLMessage    = "ttl: a session needs a TTL from 10s to 24h0m0s: " +
 		"sidelock does not run health checks, so a session expires only if it is not renewed"
 	otherChecksMessage = "sidelock does not run health checks: a session may specify serfHealth " +
@@ -35,10 +34,17 @@ func consulCases() []Case {
 
 func consulKeyCases() []Case {
 	var cases []Case
-	for _, key := range []string{"", "%00", "a%20b", "_a", "a:b", "a/b%2Bc", "caf%C3%A9", strings.Repeat("a", 129)} {
-		cases = append(cases, Case{Name: "Consul: read the key " + key, RawRequest: get("/v1/kv/" + key), WantStatus: 404},
-			Case{Name: "Consul: write the key " + key, RawRequest: rawRequest("PUT", "/v1/kv/"+key, "x"), WantStatus: 400, WantBody: badKeyMessage},
-			Case{Name: "Consul: delete the key " + key, RawRequest: rawRequest("DELETE", "/v1/kv/"+key, ""), WantStatus: 400, WantBody: badKeyMessage})
+	for key, message := range map[string]string{
+		"":                       "must not be empty",
+		"%ff":                    "must be valid UTF-8",
+		"..":                     `must not be "." or "..", which cannot be part of a URL`,
+		"%00":                    "must not contain control characters, bidirectional controls or other unprintable characters, got U+0000",
+		strings.Repeat("a", 256): "must be at most 255 bytes, got 256",
+	} {
+		for _, method := range []string{"GET", "PUT", "DELETE"} {
+			cases = append(cases, Case{Name: "Consul: " + method + " the key " + key, RawRequest: rawRequest(method, "/v1/kv/"+key, ""),
+				WantStatus: 400, WantBody: "key name " + message})
+		}
 	}
 	for _, c := range []struct {
 		method, query string
@@ -121,7 +127,7 @@ func consulTokenCases() []Case {
 		{Name: "Consul: token in the query string", RawRequest: rawRequest("PUT", "/v1/kv/team-a/x?release="+unknownSessionID+"&token="+TeamReadWriteKey,
 			""), WantStatus: 200, WantBody: "false"},
 		{Name: "Consul: key out of reach", RawRequest: get("/v1/kv/team-b/x", "X-Consul-Token: "+TeamReadWriteKey), WantStatus: 403,
-			WantBody: reach + `"team-b:x": its prefixes are shared.config, team-a`},
+			WantBody: reach + `"team-b/x": its prefixes are shared.config, team-a`},
 		{Name: "Consul: an administrator deletes a free key", RawRequest: rawRequest("DELETE", "/v1/kv/team-a/x", "", bearer(AdminKey)),
 			WantStatus: 200, WantBody: "true"},
 		{Name: "Consul: a reader acquires", RawRequest: rawRequest("PUT", "/v1/kv/team-a/x?acquire="+unknownSessionID, "", "X-Consul-Token: "+

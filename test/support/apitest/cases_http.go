@@ -143,7 +143,7 @@ func pathCases() []Case {
 			WantCode: "forbidden"},
 		Case{Name: "removal with a parameter", RawRequest: formRequest("DELETE", "/v1/cluster/members/n_nobody", "message=gone"),
 			WantStatus: 400, WantCode: "invalid_request"},
-		Case{Name: "HEAD is rejected like GET", RawRequest: rawRequest("HEAD", "/v1/locks/-a", ""), WantStatus: 400,
+		Case{Name: "HEAD is rejected like GET", RawRequest: rawRequest("HEAD", "/v1/locks/%01a", ""), WantStatus: 400,
 			WantCode: "not JSON: unexpected end of JSON input"},
 	)
 }
@@ -192,10 +192,10 @@ func validLookalikeCases() []Case {
 			"Transfer-Encoding: chunked"), 201),
 		ok("query, form and JSON names mixed", jsonRequest("POST", "/v1/locks/bad-input-ok-8?ttl=15s&metadata.a=1",
 			`{"owner":"web-0 é","limit":2,"metadata":{"b":"2"}}`), 201),
-		ok("several locks", formRequest("POST", "/v1/locks", "names=bad-input-ok-20,bad-input-ok-21"), 201),
+		ok("several locks", formRequest("POST", "/v1/locks", "names=bad-input-ok-20&names=bad-input-ok-21"), 201),
 		ok("one of several locks", jsonRequest("POST", "/v1/locks", `{"names":["bad-input-ok-22"]}`), 201),
 		ok("an escaped colon", rawRequest("POST", "/v1/locks/bad%3Ainput-ok-9", ""), 201),
-		ok("128 characters", rawRequest("POST", "/v1/locks/bad-input-ok-10."+strings.Repeat("a", 109), ""), 201),
+		ok("255 bytes", rawRequest("POST", "/v1/locks/bad-input-ok-10."+strings.Repeat("a", 239), ""), 201),
 		ok("a campaign with an empty value", formRequest("POST", "/v1/elections/bad-input-ok-11", "value="), 201),
 		ok("IPv4 and a port", get("/v1/locks/bad-input-ok-12", "Host: 192.0.2.1:80"), 200),
 		ok("IPv6", get("/v1/locks/bad-input-ok-12", "Host: [2001:db8::1]:5625"), 200),

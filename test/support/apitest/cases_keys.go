@@ -75,7 +75,7 @@ func missingKeyCases() []Case {
 		"GET /v1/events", "GET /v1/rounds", "DELETE /v1/rounds?name=team-a",
 		"GET /v1/backup", "POST /v1/restore",
 		"GET /v1/cluster", "GET /v1/cluster/leader", "DELETE /v1/cluster/members/n_nobody", "PUT /v1/cluster/limits", "GET /metrics",
-		"GET /health/leader/team-a", "GET /nothing", "PATCH /v1/locks/team-a", "GET /v1/locks/-a",
+		"GET /health/leader/team-a", "GET /nothing", "PATCH /v1/locks/team-a", "GET /v1/locks/%01a",
 	} {
 		method, target, _ := strings.Cut(call, " ")
 		cases = append(cases, Case{Name: "no key: " + call, RawRequest: rawRequest(method, target, ""), WantStatus: 401,
@@ -174,7 +174,7 @@ func outOfScopeCases() []Case {
 		forbidden(TeamReadWriteKey, "GET", "/v1/locks/shared:config"), forbidden(TeamReadWriteKey, "GET", "/v1/locks/x.team-a"),
 		forbidden(TeamReadWriteKey, "GET", "/v1/locks/team-b/history"), forbidden(TeamReadWriteKey, "POST", "/v1/locks/team-b/hold"),
 		forbidden(TeamReadWriteKey, "GET", "/v1/elections/team-b"), forbidden(TeamReadWriteKey, "POST", "/v1/elections/team-b"),
-		forbidden(TeamReadWriteKey, "GET", "/health/leader/team-b"), forbidden(TeamReadWriteKey, "GET", "/v1/locks/-a"),
+		forbidden(TeamReadWriteKey, "GET", "/health/leader/team-b"), forbidden(TeamReadWriteKey, "GET", "/v1/locks/%01a"),
 		forbidden(TeamReadWriteKey, "GET", "/v1/locks/a%00b"),
 		forbidden(TeamReadWriteKey, "GET", "/v1/locks?prefix=team-b"), forbidden(TeamReadWriteKey, "GET", "/v1/locks?prefix=team-a-"),
 		forbidden(TeamReadWriteKey, "GET", "/v1/elections?prefix=team-ab"), forbidden(TeamReadWriteKey, "GET", "/v1/rounds?prefix=team-b"),
@@ -209,7 +209,7 @@ func inScopeCases() []Case {
 		{Name: "may: and asks for what is not there", RawRequest: get("/nothing", bearer(ReadKey)), WantStatus: 404, WantCode: "not_found"},
 		{Name: "may: and uses another method", RawRequest: rawRequest("PATCH", "/v1/locks/team-a", "", bearer(ReadKey)), WantStatus: 405,
 			WantCode: "method_not_allowed"},
-		{Name: "may: and has a bad name", RawRequest: get("/v1/locks/-a", bearer(AllPermissionsKey)), WantStatus: 400, WantCode: "invalid_name"},
+		{Name: "may: and has a bad name", RawRequest: get("/v1/locks/%01a", bearer(AllPermissionsKey)), WantStatus: 400, WantCode: "invalid_name"},
 		{Name: "may: and has a bad parameter", RawRequest: formRequest("POST", "/v1/locks/team-a", "ttl=15", bearer(TeamReadWriteKey)), WantStatus: 400,
 			WantCode: "invalid_ttl"},
 		{Name: "may: back up its own names", RawRequest: get("/v1/backup", bearer(ReadKey)), WantStatus: 200},

@@ -8,7 +8,6 @@ import (
 	"net/http"
 	"net/url"
 	"strconv"
-	"strings"
 
 	"github.com/sidelock/sidelock/api"
 )
@@ -37,7 +36,7 @@ func ToHTTPRequest(c *api.PipelineRequest) Request {
 		r.Method = http.MethodDelete
 	}
 	for name, value := range map[string]string{"owner": c.Owner, "ttl": c.TTL, "wait": c.Wait, "mode": c.Mode,
-		"round": c.Round, "next_run_in": c.NextRunIn, "value": c.Value, "names": strings.Join(c.Names, ","),
+		"round": c.Round, "next_run_in": c.NextRunIn, "value": c.Value,
 		"schedule": c.Schedule, "previous_schedule": c.PreviousSchedule, "start_delay": c.StartDelay,
 		"retry_window": c.RetryWindow, "job": c.Job} {
 		if value != "" {
@@ -48,6 +47,9 @@ func ToHTTPRequest(c *api.PipelineRequest) Request {
 		if value > 0 {
 			r.Form.Set(name, strconv.Itoa(value))
 		}
+	}
+	for _, name := range c.Names {
+		r.Form.Add("names", name)
 	}
 	for key, value := range c.Metadata {
 		r.Form.Set("metadata."+key, value)
