@@ -144,6 +144,7 @@ type testNode struct {
 	raft       *raft.Raft
 	stale      chan string // reasons passed to OnRaftRestartNeeded
 	beforeSend func() error
+	configure  func(*TransportConfig) // adjusts the configuration of the Transport; may be nil
 }
 
 const (
@@ -158,10 +159,13 @@ func (nd *testNode) open(t *testing.T, n *simnet.Net) {
 	for _, h := range []string{"n1", "n2", "n3"} {
 		nd.port.Registry().SetEndpoint("id-"+h, Endpoint{Address: h + ":5626"})
 	}
+	cfg := TransportConfig{Mux: nd.port, ID: nd.id, Store: nd.store, BeforeSend: nd.beforeSend,
+		ConnectTimeout: electionTimeout / 2, IOTimeout: time.Second, OnRaftRestartNeeded: func(why string) { nd.stale <- why }}
+	if nd.configure != nil {
+		nd.configure(&cfg)
+	}
 	var err error
-	nd.trans, err = NewTransport(TransportConfig{Mux: nd.port, ID: nd.id, Store: nd.store, BeforeSend: nd.beforeSend,
-		ConnectTimeout: electionTimeout / 2, IOTimeout: time.Second, OnRaftRestartNeeded: func(why string) { nd.stale <- why }})
-	if err != nil {
+	if nd.trans, err = NewTransport(cfg); err != nil {
 		t.Fatal(err)
 	}
 }

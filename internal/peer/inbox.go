@@ -69,8 +69,8 @@ func (in *rpcInbox) dispatchLoop() {
 		select {
 		case rpc := <-in.receivedRPCs:
 			in.observeClusterTime(rpc.Command)
-			if req, ok := rpc.Command.(*raft.RequestPreVoteRequest); ok && req.Term == 0 { // from IsPeerReplayingLog
-				rpc.Respond(&raft.RequestPreVoteResponse{Granted: in.cfg.IsReplayingLog != nil && in.cfg.IsReplayingLog()}, nil)
+			if req, ok := rpc.Command.(*raft.RequestPreVoteRequest); ok && req.Term == 0 { // from probePeer
+				rpc.Respond(&raft.RequestPreVoteResponse{Granted: in.declinesCampaign()}, nil)
 			} else if !in.ackHeartbeatDuringLogWrite(rpc) {
 				q.add(in.delayResponseUntilDurable(rpc))
 			}
@@ -90,6 +90,14 @@ func (in *rpcInbox) dispatchLoop() {
 			return
 		}
 	}
+}
+
+// declinesCampaign reports whether another voter with an equal log should start an early election instead of this node.
+// A node that is still replaying its log would be slow to serve. A node that is already a candidate cannot start one:
+// raft ignores Transport.StartElection in that state, and repeats a failed pre-vote only after the election timeout.
+func (in *rpcInbox) declinesCampaign() bool {
+	v := in.raftView()
+	return v != nil && v.State() == raft.Candidate || in.cfg.IsReplayingLog != nil && in.cfg.IsReplayingLog()
 }
 
 // observeClusterTime passes the term and cluster time in a request from the Raft leader to

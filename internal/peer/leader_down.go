@@ -20,9 +20,13 @@ import (
 // doubles after each attempt.
 const leaderRedialBackoff = 2 * time.Millisecond
 
-// LeaderDown reports whether the Raft leader that this node follows is down.
+// LeaderDown reports whether the Raft leader that this node follows is down, because it either refuses connections or
+// is silent (see leader_silence.go).
 func (t *Transport) LeaderDown() bool {
 	v := t.raftView()
+	if v != nil && t.isLeaderSilent(v) {
+		return true
+	}
 	t.streamLayer.mu.Lock()
 	defer t.streamLayer.mu.Unlock()
 	return v != nil && t.streamLayer.lastDownPeer != "" && t.streamLayer.lastDownPeer == v.Leader()
@@ -57,18 +61,22 @@ func (t *Transport) detectLeaderExit(id raft.ServerID) {
 
 // addConnLocked increments the number of connections from a peer. If the peer was marked as down, it clears that
 // mark. s.mu must be held.
-func (s *streamLayer) addConnLocked(id raft.ServerID) {
-	s.inboundConnCounts[id]++
+func (s *streamLayer) addConnLocked(id raft.ServerID) *inboundActivity {
+	if s.inbound[id] == nil {
+		s.inbound[id] = &inboundActivity{}
+	}
+	s.inbound[id].conns++
 	if s.lastDownPeer == id {
 		s.lastDownPeer = ""
 	}
+	return s.inbound[id]
 }
 
 // isConnected reports whether there is a connection from a peer.
 func (s *streamLayer) isConnected(id raft.ServerID) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.inboundConnCounts[id] > 0
+	return s.inbound[id] != nil
 }
 
 // removeConn decrements the connection count of a peer. It reports whether that was the peer's last connection and
@@ -76,10 +84,10 @@ func (s *streamLayer) isConnected(id raft.ServerID) bool {
 func (s *streamLayer) removeConn(id raft.ServerID) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.inboundConnCounts[id]--; s.inboundConnCounts[id] > 0 {
+	if s.inbound[id].conns--; s.inbound[id].conns > 0 {
 		return false
 	}
-	delete(s.inboundConnCounts, id)
+	delete(s.inbound, id)
 	return !s.closed
 }
 
@@ -88,7 +96,7 @@ func (s *streamLayer) removeConn(id raft.ServerID) bool {
 func (s *streamLayer) markPeerDown(id raft.ServerID) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.inboundConnCounts[id] > 0 {
+	if s.inbound[id] != nil {
 		return false
 	}
 	s.lastDownPeer = id

@@ -109,7 +109,7 @@ func (s *rpcSender) RequestVote(id raft.ServerID, _ raft.ServerAddress, req *raf
 
 func (s *rpcSender) RequestPreVote(id raft.ServerID, _ raft.ServerAddress, req *raft.RequestPreVoteRequest,
 	resp *raft.RequestPreVoteResponse) error {
-	if err := s.commitMonitor.stepDownError(); err != nil && req.Term > 0 { // not from IsPeerReplayingLog
+	if err := s.commitMonitor.stepDownError(); err != nil && req.Term > 0 { // not from probePeer
 		return err
 	}
 	return s.sendWithRedial(raftAddress(id), func() error {
@@ -117,14 +117,21 @@ func (s *rpcSender) RequestPreVote(id raft.ServerID, _ raft.ServerAddress, req *
 	})
 }
 
-// IsPeerReplayingLog asks a peer whether it is still applying its log after a restart (see
-// [TransportConfig.IsReplayingLog]). It returns false if the peer cannot be reached.
+// PeerDeclinesCampaign reports whether a peer would rather leave an early election to another voter; see
+// [rpcInbox.declinesCampaign]. It returns false if the peer cannot be reached.
+func (s *rpcSender) PeerDeclinesCampaign(id raft.ServerID) bool {
+	declines, err := s.probePeer(id)
+	return err == nil && declines
+}
+
+// probePeer sends a peer a request that has no effect, and returns whether the peer declines to campaign.
 //
-// The question is encoded as a pre-vote request with term 0, which no real candidate sends. The peer's inbox
-// recognizes it and responds without involving raft.
-func (s *rpcSender) IsPeerReplayingLog(id raft.ServerID) bool {
+// The probe is encoded as a pre-vote request with term 0, which no real candidate sends. The peer's inbox recognizes it
+// and responds without involving raft.
+func (s *rpcSender) probePeer(id raft.ServerID) (declinesCampaign bool, err error) {
 	var resp raft.RequestPreVoteResponse
-	return s.RequestPreVote(id, "", &raft.RequestPreVoteRequest{RPCHeader: s.RPCHeader()}, &resp) == nil && resp.Granted
+	err = s.RequestPreVote(id, "", &raft.RequestPreVoteRequest{RPCHeader: s.RPCHeader()}, &resp)
+	return resp.Granted, err
 }
 
 // PrewarmConns opens and pools connections to a peer so that an election does not have to wait for them. It opens two
@@ -133,7 +140,7 @@ func (s *rpcSender) IsPeerReplayingLog(id raft.ServerID) bool {
 func (s *rpcSender) PrewarmConns(id raft.ServerID) {
 	var wg sync.WaitGroup
 	for range 2 {
-		wg.Go(func() { s.IsPeerReplayingLog(id) })
+		wg.Go(func() { s.PeerDeclinesCampaign(id) })
 	}
 	wg.Wait()
 }

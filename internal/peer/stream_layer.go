@@ -34,11 +34,11 @@ type streamLayer struct {
 	onConnect     func(raft.ServerID) // called after the first connection from a peer
 	onDisconnect  func(raft.ServerID) // called after the last connection from a peer has closed
 
-	mu                sync.Mutex
-	closed            bool
-	pools             map[raft.ServerAddress]*connPool // keyed by the address passed to Dial
-	inboundConnCounts map[raft.ServerID]int            // number of accepted connections per peer
-	lastDownPeer      raft.ServerID                    // the last peer found to be down, if any
+	mu           sync.Mutex
+	closed       bool
+	pools        map[raft.ServerAddress]*connPool   // keyed by the address passed to Dial
+	inbound      map[raft.ServerID]*inboundActivity // has an entry for each peer with an accepted connection
+	lastDownPeer raft.ServerID                      // the last peer found to be down, if any
 }
 
 var _ raft.StreamLayer = (*streamLayer)(nil)
@@ -46,7 +46,7 @@ var _ raft.StreamLayer = (*streamLayer)(nil)
 func newStreamLayer(ctx context.Context, cfg TransportConfig, onConnect, onDisconnect func(raft.ServerID)) *streamLayer {
 	return &streamLayer{ctx: ctx, cfg: cfg, onConnect: onConnect, onDisconnect: onDisconnect,
 		acceptedConns: make(chan net.Conn), done: make(chan struct{}),
-		pools: make(map[raft.ServerAddress]*connPool), inboundConnCounts: make(map[raft.ServerID]int)}
+		pools: make(map[raft.ServerAddress]*connPool), inbound: make(map[raft.ServerID]*inboundActivity)}
 }
 
 // serveConn is the Mux handler for Raft connections. It passes the connection to raft's transport and returns when the
@@ -59,13 +59,13 @@ func (s *streamLayer) serveConn(conn net.Conn, h Hello) {
 		return
 	}
 	s.wg.Add(1)
-	first := s.inboundConnCounts[id] == 0
-	s.addConnLocked(id)
+	first := s.inbound[id] == nil
+	activity := s.addConnLocked(id)
 	if first {
 		s.wg.Go(func() { s.onConnect(id) })
 	}
 	closed, onClose := context.WithCancel(context.Background())
-	in := &inboundConn{Conn: conn, onClose: onClose, beforeSend: s.cfg.BeforeSend}
+	in := &inboundConn{Conn: conn, activity: activity, onClose: onClose, beforeSend: s.cfg.BeforeSend}
 	s.mu.Unlock()
 	defer s.wg.Done()
 	defer func() {
@@ -198,8 +198,9 @@ func (s *streamLayer) removePeer(id raft.ServerID) {
 // inboundConn is an accepted connection as raft's transport sees it.
 type inboundConn struct {
 	net.Conn
-	inRequest  atomic.Bool // data has arrived since the last response
-	onClose    func()      // signals serveConn that raft's transport has closed the connection
+	activity   *inboundActivity // shared by all connections from the same peer
+	inRequest  atomic.Bool      // data has arrived since the last response
+	onClose    func()           // signals serveConn that raft's transport has closed the connection
 	beforeSend func() error
 }
 
@@ -211,7 +212,9 @@ func (c *inboundConn) Read(b []byte) (int, error) {
 		limit = ioStallTimeout
 	}
 	c.Conn.SetReadDeadline(time.Now().Add(limit))
+	c.activity.startRead()
 	n, err := c.Conn.Read(b)
+	c.activity.finishRead()
 	if n > 0 {
 		c.inRequest.Store(true)
 	}

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -112,8 +113,13 @@ type TransportConfig struct {
 	// OnLeaderDown, if not nil, is called when LeaderDown becomes true. It must not block.
 	OnLeaderDown func()
 
+	// LeaderSilenceTimeout is how long the Raft leader may send nothing before this node probes it. If the leader is
+	// still silent after another LeaderProbeTimeout, LeaderDown becomes true. Zero disables the check.
+	LeaderSilenceTimeout time.Duration
+	LeaderProbeTimeout   time.Duration
+
 	// IsReplayingLog, if not nil, reports whether this node is still applying the log entries that it had when it
-	// started. Peers query it with Transport.IsPeerReplayingLog. It must not block.
+	// started. It affects the result of Transport.PeerDeclinesCampaign on its peers. It must not block.
 	IsReplayingLog func() bool
 
 	// ClusterTime, if not nil, returns the cluster time that this node, as the leader of term, attaches to its
@@ -124,7 +130,7 @@ type TransportConfig struct {
 	OnClusterTime func(term uint64, now int64)
 
 	// TimeSinceBoot reads a monotonic clock that keeps running while the machine is suspended. It provides the send
-	// times that are passed to AppendSuccessFunc. If it is nil, those times are 0.
+	// times that are passed to AppendSuccessFunc, and reveals pauses of this process. If it is nil, it reads 0.
 	TimeSinceBoot func() time.Duration
 
 	ConnectTimeout time.Duration // defaults to DefaultConnectTimeout
@@ -139,6 +145,8 @@ type TransportConfig struct {
 type Transport struct {
 	rpcSender
 	inbox rpcInbox
+
+	silentLeader atomic.Pointer[leaderSilence] // the last silence that outlasted a probe, if any
 
 	cancel    context.CancelFunc // cancels rpcSender.ctx
 	closeOnce sync.Once
@@ -188,6 +196,9 @@ func NewTransport(cfg TransportConfig) (*Transport, error) {
 		logWriteStarted: make(chan struct{}, 1),
 	}
 	t.inbox.start()
+	if cfg.LeaderSilenceTimeout > 0 {
+		t.inbox.wg.Go(t.monitorLeaderSilence)
+	}
 	cfg.Mux.Handle(KindRaft, t.streamLayer.serveConn)
 	return t, nil
 }

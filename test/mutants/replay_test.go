@@ -10,7 +10,7 @@ var replayBugs = []mutant{
 	{"replay: a slow state machine is healthy", "raftnode/internal/membership/health.go",
 		" && log.AppliedIndex >= end.applied", "", "./raftnode", "TestHealth_StateMachineLags"},
 	{"replay: a replaying voter campaigns first", "raftnode/internal/replica/campaign.go", "if m.IsReplayingLog() {", "if false {", "./raftnode", "TestReplay_LeaderStops_UpToDateVoterTakesOver"},
-	{"replay: a replaying voter keeps its precedence", "raftnode/internal/replica/campaign.go", "other > m.cfg.ID && !m.instance.Transport.IsPeerReplayingLog(other)", "other > m.cfg.ID", "./raftnode", "TestReplay_LeaderStops_UpToDateVoterTakesOver"},
+	{"replay: a replaying voter keeps its precedence", "raftnode/internal/replica/campaign.go", "other > m.cfg.ID && !m.instance.Transport.PeerDeclinesCampaign(other)", "other > m.cfg.ID", "./raftnode", "TestReplay_LeaderStops_UpToDateVoterTakesOver"},
 	{"replay: a long replay counts as stuck", "raftnode/internal/membership/health.go",
 		" || replayed {", " || replayed && false {", "./raftnode", "TestReplay_LongButAdvancing"},
 	{"replay: a replaying leader does not transfer leadership", "raftnode/internal/replica/replay.go",

@@ -260,14 +260,23 @@ func (c *Client) closeConn() {
 }
 
 // IsLeaderless reports whether this node neither leads nor has a connection to the Raft leader.
-func (c *Client) IsLeaderless() bool { return c.LeaderPresumedAliveFor() <= 0 }
-
-// LeaderPresumedAliveFor returns how long the caller may assume that this node has a Raft leader before it must check
-// again. It returns 0 if this node has no leader.
 //
 // A proxy does not run Raft, so nothing notifies it when the leader fails. It therefore considers the leader
 // lost after LeaderContactTimeout without contact.
-func (c *Client) LeaderPresumedAliveFor() time.Duration {
+func (c *Client) IsLeaderless() bool { return c.timeUntilSilentFor(c.LeaderContactTimeout()) <= 0 }
+
+// TimeUntilLeaderSearch returns 0 if this node should search for a Raft leader, and otherwise how long the caller may
+// wait before it checks again.
+//
+// A proxy starts to search at about the time when the voters replace a silent leader. IsLeaderless becomes true only
+// later, so that one late response does not make the proxy unready.
+func (c *Client) TimeUntilLeaderSearch() time.Duration {
+	return c.timeUntilSilentFor(c.leaderSearchDelay())
+}
+
+// timeUntilSilentFor returns the time until a proxy has had no contact with the leader for the given timeout. It returns
+// 0 if this node has no connection to the leader, and leaderRecheckInterval if Raft monitors the leader.
+func (c *Client) timeUntilSilentFor(timeout time.Duration) time.Duration {
 	conn, err := c.LeaderConn()
 	switch {
 	case c.cfg.Replica.ActiveLeaderTerm() != nil:
@@ -278,10 +287,15 @@ func (c *Client) LeaderPresumedAliveFor() time.Duration {
 		return leaderRecheckInterval
 	}
 	leader := c.cfg.Peers.Get(conn.leaderID)
-	return max(0, c.LeaderContactTimeout()-leader.SinceLastContact())
+	return max(0, timeout-leader.SinceLastContact())
 }
 
-// LeaderContactTimeout returns how long a proxy waits for a response from the leader before searching for another one.
+// leaderSearchDelay returns how long a proxy waits for a response from the leader before searching for another one.
+func (c *Client) leaderSearchDelay() time.Duration {
+	return max(2*PingInterval, c.cfg.Timing.HeartbeatTimeout)
+}
+
+// LeaderContactTimeout returns how long a proxy waits for a response from the leader before it considers it lost.
 func (c *Client) LeaderContactTimeout() time.Duration {
 	return max(3*PingInterval, 2*c.cfg.Timing.HeartbeatTimeout)
 }

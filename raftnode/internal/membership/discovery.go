@@ -56,7 +56,7 @@ type discovery struct {
 func (d *discovery) run(ctx context.Context) {
 	d.joinedAt, d.lastMemberContactAt = time.Now(), time.Now()
 	for {
-		leaderless := d.Forwarder.IsLeaderless()
+		leaderless := d.Forwarder.TimeUntilLeaderSearch() <= 0
 		d.runProbeRound(ctx, leaderless)
 		select {
 		case <-ctx.Done():
@@ -89,7 +89,7 @@ func (d *discovery) run(ctx context.Context) {
 func (d *discovery) awaitLeaderChange(ctx context.Context, leaderless bool, wake <-chan struct{}) {
 	for {
 		changed := d.Peers.LeaderChange.Changed()
-		delay := d.Forwarder.LeaderPresumedAliveFor()
+		delay := d.Forwarder.TimeUntilLeaderSearch()
 		if (delay <= 0) != leaderless {
 			return
 		}
@@ -107,7 +107,8 @@ func (d *discovery) awaitLeaderChange(ctx context.Context, leaderless bool, wake
 	}
 }
 
-// runProbeRound probes the known addresses and processes the responses. leaderless means that no leader is known.
+// runProbeRound probes the known addresses and processes the responses. leaderless means that no leader is known,
+// or that its response is overdue.
 func (d *discovery) runProbeRound(ctx context.Context, leaderless bool) {
 	clusterID := d.Self.ClusterID()
 	if clusterID == "" || d.Peers.IsClusterDissolved() {
@@ -156,7 +157,7 @@ func (d *discovery) runProbeRound(ctx context.Context, leaderless bool) {
 	}
 	conflictID := "" // a cluster that has a leader while ours has none; read by `sidelock recover`
 	for _, o := range foreign {
-		if leaderless && o.hasLeader {
+		if leaderless && o.hasLeader && d.Forwarder.IsLeaderless() {
 			conflictID = o.ClusterID
 		}
 		d.recordConflictingCluster(o, d.classifyAndActOnCluster(ctx, o, d.gatherObservations(o, len(foreign) == 1)))
@@ -186,7 +187,12 @@ func (d *discovery) addrsToProbe(ctx context.Context, leaderless bool, foreignAd
 	addrs = append(addrs, members...)
 	maps.DeleteFunc(d.clusteredAddrProbedAt, func(_ string, at time.Time) bool { return time.Since(at) >= DiscoveryInterval })
 	if leaderless {
-		return append(addrs, d.reportedMemberAddrs...)
+		addrs = append(addrs, d.reportedMemberAddrs...)
+		if _, err := d.Forwarder.LeaderConn(); err == nil { // the leader is silent, and would delay the next round
+			silent := d.Peers.Get(d.Forwarder.LeaderID()).Address
+			addrs = slices.DeleteFunc(addrs, func(a string) bool { return a == silent })
+		}
+		return addrs
 	}
 	return slices.DeleteFunc(addrs, func(a string) bool {
 		return !d.clusteredAddrProbedAt[a].IsZero() || d.Peers.HasReachableNodeAt(a)

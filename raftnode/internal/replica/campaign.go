@@ -22,8 +22,8 @@ const voterConnPrewarmInterval = time.Minute
 // win. It returns a channel that fires when the next attempt is due, or nil if no retry is needed. It acts in two
 // cases.
 //
-// In the first case, the transport has found that the leader is down. On its own, raft would wait for the heartbeat
-// timeout.
+// In the first case, the transport has found that the leader is down. On its own, raft would wait for one to three
+// heartbeat timeouts.
 //
 // In the second case, the leader wrote this voter's demotion and then failed, and only this voter has the entry.
 // Its log is the longest, so it votes for no other candidate. But hashicorp/raft does not let it campaign either,
@@ -116,13 +116,13 @@ func (m *raftMonitor) wouldWinElection(c raft.Configuration, downLeader raft.Ser
 }
 
 // shouldYieldCampaignTo reports whether the other voter should campaign instead of this one if their logs are equal. A
-// voter that has finished replaying its log is preferred over one that has not. If that does not decide it, the voter
-// with the greater ID is preferred. The check may send one request to the other voter.
+// voter that declines to campaign, for example because it is replaying its log, comes last. If that does not decide it,
+// the voter with the greater ID is preferred. The check may send one request to the other voter.
 func (m *raftMonitor) shouldYieldCampaignTo(other raft.ServerID) bool {
 	if m.IsReplayingLog() {
-		return other > m.cfg.ID || !m.instance.Transport.IsPeerReplayingLog(other)
+		return other > m.cfg.ID || !m.instance.Transport.PeerDeclinesCampaign(other)
 	}
-	return other > m.cfg.ID && !m.instance.Transport.IsPeerReplayingLog(other)
+	return other > m.cfg.ID && !m.instance.Transport.PeerDeclinesCampaign(other)
 }
 
 // updateReverseConnOffers starts offering reverse connections to new members, and stops offering them to former

@@ -108,16 +108,18 @@ func (r *Replica) Start(ctx context.Context) error {
 		shutdownCh: make(chan struct{}), transferSem: make(chan struct{}, 1)}
 	m.leaderTime.term, m.lastIndexAtStart = r.cfg.Dir.StoredTermAndIndex()
 	m.Transport, err = peer.NewTransport(peer.TransportConfig{
-		Mux:                 r.peerMux,
-		ID:                  r.cfg.ID,
-		Store:               log,
-		Log:                 r.raftLog,
-		ConnectTimeout:      r.cfg.Timing.ElectionTimeout / 2,
-		OnRaftRestartNeeded: r.hooks.RequestRaftRestart,
-		OnLeaderDown:        r.raftStateChanged.Notify,
-		TimeSinceBoot:       r.cfg.Clock.SinceBoot,
-		BeforeSend:          r.cfg.Dir.SaveTerm,
-		IsReplayingLog:      r.IsReplayingLog,
+		Mux:                  r.peerMux,
+		ID:                   r.cfg.ID,
+		Store:                log,
+		Log:                  r.raftLog,
+		ConnectTimeout:       r.cfg.Timing.ElectionTimeout / 2,
+		OnRaftRestartNeeded:  r.hooks.RequestRaftRestart,
+		OnLeaderDown:         r.raftStateChanged.Notify,
+		LeaderSilenceTimeout: r.cfg.Timing.leaderSilenceTimeout(),
+		LeaderProbeTimeout:   r.cfg.Timing.leaderProbeTimeout(),
+		TimeSinceBoot:        r.cfg.Clock.SinceBoot,
+		BeforeSend:           r.cfg.Dir.SaveTerm,
+		IsReplayingLog:       r.IsReplayingLog,
 		ClusterTime: func(term uint64) int64 {
 			now, _ := m.leaderTime.claimTerm(term)
 			return int64(now)

@@ -38,6 +38,17 @@ var (
 		4 * maxRoundTrip} // a probe takes four round trips
 )
 
+// leaderSilenceTimeout returns how long a follower waits for the leader before it probes it. It is well above the
+// interval between heartbeats, so a healthy leader is not probed.
+func (t Timing) leaderSilenceTimeout() time.Duration { return t.HeartbeatTimeout * 4 / 5 }
+
+// leaderProbeTimeout returns how long a follower waits for the response to that probe, which takes one round trip.
+// The two timeouts add up to at least HeartbeatTimeout, and so to at least LeaderLeaseTimeout. A leader that a quorum
+// considers silent would therefore step down anyway.
+func (t Timing) leaderProbeTimeout() time.Duration {
+	return max(t.HeartbeatTimeout/5, t.RTTAllowance/4)
+}
+
 // TimingByName returns the profile fast, lan or wan.
 func TimingByName(name string) (Timing, error) {
 	for _, t := range []Timing{FastTiming, LANTiming, WANTiming} {

@@ -118,7 +118,7 @@ func (d *duplex) deliverLoop(from, to string, queue <-chan *chunk, dst net.Conn)
 		case <-d.done:
 			return
 		}
-		if !d.sleepUnlessClosed(time.Until(c.deliverAt)) {
+		if !d.sleepUnlessClosed(time.Until(c.deliverAt)) || !d.sleepUnlessClosed(d.net.remainingPause(from, to)) {
 			return
 		}
 		if !d.waitForLink(from, to, len(c.data)) || !d.sleepUnlessClosed(d.net.reserveBandwidth(from, to, len(c.data))) {
@@ -153,7 +153,7 @@ func (d *duplex) deliverLoop(from, to string, queue <-chan *chunk, dst net.Conn)
 // the connection is closed first.
 func (d *duplex) waitForLink(from, to string, size int) bool {
 	for rto := initialRTO; ; rto = min(2*rto, maxRTO) {
-		if ok, _ := d.net.canDeliver(from, to); ok && d.net.fitsMTU(from, to, size) {
+		if ok, _ := d.net.canDeliver(from, to); ok && d.net.fitsMTU(from, to, size) && !d.net.losesTransmission(from, to) {
 			return true
 		}
 		if !d.sleepUnlessClosed(rto) {

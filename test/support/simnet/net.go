@@ -2,6 +2,7 @@ package simnet
 
 import (
 	"fmt"
+	"math/rand/v2"
 	"net"
 	"strconv"
 	"sync"
@@ -16,6 +17,7 @@ type Net struct {
 	listeners    map[string]*listener // by "host:port"
 	crashedHosts map[string]bool
 	killedHosts  map[string]bool
+	pausedUntil  map[string]time.Time // by host
 	conns        map[*duplex]struct{}
 	nextPort     int
 	closed       bool
@@ -29,9 +31,11 @@ type linkState struct {
 	cut         bool
 	rejectDials bool // new connections are rejected
 	delay       time.Duration
-	mtu         int       // largest write that is delivered, in bytes; 0 means no limit
-	rate        int       // bytes per second; 0 means no limit
-	busyUntil   time.Time // when the data sent so far will have been transmitted, if rate is set
+	loss        float64    // probability that a transmission is lost
+	random      *rand.Rand // decides which transmissions are lost; nil if SetLoss was not called
+	mtu         int        // largest write that is delivered, in bytes; 0 means no limit
+	rate        int        // bytes per second; 0 means no limit
+	busyUntil   time.Time  // when the data sent so far will have been transmitted, if rate is set
 }
 
 // firstEphemeralPort is given to the first listener that asks for port 0.
@@ -44,6 +48,7 @@ func New() *Net {
 		listeners:    make(map[string]*listener),
 		crashedHosts: make(map[string]bool),
 		killedHosts:  make(map[string]bool),
+		pausedUntil:  make(map[string]time.Time),
 		conns:        make(map[*duplex]struct{}),
 		nextPort:     firstEphemeralPort,
 	}
@@ -98,6 +103,35 @@ func (n *Net) HealAll() {
 // Delay sets the latency of one direction to d. It applies to data sent from now on.
 func (n *Net) Delay(from, to string, d time.Duration) {
 	n.updateLink(from, to, func(l *linkState) { l.delay = d })
+}
+
+// SetLoss makes one direction lose each write, and each retransmission of it, with the given probability. As with TCP,
+// the data arrives after a retransmission timeout, and later data on the same connection waits for it. The seed
+// determines the sequence of losses. Dials are unaffected.
+func (n *Net) SetLoss(from, to string, probability float64, seed uint64) {
+	n.updateLink(from, to, func(l *linkState) { l.loss, l.random = probability, rand.New(rand.NewPCG(seed, 0)) })
+}
+
+func (n *Net) losesTransmission(from, to string) bool {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	l := n.links[link{from, to}]
+	return l != nil && l.random != nil && l.random.Float64() < l.loss
+}
+
+// Pause holds back the data that a host sends and receives for the next d, and then delivers it without loss. To its
+// peers, the host looks like a suspended process. Its own timers keep running, and dials are unaffected.
+func (n *Net) Pause(host string, d time.Duration) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.pausedUntil[host] = time.Now().Add(d)
+}
+
+// remainingPause returns the time until neither host is paused.
+func (n *Net) remainingPause(a, b string) time.Duration {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return max(time.Until(n.pausedUntil[a]), time.Until(n.pausedUntil[b]))
 }
 
 // LimitBandwidth limits one direction to rate bytes per second. Connections share the bandwidth fairly, because each

@@ -72,6 +72,45 @@ func TestConn_DataAndClose_ArriveInOrder(t *testing.T) {
 	})
 }
 
+// timeToDeliver returns how long one byte takes from one endpoint to the other.
+func timeToDeliver(t *testing.T, from, to net.Conn) time.Duration {
+	t.Helper()
+	start := time.Now()
+	if _, err := from.Write([]byte("x")); err != nil {
+		t.Fatal(err)
+	}
+	mustRead(t, to, "x")
+	return time.Since(start)
+}
+
+func TestPause_HoldsBackBothDirections(t *testing.T) {
+	runWithNet(t, func(t *testing.T, n *Net) {
+		a, b := connPair(t, n)
+		for _, host := range []string{"a", "b"} {
+			n.Pause(host, time.Second)
+			if during, after := timeToDeliver(t, a, b), timeToDeliver(t, a, b); during != time.Second || after != 0 {
+				t.Errorf("delivery took %v during a pause of %s and %v after it, want 1s and 0s", during, host, after)
+			}
+		}
+	})
+}
+
+func TestSetLoss_DelaysSomeWrites(t *testing.T) {
+	runWithNet(t, func(t *testing.T, n *Net) {
+		a, b := connPair(t, n)
+		n.SetLoss("a", "b", 0.1, 1)
+		retransmitted := 0
+		for range 1000 {
+			if timeToDeliver(t, a, b) >= initialRTO {
+				retransmitted++
+			}
+		}
+		if retransmitted < 70 || retransmitted > 130 {
+			t.Errorf("%d of 1000 writes were retransmitted, want about 100", retransmitted)
+		}
+	})
+}
+
 func TestDelay_AddsLatencyInOneDirection(t *testing.T) {
 	runWithNet(t, func(t *testing.T, n *Net) {
 		a, b := connPair(t, n)
