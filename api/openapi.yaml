@@ -2132,6 +2132,30 @@ paths:
         '403': {$ref: '#/components/responses/Forbidden'}
         '404': {$ref: '#/components/responses/NotFound'}
         '500': {$ref: '#/components/responses/InternalError'}
+  /debug/pprof/{profile}:
+    parameters:
+      - $ref: '#/components/parameters/profile'
+    get:
+      operationId: pprof
+      tags: [Health and metrics]
+      summary: Get a runtime profile
+      description: >-
+        Returns a profile of this sidecar for `go tool pprof`. The sidecar must run with `--enable-pprof`, and the caller
+        must use the admin socket, or an API key with the verb `admin` and the prefix `"*"`. The query parameters
+        `seconds`, `debug` and `gc` work as in Go's `net/http/pprof`. See
+        [Take a profile](../docs/operations/troubleshooting.md#take-a-profile).
+      security: [{apiKey: [admin]}, {}]
+      responses:
+        '200':
+          description: The profile, which is text if `debug` is set.
+          content:
+            application/octet-stream: {schema: {type: string}}
+            text/plain: {schema: {type: string}}
+        '400': {$ref: '#/components/responses/BadRequest'}
+        '401': {$ref: '#/components/responses/Unauthenticated'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '404': {$ref: '#/components/responses/NotFound'}
+        '500': {$ref: '#/components/responses/InternalError'}
   /ui:
     get:
       operationId: ui
@@ -2259,6 +2283,12 @@ components:
       schema: {type: string}
     session: {name: session, in: path, required: true, description: The ID of the Consul session., schema: {type: string}}
     file: {name: file, in: path, required: true, description: The file name of the asset., schema: {type: string}}
+    profile:
+      name: profile
+      in: path
+      required: true
+      description: The kind of profile, such as `heap`, `allocs` or `goroutine`. `profile` is the CPU profile.
+      schema: {type: string}
     leaseHeader:
       name: Sidelock-Lease
       in: header

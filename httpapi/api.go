@@ -45,6 +45,7 @@ type Config struct {
 	// API does not access the directory.
 	DataDir       string
 	DisableConsul bool // omits the Consul-compatible endpoints
+	EnablePprof   bool // serves runtime profiles to administrators
 	// ConnectionLimit is the maximum total number of connections to the servers of Handler and UnixSocketHandler. Zero
 	// means MaxConnections.
 	ConnectionLimit int

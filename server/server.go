@@ -89,7 +89,7 @@ func Serve(ctx context.Context, cfg config.Serve, log *slog.Logger) error {
 	api := httpapi.New(httpapi.Config{Node: node, Recorder: recorder, Logger: log,
 		AuditLogger: cfg.AuditLogger, AllowHosts: cfg.AllowHost,
 		MetricsHandler: recorder.Handler(), Keys: keys, Version: version.Get().Version, DataDir: dataDir,
-		ConnectionLimit: budget.ClientConns, DisableConsul: cfg.DisableConsulAPI})
+		ConnectionLimit: budget.ClientConns, DisableConsul: cfg.DisableConsulAPI, EnablePprof: cfg.EnablePprof})
 	clients := admission.NewConnLimiter(budget.ClientConns, log)
 	clients.Alarms = cfg.Alarms
 	recorder.SetGaugeSource(gaugeSource{node, api, clients, budget.ClientConns, cfg, expiries}.read)
