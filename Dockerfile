@@ -3,21 +3,19 @@
 #     docker build --build-arg VERSION=v1.0.0 --build-arg COMMIT=$(git rev-parse HEAD) -t sidelock .
 #     docker run --rm sidelock                    # a single-node cluster for evaluation
 #
+# To skip the compilation, build the target "prebuilt" from a directory that contains a Linux binary and the licenses.
+# That can be this directory after `make`, or an unpacked release archive.
+#
+#     docker build --target prebuilt -t sidelock -f Dockerfile DIRECTORY
+#
 # To run it as a sidecar, see deploy/compose.yaml, deploy/kubernetes and docs/operations/kubernetes.md.
 
-FROM golang:1.26 AS build
-ARG VERSION=devel
-ARG COMMIT=
-WORKDIR /src
-COPY . .
-# The nomsgpack tag drops a 6 MB gin codec that sidelock does not use.
-ENV CGO_ENABLED=0 \
-    GOFLAGS="-trimpath -buildvcs=false -tags=nomsgpack '-ldflags=-s -w -X github.com/sidelock/sidelock/internal/version.stampedVersion=${VERSION} -X github.com/sidelock/sidelock/internal/version.stampedCommit=${COMMIT}'"
-RUN ["go", "build", "-o", "/out/sidelock", "."]
+# This stage provides an empty directory, since the image has no mkdir.
+FROM scratch AS empty
 WORKDIR /data
 
 # Release images use the same settings; see tools/image.json.
-FROM scratch
+FROM scratch AS runtime
 ARG VERSION=devel
 ARG COMMIT=
 LABEL org.opencontainers.image.title="sidelock" \
@@ -26,13 +24,12 @@ LABEL org.opencontainers.image.title="sidelock" \
       org.opencontainers.image.source="https://github.com/sidelock/sidelock" \
       org.opencontainers.image.version="${VERSION}" \
       org.opencontainers.image.revision="${COMMIT}"
-COPY --from=build /out/sidelock /sidelock
 COPY LICENSE THIRD_PARTY_NOTICES /
 # Lets docker exec and kubectl exec find the binary by name.
 ENV PATH=/
 USER 65532:65532
 # A new volume inherits the ownership of this directory.
-COPY --from=build --chown=65532:65532 /data /data
+COPY --from=empty --chown=65532:65532 /data /data
 VOLUME /data
 # The API listens only on loopback, for containers that share the network namespace. Port 5626 is for peers, and 5627
 # serves read-only probes and metrics.
@@ -46,3 +43,21 @@ EXPOSE 5626 5627
 HEALTHCHECK --interval=5s --timeout=3s --start-period=30s CMD ["/sidelock", "status", "--ready", "--server", "http://127.0.0.1:5627"]
 ENTRYPOINT ["/sidelock"]
 CMD ["serve"]
+
+# Docker's legacy builder runs this stage for the default target too, so the stage must not require the binary. The
+# wildcard makes it optional.
+FROM runtime AS prebuilt
+COPY LICENSE sideloc[k] /
+
+FROM golang:1.26 AS build
+ARG VERSION=devel
+ARG COMMIT=
+WORKDIR /src
+COPY . .
+# The nomsgpack tag drops a 6 MB gin codec that sidelock does not use.
+ENV CGO_ENABLED=0 \
+    GOFLAGS="-trimpath -buildvcs=false -tags=nomsgpack '-ldflags=-s -w -X github.com/sidelock/sidelock/internal/version.stampedVersion=${VERSION} -X github.com/sidelock/sidelock/internal/version.stampedCommit=${COMMIT}'"
+RUN ["go", "build", "-o", "/out/sidelock", "."]
+
+FROM runtime
+COPY --from=build /out/sidelock /sidelock

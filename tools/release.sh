@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
-# Builds a release in dist/: an archive for each platform, Linux images, the SBOM and checksums. The output depends only
-# on the commit, the version and the Go release; tools/reproduce.sh verifies this. The images are not built with Docker,
-# because it embeds the build time and Debian's version labels arm64 images as amd64.
+# Builds a release in dist/: an archive for each platform, Linux images and packages, the SBOM and checksums. The output
+# depends only on the commit, the version and the Go release; tools/reproduce.sh verifies this. The images are not built
+# with Docker, because it embeds the build time and Debian's version labels arm64 images as amd64.
 #
 #     VERSION=v1.0.0 COMMIT=$(git rev-parse HEAD) bash tools/release.sh [OS/ARCH …]
 set -euo pipefail
@@ -48,7 +48,10 @@ for target in "${targets[@]}"; do
   cp -r dist/common "dist/$name"
   GOOS=$os GOARCH=$arch go build -ldflags "$ldflags" -o "dist/$name/$binary" .
   reproducible_tar -C dist -c "$name" | gzip -n9 >"dist/$name.tar.gz"
-  [ "$os" != linux ] || build_image "$name" "$arch"
+  if [ "$os" = linux ]; then
+    build_image "$name" "$arch"
+    SOURCE_DATE_EPOCH=$mtime GOARCH=$arch bash tools/packages/build.sh "dist/$name" dist
+  fi
   rm -r "dist/$name"
 done
 

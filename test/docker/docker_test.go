@@ -29,6 +29,7 @@ func TestDocker_ImageAndCompose(t *testing.T) {
 	}
 	buildImage(t)
 	t.Run("image", testImage)
+	t.Run("prebuilt", testPrebuiltImage)
 	t.Run("alone", testSingleNode)
 	t.Run("dev", testDev)
 	t.Run("compose", testCompose)
@@ -88,6 +89,25 @@ func testImage(t *testing.T) {
 		if err := errors.Join(err, err2); err != nil || !bytes.Equal(theirs, ours) {
 			t.Errorf("%s is not that of the source: %v", name, err)
 		}
+	}
+}
+
+// testPrebuiltImage builds the Dockerfile's target "prebuilt" from a directory that has no source code.
+func testPrebuiltImage(t *testing.T) {
+	dir := t.TempDir()
+	created := mustRun(t, "docker", "create", *image)
+	defer mustRun(t, "docker", "rm", created)
+	for _, name := range []string{"sidelock", "LICENSE", "THIRD_PARTY_NOTICES"} {
+		mustRun(t, "docker", "cp", created+":/"+name, filepath.Join(dir, name))
+	}
+	const tag = "sidelock:test-prebuilt"
+	if _, err := runCommand(t, "", []string{"DOCKER_BUILDKIT=0"}, "docker", "build", "--target", "prebuilt", "--tag", tag,
+		"--file", "../../Dockerfile", dir); err != nil {
+		t.Fatal(err)
+	}
+	defer mustRun(t, "docker", "image", "rm", tag)
+	if out := mustRun(t, "docker", "run", "--rm", tag, "version"); !strings.Contains(out, "sidelock "+version) {
+		t.Errorf("unexpected output: %q", out)
 	}
 }
 

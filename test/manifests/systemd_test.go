@@ -68,7 +68,7 @@ func TestSystemdUnits_PassSystemdAnalyze(t *testing.T) {
 	}
 	dir := t.TempDir()
 	sidecar := filepath.Join(dir, "sidelock.service")
-	installed := strings.NewReplacer("/usr/local/bin/sidelock", binaryPath)
+	installed := strings.NewReplacer("ExecStart=sidelock", "ExecStart="+binaryPath)
 	writeFile(t, sidecar, installed.Replace(readFile(t, unitPath)))
 	writeFile(t, filepath.Join(dir, "sidelock.service.d", "api.conf"), installed.Replace(readFile(t, apiDropInPath)))
 	writeFile(t, filepath.Join(dir, "sidelock.service.d", "patroni.conf"), readFile(t, patroniDropInPath))

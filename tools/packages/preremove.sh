@@ -1,0 +1,6 @@
+#!/bin/sh
+# Stops the service when the package is removed, but not when it is upgraded. For a removal, dpkg passes "remove" and
+# rpm passes 0. The data directory and the secret stay in place.
+set -e
+[ -d "${DPKG_ROOT:-}/run/systemd/system" ] || exit 0
+case $1 in remove | 0) systemctl disable --now sidelock.service ;; esac
