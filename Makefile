@@ -25,11 +25,13 @@ test: ## run the default test suite, which needs only Go
 	go test ./...
 
 # test/chaos asserts that leaders keep their term, and test/hostile measures memory and latency. Both run alone, because
-# the compilers and JVMs of the other suites can starve a node for longer than its Raft timeouts.
+# the compilers and JVMs of the other suites can starve a node for longer than its Raft timeouts. test/packages runs
+# alone for the opposite reason: it compiles nfpm.
 e2e: ## run the end-to-end suite; .ci/install installs what it needs
-	$(E2E_TEST) $$(go list ./... | grep -v -e /test/chaos -e /test/hostile)
+	$(E2E_TEST) $$(go list ./... | grep -v -e /test/chaos -e /test/hostile -e /test/packages)
 	$(E2E_TEST) ./test/chaos
 	$(E2E_TEST) ./test/hostile
+	$(E2E_TEST) ./test/packages
 	$(E2E_TEST) -tags=nextrelease -run FixedHistory ./lease
 	for module in $(TEST_MODULES); do (cd $$module && $(E2E_TEST) -parallel=4 ./...) || exit; done
 
@@ -40,9 +42,10 @@ race: ## run the concurrent packages under the race detector
 	$(RACE_TEST) -tags=e2e,nomsgpack ./client ./raftnode/internal/...
 	$(RACE_TEST) -tags=e2e,nomsgpack -run 'TestNemesis|TestSimulation$$|TestLog_ConcurrentUse' ./raftnode ./internal/store/wal
 
-lint: ## check formatting and go.mod files, and run golangci-lint
+lint: ## check formatting and go.mod files, and run actionlint and golangci-lint
 	@files=$$(gofmt -l .) && test -z "$$files" || { echo "run gofmt on: $$files"; exit 1; }
-	for module in . $(TEST_MODULES) test/kubernetes/lease tools/mod; do go -C $$module mod tidy -diff || exit; done
+	for module in . $(TEST_MODULES) test/kubernetes/lease tools/mod tools/mod/actionlint; do go -C $$module mod tidy -diff || exit; done
+	go tool -modfile=tools/mod/actionlint/go.mod actionlint -shellcheck= -pyflakes=
 	lint=$(LINT) && for module in . $(TEST_MODULES); do (cd $$module && "$$lint" run) || exit; done
 
 check: ## run everything that CI runs
@@ -51,7 +54,7 @@ check: ## run everything that CI runs
 bench: ## benchmark a local three-node cluster; see bench/RESULTS.md
 	go run ./bench
 
-release: ## build archives, images, an SBOM and checksums in dist/, and test them
+release: ## build archives, packages, images, an SBOM and checksums in dist/, and test them
 	VERSION=$(VERSION) COMMIT=$(COMMIT) bash tools/release.sh
 	bash tools/try.sh
 	@ls -sh1 dist
