@@ -2,12 +2,18 @@ package cli
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"fmt"
+	"io"
+	"log/slog"
 	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/sidelock/sidelock/internal/alarm"
+	"github.com/sidelock/sidelock/server/config"
 )
 
 // The logger of serve bounds its output no matter which code is looping.
@@ -61,5 +67,33 @@ func TestLog_JoinedErrors_AreOneLine(t *testing.T) {
 		if !strings.Contains(out.String(), `"no disk; no peer"`) {
 			t.Errorf("%s: %s", format, out.String())
 		}
+	}
+}
+
+// blockedWriter discards what is written to it, but only once it has been closed.
+type blockedWriter chan struct{}
+
+func (w blockedWriter) Write(b []byte) (int, error) {
+	<-w
+	return len(b), nil
+}
+
+func TestServe_LogOutputBlocked_RaisesAlarm(t *testing.T) {
+	stderr := make(blockedWriter)
+	var before, after []alarm.Alarm
+	serve := func(_ context.Context, cfg config.Serve, log *slog.Logger) error {
+		defer close(stderr)
+		before = cfg.Alarms.Active()
+		for i := range 3 * maxPendingLogLines {
+			log.Info(fmt.Sprint("line ", i))
+		}
+		after = cfg.Alarms.Active()
+		return nil
+	}
+	c := &invocation{app: App{Serve: serve}, env: newEnvironment([]string{"HOME=/h"}), stdout: io.Discard, stderr: stderr,
+		host: newFakeHost()}
+	if code := runCommandLine([]string{"serve"}, c); code != ExitOK || before != nil ||
+		!alarm.Contains(after, alarm.LogLinesDropped) {
+		t.Errorf("got exit code %d, and alarms %v before and %v after the lines were dropped", code, before, after)
 	}
 }

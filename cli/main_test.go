@@ -90,6 +90,17 @@ type invocationResult struct {
 // full second.
 const testRetryTimeout = 100 * time.Millisecond
 
+func newFakeHost() hostEnv {
+	return hostEnv{
+		hostname:      func() (string, error) { return "box", nil },
+		isLocalAddr:   func(netip.Addr) bool { return true },
+		outgoingAddr:  func([]string) (netip.Addr, error) { return netip.MustParseAddr("10.1.2.3"), nil },
+		isTerminal:    func(io.Writer) bool { return false },
+		timeZone:      time.UTC,
+		clientOptions: []client.Option{client.WithRetryTimeout(testRetryTimeout)},
+	}
+}
+
 // invoke runs the command line in this process, on a fake host.
 func invoke(t *testing.T, env []string, args ...string) invocationResult {
 	t.Helper()
@@ -100,15 +111,8 @@ func invoke(t *testing.T, env []string, args ...string) invocationResult {
 			out.cfg, out.served = cfg, true
 			return nil
 		}},
-		env: newEnvironment(append([]string{"HOME=/h"}, env...)),
-		host: hostEnv{
-			hostname:      func() (string, error) { return "box", nil },
-			isLocalAddr:   func(netip.Addr) bool { return true },
-			outgoingAddr:  func([]string) (netip.Addr, error) { return netip.MustParseAddr("10.1.2.3"), nil },
-			isTerminal:    func(io.Writer) bool { return false },
-			timeZone:      time.UTC,
-			clientOptions: []client.Option{client.WithRetryTimeout(testRetryTimeout)},
-		},
+		env:    newEnvironment(append([]string{"HOME=/h"}, env...)),
+		host:   newFakeHost(),
 		stdout: &stdout, stderr: &stderr, shutdownSignals: make(chan os.Signal),
 		exit: func(code int) { t.Errorf("unexpected call to exit(%d)", code) },
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -15,6 +16,8 @@ import (
 	"github.com/sidelock/sidelock/lease"
 )
 
+func hasAlarm(n *Node, t alarm.Type) bool { return alarm.Contains(n.Status().Alarms, t) }
+
 // A clock that is wrong at bootstrap could make fencing tokens go backward, so the node grants nothing and reports
 // why.
 func TestStatus_ClockBeforeBuildTime_ReportsNoLeader(t *testing.T) {
@@ -25,6 +28,9 @@ func TestStatus_ClockBeforeBuildTime_ReportsNoLeader(t *testing.T) {
 		st := n.Status()
 		if st.Ready || st.Leader != nil || !strings.Contains(st.NotReadyReason, "system time 2000-01-01") {
 			t.Errorf("ready %v, Raft leader %+v, not ready because %q", st.Ready, st.Leader, st.NotReadyReason)
+		}
+		if !hasAlarm(n, alarm.LeaderInitFailed) {
+			t.Errorf("got alarms %v", st.Alarms)
 		}
 		if err := n.Close(context.Background()); err != nil {
 			t.Error(err)
@@ -76,6 +82,8 @@ func TestStatus_RejectedByLeader_IsNotReady(t *testing.T) {
 	runCluster(t, 3, func(tc *testCluster) {
 		h := tc.follower()
 		n := h.runningNode()
+		n.deps.Alarms.Raise(alarm.APIKeyExpiring, "private key name")
+		n.deps.Alarms.Raise(alarm.AuthFileReloadFailed, "private file name")
 		tc.isolate(h)
 		tc.eventually(10*time.Second, "the loss of the Raft leader", n.forwarder.IsLeaderless)
 		if st := n.Status(); !st.Ready {
@@ -85,6 +93,10 @@ func TestStatus_RejectedByLeader_IsNotReady(t *testing.T) {
 			&peer.HelloError{Code: peer.CodeNameInUse, Message: "the name is in use"})
 		if st := n.Status(); st.Ready || !strings.Contains(st.NotReadyReason, "the name is in use") {
 			t.Errorf("ready %v, not ready because %q", st.Ready, st.NotReadyReason)
+		}
+		// The reason is served by /readyz, which requires no API key.
+		if st := n.Status(); strings.Contains(st.NotReadyReason, "private") || !strings.Contains(st.Health.Text(), "private") {
+			t.Errorf("not ready because %q, with health %q", st.NotReadyReason, st.Health.Text())
 		}
 		tc.net.HealAll()
 		tc.eventually(10*time.Second, "the node to be ready again", func() bool { return n.Status().Ready })
@@ -168,4 +180,55 @@ func TestStatus_MemberUnreachable_RaisesAlarmOnRaftLeader(t *testing.T) {
 		tc.net.HealAll()
 		tc.eventually(time.Minute, "the alarm to clear", func() bool { return !isRaised() })
 	})
+}
+
+func TestStatus_JoinFileMissing_RaisesAlarmUntilItExists(t *testing.T) {
+	runCluster(t, 3, func(tc *testCluster) {
+		h, file := tc.follower(), filepath.Join(tc.root, "peers")
+		h.stop()
+		h.configure = func(c *Config) { c.JoinAddrs = append(slices.Clone(c.JoinAddrs), "file:"+file) }
+		n := h.start()
+		tc.eventually(time.Minute, "the alarm", func() bool { return hasAlarm(n, alarm.JoinLookupFailed) })
+		if err := os.WriteFile(file, []byte(h.addr()+"\n"), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		tc.eventually(time.Minute, "the alarm to clear", func() bool { return !hasAlarm(n, alarm.JoinLookupFailed) })
+	})
+}
+
+func TestStatus_ProxyBehindFirewall_RaisesAlarmUntilItIsReachable(t *testing.T) {
+	runCluster(t, 3, func(tc *testCluster) {
+		leader := tc.leader().runningNode()
+		tc.net.RejectDials(tc.leader().name, "nat")
+		tc.joinNode("nat", func(c *Config) { c.NonVoters = 1 })
+		tc.eventually(time.Minute, "the alarm", func() bool { return hasAlarm(leader, alarm.ProxyUnreachable) })
+		tc.net.HealAll()
+		tc.awaitRoles(time.Minute, 3, 1, 0)
+		if hasAlarm(leader, alarm.ProxyUnreachable) {
+			t.Error("the alarm is still active although the proxy has become a member")
+		}
+	}, withThreeVoters(1), func(tc *testCluster) { tc.timing = LANTiming })
+}
+
+// The followers respond to heartbeats, so the Raft leader starts the change, but they cannot store it.
+func TestStatus_MembershipChangeTimesOut_RaisesAlarmTemporarily(t *testing.T) {
+	runCluster(t, 3, func(tc *testCluster) {
+		tc.restartWithDisks(func(int) *simDisk { return newSimDisk(1) })
+		tc.awaitReady()
+		voters, leader := slices.Clone(tc.hosts), tc.leader()
+		setLatency := func(d time.Duration) {
+			for _, h := range voters {
+				if h != leader {
+					h.disk.extraLatency.Store(int64(d))
+				}
+			}
+		}
+		isRaised := func() bool { return hasAlarm(leader.runningNode(), alarm.ReconfigurationFailed) }
+		tc.sleep(10 * time.Second)
+		setLatency(8 * time.Second)
+		tc.joinNode("new", func(c *Config) { c.NonVoters = 1 })
+		tc.eventually(time.Minute, "the alarm", isRaised)
+		setLatency(0)
+		tc.eventually(2*alarm.RecurrenceWindow, "the alarm to clear", func() bool { return !isRaised() })
+	}, withThreeVoters(1), func(tc *testCluster) { tc.timing = LANTiming })
 }

@@ -2,9 +2,12 @@ package raftnode
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/sidelock/sidelock/internal/alarm"
 )
 
 // rebootstrapOnEmptyDisks stops all hosts and bootstraps a new cluster on empty disks. It then stops the first host
@@ -127,10 +130,14 @@ func TestSplitBrain_NodeBootstrapsAlone_BothReportSmallerCluster(t *testing.T) {
 					strings.Contains(report.Problems[0], "Abandon the smaller cluster, which contains "+lone.name+": stop its nodes, move")
 			})
 		}
+		isRaised := func(h *testHost) bool { return h != lone && hasAlarm(h.runningNode(), alarm.SplitBrain) }
+		if !slices.ContainsFunc(tc.hosts, isRaised) {
+			t.Error("no node of the larger cluster has raised the alarm")
+		}
 		lone.stop()
 		for _, h := range tc.hosts {
 			tc.eventually(30*time.Second, h.name+" forgets it", func() bool {
-				return h == lone || h.runningNode().Status().Health.State == Healthy
+				return h == lone || h.runningNode().Status().Health.State == Healthy && !isRaised(h)
 			})
 		}
 	}, withThreeVoters(0))

@@ -22,8 +22,8 @@ const RecurrenceWindow = time.Minute
 // Alarm is an active problem.
 type Alarm struct {
 	Type Type `json:"type"`
-	// Message describes the problem and its remedy. It is sent to all nodes and can appear in the unauthenticated
-	// response of /readyz, so it must not quote the content of a credentials file.
+	// Message describes the problem and its remedy. It is sent to all nodes, so it must not quote a secret. If the
+	// problem explains an outage, it can also appear in the unauthenticated response of /readyz.
 	Message string `json:"message"`
 }
 

@@ -14,6 +14,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/sidelock/sidelock/internal/alarm"
 	"github.com/sidelock/sidelock/test/support/simnet"
 )
 
@@ -285,7 +286,8 @@ func TestDial_UnresponsivePeer_TimesOut(t *testing.T) {
 func TestMux_IdleCallers_DoNotExhaustConnections(t *testing.T) {
 	runSimulated(t, func(t *testing.T, n *simnet.Net) {
 		a := openMux(t, n, "a", nil)
-		b := openMux(t, n, "b", func(c *Config, _ *Identity) { c.MaxConns, c.MaxPendingHellos = 4, 2 })
+		alarms := new(alarm.Set)
+		b := openMux(t, n, "b", func(c *Config, _ *Identity) { c.MaxConns, c.MaxPendingHellos, c.Alarms = 4, 2, alarms })
 		b.Handle(KindProbe, echo)
 		probe := func() error {
 			_, _, err := a.DialAddr(timeoutContext(t, time.Second), KindProbe, "b:5626")
@@ -309,6 +311,13 @@ func TestMux_IdleCallers_DoNotExhaustConnections(t *testing.T) {
 		}
 		if probe() == nil {
 			t.Fatal("the cap on connections does not hold")
+		}
+		if got := alarms.Active(); !alarm.Contains(got, alarm.PeerPortOverloaded) {
+			t.Errorf("got alarms %v after a rejected connection", got)
+		}
+		time.Sleep(alarm.RecurrenceWindow)
+		if got := alarms.Active(); got != nil {
+			t.Errorf("got alarms %v after the rejections have stopped", got)
 		}
 	})
 }

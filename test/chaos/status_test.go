@@ -3,7 +3,10 @@
 package chaos_test
 
 import (
+	"errors"
 	"fmt"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -59,5 +62,29 @@ func TestStatus_PeerPortClosed_ReportedByEveryNode(t *testing.T) {
 	odd.Start("--peer-advertise", "127.0.0.1:1")
 	for _, n := range g.Nodes {
 		wantStatus(t, n, 0, odd.Name+" is not accepting new connections from ")
+	}
+}
+
+func TestStatus_AdminSocketPathTaken_RaisesAlarmUntilRestart(t *testing.T) {
+	t.Parallel()
+	n := chaos.Start(t, 1).Nodes[0]
+	path := filepath.Join(n.Dir, "admin.sock")
+	for _, taken := range []bool{true, false} {
+		n.Kill()
+		err := os.RemoveAll(path)
+		if err == nil && taken {
+			err = os.MkdirAll(filepath.Join(path, "content"), 0o700)
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+		n.Start()
+		n.AwaitReady()
+		chaos.Eventually(t, time.Minute, "the state of the alarm", func() error {
+			if body := n.Get("/v1/cluster").RawBody; strings.Contains(body, "admin_socket_unavailable") != taken {
+				return errors.New(body)
+			}
+			return nil
+		})
 	}
 }

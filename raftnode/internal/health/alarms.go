@@ -19,6 +19,19 @@ func alarmExplainsOutage(t alarm.Type) bool {
 	return t == alarm.DiskStalled || t == alarm.DataDirMissing || t == alarm.CertificateExpired
 }
 
+// NotReadyReason is like the text of [Evaluate], but omits the alarms that do not explain an outage. The reason is served
+// without authentication, and those alarms name credentials files and other details that a probe has no use for.
+func NotReadyReason(in Input) string {
+	in.Members = slices.Clone(in.Members)
+	for i, m := range in.Members {
+		in.Members[i].Alarms = slices.DeleteFunc(slices.Clone(m.Alarms), func(a alarm.Alarm) bool {
+			return !alarmExplainsOutage(a.Type)
+		})
+	}
+	report := Evaluate(in)
+	return report.Text()
+}
+
 func alarmDegradesNode(t alarm.Type) bool { return !t.IsAdvisory() && !t.IsClusterWide() }
 
 // describeAlarms returns the messages of a member's alarms whose type matches. Each starts with the member's name,

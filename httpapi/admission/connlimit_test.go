@@ -1,0 +1,34 @@
+package admission
+
+import (
+	"log/slog"
+	"net"
+	"net/http"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/sidelock/sidelock/internal/alarm"
+)
+
+func TestConnLimiter_LimitExceeded_RaisesAlarmTemporarily(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := NewConnLimiter(1, slog.New(slog.DiscardHandler))
+		l.Alarms = new(alarm.Set)
+		first, second := net.Pipe()
+		for _, step := range []struct {
+			name   string
+			do     func()
+			raised bool
+		}{
+			{"at the limit", func() { l.ConnState(first, http.StateNew) }, false},
+			{"over the limit", func() { l.ConnState(second, http.StateNew) }, true},
+			{"later", func() { time.Sleep(alarm.RecurrenceWindow) }, false},
+		} {
+			step.do()
+			if got := l.Alarms.Active(); alarm.Contains(got, alarm.ClientConnLimitReached) != step.raised {
+				t.Errorf("%s: got alarms %v", step.name, got)
+			}
+		}
+	})
+}
