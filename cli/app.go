@@ -10,7 +10,6 @@ import (
 	"net/netip"
 	"os"
 	"reflect"
-	"slices"
 	"strings"
 	"time"
 
@@ -97,9 +96,6 @@ func Main(args, env []string, stdout, stderr io.Writer, app App) int {
 // runCommandLine parses args, executes the command that they select, prints any error, and returns the exit code.
 func runCommandLine(args []string, c *invocation) int {
 	c.flagOrigins, c.out = map[string]string{}, &printer{w: c.stdout}
-	if dash := slices.Index(args, "--"); dash >= 0 {
-		c.childArgs = args[dash+1:]
-	}
 	root := newRootCommand(c)
 	root.SetArgs(append([]string{}, args...)) // given nil, cobra would use os.Args
 	c.pendingWarnings = unknownEnvVarWarnings(root, c.env)
@@ -197,9 +193,10 @@ func (c *invocation) newCommand(command any, cmd *cobra.Command) *cobra.Command 
 		if cmd.Name() != "serve" && cmd.Name() != "doctor" { // these two print warnings in their own format
 			c.flushWarnings()
 		}
+		args, c.childArgs = splitArguments(cmd, args)
 		if command, ok := command.(interface{ setArguments([]string) }); ok {
-			command.setArguments(argumentsBeforeDash(cmd, args))
-		} else if len(argumentsBeforeDash(cmd, args)) > 0 {
+			command.setArguments(args)
+		} else if len(args) > 0 {
 			fields.Field(0).SetString(args[0])
 		}
 		if command, ok := command.(interface{ Run(*invocation) error }); ok {

@@ -78,7 +78,7 @@ func (e *electCommand) validate(c *invocation) error {
 // runWhileLeading runs the command for as long as the leadership lasts. The result done is true if the caller should
 // stop campaigning, for example because the command exited on its own.
 func (e *electCommand) runWhileLeading(h *holdRunner, leadership grant) (done bool, err error) {
-	h.progress.print("leading %s, token %d", e.Name, leadership.Token())
+	h.progress.print("leading %s, token %d", formatName(e.Name), leadership.Token())
 	v, err := h.runAndRelease(leadership)
 	switch {
 	case err != nil:
@@ -86,7 +86,7 @@ func (e *electCommand) runWhileLeading(h *holdRunner, leadership grant) (done bo
 	case v.lossCause == nil, v.stopRequested: // do not restart the command after SIGINT or SIGTERM
 		return true, silentExitError(v.status.code)
 	case v.commandStarted:
-		h.progress.print("%s %s; campaigning for %s again", h.command.name(), v.status.describe(), e.Name)
+		h.progress.print("%s %s; campaigning for %s again", h.command.name(), v.status.describe(), formatName(e.Name))
 	}
 	return false, nil
 }
@@ -127,8 +127,8 @@ func (e *electCommand) leadWithoutCommand(h *holdRunner, leadership grant) (done
 // printLeadershipChange prints a line for a change in leadership: leading, lost or released.
 func (e *electCommand) printLeadershipChange(c *invocation, event string, leadership grant, reason string) error {
 	now := time.Now()
-	line := fmt.Sprintf("%s  %-8s  %s  token %d  %s", c.formatTime(now, now), event, e.Name, leadership.Token(),
-		replaceUnprintable(reason))
+	line := fmt.Sprintf("%s  %-8s  %s  token %d  %s", c.formatTime(now, now), event, formatName(e.Name),
+		leadership.Token(), replaceUnprintable(reason))
 	_, err := fmt.Fprintln(c.stdout, strings.TrimSpace(line))
 	return err
 }

@@ -112,7 +112,7 @@ func TestElector_InvalidFlags_IsUsageError(t *testing.T) {
 		want string
 	}{
 		{nil, `required flag(s) "election" not set`},
-		{[]string{"--election=a/b"}, "--election: "},
+		{[]string{"--election=a\nb"}, "--election: "},
 		{[]string{"--election=a", "--poll=6s"}, "--poll: 6s is not between 0s and 5s (half of the TTL): lower --poll or raise --ttl"},
 		{[]string{"--election=a", "--http=4040"}, "--http: "},
 		{[]string{"--election=a", "--id=a\nb"}, "--id: "},

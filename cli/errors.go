@@ -80,10 +80,11 @@ func (c *invocation) isFlagSet(flag string) bool {
 
 // validateArguments returns an error if the arguments do not match the command's usage line.
 func validateArguments(cmd *cobra.Command, args []string) error {
-	args, placeholders := argumentsBeforeDash(cmd, args), argumentPlaceholders(cmd)
+	args, child := splitArguments(cmd, args)
+	placeholders := argumentPlaceholders(cmd)
 	variadic := len(placeholders) > 0 && strings.HasSuffix(placeholders[len(placeholders)-1], "…")
 	switch {
-	case variadic && len(args) > 1 && cmd.ArgsLenAtDash() < 0: // the later arguments are probably the command
+	case variadic && len(args) > 1 && child == nil: // the later arguments are probably the command
 		return errMissingCommand
 	case !variadic && len(args) > len(placeholders):
 		return fmt.Errorf("unexpected argument %s; usage: %s", args[len(placeholders)], cmd.UseLine())
@@ -104,12 +105,22 @@ func validateArguments(cmd *cobra.Command, args []string) error {
 // errMissingCommand is the usage error for a command line that should end with -- CMD and does not.
 const errMissingCommand = usageError("the command to run is missing: put it after --")
 
-// argumentsBeforeDash returns the positional arguments without the child command that follows --.
-func argumentsBeforeDash(cmd *cobra.Command, args []string) []string {
-	if dash := cmd.ArgsLenAtDash(); dash >= 0 && takesChildCommand(cmd) {
-		return args[:dash]
+// splitArguments separates the positional arguments from the child command that follows --. child is nil if there is no
+// such separator.
+//
+// A name that starts with a dash needs a -- of its own, as in `sidelock run -- -name -- CMD`.
+func splitArguments(cmd *cobra.Command, args []string) (own, child []string) {
+	dash := cmd.ArgsLenAtDash()
+	if dash < 0 || !takesChildCommand(cmd) {
+		return args, nil
 	}
-	return args
+	if dash > 0 || len(args) == 0 || !strings.HasPrefix(args[0], "-") {
+		return args[:dash], args[dash:]
+	}
+	if second := slices.Index(args[1:], "--") + 1; second > 0 {
+		return args[:second], args[second+1:]
+	}
+	return args, nil
 }
 
 // argumentPlaceholders returns the uppercase words that follow the command's name in its usage line. NAME is a

@@ -27,6 +27,7 @@ import (
 //	required     the flag must be set
 //	env          a variable can set the flag; on an embedded struct, all of its flags
 //	secure       an empty variable is an error, because treating it as unset would disable a security feature
+//	names        the items of the list are names of locks or elections, which may be quoted
 //	hidden       the flag is omitted from --help
 func addFlags(cmd *cobra.Command, fields reflect.Value) {
 	cmd.Flags().SortFlags = false // keep the order of the fields
@@ -120,6 +121,9 @@ func (v *flagValue) Set(text string) (err error) {
 	case *[]string:
 		if !v.defaultCleared {
 			*p, v.defaultCleared = nil, true
+		}
+		if v.hasTag("names") {
+			return appendNames(p, text)
 		}
 		return appendCommaSeparated(p, text)
 	case *bool:
@@ -246,6 +250,9 @@ func readConfigFile(path string, flags *pflag.FlagSet) (map[string]flagSetting, 
 		items := make([]string, 1)
 		if flag.Value.(*flagValue).field.Kind() == reflect.Slice && value.Kind == yaml.SequenceNode {
 			err = value.Decode(&items)
+			for i := 0; i < len(items) && flag.Value.(*flagValue).hasTag("names"); i++ {
+				items[i] = strconv.Quote(items[i]) // each item is exactly one name
+			}
 		} else {
 			err = value.Decode(&items[0])
 		}

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"strings"
 	"sync"
 	"time"
 
@@ -119,10 +118,7 @@ func (h *holdRunner) leaseOptions() client.LeaseOptions {
 }
 
 // String returns the kind and the name, such as "lock nightly".
-func (h *holdRunner) String() string { return string(h.kind) + " " + h.joinedNames() }
-
-// joinedNames returns the resource name. Multiple locks are separated by commas, as in $SIDELOCK_LOCK.
-func (h *holdRunner) joinedNames() string { return strings.Join(h.names, ",") }
+func (h *holdRunner) String() string { return string(h.kind) + " " + formatNames(h.names) }
 
 // reportJeopardy warns that the sidecar cannot renew the grant, which remains valid for validFor. It is the
 // client's OnJeopardy callback.
@@ -333,7 +329,7 @@ func (h *holdRunner) release(g grant, v runResult) {
 	case reportsResult:
 		h.progress.print("%s: failed to report that round %s finished with exit code %d; "+
 			"the cluster will record the round as lost (%s)",
-			h.joinedNames(), h.options.Round, v.status.code, errorText(err))
+			formatNames(h.names), h.options.Round, v.status.code, errorText(err))
 	default:
 		h.progress.print("%s could not be released (%s); it expires within %s", h, errorText(err),
 			formatDuration(h.options.TTL))

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"maps"
+	"net/url"
 	"slices"
 	"strconv"
 	"strings"
@@ -13,12 +14,16 @@ import (
 
 // heldGrantsEnvVar names the environment variable that lists every grant under which a command runs, including those of
 // outer `run` and `elect` commands. Each entry has the form kind/name/token, as in "lock/nightly/17
-// election/boss/18". Grants are identified by fencing token because lease IDs are secret.
+// election/boss/18", and the name is percent-encoded. Grants are identified by fencing token because lease IDs are
+// secret.
 const heldGrantsEnvVar = envPrefix + "HELD"
+
+// nameSeparator separates the names in [lockEnvVar]. No name can contain it.
+const nameSeparator = "\n"
 
 // heldGrantEntry returns the entry for a grant in [heldGrantsEnvVar].
 func (h *holdRunner) heldGrantEntry(name string, token uint64) string {
-	return fmt.Sprintf("%s/%s/%d", h.kind, name, token)
+	return fmt.Sprintf("%s/%s/%d", h.kind, url.PathEscape(name), token)
 }
 
 // checkNestedDeadlock returns an error if an enclosing `run` or `elect` holds a grant that conflicts with the
@@ -37,7 +42,7 @@ func (h *holdRunner) checkNestedDeadlock() error {
 			if exclusive && slices.Contains(enclosing, h.heldGrantEntry(name, other.Token)) {
 				text := fmt.Sprintf(
 					"%s %s is held by an enclosing command (token %d), so waiting for it would deadlock; "+
-						"use another name, or omit this %s", h.kind, name, other.Token, h.invocation.commandPath)
+						"use another name, or omit this %s", h.kind, formatName(name), other.Token, h.invocation.commandPath)
 				return &exitError{code: ExitUsage, message: text}
 			}
 		}
@@ -64,7 +69,7 @@ func (h *holdRunner) childEnv(token uint64) (list []string) {
 	if h.kind == client.KindElection {
 		nameVar = electionEnvVar
 	}
-	env[fencingTokenEnvVar], env[nameVar] = strconv.FormatUint(token, 10), h.joinedNames()
+	env[fencingTokenEnvVar], env[nameVar] = strconv.FormatUint(token, 10), strings.Join(h.names, nameSeparator)
 	if h.options.Round != "" {
 		env[roundEnvVar] = h.options.Round
 	}

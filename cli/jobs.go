@@ -62,7 +62,7 @@ func (c *invocation) jobsTable(jobs []api.Lock, now time.Time) [][]string {
 	for _, job := range jobs {
 		r := job.Round
 		if r == nil {
-			rows = append(rows, []string{job.Name, "", "", "not started", "", "never", "", ""})
+			rows = append(rows, []string{formatName(job.Name), "", "", "not started", "", "never", "", ""})
 			continue
 		}
 		success, overdue := "never", ""
@@ -72,7 +72,7 @@ func (c *invocation) jobsTable(jobs []api.Lock, now time.Time) [][]string {
 		if r.OverdueAt != nil && now.After(*r.OverdueAt) {
 			overdue = formatDuration(now.Sub(*r.OverdueAt))
 		}
-		rows = append(rows, []string{job.Name, r.Schedule, r.Name, formatRoundResult(r), hostOfOwner(r.Owner), success,
+		rows = append(rows, []string{formatName(job.Name), r.Schedule, r.Name, formatRoundResult(r), hostOfOwner(r.Owner), success,
 			c.formatTime(orZero(r.NextRunAt), now), overdue})
 	}
 	return rows
@@ -149,7 +149,7 @@ func (f *forgetJobsCommand) dryRunError(ctx context.Context, cl *admin.Admin) er
 			continue
 		}
 		if count++; count <= maxDetailRows {
-			names += "\n  " + replaceUnprintable(job.Name)
+			names += "\n  " + formatName(job.Name)
 		}
 	}
 	if count == 0 {

@@ -29,7 +29,7 @@ func (l *electionLeaderCommand) Run(ctx context.Context, c *invocation) error {
 	}
 	election, err := cl.GetElection(ctx, l.Name)
 	if err != nil {
-		return fmt.Errorf("cannot determine the leader of election %s: %s", l.Name, c.describeError(err))
+		return fmt.Errorf("cannot determine the leader of election %s: %s", formatName(l.Name), c.describeError(err))
 	}
 	if l.wantsJSON() {
 		c.out.printJSON(election)
@@ -37,7 +37,7 @@ func (l *electionLeaderCommand) Run(ctx context.Context, c *invocation) error {
 	leader := election.Leader
 	// A force-released leader is listed until it has stopped, but it no longer leads.
 	if leader == nil || leader.EndReason != "" {
-		return &exitError{code: ExitNoLeader, message: fmt.Sprintf("election %s has no leader", l.Name)}
+		return &exitError{code: ExitNoLeader, message: fmt.Sprintf("election %s has no leader", formatName(l.Name))}
 	}
 	if !l.wantsJSON() {
 		c.out.write(replaceUnprintable(leader.Owner) + "\t" + replaceUnprintable(leader.Value) + "\n")

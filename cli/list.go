@@ -64,7 +64,7 @@ func printResources(p *printer, views []*resourceView) {
 	for _, e := range views {
 		waiting := strconv.Itoa(e.waiterCount)
 		if len(e.Holders) == 0 {
-			rows = append(rows, []string{e.Name, e.State, "", "", "", "", waiting})
+			rows = append(rows, []string{formatName(e.Name), e.State, "", "", "", "", waiting})
 			continue
 		}
 		h := e.Holders[0]
@@ -75,7 +75,7 @@ func printResources(p *printer, views []*resourceView) {
 		if e.electionLeaderValue != "" {
 			owner += " (" + e.electionLeaderValue + ")"
 		}
-		rows = append(rows, []string{e.Name, cmp.Or(h.EndReason, e.State), owner, formatToken(h.Token),
+		rows = append(rows, []string{formatName(e.Name), cmp.Or(h.EndReason, e.State), owner, formatToken(h.Token),
 			formatDuration(h.HeldFor.Duration()), formatTimeLeft(h), waiting})
 	}
 	if slices.ContainsFunc(views, func(e *resourceView) bool { return e.Round != nil }) {

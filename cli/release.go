@@ -114,7 +114,7 @@ func (l *releaseCommand) selectGrants(ctx context.Context, cl *admin.Admin) (sel
 func (l *releaseCommand) dryRunError(grants []namedGrant) error {
 	text, add := fmt.Sprintf("nothing was done. This selects %s:", formatCount(len(grants), "grant")), "--message '…'"
 	for _, g := range grants[:min(len(grants), maxDetailRows)] {
-		text += "\n  " + replaceUnprintable(g.name+": "+describeHolder(client.KindLock, g.Holder))
+		text += "\n  " + replaceUnprintable(formatName(g.name)+": "+describeHolder(client.KindLock, g.Holder))
 	}
 	if l.Name != "" {
 		add = fmt.Sprintf("--token %d %s", grants[0].Token, add)

@@ -49,7 +49,7 @@ func (r *restoreCommand) Run(ctx context.Context, c *invocation) error {
 		return !strings.HasPrefix(rec.Name, r.Prefix)
 	})
 	if len(records) == 0 && r.Prefix != "" {
-		return fmt.Errorf("nothing was restored: no name in the backup starts with %s", r.Prefix)
+		return fmt.Errorf("nothing was restored: no name in the backup starts with %s", formatName(r.Prefix))
 	}
 	cl, err := r.adminClient(ctx, c)
 	if err != nil {
@@ -65,7 +65,7 @@ func (r *restoreCommand) Run(ctx context.Context, c *invocation) error {
 		for i, outcome := range outcomes {
 			values[outcome.Value]++
 			rounds[outcome.Rounds]++
-			c.reportKeptValue(batch[i].Name, outcome.Value)
+			c.reportKeptValue(formatName(batch[i].Name), outcome.Value)
 		}
 		if err != nil {
 			return err
@@ -113,7 +113,7 @@ func (r *restoreCommand) restoreBatch(ctx context.Context, cl *admin.Admin, last
 		wg.Go(func() {
 			outcome, err := cl.Restore(ctx, lastToken, &batch[i], r.Overwrite)
 			if outcomes[i] = orZero(outcome); err != nil {
-				errs[i] = incompleteRestoreError(batch[i].Name, err)
+				errs[i] = incompleteRestoreError(formatName(batch[i].Name), err)
 			}
 		})
 	}

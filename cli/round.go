@@ -129,7 +129,7 @@ func (r *runCommand) skippedRoundError(h *holdRunner, err error) error {
 	if code == ExitOK && interactive {
 		text += ". To run it anyway, omit --once-per"
 	}
-	text = fmt.Sprintf("%s: %s %s", r.LockNames[0], replaceUnprintable(r.round.name), text)
+	text = fmt.Sprintf("%s: %s %s", formatName(r.LockNames[0]), replaceUnprintable(r.round.name), text)
 	if code == ExitOK {
 		if interactive || r.Verbose {
 			h.progress.print("%s", text)

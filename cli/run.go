@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"strings"
 	"time"
 
 	"github.com/sidelock/sidelock/client"
@@ -178,7 +177,7 @@ func (r *runCommand) acquireError(h *holdRunner, err error) error {
 // lockLostError returns the error for a run whose lock was lost. The error includes the reason for the loss only if the
 // command never started. If the command did start, the supervisor has already printed the reason.
 func (r *runCommand) lockLostError(v runResult, command string) error {
-	what := fmt.Sprintf("lock %s was lost while %s ran; it %s, and its work may be incomplete", strings.Join(r.LockNames, ","),
+	what := fmt.Sprintf("lock %s was lost while %s ran; it %s, and its work may be incomplete", formatNames(r.LockNames),
 		command, v.status.describe())
 	if !v.commandStarted {
 		what = fmt.Sprintf("%s; it was lost before %s was started", describeLoss(v.lossCause), command)
@@ -188,7 +187,7 @@ func (r *runCommand) lockLostError(v runResult, command string) error {
 		again += ", with --rerun"
 	}
 	return &exitError{code: ExitLockLost,
-		message: fmt.Sprintf("%s. `sidelock show %s` shows why; %s", what, r.LockNames[0], again)}
+		message: fmt.Sprintf("%s. `sidelock show %s` shows why; %s", what, nameAsArgument(r.LockNames[0]), again)}
 }
 
 // requireChildCommand returns an error if no command follows --.

@@ -111,7 +111,7 @@ func TestRun_MultipleLocks_AreAcquiredAtomically(t *testing.T) {
 		t.Errorf("asked %s for %q", h.path, got)
 	}
 	h.grantLock(17, longTTL, longTTL)
-	p.out.await(t, `b,a, 17, lock/b/17 lock/a/17\n`)
+	p.out.await(t, `b a, 17, lock/b/17 lock/a/17\n`)
 	d := s.nextRelease(t)
 	if d.path != "/v1/locks/b" || d.lease != h.lease {
 		t.Errorf("released %s", d.path) // the sidecar releases all of the locks together

@@ -89,7 +89,7 @@ func (c *invocation) showResource(e *resourceView, cluster *api.Cluster, now tim
 	if e.Staleness > 0 {
 		state += fmt.Sprintf(", as last seen by this sidecar %s ago", formatDuration(e.Staleness))
 	}
-	c.out.printLine("%s %s is %s", e.kind, e.Name, replaceUnprintable(state))
+	c.out.printLine("%s %s is %s", e.kind, formatName(e.Name), replaceUnprintable(state))
 	if r := e.Round; r != nil {
 		c.out.printLine("")
 		c.out.printTable([][]string{{"ROUND", "RESULT", "OWNER", "STARTED", "DURATION", "NEXT RUN"}, c.roundTableRow(r, now)})

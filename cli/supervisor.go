@@ -282,7 +282,7 @@ func (g *supervisor) describeLoss(err error) string {
 	var lost *client.LostError
 	if g.suspendedFor > 0 && errors.As(err, &lost) && lost.Reason == lossReasonDeadline {
 		return fmt.Sprintf("%s %s (token %d) is considered lost: it was not renewed while this job was suspended for %s",
-			lost.Kind, lost.Name, lost.Token, formatDuration(g.suspendedFor))
+			lost.Kind, replaceUnprintable(lost.Name), lost.Token, formatDuration(g.suspendedFor))
 	}
 	return describeLoss(err)
 }
@@ -291,7 +291,7 @@ func (g *supervisor) describeLoss(err error) string {
 func describeLoss(err error) string {
 	if lost, ok := errors.AsType[*client.LostError](err); ok && lost.Reason == lossReasonDeadline {
 		return fmt.Sprintf("%s %s (token %d) is considered lost: it could not be renewed and is about to expire",
-			lost.Kind, lost.Name, lost.Token)
+			lost.Kind, replaceUnprintable(lost.Name), lost.Token)
 	}
 	return errorText(err)
 }

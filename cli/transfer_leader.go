@@ -46,7 +46,8 @@ func (h *transferElectionLeaderCommand) Run(ctx context.Context, c *invocation) 
 	case stale:
 		return fmt.Errorf("nothing was done: the leader of election %s has just changed", h.Name)
 	case unknown:
-		return unknownOutcomeError("%s; `sidelock show %s` shows the current leader", c.describeError(err), h.Name)
+		return unknownOutcomeError("%s; `sidelock show %s` shows the current leader", c.describeError(err),
+			nameAsArgument(h.Name))
 	case err != nil:
 		return err
 	}

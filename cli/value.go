@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net/url"
 	"slices"
 	"strconv"
 	"strings"
@@ -39,7 +40,7 @@ func (v *valueFlags) setArguments(args []string) { v.Name = args[0] }
 // enclosingRunResourceNames returns the names of the resources that the nearest enclosing `sidelock run` or `sidelock
 // elect` holds, according to the environment.
 func (c *invocation) enclosingRunResourceNames() []string {
-	return strings.FieldsFunc(cmp.Or(c.env[lockEnvVar], c.env[electionEnvVar]), func(r rune) bool { return r == ',' })
+	return strings.Split(cmp.Or(c.env[lockEnvVar], c.env[electionEnvVar]), nameSeparator)
 }
 
 // newValueClient returns a client that keeps retrying while the sidecar restarts. A job's lock survives a short restart,
@@ -131,19 +132,20 @@ func (w *valueWriteFlags) explainError(c *invocation, err error, unknown bool) e
 		return nil
 	case unknown && errors.Is(err, client.ErrStaleToken):
 		return unknownOutcomeError("lock %s is no longer held with token %d, so stop this work; "+
-			"a response was lost, and the value may have been changed before that", w.Name, w.Token)
+			"a response was lost, and the value may have been changed before that", formatName(w.Name), w.Token)
 	case unknown && errorCode(err) == api.CodeVersionMismatch:
 		return unknownOutcomeError("a response was lost, and the value of lock %s has changed, possibly through this "+
-			"command; check it with `sidelock value get` before you retry", w.Name)
+			"command; check it with `sidelock value get` before you retry", formatName(w.Name))
 	case unknown:
 		return unknownOutcomeError("%s; check the value with `sidelock value get` before you retry", c.describeError(err))
 	case errors.Is(err, client.ErrStaleToken):
 		return &exitError{code: ExitLockLost, message: fmt.Sprintf(
 			"nothing was written: lock %s is no longer held with token %d, and the value now belongs to the next holder. "+
-				"Stop this work", w.Name, w.Token)}
+				"Stop this work", formatName(w.Name), w.Token)}
 	case errorCode(err) == api.CodeVersionMismatch:
 		return &exitError{code: ExitLockHeld, message: fmt.Sprintf(
-			"nothing was written: the value of lock %s has changed since version %d; read it again", w.Name, w.Version)}
+			"nothing was written: the value of lock %s has changed since version %d; read it again",
+			formatName(w.Name), w.Version)}
 	}
 	return err
 }
@@ -156,7 +158,7 @@ func (c *invocation) enclosingRunFencingToken(lock string) (uint64, error) {
 		text = cmp.Or(c.env[fencingTokenEnvVar], "missing")
 	}
 	for _, held := range strings.Fields(c.env[heldGrantsEnvVar]) { // includes the outer grants
-		if parts := strings.Split(held, "/"); text == "" && len(parts) == 3 && parts[1] == lock {
+		if parts := strings.Split(held, "/"); text == "" && len(parts) == 3 && parts[1] == url.PathEscape(lock) {
 			text = parts[2]
 		}
 	}
@@ -264,7 +266,7 @@ func (l *listValuesCommand) Run(ctx context.Context, c *invocation) error {
 			text = append(text[:valuePreviewLen], '…')
 		}
 		rows = append(rows, []string{
-			v.Name, string(text), fmt.Sprint(v.Size), formatToken(v.Version), c.formatTime(v.WrittenAt, now),
+			formatName(v.Name), string(text), fmt.Sprint(v.Size), formatToken(v.Version), c.formatTime(v.WrittenAt, now),
 		})
 	}
 	c.out.printTable(rows)

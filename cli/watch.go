@@ -96,6 +96,6 @@ func printEvent(p *printer, at string, e admin.Event) {
 		parts = append(parts, "because: "+e.Message)
 	}
 	p.printLine("%-8s  %-14s  %-8s  %s  %s",
-		at, replaceUnprintable(e.Event), e.Kind, replaceUnprintable(e.Name),
+		at, replaceUnprintable(e.Event), e.Kind, formatName(e.Name),
 		replaceUnprintable(strings.Join(parts, ", ")))
 }

@@ -7,8 +7,9 @@ usage() { sed -n 's/^# Run:/usage:/p' "$0" >&2 && exit 2; }
 [ $# = 1 ] || usage
 # Command-line arguments are visible to other users, so curl reads the key from stdin.
 key=${SIDELOCK_API_KEY:+header = \"Authorization: Bearer $SIDELOCK_API_KEY\"}
-url=${SIDELOCK_SERVER:-http://localhost:5625}/v1/locks/$1/history
-curl -K - -sS --noproxy '*' --fail-with-body "$url" <<<"$key" | jq -r '
+name=$(jq -rn --arg name "$1" '$name | @uri')
+url=${SIDELOCK_SERVER:-http://localhost:5625}/v1/locks/$name/history
+curl -K - -sS --noproxy '*' --path-as-is --fail-with-body "$url" <<<"$key" | jq -r '
   def seconds: . / 1000 | tostring + " s";
   .events + .abnormal_events | unique_by(.token, .event) | sort_by(-.ago_ms)[] |
   "\(.at) \(.event) \(.owner), token \(.token), through \(.via_node)" +

@@ -8,7 +8,8 @@
 set -euo pipefail
 usage() { sed -n 's/^# Run:/usage:/p' "$0" >&2 && exit 2; }
 [[ ${1---} != -- && " $* " == *" -- "?* ]] || usage
-lock=${SIDELOCK_SERVER:-http://localhost:5625}/v1/locks/$1
+name=$(jq -rn --arg name "$1" '$name | @uri')
+lock=${SIDELOCK_SERVER:-http://localhost:5625}/v1/locks/$name
 shift
 lease=$(</proc/sys/kernel/random/uuid) # the lease ID lets a new stream resume a broken one
 # Command-line arguments are visible to other users, so curl reads these from stdin.
@@ -34,7 +35,7 @@ connect() {
   read_clock
   sent_at=$now # deadlines are relative to this time
   exec {stream}< <(exec setpriv --pdeathsig TERM \
-    curl -K - -sS --noproxy '*' --no-buffer "${form[@]}" "$lock/hold" <<<"$secrets")
+    curl -K - -sS --noproxy '*' --path-as-is --no-buffer "${form[@]}" "$lock/hold" <<<"$secrets")
   curl_pid=$!
 }
 
@@ -64,7 +65,7 @@ cleanup() {
   stop_job
   kill -STOP "$curl_pid" $old_curl_pid 2>/dev/null || true # keeps curl from reporting the closed stream
   # With -o /dev/null, curl 7.88 does not retry.
-  curl -K - -sS --noproxy '*' --retry 1 --retry-connrefused -m 3 -X DELETE \
+  curl -K - -sS --noproxy '*' --path-as-is --retry 1 --retry-connrefused -m 3 -X DELETE \
     ${exit_code:+-d "exit_code=$exit_code"} "$lock" <<<"$secrets" >/dev/null || true
   kill -KILL "$curl_pid" $old_curl_pid 2>/dev/null || true
 }

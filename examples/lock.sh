@@ -5,7 +5,8 @@
 set -euo pipefail
 usage() { sed -n 's/^# Run:/usage:/p' "$0" >&2 && exit 2; }
 [[ ${1-} == */* ]] || usage
-url=${SIDELOCK_SERVER:-http://localhost:5625}/v1/$1
+read -r name < <(jq -rn --arg name "${1#*/}" '$name | @uri')
+url=${SIDELOCK_SERVER:-http://localhost:5625}/v1/${1%%/*}/$name
 steps=${2:--1} ttl=${TTL:-15}
 step_ms=1000 # upper bound on the duration of a step
 dir=$(mktemp -d)
@@ -23,7 +24,7 @@ read_clock() {
 request() {
   : >"$dir/response"
   # Command-line arguments are visible to other users, but this file is not.
-  curl -K "$dir/secrets" -sS --noproxy '*' -m "$2" -o "$dir/response" -w '%{http_code}\n' \
+  curl -K "$dir/secrets" -sS --noproxy '*' --path-as-is -m "$2" -o "$dir/response" -w '%{http_code}\n' \
     -X "$1" "${@:3}" "$url" >"$dir/code" &
   wait $! || echo 000 >"$dir/code" # curl also fails if the response body is missing
   read -r code <"$dir/code"

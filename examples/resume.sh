@@ -7,9 +7,9 @@ last=$1
 shift
 
 # If the checkpoint cannot be read, the script exits instead of restarting from step 1.
-checkpoint=$(sidelock value get "$SIDELOCK_LOCK")
+checkpoint=$(sidelock value get -- "$SIDELOCK_LOCK")
 for ((step = ${checkpoint:-0} + 1; step <= last; step++)); do
   "$@" "$step"
-  sidelock value set "$SIDELOCK_LOCK" "$step" # fails if another machine now holds the lock
+  sidelock value set -- "$SIDELOCK_LOCK" "$step" # fails if another machine now holds the lock
 done
-sidelock value delete "$SIDELOCK_LOCK" # the next run starts at step 1
+sidelock value delete -- "$SIDELOCK_LOCK" # the next run starts at step 1

@@ -8,7 +8,8 @@
 set -euo pipefail
 usage() { sed -n 's/^# Run:/usage:/p' "$0" >&2 && exit 2; }
 [[ ${2-} =~ ^[0-9]+$ && " $* " == *" -- "?* ]] || usage
-lock=${SIDELOCK_SERVER:-http://localhost:5625}/v1/locks/$1
+name=$(jq -rn --arg name "$1" '$name | @uri')
+lock=${SIDELOCK_SERVER:-http://localhost:5625}/v1/locks/$name
 wait=$2
 shift 2
 lease=$(</proc/sys/kernel/random/uuid) # a client-chosen lease ID makes every request idempotent
@@ -35,7 +36,7 @@ request() {
   read_clock
   sent_at=$now
   for _ in 1 2 3 4; do # --retry-all-errors requires curl 7.71
-    curl -K - -sS --noproxy '*' -o "$response" -w '%{http_code}' \
+    curl -K - -sS --noproxy '*' --path-as-is -o "$response" -w '%{http_code}' \
       "$@" "$lock" <<<"$secrets" >"$response.code" &
     wait $! || echo 000 >"$response.code" # curl also fails if the response body is missing
     code=$(<"$response.code")

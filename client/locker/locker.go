@@ -10,12 +10,13 @@ import (
 	"crypto/sha256"
 	"errors"
 	"fmt"
-	"regexp"
+	"net/url"
 	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	"github.com/sidelock/sidelock/api"
 	"github.com/sidelock/sidelock/client"
 )
 
@@ -43,9 +44,8 @@ func newLockEntry() *lockEntry {
 // New returns a Locker that acquires locks with the options o. The sidelock name of each lock is prefix followed by
 // the name that the library passes, for example "certs." and "storage_clean".
 //
-// Names are escaped: each byte that is not allowed in a sidelock name is replaced by ":" and two hexadecimal digits,
-// so "*.example.com" becomes ":2A.example.com". A name that is too long is truncated and suffixed with "::" and a
-// hash of the full name. Different names never map to the same lock.
+// If the result is too long or otherwise not a valid name, it is escaped, truncated, and suffixed with "::sha256:" and
+// a hash of the full name. Different names never map to the same lock.
 func New(c *client.Client, prefix string, o client.LockOptions) *Locker {
 	return &Locker{client: c, prefix: prefix, options: o}
 }
@@ -53,7 +53,7 @@ func New(c *client.Client, prefix string, o client.LockOptions) *Locker {
 // Lock blocks until it acquires the lock or ctx is done. The lock is renewed until [Locker.Unlock] is called. It is
 // not reentrant: a second call for the same name blocks, even in the same program.
 func (l *Locker) Lock(ctx context.Context, name string) error {
-	name = escapeLockName(l.prefix, name)
+	name = lockName(l.prefix, name)
 	e := newLockEntry()
 	for {
 		other, used := l.entries.LoadOrStore(name, e)
@@ -70,7 +70,7 @@ func (l *Locker) Lock(ctx context.Context, name string) error {
 
 // TryLock is like [Locker.Lock] but does not wait. It returns false if the lock is already held.
 func (l *Locker) TryLock(ctx context.Context, name string) (bool, error) {
-	name = escapeLockName(l.prefix, name)
+	name = lockName(l.prefix, name)
 	e := newLockEntry()
 	if _, used := l.entries.LoadOrStore(name, e); used {
 		return false, nil
@@ -102,7 +102,7 @@ func (l *Locker) removeEntry(name string, e *lockEntry) {
 // Unlock releases a lock. It treats ctx and reports errors as [client.Lock.Release] does: the lock is released even
 // if ctx is already done, and the error matches [client.ErrLost] if the lock had been lost.
 func (l *Locker) Unlock(ctx context.Context, name string) error {
-	name = escapeLockName(l.prefix, name)
+	name = lockName(l.prefix, name)
 	if e, found := l.entries.Load(name); found {
 		if held := e.(*lockEntry).lock.Swap(nil); held != nil {
 			defer l.removeEntry(name, e.(*lockEntry))
@@ -116,7 +116,7 @@ func (l *Locker) Unlock(ctx context.Context, name string) error {
 // the work must then restart from scratch, as it does in certmagic. The duration is ignored, because a Locker renews
 // its locks automatically.
 func (l *Locker) RenewLockLease(ctx context.Context, name string, _ time.Duration) error {
-	name = escapeLockName(l.prefix, name)
+	name = lockName(l.prefix, name)
 	found, _ := l.entries.Load(name)
 	e, ok := found.(*lockEntry)
 	if !ok {
@@ -151,25 +151,18 @@ func notLockedError(verb, name string) error {
 	return fmt.Errorf("sidelock: %s lock %s: %w: call Lock first", verb, name, client.ErrLost)
 }
 
-const maxNameLength = 128 // bytes
+// hashMarker precedes the hash in a name that could not be used as it is. No other name contains it.
+const hashMarker = "::sha256:"
 
-var validCharPattern = regexp.MustCompile(`^[A-Za-z0-9._-]$`)
-
-// escapeLockName returns the escaped sidelock name of a lock. The sequence "::" appears only in truncated names.
-func escapeLockName(prefix, name string) string {
-	var b strings.Builder
-	b.WriteString(prefix)
-	for _, c := range []byte(name) {
-		if validCharPattern.Match([]byte{c}) {
-			b.WriteByte(c)
-		} else {
-			fmt.Fprintf(&b, ":%02X", c)
-		}
+// lockName returns the sidelock name of a lock.
+func lockName(prefix, name string) string {
+	full := prefix + name
+	if api.IsValidName(full) && !strings.Contains(full, hashMarker) {
+		return full
 	}
-	if b.Len() <= maxNameLength {
-		return b.String()
-	}
-	hash := sha256.Sum256([]byte(prefix + name))
-	suffix := fmt.Sprintf("::%x", hash[:16])
-	return b.String()[:maxNameLength-len(suffix)] + suffix
+	hash := sha256.Sum256([]byte(full))
+	suffix := fmt.Sprintf("%s%x", hashMarker, hash[:16])
+	readable := prefix + url.PathEscape(name)
+	readable = readable[:min(len(readable), api.MaxNameBytes-len(suffix))]
+	return strings.ToValidUTF8(readable, "") + suffix // the cut may have split a character of a long prefix
 }

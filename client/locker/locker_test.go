@@ -3,11 +3,11 @@ package locker
 import (
 	"context"
 	"errors"
-	"regexp"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/sidelock/sidelock/api"
 	"github.com/sidelock/sidelock/client"
 	"github.com/sidelock/sidelock/test/support/fakesidecar"
 )
@@ -187,33 +187,24 @@ func TestLocker_ConcurrentRenewals_ShareOneLock(t *testing.T) {
 
 func TestLockName(t *testing.T) {
 	t.Parallel()
-	for name, want := range map[string]string{
-		"storage_clean":                    "certs.storage_clean",
-		"issue_cert_*.example.com":         "certs.issue_cert_:2A.example.com",
-		"issue_cert_2001:db8::1":           "certs.issue_cert_2001:3Adb8:3A:3A1",
-		"register_acme_account_me@example": "certs.register_acme_account_me:40example",
-		"a/ü":                              "certs.a:2F:C3:BC",
-		"":                                 "certs.",
-	} {
-		if got := escapeLockName("certs.", name); got != want {
-			t.Errorf("%q becomes %q, want %q", name, got, want)
+	long := strings.Repeat("a", api.MaxNameBytes-len("certs."))
+	for _, name := range []string{"storage_clean", "issue_cert_*.example.com", "issue_cert_2001:db8::1", "a/ü", "", long} {
+		if got := lockName("certs.", name); got != "certs."+name {
+			t.Errorf("%q becomes %q", name, got)
 		}
 	}
-	long := strings.Repeat("a", 122)
-	seen, valid := map[string]string{}, regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._:-]{0,127}$`)
+	seen := map[string]string{}
 	for _, name := range []string{
-		long, long + "b", long + "c", long + ":", strings.Repeat("*", 200), strings.Repeat("*", 201),
+		long, long + "b", long + "c", strings.Repeat("ü", 200), "a\n", "a%0A", "a\xff", "a\xfe",
+		strings.TrimPrefix(lockName("certs.", "a\n"), "certs."),
 	} {
-		got := escapeLockName("certs.", name)
-		if !valid.MatchString(got) {
-			t.Errorf("%q becomes %q, which is no valid name", name, got)
+		got := lockName("certs.", name)
+		if !api.IsValidName(got) || !strings.HasPrefix(got, "certs.") {
+			t.Errorf("%q becomes %q, which is invalid or lacks the prefix", name, got)
 		}
 		if seen[got] != "" {
 			t.Errorf("%q and %q share %q", name, seen[got], got)
 		}
 		seen[got] = name
-	}
-	if got := escapeLockName("certs.", long); got != "certs."+long {
-		t.Errorf("a name that just fits becomes %q", got)
 	}
 }

@@ -62,12 +62,12 @@ tests:
           - exp_labels: {severity: warning, job: sidelock, name: nightly}
             exp_annotations:
               summary: "sidelock: job nightly has been overdue for 1h 0m 0s"
-              description: "This job has been failing, or has missed a round. `sidelock jobs --prefix nightly` shows its last result and its last success."
+              description: "This job has been failing, or has missed a round. `sidelock jobs` shows its last result and its last success."
               runbook_url: https://github.com/sidelock/sidelock/blob/main/docs/operations/troubleshooting.md#sidelockroundoverdue
           - exp_labels: {severity: warning, job: sidelock, name: sync}
             exp_annotations:
               summary: "sidelock: job sync has been overdue for 8d 0h 25m 0s"
-              description: "This job has been failing, or has missed a round. `sidelock jobs --prefix sync` shows its last result and its last success."
+              description: "This job has been failing, or has missed a round. `sidelock jobs` shows its last result and its last success."
               runbook_url: https://github.com/sidelock/sidelock/blob/main/docs/operations/troubleshooting.md#sidelockroundoverdue
 
   - name: the Raft leader cannot commit

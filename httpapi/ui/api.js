@@ -21,6 +21,9 @@ const requestTimeout = 8000; // ms; a read waits up to 5 s for a Raft leader
 async function send(path, signal) {
   const sentKey = apiKey.get();
   const headers = sentKey ? { Authorization: `Bearer ${sentKey}` } : {};
+  // The header lets the sidecar reject a request whose path a reverse proxy has decoded.
+  const [pathname] = path.split('?');
+  if (pathname.includes('%')) headers['Sidelock-Path'] = `/${pathname}`;
   let response;
   try {
     response = await fetch(path, { headers, signal, cache: 'no-store', redirect: 'error' });

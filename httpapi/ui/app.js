@@ -5,7 +5,7 @@ import { createDetailPanel, numberDuplicates } from './detail.js';
 import { FreezeLevel, byID, el, keyedList, setText, setVisible, updateTimers } from './dom.js';
 import { createFeed } from './feed.js';
 import {
-  capitalize, diffCluster, formatDuration, hasQuorum, holdersOf, pluralize, resourcePath, summarizeHealth,
+  capitalize, diffCluster, formatDuration, hasQuorum, holdersOf, isValidName, pluralize, resourcePath, summarizeHealth,
 } from './format.js';
 import { applyHistoryQuery, createHistoryView, initHistoryControls, isHistoryVisible } from './history.js';
 import { createResourceList } from './lists.js';
@@ -142,7 +142,7 @@ async function refreshDetail() {
 
 function applySelection() {
   const query = new URLSearchParams(location.search);
-  const kind = ['lock', 'election'].find((k) => query.get(k));
+  const kind = ['lock', 'election'].find((k) => isValidName(query.get(k) ?? '')); // a browser would drop '.' from a path
   const name = kind && query.get(kind);
   if (kind === selected?.kind && name === selected?.name) return;
   const closing = selected && !kind;

@@ -8,14 +8,18 @@ import {
 import { createTTLIndicator, holderTag } from './tables.js';
 import { autoRange, buildTimeline, createChart } from './timeline.js';
 
-/** Quotes a word for the shell if necessary. */
-const shellQuote = (word) => (/^[\w/.:@%+=,-]+$/.test(word) ? word : `'${word.replaceAll("'", "'\\''")}'`);
+/** Quotes a word for the shell if necessary. Backslashes go outside the quotes, because fish interprets them inside. */
+const shellQuote = (word) => (/^[\w/.:@+,-]+$/.test(word) ? word : `'${word.replace(/['\\]/g, "'\\$&'")}'`);
 
 /** Returns the command that force-releases a grant. The page itself is read-only. */
-const forceReleaseCommand = ({ kind, name, sidecar }, token) => [
-  'sidelock release --force', name, kind === 'election' && '--kind election', `--token ${token}`,
-  sidecar()?.data_dir && `--data-dir ${shellQuote(sidecar().data_dir)}`, "--message 'REASON'",
-].filter(Boolean).join(' ');
+function forceReleaseCommand({ kind, name, sidecar }, token, extraFlag) {
+  const looksLikeFlag = name.startsWith('-');
+  return [
+    'sidelock release --force', !looksLikeFlag && shellQuote(name), kind === 'election' && '--kind election',
+    `--token ${token}`, sidecar()?.data_dir && `--data-dir ${shellQuote(sidecar().data_dir)}`, "--message 'REASON'",
+    extraFlag, looksLikeFlag && `-- ${shellQuote(name)}`,
+  ].filter(Boolean).join(' ');
+}
 
 /**
  * Creates the detail panel for a resource. It is built once when opened and then updated in place.
@@ -159,7 +163,7 @@ function forceReleaseHelp(resource, holder) {
     el('h4', {}, 'The holder is known to be dead'),
     el('p', {}, `The ${noun} is freed immediately. `
       + 'If the holder is in fact still running, it will overlap with the next one.'),
-    copyableCommand(`${forceReleaseCommand(resource, token)} --immediate`));
+    copyableCommand(forceReleaseCommand(resource, token, '--immediate')));
 }
 
 /**

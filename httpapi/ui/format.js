@@ -29,6 +29,12 @@ export function formatTime(at) {
   return t.toDateString() === new Date().toDateString() ? time : `${t.toLocaleDateString('sv-SE')} ${time}`;
 }
 
+const forbiddenInName = /[\p{Cc}\p{Cs}\p{Bidi_Control}\u2028\u2029\ufeff\ufffd-\uffff]/u;
+
+/** Reports whether the API accepts a text as the name of a lock or an election. */
+export const isValidName = (text) => !['', '.', '..'].includes(text) && !forbiddenInName.test(text)
+  && new TextEncoder().encode(text).length <= 255;
+
 const collectionPaths = { lock: 'v1/locks', election: 'v1/elections' };
 export const resourcePath = ({ kind, name }) => `${collectionPaths[kind]}/${encodeURIComponent(name)}`;
 

@@ -3,7 +3,7 @@
 
 import { getJSON } from './api.js';
 import { byID, el, setText, setVisible } from './dom.js';
-import { createMatcher } from './format.js';
+import { createMatcher, isValidName } from './format.js';
 
 const rowsPerPage = 50;
 const fetchPageSize = 1000; // the API's maximum page size
@@ -88,7 +88,7 @@ export function createResourceList(noun, accessors, renderPage) {
   /** Fetches the list. If there are too many resources, it fetches only those that have the search text as a prefix. */
   list.refresh = async (params) => {
     const startedAt = performance.now();
-    const prefix = truncated && /^[A-Za-z0-9][A-Za-z0-9._:-]*$/.test(search) ? search : '';
+    const prefix = truncated && isValidName(search) ? search : '';
     const fetched = [];
     let after = '';
     let age = 0;

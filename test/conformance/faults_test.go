@@ -77,7 +77,7 @@ func TestClient_LockAlreadyHeld_ReportsHeld(t *testing.T) {
 			p.acquire("second", p.lockName("again"), 2)
 			p.send("lock", "at-once", p.lockName("again"), 0, 2)
 			p.send("lock", "later", p.lockName("again"), 3, 2)
-			p.send("lock", "wrong", "no/such/name", "-", ttl)
+			p.send("lock", "wrong", "..", "-", ttl)
 		}
 		for _, p := range programs {
 			p.await("wrong", "invalid")

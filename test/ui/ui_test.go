@@ -3,6 +3,7 @@ package ui
 import (
 	"fmt"
 	"net/http"
+	"net/url"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -156,6 +157,33 @@ func TestPage_UntrustedText_IsEscaped(t *testing.T) {
 	}
 	if mustEvaluate[bool](p, "'hostile' in window") {
 		t.Error("untrusted text was executed as a script")
+	}
+}
+
+func TestPage_UnusualNames_OpenAndReleaseThatLock(t *testing.T) {
+	n := chaos.Start(t, 1).Nodes[0]
+	names := []string{"a/history", "-it's  $(false) \\ a+b%2F?#", xssPayload}
+	for _, name := range names {
+		n.Post("/v1/locks/"+url.PathEscape(name), "owner", "web-0", "ttl", "1h").Want(t, 201)
+	}
+	p := openPage(t, n)
+	for _, name := range names {
+		link := fmt.Sprintf("[...document.querySelectorAll('th a[data-open=lock]')].find(a => a.dataset.name === %q)", name)
+		p.awaitCondition(link + " !== undefined")
+		mustEvaluate[any](p, link+".click()")
+		p.awaitText("#detail-title", name)
+		p.awaitCondition("document.querySelectorAll('#detail .force').length === 1")
+		mustEvaluate[any](p, "document.querySelector('.force summary').click()")
+		line := mustEvaluate[string](p, "document.querySelectorAll('#detail .force code')[1].innerText")
+		cmd := exec.Command("sh", "-c", line)
+		cmd.Env = []string{"PATH=" + filepath.Dir(chaos.Binary()) + ":" + os.Getenv("PATH"), "HOME=" + t.TempDir()}
+		if out, err := cmd.CombinedOutput(); err != nil {
+			t.Fatalf("%s\n%v: %s", line, err, out)
+		}
+		p.awaitText("#detail .state", "free")
+	}
+	if mustEvaluate[bool](p, "'hostile' in window") {
+		t.Error("a name was executed as a script")
 	}
 }
 

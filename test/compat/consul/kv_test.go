@@ -36,7 +36,7 @@ func TestKV_Operations_RoundTrip(t *testing.T) {
 		t.Errorf("keys %q, %v", keys, err)
 	}
 	if other, _, err := kv.Get("app/straße x", nil); other != nil || err != nil { // like Traefik's first request
-		t.Errorf("a key that cannot be: %+v, %v", other, err)
+		t.Errorf("a key with unusual characters: %+v, %v", other, err)
 	}
 	set := &api.KVTxnOp{Verb: api.KVSet, Key: "app/state", Value: []byte("{}")}
 	ok, resp, _, err := kv.Txn(api.KVTxnOps{set}, nil)

@@ -1,0 +1,71 @@
+package cli
+
+import (
+	"fmt"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+)
+
+// formatName formats the name of a lock or an election for a terminal. It quotes a name that has spaces, commas,
+// quotes or invisible characters, so that the reader can tell where the name ends and how it differs from similar ones.
+func formatName(name string) string {
+	if strings.ContainsFunc(name, func(r rune) bool { return r == ' ' || r == ',' || r == '"' || !strconv.IsPrint(r) }) {
+		return strconv.Quote(name)
+	}
+	return name
+}
+
+// formatNames formats the names of locks that are acquired together.
+func formatNames(names []string) string {
+	formatted := make([]string, len(names))
+	for i, name := range names {
+		formatted[i] = formatName(name)
+	}
+	return strings.Join(formatted, ",")
+}
+
+var shellSafePattern = regexp.MustCompile(`^[\w/.:@+,-]+$`)
+
+// nameAsArgument returns name as the last argument of a sidelock command that the user may paste into a shell.
+func nameAsArgument(name string) string {
+	quoted := name
+	if !shellSafePattern.MatchString(name) {
+		// Backslashes go outside the quotes, because fish, unlike other shells, treats them as escapes inside.
+		quoted = "'" + strings.NewReplacer(`'`, `'\''`, `\`, `'\\'`).Replace(name) + "'"
+	}
+	if strings.HasPrefix(name, "-") {
+		return "-- " + quoted
+	}
+	return quoted
+}
+
+// nameListItemPattern matches the first item of a comma-separated list, and the comma that follows it.
+var nameListItemPattern = regexp.MustCompile(`^\s*(?:("(?:[^"\\]|\\.)*")|([^",\s][^,]*?))\s*(,|$)`)
+
+// appendNames is like appendCommaSeparated, but an item may be quoted as by [formatName]. An asterisk requires quotes,
+// because it is more likely meant as a wildcard, which is not supported.
+func appendNames(list *[]string, text string) (err error) {
+	for rest := text; ; {
+		m := nameListItemPattern.FindStringSubmatch(rest)
+		if m == nil {
+			return fmt.Errorf("%q has an empty item or misplaced quotes", text)
+		}
+		name := m[2]
+		if strings.Contains(name, "*") {
+			return fmt.Errorf("%q looks like a wildcard: list each name, or put a literal name in double quotes", name)
+		}
+		if m[1] != "" {
+			if name, err = strconv.Unquote(m[1]); err != nil {
+				return fmt.Errorf(`%s has an invalid escape: within quotes, write \\ for a backslash`, m[1])
+			}
+		}
+		if !slices.Contains(*list, name) {
+			*list = append(*list, name)
+		}
+		if rest = rest[len(m[0]):]; m[3] == "" {
+			return nil
+		}
+	}
+}

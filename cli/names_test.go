@@ -1,0 +1,73 @@
+package cli
+
+import (
+	"os/exec"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/sidelock/sidelock/client"
+	"github.com/sidelock/sidelock/test/support/apitest"
+)
+
+func TestFormatName_AmbiguousOrInvisible_IsQuoted(t *testing.T) {
+	for name, want := range map[string]string{
+		`App\Jobs/zürich:42`: `App\Jobs/zürich:42`, "a ": `"a "`, "a,b": `"a,b"`, `"a"`: `"\"a\""`,
+		"a\u200bb": `"a\u200bb"`, "a\u00a0b": `"a\u00a0b"`, "\x1b[2J": `"\x1b[2J"`,
+	} {
+		if got := formatName(name); got != want {
+			t.Errorf("formatName(%q) = %s, want %s", name, got, want)
+		}
+	}
+}
+
+func TestNameAsArgument_InShell_YieldsName(t *testing.T) {
+	script, want := `last() { [ "$1" != -- ] || shift; printf '%s\n' "$#:$1"; }`, ""
+	for _, name := range apitest.UnusualNames {
+		script, want = script+"; last "+nameAsArgument(name), want+"1:"+name+"\n"
+	}
+	if got, err := exec.CommandContext(t.Context(), "sh", "-c", script).CombinedOutput(); err != nil || string(got) != want {
+		t.Errorf("got %v and\n%s\nwant\n%s", err, got, want)
+	}
+	if got := nameAsArgument("-x"); got != "-- -x" {
+		t.Errorf("a name with a leading dash becomes %s", got)
+	}
+}
+
+func TestRun_UnusualNames_ReachCommandUnambiguously(t *testing.T) {
+	t.Parallel()
+	s := newFakeSidecar(t)
+	args := []string{"run", "--", "-a,b", "c d/e"}
+	p := startSidelock(t, s, append(args, shellArgs(`echo "$SIDELOCK_LOCK|$SIDELOCK_HELD"`)...)...)
+	h := s.nextStream(t)
+	if got := h.form["names"]; !slices.Equal(got, args[2:]) {
+		t.Errorf("requested %q", got)
+	}
+	h.grantLock(17, longTTL, longTTL)
+	p.out.await(t, `-a,b\nc d/e\|lock/-a%2Cb/17 lock/c%20d%2Fe/17\n`)
+	close(s.nextRelease(t).proceed)
+	p.awaitExit()
+}
+
+func TestEnclosingRunFencingToken_UnusualNames_MatchExactly(t *testing.T) {
+	outer := &holdRunner{kind: client.KindLock}
+	c := &invocation{env: environment{lockEnvVar: "a,b\nc", fencingTokenEnvVar: "9",
+		heldGrantsEnvVar: outer.heldGrantEntry("x/y z", 7) + " " + outer.heldGrantEntry("p/1 lock/q", 8)}}
+	for name, want := range map[string]uint64{"a,b": 9, "c": 9, "x/y z": 7, "a": 0, "x": 0, "x%2Fy%20z": 0, "p": 0, "q": 0} {
+		if got, err := c.enclosingRunFencingToken(name); got != want || err != nil {
+			t.Errorf("%q: token %d, %v; want %d", name, got, err, want)
+		}
+	}
+}
+
+func TestAppendNames_QuotedItems_AreNotSplit(t *testing.T) {
+	for text, want := range map[string]string{
+		`a, b/c`: "a|b/c", `"a,b", " c ",d`: "a,b| c |d", `"a*",a"b`: `a*|a"b`, `"a\\b"`: `a\b`, `a\b`: `a\b`,
+		`a*`: "", `"a`: "", `"a"b`: "", `a,`: "", `"a",`: "",
+	} {
+		var got []string
+		if err := appendNames(&got, text); (err != nil) != (want == "") || err == nil && strings.Join(got, "|") != want {
+			t.Errorf("%s: got %q, %v; want %s", text, got, err, want)
+		}
+	}
+}
