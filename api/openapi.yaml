@@ -4007,7 +4007,8 @@ components:
           minimum: 0
           description: >-
             The time in milliseconds since the last contact with the node. It is null if there has been no contact or
-            the responding sidecar does not know.
+            the responding sidecar does not know. For a proxy, it is an upper bound unless the responding sidecar is the
+            Raft leader.
         version: {type: [string, 'null'], description: 'The sidelock version of the node, if it is known.'}
     MemberRef:
       description: Identifies a node. It is null if the node is not known.

@@ -39,7 +39,7 @@ var statusClient = &http.Client{Timeout: 5 * time.Second}
 
 var program = flag.String("program", "", "path of the sidelock binary to measure; by default it is built from source")
 
-func startCluster(ctx context.Context, n int, timing string) (*cluster, error) {
+func startCluster(ctx context.Context, n int, timing string, extraFlags ...string) (*cluster, error) {
 	dir, err := os.MkdirTemp("", "sidelock-bench-")
 	if err != nil {
 		return nil, err
@@ -64,6 +64,7 @@ func startCluster(ctx context.Context, n int, timing string) (*cluster, error) {
 	}
 	cl.commonFlags = []string{bin, "serve", "--raft-timing", timing, "--max-leases", "1000000", "--max-state-mib", "1024",
 		"--log-level", "warn"}
+	cl.commonFlags = append(cl.commonFlags, extraFlags...)
 	if n > 1 {
 		voters := strconv.Itoa(min(n, maxVoters))
 		cl.commonFlags = append(cl.commonFlags, "--bootstrap-expect", voters, "--voters", voters,

@@ -5,6 +5,12 @@
 //	go run ./bench -failover 30               # kill the Raft leader 30 times; 3 and 5 voters, idle and under load
 //	go run ./bench -failover 30 -fault freeze # the same with SIGSTOP, which simulates a host failure
 //	go run ./bench -growth                    # how costs scale with the number of locks, nodes and waiters
+//	go run ./bench -crowd 3,200,800 -churn 1 -check            # the cost of large clusters
+//	go run ./bench -crowd 800 -failover 3 -fault freeze        # a leader change among 800 nodes
+//	go run ./bench -crowd 100 -processes 100 -failover 3       # the same with real processes only
+//
+// With -crowd, three voters and two proxies are processes unless -processes asks for more. The other proxies are
+// complete nodes that run inside the benchmark. During a failover, every tenth proxy holds a lock.
 //
 // The -work flag selects the workload:
 //   - acquire: acquire and release, with a new lease each time

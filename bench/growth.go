@@ -21,7 +21,7 @@ type dataPoint struct {
 // The scales at which costs are measured.
 var (
 	lockCounts   = []int{1, 10, 100, 1_000, 10_000, 100_000, 1_000_000}
-	nodeCounts   = []int{1, 3, 5, 10, 20, 50}
+	nodeCounts   = []int{3, 10, 25, 50, 100, 200, 400, 800}
 	waiterCounts = []int{1, 10, 100, 1_000, 10_000}
 )
 
@@ -141,21 +141,13 @@ func (cl *cluster) restartFollower(ctx context.Context) (time.Duration, error) {
 
 func measureNodeScaling(ctx context.Context, o options, emit func(dataPoint)) error {
 	for _, count := range nodeCounts {
-		cl, err := startCluster(ctx, count, o.timing)
+		r, _, err := measureCrowd(ctx, o, count)
 		if err != nil {
 			return err
 		}
-		o.nodes = count
-		sleep(ctx, 10*time.Second) // new nodes run discovery more often
-		idle := measureIdle(ctx, cl, o)
-		o.workloadName = "acquire"
-		r, err := measureWithoutErrors(ctx, cl, o, 1)
-		cl.stop()
-		if err != nil {
-			return err
+		for _, p := range r.dataPoints() {
+			emit(p)
 		}
-		emit(dataPoint{"nodes", count, "acquire latency, p50 (ms)", r.P50})
-		emit(dataPoint{"nodes", count, "idle CPU time per node (ms/s)", idle.NodeCPU / 1000 / float64(count)})
 	}
 	return nil
 }

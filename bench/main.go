@@ -37,6 +37,8 @@ func main() {
 	if err == nil {
 		start := run
 		switch {
+		case *crowdSizes != "":
+			start = runCrowd
 		case o.failoverTrials > 0:
 			start = runFailover
 		case o.growth:

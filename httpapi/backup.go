@@ -20,7 +20,7 @@ func getBackupPage(req *request) *problem {
 	if p != nil {
 		return p
 	}
-	out := api.BackupPage{Version: api.BackupVersion, ClusterID: req.api.node.Status().ClusterID, ReadAt: time.Now(),
+	out := api.BackupPage{Version: api.BackupVersion, ClusterID: req.api.node.BriefStatus().ClusterID, ReadAt: time.Now(),
 		KeyPrefixes: req.key.Prefixes(), LastToken: uint64(page.LastToken),
 		Records: mapSlice(page.Resources, toBackupRecord), Next: nilIfZero(page.NextPageCursor)}
 	if req.params.consistency == locks.Local {

@@ -213,6 +213,8 @@ func (n *fakeNode) ShutdownCh() <-chan struct{} { return n.shutdown }
 
 func (n *fakeNode) Status() raftnode.Status { return n.status }
 
+func (n *fakeNode) BriefStatus() raftnode.Status { return n.status }
+
 func (n *fakeNode) AppliedIndex() uint64 { return n.status.AppliedIndex }
 
 func (n *fakeNode) Draining() bool { return n.status.Draining }

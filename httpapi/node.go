@@ -62,6 +62,7 @@ type ClusterService interface {
 
 	// These methods use only local state.
 	Status() raftnode.Status
+	BriefStatus() raftnode.Status
 	AppliedIndex() uint64
 	MinTTL() time.Duration
 	FeatureLevel() lease.FeatureLevel

@@ -19,7 +19,7 @@ func livez(req *request) *problem { return req.sendOK(api.LivenessResponse{Live:
 // balancer. With quorum=1, it also requires a quorum to confirm the Raft leader. With stable=1, it also fails while a
 // rolling update should not proceed; see raftnode.Status for the conditions.
 func readyz(req *request) *problem {
-	s := req.api.node.Status()
+	s := req.api.node.BriefStatus()
 	req.setIndexHeader(s.AppliedIndex)
 	switch {
 	case s.Draining:

@@ -87,6 +87,7 @@ type Status struct {
 	ClusterID        string
 	ClusterName      string // empty if none was configured
 	Members          []Member
+	OmittedProxies   int     // proxies that Members does not list; see Node.BriefStatus
 	Leader           *Member // the Raft leader, or nil if none is known
 	IsRaftLeader     bool
 	Term             uint64

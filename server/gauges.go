@@ -28,7 +28,7 @@ type gaugeSource struct {
 }
 
 func (g gaugeSource) read() metrics.Gauges {
-	st, counts, limits := g.node.Status(), g.node.StateCounts(), g.node.ReplicaClusterSettings()
+	st, counts, limits := g.node.BriefStatus(), g.node.StateCounts(), g.node.ReplicaClusterSettings()
 	running, waiting, held := g.api.PipelineStats()
 	out := metrics.Gauges{
 		ClusterID:                   st.ClusterID,
@@ -133,7 +133,7 @@ func countNodesByRole(st raftnode.Status) map[string]int {
 	if len(st.Members) == 0 {
 		return nil
 	}
-	count := map[string]int{string(raftnode.Voter): 0, string(raftnode.NonVoter): 0, string(raftnode.Proxy): 0}
+	count := map[string]int{string(raftnode.Voter): 0, string(raftnode.NonVoter): 0, string(raftnode.Proxy): st.OmittedProxies}
 	for _, m := range st.Members {
 		count[string(m.Role)]++
 	}

@@ -71,7 +71,7 @@ func drain(node *raftnode.Node, timeout time.Duration, log *slog.Logger) {
 	defer notice.Stop()
 	go func() {
 		defer cancel()
-		for sinceQuorumContact(node.Status().Members) < quorumLossTimeout {
+		for sinceQuorumContact(node.BriefStatus().Members) < quorumLossTimeout {
 			select {
 			case <-ctx.Done():
 				return

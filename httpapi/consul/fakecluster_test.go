@@ -44,9 +44,9 @@ func (g *fakeCluster) apply(c ...lease.Command) lease.Result {
 	return append(results, lease.Result{})[0]
 }
 
-func (g *fakeCluster) SinceBoot() time.Duration    { return time.Since(g.start) }
-func (g *fakeCluster) Status() raftnode.Status     { return raftnode.Status{Name: "n1"} }
-func (g *fakeCluster) ShutdownCh() <-chan struct{} { return nil }
+func (g *fakeCluster) SinceBoot() time.Duration     { return time.Since(g.start) }
+func (g *fakeCluster) BriefStatus() raftnode.Status { return raftnode.Status{Name: "n1"} }
+func (g *fakeCluster) ShutdownCh() <-chan struct{}  { return nil }
 func (g *fakeCluster) AdmitBlockingQuery() (context.Context, func(), error) {
 	return context.Background(), func() {}, nil
 }

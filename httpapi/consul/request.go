@@ -43,7 +43,7 @@ type Backend interface {
 	Query(context.Context, lease.Query, locks.Consistency) (lease.QueryResult, locks.ReadInfo, error)
 	BlockingQuery(ctx context.Context, q lease.Query, c locks.Consistency, after uint64,
 		wait time.Duration) (lease.QueryResult, locks.ReadInfo, error)
-	Status() raftnode.Status
+	BriefStatus() raftnode.Status
 	ShutdownCh() <-chan struct{}
 }
 
@@ -94,7 +94,7 @@ func HTTPStatus(code lease.Code, status int, retryable bool) int {
 
 // GetAgentSelf returns the name and address of the node that the client is connected to.
 func GetAgentSelf(c *RequestContext) (*Response, error) {
-	status := c.Status()
+	status := c.BriefStatus()
 	var a struct {
 		Config struct{ NodeName, Datacenter string }
 		Member struct{ Name, Addr string }
@@ -117,7 +117,7 @@ func RejectServiceRegistration(*RequestContext) (*Response, error) {
 // GetRaftLeader returns the address of the Raft leader, or "" if none is known. Clients such as `consul watch`
 // call it to check that the agent responds.
 func GetRaftLeader(c *RequestContext) (*Response, error) {
-	status, address := c.Status(), ""
+	status, address := c.BriefStatus(), ""
 	if status.Leader != nil {
 		address = status.Leader.Address
 	}
@@ -133,7 +133,7 @@ func datacenter(status *raftnode.Status) string { return cmp.Or(status.ClusterNa
 func (c *RequestContext) RequireLocalDatacenterAndNamespace() error {
 	query := c.Request.URL.Query()
 	if dc := cmp.Or(query.Get("dc"), query.Get("datacenter")); dc != "" {
-		if own := datacenter(new(c.Status())); !strings.EqualFold(dc, own) {
+		if own := datacenter(new(c.BriefStatus())); !strings.EqualFold(dc, own) {
 			return invalidRequest("no path to datacenter %.64q: sidelock does not forward requests between clusters; "+
 				"omit dc, set it to %q, or use the address of the other cluster", dc, own)
 		}

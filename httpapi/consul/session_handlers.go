@@ -17,7 +17,7 @@ func CreateSession(c *RequestContext) (*Response, error) {
 	if err != nil {
 		return nil, err
 	}
-	s.ID, s.Node = newSessionID(), cmp.Or(s.Node, c.Status().Name)
+	s.ID, s.Node = newSessionID(), cmp.Or(s.Node, c.BriefStatus().Name)
 	create := c.newSessionLeaseCommand(lease.OpCreateLease, &s)
 	create.Metadata, create.LockDelay = s.ToLeaseMetadata(c.APIKey), s.EffectiveLockDelay()
 	for _, f := range []*lease.ValidationError{

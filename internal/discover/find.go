@@ -18,8 +18,8 @@ const (
 	LookupTimeout = 15 * time.Second
 
 	// MaxAddresses is the maximum number of addresses that Find returns from all sources together. Exceeding it is
-	// an error.
-	MaxAddresses = 200
+	// an error. It leaves room for a DNS name that lists every node of the largest cluster.
+	MaxAddresses = 1024
 
 	// maxErrorsPerSource is the maximum number of errors listed for one source. Further errors are only counted.
 	maxErrorsPerSource = 8

@@ -141,7 +141,7 @@ func TestFind_TooManyResults_TruncatesWithError(t *testing.T) {
 	path := tempPath(t)
 	writeFileAtomic(t, path, strings.Join(lines, "\n"))
 	got, faults := newFinder(t, z, "file:"+path).Find(t.Context())
-	if len(got) != MaxAddresses || len(faults) != 1 || !strings.Contains(faults[0].Error(), "201 addresses") {
+	if len(got) != MaxAddresses || len(faults) != 1 || !strings.Contains(faults[0].Error(), fmt.Sprint(MaxAddresses+1, " addresses")) {
 		t.Errorf("%d addresses, faults %v", len(got), faults)
 	}
 	if _, faults := newFinder(t, z, "srv:many").Find(t.Context()); len(faults) != maxErrorsPerSource+1 ||

@@ -18,8 +18,9 @@ import (
 
 const (
 	// DefaultMaxConns is the default for Config.MaxConns, the maximum number of accepted connections. Further
-	// connections are closed immediately.
-	DefaultMaxConns = 1024
+	// connections are closed immediately. A new leader of the largest cluster needs two for each proxy: one for
+	// requests, and one for the events that the proxy may have been streaming from it.
+	DefaultMaxConns = 2048
 
 	// DefaultMaxPendingHellos is the default for Config.MaxPendingHellos, the maximum number of accepted
 	// connections that have not completed their hello. It keeps callers that send nothing from using up all

@@ -197,11 +197,20 @@ func (reg *Registry) Get(id string) NodeState {
 
 // All returns a copy of the state of every node.
 func (reg *Registry) All() map[string]NodeState {
+	return reg.Select(func(string, *NodeState) bool { return true })
+}
+
+// Select returns a copy of the state of every node for which match returns true. match runs with the registry locked,
+// and must neither call its methods nor retain the state.
+func (reg *Registry) Select(match func(id string, r *NodeState) bool) map[string]NodeState {
 	reg.mu.Lock()
 	defer reg.mu.Unlock()
-	states := make(map[string]NodeState, len(reg.entries))
+	states := map[string]NodeState{}
+	var state NodeState
 	for id, r := range reg.entries {
-		states[id] = r.currentState()
+		if state = r.currentState(); match(id, &state) {
+			states[id] = state
+		}
 	}
 	return states
 }
@@ -318,10 +327,10 @@ func (reg *Registry) recordDialResult(id string, connected bool) {
 // connections from this node. [Mux.OfferReverseConns] detects them.
 func (reg *Registry) UndialableLiveAddresses() string {
 	var addresses []string
-	for _, r := range reg.All() {
-		if !r.DialsFailingSince.IsZero() && r.IsConnected() && time.Since(r.DialsFailingSince) >= undialableReportDelay {
-			addresses = append(addresses, r.Address)
-		}
+	for _, r := range reg.Select(func(_ string, r *NodeState) bool {
+		return !r.DialsFailingSince.IsZero() && r.IsConnected() && time.Since(r.DialsFailingSince) >= undialableReportDelay
+	}) {
+		addresses = append(addresses, r.Address)
 	}
 	slices.Sort(addresses)
 	return strings.Join(addresses, " ")

@@ -75,6 +75,7 @@ var allowedImports = []importRule{
 	{"test/kubernetes/probe", []string{"client", "test/kubernetes/work"}},
 	{"test/support/pipelinecall", []string{"api"}},
 	{"test/support/linearizability", []string{"api"}},
+	{"bench", []string{"client", "api", "raftnode", "lease", "metrics", "internal/peer/mtls"}},
 	{"bench/...", []string{"bench/...", "client", "api"}},
 	{"test/...", []string{"test/...", "internal/...", "cli/...", "httpapi/...", "raftnode/...", "metrics", "client/...", "api",
 		"lease/...", "internal/reload"}},
@@ -99,7 +100,7 @@ var confinedModules = []importRule{
 	{"github.com/hashicorp/raft-boltdb/...", []string{"raftnode/...", "internal/..."}},
 	{"go.etcd.io/bbolt/...", []string{"raftnode/...", "internal/..."}},
 	{"github.com/tidwall/btree/...", []string{"lease/..."}},
-	{"github.com/prometheus/client_golang/...", []string{"metrics", "cli/...", "server"}},
+	{"github.com/prometheus/client_golang/...", []string{"metrics", "cli/...", "server", "bench"}},
 	{"github.com/spf13/cobra/...", []string{"cli/...", "tools/manpages"}},
 	{"github.com/anishathalye/porcupine/...", []string{"test/support/linearizability"}},
 }

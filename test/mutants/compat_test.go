@@ -13,5 +13,5 @@ var compatBugs = []mutant{
 	{"newer release: a request may use what others do not know", "httpapi/feature_level.go", "a.node.FeatureLevel() < requiredFeatureLevel[name]", "false", "./httpapi", "TestFeatureLevel"},
 	{"newer release: a newer snapshot is reported as corrupt", "lease/codec.go", "format, ErrNewerVersion)", "format, ErrCorrupt)", "./lease", "Newer"},
 	{"newer release: a file with a new field is rejected", "internal/store/record.go", "json.Unmarshal(rec.Body, v)", "json.Unmarshal(rec.Body, v, json.RejectUnknownMembers(true))", "./internal/store", "AddedFields"},
-	{"newer release: the Raft leader sends its whole view with each response", "raftnode/internal/forward/ping.go", "\t\ttable.UpdateView(p.View)\n", "\t\tp.View.Seal()\n\t\ttable.UpdateView(p.View)\n", "./raftnode/internal/forward", "TestHandlePong_UnknownViewField_KeepsLeadersVersion"},
+	{"newer release: the Raft leader sends its whole view with each response", "raftnode/internal/forward/ping.go", "\t\t\ttable.UpdateView(v)\n", "\t\t\tv.SortAndSetVersion()\n\t\t\ttable.UpdateView(v)\n", "./raftnode/internal/forward", "TestHandlePong_UnknownViewField_KeepsLeadersVersion"},
 }

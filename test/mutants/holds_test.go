@@ -2,7 +2,7 @@ package mutants
 
 // Bugs in holds, events and safe deadlines.
 var holdBugs = []mutant{
-	{"drain: a majority that has gone is waited for", "server/shutdown.go", "sinceQuorumContact(node.Status().Members) < quorumLossTimeout", "sinceQuorumContact(nil) < quorumLossTimeout", "./test/chaos", "TestDrain_QuorumLost_Exits"},
+	{"drain: a majority that has gone is waited for", "server/shutdown.go", "sinceQuorumContact(node.BriefStatus().Members) < quorumLossTimeout", "sinceQuorumContact(nil) < quorumLossTimeout", "./test/chaos", "TestDrain_QuorumLost_Exits"},
 	{"hold: a loss that could not be confirmed is forgotten", "raftnode/locks/hold_set.go", "\ts.ActiveClients() // reading an overdue hold's state records its loss", "\t// reading an overdue hold's state records its loss", "./raftnode", "TestActiveClients_ListsClaimsRenewedBySidecar"},
 	{"hold: a sidecar with stale data stops without notifying holders", "raftnode/node.go", "stale && n.self.Joined.Load()", "stale && !n.self.Joined.Load()", "./raftnode", "TestHold_MachineReverted"},
 	{"hold: a member with holds pings once a second", "raftnode/internal/forward/ping.go", " && !client.cfg.HasActiveClients()", "", "./raftnode", "TestPing_MemberWithHold"},

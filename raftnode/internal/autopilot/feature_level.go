@@ -12,11 +12,15 @@ import (
 // Until then, nodes can be downgraded to the previous release.
 var featureLevelUpgradeDelay = 24 * time.Hour
 
+// maxBlockingNodes limits FeatureLevelUpgrade.BlockingNodes, which is sent to every node with each change of the view.
+const maxBlockingNodes = 10
+
 // FeatureLevelUpgrade describes a cluster's progress toward its next feature level.
 type FeatureLevelUpgrade struct {
-	TargetLevel       uint32        `json:"level"`                   // 0 if no node supports a level above the current one
-	BlockingNodes     []string      `json:"unsupported,omitempty"`   // sorted names of the nodes that do not support TargetLevel
-	SupportedByAllFor time.Duration `json:"supported_for,omitempty"` // how long all nodes have supported TargetLevel
+	TargetLevel       uint32        `json:"level"`                      // 0 if no node supports a level above the current one
+	BlockingNodes     []string      `json:"unsupported,omitempty"`      // first names, in order, of the nodes that do not support TargetLevel
+	MoreBlockingNodes int           `json:"more_unsupported,omitempty"` // number of such nodes that BlockingNodes omits
+	SupportedByAllFor time.Duration `json:"supported_for,omitempty"`    // how long all nodes have supported TargetLevel
 }
 
 // ComputeUpgradeProgress computes the progress toward the next feature level. prev is the result of the previous call,
@@ -34,6 +38,9 @@ func ComputeUpgradeProgress(
 		} else if u.TargetLevel == 0 || level < u.TargetLevel {
 			u.TargetLevel = level
 		}
+	}
+	if more := len(u.BlockingNodes) - maxBlockingNodes; more > 0 {
+		u.BlockingNodes, u.MoreBlockingNodes = u.BlockingNodes[:maxBlockingNodes], more
 	}
 	switch {
 	case u.TargetLevel == 0:
@@ -61,8 +68,12 @@ func (u FeatureLevelUpgrade) Message(current uint32) string {
 	case u.TargetLevel == 0:
 		return ""
 	case len(u.BlockingNodes) > 0:
+		names := strings.Join(u.BlockingNodes, ", ")
+		if u.MoreBlockingNodes > 0 {
+			names += fmt.Sprintf(" and %d more", u.MoreBlockingNodes)
+		}
 		return fmt.Sprintf("feature level %d: level %d will be enabled a day after all sidecars support it. Upgrade %s",
-			current, u.TargetLevel, strings.Join(u.BlockingNodes, ", "))
+			current, u.TargetLevel, names)
 	}
 	return fmt.Sprintf("feature level %d: level %d will be enabled in %.1f hours. "+
 		"Until then, you can roll back to the previous release", current, u.TargetLevel, u.RemainingDelay().Hours())

@@ -48,10 +48,11 @@ type Config struct {
 
 // Client keeps a connection to the Raft leader. All methods are safe for concurrent use.
 type Client struct {
-	cfg         Config
-	pingTrigger replica.Notifier // signaled to send a ping immediately
-	conn        atomic.Pointer[Conn]
-	rejection   atomic.Pointer[peer.HelloError] // why the cluster rejects this node; nil if no rejection is known
+	cfg           Config
+	pingTrigger   replica.Notifier // signaled to send a ping immediately
+	recentRequest replica.Notifier // see RecentRequest
+	conn          atomic.Pointer[Conn]
+	rejection     atomic.Pointer[peer.HelloError] // why the cluster rejects this node; nil if no rejection is known
 
 	// The following fields are owned by the Run goroutine.
 	supersededConns     sync.WaitGroup // tracks superseded connections until they close
@@ -63,7 +64,7 @@ type Client struct {
 
 // NewClient returns a Client that is not connected until Run is called.
 func NewClient(cfg Config) *Client {
-	return &Client{cfg: cfg, pingTrigger: replica.NewNotifier()}
+	return &Client{cfg: cfg, pingTrigger: replica.NewNotifier(), recentRequest: replica.NewNotifier()}
 }
 
 // LeaderConn returns the connection to the Raft leader, or replica.ErrNotLeader if there is none. It never dials,
@@ -122,7 +123,7 @@ func (c *Client) Run(ctx context.Context) {
 			conn = c.switchToBetterRoute(ctx, conn)
 		}
 		var broken <-chan struct{}
-		delay := dialBackoff
+		delay := dialBackoff + c.dialJitter()
 		switch {
 		case conn != nil:
 			broken, delay = conn.writer.closed, leaderRecheckInterval
@@ -226,7 +227,7 @@ func (c *Client) shouldRelay(leader string, err error) bool {
 	if c.unreachableLeaderID != leader {
 		c.unreachableLeaderID, c.unreachableSince = leader, c.lastDirectDialAt
 	}
-	return time.Since(c.unreachableSince) >= c.cfg.PeerPort.WithRTTAllowance(relayFallbackDelay)
+	return time.Since(c.unreachableSince) >= c.cfg.PeerPort.WithRTTAllowance(relayFallbackDelay) && c.isRelayWorthTrying()
 }
 
 // RecordRejection handles a failed connection to the given node, usually the leader. If that node rejected this one,

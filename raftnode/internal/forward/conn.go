@@ -43,7 +43,7 @@ func (c *Client) newConn(conn net.Conn, h peer.Hello, via string) *Conn {
 
 // readLoop passes each response to its request's callback until the connection fails.
 func (c *Conn) readLoop() {
-	in := bufio.NewReaderSize(idleTimeoutConn{c.writer.conn}, 64<<10)
+	in := bufio.NewReaderSize(idleTimeoutConn{c.writer.conn}, readBufferSize)
 	for {
 		id, kind, payload, err := readFrame(in)
 		if err != nil {

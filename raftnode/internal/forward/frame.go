@@ -23,9 +23,12 @@ import (
 const frameHeaderSize = 4 + 8 + 1
 
 const (
-	maxFrameSize        = 16 << 20 // larger than any response within package lease's limits
-	maxUnsentBytes      = 64 << 20 // a peer with more queued output is disconnected
-	maxReusedBufferSize = 1 << 20  // larger write buffers are not reused
+	maxFrameSize   = 16 << 20 // larger than any response within package lease's limits
+	maxUnsentBytes = 64 << 20 // a peer with more queued output is disconnected
+
+	// The leader has these buffers once for every node, so they are small.
+	readBufferSize      = 16 << 10
+	maxReusedBufferSize = 32 << 10 // larger write buffers are not reused
 )
 
 // Frame kinds. The numbers are shared by all releases and must never change. A node rejects an unknown request kind

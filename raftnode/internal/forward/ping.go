@@ -48,26 +48,20 @@ func (c *Client) buildPing() (p ping) {
 	return p
 }
 
-// pong is the leader's response to a ping.
+// pong is the leader's response to a ping. Unless the view has changed, its size is independent of the number of
+// proxies.
 type pong struct {
 	// AppliedIndex is the leader's applied index, from which a follower learns how far behind it is. A follower cannot
 	// learn this from AppendEntries requests, because the commit index in those requests is capped at the last entry
 	// sent.
-	AppliedIndex       uint64             `json:"applied"`
-	SinceQuorumContact time.Duration      `json:"since_quorum"` // time since a quorum was last known to follow the leader
-	Nodes              []nodeUpdate       `json:"nodes"`
-	View               *peers.ClusterView `json:"view,omitempty"` // nil if the sender's view is current
+	AppliedIndex       uint64        `json:"applied"`
+	SinceQuorumContact time.Duration `json:"since_quorum"` // time since a quorum was last known to follow the leader
+	peers.LivenessReport
+	ViewDelta   json.RawMessage `json:"view,omitempty"` // a peers.ViewDelta; empty if the sender's view is current
+	ViewVersion uint64          `json:"version"`        // version of the leader's view
 
 	// the cluster ID if it is permanently dissolved; all other fields are then empty
 	DissolvedClusterID string `json:"dissolved,omitempty"`
-}
-
-// nodeUpdate is the leader's information about one node.
-type nodeUpdate struct {
-	ID           string           `json:"id"`
-	SinceContact time.Duration    `json:"since_contact"` // time since the last contact; about 292 years if there was none
-	Connected    bool             `json:"connected"`     // whether it is currently connected to the leader
-	Incarnation  peer.Incarnation `json:"incarnation"`
 }
 
 // handlePing records a ping and returns the encoded pong. It returns an error if this node is not the leader, or if
@@ -103,22 +97,9 @@ func (c *serverConn) handlePing(payload []byte) ([]byte, error) {
 		}
 		return nil, replica.ErrNotLeader
 	}
-	resp := pong{AppliedIndex: c.Replica.LastCommandIndex(), SinceQuorumContact: time.Since(at)}
-	if p.ViewVersion != v.Version {
-		resp.View = v
-	}
-	for _, s := range v.Nodes {
-		r := table.Get(s.ID)
-		if s.ID == table.Self.ID { // lets peers reject a stale copy of the leader's data directory
-			r.Incarnation = table.Self.Identity(c.Replica.Incarnation()).Incarnation
-		}
-		resp.Nodes = append(resp.Nodes, nodeUpdate{
-			ID:           s.ID,
-			SinceContact: table.SinceContact(s, true),
-			Connected:    r.IsConnected(),
-			Incarnation:  r.Incarnation,
-		})
-	}
+	resp := pong{AppliedIndex: c.Replica.LastCommandIndex(), SinceQuorumContact: time.Since(at),
+		ViewDelta: c.viewDeltaFor(p.ViewVersion, v), ViewVersion: v.Version,
+		LivenessReport: table.BuildLivenessReport(c.cache.proxySurvey(table, v), table.Self.Identity(c.Replica.Incarnation()).Incarnation)}
 	if p.Term > 0 && p.CommitIndex < leading.Instance.CommitIndex() { // for example, after a restart
 		c.wg.Go(func() { leading.SendCommitIndex(raft.ServerID(h.NodeID)) })
 	}
@@ -134,8 +115,12 @@ func (c *serverConn) handlePing(payload []byte) ([]byte, error) {
 // notices a lost connection only at its next ping. The clients must learn quickly that their locks are at risk.
 func (c *Conn) pingLoop() {
 	client := c.client
-	updates, last := c.watchClusterUpdates(), ping{}
+	var updates <-chan struct{}
+	var last ping
 	for {
+		if updates == nil && client.cfg.Replica.Instance() != nil { // a proxy never slows down, so it needs no wakeup
+			updates = c.watchClusterUpdates()
+		}
 		sentAt, boot, state := time.Now(), client.cfg.BootTime(), client.buildPing()
 		c.send(framePing, toJSON(state), func(payload []byte, err error) {
 			if err == nil {
@@ -159,7 +144,7 @@ func (c *Conn) pingLoop() {
 			case <-c.writer.closed:
 				return
 			}
-			updates = c.watchClusterUpdates()
+			updates = nil
 		case <-c.writer.closed:
 			return
 		}
@@ -183,7 +168,12 @@ func (c *Conn) watchClusterUpdates() <-chan struct{} {
 func (c *Client) handlePong(sentAt time.Time, boot time.Duration, leader string, payload []byte) {
 	table := c.cfg.Peers
 	var p pong
-	if err := json.Unmarshal(payload, &p); err != nil {
+	var delta *peers.ViewDelta
+	err := json.Unmarshal(payload, &p)
+	if err == nil && len(p.ViewDelta) > 0 {
+		err = json.Unmarshal(p.ViewDelta, &delta)
+	}
+	if err != nil {
 		c.cfg.Log.Warn("failed to decode ping response from Raft leader", "err", err,
 			"hint", "this node and the leader may run incompatible sidelock releases")
 		table.Self.Alarms.RaiseFor(alarm.IncompatibleLeader, alarm.RecurrenceWindow,
@@ -197,20 +187,14 @@ func (c *Client) handlePong(sentAt time.Time, boot time.Duration, leader string,
 		return
 	}
 	c.cfg.Replica.RecordLeaderProgress(boot-p.SinceQuorumContact, p.AppliedIndex)
-	now := time.Now()
-	var connected []string
-	for _, node := range p.Nodes {
-		table.RecordContact(node.ID, now.Add(-node.SinceContact))
-		if node.Connected {
-			connected = append(connected, node.ID)
-		}
-		if node.ID != table.Self.ID {
-			table.RecordIncarnation(node.ID, node.Incarnation)
+	select {
+	case <-c.recentRequest:
+	default:
+	}
+	if delta != nil {
+		if v := delta.Apply(table.View()); v != nil {
+			table.UpdateView(v)
 		}
 	}
-	table.RecordContact(leader, now)
-	table.RecordPong(sentAt, leader, connected)
-	if p.View != nil {
-		table.UpdateView(p.View)
-	}
+	table.RecordPong(sentAt, leader, p.ViewVersion, p.LivenessReport)
 }

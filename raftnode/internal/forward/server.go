@@ -25,13 +25,15 @@ const (
 	leaderReadyTimeout      = 100 * time.Millisecond // how long a request waits for a new leader to become ready
 )
 
-// Server handles requests forwarded by other nodes while this node is the leader. All fields are required. All
-// methods are safe for concurrent use.
+// Server handles requests forwarded by other nodes while this node is the leader. All exported fields are required.
+// All methods are safe for concurrent use.
 type Server struct {
 	Peers   *peers.Table
 	Replica *replica.Replica
 	// RemoveMember removes a member and blocks until it has been removed.
 	RemoveMember func(ctx context.Context, id string) error
+
+	cache pongCache
 }
 
 // serverConn is the leader's side of one forwarding connection.
@@ -43,6 +45,7 @@ type serverConn struct {
 	asyncRequestCount atomic.Int64 // number of requests running in their own goroutine
 	wg                sync.WaitGroup
 	watches           map[uint64]*replica.Watcher // by request ID; owned by the readLoop goroutine
+	fullView          fullViewTransfer            // owned by the readLoop goroutine
 }
 
 // Serve handles the requests on one connection until the connection fails. Canceling ctx cancels the requests in
@@ -53,7 +56,7 @@ func (s *Server) Serve(ctx context.Context, conn net.Conn, h peer.Hello) {
 	defer s.Peers.RecordConnClosed(h)
 	c := &serverConn{Server: s, hello: h, writer: newFrameWriter(conn), ctx: ctx, watches: map[uint64]*replica.Watcher{}}
 	c.wg.Go(c.writer.run)
-	c.writer.closeWithError(c.readLoop(bufio.NewReaderSize(idleTimeoutConn{conn}, 64<<10)))
+	c.writer.closeWithError(c.readLoop(bufio.NewReaderSize(idleTimeoutConn{conn}, readBufferSize)))
 	cancel()
 	for _, w := range c.watches {
 		s.Replica.Watchers.Remove(w)
@@ -222,7 +225,7 @@ func (s *Server) AdmitPeer(h peer.Hello) (peer.RejectionCode, string) {
 		return "", ""
 	}
 	for _, other := range view.Nodes {
-		if other.Name == h.Name && other.ID != h.NodeID && !table.IsUnreachable(table.SinceContact(other, true)) {
+		if other.Name == h.Name && other.ID != h.NodeID && !table.IsUnreachable(table.SinceContact(*other, true)) {
 			return peer.CodeNameInUse, "the name " + h.Name + " is in use by node " + other.ID + " at " + other.Address +
 				", which is alive; give each sidecar its own --node. If that node is gone, this one will be admitted shortly"
 		}

@@ -174,7 +174,7 @@ func TestPing_ReleaseTooOld_IsDisconnected(t *testing.T) {
 func TestAdmit_ClusterFull_AdmitsOnlyKnownNodes(t *testing.T) {
 	table := peers.NewTable(&peers.Self{ClusterName: func() string { return "" }, ID: "me", Name: "n1"}, peer.NewRegistry(nil),
 		time.Second)
-	view := &peers.ClusterView{Nodes: []peers.Node{{ID: "known", Role: peers.Proxy}}}
+	view := &peers.ClusterView{Nodes: []*peers.Node{{ID: "known", Role: peers.Proxy}}}
 	for i := range MaxConnectedNodes {
 		if isNodeLimitReached(table, view, "new") {
 			t.Fatalf("the cluster is full with only %d sidecars", i)

@@ -45,6 +45,7 @@ type Input struct {
 	LimitReached         string        // the limit that blocks new leases; empty if none
 	UpgradeBlocker       string        // what the next feature level is waiting for; empty if none
 	Members              []MemberStatus
+	OmittedProxies       int // proxies that Members does not list
 }
 
 // MemberStatus is the status of one node in the cluster, as seen by this node.
@@ -132,7 +133,7 @@ func Evaluate(in Input) Report {
 	case s.hasAlarm(alarmDegradesNode):
 		r.State, r.Available, r.Message = Degraded, true, "degraded: locks are available, but a node needs attention"
 	default:
-		r.State, r.Available, r.Message = Healthy, true, "healthy: "+s.describeTolerance()
+		r.State, r.Available, r.Message = Healthy, true, "healthy: "+s.describeTolerance(in.OmittedProxies)
 		// the note would distract from a fault
 		if in.SinceBootstrap > 0 && in.SinceBootstrap < newClusterWarningPeriod && in.BootstrapExpect > 1 &&
 			len(r.Problems) == 0 {

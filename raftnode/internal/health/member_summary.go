@@ -247,8 +247,9 @@ func (s *memberSummary) informationalNotes(atRisk bool) []string {
 			"` to remove it permanently")
 	}
 	notes = append(notes, s.describeAlarms(alarm.Type.IsAdvisory)...)
+	unableToDial := s.dialFailuresByAddress()
 	for _, m := range s.members {
-		if from := s.membersUnableToDial(m); len(from) > 0 {
+		if from := unableToDial[m.Address]; len(from) > 0 && m.Healthy && m.RelayName == "" {
 			_, port, _ := net.SplitHostPort(m.Address)
 			notes = append(notes, fmt.Sprintf(
 				"%s is not accepting new connections from %s; open port %s in its firewall, correct "+
@@ -261,14 +262,18 @@ func (s *memberSummary) informationalNotes(atRisk bool) []string {
 	return notes
 }
 
-// membersUnableToDial returns the names of the members that cannot open connections to m even though m is healthy. It
-// omits members that need a relay to reach the leader, because their broken link is already reported as a
-// problem.
-func (s *memberSummary) membersUnableToDial(m MemberStatus) []string {
-	return s.namesMatching(func(from MemberStatus) bool {
-		return m.Healthy && from.Healthy && m.RelayName == "" && from.RelayName == "" &&
-			slices.Contains(strings.Fields(from.UndialableLiveAddresses), m.Address)
-	})
+// dialFailuresByAddress returns, for each address, the names of the healthy members that cannot open connections to it.
+// It omits members that need a relay to reach the leader, because their broken link is already reported as a problem.
+func (s *memberSummary) dialFailuresByAddress() map[string][]string {
+	names := map[string][]string{}
+	for _, from := range s.members {
+		if from.Healthy && from.RelayName == "" {
+			for _, address := range slices.Compact(strings.Fields(from.UndialableLiveAddresses)) {
+				names[address] = append(names[address], from.Name)
+			}
+		}
+	}
+	return names
 }
 
 func (s *memberSummary) namesMatching(match func(MemberStatus) bool) (names []string) {
@@ -281,11 +286,11 @@ func (s *memberSummary) namesMatching(match func(MemberStatus) bool) (names []st
 }
 
 // describeTolerance describes the number of nodes in each role and how many voter failures the cluster tolerates.
-func (s *memberSummary) describeTolerance() string {
-	if len(s.members) == 1 {
+func (s *memberSummary) describeTolerance(omittedProxies int) string {
+	if len(s.members)+omittedProxies == 1 {
 		return "single-node cluster; shares locks with no other node and has no fault tolerance"
 	}
-	proxies := len(s.namesMatching(func(m MemberStatus) bool { return m.Role == peers.Proxy }))
+	proxies := omittedProxies + len(s.namesMatching(func(m MemberStatus) bool { return m.Role == peers.Proxy }))
 	msg := formatCount(s.voters, "voter")
 	if s.healthyVoters < s.voters {
 		msg = fmt.Sprintf("%d of %s", s.healthyVoters, msg)

@@ -14,6 +14,7 @@ import (
 	"github.com/sidelock/sidelock/internal/probe"
 	"github.com/sidelock/sidelock/internal/store"
 	"github.com/sidelock/sidelock/raftnode/internal/forward"
+	"github.com/sidelock/sidelock/raftnode/internal/peers"
 	"github.com/sidelock/sidelock/raftnode/internal/replica"
 	"github.com/sidelock/sidelock/raftnode/internal/splitbrain"
 )
@@ -34,13 +35,14 @@ const (
 // It runs a round of probes once per DiscoveryInterval and after every failed dial. While no leader is known, the
 // interval is leaderlessDiscoveryInterval instead. Otherwise, members and recently joined nodes use
 // fastDiscoveryInterval. Their frequent probes tell newly started nodes about this cluster before those nodes bootstrap
-// a second one (see package bootstrap).
+// a second one (see package bootstrap). A large cluster probes less; see pacing.go.
 //
 // All fields except dialFailed and inboundProbes are owned by the run goroutine.
 type discovery struct {
 	*Manager
 	dialFailed          replica.Notifier // signaled when a peer is unreachable
 	joinedAt            time.Time        // when this node joined the cluster, or started as part of it
+	searchRound         int              // rounds since this node lost its leader, including the current one
 	lastLeaderAt        time.Time        // when this node last had a leader
 	lastMemberContactAt time.Time        // when a member last responded, or a leader was known
 
@@ -56,6 +58,7 @@ type discovery struct {
 func (d *discovery) run(ctx context.Context) {
 	d.joinedAt, d.lastMemberContactAt = time.Now(), time.Now()
 	for {
+		d.awaitSearchTurn(ctx)
 		leaderless := d.Forwarder.TimeUntilLeaderSearch() <= 0
 		d.runProbeRound(ctx, leaderless)
 		select {
@@ -70,7 +73,7 @@ func (d *discovery) run(ctx context.Context) {
 		if d.Replica.Instance() != nil || time.Since(d.joinedAt) < fastDiscoveryPeriod {
 			delay = fastDiscoveryInterval
 		}
-		wait, cancel := context.WithTimeout(ctx, delay)
+		wait, cancel := context.WithTimeout(ctx, d.scaleDiscoveryInterval(delay))
 		d.awaitLeaderChange(wait, false, d.dialFailed)
 		if wait.Err() == nil { // a peer may have moved
 			clear(d.clusteredAddrProbedAt)
@@ -175,7 +178,15 @@ func (d *discovery) runProbeRound(ctx context.Context, leaderless bool) {
 // addrsToProbe returns the addresses to probe, including foreignAddrs. While there is a leader, it omits the nodes that
 // are in contact with the leader, because each probe costs a TLS handshake.
 func (d *discovery) addrsToProbe(ctx context.Context, leaderless bool, foreignAddrs []string) []string {
+	if leaderless {
+		if member := d.pickSingleMember(); member != "" {
+			return append(foreignAddrs, member)
+		}
+	}
 	addrs, errs := d.lookupJoinAddrs(ctx)
+	if leaderless {
+		addrs = d.limitJoinAddrs(addrs)
+	}
 	addrs = append(addrs, foreignAddrs...)
 	if ctx.Err() == nil {
 		d.reportJoinLookupResult(errors.Join(errs...))
@@ -184,19 +195,19 @@ func (d *discovery) addrsToProbe(ctx context.Context, leaderless bool, foreignAd
 	if len(members) == 0 {
 		members = d.Peers.Addresses() // fall back to the nodes of the cluster that this one was recovered from
 	}
-	addrs = append(addrs, members...)
+	addrs = append(addrs, sampleAddrs(members, peers.SmallClusterSize)...) // without a view, these include proxies
 	maps.DeleteFunc(d.clusteredAddrProbedAt, func(_ string, at time.Time) bool { return time.Since(at) >= DiscoveryInterval })
 	if leaderless {
-		addrs = append(addrs, d.reportedMemberAddrs...)
+		addrs = append(addrs, sampleAddrs(d.reportedMemberAddrs, peers.SmallClusterSize)...)
 		if _, err := d.Forwarder.LeaderConn(); err == nil { // the leader is silent, and would delay the next round
 			silent := d.Peers.Get(d.Forwarder.LeaderID()).Address
 			addrs = slices.DeleteFunc(addrs, func(a string) bool { return a == silent })
 		}
 		return addrs
 	}
-	return slices.DeleteFunc(addrs, func(a string) bool {
-		return !d.clusteredAddrProbedAt[a].IsZero() || d.Peers.HasReachableNodeAt(a)
-	})
+	return d.Peers.WithoutReachableNodes(slices.DeleteFunc(addrs, func(a string) bool {
+		return !d.clusteredAddrProbedAt[a].IsZero()
+	}))
 }
 
 // reportJoinLookupResult raises an alarm while --join addresses cannot be resolved, and logs each new error.

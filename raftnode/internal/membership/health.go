@@ -255,7 +255,7 @@ func (r *reconciler) membersWithLostData(c raft.Configuration) (ids []raft.Serve
 func (r *reconciler) eligibleProxies(c raft.Configuration) (proxies []autopilot.Proxy) {
 	var retries []autopilot.Proxy
 	maps.DeleteFunc(r.failedDials, func(id string, _ failedDial) bool { return r.Peers.Get(id).ForwardConn.OpenConns == 0 })
-	for id, p := range r.Peers.All() {
+	for id, p := range r.Peers.Select(func(_ string, p *peer.NodeState) bool { return !p.ForwardConn.Meta.ProxyOnly }) {
 		if !r.canBecomeMember(id) || replica.ContainsServer(c, raft.ServerID(id)) {
 			continue
 		}

@@ -148,6 +148,7 @@ func (g *Manager) ManageMembership(ctx context.Context, l *replica.LeaderTerm) {
 	r := &reconciler{
 		Manager:      g,
 		leaderTerm:   l,
+		startedAt:    time.Now(),
 		memberHealth: map[raft.ServerID]memberHealth{},
 		failedDials:  map[string]failedDial{},
 	}

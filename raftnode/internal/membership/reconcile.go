@@ -33,6 +33,7 @@ import (
 type reconciler struct {
 	*Manager
 	leaderTerm *replica.LeaderTerm
+	startedAt  time.Time // when this node became the leader
 
 	failedDials            map[string]failedDial          // last failed dial to each eligible proxy
 	memberHealth           map[raft.ServerID]memberHealth // health of each member of the configuration
@@ -118,15 +119,40 @@ func (r *reconciler) buildView() *peers.ClusterView {
 			v.Nodes[i].FlapCount = len(seen.flapTimes)
 		}
 	}
-	for id, p := range r.Peers.All() {
-		if p.ForwardConn.OpenConns > 0 && !replica.ContainsServer(c, raft.ServerID(id)) {
-			v.Nodes = append(v.Nodes, r.Peers.DescribeNode(id))
-		}
-	}
+	v.Nodes = append(v.Nodes, r.describeProxies(c)...)
 	v.Upgrade = r.updateLevelUpgrade(v).WithRoundedDuration()
 	v.LimitReached = r.recentlyReachedLimit()
 	v.SortAndSetVersion()
 	return v
+}
+
+// describeProxies returns the view entries of the proxies that are connected to this leader.
+//
+// A new leader of a large cluster also keeps its predecessor's proxies while they reconnect. If it dropped them and
+// added them back, it would have to send every entry to every node.
+func (r *reconciler) describeProxies(c raft.Configuration) (proxies []*peers.Node) {
+	isProxy := func(id string) bool { return !replica.ContainsServer(c, raft.ServerID(id)) }
+	connected := r.Peers.Select(func(id string, p *peer.NodeState) bool { return p.ForwardConn.OpenConns > 0 && isProxy(id) })
+	for id := range connected {
+		proxies = append(proxies, r.Peers.DescribeProxy(id))
+	}
+	last := r.Peers.View()
+	if followedAt, _ := r.Peers.LastPong(); !last.IsLarge() || time.Since(followedAt) > r.proxyRetention() {
+		return proxies
+	}
+	for _, s := range last.Nodes {
+		_, listed := connected[s.ID]
+		if p := r.Peers.Get(s.ID); s.Role == peers.Proxy && isProxy(s.ID) && !listed && p.ForwardConn.LastPing.Before(r.startedAt) {
+			proxies = append(proxies, s)
+		}
+	}
+	return proxies
+}
+
+// proxyRetention returns how long after the previous leader's last response a proxy that has not reconnected stays in
+// the view. It covers the election and the proxies' search for the new leader.
+func (r *reconciler) proxyRetention() time.Duration {
+	return 6*time.Second + 4*r.Timing.ElectionTimeout
 }
 
 // updateLevelUpgrade updates and returns the progress toward the next feature level. A new leader continues from the last

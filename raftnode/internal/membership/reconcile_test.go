@@ -18,13 +18,13 @@ func TestNextLevel_NewLeader_ResumesWaitingPeriod(t *testing.T) {
 		last.SortAndSetVersion()
 		table.UpdateView(last) // the previous leader's view
 		r := &reconciler{Manager: &Manager{Config: &Config{Peers: table}}}
-		now := &peers.ClusterView{FeatureLevel: 1, Nodes: []peers.Node{{Name: "a", MaxFeatureLevel: 2}, {Name: "b", MaxFeatureLevel: 2}}}
+		now := &peers.ClusterView{FeatureLevel: 1, Nodes: []*peers.Node{{Name: "a", MaxFeatureLevel: 2}, {Name: "b", MaxFeatureLevel: 2}}}
 		first := r.updateLevelUpgrade(now)
 		time.Sleep(time.Hour)
 		if second := r.updateLevelUpgrade(now); first.SupportedByAllFor != 5*time.Hour || second.SupportedByAllFor != 6*time.Hour {
 			t.Errorf("known for %v, an hour later for %v", first.SupportedByAllFor, second.SupportedByAllFor)
 		}
-		now.Nodes = append(now.Nodes, peers.Node{Name: "b", MaxFeatureLevel: 1}) // an earlier incarnation of b that has not been removed yet
+		now.Nodes = append(now.Nodes, &peers.Node{Name: "b", MaxFeatureLevel: 1}) // an earlier incarnation of b that has not been removed yet
 		if u := r.updateLevelUpgrade(now); len(u.BlockingNodes) != 1 {
 			t.Errorf("with an older release among them: %+v", u)
 		}

@@ -32,7 +32,9 @@ const (
 )
 
 // ClusterView is the cluster as seen by its leader, covering both members and proxies. The leader sends it in its
-// responses to pings, so every node has a copy. GET /v1/cluster shows it.
+// responses to pings, first in full and then as a [ViewDelta], so every node has a copy. GET /v1/cluster shows it.
+//
+// A published view and its nodes are immutable, which lets consecutive views share the nodes that did not change.
 type ClusterView struct {
 	ClusterID    string           `json:"cluster"`
 	Term         uint64           `json:"term"`
@@ -41,7 +43,7 @@ type ClusterView struct {
 	MinTTL       int64            `json:"min_ttl,omitempty"` // shortest TTL that the leader's timing allows, in nanoseconds
 	FeatureLevel uint32           `json:"feature_level"`     // the cluster's feature level
 	LimitReached string           `json:"full,omitempty"`    // the limit that is causing new leases to be rejected, or ""
-	Nodes        []Node           `json:"nodes"`
+	Nodes        []*Node          `json:"nodes,omitempty"`   // sorted by ID
 	UptimeEpoch  peer.UptimeEpoch `json:"epoch"`
 
 	Upgrade autopilot.FeatureLevelUpgrade `json:"upgrade,omitzero"` // progress toward the next feature level
@@ -65,15 +67,24 @@ type Node struct {
 	Health    HealthStatus `json:"health,omitempty"`
 	FlapCount int          `json:"flaps,omitempty"` // how often it recently became unreachable; 0 unless that was frequent
 	peer.NodeStatus
+
+	// Incarnation identifies the process of a proxy, so that the next leader recognizes it. It is zero for a member,
+	// whose incarnation changes with every commit and is sent in each ping response instead.
+	Incarnation peer.Incarnation `json:"incarnation,omitzero"`
 }
+
+// SmallClusterSize is the largest number of nodes at which every node may track and probe every other one. That costs
+// quadratic effort in total, so the proxies of a larger cluster concern themselves only with the members.
+const SmallClusterSize = 32
+
+// IsLarge reports whether the cluster has more than SmallClusterSize nodes. It returns false if v is nil.
+func (v *ClusterView) IsLarge() bool { return v != nil && len(v.Nodes) > SmallClusterSize }
 
 // Get returns the node with the given ID. It returns the zero Node if there is no such node or v is nil.
 func (v *ClusterView) Get(id string) Node {
 	if v != nil {
-		for _, s := range v.Nodes {
-			if s.ID == id {
-				return s
-			}
+		if i, found := slices.BinarySearchFunc(v.Nodes, id, func(s *Node, id string) int { return cmp.Compare(s.ID, id) }); found {
+			return *v.Nodes[i]
 		}
 	}
 	return Node{}
@@ -90,14 +101,16 @@ func (v *ClusterView) HasMember(id string) bool {
 
 // AreMembersEphemeral reports whether no member has a persistent disk.
 func (v *ClusterView) AreMembersEphemeral() bool {
-	return !slices.ContainsFunc(v.Nodes, func(s Node) bool { return s.Role != Proxy && !s.Ephemeral })
+	return !slices.ContainsFunc(v.Nodes, func(s *Node) bool { return s.Role != Proxy && !s.Ephemeral })
 }
 
 // SortAndSetVersion sorts the nodes and sets the version. Do not change the view afterwards.
 func (v *ClusterView) SortAndSetVersion() {
-	slices.SortFunc(v.Nodes, func(a, b Node) int { return cmp.Compare(a.ID, b.ID) })
+	slices.SortFunc(v.Nodes, compareNodeIDs)
 	v.Version = 0
 	h := fnv.New64a()
 	_ = json.NewEncoder(h).Encode(v) // never fails: the view has only strings and numbers
 	v.Version = h.Sum64()
 }
+
+func compareNodeIDs(a, b *Node) int { return cmp.Compare(a.ID, b.ID) }
