@@ -3057,7 +3057,7 @@ components:
             For `hold` and `resume`, how long the client may send nothing on this connection before the sidecar
             terminates the lease with the reason `client_silent`. It is a duration of up to 24h, or `off`. The default
             is the TTL for an election, and `off` for a lock. `hold` rejects a duration that is shorter than the TTL,
-            and `resume` uses the TTL instead.
+            and `resume` uses the TTL instead. In an election, `off` applies only to the leader, and not to a standby.
         start_delay: {$ref: '#/components/schemas/Duration', description: The time since this round was due.}
         retry_window: {$ref: '#/components/schemas/Duration', description: How long after completing the round a host may retry it.}
         rerun: {type: boolean, description: Allows another attempt at a round that failed or was lost.}

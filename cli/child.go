@@ -13,6 +13,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"syscall"
 )
 
@@ -92,6 +93,8 @@ type childProcess struct {
 	// exited receives one value when the command itself exits. Its descendants may still be running.
 	exited            chan exitStatus
 	suspendedBySignal chan syscall.Signal // signaled each time job control stops the command
+	// currentStop is 0 while the command runs. While it is stopped, it is the number of times that it has been stopped.
+	currentStop atomic.Uint64
 
 	sendSignal   func(pid int, s syscall.Signal) error // syscall.Kill, except in tests
 	signalDenied bool                                  // signaling the command or a descendant failed with EPERM

@@ -25,15 +25,19 @@ func (ch *childProcess) initProcessTracking() {
 // meantime, wait sends that signal on [childProcess.suspendedBySignal]. It calls wait4 directly because os/exec cannot
 // report suspensions.
 func (ch *childProcess) wait() exitStatus {
-	for {
+	for stops := uint64(0); ; {
 		var status syscall.WaitStatus
-		pid, err := syscall.Wait4(waitPIDArgument(ch), &status, syscall.WUNTRACED, nil)
+		pid, err := syscall.Wait4(waitPIDArgument(ch), &status, syscall.WUNTRACED|unix.WCONTINUED, nil)
 		switch {
 		case errors.Is(err, syscall.EINTR):
 		case err != nil: // reaped elsewhere, so the status is unknown
 			return exitStatus{code: ExitFailed}
 		case pid != ch.pgid: // an adopted orphan
-		case status.Stopped():
+		case isContinued(status):
+			ch.currentStop.Store(0)
+		case status.Stopped(), status.Continued(): // the BSDs report SIGSTOP as Continued; see isContinued
+			stops++
+			ch.currentStop.Store(stops)
 			select {
 			case ch.suspendedBySignal <- status.StopSignal():
 			default: // already reported
@@ -44,6 +48,14 @@ func (ch *childProcess) wait() exitStatus {
 			return exitStatus{code: status.ExitStatus()}
 		}
 	}
+}
+
+// isContinued reports whether status says that a stopped process was resumed. [syscall.WaitStatus.Continued] is right
+// only on Linux. On macOS and the BSDs, it is true for a process that SIGSTOP has stopped, and a resumed process appears
+// to have been stopped or terminated by SIGCONT.
+func isContinued(status syscall.WaitStatus) bool {
+	const continued = 0xffff // on Linux and OpenBSD
+	return status == continued || status.StopSignal() == syscall.SIGCONT || status.Signal() == syscall.SIGCONT
 }
 
 // signal forwards s. SIGINT and SIGQUIT go to the whole process group, as they would from a terminal. Other signals

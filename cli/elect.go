@@ -23,9 +23,12 @@ const electHelp = `Campaign in an election until stopped by a signal.
 
 With CMD: run it while leading, with the fencing token in $FENCING_TOKEN. If the
 leadership is lost, terminate CMD as run does and campaign again. When CMD exits
-on its own, resign and exit with its code.
+on its own, resign and exit with its code. If CMD stays stopped for a TTL, as
+after SIGSTOP, kill it, resign and campaign again. If sidelock itself is frozen,
+it keeps the leadership, because CMD may still be running.
 
-Without CMD: print a line when leadership is acquired or lost. Resign on exit.`
+Without CMD: print a line when leadership is acquired or lost. Resign on exit.
+If sidelock is frozen for a TTL, another candidate takes over.`
 
 // Run campaigns until it receives a signal or the command exits on its own.
 func (e *electCommand) Run(c *invocation) error {
@@ -40,6 +43,8 @@ func (e *electCommand) Run(c *invocation) error {
 	lead := e.leadWithoutCommand
 	if c.childArgs != nil {
 		lead = e.runWhileLeading
+		// The command could keep working while only this process is frozen, so silence must not cost the leadership.
+		h.options.MaxSilence, h.stoppedTimeout = client.NoMaxSilence, e.TTL
 	}
 	for {
 		leadership, err := h.acquire(func(ctx context.Context) (grant, error) {

@@ -70,6 +70,7 @@ type holdRunner struct {
 	command        resolvedCommand    // zero if there is no command
 	killAfter      time.Duration
 	commandTimeout time.Duration // how long the command may run; 0 means no limit
+	stoppedTimeout time.Duration // how long the command may stay stopped; 0 means no limit
 	onLostCommand  string
 	clientFlags    clientFlags
 	client         *client.Client
@@ -114,7 +115,7 @@ func (f *holdFlags) newHoldRunner(
 func (h *holdRunner) leaseOptions() client.LeaseOptions {
 	o := h.options
 	return client.LeaseOptions{TTL: o.TTL, Grace: o.Grace, Owner: o.Owner, Metadata: o.Metadata, OnQueued: o.OnQueued,
-		OnJeopardy: o.OnJeopardy}
+		OnJeopardy: o.OnJeopardy, MaxSilence: o.MaxSilence}
 }
 
 // String returns the kind and the name, such as "lock nightly".
@@ -264,6 +265,7 @@ func (h *holdRunner) acquireOnce(request func(context.Context) (grant, error)) (
 func (h *holdRunner) runAndRelease(held grant) (runResult, error) {
 	g := supervisor{invocation: h.invocation, grant: held, killAfter: h.killAfter, commandTimeout: h.commandTimeout,
 		killSafetyMargin: killSafetyMargin(h.options.TTL), printf: h.progress.print, runsRound: h.options.Round != "",
+		stopped: stopWatchdog{timeout: h.stoppedTimeout},
 		onLost: onLostHook{command: h.onLostCommand, env: h.onLostEnv(held.Token()), output: h.invocation.stderr,
 			printf: h.progress.print}}
 	v, err := g.run(h.command, h.childEnv(held.Token()))

@@ -22,7 +22,7 @@ import (
 const (
 	nightlyHeld = `{"name":"nightly","state":"held","limit":1,"index":913,
 		"holders":[{"owner":"web-0","token":42,"limit":1,"held_ms":492000,"expires_in_ms":9100,"metadata":{"job":"report","commit":"4f2a"},
-			"granted_at":"2026-01-05T03:12:05.491Z","last_renewed_ago_ms":3100,"via_node":"n1"}],
+			"granted_at":"2026-01-05T03:12:05.491Z","last_renewed_ago_ms":3100,"last_heard_ago_ms":95000,"via_node":"n1"}],
 		"queue":[{"owner":"web-1","limit":1,"waited_ms":12000},{"owner":"reader","limit":null,"waited_ms":700}]}`
 	tableShared = `{"name":"table","state":"held","limit":null,"index":7,"holder_count":18,"queue_length":0,
 		"holders":[{"owner":"r\u001b[31med","token":7,"limit":null,"held_ms":200,"expires_in_ms":14000,"metadata":{},
@@ -109,8 +109,8 @@ func TestShow_PrintsHoldersQueueAndHistory(t *testing.T) {
 	wantText(t, invokeOn(t, s, ExitOK, "show", "nightly").stdout, `
 		lock nightly is held, exclusive
 
-		HOLDER                          TOKEN  SINCE                FOR    TIME LEFT  RENEWED   VIA
-		web-0 (commit=4f2a job=report)  42     2026-01-05 03:12:05  8m12s  9.1s       3.1s ago  n1
+		HOLDER                          TOKEN  SINCE                FOR    TIME LEFT  RENEWED   HEARD FROM  VIA
+		web-0 (commit=4f2a job=report)  42     2026-01-05 03:12:05  8m12s  9.1s       3.1s ago  1m35s ago   n1
 
 		WAITING  OWNER   MODE       WAITED
 		1        web-1   exclusive  12s
@@ -132,8 +132,8 @@ func TestShow_PrintsHoldersQueueAndHistory(t *testing.T) {
 	wantText(t, invokeOn(t, s, ExitOK, "show", "report").stdout, `
 		lock report is not held, but not yet available
 
-		HOLDER  TOKEN  SINCE                FOR  TIME LEFT               RENEWED  VIA
-		n1      9      2026-01-05 03:12:05  2s   9m59s (force_released)  -        n2
+		HOLDER  TOKEN  SINCE                FOR  TIME LEFT               RENEWED  HEARD FROM  VIA
+		n1      9      2026-01-05 03:12:05  2s   9m59s (force_released)  -        -           n2
 
 		no history is available
 	`)
@@ -159,8 +159,8 @@ func TestShow_Election_PrintsLeader(t *testing.T) {
 	wantText(t, invokeOn(t, s, ExitOK, "show", "--kind", "election", "boss").stdout, `
 		election boss is led, value 10.0.0.1:8080
 
-		HOLDER  TOKEN  SINCE                FOR  TIME LEFT  RENEWED  VIA
-		web-0   48     2026-01-05 03:12:05  1m   14s        1s ago   n1
+		HOLDER  TOKEN  SINCE                FOR  TIME LEFT  RENEWED  HEARD FROM  VIA
+		web-0   48     2026-01-05 03:12:05  1m   14s        1s ago   unknown     n1
 
 		WAITING  OWNER  MODE     WAITED
 		1        web-1  standby  3s

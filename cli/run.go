@@ -17,6 +17,7 @@ type runCommand struct {
 	Wait             time.Duration `flag:"wait" placeholder:"TIME" help:"Maximum time to wait for the lock. Default: no limit."`
 	NoWait           bool          `flag:"no-wait" help:"Do not wait: exit with 75 if the lock is held."`
 	Timeout          time.Duration `flag:"timeout" placeholder:"TIME" help:"Terminate CMD and exit with 124 if it runs for longer than this. Default: no limit."`
+	MaxSilence       time.Duration `flag:"max-silence" placeholder:"TIME" help:"Give up the lock if sidelock is frozen or CMD stays stopped for this long; at least the TTL. A stopped CMD is killed first, but a CMD that runs on while only sidelock is frozen cannot be. Default: no limit."`
 	Shared           bool          `flag:"shared" help:"Hold the lock together with other shared holders."`
 	MaxHolders       int           `flag:"limit" placeholder:"N" help:"Maximum number of holders, including this one. Default: 1."`
 	OncePer          string        `flag:"once-per" placeholder:"'0 3 * * *'" help:"Run CMD once per scheduled time, even if cron starts it on several machines. Use the same schedule as the crontab entry: five fields, or an alias such as @daily. Prefix CRON_TZ=ZONE to name the scheduler's time zone. Raises the default --ttl to at most 5m."`
@@ -71,7 +72,7 @@ func (r *runCommand) Run(c *invocation) error {
 	if err := r.validate(c); err != nil {
 		return err
 	}
-	now, options := time.Now(), client.LockOptions{Limit: r.MaxHolders}
+	now, options := time.Now(), client.LockOptions{MaxSilence: r.MaxSilence, Limit: r.MaxHolders}
 	if r.Shared {
 		options.Limit = client.NoLimit
 	}
@@ -83,6 +84,7 @@ func (r *runCommand) Run(c *invocation) error {
 	defer h.progress.out.flush()
 	maxWait := r.maxWait(now)
 	h.commandTimeout, r.waitEndsBeforeNextRound = r.Timeout, c.isFlagSet("wait") && r.Wait <= maxWait
+	h.stoppedTimeout = r.MaxSilence
 	h.progress.sidecarTimeout = max(sidecarWaitTimeout, maxWait) // --wait 10m also waits for a sidecar that starts late
 	if !r.round.nextDueAt.IsZero() {
 		h.roundDeadline = r.round.waitDeadline(now)
@@ -147,8 +149,18 @@ func (r *runCommand) validate(c *invocation) error {
 		r.chooseRound(c, time.Now()),
 		validateRange(c, "wait", r.Wait, 0, lease.MaxWait),
 		r.holdFlags.validate(c),
+		r.validateMaxSilence(c),
 		c.requireChildCommand(),
 	)
+}
+
+// validateMaxSilence must be called after the TTL has got its default.
+func (r *runCommand) validateMaxSilence(c *invocation) error {
+	if r.MaxSilence != 0 && (r.MaxSilence < r.TTL || r.MaxSilence > lease.MaxTTL) {
+		return c.flagError("max-silence", "%s is not between the TTL (%s) and %s; to detect a freeze sooner, lower --ttl",
+			formatFlagValue(r.MaxSilence), formatFlagValue(r.TTL), formatFlagValue(lease.MaxTTL))
+	}
+	return nil
 }
 
 // waitTimeoutError is the cause of a context that was canceled because --wait expired.

@@ -115,11 +115,14 @@ func (c *invocation) showResource(e *resourceView, cluster *api.Cluster, now tim
 }
 
 func (c *invocation) showHolders(holders []api.Holder, cluster *api.Cluster, now time.Time) {
-	rows, owners := [][]string{{"HOLDER", "TOKEN", "SINCE", "FOR", "TIME LEFT", "RENEWED", "VIA"}}, summaryCounts{}
+	rows, owners := [][]string{{"HOLDER", "TOKEN", "SINCE", "FOR", "TIME LEFT", "RENEWED", "HEARD FROM", "VIA"}}, summaryCounts{}
 	for _, h := range holders {
-		from, renewed := orZero(h.GrantInfo), ""
+		from, renewed, heard := orZero(h.GrantInfo), "", ""
 		if h.EndReason == "" {
-			renewed = formatAgo(from.LastRenewedAgo.Duration())
+			renewed, heard = formatAgo(from.LastRenewedAgo.Duration()), "unknown"
+			if from.LastHeardAgo != nil {
+				heard = formatAgo(from.LastHeardAgo.Duration())
+			}
 		}
 		via := from.ViaNode
 		reached := slices.ContainsFunc(cluster.Members, func(m api.Member) bool { return m.Name == via && m.Healthy })
@@ -127,7 +130,8 @@ func (c *invocation) showHolders(holders []api.Holder, cluster *api.Cluster, now
 			via += " (unreachable)"
 		}
 		rows = append(rows, []string{h.Owner + formatMetadata(h.Metadata), formatToken(h.Token),
-			c.formatTime(from.GrantedAt, now), formatDuration(h.HeldFor.Duration()), formatTimeLeft(h), renewed, via})
+			c.formatTime(from.GrantedAt, now), formatDuration(h.HeldFor.Duration()), formatTimeLeft(h), renewed,
+			heard, via})
 		owners[hostOfOwner(h.Owner)]++
 	}
 	c.out.printTable(rows[:min(len(rows), 1+maxDetailRows)])
@@ -266,7 +270,7 @@ type timelineRow struct {
 
 // timelineEndMarks maps the event that terminated a grant to the last character of its timeline row.
 var timelineEndMarks = map[string]string{
-	"": ">", "released": "|", "expired": "x", "force_released": "!", "disconnected": "?",
+	"": ">", "released": "|", "expired": "x", "force_released": "!", "disconnected": "?", "client_silent": "?",
 }
 
 const timelineLegend = ". waited  = held, then: | released  x expired  ! force-released  ? lost  > still held"

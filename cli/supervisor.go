@@ -60,6 +60,7 @@ type supervisor struct {
 	commandTimeout   time.Duration // how long the command may run; 0 means no limit
 	runsRound        bool          // the command is an attempt at a round of a scheduled job
 	onLost           onLostHook
+	stopped          stopWatchdog
 	printf           func(format string, args ...any)
 
 	signalsToForward   <-chan os.Signal // signals to forward, in addition to SIGINT and SIGTERM
@@ -156,6 +157,9 @@ func (g *supervisor) supervise(ch *childProcess, name string) runResult {
 			g.forwardSignal(ch, s)
 		case <-ticker.C:
 			g.warnIfCannotSignal(ch, name)
+			if g.stopped.tick(ch.currentStop.Load(), superviseInterval) {
+				return g.killStoppedCommand(ch, name)
+			}
 		}
 	}
 }

@@ -84,10 +84,14 @@ func (cm *connManager) enforceDeadlines(now dualClockInstant) {
 	cm.keepAliveInterval = maxKeepAliveInterval
 	nearest := maxKeepAliveInterval
 	for h := range cm.holds {
+		// A canceled hold needs keepalives too, or the sidecar would consider the client silent while the work stops.
+		cm.keepAliveInterval = min(cm.keepAliveInterval, h.ttl/keepAlivesPerTTL)
+		if remaining := h.enforceMaxHold(now); remaining > 0 {
+			nearest = min(nearest, remaining)
+		}
 		if h.phase > phaseHeld {
 			continue
 		}
-		cm.keepAliveInterval = min(cm.keepAliveInterval, h.ttl/keepAlivesPerTTL)
 		if remaining := h.enforceDeadline(now); remaining > 0 {
 			nearest = min(nearest, remaining)
 		}

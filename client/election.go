@@ -19,6 +19,9 @@ type Leadership struct{ *grant }
 // wait. The given value, typically the leader's address, is published to observers and may be up to 1 KiB long. Run the
 // leader's work under [Leadership.Context].
 //
+// A leader whose process is frozen for a TTL is replaced, and a frozen standby leaves the queue until it runs again.
+// See [LockOptions].MaxSilence.
+//
 // If the leadership is lost, release it and call Campaign again. Package elector does this automatically for programs
 // that check for leadership before each job.
 func (c *Client) Campaign(ctx context.Context, election, value string, o LeaseOptions) (*Leadership, error) {

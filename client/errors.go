@@ -157,11 +157,13 @@ func errorFromProblem(op string, p api.Problem) *Error {
 
 // The values of [LostError].Reason that this package sets or checks for.
 const (
-	reasonExpired       = "expired"
-	reasonReleased      = "released"
-	reasonDisconnected  = "disconnected"
-	reasonForceReleased = "force_released"
-	reasonDeadline      = "deadline"
+	reasonExpired         = "expired"
+	reasonReleased        = "released"
+	reasonDisconnected    = "disconnected"
+	reasonForceReleased   = "force_released"
+	reasonDeadline        = "deadline"
+	reasonClientSilent    = "client_silent"
+	reasonMaxHoldExceeded = "max_hold_exceeded"
 )
 
 // LostError is the context cause of a [Lock] or [Leadership] that has been lost, and of any [LockGroup] that contains a
@@ -174,6 +176,8 @@ const (
 //	force_released    an administrator force-released it; Message has their explanation
 //	released          another caller released it using its lease ID
 //	disconnected      the connection was closed
+//	client_silent     the sidecar received nothing from this process for MaxSilence, probably because it was frozen
+//	max_hold_exceeded it was held for MaxHold; it remains held until Release or until the lease expires
 //	cluster_replaced  the cluster was replaced by another one
 //	stale_node        the sidecar stopped because its data is an old copy or its cluster was replaced
 type LostError struct {

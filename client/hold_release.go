@@ -66,7 +66,7 @@ func (h *hold) handleLostEvent(msg *pipelineMessage) {
 // valid, and it leaves the hold's requests open until Release. If the program notices the cancellation late, it thus
 // still has time to finish its current step.
 func (h *hold) cancelAsLost(lost *LostError) {
-	if lost.Reason != reasonDeadline && lost.Reason != reasonForceReleased {
+	if lost.Reason != reasonDeadline && lost.Reason != reasonMaxHoldExceeded && lost.Reason != reasonForceReleased {
 		h.resourceFreed.Store(true)
 	}
 	h.cancel(lost)
@@ -208,12 +208,9 @@ func (h *hold) releaseAndClose() {
 	})
 }
 
-// closeWithoutRelease closes all of the hold's requests in a way that does not release the lease, and waits for the
-// sidecars to confirm that.
-func (h *hold) closeWithoutRelease(ctx context.Context) error {
-	h.connManager.mu.Lock()
-	h.phase = phaseDone
-	delete(h.connManager.holds, h)
+// abandonRequests asks the sidecars to stop renewing the lease without releasing it. It returns the number of requests
+// sent, and a channel that receives their responses and need not be read. The caller must hold connManager.mu.
+func (h *hold) abandonRequests() (<-chan *pipelineMessage, int) {
 	responses, sent := make(chan *pipelineMessage, len(h.requests)), 0
 	h.dropRequests(func(p *pipeline, req *pipelineRequest) {
 		if p.requests[req.id] != req || !req.written || p.unaryMode {
@@ -227,6 +224,16 @@ func (h *hold) closeWithoutRelease(ctx context.Context) error {
 				responses <- msg
 			}})
 	})
+	return responses, sent
+}
+
+// closeWithoutRelease closes all of the hold's requests in a way that does not release the lease, and waits for the
+// sidecars to confirm that.
+func (h *hold) closeWithoutRelease(ctx context.Context) error {
+	h.connManager.mu.Lock()
+	h.phase = phaseDone
+	delete(h.connManager.holds, h)
+	responses, sent := h.abandonRequests()
 	h.connManager.mu.Unlock()
 	op := fmt.Sprintf("abandon %s %s", h.kind, h.name)
 	for range sent {

@@ -18,6 +18,10 @@ const defaultTTL = 15 * time.Second
 // NoLimit is the [LockOptions].Limit that acquires a lock in shared mode, like a read lock.
 const NoLimit = -1
 
+// NoMaxSilence is the MaxSilence with which a leader keeps its leadership while its process is frozen. Use it if the
+// work runs in another process, which may continue while this one is frozen.
+const NoMaxSilence time.Duration = -1
+
 // LockOptions configures a lock. The zero value requests an exclusive lock with a TTL of 15 s.
 type LockOptions struct {
 	// Limit is the maximum number of concurrent holders, including this one. Zero means 1. Each holder sets its own
@@ -56,12 +60,24 @@ type LockOptions struct {
 
 	// TTL is how long the lock remains held after the holder's machine fails. It must be between 1 s and 24 h; zero
 	// means 15 s. The sidecar renews the lock for as long as the program is running, even if it hangs, so TTL does
-	// not limit the duration of the work. The lock survives a sidecar outage that is shorter than the TTL.
+	// not limit the duration of the work; MaxHold does. The lock survives a sidecar outage that is shorter than
+	// the TTL.
 	TTL time.Duration
 	// Grace is the time between the cancellation of the lock's context and the earliest moment at which another
 	// client can acquire the lock. The work must stop within this period. Zero means 2% of the TTL, but at least 50
 	// ms. The maximum is half the TTL.
 	Grace time.Duration
+
+	// MaxSilence is how long this process may be frozen, for example by SIGSTOP or a debugger, before the sidecar gives
+	// the resource to the next client. When the process runs again, the context is canceled with the reason
+	// "client_silent". MaxSilence must be between the TTL and 24 h, or [NoMaxSilence]. Zero means no limit for a lock,
+	// and the TTL for an election. It does not detect a deadlock, because the client keeps sending keepalives.
+	MaxSilence time.Duration
+	// MaxHold limits how long the resource is held, counted from the grant. It bounds the effect of work that hangs.
+	// When it is reached, the context is canceled with the reason "max_hold_exceeded" and the lease is no longer
+	// renewed. The resource becomes available when the program calls Release, or else when the lease expires, at most
+	// one TTL later. Zero means no limit.
+	MaxHold time.Duration
 
 	Owner    string            // human-readable; defaults to the client's owner (see [WithOwner])
 	Metadata map[string]string // informational; at most 4 KiB
@@ -79,6 +95,8 @@ type LockOptions struct {
 type LeaseOptions struct {
 	TTL        time.Duration // zero means 15 s
 	Grace      time.Duration // zero means 2% of the TTL, but at least 50 ms
+	MaxSilence time.Duration // zero means the TTL for an election, and no limit for locks
+	MaxHold    time.Duration // zero means no limit
 	Owner      string        // defaults to the client's owner
 	Metadata   map[string]string
 	OnQueued   func(position int)
@@ -92,7 +110,12 @@ type LeaseOptions struct {
 
 // params returns the options as HTTP API parameters. The owner argument is the default for o.Owner.
 func (o *LeaseOptions) params(owner string) url.Values {
-	return buildParams("ttl", o.TTL, "owner", cmp.Or(o.Owner, owner), "metadata", o.Metadata, "priority", o.Priority)
+	form := buildParams("ttl", o.TTL, "owner", cmp.Or(o.Owner, owner), "metadata", o.Metadata, "priority", o.Priority,
+		"max_silence", o.MaxSilence)
+	if o.MaxSilence == NoMaxSilence {
+		form.Set("max_silence", "off")
+	}
+	return form
 }
 
 // leaseOptionsAndParams splits o in two. It returns the fields that [LeaseOptions] also has as a LeaseOptions, and the
@@ -106,7 +129,7 @@ func (o *LockOptions) leaseOptionsAndParams() (LeaseOptions, url.Values) {
 		form.Set("mode", "shared")
 	}
 	return LeaseOptions{TTL: o.TTL, Grace: o.Grace, Owner: o.Owner, Metadata: o.Metadata, OnQueued: o.OnQueued,
-		OnJeopardy: o.OnJeopardy}, form
+		OnJeopardy: o.OnJeopardy, MaxSilence: o.MaxSilence, MaxHold: o.MaxHold}, form
 }
 
 // defaultGrace returns the grace period to use when [LeaseOptions].Grace is zero.
@@ -216,12 +239,19 @@ func asLock(g *grant, err error) (*Lock, error) {
 	return &Lock{g}, nil
 }
 
-// validate returns an error if a duration appears to be missing its unit, or if the grace period leaves too little
-// time for renewals.
+// validate returns an error if a duration appears to be missing its unit, or if it is out of range. The grace
+// period must leave enough time for renewals.
 func (o *LeaseOptions) validate(op string) error {
 	ttl := cmp.Or(o.TTL, defaultTTL)
-	msg := cmp.Or(missingUnitMessage("TTL", o.TTL), missingUnitMessage("Grace", o.Grace))
-	if msg == "" && (o.Grace < 0 || o.Grace > ttl/2) {
+	msg := cmp.Or(missingUnitMessage("TTL", o.TTL), missingUnitMessage("Grace", o.Grace),
+		missingUnitMessage("MaxSilence", o.MaxSilence), missingUnitMessage("MaxHold", o.MaxHold))
+	switch {
+	case msg != "":
+	case o.MaxSilence != 0 && o.MaxSilence != NoMaxSilence && (o.MaxSilence < ttl || o.MaxSilence > 24*time.Hour):
+		msg = fmt.Sprintf("MaxSilence must be between the TTL and 24h, or NoMaxSilence (the TTL is %s)", ttl)
+	case o.MaxHold < 0:
+		msg = "MaxHold must not be negative; zero means no limit"
+	case o.Grace < 0 || o.Grace > ttl/2:
 		msg = fmt.Sprintf("Grace must be between 0 and half of the TTL (the TTL is %s)", ttl)
 	}
 	if msg != "" {

@@ -318,6 +318,7 @@ func (r *request) pipelinePayload() api.PipelineRequest {
 		Wait: r.form.Get("wait"), Mode: r.form.Get("mode"), Round: r.form.Get("round"), NextRunIn: r.form.Get("next_run_in"),
 		Schedule: r.form.Get("schedule"), PreviousSchedule: r.form.Get("previous_schedule"), Rerun: r.form.Has("rerun"),
 		StartDelay: r.form.Get("start_delay"), RetryWindow: r.form.Get("retry_window"), Job: r.form.Get("job"),
+		MaxSilence: r.form.Get("max_silence"),
 		NotStarted: r.query.Has("not_started"),
 		Value:      r.form.Get("value")}
 	if payload.Names = r.form["names"]; payload.Names == nil {

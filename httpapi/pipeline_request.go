@@ -52,6 +52,7 @@ type pipelineRequest struct {
 	canceled               bool          // the client has canceled the request
 	canceledWithoutRelease bool          // the client has canceled the request, but its lock must not be released
 	validUntil             time.Duration // boot clock time until which the client may rely on the lock
+	validityReported       bool          // a keepalive response has listed the hold
 	silenceNoticedAt       time.Duration // boot clock time at which the silence limit was found exceeded, or 0
 }
 

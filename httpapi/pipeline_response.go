@@ -141,8 +141,8 @@ func (p *pipeline) writeHoldUpdates(pr *pipelineRequest) {
 		pr.hold.CancelWait() // the response will report that the lease has left the queue
 	case pr.canceled, latest != nil && latest.lineNumber > pr.lineNumber:
 		p.cancelHold(pr)
-	case p.checkSilence(pr, state.TTL):
-		p.closeSilentHold(pr, state.TTL)
+	case p.checkSilence(pr, &state):
+		p.closeSilentHold(pr, &state)
 	default:
 		p.latestHoldByLease[pr.params.lease] = pr
 		p.writeHoldTransitions(pr, &state)
@@ -269,6 +269,7 @@ func (p *pipeline) takeRenewedValidities() []api.LeaseValidity {
 		}
 		last := &groups[len(groups)-1]
 		last.RequestIDs = append(last.RequestIDs, pr.params.pipelineRequestID)
+		pr.validityReported = true
 	}
 	clear(p.renewedHolds)
 	return groups

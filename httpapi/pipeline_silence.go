@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/sidelock/sidelock/lease"
+	"github.com/sidelock/sidelock/raftnode/locks"
 )
 
 // A hold with a silence limit is closed when its client has sent nothing for that long. The limit is at least the TTL,
@@ -80,18 +81,22 @@ func (pr *pipelineRequest) validateMaxSilence() *problem {
 }
 
 // silenceLimit returns how long the client of a hold may be silent, or 0 if there is no limit. The limit is never
-// shorter than ttl, the TTL of the lease, which a request that resumes the hold does not specify.
-func (pr *pipelineRequest) silenceLimit(ttl time.Duration) time.Duration {
-	if pr.params.maxSilence != 0 || pr.resourceKind == electionKind && !pr.params.given.has(paramMaxSilence) {
-		return max(pr.params.maxSilence, ttl)
+// shorter than the TTL of the lease, which a request that resumes the hold does not specify.
+//
+// A candidate can turn the limit off only for its time as leader. A frozen standby would otherwise be elected and keep
+// a leadership that it does not know about. It cannot start to work before a keepalive response gives it a validity.
+func (pr *pipelineRequest) silenceLimit(state *locks.HoldState) time.Duration {
+	standby := state.ClaimState == lease.ClaimWaiting || pr.hold.reportedQueuePosition > 0 && !pr.validityReported
+	if pr.params.maxSilence != 0 || pr.resourceKind == electionKind && (standby || !pr.params.given.has(paramMaxSilence)) {
+		return max(pr.params.maxSilence, state.TTL)
 	}
 	return 0
 }
 
 // checkSilence reports whether the client has exceeded the silence limit of a hold. If it has not, checkSilence
 // schedules another check for the time at which it could.
-func (p *pipeline) checkSilence(pr *pipelineRequest, ttl time.Duration) bool {
-	limit := pr.silenceLimit(ttl)
+func (p *pipeline) checkSilence(pr *pipelineRequest, state *locks.HoldState) bool {
+	limit := pr.silenceLimit(state)
 	if limit == 0 || p.isStopping() {
 		return false
 	}
@@ -118,9 +123,9 @@ func (p *pipeline) isStopping() bool {
 
 // closeSilentHold closes a hold whose client has exceeded its silence limit. It leaves the reason in the connection,
 // where the client finds it when it runs again.
-func (p *pipeline) closeSilentHold(pr *pipelineRequest, ttl time.Duration) {
+func (p *pipeline) closeSilentHold(pr *pipelineRequest, state *locks.HoldState) {
 	reason := lease.ReasonClientSilent.String()
-	message := fmt.Sprintf("the sidecar received nothing from the client for %v", pr.silenceLimit(ttl))
+	message := fmt.Sprintf("the sidecar received nothing from the client for %v", pr.silenceLimit(state))
 	if pr.hold.grantReported {
 		p.writeEvent(pr, "lost", 0, reason, message)
 	} else {

@@ -123,3 +123,21 @@ func (l holderLimitIndex) remove(k resourceKey, res *resource, cl *claim) {
 		return false
 	})
 }
+
+// OldestLockHolder returns the current holder, among those of all locks, whose grant is the oldest. It returns false if
+// no lock is held. Elections and revoked grants are ignored.
+func (s *State) OldestLockHolder() (Holder, bool) {
+	var oldest claim
+	if s.totals.heldByKind[0] == 0 {
+		return Holder{}, false
+	}
+	for _, cl := range s.claims.Scan {
+		if oldest.id != 0 && cl.enqueuedAt >= oldest.grantedAt {
+			break // claims are in order of arrival, so all others were granted later
+		}
+		if cl.kind == KindLock && cl.token > 0 && cl.endReason == NotEnded && (oldest.id == 0 || cl.grantedAt < oldest.grantedAt) {
+			oldest = cl
+		}
+	}
+	return s.describeClaim(&oldest), oldest.id != 0
+}

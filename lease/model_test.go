@@ -81,6 +81,10 @@ type workload struct {
 }
 
 func newWorkload(t *rapid.T) workload {
+	if draw(t, "silent holders", 8) == 7 { // holds move between connections and fall silent
+		return workload{[]Op{OpAcquire, OpAcquire, OpKeepAlive, OpKeepAlive, OpRenew, OpEndSilentHold, OpEndSilentHold, OpDetach},
+			allIDs[2:5], allNames[2:], together, allTTLs[:1], []time.Duration{time.Second, 6 * time.Second}, allRounds[:3]}
+	}
 	if draw(t, "election", 6) == 0 { // many candidates in one election
 		return workload{append([]Op{OpAcquire, OpAcquire, OpAcquire, OpRelease, OpRenew, OpKeepAlive}, drawSubset(t, "ops", allOps)...), allIDs,
 			allNames[3:], together, []time.Duration{15 * time.Second, time.Minute}, pauses[:13], allRounds[:1]}

@@ -50,6 +50,8 @@ type Gauges struct {
 	StateBytes          uint64 `gauge:"state_bytes" help:"Size of names, owners, metadata and candidates' values in bytes, including overhead." nodes:"max"`
 	MaxStateBytes       uint64 `gauge:"state_limit_bytes" help:"Limit on sidelock_state_bytes." nodes:"max"`
 
+	OldestLockAgeSeconds float64 `gauge:"oldest_lock_age_seconds" help:"Seconds for which the oldest grant of a lock has been held, or 0 if no lock is held. Elections are not included. Absent on a proxy." nodes:"max"`
+
 	LockValues             int    `gauge:"values" help:"Locks that have a value." nodes:"max"`
 	LockValueBytes         uint64 `gauge:"value_bytes" help:"Size of lock values in bytes, including overhead." nodes:"max"`
 	MaxTotalLockValueBytes uint64 `gauge:"value_limit_bytes" help:"Limit on sidelock_value_bytes: a quarter of sidelock_state_limit_bytes." nodes:"max"`

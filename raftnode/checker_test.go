@@ -693,11 +693,11 @@ func (v *historyChecker) checkReleaseIsFinal() {
 		if at, ok := done[e.Lease]; ok && e.index > at {
 			v.t.Errorf("%s was released at index %d, and then %v at %d", e.Lease, at, e.Type, e.index)
 		}
-		if e.Type != lease.EventReleased && e.Type != lease.EventDisconnected {
+		if e.Type != lease.EventReleased && e.Type != lease.EventDisconnected && e.Type != lease.EventClientSilent {
 			continue
 		}
 		own := slices.ContainsFunc(v.replay.entries[e.index].Commands, func(c lease.Command) bool {
-			return c.Lease == e.Lease && (c.Op == lease.OpRelease || c.Op == lease.OpDisconnect)
+			return c.Lease == e.Lease && (c.Op == lease.OpRelease || c.Op == lease.OpDisconnect || c.Op == lease.OpEndSilentHold)
 		})
 		if !own {
 			v.t.Errorf("index %d: %s lost %s by a command of another", e.index, e.Lease, e.Name)

@@ -168,6 +168,11 @@ func (s *simulation) run() {
 func (s *simulation) checkHistory() {
 	s.history.check(s.cluster.t, s.cluster.appliedLog)
 	s.stats.add("calls", len(s.history.calls))
+	for _, e := range s.cluster.appliedLog.replay(nil).events {
+		if e.Type == lease.EventClientSilent {
+			s.stats.add("silent holders replaced", 1)
+		}
+	}
 }
 
 // runNemesisPhase runs clients while it injects random faults.

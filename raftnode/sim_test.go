@@ -104,6 +104,9 @@ func (s *simStats) checkCoverage(t *testing.T) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	n := s.counts["histories"]
+	if n >= 100 && s.counts["silent holders replaced"] == 0 {
+		t.Errorf("no silent holder was replaced in %d histories", n)
+	}
 	for i := range simFaults {
 		if n >= 100 && s.counts["fault: "+simFaults[i].name] == 0 {
 			t.Errorf("the fault %q never struck in %d histories", simFaults[i].name, n)

@@ -44,7 +44,7 @@ func runPrograms(s *raftnode.NemesisRun) (finish func()) {
 func (p *simProgram) run(names string) {
 	for i := 0; time.Now().Before(p.nemesis.Until); i++ {
 		own := fmt.Sprintf("%s-%s-%d", names, p.name, i)
-		switch p.rng.IntN(8) {
+		switch p.rng.IntN(9) {
 		case 0:
 			p.cancelWorkload(own)
 		case 1:
@@ -55,6 +55,8 @@ func (p *simProgram) run(names string) {
 			p.electionWorkload(names + "-election")
 		case 4:
 			p.failoverWorkload(names + "-hold")
+		case 5:
+			p.silentLeaderWorkload(names + "-election")
 		default:
 			p.lockWorkload(names + "-hold")
 		}
@@ -63,6 +65,18 @@ func (p *simProgram) run(names string) {
 }
 
 func (p *simProgram) randomTTL() time.Duration { return time.Duration(1+p.rng.IntN(5)) * time.Second }
+
+// randomLockOptions returns options that may limit the client's silence and the hold time.
+func (p *simProgram) randomLockOptions() client.LockOptions {
+	o := client.LockOptions{TTL: p.randomTTL()}
+	if p.rng.IntN(2) == 0 {
+		o.MaxSilence = o.TTL
+	}
+	if p.rng.IntN(4) == 0 {
+		o.MaxHold = p.randomTTL()
+	}
+	return o
+}
 
 // requestContext returns a context for one request, with timeout d.
 func requestContext(d time.Duration) (context.Context, context.CancelFunc) {
@@ -73,7 +87,7 @@ func requestContext(d time.Duration) (context.Context, context.CancelFunc) {
 func (p *simProgram) lockWorkload(name string) {
 	ctx, cancel := requestContext(time.Duration(1+p.rng.IntN(6)) * time.Second)
 	defer cancel()
-	l, err := p.c.Lock(ctx, name, client.LockOptions{TTL: p.randomTTL()})
+	l, err := p.c.Lock(ctx, name, p.randomLockOptions())
 	if err != nil {
 		return
 	}
@@ -90,6 +104,25 @@ func (p *simProgram) electionWorkload(name string) {
 		return
 	}
 	defer p.release(l.Release)
+	p.work(name, l)
+}
+
+// silentLeaderWorkload pauses a leader for about its TTL, so that it may wake up just before or after the sidecar gives
+// its leadership to another program. It goes on working if it still believes that it leads.
+func (p *simProgram) silentLeaderWorkload(name string) {
+	ctx, cancel := requestContext(5 * time.Second)
+	defer cancel()
+	ttl := time.Duration(1+p.rng.IntN(2)) * time.Second
+	l, err := p.c.Campaign(ctx, name, p.name, client.LeaseOptions{TTL: ttl})
+	if err != nil {
+		return
+	}
+	defer p.release(l.Release)
+	if p.rng.IntN(3) == 0 {
+		_ = l.SetValue(ctx, "changed") // renews the lease outside the hold
+	}
+	p.work(name, l)
+	p.pause(ttl + time.Duration(p.rng.IntN(1200)-400)*time.Millisecond)
 	p.work(name, l)
 }
 
@@ -120,7 +153,7 @@ func (p *simProgram) failoverWorkload(name string) {
 	now.Store(p.sidecar.Name)
 	c, transport := p.newClient(func() string { return now.Load().(string) }, false, p.address)
 	defer transport.CloseIdleConnections()
-	l, err := c.Lock(ctx, name, client.LockOptions{TTL: p.randomTTL()})
+	l, err := c.Lock(ctx, name, p.randomLockOptions())
 	if err != nil {
 		return
 	}

@@ -61,6 +61,7 @@ func (g gaugeSource) read() metrics.Gauges {
 		MaxConnections:              g.maxConns,
 		Leases:                      counts.Leases,
 		LocksHeld:                   counts.LocksHeld,
+		OldestLockAgeSeconds:        metrics.UnknownValue,
 		ElectionsWithLeader:         counts.ElectionsWithLeader,
 		Waiters:                     counts.Waiters,
 		StateBytes:                  counts.StateBytes,
@@ -80,6 +81,9 @@ func (g gaugeSource) read() metrics.Gauges {
 	}
 	if age := g.node.ReplicaStaleness(); age >= 0 {
 		out.ReplicaStaleness = age.Seconds()
+	}
+	if age, known := g.node.OldestLockAge(); known {
+		out.OldestLockAgeSeconds = age.Seconds()
 	}
 	if g.cfg.AuditRecordsDropped != nil {
 		out.AuditRecordsDropped = g.cfg.AuditRecordsDropped()

@@ -68,7 +68,7 @@ func (cl *cluster) mutateAndSettle(f func()) {
 			cl.removeClaim(p, "expired")
 		}
 	}
-	next := time.Hour
+	next := cl.removeSilentClaims()
 	for _, p := range slices.Clone(cl.claims) {
 		if cl.rejectIfRoundMayNotRun(p) { // an earlier iteration may have started a conflicting round
 			continue

@@ -14,6 +14,7 @@ import (
 // pipelineConn is the server side of one POST /v1/pipeline. Its fields are guarded by cluster.mu.
 type pipelineConn struct {
 	sidecar *Sidecar
+	heardAt time.Time     // when the client last sent a request
 	outbox  []any         // messages waiting to be sent
 	wake    chan struct{} // signaled when outbox is not empty
 	stopped chan struct{} // closed when the sidecar has stopped
@@ -87,6 +88,7 @@ func (c *pipelineConn) close() {
 // handleRequest handles one pipeline request.
 func (c *pipelineConn) handleRequest(req *api.PipelineRequest) {
 	cl, p := c.sidecar.cluster, c.sidecar.cluster.findClaim(req.Lease)
+	c.heardAt = time.Now()
 	switch req.Op {
 	case "keepalive":
 		resp := &api.PipelineKeepAlive{ID: req.ID, Status: http.StatusOK, Holds: []api.LeaseValidity{}}
@@ -154,7 +156,7 @@ func (c *pipelineConn) renewClaim(p *claim, req *api.PipelineRequest) {
 		c.send(resp)
 		return
 	}
-	p.conn, p.req.ID, p.queuePosition = c, req.ID, 0
+	p.conn, p.req.ID, p.req.MaxSilence, p.queuePosition = c, req.ID, req.MaxSilence, 0
 	if !p.forceReleased {
 		p.expiresAt = time.Time{}
 	}

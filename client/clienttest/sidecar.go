@@ -131,7 +131,7 @@ func (s *Sidecar) Start() {
 		close(s.responsive)
 		for _, p := range s.cluster.claims {
 			if p.conn != nil && p.conn.sidecar == s && !p.forceReleased {
-				p.expiresAt = time.Time{}
+				p.expiresAt, p.conn.heardAt = time.Time{}, time.Now() // the sidecar was not reading
 			}
 		}
 	})

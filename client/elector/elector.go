@@ -46,6 +46,8 @@ var errNotElected = errors.New("not elected yet")
 
 // Start enters an election in the background. Its parameters are the same as for [client.Client.Campaign]. Start does
 // not wait for a sidecar, and returns an error only if the parameters are invalid.
+//
+// If o.MaxHold is set, the Elector resigns one grace period after it has led for that long, and campaigns again.
 func Start(c *client.Client, election, value string, o client.LeaseOptions) (*Elector, error) {
 	o.Grace = cmp.Or(o.Grace, max(50*time.Millisecond, cmp.Or(o.TTL, 15*time.Second)/50))
 	ctx, stop := context.WithCancel(context.Background())

@@ -114,7 +114,7 @@ func (l *Locker) Unlock(ctx context.Context, name string) error {
 
 // RenewLockLease returns nil if the lock is still held. If the lock was lost and is now free, it reacquires the lock;
 // the work must then restart from scratch, as it does in certmagic. The duration is ignored, because a Locker renews
-// its locks automatically.
+// its locks automatically. A lock that has exceeded its MaxHold is not reacquired.
 func (l *Locker) RenewLockLease(ctx context.Context, name string, _ time.Duration) error {
 	name = lockName(l.prefix, name)
 	found, _ := l.entries.Load(name)
@@ -134,6 +134,9 @@ func (l *Locker) RenewLockLease(ctx context.Context, name string, _ time.Duratio
 		return notLockedError("renew", name)
 	case held.Context().Err() == nil:
 		return nil
+	}
+	if lost, ok := errors.AsType[*client.LostError](context.Cause(held.Context())); ok && lost.Reason == "max_hold_exceeded" {
+		return lost // the work may still be running, so the lock must not be released before Unlock
 	}
 	_ = held.Release(ctx) // the error only reports the loss that is already known
 	reacquired, err := l.client.TryLock(ctx, name, l.options)

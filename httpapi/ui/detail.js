@@ -119,6 +119,7 @@ function createHolderItem(resource, initial) {
   const held = el('dd');
   const ttl = createTTLIndicator();
   const renewed = el('dd');
+  const heard = el('dd');
   const value = el('dd');
   const via = el('dd'); // changes when a hold is resumed through another node
   const tag = el('span', { class: 'tag' });
@@ -128,6 +129,7 @@ function createHolderItem(resource, initial) {
     ...field(resource.kind === 'lock' ? 'Held for' : 'Leading for', held),
     ...field('Time left', el('dd', { class: 'time-left' }, ...ttl.nodes)),
     ...field('Last renewed', renewed),
+    ...field('Last heard from', heard),
     ...field('Via node', via),
     ...field('Granted', el('dd', {}, el('time', { datetime: initial.granted_at }, formatTime(initial.granted_at)))),
     ...Object.entries(initial.metadata).flatMap(([k, v]) => field(k, el('dd', { class: 'data' }, v))));
@@ -143,7 +145,15 @@ function createHolderItem(resource, initial) {
     ttl.update(h);
     if (h.end_reason) setStaticText(renewed, '');
     else setText(renewed, `${formatPreciseDuration(h.last_renewed_ago_ms)} ago`);
+    setText(heard, describeLastHeard(h));
   }];
+}
+
+/** Says when the holder itself, rather than its sidecar, was last heard from. */
+function describeLastHeard(holder) {
+  if (holder.end_reason) return '';
+  if (holder.last_heard_ago_ms === null) return 'unknown: this client sends no keepalives';
+  return `${formatPreciseDuration(holder.last_heard_ago_ms)} ago`;
 }
 
 const field = (name, dd) => [el('dt', {}, name), dd];

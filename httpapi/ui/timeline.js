@@ -20,6 +20,7 @@ const statusByEvent = {
   expired: 'expired',
   force_released: 'force_released',
   disconnected: 'lost',
+  client_silent: 'lost',
 };
 
 /**

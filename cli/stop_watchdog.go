@@ -1,0 +1,39 @@
+package cli
+
+import (
+	"fmt"
+	"time"
+)
+
+// stopWatchdog detects a command that stays stopped, as after SIGSTOP.
+//
+// It counts ticks instead of reading a clock, so the time during which this process was frozen too does not count. A
+// job that is suspended and resumed as a whole therefore keeps its command.
+type stopWatchdog struct {
+	timeout    time.Duration // 0 means no limit
+	stop       uint64        // the stop that the previous tick saw
+	stoppedFor time.Duration
+}
+
+// tick reports whether the command has been stopped for the timeout. It must be called once per interval, with the
+// value of [childProcess.currentStop].
+func (w *stopWatchdog) tick(stop uint64, interval time.Duration) bool {
+	if stop == 0 || stop != w.stop {
+		w.stop, w.stoppedFor = stop, 0
+		return false
+	}
+	w.stoppedFor += interval
+	return w.timeout > 0 && w.stoppedFor >= w.timeout
+}
+
+// killStoppedCommand kills a command that has stayed stopped for too long, and returns once all of its processes have
+// exited. The grant is still held, so the caller can then release it safely. The result counts as a loss of the grant,
+// because the command's work was interrupted.
+func (g *supervisor) killStoppedCommand(ch *childProcess, name string) runResult {
+	cause := fmt.Errorf("%s has been stopped for %s", name, formatFlagValue(g.stopped.timeout))
+	g.printf("%v; killing it", cause)
+	g.onLost.forgetFinishedRun()
+	g.startOnLostHook()
+	ch.kill()
+	return runResult{status: g.awaitExit(ch, nil, name), lossCause: cause, commandStarted: true}
+}

@@ -1,0 +1,79 @@
+//go:build unix
+
+package cli
+
+import (
+	"testing"
+	"time"
+)
+
+func TestStopWatchdog_FiresOnlyForOneUninterruptedStop(t *testing.T) {
+	for name, tc := range map[string]struct {
+		timeout time.Duration
+		stops   []uint64 // one per second
+		want    bool     // at the last tick
+	}{
+		"running":                 {2 * time.Second, []uint64{0, 0, 0, 0}, false},
+		"stopped":                 {2 * time.Second, []uint64{0, 1, 1, 1}, true},
+		"stopped just before":     {2 * time.Second, []uint64{0, 1, 1}, false},
+		"resumed":                 {2 * time.Second, []uint64{1, 1, 0, 2, 2}, false},
+		"resumed between ticks":   {2 * time.Second, []uint64{1, 1, 2, 2}, false},
+		"stopped without a limit": {0, []uint64{1, 1, 1, 1}, false},
+	} {
+		w := stopWatchdog{timeout: tc.timeout}
+		for i, stop := range tc.stops {
+			if got := w.tick(stop, time.Second); got != (tc.want && i == len(tc.stops)-1) {
+				t.Errorf("%s: tick %d = %v", name, i, got)
+			}
+		}
+	}
+}
+
+func TestElect_CommandStaysStopped_IsKilledBeforeResigning(t *testing.T) {
+	t.Parallel()
+	s := newFakeSidecar(t)
+	p := startSidelock(t, s, append([]string{"elect", "boss", "--ttl", "1s"}, shellArgs("echo ready; kill -STOP $$")...)...)
+	h := s.nextStream(t)
+	if got := h.form.Get("max_silence"); got != "off" {
+		t.Errorf("max_silence = %q, want off", got)
+	}
+	h.grantLeadership(17, longTTL, longTTL)
+	p.out.await(t, "ready")
+	d := s.nextRelease(t)
+	if groupAlive(p.commandPID()) {
+		t.Error("resigned while the command was alive")
+	}
+	close(d.proceed)
+	p.log.await(t, "sh was terminated by SIGKILL; campaigning for boss again")
+	mustContain(t, p.log.String(), "sh has been stopped for 1s; killing it")
+}
+
+func TestRun_MaxSilence_KillsStoppedCommand(t *testing.T) {
+	t.Parallel()
+	s := newFakeSidecar(t)
+	p := startSidelock(t, s, append([]string{"run", "job", "--ttl", "1s", "--max-silence", "1s"}, shellArgs("kill -STOP $$")...)...)
+	h := s.nextStream(t)
+	if got := h.form.Get("max_silence"); got != "1s" {
+		t.Errorf("max_silence = %q, want 1s", got)
+	}
+	h.grantLock(17, longTTL, longTTL)
+	close(s.nextRelease(t).proceed)
+	p.wantExit(ExitLockLost)
+}
+
+func TestRun_MaxSilenceBelowTTL_IsUsageError(t *testing.T) {
+	got := invokeOn(t, newFakeSidecar(t), ExitUsage, "run", "job", "--max-silence", "5s", "--", "true")
+	mustContain(t, got.stderr, "--max-silence", "lower --ttl")
+}
+
+// A command that is resumed must not count as stopped, however long it then runs.
+func TestElect_CommandResumed_KeepsRunning(t *testing.T) {
+	t.Parallel()
+	s := newFakeSidecar(t)
+	p := startSidelock(t, s, append([]string{"elect", "boss", "--ttl", "3s"},
+		shellArgs(`(while sleep 0.1; do kill -CONT $$ || exit; done) & kill -STOP $$; kill $!; wait; sleep 4; exit 5`)...)...)
+	h := s.nextStream(t)
+	h.grantLeadership(17, longTTL, longTTL)
+	expectResign(t, s, h)
+	p.wantExit(5)
+}

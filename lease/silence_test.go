@@ -1,0 +1,139 @@
+package lease
+
+import (
+	"testing"
+	"time"
+)
+
+func heldBy(attempt uint64) option {
+	return func(c *Command) { c.IsHold, c.AcquireAttemptID = true, attempt }
+}
+
+func endSilentHold(name, lease string, attempt uint64, options ...option) Command {
+	return with(Command{Op: OpEndSilentHold, Kind: KindLock, Name: name, Lease: id(lease), AcquireAttemptID: attempt}, options)
+}
+
+// renewHold returns the command with which a sidecar renews the hold of lease "a" on lock "x".
+func renewHold(op Op, attempt uint64, silence *time.Duration) Command {
+	r := renewal("x", "a", heldBy(attempt))
+	r.ClientSilence = silence
+	return Command{Op: op, Renewals: []Renewal{r}}
+}
+
+func TestEndSilentHold_OnlyHold_GrantsToNextWaiter(t *testing.T) {
+	r := newFixture(t)
+	r.wantHeld(r.do(acquire("x", "a", heldBy(1))))
+	r.advance(10 * time.Second)
+	r.do(renewHold(OpKeepAlive, 1, nil))
+	r.wantQueued(r.do(acquire("x", "frozen", wait, heldBy(2))), 1)
+	r.wantQueued(r.do(acquire("x", "b", wait, heldBy(3))), 2)
+	r.advance(5 * time.Second)
+	r.do(endSilentHold("x", "a", 9))
+	r.wantHolders("x", "a")
+	r.do(endSilentHold("x", "frozen", 2))
+	r.wantQueue("x", "b")
+	r.do(endSilentHold("x", "a", 1))
+	r.wantHolders("x", "b")
+	for _, who := range []string{"a", "frozen"} {
+		if got := r.want(r.do(renew("x", who)), LeaseEnded); got.EndReason != ReasonClientSilent {
+			t.Errorf("end reason of %s = %v, want client_silent", who, got.EndReason)
+		}
+	}
+	events := r.s.Query(Query{Type: QueryHistory, Kind: KindLock, Name: "x"}).AbnormalEvents
+	if len(events) != 1 || events[0].Type != EventClientSilent || events[0].Owner != "a" {
+		t.Errorf("abnormal events = %+v, want client_silent of a", events)
+	}
+}
+
+// The client is silent only on its old connection, and relies on a validity that it was given on another path.
+func TestEndSilentHold_RenewedOnAnotherPath_LastsUntilThatDeadline(t *testing.T) {
+	for name, other := range map[string]Command{
+		"resumed hold":     renewHold(OpResume, 2, nil),
+		"repeated hold":    acquire("x", "a", heldBy(2)),
+		"repeated acquire": acquire("x", "a", attempt(2)),
+		"renewal":          renew("x", "a"),
+		"lease renewal":    onLease(OpRenewLease, "a"),
+	} {
+		for _, renewedSince := range []bool{false, true} {
+			t.Run(name, func(t *testing.T) {
+				r := newFixture(t)
+				r.wantHeld(r.do(acquire("x", "a", heldBy(1))))
+				r.advance(10 * time.Second)
+				r.want(r.do(other), OK)
+				if r.advance(5 * time.Second); renewedSince {
+					r.do(renewHold(OpKeepAlive, 1, nil))
+				}
+				r.restore()
+				r.do(endSilentHold("x", "a", 1))
+				if late := r.do(renewHold(OpKeepAlive, 1, nil)); late.Renewals[0].Code != LeaseMismatch {
+					t.Errorf("delayed renewal by the silent hold = %+v, want it rejected", late.Renewals[0])
+				}
+				r.tick(10*time.Second - 1)
+				r.wantHolders("x", "a")
+				r.tick(1)
+				r.wantHolders("x")
+			})
+		}
+	}
+}
+
+// A sidecar that crashes never withdraws its attempt.
+func TestEndSilentHold_ResumedLongAgo_EndsImmediately(t *testing.T) {
+	r := newFixture(t)
+	r.wantHeld(r.do(acquire("x", "a", heldBy(1))))
+	r.do(renewHold(OpResume, 2, nil))
+	r.advance(10 * time.Second)
+	r.do(renewHold(OpKeepAlive, 2, nil))
+	r.advance(5 * time.Second)
+	r.do(endSilentHold("x", "a", 2))
+	r.wantHolders("x")
+}
+
+func TestQuery_LastHeardAgo_FollowsClientNotSidecar(t *testing.T) {
+	r := newFixture(t)
+	r.wantHeld(r.do(acquire("x", "a", heldBy(1))))
+	for i, step := range []struct {
+		command Command
+		want    time.Duration // one second after the command
+	}{
+		{renewHold(OpKeepAlive, 1, new(4*time.Second)), 5 * time.Second},
+		{renewHold(OpResume, 2, new(time.Duration(0))), time.Second},
+		{renewHold(OpKeepAlive, 1, new(14*time.Second)), 6 * time.Second}, // the other connection heard it later
+		{renewHold(OpKeepAlive, 2, nil), unknownSilence},
+		{renew("x", "a"), time.Second},
+	} {
+		r.advance(4 * time.Second)
+		r.do(step.command)
+		r.tick(time.Second)
+		r.restore()
+		got := unknownSilence
+		if heard := r.s.Query(Query{Type: QueryResource, Kind: KindLock, Name: "x"}).Resource.Holders[0].LastHeardAgo; heard != nil {
+			got = *heard
+		}
+		if got != step.want {
+			t.Errorf("step %d: LastHeardAgo = %v, want %v", i, got, step.want)
+		}
+	}
+}
+
+func TestOldestLockHolder_ComparesGrantsNotArrivals(t *testing.T) {
+	r := newFixture(t)
+	wantOldest := func(owner string) {
+		t.Helper()
+		if h, found := r.s.OldestLockHolder(); h.Owner != owner || found != (owner != "") {
+			t.Errorf("oldest holder = %q, %v; want %q", h.Owner, found, owner)
+		}
+	}
+	r.do(campaign("boss", "leader"))
+	wantOldest("")
+	r.do(acquire("x", "first"))
+	r.do(acquire("x", "waiter", wait))
+	r.advance(time.Second)
+	second := r.do(acquire("y", "second"))
+	wantOldest("first")
+	r.advance(time.Second)
+	r.do(release("x", "first"))
+	wantOldest("second")
+	r.do(forceRelease("y", second.Token))
+	wantOldest("waiter")
+}
