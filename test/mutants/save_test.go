@@ -7,7 +7,7 @@ var saveBugs = []mutant{
 	{"save: a program that is asked to stop cannot save", "client/value.go", "errors.Is(cause, ErrLost) || errors.Is(cause, ErrReleased)", "cause != nil", "./client", "TestSave_DuringShutdown_Succeeds"},
 	{"save: a write to a full cluster is retried repeatedly", "client/retry.go", " && errorCode(err) != api.CodeValueQuotaExceeded", " && errorCode(err) != api.ValueChanged", "./client", "TestSave_QuotaExceeded_FailsFast"},
 	{"value: a script writes without its token", "cli/value.go", "\tfor _, held := range strings.Fields(c.env[heldGrantsEnvVar])", "\treturn 0, nil\n\tfor _, held := range strings.Fields(c.env[heldGrantsEnvVar])", "./cli", "TestValue_UnderLock_UsesEnclosingToken"},
-	{"value: an outer lock is written without its token", "cli/value.go", "parts[1] == lock", "false", "./cli", "TestValue_UnderLock_UsesEnclosingToken"},
+	{"value: an outer lock is written without its token", "cli/value.go", "parts[1] == url.PathEscape(lock)", "false", "./cli", "TestValue_UnderLock_UsesEnclosingToken"},
 	{"restore: replaces newer values", "lease/backup.go", "current.backupVersion != 0 && current.backupVersion < v.Version", "current.backupVersion < v.Version", "./lease", "TestRestore_ExistingValue"},
 	{"restore: leaves the token counter behind", "lease/backup.go", "s.lastToken < req.LastToken", "false", "./lease", "TestRestore_CounterBehind"},
 	{"backup: includes ephemeral values", "lease/backup.go", "found && v.ephemeralToken == 0", "found", "./lease", "TestBackup_OmitsEphemeral"},

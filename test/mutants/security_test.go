@@ -3,6 +3,8 @@ package mutants
 // Bugs in authentication and authorization.
 var securityBugs = []mutant{
 	{"log: a reader that hangs stops the sidecar", "cli/serve.go", "log = newLogger(lines,", "log = newLogger(c.stderr,", "./test/chaos", "TestLog_PipeFull_DoesNotBlockService"},
+	{"security: a name is decoded twice", "httpapi/path.go", `c.Request.URL.RawPath == ""`, "false", "./httpapi", "TestPath_"},
+	{"security: a path that a proxy has rewritten is accepted", "httpapi/request.go", "p = checkPathUnchanged(req.httpReq)", "", "./httpapi", "TestPath_"},
 	{"security: a prefix matches in the middle of a word", "httpapi/keys/key.go", "return ok && (rest == \"\" || strings.IndexByte(prefixDelimiters, rest[0]) >= 0)", "return ok && (rest == \"\" || rest != \"\")", "./httpapi/keys", "."},
 	{"security: an invalid auth file is partially applied", "httpapi/keys/file.go", "return keys, errors.Join(errs...)", "return keys, nil", "./httpapi/keys", "."},
 	{"security: a removed key stays valid for open requests", "httpapi/keys/keyring.go", "\t\t\told.cancelContext()\n", "\t\t\t_ = old.cancelContext\n", "./httpapi/keys", "."},
