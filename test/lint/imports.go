@@ -19,7 +19,8 @@ type importRule struct {
 // layerOrder orders the top-level directories. Non-test code may import only from its own directory and from
 // directories later in the list.
 var layerOrder = []string{
-	".", "bench", "tools", "test", "cli", "server", "httpapi", "raftnode", "lease", "metrics", "client", "api", "internal",
+	".", "bench", "examples", "tools", "test", "cli", "server", "httpapi", "raftnode", "lease", "metrics", "client", "api",
+	"internal",
 }
 
 // allowedImports is the complete import graph, and every package must match an entry. The first match applies. No entry
@@ -76,6 +77,7 @@ var allowedImports = []importRule{
 	{"test/support/pipelinecall", []string{"api"}},
 	{"test/support/linearizability", []string{"api"}},
 	{"bench", []string{"client", "api", "raftnode", "lease", "metrics", "internal/peer/mtls"}},
+	{"examples/...", []string{"client"}},
 	{"bench/...", []string{"bench/...", "client", "api"}},
 	{"test/...", []string{"test/...", "internal/...", "cli/...", "httpapi/...", "raftnode/...", "metrics", "client/...", "api",
 		"lease/...", "internal/reload"}},

@@ -15,6 +15,7 @@ const (
 	electionPage  = "docs/guides/leader-election.md"
 	fencingPage   = "docs/concepts/fencing.md"
 	languagesPage = "docs/guides/other-languages.md"
+	shardingPage  = "docs/guides/membership-and-sharding.md"
 	tourPage      = "docs/getting-started/tutorial.md"
 
 	devBlock = "```console dev" // opens a block with the output of `sidelock dev`
@@ -29,7 +30,8 @@ func (b block) uses(name string) bool {
 	return slices.ContainsFunc(b.steps, func(s step) bool { return strings.Contains(s.command, name) })
 }
 
-// readExamples returns the contents of the files in examples/, keyed by name.
+// readExamples returns the contents of the files in examples/, keyed by name. The sources of a Go program are joined
+// under the name of its directory, starting with main.go.
 func readExamples(t *testing.T) map[string]string {
 	t.Helper()
 	entries, err := os.ReadDir(examples)
@@ -38,9 +40,28 @@ func readExamples(t *testing.T) map[string]string {
 	}
 	texts := map[string]string{}
 	for _, e := range entries {
-		texts[e.Name()] = readText(t, "examples/"+e.Name())
+		if e.IsDir() {
+			texts[e.Name()] = readGoExample(t, e.Name())
+		} else {
+			texts[e.Name()] = readText(t, "examples/"+e.Name())
+		}
 	}
 	return texts
+}
+
+func readGoExample(t *testing.T, dir string) string {
+	t.Helper()
+	entries, err := os.ReadDir(examples + "/" + dir)
+	if err != nil {
+		t.Fatal(err)
+	}
+	text := readText(t, "examples/"+dir+"/main.go")
+	for _, e := range entries {
+		if name := e.Name(); name != "main.go" && strings.HasSuffix(name, ".go") && !strings.HasSuffix(name, "_test.go") {
+			text += readText(t, "examples/"+dir+"/"+name)
+		}
+	}
+	return text
 }
 
 var nameOnPage = regexp.MustCompile(`(?:v1/(?:locks|elections)/|sidelock run |with-lock\.sh |sidelock elect )([a-z]+)`)
@@ -65,7 +86,8 @@ func TestPages_UseDistinctResourceNames(t *testing.T) {
 
 // TestExamples_EachFile_IsRun also requires the two header lines that describe an example and how to run it.
 func TestExamples_EachFile_IsRun(t *testing.T) {
-	blocks := slices.Concat(readPage(t, recipesPage).blocks, readPage(t, fencingPage).blocks)
+	blocks := slices.Concat(readPage(t, recipesPage).blocks, readPage(t, fencingPage).blocks,
+		readPage(t, shardingPage).blocks)
 	for name, text := range readExamples(t) {
 		if !slices.ContainsFunc(blocks, func(b block) bool { return b.uses(name) }) &&
 			!strings.HasPrefix(strings.ToLower(name), "shop.") && name != "lock.sh" && name != "spread.sh" {
@@ -79,7 +101,7 @@ func TestExamples_EachFile_IsRun(t *testing.T) {
 
 var exampleHeader = regexp.MustCompile(`^(#!.*\n)?(#|//|--) [A-Z].*\.\n(#|//|--) Run: .*\n`)
 
-var indent = regexp.MustCompile(`(?m)^ +`)
+var indent = regexp.MustCompile(`(?m)^[ \t]+`)
 
 // TestPages_Snippet_IsPartOfAnExample detects code in the documentation that no test runs. The API page's other
 // console blocks are run by test/chaos, its auth file is parsed by the tests of httpapi/keys, and Go blocks are run by
@@ -89,6 +111,7 @@ func TestPages_Snippet_IsPartOfAnExample(t *testing.T) {
 	for path, elsewhere := range map[string][]string{
 		recipesPage: {"```sh", "```crontab"}, electionPage: {"```go", "```haproxy"}, languagesPage: nil,
 		tourPage: {devBlock, "```sh"}, fencingPage: nil, apiPage: {"```console", "```yaml", "```sh"},
+		shardingPage: {"```sh"},
 	} {
 		for _, s := range readPage(t, path).snippets {
 			part := func(text string) bool {

@@ -1,0 +1,185 @@
+package main
+
+import (
+	"context"
+	"io"
+	"log"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"slices"
+	"strconv"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/sidelock/sidelock/client"
+	"github.com/sidelock/sidelock/client/clienttest"
+)
+
+const ttl = 15 * time.Second
+
+func TestMain(m *testing.M) {
+	log.SetOutput(io.Discard)
+	os.Exit(m.Run())
+}
+
+// testGroup runs workers on fake time, each with its own sidecar, and records how they use the store.
+type testGroup struct {
+	t       *testing.T
+	cluster *clienttest.Sidecar
+	store   http.Handler
+
+	mu         sync.Mutex
+	lastWrites [partitionCount]write // the last write that the store accepted
+	batches    [partitionCount]int   // how many batches were started
+	rejections int
+}
+
+type write struct {
+	worker string
+	token  string
+	offset int
+	at     time.Time
+}
+
+func newTestGroup(t *testing.T) *testGroup {
+	return &testGroup{t: t, cluster: clienttest.New(t), store: newStoreHandler()}
+}
+
+// start starts a worker. The function stop shuts it down gracefully.
+func (g *testGroup) start(name string) (sidecar *clienttest.Sidecar, stop func()) {
+	sidecar = g.cluster.NewPeer()
+	store := &storeClient{addr: name, transport: g}
+	w := &worker{client: sidecar.Client(), name: name, ttl: ttl, process: store.processPartition}
+	ctx, cancel := context.WithCancel(g.t.Context())
+	var running sync.WaitGroup
+	running.Go(func() {
+		if err := w.run(ctx); err != nil {
+			g.t.Errorf("%s: %v", name, err)
+		}
+	})
+	stop = func() { cancel(); running.Wait() }
+	g.t.Cleanup(stop)
+	return sidecar, stop
+}
+
+// RoundTrip passes a request to the store. The request's host is the name of the worker.
+func (g *testGroup) RoundTrip(r *http.Request) (*http.Response, error) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	response, r := httptest.NewRecorder(), r.Clone(r.Context())
+	r.Body = http.NoBody
+	g.store.ServeHTTP(response, r)
+	partition, _ := strconv.Atoi(r.PathValue("partition"))
+	switch {
+	case response.Code != http.StatusOK:
+		g.rejections++
+	case r.Method == http.MethodGet:
+		g.batches[partition]++
+	default:
+		offset, _ := strconv.Atoi(r.FormValue("offset"))
+		g.lastWrites[partition] = write{r.Host, r.Header.Get("Fencing-Token"), offset, time.Now()}
+	}
+	return response.Result(), nil
+}
+
+// wantWorking waits for d, checks that exactly the given workers are working and that no partition is idle, and returns
+// the last write to each partition.
+func (g *testGroup) wantWorking(d time.Duration, workers ...string) [partitionCount]write {
+	g.t.Helper()
+	time.Sleep(d)
+	synctest.Wait()
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	var working []string
+	for partition, w := range g.lastWrites {
+		if time.Since(w.at) > batchDuration {
+			g.t.Fatalf("partition %d is idle after %s; its last write was %+v", partition, d, w)
+		}
+		working = append(working, w.worker)
+	}
+	slices.Sort(working)
+	if working = slices.Compact(working); !slices.Equal(working, workers) {
+		g.t.Fatalf("%v are working after %s, want %v", working, d, workers)
+	}
+	return g.lastWrites
+}
+
+// wantOnlyMoved checks that every partition kept its owner and its token, unless it moved to or from the given worker.
+func wantOnlyMoved(t *testing.T, before, after [partitionCount]write, worker string) {
+	t.Helper()
+	for partition, old := range before {
+		if current := after[partition]; old.token != current.token && old.worker != worker && current.worker != worker {
+			t.Errorf("partition %d moved from %s to %s because of %s", partition, old.worker, current.worker, worker)
+		}
+	}
+}
+
+func TestWorker_JoinAndLeave_MovesOnlyItsPartitionsGracefully(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const settleTime = 1100 * time.Millisecond // not a multiple of batchDuration, so that changes interrupt a batch
+		g := newTestGroup(t)
+		_, stopFirst := g.start("web-0")
+		g.start("web-1")
+		two := g.wantWorking(settleTime, "web-0", "web-1")
+		g.start("web-2")
+		three := g.wantWorking(settleTime, "web-0", "web-1", "web-2")
+		wantOnlyMoved(t, two, three, "web-2")
+		stopFirst()
+		wantOnlyMoved(t, three, g.wantWorking(settleTime, "web-1", "web-2"), "web-0")
+
+		g.mu.Lock()
+		defer g.mu.Unlock()
+		for partition, w := range g.lastWrites {
+			if finished := g.batches[partition] - 1; finished != w.offset { // one batch is in progress
+				t.Errorf("partition %d needed %d batches to reach offset %d", partition, finished, w.offset)
+			}
+		}
+		if g.rejections > 0 {
+			t.Errorf("the store rejected %d requests", g.rejections)
+		}
+	})
+}
+
+func TestWorker_SidecarFails_PartitionsMoveWithinTTLPlusTwoSeconds(t *testing.T) {
+	for name, fail := range map[string]func(*clienttest.Sidecar){
+		"stopped": (*clienttest.Sidecar).Stop, "hung": (*clienttest.Sidecar).Hang,
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				g := newTestGroup(t)
+				g.start("web-0")
+				g.start("web-1")
+				sidecar, _ := g.start("web-2")
+				before := g.wantWorking(time.Second, "web-0", "web-1", "web-2")
+				fail(sidecar)
+				wantOnlyMoved(t, before, g.wantWorking(ttl+2*time.Second, "web-0", "web-1"), "web-2")
+				sidecar.Start()
+				g.wantWorking(ttl, "web-0", "web-1", "web-2")
+			})
+		})
+	}
+}
+
+func TestWorker_MembersUnknown_KeepsPartitions(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		g := newTestGroup(t)
+		sidecar, _ := g.start("web-0")
+		before := g.wantWorking(time.Second, "web-0")
+		sidecar.Stop()
+		g.wantWorking(ttl/3, "web-0")
+		sidecar.Start()
+		wantOnlyMoved(t, before, g.wantWorking(ttl, "web-0"), "")
+	})
+}
+
+func TestAssignee_ForceReleasedMember_GetsNoPartition(t *testing.T) {
+	members := []client.Holder{{Owner: "web-0", EndReason: "force_released"}, {Owner: "web-1"}}
+	for partition := range partitionCount {
+		if got := assignee(partition, members); got != "web-1" {
+			t.Errorf("partition %d is assigned to %q", partition, got)
+		}
+	}
+}
