@@ -30,6 +30,7 @@ type rpcInbox struct {
 	isLeaderDown          func() bool
 	raftBound             chan struct{} // signaled by Transport.BindRaft
 	logWriteStarted       chan struct{} // signaled when a StoreLogs call starts
+	appendReceived        chan struct{} // signaled when an AppendEntries request arrives
 	snapshotBytesReceived atomic.Int64  // bytes received of the snapshot being installed
 	wg                    sync.WaitGroup
 }
@@ -69,6 +70,7 @@ func (in *rpcInbox) dispatchLoop() {
 		select {
 		case rpc := <-in.receivedRPCs:
 			in.observeClusterTime(rpc.Command)
+			in.signalIfAppend(rpc.Command)
 			if req, ok := rpc.Command.(*raft.RequestPreVoteRequest); ok && req.Term == 0 { // from probePeer
 				rpc.Respond(&raft.RequestPreVoteResponse{Granted: in.declinesCampaign()}, nil)
 			} else if !in.ackHeartbeatDuringLogWrite(rpc) {
@@ -88,6 +90,16 @@ func (in *rpcInbox) dispatchLoop() {
 				return true
 			})
 			return
+		}
+	}
+}
+
+// signalIfAppend signals appendReceived if command is an AppendEntries request.
+func (in *rpcInbox) signalIfAppend(command any) {
+	if _, ok := command.(*raft.AppendEntriesRequest); ok {
+		select {
+		case in.appendReceived <- struct{}{}:
+		default:
 		}
 	}
 }

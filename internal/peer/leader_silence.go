@@ -73,18 +73,26 @@ func (t *Transport) isLeaderSilent(v RaftView) bool {
 	return silent && since.Equal(s.since) && v.Leader() == s.leader
 }
 
-// monitorLeaderSilence runs until the transport is closed. It sleeps until the earliest time at which the leader can
-// have been silent for long enough, so that requests from the leader do not have to reset a timer.
+// monitorLeaderSilence runs until the transport is closed. Every wakeup adds to the CPU time of an idle node, so requests
+// from the leader do not reset a timer. Instead, it sleeps until the earliest time at which the leader can have been
+// silent for long enough. On the leader itself, it sleeps until another leader sends a request.
 func (t *Transport) monitorLeaderSilence() {
 	timer := time.NewTimer(t.cfg.LeaderSilenceTimeout)
 	defer timer.Stop()
 	for {
 		select {
 		case <-timer.C:
-			timer.Reset(t.checkLeaderSilence())
 		case <-t.ctx.Done():
 			return
 		}
+		if v := t.raftView(); v != nil && v.State() == raft.Leader {
+			select {
+			case <-t.inbox.appendReceived:
+			case <-t.ctx.Done():
+				return
+			}
+		}
+		timer.Reset(t.checkLeaderSilence())
 	}
 }
 

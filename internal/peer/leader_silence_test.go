@@ -20,8 +20,9 @@ type silenceFixture struct {
 	*testing.T
 	net              *simnet.Net
 	leader, follower *testNode
-	reports          atomic.Int64 // calls of the follower's OnLeaderDown
-	suspended        atomic.Int64 // nanoseconds for which the follower's process did not run
+	view             *fakeRaftView // the follower's
+	reports          atomic.Int64  // calls of the follower's OnLeaderDown
+	suspended        atomic.Int64  // nanoseconds for which the follower's process did not run
 }
 
 // runSilenceTest calls test right after the follower has responded to a heartbeat.
@@ -37,7 +38,8 @@ func runSilenceTest(t *testing.T, test func(*silenceFixture)) {
 			nd.open(t, n)
 			t.Cleanup(nd.close)
 		}
-		f.follower.trans.BindRaft(followerView{&fakeRaftView{peerRemoved: true}})
+		f.view = &fakeRaftView{peerRemoved: true}
+		f.follower.trans.BindRaft(followerView{f.view})
 		time.Sleep(30 * time.Millisecond) // so that the heartbeat is not aligned with the follower's timer
 		f.sendHeartbeat().Respond(&raft.AppendEntriesResponse{}, nil)
 		test(f)
@@ -108,5 +110,19 @@ func TestLeaderSilence_FollowerPausedDuringProbe_WaitsAgain(t *testing.T) {
 		f.suspended.Add(int64(time.Second))
 		f.expectAfter(testProbeTimeout, false, 0)
 		f.expectAfter(testProbeTimeout, true, 1)
+	})
+}
+
+func TestLeaderSilence_FormerLeader_MonitorsItsSuccessor(t *testing.T) {
+	runSilenceTest(t, func(f *silenceFixture) {
+		for _, state := range []raft.RaftState{raft.Leader, raft.Follower} {
+			f.view.mu.Lock()
+			f.view.state = state
+			f.view.mu.Unlock()
+			time.Sleep(5 * time.Second)
+		}
+		f.sendHeartbeat().Respond(&raft.AppendEntriesResponse{}, nil)
+		f.net.Pause("n1", time.Minute)
+		f.expectAfter(testSilenceTimeout+testProbeTimeout+time.Millisecond, true, 1)
 	})
 }

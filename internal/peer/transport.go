@@ -194,6 +194,7 @@ func NewTransport(cfg TransportConfig) (*Transport, error) {
 		isLeaderDown:    t.LeaderDown,
 		raftBound:       make(chan struct{}, 1),
 		logWriteStarted: make(chan struct{}, 1),
+		appendReceived:  make(chan struct{}, 1),
 	}
 	t.inbox.start()
 	if cfg.LeaderSilenceTimeout > 0 {
