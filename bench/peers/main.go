@@ -23,6 +23,8 @@ func main() {
 	s := &suite{}
 	flag.DurationVar(&s.runDuration, "for", 5*time.Second, "duration of each run")
 	flag.IntVar(&s.runsPerRow, "rounds", 3, "number of runs for each row of -short-locks and -orders")
+	flag.StringVar(&s.onlyFault, "fault", "",
+		"with -failover, print only the rows for this fault (kill or freeze) and change no file")
 	enabled := make([]*bool, len(reports))
 	for i, r := range reports {
 		enabled[i] = flag.Bool(r.flag, false, r.usage)
@@ -42,11 +44,21 @@ func main() {
 
 // run writes the selected reports. If there are none, it runs one workload against etcd and prints the result.
 func (s *suite) run(ctx context.Context, selected []report, work string, clients int) (err error) {
+	if s.onlyFault != "" && faultTitles[s.onlyFault] == "" {
+		return fmt.Errorf("invalid -fault %q: must be kill or freeze", s.onlyFault)
+	}
+	if s.onlyFault != "" && (len(selected) != 1 || selected[0].flag != "failover") {
+		return errors.New("-fault needs -failover and cannot be combined with other reports")
+	}
 	if s.binDir, err = os.MkdirTemp("", "sidelock-peers-"); err != nil {
 		return err
 	}
 	defer os.RemoveAll(s.binDir)
 	if err := s.build(ctx); err != nil {
+		return err
+	}
+	if s.onlyFault != "" {
+		_, err := s.measureFailovers(ctx, s.onlyFault) // the table prints its rows
 		return err
 	}
 	if len(selected) == 0 {

@@ -24,25 +24,37 @@ var reports = []report{
 	{"growth", "measure how sidelock's costs scale and draw bench/growth.svg", (*suite).writeGrowthReport},
 }
 
+// faultTitles maps the ways in which the Raft leader can fail to their names in the failover table.
+var faultTitles = map[string]string{"kill": "Process killed", "freeze": "Host failure"}
+
 // writeFailoverReport measures the failover time after a process kill and after a simulated host failure.
 func (s *suite) writeFailoverReport(ctx context.Context) error {
-	t := newTable(2, "Failure of the Raft leader", "Request sent to", "p50", "Max")
-	for _, fault := range []struct{ name, title string }{{"kill", "Process killed"}, {"freeze", "Host failure"}} {
-		for _, via := range []struct{ name, title string }{{"all", "sidelock voter"}, {"proxy", "sidelock proxy"}} {
-			m, err := s.runBench(ctx, "-failover", strconv.Itoa(failoverTrials), "-fault", fault.name, "-via", via.name,
-				"-nodes", strconv.Itoa(nodes), "-clients", "0")
-			if err != nil {
-				return err
-			}
-			t.addRow(fault.title, via.title, formatWithUnit(m.Median, "ms"), formatWithUnit(m.Worst, "ms"))
-		}
-		m, err := s.measureEtcd(ctx, fault.name, 0)
-		if err != nil {
-			return err
-		}
-		t.addRow(fault.title, "etcd member", formatWithUnit(m.Median, "ms"), formatWithUnit(m.Worst, "ms"))
+	t, err := s.measureFailovers(ctx, "kill", "freeze")
+	if err != nil {
+		return err
 	}
 	return replaceResultsBlock("failover", fmt.Sprintf("%s\nEach row is based on %d failovers.\n", t, failoverTrials))
+}
+
+// measureFailovers returns a table with the failover times through a voter, a proxy and an etcd member for each fault.
+func (s *suite) measureFailovers(ctx context.Context, faults ...string) (*table, error) {
+	t := newTable(2, "Failure of the Raft leader", "Request sent to", "p50", "Max")
+	for _, fault := range faults {
+		for _, via := range []struct{ name, title string }{{"all", "sidelock voter"}, {"proxy", "sidelock proxy"}} {
+			m, err := s.runBench(ctx, "-failover", strconv.Itoa(failoverTrials), "-fault", fault, "-via", via.name,
+				"-nodes", strconv.Itoa(nodes), "-clients", "0")
+			if err != nil {
+				return nil, err
+			}
+			t.addRow(faultTitles[fault], via.title, formatWithUnit(m.Median, "ms"), formatWithUnit(m.Worst, "ms"))
+		}
+		m, err := s.measureEtcd(ctx, fault, 0)
+		if err != nil {
+			return nil, err
+		}
+		t.addRow(faultTitles[fault], "etcd member", formatWithUnit(m.Median, "ms"), formatWithUnit(m.Worst, "ms"))
+	}
+	return t, nil
 }
 
 // throughputWorkloads are the workloads of the throughput table.

@@ -16,6 +16,7 @@ type suite struct {
 	binDir      string        // contains the binaries
 	runDuration time.Duration // of each run
 	runsPerRow  int
+	onlyFault   string // if not empty, only the failover rows for this fault are measured
 }
 
 // build builds sidelock, the benchmark in the parent directory, and etcd.
