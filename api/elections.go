@@ -45,6 +45,7 @@ type Leader struct {
 	Metadata  map[string]string `json:"metadata"`
 	GrantInfo
 	EndReason string `json:"end_reason,omitzero"` // see [Holder]
+	Transfer  string `json:"transfer,omitzero"`   // set if a transfer chose this leader: pending, confirmed
 }
 
 // Candidate is a candidate that is waiting to become the leader.
@@ -55,6 +56,23 @@ type Candidate struct {
 	Metadata map[string]string `json:"metadata"`
 	ViaNode  string            `json:"via_node"`
 	Priority int               `json:"priority,omitzero"`
+	Transfer string            `json:"transfer,omitzero"` // pending if a transfer has chosen this standby
+}
+
+// The values of the Transfer field of a [Leader] or [Candidate].
+const (
+	TransferPending   = "pending"   // the candidate does not lead yet, or its client has not confirmed that it does
+	TransferConfirmed = "confirmed" // the candidate's client has confirmed that it leads
+)
+
+// TransferResponse is the response to starting a leadership transfer.
+type TransferResponse struct {
+	Name      string       `json:"name"`
+	State     string       `json:"state"` // always "transferring"
+	Owner     string       `json:"owner"` // of the former leader
+	Token     uint64       `json:"token"` // of the former leader
+	Successor string       `json:"successor"`
+	FreeIn    Milliseconds `json:"free_in_ms"` // maximum time that the former leader has to stop
 }
 
 // LeaderHealthResponse is the successful response to /health/leader/NAME. A sidecar sends it only if the current leader

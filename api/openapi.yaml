@@ -126,6 +126,7 @@ x-error-codes:
   round_failed: The round failed or its holder was lost, and it has no attempts left.
   not_a_member: The node is a proxy, not a member. To remove it, stop it.
   last_voter: The member is the last voter, and removing it would destroy the cluster.
+  no_successor: No standby can take over the leadership, so the leader was left alone.
   would_lose_quorum: The remaining healthy voters would not form a quorum.
   lease_ended: Stop the work that relied on the lease. To acquire again, use a new lease ID.
   stale_token: No current holder has this fencing token.
@@ -1224,6 +1225,46 @@ paths:
         '412': {$ref: '#/components/responses/StaleToken'}
         '413': {$ref: '#/components/responses/BodyTooLarge'}
         '415': {$ref: '#/components/responses/UnsupportedMediaType'}
+        '500': {$ref: '#/components/responses/InternalError'}
+        '503': {$ref: '#/components/responses/Unavailable'}
+        '504': {$ref: '#/components/responses/OutcomeUnknown'}
+  /v1/elections/{name}/transfer:
+    parameters:
+      - $ref: '#/components/parameters/name'
+    post:
+      operationId: election_transfer
+      tags: [Elections]
+      summary: Transfer the leadership
+      description: >-
+        Chooses a responsive standby as the successor, and asks the leader to stop with the reason `transferred`. If no
+        standby is suitable, the leader is left alone. The successor takes over when the former leader resigns, or after
+        `free_in_ms` at the latest. The transfer is complete when the election's `leader` has a greater token and its
+        `transfer` is `confirmed`. A retry of a request that has taken effect fails with `stale_token`.
+      requestBody:
+        content:
+          application/x-www-form-urlencoded: {schema: {$ref: '#/components/schemas/TransferRequest'}}
+          application/json:
+            schema: {$ref: '#/components/schemas/TransferRequest'}
+            example: {token: 1763846400000041, to: web-1}
+      security: [{apiKey: [admin]}, {}]
+      responses:
+        '202':
+          description: The transfer has started.
+          headers:
+            Sidelock-Index: {$ref: '#/components/headers/Index'}
+            Sidelock-Node: {$ref: '#/components/headers/Node'}
+          content:
+            application/json:
+              schema: {$ref: '#/components/schemas/TransferResponse'}
+              example: {name: scheduler, state: transferring, owner: web-0, token: 1763846400000041, successor: web-1, free_in_ms: 12000}
+        '400': {$ref: '#/components/responses/BadRequest'}
+        '401': {$ref: '#/components/responses/Unauthenticated'}
+        '403': {$ref: '#/components/responses/Forbidden'}
+        '409': {$ref: '#/components/responses/NoSuccessor'}
+        '412': {$ref: '#/components/responses/StaleToken'}
+        '413': {$ref: '#/components/responses/BodyTooLarge'}
+        '415': {$ref: '#/components/responses/UnsupportedMediaType'}
+        '429': {$ref: '#/components/responses/TooManyRequests'}
         '500': {$ref: '#/components/responses/InternalError'}
         '503': {$ref: '#/components/responses/Unavailable'}
         '504': {$ref: '#/components/responses/OutcomeUnknown'}
@@ -2488,6 +2529,19 @@ components:
               - properties:
                   code: {x-extensible-enum: [round_done, round_failed]}
                   status: {const: 409}
+    NoSuccessor:
+      description: No standby can take over the leadership. The detail gives the reason.
+      headers:
+        Sidelock-Index: {$ref: '#/components/headers/Index'}
+        Sidelock-Node: {$ref: '#/components/headers/Node'}
+      content:
+        application/problem+json:
+          schema:
+            allOf:
+              - $ref: '#/components/schemas/Problem'
+              - properties:
+                  code: {x-extensible-enum: [no_successor]}
+                  status: {const: 409}
     NotHolder:
       description: The lease does not hold this lock or election, or the request must specify the grant's token.
       headers:
@@ -2762,7 +2816,7 @@ components:
         Why a lease or grant is no longer valid: it was not renewed in time, it was released, its client disconnected,
         its client exceeded `max_silence`, or an administrator revoked it.
       type: string
-      x-extensible-enum: [expired, released, disconnected, client_silent, force_released]
+      x-extensible-enum: [expired, released, disconnected, client_silent, force_released, transferred]
     Priority:
       type: integer
       minimum: 0
@@ -2772,6 +2826,13 @@ components:
         The priority of a candidate in an election. The standby with the highest priority leads next, and standbys with
         equal priorities lead in order of arrival. A candidate never preempts the leader. A retry with the same lease
         and another priority fails with `lease_mismatch`. Responses omit a priority of 0.
+    TransferState:
+      type: string
+      x-extensible-enum: [pending, confirmed]
+      description: >-
+        Present only if a leadership transfer chose this candidate. It changes from `pending` to `confirmed` when the
+        candidate leads and its client, having been notified of that, renews the lease or sends a `keepalive` on its
+        pipeline. That change does not wake a blocking query.
     RoundName:
       description: The name of a round, which is one scheduled run of a recurring job, such as `2026-12-22`.
       type: string
@@ -2950,6 +3011,16 @@ components:
           description: >-
             Make the resource available without waiting for the holder to stop. This is unsafe unless the holder is
             known to be dead.
+    TransferRequest:
+      description: The parameters for transferring a leadership.
+      type: object
+      additionalProperties: false
+      required: [token]
+      properties:
+        token: {$ref: '#/components/schemas/Token', description: The fencing token of the current leader.}
+        to:
+          $ref: '#/components/schemas/Owner'
+          description: The owner of the standby that must take over. By default, it is the first responsive one in the queue.
     CreateLeaseRequest:
       description: The parameters for creating an explicit lease.
       type: object
@@ -3268,7 +3339,7 @@ components:
                 stream.
             reason:
               type: string
-              x-extensible-enum: [expired, released, disconnected, client_silent, force_released, cluster_replaced, stale_node, wait_timeout, round_done, round_failed, round_conflict]
+              x-extensible-enum: [expired, released, disconnected, client_silent, force_released, transferred, cluster_replaced, stale_node, wait_timeout, round_done, round_failed, round_conflict]
               description: The cause of the loss.
             message:
               type: string
@@ -3323,10 +3394,11 @@ components:
       properties:
         event:
           type: string
-          x-extensible-enum: [granted, released, expired, disconnected, client_silent, force_released, queued, dequeued, value_changed, available, value_stored, value_deleted]
+          x-extensible-enum: [granted, released, expired, disconnected, client_silent, force_released, transferred, queued, dequeued, value_changed, available, value_stored, value_deleted]
           description: >-
             The type of the change. `granted` reports a new holder or leader. `released`, `expired`, `disconnected`,
-            `client_silent` and `force_released` report how a grant was given up or lost. `available` reports that a force-released grant no
+            `client_silent`, `force_released` and `transferred` report how a grant was given up or lost. `available` reports
+            that a force-released or transferred grant no
             longer blocks others. `queued` and `dequeued` report that a waiter joined or left the queue. `value_changed`
             refers to a candidate's value, and `value_stored` and `value_deleted` to a lock's value.
         id: {$ref: '#/components/schemas/EventID'}
@@ -3408,6 +3480,19 @@ components:
         free_in_ms:
           $ref: '#/components/schemas/Milliseconds'
           description: The maximum time until the resource becomes available. The former holder may release it sooner.
+    TransferResponse:
+      description: The response to starting a leadership transfer.
+      type: object
+      required: [name, state, owner, token, successor, free_in_ms]
+      properties:
+        name: {$ref: '#/components/schemas/Name', description: The name of the election.}
+        state: {const: transferring, description: The result of the request.}
+        owner: {$ref: '#/components/schemas/Owner', description: The owner of the former leader.}
+        token: {$ref: '#/components/schemas/Token', description: The fencing token of the former leader.}
+        successor: {$ref: '#/components/schemas/Owner', description: The owner of the standby that was chosen.}
+        free_in_ms:
+          $ref: '#/components/schemas/Milliseconds'
+          description: The maximum time until the successor takes over. The former leader may resign sooner.
     HistoryEvent:
       description: An event in the history of a lock or election.
       type: object
@@ -3415,7 +3500,7 @@ components:
       properties:
         event:
           type: string
-          x-extensible-enum: [granted, released, expired, disconnected, client_silent, force_released, value_changed, value_stored, value_deleted]
+          x-extensible-enum: [granted, released, expired, disconnected, client_silent, force_released, transferred, value_changed, value_stored, value_deleted]
           description: The type of the event.
         owner:
           type: string
@@ -3852,6 +3937,7 @@ components:
       properties:
         owner: {$ref: '#/components/schemas/Owner', description: The owner that the caller specified.}
         value: {type: string, description: The value that the leader publishes.}
+        transfer: {$ref: '#/components/schemas/TransferState'}
         priority: {$ref: '#/components/schemas/Priority'}
         token: {$ref: '#/components/schemas/Token', description: The fencing token of the grant.}
         held_ms: {$ref: '#/components/schemas/Milliseconds', description: 'The time since the grant, by the wall clock.'}
@@ -3881,6 +3967,7 @@ components:
         owner: {$ref: '#/components/schemas/Owner', description: The owner that the caller specified.}
         value: {type: string, description: The value that the candidate publishes.}
         priority: {$ref: '#/components/schemas/Priority'}
+        transfer: {$ref: '#/components/schemas/TransferState'}
         waited_ms: {$ref: '#/components/schemas/Milliseconds', description: The time spent in the queue so far.}
         metadata: {$ref: '#/components/schemas/Metadata'}
         via_node: {type: string, description: The node through which the request was made.}

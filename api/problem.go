@@ -55,6 +55,7 @@ const (
 	CodeTokenRequired        = "token_required"
 	CodeNotAMember           = "not_a_member"
 	CodeLastVoter            = "last_voter"
+	CodeNoSuccessor          = "no_successor"
 	CodeWouldLoseQuorum      = "would_lose_quorum"
 	CodeLeaseEnded           = "lease_ended"
 	CodeStaleToken           = "stale_token"

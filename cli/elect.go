@@ -119,6 +119,9 @@ func (e *electCommand) leadWithoutCommand(h *holdRunner, leadership grant) (done
 		lost = context.Cause(leadership.Context())
 		event = "lost"
 		_, reason, _ = strings.Cut(describeLoss(lost), ": ") // the line already names the election
+		if isTransfer(lost) {
+			event, reason = "released", lossReasonTransferred
+		}
 	}
 	// Print before releasing, because another candidate may take over soon and the release may be slow.
 	err = e.printLeadershipChange(h.invocation, event, leadership, reason)

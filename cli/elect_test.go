@@ -94,6 +94,18 @@ func TestElect_LostThenReelected_RestartsCommand(t *testing.T) {
 	mustContain(t, p.log.String(), "leading boss, token 17", "expired", "sh was terminated by SIGKILL; campaigning for boss again")
 }
 
+func TestElect_Transferred_IsNotKilledAfterKillAfter(t *testing.T) {
+	t.Parallel()
+	s, p, h := startElect(t, append([]string{"--kill-after", "0s"},
+		shellArgs("trap 'sleep 0.3; echo flushed; exit' TERM; echo ready; while :; do sleep 0.1; done")...)...)
+	h.grantLeadership(17, longTTL, longTTL)
+	p.out.await(t, "ready")
+	h.send(`{"event":"lost","reason":"transferred"}`)
+	expectResign(t, s, h)
+	p.out.await(t, "flushed")
+	p.log.await(t, "(?s)is being transferred to another candidate.*campaigning for boss again")
+}
+
 func TestElect_CommandExits_Resigns(t *testing.T) {
 	t.Parallel()
 	s, p, h := startElect(t, shellArgs("exit 5")...)

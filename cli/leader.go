@@ -35,7 +35,7 @@ func (l *electionLeaderCommand) Run(ctx context.Context, c *invocation) error {
 		c.out.printJSON(election)
 	}
 	leader := election.Leader
-	// A force-released leader is listed until it has stopped, but it no longer leads.
+	// A force-released or transferred leader is listed until it has stopped, but it no longer leads.
 	if leader == nil || leader.EndReason != "" {
 		return &exitError{code: ExitNoLeader, message: fmt.Sprintf("election %s has no leader", formatName(l.Name))}
 	}

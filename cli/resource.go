@@ -15,6 +15,7 @@ type resourceView struct {
 	kind                client.Kind
 	electionLeaderValue string          // the leader's value
 	standbys            []api.Candidate // of an election, in the order of Queue
+	leaderUnconfirmed   bool            // a transfer has chosen the leader, whose client has not confirmed yet
 	holderCount         int             // may exceed len(Holders), because list responses omit some holders
 	waiterCount         int
 	response            any // the original API response, for --output json
@@ -33,7 +34,7 @@ func electionView(e api.Election) *resourceView {
 		view.Holders = []api.Holder{{Owner: l.Owner, Token: l.Token, HeldFor: l.HeldFor, ExpiresIn: l.ExpiresIn,
 			Metadata: l.Metadata, GrantInfo: &l.GrantInfo, EndReason: l.EndReason}}
 	}
-	view.standbys = e.Candidates
+	view.standbys, view.leaderUnconfirmed = e.Candidates, orZero(e.Leader).Transfer == api.TransferPending
 	for _, c := range e.Candidates {
 		view.Queue = append(view.Queue, api.Waiter{Owner: c.Owner, Waited: c.Waited})
 	}
@@ -82,8 +83,12 @@ func orZero[T any](p *T) (v T) {
 
 // describeStandby returns the text for a standby in the MODE column of a queue.
 func describeStandby(c *api.Candidate) string {
-	if c.Priority > 0 {
-		return fmt.Sprintf("standby, priority %d", c.Priority)
+	text := "standby"
+	if c.Transfer != "" {
+		text = "successor"
 	}
-	return "standby"
+	if c.Priority > 0 {
+		text += fmt.Sprintf(", priority %d", c.Priority)
+	}
+	return text
 }

@@ -79,8 +79,12 @@ func (c *invocation) showResource(e *resourceView, cluster *api.Cluster, now tim
 	switch {
 	case e.Index == 0 && e.Round == nil:
 		state += ": this name was never used, or is no longer remembered"
+	case len(e.Holders) > 0 && e.Holders[0].EndReason == lossReasonTransferred:
+		state = "being transferred: the former leader is stopping"
 	case len(e.Holders) > 0 && !slices.ContainsFunc(e.Holders, func(h api.Holder) bool { return h.EndReason == "" }):
 		state = "not held, but not yet available"
+	case e.leaderUnconfirmed:
+		state += " by a successor that has not confirmed yet"
 	case e.electionLeaderValue != "":
 		state += ", value " + e.electionLeaderValue
 	case len(e.Holders) > 0 && e.kind == client.KindLock:
@@ -271,6 +275,7 @@ type timelineRow struct {
 // timelineEndMarks maps the event that terminated a grant to the last character of its timeline row.
 var timelineEndMarks = map[string]string{
 	"": ">", "released": "|", "expired": "x", "force_released": "!", "disconnected": "?", "client_silent": "?",
+	"transferred": "|",
 }
 
 const timelineLegend = ". waited  = held, then: | released  x expired  ! force-released  ? lost  > still held"

@@ -43,6 +43,7 @@ type grant interface {
 const (
 	lossReasonDeadline      = "deadline"
 	lossReasonForceReleased = "force_released"
+	lossReasonTransferred   = "transferred"
 )
 
 var (
@@ -226,8 +227,9 @@ func (g *supervisor) startOnLostHook() {
 // awaitExit waits until the command and all of its descendants have exited, and returns the command's exit
 // status. The caller passes that status if the command itself has already exited, and nil otherwise.
 //
-// awaitExit sends SIGKILL after killAfter, or earlier if the deadline is near. It then waits without a timeout. A
-// process that is blocked on a disk or a network file system can survive SIGKILL and run again later.
+// awaitExit sends SIGKILL after killAfter, or earlier if the deadline is near. During a leadership transfer, which is
+// planned, only the deadline counts. It then waits without a timeout, because a process that is blocked on a disk or a
+// network file system can survive SIGKILL and run again later.
 func (g *supervisor) awaitExit(ch *childProcess, status *exitStatus, name string) exitStatus {
 	ticker := time.NewTicker(min(exitPollInterval, g.killSafetyMargin/4))
 	defer ticker.Stop()
@@ -238,7 +240,7 @@ func (g *supervisor) awaitExit(ch *childProcess, status *exitStatus, name string
 			return *status
 		}
 		now := time.Now()
-		if killed.IsZero() && (now.Sub(start) >= g.killAfter || g.withinKillSafetyMargin()) {
+		if killed.IsZero() && (now.Sub(start) >= g.killAfter && !isTransfer(g.lossCause()) || g.withinKillSafetyMargin()) {
 			killed, reported = now, now
 		}
 		g.warnIfCannotSignal(ch, name)
@@ -278,6 +280,12 @@ func (g *supervisor) lossCause() error {
 		return nil
 	}
 	return context.Cause(ctx)
+}
+
+// isTransfer reports whether the cause of a loss is a leadership transfer.
+func isTransfer(cause error) bool {
+	lost, ok := errors.AsType[*client.LostError](cause)
+	return ok && lost.Reason == lossReasonTransferred
 }
 
 // describeLoss is like the function [describeLoss], but also mentions if the grant was lost while this process was

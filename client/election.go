@@ -22,6 +22,10 @@ type Leadership struct{ *grant }
 // A leader whose process is frozen for a TTL is replaced, and a frozen standby leaves the queue until it runs again.
 // See [LockOptions].MaxSilence.
 //
+// If an administrator transfers the leadership, that context is canceled with a [*LostError] whose Reason is
+// "transferred". The work then has [Leadership.UntilDeadline] to stop, and the successor leads as soon as the
+// leadership is released.
+//
 // If the leadership is lost, release it and call Campaign again. Package elector does this automatically for programs
 // that check for leadership before each job.
 func (c *Client) Campaign(ctx context.Context, election, value string, o LeaseOptions) (*Leadership, error) {
@@ -107,8 +111,9 @@ type Holder struct {
 	ExpiresIn time.Duration // time until the lease expires unless it is renewed
 	Metadata  map[string]string
 
-	// EndReason is empty for a current holder. It is set if an administrator has force-released the grant. The former
-	// holder is then still listed, and the lock remains unavailable, until that holder has had time to stop its work.
+	// EndReason is empty for a current holder. It is set if an administrator has force-released the grant or
+	// transferred the leadership. The former holder is then still listed, and the lock remains unavailable, until that
+	// holder has had time to stop its work.
 	EndReason string
 }
 

@@ -161,6 +161,7 @@ const (
 	reasonReleased        = "released"
 	reasonDisconnected    = "disconnected"
 	reasonForceReleased   = "force_released"
+	reasonTransferred     = "transferred"
 	reasonDeadline        = "deadline"
 	reasonClientSilent    = "client_silent"
 	reasonMaxHoldExceeded = "max_hold_exceeded"
@@ -174,6 +175,7 @@ const (
 //	deadline          no sidecar confirmed the lease before the safe deadline; it may still be held briefly
 //	expired           the lease was not renewed in time; Message may have details
 //	force_released    an administrator force-released it; Message has their explanation
+//	transferred       an administrator transferred the leadership; stop the work in order, and then call Release
 //	released          another caller released it using its lease ID
 //	disconnected      the connection was closed
 //	client_silent     the sidecar received nothing from this process for MaxSilence, probably because it was frozen
@@ -194,6 +196,8 @@ func (e *LostError) Error() string {
 	switch {
 	case e.Reason == reasonDeadline:
 		return fmt.Sprintf("sidelock: %s is considered lost: no sidecar confirmed the lease before the safe deadline", what)
+	case e.Reason == reasonTransferred:
+		return fmt.Sprintf("sidelock: %s is being transferred to another candidate", what)
 	case e.Message != "":
 		return fmt.Sprintf("sidelock: %s is lost: %s: %s", what, e.Reason, e.Message)
 	}

@@ -57,16 +57,22 @@ func (h *hold) handleLostEvent(msg *pipelineMessage) {
 	case phaseHeld:
 		h.cancelAsLost(h.newLostError(msg.Reason, msg.Message))
 	}
-	if msg.Reason != reasonForceReleased { // a force-released claim remains until Release
+	if !blocksUntilRelease(msg.Reason) {
 		h.discardWithoutRelease()
 	}
+}
+
+// blocksUntilRelease reports whether a grant that the cluster has revoked for this reason keeps others waiting until
+// Release is called or the deadline passes.
+func blocksUntilRelease(reason string) bool {
+	return reason == reasonForceReleased || reason == reasonTransferred
 }
 
 // cancelAsLost cancels the grant's context with lost as the cause. It does not release the lease, which may still be
 // valid, and it leaves the hold's requests open until Release. If the program notices the cancellation late, it thus
 // still has time to finish its current step.
 func (h *hold) cancelAsLost(lost *LostError) {
-	if lost.Reason != reasonDeadline && lost.Reason != reasonMaxHoldExceeded && lost.Reason != reasonForceReleased {
+	if lost.Reason != reasonDeadline && lost.Reason != reasonMaxHoldExceeded && !blocksUntilRelease(lost.Reason) {
 		h.resourceFreed.Store(true)
 	}
 	h.cancel(lost)

@@ -20,6 +20,7 @@ var auditEventByOp = map[lease.Op]string{
 	lease.OpRelease:        "released",
 	lease.OpRevokeLease:    "released",
 	lease.OpForceRelease:   "force_released",
+	lease.OpTransfer:       "transferred",
 	lease.OpStoreLockValue: "value_stored",
 	lease.OpConfigure:      "limits_changed",
 	lease.OpForgetRounds:   "rounds_forgotten",
@@ -116,6 +117,10 @@ func (e *auditEntry) logResult(out *locks.TimedResult, err error) {
 		return
 	}
 	owner := cmp.Or(out.Owner, c.Owner)
+	if c.Op == lease.OpTransfer {
+		write(auditEventByOp[c.Op], c.Kind, c.Name, owner, c.Token, "successor", cmp.Or(out.Successor, c.Successor))
+		return
+	}
 	for i := range e.claims {
 		if p := &e.claims[i]; p.State != lease.ClaimWaiting && c.Op != lease.OpStoreLockValue {
 			write(auditEventByOp[c.Op], p.Kind, p.Name, owner, cmp.Or(out.Token, p.Token), "message", c.Message)

@@ -208,7 +208,7 @@ func toElection(info *lease.ResourceInfo) api.Election {
 		e.Leader = &api.Leader{
 			Owner: h.Owner, Value: h.ClaimValue, Token: uint64(h.Token), HeldFor: heldFor(h), ExpiresIn: millis(h.ExpiresIn),
 			Metadata: toMetadata(h.Metadata), GrantInfo: toGrantInfo(h), EndReason: holderEndReason(h),
-			Priority: int(h.Priority),
+			Priority: int(h.Priority), Transfer: transferStateNames[h.Transfer],
 		}
 	}
 	return e
@@ -216,7 +216,7 @@ func toElection(info *lease.ResourceInfo) api.Election {
 
 func toCandidate(w *lease.Holder) api.Candidate {
 	return api.Candidate{Owner: w.Owner, Value: w.ClaimValue, Waited: millis(w.WaitedFor), Metadata: toMetadata(w.Metadata),
-		ViaNode: w.ViaNode, Priority: int(w.Priority)}
+		ViaNode: w.ViaNode, Priority: int(w.Priority), Transfer: transferStateNames[w.Transfer]}
 }
 
 func toElectionSummary(info *lease.ResourceInfo) api.Election {

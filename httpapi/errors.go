@@ -58,6 +58,7 @@ var errorCodeTable = map[lease.Code]errorCodeInfo{
 	api.CodeNoValue:            {404, "no value has been written under this name, or it was deleted"},
 	api.CodeMethodNotAllowed:   {405, "see the Allow header for the methods that this path supports"},
 	lease.NotHolder:            {409, "the lease is active but does not hold this name; stop the work that relied on it"},
+	lease.NoSuccessor:          {409, "no standby can take over, so the leader was left alone"},
 	lease.TokenRequired:        {409, "this lease was created with POST /v1/leases; pass the token of the grant to release"},
 	api.CodeNoSuchMember: {404,
 		"member not found, or already removed; GET /v1/cluster lists the members and their IDs"},
@@ -186,6 +187,9 @@ func (p *problem) rejectionMessage() string {
 	r := p.result
 	if r == nil {
 		return ""
+	}
+	if r.Code == lease.NoSuccessor {
+		return noSuccessorMessages[r.Detail]
 	}
 	switch r.Detail {
 	case lease.DetailLeaseForOtherResource:

@@ -58,7 +58,7 @@ func (req *request) executeCommand(c lease.Command) (locks.TimedResult, *problem
 // It must be called before every command that is passed to the node.
 func (req *request) authorizeCommand(c *lease.Command) *problem {
 	needs := needsWrite
-	if c.Op == lease.OpConfigure || c.Op == lease.OpForgetRounds || c.Op == lease.OpRestore ||
+	if c.Op == lease.OpConfigure || c.Op == lease.OpForgetRounds || c.Op == lease.OpRestore || c.Op == lease.OpTransfer ||
 		c.Op == lease.OpForceRelease && c.Lease == "" {
 		needs = needsAdmin
 	}

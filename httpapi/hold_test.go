@@ -56,6 +56,8 @@ func (h *fakeHold) Close(e locks.CloseOptions) {
 
 func (h *fakeHold) CancelWait() { h.ended <- "no longer waiting" }
 
+func (h *fakeHold) ConfirmGrant() {}
+
 func (h *fakeHold) MarkReleased() { h.ended <- "released" }
 
 func (h *fakeHold) SetSilenceSource(silence func() time.Duration) {

@@ -108,6 +108,7 @@ func (p *pipeline) untrackWaitingOrHolding(pr *pipelineRequest) {
 	pr.waitingOrHeldTicket.Release()
 	delete(p.waitingOrHoldingByID, pr.params.pipelineRequestID)
 	delete(p.renewedHolds, pr)
+	delete(p.unconfirmedLeaders, pr)
 	if p.latestHoldByLease[pr.params.lease] == pr {
 		delete(p.latestHoldByLease, pr.params.lease)
 	}

@@ -40,6 +40,7 @@ func (p *pipeline) respondWithGrant(pr *pipelineRequest) {
 }
 
 func (p *pipeline) respondToKeepAlive(pr *pipelineRequest) {
+	p.confirmLeaderships(pr.startTime)
 	p.writeResponse(pr, &api.PipelineKeepAlive{
 		ID:       pr.params.pipelineRequestID,
 		Status:   http.StatusOK,
@@ -185,6 +186,9 @@ func (p *pipeline) writeHoldTransitions(pr *pipelineRequest, state *locks.HoldSt
 			pr.result.Token, pr.result.TTL = state.Token, state.TTL
 			pr.result.Created = pr.result.Created || pr.hold.reportedQueuePosition > 0
 			p.writeGrant(pr, state.ValidFor)
+			if pr.resourceKind == electionKind {
+				p.unconfirmedLeaders[pr] = time.Now()
+			}
 		case holdInJeopardy:
 			p.writeEvent(pr, "jeopardy", 0, string(jeopardyReason(state.LastRenewalCode)), "")
 		case holdJeopardyCleared: // reported by the next keepalive response

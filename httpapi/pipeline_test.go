@@ -517,6 +517,7 @@ type slowHold struct {
 }
 
 func (h slowHold) Close(locks.CloseOptions) { <-time.After(time.Second); h.ended.Add(1) }
+func (h slowHold) ConfirmGrant()            {}
 func (h slowHold) MarkReleased()            { h.ended.Add(1) }
 
 // The slots for held locks are also freed immediately, for the pipeline that resumes them.

@@ -135,6 +135,7 @@ var opHandlers = []opHandler{
 	OpForgetRounds:   {(*Command).validateForgetRounds, (*commandExecutor).forgetRounds},
 	OpRestore:        {(*Command).validateRestore, (*commandExecutor).restoreBackup},
 	OpEndSilentHold:  {(*Command).validateClaimOp, (*commandExecutor).endSilentHold},
+	OpTransfer:       {(*Command).validateTransfer, (*commandExecutor).transferLeadership},
 }
 
 // isSupported reports whether this build implements the operation.

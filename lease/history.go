@@ -57,11 +57,11 @@ func (h encodedHistory) decodeEvent() (e Event, err error) {
 
 func (h encodedHistory) eventType() EventType { return EventType(h[eventSizePrefixLen]) }
 
-// isAbnormal reports whether the single event in h is anything other than an ordinary grant, release, write or
-// deletion.
+// isAbnormal reports whether the single event in h is anything other than an ordinary grant, release, transfer,
+// write or deletion.
 func (h encodedHistory) isAbnormal() bool {
 	switch h.eventType() {
-	case EventGranted, EventReleased, EventLockValueStored, EventLockValueDeleted:
+	case EventGranted, EventReleased, EventTransferred, EventLockValueStored, EventLockValueDeleted:
 		return false
 	}
 	return true

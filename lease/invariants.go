@@ -108,6 +108,13 @@ func (c *invariantChecker) verifyClaim(cl *claim) {
 	c.require(cl.expiresAt == 0 || cl.expiresAt > s.clock && cl.expiresAt <= s.clock.Add(MaxTTL),
 		"claim expiry is out of range")
 	c.require(cl.priority <= MaxPriority && (cl.priority == 0 || cl.kind == KindElection), "priority is out of range")
+	c.require(cl.transfer == NoTransfer || cl.kind == KindElection &&
+		(cl.transfer == TransferPending || cl.transfer == TransferConfirmed && cl.token > 0), "transfer state is invalid")
+	if cl.transfer == TransferPending && cl.token == 0 && cl.kind.isValid() {
+		former, _ := s.claims.Get(s.resource(cl.key()).firstHolder)
+		c.require(s.waiters.first(cl.key()) == cl.id && former.endReason == ReasonTransferred,
+			"a successor is not first in its queue, or waits although no transfer is in progress")
+	}
 	if cl.endReason != NotEnded {
 		c.require(cl.token > 0 && cl.expiresAt > 0, "a revoked claim has no token or never expires")
 	} else {

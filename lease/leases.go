@@ -77,7 +77,7 @@ func (s *commandExecutor) renewAndListClaims(r *leaseRecord, d time.Duration) Re
 		return s.leaseEndedResult(&leaseEndInfo{reason: ReasonExpired, at: r.lockDelayStart().at})
 	}
 	for id := range r.claims.all() {
-		if cl := s.claimHeader(id); cl.token > 0 && !cl.grantReported && cl.expiresAt == 0 {
+		if cl := s.claimHeader(id); cl.token > 0 && cl.expiresAt == 0 && (!cl.grantReported || cl.kind == KindElection) {
 			cl, _ = s.claims.Get(id)
 			s.markGrantReportedByRenewal(r, &cl)
 		}
@@ -118,8 +118,10 @@ func (s *commandExecutor) renewClaim(c *Command) Result {
 }
 
 // markGrantReportedByRenewal records that the client has been told of the grant by the result of a renewal. This is
-// normally recorded per acquire attempt, but a renewal has no attempt, so the flag is set on the claim.
+// normally recorded per acquire attempt, but a renewal has no attempt, so the flag is set on the claim. If the client
+// had been told before, its renewal confirms a transfer.
 func (s *commandExecutor) markGrantReportedByRenewal(r *leaseRecord, cl *claim) {
+	s.confirmTransfer(cl)
 	if cl.state() == ClaimHolding && !cl.grantReported {
 		cl.grantReported = true
 		s.refreshClaimDeadline(r, cl)
@@ -182,6 +184,9 @@ func (s *commandExecutor) keepLeaseAlive(req *Renewal) RenewalResult {
 	if req.IsHold && cl.state() == ClaimHolding && !cl.grantReportedTo(req.AcquireAttemptID) {
 		cl.markGrantReported(req.AcquireAttemptID, true)
 		s.claims.Set(cl.id, cl)
+	}
+	if req.GrantConfirmed {
+		s.confirmTransfer(&cl)
 	}
 	switch waiting := cl.kind == KindLock && cl.state() == ClaimWaiting; {
 	case waiting && r.explicit:

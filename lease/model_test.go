@@ -86,7 +86,7 @@ func newWorkload(t *rapid.T) workload {
 			allIDs[2:5], allNames[2:], together, allTTLs[:1], []time.Duration{time.Second, 6 * time.Second}, allRounds[:3]}
 	}
 	if draw(t, "election", 6) == 0 { // many candidates in one election
-		return workload{append([]Op{OpAcquire, OpAcquire, OpAcquire, OpRelease, OpRenew, OpKeepAlive}, drawSubset(t, "ops", allOps)...), allIDs,
+		return workload{append([]Op{OpAcquire, OpAcquire, OpAcquire, OpRelease, OpRenew, OpKeepAlive, OpTransfer, OpTransfer}, drawSubset(t, "ops", allOps)...), allIDs,
 			allNames[3:], together, []time.Duration{15 * time.Second, time.Minute}, pauses[:13], allRounds[:1]}
 	}
 	if draw(t, "long", 3) == 0 { // revoked claims outlive their lease's tombstone
@@ -256,6 +256,7 @@ func (g *modelRunner) compareClaims(k resourceKey, got []uint64, want []*modelCl
 	for i, t := range want {
 		p, _ := g.s.claims.Get(got[i])
 		if p.lease != t.lease || p.token != t.token || p.expiresAt != max(t.until, t.abandonedAt) || p.endReason != t.ended || p.value != t.value ||
+			p.transfer != t.transfer ||
 			!slices.EqualFunc(p.acquireAttempts, t.attempts, func(a acquireAttempt, id uint64) bool { return a.id == id }) ||
 			p.grantReportedToAny() != t.grantReportedToAny() || p.grantReported != t.permanentlyNotified() || p.round.name() != t.round {
 			g.fatalf("%s: got claim %+v, model has %+v", k.name, p, *t)
@@ -303,7 +304,7 @@ var (
 	together = [][]string{{"a", "b"}, {"a", "c"}, {"b", "c"}, {"a", "b", "c"}}
 	allIDs   = []ID{id("s1"), id("s2"), id("i1"), id("i2"), id("i3"), id("i4"), id("i5"), id("sl_1")}
 	allOps   = []Op{OpAcquire, OpAcquire, OpAcquire, OpAcquire, OpAcquire, OpRelease, OpRelease, OpRelease, OpRenew,
-		OpEndWait, OpDisconnect, OpDisconnect, OpDetach, OpEndSilentHold,
+		OpEndWait, OpDisconnect, OpDisconnect, OpDetach, OpEndSilentHold, OpTransfer,
 		OpCreateLease, OpCreateLease, OpRenewLease, OpRevokeLease, OpForceRelease, OpForceRelease, OpKeepAlive, OpOpenSession, OpConfigure, OpStoreLockValue, OpStoreLockValue, OpForgetRounds, OpRestore}
 	allTTLs      = []time.Duration{15 * time.Second, 15 * time.Second, time.Second, 5 * time.Second, time.Minute, MaxTTL, MaxTTL, MaxTTL}
 	allJobs      = []string{"", "", "backup", "prune"}
@@ -367,6 +368,8 @@ func (g *modelRunner) renewal() Renewal {
 	k := pick(g, "renewed name", g.style.names)
 	r.Kind, r.Name = k.kind, k.name
 	r.AcquireAttemptID = pick(g, "attempt", attempts)
+	r.GrantConfirmed = g.oneIn("confirmed", 3)
+	r.ClientSilence = pick(g, "silence", []*time.Duration{nil, new(time.Second), new(time.Hour)})
 	if l := g.twin.lease(r.Lease); l != nil && len(g.twin.claimsOf(l)) > 0 && !g.oneIn("another name", 4) {
 		p := pick(g, "renewed place", g.twin.claimsOf(l))
 		r.Kind, r.Name = p.at.kind, p.at.name
@@ -391,6 +394,13 @@ func (g *modelRunner) newCommand() Command {
 			return Command{Op: OpForgetRounds, Prefix: k.name[:1]}
 		}
 		return Command{Op: OpForgetRounds, Name: k.name}
+	case OpTransfer:
+		c = Command{Op: OpTransfer, Kind: k.kind, Name: k.name, Token: g.drawToken(k, ""),
+			Successor: pick(g, "successor", []string{"", "", "", "o", "p"})}
+		if g.oneIn("unreachable", 3) {
+			c.UnreachableNodes = []string{"n2"}
+		}
+		return c
 	case OpRestore:
 		return g.restoreCommand(k.name)
 	case OpConfigure:
@@ -436,7 +446,8 @@ func (g *modelRunner) newCommand() Command {
 			c.Priority = pick(g, "priority", []uint32{0, 0, 0, 1, 1, 2, MaxPriority, MaxPriority, MaxPriority + 1})
 		}
 		if c.Kind == KindElection {
-			c.ClaimValue = pick(g, "value", []string{"", "x", "y"})
+			c.ClaimValue, c.Owner = pick(g, "value", []string{"", "x", "y"}), pick(g, "owner", []string{"o", "p"})
+			c.IsHold = g.oneIn("candidate holds", 2)
 		} else if g.oneIn("together", 3) {
 			names := pick(g, "names", g.style.groups)
 			c.Name, c.ExtraNames, c.HolderLimit = names[0], names[1:], 1

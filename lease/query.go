@@ -262,7 +262,7 @@ func (s *stateReader) describeClaims(claims iter.Seq[uint64], limit int) (list [
 
 func (s *stateReader) describeClaim(cl *claim) Holder {
 	h := Holder{Owner: cl.owner, Token: cl.token, HolderLimit: cl.holderLimit, GrantedAtMicros: cl.grantedAtMicros,
-		GrantIndex: cl.grantIndex, ViaNode: cl.viaNode, Priority: cl.priority,
+		GrantIndex: cl.grantIndex, ViaNode: cl.viaNode, Priority: cl.priority, Transfer: cl.transfer,
 		ClaimValue: cl.value, Metadata: cl.metadata, EndReason: cl.endReason}
 	if cl.token == 0 {
 		h.WaitedFor = s.elapsedSince(cl.enqueuedAt)

@@ -71,8 +71,12 @@ func newWaitQueues() waitQueues {
 	return waitQueues{btree.NewBTreeGOptions(queueEntryLess, btree.Options{NoLocks: true})}
 }
 
-// queueEntry returns the entry of a waiting claim in the queue of its resource, whose key is k.
+// queueEntry returns the entry of a waiting claim in the queue of its resource, whose key is k. The successor of a
+// transfer precedes all priorities, so that a former leader that campaigns again cannot overtake it.
 func (cl *claim) queueEntry(k resourceKey) queueEntry {
+	if cl.transfer == TransferPending {
+		return queueEntry{claimRef{k, cl.id}, MaxPriority + 1}
+	}
 	return queueEntry{claimRef{k, cl.id}, cl.priority}
 }
 

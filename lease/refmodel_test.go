@@ -51,6 +51,8 @@ type modelLease struct {
 	deadline ClusterTime
 	gaveUp   []Token
 	renewals []modelRenewal
+	renewed  ClusterTime
+	silence  time.Duration // of its client, when it was renewed; negative if unknown
 	account  string
 }
 
@@ -65,6 +67,8 @@ type modelClaim struct {
 	lease       ID
 	limit       uint32
 	priority    uint32
+	transfer    TransferState
+	via         string // node of the latest attempt
 	round       string // empty if there is none
 	request     RoundRequest
 	metadata    []MetadataPair
@@ -116,6 +120,7 @@ type modelSession struct {
 	low     uint64
 	used    ClusterTime
 	answers map[uint64]Result
+	node    string
 }
 
 func newRefModel(settings Settings) *refModel {
@@ -170,6 +175,9 @@ func (w *refModel) claimsAt(k resourceKey, holding bool) (list []*modelClaim) {
 		slices.SortFunc(list, func(a, b *modelClaim) int { return int(a.token) - int(b.token) })
 	} else {
 		slices.SortStableFunc(list, func(a, b *modelClaim) int { return int(b.priority) - int(a.priority) })
+		if i := slices.IndexFunc(list, func(p *modelClaim) bool { return p.transfer == TransferPending }); i > 0 {
+			list = slices.Concat(list[i:i+1], list[:i], list[i+1:])
+		}
 	}
 	return list
 }
@@ -230,6 +238,7 @@ func (w *refModel) grant(all []*modelClaim) {
 	w.token++
 	for _, p := range all {
 		p.token, p.granted = w.token, w.clock
+		w.limitPickup(p)
 	}
 }
 
@@ -357,6 +366,9 @@ func (w *refModel) drop(p *modelClaim) {
 	behind := p.token == 0 && w.claimsAt(p.at, false)[0] != p
 	w.claims = slices.DeleteFunc(w.claims, func(o *modelClaim) bool { return o == p })
 	w.deleteEphemeralValue(p)
+	if p.ended == ReasonTransferred {
+		w.reviewSuccessor(p.at)
+	}
 	if !behind {
 		w.vacated = append(w.vacated, p.at)
 	}
@@ -399,7 +411,7 @@ func (w *refModel) endLease(l *modelLease, reason EndReason, why string) {
 			e.token, e.keyName = p.token, p.account
 		}
 		until := ClusterTime(0)
-		if reason == ReasonForceReleased && p.token > 0 {
+		if (reason == ReasonForceReleased || reason == ReasonTransferred) && p.token > 0 {
 			until = p.deadline(l)
 		}
 		w.vacate(p, reason, why, until)
@@ -577,7 +589,7 @@ func (w *refModel) renewFor(l *modelLease, isHold bool, attempt uint64) {
 	if !isHold {
 		attempt = 0
 	}
-	l.deadline = w.clock.Add(d)
+	l.deadline, l.renewed, l.silence = w.clock.Add(d), w.clock, 0
 	l.renewals = append(l.renewals, modelRenewal{attempt, l.deadline})
 }
 
@@ -585,7 +597,7 @@ func (w *refModel) renewFor(l *modelLease, isHold bool, attempt uint64) {
 func (w *refModel) do(c Command) Result {
 	if c.Op == OpOpenSession {
 		w.opened++
-		w.sessions = append(w.sessions, &modelSession{id: w.opened, used: w.clock, answers: map[uint64]Result{}})
+		w.sessions = append(w.sessions, &modelSession{id: w.opened, used: w.clock, answers: map[uint64]Result{}, node: c.NodeName})
 		return Result{Session: w.opened}
 	}
 	i := slices.IndexFunc(w.sessions, func(s *modelSession) bool { return s.id == c.Session })
@@ -635,6 +647,8 @@ func (w *refModel) run(c *Command) Result {
 		return w.store(c)
 	case OpForceRelease:
 		return w.forceRelease(c, k)
+	case OpTransfer:
+		return w.transfer(c, k)
 	case OpRelease:
 		return w.release(c, k)
 	case OpKeepAlive, OpResume:
@@ -671,6 +685,7 @@ func (w *refModel) run(c *Command) Result {
 		if c.SpecifiedFields&FieldClaimValue != 0 {
 			p.value = c.ClaimValue
 		}
+		p.confirm()
 		p.markGrantReported(0)
 		w.refreshClaimDeadline(l, p)
 		w.renew(l)
@@ -742,11 +757,16 @@ func (w *refModel) keepAlive(c *Command) (out Result) {
 		if k.IsHold {
 			p.markGrantReported(k.AcquireAttemptID)
 		}
+		if k.GrantConfirmed {
+			p.confirm()
+		}
 		switch waits := p.token == 0 && p.at.kind == KindLock; {
 		case waits && l.explicit:
 			w.refreshClaimDeadline(l, p)
 		case waits || k.IsHold:
+			silence := w.clientSilence(l, k.ClientSilence)
 			w.renewFor(l, k.IsHold, k.AcquireAttemptID)
+			l.silence = silence
 		}
 		r := w.claimResult(l, p)
 		kept := RenewalResult{State: r.State, Token: r.Token, RemainingTTL: r.RemainingTTL, QueuePosition: r.QueuePosition}
@@ -853,6 +873,7 @@ func (w *refModel) create(c *Command) Result {
 func (w *refModel) renewAll(l *modelLease) Result {
 	for _, p := range w.claimsOf(l) {
 		if p.abandonedAt == 0 {
+			p.confirm()
 			p.markGrantReported(0)
 		}
 	}
@@ -922,7 +943,8 @@ func (w *refModel) acquire(c *Command, k resourceKey) Result {
 	var all []*modelClaim
 	for _, k := range names {
 		all = append(all, &modelClaim{at: k, lease: c.Lease, limit: c.HolderLimit, round: round.Name, request: round, metadata: c.Metadata,
-			value: c.ClaimValue, account: c.APIKeyName, multiLock: len(names) > 1, came: w.clock, priority: c.Priority})
+			value: c.ClaimValue, account: c.APIKeyName, multiLock: len(names) > 1, came: w.clock, priority: c.Priority,
+			via: w.nodeOf(c)})
 	}
 	p := all[0]
 	if c.AcquireAttemptID != 0 {
@@ -960,6 +982,9 @@ func (w *refModel) reacquire(c *Command, l *modelLease, p *modelClaim) Result {
 	}
 	if c.AcquireAttemptID != 0 && !slices.Contains(p.attempts, c.AcquireAttemptID) {
 		p.attempts = append(p.attempts, c.AcquireAttemptID) // the generator stays below MaxAcquireAttemptsPerClaim
+	}
+	if c.AcquireAttemptID != 0 {
+		p.via = w.nodeOf(c)
 	}
 	p.markGrantReported(c.AcquireAttemptID)
 	w.refreshClaimDeadline(l, p)

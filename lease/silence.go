@@ -85,9 +85,6 @@ func (s *commandExecutor) endSilentHold(c *Command) Result {
 	cl.grantReported = cl.grantReported || cl.acquireAttempts[i].grantReported
 	cl.acquireAttempts = slices.Delete(cl.acquireAttempts, i, i+1)
 	s.claims.Set(cl.id, cl)
-	s.clearDeadlines(&r)
-	r.deadline = deadlineOfOthers
-	r.id = s.leases.Set(r)
-	s.deadlines.Set(deadline{at: r.deadline, lease: r.id})
+	s.moveDeadline(&r, deadlineOfOthers)
 	return Result{}
 }

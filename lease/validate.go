@@ -41,6 +41,7 @@ type textRule struct {
 
 var (
 	ownerRule      = textRule{InvalidOwner, "owner", 1, MaxOwnerLen}
+	successorRule  = textRule{InvalidOwner, "to", 0, MaxOwnerLen}
 	claimValueRule = textRule{InvalidValue, "value", 0, MaxClaimValueBytes}
 	messageRule    = textRule{InvalidMessage, "message", 0, MaxMessageLen}
 	apiKeyNameRule = textRule{InvalidRequest, "account", 0, MaxAPIKeyNameLen}

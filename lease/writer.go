@@ -164,6 +164,14 @@ func (s *stateWriter) storeLease(r *leaseRecord, d time.Duration) {
 	}
 }
 
+// moveDeadline changes the deadline of a lease without renewing it.
+func (s *stateWriter) moveDeadline(r *leaseRecord, at ClusterTime) {
+	s.clearDeadlines(r)
+	r.deadline = at
+	r.id = s.leases.Set(*r)
+	s.deadlines.Set(deadline{at: r.deadline, lease: r.id})
+}
+
 // storeResource stores a resource after a change to its holders, queue or value. If the resource has neither holders
 // nor waiters, it is marked as idle and goes to the back of the eviction order.
 func (s *stateWriter) storeResource(k resourceKey, res resource) {

@@ -90,7 +90,7 @@ func (m *Metrics) initSeriesAtZero(names []string) {
 	for _, change := range []string{"added", "promoted", "demoted", "removed"} {
 		m.membershipChanges.WithLabelValues(change)
 	}
-	reasons := []string{"expired", "released", "disconnected", "client_silent", "force_released"}
+	reasons := []string{"expired", "released", "disconnected", "client_silent", "force_released", "transferred"}
 	for _, reason := range reasons {
 		m.grantsEnded.WithLabelValues(reason)
 	}

@@ -216,6 +216,7 @@ func (c *testClient) campaign() {
 
 func (c *testClient) runRandomOp() {
 	c.pollLeaders()
+	c.transferLeadership()
 	switch c.rng.IntN(8) {
 	case 0:
 		c.campaign()
@@ -280,6 +281,9 @@ func (c *testClient) runHold() {
 		}
 		lost := c.trackHold(h, &interval, cmd, time.Duration(c.rng.IntN(5000))*time.Millisecond)
 		if lost || c.rng.IntN(2) == 0 {
+			if interval != nil && h.State().LostReason == locks.LostReason(lease.ReasonTransferred.String()) {
+				c.stopAndResign(cmd, interval)
+			}
 			if interval != nil {
 				c.history.mu.Lock()
 				interval.End = minTime(interval.End, time.Now())
@@ -347,6 +351,9 @@ func (c *testClient) renewAndRelease(cmd lease.Command, got *clientOp) {
 		switch {
 		case r.err == nil && r.out.Code == lease.OK:
 			setValidUntil(r.returnedAt.Add(r.out.ValidFor))
+		case r.err == nil && r.out.EndReason == lease.ReasonTransferred:
+			c.stopAndResign(cmd, interval)
+			return
 		case r.err == nil:
 			setValidUntil(minTime(interval.End, r.returnedAt)) // lost
 			return
@@ -377,6 +384,7 @@ type historyChecker struct {
 	history   *clientHistory
 	replay    *logReplay
 	handovers int
+	transfers int
 	unknown   int
 	expiries  int
 	failed    int
@@ -414,6 +422,7 @@ func (h *clientHistory) check(t *testing.T, l *appliedLog) *historyChecker {
 	v.checkMutualExclusion()
 	v.checkLeaderReports()
 	v.checkFIFO()
+	v.checkTransfers()
 	v.checkIdempotentAcquire()
 	v.checkReleaseIsFinal()
 	v.checkNoGrantAfterTimeout()
@@ -620,7 +629,7 @@ func (v *historyChecker) report(violations []history.Violation) {
 
 // checkFIFO checks that waiters are granted by priority, and then in the order in which they were queued (P6).
 func (v *historyChecker) checkFIFO() {
-	queues, priorities := map[string][]lease.ID{}, map[lease.ID]int{}
+	queues, priorities, transferring := map[string][]lease.ID{}, map[lease.ID]int{}, map[string]bool{}
 	for _, e := range v.replay.entries {
 		for _, c := range e.Commands {
 			if c.Op == lease.OpAcquire { // the clients give each lease only one priority
@@ -634,15 +643,19 @@ func (v *historyChecker) checkFIFO() {
 		case lease.EventQueued:
 			queues[e.Name] = append(queue, e.Lease)
 			slices.SortStableFunc(queues[e.Name], func(a, b lease.ID) int { return priorities[b] - priorities[a] })
+		case lease.EventTransferred:
+			transferring[e.Name] = true
 		case lease.EventDequeued:
 			queues[e.Name] = slices.DeleteFunc(slices.Clone(queue), func(id lease.ID) bool { return id == e.Lease })
 		case lease.EventGranted:
+			afterTransfer := transferring[e.Name] // checkTransfers covers this grant
+			delete(transferring, e.Name)
 			switch i := slices.Index(queue, e.Lease); {
-			case i > 0:
+			case i > 0 && !afterTransfer:
 				v.t.Errorf("index %d: %s was granted %s before %s, who was ahead of it", e.index, e.Lease, e.Name, queue[0])
-			case i == 0:
+			case i >= 0:
 				v.handovers++
-				queues[e.Name] = slices.Clone(queue[1:])
+				queues[e.Name] = slices.Delete(slices.Clone(queue), i, i+1)
 			case len(queue) > 0:
 				v.t.Errorf("index %d: %s passed the line at %s", e.index, e.Lease, e.Name)
 			}

@@ -4,6 +4,8 @@ import (
 	"errors"
 	"io"
 	"net"
+	"net/http"
+	"strings"
 	"sync/atomic"
 
 	"github.com/sidelock/sidelock/httpapi"
@@ -19,7 +21,14 @@ func init() {
 func serveHTTPAPI(n *raftnode.Node, clock raftnode.Clock, l net.Listener) (stop func()) {
 	api := httpapi.New(httpapi.Config{Node: n, Clock: clock})
 	process := &processListener{Listener: l}
-	server := httpapi.NewServer(api.Handler(), nil, nil)
+	ordinary, admin := api.Handler(), api.AdminHandler()
+	server := httpapi.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if strings.HasSuffix(r.URL.Path, "/transfer") { // the simulated network has no admin socket
+			admin.ServeHTTP(w, r)
+		} else {
+			ordinary.ServeHTTP(w, r)
+		}
+	}), nil, nil)
 	events := httpapi.NewServer(api.EventRelayHandler(), nil, nil)
 	go func() { _ = server.Serve(httpapi.NewCloseTrackingListener(process)) }()
 	go func() { _ = events.Serve(n.ProxyEventListener()) }()

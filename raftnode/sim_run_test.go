@@ -166,7 +166,7 @@ func (s *simulation) run() {
 
 // checkHistory checks the responses that clients received against the log.
 func (s *simulation) checkHistory() {
-	s.history.check(s.cluster.t, s.cluster.appliedLog)
+	s.stats.add("leadership transfers", s.history.check(s.cluster.t, s.cluster.appliedLog).transfers)
 	s.stats.add("calls", len(s.history.calls))
 	for _, e := range s.cluster.appliedLog.replay(nil).events {
 		if e.Type == lease.EventClientSilent {

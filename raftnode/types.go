@@ -34,6 +34,8 @@ const (
 	NonVoter = peers.NonVoter
 	Proxy    = peers.Proxy
 
+	MemberUnreachable = peers.Unreachable // the Health of a Member
+
 	Healthy      = health.Healthy
 	Degraded     = health.Degraded
 	LimitReached = health.LimitReached

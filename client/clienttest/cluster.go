@@ -37,7 +37,8 @@ type claim struct {
 	grantedAt     time.Time
 	conn          *pipelineConn // receives the claim's messages; nil if detached
 	expiresAt     time.Time     // zero while a sidecar is renewing the claim
-	forceReleased bool
+	endReason     string        // set if the grant was revoked but still blocks its resources
+	isSuccessor   bool          // a transfer has moved the claim ahead of all priorities
 	queuePosition int
 }
 
@@ -142,6 +143,13 @@ func (cl *cluster) findClaim(lease string) *claim {
 	return nil
 }
 
+// revoke terminates a grant, but lets it block its resources until it is released or its TTL expires.
+func (cl *cluster) revoke(p *claim, reason string) {
+	p.endReason, p.expiresAt = reason, time.Now().Add(p.ttl)
+	cl.bumpIndex(p)
+	p.send(&api.PipelineEvent{ID: p.req.ID, Event: "lost", Reason: reason})
+}
+
 func (cl *cluster) removeClaim(p *claim, reason string) {
 	cl.claims = slices.DeleteFunc(cl.claims, func(q *claim) bool { return p == q })
 	cl.tombstones[p.req.Lease] = reason
@@ -228,9 +236,7 @@ func (p *claim) grantMessage(status int) *api.PipelineGrant {
 func (p *claim) toAPIHolder() api.Holder {
 	h := api.Holder{Owner: p.req.Owner, Token: p.token, HeldFor: api.MillisecondsOf(time.Since(p.grantedAt)),
 		ExpiresIn: p.validFor(), Metadata: p.req.Metadata}
-	if p.forceReleased {
-		h.EndReason = "force_released"
-	}
+	h.EndReason = p.endReason
 	return h
 }
 

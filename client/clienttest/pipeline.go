@@ -93,7 +93,7 @@ func (c *pipelineConn) handleRequest(req *api.PipelineRequest) {
 	case "keepalive":
 		resp := &api.PipelineKeepAlive{ID: req.ID, Status: http.StatusOK, Holds: []api.LeaseValidity{}}
 		for _, p := range cl.claims {
-			if p.conn == c && p.token != 0 && !p.forceReleased {
+			if p.conn == c && p.token != 0 && p.endReason == "" {
 				resp.Holds = append(resp.Holds, api.LeaseValidity{ValidFor: p.validFor(), RequestIDs: []uint64{p.req.ID}})
 			}
 		}
@@ -157,7 +157,7 @@ func (c *pipelineConn) renewClaim(p *claim, req *api.PipelineRequest) {
 		return
 	}
 	p.conn, p.req.ID, p.req.MaxSilence, p.queuePosition = c, req.ID, req.MaxSilence, 0
-	if !p.forceReleased {
+	if p.endReason == "" {
 		p.expiresAt = time.Time{}
 	}
 	if p.token != 0 {
@@ -175,7 +175,7 @@ func (c *pipelineConn) addClaim(req *api.PipelineRequest) {
 		p.ttl, _ = time.ParseDuration(req.TTL)
 	}
 	p.req.Kind = cmp.Or(req.Kind, "lock")
-	at := slices.IndexFunc(cl.claims, func(q *claim) bool { return q.req.Priority < req.Priority })
+	at := slices.IndexFunc(cl.claims, func(q *claim) bool { return !q.isSuccessor && q.req.Priority < req.Priority })
 	if at < 0 {
 		at = len(cl.claims)
 	}

@@ -16,6 +16,7 @@ import (
 	"errors"
 	"net"
 	"net/http"
+	"slices"
 	"strconv"
 	"testing"
 	"time"
@@ -84,13 +85,37 @@ func (s *Sidecar) Client(options ...client.Option) *client.Client {
 func (s *Sidecar) ForceRelease(name string) {
 	s.cluster.mutateAndSettle(func() {
 		for _, p := range s.cluster.claims {
-			if p.token != 0 && p.includesResource(name) && !p.forceReleased {
-				p.forceReleased, p.expiresAt = true, time.Now().Add(p.ttl)
-				s.cluster.bumpIndex(p)
-				p.send(&api.PipelineEvent{ID: p.req.ID, Event: "lost", Reason: "force_released"})
+			if p.token != 0 && p.includesResource(name) && p.endReason == "" {
+				s.cluster.revoke(p, "force_released")
 			}
 		}
 	})
+}
+
+// TransferLeadership passes the leadership of an election to the standby with the given owner, or to the first standby
+// if to is empty, as `sidelock transfer-leader` would. The leader's context is canceled immediately, and the successor
+// leads once the leader has resigned or its TTL has expired. The test fails if there is no leader or no such standby.
+func (s *Sidecar) TransferLeadership(election, to string) {
+	s.t.Helper()
+	cl, found := s.cluster, false
+	cl.mutateAndSettle(func() {
+		isCandidate := func(p *claim) bool { return p.req.Kind == "election" && p.includesResource(election) }
+		leader := slices.IndexFunc(cl.claims, func(p *claim) bool {
+			return isCandidate(p) && p.token != 0 && p.endReason == ""
+		})
+		next := slices.IndexFunc(cl.claims, func(p *claim) bool {
+			return isCandidate(p) && p.token == 0 && (to == "" || p.req.Owner == to)
+		})
+		if found = leader >= 0 && next >= 0; found {
+			cl.revoke(cl.claims[leader], "transferred")
+			successor := cl.claims[next]
+			successor.isSuccessor = true
+			cl.claims = slices.Insert(slices.Delete(cl.claims, next, next+1), 0, successor)
+		}
+	})
+	if !found {
+		s.t.Errorf("cannot transfer election %s to %q: it has no leader or no such standby", election, to)
+	}
 }
 
 // Stop simulates killing the sidecar with SIGKILL. Its clients keep their locks until the TTL expires, or longer if
@@ -130,7 +155,7 @@ func (s *Sidecar) Start() {
 		}
 		close(s.responsive)
 		for _, p := range s.cluster.claims {
-			if p.conn != nil && p.conn.sidecar == s && !p.forceReleased {
+			if p.conn != nil && p.conn.sidecar == s && p.endReason == "" {
 				p.expiresAt, p.conn.heardAt = time.Time{}, time.Now() // the sidecar was not reading
 			}
 		}

@@ -280,3 +280,36 @@ func TestSidecar_Outage_ObservedHoldersAreUnknown(t *testing.T) {
 		})
 	}
 }
+
+func TestSidecar_Election_HonorsPrioritiesAndTransfers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := clienttest.New(t)
+		c, elected := s.Client(), make(chan string)
+		first, err := c.Campaign(t.Context(), "boss", "", client.LeaseOptions{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		for priority, owner := range []string{"chosen", "low", "high"} {
+			go func() {
+				l, err := c.Campaign(t.Context(), "boss", "", client.LeaseOptions{Owner: owner, Priority: priority})
+				if elected <- owner; err != nil || l.Release(t.Context()) != nil {
+					t.Errorf("%s: %v", owner, err)
+				}
+			}()
+			synctest.Wait()
+		}
+		s.TransferLeadership("boss", "chosen")
+		<-first.Context().Done()
+		left := first.UntilDeadline()
+		if lost, ok := errors.AsType[*client.LostError](first.Release(t.Context())); !ok || lost.Reason != "transferred" || left == 0 {
+			t.Errorf("the former leader had %v left after %v", left, lost)
+		}
+		if order := <-elected + " " + <-elected + " " + <-elected; order != "chosen high low" {
+			t.Errorf("elected %s", order)
+		}
+		synctest.Wait()
+		if _, err := c.LockAll(t.Context(), []string{"a", "b"}, client.LeaseOptions{Priority: 1}); !errors.Is(err, client.ErrInvalid) {
+			t.Errorf("locks with a priority: %v", err)
+		}
+	})
+}

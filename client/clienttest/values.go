@@ -71,7 +71,7 @@ func (s *Sidecar) handleWriteValue(w http.ResponseWriter, r *http.Request) {
 // checkWritePreconditions rejects a write whose token or version is not current.
 func (cl *cluster) checkWritePreconditions(name, token, version string) *api.Problem {
 	holds := func(p *claim) bool {
-		return p.includesResource(name) && !p.forceReleased && p.token != 0 && strconv.FormatUint(p.token, 10) == token
+		return p.includesResource(name) && p.endReason == "" && p.token != 0 && strconv.FormatUint(p.token, 10) == token
 	}
 	if token != "" && !slices.ContainsFunc(cl.claims, holds) {
 		return newProblem(http.StatusPreconditionFailed, api.CodeStaleToken, "")

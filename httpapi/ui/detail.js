@@ -94,12 +94,16 @@ export function createDetailPanel(resource) {
 const maxShown = 100; // applies to holders and to waiters; there may be thousands
 
 /** Returns what explains a standby's position in the queue, or '' if that is only its time of arrival. */
-const standbyTag = (w) => (w.priority ? `priority ${w.priority}` : '');
+const standbyTag = (w) => [w.transfer && 'successor', w.priority && `priority ${w.priority}`]
+  .filter(Boolean).join(', ');
+
+const describeLeadership = (leader) => (leader.end_reason === 'transferred' ? 'being transferred'
+  : leader.transfer === 'pending' ? 'has a leader that has not confirmed yet' : 'has a leader');
 
 function summarize(resource, body, holding, waiting) {
   const noun = resource.kind === 'lock' ? 'Lock' : 'Election';
   const status = holding.length === 0 ? (resource.kind === 'lock' ? 'free' : 'no leader')
-    : resource.kind === 'election' ? 'has a leader' : body.limit === null ? 'shared'
+    : resource.kind === 'election' ? describeLeadership(holding[0]) : body.limit === null ? 'shared'
       : body.limit > 1 ? `held by ${holding.length} of ${body.limit}` : 'held';
   const truncated = (n, label) => (n > maxShown ? `; the first ${maxShown} of ${n} ${label} are shown` : '');
   return `${noun}, ${status}${truncated(holding.length, 'holders')}${truncated(waiting.length, 'waiting')}`;

@@ -56,7 +56,7 @@ export function parseOwnerProcess(owner) {
   return pid ? { host, command: `kill -9 ${pid}` } : null;
 }
 
-const terminalEvents = new Set(['released', 'expired', 'disconnected', 'client_silent', 'force_released']);
+const terminalEvents = new Set(['released', 'expired', 'disconnected', 'client_silent', 'force_released', 'transferred']);
 
 /** Reports whether an event ends a grant. */
 export const isTerminalEvent = (event) => terminalEvents.has(event);

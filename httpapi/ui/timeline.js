@@ -17,6 +17,7 @@ const historyLength = 32; // events retained per resource; see HistoryLength
 
 const statusByEvent = {
   released: 'released',
+  transferred: 'released', // planned, so it is not drawn as a failure
   expired: 'expired',
   force_released: 'force_released',
   disconnected: 'lost',

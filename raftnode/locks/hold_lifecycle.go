@@ -183,6 +183,8 @@ func (h *hold) Close(opts CloseOptions) {
 	}
 }
 
+func (h *hold) ConfirmGrant() { h.service.renewer.confirmGrant(h.lease) }
+
 func (h *hold) MarkReleased() { h.stop() }
 
 // stop removes the hold from this sidecar and stops its background work. It returns false if the hold was lost or

@@ -48,6 +48,7 @@ type trackedLease struct {
 	onResult       func(renewalResult)                  // called after each attempt; may be nil; must not block
 	describeClient func() ActiveClient                  // called with no lock held
 	clientSilence  atomic.Pointer[func() time.Duration] // nil if the client sends no keepalives
+	grantConfirmed atomic.Bool                          // see [Hold.ConfirmGrant]
 
 	startWatch   func()    // holds only: starts a watch that calls renewNow; called with no lock held
 	startWatchAt time.Time // when to call watch; zero if not scheduled
@@ -57,6 +58,7 @@ type trackedLease struct {
 // nextRenewal returns the renewal to send now.
 func (l *trackedLease) nextRenewal() lease.Renewal {
 	renewal := l.renewal
+	renewal.GrantConfirmed = l.grantConfirmed.Load()
 	if silence := l.clientSilence.Load(); silence != nil {
 		renewal.ClientSilence = new((*silence)())
 	}
@@ -128,6 +130,15 @@ func (r *renewer) renewNow(l *trackedLease) {
 	defer r.mu.Unlock()
 	l.nextRenewalAt, l.watchFired = time.Time{}, true
 	r.wake.Notify()
+}
+
+// confirmGrant makes all further renewals of a lease confirm its grant, and brings the next one forward to the next
+// check.
+func (r *renewer) confirmGrant(l *trackedLease) {
+	l.grantConfirmed.Store(true)
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	l.nextRenewalAt = time.Time{}
 }
 
 func (r *renewer) remove(l *trackedLease) {

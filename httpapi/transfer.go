@@ -1,0 +1,78 @@
+package httpapi
+
+import (
+	"fmt"
+	"net/http"
+	"time"
+
+	"github.com/sidelock/sidelock/api"
+	"github.com/sidelock/sidelock/lease"
+	"github.com/sidelock/sidelock/raftnode"
+)
+
+// transferLeadership starts to pass the leadership of an election to a standby, at an administrator's request. It
+// responds as soon as the leader has been asked to stop. The state of the election shows the progress from there.
+func transferLeadership(req *request) *problem {
+	if !req.isAdmin && !req.apiKeyRequired {
+		return &problem{code: api.CodeForbidden, detail: "only administrators can transfer a leadership; " +
+			"use the admin.sock socket in the sidecar's data directory, or sidelock transfer-leader"}
+	}
+	if !req.params.given.has(paramToken) { // without it, a retry could depose the successor
+		return invalidParam(paramToken, "token is required; pass the fencing token of the current leader")
+	}
+	out, p := req.executeCommand(lease.Command{Op: lease.OpTransfer, Kind: lease.KindElection, Name: req.resourceName,
+		Token: req.params.fencingToken, Successor: req.params.successor,
+		UnreachableNodes: unreachableNodes(req.api.node.Status().Members)})
+	if p != nil {
+		return p
+	}
+	req.api.log.Info("leadership transfer started", "election", req.resourceName, "owner", out.Owner,
+		"fencing_token", uint64(out.Token), "successor", out.Successor, "key", req.key.Name)
+	req.responseBuf.encode(&api.TransferResponse{Name: req.resourceName, State: "transferring", Owner: out.Owner,
+		Token: uint64(out.Token), Successor: out.Successor, FreeIn: millis(out.MaxTimeUntilFree)})
+	return req.sendBufferedJSON(http.StatusAccepted)
+}
+
+// unreachableNodes returns the names of the nodes that the Raft leader cannot reach, directly or through a relay.
+// A name is not included if another node with the same name, such as a replacement, is reachable.
+func unreachableNodes(members []raftnode.Member) (names []string) {
+	reachable := map[string]bool{}
+	for i := range members {
+		m := &members[i]
+		reachable[m.Name] = reachable[m.Name] || m.Health != raftnode.MemberUnreachable || m.RelayName != ""
+	}
+	for i := range members {
+		if !reachable[members[i].Name] {
+			names = append(names, members[i].Name)
+		}
+	}
+	return names
+}
+
+var transferStateNames = map[lease.TransferState]string{
+	lease.TransferPending:   api.TransferPending,
+	lease.TransferConfirmed: api.TransferConfirmed,
+}
+
+// noSuccessorMessages explains each cause of the code no_successor.
+var noSuccessorMessages = map[lease.RejectionDetail]string{
+	lease.DetailNoStandby:         "the leader is the only candidate; start another candidate first",
+	lease.DetailUnknownSuccessor:  "no standby has this owner; choose one of the election's standbys",
+	lease.DetailSuccessorIsLeader: "this owner is already the leader",
+	lease.DetailAmbiguousSuccessor: "several standbys have this owner; give each candidate its own owner, " +
+		"or do not name a successor",
+	lease.DetailSuccessorUnresponsive: fmt.Sprintf("every standby that could take over is overdue or unreachable; "+
+		"a successor must have a reachable sidecar, and must have renewed its lease within the last %v "+
+		"and within two thirds of its TTL", lease.MaxSuccessorRenewalAge),
+}
+
+// confirmLeaderships treats a keepalive request that was read at the given time as the client's confirmation of the
+// leaderships that the pipeline had reported by then.
+func (p *pipeline) confirmLeaderships(readAt time.Time) {
+	for pr, reportedAt := range p.unconfirmedLeaders {
+		if !readAt.Before(reportedAt) {
+			pr.hold.ConfirmGrant()
+			delete(p.unconfirmedLeaders, pr)
+		}
+	}
+}

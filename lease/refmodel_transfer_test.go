@@ -1,0 +1,90 @@
+package lease
+
+import (
+	"slices"
+	"time"
+)
+
+func (w *refModel) nodeOf(c *Command) string {
+	return w.sessions[slices.IndexFunc(w.sessions, func(s *modelSession) bool { return s.id == c.Session })].node
+}
+
+// clientSilence returns what the cluster knows of a client's silence once a sidecar has reported it.
+func (w *refModel) clientSilence(l *modelLease, reported *time.Duration) time.Duration {
+	switch {
+	case reported == nil:
+		return -1
+	case l.silence < 0:
+		return *reported
+	}
+	return min(*reported, l.silence+w.clock.Sub(l.renewed))
+}
+
+func (l *modelLease) lastHold() uint64 { return l.renewals[len(l.renewals)-1].hold }
+
+// responsiveStandbys lists the standbys that a transfer may choose, in queue order.
+func (w *refModel) responsiveStandbys(k resourceKey, unreachable []string) []*modelClaim {
+	return slices.DeleteFunc(w.claimsAt(k, false), func(p *modelClaim) bool {
+		l := w.lease(p.lease)
+		age := w.clock.Sub(l.renewed)
+		return age > 7500*time.Millisecond || max(age, l.silence) > 2*l.ttl/3 ||
+			l.lastHold() != 0 && (len(p.attempts) == 0 || slices.Contains(unreachable, p.via))
+	})
+}
+
+func (w *refModel) transfer(c *Command, k resourceKey) Result {
+	if k.kind != KindElection {
+		return Result{Code: InvalidRequest}
+	}
+	leaders := w.claimsAt(k, true)
+	if len(leaders) == 0 || leaders[0].token != c.Token || leaders[0].ended != NotEnded {
+		return Result{Code: StaleToken}
+	}
+	choices := slices.DeleteFunc(w.responsiveStandbys(k, c.UnreachableNodes), func(p *modelClaim) bool {
+		return c.Successor != "" && w.lease(p.lease).owner != c.Successor
+	})
+	if len(choices) == 0 || len(choices) > 1 && c.Successor != "" {
+		return Result{Code: NoSuccessor}
+	}
+	choices[0].transfer = TransferPending
+	l := w.lease(leaders[0].lease)
+	if l.explicit {
+		w.vacate(leaders[0], ReasonTransferred, "", l.deadline)
+	} else {
+		w.endLease(l, ReasonTransferred, "")
+	}
+	return Result{Token: c.Token, MaxTimeUntilFree: l.deadline.Sub(w.clock)}
+}
+
+// reviewSuccessor makes the first responsive standby the successor, if there is one.
+func (w *refModel) reviewSuccessor(k resourceKey) {
+	if choices := w.responsiveStandbys(k, nil); len(choices) > 0 {
+		for _, p := range w.claimsAt(k, false) {
+			p.transfer = NoTransfer
+		}
+		choices[0].transfer = TransferPending
+	}
+}
+
+// limitPickup gives the sidecar of a successor 10 s to pick up its grant, unless the client was promised more.
+func (w *refModel) limitPickup(p *modelClaim) {
+	l := w.lease(p.lease)
+	if p.transfer != TransferPending || l.lastHold() == 0 {
+		return
+	}
+	promised := ClusterTime(0)
+	for _, r := range l.renewals {
+		if r.hold != l.lastHold() {
+			promised = r.deadline
+		}
+	}
+	l.deadline = min(l.deadline, max(promised, w.clock.Add(10*time.Second)))
+	l.renewals[len(l.renewals)-1].deadline = l.deadline
+}
+
+// confirm records a request from a client that may already know of its grant.
+func (p *modelClaim) confirm() {
+	if p.transfer == TransferPending && p.grantReportedToAny() {
+		p.transfer = TransferConfirmed
+	}
+}

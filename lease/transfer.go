@@ -1,0 +1,138 @@
+package lease
+
+import (
+	"cmp"
+	"slices"
+)
+
+// A transfer passes the leadership of an election to a standby, the successor. OpTransfer makes the whole decision in
+// one step: it chooses the successor, moves it to the head of the queue, and revokes the leader's grant. If no standby
+// is suitable, it changes nothing.
+//
+// As after a forced release, the revoked claim blocks the election until the former leader resigns or its deadline
+// passes. The choice is then checked again, because the successor may have failed in the meantime. The transfer is
+// complete when the successor's client has shown that it knows of its grant.
+
+// TransferState is the progress of a transfer, recorded in the claim of the successor.
+type TransferState uint8
+
+// The states of a transfer. Their numeric values appear in snapshots and must never change.
+const (
+	NoTransfer        TransferState = 0 // the candidate is not a successor
+	TransferPending   TransferState = 1 // the successor is waiting, or its client has not confirmed the grant yet
+	TransferConfirmed TransferState = 2 // the successor's client has confirmed the grant
+)
+
+// MaxSuccessorRenewalAge is the maximum time since the last renewal of a standby that a transfer may choose. A sidecar
+// renews its standbys every third of WaiterTTL whatever their TTL, so this allows for one missed renewal.
+const MaxSuccessorRenewalAge = 3 * WaiterTTL / 4
+
+// transferLeadership starts a transfer from the leader that has the command's token.
+func (s *commandExecutor) transferLeadership(c *Command) Result {
+	k := resourceKey{c.Kind, c.Name}
+	leader := s.holderByToken(k, c.Token)
+	if leader.id == 0 || leader.endReason != NotEnded {
+		return Result{Code: StaleToken, InvalidParam: "token"}
+	}
+	successor, detail := s.chooseSuccessor(k, c.Successor, c.UnreachableNodes)
+	if detail == DetailUnknownSuccessor && c.Successor == leader.owner {
+		detail = DetailSuccessorIsLeader
+	}
+	if detail != 0 {
+		return Result{Code: NoSuccessor, Detail: detail}
+	}
+	s.setQueuedTransferState(&successor, TransferPending)
+	r, _ := s.leases.Get(leader.lease)
+	freeIn := leader.effectiveDeadline(&r).Sub(s.clock)
+	s.endClaimOrLease(r, leader, ReasonTransferred, "")
+	return Result{Owner: leader.owner, Token: leader.token, MaxTimeUntilFree: freeIn, Successor: successor.owner}
+}
+
+// chooseSuccessor returns the first responsive standby of an election or, if owner is not empty, the only responsive
+// standby with that owner. If there is none, it returns the reason instead. It may have to examine the whole queue.
+func (s *stateReader) chooseSuccessor(k resourceKey, owner string, unreachableNodes []string) (claim, RejectionDetail) {
+	var chosen claim
+	detail := DetailNoStandby
+	if owner != "" {
+		detail = DetailUnknownSuccessor
+	}
+	for id := range s.waiters.forResource(k) {
+		switch cl, _ := s.claims.Get(id); {
+		case owner != "" && cl.owner != owner:
+		case !s.isResponsive(&cl, unreachableNodes):
+			detail = DetailSuccessorUnresponsive
+		case owner == "":
+			return cl, 0
+		case chosen.id != 0:
+			return claim{}, DetailAmbiguousSuccessor
+		default:
+			chosen = cl
+		}
+	}
+	if chosen.id != 0 {
+		return chosen, 0
+	}
+	return claim{}, detail
+}
+
+// isResponsive reports whether a standby can be expected to take over promptly. That its lease is alive proves little,
+// because the lease of a dead machine lasts for a whole TTL.
+func (s *stateReader) isResponsive(cl *claim, unreachableNodes []string) bool {
+	r, _ := s.leases.Get(cl.lease)
+	overdueAfter := 2 * r.ttl / 3 // renewals and keepalives are due after a third of the TTL
+	if s.elapsedSince(r.renewedAt) > min(overdueAfter, MaxSuccessorRenewalAge) || r.clientSilence > overdueAfter {
+		return false
+	}
+	// Only a hold depends on one sidecar. Any other client may have moved to another one since it campaigned.
+	return r.renewedByHold == 0 || len(cl.acquireAttempts) > 0 && !slices.Contains(unreachableNodes, cl.viaNode)
+}
+
+// setQueuedTransferState changes the transfer state of a standby, and with it the standby's position in the queue.
+func (s *stateWriter) setQueuedTransferState(cl *claim, state TransferState) {
+	k := cl.key()
+	s.waiters.Delete(cl.queueEntry(k))
+	cl.transfer = state
+	s.waiters.Set(cl.queueEntry(k))
+	s.claims.Set(cl.id, *cl)
+}
+
+// reviewSuccessor is called when the former leader of a transfer stops blocking the election. If the successor has
+// left or is no longer responsive, the first responsive standby replaces it. If no standby is responsive, the head of
+// the queue leads next, as after any other resignation.
+func (s *stateWriter) reviewSuccessor(k resourceKey) {
+	head := s.nextWaiter(k)
+	best, detail := s.chooseSuccessor(k, "", nil)
+	if detail != 0 || best.transfer == TransferPending {
+		return
+	}
+	if head.transfer == TransferPending {
+		s.setQueuedTransferState(&head, NoTransfer)
+	}
+	s.setQueuedTransferState(&best, TransferPending)
+}
+
+// limitSuccessorPickup shortens the lease of a successor that has just been granted the leadership, so that a successor
+// whose sidecar has just failed does not block the election for a whole TTL. A working sidecar renews the lease
+// immediately. Only the time that the hold itself has added is taken back, because a client may rely on the rest.
+func (s *stateWriter) limitSuccessorPickup(cl *claim) {
+	r, _ := s.leases.Get(cl.lease)
+	if until := max(s.clock.Add(WaiterTTL), r.previousDeadline); r.renewedByHold != 0 && until < r.deadline {
+		s.moveDeadline(&r, until)
+	}
+}
+
+// confirmTransfer completes a transfer if the claim is the successor and its grant has been reported. The caller must
+// have evidence that the client was running after it was notified.
+func (s *stateWriter) confirmTransfer(cl *claim) {
+	if cl.transfer == TransferPending && cl.state() == ClaimHolding && cl.grantReportedToAny() {
+		cl.transfer = TransferConfirmed
+		s.claims.Set(cl.id, *cl)
+	}
+}
+
+func (c *Command) validateTransfer() *ValidationError {
+	if c.Kind != KindElection {
+		return &ValidationError{Code: InvalidRequest, Param: "kind"}
+	}
+	return cmp.Or(ValidateName(c.Name), successorRule.validate(c.Successor, isControlFreeUTF8))
+}

@@ -1,0 +1,152 @@
+package raftnode
+
+import (
+	"context"
+	"errors"
+	"net"
+	"net/http"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	sidelock "github.com/sidelock/sidelock/client"
+	"github.com/sidelock/sidelock/client/admin"
+	"github.com/sidelock/sidelock/lease"
+	"github.com/sidelock/sidelock/raftnode/locks"
+)
+
+// transferTest is a cluster with an election whose leader, "old", has the highest priority. It takes 6 s to stop.
+type transferTest struct {
+	*testCluster
+	ctx      context.Context
+	programs sync.WaitGroup
+	closers  []func()
+	admin    *admin.Admin
+	old      *sidelock.Leadership
+}
+
+func runTransferTest(t *testing.T, f func(*transferTest)) {
+	runCluster(t, 3, func(tc *testCluster) {
+		ctx, cancel := context.WithCancel(tc.t.Context())
+		x := &transferTest{testCluster: tc, ctx: ctx}
+		defer func() {
+			cancel()
+			x.programs.Wait()
+			for _, closeClient := range x.closers {
+				closeClient()
+			}
+		}()
+		x.admin = admin.New(x.newClient("operator", tc.leader()))
+		c := x.newClient("old", tc.leader())
+		var err error
+		if x.old, err = c.Campaign(ctx, "boss", "", sidelock.LeaseOptions{Priority: sidelock.MaxPriority}); err != nil {
+			x.t.Fatal(err)
+		}
+		x.programs.Go(func() {
+			select {
+			case <-x.old.Context().Done():
+				time.Sleep(6 * time.Second)
+				if x.old.UntilDeadline() == 0 {
+					x.t.Error("the former leader had no time to stop")
+				}
+			case <-ctx.Done():
+			}
+			_ = x.old.Release(ctx) // reports the transfer
+			x.lead(c, sidelock.MaxPriority)
+		})
+		f(x)
+	}, func(tc *testCluster) { tc.servesAPI = true })
+}
+
+func (x *transferTest) newClient(name string, sidecar *testHost) *sidelock.Client {
+	transport := &http.Transport{DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
+		return x.net.Host(name).Dial(ctx, sidecar.name+APIPort)
+	}}
+	c, err := sidelock.New("http://localhost"+APIPort, sidelock.WithTransport(transport), sidelock.WithOwner(name))
+	if err != nil {
+		x.t.Fatal(err)
+	}
+	x.closers = append(x.closers, func() { _ = c.Close(); transport.CloseIdleConnections() })
+	return c
+}
+
+// lead campaigns once, and leads until the test is over.
+func (x *transferTest) lead(c *sidelock.Client, priority int) {
+	if l, err := c.Campaign(x.ctx, "boss", "", sidelock.LeaseOptions{TTL: 2 * time.Minute, Priority: priority}); err == nil {
+		<-x.ctx.Done()
+		_ = l.Release(x.ctx)
+	}
+}
+
+func (x *transferTest) addStandby(name string, sidecar *testHost, priority int) {
+	c := x.newClient(name, sidecar)
+	x.programs.Go(func() { x.lead(c, priority) })
+	x.sleep(time.Second)
+}
+
+// addMuteStandby adds a standby whose sidecar renews it, but whose client never confirms a grant.
+func (x *transferTest) addMuteStandby(name string, sidecar *testHost) {
+	h := x.mustOpenHold(sidecar, candidateCommand("boss", name, 2*time.Minute, 1), -1)
+	x.awaitHoldState(h, lease.ClaimWaiting, time.Second, "a standby")
+	x.closers = append(x.closers, func() { h.Close(locks.CloseOptions{}) })
+}
+
+func TestElectionTransfer_SkipsDeadMachine_AndWaitsForConfirmation(t *testing.T) {
+	for name, deadFor := range map[string]time.Duration{"unreachable": 4 * time.Second, "overdue": 20 * time.Second} {
+		t.Run(name, func(t *testing.T) {
+			runTransferTest(t, func(x *transferTest) {
+				doomed := x.follower()
+				x.addMuteStandby("dead", doomed)
+				doomed.crash()
+				x.sleep(deadFor)
+				_, err := x.admin.TransferLeadership(x.ctx, "boss", x.old.Token(), "")
+				if e, ok := errors.AsType[*sidelock.Error](err); !ok || e.Code != "no_successor" || x.old.Context().Err() != nil {
+					x.t.Fatalf("transfer to a dead machine: %v; the leader has %v", err, context.Cause(x.old.Context()))
+				}
+				x.addStandby("alive", x.leader(), 0)
+				start := time.Now()
+				l, err := x.admin.TransferLeadership(x.ctx, "boss", x.old.Token(), "")
+				if took := time.Since(start); err != nil || l.Owner != "alive" || took < 6*time.Second || took > 7*time.Second {
+					x.t.Fatalf("after %v: %+v, %v", took, l, err)
+				}
+				if lost, ok := errors.AsType[*sidelock.LostError](context.Cause(x.old.Context())); !ok || lost.Reason != "transferred" {
+					x.t.Errorf("the former leader was told: %v", context.Cause(x.old.Context()))
+				}
+			})
+		})
+	}
+}
+
+func TestElectionTransfer_NamedSuccessor_OvertakesPriorities(t *testing.T) {
+	runTransferTest(t, func(x *transferTest) {
+		x.addStandby("low", x.follower(), 0)
+		x.addStandby("high", x.follower(), 7)
+		if l, err := x.admin.TransferLeadership(x.ctx, "boss", x.old.Token(), "low"); err != nil || l.Owner != "low" {
+			x.t.Fatalf("%+v, %v", l, err)
+		}
+		x.sleep(time.Minute)
+		e, err := x.admin.GetElection(x.ctx, "boss")
+		if err != nil || e.Leader.Owner != "low" || len(e.Candidates) != 2 || e.Candidates[0].Owner != "old" || e.Candidates[1].Priority != 7 {
+			x.t.Errorf("%+v, %v", e, err)
+		}
+	})
+}
+
+func TestElectionTransfer_SuccessorDoesNotTakeOver_IsNotASuccess(t *testing.T) {
+	for want, crashes := range map[string]bool{"next was elected, but has not confirmed": false, "old leads instead": true} {
+		t.Run(want, func(t *testing.T) {
+			runTransferTest(t, func(x *transferTest) {
+				sidecar := x.follower()
+				x.addMuteStandby("next", sidecar)
+				if crashes {
+					time.AfterFunc(5*time.Second, sidecar.crash)
+				}
+				_, err := x.admin.TransferLeadership(x.ctx, "boss", x.old.Token(), "")
+				if !errors.Is(err, admin.ErrTransferIncomplete) || !strings.Contains(err.Error(), want) {
+					x.t.Errorf("got %v", err)
+				}
+			})
+		})
+	}
+}
