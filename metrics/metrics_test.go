@@ -160,7 +160,7 @@ func TestEvents_UpdateTheirSeries(t *testing.T) {
 func TestNew_KnownLabels_StartAtZero(t *testing.T) {
 	m, _ := newMetrics(t)
 	text := scrapeText(t, m, "")
-	for _, reason := range []string{"expired", "released", "disconnected", "client_silent", "force_released"} {
+	for _, reason := range []string{"expired", "released", "disconnected", "client_silent", "force_released", "transferred"} {
 		wantLines(t, text, fmt.Sprintf(`sidelock_grants_ended_total{reason=%q} 0`, reason),
 			fmt.Sprintf(`sidelock_resource_grants_ended_total{kind="lock",name="nightly",reason=%q} 0`, reason))
 	}

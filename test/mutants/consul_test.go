@@ -14,7 +14,7 @@ var consulBugs = []mutant{
 	{"Consul: a key without a lock-delay vanishes before it can be acquired", "httpapi/consul/session.go",
 		"return max(visible, expiryConfirmationTimeout)", "return visible", "./httpapi/consul", "TestKey_SessionExpires_AcquirableOnceShownFree"},
 	{"Consul: a destroyed session frees its keys immediately", "lease/admission.go",
-		"\tif reason == ReasonForceReleased {\n\t\ts.setClaimDeadline", "\tif false {\n\t\ts.setClaimDeadline", "./lease", "TestRevokeLease_Forced_BlocksLocksUntilDeadline"},
+		"\tif reason.revokesGrant() {\n\t\ts.setClaimDeadline", "\tif false {\n\t\ts.setClaimDeadline", "./lease", "TestRevokeLease_Forced_BlocksLocksUntilDeadline"},
 	{"Consul: a session ID is a lease ID", "httpapi/consul.go",
 		"if strings.HasPrefix(string(id), consul.SessionLeasePrefix)",
 		"if strings.HasPrefix(string(id), consul.SessionLeasePrefix+\"-\")", "./httpapi", "TestInvalidInput_ReturnsExpectedErrors"},
