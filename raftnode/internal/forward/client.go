@@ -209,7 +209,7 @@ func (c *Client) cancelOnLeaderChange(ctx context.Context, leader string) (conte
 // dial connects to the node that this node believes to be the Raft leader.
 func (c *Client) dial(ctx context.Context, leader string) (net.Conn, peer.Hello, error) {
 	c.lastDirectDialAt = time.Now()
-	ctx, cancel := context.WithTimeout(ctx, c.cfg.PeerPort.WithRTTAllowance(directDialTimeout))
+	ctx, cancel := context.WithTimeout(ctx, c.DialTimeout())
 	defer cancel()
 	return c.cfg.PeerPort.Dial(ctx, peer.KindForward, leader)
 }
@@ -227,7 +227,7 @@ func (c *Client) shouldRelay(leader string, err error) bool {
 	if c.unreachableLeaderID != leader {
 		c.unreachableLeaderID, c.unreachableSince = leader, c.lastDirectDialAt
 	}
-	return time.Since(c.unreachableSince) >= c.cfg.PeerPort.WithRTTAllowance(relayFallbackDelay) && c.isRelayWorthTrying()
+	return time.Since(c.unreachableSince) >= c.cfg.PeerPort.WithRTTAllowance(relayFallbackDelay)
 }
 
 // RecordRejection handles a failed connection to the given node, usually the leader. If that node rejected this one,
@@ -255,6 +255,7 @@ func (c *Client) closeConn() {
 		c.cfg.Peers.SetConnectedToLeader() // the leader may be dead
 		if conn.isBroken() {
 			c.routeTestLeaderID = conn.leaderID
+			c.forgetLostLeader(conn.leaderID)
 		}
 		conn.closeAndWait(errConnSuperseded)
 	}

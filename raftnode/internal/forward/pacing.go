@@ -21,7 +21,7 @@ func (c *Client) ReconnectWindow() time.Duration {
 
 // dialJitter returns a random addition to the delay between dials, so that proxies that an overloaded leader has turned
 // away do not all return at once.
-func (c *Client) dialJitter() time.Duration { return rand.N(c.ReconnectWindow() + 1) }
+func (c *Client) dialJitter() time.Duration { return rand.N(2*c.ReconnectWindow() + 1) }
 
 // LeaderConnForRequest is like LeaderConn, and also signals RecentRequest.
 func (c *Client) LeaderConnForRequest() (*Conn, error) {
@@ -36,9 +36,17 @@ func (c *Client) RecentRequest() <-chan struct{} { return c.recentRequest }
 // HasActiveClients reports whether clients hold or wait for resources through this node.
 func (c *Client) HasActiveClients() bool { return c.cfg.HasActiveClients() }
 
-// isRelayWorthTrying reports whether the unreachable leader may still be alive. A proxy in a large cluster can take
-// longer than relayFallbackDelay to learn that the leader was replaced, so it first waits for a member to confirm that
-// leader. Otherwise every failover would make hundreds of proxies ask all members for a relay.
-func (c *Client) isRelayWorthTrying() bool {
-	return c.ReconnectWindow() == 0 || c.cfg.Peers.LeaderHintReportedAt().After(c.unreachableSince)
+// forgetLostLeader is called when the connection to a leader has broken. A proxy in a large cluster then waits for a
+// member to name the leader, whether the same one or another. Otherwise hundreds of proxies would keep dialing a failed
+// leader, and then ask every member to relay their connections to it.
+func (c *Client) forgetLostLeader(leader string) {
+	if c.ReconnectWindow() > 0 && c.cfg.Peers.ClearLeaderHint(leader) {
+		c.cfg.Peers.LeaderChange.NotifyAll()
+	}
+}
+
+// DialTimeout returns the timeout for dialing the leader directly. It is longer in a large cluster, because a proxy that
+// gives up on a busy leader wastes the handshake and makes the leader busier.
+func (c *Client) DialTimeout() time.Duration {
+	return c.cfg.PeerPort.WithRTTAllowance(directDialTimeout + c.ReconnectWindow())
 }

@@ -39,6 +39,9 @@ func (d *discovery) awaitSearchTurn(ctx context.Context) {
 	window := d.Forwarder.ReconnectWindow()
 	switch {
 	case window > 0:
+		if hint, view := d.Peers.LeaderHint(), d.Peers.View(); hint != "" && view != nil && hint != view.LeaderID {
+			wait(d.Forwarder.DialTimeout(), nil) // the last round found a new leader, which is being dialed
+		}
 		busy, idleExtra := searchDelays(window, d.searchRound, rand.Float64())
 		if wait(busy, nil); !d.Forwarder.HasActiveClients() {
 			wait(idleExtra, d.Forwarder.RecentRequest())
@@ -55,7 +58,7 @@ func searchDelays(window time.Duration, round int, random float64) (busy, idleEx
 	jitter := time.Duration(random * float64(window))
 	switch {
 	case round == 1:
-		return jitter, window
+		return jitter, window + (maxSearchIntervalWindows-1)*jitter
 	case round <= singleProbeRounds:
 		return jitter, 0
 	}
@@ -63,13 +66,13 @@ func searchDelays(window time.Duration, round int, random float64) (busy, idleEx
 	return busy, (maxSearchIntervalWindows - 1) * busy
 }
 
-// maxSearchIntervalWindows is the longest delay between two probe rounds, in reconnect windows.
+// maxSearchIntervalWindows is the number of reconnect windows over which idle proxies spread their probes.
 const maxSearchIntervalWindows = 4
 
 // MaxSearchDelay returns the longest time by which this node delays a probe round while it has no leader. It is 0
 // except on a proxy in a large cluster.
 func (g *Manager) MaxSearchDelay() time.Duration {
-	return maxSearchIntervalWindows * g.Forwarder.ReconnectWindow()
+	return (1 + maxSearchIntervalWindows) * g.Forwarder.ReconnectWindow()
 }
 
 // pickSingleMember returns the address of the only member to probe in this round of a search, or "" if the round
