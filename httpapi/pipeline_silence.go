@@ -75,7 +75,7 @@ func (v *paramValues) parseMaxSilence(s string) (msg string) {
 func (pr *pipelineRequest) validateMaxSilence() *problem {
 	if ttl := cmp.Or(pr.params.ttl, DefaultTTL); pr.params.maxSilence != 0 && pr.params.maxSilence < ttl {
 		return invalidParam(paramMaxSilence,
-			fmt.Sprintf("max_silence must be at least the TTL, which is %v; to detect a frozen client sooner, lower ttl", ttl))
+			fmt.Sprintf("max_silence must be at least the TTL (%v); to detect a frozen client sooner, lower ttl", ttl))
 	}
 	return nil
 }
@@ -87,7 +87,8 @@ func (pr *pipelineRequest) validateMaxSilence() *problem {
 // a leadership that it does not know about. It cannot start to work before a keepalive response gives it a validity.
 func (pr *pipelineRequest) silenceLimit(state *locks.HoldState) time.Duration {
 	standby := state.ClaimState == lease.ClaimWaiting || pr.hold.reportedQueuePosition > 0 && !pr.validityReported
-	if pr.params.maxSilence != 0 || pr.resourceKind == electionKind && (standby || !pr.params.given.has(paramMaxSilence)) {
+	byDefault := pr.resourceKind == electionKind && (standby || !pr.params.given.has(paramMaxSilence))
+	if pr.params.maxSilence != 0 || byDefault {
 		return max(pr.params.maxSilence, state.TTL)
 	}
 	return 0

@@ -135,7 +135,8 @@ func (s *State) OldestLockHolder() (Holder, bool) {
 		if oldest.id != 0 && cl.enqueuedAt >= oldest.grantedAt {
 			break // claims are in order of arrival, so all others were granted later
 		}
-		if cl.kind == KindLock && cl.token > 0 && cl.endReason == NotEnded && (oldest.id == 0 || cl.grantedAt < oldest.grantedAt) {
+		holdsLock := cl.kind == KindLock && cl.token > 0 && cl.endReason == NotEnded
+		if holdsLock && (oldest.id == 0 || cl.grantedAt < oldest.grantedAt) {
 			oldest = cl
 		}
 	}

@@ -6,16 +6,16 @@ import (
 )
 
 // A sidecar renews the lease of a hold for as long as the client's connection is open, even if the client is frozen. If
-// the hold has a silence limit, the sidecar proposes OpEndSilentHold once it has received nothing on that connection for
-// at least a TTL.
+// the hold has a silence limit, the sidecar proposes OpEndSilentHold once it has received nothing on that connection
+// for at least a TTL.
 //
 // The lease may then end before its deadline. A client counts every validity from the time when it sent a request, and
 // no validity is as long as the TTL. All the deadlines that the client has learned on that connection have therefore
 // passed.
 //
-// The client may have learned a later deadline elsewhere: it may have resumed the hold on another connection, or renewed
-// the lease with a request of its own. The sidecar cannot know that, so the lease records the source of its renewals.
-// OpEndSilentHold takes back only the time that the silent hold has added since anyone else last renewed the lease.
+// The client may have learned a later deadline elsewhere: it may have resumed the hold on another connection, or
+// renewed the lease with a request of its own. The sidecar cannot know that, so the lease records the source of its
+// renewals. OpEndSilentHold takes back only the time that the silent hold has added since anyone else last renewed it.
 
 // unknownSilence is the silence of a client that sends no keepalives.
 const unknownSilence time.Duration = -1
