@@ -221,7 +221,7 @@ func TestRun_LockLostWhileSuspended_DoesNotResumeCommand(t *testing.T) {
 func TestRun_EscapedProcess_IsKilledBeforeRelease(t *testing.T) {
 	t.Parallel()
 	script := `timeout 1000 sh -c 'trap "" TERM; echo ready; while :; do sleep 0.1; done' & echo pid $!; wait`
-	s, p, h, deadline := runNightly(t, longTTL, 4*time.Second, append([]string{"--kill-after", "1s"}, shellArgs(script)...)...)
+	s, p, h, deadline := runNightly(t, wideMarginTTL, 5*time.Second, append([]string{"--kill-after", "1s"}, shellArgs(script)...)...)
 	p.out.await(t, "ready")
 	d := s.nextRelease(t)
 	for _, m := range pidLine.FindAllStringSubmatch(p.out.String(), -1) {

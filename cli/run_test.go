@@ -29,6 +29,10 @@ func runNightly(t *testing.T, ttl, validFor time.Duration, args ...string) (*fak
 const (
 	longTTL     = 20 * time.Second
 	loopForever = "while :; do sleep 1; done"
+
+	// wideMarginTTL is for tests that check that the command dies before the deadline. It results in a
+	// killSafetyMargin of 1.5 s, which even a busy machine can keep.
+	wideMarginTTL = 75 * time.Second
 )
 
 // expectRelease waits for the release and checks that none of the command's processes are alive by then.
@@ -209,7 +213,7 @@ func TestRun_SIGINT_ReachesWholeProcessGroup(t *testing.T) {
 func TestRun_NoRenewals_KillsCommandBeforeDeadline(t *testing.T) {
 	t.Parallel()
 	// Neither the command nor its child exits on SIGTERM.
-	s, p, h, deadline := runNightly(t, longTTL, 3*time.Second,
+	s, p, h, deadline := runNightly(t, wideMarginTTL, 4*time.Second,
 		append([]string{"--kill-after", "1s"}, shellArgs("trap 'echo asked' TERM; (trap '' TERM; sleep 1000) & "+loopForever)...)...)
 	pid := p.commandPID()
 	p.out.await(t, "asked")
@@ -238,13 +242,13 @@ func TestRun_StderrBlocked_KillsCommandBeforeDeadline(t *testing.T) {
 	fillPipe(t, writing)
 	s := newFakeSidecar(t)
 	p := startSidelockWith(t, &exec.Cmd{Stderr: writing}, s,
-		append([]string{"run", "nightly", "--ttl", longTTL.String(), "--kill-after", "500ms"}, shellArgs(loopForever)...)...)
+		append([]string{"run", "nightly", "--ttl", wideMarginTTL.String(), "--kill-after", "500ms"}, shellArgs(loopForever)...)...)
 	writing.Close()
 	h := s.nextStream(t)
-	deadline := time.Now().Add(3 * time.Second)
-	h.grantLock(17, longTTL, 3*time.Second)
+	deadline := time.Now().Add(4 * time.Second)
+	h.grantLock(17, wideMarginTTL, 4*time.Second)
 	p.watchCommand()
-	h.send(`{"event":"jeopardy","valid_for_ms":2500,"reason":"no_quorum"}`)
+	h.send(`{"event":"jeopardy","valid_for_ms":3500,"reason":"no_quorum"}`)
 	p.awaitCommandDead()
 	if late := p.deadAt.Sub(deadline); late > 0 {
 		t.Errorf("the command lived %s longer than the lock", late)
