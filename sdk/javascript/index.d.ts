@@ -39,6 +39,16 @@ export interface LeaseOptions {
    * half of the TTL. Default: 5% of the TTL.
    */
   grace?: Duration | undefined;
+  /**
+   * How long this process may be frozen, or its event loop blocked, before it loses the grant with the reason
+   * "client_silent". At least the TTL. Default: "off" for a lock, and the TTL for an election.
+   */
+  maxSilence?: Duration | "off" | undefined;
+  /**
+   * How long the work may take. The grant is then lost with the reason "max_hold_exceeded" and no longer renewed, so it
+   * expires within the TTL unless it is released. It needs a running event loop; see maxSilence. Default: no limit.
+   */
+  maxHold?: Duration | undefined;
   /** Overrides the client's owner. */
   owner?: string | undefined;
   /** Information for people and tools, at most 4 KiB. */
@@ -66,11 +76,20 @@ export interface TryLockOptions extends LeaseOptions {
   maxAttempts?: number | undefined;
   /** The time until the next round is due, for display and alerts. */
   nextRunIn?: Duration | undefined;
+  /** Identifies the work, in up to 64 bytes. Another job is rejected for the same round, with "round_conflict". */
+  job?: string | undefined;
 }
 
 export interface LockOptions extends TryLockOptions, WaitOptions {}
 
-export interface LeadOptions extends LeaseOptions {
+export interface CandidateOptions extends LeaseOptions {
+  /** From 0 to 1000. The candidate with the highest priority leads next, but never preempts a leader. Default: 0. */
+  priority?: number | undefined;
+}
+
+export interface CampaignOptions extends CandidateOptions, WaitOptions {}
+
+export interface LeadOptions extends CandidateOptions {
   /** What the leader publishes, such as its address. At most 1 KiB. */
   value?: string | undefined;
 }
@@ -91,10 +110,12 @@ export interface Leader {
   metadata: Record<string, string>;
 }
 
-/** A held lock. The sidecar renews it until it is released, even while the event loop is blocked. */
+/** A held lock. The sidecar renews it until it is released, within the limits of maxSilence and maxHold. */
 export interface Grant {
   /** The name of the lock. The names of several locks are joined with commas. */
   readonly name: string;
+  /** The names of the locks, or the name of the election. A name may itself contain commas. */
+  readonly names: readonly string[];
   /** The fencing token. Send it with every write to the system that the lock protects. */
   readonly token: number;
   /**
@@ -147,7 +168,8 @@ export interface Leadership extends Grant {
  * first use, and keeps the process alive only while it waits for or holds a lock.
  *
  * Every method rejects with InvalidRequestError for an invalid argument, with ForbiddenError if the API key is
- * rejected, and with UnavailableError if the cluster cannot be reached.
+ * rejected, and with UnavailableError if the cluster cannot be reached. A name is 1 to 255 bytes of UTF-8 without
+ * control characters, other than "." and "..". A string with an unpaired surrogate is invalid everywhere.
  */
 export class Client {
   /** Throws InvalidRequestError if an option is invalid. */
@@ -174,10 +196,10 @@ export class Client {
   tryLockAll(names: readonly string[], options?: LeaseOptions): Promise<Grant | null>;
 
   /** Waits until this client leads the election, and publishes value. */
-  campaign(name: string, value: string, options?: WaitOptions): Promise<Leadership>;
+  campaign(name: string, value: string, options?: CampaignOptions): Promise<Leadership>;
   /**
-   * Calls work whenever this client becomes the leader, and campaigns again after a loss or an outage. If work returns
-   * or throws while it still leads, lead resigns and does the same.
+   * Calls work whenever this client becomes the leader, and campaigns again after a loss, a transfer or an outage. If
+   * work returns or throws while it still leads, lead resigns and does the same.
    *
    * To stop the loop, abort options.signal or close the client. That aborts the leadership's signal, and lead resolves
    * after work has stopped: with undefined, unless work still returned a result.
@@ -188,8 +210,8 @@ export class Client {
   getLeader(name: string, options?: { signal?: AbortSignal | undefined }): Promise<Leader | null>;
 
   /**
-   * Cancels all waits, reports all grants as lost, releases them and disconnects. Before it releases a lock, it waits
-   * for the callback of withLock or lead to finish, or for the grace period of any other grant.
+   * Cancels all waits, reports all grants as lost, and disconnects. It waits for the callbacks of withLock and lead to
+   * finish. Any other grant that is not released within its grace period is left to expire, because work may run on.
    */
   close(): Promise<void>;
   /** Calls close, for `await using`. */
@@ -211,7 +233,10 @@ export class LockHeldError extends SidelockError {
 /** The lock was lost, so the work may be incomplete. If the work threw an error of its own, that is the cause. */
 export class LockLostError extends SidelockError {
   readonly name: "LockLostError";
-  /** For example "deadline", "expired", "force_released", "client_closed" or "client_failed". */
+  /**
+   * For example "deadline", "expired", "force_released", "transferred", "client_silent", "max_hold_exceeded",
+   * "client_closed" or "client_failed".
+   */
   readonly reason: string;
   readonly token: number;
 }

@@ -91,7 +91,7 @@ class Client {
   }
 
   async getLeader(name, options) {
-    const path = `/v1/elections/${resourceName("name", name)}`;
+    const path = `/v1/elections/${encodeURIComponent(resourceName("name", name))}`;
     const { signal } = parseOptions(schemas.getLeader, options);
     this.#checkOpen();
     signal?.throwIfAborted();
@@ -122,7 +122,7 @@ class Client {
       hold.abandon("client_closed", "the client was closed");
       if (this.#blockEnds.has(hold)) await this.#blockEnds.get(hold);
       else if (hold.isLost) await sleep(hold.grace); // the work has this long to stop
-      await hold.release({});
+      await (hold.isLost ? hold.leaveToExpire() : hold.release({})); // unless it was released, its work may still run
     }));
     session.close();
   }

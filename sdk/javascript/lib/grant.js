@@ -3,7 +3,7 @@
 const { setTimeout: sleep } = require("node:timers/promises");
 const { inspect } = require("node:util");
 const { OutcomeUnknownError, UnavailableError, errorFromProblem, invalidRequest } = require("./errors.js");
-const { callback, parseOptions, schemas, string } = require("./options.js");
+const { callback, isWellFormed, parseOptions, schemas, string } = require("./options.js");
 
 const CONFIRM_POLL_INTERVAL_MS = 2;
 
@@ -27,6 +27,7 @@ class Grant {
     this.#hold = hold;
     this.#stopSignal = stopSignal;
     this.name = hold.names.join(",");
+    this.names = Object.freeze([...hold.names]);
     this.token = hold.token;
     hold.onLost = (error) => {
       this.#abort();
@@ -59,6 +60,7 @@ class Grant {
 
   check() {
     const hold = this.#hold;
+    hold.enforceMaxHold();
     if (hold.isHeld && hold.isOverdue) hold.loseToDeadline();
     if (!hold.isHeld) throw this.#endError();
   }
@@ -80,8 +82,8 @@ class Grant {
   }
 
   async save(data) {
-    if (data !== null && typeof data !== "string" && !(data instanceof Uint8Array)) {
-      throw invalidRequest(`data must be a string, a Uint8Array, or null to delete the value, not ${inspect(data)}`);
+    if (data !== null && !isWellFormed(data) && !(data instanceof Uint8Array)) {
+      throw invalidRequest(`data must be a well-formed string, a Uint8Array, or null to delete, not ${inspect(data)}`);
     }
     const path = this.#valuePath();
     const body = data === null ? undefined : { value_base64: Buffer.from(data).toString("base64") };
@@ -100,7 +102,8 @@ class Grant {
   async setValue(value) {
     if (this.#hold.kind !== "election") throw invalidRequest("only a leader publishes a value; use save for a lock");
     const body = { lease: this.#hold.lease, value: string("value", value) };
-    await this.#write(async (call) => (await call("PUT", `/v1/elections/${this.name}`, body)).problem);
+    const path = `/v1/elections/${encodeURIComponent(this.name)}`;
+    await this.#write(async (call) => (await call("PUT", path, body)).problem);
   }
 
   async release(options) {
@@ -121,6 +124,7 @@ class Grant {
 
   async #release(exitCode) {
     const hold = this.#hold;
+    hold.enforceMaxHold();
     // Work that was told to stop may have returned early, so it must not complete its round.
     const released = hold.release(hold.lostError ? {} : { exit_code: exitCode });
     this.#abort(); // runs before the request is written, so leftover work stops before anyone else can start
@@ -151,7 +155,7 @@ class Grant {
 
   #valuePath() {
     if (this.#hold.names.length > 1) throw invalidRequest("load and save require a single lock, not several");
-    return `/v1/values/${this.name}`;
+    return `/v1/values/${encodeURIComponent(this.name)}`;
   }
 
   /** Sends an HTTP request, and retries it for as long as the grant lasts. */

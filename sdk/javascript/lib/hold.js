@@ -1,6 +1,7 @@
 "use strict";
 
 const { randomUUID } = require("node:crypto");
+const { setTimeout: sleep } = require("node:timers/promises");
 const { backoff, now } = require("./clock.js");
 const { LockHeldError, LockLostError, SidelockError, errorFromProblem, isRetryable } = require("./errors.js");
 const { leaseTiming } = require("./options.js");
@@ -8,6 +9,8 @@ const { Release } = require("./release.js");
 
 const MIN_RESPONSE_TIMEOUT_MS = 1000; // applies even if the retry timeout is shorter
 const REQUEUE_BACKOFF_MS = 1000; // lets others acquire those of several locks that are free
+const ABANDON_TIMEOUT_MS = 2000;
+const ABANDON_POLL_INTERVAL_MS = 5;
 
 const WAITING = "waiting"; // queued, or trying to enter the queue
 const HELD = "held"; // the work may run
@@ -36,6 +39,7 @@ class Hold {
   #phase = WAITING;
   #startedAt = now();
   #waitDeadline;
+  #renewUntil = Infinity; // when the grant reaches maxHold, or is left to expire
   #resolve;
   #reject;
   #release;
@@ -101,16 +105,19 @@ class Hold {
   }
 
   /** Returns the line for a request that is about to be written. */
-  prepare({ id, op, sentAt }) {
+  prepare({ id, op, sentAt, abandonedId }) {
+    if (op === "abandon") return { id, op, request_id: abandonedId };
     const { names, lease } = this;
     const line = { id, op, kind: this.kind, lease };
     if (op === "release") return Object.assign(line, { name: names[0] }, this.#release.prepare());
-    const { owner, metadata, value, limit, shared, round, maxAttempts, nextRunIn } = this.#options;
+    const { owner, maxSilence, metadata, value, limit, shared, round, maxAttempts, nextRunIn, job } = this.#options;
     Object.assign(line, names.length > 1 ? { names, owner } : { name: names[0], owner });
+    if (maxSilence !== undefined) line.max_silence = maxSilence === "off" ? maxSilence : `${maxSilence}ms`;
     if (op === "resume") return line;
     this.#attempts++;
-    Object.assign(line, { ttl: `${this.ttl}ms`, metadata, value, limit, round, max_attempts: maxAttempts });
+    Object.assign(line, { ttl: `${this.ttl}ms`, metadata, value, limit, round, max_attempts: maxAttempts, job });
     if (shared) line.mode = "shared";
+    if (this.#options.priority) line.priority = this.#options.priority;
     if (sentAt >= this.#waitDeadline) line.wait = "0s"; // otherwise the client times the wait itself
     if (nextRunIn !== undefined) {
       line.next_run_in = `${Math.max(Math.min(1000, nextRunIn), Math.round(nextRunIn - (sentAt - this.#startedAt)))}ms`;
@@ -142,13 +149,16 @@ class Hold {
 
   handleMessage(request, message) {
     const { status, event } = message;
-    if (request.op === "release" || status >= 400 || event === "lost") this.forget(request);
+    const isSuperseded = request !== this.#requests.findLast(({ op }) => op !== "release");
+    if (request.op === "release" || request.op === "abandon" || status >= 400 || event === "lost") this.forget(request);
     if (request.op === "release") {
       if (!this.#release.handleResponse(request, message)) this.#retryLater(request, message);
+    } else if (request.op === "abandon" || (isSuperseded && message.reason === "client_silent")) {
+      // The lease outlives this request.
     } else if (event === "lost") {
       this.#handleLostEvent(message);
     } else if (this.#phase === LOST || this.#phase === RELEASING) {
-      // Nothing else matters any more.
+      if (this.isLost && status < 400) request.granted = true; // a late resume, which may have to be abandoned
     } else if (status >= 400) {
       this.#handleProblem(request, message);
     } else if (event === "jeopardy") {
@@ -175,6 +185,7 @@ class Hold {
     this.validUntil = Math.max(this.validUntil, sentAt + Math.min(validFor, this.ttl));
     if (!this.isWaiting || this.isOverdue) return;
     this.#phase = HELD;
+    this.#renewUntil = now() + (this.#options.maxHold ?? Infinity);
     this.#session.tickWithin(this.validUntil - this.grace - now());
     this.#resolve();
   }
@@ -183,6 +194,7 @@ class Hold {
   tick(tick) {
     const { time } = tick;
     if (time >= this.#retryAt) this.send();
+    this.enforceMaxHold();
     let dueAt = Infinity;
     if (this.isWaiting) {
       this.#tickWaiting(tick);
@@ -210,6 +222,26 @@ class Hold {
     else this.cancel(new SidelockError(`${this.label}: ${detail}`, { code: reason, cause }));
   }
 
+  /** Once the time is up, reports the loss and stops the renewals. It does not release, because the work may run on. */
+  enforceMaxHold() {
+    if (this.#renewUntil === Infinity || this.#phase === RELEASING || now() < this.#renewUntil) return;
+    // Abandoning a resume before its response could release the lock, so a later tick does that.
+    this.#requests = this.#requests.map((request) => (request.granted ? request.pipeline.abandon(request) : request));
+    this.lose("max_hold_exceeded", `it was held for longer than ${this.#options.maxHold}ms`);
+  }
+
+  /** Stops the renewals of a lost grant, and waits until closing the connection no longer releases it. */
+  async leaveToExpire() {
+    this.#renewUntil = now();
+    this.enforceMaxHold();
+    const deadline = now() + ABANDON_TIMEOUT_MS;
+    while (this.#requests.length > 0 && now() < deadline) await sleep(ABANDON_POLL_INTERVAL_MS);
+  }
+
+  handleSessionClosed() {
+    this.#release?.finish();
+  }
+
   loseToDeadline() {
     const hint = this.#lastProblem ? ` (${this.#lastProblem.detail})` : "";
     this.lose("deadline", `no renewal was confirmed in time${hint}`);
@@ -234,7 +266,7 @@ class Hold {
     for (const request of this.#requests) {
       if (request.sentAt === undefined) this.forget(request);
     }
-    if (this.#attempts === 0) this.#release.finish();
+    if (this.#attempts === 0 || this.#session.closed) this.#release.finish();
     else this.#release.start();
     return this.#release.settled;
   }

@@ -6,7 +6,11 @@ const { invalidRequest } = require("./errors.js");
 const DEFAULT_TTL_MS = 15_000;
 const MIN_TTL_MS = 1000;
 const MIN_GRACE_MS = 50;
+const MAX_NAME_BYTES = 255;
 const UNIT_MS = { ms: 1, s: 1000, m: 60_000, h: 3_600_000 };
+const UNPAIRED_SURROGATE = /\p{Surrogate}/u; // UTF-8 cannot encode it, and Node would silently replace it
+// Control characters, bidirectional controls, line separators, and the marks of a failed decoding.
+const FORBIDDEN_IN_NAME = /[\x00-\x1f\x7f-\x9f\u061c\u200e\u200f\u2028-\u202e\u2066-\u2069\ufeff\ufffd-\uffff]/;
 
 // Each parser takes the name and the value of an option, and returns the value in the form that the client uses.
 
@@ -17,29 +21,40 @@ function duration(name, value) {
   throw invalidRequest(`${name} must be a duration with a unit, such as ${example}, not ${inspect(value)}`);
 }
 
-const expect = (description, accepts) => (name, value) => {
-  if (!accepts(value)) throw invalidRequest(`${name} must be ${description}, not ${inspect(value)}`);
+function positiveDuration(name, value) {
+  const ms = duration(name, value);
+  if (ms === 0) throw invalidRequest(`${name} must be at least 1ms; omit it for no limit`);
+  return ms;
+}
+
+const durationOrOff = (name, value) => (value === "off" ? value : duration(name, value));
+
+const expect = (description, accepts, code) => (name, value) => {
+  if (!accepts(value)) throw invalidRequest(`${name} must be ${description}, not ${inspect(value)}`, code);
   return value;
 };
 
 const isObject = (value) => typeof value === "object" && value !== null && !Array.isArray(value);
-const isString = (value) => typeof value === "string";
+const isWellFormed = (value) => typeof value === "string" && !UNPAIRED_SURROGATE.test(value);
 
-const string = expect("a string", isString);
-const nonEmptyString = expect("a non-empty string", (value) => isString(value) && value !== "");
+const string = expect("a well-formed string", isWellFormed);
+const nonEmptyString = expect("a non-empty, well-formed string", (value) => isWellFormed(value) && value !== "");
 const boolean = expect("a boolean", (value) => typeof value === "boolean");
 const callback = expect("a function", (value) => typeof value === "function");
 const count = expect("a positive integer", (value) => Number.isSafeInteger(value) && value > 0);
 const exitCode = expect("an integer from 0 to 255", (value) => Number.isInteger(value) && value >= 0 && value < 256);
+const priority = expect("an integer from 0 to 1000", (value) => Number.isInteger(value) && value >= 0 && value <= 1000);
 const signal = expect("an AbortSignal", (value) => typeof value?.throwIfAborted === "function");
 const logger = expect("an object with a warn method", (value) => typeof value?.warn === "function");
-const metadata = expect("a plain object of strings",
-  (value) => isObject(value) && !(Symbol.iterator in value) && Object.values(value).every(isString));
-const resourceName = expect("1 to 128 characters from A-Z a-z 0-9 . _ : - that start with a letter or a digit",
-  (value) => isString(value) && /^[A-Za-z0-9][\w.:-]{0,127}$/.test(value));
+const metadata = expect("a plain object of well-formed strings",
+  (value) => isObject(value) && !(Symbol.iterator in value) && Object.entries(value).flat().every(isWellFormed));
+const resourceName = expect('1 to 255 bytes of UTF-8 without control characters, other than "." and ".."',
+  (value) => isWellFormed(value) && !["", ".", ".."].includes(value) && !FORBIDDEN_IN_NAME.test(value) &&
+    Buffer.byteLength(value) <= MAX_NAME_BYTES,
+  "invalid_name");
 
 function secret(name, value) {
-  if (!isString(value)) throw invalidRequest(`${name} must be a string`); // the value must not appear in a log
+  if (!isWellFormed(value)) throw invalidRequest(`${name} must be a string`); // the value must not appear in a log
   return value;
 }
 
@@ -48,8 +63,17 @@ function resourceNames(name, value) {
   return value.map((element) => resourceName("name", element));
 }
 
-const lease = { ttl: duration, grace: duration, owner: string, metadata, signal };
-const single = { limit: count, shared: boolean, round: nonEmptyString, maxAttempts: count, nextRunIn: duration };
+const lease = {
+  ttl: duration,
+  grace: duration,
+  maxSilence: durationOrOff,
+  maxHold: positiveDuration,
+  owner: string,
+  metadata,
+  signal,
+};
+const round = { round: nonEmptyString, maxAttempts: count, nextRunIn: duration, job: nonEmptyString };
+const single = { limit: count, shared: boolean, ...round };
 
 /** The options that each method accepts. */
 const schemas = {
@@ -66,8 +90,8 @@ const schemas = {
   tryLock: { ...lease, ...single },
   lockAll: { ...lease, wait: duration },
   tryLockAll: lease,
-  campaign: { ...lease, wait: duration },
-  lead: { ...lease, value: string },
+  campaign: { ...lease, priority, wait: duration },
+  lead: { ...lease, priority, value: string },
   getLeader: { signal },
   release: { exitCode },
 };
@@ -86,10 +110,13 @@ function parseOptions(schema, options = {}) {
 }
 
 /** Returns the TTL and the grace period, in milliseconds, that parsed options ask for. */
-function leaseTiming({ ttl = DEFAULT_TTL_MS, grace = Math.max(MIN_GRACE_MS, ttl / 20) }) {
+function leaseTiming({ ttl = DEFAULT_TTL_MS, grace = Math.max(MIN_GRACE_MS, ttl / 20), maxSilence }) {
   if (ttl < MIN_TTL_MS) throw invalidRequest(`ttl must be at least 1s, not ${ttl}ms`, "invalid_ttl");
   if (grace > ttl / 2) throw invalidRequest(`grace must be at most half of the TTL, which is ${ttl}ms`, "invalid_ttl");
+  if (maxSilence !== "off" && maxSilence < ttl) {
+    throw invalidRequest(`maxSilence must be "off" or at least the TTL, which is ${ttl}ms`, "invalid_ttl");
+  }
   return { ttl, grace };
 }
 
-module.exports = { callback, leaseTiming, parseOptions, resourceName, resourceNames, schemas, string };
+module.exports = { callback, isWellFormed, leaseTiming, parseOptions, resourceName, resourceNames, schemas, string };

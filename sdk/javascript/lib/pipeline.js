@@ -37,6 +37,7 @@ class Pipeline {
   // Each operation has its own queue and limit, so that acquires never delay the locks that are already held.
   #lanes = {
     resume: { unsent: new Set(), slots: Infinity },
+    abandon: { unsent: new Set(), slots: Infinity },
     release: { unsent: new Set(), slots: MAX_IN_FLIGHT },
     hold: { unsent: new Set(), slots: MAX_IN_FLIGHT },
   };
@@ -61,7 +62,7 @@ class Pipeline {
     return this.#keepAlives.size > 0;
   }
 
-  /** Queues a hold, resume or release request. Its parameters are taken from the hold when it is written. */
+  /** Queues a request for a hold. Its parameters are taken from the hold when it is written. */
   send(hold, op) {
     const request = { id: ++this.#lastId, op, hold, pipeline: this, sentAt: undefined, inFlight: false };
     this.requests.set(request.id, request);
@@ -85,11 +86,17 @@ class Pipeline {
 
   /** Cancels a request, which has the same effect on its lock as closing the connection. */
   cancel(request) {
-    if (request.sentAt !== undefined && request.op !== "release") {
+    if (request.sentAt !== undefined && (request.op === "hold" || request.op === "resume")) {
       this.#cancellations.push(request.id);
       this.#scheduleFlush();
     }
     this.forget(request);
+  }
+
+  /** Ends a granted request, and leaves its lease to expire. The result stays open until that is confirmed. */
+  abandon(request) {
+    this.forget(request);
+    return Object.assign(this.send(request.hold, "abandon"), { abandonedId: request.id });
   }
 
   close() {

@@ -91,7 +91,7 @@ class Release {
   /** Handles a loss that the sidecar may have reported before the work stopped, while the event loop was busy. */
   handleLostEvent(reason, message) {
     if (reason === "released" || this.#isOwnDoing(reason)) return;
-    if (reason === "force_released" || this.#wasOverdue) this.#reportLoss(reason, message);
+    if (reason === "force_released" || reason === "transferred" || this.#wasOverdue) this.#reportLoss(reason, message);
   }
 
   tick({ runTime }) {

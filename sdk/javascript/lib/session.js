@@ -36,6 +36,7 @@ class Session {
   releaseTimedOutAt = -Infinity;
   /** The number of holds that nobody waits for, because they only retry a release. */
   backgroundCount = 0;
+  closed = false;
 
   #retryTimeout;
   #logger;
@@ -51,7 +52,6 @@ class Session {
   #tickedAt;
   #tickDueAt;
   #resync; // { since, until } while waiting for the keepalive response that follows a pause
-  #closed = false;
 
   constructor(transport, retryTimeout, logger) {
     this.transport = transport;
@@ -107,10 +107,11 @@ class Session {
 
   /** Closes all connections. Releases that are still being retried are abandoned. */
   close() {
-    this.#closed = true;
+    this.closed = true;
     clearTimeout(this.#timer);
     for (const pipeline of [this.active, this.#pending, ...this.#retired]) pipeline?.close();
     this.active = this.#pending = this.#timer = undefined;
+    for (const hold of this.holds) hold.handleSessionClosed();
   }
 
   /** Runs one of the session's own callbacks. If it throws, no deadline can be trusted, so every grant is lost. */
@@ -165,7 +166,7 @@ class Session {
 
   /** Ensures that the next tick is at most delay milliseconds away. */
   tickWithin(delay) {
-    if (this.#closed) return;
+    if (this.closed) return;
     const time = now();
     if (this.#timer && this.#tickDueAt <= time + delay) return;
     if (!this.#timer) this.#tickedAt = time;
@@ -191,7 +192,7 @@ class Session {
   }
 
   #runTick() {
-    if (this.#closed) return;
+    if (this.closed) return;
     let delay = TICK_INTERVAL_MS;
     this.guard(() => (delay = Math.max(1, this.#tick(now()))));
     if (this.holds.size > 0 || this.active || this.#pending) {

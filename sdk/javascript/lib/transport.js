@@ -52,6 +52,8 @@ class Transport {
     const key = (this.#apiKeyFile ? readSetting("API key", this.#apiKeyFile) : this.#apiKey)?.trim();
     if (key && !/^[ -~]+$/.test(key)) throw invalidRequest("the API key must be one line of printable ASCII");
     if (key) headers.Authorization = `Bearer ${key}`;
+    // This header lets the sidecar detect a proxy that has decoded the name in the path into another.
+    if (path.includes("%")) headers["Sidelock-Path"] = path.split("?")[0];
     const { protocol, pathname } = this.#url;
     const options = { method, headers, agent: false };
     if (protocol === "unix:") return http.request({ ...options, socketPath: decodeURIComponent(pathname), path });
@@ -125,7 +127,9 @@ class Transport {
 function parseServer(address) {
   const text = address.includes("://") ? address : `http://${address}`;
   const url = URL.canParse(text) && new URL(text);
-  if (!url || !["http:", "https:", "unix:"].includes(url.protocol) || url.username || url.password) {
+  // Errors quote the URL. A password with a slash in it would be parsed as a port and a path.
+  const hasCredentials = text.includes("@") && !text.startsWith("unix:///");
+  if (!url || !["http:", "https:", "unix:"].includes(url.protocol) || hasCredentials) {
     throw invalidRequest("server must be HOST:PORT, or an http://, https:// or unix:/// URL without credentials");
   }
   return url;

@@ -152,18 +152,21 @@ test("lead logs an outage only once", async (t) => {
 test("close cancels waits, and releases a lock only after its callback has stopped", async (t) => {
   const { client } = newClient(t);
   const [name, bareName] = [uniqueName(), uniqueName()];
-  const bare = await client.lock(bareName, { grace: "10ms" });
+  const bare = await client.lock(bareName, { grace: "10ms", ttl: "5m" });
   const waiter = assert.rejects(client.lock(bareName), { code: "client_closed" });
   let closed, holders;
-  await assert.rejects(client.withLock(name, async ({ signal }) => {
+  await assert.rejects(client.withLock(name, { grace: "10ms" }, async ({ signal }) => {
     closed = client.close();
     await aborted(signal);
-    await eventually(async () => (await getLock(bareName)).state === "free");
+    await waiter;
+    await sleep(50); // longer than the grace period
     ({ holders } = await getLock(name));
   }), { reason: "client_closed" });
   await Promise.all([closed, waiter, bare.lost]);
   assert.equal(holders.length, 1);
   await eventually(async () => (await getLock(name)).state === "free");
+  assert.equal((await getLock(bareName)).state, "held"); // its work may still be running
+  await assert.rejects(bare.release(), { reason: "client_closed" });
   await assert.rejects(client.lock(name), { code: "client_closed" });
 });
 
@@ -187,7 +190,16 @@ test("invalid arguments are rejected with a descriptive error", async (t) => {
   const { client } = newClient(t);
   for (const [call, message] of [
     [() => client.lock(17), /name must be/],
-    [() => client.getLeader("../locks"), /name must be/],
+    [() => client.getLeader(".."), /name must be/],
+    ...["", ".", "a\n", "a\x85", "a\u202e", "a\ud800", "\udc80", "\ufffd", "é".repeat(128)]
+      .map((name) => [() => client.lock(name), /name must be 1 to 255 bytes .* other than/]),
+    [() => client.campaign("a", "\ud800"), /value must be a well-formed string/],
+    [() => client.lock("a", { metadata: { "\ud800": "" } }), /well-formed strings/],
+    [() => client.withLock(uniqueName(), (lock) => lock.save("\ud800")), /well-formed string/],
+    [() => client.lock("a", { maxHold: "0s" }), /maxHold must be at least 1ms/],
+    [() => client.lock("a", { maxSilence: "14s" }), /maxSilence must be "off" or at least the TTL/],
+    [() => client.lock("a", { priority: 1 }), /unknown option priority/],
+    [() => client.campaign("a", "", { priority: 1001 }), /priority must be an integer from 0 to 1000/],
     [() => client.lockAll("a"), /names must be a non-empty array/],
     [() => client.lock("a", { ttl: 30000 }), /ttl must be a duration with a unit, such as "30000ms"/],
     [() => client.lock("a", { wait: "5" }), /wait must be a duration/],
@@ -201,6 +213,12 @@ test("invalid arguments are rejected with a descriptive error", async (t) => {
     [() => newClient(t, { apiKeyFile: "/nonexistent" }).client.lock("a"), /failed to read the API key/],
   ]) {
     await assert.rejects(call, { name: "InvalidRequestError", message });
+  }
+});
+
+test("credentials in the server's URL are rejected, and not repeated", () => {
+  for (const server of ["http://me:1234@host", "me:1234@host", "ftp://me:1234@host", "http://me:1234/x@host"]) {
+    assert.throws(() => new Client({ server }), ({ message }) => /credentials/.test(message) && !/1234/.test(message));
   }
 });
 

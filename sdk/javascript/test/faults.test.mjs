@@ -102,6 +102,51 @@ test("a silent pipeline stays open until its hold has been resumed on another", 
   assert.deepEqual([openAtResume, received("resume").length], [true, 4]);
 });
 
+test("a resume repeats maxSilence, and silence on the request that it supersedes is not a loss", async (t) => {
+  const { client, pipelines, received } = await startFakeSidecar(t, { resume: () => [] });
+  const leadership = await client.campaign("a", "", { maxSilence: "off", priority: 3 });
+  pipelines[0].write("not an object"); // makes the client move to another pipeline
+  await eventually(() => received("resume").length === 1);
+  const [[hold], [resume]] = [received("hold"), received("resume")];
+  assert.deepEqual([hold, resume].map((line) => [line.max_silence, line.priority]), [["off", 3], ["off", undefined]]);
+  pipelines[0].write({ id: hold.id, event: "lost", reason: "client_silent" });
+  await eventually(() => pipelines[0].closed);
+  leadership.check();
+  resume.pipeline.write({ id: resume.id, event: "lost", reason: "client_silent" });
+  assert.equal((await leadership.lost).reason, "client_silent");
+  await assert.rejects(leadership.release(), LockLostError);
+});
+
+test("maxHold is enforced while the event loop is blocked, and does not complete a round", async (t) => {
+  const { client, received } = await startFakeSidecar(t);
+  const lock = await client.lock("a", { maxHold: "10ms" });
+  blockEventLoop(30);
+  assert.throws(() => lock.check(), { reason: "max_hold_exceeded" });
+  await eventually(() => received("abandon").length === 1);
+  assert.equal(received("abandon")[0].request_id, received("hold")[0].id);
+  assert.deepEqual([received("release"), received("cancel")], [[], []]);
+  await assert.rejects(lock.release(), LockLostError);
+
+  const round = client.withLock("a", { maxHold: "10ms", round: "monday" }, () => blockEventLoop(30));
+  await assert.rejects(round, { reason: "max_hold_exceeded" });
+  assert.equal(received("release")[1].exit_code, undefined);
+});
+
+test("a resume that is in flight is abandoned only after its response", async (t) => {
+  const { client, pipelines, received } = await startFakeSidecar(t, { resume: () => [] });
+  const lock = await client.lock("a", { grace: "10ms" });
+  pipelines[0].write("not an object");
+  await eventually(() => received("resume").length === 1);
+  const closed = client.close();
+  await eventually(() => received("abandon").length > 0);
+  const [resume] = received("resume");
+  assert.deepEqual(received("abandon").map(({ pipeline }) => pipeline.index), [0]);
+  resume.pipeline.write({ id: resume.id, ...grantFor(resume) });
+  await closed;
+  assert.deepEqual(received("abandon").map(({ pipeline }) => pipeline.index), [0, 1]);
+  await assert.rejects(lock.release(), LockLostError);
+});
+
 test("a blocked event loop is not blamed on the sidecar", async (t) => {
   const { client, pipelines, received } = await startFakeSidecar(t, { hold: () => [] });
   const acquired = client.lock("a");

@@ -34,7 +34,7 @@ test("the declarations list exactly the exports, methods and options", () => {
   assertSame(names(source, /^export class (\w+)/gm), Object.keys(sidelock));
   assertSame(members("Client"), Object.getOwnPropertyNames(sidelock.Client.prototype));
   const { Grant } = require("../lib/grant.js");
-  const grantMembers = [...Object.getOwnPropertyNames(Grant.prototype), "name", "token"];
+  const grantMembers = [...Object.getOwnPropertyNames(Grant.prototype), "name", "names", "token"];
   assertSame([...members("Leadership"), "constructor"], grantMembers);
   const { schemas } = require("../lib/options.js");
   for (const [method, type] of Object.entries({
@@ -43,7 +43,7 @@ test("the declarations list exactly the exports, methods and options", () => {
     tryLock: "TryLockOptions",
     lockAll: "WaitOptions",
     tryLockAll: "LeaseOptions",
-    campaign: "WaitOptions",
+    campaign: "CampaignOptions",
     lead: "LeadOptions",
     release: "ReleaseOptions",
   })) {

@@ -44,6 +44,7 @@ export async function startFakeSidecar(t, handlers = {}) {
     resume: (request) => [grantFor(request)],
     keepalive: () => [{ status: 200, holds: [] }],
     release: () => [{ status: 200 }],
+    abandon: () => [{ status: 200 }],
     cancel: () => [{ status: 200 }],
   };
   const requests = [];

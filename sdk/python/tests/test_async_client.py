@@ -4,10 +4,12 @@ import asyncio
 import functools
 import sys
 import unittest
+from unittest import mock
 
-from support import TIMEOUT, TestCase, lock_state, revoke
+from support import TIMEOUT, TestCase, eventually, lock_state, revoke
 
 from sidelock import InvalidRequestError, LockLostError
+from sidelock._watchdog import LoopWatchdog
 
 
 def async_test(test):
@@ -73,6 +75,29 @@ class AsyncClientTest(TestCase):
         self.assertTrue(task.cancelled())
 
     @async_test
+    async def test_blocked_loop_loses_leadership_and_place_in_queue(self):
+        lock = await self.aio.lock(self.name, ttl=300)
+        waiter = asyncio.ensure_future(self.aio.lock(self.name, ttl=4, max_silence=4))
+        await asyncio.to_thread(self.await_queue, 1)
+        with self.assertRaises(LockLostError) as raised:
+            async with self.aio.campaign(self.name, ttl=4) as leadership:
+                eventually(lambda: self.client.leader(self.name) is None)  # blocks the loop
+                self.assertRaises(LockLostError, leadership.check)
+                self.await_queue(0)
+        self.assertEqual(raised.exception.reason, "client_silent")
+        await lock.release()  # a lock has no such limit by default
+        await (await waiter).release()
+
+    @async_test
+    async def test_watchdog_is_reset_only_by_running_loop(self):
+        with mock.patch("sidelock._watchdog.now", return_value=0) as now:
+            watchdog = LoopWatchdog(asyncio.get_running_loop(), 12)
+            for at in 5, 10, 15:
+                now.return_value = at
+                self.assertEqual([watchdog.time_left(at), watchdog.time_left(at + 7)], [7, 0])
+                await asyncio.sleep(0)
+
+    @async_test
     async def test_canceled_wait_leaves_queue(self):
         async with self.aio.lock(self.name):
             waiter = asyncio.create_task(self.use_lock())  # another task, so this is not nested use
@@ -124,3 +149,17 @@ class AsyncClientTest(TestCase):
         task.cancel()
         await asyncio.wait([task])
         self.assertIsNone(await self.aio.leader(self.name))
+
+    @async_test
+    async def test_lead_ends_at_loss_of_another_lock(self):
+        terms = []
+
+        async def work(leadership):
+            terms.append(leadership.token)
+            if len(terms) == 1:
+                async with self.aio.lock(self.name) as grant:
+                    revoke(grant)
+                    await asyncio.Event().wait()
+
+        with self.assertRaisesRegex(LockLostError, f"lock {self.name}"):
+            await self.aio.lead(self.name, work)

@@ -34,7 +34,10 @@ class LockTest(TestCase):
             "half of the TTL": {"grace": 10},
             "wrong type": {"metadata": object()},
             "exceeds 16 KiB": {"metadata": {"k": "v" * 20_000}},
-            "A-Z a-z": {"name": "a/b"},
+            "argument contains a surrogate": {"metadata": {"k": "\ud800"}},
+            "max_hold must be positive": {"max_hold": 0},
+            "at least the TTL, which is 15.0 s, not 14": {"max_silence": 14},
+            "not 'never'": {"max_silence": "never"},
         }
         for message, arguments in cases.items():
             with self.assertRaisesRegex(InvalidRequestError, message):
@@ -45,6 +48,24 @@ class LockTest(TestCase):
             sidelock.Client("ftp://localhost")
         with self.assertRaisesRegex(InvalidRequestError, "no-such-file"):
             sidelock.Client(api_key_file="no-such-file")
+
+    def test_invalid_name_is_rejected_before_it_is_sent(self):
+        client = self.new_client("127.0.0.1:1")
+        for name in "", ".", "..", "a\n", "a\x85", "a\u202e", "a\ud800", "\udc80", "\ufffd", "é" * 128:
+            for method in client.lock, client.campaign, client.leader, lambda name: client.lock_all(["a", name]):
+                with self.assertRaises(InvalidRequestError) as raised:
+                    method(name)
+                self.assertEqual(raised.exception.code, "invalid_name")
+
+    def test_invalid_priority_is_rejected(self):
+        for priority in -1, 1001, 1.5, True:
+            self.assertRaisesRegex(InvalidRequestError, "0 to 1000", self.client.campaign, self.name, priority=priority)
+
+    def test_credentials_in_url_are_rejected_without_echo(self):
+        for server in "http://me:hunter2@host", "me:hunter2@host", "ftp://me:hunter2@host", "http://me:hunter2/x@host":
+            with self.assertRaisesRegex(InvalidRequestError, "credentials") as raised:
+                sidelock.Client(server)
+            self.assertNotIn("hunter2", str(raised.exception))
 
     def test_nested_acquire_raises(self):
         with self.client.lock(self.name):
@@ -144,6 +165,7 @@ class LockTest(TestCase):
             self.assertIsNone(grant.load())
             with self.assertRaisesRegex(InvalidRequestError, "str, bytes or None, not 4"):
                 grant.save(4)
+            self.assertRaisesRegex(InvalidRequestError, "surrogate", grant.save, "\ud800")
 
     def test_many_locks_share_one_thread(self):
         before = set(threading.enumerate())
@@ -216,6 +238,13 @@ class LossTest(TestCase):
         eventually(lambda: grant.wait(0))
         self.assertRaisesRegex(LockLostError, "deadline", grant.check)
 
+    def test_check_enforces_max_hold_if_io_thread_hangs(self):
+        grant, resume = self.client.lock(self.name, ttl=300, max_hold=0.5), threading.Event()
+        self.addCleanup(resume.set)
+        grant._hold.manager.post(resume.wait)
+        eventually(lambda: grant.wait(0))
+        self.assertRaisesRegex(LockLostError, "max_hold", grant.check)
+
     def test_block_does_not_start_if_loss_arrives_with_grant(self):
         receive, lost = sidelock._pipeline.Pipeline.receive, []
 
@@ -259,6 +288,11 @@ class LeaderLoopTest(TestCase):
 
         self.assertEqual(self.client.leader_loop(self.name, work).run(), 2)
         self.assertLess(*tokens)
+
+    def test_error_about_another_lock_ends_loop(self):
+        for error in LockLostError("another lock"), sidelock.UnavailableError("another lock"):
+            work = mock.Mock(side_effect=[error, None])
+            self.assertRaisesRegex(type(error), "another lock", self.client.leader_loop(self.name, work).run)
 
     def test_stop_keeps_leadership_until_work_returns(self):
         leaders = []

@@ -12,6 +12,7 @@ from unittest import mock
 from support import TIMEOUT, TestCase, lock_state
 
 from sidelock import LockLostError, UnavailableError
+from sidelock._hold import Hold
 
 
 class Proxy:
@@ -66,6 +67,20 @@ class ConnectionTest(TestCase):
             first.hung = True
             self.assertFalse(grant.wait(4))
         waiter.result(TIMEOUT).release()
+
+    def test_silence_on_superseded_request_is_not_a_loss(self):
+        client, first = self.client_with_two_addresses()
+        handle, silenced = Hold.handle_message, threading.Event()
+
+        def silence_first(hold, request, message):
+            if request.op == "resume" and not silenced.is_set():
+                handle(hold, hold._requests[0], {"event": "lost", "reason": "client_silent"})
+                silenced.set()
+            handle(hold, request, message)
+
+        with mock.patch.object(Hold, "handle_message", silence_first), client.lock(self.name, ttl=60):
+            first.hung = True
+            self.assertTrue(silenced.wait(TIMEOUT))
 
     def test_release_without_response_raises_only_outside_block(self):
         proxy = Proxy(self)

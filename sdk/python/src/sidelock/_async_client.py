@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import functools
+import math
 from collections.abc import Awaitable, Callable, Generator, Iterable, Mapping
 from typing import Any, TypeVar
 
@@ -11,9 +12,10 @@ from ._core import CLOSE_TIMEOUT, Core, raise_if_failed
 from ._endpoint import Path
 from ._errors import InvalidRequestError, LockHeldError, LockLostError, UnavailableError
 from ._grant import AsyncGrant, run_blocking
-from ._options import DEFAULT_TTL, Duration, Spec, to_names
+from ._options import DEFAULT_TTL, Duration, MaxSilence, Spec, to_names
 from ._sync import log
 from ._unary import Leader, read_leader
+from ._watchdog import LoopWatchdog
 
 T = TypeVar("T")
 
@@ -22,7 +24,8 @@ class AsyncClient:
     """The asyncio counterpart of Client, whose documentation describes the arguments and errors.
 
     It is not bound to an event loop, so it can be created at import time. Canceling a call that waits
-    for a lock leaves the queue.
+    for a lock leaves the queue. For max_silence, the process counts as frozen while the event loop that
+    acquired the grant is blocked or not running.
     """
 
     def __init__(
@@ -54,14 +57,18 @@ class AsyncClient:
         owner: str | None = None,
         metadata: Mapping[str, str] | None = None,
         grace: Duration | None = None,
+        max_silence: MaxSilence | None = None,
+        max_hold: Duration | None = None,
         round: str | None = None,
         max_attempts: int | None = None,
         next_run_in: Duration | None = None,
+        job: str | None = None,
     ) -> PendingGrant:
         """Acquires a lock. Use the result in `async with`, or await it and release the grant."""
         spec = Spec(
             "lock", (name,), self._core.owner(owner), ttl=ttl, wait=wait, limit=limit, shared=shared,
             metadata=metadata, grace=grace, round=round, max_attempts=max_attempts, next_run_in=next_run_in,
+            job=job, max_silence=max_silence, max_hold=max_hold,
         )
         return PendingGrant(self._core, spec)
 
@@ -75,14 +82,18 @@ class AsyncClient:
         owner: str | None = None,
         metadata: Mapping[str, str] | None = None,
         grace: Duration | None = None,
+        max_silence: MaxSilence | None = None,
+        max_hold: Duration | None = None,
         round: str | None = None,
         max_attempts: int | None = None,
         next_run_in: Duration | None = None,
+        job: str | None = None,
     ) -> AsyncGrant | None:
         """Is like lock, but returns None instead of waiting if the lock is held."""
         spec = Spec(
             "lock", (name,), self._core.owner(owner), ttl=ttl, wait=0, limit=limit, shared=shared,
             metadata=metadata, grace=grace, round=round, max_attempts=max_attempts, next_run_in=next_run_in,
+            job=job, max_silence=max_silence, max_hold=max_hold,
         )
         try:
             return await _acquire(self._core, spec)
@@ -98,10 +109,15 @@ class AsyncClient:
         owner: str | None = None,
         metadata: Mapping[str, str] | None = None,
         grace: Duration | None = None,
+        max_silence: MaxSilence | None = None,
+        max_hold: Duration | None = None,
     ) -> PendingGrant:
         """Is like lock, but acquires several exclusive locks atomically, with one token."""
         owner = self._core.owner(owner)
-        spec = Spec("lock", to_names(names), owner, ttl=ttl, wait=wait, metadata=metadata, grace=grace)
+        spec = Spec(
+            "lock", to_names(names), owner, ttl=ttl, wait=wait, metadata=metadata, grace=grace,
+            max_silence=max_silence, max_hold=max_hold,
+        )
         return PendingGrant(self._core, spec)
 
     def campaign(
@@ -109,15 +125,21 @@ class AsyncClient:
         name: str,
         value: str | None = None,
         *,
+        priority: int = 0,
         ttl: Duration = DEFAULT_TTL,
         wait: Duration | None = None,
         owner: str | None = None,
         metadata: Mapping[str, str] | None = None,
         grace: Duration | None = None,
+        max_silence: MaxSilence | None = None,
+        max_hold: Duration | None = None,
     ) -> PendingGrant:
         """Is like lock, but waits until this process leads the election, and publishes value."""
         owner = self._core.owner(owner)
-        spec = Spec("election", (name,), owner, ttl=ttl, wait=wait, metadata=metadata, grace=grace, value=value)
+        spec = Spec(
+            "election", (name,), owner, ttl=ttl, wait=wait, metadata=metadata, grace=grace, value=value,
+            max_silence=max_silence, max_hold=max_hold, priority=priority,
+        )
         return PendingGrant(self._core, spec)
 
     async def lead(
@@ -126,25 +148,34 @@ class AsyncClient:
         work: Callable[[AsyncGrant], Awaitable[T]],
         value: str | None = None,
         *,
+        priority: int = 0,
         ttl: Duration = DEFAULT_TTL,
         owner: str | None = None,
         metadata: Mapping[str, str] | None = None,
         grace: Duration | None = None,
+        max_silence: MaxSilence | None = None,
+        max_hold: Duration | None = None,
     ) -> T | None:
         """Awaits work each time this process becomes the leader. Cancel the task to stop.
 
-        A loss cancels the work, and lead campaigns again, as it does after an outage. If the work
-        returns or raises, lead resigns and does the same. It returns None once the client is closed.
+        A loss or a transfer cancels the work, and lead campaigns again, as it does after an outage. If the
+        work returns or raises, lead resigns and does the same. It returns None once the client is closed.
         """
         owner = self._core.owner(owner)
-        spec = Spec("election", (name,), owner, ttl=ttl, wait=None, metadata=metadata, grace=grace, value=value)
+        spec = Spec(
+            "election", (name,), owner, ttl=ttl, wait=None, metadata=metadata, grace=grace, value=value,
+            max_silence=max_silence, max_hold=max_hold, priority=priority,
+        )
         last_message = None
         while not self._core.closed:
+            grant = None
             try:
                 async with PendingGrant(self._core, spec) as grant:
                     last_message = None
                     return await work(grant)
             except (LockLostError, UnavailableError) as error:
+                if grant and not grant._hold.was_lost():  # the work raised it about something else
+                    raise
                 if not self._core.closed:
                     if str(error) != last_message:  # log once per outage
                         last_message = str(error)
@@ -198,6 +229,8 @@ class PendingGrant:
 
 async def _acquire(core: Core, spec: Spec) -> AsyncGrant:
     hold = core.new_hold(spec, asyncio.current_task())
+    if spec.max_silence < math.inf:
+        hold.watchdog = LoopWatchdog(asyncio.get_running_loop(), spec.max_silence)
     try:
         hold.manager.post(hold.start, hold)
         await hold.acquired.wait_async()

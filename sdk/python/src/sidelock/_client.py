@@ -15,7 +15,7 @@ from ._endpoint import Path
 from ._errors import InvalidRequestError, LockHeldError, LockLostError, UnavailableError
 from ._grant import Grant
 from ._hold import Hold
-from ._options import DEFAULT_TTL, Duration, Spec, to_names
+from ._options import DEFAULT_TTL, Duration, MaxSilence, Spec, to_names
 from ._sync import Latch, log
 from ._unary import Leader, read_leader
 
@@ -67,14 +67,17 @@ class Client:
         owner: str | None = None,
         metadata: Mapping[str, str] | None = None,
         grace: Duration | None = None,
+        max_silence: MaxSilence | None = None,
+        max_hold: Duration | None = None,
         round: str | None = None,
         max_attempts: int | None = None,
         next_run_in: Duration | None = None,
+        job: str | None = None,
     ) -> Grant:
         """Blocks until the lock is acquired. Use the result in a `with` statement, or release it.
 
         Args:
-            name: 1 to 128 characters from A-Z a-z 0-9 . _ : -, starting with a letter or a digit.
+            name: 1 to 255 bytes of UTF-8 without control characters, other than "." and "..".
             ttl: How long the lock stays held after this machine fails.
             wait: How long to wait while others hold the lock. None waits indefinitely.
             limit: The maximum number of holders, which makes the lock a semaphore.
@@ -83,10 +86,17 @@ class Client:
             metadata: Labels that others can read.
             grace: How long before the lease can expire the grant counts as lost, which is the time
                 that the work has to stop. Defaults to a twentieth of ttl, and is at most half of it.
+            max_silence: How long this process may be frozen before it loses the grant, with the reason
+                "client_silent". It is at least ttl, or "off". Defaults to "off" for a lock, and to ttl
+                for an election. With AsyncClient, a blocked event loop counts as frozen.
+            max_hold: How long the work may take. The grant is then lost with the reason
+                "max_hold_exceeded" and no longer renewed, so it expires within ttl unless it is released.
             round: The name of a scheduled run. The lock is granted only until that round is done,
                 which it is when a `with` block exits without an exception.
             max_attempts: How many times the round may run until it succeeds. Defaults to 1.
             next_run_in: When the next round is due, for monitoring.
+            job: Identifies the work, in up to 64 bytes. A request for the same round with another job
+                raises InvalidRequestError with the code "round_conflict".
 
         Raises:
             LockHeldError: The lock did not become available within wait.
@@ -98,6 +108,7 @@ class Client:
         spec = Spec(
             "lock", (name,), self._core.owner(owner), ttl=ttl, wait=wait, limit=limit, shared=shared,
             metadata=metadata, grace=grace, round=round, max_attempts=max_attempts, next_run_in=next_run_in,
+            job=job, max_silence=max_silence, max_hold=max_hold,
         )
         return self._acquire(spec)
 
@@ -111,14 +122,18 @@ class Client:
         owner: str | None = None,
         metadata: Mapping[str, str] | None = None,
         grace: Duration | None = None,
+        max_silence: MaxSilence | None = None,
+        max_hold: Duration | None = None,
         round: str | None = None,
         max_attempts: int | None = None,
         next_run_in: Duration | None = None,
+        job: str | None = None,
     ) -> Grant | None:
         """Is like lock, but returns None instead of waiting if the lock is held."""
         spec = Spec(
             "lock", (name,), self._core.owner(owner), ttl=ttl, wait=0, limit=limit, shared=shared,
             metadata=metadata, grace=grace, round=round, max_attempts=max_attempts, next_run_in=next_run_in,
+            job=job, max_silence=max_silence, max_hold=max_hold,
         )
         try:
             return self._acquire(spec)
@@ -134,10 +149,15 @@ class Client:
         owner: str | None = None,
         metadata: Mapping[str, str] | None = None,
         grace: Duration | None = None,
+        max_silence: MaxSilence | None = None,
+        max_hold: Duration | None = None,
     ) -> Grant:
         """Is like lock, but acquires several exclusive locks atomically, with one token."""
         owner = self._core.owner(owner)
-        spec = Spec("lock", to_names(names), owner, ttl=ttl, wait=wait, metadata=metadata, grace=grace)
+        spec = Spec(
+            "lock", to_names(names), owner, ttl=ttl, wait=wait, metadata=metadata, grace=grace,
+            max_silence=max_silence, max_hold=max_hold,
+        )
         return self._acquire(spec)
 
     def campaign(
@@ -145,15 +165,25 @@ class Client:
         name: str,
         value: str | None = None,
         *,
+        priority: int = 0,
         ttl: Duration = DEFAULT_TTL,
         wait: Duration | None = None,
         owner: str | None = None,
         metadata: Mapping[str, str] | None = None,
         grace: Duration | None = None,
+        max_silence: MaxSilence | None = None,
+        max_hold: Duration | None = None,
     ) -> Grant:
-        """Blocks until this process leads the election, and publishes value. See lock for the rest."""
+        """Blocks until this process leads the election, and publishes value.
+
+        The candidate with the highest priority, from 0 to 1000, leads next, but never preempts a leader.
+        See lock for the other arguments.
+        """
         owner = self._core.owner(owner)
-        spec = Spec("election", (name,), owner, ttl=ttl, wait=wait, metadata=metadata, grace=grace, value=value)
+        spec = Spec(
+            "election", (name,), owner, ttl=ttl, wait=wait, metadata=metadata, grace=grace, value=value,
+            max_silence=max_silence, max_hold=max_hold, priority=priority,
+        )
         return self._acquire(spec)
 
     def leader_loop(
@@ -162,16 +192,22 @@ class Client:
         work: Callable[[Grant], T],
         value: str | None = None,
         *,
+        priority: int = 0,
         ttl: Duration = DEFAULT_TTL,
         owner: str | None = None,
         metadata: Mapping[str, str] | None = None,
         grace: Duration | None = None,
+        max_silence: MaxSilence | None = None,
+        max_hold: Duration | None = None,
     ) -> LeaderLoop[T]:
         """Returns a loop that calls work each time this process becomes the leader. Call its run method."""
         if inspect.iscoroutinefunction(work):
             raise InvalidRequestError("work is a coroutine function; use AsyncClient.lead")
         owner = self._core.owner(owner)
-        spec = Spec("election", (name,), owner, ttl=ttl, wait=None, metadata=metadata, grace=grace, value=value)
+        spec = Spec(
+            "election", (name,), owner, ttl=ttl, wait=None, metadata=metadata, grace=grace, value=value,
+            max_silence=max_silence, max_hold=max_hold, priority=priority,
+        )
         return LeaderLoop(self._core, spec, work)
 
     def leader(self, name: str) -> Leader | None:
@@ -211,7 +247,7 @@ def _acquire(core: Core, hold: Hold) -> Grant:
 
 
 class LeaderLoop(Generic[T]):
-    """Runs work while this process is the leader, and campaigns again after a loss or an outage.
+    """Runs work while this process is the leader, and campaigns again after a loss, a transfer or an outage.
 
     The work must return or raise once its grant ends, for example with `while not grant.wait(1)`.
     """
@@ -230,11 +266,14 @@ class LeaderLoop(Generic[T]):
             hold = self._core.new_hold(self._spec, threading.get_ident())
             interrupt = functools.partial(self._interrupt, hold)
             self._stopped.add_listener(interrupt)
+            grant = None
             try:
                 with _acquire(self._core, hold) as grant:
                     last_message = None
                     return self._work(grant)
             except (LockLostError, UnavailableError) as error:
+                if grant and not hold.was_lost():  # the work raised it about something else
+                    raise
                 if not self._stopped.values and not self._core.closed:
                     if str(error) != last_message:  # log once per outage
                         last_message = str(error)

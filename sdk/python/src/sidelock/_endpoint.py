@@ -50,6 +50,8 @@ class Endpoint:
     ) -> None:
         server = server or os.environ.get("SIDELOCK_SERVER") or "localhost:5625"
         self.url = server if "://" in server else "http://" + server
+        if "@" in server and not server.startswith("unix://"):  # errors quote the URL, so it must have no secret
+            raise InvalidRequestError("server URL must not contain credentials; pass api_key instead")
         try:
             url = urllib.parse.urlsplit(self.url)
             self._port = url.port or (443 if url.scheme == "https" else 80)

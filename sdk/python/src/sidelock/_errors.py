@@ -27,8 +27,9 @@ class LockLostError(SidelockError):
     """The lock or leadership is no longer held. The work may be incomplete.
 
     Attributes:
-        reason: A reason from the sidecar, such as "expired" or "force_released", or one from the
-            client: "deadline", "released", "stopped", "closed", "client_failed" or "forked".
+        reason: A reason from the sidecar, such as "expired", "force_released", "transferred" or
+            "client_silent", or one from the client: "deadline", "max_hold_exceeded", "released",
+            "stopped", "closed", "client_failed" or "forked".
     """
 
     def __init__(self, message: str, code: str | None = None, reason: str = "") -> None:

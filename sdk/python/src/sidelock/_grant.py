@@ -70,6 +70,11 @@ class _BaseGrant:
         return self._hold.spec.name
 
     @property
+    def names(self) -> tuple[str, ...]:
+        """The names of the locks, or the name of the election. A name may itself contain commas."""
+        return self._hold.spec.names
+
+    @property
     def token(self) -> int:
         """The fencing token. Send it with every write to the system that the lock protects."""
         return self._hold.token

@@ -18,18 +18,20 @@ from ._errors import (
     is_retryable,
 )
 from ._hold_status import HoldStatus
-from ._options import Spec, format_duration
+from ._options import Spec
 from ._pipeline import Request
 from ._sync import now
+from ._watchdog import LoopWatchdog
 
 if TYPE_CHECKING:
     from ._manager import Manager
 
 # All durations are in seconds.
-_MAX_MULTI_LOCK_WAIT = 60  # the sidecar's limit; the hold queues again afterward
 _SLOW_RESPONSE_TIMEOUT = 15  # extra time for a sidecar that responds to keepalives
 _MAX_OUTAGE = 3600  # how long a release is retried; leases do not expire while there is no quorum
 _SKIPPED_EXIT_TIMEOUT = 2
+
+_REVOKED = ("force_released", "transferred")  # such a claim blocks the lock until it is released
 
 
 class Phase(enum.Enum):
@@ -48,6 +50,7 @@ class Hold(HoldStatus):
     def __init__(self, manager: Manager, spec: Spec) -> None:
         super().__init__(manager, spec)
         self.phase = Phase.WAITING
+        self.watchdog: LoopWatchdog | None = None  # an asyncio caller sets it before the start
         self.lease = os.urandom(16).hex()  # a lease per grant makes every request idempotent
         self._started_at = now()
         self._wait_until = math.inf if spec.wait is None else self._started_at + spec.wait
@@ -114,19 +117,10 @@ class Hold(HoldStatus):
         elif self.ended.values or self._requests and self._requests[-1].pipeline is pipeline:
             pass
         elif self.phase is Phase.WAITING:
-            self._requests.append(pipeline.send("hold", lease + self._acquire_fields(), self))
+            fields = lease + self.spec.acquire_fields(now() - self._started_at)
+            self._requests.append(pipeline.send("hold", fields, self))
         elif self.phase is Phase.HELD:
             self._requests.append(pipeline.send("resume", lease + self.spec.resume_fields, self))
-
-    def _acquire_fields(self) -> str:
-        spec, fields = self.spec, self.spec.acquire_fields
-        wait = min(self._wait_until - now(), _MAX_MULTI_LOCK_WAIT if len(spec.names) > 1 else math.inf)
-        if wait < math.inf:
-            fields += f',"wait":"{format_duration(max(0, wait))}"'
-        if spec.next_run_in is not None:  # it is relative to the request, which an outage may have delayed
-            remaining = max(min(1, spec.next_run_in), spec.next_run_in - (now() - self._started_at))
-            fields += f',"next_run_in":"{format_duration(remaining)}"'
-        return fields
 
     def _retry_later(self, problem: Message) -> None:
         self._problem = problem
@@ -152,17 +146,20 @@ class Hold(HoldStatus):
         if request is self._release_request:
             self._handle_release_response(request, message)
             return
-        status, event = message.get("status", 0), message.get("event")
-        if status >= 400 or event == "lost":
+        status, event, reason = message.get("status", 0), message.get("event"), message.get("reason", "")
+        if status >= 400 or event == "lost" or request.op == "abandon":
+            superseded_and_silent = reason == "client_silent" and request is not self._requests[-1]
             self._requests.remove(request)
             request.pipeline.forget(request)
             self._lease_may_exist |= status == 504
-            if self.phase is Phase.WAITING:
+            if request.op == "abandon" or superseded_and_silent:
+                pass  # the lease outlives this request
+            elif self.phase is Phase.WAITING:
                 self._handle_acquire_failure(message if status else {**message, "status": 410})
             elif self.phase is Phase.HELD:
                 self._handle_hold_failure(message)
-            elif message.get("reason") == "force_released":  # the release will succeed, but a round is lost
-                self._late_loss = self.lost_error("force_released", message.get("message"))
+            elif reason in _REVOKED:  # the release will succeed, but a round is lost
+                self._late_loss = self.lost_error(reason, message.get("message"))
             return
         self._lease_may_exist = True
         while self._requests[0] is not request:  # the sidecar has moved the hold to this request
@@ -203,7 +200,7 @@ class Hold(HoldStatus):
     def complete_acquire(self) -> None:
         """Lets the work start, unless a message that arrived with the grant has revoked it."""
         if self.phase is Phase.WAITING and now() < self.stop_at:
-            self.phase, self._stalled = Phase.HELD, 0.0
+            self.phase, self._stalled, self.max_hold_at = Phase.HELD, 0.0, now() + self.spec.max_hold
             self.manager.tick_by(self.stop_at)
             self.acquired.set(None)
 
@@ -213,10 +210,7 @@ class Hold(HoldStatus):
             return  # a newer request has superseded this one
         requeue = code == "wait_timeout" and len(self.spec.names) > 1 and now() + 1 < self._wait_until
         if status == 410 or requeue:
-            self._cancel_requests()
-            self.lease, self.token, self.stop_at = os.urandom(16).hex(), 0, 0.0
-            self._lease_may_exist, self._stalled = False, 0.0
-            self._retry_at = now() + (1 if requeue else 0.05)  # a second lets others take the free locks
+            self._start_over(1 if requeue else 0.05)  # a second lets others take the free locks
         elif is_retryable(problem):
             if status == 429 and not self._failures:
                 self.manager.warn_throttled("%s; retrying", error_from_problem(self.spec.label, problem))
@@ -225,6 +219,11 @@ class Hold(HoldStatus):
             if status in (409, 423):
                 self.manager.outage_seen_at = -math.inf
             self.reject(problem)
+
+    def _start_over(self, delay: float) -> None:
+        self._cancel_requests()
+        self.lease, self.token, self.stop_at = os.urandom(16).hex(), 0, 0.0
+        self._lease_may_exist, self._stalled, self._retry_at = False, 0.0, now() + delay
 
     def reject(self, problem: Message) -> None:
         if self.phase is Phase.WAITING:
@@ -240,7 +239,7 @@ class Hold(HoldStatus):
             return
         reason = message.get("reason") or "expired"
         self.lose(reason, message.get("message"))
-        if reason != "force_released":  # such a claim blocks the lock until it is released
+        if reason not in _REVOKED:
             self._finish(None)
 
     # Release.
@@ -293,6 +292,7 @@ class Hold(HoldStatus):
 
     def tick(self, at: float, run_time: float) -> None:
         """Does what is due. run_time is the time since the previous tick, excluding process pauses."""
+        self._enforce_limits(at)
         if self.phase is Phase.HELD:
             self._tick_held(at, run_time)
         elif self.phase is Phase.WAITING:
@@ -302,6 +302,20 @@ class Hold(HoldStatus):
         if 0 < self._retry_at <= at:
             self._retry_at = 0.0
             self.send()
+
+    def _enforce_limits(self, at: float) -> None:
+        """Enforces max_hold, and max_silence for an event loop."""
+        time_left = self.watchdog.time_left(at) if self.watchdog else math.inf
+        if self.phase is Phase.WAITING and time_left <= 0:
+            self._start_over(0.05)  # every tick postpones the retry, until the loop runs again
+        elif self.phase is Phase.HELD and at >= self.max_hold_at:
+            self.lose("max_hold_exceeded")
+            # Abandoning a resume before its response could release the lock, so a later tick does that.
+            self._requests = [r.pipeline.abandon(r) if r.granted else r for r in self._requests]
+        elif self.phase is Phase.HELD and time_left <= self.spec.grace:
+            self.lose("client_silent", "the event loop was blocked")
+            if time_left <= 0 and self.ended.values[0]:  # otherwise the caller's own release is on its way
+                self.release()
 
     def _tick_waiting(self, at: float, run_time: float) -> None:
         manager, request = self.manager, self._requests[-1] if self._requests else None

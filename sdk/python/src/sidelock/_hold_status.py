@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 import time
 from collections.abc import Callable
 from typing import TYPE_CHECKING
@@ -17,6 +18,7 @@ _CONFIRMATION_TIMEOUT = 1.5  # seconds that a caller waits for the I/O thread on
 
 _REASON_TEXT = {
     "deadline": "no sidecar confirmed the lease before its deadline",
+    "max_hold_exceeded": "it was held for longer than max_hold",
     "closed": "the client was closed",
     "client_failed": "the client's I/O thread failed",
     "forked": "it belongs to the parent of this forked process",
@@ -34,6 +36,7 @@ class HoldStatus:
         self.released: Latch[SidelockError | None] = Latch()
         self.token = 0
         self.stop_at = 0.0  # when the work must stop: one grace period before the lease can expire
+        self.max_hold_at = math.inf  # when the grant reaches max_hold
         self.block_ref: Callable[[], object] | None = None  # returns None once the `with` block is over
 
     def lost_error(self, reason: str, message: str | None = None) -> LockLostError:
@@ -55,13 +58,19 @@ class HoldStatus:
         budget = _CONFIRMATION_TIMEOUT
         while not self.ended.values:
             start = now()
-            if start < self.stop_at:
+            if start >= self.max_hold_at:
+                self.lose("max_hold_exceeded")
+            elif start < self.stop_at:
                 return True
-            if budget <= 0:
+            elif budget <= 0:
                 self.lose("deadline")
             time.sleep(0.002)
             budget -= min(now() - start, 0.1)
         return False
+
+    def was_lost(self) -> bool:
+        """Reports whether the grant was lost, even if only the response to its release revealed that."""
+        return any(isinstance(error, LockLostError) for error in self.ended.values[:1] + self.released.values[:1])
 
     def has_left_block(self) -> bool:
         """Reports whether the `with` statement is over, although __exit__ has not run."""

@@ -7,18 +7,43 @@ from __future__ import annotations
 
 import json
 import math
+import re
 from collections.abc import Iterable
 from datetime import timedelta
-from typing import Union
+from typing import Literal, Union
 
 from ._errors import InvalidRequestError
 
 Duration = Union[float, timedelta]
+MaxSilence = Union[Duration, Literal["off"]]
 
 DEFAULT_TTL = 15.0
 _MAX_REQUEST_BYTES = 16 * 1024 - 256  # the sidecar's limit on a line, less the fields that are added later
+_MAX_NAME_BYTES = 255
+_MAX_PRIORITY = 1000
+_MAX_MULTI_LOCK_WAIT = 60  # the sidecar's limit in seconds; the hold queues again afterward
 
-_encode = json.JSONEncoder(separators=(",", ":"), allow_nan=False).encode
+# Control characters, bidirectional controls, line separators, surrogates, and the marks of a failed decoding.
+_FORBIDDEN_IN_NAME = re.compile(
+    r"[\x00-\x1f\x7f-\x9f\u061c\u200e\u200f\u2028-\u202e\u2066-\u2069\ud800-\udfff\ufeff\ufffd-\uffff]"
+)
+
+_encode = json.JSONEncoder(separators=(",", ":"), allow_nan=False, ensure_ascii=False, default=dict).encode
+
+
+def to_utf8(subject: str, text: str) -> bytes:
+    try:
+        return text.encode()
+    except UnicodeEncodeError:
+        raise InvalidRequestError(f"{subject} contains a surrogate, which UTF-8 cannot encode") from None
+
+
+def check_name(name: str) -> None:
+    if not isinstance(name, str):
+        raise InvalidRequestError(f"name must be a string, not {name!r}", "invalid_name")
+    if name in ("", ".", "..") or _FORBIDDEN_IN_NAME.search(name) or len(name.encode()) > _MAX_NAME_BYTES:
+        rule = 'must be 1 to 255 bytes of UTF-8 without control characters, and must not be "." or ".."'
+        raise InvalidRequestError(f"name {rule}: {name!r}", "invalid_name")
 
 
 def to_seconds(parameter: str, value: Duration) -> float:
@@ -39,6 +64,17 @@ def to_names(names: Iterable[str]) -> tuple[str, ...]:
     return result
 
 
+def _to_max_silence(value: MaxSilence | None, kind: str, ttl: float) -> float:
+    """Returns the limit in seconds, which is infinite if it is off."""
+    if value is None:
+        return ttl if kind == "election" else math.inf
+    if value == "off":
+        return math.inf
+    if isinstance(value, str) or (seconds := to_seconds("max_silence", value)) < ttl:
+        raise InvalidRequestError(f'max_silence must be "off" or at least the TTL, which is {ttl} s, not {value!r}')
+    return seconds
+
+
 class Spec:
     """What to acquire, and how. The *_fields attributes are JSON objects without their braces."""
 
@@ -53,11 +89,13 @@ class Spec:
         grace: Duration | None,
         shared: bool = False,
         next_run_in: Duration | None = None,
+        max_silence: MaxSilence | None = None,
+        max_hold: Duration | None = None,
+        priority: int = 0,
         **parameters: object,
     ) -> None:
         for name in names:
-            if not isinstance(name, str):
-                raise InvalidRequestError(f"name must be a string, not {name!r}")
+            check_name(name)
         self.kind, self.names, self.name = kind, names, ",".join(names)
         self.label = f"{kind} {self.name}"
         self.ttl = to_seconds("ttl", ttl)
@@ -66,20 +104,44 @@ class Spec:
         self.grace = max(0.05, self.ttl / 20) if grace is None else to_seconds("grace", grace)
         if grace is not None and self.grace > self.ttl / 2:
             raise InvalidRequestError(f"grace must be at most half of the TTL, which is {self.ttl} s")
+        self.max_hold = math.inf if max_hold is None else to_seconds("max_hold", max_hold)
+        if not self.max_hold:
+            raise InvalidRequestError("max_hold must be positive; pass None for no limit")
+        self.max_silence = _to_max_silence(max_silence, kind, self.ttl)
+        if type(priority) is not int or not 0 <= priority <= _MAX_PRIORITY:
+            raise InvalidRequestError(f"priority must be an integer from 0 to {_MAX_PRIORITY}, not {priority!r}")
         self.has_round = parameters.get("round") is not None
         self.is_exclusive = not shared and parameters.get("limit") in (None, 1)
 
         given = {key: value for key, value in parameters.items() if value is not None}
         if shared:
             given["mode"] = "shared"
+        if priority:
+            given["priority"] = priority
         try:
             self.release_fields = f'"kind":"{kind}","name":{_encode(names[0])}'
             target = self.release_fields if len(names) == 1 else f'"names":{_encode(names)}'
             self.resume_fields = f'{target},"owner":{_encode(owner)}'
-            self.acquire_fields = f'{self.resume_fields},"ttl":"{format_duration(self.ttl)}"'
+            if max_silence is not None:
+                limit = "off" if max_silence == "off" else format_duration(self.max_silence)
+                self.resume_fields += f',"max_silence":"{limit}"'
+            self._acquire_fields = f'{self.resume_fields},"ttl":"{format_duration(self.ttl)}"'
             if given:
-                self.acquire_fields += "," + json.dumps(given, allow_nan=False, default=dict)[1:-1]
+                self._acquire_fields += "," + _encode(given)[1:-1]
         except (TypeError, ValueError) as error:
             raise InvalidRequestError(f"{self.label}: an argument has the wrong type: {given!r}") from error
-        if len(self.acquire_fields) > _MAX_REQUEST_BYTES:
+        if len(to_utf8(f"{self.label}: an argument", self._acquire_fields)) > _MAX_REQUEST_BYTES:
             raise InvalidRequestError(f"{kind} request exceeds 16 KiB; pass fewer names or less metadata")
+
+    def acquire_fields(self, elapsed: float) -> str:
+        """Returns the fields of a request that is sent elapsed seconds after the call, as after an outage."""
+        fields = self._acquire_fields
+        wait = math.inf if self.wait is None else max(0, self.wait - elapsed)
+        if len(self.names) > 1:
+            wait = min(wait, _MAX_MULTI_LOCK_WAIT)
+        if wait < math.inf:
+            fields += f',"wait":"{format_duration(wait)}"'
+        if self.next_run_in is not None:
+            remaining = max(min(1, self.next_run_in), self.next_run_in - elapsed)
+            fields += f',"next_run_in":"{format_duration(remaining)}"'
+        return fields

@@ -80,7 +80,7 @@ class Pipeline:
         self.awaits_writable = False
 
         self._last_id = 0
-        self._urgent = Window(float("inf"))  # keepalive, resume and cancel
+        self._urgent = Window(float("inf"))  # keepalive, resume, cancel and abandon
         self._releases, self._acquires = Window(_MAX_IN_FLIGHT), Window(_MAX_IN_FLIGHT)
         self._status = 0  # zero until the response header has arrived
         self._chunked = False
@@ -114,6 +114,11 @@ class Pipeline:
         if request.sent_at and request.id in self.requests:
             self.send("cancel", f',"request_id":{request.id}')
         self.forget(request)
+
+    def abandon(self, request: Request) -> Request:
+        """Ends a granted request, and leaves its lease to expire. The result stays open until that is confirmed."""
+        self.forget(request)
+        return self.send("abandon", f',"request_id":{request.id}', request.hold)
 
     def flush(self) -> bool:
         """Writes as much as the socket accepts, and reports whether output remains."""

@@ -23,6 +23,7 @@ from ._errors import (
     is_retryable,
 )
 from ._hold import Hold
+from ._options import check_name, to_utf8
 from ._sync import now
 
 _RESPONSE_TIMEOUT = 3
@@ -41,6 +42,10 @@ class Leader:
     metadata: Mapping[str, str]
 
 
+def _path(collection: str, name: str) -> str:
+    return f"/v1/{collection}/{urllib.parse.quote(name, safe='')}"
+
+
 def _request(endpoint: Endpoint, method: str, path: str, body: Message | None = None) -> tuple[int, Message]:
     """Makes one attempt. A failure to connect is returned as status 503, and a missing response as 504."""
     try:
@@ -53,6 +58,8 @@ def _request(endpoint: Endpoint, method: str, path: str, body: Message | None = 
     headers = {"Host": endpoint.host_header, "Content-Type": "application/json", "Connection": "close"}
     if authorization:
         headers["Authorization"] = authorization
+    if "%" in path:  # lets the sidecar detect a proxy that has decoded the name into another
+        headers["Sidelock-Path"] = path.partition("?")[0]
     try:
         connection.request(method, endpoint.path_prefix + path, json.dumps(body) if body else None, headers)
         with connection.getresponse() as response:
@@ -70,15 +77,14 @@ def _request(endpoint: Endpoint, method: str, path: str, body: Message | None = 
 
 
 def read_leader(endpoint: Endpoint, name: str, timeout: float, check: Check) -> Leader | None:
-    if not isinstance(name, str) or not name:
-        raise InvalidRequestError(f"name must be a non-empty string, not {name!r}")
+    check_name(name)
     deadline = now() + timeout
     while True:
         check()
-        status, response = _request(endpoint, "GET", "/v1/elections/" + urllib.parse.quote(name, safe=":"))
+        status, response = _request(endpoint, "GET", _path("elections", name))
         if status == 200:
             leader = response["leader"]
-            if not leader or leader.get("end_reason"):  # a force-released leader is listed until it has stopped
+            if not leader or leader.get("end_reason"):  # a deposed leader is listed until it has stopped
                 return None
             return Leader(leader["owner"], leader["value"], leader["token"], leader["metadata"] or {})
         if not is_retryable(response):
@@ -100,7 +106,7 @@ class ValueStore:
         spec = self._hold.spec
         if len(spec.names) > 1:
             raise InvalidRequestError(f"{spec.label}: load and save require a single lock")
-        return _request(self._hold.manager.endpoint, method, f"/v1/values/{spec.name}{query}", body)
+        return _request(self._hold.manager.endpoint, method, _path("values", spec.names[0]) + query, body)
 
     def _back_off_or_raise(self, problem: Message) -> None:
         if problem.get("code") == "stale_token":
@@ -124,16 +130,17 @@ class ValueStore:
             self._back_off_or_raise(response)
 
     def save(self, data: bytes | str | None, check: Check) -> None:
-        data = data.encode() if isinstance(data, str) else data
+        data = to_utf8(f"{self._hold.spec.label}: value", data) if isinstance(data, str) else data
         if not isinstance(data, (bytes, bytearray, memoryview, type(None))):
             raise InvalidRequestError(f"{self._hold.spec.label}: value must be str, bytes or None, not {data!r}")
         body = None if data is None else {"value_base64": base64.b64encode(data).decode()}
         in_doubt = False
         try:
             while True:
-                check()
-                # The version check prevents a delayed duplicate from overwriting a later save.
+                # The version check prevents a delayed duplicate from overwriting a later save. The version
+                # is read first, so that a canceled call cannot pick up the version of a later one.
                 query = f"?token={self._hold.token}&version={self._version}"
+                check()
                 status, response = self._attempt("PUT" if body else "DELETE", query, body)
                 in_doubt |= status in (502, 504)
                 if status != 200 and response.get("code") != "version_mismatch":

@@ -12,6 +12,7 @@ import java.util.Set;
 import java.util.concurrent.locks.Condition;
 import java.util.concurrent.locks.LockSupport;
 import java.util.concurrent.locks.ReentrantLock;
+import java.util.function.Predicate;
 
 /**
  * Maintains the holds of a client on one pipeline. If that pipeline closes or stops responding, the manager opens
@@ -52,7 +53,7 @@ final class ConnectionManager {
     int abandonedAcquires; // failed acquires whose leases are being released
 
     private final Condition tickDue = lock.newCondition();
-    private final Condition holdRemoved = lock.newCondition();
+    private final Condition holdChanged = lock.newCondition();
     private final Set<Hold> holds = new LinkedHashSet<>();
     private Pipeline pending; // opened but not yet active
     private Thread monitor;
@@ -98,7 +99,11 @@ final class ConnectionManager {
 
     void remove(Hold hold) {
         holds.remove(hold);
-        holdRemoved.signalAll();
+        signalHoldChanged();
+    }
+
+    void signalHoldChanged() {
+        holdChanged.signalAll();
     }
 
     boolean isInUse(Pipeline pipeline) {
@@ -353,15 +358,16 @@ final class ConnectionManager {
         }
     }
 
-    /** Declares all grants lost, gives their work the grace period to stop, and releases them. Takes the lock. */
+    /** Declares all grants lost, gives their work the grace period to stop, and abandons the rest. Takes the lock. */
     void close() {
         locked(() -> {
             closed = true;
             long grace = holds.stream().filter(Hold::isHeldOrLost).mapToLong(Hold::grace).max().orElse(0);
             List.copyOf(holds).forEach(hold -> hold.abort("client_closed", "the client was closed", null));
-            awaitNoHolds(grace);
-            List.copyOf(holds).forEach(hold -> hold.startRelease(null));
-            awaitNoHolds(Math.min(2 * SECOND, currentRetryTimeout()));
+            awaitHolds(hold -> true, grace);
+            holds.forEach(Hold::leaveToExpire);
+            awaitHolds(hold -> !hold.isHeldOrLost() || !hold.requests.isEmpty(),
+                Math.min(2 * SECOND, currentRetryTimeout()));
             List.copyOf(holds).forEach(hold -> hold.finish(null));
             retire(active);
             retire(pending);
@@ -369,11 +375,13 @@ final class ConnectionManager {
         });
     }
 
-    private void awaitNoHolds(long timeout) {
+    /** Waits until no hold is busy, or the timeout elapses. */
+    private void awaitHolds(Predicate<Hold> isBusy, long timeout) {
         boolean interrupted = false;
-        for (long deadline = BootClock.now() + timeout; !holds.isEmpty() && BootClock.now() < deadline; ) {
+        long deadline = BootClock.now() + timeout;
+        while (holds.stream().anyMatch(isBusy) && BootClock.now() < deadline) {
             try {
-                holdRemoved.awaitNanos(deadline - BootClock.now());
+                holdChanged.awaitNanos(deadline - BootClock.now());
             } catch (InterruptedException e) {
                 interrupted = true;
             }

@@ -43,6 +43,10 @@ final class Endpoint {
     }
 
     private static URI parseUrl(String server) {
+        if (server.contains("@")) { // errors quote the URL, so it must have no secret
+            throw new InvalidRequestException("invalid_config",
+                "server address must not contain credentials; set an API key instead", null);
+        }
         try {
             var url = new URI((server.contains("://") ? server : "http://" + server).replaceAll("/+$", ""));
             if (url.getHost() != null && url.getPort() <= 65535

@@ -16,8 +16,8 @@ import java.util.concurrent.locks.LockSupport;
 import java.util.function.Consumer;
 
 /**
- * A held lock or leadership. The sidecar renews it until it is released, even while this process is busy. Any thread
- * may use and release it.
+ * A held lock or leadership. The sidecar renews it until it is released, within the limits of
+ * {@link LockOptions.Builder#maxSilence} and {@link LockOptions.Builder#maxHold}. Any thread may use and release it.
  *
  * <p>A grant can be lost, for example if the sidecar fails. The client cannot stop your work, so use at least one of
  * {@link #check}, {@link #awaitLoss(Duration)}, {@link #onLost} and {@link #runInterruptibly}, and send the
@@ -67,7 +67,9 @@ public final class Grant implements AutoCloseable {
         long giveUpAt = 0;
         while (!isReleased() && hold.signal.loss == null) {
             long now = BootClock.now();
-            if (now < hold.stopAt) {
+            if (now >= hold.renewUntil) {
+                manager.locked(hold::enforceMaxHold);
+            } else if (now < hold.stopAt) {
                 return true;
             } else if (giveUpAt == 0) {
                 giveUpAt = now + 2 * ConnectionManager.MAX_RESYNC_TIMEOUT;
@@ -218,7 +220,7 @@ public final class Grant implements AutoCloseable {
     /**
      * Releases the grant and records the result of its round, if it has one: 0 means done, and 1 to 255 mean failed.
      * During an outage it blocks for up to an hour, because a round that is not recorded may run again. For a
-     * round, a repeated call reports the outcome of the first.
+     * round, a repeated call reports the outcome of the first. After a loss, the round is recorded as lost.
      *
      * @throws LockLostException if the grant was lost, or its round was already released with another exit code
      * @throws OutcomeUnknownException if the result may not have been recorded, because the hour has passed, the
@@ -243,7 +245,8 @@ public final class Grant implements AutoCloseable {
             throw new LockLostException("released",
                 hold.resource + " has already been released with exit code " + releasedWith.get(), null);
         }
-        manager.locked(() -> hold.startRelease(hold.options.hasRound() ? exitCode : null));
+        // Work that was told to stop may have returned early, so it must not complete its round.
+        manager.locked(() -> hold.startRelease(hold.options.hasRound() && !wasLost() ? exitCode : null));
         Reference.reachabilityFence(this);
         if (hold.signal.loss != null) {
             // A missed deadline shows that the cluster is unlikely to respond.

@@ -7,8 +7,6 @@ import static io.github.sidelock.BootClock.SECOND;
 import io.github.sidelock.Pipeline.Priority;
 import io.github.sidelock.Pipeline.Request;
 import java.lang.ref.WeakReference;
-import java.util.ArrayList;
-import java.util.List;
 import java.util.Map;
 import java.util.UUID;
 import java.util.concurrent.CompletableFuture;
@@ -28,6 +26,7 @@ final class Hold {
     final Resource resource;
     final LockOptions options;
     final LossSignal signal = new LossSignal();
+    final OpenRequests requests = new OpenRequests();
     /** Yields null once the work may start, or else the error, which the caller creates for its stack trace. */
     final CompletableFuture<Supplier<SidelockException>> acquired = new CompletableFuture<>();
     /** Yields the cluster's response to the release, or null if there is none. */
@@ -36,16 +35,13 @@ final class Hold {
     volatile long token;
     /** When the work must stop, which is a grace period before the lease can expire. */
     volatile long stopAt;
+    /** When the grant reaches its maximum hold time, or is left to expire. */
+    volatile long renewUntil = FOREVER;
 
     private final ConnectionManager manager;
     private final Map<String, Object> extraFields;
     private final long startedAt = BootClock.now();
     private final long waitDeadline;
-    /**
-     * The open hold and resume requests, oldest first. There are several while the hold moves to a new pipeline. An
-     * older one must stay open until the sidecar has responded to a newer one, or it would release the resource.
-     */
-    private final List<Request> requests = new ArrayList<>(2);
     private Phase phase = Phase.WAITING;
     private String lease = UUID.randomUUID().toString(); // makes all requests idempotent
     private boolean leaseMayExist;
@@ -105,11 +101,12 @@ final class Hold {
         }
         if (phase == Phase.RELEASING) {
             release.send(pipeline);
-        } else if (phase == Phase.HELD && activeRequest() == null) {
-            requests.add(pipeline.send(this, Priority.CONTROL, resource.newRequest("resume", lease)));
-        } else if (phase == Phase.WAITING && activeRequest() == null) {
+        } else if (phase == Phase.HELD && requests.latestOn(manager.active) == null) {
+            var fields = options.withMaxSilence(resource.newRequest("resume", lease));
+            requests.add(pipeline.send(this, Priority.CONTROL, fields));
+        } else if (phase == Phase.WAITING && requests.latestOn(manager.active) == null) {
             long now = BootClock.now();
-            var fields = resource.newRequest("hold", lease);
+            var fields = options.withMaxSilence(resource.newRequest("hold", lease));
             fields.putAll(extraFields);
             options.addTo(fields, now - startedAt);
             if (waitDeadline - now <= MAX_MULTI_LOCK_WAIT) { // a longer wait is timed by tickWaiting
@@ -120,48 +117,24 @@ final class Hold {
         }
     }
 
-    private Request activeRequest() {
-        var last = requests.isEmpty() ? null : requests.get(requests.size() - 1);
-        return last != null && last.pipeline() == manager.active ? last : null;
-    }
-
-    /** Drops a request that is no longer open. */
-    void forget(Request request) {
-        requests.remove(request);
-    }
-
-    private void remove(Request request) {
-        forget(request);
-        request.pipeline().remove(request);
-    }
-
-    void removeGrantedRequest(Pipeline pipeline) {
-        if (requests.size() == 1 && requests.get(0).granted && requests.get(0).pipeline() == pipeline) {
-            remove(requests.get(0));
-        }
-    }
-
-    void cancelRequests() {
-        while (!requests.isEmpty()) {
-            var request = requests.remove(0);
-            request.pipeline().cancel(request);
-        }
-    }
-
     void handleMessage(Request request, Message message) {
         var event = message.string("event");
         if (request.priority == Priority.RELEASE) {
             release.handleResponse(message);
+        } else if (request.op.equals("abandon")
+                || message.string("reason").equals("client_silent") && requests.isSuperseded(request)) {
+            requests.remove(request); // the lease outlives this request
+            manager.signalHoldChanged();
         } else if (message.status() >= 400) {
-            remove(request);
+            requests.remove(request);
             handleError(request, message);
         } else if (event.equals("lost")) {
-            remove(request);
+            requests.remove(request);
             handleLostEvent(message);
+        } else if (phase == Phase.LOST) {
+            request.granted |= message.status() != 0; // a late resume, which may have to be abandoned
         } else if (phase == Phase.WAITING || phase == Phase.HELD) {
-            while (requests.indexOf(request) > 0) { // the sidecar has moved the hold to this request
-                remove(requests.get(0));
-            }
+            requests.removeOlderThan(request); // the sidecar has moved the hold to this request
             if (message.status() != 0) {
                 handleGrant(request, message);
             } else if (event.equals("jeopardy")) {
@@ -179,7 +152,7 @@ final class Hold {
     private void handleGrant(Request request, Message response) {
         if (!response.string("lease").equals(lease) || response.number("token") == 0
                 || response.number("ttl_ms") <= 0) {
-            forget(request);
+            requests.forget(request);
             request.pipeline().cancel(request);
             retryLater("the grant does not match the request");
             return;
@@ -207,6 +180,7 @@ final class Hold {
             stopAt = Math.max(stopAt, deadline);
         } else if (phase == Phase.WAITING && deadline > BootClock.now()) {
             stopAt = deadline;
+            renewUntil = BootClock.now() + options.maxHoldNanos();
             phase = Phase.HELD;
             manager.scheduleTick(deadline);
             acquired.complete(null);
@@ -220,7 +194,8 @@ final class Hold {
             startOver(reason);
         } else if (phase == Phase.HELD) {
             lose(reason, detail, null);
-        } else if (phase == Phase.RELEASING && !abandoned && reason.equals("force_released")) {
+        } else if (phase == Phase.RELEASING && !abandoned
+                && (reason.equals("force_released") || reason.equals("transferred"))) {
             signal.raise(newLoss(reason, detail, null)); // the release will succeed, but records no exit code
         }
     }
@@ -261,7 +236,7 @@ final class Hold {
 
     /** Enters the queue again with a new lease, because the old one has ended. */
     private void startOver(String cause) {
-        cancelRequests();
+        requests.cancelAll();
         lease = UUID.randomUUID().toString();
         leaseMayExist = false;
         retryLater(cause);
@@ -284,6 +259,7 @@ final class Hold {
             sendRequest();
         }
         manager.scheduleTick(retryAt);
+        enforceMaxHold();
         if (phase == Phase.WAITING) {
             tickWaiting(now, waitedTime, progressed);
         } else if (phase == Phase.RELEASING) {
@@ -299,7 +275,7 @@ final class Hold {
     }
 
     private void tickWaiting(long now, long waitedTime, boolean progressed) {
-        var request = activeRequest();
+        var request = requests.latestOn(manager.active);
         boolean acknowledged = request != null && (request.queued || request.granted);
         if (acknowledged) {
             stalledTime = request.pipeline().unresponsiveTime;
@@ -331,8 +307,8 @@ final class Hold {
             return;
         }
         // Canceling first would count as an attempt of a round. So would an acquire that the release overtakes.
-        if (!options.hasRound() || requests.stream().noneMatch(request -> request.sent)) {
-            cancelRequests();
+        if (!options.hasRound() || !requests.anySent()) {
+            requests.cancelAll();
         }
         abandoned = true;
         manager.abandonedAcquires++;
@@ -346,6 +322,22 @@ final class Hold {
         } else {
             lose(reason, detail, cause);
         }
+    }
+
+    /** Once the time is up, reports the loss and stops the renewals. It does not release, as the work may run on. */
+    void enforceMaxHold() {
+        if (isHeldOrLost() && BootClock.now() >= renewUntil) {
+            if (phase == Phase.HELD) {
+                lose("max_hold_exceeded", "it was held for longer than maxHold", null);
+            }
+            requests.abandonGranted();
+        }
+    }
+
+    /** Stops the renewals of a lost grant, so that closing the connection does not release it. */
+    void leaveToExpire() {
+        renewUntil = BootClock.now();
+        enforceMaxHold();
     }
 
     void loseIfExpired() {
@@ -389,8 +381,9 @@ final class Hold {
     /** Discards the hold. {@code response} is the cluster's response to the release, or null. */
     void finish(Message response) {
         phase = Phase.DONE;
+        detach();
         manager.abandonedAcquires -= abandoned ? 1 : 0;
-        cancelRequests();
+        requests.cancelAll();
         if (release != null) {
             release.dropRequest();
         }

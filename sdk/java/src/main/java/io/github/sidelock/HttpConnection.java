@@ -123,6 +123,8 @@ final class HttpConnection implements AutoCloseable {
             + "Host: " + endpoint.url.getRawAuthority() + "\r\n"
             + "User-Agent: sidelock-java/" + SidelockClient.VERSION + "\r\n"
             + (key.isEmpty() ? "" : "Authorization: Bearer " + key + "\r\n")
+            // This header lets the sidecar detect a proxy that has decoded the name in the path into another.
+            + (path.contains("%") ? "Sidelock-Path: " + path.split("\\?")[0] + "\r\n" : "")
             + "Connection: close\r\n" + rest;
         out.write(request.getBytes(UTF_8));
     }

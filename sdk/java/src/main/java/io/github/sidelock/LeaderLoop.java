@@ -9,8 +9,8 @@ import java.util.concurrent.TimeUnit;
  * Runs a task whenever this process leads an election; see {@link SidelockClient#lead}. The loop has a thread of its
  * own, which keeps the JVM running. That thread is interrupted when the leadership is lost or the loop is closed.
  *
- * <p>The loop campaigns again after a loss and during an outage. It ends when it is closed, when the task returns or
- * throws while it still leads, or when the cluster rejects the candidacy.
+ * <p>The loop campaigns again after a loss or a transfer, and during an outage. It ends when it is closed, when the
+ * task returns or throws while it still leads, or when the cluster rejects the candidacy.
  */
 public final class LeaderLoop implements AutoCloseable {
     /** The work of a leader. */

@@ -1,8 +1,8 @@
 package io.github.sidelock;
 
+import java.nio.charset.StandardCharsets;
 import java.time.Duration;
 import java.util.Map;
-import java.util.Objects;
 
 /**
  * The options of a lock or a candidacy. Instances are immutable and can be shared between threads.
@@ -11,15 +11,21 @@ import java.util.Objects;
  * var options = LockOptions.builder().ttl(Duration.ofSeconds(30)).maxWait(Duration.ofSeconds(5)).build();
  * }</pre>
  *
- * <p>Limits and rounds apply only to single locks, not to elections or {@link SidelockClient#lockAll}.
+ * <p>Limits and rounds apply only to single locks, not to elections or {@link SidelockClient#lockAll}. A priority
+ * applies only to elections.
  */
 public final class LockOptions {
     /** An exclusive lock with a TTL of 15 seconds and an unlimited wait. */
     public static final LockOptions DEFAULT = builder().build();
 
+    private static final int MAX_PRIORITY = 1000;
+
     private final Duration ttl;
     private final Duration maxWait;
     private final Duration grace;
+    private final String maxSilence; // as the HTTP API spells it; null for its default
+    private final Duration maxHold;
+    private final int priority;
     private final int limit;
     private final boolean shared;
     private final String owner;
@@ -27,11 +33,16 @@ public final class LockOptions {
     private final String round;
     private final int maxAttempts;
     private final Duration nextRunIn;
+    private final String job;
 
     private LockOptions(Builder builder) {
         ttl = builder.ttl;
         maxWait = builder.maxWait;
         grace = builder.grace;
+        maxSilence = builder.maxSilence == null ? null
+            : builder.maxSilence.equals(Builder.UNLIMITED) ? "off" : format(BootClock.nanos(builder.maxSilence));
+        maxHold = builder.maxHold;
+        priority = builder.priority;
         limit = builder.limit;
         shared = builder.shared;
         owner = builder.owner;
@@ -39,6 +50,7 @@ public final class LockOptions {
         round = builder.round;
         maxAttempts = builder.maxAttempts;
         nextRunIn = builder.nextRunIn;
+        job = builder.job;
     }
 
     /** Returns a builder with the default options. */
@@ -58,6 +70,14 @@ public final class LockOptions {
         return grace == null ? grantedTtl / 20 : grace.toNanos();
     }
 
+    long maxHoldNanos() {
+        return maxHold == null ? BootClock.FOREVER : BootClock.nanos(maxHold);
+    }
+
+    boolean hasPriority() {
+        return priority != 0;
+    }
+
     int holderLimit() {
         return shared ? Integer.MAX_VALUE : Math.max(1, limit);
     }
@@ -66,9 +86,20 @@ public final class LockOptions {
         return round != null;
     }
 
-    /** Adds the options to a request that is sent {@code elapsed} nanoseconds after the acquire started. */
+    /** Adds the option that belongs to a request rather than to its lease, and that a resume must repeat. */
+    Map<String, Object> withMaxSilence(Map<String, Object> fields) {
+        if (maxSilence != null) {
+            fields.put("max_silence", maxSilence);
+        }
+        return fields;
+    }
+
+    /** Adds the other options to a request that is sent {@code elapsed} nanoseconds after the acquire started. */
     void addTo(Map<String, Object> fields, long elapsed) {
         fields.put("ttl", format(ttl.toNanos()));
+        if (priority != 0) {
+            fields.put("priority", priority);
+        }
         if (limit != 0) {
             fields.put("limit", limit);
         }
@@ -87,6 +118,9 @@ public final class LockOptions {
         if (maxAttempts != 0) {
             fields.put("max_attempts", maxAttempts);
         }
+        if (job != null) {
+            fields.put("job", job);
+        }
         if (nextRunIn != null) {
             fields.put("next_run_in", format(Math.max(BootClock.SECOND, BootClock.nanos(nextRunIn) - elapsed)));
         }
@@ -103,11 +137,22 @@ public final class LockOptions {
         }
     }
 
+    /** Returns the text, unless it has an unpaired surrogate, which the JDK would silently encode as "?". */
+    static String requireWellFormed(String parameter, String text) {
+        require(StandardCharsets.UTF_8.newEncoder().canEncode(text), parameter + " contains an unpaired surrogate");
+        return text;
+    }
+
     /** Builds {@link LockOptions}. Its methods throw {@link InvalidRequestException} for invalid values. */
     public static final class Builder {
+        private static final Duration UNLIMITED = Duration.ofSeconds(Long.MAX_VALUE);
+
         private Duration ttl = Duration.ofSeconds(15);
         private Duration maxWait;
         private Duration grace;
+        private Duration maxSilence;
+        private Duration maxHold;
+        private int priority;
         private int limit;
         private boolean shared;
         private String owner;
@@ -115,6 +160,7 @@ public final class LockOptions {
         private String round;
         private int maxAttempts;
         private Duration nextRunIn;
+        private String job;
 
         private Builder() {}
 
@@ -146,6 +192,43 @@ public final class LockOptions {
             return this;
         }
 
+        /**
+         * Sets how long this process may be frozen, as in a long garbage collection, before it loses the grant with
+         * the code {@code client_silent}. It is between the TTL and 24 hours. The default is the TTL for an election,
+         * and no limit for a lock.
+         */
+        public Builder maxSilence(Duration maxSilence) {
+            require(maxSilence.compareTo(Duration.ofHours(24)) <= 0, "maxSilence must be at most 24 hours");
+            this.maxSilence = maxSilence;
+            return this;
+        }
+
+        /** Keeps the grant for as long as the sidecar runs, even if this process is frozen. */
+        public Builder noMaxSilence() {
+            maxSilence = UNLIMITED;
+            return this;
+        }
+
+        /**
+         * Sets how long the work may take. The grant is then lost with the code {@code max_hold_exceeded} and no
+         * longer renewed, so it expires within the TTL unless it is released. The default is no limit.
+         */
+        public Builder maxHold(Duration maxHold) {
+            require(!maxHold.isNegative() && !maxHold.isZero(), "maxHold must be positive");
+            this.maxHold = maxHold;
+            return this;
+        }
+
+        /**
+         * Sets the priority of a candidate, from 0, the default, to 1000. The candidate with the highest priority
+         * leads next, but never preempts a leader.
+         */
+        public Builder priority(int priority) {
+            require(priority >= 0 && priority <= MAX_PRIORITY, "priority must be between 0 and 1000");
+            this.priority = priority;
+            return this;
+        }
+
         /** Makes the lock a semaphore with at most this many holders. The lowest limit of all holders applies. */
         public Builder limit(int limit) {
             require(limit > 0, "limit must be at least 1; use shared() for no limit");
@@ -161,12 +244,13 @@ public final class LockOptions {
 
         /** Sets the name under which others see this holder. The default is the client's owner. */
         public Builder owner(String owner) {
-            this.owner = Objects.requireNonNull(owner);
+            this.owner = requireWellFormed("owner", owner);
             return this;
         }
 
         /** Attaches up to 4 KiB of information that others can read. */
         public Builder metadata(Map<String, String> metadata) {
+            metadata.forEach((key, value) -> requireWellFormed("metadata", key + "=" + value));
             this.metadata = Map.copyOf(metadata);
             return this;
         }
@@ -177,7 +261,7 @@ public final class LockOptions {
          */
         public Builder round(String round) {
             require(!round.isEmpty(), "round must not be empty");
-            this.round = round;
+            this.round = requireWellFormed("round", round);
             return this;
         }
 
@@ -195,11 +279,23 @@ public final class LockOptions {
             return this;
         }
 
+        /**
+         * Identifies the work of the round, in up to 64 bytes. A request for the same round with another job throws
+         * {@link InvalidRequestException} with the code {@code round_conflict}.
+         */
+        public Builder job(String job) {
+            require(!job.isEmpty(), "job must not be empty");
+            this.job = requireWellFormed("job", job);
+            return this;
+        }
+
         /** Returns the options. */
         public LockOptions build() {
             require(grace == null || grace.compareTo(ttl.dividedBy(2)) <= 0, "grace must be at most half of the TTL");
+            require(maxSilence == null || maxSilence.compareTo(ttl) >= 0, "maxSilence must be at least the TTL");
             require(!shared || limit == 0, "a shared lock has no limit; set only one of them");
-            require(round != null || maxAttempts == 0 && nextRunIn == null, "maxAttempts and nextRunIn need a round");
+            require(round != null || maxAttempts == 0 && nextRunIn == null && job == null,
+                "maxAttempts, nextRunIn and job need a round");
             return new LockOptions(this);
         }
     }

@@ -31,6 +31,7 @@ final class Pipeline {
         final long id = ++lastId;
         final Hold hold; // null for a keepalive
         final Priority priority;
+        final String op;
         final String line;
         boolean sent;
         long sentAt; // no later than the actual time
@@ -41,6 +42,7 @@ final class Pipeline {
         private Request(Hold hold, Priority priority, Map<String, Object> fields) {
             this.hold = hold;
             this.priority = priority;
+            op = (String) fields.get("op");
             fields.put("id", id);
             line = Json.encode(fields);
         }
@@ -129,6 +131,14 @@ final class Pipeline {
         remove(request);
     }
 
+    /** Ends a granted request, and leaves its lease to expire. The result stays open until that is confirmed. */
+    Request abandon(Request request) {
+        var fields = new HashMap<String, Object>(Map.of("op", "abandon", "request_id", request.id));
+        var replacement = send(request.hold, Priority.CONTROL, fields); // first, so that the pipeline stays open
+        remove(request);
+        return replacement;
+    }
+
     /** Stops tracking a request. A pipeline that has been replaced closes with its last hold. */
     void remove(Request request) {
         if (requests.remove(request.id) == null) {
@@ -156,7 +166,7 @@ final class Pipeline {
         writable.signal();
         for (var request : requests.values()) {
             if (request.hold != null) {
-                request.hold.forget(request);
+                request.hold.requests.forget(request);
             }
         }
         requests.clear();

@@ -46,7 +46,7 @@ final class Release {
         } else if (now - startedAt > SECOND && !fields.containsKey("exit_code")) {
             // The hold was kept open so that the history says "released". Canceling it releases the lock too.
             repeated = true;
-            hold.cancelRequests();
+            hold.requests.cancelAll();
         }
     }
 
@@ -63,7 +63,7 @@ final class Release {
         }
         manager.recordProgress();
         if (response.status() == 200) {
-            hold.removeGrantedRequest(pipeline); // the release has closed it
+            hold.requests.removeGranted(pipeline); // the release has closed it
         }
         hold.finish(alreadyReleased ? new Message(200, Map.of()) : response);
     }

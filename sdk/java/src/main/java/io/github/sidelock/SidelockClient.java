@@ -32,6 +32,9 @@ import javax.net.ssl.SSLContext;
  *
  * <p>Every method that contacts the sidecar can throw {@link UnavailableException}, {@link ForbiddenException} and
  * {@link InvalidRequestException}. After {@link #close}, they throw {@link IllegalStateException}.
+ *
+ * <p>A name is 1 to 255 bytes of UTF-8 without control characters, other than "." and "..". A string with an unpaired
+ * surrogate is invalid everywhere.
  */
 public final class SidelockClient implements AutoCloseable {
     /** The version of this library. */
@@ -119,7 +122,7 @@ public final class SidelockClient implements AutoCloseable {
     /** Like {@link #campaign(String, String)}, with the exceptions of {@link #lock(String, LockOptions)}. */
     public Grant campaign(String election, String value, LockOptions options) throws InterruptedException {
         return acquire(new Resource("election", List.of(election)), options, options.maxWaitNanos(BootClock.FOREVER),
-            Map.of("owner", owner, "value", value));
+            Map.of("owner", owner, "value", LockOptions.requireWellFormed("value", value)));
     }
 
     /** Starts a {@link LeaderLoop} that runs the task whenever this process leads the election. */
@@ -137,10 +140,9 @@ public final class SidelockClient implements AutoCloseable {
         return loop;
     }
 
-    /** Returns the leader of an election, or an empty result if it has none or the leader was force-released. */
+    /** Returns the leader of an election, or an empty result if it has none or the leader has been deposed. */
     public Optional<Leader> leader(String election) throws InterruptedException {
         requireOpen();
-        LockOptions.require(!election.isEmpty(), "the name of the election must not be empty");
         var resource = new Resource("election", List.of(election));
         var leader = get(resource, "/v1/elections/" + resource.pathSegment()).object("leader");
         if (leader.fields().isEmpty() || !leader.string("end_reason").isEmpty()) {
@@ -154,7 +156,7 @@ public final class SidelockClient implements AutoCloseable {
 
     /**
      * Stops the leader loops, fails the pending acquires and closes the connection. Grants that are still held are
-     * lost, and are released once their grace period has passed.
+     * lost. One that is not released within its grace period is left to expire, because its work may still be running.
      */
     @Override
     public void close() {
@@ -174,6 +176,7 @@ public final class SidelockClient implements AutoCloseable {
         if (Thread.interrupted()) {
             throw new InterruptedException();
         }
+        LockOptions.require(!options.hasPriority() || resource.kind().equals("election"), "a lock has no priority");
         var hold = new Hold(manager, resource, options, wait, extraFields);
         Supplier<SidelockException> error;
         try {
@@ -282,7 +285,7 @@ public final class SidelockClient implements AutoCloseable {
 
         /** Sets the name under which others see this client's grants. The default is {@code HOSTNAME:PID}. */
         public Builder owner(String owner) {
-            this.owner = Objects.requireNonNull(owner);
+            this.owner = LockOptions.requireWellFormed("owner", owner);
             return this;
         }
 

@@ -1,5 +1,7 @@
 package io.github.sidelock;
 
+import static org.junit.Assert.assertEquals;
+import static org.junit.Assert.assertFalse;
 import static org.junit.Assert.assertThrows;
 import static org.junit.Assert.assertTrue;
 
@@ -7,6 +9,7 @@ import java.nio.file.Files;
 import java.nio.file.Path;
 import java.time.Duration;
 import java.util.List;
+import java.util.Map;
 import org.junit.Test;
 import org.junit.function.ThrowingRunnable;
 
@@ -20,11 +23,42 @@ public class ConfigurationTest {
                 () -> LockOptions.builder().limit(0),
                 () -> LockOptions.builder().limit(2).shared().build(),
                 () -> LockOptions.builder().maxAttempts(2).build(),
+                () -> LockOptions.builder().maxSilence(Duration.ofSeconds(14)).build(),
+                () -> LockOptions.builder().maxHold(Duration.ZERO),
+                () -> LockOptions.builder().priority(1001),
+                () -> LockOptions.builder().owner("\ud800"),
+                () -> LockOptions.builder().round("\ud800"),
+                () -> LockOptions.builder().metadata(Map.of("\ud800", "\udc00")),
+                () -> SidelockClient.create().campaign("a", "\ud800"),
+                () -> SidelockClient.create().lock("a", LockOptions.builder().priority(1).build()),
                 () -> SidelockClient.builder().server("unix:///run/sidelock.sock").build(),
                 () -> SidelockClient.builder().apiKey("key\r\nHost: other").build(),
                 () -> SidelockClient.builder().apiKeyFile(Path.of("missing")).build(),
                 () -> SidelockClient.builder().server("https://localhost").caFile(Path.of("pom.xml")).build())) {
             assertThrows(InvalidRequestException.class, build);
+        }
+    }
+
+    @Test
+    public void invalidNamesAreRejectedBeforeTheyAreSent() {
+        var client = SidelockClient.builder().server("127.0.0.1:1").build();
+        for (var name : List.of(
+                "", ".", "..", "a\n", "a\u0085", "a\u202e", "a\ud800", "\udc80", "\ufffd", "\u00e9".repeat(128))) {
+            assertEquals("invalid_name", assertThrows(InvalidRequestException.class, () -> client.lock(name)).code());
+            assertEquals("invalid_name", assertThrows(InvalidRequestException.class, () -> client.leader(name)).code());
+        }
+    }
+
+    @Test
+    public void nameIsEncodedAsOnePathSegment() {
+        assertEquals("a%20%2B%2F%25%F0%9F%94%92", new Resource("lock", List.of("a +/%\ud83d\udd12")).pathSegment());
+    }
+
+    @Test
+    public void credentialsInTheUrlAreRejectedAndNotRepeated() {
+        for (var server : List.of("http://me:1234@host", "me:1234@host", "ftp://me:1234@host", "http://me:1234/x@h")) {
+            var error = assertThrows(InvalidRequestException.class, SidelockClient.builder().server(server)::build);
+            assertFalse(error.getMessage(), error.getMessage().contains("1234"));
         }
     }
 

@@ -49,8 +49,8 @@ final class Relay implements AutoCloseable {
         return clients.size();
     }
 
-    boolean hasSeen(String text) {
-        return requests.indexOf(text) >= 0;
+    boolean hasSeen(String regex) {
+        return Pattern.compile(regex).matcher(requests.toString()).find();
     }
 
     String lastLease() {

@@ -211,15 +211,29 @@ public class SidelockClientTest {
     }
 
     @Test
-    public void closeFailsWaitersAndLosesGrants() throws Exception {
-        var lock = client.lock(name);
+    public void closeFailsWaitersAndLeavesGrantsToExpire() throws Exception {
+        var options = LockOptions.builder().ttl(Duration.ofMinutes(5)).grace(Duration.ofMillis(10)).build();
+        var lock = client.lock(name, options);
         var waiter = pool.submit(() -> client.lock(name));
         eventually(() -> count("queue") == 1);
         client.close();
         assertTrue(assertThrows(ExecutionException.class, waiter::get).getCause() instanceof UnavailableException);
         assertEquals("client_closed", assertThrows(LockLostException.class, lock::close).code());
-        eventually(() -> count("holders") == 0);
+        eventually(() -> count("queue") == 0);
+        try (var other = SidelockClient.builder().server(relay.address()).build()) {
+            var brief = LockOptions.builder().maxWait(Duration.ofMillis(200)).build();
+            assertEquals(Optional.empty(), other.tryLock(name, brief)); // the work may still have been running
+        }
         assertThrows(IllegalStateException.class, () -> client.lock(name));
+    }
+
+    @Test
+    public void resumeRepeatsMaxSilence() throws Exception {
+        try (var leadership = client.campaign(name, "", LockOptions.builder().noMaxSilence().build())) {
+            relay.inject(Map.of("id", 2, "status", 503)); // request 2 is the hold
+            eventually(() -> relay.hasSeen("\"op\":\"resume\"[^}]*}"));
+            assertTrue(relay.hasSeen("\\{(?=[^}]*\"resume\")[^}]*\"max_silence\":\"off\""));
+        }
     }
 
     @Test

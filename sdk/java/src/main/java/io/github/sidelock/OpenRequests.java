@@ -1,0 +1,76 @@
+package io.github.sidelock;
+
+import io.github.sidelock.Pipeline.Request;
+import java.util.ArrayList;
+import java.util.List;
+
+/**
+ * The open requests that acquire, resume or abandon a {@link Hold}, oldest first. There are several while the hold
+ * moves to a new pipeline. An older one must stay open until the sidecar has responded to a newer one, or it would
+ * release the resource. All methods require the manager's lock.
+ */
+final class OpenRequests {
+    private final List<Request> requests = new ArrayList<>(2);
+
+    void add(Request request) {
+        requests.add(request);
+    }
+
+    boolean isEmpty() {
+        return requests.isEmpty();
+    }
+
+    boolean anySent() {
+        return requests.stream().anyMatch(request -> request.sent);
+    }
+
+    /** Returns the latest request if it is on the given pipeline, or else null. */
+    Request latestOn(Pipeline pipeline) {
+        var last = requests.isEmpty() ? null : requests.get(requests.size() - 1);
+        return last != null && last.pipeline() == pipeline ? last : null;
+    }
+
+    boolean isSuperseded(Request request) {
+        return requests.indexOf(request) < requests.size() - 1;
+    }
+
+    /** Drops a request whose pipeline has closed. */
+    void forget(Request request) {
+        requests.remove(request);
+    }
+
+    /** Stops tracking a request without telling the sidecar. */
+    void remove(Request request) {
+        requests.remove(request);
+        request.pipeline().remove(request);
+    }
+
+    void removeOlderThan(Request request) {
+        while (requests.indexOf(request) > 0) {
+            remove(requests.get(0));
+        }
+    }
+
+    /** Removes the only request if it was granted on the given pipeline. */
+    void removeGranted(Pipeline pipeline) {
+        if (requests.size() == 1 && requests.get(0).granted && requests.get(0).pipeline() == pipeline) {
+            remove(requests.get(0));
+        }
+    }
+
+    void cancelAll() {
+        while (!requests.isEmpty()) {
+            var request = requests.remove(0);
+            request.pipeline().cancel(request);
+        }
+    }
+
+    /** Abandons the granted requests. Abandoning a resume before its response could release the resource. */
+    void abandonGranted() {
+        for (int i = 0; i < requests.size(); i++) {
+            if (requests.get(i).granted) {
+                requests.set(i, requests.get(i).pipeline().abandon(requests.get(i)));
+            }
+        }
+    }
+}
