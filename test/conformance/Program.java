@@ -13,7 +13,10 @@ import io.github.sidelock.UnavailableException;
 import java.io.BufferedReader;
 import java.io.IOException;
 import java.io.InputStreamReader;
+import java.net.URLDecoder;
+import java.nio.charset.StandardCharsets;
 import java.time.Duration;
+import java.util.Arrays;
 import java.util.HashMap;
 import java.util.HexFormat;
 import java.util.List;
@@ -54,7 +57,7 @@ class Program {
         try {
             emit(switch (words[0]) {
                 case "lead" -> lead();
-                case "leader" -> "leader " + client().leader(words[2]).map(Leader::value).orElse("-");
+                case "leader" -> "leader " + client().leader(names().get(0)).map(Leader::value).orElse("-");
                 default -> lock();
             });
         } catch (Exception e) {
@@ -75,16 +78,30 @@ class Program {
         return "error " + e;
     }
 
-    String lock() throws Exception {
-        boolean isTry = words[0].equals("trylock");
-        var builder = LockOptions.builder().ttl(seconds(words[isTry ? 3 : 4]));
-        if (!isTry && !words[3].equals("-")) builder.maxWait(seconds(words[3]));
+    List<String> names() {
+        return Arrays.stream(words[2].split(",")).map(name -> URLDecoder.decode(name, StandardCharsets.UTF_8)).toList();
+    }
+
+    LockOptions.Builder parseOptions(String ttl) {
+        var builder = LockOptions.builder().ttl(seconds(ttl));
         if (options.containsKey("round")) builder.round(options.get("round"));
+        if (options.containsKey("job")) builder.job(options.get("job"));
         if (options.containsKey("max_attempts")) builder.maxAttempts(Integer.parseInt(options.get("max_attempts")));
         if (options.containsKey("limit")) builder.limit(Integer.parseInt(options.get("limit")));
         if (options.containsKey("shared")) builder.shared();
-        try (var grant = isTry ? client().tryLock(words[2], builder.build()).orElse(null)
-                : client().lockAll(List.of(words[2].split(",")), builder.build())) {
+        if (options.containsKey("priority")) builder.priority(Integer.parseInt(options.get("priority")));
+        if (options.containsKey("max_hold")) builder.maxHold(seconds(options.get("max_hold")));
+        if ("off".equals(options.get("max_silence"))) builder.noMaxSilence();
+        else if (options.containsKey("max_silence")) builder.maxSilence(seconds(options.get("max_silence")));
+        return builder;
+    }
+
+    String lock() throws Exception {
+        boolean isTry = words[0].equals("trylock");
+        var builder = parseOptions(words[isTry ? 3 : 4]);
+        if (!isTry && !words[3].equals("-")) builder.maxWait(seconds(words[3]));
+        try (var grant = isTry ? client().tryLock(names().get(0), builder.build()).orElse(null)
+                : client().lockAll(names(), builder.build())) {
             if (grant == null) return "not-acquired";
             if (options.containsKey("ignore_loss")) {
                 work(grant);
@@ -98,15 +115,15 @@ class Program {
 
     /** Runs the leader loop until the thread is interrupted. */
     String lead() throws Exception {
-        var ttl = LockOptions.builder().ttl(seconds(words[3])).build();
-        try (var loop = client().lead(words[2], options.getOrDefault("value", ""), ttl, this::work)) {
+        var candidacy = parseOptions(words[3]).build();
+        try (var loop = client().lead(names().get(0), options.getOrDefault("value", ""), candidacy, this::work)) {
             loop.await();
             return "done";
         }
     }
 
     void work(Grant grant) throws IOException, InterruptedException {
-        grant.onLost(e -> emit("on-lost"));
+        grant.onLost(e -> emit("on-lost " + e.code()));
         emit("acquired " + grant.token());
         try {
             for (String[] command; !(command = commands.take())[0].equals("finish"); ) {

@@ -122,7 +122,9 @@ func TestClient_Round_RunsUntilDoneOrOutOfAttempts(t *testing.T) {
 		p.finish("attempt-2")
 		p.await("waiter", "round-done")
 
-		p.acquire("only-attempt", lock, longTTL, "round=tuesday")
+		p.acquire("only-attempt", lock, longTTL, "round=tuesday", "job=report")
+		p.send("lock", "other-job", lock, "-", longTTL, "round=tuesday", "job=backup")
+		p.await("other-job", "invalid")
 		p.send("fail", "only-attempt")
 		p.await("only-attempt", "failed")
 		p.send("lock", "retry", lock, "-", longTTL, "round=tuesday")

@@ -4,6 +4,7 @@ package conformance
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"net"
@@ -65,6 +66,15 @@ func forEachBackend(t *testing.T, test func(f *fixture, all []*program)) {
 		f := newFixture(t, fakeSidecar{s}, first.URL, second.URL)
 		test(f, []*program{start(t, language{"go", []string{os.Args[0]}}, []string{"SIDELOCK_SERVER=" + f.url})})
 	})
+}
+
+// startWithSingleNode starts the programs of all languages against a single-node cluster. It suits a test that has to
+// wait, because the programs can do so together.
+func startWithSingleNode(t *testing.T) (*fixture, []*program) {
+	t.Parallel()
+	n := chaos.Start(t, 1).Nodes[0]
+	url := "http://" + n.API
+	return newFixture(t, &realSidecar{t, n}, url, url), startAll(t, url)
 }
 
 // forEachLanguage runs test as a subtest for each language. The subtests share a single-node cluster.
@@ -135,6 +145,32 @@ func (f *fixture) lockState(lock string) *api.Lock {
 		f.t.Fatal(err)
 	}
 	return state
+}
+
+// countEvents returns how often the history of a lock or an election has the given event.
+func (f *fixture) countEvents(kind client.Kind, name, event string) (n int) {
+	f.t.Helper()
+	history, err := admin.New(f.competitor).History(f.t.Context(), kind, name)
+	if err != nil {
+		f.t.Fatal(err)
+	}
+	for _, e := range history.Events {
+		if e.Event == event {
+			n++
+		}
+	}
+	return n
+}
+
+// awaitEvent waits until the history of a lock or an election has the given event.
+func (f *fixture) awaitEvent(kind client.Kind, name, event string) {
+	f.t.Helper()
+	chaos.Eventually(f.t, eventTimeout, fmt.Sprintf("%s %s: %s", kind, name, event), func() error {
+		if f.countEvents(kind, name, event) == 0 {
+			return errors.New("its history has no such event")
+		}
+		return nil
+	})
 }
 
 // holderCount returns the number of holders of a lock.
@@ -216,14 +252,26 @@ func (r *realSidecar) forceRelease(lock string, token uint64) {
 }
 
 func (r *realSidecar) forceReleaseResource(kind client.Kind, name string, token uint64) {
+	if _, err := r.admin().ForceRelease(r.t.Context(), kind, name, token, "stuck", false); err != nil {
+		r.t.Fatal(err)
+	}
+}
+
+// transferLeadership asks the leader with the given token to hand over to the next candidate.
+func (r *realSidecar) transferLeadership(election string, token uint64) {
+	if _, err := r.admin().TransferLeadership(r.t.Context(), election, token, ""); err != nil {
+		r.t.Fatal(err)
+	}
+}
+
+// admin returns a client of the sidecar's admin socket.
+func (r *realSidecar) admin() *admin.Admin {
 	c, err := client.New("unix://" + filepath.Join(r.Dir, "admin.sock"))
 	if err != nil {
 		r.t.Fatal(err)
 	}
-	defer c.Close()
-	if _, err := admin.New(c).ForceRelease(r.t.Context(), kind, name, token, "stuck", false); err != nil {
-		r.t.Fatal(err)
-	}
+	r.t.Cleanup(func() { c.Close() })
+	return admin.New(c)
 }
 
 // fakeSidecar is an in-process sidecar from package clienttest.

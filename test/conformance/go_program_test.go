@@ -9,6 +9,7 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
+	"net/url"
 	"os"
 	"os/exec"
 	"strconv"
@@ -93,8 +94,33 @@ func (w *worker) newTask(name string, options []string) *task {
 
 func (t *task) emit(words ...any) { fmt.Println(append([]any{t.name}, words...)...) }
 
+// parseNames decodes a comma-separated list of percent-encoded names.
+func parseNames(list string) (names []string) {
+	for encoded := range strings.SplitSeq(list, ",") {
+		name, err := url.PathUnescape(encoded)
+		if err != nil {
+			panic(err)
+		}
+		names = append(names, name)
+	}
+	return names
+}
+
+func (t *task) leaseOptions(ttl time.Duration) client.LeaseOptions {
+	o := client.LeaseOptions{TTL: ttl, MaxHold: parseSeconds(cmp.Or(t.options["max_hold"], "0"))}
+	o.Priority, _ = strconv.Atoi(t.options["priority"]) // zero if the option is not set
+	if limit := t.options["max_silence"]; limit == "off" {
+		o.MaxSilence = client.NoMaxSilence
+	} else if limit != "" {
+		o.MaxSilence = parseSeconds(limit)
+	}
+	return o
+}
+
 func (t *task) lockOptions(ttl time.Duration) client.LockOptions {
-	o := client.LockOptions{TTL: ttl, Round: t.options["round"]}
+	lease := t.leaseOptions(ttl)
+	o := client.LockOptions{TTL: ttl, MaxSilence: lease.MaxSilence, MaxHold: lease.MaxHold, Round: t.options["round"],
+		Job: t.options["job"]}
 	o.Limit, _ = strconv.Atoi(t.options["limit"]) // zero if the option is not set
 	o.MaxAttempts, _ = strconv.Atoi(t.options["max_attempts"])
 	if t.options["shared"] == "true" {
@@ -112,15 +138,16 @@ func (w *worker) lock(t *task, name, wait string, ttl time.Duration) {
 		ctx, cancel = context.WithTimeout(ctx, parseSeconds(wait))
 		defer cancel()
 	}
-	if names := strings.Split(name, ","); len(names) > 1 {
-		t.complete(lockAll(ctx, names, client.LeaseOptions{TTL: ttl}))
+	names := parseNames(name)
+	if len(names) > 1 {
+		t.complete(lockAll(ctx, names, t.leaseOptions(ttl)))
 		return
 	}
-	t.complete(lock(ctx, name, t.lockOptions(ttl)))
+	t.complete(lock(ctx, names[0], t.lockOptions(ttl)))
 }
 
 func (w *worker) tryLock(t *task, name string, ttl time.Duration) {
-	l, err := w.c.TryLock(t.ctx, name, t.lockOptions(ttl))
+	l, err := w.c.TryLock(t.ctx, parseNames(name)[0], t.lockOptions(ttl))
 	if errors.Is(err, client.ErrHeld) {
 		t.emit("not-acquired")
 		return
@@ -158,6 +185,7 @@ func outcome(err error) string {
 		{nil, "done"}, {errTaskFailed, "failed"}, {client.ErrLost, "lost"}, {context.Canceled, "canceled"},
 		{client.ErrRoundDone, "round-done"}, {client.ErrRoundFailed, "round-failed"}, {client.ErrHeld, "held"},
 		{client.ErrUnavailable, "unavailable"}, {client.ErrForbidden, "forbidden"}, {client.ErrInvalid, "invalid"},
+		{client.ErrRoundConflict, "invalid"},
 	} {
 		if errors.Is(err, o.err) {
 			return o.name
@@ -169,7 +197,7 @@ func outcome(err error) string {
 // lead is the leader loop that the documentation of [client.Client.Campaign] describes.
 func (w *worker) lead(t *task, name string, ttl time.Duration) {
 	for {
-		l, err := w.c.Campaign(t.ctx, name, t.options["value"], client.LeaseOptions{TTL: ttl})
+		l, err := w.c.Campaign(t.ctx, parseNames(name)[0], t.options["value"], t.leaseOptions(ttl))
 		if err == nil {
 			err = t.run(l)
 			_ = l.Release(context.Background()) // run has already returned any loss
@@ -182,7 +210,7 @@ func (w *worker) lead(t *task, name string, ttl time.Duration) {
 }
 
 func (w *worker) printLeader(label, election string) {
-	state, err := w.c.GetElection(context.Background(), election)
+	state, err := w.c.GetElection(context.Background(), parseNames(election)[0])
 	if err != nil {
 		fmt.Println(label, outcome(err))
 		return
@@ -203,8 +231,8 @@ type grant interface {
 func (t *task) run(g grant) error {
 	ctx := g.Context()
 	context.AfterFunc(ctx, func() {
-		if errors.Is(context.Cause(ctx), client.ErrLost) {
-			t.emit("on-lost")
+		if lost, ok := errors.AsType[*client.LostError](context.Cause(ctx)); ok {
+			t.emit("on-lost", lost.Reason)
 		}
 	})
 	lost := ctx.Done()

@@ -70,7 +70,7 @@ const taskCommands = {
 };
 
 const work = (task, ignoreLoss) => async (grant) => {
-  grant.onLost(() => emit(task, "on-lost"));
+  grant.onLost(({ reason }) => emit(task, "on-lost", reason));
   emit(task, "acquired", grant.token);
   try {
     for await (const [command, data] of on(inbox, task, ignoreLoss ? {} : { signal: grant.signal })) {
@@ -100,10 +100,14 @@ function parseOptions(task, ttl, words) {
   cancelers.set(task, new AbortController());
   const options = { ttl: `${ttl}s`, signal: cancelers.get(task).signal };
   if (given.round) options.round = given.round;
+  if (given.job) options.job = given.job;
   if (given.value) options.value = given.value;
   if (given.max_attempts) options.maxAttempts = Number(given.max_attempts);
   if (given.limit) options.limit = Number(given.limit);
   if (given.shared) options.shared = true;
+  if (given.priority) options.priority = Number(given.priority);
+  if (given.max_hold) options.maxHold = `${given.max_hold}s`;
+  if (given.max_silence) options.maxSilence = given.max_silence === "off" ? "off" : `${given.max_silence}s`;
   return [options, Boolean(given.ignore_loss)];
 }
 
@@ -112,13 +116,14 @@ const commands = {
   async lock(task, name, wait, ttl, ...words) {
     const [options, ignoreLoss] = parseOptions(task, ttl, words);
     if (wait !== "-") options.wait = `${wait}s`;
-    await client.withLock(name.includes(",") ? name.split(",") : name, options, work(task, ignoreLoss));
+    const names = name.split(",").map(decodeURIComponent);
+    await client.withLock(names.length > 1 ? names : names[0], options, work(task, ignoreLoss));
     return "done";
   },
   async trylock(task, name, ttl, ...words) {
     const [options, ignoreLoss] = parseOptions(task, ttl, words);
-    const names = name.split(",");
-    const grant = await (names.length > 1 ? client.tryLockAll(names, options) : client.tryLock(name, options));
+    const names = name.split(",").map(decodeURIComponent);
+    const grant = await (names.length > 1 ? client.tryLockAll(names, options) : client.tryLock(names[0], options));
     if (!grant) return "not-acquired";
     let exitCode = 1;
     try {
@@ -131,11 +136,11 @@ const commands = {
   },
   async lead(task, name, ttl, ...words) {
     const [options] = parseOptions(task, ttl, words);
-    await client.lead(name, options, work(task, false));
+    await client.lead(decodeURIComponent(name), options, work(task, false));
     return options.signal.aborted ? "canceled" : "done";
   },
   async leader(task, name) {
-    return `leader ${(await client.getLeader(name))?.value ?? "-"}`;
+    return `leader ${(await client.getLeader(decodeURIComponent(name)))?.value ?? "-"}`;
   },
 };
 

@@ -9,6 +9,7 @@ import queue
 import sys
 import threading
 import time
+from urllib.parse import unquote
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "sdk", "python", "src"))
 import sidelock  # noqa: E402
@@ -29,7 +30,14 @@ OUTCOMES = {
     sidelock.ForbiddenError: "forbidden",
     sidelock.InvalidRequestError: "invalid",
 }
-OPTION_TYPES = {"max_attempts": int, "limit": int, "shared": bool}
+OPTION_TYPES = {
+    "max_attempts": int,
+    "limit": int,
+    "shared": bool,
+    "priority": int,
+    "max_hold": float,
+    "max_silence": lambda value: value if value == "off" else float(value),
+}
 
 client = sidelock.Client()
 loop = asyncio.new_event_loop()
@@ -45,7 +53,8 @@ def spawn(function, *args):
 
 
 def acquire(api, name, **options):
-    return api.lock_all(name.split(","), **options) if "," in name else api.lock(name, **options)
+    names = [unquote(part) for part in name.split(",")]
+    return api.lock_all(names, **options) if len(names) > 1 else api.lock(names[0], **options)
 
 
 class Task:
@@ -87,13 +96,13 @@ class ThreadTask(Task):
 
     def read_leader(self):
         try:
-            leader = client.leader(self.name)
+            leader = client.leader(unquote(self.name))
             self.emit("leader", leader.value if leader else "-")
         except sidelock.SidelockError as error:
             self.emit(outcome_of(error))
 
     def work(self, grant):
-        grant.on_lost(lambda error: self.emit("on-lost"))
+        grant.on_lost(lambda error: self.emit("on-lost", error.reason))
         self.emit("acquired", grant.token)
         try:
             while True:
@@ -161,7 +170,7 @@ class AsyncTask(Task):
 
     async def run(self, options):
         async with acquire(client.aio, self.name, **options) as grant:
-            grant.on_lost(lambda error: self.emit("on-lost"))
+            grant.on_lost(lambda error: self.emit("on-lost", error.reason))
             self.emit("acquired", grant.token)
             try:
                 await self.finished.wait()
@@ -188,10 +197,10 @@ def start(command, label, name, *args):
         return task
     task = ThreadTask(label, name, options.pop("ignore_loss", False))
     if command == "lead":
-        task.leader_loop = client.leader_loop(name, task.work, **options)
+        task.leader_loop = client.leader_loop(unquote(name), task.work, **options)
         spawn(task.lead)
     elif command == "trylock":
-        spawn(task.run, functools.partial(client.try_lock, name, **options))
+        spawn(task.run, functools.partial(client.try_lock, unquote(name), **options))
     else:
         spawn(task.run, functools.partial(acquire, client, name, **options))
     return task

@@ -10,6 +10,7 @@ import (
 	"io"
 	"os"
 	"os/exec"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -41,6 +42,16 @@ func init() {
 		}
 		return fmt.Errorf("unknown language %q", name)
 	})
+}
+
+func TestLanguageFlag_UnknownName_IsRejected(t *testing.T) {
+	t.Parallel()
+	for _, name := range []string{"js", "Python", ""} {
+		// A rejected name is not stored, so this does not affect the other tests.
+		if err := flag.Set("language", name); err == nil {
+			t.Errorf("-language=%q is accepted", name)
+		}
+	}
 }
 
 // isSelected reports whether the flags select the client for the named language.
@@ -275,6 +286,14 @@ func (p *program) wantCount(task, event string, want int) {
 	p.t.Helper()
 	if n := p.count(task, event); n != want {
 		p.t.Errorf("%s: %s %s was reported %d times, want %d", p.name, task, event, n, want)
+	}
+}
+
+// awaitLoss waits for the loss callback of a task, and fails the test unless it reports one of the given reasons.
+func (p *program) awaitLoss(task string, reasons ...string) {
+	p.t.Helper()
+	if got := p.await(task, "on-lost").arg; !slices.Contains(reasons, got) {
+		p.t.Errorf("%s: task %s lost its grant with the reason %q, want one of %q", p.name, task, got, reasons)
 	}
 }
 

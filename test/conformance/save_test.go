@@ -3,6 +3,7 @@
 package conformance
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"io"
@@ -78,9 +79,7 @@ func TestClient_SaveResponseLost_ReportsUnknownOutcome(t *testing.T) {
 	t.Parallel()
 	sidecar := &realSidecar{t, chaos.Start(t, 1).Nodes[0]}
 	var dropped sync.Map // names of the locks whose response was dropped
-	proxy := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: sidecar.API})
-	proxy.ErrorLog = log.New(io.Discard, "", 0)
-	proxy.ErrorHandler = func(http.ResponseWriter, *http.Request, error) { panic(http.ErrAbortHandler) }
+	proxy := newReverseProxy(sidecar.API)
 	proxy.ModifyResponse = func(r *http.Response) error {
 		if r.Request.Method != http.MethodPut || r.StatusCode != http.StatusOK {
 			return nil
@@ -88,19 +87,14 @@ func TestClient_SaveResponseLost_ReportsUnknownOutcome(t *testing.T) {
 		dropped.Store(path.Base(r.Request.URL.Path), true)
 		return errors.New("response dropped")
 	}
-	relay := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	relay := startRelay(t, func(w http.ResponseWriter, r *http.Request) {
 		if _, retry := dropped.Load(path.Base(r.URL.Path)); retry && r.Method == http.MethodPut {
 			panic(http.ErrAbortHandler)
 		}
-		_ = http.NewResponseController(w).EnableFullDuplex() // pipelines need it
 		proxy.ServeHTTP(w, r)
-	}))
-	t.Cleanup(func() {
-		relay.CloseClientConnections()
-		relay.Close()
 	})
 
-	for _, p := range startAll(t, relay.URL) {
+	for _, p := range startAll(t, relay) {
 		lock := p.lockName("unknown")
 		p.acquire("a", lock, ttl)
 		token := p.token("a")
@@ -116,6 +110,65 @@ func TestClient_SaveResponseLost_ReportsUnknownOutcome(t *testing.T) {
 			t.Errorf("%s: save failed with %q, want an unknown outcome", p.name, message)
 		}
 	}
+}
+
+// TestClient_DelayedFirstSave_DoesNotRestoreDeletedValue keeps the first attempt of a program's first save from the
+// sidecar, and delivers it after the program has retried the save and deleted the value.
+func TestClient_DelayedFirstSave_DoesNotRestoreDeletedValue(t *testing.T) {
+	t.Parallel()
+	n := chaos.Start(t, 1).Nodes[0]
+	var delayed sync.Map // the first write of each value, by its path
+	proxy := newReverseProxy(n.API)
+	relay := startRelay(t, func(w http.ResponseWriter, r *http.Request) {
+		if _, seen := delayed.Load(r.URL.Path); !seen && r.Method == http.MethodPut {
+			body, _ := io.ReadAll(r.Body) // a truncated body fails the status check below
+			write := httptest.NewRequest(r.Method, r.RequestURI, bytes.NewReader(body))
+			write.Host, write.Header = r.Host, r.Header.Clone()
+			delayed.Store(r.URL.Path, write)
+			panic(http.ErrAbortHandler)
+		}
+		proxy.ServeHTTP(w, r)
+	})
+
+	for _, p := range startAll(t, relay) {
+		lock := p.lockName("delayed")
+		p.acquire("a", lock, longTTL)
+		for i, data := range []string{"04", "-"} {
+			p.send("save", "a", data)
+			p.awaitCount("a", "saved", i+1)
+		}
+		write, _ := delayed.Load("/v1/values/" + lock)
+		response := httptest.NewRecorder()
+		proxy.ServeHTTP(response, write.(*http.Request))
+		if !strings.Contains(response.Body.String(), "version_mismatch") {
+			t.Errorf("%s: the response to the delayed write is %d %s", p.name, response.Code, response.Body)
+		}
+		p.send("load", "a")
+		if l := p.await("a", "loaded"); l.arg != "-" {
+			t.Errorf("%s: the deleted value is back as %q", p.name, l.arg)
+		}
+	}
+}
+
+// newReverseProxy returns a proxy for the sidecar at addr that closes the client's connection if a request fails.
+func newReverseProxy(addr string) *httputil.ReverseProxy {
+	proxy := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: addr})
+	proxy.ErrorLog = log.New(io.Discard, "", 0)
+	proxy.ErrorHandler = func(http.ResponseWriter, *http.Request, error) { panic(http.ErrAbortHandler) }
+	return proxy
+}
+
+// startRelay starts a server that can forward pipelines, and returns its URL.
+func startRelay(t *testing.T, handle http.HandlerFunc) string {
+	relay := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		_ = http.NewResponseController(w).EnableFullDuplex() // pipelines need it
+		handle(w, r)
+	}))
+	t.Cleanup(func() {
+		relay.CloseClientConnections()
+		relay.Close()
+	})
+	return relay.URL
 }
 
 // wantLastWriteToken fails the test unless the last write of the lock's value carried the given token. Without a
