@@ -118,7 +118,9 @@ func (e *electCommand) leadWithoutCommand(h *holdRunner, leadership grant) (done
 	case <-leadership.Context().Done():
 		lost = context.Cause(leadership.Context())
 		event = "lost"
-		_, reason, _ = strings.Cut(describeLoss(lost), ": ") // the line already names the election
+		// The line already names the election. Skip past the token, because the name may contain a colon.
+		_, reason, _ = strings.Cut(describeLoss(lost), fmt.Sprintf("(token %d)", leadership.Token()))
+		_, reason, _ = strings.Cut(reason, ": ")
 		if isTransfer(lost) {
 			event, reason = "released", lossReasonTransferred
 		}

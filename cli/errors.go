@@ -108,13 +108,15 @@ const errMissingCommand = usageError("the command to run is missing: put it afte
 // splitArguments separates the positional arguments from the child command that follows --. child is nil if there is no
 // such separator.
 //
-// A name that starts with a dash needs a -- of its own, as in `sidelock run -- -name -- CMD`.
+// A name that starts with a dash needs a -- of its own, as in `sidelock run -- -name -- CMD`. That form also
+// works for any other single name, so that a script can pass a name that it does not know in advance.
 func splitArguments(cmd *cobra.Command, args []string) (own, child []string) {
 	dash := cmd.ArgsLenAtDash()
 	if dash < 0 || !takesChildCommand(cmd) {
 		return args, nil
 	}
-	if dash > 0 || len(args) == 0 || !strings.HasPrefix(args[0], "-") {
+	startsWithName := len(args) > 0 && strings.HasPrefix(args[0], "-") || len(args) > 1 && args[1] == "--"
+	if dash > 0 || !startsWithName {
 		return args[:dash], args[dash:]
 	}
 	if second := slices.Index(args[1:], "--") + 1; second > 0 {

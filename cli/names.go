@@ -26,14 +26,19 @@ func formatNames(names []string) string {
 	return strings.Join(formatted, ",")
 }
 
+// quoteForShell puts text in single quotes. Backslashes go outside the quotes, because fish, unlike other shells,
+// treats them as escapes inside.
+func quoteForShell(text string) string {
+	return "'" + strings.NewReplacer(`'`, `'\''`, `\`, `'\\'`).Replace(text) + "'"
+}
+
 var shellSafePattern = regexp.MustCompile(`^[\w/.:@+,-]+$`)
 
 // nameAsArgument returns name as the last argument of a sidelock command that the user may paste into a shell.
 func nameAsArgument(name string) string {
 	quoted := name
 	if !shellSafePattern.MatchString(name) {
-		// Backslashes go outside the quotes, because fish, unlike other shells, treats them as escapes inside.
-		quoted = "'" + strings.NewReplacer(`'`, `'\''`, `\`, `'\\'`).Replace(name) + "'"
+		quoted = quoteForShell(name)
 	}
 	if strings.HasPrefix(name, "-") {
 		return "-- " + quoted

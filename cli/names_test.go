@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/sidelock/sidelock/api"
 	"github.com/sidelock/sidelock/client"
 	"github.com/sidelock/sidelock/test/support/apitest"
 )
@@ -70,4 +71,43 @@ func TestAppendNames_QuotedItems_AreNotSplit(t *testing.T) {
 			t.Errorf("%s: got %q, %v; want %s", text, got, err, want)
 		}
 	}
+}
+
+func TestRun_NameBetweenTwoSeparators_NeedNotStartWithDash(t *testing.T) {
+	t.Parallel()
+	s := newFakeSidecar(t)
+	p := startSidelock(t, s, append([]string{"run", "--", "plain"}, shellArgs(`echo "$SIDELOCK_LOCK"`)...)...)
+	s.nextStream(t).grantLock(17, longTTL, longTTL)
+	p.out.await(t, `plain\n`)
+	close(s.nextRelease(t).proceed)
+	p.wantExit(ExitOK)
+}
+
+func TestElect_NameWithColon_PrintsOnlyReasonOfLoss(t *testing.T) {
+	t.Parallel()
+	s := newFakeSidecar(t)
+	p := startSidelock(t, s, "elect", "app: boss", "--ttl", longTTL.String())
+	h := s.nextStream(t)
+	h.grantLeadership(17, longTTL, longTTL)
+	p.out.await(t, `leading`)
+	h.send(`{"event":"lost","reason":"expired"}`)
+	p.out.await(t, `(?m)  lost      "app: boss"  token 17  expired$`)
+}
+
+func TestConfigFile_MetricsNames_AreLiteralButNotWildcards(t *testing.T) {
+	got := mustServe(t, nil, "--config", writeConfigFile(t, `metrics-names: ["a,b", ' c', '"d*"']`)).MetricsNames
+	if want := []string{"a,b", " c", "d*"}; !slices.Equal(got, want) {
+		t.Errorf("got %q, want %q", got, want)
+	}
+	mustRejectServe(t, nil, []string{"--config", writeConfigFile(t, "metrics-names: [web.*]")},
+		[]string{`"web.*" looks like a wildcard`})
+}
+
+// Any client of the lock can choose the job and the schedule that the advice repeats.
+func TestDescribeRoundConflict_Advice_IsQuotedForShell(t *testing.T) {
+	r := &runCommand{Job: "mine"}
+	r.round.name = "r1"
+	mustContain(t, r.describeRoundConflict(&api.Round{Name: "r1", Job: "a'; b"}, nil), `add --job 'a'\''; b' to`)
+	r.round.schedule = "mine"
+	mustContain(t, r.describeRoundConflict(&api.Round{Schedule: "a'; b"}, nil), `--previous-schedule 'a'\''; b'`)
 }

@@ -39,9 +39,9 @@ func (h *transferElectionLeaderCommand) Run(ctx context.Context, c *invocation) 
 	case err != nil:
 		return err
 	case before.Leader == nil:
-		return fmt.Errorf("nothing was done: election %s has no leader", h.Name)
+		return fmt.Errorf("nothing was done: election %s has no leader", formatName(h.Name))
 	case before.Leader.EndReason != "":
-		return fmt.Errorf("nothing was done: the leader of election %s is already stopping (%s)", h.Name,
+		return fmt.Errorf("nothing was done: the leader of election %s is already stopping (%s)", formatName(h.Name),
 			replaceUnprintable(before.Leader.EndReason))
 	}
 	leader, err := cl.TransferLeadership(ctx, h.Name, before.Leader.Token, h.To)
@@ -50,14 +50,14 @@ func (h *transferElectionLeaderCommand) Run(ctx context.Context, c *invocation) 
 		return unknownOutcomeError("%s; `sidelock show %s` shows the current leader", c.describeError(err),
 			nameAsArgument(h.Name))
 	case errors.Is(err, client.ErrStaleToken):
-		return fmt.Errorf("nothing was done: the leader of election %s has just changed", h.Name)
+		return fmt.Errorf("nothing was done: the leader of election %s has just changed", formatName(h.Name))
 	case ok && rejected.Code == api.CodeNoSuccessor:
 		return fmt.Errorf("nothing was done, and %s still leads election %s: %s",
-			replaceUnprintable(before.Leader.Owner), h.Name, replaceUnprintable(rejected.Detail))
+			replaceUnprintable(before.Leader.Owner), formatName(h.Name), replaceUnprintable(rejected.Detail))
 	case err != nil:
 		return err
 	}
 	c.out.printLine("election %s: %s took over from %s",
-		h.Name, replaceUnprintable(leader.Owner), replaceUnprintable(before.Leader.Owner))
+		formatName(h.Name), replaceUnprintable(leader.Owner), replaceUnprintable(before.Leader.Owner))
 	return nil
 }
