@@ -4,7 +4,6 @@ package conformance
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"net"
@@ -12,6 +11,7 @@ import (
 	"net/http/httptest"
 	"os"
 	"path/filepath"
+	"slices"
 	"sync"
 	"testing"
 	"time"
@@ -147,29 +147,15 @@ func (f *fixture) lockState(lock string) *api.Lock {
 	return state
 }
 
-// countEvents returns how often the history of a lock or an election has the given event.
-func (f *fixture) countEvents(kind client.Kind, name, event string) (n int) {
-	f.t.Helper()
-	history, err := admin.New(f.competitor).History(f.t.Context(), kind, name)
-	if err != nil {
-		f.t.Fatal(err)
-	}
-	for _, e := range history.Events {
-		if e.Event == event {
-			n++
-		}
-	}
-	return n
-}
-
 // awaitEvent waits until the history of a lock or an election has the given event.
 func (f *fixture) awaitEvent(kind client.Kind, name, event string) {
 	f.t.Helper()
 	chaos.Eventually(f.t, eventTimeout, fmt.Sprintf("%s %s: %s", kind, name, event), func() error {
-		if f.countEvents(kind, name, event) == 0 {
-			return errors.New("its history has no such event")
+		history, err := admin.New(f.competitor).History(f.t.Context(), kind, name)
+		if err == nil && !slices.ContainsFunc(history.Events, func(e api.HistoryEvent) bool { return e.Event == event }) {
+			return fmt.Errorf("its history is %+v", history.Events)
 		}
-		return nil
+		return err
 	})
 }
 

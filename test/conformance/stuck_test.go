@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/sidelock/sidelock/client"
+	"github.com/sidelock/sidelock/client/admin"
 )
 
 // TestClient_ProgramFrozen_LosesOnlyGrantsWithMaxSilence freezes programs until their sidecar has given up on them.
@@ -60,14 +61,15 @@ func TestClient_IdleStandby_KeepsItsPosition(t *testing.T) {
 		t.Cleanup(func() { _ = leadership.Release(context.Background()) })
 		p.send("leader", "started", election)
 		p.await("started", "leader")
-		p.send("lead", "standby", election, ttl)
+		p.send("lead", "standby", election, ttl, "value=first")
 		f.awaitElection(election, "leader", 1)
+		f.startCompetitor(election, true)
 	}
 	<-time.After((ttl + 1) * time.Second) // the limit on silence must pass
 	for _, p := range programs {
-		f.awaitElection(p.lockName("idle"), "leader", 1)
-		if n := f.countEvents(client.KindElection, p.lockName("idle"), "dequeued"); n != 0 {
-			t.Errorf("%s: the standby was removed from the queue %d times", p.name, n)
+		state, err := admin.New(f.competitor).GetElection(t.Context(), p.lockName("idle"))
+		if err != nil || len(state.Candidates) != 2 || state.Candidates[0].Value != "first" {
+			t.Errorf("%s: the standby has lost its position: %+v, %v", p.name, state, err)
 		}
 	}
 }
