@@ -72,7 +72,7 @@ func (in *rpcInbox) dispatchLoop() {
 			in.observeClusterTime(rpc.Command)
 			in.signalIfAppend(rpc.Command)
 			if req, ok := rpc.Command.(*raft.RequestPreVoteRequest); ok && req.Term == 0 { // from probePeer
-				rpc.Respond(&raft.RequestPreVoteResponse{Granted: in.declinesCampaign()}, nil)
+				rpc.Respond(in.probeResponse(), nil)
 			} else if !in.ackHeartbeatDuringLogWrite(rpc) {
 				q.add(in.delayResponseUntilDurable(rpc))
 			}
@@ -104,12 +104,17 @@ func (in *rpcInbox) signalIfAppend(command any) {
 	}
 }
 
-// declinesCampaign reports whether another voter with an equal log should start an early election instead of this node.
-// A node that is still replaying its log would be slow to serve. A node that is already a candidate cannot start one:
-// raft ignores Transport.StartElection in that state, and repeats a failed pre-vote only after the election timeout.
-func (in *rpcInbox) declinesCampaign() bool {
-	v := in.raftView()
-	return v != nil && v.State() == raft.Candidate || in.cfg.IsReplayingLog != nil && in.cfg.IsReplayingLog()
+// probeResponse returns the response to rpcSender.probePeer. Granted means that this node declines to campaign: another
+// voter with an equal log should start an early election instead.
+//
+// A node that is still replaying its log declines because it would be slow to serve. A candidate declines because raft
+// ignores Transport.StartElection in that state, and repeats a failed pre-vote only after the election timeout. It also
+// reports its term, which shows whether it is stuck in the pre-vote or has already started an election.
+func (in *rpcInbox) probeResponse() *raft.RequestPreVoteResponse {
+	if v := in.raftView(); v != nil && v.State() == raft.Candidate {
+		return &raft.RequestPreVoteResponse{Granted: true, Term: v.CurrentTerm()}
+	}
+	return &raft.RequestPreVoteResponse{Granted: in.cfg.IsReplayingLog != nil && in.cfg.IsReplayingLog()}
 }
 
 // observeClusterTime passes the term and cluster time in a request from the Raft leader to

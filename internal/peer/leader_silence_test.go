@@ -126,3 +126,21 @@ func TestLeaderSilence_FormerLeader_MonitorsItsSuccessor(t *testing.T) {
 		f.expectAfter(testSilenceTimeout+testProbeTimeout+time.Millisecond, true, 1)
 	})
 }
+
+// A voter must not compete with a candidate whose vote request has not arrived yet, because that splits the vote.
+func TestPeerDeclinesCampaign_Candidate_DeclinesOnlyBeforeItsElection(t *testing.T) {
+	for term, want := range map[uint64]bool{3: true, 4: false} {
+		runSimulated(t, func(t *testing.T, n *simnet.Net) {
+			voter, candidate := newTestNode("n1"), newTestNode("n2")
+			for _, nd := range []*testNode{voter, candidate} {
+				nd.open(t, n)
+				t.Cleanup(nd.close)
+			}
+			voter.trans.BindRaft(&fakeRaftView{state: raft.Follower, term: 3})
+			candidate.trans.BindRaft(&fakeRaftView{state: raft.Candidate, term: term})
+			if got := voter.trans.PeerDeclinesCampaign("id-n2"); got != want {
+				t.Errorf("a candidate in term %d declines: got %v, want %v", term, got, want)
+			}
+		})
+	}
+}

@@ -118,20 +118,23 @@ func (s *rpcSender) RequestPreVote(id raft.ServerID, _ raft.ServerAddress, req *
 }
 
 // PeerDeclinesCampaign reports whether a peer would rather leave an early election to another voter; see
-// [rpcInbox.declinesCampaign]. It returns false if the peer cannot be reached.
+// [rpcInbox.probeResponse]. It returns false if the peer cannot be reached.
+//
+// It also returns false for a candidate in a later term. That peer's vote request is on its way, and another election
+// would split the vote.
 func (s *rpcSender) PeerDeclinesCampaign(id raft.ServerID) bool {
-	declines, err := s.probePeer(id)
-	return err == nil && declines
+	resp, err := s.probePeer(id)
+	v := s.raftView()
+	return err == nil && resp.Granted && (v == nil || resp.Term <= v.CurrentTerm())
 }
 
-// probePeer sends a peer a request that has no effect, and returns whether the peer declines to campaign.
+// probePeer sends a peer a request that has no effect, and returns the response.
 //
 // The probe is encoded as a pre-vote request with term 0, which no real candidate sends. The peer's inbox recognizes it
 // and responds without involving raft.
-func (s *rpcSender) probePeer(id raft.ServerID) (declinesCampaign bool, err error) {
-	var resp raft.RequestPreVoteResponse
+func (s *rpcSender) probePeer(id raft.ServerID) (resp raft.RequestPreVoteResponse, err error) {
 	err = s.RequestPreVote(id, "", &raft.RequestPreVoteRequest{RPCHeader: s.RPCHeader()}, &resp)
-	return resp.Granted, err
+	return resp, err
 }
 
 // PrewarmConns opens and pools connections to a peer so that an election does not have to wait for them. It opens two
