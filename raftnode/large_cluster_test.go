@@ -122,8 +122,8 @@ func TestLargeCluster_CostPerNode_IsConstant(t *testing.T) {
 				for _, h := range []*testHost{tc.leader(), proxies[0]} {
 					path := filepath.Join(h.dir, "peers.json")
 					info, err := os.Stat(path)
-					if err != nil || info.Size() > 1000 {
-						tc.t.Fatalf("%s should list only the members: %v, %v", path, info, err)
+					if err != nil || info.Size() > 1500 {
+						tc.t.Fatalf("%s should list only the members and a few proxies: %v, %v", path, info, err)
 					}
 					saved[path] = info
 				}

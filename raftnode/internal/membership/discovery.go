@@ -69,6 +69,7 @@ func (d *discovery) run(ctx context.Context) {
 		if leaderless {
 			continue
 		}
+		d.searchRound = 0
 		delay := DiscoveryInterval
 		if d.Replica.Instance() != nil || time.Since(d.joinedAt) < fastDiscoveryPeriod {
 			delay = fastDiscoveryInterval

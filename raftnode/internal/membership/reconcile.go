@@ -137,7 +137,7 @@ func (r *reconciler) describeProxies(c raft.Configuration) (proxies []*peers.Nod
 		proxies = append(proxies, r.Peers.DescribeProxy(id))
 	}
 	last := r.Peers.View()
-	if followedAt, _ := r.Peers.LastPong(); !last.IsLarge() || time.Since(followedAt) > r.proxyRetention() {
+	if !last.IsLarge() || time.Since(r.startedAt) > r.proxyRetention() {
 		return proxies
 	}
 	for _, s := range last.Nodes {
@@ -149,8 +149,8 @@ func (r *reconciler) describeProxies(c raft.Configuration) (proxies []*peers.Nod
 	return proxies
 }
 
-// proxyRetention returns how long after the previous leader's last response a proxy that has not reconnected stays in
-// the view. It covers the election and the proxies' search for the new leader.
+// proxyRetention returns how long after this leader's election a proxy that has not reconnected stays in the view. It
+// covers the proxies' search for the new leader, which cannot end sooner however long the cluster had no leader.
 func (r *reconciler) proxyRetention() time.Duration {
 	return 6*time.Second + 4*r.Timing.ElectionTimeout
 }

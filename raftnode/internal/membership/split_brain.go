@@ -142,12 +142,12 @@ func (d *discovery) probeRecoverySourceNode(ctx context.Context, o foreignCluste
 	if i := slices.Index(o.ReplacedClusterIDs, d.Self.ClusterID()); i >= 0 {
 		recoveredID := slices.Insert(slices.Clone(o.ReplacedClusterIDs), 0, o.ClusterID)[i] // may since have been replaced itself
 		source, cluster = "", d.Self.ClusterID()
-		for id := range d.Peers.All() {
+		addresses = d.Peers.MemberAddresses()
+		for id, address := range d.Peers.AddressesByID() { // the source may have become a proxy since it was copied
 			if recovery.IsRecoveredFromNode(recoveredID, id) {
-				source = id
+				source, addresses = id, append(addresses, address)
 			}
 		}
-		addresses = append(d.Peers.MemberAddresses(), d.Peers.Get(source).Address)
 		f.RecoverySourceNodeAlive = source == d.Self.ID
 	}
 	ctx, cancel := context.WithTimeout(ctx, d.PeerPort.WithRTTAllowance(splitbrain.ProbeTimeout))

@@ -1,6 +1,7 @@
 package peers
 
 import (
+	"cmp"
 	"log/slog"
 	"maps"
 	"slices"
@@ -74,8 +75,29 @@ func (t *Table) Addresses() (addresses []string) {
 	return addresses
 }
 
-// Save persists the addresses and progress of the other nodes, if they have changed. In a large cluster, it saves only
-// the members. If the data is lost, discovery finds the nodes again.
+// AddressesByID returns the last known address of every node, or "" if it has none. It includes the proxies that this
+// node does not track and knows only from the view.
+func (t *Table) AddressesByID() map[string]string {
+	addresses := map[string]string{}
+	if v := t.View(); v != nil {
+		for _, s := range v.Nodes {
+			addresses[s.ID] = s.Address
+		}
+	}
+	for id, r := range t.All() {
+		addresses[id] = cmp.Or(r.Address, addresses[id])
+	}
+	return addresses
+}
+
+// maxSavedProxies is the number of proxies whose addresses a member of a large cluster saves.
+const maxSavedProxies = 3
+
+// Save persists the addresses and progress of the other nodes, if they have changed. If the data is lost, discovery
+// finds the nodes again.
+//
+// In a large cluster, it saves the members, and on a member also the first few proxies in the view. All members choose
+// the same proxies, so they can find each other through them even if they all restart at new addresses.
 func (t *Table) Save(dir *store.Dir, log *slog.Logger) {
 	t.saveMu.Lock()
 	defer t.saveMu.Unlock()
@@ -83,6 +105,15 @@ func (t *Table) Save(dir *store.Dir, log *slog.Logger) {
 	current := map[string]peer.PersistedPeer{}
 	for id, r := range t.statesOf(members, !view.IsLarge()) {
 		current[id] = r.PersistedPeer
+	}
+	if view.IsLarge() && view.HasMember(t.Self.ID) {
+		proxies := 0
+		for _, s := range view.Nodes {
+			if s.Role == Proxy && proxies < maxSavedProxies {
+				current[s.ID] = peer.PersistedPeer{Endpoint: peer.Endpoint{Address: s.Address, Name: s.Name}}
+				proxies++
+			}
+		}
 	}
 	if maps.Equal(current, t.saved) {
 		return

@@ -1,0 +1,111 @@
+package raftnode
+
+import (
+	"math"
+	"testing"
+	"time"
+
+	"github.com/sidelock/sidelock/raftnode/internal/peers"
+)
+
+// A rolling update of the voters changes the leader several times in a row. Each change must start a new search, in
+// which a proxy first asks only one member.
+func TestLargeCluster_RepeatedLeaderChanges_EachSearchIsPaced(t *testing.T) {
+	runLargeCluster(t, largeClusterSize, func(tc *testCluster, proxies []*testHost, traffic *peerTraffic) {
+		for _, p := range proxies {
+			for _, voter := range tc.hosts[:3] {
+				tc.net.Delay(p.name, voter.name, 60*time.Millisecond) // the search continues while the leader is dialed
+			}
+		}
+		fewest := math.MaxInt // a slow election adds rounds to a search, so only the best of the later changes counts
+		for change := range 5 {
+			conns, _, _ := traffic.during(func() {
+				tc.transferLeadership()
+				tc.sleep(1200 * time.Millisecond)
+			})
+			if tc.t.Logf("change %d: %d connections", change+1, conns); change > 0 {
+				fewest = min(fewest, conns)
+			}
+		}
+		if fewest >= 4*len(proxies) { // three probes and the connection to the leader
+			tc.t.Errorf("at least %d connections per change for %d proxies", fewest, len(proxies))
+		}
+	})
+}
+
+// If the view shrank and grew again, the leader would send every entry to every node, just when it is busiest.
+func TestLargeCluster_LeaderAfterLongOutage_KeepsProxiesInView(t *testing.T) {
+	runLargeCluster(t, largeClusterSize, func(tc *testCluster, _ []*testHost, _ *peerTraffic) {
+		voters := tc.hosts[:3]
+		tc.net.Partition(voters[0].name, voters[1].name, voters[2].name)
+		tc.net.Partition(voters[1].name, voters[2].name)
+		tc.sleep(10 * time.Second)
+		tc.net.HealAll()
+		tc.awaitNewLeader(nil)
+		for range 200 {
+			for _, h := range voters {
+				if listed := len(h.runningNode().peers.View().Nodes); listed != largeClusterSize {
+					tc.t.Fatalf("the view of %s lists %d of %d nodes", h.name, listed, largeClusterSize)
+				}
+			}
+			tc.sleep(10 * time.Millisecond)
+		}
+	})
+}
+
+// All members restart at new addresses, and --join lists only their old ones. They meet at a proxy that they have saved.
+func TestLargeCluster_AllMembersMove_FindEachOther(t *testing.T) {
+	runLargeCluster(t, largeClusterSize, func(tc *testCluster, _ []*testHost, _ *peerTraffic) {
+		voters := tc.hosts[:3]
+		for _, h := range voters {
+			h.kill()
+			h.configure = func(c *Config) {
+				tc.configure(c)
+				c.PeerAddr, c.AdvertiseAddr = h.name+":7000", h.name+":7000"
+				c.JoinAddrs = []string{"n1:5626", "n2:5626", "n3:5626"}
+			}
+		}
+		for _, h := range voters {
+			h.start()
+		}
+		tc.eventually(10*time.Second, "a Raft leader", func() bool { return tc.leader() != nil })
+	})
+}
+
+// An operator recovers an old copy of the directory of a member that has since become a proxy. The other proxies do not
+// track that node, but must still find out that it is alive, or they would leave a healthy cluster for the copy.
+func TestLargeCluster_RecoveredCopyOfFormerMember_ProxyStays(t *testing.T) {
+	runLargeCluster(t, largeClusterSize, func(tc *testCluster, proxies []*testHost, _ *peerTraffic) {
+		source, observer := tc.follower(), proxies[0]
+		id, cluster := source.runningNode().self.ID, source.runningNode().self.ClusterID()
+		clone := tc.cloneToTestMachine(source)
+		clone.name = "test-machine"
+		if _, err := Recover(clone.dir, "test", confirmRecovery); err != nil {
+			tc.t.Fatal(err)
+		}
+		if err := tc.leader().runningNode().RemoveMember(timeoutCtx(15*time.Second), id); err != nil {
+			tc.t.Fatal(err)
+		}
+		tc.sleep(7 * time.Second) // until the observer has saved the remaining members
+		if role := observer.runningNode().peers.View().Get(id).Role; role != peers.Proxy {
+			tc.t.Fatalf("the source has the role %q", role)
+		}
+		tc.isolate(clone)
+		clone.start()
+		defer clone.stop()
+		observer.stop()
+		observer.configure = func(c *Config) {
+			tc.configure(c)
+			c.JoinAddrs = append(c.JoinAddrs, clone.addr())
+		}
+		observer.start()
+		tc.sleep(3 * time.Second)
+		tc.net.Heal(observer.name, clone.name)
+		tc.net.Heal(clone.name, observer.name)
+		tc.sleep(20 * time.Second)
+		self := observer.runningNode().self
+		if now, seen := self.ClusterID(), self.Status().ConflictingCluster; now != cluster || seen.Address != clone.addr() {
+			tc.t.Errorf("the proxy is in cluster %s and reports the conflict %+v; want it to stay in %s", now, seen, cluster)
+		}
+	})
+}
