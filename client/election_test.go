@@ -116,3 +116,23 @@ func TestSetValue_LeadershipLost_StopsRetrying(t *testing.T) {
 		<-done
 	})
 }
+
+// Without the release, the successor would have to wait for the deadline.
+func TestCampaign_TransferredWhileDisconnected_ResignsAfterWork(t *testing.T) {
+	runWithFakeSidecar(t, func(t *testing.T, s *fakeSidecar) {
+		l, stream := s.winElection(s.newClient(), LeaseOptions{})
+		stream.abort()
+		s.expect("POST /v1/elections/scheduler/hold").reject(410, "lease_ended", `"reason":"transferred"`)
+		<-l.Context().Done()
+		s.expectNoRequest() // the work is stopping
+		if l.UntilDeadline() == 0 {
+			t.Error("the work has no time to stop")
+		}
+		done := make(chan error, 1)
+		go func() { done <- l.Release(background) }()
+		s.expect("DELETE /v1/elections/scheduler").respondReleased()
+		if lost, ok := errors.AsType[*LostError](<-done); !ok || lost.Reason != reasonTransferred {
+			t.Errorf("Release() = %v, want a loss with the reason transferred", lost)
+		}
+	})
+}

@@ -14,8 +14,8 @@ import (
 // acquireCleanupTimeout is how long a failed acquire waits for the release of its lease before it returns.
 const acquireCleanupTimeout = time.Second
 
-// cancelIfLost cancels and discards the hold if err shows that the resource is no longer held, and reports whether it
-// did so. err must come from a request that carried the hold's lease ID.
+// cancelIfLost cancels the hold if err shows that the resource is no longer held, and reports whether it did so. err
+// must come from a request that carried the hold's lease ID.
 func (h *hold) cancelIfLost(err error) bool {
 	lost := h.asLostError(err)
 	if errors.Is(err, ErrHeld) {
@@ -27,7 +27,9 @@ func (h *hold) cancelIfLost(err error) bool {
 		return false
 	}
 	h.cancelAsLost(lost)
-	h.discardWithoutRelease()
+	if !blocksUntilRelease(lost.Reason) {
+		h.discardWithoutRelease()
+	}
 	return true
 }
 
