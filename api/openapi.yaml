@@ -3560,7 +3560,9 @@ components:
         token: {$ref: '#/components/schemas/Token', description: The fencing token of the grant.}
         valid_for_ms:
           $ref: '#/components/schemas/Milliseconds'
-          description: How long the leadership is guaranteed to remain valid.
+          description: |
+            How long the leadership remains valid without another renewal. It ends sooner if the leader resigns,
+            disconnects or exceeds its `max_silence`.
     Holder:
       description: A holder of a lock, as listed in error responses and with values.
       type: object

@@ -62,8 +62,8 @@ var noSuccessorMessages = map[lease.RejectionDetail]string{
 	lease.DetailAmbiguousSuccessor: "several standbys have this owner; give each candidate its own owner, " +
 		"or do not name a successor",
 	lease.DetailSuccessorUnresponsive: fmt.Sprintf("every standby that could take over is overdue or unreachable; "+
-		"a successor must have a reachable sidecar, and must have renewed its lease within the last %v "+
-		"and within two thirds of its TTL", lease.MaxSuccessorRenewalAge),
+		"a successor must have a reachable sidecar, and must have been heard from within the last %v "+
+		"and within two thirds of its TTL", lease.MaxSuccessorSilence),
 }
 
 // confirmLeaderships treats a keepalive request that was read at the given time as the client's confirmation of the

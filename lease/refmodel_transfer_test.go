@@ -26,8 +26,8 @@ func (l *modelLease) lastHold() uint64 { return l.renewals[len(l.renewals)-1].ho
 func (w *refModel) responsiveStandbys(k resourceKey, unreachable []string) []*modelClaim {
 	return slices.DeleteFunc(w.claimsAt(k, false), func(p *modelClaim) bool {
 		l := w.lease(p.lease)
-		age := w.clock.Sub(l.renewed)
-		return age > 7500*time.Millisecond || max(age, l.silence) > 2*l.ttl/3 ||
+		age := max(w.clock.Sub(l.renewed), l.silence)
+		return age > 7500*time.Millisecond || age > 2*l.ttl/3 ||
 			l.lastHold() != 0 && (len(p.attempts) == 0 || slices.Contains(unreachable, p.via))
 	})
 }

@@ -23,9 +23,10 @@ const (
 	TransferConfirmed TransferState = 2 // the successor's client has confirmed the grant
 )
 
-// MaxSuccessorRenewalAge is the maximum time since the last renewal of a standby that a transfer may choose. A sidecar
-// renews its standbys every third of WaiterTTL whatever their TTL, so this allows for one missed renewal.
-const MaxSuccessorRenewalAge = 3 * WaiterTTL / 4
+// MaxSuccessorSilence is how long a standby that a transfer may choose can have gone without a renewal, or its client
+// without a keepalive. A sidecar renews its standbys every third of WaiterTTL whatever their TTL, so this allows for
+// one missed renewal.
+const MaxSuccessorSilence = 3 * WaiterTTL / 4
 
 // transferLeadership starts a transfer from the leader that has the command's token.
 func (s *commandExecutor) transferLeadership(c *Command) Result {
@@ -76,11 +77,11 @@ func (s *stateReader) chooseSuccessor(k resourceKey, owner string, unreachableNo
 }
 
 // isResponsive reports whether a standby can be expected to take over promptly. That its lease is alive proves little,
-// because the lease of a dead machine lasts for a whole TTL.
+// because the lease of a dead machine or a frozen process lasts for a whole TTL.
 func (s *stateReader) isResponsive(cl *claim, unreachableNodes []string) bool {
 	r, _ := s.leases.Get(cl.lease)
-	overdueAfter := 2 * r.ttl / 3 // renewals and keepalives are due after a third of the TTL
-	if s.elapsedSince(r.renewedAt) > min(overdueAfter, MaxSuccessorRenewalAge) || r.clientSilence > overdueAfter {
+	overdueAfter := min(2*r.ttl/3, MaxSuccessorSilence) // renewals and keepalives are due after a third of the TTL
+	if max(s.elapsedSince(r.renewedAt), r.clientSilence) > overdueAfter {
 		return false
 	}
 	// Only a hold depends on one sidecar. Any other client may have moved to another one since it campaigned.

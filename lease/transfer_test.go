@@ -155,3 +155,16 @@ func TestTransfer_SuccessorFailsUnnoticed_BlocksOnlyBriefly(t *testing.T) {
 	r.tick(1)
 	r.wantLeader("spare", NotEnded, NoTransfer)
 }
+
+// With a long TTL, a frozen standby stays in the queue for minutes.
+func TestTransfer_FrozenStandbyWithLongTTL_IsSkipped(t *testing.T) {
+	for silence, want := range map[time.Duration]string{7500 * time.Millisecond: "first", 8 * time.Second: "second"} {
+		r := newFixture(t)
+		r.doBatch(standby("old"), standby("first"), standby("second"))
+		r.advance(silence)
+		r.doBatch(renewHolds(func(r *Renewal) { r.ClientSilence = &silence }, "first"), renewHolds(nil, "second"))
+		if got := r.transferTo(""); got.Successor != want {
+			t.Errorf("after %v of silence, the successor is %q, want %q", silence, got.Successor, want)
+		}
+	}
+}
