@@ -243,9 +243,11 @@ func (r *realSidecar) forceReleaseResource(kind client.Kind, name string, token 
 	}
 }
 
-// transferLeadership asks the leader with the given token to hand over to the next candidate.
+// transferLeadership asks the leader with the given token to hand over, and waits for its successor.
 func (r *realSidecar) transferLeadership(election string, token uint64) {
-	if _, err := r.admin().TransferLeadership(r.t.Context(), election, token, ""); err != nil {
+	ctx, cancel := context.WithTimeout(r.t.Context(), eventTimeout)
+	defer cancel()
+	if _, err := r.admin().TransferLeadership(ctx, election, token, ""); err != nil {
 		r.t.Fatal(err)
 	}
 }
