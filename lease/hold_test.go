@@ -280,3 +280,30 @@ func TestDetach_ExplicitLease_KeepsGrant(t *testing.T) {
 	r.want(r.do(acquire("db", "other")), LockHeld)
 	r.wantHeld(r.do(acquire("db", "session", attempt(2))))
 }
+
+// A client abandons a resume before its response, while the work is still running. The sidecar then withdraws the
+// resume, which must not free the lock, whatever has become of the hold's previous connection.
+func TestDisconnect_UndeliveredResume_KeepsLock(t *testing.T) {
+	for name, previous := range map[string][]Command{
+		"abandoned or crashed": nil,
+		"closed by sidecar":    {detach("x", "a", 1)},
+		"closed by client":     {disconnect("x", "a", 1, delivered)},
+		"silent":               {endSilentHold("x", "a", 1)},
+	} {
+		t.Run(name, func(t *testing.T) {
+			r := newFixture(t)
+			r.wantHeld(r.do(acquire("x", "a", heldBy(1))))
+			r.do(renewHold(OpResume, 2, nil))
+			for _, c := range previous {
+				r.do(c)
+			}
+			withdrawal := disconnect("x", "a", 2)
+			withdrawal.SupersedesEarlierAttempts = true // as for a local client
+			r.do(withdrawal)
+			r.tick(14 * time.Second)
+			r.wantHolders("x", "a")
+			r.tick(2 * time.Second)
+			r.wantHolders("x")
+		})
+	}
+}
