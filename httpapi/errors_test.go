@@ -45,7 +45,7 @@ func decodeProblem(t *testing.T, resp *http.Response) problemDocument {
 
 func TestProblem_StateMachineRejections(t *testing.T) {
 	statuses := map[lease.Code]int{
-		lease.NotHolder: 409, lease.TokenRequired: 409, lease.LeaseEnded: 410, lease.StaleToken: 412,
+		lease.NotHolder: 409, lease.TokenRequired: 409, lease.NoSuccessor: 409, lease.LeaseEnded: 410, lease.StaleToken: 412,
 		lease.LeaseMismatch: 422,
 		lease.LockHeld:      423, lease.WaitTimeout: 423, lease.RoundDone: 409, lease.RoundFailed: 409, lease.RoundConflict: 422, lease.TooManyWaiters: 429,
 		lease.TooManyLeases: 429, lease.QuotaExceeded: 429, lease.VersionMismatch: 412, lease.ValueQuotaExceeded: 429,
@@ -69,7 +69,12 @@ func TestProblem_StateMachineRejections(t *testing.T) {
 		if code == lease.VersionMismatch || code == lease.ValueQuotaExceeded {
 			method, path, body = "PUT", "/v1/values/a", "value=x"
 		}
-		resp := doRequest(t, httpapi.New(httpapi.Config{Node: node}).Handler(), formRequest(method, path, body))
+		a := httpapi.New(httpapi.Config{Node: node})
+		handler := a.Handler()
+		if code == lease.NoSuccessor {
+			handler, method, path, body = a.AdminHandler(), "POST", "/v1/elections/a/transfer", "token=5"
+		}
+		resp := doRequest(t, handler, formRequest(method, path, body))
 		want := statuses[code]
 		if want == 0 {
 			want = 400

@@ -80,10 +80,11 @@ func TestElector_LeadershipLost_CampaignsAfterGrace(t *testing.T) {
 		if err := e.IsLeader(background); !errors.Is(err, client.ErrLost) {
 			t.Errorf("after the loss: %v", err)
 		}
-		s.Expect(campaign).RespondGranted(8)
+		s.Expect(release).RespondReleased() // the successor need not wait for the deadline
 		if took := time.Since(lost); took != 2*time.Second {
-			t.Errorf("it campaigned again after %s, while a job may run", took)
+			t.Errorf("it resigned after %s, while a job may run", took)
 		}
+		s.Expect(campaign).RespondGranted(8)
 		if l, err := e.Leadership(); err != nil || l.Token() != 8 {
 			t.Errorf("%v, %v", l, err)
 		}

@@ -109,7 +109,7 @@ var indent = regexp.MustCompile(`(?m)^[ \t]+`)
 func TestPages_Snippet_IsPartOfAnExample(t *testing.T) {
 	texts := slices.Collect(maps.Values(readExamples(t)))
 	for path, elsewhere := range map[string][]string{
-		recipesPage: {"```sh", "```crontab"}, electionPage: {"```go", "```haproxy"}, languagesPage: nil,
+		recipesPage: {"```sh", "```crontab"}, electionPage: {"```go", "```haproxy", "```sh"}, languagesPage: nil,
 		tourPage: {devBlock, "```sh"}, fencingPage: nil, apiPage: {"```console", "```yaml", "```sh"},
 		shardingPage: {"```sh"},
 	} {
