@@ -29,7 +29,7 @@ func TestMain(m *testing.M) {
 		}
 		return
 	}
-	testenv.SetDefaultParallelism(10)
+	testenv.SetDefaultParallelism(8)
 	os.Exit(chaos.Main(m))
 }
 

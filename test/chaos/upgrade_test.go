@@ -68,8 +68,9 @@ func callNextReleaseOp(t *testing.T, n *chaos.Node, lease string) (status int) {
 // which adds a field to every type that is stored or sent. docs/internals/releasing.md describes how to use the last
 // release as the old one.
 func TestUpgrade_PartialDowngrade_KeepsState(t *testing.T) {
-	t.Parallel()
+	// Build before the parallel tests start. The compiler would otherwise starve their nodes and cause elections.
 	old, next := "", chaos.Build(t, "", "nextrelease")
+	t.Parallel()
 	level := int(lease.NewestLevel()) + 1
 	g := chaos.NewUnstarted(t, 3, "--drain-timeout", "200ms")
 	for _, n := range g.Nodes {
