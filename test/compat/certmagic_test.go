@@ -88,7 +88,7 @@ func TestStorage_ConcurrentObtain_IssuesOneCertificate(t *testing.T) {
 	}
 	<-ca.asked
 	chaos.Eventually(t, 20*time.Second, "the other program to wait", func() error {
-		a := g.Nodes[2].Get("/v1/locks/certs.issue_cert_:2A.example.com")
+		a := g.Nodes[2].Get("/v1/locks/certs.issue_cert_*.example.com")
 		if a.Status != 200 || len(a.Body.Queue) != 1 {
 			return errors.New(a.String())
 		}
