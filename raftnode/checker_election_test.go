@@ -103,7 +103,7 @@ func (v *historyChecker) checkTransfers() {
 	var chosen []lease.ID           // the standbys that have the successor's owner
 	for _, e := range v.replay.events {
 		switch {
-		case e.Kind != lease.KindElection:
+		case e.Kind != lease.KindElection || e.Name != "election": // the simulated programs have elections of their own
 		case e.Type == lease.EventQueued:
 			owners[e.Lease] = e.Owner
 		case e.Type == lease.EventDequeued:
