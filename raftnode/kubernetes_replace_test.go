@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/sidelock/sidelock/lease"
+	"github.com/sidelock/sidelock/raftnode/internal/splitbrain"
 )
 
 // withPodConfig gives all hosts the settings of a Kubernetes deployment.
@@ -231,4 +232,40 @@ func TestPods_QuorumLostAndAllDeleted_BootstrapsNewCluster(t *testing.T) {
 		gone.Wait()
 		tc.wantLeader(50*time.Second, fresh)
 	}, withPodConfig(dns))
+}
+
+// A pod loses power just after the bootstrap, so it never connects to a Raft leader. The other pods follow later. The
+// job must give up the cluster only if that first pod had no persistent disk either.
+func TestPods_VoterLostBeforeFirstElection_JobKnowsItsDisk(t *testing.T) {
+	for _, ephemeral := range []bool{true, false} {
+		t.Run(fmt.Sprint("ephemeral ", ephemeral), func(t *testing.T) {
+			dns := newPodDNS(t, 0)
+			runCluster(t, 1, func(tc *testCluster) {
+				tc.hosts[0].stop() // runCluster needs a cluster, but this test must watch its own being bootstrapped
+				first := tc.startPod(dns, "m0")
+				first.stop()
+				first.configure = func(c *Config) { dns.configure(c); c.Ephemeral = ephemeral }
+				first.start()
+				others := []*testHost{tc.startPod(dns, "m1"), tc.startPod(dns, "m2")}
+				for begin := time.Now(); others[0].runningNode().self.ClusterID() == ""; tc.sleep(time.Millisecond) {
+					if time.Since(begin) > time.Minute {
+						tc.t.Fatal("the pods did not bootstrap a cluster")
+					}
+				}
+				first.crash()
+				dns.set(first.name, false)
+				job := tc.startPod(dns, "job").runningNode()
+				dns.set("job", false)
+				tc.eventually(30*time.Second, "the job has a view", func() bool { return job.peers.View() != nil })
+				for _, h := range others {
+					h.crash()
+					dns.set(h.name, false)
+				}
+				tc.sleep(splitbrain.EphemeralMemberTimeout + 10*time.Second)
+				if got := job.peers.IsClusterDissolved() || !job.self.Joined.Load(); got != ephemeral {
+					tc.t.Errorf("the job has given up its cluster: %v, want %v", got, ephemeral)
+				}
+			}, func(tc *testCluster) { tc.timing = LANTiming })
+		})
+	}
 }

@@ -359,9 +359,10 @@ func (p *Mux) isRepeatedRejection(peer string, code RejectionCode) bool {
 	return false
 }
 
-// recordEndpoint records the address of a node of this cluster.
+// recordEndpoint records the address and configuration of a node of this cluster.
 func (p *Mux) recordEndpoint(self Identity, h Hello) {
 	if self.ClusterID != "" && h.ClusterID == self.ClusterID && h.NodeID != self.NodeID {
 		p.cfg.Registry.SetEndpoint(h.NodeID, Endpoint{Address: h.Address, Name: h.Name})
+		p.cfg.Registry.RecordHelloMeta(h)
 	}
 }

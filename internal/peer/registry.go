@@ -34,6 +34,7 @@ type PersistedPeer struct {
 // NodeState is what this node knows about another node. Unknown fields are zero.
 type NodeState struct {
 	PersistedPeer
+	HelloMeta         NodeMeta    // its configuration, from its last hello on any kind of connection
 	LastContact       time.Time   // when Raft or the Raft leader last knew the node to be alive
 	LastProbeResponse time.Time   // when it last responded to a probe, while this node had no Raft leader
 	ForwardConn       ForwardConn // the connection over which it forwards requests to this node
@@ -241,6 +242,13 @@ func (reg *Registry) RecordProbeResponse(id string, at time.Time) {
 	if r := reg.entryLocked(id); at.After(r.LastProbeResponse) {
 		r.LastProbeResponse = at
 	}
+}
+
+// RecordHelloMeta records the configuration that a node has sent in a verified hello.
+func (reg *Registry) RecordHelloMeta(h Hello) {
+	reg.mu.Lock()
+	defer reg.mu.Unlock()
+	reg.entryLocked(h.NodeID).HelloMeta = h.Meta
 }
 
 // RecordForwardConnOpened records that a node has opened a forwarding connection to this node.

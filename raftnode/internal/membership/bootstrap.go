@@ -111,6 +111,11 @@ func (d *discovery) Probe(ctx context.Context, addr string, status bootstrap.Sta
 	if helloErr, ok := errors.AsType[*peer.HelloError](a.Err); ok && helloErr.Code == peer.CodeClusterNameMismatch {
 		return a.Report.Status, fmt.Errorf("%w, %q", bootstrap.ErrClusterNameMismatch, helloErr.PeerHello.ClusterName)
 	}
+	// An initial member may fail before its first connection within the cluster, and the leader must still describe it.
+	lists := func(p *bootstrap.Promise) bool { return p != nil && slices.Contains(p.NodeIDs, a.Hello.NodeID) }
+	if a.Err == nil && (lists(status.Promise) || lists(a.Report.Status.Promise)) {
+		d.Peers.RecordHelloMeta(a.Hello)
+	}
 	return a.Report.Status, a.Err
 }
 
