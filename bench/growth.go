@@ -87,7 +87,7 @@ func measureLockScaling(ctx context.Context, o options, emit func(dataPoint)) er
 				return err
 			}
 			emit(dataPoint{"locks", count, "snapshot time (s)", took.Seconds()})
-			emit(dataPoint{"locks", count, "acquire latency during a snapshot, p99 (ms)", r.P99})
+			emit(dataPoint{"locks", count, "acquire during a snapshot, p99 (ms)", r.P99})
 		}
 		took, err := cl.restartFollower(ctx)
 		if err != nil {
