@@ -1,6 +1,6 @@
 #!/bin/sh
 # Runs after an installation or upgrade. It neither starts nor restarts the service: a new node needs a secret and a
-# list of peers first, and upgrading several machines at once must not take down the quorum.
+# list of peers first, and upgrading several machines together must not take down the quorum.
 set -e
 [ -d "${DPKG_ROOT:-}/run/systemd/system" ] || exit 0
 systemctl daemon-reload
