@@ -71,9 +71,8 @@ type Report struct {
 // affect the whole cluster.
 func Evaluate(in Input) Report {
 	s := summarizeMembers(in.Members)
-	atRisk := s.lacksExpectedTolerance(in)
 	r := Report{State: Unavailable, Problems: s.describeProblems(in.LeaderName, in.JustStarted),
-		Notes: s.informationalNotes(atRisk)}
+		Notes: s.informationalNotes(s.lacksExpectedTolerance(in))}
 	if in.UpgradeBlocker != "" {
 		r.Notes = append(r.Notes, in.UpgradeBlocker)
 	}
@@ -89,23 +88,8 @@ func Evaluate(in Input) Report {
 	case s.voters == 0: // a proxy learns the voters from the Raft leader
 		r.Message = "starting: this node has discovered its cluster and is waiting for a Raft leader"
 		r.Problems = append(r.Problems, "if this persists, run `sidelock status` on a voter")
-	case s.failureTolerance < 0 && s.healthyVoters+len(s.votersInOtherCluster) >= s.quorum:
-		r.Message = fmt.Sprintf("unavailable: %s in another cluster", namesAreRunningPhrase(s.votersInOtherCluster))
-	case s.failureTolerance < 0 && s.healthyVoters+s.votersWithHandshakeRejection >= s.quorum:
-		r.Message = "unavailable: the other voters are running but reject this node"
-	case s.failureTolerance < 0 && in.JustStarted:
-		r.Message = fmt.Sprintf("starting: %d of %s reachable so far", s.healthyVoters, formatCount(s.voters, "voter"))
-	case s.failureTolerance < 0 && s.voters-len(s.votersWithLostData) < s.quorum:
-		r.Message = fmt.Sprintf("unavailable: %s lost %s data, so quorum is lost", namesHavePhrase(s.votersWithLostData),
-			possessivePronoun(s.votersWithLostData))
-		r.Problems = slices.Insert(r.Problems, 0, remountAdvice(s.votersWithLostData),
-			recoveryAdvice(cmp.Or(joinNames(s.votersWithData), "a non-voter"), cmp.Or(in.DataDir, "DIR")))
-	case s.failureTolerance < 0 && s.healthyVoters+s.laggingVoters >= s.quorum:
-		r.Message = fmt.Sprintf("unavailable: the log is replicated to %d of %s; quorum requires %d", s.healthyVoters,
-			formatCount(s.voters, "voter"), s.quorum)
 	case s.failureTolerance < 0:
-		r.Message = fmt.Sprintf("unavailable: %d of %s reachable; quorum requires %d", s.healthyVoters,
-			formatCount(s.voters, "voter"), s.quorum)
+		r.describeNoQuorum(in, &s)
 	case in.LeaderName == "":
 		r.Message = "interrupted: the cluster has no Raft leader"
 		r.Problems = append(r.Problems, "an election takes a second or two; retry shortly")
@@ -123,18 +107,52 @@ func Evaluate(in Input) Report {
 		r.State, r.Message = LimitReached, "full: new locks are rejected; held locks can still be renewed"
 		r.Problems = slices.Insert(r.Problems, 0, "the cluster has reached its limit of "+in.LimitReached+"; `sidelock locks` shows "+
 			"who holds the most. Release unused locks (`sidelock release --help`) or raise the limit (`sidelock limits --help`)")
+	default:
+		r.describeAvailable(in, &s)
+	}
+	return r
+}
+
+// describeNoQuorum completes the report of a node that cannot reach a quorum of healthy voters.
+func (r *Report) describeNoQuorum(in Input, s *memberSummary) {
+	switch {
+	case s.healthyVoters+len(s.votersInOtherCluster) >= s.quorum:
+		r.Message = fmt.Sprintf("unavailable: %s in another cluster", namesAreRunningPhrase(s.votersInOtherCluster))
+	case s.healthyVoters+s.votersWithHandshakeRejection >= s.quorum:
+		r.Message = "unavailable: the other voters are running but reject this node"
+	case in.JustStarted:
+		r.Message = fmt.Sprintf("starting: %d of %s reachable so far", s.healthyVoters, formatCount(s.voters, "voter"))
+	case s.voters-len(s.votersWithLostData) < s.quorum:
+		r.Message = fmt.Sprintf("unavailable: %s lost %s data, so quorum is lost", namesHavePhrase(s.votersWithLostData),
+			possessivePronoun(s.votersWithLostData))
+		r.Problems = slices.Insert(r.Problems, 0, remountAdvice(s.votersWithLostData),
+			recoveryAdvice(cmp.Or(joinNames(s.votersWithData), "a non-voter"), cmp.Or(in.DataDir, "DIR")))
+	case s.healthyVoters+s.laggingVoters >= s.quorum:
+		r.Message = fmt.Sprintf("unavailable: the log is replicated to %d of %s; quorum requires %d", s.healthyVoters,
+			formatCount(s.voters, "voter"), s.quorum)
+	default:
+		r.Message = fmt.Sprintf("unavailable: %d of %s reachable; quorum requires %d", s.healthyVoters,
+			formatCount(s.voters, "voter"), s.quorum)
+		r.Problems = append(r.Problems, quorumLossAdvice)
+	}
+}
+
+// describeAvailable completes the report of a node that can grant locks.
+func (r *Report) describeAvailable(in Input, s *memberSummary) {
+	r.State, r.Available = Degraded, true
+	switch {
 	case len(s.otherClusterAddrs) > 0:
-		r.State, r.Available, r.Message = Degraded, true, "degraded: split brain: another cluster grants the same locks"
-	case atRisk:
-		r.State, r.Available, r.Message = Degraded, true, "degraded: one more voter failure will cause quorum loss"
+		r.Message = "degraded: split brain: another cluster grants the same locks"
+	case s.lacksExpectedTolerance(in):
+		r.Message = "degraded: one more voter failure will cause quorum loss"
 		r.Problems = append(r.Problems, s.missingVoterAdvice(in)...)
 	case s.hasAlarm(alarm.Type.IsClusterWide):
-		r.State, r.Available, r.Message = Degraded, true, "degraded: locks are available, but a storage limit has been reached"
+		r.Message = "degraded: locks are available, but a storage limit has been reached"
 	case s.hasAlarm(alarmDegradesNode):
-		r.State, r.Available, r.Message = Degraded, true, "degraded: locks are available, but a node needs attention"
+		r.Message = "degraded: locks are available, but a node needs attention"
 	default:
-		r.State, r.Available, r.Message = Healthy, true, "healthy: "+s.describeTolerance(in.OmittedProxies)
-		// the note would distract from a fault
+		r.State, r.Message = Healthy, "healthy: "+s.describeTolerance(in.OmittedProxies)
+		// The note is omitted if there is a problem, because it would distract from it.
 		if in.SinceBootstrap > 0 && in.SinceBootstrap < newClusterWarningPeriod && in.BootstrapExpect > 1 &&
 			len(r.Problems) == 0 {
 			r.Notes = append(r.Notes, fmt.Sprintf("this cluster was bootstrapped %s ago and has no earlier locks. If it replaced "+
@@ -142,13 +160,18 @@ func Evaluate(in Input) Report {
 				in.SinceBootstrap.Round(time.Second)))
 		}
 	}
-	return r
 }
 
 const (
 	slowCommitThreshold     = 5 * time.Second // longer than a commit takes even on slow disks
 	newClusterWarningPeriod = time.Hour       // after bootstrap, holders of older locks may still be running
 )
+
+// quorumLossAdvice is the advice for a cluster in which too many voters are down or unreachable.
+const quorumLossAdvice = "bring the missing voters back first; the cluster then resumes with all of its data. Only if " +
+	"their data is permanently lost, follow " + quorumLossGuideURL
+
+const quorumLossGuideURL = "https://github.com/sidelock/sidelock/blob/main/docs/operations/quorum-loss.md"
 
 // remountAdvice returns advice for members that seem to have lost their data. Their data directory may be empty only
 // because its disk is not mounted.
@@ -163,7 +186,7 @@ func recoveryAdvice(sources, dir string) string {
 	return "only if the disks are permanently lost, use `sidelock recover` with the data of " + sources + ": (1) stop all " +
 		"nodes; (2) compare the remaining data using `sidelock recover --show --data-dir " + dir + "`; (3) on the machine with " +
 		"the highest term, then index, run `sidelock recover --data-dir " + dir + "` and start that node; (4) move the data " +
-		"directories of all other nodes away and start them with --cluster-state existing"
+		"directories of all other nodes away and start them with --cluster-state existing. See " + quorumLossGuideURL
 }
 
 // Text returns the message followed by the causes.

@@ -239,10 +239,15 @@ func TestEvaluate_Causes_IncludeRemedy(t *testing.T) {
 			[]string{"is the data disk mounted on n1 and n2? If not, stop the node",
 				"only if the disks are permanently lost, use `sidelock recover` with the data of n3: (1) stop all nodes; " +
 					"(2) compare the remaining data using `sidelock recover --show --data-dir /data`"}, nil},
-		"deleted while it runs": {clusterWithLeader("n1:v", "n2:v%?", "n3:v%?"), []string{"n2: the disk is gone", "n3: the disk is gone"}, nil},
-		"deleted, then stopped": {clusterWithLeader("n1:v", "n2:v", "n3:v.%?"), []string{"n3 has lost its data"}, nil},
-		"dead non-voter":        {clusterWithLeader("n1:v", "n2:v", "n3:v", "n4:s!"), []string{"n4 is unreachable; check that it is running"}, nil},
-		"a certificate expires": {clusterWithLeader("n1:v~"), nil, []string{"n1: a certificate expires soon"}},
+		"no quorum": {modified(clusterWithLeader("n1:v", "n2:v!", "n3:v."), dropLeader), []string{"n2 is unreachable",
+			"bring the missing voters back first; the cluster then resumes with all of its data. Only if their data is " +
+				"permanently lost, follow https://github.com/sidelock/sidelock/blob/main/docs/operations/quorum-loss.md"},
+			[]string{"n3 was shut down gracefully"}},
+		"no quorum because of lag": {clusterWithLeader("n1:v", "n2:v^", "n3:v!"), []string{"n2 responds but lags", "n3 is unreachable"}, nil},
+		"deleted while it runs":    {clusterWithLeader("n1:v", "n2:v%?", "n3:v%?"), []string{"n2: the disk is gone", "n3: the disk is gone"}, nil},
+		"deleted, then stopped":    {clusterWithLeader("n1:v", "n2:v", "n3:v.%?"), []string{"n3 has lost its data"}, nil},
+		"dead non-voter":           {clusterWithLeader("n1:v", "n2:v", "n3:v", "n4:s!"), []string{"n4 is unreachable; check that it is running"}, nil},
+		"a certificate expires":    {clusterWithLeader("n1:v~"), nil, []string{"n1: a certificate expires soon"}},
 		"a closed port": {firewalledVoter, nil, []string{"n3 is not accepting new connections from n1 and n2; open port 5626 in its firewall, " +
 			"correct its --peer-advertise, or restart it if it has a new address"}},
 		"just bootstrapped": {modified(clusterWithLeader("n1:v", "n2:v", "n3:v"), func(g *Input) { g.BootstrapExpect, g.SinceBootstrap = 3, 40*time.Second }), nil,
