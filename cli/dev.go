@@ -95,6 +95,7 @@ type devCluster struct {
 	env                   []string
 	stdout, stderr        io.Writer
 	bootstrapped          atomic.Bool
+	quorumReportMu        sync.Mutex // prevents printing a Raft leader after printing that the quorum is lost
 }
 
 // run runs all nodes until ctx is done. It fails if a node exits before the cluster has bootstrapped.

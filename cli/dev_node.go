@@ -88,23 +88,34 @@ func (g *devCluster) kill() {
 	}
 }
 
-// reportNodeExit prints that a node has exited. It then prints which node is now the Raft leader.
+// reportNodeExit prints that a node has exited. If the cluster still has a quorum, it then prints which node is now
+// the Raft leader.
 func (g *devCluster) reportNodeExit(ctx context.Context, n *devNode, err error) {
-	var running []*devNode
-	for _, other := range g.nodes {
-		if other.running.Load() {
-			running = append(running, other)
-		}
-	}
+	running := g.runningNodes()
 	fmt.Fprintf(g.stdout, "%s exited: %v; %d of %d nodes running. Restarting in %s.\n", n, err, len(running), len(g.nodes),
 		formatDuration(g.RestartAfter))
 	if !g.hasQuorum(len(running)) {
+		g.quorumReportMu.Lock()
+		defer g.quorumReportMu.Unlock()
 		fmt.Fprintln(g.stdout, "Quorum lost: requests are rejected until it is restored.")
 		return
 	}
-	if view, err := awaitNewRaftLeader(ctx, running[0].ports.url(), n.name); err == nil {
+	view, err := awaitNewRaftLeader(ctx, running[0].ports.url(), n.name)
+	g.quorumReportMu.Lock()
+	defer g.quorumReportMu.Unlock()
+	// More nodes may have exited during the wait. The survivors take a moment to notice, and still name a leader.
+	if err == nil && g.hasQuorum(len(g.runningNodes())) {
 		fmt.Fprintf(g.stdout, "%s is Raft leader.\n", view.RaftLeader.Name)
 	}
+}
+
+func (g *devCluster) runningNodes() (running []*devNode) {
+	for _, n := range g.nodes {
+		if n.running.Load() {
+			running = append(running, n)
+		}
+	}
+	return running
 }
 
 // copyLinesWithPrefix copies lines until EOF. Each line is prefixed and written with a single call.

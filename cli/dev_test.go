@@ -161,6 +161,30 @@ func TestDev_NodeKilled_ReportsLeaderAndQuorum(t *testing.T) {
 	d.awaitExit(t)
 }
 
+// A node can still name a Raft leader just after a second failure has cost the cluster its quorum.
+func TestDev_QuorumLostDuringLeaderLookup_PrintsNoLeader(t *testing.T) {
+	out := newOutputBuffer()
+	g := &devCluster{stdout: out, nodes: []*devNode{{name: "n1"}, {name: "n2"}, {name: "n3"}}}
+	n1, n2, n3 := g.nodes[0], g.nodes[1], g.nodes[2]
+	n1.running.Store(true)
+	n2.running.Store(true)
+	survivor := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		n2.running.Store(false)
+		g.reportNodeExit(r.Context(), n2, os.ErrProcessDone)
+		w.Header().Set("Content-Type", "application/json")
+		fmt.Fprint(w, `{"raft_leader":{"id":"n_1","name":"n1"}}`)
+	}))
+	defer survivor.Close()
+	n1.ports.api = survivor.Listener.Addr().(*net.TCPAddr).Port
+
+	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
+	defer cancel()
+	g.reportNodeExit(ctx, n3, os.ErrProcessDone)
+	if got := out.String(); !strings.Contains(got, "Quorum lost") || strings.Contains(got, "is Raft leader") {
+		t.Errorf("want a quorum loss and no Raft leader, got:\n%s", got)
+	}
+}
+
 func TestDev_SecondSignal_KillsStuckNodes(t *testing.T) {
 	d := startDev(t, "stubborn")
 	d.out.await(t, "Ctrl-C stops everything")
