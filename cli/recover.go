@@ -81,7 +81,7 @@ func (c *invocation) printRecoverySource(s raftnode.RecoverySourceDir) {
 	}
 	line := func(name, text string) { c.out.printLine("%-15s %s", name, text) }
 	line("data directory", s.Dir)
-	line("node", s.NodeID)
+	line("node", describeLocalNode(s))
 	line("cluster", s.ClusterID)
 	if len(s.PreviousClusterIDs) > 0 {
 		line("", "which has replaced "+strings.Join(s.PreviousClusterIDs, ", "))
@@ -93,7 +93,7 @@ func (c *invocation) printRecoverySource(s raftnode.RecoverySourceDir) {
 	members := [][]string{{"MEMBER", "ROLE", "ADDRESS", "ID"}}
 	for _, m := range s.Members {
 		if m.ID == s.NodeID {
-			m.Name, m.Address = "this one", ""
+			m.Name = strings.TrimSpace(m.Name + " (this node)")
 		}
 		members = append(members, []string{m.Name, string(m.Role), m.Address, m.ID})
 	}
@@ -101,6 +101,16 @@ func (c *invocation) printRecoverySource(s raftnode.RecoverySourceDir) {
 	if s.RecoveryInterrupted {
 		c.out.printLine("\nAn earlier recovery of this directory was interrupted; it will be resumed.")
 	}
+}
+
+// describeLocalNode returns the name and ID of the node that owns the directory, or only the ID if the name is unknown.
+func describeLocalNode(s raftnode.RecoverySourceDir) string {
+	for _, m := range s.Members {
+		if m.ID == s.NodeID && m.Name != "" {
+			return fmt.Sprintf("%s (%s)", replaceUnprintable(m.Name), s.NodeID)
+		}
+	}
+	return s.NodeID
 }
 
 // recoveryWarning is shown before a recovery. It is a format string that takes the cluster ID.

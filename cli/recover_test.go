@@ -17,8 +17,8 @@ var survivorOfThree = raftnode.RecoverySourceDir{
 	Dir: "/var/lib/sidelock", NodeID: "n_me", ClusterID: "cluster-a", PreviousClusterIDs: []string{"cluster-z"}, LastTerm: 7, LastIndex: 914,
 	LastToken:     48,
 	LastEntryTime: time.Date(2026, 1, 5, 3, 12, 5, 0, time.UTC),
-	Members: []raftnode.NodeInfo{{ID: "n_me", Role: raftnode.Voter}, {ID: "n_b", Name: "web-1", Address: "10.0.0.2:5626",
-		Role: raftnode.Voter}, {ID: "n_c", Role: raftnode.NonVoter}},
+	Members: []raftnode.NodeInfo{{ID: "n_me", Name: "web-0", Address: "10.0.0.1:5626", Role: raftnode.Voter},
+		{ID: "n_b", Name: "web-1", Address: "10.0.0.2:5626", Role: raftnode.Voter}, {ID: "n_c", Role: raftnode.NonVoter}},
 	StateCounts: lease.Counts{Leases: 3, LocksHeld: 1, ElectionsWithLeader: 2},
 }
 
@@ -77,7 +77,8 @@ func TestRecover_PrintsLogPositionAndWarning(t *testing.T) {
 	}
 	mustContain(t, r.stdout, "/var/lib/sidelock", "term 7, index 914, written 2026-01-05 03:12:05",
 		"cluster         cluster-a", "which has replaced cluster-z",
-		"3 leases, 1 held lock, 2 led elections, 0 waiters; last fencing token 48", "this one  voter      -", "web-1     voter      10.0.0.2:5626  n_b", "-         non-voter  -",
+		"3 leases, 1 held lock, 2 led elections, 0 waiters; last fencing token 48",
+		"web-1              voter      10.0.0.2:5626  n_b", "-                  non-voter  -",
 		"highest term", "WARNING:", "never restarted with their old data",
 		"cluster cluster-b, which replaces cluster-a. Every fencing token from now on is above 4711.", "Next: start its sidecar",
 		"start those with --cluster-state existing: they join as new members.\n")
@@ -108,6 +109,15 @@ func TestRecover_NonInteractive_RequiresYesFlag(t *testing.T) {
 	if r := recoverWith(t, false, "", "--yes"); !r.proceeded || r.code != ExitOK || strings.Contains(r.stdout, "Type") {
 		t.Errorf("--yes: %+v", r)
 	}
+}
+
+func TestRecoverShow_NamesLocalNode(t *testing.T) {
+	mustContain(t, recoverWith(t, false, "", "--show").stdout, "\nnode            web-0 (n_me)\n",
+		"\nweb-0 (this node)  voter      10.0.0.1:5626  n_me\n")
+
+	unnamed := survivorOfThree // as if peers.json had been lost
+	unnamed.Members = []raftnode.NodeInfo{{ID: "n_me", Role: raftnode.Voter}}
+	mustContain(t, recoverFrom(t, unnamed, false, "", "--show").stdout, "\nnode            n_me\n", "\n(this node)  voter")
 }
 
 func TestRecoverShow_ChangesNothing(t *testing.T) {
