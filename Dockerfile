@@ -44,10 +44,13 @@ HEALTHCHECK --interval=5s --timeout=3s --start-period=30s CMD ["/sidelock", "sta
 ENTRYPOINT ["/sidelock"]
 CMD ["serve"]
 
-# Docker's legacy builder runs this stage for the default target too, so the stage must not require the binary. The
-# wildcard makes it optional.
+# This stage fails if the binary is missing, with one exception. Docker's legacy builder also runs the stage for the
+# default target, before anything is compiled, so it accepts go.mod in place of the binary. A COPY with wildcards fails
+# only if none of them matches, and only BuildKit sets BUILDPLATFORM.
 FROM runtime AS prebuilt
-COPY LICENSE sideloc[k] /
+ARG BUILDPLATFORM
+ARG REQUIRED_FILE=${BUILDPLATFORM:+sidelock}
+COPY ${REQUIRED_FILE:-go.mo[d]} sideloc[k] /
 
 FROM golang:1.26 AS build
 ARG VERSION=devel

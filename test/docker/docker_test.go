@@ -111,6 +111,28 @@ func testPrebuiltImage(t *testing.T) {
 	}
 }
 
+func TestDocker_PrebuiltWithoutBinary_FailsToBuild(t *testing.T) {
+	if _, err := runCommand(t, "", nil, "docker", "version", "--format", "{{.Server.Version}}"); err != nil {
+		testenv.Unavailable(t, "no Docker engine is running: %v", err)
+	}
+	dir := t.TempDir()
+	for _, name := range []string{"LICENSE", "THIRD_PARTY_NOTICES"} {
+		if err := os.WriteFile(filepath.Join(dir, name), nil, 0o644); err != nil {
+			t.Fatal(err)
+		}
+	}
+	const tag = "sidelock:test-no-binary"
+	_, err := runCommand(t, "", []string{"DOCKER_BUILDKIT=0"}, "docker", "build", "--target", "prebuilt", "--tag", tag,
+		"--force-rm", "--file", "../../Dockerfile", dir)
+	if err == nil {
+		mustRun(t, "docker", "image", "rm", tag)
+		t.Fatal("an image was built without a binary")
+	}
+	if !strings.Contains(err.Error(), "no source files were specified") {
+		t.Errorf("the build failed for another reason: %v", err)
+	}
+}
+
 // testSingleNode runs a single-node cluster with minimal privileges, and checks that its data survives replacing the
 // container.
 func testSingleNode(t *testing.T) {
