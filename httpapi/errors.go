@@ -191,6 +191,11 @@ func (p *problem) rejectionMessage() string {
 	if r.Code == lease.NoSuccessor {
 		return noSuccessorMessages[r.Detail]
 	}
+	return cmp.Or(rejectionDetailMessage(r), p.rejectionCodeMessage())
+}
+
+// rejectionDetailMessage explains r.Detail. It returns "" if the detail has no message of its own.
+func rejectionDetailMessage(r *lease.Result) string {
 	switch r.Detail {
 	case lease.DetailLeaseForOtherResource:
 		return "this lease belongs to another name; to hold several names, create a lease with POST /v1/leases"
@@ -228,7 +233,13 @@ func (p *problem) rejectionMessage() string {
 	case lease.DetailAPIKeyValueQuota:
 		return "this API key's values use as much space as remains for all other keys; delete unused values"
 	}
-	name := "the lock"
+	return ""
+}
+
+// rejectionCodeMessage explains the result's code using the other fields of the result. It returns "" if they add
+// nothing.
+func (p *problem) rejectionCodeMessage() string {
+	r, name := p.result, "the lock"
 	if r.UnavailableNameIndex < len(p.lockNames) {
 		name = p.lockNames[r.UnavailableNameIndex]
 	}
