@@ -16,7 +16,7 @@ type Candidacy struct {
 }
 
 // Election is the state of an election. In a list of elections (schema ElectionSummary), CandidateCount is set instead
-// of Candidates.
+// of Candidates. For a single election, it is set only if Candidates is too long to be returned in full.
 type Election struct {
 	Name           string      `json:"name"`
 	Leader         *Leader     `json:"leader"`

@@ -3641,6 +3641,10 @@ components:
           type: array
           items: {$ref: '#/components/schemas/Waiter'}
           description: The waiting requests, in queue order. At most 1,000 are returned, or about 256 KiB.
+        queue_length:
+          type: integer
+          minimum: 1
+          description: The total number of waiting requests. It is present only if `queue` does not list them all.
         round: {$ref: '#/components/schemas/Round'}
         value_version:
           $ref: '#/components/schemas/Version'
@@ -3983,7 +3987,12 @@ components:
         candidates:
           type: array
           items: {$ref: '#/components/schemas/Candidate'}
-          description: The standbys, in queue order. The leader is not included.
+          description: >-
+            The standbys, in queue order. The leader is not included. At most 1,000 are returned, or about 256 KiB.
+        candidate_count:
+          type: integer
+          minimum: 1
+          description: The total number of standbys. It is present only if `candidates` does not list them all.
         index:
           $ref: '#/components/schemas/LogIndex'
           description: The log index of the last change. Pass it as `index` in a blocking query.

@@ -127,14 +127,14 @@ const (
 type summaryCounts map[string]int
 
 // print prints the total and the largest counts, such as "97 holders: 90 of web-1, 5 of report, 2 of others". In
-// this example, noun is "holders" and preposition is "of". It prints nothing if the total is at most
-// maxDetailRows.
-func (t summaryCounts) print(p *printer, noun, preposition string) {
+// this example, noun is "holders" and preposition is "of". The total includes the omitted entries, which
+// the sidecar counted but did not list. It prints nothing if none were omitted and the total is at most maxDetailRows.
+func (t summaryCounts) print(p *printer, noun, preposition string, omitted int) {
 	total, named, shown := 0, 0, []string{}
 	for _, n := range t {
 		total += n
 	}
-	if total <= maxDetailRows {
+	if total <= maxDetailRows && omitted == 0 {
 		return
 	}
 	keys := slices.SortedFunc(maps.Keys(t), func(a, b string) int { return cmp.Or(t[b]-t[a], strings.Compare(a, b)) })
@@ -145,21 +145,25 @@ func (t summaryCounts) print(p *printer, noun, preposition string) {
 	if total > named {
 		shown = append(shown, fmt.Sprintf("%d %s others", total-named, preposition))
 	}
-	p.printLine("%d %s: %s", total, noun, strings.Join(shown, ", "))
+	if omitted > 0 {
+		shown = append(shown, fmt.Sprintf("%d not listed by the sidecar", omitted))
+	}
+	p.printLine("%d %s: %s", total+omitted, noun, strings.Join(shown, ", "))
 }
 
 // printSummaries prints two summaries of a long list: the hosts that hold the most grants, and the resources that have
 // the most waiters.
 func printSummaries(p *printer, views []*resourceView) {
-	held, waiting := summaryCounts{}, summaryCounts{}
+	held, waiting, omittedHolders := summaryCounts{}, summaryCounts{}, 0
 	for _, e := range views {
+		omittedHolders += e.holderCount - len(e.Holders)
 		waiting[e.Name] += e.waiterCount
 		for _, h := range e.Holders {
 			held[hostOfOwner(h.Owner)]++
 		}
 	}
-	held.print(p, "holders", "of")
-	waiting.print(p, "waiting", "for")
+	held.print(p, "holders", "of", omittedHolders)
+	waiting.print(p, "waiting", "for", 0)
 }
 
 // processOwnerPattern matches an owner of the form host:PID, which is the default of `sidelock run` and the Go

@@ -75,6 +75,7 @@ func TestLocks_PrintsTable(t *testing.T) {
 		report   force_released  n1                    9      2s     9m59s (force_released)  0
 		table    held            r�[31med and 17 more  7      200ms  14s                     0
 		used     free            -                     -      -      -                       0
+		20 holders: 1 of n1, 1 of r�[31med, 1 of web-0, 17 not listed by the sidecar
 	`)
 	if asked := strings.Join(s.requests(), "\n"); !strings.Contains(asked, "prefix=n") || strings.Contains(asked, "consistency") {
 		t.Errorf("asked %s", asked)
@@ -438,6 +439,19 @@ func TestShow_LongQueue_IsSummarized(t *testing.T) {
 	s.on("GET /v1/elections/boss/history", 200, bossHistory)
 	shown = invokeOn(t, s, ExitOK, "show", "--kind", "election", "boss").stdout
 	mustContain(t, shown, "\n13 waiting: 2 of web-1, 1 of web-0, 1 of web-10, 1 of web-11, 1 of web-2, 7 of others\n")
+}
+
+func TestShow_TruncatedLists_PrintsTotals(t *testing.T) {
+	s := newFakeSidecar(t)
+	s.on("GET /v1/locks/nightly", 200, strings.Replace(nightlyHeld, `"queue":[`, `"holder_count":1200,"queue_length":1500,"queue":[`, 1))
+	s.on("GET /v1/locks/nightly/history", 200, nightlyHistory)
+	mustContain(t, invokeOn(t, s, ExitOK, "show", "nightly").stdout,
+		"\n1200 holders: 1 of web-0, 1199 not listed by the sidecar\n",
+		"\n1500 waiting: 1 of reader, 1 of web-1, 1498 not listed by the sidecar\n")
+	s.on("GET /v1/elections/boss", 200, strings.Replace(bossLed, `"candidates":[`, `"candidate_count":3,"candidates":[`, 1))
+	s.on("GET /v1/elections/boss/history", 200, bossHistory)
+	mustContain(t, invokeOn(t, s, ExitOK, "show", "--kind", "election", "boss").stdout,
+		"\n3 waiting: 1 of web-1, 2 not listed by the sidecar\n")
 }
 
 // A user cannot consent to a warning that was never displayed.

@@ -19,7 +19,7 @@ type releaseCommand struct {
 	Force     bool   `flag:"force" required:"" help:"Required, because this revokes the grants of other clients. To release your own, use the API with your lease ID."`
 	Kind      string `flag:"kind" placeholder:"KIND" enum:"lock,election" default:"lock" help:"Kind of resource: lock or election."`
 	Token     uint64 `flag:"token" placeholder:"T" help:"Fencing token of the grant. Required with NAME. Without it, the command only lists the holders."`
-	Message   string `flag:"message" placeholder:"TEXT" help:"Reason, which is sent to the holder and recorded in the history. Without it, the command only lists the holders."`
+	Message   string `flag:"message" placeholder:"TEXT" help:"Reason, which is sent to the holder and recorded in the history. Required. Without it, the command only lists the holders."`
 	Immediate bool   `flag:"immediate" help:"Free the lock immediately. Unsafe unless the holder is known to be dead."`
 	Prefix    string `flag:"prefix" placeholder:"TEXT" help:"Instead of NAME: revoke the grants of all names with this prefix."`
 	Owner     string `flag:"owner" placeholder:"OWNER" help:"Instead of NAME: revoke the grants of this owner, or of all processes of this host."`
@@ -112,7 +112,15 @@ func (l *releaseCommand) selectGrants(ctx context.Context, cl *admin.Admin) (sel
 
 // dryRunError returns an error that lists the first few grants and the flags needed to release them.
 func (l *releaseCommand) dryRunError(grants []namedGrant) error {
-	text, add := fmt.Sprintf("nothing was done. This selects %s:", formatCount(len(grants), "grant")), "--message '…'"
+	missing := "--message is"
+	switch needsToken := l.Name != "" && l.Token == 0; {
+	case needsToken && l.Message == "":
+		missing = "--token and --message are"
+	case needsToken:
+		missing = "--token is"
+	}
+	text := fmt.Sprintf("nothing was done, because %s required. This selects %s:", missing, formatCount(len(grants), "grant"))
+	add := "--message '…'"
 	for _, g := range grants[:min(len(grants), maxDetailRows)] {
 		text += "\n  " + replaceUnprintable(formatName(g.name)+": "+describeHolder(client.KindLock, g.Holder))
 	}

@@ -20,6 +20,18 @@ func newAdminSidecar(t *testing.T) (*fakeSidecar, string) {
 	return s, dir
 }
 
+func TestRelease_FlagMissing_SaysThatItIsRequired(t *testing.T) {
+	s, dir := newAdminSidecar(t)
+	for want, flags := range map[string][]string{
+		"--message is required":              {"--token", "42"},
+		"--token is required":                {"--message", "stuck"},
+		"--token and --message are required": nil,
+	} {
+		out := invokeOn(t, s, ExitUsage, append([]string{"release", "--force", "nightly", "--data-dir", dir}, flags...)...)
+		mustContain(t, out.stderr, "nothing was done, because "+want+".")
+	}
+}
+
 func TestRelease_NoToken_OnlyListsGrants(t *testing.T) {
 	s, dir := newAdminSidecar(t)
 	out := invokeOn(t, s, ExitUsage, "release", "--force", "nightly", "--data-dir", dir)
@@ -163,7 +175,7 @@ func newSidecarWithManyLocks(t *testing.T) (*fakeSidecar, string) {
 
 func TestLocks_LongList_IsSummarized(t *testing.T) {
 	s, _ := newSidecarWithManyLocks(t)
-	mustContain(t, invokeOn(t, s, ExitOK, "locks").stdout, "\n13 holders: 12 of web-1, 1 of report\n"+
+	mustContain(t, invokeOn(t, s, ExitOK, "locks").stdout, "\n14 holders: 12 of web-1, 1 of report, 1 not listed by the sidecar\n"+
 		"66 waiting: 11 for web.11, 10 for web.10, 9 for web.9, 8 for web.8, 7 for web.7, 21 for others\n")
 }
 
@@ -171,7 +183,7 @@ func TestRelease_ByPrefixAndOwner_ReleasesMatches(t *testing.T) {
 	s, dir := newSidecarWithManyLocks(t)
 	selected := []string{"release", "--force", "--prefix", "web.", "--owner", "web-1", "--data-dir", dir}
 	out := invokeOn(t, s, ExitUsage, selected...)
-	mustContain(t, out.stderr, "nothing was done. This selects 13 grants:\n  web.0: held by web-1:70", "repeat the command with: --message")
+	mustContain(t, out.stderr, "--message is required. This selects 13 grants:\n  web.0: held by web-1:70", "repeat the command with: --message")
 	for _, asked := range s.requests() {
 		if !strings.HasPrefix(asked, "GET ") {
 			t.Errorf("asked %s", asked)

@@ -16,9 +16,9 @@ type resourceView struct {
 	electionLeaderValue string          // the leader's value
 	standbys            []api.Candidate // of an election, in the order of Queue
 	leaderUnconfirmed   bool            // a transfer has chosen the leader, whose client has not confirmed yet
-	holderCount         int             // may exceed len(Holders), because list responses omit some holders
-	waiterCount         int
-	response            any // the original API response, for --output json
+	holderCount         int             // exceeds len(Holders) if the response omits some holders
+	waiterCount         int             // exceeds len(Queue) if the response omits some waiters
+	response            any             // the original API response, for --output json
 }
 
 func lockView(l api.Lock) *resourceView {

@@ -100,7 +100,7 @@ func (c *invocation) showResource(e *resourceView, cluster *api.Cluster, now tim
 	}
 	if len(e.Holders) > 0 {
 		c.out.printLine("")
-		c.showHolders(e.Holders, cluster, now)
+		c.showHolders(e, cluster, now)
 	}
 	if len(e.Queue) > 0 {
 		rows, owners := [][]string{{"WAITING", "OWNER", "MODE", "WAITED"}}, summaryCounts{}
@@ -114,13 +114,13 @@ func (c *invocation) showResource(e *resourceView, cluster *api.Cluster, now tim
 		}
 		c.out.printLine("")
 		c.out.printTable(rows[:min(len(rows), 1+maxDetailRows)])
-		owners.print(c.out, "waiting", "of")
+		owners.print(c.out, "waiting", "of", e.waiterCount-len(e.Queue))
 	}
 }
 
-func (c *invocation) showHolders(holders []api.Holder, cluster *api.Cluster, now time.Time) {
+func (c *invocation) showHolders(e *resourceView, cluster *api.Cluster, now time.Time) {
 	rows, owners := [][]string{{"HOLDER", "TOKEN", "SINCE", "FOR", "TIME LEFT", "RENEWED", "HEARD FROM", "VIA"}}, summaryCounts{}
-	for _, h := range holders {
+	for _, h := range e.Holders {
 		from, renewed, heard := orZero(h.GrantInfo), "", ""
 		if h.EndReason == "" {
 			renewed, heard = formatAgo(from.LastRenewedAgo.Duration()), "unknown"
@@ -139,7 +139,7 @@ func (c *invocation) showHolders(holders []api.Holder, cluster *api.Cluster, now
 		owners[hostOfOwner(h.Owner)]++
 	}
 	c.out.printTable(rows[:min(len(rows), 1+maxDetailRows)])
-	owners.print(c.out, "holders", "of")
+	owners.print(c.out, "holders", "of", e.holderCount-len(e.Holders))
 }
 
 // roundTableRow returns the table row for the running or most recent round.

@@ -124,6 +124,9 @@ func holderFromAPI(h api.Holder) Holder {
 
 func electionStateFromAPI(e *api.Election) *ElectionState {
 	s := &ElectionState{Name: e.Name, Waiting: len(e.Candidates)}
+	if e.CandidateCount != nil { // Candidates is truncated
+		s.Waiting = *e.CandidateCount
+	}
 	if l := e.Leader; l != nil {
 		s.Value = l.Value
 		s.Leader = &Holder{Owner: l.Owner, Token: l.Token, HeldFor: l.HeldFor.Duration(),

@@ -56,6 +56,15 @@ func TestGetElection_Leader_HasValue(t *testing.T) {
 	})
 }
 
+func TestGetElection_TruncatedCandidates_CountsAll(t *testing.T) {
+	runWithFakeSidecar(t, func(t *testing.T, s *fakeSidecar) {
+		got, _ := runWithResponse(s, "GET /v1/elections/scheduler",
+			`{"name":"scheduler","leader":null,"candidates":[{"owner":"web-2"}],"candidate_count":1500,"index":5}`,
+			func() (*ElectionState, error) { return s.newClient().GetElection(background, "scheduler") })
+		wantEqual(t, got, &ElectionState{Name: "scheduler", Waiting: 1500})
+	})
+}
+
 func TestDo_LeaseParameter_IsNotInURL(t *testing.T) {
 	for method, inQuery := range map[string]bool{http.MethodGet: true, http.MethodDelete: true, http.MethodPost: false} {
 		runWithFakeSidecar(t, func(t *testing.T, s *fakeSidecar) {

@@ -161,6 +161,9 @@ func toLock(info *lease.ResourceInfo) api.Lock {
 	if info.HolderCount > len(info.Holders) {
 		l.HolderCount = new(info.HolderCount)
 	}
+	if info.QueueLength > len(info.Queue) {
+		l.QueueLength = new(info.QueueLength)
+	}
 	if info.Round != nil {
 		l.Round = toRound(info.Round)
 	}
@@ -203,6 +206,9 @@ func toLockSummary(info *lease.ResourceInfo) api.Lock {
 
 func toElection(info *lease.ResourceInfo) api.Election {
 	e := api.Election{Name: info.Name, Index: info.Index, Candidates: mapSlice(info.Queue, toCandidate)}
+	if info.QueueLength > len(info.Queue) {
+		e.CandidateCount = new(info.QueueLength)
+	}
 	if len(info.Holders) > 0 {
 		h := &info.Holders[0]
 		e.Leader = &api.Leader{
