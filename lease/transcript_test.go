@@ -192,7 +192,7 @@ func (s *scriptRunner) parameter(c *Command, key, arg string, given bool, sideca
 		c.Wait = true
 	case !given && key == "hold":
 		c.IsHold = true
-	case !given && key == "told":
+	case !given && key == "delivered":
 		c.GrantDelivered = true
 	case !given && key == "not_started":
 		c.JobNotStarted = true
@@ -254,7 +254,7 @@ func describeResult(r *Result) string {
 		for i := range r.Holders {
 			parts = append(parts, describeHolder(&r.Holders[i]))
 		}
-		add("%d in line", r.QueueLength > 0, r.QueueLength)
+		add("%d waiting", r.QueueLength > 0, r.QueueLength)
 		add("try again in %v", r.RetryAfter > 0, r.RetryAfter)
 		return strings.Join(parts, ", ")
 	}
@@ -262,7 +262,7 @@ func describeResult(r *Result) string {
 	case r.State == ClaimHolding:
 		return fmt.Sprintf("holds: token %d, %v left%s", r.Token, r.RemainingTTL, describeCreated(r))
 	case r.State == ClaimWaiting:
-		return fmt.Sprintf("waits: number %d in line, %v left", r.QueuePosition, r.RemainingTTL)
+		return fmt.Sprintf("waits: position %d, %v left", r.QueuePosition, r.RemainingTTL)
 	case len(r.Claims) > 0:
 		var list []string
 		for _, p := range r.Claims {
@@ -291,9 +291,9 @@ func describeCreated(r *Result) string {
 func describeHolder(h *Holder) string {
 	switch {
 	case h.EndReason == ReasonForceReleased:
-		return fmt.Sprintf("%s was forced out and may believe for %v more", h.Owner, h.ExpiresIn)
+		return fmt.Sprintf("%s was force-released and blocks the lock for %v more", h.Owner, h.ExpiresIn)
 	case h.EndReason != NotEnded:
-		return fmt.Sprintf("%s has ended and its place is taken for %v more", h.Owner, h.ExpiresIn)
+		return fmt.Sprintf("%s was revoked and blocks the resource for %v more", h.Owner, h.ExpiresIn)
 	}
 	return fmt.Sprintf("held by %s for %v, %v left", h.Owner, h.HeldFor, h.ExpiresIn)
 }
@@ -306,7 +306,7 @@ func (s *scriptRunner) appendEvents(list []string) []string {
 		if e.Type == EventGranted {
 			text += fmt.Sprintf(" token %d", e.Token)
 			if e.WaitedFor > 0 {
-				text += fmt.Sprintf(" after %v in line", e.WaitedFor)
+				text += fmt.Sprintf(" after waiting %v", e.WaitedFor)
 			}
 		}
 		if e.ExpiryDelay > 0 {
