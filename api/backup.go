@@ -67,14 +67,14 @@ type BackupRound struct {
 	FailingSince  time.Time    `json:"failing_since,omitzero"`
 }
 
-// EarlierRound is the outcome of a round of which the cluster retains only hashes of the name and the job.
+// EarlierRound is the outcome of a past round. The cluster retains its name and job only as hashes.
 type EarlierRound struct {
 	NameHash string `json:"name_hash"` // 16 hexadecimal digits
 	JobHash  uint32 `json:"job_hash,omitzero"`
 	State    string `json:"state"` // "done", "failed" or "lost"
 }
 
-// RestoreResponse says what a restore did with the value and the rounds of a record. Value or Rounds is empty if the
+// RestoreResponse reports what a restore did with the value and the rounds of a record. Value or Rounds is empty if the
 // record has no such data.
 type RestoreResponse struct {
 	LastToken uint64 `json:"last_token"` // all future fencing tokens and versions are greater

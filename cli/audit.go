@@ -165,8 +165,9 @@ func (f *auditFile) setError(err error) {
 		"permissions and the free space on its disk", err))
 }
 
-// keepAlarmCurrent keeps the alarm accurate while no record completes, either because there are none or because a write
-// is blocked. lines is the queue in front of f, and direct logs to f without it. It returns when ctx is done.
+// keepAlarmCurrent keeps the alarm up to date while no records are being written, either because there are none or
+// because a write is blocked. lines is the queue in front of f, and direct is a logger that bypasses the queue. It
+// returns when ctx is done.
 func (f *auditFile) keepAlarmCurrent(ctx context.Context, lines *asyncWriter, direct *slog.Logger) {
 	for {
 		select {

@@ -93,7 +93,8 @@ type childProcess struct {
 	// exited receives one value when the command itself exits. Its descendants may still be running.
 	exited            chan exitStatus
 	suspendedBySignal chan syscall.Signal // signaled each time job control stops the command
-	// currentStop is 0 while the command runs. While it is stopped, it is the number of times that it has been stopped.
+	// currentStop is 0 while the command runs. While the command is stopped, currentStop is the number of stops so far,
+	// which distinguishes one stop from the next.
 	currentStop atomic.Uint64
 
 	sendSignal   func(pid int, s syscall.Signal) error // syscall.Kill, except in tests

@@ -50,8 +50,8 @@ func (ch *childProcess) wait() exitStatus {
 	}
 }
 
-// isContinued reports whether status says that a stopped process was resumed. [syscall.WaitStatus.Continued] is right
-// only on Linux. On macOS and the BSDs, it is true for a process that SIGSTOP has stopped, and a resumed process
+// isContinued reports whether status indicates that a stopped process was resumed. [syscall.WaitStatus.Continued] is
+// right only on Linux. On macOS and the BSDs, it is true for a process that SIGSTOP has stopped, and a resumed process
 // appears to have been stopped or terminated by SIGCONT.
 func isContinued(status syscall.WaitStatus) bool {
 	const continued = 0xffff // on Linux and OpenBSD

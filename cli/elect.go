@@ -43,7 +43,8 @@ func (e *electCommand) Run(c *invocation) error {
 	lead := e.leadWithoutCommand
 	if c.childArgs != nil {
 		lead = e.runWhileLeading
-		// The command could keep working while only this process is frozen, so silence must not cost the leadership.
+		// The command could keep working while only this process is frozen, so the sidecar must not replace this leader
+		// when it goes silent.
 		h.options.MaxSilence, h.stoppedTimeout = client.NoMaxSilence, e.TTL
 	}
 	for {

@@ -138,7 +138,7 @@ func (c *invocation) reportKeptValue(name, outcome string) {
 	}
 }
 
-// describeBackupAge says when a backup was taken and how long ago that is.
+// describeBackupAge formats the time and the age of a backup.
 func describeBackupAge(createdAt, now time.Time) string {
 	taken, age := "taken at "+createdAt.UTC().Format(time.RFC3339), now.Sub(createdAt).Round(time.Second)
 	if age < 0 {

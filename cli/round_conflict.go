@@ -11,8 +11,8 @@ import (
 	"github.com/sidelock/sidelock/lease"
 )
 
-// maxRetryWindow is how long after finishing a round a host may start it again and be told that it is done. It allows
-// for a supervisor that restarts the command. A later start suggests that the scheduler has another schedule.
+// maxRetryWindow is the period after a round has finished in which the same host may start it again without a conflict.
+// It allows for a supervisor that restarts the command. A later start suggests that the scheduler has another schedule.
 const maxRetryWindow = 5 * time.Minute
 
 // retryWindow returns the retry window of the round, which is shorter for a frequent job.
@@ -58,7 +58,7 @@ func (r *runCommand) chooseJob(c *invocation) error {
 }
 
 // commandDigest identifies a command line without revealing it, because its arguments may be secret. The digest only
-// has to tell apart the few jobs that share a lock. Changing it would make hosts with different releases conflict.
+// has to distinguish the few jobs that share a lock. Changing it would make hosts with different releases conflict.
 func commandDigest(args []string) string {
 	sum := sha256.Sum256([]byte(strings.Join(args, "\x00")))
 	return fmt.Sprintf("cmd-%x", sum[:4])

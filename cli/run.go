@@ -30,7 +30,7 @@ type runCommand struct {
 	holdFlags
 
 	round                   scheduledRound // this invocation's round; the name is empty if there is none
-	waitEndsBeforeNextRound bool           // --wait ends the wait before the next round does
+	waitEndsBeforeNextRound bool           // --wait expires before the next round is due
 }
 
 const runHelp = `Hold the lock NAME while CMD runs. Several names are acquired atomically. CMD
@@ -154,7 +154,7 @@ func (r *runCommand) validate(c *invocation) error {
 	)
 }
 
-// validateMaxSilence must be called after the TTL has got its default.
+// validateMaxSilence must be called after the default TTL has been applied.
 func (r *runCommand) validateMaxSilence(c *invocation) error {
 	if r.MaxSilence != 0 && (r.MaxSilence < r.TTL || r.MaxSilence > lease.MaxTTL) {
 		return c.flagError("max-silence", "%s is not between the TTL (%s) and %s; to detect a freeze sooner, lower --ttl",

@@ -53,7 +53,7 @@ func (c *invocation) scheduledRoundAt(text string, now time.Time) (scheduledRoun
 	}
 
 	// Debian's cron passes TZ and CRON_TZ from the crontab to the job, but schedules it in the machine's zone.
-	// Other schedulers honor these variables, and only the time of the start tells the two kinds apart.
+	// Other schedulers honor these variables, so only the start time reveals which kind of scheduler started the job.
 	machine, err := c.machineZone()
 	if err != nil || now.Sub(round.dueAt) <= lateStartDelay ||
 		now.Sub(s.roundAt(now.In(machine.location)).dueAt) >= promptStartDelay {

@@ -175,7 +175,7 @@ const (
 //	deadline          no sidecar confirmed the lease before the safe deadline; it may still be held briefly
 //	expired           the lease was not renewed in time; Message may have details
 //	force_released    an administrator force-released it; Message has their explanation
-//	transferred       an administrator transferred the leadership; stop the work in order, and then call Release
+//	transferred       an administrator transferred the leadership; stop the work gracefully, and then call Release
 //	released          another caller released it using its lease ID
 //	disconnected      the connection was closed
 //	client_silent     the sidecar received nothing from this process for MaxSilence, probably because it was frozen

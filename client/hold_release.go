@@ -142,9 +142,9 @@ func (h *hold) failAcquire(err error) {
 //
 //   - The sidecar has not acknowledged the request, or the request has been resent on another connection.
 //   - The pipeline is in unary mode, in which the lease is not tied to a connection.
-//   - The sidecar is remote. If a grant is already on its way, the sidecar sees a connection reset, and a reset does
+//   - The sidecar is remote. If a grant is already in flight, the sidecar sees a connection reset, and a reset does
 //     not release anything.
-//   - The acquire is for a round. If a grant is already on its way, canceling would record the round as lost.
+//   - The acquire is for a round. If a grant is already in flight, canceling would record the round as lost.
 //
 // The program may be about to exit. If a request was in flight, cleanUpFailedAcquire therefore waits up to
 // [acquireCleanupTimeout] for the release to complete.

@@ -88,8 +88,8 @@ func (h *hold) failUnlessRetryable(err error) (retry bool) {
 }
 
 // sendFallbackRenewal sends a single renewal request to extend the deadline. It is the fallback when an overloaded
-// sidecar refuses to resume renewing the hold. The renewal can still succeed, because the sidecar reserves capacity for
-// renewals.
+// sidecar rejects the request to resume the hold. The renewal can still succeed, because the sidecar reserves capacity
+// for renewals.
 func (h *hold) sendFallbackRenewal(p *pipeline) {
 	r := h.requestTemplate
 	r.pipelineOp, r.leaseID, r.form = "renew", h.leaseID, nil

@@ -13,8 +13,8 @@ import (
 	"github.com/sidelock/sidelock/api"
 )
 
-// A sidecar that hangs looks like a lock that does not change. The sum of these two timeouts is therefore how long
-// [Client.ObserveHolders] can take to notice an outage.
+// The client cannot distinguish a sidecar that hangs from a lock that does not change until its request times out. The
+// sum of these two timeouts is therefore how long [Client.ObserveHolders] can take to notice an outage.
 const (
 	// holdersPollTimeout is the wait parameter of a request that blocks until a lock changes.
 	holdersPollTimeout = 3 * time.Second
@@ -34,8 +34,8 @@ const (
 // holders than a sidecar lists, which is 1,000 or about 256 KiB including their metadata. After any other error, such
 // as [ErrForbidden], the iterator stops.
 //
-// The holders can change at any time, so never use the list to decide whether this program may do a lock's work. Only
-// [Lock.Context] can tell it that.
+// The holders can change at any time, so never use the list to decide whether this program still holds the lock. Use
+// [Lock.Context] for that.
 func (c *Client) ObserveHolders(ctx context.Context, lock string) iter.Seq2[[]Holder, error] {
 	return func(yield func([]Holder, error) bool) {
 		var previous *api.Lock // nil while the holders are unknown

@@ -85,7 +85,7 @@ func backgroundReleaseContext(ttl time.Duration) (context.Context, context.Cance
 }
 
 // releaseWithRetries calls the release function, and then passes its result to the callers that are waiting in
-// [grant.Release]. If the cluster gave no definitive response, releaseWithRetries goes on retrying until ctx is done.
+// [grant.Release]. If the cluster gave no definitive response, releaseWithRetries keeps retrying until ctx is done.
 // Otherwise the resource could stay locked for the rest of its TTL, which may be hours, and not even this program could
 // acquire it again.
 //

@@ -36,8 +36,8 @@ func withResponseTimeout(ctx context.Context, wait, timeout time.Duration) (cont
 	return ctx, func() { first.Stop(); cancel(nil) }
 }
 
-// excludePause keeps a process pause that has just ended from counting toward the response timeouts of the pipeline's
-// requests. The caller must hold connManager.mu.
+// excludePause extends the response timeouts of the pipeline's requests by the duration of a process pause. The caller
+// must hold connManager.mu.
 func (p *pipeline) excludePause(now dualClockInstant, pause time.Duration) {
 	for _, req := range p.requests {
 		req.pausedFor = min(req.pausedFor+pause, now.since(req.createdAt)) // req may be newer than the pause

@@ -147,8 +147,8 @@ func (e *auditEntry) loggerForHold(out *locks.TimedResult) *slog.Logger {
 	return e.log.With(e.resourceAttr(e.command.Kind, e.command.Name), "owner", out.Owner)
 }
 
-// resourceAttr returns the attribute that says what a record is about. A list of locks and a prefix have attributes of
-// their own, because any notation for them could also be the name of a single lock.
+// resourceAttr returns the attribute that identifies the subject of a record. A list of locks and a prefix have
+// attributes of their own, because any notation for them could also be the name of a single lock.
 func (e *auditEntry) resourceAttr(kind lease.ResourceKind, name string) slog.Attr {
 	switch c := &e.command; {
 	case len(c.ExtraNames) > 0:

@@ -110,7 +110,7 @@ func (h *holdStream) isClientGone() bool {
 // is assumed for a remote client that chose its own lease ID, because a load balancer may have closed the connection
 // against the client's will.
 //
-// Such a client keeps its place in the queue until its lease expires, as it would after a crash of this sidecar.
+// Such a client keeps its position in the queue until its lease expires, as it would after a crash of this sidecar.
 func (req *request) clientMayReconnect() bool {
 	return req.params.given.has(paramLease) && !isLocalClient(req.httpReq)
 }

@@ -80,7 +80,7 @@ func (h *clientHold) State() locks.HoldState {
 	return state
 }
 
-// takeNextTransition returns the next change in state that the client has not been told about. It marks that change as
+// takeNextTransition returns the next change in state that the client has not been notified of. It marks that change as
 // reported, so the caller must send it to the client.
 //
 // A lease is normally renewed after a third of its TTL. If half of the TTL passes without a renewal, the hold is in
@@ -116,13 +116,13 @@ func timeUntilNextTransition(state *locks.HoldState) time.Duration {
 	return state.ValidFor - state.TTL/2 + time.Millisecond
 }
 
-// closeOptions decides whether closing the hold also releases its lock or gives up its place in the queue.
+// closeOptions decides whether closing the hold also releases its lock or gives up its position in the queue.
 //
 // That happens only if the client canceled the hold, closed the connection, or was silent for so long that its deadlines
 // have passed. If anything else closed the connection, the client may still be working under the lock.
 //
-// There is one exception: a waiting client keeps its place in the queue if it is remote and chose its own lease ID. A
-// load balancer may have closed the connection, and the client may be about to reconnect.
+// There is one exception: a waiting client keeps its position in the queue if it is remote and chose its own lease ID.
+// A load balancer may have closed the connection, and the client may be about to reconnect.
 func (h *clientHold) closeOptions(reason holdCloseReason) locks.CloseOptions {
 	if reason == closeByClientSilence {
 		return locks.CloseOptions{Release: true, ClientSilent: true}

@@ -14,9 +14,9 @@ import (
 // A hold with a silence limit is closed when its client has sent nothing for that long. The limit is at least the TTL,
 // which makes it safe to hand the resource to another client immediately; lease/silence.go has the argument.
 //
-// Safety does not depend on requests that the sidecar has not read yet, because it has given no validity in response to
-// them. Those requests do show that the client is alive, though, so the sidecar must not mistake its own delays for
-// silence of the client.
+// Requests that the sidecar has not read yet do not affect safety, because the client extends its deadline only when it
+// receives a response. Those requests do show that the client is alive, though, so the sidecar must not mistake its own
+// delays for silence of the client.
 
 // silenceConfirmationDelay is how long a pipeline waits before it acts on a silence. If the sidecar itself was paused,
 // its timers may fire before it reads the keepalives that arrived in the meantime.
@@ -38,7 +38,7 @@ func newSilenceMeter(body io.Reader, now func() time.Duration) *silenceMeter {
 	return m
 }
 
-// Read implements [io.Reader]. At the end of the body, the client falls silent for good.
+// Read implements [io.Reader]. Once the body has been read to EOF, the client counts as permanently silent.
 func (m *silenceMeter) Read(b []byte) (int, error) {
 	m.waitingSince.Store(int64(m.now()))
 	n, err := m.body.Read(b)
@@ -84,7 +84,8 @@ func (pr *pipelineRequest) validateMaxSilence() *problem {
 // shorter than the TTL of the lease, which a request that resumes the hold does not specify.
 //
 // A candidate can turn the limit off only for its time as leader. A frozen standby would otherwise be elected and keep
-// a leadership that it does not know about. It cannot start to work before a keepalive response gives it a validity.
+// a leadership that it does not know about. Applying the limit to a standby is safe, because it cannot start to work
+// until a keepalive response gives it a deadline.
 func (pr *pipelineRequest) silenceLimit(state *locks.HoldState) time.Duration {
 	standby := state.ClaimState == lease.ClaimWaiting || pr.hold.reportedQueuePosition > 0 && !pr.validityReported
 	byDefault := pr.resourceKind == electionKind && (standby || !pr.params.given.has(paramMaxSilence))
@@ -122,8 +123,8 @@ func (p *pipeline) isStopping() bool {
 	return p.rejectsNewRequests
 }
 
-// closeSilentHold closes a hold whose client has exceeded its silence limit. It leaves the reason in the connection,
-// where the client finds it when it runs again.
+// closeSilentHold closes a hold whose client has exceeded its silence limit. It writes the reason to the connection, so
+// that the client reads it when it runs again.
 func (p *pipeline) closeSilentHold(pr *pipelineRequest, state *locks.HoldState) {
 	reason := lease.ReasonClientSilent.String()
 	message := fmt.Sprintf("the sidecar received nothing from the client for %v", pr.silenceLimit(state))

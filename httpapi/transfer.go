@@ -66,8 +66,8 @@ var noSuccessorMessages = map[lease.RejectionDetail]string{
 		"and within two thirds of its TTL", lease.MaxSuccessorSilence),
 }
 
-// confirmLeaderships treats a keepalive request that was read at the given time as the client's confirmation of the
-// leaderships that the pipeline had reported by then.
+// confirmLeaderships handles a keepalive request that was read at the given time. The request confirms every leadership
+// that the pipeline had reported to the client by then.
 func (p *pipeline) confirmLeaderships(readAt time.Time) {
 	for pr, reportedAt := range p.unconfirmedLeaders {
 		if !readAt.Before(reportedAt) {

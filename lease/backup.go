@@ -42,7 +42,7 @@ type RestoreRequest struct {
 	Overwrite bool         // replace an existing value even if it may be newer
 }
 
-// RestoreOutcome says what OpRestore did with the value or with the rounds of a record.
+// RestoreOutcome reports what OpRestore did with the value or with the rounds of a record.
 type RestoreOutcome uint8
 
 // The outcomes of a restore. Their numeric values appear in snapshots and must never change.

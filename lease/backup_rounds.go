@@ -104,7 +104,7 @@ func mergeRoundHistories(current, backup roundHistory) roundHistory {
 	return merged
 }
 
-// inheritJobTimes completes the times of the job's last success and first failure with those of an older round. A
+// inheritJobTimes uses an older round to fill in the times of the job's last success and first failure. A
 // backup stores times in milliseconds, so a smaller difference means that both rounds describe the same attempt.
 func (r *Round) inheritJobTimes(older *Round) {
 	precision := time.Millisecond.Microseconds()

@@ -125,7 +125,7 @@ func TestSession_LimitReached_EvictsLeastRecentlyUsed(t *testing.T) {
 	r.want(r.do(Command{Op: OpKeepAlive, CommandID: CommandID{Session: r.session + 1}}), UnknownSession)
 }
 
-// No node numbers its commands like this, but no sequence number may corrupt the state.
+// The state must stay consistent even with sequence numbers that a correct node never sends.
 func TestSession_UnusualSequenceNumbers_KeepInvariants(t *testing.T) {
 	most := ^uint64(0)
 	for _, identity := range []CommandID{{Seq: most}, {Seq: 5, MinPendingSeq: 9}, {Seq: 0}, {Seq: most, MinPendingSeq: most}} {

@@ -13,11 +13,11 @@
 // lease is created by an acquire and ends together with that acquire's claims.
 //
 // A single admission rule (admission.go) covers all requests. A request is granted if no waiter is ahead of it and
-// there is room for one more holder. There is room only if the request's holder limit and the limits of all current
-// holders allow it. Exclusive locks, shared locks, semaphores and elections differ only in the parameters of that rule.
+// both its own holder limit and the limits of all current holders allow one more holder. Exclusive locks, shared locks,
+// semaphores and elections differ only in the parameters of that rule.
 //
-// A forced release ends a grant but leaves its claim in place as a revoked claim. The revoked claim keeps the resource
-// blocked for as long as the former holder may still believe that it holds it.
+// A forced release terminates a grant but leaves its claim in place as a revoked claim. The revoked claim keeps the
+// resource blocked for as long as the former holder may still believe that it holds it.
 //
 // # Lock values and claim values
 //

@@ -5,8 +5,8 @@ package lease
 // FeatureLevel returns the cluster's feature level, or 0 if the cluster has not been bootstrapped.
 func (s *stateReader) FeatureLevel() FeatureLevel { return s.featureLevel }
 
-// extensionFields encodes or decodes a bitmap that says which of a type's optional fields are present, and returns the
-// bitmap. Each argument reports whether one optional field is set. The codec method of every type that is stored or
+// extensionFields encodes or decodes a bitmap that indicates which of a type's optional fields are present, and returns
+// the bitmap. Each argument reports whether one optional field is set. The codec method of every type that is stored or
 // sent must call it after the fixed fields, so that a later release can add fields to that type:
 //
 //	if has := c.extensionFields(cl.apiKeyName != "", cl.round != nil); has != 0 {

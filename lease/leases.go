@@ -117,9 +117,9 @@ func (s *commandExecutor) renewClaim(c *Command) Result {
 	return result
 }
 
-// markGrantReportedByRenewal records that the client has been told of the grant by the result of a renewal. This is
+// markGrantReportedByRenewal records that the result of a renewal has notified the client of the grant. This is
 // normally recorded per acquire attempt, but a renewal has no attempt, so the flag is set on the claim. If the client
-// had been told before, its renewal confirms a transfer.
+// had already been notified, its renewal confirms a transfer.
 func (s *commandExecutor) markGrantReportedByRenewal(r *leaseRecord, cl *claim) {
 	s.confirmTransfer(cl)
 	if cl.state() == ClaimHolding && !cl.grantReported {

@@ -8,7 +8,7 @@ import (
 
 // A round's name alone does not prove that two requests mean the same run of the same job. A request may therefore
 // also state its schedule and its job, which are stored with the round. It is rejected with RoundConflict, instead of
-// being granted or told that its round is done, in these cases:
+// being granted or receiving RoundDone, in these cases:
 //
 //   - Its schedule differs from that of the lock's latest round. Either two jobs share the lock, or the hosts disagree
 //     about the schedule. A request changes the schedule deliberately by naming the previous one.
@@ -58,7 +58,8 @@ func (r *roundHistory) belongsToOtherJob(latest *Round, req *RoundRequest) bool 
 // isLateRepeatBy reports whether req is a second start of the round by a host that has run it or is running it, too late
 // to be a retry. It compares times relative to the scheduled time, so the clocks of the host and the cluster may differ.
 //
-// A round that is off schedule has no late repeats: that a host has run it does not mean that its scheduler started it.
+// A start never counts as a late repeat of an off-schedule round, because the host's scheduler may not have started
+// that round.
 func (r *Round) isLateRepeatBy(req *RoundRequest, owner string) bool {
 	host := ownerHost(owner)
 	if req.RetryWindow == 0 || req.Rerun || r.OffSchedule || req.Name != r.Name || req.Schedule != r.Schedule ||
@@ -84,9 +85,9 @@ func ownerHost(owner string) string {
 	return owner
 }
 
-// isRescheduledBy reports whether req changes the schedule and asks for what is merely r at another time. That is the
-// case if the requested round has the same name, or is scheduled less than half a period after r. The shorter of the
-// two schedules' periods applies.
+// isRescheduledBy reports whether req changes the schedule and requests the same round as r, only at a different time.
+// That is the case if the requested round has the same name, or is scheduled less than half a period after r. The
+// shorter of the two schedules' periods applies.
 func (r *Round) isRescheduledBy(req *RoundRequest) bool {
 	if req.Schedule == "" || r.Schedule == "" || req.Schedule == r.Schedule || req.PreviousSchedule != r.Schedule {
 		return false
@@ -95,9 +96,9 @@ func (r *Round) isRescheduledBy(req *RoundRequest) bool {
 	return req.Name == r.Name || period > 0 && req.ScheduledAtMicros-r.ScheduledAtMicros < period/2
 }
 
-// isSupersededBy reports whether req has another schedule than r, and both say when they are due. The times then decide
-// whether req repeats a round, and the names of earlier rounds mean nothing: in another time zone, the same name stands
-// for another time.
+// isSupersededBy reports whether req and r have different schedules, and both specify when they are due. The times then
+// decide whether req repeats a round, and the names of earlier rounds mean nothing: in another time zone, the same name
+// stands for another time.
 func (r *Round) isSupersededBy(req *RoundRequest) bool {
 	return r.Schedule != "" && req.Schedule != "" && r.Schedule != req.Schedule &&
 		r.NextRunAtMicros != 0 && req.NextRunAtMicros != 0

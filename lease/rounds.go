@@ -133,8 +133,8 @@ func (r *roundHistory) finalStateOf(req *RoundRequest) RoundState {
 	return earlier.State
 }
 
-// setLatestRound replaces the latest round. If that had another name, it becomes an earlier round. A new schedule
-// starts without earlier rounds.
+// setLatestRound replaces the latest round. If the replaced round had a different name, it is retained as an earlier
+// round. A new schedule starts without earlier rounds.
 func (r *roundHistory) setLatestRound(round *Round) {
 	if prev := &r.latestRound; prev.isSupersededBy(&round.RoundRequest) {
 		r.earlierRounds = ""

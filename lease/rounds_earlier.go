@@ -10,7 +10,7 @@ const (
 	nameHashMask   = ^uint64(maxJobHash<<roundStateBits | 3)
 )
 
-// EarlierRound is the outcome of a round of which only hashes of the name and the job are retained.
+// EarlierRound is the outcome of a past round. Its name and job are retained only as hashes.
 type EarlierRound struct {
 	NameHash uint64 // the low 16 bits are 0
 	State    RoundState

@@ -9,13 +9,14 @@ import (
 // the hold has a silence limit, the sidecar proposes OpEndSilentHold once it has received nothing on that connection
 // for at least a TTL.
 //
-// The lease may then end before its deadline. A client counts every validity from the time when it sent a request, and
-// no validity is as long as the TTL. All the deadlines that the client has learned on that connection have therefore
+// It is then safe to terminate the lease early. A client computes each of its deadlines by adding less than a TTL to
+// the time when it sent a request. All the deadlines that the client has learned on that connection have therefore
 // passed.
 //
 // The client may have learned a later deadline elsewhere: it may have resumed the hold on another connection, or
 // renewed the lease with a request of its own. The sidecar cannot know that, so the lease records the source of its
-// renewals. OpEndSilentHold takes back only the time that the silent hold has added since anyone else last renewed it.
+// renewals. OpEndSilentHold undoes only the renewals that were made for the silent hold after the last renewal from any
+// other source.
 
 // unknownSilence is the silence of a client that sends no keepalives.
 const unknownSilence time.Duration = -1
@@ -23,7 +24,7 @@ const unknownSilence time.Duration = -1
 // renewalSource describes on whose behalf a lease is renewed. The zero value is a request from the client itself.
 type renewalSource struct {
 	hold          uint64        // acquire attempt of the hold, or 0 for any other request
-	clientSilence time.Duration // time since the client was heard from, or unknownSilence
+	clientSilence time.Duration // time since the client last sent anything, or unknownSilence
 }
 
 // holdAttemptID returns the ID of the command's acquire attempt if that is a hold, and 0 otherwise.
@@ -50,14 +51,14 @@ func (r *leaseRecord) recordRenewalSource(source renewalSource, now ClusterTime)
 	if source.hold != r.renewedByHold {
 		r.renewedByHold, r.previousDeadline = source.hold, r.deadline
 	}
-	if r.clientSilence != unknownSilence { // another connection may have heard from the client more recently
+	if r.clientSilence != unknownSilence { // another connection may have received data more recently
 		source.clientSilence = min(source.clientSilence, now.Sub(r.renewedAt)+r.clientSilence)
 	}
 	r.clientSilence = source.clientSilence
 }
 
-// lastHeardAgo returns the time since the client was last heard from, or nil if that is unknown. A sidecar reports the
-// silence of its client only with its renewals, so the client may have been heard from since the last one.
+// lastHeardAgo returns the time since the client last sent anything, or nil if that is unknown. A sidecar reports the
+// silence of its client only with its renewals, so the client may have sent something since the last one.
 func (r *leaseRecord) lastHeardAgo(now ClusterTime) *time.Duration {
 	if r.clientSilence == unknownSilence {
 		return nil
@@ -66,8 +67,8 @@ func (r *leaseRecord) lastHeardAgo(now ClusterTime) *time.Duration {
 }
 
 // endSilentHold withdraws the acquire attempt of a hold whose client has been silent for at least a TTL. It terminates
-// the lease, whether that holds or waits, unless another request has renewed the lease within the last TTL. In that
-// case the lease lasts until the deadline that the other request was given.
+// the lease of a holder or a waiter, unless another request has renewed the lease within the last TTL. In that case the
+// lease lasts until the deadline that the other request was given.
 func (s *commandExecutor) endSilentHold(c *Command) Result {
 	r, cl, rejected, _ := s.lookupLeaseAndClaim(c)
 	i := cl.indexOfAcquireAttempt(c.AcquireAttemptID)

@@ -23,9 +23,9 @@ const (
 	TransferConfirmed TransferState = 2 // the successor's client has confirmed the grant
 )
 
-// MaxSuccessorSilence is how long a standby that a transfer may choose can have gone without a renewal, or its client
-// without a keepalive. A sidecar renews its standbys every third of WaiterTTL whatever their TTL, so this allows for
-// one missed renewal.
+// MaxSuccessorSilence limits which standbys a transfer may choose: the standby's last renewal and its client's last
+// keepalive must both be at most this old. A sidecar renews its standbys every third of WaiterTTL whatever their TTL,
+// so this allows for one missed renewal.
 const MaxSuccessorSilence = 3 * WaiterTTL / 4
 
 // transferLeadership starts a transfer from the leader that has the command's token.
@@ -76,8 +76,8 @@ func (s *stateReader) chooseSuccessor(k resourceKey, owner string, unreachableNo
 	return claim{}, detail
 }
 
-// isResponsive reports whether a standby can be expected to take over promptly. That its lease is alive proves little,
-// because the lease of a dead machine or a frozen process lasts for a whole TTL.
+// isResponsive reports whether a standby can be expected to take over promptly. A live lease is not enough, because the
+// lease of a dead machine or a frozen process lasts for a whole TTL.
 func (s *stateReader) isResponsive(cl *claim, unreachableNodes []string) bool {
 	r, _ := s.leases.Get(cl.lease)
 	overdueAfter := min(2*r.ttl/3, MaxSuccessorSilence) // renewals and keepalives are due after a third of the TTL
@@ -114,7 +114,7 @@ func (s *stateWriter) reviewSuccessor(k resourceKey) {
 
 // limitSuccessorPickup shortens the lease of a successor that has just been granted the leadership, so that a successor
 // whose sidecar has just failed does not block the election for a whole TTL. A working sidecar renews the lease
-// immediately. Only the time that the hold itself has added is taken back, because a client may rely on the rest.
+// immediately. Only the renewals made for the hold are undone, because a client may rely on the others.
 func (s *stateWriter) limitSuccessorPickup(cl *claim) {
 	r, _ := s.leases.Get(cl.lease)
 	if until := max(s.clock.Add(WaiterTTL), r.previousDeadline); r.renewedByHold != 0 && until < r.deadline {

@@ -50,7 +50,7 @@ func (v *lockValueRecord) countsAsStateBytes() bool {
 // granted when it is exhausted.
 func (s *Settings) MaxTotalLockValueBytes() int { return int(s.MaxStateBytes / 4) }
 
-// ValuesFull reports whether the storage for lock values has no room for another value of the maximum size. It is
+// ValuesFull reports whether the storage for lock values cannot hold another value of the maximum size. It is
 // therefore true whenever a write is rejected because of [Settings.MaxTotalLockValueBytes].
 func (s *State) ValuesFull() bool {
 	const largestValueBytes = lockValueOverheadBytes + MaxNameLen + MaxLockValueBytes

@@ -29,9 +29,9 @@ func (cl *claim) indexOfAcquireAttempt(id uint64) int {
 	return slices.IndexFunc(cl.acquireAttempts, func(a acquireAttempt) bool { return a.id == id })
 }
 
-// attachAcquireAttempt adds an acquire attempt to a claim. The granted argument says whether the response to this
-// attempt tells the client that it holds the resource. An attempt with ID 0 can never be withdrawn, so it is not added
-// to the list. If its response reports a grant, cl.grantReported is set instead.
+// attachAcquireAttempt adds an acquire attempt to a claim. The granted argument indicates whether the response to this
+// attempt notifies the client that it holds the resource. An attempt with ID 0 can never be withdrawn, so it is not
+// added to the list. If its response reports a grant, cl.grantReported is set instead.
 //
 // A claim keeps a set of attempts, and not just the latest one, because a client's retry may reach the log before its
 // original request. The claim is abandoned only when the set becomes empty.
@@ -48,8 +48,9 @@ func (cl *claim) attachAcquireAttempt(id uint64, granted bool) {
 		acquireAttempt{id: id, grantReported: granted})
 }
 
-// markGrantReported records that the client is told of the grant in the response to the given acquire attempt. If the
-// claim does not list that attempt, it sets cl.grantReported instead. It does nothing if the granted argument is false.
+// markGrantReported records that the client is notified of the grant in the response to the given acquire attempt. If
+// the claim does not list that attempt, it sets cl.grantReported instead. It does nothing if the granted argument is
+// false.
 func (cl *claim) markGrantReported(id uint64, granted bool) {
 	switch i := cl.indexOfAcquireAttempt(id); {
 	case granted && i >= 0:
@@ -210,9 +211,9 @@ func (s *commandExecutor) withdrawOnDetach(c *Command) Result {
 	return Result{}
 }
 
-// shortenUndeliveredGrant makes a grant expire within WaiterTTL if no client has been told about it. Otherwise a client
-// that has gone away would block the lock for a full TTL. A client that is still waiting is not affected, because it
-// receives the grant immediately.
+// shortenUndeliveredGrant makes a grant expire within WaiterTTL if no client has been notified of it. Otherwise a
+// client that has gone away would block the lock for a full TTL. A client that is still waiting is not affected,
+// because it receives the grant immediately.
 func (s *commandExecutor) shortenUndeliveredGrant(r *leaseRecord, cl *claim) {
 	switch d := effectiveTTL(r, cl.kind, false); {
 	case cl.state() != ClaimHolding:

@@ -250,7 +250,7 @@ func TestLargeCluster_NewLeader_SendsOnlyDeltas(t *testing.T) {
 	})
 }
 
-// Without a quorum the search never ends. Proxies must not probe each other, although --join lists them all.
+// Without a quorum discovery never stops. Proxies must not probe each other, although --join lists them all.
 func TestLargeCluster_QuorumLoss_ProbesAreLimited(t *testing.T) {
 	runLargeCluster(t, largeClusterSize, func(tc *testCluster, proxies []*testHost, traffic *peerTraffic) {
 		leader, follower := tc.leader(), tc.follower()

@@ -215,7 +215,7 @@ func TestJoin_DuplicateNodeID_IsRejected(t *testing.T) {
 					t.Errorf("ready %v, not ready because %q", st.Ready, st.NotReadyReason)
 				}
 				if !h.runningNode().Status().Ready || tc.leader() == nil {
-					t.Error("the original suffers from it")
+					t.Error("starting the copy made the original node unready or left the cluster without a leader")
 				}
 				if out, err := h.runningNode().Do(timeoutCtx(5*time.Second), lockCommand("a", "first", time.Minute, 1)); err != nil ||
 					out.Code != lease.OK {

@@ -108,7 +108,7 @@ func (p *simProgram) electionWorkload(name string) {
 }
 
 // silentLeaderWorkload pauses a leader for about its TTL, so that it may wake up just before or after the sidecar gives
-// its leadership to another program. It goes on working if it still believes that it leads.
+// its leadership to another program. It keeps working if it still believes that it leads.
 func (p *simProgram) silentLeaderWorkload(name string) {
 	ctx, cancel := requestContext(5 * time.Second)
 	defer cancel()

@@ -98,7 +98,8 @@ func (cl *cluster) rejectIfRoundMayNotRun(p *claim) bool {
 	return true
 }
 
-// supersedes reports whether a has another schedule than old, so that equal names do not make them the same round.
+// supersedes reports whether a and old have different schedules. If so, they are different rounds even if their names
+// are equal.
 func (a *roundAttempt) supersedes(old roundAttempt) bool {
 	return a.schedule != "" && old.schedule != "" && a.schedule != old.schedule && a.period > 0 && old.period > 0
 }

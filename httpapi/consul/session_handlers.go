@@ -44,7 +44,7 @@ func (c *RequestContext) newSessionLeaseCommand(op lease.Op, s *Session) lease.C
 }
 
 // RenewSession renews a session. The renewal fails once the session counts as expired, even though its lease lives on
-// during the lock-delay, because the client may already have been told that it lost its locks.
+// during the lock-delay, because the client may already have been notified that it lost its locks.
 func RenewSession(c *RequestContext) (*Response, error) {
 	found, err := c.authorizeSession(c.SessionID)
 	if err != nil {

@@ -15,8 +15,9 @@ import (
 	"time"
 )
 
-// RecurrenceWindow is how long to keep an alarm active after a failure that recurs for as long as its cause lasts.
-// It is shorter than the delay of the SidelockAlarm alert, so an isolated failure alerts nobody.
+// RecurrenceWindow is how long an alarm stays active after a failure, for failures that keep recurring until their
+// cause is fixed. It is shorter than the delay of the SidelockAlarm alert, so an isolated failure does not fire the
+// alert.
 const RecurrenceWindow = time.Minute
 
 // Alarm is an active problem.

@@ -51,14 +51,14 @@
 // unreachable, and would have waited. Nor can both lists arise at the same time, because a node records the content
 // of a probe before it responds "fresh", and makes its own decision under the same mutex.
 //
-// The two unions must therefore be disjoint: for StabilityWindow there were two sets of at least N nodes, and
-// discovery succeeded without leading from either set to any other node. Each of the following conditions rules that
+// The two unions must therefore be disjoint: for StabilityWindow there were two sets of at least N nodes, and discovery
+// succeeded on all of them without returning a node outside their own set. Each of the following conditions rules that
 // out:
 //
 //   - For any N, there is one node, running or not, that every other node reaches through discovery, directly or
 //     transitively, whenever discovery succeeds. Every closed and complete union then contains that node. A single
 //     address that all nodes discover is sufficient, as is the full node list in every configuration. Sets of N nodes
-//     that stay disjoint for longer than StabilityWindow are two clusters by configuration. A cluster that is
+//     that stay disjoint for longer than StabilityWindow are in effect configured as two clusters. A cluster that is
 //     entirely down can be detected only by its addresses: if discovery does not return them, N fresh nodes cannot
 //     know that it exists.
 //   - N is greater than half of all node IDs that ever start, where a wiped node counts as a new one. Any two lists

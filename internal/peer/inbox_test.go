@@ -16,7 +16,7 @@ func newHeartbeat(id raft.ServerID, term uint64) *raft.AppendEntriesRequest {
 	}
 }
 
-// scriptedStore's Busy returns the scripted results in order and then repeats the last one.
+// scriptedStore's StoreLogsInProgress returns the scripted results in order and then repeats the last one.
 type scriptedStore struct {
 	alwaysDurable
 	results []bool

@@ -24,7 +24,7 @@ import (
 // It is fine to stop a node, copy its directory and start the copy instead of the original, because no state is
 // lost.
 //
-// Two cases go undetected. The first is a rollback that loses only changes that the peers have not yet heard of.
+// Two cases go undetected. The first is a rollback that loses only changes that the peers have not yet learned of.
 // That window is short, because a node reports a new boot count immediately and a new index with its next ping. The
 // second is the rollback of a node that none of its peers remembers.
 

@@ -39,10 +39,10 @@ func TestVerifyIncarnation_ProgressGoesBackward_IsRejected(t *testing.T) {
 			if c.want != CodeDataRolledBack {
 				return
 			}
-			// No matter how far that process advances, it has forgotten a vote or an acknowledged entry.
+			// The process stays rejected even after it has caught up, because it has forgotten a vote or a log entry.
 			c.now.Term, c.now.LastIndex = 99, 999
 			if code, _ := l.verifyIncarnation(hello(c.now)); code != CodeDataRolledBack {
-				t.Errorf("later it is %q", code)
+				t.Errorf("after catching up: got code %q, want %q", code, CodeDataRolledBack)
 			}
 		})
 	}

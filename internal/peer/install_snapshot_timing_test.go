@@ -74,7 +74,7 @@ func TestInstallSnapshot_BeforeRaftRuns_KeepsEntries(t *testing.T) {
 		}
 		var l raft.Log
 		if err := s.f.store.GetLog(101, &l); err != nil {
-			t.Errorf("the acknowledged entry: %v; raft counts up to %d", err, s.f.raft.LastIndex())
+			t.Errorf("failed to read the acknowledged entry: %v; raft's last index is %d", err, s.f.raft.LastIndex())
 		}
 	})
 }

@@ -19,7 +19,7 @@ import (
 const (
 	// DefaultMaxConns is the default for Config.MaxConns, the maximum number of accepted connections. Further
 	// connections are closed immediately. A new leader of the largest cluster needs two for each proxy: one for
-	// requests, and one for the events that the proxy may have been streaming from it.
+	// requests, and one for an event stream.
 	DefaultMaxConns = 2048
 
 	// DefaultMaxPendingHellos is the default for Config.MaxPendingHellos, the maximum number of accepted

@@ -120,7 +120,7 @@ func (s *rpcSender) RequestPreVote(id raft.ServerID, _ raft.ServerAddress, req *
 // PeerDeclinesCampaign reports whether a peer would rather leave an early election to another voter; see
 // [rpcInbox.probeResponse]. It returns false if the peer cannot be reached.
 //
-// It also returns false for a candidate in a later term. That peer's vote request is on its way, and another election
+// It also returns false for a candidate in a later term. That peer's vote request is in flight, and another election
 // would split the vote.
 func (s *rpcSender) PeerDeclinesCampaign(id raft.ServerID) bool {
 	resp, err := s.probePeer(id)

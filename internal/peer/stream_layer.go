@@ -124,7 +124,7 @@ func (s *streamLayer) Dial(address raft.ServerAddress, _ time.Duration) (net.Con
 	return c, nil
 }
 
-// dialError wraps an error from opening a connection. It tells the caller that no part of the request was sent.
+// dialError wraps an error from opening a connection. It indicates that no part of the request was sent.
 type dialError struct{ error }
 
 func (e *dialError) Unwrap() error { return e.error }

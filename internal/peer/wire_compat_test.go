@@ -98,7 +98,7 @@ func sendViaInterceptor(t *testing.T, n *simnet.Net, caller *testNode, name stri
 }
 
 // This test replays recorded requests and their hellos, once as the caller and once as the peer. This build must
-// interpret them exactly like its own.
+// interpret them exactly as it interprets the requests that it sends itself.
 func TestWireCompat_RecordedRaftRequests_AreUnderstood(t *testing.T) {
 	type understood struct{ request, answer string }
 	lines, own := []string{}, map[string]understood{}

@@ -28,7 +28,7 @@ type Log struct {
 	saveTerm   func() error         // stores Raft's term; may be nil
 
 	mu               sync.Mutex                     // guards the fields below; never held during a disk operation
-	writeID          uint64                         // incremented by each StoreLogs; see Busy
+	writeID          uint64                         // incremented by each StoreLogs; see StoreLogsInProgress
 	storeLogsStart   time.Time                      // when the latest StoreLogs started
 	inStoreLogs      bool                           // a StoreLogs call is running
 	pendingSync      *pendingSync                   // nil if all entries are durable
@@ -247,12 +247,12 @@ func (l *Log) clampCompaction(max uint64) uint64 {
 }
 
 // StoreLogsInProgress reports whether a StoreLogs call is running, which includes waiting for an earlier deferred sync.
-// It also returns the ID and the start time of that call, or of the last call if none is running. Busy does not wait
+// It also returns the ID and the start time of that call, or of the last call if none is running. It does not wait
 // for the disk.
 //
-// Each StoreLogs call has a higher ID than the previous one. If two calls to Busy return true with the same ID,
-// raft's main thread was blocked in StoreLogs all the time in between, so its term and state cannot have changed.
-// The "Heartbeat race" workaround relies on this.
+// Each StoreLogs call has a higher ID than the previous one. If two calls to StoreLogsInProgress return true with the
+// same ID, raft's main thread was blocked in StoreLogs all the time in between, so its term and state cannot have
+// changed. The "Heartbeat race" workaround relies on this.
 func (l *Log) StoreLogsInProgress() (writeID uint64, since time.Time, busy bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -269,9 +269,9 @@ func (l *Log) WriteInProgress() (since time.Time, writing bool) {
 	return l.storeLogsStart, l.inStoreLogs
 }
 
-// OnStoreLogsStart registers a callback that runs at the start of each StoreLogs call, just after Busy begins to report
-// true. It replaces any previous callback, and a nil f removes the callback. f runs on the goroutine that called
-// StoreLogs and must not block.
+// OnStoreLogsStart registers a callback that runs at the start of each StoreLogs call, just after StoreLogsInProgress
+// begins to report true. It replaces any previous callback, and a nil f removes the callback. f runs on the goroutine
+// that called StoreLogs and must not block.
 func (l *Log) OnStoreLogsStart(f func()) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

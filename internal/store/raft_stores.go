@@ -132,7 +132,7 @@ func (d *Dir) checkBootCounts(state raftState) error {
 // checkLogMatchesMembership returns an error if the log and the membership contradict each other, which means that
 // one of them was lost or replaced. There are two rules:
 //   - If the log has entries, the node must have made a bootstrap promise or joined a cluster.
-//   - The log must have entries if the membership says that it was initialized, or if the node is an initial voter
+//   - The log must have entries if the membership records that it was initialized, or if the node is an initial voter
 //     that has joined. An initial voter always writes its first entry before it joins.
 func (d *Dir) checkLogMatchesMembership(m Membership) error {
 	_, last, err := d.LastTermAndIndex()

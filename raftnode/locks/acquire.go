@@ -106,10 +106,10 @@ func (s *Service) newAcquisition(c *lease.Command, wait time.Duration) *acquisit
 // acquireOrWait sends the acquire command and waits until its result is final. While the request is queued, it resends
 // the command whenever the claim may have changed.
 //
-// Normally the resent command finds the lease still in the queue. If it queues the lease anew, then the client has left
-// the queue in the meantime, through another request with the same lease. That client believes that it is no longer
-// waiting, and may have abandoned this request without closing the connection. acquireOrWait therefore removes the
-// lease from the queue again.
+// Normally the resent command finds the lease still in the queue. If it queues the lease again, then the client has
+// left the queue in the meantime, through another request with the same lease. That client believes that it is no
+// longer waiting, and may have abandoned this request without closing the connection. acquireOrWait therefore removes
+// the lease from the queue again.
 func (a *acquisition) acquireOrWait(ctx context.Context) (TimedResult, error) {
 	s := a.service
 	for {

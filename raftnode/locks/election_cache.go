@@ -46,7 +46,7 @@ type candidate struct {
 // candidate as leader, from putting the leadership back into the cache.
 //
 // A candidate gets a tombstone even if the cache never listed it as leader, because the response that reports
-// its election may still be on its way.
+// its election may still be in flight.
 type leadershipTombstone struct {
 	invalidatedAt time.Duration // ignore responses to commands sent up to this time
 	token         lease.Token   // ignore responses that report this grant or an earlier one

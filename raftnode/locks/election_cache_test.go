@@ -81,7 +81,7 @@ func TestElectionCache_ManyInvalidations_DoNotAccumulate(t *testing.T) {
 	}
 	l.recordLeadership("e", "now", 1<<40, 2*time.Second, time.Hour)
 	if n := len(l.leaderships); n != 1 {
-		t.Errorf("an end has %d leads to look at, of which one leads", n)
+		t.Errorf("the cache has %d leaderships, want 1", n)
 	}
 }
 

@@ -26,7 +26,7 @@ type Hold interface {
 	Close(CloseOptions)
 	// MarkReleased closes a hold whose lease the client has already released.
 	MarkReleased()
-	// ConfirmGrant tells the cluster that the client has been heard from since it was notified of the grant. This
+	// ConfirmGrant tells the cluster that the client has sent something since it was notified of the grant. This
 	// completes a leadership transfer to the hold's candidate. ConfirmGrant does not block.
 	ConfirmGrant()
 	// SetSilenceSource sets a function that returns how long the sidecar has received nothing from the client. Each

@@ -150,7 +150,7 @@ type CloseOptions struct {
 	// It is ignored if this sidecar has another open hold for the lease.
 	CancelEarlierAcquires bool
 	// ClientSilent means that the client has not asked for the release, but has sent nothing for at least the lease's
-	// TTL. The cluster terminates the lease as soon as no validity that it gave to another request remains.
+	// TTL. The cluster terminates the lease as soon as the renewals made by other requests have expired.
 	// GrantDelivered and CancelEarlierAcquires do not apply.
 	ClientSilent bool
 }

@@ -61,7 +61,7 @@ func (s *Service) watchElectionLeadership(c candidate, token lease.Token) {
 	close(watching)
 }
 
-// verifyElectionLeadership asks the Raft leader whether a candidate still leads its election, and reports the answer.
+// verifyElectionLeadership asks the Raft leader whether a candidate still leads its election, and reports the result.
 // If the candidate does not, the cached entry is invalidated. If no Raft leader responds, the entry stays valid until
 // its safe deadline.
 func (s *Service) verifyElectionLeadership(c candidate, token lease.Token) bool {

@@ -132,8 +132,7 @@ func (r *renewer) renewNow(l *trackedLease) {
 	r.wake.Notify()
 }
 
-// confirmGrant makes all further renewals of a lease confirm its grant, and brings the next one forward to the next
-// check.
+// confirmGrant makes all further renewals of a lease confirm its grant, and schedules a renewal for the next check.
 func (r *renewer) confirmGrant(l *trackedLease) {
 	l.grantConfirmed.Store(true)
 	r.mu.Lock()

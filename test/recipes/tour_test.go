@@ -66,7 +66,7 @@ func parseDevNodes(t *testing.T, printed string) (others []devNode, leader devNo
 		}
 	}
 	if len(others) != devNodeCount-1 || leader.pid == "" {
-		t.Fatalf("not two voters and a Raft leader:\n%s", printed)
+		t.Fatalf("want two voters and a Raft leader, got:\n%s", printed)
 	}
 	return others, leader
 }

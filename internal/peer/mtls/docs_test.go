@@ -59,7 +59,7 @@ func TestSecurityDocs_Scripts_ProduceWorkingCredentials(t *testing.T) {
 	}
 	must(t, ping(startNode(t, "web-0", certified("web-0")).mustDial(startNode(t, "web-1", certified("web-1")))))
 	if _, err := startNode(t, "web-1", certified("web-2")).dial(startNode(t, "web-0", certified("web-0"))); err == nil {
-		t.Error("the name in the page's certificates is not one that is checked")
+		t.Error("web-1 connected with the certificate of web-2, want a rejection")
 	}
 }
 

@@ -174,10 +174,10 @@ func TestDecide_AnyCluster_PreservesQuorum(t *testing.T) {
 		s := Decide(drawConfig(t), members, drawProxies(t))
 		for _, m := range members {
 			if m.Leader && (m.ID == s.Demote || slices.Contains(s.Remove, m.ID)) {
-				t.Fatalf("the Raft leader is put out: %+v", s)
+				t.Fatalf("the change demotes or removes the Raft leader: %+v", s)
 			}
 			if m.Voter && slices.Contains(s.Remove, m.ID) {
-				t.Fatalf("a voter is removed: %+v", s)
+				t.Fatalf("the change removes a voter without demoting it first: %+v", s)
 			}
 		}
 		// The promotion and the demotion may be applied in either order.

@@ -26,7 +26,7 @@ const (
 	maxFrameSize   = 16 << 20 // larger than any response within package lease's limits
 	maxUnsentBytes = 64 << 20 // a peer with more queued output is disconnected
 
-	// The leader has these buffers once for every node, so they are small.
+	// The buffers are small because the leader allocates them for every connected node.
 	readBufferSize      = 16 << 10
 	maxReusedBufferSize = 32 << 10 // larger write buffers are not reused
 )

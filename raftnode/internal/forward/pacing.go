@@ -19,8 +19,8 @@ func (c *Client) ReconnectWindow() time.Duration {
 	return time.Duration(len(view.Nodes)) * reconnectTimePerNode
 }
 
-// dialJitter returns a random addition to the delay between dials, so that proxies that an overloaded leader has turned
-// away do not all return at once.
+// dialJitter returns a random addition to the delay between dials, so that the proxies rejected by an overloaded leader
+// do not all reconnect at the same time.
 func (c *Client) dialJitter() time.Duration { return rand.N(2*c.ReconnectWindow() + 1) }
 
 // LeaderConnForRequest is like LeaderConn, and also signals RecentRequest.

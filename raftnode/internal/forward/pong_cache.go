@@ -7,7 +7,7 @@ import (
 	"github.com/sidelock/sidelock/raftnode/internal/peers"
 )
 
-// pongCache holds the parts of a pong that take a pass over all nodes to compute, so that the leader computes them
+// pongCache holds the parts of a pong that require iterating over all nodes, so that the leader computes them
 // once for all connections. The zero value is ready to use, and all methods are safe for concurrent use.
 type pongCache struct {
 	mu     sync.Mutex
@@ -44,7 +44,7 @@ func (c *pongCache) encodedDelta(base, v *peers.ClusterView) []byte {
 }
 
 // proxySurvey returns a recent survey of the proxies in v. A connection that opens or closes makes the survey stale,
-// except in a large cluster, where hundreds do so at once after a failover.
+// except in a large cluster, where hundreds of connections open together after a failover.
 func (c *pongCache) proxySurvey(table *peers.Table, v *peers.ClusterView) peers.ProxySurvey {
 	c.mu.Lock()
 	defer c.mu.Unlock()

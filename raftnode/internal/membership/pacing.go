@@ -17,7 +17,8 @@ const (
 	// singleProbeRounds is the number of rounds at the start of a search in which a proxy asks only one member. The
 	// voters usually have a new leader by then, and any of them can name it.
 	singleProbeRounds = 2
-	// maxUnknownJoinProbes limits the --join addresses per round that belong to no node of a large cluster.
+	// maxUnknownJoinProbes limits how many --join addresses a node of a large cluster probes per round, among those
+	// that belong to no reachable node.
 	maxUnknownJoinProbes = 8
 	// maxViewlessSearchDelay limits the backoff of a proxy that does not know the size of its cluster.
 	maxViewlessSearchDelay = time.Second

@@ -150,7 +150,8 @@ func (r *reconciler) describeProxies(c raft.Configuration) (proxies []*peers.Nod
 }
 
 // proxyRetention returns how long after this leader's election a proxy that has not reconnected stays in the view. It
-// covers the proxies' search for the new leader, which cannot end sooner however long the cluster had no leader.
+// allows for the time that proxies need to find the new leader. That time starts at the election, regardless of how
+// long the cluster had no leader before.
 func (r *reconciler) proxyRetention() time.Duration {
 	return 6*time.Second + 4*r.Timing.ElectionTimeout
 }

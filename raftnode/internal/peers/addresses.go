@@ -14,7 +14,8 @@ import (
 //
 // In a large cluster, every proxy in the view counts as reachable. Their contact times are briefly unknown after a
 // failover, and probing them all would add to the load. A proxy that is really gone leaves the view within seconds.
-// Proxies also treat the members as reachable there, and leave it to the other members to look for a missing one.
+// In such a cluster, proxies also treat all members as reachable, and leave it to the other members to look for a
+// missing one.
 func (t *Table) WithoutReachableNodes(addresses []string) []string {
 	v, reachable := t.View(), map[string]bool{}
 	if v == nil {
@@ -96,8 +97,9 @@ const maxSavedProxies = 3
 // Save persists the addresses and progress of the other nodes, if they have changed. If the data is lost, discovery
 // finds the nodes again.
 //
-// In a large cluster, it saves the members, and on a member also the first few proxies in the view. All members choose
-// the same proxies, so they can find each other through them even if they all restart at new addresses.
+// In a large cluster, a proxy saves only the members, and a member also saves the first few proxies in the view. All
+// members choose the same proxies, so that they can find each other through those proxies even if all members restart
+// at new addresses.
 func (t *Table) Save(dir *store.Dir, log *slog.Logger) {
 	t.saveMu.Lock()
 	defer t.saveMu.Unlock()

@@ -34,8 +34,8 @@ type NodeLiveness struct {
 	Incarnation peer.Incarnation `json:"incarnation"`
 }
 
-// ProxySurvey is the part of a LivenessReport that takes a pass over all proxies. The leader reuses it for many pings,
-// which can only make the reported contact older than it is.
+// ProxySurvey is the part of a LivenessReport that requires iterating over all proxies. The leader reuses it for many
+// pings, which can only make the reported contact older than it is.
 type ProxySurvey struct {
 	listed             []*Node   // the members and the exceptional proxies
 	oldestOtherContact time.Time // the oldest last contact among the other proxies

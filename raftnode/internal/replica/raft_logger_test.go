@@ -20,6 +20,6 @@ func TestRaftLogger_TransportShutdown_IsNotAWarning(t *testing.T) {
 	}
 	l.Error("failed to decode incoming command", "error", errors.New("broken"))
 	if !strings.Contains(log.String(), "level=WARN") {
-		t.Errorf("another error is no warning: %s", &log)
+		t.Errorf("an unrelated error was not logged as a warning: %s", &log)
 	}
 }

@@ -289,7 +289,7 @@ class Hold {
       throw new Error(`the response for ${this.label} is not a grant of its lease`);
     }
     if (this.isHeld && message.token !== this.token) {
-      this.lose("expired"); // the cluster has granted the lock anew
+      this.lose("expired"); // the cluster has granted the lock again
       return;
     }
     if (message.token !== this.token) this.validUntil = 0;

@@ -93,7 +93,7 @@ class Pipeline {
     this.forget(request);
   }
 
-  /** Ends a granted request, and leaves its lease to expire. The result stays open until that is confirmed. */
+  /** Closes a granted request, and leaves its lease to expire. The result stays open until that is confirmed. */
   abandon(request) {
     this.forget(request);
     return Object.assign(this.send(request.hold, "abandon"), { abandonedId: request.id });

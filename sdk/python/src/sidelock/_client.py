@@ -284,9 +284,9 @@ class LeaderLoop(Generic[T]):
         return None
 
     def stop(self) -> None:
-        """Ends the campaign or the grant, without blocking. Any thread or a signal handler may call it.
+        """Cancels the campaign, or signals the work to stop. It does not block.
 
-        The leadership is kept until the work has returned.
+        Any thread or a signal handler may call it. The leadership is kept until the work has returned.
         """
         self._stopped.set(None)
 

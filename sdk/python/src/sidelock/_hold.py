@@ -266,7 +266,7 @@ class Hold(HoldStatus):
         if status < 300:
             self.manager.outage_seen_at = -math.inf
             if self._requests and self._requests[-1].granted and self._requests[-1].pipeline is request.pipeline:
-                request.pipeline.forget(self._requests.pop())  # the release has ended it
+                request.pipeline.forget(self._requests.pop())  # the release has closed it
             self._finish(self._late_loss)
         elif status in (409, 410):
             ours = reason == "released" or reason == "disconnected" and not self._reports_exit_code()
@@ -314,7 +314,7 @@ class Hold(HoldStatus):
             self._requests = [r.pipeline.abandon(r) if r.granted else r for r in self._requests]
         elif self.phase is Phase.HELD and time_left <= self.spec.grace:
             self.lose("client_silent", "the event loop was blocked")
-            if time_left <= 0 and self.ended.values[0]:  # otherwise the caller's own release is on its way
+            if time_left <= 0 and self.ended.values[0]:  # otherwise the caller's own release is in flight
                 self.release()
 
     def _tick_waiting(self, at: float, run_time: float) -> None:

@@ -44,7 +44,7 @@ class HoldStatus:
         return LockLostError(f"{self.spec.label} was lost (token {self.token}): {text}", reason=reason)
 
     def lose(self, reason: str, message: str | None = None) -> None:
-        """Tells the caller to stop. The lease is kept until the release, so the current step can finish."""
+        """Signals the caller to stop. The lease is kept until the release, so the current step can finish."""
         error = self.lost_error(reason, message)
         if self.ended.set(error):
             self.manager.warn("%s", error)

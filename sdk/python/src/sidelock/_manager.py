@@ -84,7 +84,7 @@ class Manager:
             self.close_descriptors()
 
     def post(self, command: Callable[[], object], hold: Hold | None = None) -> None:
-        """Runs a command in the I/O thread. If that has ended, it wakes the callers of hold instead."""
+        """Runs a command in the I/O thread. If that thread has exited, wakes the callers that wait for hold instead."""
         self._commands.append((command, hold))
         if self.failure:
             self._abort_commands(self.failure)
@@ -92,7 +92,7 @@ class Manager:
             self._sleeping = False
             try:
                 self._wake_writer.send(b"\0")
-            except OSError:  # the thread has been woken already, or has ended
+            except OSError:  # the thread has been woken already, or has exited
                 pass
 
     def warn(self, template: str, argument: object) -> None:

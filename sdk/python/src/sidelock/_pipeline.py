@@ -39,7 +39,7 @@ class Window:
 
 
 class Request:
-    """A request on a pipeline. A hold or resume stays open, and receives events until it ends."""
+    """A request on a pipeline. A hold or resume stays open, and receives events until it is closed."""
 
     __slots__ = ("fields", "granted", "hold", "id", "op", "pipeline", "queued", "sent_at", "window")
 
@@ -110,13 +110,13 @@ class Pipeline:
         request.free_slot()
 
     def cancel(self, request: Request) -> None:
-        """Ends a request, with the same effect on its lock as closing the connection."""
+        """Cancels a request, with the same effect on its lock as closing the connection."""
         if request.sent_at and request.id in self.requests:
             self.send("cancel", f',"request_id":{request.id}')
         self.forget(request)
 
     def abandon(self, request: Request) -> Request:
-        """Ends a granted request, and leaves its lease to expire. The result stays open until that is confirmed."""
+        """Closes a granted request, and leaves its lease to expire. The result stays open until that is confirmed."""
         self.forget(request)
         return self.send("abandon", f',"request_id":{request.id}', request.hold)
 

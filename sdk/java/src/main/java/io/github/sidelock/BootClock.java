@@ -10,7 +10,7 @@ import java.time.Duration;
  * times and durations in this package are nanoseconds on this clock.
  *
  * <p>A suspension makes the wall clock jump ahead of {@code nanoTime}. Only then does the clock read /proc/uptime,
- * which tells a suspension from an adjustment of the wall clock. Without that file, it assumes a suspension.
+ * to distinguish a suspension from an adjustment of the wall clock. Without that file, it assumes a suspension.
  */
 final class BootClock {
     static final long MILLISECOND = 1_000_000;

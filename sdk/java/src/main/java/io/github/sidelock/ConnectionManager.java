@@ -65,7 +65,7 @@ final class ConnectionManager {
     private long keepaliveInterval = MAX_KEEPALIVE_INTERVAL;
     private long pauseEndedAt;
     private long resyncUntil; // 0 unless the client is catching up after a pause
-    private boolean progressed; // the cluster has answered a request since the last tick
+    private boolean progressed; // the cluster has responded to a request since the last tick
     private volatile long outageUntil;
 
     ConnectionManager(Endpoint endpoint, long retryTimeout) {
@@ -118,7 +118,7 @@ final class ConnectionManager {
         }
     }
 
-    /** Records that the cluster has answered a request. */
+    /** Records that the cluster has responded to a request. */
     void recordProgress() {
         progressed = true;
         outageUntil = 0;

@@ -95,7 +95,7 @@ public final class Grant implements AutoCloseable {
         }
     }
 
-    /** Tells the work to stop as if the grant were lost. The resource stays reserved until the release. */
+    /** Signals the work to stop as if the grant were lost. The resource stays reserved until the release. */
     void revoke(String reason, String detail) {
         manager.locked(() -> {
             hold.signal.suppressLog();
@@ -151,7 +151,7 @@ public final class Grant implements AutoCloseable {
                 manager.locked(hold.signal::stopInterrupting);
             }
         } catch (Exception e) {
-            // An unknown outcome says more than the loss that caused it.
+            // If the loss caused an unknown outcome, report the latter, because it is more specific.
             if (hold.signal.loss == null || e instanceof LockLostException || e instanceof OutcomeUnknownException) {
                 throw e;
             }

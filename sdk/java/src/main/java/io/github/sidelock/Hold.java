@@ -206,7 +206,7 @@ final class Hold {
             lose(reason, reason, null);
         } else if (phase == Phase.HELD || phase == Phase.WAITING && problem.isTransient()) {
             if (problem.code().equals("too_many_requests") && BootClock.now() < waitDeadline) {
-                stalledTime = 0; // the sidecar is healthy but has no room for another waiter, so wait here
+                stalledTime = 0; // the sidecar is healthy but cannot accept another waiter, so wait here
             }
             manager.failOver(request.pipeline());
             retryLater(problem.detail());
@@ -252,7 +252,7 @@ final class Hold {
      * Performs the work that is due.
      *
      * @param waitedTime how long the client has been waiting for the sidecar since the previous tick
-     * @param progressed whether the cluster has answered any request since the previous tick
+     * @param progressed whether the cluster has responded to any request since the previous tick
      */
     void tick(long now, long waitedTime, boolean progressed, boolean enforceDeadline) {
         if (now >= retryAt) {
@@ -298,7 +298,7 @@ final class Hold {
         abandon();
     }
 
-    /** Gives up an acquire. A grant may be on its way, so the lease is released unless it cannot exist. */
+    /** Gives up an acquire. A grant may be in flight, so the lease is released unless it cannot exist. */
     void abandon() {
         if (phase == Phase.RELEASING || phase == Phase.DONE) {
             return;

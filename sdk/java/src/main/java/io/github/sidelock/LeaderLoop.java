@@ -9,7 +9,7 @@ import java.util.concurrent.TimeUnit;
  * Runs a task whenever this process leads an election; see {@link SidelockClient#lead}. The loop has a thread of its
  * own, which keeps the JVM running. That thread is interrupted when the leadership is lost or the loop is closed.
  *
- * <p>The loop campaigns again after a loss or a transfer, and during an outage. It ends when it is closed, when the
+ * <p>The loop campaigns again after a loss or a transfer, and during an outage. It exits when it is closed, when the
  * task returns or throws while it still leads, or when the cluster rejects the candidacy.
  */
 public final class LeaderLoop implements AutoCloseable {
@@ -83,7 +83,7 @@ public final class LeaderLoop implements AutoCloseable {
     }
 
     /**
-     * Blocks until the loop has ended.
+     * Blocks until the loop has exited.
      *
      * @throws ExecutionException if the task failed or the cluster rejected the candidacy
      */
@@ -92,8 +92,8 @@ public final class LeaderLoop implements AutoCloseable {
     }
 
     /**
-     * Stops the loop. The task is told as if the leadership were lost, and the loop resigns once it has returned. The
-     * method waits for that, unless the task itself calls it.
+     * Stops the loop. The task is notified as if the leadership were lost, and the loop resigns once the task has
+     * returned. The method waits for that, unless the task itself calls it.
      */
     @Override
     public void close() {

@@ -99,7 +99,7 @@ public final class SidelockClient implements AutoCloseable {
         }
     }
 
-    /** Acquires several exclusive locks at once, waiting for as long as it takes. */
+    /** Acquires several exclusive locks atomically, waiting for as long as it takes. */
     public Grant lockAll(Collection<String> names) throws InterruptedException {
         return lockAll(names, LockOptions.DEFAULT);
     }

@@ -2,7 +2,7 @@ package io.github.sidelock;
 
 /**
  * Thrown if no sidecar responded in time, the cluster has no quorum, or the client was closed during the call. The
- * caller holds nothing. If a grant was on its way, the client releases it in the background.
+ * caller holds nothing. If a grant was in flight, the client releases it in the background.
  */
 public final class UnavailableException extends SidelockException {
     private static final long serialVersionUID = 1;
