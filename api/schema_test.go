@@ -195,18 +195,18 @@ func TestTypes_MatchSchemas(t *testing.T) {
 				required = required && slices.Contains(v.Required, name)
 			}
 			if property == nil {
-				t.Errorf("%s has the field %s, its schema has not", of, name)
+				t.Errorf("%s has the field %s, which is missing from its schema", of, name)
 				continue
 			}
 			if required == f.optional {
-				t.Errorf("%s.%s: required by the schema: %v, may be missing by the type: %v", of, name, required, f.optional)
+				t.Errorf("%s.%s: required in the schema = %v, but optional in the Go type = %v", of, name, required, f.optional)
 			}
 			all.compare(t, of.String()+"."+name, *property, f)
 		}
 		for _, v := range variants {
 			for name := range v.Properties {
 				if _, has := got[name]; !has {
-					t.Errorf("the schema of %s has the field %s, the type has not", of, name)
+					t.Errorf("the schema of %s has the field %s, which is missing from the Go type", of, name)
 				}
 			}
 		}

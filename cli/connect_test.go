@@ -165,7 +165,7 @@ func TestCredentials_Invalid_IsUsageError(t *testing.T) {
 	}
 	if out := invoke(t, []string{"SIDELOCK_API_KEY=" + wrongKey}, "locks", "--server", newAuthSidecar(t, false).URL,
 		"--api-key-file", key); out.code != ExitOK {
-		t.Errorf("a flag is stronger than a variable: %s", out.stderr)
+		t.Errorf("--api-key-file did not override SIDELOCK_API_KEY: %s", out.stderr)
 	}
 }
 

@@ -214,7 +214,8 @@ func (y *cronSim) startRun(h *cronHost, minute *int64, retries int) {
 		y.t.Fatal(err)
 	}
 	if minute != nil && cmp.Or(y.names[*minute], s.round.name) != s.round.name {
-		y.t.Errorf("%s: cron on %s means %s, and run takes it for %s", now, h.name, y.names[*minute], s.round.name)
+		y.t.Errorf("%s: cron on %s started round %s, but run assigned the start to %s",
+			now, h.name, y.names[*minute], s.round.name)
 	}
 	if minute != nil {
 		y.names[*minute] = s.round.name

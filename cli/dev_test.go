@@ -58,7 +58,7 @@ func (tr *outputBuffer) await(t *testing.T, pattern string) []string {
 		select {
 		case <-tr.changed:
 		case <-late:
-			t.Fatalf("%q has not been said; so far:\n%s", pattern, tr)
+			t.Fatalf("timed out waiting for %q; output so far:\n%s", pattern, tr)
 		}
 	}
 }
@@ -197,7 +197,7 @@ func TestDev_SecondSignal_KillsStuckNodes(t *testing.T) {
 		t.Errorf("process %d is left", pid)
 	}
 	if waited := time.Since(began); waited >= devStopTimeout {
-		t.Errorf("dev waited %s all the same", waited)
+		t.Errorf("dev took %s to exit, although the second signal should kill the nodes", waited)
 	}
 }
 

@@ -71,7 +71,7 @@ func TestDoctor_BadConfiguration_ReportsSameErrorsAsServe(t *testing.T) {
 	mustContain(t, out.stdout, "warn  configuration    environment variable SIDELOCK_COLOR is not known",
 		"remaining checks are skipped until the configuration is valid")
 	if strings.Contains(out.stdout, " port  ") {
-		t.Errorf("it looks at ports that may not be meant:\n%s", out.stdout)
+		t.Errorf("ports were checked although the configuration is invalid:\n%s", out.stdout)
 	}
 }
 

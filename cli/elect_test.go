@@ -86,7 +86,7 @@ func TestElect_LostThenReelected_RestartsCommand(t *testing.T) {
 	p.awaitCommandDead()
 	h = s.nextStream(t)
 	if groupAlive(first) {
-		t.Error("it stands for election again while something of the command is alive")
+		t.Error("elect campaigned again while a process of the command was alive")
 	}
 	h.grantLeadership(18, longTTL, longTTL)
 	p.out.await(t, "leading boss with 18\n")
@@ -113,7 +113,7 @@ func TestElect_CommandExits_Resigns(t *testing.T) {
 	expectResign(t, s, h)
 	p.wantExit(5)
 	if len(s.streams) > 0 {
-		t.Error("it stands for election again")
+		t.Error("elect campaigned again after the command exited")
 	}
 }
 
@@ -164,6 +164,6 @@ func TestElect_LostAfterSignal_DoesNotCampaignAgain(t *testing.T) {
 		t.Errorf("exit code %d", code)
 	}
 	if len(s.streams) > 0 {
-		t.Error("it stands for election again")
+		t.Error("elect campaigned again after a stop signal")
 	}
 }

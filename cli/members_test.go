@@ -136,7 +136,7 @@ func TestRemove_RejectedOrUnknown_ExplainsOutcome(t *testing.T) {
 		t.Helper()
 		mustContain(t, out, "`sidelock members` shows whether it was removed")
 		if strings.Contains(out, "nothing was done") {
-			t.Errorf("that is not known: %s", out)
+			t.Errorf("the outcome is unknown, but the error claims that nothing was done: %s", out)
 		}
 	}
 	unknown(reject(504, "outcome_unknown"))

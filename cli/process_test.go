@@ -144,7 +144,7 @@ func (p *testProcess) awaitCommandDead() {
 	select {
 	case <-p.dead:
 	case <-time.After(testTimeout):
-		p.t.Fatalf("something of the command lives on:\n%s\n%s", p.out, p.log)
+		p.t.Fatalf("a process of the command is still alive:\n%s\n%s", p.out, p.log)
 	}
 }
 

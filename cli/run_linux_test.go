@@ -165,7 +165,7 @@ func TestRun_CommandReadsTerminal_MovesToForeground(t *testing.T) {
 		t.Errorf("the terminal was not taken back: %d, %v", front, err)
 	}
 	if d.lease != h.lease || groupAlive(p.commandPID()) {
-		t.Error("released while something of the command is alive")
+		t.Error("the lock was released with the wrong lease or while a process of the command was alive")
 	}
 	close(d.proceed)
 	p.wantExit(6)
@@ -434,7 +434,7 @@ func TestProcessGroup_OnlyZombies_IsNotAlive(t *testing.T) {
 	}
 	awaitState(t, second.Process.Pid, 'Z')
 	if groupAlive(group) {
-		t.Error("two zombies are taken to be alive")
+		t.Error("a process group with only zombies is reported as alive")
 	}
 	_ = first.Wait()
 	_ = second.Wait()

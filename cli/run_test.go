@@ -43,7 +43,7 @@ func expectRelease(t *testing.T, s *fakeSidecar, h *fakeStream, p *testProcess) 
 		t.Errorf("released %s with lease %q and %v, held with %q", d.path, d.lease, d.form, h.lease)
 	}
 	if groupAlive(p.commandPID()) {
-		t.Error("released while something of the command is alive")
+		t.Error("the lock was released while a process of the command was alive")
 	}
 	select {
 	case <-h.closed:
@@ -64,7 +64,7 @@ func TestRun_PropagatesExitCode(t *testing.T) {
 				t.Errorf("exit code %d, want %d", code, want)
 			}
 			if log := p.log.String(); log != "" {
-				t.Errorf("it need not say anything, but said:\n%s", log)
+				t.Errorf("want no log output, got:\n%s", log)
 			}
 		})
 	}
@@ -226,7 +226,7 @@ func TestRun_NoRenewals_KillsCommandBeforeDeadline(t *testing.T) {
 	expectRelease(t, s, h, p)
 	p.wantExit(ExitLockLost)
 	if groupAlive(pid) {
-		t.Error("something of the command is left")
+		t.Error("a process of the command is still alive")
 	}
 	mustContain(t, p.log.String(), "lock nightly (token 17) is considered lost: it could not be renewed", "terminating sh",
 		"was terminated by SIGKILL", "sidelock show nightly")

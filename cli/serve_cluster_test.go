@@ -14,7 +14,7 @@ func mustRejectServe(t *testing.T, env, args, want []string) {
 	}
 	mustContain(t, out.stderr, append(want, "sidelock serve")...)
 	if n := strings.Count(out.stderr, "\n"); n != 1 {
-		t.Errorf("one mistake makes %d lines:\n%s", n, out.stderr)
+		t.Errorf("got %d lines of errors, want 1:\n%s", n, out.stderr)
 	}
 }
 

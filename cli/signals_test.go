@@ -51,7 +51,7 @@ func TestSignals_ImmediateDuplicate_IsIgnored(t *testing.T) {
 		signals <- syscall.SIGTERM
 		synctest.Wait()
 		if forced != 1 {
-			t.Error("whoever asks again later insists")
+			t.Error("a later signal did not force an exit")
 		}
 		stop()
 	})

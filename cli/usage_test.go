@@ -141,7 +141,7 @@ func TestHelp_EveryCommand_FitsTerminal(t *testing.T) {
 			}
 		}
 		if strings.Contains(help, "=true|false") || strings.HasSuffix(help, "Flags:\n") {
-			t.Errorf("%s --help has flags without a meaning:\n%s", name, help)
+			t.Errorf("%s --help has a malformed or empty list of flags:\n%s", name, help)
 		}
 		for _, first := range []string{"help", "--help"} {
 			if out := invoke(t, nil, append([]string{first}, name...)...); out.stdout != help {

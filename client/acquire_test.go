@@ -108,7 +108,7 @@ func TestLock_CanceledAfterDisconnect_ReleasesPossibleGrant(t *testing.T) {
 		again := s.expect("POST /v1/locks/nightly/hold")
 		a.cancel(nil)
 		if del := s.expect("DELETE /v1/locks/nightly"); del.lease != stream.lease {
-			t.Error("another lease is given back")
+			t.Error("the release has a different lease ID than the acquire")
 		} else {
 			del.reject(410, "lease_ended", `"reason":"disconnected"`)
 		}

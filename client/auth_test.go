@@ -120,7 +120,7 @@ func TestWithAPIKeyFile_RereadsFileForEveryRequest(t *testing.T) {
 	}
 	g.setKey(otherAPIKey)
 	if _, err := getLock(t.Context(), c, "nightly"); !errors.Is(err, ErrForbidden) {
-		t.Errorf("the key is not good any more: %v", err)
+		t.Errorf("request with the old key returned %v, want ErrForbidden", err)
 	}
 	write("  " + otherAPIKey)
 	if _, err := getLock(t.Context(), c, "nightly"); err != nil {

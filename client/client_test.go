@@ -60,7 +60,7 @@ func TestNew_SecretInAddress_IsOmittedFromError(t *testing.T) {
 		}
 	}
 	if _, err := New("ftp://host:21/there"); err == nil || !strings.Contains(err.Error(), "ftp://host:21/there") {
-		t.Errorf("what is no secret helps: %v", err)
+		t.Errorf("the error does not include the address, which has no secret: %v", err)
 	}
 	if _, err := New("db-1:5625"); err == nil || !strings.Contains(err.Error(), `"db-1:5625" has no scheme`) {
 		t.Errorf("another machine without a scheme: %v", err)

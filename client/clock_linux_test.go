@@ -16,7 +16,7 @@ func TestLock_WallClockSetForward_StaysHeld(t *testing.T) {
 		l, _ := s.acquireLock(background, c, LockOptions{})
 		ahead = time.Hour
 		if v := l.validFor(); v < 10*time.Second { // almost no real time has passed
-			t.Errorf("it was valid for 15 s, and is for %s once the wall clock was set forward", v)
+			t.Errorf("after the wall clock jumped forward, the lock is valid for %s, want about 15s", v)
 		}
 		s.releaseLock(l)
 	})

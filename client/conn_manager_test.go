@@ -62,7 +62,7 @@ func TestLock_SidecarStalls_OnlyShortTTLResumes(t *testing.T) {
 				t.Errorf("%d locks were resumed, want at most 1", resumed)
 			}
 			if c.connManager.responsivePipeline() != first {
-				t.Error("new locks get another pipe after each stall")
+				t.Error("the stall made the client replace its pipeline")
 			}
 		}
 		for _, l := range append(long, short) {
@@ -117,7 +117,7 @@ func TestLock_SidecarOverloadedOnResume_IsRenewed(t *testing.T) {
 			time.Sleep(time.Minute)
 			wantNotCanceled(t, l.Context())
 			if tries := f.holds.Load(); tries != 1 {
-				t.Errorf("%d tries to resume the lock once there was room", tries)
+				t.Errorf("got %d attempts to resume the lock after the overload, want 1", tries)
 			}
 			mustRelease(t, l)
 		})

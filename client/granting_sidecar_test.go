@@ -56,7 +56,7 @@ func (f *grantingSidecar) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 			}
 			if f.slowOwner != "" && call.Owner == f.slowOwner {
 				if running++; running == 512 {
-					f.t.Error("512 calls run, so a sidecar reads no question for the validity of locks")
+					f.t.Error("512 requests are in flight, so a sidecar would stop reading keepalives")
 				}
 				return nil
 			}

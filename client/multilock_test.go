@@ -27,7 +27,7 @@ func TestLockAll_WaitTimeout_RequeuesAfterBackoff(t *testing.T) {
 		left := time.Now()
 		second := s.expect("POST /v1/holds")
 		if pause := time.Since(left); pause != multiLockRequeueBackoff {
-			t.Errorf("it keeps the free lock from others again after %v", pause)
+			t.Errorf("the request was queued again after %v, want multiLockRequeueBackoff", pause)
 		}
 		second.sendHeld(7, 15000)
 		l := <-granted

@@ -46,7 +46,7 @@ func TestLock_JeopardyOnPipeline_StaysHeldUntilDeadline(t *testing.T) {
 		}
 		time.Sleep(time.Second)
 		if err := l.Context().Err(); err != nil {
-			t.Errorf("lost after %v of a TTL of 20 s", time.Since(began))
+			t.Errorf("the lock was lost after %v, although its TTL is 20s", time.Since(began))
 		}
 		_ = l.Release(t.Context())
 	})

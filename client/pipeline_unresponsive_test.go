@@ -120,7 +120,7 @@ func TestLock_PipelineUnresponsive_ResumesBeforeDeadline(t *testing.T) {
 			})
 		}
 		if lost > 0 {
-			t.Errorf("TTL %v: lost in %d of %d cases; in %d, the client tried to resume it through the silent pipe",
+			t.Errorf("TTL %v: lost in %d of %d cases; in %d, the client tried to resume through the unresponsive pipeline",
 				ttl, lost, phases, astray)
 		}
 	}
@@ -204,7 +204,7 @@ func TestPipeline_MalformedResponse_StaysOpenWhileLocksHeld(t *testing.T) {
 		mustRelease(t, l)
 		time.Sleep(time.Hour)
 		if p.ctx.Err() == nil {
-			t.Error("an hour after the last lock, the pipe is open and looks at its locks")
+			t.Error("the pipeline is still open an hour after the last lock")
 		}
 	})
 }

@@ -22,7 +22,7 @@ func TestPipeline_UnresponsiveAndSidecarOverloaded_StaysOpen(t *testing.T) {
 			s.expect("PUT /v1/locks/nightly").respondGranted(200, 7)
 		}
 		if first.isClosed() {
-			t.Fatal("the silent pipe was closed: that releases the lock")
+			t.Fatal("the unresponsive pipeline was closed, which releases the lock")
 		}
 		s.rejectPipelines.Store(false)
 		second := s.nextRequest()
@@ -32,7 +32,7 @@ func TestPipeline_UnresponsiveAndSidecarOverloaded_StaysOpen(t *testing.T) {
 		}
 		second.sendHeld(7, 15000)
 		if !first.isClosed() {
-			t.Error("the silent pipe is still open")
+			t.Error("the unresponsive pipeline is still open")
 		}
 		wantNotCanceled(t, h.Context())
 		s.releaseLock(h)
@@ -57,7 +57,7 @@ func TestLock_CanceledAfterPipelineSwitch_IsReleased(t *testing.T) {
 		resumed := s.expect("POST /v1/locks/nightly/hold")
 		s.expect("POST /v1/locks/weekly/hold").sendQueued(1)
 		if first.isClosed() {
-			t.Fatal("the silent pipe was closed")
+			t.Fatal("the unresponsive pipeline was closed")
 		}
 		cancel()
 		s.expect("DELETE /v1/locks/weekly").respond(200, `{"name":"weekly","state":"released"}`)

@@ -95,14 +95,15 @@ func TestACL_Lists_ShowOnlyAllowedNames(t *testing.T) {
 	asked = 0
 	resp := doRequest(t, h, withKey(formRequest("GET", "/v1/locks?consistency=local", ""), apitest.ReadKey))
 	if asked != 4 || resp.Header.Get("Sidelock-Index") != "901" || resp.Header.Get("Sidelock-Staleness-Ms") != "4" {
-		t.Errorf("%d questions, as at %s, %s ms old: the index is that of the first, the age of the oldest", asked,
+		t.Errorf("got %d queries, index %s and staleness %s ms; want 4 queries, the first index and the highest staleness",
+			asked,
 			resp.Header.Get("Sidelock-Index"), resp.Header.Get("Sidelock-Staleness-Ms"))
 	}
 	asked = 0
 	doRequest(t, h, withKey(formRequest("GET", "/v1/locks?prefix=team-a.", ""), apitest.ReadKey))
 	doRequest(t, h, withKey(formRequest("GET", "/v1/locks", ""), apitest.AllPermissionsKey))
 	if asked != 2 {
-		t.Errorf("%d questions for two pages that are one run of names each", asked)
+		t.Errorf("got %d queries for two unfiltered pages, want 2", asked)
 	}
 }
 

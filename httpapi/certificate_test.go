@@ -37,7 +37,7 @@ func TestCertificate_Reload_KeepsOpenConnections(t *testing.T) {
 		t.Fatal(err)
 	}
 	if after := servedSerial(t, server); after == before || !server.cert.NotAfter().Equal(until) {
-		t.Errorf("new connections are shown the certificate before; it expires at %s", server.cert.NotAfter())
+		t.Errorf("new connections still get the previous certificate, which expires at %s", server.cert.NotAfter())
 	}
 	asks()
 }
@@ -82,7 +82,7 @@ func TestCertificate_InvalidReload_KeepsPrevious(t *testing.T) {
 		t.Fatalf("one that has expired must not keep a sidecar from starting: %v", err)
 	}
 	if err := old.Load(expired, expiredKey); err != nil {
-		t.Errorf("an expired one in place of another: %v", err)
+		t.Errorf("failed to replace one expired certificate with another: %v", err)
 	}
 	if err := old.Load(chain, key); err != nil {
 		t.Error(err)

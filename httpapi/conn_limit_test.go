@@ -123,7 +123,7 @@ func TestConnectionLimit_AllBlocked_RenewalsSucceed(t *testing.T) {
 	stop()
 	all.Wait()
 	if resp := doRequest(t, api, formRequest("GET", "/v1/locks/b", "")); resp.StatusCode != 200 {
-		t.Errorf("requests that are over still count: status %d", resp.StatusCode)
+		t.Errorf("finished requests still count toward the limit: status %d", resp.StatusCode)
 	}
 }
 

@@ -61,7 +61,7 @@ func TestConnection_Closed_DetectedBeforeRead(t *testing.T) {
 		defer server.Close()
 		ctx := contextWithConn(t.Context(), server)
 		if hasClientHungUp(ctx) {
-			t.Errorf("%s: an open connection is over", network)
+			t.Errorf("%s: an open connection is reported as closed", network)
 		}
 		read := make(chan error, 1)
 		go func() {
@@ -69,7 +69,7 @@ func TestConnection_Closed_DetectedBeforeRead(t *testing.T) {
 			read <- err
 		}()
 		if hasClientHungUp(ctx) {
-			t.Errorf("%s: a connection with a reader is over", network)
+			t.Errorf("%s: an open connection with a blocked reader is reported as closed", network)
 		}
 		if err := client.Close(); err != nil {
 			t.Fatal(err)
@@ -78,7 +78,7 @@ func TestConnection_Closed_DetectedBeforeRead(t *testing.T) {
 			t.Errorf("%s: %v", network, err)
 		}
 		if !hasClientHungUp(ctx) || !closedByClient(ctx, false) {
-			t.Errorf("%s: a closed connection is not over", network)
+			t.Errorf("%s: a closed connection is not reported as closed by the client", network)
 		}
 	}
 }

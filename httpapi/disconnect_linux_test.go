@@ -90,14 +90,14 @@ func TestConnection_UnreadData_CloseCauseIsDetected(t *testing.T) {
 			defer ticker.Stop()
 			for begin := time.Now(); c.firstErr.Load() == nil; <-ticker.C {
 				if closed := closedByClient(ctx, true); closed && !tc.closed {
-					t.Fatal("taken for closed by the client")
+					t.Fatal("the connection is wrongly reported as closed by the client")
 				}
 				if time.Since(begin) > 20*time.Second {
-					t.Fatal("its end is not seen")
+					t.Fatal("timed out waiting for the close to be detected")
 				}
 			}
 			if why := *c.firstErr.Load(); closedByClient(ctx, true) != tc.closed || tc.why != nil && !errors.Is(why, tc.why) {
-				t.Errorf("over because of %v; closed by the client: %v", why, closedByClient(ctx, true))
+				t.Errorf("got close error %v and closedByClient = %v", why, closedByClient(ctx, true))
 			}
 		})
 	}
@@ -118,12 +118,12 @@ func TestConnection_ResetConsumedByWrite_IsNotClientClose(t *testing.T) {
 	c := &closeTrackingConn{Conn: server}
 	ctx := contextWithConn(t.Context(), c)
 	if !hasClientHungUp(ctx) || closedByClient(ctx, false) {
-		t.Errorf("seen at the socket, a firewall's reset is a close: %v", *c.firstErr.Load())
+		t.Errorf("polling the socket did not report a firewall's reset as a connection failure: %v", *c.firstErr.Load())
 	}
 	c = &closeTrackingConn{Conn: server}
 	ctx = contextWithConn(t.Context(), c)
 	if _, err := c.Read(make([]byte, 1)); err == nil || closedByClient(ctx, false) {
-		t.Errorf("read, a firewall's reset is a close: %v", *c.firstErr.Load())
+		t.Errorf("Read did not report a firewall's reset as a connection failure: %v", *c.firstErr.Load())
 	}
 }
 

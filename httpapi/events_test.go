@@ -189,7 +189,7 @@ func TestEventStream_DeliversEvents(t *testing.T) {
 	s := dialStream(t, addr, "GET /v1/events HTTP/1.1\r\nHost: localhost\r\n\r\n")
 	s.want(lines...)
 	if rest, err := io.ReadAll(s.in); err != nil || len(rest) > 0 {
-		t.Errorf("one that is too slow is closed, and not %q %v", rest, err)
+		t.Errorf("got %q, %v, want the stream of a slow subscriber to be closed", rest, err)
 	}
 	s = dialStream(t, addr, "GET /v1/events HTTP/1.1\r\nHost: localhost\r\nAccept: text/event-stream\r\n\r\n")
 	for i, line := range lines {
@@ -324,7 +324,7 @@ func TestForceRelease_RequiresAdmin(t *testing.T) {
 	const body = "message=stuck&immediate=true"
 	for _, path := range []string{"/v1/locks/a/holders/17", "/v1/elections/a/holders/17"} {
 		if resp := doRequest(t, api.Handler(), formRequest("DELETE", path, body)); resp.StatusCode != 403 || n.proposed() != 0 {
-			t.Errorf("%s at the front door: status %d", path, resp.StatusCode)
+			t.Errorf("%s on the API listener: got status %d, want 403", path, resp.StatusCode)
 		}
 		resp := doRequest(t, api.AdminHandler(), formRequest("DELETE", path, body))
 		got, _ := io.ReadAll(resp.Body)
@@ -353,7 +353,7 @@ func TestForceRelease_RequiresAdmin(t *testing.T) {
 	evil := formRequest("DELETE", "/v1/locks/a/holders/17", body)
 	evil.Header.Set("Origin", "http://evil.example")
 	if resp := doRequest(t, api.AdminHandler(), evil); resp.StatusCode != 403 {
-		t.Errorf("from an evil page: status %d", resp.StatusCode)
+		t.Errorf("cross-origin request: got status %d, want 403", resp.StatusCode)
 	}
 }
 

@@ -213,7 +213,7 @@ func TestHoldStream_ReportsStateTransitions(t *testing.T) {
 			}
 		}
 		if got := receive(t, recorded); !strings.HasSuffix(got, "_hold ok") {
-			t.Errorf("counted after two jeopardies: %s", got)
+			t.Errorf("after two jeopardy events, the request was recorded as %s, want a successful hold", got)
 		}
 	}
 }

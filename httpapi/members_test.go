@@ -39,7 +39,7 @@ func TestRemoveMember_Admin_Succeeds(t *testing.T) {
 	var removed []string
 	node.remove = func(ctx context.Context, id string) error {
 		if deadline, _ := ctx.Deadline(); time.Until(deadline) < 10*time.Second {
-			t.Errorf("only %v to replace it first", time.Until(deadline))
+			t.Errorf("the removal has %v to replace the member, want at least 10s", time.Until(deadline))
 		}
 		removed = append(removed, id)
 		return nil
@@ -57,7 +57,7 @@ func TestRemoveMember_Admin_Succeeds(t *testing.T) {
 	resp = doRequest(t, api.AdminHandler(), formRequest("DELETE", "/v1/cluster/members/n_unknown.here", ""))
 	if got := bodyOf(t, resp); resp.StatusCode != 200 || !strings.Contains(got, `"name":"n_unknown.here"`) ||
 		!strings.Contains(got, `"role":null`) {
-		t.Errorf("of one that is not known here: %d %s", resp.StatusCode, got)
+		t.Errorf("removing a member that this node does not know: %d %s", resp.StatusCode, got)
 	}
 	if strings.Join(removed, " ") != "id-2 n_unknown.here" {
 		t.Errorf("removed %v", removed)
@@ -119,6 +119,6 @@ func TestRemoveMember_PrefixScopedKey_IsForbidden(t *testing.T) {
 		t.Fatal("removed")
 	}
 	if resp := with(apitest.AdminKey); resp.StatusCode != 200 || removed != 1 {
-		t.Errorf("an administrator of everything: %d", resp.StatusCode)
+		t.Errorf("removal with an unrestricted admin key: got status %d, want 200", resp.StatusCode)
 	}
 }

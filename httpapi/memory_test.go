@@ -113,7 +113,7 @@ func TestInFlight_SlowReaders_EvictsSlowest(t *testing.T) {
 			<-w.started
 			synctest.Wait()
 			if now := untaken.Load(); now > httpapi.ResponseBudgetBytes {
-				t.Fatalf("%d clients have not taken %d bytes", i+1, now)
+				t.Fatalf("%d clients have %d unread bytes, which exceeds the budget", i+1, now)
 			}
 		}
 		left := 0

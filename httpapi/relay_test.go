@@ -155,7 +155,7 @@ func TestEvents_StaleMember_ClosesProxyStream(t *testing.T) {
 		}
 		if events, signs := strings.Count(w.Body.String(), "granted"), strings.Count(w.Body.String(), "keepalive"); events != 3 ||
 			signs != 1 {
-			t.Errorf("%d events and %d signs of life: %s", events, signs, w.Body)
+			t.Errorf("got %d events and %d keepalives, want 3 and 1: %s", events, signs, w.Body)
 		}
 	})
 }

@@ -75,7 +75,7 @@ func TestUI_OtherPathsAndHosts_AreRejected(t *testing.T) {
 		}
 		w := httptest.NewRecorder()
 		if api.OpsHandler().ServeHTTP(w, httptest.NewRequest("GET", "http://x"+path, nil)); w.Code != 404 {
-			t.Errorf("%s on the address of operators: %d", path, w.Code)
+			t.Errorf("%s on the operations port: got status %d, want 404", path, w.Code)
 		}
 	}
 }
@@ -172,7 +172,7 @@ func TestUI_ColorContrast_MeetsWCAG(t *testing.T) {
 	}
 	if input := regexp.MustCompile(`(?s)\ninput \{.*?\}`).FindString(string(css)); !strings.Contains(input,
 		"solid var(--edge)") {
-		t.Errorf("its edge is hardly seen: %s", input)
+		t.Errorf("the border of input fields does not use the high-contrast color: %s", input)
 	}
 }
 

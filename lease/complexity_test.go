@@ -121,7 +121,7 @@ func TestApply_ManyHoldersOfOneResource_ConstantCostEach(t *testing.T) {
 				return *count / n
 			}
 			if few, many := cost(50), cost(1000); many > 3*few/2 {
-				t.Errorf("%d bytes for each of 1,000, %d for each of 50", many, few)
+				t.Errorf("each holder costs %d bytes with 1,000 holders, but %d with 50", many, few)
 			}
 		})
 	}

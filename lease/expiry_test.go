@@ -241,7 +241,7 @@ func TestClock_IsMonotonic(t *testing.T) {
 func TestNextDeadline_ReturnsEarliest(t *testing.T) {
 	r := newFixture(t)
 	if _, ok := r.s.NextDeadline(); ok {
-		t.Fatal("an empty state waits for something")
+		t.Fatal("an empty state has a deadline")
 	}
 	r.do(acquire("a", "a", ttl(20*time.Second)))
 	r.do(acquire("b", "b", ttl(9*time.Second)))

@@ -158,7 +158,7 @@ func TestHistory_RecordsOwnerTimeAndReason(t *testing.T) {
 		t.Errorf("the forced release: %+v", forced)
 	}
 	if a := r.s.Query(Query{Type: QueryHistory, Kind: 9, Name: "db"}); a.Code != InvalidRequest {
-		t.Errorf("a space that is none: %+v", a)
+		t.Errorf("a query with an unknown kind returned %+v, want InvalidRequest", a)
 	}
 }
 
@@ -227,7 +227,7 @@ func TestDisconnect_EarlierAttemptNotified_KeepsGrant(t *testing.T) {
 			r.wantHeld(r.do(acquire("db", "a", hold, attempt(3))))
 			r.do(disconnect("db", "a", 3, supersedesEarlier, delivered))
 			if standing, alive := r.s.ClaimStateOf(KindLock, "db", id("a")); alive || standing == ClaimHolding {
-				t.Errorf("%s, connection seen %v: it cannot let go any more", what, seen)
+				t.Errorf("%s, connection seen %v: the disconnect did not release the lock", what, seen)
 			}
 			r.want(r.do(acquire("db", "b", round("mon"))), RoundFailed)
 		}

@@ -174,7 +174,7 @@ func TestMultiLock_Failover_MovesAllClaimsToNewNode(t *testing.T) {
 	r.wantHeld(r.do(acquire("a", "x", extraNames("b", "c"), attempt(1))))
 	r.wantHeld(r.do(acquire("a", "x", extraNames("b", "c"), attempt(2), from(r.openSession("n2")))))
 	if before, after := r.s.countClaimsViaNode("n1"), r.s.countClaimsViaNode("n2"); before != 0 || after != 3 {
-		t.Errorf("%d places through the first sidecar, %d through the second", before, after)
+		t.Errorf("got %d claims through the first sidecar and %d through the second, want 0 and 3", before, after)
 	}
 }
 
@@ -237,7 +237,7 @@ func TestMultiLock_ContendedLocks_IsNotStarved(t *testing.T) {
 			break
 		}
 		if turn > before {
-			t.Fatal("later requests for one lock keep it out")
+			t.Fatal("later requests for single locks starve the multi-lock request")
 		}
 		for _, name := range names {
 			enter(name)

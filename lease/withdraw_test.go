@@ -53,7 +53,7 @@ func TestAcquire_WithoutWaitWhileQueued_ReportsWaiting(t *testing.T) {
 		t.Errorf("standing %d", got.State)
 	}
 	if got := r.want(r.do(acquire("db", "b", attempt(3))), LockHeld); got.State != ClaimAbsent {
-		t.Errorf("standing %d of a lease that is not in the queue", got.State)
+		t.Errorf("got claim state %d for a lease that is not queued, want ClaimAbsent", got.State)
 	}
 }
 

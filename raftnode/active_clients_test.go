@@ -67,7 +67,7 @@ func TestActiveClients_ListsClaimsRenewedBySidecar(t *testing.T) {
 			at := slices.IndexFunc(l, func(l locks.LostGrant) bool { return l.Name == name })
 			if at < 0 || l[at].Reason != "expired" || l[at].LastRenewalCode == lease.OK || l[at].Token == 0 || l[at].SinceLoss < time.Second ||
 				l[at].SinceLoss > 11*time.Second {
-				t.Errorf("what was lost at %s: %+v", name, l)
+				t.Errorf("unexpected lost grant for %s: %+v", name, l)
 			}
 		}
 		tc.net.HealAll()
@@ -78,7 +78,7 @@ func TestActiveClients_ListsClaimsRenewedBySidecar(t *testing.T) {
 		}
 		tc.eventually(5*time.Second, "nothing is kept", func() bool { return len(h.runningNode().ActiveClients()) == 0 })
 		if lost := h.runningNode().RecentLostGrants(); len(lost) != 2 {
-			t.Errorf("what a client gave up was not lost: %+v", lost)
+			t.Errorf("a grant that the client released is listed as lost: %+v", lost)
 		}
 	})
 }

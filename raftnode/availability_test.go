@@ -121,7 +121,7 @@ func TestAvailability_FollowerReturns_ServesQuickly(t *testing.T) {
 		} {
 			back(tc.follower())
 			if took := tc.awaitAllServing(fmt.Sprintf("round%d", i)); took > 2*time.Second {
-				t.Errorf("way %d: every sidecar serves only after %v", i, took)
+				t.Errorf("case %d: it took %v until every sidecar served requests", i, took)
 			}
 			tc.awaitReady()
 		}
@@ -164,7 +164,7 @@ func TestReplicas_SnapshotsAndPowerLoss_Converge(t *testing.T) {
 		}
 		replayed := tc.appliedLog.replay(nil)
 		if tc.restores < 4 || len(tc.appliedLog.digestCounts) != 3 || replayed.state.LastToken() == 0 {
-			t.Errorf("%d snapshots loaded, digests of %d replicas: too little", tc.restores, len(tc.appliedLog.digestCounts))
+			t.Errorf("too little activity for a meaningful test: %d snapshots loaded, digests of %d replicas", tc.restores, len(tc.appliedLog.digestCounts))
 		}
 	}, func(tc *testCluster) { tc.tune = frequentSnapshots })
 }

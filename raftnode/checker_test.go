@@ -657,7 +657,7 @@ func (v *historyChecker) checkFIFO() {
 				v.handovers++
 				queues[e.Name] = slices.Delete(slices.Clone(queue), i, i+1)
 			case len(queue) > 0:
-				v.t.Errorf("index %d: %s passed the line at %s", e.index, e.Lease, e.Name)
+				v.t.Errorf("index %d: %s overtook the queue of %s", e.index, e.Lease, e.Name)
 			}
 		}
 	}

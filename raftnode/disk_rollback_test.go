@@ -129,7 +129,7 @@ func TestDiskRollback_VMRevertedWithMemory_IsRejected(t *testing.T) {
 		}
 		reverted.wantRollbackError()
 		if tc.leader() != nil {
-			t.Error("it has helped to elect a Raft leader that has not the acknowledged grant")
+			t.Error("the reverted node helped to elect a Raft leader that lacks the acknowledged grant")
 		}
 		reverted.stop()
 		leader.start()

@@ -219,7 +219,7 @@ func TestSubscription_Partition_ReportsAge(t *testing.T) {
 				t.Fatal(err)
 			}
 			if age := sub.Staleness(); age < 2*time.Minute || age > 3*time.Minute {
-				t.Errorf("cut off for two minutes, and %v old", age)
+				t.Errorf("staleness after a two-minute partition = %v", age)
 			}
 		}
 	})

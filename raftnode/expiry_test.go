@@ -188,7 +188,7 @@ func TestValidFor_ClockSkew_NeverOutlivesLease(t *testing.T) {
 				t.Errorf("lease was reported valid until %v, but expired at %v", told, at)
 			}
 			if out.ValidFor < 9*time.Second {
-				t.Errorf("a lease of 10 s is good for only %v", out.ValidFor)
+				t.Errorf("a lease with a TTL of 10s is valid for only %v", out.ValidFor)
 			}
 		}
 	})

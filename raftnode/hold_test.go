@@ -335,7 +335,7 @@ func TestHold_ForceRelease_NotifiesHolderImmediately(t *testing.T) {
 			hold.Close(disconnectWhileHolding) // sends no command; the lock becomes free at the old deadline
 			select {
 			case <-next:
-				t.Fatal("the next was granted while the former holder may still believe")
+				t.Fatal("the next waiter was granted the lock before the former holder's deadline")
 			case <-time.After(50 * time.Second):
 			}
 			tc.wantGrant(next, 15*time.Second, "the next")
@@ -361,7 +361,7 @@ func TestHold_LocalDeadlinePasses_DoesNotRelease(t *testing.T) {
 		tc.mustRenew(other, "l", "holder")
 		select {
 		case <-next:
-			t.Error("another was granted what its holder had renewed")
+			t.Error("the next waiter was granted the lock although its holder had renewed it")
 		case <-time.After(5 * time.Second):
 		}
 		tc.wantGrant(next, 10*time.Second, "the next, in its time")
@@ -444,7 +444,7 @@ func TestHold_OlderStreamCloses_KeepsLeadership(t *testing.T) {
 		}
 		second.Close(disconnectWhileHolding)
 		if _, _, ok := h.runningNode().IsLeader("e"); ok {
-			t.Error("leading still, when the last stream was closed")
+			t.Error("IsLeader is still true after the last stream was closed")
 		}
 	})
 }

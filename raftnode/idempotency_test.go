@@ -40,7 +40,7 @@ func TestIdempotent_DelayedDuplicate_HasNoEffect(t *testing.T) {
 				return err == nil
 			})
 			if again.Index != first.Index || again.RemainingTTL != first.RemainingTTL {
-				t.Errorf("doubled at the next leader: %+v", again)
+				t.Errorf("the next leader executed the duplicate again: %+v", again)
 			}
 			release := lease.Command{Op: lease.OpRelease, Kind: lease.KindLock, Name: "l", Lease: c.Lease}
 			release.CommandID = lease.CommandID{Session: session.Session, Seq: 2, MinPendingSeq: 2} // acknowledges the first response

@@ -29,7 +29,7 @@ func TestLeadershipTransfer_Hangs_ClusterKeepsServing(t *testing.T) {
 		}
 		out, err := leader.runningNode().Do(timeoutCtx(15*time.Second), lockCommand("b", "second", time.Minute, 1))
 		if err != nil || out.Code != lease.OK {
-			t.Errorf("after a hand-over that hangs: %v %v", out.Code, err)
+			t.Errorf("request after a hung leadership transfer: %v %v", out.Code, err)
 		}
 	}, withThreeVoters(0))
 }

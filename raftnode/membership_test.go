@@ -146,7 +146,7 @@ func TestMembership_DeadVoter_PromotesNonVoterAndProxy(t *testing.T) {
 				h.start()
 				tc.awaitRoles(20*time.Second, 3, 1, 1)
 				if s := hold.State(); s.ClaimState != lease.ClaimHolding || s.Token != out.Token {
-					t.Errorf("held through it all: %+v", s)
+					t.Errorf("the hold did not survive the membership changes: %+v", s)
 				}
 			}, withThreeVoters(1))
 		})
@@ -190,7 +190,7 @@ func TestJoin_DuplicateName_WaitsUntilNameIsFree(t *testing.T) {
 		tc.eventually(10*time.Second, "the node reports why it is waiting",
 			func() bool { return strings.Contains(n.Status().NotReadyReason, "in use") })
 		if left := n.AwaitIdle(timeoutCtx(30 * time.Second)); left != 0 {
-			t.Errorf("a node that was never taken in waits for %d places", left)
+			t.Errorf("a node that never joined waits for %d claims, want 0", left)
 		}
 		tc.hosts[0].stop()
 		tc.eventually(20*time.Second, "it is taken in when the other has gone", func() bool { return n.Status().Ready })

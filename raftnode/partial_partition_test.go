@@ -59,7 +59,7 @@ func TestPartialPartition_FromLeader_RelaysRequests(t *testing.T) {
 					}
 				}
 				if tc.leader() != leader || tc.highestTerm() != term {
-					t.Error("the sidecar has brought about an election")
+					t.Error("the partitioned sidecar caused an election")
 				}
 				for _, h := range tc.hosts {
 					says, want := h.runningNode().Status().Health, "fix the network between "+victim.name+" and "+leader.name
@@ -159,7 +159,7 @@ func TestPartialPartition_Asymmetric_KeepsServing(t *testing.T) {
 					tc.sleep(time.Second)
 				}
 				if tc.leader() != leader || tc.highestTerm() != term {
-					t.Error("the sidecar has brought about an election")
+					t.Error("the partitioned sidecar caused an election")
 				}
 				if n := relayed.requests.Load(); what == "refused" && n > 0 { // the leader has opened a reverse connection
 					t.Errorf("%d requests went through another member", n)

@@ -40,7 +40,7 @@ func TestProbe_DescribesClusterWithoutSideEffects(t *testing.T) {
 			}
 			for id, e := range n.peers.All() {
 				if e.Name == "guest" {
-					t.Errorf("%s remembers its visitor as %q", h.name, id)
+					t.Errorf("%s recorded the probing node as %q", h.name, id)
 				}
 			}
 		}
@@ -51,12 +51,12 @@ func TestProbe_DescribesClusterWithoutSideEffects(t *testing.T) {
 		tc.sleep(time.Second) // let its own lookup finish
 		v := probe.Send(context.Background(), port, alone.addr(), bootstrap.Status{})
 		if v.Err != nil || v.Report.Phase != bootstrap.PhaseFresh {
-			t.Errorf("of one that waits for others: %+v", v)
+			t.Errorf("unexpected probe result for a node that is waiting to bootstrap: %+v", v)
 		}
 		tc.sleep(time.Second)
 		if again := probe.Send(context.Background(), port, alone.addr(), bootstrap.Status{}); !slices.Equal(again.Report.AddressUnion,
 			v.Report.AddressUnion) {
-			t.Errorf("the visitor counts as a candidate: %v, before %v", again.Report.AddressUnion, v.Report.AddressUnion)
+			t.Errorf("the probing node became a bootstrap candidate: %v, before %v", again.Report.AddressUnion, v.Report.AddressUnion)
 		}
 	})
 }

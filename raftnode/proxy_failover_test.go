@@ -192,7 +192,7 @@ func TestProxy_Drain_WaitsForClientLocks(t *testing.T) {
 		tc.sleep(5 * time.Second)
 		select {
 		case left := <-done:
-			t.Fatalf("it goes while something is held: %d", left)
+			t.Fatalf("the drain finished while a lock was held: %d", left)
 		default:
 		}
 		tc.mustRenew(proxy, "l", "holder")

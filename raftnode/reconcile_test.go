@@ -259,7 +259,7 @@ func TestReconcile_NonVoterLost_AnotherIsPromoted(t *testing.T) {
 			t.Fatal(err)
 		}
 		if c, _ := tc.leader().runningNode().replica.Instance().Configuration(); replica.IsVoter(c, gone.runningNode().raftID()) {
-			t.Errorf("the one that vanished votes in place of the one that left: %+v", c.Servers)
+			t.Errorf("the lost non-voter was promoted to replace the voter that left: %+v", c.Servers)
 		}
 	}, withThreeVoters(2), func(tc *testCluster) { tc.timing = LANTiming })
 }

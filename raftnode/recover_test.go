@@ -90,7 +90,7 @@ func TestRecover_KeepsLeasesAndRaisesTokens(t *testing.T) {
 		begin := time.Now()
 		tc.eventually(5*time.Second, "a Raft leader of one", func() bool { return tc.leader() == survivor })
 		if n := survivor.runningNode(); n.self.ClusterID() != done.ClusterID || n.Status().ClusterID != done.ClusterID {
-			t.Errorf("it is of cluster %s", n.self.ClusterID())
+			t.Errorf("the survivor has cluster ID %s, want that of the recovered cluster", n.self.ClusterID())
 		}
 		if out := tc.mustAcquire(survivor, lockCommand("new", "newcomer", time.Minute, 1)); out.Token <= greatest ||
 			out.Token <= done.TokenFloor {
@@ -188,7 +188,7 @@ func TestRecover_OldMember_IsRejected(t *testing.T) {
 		if !errors.As(err, &refused) || refused.Code != peer.CodeForeignCluster ||
 			!strings.Contains(err.Error(), done.OldClusterID) ||
 			!strings.Contains(err.Error(), fmt.Sprintf("was replaced by recovery as %q", done.ClusterID)) {
-			t.Errorf("an old member calls: %v", err)
+			t.Errorf("unexpected error for a connection from an old member: %v", err)
 		}
 		select {
 		case err := <-old.fatalErrs:

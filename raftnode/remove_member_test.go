@@ -80,7 +80,7 @@ func TestRemoveMember_NodeRestarts_IsPromotedImmediately(t *testing.T) {
 		}
 		tc.sleep(20 * time.Second)
 		if now := tc.roles(); now[running.name] != Proxy {
-			t.Errorf("the one that runs: %v", now)
+			t.Errorf("the removed node that kept running is not a proxy: %v", now)
 		}
 		running.stop()
 		running.start()

@@ -109,7 +109,7 @@ func (s *simStats) checkCoverage(t *testing.T) {
 	}
 	for i := range simFaults {
 		if n >= 100 && s.counts["fault: "+simFaults[i].name] == 0 {
-			t.Errorf("the fault %q never struck in %d histories", simFaults[i].name, n)
+			t.Errorf("the fault %q was never injected in %d histories", simFaults[i].name, n)
 		}
 	}
 }

@@ -237,7 +237,7 @@ func TestWaiter_Disconnect_LeavesQueue(t *testing.T) {
 			a, _, err := tc.leader().runningNode().Query(timeoutCtx(time.Second),
 				lease.Query{Type: lease.QueryLease, Lease: leaseIDFor("waiter")}, locks.Linearizable)
 			if err != nil || a.Code != lease.LeaseEnded || a.Lease.EndReason != lease.NotEnded {
-				t.Errorf("the lease of who hung up: %+v %v", a, err)
+				t.Errorf("unexpected lease of the disconnected waiter: %+v %v", a, err)
 			}
 		}
 	})

@@ -67,7 +67,7 @@ func runChecks(t *testing.T, cfg config.Serve) (all findings) {
 	defer cancel()
 	Run(ctx, cfg, "1.0.0", func(f Finding) {
 		if f.Severity == SeverityOK && f.Advice != "" {
-			t.Errorf("nothing is wrong, and something is to be done: %+v", f)
+			t.Errorf("a check that passed has advice: %+v", f)
 		}
 		all = append(all, f)
 	})

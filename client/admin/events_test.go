@@ -92,7 +92,7 @@ func TestEvents_Raw_PreservesOriginalJSON(t *testing.T) {
 			t.Errorf("%+v, as it came: %s", e, e.Raw)
 		}
 		if !c.Canceled() {
-			t.Error("the stream of a sequence that was left is still open")
+			t.Error("the stream is still open after the iteration stopped")
 		}
 	})
 }

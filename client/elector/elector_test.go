@@ -62,7 +62,7 @@ func TestElector_SidecarDown_LeadsUntilGracePeriod(t *testing.T) {
 		s.Down.Store(true)
 		time.Sleep(13*time.Second - time.Millisecond)
 		if err := e.IsLeader(background); err != nil {
-			t.Errorf("a grace before the deadline: %v", err)
+			t.Errorf("IsLeader just before the grace period: %v", err)
 		}
 		time.Sleep(time.Millisecond)
 		if err := e.IsLeader(background); !errors.Is(err, client.ErrLost) {

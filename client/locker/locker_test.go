@@ -162,7 +162,7 @@ func TestLocker_UnlockWhileRenewing_LockIsFree(t *testing.T) {
 		again.RespondGranted(8)
 		s.Expect(release).RespondReleased()
 		if err := <-renewed; !errors.Is(err, client.ErrLost) {
-			t.Errorf("RenewLockLease of what was unlocked: %v", err)
+			t.Errorf("RenewLockLease after Unlock returned %v, want ErrLost", err)
 		}
 	})
 }

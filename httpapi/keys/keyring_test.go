@@ -58,7 +58,7 @@ func TestLoad_PermissionsChanged_CancelsKeyContext(t *testing.T) {
 			t.Errorf("%s: key context active = %v, or Find disagrees", name, stays)
 		}
 		if now := ring.Find(webKey); now != nil && now.Context.Err() != nil {
-			t.Errorf("%s: a key in force has no life", name)
+			t.Errorf("%s: the context of a valid key is canceled", name)
 		}
 	}
 }
@@ -90,7 +90,8 @@ func TestLoad_QuotaChanged_KeepsKeyContext(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, quota := before.LeaseQuota(); ring.Find(webKey) != before || quota != 5 || before.Context.Err() != nil {
-		t.Errorf("an open pipeline has a quota of %d, and its life is over: %v", quota, before.Context.Err())
+		t.Errorf("after the reload, the key has quota %d and context error %v; want the same key with quota 5",
+			quota, before.Context.Err())
 	}
 	if err := ring.Load([]byte("keys:\n" + authFileEntry("ops", opsKey, "[read]", "[web]"))); err != nil ||
 		before.Context.Err() == nil {

@@ -182,7 +182,7 @@ func TestBootstrap_NodeArrivesBetweenPromises_Completes(t *testing.T) {
 		}
 		late.start(t)
 		if n := len(w.nodes[0].storedPromises()) + len(w.nodes[1].storedPromises()) + len(w.nodes[2].storedPromises()); n == 3 {
-			t.Fatal("the outsider came too late to show anything")
+			t.Fatal("the extra node started after all promises were made, so the test is inconclusive")
 		}
 		time.Sleep(50 * time.Millisecond)
 		late.crash() // the late node never returns

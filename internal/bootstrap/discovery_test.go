@@ -107,7 +107,7 @@ func TestDiscovery_OneLookupFails_BlocksAllPromises(t *testing.T) {
 			}
 		}
 		if !strings.Contains(w.nodes[0].waitReason(), "n_a (node-n_a at "+addrOf(2)+"): failed to resolve --join") {
-			t.Errorf("it is not said whose lookup fails: %s", w.nodes[0].waitReason())
+			t.Errorf("the reason does not name the node whose lookup fails: %s", w.nodes[0].waitReason())
 		}
 		d.set(nil, addrsOf(0, 1)...)
 		if !w.awaitBootstrapped(3, 10*time.Second) {

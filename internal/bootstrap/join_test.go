@@ -248,7 +248,7 @@ func TestJoin_LostClusterExpires_AllowsNewBootstrap(t *testing.T) {
 		time.Sleep(time.Minute) // no address expires while the node is joining
 		d.setDelay(time.Hour)
 		if r, err := n.runAgain(time.Second); err == nil || !strings.Contains(n.running().Status().AddressesIncompleteReason, "not resolved") {
-			t.Errorf("what was looked up before still counts: %+v, %+v", r, n.running().Status())
+			t.Errorf("the result of an earlier lookup is still in use: %+v, %+v", r, n.running().Status())
 		}
 		d.setDelay(0)
 		if r, err := n.runAgain(AddressTTL - 2*time.Second); err == nil {

@@ -48,7 +48,7 @@ func TestParse_InvalidEntry_ErrorNamesIt(t *testing.T) {
 		}
 	}
 	if _, err := Parse([]string{"web", "web:1", "dns:web"}); err == nil || strings.Count(err.Error(), "\n") != 1 {
-		t.Errorf("not all faults, or more: %v", err)
+		t.Errorf("want one error for each of the two invalid entries, got: %v", err)
 	}
 }
 

@@ -100,7 +100,7 @@ func TestRespondWhileBusy_OnlyIfRaftWouldAccept(t *testing.T) {
 func TestHeartbeat_GoesThroughRaftMainThread(t *testing.T) {
 	runSimulated(t, func(t *testing.T, n *simnet.Net) {
 		a, b := newNodePair(t, n)
-		b.trans.SetHeartbeatHandler(func(raft.RPC) { t.Error("a heartbeat passed by the main thread") })
+		b.trans.SetHeartbeatHandler(func(raft.RPC) { t.Error("a heartbeat bypassed raft's main thread") })
 		errs := make(chan error, 1)
 		var resp raft.AppendEntriesResponse
 		go func() { errs <- a.trans.AppendEntries(b.id, raftAddress(b.id), newHeartbeat(a.id, 1), &resp) }()

@@ -66,7 +66,7 @@ func TestVerifyIncarnation_DuplicateLiveProcess_IsRejected(t *testing.T) {
 		}
 		time.Sleep(2 * processLivenessTimeout)
 		if code, _ := direct.verifyIncarnation(second); code != "" {
-			t.Errorf("in place of one that fell silent: %q", code)
+			t.Errorf("the second process was rejected with %q after the first one went silent", code)
 		}
 		done()
 
@@ -98,7 +98,7 @@ func TestProbe_FromDuplicateNode_KeepsOriginalAddress(t *testing.T) {
 		}
 		conn.Close()
 		if e := b.Registry().Get("id-a"); e.Address != "a:5626" {
-			t.Errorf("the original is looked for at %s", e.Address)
+			t.Errorf("the address of the original node changed to %s", e.Address)
 		}
 	})
 }

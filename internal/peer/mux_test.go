@@ -166,7 +166,7 @@ func TestDial_AddressReusedByOtherNode_IsRejected(t *testing.T) {
 		})
 		b := openMux(t, n, "b", func(_ *Config, id *Identity) { id.NodeID = "another" })
 		for _, k := range []ConnKind{KindRaft, KindForward, KindEvents} {
-			b.Handle(k, func(net.Conn, Hello) { t.Error("taken for the old node") })
+			b.Handle(k, func(net.Conn, Hello) { t.Error("a connection for the old node was accepted by the new one") })
 			a.Registry().SetEndpoint("id-b", Endpoint{Address: "b:5626"})
 			_, _, err := a.Dial(timeoutContext(t, time.Second), k, "id-b")
 			wrong, ok := errors.AsType[*HelloError](err)
@@ -384,7 +384,7 @@ func TestRegistry_SetEndpointAndRemove(t *testing.T) {
 	b := NewRegistry(map[string]PersistedPeer{"a": {Endpoint: Endpoint{"h:1", "na"}}})
 	if b.SetEndpoint("a", Endpoint{"h:1", "na"}) || b.SetEndpoint("a", Endpoint{}) || b.SetEndpoint("", Endpoint{"h:2", ""}) ||
 		b.SetEndpoint("x", Endpoint{"", "nx"}) {
-		t.Fatal("nothing new was learned as new")
+		t.Fatal("SetEndpoint reported a change although nothing changed")
 	}
 	if !b.SetEndpoint("a", Endpoint{Address: "h:2"}) {
 		t.Fatal("a new address was not learned")

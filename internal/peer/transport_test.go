@@ -298,7 +298,7 @@ func TestRequestVote_AddressReused_DoesNotReachOtherNode(t *testing.T) {
 		defer c.close()
 		respond(c, func(cmd any) (any, error) { t.Errorf("got %T", cmd); return acceptAll(cmd) })
 		if err := requestVote(); err == nil {
-			t.Fatal("the new node's vote was taken for the old one's")
+			t.Fatal("the new node's vote was counted as that of the old node")
 		} else if refused, ok := errors.AsType[*HelloError](err); !ok || refused.Code != CodeWrongTargetNode {
 			t.Fatalf("%v", err)
 		}

@@ -144,9 +144,9 @@ func TestOpen_AnyFileCorrupted_IsRejectedOrHarmless(t *testing.T) {
 			got, err := dumpDir(dir)
 			switch {
 			case err != nil && slices.Contains(harmless, name):
-				t.Errorf("%s, %s: it does not matter, but: %v", name, what, err)
+				t.Errorf("%s, %s: Open rejected harmless damage: %v", name, what, err)
 			case err != nil && (!mentionsFile(err, name) || !hasRemedy(err)):
-				t.Errorf("%s, %s: neither file nor way out is named: %v", name, what, err)
+				t.Errorf("%s, %s: the error does not name both the file and a remedy: %v", name, what, err)
 			case err == nil && got != want:
 				t.Errorf("%s, %s: got\n%.300s\nwant\n%.300s", name, what, got, want)
 			case err == nil && !slices.Contains(harmless, name) && !strings.HasPrefix(what, "bit"):

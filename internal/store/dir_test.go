@@ -328,7 +328,7 @@ func TestBootCount_InterruptedStarts_CountOnce(t *testing.T) {
 			return save(s)
 		}
 		if err := d.incrementBootCount(); err == nil {
-			t.Fatal("counted without the last write")
+			t.Fatal("incrementBootCount succeeded although its last write failed")
 		}
 		_ = d.Close()
 	}

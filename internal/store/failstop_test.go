@@ -105,7 +105,7 @@ func TestWaitForStall_ProcessSuspended_IsNotAStall(t *testing.T) {
 		select {
 		case tick <- time.Now():
 		case <-result:
-			t.Fatal("the disk was given up too soon")
+			t.Fatal("the disk was declared stalled too soon")
 		}
 	}
 	close(done)

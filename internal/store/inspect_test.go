@@ -52,11 +52,11 @@ func TestInspect_ModifiesNothing(t *testing.T) {
 	in, err := Inspect(sound, "1.0.0")
 	if err != nil || !in.InUse || in.HolderPID != os.Getpid() || in.NodeID != d.NodeID() ||
 		in.Membership.ClusterID != "cluster" {
-		t.Errorf("of one in use: %+v, %v", in, err)
+		t.Errorf("Inspect of a directory in use = %+v, %v", in, err)
 	}
 	mustClose(t, d)
 	if in, err := Inspect(sound, "1.0.0"); err != nil || in.InUse {
-		t.Errorf("of one that was closed: %+v, %v", in, err)
+		t.Errorf("Inspect of a closed directory = %+v, %v", in, err)
 	}
 	mustOpen(t, sound) // Inspect has left no lock behind
 }

@@ -170,7 +170,7 @@ func TestOpenOffline_CreatesNothingAndKeepsBootCount(t *testing.T) {
 		t.Errorf("boot %d", d.BootCount())
 	}
 	if _, err := d.Recover("new", recoveryEntries); err == nil {
-		t.Error("a directory that serves was recovered")
+		t.Error("Recover succeeded on a directory that was not opened offline")
 	}
 	if _, err := OpenOffline(path, Options{Fatal: func(error) {}}); !errors.Is(err, ErrInUse) ||
 		!strings.Contains(err.Error(), "stop the sidecar") {

@@ -64,7 +64,7 @@ func TestSnapshots_RoundTrip(t *testing.T) {
 		t.Errorf("%+v", meta)
 	}
 	if _, _, err := s.Open("1-2-3"); !errors.Is(err, fs.ErrNotExist) || len(rec.errs) != 0 {
-		t.Errorf("one that is not there: %v, fatal %v", err, rec.errs)
+		t.Errorf("opening a missing snapshot: got %v and fatal errors %v, want ErrNotExist and none", err, rec.errs)
 	}
 }
 

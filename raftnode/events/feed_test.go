@@ -33,23 +33,23 @@ func testFeedOverflow(t *testing.T) {
 	var f Feed
 	f.Reset(10)
 	if _, ok := f.seek(ID{10, 7}); ok {
-		t.Error("what came before the state is remembered")
+		t.Error("seek found an event from before the reset")
 	}
 	start, ok := f.seek(ID{11, 0})
 	if !ok {
-		t.Fatal("the position behind the state is not known")
+		t.Fatal("seek did not find the first position after the reset")
 	}
 	for i := range uint64(minRetainedEvents/2 + 10) {
 		f.Add(11+i, []lease.Event{grantedEvent("a"), grantedEvent("b")})
 	}
 	if events, _, _, result := f.readBatch(start); result != readOK || events[0].ID != (ID{11, 1}) {
-		t.Errorf("of the last seconds, events are forgotten: %d", result)
+		t.Errorf("recent events were evicted: result %d", result)
 	}
 	time.Sleep(minRetentionTime + time.Nanosecond)
 	last := uint64(11 + minRetainedEvents/2 + 10)
 	f.Add(last, []lease.Event{grantedEvent("a"), grantedEvent("b")})
 	if _, _, _, result := f.readBatch(start); result != readTooSlow {
-		t.Errorf("a reader who fell behind found %d", result)
+		t.Errorf("a reader that fell behind got result %d, want readTooSlow", result)
 	}
 	for _, c := range []struct {
 		after ID
@@ -99,7 +99,7 @@ func TestFeed_LargeEvents_BoundsBytes(t *testing.T) {
 		t.Errorf("%d bytes of values are remembered", kept)
 	}
 	if _, ok := f.seek(ID{events / 2, 0}); ok {
-		t.Error("what was forgotten is said to be known")
+		t.Error("seek found an evicted event")
 	}
 	at, ok := f.seek(ID{2*events - 10, 1})
 	if events, _, _, result := f.readBatch(at); !ok || result != readOK || len(events) != 9 {

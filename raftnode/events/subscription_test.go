@@ -55,7 +55,7 @@ func TestSubscription_EventsNotRead_AgeGrows(t *testing.T) {
 			t.Fatal(err)
 		}
 		if age := s.Staleness(); age != 0 {
-			t.Errorf("up to date, and %v old", age)
+			t.Errorf("staleness of an up-to-date subscription = %v, want 0", age)
 		}
 		f.Add(1, []lease.Event{grantedEvent("a")})
 		time.Sleep(time.Minute)

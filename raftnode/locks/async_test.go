@@ -82,7 +82,7 @@ func TestStart_CallerDisconnected_ReleasesLock(t *testing.T) {
 		}
 		synctest.Wait()
 		if standing, _ := g.state.ClaimStateOf(lease.KindLock, "l", c.Lease); standing != lease.ClaimAbsent {
-			t.Errorf("standing %v after the caller has gone", standing)
+			t.Errorf("got claim state %v after the caller disconnected, want ClaimAbsent", standing)
 		}
 	})
 }
@@ -102,12 +102,12 @@ func TestWithdraw_GrantNotDelivered_ReleasesLock(t *testing.T) {
 		s.UndoAcquire(c)
 		synctest.Wait()
 		if standing, _ := g.state.ClaimStateOf(lease.KindLock, "l", c.Lease); standing != lease.ClaimHolding {
-			t.Errorf("standing %v, although another call of the client has the lock", standing)
+			t.Errorf("got claim state %v, although another request of the client holds the lock", standing)
 		}
 		s.UndoAcquire(repeated)
 		synctest.Wait()
 		if standing, _ := g.state.ClaimStateOf(lease.KindLock, "l", c.Lease); standing != lease.ClaimAbsent {
-			t.Errorf("standing %v after the last withdrawal", standing)
+			t.Errorf("got claim state %v after the last withdrawal, want ClaimAbsent", standing)
 		}
 	})
 }

@@ -76,7 +76,7 @@ func TestDedupSession_ConcurrentCallers_ShareOneOpen(t *testing.T) {
 	for len(s.openSemaphore) == 0 {
 	}
 	if _, err := s.nextCommandID(gone, open); !errors.Is(err, context.Canceled) {
-		t.Errorf("who has gone still waits: %v", err)
+		t.Errorf("a canceled caller got %v, want context.Canceled", err)
 	}
 	close(release)
 	failed := 0

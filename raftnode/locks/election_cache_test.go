@@ -19,7 +19,7 @@ func TestElectionCache_DelayedResponse_DoesNotRestoreLeadership(t *testing.T) {
 	l.invalidate("e", "lease", 105*s)
 	l.recordLeadership("e", "lease", 7, 104*s, 114*s) // sent before the invalidation
 	if _, ok := l.lookup("e", 106*s); ok {
-		t.Error("a renewal that was overtaken brought it back")
+		t.Error("a delayed renewal response restored the leadership")
 	}
 	l.removeExpired(114 * s)
 	l.recordLeadership("e", "lease", 7, 105*s, 115*s)
@@ -39,7 +39,7 @@ func TestElectionCache_DelayedResponse_DoesNotRestoreLeadership(t *testing.T) {
 	}
 	l.removeExpired(170 * s)
 	if len(l.leaderships)+len(l.tombstones) != 0 {
-		t.Errorf("%d that lead and %d that are gone are left", len(l.leaderships), len(l.tombstones))
+		t.Errorf("%d leaderships and %d tombstones remain, want none", len(l.leaderships), len(l.tombstones))
 	}
 }
 
@@ -105,7 +105,7 @@ func TestIsLeader_RenewedDuringResignation_ReturnsFalse(t *testing.T) {
 	}
 	l.recordLeadership("e", "lease", 7, 104*s, 114*s)
 	if _, leads := l.lookup("e", 104*s); !leads {
-		t.Error("a renewal after a resignation that has come to nothing is ignored")
+		t.Error("a renewal after a failed resignation was ignored")
 	}
 }
 

@@ -174,7 +174,8 @@ func TestRecover_KilledAtAnyWrite_IsResumable(t *testing.T) {
 			left := readDiskState(t, dir)
 			alone := len(left.configs[len(left.configs)-1].Servers) == 1
 			if recovered := left.member.ClusterID != before.member.ClusterID; recovered != alone {
-				t.Errorf("it is of cluster %s, alone: %v, and would start", left.member.ClusterID, alone)
+				t.Errorf("the directory would start with cluster ID %s and single member = %v, which do not match",
+					left.member.ClusterID, alone)
 			}
 		}
 		printed, code := chaos.RunProgram(t, args(dir)...)

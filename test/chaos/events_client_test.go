@@ -69,7 +69,7 @@ func TestEvents_SidecarRestarts_AreComplete(t *testing.T) {
 		for _, what := range []string{"granted", "released", "available"} {
 			e := next()
 			if e.Event == "state" {
-				t.Fatalf("a new state, though all is remembered: %+v", e)
+				t.Fatalf("got a new state although the sidecar still has all events: %+v", e)
 			}
 			if what == "available" && e.Event != what {
 				return

@@ -127,7 +127,7 @@ func TestEvents_RestartsAndFailovers_DeliveredExactlyOnce(t *testing.T) {
 	t.Logf("%d events %v; %d states for %d watchers, %d of whom saw one alone", len(c.sorted), kinds, states, len(watchers),
 		whole)
 	if len(c.sorted) < 100 || whole == 0 {
-		t.Error("the test has seen too little")
+		t.Error("too little activity for a meaningful test")
 	}
 	for _, kind := range []string{"granted", "released", "expired", "queued", "dequeued"} {
 		if kinds[kind] == 0 {

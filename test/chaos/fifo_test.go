@@ -259,7 +259,7 @@ func TestFIFO_Failovers_GrantsWaitersInOrder(t *testing.T) {
 		t.Errorf("%d disconnects did not release the grant, want at most 3", l.overdue)
 	}
 	if changes < 2 || len(l.granted) < waiters*6/10 {
-		t.Error("the test has seen too little")
+		t.Error("too little activity for a meaningful test")
 	}
 }
 

@@ -105,7 +105,7 @@ func TestForceRelease_NotifiesHolderAndAppliesLockDelay(t *testing.T) {
 		next := waiting.Await(ttl+2*maxExpiryDelay, word)
 		wantAfterDeadline(t, path, lastDeadline(append(append(before, held), more...)), next.ReceivedAt)
 		if free := forced.SentAt.Add(time.Duration(forced.Body.FreeIn) * time.Millisecond); next.ReceivedAt.Before(free) {
-			t.Errorf("%s: granted %s before what was said to the administrator", path, free.Sub(next.ReceivedAt))
+			t.Errorf("%s: granted %s earlier than free_in_ms promised", path, free.Sub(next.ReceivedAt))
 		}
 		wantIncreasing(t, held.Token, next.Token)
 	})

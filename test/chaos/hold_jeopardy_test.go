@@ -201,7 +201,7 @@ func TestPause_SidecarResumes_SendsNoStaleFrames(t *testing.T) {
 		for {
 			f := long.Await(20*time.Second, "keepalive", "jeopardy", "lost")
 			if f.Event != "keepalive" {
-				t.Fatalf("a hold of ten minutes after a pause of seconds: %s", f)
+				t.Fatalf("a hold with a TTL of ten minutes got %s after a short pause, want a keepalive", f)
 			}
 			if f.ValidFor > 9*60_000 {
 				break

@@ -152,7 +152,7 @@ func TestLongPoll_AnySidecar_MissesNoChange(t *testing.T) {
 	g.Nodes[1].Put(path, "lease", held.Lease).Want(t, 200)
 	select {
 	case a := <-polls[0]:
-		t.Errorf("a renewal is no change: %s", a)
+		t.Errorf("a renewal woke the long poll: %s", a)
 	case <-time.After(300 * time.Millisecond):
 	}
 	term, from := highestTerm(g), time.Now()
@@ -167,7 +167,7 @@ func TestLongPoll_AnySidecar_MissesNoChange(t *testing.T) {
 	now = g.Nodes[0].Get(path).Want(t, 200).Body.Index
 	if a := g.Nodes[1].Get(path, "index", fmt.Sprint(now), "wait", "200ms").Want(t,
 		200); a.ReceivedAt.Sub(a.SentAt) < 200*time.Millisecond || a.Body.Index != now {
-		t.Errorf("a wait that was over: %s", a)
+		t.Errorf("unexpected response to a long poll that should have timed out: %s", a)
 	}
 
 	// Clients that switch sidecars on every poll still see the final holder.
@@ -195,10 +195,10 @@ func TestLongPoll_AnySidecar_MissesNoChange(t *testing.T) {
 	for range followers {
 		p := <-results
 		if p.err != nil {
-			t.Errorf("a follower of the index: %v after %v", p.err, p.owners)
+			t.Errorf("a watcher failed with %v after seeing %v", p.err, p.owners)
 		}
 		if late := time.Since(done); late > 5*time.Second {
-			t.Errorf("a follower of the index saw the last change %s later", late)
+			t.Errorf("a watcher saw the last change %s late", late)
 		}
 		before := 0
 		for _, o := range p.owners {

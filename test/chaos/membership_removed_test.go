@@ -67,7 +67,7 @@ func wantProxy(t *testing.T, g *chaos.Cluster, n *chaos.Node, id string) {
 	t.Helper()
 	for _, m := range g.Leader().Members() {
 		if n.MatchesMember(m) && (m.Role != "proxy" || m.ID != id) {
-			t.Errorf("%s was put out as %s, and is now %+v", n.Name, id, m)
+			t.Errorf("%s was removed with ID %s and should be a proxy, but is %+v", n.Name, id, m)
 		}
 	}
 }

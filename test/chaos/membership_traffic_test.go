@@ -227,6 +227,6 @@ func (tr *traffic) finish(g *chaos.Cluster, what string) {
 	}
 	if seconds := int((took - worst).Seconds()) / share; len(h.grants) < 3*seconds || handovers < seconds/2 ||
 		kept < seconds/2 || len(r.granted) < len(h.grants)/4 {
-		t.Errorf("the clients did too little")
+		t.Errorf("too little activity for a meaningful test")
 	}
 }

@@ -59,7 +59,7 @@ func TestPipeline_CrashesAndDisconnects_KeepsGuarantees(t *testing.T) {
 	running.Wait()
 	t.Logf("%d grants, %d of them of holds; %d calls without a response", o.grants.Load(), o.holds.Load(), o.interrupted.Load())
 	if o.interrupted.Load() == 0 || o.holds.Load() == 0 {
-		t.Error("the faults met no call")
+		t.Error("no request or hold was affected by a fault, so the test is inconclusive")
 	}
 }
 

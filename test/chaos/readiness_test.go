@@ -90,7 +90,7 @@ func wantMinority(t *testing.T, n *chaos.Node, held chaos.Response) {
 		}
 		local := n.Get("/v1/locks/kept", "consistency", "local").Want(t, 200)
 		if h := local.Body.Holders; len(h) != 1 || h[0].Token != held.Body.Token {
-			t.Errorf("the replica has it otherwise: %s", local)
+			t.Errorf("the local read does not show the holder: %s", local)
 		}
 		age, err := strconv.ParseInt(local.Header.Get("Sidelock-Staleness-Ms"), 10, 64)
 		if err != nil || age <= last {

@@ -345,7 +345,7 @@ func TestAPISocket_PermissionsAndReuse(t *testing.T) {
 	}
 	w.Kill()
 	if _, err := os.Stat(w.socket); err != nil {
-		t.Fatalf("a killed process took its socket along: %v", err)
+		t.Fatalf("the socket file of the killed process is missing: %v", err)
 	}
 	w.Start()
 	w.awaitReady()

@@ -109,7 +109,7 @@ func TestEvents_SlowReader_IsDisconnected(t *testing.T) {
 		seen += len(state.Locks)
 	}
 	if seen != names || len(before) > 0 {
-		t.Errorf("the state of %d locks has %d", names, seen)
+		t.Errorf("want %d locks in the state, got %d", names, seen)
 	}
 	awaitLog(t, n, "failed to write response")
 	n.Post("/v1/locks/last", "ttl", "1h").Want(t, 201)
@@ -154,7 +154,7 @@ func TestHold_HalfOpenConnection_KeepsLock(t *testing.T) {
 	wire.Heal()
 	first, err := hold.Next(10 * time.Second)
 	if err != nil || first.Event != "keepalive" {
-		t.Fatalf("the first that came over the healed wire: %s %v", first, err)
+		t.Fatalf("first frame after the link healed = %s, %v; want a keepalive", first, err)
 	}
 	wantHolder(t, other, "job", "client", held.Token)
 	// A close by the client releases the lock even if it arrives late.

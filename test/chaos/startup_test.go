@@ -80,7 +80,7 @@ func TestJoin_DifferentCluster_IsRejected(t *testing.T) {
 	idA := one.Get("/v1/cluster").Want(t, 200).Body.ID
 	idB := other.Get("/v1/cluster").Want(t, 200).Body.ID
 	if idA == idB {
-		t.Fatalf("two clusters of one identity: %s", idA)
+		t.Fatalf("both clusters have the ID %s", idA)
 	}
 	held := other.Post("/v1/locks/ours", "ttl", "1h").Want(t, 201).Body
 	own := one.Post("/v1/locks/mine", "ttl", "1h").Want(t, 201).Body

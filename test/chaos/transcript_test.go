@@ -185,6 +185,6 @@ func sameHeader(want, got string) bool {
 func (s *transcriptShell) wantNoBackgroundJobs() {
 	s.t.Helper()
 	if len(s.background) > 0 {
-		s.t.Errorf("the page never waits for what it runs behind")
+		s.t.Errorf("the page never waits for its background jobs")
 	}
 }

@@ -101,7 +101,7 @@ func TestStorage_ConcurrentObtain_IssuesOneCertificate(t *testing.T) {
 		}
 	}
 	if len(ca.asked) != 0 {
-		t.Error("both programs have asked the authority")
+		t.Error("both programs requested a certificate from the CA")
 	}
 	for _, program := range programs {
 		if _, err := program.CacheManagedCertificate(t.Context(), name); err != nil {

@@ -104,7 +104,7 @@ func TestFinding_HasPositionAndMessage(t *testing.T) {
 		for _, src := range sources {
 			for _, f := range runRules(sampleTree(t, src)) {
 				if f.pos == "" || f.rule == "" || len(f.message) < 20 {
-					t.Errorf("%s: finding is no help: %v", name, f)
+					t.Errorf("%s: the finding lacks a position, a rule or a useful message: %v", name, f)
 				}
 			}
 		}

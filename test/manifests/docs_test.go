@@ -86,7 +86,7 @@ func TestDockerfile_MatchesManifests(t *testing.T) {
 	}
 	for _, m := range regexp.MustCompile(`SIDELOCK_(\w+)=`).FindAllStringSubmatch(dockerfile, -1) {
 		if w.flagValue(strings.ToLower(strings.ReplaceAll(m[1], "_", "-"))) == "" {
-			t.Errorf("the image sets SIDELOCK_%s, and the sidecar's container leaves it at that", m[1])
+			t.Errorf("the image sets SIDELOCK_%s, and the sidecar's container does not override it", m[1])
 		}
 	}
 }

@@ -61,7 +61,7 @@ func TestAlerts_EachHasFiringTestCase(t *testing.T) {
 		}
 		slices.Sort(missed)
 		if !regexp.MustCompile(strings.Join(missed, ".*")).Match(out) {
-			t.Errorf("%s need not fire in any case:\n%s", name, out)
+			t.Errorf("no test case requires %s to fire:\n%s", name, out)
 		}
 	}
 }

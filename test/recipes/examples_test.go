@@ -130,7 +130,7 @@ func TestScripts_NoServerSet_UseDefaultPort(t *testing.T) {
 		`SIDELOCK_SERVER"?\)?(:-|, | \?\? )"?http://localhost:5625[}"]|client.New\(""`)
 	for name, text := range readExamples(t) {
 		if strings.Contains(text, "[SIDELOCK_SERVER=URL]") && !usual.MatchString(text) {
-			t.Errorf("%s: http://localhost:5625 is not what it asks where SIDELOCK_SERVER is not set", name)
+			t.Errorf("%s: does not default to http://localhost:5625 when SIDELOCK_SERVER is not set", name)
 		}
 	}
 }

@@ -76,7 +76,7 @@ func TestScripts_SidecarHangs_StopBeforeNextGrant(t *testing.T) {
 		if a := <-s.granted; a.Status != 201 {
 			t.Errorf("queued contender was not granted the lock while this runs: %s: %s", s.command, a)
 		} else if s.on.jobRunning() {
-			t.Errorf("still runs when another has it: %s", s.command)
+			t.Errorf("the command is still running after another client acquired the lock: %s", s.command)
 		}
 	}
 	cluster.Nodes[0].Resume()

@@ -55,7 +55,7 @@ func TestLockScript_SidecarHangs_StopsBeforeNextGrant(t *testing.T) {
 		t.Fatal(a)
 	}
 	if locks.lastLine() != "stopped" {
-		t.Error("still at work when another has the lock")
+		t.Error("the script is still working after another client acquired the lock")
 	}
 	// Expect the output of both candidates, in the order in which it was printed.
 	election.expect(step{at: "here"}, []string{"stopped", "working, token 1763846400000042"}, false)

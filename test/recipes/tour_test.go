@@ -122,7 +122,7 @@ func startDev(t *testing.T, p page) (*chaos.Cluster, devNode) {
 			}
 			printed += line + "\n"
 		case <-timer.C:
-			t.Fatalf("dev has not said all after %s:\n%s", devTimeout, printed)
+			t.Fatalf("dev has not finished its welcome message after %s:\n%s", devTimeout, printed)
 		}
 	}
 	if onPage := devOutputOnPage(t, p); normalizeDevOutput(onPage) != normalizeDevOutput(printed) {

@@ -123,7 +123,7 @@ func TestPage_ClusterChanges_UpdatesLive(t *testing.T) {
 		}, 50)`)
 	p.awaitCondition("shown.ages.size >= 4")
 	if left := mustEvaluate[string](p, "[...shown.left].join()"); strings.Contains(left, ",") {
-		t.Errorf("time ran while it stood still: %s", left)
+		t.Errorf("the time left changed although cluster time stood still: %s", left)
 	}
 	p.awaitText("#clients-lost", "expired backup db-1", "could not be renewed: ") // known only to this node, not to the cluster
 }
@@ -215,7 +215,7 @@ func TestPage_APIKeyRequired_KeepsKeyInSessionStorage(t *testing.T) {
 	}
 	if mustEvaluate[bool](p, "document.documentElement.outerHTML.includes('"+apiKey+
 		"') || localStorage.length > 0 || document.cookie !== '' || location.href.includes('"+apiKey+"')") {
-		t.Error("the key is where it does not belong")
+		t.Error("the API key leaked into the page, local storage, a cookie or the URL")
 	}
 	p.do(chromedp.Reload())
 	p.awaitText(rowSelector("lock", "web.a"), "web-0")
@@ -237,7 +237,7 @@ func TestPage_APIKeyRequired_KeepsKeyInSessionStorage(t *testing.T) {
 	n.AdminRequest("POST", "/v1/locks/web.b", "owner", "web-1", "ttl", "60s").Want(t, 201)
 	p.awaitText(rowSelector("lock", "web.b"), "web-1")
 	if mustEvaluate[bool](p, "document.querySelector('#key-dialog').open") {
-		t.Error("it asks for a key that it has")
+		t.Error("the page asks for a key although it has one")
 	}
 
 	mustEvaluate[any](p, "document.querySelector('#forget-key').click()")

@@ -64,7 +64,7 @@ func TestFromCertificates_InvalidFiles_FailAtStartup(t *testing.T) {
 				t.Fatal("accepted")
 			}
 			if gap := missingSubstrings(err.Error(), m.want); len(gap) > 0 {
-				t.Errorf("no word of %q in: %v", gap, err)
+				t.Errorf("%q is missing from the error: %v", gap, err)
 			}
 		})
 	}
@@ -84,11 +84,11 @@ func TestFromCertificates_WorldReadableKey_Warns(t *testing.T) {
 	must(t, os.Chmod(f.cert, 0o644))
 	_, log, _ := f.open(t)
 	if log.count("WARN") != 0 || log.count("INFO", "name=sidelock://prod/a", "valid_until=") != 1 {
-		t.Errorf("of certificates that all may read, which are public:\n%s", log.text())
+		t.Errorf("want no warning about world-readable certificates, got:\n%s", log.text())
 	}
 	must(t, os.Chmod(f.key, 0o644))
 	_, log, _ = f.open(t)
 	if log.count("WARN", f.key, "chmod 600") != 1 {
-		t.Errorf("of a key that all may read:\n%s", log.text())
+		t.Errorf("want one warning about a world-readable key, got:\n%s", log.text())
 	}
 }

@@ -35,7 +35,7 @@ func TestSecurityDocs_Scripts_ProduceWorkingCredentials(t *testing.T) {
 		output += string(text)
 	}
 	if gap := missingSubstrings(output, []string{"URI:sidelock://prod/web-0", "notAfter="}); len(gap) > 0 {
-		t.Errorf("no word of %q in:\n%s", gap, output)
+		t.Errorf("%q is missing from the output:\n%s", gap, output)
 	}
 	in := func(name string) string { return filepath.Join(dir, name) }
 

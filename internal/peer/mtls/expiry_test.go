@@ -50,23 +50,23 @@ func TestExpiryWarning_LoggedDailyBeforeAndAfterExpiry(t *testing.T) {
 		time.Sleep(85*day + time.Minute) // the certificate was already an hour old at the start
 		synctest.Wait()
 		if n := soon(); n != 0 {
-			t.Errorf("said %d times with more than %v left:\n%s", n, ExpiryWarningPeriod, log.text())
+			t.Errorf("got %d warnings with more than %v left, want 0:\n%s", n, ExpiryWarningPeriod, log.text())
 		}
 		time.Sleep(14 * day)
 		synctest.Wait()
 		if n := soon(); n != 14 {
-			t.Errorf("said %d times in the last 14 days:\n%s", n, log.text())
+			t.Errorf("got %d warnings in the last 14 days, want 14:\n%s", n, log.text())
 		}
 		time.Sleep(3 * day)
 		synctest.Wait()
 		if n := log.count("WARN certificates have expired", f.cert, "replace the file"); n != 3 {
-			t.Errorf("said %d times in 3 days after the end:\n%s", n, log.text())
+			t.Errorf("got %d warnings in the 3 days after the expiry, want 3:\n%s", n, log.text())
 		}
 		f.writeKeyPair(t, ca.issue("sidelock://prod", validFor(100*day)))
 		time.Sleep(20 * day)
 		synctest.Wait()
 		if n := log.count("WARN"); n != 17 {
-			t.Errorf("of the new one:\n%s", log.text())
+			t.Errorf("want no further warnings after the renewal, got:\n%s", log.text())
 		}
 		cancel()
 		tr.Close()
@@ -88,7 +88,7 @@ func TestExpiryWarning_ShortLivedCertificate_StartsInLastThird(t *testing.T) {
 		}), ca)
 		_, log, _ := f.open(t)
 		if n := log.count("WARN certificates expire soon", f.cert); n != m.want {
-			t.Errorf("of one of %v with %v left, said %d times", m.life, m.left, n)
+			t.Errorf("certificate with a lifetime of %v and %v left: got %d warnings", m.life, m.left, n)
 		}
 	}
 }
@@ -106,7 +106,7 @@ func TestExpiries_TwoCAs_UsesIssuingCA(t *testing.T) {
 		f := newCertFiles(t, c.own.issue("sidelock://prod", validFor(365*day)), old, next)
 		tr, log, _ := f.open(t)
 		if n := log.count("WARN certificates expire soon", f.ca); n != c.want {
-			t.Errorf("with a certificate from %s, said %d times", c.own.cert.Subject, n)
+			t.Errorf("certificate issued by %s: got %d warnings", c.own.cert.Subject, n)
 		}
 		due := slices.ContainsFunc(tr.Expiries(), func(e CertExpiry) bool { return time.Now().After(e.RenewAt()) })
 		if due != (c.want > 0) {

@@ -116,7 +116,7 @@ func TestServer_OtherTLSClients_AreRejected(t *testing.T) {
 	}
 	b := startNode(t, "b", managerFromSecrets(t, oldSecret))
 	if err := dialWithTLSConfig(t, b, func(*tls.Config) {}); err != io.EOF && !strings.Contains(err.Error(), "reset") {
-		t.Errorf("the control, which differs in nothing, got as far as %v", err)
+		t.Errorf("a client with an unmodified TLS configuration got %v, want EOF or a reset", err)
 	}
 }
 
@@ -176,7 +176,7 @@ func TestClient_NotAPeerPort_IsExplained(t *testing.T) {
 			t.Fatal("taken for a peer")
 		}
 		if gap := missingSubstrings(err.Error(), append(want, addr)); len(gap) > 0 {
-			t.Errorf("no word of %q in: %v", gap, err)
+			t.Errorf("%q is missing from the error: %v", gap, err)
 		}
 	}
 	t.Run("HTTP", func(t *testing.T) {

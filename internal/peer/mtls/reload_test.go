@@ -78,7 +78,7 @@ func TestReload_RenewedCertificate_TakesEffect(t *testing.T) {
 		t.Errorf("%v", got)
 	}
 	if end := a.manager.Expiries()[1].NotAfter; time.Until(end) < 600*24*time.Hour {
-		t.Errorf("still the one until %v", end)
+		t.Errorf("the old certificate, which expires at %v, is still in use", end)
 	}
 }
 

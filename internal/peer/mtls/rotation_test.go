@@ -118,10 +118,10 @@ func TestRotation_RemovedSecret_IsRevoked(t *testing.T) {
 	mustBeClosed(t, in)
 	mustBeClosed(t, out)
 	if _, err := left.dial(nodes[0].testNode); err == nil {
-		t.Error("let in by the removed secret")
+		t.Error("a node with only the removed secret was accepted")
 	}
 	if _, err := nodes[0].dial(left.testNode); err == nil {
-		t.Error("called one that only has the removed secret")
+		t.Error("dialing a node with only the removed secret succeeded")
 	}
 	mustAllWork(t, []net.Conn{nodes[0].mustDial(nodes[1].testNode)})
 	nodes[0].testNode.log.await(t, "peer connection closed", "no longer accepted")

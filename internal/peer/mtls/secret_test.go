@@ -67,7 +67,7 @@ func TestFromSecret_InvalidSecret_IsRejectedWithHint(t *testing.T) {
 				want = append(want, "openssl rand -base64 32")
 			}
 			if gap := missingSubstrings(err.Error(), want); len(gap) > 0 {
-				t.Errorf("no word of %q in: %v", gap, err)
+				t.Errorf("%q is missing from the error: %v", gap, err)
 			}
 			if strings.Contains(err.Error(), oldSecret[:12]) || strings.Contains(err.Error(), "changeme") {
 				t.Errorf("the secret is in the error: %v", err)
@@ -108,12 +108,12 @@ func TestFromSecret_WorldReadableFile_Warns(t *testing.T) {
 	}
 	if log := opened(); log.count("WARN") != 0 || log.count("INFO peer connections are encrypted", "issuing="+
 		fingerprint(t, oldSecret)) != 1 {
-		t.Errorf("of a file for its owner alone:\n%s", log.text())
+		t.Errorf("want no warning about a file that only its owner can read, got:\n%s", log.text())
 	}
 	for _, mode := range []os.FileMode{0o644, 0o604} {
 		must(t, os.Chmod(file, mode))
 		if log := opened(); log.count("WARN", file, "chmod 600") != 1 {
-			t.Errorf("of a file with mode %o:\n%s", mode, log.text())
+			t.Errorf("want one warning about a file with mode %o, got:\n%s", mode, log.text())
 		}
 	}
 }

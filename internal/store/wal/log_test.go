@@ -170,7 +170,7 @@ func TestOpen_AfterCrash_HasEveryStoredBatch(t *testing.T) {
 	}
 	if *crashes >= 1000 && (seen["after"] < *crashes/10 || seen["before"] < *crashes/10 ||
 		seen["durable"] < *crashes/100) {
-		t.Errorf("the crashes hit too little: %v", seen)
+		t.Errorf("the crashes covered too few cases: %v", seen)
 	}
 }
 

@@ -236,7 +236,8 @@ func converge(t *rapid.T, w Config, members []Member, proxies []Proxy) ([]Member
 			members = slices.Delete(members, i, i+1)
 		}
 	}
-	t.Fatalf("does not come to rest: %+v for %+v, proxies %+v", Decide(w, members, proxies), members, proxies)
+	t.Fatalf("the membership does not converge: %+v for %+v, proxies %+v",
+		Decide(w, members, proxies), members, proxies)
 	return nil, nil
 }
 
@@ -274,7 +275,7 @@ func checkConverged(t *rapid.T, w Config, members []Member, proxies []Proxy) {
 		return m.Healthy && !m.StableEnoughToPromote || !m.Healthy && m.SinceContact <= g.removeTimeout(m)
 	}
 	if g.countMembers(waits) > 0 && g.countMembers(pending) == 0 {
-		t.Fatalf("a voter that leaves waits for nothing: %+v", members)
+		t.Fatalf("a leaving voter is waiting although no replacement is pending: %+v", members)
 	}
 	if have > w.Voters {
 		t.Fatalf("%d vote, %d are wanted: %+v", have, w.Voters, members)

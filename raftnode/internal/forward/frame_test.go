@@ -34,7 +34,7 @@ func TestFrames_RoundTrip_PreservesContentAndOrder(t *testing.T) {
 	w.closeWithError(io.EOF)
 	<-done
 	if err := w.send(1, 1, nil); !errors.Is(err, io.EOF) {
-		t.Errorf("sent after the end: %v", err)
+		t.Errorf("send after close returned %v, want io.EOF", err)
 	}
 	if _, _, _, err := readFrame(in); err == nil {
 		t.Error("readFrame on the other side succeeded, want an error")
@@ -82,7 +82,7 @@ func TestFrameWriter_SlowReader_IsDisconnected(t *testing.T) {
 			}
 		}
 		if !errors.Is(err, errSlowReader) {
-			t.Errorf("sent on and on: %v", err)
+			t.Errorf("send returned %v, want errSlowReader", err)
 		}
 		<-w.closed
 	})
@@ -118,7 +118,7 @@ func TestConn_Closed_PendingRequestsHaveUnknownOutcome(t *testing.T) {
 		}
 		if _, err := l.send(frameCommand, nil, func([]byte, error) { t.Error("called back") }); !errors.Is(err,
 			replica.ErrNotApplied) {
-			t.Errorf("a call that never left: %v", err)
+			t.Errorf("a request that was never sent returned %v, want ErrNotApplied", err)
 		}
 	}
 }

@@ -121,7 +121,7 @@ func TestLastLeaderTime_Leading_IgnoresEarlierTerms(t *testing.T) {
 
 func TestCheckWallClock_BeforeMinimum_IsRejected(t *testing.T) {
 	if CheckWallClock(MinWallClock.Add(-time.Second)) == nil || CheckWallClock(time.Unix(0, 0)) == nil {
-		t.Error("a clock from before was taken")
+		t.Error("a wall clock before the minimum was accepted")
 	}
 	if err := CheckWallClock(MinWallClock.Add(time.Hour)); err != nil {
 		t.Error(err)

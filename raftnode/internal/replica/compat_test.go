@@ -51,7 +51,7 @@ func TestFSM_NewerData_StopsWithUpgradeHint(t *testing.T) {
 			t.Errorf("%s: continued after the entry: %v", name, err)
 		}
 		if _, err := m.Snapshot(); err == nil {
-			t.Errorf("%s: can be made a snapshot of", name)
+			t.Errorf("%s: Snapshot succeeded, want an error", name)
 		}
 	}
 }

@@ -67,7 +67,7 @@ func TestQueue_Take_IsFIFOAndBoundedByCountAndBytes(t *testing.T) {
 	select {
 	case <-q.ready:
 	default:
-		t.Error("the rest does not ask for a batch")
+		t.Error("the queue did not signal that commands remain")
 	}
 	if n := len(q.TakeBatch()); n != 5 {
 		t.Errorf("then %d", n)
@@ -94,7 +94,7 @@ func TestQueue_CancelAndTake_AreMutuallyExclusive(t *testing.T) {
 	q.Push(a, QueueOptions{})
 	q.Push(b, QueueOptions{})
 	if !a.TryTakeOwnership() || a.TryTakeOwnership() {
-		t.Error("a waiting command could not be cancelled once")
+		t.Error("TryTakeOwnership did not succeed exactly once for a queued command")
 	}
 	if batch := q.TakeBatch(); len(batch) != 1 || batch[0] != b {
 		t.Errorf("the batch has %d commands", len(batch))

@@ -24,7 +24,7 @@ func TestWatchers_MatchingEvent_NotifiesOnce(t *testing.T) {
 	granted := []lease.Event{{Type: lease.EventGranted, Kind: lease.KindLock, Name: "l", Lease: "lease-1"}}
 	w.Notify([]lease.Event{{Type: lease.EventQueued, Kind: lease.KindLock, Name: "l", Lease: "lease-1"}})
 	if len(count) != 0 {
-		t.Errorf("its own enqueueing woke %v", count)
+		t.Errorf("a lease's own queued event woke %v", count)
 	}
 	w.Notify(granted)
 	w.Notify(granted)
@@ -39,7 +39,7 @@ func TestWatchers_MatchingEvent_NotifiesOnce(t *testing.T) {
 		}
 	}
 	if count["gone"] != 0 || len(w.byKey) != 0 {
-		t.Errorf("%d spots are left, and who had gone was woken %d times", len(w.byKey), count["gone"])
+		t.Errorf("%d watch keys remain, and a removed watcher was woken %d times", len(w.byKey), count["gone"])
 	}
 	w.Remove(removed)
 }

@@ -196,7 +196,7 @@ func TestAdvertisedEpoch_NewEpoch_NeverTwoWithLeader(t *testing.T) {
 	for since := time.Duration(0); since < 20*time.Second; since += 100 * time.Millisecond {
 		former, now := AdvertisedUptimeEpoch(old, time.Hour, since), AdvertisedUptimeEpoch(next, since, 0)
 		if former.HasLeader && now.HasLeader {
-			t.Errorf("both are led after %v", since)
+			t.Errorf("both epochs are advertised with a leader after %v", since)
 		}
 		if wanted := since >= uptimeEpochAnnounceDelay; now.HasLeader != wanted || (former.ID == "") != (since > leaderlessUptimeEpochTTL) {
 			t.Errorf("after %v: %+v and %+v", since, former, now)
@@ -213,7 +213,7 @@ func TestDecide_PartitionedDuringNewEpoch_NodeStays(t *testing.T) {
 			own := peer.Identity{ClusterID: "own", UptimeEpoch: AdvertisedUptimeEpoch(old, time.Hour, now)}
 			other := peer.Identity{ClusterID: "own", UptimeEpoch: AdvertisedUptimeEpoch(next, now, 0)}
 			if got := Decide(own, other, Observations{SinceOtherFirstSeen: now - met}); got != SameCluster && got != Undecided {
-				t.Fatalf("%v after the node was cut off, %v after it met the new run: %s", now, now-met, got)
+				t.Fatalf("%v after the node was cut off and %v after it saw the new epoch: got %s", now, now-met, got)
 			}
 		}
 	}

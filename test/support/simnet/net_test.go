@@ -160,7 +160,7 @@ func TestDial_RefusedWithoutListener_HangsOnCutLink(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
 		defer cancel()
 		if _, err := n.Host("a").Dial(ctx, "b:1"); !errors.Is(err, context.DeadlineExceeded) {
-			t.Fatalf("dial over a cut way back: %v", err)
+			t.Fatalf("dial with the return link cut returned %v, want a timeout", err)
 		}
 		n.Heal("b", "a")
 		if _, err := dialAndAccept(t, n, l); err != nil {
