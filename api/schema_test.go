@@ -199,7 +199,8 @@ func TestTypes_MatchSchemas(t *testing.T) {
 				continue
 			}
 			if required == f.optional {
-				t.Errorf("%s.%s: required in the schema = %v, but optional in the Go type = %v", of, name, required, f.optional)
+				t.Errorf("%s.%s: required in the schema = %v, but optional in the Go type = %v",
+					of, name, required, f.optional)
 			}
 			all.compare(t, of.String()+"."+name, *property, f)
 		}

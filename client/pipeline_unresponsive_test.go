@@ -120,7 +120,7 @@ func TestLock_PipelineUnresponsive_ResumesBeforeDeadline(t *testing.T) {
 			})
 		}
 		if lost > 0 {
-			t.Errorf("TTL %v: lost in %d of %d cases; in %d, the client tried to resume through the unresponsive pipeline",
+			t.Errorf("TTL %v: lost in %d of %d cases; in %d, the client tried to resume through the stalled pipeline",
 				ttl, lost, phases, astray)
 		}
 	}

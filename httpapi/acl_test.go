@@ -95,7 +95,7 @@ func TestACL_Lists_ShowOnlyAllowedNames(t *testing.T) {
 	asked = 0
 	resp := doRequest(t, h, withKey(formRequest("GET", "/v1/locks?consistency=local", ""), apitest.ReadKey))
 	if asked != 4 || resp.Header.Get("Sidelock-Index") != "901" || resp.Header.Get("Sidelock-Staleness-Ms") != "4" {
-		t.Errorf("got %d queries, index %s and staleness %s ms; want 4 queries, the first index and the highest staleness",
+		t.Errorf("got %d queries, index %s and staleness %s ms; want 4, the first index and the highest staleness",
 			asked,
 			resp.Header.Get("Sidelock-Index"), resp.Header.Get("Sidelock-Staleness-Ms"))
 	}

@@ -164,7 +164,8 @@ func TestReplicas_SnapshotsAndPowerLoss_Converge(t *testing.T) {
 		}
 		replayed := tc.appliedLog.replay(nil)
 		if tc.restores < 4 || len(tc.appliedLog.digestCounts) != 3 || replayed.state.LastToken() == 0 {
-			t.Errorf("too little activity for a meaningful test: %d snapshots loaded, digests of %d replicas", tc.restores, len(tc.appliedLog.digestCounts))
+			t.Errorf("too little activity for a meaningful test: %d snapshots loaded, digests of %d replicas",
+				tc.restores, len(tc.appliedLog.digestCounts))
 		}
 	}, func(tc *testCluster) { tc.tune = frequentSnapshots })
 }

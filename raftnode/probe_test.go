@@ -56,7 +56,8 @@ func TestProbe_DescribesClusterWithoutSideEffects(t *testing.T) {
 		tc.sleep(time.Second)
 		if again := probe.Send(context.Background(), port, alone.addr(), bootstrap.Status{}); !slices.Equal(again.Report.AddressUnion,
 			v.Report.AddressUnion) {
-			t.Errorf("the probing node became a bootstrap candidate: %v, before %v", again.Report.AddressUnion, v.Report.AddressUnion)
+			t.Errorf("the probing node became a bootstrap candidate: %v, before %v",
+				again.Report.AddressUnion, v.Report.AddressUnion)
 		}
 	})
 }

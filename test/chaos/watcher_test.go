@@ -241,7 +241,8 @@ func (c *eventChecker) checkHolders(w *watcher, s eventSegment) {
 		}
 	}
 	if fmt.Sprint(want) != fmt.Sprint(have) {
-		c.t.Errorf("%s: the state as of %s has holders %v, but the preceding events imply %v", w.name, lastFrame(s.state).ID, have,
+		c.t.Errorf("%s: the state as of %s has holders %v, but the preceding events imply %v",
+			w.name, lastFrame(s.state).ID, have,
 			want)
 	}
 }
