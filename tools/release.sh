@@ -1,7 +1,8 @@
 #!/usr/bin/env bash
-# Builds a release in dist/: an archive for each platform, Linux images and packages, the SBOM and checksums. The output
-# depends only on the commit, the version and the Go release; tools/reproduce.sh verifies this. The images are not built
-# with Docker, because it embeds the build time and Debian's version labels arm64 images as amd64.
+# Builds a release in dist/: an archive for each platform, Linux images and packages, the Helm chart, the SBOM and
+# checksums. The output depends only on the commit, the version and the Go release; tools/reproduce.sh verifies this.
+# The images are not built with Docker, because it embeds the build time and Debian's version labels arm64 images as
+# amd64.
 #
 #     VERSION=v1.0.0 COMMIT=$(git rev-parse HEAD) bash tools/release.sh [OS/ARCH …]
 set -euo pipefail
@@ -34,6 +35,19 @@ build_image() {
   rm -r $dir
 }
 
+# package_chart writes the archive that `helm package` would write, without compiling Helm.
+package_chart() {
+  if ! [[ $number =~ ^[0-9]+\.[0-9]+\.[0-9]+(-.+)?$ ]]; then
+    echo "skipping the Helm chart, because $VERSION is not a semantic version" >&2
+    return
+  fi
+  cp -r deploy/helm/sidelock dist/
+  cp LICENSE dist/sidelock/
+  sed -i -E "s/^(version|appVersion): .*/\1: $number/" dist/sidelock/Chart.yaml
+  reproducible_tar -C dist -c sidelock | gzip -n9 >"dist/sidelock-$number.tgz"
+  rm -r dist/sidelock
+}
+
 rm -rf dist
 mkdir -p dist/common
 SOURCE_DATE_EPOCH=$mtime TZ=UTC go run ./tools/manpages dist/common "$VERSION"
@@ -55,6 +69,7 @@ for target in "${targets[@]}"; do
   rm -r "dist/$name"
 done
 
+package_chart
 go tool -modfile=tools/mod/go.mod cyclonedx-gomod app -json -std -licenses=false -noserial -notimestamp -output "dist/sidelock_$number.cdx.json" -main . .
 rm -r dist/common
 (cd dist && sha256sum -- * >SHA256SUMS)

@@ -126,7 +126,7 @@ var mutations = []mutation{
 
 func TestRules_DetectViolations(t *testing.T) {
 	for _, r := range rules() {
-		if !slices.ContainsFunc(mutations, func(s mutation) bool { return s.rule == r.name }) {
+		if !slices.ContainsFunc(slices.Concat(mutations, chartMutations), func(s mutation) bool { return s.rule == r.name }) {
 			t.Errorf("no violation is known for the rule %s: add one", r.name)
 		}
 	}

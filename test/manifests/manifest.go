@@ -22,8 +22,10 @@ import (
 	"sigs.k8s.io/yaml"
 )
 
-// manifest holds the Kubernetes objects that kustomize produces for one variant.
+// manifest holds the Kubernetes objects that kustomize or Helm produces for one variant.
 type manifest struct {
+	peerSecretName string // the Secret that all workloads of the cluster must mount
+
 	statefulSets      []appsv1.StatefulSet
 	deployments       []appsv1.Deployment
 	cronJobs          []batchv1.CronJob
@@ -33,6 +35,23 @@ type manifest struct {
 	disruptionBudgets []policyv1.PodDisruptionBudget
 	autoscalers       []autoscalingv2.HorizontalPodAutoscaler
 	podMonitors       []monitoringv1.PodMonitor
+	serviceMonitors   []monitoringv1.ServiceMonitor
+
+	// Only the Helm chart has the following kinds, and no rule checks them.
+	prometheusRules []monitoringv1.PrometheusRule
+	configMaps      []corev1.ConfigMap
+	serviceAccounts []corev1.ServiceAccount
+	pods            []corev1.Pod
+}
+
+// secretData returns the data of the named Secret, or nil if there is none.
+func (m *manifest) secretData(name string) map[string][]byte {
+	for _, s := range m.secrets {
+		if s.Name == name {
+			return s.Data
+		}
+	}
+	return nil
 }
 
 // kustomizeMu serializes calls to kustomize, which uses global variables.
@@ -61,7 +80,7 @@ func buildManifest(src fs.FS, variant string, overrides map[string]string) (*man
 	if err != nil {
 		return nil, err
 	}
-	m := &manifest{}
+	m := &manifest{peerSecretName: "sidelock-peer"}
 	for _, r := range resources.Resources() {
 		text, err := r.AsYAML()
 		if err != nil {
@@ -99,6 +118,16 @@ func (m *manifest) addObject(text []byte) error {
 		return decodeStrictAndAppend(&m.autoscalers, text)
 	case "monitoring.coreos.com/v1 PodMonitor":
 		return decodeStrictAndAppend(&m.podMonitors, text)
+	case "monitoring.coreos.com/v1 ServiceMonitor":
+		return decodeStrictAndAppend(&m.serviceMonitors, text)
+	case "monitoring.coreos.com/v1 PrometheusRule":
+		return decodeStrictAndAppend(&m.prometheusRules, text)
+	case "v1 ConfigMap":
+		return decodeStrictAndAppend(&m.configMaps, text)
+	case "v1 ServiceAccount":
+		return decodeStrictAndAppend(&m.serviceAccounts, text)
+	case "v1 Pod":
+		return decodeStrictAndAppend(&m.pods, text)
 	}
 	return fmt.Errorf("unsupported object kind %s %s", typeMeta.APIVersion, typeMeta.Kind)
 }

@@ -26,9 +26,13 @@ type cluster struct {
 	t       *testing.T
 	dir     string
 	members []string
+	objects *manifest // provides the Secrets
 }
 
-func newCluster(t *testing.T) *cluster { return &cluster{t: t, dir: t.TempDir()} }
+// newCluster returns a cluster that has the peer secret of the kustomize variants.
+func newCluster(t *testing.T) *cluster {
+	return &cluster{t: t, dir: t.TempDir(), objects: buildVariant(t, "statefulset")}
+}
 
 // names returns the path of the file that replaces the DNS name of the headless Service.
 func (c *cluster) names() string { return filepath.Join(c.dir, "names") }
@@ -62,16 +66,21 @@ func (c *cluster) variables(w workload, name, peer string) []string {
 	if err != nil {
 		c.t.Fatal(err)
 	}
-	for _, flag := range []string{"data-dir", "peer-secret-file"} {
-		path := own[envForFlag(flag)]
+	for _, flag := range []string{"data-dir", "peer-secret-file", "api-tls-cert", "api-tls-key", "api-auth-file"} {
+		path, set := own[envForFlag(flag)]
+		if !set {
+			continue
+		}
 		m, ok := findMount(w.sidecar(), path)
 		if !ok {
 			c.t.Fatalf("--%s %s is on no volume", flag, path)
 		}
 		own[envForFlag(flag)] = filepath.Join(c.dir, name, m.Name, strings.TrimPrefix(path, m.MountPath))
+		if secret := w.volume(m.Name).Secret; secret != nil {
+			writeFile(c.t, own[envForFlag(flag)], string(c.objects.secretData(secret.SecretName)[filepath.Base(path)]))
+		}
 	}
-	writeFile(c.t, own[envForFlag("peer-secret-file")], testSecret)
-	if want := "dns:web-sidelock:5626"; own[envForFlag("join")] != want {
+	if want := "dns:" + c.objects.services[0].Name + ":5626"; own[envForFlag("join")] != want {
 		c.t.Fatalf("--join is %s, want %s", own[envForFlag("join")], want)
 	}
 	own[envForFlag("join")] = "file:" + c.names()

@@ -42,6 +42,7 @@ func rules() []rule {
 		{"proxy", checkJobIsProxy},
 		{"cluster-name", perWorkload(checkClusterName)},
 		{"monitor", checkPodMonitor},
+		{"service-monitor", checkServiceMonitor},
 		{"mesh", perWorkload(checkMeshExclusions)},
 	}
 }

@@ -2,6 +2,7 @@ package manifests
 
 import (
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -11,9 +12,6 @@ import (
 	"k8s.io/apimachinery/pkg/labels"
 	"k8s.io/apimachinery/pkg/util/intstr"
 )
-
-// peerSecretName is the name of the Secret that all workloads of a cluster mount.
-const peerSecretName = "sidelock-peer"
 
 // These are the conventional ports.
 const (
@@ -41,24 +39,20 @@ func checkPeerSecret(m *manifest, _ serverFacts, errorf reportFunc) {
 		case !ok || source == nil || !mounted.ReadOnly || mounted.SubPath != "":
 			errorf("%s: %s must be in a Secret volume that is mounted read-only and without subPath", w.name, file)
 			continue
-		case source.SecretName != peerSecretName:
+		case source.SecretName != m.peerSecretName:
 			errorf("%s: the Secret is named %s, want the fixed name %s, which all workloads share", w.name, source.SecretName,
-				peerSecretName)
+				m.peerSecretName)
 		case source.DefaultMode == nil || *source.DefaultMode&0o337 != 0:
 			errorf("%s: the peer secret's file mode must be at most 0440", w.name)
 		}
 		for _, c := range w.podTemplate.Spec.Containers {
-			if _, too := findMount(c, file); too || mountsVolume(c, mounted.Name) {
+			if _, too := findMount(c, file); !w.isCentral() && (too || mountsVolume(c, mounted.Name)) {
 				errorf("%s: container %s must not mount the peer secret", w.name, c.Name)
 			}
 		}
-		for _, s := range m.secrets {
-			if key := strings.TrimPrefix(file, mounted.MountPath+"/"); s.Name != source.SecretName || len(s.Data[key]) == 0 {
-				errorf("%s: key %s is missing from Secret %s", w.name, key, source.SecretName)
-			}
-		}
-		if w.kind != "CronJob" && len(m.secrets) != 1 {
-			errorf("%s: %d secrets, want one", w.name, len(m.secrets))
+		key := strings.TrimPrefix(file, mounted.MountPath+"/")
+		if w.kind != "CronJob" && len(m.secretData(source.SecretName)[key]) == 0 {
+			errorf("%s: key %s is missing from Secret %s", w.name, key, source.SecretName)
 		}
 	}
 }
@@ -92,18 +86,21 @@ func checkDataDirVolume(m *manifest, _ serverFacts, errorf reportFunc) {
 	}
 }
 
-// checkAPINotExposed checks that the API listens on its default loopback address and that no port or Service exposes
-// it.
+// checkAPINotExposed checks that an API without TLS and API keys listens on its default loopback address, and that no
+// port or Service exposes it.
 func checkAPINotExposed(m *manifest, _ serverFacts, errorf reportFunc) {
 	for _, w := range m.workloads() {
-		for _, flag := range []string{"api-addr", "api-insecure-no-tls", "api-insecure-no-auth"} {
+		for _, flag := range []string{"api-insecure-no-tls", "api-insecure-no-auth"} {
 			if w.flagValue(flag) != "" {
 				errorf("%s: --%s must not be set", w.name, flag)
 			}
 		}
+		if w.flagValue("api-addr") != "" && !w.hasSecureAPI() {
+			errorf("%s: --api-addr requires TLS and API keys", w.name)
+		}
 		for _, c := range w.containers() {
 			for _, p := range c.Ports {
-				if p.ContainerPort == apiPort || p.HostPort != 0 {
+				if p.ContainerPort == apiPort && !w.hasSecureAPI() || p.HostPort != 0 {
 					errorf("%s: container %s exposes port %d", w.name, c.Name, p.ContainerPort)
 				}
 			}
@@ -114,11 +111,16 @@ func checkAPINotExposed(m *manifest, _ serverFacts, errorf reportFunc) {
 	}
 	for _, s := range m.services {
 		for _, p := range s.Spec.Ports {
-			if p.Port == apiPort || p.TargetPort.IntValue() == apiPort {
-				errorf("Service %s exposes the API port", s.Name)
+			if (p.Port == apiPort || p.TargetPort.IntValue() == apiPort) && !m.hasSecureAPI() {
+				errorf("Service %s exposes the API port without TLS and API keys", s.Name)
 			}
 		}
 	}
+}
+
+// hasSecureAPI reports whether the API of every workload requires TLS and API keys.
+func (m *manifest) hasSecureAPI() bool {
+	return !slices.ContainsFunc(m.workloads(), func(w workload) bool { return !w.hasSecureAPI() })
 }
 
 // checkHeadlessJoinService checks that --join names a headless Service that resolves to all members, including those
@@ -146,7 +148,8 @@ func checkHeadlessJoinService(m *manifest, _ serverFacts, errorf reportFunc) {
 	}
 }
 
-// checkNetworkPolicy checks that ingress is allowed only from the cluster's sidecars and from Prometheus.
+// checkNetworkPolicy checks that ingress is allowed only from the cluster's sidecars and from Prometheus. An API
+// with TLS and API keys may be open to everyone.
 func checkNetworkPolicy(m *manifest, _ serverFacts, errorf reportFunc) {
 	if len(m.networkPolicies) == 0 && len(m.services) == 0 {
 		return // a job relies on the NetworkPolicy and Service of an existing cluster
@@ -159,6 +162,9 @@ func checkNetworkPolicy(m *manifest, _ serverFacts, errorf reportFunc) {
 	rulesByPort := map[int]int{}
 	for _, rule := range spec.Ingress {
 		for _, p := range rule.Ports {
+			if p.Port.IntValue() == apiPort && m.hasSecureAPI() {
+				continue
+			}
 			rulesByPort[p.Port.IntValue()]++
 			if own := p.Port.IntValue() == peerPort; own && !allowsOnlyClusterPods(rule.From, &spec.PodSelector) || !own &&
 				!allowsOnlyOneNamespace(rule.From) {
@@ -289,13 +295,16 @@ func checkClusterName(w workload, errorf reportFunc) {
 	}
 }
 
-// checkMeshExclusions checks that peer traffic and probes bypass service mesh proxies.
+// checkMeshExclusions checks that peer traffic, probes and the API of central nodes bypass service mesh proxies.
 func checkMeshExclusions(w workload, errorf reportFunc) {
-	own := fmt.Sprint(peerPort)
+	own, inbound := fmt.Sprint(peerPort), fmt.Sprintf("%d,%d", peerPort, opsPort)
+	if w.isCentral() {
+		inbound = fmt.Sprintf("%d,%s", apiPort, inbound)
+	}
 	for name, want := range map[string]string{
-		"traffic.sidecar.istio.io/excludeInboundPorts":  own + "," + fmt.Sprint(opsPort),
+		"traffic.sidecar.istio.io/excludeInboundPorts":  inbound,
 		"traffic.sidecar.istio.io/excludeOutboundPorts": own,
-		"config.linkerd.io/skip-inbound-ports":          own + "," + fmt.Sprint(opsPort),
+		"config.linkerd.io/skip-inbound-ports":          inbound,
 		"config.linkerd.io/skip-outbound-ports":         own,
 	} {
 		if got := w.podTemplate.Annotations[name]; got != want {
@@ -312,6 +321,25 @@ func checkPodMonitor(m *manifest, _ serverFacts, errorf reportFunc) {
 				if e.Port == nil || namedPort(w.sidecar(), *e.Port) != addrPort(w.flagValue("ops-addr")) || e.Path != "/metrics" {
 					errorf("%s: PodMonitor %s does not scrape /metrics on the port of --ops-addr", w.name, p.Name)
 				}
+			}
+		}
+	}
+}
+
+// checkServiceMonitor checks that each ServiceMonitor scrapes /metrics on the port of --ops-addr through one Service.
+func checkServiceMonitor(m *manifest, _ serverFacts, errorf reportFunc) {
+	for _, monitor := range m.serviceMonitors {
+		var ports []corev1.ServicePort
+		for _, s := range m.services {
+			if selectorMatches(&monitor.Spec.Selector, s.Labels) {
+				ports = append(ports, s.Spec.Ports...)
+			}
+		}
+		endpoints := monitor.Spec.Endpoints
+		for _, w := range m.workloads() {
+			if len(ports) != 1 || len(endpoints) != 1 || endpoints[0].Port != ports[0].Name ||
+				endpoints[0].Path != "/metrics" || ports[0].TargetPort.IntValue() != addrPort(w.flagValue("ops-addr")) {
+				errorf("%s: ServiceMonitor %s does not scrape /metrics on the port of --ops-addr", w.name, monitor.Name)
 			}
 		}
 	}

@@ -14,6 +14,9 @@ import (
 // checkNativeSidecar checks that the application starts only after the sidecar has started, and that the sidecar stops
 // only after the application has exited.
 func checkNativeSidecar(w workload, errorf reportFunc) {
+	if w.isCentral() {
+		return
+	}
 	c := w.sidecar()
 	if c.RestartPolicy == nil || *c.RestartPolicy != corev1.ContainerRestartPolicyAlways || c.StartupProbe == nil {
 		errorf("%s: want an init container named sidelock with restartPolicy Always and a startup probe", w.name)
@@ -24,7 +27,7 @@ func checkNativeSidecar(w workload, errorf reportFunc) {
 }
 
 // checkEnvMatchesFlags checks that each environment variable corresponds to a flag of serve. At run time, an unknown
-// variable would only log a warning.
+// variable would only log a warning. SIDELOCK_SERVER is for the commands that operators run in the container.
 func checkEnvMatchesFlags(m *manifest, f serverFacts, errorf reportFunc) {
 	for _, w := range m.workloads() {
 		if args := w.sidecar().Args; len(args) != 1 || args[0] != "serve" {
@@ -34,7 +37,7 @@ func checkEnvMatchesFlags(m *manifest, f serverFacts, errorf reportFunc) {
 		}
 		for _, e := range w.sidecar().Env {
 			ours := strings.HasPrefix(e.Name, "SIDELOCK_")
-			if ours && !f.serveFlags[flagForEnv(e.Name)] {
+			if ours && e.Name != "SIDELOCK_SERVER" && !f.serveFlags[flagForEnv(e.Name)] {
 				errorf("%s: %s does not correspond to a flag of sidelock serve", w.name, e.Name)
 			}
 			if !ours && e.Name != "GOMEMLIMIT" && e.Name != "SERVICE" {
@@ -98,7 +101,10 @@ func checkGracePeriod(m *manifest, f serverFacts, errorf reportFunc) {
 				errorf("%s: --drain-timeout: %v", w.name, err)
 			}
 		}
-		need := appStopTimeout + drain + f.leaveTimeout + f.closeTimeout
+		need := drain + f.leaveTimeout + f.closeTimeout
+		if !w.isCentral() {
+			need += appStopTimeout
+		}
 		if s := w.podTemplate.Spec.TerminationGracePeriodSeconds; s == nil || time.Duration(*s)*time.Second < need {
 			errorf("%s: terminationGracePeriodSeconds is less than %s", w.name, need)
 		}

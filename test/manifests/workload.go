@@ -49,9 +49,20 @@ func replicasOrDefault(n *int32) int {
 	return int(*n)
 }
 
-// sidecar returns the init container named sidelock, or the zero value if there is none.
+// isCentral reports whether the pods run only sidelock, for applications in other pods.
+func (w workload) isCentral() bool {
+	containers := w.podTemplate.Spec.Containers
+	return len(containers) == 1 && containers[0].Name == "sidelock"
+}
+
+// hasSecureAPI reports whether the API requires TLS and API keys.
+func (w workload) hasSecureAPI() bool {
+	return w.flagValue("api-tls-cert") != "" && w.flagValue("api-tls-key") != "" && w.flagValue("api-auth-file") != ""
+}
+
+// sidecar returns the container named sidelock, or the zero value if there is none.
 func (w workload) sidecar() corev1.Container {
-	for _, c := range w.podTemplate.Spec.InitContainers {
+	for _, c := range w.containers() {
 		if c.Name == "sidelock" {
 			return c
 		}

@@ -7,6 +7,8 @@
 //	probe times DIR FROM TO     prints the time with no leader and with two leaders (Unix times in seconds)
 //
 // DIR contains one file per pod. The compete and lead commands write a record for every 5 ms of work.
+//
+// To use central nodes instead of a sidecar, set SIDELOCK_SERVER, SIDELOCK_API_CA and SIDELOCK_API_KEY_FILE.
 package main
 
 import (
@@ -30,12 +32,24 @@ func main() {
 	}
 }
 
+func newClient(owner string) (*client.Client, error) {
+	options := []client.Option{client.WithOwner(owner)}
+	if keyFile := os.Getenv("SIDELOCK_API_KEY_FILE"); keyFile != "" {
+		ca, err := os.ReadFile(os.Getenv("SIDELOCK_API_CA"))
+		if err != nil {
+			return nil, err
+		}
+		options = append(options, client.WithCA(ca), client.WithAPIKeyFile(keyFile))
+	}
+	return client.New("", options...)
+}
+
 func run(ctx context.Context, args []string) error {
 	host, err := os.Hostname()
 	if err != nil {
 		return err
 	}
-	c, err := client.New("", client.WithOwner(host))
+	c, err := newClient(host)
 	if err != nil {
 		return err
 	}

@@ -1,0 +1,270 @@
+# Alerts for sidelock clusters. Each cluster needs its own Prometheus job (see prometheus.yaml).
+# docs/operations/troubleshooting.md has a runbook for each alert.
+# To test the rules, run: promtool test rules sidelock.rules.test.yaml
+
+groups:
+  - name: sidelock
+    rules:
+      - alert: SidelockTargetDown
+        expr: up{job=~".*sidelock.*"} == 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.job }}: {{ $labels.instance }} cannot be scraped"
+          description: "Locks remain available as long as the cluster has quorum. Run `sidelock status` on that machine. If the sidecar does not respond, check its latest log entries."
+          runbook_url: https://github.com/sidelock/sidelock/blob/main/docs/operations/troubleshooting.md#sidelocktargetdown
+
+      - alert: SidelockNoLeader
+        expr: max by (job) (sidelock_raft_has_leader) == 0
+        for: 30s
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.job }}: the cluster has no Raft leader"
+          description: "No lock can be granted or renewed. Lock holders will stop working when their TTL expires. Run `sidelock status` to find the missing voters, and restart them."
+          runbook_url: https://github.com/sidelock/sidelock/blob/main/docs/operations/troubleshooting.md#sidelocknoleader
+
+      - alert: SidelockNoCommits
+        expr: max by (job) (sidelock_raft_commit_wait_seconds) > 5
+        for: 30s
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.job }}: the Raft leader has committed nothing for {{ $value | humanizeDuration }}"
+          description: "No lock can be granted or renewed. The voters respond, but log entries are not replicated to a quorum. Check their disks and the network between them, especially its MTU."
+          runbook_url: https://github.com/sidelock/sidelock/blob/main/docs/operations/troubleshooting.md#sidelocknocommits
+
+      # SidelockNoLeader requires at least one scraped sidecar. If Prometheus discovers no targets at all, SidelockDown
+      # does not fire either, so add an alert on absent(up{job="YOURS"}).
+      - alert: SidelockDown
+        expr: max by (job) (up{job=~".*sidelock.*"}) == 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.job }}: no sidecar can be scraped"
+          description: "Run `sidelock status` on one of their machines. If it prints `healthy`, the problem is between Prometheus and the sidecars. If no sidecar is running, no lock can be granted or renewed."
+          runbook_url: https://github.com/sidelock/sidelock/blob/main/docs/operations/troubleshooting.md#sidelockdown
+
+      # Clusters of one or two nodes never tolerate a failure. A three-node cluster tolerates none while a node
+      # restarts.
+      - alert: SidelockNoFailureTolerance
+        expr: >-
+          max by (job) (sidelock_raft_failure_tolerance) == 0
+          and on (job) sum by (job) (max by (job, role) (sidelock_nodes)) >= 3
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.job }}: one more voter failure will cause quorum loss"
+          description: "Locks are still available. Run `sidelock members` to find the missing node, then restart it or add another one."
+          runbook_url: https://github.com/sidelock/sidelock/blob/main/docs/operations/troubleshooting.md#sidelocknofailuretolerance
+
+      - alert: SidelockMultipleClusters
+        expr: count by (job) (count by (job, cluster_id) (sidelock_cluster_info)) > 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.job }}: {{ $value }} clusters instead of one (split brain)"
+          description: "Each cluster can grant the same lock, so two jobs may run concurrently. Keep one cluster, and see the runbook for how to move the other nodes into it."
+          runbook_url: https://github.com/sidelock/sidelock/blob/main/docs/operations/troubleshooting.md#sidelockmultipleclusters
+
+      # Fires on more than 10 expirations in 5 minutes, if that is over three times the rate of the preceding hour.
+      - alert: SidelockExpirySpike
+        expr: >-
+          sum by (job) (increase(sidelock_grants_ended_total{reason="expired"}[5m])) > 10
+          and on (job) sum by (job) (rate(sidelock_grants_ended_total{reason="expired"}[5m]))
+          > 3 * sum by (job) (rate(sidelock_grants_ended_total{reason="expired"}[1h] offset 5m))
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.job }}: {{ $value | printf `%.0f` }} leases expired within 5 minutes, far more than usual"
+          description: "Lock holders are crashing, pausing, or failing to release their locks, which other clients may now hold. Run `sidelock watch` to see each expiring lock and its holder."
+          runbook_url: https://github.com/sidelock/sidelock/blob/main/docs/operations/troubleshooting.md#sidelockexpiryspike
+
+      # Each election starts a new term. A rolling restart may cause one election per voter.
+      - alert: SidelockLeaderFlapping
+        expr: >-
+          max by (job) (sidelock_raft_term) - max by (job) (sidelock_raft_term offset 15m)
+          > 1 + max by (job) (sidelock_nodes{role="voter"})
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.job }}: the Raft leader changes too often"
+          description: "Locks stay held, but requests wait up to a second at each change. A disk, the network or a machine is too slow. Run `sidelock doctor` on each machine."
+          runbook_url: https://github.com/sidelock/sidelock/blob/main/docs/operations/troubleshooting.md#sidelockleaderflapping
+
+      # Losing the leader and finding it again count as two changes. An election affects every sidecar, whereas a broken
+      # link affects only one.
+      - alert: SidelockLinkFlapping
+        expr: >-
+          increase(sidelock_raft_leader_changes_total[15m]) / 2 - on (job) group_left ()
+          (max by (job) (sidelock_raft_term) - max by (job) (sidelock_raft_term offset 15m)) > 5
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.job }}: {{ $labels.instance }} lost the Raft leader {{ $value | printf `%.0f` }} times within 15 minutes, while other nodes did not"
+          description: "Locks are still available, but requests to this node stall for up to a few seconds each time. Fix the network of that machine, or give it more CPU."
+          runbook_url: https://github.com/sidelock/sidelock/blob/main/docs/operations/troubleshooting.md#sidelocklinkflapping
+
+      # Only a successful round resets the metric, so the alert also fires for a job that fails every few minutes.
+      - alert: SidelockRoundOverdue
+        expr: max by (job, name) (sidelock_round_overdue_seconds) > 60
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.job }}: job {{ $labels.name }} has been overdue for {{ $value | humanizeDuration }}"
+          description: "This job has been failing, or has missed a round. `sidelock jobs` shows its last result and its last success."
+          runbook_url: https://github.com/sidelock/sidelock/blob/main/docs/operations/troubleshooting.md#sidelockroundoverdue
+
+      - alert: SidelockSlowFsync
+        expr: histogram_quantile(0.99, sum by (job, instance, le) (rate(sidelock_fsync_duration_seconds_bucket[5m]))) > 0.1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.job }}: p99 fsync latency on {{ $labels.instance }} is {{ $value | humanizeDuration }}"
+          description: "Locks are still available, but acquiring them may be slow and the Raft leader may change. Check what else is writing to that disk."
+          runbook_url: https://github.com/sidelock/sidelock/blob/main/docs/operations/troubleshooting.md#sidelockslowfsync
+
+      - alert: SidelockCertificateExpiry
+        expr: >-
+          sidelock_certificate_expiry_timestamp_seconds - time() > 0
+          and sidelock_certificate_renewal_timestamp_seconds < time()
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.job }}: the {{ $labels.use }} certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
+          description: "Once it expires, new connections will fail. Replace the file named in the sidecar's log, as described in the runbook. No restart is needed. If the new file is rejected, the reason is logged."
+          runbook_url: https://github.com/sidelock/sidelock/blob/main/docs/operations/troubleshooting.md#sidelockcertificateexpiry
+
+      - alert: SidelockCertificateExpiry
+        expr: time() - sidelock_certificate_expiry_timestamp_seconds >= 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.job }}: the {{ $labels.use }} certificate of {{ $labels.instance }} expired {{ $value | humanizeDuration }} ago"
+          description: "Only established connections still work. The next network interruption will isolate this node, and the cluster may lose quorum. Replace the certificate now, as described in the runbook. No restart is needed."
+          runbook_url: https://github.com/sidelock/sidelock/blob/main/docs/operations/troubleshooting.md#sidelockcertificateexpiry
+
+      # Certificates have their own alert, and the next rule covers the alarms that concern the whole cluster.
+      - alert: SidelockAlarm
+        expr: sidelock_alarm{type!~"certificate_expir.*|rounds_full|values_full|split_brain"} == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.job }}: {{ $labels.instance }} has the alarm {{ $labels.type }}"
+          description: "Run `sidelock status` on that node for the details and the remedy. The runbook explains each type of alarm."
+          runbook_url: https://github.com/sidelock/sidelock/blob/main/docs/operations/troubleshooting.md#sidelockalarm
+
+      - alert: SidelockAlarm
+        expr: max by (job, type) (sidelock_alarm{type=~"rounds_full|values_full|split_brain"}) == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.job }}: the cluster has the alarm {{ $labels.type }}"
+          description: "Run `sidelock status` on any node for the details and the remedy. The runbook explains each type of alarm."
+          runbook_url: https://github.com/sidelock/sidelock/blob/main/docs/operations/troubleshooting.md#sidelockalarm
+
+      # SidelockNoLeader covers the case in which no node has a Raft leader.
+      - alert: SidelockNodeUnavailable
+        expr: >-
+          (sidelock_ready == 0 or sidelock_raft_has_leader == 0)
+          and on (job) max by (job) (sidelock_raft_has_leader) == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.job }}: {{ $labels.instance }} is running but cannot grant locks"
+          description: "Clients of this node cannot acquire locks. Run `sidelock status` on that machine to see why."
+          runbook_url: https://github.com/sidelock/sidelock/blob/main/docs/operations/troubleshooting.md#sidelocknodeunavailable
+
+      # The `limit` label identifies the limit being approached. Templates cannot use a rule's own labels, so each limit
+      # has a separate rule.
+      - alert: SidelockNearLimit
+        expr: max by (job) (sidelock_leases) / max by (job) (sidelock_leases_limit) > 0.8
+        for: 5m
+        labels: {severity: warning, limit: leases}
+        annotations:
+          summary: "{{ $labels.job }}: leases are at {{ $value | humanizePercentage }} of the limit"
+          description: "At the limit, new locks are rejected. Held locks can still be renewed. Release unused locks, or use shorter TTLs."
+          runbook_url: https://github.com/sidelock/sidelock/blob/main/docs/operations/troubleshooting.md#sidelocknearlimit
+
+      - alert: SidelockNearLimit
+        expr: max by (job) (sidelock_state_bytes) / max by (job) (sidelock_state_limit_bytes) > 0.8
+        for: 5m
+        labels: {severity: warning, limit: bytes}
+        annotations:
+          summary: "{{ $labels.job }}: the size of names and metadata is at {{ $value | humanizePercentage }} of the limit"
+          description: "At the limit, new locks are rejected. Held locks can still be renewed. Release unused locks, or use shorter TTLs."
+          runbook_url: https://github.com/sidelock/sidelock/blob/main/docs/operations/troubleshooting.md#sidelocknearlimit
+
+      - alert: SidelockNearLimit
+        expr: max by (job) (sidelock_value_bytes) / max by (job) (sidelock_value_limit_bytes) > 0.8
+        for: 5m
+        labels: {severity: warning, limit: values}
+        annotations:
+          summary: "{{ $labels.job }}: lock values are at {{ $value | humanizePercentage }} of the limit"
+          description: "At the limit, new values are rejected. Locks are still granted. Delete unused values, or raise the limit."
+          runbook_url: https://github.com/sidelock/sidelock/blob/main/docs/operations/troubleshooting.md#sidelocknearlimit
+
+      - alert: SidelockNearLimit
+        expr: max by (job) (sidelock_round_histories) / max by (job) (sidelock_round_histories_limit) > 0.8
+        for: 5m
+        labels: {severity: warning, limit: rounds}
+        annotations:
+          summary: "{{ $labels.job }}: locks with rounds are at {{ $value | humanizePercentage }} of the limit"
+          description: "At the limit, new scheduled jobs are rejected. Existing jobs still run. Forget the rounds of retired jobs, or raise the limit."
+          runbook_url: https://github.com/sidelock/sidelock/blob/main/docs/operations/troubleshooting.md#sidelocknearlimit
+
+      - alert: SidelockNearLimit
+        expr: sidelock_streams / sidelock_streams_limit > 0.8
+        for: 5m
+        labels: {severity: warning, limit: streams}
+        annotations:
+          summary: "{{ $labels.job }}: streams of {{ $labels.instance }} are at {{ $value | humanizePercentage }} of the limit"
+          description: "At the limit, new streams are rejected, and `sidelock run` cannot acquire locks through this sidecar. Spread the clients over more sidecars."
+          runbook_url: https://github.com/sidelock/sidelock/blob/main/docs/operations/troubleshooting.md#sidelocknearlimit
+
+      # This measures the whole file system. On Kubernetes, the kubelet frees space at 85%, so usage above 88% means
+      # that it could not.
+      - alert: SidelockNearLimit
+        expr: 1 - sidelock_filesystem_free_bytes / sidelock_filesystem_size_bytes > 0.88
+        for: 5m
+        labels: {severity: warning, limit: disk}
+        annotations:
+          summary: "{{ $labels.job }}: the disk of {{ $labels.instance }} is {{ $value | humanizePercentage }} full"
+          description: "Free up disk space. The sidecar exits if the disk fills up."
+          runbook_url: https://github.com/sidelock/sidelock/blob/main/docs/operations/troubleshooting.md#sidelocknearlimit
+
+      - alert: SidelockLeaseLimitReached
+        expr: sum by (job) (increase(sidelock_requests_total{code="too_many_leases"}[5m])) > 0
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.job }}: new locks are rejected because a cluster limit has been reached"
+          description: "Held locks are still renewed. `sidelock locks` shows who holds the most. Release unused locks, or raise the limit."
+          runbook_url: https://github.com/sidelock/sidelock/blob/main/docs/operations/troubleshooting.md#sidelockleaselimitreached
+
+      # Growth that stops within 30 minutes is normal: an application has started, and its replicas are queued as
+      # standbys.
+      - alert: SidelockQueueGrowing
+        expr: max by (job) (sidelock_waiters) - max by (job) (sidelock_waiters offset 10m) > 20
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.job }}: the number of queued clients grew by {{ $value }} in 10 minutes"
+          description: "A lock is being requested faster than it is released. `sidelock locks` shows which one, and `sidelock show NAME` shows why its holders take so long."
+          runbook_url: https://github.com/sidelock/sidelock/blob/main/docs/operations/troubleshooting.md#sidelockqueuegrowing
+
+      - alert: SidelockRequestsRejected
+        expr: sum by (job, op, code) (increase(sidelock_requests_total{code=~"quota_exceeded|value_quota_exceeded|too_many_waiters|too_many_requests|overloaded|unauthenticated|forbidden|host_not_allowed"}[5m])) > 0
+        for: 5m # clients retry after an isolated rejection
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.job }}: {{ $labels.op }} requests are rejected with {{ $labels.code }}"
+          description: "Clients will fail if this persists. See the runbook for the meaning of the error code and how to fix it."
+          runbook_url: https://github.com/sidelock/sidelock/blob/main/docs/operations/troubleshooting.md#sidelockrequestsrejected
+
+      - alert: SidelockVersionSkew
+        expr: count by (job) (count by (job, version) (sidelock_build_info)) > 1
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.job }}: sidecars are running different versions"
+          description: "Locks are still available. `sidelock members` shows the versions. Finish the upgrade."
+          runbook_url: https://github.com/sidelock/sidelock/blob/main/docs/operations/troubleshooting.md#sidelockversionskew

@@ -1,0 +1,156 @@
+{{/*
+The sidelock container, for both modes. Takes a dict with the chart's context as "root", and the booleans "ephemeral"
+and "proxy".
+*/}}
+{{- define "sidelock.container" -}}
+{{- $ := .root }}
+{{- $central := eq $.Values.mode "central" -}}
+name: sidelock
+image: {{ include "sidelock.image" $ | quote }}
+imagePullPolicy: {{ $.Values.image.pullPolicy }}
+args: {{ prepend $.Values.extraArgs "serve" | toJson }}
+{{- if not $central }}
+restartPolicy: Always
+{{- end }}
+{{- /* Server-side apply rejects duplicate names, so a variable in extraEnv replaces the chart's. */}}
+{{- $overridden := dict }}
+{{- range $.Values.extraEnv }}{{ $_ := set $overridden .name true }}{{ end }}
+{{- $env := list }}
+{{- range include "sidelock.env" . | fromYamlArray }}
+  {{- if not (hasKey $overridden .name) }}{{ $env = append $env . }}{{ end }}
+{{- end }}
+env: {{- concat $env $.Values.extraEnv | toYaml | nindent 2 }}
+ports:
+  {{- if $central }}
+  - {name: api, containerPort: 5625}
+  {{- end }}
+  - {name: peer, containerPort: 5626}
+  - {name: ops, containerPort: 5627}
+{{ pick $.Values "startupProbe" "readinessProbe" "livenessProbe" "resources" "securityContext" | toYaml }}
+{{- /* The mounts have no subPath, which would prevent updates of the secrets. */}}
+volumeMounts:
+  - {name: sidelock-data, mountPath: /var/lib/sidelock}
+  - {name: sidelock-peer, mountPath: /etc/sidelock/peer, readOnly: true}
+  {{- if $central }}
+  - {name: sidelock-tls, mountPath: /etc/sidelock/tls, readOnly: true}
+  - {name: sidelock-auth, mountPath: /etc/sidelock/auth, readOnly: true}
+  {{- end }}
+  {{- with $.Values.extraVolumeMounts }}
+  {{- toYaml . | nindent 2 }}
+  {{- end }}
+{{- end }}
+
+{{- define "sidelock.env" -}}
+{{- $ := .root }}
+- name: SIDELOCK_NODE
+  valueFrom: {fieldRef: {fieldPath: metadata.name}}
+{{- /* Pods do not have this label before Kubernetes 1.35. Without it, each pod is treated as a separate zone. */}}
+- name: SIDELOCK_ZONE
+  valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}
+- name: SIDELOCK_PEER_ADVERTISE
+  valueFrom: {fieldRef: {fieldPath: status.podIP}}
+- {name: SIDELOCK_DATA_DIR, value: /var/lib/sidelock/node}
+- {name: SIDELOCK_PEER_ADDR, value: ":5626"}
+- {name: SIDELOCK_PEER_SECRET_FILE, value: /etc/sidelock/peer/peer.secret}
+- {name: SIDELOCK_OPS_ADDR, value: ":5627"}
+- {name: SIDELOCK_CLUSTER_NAME, value: {{ include "sidelock.peerServiceName" $ | quote }}}
+- {name: SIDELOCK_JOIN, value: "dns:{{ include "sidelock.peerServiceName" $ }}:5626"}
+- {name: SIDELOCK_BOOTSTRAP_EXPECT, value: {{ $.Values.cluster.bootstrapExpect | quote }}}
+- {name: SIDELOCK_VOTERS, value: {{ $.Values.cluster.voters | quote }}}
+- {name: SIDELOCK_CLUSTER_STATE, value: {{ $.Values.cluster.state }}}
+- {name: SIDELOCK_RAFT_TIMING, value: {{ $.Values.cluster.raftTiming }}}
+- {name: SIDELOCK_DRAIN_TIMEOUT, value: {{ $.Values.drainTimeoutSeconds }}s}
+- {name: SIDELOCK_LOG_LEVEL, value: {{ $.Values.logLevel }}}
+- {name: SIDELOCK_LOG_FORMAT, value: {{ $.Values.logFormat }}}
+{{- if .ephemeral }}
+- {name: SIDELOCK_EPHEMERAL, value: "true"}
+{{- end }}
+{{- if .proxy }}
+- {name: SIDELOCK_ROLE, value: proxy}
+{{- end }}
+{{- if eq $.Values.mode "central" }}
+- {name: SIDELOCK_API_ADDR, value: ":5625"}
+- {name: SIDELOCK_API_TLS_CERT, value: /etc/sidelock/tls/tls.crt}
+- {name: SIDELOCK_API_TLS_KEY, value: /etc/sidelock/tls/tls.key}
+- {name: SIDELOCK_API_AUTH_FILE, value: /etc/sidelock/auth/keys.yaml}
+- {name: SIDELOCK_ALLOW_HOST, value: {{ include "sidelock.hosts" $ | quote }}}
+{{- /* Commands that run through `kubectl exec` use the admin socket, so they need no key. */}}
+- {name: SIDELOCK_SERVER, value: "unix:///var/lib/sidelock/node/admin.sock"}
+{{- end }}
+{{- with dig "limits" "memory" "" ($.Values.resources | default dict) }}
+- {name: GOMEMLIMIT, value: {{ include "sidelock.goMemLimit" . }}}
+{{- end }}
+{{- end }}
+
+{{/* Returns 70% of a memory quantity, so that Go collects garbage before the container reaches its limit. */}}
+{{- define "sidelock.goMemLimit" -}}
+{{- $number := regexFind "^[0-9.]+" (toString .) }}
+{{- $unit := get (dict "Mi" 1048576 "Gi" 1073741824 "M" 1000000 "G" 1000000000) (trimPrefix $number (toString .)) }}
+{{- if not $unit }}
+  {{- fail (printf "resources.limits.memory is %v; use the unit Mi, Gi, M or G, as in 256Mi" .) }}
+{{- end }}
+{{- div (mulf $number $unit 0.7 | int64) 1048576 }}MiB
+{{- end }}
+
+{{/*
+A volume for a Secret. Takes a list of the volume's name, the Secret's name and its keys. Listing the keys makes the
+kubelet report a key that is missing from an existing Secret. Mode 288 is 0440.
+*/}}
+{{- define "sidelock.secretVolume" -}}
+name: {{ index . 0 }}
+secret:
+  secretName: {{ index . 1 | quote }}
+  defaultMode: 288
+  items:
+    {{- range slice . 2 }}
+    - {key: {{ . }}, path: {{ . }}}
+    {{- end }}
+{{- end }}
+
+{{/* A claim template cannot be changed, so it has no labels that depend on the chart's version. */}}
+{{- define "sidelock.volumeClaimTemplate" -}}
+{{- with .Values.persistence -}}
+apiVersion: v1
+kind: PersistentVolumeClaim
+metadata:
+  name: sidelock-data
+  {{- with .annotations }}
+  annotations: {{- toYaml . | nindent 4 }}
+  {{- end }}
+spec:
+  accessModes: {{ toJson .accessModes }}
+  {{- with .storageClass }}
+  storageClassName: {{ eq . "-" | ternary "" . | quote }}
+  {{- end }}
+  resources:
+    requests:
+      storage: {{ .size }}
+{{- end }}
+{{- end }}
+
+{{/* Peers bypass a service mesh, whose proxy may start after sidelock. Their traffic already uses TLS. */}}
+{{- define "sidelock.meshAnnotations" -}}
+{{- /* A proxy in front of the API would release a lock whenever it closed a connection. */}}
+{{- $inbound := eq .Values.mode "central" | ternary "5625,5626,5627" "5626,5627" -}}
+traffic.sidecar.istio.io/excludeInboundPorts: {{ quote $inbound }}
+traffic.sidecar.istio.io/excludeOutboundPorts: "5626"
+config.linkerd.io/skip-inbound-ports: {{ quote $inbound }}
+config.linkerd.io/skip-outbound-ports: "5626"
+{{- end }}
+
+{{/* During the rollout of a Deployment, only the new pods count. Otherwise the old ones would skew the spread. */}}
+{{- define "sidelock.topologySpreadConstraints" -}}
+{{- range list "topology.kubernetes.io/zone" "kubernetes.io/hostname" }}
+- topologyKey: {{ . }}
+  maxSkew: 1
+  whenUnsatisfiable: ScheduleAnyway
+  labelSelector:
+    matchLabels: {{- include "sidelock.clusterLabels" $ | nindent 6 }}
+  matchLabelKeys: [pod-template-hash]
+{{- end }}
+{{- end }}
+
+{{/* After the drain, a node needs up to 15 s to leave the cluster if it is ephemeral, and 7 s to shut down. */}}
+{{- define "sidelock.shutdownSeconds" -}}
+{{- add .Values.drainTimeoutSeconds 25 }}
+{{- end }}

@@ -1,0 +1,30 @@
+{{- if .Values.networkPolicy.enabled }}
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata:
+  name: {{ include "sidelock.fullname" . }}
+  namespace: {{ .Release.Namespace }}
+  labels: {{- include "sidelock.labels" . | nindent 4 }}
+spec:
+  podSelector:
+    matchLabels: {{- include "sidelock.clusterLabels" . | nindent 6 }}
+  policyTypes: [Ingress]
+  ingress:
+    {{- if eq .Values.mode "central" }}
+    - ports: [{port: 5625, protocol: TCP}]
+      {{- with .Values.networkPolicy.apiFrom }}
+      from: {{- toYaml . | nindent 8 }}
+      {{- end }}
+    {{- end }}
+    - ports: [{port: 5626, protocol: TCP}]
+      from:
+        - podSelector:
+            matchLabels: {{- include "sidelock.clusterLabels" . | nindent 14 }}
+    - ports: [{port: 5627, protocol: TCP}]
+      {{- with .Values.networkPolicy.metricsFrom }}
+      from: {{- toYaml . | nindent 8 }}
+      {{- end }}
+    {{- with .Values.networkPolicy.extraIngress }}
+    {{- toYaml . | nindent 4 }}
+    {{- end }}
+{{- end }}

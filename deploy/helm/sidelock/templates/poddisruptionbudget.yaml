@@ -1,0 +1,12 @@
+{{- if .Values.podDisruptionBudget.enabled }}
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  name: {{ include "sidelock.fullname" . }}
+  namespace: {{ .Release.Namespace }}
+  labels: {{- include "sidelock.labels" . | nindent 4 }}
+spec:
+  maxUnavailable: 1
+  selector:
+    matchLabels: {{- include "sidelock.memberLabels" . | nindent 6 }}
+{{- end }}

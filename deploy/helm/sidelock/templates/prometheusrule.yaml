@@ -1,0 +1,10 @@
+{{- if .Values.metrics.prometheusRule.enabled }}
+{{- $labels := include "sidelock.labels" . | fromYaml }}
+apiVersion: monitoring.coreos.com/v1
+kind: PrometheusRule
+metadata:
+  name: {{ include "sidelock.fullname" . }}
+  namespace: {{ .Release.Namespace }}
+  labels: {{- merge (dict) .Values.metrics.prometheusRule.labels $labels | toYaml | nindent 4 }}
+spec: {{- .Files.Get "files/sidelock.rules.yaml" | fromYaml | toYaml | nindent 2 }}
+{{- end }}

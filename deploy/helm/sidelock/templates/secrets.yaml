@@ -1,0 +1,114 @@
+{{- /* All Secrets are in one file, because several of them contain or depend on the same generated value. */}}
+{{- $name := include "sidelock.fullname" . }}
+{{- $namespace := .Release.Namespace }}
+{{- $central := eq .Values.mode "central" }}
+{{- $generatePeer := not .Values.peerSecret.existingSecret }}
+{{- $generateTLS := and $central (not .Values.tls.existingSecret) }}
+{{- $generateAuth := and $central (not .Values.auth.existingSecret) }}
+
+{{- $alternatives := list }}
+{{- if $generatePeer }}{{ $alternatives = append $alternatives "peerSecret.existingSecret" }}{{ end }}
+{{- if $generateTLS }}{{ $alternatives = append $alternatives "tls.existingSecret" }}{{ end }}
+{{- range $keyName, $key := .Values.auth.keys }}
+  {{- if and $generateAuth $key (not $key.sha256) }}
+    {{- $alternatives = append $alternatives (printf "auth.keys.%s.sha256" $keyName) }}
+  {{- end }}
+{{- end }}
+{{- include "sidelock.checkCanGenerate" (list . $alternatives) }}
+
+{{- $peerName := include "sidelock.peerSecretName" . }}
+{{- if and $generatePeer (not (lookup "v1" "Secret" $namespace $peerName)) }}
+{{- if include "sidelock.installed" . }}
+  {{- fail (print "the Secret " $peerName " is missing, and a new one would disconnect the running pods. "
+    "Restore it, or set peerSecret.existingSecret. If it is lost, uninstall the release and install it again") }}
+{{- end }}
+---
+{{ include "sidelock.unmanagedSecret" (list . $peerName) }}
+type: Opaque
+data:
+  peer.secret: {{ printf "%s\n" (randBytes 32) | b64enc }}
+{{- end }}
+
+{{- $ca := dict }}
+{{- if $generateTLS }}
+{{- $caName := printf "%s-ca" $name }}
+{{- with (lookup "v1" "Secret" $namespace $caName).data }}
+{{- $ca = buildCustomCert (get . "tls.crt") (get . "tls.key") }}
+{{- else }}
+{{- $ca = genCA $caName 7300 }}
+---
+{{ include "sidelock.unmanagedSecret" (list . $caName) }}
+type: kubernetes.io/tls
+data:
+  tls.crt: {{ b64enc $ca.Cert }}
+  tls.key: {{ b64enc $ca.Key }}
+{{- end }}
+
+{{- /* The certificate is issued again when its names or its CA change. localhost is for `kubectl port-forward`. */}}
+{{- $tlsName := include "sidelock.tlsSecretName" . }}
+{{- $hosts := printf "%s,localhost,127.0.0.1" (include "sidelock.hosts" .) }}
+{{- $current := lookup "v1" "Secret" $namespace $tlsName }}
+{{- if or (ne (dig "metadata" "annotations" "sidelock-hosts" "" $current) $hosts)
+  (ne (dig "data" "ca.crt" "" $current) (b64enc $ca.Cert)) }}
+{{- if and $current (not (dig "metadata" "annotations" "sidelock-hosts" "" $current)) }}
+  {{- fail (printf "the Secret %s is not from this chart; set tls.existingSecret to use it, or delete it" $tlsName) }}
+{{- end }}
+{{- $ips := list }}
+{{- $dnsNames := list }}
+{{- range splitList "," $hosts }}
+  {{- if regexMatch "^[0-9.]+$|:" . }}{{ $ips = append $ips . }}{{ else }}{{ $dnsNames = append $dnsNames . }}{{ end }}
+{{- end }}
+{{- $cert := genSignedCert $name $ips $dnsNames 3650 $ca }}
+---
+{{ include "sidelock.unmanagedSecret" (list . $tlsName) }}
+    sidelock-hosts: {{ quote $hosts }}
+type: kubernetes.io/tls
+data:
+  ca.crt: {{ b64enc $ca.Cert }}
+  tls.crt: {{ b64enc $cert.Cert }}
+  tls.key: {{ b64enc $cert.Key }}
+{{- end }}
+{{- end }}
+
+{{- /* Each API key has its own Secret for its application. The sidelock pods get only the digests. */}}
+{{- if $generateAuth }}
+{{- $entries := list }}
+{{- range $keyName, $key := .Values.auth.keys }}
+{{- if $key }}
+{{- $entry := merge (dict "name" $keyName) (pick $key "verbs" "prefixes" "expires" "sha256") }}
+{{- with $key.maxLeases }}{{ $_ := set $entry "max_leases" (int .) }}{{ end }}
+{{- $entries = append $entries $entry }}
+{{- if not $key.sha256 }}
+{{- $secretName := printf "%s-key-%s" $name $keyName }}
+{{- $value := lookup "v1" "Secret" $namespace $secretName | dig "data" "key" "" | b64dec | default (randAlphaNum 48) }}
+{{- $_ := set $entry "sha256" (trim $value | sha256sum) }}
+---
+apiVersion: v1
+kind: Secret
+metadata:
+  name: {{ $secretName }}
+  namespace: {{ $namespace }}
+  labels: {{- include "sidelock.labels" $ | nindent 4 }}
+type: Opaque
+data:
+  key: {{ b64enc $value }}
+  {{- if $generateTLS }}
+  ca.crt: {{ b64enc $ca.Cert }}
+  {{- end }}
+{{- end }}
+{{- end }}
+{{- end }}
+{{- if not $entries }}
+  {{- fail "the API requires at least one key; add one to auth.keys, or set auth.existingSecret" }}
+{{- end }}
+---
+apiVersion: v1
+kind: Secret
+metadata:
+  name: {{ include "sidelock.authSecretName" . }}
+  namespace: {{ $namespace }}
+  labels: {{- include "sidelock.labels" . | nindent 4 }}
+type: Opaque
+data:
+  keys.yaml: {{ dict "keys" $entries | toYaml | b64enc }}
+{{- end }}

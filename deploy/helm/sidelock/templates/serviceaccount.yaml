@@ -1,0 +1,12 @@
+{{- if and (eq .Values.mode "central") .Values.serviceAccount.create }}
+apiVersion: v1
+kind: ServiceAccount
+metadata:
+  name: {{ include "sidelock.serviceAccountName" . }}
+  namespace: {{ .Release.Namespace }}
+  labels: {{- include "sidelock.labels" . | nindent 4 }}
+  {{- with .Values.serviceAccount.annotations }}
+  annotations: {{- toYaml . | nindent 4 }}
+  {{- end }}
+automountServiceAccountToken: false
+{{- end }}

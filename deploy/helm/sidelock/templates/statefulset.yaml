@@ -1,0 +1,72 @@
+{{- if eq .Values.mode "central" }}
+{{- $name := include "sidelock.fullname" . }}
+{{- $replicas := int .Values.replicaCount }}
+{{- include "sidelock.checkReplicas" (list . $replicas) }}
+{{- $current := lookup "apps/v1" "StatefulSet" .Release.Namespace $name | dig "spec" "replicas" 0 | int }}
+{{- if and (gt $replicas 0) (lt $replicas (sub $current 1)) }}
+  {{- fail (printf "scaling from %d to %d replicas could stop a majority of the voters; set replicaCount=%d first"
+    $current $replicas (sub $current 1)) }}
+{{- end }}
+apiVersion: apps/v1
+kind: StatefulSet
+metadata:
+  name: {{ $name }}
+  namespace: {{ .Release.Namespace }}
+  labels: {{- include "sidelock.labels" . | nindent 4 }}
+spec:
+  replicas: {{ $replicas }}
+  serviceName: {{ include "sidelock.peerServiceName" . }}
+  # The first pod cannot become ready until the others are running.
+  podManagementPolicy: Parallel
+  # A rolling update waits after each pod, so that the cluster can stabilize.
+  minReadySeconds: 10
+  updateStrategy:
+    type: RollingUpdate
+    rollingUpdate:
+      maxUnavailable: 1
+  persistentVolumeClaimRetentionPolicy:
+    whenScaled: Retain
+    whenDeleted: Retain
+  selector:
+    matchLabels: {{- include "sidelock.memberLabels" . | nindent 6 }}
+  template:
+    metadata:
+      {{- $labels := include "sidelock.labels" . | fromYaml }}
+      {{- /* Without these two labels, a new chart version restarts the pods only if it changes them. */}}
+      {{- $labels = omit $labels "helm.sh/chart" "app.kubernetes.io/version" }}
+      labels: {{- merge (include "sidelock.memberLabels" . | fromYaml) $labels .Values.podLabels | toYaml | nindent 8 }}
+      {{- $mesh := include "sidelock.meshAnnotations" . | fromYaml }}
+      annotations: {{- merge (dict) .Values.podAnnotations $mesh | toYaml | nindent 8 }}
+    spec:
+      serviceAccountName: {{ include "sidelock.serviceAccountName" . }}
+      automountServiceAccountToken: false
+      # Otherwise a Service named sidelock would inject environment variables with the SIDELOCK_ prefix.
+      enableServiceLinks: false
+      terminationGracePeriodSeconds: {{ include "sidelock.shutdownSeconds" . }}
+      securityContext: {{- toYaml .Values.podSecurityContext | nindent 8 }}
+      {{- range $field := list "imagePullSecrets" "priorityClassName" "nodeSelector" "tolerations" "affinity" }}
+      {{- with get $.Values $field }}
+      {{- dict $field . | toYaml | nindent 6 }}
+      {{- end }}
+      {{- end }}
+      topologySpreadConstraints:
+        {{- with .Values.topologySpreadConstraints }}
+        {{- toYaml . | nindent 8 }}
+        {{- else }}
+        {{- include "sidelock.topologySpreadConstraints" . | trim | nindent 8 }}
+        {{- end }}
+      containers:
+        - {{ include "sidelock.container" (dict "root" .) | indent 10 | trim }}
+      volumes:
+        {{- range list
+          (list "sidelock-peer" (include "sidelock.peerSecretName" .) "peer.secret")
+          (list "sidelock-tls" (include "sidelock.tlsSecretName" .) "tls.crt" "tls.key")
+          (list "sidelock-auth" (include "sidelock.authSecretName" .) "keys.yaml") }}
+        - {{ include "sidelock.secretVolume" . | indent 10 | trim }}
+        {{- end }}
+        {{- with .Values.extraVolumes }}
+        {{- toYaml . | nindent 8 }}
+        {{- end }}
+  volumeClaimTemplates:
+    - {{ include "sidelock.volumeClaimTemplate" . | indent 6 | trim }}
+{{- end }}

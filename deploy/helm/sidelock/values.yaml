@@ -1,0 +1,194 @@
+# "central" runs a StatefulSet that applications call over TLS with API keys. "sidecar" runs no pods of its own, and
+# lets a parent chart add sidelock to its workloads with the template "sidelock.inject". See README.md.
+mode: central
+
+nameOverride: ""
+fullnameOverride: ""
+# Labels for every object that the chart creates.
+commonLabels: {}
+
+image:
+  # No public image exists yet. Build one, push it to your registry, and set its name here.
+  repository: sidelock
+  # Defaults to the chart's appVersion.
+  tag: ""
+  # Takes precedence over the tag, for example "sha256:…".
+  digest: ""
+  pullPolicy: IfNotPresent
+# For example, [{name: registry-credentials}].
+imagePullSecrets: []
+
+cluster:
+  # How many pods bootstrap the cluster. It must be more than half of the initial replicas. Keep it when you scale.
+  bootstrapExpect: 3
+  # Three voters tolerate one failure, and five tolerate two.
+  voters: 3
+  # Set this to "existing" once a cluster with persistent volumes is running. Pods that all lose their volumes then
+  # wait for you, instead of bootstrapping a new cluster that grants locks that are still in use.
+  state: new
+  # Timeouts for one rack (fast), one data center (lan) or several regions (wan).
+  raftTiming: lan
+
+# The secret with which the pods authenticate each other. Anyone who has it can join the cluster.
+peerSecret:
+  # A Secret with the key "peer.secret". If this is empty, the chart generates one.
+  existingSecret: ""
+
+# `helm template`, Argo CD and client-side dry runs cannot read the Secrets that exist already, so the chart refuses to
+# generate any. This setting overrides that check. Use it only to preview the manifests: every run has new secrets.
+generateSecretsOffline: false
+
+# The volume of each pod of a StatefulSet. Use a disk with fast fsync, because every write waits for it. Kubernetes
+# does not allow you to change these settings after the installation.
+persistence:
+  # If this is empty, the default storage class is used. "-" selects volumes that have no class.
+  storageClass: ""
+  size: 1Gi
+  accessModes: [ReadWriteOnce]
+  annotations: {}
+
+# The memory limit covers the default cluster limits, and GOMEMLIMIT is set to 70% of it. Do not set a CPU limit,
+# because a throttled node misses heartbeats.
+resources:
+  requests:
+    cpu: 100m
+    memory: 64Mi
+  limits:
+    memory: 256Mi
+
+# How long a terminating pod waits for its clients to release their locks or to move to another pod. The termination
+# grace period is derived from it.
+drainTimeoutSeconds: 5
+logLevel: info
+logFormat: json
+# Additional flags for `sidelock serve`, for example ["--audit-log=-"].
+extraArgs: []
+# Additional environment variables. They replace those of the chart that have the same name.
+extraEnv: []
+extraVolumes: []
+extraVolumeMounts: []
+
+# The pod needs an fsGroup to write its data and read its secrets. On OpenShift, set fsGroup, runAsUser and runAsGroup
+# to null.
+podSecurityContext:
+  fsGroup: 65532
+  fsGroupChangePolicy: OnRootMismatch
+securityContext:
+  runAsNonRoot: true
+  runAsUser: 65532
+  runAsGroup: 65532
+  allowPrivilegeEscalation: false
+  readOnlyRootFilesystem: true
+  capabilities:
+    drop: [ALL]
+  seccompProfile:
+    type: RuntimeDefault
+
+# The first bootstrap waits for all pods to be scheduled, so the startup probe allows an hour.
+startupProbe:
+  httpGet: {path: /readyz, port: ops}
+  periodSeconds: 1
+  failureThreshold: 3600
+# During a rolling update, this probe also waits for the voter that the update has stopped.
+readinessProbe:
+  httpGet: {path: "/readyz?stable=1", port: ops}
+  periodSeconds: 5
+livenessProbe:
+  httpGet: {path: /livez, port: ops}
+  periodSeconds: 10
+  timeoutSeconds: 5
+  failureThreshold: 6
+  terminationGracePeriodSeconds: 5
+
+# Lets node drains evict only one pod at a time. Kubernetes cannot evict a pod that two budgets select, so disable this
+# in sidecar mode if your chart has its own.
+podDisruptionBudget:
+  enabled: true
+
+# Only the cluster's own pods may reach the peer port. In each list of sources below, an empty list allows all sources.
+networkPolicy:
+  enabled: true
+  # Who may reach the API in central mode. It always requires TLS and an API key.
+  apiFrom: []
+  # Who may reach the port that serves metrics and health checks without authentication.
+  metricsFrom:
+    - namespaceSelector:
+        matchLabels:
+          kubernetes.io/metadata.name: monitoring
+  # Additional ingress rules. In sidecar mode, the policy closes your application's ports unless you allow them here.
+  extraIngress: []
+
+metrics:
+  # Requires the Prometheus Operator.
+  serviceMonitor:
+    enabled: false
+    # If your Prometheus selects objects by a label (often "release"), add it here and to prometheusRule.
+    labels: {}
+    interval: 15s
+  # Requires the Prometheus Operator. The alerts cover all sidelock clusters, so enable them in only one release.
+  prometheusRule:
+    enabled: false
+    labels: {}
+  # A ConfigMap for Grafana's dashboard sidecar. The dashboard covers all sidelock clusters too.
+  dashboard:
+    enabled: false
+    # Defaults to the release's namespace.
+    namespace: ""
+    labels:
+      grafana_dashboard: "1"
+    annotations: {}
+
+# Additional manifests, such as a cert-manager Certificate. They are rendered as templates.
+extraObjects: []
+
+# The remaining settings apply only in central mode.
+
+# At least 3, or 0 to stop the cluster and keep its data. Scale down by one pod at a time.
+replicaCount: 3
+
+tls:
+  # A Secret with the keys "tls.crt" and "tls.key". If this is empty, the chart generates a CA and a certificate.
+  existingSecret: ""
+  # Host names and IP addresses under which clients reach the API, in addition to the names of the Service.
+  extraHosts: []
+clusterDomain: cluster.local
+
+auth:
+  # A Secret whose key "keys.yaml" is a complete auth file. If this is set, auth.keys is ignored.
+  existingSecret: ""
+  # API keys by name. The chart generates each key into the Secret FULLNAME-key-NAME, unless you provide its sha256.
+  # Set a key to null to remove it.
+  keys:
+    admin:
+      verbs: [read, write, admin]
+      prefixes: ["*"]
+    # web:
+    #   verbs: [read, write]
+    #   prefixes: [web]         # matches web, web.7, web/7 and web:7
+    #   maxLeases: 500          # optional
+    #   expires: "2099-12-31"   # optional
+    #   sha256: …               # optional; the output of: printf %s "$KEY" | sha256sum
+
+service:
+  # Do not use a load balancer that terminates connections. If it closes one, the lock is released while its holder is
+  # still working.
+  type: ClusterIP
+  # Resolve the Service's name to the addresses of the ready pods, so that clients choose a pod themselves.
+  headless: false
+  annotations: {}
+
+# sidelock does not call the Kubernetes API, so its pods get no token.
+serviceAccount:
+  create: true
+  # Defaults to the full name of the release, or to "default" if create is false.
+  name: ""
+  annotations: {}
+
+podLabels: {}
+podAnnotations: {}
+priorityClassName: ""
+nodeSelector: {}
+tolerations: []
+affinity: {}
+# If this is empty, the pods prefer different zones and machines, but are scheduled even if that is impossible.
+topologySpreadConstraints: []

@@ -1,0 +1,379 @@
+package manifests
+
+import (
+	"bytes"
+	"crypto/x509"
+	"encoding/pem"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"reflect"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+
+	monitoringv1 "github.com/prometheus-operator/prometheus-operator/pkg/apis/monitoring/v1"
+	"sigs.k8s.io/yaml"
+)
+
+// These tests run Helm without a cluster. test/kubernetes/helm covers what depends on existing objects, such as
+// keeping the generated secrets in an upgrade.
+
+const helmDir = "../../deploy/helm"
+
+// buildHelm compiles Helm on first use, and returns its path. Tests call it before t.Parallel, so that the compiler
+// does not starve the nodes of other tests.
+var buildHelm = sync.OnceValues(func() (string, error) {
+	path := filepath.Join(filepath.Dir(binaryPath), "helm")
+	if out, err := exec.Command("bash", "../../tools/build-helm.sh", path).CombinedOutput(); err != nil {
+		return "", fmt.Errorf("build helm: %w\n%s", err, out)
+	}
+	return path, nil
+})
+
+// chart is a temporary copy of a chart in deploy/helm.
+type chart struct {
+	t   *testing.T
+	dir string
+}
+
+// copyChart copies the chart "sidelock", or the chart "example" with its dependency.
+func copyChart(t *testing.T, name string) chart {
+	t.Helper()
+	c := chart{t, filepath.Join(t.TempDir(), name)}
+	err := os.CopyFS(c.dir, os.DirFS(filepath.Join(helmDir, name)))
+	if err == nil && name == "example" {
+		if err = os.RemoveAll(c.dir + "/charts"); err == nil {
+			err = os.CopyFS(c.dir+"/charts/sidelock", os.DirFS(helmDir+"/sidelock"))
+		}
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	return c
+}
+
+// edit replaces the first occurrence of a text in one of the chart's files.
+func (c chart) edit(file, old, replacement string) chart {
+	c.t.Helper()
+	path := filepath.Join(c.dir, file)
+	text := readFile(c.t, path)
+	if !strings.Contains(text, old) {
+		c.t.Fatalf("%s does not contain %q", file, old)
+	}
+	writeFile(c.t, path, strings.Replace(text, old, replacement, 1))
+	return c
+}
+
+// helm runs a Helm command on the chart with the given values, which are YAML. The error includes Helm's messages.
+func (c chart) helm(values string, command ...string) (string, error) {
+	c.t.Helper()
+	path, err := buildHelm()
+	if err != nil {
+		c.t.Fatal(err)
+	}
+	cmd := exec.Command(path, append(command, c.dir, "--namespace=locks", "--kube-version=1.29.0", "--values=-")...)
+	var stderr bytes.Buffer
+	cmd.Env, cmd.Stdin, cmd.Stderr = []string{"HOME=" + c.t.TempDir()}, strings.NewReader(values), &stderr
+	out, err := cmd.Output()
+	if err != nil {
+		err = fmt.Errorf("%w: %s", err, &stderr)
+	}
+	return string(out), err
+}
+
+// preview returns the output of `helm template` for a release named web, with generated secrets.
+func (c chart) preview(values string) (string, error) {
+	c.t.Helper()
+	setting := "--set=generateSecretsOffline=true"
+	if filepath.Base(c.dir) == "example" {
+		setting = "--set=sidelock.generateSecretsOffline=true"
+	}
+	return c.helm(values, "template", setting, "web")
+}
+
+// render returns the objects in the chart's preview.
+func (c chart) render(values string) *manifest {
+	c.t.Helper()
+	out, err := c.preview(values)
+	if err != nil {
+		c.t.Fatal(err)
+	}
+	return decodeHelmOutput(c.t, out)
+}
+
+func decodeHelmOutput(t *testing.T, out string) *manifest {
+	t.Helper()
+	m := &manifest{peerSecretName: "web-sidelock-peer"}
+	for _, document := range strings.Split("\n"+out, "\n---\n")[1:] {
+		if err := m.addObject([]byte(document)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if len(m.workloads()) == 0 {
+		t.Fatalf("no workload in:\n%s", out)
+	}
+	return m
+}
+
+const (
+	exampleWorkloadFile = "templates/deployment.yaml"
+	monitoringValues    = "metrics: {serviceMonitor: {enabled: true}, prometheusRule: {enabled: true}, " +
+		"dashboard: {enabled: true}}"
+)
+
+// exampleWithSpec returns the example chart with another kind of workload, and with a field added to its spec.
+func exampleWithSpec(t *testing.T, kind, field string) chart {
+	t.Helper()
+	return copyChart(t, "example").edit(exampleWorkloadFile, "kind: Deployment", "kind: "+kind).
+		edit(exampleWorkloadFile, "\nspec:\n", "\nspec:\n  "+field+"\n")
+}
+
+func TestChart_Variants_PassLintAndAllRules(t *testing.T) {
+	facts := loadServerFacts(t)
+	for _, tt := range []struct {
+		name   string
+		chart  chart
+		values string
+	}{
+		{"central", copyChart(t, "sidelock"), ""},
+		{"monitored", copyChart(t, "sidelock"), monitoringValues},
+		{"five voters", copyChart(t, "sidelock"), "{replicaCount: 5, cluster: {voters: 5}, service: {headless: true}}"},
+		{"larger", copyChart(t, "sidelock"), "{drainTimeoutSeconds: 120, resources: {limits: {memory: 1.5Gi}}}"},
+		{"Deployment and CronJob", copyChart(t, "example"), "sidelock: {" + monitoringValues + "}"},
+		{"StatefulSet", exampleWithSpec(t, "StatefulSet", "podManagementPolicy: Parallel"), ""},
+	} {
+		if out, err := tt.chart.helm(tt.values, "lint", "--strict"); err != nil {
+			t.Errorf("%s: helm lint: %v%s", tt.name, err, out)
+		}
+		for _, violation := range checkAllRules(tt.chart.render(tt.values), facts) {
+			t.Errorf("%s: %s", tt.name, violation)
+		}
+	}
+}
+
+var chartMutations = []mutation{
+	{"api-stays-inside", "sidelock", "templates/_pod.tpl", "SIDELOCK_API_TLS_CERT", "SIDELOCK_AUDIT_LOG"},
+	{"api-stays-inside", "sidelock", "templates/_pod.tpl", "SIDELOCK_API_AUTH_FILE", "SIDELOCK_AUDIT_LOG"},
+	{"api-stays-inside", "sidelock", "values.yaml", "extraEnv: []",
+		"extraEnv: [{name: SIDELOCK_API_INSECURE_NO_TLS, value: 'true'}]"},
+	{"policy", "sidelock", "templates/_pod.tpl", "SIDELOCK_API_AUTH_FILE", "SIDELOCK_AUDIT_LOG"},
+	{"grace", "sidelock", "templates/_pod.tpl", "drainTimeoutSeconds 25", "drainTimeoutSeconds 5"},
+	{"secret", "sidelock", "templates/secrets.yaml", "  peer.secret:", "  secret:"},
+	{"mesh", "sidelock", "templates/_pod.tpl", "5625,5626,5627", "5626,5627"},
+	{"service-monitor", "sidelock", "templates/servicemonitor.yaml", "targetPort: 5627", "targetPort: 5625"},
+}
+
+func TestRules_DetectViolationsInChart(t *testing.T) {
+	facts := loadServerFacts(t)
+	for _, s := range chartMutations {
+		found := checkAllRules(copyChart(t, s.variant).edit(s.file, s.old, s.new).render(monitoringValues), facts)
+		if !slices.ContainsFunc(found, func(v string) bool { return strings.HasPrefix(v, s.rule+": ") }) {
+			t.Errorf("%s with %q instead of %q is not caught by %s, only by %q", s.file, s.new, s.old, s.rule, found)
+		}
+	}
+}
+
+func TestChart_InvalidValues_Fails(t *testing.T) {
+	c := copyChart(t, "sidelock")
+	for values, want := range map[string]string{
+		"replicas: 3":                               "additional properties 'replicas' not allowed",
+		"replicaCount: 2":                           "run at least 3",
+		"replicaCount: 6":                           "set cluster.bootstrapExpect to at least 4",
+		"cluster: {voters: 4}":                      "/cluster/voters",
+		"cluster: {voters: 5}":                      "run at least 5",
+		"resources: {limits: {memory: 256m}}":       "use the unit Mi",
+		"service: {headless: true, type: NodePort}": "requires service.type=ClusterIP",
+		"tls: {extraHosts: ['https://locks']}":      "/tls/extraHosts/0",
+		"auth: {keys: {admin: null}}":               "at least one key",
+		"auth: {keys: {web: {verbs: [read]}}}":      "missing property 'prefixes'",
+		"auth: {keys: {admin: {verbs: [delete]}}}":  "/auth/keys/admin/verbs/0",
+		"auth: {keys: {admin: {prefixes: [a.*]}}}":  "/auth/keys/admin/prefixes/0",
+	} {
+		if _, err := c.preview(values); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%s: got %v, want an error that contains %q", values, err, want)
+		}
+	}
+}
+
+// Argo CD applies the output of `helm template` again and again, so that output must never contain a new secret.
+func TestChart_WithoutConnection_RequiresExistingSecrets(t *testing.T) {
+	c := copyChart(t, "sidelock")
+	settings := []string{"peerSecret.existingSecret=peer", "tls.existingSecret=tls",
+		"auth.keys.admin.sha256=" + strings.Repeat("a", 64)}
+	for i, missing := range settings {
+		name, _, _ := strings.Cut(missing, "=")
+		others := strings.Join(slices.Delete(slices.Clone(settings), i, i+1), ",")
+		if _, err := c.helm("", "template", "--set="+others); err == nil || !strings.Contains(err.Error(), name) {
+			t.Errorf("without %s: got %v, want an error that names it", name, err)
+		}
+	}
+	first, err := c.helm("", "template", "--set="+strings.Join(settings, ","))
+	if err != nil {
+		t.Fatal(err)
+	}
+	if second, _ := c.helm("", "template", "--set="+strings.Join(settings, ",")); second != first {
+		t.Errorf("the output changed from:\n%s\nto:\n%s", first, second)
+	}
+	w := decodeHelmOutput(t, first).workloads()[0]
+	peer, tls := w.volume("sidelock-peer").Secret.SecretName, w.volume("sidelock-tls").Secret.SecretName
+	if peer != "peer" || tls != "tls" {
+		t.Errorf("the pods mount the Secrets %s and %s, want peer and tls", peer, tls)
+	}
+}
+
+func TestChart_AlertsAndDashboard_MatchOriginals(t *testing.T) {
+	const rulesFile, dashboardFile = "deploy/prometheus/sidelock.rules.yaml", "deploy/grafana/sidelock.json"
+	m := copyChart(t, "sidelock").render(monitoringValues)
+	var want monitoringv1.PrometheusRuleSpec
+	if err := yaml.UnmarshalStrict([]byte(readFile(t, "../../"+rulesFile)), &want); err != nil {
+		t.Fatal(err)
+	}
+	if !reflect.DeepEqual(m.prometheusRules[0].Spec, want) {
+		t.Errorf("the chart's alerts are outdated; run: cp %s deploy/helm/sidelock/files/", rulesFile)
+	}
+	if m.configMaps[0].Data["sidelock.json"] != readFile(t, "../../"+dashboardFile) {
+		t.Errorf("the chart's dashboard is outdated; run: cp %s deploy/helm/sidelock/files/", dashboardFile)
+	}
+}
+
+func TestChart_PodSettings_ReachPodSpec(t *testing.T) {
+	m := copyChart(t, "sidelock").render(`{image: {repository: team/sidelock, tag: "2.0"}, extraArgs: [--audit-log=-],
+  imagePullSecrets: [{name: pull}], podLabels: {team: a}, podAnnotations: {note: b}, nodeSelector: {disk: ssd},
+  priorityClassName: high, tolerations: [{key: dedicated}], affinity: {nodeAffinity: {}}, serviceAccount: {name: own},
+  topologySpreadConstraints: [{topologyKey: rack}], persistence: {storageClass: fast, size: 2Gi},
+  extraVolumes: [{name: logs}], extraVolumeMounts: [{name: logs, mountPath: /logs}], resources: {limits: {memory: 1Gi}},
+  extraEnv: [{name: SIDELOCK_ZONE, value: west}], securityContext: {runAsUser: null},
+  extraObjects: [{apiVersion: v1, kind: ConfigMap, metadata: {name: "{{ .Release.Name }}"}}]}`)
+	w := m.workloads()[0]
+	pod, c, claim := w.podTemplate.Spec, w.sidecar(), w.volumeClaims[0].Spec
+	got := fmt.Sprintln(c.Image, c.Args, pod.ImagePullSecrets, w.podTemplate.Labels["team"],
+		w.podTemplate.Annotations["note"], pod.NodeSelector, pod.PriorityClassName, pod.Tolerations[0].Key,
+		pod.Affinity != nil, pod.ServiceAccountName,
+		m.serviceAccounts[0].Name, pod.TopologySpreadConstraints[0].TopologyKey, *claim.StorageClassName,
+		claim.Resources.Requests.Storage(), w.volume("logs").Name, mountsVolume(c, "logs"), w.expandEnvRefs("$(GOMEMLIMIT)"),
+		w.flagValue("zone"), c.SecurityContext.RunAsUser, m.configMaps[0].Name)
+	const want = "team/sidelock:2.0 [serve --audit-log=-] [{pull}] a b map[disk:ssd] high dedicated true own own " +
+		"rack fast 2Gi logs true 716MiB west <nil> web\n"
+	if got != want {
+		t.Errorf("got  %swant %s", got, want)
+	}
+}
+
+func TestChart_GeneratedCertificate_CoversAllowedHosts(t *testing.T) {
+	m := copyChart(t, "sidelock").render("tls: {extraHosts: [locks.example.com, 192.0.2.1, '2001:db8::1']}")
+	roots := x509.NewCertPool()
+	roots.AppendCertsFromPEM(m.secretData("web-sidelock-key-admin")["ca.crt"])
+	block, _ := pem.Decode(m.secretData("web-sidelock-tls")["tls.crt"])
+	cert, err := x509.ParseCertificate(block.Bytes)
+	if err != nil {
+		t.Fatal(err)
+	}
+	allowed := append(strings.Split(m.workloads()[0].flagValue("allow-host"), ","), "localhost")
+	for _, host := range []string{"web-sidelock", "web-sidelock.locks", "web-sidelock.locks.svc",
+		"web-sidelock.locks.svc.cluster.local", "locks.example.com", "192.0.2.1", "2001:db8::1", "localhost"} {
+		if _, err := cert.Verify(x509.VerifyOptions{DNSName: host, Roots: roots}); err != nil {
+			t.Error(err)
+		}
+		if !slices.Contains(allowed, host) {
+			t.Errorf("--allow-host does not include %s", host)
+		}
+	}
+}
+
+// TestChart_CentralPods_EnforceGeneratedKeys runs the pods as processes, with the Secrets that the chart generates.
+func TestChart_CentralPods_EnforceGeneratedKeys(t *testing.T) {
+	m := copyChart(t, "sidelock").render(
+		`auth: {keys: {app: {verbs: [read, write], prefixes: [app], maxLeases: 2000000, expires: "2999-12-31"}}}`)
+	t.Parallel()
+	c := &cluster{t: t, dir: t.TempDir(), objects: m}
+	pods := c.start(m.workloads()[0])
+	for _, p := range pods {
+		p.awaitStarted()
+	}
+	secret, ca := m.secretData("web-sidelock-key-app"), filepath.Join(c.dir, "ca.crt")
+	writeFile(t, ca, string(secret["ca.crt"]))
+	for _, tt := range []struct{ key, lock, want string }{
+		{string(secret["key"]), "app.nightly", "granted"},
+		{string(secret["key"]), "other", "forbidden"},
+		{"", "app.nightly", "unauthenticated"},
+	} {
+		cmd := exec.Command(binaryPath, "run", tt.lock, "--", "echo", "granted")
+		cmd.Env = []string{"SIDELOCK_SERVER=https://" + pods[0].api(), "SIDELOCK_API_CA=" + ca, "SIDELOCK_API_KEY=" + tt.key,
+			"PATH=" + os.Getenv("PATH")}
+		out, err := cmd.CombinedOutput()
+		if (err == nil) != (tt.want == "granted") || !strings.Contains(string(out), tt.want) {
+			t.Errorf("%s with key %q: got %v and %q, want %q", tt.lock, tt.key, err, out, tt.want)
+		}
+	}
+}
+
+// The sidecar is defined twice, for kustomize and for Helm. This test keeps the two definitions from drifting apart.
+func TestInject_Sidecar_MatchesKustomize(t *testing.T) {
+	got := copyChart(t, "example").render("").workloads()[0]
+	want := buildVariant(t, "deployment").workloads()[0]
+	for _, e := range want.sidecar().Env {
+		flag := flagForEnv(e.Name)
+		value := strings.Replace(got.flagValue(flag), "-peers", "", 1)
+		if value != want.flagValue(flag) {
+			t.Errorf("--%s is %q, want %q", flag, value, want.flagValue(flag))
+		}
+	}
+	gotContainer, wantContainer := got.sidecar(), want.sidecar()
+	gotContainer.Env, wantContainer.Env, gotContainer.ImagePullPolicy = nil, nil, ""
+	if !reflect.DeepEqual(gotContainer, wantContainer) {
+		t.Errorf("got  %v\nwant %v", &gotContainer, &wantContainer)
+	}
+}
+
+func TestInject_ExistingSettings_ArePreserved(t *testing.T) {
+	m := copyChart(t, "example").edit(exampleWorkloadFile, "      containers:\n", `      terminationGracePeriodSeconds: 100
+      securityContext: {fsGroup: 1000650000}
+      initContainers: [{name: migrate}]
+      volumes: [{name: cache}]
+      topologySpreadConstraints: [{topologyKey: rack}]
+      containers:
+`).render("podAnnotations: {config.linkerd.io/skip-outbound-ports: '5432'}")
+	w := m.workloads()[0]
+	pod := w.podTemplate.Spec
+	got := fmt.Sprintln(*pod.TerminationGracePeriodSeconds, *pod.SecurityContext.FSGroup, pod.InitContainers[0].Name,
+		pod.InitContainers[1].Name, w.volume("cache").Name, pod.TopologySpreadConstraints[0].TopologyKey,
+		w.podTemplate.Labels["app"], w.podTemplate.Annotations["config.linkerd.io/skip-outbound-ports"])
+	if want := "130 1000650000 sidelock migrate cache rack web 5432,5626\n"; got != want {
+		t.Errorf("got  %swant %s", got, want)
+	}
+}
+
+func TestInject_UnsafeWorkload_Fails(t *testing.T) {
+	const parallel = "podManagementPolicy: Parallel\n  "
+	edit := func(old, replacement string) chart {
+		return copyChart(t, "example").edit(exampleWorkloadFile, old, replacement)
+	}
+	for _, tt := range []struct {
+		chart        chart
+		values, want string
+	}{
+		{copyChart(t, "example"), "sidelock: {mode: central}", "sidelock.mode=sidecar"},
+		{copyChart(t, "example"), "replicaCount: 1", "run at least 3"},
+		{copyChart(t, "example"), "replicaCount: 10", "bootstrapExpect to at least 6"},
+		{edit(".Subcharts.sidelock", ".Subcharts.other"), "", "sidelock.inject takes"},
+		{edit("kind: Deployment", "kind: ["), "", "not valid YAML"},
+		{edit("kind: Deployment", "kind: DaemonSet"), "", "exactly one Deployment"},
+		{edit("{{- end }}", "---\nkind: Service\n{{- end }}"), "", "exactly one Deployment"},
+		{edit("      containers:", "      hostNetwork: true\n      containers:"), "", "hostNetwork"},
+		{edit("          image:", "          ports: [{containerPort: 80}]\n          image:"), "", "extraIngress"},
+		{exampleWithSpec(t, "Deployment", "strategy: {type: Recreate}"), "", "maxUnavailable: 0"},
+		{exampleWithSpec(t, "Deployment", "strategy: {rollingUpdate: {maxUnavailable: 25%}}"), "", "maxUnavailable: 0"},
+		{exampleWithSpec(t, "StatefulSet", ""), "", "podManagementPolicy: Parallel"},
+		{exampleWithSpec(t, "StatefulSet", parallel+"updateStrategy: {rollingUpdate: {maxUnavailable: 2}}"),
+			"", "maxUnavailable: 1"},
+		{exampleWithSpec(t, "StatefulSet", parallel+"persistentVolumeClaimRetentionPolicy: {whenScaled: Delete}"),
+			"", "retain"},
+	} {
+		if _, err := tt.chart.preview(tt.values); err == nil || !strings.Contains(err.Error(), tt.want) {
+			t.Errorf("got %v, want an error that contains %q", err, tt.want)
+		}
+	}
+}

@@ -1,0 +1,16 @@
+#!/usr/bin/env bash
+# Compiles the Helm version that tools/mod/helm pins, for the chart's tests and for releases.
+#
+#   bash tools/build-helm.sh FILE
+set -euo pipefail
+
+output=$(realpath -m "${1:?usage: tools/build-helm.sh FILE}")
+
+# Helm's speed does not matter here, but the time to compile its 850 packages does. The patterns leave out the standard
+# library, which is in the build cache already.
+flags=()
+for pattern in {github.com,helm.sh,k8s.io,sigs.k8s.io,oras.land,google.golang.org}/...; do
+  flags+=("-gcflags=$pattern=-N -l -dwarf=false")
+done
+CGO_ENABLED=0 GOGC=400 GOFLAGS="-trimpath -buildvcs=false" \
+  go -C "$(dirname "$0")/mod/helm" build "${flags[@]}" -ldflags="-s -w" -o "$output" helm.sh/helm/v4/cmd/helm
