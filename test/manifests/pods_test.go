@@ -108,8 +108,10 @@ func (p *pod) probeStatus(which string) int {
 func (p *pod) awaitStarted() {
 	p.t.Helper()
 	p.waitUntil("the startup probe succeeds", func() bool { return p.probeStatus("startup") == 200 })
-	if readiness, liveness := p.probeStatus("readiness"), p.probeStatus("liveness"); readiness != 200 || liveness != 200 {
-		p.t.Errorf("readiness probe returned %d and liveness probe %d", readiness, liveness)
+	// Readiness also depends on the other voters, which may still be starting.
+	p.waitUntil("the readiness probe succeeds", func() bool { return p.probeStatus("readiness") == 200 })
+	if code := p.probeStatus("liveness"); code != 200 {
+		p.t.Errorf("liveness probe returned %d", code)
 	}
 	p.wantNoWarningOfSettings()
 }
