@@ -3,6 +3,8 @@ package raftnode
 import (
 	"context"
 	"errors"
+	"fmt"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -95,4 +97,24 @@ func TestBootstrapImmediately_AllPresent_BootstrapsQuickly(t *testing.T) {
 		tc.bootstrapTimeout = 1500 * time.Millisecond
 		tc.configure = func(c *Config) { c.BootstrapImmediately = true }
 	})
+}
+
+// A development cluster cannot have replaced an earlier one. Any other new cluster may be running on unmounted disks.
+func TestBootstrap_NewCluster_WarnsOfUnmountedDisksUnlessImmediate(t *testing.T) {
+	for _, immediately := range []bool{false, true} {
+		t.Run(fmt.Sprintf("immediately %v", immediately), func(t *testing.T) {
+			runCluster(t, 3, func(tc *testCluster) {
+				tc.sleep(30 * time.Second)
+				for _, h := range tc.hosts {
+					report := h.runningNode().Status().Health
+					warns := strings.Contains(strings.Join(report.Notes, "; "), "check that the data disks are mounted")
+					if !strings.HasPrefix(report.Message, "healthy") || warns == immediately {
+						t.Errorf("%s: got %+v", h.name, report)
+					}
+				}
+			}, func(tc *testCluster) {
+				tc.configure = func(c *Config) { c.BootstrapImmediately = immediately }
+			})
+		})
+	}
 }
