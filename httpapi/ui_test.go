@@ -136,8 +136,8 @@ func TestUI_ColorContrast_MeetsWCAG(t *testing.T) {
 	if len(themes) != 2 {
 		t.Fatalf("%d sets of colours", len(themes))
 	}
+	colours := map[string]float64{} // the dark theme inherits the colors that it does not override
 	for _, theme := range themes {
-		colours := map[string]float64{}
 		for _, c := range regexp.MustCompile(`--([a-z-]+): #([0-9a-f]{6});`).FindAllStringSubmatch(theme, -1) {
 			colours[c[1]] = luminance(t, c[2])
 		}
@@ -147,12 +147,15 @@ func TestUI_ColorContrast_MeetsWCAG(t *testing.T) {
 			front []string
 		}{
 			{"paper", 4.5, []string{"ink", "soft", "accent", "good", "warn", "bad"}},
-			{"raised", 4.5, []string{"ink", "soft", "accent", "good", "warn", "bad"}},
+			{"raised", 4.5, []string{"ink", "soft", "accent", "good", "info", "warn", "bad"}},
 			{"accent", 4.5, []string{"paper"}},
-			{"good-wash", 4.5, []string{"ink"}},
-			{"warn-wash", 4.5, []string{"ink", "warn"}},
+			{"good-wash", 4.5, []string{"ink", "good"}},
+			{"info-wash", 4.5, []string{"ink", "info"}},
+			{"warn-wash", 4.5, []string{"ink", "soft", "accent", "warn"}},
 			{"bad-wash", 4.5, []string{"ink", "soft", "accent", "bad"}},
-			{"unknown-wash", 4.5, []string{"ink"}},
+			{"unknown-wash", 4.5, []string{"ink", "soft"}},
+			{"bar", 4.5, []string{"bar-ink", "bar-soft"}},
+			{"bar-raised", 4.5, []string{"bar-ink"}},
 			{"paper", 3, []string{"edge"}},
 			{"raised", 3, []string{"edge"}},
 		} {

@@ -18,6 +18,17 @@ export class Problem extends Error {
 
 const requestTimeout = 8000; // ms; a read waits up to 5 s for a Raft leader
 
+const minClockOffset = 5000; // ms; the Date header is too coarse, and may be too delayed, to reveal a smaller offset
+let clockOffset = 0;
+
+/** Returns the sidecar's time in Unix ms, so that a wrong clock in the browser does not make jobs look overdue. */
+export const serverNow = () => Date.now() + clockOffset;
+
+function measureClockOffset(response) {
+  const offset = Date.parse(response.headers.get('Date')) - Date.now();
+  clockOffset = Math.abs(offset) > minClockOffset ? offset : 0;
+}
+
 async function send(path, signal) {
   const sentKey = apiKey.get();
   const headers = sentKey ? { Authorization: `Bearer ${sentKey}` } : {};
@@ -30,6 +41,7 @@ async function send(path, signal) {
   } catch {
     throw new Problem();
   }
+  measureClockOffset(response);
   if (response.ok) return response;
   // If the body is not a problem document, a reverse proxy responded on behalf of a sidecar that is down.
   const problem = new Problem(await response.json().catch(() => undefined));
@@ -44,14 +56,15 @@ export function buildURL(path, params = {}) {
 
 /**
  * Sends one GET request.
- * @returns {Promise<{body: any, index: number, staleness: ?number}>}
+ * @returns {Promise<{body: any, index: number, staleness: ?number, size: number}>}
  */
 export async function getJSON(path, params) {
   const response = await send(buildURL(path, params), AbortSignal.timeout(requestTimeout));
   const staleness = response.headers.get('Sidelock-Staleness-Ms');
   try {
-    return { body: await response.json(), index: Number(response.headers.get('Sidelock-Index')),
-      staleness: staleness === null ? null : Number(staleness) };
+    const text = await response.text();
+    return { body: JSON.parse(text), index: Number(response.headers.get('Sidelock-Index')),
+      staleness: staleness === null ? null : Number(staleness), size: text.length };
   } catch {
     throw new Problem();
   }

@@ -1,34 +1,61 @@
 // The detail panel for a lock or election: holders, waiters, history, reasons for losses, and the force-release
 // command.
 
-import { byID, countUp, el, keyedList, ownerElement, setName, setStaticText, setText, setVisible } from './dom.js';
+import { getJSON } from './api.js';
+import { cluster, nodeProblem, readOptions } from './cluster.js';
 import {
-  describeRound, formatPreciseDuration, formatTime, isTerminalEvent, parseOwnerProcess, pluralize,
+  byID, countUp, el, keyedList, numberDuplicates, ownerElement, setBadge, setName, setStaticText, setText, setVisible,
+} from './dom.js';
+import {
+  formatPreciseDuration, formatTime, isFailure, isTerminalEvent, parseOwnerProcess, pluralize, resourcePath,
 } from './format.js';
-import { createTTLIndicator, holderTag } from './tables.js';
+import { describeJob, explainJobStatus, setJobBadge } from './jobs.js';
+import { createPoller } from './poller.js';
+import { createTTLIndicator, setHolderBadge } from './tables.js';
 import { autoRange, buildTimeline, createChart } from './timeline.js';
+
+let selected = null; // the resource in the panel: {kind, name, panel, index, history}
+
+/** Keeps the open panel up to date. The history is fetched only after the resource has changed. */
+export const detailPoller = createPoller(async () => {
+  const resource = selected;
+  if (!resource) return;
+  const options = await readOptions();
+  const { body } = await getJSON(resourcePath(resource), options);
+  resource.panel.update(body);
+  if (resource.index !== body.index) {
+    resource.history = (await getJSON(`${resourcePath(resource)}/history`, options)).body;
+  }
+  resource.panel.setHistory(resource.history, body);
+  resource.index = body.index;
+});
+
+/** Opens the panel for a resource, {kind, name}, or closes it if the resource is null. */
+export function showDetail(resource) {
+  if (resource?.kind === selected?.kind && resource?.name === selected?.name) return;
+  selected = resource && { ...resource, panel: createDetailPanel(resource) };
+  setVisible(byID('detail'), selected !== null);
+  detailPoller.request();
+}
 
 /** Quotes a word for the shell if necessary. Backslashes go outside the quotes, because fish interprets them inside. */
 const shellQuote = (word) => (/^[\w/.:@+,-]+$/.test(word) ? word : `'${word.replace(/['\\]/g, "'\\$&'")}'`);
 
 /** Returns the command that force-releases a grant. The page itself is read-only. */
-function forceReleaseCommand({ kind, name, sidecar }, token, extraFlag) {
+function forceReleaseCommand({ kind, name }, token, extraFlag) {
+  const dataDir = cluster.node.data_dir;
   const looksLikeFlag = name.startsWith('-');
   return [
     'sidelock release --force', !looksLikeFlag && shellQuote(name), kind === 'election' && '--kind election',
-    `--token ${token}`, sidecar()?.data_dir && `--data-dir ${shellQuote(sidecar().data_dir)}`, "--message 'REASON'",
+    `--token ${token}`, dataDir && `--data-dir ${shellQuote(dataDir)}`, "--message 'REASON'",
     extraFlag, looksLikeFlag && `-- ${shellQuote(name)}`,
   ].filter(Boolean).join(' ');
 }
 
-/**
- * Creates the detail panel for a resource. It is built once when opened and then updated in place.
- * @param {{kind: string, name: string, sidecar: () => ?{name: string, data_dir: ?string},
- *   nodeProblem: (node: string) => string}} resource
- */
-export function createDetailPanel(resource) {
-  const state = el('p', { class: 'state' });
-  const round = el('p', { class: 'state', hidden: true });
+/** Creates the detail panel for a resource. It is built once when opened and then updated in place. */
+function createDetailPanel(resource) {
+  const state = el('p', { class: 'state' }, 'Loading…');
+  const job = createJobSection();
   const value = el('p', { class: 'state', hidden: true });
   const holders = el('ul', { class: 'holders' });
   const queueTitle = el('h3', { hidden: true });
@@ -36,21 +63,21 @@ export function createDetailPanel(resource) {
   const queue = el('ol', { class: 'queue', tabindex: 0, 'aria-label': 'Waiting requests' });
   const losses = el('ol', { class: 'history' });
   const events = el('ol', { class: 'history' });
-  const chart = createChart(resource.kind, { showNames: false });
+  const chart = createChart({ showNames: false });
   const chartTitle = el('h3', { hidden: true }, 'Timeline');
   const lossesTitle = el('h3', { hidden: true }, 'Recent losses');
   const eventsTitle = el('h3', { hidden: true }, 'Recent events');
-  byID('detail-body').replaceChildren(state, round, value, holders, queueTitle, queue, chartTitle, chart.node,
+  byID('detail-body').replaceChildren(state, value, job.node, holders, queueTitle, queue, chartTitle, chart.node,
     lossesTitle, losses, eventsTitle, events);
   setName(byID('detail-title'), resource.name);
 
   const renderHolders = keyedList(holders, (h) => String(h.token), (h) => createHolderItem(resource, h));
   const renderQueue = keyedList(queue, (w) => [w.owner, w.ordinal].join('\n'), (w) => {
     const since = el('span', { class: 'secondary' });
-    const tag = el('span', { class: 'tag' });
-    return [el('li', {}, ownerElement(w), ' ', since, ' ', tag), (current) => {
+    const badge = el('span');
+    return [el('li', {}, ownerElement(w), ' ', since, ' ', badge), (current) => {
       countUp(since, current.waited_ms);
-      setText(tag, standbyTag(current));
+      setBadge(badge, describeStandby(current), 'info');
     }];
   });
   const renderLosses = keyedList(losses, eventKey, createEventItem);
@@ -59,8 +86,7 @@ export function createDetailPanel(resource) {
     const holding = resource.kind === 'lock' ? body.holders : body.leader ? [body.leader] : [];
     const waiting = resource.kind === 'lock' ? body.queue : body.candidates;
     setText(state, summarize(resource, body, holding, waiting));
-    setText(round, body.round ? describeRound(body.round) : '');
-    setVisible(round, Boolean(body.round));
+    job.update(body.round);
     setText(value, body.value_version
       ? `Stored value: ${pluralize(body.value_size, 'byte')}, version ${body.value_version}` : '');
     setVisible(value, Boolean(body.value_version));
@@ -72,10 +98,10 @@ export function createDetailPanel(resource) {
   };
   const setHistory = (history, state) => {
     const timeline = buildTimeline(history, state);
-    const rows = timeline.list.length ? [{ name: resource.name, timeline }] : [];
+    const rows = timeline.list.length ? [{ ...resource, timeline }] : [];
     chart.draw(rows, Date.now() - autoRange([timeline]), Date.now());
     setVisible(chartTitle, timeline.list.length > 0);
-    const abnormal = history.abnormal_events.filter((e) => isTerminalEvent(e.event) || e.message);
+    const abnormal = history.abnormal_events.filter((e) => isFailure(e.event) || e.message);
     const grantedAt = new Map([...history.abnormal_events, ...history.events].filter((e) => e.event === 'granted')
       .map((e) => [e.token, Date.parse(e.at)]));
     // held_ms is in cluster time, which excludes periods without a Raft leader, so use the wall time if it is longer.
@@ -91,10 +117,28 @@ export function createDetailPanel(resource) {
   return { update, setHistory };
 }
 
+function createJobSection() {
+  const [badge, explanation, fields] = [el('span'), el('span', { class: 'secondary' }), el('dl')];
+  const node = el('div', { class: 'job', hidden: true }, el('h3', {}, 'Job'), el('p', {}, badge, ' ', explanation),
+    fields);
+  const renderFields = keyedList(fields, ([label]) => label, ([label]) => {
+    const value = el('dd');
+    return [el('div', {}, ...field(label, value)), ([, text]) => setText(value, text)];
+  });
+  const update = (round) => {
+    setVisible(node, Boolean(round));
+    if (!round) return;
+    setJobBadge(badge, round);
+    setText(explanation, explainJobStatus(round));
+    renderFields(describeJob(round));
+  };
+  return { node, update };
+}
+
 const maxShown = 100; // applies to holders and to waiters; there may be thousands
 
 /** Returns what explains a standby's position in the queue, or '' if that is only its time of arrival. */
-const standbyTag = (w) => [w.transfer && 'successor', w.priority && `priority ${w.priority}`]
+const describeStandby = (w) => [w.transfer && 'successor', w.priority && `priority ${w.priority}`]
   .filter(Boolean).join(', ');
 
 const describeLeadership = (leader) => (leader.end_reason === 'transferred' ? 'being transferred'
@@ -109,16 +153,6 @@ function summarize(resource, body, holding, waiting) {
   return `${noun}, ${status}${truncated(holding.length, 'holders')}${truncated(waiting.length, 'waiting')}`;
 }
 
-/** Numbers identical items so that each has a unique key. */
-export function numberDuplicates(items, key) {
-  const seen = new Map();
-  return items.map((item) => {
-    const ordinal = seen.get(key(item)) ?? 0;
-    seen.set(key(item), ordinal + 1);
-    return { ...item, ordinal };
-  });
-}
-
 function createHolderItem(resource, initial) {
   const held = el('dd');
   const ttl = createTTLIndicator();
@@ -126,9 +160,9 @@ function createHolderItem(resource, initial) {
   const heard = el('dd');
   const value = el('dd');
   const via = el('dd'); // changes when a hold is resumed through another node
-  const tag = el('span', { class: 'tag' });
+  const badge = el('span');
   const fields = el('dl', {},
-    ...field('Token', el('dd', { class: 'figures' }, String(initial.token))),
+    ...field('Fencing token', el('dd', { class: 'figures' }, String(initial.token))),
     ...(resource.kind === 'election' ? field('Value', value) : []),
     ...field(resource.kind === 'lock' ? 'Held for' : 'Leading for', held),
     ...field('Time left', el('dd', { class: 'time-left' }, ...ttl.nodes)),
@@ -137,15 +171,15 @@ function createHolderItem(resource, initial) {
     ...field('Via node', via),
     ...field('Granted', el('dd', {}, el('time', { datetime: initial.granted_at }, formatTime(initial.granted_at)))),
     ...Object.entries(initial.metadata).flatMap(([k, v]) => field(k, el('dd', { class: 'data' }, v))));
-  const node = el('li', {}, el('p', { class: 'holder' }, el('strong', {}, ownerElement(initial)), ' ', tag), fields,
+  const node = el('li', {}, el('p', { class: 'holder' }, el('strong', {}, ownerElement(initial)), ' ', badge), fields,
     forceReleaseHelp(resource, initial));
   return [node, (h) => {
-    setText(tag, holderTag(h));
+    setHolderBadge(badge, h);
     setName(value, h.value ?? '');
-    const problem = resource.nodeProblem(h.via_node);
+    const problem = nodeProblem(h.via_node);
     setText(via, problem ? `${h.via_node}, which ${problem}: the holder may be dead` : h.via_node);
     via.classList.toggle('error', problem !== '');
-    countUp(held, h.held_ms, true);
+    countUp(held, h.held_ms, { localTime: true });
     ttl.update(h);
     if (h.end_reason) setStaticText(renewed, '');
     else setText(renewed, `${formatPreciseDuration(h.last_renewed_ago_ms)} ago`);
@@ -165,10 +199,9 @@ const field = (name, dd) => [el('dt', {}, name), dd];
 /** Renders force-release instructions, which depend on whether the holder is still running. */
 function forceReleaseHelp(resource, holder) {
   const { token } = holder;
-  const sidecar = resource.sidecar();
   const noun = resource.kind;
   return el('details', { class: 'force' }, el('summary', {}, 'Force release'),
-    el('p', {}, `Run one of these commands on the machine of ${sidecar?.name ?? 'this sidecar'} `
+    el('p', {}, `Run one of these commands on the machine of ${cluster.node.name} `
       + "(inside its container, if any), as the sidecar's user or root. The message is sent to the holder."),
     el('h4', {}, 'The holder may still be running'),
     el('p', {}, `The ${noun} becomes free when its holder releases it, or at the latest when its TTL expires.`),

@@ -36,6 +36,23 @@ export const ownerElement = (item) => el('span', { class: 'owner' }, ...withBrea
 
 export const setVisible = (node, visible) => { node.hidden = !visible; };
 
+/** Makes an element a badge, which is hidden while its text is empty. `severity` is good, info, warn, bad or none. */
+export function setBadge(node, text, severity = '') {
+  node.className = 'badge';
+  node.dataset.severity = text && severity;
+  setText(node, text);
+}
+
+/** Numbers identical items so that each has a unique key. */
+export function numberDuplicates(items, key) {
+  const seen = new Map();
+  return items.map((item) => {
+    const ordinal = seen.get(key(item)) ?? 0;
+    seen.set(key(item), ordinal + 1);
+    return { ...item, ordinal };
+  });
+}
+
 /**
  * Keeps a parent's children in sync with a list. An element is reused while its key is in the list, which preserves
  * focus and selection.
@@ -71,20 +88,20 @@ const timers = new Map();
 export const FreezeLevel = { none: 0, cluster: 1, all: 2 };
 let freezeLevel = FreezeLevel.none;
 
-/** Makes an element show elapsed time, in cluster time or, if `localTime` is set, in the sidecar's local time. */
-export function countUp(node, ms, localTime = false) {
+/**
+ * Makes an element show elapsed time, in cluster time or, if `localTime` is set, in the sidecar's local time. `at` is
+ * the value of performance.now() when `ms` was received, and defaults to now.
+ */
+export function countUp(node, ms, { localTime = false, at = performance.now() } = {}) {
   const runsThrough = localTime ? FreezeLevel.cluster : FreezeLevel.none;
-  startTimer(node, { ms, direction: 1, runsThrough, format: formatDuration });
+  startTimer(node, { ms, at, direction: 1, runsThrough, format: formatDuration });
 }
 
-/**
- * Makes an element count down and then show `doneLabel`. If `localTime` is set, it keeps running while cluster time is
- * stopped.
- */
-export function countDown(node, ms, doneLabel = 'due', localTime = false) {
+/** Makes an element count down and then show `doneLabel`. The other options are those of `countUp`. */
+export function countDown(node, ms, { doneLabel = 'due', localTime = false, at = performance.now() } = {}) {
   const runsThrough = localTime ? FreezeLevel.cluster : FreezeLevel.none;
   const format = (remaining) => (remaining > 0 ? formatDuration(remaining) : doneLabel);
-  startTimer(node, { ms, direction: -1, runsThrough, format });
+  startTimer(node, { ms, at, direction: -1, runsThrough, format });
 }
 
 /** Stops the timer of an element, if any, and sets its text. */
@@ -94,9 +111,8 @@ export function setStaticText(node, value) {
 }
 
 function startTimer(node, timer) {
-  timer.at = performance.now();
   timers.set(node, timer);
-  renderTimer(node, timer, timer.at);
+  renderTimer(node, timer, performance.now());
 }
 
 function renderTimer(node, timer, now) {

@@ -1,8 +1,8 @@
 // The list of events, newest first.
 
 import { byID, el, ownerElement, setText, setVisible } from './dom.js';
-import { createMatcher, formatPreciseDuration, formatTime, isTerminalEvent, pluralize } from './format.js';
-import { resourceLink } from './tables.js';
+import { createMatcher, formatPreciseDuration, formatTime, isFailure, pluralize } from './format.js';
+import { resourceLink } from './route.js';
 
 const maxEvents = 500;
 const initialLimit = 15; // events shown until the user asks for more
@@ -20,6 +20,7 @@ export function createFeed() {
   let newest = ''; // time of the latest stream event; '' if there is none or a gap follows it
   let limit = initialLimit;
   let matches = createMatcher('');
+  let prefix = '';
   const pausedBy = new Set(); // contains 'mouse' or 'focus' while the feed is paused
   const pauseBetween = (source, enter, leave) => {
     list.addEventListener(enter, (e) => { if (e.pointerType !== 'touch') pausedBy.add(source); });
@@ -35,13 +36,15 @@ export function createFeed() {
     while (list.childElementCount > maxEvents) list.lastElementChild.remove();
     applyFilter();
   };
-  /** Shows the newest events that match the search. */
+  /** Shows the newest events that match the prefix and the search. */
   const applyFilter = () => {
-    const found = [...list.children].filter((li) => matches(li.dataset.searchText));
+    const found = [...list.children].filter(({ dataset }) => dataset.name.startsWith(prefix)
+      && matches(dataset.name, dataset.owner));
     for (const li of list.children) li.hidden = true;
     for (const li of found.slice(0, limit)) li.hidden = false;
     setText(byID('feed-more'), `Show ${found.length - limit} more`);
     setVisible(byID('feed-more'), found.length > limit);
+    setText(byID('feed-none'), list.childElementCount ? 'No recent events match.' : 'No events yet.');
     setVisible(byID('feed-none'), found.length === 0);
   };
   byID('feed-more').addEventListener('click', () => {
@@ -70,9 +73,9 @@ export function createFeed() {
       if (newest) enqueue({ event: 'gap', at: newest });
       newest = '';
     },
-    /** Filters events by name or owner. */
-    setSearch(search) {
-      matches = createMatcher(search);
+    /** Filters events by the prefix of their name, and by a search of their name and owner. */
+    setScope(scope) {
+      [prefix, matches] = [scope.prefix, createMatcher(scope.search)];
       applyFilter();
     },
     /** Shows why no events are arriving. An empty string clears the message. */
@@ -94,8 +97,7 @@ export function createFeed() {
 /** Inserts an event in newest-first order. */
 function insertEvent(list, e) {
   const node = createEventItem(e);
-  node.dataset.at = Date.parse(e.at);
-  node.dataset.searchText = `${e.name ?? ''}\n${e.owner ?? ''}`;
+  Object.assign(node.dataset, { at: Date.parse(e.at), name: e.name ?? '', owner: e.owner ?? '' });
   let next = list.firstElementChild;
   while (next && Number(next.dataset.at) > Number(node.dataset.at)) next = next.nextElementSibling;
   list.insertBefore(node, next);
@@ -113,7 +115,7 @@ function createEventItem(e) {
 }
 
 const eventClass = (e) => (e.event === 'cluster' ? `cluster${e.bad ? ' bad' : ''}`
-  : isTerminalEvent(e.event) && e.event !== 'released' ? 'bad' : e.event);
+  : isFailure(e.event) ? 'bad' : e.event);
 
 /**
  * Returns an event's details. The token appears only in the detail panel, because sixteen digits per line are

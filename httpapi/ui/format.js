@@ -1,6 +1,11 @@
 // Human-readable formatting. Nothing here touches the DOM.
 
-export const pluralize = (n, singular, plural = `${singular}s`) => `${n} ${n === 1 ? singular : plural}`;
+export const formatNumber = (n) => n.toLocaleString('en-US');
+
+/** Formats a count. If it was taken from an incomplete list, it is a lower bound and is marked with a plus sign. */
+export const formatCount = (n, complete) => formatNumber(n) + (complete ? '' : '+');
+
+export const pluralize = (n, singular) => `${formatNumber(n)} ${singular}${n === 1 ? '' : 's'}`;
 
 export const capitalize = (s) => s.charAt(0).toUpperCase() + s.slice(1);
 
@@ -56,20 +61,17 @@ export function parseOwnerProcess(owner) {
   return pid ? { host, command: `kill -9 ${pid}` } : null;
 }
 
-const terminalEvents = new Set(['released', 'expired', 'disconnected', 'client_silent', 'force_released', 'transferred']);
+const terminalEvents =
+  new Set(['released', 'expired', 'disconnected', 'client_silent', 'force_released', 'transferred']);
 
 /** Reports whether an event ends a grant. */
 export const isTerminalEvent = (event) => terminalEvents.has(event);
 
-/** Describes the state of a job's latest round and when the next one is due. */
-export function describeRound(round) {
-  const outcome = round.state === 'failed' ? `failed with exit code ${round.exit_code}`
-    : round.state === 'lost' ? 'started but did not finish' : round.state === 'done' ? 'is done' : 'is running';
-  const due = round.next_run_at && Date.parse(round.next_run_at) < Date.now() ? 'is overdue'
-    : round.next_run_at && `is due at ${formatTime(round.next_run_at)}`;
-  const facts = `${round.owner}, ${formatTime(round.started_at)}, ${formatPreciseDuration(round.duration_ms)}`;
-  return `Round ${round.name} ${outcome}: ${facts}${due ? `. The next one ${due}` : ''}`;
-}
+/** Reports whether an event ends a grant in an unplanned way. */
+export const isFailure = (event) => isTerminalEvent(event) && event !== 'released' && event !== 'transferred';
+
+/** Describes a failed request in a sentence. */
+export const describeProblem = (problem) => `${capitalize(problem.message)} (${problem.code ?? 'internal UI error'}).`;
 
 const renewErrors = {
   no_leader: 'there is no Raft leader',
@@ -90,7 +92,8 @@ export function summarizeHealth({ health }) {
   return {
     severity: severities[health.state],
     headline: capitalize(health.message),
-    details: [...health.causes, ...health.notes].join('. '),
+    // A sentence may start with the name of a node, which must keep its case.
+    details: [...health.causes, ...health.notes].map((s) => s.replace(/^(this|the|an?|if) /, capitalize)).join('. '),
   };
 }
 

@@ -1,106 +1,128 @@
-// The lock and election lists. All resources are fetched, so that those with waiters sort first and a search can match
-// any substring.
+// The parts that all list views share: counts, breadcrumbs, filters, ordering and pagination.
 
-import { getJSON } from './api.js';
-import { byID, el, setText, setVisible } from './dom.js';
-import { createMatcher, isValidName } from './format.js';
+import { byID, el, keyedList, setText, setVisible } from './dom.js';
+import { capitalize, createMatcher, formatCount, formatDuration, formatNumber } from './format.js';
+import { groupByPrefix, paginate, prefixLevels } from './groups.js';
+import { pollInterval } from './poller.js';
+import { navigate, resetTo, route, setRouteLink } from './route.js';
 
-const rowsPerPage = 50;
-const fetchPageSize = 1000; // the API's maximum page size
-const maxResources = 5000; // maximum number of resources to fetch
 const orderFreezeDuration = 3000; // ms for which rows keep their order after the mouse moves over the list
 
+let pointerMovedAt = -orderFreezeDuration;
+let positions = { selection: '', items: new Map(), entries: new Map() }; // the order of the last rendering, by key
+let currentPage = 1;
+
+byID('rows').addEventListener('pointermove', () => { pointerMovedAt = performance.now(); });
+for (const [id, delta] of [['previous-page', -1], ['next-page', 1]]) {
+  byID(id).addEventListener('click', () => {
+    navigate({ page: currentPage + delta > 1 ? String(currentPage + delta) : '' });
+    byID('view-title').focus();
+  });
+}
+
+/** Renders the list of the current route. `view` is one of `listViews`, and `collection` has its items. */
+export function renderList(view, collection) {
+  const loaded = collection.inScope();
+  const matches = createMatcher(route.search);
+  const found = (loaded?.items ?? [])
+    .filter((item) => item.name.startsWith(route.prefix) && matches(item.name, ...view.owners(item)));
+  const filter = view.filters.find(({ id }) => id === route.filter);
+  const results = filter ? found.filter(filter.test) : found;
+  const pages = paginate(arrange(view, results, !view.ungrouped && !route.search && !filter));
+  currentPage = Math.min(route.page, pages.length);
+
+  view.render(pages[currentPage - 1].map((row) =>
+    (row.group ? { ...row, summary: summarizeGroup(view, row.group, loaded.complete) } : row)));
+  setVisible(byID('rows'), results.length > 0);
+  renderBreadcrumbs(['', ...prefixLevels(route.prefix)]);
+  setVisible(byID('breadcrumbs'), route.prefix !== '');
+  renderFilters(view.filters.length === 0 ? [] : [{ id: '', label: 'all', test: () => true }, ...view.filters]
+    .map((f) => ({ ...f, active: f.id === (filter?.id ?? ''), count: found.filter(f.test).length, loaded })));
+  setRouteLink(byID('show-timeline'), { ...resetTo('timeline'), prefix: route.prefix, search: route.search });
+  setText(byID('view-count'), loaded ? describeCount(results.length, loaded, collection.all()) : '');
+  renderNotes(view, collection, results.length, filter);
+  renderPager(pages.length, loaded?.complete);
+}
+
 /**
- * Creates a list of resources.
- * @param {string} noun locks or elections
- * @param {{holders: (item: any) => any[], waiting: (item: any) => number, queue: string}} accessors
- * @param {(items: any[]) => void} renderPage renders the items of one page
+ * Sorts items by rank and groups them if `grouped` is set. While the list is hovered or focused, rows keep their
+ * order, so that they do not move just before a click.
  */
-export function createResourceList(noun, accessors, renderPage) {
-  const section = byID(noun).parentElement;
-  const rows = section.querySelector('.rows');
-  const list = { noun, asOf: null, empty: false };
-  let items = [];
-  let truncated = false; // there are more resources than are fetched
-  let search = '';
-  let page = 0;
-  let includesFree = false; // the list includes free resources
-  let order = []; // names in display order
-  let pointerMovedAt = -orderFreezeDuration;
-  rows.addEventListener('pointermove', () => { pointerMovedAt = performance.now(); });
-
-  const pageButton = (label, delta) => {
-    const button = el('button', { type: 'button', class: 'quiet' }, label);
-    button.addEventListener('click', () => {
-      [page, order] = [page + delta, []];
-      render();
-      byID(noun).focus();
-    });
-    return button;
+function arrange(view, items, grouped) {
+  const selection = JSON.stringify([route.view, route.prefix, route.search, route.filter, route.page]);
+  const frozen = selection === positions.selection
+    && (performance.now() - pointerMovedAt < orderFreezeDuration || byID('rows').contains(document.activeElement));
+  const sort = (list, previous) => {
+    const rank = (entry) => view.rank(entry.members?.[0] ?? entry);
+    const position = (entry) => (frozen ? previous.get(entry.key) ?? previous.size : 0);
+    return list.toSorted((a, b) => position(a) - position(b) || rank(b) - rank(a));
   };
-  const [previous, next, pageLabel] = [pageButton('Previous', -1), pageButton('Next', 1), el('span')];
-  const pages = section.querySelector('.pages');
-  pages.append(previous, pageLabel, next);
+  const indexByKey = (list) => new Map(list.map((entry, i) => [entry.key, i]));
+  const sorted = sort(items, positions.items);
+  const entries = grouped ? sort(groupByPrefix(sorted, route.prefix), positions.entries) : sorted;
+  positions = { selection, items: indexByKey(sorted), entries: indexByKey(entries) };
+  return entries;
+}
 
-  /**
-   * Returns the search results, by descending waiter count and then by name. The order is frozen during hover or focus.
-   */
-  const sortedResults = () => {
-    const matches = createMatcher(search);
-    const results = items.filter((i) => matches(i.name, ...accessors.holders(i).map((h) => h.owner)))
-      .sort((a, b) => accessors.waiting(b) - accessors.waiting(a));
-    if (performance.now() - pointerMovedAt < orderFreezeDuration || rows.contains(document.activeElement)) {
-      const positions = new Map(order.map((name, i) => [name, i]));
-      const rank = (i) => positions.get(i.name) ?? order.length;
-      results.sort((a, b) => rank(a) - rank(b));
-    }
-    order = results.map((i) => i.name);
-    return results;
-  };
+function describeCount(count, loaded, all) {
+  const total = formatCount(all.items.length, all.complete);
+  const narrowed = route.prefix || route.search || count !== all.items.length;
+  return narrowed ? `${formatCount(count, loaded.complete)} of ${total}` : `${total} total`;
+}
 
-  const render = () => {
-    const results = sortedResults();
-    page = Math.max(0, Math.min(page, Math.ceil(results.length / rowsPerPage) - 1));
-    const visible = results.slice(page * rowsPerPage, (page + 1) * rowsPerPage);
-    renderPage(visible);
-    const total = truncated ? `more than ${maxResources}` : items.length;
-    const contended = results.filter((i) => accessors.waiting(i) > 0).length;
-    const count = search ? `${results.length} of ${total}` : total;
-    const note = contended ? `, ${contended} with ${accessors.queue}` : '';
-    setText(byID(`${noun}-count`), items.length ? `${count}${note}` : '');
-    list.empty = items.length === 0 && !search;
-    const hint = includesFree ? '' : ' The timeline also shows free ones.';
-    setText(byID(`${noun}-none`),
-      search ? `No ${noun} with “${search}” in the name or the owner.${hint}` : `No ${noun}.`);
-    setVisible(byID(`${noun}-none`), results.length === 0);
-    setVisible(rows, results.length > 0);
-    setVisible(pages, results.length > rowsPerPage);
-    [previous.disabled, next.disabled] = [page === 0, (page + 1) * rowsPerPage >= results.length];
-    setText(pageLabel, `${page * rowsPerPage + 1} to ${page * rowsPerPage + visible.length} of ${results.length}`);
-  };
+/** Returns the size of a group and a badge for each kind of member that needs attention. */
+function summarizeGroup(view, { members }, complete) {
+  const badges = view.filters.filter((f) => f.severity).map((f) => ({ ...f, count: members.filter(f.test).length }))
+    .filter((f) => f.count > 0).map((f) => ({ ...f, text: `${formatCount(f.count, complete)} ${f.label}` }));
+  return { size: `${formatCount(members.length, complete)} ${view.noun}s`, badges };
+}
 
-  /** Filters the list by name or owner. */
-  list.setSearch = (value) => {
-    [search, page, order] = [value, 0, []];
-    render();
-  };
+const renderBreadcrumbs = keyedList(byID('breadcrumbs').firstElementChild, (prefix) => prefix, (prefix) => {
+  const label = prefix.slice(prefixLevels(prefix).at(-2)?.length ?? 0) || 'All names';
+  const link = setRouteLink(el('a', {}, label), { prefix, page: '' });
+  return [el('li', {}, link), () => link.setAttribute('aria-current', prefix === route.prefix)];
+});
 
-  /** Fetches the list. If there are too many resources, it fetches only those that have the search text as a prefix. */
-  list.refresh = async (params) => {
-    const startedAt = performance.now();
-    const prefix = truncated && isValidName(search) ? search : '';
-    const fetched = [];
-    let after = '';
-    let age = 0;
-    do {
-      const { body, staleness } = await getJSON(`v1/${noun}`, { ...params, prefix, after, page_size: fetchPageSize });
-      fetched.push(...body[noun]);
-      [after, age] = [body.next, Math.max(age, staleness ?? 0)];
-    } while (after !== null && fetched.length < maxResources);
-    if (prefix && prefix !== search) return; // the search has changed; the next refresh fetches it
-    truncated = prefix !== '' || after !== null;
-    [items, includesFree, list.asOf] = [fetched, Boolean(params.all), startedAt - age];
-    render();
-  };
-  return list;
+const renderFilters = keyedList(byID('filters'), (f) => f.id, ({ id, label }) => {
+  const number = el('span', { class: 'count' });
+  const link = setRouteLink(el('a', { 'data-filter': id }, capitalize(label), ' ', number), { filter: id, page: '' });
+  return [link, (f) => {
+    link.setAttribute('aria-current', f.active);
+    link.dataset.severity = f.count > 0 && f.severity ? f.severity : '';
+    setText(number, f.loaded ? formatCount(f.count, f.loaded.complete) : '');
+  }];
+});
+
+/** Explains why the list is empty, incomplete or updated less often than usual. */
+function renderNotes(view, collection, count, filter) {
+  const loaded = collection.inScope();
+  const nouns = `${view.noun}s`;
+  const notes = [
+    route.filter && !filter && `This view has no filter named “${route.filter}”, so it was ignored.`,
+    loaded && !loaded.complete && `There are too many ${nouns} to load them all, so counts marked + are lower bounds. `
+      + 'Among those that are not loaded, a search finds only names that start with its text.',
+  ].filter(Boolean).join(' ');
+  setText(byID('list-notice'), notes);
+  setVisible(byID('list-notice'), notes !== '');
+  setText(byID('list-pace'), collection.pause() > pollInterval
+    ? `This list is large, so it is reloaded only every ${formatDuration(collection.pause())} or so.` : '');
+
+  const conditions = [
+    route.prefix && `the prefix “${route.prefix}”`,
+    route.search && `“${route.search}” in the name or the owner`,
+    filter && `the filter “${capitalize(filter.label)}”`,
+  ].filter(Boolean).join(' and ');
+  const none = `No ${loaded?.complete ? '' : 'loaded '}${nouns}${conditions && ` with ${conditions}`}.`;
+  const pending = collection.failed() ? `The ${nouns} could not be loaded.` : `Loading ${nouns}…`;
+  setText(byID('list-empty'), !loaded ? pending : filter ? none : `${none} ${view.emptyHint}`);
+  setVisible(byID('list-empty'), count === 0);
+  setVisible(byID('empty-state'),
+    route.view === 'locks' && loaded?.items.length === 0 && !conditions && !collection.failed());
+}
+
+function renderPager(pageCount, complete) {
+  setVisible(byID('pages'), pageCount > 1);
+  byID('previous-page').disabled = currentPage === 1;
+  byID('next-page').disabled = currentPage === pageCount;
+  setText(byID('page-label'), `Page ${formatNumber(currentPage)} of ${formatCount(pageCount, complete)}`);
 }

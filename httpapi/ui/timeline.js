@@ -1,7 +1,8 @@
 // The timeline: one bar for each grant of a resource, preceded by the time that its holder waited.
 
-import { el, keyedList, setName, setText, setVisible, withBreakPoints } from './dom.js';
+import { el, keyedList, setText, setVisible, withBreakPoints } from './dom.js';
 import { formatDuration, formatPreciseDuration, formatTime, holdersOf, isTerminalEvent, pluralize } from './format.js';
+import { resourceLink } from './route.js';
 
 const minute = 60000;
 const hour = 60 * minute;
@@ -13,6 +14,7 @@ export const timeRanges = [1, 2, 5, 15, 30, 60, 180, 360, 720, 1440, 3 * 1440, 7
 const tickSteps = [minute / 60, minute / 12, minute / 6, minute / 4, minute / 2, minute, 2 * minute, 5 * minute,
   10 * minute, 15 * minute, 30 * minute, hour, 2 * hour, 4 * hour, 12 * hour, day, 2 * day, 7 * day];
 const maxTicks = 6;
+const tickLabelWidth = 60; // px; a tick that is closer to the right edge has no label
 const historyLength = 32; // events retained per resource; see HistoryLength
 
 const statusByEvent = {
@@ -99,7 +101,7 @@ const percent = (x) => `${(100 * x).toFixed(3)}%`;
  * move from there.
  * @param {{showNames: boolean}} options whether each row is labeled with its name
  */
-export function createChart(kind, { showNames }) {
+export function createChart({ showNames }) {
   const marks = el('div', { class: 'marks', 'aria-hidden': 'true' });
   const rows = el('div', { class: 'lines' });
   const caption = el('p', { class: 'caption', 'aria-hidden': 'true' });
@@ -110,8 +112,8 @@ export function createChart(kind, { showNames }) {
   const createBar = (row) => (initial) => {
     const label = el('span', {}, ...withBreakPoints(initial.owner));
     const wait = el('i');
-    const link = el('a', { href: `?${new URLSearchParams({ [kind]: row.name })}`, 'data-open': kind,
-      'data-name': row.name, tabindex: -1 }, label);
+    const link = resourceLink(row.kind, row.name, [label]);
+    link.tabIndex = -1;
     const item = el('li', {}, wait, link);
     return [item, (g) => {
       const [since, start, end] = [scale(g.since), scale(g.from ?? to), scale(g.to ?? to)];
@@ -130,9 +132,7 @@ export function createChart(kind, { showNames }) {
     const unknown = el('div', { class: 'unknown', title: 'The cluster retains no earlier history.' });
     const bars = el('ol', { class: 'bars' });
     const lane = el('div', { class: 'lane' }, unknown, bars);
-    const name = el('a', { href: `?${new URLSearchParams({ [kind]: initial.name })}`, 'data-open': kind,
-      'data-name': initial.name });
-    setName(name, initial.name);
+    const name = resourceLink(initial.kind, initial.name);
     const renderBars = keyedList(bars, (g) => g.key, createBar(initial));
     const row = el('div', { class: 'line', role: 'group', 'aria-label': initial.name },
       showNames ? el('p', {}, name, ' ', note) : null, lane);
@@ -142,24 +142,27 @@ export function createChart(kind, { showNames }) {
       lane.classList.toggle('dense', lanes > 6);
       unknown.style.width = percent(scale(timeline.retainedFrom));
       renderBars(timeline.list);
-      setText(note, summarize(timeline.list));
+      setText(note, (initial.kind === 'election' ? 'election, ' : '') + summarize(timeline.list));
       const links = [...bars.querySelectorAll('li:not([hidden]) a')];
       if (!links.some((a) => a.tabIndex === 0)) links.at(-1)?.setAttribute('tabindex', 0);
     }];
   };
-  const renderRows = keyedList(rows, (r) => r.name, createRow);
+  const renderRows = keyedList(rows, (r) => `${r.kind} ${r.name}`, createRow);
 
   const showCaption = (e) => setText(caption, e.target.closest?.('.bar a')?.title ?? '');
   rows.addEventListener('pointerover', showCaption);
   rows.addEventListener('focusin', showCaption);
   rows.addEventListener('keydown', moveFocus);
   return { node,
-    /** Draws rows of {name, timeline} for the given time range. */
+    /** Draws rows of {kind, name, timeline} for the given time range. */
     draw(items, start, end) {
       [from, to] = [start, end];
       setVisible(node, items.length > 0);
-      marks.replaceChildren(...ticks(from, to).map((t) => {
-        const mark = el('span', {}, formatTick(t, to - from));
+      const step = tickSteps.find((s) => (to - from) / s <= maxTicks) ?? tickSteps.at(-1);
+      const width = marks.clientWidth;
+      marks.replaceChildren(...ticks(from, to, step).map((t) => {
+        const fits = (1 - scale(t)) * width >= tickLabelWidth;
+        const mark = el('span', {}, fits ? formatTick(t, step) : '');
         mark.style.left = percent(scale(t));
         return mark;
       }));
@@ -191,13 +194,13 @@ function moveFocus(e) {
 }
 
 /** Returns tick marks at round times within a range. */
-function ticks(from, to) {
-  const step = tickSteps.find((s) => (to - from) / s <= maxTicks) ?? tickSteps.at(-1);
+function ticks(from, to, step) {
   const zone = new Date(to).getTimezoneOffset() * minute;
   const first = Math.ceil((from - zone) / step) * step + zone;
   return Array.from({ length: Math.ceil((to - first) / step) }, (_, i) => first + i * step);
 }
 
-/** Formats a tick label as the time of day, or as the date if the range exceeds a day. */
-const formatTick = (t, range) => new Date(t).toLocaleString('en-GB', range > day ? { day: 'numeric', month: 'short' }
-  : { hour: '2-digit', minute: '2-digit', ...(range > 2 * minute ? {} : { second: '2-digit' }) });
+/** Formats a tick label just precisely enough to tell it from the next one, which is `step` ms later. */
+const formatTick = (t, step) => new Date(t).toLocaleString('en-GB', step >= day ? { day: 'numeric', month: 'short' }
+  : { hour: '2-digit', minute: '2-digit', ...(step < minute && { second: '2-digit' }),
+    ...(step >= 12 * hour && { weekday: 'short' }) });

@@ -160,9 +160,10 @@ func mustEvaluate[T any](p *page, expression string) T {
 	return v
 }
 
-// textExpr returns an expression for the rendered text of an element. It evaluates to "" if there is no such element.
+// textExpr returns an expression for the rendered text of an element. It evaluates to "" if there is no such element,
+// or if it is hidden.
 func textExpr(selector string) string {
-	return fmt.Sprintf("document.querySelector(%q)?.innerText ?? ''", selector)
+	return fmt.Sprintf("(e => e?.checkVisibility() ? e.innerText : '')(document.querySelector(%q))", selector)
 }
 
 // text returns the text of an element.
@@ -197,6 +198,51 @@ func (p *page) awaitCondition(expression string) {
 	})
 }
 
+// awaitEqual waits until a JavaScript expression, converted to a string, has the wanted value.
+func (p *page) awaitEqual(expression, want string) {
+	p.t.Helper()
+	chaos.Eventually(p.t, renderTimeout, fmt.Sprintf("%s to be %q", expression, want), func() error {
+		got, err := evaluate[string](p, "String("+expression+")")
+		if err == nil && got != want {
+			err = fmt.Errorf("it is %q", got)
+		}
+		return err
+	})
+}
+
+// awaitTexts waits until the visible elements that match a selector have exactly these texts, in this order. Each run
+// of white space counts as one space.
+func (p *page) awaitTexts(selector string, texts ...string) {
+	p.t.Helper()
+	p.awaitEqual(fmt.Sprintf(`[...document.querySelectorAll(%q)].filter(e => e.checkVisibility())
+		.map(e => e.innerText.replace(/\s+/g, ' ').trim()).join(' | ')`, selector), strings.Join(texts, " | "))
+}
+
+// click waits until an element is visible and clicks it.
+func (p *page) click(selector string) {
+	p.t.Helper()
+	p.awaitCondition(fmt.Sprintf("(e => e?.checkVisibility() && (e.click(), true))(document.querySelector(%q))", selector))
+}
+
+// showView opens a view through the navigation.
+func (p *page) showView(name string) {
+	p.t.Helper()
+	p.click("#nav-" + name)
+}
+
+// visit loads the UI with a URL query, as if the user had followed a link from elsewhere.
+func (p *page) visit(query string) {
+	p.t.Helper()
+	p.do(chromedp.Navigate(p.origin + "/ui" + query))
+}
+
+// search replaces the text of the search box by typing.
+func (p *page) search(text string) {
+	p.t.Helper()
+	mustEvaluate[any](p, "{const s = document.querySelector('#search'); s.value = ''; s.focus()}")
+	p.press(text)
+}
+
 func (p *page) press(keys string) {
 	p.t.Helper()
 	p.do(chromedp.KeyEvent(keys))
@@ -215,7 +261,7 @@ func (p *page) strike(key string) {
 	}
 }
 
-// rowSelector returns the CSS selector for the table row of a lock or an election.
+// rowSelector returns the CSS selector for the table row of a lock, an election, a job or a value.
 func rowSelector(kind, name string) string {
-	return fmt.Sprintf("#%s-rows tr:has(a[href='?%s=%s'])", kind, kind, url.QueryEscape(name))
+	return fmt.Sprintf("#%s-rows tr:has(a[data-name='%s'])", kind, name)
 }

@@ -41,32 +41,42 @@ type screenshot struct {
 // TestPictures renders a busy cluster in light mode, in dark mode and on a phone, then its timeline, and then the
 // cluster after a node has been killed. Nothing may overflow the viewport horizontally.
 func TestPictures(t *testing.T) {
-	g := chaos.Start(t, 3)
+	g := chaos.Start(t, 3, "--bootstrap-immediately") // as in `sidelock dev`, which omits the note about new clusters
 	victim := g.NodesExcept(g.Leader())[0]
 	n, other := g.NodesExcept(victim)[0], g.NodesExcept(victim)[1]
-	acquireMany(t, n, 300)
+	acquireBatch(t, n, "orders/48%03d", 240)
 	length := 6 * time.Second
 	if *pictures != "" {
 		length = time.Minute
 	}
 	generateHistory(t, n, length)
+	populateJobs(t, n)
 	populateCluster(t, n, other)
 	victim.Post("/v1/locks/deploy:shop", "owner", "deploy-bot", "ttl", "20m").Want(t, 201)
-	const past = "?view=past&search=reports+shop+scheduler"
+	const timeline = "?view=timeline&search=reports+shop+scheduler"
 	for _, v := range []screenshot{
-		{"light", 1280, 900, 1, "light", "", "Healthy: 3 voters; survives"},
-		{"dark", 1280, 900, 1, "dark", "?lock=billing:invoices", "stuck since noon"},
-		{"phone", 390, 844, 2, "light", "", "Healthy: 3 voters; survives"},
-		{"timeline", 1280, 800, 1, "light", past, "longest wait"},
-		{"timeline-dark", 1280, 800, 1, "dark", past, "longest wait"},
+		{"timeline", 1280, 730, 1, "light", timeline, "longest wait"},
+		{"light", 1280, 860, 1, "light", "", "billing:invoices"},
+		{"dark", 1280, 860, 1, "dark", "?lock=billing:invoices", "Recent losses"},
+		{"jobs", 1280, 660, 1, "light", "?view=jobs&lock=backup/postgres", "Failing since"},
+		{"phone", 390, 844, 2, "light", "", "billing:invoices"},
+		{"cluster", 1280, 660, 1, "light", "?view=cluster", "Lost by clients"},
 	} {
 		t.Run(v.name, func(t *testing.T) { v.take(t, openPage(t, n)) })
 	}
+	t.Run("every view on a phone", func(t *testing.T) {
+		p := openPage(t, n)
+		p.do(chromedp.EmulateViewport(360, 740))
+		for _, view := range []string{"locks", "elections", "jobs", "values", "cluster", "timeline"} {
+			p.showView(view)
+			p.awaitCondition("[...document.querySelectorAll('main tbody tr, main .line')].some(e => e.checkVisibility())")
+			p.awaitCondition(`[...document.querySelectorAll('.tabs a, main a, main td, main input')]
+				.every(e => e.getBoundingClientRect().right <= innerWidth)`)
+		}
+	})
 	victim.Kill()
-	for _, scheme := range []string{"light", "dark"} {
-		v := screenshot{"trouble-" + scheme, 1280, 900, 1, scheme, "?lock=deploy:shop", "the holder may be dead"}
-		t.Run(v.name, func(t *testing.T) { v.take(t, openPage(t, n)) })
-	}
+	v := screenshot{"trouble-light", 1280, 860, 1, "light", "?lock=deploy:shop", "the holder may be dead"}
+	t.Run(v.name, func(t *testing.T) { v.take(t, openPage(t, n)) })
 }
 
 // take checks the layout of the page, and writes a screenshot if -pictures is set.
@@ -81,6 +91,8 @@ func (v screenshot) take(t *testing.T, p *page) {
 		chromedp.Navigate(p.origin+"/ui"+v.query))
 	p.awaitText("body", v.shows)
 	p.awaitText("#connection", "live")
+	p.awaitText("#nav-jobs", "1 failed, 1 overdue")
+	p.awaitCondition("!document.querySelector('#navigation').innerText.includes('?')")
 	p.awaitCondition("document.querySelector('#feed').textContent.includes('disconnected')") // the longest word fits on one line
 	p.awaitCondition("[...document.querySelectorAll('#feed .event')].every(e => e.offsetHeight < 30)")
 	p.awaitCondition("document.documentElement.scrollWidth <= innerWidth")
@@ -101,8 +113,7 @@ func (v screenshot) take(t *testing.T, p *page) {
 	}
 }
 
-// quantizePNG shrinks a PNG by reducing it to its 256 most frequent colors. The page has only a few colors, plus the
-// shades of antialiased text.
+// quantizePNG shrinks a PNG by reducing it to 256 colors.
 func quantizePNG(t *testing.T, picture []byte) []byte {
 	t.Helper()
 	full, err := png.Decode(bytes.NewReader(picture))
@@ -115,15 +126,42 @@ func quantizePNG(t *testing.T, picture []byte) []byte {
 			counts[full.At(x, y)]++
 		}
 	}
-	colors := slices.SortedFunc(maps.Keys(counts),
-		func(a, b color.Color) int { return cmp.Compare(counts[b], counts[a]) })
-	small := image.NewPaletted(full.Bounds(), color.Palette(colors[:min(256, len(colors))]))
+	small := image.NewPaletted(full.Bounds(), choosePalette(counts))
 	draw.Draw(small, small.Bounds(), full, image.Point{}, draw.Src)
 	var out bytes.Buffer
 	if err := (&png.Encoder{CompressionLevel: png.BestCompression}).Encode(&out, small); err != nil {
 		t.Fatal(err)
 	}
 	return out.Bytes()
+}
+
+// choosePalette returns the most frequent colors. After the first few, it skips those that resemble an earlier one, so
+// that the shades of antialiased text do not displace the colors of small badges.
+func choosePalette(counts map[color.Color]int) (palette color.Palette) {
+	const exactColors, maxColors = 64, 256
+	seen := map[[3]uint32]bool{}
+	byFrequency := func(a, b color.Color) int { return cmp.Compare(counts[b], counts[a]) }
+	for _, c := range slices.SortedFunc(maps.Keys(counts), byFrequency) {
+		r, g, b, _ := c.RGBA()
+		coarse := [3]uint32{r >> 12, g >> 12, b >> 12}
+		if len(palette) < exactColors || len(palette) < maxColors && !seen[coarse] {
+			palette = append(palette, c)
+		}
+		seen[coarse] = true
+	}
+	return palette
+}
+
+// populateJobs creates jobs in every state.
+func populateJobs(t *testing.T, n *chaos.Node) {
+	t.Helper()
+	runJob(t, n, "backup/postgres", "cron@db-1", "24h", 2)
+	runJob(t, n, "backup/redis", "cron@cache-1", "6h", 0)
+	runJob(t, n, "backup/uploads", "cron@web-2", "24h", 0)
+	runJob(t, n, "cleanup/sessions", "cron@web-1", "1s", 0)
+	runJob(t, n, "cleanup/thumbnails", "cron@web-0", "1h", 0)
+	runJob(t, n, "renew-certificates", "cron@edge-1", "12h", 0)
+	startJob(t, n, "nightly-report", "cron@db-2", "24h")
 }
 
 // populateCluster creates locks, waiters and elections so that the cluster looks busy.
@@ -143,13 +181,15 @@ func populateCluster(t *testing.T, n, other *chaos.Node) {
 		}
 		return nil
 	})
-	take(n, "billing:invoices", "billing-7f9c-0", "90s", "metadata.run", "2026-11", "metadata.commit", "4f2a9c1")
-	take(n, "nightly-report", "cron@db-2", "10m", "round", "2026-12-22T03:00", "next_run_in", "12h")
-	take(other, "cache.warm", "web-3", "40s")
+	take(n, "billing:invoices", "billing-7f9c-0", "5m", "metadata.run", "2026-11", "metadata.commit", "4f2a9c1")
+	cursor := take(n, "billing:export", "export-5d21", "5m")
+	n.Put("/v1/values/billing:export", "value", "invoice 48112", "token", strconv.FormatUint(cursor.Body.Token, 10)).
+		Want(t, 200)
+	take(other, "cache.warm", "web-3", "3m")
 	for _, owner := range []string{"job-11", "job-12", "job-13"} {
-		take(n, "import.slots", owner, "2m", "limit", "3")
+		take(n, "import.slots", owner, "4m", "limit", "3")
 	}
-	take(other, "schema", "api-0", "30s", "mode", "shared")
+	take(other, "schema", "api-0", "5m", "mode", "shared")
 	for _, owner := range []string{"billing-7f9c-1", "billing-7f9c-3"} {
 		other.Hold("/v1/locks/billing:invoices", "owner", owner).Await(renderTimeout, "queued")
 	}
@@ -159,8 +199,8 @@ func populateCluster(t *testing.T, n, other *chaos.Node) {
 	export.Await(renderTimeout, "held")
 	export.Close()
 	for i, owner := range []string{"web-0", "web-1", "web-2"} {
-		n.Post("/v1/elections/scheduler", "owner", owner, "value", "10.0.0."+strconv.Itoa(i+1)+":8080", "ttl", "2m").Want(t,
+		n.Post("/v1/elections/scheduler", "owner", owner, "value", "10.0.0."+strconv.Itoa(i+1)+":8080", "ttl", "5m").Want(t,
 			201)
 	}
-	n.Post("/v1/elections/mailer", "owner", "mail-1", "value", "10.0.1.7:2525", "ttl", "1m").Want(t, 201)
+	n.Post("/v1/elections/mailer", "owner", "mail-1", "value", "10.0.1.7:2525", "ttl", "5m").Want(t, 201)
 }

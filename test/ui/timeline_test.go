@@ -70,30 +70,30 @@ func TestTimeline_EachEndReason_ShowsBar(t *testing.T) {
 	n := chaos.Start(t, 1).Nodes[0]
 	generateHistory(t, n, 10*time.Second)
 	p := openPage(t, n)
-	mustEvaluate[any](p, "document.querySelector('#view-history').click()")
-	p.awaitCondition("location.search === '?view=past'")
+	p.showView("timeline")
+	p.awaitCondition("location.search === '?view=timeline'")
 	bars := func(name string) string {
-		return "[...document.querySelectorAll('#lock-history .line[aria-label=\"" + name +
+		return "[...document.querySelectorAll('#timelines .line[aria-label=\"" + name +
 			"\"] .bar')].map(b => b.className.slice(4) + ' ' + b.innerText).join()"
 	}
 	p.awaitCondition(bars("reports:nightly") + " === 'released cron@db-1,force_released cron@db-2,held cron@db-3'")
 	p.awaitCondition(bars("shop:checkout") + " === 'released billing-0,lost billing-1,released billing-2,held billing-0'")
 	p.awaitCondition(bars("shop:export") + " === 'expired loader-7f9c,released loader-b20d,held loader-c1a4'")
-	p.awaitText("#lock-history .line[aria-label=\"reports:nightly\"] p", "3 grants, longest wait 3.")
+	p.awaitText("#timelines .line[aria-label=\"reports:nightly\"] p", "3 grants, longest wait 3.")
 	// The wait is drawn directly before its grant, and the grant directly after the previous one.
 	p.awaitCondition(`(() => {
-		const [first, second] = document.querySelectorAll('#lock-history .line[aria-label="reports:nightly"] .bar');
+		const [first, second] = document.querySelectorAll('#timelines .line[aria-label="reports:nightly"] .bar');
 		const [wait, bar] = [second.querySelector('i'), second.querySelector('a')].map((e) => e.getBoundingClientRect());
 		const before = first.querySelector('a').getBoundingClientRect();
 		return wait.width > 10 && Math.abs(wait.right - bar.left) < 2 && Math.abs(bar.left - before.right) < 4;
 	})()`)
 
 	// Tab focuses the latest grant of a lock, and the arrow keys move to the others.
-	mustEvaluate[any](p, "document.querySelector('#lock-history .line[aria-label=\"reports:nightly\"] p a').focus()")
+	mustEvaluate[any](p, "document.querySelector('#timelines .line[aria-label=\"reports:nightly\"] p a').focus()")
 	p.press(kb.Tab)
-	p.awaitText("#lock-history .caption", "cron@db-3 has held it for", "had waited 3.")
+	p.awaitText("#timelines .caption", "cron@db-3 has held it for", "had waited 3.")
 	p.press(kb.ArrowLeft)
-	p.awaitText("#lock-history .caption", "cron@db-2 held it for", "force_released", "stuck since noon, ticket 4711")
+	p.awaitText("#timelines .caption", "cron@db-2 held it for", "force_released", "stuck since noon, ticket 4711")
 	p.press(kb.Enter)
 	p.awaitText("#detail-title", "reports:nightly")
 	p.awaitCondition("document.querySelectorAll('#detail .bar').length === 3")
@@ -104,7 +104,7 @@ func TestTimeline_EachEndReason_ShowsBar(t *testing.T) {
 		if _, err := chromedp.Call(p.ctx, emulation.SetEmulatedMedia, how); err != nil {
 			t.Fatal(err)
 		}
-		p.awaitCondition(fmt.Sprintf(`(getComputedStyle(document.querySelector('.views')).display === 'none') === %t`, media != ""))
+		p.awaitCondition(fmt.Sprintf(`(getComputedStyle(document.querySelector('.tabs')).display === 'none') === %t`, media != ""))
 		p.awaitCondition(fmt.Sprintf(`(getComputedStyle(document.querySelector('.bar a')).printColorAdjust === 'exact') === %t`,
 			media != ""))
 		p.awaitCondition("document.querySelector('.bar a').offsetWidth > 0")
@@ -112,7 +112,7 @@ func TestTimeline_EachEndReason_ShowsBar(t *testing.T) {
 
 	mustEvaluate[any](p, "document.querySelector('#search').focus()")
 	p.press("exp nightly")
-	p.awaitCondition("document.querySelectorAll('#lock-history .line').length === 2")
+	p.awaitCondition("document.querySelectorAll('#timelines .line').length === 2")
 	mustEvaluate[any](p, "document.querySelector('#earlier').click()")
 	p.awaitCondition("new URLSearchParams(location.search).has('until') && !document.querySelector('#later').disabled")
 	mustEvaluate[any](p, "history.back()")

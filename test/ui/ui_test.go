@@ -35,10 +35,12 @@ func TestPage_ClusterChanges_UpdatesLive(t *testing.T) {
 	p.awaitText("#dots li[data-health=healthy]:has(.secondary:not(:empty))", leader.Name, "Raft leader")
 	p.awaitText("#connection", "live")
 	p.awaitCondition("document.querySelectorAll('#member-rows tr').length === 3")
+	p.showView("cluster")
 	p.awaitText("#member-rows", leader.Name, "Voter, Raft leader", "healthy", "this sidecar")
+	p.showView("locks")
 
 	held := other.Post("/v1/locks/deploy", "owner", "web-0", "ttl", "60s").Want(t, 201)
-	p.awaitText(rowSelector("lock", "deploy"), "web-0", strconv.FormatUint(held.Body.Token, 10))
+	p.awaitText(rowSelector("lock", "deploy"), "web-0")
 	left := p.text(rowSelector("lock", "deploy") + " .time-left")
 	chaos.Eventually(t, renderTimeout, "the time that is left to run down", func() error {
 		if now := p.text(rowSelector("lock", "deploy") + " .time-left"); now == left {
@@ -51,8 +53,10 @@ func TestPage_ClusterChanges_UpdatesLive(t *testing.T) {
 	var next chaos.Response
 	wait.Go(func() { next = here.Post("/v1/locks/deploy", "owner", "web-1", "wait", "60s", "ttl", "60s") })
 	p.awaitCondition(`document.querySelector("` + rowSelector("lock", "deploy") + `").lastChild.textContent === '1'`)
+	p.showView("cluster")
 	p.awaitText("#client-rows", "deploy", "web-1", "queued at position 1")
-	mustEvaluate[any](p, "document.querySelector(`"+rowSelector("lock", "deploy")+" a`).click()")
+	p.showView("locks")
+	p.click(rowSelector("lock", "deploy") + " a")
 	p.awaitText("#detail", "deploy", "Waiting, in queue order", "web-1")
 	mustEvaluate[any](p, "document.querySelector('.force summary').click()")
 	p.awaitText("#detail code", "sidelock release --force deploy --token "+strconv.FormatUint(held.Body.Token, 10))
@@ -61,33 +65,40 @@ func TestPage_ClusterChanges_UpdatesLive(t *testing.T) {
 	if wait.Wait(); next.Status != 201 || next.Body.Token <= held.Body.Token {
 		t.Fatal(next)
 	}
-	p.awaitText(rowSelector("lock", "deploy"), "web-1", strconv.FormatUint(next.Body.Token, 10))
+	p.awaitText(rowSelector("lock", "deploy"), "web-1")
+	p.awaitText("#detail .holders", "web-1", strconv.FormatUint(next.Body.Token, 10))
 	p.awaitText("#feed", "released\ndeploy web-0", "granted\ndeploy web-1")
 	p.awaitText("#detail .history:last-child", "released", "granted")
 
 	hold := here.Hold("/v1/locks/import", "owner", "loader", "ttl", "5s")
 	hold.Await(renderTimeout, "held")
+	p.showView("cluster")
 	p.awaitText("#client-rows", "import", "loader", "held")
 	forced := here.Get("/v1/locks/import").Want(t, 200).Body.Holders[0].Token
-	mustEvaluate[any](p, "document.querySelector(`"+rowSelector("lock", "import")+" a`).click()")
+	p.click(rowSelector("client", "import") + " a")
 	p.awaitText("#detail-title", "import")
 	here.AdminRequest("DELETE", fmt.Sprintf("/v1/locks/import/holders/%d", forced), "message", "stuck since noon").Want(t, 200)
 	p.awaitText("#detail", "Recent losses", "force released", "stuck since noon")
-	p.awaitText("#clients-lost", "force_released import loader", "stuck since noon", "token "+strconv.FormatUint(forced, 10))
+	p.awaitText("#clients-lost", "force_released import loader", "stuck since noon")
 	here.Post("/v1/elections/scheduler", "owner", "web-0", "value", "10.0.0.1:8080", "ttl", "60s").Want(t, 201)
 	other.Post("/v1/elections/scheduler", "owner", "web-1", "value", "10.0.0.2:8080", "ttl", "60s").Want(t, 201)
+	p.showView("elections")
 	p.awaitText(rowSelector("election", "scheduler"), "web-0", "10.0.0.1:8080", "1")
 
+	p.showView("cluster")
 	leader.Kill()
 	p.awaitText("#headline", "Degraded: one more voter failure will cause quorum loss")
 	p.awaitText("#health-details", leader.Name+" is unreachable")
 	p.awaitText("#dots li[data-health=unreachable]", leader.Name, "unreachable")
 	p.awaitText("#member-rows tr.unhealthy", leader.Name, "unreachable")
 	p.awaitText("#cluster-count", "1 unreachable")
+	p.awaitText("#nav-cluster .alert", "1 unreachable")
 	p.awaitText("#feed", "cluster\n"+leader.Name+" is unreachable", "cluster\n"+g.Leader().Name+" is the Raft leader")
 	p.awaitText("#announce", "Degraded: one more voter failure will cause quorum loss")
 	other.Post("/v1/locks/after", "owner", "web-2", "ttl", "60s").Want(t, 201)
+	p.showView("locks")
 	p.awaitText(rowSelector("lock", "after"), "web-2")
+	p.showView("cluster")
 
 	here.Pause()
 	p.awaitText("#connection", "no response for")
@@ -110,21 +121,23 @@ func TestPage_ClusterChanges_UpdatesLive(t *testing.T) {
 	p.awaitText("#headline", "Unavailable: 1 of 3 voters reachable; quorum requires 2")
 	p.awaitText("#client-rows", "backup", "in jeopardy: ")
 	p.awaitText("#clients-count", "1 in jeopardy")
+	p.showView("locks")
 	p.awaitText("#lock-rows", "again", "web-3")
 
 	// The remaining TTL is measured in cluster time, which has now stopped. The displayed value must not change,
 	// however often the page refreshes it.
-	p.awaitText("#health-details", "Locks and elections below are", "paused")
+	p.awaitText("#health-details", "The data below is", "paused")
 	p.awaitText("#connection", "connected, data is", "old")
 	mustEvaluate[any](p, `window.shown = {left: new Set(), ages: new Set()};
-		setInterval(() => {
+		window.sampler = setInterval(() => {
 			shown.left.add(document.querySelector("`+rowSelector("lock", "again")+` .time-left").innerText);
 			shown.ages.add(document.querySelector("#health-details").innerText);
 		}, 50)`)
 	p.awaitCondition("shown.ages.size >= 4")
-	if left := mustEvaluate[string](p, "[...shown.left].join()"); strings.Contains(left, ",") {
+	if left := mustEvaluate[string](p, "clearInterval(sampler), [...shown.left].join()"); strings.Contains(left, ",") {
 		t.Errorf("the time left changed although cluster time stood still: %s", left)
 	}
+	p.showView("cluster")
 	p.awaitText("#clients-lost", "expired backup db-1", "could not be renewed: ") // known only to this node, not to the cluster
 }
 
@@ -141,11 +154,13 @@ func TestPage_UntrustedText_IsEscaped(t *testing.T) {
 	p := openPage(t, n)
 	elements := mustEvaluate[int](p, "document.querySelectorAll('img, script').length")
 	p.awaitText(rowSelector("lock", "a"), xssPayload)
-	p.awaitText(rowSelector("election", "b"), xssPayload)
+	p.showView("cluster")
 	p.awaitText("#client-rows", xssPayload)
 	for _, kind := range []string{"lock", "election"} {
 		name := map[string]string{"lock": "a", "election": "b"}[kind]
-		mustEvaluate[any](p, "document.querySelector(`"+rowSelector(kind, name)+" a`).click()")
+		p.showView(kind + "s")
+		p.awaitText(rowSelector(kind, name), xssPayload)
+		p.click(rowSelector(kind, name) + " a")
 		p.awaitText("#detail-title", name)
 		p.awaitText("#detail", xssPayload, "token")
 	}
@@ -249,8 +264,8 @@ func TestPage_KeyboardOnly_IsUsable(t *testing.T) {
 	n := chaos.Start(t, 1).Nodes[0]
 	acquireMany(t, n, 2000)
 	p := openPage(t, n)
-	p.awaitText("#locks-count", "2000")
-	p.awaitText("#locks ~ .pages", "1 to 50 of 2000")
+	p.awaitText("#view-count", "2,000 total")
+	p.awaitText("#pages", "Page 1 of 40")
 	p.awaitCondition("document.querySelectorAll('#lock-rows tr').length === 50")
 	p.awaitText("#headline", "Healthy: single-node cluster")
 
@@ -262,7 +277,7 @@ func TestPage_KeyboardOnly_IsUsable(t *testing.T) {
 	focused("a.skip")
 	p.awaitCondition(
 		"document.activeElement.getBoundingClientRect().top >= 0 && getComputedStyle(document.activeElement).outlineStyle !== 'none'")
-	p.press(kb.Enter + kb.Tab)
+	p.press(kb.Enter + strings.Repeat(kb.Tab, 5)) // past the search box, two filters and the link to the timeline
 	focused(rowSelector("lock", "job-0000") + " a")
 	p.awaitCondition("getComputedStyle(document.activeElement).outlineStyle !== 'none'")
 	p.press(kb.Enter)
@@ -279,11 +294,11 @@ func TestPage_KeyboardOnly_IsUsable(t *testing.T) {
 	focused(rowSelector("lock", "job-0000") + " a")
 	p.awaitCondition("document.querySelector('#detail').hidden")
 
-	mustEvaluate[any](p, "document.querySelector('#locks ~ .pages button:last-child').focus()")
+	mustEvaluate[any](p, "document.querySelector('#next-page').focus()")
 	p.press(kb.Enter)
-	p.awaitText("#locks ~ .pages", "51 to 100 of 2000")
+	p.awaitText("#pages", "Page 2 of 40")
 	p.awaitText("#lock-rows", "job-0050")
-	focused("#locks")
+	focused("#view-title")
 
 	p.strike("/")
 	focused("#search")
@@ -292,7 +307,12 @@ func TestPage_KeyboardOnly_IsUsable(t *testing.T) {
 	p.awaitText("#lock-rows", "job-0123")
 	p.awaitCondition("location.search === '?search=b-0123'")
 	p.press("*")
-	p.awaitText("#locks-none", "No locks with “b-0123*” in the name or the owner")
+	p.awaitText("#list-empty", "No locks with “b-0123*” in the name or the owner")
+
+	mustEvaluate[any](p, "document.querySelector('#nav-locks').focus()")
+	p.press(kb.Tab + kb.Enter)
+	p.awaitText("#view-title", "Elections")
+	focused("#nav-elections[aria-current=page]")
 }
 
 // TestPage_HiddenTabs_ReleaseConnections checks that hidden tabs close their event streams. A browser allows six
@@ -415,7 +435,7 @@ func TestDetail_LockHasValue_ShowsVersionAndSize(t *testing.T) {
 	held := n.Post("/v1/locks/import", "owner", "web-0", "ttl", "1h").Want(t, 201)
 	p := openPage(t, n)
 	p.awaitText(rowSelector("lock", "import"), "web-0")
-	mustEvaluate[any](p, "document.querySelector(`"+rowSelector("lock", "import")+" a`).click()")
+	p.click(rowSelector("lock", "import") + " a")
 	p.awaitText("#detail", "import", "web-0")
 	n.Put("/v1/values/import", "value", "row 4 of 9", "token", strconv.FormatUint(held.Body.Token, 10)).Want(t, 200)
 	p.awaitText("#detail", "Stored value: 10 bytes, version ", "value stored web-0")
@@ -443,8 +463,9 @@ func TestForceRelease_DisplayedCommands_FreeLock(t *testing.T) {
 	for _, c := range []struct{ kind, name, noLongerHeld string }{
 		{"lock", "nightly", "free"}, {"election", "boss", "no leader"},
 	} {
+		p.showView(c.kind + "s")
 		p.awaitText(rowSelector(c.kind, c.name), "web-0")
-		mustEvaluate[any](p, "document.querySelector(`"+rowSelector(c.kind, c.name)+" a`).click()")
+		p.click(rowSelector(c.kind, c.name) + " a")
 		p.awaitText("#detail-title", c.name)
 		p.awaitCondition("document.querySelectorAll('#detail .force').length === 1")
 		mustEvaluate[any](p, "document.querySelector('.force summary').click()")
@@ -455,7 +476,7 @@ func TestForceRelease_DisplayedCommands_FreeLock(t *testing.T) {
 		if output := run(commands[0]); !strings.Contains(output, "free when the holder releases it, in 59m") {
 			t.Errorf("%s\n%s", commands[0], output)
 		}
-		p.awaitText("#detail .tag", "force_released")
+		p.awaitText("#detail .holders .badge", "force released")
 		if output := run(commands[1]); !strings.Contains(output, "free now") {
 			t.Errorf("%s\n%s", commands[1], output)
 		}
@@ -473,7 +494,7 @@ func TestForceRelease_HolderIsProcess_ShowsKill(t *testing.T) {
 		"report":  {"sidelock will terminate report.sh on web-2 itself. Do not kill sidelock"},
 	} {
 		p.awaitText(rowSelector("lock", name), "web-2")
-		mustEvaluate[any](p, "document.querySelector(`"+rowSelector("lock", name)+" a`).click()")
+		p.click(rowSelector("lock", name) + " a")
 		p.awaitText("#detail-title", name)
 		p.awaitCondition("document.querySelectorAll('#detail .force').length === 1")
 		mustEvaluate[any](p, "document.querySelector('.force summary').click()")
@@ -494,12 +515,12 @@ func TestDetail_ManyHoldersAndWaiters_TruncatesLists(t *testing.T) {
 	}
 	p := openPage(t, n)
 	p.awaitText(rowSelector("lock", "a"), "and 119 more, shared", "120")
-	mustEvaluate[any](p, "document.querySelector(`"+rowSelector("lock", "a")+" a`).click()")
+	p.click(rowSelector("lock", "a") + " a")
 	p.awaitText("#detail .state", "the first 100 of 120 holders are shown", "the first 100 of 120 waiting are shown")
 	p.awaitCondition(
 		"document.querySelectorAll('.holders > li').length === 100 && document.querySelectorAll('.queue > li').length === 100")
 	p.awaitCondition("document.querySelector('.queue').scrollHeight > document.querySelector('.queue').clientHeight + 1000")
-	p.awaitCondition("document.querySelector('#cluster').getBoundingClientRect().top < innerHeight")
+	p.awaitCondition("document.querySelector('#lock-rows').getBoundingClientRect().top < innerHeight")
 }
 
 // TestPage_OnProxy_ShowsClusterState checks the page of a proxy. Having no replica is normal and must not be reported
@@ -511,14 +532,17 @@ func TestPage_OnProxy_ShowsClusterState(t *testing.T) {
 	proxy.Start()
 	proxy.AwaitReady()
 	// These requests are expected to fail without a Raft leader, unlike those with consistency=local.
-	p := openPage(t, proxy, "v1/locks?page_size=1000)", "v1/elections?page_size=1000)")
+	p := openPage(t, proxy, "?page_size=1000)")
+	p.showView("cluster")
 	p.awaitText("#member-rows", "web-7", "Proxy")
+	p.showView("locks")
 	n.Post("/v1/locks/a", "owner", "web-0", "ttl", "10m").Want(t, 201)
 	p.awaitText(rowSelector("lock", "a"), "web-0")
 	p.awaitText("#feed", "granted\na web-0")
 	n.Pause()
 	p.awaitText("#notice", "No Raft leader")
-	p.awaitText("#health-details", "Locks and elections below are")
+	p.awaitTexts("#nav-locks, #nav-jobs", "Locks ?", "Jobs ?")
+	p.awaitText("#health-details", "The data below is")
 	p.awaitText(rowSelector("lock", "a"), "web-0")
 }
 
@@ -555,12 +579,12 @@ func TestSearch_ManyLocks_FindsPartOfNameOrOwner(t *testing.T) {
 	n.Post("/v1/locks/zebra", "owner", "stripes@web-7", "ttl", "10m").Want(t, 201)
 	n.Hold("/v1/locks/zebra", "owner", "next").Await(renderTimeout, "queued")
 	p := openPage(t, n)
-	p.awaitText("#locks-count", "301, 1 with waiters")
+	p.awaitTexts("#filters a", "All 301", "With waiters 1")
 	p.awaitText("#lock-rows tr:first-child", "zebra")
 	for _, text := range []string{"ebr", "TRIPES", "web-7"} {
-		mustEvaluate[any](p, "{const s = document.querySelector('#search'); s.value = ''; s.focus()}")
-		p.press(text)
-		p.awaitText("#locks-count", "1 of 301")
+		p.search(text)
+		p.awaitEqual("location.search", "?search="+text)
+		p.awaitText("#view-count", "1 of 301")
 		p.awaitText("#lock-rows", "zebra")
 		p.awaitText("#feed", "granted\nzebra stripes@web-7")
 		p.awaitCondition("[...document.querySelectorAll('#feed li:not([hidden])')].every(li => li.innerText.includes('zebra'))")
@@ -569,17 +593,4 @@ func TestSearch_ManyLocks_FindsPartOfNameOrOwner(t *testing.T) {
 	p.awaitCondition("document.querySelectorAll('#feed li:not([hidden])').length === 15")
 	mustEvaluate[any](p, "document.querySelector('#feed-more').click()")
 	p.awaitCondition("document.querySelectorAll('#feed li:not([hidden])').length > 250")
-}
-
-// TestSearch_BeyondLoadLimit_FindsByPrefix checks that the page queries the node for locks beyond those that it has
-// loaded.
-func TestSearch_BeyondLoadLimit_FindsByPrefix(t *testing.T) {
-	n := chaos.Start(t, 1).Nodes[0]
-	acquireMany(t, n, 5100)
-	p := openPage(t, n)
-	p.awaitText("#locks-count", "more than 5000")
-	p.strike("/")
-	p.press("job-509")
-	p.awaitText("#locks-count", "10 of more than 5000")
-	p.awaitText("#lock-rows", "job-5090", "job-5099")
 }

@@ -1,0 +1,114 @@
+// Collections: the locks, elections, jobs or values of the cluster. The API can neither count nor search them, so the
+// page loads them in full, up to a limit.
+
+import { getJSON } from './api.js';
+import { readOptions } from './cluster.js';
+import { isValidName } from './format.js';
+import { createPoller } from './poller.js';
+
+const pageSize = 1000; // the API's maximum; a page also ends at about 1 MiB
+const maxPages = 20;
+const bytesPerMs = 700; // limits the average load on the sidecar; 10,000 locks are reloaded about every 5 s
+const backgroundSlowdown = 4; // applies while only the navigation shows the collection
+
+/** Data that is older than this many ms is not labeled live. */
+export const staleThreshold = 4000;
+
+/**
+ * Loads the items of each endpoint that have a prefix, sorted by name. Each item gains a `kind`, a unique `key` and
+ * the time `receivedAt`.
+ */
+async function load(endpoints, prefix) {
+  const options = await readOptions();
+  const result = { items: [], complete: true, bytes: 0, staleness: 0, startedAt: performance.now() };
+  for (const { path, field, kind, params, pick = (item) => item } of endpoints) {
+    let after = '';
+    for (let pages = 0; after !== null && pages < maxPages; pages++) {
+      const { body, staleness, size } =
+        await getJSON(path, { ...options, ...params, prefix, after, page_size: pageSize });
+      const receivedAt = performance.now();
+      result.items.push(...body[field].map((item) =>
+        Object.assign(pick(item), { kind, key: `${item.name}\n${kind}`, receivedAt })));
+      result.bytes += size;
+      result.staleness = Math.max(result.staleness, staleness ?? 0);
+      after = body.next;
+    }
+    result.complete &&= after === null;
+  }
+  if (endpoints.length > 1) result.items.sort(byKey);
+  result.duration = performance.now() - result.startedAt;
+  return result;
+}
+
+const byKey = (a, b) => (a.key < b.key ? -1 : 1);
+
+/**
+ * Loads what a truncated collection may lack for a scope: the names with its prefix and, if those are still too many,
+ * the names that continue with its search text.
+ */
+async function loadScope(endpoints, all, { prefix, search }) {
+  const scoped = prefix ? await load(endpoints, prefix) : { ...all, bytes: 0 };
+  const start = search.startsWith(prefix) ? search : prefix + search;
+  if (scoped.complete || !search || !isValidName(start)) return scoped;
+  const found = await load(endpoints, start);
+  const items = [...new Map([...scoped.items, ...found.items].map((item) => [item.key, item])).values()];
+  return { ...scoped, items: items.sort(byKey), bytes: scoped.bytes + found.bytes };
+}
+
+/**
+ * Creates a collection that keeps itself up to date.
+ * @param {{path: string, field: string, kind: string, params?: object, pick?: (item: any) => any}[]} endpoints
+ * @param {{background: boolean, onChange: () => void}} options `background` keeps it loaded while it is not shown
+ */
+export function createCollection(endpoints, { background, onChange }) {
+  let all = null; // the result of the last successful load
+  let scope = null; // {prefix, search} while the collection is shown
+  let scoped = null; // the result of loadScope for the current scope
+  const pause = (slowdown) => (all?.bytes ?? 0) / bytesPerMs * slowdown;
+  const needsScopedLoad = () => Boolean(all && !all.complete && (scope?.prefix || scope?.search));
+
+  const poller = createPoller(async () => {
+    if (!scope && !background) return;
+    const result = await load(endpoints, '');
+    all = scope || background ? result : null;
+    if (needsScopedLoad()) scopePoller.request();
+    onChange();
+  }, () => pause(scope ? 1 : backgroundSlowdown));
+
+  const scopePoller = createPoller(async () => {
+    if (!needsScopedLoad()) return;
+    const requested = scope;
+    const result = await loadScope(endpoints, all, requested);
+    if (requested !== scope) return;
+    scoped = result;
+    onChange();
+  }, () => (scoped?.bytes ?? 0) / bytesPerMs);
+
+  return {
+    /** Returns {items, complete} for the whole collection, or null before it has been loaded. */
+    all: () => all,
+    /** Returns {items, complete} with at least the loaded items of the scope, or null before they are loaded. */
+    inScope: () => (needsScopedLoad() ? scoped : all),
+    /** Reports whether the last attempt to load the collection failed. */
+    failed: () => Boolean(poller.problem || scopePoller.problem),
+    /** Returns the ms between two loads while the collection is shown. */
+    pause: () => pause(1),
+    refresh: poller.request,
+    /** Sets the prefix and the search of the view that shows the collection, or null if no view does. */
+    setScope(next) {
+      if (next?.prefix === scope?.prefix && next?.search === scope?.search) return;
+      [scope, scoped] = [next, null];
+      if (!scope && !background) all = null;
+      poller.request();
+      scopePoller.request();
+    },
+    /** Returns the age of the data in ms if it is older than polling explains, and otherwise 0. */
+    staleAge() {
+      if (!all) return 0;
+      const age = performance.now() - all.startedAt + all.staleness;
+      const expectedDelay = poller.problem || all.staleness > staleThreshold ? 0
+        : pause(backgroundSlowdown) + 2 * all.duration;
+      return age > staleThreshold + expectedDelay ? age : 0;
+    },
+  };
+}

@@ -1,0 +1,66 @@
+// The state of the connection to the sidecar, and the health of the cluster.
+
+import { cluster } from './cluster.js';
+import { renderMembers } from './clusterview.js';
+import { staleThreshold } from './collection.js';
+import { FreezeLevel, byID, setText, updateTimers } from './dom.js';
+import { formatDuration, hasQuorum, summarizeHealth } from './format.js';
+import { needsKey } from './keyprompt.js';
+
+export const connection = { lastResponseAt: 0, connected: false, everConnected: false };
+
+const connectionLabels = {
+  locked: () => 'needs an API key',
+  live: () => 'live',
+  paused: (age, stale) => (stale ? `connected, data is ${formatDuration(stale)} old`
+    : 'connected, countdowns are paused'),
+  slow: (age) => `no response for ${formatDuration(age)}`,
+  lost: (age) => `disconnected for ${formatDuration(age)}`,
+  waiting: () => 'connecting',
+};
+
+function connectionState(age, staleAge) {
+  if (needsKey) return 'locked';
+  if (!connection.connected) return connection.everConnected ? 'lost' : 'waiting';
+  if (age >= staleThreshold) return 'slow';
+  return cluster && (!hasQuorum(cluster) || staleAge) ? 'paused' : 'live';
+}
+
+/** Renders the status. `staleAge` is the age of the displayed data in ms if it is stale, and otherwise 0. */
+export function renderStatus(staleAge) {
+  const age = performance.now() - connection.lastResponseAt;
+  const state = connectionState(age, staleAge);
+  const previous = byID('connection').dataset.state;
+  byID('connection').dataset.state = state;
+  document.body.classList.toggle('stale', state === 'lost');
+  setText(byID('connection'), connectionLabels[state](age, staleAge));
+  connection.everConnected ||= connection.connected;
+  if (state === 'lost' && previous !== 'lost') {
+    announce('Lost the connection to the sidecar.');
+    if (cluster) renderMembers(true);
+  }
+  if (connection.connected && previous === 'lost') announce('Reconnected to the sidecar.');
+  if (cluster) renderHealth(state, age, staleAge);
+  updateTimers(state === 'lost' ? FreezeLevel.all
+    : cluster && !hasQuorum(cluster) ? FreezeLevel.cluster : FreezeLevel.none);
+}
+
+function renderHealth(state, age, staleAge) {
+  const health = summarizeHealth(cluster);
+  if (state === 'lost') {
+    health.details = `Everything below is ${formatDuration(age)} old. Last known state: ${health.headline}`;
+    [health.severity, health.headline] = ['unknown', `${cluster.node.name} is not responding`];
+  } else if (staleAge) {
+    const note = `The data below is ${formatDuration(staleAge)} old, and its countdowns are paused`;
+    health.details = [health.details, note].filter(Boolean).join('. ');
+  }
+  byID('health').dataset.severity = health.severity;
+  if (byID('headline').textContent !== health.headline && state !== 'lost') {
+    announce([health.headline, health.details].filter(Boolean).join('. '));
+  }
+  setText(byID('headline'), health.headline);
+  setText(byID('health-details'), health.details ? `${health.details}.` : '');
+}
+
+/** Announces cluster and connection changes to screen readers. Individual locks are not announced. */
+const announce = (message) => setText(byID('announce'), message);

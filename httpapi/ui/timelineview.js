@@ -1,0 +1,61 @@
+// The Timeline view: a timeline for each lock and election on the current page, and the controls for the time range.
+
+import { getJSON } from './api.js';
+import { readOptions } from './cluster.js';
+import { byID, el } from './dom.js';
+import { formatDuration, resourcePath } from './format.js';
+import { createPoller } from './poller.js';
+import { navigate, route } from './route.js';
+import { autoRange, buildTimeline, createChart, timeRanges } from './timeline.js';
+
+const chart = createChart({ showNames: true });
+const cache = new Map(); // by key: {index, timeline}
+let items = [];
+let autoRangeMs = timeRanges[0]; // the current automatic range
+
+const changedItems = () => items.filter((item) => cache.get(item.key)?.index !== item.index);
+
+// The histories are fetched one at a time, which leaves the browser's other connections for the cluster status.
+const historyPoller = createPoller(async () => {
+  for (const [i, item] of changedItems().entries()) {
+    if (!items.some(({ key }) => key === item.key)) continue; // the user has moved on
+    const options = await readOptions();
+    const history = await getJSON(`${resourcePath(item)}/history`, options);
+    const state = item.queue_length || item.candidate_count ? (await getJSON(resourcePath(item), options)).body : item;
+    cache.set(item.key, { index: item.index, timeline: buildTimeline(history.body, state) });
+    if (i % 10 === 9) draw(); // shows progress on a slow connection
+  }
+  draw();
+});
+
+/** Renders the timelines for one page of rows, and fetches the histories that have changed. */
+export function renderTimelines(rows) {
+  items = rows.map((row) => row.item);
+  const keys = new Set(items.map((item) => item.key));
+  for (const key of cache.keys()) if (!keys.has(key)) cache.delete(key);
+  if (changedItems().length) historyPoller.request();
+  byID('range').value = timeRanges.includes(route.range) ? route.range : '';
+  byID('later').disabled = !route.until;
+  draw();
+}
+
+function draw() {
+  const rows = items.filter((item) => cache.has(item.key))
+    .map(({ key, kind, name }) => ({ kind, name, timeline: cache.get(key).timeline }));
+  if (!route.range && !route.until) autoRangeMs = autoRange(rows.map((row) => row.timeline));
+  const until = route.until || Date.now();
+  chart.draw(rows, until - (route.range || autoRangeMs), until);
+}
+
+/** Moves the time range by half its length. */
+function shiftRange(direction) {
+  const range = route.range || (timeRanges.find((r) => r >= autoRangeMs) ?? timeRanges.at(-1));
+  const until = (route.until || Date.now()) + direction * range / 2;
+  navigate({ range: String(range), until: until < Date.now() ? new Date(until).toISOString() : '' });
+}
+
+byID('timelines').append(chart.node);
+byID('range').append(...timeRanges.map((r) => el('option', { value: r }, formatDuration(r).replace(/ 00[mhs]$/, ''))));
+byID('range').addEventListener('change', (e) => navigate({ range: e.target.value }));
+byID('earlier').addEventListener('click', () => shiftRange(-1));
+byID('later').addEventListener('click', () => shiftRange(1));

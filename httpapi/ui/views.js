@@ -1,0 +1,76 @@
+// The list views: what each one loads, how it orders and filters its items, and how it renders them.
+
+import { holdersOf } from './format.js';
+import { createJobRow, jobStatus } from './jobs.js';
+import { createElectionRow, createLockRow, createTable, createValueRow } from './tables.js';
+import { renderTimelines } from './timelineview.js';
+
+const locks = { path: 'v1/locks', field: 'locks', kind: 'lock' };
+const elections = { path: 'v1/elections', field: 'elections', kind: 'election' };
+const jobs = { path: 'v1/rounds', field: 'locks', kind: 'lock' };
+// The contents of values may be large or confidential, so they are dropped on arrival.
+const values = { path: 'v1/values', field: 'values', kind: 'lock', pick: ({ value, value_base64, ...rest }) => rest };
+
+const holderOwners = (item) => holdersOf(item).map((holder) => holder.owner);
+const hasStatus = (status) => (job) => jobStatus(job.round) === status;
+
+/**
+ * The list views by name. Items with a higher `rank` are listed first. A filter that has a `severity` is also counted
+ * in the heading of each group and, if the severity is `bad` or `warn`, in the navigation.
+ */
+export const listViews = {
+  locks: {
+    noun: 'lock',
+    endpoints: [locks],
+    owners: holderOwners,
+    rank: (lock) => lock.queue_length,
+    filters: [{ id: 'waiters', label: 'with waiters', severity: 'info', test: (lock) => lock.queue_length > 0 }],
+    emptyHint: 'Free locks appear only on the timeline.',
+    render: createTable('lock-rows', createLockRow),
+  },
+  elections: {
+    noun: 'election',
+    endpoints: [elections],
+    owners: holderOwners,
+    rank: () => 0,
+    filters: [{ id: 'no-standby', label: 'without a standby', test: (election) => election.candidate_count === 0 }],
+    emptyHint: 'Elections without candidates appear only on the timeline.',
+    render: createTable('election-rows', createElectionRow),
+  },
+  jobs: {
+    noun: 'job',
+    endpoints: [jobs],
+    owners: (job) => (job.round ? [job.round.owner] : []),
+    rank: (job) => ({ failed: 2, overdue: 1 })[jobStatus(job.round)] ?? 0,
+    filters: [
+      { id: 'failed', label: 'failed', severity: 'bad', test: hasStatus('failed') },
+      { id: 'overdue', label: 'overdue', severity: 'warn', test: hasStatus('overdue') },
+      { id: 'running', label: 'running', test: (job) => job.round?.state === 'running' },
+    ],
+    emptyHint: 'A job appears here once it has been started with sidelock run --once-per or --round.',
+    render: createTable('job-rows', createJobRow),
+  },
+  values: {
+    noun: 'value',
+    endpoints: [values],
+    owners: holderOwners,
+    rank: () => 0,
+    filters: [],
+    emptyHint: 'A value appears here once a client has stored one under the name of a lock.',
+    render: createTable('value-rows', createValueRow),
+  },
+  timeline: {
+    noun: 'name',
+    endpoints: [locks, elections].map((endpoint) => ({ ...endpoint, params: { all: true } })),
+    loadOnDemand: true,
+    ungrouped: true,
+    owners: holderOwners,
+    rank: (item) => item.queue_length ?? item.candidate_count,
+    filters: [
+      { id: 'locks', label: 'locks', test: (item) => item.kind === 'lock' },
+      { id: 'elections', label: 'elections', test: (item) => item.kind === 'election' },
+    ],
+    emptyHint: 'A lock or an election appears here once it has been granted.',
+    render: renderTimelines,
+  },
+};

@@ -1,0 +1,68 @@
+package ui
+
+import (
+	"fmt"
+	"testing"
+
+	"github.com/chromedp/chromedp"
+
+	"github.com/sidelock/sidelock/test/chaos"
+)
+
+// acquireBatch acquires count locks, several per request. Their names are format applied to 0, 1, 2 and so on.
+func acquireBatch(t *testing.T, n *chaos.Node, format string, count int) {
+	t.Helper()
+	const namesPerRequest = 16 // the limit of the API
+	for first := 0; first < count; first += namesPerRequest {
+		params := []string{"owner", fmt.Sprintf("worker-%d", first/namesPerRequest), "ttl", "1h"}
+		for i := first; i < min(count, first+namesPerRequest); i++ {
+			params = append(params, "names", fmt.Sprintf(format, i))
+		}
+		n.Post("/v1/locks", params...).Want(t, 201)
+	}
+}
+
+// TestLists_ManyLocks_StayUsable checks a list that the page can load in full, and then one that it cannot.
+func TestLists_ManyLocks_StayUsable(t *testing.T) {
+	n := chaos.Start(t, 1).Nodes[0]
+	acquireBatch(t, n, "orders/%04d", 9000)
+	acquireBatch(t, n, "users/%03d", 999)
+	n.Post("/v1/locks/zebra", "owner", "stripes", "ttl", "1h").Want(t, 201)
+	n.Hold("/v1/locks/users%2F998", "owner", "next").Await(renderTimeout, "queued")
+	p := openPage(t, n)
+	// The feed accounts for most of these, with up to 500 events.
+	const boundedDOM = "document.querySelectorAll('*').length < 8000 && document.querySelectorAll('main *').length < 1500"
+
+	p.awaitTexts("#nav-locks, #view-count", "Locks 10,000", "10,000 total")
+	p.awaitTexts("#lock-rows .group", "users/ 5 of 999 locks 1 with waiters Show all", "orders/ 5 of 9,000 locks Show all")
+	p.awaitTexts("#lock-rows tr:nth-child(2) th", "users/998")
+	p.awaitText("#list-pace", "This list is large")
+	p.awaitText("#connection", "live")
+	p.awaitCondition(boundedDOM)
+	p.click("#lock-rows .more")
+	p.click("#next-page")
+	p.do(chromedp.Reload())
+	p.awaitTexts("#view-count, #page-label", "999 of 10,000", "Page 2 of 20")
+	p.awaitTexts("#lock-rows tr:first-child th", "users/049")
+	p.showView("locks")
+	p.search("TRIPE")
+	p.awaitTexts("#view-count, #lock-rows th", "1 of 10,000", "zebra")
+	p.search("ders/")
+	p.awaitTexts("#view-count, #page-label", "9,000 of 10,000", "Page 1 of 180")
+	p.awaitCondition(boundedDOM)
+	p.showView("timeline")
+	p.awaitEqual("document.querySelectorAll('#timelines .line').length", "50")
+	p.awaitCondition(boundedDOM)
+
+	p.setVisible(false) // the page does not compete with the requests below
+	acquireBatch(t, n, "batch/%05d", 10100)
+	p.visit("")
+	p.awaitTexts("#nav-locks, #view-count", "Locks 20,000+", "20,000+ total")
+	p.awaitTexts("#filters a", "All 20,000+", "With waiters 0+")
+	p.awaitText("#list-notice", "too many locks to load them all")
+	p.search("zeb") // this name is beyond the limit
+	p.awaitTexts("#view-count, #lock-rows th", "1+ of 20,000+", "zebra")
+	p.visit("?prefix=users/") // so are some of these, but the prefix has few enough names for an exact count
+	p.awaitTexts("#view-count, #list-notice", "999 of 20,000+")
+	p.awaitTexts("#lock-rows tr:first-child th", "users/998")
+}
