@@ -43,7 +43,7 @@ func main() {
 			RetryPeriod:   2 * time.Second,
 			Callbacks: leaderelection.LeaderCallbacks{
 				OnStartedLeading: func(ctx context.Context) {
-					check(work.RecordWhile(func() bool { return ctx.Err() == nil }, file, uint64(time.Now().UnixMicro())))
+					check(work.WriteRecordsWhile(func() bool { return ctx.Err() == nil }, file, uint64(time.Now().UnixMicro())))
 				},
 				OnStoppedLeading: func() {},
 			},
