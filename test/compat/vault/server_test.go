@@ -128,7 +128,7 @@ func (s *server) start() {
 	if err != nil {
 		s.t.Fatal(err)
 	}
-	chaos.Until(s.t, time.Minute, "Vault to respond", func() error {
+	chaos.Eventually(s.t, time.Minute, "Vault to respond", func() error {
 		_, err := s.api.Sys().Health()
 		return err
 	})
