@@ -3,7 +3,7 @@
 const rowsPerPage = 50;
 const previewSize = 5; // members shown for each group if the list does not fit on one page
 
-/** Matches one level of a name, such as `billing/`. A run of separators, as in `https://`, ends only one level. */
+/** Matches one level of a name, such as `billing/`. A run of separators, as after a URL scheme, counts as one. */
 const level = /^[/:.]*[^/:.]+[/:.]+/;
 
 /** Returns the prefix of a name that is one level deeper than `prefix`, or '' if the name has no further level. */
