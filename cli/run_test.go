@@ -33,6 +33,9 @@ const (
 	// wideMarginTTL is for tests that check that the command dies before the deadline. It results in a
 	// killSafetyMargin of 1.5 s, which even a busy machine can keep.
 	wideMarginTTL = 75 * time.Second
+
+	// shortWait is for tests in which --wait expires. It leaves a busy machine time to send the request first.
+	shortWait = "2s"
 )
 
 // expectRelease waits for the release and checks that none of the command's processes are alive by then.
@@ -370,7 +373,7 @@ func TestRun_NoResponse_IsNotReportedAsHeld(t *testing.T) {
 	s := newFakeSidecar(t)
 	s.on("GET /v1/locks/nightly", 503,
 		`{"code":"no_leader","title":"No Raft leader","status":503,"retryable":true,"detail":"wait"}`)
-	p := startSidelock(t, s, append([]string{"run", "nightly", "--wait", "300ms"}, shellArgs("echo ran")...)...)
+	p := startSidelock(t, s, append([]string{"run", "nightly", "--wait", shortWait}, shellArgs("echo ran")...)...)
 	p.wantExit(ExitFailed)
 	mustContain(t, p.log.String(), "sidecar is unreachable")
 }
@@ -390,10 +393,10 @@ func TestRun_SidecarDown_GivesAdviceWhileRetrying(t *testing.T) {
 func TestRun_WaitExpiresBeforeResponse_SuggestsStatus(t *testing.T) {
 	t.Parallel()
 	s := newFakeSidecar(t)
-	p := startSidelock(t, s, append([]string{"run", "nightly", "--wait", "300ms"}, shellArgs("exit 0")...)...)
+	p := startSidelock(t, s, append([]string{"run", "nightly", "--wait", shortWait}, shellArgs("exit 0")...)...)
 	s.nextStream(t) // never gets a response
 	p.wantExit(ExitFailed)
-	mustContain(t, p.log.String(), "waited 300ms", "no response received in time; `sidelock status` shows")
+	mustContain(t, p.log.String(), "waited "+shortWait, "no response received in time; `sidelock status` shows")
 }
 
 func TestRun_SignalWhileWaiting_LeavesQueue(t *testing.T) {
