@@ -91,23 +91,34 @@ func injectRequiredFaults(ctx context.Context, f *nemesis) {
 	}
 }
 
-// checkLinearizable fails the test at the first history that is not linearizable or cannot be decided.
+// maxReportedHistories limits the output and the duration of a run in which most histories fail.
+const maxReportedHistories = 3
+
+// checkLinearizable fails the test if a history is not linearizable or cannot be decided. It logs the operations of
+// such a history, because the failure may be too rare to reproduce.
 func checkLinearizable(t *testing.T, log *operationLog) {
 	t.Helper()
-	start, total := time.Now(), 0
+	start, total, failed := time.Now(), 0, 0
 	for _, name := range slices.Sorted(maps.Keys(log.byName)) {
 		ops := log.byName[name]
 		if err := linearizability.Check(ops, linearizabilityTimeout); err != nil {
 			page := filepath.Join(t.ArtifactDir(), name+".html")
 			t.Errorf("%s (%d operations): %v; run with -artifacts to keep %s", name, len(ops), err, page)
+			for _, op := range ops {
+				t.Logf("%v to %v, client %d: %s", op.Sent, op.Received, op.Client, &op)
+			}
 			if err := linearizability.Visualize(ops, linearizabilityTimeout, page); err != nil {
 				t.Error(err)
 			}
-			return
+			if failed++; failed == maxReportedHistories {
+				t.Error("the remaining histories were not checked")
+				return
+			}
+			continue
 		}
 		total += len(ops)
 	}
-	t.Logf("%d histories with %d operations are linearizable; the check took %v", len(log.byName), total,
+	t.Logf("%d histories with %d operations are linearizable; the check took %v", len(log.byName)-failed, total,
 		time.Since(start).Round(time.Millisecond))
 }
 

@@ -93,8 +93,10 @@ func (s *lockState) clearHolder() {
 // hasValidHolder reports whether the lock has a holder that may still renew it and write with its token.
 func (s *lockState) hasValidHolder() bool { return s.lease != "" && !s.forceReleased }
 
+// acquire applies an Acquire. The code lease_ended means that the lock was granted, but the result reached the sidecar
+// so late that it repeated the acquire, and by then the lease had ended.
 func (s *lockState) acquire(req *Request, resp *Response, sent time.Duration) bool {
-	if resp.Code != "" {
+	if resp.Code != "" && resp.Code != api.CodeLeaseEnded {
 		return resp.Code == api.CodeLockHeld && s.lease != "" && s.token.observe(resp.Token)
 	}
 	if s.lease != "" {
@@ -108,7 +110,7 @@ func (s *lockState) acquire(req *Request, resp *Response, sent time.Duration) bo
 		return true
 	}
 	s.validUntil = sent + req.TTL
-	return s.token.observe(resp.Token)
+	return resp.Code == api.CodeLeaseEnded || s.token.observe(resp.Token)
 }
 
 func (s *lockState) renew(req *Request, resp *Response, sent time.Duration) bool {

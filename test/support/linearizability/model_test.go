@@ -182,6 +182,18 @@ func TestCheck_UnknownOutcome_MayApplyLateOrNever(t *testing.T) {
 	}
 }
 
+// A sidecar repeats an acquire whose result arrives after the TTL, and the client then gets lease_ended.
+func TestCheck_AcquireFailsWithLeaseEnded_CountsAsGrant(t *testing.T) {
+	late := acquire("a", 0).fails(api.CodeLeaseEnded).during(10, 1200)
+	held := acquire("b", 1).fails(api.CodeLockHeld)
+	checkViolations(t, map[string]violation{
+		"lock was held until the TTL": {[]Operation{late, held.during(100, 101)},
+			acquire("c", 2).during(1100, 1101), acquire("c", 2).during(900, 901)},
+		"lock was never free": {inOrder(acquire("b", 1), renew("b", 1).during(900, 901)),
+			held.during(10, 1200), late},
+	})
+}
+
 // This test covers state.missingValueHasVersion.
 func TestCheck_ConditionOnMissingValue_DependsOnToken(t *testing.T) {
 	deleted := inOrder(acquire("a", 1), put("x", 2), del())
