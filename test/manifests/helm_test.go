@@ -262,6 +262,16 @@ func TestChart_PodSettings_ReachPodSpec(t *testing.T) {
 	}
 }
 
+// A setting whose entries are all commented out is null.
+func TestChart_NullListsAndMaps_AreEmpty(t *testing.T) {
+	const values = `commonLabels: null, imagePullSecrets: null, extraArgs: null, extraEnv: null, extraVolumes: null,
+  extraVolumeMounts: null, extraObjects: null, resources: null, podSecurityContext: null, podLabels: null,
+  podAnnotations: null, nodeSelector: null, tolerations: null, affinity: null, tls: {extraHosts: null},
+  metrics: {serviceMonitor: {enabled: true, labels: null}, dashboard: {enabled: true, labels: null}}`
+	copyChart(t, "sidelock").render("{" + values + "}")
+	copyChart(t, "example").render("sidelock: {" + values + "}")
+}
+
 func TestChart_GeneratedCertificate_CoversAllowedHosts(t *testing.T) {
 	m := copyChart(t, "sidelock").render("tls: {extraHosts: [locks.example.com, 192.0.2.1, '2001:db8::1']}")
 	roots := x509.NewCertPool()

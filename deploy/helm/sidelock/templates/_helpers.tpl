@@ -46,13 +46,13 @@ https://{{ include "sidelock.fullname" . }}.{{ .Release.Namespace }}.svc:5625
 {{- $name := include "sidelock.fullname" . }}
 {{- $svc := printf "%s.%s.svc" $name .Release.Namespace }}
 {{- $own := list $name (trimSuffix ".svc" $svc) $svc (printf "%s.%s" $svc .Values.clusterDomain) }}
-{{- concat $own .Values.tls.extraHosts | uniq | join "," }}
+{{- concat $own (.Values.tls.extraHosts | default list) | uniq | join "," }}
 {{- end }}
 
 {{/* Returns "true" if the chart generates an API key named admin. */}}
 {{- define "sidelock.generatesAdminKey" -}}
 {{- with .Values.auth }}
-{{- if and (not .existingSecret) .keys.admin (not .keys.admin.sha256) }}true{{ end }}
+{{- if and (not .existingSecret) .keys .keys.admin (not .keys.admin.sha256) }}true{{ end }}
 {{- end }}
 {{- end }}
 
@@ -63,7 +63,7 @@ https://{{ include "sidelock.fullname" . }}.{{ .Release.Namespace }}.svc:5625
   "app.kubernetes.io/instance" .Release.Name
   "app.kubernetes.io/version" .Chart.AppVersion
   "app.kubernetes.io/managed-by" .Release.Service }}
-{{- merge $labels .Values.commonLabels | toYaml }}
+{{- merge $labels (.Values.commonLabels | default dict) | toYaml }}
 {{- end }}
 
 {{/* Selects all pods of the cluster, including those of jobs. */}}

@@ -112,7 +112,7 @@ README.md lists the fields that it changes.
 {{- $_ := set $pod "initContainers" (prepend ($pod.initContainers | default list) $sidecar) }}
 {{- $secretName := include "sidelock.peerSecretName" $ }}
 {{- $peer := include "sidelock.secretVolume" (list "sidelock-peer" $secretName "peer.secret") }}
-{{- $volumes := concat ($pod.volumes | default list) (list (fromYaml $peer)) $.Values.extraVolumes }}
+{{- $volumes := concat ($pod.volumes | default list) (list (fromYaml $peer)) ($.Values.extraVolumes | default list) }}
 {{- if .ephemeral }}
   {{- $emptyDir := dict "sizeLimit" $.Values.persistence.size }}
   {{- $volumes = append $volumes (dict "name" "sidelock-data" "emptyDir" $emptyDir) }}
@@ -128,7 +128,7 @@ README.md lists the fields that it changes.
 {{- $_ = set $pod "enableServiceLinks" (dig "enableServiceLinks" false $pod) }}
 {{- $security := $pod.securityContext | default dict }}
 {{- if not (hasKey $security "fsGroup") }}
-  {{- $group := pick $.Values.podSecurityContext "fsGroup" "fsGroupChangePolicy" }}
+  {{- $group := pick ($.Values.podSecurityContext | default dict) "fsGroup" "fsGroupChangePolicy" }}
   {{- $_ = set $pod "securityContext" (merge $security $group) }}
 {{- end }}
 {{- if not $pod.topologySpreadConstraints }}

@@ -8,7 +8,7 @@ and "proxy".
 name: sidelock
 image: {{ include "sidelock.image" $ | quote }}
 imagePullPolicy: {{ $.Values.image.pullPolicy }}
-args: {{ prepend $.Values.extraArgs "serve" | toJson }}
+args: {{ prepend ($.Values.extraArgs | default list) "serve" | toJson }}
 {{- if not $central }}
 restartPolicy: Always
 {{- end }}
@@ -19,7 +19,7 @@ restartPolicy: Always
 {{- range include "sidelock.env" . | fromYamlArray }}
   {{- if not (hasKey $overridden .name) }}{{ $env = append $env . }}{{ end }}
 {{- end }}
-env: {{- concat $env $.Values.extraEnv | toYaml | nindent 2 }}
+env: {{- concat $env ($.Values.extraEnv | default list) | toYaml | nindent 2 }}
 ports:
   {{- if $central }}
   - {name: api, containerPort: 5625}

@@ -5,7 +5,7 @@ kind: ConfigMap
 metadata:
   name: {{ include "sidelock.fullname" . }}-dashboard
   namespace: {{ .Values.metrics.dashboard.namespace | default .Release.Namespace }}
-  labels: {{- merge (dict) .Values.metrics.dashboard.labels $labels | toYaml | nindent 4 }}
+  labels: {{- merge (dict) (.Values.metrics.dashboard.labels | default dict) $labels | toYaml | nindent 4 }}
   {{- with .Values.metrics.dashboard.annotations }}
   annotations: {{- toYaml . | nindent 4 }}
   {{- end }}

@@ -5,6 +5,6 @@ kind: PrometheusRule
 metadata:
   name: {{ include "sidelock.fullname" . }}
   namespace: {{ .Release.Namespace }}
-  labels: {{- merge (dict) .Values.metrics.prometheusRule.labels $labels | toYaml | nindent 4 }}
+  labels: {{- merge (dict) (.Values.metrics.prometheusRule.labels | default dict) $labels | toYaml | nindent 4 }}
 spec: {{- .Files.Get "files/sidelock.rules.yaml" | fromYaml | toYaml | nindent 2 }}
 {{- end }}

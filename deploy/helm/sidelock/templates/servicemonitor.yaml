@@ -19,7 +19,7 @@ kind: ServiceMonitor
 metadata:
   name: {{ $name }}
   namespace: {{ .Release.Namespace }}
-  labels: {{- merge (dict) .Values.metrics.serviceMonitor.labels $labels | toYaml | nindent 4 }}
+  labels: {{- merge (dict) (.Values.metrics.serviceMonitor.labels | default dict) $labels | toYaml | nindent 4 }}
 spec:
   selector:
     matchLabels: {{- include "sidelock.clusterLabels" . | nindent 6 }}

@@ -34,9 +34,10 @@ spec:
       {{- $labels := include "sidelock.labels" . | fromYaml }}
       {{- /* Without these two labels, a new chart version restarts the pods only if it changes them. */}}
       {{- $labels = omit $labels "helm.sh/chart" "app.kubernetes.io/version" }}
-      labels: {{- merge (include "sidelock.memberLabels" . | fromYaml) $labels .Values.podLabels | toYaml | nindent 8 }}
+      {{- $labels = merge (include "sidelock.memberLabels" . | fromYaml) $labels (.Values.podLabels | default dict) }}
+      labels: {{- $labels | toYaml | nindent 8 }}
       {{- $mesh := include "sidelock.meshAnnotations" . | fromYaml }}
-      annotations: {{- merge (dict) .Values.podAnnotations $mesh | toYaml | nindent 8 }}
+      annotations: {{- merge (dict) (.Values.podAnnotations | default dict) $mesh | toYaml | nindent 8 }}
     spec:
       serviceAccountName: {{ include "sidelock.serviceAccountName" . }}
       automountServiceAccountToken: false

@@ -15,7 +15,9 @@ spec:
   automountServiceAccountToken: false
   enableServiceLinks: false
   securityContext: {{- toYaml .Values.podSecurityContext | nindent 4 }}
-  {{- pick .Values "imagePullSecrets" "nodeSelector" "tolerations" | toYaml | nindent 2 }}
+  {{- with pick .Values "imagePullSecrets" "nodeSelector" "tolerations" }}
+  {{- toYaml . | nindent 2 }}
+  {{- end }}
   containers:
     - name: test
       image: {{ include "sidelock.image" . | quote }}
