@@ -157,7 +157,7 @@ auth:
   # A Secret whose key "keys.yaml" is a complete auth file. If this is set, auth.keys is ignored.
   existingSecret: ""
   # API keys by name. The chart generates each key into the Secret FULLNAME-key-NAME, unless you provide its sha256.
-  # Set a key to null to remove it.
+  # To remove the default key, set admin to null.
   keys:
     admin:
       verbs: [read, write, admin]
