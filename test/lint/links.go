@@ -44,10 +44,21 @@ func (t *sourceTree) linkProblem(page, link string) string {
 	if !t.paths[to] {
 		return "there is no " + to
 	}
-	if anchor != "" && strings.HasSuffix(to, ".md") && !slices.Contains(pageAnchors(string(t.textFiles[to])), anchor) {
+	if anchor != "" && strings.HasSuffix(to, ".md") && !slices.Contains(t.anchorsOf(to), anchor) {
 		return to + " has no such heading"
 	}
 	return ""
+}
+
+// anchorsOf returns the valid link fragments of a page in the tree. It parses each page only once, because the longest
+// pages are the target of hundreds of links.
+func (t *sourceTree) anchorsOf(page string) []string {
+	ids, ok := t.anchors[page]
+	if !ok {
+		ids = pageAnchors(string(t.textFiles[page]))
+		t.anchors[page] = ids
+	}
+	return ids
 }
 
 // pageAnchors returns the valid link fragments of a Markdown page: its explicit IDs and those that GitHub derives from

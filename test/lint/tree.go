@@ -40,13 +40,14 @@ type sourceTree struct {
 	paths                     map[string]bool     // every file and directory, including those of other modules
 	importer                  types.Importer      // for rules that need types; if nil, imports are not resolved
 	typedStateMachinePackages []*typedPackage     // cached result of stateMachinePackages
+	anchors                   map[string][]string // cached results of anchorsOf
 }
 
 // loadTree reads the source tree from fsys. It skips .git, records only the paths and tests of nested modules, and
 // does not parse Go files in testdata.
 func loadTree(fsys fs.FS) (*sourceTree, error) {
 	t := &sourceTree{fset: token.NewFileSet(), textFiles: map[string][]byte{}, tests: map[string]testFile{},
-		paths: map[string]bool{}}
+		paths: map[string]bool{}, anchors: map[string][]string{}}
 	err := fs.WalkDir(fsys, ".", func(p string, d fs.DirEntry, err error) error {
 		if err != nil {
 			return err
