@@ -50,7 +50,7 @@ func TestAvailability_QuorumRestored_RecoversQuickly(t *testing.T) {
 	if *long {
 		away = 5 * time.Minute
 	}
-	for _, size := range []int{3, 5} {
+	for _, size := range selectCases([]int{3, 5}) {
 		outages := map[string]func(*testCluster){
 			"cut off from each other": func(tc *testCluster) {
 				for _, h := range tc.hosts {

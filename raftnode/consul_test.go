@@ -7,6 +7,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/sidelock/sidelock/test/support/testenv"
 )
 
 func withHTTPAPI(tc *testCluster) { tc.servesAPI = true }
@@ -14,7 +16,7 @@ func withHTTPAPI(tc *testCluster) { tc.servesAPI = true }
 // TestConsulLock_RandomFaults_HasOneHolder runs Consul-style lock clients while nodes are partitioned, killed and
 // restarted, clocks run at different rates, and machines are suspended.
 func TestConsulLock_RandomFaults_HasOneHolder(t *testing.T) {
-	seeds, length := uint64(2), 4*time.Minute
+	seeds, length := uint64(testenv.NumCases(1, 2)), 4*time.Minute
 	if *long {
 		seeds, length = 12, 20*time.Minute
 	}

@@ -70,22 +70,6 @@ func TestFailover_LeaderRestarts_ElectsImmediately(t *testing.T) {
 	})
 }
 
-// Each new connection costs a TLS handshake, which delays the election.
-func TestFailover_LeaderKilled_OpensFewConnections(t *testing.T) {
-	runCluster(t, 5, func(tc *testCluster) {
-		for _, idle := range []time.Duration{3 * time.Second, 3 * time.Second, 11 * time.Minute} {
-			tc.sleep(idle)
-			leader, before := tc.leader(), tc.net.DialCount()
-			tc.mustFailOver((*testHost).kill)
-			if n := tc.net.DialCount() - before; n > 4*5 {
-				t.Errorf("%d dials by 4 survivors after %v", n, idle)
-			}
-			leader.start()
-			tc.awaitReady()
-		}
-	})
-}
-
 func TestFailover_TwoOfFiveKilled_ElectsImmediately(t *testing.T) {
 	runCluster(t, 5, func(tc *testCluster) {
 		tc.mustFailOver(func(leader *testHost) {

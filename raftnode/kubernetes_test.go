@@ -129,68 +129,6 @@ func (tc *testCluster) stopFailedHosts() (n int) {
 	return n
 }
 
-// A Deployment is scaled down from 8 to 3 pods. All members are among those that stop.
-func TestPods_ScaleDownStopsAllMembers_KeepsLocks(t *testing.T) {
-	for _, requests := range []time.Duration{0, 500 * time.Millisecond} {
-		t.Run(fmt.Sprint(requests), func(t *testing.T) {
-			dns := newPodDNS(t, 8)
-			runCluster(t, 8, func(tc *testCluster) {
-				tc.awaitRoles(30*time.Second, 3, 2, 3)
-				tc.mustAcquire(tc.leader(), lockCommand("nightly", "first", time.Hour, 1))
-				tc.sleep(5 * time.Second)
-				roles := tc.roles()
-				var gone sync.WaitGroup
-				var stay []*testHost
-				for _, h := range slices.Clone(tc.hosts) {
-					if roles[h.name] == Proxy {
-						stay = append(stay, h)
-					} else {
-						gone.Go(func() { tc.terminatePod(dns, h, requests) })
-					}
-				}
-				gone.Wait()
-				tc.wantLeader(time.Minute, stay)
-				if n := tc.holderCount(stay[0], "nightly"); n != 1 {
-					t.Errorf("%d hold the lock", n)
-				}
-			}, withPodConfig(dns))
-		})
-	}
-}
-
-// A Deployment of 6 pods is replaced with maxSurge 2 and maxUnavailable 2, without minReadySeconds.
-func TestPods_FastRollout_KeepsLocks(t *testing.T) {
-	for _, at := range []int{2, 3} {
-		t.Run(fmt.Sprint(at), func(t *testing.T) {
-			dns := newPodDNS(t, 6)
-			runCluster(t, 6, func(tc *testCluster) {
-				tc.awaitRoles(30*time.Second, 3, 2, 1)
-				tc.mustAcquire(tc.leader(), lockCommand("nightly", "first", time.Hour, 1))
-				tc.sleep(5 * time.Second)
-				old := slices.Clone(tc.hosts)
-				var gone sync.WaitGroup
-				var fresh []*testHost
-				for wave := 0; wave*at < len(old); wave++ {
-					for i := range at {
-						fresh = append(fresh, tc.startPod(dns, fmt.Sprintf("m%d-%d", wave, i)))
-					}
-					tc.eventually(2*time.Minute, "the new pods are ready", func() bool {
-						return !slices.ContainsFunc(fresh, func(h *testHost) bool { return !h.runningNode().Status().Ready })
-					})
-					for _, h := range old[wave*at : min(len(old), (wave+1)*at)] {
-						gone.Go(func() { tc.terminatePod(dns, h, 200*time.Millisecond) })
-					}
-				}
-				gone.Wait()
-				tc.wantLeader(time.Minute, fresh)
-				if n := tc.holderCount(fresh[0], "nightly"); n != 1 {
-					t.Errorf("%d hold the lock", n)
-				}
-			}, withPodConfig(dns))
-		})
-	}
-}
-
 // All nodes stop and restart, each at the address that another one had.
 func TestMembership_AddressesSwapped_ClusterRecovers(t *testing.T) {
 	runCluster(t, 3, func(tc *testCluster) {

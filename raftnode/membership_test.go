@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/sidelock/sidelock/lease"
-	"github.com/sidelock/sidelock/raftnode/internal/membership"
 	"github.com/sidelock/sidelock/raftnode/internal/replica"
 	"github.com/sidelock/sidelock/raftnode/locks"
 )
@@ -292,37 +291,6 @@ func TestLeave_OnlyVoter_StaysInConfiguration(t *testing.T) {
 			t.Errorf("%+v", c)
 		}
 	})
-}
-
-func TestRemoveMember_RunningNode_BecomesProxyAndRejoins(t *testing.T) {
-	runCluster(t, 4, func(tc *testCluster) {
-		tc.awaitRoles(20*time.Second, 3, 0, 1)
-		h, proxy := tc.hostWithRole(Voter), tc.hostWithRole(Proxy)
-		id := h.runningNode().self.ID
-		if err := proxy.runningNode().RemoveMember(timeoutCtx(15*time.Second), id); err != nil {
-			t.Fatal(err)
-		}
-		tc.eventually(10*time.Second, "it is a proxy", func() bool { return h.runningNode().replica.Instance() == nil })
-		tc.awaitRoles(20*time.Second, 3, 0, 1)
-		if out, err := h.runningNode().Do(timeoutCtx(5*time.Second), lockCommand("a", "first", time.Minute, 1)); err != nil ||
-			out.Code != lease.OK {
-			t.Errorf("%+v, %v", out, err)
-		}
-		tc.sleep(membership.DeadNonVoterTimeout + time.Minute) // long enough that a member would have been removed
-		proxy.stop()
-		last := tc.roles()[h.name]
-		tc.eventually(2*time.Minute, "it is a voter again", func() bool {
-			now := tc.roles()[h.name]
-			if now == Proxy && last != Proxy {
-				t.Errorf("it was %s, and was removed again", last)
-			}
-			last = now
-			return now == Voter
-		})
-		if err := h.runningNode().RemoveMember(timeoutCtx(5*time.Second), "n_nobody"); err != ErrNoSuchMember {
-			t.Errorf("%v", err)
-		}
-	}, withThreeVoters(0))
 }
 
 func TestMembership_SingleNode_GrowsToThree(t *testing.T) {

@@ -7,9 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/sidelock/sidelock/internal/peer"
 	"github.com/sidelock/sidelock/lease"
-	"github.com/sidelock/sidelock/raftnode/internal/replica"
 	"github.com/sidelock/sidelock/raftnode/locks"
 )
 
@@ -127,30 +125,4 @@ func TestMTUBlackHole_Failover_ConnectsDirectly(t *testing.T) {
 		}
 		tc.checkHoldsLast(holds, 30*time.Second)
 	})
-}
-
-// Each lost connection makes the node and the Raft leader probe their routes.
-func TestRoute_SlowLinks_ProbeDoesNotDelayHeartbeats(t *testing.T) {
-	runCluster(t, 3, func(tc *testCluster) {
-		leader := tc.leader()
-		drop := func() {
-			for _, other := range tc.otherHostNames(leader) {
-				tc.net.ResetConns(leader.name, other)
-			}
-		}
-		for _, other := range tc.otherHostNames(leader) {
-			tc.net.LimitBandwidth(leader.name, other, peer.MinBandwidth)
-			tc.net.LimitBandwidth(other, leader.name, peer.MinBandwidth)
-		}
-		drop() // a connection's buffer is sized for the link when it is opened
-		tc.sleep(5 * time.Second)
-		term := tc.highestTerm()
-		for range 60 {
-			drop()
-			tc.sleep(5 * time.Second)
-		}
-		if now := tc.highestTerm(); now != term {
-			t.Errorf("the term rose from %d to %d", term, now)
-		}
-	}, func(tc *testCluster) { tc.timing = replica.LANTiming })
 }

@@ -25,7 +25,7 @@ func TestNemesis_RandomFaults_PreservesGuarantees(t *testing.T) {
 			storms = append(storms, storm{3 + 2*int(seed%2), 100 + seed, 3 * time.Minute, seed%4 == 1})
 		}
 	}
-	for _, s := range storms {
+	for _, s := range selectCases(storms) {
 		t.Run(fmt.Sprintf("%d nodes, seed %d", s.size, s.seed), func(t *testing.T) {
 			runCluster(t, s.size, func(tc *testCluster) { runNemesis(tc, s.seed, s.length) },
 				func(tc *testCluster) { tc.tune, tc.brokenLink = frequentSnapshots, s.link })

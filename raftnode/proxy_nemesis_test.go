@@ -20,7 +20,7 @@ func TestNemesis_WithProxies_PreservesGuarantees(t *testing.T) {
 			storms = append(storms, storm{5 + int(seed%3), int(seed % 2), 200 + seed, 2 * time.Minute})
 		}
 	}
-	for _, s := range storms {
+	for _, s := range selectCases(storms) {
 		t.Run(fmt.Sprintf("%d nodes, %d non-voters, seed %d", s.size, s.spares, s.seed), func(t *testing.T) {
 			runCluster(t, s.size, func(tc *testCluster) {
 				tc.awaitRoles(20*time.Second, 3, s.spares, s.size-3-s.spares)

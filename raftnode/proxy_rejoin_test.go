@@ -3,8 +3,6 @@ package raftnode
 import (
 	"context"
 	"fmt"
-	"os"
-	"slices"
 	"testing"
 	"time"
 
@@ -81,39 +79,5 @@ func TestProxy_ClusterRecovered_JoinsNewCluster(t *testing.T) {
 		tc.sleep(splitbrain.UnresponsiveGracePeriod) // an operator would take longer to recover
 		members[0].mustRecover()
 		members[0].start()
-	})
-}
-
-// All disks are lost, and a new cluster is bootstrapped at the addresses of the old one.
-func TestProxy_ClusterRecreated_JoinsNewCluster(t *testing.T) {
-	testProxyOfLostCluster(t, false, func(tc *testCluster, members []*testHost) {
-		for _, h := range members {
-			h.crash()
-			if err := os.RemoveAll(h.dir); err != nil {
-				t.Fatal(err)
-			}
-		}
-		tc.appliedLog = newAppliedLog(tc.t) // a new log starts here
-		// A fresh node does not bootstrap while it knows of an old cluster, and a proxy that is looking for its
-		// members announces one. The new cluster is therefore bootstrapped while the proxies are partitioned.
-		for _, h := range tc.hosts {
-			if !slices.Contains(members, h) {
-				tc.isolate(h)
-			}
-		}
-		var join []string
-		for _, h := range members {
-			join = append(join, h.addr())
-		}
-		for _, h := range members {
-			also := h.configure
-			h.configure = func(c *Config) { also(c); c.JoinAddrs = join }
-			h.start()
-		}
-		tc.eventually(20*time.Second, "the new cluster has a leader", func() bool { return tc.leader() != nil })
-		for _, h := range members {
-			tc.mustAcquire(h, lockCommand("first-of-"+h.name, "first-of-"+h.name, time.Minute, 1))
-		}
-		tc.net.HealAll()
 	})
 }

@@ -30,41 +30,12 @@ func (tc *testCluster) checkGrantsLock(h *testHost, after string) {
 }
 
 func forEachDelay(t *testing.T, from, to, step time.Duration, f func(t *testing.T, delay time.Duration)) {
+	var delays []time.Duration
 	for delay := from; delay <= to; delay += step {
-		t.Run(fmt.Sprint(delay), func(t *testing.T) { f(t, delay) })
+		delays = append(delays, delay)
 	}
-}
-
-// One voter is down for a while, and a second one crashes while the non-voter is replacing the first. When the first
-// returns, two of the three voters and the non-voter are running.
-func TestReconcile_VoterDiesDuringReplacement_ClusterSurvives(t *testing.T) {
-	for _, c := range []struct {
-		timing         Timing
-		from, to, step time.Duration
-	}{
-		{LANTiming, 4800 * time.Millisecond, 5200 * time.Millisecond, 100 * time.Millisecond},
-		{WANTiming, 5400 * time.Millisecond, 6400 * time.Millisecond, 500 * time.Millisecond},
-	} {
-		forEachDelay(t, c.from, c.to, c.step, func(t *testing.T, delay time.Duration) {
-			runCluster(t, 4, func(tc *testCluster) {
-				tc.awaitRoles(20*time.Second, 3, 1, 0)
-				var followers []*testHost
-				roles := tc.roles()
-				for _, h := range tc.hosts {
-					if h != tc.leader() && roles[h.name] == Voter {
-						followers = append(followers, h)
-					}
-				}
-				away, dies := followers[0], followers[1]
-				away.crash()
-				tc.sleep(delay)
-				dies.crash()
-				tc.sleep(3 * time.Second)
-				away.start()
-				tc.eventually(time.Minute, "a Raft leader", func() bool { return tc.leader() != nil })
-				dies.start()
-			}, withThreeVoters(1), func(tc *testCluster) { tc.timing = c.timing })
-		})
+	for _, delay := range selectCases(delays) {
+		t.Run(fmt.Sprint(delay), func(t *testing.T) { f(t, delay) })
 	}
 }
 

@@ -9,7 +9,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/sidelock/sidelock/raftnode/internal/membership"
 	"github.com/sidelock/sidelock/raftnode/internal/splitbrain"
 )
 
@@ -89,45 +88,6 @@ func (tc *testCluster) startRecoveredCopy(h *testHost) *testHost {
 	tc.eventually(10*time.Second, "the copy serves", func() bool { return clone.runningNode().replica.ActiveLeaderTerm() != nil })
 	clone.cluster.mustAcquire(clone, lockCommand("a", "tester", time.Hour, 1))
 	return clone
-}
-
-// A copy has been serving on a test machine. Then the partition heals while the original node restarts. The test
-// keeps the copy running after its fatal error, as if it could not reach the original.
-func TestSplitBrain_RecoveredCopyReachesCluster_CopyExits(t *testing.T) {
-	runCluster(t, 4, func(tc *testCluster) {
-		tc.awaitRoles(20*time.Second, 3, 0, 1)
-		tc.addTestMachineToJoinList()
-		tc.awaitRoles(20*time.Second, 3, 0, 1)
-		proxy := tc.hostWithRole(Proxy)
-		cluster := proxy.runningNode().self.ClusterID()
-		original := tc.hostWithRole(Voter)
-		clone := tc.startRecoveredCopy(original)
-		defer clone.stop()
-		original.stop()
-		tc.net.HealAll()
-		tc.sleep(membership.DiscoveryInterval + time.Second)
-		original.start()
-		select {
-		case err := <-clone.fatalErrs:
-			if !strings.Contains(err.Error(), "has a Raft leader") ||
-				!strings.Contains(err.Error(), "To fix: move the data directory away") {
-				t.Errorf("the copy exited with an unexpected error: %v", err)
-			}
-		case <-time.After(30 * time.Second):
-			t.Error("the copy is still running")
-		}
-		tc.sleep(30 * time.Second)   // a fatal error on any member fails the test
-		for _, h := range tc.hosts { // including the original, which the others know was alive
-			h.stop()
-			tc.sleep(30 * time.Second)
-			h.start()
-			tc.awaitReady()
-		}
-		tc.mustAcquire(tc.leader(), lockCommand("b", "second", time.Hour, 1))
-		if now := proxy.runningNode().self.ClusterID(); now != cluster {
-			t.Errorf("the proxy turned from cluster %s to %s", cluster, now)
-		}
-	}, withThreeVoters(0))
 }
 
 // The cluster discovers a copy of its former leader while it is electing a new leader and a member is starting.

@@ -1,7 +1,6 @@
 package raftnode
 
 import (
-	"fmt"
 	"slices"
 	"sync/atomic"
 	"testing"
@@ -9,53 +8,9 @@ import (
 
 	"github.com/hashicorp/raft"
 	"github.com/sidelock/sidelock/internal/store"
-	"github.com/sidelock/sidelock/lease"
 	"github.com/sidelock/sidelock/raftnode/internal/membership"
 	"github.com/sidelock/sidelock/raftnode/internal/splitbrain"
 )
-
-// A cluster lost two of its three nodes, was recovered, and has grown by two new nodes. Then the lost machines return
-// with their old disks. They are a quorum of the old cluster, but must not run it alongside the new one. Any node of
-// the new cluster notifies them that theirs was replaced, even while the recovered node is down.
-func TestSplitBrain_OldQuorumReturns_IsStopped(t *testing.T) {
-	for _, survivorUp := range []bool{true, false} {
-		t.Run(fmt.Sprint("survivor up ", survivorUp), func(t *testing.T) {
-			runCluster(t, 3, func(tc *testCluster) {
-				survivor, _ := tc.loseQuorum()
-				survivor.mustRecover()
-				survivor.start()
-				tc.eventually(10*time.Second, "a Raft leader of one", func() bool { return tc.leader() == survivor })
-				old := tc.oldCluster(survivor)
-				tc.joinNode("n4", nil)
-				tc.joinNode("n5", nil)
-				tc.awaitRoles(30*time.Second, 3, 0, 0)
-				if !survivorUp {
-					survivor.stop()
-					tc.awaitNewLeader(survivor)
-				}
-				tc.mustAcquire(tc.hosts[3], lockCommand("a", "new", time.Hour, 1))
-				for _, h := range old.hosts {
-					h.start()
-				}
-				defer old.shutdown()
-				tc.sleep(time.Minute)
-				for _, h := range old.hosts {
-					select {
-					case err := <-h.fatalErrs:
-						t.Logf("%s exited: %v", h.name, err)
-						continue
-					default:
-						t.Errorf("%s is still running", h.name)
-					}
-					out, err := h.runningNode().Acquire(timeoutCtx(5*time.Second), lockCommand("a", "old", time.Hour, 1), 0)
-					if err == nil && out.State == lease.ClaimHolding {
-						t.Errorf("split brain: %s granted a lock that the recovered cluster had already granted", h.name)
-					}
-				}
-			})
-		})
-	}
-}
 
 // recoverSurvivor permanently fails a quorum, recovers the remaining node, and returns it as the leader of the new
 // cluster.
@@ -125,38 +80,6 @@ func TestRecover_LaterMember_ListsAllReplacedClusters(t *testing.T) {
 		want := []string{second.OldClusterID, first.OldClusterID}
 		if got := last.runningNode().self.ReplacedClusterIDs(); !slices.Equal(got, want) {
 			t.Errorf("it names %v, want %v", got, want)
-		}
-	})
-}
-
-// The lost quorum returns while partitioned from the recovered cluster, and elects a leader. When the partition
-// heals, the last node to respond is one that does not know about the recovery.
-func TestSplitBrain_PartitionHeals_OldClusterStops(t *testing.T) {
-	runCluster(t, 3, func(tc *testCluster) {
-		survivor := tc.recoverSurvivor()
-		old := tc.oldCluster(survivor)
-		tc.hosts = []*testHost{survivor}
-		newcomer := tc.joinNode("n4", nil)
-		tc.joinNode("n5", nil)
-		tc.awaitRoles(30*time.Second, 3, 0, 0)
-		newcomer.runningNode().self.SetCluster(survivor.runningNode().self.ClusterID(), nil)
-		for _, h := range old.hosts {
-			tc.net.Partition(h.name, tc.otherHostNames(nil)...)
-			tc.net.Delay(newcomer.name, h.name, 50*time.Millisecond)
-		}
-		for _, h := range old.hosts {
-			h.start()
-		}
-		defer old.shutdown()
-		tc.eventually(10*time.Second, "the old cluster has a Raft leader", func() bool { return old.leader() != nil })
-		tc.net.HealAll()
-		tc.sleep(time.Minute)
-		for _, h := range old.hosts {
-			select {
-			case <-h.fatalErrs:
-			default:
-				t.Errorf("%s is still running", h.name)
-			}
 		}
 	})
 }

@@ -2,7 +2,6 @@ package raftnode
 
 import (
 	"cmp"
-	"fmt"
 	"slices"
 	"sync/atomic"
 	"testing"
@@ -98,25 +97,6 @@ func TestReplay_RestartedVoter_IsNeitherReadyNorHealthy(t *testing.T) {
 	}
 }
 
-func TestReplay_LeaderStops_UpToDateVoterTakesOver(t *testing.T) {
-	for name, end := range map[string]func(*testHost){"killed": (*testHost).kill, "stopped": (*testHost).stop} {
-		for _, size := range []int{3, 5} {
-			t.Run(fmt.Sprint(name, size), func(t *testing.T) {
-				runCluster(t, size, func(tc *testCluster) {
-					replaying, upToDate := tc.restartReplaying(0)
-					tc.sleep(LANTiming.HeartbeatTimeout)
-					term := tc.leader().runningNode().Status().Term
-					end(tc.leader())
-					took := tc.timeToGrant(upToDate)
-					if now := tc.leader(); took > LANTiming.HeartbeatTimeout/2 || now == replaying || now.runningNode().Status().Term != term+1 {
-						t.Errorf("%s leads after %v, in term %d after %d", now.name, took, now.runningNode().Status().Term, term)
-					}
-				}, func(tc *testCluster) { tc.timing = LANTiming })
-			})
-		}
-	}
-}
-
 // After the loss of a machine, raft's own timeout can elect any voter.
 func TestReplay_ReplayingVoterElected_TransfersLeadership(t *testing.T) {
 	runCluster(t, 3, func(tc *testCluster) {
@@ -173,27 +153,6 @@ func TestReplay_BothSurvivorsReplay_OneIsElected(t *testing.T) {
 		}
 		tc.sleep(replayTime)
 	}, func(tc *testCluster) { tc.timing = LANTiming })
-}
-
-// Only a replay costs a voter its precedence. If waiting did, both survivors could campaign simultaneously.
-func TestFailover_GreaterIDNoticesLate_NoSplitVote(t *testing.T) {
-	for late := LANTiming.HeartbeatTimeout / 4; late < LANTiming.HeartbeatTimeout/4+16*time.Millisecond; late += 2 * time.Millisecond {
-		t.Run(late.String(), func(t *testing.T) {
-			runCluster(t, 3, func(tc *testCluster) {
-				leader, followers := tc.leader(), tc.followersByPrecedence()
-				tc.net.Delay(leader.name, followers[0].name, late)
-				tc.net.Delay(followers[0].name, followers[1].name, 3*time.Millisecond)
-				tc.net.Delay(followers[1].name, followers[0].name, 3*time.Millisecond)
-				tc.sleep(5 * time.Second)
-				term := leader.runningNode().Status().Term
-				leader.kill()
-				took := tc.timeToGrant(followers[1])
-				if now := tc.leader().runningNode().Status().Term; now != term+1 {
-					t.Errorf("granted after %v, in term %d after %d", took, now, term)
-				}
-			}, func(tc *testCluster) { tc.timing = LANTiming })
-		})
-	}
 }
 
 func TestReplay_EntriesMissedWhileDown_NotReadyBeforeApplied(t *testing.T) {

@@ -15,10 +15,10 @@ import (
 
 // forEachClusterShape runs f in clusters of voters with one proxy, for several sizes and timing profiles.
 func forEachClusterShape(t *testing.T, f func(tc *testCluster, voters int)) {
-	for _, shape := range []struct {
+	for _, shape := range selectCases([]struct {
 		voters int
 		timing Timing
-	}{{3, LANTiming}, {5, LANTiming}, {3, WANTiming}} {
+	}{{3, LANTiming}, {5, LANTiming}, {3, WANTiming}}) {
 		t.Run(fmt.Sprintf("%d voters, %s", shape.voters, shape.timing.Name), func(t *testing.T) {
 			runCluster(t, shape.voters+1, func(tc *testCluster) {
 				tc.awaitRoles(time.Minute, shape.voters, 0, 1)

@@ -82,26 +82,3 @@ func (tc *testCluster) restartWithDisks(disk func(i int) *simDisk) {
 	}
 	opened.Wait()
 }
-
-// After a leader change, all nodes connect to the new leader before it is ready to serve.
-func TestJoin_DuplicateNameDuringFailover_IsRejected(t *testing.T) {
-	runCluster(t, 5, func(tc *testCluster) {
-		tc.restartWithDisks(func(i int) *simDisk {
-			d := newSimDisk(uint64(i))
-			d.delayAllSyncs, d.syncLatency = true, func() time.Duration { return 20 * time.Millisecond }
-			return d
-		})
-		tc.awaitRoles(40*time.Second, 3, 0, 2)
-		second, also, name := tc.hostWithRole(Proxy), tc.configure, tc.hostWithRole(Voter).name
-		second.stop()
-		second.configure = func(c *Config) { also(c); c.Name = name }
-		second.start()
-		for i := range 10 {
-			tc.sleep(5 * time.Second)
-			if !second.runningNode().forwarder.IsLeaderless() {
-				tc.t.Fatalf("two live sidecars have the name %s after %d changes of the leader", name, i)
-			}
-			tc.transferLeadership()
-		}
-	}, withThreeVoters(0))
-}

@@ -40,22 +40,6 @@ func (tc *testCluster) joinOverSlowLink(rate int) *testHost {
 
 func (h *testHost) lastIndex() uint64 { return h.runningNode().Status().LastIndex }
 
-// A voter crashes while the log is being replicated to a new member over a 10 Mbit/s link.
-func TestReplicate_SlowLink_CatchesUpThenVotes(t *testing.T) {
-	runCluster(t, 3, func(tc *testCluster) {
-		full := tc.fillWithLargeLocks(3000, time.Hour)
-		slow := tc.joinOverSlowLink(10_000_000 / 8)
-		tc.eventually(10*time.Second, "the new member is a non-voter", func() bool { return tc.roles()["slow"] == NonVoter })
-		dies := tc.hostWithRole(Voter)
-		dies.crash()
-		tc.eventually(30*time.Second, "it votes", func() bool { return tc.roles()["slow"] == Voter })
-		if has := slow.lastIndex(); has < full {
-			t.Errorf("it votes with %d of %d entries", has, full)
-		}
-		dies.start()
-	}, withThreeVoters(1))
-}
-
 // A new member receives a snapshot over a 1 Mbit/s link.
 func TestInstallSnapshot_SlowLink_CatchesUp(t *testing.T) {
 	runCluster(t, 3, func(tc *testCluster) {

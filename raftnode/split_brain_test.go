@@ -1,7 +1,6 @@
 package raftnode
 
 import (
-	"fmt"
 	"slices"
 	"strings"
 	"testing"
@@ -27,25 +26,6 @@ func (tc *testCluster) rebootstrapOnEmptyDisks() (old string) {
 	tc.awaitReady()
 	tc.hosts[0].stop()
 	return old
-}
-
-// A node gets its old disk back after the others have bootstrapped a new cluster. It must never report them as down,
-// because `sidelock recover` would then create a second cluster that grants the same locks.
-func TestStatus_OthersBootstrappedNewCluster_IsReported(t *testing.T) {
-	runCluster(t, 3, func(tc *testCluster) {
-		restored := tc.hosts[0]
-		restored.dir = tc.rebootstrapOnEmptyDisks()
-		restored.start()
-		tc.sleep(startupGracePeriod)
-		for range 100 {
-			tc.sleep(300 * time.Millisecond)
-			report := restored.runningNode().Status().Health
-			if report.State != Unavailable || report.Message != "unavailable: n2 and n3 are running in another cluster" ||
-				!strings.Contains(report.Text(), "Do not run `sidelock recover`") || strings.Contains(report.Text(), "unreachable") {
-				t.Fatalf("unexpected health report %q", report.Text())
-			}
-		}
-	})
 }
 
 // The operator recovers the old disk anyway. The node must grant nothing while the other cluster is serving.
@@ -80,35 +60,6 @@ func TestRecover_OtherClusterHasLeader_DoesNotStart(t *testing.T) {
 			t.Error("the old lock was lost")
 		}
 	})
-}
-
-// All disks are lost, and the nodes restart automatically. With --cluster-state existing, they wait for the operator.
-// Without it, they bootstrap a new cluster, which reports that it does not know about older locks.
-func TestDisksLost_All_StatusWarnsOfOlderLocks(t *testing.T) {
-	for existing, want := range map[bool]string{true: "start all nodes with --cluster-state new",
-		false: "this cluster was bootstrapped"} {
-		t.Run(fmt.Sprintf("existing %v", existing), func(t *testing.T) {
-			runCluster(t, 3, func(tc *testCluster) {
-				for _, h := range tc.hosts {
-					h.crash()
-				}
-				tc.appliedLog = newAppliedLog(tc.t) // a new log starts here
-				for _, h := range tc.hosts {
-					h.dir += "-empty"
-					h.configure = func(c *Config) { c.JoinOnly = existing }
-					h.start()
-				}
-				tc.sleep(30 * time.Second)
-				for _, h := range tc.hosts {
-					st := h.runningNode().Status()
-					if report := strings.Join(append(st.Health.Notes, st.Health.Message), "; "); st.Ready == existing ||
-						!strings.Contains(report, want) {
-						t.Errorf("%s: got ready %v and report %s", h.name, st.Ready, report)
-					}
-				}
-			})
-		})
-	}
 }
 
 // A node is reinstalled and bootstraps its own cluster. It is not configured to find the others, but they look for

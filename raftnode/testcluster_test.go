@@ -21,12 +21,22 @@ import (
 	"github.com/sidelock/sidelock/raftnode/internal/replica"
 	"github.com/sidelock/sidelock/raftnode/locks"
 	"github.com/sidelock/sidelock/test/support/simnet"
+	"github.com/sidelock/sidelock/test/support/testenv"
 )
 
 var (
 	long    = flag.Bool("long", false, "more seeds and longer storms")
 	showLog = flag.Bool("node-log", false, "show what the nodes log")
 )
+
+// selectCases returns the cases that a test should run: only the first in the default suite, and all of them in the
+// end-to-end suite or with -long. It is for cases that repeat one scenario with another seed, size or delay.
+func selectCases[T any](cases []T) []T {
+	if *long {
+		return cases
+	}
+	return cases[:testenv.NumCases(1, len(cases))]
+}
 
 // maxTimeLostPerFailover is the most cluster time that one change of Raft leader can lose.
 const maxTimeLostPerFailover = 500 * time.Millisecond

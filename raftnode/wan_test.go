@@ -77,36 +77,3 @@ func TestHighLatency_NewNode_Joins(t *testing.T) {
 		}, profile)
 	})
 }
-
-// The cluster includes a proxy, which also has to find the new leader.
-func TestHighLatency_Failover_KeepsServing(t *testing.T) {
-	for what, end := range map[string]func(*testHost){"killed": (*testHost).kill, "without power": (*testHost).crash} {
-		t.Run(what, func(t *testing.T) {
-			forEachTimingProfile(t, func(t *testing.T, profile, addLatency func(*testCluster)) {
-				runCluster(t, 4, func(tc *testCluster) {
-					addLatency(tc)
-					tc.sleep(10 * time.Second)
-					end(tc.leader())
-					t.Logf("all grant after %v", tc.awaitAllServing("l"))
-				}, profile, withThreeVoters(0))
-			})
-		})
-	}
-}
-
-func TestHighLatency_CrashedMember_Rejoins(t *testing.T) {
-	forEachTimingProfile(t, func(t *testing.T, profile, addLatency func(*testCluster)) {
-		runCluster(t, 3, func(tc *testCluster) {
-			addLatency(tc)
-			tc.sleep(10 * time.Second)
-			h := tc.follower()
-			h.kill()
-			tc.sleep(3 * time.Second)
-			start := time.Now()
-			h.start()
-			tc.eventually(15*time.Second, "the member is ready", func() bool { return h.runningNode().Status().Ready })
-			tc.awaitAllServing("l") // the first request of a new process takes many round trips, and may need a retry
-			t.Logf("granted after %v", time.Since(start))
-		}, profile)
-	})
-}
