@@ -119,9 +119,13 @@ func (y *cronSim) at(t time.Time, do func()) {
 func (y *cronSim) after(d time.Duration, do func()) { y.at(y.now.Add(max(d, time.Second)), do) }
 
 func (y *cronSim) run() {
+	end := simEnd
+	if y.line.everyHour { // the default suite stops after the first change to daylight saving time
+		end = simStart.AddDate(0, testenv.NumCases(3, 12), 0)
+	}
 	for y.updateQuorum(); ; {
 		next, _, _ := y.agenda.Min()
-		if next == 0 || next >= simEnd.Unix() {
+		if next == 0 || next >= end.Unix() {
 			break
 		}
 		if y.advance(time.Unix(next, 0)); y.now.Unix() < next {

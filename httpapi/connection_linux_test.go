@@ -74,6 +74,7 @@ func TestListen_ClientSendsAhead_ReceiveBufferIsBounded(t *testing.T) {
 // A close that is queued behind unread data is never delivered, so the request would keep waiting for a client that
 // is gone.
 func TestAcquire_ClientSendsTooMuchAhead_IsCanceled(t *testing.T) {
+	t.Parallel()
 	node, gaveUp := newFakeNode(), make(chan struct{})
 	node.acquire = func(ctx context.Context, _ lease.Command, _ time.Duration) (locks.TimedResult, error) {
 		<-ctx.Done()

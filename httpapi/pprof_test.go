@@ -11,6 +11,7 @@ import (
 )
 
 func TestPprof_RequiresFlagAndAdministrator(t *testing.T) {
+	t.Parallel()
 	const gzipMagic = "\x1f\x8b"
 	disabled := httpapi.New(httpapi.Config{Node: newFakeNode()})
 	enabled := httpapi.New(httpapi.Config{Node: newFakeNode(), EnablePprof: true})

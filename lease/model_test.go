@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"flag"
 	"fmt"
-	"runtime/debug"
 	"slices"
 	"strings"
 	"testing"
@@ -32,9 +31,6 @@ func TestStateMachine_RandomHistory_MatchesReferenceModel(t *testing.T) {
 		}
 		t.Cleanup(func() { _ = checks.Value.Set(before) })
 	}
-	// The states are small, and collecting garbage took half of the time.
-	gc := debug.SetGCPercent(400)
-	t.Cleanup(func() { debug.SetGCPercent(gc) })
 	for half := range 2 {
 		t.Run(fmt.Sprint(half), func(t *testing.T) {
 			t.Parallel()

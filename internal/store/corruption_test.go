@@ -110,6 +110,7 @@ func findFile(t *testing.T, dir, name string) string {
 // This test checks property P19 for the directory as a whole. However one of its files is corrupted, either the
 // directory is rejected with an error that names the file and a remedy, or its content is unchanged.
 func TestOpen_AnyFileCorrupted_IsRejectedOrHarmless(t *testing.T) {
+	t.Parallel()
 	base, other := t.TempDir(), t.TempDir()
 	createFullDir(t, base)
 	createFullDir(t, other)

@@ -179,6 +179,7 @@ func dirWithVote(t *testing.T) (d *Dir, content []byte) {
 
 // This test flips every bit of raft.db in turn. Either the file is rejected or the state is unchanged.
 func TestFindState_BitFlipped_NeverReturnsWrongTerm(t *testing.T) {
+	t.Parallel()
 	d, content := dirWithVote(t)
 	want, refusals := d.stable.persisted, 0
 	for bit := range len(content) * 8 {

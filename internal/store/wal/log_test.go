@@ -219,12 +219,16 @@ func checkCorrupted(t *testing.T, d *simDisk, want model, what string) (rejected
 	return true
 }
 
+// corruptionStride is the distance between the bits that a test flips, or the lengths to which it truncates a file. It
+// is odd, so that the default suite does not always hit the same position in a byte or a sector.
+var corruptionStride = testenv.NumCases(5, 1)
+
 func TestOpen_BitFlipped_IsRejectedOrHarmless(t *testing.T) {
 	t.Parallel()
 	d, want := newFilledLog(t)
 	rejected := 0
 	for name, f := range d.files {
-		for bit := range len(f.content) * 8 {
+		for bit := 0; bit < len(f.content)*8; bit += corruptionStride {
 			if at := bit / 8; at%sectorSize > batchHeaderBytes+entryHeaderBytes && at%64 != bit%8*9 {
 				continue // every bit of the structure, and one of eight of the data
 			}
@@ -245,7 +249,7 @@ func TestOpen_FileTruncated_IsRejected(t *testing.T) {
 	d, want := newFilledLog(t)
 	for name, f := range d.files {
 		whole := f.content
-		for n := range len(whole) {
+		for n := 0; n < len(whole); n += corruptionStride {
 			f.content = whole[:n]
 			if !checkCorrupted(t, d, want, fmt.Sprintf("%s, %d bytes", name, n)) {
 				t.Errorf("%s was accepted with %d of %d bytes", name, n, len(whole))
