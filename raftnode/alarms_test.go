@@ -103,31 +103,6 @@ func TestStatus_RejectedByLeader_IsNotReady(t *testing.T) {
 	})
 }
 
-// The node's peer port is open, but the Raft leader gets no response from it.
-func TestStatus_DiskHangs_ReportsNoOtherCause(t *testing.T) {
-	runCluster(t, 3, func(tc *testCluster) {
-		h := tc.follower()
-		h.stop()
-		h.disk = newSimDisk(1)
-		h.start()
-		tc.awaitReady()
-		defer tc.startWriteLoad()()
-		h.disk.extraLatency.Store(int64(20 * time.Second))
-		tc.sleep(5 * time.Second)
-		for range 12 {
-			tc.sleep(time.Second)
-			for _, o := range tc.hosts {
-				says := o.runningNode().Status().Health
-				if len(says.Problems) != 1 || !strings.HasPrefix(says.Problems[0], h.name+": the disk containing "+h.dir+" is stalled") {
-					t.Fatalf("%s: got health %+v, want a stalled disk as the only cause", o.name, says)
-				}
-			}
-		}
-		h.disk.extraLatency.Store(0)
-		tc.eventually(time.Minute, "all is well", func() bool { return tc.leader().runningNode().Status().Health.State == Healthy })
-	})
-}
-
 func TestStatus_AlarmsActive_StaysReadyAndDoesNotBlockRollout(t *testing.T) {
 	runCluster(t, 3, func(tc *testCluster) {
 		h := tc.follower()
@@ -207,28 +182,5 @@ func TestStatus_ProxyBehindFirewall_RaisesAlarmUntilItIsReachable(t *testing.T) 
 		if hasAlarm(leader, alarm.ProxyUnreachable) {
 			t.Error("the alarm is still active although the proxy has become a member")
 		}
-	}, withThreeVoters(1), func(tc *testCluster) { tc.timing = LANTiming })
-}
-
-// The followers respond to heartbeats, so the Raft leader starts the change, but they cannot store it.
-func TestStatus_MembershipChangeTimesOut_RaisesAlarmTemporarily(t *testing.T) {
-	runCluster(t, 3, func(tc *testCluster) {
-		tc.restartWithDisks(func(int) *simDisk { return newSimDisk(1) })
-		tc.awaitReady()
-		voters, leader := slices.Clone(tc.hosts), tc.leader()
-		setLatency := func(d time.Duration) {
-			for _, h := range voters {
-				if h != leader {
-					h.disk.extraLatency.Store(int64(d))
-				}
-			}
-		}
-		isRaised := func() bool { return hasAlarm(leader.runningNode(), alarm.ReconfigurationFailed) }
-		tc.sleep(10 * time.Second)
-		setLatency(8 * time.Second)
-		tc.joinNode("new", func(c *Config) { c.NonVoters = 1 })
-		tc.eventually(time.Minute, "the alarm", isRaised)
-		setLatency(0)
-		tc.eventually(2*alarm.RecurrenceWindow, "the alarm to clear", func() bool { return !isRaised() })
 	}, withThreeVoters(1), func(tc *testCluster) { tc.timing = LANTiming })
 }

@@ -50,21 +50,3 @@ func TestLeave_DemotionNotCommitted_VoterStaysAndLeads(t *testing.T) {
 		tc.mustAcquire(tc.awaitNewLeader(leader), lockCommand("after", "client", time.Minute, 1))
 	}, withThreeVoters(1), withWANTiming)
 }
-
-// Two elections fail while the leaving voter is partitioned, so its term is two behind.
-func TestRaftElection_OthersAreTermsAhead_DemotedVoterLeads(t *testing.T) {
-	runCluster(t, 4, func(tc *testCluster) {
-		leader, leaves := tc.crashLeaderDuringDemotion()
-		tc.isolate(leaves)
-		tc.sleep(time.Second)
-		for _, h := range tc.hosts { // an election without a quorum
-			if h != leader && h != leaves {
-				h.runningNode().replica.Instance().Transport.StartElection()
-				tc.sleep(50 * time.Millisecond)
-			}
-		}
-		tc.sleep(15 * time.Second) // let requests to the partitioned node time out
-		tc.net.HealAll()
-		tc.eventually(5*time.Minute, "a Raft leader", func() bool { return tc.leader() != nil })
-	}, withThreeVoters(1), withWANTiming)
-}

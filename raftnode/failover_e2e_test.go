@@ -8,6 +8,9 @@ import (
 	"slices"
 	"testing"
 	"time"
+
+	"github.com/hashicorp/raft"
+	"github.com/sidelock/sidelock/raftnode/internal/replica"
 )
 
 // Each new connection costs a TLS handshake, which delays the election.
@@ -104,4 +107,162 @@ func TestFailover_GreaterIDNoticesLate_NoSplitVote(t *testing.T) {
 			}, func(tc *testCluster) { tc.timing = LANTiming })
 		})
 	}
+}
+
+// Two elections fail while the leaving voter is partitioned, so its term is two behind.
+func TestRaftElection_OthersAreTermsAhead_DemotedVoterLeads(t *testing.T) {
+	runCluster(t, 4, func(tc *testCluster) {
+		leader, leaves := tc.crashLeaderDuringDemotion()
+		tc.isolate(leaves)
+		tc.sleep(time.Second)
+		for _, h := range tc.hosts { // an election without a quorum
+			if h != leader && h != leaves {
+				h.runningNode().replica.Instance().Transport.StartElection()
+				tc.sleep(50 * time.Millisecond)
+			}
+		}
+		tc.sleep(15 * time.Second) // let requests to the partitioned node time out
+		tc.net.HealAll()
+		tc.eventually(5*time.Minute, "a Raft leader", func() bool { return tc.leader() != nil })
+	}, withThreeVoters(1), withWANTiming)
+}
+
+// After a long downtime, the leader still considers the member unreachable when it first responds.
+func TestReplay_RestartedVoter_IsNeitherReadyNorHealthy(t *testing.T) {
+	for _, downtime := range []time.Duration{0, 5 * time.Second} {
+		t.Run(downtime.String(), func(t *testing.T) {
+			runCluster(t, 3, func(tc *testCluster) {
+				h, _ := tc.restartReplaying(downtime)
+				n, leader := h.runningNode(), tc.leader().runningNode()
+				tc.sleep(time.Second)
+				for end := leader.replica.LastCommandIndex(); n.replica.LastCommandIndex() < end; tc.sleep(50 * time.Millisecond) {
+					own, seen := n.Status(), leader.Status()
+					if n.replica.LastCommandIndex() < end && (own.Ready || own.AppliedIndex >= end || seen.HealthyVoters != 2) {
+						t.Fatalf("at entry %d of %d: ready %v, applied index %d, %d healthy voters", n.replica.LastCommandIndex(), end,
+							own.Ready, own.AppliedIndex, seen.HealthyVoters)
+					}
+				}
+				tc.eventually(2*time.Second, "ready and healthy", func() bool {
+					return n.Status().Ready && leader.Status().HealthyVoters == 3
+				})
+			})
+		})
+	}
+}
+
+func TestReplay_LongButAdvancing_VoterIsNotReplaced(t *testing.T) {
+	const total = 30 * time.Second
+	runCluster(t, 4, func(tc *testCluster) {
+		tc.sleep(10 * time.Second)
+		tc.fillLog()
+		h, leader := tc.followersByPrecedence()[0], tc.leader().runningNode()
+		h.kill()
+		tc.startReplaying(h, total)
+		n := h.runningNode()
+		for end := leader.replica.LastCommandIndex(); n.replica.LastCommandIndex() < end; tc.sleep(250 * time.Millisecond) {
+			for _, m := range leader.Status().Members {
+				if m.ID == n.self.ID && m.Role != Voter && !t.Failed() {
+					t.Errorf("%s at entry %d of %d", m.Role, n.replica.LastCommandIndex(), end)
+				}
+			}
+		}
+	}, func(tc *testCluster) { tc.timing = LANTiming })
+}
+
+// All members get new addresses, and --join resolves only to a proxy.
+func TestDiscovery_MembersKnowOnlyProxy_FindEachOther(t *testing.T) {
+	for _, restarts := range []bool{false, true} {
+		t.Run(fmt.Sprint("proxy restarts ", restarts), func(t *testing.T) {
+			runCluster(t, 4, func(tc *testCluster) {
+				tc.awaitRoles(20*time.Second, 3, 0, 1)
+				proxy := tc.hostWithRole(Proxy)
+				for _, h := range tc.hosts {
+					if h == proxy && !restarts {
+						continue
+					}
+					h.stop()
+					if h != proxy {
+						h.configure = func(c *Config) {
+							tc.configure(c)
+							c.PeerAddr, c.AdvertiseAddr, c.JoinAddrs = h.name+":7000", h.name+":7000", []string{proxy.addr()}
+						}
+					}
+				}
+				for _, h := range tc.hosts {
+					if h.runningNode() == nil {
+						h.start()
+					}
+				}
+				tc.eventually(5*time.Second, "a Raft leader", func() bool { return tc.leader() != nil })
+				tc.awaitRoles(10*time.Second, 3, 0, 1)
+			}, withThreeVoters(0))
+		})
+	}
+}
+
+// The cluster is idle, so that nothing but heartbeats tells the followers that the leader is alive. Some elections are
+// unavoidable, because a few consecutive losses make the leader's lease expire.
+func TestFailover_PacketLoss_FewElections(t *testing.T) {
+	forEachClusterShape(t, func(tc *testCluster, _ int) {
+		for i, from := range tc.hosts {
+			for k, to := range tc.hosts {
+				tc.net.SetLoss(from.name, to.name, 0.1, uint64(10*i+k))
+			}
+		}
+		minutes, elections := trials(2), 0
+		for end := time.Now().Add(time.Duration(minutes) * time.Minute); time.Now().Before(end); {
+			term := tc.highestTerm()
+			if tc.sleep(5 * time.Second); tc.highestTerm() != term {
+				elections++ // a split vote is part of the same election
+			}
+		}
+		tc.t.Logf("%d elections in %d minutes", elections, minutes)
+		if elections > 6*minutes {
+			tc.t.Errorf("%d elections in %d minutes, want at most 6 per minute", elections, minutes)
+		}
+	})
+}
+
+// Raft ignores the request for an early election on a voter that its own timer has made a candidate, so the other voter
+// must not yield to it.
+func TestFailover_OtherVoterIsCandidate_DoesNotWaitForIt(t *testing.T) {
+	runCluster(t, 3, func(tc *testCluster) {
+		var took []time.Duration
+		for range 11 {
+			tc.sleep(3 * time.Second)
+			leader := tc.leader()
+			followers := slices.DeleteFunc(slices.Clone(tc.hosts), func(h *testHost) bool { return h == leader })
+			slices.SortFunc(followers, func(a, b *testHost) int { return cmp.Compare(a.runningNode().raftID(), b.runningNode().raftID()) })
+			preferred := followers[1]
+			tc.net.Partition(leader.name, preferred.name)
+			tc.eventually(2*time.Second, "the voter is a candidate", func() bool {
+				return preferred.runningNode().replica.Instance().Raft.State() == raft.Candidate
+			})
+			start := time.Now()
+			tc.net.Kill(leader.name) // closing the node itself takes a while
+			tc.awaitNewLeader(leader)
+			took = append(took, time.Since(start))
+			leader.kill()
+			tc.net.HealAll()
+			leader.start()
+			tc.awaitReady()
+		}
+		if slices.Sort(took); took[len(took)/2] >= tc.timing.HeartbeatTimeout/2 {
+			t.Errorf("a new leader took over after %v, want a median below %v", took, tc.timing.HeartbeatTimeout/2)
+		}
+	}, func(tc *testCluster) { tc.timing = LANTiming })
+}
+
+// Nodes with slow disks and default settings start together. Each vote takes two syncs.
+func TestElection_SlowDisks_LeaderWithinTenSeconds(t *testing.T) {
+	runCluster(t, 3, func(tc *testCluster) {
+		tc.restartWithDisks(func(i int) *simDisk {
+			d := newSimDisk(uint64(i))
+			d.delayAllSyncs, d.syncLatency = true, func() time.Duration { return 300 * time.Millisecond }
+			return d
+		})
+		took := tc.eventually(10*time.Second, "a Raft leader", func() bool { return tc.leader() != nil })
+		t.Logf("a leader after %v", took)
+		tc.awaitReady()
+	}, func(tc *testCluster) { tc.timing = replica.LANTiming })
 }

@@ -34,25 +34,6 @@ func TestReady_OneVoterStaysDead_OthersAreReady(t *testing.T) {
 	})
 }
 
-// /readyz and `sidelock status` agree at every moment after a restart. A node without data is ready as a proxy, and
-// its replica catches up later, when it becomes a member.
-func TestReady_ReplicaCatchesUpLater_StatusAgrees(t *testing.T) {
-	runCluster(t, 3, func(tc *testCluster) {
-		wiped := tc.follower()
-		wiped.crash()
-		wiped.startWithEmptyDisk()
-		for range 20_000 {
-			tc.sleep(time.Millisecond)
-			if st := wiped.runningNode().Status(); st.Ready && strings.Contains(st.Health.Message, "has not caught up") {
-				t.Fatalf("the node is ready, but reports %q", st.Health.Message)
-			}
-		}
-		if role := tc.roles()[wiped.name]; role != Voter {
-			t.Errorf("it is a %s", role)
-		}
-	})
-}
-
 // A rolling update waits for a voter that fails while a new pod starts, but not forever.
 func TestReady_VoterLostSinceStart_BlocksRolloutForOneMinute(t *testing.T) {
 	runCluster(t, 3, func(tc *testCluster) {
@@ -71,26 +52,6 @@ func TestReady_VoterLostSinceStart_BlocksRolloutForOneMinute(t *testing.T) {
 			t.Errorf("after a minute it waits for %q", st.RolloutBlocker)
 		}
 	})
-}
-
-// The Raft leader does not notice that the node's predecessor is gone until its next health check.
-func TestReady_DataLost_BlocksRolloutUntilPromoted(t *testing.T) {
-	runCluster(t, 3, func(tc *testCluster) {
-		for round := range 10 {
-			tc.awaitRoles(20*time.Second, 3, 0, 0)
-			wiped := tc.follower()
-			wiped.stop()
-			tc.sleep(time.Second + time.Duration(round)*50*time.Millisecond)
-			wiped.startWithEmptyDisk()
-			tc.eventually(20*time.Second, "it is settled", func() bool {
-				st := wiped.runningNode().Status()
-				return st.Ready && st.RolloutBlocker == ""
-			})
-			if role := tc.roles()[wiped.name]; role != Voter {
-				t.Fatalf("round %d: it is a %s", round, role)
-			}
-		}
-	}, withThreeVoters(0), func(tc *testCluster) { tc.timing = LANTiming })
 }
 
 func TestDescribeMissingVoter_CountsVotersAliveAtStartup(t *testing.T) {

@@ -1,9 +1,6 @@
 package raftnode
 
 import (
-	"bytes"
-	"log/slog"
-	"strings"
 	"testing"
 	"time"
 
@@ -37,17 +34,6 @@ func TestJoin_ClusterReplacedDuringJoin_JoinsNewCluster(t *testing.T) {
 		tc.eventually(5*time.Second, "the new sidecar has joined", fresh.runningNode().self.Joined.Load)
 		if got := fresh.runningNode().self.ClusterID(); got != done.ClusterID {
 			t.Errorf("it is of cluster %s, want %s", got, done.ClusterID)
-		}
-	})
-}
-
-func TestJoin_ClusterWithoutQuorum_LogsNoForeignCluster(t *testing.T) {
-	var log bytes.Buffer
-	runCluster(t, 3, func(tc *testCluster) {
-		tc.joinClusterWithoutQuorum(func(d *Deps) { d.Logger = slog.New(slog.NewTextHandler(&log, nil)) })
-		tc.sleep(3 * splitbrain.AdmissionTimeout)
-		if n := strings.Count(log.String(), "requesting to join cluster"); n < 2 || strings.Contains(log.String(), "another cluster") {
-			t.Errorf("asked %d times:\n%s", n, &log)
 		}
 	})
 }

@@ -80,28 +80,6 @@ func TestLeave_LastVoter_WaitsForRestartingNonVoter(t *testing.T) {
 	})
 }
 
-// Three new nodes can be discovered only by a new proxy. They join the proxy's cluster.
-func TestPods_DiscoveredOnlyByProxy_JoinItsCluster(t *testing.T) {
-	for _, after := range []time.Duration{0, time.Second, 3 * time.Second} {
-		t.Run(fmt.Sprint(after), func(t *testing.T) {
-			known, others := newPodDNS(t, 3), newPodDNS(t, 0)
-			runCluster(t, 3, func(tc *testCluster) {
-				job := tc.startPod(known, "job")
-				tc.eventually(10*time.Second, "the proxy is taken in", func() bool { return job.runningNode().self.Joined.Load() })
-				job.stop()
-				job.configure = func(c *Config) { known.configure(c); c.JoinAddrs = append(c.JoinAddrs, "file:"+others.path) }
-				job.start()
-				tc.sleep(10*time.Second + after)
-				for _, h := range tc.startThreePods(others) {
-					tc.eventually(10*time.Second, h.name+" joins the cluster", func() bool {
-						return h.runningNode().self.ClusterID() == job.runningNode().self.ClusterID() && h.runningNode().self.Joined.Load()
-					})
-				}
-			}, withPodConfig(known))
-		})
-	}
-}
-
 // A pod loses power just after the bootstrap, so it never connects to a Raft leader. The other pods follow later. The
 // job must give up the cluster only if that first pod had no persistent disk either.
 func TestPods_VoterLostBeforeFirstElection_JobKnowsItsDisk(t *testing.T) {

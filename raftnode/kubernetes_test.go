@@ -4,13 +4,11 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"sync"
 	"testing"
 	"time"
 
-	"github.com/sidelock/sidelock/lease"
 	"github.com/sidelock/sidelock/raftnode/internal/replica"
 )
 
@@ -153,51 +151,4 @@ func TestMembership_AddressesSwapped_ClusterRecovers(t *testing.T) {
 			t.Errorf("%d hold the lock", n)
 		}
 	}, withThreeVoters(0), func(tc *testCluster) { tc.timing = LANTiming })
-}
-
-// Every machine has been replaced. Then all old machines are restored from one night's backup.
-func TestSplitBrain_AllOldMembersRestored_OnlyOneClusterGrants(t *testing.T) {
-	dns := newPodDNS(t, 3)
-	runCluster(t, 3, func(tc *testCluster) {
-		tc.sleep(10 * time.Second)
-		old := slices.Clone(tc.hosts)
-		other := tc.cloneCluster(dns, old)
-		defer other.stopHosts()
-		tc.mustAcquire(tc.leader(), lockCommand("nightly", "first", time.Hour, 1))
-		for i, h := range old {
-			n := tc.joinNode(fmt.Sprint("m", i), func(c *Config) { c.NonVoters, c.JoinAddrs = 0, []string{"file:" + dns.path} })
-			dns.set(n.name, true)
-			tc.sleep(5 * time.Second)
-			if err := n.runningNode().RemoveMember(timeoutCtx(20*time.Second), h.runningNode().self.ID); err != nil {
-				t.Error(err)
-			}
-			h.stop()
-			dns.set(h.name, false)
-			tc.awaitRoles(30*time.Second, 3, 0, 0)
-		}
-		tc.sleep(time.Minute)
-		for _, h := range other.hosts {
-			dns.set(h.name, true)
-			h.start()
-		}
-		tc.sleep(time.Minute)
-		t.Logf("%d of 3 restored sidecars end", other.stopFailedHosts())
-		for _, h := range other.hosts {
-			if h.runningNode() == nil {
-				continue
-			}
-			out, err := h.runningNode().Acquire(timeoutCtx(10*time.Second), lockCommand("nightly", "second", time.Hour, 1), 0)
-			if err == nil && out.State == lease.ClaimHolding {
-				t.Errorf("%s granted a lock that the cluster had already granted", h.name)
-			}
-		}
-		if tc.leader() == nil {
-			t.Error("the cluster has no leader")
-		}
-	}, func(tc *testCluster) {
-		tc.timing = LANTiming
-		tc.configure = func(c *Config) {
-			c.BootstrapExpect, c.MaxVoters, c.NonVoters, c.JoinAddrs = 3, 3, 0, []string{"file:" + dns.path}
-		}
-	})
 }

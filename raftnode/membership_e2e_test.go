@@ -3,13 +3,18 @@
 package raftnode
 
 import (
+	"bytes"
 	"fmt"
+	"log/slog"
 	"slices"
+	"strconv"
+	"strings"
 	"testing"
 	"time"
 
 	"github.com/sidelock/sidelock/lease"
 	"github.com/sidelock/sidelock/raftnode/internal/membership"
+	"github.com/sidelock/sidelock/raftnode/internal/replica"
 	"github.com/sidelock/sidelock/raftnode/internal/splitbrain"
 )
 
@@ -272,4 +277,191 @@ func TestJoin_DuplicateNameDuringFailover_IsRejected(t *testing.T) {
 			tc.transferLeadership()
 		}
 	}, withThreeVoters(0))
+}
+
+func TestJoin_ClusterWithoutQuorum_LogsNoForeignCluster(t *testing.T) {
+	var log bytes.Buffer
+	runCluster(t, 3, func(tc *testCluster) {
+		tc.joinClusterWithoutQuorum(func(d *Deps) { d.Logger = slog.New(slog.NewTextHandler(&log, nil)) })
+		tc.sleep(3 * splitbrain.AdmissionTimeout)
+		if n := strings.Count(log.String(), "requesting to join cluster"); n < 2 || strings.Contains(log.String(), "another cluster") {
+			t.Errorf("asked %d times:\n%s", n, &log)
+		}
+	})
+}
+
+// Two of three voters leave. The two new nodes that should replace them are still receiving the log when the voters
+// stop.
+func TestLeave_SlowReplacements_LastVoterKeepsServing(t *testing.T) {
+	runCluster(t, 3, func(tc *testCluster) {
+		tc.fillWithLargeLocks(1000, time.Hour)
+		stays := tc.leader()
+		for _, name := range []string{"slow1", "slow2"} {
+			for _, h := range tc.hosts {
+				tc.net.LimitBandwidth(h.name, name, 1_000_000/8)
+			}
+			tc.joinNode(name, func(c *Config) { c.Ephemeral = true })
+		}
+		tc.eventually(20*time.Second, "a node is a non-voter", func() bool {
+			roles := tc.roles()
+			return roles["slow1"] == NonVoter || roles["slow2"] == NonVoter
+		})
+		left := make(chan error, 2)
+		for _, h := range tc.hosts[:3] {
+			if h != stays {
+				go func() {
+					err := h.runningNode().Leave(timeoutCtx(15 * time.Second))
+					h.stop()
+					left <- err
+				}()
+			}
+		}
+		for range 2 {
+			if err := <-left; err != nil {
+				t.Error(err)
+			}
+		}
+		tc.checkGrantsLock(stays, "after the others left")
+	}, withEphemeralDisks)
+}
+
+// A node that runs on a copy of a data directory in use could vote twice, so it must be rejected.
+func TestJoin_DuplicateNodeID_IsRejected(t *testing.T) {
+	for _, leader := range []bool{false, true} {
+		t.Run(fmt.Sprint("leader ", leader), func(t *testing.T) {
+			runCluster(t, 3, func(tc *testCluster) {
+				h := tc.follower()
+				if leader {
+					h = tc.leader()
+				}
+				duplicate := &testHost{cluster: tc, name: "elsewhere", clock: newSkewedClock(1), dir: tc.copyDisk(h, "copy"), configure: tc.configure,
+					fatalErrs: make(chan error, 1)}
+				tc.hosts = append(tc.hosts, duplicate)
+				n := duplicate.start()
+				tc.sleep(10 * time.Second)
+				if st := n.Status(); st.Ready || !strings.Contains(st.NotReadyReason, "another running process uses the same data") {
+					t.Errorf("ready %v, not ready because %q", st.Ready, st.NotReadyReason)
+				}
+				if !h.runningNode().Status().Ready || tc.leader() == nil {
+					t.Error("starting the copy made the original node unready or left the cluster without a leader")
+				}
+				if out, err := h.runningNode().Do(timeoutCtx(5*time.Second), lockCommand("a", "first", time.Minute, 1)); err != nil ||
+					out.Code != lease.OK {
+					t.Errorf("%+v, %v", out, err)
+				}
+			}, withThreeVoters(0))
+		})
+	}
+}
+
+func TestLeave_Voter_IsReplacedBeforeShutdown(t *testing.T) {
+	for _, leader := range []bool{false, true} {
+		t.Run(fmt.Sprint("leader ", leader), func(t *testing.T) {
+			runCluster(t, 5, func(tc *testCluster) {
+				tc.awaitRoles(20*time.Second, 3, 1, 1)
+				h := tc.hostWithRole(Voter)
+				if leader {
+					h = tc.leader()
+				}
+				id := h.runningNode().raftID()
+				if err := h.runningNode().Leave(timeoutCtx(15 * time.Second)); err != nil {
+					t.Fatal(err)
+				}
+				tc.eventually(time.Second, "a leader without it", func() bool { return tc.leader() != nil && tc.leader() != h })
+				if c, _ := tc.leader().runningNode().replica.Instance().Configuration(); replica.ContainsServer(c, id) ||
+					replica.CountVoters(c) != 3 {
+					t.Errorf("after it left: %+v", c)
+				}
+				h.stop()
+				tc.awaitRoles(10*time.Second, 3, 1, 0)
+			}, withThreeVoters(1))
+		})
+	}
+}
+
+// A non-voter returns to an idle cluster and receives a snapshot that covers the whole log. It must count as caught
+// up, and replace a voter that crashes.
+func TestReconcile_IdleNonVoterWithSnapshot_ReplacesVoter(t *testing.T) {
+	runCluster(t, 4, func(tc *testCluster) {
+		tc.awaitRoles(20*time.Second, 3, 1, 0)
+		nonVoter := tc.hostWithRole(NonVoter)
+		tc.isolate(nonVoter)
+		leader := tc.transferLeadership()
+		snapshot := func() uint64 {
+			index, err := strconv.ParseUint(leader.runningNode().replica.Instance().Raft.Stats()["last_snapshot_index"], 10, 64)
+			if err != nil {
+				t.Fatal(err)
+			}
+			return index
+		}
+		// The leader takes a snapshot about once a second. Write until one covers the whole log.
+		for i := 0; snapshot() != leader.runningNode().replica.Instance().Raft.LastIndex(); i++ {
+			if i > 100 {
+				t.Fatal("no snapshot covers the last log index")
+			}
+			before := snapshot()
+			tc.acquireAndRelease(leader, 20)
+			tc.eventually(5*time.Second, "a snapshot", func() bool { return snapshot() != before })
+		}
+		tc.sleep(5 * time.Second)
+		tc.net.HealAll()
+		tc.sleep(10 * time.Second)
+		dies := tc.hostWithRole(Voter)
+		dies.crash()
+		tc.eventually(20*time.Second, "the non-voter is promoted", func() bool { return tc.roles()[nonVoter.name] == Voter })
+		dies.start()
+	}, withThreeVoters(1), func(tc *testCluster) { tc.tune = frequentSnapshots })
+}
+
+// If the Raft leader is stable despite slow responses, membership changes must succeed too.
+func TestRemoveMember_SlowNetwork_Succeeds(t *testing.T) {
+	for timing, delay := range map[Timing]time.Duration{LANTiming: 100 * time.Millisecond, WANTiming: 450 * time.Millisecond} {
+		t.Run(timing.Name, func(t *testing.T) {
+			runCluster(t, 3, func(tc *testCluster) {
+				for _, from := range tc.hosts {
+					for _, to := range tc.otherHostNames(from) {
+						tc.net.Delay(from.name, to, delay)
+					}
+				}
+				tc.sleep(10 * time.Second)
+				leader := tc.leader()
+				if leader == nil {
+					t.Fatal("no leader")
+				}
+				if err := leader.runningNode().RemoveMember(timeoutCtx(20*time.Second), string(tc.follower().runningNode().raftID())); err != nil {
+					t.Error(err)
+				}
+			}, withThreeVoters(0), func(tc *testCluster) { tc.timing = timing })
+		})
+	}
+}
+
+// A removal applies only to the process that was running at the time.
+func TestRemoveMember_NodeRestarts_IsPromotedImmediately(t *testing.T) {
+	runCluster(t, 3, func(tc *testCluster) {
+		tc.awaitRoles(30*time.Second, 3, 0, 0)
+		running, stopped := tc.follower(), tc.leader()
+		for _, h := range tc.hosts {
+			if h != running && h != tc.leader() {
+				stopped = h
+			}
+		}
+		id := stopped.runningNode().self.ID
+		stopped.stop()
+		for _, id := range []string{id, running.runningNode().self.ID} {
+			if err := tc.leader().runningNode().RemoveMember(timeoutCtx(20*time.Second), id); err != nil {
+				t.Fatal(err)
+			}
+		}
+		tc.sleep(20 * time.Second)
+		if now := tc.roles(); now[running.name] != Proxy {
+			t.Errorf("the removed node that kept running is not a proxy: %v", now)
+		}
+		running.stop()
+		running.start()
+		stopped.start()
+		tc.awaitRoles(10*time.Second, 3, 0, 0)
+		tc.sleep(time.Minute)
+		tc.awaitRoles(time.Second, 3, 0, 0)
+	}, withThreeVoters(0), func(tc *testCluster) { tc.timing = LANTiming })
 }

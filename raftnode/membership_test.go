@@ -196,35 +196,6 @@ func TestJoin_DuplicateName_WaitsUntilNameIsFree(t *testing.T) {
 	}, withThreeVoters(0))
 }
 
-// A node that runs on a copy of a data directory in use could vote twice, so it must be rejected.
-func TestJoin_DuplicateNodeID_IsRejected(t *testing.T) {
-	for _, leader := range []bool{false, true} {
-		t.Run(fmt.Sprint("leader ", leader), func(t *testing.T) {
-			runCluster(t, 3, func(tc *testCluster) {
-				h := tc.follower()
-				if leader {
-					h = tc.leader()
-				}
-				duplicate := &testHost{cluster: tc, name: "elsewhere", clock: newSkewedClock(1), dir: tc.copyDisk(h, "copy"), configure: tc.configure,
-					fatalErrs: make(chan error, 1)}
-				tc.hosts = append(tc.hosts, duplicate)
-				n := duplicate.start()
-				tc.sleep(10 * time.Second)
-				if st := n.Status(); st.Ready || !strings.Contains(st.NotReadyReason, "another running process uses the same data") {
-					t.Errorf("ready %v, not ready because %q", st.Ready, st.NotReadyReason)
-				}
-				if !h.runningNode().Status().Ready || tc.leader() == nil {
-					t.Error("starting the copy made the original node unready or left the cluster without a leader")
-				}
-				if out, err := h.runningNode().Do(timeoutCtx(5*time.Second), lockCommand("a", "first", time.Minute, 1)); err != nil ||
-					out.Code != lease.OK {
-					t.Errorf("%+v, %v", out, err)
-				}
-			}, withThreeVoters(0))
-		})
-	}
-}
-
 // A node that runs on an old backup of its data directory could vote twice, so it must be rejected.
 func TestDiskRollback_RestoredBackup_IsRejected(t *testing.T) {
 	runCluster(t, 3, func(tc *testCluster) {
@@ -255,31 +226,6 @@ func TestDiskRollback_RestoredBackup_IsRejected(t *testing.T) {
 			t.Errorf("got a second fatal error: %v", <-h.fatalErrs)
 		}
 	}, withThreeVoters(0))
-}
-
-func TestLeave_Voter_IsReplacedBeforeShutdown(t *testing.T) {
-	for _, leader := range []bool{false, true} {
-		t.Run(fmt.Sprint("leader ", leader), func(t *testing.T) {
-			runCluster(t, 5, func(tc *testCluster) {
-				tc.awaitRoles(20*time.Second, 3, 1, 1)
-				h := tc.hostWithRole(Voter)
-				if leader {
-					h = tc.leader()
-				}
-				id := h.runningNode().raftID()
-				if err := h.runningNode().Leave(timeoutCtx(15 * time.Second)); err != nil {
-					t.Fatal(err)
-				}
-				tc.eventually(time.Second, "a leader without it", func() bool { return tc.leader() != nil && tc.leader() != h })
-				if c, _ := tc.leader().runningNode().replica.Instance().Configuration(); replica.ContainsServer(c, id) ||
-					replica.CountVoters(c) != 3 {
-					t.Errorf("after it left: %+v", c)
-				}
-				h.stop()
-				tc.awaitRoles(10*time.Second, 3, 1, 0)
-			}, withThreeVoters(1))
-		})
-	}
 }
 
 func TestLeave_OnlyVoter_StaysInConfiguration(t *testing.T) {

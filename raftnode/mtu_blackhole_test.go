@@ -2,7 +2,6 @@ package raftnode
 
 import (
 	"fmt"
-	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -45,27 +44,6 @@ func (h *testHost) relayID(t *testing.T) string {
 		t.Fatalf("%s has no connection to the Raft leader: %v", h.name, err)
 	}
 	return conn.RelayID
-}
-
-func TestMTUBlackHole_ToLeader_KeepsLocks(t *testing.T) {
-	runCluster(t, 3, func(tc *testCluster) {
-		victim, leader, term := tc.follower(), tc.leader(), tc.highestTerm()
-		holds := tc.openManyHolds(victim)
-		tc.addMTUBlackHole(victim, leader)
-		tc.checkHoldsLast(holds, time.Minute)
-		if victim.relayID(t) == "" || tc.highestTerm() != term {
-			t.Errorf("connected through %q, term %d after %d", victim.relayID(t), tc.highestTerm(), term)
-		}
-		for _, h := range tc.hosts {
-			says, want := h.runningNode().Status().Health, "the network between "+victim.name+" and "+leader.name
-			if !strings.Contains(says.Text(), want) {
-				t.Errorf("%s: unexpected health report: %s", h.name, says.Text())
-			}
-		}
-		tc.net.HealAll()
-		tc.eventually(10*time.Second, "the direct route is used again", func() bool { return victim.relayID(t) == "" })
-		tc.checkHoldsLast(holds, 20*time.Second)
-	})
 }
 
 // No other route is better, so the direct one stays in use.

@@ -199,3 +199,74 @@ func TestHighLatency_CrashedMember_Rejoins(t *testing.T) {
 		}, profile)
 	})
 }
+
+func TestMTUBlackHole_ToLeader_KeepsLocks(t *testing.T) {
+	runCluster(t, 3, func(tc *testCluster) {
+		victim, leader, term := tc.follower(), tc.leader(), tc.highestTerm()
+		holds := tc.openManyHolds(victim)
+		tc.addMTUBlackHole(victim, leader)
+		tc.checkHoldsLast(holds, time.Minute)
+		if victim.relayID(t) == "" || tc.highestTerm() != term {
+			t.Errorf("connected through %q, term %d after %d", victim.relayID(t), tc.highestTerm(), term)
+		}
+		for _, h := range tc.hosts {
+			says, want := h.runningNode().Status().Health, "the network between "+victim.name+" and "+leader.name
+			if !strings.Contains(says.Text(), want) {
+				t.Errorf("%s: unexpected health report: %s", h.name, says.Text())
+			}
+		}
+		tc.net.HealAll()
+		tc.eventually(10*time.Second, "the direct route is used again", func() bool { return victim.relayID(t) == "" })
+		tc.checkHoldsLast(holds, 20*time.Second)
+	})
+}
+
+// Several short faults must not be mistaken for one long fault.
+func TestPartialPartition_Transient_DoesNotRelay(t *testing.T) {
+	runCluster(t, 3, func(tc *testCluster) {
+		victim, leader := tc.follower(), tc.leader()
+		for i := range 3 {
+			tc.net.RejectDials(victim.name, leader.name)
+			tc.net.ResetConns(victim.name, leader.name)
+			tc.sleep(300 * time.Millisecond)
+			tc.net.HealAll()
+			tc.sleep(time.Second)
+			if conn, err := victim.runningNode().forwarder.LeaderConn(); err != nil || conn.RelayID != "" {
+				t.Fatalf("after fault %d: connected through %q, %v", i+1, tc.leader().runningNode().peers.NameOf(conn.RelayID), err)
+			}
+			tc.sleep(time.Minute)
+		}
+	})
+}
+
+// A proxy that is partitioned from the Raft leader must not become a member, because replication could not reach it.
+func TestPartialPartition_Proxy_IsNotPromoted(t *testing.T) {
+	runCluster(t, 5, func(tc *testCluster) {
+		tc.awaitRoles(20*time.Second, 3, 1, 1)
+		proxy := tc.hostWithRole(Proxy)
+		tc.partitionFromLeader(proxy)
+		tc.sleep(rerouteTimeout)
+		tc.hostWithRole(NonVoter).crash()
+		for range 20 {
+			tc.sleep(time.Second)
+			if role := tc.roles()[proxy.name]; role != Proxy {
+				t.Fatalf("it is a %s", role)
+			}
+		}
+		tc.net.HealAll()
+		tc.eventually(20*time.Second, "the proxy replaces the non-voter", func() bool { return tc.roles()[proxy.name] == NonVoter })
+	}, withThreeVoters(1))
+}
+
+func TestHighLatency_NewNode_Joins(t *testing.T) {
+	forEachTimingProfile(t, func(t *testing.T, profile, addLatency func(*testCluster)) {
+		runCluster(t, 3, func(tc *testCluster) {
+			addLatency(tc)
+			tc.sleep(10 * time.Second)
+			start, h := time.Now(), tc.joinNode("n4", nil)
+			tc.eventually(20*time.Second, "the new sidecar is ready", func() bool { return h.runningNode().Status().Ready })
+			tc.awaitAllServing("l")
+			t.Logf("granted after %v", time.Since(start))
+		}, profile)
+	})
+}

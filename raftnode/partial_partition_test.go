@@ -65,24 +65,6 @@ type relayCounter struct {
 
 func (r relayCounter) RecordRelayedRequest() { r.requests.Add(1) }
 
-// Several short faults must not be mistaken for one long fault.
-func TestPartialPartition_Transient_DoesNotRelay(t *testing.T) {
-	runCluster(t, 3, func(tc *testCluster) {
-		victim, leader := tc.follower(), tc.leader()
-		for i := range 3 {
-			tc.net.RejectDials(victim.name, leader.name)
-			tc.net.ResetConns(victim.name, leader.name)
-			tc.sleep(300 * time.Millisecond)
-			tc.net.HealAll()
-			tc.sleep(time.Second)
-			if conn, err := victim.runningNode().forwarder.LeaderConn(); err != nil || conn.RelayID != "" {
-				t.Fatalf("after fault %d: connected through %q, %v", i+1, tc.leader().runningNode().peers.NameOf(conn.RelayID), err)
-			}
-			tc.sleep(time.Minute)
-		}
-	})
-}
-
 // This test reads events from a member that replication cannot reach.
 func TestPartialPartition_EventStream_Continues(t *testing.T) {
 	runCluster(t, 3, func(tc *testCluster) {
@@ -104,25 +86,6 @@ func TestPartialPartition_EventStream_Continues(t *testing.T) {
 			t.Errorf("the stream started %d times, want 1", r.states)
 		}
 	}, func(tc *testCluster) { tc.servesAPI = true })
-}
-
-// A proxy that is partitioned from the Raft leader must not become a member, because replication could not reach it.
-func TestPartialPartition_Proxy_IsNotPromoted(t *testing.T) {
-	runCluster(t, 5, func(tc *testCluster) {
-		tc.awaitRoles(20*time.Second, 3, 1, 1)
-		proxy := tc.hostWithRole(Proxy)
-		tc.partitionFromLeader(proxy)
-		tc.sleep(rerouteTimeout)
-		tc.hostWithRole(NonVoter).crash()
-		for range 20 {
-			tc.sleep(time.Second)
-			if role := tc.roles()[proxy.name]; role != Proxy {
-				t.Fatalf("it is a %s", role)
-			}
-		}
-		tc.net.HealAll()
-		tc.eventually(20*time.Second, "the proxy replaces the non-voter", func() bool { return tc.roles()[proxy.name] == NonVoter })
-	}, withThreeVoters(1))
 }
 
 // The Raft leader's port stops accepting connections, and then all other nodes restart.

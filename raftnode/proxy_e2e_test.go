@@ -3,6 +3,7 @@
 package raftnode
 
 import (
+	"context"
 	"fmt"
 	"os"
 	"slices"
@@ -168,5 +169,85 @@ func TestProxy_ClusterRecreated_JoinsNewCluster(t *testing.T) {
 			tc.mustAcquire(h, lockCommand("first-of-"+h.name, "first-of-"+h.name, time.Minute, 1))
 		}
 		tc.net.HealAll()
+	})
+}
+
+func TestProxy_Waiter_IsGrantedPromptly(t *testing.T) {
+	runClusterWithProxies(t, func(tc *testCluster, proxy, other *testHost) {
+		for i, pair := range [][2]*testHost{{proxy, other}, {proxy, tc.leader()}, {tc.hostWithRole(Voter), proxy}, {proxy, proxy}} {
+			name := fmt.Sprintf("l%d", i)
+			tc.mustAcquire(pair[0], lockCommand(name, "holder"+name, time.Minute, 1))
+			first := pair[1].acquireAsync(context.Background(), lockCommand(name, "first"+name, time.Minute, 2), time.Minute)
+			tc.awaitQueueLength(name, 1)
+			ctx, hangUp := context.WithCancel(context.Background())
+			second := pair[1].acquireAsync(ctx, lockCommand(name, "second"+name, time.Minute, 3), time.Minute)
+			tc.awaitQueueLength(name, 2)
+			if i%2 == 1 {
+				tc.transferLeadership()
+				tc.sleep(time.Second)
+			}
+			tc.mustRelease(pair[0], name, "holder"+name)
+			released := time.Now()
+			if out := tc.wantGrant(first, time.Second, "a waiter"); time.Since(released) > 100*time.Millisecond ||
+				out.ValidFor < 59*time.Second {
+				t.Errorf("responded after %v, valid for %v", time.Since(released), out.ValidFor)
+			}
+			hangUp()
+			<-second
+			tc.awaitQueueLength(name, 0)
+			third := pair[1].acquireAsync(context.Background(), lockCommand(name, "third"+name, time.Minute, 4), time.Second)
+			if a := <-third; a.err != nil || a.out.Code != lease.WaitTimeout {
+				t.Errorf("its wait is over: %+v %v", a.out, a.err)
+			}
+		}
+	})
+}
+
+func TestProxy_Hold_ReportsStateChanges(t *testing.T) {
+	runClusterWithProxies(t, func(tc *testCluster, proxy, other *testHost) {
+		first := tc.mustOpenHold(other, lockCommand("l", "first", 5*time.Second, 1), -1)
+		second := tc.mustOpenHold(proxy, lockCommand("l", "second", 5*time.Second, 2), -1)
+		third := tc.mustOpenHold(proxy, lockCommand("l", "third", 5*time.Second, 3), -1)
+		tc.eventually(5*time.Second, "the positions", func() bool {
+			return second.State().QueuePosition == 1 &&
+				third.State().QueuePosition == 2
+		})
+		tc.sleep(30 * time.Second)
+		if now := first.State(); now.ClaimState != lease.ClaimHolding || now.ValidFor < 2*time.Second {
+			t.Errorf("%+v", now)
+		}
+		first.Close(disconnectWhileHolding)
+		now := tc.awaitHoldState(second, lease.ClaimHolding, 200*time.Millisecond, "its turn")
+		if now.ValidFor < 4*time.Second {
+			t.Errorf("%+v", now)
+		}
+		// A forced release through any node notifies the holder immediately, and the next waiter is granted.
+		force := lease.Command{Op: lease.OpForceRelease, Kind: lease.KindLock, Name: "l", Token: now.Token, Message: "stuck"}
+		if out := tc.mustSubmit(other, force); out.Code != lease.OK {
+			t.Fatalf("%+v", out)
+		}
+		if now := tc.awaitHoldState(second, lease.ClaimAbsent, 200*time.Millisecond, "the news"); now.LostReason != "force_released" ||
+			now.LostMessage != "stuck" {
+			t.Errorf("%+v", now)
+		}
+		second.Close(disconnectWhileHolding)
+		tc.awaitHoldState(third, lease.ClaimHolding, 6*time.Second, "the next")
+
+		// After a partition, the hold is in jeopardy and is lost before the lock can be granted again.
+		next := other.acquireAsync(context.Background(), lockCommand("l", "next", time.Minute, 5), time.Hour)
+		tc.awaitQueueLength("l", 1)
+		tc.isolate(proxy)
+		tc.eventually(5*time.Second, "doubt", func() bool { return third.State().LastRenewalCode != lease.OK })
+		if now := tc.awaitHoldState(third, lease.ClaimAbsent, 6*time.Second, "its deadline"); now.LostReason != "expired" {
+			t.Errorf("%+v", now)
+		}
+		select {
+		case <-next:
+			t.Error("the next was granted before the holder knew")
+		default:
+		}
+		tc.wantGrant(next, 2*time.Second, "the next")
+		tc.net.HealAll()
+		third.Close(disconnectWhileHolding)
 	})
 }

@@ -3,7 +3,6 @@ package raftnode
 import (
 	"fmt"
 	"path/filepath"
-	"strconv"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -154,63 +153,6 @@ func (tc *testCluster) joinNode(name string, configure func(*Config)) *testHost 
 	tc.hosts = append(tc.hosts, h)
 	h.start()
 	return h
-}
-
-// A non-voter returns to an idle cluster and receives a snapshot that covers the whole log. It must count as caught
-// up, and replace a voter that crashes.
-func TestReconcile_IdleNonVoterWithSnapshot_ReplacesVoter(t *testing.T) {
-	runCluster(t, 4, func(tc *testCluster) {
-		tc.awaitRoles(20*time.Second, 3, 1, 0)
-		nonVoter := tc.hostWithRole(NonVoter)
-		tc.isolate(nonVoter)
-		leader := tc.transferLeadership()
-		snapshot := func() uint64 {
-			index, err := strconv.ParseUint(leader.runningNode().replica.Instance().Raft.Stats()["last_snapshot_index"], 10, 64)
-			if err != nil {
-				t.Fatal(err)
-			}
-			return index
-		}
-		// The leader takes a snapshot about once a second. Write until one covers the whole log.
-		for i := 0; snapshot() != leader.runningNode().replica.Instance().Raft.LastIndex(); i++ {
-			if i > 100 {
-				t.Fatal("no snapshot covers the last log index")
-			}
-			before := snapshot()
-			tc.acquireAndRelease(leader, 20)
-			tc.eventually(5*time.Second, "a snapshot", func() bool { return snapshot() != before })
-		}
-		tc.sleep(5 * time.Second)
-		tc.net.HealAll()
-		tc.sleep(10 * time.Second)
-		dies := tc.hostWithRole(Voter)
-		dies.crash()
-		tc.eventually(20*time.Second, "the non-voter is promoted", func() bool { return tc.roles()[nonVoter.name] == Voter })
-		dies.start()
-	}, withThreeVoters(1), func(tc *testCluster) { tc.tune = frequentSnapshots })
-}
-
-// If the Raft leader is stable despite slow responses, membership changes must succeed too.
-func TestRemoveMember_SlowNetwork_Succeeds(t *testing.T) {
-	for timing, delay := range map[Timing]time.Duration{LANTiming: 100 * time.Millisecond, WANTiming: 450 * time.Millisecond} {
-		t.Run(timing.Name, func(t *testing.T) {
-			runCluster(t, 3, func(tc *testCluster) {
-				for _, from := range tc.hosts {
-					for _, to := range tc.otherHostNames(from) {
-						tc.net.Delay(from.name, to, delay)
-					}
-				}
-				tc.sleep(10 * time.Second)
-				leader := tc.leader()
-				if leader == nil {
-					t.Fatal("no leader")
-				}
-				if err := leader.runningNode().RemoveMember(timeoutCtx(20*time.Second), string(tc.follower().runningNode().raftID())); err != nil {
-					t.Error(err)
-				}
-			}, withThreeVoters(0), func(tc *testCluster) { tc.timing = timing })
-		})
-	}
 }
 
 // A non-voter becomes unreachable, and a voter leaves a moment later. A running non-voter must replace it.

@@ -3,13 +3,10 @@ package raftnode
 import (
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
-
-	"github.com/sidelock/sidelock/raftnode/internal/splitbrain"
 )
 
 // newEmptyCluster returns a test cluster without hosts on the same network.
@@ -88,37 +85,4 @@ func (tc *testCluster) startRecoveredCopy(h *testHost) *testHost {
 	tc.eventually(10*time.Second, "the copy serves", func() bool { return clone.runningNode().replica.ActiveLeaderTerm() != nil })
 	clone.cluster.mustAcquire(clone, lockCommand("a", "tester", time.Hour, 1))
 	return clone
-}
-
-// The cluster discovers a copy of its former leader while it is electing a new leader and a member is starting.
-func TestSplitBrain_RecoveredCopyDuringElection_ClusterContinues(t *testing.T) {
-	runCluster(t, 3, func(tc *testCluster) {
-		tc.addTestMachineToJoinList()
-		clone := tc.startRecoveredCopy(tc.leader())
-		defer clone.stop()
-		tc.sleep(2 * splitbrain.UnresponsiveGracePeriod)
-		starts := tc.follower()
-		for _, h := range tc.hosts {
-			tc.isolate(h)
-		}
-		starts.crash()
-		tc.eventually(10*time.Second, "no node knows a Raft leader", func() bool {
-			return !slices.ContainsFunc(tc.hosts, func(h *testHost) bool {
-				if h == starts {
-					return false
-				}
-				_, leader := h.runningNode().replica.Instance().Raft.LeaderWithID()
-				return leader != ""
-			})
-		})
-		for _, h := range tc.hosts {
-			tc.net.Heal(h.name, clone.name)
-			tc.net.Heal(clone.name, h.name)
-		}
-		tc.sleep(2 * time.Second)
-		tc.net.HealAll()
-		starts.start()
-		tc.sleep(30 * time.Second) // a fatal error on any member fails the test
-		tc.mustAcquire(tc.leader(), lockCommand("b", "second", time.Hour, 1))
-	})
 }

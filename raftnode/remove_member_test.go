@@ -60,33 +60,3 @@ func TestRemoveMember_VoterFailsMidway_OutcomeIsUnknown(t *testing.T) {
 		}
 	}, withThreeVoters(0), func(tc *testCluster) { tc.timing = LANTiming })
 }
-
-// A removal applies only to the process that was running at the time.
-func TestRemoveMember_NodeRestarts_IsPromotedImmediately(t *testing.T) {
-	runCluster(t, 3, func(tc *testCluster) {
-		tc.awaitRoles(30*time.Second, 3, 0, 0)
-		running, stopped := tc.follower(), tc.leader()
-		for _, h := range tc.hosts {
-			if h != running && h != tc.leader() {
-				stopped = h
-			}
-		}
-		id := stopped.runningNode().self.ID
-		stopped.stop()
-		for _, id := range []string{id, running.runningNode().self.ID} {
-			if err := tc.leader().runningNode().RemoveMember(timeoutCtx(20*time.Second), id); err != nil {
-				t.Fatal(err)
-			}
-		}
-		tc.sleep(20 * time.Second)
-		if now := tc.roles(); now[running.name] != Proxy {
-			t.Errorf("the removed node that kept running is not a proxy: %v", now)
-		}
-		running.stop()
-		running.start()
-		stopped.start()
-		tc.awaitRoles(10*time.Second, 3, 0, 0)
-		tc.sleep(time.Minute)
-		tc.awaitRoles(time.Second, 3, 0, 0)
-	}, withThreeVoters(0), func(tc *testCluster) { tc.timing = LANTiming })
-}

@@ -74,29 +74,6 @@ func (tc *testCluster) timeToGrant(h *testHost) time.Duration {
 	return time.Since(start)
 }
 
-// After a long downtime, the leader still considers the member unreachable when it first responds.
-func TestReplay_RestartedVoter_IsNeitherReadyNorHealthy(t *testing.T) {
-	for _, downtime := range []time.Duration{0, 5 * time.Second} {
-		t.Run(downtime.String(), func(t *testing.T) {
-			runCluster(t, 3, func(tc *testCluster) {
-				h, _ := tc.restartReplaying(downtime)
-				n, leader := h.runningNode(), tc.leader().runningNode()
-				tc.sleep(time.Second)
-				for end := leader.replica.LastCommandIndex(); n.replica.LastCommandIndex() < end; tc.sleep(50 * time.Millisecond) {
-					own, seen := n.Status(), leader.Status()
-					if n.replica.LastCommandIndex() < end && (own.Ready || own.AppliedIndex >= end || seen.HealthyVoters != 2) {
-						t.Fatalf("at entry %d of %d: ready %v, applied index %d, %d healthy voters", n.replica.LastCommandIndex(), end,
-							own.Ready, own.AppliedIndex, seen.HealthyVoters)
-					}
-				}
-				tc.eventually(2*time.Second, "ready and healthy", func() bool {
-					return n.Status().Ready && leader.Status().HealthyVoters == 3
-				})
-			})
-		})
-	}
-}
-
 // After the loss of a machine, raft's own timeout can elect any voter.
 func TestReplay_ReplayingVoterElected_TransfersLeadership(t *testing.T) {
 	runCluster(t, 3, func(tc *testCluster) {
@@ -176,25 +153,6 @@ func TestReplay_EntriesMissedWhileDown_NotReadyBeforeApplied(t *testing.T) {
 		if applied := n.replica.LastCommandIndex(); applied < end {
 			t.Errorf("ready at entry %d of %d", applied, end)
 			tc.sleep(replayTime)
-		}
-	}, func(tc *testCluster) { tc.timing = LANTiming })
-}
-
-func TestReplay_LongButAdvancing_VoterIsNotReplaced(t *testing.T) {
-	const total = 30 * time.Second
-	runCluster(t, 4, func(tc *testCluster) {
-		tc.sleep(10 * time.Second)
-		tc.fillLog()
-		h, leader := tc.followersByPrecedence()[0], tc.leader().runningNode()
-		h.kill()
-		tc.startReplaying(h, total)
-		n := h.runningNode()
-		for end := leader.replica.LastCommandIndex(); n.replica.LastCommandIndex() < end; tc.sleep(250 * time.Millisecond) {
-			for _, m := range leader.Status().Members {
-				if m.ID == n.self.ID && m.Role != Voter && !t.Failed() {
-					t.Errorf("%s at entry %d of %d", m.Role, n.replica.LastCommandIndex(), end)
-				}
-			}
 		}
 	}, func(tc *testCluster) { tc.timing = LANTiming })
 }

@@ -1,7 +1,6 @@
 package raftnode
 
 import (
-	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
@@ -74,35 +73,4 @@ func TestDiscovery_AllAddressesChange_FindsMembersQuickly(t *testing.T) {
 			return true
 		})
 	}, func(tc *testCluster) { tc.timing = WANTiming })
-}
-
-// All members get new addresses, and --join resolves only to a proxy.
-func TestDiscovery_MembersKnowOnlyProxy_FindEachOther(t *testing.T) {
-	for _, restarts := range []bool{false, true} {
-		t.Run(fmt.Sprint("proxy restarts ", restarts), func(t *testing.T) {
-			runCluster(t, 4, func(tc *testCluster) {
-				tc.awaitRoles(20*time.Second, 3, 0, 1)
-				proxy := tc.hostWithRole(Proxy)
-				for _, h := range tc.hosts {
-					if h == proxy && !restarts {
-						continue
-					}
-					h.stop()
-					if h != proxy {
-						h.configure = func(c *Config) {
-							tc.configure(c)
-							c.PeerAddr, c.AdvertiseAddr, c.JoinAddrs = h.name+":7000", h.name+":7000", []string{proxy.addr()}
-						}
-					}
-				}
-				for _, h := range tc.hosts {
-					if h.runningNode() == nil {
-						h.start()
-					}
-				}
-				tc.eventually(5*time.Second, "a Raft leader", func() bool { return tc.leader() != nil })
-				tc.awaitRoles(10*time.Second, 3, 0, 1)
-			}, withThreeVoters(0))
-		})
-	}
 }

@@ -1,7 +1,6 @@
 package raftnode
 
 import (
-	"cmp"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -9,7 +8,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/hashicorp/raft"
 	"github.com/sidelock/sidelock/lease"
 )
 
@@ -130,59 +128,6 @@ func TestFailover_MinorityPauses_NoElection(t *testing.T) {
 			}
 		}
 	})
-}
-
-// The cluster is idle, so that nothing but heartbeats tells the followers that the leader is alive. Some elections are
-// unavoidable, because a few consecutive losses make the leader's lease expire.
-func TestFailover_PacketLoss_FewElections(t *testing.T) {
-	forEachClusterShape(t, func(tc *testCluster, _ int) {
-		for i, from := range tc.hosts {
-			for k, to := range tc.hosts {
-				tc.net.SetLoss(from.name, to.name, 0.1, uint64(10*i+k))
-			}
-		}
-		minutes, elections := trials(2), 0
-		for end := time.Now().Add(time.Duration(minutes) * time.Minute); time.Now().Before(end); {
-			term := tc.highestTerm()
-			if tc.sleep(5 * time.Second); tc.highestTerm() != term {
-				elections++ // a split vote is part of the same election
-			}
-		}
-		tc.t.Logf("%d elections in %d minutes", elections, minutes)
-		if elections > 6*minutes {
-			tc.t.Errorf("%d elections in %d minutes, want at most 6 per minute", elections, minutes)
-		}
-	})
-}
-
-// Raft ignores the request for an early election on a voter that its own timer has made a candidate, so the other voter
-// must not yield to it.
-func TestFailover_OtherVoterIsCandidate_DoesNotWaitForIt(t *testing.T) {
-	runCluster(t, 3, func(tc *testCluster) {
-		var took []time.Duration
-		for range 11 {
-			tc.sleep(3 * time.Second)
-			leader := tc.leader()
-			followers := slices.DeleteFunc(slices.Clone(tc.hosts), func(h *testHost) bool { return h == leader })
-			slices.SortFunc(followers, func(a, b *testHost) int { return cmp.Compare(a.runningNode().raftID(), b.runningNode().raftID()) })
-			preferred := followers[1]
-			tc.net.Partition(leader.name, preferred.name)
-			tc.eventually(2*time.Second, "the voter is a candidate", func() bool {
-				return preferred.runningNode().replica.Instance().Raft.State() == raft.Candidate
-			})
-			start := time.Now()
-			tc.net.Kill(leader.name) // closing the node itself takes a while
-			tc.awaitNewLeader(leader)
-			took = append(took, time.Since(start))
-			leader.kill()
-			tc.net.HealAll()
-			leader.start()
-			tc.awaitReady()
-		}
-		if slices.Sort(took); took[len(took)/2] >= tc.timing.HeartbeatTimeout/2 {
-			t.Errorf("a new leader took over after %v, want a median below %v", took, tc.timing.HeartbeatTimeout/2)
-		}
-	}, func(tc *testCluster) { tc.timing = LANTiming })
 }
 
 func TestProxy_LateResponse_StaysReady(t *testing.T) {

@@ -43,8 +43,12 @@ func TestSimulation(t *testing.T) {
 		// The phases of a simulation are random and may include no clients. In that case, run a few more seeds.
 		return seed < *simSeedFlag+defaultSimSeeds || seed < *simSeedFlag+15 && !sum.hasEnoughCoverage()
 	}
+	workers := 2
+	if *simDurationFlag == 0 { // a spare worker would keep starting seeds until the first one has added its coverage
+		workers = min(workers, int(defaultSimSeeds))
+	}
 	t.Run("all", func(t *testing.T) {
-		for i := range 2 {
+		for i := range workers {
 			t.Run(fmt.Sprint("worker", i), func(t *testing.T) {
 				t.Parallel()
 				for seed := next.Add(1) - 1; more(seed) && (*simContinueFlag || !t.Failed()); seed = next.Add(1) - 1 {

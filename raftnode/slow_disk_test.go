@@ -8,22 +8,7 @@ import (
 	"time"
 
 	"github.com/sidelock/sidelock/lease"
-	"github.com/sidelock/sidelock/raftnode/internal/replica"
 )
-
-// Nodes with slow disks and default settings start together. Each vote takes two syncs.
-func TestElection_SlowDisks_LeaderWithinTenSeconds(t *testing.T) {
-	runCluster(t, 3, func(tc *testCluster) {
-		tc.restartWithDisks(func(i int) *simDisk {
-			d := newSimDisk(uint64(i))
-			d.delayAllSyncs, d.syncLatency = true, func() time.Duration { return 300 * time.Millisecond }
-			return d
-		})
-		took := tc.eventually(10*time.Second, "a Raft leader", func() bool { return tc.leader() != nil })
-		t.Logf("a leader after %v", took)
-		tc.awaitReady()
-	}, func(tc *testCluster) { tc.timing = replica.LANTiming })
-}
 
 // The Raft leader's disk is as slow as a cloud volume that is out of burst credits, and clients use other locks
 // continuously (P4).

@@ -4,12 +4,14 @@ package raftnode
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/sidelock/sidelock/lease"
 	"github.com/sidelock/sidelock/raftnode/internal/membership"
+	"github.com/sidelock/sidelock/raftnode/internal/splitbrain"
 )
 
 // A restore drill starts copies of all disks in a separate network, which is later connected to the original one.
@@ -231,4 +233,84 @@ func TestDisksLost_All_StatusWarnsOfOlderLocks(t *testing.T) {
 			})
 		})
 	}
+}
+
+// Every machine has been replaced. Then all old machines are restored from one night's backup.
+func TestSplitBrain_AllOldMembersRestored_OnlyOneClusterGrants(t *testing.T) {
+	dns := newPodDNS(t, 3)
+	runCluster(t, 3, func(tc *testCluster) {
+		tc.sleep(10 * time.Second)
+		old := slices.Clone(tc.hosts)
+		other := tc.cloneCluster(dns, old)
+		defer other.stopHosts()
+		tc.mustAcquire(tc.leader(), lockCommand("nightly", "first", time.Hour, 1))
+		for i, h := range old {
+			n := tc.joinNode(fmt.Sprint("m", i), func(c *Config) { c.NonVoters, c.JoinAddrs = 0, []string{"file:" + dns.path} })
+			dns.set(n.name, true)
+			tc.sleep(5 * time.Second)
+			if err := n.runningNode().RemoveMember(timeoutCtx(20*time.Second), h.runningNode().self.ID); err != nil {
+				t.Error(err)
+			}
+			h.stop()
+			dns.set(h.name, false)
+			tc.awaitRoles(30*time.Second, 3, 0, 0)
+		}
+		tc.sleep(time.Minute)
+		for _, h := range other.hosts {
+			dns.set(h.name, true)
+			h.start()
+		}
+		tc.sleep(time.Minute)
+		t.Logf("%d of 3 restored sidecars end", other.stopFailedHosts())
+		for _, h := range other.hosts {
+			if h.runningNode() == nil {
+				continue
+			}
+			out, err := h.runningNode().Acquire(timeoutCtx(10*time.Second), lockCommand("nightly", "second", time.Hour, 1), 0)
+			if err == nil && out.State == lease.ClaimHolding {
+				t.Errorf("%s granted a lock that the cluster had already granted", h.name)
+			}
+		}
+		if tc.leader() == nil {
+			t.Error("the cluster has no leader")
+		}
+	}, func(tc *testCluster) {
+		tc.timing = LANTiming
+		tc.configure = func(c *Config) {
+			c.BootstrapExpect, c.MaxVoters, c.NonVoters, c.JoinAddrs = 3, 3, 0, []string{"file:" + dns.path}
+		}
+	})
+}
+
+// The cluster discovers a copy of its former leader while it is electing a new leader and a member is starting.
+func TestSplitBrain_RecoveredCopyDuringElection_ClusterContinues(t *testing.T) {
+	runCluster(t, 3, func(tc *testCluster) {
+		tc.addTestMachineToJoinList()
+		clone := tc.startRecoveredCopy(tc.leader())
+		defer clone.stop()
+		tc.sleep(2 * splitbrain.UnresponsiveGracePeriod)
+		starts := tc.follower()
+		for _, h := range tc.hosts {
+			tc.isolate(h)
+		}
+		starts.crash()
+		tc.eventually(10*time.Second, "no node knows a Raft leader", func() bool {
+			return !slices.ContainsFunc(tc.hosts, func(h *testHost) bool {
+				if h == starts {
+					return false
+				}
+				_, leader := h.runningNode().replica.Instance().Raft.LeaderWithID()
+				return leader != ""
+			})
+		})
+		for _, h := range tc.hosts {
+			tc.net.Heal(h.name, clone.name)
+			tc.net.Heal(clone.name, h.name)
+		}
+		tc.sleep(2 * time.Second)
+		tc.net.HealAll()
+		starts.start()
+		tc.sleep(30 * time.Second) // a fatal error on any member fails the test
+		tc.mustAcquire(tc.leader(), lockCommand("b", "second", time.Hour, 1))
+	})
 }

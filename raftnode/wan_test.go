@@ -64,16 +64,3 @@ func TestHighLatency_FreshNodes_Bootstrap(t *testing.T) {
 		}, profile, addLatency, func(tc *testCluster) { start, tc.bootstrapTimeout = time.Now(), time.Minute })
 	})
 }
-
-func TestHighLatency_NewNode_Joins(t *testing.T) {
-	forEachTimingProfile(t, func(t *testing.T, profile, addLatency func(*testCluster)) {
-		runCluster(t, 3, func(tc *testCluster) {
-			addLatency(tc)
-			tc.sleep(10 * time.Second)
-			start, h := time.Now(), tc.joinNode("n4", nil)
-			tc.eventually(20*time.Second, "the new sidecar is ready", func() bool { return h.runningNode().Status().Ready })
-			tc.awaitAllServing("l")
-			t.Logf("granted after %v", time.Since(start))
-		}, profile)
-	})
-}
