@@ -15,6 +15,7 @@ import (
 	"testing"
 
 	monitoringv1 "github.com/prometheus-operator/prometheus-operator/pkg/apis/monitoring/v1"
+	"k8s.io/apimachinery/pkg/labels"
 	"sigs.k8s.io/yaml"
 )
 
@@ -74,9 +75,10 @@ func (c chart) helm(values string, command ...string) (string, error) {
 	if err != nil {
 		c.t.Fatal(err)
 	}
-	cmd := exec.Command(path, append(command, c.dir, "--namespace=locks", "--kube-version=1.29.0", "--values=-")...)
+	cmd := exec.Command(path, append(command, c.dir, "--kube-version=1.29.0", "--values=-")...)
 	var stderr bytes.Buffer
-	cmd.Env, cmd.Stdin, cmd.Stderr = []string{"HOME=" + c.t.TempDir()}, strings.NewReader(values), &stderr
+	cmd.Env = []string{"HOME=" + c.t.TempDir(), "HELM_NAMESPACE=locks"}
+	cmd.Stdin, cmd.Stderr = strings.NewReader(values), &stderr
 	out, err := cmd.Output()
 	if err != nil {
 		err = fmt.Errorf("%w: %s", err, &stderr)
@@ -191,10 +193,78 @@ func TestChart_InvalidValues_Fails(t *testing.T) {
 		"auth: {keys: {web: {verbs: [read]}}}":      "missing property 'prefixes'",
 		"auth: {keys: {admin: {verbs: [delete]}}}":  "/auth/keys/admin/verbs/0",
 		"auth: {keys: {admin: {prefixes: [a.*]}}}":  "/auth/keys/admin/prefixes/0",
+		"replicaCount: 7":                           "already running, set cluster.state=existing",
+		"resources: {limits: {memory: 268435456}}":  "memory is 268435456; use the unit Mi",
+		"tls: {extraHosts: ['locks.example:5625']}": "remove the port",
 	} {
 		if _, err := c.preview(values); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: got %v, want an error that contains %q", values, err, want)
 		}
+	}
+}
+
+// Running pods ignore an invalid auth file, so the chart must reject whatever the server rejects.
+func TestChart_InvalidKeys_Fails(t *testing.T) {
+	const fields = "verbs: [read], prefixes: [a]"
+	digest := "sha256: " + strings.Repeat("a", 64)
+	var manyKeys strings.Builder
+	for i := range 256 {
+		fmt.Fprintf(&manyKeys, "key%d: {%s}, ", i, fields)
+	}
+	c := copyChart(t, "sidelock")
+	for _, tt := range []struct{ keys, want string }{
+		{"admin: {prefixes: ['*', web]}", "must be the only prefix"},
+		{"admin: {prefixes: [" + strings.Repeat("a, ", 33) + "]}", "maxItems"},
+		{"admin: {prefixes: [" + strings.Repeat("é", 128) + "]}", "at most 255 bytes"},
+		{`admin: {prefixes: ["a\tb"]}`, "printable text"},
+		{"admin: {expires: '2027-02-30'}", "not a valid date"},
+		{"admin: {expires: '2027-02-01T25:00:00Z'}", "not a valid date"},
+		{"admin: {" + digest + "}, web: {" + fields + ", " + digest + "}", "same sha256 as auth.keys.admin"},
+		{strings.Repeat("a", 32) + ": {" + fields + "}", "invalid propertyName"},
+		{manyKeys.String(), "at most 256"},
+	} {
+		if _, err := c.preview("auth: {keys: {" + tt.keys + "}}"); err == nil || !strings.Contains(err.Error(), tt.want) {
+			t.Errorf("%.60s: got %v, want an error that contains %q", tt.keys, err, tt.want)
+		}
+	}
+	c.render("auth: {keys: {admin: {expires: '2028-02-29T18:00:00+01:00', prefixes: [é b]}}}")
+}
+
+func TestChart_ReleaseNameInvalidForService_Fails(t *testing.T) {
+	c := copyChart(t, "sidelock")
+	for _, release := range []string{"a.b", "1st"} {
+		_, err := c.helm("generateSecretsOffline: true", "template", release)
+		if err == nil || !strings.Contains(err.Error(), "set fullnameOverride") {
+			t.Errorf("%s: got %v, want an error that suggests fullnameOverride", release, err)
+		}
+	}
+}
+
+// Strict decoding fails if a namespace is a number.
+func TestChart_NumericNamespace_IsQuoted(t *testing.T) {
+	out, err := copyChart(t, "sidelock").helm("{generateSecretsOffline: true, "+monitoringValues+"}",
+		"template", "--namespace=2024")
+	if err != nil {
+		t.Fatal(err)
+	}
+	if got := decodeHelmOutput(t, out).services[0].Namespace; got != "2024" {
+		t.Errorf("the namespace is %q, want 2024", got)
+	}
+}
+
+func TestChart_TestPod_UsesExistingCAAndPassesNetworkPolicy(t *testing.T) {
+	m := copyChart(t, "sidelock").render(
+		"{tls: {existingSecret: own}, networkPolicy: {apiFrom: [{podSelector: {matchLabels: {app: web}}}]}}")
+	if len(m.pods) != 1 {
+		t.Fatalf("got %d test pods, want 1", len(m.pods))
+	}
+	pod := m.pods[0]
+	if ca := pod.Spec.Volumes[1].Secret; ca.SecretName != "own" || len(ca.Items) != 1 || ca.Items[0].Key != "ca.crt" {
+		t.Errorf("the test pod mounts %v, want only ca.crt of the Secret own", ca)
+	}
+	from := m.networkPolicies[0].Spec.Ingress[0].From
+	if len(from) != 2 || !labels.SelectorFromSet(from[1].PodSelector.MatchLabels).Matches(labels.Set(pod.Labels)) {
+		t.Errorf("the API admits %v, want the application and a pod with the labels %v", from, pod.Labels)
 	}
 }
 
@@ -356,6 +426,35 @@ func TestInject_ExistingSettings_ArePreserved(t *testing.T) {
 	}
 }
 
+// exampleWithWorker returns the example chart with a second workload. The arguments are added to sidelock.inject.
+func exampleWithWorker(t *testing.T, kind string, replicas int, arguments string) chart {
+	t.Helper()
+	c := copyChart(t, "example")
+	writeFile(t, filepath.Join(c.dir, "templates/worker.yaml"), fmt.Sprintf(
+		`{{ include "sidelock.inject" (dict "sidelock" .Subcharts.sidelock %s "workload" "{apiVersion: apps/v1, `+
+			`kind: %s, metadata: {name: worker}, spec: {replicas: %d, template: {spec: {containers: []}}}}") }}`,
+		arguments, kind, replicas))
+	return c
+}
+
+func TestInject_ProxyRole_AllowsOneReplicaThatNeverVotes(t *testing.T) {
+	for _, kind := range []string{"Deployment", "StatefulSet"} {
+		workloads := exampleWithWorker(t, kind, 1, `"role" "proxy"`).render("").workloads()
+		w := workloads[slices.IndexFunc(workloads, func(w workload) bool { return w.name == "worker" })]
+		got := fmt.Sprintln(w.flagValue("role"), w.podTemplate.Labels["sidelock-role"],
+			w.volume("sidelock-data").EmptyDir != nil, len(w.volumeClaims))
+		if want := "proxy proxy true 0\n"; got != want {
+			t.Errorf("%s: got  %swant %s", kind, got, want)
+		}
+	}
+}
+
+func TestInject_ExistingState_IsAllowedWithVolumesOrOtherNodes(t *testing.T) {
+	const existing = "sidelock: {cluster: {state: existing}, "
+	exampleWithSpec(t, "StatefulSet", "podManagementPolicy: Parallel").render(existing + "}")
+	copyChart(t, "example").render(existing + "extraEnv: [{name: SIDELOCK_JOIN, value: '10.0.0.1:5626'}]}")
+}
+
 func TestInject_UnsafeWorkload_Fails(t *testing.T) {
 	const parallel = "podManagementPolicy: Parallel\n  "
 	edit := func(old, replacement string) chart {
@@ -368,6 +467,16 @@ func TestInject_UnsafeWorkload_Fails(t *testing.T) {
 		{copyChart(t, "example"), "sidelock: {mode: central}", "sidelock.mode=sidecar"},
 		{copyChart(t, "example"), "replicaCount: 1", "run at least 3"},
 		{copyChart(t, "example"), "replicaCount: 10", "bootstrapExpect to at least 6"},
+		{copyChart(t, "example"), "sidelock: {cluster: {state: existing}}", "never starts again"},
+		{copyChart(t, "example"), "sidelock: {tls: {existingSecret: tls}}", "only in central mode"},
+		{copyChart(t, "example"), "sidelock: {auth: {keys: {admin: {verbs: [read]}}}}", "only in central mode"},
+		{copyChart(t, "example"), "sidelock: {auth: {keys: {a: {verbs: [read], prefixes: [a]}}}}", "only in central mode"},
+		{copyChart(t, "example").edit("values.yaml", "extraIngress: []", "enabled: true"), "", "close all ports"},
+		{exampleWithWorker(t, "Deployment", 3, ""), "", `pass "role" "proxy"`},
+		{exampleWithWorker(t, "Deployment", 3, `"role" "voter"`), "", `pass "proxy", or omit it`},
+		{exampleWithWorker(t, "Deployment", 3, `"roles" "proxy"`), "", "sidelock.inject takes"},
+		{edit("kind: Deployment\nmetadata:", "kind: Job\nmetadata:\n  annotations: {helm.sh/hook: pre-install}"),
+			"", "post-install,pre-upgrade"},
 		{edit(".Subcharts.sidelock", ".Subcharts.other"), "", "sidelock.inject takes"},
 		{edit("kind: Deployment", "kind: ["), "", "not valid YAML"},
 		{edit("kind: Deployment", "kind: DaemonSet"), "", "exactly one Deployment"},

@@ -12,3 +12,6 @@ securityContext:
 
 sidelock:
   mode: sidecar
+  networkPolicy:
+    # This application accepts no connections. To allow a port, use [{ports: [{port: 8080}]}].
+    extraIngress: []

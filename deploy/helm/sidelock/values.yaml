@@ -2,6 +2,7 @@
 # lets a parent chart add sidelock to its workloads with the template "sidelock.inject". See README.md.
 mode: central
 
+# These determine the names of the objects and of the cluster, so they cannot change after the installation.
 nameOverride: ""
 fullnameOverride: ""
 # Labels for every object that the chart creates.
@@ -19,12 +20,14 @@ image:
 imagePullSecrets: []
 
 cluster:
-  # How many pods bootstrap the cluster. It must be more than half of the initial replicas. Keep it when you scale.
+  # How many pods bootstrap the cluster. It must be more than half of the replicas whenever the cluster can bootstrap:
+  # at the installation for a StatefulSet, and always for a Deployment. See "Scaling" in README.md.
   bootstrapExpect: 3
   # Three voters tolerate one failure, and five tolerate two.
   voters: 3
   # Set this to "existing" once a cluster with persistent volumes is running. Pods that all lose their volumes then
-  # wait for you, instead of bootstrapping a new cluster that grants locks that are still in use.
+  # wait for you, instead of bootstrapping a new cluster that grants locks that are still in use. Keep it
+  # "new" for a Deployment.
   state: new
   # Timeouts for one rack (fast), one data center (lan) or several regions (wan).
   raftTiming: lan
@@ -108,15 +111,16 @@ podDisruptionBudget:
 # Only the cluster's own pods may reach the peer port. In each list of sources below, an empty list allows all sources.
 networkPolicy:
   enabled: true
-  # Who may reach the API in central mode. It always requires TLS and an API key.
+  # Who may reach the API in central mode. It always requires TLS and an API key. `helm test` is always allowed.
   apiFrom: []
   # Who may reach the port that serves metrics and health checks without authentication.
   metricsFrom:
     - namespaceSelector:
         matchLabels:
           kubernetes.io/metadata.name: monitoring
-  # Additional ingress rules. In sidecar mode, the policy closes your application's ports unless you allow them here.
-  extraIngress: []
+  # Additional ingress rules. In sidecar mode, the policy closes your application's ports unless you allow them here,
+  # so you must set this. Use [] if the application accepts no connections.
+  # extraIngress: [{ports: [{port: 8080}]}]
 
 metrics:
   # Requires the Prometheus Operator.
@@ -148,8 +152,9 @@ replicaCount: 3
 
 tls:
   # A Secret with the keys "tls.crt" and "tls.key". If this is empty, the chart generates a CA and a certificate.
+  # `helm test` also needs the key "ca.crt", and a certificate that is valid for FULLNAME.NAMESPACE.svc.
   existingSecret: ""
-  # Host names and IP addresses under which clients reach the API, in addition to the names of the Service.
+  # Host names and IP addresses, without ports, under which clients reach the API besides the names of the Service.
   extraHosts: []
 clusterDomain: cluster.local
 
@@ -157,7 +162,7 @@ auth:
   # A Secret whose key "keys.yaml" is a complete auth file. If this is set, auth.keys is ignored.
   existingSecret: ""
   # API keys by name. The chart generates each key into the Secret FULLNAME-key-NAME, unless you provide its sha256.
-  # To remove the default key, set admin to null.
+  # A name has at most 31 characters. To remove the default key, set admin to null.
   keys:
     admin:
       verbs: [read, write, admin]
@@ -173,7 +178,8 @@ service:
   # Do not use a load balancer that terminates connections. If it closes one, the lock is released while its holder is
   # still working.
   type: ClusterIP
-  # Resolve the Service's name to the addresses of the ready pods, so that clients choose a pod themselves.
+  # Resolve the Service's name to the addresses of the ready pods, so that clients choose a pod themselves. Kubernetes
+  # does not allow an upgrade to change this, unless you delete the Service first.
   headless: false
   annotations: {}
 

@@ -43,6 +43,11 @@ https://{{ include "sidelock.fullname" . }}.{{ .Release.Namespace }}.svc:5625
 
 {{/* The names under which clients reach the API, separated by commas. */}}
 {{- define "sidelock.hosts" -}}
+{{- range .Values.tls.extraHosts }}
+  {{- if regexMatch `^[^:]*:\d+$` . }}
+    {{- fail (printf "tls.extraHosts contains %s; remove the port" .) }}
+  {{- end }}
+{{- end }}
 {{- $name := include "sidelock.fullname" . }}
 {{- $svc := printf "%s.%s.svc" $name .Release.Namespace }}
 {{- $own := list $name (trimSuffix ".svc" $svc) $svc (printf "%s.%s" $svc .Values.clusterDomain) }}
@@ -90,6 +95,12 @@ single object also means "not found". A list tells the two apart, because even a
 {{- if lookup "v1" "Service" .Release.Namespace (include "sidelock.peerServiceName" .) }}true{{ end }}
 {{- end }}
 
+{{/* Returns "true" if any version of this chart created an object. Takes a list of the context and the object. */}}
+{{- define "sidelock.isFromChart" -}}
+{{- $label := dig "metadata" "labels" "helm.sh/chart" "" (last .) }}
+{{- if regexMatch (printf `^%s-v?\d+\.` (first .).Chart.Name) $label }}true{{ end }}
+{{- end }}
+
 {{/* Fails unless the replicas can bootstrap one cluster but not two. Takes a list of the context and the count. */}}
 {{- define "sidelock.checkReplicas" -}}
 {{- $ := first . }}
@@ -101,7 +112,19 @@ single object also means "not found". A list tells the two apart, because even a
     $replicas $needed) }}
 {{- end }}
 {{- if and (ge $replicas (mul 2 $expect)) (eq $.Values.cluster.state "new") (not (include "sidelock.installed" $)) }}
-  {{- fail (printf "%d replicas could bootstrap two clusters; set cluster.bootstrapExpect to at least %d"
-    $replicas (div $replicas 2 | add1)) }}
+  {{- fail (print $replicas " replicas could bootstrap two clusters. For a new cluster or a Deployment, set "
+    "cluster.bootstrapExpect to at least " (div $replicas 2 | add1) ". For a StatefulSet that is already running, set "
+    "cluster.state=existing instead") }}
+{{- end }}
+{{- end }}
+
+{{/* Fails if a StatefulSet would lose several pods at once. Takes a list of the context, name and replicas. */}}
+{{- define "sidelock.checkScaleDown" -}}
+{{- $replicas := last . | int }}
+{{- $statefulSet := lookup "apps/v1" "StatefulSet" (first .).Release.Namespace (index . 1) }}
+{{- $current := dig "spec" "replicas" 0 $statefulSet | int }}
+{{- if and (gt $replicas 0) (lt $replicas (sub $current 1)) }}
+  {{- fail (printf "scaling from %d to %d replicas could stop a majority of the voters; scale to %d first"
+    $current $replicas (sub $current 1)) }}
 {{- end }}
 {{- end }}

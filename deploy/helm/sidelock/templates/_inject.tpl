@@ -3,11 +3,12 @@ Adds the sidecar to a Deployment, StatefulSet, Job or CronJob of a parent chart,
 
     {{ include "sidelock.inject" (dict "sidelock" .Subcharts.sidelock "workload" (include "web.deployment" .)) }}
 
-README.md lists the fields that it changes.
+With "role" "proxy" in the dict, the sidecars never vote. README.md lists the fields that the template changes.
 */}}
 {{- define "sidelock.inject" -}}
-{{- if not (and (kindIs "map" .) .sidelock (kindIs "string" .workload)) }}
-  {{- fail `sidelock.inject takes (dict "sidelock" .Subcharts.sidelock "workload" (include "YOUR-TEMPLATE" .))` }}
+{{- if or (not (and (kindIs "map" .) .sidelock (kindIs "string" .workload))) (omit . "sidelock" "workload" "role") }}
+  {{- fail (print `sidelock.inject takes (dict "sidelock" .Subcharts.sidelock "workload" (include "YOUR-TEMPLATE" .)), `
+    `and optionally "role" "proxy"`) }}
 {{- end }}
 {{- $ := .sidelock }}
 {{- if ne $.Values.mode "sidecar" }}
@@ -22,33 +23,63 @@ README.md lists the fields that it changes.
 {{- if or $severalDocuments (not (has $kind (list "Deployment" "StatefulSet" "Job" "CronJob"))) }}
   {{- fail "the workload for sidelock.inject must be exactly one Deployment, StatefulSet, Job or CronJob" }}
 {{- end }}
+{{- if and (hasKey . "role") (ne (toString .role) "proxy") }}
+  {{- fail (printf `the role for sidelock.inject is %v; pass "proxy", or omit it` .role) }}
+{{- end }}
+{{- $hooks := dig "helm.sh/hook" "" ($workload.metadata.annotations | default dict) }}
+{{- with regexFind "pre-install|post-delete" $hooks }}
+  {{- fail (printf "no sidelock cluster exists during a %s hook; use post-install,pre-upgrade or pre-delete" .) }}
+{{- end }}
 {{- $spec := $workload.spec }}
 {{- if eq $kind "CronJob" }}
   {{- $spec = $spec.jobTemplate.spec }}
-{{- else if eq $kind "Deployment" }}
-  {{- include "sidelock.inject.deployment" (list $ $spec) }}
-{{- else if eq $kind "StatefulSet" }}
-  {{- include "sidelock.inject.statefulSet" (list $ $spec) }}
 {{- end }}
-{{- $isJob := hasSuffix "Job" $kind }}
-{{- $pod := dict "root" $ "template" $spec.template "proxy" $isJob "ephemeral" (ne $kind "StatefulSet") }}
+{{- $proxy := or (hasSuffix "Job" $kind) (hasKey . "role") }}
+{{- if not $proxy }}
+  {{- include "sidelock.inject.members" (list $ $workload) }}
+{{- end }}
+{{- $pod := dict "root" $ "template" $spec.template "proxy" $proxy "ephemeral" (or $proxy (ne $kind "StatefulSet")) }}
 {{- include "sidelock.inject.podMetadata" $pod }}
 {{- include "sidelock.inject.podSpec" $pod }}
 {{- toYaml $workload }}
 {{- end }}
 
-{{/* A rollout must wait after each pod, so that the cluster can replace a voter before the next pod stops. */}}
+{{/* Checks and changes the workload whose pods can become voters. Takes a list of the context and the workload. */}}
 {{- define "sidelock.inject.members" -}}
-{{- $spec := last . }}
-{{- if not (kindIs "invalid" $spec.replicas) }}
-  {{- include "sidelock.checkReplicas" (list (first .) $spec.replicas) }}
+{{- $ := first . }}
+{{- $workload := last . }}
+{{- $spec := $workload.spec }}
+
+{{- /* checkReplicas must see all possible voters. The context is shared by all templates of the parent chart. */}}
+{{- $id := printf "%s %v" $workload.kind $workload.metadata.name }}
+{{- if and $.votingWorkload (ne $.votingWorkload $id) }}
+  {{- fail (print $id " and " $.votingWorkload " could bootstrap two clusters; "
+    `pass "role" "proxy" to sidelock.inject for all workloads but one`) }}
 {{- end }}
-{{- $_ := set $spec "minReadySeconds" (max 10 ($spec.minReadySeconds | default 0)) }}
+{{- $_ := set $ "votingWorkload" $id }}
+{{- if not (kindIs "invalid" $spec.replicas) }}
+  {{- include "sidelock.checkReplicas" (list $ $spec.replicas) }}
 {{- end }}
 
-{{/* A new pod must start before an old one stops, so that it can replace the old one as a voter. */}}
+{{- /* A rollout must wait after each pod, so that the cluster can replace a voter before the next pod stops. */}}
+{{- $_ = set $spec "minReadySeconds" (max 10 ($spec.minReadySeconds | default 0)) }}
+{{- if eq $workload.kind "Deployment" }}
+  {{- include "sidelock.inject.deployment" (list $ $spec) }}
+{{- else }}
+  {{- include "sidelock.checkScaleDown" (list $ (toString $workload.metadata.name) $spec.replicas) }}
+  {{- include "sidelock.inject.statefulSet" (list $ $spec) }}
+{{- end }}
+{{- end }}
+
 {{- define "sidelock.inject.deployment" -}}
-{{- include "sidelock.inject.members" . }}
+{{- $values := (first .).Values }}
+{{- $joinsOtherNodes := regexMatch `"(SIDELOCK_JOIN|--join)["=]` (list $values.extraEnv $values.extraArgs | toJson) }}
+{{- if and (eq $values.cluster.state "existing") (not $joinsOtherNodes) }}
+  {{- fail (print "with sidelock.cluster.state=existing, a Deployment never starts again after all its pods have "
+    "stopped; set it to new, or set SIDELOCK_JOIN in sidelock.extraEnv to join a cluster that runs elsewhere") }}
+{{- end }}
+
+{{- /* A new pod must start before an old one stops, so that it can replace the old one as a voter. */}}
 {{- $spec := last . }}
 {{- $strategy := $spec.strategy | default dict }}
 {{- $update := $strategy.rollingUpdate | default dict }}
@@ -61,7 +92,6 @@ README.md lists the fields that it changes.
 {{- end }}
 
 {{- define "sidelock.inject.statefulSet" -}}
-{{- include "sidelock.inject.members" . }}
 {{- $spec := last . }}
 {{- if ne (toString $spec.podManagementPolicy) "Parallel" }}
   {{- fail "a StatefulSet with sidelock needs podManagementPolicy: Parallel, or its first pod never starts" }}
@@ -99,6 +129,11 @@ README.md lists the fields that it changes.
 {{- $pod := .template.spec }}
 {{- if $pod.hostNetwork }}
   {{- fail "a pod with sidelock cannot use hostNetwork, which exposes the sidecar's API to every process on the host" }}
+{{- end }}
+{{- /* A container can listen on ports that it does not declare. */}}
+{{- if and $.Values.networkPolicy.enabled (not (kindIs "slice" $.Values.networkPolicy.extraIngress)) }}
+  {{- fail (print "sidelock's NetworkPolicy would close all ports of your application; allow them in "
+    "sidelock.networkPolicy.extraIngress, or set that to [] if the application accepts no connections") }}
 {{- end }}
 {{- range $pod.containers }}
   {{- if and .ports $.Values.networkPolicy.enabled (not $.Values.networkPolicy.extraIngress) }}

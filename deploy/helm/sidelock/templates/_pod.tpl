@@ -84,10 +84,12 @@ volumeMounts:
 
 {{/* Returns 70% of a memory quantity, so that Go collects garbage before the container reaches its limit. */}}
 {{- define "sidelock.goMemLimit" -}}
-{{- $number := regexFind "^[0-9.]+" (toString .) }}
-{{- $unit := get (dict "Mi" 1048576 "Gi" 1073741824 "M" 1000000 "G" 1000000000) (trimPrefix $number (toString .)) }}
+{{- /* toJson prints a large number without an exponent. */}}
+{{- $quantity := toJson . | trimAll `"` }}
+{{- $number := regexFind "^[0-9.]+" $quantity }}
+{{- $unit := get (dict "Mi" 1048576 "Gi" 1073741824 "M" 1000000 "G" 1000000000) (trimPrefix $number $quantity) }}
 {{- if not $unit }}
-  {{- fail (printf "resources.limits.memory is %v; use the unit Mi, Gi, M or G, as in 256Mi" .) }}
+  {{- fail (printf "resources.limits.memory is %s; use the unit Mi, Gi, M or G, as in 256Mi" $quantity) }}
 {{- end }}
 {{- div (mulf $number $unit 0.7 | int64) 1048576 }}MiB
 {{- end }}

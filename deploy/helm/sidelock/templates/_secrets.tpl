@@ -22,8 +22,55 @@ apiVersion: v1
 kind: Secret
 metadata:
   name: {{ last . }}
-  namespace: {{ $.Release.Namespace }}
+  namespace: {{ $.Release.Namespace | quote }}
   labels: {{- include "sidelock.labels" $ | nindent 4 }}
   annotations:
     helm.sh/hook: pre-install,pre-upgrade
+{{- end }}
+
+{{/*
+Fails if a Secret exists but another tool created it. Takes a list of the context, the result of lookup, and the value
+with which to provide a Secret.
+*/}}
+{{- define "sidelock.checkOwnSecret" -}}
+{{- $secret := index . 1 }}
+{{- if and $secret (not (include "sidelock.isFromChart" (list (first .) $secret))) }}
+  {{- fail (printf "the Secret %s is not from this chart; provide your own with %s, or set fullnameOverride"
+    $secret.metadata.name (last .)) }}
+{{- end }}
+{{- end }}
+
+{{/*
+Fails if the server would reject the entries of an auth file for a reason that values.schema.json does not cover.
+Running pods ignore such a file, so the upgrade would succeed without revoking a key, and no pod could start again.
+*/}}
+{{- define "sidelock.checkKeys" -}}
+{{- if not . }}
+  {{- fail "the API requires at least one key; add one to auth.keys, or set auth.existingSecret" }}
+{{- else if gt (len .) 256 }}
+  {{- fail (printf "auth.keys has %d keys; the server accepts at most 256" (len .)) }}
+{{- end }}
+{{- $nameByDigest := dict }}
+{{- range $key := . }}
+  {{- with get $nameByDigest $key.sha256 }}
+    {{- fail (printf "auth.keys.%s has the same sha256 as auth.keys.%s; use a different key for each" $key.name .) }}
+  {{- end }}
+  {{- $_ := set $nameByDigest $key.sha256 $key.name }}
+  {{- if and (has "*" $key.prefixes) (gt (len $key.prefixes) 1) }}
+    {{- fail (printf `auth.keys.%s.prefixes: "*" matches every name, so it must be the only prefix` $key.name) }}
+  {{- end }}
+  {{- range $key.prefixes }}
+    {{- $unprintable := regexMatch `[\p{Cc}\x{61c}\x{200e}\x{200f}\x{2028}-\x{202e}\x{2066}-\x{2069}]` . }}
+    {{- if or (gt (len .) 255) (ne (trim .) .) $unprintable (regexMatch `[\x{feff}\x{fffd}-\x{ffff}]` .) }}
+      {{- fail (printf "auth.keys.%s.prefixes: %q must be at most 255 bytes of printable text, not padded with spaces"
+        $key.name .) }}
+    {{- end }}
+  {{- end }}
+  {{- with $key.expires }}
+    {{- /* toDate returns the year 1 for invalid input. */}}
+    {{- if eq (toDate (contains "T" . | ternary "2006-01-02T15:04:05Z07:00" "2006-01-02") .).Year 1 }}
+      {{- fail (printf "auth.keys.%s.expires: %s is not a valid date or time" $key.name .) }}
+    {{- end }}
+  {{- end }}
+{{- end }}
 {{- end }}

@@ -4,7 +4,7 @@ apiVersion: v1
 kind: ConfigMap
 metadata:
   name: {{ include "sidelock.fullname" . }}-dashboard
-  namespace: {{ .Values.metrics.dashboard.namespace | default .Release.Namespace }}
+  namespace: {{ .Values.metrics.dashboard.namespace | default .Release.Namespace | quote }}
   labels: {{- merge (dict) (.Values.metrics.dashboard.labels | default dict) $labels | toYaml | nindent 4 }}
   {{- with .Values.metrics.dashboard.annotations }}
   annotations: {{- toYaml . | nindent 4 }}

@@ -3,7 +3,7 @@ apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
   name: {{ include "sidelock.fullname" . }}
-  namespace: {{ .Release.Namespace }}
+  namespace: {{ .Release.Namespace | quote }}
   labels: {{- include "sidelock.labels" . | nindent 4 }}
 spec:
   podSelector:
@@ -14,6 +14,9 @@ spec:
     - ports: [{port: 5625, protocol: TCP}]
       {{- with .Values.networkPolicy.apiFrom }}
       from: {{- toYaml . | nindent 8 }}
+        - podSelector:
+            matchLabels:
+              sidelock-test: {{ include "sidelock.fullname" $ | quote }}
       {{- end }}
     {{- end }}
     - ports: [{port: 5626, protocol: TCP}]

@@ -17,7 +17,10 @@
 {{- include "sidelock.checkCanGenerate" (list . $alternatives) }}
 
 {{- $peerName := include "sidelock.peerSecretName" . }}
-{{- if and $generatePeer (not (lookup "v1" "Secret" $namespace $peerName)) }}
+{{- if $generatePeer }}
+{{- with lookup "v1" "Secret" $namespace $peerName }}
+{{- include "sidelock.checkOwnSecret" (list $ . "peerSecret.existingSecret") }}
+{{- else }}
 {{- if include "sidelock.installed" . }}
   {{- fail (print "the Secret " $peerName " is missing, and a new one would disconnect the running pods. "
     "Restore it, or set peerSecret.existingSecret. If it is lost, uninstall the release and install it again") }}
@@ -28,12 +31,14 @@ type: Opaque
 data:
   peer.secret: {{ printf "%s\n" (randBytes 32) | b64enc }}
 {{- end }}
+{{- end }}
 
 {{- $ca := dict }}
 {{- if $generateTLS }}
 {{- $caName := printf "%s-ca" $name }}
-{{- with (lookup "v1" "Secret" $namespace $caName).data }}
-{{- $ca = buildCustomCert (get . "tls.crt") (get . "tls.key") }}
+{{- with lookup "v1" "Secret" $namespace $caName }}
+{{- include "sidelock.checkOwnSecret" (list $ . "tls.existingSecret") }}
+{{- $ca = buildCustomCert (get .data "tls.crt") (get .data "tls.key") }}
 {{- else }}
 {{- $ca = genCA $caName 7300 }}
 ---
@@ -50,9 +55,7 @@ data:
 {{- $current := lookup "v1" "Secret" $namespace $tlsName }}
 {{- if or (ne (dig "metadata" "annotations" "sidelock-hosts" "" $current) $hosts)
   (ne (dig "data" "ca.crt" "" $current) (b64enc $ca.Cert)) }}
-{{- if and $current (not (dig "metadata" "annotations" "sidelock-hosts" "" $current)) }}
-  {{- fail (printf "the Secret %s is not from this chart; set tls.existingSecret to use it, or delete it" $tlsName) }}
-{{- end }}
+{{- include "sidelock.checkOwnSecret" (list . $current "tls.existingSecret") }}
 {{- $ips := list }}
 {{- $dnsNames := list }}
 {{- range splitList "," $hosts }}
@@ -87,7 +90,7 @@ apiVersion: v1
 kind: Secret
 metadata:
   name: {{ $secretName }}
-  namespace: {{ $namespace }}
+  namespace: {{ $namespace | quote }}
   labels: {{- include "sidelock.labels" $ | nindent 4 }}
 type: Opaque
 data:
@@ -98,15 +101,13 @@ data:
 {{- end }}
 {{- end }}
 {{- end }}
-{{- if not $entries }}
-  {{- fail "the API requires at least one key; add one to auth.keys, or set auth.existingSecret" }}
-{{- end }}
+{{- include "sidelock.checkKeys" $entries }}
 ---
 apiVersion: v1
 kind: Secret
 metadata:
   name: {{ include "sidelock.authSecretName" . }}
-  namespace: {{ $namespace }}
+  namespace: {{ $namespace | quote }}
   labels: {{- include "sidelock.labels" . | nindent 4 }}
 type: Opaque
 data:

@@ -5,7 +5,7 @@ apiVersion: v1
 kind: Service
 metadata:
   name: {{ $name }}-metrics
-  namespace: {{ .Release.Namespace }}
+  namespace: {{ .Release.Namespace | quote }}
   labels: {{- merge (include "sidelock.clusterLabels" . | fromYaml) $labels | toYaml | nindent 4 }}
 spec:
   clusterIP: None
@@ -18,7 +18,7 @@ apiVersion: monitoring.coreos.com/v1
 kind: ServiceMonitor
 metadata:
   name: {{ $name }}
-  namespace: {{ .Release.Namespace }}
+  namespace: {{ .Release.Namespace | quote }}
   labels: {{- merge (dict) (.Values.metrics.serviceMonitor.labels | default dict) $labels | toYaml | nindent 4 }}
 spec:
   selector:

@@ -2,16 +2,12 @@
 {{- $name := include "sidelock.fullname" . }}
 {{- $replicas := int .Values.replicaCount }}
 {{- include "sidelock.checkReplicas" (list . $replicas) }}
-{{- $current := lookup "apps/v1" "StatefulSet" .Release.Namespace $name | dig "spec" "replicas" 0 | int }}
-{{- if and (gt $replicas 0) (lt $replicas (sub $current 1)) }}
-  {{- fail (printf "scaling from %d to %d replicas could stop a majority of the voters; set replicaCount=%d first"
-    $current $replicas (sub $current 1)) }}
-{{- end }}
+{{- include "sidelock.checkScaleDown" (list . $name $replicas) }}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   name: {{ $name }}
-  namespace: {{ .Release.Namespace }}
+  namespace: {{ .Release.Namespace | quote }}
   labels: {{- include "sidelock.labels" . | nindent 4 }}
 spec:
   replicas: {{ $replicas }}

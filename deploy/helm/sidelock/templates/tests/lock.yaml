@@ -1,12 +1,13 @@
-{{- /* `helm test` acquires a lock through the Service. It needs the key and the CA that the chart generates. */}}
-{{- if and (eq .Values.mode "central") (include "sidelock.generatesAdminKey" .) (not .Values.tls.existingSecret) }}
+{{- /* `helm test` acquires a lock through the Service. It needs the admin key that the chart generates. */}}
+{{- if and (eq .Values.mode "central") (include "sidelock.generatesAdminKey" .) }}
 {{- $name := include "sidelock.fullname" . }}
 apiVersion: v1
 kind: Pod
 metadata:
   name: {{ $name }}-test
-  namespace: {{ .Release.Namespace }}
+  namespace: {{ .Release.Namespace | quote }}
   labels: {{- include "sidelock.labels" . | nindent 4 }}
+    sidelock-test: {{ quote $name }}
   annotations:
     helm.sh/hook: test
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
@@ -25,11 +26,16 @@ spec:
       args: [run, helm-test, --timeout, 1m, --, /sidelock, version]
       env:
         - {name: SIDELOCK_SERVER, value: {{ include "sidelock.url" . | quote }}}
-        - {name: SIDELOCK_API_CA, value: /etc/sidelock/ca.crt}
-        - {name: SIDELOCK_API_KEY_FILE, value: /etc/sidelock/key}
+        - {name: SIDELOCK_API_CA, value: /etc/sidelock/ca/ca.crt}
+        - {name: SIDELOCK_API_KEY_FILE, value: /etc/sidelock/key/key}
       {{- pick .Values "resources" "securityContext" | toYaml | nindent 6 }}
       volumeMounts:
-        - {name: key, mountPath: /etc/sidelock, readOnly: true}
+        - {name: key, mountPath: /etc/sidelock/key, readOnly: true}
+        - {name: ca, mountPath: /etc/sidelock/ca, readOnly: true}
   volumes:
-    - {{ include "sidelock.secretVolume" (list "key" (printf "%s-key-admin" $name) "key" "ca.crt") | indent 6 | trim }}
+    {{- $keySecret := printf "%s-key-admin" $name }}
+    {{- $caSecret := .Values.tls.existingSecret | default $keySecret }}
+    {{- range list (list "key" $keySecret "key") (list "ca" $caSecret "ca.crt") }}
+    - {{ include "sidelock.secretVolume" . | indent 6 | trim }}
+    {{- end }}
 {{- end }}

@@ -1,0 +1,27 @@
+{{- /* This file creates no objects. It rejects values for reasons that values.schema.json cannot explain. */}}
+{{- $name := include "sidelock.fullname" . }}
+{{- if not (regexMatch "^[a-z][-a-z0-9]*$" $name) }}
+  {{- fail (printf "%s is not a valid name for a Service; use another release name, or set fullnameOverride" $name) }}
+{{- end }}
+
+{{- /* The peers Service identifies the cluster, so another name would replace it with an empty one. */}}
+{{- if not (include "sidelock.installed" .) }}
+  {{- range (lookup "v1" "Service" .Release.Namespace "").items }}
+    {{- $sameRelease := eq (dig "metadata" "labels" "app.kubernetes.io/instance" "" .) $.Release.Name }}
+    {{- if and $sameRelease (include "sidelock.isFromChart" (list $ .)) (hasSuffix "-peers" .metadata.name) }}
+      {{- $old := trimSuffix "-peers" .metadata.name }}
+      {{- fail (printf "renaming %s to %s would replace the cluster with an empty one; set fullnameOverride=%s"
+        $old $name $old) }}
+    {{- end }}
+  {{- end }}
+{{- end }}
+
+{{- if eq .Values.mode "sidecar" }}
+  {{- $defaultKey := dict "verbs" (list "read" "write" "admin") "prefixes" (list "*") }}
+  {{- $keys := .Values.auth.keys | default dict }}
+  {{- $changesAdminKey := and $keys.admin (not (deepEqual $keys.admin $defaultKey)) }}
+  {{- $addsKeys := omit $keys "admin" | values | compact }}
+  {{- if or $changesAdminKey $addsKeys .Values.auth.existingSecret .Values.tls.existingSecret .Values.tls.extraHosts }}
+    {{- fail "auth and tls apply only in central mode, because a sidecar's API listens on localhost; remove them" }}
+  {{- end }}
+{{- end }}
