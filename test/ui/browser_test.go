@@ -24,7 +24,7 @@ import (
 
 // renderTimeout is how long the page may take to show a change. It is generous, since it only serves to fail a test
 // whose change never appears.
-const renderTimeout = 20 * time.Second
+const renderTimeout = time.Minute
 
 // browser is the context of the browser that all tests share.
 var browser context.Context

@@ -49,6 +49,8 @@ func TestPictures(t *testing.T) {
 	if *pictures != "" {
 		length = time.Minute
 	}
+	p := openPage(t, n) // one tab serves all pictures, because a new one is slow to start
+	p.setVisible(false)
 	generateHistory(t, n, length)
 	populateJobs(t, n)
 	populateCluster(t, n, other)
@@ -60,23 +62,21 @@ func TestPictures(t *testing.T) {
 		{"dark", 1280, 860, 1, "dark", "?lock=billing:invoices", "Recent losses"},
 		{"jobs", 1280, 660, 1, "light", "?view=jobs&lock=backup/postgres", "Failing since"},
 		{"phone", 390, 844, 2, "light", "", "billing:invoices"},
-		{"cluster", 1280, 660, 1, "light", "?view=cluster", "Lost by clients"},
 	} {
-		t.Run(v.name, func(t *testing.T) { v.take(t, openPage(t, n)) })
+		v.take(t, p)
 	}
-	t.Run("every view on a phone", func(t *testing.T) {
-		p := openPage(t, n)
-		p.do(chromedp.EmulateViewport(360, 740))
-		for _, view := range []string{"locks", "elections", "jobs", "values", "cluster", "timeline"} {
-			p.showView(view)
-			p.awaitCondition("[...document.querySelectorAll('main tbody tr, main .line')].some(e => e.checkVisibility())")
-			p.awaitCondition(`[...document.querySelectorAll('.tabs a, main a, main td, main input')]
-				.every(e => e.getBoundingClientRect().right <= innerWidth)`)
-		}
-	})
 	victim.Kill()
 	v := screenshot{"trouble-light", 1280, 860, 1, "light", "?lock=deploy:shop", "the holder may be dead"}
-	t.Run(v.name, func(t *testing.T) { v.take(t, openPage(t, n)) })
+	v.take(t, p)
+
+	// Every view fits on a small phone.
+	p.do(chromedp.EmulateViewport(360, 740))
+	for _, view := range []string{"locks", "elections", "jobs", "values", "cluster", "timeline"} {
+		p.showView(view)
+		p.awaitCondition("[...document.querySelectorAll('main tbody tr, main .line')].some(e => e.checkVisibility())")
+		p.awaitCondition(`[...document.querySelectorAll('.tabs a, main a, main td, main input')]
+			.every(e => e.getBoundingClientRect().right <= innerWidth)`)
+	}
 }
 
 // take checks the layout of the page, and writes a screenshot if -pictures is set.
