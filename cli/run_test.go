@@ -339,11 +339,11 @@ func TestRun_WaitTimeout_Exits75(t *testing.T) {
 	s := newFakeSidecar(t)
 	s.on("GET /v1/locks/nightly", 200,
 		`{"name":"nightly","state":"held","limit":1,"index":9,"holders":[{"owner":"web-1","token":16,"limit":1,"held_ms":8200,"expires_in_ms":9100}]}`)
-	p := startSidelock(t, s, append([]string{"run", "nightly", "--wait", "1s"}, shellArgs("echo ran")...)...)
+	p := startSidelock(t, s, append([]string{"run", "nightly", "--wait", shortWait}, shellArgs("echo ran")...)...)
 	h := s.nextStream(t)
 	h.send(`{"event":"queued","position":1,"lease":%q}`, h.lease)
 	p.wantExit(ExitLockHeld)
-	mustContain(t, p.log.String(), "held by web-1", "; waited 1s")
+	mustContain(t, p.log.String(), "held by web-1", "; waited "+shortWait)
 	if strings.Contains(p.out.String(), "pid") {
 		t.Error("the command was run")
 	}
