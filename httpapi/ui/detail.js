@@ -7,7 +7,8 @@ import {
   byID, countUp, el, keyedList, numberDuplicates, ownerElement, setBadge, setName, setStaticText, setText, setVisible,
 } from './dom.js';
 import {
-  formatPreciseDuration, formatTime, isFailure, isTerminalEvent, parseOwnerProcess, pluralize, resourcePath,
+  countHolders, countWaiters, formatNumber, formatPreciseDuration, formatTime, holdersOf, isFailure, isTerminalEvent,
+  parseOwnerProcess, pluralize, resourcePath, waitersOf,
 } from './format.js';
 import { describeJob, explainJobStatus, setJobBadge } from './jobs.js';
 import { createPoller } from './poller.js';
@@ -83,15 +84,15 @@ function createDetailPanel(resource) {
   const renderLosses = keyedList(losses, eventKey, createEventItem);
   const renderEvents = keyedList(events, eventKey, createEventItem);
   const update = (body) => {
-    const holding = resource.kind === 'lock' ? body.holders : body.leader ? [body.leader] : [];
-    const waiting = resource.kind === 'lock' ? body.queue : body.candidates;
+    const holding = holdersOf(body).slice(0, maxShown);
+    const waiting = waitersOf(body).slice(0, maxShown);
     setText(state, summarize(resource, body, holding, waiting));
     job.update(body.round);
     setText(value, body.value_version
       ? `Stored value: ${pluralize(body.value_size, 'byte')}, version ${body.value_version}` : '');
     setVisible(value, Boolean(body.value_version));
-    renderHolders(holding.slice(0, maxShown));
-    renderQueue(numberDuplicates(waiting.slice(0, maxShown), (w) => w.owner));
+    renderHolders(holding);
+    renderQueue(numberDuplicates(waiting, (w) => w.owner));
     setText(queueTitle, resource.kind === 'lock' ? 'Waiting, in queue order' : 'Standing by, in queue order');
     setVisible(queueTitle, waiting.length > 0);
     setVisible(queue, waiting.length > 0);
@@ -144,13 +145,16 @@ const describeStandby = (w) => [w.transfer && 'successor', w.priority && `priori
 const describeLeadership = (leader) => (leader.end_reason === 'transferred' ? 'being transferred'
   : leader.transfer === 'pending' ? 'has a leader that has not confirmed yet' : 'has a leader');
 
+/** Summarizes the state of a resource. `holding` and `waiting` are the entries that the panel shows. */
 function summarize(resource, body, holding, waiting) {
   const noun = resource.kind === 'lock' ? 'Lock' : 'Election';
   const status = holding.length === 0 ? (resource.kind === 'lock' ? 'free' : 'no leader')
     : resource.kind === 'election' ? describeLeadership(holding[0]) : body.limit === null ? 'shared'
-      : body.limit > 1 ? `held by ${holding.length} of ${body.limit}` : 'held';
-  const truncated = (n, label) => (n > maxShown ? `; the first ${maxShown} of ${n} ${label} are shown` : '');
-  return `${noun}, ${status}${truncated(holding.length, 'holders')}${truncated(waiting.length, 'waiting')}`;
+      : body.limit > 1 ? `held by ${formatNumber(countHolders(body))} of ${formatNumber(body.limit)}` : 'held';
+  const truncated = (shown, total, label) =>
+    shown.length < total && `the first ${shown.length} of ${formatNumber(total)} ${label} are shown`;
+  return [`${noun}, ${status}`, truncated(holding, countHolders(body), 'holders'),
+    truncated(waiting, countWaiters(body), 'waiting')].filter(Boolean).join('; ');
 }
 
 function createHolderItem(resource, initial) {

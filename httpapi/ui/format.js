@@ -46,6 +46,18 @@ export const resourcePath = ({ kind, name }) => `${collectionPaths[kind]}/${enco
 /** Returns the holders of a lock or the leader of an election. */
 export const holdersOf = (item) => item.holders ?? (item.leader ? [item.leader] : []);
 
+/** Returns the waiters of a lock or the standbys of an election. Items of a list have neither. */
+export const waitersOf = (item) => item.queue ?? item.candidates ?? [];
+
+/** Returns the number of holders, including those that the API has omitted from the response. */
+export const countHolders = (item) => item.holder_count ?? holdersOf(item).length;
+
+/** Returns the number of waiters or standbys, including those that the API has omitted from the response. */
+export const countWaiters = (item) => item.queue_length ?? item.candidate_count ?? waitersOf(item).length;
+
+/** The API lists at most this many holders for each item of a list; see MaxListedHolders. */
+export const maxListedHolders = 16;
+
 /** Returns a predicate that matches texts containing any word of the search. */
 export function createMatcher(search) {
   const terms = search.toLowerCase().split(/\s+/).filter(Boolean);

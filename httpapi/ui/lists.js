@@ -1,7 +1,7 @@
 // The parts that all list views share: counts, breadcrumbs, filters, ordering and pagination.
 
 import { byID, el, keyedList, setText, setVisible } from './dom.js';
-import { capitalize, createMatcher, formatCount, formatDuration, formatNumber } from './format.js';
+import { capitalize, createMatcher, formatCount, formatDuration, formatNumber, maxListedHolders, pluralize } from './format.js';
 import { groupByPrefix, paginate, prefixLevels } from './groups.js';
 import { pollInterval } from './poller.js';
 import { navigate, resetTo, route, setRouteLink } from './route.js';
@@ -23,25 +23,39 @@ for (const [id, delta] of [['previous-page', -1], ['next-page', 1]]) {
 /** Renders the list of the current route. `view` is one of `listViews`, and `collection` has its items. */
 export function renderList(view, collection) {
   const loaded = collection.inScope();
-  const matches = createMatcher(route.search);
-  const found = (loaded?.items ?? [])
-    .filter((item) => item.name.startsWith(route.prefix) && matches(item.name, ...view.owners(item)));
+  const { found, undecided } = searchItems(view, loaded?.items ?? []);
+  const complete = loaded?.complete && undecided === 0;
   const filter = view.filters.find(({ id }) => id === route.filter);
   const results = filter ? found.filter(filter.test) : found;
   const pages = paginate(arrange(view, results, !view.ungrouped && !route.search && !filter));
   currentPage = Math.min(route.page, pages.length);
 
   view.render(pages[currentPage - 1].map((row) =>
-    (row.group ? { ...row, summary: summarizeGroup(view, row.group, loaded.complete) } : row)));
+    (row.group ? { ...row, summary: summarizeGroup(view, row.group, complete) } : row)));
   setVisible(byID('rows'), results.length > 0);
   renderBreadcrumbs(['', ...prefixLevels(route.prefix)]);
   setVisible(byID('breadcrumbs'), route.prefix !== '');
   renderFilters(view.filters.length === 0 ? [] : [{ id: '', label: 'all', test: () => true }, ...view.filters]
-    .map((f) => ({ ...f, active: f.id === (filter?.id ?? ''), count: found.filter(f.test).length, loaded })));
+    .map((f) => ({ ...f, active: f.id === (filter?.id ?? ''), count: found.filter(f.test).length, loaded, complete })));
   setRouteLink(byID('show-timeline'), { ...resetTo('timeline'), prefix: route.prefix, search: route.search });
-  setText(byID('view-count'), loaded ? describeCount(results.length, loaded, collection.all()) : '');
-  renderNotes(view, collection, results.length, filter);
-  renderPager(pages.length, loaded?.complete);
+  setText(byID('view-count'), loaded ? describeCount(results.length, complete, collection.all()) : '');
+  renderNotes(view, collection, results.length, filter, undecided);
+  renderPager(pages.length, complete);
+}
+
+/**
+ * Returns the items that match the prefix and the search. `undecided` is the number of other items that might match
+ * the search through an owner that the API has omitted.
+ */
+function searchItems(view, items) {
+  const matches = createMatcher(route.search);
+  const result = { found: [], undecided: 0 };
+  for (const item of items) {
+    if (!item.name.startsWith(route.prefix)) continue;
+    if (matches(item.name, ...view.owners(item))) result.found.push(item);
+    else if (view.omitsOwners?.(item)) result.undecided++;
+  }
+  return result;
 }
 
 /**
@@ -64,10 +78,10 @@ function arrange(view, items, grouped) {
   return entries;
 }
 
-function describeCount(count, loaded, all) {
+function describeCount(count, complete, all) {
   const total = formatCount(all.items.length, all.complete);
   const narrowed = route.prefix || route.search || count !== all.items.length;
-  return narrowed ? `${formatCount(count, loaded.complete)} of ${total}` : `${total} total`;
+  return narrowed ? `${formatCount(count, complete)} of ${total}` : `${total} total`;
 }
 
 /** Returns the size of a group and a badge for each kind of member that needs attention. */
@@ -89,18 +103,20 @@ const renderFilters = keyedList(byID('filters'), (f) => f.id, ({ id, label }) =>
   return [link, (f) => {
     link.setAttribute('aria-current', f.active);
     link.dataset.severity = f.count > 0 && f.severity ? f.severity : '';
-    setText(number, f.loaded ? formatCount(f.count, f.loaded.complete) : '');
+    setText(number, f.loaded ? formatCount(f.count, f.complete) : '');
   }];
 });
 
 /** Explains why the list is empty, incomplete or updated less often than usual. */
-function renderNotes(view, collection, count, filter) {
+function renderNotes(view, collection, count, filter, undecided) {
   const loaded = collection.inScope();
   const nouns = `${view.noun}s`;
   const notes = [
     route.filter && !filter && `This view has no filter named “${route.filter}”, so it was ignored.`,
     loaded && !loaded.complete && `There are too many ${nouns} to load them all, so counts marked + are lower bounds. `
       + 'Among those that are not loaded, a search finds only names that start with its text.',
+    undecided > 0 && `A search covers only the first ${maxListedHolders} holders of each lock, so `
+      + `${pluralize(undecided, `more ${view.noun}`)} may match. Open a lock to see more of its holders.`,
   ].filter(Boolean).join(' ');
   setText(byID('list-notice'), notes);
   setVisible(byID('list-notice'), notes !== '');
@@ -112,7 +128,8 @@ function renderNotes(view, collection, count, filter) {
     route.search && `“${route.search}” in the name or the owner`,
     filter && `the filter “${capitalize(filter.label)}”`,
   ].filter(Boolean).join(' and ');
-  const none = `No ${loaded?.complete ? '' : 'loaded '}${nouns}${conditions && ` with ${conditions}`}.`;
+  const none = `No ${loaded?.complete ? '' : 'loaded '}${nouns}${undecided ? ' were found' : ''}`
+    + `${conditions && ` with ${conditions}`}.`;
   const pending = collection.failed() ? `The ${nouns} could not be loaded.` : `Loading ${nouns}…`;
   setText(byID('list-empty'), !loaded ? pending : filter ? none : `${none} ${view.emptyHint}`);
   setVisible(byID('list-empty'), count === 0);

@@ -1,6 +1,6 @@
 // The list views: what each one loads, how it orders and filters its items, and how it renders them.
 
-import { holdersOf } from './format.js';
+import { countHolders, holdersOf, maxListedHolders } from './format.js';
 import { createJobRow, jobStatus } from './jobs.js';
 import { createElectionRow, createLockRow, createTable, createValueRow } from './tables.js';
 import { renderTimelines } from './timelineview.js';
@@ -12,17 +12,20 @@ const jobs = { path: 'v1/rounds', field: 'locks', kind: 'lock' };
 const values = { path: 'v1/values', field: 'values', kind: 'lock', pick: ({ value, value_base64, ...rest }) => rest };
 
 const holderOwners = (item) => holdersOf(item).map((holder) => holder.owner);
+const omitsHolders = (item) => countHolders(item) > holdersOf(item).length;
 const hasStatus = (status) => (job) => jobStatus(job.round) === status;
 
 /**
  * The list views by name. Items with a higher `rank` are listed first. A filter that has a `severity` is also counted
- * in the heading of each group and, if the severity is `bad` or `warn`, in the navigation.
+ * in the heading of each group and, if the severity is `bad` or `warn`, in the navigation. `omitsOwners` reports
+ * whether an item may have more owners than `owners` returns.
  */
 export const listViews = {
   locks: {
     noun: 'lock',
     endpoints: [locks],
     owners: holderOwners,
+    omitsOwners: omitsHolders,
     rank: (lock) => lock.queue_length,
     filters: [{ id: 'waiters', label: 'with waiters', severity: 'info', test: (lock) => lock.queue_length > 0 }],
     emptyHint: 'Free locks appear only on the timeline.',
@@ -54,6 +57,7 @@ export const listViews = {
     noun: 'value',
     endpoints: [values],
     owners: holderOwners,
+    omitsOwners: (value) => value.holders.length >= maxListedHolders, // a value has no holder_count
     rank: () => 0,
     filters: [],
     emptyHint: 'A value appears here once a client has stored one under the name of a lock.',
@@ -65,6 +69,7 @@ export const listViews = {
     loadOnDemand: true,
     ungrouped: true,
     owners: holderOwners,
+    omitsOwners: omitsHolders,
     rank: (item) => item.queue_length ?? item.candidate_count,
     filters: [
       { id: 'locks', label: 'locks', test: (item) => item.kind === 'lock' },

@@ -523,6 +523,18 @@ func TestDetail_ManyHoldersAndWaiters_TruncatesLists(t *testing.T) {
 	p.awaitCondition("document.querySelector('#lock-rows').getBoundingClientRect().top < innerHeight")
 }
 
+func TestDetail_ResponseOmitsHolders_ShowsTotal(t *testing.T) {
+	n := chaos.Start(t, 1).Nodes[0]
+	for i := range 120 { // the metadata makes the response reach its size limit
+		n.Post("/v1/locks/a", "owner", fmt.Sprintf("reader-%03d", i), "limit", "120", "ttl", "10m",
+			"metadata.pad", strings.Repeat("x", 4000)).Want(t, 201)
+	}
+	listed := len(n.Get("/v1/locks/a").Want(t, 200).Body.Holders)
+	p := openPage(t, n)
+	p.visit("?lock=a")
+	p.awaitText("#detail .state", "held by 120 of 120", fmt.Sprintf("the first %d of 120 holders are shown", listed))
+}
+
 // TestPage_OnProxy_ShowsClusterState checks the page of a proxy. Having no replica is normal and must not be reported
 // as a problem, but an unreachable cluster must be.
 func TestPage_OnProxy_ShowsClusterState(t *testing.T) {
@@ -569,6 +581,19 @@ func acquireMany(t *testing.T, n *chaos.Node, count int) {
 	}
 	close(names)
 	work.Wait()
+}
+
+func TestSearch_ListOmitsHolders_CountIsLowerBound(t *testing.T) {
+	n := chaos.Start(t, 1).Nodes[0]
+	for i := range 17 {
+		n.Post("/v1/locks/a", "owner", fmt.Sprintf("reader-%02d", i), "mode", "shared", "ttl", "10m").Want(t, 201)
+	}
+	p := openPage(t, n)
+	p.visit("?search=reader-16")
+	p.awaitTexts("#view-count", "0+ of 1")
+	p.awaitText("#list-notice", "only the first 16 holders", "1 more lock may match")
+	p.search("reader-15")
+	p.awaitTexts("#view-count, #list-notice", "1 of 1")
 }
 
 // TestSearch_ManyLocks_FindsPartOfNameOrOwner also checks that all locks are counted and that those with waiters are
