@@ -28,7 +28,7 @@ const clusterPoller = createPoller(async () => {
   const previous = cluster;
   await refreshCluster();
   if (previous) feed.addClusterChanges(diffCluster(previous, cluster));
-  renderMembers(false);
+  renderMembers();
   setText(byID('node'), cluster.node.name);
   renderTitle();
 });
@@ -56,7 +56,10 @@ const stream = createStream(feed, {
 
 function onUnauthorized(problem) {
   promptForKey(problem);
-  if (needsKey) stream.resume();
+  if (needsKey) {
+    connection.problem = problem;
+    stream.resume();
+  }
   renderHeader();
 }
 
@@ -66,9 +69,11 @@ function onPollSettled(poller) {
   if (problem?.status === 401) onUnauthorized(problem);
   else if (poller === clusterPoller) { // the sidecar serves this request locally, so it always responds if it is up
     connection.connected = problem?.status !== 0;
+    connection.problem = problem;
+    if (!problem) connection.lastStatusAt = performance.now();
     if (connection.connected) connection.lastResponseAt = performance.now();
   }
-  if (problem && collections[route.view]?.failed()) renderCurrentList();
+  if (problem && collections[route.view]?.failedInScope()) renderCurrentList();
   renderHeader();
 }
 
@@ -80,10 +85,11 @@ function renderCurrentList() {
 
 /** Renders everything above the view: the counts in the navigation, the status, and any error. */
 function renderHeader() {
+  const known = !needsKey && !connection.problem;
   for (const [name, view] of Object.entries(listViews)) {
-    if (!view.loadOnDemand) renderTab(name, summarizeList(view, collections[name]));
+    if (!view.loadOnDemand) renderTab(name, known ? summarizeList(view, collections[name]) : null);
   }
-  renderTab('cluster', cluster && !clusterPoller.problem ? summarizeCluster() : null);
+  renderTab('cluster', cluster && known ? summarizeCluster() : null);
   renderStatus((collections[route.view] ?? collections.locks).staleAge());
   const problem = connection.connected && firstPollingProblem();
   const notice = [

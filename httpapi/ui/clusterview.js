@@ -17,11 +17,14 @@ const healthSeverities = { healthy: 'good', unreachable: 'bad' };
 
 let clientsInJeopardy = 0;
 
-/** Renders the members. If the page's own sidecar is unreachable, the health of the others is unknown. */
-export function renderMembers(disconnected) {
+/**
+ * Renders the members. While the cluster status cannot be loaded, `ownHealth` is the health to show for the page's own
+ * sidecar, and the health of the others is unknown.
+ */
+export function renderMembers(ownHealth = '') {
   const { node, members, raft_leader: leader } = cluster;
   const health = (m) => {
-    if (disconnected) return m.id === node.id ? 'unreachable' : 'unknown';
+    if (ownHealth) return m.id === node.id ? ownHealth : 'unknown';
     return m.healthy ? 'healthy' : 'unreachable';
   };
   const rows = members.map((m) =>

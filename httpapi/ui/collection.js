@@ -1,7 +1,7 @@
 // Collections: the locks, elections, jobs or values of the cluster. The API can neither count nor search them, so the
 // page loads them in full, up to a limit.
 
-import { getJSON } from './api.js';
+import { apiKey, getJSON } from './api.js';
 import { readOptions } from './cluster.js';
 import { isValidName } from './format.js';
 import { createPoller } from './poller.js';
@@ -65,7 +65,9 @@ export function createCollection(endpoints, { background, onChange }) {
   let scope = null; // {prefix, search} while the collection is shown
   let scoped = null; // the result of loadScope for the current scope
   const pause = (slowdown) => (all?.bytes ?? 0) / bytesPerMs * slowdown;
-  const needsScopedLoad = () => Boolean(all && !all.complete && (scope?.prefix || scope?.search));
+  // With an API key, only the sidecar can tell a prefix that has no names from one that the key may not read.
+  const needsScopedLoad = () => Boolean(all && scope
+    && (all.complete ? scope.prefix && apiKey.get() : scope.prefix || scope.search));
 
   const poller = createPoller(async () => {
     if (!scope && !background) return;
@@ -90,14 +92,16 @@ export function createCollection(endpoints, { background, onChange }) {
     /** Returns {items, complete} with at least the loaded items of the scope, or null before they are loaded. */
     inScope: () => (needsScopedLoad() ? scoped : all),
     /** Reports whether the last attempt to load the collection failed. */
-    failed: () => Boolean(poller.problem || scopePoller.problem),
+    failed: () => Boolean(poller.problem),
+    /** Reports whether the last attempt to load the collection or the items of its scope failed. */
+    failedInScope: () => Boolean(poller.problem || scopePoller.problem),
     /** Returns the ms between two loads while the collection is shown. */
     pause: () => pause(1),
     refresh: poller.request,
     /** Sets the prefix and the search of the view that shows the collection, or null if no view does. */
     setScope(next) {
       if (next?.prefix === scope?.prefix && next?.search === scope?.search) return;
-      [scope, scoped] = [next, null];
+      [scope, scoped, scopePoller.problem] = [next, null, null];
       if (!scope && !background) all = null;
       poller.request();
       scopePoller.request();

@@ -1,5 +1,6 @@
 // The parts that all list views share: counts, breadcrumbs, filters, ordering and pagination.
 
+import { apiKey } from './api.js';
 import { byID, el, keyedList, setText, setVisible } from './dom.js';
 import { capitalize, createMatcher, formatCount, formatDuration, formatNumber, maxListedHolders, pluralize } from './format.js';
 import { groupByPrefix, paginate, prefixLevels } from './groups.js';
@@ -122,6 +123,7 @@ function renderNotes(view, collection, count, filter, undecided) {
   setVisible(byID('list-notice'), notes !== '');
   setText(byID('list-pace'), collection.pause() > pollInterval
     ? `This list is large, so it is reloaded only every ${formatDuration(collection.pause())} or so.` : '');
+  setText(byID('list-access'), apiKey.get() ? 'Lists and counts cover only the names that your API key can read.' : '');
 
   const conditions = [
     route.prefix && `the prefix “${route.prefix}”`,
@@ -130,11 +132,11 @@ function renderNotes(view, collection, count, filter, undecided) {
   ].filter(Boolean).join(' and ');
   const none = `No ${loaded?.complete ? '' : 'loaded '}${nouns}${undecided ? ' were found' : ''}`
     + `${conditions && ` with ${conditions}`}.`;
-  const pending = collection.failed() ? `The ${nouns} could not be loaded.` : `Loading ${nouns}…`;
+  const pending = collection.failedInScope() ? `The ${nouns} could not be loaded.` : `Loading ${nouns}…`;
   setText(byID('list-empty'), !loaded ? pending : filter ? none : `${none} ${view.emptyHint}`);
   setVisible(byID('list-empty'), count === 0);
   setVisible(byID('empty-state'),
-    route.view === 'locks' && loaded?.items.length === 0 && !conditions && !collection.failed());
+    route.view === 'locks' && loaded?.items.length === 0 && !conditions && !collection.failedInScope());
 }
 
 function renderPager(pageCount, complete) {

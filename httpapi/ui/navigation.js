@@ -1,5 +1,6 @@
 // The navigation bar, with a count for each view and a badge if something in it needs attention.
 
+import { apiKey } from './api.js';
 import { byID, el, setText, setVisible } from './dom.js';
 import { capitalize, formatCount } from './format.js';
 import { resetTo, route, setRouteLink, viewNames } from './route.js';
@@ -24,7 +25,8 @@ export function renderCurrentTab() {
 export function renderTab(view, summary) {
   const { count, alert } = tabs.get(view);
   setText(count, summary ? formatCount(summary.count, summary.complete) : '?');
-  count.title = !summary ? 'The count is unknown.' : summary.complete ? '' : 'There are more than the page can load.';
+  count.title = !summary ? 'The count is unknown.' : !summary.complete ? 'There are more than the page can load.'
+    : apiKey.get() && view !== 'cluster' ? 'The count covers only the names that your API key can read.' : '';
   const alerts = summary?.alerts.filter((a) => a.count > 0) ?? [];
   setText(alert, alerts.map((a) => `${formatCount(a.count, summary.complete)} ${a.label}`).join(', '));
   alert.dataset.severity = alerts[0]?.severity ?? '';

@@ -7,7 +7,8 @@ import { FreezeLevel, byID, setText, updateTimers } from './dom.js';
 import { formatDuration, hasQuorum, summarizeHealth } from './format.js';
 import { needsKey } from './keyprompt.js';
 
-export const connection = { lastResponseAt: 0, connected: false, everConnected: false };
+/** `lastStatusAt` is when the cluster status was last loaded, and `problem` is why it has not been loaded since. */
+export const connection = { lastResponseAt: 0, lastStatusAt: 0, problem: null, connected: false, everConnected: false };
 
 const connectionLabels = {
   locked: () => 'needs an API key',
@@ -16,12 +17,21 @@ const connectionLabels = {
     : 'connected, countdowns are paused'),
   slow: (age) => `no response for ${formatDuration(age)}`,
   lost: (age) => `disconnected for ${formatDuration(age)}`,
+  failing: () => 'cannot load the cluster status',
   waiting: () => 'connecting',
+};
+
+/** The headlines of the states in which the health of the cluster is unknown. */
+const unknownHeadlines = {
+  locked: () => 'The status is unknown without a valid API key',
+  lost: () => `${cluster.node.name} is not responding`,
+  failing: () => 'The status could not be loaded',
 };
 
 function connectionState(age, staleAge) {
   if (needsKey) return 'locked';
   if (!connection.connected) return connection.everConnected ? 'lost' : 'waiting';
+  if (connection.problem) return 'failing';
   if (age >= staleThreshold) return 'slow';
   return cluster && (!hasQuorum(cluster) || staleAge) ? 'paused' : 'live';
 }
@@ -30,26 +40,26 @@ function connectionState(age, staleAge) {
 export function renderStatus(staleAge) {
   const age = performance.now() - connection.lastResponseAt;
   const state = connectionState(age, staleAge);
+  const unknown = state in unknownHeadlines;
   const previous = byID('connection').dataset.state;
   byID('connection').dataset.state = state;
-  document.body.classList.toggle('stale', state === 'lost');
+  document.body.classList.toggle('stale', unknown);
   setText(byID('connection'), connectionLabels[state](age, staleAge));
   connection.everConnected ||= connection.connected;
-  if (state === 'lost' && previous !== 'lost') {
-    announce('Lost the connection to the sidecar.');
-    if (cluster) renderMembers(true);
-  }
+  if (state === 'lost' && previous !== 'lost') announce('Lost the connection to the sidecar.');
+  if (cluster && unknown) renderMembers(state === 'lost' ? 'unreachable' : 'unknown');
   if (connection.connected && previous === 'lost') announce('Reconnected to the sidecar.');
-  if (cluster) renderHealth(state, age, staleAge);
-  updateTimers(state === 'lost' ? FreezeLevel.all
+  if (cluster) renderHealth(state, staleAge);
+  updateTimers(unknown ? FreezeLevel.all
     : cluster && !hasQuorum(cluster) ? FreezeLevel.cluster : FreezeLevel.none);
 }
 
-function renderHealth(state, age, staleAge) {
+function renderHealth(state, staleAge) {
   const health = summarizeHealth(cluster);
-  if (state === 'lost') {
+  if (state in unknownHeadlines) {
+    const age = performance.now() - connection.lastStatusAt;
     health.details = `Everything below is ${formatDuration(age)} old. Last known state: ${health.headline}`;
-    [health.severity, health.headline] = ['unknown', `${cluster.node.name} is not responding`];
+    [health.severity, health.headline] = ['unknown', unknownHeadlines[state]()];
   } else if (staleAge) {
     const note = `The data below is ${formatDuration(staleAge)} old, and its countdowns are paused`;
     health.details = [health.details, note].filter(Boolean).join('. ');

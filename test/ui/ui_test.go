@@ -205,14 +205,7 @@ func TestPage_UnusualNames_OpenAndReleaseThatLock(t *testing.T) {
 const apiKey = "a-key-of-the-on-call-team-0123456789abcdef"
 
 func TestPage_APIKeyRequired_KeepsKeyInSessionStorage(t *testing.T) {
-	file := filepath.Join(t.TempDir(), "keys.yaml")
-	if err := os.WriteFile(file, []byte("keys:\n  - {name: oncall, key: "+apiKey+", verbs: [read], prefixes: [web]}\n"),
-		0o600); err != nil {
-		t.Fatal(err)
-	}
-	n := chaos.NewUnstarted(t, 1, "--api-auth-file", file).Nodes[0]
-	n.Start()
-	n.AwaitReady()
+	n, _ := startWithAPIKey(t)
 	n.AdminRequest("POST", "/v1/locks/web.a", "owner", "web-0", "ttl", "60s").Want(t, 201)
 	n.AdminRequest("POST", "/v1/locks/other", "owner", "web-0", "ttl", "60s").Want(t, 201)
 	p := openPage(t, n, "401", "403")
