@@ -64,7 +64,7 @@ export function createCollection(endpoints, { background, onChange }) {
   let all = null; // the result of the last successful load
   let scope = null; // {prefix, search} while the collection is shown
   let scoped = null; // the result of loadScope for the current scope
-  const pause = (slowdown) => (all?.bytes ?? 0) / bytesPerMs * slowdown;
+  const pause = () => (all?.bytes ?? 0) / bytesPerMs * (scope ? 1 : backgroundSlowdown);
   // With an API key, only the sidecar can tell a prefix that has no names from one that the key may not read.
   const needsScopedLoad = () => Boolean(all && scope
     && (all.complete ? scope.prefix && apiKey.get() : scope.prefix || scope.search));
@@ -75,7 +75,7 @@ export function createCollection(endpoints, { background, onChange }) {
     all = scope || background ? result : null;
     if (needsScopedLoad()) scopePoller.request();
     onChange();
-  }, () => pause(scope ? 1 : backgroundSlowdown));
+  }, pause);
 
   const scopePoller = createPoller(async () => {
     if (!needsScopedLoad()) return;
@@ -95,8 +95,8 @@ export function createCollection(endpoints, { background, onChange }) {
     failed: () => Boolean(poller.problem),
     /** Reports whether the last attempt to load the collection or the items of its scope failed. */
     failedInScope: () => Boolean(poller.problem || scopePoller.problem),
-    /** Returns the ms between two loads while the collection is shown. */
-    pause: () => pause(1),
+    /** Returns the ms between two loads. */
+    pause,
     refresh: poller.request,
     /** Sets the prefix and the search of the view that shows the collection, or null if no view does. */
     setScope(next) {
@@ -110,8 +110,7 @@ export function createCollection(endpoints, { background, onChange }) {
     staleAge() {
       if (!all) return 0;
       const age = performance.now() - all.startedAt + all.staleness;
-      const expectedDelay = poller.problem || all.staleness > staleThreshold ? 0
-        : pause(backgroundSlowdown) + 2 * all.duration;
+      const expectedDelay = poller.problem || all.staleness > staleThreshold ? 0 : pause() + 2 * all.duration;
       return age > staleThreshold + expectedDelay ? age : 0;
     },
   };

@@ -97,11 +97,15 @@ export function countUp(node, ms, { localTime = false, at = performance.now() } 
   startTimer(node, { ms, at, direction: 1, runsThrough, format: formatDuration });
 }
 
-/** Makes an element count down and then show `doneLabel`. The other options are those of `countUp`. */
-export function countDown(node, ms, { doneLabel = 'due', localTime = false, at = performance.now() } = {}) {
+/**
+ * Makes an element count down and then show `doneLabel`. The countdown pauses once `maxElapsed` ms have passed since
+ * `at`. The other options are those of `countUp`.
+ */
+export function countDown(node, ms, options = {}) {
+  const { doneLabel = 'due', localTime = false, at = performance.now(), maxElapsed } = options;
   const runsThrough = localTime ? FreezeLevel.cluster : FreezeLevel.none;
   const format = (remaining) => (remaining > 0 ? formatDuration(remaining) : doneLabel);
-  startTimer(node, { ms, at, direction: -1, runsThrough, format });
+  startTimer(node, { ms, at, direction: -1, runsThrough, maxElapsed, format });
 }
 
 /** Stops the timer of an element, if any, and sets its text. */
@@ -116,7 +120,7 @@ function startTimer(node, timer) {
 }
 
 function renderTimer(node, timer, now) {
-  const elapsed = freezeLevel > timer.runsThrough ? 0 : now - timer.at;
+  const elapsed = freezeLevel > timer.runsThrough ? 0 : Math.min(now - timer.at, timer.maxElapsed ?? Infinity);
   setText(node, timer.format(timer.ms + timer.direction * elapsed));
 }
 

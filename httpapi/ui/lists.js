@@ -122,7 +122,8 @@ function renderNotes(view, collection, count, filter, undecided) {
   setText(byID('list-notice'), notes);
   setVisible(byID('list-notice'), notes !== '');
   setText(byID('list-pace'), collection.pause() > pollInterval
-    ? `This list is large, so it is reloaded only every ${formatDuration(collection.pause())} or so.` : '');
+    ? `This list is large, so it is reloaded only every ${formatDuration(collection.pause())} or so. `
+      + 'Countdowns pause between reloads.' : '');
   setText(byID('list-access'), apiKey.get() ? 'Lists and counts cover only the names that your API key can read.' : '');
 
   const conditions = [

@@ -1,6 +1,7 @@
 // The tables of the list views: one row for each lock, election or value, and a heading for each group.
 
 import { nodeProblem } from './cluster.js';
+import { staleThreshold } from './collection.js';
 import { byID, countDown, countUp, el, keyedList, setBadge, setName, setStaticText, setText } from './dom.js';
 import { formatNumber, formatTime, pluralize } from './format.js';
 import { resourceLink, route, setRouteLink } from './route.js';
@@ -64,7 +65,8 @@ export function createTTLIndicator() {
     const ttl = holder.expires_in_ms + holder.last_renewed_ago_ms;
     bar.value = ttl ? holder.expires_in_ms / ttl : 0;
     bar.classList.toggle('low', bar.value < 0.5);
-    return countDown(label, holder.expires_in_ms, { at });
+    // Older data may predate a renewal, so counting down further would make a healthy holder look late.
+    return countDown(label, holder.expires_in_ms, { at, maxElapsed: Math.min(staleThreshold, ttl / 3) });
   };
   return { nodes: [label, bar], update };
 }

@@ -2,6 +2,7 @@ package ui
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 
 	"github.com/chromedp/chromedp"
@@ -10,7 +11,8 @@ import (
 )
 
 // acquireBatch acquires count locks, several per request. Their names are format applied to 0, 1, 2 and so on.
-func acquireBatch(t *testing.T, n *chaos.Node, format string, count int) {
+// extraParams are added to each request.
+func acquireBatch(t *testing.T, n *chaos.Node, format string, count int, extraParams ...string) {
 	t.Helper()
 	const namesPerRequest = 16 // the limit of the API
 	for first := 0; first < count; first += namesPerRequest {
@@ -18,7 +20,7 @@ func acquireBatch(t *testing.T, n *chaos.Node, format string, count int) {
 		for i := first; i < min(count, first+namesPerRequest); i++ {
 			params = append(params, "names", fmt.Sprintf(format, i))
 		}
-		n.Post("/v1/locks", params...).Want(t, 201)
+		n.Post("/v1/locks", append(params, extraParams...)...).Want(t, 201)
 	}
 }
 
@@ -65,4 +67,23 @@ func TestLists_ManyLocks_StayUsable(t *testing.T) {
 	p.visit("?prefix=users/") // so are some of these, but the prefix has few enough names for an exact count
 	p.awaitTexts("#view-count, #list-notice", "999 of 20,000+")
 	p.awaitTexts("#lock-rows tr:first-child th", "users/998")
+}
+
+func TestLists_RenewalBetweenReloads_IsNotShownAsDue(t *testing.T) {
+	n := chaos.Start(t, 1).Nodes[0]
+	acquireBatch(t, n, "pad/%d", 2560, "metadata.pad", strings.Repeat("x", 4000)) // reloaded about every 15 s
+	n.Hold("/v1/locks/healthy", "owner", "web-0", "ttl", "10s").Await(renderTimeout, "held")
+	p := openPage(t, n)
+	row := rowSelector("lock", "healthy")
+	p.awaitText(row, "web-0")
+	p.awaitText("#list-pace", "This list is large")
+
+	// "Held for" changes once per second, so this watches the row for longer than the TTL.
+	for range 12 {
+		heldFor := textExpr(row + " [data-label='Held for']")
+		p.awaitCondition(fmt.Sprintf("%s !== %q", heldFor, mustEvaluate[string](p, heldFor)))
+		if left := p.text(row + " .time-left"); strings.Contains(left, "due") {
+			t.Fatalf("the time left of a lock that is being renewed is %q", left)
+		}
+	}
 }
