@@ -62,6 +62,7 @@ export function numberDuplicates(items, key) {
 export function keyedList(parent, key, create) {
   const entries = new Map();
   return (items) => {
+    const focused = document.activeElement;
     const keys = new Set(items.map(key));
     for (const [k, [node]] of entries) {
       if (!keys.has(k)) {
@@ -78,6 +79,8 @@ export function keyedList(parent, key, create) {
       if (node === cursor) cursor = cursor.nextElementSibling;
       else parent.insertBefore(node, cursor);
     }
+    // Moving an element removes the focus from it.
+    if (focused !== document.activeElement && parent.contains(focused)) focused.focus({ preventScroll: true });
   };
 }
 

@@ -7,13 +7,15 @@ import { groupByPrefix, paginate, prefixLevels } from './groups.js';
 import { pollInterval } from './poller.js';
 import { navigate, resetTo, route, setRouteLink } from './route.js';
 
-const orderFreezeDuration = 3000; // ms for which rows keep their order after the mouse moves over the list
+const orderFreezeDuration = 3000; // ms for which rows keep their order after the user points or types in the list
 
-let pointerMovedAt = -orderFreezeDuration;
+let lastInputAt = -orderFreezeDuration;
 let positions = { selection: '', items: new Map(), entries: new Map() }; // the order of the last rendering, by key
 let currentPage = 1;
 
-byID('rows').addEventListener('pointermove', () => { pointerMovedAt = performance.now(); });
+for (const type of ['pointermove', 'keydown', 'keyup']) {
+  byID('rows').addEventListener(type, () => { lastInputAt = performance.now(); });
+}
 for (const [id, delta] of [['previous-page', -1], ['next-page', 1]]) {
   byID(id).addEventListener('click', () => {
     navigate({ page: currentPage + delta > 1 ? String(currentPage + delta) : '' });
@@ -60,13 +62,12 @@ function searchItems(view, items) {
 }
 
 /**
- * Sorts items by rank and groups them if `grouped` is set. While the list is hovered or focused, rows keep their
+ * Sorts items by rank and groups them if `grouped` is set. While the user moves through the list, rows keep their
  * order, so that they do not move just before a click.
  */
 function arrange(view, items, grouped) {
   const selection = JSON.stringify([route.view, route.prefix, route.search, route.filter, route.page]);
-  const frozen = selection === positions.selection
-    && (performance.now() - pointerMovedAt < orderFreezeDuration || byID('rows').contains(document.activeElement));
+  const frozen = selection === positions.selection && performance.now() - lastInputAt < orderFreezeDuration;
   const sort = (list, previous) => {
     const rank = (entry) => view.rank(entry.members?.[0] ?? entry);
     const position = (entry) => (frozen ? previous.get(entry.key) ?? previous.size : 0);

@@ -64,3 +64,16 @@ func TestJobs_BrowserClockIsAhead_AreNotOverdue(t *testing.T) {
 	runJob(t, n, "hourly", "cron", "1h", 0)
 	p.awaitText(rowSelector("job", "hourly"), "Done", "in 5")
 }
+
+func TestJobs_FailureAfterClosingDetails_RisesToTop(t *testing.T) {
+	n := chaos.Start(t, 1).Nodes[0]
+	runJob(t, n, "a", "cron", "1h", 0)
+	p := openPage(t, n)
+	p.showView("jobs")
+	p.click(rowSelector("job", "a") + " a")
+	p.click("#close")
+	p.awaitEqual("document.activeElement.dataset.name", "a")
+	runJob(t, n, "b", "cron", "1h", 1)
+	p.awaitTexts("#job-rows th a", "b", "a")
+	p.awaitEqual("document.activeElement.dataset.name", "a")
+}

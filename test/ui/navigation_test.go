@@ -142,6 +142,17 @@ func TestGroups_CommonPrefix_GroupsNames(t *testing.T) {
 	p.awaitTexts("#timelines .line > p a", "db/eu/1", "db/eu/2", "db/us/1")
 }
 
+func TestGroups_NewGroup_KeepsFocus(t *testing.T) {
+	n := chaos.Start(t, 1).Nodes[0]
+	acquire(t, n, "a/1", "b")
+	p := openPage(t, n)
+	p.awaitTexts("#lock-rows th", "a/1", "b")
+	mustEvaluate[any](p, "document.querySelector('#lock-rows a[data-name=b]').focus()")
+	acquire(t, n, "a/2")
+	p.awaitText("#lock-rows", "2 locks")
+	p.awaitEqual("document.activeElement.dataset.name", "b")
+}
+
 func TestTokens_AppearOnlyInDetail(t *testing.T) {
 	n := chaos.Start(t, 1).Nodes[0]
 	p := openPage(t, n)
