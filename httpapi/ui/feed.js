@@ -36,10 +36,10 @@ export function createFeed() {
     while (list.childElementCount > maxEvents) list.lastElementChild.remove();
     applyFilter();
   };
-  /** Shows the newest events that match the prefix and the search. */
+  /** Shows the newest events that match the prefix and the search, and the gaps, which may hide matching events. */
   const applyFilter = () => {
-    const found = [...list.children].filter(({ dataset }) => dataset.name.startsWith(prefix)
-      && matches(dataset.name, dataset.owner));
+    const found = [...list.children].filter(({ classList, dataset }) => classList.contains('gap')
+      || (dataset.name.startsWith(prefix) && matches(dataset.name, dataset.owner)));
     for (const li of list.children) li.hidden = true;
     for (const li of found.slice(0, limit)) li.hidden = false;
     setText(byID('feed-more'), `Show ${found.length - limit} more`);

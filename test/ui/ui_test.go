@@ -366,6 +366,9 @@ func TestFeed_StreamErrorOrGap_IsReported(t *testing.T) {
 	granted := n.Get("/v1/locks/a").Want(t, 200).Body.Index
 	p.awaitCondition(fmt.Sprintf("asked.length > 2 && asked[1] > %d && asked[2] === 10", granted))
 	p.awaitCondition("document.querySelectorAll('#feed .gap').length === 1")
+
+	p.search("unrelated") // the missing events might have matched
+	p.awaitTexts("#feed li", "Events are missing here: the sidecar no longer retains them.")
 }
 
 // TestFeed_HoveredOrFocused_Pauses checks that entries do not move while the user is about to click one.
