@@ -5,6 +5,12 @@ import { el, setBadge, setName, setText } from './dom.js';
 import { capitalize, formatDuration, formatPreciseDuration, formatTime } from './format.js';
 import { cell, nameCell } from './tables.js';
 
+/** Reports whether a job has failed and has not succeeded since, even if it is running again. */
+export const isFailing = (round) => Boolean(round?.failing_since);
+
+/** Reports whether a job is failing or has missed a round. */
+export const isOverdue = (round) => isFailing(round) || Date.parse(round?.overdue_at) < serverNow();
+
 /**
  * Returns the status of a job from its latest round: failed, overdue, running, done or not started. The API also
  * considers a failed job overdue, but the failure is the more useful fact.
@@ -12,7 +18,7 @@ import { cell, nameCell } from './tables.js';
 export function jobStatus(round) {
   if (!round) return 'not started';
   if (round.state === 'failed' || round.state === 'lost') return 'failed';
-  return round.overdue_at && Date.parse(round.overdue_at) < serverNow() ? 'overdue' : round.state;
+  return isOverdue(round) ? 'overdue' : round.state;
 }
 
 const severities = { failed: 'bad', overdue: 'warn', running: 'info', done: 'good' };
@@ -30,7 +36,7 @@ export function explainJobStatus(round) {
     round.state === 'failed' && `exit code ${round.exit_code}`,
     round.state === 'lost' && 'did not finish',
     overdue && `by ${timeSince(round.overdue_at)}`,
-    overdue && round.state === 'running' && 'running now',
+    overdue && round.state === 'running' && (isFailing(round) ? 'running now after a failure' : 'running now'),
     round.attempt > 1 && `attempt ${round.attempt}`,
   ].filter(Boolean).join(', ');
 }

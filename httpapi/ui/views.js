@@ -1,7 +1,7 @@
 // The list views: what each one loads, how it orders and filters its items, and how it renders them.
 
 import { countHolders, holdersOf, maxListedHolders } from './format.js';
-import { createJobRow, jobStatus } from './jobs.js';
+import { createJobRow, isFailing, isOverdue } from './jobs.js';
 import { createElectionRow, createLockRow, createTable, createValueRow } from './tables.js';
 import { renderTimelines } from './timelineview.js';
 
@@ -13,7 +13,6 @@ const values = { path: 'v1/values', field: 'values', kind: 'lock', pick: ({ valu
 
 const holderOwners = (item) => holdersOf(item).map((holder) => holder.owner);
 const omitsHolders = (item) => countHolders(item) > holdersOf(item).length;
-const hasStatus = (status) => (job) => jobStatus(job.round) === status;
 
 /**
  * The list views by name. Items with a higher `rank` are listed first. A filter that has a `severity` is also counted
@@ -44,10 +43,10 @@ export const listViews = {
     noun: 'job',
     endpoints: [jobs],
     owners: (job) => (job.round ? [job.round.owner] : []),
-    rank: (job) => ({ failed: 2, overdue: 1 })[jobStatus(job.round)] ?? 0,
+    rank: (job) => (isFailing(job.round) ? 2 : isOverdue(job.round) ? 1 : 0),
     filters: [
-      { id: 'failed', label: 'failed', severity: 'bad', test: hasStatus('failed') },
-      { id: 'overdue', label: 'overdue', severity: 'warn', test: hasStatus('overdue') },
+      { id: 'failed', label: 'failed', severity: 'bad', test: (job) => isFailing(job.round) },
+      { id: 'overdue', label: 'overdue', severity: 'warn', test: (job) => isOverdue(job.round) },
       { id: 'running', label: 'running', test: (job) => job.round?.state === 'running' },
     ],
     emptyHint: 'A job appears here once it has been started with sidelock run --once-per or --round.',

@@ -32,7 +32,7 @@ func TestJobs_FailedOrOverdue_StandOut(t *testing.T) {
 	n.AdminRequest("DELETE", "/v1/locks/e-lost/holders/"+strconv.FormatUint(lost.Body.Token, 10),
 		"message", "stuck", "immediate", "true").Want(t, 200)
 	p := openPage(t, n)
-	p.awaitTexts("#nav-jobs .alert[data-severity=bad]", "2 failed, 1 overdue") // visible from any view
+	p.awaitTexts("#nav-jobs .alert[data-severity=bad]", "2 failed, 3 overdue") // visible from any view
 
 	p.showView("jobs")
 	p.awaitTexts("#job-rows th a", "d-failed", "e-lost", "c-overdue", "a-done", "b-running")
@@ -44,16 +44,17 @@ func TestJobs_FailedOrOverdue_StandOut(t *testing.T) {
 		[...document.querySelectorAll('#job-rows tr')].map(row => getComputedStyle(row).backgroundColor))`, "0,0,2,3,3")
 
 	p.click("#filters [data-filter=overdue]")
-	p.awaitTexts("#job-rows th a", "c-overdue")
+	p.awaitTexts("#job-rows th a", "d-failed", "e-lost", "c-overdue") // as in "sidelock jobs"
 	p.click("#filters [data-filter=failed]")
 	p.click(rowSelector("job", "d-failed") + " a")
 	p.awaitText("#detail .job", "Failed", "exit code 3", "Failing since", "2026-12-22T03:00")
 
 	next := n.Post("/v1/locks/d-failed", "owner", "cron", "round", "2026-12-23T03:00", "next_run_in", "1h").Want(t, 201)
-	p.awaitText("#detail .job", "Overdue", "running now") // it has not succeeded yet
+	p.awaitText("#detail .job", "Overdue", "running now")                      // it has not succeeded yet
+	p.awaitText(rowSelector("job", "d-failed"), "running now after a failure") // it still matches the filter
 	n.Delete("/v1/locks/d-failed", "lease", next.Body.Lease, "exit_code", "0").Want(t, 200)
 	p.awaitTexts("#job-rows th a", "e-lost")
-	p.awaitTexts("#nav-jobs .alert", "1 failed, 1 overdue")
+	p.awaitTexts("#nav-jobs .alert", "1 failed, 2 overdue")
 }
 
 func TestJobs_BrowserClockIsAhead_AreNotOverdue(t *testing.T) {
