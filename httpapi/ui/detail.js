@@ -1,7 +1,7 @@
 // The detail panel for a lock or election: holders, waiters, history, reasons for losses, and the force-release
 // command.
 
-import { getJSON } from './api.js';
+import { getJSON, serverNow } from './api.js';
 import { cluster, nodeProblem, readOptions } from './cluster.js';
 import {
   byID, countUp, el, keyedList, numberDuplicates, ownerElement, setBadge, setName, setStaticText, setText, setVisible,
@@ -100,7 +100,7 @@ function createDetailPanel(resource) {
   const setHistory = (history, state) => {
     const timeline = buildTimeline(history, state);
     const rows = timeline.list.length ? [{ ...resource, timeline }] : [];
-    chart.draw(rows, Date.now() - autoRange([timeline]), Date.now());
+    chart.draw(rows, serverNow() - autoRange([timeline]), serverNow());
     setVisible(chartTitle, timeline.list.length > 0);
     const abnormal = history.abnormal_events.filter((e) => isFailure(e.event) || e.message);
     const grantedAt = new Map([...history.abnormal_events, ...history.events].filter((e) => e.event === 'granted')

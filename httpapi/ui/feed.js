@@ -1,5 +1,6 @@
 // The list of events, newest first.
 
+import { serverNow } from './api.js';
 import { byID, el, ownerElement, setText, setVisible } from './dom.js';
 import { createMatcher, formatPreciseDuration, formatTime, isFailure, pluralize } from './format.js';
 import { resourceLink } from './route.js';
@@ -66,7 +67,8 @@ export function createFeed() {
     },
     /** Adds cluster changes, which are not part of the stream. */
     addClusterChanges(changes) {
-      for (const change of changes) enqueue({ event: 'cluster', at: new Date().toISOString(), ...change });
+      const at = new Date(serverNow()).toISOString();
+      for (const change of changes) enqueue({ event: 'cluster', at, ...change });
     },
     /** Marks a gap in the events, unless no event precedes it. */
     markGap() {

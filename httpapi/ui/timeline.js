@@ -1,5 +1,6 @@
 // The timeline: one bar for each grant of a resource, preceded by the time that its holder waited.
 
+import { serverNow } from './api.js';
 import { el, keyedList, setText, setVisible, withBreakPoints } from './dom.js';
 import { formatDuration, formatPreciseDuration, formatTime, holdersOf, isTerminalEvent, pluralize } from './format.js';
 import { resourceLink } from './route.js';
@@ -54,7 +55,7 @@ export function buildTimeline(history, state) {
     });
   }
   const waiters = (state.queue ?? state.candidates ?? []).map((w, i) => ({
-    key: `${w.owner} ${i}`, owner: w.owner, from: null, to: null, status: 'waiting', since: Date.now() - w.waited_ms,
+    key: `${w.owner} ${i}`, owner: w.owner, from: null, to: null, status: 'waiting', since: serverNow() - w.waited_ms,
   }));
   const list = [...[...byToken.values()].map((g) => ({ ...g, since: g.from - g.waited })), ...waiters];
   const complete = history.events.length < historyLength;
@@ -62,17 +63,17 @@ export function buildTimeline(history, state) {
   return { list: list.sort((a, b) => a.since - b.since), retainedFrom };
 }
 
-/** Returns a range in ms that covers all grants, or most of them if a few are much older. */
-export function autoRange(timelines) {
-  const ages = timelines.flatMap((timeline) => timeline.list.map((g) => Date.now() - g.since)).sort((a, b) => a - b);
+/** Returns a range in ms that covers all grants before `until`, or most of them if a few are much older. */
+export function autoRange(timelines, until = serverNow()) {
+  const ages = timelines.flatMap((timeline) => timeline.list.map((g) => until - g.since)).sort((a, b) => a - b);
   const [p80, oldest] = [ages[Math.floor((ages.length - 1) * 0.8)] ?? minute, ages.at(-1) ?? minute];
   return Math.max(minute / 6, 1.02 * (oldest < 4 * p80 ? oldest : p80));
 }
 
 /** Describes a grant in a sentence. */
 function describeGrant(g) {
-  if (g.status === 'waiting') return `${g.owner} has been waiting for ${formatDuration(Date.now() - g.since)}`;
-  const held = formatPreciseDuration((g.to ?? Date.now()) - g.from);
+  if (g.status === 'waiting') return `${g.owner} has been waiting for ${formatDuration(serverNow() - g.since)}`;
+  const held = formatPreciseDuration(Math.max(0, (g.to ?? serverNow()) - g.from));
   return [
     `${g.owner} ${g.to === null ? 'has held it for' : 'held it for'} ${held}, from ${formatTime(g.from)}`,
     g.waited > 0 && `had waited ${formatPreciseDuration(g.waited)}`,
@@ -172,7 +173,7 @@ export function createChart({ showNames }) {
 
 function summarize(list) {
   const grants = list.filter((g) => g.from);
-  const longest = Math.max(0, ...list.map((g) => (g.from ? g.waited : Date.now() - g.since)));
+  const longest = Math.max(0, ...list.map((g) => (g.from ? g.waited : serverNow() - g.since)));
   return [pluralize(grants.length, 'grant'),
     longest >= 1 && `longest wait ${formatPreciseDuration(Math.round(longest))}`].filter(Boolean).join(', ');
 }

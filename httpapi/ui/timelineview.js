@@ -1,6 +1,6 @@
 // The Timeline view: a timeline for each lock and election on the current page, and the controls for the time range.
 
-import { getJSON } from './api.js';
+import { getJSON, serverNow } from './api.js';
 import { readOptions } from './cluster.js';
 import { byID, el } from './dom.js';
 import { formatDuration, resourcePath } from './format.js';
@@ -42,20 +42,21 @@ export function renderTimelines(rows) {
 function draw() {
   const rows = items.filter((item) => cache.has(item.key))
     .map(({ key, kind, name }) => ({ kind, name, timeline: cache.get(key).timeline }));
-  if (!route.range && !route.until) autoRangeMs = autoRange(rows.map((row) => row.timeline));
-  const until = route.until || Date.now();
+  const until = route.until || serverNow();
+  if (!route.range) autoRangeMs = autoRange(rows.map((row) => row.timeline), until);
   chart.draw(rows, until - (route.range || autoRangeMs), until);
 }
 
 /** Moves the time range by half its length. */
 function shiftRange(direction) {
   const range = route.range || (timeRanges.find((r) => r >= autoRangeMs) ?? timeRanges.at(-1));
-  const until = (route.until || Date.now()) + direction * range / 2;
-  navigate({ range: String(range), until: until < Date.now() ? new Date(until).toISOString() : '' });
+  const until = (route.until || serverNow()) + direction * range / 2;
+  navigate({ range: String(range), until: until < serverNow() ? new Date(until).toISOString() : '' });
 }
 
 byID('timelines').append(chart.node);
 byID('range').append(...timeRanges.map((r) => el('option', { value: r }, formatDuration(r).replace(/ 00[mhs]$/, ''))));
-byID('range').addEventListener('change', (e) => navigate({ range: e.target.value }));
+byID('range').addEventListener('change', ({ target }) =>
+  navigate(target.value ? { range: target.value } : { range: '', until: '' }));
 byID('earlier').addEventListener('click', () => shiftRange(-1));
 byID('later').addEventListener('click', () => shiftRange(1));

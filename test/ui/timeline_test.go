@@ -118,3 +118,22 @@ func TestTimeline_EachEndReason_ShowsBar(t *testing.T) {
 	mustEvaluate[any](p, "history.back()")
 	p.awaitCondition("!new URLSearchParams(location.search).has('until') && document.querySelector('#later').disabled")
 }
+
+func TestTimeline_BrowserClockIsBehind_ShowsHeldLock(t *testing.T) {
+	n := chaos.Start(t, 1).Nodes[0]
+	acquire(t, n, "a")
+	p := openPage(t, n)
+	mustEvaluate[any](p, "{const now = Date.now; Date.now = () => now() - 10 * 60 * 1000}")
+	p.showView("timeline")
+	p.click("#timelines .bar.held:not([hidden]) a")
+	p.awaitCondition("document.querySelector('#detail .bar.held:not([hidden])')")
+}
+
+func TestTimeline_AutomaticRange_ReturnsToPresent(t *testing.T) {
+	p := openPage(t, chaos.Start(t, 1).Nodes[0])
+	p.showView("timeline")
+	p.click("#earlier")
+	p.awaitCondition("new URLSearchParams(location.search).has('until')")
+	mustEvaluate[any](p, "{const s = document.querySelector('#range'); s.value = ''; s.dispatchEvent(new Event('change'))}")
+	p.awaitEqual("location.search", "?view=timeline")
+}
