@@ -48,7 +48,7 @@ const stream = createStream(feed, {
     if (e.event === 'keepalive') return;
     collections[route.view]?.refresh();
     detailPoller.request();
-    clientPoller.request();
+    if (route.view === 'cluster') clientPoller.request(); // periodic polls are enough for the navigation
   },
   onInterrupted: clusterPoller.request, // determines whether the sidecar is down or only the stream broke
   onUnauthorized,
@@ -121,6 +121,7 @@ function onRouteChange(previous) {
   }
   if (previous?.view !== route.view) listViews[previous?.view]?.render([]);
   for (const [name, collection] of Object.entries(collections)) collection.setScope(name === route.view ? scope : null);
+  if (route.view === 'cluster') clientPoller.request();
   feed.setScope(scope);
   showDetail(route.detail);
   renderCurrentTab();

@@ -66,10 +66,11 @@ function createDetailPanel(resource) {
   const events = el('ol', { class: 'history' });
   const chart = createChart({ showNames: false });
   const chartTitle = el('h3', { hidden: true }, 'Timeline');
+  const chartNote = el('p', { class: 'secondary', hidden: true });
   const lossesTitle = el('h3', { hidden: true }, 'Recent losses');
   const eventsTitle = el('h3', { hidden: true }, 'Recent events');
   byID('detail-body').replaceChildren(state, value, job.node, holders, queueTitle, queue, chartTitle, chart.node,
-    lossesTitle, losses, eventsTitle, events);
+    chartNote, lossesTitle, losses, eventsTitle, events);
   setName(byID('detail-title'), resource.name);
 
   const renderHolders = keyedList(holders, (h) => String(h.token), (h) => createHolderItem(resource, h));
@@ -102,6 +103,8 @@ function createDetailPanel(resource) {
     const rows = timeline.list.length ? [{ ...resource, timeline }] : [];
     chart.draw(rows, serverNow() - autoRange([timeline]), serverNow());
     setVisible(chartTitle, timeline.list.length > 0);
+    setText(chartNote, timeline.omitted);
+    setVisible(chartNote, timeline.omitted !== '');
     const abnormal = history.abnormal_events.filter((e) => isFailure(e.event) || e.message);
     const grantedAt = new Map([...history.abnormal_events, ...history.events].filter((e) => e.event === 'granted')
       .map((e) => [e.token, Date.parse(e.at)]));

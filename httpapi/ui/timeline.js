@@ -2,7 +2,10 @@
 
 import { serverNow } from './api.js';
 import { el, keyedList, setText, setVisible, withBreakPoints } from './dom.js';
-import { formatDuration, formatPreciseDuration, formatTime, holdersOf, isTerminalEvent, pluralize } from './format.js';
+import {
+  countHolders, countWaiters, formatDuration, formatPreciseDuration, formatTime, holdersOf, isTerminalEvent,
+  pluralize, waitersOf,
+} from './format.js';
 import { resourceLink } from './route.js';
 
 const minute = 60000;
@@ -17,6 +20,7 @@ const tickSteps = [minute / 60, minute / 12, minute / 6, minute / 4, minute / 2,
 const maxTicks = 6;
 const tickLabelWidth = 60; // px; a tick that is closer to the right edge has no label
 const historyLength = 32; // events retained per resource; see HistoryLength
+const maxBars = 20; // per resource, for waiters and again for holders that the history has dropped
 
 const statusByEvent = {
   released: 'released',
@@ -29,7 +33,7 @@ const statusByEvent = {
 
 /**
  * Returns the grants in a history and the waiting requests, oldest first. Times are Unix milliseconds. `to` is null
- * while a grant is held.
+ * while a grant is held. `omitted` says how many holders and waiters are left out, and is empty if none are.
  * @param {any} state the current state of the lock or election
  */
 export function buildTimeline(history, state) {
@@ -47,20 +51,30 @@ export function buildTimeline(history, state) {
     }
     byToken.set(e.token, Object.assign(g, { waited: e.waited_ms, via: e.via_node }));
   }
-  for (const h of holdersOf(state)) { // with many holders, the history may have dropped some grants
+  for (const h of holdersOf(state).slice(0, maxBars)) { // with many holders, the history may have dropped some grants
     if (h.end_reason || byToken.has(h.token)) continue;
     byToken.set(h.token, {
       key: String(h.token), owner: h.owner, from: Date.parse(h.granted_at), to: null, status: 'held', waited: 0,
       via: h.via_node,
     });
   }
-  const waiters = (state.queue ?? state.candidates ?? []).map((w, i) => ({
+  const longestWaiting = waitersOf(state).toSorted((a, b) => b.waited_ms - a.waited_ms).slice(0, maxBars);
+  const waiters = longestWaiting.map((w, i) => ({
     key: `${w.owner} ${i}`, owner: w.owner, from: null, to: null, status: 'waiting', since: serverNow() - w.waited_ms,
   }));
   const list = [...[...byToken.values()].map((g) => ({ ...g, since: g.from - g.waited })), ...waiters];
   const complete = history.events.length < historyLength;
   const retainedFrom = complete ? 0 : Date.parse(history.events[0].at);
-  return { list: list.sort((a, b) => a.since - b.since), retainedFrom };
+  return { list: list.sort((a, b) => a.since - b.since), retainedFrom, omitted: describeOmitted(state, list) };
+}
+
+function describeOmitted(state, list) {
+  const drawn = (status) => list.filter((g) => g.status === status).length;
+  const holders = countHolders(state) - holdersOf(state).filter((h) => h.end_reason).length - drawn('held');
+  const waiters = countWaiters(state) - drawn('waiting');
+  const parts = [holders > 0 && pluralize(holders, 'more holder'), waiters > 0 && pluralize(waiters, 'more waiter')]
+    .filter(Boolean);
+  return parts.length ? `${parts.join(' and ')} not shown` : '';
 }
 
 /** Returns a range in ms that covers all grants before `until`, or most of them if a few are much older. */
@@ -143,7 +157,7 @@ export function createChart({ showNames }) {
       lane.classList.toggle('dense', lanes > 6);
       unknown.style.width = percent(scale(timeline.retainedFrom));
       renderBars(timeline.list);
-      setText(note, (initial.kind === 'election' ? 'election, ' : '') + summarize(timeline.list));
+      setText(note, (initial.kind === 'election' ? 'election, ' : '') + summarize(timeline));
       const links = [...bars.querySelectorAll('li:not([hidden]) a')];
       if (!links.some((a) => a.tabIndex === 0)) links.at(-1)?.setAttribute('tabindex', 0);
     }];
@@ -171,11 +185,11 @@ export function createChart({ showNames }) {
     } };
 }
 
-function summarize(list) {
+function summarize({ list, omitted }) {
   const grants = list.filter((g) => g.from);
   const longest = Math.max(0, ...list.map((g) => (g.from ? g.waited : serverNow() - g.since)));
   return [pluralize(grants.length, 'grant'),
-    longest >= 1 && `longest wait ${formatPreciseDuration(Math.round(longest))}`].filter(Boolean).join(', ');
+    longest >= 1 && `longest wait ${formatPreciseDuration(Math.round(longest))}`, omitted].filter(Boolean).join(', ');
 }
 
 /** Moves the focus between bars: left and right in time, up and down between resources. */

@@ -3,30 +3,41 @@
 import { getJSON, serverNow } from './api.js';
 import { readOptions } from './cluster.js';
 import { byID, el } from './dom.js';
-import { formatDuration, resourcePath } from './format.js';
+import { countWaiters, formatDuration, resourcePath } from './format.js';
 import { createPoller } from './poller.js';
 import { navigate, route } from './route.js';
 import { autoRange, buildTimeline, createChart, timeRanges } from './timeline.js';
 
+const rowsPerPoll = 10;
+const pausePerRequest = 100; // ms; limits the average load on the sidecar to 10 requests per second
+
 const chart = createChart({ showNames: true });
-const cache = new Map(); // by key: {index, timeline}
+const cache = new Map(); // by key: {index, fetchedAt, timeline}
+let requestCount = 0; // requests sent by the latest poll
 let items = [];
 let autoRangeMs = timeRanges[0]; // the current automatic range
 
 const changedItems = () => items.filter((item) => cache.get(item.key)?.index !== item.index);
 
-// The histories are fetched one at a time, which leaves the browser's other connections for the cluster status.
+// The histories are fetched one at a time, which leaves the browser's other connections for the cluster status. The
+// least recently fetched ones go first, so that busy rows cannot starve the others.
 const historyPoller = createPoller(async () => {
-  for (const [i, item] of changedItems().entries()) {
+  const fetchedAt = (item) => cache.get(item.key)?.fetchedAt ?? 0;
+  requestCount = 0;
+  for (const item of changedItems().sort((a, b) => fetchedAt(a) - fetchedAt(b)).slice(0, rowsPerPoll)) {
     if (!items.some(({ key }) => key === item.key)) continue; // the user has moved on
-    const options = await readOptions();
-    const history = await getJSON(`${resourcePath(item)}/history`, options);
-    const state = item.queue_length || item.candidate_count ? (await getJSON(resourcePath(item), options)).body : item;
-    cache.set(item.key, { index: item.index, timeline: buildTimeline(history.body, state) });
-    if (i % 10 === 9) draw(); // shows progress on a slow connection
+    const history = await fetchCounted(`${resourcePath(item)}/history`);
+    const state = countWaiters(item) ? await fetchCounted(resourcePath(item)) : item;
+    cache.set(item.key, { index: item.index, fetchedAt: performance.now(), timeline: buildTimeline(history, state) });
   }
+  if (changedItems().length) historyPoller.request();
   draw();
-});
+}, () => requestCount * pausePerRequest);
+
+async function fetchCounted(path) {
+  requestCount++;
+  return (await getJSON(path, await readOptions())).body;
+}
 
 /** Renders the timelines for one page of rows, and fetches the histories that have changed. */
 export function renderTimelines(rows) {

@@ -261,6 +261,16 @@ func (p *page) strike(key string) {
 	}
 }
 
+// recordRequests makes the page append {url, at} to the global array "requests" for each API request from now on.
+func (p *page) recordRequests() {
+	p.t.Helper()
+	mustEvaluate[any](p, `{
+		const real = fetch;
+		window.requests = [];
+		window.fetch = (url, options) => (requests.push({url, at: performance.now()}), real(url, options));
+	}`)
+}
+
 // rowSelector returns the CSS selector for the table row of a lock, an election, a job or a value.
 func rowSelector(kind, name string) string {
 	return fmt.Sprintf("#%s-rows tr:has(a[data-name='%s'])", kind, name)

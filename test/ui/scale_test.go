@@ -87,3 +87,20 @@ func TestLists_RenewalBetweenReloads_IsNotShownAsDue(t *testing.T) {
 		}
 	}
 }
+
+func TestEvents_OutsideClusterView_DoNotRequestClients(t *testing.T) {
+	n := chaos.Start(t, 1).Nodes[0]
+	p := openPage(t, n)
+	p.awaitTexts("#nav-locks", "Locks 0")
+	p.recordRequests()
+	for i := range 12 {
+		acquire(t, n, fmt.Sprintf("lock-%d", i))
+		p.awaitTexts("#nav-locks", fmt.Sprintf("Locks %d", i+1))
+	}
+	// The clients and the cluster status are polled at the same interval.
+	const count = "requests.filter(r => r.url.startsWith(%q)).length"
+	clients := mustEvaluate[int](p, fmt.Sprintf(count, "v1/clients"))
+	if polls := mustEvaluate[int](p, fmt.Sprintf(count, "v1/cluster")); clients > polls+3 {
+		t.Errorf("the page requested the clients %d times during %d polls", clients, polls)
+	}
+}

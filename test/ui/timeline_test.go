@@ -137,3 +137,32 @@ func TestTimeline_AutomaticRange_ReturnsToPresent(t *testing.T) {
 	mustEvaluate[any](p, "{const s = document.querySelector('#range'); s.value = ''; s.dispatchEvent(new Event('change'))}")
 	p.awaitEqual("location.search", "?view=timeline")
 }
+
+func TestTimeline_ManyWaiters_LimitsBars(t *testing.T) {
+	n := chaos.Start(t, 1).Nodes[0]
+	acquire(t, n, "a")
+	for i := range 25 {
+		n.Hold("/v1/locks/a", "owner", fmt.Sprintf("waiter-%d", i)).Await(renderTimeout, "queued")
+	}
+	p := openPage(t, n)
+	p.visit("?view=timeline&lock=a")
+	for _, chart := range []string{"#timelines", "#detail"} {
+		p.awaitEqual("document.querySelectorAll('"+chart+" .bar.waiting').length", "20")
+		p.awaitText(chart, "5 more waiters not shown")
+	}
+}
+
+func TestTimeline_ManyRows_PacesRequests(t *testing.T) {
+	n := chaos.Start(t, 1).Nodes[0]
+	acquireBatch(t, n, "lock-%02d", 30)
+	p := openPage(t, n)
+	p.recordRequests()
+	p.showView("timeline")
+	p.awaitEqual("document.querySelectorAll('#timelines .line').length", "30")
+	// A slow machine can only lower the rate.
+	busiestSecond := mustEvaluate[int](p, `Math.max(...requests.map(first =>
+		requests.filter(r => r.url.includes('/history') && r.at >= first.at && r.at < first.at + 900).length))`)
+	if busiestSecond < 1 || busiestSecond > 10 {
+		t.Errorf("the page requested %d histories within a second, want 1 to 10", busiestSecond)
+	}
+}
