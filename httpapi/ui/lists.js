@@ -2,7 +2,9 @@
 
 import { apiKey } from './api.js';
 import { byID, el, keyedList, setText, setVisible } from './dom.js';
-import { capitalize, createMatcher, formatCount, formatDuration, formatNumber, maxListedHolders, pluralize } from './format.js';
+import {
+  capitalize, createMatcher, formatCount, formatDuration, formatNumber, maxListedHolders, pluralize,
+} from './format.js';
 import { groupByPrefix, paginate, prefixLevels } from './groups.js';
 import { pollInterval } from './poller.js';
 import { navigate, resetTo, route, setRouteLink } from './route.js';

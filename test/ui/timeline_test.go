@@ -134,7 +134,8 @@ func TestTimeline_AutomaticRange_ReturnsToPresent(t *testing.T) {
 	p.showView("timeline")
 	p.click("#earlier")
 	p.awaitCondition("new URLSearchParams(location.search).has('until')")
-	mustEvaluate[any](p, "{const s = document.querySelector('#range'); s.value = ''; s.dispatchEvent(new Event('change'))}")
+	mustEvaluate[any](p,
+		"{const s = document.querySelector('#range'); s.value = ''; s.dispatchEvent(new Event('change'))}")
 	p.awaitEqual("location.search", "?view=timeline")
 }
 
