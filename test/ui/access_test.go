@@ -55,7 +55,7 @@ func TestAccess_PrefixOutsideKey_ShowsError(t *testing.T) {
 
 	p.visit("?view=jobs&filter=failed&prefix=backup/")
 	p.awaitText("#notice", "API key oncall has no access", "backup/")
-	p.awaitTexts("#view-count, #list-empty", "The jobs could not be loaded.")
+	p.awaitTexts("#view-count, #list-empty", "", "The jobs could not be loaded.")
 	p.click("#breadcrumbs a")
 	p.awaitTexts("#notice, #view-count", "0 total")
 	p.awaitText("#list-access", "only the names that your API key can read")
