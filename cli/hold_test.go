@@ -15,8 +15,8 @@ import (
 	"github.com/sidelock/sidelock/client"
 )
 
-// shortWait is long enough for a few connection attempts.
-const shortWait = 200 * time.Millisecond
+// connectWait is long enough for a few connection attempts.
+const connectWait = 200 * time.Millisecond
 
 // A script must not hang because of a wrong address.
 func TestRun_NoSidecarInTime_Fails(t *testing.T) {
@@ -37,7 +37,7 @@ func TestRun_NoSidecarInTime_Fails(t *testing.T) {
 		h.progress.start = time.Now().Add(-sidecarWaitTimeout)
 		h.progress.sidecarReached, h.progress.sidecarTimeout = tc.reached, tc.within
 		_, err = h.acquire(func(ctx context.Context) (grant, error) {
-			ctx, cancel := context.WithTimeoutCause(ctx, shortWait, waitTimeoutError(shortWait))
+			ctx, cancel := context.WithTimeoutCause(ctx, connectWait, waitTimeoutError(connectWait))
 			defer cancel()
 			return h.client.Lock(ctx, "nightly", h.options)
 		})
