@@ -14,7 +14,9 @@ type doctorCommand struct{ serveCommand }
 
 const doctorHelp = `Diagnose why a sidecar cannot start or join. Checks the configuration, disk,
 ports, certificates and peers. Run it with the same flags, environment variables
-and configuration file as serve.`
+and configuration file as serve.
+
+To check a running cluster, such as that of sidelock dev, use sidelock status.`
 
 // Run prints a line for each finding. It returns an error if any check failed.
 func (v *doctorCommand) Run(ctx context.Context, c *invocation) error {

@@ -171,6 +171,9 @@ func rejectUnknownCommand(parent *cobra.Command, args []string) error {
 	if slices.Contains([]string{"leave", "stop"}, args[0]) {
 		return fmt.Errorf("unknown command %s: to stop a sidecar, send it SIGTERM", args[0])
 	}
+	if args[0] == "lock" && !parent.HasParent() { // the name that etcdctl and consul use
+		return errors.New("unknown command lock: to hold a lock while a command runs, use `sidelock run NAME -- CMD`")
+	}
 	if similar := parent.SuggestionsFor(args[0]); len(similar) > 0 {
 		return fmt.Errorf("unknown command %s, did you mean %q?", args[0], similar[0])
 	}

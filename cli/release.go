@@ -16,7 +16,7 @@ import (
 // clients.
 type releaseCommand struct {
 	Name      string
-	Force     bool   `flag:"force" required:"" help:"Required, because this revokes the grants of other clients. To release your own, use the API with your lease ID."`
+	Force     bool   `flag:"force" help:"Required, because this revokes the grants of other clients. To release your own, use the API with your lease ID."`
 	Kind      string `flag:"kind" placeholder:"KIND" enum:"lock,election" default:"lock" help:"Kind of resource: lock or election."`
 	Token     uint64 `flag:"token" placeholder:"T" help:"Fencing token of the grant. Required with NAME. Without it, the command only lists the holders."`
 	Message   string `flag:"message" placeholder:"TEXT" help:"Reason, which is sent to the holder and recorded in the history. Required. Without it, the command only lists the holders."`
@@ -31,7 +31,7 @@ type releaseCommand struct {
 // NAME is given without --token.
 func (l *releaseCommand) Run(ctx context.Context, c *invocation) error {
 	if !l.Force {
-		return c.flagError("force", "is required, because this revokes the grants of other clients")
+		return usageError("--force is required, because this revokes the grants of other clients")
 	}
 	if many := l.Prefix != "" || l.Owner != ""; many == (l.Name != "") || many && l.Token != 0 {
 		return usageError("select either one grant with NAME and --token, or several with --prefix or --owner")

@@ -34,6 +34,7 @@ func TestUsage_Mistake_FailsBeforeAnyRequest(t *testing.T) {
 		{"unknown command", nil, []string{"bogus"}, "unknown command bogus; see `sidelock --help`"},
 		{"misspelt command", nil, []string{"statuss"}, `unknown command statuss, did you mean "status"?`},
 		{"command to stop", nil, []string{"leave"}, "unknown command leave: to stop a sidecar, send it SIGTERM"},
+		{"command of etcdctl and consul", nil, []string{"lock", "a", "--", "true"}, "use `sidelock run NAME -- CMD`"},
 		{"no lock", nil, []string{"run", "--", "true"}, "NAME is missing; usage: sidelock run NAME… [flags] -- CMD…"},
 		{"bad lock", nil, []string{"run", "a\x1bb", "--", "true"}, `"a\x1bb" is not a valid name`},
 		{"under another lock", []string{"SIDELOCK_LOCK=a", "FENCING_TOKEN=1"}, []string{"run", "--", "true"}, "NAME is missing; usage: sidelock run NAME… [flags] -- CMD…"},
@@ -66,7 +67,7 @@ func TestUsage_Mistake_FailsBeforeAnyRequest(t *testing.T) {
 		{"a command where none is run", nil, []string{"locks", "--", "true"}, "unexpected argument true"},
 		{"bad format", nil, []string{"locks", "--output", "xml"}, `--output: "xml" is not one of text, json`},
 		{"bad kind", nil, []string{"watch", "--kind", "lease"}, `--kind: "lease" is not one of lock, election`},
-		{"no force", nil, []string{"release", "a"}, `required flag(s) "force" not set`},
+		{"no force", nil, []string{"release", "a"}, "--force is required, because this revokes the grants of other clients"},
 		{"a name and a selection", nil, []string{"release", "--force", "a", "--prefix", "b"}, "either one grant with NAME and --token, or several with --prefix"},
 		{"bad token", nil, []string{"release", "--force", "a", "--token", "x", "--message", "y"}, `--token: "x" is not a whole number`},
 		{"no home", []string{"HOME="}, []string{"recover"}, "--data-dir: "},
@@ -93,7 +94,7 @@ func TestEnv_CommandLineOnlyFlag_IgnoresVariable(t *testing.T) {
 	if out.code != ExitUsage {
 		t.Errorf("exit code %d", out.code)
 	}
-	mustContain(t, out.stderr, `required flag(s) "force" not set`, "environment variable SIDELOCK_FORCE is not known")
+	mustContain(t, out.stderr, "--force is required", "environment variable SIDELOCK_FORCE is not known")
 }
 
 func TestEnv_VariablesSetByRun_CauseNoWarning(t *testing.T) {
