@@ -171,11 +171,16 @@ func (c *cluster) roles(m *machine) (primary, standby *machine, err error) {
 }
 
 // switchover promotes the standby, like `patronictl switchover`. It retries because on a busy machine Patroni can
-// reject the request if the standby does not respond in time.
+// reject the request if the standby does not respond in time. A request that fails may still take effect, after which
+// Patroni rejects every retry because it names the former primary.
 func (c *cluster) switchover(primary, standby *machine) {
 	c.Helper()
 	body := fmt.Sprintf(`{"leader": %q, "candidate": %q}`, primary.name, standby.name)
+	promotions := len(standby.logged("promoted self to leader"))
 	chaos.EventuallyWithSlowPoll(c, healthyTimeout, "a switchover", func() error {
+		if len(standby.logged("promoted self to leader")) > promotions {
+			return nil
+		}
 		resp, err := http.Post("http://"+primary.rest+"/switchover", "application/json", strings.NewReader(body))
 		if err != nil {
 			return err
