@@ -74,8 +74,10 @@ func TestLock_PipelineNeverResponds_FallsBackToUnary(t *testing.T) {
 	forward := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: n.API})
 	forward.FlushInterval = -1
 	over := make(chan struct{})
+	var pipelines atomic.Int32
 	proxy := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path == "/v1/pipeline" {
+			pipelines.Add(1)
 			<-over
 			return
 		}
@@ -88,12 +90,11 @@ func TestLock_PipelineNeverResponds_FallsBackToUnary(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer c.Close()
-	began := time.Now()
 	for range 3 {
 		mustRelease(t, mustHold(t, c, "nightly", LockOptions{}))
 	}
-	if took := time.Since(began); took > pipelineFirstResponseTimeout+time.Second {
-		t.Errorf("three locks took %v", took)
+	if got := pipelines.Load(); got != 1 {
+		t.Errorf("the client opened %d pipelines for three locks, want 1", got)
 	}
 }
 
