@@ -99,6 +99,9 @@ func TestElector_SIGTERM_ReportsNoLeaderThenResigns(t *testing.T) {
 		_, name = doRequest(t, "GET", url)
 	}
 	d := s.nextRelease(t)
+	if d.path != "/v1/elections/default.example" {
+		t.Fatalf("got a release of %s, want the election", d.path)
+	}
 	if took := time.Since(began); took < time.Second {
 		t.Errorf("resigned after %s, want at least 1s, the validity of a response", took)
 	}

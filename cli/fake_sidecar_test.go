@@ -3,6 +3,7 @@ package cli
 import (
 	"fmt"
 	"io"
+	"math/rand/v2"
 	"net"
 	"net/http"
 	"net/http/httptest"
@@ -49,12 +50,28 @@ func newFakeSidecar(t *testing.T) *fakeSidecar {
 	t.Helper()
 	s := &fakeSidecar{streams: make(chan *fakeStream, 10), deletes: make(chan fakeRelease, 10),
 		responses: map[string]fakeResponse{}, overrides: map[string]responseOverride{}}
-	s.Server = httptest.NewServer(s)
+	s.Server = &httptest.Server{Listener: listenOnOwnAddress(t), Config: &http.Server{Handler: s}}
+	s.Start()
 	t.Cleanup(func() {
 		s.Server.CloseClientConnections()
 		s.Server.Close()
 	})
 	return s
+}
+
+// listenOnOwnAddress listens on a random loopback address, or on 127.0.0.1 if the system has no others. Clients keep
+// retrying requests after a test has closed its sidecar. If all sidecars had the same IP address, those requests could
+// reach the sidecar of another test once the kernel reused the port.
+func listenOnOwnAddress(t *testing.T) net.Listener {
+	t.Helper()
+	l, err := net.Listen("tcp", fmt.Sprintf("127.%d.%d.%d:0", 1+rand.IntN(254), rand.IntN(256), 1+rand.IntN(254)))
+	if err != nil {
+		l, err = net.Listen("tcp", "127.0.0.1:0")
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	return l
 }
 
 // on sets the response to a request.
