@@ -82,7 +82,7 @@ func TestLargeCluster_SilentProxies_LastContactIsTruthful(t *testing.T) {
 					}
 				}
 				if m, _ := o.memberNamed(live.name); m.LastContact < 0 || len(silent) == 1 && m.LastContact >= silence {
-					tc.t.Errorf("%s heard from the running %s %v ago", o.name, live.name, m.LastContact)
+					tc.t.Errorf("%s reports that its last contact with the running node %s was %v ago", o.name, live.name, m.LastContact)
 				}
 			}
 		}

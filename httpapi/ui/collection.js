@@ -43,8 +43,8 @@ async function load(endpoints, prefix) {
 const byKey = (a, b) => (a.key < b.key ? -1 : 1);
 
 /**
- * Loads what a truncated collection may lack for a scope: the names with its prefix and, if those are still too many,
- * the names that continue with its search text.
+ * Loads the items that may be missing from a truncated collection. It requests the names with the prefix of the scope.
+ * If there are still too many, it also requests the names in which the search text follows that prefix.
  */
 async function loadScope(endpoints, all, { prefix, search }) {
   const scoped = prefix ? await load(endpoints, prefix) : { ...all, bytes: 0 };

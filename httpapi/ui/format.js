@@ -79,7 +79,7 @@ const terminalEvents =
 /** Reports whether an event ends a grant. */
 export const isTerminalEvent = (event) => terminalEvents.has(event);
 
-/** Reports whether an event ends a grant in an unplanned way. */
+/** Reports whether an event terminates a grant unexpectedly. */
 export const isFailure = (event) => isTerminalEvent(event) && event !== 'released' && event !== 'transferred';
 
 /** Describes a failed request in a sentence. */

@@ -33,7 +33,7 @@ const statusByEvent = {
 
 /**
  * Returns the grants in a history and the waiting requests, oldest first. Times are Unix milliseconds. `to` is null
- * while a grant is held. `omitted` says how many holders and waiters are left out, and is empty if none are.
+ * while a grant is held. `omitted` describes how many holders and waiters are not shown, and is empty if all are.
  * @param {any} state the current state of the lock or election
  */
 export function buildTimeline(history, state) {
