@@ -1,5 +1,5 @@
 // Package testenv describes the environment that tests run in: which external programs are available, how many tests
-// run in parallel, and how many cases a randomized test tries.
+// run in parallel, and how many cases a randomized test tries, with which seed.
 //
 // It is the only package that may skip a test. A test calls [Require] for the programs it needs, and is skipped if
 // one is missing. CI sets TEST_NO_SKIP, which turns every such skip into a failure.
