@@ -26,6 +26,7 @@ func (n *Node) AdminRequest(method, path string, pairs ...string) Response {
 		return d.DialContext(ctx, "unix", filepath.Join(n.Dir, "admin.sock"))
 	}}
 	a.roundTrip(&http.Client{Transport: newValidatingTransport(n.t, socket)}, req)
+	a.resend = func(string) Response { return n.AdminRequest(method, path, pairs...) }
 	return a
 }
 

@@ -36,7 +36,7 @@ const (
 // The -update flag rewrites the recording for the next release. Recordings of past releases never change; see
 // docs/internals/releasing.md.
 func TestRecordedConversations_EachRelease_ResponsesMatch(t *testing.T) {
-	t.Parallel()
+	parallel(t)
 	if *update {
 		r := &recorder{t: t}
 		t.Run("record", func(t *testing.T) { exerciseAPI(t, chaos.Start(t, 1).Nodes[0], r) })

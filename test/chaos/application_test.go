@@ -8,11 +8,13 @@ import (
 	"io"
 	"os"
 	"os/exec"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
 	"time"
 
+	"github.com/sidelock/sidelock/httpapi"
 	"github.com/sidelock/sidelock/test/chaos"
 	"github.com/sidelock/sidelock/test/support/testenv"
 )
@@ -65,21 +67,32 @@ func (a *application) read(out io.Reader) {
 // signal sends s to every process of the application. It is not an error if they have already exited.
 func (a *application) signal(s syscall.Signal) { _ = syscall.Kill(-a.cmd.Process.Pid, s) }
 
-func (a *application) await(event string) chaos.Frame {
+// await returns the next frame of one of the given kinds.
+func (a *application) await(events ...string) chaos.Frame {
 	a.t.Helper()
-	for timeout := time.After(15 * time.Second); ; {
+	for timeout := time.After(testenv.Timeout); ; {
 		select {
 		case f, ok := <-a.lines:
 			if !ok {
-				a.t.Fatalf("the application exited before it printed %s", event)
+				a.t.Fatalf("the application exited before it printed %s", events)
 			}
-			if f.Event == event {
+			if slices.Contains(events, f.Event) {
 				return f
 			}
 		case <-timeout:
-			a.t.Fatalf("the application printed no %s", event)
+			a.t.Fatalf("the application printed no %s", events)
 		}
 	}
+}
+
+// want returns the next frame of the given kind. It fails t if the application reports the loss of its lock first.
+func (a *application) want(t testing.TB, event string) chaos.Frame {
+	t.Helper()
+	f := a.await(event, "lost")
+	if f.Event != event {
+		t.Fatalf("the application printed %s, want %s", f, event)
+	}
+	return f
 }
 
 // curlHoldCommand returns a curl command line that holds a resource through n.
@@ -91,19 +104,15 @@ func curlHoldCommand(n *chaos.Node, path string, pairs ...string) string {
 	return strings.Join(append(words, "http://"+n.API+path+"/hold"), " ")
 }
 
-// wantPrompt checks that at most one second passed between from and at. If the Raft term has changed, a longer delay
-// is only logged.
+// wantPrompt checks with -timing that at most one second passed between from and at. If the Raft term has changed, a
+// longer delay is only logged.
 func wantPrompt(t *testing.T, g *chaos.Cluster, term uint64, from, at time.Time, what string) {
 	t.Helper()
-	const soon = time.Second
-	took := at.Sub(from)
-	switch {
-	case took <= soon:
-	case highestTerm(g) == term:
-		t.Errorf("%s took %s, more than %s", what, took, soon)
-	default:
-		t.Logf("%s took %s, with a change of Raft leader in between", what, took)
+	if highestTerm(g) != term {
+		t.Logf("%s took %s, with a change of Raft leader in between", what, at.Sub(from))
+		return
 	}
+	testenv.CheckDuration(t, what, at.Sub(from), time.Second)
 }
 
 // highestTerm returns the highest Raft term reported by any running node.
@@ -116,36 +125,35 @@ func highestTerm(g *chaos.Cluster) (highest uint64) {
 	return highest
 }
 
-// TestHold_HolderKilled_GrantsNextWaiterImmediately kills real processes that hold a lock with a one-minute TTL. The
-// next waiter, on another sidecar, must be granted the lock within a second.
+// TestHold_HolderKilled_GrantsNextWaiterImmediately kills real processes that hold a lock with a one-hour TTL. The
+// next waiter, on another sidecar, must be granted the lock without waiting for that TTL.
 func TestHold_HolderKilled_GrantsNextWaiterImmediately(t *testing.T) {
 	testenv.Require(t, "curl")
-	t.Parallel()
+	parallel(t)
 	g := chaos.Start(t, 3)
 	path := "/v1/locks/job"
 	for i, n := range g.Nodes {
 		other, third := g.Nodes[(i+1)%3], g.Nodes[(i+2)%3]
 		for _, how := range []struct{ what, command string }{
-			{"curl", "exec " + curlHoldCommand(n, path, "ttl", "60s", "owner", "curl")},
+			{"curl", "exec " + curlHoldCommand(n, path, "ttl", "1h", "owner", "curl")},
 			// All of the script's processes die together, as in a container.
-			{"a script fed by curl", curlHoldCommand(n, path, "ttl", "60s", "owner", "script") + " | while read -r line; do echo \"$line\"; done"},
+			{"a script fed by curl", curlHoldCommand(n, path, "ttl", "1h", "owner", "script") + " | while read -r line; do echo \"$line\"; done"},
 		} {
 			app := startApplication(t, how.command)
 			held := app.await("held")
-			waiting := other.Hold(path, "ttl", "60s", "owner", "next").WantStarted(t)
-			waiting.Await(10*time.Second, "queued")
+			waiting := other.Hold(path, "ttl", "1h", "owner", "next").WantStarted(t)
+			waiting.Await(testenv.Timeout, "queued")
 			plain := make(chan chaos.Response, 1)
-			go func() { plain <- third.Post(path, "ttl", "60s", "owner", "last", "wait", "50s") }()
+			go func() { plain <- third.Post(path, "ttl", "1h", "owner", "last", "wait", "1h") }()
 			awaitQueue(t, n, "job", "next", "last")
 
 			term, killed := highestTerm(g), time.Now()
 			app.signal(syscall.SIGKILL)
-			next := waiting.Await(20*time.Second, "held")
+			next := waiting.Await(testenv.Timeout, "held")
 			wantPrompt(t, g, term, killed, next.ReceivedAt, "the next waiter's grant after "+how.what+" was killed")
 			term, closed := highestTerm(g), time.Now()
 			waiting.Close()
-			last := <-plain
-			last.Want(t, 201)
+			last := (<-plain).Want(t, 201)
 			wantPrompt(t, g, term, closed, last.ReceivedAt, "a waiting request's grant after a stream was closed")
 			wantIncreasing(t, held.Token, next.Token, last.Body.Token)
 			n.Delete(path, "lease", last.Body.Lease).Want(t, 200)
@@ -167,53 +175,70 @@ func TestHold_HolderKilled_GrantsNextWaiterImmediately(t *testing.T) {
 // exits the next time it has a frame to print.
 func TestHold_ReaderScriptKilled_ReleasesAtNextFrame(t *testing.T) {
 	testenv.Require(t, "curl")
-	t.Parallel()
+	parallel(t)
 	g := chaos.Start(t, 3)
-	const ttl, every = 9 * time.Second, 3 * time.Second // frames are at most a third of the TTL apart
 	path := "/v1/locks/job"
 	// The script reports its process ID in the position field of a fake frame.
-	app := startApplication(t, curlHoldCommand(g.Nodes[0], path, "ttl", ttl.String(), "owner", "script")+
+	app := startApplication(t, curlHoldCommand(g.Nodes[0], path, "ttl", "1h", "owner", "script")+
 		" | sh -c 'read -r line; echo \"$line\"; echo \"{\\\"event\\\":\\\"pid\\\",\\\"position\\\":$$}\"; while read -r line; do echo \"$line\"; done'")
 	app.await("held")
 	script := app.await("pid").Position
-	waiting := g.Nodes[1].Hold(path, "ttl", "60s").WantStarted(t)
-	waiting.Await(10*time.Second, "queued")
-	app.await("keepalive")
+	waiting := g.Nodes[1].Hold(path, "ttl", "1h").WantStarted(t)
+	waiting.Await(testenv.Timeout, "queued")
 	term, killed := highestTerm(g), time.Now()
 	if err := syscall.Kill(script, syscall.SIGKILL); err != nil {
 		t.Fatal(err)
 	}
-	next := waiting.Await(ttl*3, "held")
-	wantPrompt(t, g, term, killed.Add(every), next.ReceivedAt, "the grant after the frame that a dead script did not read")
+	next := waiting.Await(testenv.Timeout, "held")
+	nextFrameAt := killed.Add(httpapi.HoldKeepAliveInterval)
+	wantPrompt(t, g, term, nextFrameAt, next.ReceivedAt, "the grant after the frame that a dead script did not read")
 }
 
 // TestHold_ApplicationPaused_KeepsLock suspends a holder for several TTLs. A suspended process is not dead, so it
 // must keep the lock.
 func TestHold_ApplicationPaused_KeepsLock(t *testing.T) {
 	testenv.Require(t, "curl")
-	t.Parallel()
-	g := chaos.Start(t, 3)
-	const ttl = time.Second
-	n, other := g.Nodes[0], g.Nodes[1]
-	app := startApplication(t, "exec "+curlHoldCommand(n, "/v1/locks/job", "ttl", ttl.String(), "owner", "curl"))
-	held := app.await("held")
-	waiting := other.Hold("/v1/locks/job", "ttl", "60s").WantStarted(t)
-	app.signal(syscall.SIGSTOP)
-	for end := time.Now().Add(5 * ttl); time.Now().Before(end); {
+	parallel(t)
+	runAttempts(t, func(t *testing.T, try *attempt) {
+		g := chaos.Start(t, 3)
+		ttl := try.scale(time.Second)
+		n, other := g.Nodes[0], g.Nodes[1]
+		app := startApplication(t, "exec "+curlHoldCommand(n, "/v1/locks/job", "ttl", ttl.String(), "owner", "curl"))
+		held := app.want(try, "held")
+		waiting := other.Hold("/v1/locks/job", "ttl", "1h").WantStarted(t)
+		app.signal(syscall.SIGSTOP)
+		wantQueuedFor(try, waiting, 5*ttl)
+		wantHolder(try, other, "job", "curl", held.Token)
+		app.signal(syscall.SIGCONT)
+		for end := time.Now().Add(ttl); app.want(try, "keepalive").ReceivedAt.Before(end); {
+		}
+		wantHolder(try, n, "job", "curl", held.Token)
+		// Killing the suspended holder releases the lock as usual.
+		app.signal(syscall.SIGSTOP)
+		term, killed := highestTerm(g), time.Now()
+		app.signal(syscall.SIGKILL)
+		next := waiting.Await(testenv.Timeout, "held")
+		wantDisconnected(try, other, "job")
+		wantPrompt(t, g, term, killed, next.ReceivedAt, "the grant after a stopped holder was killed")
+	})
+}
+
+// wantQueuedFor checks that a waiter stays in the queue for the given time.
+func wantQueuedFor(t testing.TB, waiting *chaos.Stream, d time.Duration) {
+	t.Helper()
+	for end := time.Now().Add(d); time.Now().Before(end); {
 		f, err := waiting.Next(time.Until(end))
 		if err == nil && f.Event != "queued" || err != nil && err != chaos.ErrFrameTimeout {
-			t.Fatalf("a stopped holder lost its claim: %s %v", f, err)
+			t.Fatalf("the waiter has left the queue, although the holder is alive: %s %v", f, err)
 		}
 	}
-	wantHolder(t, other, "job", "curl", held.Token)
-	app.signal(syscall.SIGCONT)
-	woke := time.Now()
-	for f := app.await("keepalive"); f.ReceivedAt.Before(woke.Add(ttl)); f = app.await("keepalive") {
+}
+
+// wantDisconnected checks that the only former holder of a lock gave it up by disconnecting, and did not expire.
+func wantDisconnected(t testing.TB, n *chaos.Node, lock string) {
+	t.Helper()
+	history := n.Get("/v1/locks/"+lock+"/history").Want(t, 200)
+	if past := history.Body.AbnormalEvents; len(past) != 1 || past[0].Event != "disconnected" {
+		t.Fatalf("want one holder that disconnected: %s", history)
 	}
-	wantHolder(t, n, "job", "curl", held.Token)
-	// Killing the suspended holder releases the lock as usual.
-	app.signal(syscall.SIGSTOP)
-	term, killed := highestTerm(g), time.Now()
-	app.signal(syscall.SIGKILL)
-	wantPrompt(t, g, term, killed, waiting.Await(10*time.Second, "held").ReceivedAt, "the grant after a stopped holder was killed")
 }

@@ -12,10 +12,10 @@ import (
 	"regexp"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/sidelock/sidelock/client"
 	"github.com/sidelock/sidelock/test/chaos"
+	"github.com/sidelock/sidelock/test/support/testenv"
 )
 
 // requestWithKey sends a request with an API key and returns the response body.
@@ -26,7 +26,7 @@ func requestWithKey(t *testing.T, n *chaos.Node, key, method, target, body strin
 		t.Fatal(err)
 	}
 	r.Header.Set("Authorization", "Bearer "+key)
-	resp, err := (&http.Client{Timeout: 10 * time.Second}).Do(r)
+	resp, err := (&http.Client{Timeout: testenv.Timeout}).Do(r)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -41,7 +41,7 @@ func requestWithKey(t *testing.T, n *chaos.Node, key, method, target, body strin
 // TestAuditLog_EveryAPI_IdentifiesCaller checks that the audit log identifies the caller regardless of the owner that
 // the client reports.
 func TestAuditLog_EveryAPI_IdentifiesCaller(t *testing.T) {
-	t.Parallel()
+	parallel(t)
 	dir := chaos.ShortTempDir(t)
 	keys, file := filepath.Join(dir, "keys"), filepath.Join(dir, "audit")
 	write := func(text string) {
@@ -57,7 +57,7 @@ func TestAuditLog_EveryAPI_IdentifiesCaller(t *testing.T) {
 	wantLines := func(file string, lines ...string) {
 		t.Helper()
 		pattern := regexp.MustCompile("(?s)" + strings.Join(lines, ".*\n.*"))
-		chaos.Eventually(t, reloadTimeout, "lines in the audit log", func() error {
+		chaos.Eventually(t, testenv.Timeout, "lines in the audit log", func() error {
 			if log, err := os.ReadFile(file); err != nil || !pattern.Match(log) {
 				return fmt.Errorf("%v; no %q in\n%s", err, lines, log)
 			}
@@ -80,9 +80,9 @@ func TestAuditLog_EveryAPI_IdentifiesCaller(t *testing.T) {
 	by := `"node":"n1","key":"intern","from":"127.0.0.1",`
 	wantLines(file, `"granted",`+by+`"lock":"job.go","owner":"payroll","token":\d+}`, `"released",`+by+`"lock":"job.go"`)
 
-	requestWithKey(t, n, oldKey, "POST", "/v1/locks?names=job.a&names=job.b&ttl=1m", "")
+	requestWithKey(t, n, oldKey, "POST", "/v1/locks?names=job.a&names=job.b&ttl=1h", "")
 	var session struct{ ID string }
-	if err := json.Unmarshal([]byte(requestWithKey(t, n, oldKey, "PUT", "/v1/session/create", `{"TTL":"15s"}`)), &session); err != nil {
+	if err := json.Unmarshal([]byte(requestWithKey(t, n, oldKey, "PUT", "/v1/session/create", `{"TTL":"1h"}`)), &session); err != nil {
 		t.Fatal(err)
 	}
 	requestWithKey(t, n, oldKey, "PUT", "/v1/kv/job/consul?acquire="+session.ID, "")
@@ -91,7 +91,7 @@ func TestAuditLog_EveryAPI_IdentifiesCaller(t *testing.T) {
 		`"released",`+by+`"lock":"job/consul"`)
 
 	var held struct{ Token uint64 }
-	if err := json.Unmarshal([]byte(requestWithKey(t, n, oldKey, "POST", "/v1/elections/job.x", "")), &held); err != nil {
+	if err := json.Unmarshal([]byte(requestWithKey(t, n, oldKey, "POST", "/v1/elections/job.x?ttl=1h", "")), &held); err != nil {
 		t.Fatal(err)
 	}
 	forceRelease(n, "/v1/elections/job.x", held.Token).Want(t, 200)

@@ -16,6 +16,7 @@ import (
 	"github.com/sidelock/sidelock/api"
 	"github.com/sidelock/sidelock/client/admin"
 	"github.com/sidelock/sidelock/test/chaos"
+	"github.com/sidelock/sidelock/test/support/testenv"
 )
 
 // runAgainst runs a command against a node, checks its exit code and that it prints the given texts, and returns its
@@ -56,7 +57,7 @@ func editBackup(t *testing.T, path string, edit func(*admin.Backup)) {
 }
 
 func TestRestore_NewClusterWithClockBehind_KeepsValuesRoundsAndTokenOrder(t *testing.T) {
-	t.Parallel()
+	parallel(t)
 	old, fresh := chaos.Start(t, 1).Nodes[0], chaos.Start(t, 1).Nodes[0]
 	file := filepath.Join(t.TempDir(), "nightly backup")
 	// The old cluster's tokens are a year ahead, as if its clock had been.
@@ -66,7 +67,7 @@ func TestRestore_NewClusterWithClockBehind_KeepsValuesRoundsAndTokenOrder(t *tes
 	}
 	old.Put("/v1/values/newer", "value", "old").Want(t, 200)
 	requestWithKey(t, old, "", "PUT", "/v1/kv/format?flags=16210313421097356768", "\x00\xff")
-	session := requestWithKey(t, old, "", "PUT", "/v1/session/create", `{"TTL":"60s","Behavior":"delete"}`)
+	session := requestWithKey(t, old, "", "PUT", "/v1/session/create", `{"TTL":"1h","Behavior":"delete"}`)
 	if got := requestWithKey(t, old, "", "PUT", "/v1/kv/leader?acquire="+strings.Split(session, `"`)[3], "pg-0"); !strings.HasPrefix(got, "true") {
 		t.Fatalf("failed to acquire the leader key: %s", got)
 	}
@@ -100,7 +101,7 @@ func TestRestore_NewClusterWithClockBehind_KeepsValuesRoundsAndTokenOrder(t *tes
 }
 
 func TestRestore_InvalidThenInterrupted_CanBeRepeated(t *testing.T) {
-	t.Parallel()
+	parallel(t)
 	n := chaos.Start(t, 1, "--max-state-mib", "1").Nodes[0]
 	file, lastToken := filepath.Join(t.TempDir(), "backup"), uint64(time.Now().AddDate(1, 0, 0).UnixMicro())
 	runAgainst(t, n, []string{"backup", file}, 0, "saved 0 values")
@@ -134,7 +135,7 @@ func TestRestore_InvalidThenInterrupted_CanBeRepeated(t *testing.T) {
 }
 
 func TestBackup_NarrowKey_SaysThatItIsPartial(t *testing.T) {
-	t.Parallel()
+	parallel(t)
 	dir := chaos.ShortTempDir(t)
 	all, web := "all-5c1d8e0f3a7b4926d1c8e5f2a9b3e07d", "web-5c1d8e0f3a7b4926d1c8e5f2a9b3e07d"
 	for name, content := range map[string]string{"all": all, "web": web, "keys": "keys:\n" +
@@ -156,7 +157,7 @@ func TestBackup_NarrowKey_SaysThatItIsPartial(t *testing.T) {
 	runAgainst(t, n, []string{"backup", file, "--api-key-file", dir + "/web"}, 0, "1 value", partial)
 	runAgainst(t, n, []string{"restore", file, "--api-key-file", dir + "/web"}, 1, "required verb admin")
 	runAgainst(t, n, []string{"restore", file, "--api-key-file", dir + "/all"}, 0, partial, "1 unchanged")
-	chaos.Eventually(t, 10*time.Second, "the restore is audited", func() error {
+	chaos.Eventually(t, testenv.Timeout, "the restore is audited", func() error {
 		if log, _ := os.ReadFile(dir + "/audit"); !bytes.Contains(log, []byte(`"msg":"restored"`)) {
 			return fmt.Errorf("audit log: %s", log)
 		}
@@ -170,6 +171,12 @@ func TestBackup_WithoutQuorum_NeedsStaleFlag(t *testing.T) {
 	n, file := g.Leader(), filepath.Join(t.TempDir(), "backup")
 	runAgainst(t, n, []string{"backup", file}, 0)
 	n.Put("/v1/values/rows", "value", "1200").Want(t, 200)
+	chaos.Eventually(t, testenv.Timeout, n.Name+" to apply the write", func() error {
+		if a := n.Get("/v1/values/rows", "consistency", "local"); a.Status != 200 {
+			return fmt.Errorf("%s", a)
+		}
+		return nil
+	})
 	for _, other := range g.NodesExcept(n) {
 		other.Kill()
 	}

@@ -14,6 +14,7 @@ import (
 
 	"github.com/sidelock/sidelock/httpapi"
 	"github.com/sidelock/sidelock/test/chaos"
+	"github.com/sidelock/sidelock/test/support/testenv"
 )
 
 // blackhole makes the kernel drop all incoming packets of a connection before TCP sees them. Nothing is acknowledged,
@@ -53,6 +54,12 @@ func awaitAlive(t *testing.T, c net.Conn, sent time.Time) (keepalive chaos.Frame
 	return keepalive
 }
 
+// maxBlackholeDelay returns how long the lock of a vanished client may stay held. It covers the wait for the next
+// frame, the detection of its loss, and a full TTL from the last renewal.
+func maxBlackholeDelay(ttl time.Duration) time.Duration {
+	return ttl/3 + httpapi.DeadClientTimeout + 5*time.Second + ttl + maxExpiryDelay
+}
+
 // TestHold_ClientBlackholed_KeepsLockUntilDeadline checks that an unreachable client keeps its lock until the last
 // deadline that it received. It may still be working on the other side of a partition.
 func TestHold_ClientBlackholed_KeepsLockUntilDeadline(t *testing.T) {
@@ -70,15 +77,12 @@ func TestHold_ClientBlackholed_KeepsLockUntilDeadline(t *testing.T) {
 	keepalive := awaitAlive(t, c, sent)
 	blackhole(t, c)
 	vanished := time.Now()
-	waiting := other.Hold("/v1/locks/job", "ttl", "60s", "owner", "next").WantStarted(t)
-	next := waiting.Await(httpapi.DeadClientTimeout+ttl+30*time.Second, "held")
+	waiting := other.Hold("/v1/locks/job", "ttl", "1h", "owner", "next").WantStarted(t)
+	next := waiting.Await(httpapi.DeadClientTimeout+ttl+testenv.Timeout, "held")
 	if early := keepalive.SafeDeadline().Sub(next.ReceivedAt); early > 0 {
 		t.Errorf("granted to another %s before the last deadline that the vanished client received", early)
 	}
-	// The bound covers the wait for the next frame, the detection of its loss, and a full TTL from the last renewal.
-	if took, most := next.ReceivedAt.Sub(vanished), ttl/3+httpapi.DeadClientTimeout+5*time.Second+ttl+maxExpiryDelay; took > most {
-		t.Errorf("a vanished machine is noticed after %s, its lock was free after %s", httpapi.DeadClientTimeout, took)
-	}
+	testenv.CheckDuration(t, "the next grant", next.ReceivedAt.Sub(vanished), maxBlackholeDelay(ttl))
 	history := other.Get("/v1/locks/job/history").Want(t, 200)
 	if past := history.Body.AbnormalEvents; len(past) != 1 || past[0].Event != "expired" ||
 		past[0].LastRenewedAgo.Duration() < ttl {

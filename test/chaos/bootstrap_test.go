@@ -11,14 +11,15 @@ import (
 	"github.com/sidelock/sidelock/test/chaos"
 	"github.com/sidelock/sidelock/test/support/apitest"
 	"github.com/sidelock/sidelock/test/support/openapicheck"
+	"github.com/sidelock/sidelock/test/support/testenv"
 )
 
 func TestBootstrap_ThreeNodes_EveryNodeServesRequests(t *testing.T) {
-	t.Parallel()
+	parallel(t)
 	g := chaos.Start(t, 3)
 	id := ""
 	for _, n := range g.Nodes {
-		chaos.Eventually(t, 10*time.Second, n.Name+" to see three healthy voters", func() error {
+		chaos.Eventually(t, testenv.Timeout, n.Name+" to see three healthy voters", func() error {
 			a := n.Get("/v1/cluster").Want(t, 200)
 			if id == "" {
 				id = a.Body.ID
@@ -36,14 +37,14 @@ func TestBootstrap_ThreeNodes_EveryNodeServesRequests(t *testing.T) {
 	}
 	var tokens []uint64
 	for i, n := range g.Nodes {
-		grant := n.Post("/v1/locks/through-each", "ttl", "60s").Want(t, 201).Body
+		grant := n.Post("/v1/locks/through-each", "ttl", "1h").Want(t, 201).Body
 		tokens = append(tokens, grant.Token)
 		if grant.Owner != n.Name {
 			t.Errorf("the default owner is %q, want %q", grant.Owner, n.Name)
 		}
 		for _, other := range g.NodesExcept(n) {
 			wantHolder(t, other, "through-each", n.Name, grant.Token)
-			other.Post("/v1/locks/through-each", "ttl", "60s").Want(t, 423, "lock_held")
+			other.Post("/v1/locks/through-each", "ttl", "1h").Want(t, 423, "lock_held")
 		}
 		next := g.Nodes[(i+1)%3]
 		next.Put("/v1/locks/through-each", "lease", grant.Lease).Want(t, 200)
@@ -55,13 +56,14 @@ func TestBootstrap_ThreeNodes_EveryNodeServesRequests(t *testing.T) {
 }
 
 func TestBadInput_RealProcess_ReturnsExpectedErrors(t *testing.T) {
-	t.Parallel()
+	parallel(t)
 	g := chaos.Start(t, 1)
 	check, err := openapicheck.New(api.OpenAPI())
 	if err != nil {
 		t.Fatal(err)
 	}
-	before, began := g.Nodes[0].Get("/v1/cluster").Want(t, 200).Body.AppliedIndex, time.Now()
+	began := time.Now()
+	before := g.Nodes[0].Get("/v1/cluster").Want(t, 200).Body.AppliedIndex
 	apitest.RunInvalidInputCases(t, g.Nodes[0].API, check)
 	accepted := uint64(0)
 	for _, c := range apitest.InvalidInputCases() {
@@ -69,8 +71,8 @@ func TestBadInput_RealProcess_ReturnsExpectedErrors(t *testing.T) {
 			accepted++
 		}
 	}
-	ticks := uint64(time.Since(began)/(100*time.Millisecond)) + 10
-	if entries := g.Nodes[0].Get("/v1/cluster").Want(t, 200).Body.AppliedIndex - before; entries > accepted+ticks {
+	entries := g.Nodes[0].Get("/v1/cluster").Want(t, 200).Body.AppliedIndex - before
+	if ticks := uint64(time.Since(began)/(100*time.Millisecond)) + 10; entries > accepted+ticks {
 		t.Errorf("%d log entries for %d accepted requests: rejected requests must not add entries", entries, accepted)
 	}
 }

@@ -9,17 +9,19 @@ import (
 	"net/http"
 	"net/http/httptrace"
 	"net/url"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
 
 	"github.com/sidelock/sidelock/api"
+	"github.com/sidelock/sidelock/test/support/testenv"
 )
 
 const (
-	requestTimeout      = 60 * time.Second // default timeout of a request
-	quickRequestTimeout = 2 * time.Second  // timeout of a request to a process that may be paused or hung
-	maxResponseBytes    = 16 << 20         // maximum size of a response body
+	requestTimeout      = testenv.Timeout // default timeout of a request
+	quickRequestTimeout = 2 * time.Second // timeout of one poll of a process that may be paused or hung
+	maxResponseBytes    = 16 << 20        // maximum size of a response body
 )
 
 // Response is the response to one request, or the error that prevented a response.
@@ -32,6 +34,8 @@ type Response struct {
 
 	SentAt, ReceivedAt time.Time // local monotonic times
 	description        string    // human-readable description of the request
+
+	resend func(lease string) Response // sends the request again; may be nil
 }
 
 // Body is the union of the response fields that tests inspect.
@@ -121,7 +125,17 @@ func (n *Node) Do(ctx context.Context, method, path string, pairs ...string) Res
 		return a
 	}
 	a.roundTrip(newValidatingClient(n.t), req)
+	a.resend = func(lease string) Response { return n.doWithTimeout(method, path, withLease(method, pairs, lease)) }
 	return a
+}
+
+// withLease returns the parameters for a retry of a request. If the sidecar chose the lease ID of an acquire request
+// whose outcome is unknown, the retry has to name that lease.
+func withLease(method string, pairs []string, lease string) []string {
+	if method != "POST" || lease == "" || slices.Contains(pairs, "lease") {
+		return pairs
+	}
+	return slices.Concat(pairs, []string{"lease", lease})
 }
 
 // newRequest returns a request that carries its parameters in the query string (GET, HEAD) or in a form.
@@ -200,13 +214,32 @@ func (n *Node) DoAsyncContext(ctx context.Context, method, path string, pairs ..
 
 // Want fails the test unless the response has the given status. If an error code is given, the response must have that
 // code too.
+//
+// A sidecar hides an election from its clients, but an election on a busy machine can outlast a request. Unless such a
+// failure is wanted or -timing is set, Want retries the request as a client would, and returns the last response.
 func (a Response) Want(n interface {
 	Helper()
 	Fatalf(string, ...any)
 }, status int, code ...string) Response {
 	n.Helper()
-	if a.Err != nil || a.Status != status || len(code) > 0 && a.Body.Code != code[0] {
+	maybeApplied := false
+	for start := time.Now(); status < 500 && a.resend != nil && a.shouldRetry(start); {
+		maybeApplied = maybeApplied || a.Status == http.StatusGatewayTimeout
+		a = a.resend(a.Body.Lease)
+	}
+	alreadyCreated := maybeApplied && status == http.StatusCreated && a.Status == http.StatusOK
+	if a.Err != nil || a.Status != status && !alreadyCreated || len(code) > 0 && a.Body.Code != code[0] {
 		n.Fatalf("%s\nwant %d %v", a, status, code)
 	}
 	return a
+}
+
+// sidecarRetryTimeout is how long a sidecar tries to reach a Raft leader before it fails a request.
+const sidecarRetryTimeout = 5 * time.Second
+
+// shouldRetry reports whether the sidecar waited in vain for a Raft leader, and there is time left for the retries that
+// began at start. A sidecar that gives up early has a bug, which a retry must not hide.
+func (a Response) shouldRetry(start time.Time) bool {
+	return slices.Contains([]string{"no_leader", "no_quorum", "outcome_unknown"}, a.Body.Code) &&
+		a.ReceivedAt.Sub(a.SentAt) >= sidecarRetryTimeout && time.Since(start) < testenv.Timeout && !testenv.Timing()
 }

@@ -7,12 +7,8 @@ import (
 	"sync"
 	"testing"
 	"time"
-)
 
-// These timeouts are generous because they do not measure anything. They only turn a hang into a test failure.
-const (
-	bootstrapTimeout = 60 * time.Second // from the first start until all nodes are ready
-	leaderTimeout    = 30 * time.Second // until a node reports that it is the leader
+	"github.com/sidelock/sidelock/test/support/testenv"
 )
 
 // Cluster is a set of nodes that form, or are about to form, one Raft cluster. Its processes are killed when the test
@@ -115,7 +111,7 @@ func (c *Cluster) AwaitReady() {
 // AwaitReady waits until the node's readiness probe succeeds. It fails the test if the process exits first.
 func (n *Node) AwaitReady() {
 	n.t.Helper()
-	Eventually(n.t, bootstrapTimeout, n.Name+" to be ready", func() error {
+	Eventually(n.t, testenv.Timeout, n.Name+" to be ready", func() error {
 		if !n.Running() {
 			n.t.Fatalf("%s has exited: %v", n.Name, n.lastProcess().err)
 		}
@@ -124,13 +120,23 @@ func (n *Node) AwaitReady() {
 }
 
 // Leader waits for a Raft leader and returns it. If several running nodes claim to be the leader, it returns the one
-// with the highest term.
+// with the highest term. On a busy machine, an election can happen at any time. A test that needs the leader to keep
+// its role starts the cluster with [StableLeaderFlag].
 func (c *Cluster) Leader() *Node {
 	c.t.Helper()
-	var leader *Node
-	Eventually(c.t, leaderTimeout, "a Raft leader", func() error {
-		leader = nil
-		var term uint64
+	leader, _ := c.LeaderAndTerm()
+	return leader
+}
+
+// StableLeaderFlag selects Raft timeouts that are long enough for a leader to keep its term on a busy machine. It also
+// slows down failovers, and raises the minimum TTL to 5 s.
+const StableLeaderFlag = "--raft-timing=wan"
+
+// LeaderAndTerm is like [Cluster.Leader], but also returns the term in which the node leads.
+func (c *Cluster) LeaderAndTerm() (leader *Node, term uint64) {
+	c.t.Helper()
+	Eventually(c.t, testenv.Timeout, "a Raft leader", func() error {
+		leader, term = nil, 0
 		for _, n := range c.Nodes {
 			if !n.RunningUnpaused() {
 				continue
@@ -145,7 +151,7 @@ func (c *Cluster) Leader() *Node {
 		}
 		return nil
 	})
-	return leader
+	return leader, term
 }
 
 // NodesExcept returns all nodes except the given ones.
@@ -169,7 +175,8 @@ const (
 	slowPollInterval = 250 * time.Millisecond // for checks that start a process
 )
 
-// Eventually calls try until it succeeds. If the timeout expires first, it fails the test with the last error.
+// Eventually calls try until it succeeds. If the timeout expires first, it fails the test with the last error. Pass
+// [testenv.Timeout] unless the wait includes a known delay, and check how long it took with [testenv.CheckDuration].
 func Eventually(t testing.TB, timeout time.Duration, what string, try func() error) {
 	t.Helper()
 	poll(t, pollInterval, timeout, what, try)
@@ -188,11 +195,13 @@ func poll(t testing.TB, interval, timeout time.Duration, what string, try func()
 	t.Helper()
 	longest := max(interval, maxPollInterval)
 	for deadline := time.Now().Add(timeout); ; interval = min(2*interval, longest) {
+		// Read the clock first, so that the last try starts after the deadline even if this process is suspended.
+		expired := time.Now().After(deadline)
 		err := try()
 		if err == nil {
 			return
 		}
-		if time.Now().After(deadline) {
+		if expired {
 			t.Fatalf("waited %s for %s: %v", timeout, what, err)
 		}
 		time.Sleep(interval)

@@ -8,6 +8,8 @@ import (
 	"os/exec"
 	"path/filepath"
 	"slices"
+
+	"github.com/sidelock/sidelock/test/support/testenv"
 )
 
 // CommandResult holds the exit code and output of a finished command.
@@ -31,7 +33,7 @@ func (n *Node) Run(args ...string) CommandResult {
 
 func (n *Node) runProgram(args []string) CommandResult {
 	n.t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), bootstrapTimeout)
+	ctx, cancel := context.WithTimeout(context.Background(), testenv.Timeout)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, n.programPath(), args...)
 	var stdout, stderr bytes.Buffer

@@ -12,10 +12,10 @@ import (
 	"regexp"
 	"slices"
 	"strings"
-	"syscall"
 	"testing"
 
 	"github.com/hashicorp/raft"
+
 	"github.com/sidelock/sidelock/internal/store"
 	"github.com/sidelock/sidelock/lease"
 	"github.com/sidelock/sidelock/test/chaos"
@@ -25,13 +25,6 @@ import (
 const writeSyscalls = "fdatasync,fsync,write,pwrite64,ftruncate,renameat,renameat2,unlinkat,mkdirat"
 
 var tracedCall = regexp.MustCompile(`^\d+ +(\w+)\(`)
-
-// blockForks prevents other tests from starting processes until the returned function is called. A forked child
-// briefly holds all of this process's open files, including the lock on a data directory.
-func blockForks() func() {
-	syscall.ForkLock.RLock()
-	return syscall.ForkLock.RUnlock
-}
 
 // tryOpenDir opens a data directory as a node does, and closes it again.
 func tryOpenDir(t *testing.T, dir string) error {
@@ -151,11 +144,11 @@ func readDiskState(t *testing.T, dir string) diskState {
 // or marked the directory as unfinished (P2, P15). Running it again must give the same result as a single
 // uninterrupted run.
 func TestRecover_KilledAtAnyWrite_IsResumable(t *testing.T) {
-	t.Parallel()
+	parallel(t)
 	g := chaos.Start(t, 3)
 	n := g.NodesExcept(g.Leader())[0]
 	token := g.Leader().Post("/v1/locks/kept", "ttl", "10m", "owner", "holder").Want(t, 201).Body.Token
-	wantHolder(t, n, "kept", "holder", token)
+	awaitLocalHolder(t, n, "kept")
 	for _, n := range g.Nodes {
 		n.Kill()
 	}
@@ -213,7 +206,7 @@ func wantServed(t *testing.T, n *chaos.Node, dir string, token uint64) {
 	t.Helper()
 	n.Start("--data-dir", dir)
 	n.AwaitReady()
-	if next := n.Post("/v1/locks/next", "ttl", "1m", "owner", "next").Want(t, 201).Body.Token; next <= token {
+	if next := n.Post("/v1/locks/next", "ttl", "1h", "owner", "next").Want(t, 201).Body.Token; next <= token {
 		t.Errorf("token %d after %d", next, token)
 	}
 	wantHolder(t, n, "kept", "holder", token)

@@ -39,7 +39,7 @@ func (n *Node) InjectSyscallFaults(expr string) (stop func()) {
 		_ = cmd.Wait()
 	})
 	n.t.Cleanup(stop)
-	Eventually(n.t, leaderTimeout, "strace to attach to "+n.Name, func() error {
+	Eventually(n.t, testenv.Timeout, "strace to attach to "+n.Name, func() error {
 		b, err := os.ReadFile(log)
 		if err == nil && !strings.Contains(string(b), "attached") {
 			err = fmt.Errorf("%q", b)

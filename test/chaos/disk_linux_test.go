@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/sidelock/sidelock/test/chaos"
+	"github.com/sidelock/sidelock/test/support/testenv"
 )
 
 // keepWriting generates log writes by acquiring and releasing locks through n until stop is called.
@@ -22,7 +23,7 @@ func keepWriting(n *chaos.Node) (stop func()) {
 				return
 			default:
 			}
-			a := n.Post(fmt.Sprintf("/v1/locks/busy-%d", i%7), "ttl", "1m", "owner", "busy", "metadata.x",
+			a := n.Post(fmt.Sprintf("/v1/locks/busy-%d", i%7), "ttl", "1h", "owner", "busy", "metadata.x",
 				strings.Repeat("x", 3000))
 			if a.Status == 201 {
 				n.Delete(fmt.Sprintf("/v1/locks/busy-%d", i%7), "lease", a.Body.Lease)
@@ -33,9 +34,9 @@ func keepWriting(n *chaos.Node) (stop func()) {
 }
 
 // wantFailStop checks that the node exits with code 1, without a panic, and that its log contains the given words.
-func wantFailStop(t *testing.T, n *chaos.Node, within time.Duration, words ...string) {
+func wantFailStop(t *testing.T, n *chaos.Node, words ...string) {
 	t.Helper()
-	if code := n.WaitWithTimeout(within); code != 1 {
+	if code := n.Wait(); code != 1 {
 		t.Errorf("%s exited with code %d, want 1", n.Name, code)
 	}
 	log := n.Log()
@@ -54,6 +55,7 @@ func wantFailStop(t *testing.T, n *chaos.Node, within time.Duration, words ...st
 // TestDisk_WriteFails_NodeExitsAndClusterContinues injects several disk errors into leaders and followers (P19).
 // Acknowledged writes must survive, and the node must rejoin once its disk works again.
 func TestDisk_WriteFails_NodeExitsAndClusterContinues(t *testing.T) {
+	t.Parallel()
 	faults := map[string]struct {
 		rule   string
 		leader bool
@@ -66,8 +68,12 @@ func TestDisk_WriteFails_NodeExitsAndClusterContinues(t *testing.T) {
 	}
 	for what, f := range faults {
 		t.Run(what, func(t *testing.T) {
-			t.Parallel()
-			g := chaos.Start(t, 3)
+			parallel(t)
+			var flags []string
+			if !f.leader { // the victim has to remain a follower
+				flags = append(flags, chaos.StableLeaderFlag)
+			}
+			g := chaos.Start(t, 3, flags...)
 			leader := g.Leader()
 			victim := leader
 			if !f.leader {
@@ -76,7 +82,7 @@ func TestDisk_WriteFails_NodeExitsAndClusterContinues(t *testing.T) {
 			held := leader.Post("/v1/locks/kept", "ttl", "10m", "owner", "holder").Want(t, 201).Body
 			victim.InjectSyscallFaults(f.rule)
 			stop := keepWriting(g.NodesExcept(victim)[0])
-			wantFailStop(t, victim, 30*time.Second, "/log", "could not be written", f.words)
+			wantFailStop(t, victim, "/log", "could not be written", f.words)
 			other := g.NodesExcept(victim)[1]
 			g.Leader()
 			if !f.leader { // a failed Raft leader may not know which node to notify
@@ -94,13 +100,13 @@ func TestDisk_WriteFails_NodeExitsAndClusterContinues(t *testing.T) {
 // TestDisk_FileSizeLimit_NodeExits uses a limit enforced by the kernel instead of an injected error (P19). No
 // acknowledged write may be lost.
 func TestDisk_FileSizeLimit_NodeExits(t *testing.T) {
-	t.Parallel()
+	parallel(t)
 	g := chaos.Start(t, 1)
 	n := g.Nodes[0]
 	held := n.Post("/v1/locks/kept", "ttl", "10m", "owner", "holder").Want(t, 201).Body
 	n.LimitFileSize(256 << 10)
 	stop := keepWriting(n)
-	wantFailStop(t, n, 60*time.Second, "file too large", "raise the file size limit")
+	wantFailStop(t, n, "file too large", "raise the file size limit")
 	stop()
 	n.Start()
 	n.AwaitReady()
@@ -108,7 +114,7 @@ func TestDisk_FileSizeLimit_NodeExits(t *testing.T) {
 }
 
 // TestDisk_SyncHangs_NodeExits tests the workaround for a leader with a hung disk, which never returns an error
-// (P17). The other nodes must elect a new leader promptly, and the node must log why it exits.
+// (P17). The other nodes must elect a new leader without waiting for it to exit, and it must log why it exits.
 func TestDisk_SyncHangs_NodeExits(t *testing.T) {
 	t.Parallel()
 	g := chaos.Start(t, 3)
@@ -117,20 +123,19 @@ func TestDisk_SyncHangs_NodeExits(t *testing.T) {
 	stopInjection := leader.InjectSyscallFaults("inject=fdatasync:delay_enter=300000000")
 	began := time.Now()
 	others := g.NodesExcept(leader)
-	next := others[0].Post("/v1/locks/next", "ttl", "10m", "owner", "next", "lease", testLeaseID(1), "wait", "20s")
-	for next.Status != 201 && next.Status != 200 && time.Since(began) < 30*time.Second {
-		next = others[0].Post("/v1/locks/next", "ttl", "10m", "owner", "next", "lease", testLeaseID(1), "wait", "20s")
-	}
-	if took := time.Since(began); took > 15*time.Second {
-		t.Errorf("served again after %v: %s", took, next)
+	others[0].Post("/v1/locks/next", "ttl", "10m", "owner", "next", "wait", "20s").Want(t, 201)
+	testenv.CheckDuration(t, "the failover", time.Since(began), 15*time.Second)
+	const stalled = "has not completed after 30s"
+	if strings.Contains(leader.Log(), stalled) {
+		t.Error("no lock was granted until the node with the hung disk gave up")
 	}
 	wantHolder(t, others[1], "kept", "holder", held.Token)
-	chaos.EventuallyWithSlowPoll(t, 60*time.Second, "the node whose disk hangs to end by itself", func() error {
+	chaos.EventuallyWithSlowPoll(t, testenv.Timeout, "the node whose disk hangs to end by itself", func() error {
 		if !leader.ExitedExceptDiskSync() {
 			return fmt.Errorf("it runs")
 		}
 		return nil
 	})
 	stopInjection()
-	wantFailStop(t, leader, 10*time.Second, "has not completed after 30s", "the disk is stalled")
+	wantFailStop(t, leader, stalled, "the disk is stalled")
 }

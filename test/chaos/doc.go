@@ -8,6 +8,9 @@
 // and [Node.AdminRequest] sends requests to the admin socket. Every response and every stream frame is validated against
 // openapi.yaml.
 //
+// The tests must pass on a busy machine, where a process can stall and a Raft leader can lose its term at any time.
+// They wait for conditions with generous timeouts, and enforce upper bounds on real time only with -timing.
+//
 // Tests that start processes have the build tag e2e. The test files are organized by subject:
 //   - The effect of a single fault on locks and queues: failover, pause, restart, drain, readiness, startup,
 //     partition.

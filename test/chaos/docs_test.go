@@ -30,16 +30,18 @@ func TestDocs_Transcripts_MatchRealResponses(t *testing.T) {
 	t.Parallel()
 	for page, atLeast := range minCommandsByPage {
 		t.Run(page, func(t *testing.T) {
-			t.Parallel()
+			parallel(t)
 			steps := parseTranscripts(page, readPage(t, page))
 			if len(steps) < atLeast {
 				t.Errorf("only %d commands on the page: are its blocks still marked as console?", len(steps))
 			}
-			shell := newShell(t, chaos.Start(t, 3, "--cluster-name", "web"))
-			for _, s := range steps {
-				shell.run(s)
-			}
-			shell.wantNoBackgroundJobs()
+			runAttempts(t, func(t *testing.T, try *attempt) { // the page determines the TTLs
+				shell := newShell(try, chaos.Start(t, 3, "--cluster-name", "web"))
+				for _, s := range steps {
+					shell.run(s)
+				}
+				shell.wantNoBackgroundJobs()
+			})
 		})
 	}
 }

@@ -6,23 +6,22 @@ import (
 	"fmt"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/sidelock/sidelock/test/chaos"
+	"github.com/sidelock/sidelock/test/support/testenv"
 )
 
 // TestDrain_RaftLeader_ServesHoldersAndTransfersLeadership sends SIGTERM to the Raft leader while its clients hold
 // locks. They can still renew and release through it, new acquisitions are rejected, and the cluster stays available.
 func TestDrain_RaftLeader_ServesHoldersAndTransfersLeadership(t *testing.T) {
-	t.Parallel()
-	g := chaos.Start(t, 3, "--drain-timeout", "4s")
-	leader := g.Leader()
+	parallel(t)
+	g := chaos.Start(t, 3, "--drain-timeout", "1h", chaos.StableLeaderFlag)
+	leader, termBefore := g.LeaderAndTerm()
 	other := g.NodesExcept(leader)[0]
 	held := leader.Post("/v1/locks/kept", "ttl", "5m", "owner", "me").Want(t, 201).Body
 	brief := leader.Post("/v1/locks/brief", "ttl", "5m", "owner", "me").Want(t, 201).Body
-	termBefore := leader.Get("/v1/cluster").Want(t, 200).Body.Term
 	leader.Terminate()
-	chaos.Eventually(t, 10*time.Second, "it to say that it is stopping", func() error {
+	chaos.Eventually(t, testenv.Timeout, "it to say that it is stopping", func() error {
 		if a := leader.Get("/readyz"); a.Body.Code != "draining" {
 			return fmt.Errorf("%s", a)
 		}
@@ -31,28 +30,34 @@ func TestDrain_RaftLeader_ServesHoldersAndTransfersLeadership(t *testing.T) {
 	leader.Post("/v1/locks/fresh", "ttl", "10s").Want(t, 503, "draining")
 	leader.Post("/v1/elections/fresh", "ttl", "10s").Want(t, 503, "draining")
 	leader.Post("/v1/leases", "ttl", "10s").Want(t, 503, "draining")
+	leader.Hold("/v1/locks/fresh").Want(t, 503, "draining")
 	leader.Get("/livez").Want(t, 200)
 	leader.Get("/v1/locks/kept").Want(t, 200)
 	leader.Put("/v1/locks/kept", "lease", held.Lease).Want(t, 200)
 	resumed := leader.Hold("/v1/locks/kept", "lease", held.Lease).WantStarted(t)
-	if f := resumed.Await(10*time.Second, "held"); f.Token != held.Token {
+	if f := resumed.Await(testenv.Timeout, "held"); f.Token != held.Token {
 		t.Errorf("resumed as %s, held with token %d", f, held.Token)
 	}
 	leader.Delete("/v1/locks/brief", "lease", brief.Lease).Want(t, 200)
 	// Clients of other sidecars are unaffected.
 	other.Post("/v1/locks/brief", "ttl", "5m").Want(t, 201)
 
-	if code := leader.Wait(); code != 0 {
-		t.Errorf("exit code %d, want 0", code)
-	}
+	// The drain ends with the last release.
+	leader.Delete("/v1/locks/kept", "lease", held.Lease).Want(t, 200)
+	resumed.Close()
+	wantCleanExit(t, leader)
 	if log := leader.Log(); strings.Contains(log, "failed to transfer Raft leadership") {
 		t.Error("leadership was not handed over")
 	}
-	next := g.Leader()
-	if term := next.Get("/v1/cluster").Want(t, 200).Body.Term; term <= termBefore {
+	if _, term := g.LeaderAndTerm(); term <= termBefore {
 		t.Errorf("term %d, was %d", term, termBefore)
 	}
-	// The shutdown did not release the lock that is still held.
+
+	// A drain that times out does not release the locks that are still held.
+	leader.Start("--drain-timeout", "100ms")
+	leader.AwaitReady()
+	held = leader.Post("/v1/locks/kept", "ttl", "5m", "owner", "me").Want(t, 201).Body
+	stopGracefully(t, leader)
 	wantHolder(t, other, "kept", "me", held.Token)
 	other.Put("/v1/locks/kept", "lease", held.Lease).Want(t, 200)
 }
@@ -60,10 +65,10 @@ func TestDrain_RaftLeader_ServesHoldersAndTransfersLeadership(t *testing.T) {
 // TestDrain_BeforeBootstrap_ExitsImmediately checks that a node that is still waiting for its peers skips the drain,
 // since no lock can have been acquired through it.
 func TestDrain_BeforeBootstrap_ExitsImmediately(t *testing.T) {
-	t.Parallel()
+	parallel(t)
 	n := chaos.NewUnstarted(t, 1).Nodes[0]
 	n.Start("--bootstrap-expect", "3", "--join", n.Peer, "--drain-timeout", "5m", "--ephemeral")
-	chaos.Eventually(t, 10*time.Second, "it to wait for the others", func() error {
+	chaos.Eventually(t, testenv.Timeout, "it to wait for the others", func() error {
 		if log := n.Log(); !strings.Contains(log, "1 of 3 nodes found") {
 			return fmt.Errorf("%s", log)
 		}

@@ -19,10 +19,9 @@ import (
 )
 
 const (
-	electorTTL             = 4 * time.Second
-	electorPollInterval    = electorTTL / 2         // the elector's default
-	electorRequestTimeout  = 500 * time.Millisecond // for one request to an elector
-	electorFailoverTimeout = time.Minute            // generous, for busy machines
+	electorTTL            = 4 * time.Second
+	electorPollInterval   = electorTTL / 2         // the elector's default
+	electorRequestTimeout = 500 * time.Millisecond // for one request to an elector
 )
 
 // elector is a `sidelock kubernetes-elector` process attached to a sidecar, together with an application that polls
@@ -44,7 +43,7 @@ type observationLog struct {
 // leaderObservation is a leader name that an application relies on from the response until its next poll.
 type leaderObservation struct {
 	observer, name string
-	at             time.Time
+	sent, received time.Time // the elector responded at some time between these
 }
 
 // start runs the program with the arguments of a manifest.
@@ -75,7 +74,15 @@ func (e *elector) signal(s syscall.Signal) {
 func (e *elector) forceRelease() {
 	e.t.Helper()
 	const path = "/v1/elections/default.example"
-	forceRelease(e.node, path, e.node.Get(path).Want(e.t, 200).Body.Leader.Token).Want(e.t, 200)
+	chaos.Eventually(e.t, testenv.Timeout, "a leader to be forced out", func() error {
+		a := e.node.Get(path)
+		if a.Body.Leader != nil {
+			if a = forceRelease(e.node, path, a.Body.Leader.Token); a.Status == 200 {
+				return nil
+			}
+		}
+		return fmt.Errorf("%s", a)
+	})
 }
 
 // queryLeader returns the leader name that the elector reports, or "" if there is no leader or no timely response.
@@ -103,9 +110,10 @@ func (e *elector) poll(to *observationLog, stop <-chan struct{}) {
 	ticker := time.NewTicker(50 * time.Millisecond)
 	defer ticker.Stop()
 	for {
+		sent := time.Now()
 		if name := e.queryLeader(); name != "" {
 			to.mu.Lock()
-			to.entries = append(to.entries, leaderObservation{e.id, name, time.Now()})
+			to.entries = append(to.entries, leaderObservation{e.id, name, sent, time.Now()})
 			to.mu.Unlock()
 		}
 		select {
@@ -122,7 +130,7 @@ func (a *observationLog) lastLeader(candidates []*elector, since time.Time) (lea
 	defer a.mu.Unlock()
 	for _, observed := range a.entries {
 		for _, e := range candidates {
-			if observed.at.After(since) && observed.observer == e.id && observed.name == e.id {
+			if observed.sent.After(since) && observed.observer == e.id && observed.name == e.id {
 				leader = e
 			}
 		}
@@ -136,9 +144,10 @@ func (a *observationLog) check(t *testing.T) {
 	last := map[string]leaderObservation{} // by name
 	for _, observed := range a.entries {
 		for name, before := range last {
-			if name != observed.name && observed.at.Sub(before.at) < electorPollInterval {
+			maxGap := max(observed.received.Sub(before.sent), before.received.Sub(observed.sent))
+			if name != observed.name && maxGap < electorPollInterval {
 				t.Fatalf("%s observed leader %s only %s after %s observed leader %s",
-					observed.observer, observed.name, observed.at.Sub(before.at), before.observer, name)
+					observed.observer, observed.name, maxGap, before.observer, name)
 			}
 		}
 		last[observed.name] = observed
@@ -169,7 +178,7 @@ func startElectors(t *testing.T) []*elector {
 // TestElector_LeaderFails_OneNameAtATime makes the leader fail in several ways. Each application relies on a response
 // for one polling interval, and no two different names may be relied on at the same time.
 func TestElector_LeaderFails_OneNameAtATime(t *testing.T) {
-	t.Parallel()
+	parallel(t)
 	candidates := startElectors(t)
 	observed, stop := &observationLog{}, make(chan struct{})
 	var polls sync.WaitGroup
@@ -179,7 +188,7 @@ func TestElector_LeaderFails_OneNameAtATime(t *testing.T) {
 	leader := func(but *elector) (e *elector) {
 		t.Helper()
 		since := time.Now()
-		chaos.Eventually(t, electorFailoverTimeout, "a leader", func() error {
+		chaos.Eventually(t, testenv.Timeout, "a leader", func() error {
 			if e = observed.lastLeader(candidates, since); e == nil || e == but {
 				return fmt.Errorf("the leader is %v", e)
 			}
@@ -212,7 +221,7 @@ func TestElector_LeaderFails_OneNameAtATime(t *testing.T) {
 
 // TestElector_ReadinessProbe_FindsLeader runs the readiness probe used in Kubernetes manifests.
 func TestElector_ReadinessProbe_FindsLeader(t *testing.T) {
-	t.Parallel()
+	parallel(t)
 	testenv.Require(t, "curl", "grep")
 	candidates := startElectors(t)
 	ready := func(e *elector) bool {
@@ -221,10 +230,11 @@ func TestElector_ReadinessProbe_FindsLeader(t *testing.T) {
 		probe.Env = append(probe.Environ(), "HOSTNAME="+e.id)
 		return probe.Run() == nil
 	}
-	chaos.EventuallyWithSlowPoll(t, electorFailoverTimeout, "one of them to be ready", func() error {
+	chaos.EventuallyWithSlowPoll(t, testenv.Timeout, "one of them to be ready", func() error {
 		for i, e := range candidates {
 			if name := e.queryLeader(); name == e.id && ready(e) {
-				if other := candidates[(i+1)%3]; other.queryLeader() == e.id && ready(other) {
+				other := candidates[(i+1)%3]
+				if other.queryLeader() == e.id && ready(other) && other.queryLeader() == e.id {
 					t.Errorf("%s is ready, and %s leads", other.id, e.id)
 				}
 				return nil
@@ -235,11 +245,11 @@ func TestElector_ReadinessProbe_FindsLeader(t *testing.T) {
 }
 
 func TestElector_NoQuorum_ReportsNoLeader(t *testing.T) {
-	t.Parallel()
+	parallel(t)
 	candidates := startElectors(t)
 	everybody := func(what string, says func(name string) bool) {
 		t.Helper()
-		chaos.Eventually(t, electorFailoverTimeout, what, func() error {
+		chaos.Eventually(t, testenv.Timeout, what, func() error {
 			for _, e := range candidates {
 				if name := e.queryLeader(); !says(name) {
 					return fmt.Errorf("%s reports leader %q", e.id, name)

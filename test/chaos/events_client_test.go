@@ -12,6 +12,7 @@ import (
 	"github.com/sidelock/sidelock/client"
 	"github.com/sidelock/sidelock/client/admin"
 	"github.com/sidelock/sidelock/test/chaos"
+	"github.com/sidelock/sidelock/test/support/testenv"
 )
 
 func newGoClient(t *testing.T, n *chaos.Node) *client.Client {
@@ -27,9 +28,9 @@ func newGoClient(t *testing.T, n *chaos.Node) *client.Client {
 // TestEvents_SidecarRestarts_AreComplete subscribes to events through a sidecar that is killed and restarted, and
 // checks that none are missed.
 func TestEvents_SidecarRestarts_AreComplete(t *testing.T) {
-	t.Parallel()
+	parallel(t)
 	g := chaos.Start(t, 3)
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	ctx, cancel := context.WithTimeout(t.Context(), testenv.Timeout)
 	defer cancel()
 	watched, worker := g.Nodes[0], newGoClient(t, g.Nodes[1])
 	events := make(chan admin.Event, 100)
@@ -56,7 +57,7 @@ func TestEvents_SidecarRestarts_AreComplete(t *testing.T) {
 		t.Fatalf("%+v", e)
 	}
 	lockAndRelease := func(i int) uint64 {
-		l, err := worker.TryLock(ctx, fmt.Sprint("seen-", i), client.LockOptions{})
+		l, err := worker.TryLock(ctx, fmt.Sprint("seen-", i), client.LockOptions{TTL: time.Hour})
 		if err != nil {
 			t.Fatal(err)
 		}

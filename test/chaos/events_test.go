@@ -11,13 +11,14 @@ import (
 	"time"
 
 	"github.com/sidelock/sidelock/test/chaos"
+	"github.com/sidelock/sidelock/test/support/testenv"
 )
 
 // startLockLoad starts clients that contend for locks and either release them or let them expire, until ctx is done.
-func startLockLoad(ctx context.Context, g *chaos.Cluster, clients int) (wait func()) {
+func startLockLoad(ctx context.Context, g *chaos.Cluster, clients int, seed uint64) (wait func()) {
 	var wg sync.WaitGroup
 	for i := range clients {
-		rng := mathrand.New(mathrand.NewPCG(uint64(i), 7))
+		rng := mathrand.New(mathrand.NewPCG(seed, uint64(i)))
 		wg.Go(func() {
 			for ctx.Err() == nil {
 				n := g.Nodes[rng.IntN(len(g.Nodes))]
@@ -35,10 +36,15 @@ func startLockLoad(ctx context.Context, g *chaos.Cluster, clients int) (wait fun
 	return wg.Wait
 }
 
-// startWatchers runs the watchers until ctx is done. The returned function waits for them to exit.
-func startWatchers(ctx context.Context, watchers []*watcher) (wait func()) {
+// startWatchers runs the watchers until ctx is done, and returns once each has received its first state. The returned
+// function waits for them to exit.
+func startWatchers(ctx context.Context, t *testing.T, watchers []*watcher) (wait func()) {
+	t.Helper()
 	for _, w := range watchers {
 		go w.run(ctx)
+	}
+	for _, w := range watchers {
+		testenv.Eventually(t, "the first state of "+w.name, func() bool { return w.position() != "" })
 	}
 	return func() {
 		for _, w := range watchers {
@@ -54,14 +60,14 @@ func awaitMarkerEvent(t *testing.T, g *chaos.Cluster, watchers []*watcher, mark 
 	for _, w := range watchers {
 		seen = append(seen, w.whenSeen(mark))
 	}
-	chaos.Eventually(t, 20*time.Second, "the last event", func() error {
+	chaos.Eventually(t, testenv.Timeout, "the last event", func() error {
 		a := g.Leader().Post("/v1/locks/"+mark, "ttl", "1h", "lease", "the-lease-of-a-test-for-"+mark)
 		if a.Status != 201 && a.Status != 200 {
 			return fmt.Errorf("%s", a)
 		}
 		return nil
 	})
-	timeout := time.After(30 * time.Second)
+	timeout := time.After(testenv.Timeout)
 	for i, c := range seen {
 		select {
 		case <-c:
@@ -74,19 +80,19 @@ func awaitMarkerEvent(t *testing.T, g *chaos.Cluster, watchers []*watcher, mark 
 // TestEvents_RestartsAndFailovers_DeliveredExactlyOnce checks that watchers see every event exactly once, whichever
 // sidecar they use and however often they switch.
 func TestEvents_RestartsAndFailovers_DeliveredExactlyOnce(t *testing.T) {
-	t.Parallel()
+	parallel(t)
 	g := chaos.StartWithLinks(t, 3, "--drain-timeout", "500ms")
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	var watchers []*watcher
 	for i := range 6 {
-		w := newWatcher(g, fmt.Sprint("watcher ", i), i, "prefix", "hot-")
+		w := newWatcher(t, g, fmt.Sprint("watcher ", i), i, "prefix", "hot-")
 		w.sticky, w.sse = i < 3, i%2 == 0
 		watchers = append(watchers, w)
 	}
-	watched := startWatchers(ctx, watchers)
+	watched := startWatchers(ctx, t, watchers)
 	work, stop := context.WithCancel(ctx)
-	worked := startLockLoad(work, g, 6)
+	worked := startLockLoad(work, g, 6, testenv.Seed(t))
 
 	leader := g.Leader()
 	follower := g.NodesExcept(leader)[0]
@@ -106,6 +112,7 @@ func TestEvents_RestartsAndFailovers_DeliveredExactlyOnce(t *testing.T) {
 		fault()
 		g.AwaitReady()
 	}
+	chaos.Eventually(t, activityTimeout, "enough events", func() error { return watchers[0].activity().check() })
 	stop()
 	worked()
 	awaitMarkerEvent(t, g, watchers, "hot-last")
@@ -126,12 +133,25 @@ func TestEvents_RestartsAndFailovers_DeliveredExactlyOnce(t *testing.T) {
 	}
 	t.Logf("%d events %v; %d states for %d watchers, %d of whom saw one alone", len(c.sorted), kinds, states, len(watchers),
 		whole)
-	if len(c.sorted) < 100 || whole == 0 {
-		t.Error("too little activity for a meaningful test")
+	if whole == 0 { // a sticky watcher always moves on to a node that is running and has all events
+		t.Error("no watcher resumed every stream without a new state")
 	}
-	for _, kind := range []string{"granted", "released", "expired", "queued", "dequeued"} {
-		if kinds[kind] == 0 {
-			t.Errorf("nothing was %s", kind)
+}
+
+// activity counts the events that a watcher of startLockLoad has seen.
+func (w *watcher) activity() activity {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	total, kinds := 0, map[string]int{}
+	for _, s := range w.segments {
+		total += len(s.events)
+		for _, e := range s.events {
+			kinds[e.Event]++
 		}
 	}
+	a := activity{"events": {total, 100}}
+	for _, kind := range []string{"granted", "released", "expired", "queued", "dequeued"} {
+		a[kind] = progress{kinds[kind], 1}
+	}
+	return a
 }

@@ -3,11 +3,9 @@
 package chaos_test
 
 import (
-	"context"
 	"fmt"
 	"sync"
 	"testing"
-	"time"
 
 	"github.com/sidelock/sidelock/test/chaos"
 )
@@ -15,7 +13,7 @@ import (
 // TestFailover_LeaderKilled_AcquiresAreIdempotent kills the Raft leader during many acquire requests sent through a
 // follower. Acknowledged locks must be held, rejected ones must be free, and a retry must resolve an unknown outcome.
 func TestFailover_LeaderKilled_AcquiresAreIdempotent(t *testing.T) {
-	t.Parallel()
+	parallel(t)
 	const total, killAt, clients = 200, 60, 8
 	g := chaos.Start(t, 3)
 	leader := g.Leader()
@@ -84,8 +82,6 @@ func TestFailover_LeaderKilled_AcquiresAreIdempotent(t *testing.T) {
 }
 
 func acquireOnce(n *chaos.Node, i int) chaos.Response {
-	ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)
-	defer cancel()
-	return n.Do(ctx, "POST", fmt.Sprintf("/v1/locks/each-%d", i), "ttl", "10m", "owner", fmt.Sprint("c", i), "lease",
-		testLeaseID(i))
+	path := fmt.Sprintf("/v1/locks/each-%d", i)
+	return n.Post(path, "ttl", "10m", "owner", fmt.Sprint("c", i), "lease", testLeaseID(i))
 }

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
@@ -54,7 +55,7 @@ func isLeaseGone(a chaos.Response) bool { return a.Status == 410 }
 func (w *fifoWaiter) waitByStream(ctx context.Context, timeout time.Duration) *chaos.Stream {
 	deadline := time.Now().Add(timeout)
 	for ctx.Err() == nil {
-		s := w.node().WithStreamTimeout(3*time.Second).Hold(fifoLockPath, w.params(10*time.Second)...)
+		s := w.node().Hold(fifoLockPath, w.params(10*time.Second)...)
 		if isLeaseGone(s.Response) {
 			return nil
 		}
@@ -195,38 +196,34 @@ func holdThenKillProcess(w *fifoWaiter, ctx context.Context) {
 // must not be granted. The test verifies this from the event stream.
 func TestFIFO_Failovers_GrantsWaitersInOrder(t *testing.T) {
 	testenv.Require(t, "curl")
-	t.Parallel()
+	parallel(t)
 	const waiters = 50
 	g := chaos.StartWithLinks(t, 3)
-	ctx, cancel := context.WithTimeout(t.Context(), 90*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), 3*testenv.Timeout)
 	defer cancel()
-	observers := []*watcher{newWatcher(g, "an observer", 0, "prefix", "line"),
-		newWatcher(g, "another", 1, "prefix", "line")}
+	observers := []*watcher{newWatcher(t, g, "an observer", 0, "prefix", "line"),
+		newWatcher(t, g, "another", 1, "prefix", "line")}
 	observers[0].sticky, observers[1].sticky = true, true
 	watch, unwatch := context.WithCancel(t.Context())
 	defer unwatch()
-	watched := startWatchers(watch, observers)
-	chaos.Eventually(t, 10*time.Second, "the observers to be there", func() error {
-		for _, o := range observers {
-			if o.position() == "" {
-				return fmt.Errorf("%s has seen nothing", o.name)
-			}
-		}
-		return nil
-	})
+	watched := startWatchers(watch, t, observers)
 
 	first := g.Nodes[0].Post(fifoLockPath, "ttl", "1h", "owner", "first").Want(t, 201).Body
-	seed := uint64(time.Now().UnixNano())
+	seed := testenv.Seed(t)
 	var clients []*fifoWaiter
 	var wg sync.WaitGroup
+	var finished atomic.Int64
 	for i := range waiters {
 		w := &fifoWaiter{t: t, cluster: g, owner: fmt.Sprintf("w%02d", i), lease: testLeaseID(i), nodeIndex: i, firstNodeIndex: i,
 			rng: mathrand.New(mathrand.NewPCG(seed, uint64(i)))}
 		clients = append(clients, w)
-		wg.Go(func() { waiterBehaviors[i%len(waiterBehaviors)](w, ctx) })
+		wg.Go(func() {
+			defer finished.Add(1)
+			waiterBehaviors[i%len(waiterBehaviors)](w, ctx)
+		})
 	}
-	chaos.Eventually(t, 20*time.Second, "all clients to be queued", func() error {
-		if a := g.Nodes[0].Get(fifoLockPath); len(a.Body.Queue) < waiters*8/10 { // some waiters time out
+	chaos.Eventually(t, testenv.Timeout, "all clients to be queued", func() error {
+		if a := g.Nodes[0].Get(fifoLockPath); len(a.Body.Queue)+int(finished.Load()) < waiters { // some waiters give up
 			return fmt.Errorf("%d wait", len(a.Body.Queue))
 		}
 		return nil
@@ -238,7 +235,7 @@ func TestFIFO_Failovers_GrantsWaitersInOrder(t *testing.T) {
 	if ctx.Err() != nil {
 		t.Error("waiters were not served in time")
 	}
-	chaos.Eventually(t, 15*time.Second, "the last one to expire", func() error {
+	chaos.Eventually(t, testenv.Timeout, "the last one to expire", func() error {
 		if a := g.Nodes[0].Get(fifoLockPath); a.Body.State != "free" {
 			return fmt.Errorf("%s", a)
 		}
@@ -253,8 +250,8 @@ func TestFIFO_Failovers_GrantsWaitersInOrder(t *testing.T) {
 	l := replayQueueEvents(t, slices.DeleteFunc(c.sorted, func(e chaos.Frame) bool { return e.Name != "line" }))
 	l.checkWaiters(clients)
 	t.Logf(
-		"%d were granted, %d left; %d lost their queue position or grant with a sidecar, %d disconnects were missed; %d leader changes; seed %d",
-		len(l.granted), len(l.left), l.lost, l.overdue, changes, seed)
+		"%d were granted, %d left; %d lost their queue position or grant with a sidecar, %d disconnects were missed; %d leader changes",
+		len(l.granted), len(l.left), l.lost, l.overdue, changes)
 	if l.overdue > 3 { // a sidecar rarely dies just as a client disconnects
 		t.Errorf("%d disconnects did not release the grant, want at most 3", l.overdue)
 	}
@@ -263,12 +260,17 @@ func TestFIFO_Failovers_GrantsWaitersInOrder(t *testing.T) {
 	}
 }
 
-// forceFailovers isolates, kills and pauses the current Raft leader, in that order.
+// forceFailovers isolates, kills and pauses the current Raft leader, in that order. The first two always cause an
+// election.
 func forceFailovers(ctx context.Context, g *chaos.Cluster) {
 	for _, fault := range []func(*chaos.Node){
 		func(n *chaos.Node) {
+			term := highestTerm(g)
 			g.Links.Isolate(n.Name)
 			sleep(ctx, time.Second)
+			for ctx.Err() == nil && highestTerm(g) == term {
+				sleep(ctx, 50*time.Millisecond)
+			}
 			g.Links.HealAll()
 		},
 		func(n *chaos.Node) {
@@ -352,19 +354,19 @@ func replayQueueEvents(t *testing.T, events []chaos.Frame) *queueHistory {
 // checkWaiters compares what the waiters observed with the events.
 func (l *queueHistory) checkWaiters(clients []*fifoWaiter) {
 	l.t.Helper()
+	var slowest time.Duration
 	for _, w := range clients {
 		granted, was := l.granted[w.owner]
 		_, left := l.left[w.owner]
 		end := l.ended[w.owner]
 		switch {
+		case !was && !left && w.token == 0: // it gave up before its request was applied
 		case was == left:
 			l.t.Errorf("%s was granted: %v, left: %v", w.owner, was, left)
 		case w.token != 0 && w.token != granted.Token:
 			l.t.Errorf("%s received token %d: %s", w.owner, w.token, granted)
 		case w.token != 0:
-			if late := w.notifiedAt.Sub(granted.ReceivedAt); late > maxExpiryDelay {
-				l.t.Errorf("%s was notified of its grant %s later", w.owner, late)
-			}
+			slowest = max(slowest, w.notifiedAt.Sub(granted.ReceivedAt))
 		case was && w.abandoned && end.Event == "released":
 			l.t.Errorf("%s disconnected, but its grant's final event is %s", w.owner, end)
 		case was && !w.abandoned && end.Event != "expired":
@@ -376,4 +378,5 @@ func (l *queueHistory) checkWaiters(clients []*fifoWaiter) {
 			l.overdue++
 		}
 	}
+	testenv.CheckDuration(l.t, "the slowest notification of a grant", slowest, maxExpiryDelay)
 }

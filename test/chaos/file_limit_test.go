@@ -8,22 +8,19 @@ import (
 	"io"
 	"net"
 	"net/http"
-	"os"
 	"path/filepath"
 	"testing"
 	"time"
 
 	"github.com/sidelock/sidelock/test/chaos"
+	"github.com/sidelock/sidelock/test/support/testenv"
 )
 
 // limitOpenFiles limits the number of files that the node's next process may open.
 func limitOpenFiles(t *testing.T, n *chaos.Node, files int) {
 	t.Helper()
 	n.Program = filepath.Join(t.TempDir(), "limited")
-	script := fmt.Sprintf("#!/bin/sh\nulimit -n %d\nexec %s \"$@\"\n", files, chaos.Binary())
-	if err := os.WriteFile(n.Program, []byte(script), 0o700); err != nil {
-		t.Fatal(err)
-	}
+	writeScript(t, n.Program, fmt.Sprintf("#!/bin/sh\nulimit -n %d\nexec %s \"$@\"\n", files, chaos.Binary()))
 }
 
 // dialIdle opens count connections, tries one request on each, and leaves them open.
@@ -50,7 +47,7 @@ func dialIdle(t *testing.T, addr string, count int) {
 // TestFileLimit_IdleConnections_DoNotExhaustDescriptors checks that idle connections leave enough file descriptors
 // for API requests, probes and a member that restarts.
 func TestFileLimit_IdleConnections_DoNotExhaustDescriptors(t *testing.T) {
-	t.Parallel()
+	parallel(t)
 	const files = 256
 	g := chaos.NewUnstarted(t, 3)
 	crowded, other := g.Nodes[0], g.Nodes[1]
@@ -62,10 +59,10 @@ func TestFileLimit_IdleConnections_DoNotExhaustDescriptors(t *testing.T) {
 	g.AwaitReady()
 	dialIdle(t, crowded.API, files+files/8)
 	other.Kill()
-	crowded.Post("/v1/locks/job", "ttl", "1m").Want(t, 201)
+	crowded.Post("/v1/locks/job", "ttl", "1h").Want(t, 201)
 	other.Start()
 	other.AwaitReady()
-	client := http.Client{Timeout: 5 * time.Second}
+	client := http.Client{Timeout: testenv.Timeout}
 	resp, err := client.Get("http://" + ops + "/readyz")
 	if err != nil {
 		t.Fatal(err)

@@ -13,6 +13,7 @@ import (
 
 	"github.com/sidelock/sidelock/api"
 	"github.com/sidelock/sidelock/test/chaos"
+	"github.com/sidelock/sidelock/test/support/testenv"
 )
 
 const forceReason = "host is on fire"
@@ -39,7 +40,7 @@ func wantForceReleased(t *testing.T, n *chaos.Node, path, owner string, token ui
 }
 
 func TestForceRelease_RequiresAdminAndCurrentToken(t *testing.T) {
-	t.Parallel()
+	parallel(t)
 	g := chaos.Start(t, 3)
 	n, other := g.Nodes[0], g.Nodes[1]
 	for _, n := range g.Nodes {
@@ -72,56 +73,58 @@ func TestForceRelease_RequiresAdminAndCurrentToken(t *testing.T) {
 // TestForceRelease_NotifiesHolderAndAppliesLockDelay checks that the resource is not granted again before the former
 // holder's deadline, because until then that holder may believe that it still holds it.
 func TestForceRelease_NotifiesHolderAndAppliesLockDelay(t *testing.T) {
-	t.Parallel()
+	parallel(t)
 	g := chaos.Start(t, 3)
-	const ttl = 4 * time.Second
 	n, other, third := g.Nodes[0], g.Nodes[1], g.Nodes[2]
-	type place struct{ path, word string }
-	places := []place{{"/v1/locks/job", "held"}, {"/v1/elections/chief", "leading"}}
-	chaos.RunConcurrentSubtests(t, places, func(p place) string { return p.path }, func(t *testing.T, p place) {
-		path, word := p.path, p.word
-		hold := n.Hold(path, "ttl", ttl.String(), "owner", "old").WantStarted(t)
-		held := hold.Await(10*time.Second, word)
-		waiting := other.Hold(path, "ttl", "60s", "owner", "new").WantStarted(t)
-		waiting.Await(10*time.Second, "queued", "standby")
-		_, before := hold.AwaitWithPreceding(10*time.Second, "keepalive")
-		forced := forceRelease(third, path, held.Token).Want(t, 200)
-		if forced.Body.FreeIn <= 0 || forced.Body.FreeIn > ttl.Milliseconds() || forced.Body.Owner != "old" ||
-			forced.Body.Token != held.Token {
-			t.Errorf("%s", forced)
-		}
-		lost, more := hold.AwaitWithPreceding(10*time.Second, "lost")
-		if lost.Reason != "force_released" || lost.Message != forceReason {
-			t.Errorf("%s: got %s, want a forced release with its reason", path, lost)
-		}
-		wantPrompt(t, g, highestTerm(g), forced.SentAt, lost.ReceivedAt, "the word to a holder that was forced out")
-		_, err := hold.AwaitEnd(10 * time.Second)
-		chaos.WantEOF(t, err)
-		if path == "/v1/elections/chief" {
-			n.Get("/health/leader/chief").Want(t, 503, "not_leader")
-		}
-		wantForceReleased(t, third, path, "old", held.Token)
+	type place struct{ kind, word string }
+	places := []place{{"locks", "held"}, {"elections", "leading"}}
+	chaos.RunConcurrentSubtests(t, places, func(p place) string { return p.kind }, func(t *testing.T, p place) {
+		runAttempts(t, func(t *testing.T, try *attempt) {
+			ttl := try.scale(4 * time.Second)
+			name := fmt.Sprint("job-", ttl)
+			path := "/v1/" + p.kind + "/" + name
+			hold := n.Hold(path, "ttl", ttl.String(), "owner", "old").WantStarted(try)
+			held := wantFrame(try, hold, p.word)
+			waiting := other.Hold(path, "ttl", "1h", "owner", "new").WantStarted(t)
+			renewed := wantFrame(try, hold, "keepalive")
+			forced := forceRelease(third, path, held.Token).Want(try, 200)
+			if forced.Body.FreeIn > ttl.Milliseconds() || forced.Body.Owner != "old" || forced.Body.Token != held.Token {
+				t.Errorf("%s", forced)
+			}
+			lost, more := hold.AwaitWithPreceding(testenv.Timeout, "lost")
+			if p.kind == "elections" {
+				n.Get("/health/leader/"+name).Want(t, 503, "not_leader")
+			}
+			next := waiting.Await(ttl+testenv.Timeout, p.word)
+			wantAfterDeadline(t, path, lastDeadline(append([]chaos.Frame{held, renewed}, more...)), next.ReceivedAt)
+			free := forced.SentAt.Add(time.Duration(forced.Body.FreeIn) * time.Millisecond)
+			if next.ReceivedAt.Before(free) {
+				t.Errorf("granted %s earlier than free_in_ms promised", free.Sub(next.ReceivedAt))
+			}
+			wantIncreasing(t, held.Token, next.Token)
 
-		next := waiting.Await(ttl+2*maxExpiryDelay, word)
-		wantAfterDeadline(t, path, lastDeadline(append(append(before, held), more...)), next.ReceivedAt)
-		if free := forced.SentAt.Add(time.Duration(forced.Body.FreeIn) * time.Millisecond); next.ReceivedAt.Before(free) {
-			t.Errorf("%s: granted %s earlier than free_in_ms promised", path, free.Sub(next.ReceivedAt))
-		}
-		wantIncreasing(t, held.Token, next.Token)
+			if forced.Body.FreeIn <= 0 || lost.Reason != "force_released" || lost.Message != forceReason {
+				try.Fatalf("got %s after %s, want a forced release with a lock-delay and its reason", lost, forced)
+			}
+			wantPrompt(t, g, highestTerm(g), forced.SentAt, lost.ReceivedAt, "the word to a holder that was forced out")
+			_, err := hold.AwaitEnd(testenv.Timeout)
+			chaos.WantEOF(t, err)
+			wantForceReleased(t, third, path, "old", held.Token)
+		})
 	})
 }
 
 // TestForceRelease_ReleasedOrImmediate_SkipsLockDelay checks that the lock-delay is cut short if the former holder
 // releases or the administrator passes immediate=true.
 func TestForceRelease_ReleasedOrImmediate_SkipsLockDelay(t *testing.T) {
-	t.Parallel()
+	parallel(t)
 	g := chaos.Start(t, 3)
 	n, other, third := g.Nodes[0], g.Nodes[1], g.Nodes[2]
 	for _, immediate := range []bool{false, true} {
 		for path, word := range map[string]string{"/v1/locks/job": "held", "/v1/elections/chief": "leading"} {
 			held := n.Post(path, "ttl", "5m", "owner", "old").Want(t, 201).Body
-			waiting := other.Hold(path, "ttl", "60s", "owner", "new").WantStarted(t)
-			waiting.Await(10*time.Second, "queued", "standby")
+			waiting := other.Hold(path, "ttl", "1h", "owner", "new").WantStarted(t)
+			waiting.Await(testenv.Timeout, "queued", "standby")
 			term, from := highestTerm(g), time.Now()
 			if immediate {
 				forceRelease(third, path, held.Token, "immediate", "true").Want(t, 200)
@@ -137,13 +140,13 @@ func TestForceRelease_ReleasedOrImmediate_SkipsLockDelay(t *testing.T) {
 				from = time.Now()
 				n.Delete(path, "lease", held.Lease).Want(t, 200)
 			}
-			next := waiting.Await(10*time.Second, word)
+			next := waiting.Await(testenv.Timeout, word)
 			wantPrompt(t, g, term, from, next.ReceivedAt, fmt.Sprintf("the next grant of %s, immediate=%v", path, immediate))
 			n.Put(path, "lease", held.Lease).Want(t, 410, "lease_ended")
 			wantForceReleased(t, third, path, "old", held.Token)
 			closed := time.Now()
 			waiting.Close()
-			chaos.Eventually(t, 10*time.Second, path+" to be free", func() error {
+			chaos.Eventually(t, testenv.Timeout, path+" to be free", func() error {
 				if a := n.Get(path).Want(t, 200); len(a.Body.Holders) > 0 || a.Body.Leader != nil {
 					return fmt.Errorf("%s after it was closed: %s", time.Since(closed), a)
 				}

@@ -126,7 +126,7 @@ func (p *proxyConn) connect(target string, prefix []byte) bool {
 			return false
 		}
 	}
-	server, err := net.DialTimeout("tcp", target, quickRequestTimeout)
+	server, err := net.DialTimeout("tcp", target, requestTimeout)
 	if err != nil {
 		return false
 	}

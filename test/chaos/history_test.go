@@ -154,13 +154,6 @@ func (h *clientHistory) checkReads() {
 	}
 }
 
-// grantCount returns the number of grants so far. It may be called while clients are running.
-func (h *clientHistory) grantCount() int {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	return len(h.grants)
-}
-
 // handovers counts the grants that followed a grant to a different client. It also returns the longest delay between
 // the expiry of an abandoned lock and its grant to a waiter.
 func (h *clientHistory) handovers() (count int, latest time.Duration) {

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/sidelock/sidelock/test/chaos"
+	"github.com/sidelock/sidelock/test/support/testenv"
 )
 
 // leaderHealthPoller repeatedly asks a node whether one of its own candidates is the leader of an election.
@@ -44,28 +45,27 @@ func (h *leaderHealthPoller) close() {
 }
 
 // wantNoOverlap stops polling and checks that no response vouched for the old leader beyond from, the time at which
-// the next leader was elected.
-func (h *leaderHealthPoller) wantNoOverlap(t *testing.T, election string, from time.Time) {
+// the next leader was elected. It reports whether any response vouched for the old leader.
+func (h *leaderHealthPoller) wantNoOverlap(t *testing.T, election string, from time.Time) (everPassed bool) {
 	t.Helper()
-	sleep(t.Context(), 200*time.Millisecond) // poll a little longer
+	testenv.Eventually(t, "more health checks", func() bool {
+		h.mu.Lock()
+		defer h.mu.Unlock()
+		return len(h.responses) > 0 && h.responses[len(h.responses)-1].SentAt.Sub(from) > 200*time.Millisecond
+	})
 	h.close()
-	yes, no := 0, 0
 	for _, a := range h.responses {
 		switch {
 		case a.Status == http.StatusServiceUnavailable && a.Body.Code == "not_leader":
-			no++
 		case a.Status != http.StatusOK:
 			t.Errorf("%s", a)
 		case a.SentAt.Add(time.Duration(a.Body.ValidFor) * time.Millisecond).After(from): // also catches requests sent after from
 			t.Errorf("%s: asked %s before another led: %s", election, from.Sub(a.SentAt), a)
 		default:
-			yes++
+			everPassed = true
 		}
 	}
-	if yes == 0 || no == 0 {
-		t.Errorf("%s: the leader's health check passed %d times and failed %d times, want both at least once", election,
-			yes, no)
-	}
+	return everPassed
 }
 
 // TestPartition_IsolatedSidecar_WarnsHoldersBeforeRegrant isolates a sidecar that serves a lock holder and an
@@ -73,25 +73,23 @@ func (h *leaderHealthPoller) wantNoOverlap(t *testing.T, election string, from t
 // deadlines, even though the cluster cannot reach the sidecar.
 func TestPartition_IsolatedSidecar_WarnsHoldersBeforeRegrant(t *testing.T) {
 	t.Parallel()
-	forEachRaftRole(t, startThreeLinkedNodes, func(t *testing.T, g *chaos.Cluster, cut *chaos.Node) {
-		const ttl = 3 * time.Second
+	attemptEachRaftRole(t, startThreeLinkedNodes, func(t *testing.T, try *attempt, g *chaos.Cluster, cut *chaos.Node) {
+		ttl := try.scale(3 * time.Second)
 		other, third := g.NodesExcept(cut)[0], g.NodesExcept(cut)[1]
-		hold := cut.Hold("/v1/locks/job", "ttl", ttl.String(), "owner", "old", "lease", testLeaseID(1)).WantStarted(t)
-		lead := cut.Hold("/v1/elections/chief", "ttl", ttl.String(), "owner", "old", "lease", testLeaseID(2)).WantStarted(t)
-		held, led := hold.Await(10*time.Second, "held"), lead.Await(10*time.Second, "leading")
-		waiting := other.Hold("/v1/locks/job", "ttl", "60s", "owner", "new").WantStarted(t)
-		standby := third.Hold("/v1/elections/chief", "ttl", "60s", "owner", "new").WantStarted(t)
-		waiting.Await(10*time.Second, "queued")
-		standby.Await(10*time.Second, "standby")
+		hold := cut.Hold("/v1/locks/job", "ttl", ttl.String(), "owner", "old", "lease", testLeaseID(1)).WantStarted(try)
+		lead := cut.Hold("/v1/elections/chief", "ttl", ttl.String(), "owner", "old", "lease", testLeaseID(2)).
+			WantStarted(try)
+		held, led := wantFrame(try, hold, "held"), wantFrame(try, lead, "leading")
+		waiting := other.Hold("/v1/locks/job", "ttl", "1h", "owner", "new").WantStarted(t)
+		standby := third.Hold("/v1/elections/chief", "ttl", "1h", "owner", "new").WantStarted(t)
 		healthy, healthyToo := pollLeaderHealth(t, cut, "chief"), pollLeaderHealth(t, cut, "deputy")
-		hold.Await(10*time.Second, "keepalive") // wait for an acknowledged renewal
-		lead.Await(10*time.Second, "keepalive")
+		wantFrame(try, hold, "keepalive") // wait for an acknowledged renewal
+		wantFrame(try, lead, "keepalive")
 		// Add an election whose leader uses plain requests instead of a stream.
-		requests := cut.Post("/v1/elections/deputy", "ttl", ttl.String(), "owner", "old").Want(t, 201).Body
-		standbyToo := third.Hold("/v1/elections/deputy", "ttl", "60s", "owner", "new").WantStarted(t)
-		standbyToo.Await(10*time.Second, "standby")
-		cut.Put("/v1/elections/deputy", "lease", requests.Lease).Want(t, 200)
-		chaos.Eventually(t, 10*time.Second, "its health check to pass", func() error {
+		requests := cut.Post("/v1/elections/deputy", "ttl", ttl.String(), "owner", "old").Want(try, 201).Body
+		standbyToo := third.Hold("/v1/elections/deputy", "ttl", "1h", "owner", "new").WantStarted(t)
+		chaos.Eventually(t, testenv.Timeout, "its health check to pass", func() error {
+			cut.Put("/v1/elections/deputy", "lease", requests.Lease).Want(try, 200)
 			if a := cut.Get("/health/leader/deputy"); a.Status != 200 {
 				return fmt.Errorf("%s", a)
 			}
@@ -99,24 +97,27 @@ func TestPartition_IsolatedSidecar_WarnsHoldersBeforeRegrant(t *testing.T) {
 		})
 
 		g.Links.Isolate(cut.Name)
-		next, leads := waiting.Await(ttl+2*maxExpiryDelay, "held"), standby.Await(ttl+2*maxExpiryDelay, "leading")
-		leadsToo := standbyToo.Await(ttl+2*maxExpiryDelay, "leading")
+		next, leads := waiting.Await(ttl+testenv.Timeout, "held"), standby.Await(testenv.Timeout, "leading")
+		leadsToo := standbyToo.Await(testenv.Timeout, "leading")
 		wantIncreasing(t, held.Token, next.Token)
 		wantIncreasing(t, led.Token, leads.Token)
-		healthy.wantNoOverlap(t, "chief", leads.ReceivedAt)
-		healthyToo.wantNoOverlap(t, "deputy", leadsToo.ReceivedAt)
+		passed := healthy.wantNoOverlap(t, "chief", leads.ReceivedAt)
+		passedToo := healthyToo.wantNoOverlap(t, "deputy", leadsToo.ReceivedAt)
 		for what, c := range map[string]struct {
 			old     *chaos.Stream
 			granted time.Time
 		}{"lock": {hold, next.ReceivedAt}, "election": {lead, leads.ReceivedAt}} {
-			frames, err := c.old.AwaitEnd(ttl)
+			frames, err := c.old.AwaitEnd(testenv.Timeout)
 			chaos.WantEOF(t, err)
-			wantJeopardyThenLost(t, what, frames, c.granted)
+			wantJeopardyThenLost(t, try, what, frames, c.granted)
+		}
+		if !passed || !passedToo {
+			try.Fatalf("the health check of a leader never passed (chief: %v, deputy: %v)", passed, passedToo)
 		}
 
 		// Once the partition heals, the isolated sidecar also reports that the lease has expired.
 		g.Links.HealAll()
-		chaos.Eventually(t, 15*time.Second, "the old holder to learn of it", func() error {
+		chaos.Eventually(t, testenv.Timeout, "the old holder to learn of it", func() error {
 			if a := cut.Hold("/v1/locks/job", "lease", testLeaseID(1), "ttl", ttl.String(), "owner", "old"); a.Status != 410 {
 				a.Close()
 				return fmt.Errorf("%s", a.Response)
@@ -130,54 +131,53 @@ func TestPartition_IsolatedSidecar_WarnsHoldersBeforeRegrant(t *testing.T) {
 
 // wantJeopardyThenLost checks the frames received by a holder whose lease could not be renewed. granted is the time
 // at which the next holder was granted.
-func wantJeopardyThenLost(t *testing.T, what string, frames []chaos.Frame, granted time.Time) {
+func wantJeopardyThenLost(t *testing.T, try *attempt, what string, frames []chaos.Frame, granted time.Time) {
 	t.Helper()
-	if !hasEvent(frames, "jeopardy") {
-		t.Errorf("%s: no jeopardy event: %v", what, frames)
-	}
 	for _, f := range frames {
 		if f.Event == "jeopardy" && f.Reason == "" {
 			t.Errorf("%s: jeopardy without a reason: %s", what, f)
 		}
 	}
 	deadline := lastDeadline(frames)
-	wantAfterDeadline(t, what, deadline, granted)
-	if len(frames) == 0 || frames[len(frames)-1].Event != "lost" {
-		t.Errorf("%s: last event is not lost: %v", what, frames)
-		return
+	if !deadline.IsZero() {
+		wantAfterDeadline(t, what, deadline, granted)
+	}
+	if len(frames) == 0 || lastFrame(frames).Event != "lost" {
+		t.Fatalf("%s: last event is not lost: %v", what, frames)
+	}
+	if !hasEvent(frames, "jeopardy") {
+		try.Fatalf("%s: no jeopardy event: %v", what, frames)
 	}
 	const promptly = 500 * time.Millisecond
-	if lost := frames[len(frames)-1]; lost.ReceivedAt.Sub(deadline).Abs() > promptly {
-		t.Errorf("%s: lost event arrived %s after the last deadline", what, lost.ReceivedAt.Sub(deadline))
+	late := lastFrame(frames).ReceivedAt.Sub(deadline)
+	if late < -promptly {
+		t.Errorf("%s: lost event arrived %s before the last deadline", what, -late)
 	}
+	testenv.CheckDuration(t, what+": the lost event after the last deadline", late, promptly)
 }
 
 // TestPause_SidecarResumes_SendsNoStaleFrames pauses a sidecar until the resources held through it have been granted
 // to others. Its first frame after resuming must be "lost".
 func TestPause_SidecarResumes_SendsNoStaleFrames(t *testing.T) {
 	t.Parallel()
-	forEachRaftRole(t, startThreeNodes, func(t *testing.T, g *chaos.Cluster, paused *chaos.Node) {
-		const ttl = 1500 * time.Millisecond
+	attemptEachRaftRole(t, startThreeNodes, func(t *testing.T, try *attempt, g *chaos.Cluster, paused *chaos.Node) {
+		ttl := try.scale(1500 * time.Millisecond)
 		other := g.NodesExcept(paused)[0]
-		hold := paused.Hold("/v1/locks/job", "ttl", ttl.String(), "owner", "old").WantStarted(t)
-		lead := paused.Hold("/v1/elections/chief", "ttl", ttl.String(), "owner", "old").WantStarted(t)
 		long := paused.Hold("/v1/locks/long", "ttl", "10m", "owner", "old").WantStarted(t)
-		held, led, kept := hold.Await(10*time.Second, "held"), lead.Await(10*time.Second, "leading"),
-			long.Await(10*time.Second, "held")
-		waiting := other.Hold("/v1/locks/job", "ttl", "60s", "owner", "new").WantStarted(t)
-		standby := other.Hold("/v1/elections/chief", "ttl", "60s", "owner", "new").WantStarted(t)
-		waiting.Await(10*time.Second, "queued")
-		standby.Await(10*time.Second, "standby")
+		kept := long.Await(testenv.Timeout, "held")
+		hold := paused.Hold("/v1/locks/job", "ttl", ttl.String(), "owner", "old").WantStarted(try)
+		lead := paused.Hold("/v1/elections/chief", "ttl", ttl.String(), "owner", "old").WantStarted(try)
+		waiting := other.Hold("/v1/locks/job", "ttl", "1h", "owner", "new").WantStarted(t)
+		standby := other.Hold("/v1/elections/chief", "ttl", "1h", "owner", "new").WantStarted(t)
 		// Add an election whose leader uses plain requests instead of a stream.
-		paused.Post("/v1/elections/deputy", "ttl", ttl.String(), "owner", "old").Want(t, 201)
-		standbyToo := other.Hold("/v1/elections/deputy", "ttl", "60s", "owner", "new").WantStarted(t)
-		(<-paused.DoAsync("GET", "/health/leader/chief")).Want(t, 200)
+		paused.Post("/v1/elections/deputy", "ttl", ttl.String(), "owner", "old").Want(try, 201)
+		standbyToo := other.Hold("/v1/elections/deputy", "ttl", "1h", "owner", "new").WantStarted(t)
+		paused.Get("/health/leader/chief").Want(try, 200)
 
 		paused.Pause()
-		next, leads := waiting.Await(ttl+2*maxExpiryDelay, "held"), standby.Await(ttl+2*maxExpiryDelay, "leading")
-		wantAfterDeadline(t, "lock", lastDeadline(append([]chaos.Frame{held}, hold.TakeBufferedFrames()...)), next.ReceivedAt)
-		wantAfterDeadline(t, "election", lastDeadline(append([]chaos.Frame{led}, lead.TakeBufferedFrames()...)), leads.ReceivedAt)
-		standbyToo.Await(ttl+2*maxExpiryDelay, "leading")
+		pausedAt := time.Now()
+		next, leads := waiting.Await(ttl+testenv.Timeout, "held"), standby.Await(testenv.Timeout, "leading")
+		standbyToo.Await(testenv.Timeout, "leading")
 		long.TakeBufferedFrames()
 		var asked []<-chan chaos.Response
 		for range 4 {
@@ -185,21 +185,14 @@ func TestPause_SidecarResumes_SendsNoStaleFrames(t *testing.T) {
 				paused.DoAsync("GET", "/health/leader/deputy"))
 		}
 		paused.Resume()
-		for what, s := range map[string]*chaos.Stream{"lock": hold, "election": lead} {
-			first, err := s.Next(15 * time.Second)
-			if err != nil || first.Event != "lost" || first.Reason != "expired" {
-				t.Errorf("%s: first event after resuming = %s, %v; want lost (expired)", what, first, err)
-			}
-			if rest, err := s.AwaitEnd(10 * time.Second); len(rest) > 0 {
-				t.Errorf("%s: unexpected events after lost: %v %v", what, rest, err)
-			}
-		}
+		wantOnlyLostAfter(t, "lock", hold, pausedAt, next.ReceivedAt)
+		wantOnlyLostAfter(t, "election", lead, pausedAt, leads.ReceivedAt)
 		for _, a := range asked {
 			(<-a).Want(t, 503, "not_leader")
 		}
 		// The hold with the long TTL survives.
 		for {
-			f := long.Await(20*time.Second, "keepalive", "jeopardy", "lost")
+			f := long.Await(testenv.Timeout, "keepalive", "jeopardy", "lost")
 			if f.Event != "keepalive" {
 				t.Fatalf("a hold with a TTL of ten minutes got %s after a short pause, want a keepalive", f)
 			}
@@ -210,4 +203,23 @@ func TestPause_SidecarResumes_SendsNoStaleFrames(t *testing.T) {
 		wantHolder(t, paused, "long", "old", kept.Token)
 		wantHolder(t, paused, "job", "new", next.Token)
 	})
+}
+
+// wantOnlyLostAfter reads the entire stream of a hold that expired while its sidecar was paused. Every frame but the
+// final "lost" must date from before the pause. granted is the time at which the next holder was granted.
+func wantOnlyLostAfter(t *testing.T, what string, s *chaos.Stream, pausedAt, granted time.Time) {
+	t.Helper()
+	lost, before := s.AwaitWithPreceding(testenv.Timeout, "lost")
+	if lost.Reason != "expired" {
+		t.Errorf("%s: got %s, want lost (expired)", what, lost)
+	}
+	for _, f := range before {
+		if f.RequestSentAt.Add(time.Duration(f.AtMs) * time.Millisecond).After(pausedAt) {
+			t.Errorf("%s: got %s after resuming, want lost", what, f)
+		}
+	}
+	wantAfterDeadline(t, what, lastDeadline(before), granted)
+	if rest, err := s.AwaitEnd(testenv.Timeout); len(rest) > 0 {
+		t.Errorf("%s: unexpected events after lost: %v %v", what, rest, err)
+	}
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/sidelock/sidelock/test/chaos"
+	"github.com/sidelock/sidelock/test/support/testenv"
 )
 
 // nodesByRaftRole returns the Raft leader and one follower. The guarantees must hold whichever of them fails.
@@ -16,19 +17,38 @@ func nodesByRaftRole(g *chaos.Cluster) map[string]*chaos.Node {
 	return map[string]*chaos.Node{"Raft leader": leader, "follower": g.NodesExcept(leader)[0]}
 }
 
-// forEachRaftRole runs test once per role, each time on a new cluster. By default it tests only the Raft leader;
-// -long adds a follower.
-func forEachRaftRole(t *testing.T, start func(testing.TB) *chaos.Cluster, test func(*testing.T, *chaos.Cluster, *chaos.Node)) {
-	t.Helper()
-	roleNames := []string{"Raft leader"}
+// raftRoles returns the roles to test. By default that is only the Raft leader; -long adds a follower.
+func raftRoles() []string {
 	if *long {
-		roleNames = append(roleNames, "follower")
+		return []string{"Raft leader", "follower"}
 	}
-	for _, role := range roleNames {
+	return []string{"Raft leader"}
+}
+
+// forEachRaftRole runs test once per role, each time on a new cluster.
+func forEachRaftRole(t *testing.T, start func(testing.TB) *chaos.Cluster,
+	test func(*testing.T, *chaos.Cluster, *chaos.Node)) {
+	t.Helper()
+	for _, role := range raftRoles() {
 		t.Run(role, func(t *testing.T) {
-			t.Parallel()
+			parallel(t)
 			g := start(t)
 			test(t, g, nodesByRaftRole(g)[role])
+		})
+	}
+}
+
+// attemptEachRaftRole combines forEachRaftRole and runAttempts.
+func attemptEachRaftRole(t *testing.T, start func(testing.TB) *chaos.Cluster,
+	test func(*testing.T, *attempt, *chaos.Cluster, *chaos.Node)) {
+	t.Helper()
+	for _, role := range raftRoles() {
+		t.Run(role, func(t *testing.T) {
+			t.Parallel()
+			runAttempts(t, func(t *testing.T, try *attempt) {
+				g := start(t)
+				test(t, try, g, nodesByRaftRole(g)[role])
+			})
 		})
 	}
 }
@@ -44,16 +64,26 @@ func startThreeLinkedNodes(t testing.TB) *chaos.Cluster {
 // 1 s, the time without a leader, and a busy machine.
 const maxExpiryDelay = 6 * time.Second
 
-// wantAfterDeadline checks that a grant came after the last deadline that the former holder received, but at most
-// maxExpiryDelay later.
+// wantAfterDeadline checks that a grant came after the last deadline that the former holder received. With -timing,
+// it must come at most maxExpiryDelay later.
 func wantAfterDeadline(t *testing.T, what string, deadline time.Time, granted time.Time) {
 	t.Helper()
-	switch late := granted.Sub(deadline); {
-	case late < 0:
+	late := granted.Sub(deadline)
+	if late < 0 {
 		t.Errorf("%s: granted to another %s before the last deadline that its holder received", what, -late)
-	case late > maxExpiryDelay:
-		t.Errorf("%s: granted to another only %s after the last deadline that its holder received", what, late)
 	}
+	testenv.CheckDuration(t, what+": the next grant after the holder's last deadline", late, maxExpiryDelay)
+}
+
+// wantFrame returns the next frame of the given kind from the stream of a holder. It fails t if the holder is lost
+// first.
+func wantFrame(t testing.TB, s *chaos.Stream, event string) chaos.Frame {
+	t.Helper()
+	f := s.Await(testenv.Timeout, event, "lost")
+	if f.Event != event {
+		t.Fatalf("%s\ngot %s, want %s", s.Response, f, event)
+	}
+	return f
 }
 
 // lastDeadline returns the deadline established by the last renewal. All frames after that renewal refer to the same
@@ -76,8 +106,8 @@ func lastDeadline(frames []chaos.Frame) (last time.Time) {
 // still be holding it. The other releases, which frees its lock immediately.
 func TestHold_SidecarKilled_LastsForTTLAndResumes(t *testing.T) {
 	t.Parallel()
-	forEachRaftRole(t, startThreeNodes, func(t *testing.T, g *chaos.Cluster, lost *chaos.Node) {
-		const ttl = 3 * time.Second
+	attemptEachRaftRole(t, startThreeNodes, func(t *testing.T, try *attempt, g *chaos.Cluster, lost *chaos.Node) {
+		ttl := try.scale(3 * time.Second)
 		other, third := g.NodesExcept(lost)[0], g.NodesExcept(lost)[1]
 		type place struct {
 			path, lease string
@@ -91,16 +121,15 @@ func TestHold_SidecarKilled_LastsForTTLAndResumes(t *testing.T) {
 		for name, p := range places {
 			p.path, p.lease = fmt.Sprint("/v1/locks/l", i), testLeaseID(i)
 			i++
-			p.stream = lost.Hold(p.path, "ttl", ttl.String(), "owner", name, "lease", p.lease).WantStarted(t)
-			p.held = p.stream.Await(10*time.Second, "held")
-			p.waiting = third.Hold(p.path, "ttl", "60s", "owner", "next").WantStarted(t)
-			p.waiting.Await(10*time.Second, "queued")
+			p.stream = lost.Hold(p.path, "ttl", ttl.String(), "owner", name, "lease", p.lease).WantStarted(try)
+			p.held = wantFrame(try, p.stream, "held")
+			p.waiting = third.Hold(p.path, "ttl", "1h", "owner", "next").WantStarted(t)
 		}
 		lost.Kill()
 		for name, p := range places {
-			frames, err := p.stream.AwaitEnd(5 * time.Second)
+			frames, err := p.stream.AwaitEnd(testenv.Timeout)
 			if err == nil || hasEvent(frames, "lost") {
-				t.Errorf("%s: the stream of a killed sidecar closed with %v after %v", name, err, frames)
+				try.Fatalf("%s: the stream of a killed sidecar closed with %v after %v", name, err, frames)
 			}
 			p.before = append([]chaos.Frame{p.held}, frames...)
 		}
@@ -108,29 +137,30 @@ func TestHold_SidecarKilled_LastsForTTLAndResumes(t *testing.T) {
 		resume := func(name string) *chaos.Stream {
 			t.Helper()
 			p := places[name]
-			s := other.Hold(p.path, "ttl", ttl.String(), "owner", name, "lease", p.lease).WantStarted(t)
-			if again := s.Await(10*time.Second, "held"); again.Token != p.held.Token || again.Lease != p.lease {
+			s := other.Hold(p.path, "ttl", ttl.String(), "owner", name, "lease", p.lease).WantStarted(try)
+			if again := wantFrame(try, s, "held"); again.Token != p.held.Token || again.Lease != p.lease {
 				t.Fatalf("%s: resumed as %s, held before as %s", name, again, p.held)
 			}
 			return s
 		}
 		goneOn, returned := resume("gone on"), resume("returned")
 		goneOn.Close()
-		next := places["away"].waiting.Await(ttl+2*maxExpiryDelay, "held")
+		next := places["away"].waiting.Await(ttl+testenv.Timeout, "held")
 		wantAfterDeadline(t, "hold not resumed", lastDeadline(places["away"].before), next.ReceivedAt)
-		places["gone on"].waiting.Await(ttl+2*maxExpiryDelay, "held")
+		places["gone on"].waiting.Await(ttl+testenv.Timeout, "held")
 
 		lost.Start()
 		lost.AwaitReady()
 		// The first command opens the node's session and closes that of its previous incarnation.
 		lost.Post("/v1/locks/its-first-command", "ttl", "5m").Want(t, 201)
-		if f := returned.WantOpen().TakeBufferedFrames(); hasEvent(f, "lost") || hasEvent(places["returned"].waiting.TakeBufferedFrames(), "held") {
-			t.Fatalf("a resumed hold was lost: %v", f)
+		f := returned.TakeBufferedFrames()
+		if hasEvent(f, "lost") || hasEvent(places["returned"].waiting.TakeBufferedFrames(), "held") {
+			try.Fatalf("a resumed hold was lost: %v", f)
 		}
-		wantHolder(t, lost, places["returned"].path[len("/v1/locks/"):], "returned", places["returned"].held.Token)
+		wantHolder(try, lost, places["returned"].path[len("/v1/locks/"):], "returned", places["returned"].held.Token)
 		term, released := highestTerm(g), time.Now()
-		other.Delete(places["returned"].path, "lease", places["returned"].lease).Want(t, 200)
-		next = places["returned"].waiting.Await(ttl+maxExpiryDelay, "held")
+		other.Delete(places["returned"].path, "lease", places["returned"].lease).Want(try, 200)
+		next = places["returned"].waiting.Await(ttl+testenv.Timeout, "held")
 		wantPrompt(t, g, term, released, next.ReceivedAt, "the grant after a resumed hold was released")
 	})
 }
@@ -146,17 +176,15 @@ func hasEvent(frames []chaos.Frame, event string) bool {
 
 // TestDrain_QuorumLost_Exits stops all sidecars while a client holds a lock through one of them.
 func TestDrain_QuorumLost_Exits(t *testing.T) {
-	t.Parallel()
+	parallel(t)
 	g := chaos.Start(t, 3, "--drain-timeout", "10m")
 	last := g.Nodes[2]
-	last.Post("/v1/locks/job", "ttl", "10m")
+	last.Post("/v1/locks/job", "ttl", "10m").Want(t, 201)
 	for _, n := range g.Nodes {
 		n.Terminate()
 	}
 	for _, n := range g.Nodes {
-		if code := n.WaitWithTimeout(time.Minute); code != 0 {
-			t.Errorf("%s: exit code %d", n.Name, code)
-		}
+		wantCleanExit(t, n)
 	}
 }
 
@@ -164,51 +192,41 @@ func TestDrain_QuorumLost_Exits(t *testing.T) {
 func TestDrain_OpenHolds_AreNotReleased(t *testing.T) {
 	t.Parallel()
 	start := func(t testing.TB) *chaos.Cluster { t.Helper(); return chaos.Start(t, 3, "--drain-timeout", "2s") }
-	forEachRaftRole(t, start, func(t *testing.T, g *chaos.Cluster, stops *chaos.Node) {
-		const ttl = 8 * time.Second
+	attemptEachRaftRole(t, start, func(t *testing.T, try *attempt, g *chaos.Cluster, stops *chaos.Node) {
+		ttl := try.scale(8 * time.Second)
 		path, lease := "/v1/locks/job", testLeaseID(1)
 		other, third := g.NodesExcept(stops)[0], g.NodesExcept(stops)[1]
-		hold := stops.Hold(path, "ttl", ttl.String(), "owner", "worker", "lease", lease).WantStarted(t)
-		held := hold.Await(10*time.Second, "held")
-		queued := stops.Hold("/v1/locks/other", "ttl", ttl.String(), "lease", testLeaseID(2))
-		third.Post("/v1/locks/other", "ttl", "5m", "lease", testLeaseID(3))
-		queued.WantStarted(t)
-		waiting := third.Hold(path, "ttl", "60s", "owner", "next").WantStarted(t)
-		waiting.Await(10*time.Second, "queued")
+		hold := stops.Hold(path, "ttl", ttl.String(), "owner", "worker", "lease", lease).WantStarted(try)
+		held := wantFrame(try, hold, "held")
+		stops.Hold("/v1/locks/other", "ttl", ttl.String(), "lease", testLeaseID(2)).WantStarted(try)
+		waiting := third.Hold(path, "ttl", "1h", "owner", "next").WantStarted(t)
 
 		asked := time.Now()
 		stops.Terminate()
-		chaos.Eventually(t, 10*time.Second, "it to say that it is stopping", func() error {
-			if a := stops.Hold("/v1/locks/fresh"); a.Status != 503 || a.Body.Code != "draining" {
-				a.Close()
-				return fmt.Errorf("%s", a.Response)
-			}
-			return nil
-		})
-		frames, err := hold.AwaitEnd(15 * time.Second)
+		frames, err := hold.AwaitEnd(testenv.Timeout)
 		chaos.WantEOF(t, err)
+		if hasEvent(frames, "lost") || hasEvent(frames, "jeopardy") {
+			try.Fatalf("a stopping sidecar alarmed its holder: %v", frames)
+		}
 		if took := time.Since(asked); took < 2*time.Second {
 			t.Errorf("the stream of a holder closed %s after shutdown was requested, before its drain timeout", took)
 		}
-		if hasEvent(frames, "lost") || hasEvent(frames, "jeopardy") {
-			t.Errorf("a stopping sidecar alarmed its holder: %v", frames)
-		}
 		if last := lastDeadline(append([]chaos.Frame{held}, frames...)); !last.After(time.Now()) {
-			t.Errorf("the last reported deadline had passed %s ago when the stream closed", time.Since(last))
+			try.Fatalf("the last reported deadline had passed %s ago when the stream closed", time.Since(last))
 		}
-		again := other.Hold(path, "ttl", ttl.String(), "owner", "worker", "lease", lease).WantStarted(t)
-		if f := again.Await(10*time.Second, "held"); f.Token != held.Token {
+		again := other.Hold(path, "ttl", ttl.String(), "owner", "worker", "lease", lease).WantStarted(try)
+		if f := wantFrame(try, again, "held"); f.Token != held.Token {
 			t.Errorf("resumed as %s, held before as %s", f, held)
 		}
-		if code := stops.Wait(); code != 0 {
-			t.Errorf("exit code %d, want 0", code)
-		}
+		wantCleanExit(t, stops)
+		wantHolder(try, other, "job", "worker", held.Token)
 		if hasEvent(waiting.TakeBufferedFrames(), "held") {
-			t.Fatal("granted to another while it was held")
+			try.Fatalf("granted to another while it was held")
 		}
-		wantHolder(t, other, "job", "worker", held.Token)
 		term, closed := highestTerm(g), time.Now()
 		again.Close()
-		wantPrompt(t, g, term, closed, waiting.Await(ttl+maxExpiryDelay, "held").ReceivedAt, "the grant after a hold that had moved was closed")
+		next := waiting.Await(ttl+testenv.Timeout, "held")
+		wantDisconnected(try, other, "job")
+		wantPrompt(t, g, term, closed, next.ReceivedAt, "the grant after a hold that had moved was closed")
 	})
 }

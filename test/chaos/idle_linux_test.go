@@ -12,14 +12,15 @@ import (
 // TestIdleSidecar_RarelyWakesUp checks that nothing polls frequently, which matters because every application
 // instance has its own sidecar.
 func TestIdleSidecar_RarelyWakesUp(t *testing.T) {
-	t.Parallel()
+	parallel(t)
 	const rest, most = 3 * time.Second, 150 // most is in wake-ups per second
 	n := chaos.Start(t, 1).Nodes[0]
 	n.AwaitReady()
 	sleep(t.Context(), rest) // let startup activity die down
+	began := time.Now()
 	before := n.VoluntaryContextSwitches()
 	sleep(t.Context(), rest)
-	each := float64(n.VoluntaryContextSwitches()-before) / rest.Seconds()
+	each := float64(n.VoluntaryContextSwitches()-before) / time.Since(began).Seconds()
 	t.Logf("%.0f wake-ups a second", each)
 	if each > most {
 		t.Errorf("at most %d are expected", most)
@@ -28,7 +29,7 @@ func TestIdleSidecar_RarelyWakesUp(t *testing.T) {
 
 // Timer slack saves a lightly loaded sidecar a fifth of its CPU time.
 func TestServe_Started_SetsTimerSlack(t *testing.T) {
-	t.Parallel()
+	parallel(t)
 	n := chaos.Start(t, 1).Nodes[0]
 	n.AwaitReady()
 	if slack, known := n.TimerSlack(); known && slack != time.Millisecond {

@@ -12,7 +12,7 @@ import (
 // TestLimits_ChangedViaFollower_SurviveRestart changes the limits through a follower. Existing leases with shorter
 // TTLs remain valid, and restarted nodes use the replicated limits instead of their own flags.
 func TestLimits_ChangedViaFollower_SurviveRestart(t *testing.T) {
-	t.Parallel()
+	parallel(t)
 	g := chaos.Start(t, 3, "--max-leases", "500")
 	follower := g.NodesExcept(g.Leader())[0]
 	want := func(says string, args ...string) {
@@ -23,11 +23,12 @@ func TestLimits_ChangedViaFollower_SurviveRestart(t *testing.T) {
 		}
 	}
 	want("max-leases 500 max-state-mib 32 min-ttl 1s")
-	held := follower.Post("/v1/leases", "ttl", "4s").Want(t, 201).Body
-	want("max-leases 500 max-state-mib 64 min-ttl 5s", "--max-state-mib", "64", "--min-ttl", "5s")
+	// The minimum TTL is at most 10 s, so this lease cannot be longer.
+	held := follower.Post("/v1/leases", "ttl", "9s").Want(t, 201).Body
+	want("max-leases 500 max-state-mib 64 min-ttl 10s", "--max-state-mib", "64", "--min-ttl", "10s")
 	follower.Put("/v1/leases/"+held.Lease).Want(t, 200)
-	follower.Post("/v1/leases", "ttl", "4s", "lease", held.Lease).Want(t, 200)
-	follower.Post("/v1/locks/new", "ttl", "4s").Want(t, 400, "invalid_ttl")
+	follower.Post("/v1/leases", "ttl", "9s", "lease", held.Lease).Want(t, 200)
+	follower.Post("/v1/locks/new", "ttl", "9s").Want(t, 400, "invalid_ttl")
 
 	for _, n := range g.Nodes {
 		n.Kill()
@@ -36,7 +37,7 @@ func TestLimits_ChangedViaFollower_SurviveRestart(t *testing.T) {
 		n.Start()
 	}
 	g.AwaitReady()
-	want("max-leases 500 max-state-mib 64 min-ttl 5s")
-	follower.Post("/v1/locks/new", "ttl", "4s").Want(t, 400, "invalid_ttl")
-	follower.Post("/v1/locks/new", "ttl", "5s").Want(t, 201)
+	want("max-leases 500 max-state-mib 64 min-ttl 10s")
+	follower.Post("/v1/locks/new", "ttl", "9s").Want(t, 400, "invalid_ttl")
+	follower.Post("/v1/locks/new", "ttl", "10s").Want(t, 201)
 }

@@ -18,6 +18,7 @@ import (
 	"github.com/sidelock/sidelock/api"
 	"github.com/sidelock/sidelock/test/chaos"
 	"github.com/sidelock/sidelock/test/support/linearizability"
+	"github.com/sidelock/sidelock/test/support/testenv"
 )
 
 const (
@@ -127,7 +128,7 @@ func (c *modelClient) nextWrite(view lockView) linearizability.Request {
 
 // mustRead reads the value until it gets a response.
 func (c *modelClient) mustRead(name string) {
-	chaos.Eventually(c.t, 30*time.Second, "a read of "+name, func() error {
+	chaos.Eventually(c.t, testenv.Timeout, "a read of "+name, func() error {
 		if _, recorded := c.do(name, linearizability.Request{Kind: linearizability.Get}); !recorded {
 			return errors.New("the sidecar is unavailable")
 		}

@@ -17,17 +17,17 @@ import (
 	"github.com/sidelock/sidelock/test/chaos"
 	"github.com/sidelock/sidelock/test/support/history"
 	"github.com/sidelock/sidelock/test/support/linearizability"
+	"github.com/sidelock/sidelock/test/support/testenv"
 )
 
 const linearizabilityTimeout = time.Minute // for checking the history of one name
 
 // TestLinearizability_RandomFaults_HistoryMatchesModel runs clients that use locks and values while sidecars
 // are killed, paused, stopped and partitioned, and checks the history of each name with Porcupine. The flag
-// -chaos sets the duration, and -chaos-seed repeats the random choices, though not the timing.
+// -chaos sets the duration.
 func TestLinearizability_RandomFaults_HistoryMatchesModel(t *testing.T) {
-	t.Parallel()
-	seed := uint64(cmp.Or(*chaosSeed, mathrand.Int64()))
-	t.Logf("seed %d", seed)
+	parallel(t)
+	seed := testenv.Seed(t)
 	cluster := chaos.StartWithLinks(t, 3, "--drain-timeout", "1s")
 	log := newOperationLog()
 	firstTerm := leaderTerm(t, cluster)
@@ -44,10 +44,12 @@ func TestLinearizability_RandomFaults_HistoryMatchesModel(t *testing.T) {
 	}
 	f := &nemesis{t: t, cluster: cluster, rng: mathrand.New(mathrand.NewPCG(seed, 1<<32)), counts: map[string]int{}}
 	injectRequiredFaults(ctx, f)
-	// On a busy machine, the clients get up to a minute of extra time to reach the minimum counts.
-	for log.elapsed() < *chaosDuration || len(log.shortfalls()) > 0 && log.elapsed() < *chaosDuration+time.Minute {
-		f.injectOne(ctx)
-	}
+	f.injectUntil(ctx, log.start.Add(*chaosDuration), func() error {
+		a := log.activity()
+		a["faults"] = progress{f.total(), int(chaosDuration.Seconds()) / 10}
+		a["elections"] = progress{int(leaderTerm(t, cluster) - firstTerm), 2}
+		return a.check()
+	})
 	cancel()
 	clients.Wait()
 	// A final read of every name detects writes that were lost after the clients had moved on to other names.
@@ -61,15 +63,6 @@ func TestLinearizability_RandomFaults_HistoryMatchesModel(t *testing.T) {
 	t.Logf("%d faults, %d elections: %v", f.total(), elections, f.counts)
 	checkLinearizable(t, log)
 	checkOrderAcrossNames(t, log)
-	for _, shortfall := range log.shortfalls() {
-		t.Error(shortfall)
-	}
-	if want := max(len(requiredFaults), int(chaosDuration.Seconds())/10); f.total() < want {
-		t.Errorf("injected %d faults, want at least %d", f.total(), want)
-	}
-	if elections < 2 {
-		t.Errorf("the faults caused %d elections, want at least 2", elections)
-	}
 }
 
 // requiredFaults are injected in every run, however short it is.
@@ -199,14 +192,13 @@ var minimumCounts = map[string]int{
 	"unknown": 1,
 }
 
-// shortfalls describes each count that is below its minimum.
-func (l *operationLog) shortfalls() (found []string) {
+// activity compares the counts with minimumCounts.
+func (l *operationLog) activity() activity {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	for _, key := range slices.Sorted(maps.Keys(minimumCounts)) {
-		if want := minimumCounts[key] * max(1, int(*chaosDuration/(20*time.Second))); l.counts[key] < want {
-			found = append(found, fmt.Sprintf("recorded %d operations of type %s, want at least %d", l.counts[key], key, want))
-		}
+	a := activity{}
+	for key, minimum := range minimumCounts {
+		a[key] = progress{l.counts[key], minimum * max(1, int(*chaosDuration/(20*time.Second)))}
 	}
-	return found
+	return a
 }

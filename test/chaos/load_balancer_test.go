@@ -10,26 +10,26 @@ import (
 	"net/http"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/sidelock/sidelock/test/chaos"
+	"github.com/sidelock/sidelock/test/support/testenv"
 )
 
 // TestWaiter_DisconnectedByLoadBalancer_KeepsPosition closes the connection of the first of two waiters. Its client
 // retries with the same lease through another sidecar.
 func TestWaiter_DisconnectedByLoadBalancer_KeepsPosition(t *testing.T) {
-	t.Parallel()
+	parallel(t)
 	g := chaos.Start(t, 3)
 	for name, path := range map[string]string{"plain": "", "stream": "/hold"} {
 		lock := "/v1/locks/" + name
-		held := g.Nodes[0].Post(lock, "ttl", "1m", "owner", "holder").Want(t, 201).Body
+		held := g.Nodes[0].Post(lock, "ttl", "1h", "owner", "holder").Want(t, 201).Body
 		wait := func(n *chaos.Node, who string) net.Conn {
 			c, err := net.Dial("tcp", n.API)
 			if err != nil {
 				t.Fatal(err)
 			}
 			t.Cleanup(func() { c.Close() })
-			form := fmt.Sprintf("wait=1m&owner=%s&lease=%s-%s-0123456789abcdefghijklmn", who, who, name)
+			form := fmt.Sprintf("wait=1h&ttl=1h&owner=%s&lease=%s-%s-0123456789abcdefghijklmn", who, who, name)
 			if _, err := fmt.Fprintf(c, "POST %s%s HTTP/1.1\r\nHost: localhost\r\nX-Forwarded-For: 10.0.0.7\r\n"+
 				"Content-Type: application/x-www-form-urlencoded\r\nContent-Length: %d\r\n\r\n%s", lock, path, len(form), form); err != nil {
 				t.Fatal(err)
@@ -38,7 +38,7 @@ func TestWaiter_DisconnectedByLoadBalancer_KeepsPosition(t *testing.T) {
 		}
 		wantQueue := func(want string) {
 			t.Helper()
-			chaos.Eventually(t, 5*time.Second, want+" to wait", func() error {
+			chaos.Eventually(t, testenv.Timeout, want+" to wait", func() error {
 				a := g.Nodes[0].Get(lock)
 				got := ""
 				for _, w := range a.Body.Queue {
@@ -55,7 +55,7 @@ func TestWaiter_DisconnectedByLoadBalancer_KeepsPosition(t *testing.T) {
 		wait(g.Nodes[1], "second")
 		wantQueue("first second ")
 		first.Close()
-		chaos.Eventually(t, 5*time.Second, "the sidecar to notice", func() error {
+		chaos.Eventually(t, testenv.Timeout, "the sidecar to notice", func() error {
 			if strings.Contains(g.Nodes[1].Get("/v1/clients", "prefix", name).RawBody, "first") {
 				return errors.New("it keeps the first waiter's lease")
 			}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/sidelock/sidelock/client"
 	"github.com/sidelock/sidelock/test/chaos"
+	"github.com/sidelock/sidelock/test/support/testenv"
 )
 
 // TestLockAll_PipelinedWaitTimesOut_KeepsWaiting waits longer than the sidecar's one-minute limit on waiting for
@@ -21,17 +22,18 @@ func TestLockAll_PipelinedWaitTimesOut_KeepsWaiting(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer c.Close()
-	ctx, cancel := context.WithTimeout(t.Context(), 80*time.Second)
+	const holdFor = 65 * time.Second
+	ctx, cancel := context.WithTimeout(t.Context(), holdFor+testenv.Timeout)
 	defer cancel()
 	lock := func(names ...string) *client.Lock {
-		l, err := c.LockAll(ctx, names, client.LeaseOptions{})
+		l, err := c.LockAll(ctx, names, client.LeaseOptions{TTL: time.Hour})
 		if err != nil {
 			t.Fatal(err)
 		}
 		return l
 	}
 	first, second := lock("a"), lock("second") // the second one opens the shared connection
-	time.AfterFunc(65*time.Second, func() { _ = first.Release(ctx) })
+	time.AfterFunc(holdFor, func() { _ = first.Release(ctx) })
 	if err := lock("a", "b").Release(ctx); err != nil {
 		t.Error(err)
 	}

@@ -35,7 +35,7 @@ func logToFullPipe(t *testing.T, n *chaos.Node) *os.File {
 
 // A hung log collector leaves the log pipe of every node full, including that of the Raft leader.
 func TestLog_PipeFull_DoesNotBlockService(t *testing.T) {
-	t.Parallel()
+	parallel(t)
 	g := chaos.NewUnstarted(t, 3)
 	var pipes []*os.File
 	for _, n := range g.Nodes {
@@ -56,6 +56,6 @@ func TestLog_PipeFull_DoesNotBlockService(t *testing.T) {
 	}
 	for _, n := range g.Nodes {
 		n.Signal(syscall.SIGHUP)
-		n.Post("/v1/locks/after-"+n.Name, "ttl", "1s").Want(t, 201)
+		n.Post("/v1/locks/after-"+n.Name, "ttl", "1h").Want(t, 201)
 	}
 }

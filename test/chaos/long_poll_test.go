@@ -10,15 +10,16 @@ import (
 	"time"
 
 	"github.com/sidelock/sidelock/test/chaos"
+	"github.com/sidelock/sidelock/test/support/testenv"
 )
 
-func awaitResponse(t *testing.T, what string, c <-chan chaos.Response, within time.Duration) chaos.Response {
+func awaitResponse(t *testing.T, what string, c <-chan chaos.Response) chaos.Response {
 	t.Helper()
 	select {
 	case a := <-c:
 		return a
-	case <-time.After(within):
-		t.Fatalf("%s got no response within %s", what, within)
+	case <-time.After(testenv.Timeout):
+		t.Fatalf("%s got no response within %s", what, testenv.Timeout)
 	}
 	return chaos.Response{}
 }
@@ -27,8 +28,8 @@ func awaitResponse(t *testing.T, what string, c <-chan chaos.Response, within ti
 // detects by the value that the renewal sets.
 func startStandbyWait(t *testing.T, n *chaos.Node, path, lease, value string) <-chan chaos.Response {
 	t.Helper()
-	c := n.DoAsync("PUT", path, "lease", lease, "wait", "40s", "value", value)
-	chaos.Eventually(t, 15*time.Second, "the standby's value "+value, func() error {
+	c := n.DoAsync("PUT", path, "lease", lease, "wait", "1h", "value", value)
+	chaos.Eventually(t, testenv.Timeout, "the standby's value "+value, func() error {
 		a := n.Get(path)
 		for _, candidate := range a.Body.Candidates {
 			if candidate.Value == value {
@@ -43,7 +44,7 @@ func startStandbyWait(t *testing.T, n *chaos.Node, path, lease, value string) <-
 // TestLongPoll_StandbyElected_ReturnsImmediately checks that a waiting standby learns promptly that it has been
 // elected, through any sidecar and across a Raft failover.
 func TestLongPoll_StandbyElected_ReturnsImmediately(t *testing.T) {
-	t.Parallel()
+	parallel(t)
 	g := chaos.Start(t, 3)
 	path := "/v1/elections/chief"
 	leads := g.Nodes[0].Post(path, "ttl", "5m", "owner", "c0").Want(t, 201).Body
@@ -61,7 +62,7 @@ func TestLongPoll_StandbyElected_ReturnsImmediately(t *testing.T) {
 		}
 		term, from := highestTerm(g), time.Now()
 		g.Nodes[(i+1)%3].Delete(path, "lease", leads.Lease).Want(t, 200)
-		a := awaitResponse(t, "the standby", waits, 10*time.Second).Want(t, 200)
+		a := awaitResponse(t, "the standby", waits).Want(t, 200)
 		wantPrompt(t, g, term, from, a.ReceivedAt, "the word to a standby that it leads")
 		if a.Body.State != "leading" || a.Body.Token <= leads.Token || a.Body.ValidFor <= 0 {
 			t.Fatalf("%s", a)
@@ -70,7 +71,7 @@ func TestLongPoll_StandbyElected_ReturnsImmediately(t *testing.T) {
 		n.Head("/health/leader/chief").Want(t, 200)
 		for _, other := range g.NodesExcept(n) {
 			// A sidecar that renewed for the previous leader learns of the resignation when its replica applies it.
-			chaos.Eventually(t, 5*time.Second, other.Name+" to say that none of its candidates leads", func() error {
+			chaos.Eventually(t, testenv.Timeout, other.Name+" to say that none of its candidates leads", func() error {
 				if a := other.Get("/health/leader/chief"); a.Status != 503 || a.Body.Code != "not_leader" {
 					return fmt.Errorf("%s", a)
 				}
@@ -82,12 +83,15 @@ func TestLongPoll_StandbyElected_ReturnsImmediately(t *testing.T) {
 
 	// A wait that times out also gets a response. It is longer than the TTL here, because the sidecar keeps the lease
 	// alive while the caller waits.
-	brief := g.Nodes[1].Post(path, "ttl", "1s", "owner", "brief").Want(t, 201).Body
-	a := g.Nodes[1].Put(path, "lease", brief.Lease, "wait", "2500ms").Want(t, 200)
-	if took := a.ReceivedAt.Sub(a.SentAt); a.Body.State != "standby" || took < 2500*time.Millisecond {
-		t.Errorf("after %s: %s", took, a)
-	}
-	g.Nodes[2].Delete(path, "lease", brief.Lease) // it may already have expired
+	runAttempts(t, func(t *testing.T, try *attempt) {
+		ttl, wait := try.scale(time.Second), try.scale(2500*time.Millisecond)
+		brief := g.Nodes[1].Post(path, "ttl", ttl.String(), "owner", "brief").Want(try, 201).Body
+		defer g.Nodes[2].Delete(path, "lease", brief.Lease) // it may already have expired
+		a := g.Nodes[1].Put(path, "lease", brief.Lease, "wait", wait.String()).Want(try, 200)
+		if took := a.ReceivedAt.Sub(a.SentAt); a.Body.State != "standby" || took < wait {
+			t.Errorf("after %s: %s", took, a)
+		}
+	})
 
 	leader := g.Leader()
 	follower, third := g.NodesExcept(leader)[0], g.NodesExcept(leader)[1]
@@ -95,10 +99,11 @@ func TestLongPoll_StandbyElected_ReturnsImmediately(t *testing.T) {
 	waits := startStandbyWait(t, follower, path, standby.Lease, "last")
 	leader.Kill()
 	resigned := third.Delete(path, "lease", leads.Lease).Want(t, 200)
-	a = awaitResponse(t, "the standby, after a change of Raft leader", waits, 20*time.Second).Want(t, 200)
-	if a.Body.State != "leading" || a.ReceivedAt.Sub(resigned.ReceivedAt) > time.Second {
-		t.Errorf("%s after the election was free: %s", a.ReceivedAt.Sub(resigned.ReceivedAt), a)
+	a := awaitResponse(t, "the standby, after a change of Raft leader", waits).Want(t, 200)
+	if a.Body.State != "leading" {
+		t.Errorf("after the leader had resigned: %s", a)
 	}
+	testenv.CheckDuration(t, "the response after a failover", a.ReceivedAt.Sub(resigned.ReceivedAt), time.Second)
 }
 
 // longPollResult is what a client observed while long-polling a lock through one sidecar after another.
@@ -110,7 +115,7 @@ type longPollResult struct {
 func followByIndex(ctx context.Context, g *chaos.Cluster, path string, first int, last string) (p longPollResult) {
 	index := uint64(0)
 	for i := first; ctx.Err() == nil; i++ {
-		a := g.Nodes[i%len(g.Nodes)].Do(ctx, "GET", path, "index", fmt.Sprint(index), "wait", "20s")
+		a := g.Nodes[i%len(g.Nodes)].Do(ctx, "GET", path, "index", fmt.Sprint(index), "wait", "1h")
 		if a.Status != 200 {
 			sleep(ctx, 20*time.Millisecond)
 			continue
@@ -138,7 +143,7 @@ func followByIndex(ctx context.Context, g *chaos.Cluster, path string, first int
 // TestLongPoll_AnySidecar_MissesNoChange checks that a client that polls with the index of its last response promptly
 // sees the current state, regardless of which sidecar it uses and which node is the Raft leader.
 func TestLongPoll_AnySidecar_MissesNoChange(t *testing.T) {
-	t.Parallel()
+	parallel(t)
 	g := chaos.Start(t, 3)
 	path := "/v1/locks/job"
 
@@ -147,7 +152,7 @@ func TestLongPoll_AnySidecar_MissesNoChange(t *testing.T) {
 	now := g.Nodes[0].Get(path).Want(t, 200).Body.Index
 	var polls []<-chan chaos.Response
 	for _, n := range g.Nodes {
-		polls = append(polls, n.DoAsync("GET", path, "index", fmt.Sprint(now), "wait", "30s"))
+		polls = append(polls, n.DoAsync("GET", path, "index", fmt.Sprint(now), "wait", "1h"))
 	}
 	g.Nodes[1].Put(path, "lease", held.Lease).Want(t, 200)
 	select {
@@ -158,7 +163,7 @@ func TestLongPoll_AnySidecar_MissesNoChange(t *testing.T) {
 	term, from := highestTerm(g), time.Now()
 	g.Nodes[2].Delete(path, "lease", held.Lease).Want(t, 200)
 	for i, c := range polls {
-		a := awaitResponse(t, "a long poll", c, 10*time.Second).Want(t, 200)
+		a := awaitResponse(t, "a long poll", c).Want(t, 200)
 		wantPrompt(t, g, term, from, a.ReceivedAt, "the response to a long poll at "+g.Nodes[i].Name)
 		if a.Body.State != "free" || a.Body.Index <= now {
 			t.Errorf("%s", a)
@@ -171,7 +176,7 @@ func TestLongPoll_AnySidecar_MissesNoChange(t *testing.T) {
 	}
 
 	// Clients that switch sidecars on every poll still see the final holder.
-	ctx, cancel := context.WithTimeout(t.Context(), 50*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), 2*testenv.Timeout)
 	defer cancel()
 	results := make(chan longPollResult)
 	const followers, changes = 6, 30
@@ -197,9 +202,7 @@ func TestLongPoll_AnySidecar_MissesNoChange(t *testing.T) {
 		if p.err != nil {
 			t.Errorf("a watcher failed with %v after seeing %v", p.err, p.owners)
 		}
-		if late := time.Since(done); late > 5*time.Second {
-			t.Errorf("a watcher saw the last change %s late", late)
-		}
+		testenv.CheckDuration(t, "the word to a watcher about the last change", time.Since(done), 5*time.Second)
 		before := 0
 		for _, o := range p.owners {
 			var n int

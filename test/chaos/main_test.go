@@ -8,6 +8,8 @@ import (
 	"fmt"
 	"log"
 	"os"
+	"runtime/debug"
+	"syscall"
 	"testing"
 	"time"
 
@@ -18,7 +20,6 @@ import (
 
 var (
 	chaosDuration = flag.Duration("chaos", 20*time.Second, "how long the random run takes")
-	chaosSeed     = flag.Int64("chaos-seed", 0, "seed of the random run; 0 draws one")
 	long          = flag.Bool("long", false, "use larger clusters and more membership changes")
 )
 
@@ -29,8 +30,38 @@ func TestMain(m *testing.M) {
 		}
 		return
 	}
-	testenv.SetDefaultParallelism(8)
+	testenv.SetDefaultParallelism(1000) // see parallel
+	// The proxies between the nodes run in this process, so its pauses for garbage collection delay Raft traffic.
+	debug.SetGCPercent(400)
 	os.Exit(chaos.Main(m))
+}
+
+// slots limits how many tests that call parallel run at the same time.
+var slots = make(chan struct{}, 10)
+
+// parallel is like t.Parallel, but then waits for one of the slots. Most tests call it. Two kinds call t.Parallel
+// instead: tests that take long or mostly wait, so that they start first, and tests whose subtests call parallel.
+func parallel(t *testing.T) {
+	t.Parallel()
+	slots <- struct{}{}
+	t.Cleanup(func() { <-slots })
+}
+
+// blockForks prevents other tests from starting processes until the returned function is called. A forked child
+// briefly holds all of this process's open files, including the lock on a data directory.
+func blockForks() func() {
+	syscall.ForkLock.RLock()
+	return syscall.ForkLock.RUnlock
+}
+
+// writeScript writes an executable file. It blocks forks, because a file cannot be executed while any process has it
+// open for writing.
+func writeScript(t *testing.T, path, script string) {
+	t.Helper()
+	defer blockForks()()
+	if err := os.WriteFile(path, []byte(script), 0o700); err != nil {
+		t.Fatal(err)
+	}
 }
 
 // testLeaseID returns a client-chosen lease ID, for tests that retry requests.
@@ -39,7 +70,7 @@ func testLeaseID(n int) string { return fmt.Sprintf("own-lease-of-a-test-%05d", 
 // awaitQueue waits until the queue of a lock, as n sees it, has these owners in this order.
 func awaitQueue(t *testing.T, n *chaos.Node, lock string, owners ...string) {
 	t.Helper()
-	chaos.Eventually(t, 15*time.Second, "the queue of "+lock, func() error {
+	chaos.Eventually(t, testenv.Timeout, "the queue of "+lock, func() error {
 		a := n.Get("/v1/locks/" + lock)
 		var have []string
 		for _, w := range a.Body.Queue {
@@ -53,12 +84,23 @@ func awaitQueue(t *testing.T, n *chaos.Node, lock string, owners ...string) {
 }
 
 // wantHolder checks the holder of a lock by reading it from n with the default consistency.
-func wantHolder(t *testing.T, n *chaos.Node, lock, owner string, token uint64) {
+func wantHolder(t testing.TB, n *chaos.Node, lock, owner string, token uint64) {
 	t.Helper()
 	a := n.Get("/v1/locks/"+lock).Want(t, 200)
 	if len(a.Body.Holders) != 1 || a.Body.Holders[0].Owner != owner || a.Body.Holders[0].Token != token {
 		t.Fatalf("want it held by %s with token %d: %s", owner, token, a)
 	}
+}
+
+// awaitLocalHolder waits until n's own replica shows that a lock is held.
+func awaitLocalHolder(t *testing.T, n *chaos.Node, lock string) {
+	t.Helper()
+	chaos.Eventually(t, testenv.Timeout, n.Name+" to apply the grant of "+lock, func() error {
+		if a := n.Get("/v1/locks/"+lock, "consistency", "local"); len(a.Body.Holders) != 1 {
+			return fmt.Errorf("%s", a)
+		}
+		return nil
+	})
 }
 
 // wantIncreasing checks that the tokens are strictly increasing.

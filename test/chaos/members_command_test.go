@@ -6,15 +6,15 @@ import (
 	"fmt"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/sidelock/sidelock/test/chaos"
+	"github.com/sidelock/sidelock/test/support/testenv"
 )
 
 // TestCLI_MembersAndRemove_ManageRealCluster runs the members and remove commands against a real cluster.
 func TestCLI_MembersAndRemove_ManageRealCluster(t *testing.T) {
-	t.Parallel()
-	g := chaos.Start(t, 3, "--non-voters", "0", "--zone", "here")
+	parallel(t)
+	g := chaos.Start(t, 3, "--non-voters", "0", "--zone", "here", chaos.StableLeaderFlag)
 	leader := g.Leader()
 	stays, lost := g.NodesExcept(leader)[0], g.NodesExcept(leader)[1]
 	want := func(r chaos.CommandResult, code int, says ...string) {
@@ -32,7 +32,7 @@ func TestCLI_MembersAndRemove_ManageRealCluster(t *testing.T) {
 	}
 	want(remove("nobody"), 1, "0 members named nobody")
 	lost.Kill()
-	chaos.Eventually(t, 10*time.Second, lost.Name+" to be missed", func() error {
+	chaos.Eventually(t, testenv.Timeout, lost.Name+" to be missed", func() error {
 		if r := leader.Roles(); len(r.Unhealthy) != 1 {
 			return fmt.Errorf("%s", r)
 		}
@@ -43,11 +43,11 @@ func TestCLI_MembersAndRemove_ManageRealCluster(t *testing.T) {
 	want(remove(lost.Name), 1, "nothing was done") // the node may learn of the removal slightly later
 	want(remove(leader.Name), 0, "If still running, it is now a proxy")
 	want(remove(stays.Name), 1, "last_voter")
-	chaos.Eventually(t, 20*time.Second, stays.Name+" to lead alone", func() error {
+	chaos.Eventually(t, testenv.Timeout, stays.Name+" to lead alone", func() error {
 		if r := stays.Roles(); fmt.Sprint(r.Voters) != fmt.Sprint([]string{stays.Name}) || len(r.Proxies) != 1 {
 			return fmt.Errorf("%s", r)
 		}
 		return nil
 	})
-	stays.Post("/v1/locks/nightly", "ttl", "1m").Want(t, 201)
+	stays.Post("/v1/locks/nightly", "ttl", "1h").Want(t, 201)
 }

@@ -187,10 +187,10 @@ func (n *Node) Roles() (r Roles) {
 	return r
 }
 
-// Members returns the node's list of cluster members, or nil if the node does not respond.
+// Members returns the node's list of cluster members, or nil if the node is down. The node must not be paused.
 func (n *Node) Members() []api.Member {
 	n.t.Helper()
-	return n.quickGet("/v1/cluster").Body.Members
+	return n.Get("/v1/cluster").Body.Members
 }
 
 // MatchesMember reports whether m is this node.

@@ -18,6 +18,7 @@ import (
 
 	"github.com/sidelock/sidelock/test/chaos"
 	"github.com/sidelock/sidelock/test/support/testca"
+	"github.com/sidelock/sidelock/test/support/testenv"
 )
 
 // untrustedNode is a node that knows a cluster's addresses but does not have valid credentials.
@@ -84,7 +85,7 @@ func TestPeerAuth_UntrustedPeers_RejectedWithoutDisruption(t *testing.T) {
 		}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			t.Parallel()
+			parallel(t)
 			// Only the first rejected node at an address is logged as a warning, so enable debug logs.
 			g := chaos.Start(t, 3, append([]string{"--drain-timeout", "500ms", "--log-level", "debug"}, c.own...)...)
 			ours := slices.Clone(g.Nodes)
@@ -123,7 +124,8 @@ func (s untrustedNode) wantRejected(t *testing.T, g *chaos.Cluster, ours []*chao
 		awaitLog(t, n, text)
 	}
 	for _, text := range s.memberLog {
-		chaos.Eventually(t, convergeTimeout, fmt.Sprintf("a cluster member to log %q about %s", text, s.name), func() error {
+		what := fmt.Sprintf("a cluster member to log %q about %s", text, s.name)
+		chaos.Eventually(t, testenv.Timeout, what, func() error {
 			if !slices.ContainsFunc(ours, func(n *chaos.Node) bool { return strings.Contains(n.Log(), text) }) {
 				return fmt.Errorf("none has")
 			}
@@ -165,11 +167,11 @@ func abusePeerPorts(t *testing.T, nodes []*chaos.Node) {
 		}
 	}
 	for _, conn := range open {
-		if err := conn.SetReadDeadline(time.Now().Add(convergeTimeout)); err != nil {
+		if err := conn.SetReadDeadline(time.Now().Add(testenv.Timeout)); err != nil {
 			t.Fatal(err)
 		}
 		if _, err := io.Copy(io.Discard, conn); os.IsTimeout(err) {
-			t.Errorf("a peer port has not closed an unauthenticated connection after %s", convergeTimeout)
+			t.Errorf("a peer port has not closed an unauthenticated connection after %s", testenv.Timeout)
 		}
 		conn.Close()
 	}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/sidelock/sidelock/test/chaos"
+	"github.com/sidelock/sidelock/test/support/testenv"
 )
 
 // bootstrapScenario describes new nodes that bootstrap a cluster while gradually discovering each other. size of them
@@ -26,27 +27,25 @@ type bootstrapScenario struct {
 // one.
 func TestBootstrap_PartialDiscovery_NoSplitBrain(t *testing.T) {
 	t.Parallel()
-	formations, seeds := []bootstrapScenario{{6, 4, false}, {6, 3, true}}, 1
+	formations, runs := []bootstrapScenario{{6, 4, false}, {6, 3, true}}, 1
 	if *long {
-		formations, seeds = []bootstrapScenario{{10, 6, false}, {10, 3, true}}, 5
+		formations, runs = []bootstrapScenario{{10, 6, false}, {10, 3, true}}, 5
 	}
 	for _, f := range formations {
-		for range seeds {
-			seed := uint64(time.Now().UnixNano())
+		for range runs {
 			t.Run(fmt.Sprintf("%d of %d", f.size, f.nodes), func(t *testing.T) {
 				if !*long { // ten processes are a heavy load for a small machine
-					t.Parallel()
+					parallel(t)
 				}
-				f.run(t, seed)
+				f.run(t)
 			})
 		}
 	}
 }
 
-func (f bootstrapScenario) run(t *testing.T, seed uint64) {
+func (f bootstrapScenario) run(t *testing.T) {
 	t.Helper()
-	rng := mathrand.New(mathrand.NewPCG(seed, 1))
-	t.Logf("seed %d", seed)
+	rng := testenv.Rand(t)
 	g := chaos.NewEmptyCluster(t)
 	var lists []peerFile
 	for _, name := range chaos.NumberedNames("n", f.nodes) {
@@ -93,7 +92,7 @@ func (f bootstrapScenario) run(t *testing.T, seed uint64) {
 	t.Logf("%d of %d fresh sidecars formed one cluster, complete %s after all lists were", f.size, f.nodes,
 		time.Since(begun).Round(100*time.Millisecond))
 	n := g.Nodes[rng.IntN(f.nodes)]
-	grant := n.Post("/v1/locks/job", "ttl", "1m", "owner", "me").Want(t, 201).Body
+	grant := n.Post("/v1/locks/job", "ttl", "1h", "owner", "me").Want(t, 201).Body
 	wantHolder(t, g.Nodes[rng.IntN(f.nodes)], "job", "me", grant.Token)
 }
 

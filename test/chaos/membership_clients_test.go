@@ -10,7 +10,17 @@ import (
 	"time"
 
 	"github.com/sidelock/sidelock/test/chaos"
+	"github.com/sidelock/sidelock/test/support/testenv"
 )
+
+// steadyTTL returns the TTL of a steadyHolder. On an idle machine, it only has to outlast a third of itself, a cluster
+// outage and an unresponsive sidecar in sequence.
+func steadyTTL() time.Duration {
+	if testenv.Timing() {
+		return 25 * time.Second
+	}
+	return time.Hour
+}
 
 // steadyHolder is a client that holds one lock for the whole test. If its sidecar stops, it resumes on another with
 // the same lease. It must never lose the lock, whatever happens to the cluster.
@@ -48,7 +58,8 @@ func isLostStatus(status int) bool {
 // holdByRenewal acquires the lock and keeps renewing it through random sidecars.
 func (s *steadyHolder) holdByRenewal(ctx context.Context) {
 	for ctx.Err() == nil && s.token == 0 {
-		if a := s.send(requestTimeout, "POST", s.path, "lease", s.lease, "ttl", steadyTTL.String()); a.Status < 300 && a.Err == nil {
+		a := s.send(requestTimeout, "POST", s.path, "lease", s.lease, "ttl", steadyTTL().String())
+		if a.Status < 300 && a.Err == nil {
 			s.recordToken(a.Body.Token)
 		}
 	}
@@ -75,8 +86,10 @@ func (s *steadyHolder) holdByStream(ctx context.Context) {
 		if done {
 			return
 		}
-		s.reconnects++
-		s.node = s.randomNode()
+		if s.token != 0 { // until the lock is granted, the client stays with its own sidecar
+			s.reconnects++
+			s.node = s.randomNode()
+		}
 		sleep(ctx, 20*time.Millisecond)
 	}
 }
@@ -84,7 +97,7 @@ func (s *steadyHolder) holdByStream(ctx context.Context) {
 // followStream holds the lock through one sidecar until the stream breaks. It returns true if there is no point in
 // trying another sidecar.
 func (s *steadyHolder) followStream(ctx context.Context) (done bool) {
-	stream := s.node.WithStreamTimeout(requestTimeout).Hold(s.path, "lease", s.lease, "ttl", steadyTTL.String())
+	stream := s.node.WithStreamTimeout(requestTimeout).Hold(s.path, "lease", s.lease, "ttl", steadyTTL().String())
 	s.countOutcome(stream.Response, "GET")
 	if stream.Status != http.StatusOK {
 		if s.token != 0 && isLostStatus(stream.Status) {
@@ -113,7 +126,7 @@ func (s *steadyHolder) followStream(ctx context.Context) (done bool) {
 // the test.
 type durabilityClient struct {
 	*worker
-	locks []durableLock
+	locks []durableLock // guarded by h.mu while the client runs
 }
 
 // durableLock is a lock that was granted to a durabilityClient.
@@ -134,7 +147,9 @@ func (k *durabilityClient) run(ctx context.Context) {
 				lock.released = a.Status == 200
 			}
 			if i%4 != 0 || lock.released {
+				k.h.mu.Lock()
 				k.locks = append(k.locks, lock)
+				k.h.mu.Unlock()
 			}
 		}
 		sleep(ctx, k.randomDuration(20*time.Millisecond, 120*time.Millisecond))
@@ -170,8 +185,8 @@ func (tr *traffic) checkDurableLocks(g *chaos.Cluster) (count int) {
 func (tr *traffic) checkSteady(g *chaos.Cluster, s *steadyHolder) {
 	tr.t.Helper()
 	nodes := runningNodes(g)
-	a := nodes[s.id%len(nodes)].Put(s.path, "lease", s.lease)
-	if a.Status != 200 || a.Body.Token != s.token {
+	a := nodes[s.id%len(nodes)].Put(s.path, "lease", s.lease).Want(tr.t, 200)
+	if a.Body.Token != s.token {
 		tr.addViolation("%s was held with token %d to the end: %s", s.path, s.token, a)
 	}
 }

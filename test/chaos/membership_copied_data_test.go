@@ -10,13 +10,14 @@ import (
 	"testing"
 
 	"github.com/sidelock/sidelock/test/chaos"
+	"github.com/sidelock/sidelock/test/support/testenv"
 )
 
 // awaitDuplicateRejected waits until a duplicate node logs that it was rejected, either because the original is
 // running or because its disk was rolled back. In the latter case it exits.
 func awaitDuplicateRejected(t *testing.T, duplicate *chaos.Node) {
 	t.Helper()
-	chaos.Eventually(t, convergeTimeout, "the duplicate to report that it was rejected", func() error {
+	chaos.Eventually(t, testenv.Timeout, "the duplicate to report that it was rejected", func() error {
 		if log := duplicate.Log(); !strings.Contains(log, "another running process uses the same data") &&
 			!strings.Contains(log, "was once ahead of its current state") {
 			return fmt.Errorf("it has not")
@@ -53,7 +54,7 @@ func TestMembership_DuplicateNode_IsRejected(t *testing.T) {
 			original.Pause()
 			original.CopyDataTo(duplicate.Dir)
 			original.Resume()
-			tr.awaitService(t, convergeTimeout)
+			tr.awaitService(t)
 			duplicate.Start()
 			awaitDuplicateRejected(t, duplicate)
 			awaitRoles(t, roleCounts{voters: 3}, all...)
@@ -90,7 +91,7 @@ func TestMembership_DuplicateNode_IsRejected(t *testing.T) {
 // TestMembership_RolledBackDataDir_IsRejected starts a node on an older backup of its data directory. The other nodes
 // must reject it, and it must exit with the reason and the remedy.
 func TestMembership_RolledBackDataDir_IsRejected(t *testing.T) {
-	t.Parallel()
+	parallel(t)
 	g := chaos.Start(t, 3, "--drain-timeout", "1s")
 	tr := startTraffic(t, g.Nodes...)
 	tr.addStreamHolder(g.Nodes[0])
@@ -106,16 +107,16 @@ func TestMembership_RolledBackDataDir_IsRejected(t *testing.T) {
 		for range i { // each node runs one more time after its backup than the last
 			n.Start()
 			n.AwaitReady()
-			tr.awaitService(t, convergeTimeout)
+			tr.awaitService(t)
 			stopGracefully(t, n)
 		}
 		if i == 0 { // the first node runs once and is killed
 			n.Start()
 			n.AwaitReady()
-			tr.awaitService(t, convergeTimeout)
+			tr.awaitService(t)
 			n.Kill()
 		}
-		tr.awaitService(t, convergeTimeout)
+		tr.awaitService(t)
 		back := g.AddNode(n.Name, append(chaos.JoinArgs(g.Nodes[:3]...), "--bootstrap-expect", "3")...)
 		chaos.CopyFiles(t, backup, back.Dir)
 		back.Start()

@@ -12,7 +12,7 @@ import (
 // TestMembership_AllKilledAndDiskLost_KeepsState kills all nodes, wipes one node's disk, and restarts them, beginning
 // with the wiped node. With -long, the cluster has non-voters, and a node of each role loses its disk in turn.
 func TestMembership_AllKilledAndDiskLost_KeepsState(t *testing.T) {
-	t.Parallel()
+	parallel(t)
 	size, full, kinds := 3, roleCounts{voters: 3}, []string{"leader"}
 	if *long {
 		size, full, kinds = 5, roleCounts{3, 2, 0}, []string{"leader", "voter", "non-voter", "leader"}
@@ -33,10 +33,10 @@ func TestMembership_AllKilledAndDiskLost_KeepsState(t *testing.T) {
 	tr.addStreamHolder(g.Nodes[0])
 	tr.addRenewingHolder()
 	for _, kind := range kinds {
-		tr.awaitService(t, convergeTimeout)
+		tr.awaitService(t)
 		lost := g.Leader()
 		if kind != "leader" {
-			lost = nodesWithRole(t, g, g.Leader(), kind)[0]
+			lost = awaitNodesWithRole(t, g, kind, 1)[0]
 		}
 		for _, n := range g.Nodes {
 			n.Kill()
@@ -52,7 +52,7 @@ func TestMembership_AllKilledAndDiskLost_KeepsState(t *testing.T) {
 			t.Fatalf("%s without its disk is in cluster %s, was in %s", lost.Name, now, id)
 		}
 	}
-	tr.awaitService(t, convergeTimeout)
+	tr.awaitService(t)
 	for _, n := range g.Nodes {
 		state.wantHeld(t, n)
 	}

@@ -11,7 +11,7 @@ import (
 // TestMembership_GrowsToFiveAndShrinks checks that a single-node cluster admits new members and removes those that
 // leave permanently.
 func TestMembership_GrowsToFiveAndShrinks(t *testing.T) {
-	t.Parallel()
+	parallel(t)
 	g := chaos.NewEmptyCluster(t)
 	first := g.AddNode("n1", "--bootstrap-expect", "1", "--voters", "5", "--drain-timeout", "1s")
 	first.Start()
@@ -19,7 +19,7 @@ func TestMembership_GrowsToFiveAndShrinks(t *testing.T) {
 	tr := startTraffic(t, first)
 	tr.addStreamHolder(first)
 	tr.addRenewingHolder()
-	tr.awaitService(t, convergeTimeout)
+	tr.awaitService(t)
 
 	joins := append([]string{"--bootstrap-expect", "1", "--cluster-state", "existing", "--voters", "5", "--drain-timeout",
 		"1s", "--ephemeral"}, chaos.JoinArgs(first)...)
@@ -57,7 +57,7 @@ func TestMembership_GrowsToFiveAndShrinks(t *testing.T) {
 
 	// The smaller cluster still tolerates one failure.
 	stay[2].Kill()
-	tr.awaitService(t, voterReplacementTimeout)
+	tr.awaitService(t)
 	stay[2].Start()
 	awaitRoles(t, roleCounts{voters: 3}, stay...)
 	tr.finish(g, "1 to 3 to 5 to 3 sidecars")

@@ -4,10 +4,12 @@ package chaos_test
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 	"time"
 
 	"github.com/sidelock/sidelock/test/chaos"
+	"github.com/sidelock/sidelock/test/support/testenv"
 )
 
 // leaveTimeout is how long a node may take to leave permanently. It covers the drain timeout, the promotion of a
@@ -17,7 +19,7 @@ const leaveTimeout = 12 * time.Second
 // TestMembership_AllVotersLeave_NewNodesTakeOver simulates a Deployment that creates all new pods before it
 // terminates any old one. Held locks must move to the new nodes.
 func TestMembership_AllVotersLeave_NewNodesTakeOver(t *testing.T) {
-	t.Parallel()
+	parallel(t)
 	g := chaos.NewEmptyCluster(t)
 	list := newPeerFile(t)
 	args := []string{"--bootstrap-expect", "3", "--ephemeral", "--join", "file:" + list.path, "--drain-timeout", "1s"}
@@ -55,9 +57,7 @@ func TestMembership_AllVotersLeave_NewNodesTakeOver(t *testing.T) {
 		wantCleanExit(t, n)
 	}
 	took := time.Since(begun)
-	if took > leaveTimeout {
-		t.Errorf("all left within %s, want %s", took, leaveTimeout)
-	}
+	testenv.CheckDuration(t, "the shutdown of the old nodes", took, leaveTimeout)
 	awaitRoles(t, roleCounts{voters: 3}, fresh...)
 	tr.finish(g, fmt.Sprintf("three new sidecars joined, then all three old ones left simultaneously within %s",
 		took.Round(100*time.Millisecond)))
@@ -66,7 +66,11 @@ func TestMembership_AllVotersLeave_NewNodesTakeOver(t *testing.T) {
 // TestMembership_ScaledToZero_AllNodesExit stops all nodes of an ephemeral cluster simultaneously. None may wait for
 // the others. Nodes that are started later form a new cluster with higher tokens.
 func TestMembership_ScaledToZero_AllNodesExit(t *testing.T) {
-	t.Parallel()
+	parallel(t)
+	runAttempts(t, scaleToZero)
+}
+
+func scaleToZero(t *testing.T, try *attempt) {
 	g := chaos.NewEmptyCluster(t)
 	for _, name := range chaos.NumberedNames("n", 5) {
 		g.AddNode(name)
@@ -86,12 +90,11 @@ func TestMembership_ScaledToZero_AllNodesExit(t *testing.T) {
 	for _, n := range g.Nodes {
 		wantCleanExit(t, n)
 	}
-	took := time.Since(begun)
-	t.Logf("five sidecars shut down together within %s", took.Round(100*time.Millisecond))
-	if took > leaveTimeout {
-		t.Errorf("want %s", leaveTimeout)
-	}
+	testenv.CheckDuration(t, "the shutdown of all nodes", time.Since(begun), leaveTimeout)
 	for _, n := range g.Nodes {
+		if strings.Contains(n.Log(), "failed to leave cluster gracefully") {
+			try.Fatalf("%s waited for the others until its timeout", n.Name)
+		}
 		n.WipeDataDir()
 		n.Start()
 	}
@@ -106,7 +109,7 @@ func TestMembership_ScaledToZero_AllNodesExit(t *testing.T) {
 // TestMembership_DuplicateName_IsRejected starts a second node with a name that is in use. It must wait, log the
 // reason, and join once the first node is down.
 func TestMembership_DuplicateName_IsRejected(t *testing.T) {
-	t.Parallel()
+	parallel(t)
 	g := chaos.Start(t, 3, "--drain-timeout", "1s")
 	all := append([]*chaos.Node{}, g.Nodes...)
 	who := []bool{true}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/sidelock/sidelock/test/chaos"
+	"github.com/sidelock/sidelock/test/support/testenv"
 )
 
 const (
@@ -22,7 +23,7 @@ const (
 // TestMembership_ManySidecars_JoinAndLeave checks that a cluster of any size has three voters and two non-voters. All
 // other nodes are proxies, through which locks work as usual.
 func TestMembership_ManySidecars_JoinAndLeave(t *testing.T) {
-	t.Parallel()
+	parallel(t)
 	more := 9
 	if *long {
 		more = 27
@@ -52,16 +53,14 @@ func TestMembership_ManySidecars_JoinAndLeave(t *testing.T) {
 	guests := g.NodesExcept(founders...)
 	awaitRoles(t, roleCounts{3, 2, more - 2}, g.Nodes...)
 	joined := time.Since(came)
-	if joined > joinTimeout {
-		t.Errorf("%d sidecars took %s to join", more, joined)
-	}
+	testenv.CheckDuration(t, "the joins", joined, joinTimeout)
 	g.AwaitReady()
-	proxies := nodesWithRole(t, g, g.Leader(), "proxy")
+	proxies := awaitNodesWithRole(t, g, "proxy", more-2)
 	used := checkResourceUsage(t, g, proxies)
 	tr.pool.set(g.Nodes...)
 	atAgents := []*steadyHolder{tr.addStreamHolder(proxies[0]), tr.addStreamHolder(proxies[1])}
 	sleep(t.Context(), 2*time.Second) // let clients send requests to all nodes
-	tr.awaitService(t, convergeTimeout)
+	tr.awaitService(t)
 	for _, s := range atAgents {
 		if s.reconnects > 0 {
 			t.Errorf("%s was held at a proxy that kept running, but its stream closed", s.path)

@@ -12,7 +12,7 @@ import (
 // nodes restart at new addresses given by --join. Then they move one at a time while the others keep running, and
 // only a shared peer file has the new addresses.
 func TestMembership_AddressesChange_ClusterReconnects(t *testing.T) {
-	t.Parallel()
+	parallel(t)
 	rounds := 1
 	if *long {
 		rounds = 3
@@ -24,7 +24,7 @@ func TestMembership_AddressesChange_ClusterReconnects(t *testing.T) {
 		tr.addStreamHolder(n)
 	}
 	tr.addRenewingHolder()
-	tr.awaitService(t, convergeTimeout)
+	tr.awaitService(t)
 
 	before := append([]*chaos.Node{}, g.Nodes...)
 	for _, n := range before {
@@ -41,7 +41,7 @@ func TestMembership_AddressesChange_ClusterReconnects(t *testing.T) {
 	}
 	g.AwaitReady()
 	awaitRoles(t, roleCounts{voters: 3}, g.Nodes...)
-	tr.awaitService(t, convergeTimeout)
+	tr.awaitService(t)
 
 	file := newPeerFile(t)
 	file.write(t, g.Nodes...)
@@ -70,7 +70,7 @@ func TestMembership_AddressesChange_ClusterReconnects(t *testing.T) {
 	}
 	g.AwaitReady()
 	awaitRoles(t, roleCounts{voters: 3}, g.Nodes...)
-	tr.awaitService(t, convergeTimeout)
+	tr.awaitService(t)
 	for _, n := range g.Nodes {
 		state.wantHeld(t, n)
 	}

@@ -11,19 +11,16 @@ import (
 	"time"
 
 	"github.com/sidelock/sidelock/test/chaos"
+	"github.com/sidelock/sidelock/test/support/testenv"
 )
 
 // TestMembership_RandomChanges_Converges injects a random sequence of faults into a six-node cluster. Nodes are
 // killed, wiped, paused, isolated, removed and replaced, often for long enough that the cluster replaces them. After
 // each fault, the cluster must return to the desired roles.
 //
-// The -chaos and -chaos-seed flags apply, except that without -long, a duration under one minute is divided by three.
+// The -chaos flag applies, except that without -long, a duration under one minute is divided by three.
 func TestMembership_RandomChanges_Converges(t *testing.T) {
-	t.Parallel()
-	seed := *chaosSeed
-	if seed == 0 {
-		seed = time.Now().UnixNano()
-	}
+	parallel(t)
 	list := newPeerFile(t)
 	args := []string{"--bootstrap-expect", "3", "--drain-timeout", "500ms", "--join", "file:" + list.path}
 	g := chaos.NewUnstartedWithLinks(t, 6)
@@ -33,7 +30,7 @@ func TestMembership_RandomChanges_Converges(t *testing.T) {
 		n.Start()
 	}
 	g.AwaitReady()
-	c := &membershipNemesis{t: t, g: g, rng: mathrand.New(mathrand.NewPCG(uint64(seed), 9)), counts: map[string]int{},
+	c := &membershipNemesis{t: t, g: g, rng: testenv.Rand(t), counts: map[string]int{},
 		wantRoles: roleCounts{3, 2, 1},
 		list:      list, args: append(args, "--ephemeral")}
 	awaitRoles(t, c.wantRoles, g.Nodes...)
@@ -51,7 +48,7 @@ func TestMembership_RandomChanges_Converges(t *testing.T) {
 	for _, times := range c.counts {
 		total += times
 	}
-	c.tr.finish(g, fmt.Sprintf("%d changes of %d kinds, seed %d", total, len(c.counts), seed))
+	c.tr.finish(g, fmt.Sprintf("%d changes of %d kinds", total, len(c.counts)))
 }
 
 // membershipNemesis injects faults that affect the membership of a cluster.
@@ -79,7 +76,7 @@ func (c *membershipNemesis) injectOne(ctx context.Context) {
 	c.g.Links.HealAll()
 	c.tr.pool.set(runningNodes(c.g)...)
 	awaitRoles(c.t, c.wantRoles, runningNodes(c.g)...)
-	c.tr.awaitService(c.t, convergeTimeout)
+	c.tr.awaitService(c.t)
 	c.t.Logf("%s: %s", k.name, time.Since(t0).Round(10*time.Millisecond))
 }
 
@@ -96,7 +93,7 @@ func (c *membershipNemesis) availableFaults(ctx context.Context) []faultKind {
 	settled := time.Since(c.lastRemoval) > readmissionBackoff
 	c.rng.Shuffle(len(all), func(i, j int) { all[i], all[j] = all[j], all[i] })
 	leader, target := c.g.Leader(), all[0]
-	nonVoter := nodesWithRole(c.t, c.g, leader, "non-voter")[0]
+	nonVoter := awaitNodesWithRole(c.t, c.g, "non-voter", 1)[0]
 	brief := time.Duration(100+c.rng.IntN(1500)) * time.Millisecond
 	long := time.Duration(4+c.rng.IntN(5)) * time.Second // dead voters are replaced after 5 s
 	while := func(d time.Duration, damage, heal func()) {
@@ -184,7 +181,7 @@ func (c *membershipNemesis) replace(old ...*chaos.Node) {
 
 // removePermanently removes a member through the admin API before it is stopped permanently.
 func (c *membershipNemesis) removePermanently(n *chaos.Node) {
-	chaos.Eventually(c.t, convergeTimeout, n.Name+" to be put out", func() error {
+	chaos.Eventually(c.t, testenv.Timeout, n.Name+" to be put out", func() error {
 		for _, m := range c.g.Leader().Members() {
 			if n.MatchesMember(m) && m.Role != "proxy" {
 				if a := c.g.Leader().AdminRequest("DELETE", "/v1/cluster/members/"+m.ID); a.Status != 200 && a.Status != 404 {
@@ -198,21 +195,10 @@ func (c *membershipNemesis) removePermanently(n *chaos.Node) {
 
 // removeRunning removes a member that keeps running.
 func (c *membershipNemesis) removeRunning(n *chaos.Node) {
-	if id := memberID(c.t, c.g.Leader(), n); slices.Contains(nodesWithRole(c.t, c.g, c.g.Leader(), "proxy"), n) {
+	if id := memberID(c.t, c.g, n); slices.Contains(awaitNodesWithRole(c.t, c.g, "proxy", 1), n) {
 		n.AdminRequest("DELETE", "/v1/cluster/members/"+id).Want(c.t, 409)
 	} else {
-		outcomeUnknown := false // after a failover, the removal may have happened and must be retried
-		chaos.Eventually(c.t, convergeTimeout, n.Name+" to be put out", func() error {
-			a := n.AdminRequest("DELETE", "/v1/cluster/members/"+id)
-			if a.Status == 504 {
-				outcomeUnknown = true
-				return fmt.Errorf("%s", a)
-			}
-			if !outcomeUnknown || a.Status != 404 && a.Status != 409 { // it is now a proxy, or no longer known
-				a.Want(c.t, 200)
-			}
-			return nil
-		})
+		removeMember(c.t, n, id)
 		c.lastRemoval = time.Now()
 	}
 }

@@ -18,23 +18,12 @@ func TestRecover_QuorumLost_RestoresService(t *testing.T) {
 		func(t *testing.T, g *chaos.Cluster, survivor *chaos.Node) {
 			lost := g.NodesExcept(survivor)
 			kept := survivor.Post("/v1/locks/kept", "ttl", "5m").Want(t, 201).Body
-			chaos.Eventually(t, convergeTimeout, "the survivor to apply the grant that it forwarded", func() error {
-				if a := survivor.Get("/v1/locks/kept", "consistency", "local"); len(a.Body.Holders) != 1 {
-					return fmt.Errorf("%s", a)
-				}
-				return nil
-			})
+			awaitLocalHolder(t, survivor, "kept")
 			survivor.Kill()
 			greatest := kept.Token
-			for i := range 20 {
-				chaos.Eventually(t, convergeTimeout, "a grant that the survivor has not received", func() error {
-					a := lost[0].Post(fmt.Sprint("/v1/locks/unheard-", i), "ttl", "5m")
-					if a.Status != 201 {
-						return fmt.Errorf("%s", a)
-					}
-					greatest = max(greatest, a.Body.Token)
-					return nil
-				})
+			for i := range 20 { // grants that the survivor does not receive
+				a := lost[0].Post(fmt.Sprint("/v1/locks/unheard-", i), "ttl", "5m").Want(t, 201)
+				greatest = max(greatest, a.Body.Token)
 			}
 			for _, n := range lost {
 				n.Kill()

@@ -4,7 +4,6 @@ package chaos_test
 
 import (
 	"fmt"
-	"slices"
 	"testing"
 
 	"github.com/sidelock/sidelock/test/chaos"
@@ -14,7 +13,7 @@ import (
 // follower. Each must continue as a proxy, both before and after a restart with its data, and become a member again
 // when one is needed.
 func TestMembership_RemovedMember_ContinuesAsProxy(t *testing.T) {
-	t.Parallel()
+	parallel(t)
 	g := chaos.NewEmptyCluster(t)
 	for _, name := range chaos.NumberedNames("n", 4) {
 		g.AddNode(name)
@@ -41,10 +40,10 @@ func TestMembership_RemovedMember_ContinuesAsProxy(t *testing.T) {
 		}
 		out := g.Leader()
 		if !leads {
-			out = slices.DeleteFunc(nodesWithRole(t, g, g.Leader(), "voter"), func(n *chaos.Node) bool { return n == out })[0]
+			out = withoutNode(awaitNodesWithRole(t, g, "voter", 3), out)[0]
 		}
-		id := memberID(t, g.Leader(), out)
-		out.AdminRequest("DELETE", "/v1/cluster/members/"+id).Want(t, 200)
+		id := memberID(t, g, out)
+		removeMember(t, out, id)
 		awaitRoles(t, full, g.Nodes...)
 		wantProxy(t, g, out, id)
 		stopGracefully(t, out)
@@ -53,7 +52,7 @@ func TestMembership_RemovedMember_ContinuesAsProxy(t *testing.T) {
 		awaitRoles(t, full, g.Nodes...)
 		wantProxy(t, g, out, id)
 		// A member is lost permanently, and the removed node replaces it.
-		lost := slices.DeleteFunc(nodesWithRole(t, g, g.Leader(), "voter"), func(n *chaos.Node) bool { return n == g.Leader() })[0]
+		lost := withoutNode(awaitNodesWithRole(t, g, "voter", 3), g.Leader())[0]
 		lost.Kill()
 		lost.WipeDataDir()
 		lost.Start()

@@ -6,12 +6,13 @@ import (
 	"bytes"
 	"fmt"
 	"testing"
-	"time"
 
 	"github.com/hashicorp/raft"
+
 	"github.com/sidelock/sidelock/internal/store"
 	"github.com/sidelock/sidelock/lease"
 	"github.com/sidelock/sidelock/test/chaos"
+	"github.com/sidelock/sidelock/test/support/testenv"
 )
 
 // logReplay is the result of applying a cluster's committed log to a new state machine.
@@ -47,7 +48,7 @@ func replayClusterLog(t *testing.T, g *chaos.Cluster) *logReplay {
 		}
 	}
 	for _, n := range members {
-		chaos.Eventually(t, 20*time.Second, n.Name+" to apply what the Raft leader has", func() error {
+		chaos.Eventually(t, testenv.Timeout, n.Name+" to apply what the Raft leader has", func() error {
 			if a := n.Get("/v1/cluster"); a.Status != 200 || a.Body.AppliedIndex < upTo {
 				return fmt.Errorf("want index %d: %s", upTo, a)
 			}

@@ -9,16 +9,11 @@ import (
 	"time"
 
 	"github.com/sidelock/sidelock/test/chaos"
+	"github.com/sidelock/sidelock/test/support/testenv"
 )
 
-const (
-	// convergeTimeout is how long a cluster may take to reach the desired state when no tighter bound is guaranteed.
-	// It is generous to allow for busy machines.
-	convergeTimeout = 45 * time.Second
-	// voterReplacementTimeout is the guaranteed bound for replacing a dead voter, provided that a non-voter has
-	// caught up.
-	voterReplacementTimeout = 10 * time.Second
-)
+// voterReplacementTimeout is the guaranteed bound for replacing a dead voter, provided that a non-voter has caught up.
+const voterReplacementTimeout = 10 * time.Second
 
 // roleCounts is the expected number of voters, non-voters and proxies, all of which must be healthy.
 type roleCounts struct{ voters, nonVoters, proxies int }
@@ -37,7 +32,7 @@ func awaitRoles(t *testing.T, w roleCounts, nodes ...*chaos.Node) {
 	t.Helper()
 	names := chaos.SortedNames(nodes...)
 	for _, n := range nodes {
-		chaos.Eventually(t, convergeTimeout, n.Name+" to see the expected membership", func() error {
+		chaos.Eventually(t, testenv.Timeout, n.Name+" to see the expected membership", func() error {
 			r := n.Roles()
 			if err := w.check(r); err != nil {
 				return err
@@ -50,17 +45,40 @@ func awaitRoles(t *testing.T, w roleCounts, nodes ...*chaos.Node) {
 	}
 }
 
-// nodesWithRole returns the nodes that have the given role according to n.
-func nodesWithRole(t *testing.T, g *chaos.Cluster, n *chaos.Node, role string) (nodes []*chaos.Node) {
+// awaitNodesWithRole waits until the Raft leader lists at least count nodes with the given role, and returns them.
+// A new leader does not know the proxies until they have connected to it.
+func awaitNodesWithRole(t *testing.T, g *chaos.Cluster, role string, count int) (nodes []*chaos.Node) {
 	t.Helper()
-	for _, m := range n.Members() {
-		for _, candidate := range g.Nodes {
-			if m.Role == role && candidate.MatchesMember(m) {
-				nodes = append(nodes, candidate)
+	chaos.Eventually(t, testenv.Timeout, fmt.Sprintf("%d nodes with the role %s", count, role), func() error {
+		nodes = nil
+		for _, m := range g.Leader().Members() {
+			for _, candidate := range g.Nodes {
+				if m.Role == role && candidate.MatchesMember(m) {
+					nodes = append(nodes, candidate)
+				}
 			}
 		}
-	}
+		if len(nodes) < count {
+			return fmt.Errorf("only %v", chaos.SortedNames(nodes...))
+		}
+		return nil
+	})
 	return nodes
+}
+
+// removeMember removes the member with the given ID through n's admin socket. It retries while the cluster has no
+// leader or too few healthy voters.
+func removeMember(t *testing.T, n *chaos.Node, id string) {
+	t.Helper()
+	maybeRemoved := false
+	chaos.Eventually(t, testenv.Timeout, "member "+id+" to be removed", func() error {
+		a := n.AdminRequest("DELETE", "/v1/cluster/members/"+id)
+		maybeRemoved = maybeRemoved || a.Status == 504
+		if a.Status == 200 || maybeRemoved && (a.Body.Code == "no_such_member" || a.Body.Code == "not_a_member") {
+			return nil
+		}
+		return fmt.Errorf("%s", a)
+	})
 }
 
 // stopGracefully sends SIGTERM to a node and checks that it exits with code 0.

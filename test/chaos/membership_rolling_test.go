@@ -9,11 +9,12 @@ import (
 	"time"
 
 	"github.com/sidelock/sidelock/test/chaos"
+	"github.com/sidelock/sidelock/test/support/testenv"
 )
 
 // TestRollingRestart_KeepsLocks gracefully stops each node in turn and restarts it with its data.
 func TestRollingRestart_KeepsLocks(t *testing.T) {
-	t.Parallel()
+	parallel(t)
 	rounds := 1
 	if *long {
 		rounds = 4
@@ -39,7 +40,7 @@ func TestRollingRestart_KeepsLocks(t *testing.T) {
 // an empty disk, and stops an old one when the new one is ready. A peer file lists all current nodes, like a headless
 // service.
 func TestRollout_EveryNodeReplaced_KeepsLocks(t *testing.T) {
-	t.Parallel()
+	parallel(t)
 	size, full := 3, roleCounts{voters: 3}
 	if *long {
 		size, full = 7, roleCounts{3, 2, 2}
@@ -87,7 +88,7 @@ func TestRollout_EveryNodeReplaced_KeepsLocks(t *testing.T) {
 // TestRollout_MachineDown_DeploymentKeepsService simulates a Deployment rollout while a machine is down. A new pod
 // must replace the lost voter before another pod stops.
 func TestRollout_MachineDown_DeploymentKeepsService(t *testing.T) {
-	t.Parallel()
+	parallel(t)
 	g := chaos.NewEmptyCluster(t)
 	list := newPeerFile(t)
 	args := []string{"--bootstrap-expect", "3", "--ephemeral", "--join", "file:" + list.path, "--drain-timeout", "1s"}
@@ -104,18 +105,17 @@ func TestRollout_MachineDown_DeploymentKeepsService(t *testing.T) {
 	fresh := g.AddNode("new-1", args...)
 	list.write(t, g.Nodes...)
 	fresh.Start()
-	chaos.Eventually(t, convergeTimeout, "the new pod to vote", func() error {
+	chaos.Eventually(t, testenv.Timeout, "the new pod to vote", func() error {
 		if r := last.Roles(); !slices.Contains(r.Voters, fresh.Name) {
 			return fmt.Errorf("%s", r)
 		}
 		return nil
 	})
 	tr := startTraffic(t, fresh, last)
-	tr.awaitService(t, convergeTimeout)
+	tr.awaitService(t)
 	began := time.Now()
 	stopGracefully(t, next)
-	tr.awaitService(t, convergeTimeout)
-	if gap, _ := tr.longestOutage(began); gap > maxUpgradeOutage {
-		t.Errorf("no lock was granted for %s", gap)
-	}
+	tr.awaitService(t)
+	gap, _ := tr.longestOutage(began)
+	testenv.CheckDuration(t, "the longest outage", gap, maxUpgradeOutage)
 }

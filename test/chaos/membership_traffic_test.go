@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/sidelock/sidelock/test/chaos"
+	"github.com/sidelock/sidelock/test/support/testenv"
 )
 
 // The membership tests run four kinds of clients: the workers of the randomized run, holders that keep one lock
@@ -22,10 +23,9 @@ const (
 	trafficWorkers           = 8
 	trafficDurabilityClients = 2
 	trafficProbers           = 3
-	quickRequestTimeout      = time.Second // for one availability probe
-	// steadyTTL must outlast a third of itself, a cluster outage and an unresponsive sidecar in sequence.
-	steadyTTL           = 25 * time.Second
-	steadyRenewInterval = 700 * time.Millisecond
+	quickRequestTimeout      = time.Second            // for one availability probe
+	probeInterval            = 100 * time.Millisecond // per prober
+	steadyRenewInterval      = 700 * time.Millisecond
 )
 
 // nodePool is the set of nodes to which clients send requests. It is safe for concurrent use.
@@ -62,6 +62,7 @@ type traffic struct {
 	steadyHolders     []*steadyHolder
 	durabilityClients []*durabilityClient
 	clientCount       uint64 // clients created so far
+	seed              uint64
 
 	mu     sync.Mutex
 	served []time.Time // when a prober was granted a lock
@@ -70,7 +71,7 @@ type traffic struct {
 // startTraffic starts the workload, initially against the given nodes.
 func startTraffic(t *testing.T, nodes ...*chaos.Node) *traffic {
 	t.Helper()
-	tr := &traffic{t: t, h: newHistory(), startedAt: time.Now()}
+	tr := &traffic{t: t, h: newHistory(), startedAt: time.Now(), seed: testenv.Seed(t)}
 	tr.ctx, tr.cancelClients = context.WithCancel(t.Context())
 	tr.holdersCtx, tr.cancelHolders = context.WithCancel(t.Context())
 	t.Cleanup(func() {
@@ -113,7 +114,7 @@ func (tr *traffic) stopHolders() {
 // newWorker returns a worker with the next client ID.
 func (tr *traffic) newWorker() *worker {
 	tr.clientCount++
-	return &worker{id: int(tr.clientCount), rng: mathrand.New(mathrand.NewPCG(mathrand.Uint64(), tr.clientCount)),
+	return &worker{id: int(tr.clientCount), rng: mathrand.New(mathrand.NewPCG(tr.seed, tr.clientCount)),
 		pool: &tr.pool, h: tr.h}
 }
 
@@ -133,7 +134,7 @@ func (tr *traffic) addHolder(n *chaos.Node, run func(*steadyHolder, context.Cont
 	tr.holders.Go(func() { run(s, tr.holdersCtx) })
 	select {
 	case <-s.held:
-	case <-time.After(30 * time.Second):
+	case <-time.After(testenv.Timeout):
 		tr.t.Fatalf("%s is not held", s.path)
 	}
 	return s
@@ -148,7 +149,7 @@ func (tr *traffic) probe(w *worker) {
 			tr.served = append(tr.served, a.ReceivedAt)
 			tr.mu.Unlock()
 		}
-		sleep(tr.ctx, 20*time.Millisecond)
+		sleep(tr.ctx, probeInterval)
 	}
 }
 
@@ -172,10 +173,10 @@ func (tr *traffic) longestOutage(since time.Time) (worst time.Duration, at time.
 }
 
 // awaitService waits until a prober is granted another lock.
-func (tr *traffic) awaitService(t *testing.T, within time.Duration) {
+func (tr *traffic) awaitService(t *testing.T) {
 	t.Helper()
 	from := time.Now().Add(quickRequestTimeout / 100)
-	chaos.Eventually(t, within, "a lock to be granted", func() error {
+	chaos.Eventually(t, testenv.Timeout, "a lock to be granted", func() error {
 		tr.mu.Lock()
 		defer tr.mu.Unlock()
 		for _, at := range tr.served {
@@ -194,6 +195,7 @@ func (tr *traffic) finish(g *chaos.Cluster, what string) {
 	t.Helper()
 	worst, at := tr.longestOutage(tr.startedAt)
 	took := time.Since(tr.startedAt)
+	tr.awaitActivity(took - worst)
 	tr.stopClients()
 	kept := tr.checkDurableLocks(g)
 	tr.stopHolders()
@@ -219,14 +221,31 @@ func (tr *traffic) finish(g *chaos.Cluster, what string) {
 	for _, v := range h.violations[:min(20, len(h.violations))] {
 		t.Error(v)
 	}
-	// A run with too little activity proves nothing. Short runs have a lower threshold because they share the machine
-	// with other tests.
-	share := 1
+	if len(r.granted) < len(h.grants)/4 {
+		t.Errorf("the replayed log has only %d grants, but the clients saw %d", len(r.granted), len(h.grants))
+	}
+}
+
+// awaitActivity waits until the clients have done enough for a run in which the cluster was available for the given
+// time. Short runs have a lower threshold because they share the machine with other tests.
+func (tr *traffic) awaitActivity(available time.Duration) {
+	tr.t.Helper()
+	seconds := int(available.Seconds())
 	if !*long && *chaosDuration < time.Minute {
-		share = 2
+		seconds /= 2
 	}
-	if seconds := int((took - worst).Seconds()) / share; len(h.grants) < 3*seconds || handovers < seconds/2 ||
-		kept < seconds/2 || len(r.granted) < len(h.grants)/4 {
-		t.Errorf("too little activity for a meaningful test")
-	}
+	chaos.Eventually(tr.t, activityTimeout, "enough activity", func() error {
+		tr.h.mu.Lock()
+		defer tr.h.mu.Unlock()
+		handovers, _ := tr.h.handovers()
+		kept := 0
+		for _, k := range tr.durabilityClients {
+			kept += len(k.locks)
+		}
+		return activity{
+			"grants":     {len(tr.h.grants), 3 * seconds},
+			"handovers":  {handovers, seconds / 2},
+			"kept locks": {kept, seconds / 2},
+		}.check()
+	})
 }

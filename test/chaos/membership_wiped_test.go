@@ -10,13 +10,13 @@ import (
 
 	"github.com/sidelock/sidelock/api"
 	"github.com/sidelock/sidelock/test/chaos"
+	"github.com/sidelock/sidelock/test/support/testenv"
 )
 
-// TestMembership_VoterWiped_PromotesNonVoter kills and wipes one voter after another. A non-voter must be promoted
-// within the guaranteed time. The wiped node must rejoin under its name with a new ID, and its old ID must be
-// removed.
+// TestMembership_VoterWiped_PromotesNonVoter kills and wipes one voter after another. A non-voter must be promoted.
+// The wiped node must rejoin under its name with a new ID, and its old ID must be removed.
 func TestMembership_VoterWiped_PromotesNonVoter(t *testing.T) {
-	t.Parallel()
+	parallel(t)
 	size, full := 4, roleCounts{voters: 3, nonVoters: 1}
 	if *long {
 		size, full = 5, roleCounts{voters: 3, nonVoters: 2}
@@ -37,21 +37,21 @@ func TestMembership_VoterWiped_PromotesNonVoter(t *testing.T) {
 	}
 	tr.addRenewingHolder()
 
-	voters := nodesWithRole(t, g, g.Leader(), "voter")
+	voters := awaitNodesWithRole(t, g, "voter", 3)
 	if !*long { // a follower and the Raft leader
 		leader := g.Leader()
 		voters = []*chaos.Node{slices.DeleteFunc(voters, func(n *chaos.Node) bool { return n == leader })[0], leader}
 	}
 	var slowest time.Duration
 	for i, lost := range voters {
-		old := memberID(t, g.Leader(), lost)
+		old := memberID(t, g, lost)
 		lost.Kill()
 		at := time.Now()
 		lost.WipeDataDir()
 		if i%2 == 1 { // restart immediately, like a container that lost its disk
 			lost.Start()
 		}
-		chaos.Eventually(t, 2*voterReplacementTimeout, "a non-voter to vote in place of "+lost.Name, func() error {
+		chaos.Eventually(t, testenv.Timeout, "a non-voter to vote in place of "+lost.Name, func() error {
 			voters := slices.DeleteFunc(g.Leader().Members(), func(m api.Member) bool { return m.Role != "voter" })
 			if len(voters) != 3 || slices.ContainsFunc(voters, func(m api.Member) bool { return !m.Healthy || m.ID == old }) {
 				return fmt.Errorf("%+v", voters)
@@ -59,17 +59,15 @@ func TestMembership_VoterWiped_PromotesNonVoter(t *testing.T) {
 			return nil
 		})
 		took := time.Since(at)
-		if slowest = max(slowest, took); took > voterReplacementTimeout {
-			t.Errorf("%s was replaced after %s, promised are %s", lost.Name, took, voterReplacementTimeout)
-		}
-		t.Logf("%s was replaced after %s", lost.Name, took.Round(10*time.Millisecond))
-		tr.awaitService(t, voterReplacementTimeout)
+		slowest = max(slowest, took)
+		testenv.CheckDuration(t, "the replacement of "+lost.Name, took, voterReplacementTimeout)
+		tr.awaitService(t)
 		if i%2 == 0 {
 			lost.Start()
 		}
 		lost.AwaitReady()
 		awaitRoles(t, full, g.Nodes...) // each name appears once, so the old ID is gone
-		if now := memberID(t, g.Leader(), lost); now == old {
+		if now := memberID(t, g, lost); now == old {
 			t.Errorf("%s is still %s after its disk was lost", lost.Name, old)
 		}
 	}
@@ -77,14 +75,17 @@ func TestMembership_VoterWiped_PromotesNonVoter(t *testing.T) {
 		slowest.Round(100*time.Millisecond)))
 }
 
-// memberID returns the ID under which the node asked lists the node of.
-func memberID(t *testing.T, asked, of *chaos.Node) string {
+// memberID waits until the Raft leader lists a node, and returns the node's ID.
+func memberID(t *testing.T, g *chaos.Cluster, n *chaos.Node) (id string) {
 	t.Helper()
-	for _, m := range asked.Members() {
-		if of.MatchesMember(m) {
-			return m.ID
+	chaos.Eventually(t, testenv.Timeout, "the Raft leader to list "+n.Name, func() error {
+		members := g.Leader().Members()
+		i := slices.IndexFunc(members, n.MatchesMember)
+		if i < 0 {
+			return fmt.Errorf("no member at %s: %v", n.Peer, members)
 		}
-	}
-	t.Fatalf("%s does not list %s at %s: %v", asked.Name, of.Name, of.Peer, asked.Members())
-	return ""
+		id = members[i].ID
+		return nil
+	})
+	return id
 }

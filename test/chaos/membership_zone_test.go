@@ -7,12 +7,13 @@ import (
 	"testing"
 
 	"github.com/sidelock/sidelock/test/chaos"
+	"github.com/sidelock/sidelock/test/support/testenv"
 )
 
 // TestMembership_ZoneLost_LosesOnlyOneVoter runs two nodes in each of three zones and kills the Raft leader's zone.
 // That zone has only one voter, so the cluster keeps its quorum and promotes a non-voter from another zone.
 func TestMembership_ZoneLost_LosesOnlyOneVoter(t *testing.T) {
-	t.Parallel()
+	parallel(t)
 	g := chaos.NewEmptyCluster(t)
 	zones := map[string][]*chaos.Node{}
 	for i, name := range chaos.NumberedNames("n", 6) {
@@ -40,8 +41,8 @@ func TestMembership_ZoneLost_LosesOnlyOneVoter(t *testing.T) {
 	for _, n := range zones[lost] {
 		n.Kill()
 	}
-	tr.awaitService(t, convergeTimeout)
-	chaos.Eventually(t, convergeTimeout, "three voters in the zones that are left", func() error {
+	tr.awaitService(t)
+	chaos.Eventually(t, testenv.Timeout, "three voters in the zones that are left", func() error {
 		voters, count := votersByZone(left[0]), 0
 		for _, some := range voters {
 			count += some
@@ -62,7 +63,7 @@ func TestMembership_ZoneLost_LosesOnlyOneVoter(t *testing.T) {
 // awaitVotersByZone waits until n reports the given number of healthy voters in each zone.
 func awaitVotersByZone(t *testing.T, n *chaos.Node, want map[string]int) {
 	t.Helper()
-	chaos.Eventually(t, convergeTimeout, "voters to be spread", func() error {
+	chaos.Eventually(t, testenv.Timeout, "voters to be spread", func() error {
 		if have := votersByZone(n); fmt.Sprint(have) != fmt.Sprint(want) {
 			return fmt.Errorf("voters in the zones: %v", have)
 		}

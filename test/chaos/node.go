@@ -12,12 +12,12 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/sidelock/sidelock/test/support/testenv"
 )
 
-const (
-	stopTimeout  = 40 * time.Second // how long Wait waits for a process to exit
-	logTailLines = 60               // log lines printed per node when a test fails
-)
+// logTailLines is the number of log lines that are printed per node when a test fails.
+const logTailLines = 60
 
 // Node is one sidelock node with its addresses, data directory and process, which may be running, paused or dead. Its
 // methods may be called concurrently, but only one goroutine at a time may start, signal or stop the process.
@@ -191,8 +191,8 @@ func (n *Node) Wait() int {
 	p := n.lastProcess()
 	select {
 	case <-p.done:
-	case <-time.After(stopTimeout):
-		n.t.Fatalf("%s is still running after %s", n.Name, stopTimeout)
+	case <-time.After(testenv.Timeout):
+		n.t.Fatalf("%s is still running after %s", n.Name, testenv.Timeout)
 	}
 	return p.cmd.ProcessState.ExitCode()
 }

@@ -11,22 +11,20 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-	"time"
 
 	"github.com/sidelock/sidelock/test/chaos"
+	"github.com/sidelock/sidelock/test/support/testenv"
 )
 
 // A sidecar can inherit children that it did not start: orphans, if it is PID 1 in a container, or, as here, the
 // children of an entry point script that execs it.
 func TestServe_InheritedChildExits_LeavesNoZombie(t *testing.T) {
-	t.Parallel()
+	parallel(t)
 	n := chaos.NewUnstarted(t, 1).Nodes[0]
 	dir := filepath.Dir(n.Dir)
 	n.Program = filepath.Join(dir, "entrypoint")
 	script := "#!/bin/sh\nsleep 600 &\necho $! >" + dir + "/child\nexec " + chaos.Binary() + ` "$@"` + "\n"
-	if err := os.WriteFile(n.Program, []byte(script), 0o700); err != nil {
-		t.Fatal(err)
-	}
+	writeScript(t, n.Program, script)
 	n.Start()
 	n.AwaitReady()
 	line, err := os.ReadFile(dir + "/child")
@@ -40,7 +38,7 @@ func TestServe_InheritedChildExits_LeavesNoZombie(t *testing.T) {
 	if err := syscall.Kill(child, syscall.SIGKILL); err != nil {
 		t.Fatal(err)
 	}
-	chaos.Eventually(t, 10*time.Second, "the child to leave no zombie", func() error {
+	chaos.Eventually(t, testenv.Timeout, "the child to leave no zombie", func() error {
 		if _, err := os.Stat("/proc/" + strconv.Itoa(child)); !errors.Is(err, fs.ErrNotExist) {
 			return errors.New("it is still there")
 		}

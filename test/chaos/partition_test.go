@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/sidelock/sidelock/test/chaos"
+	"github.com/sidelock/sidelock/test/support/testenv"
 )
 
 // awaitLeader waits until the given nodes agree on a Raft leader for which accept returns true, and returns that
@@ -18,7 +19,7 @@ import (
 func awaitLeader(t *testing.T, g *chaos.Cluster, nodes []*chaos.Node,
 	accept func(*chaos.Node) bool) (leader *chaos.Node) {
 	t.Helper()
-	chaos.Eventually(t, 15*time.Second, "a Raft leader that all agree on", func() error {
+	chaos.Eventually(t, testenv.Timeout, "a Raft leader that all agree on", func() error {
 		name := ""
 		for _, n := range nodes {
 			l := n.Get("/v1/cluster").Want(t, 200).Body.RaftLeader
@@ -49,7 +50,7 @@ func TestPartition_FollowerCutFromLeader_KeepsLocks(t *testing.T) {
 	leader := g.Leader()
 	cut := g.NodesExcept(leader)[0]
 	hold := cut.Hold("/v1/locks/job", "ttl", "15s", "owner", "old").WantStarted(t)
-	held := hold.Await(10*time.Second, "held")
+	held := hold.Await(testenv.Timeout, "held")
 	g.Links.Cut(leader.Name, cut.Name)
 	g.Links.Cut(cut.Name, leader.Name)
 	began := time.Now()
@@ -61,10 +62,9 @@ func TestPartition_FollowerCutFromLeader_KeepsLocks(t *testing.T) {
 
 // TestPartition_LeaderIsolated_FailsOverAndRejoins cuts the Raft leader's links, and heals them.
 func TestPartition_LeaderIsolated_FailsOverAndRejoins(t *testing.T) {
-	t.Parallel()
+	parallel(t)
 	g := chaos.StartWithLinks(t, 3)
-	old := g.Leader()
-	term := old.Get("/v1/cluster").Want(t, 200).Body.Term
+	old, term := g.LeaderAndTerm()
 	held := old.Post("/v1/locks/job", "ttl", "5m", "owner", "me").Want(t, 201).Body
 	g.Links.Isolate(old.Name)
 	next := awaitLeader(t, g, g.NodesExcept(old), func(n *chaos.Node) bool { return n != old })
@@ -87,9 +87,8 @@ func TestPartition_LeaderIsolated_FailsOverAndRejoins(t *testing.T) {
 // TestLinks_AreDirectedAndBufferWhileCut cuts, delays and resets one link at a time. A follower forwards requests
 // over the link that it dials.
 func TestLinks_AreDirectedAndBufferWhileCut(t *testing.T) {
-	t.Parallel()
-	// The test needs a stable leader, and the long timeouts keep a busy machine from causing an election.
-	g := chaos.StartWithLinks(t, 3, "--raft-timing", "wan")
+	parallel(t)
+	g := chaos.StartWithLinks(t, 3, chaos.StableLeaderFlag)
 	leader := g.Leader()
 	follower, third := g.NodesExcept(leader)[0], g.NodesExcept(leader)[1]
 	wantSameLeader := func() {
@@ -119,7 +118,8 @@ func TestLinks_AreDirectedAndBufferWhileCut(t *testing.T) {
 		t.Errorf("a request and its response, each delayed by %s, took %s", delay, took)
 	}
 	tries := 0
-	chaos.Eventually(t, 10*time.Second, "a request over another link", func() error { // retry, as a busy machine may slow a request
+	// Retry, because a busy machine may slow a request down.
+	chaos.Eventually(t, testenv.Timeout, "a request over another link", func() error {
 		tries++
 		if took := timed(third, fmt.Sprint("not-delayed-", tries)); took >= 2*delay {
 			return fmt.Errorf("another link's delay of %s showed: %s", delay, took)
@@ -144,7 +144,7 @@ func TestLinks_AreDirectedAndBufferWhileCut(t *testing.T) {
 
 	g.Links.Reset(follower.Name, leader.Name)
 	g.Links.Reset(leader.Name, follower.Name)
-	chaos.Eventually(t, 10*time.Second, "a request over new connections", func() error {
+	chaos.Eventually(t, testenv.Timeout, "a request over new connections", func() error {
 		if a := follower.Post("/v1/locks/reset", "ttl", "5m", "lease", testLeaseID(1)); a.Status != 201 && a.Status != 200 {
 			return fmt.Errorf("%s", a)
 		}
@@ -152,7 +152,15 @@ func TestLinks_AreDirectedAndBufferWhileCut(t *testing.T) {
 	})
 
 	leader.Kill()
-	if _, err := net.Dial("tcp", leader.Peer); !errors.Is(err, syscall.ECONNREFUSED) {
-		t.Errorf("dialing a killed process: got %v, want ECONNREFUSED", err)
-	}
+	// A child that another test has just forked holds the proxy's listener until it calls exec.
+	chaos.Eventually(t, testenv.Timeout, "the port of a killed process to refuse connections", func() error {
+		c, err := net.Dial("tcp", leader.Peer)
+		if errors.Is(err, syscall.ECONNREFUSED) {
+			return nil
+		}
+		if err == nil {
+			c.Close()
+		}
+		return fmt.Errorf("got %v, want ECONNREFUSED", err)
+	})
 }

@@ -8,19 +8,25 @@ import (
 	"time"
 
 	"github.com/sidelock/sidelock/test/chaos"
+	"github.com/sidelock/sidelock/test/support/testenv"
 )
 
 // TestPause_RaftLeaderResumes_ServesNoStaleResponses pauses the Raft leader until a lock has expired and been granted
 // to another client. On resuming, the node first sees the requests waiting in its sockets, and must not serve them
 // from its stale state.
 func TestPause_RaftLeaderResumes_ServesNoStaleResponses(t *testing.T) {
-	t.Parallel()
+	parallel(t)
+	runAttempts(t, pauseLeaderUntilRegrant)
+}
+
+func pauseLeaderUntilRegrant(t *testing.T, try *attempt) {
 	const each = 4 // requests of each kind
+	ttl := try.scale(time.Second).String()
 	g := chaos.Start(t, 3)
 	paused := g.Leader()
 	other := g.NodesExcept(paused)[0]
-	old := paused.Post("/v1/locks/shift", "ttl", "1s", "owner", "old", "lease", testLeaseID(1)).Want(t, 201).Body
-	led := paused.Post("/v1/elections/chief", "ttl", "1s", "owner", "old").Want(t, 201).Body
+	old := paused.Post("/v1/locks/shift", "ttl", ttl, "owner", "old", "lease", testLeaseID(1)).Want(try, 201).Body
+	led := paused.Post("/v1/elections/chief", "ttl", ttl, "owner", "old").Want(try, 201).Body
 	long := paused.Post("/v1/locks/long", "ttl", "10m", "owner", "old").Want(t, 201).Body
 	// Open connections in advance, because established connections are read first on resuming.
 	var warm []<-chan chaos.Response
@@ -32,9 +38,9 @@ func TestPause_RaftLeaderResumes_ServesNoStaleResponses(t *testing.T) {
 	}
 	paused.Pause()
 
-	got := other.Post("/v1/locks/shift", "wait", "30s", "ttl", "10m", "owner", "new").Want(t, 201).Body
+	got := other.Post("/v1/locks/shift", "wait", "1h", "ttl", "10m", "owner", "new").Want(t, 201).Body
 	wantIncreasing(t, old.Token, got.Token)
-	chaos.Eventually(t, 20*time.Second, "the election to be free", func() error {
+	chaos.Eventually(t, testenv.Timeout, "the election to be free", func() error {
 		if a := other.Get("/v1/elections/chief").Want(t, 200); a.Body.Leader != nil {
 			return fmt.Errorf("still led: %s", a)
 		}
@@ -47,7 +53,7 @@ func TestPause_RaftLeaderResumes_ServesNoStaleResponses(t *testing.T) {
 	for range each {
 		renewals = append(renewals, paused.DoAsync("PUT", "/v1/locks/shift", "lease", old.Lease))
 		reads = append(reads, paused.DoAsync("GET", "/v1/locks/shift"))
-		repeats = append(repeats, paused.DoAsync("POST", "/v1/locks/shift", "ttl", "1s", "owner", "old", "lease",
+		repeats = append(repeats, paused.DoAsync("POST", "/v1/locks/shift", "ttl", ttl, "owner", "old", "lease",
 			old.Lease))
 		elections = append(elections, paused.DoAsync("PUT", "/v1/elections/chief", "lease", led.Lease))
 	}
@@ -55,14 +61,12 @@ func TestPause_RaftLeaderResumes_ServesNoStaleResponses(t *testing.T) {
 	paused.Resume()
 
 	for i := range reads {
-		read := <-reads[i]
-		read.Want(t, 200)
+		read := (<-reads[i]).Want(t, 200)
 		if h := read.Body.Holders; len(h) != 1 || h[0].Token != got.Token || h[0].Owner != "new" {
 			t.Errorf("want the new holder with token %d: %s", got.Token, read)
 		}
 		for _, c := range []<-chan chaos.Response{renewals[i], repeats[i], elections[i]} {
-			a := <-c
-			a.Want(t, 410, "lease_ended")
+			a := (<-c).Want(t, 410, "lease_ended")
 			if a.Body.Reason != "expired" {
 				t.Errorf("want the reason expired: %s", a)
 			}

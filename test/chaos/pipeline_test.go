@@ -19,28 +19,31 @@ import (
 
 	"github.com/sidelock/sidelock/api"
 	"github.com/sidelock/sidelock/test/chaos"
+	"github.com/sidelock/sidelock/test/support/testenv"
 )
 
 // TestPipeline_CrashesAndDisconnects_KeepsGuarantees has thousands of callers share one connection while the Raft
 // leader, their sidecar and the connection itself are killed. A lock must never have two holders, its tokens must
 // increase, and every request must get a response unless its connection closes.
 func TestPipeline_CrashesAndDisconnects_KeepsGuarantees(t *testing.T) {
-	t.Parallel()
+	parallel(t)
 	const callers, names = 2000, 1000
 	g := chaos.Start(t, 3)
-	o := &pipelineWorkload{t: t, locks: make([]lockState, names), cluster: g}
+	o := &pipelineWorkload{t: t, locks: make([]lockState, names), cluster: g, rng: testenv.Rand(t)}
+	seed := testenv.Seed(t)
 	ctx, stop := context.WithCancel(t.Context())
 	var running sync.WaitGroup
 	for i := range callers {
 		running.Go(func() {
+			rng := mathrand.New(mathrand.NewPCG(seed, uint64(i)))
 			for ctx.Err() == nil {
-				o.lockAndRelease(ctx, uint64(i+1), mathrand.IntN(names))
+				o.lockAndRelease(ctx, rng)
 			}
 		})
 	}
 	for fault := range 6 {
 		before := o.grants.Load()
-		chaos.Eventually(t, time.Minute, "a thousand further grants", func() error {
+		chaos.Eventually(t, testenv.Timeout, "a thousand further grants", func() error {
 			if done := o.grants.Load() - before; done < 1000 {
 				return fmt.Errorf("%d grants", done)
 			}
@@ -58,6 +61,8 @@ func TestPipeline_CrashesAndDisconnects_KeepsGuarantees(t *testing.T) {
 	stop()
 	running.Wait()
 	t.Logf("%d grants, %d of them of holds; %d calls without a response", o.grants.Load(), o.holds.Load(), o.interrupted.Load())
+	// Neither count can be zero by chance: a third of all requests are holds, and the connection of 2,000 busy callers
+	// breaks at least four times.
 	if o.interrupted.Load() == 0 || o.holds.Load() == 0 {
 		t.Error("no request or hold was affected by a fault, so the test is inconclusive")
 	}
@@ -79,17 +84,30 @@ type pipelineWorkload struct {
 
 	mu   sync.Mutex
 	conn *pipelineClient
+	rng  *mathrand.Rand // chooses the node of each connection
 }
 
 // lockState is what the callers know about one lock.
-type lockState struct{ holder, token atomic.Uint64 }
+type lockState struct {
+	working atomic.Uint64 // token of the caller that is working under the lock; 0 if none is
+	token   atomic.Uint64 // highest token so far
+}
+
+// recordToken records a token and returns the highest one before it.
+func (l *lockState) recordToken(token uint64) uint64 {
+	for {
+		if before := l.token.Load(); before >= token || l.token.CompareAndSwap(before, token) {
+			return before
+		}
+	}
+}
 
 // connect returns the shared connection, opening a new one if it has been closed.
 func (o *pipelineWorkload) connect(ctx context.Context) *pipelineClient {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	for ctx.Err() == nil && (o.conn == nil || o.conn.isClosed()) {
-		n := o.cluster.Nodes[mathrand.IntN(len(o.cluster.Nodes))]
+		n := o.cluster.Nodes[o.rng.IntN(len(o.cluster.Nodes))]
 		if p, err := openPipeline(n); err == nil {
 			o.conn = p
 		} else {
@@ -100,41 +118,51 @@ func (o *pipelineWorkload) connect(ctx context.Context) *pipelineClient {
 }
 
 // lockAndRelease acquires and releases one lock. A request that gets no response is retried with the same lease.
-func (o *pipelineWorkload) lockAndRelease(ctx context.Context, caller uint64, number int) {
+func (o *pipelineWorkload) lockAndRelease(ctx context.Context, rng *mathrand.Rand) {
+	number := rng.IntN(len(o.locks))
 	lock := &o.locks[number]
 	call := api.PipelineRequest{Op: "acquire", Name: fmt.Sprintf("order-%d", number), Lease: rand.Text(), TTL: "1m"}
-	switch mathrand.IntN(3) {
+	switch rng.IntN(3) {
 	case 0:
 		call.Wait = "1s"
 	case 1:
 		call.Op, call.Wait = "hold", "0s"
 	}
-	response := o.doWithRetry(call)
+	beforeRequest := lock.token.Load()
+	response := o.doWithRetry(call, rng)
 	if response.Status/100 != 2 {
 		return
 	}
 	o.grants.Add(1)
-	if lock.holder.Load() != 0 {
+	working, before := lock.working.Load(), lock.recordToken(response.Token)
+	if call.Op == "hold" {
+		// A closed connection may release a hold at any time, so later holders may have overtaken this goroutine.
+		before = beforeRequest
+		if working > response.Token {
+			working = 0
+		}
+	}
+	if working != 0 {
 		o.t.Errorf("order %d has two holders", number)
 	}
-	if before := lock.token.Swap(response.Token); before >= response.Token {
+	if before >= response.Token {
 		o.t.Errorf("order %d: token %d follows %d", number, response.Token, before)
 	}
-	if call.Op == "hold" { // a closed connection may release a hold at any time
+	if call.Op == "hold" {
 		o.holds.Add(1)
 	} else {
-		lock.holder.Store(caller)
+		lock.working.Store(response.Token)
 		sleep(ctx, time.Millisecond)
-		lock.holder.Store(0)
+		lock.working.Store(0)
 	}
 	call.Op, call.TTL, call.Wait = "release", "", ""
-	if response = o.doWithRetry(call); response.Status != http.StatusOK && response.Code != api.CodeLeaseEnded {
+	if response = o.doWithRetry(call, rng); response.Status != http.StatusOK && response.Code != api.CodeLeaseEnded {
 		o.t.Errorf("release: %+v", response)
 	}
 }
 
 // doWithRetry retries a request until its outcome is known.
-func (o *pipelineWorkload) doWithRetry(call api.PipelineRequest) pipelineResponse {
+func (o *pipelineWorkload) doWithRetry(call api.PipelineRequest, rng *mathrand.Rand) pipelineResponse {
 	for {
 		p := o.connect(context.Background())
 		response, err := p.do(call)
@@ -144,7 +172,7 @@ func (o *pipelineWorkload) doWithRetry(call api.PipelineRequest) pipelineRespons
 		case response.Status < 500 && response.Status != http.StatusTooManyRequests:
 			return response
 		}
-		sleep(context.Background(), time.Duration(mathrand.IntN(20))*time.Millisecond)
+		sleep(context.Background(), time.Duration(rng.IntN(20))*time.Millisecond)
 	}
 }
 

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/sidelock/sidelock/test/chaos"
+	"github.com/sidelock/sidelock/test/support/testenv"
 )
 
 const workerCount = 16
@@ -19,14 +20,9 @@ const workerCount = 16
 // randomly killed, paused and restarted, and their links are cut, reset and delayed. It then checks everything that
 // the clients observed.
 //
-// The -chaos flag sets the duration, and a duration over one minute also tests a five-node cluster. -chaos-seed
-// repeats the random choices, though not the timing.
+// The -chaos flag sets the duration, and a duration over one minute also tests a five-node cluster.
 func TestRandomFaults_GuaranteesHold(t *testing.T) {
-	t.Parallel()
-	seed := *chaosSeed
-	if seed == 0 {
-		seed = time.Now().UnixNano()
-	}
+	parallel(t)
 	sizes := []int{3}
 	if *chaosDuration > time.Minute {
 		sizes = append(sizes, 5)
@@ -36,28 +32,44 @@ func TestRandomFaults_GuaranteesHold(t *testing.T) {
 			if len(sizes) > 1 {
 				t.Parallel()
 			}
-			runRandomFaults(t, size, seed)
+			runRandomFaults(t, size)
 		})
 	}
 }
 
-func runRandomFaults(t *testing.T, size int, seed int64) {
+func runRandomFaults(t *testing.T, size int) {
 	t.Helper()
+	seed := testenv.Seed(t)
 	g := chaos.StartWithLinks(t, size, "--drain-timeout", "1s")
 	h := newHistory()
 	before := leaderTerm(t, g)
 	ctx, stop := context.WithCancel(t.Context())
 	var clients sync.WaitGroup
 	for i := range workerCount {
-		w := &worker{id: i, rng: mathrand.New(mathrand.NewPCG(uint64(seed), uint64(i))), cluster: g, h: h}
+		w := &worker{id: i, rng: mathrand.New(mathrand.NewPCG(seed, uint64(i))), cluster: g, h: h}
 		clients.Go(func() { w.run(ctx) })
 	}
-	f := &nemesis{t: t, cluster: g, rng: mathrand.New(mathrand.NewPCG(uint64(seed), 1<<32)), counts: map[string]int{}}
+	f := &nemesis{t: t, cluster: g, rng: mathrand.New(mathrand.NewPCG(seed, 1<<32)), counts: map[string]int{}}
 	seconds := int(chaosDuration.Seconds())
-	// A busy machine gets extra time to reach the same number of grants.
-	for began := time.Now(); time.Since(began) < *chaosDuration || h.grantCount() < 6*seconds && time.Since(began) < 3**chaosDuration; {
-		f.injectOne(ctx)
+	checkActivity := func() error {
+		changes := int(leaderTerm(t, g) - before)
+		h.mu.Lock()
+		defer h.mu.Unlock()
+		handovers, _ := h.handovers()
+		streams, elections := h.countByKind()
+		return activity{
+			"grants":          {len(h.grants), 5 * seconds},
+			"handovers":       {handovers, 2 * seconds},
+			"reads":           {len(h.reads), seconds},
+			"faults":          {f.total(), seconds / 5},
+			"kinds of faults": {len(f.counts), min(4, seconds/5)},
+			"leader changes":  {changes, seconds / 10},
+			"streams":         {streams, seconds / 2},
+			"resumed streams": {h.resumed, seconds / 60},
+			"elections":       {elections, seconds / 2},
+		}.check()
 	}
+	f.injectUntil(ctx, time.Now().Add(*chaosDuration), checkActivity)
 	stop()
 	clients.Wait()
 	changes := int(leaderTerm(t, g) - before)
@@ -68,23 +80,13 @@ func runRandomFaults(t *testing.T, size int, seed int64) {
 	t.Logf(
 		"%d ops (%d ok/%d failed/%d unknown), %d grants, %d handovers, %d faults of %d kinds, %d leader changes, %d violations; "+
 			"%d stale holders rejected by the register, %d reads; worst unavailability %s, worst late expiry %s; "+
-			"%d grants by streams, of which %d were resumed, %d in elections, %d warnings of jeopardy; seed %d",
+			"%d grants by streams, of which %d were resumed, %d in elections, %d warnings of jeopardy",
 		h.ok+h.failed+h.unknown, h.ok, h.failed, h.unknown, len(h.grants), handovers, f.total(), len(f.counts), changes,
 		len(h.violations),
 		h.fencedWrites, len(h.reads), h.worstGap.Round(time.Millisecond), latest.Round(time.Millisecond),
-		streams, h.resumed, elections, h.warned, seed)
+		streams, h.resumed, elections, h.warned)
 	for _, v := range h.violations[:min(20, len(h.violations))] {
 		t.Error(v)
-	}
-	// A run with too little activity proves nothing.
-	for what, enough := range map[string]bool{
-		"grants": len(h.grants) >= 5*seconds, "handovers": handovers >= 2*seconds, "reads": len(h.reads) >= seconds,
-		"faults": f.total() >= seconds/5, "kinds of faults": len(f.counts) >= min(4, seconds/5), "leader changes": changes >= seconds/10,
-		"streams": streams >= seconds/2, "resumed streams": h.resumed >= seconds/60, "elections": elections >= seconds/2,
-	} {
-		if !enough {
-			t.Errorf("too few %s", what)
-		}
 	}
 }
 
@@ -111,6 +113,22 @@ func (f *nemesis) total() (n int) {
 
 func (f *nemesis) randomDuration(lo, hi time.Duration) time.Duration {
 	return lo + time.Duration(f.rng.Int64N(int64(hi-lo)))
+}
+
+// injectUntil injects faults until end, and then until checkActivity returns nil. It fails the test if that takes
+// longer than activityTimeout.
+func (f *nemesis) injectUntil(ctx context.Context, end time.Time, checkActivity func() error) {
+	for time.Now().Before(end) {
+		f.injectOne(ctx)
+	}
+	deadline := time.Now().Add(activityTimeout)
+	for err := checkActivity(); err != nil; err = checkActivity() {
+		if time.Now().After(deadline) {
+			f.t.Error(err)
+			return
+		}
+		f.injectOne(ctx)
+	}
 }
 
 // injectOne lets the cluster run briefly, injects a fault, heals it, and waits for the cluster to be ready. A fault

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/sidelock/sidelock/test/chaos"
+	"github.com/sidelock/sidelock/test/support/testenv"
 )
 
 func TestProbes_ReadinessTracksClusterAndLivenessDoesNot(t *testing.T) {
@@ -17,7 +18,7 @@ func TestProbes_ReadinessTracksClusterAndLivenessDoesNot(t *testing.T) {
 	g := chaos.NewUnstarted(t, 3)
 	first := g.Nodes[0]
 	first.Start()
-	chaos.Eventually(t, 20*time.Second, "the API to be open", func() error { return first.Get("/livez").Err })
+	chaos.Eventually(t, testenv.Timeout, "the API to be open", func() error { return first.Get("/livez").Err })
 
 	// While it waits for its peers, the node is live but not ready, and rejects lock requests.
 	first.Get("/livez").Want(t, 200)
@@ -35,7 +36,7 @@ func TestProbes_ReadinessTracksClusterAndLivenessDoesNot(t *testing.T) {
 	for _, n := range g.Nodes {
 		n.Get("/readyz").Want(t, 200)
 		n.Head("/readyz").Want(t, 200)
-		chaos.Eventually(t, 10*time.Second, "the quorum probe", func() error {
+		chaos.Eventually(t, testenv.Timeout, "the quorum probe", func() error {
 			if a := n.Get("/readyz", "quorum", "1"); a.Status != 200 {
 				return fmt.Errorf("%s", a)
 			}
@@ -43,12 +44,7 @@ func TestProbes_ReadinessTracksClusterAndLivenessDoesNot(t *testing.T) {
 		})
 	}
 	held := first.Post("/v1/locks/kept", "ttl", "1h", "owner", "me").Want(t, 201)
-	chaos.Eventually(t, 10*time.Second, "the grant on the first node's replica", func() error {
-		if a := first.Get("/v1/locks/kept", "consistency", "local").Want(t, 200); a.Index() < held.Index() {
-			return fmt.Errorf("%s", a)
-		}
-		return nil
-	})
+	awaitLocalHolder(t, first, "kept")
 	for _, n := range g.NodesExcept(first) {
 		n.Kill()
 	}
@@ -56,7 +52,7 @@ func TestProbes_ReadinessTracksClusterAndLivenessDoesNot(t *testing.T) {
 
 	// Once the quorum is restored, the state is unchanged.
 	g.Nodes[1].Start()
-	chaos.Eventually(t, 20*time.Second, "a majority", func() error {
+	chaos.Eventually(t, testenv.Timeout, "a majority", func() error {
 		if a := first.Get("/readyz", "quorum", "1"); a.Status != 200 {
 			return fmt.Errorf("%s", a)
 		}
@@ -82,9 +78,7 @@ func wantMinority(t *testing.T, n *chaos.Node, held chaos.Response) {
 		if a.Status != 503 && !(write && a.Status == 504) {
 			t.Errorf("without a majority: %s", a)
 		}
-		if took := a.ReceivedAt.Sub(a.SentAt); took > inTime {
-			t.Errorf("said so after %s: %s", took, a)
-		}
+		testenv.CheckDuration(t, "a request without a quorum", a.ReceivedAt.Sub(a.SentAt), inTime)
 		if a.Status == 504 && a.Body.Lease == "" {
 			t.Errorf("an unknown outcome without the lease to repeat with: %s", a)
 		}

@@ -13,7 +13,7 @@ import (
 
 // This simulates `sidelock recover --yes | head -1`.
 func TestRecover_StdoutClosed_Completes(t *testing.T) {
-	t.Parallel()
+	parallel(t)
 	g := chaos.Start(t, 3)
 	n := g.Nodes[0]
 	for _, n := range g.Nodes {

@@ -67,7 +67,7 @@ func (r seededState) wantHeld(t *testing.T, n *chaos.Node) {
 }
 
 func TestRestart_AllNodesKilled_KeepsState(t *testing.T) {
-	t.Parallel()
+	parallel(t)
 	g := chaos.Start(t, 3)
 	state := seedState(t, g.Nodes[1])
 	id := g.Nodes[0].Get("/v1/cluster").Want(t, 200).Body.ID
@@ -89,7 +89,7 @@ func TestRestart_AllNodesKilled_KeepsState(t *testing.T) {
 }
 
 func TestRestart_SingleNodeKilled_KeepsState(t *testing.T) {
-	t.Parallel()
+	parallel(t)
 	g := chaos.Start(t, 1)
 	n := g.Nodes[0]
 	state := seedState(t, n)
@@ -104,7 +104,7 @@ func TestRestart_SingleNodeKilled_KeepsState(t *testing.T) {
 // TestRestart_LaggingFollower_CatchesUp kills a follower, writes without it, and reads the missed writes from its
 // local replica after a restart.
 func TestRestart_LaggingFollower_CatchesUp(t *testing.T) {
-	t.Parallel()
+	parallel(t)
 	g := chaos.Start(t, 3)
 	leader := g.Leader()
 	away := g.NodesExcept(leader)[0]

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/sidelock/sidelock/test/chaos"
+	"github.com/sidelock/sidelock/test/support/testenv"
 )
 
 // retryClient requests a lock from one sidecar, disconnects, and retries on another with the same lease.
@@ -32,7 +33,7 @@ func (r *retryClient) path() string { return "/v1/locks/" + r.lock }
 
 // params returns the parameters of both attempts.
 func (r *retryClient) params() []string {
-	return []string{"lease", r.lease, "ttl", "60s", "owner", "client", "wait", "50s"}
+	return []string{"lease", r.lease, "ttl", "1h", "owner", "client", "wait", "1h"}
 }
 
 // sendFirst sends the first attempt.
@@ -71,7 +72,7 @@ func (r *retryClient) grant() {
 	r.t.Helper()
 	r.second.Delete(r.path(), "lease", r.held.Lease).Want(r.t, 200)
 	if r.hold {
-		r.token = r.stream.Await(20*time.Second, "held").Token
+		r.token = r.stream.Await(testenv.Timeout, "held").Token
 		return
 	}
 	a := <-r.secondResponse
@@ -185,8 +186,8 @@ func TestRetry_LateDisconnectOfFirstAttempt_KeepsClaim(t *testing.T) {
 
 // checkQueued returns an error unless the client is the only waiter.
 func (r *retryClient) checkQueued() error {
-	a := r.second.Get(r.path())
-	if a.Status != 200 || len(a.Body.Queue) != 1 || a.Body.Queue[0].Owner != "client" {
+	a := r.second.Get(r.path()).Want(r.t, 200)
+	if len(a.Body.Queue) != 1 || a.Body.Queue[0].Owner != "client" {
 		return fmt.Errorf("%s", a)
 	}
 	return nil
@@ -196,7 +197,7 @@ func (r *retryClient) checkQueued() error {
 func (r *retryClient) awaitFirstSidecar() {
 	r.t.Helper()
 	r.first.AwaitReady()
-	chaos.Eventually(r.t, 15*time.Second, "the first sidecar to take commands", func() error {
+	chaos.Eventually(r.t, testenv.Timeout, "the first sidecar to take commands", func() error {
 		if a := r.first.Post("/v1/locks/"+r.lock+"-unrelated", "ttl", "1s"); a.Status != 201 && a.Status != 423 {
 			return fmt.Errorf("%s", a)
 		}
@@ -222,14 +223,14 @@ func (r *retryClient) wantConsistently(what string, check func() error) {
 func (r *retryClient) wantHeldThenRelease() {
 	r.t.Helper()
 	r.wantConsistently("held", func() error {
-		a := r.second.Get(r.path())
-		if h := a.Body.Holders; a.Status != 200 || len(h) != 1 || h[0].Token != r.token {
+		a := r.second.Get(r.path()).Want(r.t, 200)
+		if h := a.Body.Holders; len(h) != 1 || h[0].Token != r.token {
 			return fmt.Errorf("%s, want token %d", a, r.token)
 		}
 		return nil
 	})
 	next := make(chan chaos.Response, 1)
-	go func() { next <- r.second.Post(r.path(), "ttl", "60s", "wait", "50s", "owner", "next") }()
+	go func() { next <- r.second.Post(r.path(), "ttl", "1h", "wait", "1h", "owner", "next") }()
 	awaitQueue(r.t, r.second, r.lock, "next")
 	term, closed := highestTerm(r.cluster), time.Now()
 	if r.hold {

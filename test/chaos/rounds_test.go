@@ -13,7 +13,7 @@ import (
 // TestRounds_LateMachines_ReportResult runs a nightly job on several machines, including after an outage of the whole
 // cluster.
 func TestRounds_LateMachines_ReportResult(t *testing.T) {
-	t.Parallel()
+	parallel(t)
 	g := chaos.Start(t, 3)
 	run := func(at int, round string, job string) chaos.CommandResult {
 		n := g.Nodes[at]
@@ -47,14 +47,15 @@ func TestRounds_LateMachines_ReportResult(t *testing.T) {
 	}
 	want(run(1, "tuesday", again), 0, "", "nightly: tuesday is done\n")
 
-	g.Nodes[0].Post("/v1/locks/nightly", "round", "thursday", "ttl", "1s", "owner", "web-0:17").Want(t, 201)
+	// The lease may even expire before the response is sent, so the status is not checked.
+	g.Nodes[0].Post("/v1/locks/nightly", "round", "thursday", "ttl", "1s", "owner", "web-0:17")
 	want(run(1, "thursday", again), 75, "", "nightly: thursday started on web-0 but did not finish\n")
 }
 
 // TestRounds_ScheduledJob_ConflictRerunAndForget follows a job through a conflict, a manual rerun, a change of its
 // schedule and its retirement.
 func TestRounds_ScheduledJob_ConflictRerunAndForget(t *testing.T) {
-	t.Parallel()
+	parallel(t)
 	n := chaos.Start(t, 1).Nodes[0]
 	want := func(code int, output string, args ...string) {
 		t.Helper()

@@ -10,7 +10,7 @@ import (
 
 	"github.com/sidelock/sidelock/client"
 	"github.com/sidelock/sidelock/client/admin"
-	"github.com/sidelock/sidelock/httpapi"
+	"github.com/sidelock/sidelock/test/support/testenv"
 )
 
 // TestHold_TLSClientBlackholed_KeepsLockUntilDeadline checks that the sidecar detects missing TCP acknowledgments
@@ -33,7 +33,7 @@ func TestHold_TLSClientBlackholed_KeepsLockUntilDeadline(t *testing.T) {
 	keepalive := awaitAlive(t, c, sent)
 	blackhole(t, c.NetConn())
 	vanished := time.Now()
-	next, err := w.client(client.WithAPIKey(oldKey)).Lock(t.Context(), "job", client.LockOptions{TTL: time.Minute})
+	next, err := w.client(client.WithAPIKey(oldKey)).Lock(t.Context(), "job", client.LockOptions{TTL: time.Hour})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -41,9 +41,7 @@ func TestHold_TLSClientBlackholed_KeepsLockUntilDeadline(t *testing.T) {
 	if early := keepalive.SafeDeadline().Sub(granted); early > 0 {
 		t.Errorf("granted to another %s before the last deadline that the vanished client received", early)
 	}
-	if took, most := granted.Sub(vanished), ttl/3+httpapi.DeadClientTimeout+5*time.Second+ttl+maxExpiryDelay; took > most {
-		t.Errorf("a vanished machine is noticed after %s, its lock was free after %s", httpapi.DeadClientTimeout, took)
-	}
+	testenv.CheckDuration(t, "the next grant", granted.Sub(vanished), maxBlackholeDelay(ttl))
 	past, err := admin.New(w.client(client.WithAPIKey(oldKey))).History(t.Context(), client.KindLock, "job")
 	if err != nil || len(past.AbnormalEvents) != 1 || past.AbnormalEvents[0].Event != "expired" {
 		t.Errorf("a vanished client's hold must live out its TTL: %+v %v", past, err)

@@ -23,10 +23,8 @@ import (
 	"github.com/sidelock/sidelock/test/support/apitest"
 	"github.com/sidelock/sidelock/test/support/openapicheck"
 	"github.com/sidelock/sidelock/test/support/testca"
+	"github.com/sidelock/sidelock/test/support/testenv"
 )
-
-// reloadTimeout is how long a changed file may take to be reloaded.
-const reloadTimeout = 15 * time.Second
 
 // securedNode is a single-node cluster whose API requires TLS and API keys.
 type securedNode struct {
@@ -36,7 +34,7 @@ type securedNode struct {
 	cert, key, keys, clientKeyFile, socket string // file paths
 }
 
-func startSecuredNode(t *testing.T, keysFile string) *securedNode {
+func startSecuredNode(t *testing.T, keysFile string, extra ...string) *securedNode {
 	t.Helper()
 	dir := chaos.ShortTempDir(t)
 	in := func(name string) string { return filepath.Join(dir, name) }
@@ -46,14 +44,14 @@ func startSecuredNode(t *testing.T, keysFile string) *securedNode {
 	w.write(w.keys, keysFile)
 	w.Node = chaos.NewUnstarted(t, 1, "--api-tls-cert", w.cert, "--api-tls-key", w.key, "--api-auth-file", w.keys, "--api-socket",
 		w.socket, "--log-level", "debug").Nodes[0]
-	w.Start()
+	w.Start(extra...)
 	w.awaitReady()
 	return w
 }
 
 func (w *securedNode) awaitReady() {
 	w.t.Helper()
-	chaos.Eventually(w.t, 30*time.Second, "the sidecar to be ready", func() error {
+	chaos.Eventually(w.t, testenv.Timeout, "the sidecar to be ready", func() error {
 		_, err := admin.New(w.client(client.WithRetryTimeout(0))).GetJSON(w.t.Context(), "/readyz", nil)
 		return err
 	})
@@ -114,7 +112,7 @@ const (
 )
 
 func TestPeerPort_KeysAndNoSecret_StaysClosed(t *testing.T) {
-	t.Parallel()
+	parallel(t)
 	w := startSecuredNode(t, "keys:\n"+keyEntry("job", oldKey))
 	if conn, err := net.Dial("tcp", w.Peer); err == nil {
 		conn.Close()
@@ -122,7 +120,7 @@ func TestPeerPort_KeysAndNoSecret_StaysClosed(t *testing.T) {
 	}
 	w.write(w.clientKeyFile, oldKey)
 	if _, err := w.client(client.WithAPIKeyFile(w.clientKeyFile)).TryLock(t.Context(), "job",
-		client.LockOptions{TTL: time.Minute}); err != nil {
+		client.LockOptions{TTL: time.Hour}); err != nil {
 		t.Error(err)
 	}
 	if ran := w.RunWithNodeFlags("doctor"); !strings.Contains(ran.Stdout, "the peer port stays closed") {
@@ -131,7 +129,7 @@ func TestPeerPort_KeysAndNoSecret_StaysClosed(t *testing.T) {
 }
 
 func TestPeerPort_KeysAddedToMember_FailsToStart(t *testing.T) {
-	t.Parallel()
+	parallel(t)
 	n := chaos.Start(t, 3).Nodes[0]
 	n.Kill()
 	keys := filepath.Join(t.TempDir(), "keys")
@@ -148,18 +146,23 @@ func TestPeerPort_KeysAddedToMember_FailsToStart(t *testing.T) {
 // TestHold_KeyAndCertificateRotated_KeepsLock rotates the API key and the certificate while the sidecar and its
 // client are running.
 func TestHold_KeyAndCertificateRotated_KeepsLock(t *testing.T) {
-	t.Parallel()
+	parallel(t)
+	runAttempts(t, rotateKeyAndCertificate)
+}
+
+func rotateKeyAndCertificate(t *testing.T, try *attempt) {
+	ttl := try.scale(5 * time.Second)
 	w := startSecuredNode(t, "keys:\n"+keyEntry("job", oldKey))
 	w.write(w.clientKeyFile, oldKey)
 	ours := w.client(client.WithAPIKeyFile(w.clientKeyFile))
-	hold, err := ours.Lock(t.Context(), "job", client.LockOptions{TTL: 5 * time.Second})
+	hold, err := ours.Lock(t.Context(), "job", client.LockOptions{TTL: ttl})
 	if err != nil {
 		t.Fatal(err)
 	}
 	stale := w.client(client.WithAPIKey(oldKey), client.WithRetryTimeout(0))
 
 	w.write(w.keys, "keys:\n"+keyEntry("job", oldKey)+keyEntry("job-2", newKey))
-	chaos.Eventually(t, reloadTimeout, "the new key to be good", func() error {
+	chaos.Eventually(t, testenv.Timeout, "the new key to be good", func() error {
 		_, err := admin.New(w.client(client.WithAPIKey(newKey), client.WithRetryTimeout(0))).GetLock(t.Context(), "job")
 		return err
 	})
@@ -167,38 +170,35 @@ func TestHold_KeyAndCertificateRotated_KeepsLock(t *testing.T) {
 	w.newCertificate()
 	w.write(w.clientKeyFile, newKey)
 	w.write(w.keys, "keys:\n"+keyEntry("job-2", newKey))
-	chaos.Eventually(t, reloadTimeout, "the old key to be rejected", func() error {
+	chaos.Eventually(t, testenv.Timeout, "the old key to be rejected", func() error {
 		if _, err := admin.New(stale).GetLock(t.Context(), "job"); !errors.Is(err, client.ErrForbidden) {
 			return fmt.Errorf("got %v, want ErrForbidden", err)
 		}
 		return nil
 	})
-	chaos.Eventually(t, reloadTimeout, "the new certificate to be shown", func() error {
+	chaos.Eventually(t, testenv.Timeout, "the new certificate to be shown", func() error {
 		if w.serial() == before {
 			return errors.New("the old one is")
 		}
 		return nil
 	})
-	if hold.Context().Err() != nil {
-		t.Fatalf("the hold is lost: %v", context.Cause(hold.Context()))
-	}
 	// The lock is still held, with the new key, a full TTL after the stream that used the old key was closed.
 	select {
 	case <-hold.Context().Done():
-		t.Fatalf("the hold is lost: %v", context.Cause(hold.Context()))
-	case <-time.After(6 * time.Second):
+		try.Fatalf("the hold is lost: %v", context.Cause(hold.Context()))
+	case <-time.After(ttl + time.Second):
 	}
 	state, err := admin.New(ours).GetLock(t.Context(), "job")
 	if err != nil || len(state.Holders) != 1 || state.Holders[0].Token != hold.Token() {
-		t.Errorf("%+v %v", state, err)
+		try.Fatalf("%+v %v", state, err)
 	}
 	past, err := admin.New(ours).History(t.Context(), client.KindLock, "job")
 	if err != nil || len(past.AbnormalEvents) != 0 {
-		t.Errorf("%+v %v", past, err)
+		try.Fatalf("%+v %v", past, err)
 	}
 
 	w.write(w.keys, "keys:\n"+keyEntry("job-2", newKey)+"  - broken\n")
-	chaos.Eventually(t, reloadTimeout, "the broken file to be named", func() error {
+	chaos.Eventually(t, testenv.Timeout, "the broken file to be named", func() error {
 		if text := w.Log(); !strings.Contains(text, "level=ERROR") ||
 			!strings.Contains(text, "line 3: invalid YAML, an unknown or duplicate field") {
 			return errors.New("the log does not report the invalid file")
@@ -209,7 +209,7 @@ func TestHold_KeyAndCertificateRotated_KeepsLock(t *testing.T) {
 		t.Errorf("after a broken file: %v", err)
 	}
 	if err := hold.Release(t.Context()); err != nil {
-		t.Error(err)
+		try.Fatalf("release: %v", err)
 	}
 	for _, secret := range []string{oldKey, newKey} {
 		if strings.Contains(w.Log(), secret) {
@@ -221,22 +221,22 @@ func TestHold_KeyAndCertificateRotated_KeepsLock(t *testing.T) {
 // TestAPIKeys_WhileDraining_AreReloaded checks that a draining sidecar reloads its keys, since it may keep serving
 // for as long as an hour.
 func TestAPIKeys_WhileDraining_AreReloaded(t *testing.T) {
-	t.Parallel()
-	w := startSecuredNode(t, "keys:\n"+keyEntry("job", oldKey)+keyEntry("job-2", newKey))
+	parallel(t)
+	w := startSecuredNode(t, "keys:\n"+keyEntry("job", oldKey)+keyEntry("job-2", newKey), "--drain-timeout", "1h")
 	ours, other := w.client(client.WithAPIKey(oldKey)), w.client(client.WithAPIKey(newKey), client.WithRetryTimeout(0))
-	hold, err := ours.Lock(t.Context(), "job", client.LockOptions{TTL: 5 * time.Second})
+	hold, err := ours.Lock(t.Context(), "job", client.LockOptions{TTL: time.Hour})
 	if err != nil {
 		t.Fatal(err)
 	}
 	w.Terminate()
-	chaos.Eventually(t, reloadTimeout, "the sidecar to drain", func() error {
+	chaos.Eventually(t, testenv.Timeout, "the sidecar to drain", func() error {
 		if !strings.Contains(w.Log(), "waiting for clients to release") {
 			return errors.New("it does not say so")
 		}
 		return nil
 	})
 	w.write(w.keys, "keys:\n"+keyEntry("job", oldKey))
-	chaos.Eventually(t, reloadTimeout, "the key that was removed to be rejected", func() error {
+	chaos.Eventually(t, testenv.Timeout, "the key that was removed to be rejected", func() error {
 		if _, err := admin.New(other).GetLock(t.Context(), "job"); !errors.Is(err, client.ErrForbidden) {
 			return fmt.Errorf("got %v, want ErrForbidden", err)
 		}
@@ -250,7 +250,7 @@ func TestAPIKeys_WhileDraining_AreReloaded(t *testing.T) {
 // TestHold_TLSClientDies_ReleasesImmediately closes the TCP connection without a TLS close_notify alert, as the
 // kernel does when a process dies.
 func TestHold_TLSClientDies_ReleasesImmediately(t *testing.T) {
-	t.Parallel()
+	parallel(t)
 	w := startSecuredNode(t, "keys:\n"+keyEntry("job", oldKey))
 	sockets := make(chan net.Conn, 1)
 	dying, err := client.New("https://"+w.API, client.WithAPIKey(oldKey), client.WithTransport(&http.Transport{
@@ -271,15 +271,17 @@ func TestHold_TLSClientDies_ReleasesImmediately(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	first, err := dying.Lock(t.Context(), "job", client.LockOptions{TTL: time.Minute})
+	first, err := dying.Lock(t.Context(), "job", client.LockOptions{TTL: time.Hour})
 	if err != nil {
 		t.Fatal(err)
 	}
 	socket, queued, next := <-sockets, make(chan struct{}, 10), make(chan *client.Lock, 1)
 	sockets <- socket // refill the channel so that further dials fail
+	ctx, cancel := context.WithTimeout(t.Context(), testenv.Timeout)
+	defer cancel()
 	go func() {
-		hold, err := w.client(client.WithAPIKey(oldKey)).Lock(t.Context(), "job",
-			client.LockOptions{OnQueued: func(int) { queued <- struct{}{} }})
+		hold, err := w.client(client.WithAPIKey(oldKey)).Lock(ctx, "job",
+			client.LockOptions{TTL: time.Hour, OnQueued: func(int) { queued <- struct{}{} }})
 		if err != nil {
 			t.Error(err)
 		}
@@ -291,9 +293,8 @@ func TestHold_TLSClientDies_ReleasesImmediately(t *testing.T) {
 		t.Fatal(err)
 	}
 	if second := <-next; second != nil {
-		if took := time.Since(died); took > 2*time.Second || second.Token() <= first.Token() {
-			t.Errorf("granted to the next after %s, with token %d after %d", took, second.Token(), first.Token())
-		}
+		testenv.CheckDuration(t, "the next grant", time.Since(died), 2*time.Second)
+		wantIncreasing(t, first.Token(), second.Token())
 		if err := second.Release(t.Context()); err != nil {
 			t.Error(err)
 		}
@@ -303,7 +304,7 @@ func TestHold_TLSClientDies_ReleasesImmediately(t *testing.T) {
 // TestAuthorization_RealProcess_ReturnsExpectedResponses runs the API's table of authorization test cases against a
 // real process.
 func TestAuthorization_RealProcess_ReturnsExpectedResponses(t *testing.T) {
-	t.Parallel()
+	parallel(t)
 	w := startSecuredNode(t, apitest.AuthFile)
 	check, err := openapicheck.New(api.OpenAPI())
 	if err != nil {
@@ -325,7 +326,7 @@ func TestAuthorization_RealProcess_ReturnsExpectedResponses(t *testing.T) {
 // TestAPISocket_PermissionsAndReuse checks that only the sidecar's user and group can use the API socket, and that a
 // stale socket is replaced but a live one is not.
 func TestAPISocket_PermissionsAndReuse(t *testing.T) {
-	t.Parallel()
+	parallel(t)
 	w := startSecuredNode(t, "keys:\n"+keyEntry("job", oldKey))
 	ask := func() error {
 		c, err := client.New("unix://"+w.socket, client.WithAPIKey(oldKey), client.WithRetryTimeout(0))
@@ -379,7 +380,7 @@ func TestAPISocket_PermissionsAndReuse(t *testing.T) {
 }
 
 func TestStartup_InvalidKeysOrCertificate_Fails(t *testing.T) {
-	t.Parallel()
+	parallel(t)
 	dir, ca := t.TempDir(), testca.New(t)
 	write := func(name, content string) string {
 		path := filepath.Join(dir, name)

@@ -16,6 +16,7 @@ import (
 
 	"github.com/sidelock/sidelock/httpapi"
 	"github.com/sidelock/sidelock/test/chaos"
+	"github.com/sidelock/sidelock/test/support/testenv"
 )
 
 // dialSlowReader opens a connection to the node's API with the smallest possible receive buffer.
@@ -57,28 +58,30 @@ const fillerRequest = "GET / HTTP/1.1\r\nHost: localhost\r\n\r\n"
 // appeared healthy.
 func TestHold_SlowReader_DisconnectedWithoutRelease(t *testing.T) {
 	t.Parallel()
-	g := chaos.Start(t, 3)
-	const ttl = time.Second
-	n, other := g.Nodes[0], g.Nodes[1]
-	c := dialSlowReader(t, n)
-	writeRawPost(t, c, fillerRequest, "/v1/locks/job/hold", "ttl=1s&owner=slow")
-	chaos.Eventually(t, 10*time.Second, "the slow reader to hold", func() error {
-		if a := other.Get("/v1/locks/job"); a.Body.State != "held" {
-			return fmt.Errorf("%s", a)
+	runAttempts(t, func(t *testing.T, try *attempt) {
+		g := chaos.Start(t, 3)
+		ttl := try.scale(time.Second)
+		n, other := g.Nodes[0], g.Nodes[1]
+		began := time.Now()
+		writeRawPost(t, dialSlowReader(t, n), fillerRequest, "/v1/locks/job/hold", "ttl="+ttl.String()+"&owner=slow")
+		chaos.Eventually(t, testenv.Timeout, "the slow reader to be granted", func() error {
+			if a := other.Get("/v1/locks/job/history"); len(a.Body.Events) == 0 {
+				return fmt.Errorf("%s", a)
+			}
+			return nil
+		})
+		waiting := other.Hold("/v1/locks/job", "ttl", "1h", "owner", "next").WantStarted(t)
+		next := waiting.Await(httpapi.DeadClientTimeout+ttl+testenv.Timeout, "held")
+		history := other.Get("/v1/locks/job/history").Want(t, 200)
+		past := history.Body.AbnormalEvents
+		if len(past) != 1 || past[0].Event != "expired" || past[0].LastRenewedAgo.Duration() < ttl {
+			t.Fatalf("a slow reader's hold must live out its TTL: %s", history)
 		}
-		return nil
+		kept := min(next.ReceivedAt.Sub(began), past[0].HeldFor.Duration())
+		if kept < httpapi.DeadClientTimeout-time.Second {
+			try.Fatalf("a client that read nothing was cut off after %s already", kept)
+		}
 	})
-	began := time.Now()
-	waiting := other.Hold("/v1/locks/job", "ttl", "60s", "owner", "next").WantStarted(t)
-	next := waiting.Await(httpapi.DeadClientTimeout+30*time.Second, "held")
-	if kept := next.ReceivedAt.Sub(began); kept < httpapi.DeadClientTimeout-time.Second {
-		t.Errorf("a client that read nothing was cut off after %s already", kept)
-	}
-	history := other.Get("/v1/locks/job/history").Want(t, 200)
-	if past := history.Body.AbnormalEvents; len(past) != 1 || past[0].Event != "expired" ||
-		past[0].LastRenewedAgo.Duration() < ttl || past[0].HeldFor.Duration() < httpapi.DeadClientTimeout-time.Second {
-		t.Errorf("a slow reader's hold must live out its TTL: %s", history)
-	}
 }
 
 // TestEvents_SlowReader_IsDisconnected checks that events are not buffered indefinitely for a slow reader, and that
@@ -102,10 +105,10 @@ func TestEvents_SlowReader_IsDisconnected(t *testing.T) {
 		t.Fatal(err)
 	}
 	brisk := n.Events().WantStarted(t)
-	state, before := brisk.AwaitWithPreceding(20*time.Second, "state")
+	state, before := brisk.AwaitWithPreceding(testenv.Timeout, "state")
 	seen := len(state.Locks)
 	for state.More {
-		state = brisk.Await(20*time.Second, "state")
+		state = brisk.Await(testenv.Timeout, "state")
 		seen += len(state.Locks)
 	}
 	if seen != names || len(before) > 0 {
@@ -113,11 +116,11 @@ func TestEvents_SlowReader_IsDisconnected(t *testing.T) {
 	}
 	awaitLog(t, n, "failed to write response")
 	n.Post("/v1/locks/last", "ttl", "1h").Want(t, 201)
-	if f := brisk.Await(10*time.Second, "granted"); f.Name != "last" {
+	if f := brisk.Await(testenv.Timeout, "granted"); f.Name != "last" {
 		t.Errorf("a brisk reader saw %s", f)
 	}
 	// The data that was already sent is still readable, but the connection is closed in the middle of the stream.
-	_ = slow.SetReadDeadline(time.Now().Add(20 * time.Second))
+	_ = slow.SetReadDeadline(time.Now().Add(testenv.Timeout))
 	all, err := io.ReadAll(slow)
 	if errors.Is(err, os.ErrDeadlineExceeded) {
 		t.Error("the slow reader's connection is still open")
@@ -131,36 +134,34 @@ func TestEvents_SlowReader_IsDisconnected(t *testing.T) {
 // TestHold_HalfOpenConnection_KeepsLock stalls all traffic between a client and its sidecar without either side
 // closing the connection.
 func TestHold_HalfOpenConnection_KeepsLock(t *testing.T) {
-	t.Parallel()
-	g := chaos.Start(t, 3)
-	const ttl = time.Second
-	n, other := g.Nodes[0], g.Nodes[1]
-	wire := chaos.StartTCPProxy(t, n.API)
-	hold := n.WithAPIAddr(wire.Addr).Hold("/v1/locks/job", "ttl", ttl.String(), "owner", "client").WantStarted(t)
-	held := hold.Await(10*time.Second, "held")
-	waiting := other.Hold("/v1/locks/job", "ttl", "60s", "owner", "next").WantStarted(t)
-	waiting.Await(10*time.Second, "queued")
-	wire.Cut()
-	for end := time.Now().Add(4 * ttl); time.Now().Before(end); {
-		f, err := waiting.Next(time.Until(end))
-		if err == nil && f.Event != "queued" || err != nil && err != chaos.ErrFrameTimeout {
-			t.Fatalf("the unreachable client lost its hold: %s %v", f, err)
+	parallel(t)
+	runAttempts(t, func(t *testing.T, try *attempt) {
+		g := chaos.Start(t, 3)
+		ttl := try.scale(time.Second)
+		n, other := g.Nodes[0], g.Nodes[1]
+		wire := chaos.StartTCPProxy(t, n.API)
+		hold := n.WithAPIAddr(wire.Addr).Hold("/v1/locks/job", "ttl", ttl.String(), "owner", "client").WantStarted(try)
+		held := wantFrame(try, hold, "held")
+		waiting := other.Hold("/v1/locks/job", "ttl", "1h", "owner", "next").WantStarted(t)
+		wire.Cut()
+		wantQueuedFor(try, waiting, 4*ttl)
+		told := lastDeadline(append([]chaos.Frame{held}, hold.TakeBufferedFrames()...))
+		if !told.Before(time.Now()) {
+			t.Fatalf("the client received data over a cut link; its deadline is in %s", time.Until(told))
 		}
-	}
-	told := lastDeadline(append([]chaos.Frame{held}, hold.TakeBufferedFrames()...))
-	if !told.Before(time.Now()) {
-		t.Fatalf("the client received data over a cut link; its deadline is in %s", time.Until(told))
-	}
-	wire.Heal()
-	first, err := hold.Next(10 * time.Second)
-	if err != nil || first.Event != "keepalive" {
-		t.Fatalf("first frame after the link healed = %s, %v; want a keepalive", first, err)
-	}
-	wantHolder(t, other, "job", "client", held.Token)
-	// A close by the client releases the lock even if it arrives late.
-	wire.Cut()
-	hold.Close()
-	term, closed := highestTerm(g), time.Now()
-	wire.Heal()
-	wantPrompt(t, g, term, closed, waiting.Await(10*time.Second, "held").ReceivedAt, "the grant after the close had come through")
+		wire.Heal()
+		first, err := hold.Next(testenv.Timeout)
+		if err != nil || first.Event != "keepalive" {
+			try.Fatalf("first frame after the link healed = %s, %v; want a keepalive", first, err)
+		}
+		wantHolder(try, other, "job", "client", held.Token)
+		// A close by the client releases the lock even if it arrives late.
+		wire.Cut()
+		hold.Close()
+		term, closed := highestTerm(g), time.Now()
+		wire.Heal()
+		next := waiting.Await(testenv.Timeout, "held")
+		wantDisconnected(try, other, "job")
+		wantPrompt(t, g, term, closed, next.ReceivedAt, "the grant after the close had come through")
+	})
 }

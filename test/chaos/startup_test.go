@@ -8,12 +8,13 @@ import (
 	"testing"
 
 	"github.com/sidelock/sidelock/test/chaos"
+	"github.com/sidelock/sidelock/test/support/testenv"
 )
 
 // awaitLog waits until a node has logged all of the words.
 func awaitLog(t *testing.T, n *chaos.Node, words ...string) {
 	t.Helper()
-	chaos.Eventually(t, convergeTimeout, n.Name+" to log it", func() error {
+	chaos.Eventually(t, testenv.Timeout, n.Name+" to log it", func() error {
 		log := n.Log()
 		for _, w := range words {
 			if !strings.Contains(log, w) {
@@ -25,7 +26,7 @@ func awaitLog(t *testing.T, n *chaos.Node, words ...string) {
 }
 
 func TestStartup_SingleNodeData_RejectsLargerClusterSize(t *testing.T) {
-	t.Parallel()
+	parallel(t)
 	g := chaos.Start(t, 1)
 	n := g.Nodes[0]
 	held := n.Post("/v1/locks/mine", "ttl", "1h").Want(t, 201).Body
@@ -42,7 +43,7 @@ func TestStartup_SingleNodeData_RejectsLargerClusterSize(t *testing.T) {
 }
 
 func TestShutdown_LogsReason(t *testing.T) {
-	t.Parallel()
+	parallel(t)
 	n := chaos.Start(t, 1).Nodes[0]
 	rival := chaos.NewUnstarted(t, 1).Nodes[0]
 	rival.Start("--api-addr", n.API)
@@ -59,7 +60,7 @@ func TestShutdown_LogsReason(t *testing.T) {
 }
 
 func TestStartup_DataDirInUse_Fails(t *testing.T) {
-	t.Parallel()
+	parallel(t)
 	g := chaos.Start(t, 1)
 	n := g.Nodes[0]
 	held := n.Post("/v1/locks/mine", "ttl", "1h").Want(t, 201).Body
@@ -74,7 +75,7 @@ func TestStartup_DataDirInUse_Fails(t *testing.T) {
 
 // TestJoin_DifferentCluster_IsRejected points a member of one cluster at another cluster, and a new node at both.
 func TestJoin_DifferentCluster_IsRejected(t *testing.T) {
-	t.Parallel()
+	parallel(t)
 	a, b := chaos.Start(t, 1), chaos.Start(t, 1)
 	one, other := a.Nodes[0], b.Nodes[0]
 	idA := one.Get("/v1/cluster").Want(t, 200).Body.ID

@@ -9,28 +9,33 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/sidelock/sidelock/test/chaos"
+	"github.com/sidelock/sidelock/test/support/testenv"
 )
 
 // wantStatus waits until `sidelock status` for n exits with the given code and prints all of the words.
 func wantStatus(t *testing.T, n *chaos.Node, code int, words ...string) {
 	t.Helper()
-	chaos.EventuallyWithSlowPoll(t, 30*time.Second, fmt.Sprintf("%s to say %q", n.Name, words), func() error {
-		r := n.Run("status", "--server", n.API)
-		for _, w := range words {
-			if r.ExitCode != code || !strings.Contains(r.Stdout, w) {
-				return fmt.Errorf("exit code %d, no %q in\n%s%s", r.ExitCode, w, r.Stdout, r.Stderr)
-			}
-		}
-		return nil
+	chaos.EventuallyWithSlowPoll(t, testenv.Timeout, fmt.Sprintf("%s to say %q", n.Name, words), func() error {
+		return checkStatus(n, code, words...)
 	})
+}
+
+// checkStatus returns an error unless `sidelock status` for n exits with the given code and prints all of the words.
+func checkStatus(n *chaos.Node, code int, words ...string) error {
+	r := n.Run("status", "--server", n.API)
+	for _, w := range words {
+		if r.ExitCode != code || !strings.Contains(r.Stdout, w) {
+			return fmt.Errorf("exit code %d, no %q in\n%s%s", r.ExitCode, w, r.Stdout, r.Stderr)
+		}
+	}
+	return nil
 }
 
 // A node that is paused or has a different secret must not be reported as merely "unreachable".
 func TestStatus_NodeNotParticipating_ReportsCause(t *testing.T) {
-	t.Parallel()
+	parallel(t)
 	f := credentialFiles{t, t.TempDir()}
 	g := chaos.Start(t, 3, f.secret("ours")...)
 	odd := g.NodesExcept(g.Leader())[0]
@@ -40,7 +45,7 @@ func TestStatus_NodeNotParticipating_ReportsCause(t *testing.T) {
 	odd.Resume()
 	wantStatus(t, other, 0, "healthy: 3 voters")
 
-	odd.Terminate()
+	stopGracefully(t, odd)
 	wantStatus(t, other, 3, odd.Name+" was shut down gracefully")
 	odd.Start(f.secret("theirs")...)
 	wantStatus(t, odd, 1, "unavailable: the other voters are running but reject this node", "differs from this node's; copy it",
@@ -54,7 +59,7 @@ func TestStatus_NodeNotParticipating_ReportsCause(t *testing.T) {
 
 // A sidecar can reach the others although they cannot reach it, for example through a firewall.
 func TestStatus_PeerPortClosed_ReportedByEveryNode(t *testing.T) {
-	t.Parallel()
+	parallel(t)
 	g := chaos.Start(t, 3)
 	odd := g.NodesExcept(g.Leader())[0]
 	odd.Terminate()
@@ -66,7 +71,7 @@ func TestStatus_PeerPortClosed_ReportedByEveryNode(t *testing.T) {
 }
 
 func TestStatus_AdminSocketPathTaken_RaisesAlarmUntilRestart(t *testing.T) {
-	t.Parallel()
+	parallel(t)
 	n := chaos.Start(t, 1).Nodes[0]
 	path := filepath.Join(n.Dir, "admin.sock")
 	for _, taken := range []bool{true, false} {
@@ -80,7 +85,7 @@ func TestStatus_AdminSocketPathTaken_RaisesAlarmUntilRestart(t *testing.T) {
 		}
 		n.Start()
 		n.AwaitReady()
-		chaos.Eventually(t, time.Minute, "the state of the alarm", func() error {
+		chaos.Eventually(t, testenv.Timeout, "the state of the alarm", func() error {
 			if body := n.Get("/v1/cluster").RawBody; strings.Contains(body, "admin_socket_unavailable") != taken {
 				return errors.New(body)
 			}

@@ -27,6 +27,8 @@ type Stream struct {
 	t    testing.TB
 	conn net.Conn
 
+	reopen func(lease string) *Stream // sends the request again
+
 	mu      sync.Mutex
 	frames  []Frame
 	endErr  error         // terminal error; nil while the stream is open
@@ -97,6 +99,9 @@ func (n *Node) OpenStream(method, path string, headers http.Header, pairs ...str
 	n.t.Helper()
 	s := &Stream{t: n.t, changed: make(chan struct{}, 1), done: make(chan struct{})}
 	s.description = fmt.Sprintf("%s %s %v via %s", method, path, pairs, n.Name)
+	s.reopen = func(lease string) *Stream {
+		return n.OpenStream(method, path, headers, withLease(method, pairs, lease)...)
+	}
 	transport := &http.Transport{ResponseHeaderTimeout: n.streamOpenTimeout(), DialContext: func(ctx context.Context, network,
 		addr string) (net.Conn, error) {
 		var d net.Dialer

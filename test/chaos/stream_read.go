@@ -126,9 +126,13 @@ func WantEOF(t interface {
 	}
 }
 
-// WantStarted fails the test unless the stream was opened with status 200.
+// WantStarted fails the test unless the stream was opened with status 200. It retries like [Response.Want], and
+// returns the last stream.
 func (s *Stream) WantStarted(t testing.TB) *Stream {
 	t.Helper()
+	for start := time.Now(); s.shouldRetry(start); {
+		s = s.reopen(s.Body.Lease)
+	}
 	s.Want(t, 200)
 	return s
 }

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/sidelock/sidelock/test/chaos"
+	"github.com/sidelock/sidelock/test/support/testenv"
 )
 
 // fakeSystemd is the notification socket of a Type=notify unit, to which the process reports its status.
@@ -35,7 +36,7 @@ func startFakeSystemd(t *testing.T, n *chaos.Node) *fakeSystemd {
 func (s *fakeSystemd) nextMessage() string {
 	s.t.Helper()
 	buffer := make([]byte, 4096)
-	if err := s.conn.SetReadDeadline(time.Now().Add(convergeTimeout)); err != nil {
+	if err := s.conn.SetReadDeadline(time.Now().Add(testenv.Timeout)); err != nil {
 		s.t.Fatal(err)
 	}
 	count, err := s.conn.Read(buffer)
@@ -48,11 +49,11 @@ func (s *fakeSystemd) nextMessage() string {
 // TestSystemd_NotificationsMatchReadiness checks that dependent units start only once the sidecar serves requests.
 // Until then, `systemctl status` shows what the sidecar is waiting for.
 func TestSystemd_NotificationsMatchReadiness(t *testing.T) {
-	t.Parallel()
+	parallel(t)
 	g := chaos.NewUnstarted(t, 3)
 	first := g.Nodes[0]
 	s := startFakeSystemd(t, first)
-	first.Start()
+	first.Start("--drain-timeout", "1h")
 	msg := s.nextMessage()
 	if !strings.HasPrefix(msg, "STATUS=") || len(msg) < len("STATUS=")+10 {
 		t.Errorf("first notification = %q, want a startup STATUS", msg)

@@ -12,9 +12,9 @@ import (
 	"regexp"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/sidelock/sidelock/test/chaos"
+	"github.com/sidelock/sidelock/test/support/testenv"
 )
 
 // transcriptStep is one command of a transcript and the output that the page shows for it.
@@ -46,7 +46,7 @@ func parseTranscripts(page, text string) (steps []transcriptStep) {
 // transcriptShell runs a page's commands with the real curl. It maps the page's ports to those of the cluster, and
 // binds the page's tokens and lease IDs to the actual ones when they first appear.
 type transcriptShell struct {
-	t          *testing.T
+	t          testing.TB
 	home       string
 	bound      *bindings
 	background []*shellJob // started with & and not yet waited for
@@ -58,9 +58,7 @@ type shellJob struct {
 	cancel      context.CancelFunc
 }
 
-const commandTimeout = 60 * time.Second
-
-func newShell(t *testing.T, g *chaos.Cluster) *transcriptShell {
+func newShell(t testing.TB, g *chaos.Cluster) *transcriptShell {
 	t.Helper()
 	rc := "silent\nshow-error\nwrite-out = \"%{stderr}%{http_code}\"\n"
 	for i, n := range g.Nodes {
@@ -75,7 +73,7 @@ func newShell(t *testing.T, g *chaos.Cluster) *transcriptShell {
 
 func (s *transcriptShell) start(command string) *shellJob {
 	s.t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), commandTimeout)
+	ctx, cancel := context.WithTimeout(context.Background(), testenv.Timeout)
 	j := &shellJob{cmd: exec.CommandContext(ctx, "sh", "-c", "exec "+command), cancel: cancel}
 	j.cmd.Env = []string{"PATH=" + os.Getenv("PATH"), "CURL_HOME=" + s.home, "HOME=" + s.home}
 	j.cmd.Stdout, j.cmd.Stderr = &j.out, &j.status
@@ -105,7 +103,7 @@ func (s *transcriptShell) run(p transcriptStep) {
 	compare := func() error { return s.compare(p, s.finish(p, s.start(command))) }
 	if len(s.background) > 0 && !strings.Contains(command, " -") || strings.Contains(command, "consistency=local") {
 		// A background command may take effect late, and a local replica may lag, so retry.
-		chaos.Eventually(s.t, 10*time.Second, fmt.Sprintf("%s: %s", p.location, command), compare)
+		chaos.Eventually(s.t, testenv.Timeout, fmt.Sprintf("%s: %s", p.location, command), compare)
 		return
 	}
 	if err := compare(); err != nil {

@@ -13,6 +13,7 @@ import (
 
 	"github.com/sidelock/sidelock/lease"
 	"github.com/sidelock/sidelock/test/chaos"
+	"github.com/sidelock/sidelock/test/support/testenv"
 )
 
 // maxUpgradeOutage is the longest time for which no lock may be granted during an upgrade.
@@ -28,10 +29,8 @@ func restartWithRelease(t *testing.T, g *chaos.Cluster, n *chaos.Node, program s
 	n.AwaitReady()
 	for _, n := range g.Nodes {
 		path := "/v1/locks/at-" + n.Name
-		a := n.Post(path, "ttl", "1m").Want(t, 201)
-		if took := a.ReceivedAt.Sub(a.SentAt); took > maxUpgradeOutage {
-			t.Errorf("a lock at %s after the upgrade took %v", n.Name, took)
-		}
+		a := n.Post(path, "ttl", "1h").Want(t, 201)
+		testenv.CheckDuration(t, "a lock at "+n.Name+" after a restart", a.ReceivedAt.Sub(a.SentAt), maxUpgradeOutage)
 		n.Get(path+"/history").Want(t, 200)
 		n.Delete(path, "lease", a.Body.Lease).Want(t, 200)
 	}
@@ -40,7 +39,7 @@ func restartWithRelease(t *testing.T, g *chaos.Cluster, n *chaos.Node, program s
 // awaitSnapshot waits until a sidecar has written a snapshot.
 func awaitSnapshot(t *testing.T, n *chaos.Node) {
 	t.Helper()
-	chaos.Eventually(t, 20*time.Second, "a snapshot of "+n.Name, func() error {
+	chaos.Eventually(t, testenv.Timeout, "a snapshot of "+n.Name, func() error {
 		list, err := filepath.Glob(filepath.Join(n.Dir, "snapshots", "*", "state.bin"))
 		if err == nil && len(list) == 0 {
 			err = errors.New("none yet")
@@ -68,9 +67,8 @@ func callNextReleaseOp(t *testing.T, n *chaos.Node, lease string) (status int) {
 // which adds a field to every type that is stored or sent. docs/internals/releasing.md describes how to use the last
 // release as the old one.
 func TestUpgrade_PartialDowngrade_KeepsState(t *testing.T) {
-	// Build before the parallel tests start. The compiler would otherwise starve their nodes and cause elections.
-	old, next := "", chaos.Build(t, "", "nextrelease")
 	t.Parallel()
+	old, next := "", chaos.Build(t, "", "nextrelease")
 	level := int(lease.NewestLevel()) + 1
 	g := chaos.NewUnstarted(t, 3, "--drain-timeout", "200ms")
 	for _, n := range g.Nodes {
@@ -92,7 +90,7 @@ func TestUpgrade_PartialDowngrade_KeepsState(t *testing.T) {
 	}
 	status := func(want string) {
 		t.Helper()
-		chaos.EventuallyWithSlowPoll(t, 10*time.Second, "status to say "+want, func() error {
+		chaos.EventuallyWithSlowPoll(t, testenv.Timeout, "status to say "+want, func() error {
 			if says := g.Nodes[2].Run("status", "--server", g.Nodes[2].API).Stdout; !strings.Contains(says, want) {
 				return errors.New(says)
 			}
@@ -108,9 +106,8 @@ func TestUpgrade_PartialDowngrade_KeepsState(t *testing.T) {
 			status("Upgrade n1, n2")
 		}
 	}
-	if gap, at := tr.longestOutage(tr.startedAt); gap > maxUpgradeOutage {
-		t.Errorf("no lock was granted for %v, until %v", gap, at.Sub(tr.startedAt))
-	}
+	gap, _ := tr.longestOutage(tr.startedAt)
+	testenv.CheckDuration(t, "the longest outage", gap, maxUpgradeOutage)
 	tr.finish(g, "an upgrade, half-way back and up again")
 
 	for _, n := range g.Nodes {
@@ -119,7 +116,7 @@ func TestUpgrade_PartialDowngrade_KeepsState(t *testing.T) {
 	}
 	g.AwaitReady()
 	n := g.Nodes[0]
-	chaos.Eventually(t, 20*time.Second, "the next feature level", func() error {
+	chaos.Eventually(t, testenv.Timeout, "the next feature level", func() error {
 		if a := n.Get("/v1/cluster").Want(t, 200); a.Body.FeatureLevel != level {
 			return fmt.Errorf("it is %s", a)
 		}
@@ -131,7 +128,7 @@ func TestUpgrade_PartialDowngrade_KeepsState(t *testing.T) {
 	}
 	fresh := g.AddNode("n4", append(chaos.JoinArgs(g.Nodes...), "--bootstrap-expect", "3")...)
 	fresh.Start()
-	chaos.Eventually(t, 20*time.Second, "the cluster to reject the old release", func() error {
+	chaos.Eventually(t, testenv.Timeout, "the cluster to reject the old release", func() error {
 		if a := fresh.Get("/readyz"); !strings.Contains(a.RawBody, "the cluster uses features of sidelock v99.0.0") {
 			return errors.New(a.String())
 		}

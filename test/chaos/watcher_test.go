@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/sidelock/sidelock/test/chaos"
+	"github.com/sidelock/sidelock/test/support/testenv"
 )
 
 // watcher subscribes to a cluster's events through one sidecar after another and records every frame.
@@ -41,8 +42,9 @@ type eventSegment struct {
 	events []chaos.Frame
 }
 
-func newWatcher(g *chaos.Cluster, name string, at int, params ...string) *watcher {
-	return &watcher{name: name, cluster: g, nodeIndex: at, params: params, rng: mathrand.New(mathrand.NewPCG(uint64(at), 5)),
+func newWatcher(t *testing.T, g *chaos.Cluster, name string, at int, params ...string) *watcher {
+	return &watcher{name: name, cluster: g, nodeIndex: at, params: params,
+		rng:     mathrand.New(mathrand.NewPCG(testenv.Rand(t).Uint64(), uint64(at))),
 		done:    make(chan struct{}),
 		waiters: map[string]chan struct{}{}}
 }

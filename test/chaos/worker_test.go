@@ -154,9 +154,6 @@ func (w *worker) acquire(name string) *observedGrant {
 	g.token, g.index, g.grantedAt = a.Body.Token, a.Index(), a.ReceivedAt
 	g.safeUntil = a.SentAt.Add(time.Duration(a.Body.ValidFor) * time.Millisecond)
 	g.latestExpiry, g.earliestExpiry = a.ReceivedAt.Add(ttl), a.SentAt.Add(ttl)
-	if wait > 0 {
-		g.safeUntil, g.earliestExpiry = a.ReceivedAt, a.ReceivedAt // see below
-	}
 	w.h.mu.Lock()
 	w.h.grants = append(w.h.grants, g)
 	w.h.mu.Unlock()
