@@ -4,25 +4,35 @@ package hostile_test
 
 import (
 	"bufio"
+	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"net"
 	"net/http"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
 	"time"
 
+	"github.com/sidelock/sidelock/httpapi"
 	"github.com/sidelock/sidelock/test/chaos"
+	"github.com/sidelock/sidelock/test/support/testenv"
 )
 
 const (
-	ttl             = 15 * time.Second
-	responseTimeout = 5 * time.Second // clients renew every 5 s
+	maxResponseTime = 5 * time.Second // clients renew every 5 s; enforced only with -timing
 	checkInterval   = 50 * time.Millisecond
 )
+
+// bystanderTTL returns the TTL of the bystanders' locks. Only an idle machine guarantees renewals within the default.
+func bystanderTTL() string {
+	if testenv.Timing() {
+		return httpapi.DefaultTTL.String()
+	}
+	return time.Hour.String()
+}
 
 // bystander is a well-behaved client or a health probe. It repeats one request on a new connection each time, as curl
 // and the kubelet do.
@@ -41,7 +51,7 @@ func newBystanders(t *testing.T, attacked, another *chaos.Node, ops string) (all
 	t.Helper()
 	for _, n := range []*chaos.Node{attacked, another} {
 		path := "/v1/locks/of-a-client-of-" + n.Name
-		a := n.Post(path, "ttl", ttl.String()).Want(t, 201)
+		a := n.Post(path, "ttl", bystanderTTL()).Want(t, 201)
 		renewal := strings.Replace(post(path, "lease="+a.Body.Lease), "POST", "PUT", 1)
 		all = append(all, &bystander{name: "renewal through " + n.Name, addr: n.API, request: renewal, renews: true})
 	}
@@ -53,7 +63,8 @@ func newBystanders(t *testing.T, attacked, another *chaos.Node, ops string) (all
 	return all
 }
 
-// checkBystanders repeats the requests of all bystanders for d. Each must succeed within responseTimeout.
+// checkBystanders repeats the requests of all bystanders for d. Each must succeed while the attack is
+// still going on.
 func checkBystanders(t *testing.T, all []*bystander, d time.Duration) (slowestRenewal time.Duration) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), d)
@@ -65,14 +76,16 @@ func checkBystanders(t *testing.T, all []*bystander, d time.Duration) (slowestRe
 			for ; ctx.Err() == nil; <-time.After(checkInterval) {
 				took, err := b.retryUntilSuccess()
 				b.slowest = max(b.slowest, took)
-				if took > responseTimeout {
-					t.Errorf("%s took %s; its last error: %v", b.name, took, err)
+				if err != nil {
+					t.Errorf("%s has not succeeded after %s: %v", b.name, took, err)
 					return
 				}
 			}
 		})
 	}
 	running.Wait()
+	slowest := slices.MaxFunc(all, func(a, b *bystander) int { return cmp.Compare(a.slowest, b.slowest) })
+	testenv.CheckDuration(t, slowest.name, slowest.slowest, maxResponseTime)
 	for _, b := range all {
 		if b.renews {
 			slowestRenewal = max(slowestRenewal, b.slowest)
@@ -81,25 +94,23 @@ func checkBystanders(t *testing.T, all []*bystander, d time.Duration) (slowestRe
 	return slowestRenewal
 }
 
-// retryUntilSuccess retries the request, as clients do, until it succeeds or responseTimeout has passed.
-func (b *bystander) retryUntilSuccess() (took time.Duration, last error) {
+// retryUntilSuccess retries the request, as clients do, until it succeeds or [testenv.Timeout] has passed.
+func (b *bystander) retryUntilSuccess() (took time.Duration, err error) {
 	for start := time.Now(); ; {
-		err := b.sendRequest()
-		took = time.Since(start)
-		if err == nil || took > responseTimeout {
-			return took, errors.Join(err, last)
+		expired := time.Since(start) > testenv.Timeout
+		if err = b.sendRequest(); err == nil || expired {
+			return time.Since(start), err
 		}
-		last = err
 	}
 }
 
 func (b *bystander) sendRequest() error {
-	c, err := net.DialTimeout("tcp", b.addr, responseTimeout)
+	c, err := net.DialTimeout("tcp", b.addr, testenv.Timeout)
 	if err != nil {
 		return err
 	}
 	defer c.Close()
-	if err := c.SetDeadline(time.Now().Add(responseTimeout)); err != nil {
+	if err := c.SetDeadline(time.Now().Add(testenv.Timeout)); err != nil {
 		return err
 	}
 	if _, err := io.WriteString(c, b.request); err != nil {

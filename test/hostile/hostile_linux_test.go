@@ -19,6 +19,7 @@ import (
 
 	"github.com/sidelock/sidelock/lease"
 	"github.com/sidelock/sidelock/test/chaos"
+	"github.com/sidelock/sidelock/test/support/testenv"
 )
 
 var attackDuration = flag.Duration("hostile", time.Second, "how long each behaviour lasts")
@@ -47,8 +48,8 @@ func TestCatalog_HostileClients_OthersKeepLocks(t *testing.T) {
 	attacked := cluster.Leader()
 	another := cluster.NodesExcept(attacked)[0]
 	ops := regexp.MustCompile(`msg="serving probes and metrics" addr=(\S+)`).FindStringSubmatch(attacked.Log())[1]
-	hold := attacked.Hold("/v1/locks/of-a-stream", "ttl", ttl.String()).WantStarted(t)
-	hold.Await(ttl, "held")
+	hold := attacked.Hold("/v1/locks/of-a-stream", "ttl", bystanderTTL()).WantStarted(t)
+	hold.Await(testenv.Timeout, "held")
 	all := newBystanders(t, attacked, another, ops)
 
 	var table strings.Builder
@@ -91,7 +92,6 @@ func fillCluster(t *testing.T, nodes []*chaos.Node) {
 	t.Helper()
 	const (
 		locks   = 36_000 // the limit is 40,000
-		size    = 350    // metadata bytes per lock; the total limit is 32 MiB
 		clients = 64
 	)
 	node := nodes[0]
@@ -105,20 +105,33 @@ func fillCluster(t *testing.T, nodes []*chaos.Node) {
 	for c := range clients {
 		wg.Go(func() {
 			for i := c; i < locks && !t.Failed(); i += clients {
-				resp, err := client.PostForm(fmt.Sprintf("http://%s/v1/locks/full-%d", nodes[i%len(nodes)].API, i),
-					url.Values{"ttl": {"1h"}, "metadata.k": {filler(size)}})
-				if err != nil {
-					t.Error(err)
-					return
+				if err := acquireFiller(&client, nodes[i%len(nodes)], i); err != nil {
+					t.Errorf("lock %d: %v", i, err)
 				}
-				if _, err := io.Copy(io.Discard, resp.Body); err != nil || resp.StatusCode != http.StatusCreated {
-					t.Errorf("lock %d: status %d, %v", i, resp.StatusCode, err)
-				}
-				resp.Body.Close()
 			}
 		})
 	}
 	wg.Wait()
+}
+
+// acquireFiller acquires the ith lock of fillCluster. It retries while the cluster is electing a leader.
+func acquireFiller(client *http.Client, n *chaos.Node, i int) error {
+	const size = 350 // metadata bytes per lock; the total limit is 32 MiB
+	form := url.Values{"ttl": {"1h"}, "lease": {fmt.Sprintf("filler-lease-%016d", i)}, "metadata.k": {filler(size)}}
+	for start := time.Now(); ; <-time.After(checkInterval) {
+		resp, err := client.PostForm(fmt.Sprintf("http://%s/v1/locks/full-%d", n.API, i), form)
+		if err != nil {
+			return err
+		}
+		body, err := io.ReadAll(resp.Body)
+		resp.Body.Close()
+		switch {
+		case err != nil, resp.StatusCode == http.StatusCreated, resp.StatusCode == http.StatusOK:
+			return err
+		case resp.StatusCode < http.StatusServiceUnavailable, time.Since(start) > testenv.Timeout:
+			return fmt.Errorf("status %d: %s", resp.StatusCode, body)
+		}
+	}
 }
 
 // socketBufferBytes returns the bytes in the kernel's send and receive queues for all connections to addr. They count
