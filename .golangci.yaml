@@ -1,5 +1,4 @@
-# Run it with `make lint`. Project rules that golangci-lint cannot express are in test/lint, which also checks
-# that each rule below catches a violation.
+# Run it with `make lint`. Project rules that golangci-lint cannot express are in test/lint.
 version: "2"
 
 run:
@@ -10,15 +9,342 @@ linters:
   enable: [depguard, forbidigo, funlen, govet, ineffassign, revive, staticcheck, unused]
 
   settings:
+    # These rules are the complete import graph, apart from tests. An entry that ends in $ allows one package, and one
+    # that ends in / allows all packages below it. Each library is allowed in few packages, to keep it replaceable.
+    #
+    # Imports point only downward: cli, server, httpapi, raftnode, lease, metrics, client, api, internal. A package that
+    # needs something from above declares an interface, and package server supplies the implementation.
     depguard:
       rules:
+        main:
+          files: ["${config-path}/*.go"]
+          allow:
+            - $gostd
+            - github.com/sidelock/sidelock/cli$
+            - github.com/sidelock/sidelock/internal/timerslack$
+            - github.com/sidelock/sidelock/raftnode$
+            - github.com/sidelock/sidelock/server$
+        bench:
+          files: ["${config-path}/bench/*.go"]
+          allow:
+            - $gostd
+            - github.com/sidelock/sidelock/api$
+            - github.com/sidelock/sidelock/client$
+            - github.com/sidelock/sidelock/internal/peer/mtls$
+            - github.com/sidelock/sidelock/lease$
+            - github.com/sidelock/sidelock/metrics$
+            - github.com/sidelock/sidelock/raftnode$
+            - github.com/prometheus/client_golang/
+        examples:
+          files: ["${config-path}/examples/**"]
+          allow: [$gostd, github.com/sidelock/sidelock/client$]
+        tools:
+          files: ["${config-path}/tools/**", "!${config-path}/tools/manpages/*.go"]
+          allow:
+            - $gostd
+            - github.com/sidelock/sidelock/cli$
+            - go.yaml.in/yaml/v3$
+        tools/manpages:
+          files: ["${config-path}/tools/manpages/*.go"]
+          allow:
+            - $gostd
+            - github.com/sidelock/sidelock/cli$
+            - github.com/spf13/cobra/doc$
+        cli:
+          files: ["${config-path}/cli/**", "!${config-path}/cli/candidate/*.go"]
+          allow:
+            - $gostd
+            - github.com/sidelock/sidelock/api$
+            - github.com/sidelock/sidelock/cli$
+            - github.com/sidelock/sidelock/cli/
+            - github.com/sidelock/sidelock/client$
+            - github.com/sidelock/sidelock/client/
+            - github.com/sidelock/sidelock/httpapi$
+            - github.com/sidelock/sidelock/httpapi/
+            - github.com/sidelock/sidelock/internal/
+            - github.com/sidelock/sidelock/lease$
+            - github.com/sidelock/sidelock/metrics$
+            - github.com/sidelock/sidelock/raftnode$
+            - github.com/sidelock/sidelock/server/config$
+            - github.com/sidelock/sidelock/server/fdlimit$
+            - github.com/spf13/cobra$
+            - github.com/spf13/pflag$
+            - go.yaml.in/yaml/v3$
+            - golang.org/x/sys/
+        cli/candidate:
+          files: ["${config-path}/cli/candidate/*.go"]
+          allow:
+            - $gostd
+            - github.com/sidelock/sidelock/api$
+            - github.com/sidelock/sidelock/client$
+        server:
+          files: ["${config-path}/server/*.go"]
+          allow:
+            - $gostd
+            - github.com/sidelock/sidelock/httpapi$
+            - github.com/sidelock/sidelock/httpapi/
+            - github.com/sidelock/sidelock/internal/
+            - github.com/sidelock/sidelock/lease$
+            - github.com/sidelock/sidelock/metrics$
+            - github.com/sidelock/sidelock/raftnode$
+            - github.com/sidelock/sidelock/raftnode/locks$
+            - github.com/sidelock/sidelock/server/
+            - github.com/prometheus/client_golang/
+        server/subpackages:
+          files: ["${config-path}/server/*/**"]
+          allow:
+            - $gostd
+            - github.com/sidelock/sidelock/httpapi$
+            - github.com/sidelock/sidelock/httpapi/
+            - github.com/sidelock/sidelock/internal/
+            - github.com/sidelock/sidelock/lease$
+            - github.com/sidelock/sidelock/metrics$
+            - github.com/sidelock/sidelock/raftnode$
+            - github.com/sidelock/sidelock/raftnode/locks$
+            - github.com/sidelock/sidelock/server$
+            - github.com/sidelock/sidelock/server/
+        httpapi:
+          files: ["${config-path}/httpapi/*.go"]
+          allow:
+            - $gostd
+            - github.com/sidelock/sidelock/api$
+            - github.com/sidelock/sidelock/httpapi/
+            - github.com/sidelock/sidelock/internal/alarm$
+            - github.com/sidelock/sidelock/internal/reload$
+            - github.com/sidelock/sidelock/lease$
+            - github.com/sidelock/sidelock/raftnode$
+            - github.com/sidelock/sidelock/raftnode/events$
+            - github.com/sidelock/sidelock/raftnode/locks$
+            - github.com/gin-gonic/gin$
+            - github.com/go-json-experiment/json$
+            - github.com/go-json-experiment/json/
+            - golang.org/x/sys/
+        httpapi/admission:
+          files: ["${config-path}/httpapi/admission/*.go"]
+          allow:
+            - $gostd
+            - github.com/sidelock/sidelock/httpapi/keys$
+            - github.com/sidelock/sidelock/internal/alarm$
+        httpapi/consul:
+          files: ["${config-path}/httpapi/consul/*.go"]
+          allow:
+            - $gostd
+            - github.com/sidelock/sidelock/api$
+            - github.com/sidelock/sidelock/httpapi/keys$
+            - github.com/sidelock/sidelock/lease$
+            - github.com/sidelock/sidelock/raftnode$
+            - github.com/sidelock/sidelock/raftnode/locks$
+        httpapi/keys:
+          files: ["${config-path}/httpapi/keys/*.go"]
+          allow:
+            - $gostd
+            - github.com/sidelock/sidelock/internal/peer/mtls$
+            - github.com/sidelock/sidelock/lease$
+            - go.yaml.in/yaml/v3$
+        raftnode:
+          files: ["${config-path}/raftnode/*.go"]
+          allow:
+            - $gostd
+            - github.com/sidelock/sidelock/internal/alarm$
+            - github.com/sidelock/sidelock/internal/bootstrap$
+            - github.com/sidelock/sidelock/internal/discover$
+            - github.com/sidelock/sidelock/internal/peer$
+            - github.com/sidelock/sidelock/internal/peer/
+            - github.com/sidelock/sidelock/internal/probe$
+            - github.com/sidelock/sidelock/internal/store$
+            - github.com/sidelock/sidelock/lease$
+            - github.com/sidelock/sidelock/raftnode/
+            - github.com/hashicorp/raft$
+        raftnode/events-and-locks:
+          files: ["${config-path}/raftnode/events/*.go", "${config-path}/raftnode/locks/*.go"]
+          allow:
+            - $gostd
+            - github.com/sidelock/sidelock/lease$
+            - github.com/sidelock/sidelock/raftnode/internal/replica$
+        raftnode/internal/membership:
+          files: ["${config-path}/raftnode/internal/membership/*.go"]
+          allow:
+            - $gostd
+            - github.com/sidelock/sidelock/internal/alarm$
+            - github.com/sidelock/sidelock/internal/bootstrap$
+            - github.com/sidelock/sidelock/internal/discover$
+            - github.com/sidelock/sidelock/internal/peer$
+            - github.com/sidelock/sidelock/internal/probe$
+            - github.com/sidelock/sidelock/internal/store$
+            - github.com/sidelock/sidelock/lease$
+            - github.com/sidelock/sidelock/raftnode/internal/autopilot$
+            - github.com/sidelock/sidelock/raftnode/internal/forward$
+            - github.com/sidelock/sidelock/raftnode/internal/peers$
+            - github.com/sidelock/sidelock/raftnode/internal/recovery$
+            - github.com/sidelock/sidelock/raftnode/internal/replica$
+            - github.com/sidelock/sidelock/raftnode/internal/splitbrain$
+            - github.com/hashicorp/raft$
+        raftnode/internal/forward:
+          files: ["${config-path}/raftnode/internal/forward/*.go"]
+          allow:
+            - $gostd
+            - github.com/sidelock/sidelock/internal/alarm$
+            - github.com/sidelock/sidelock/internal/peer$
+            - github.com/sidelock/sidelock/internal/store$
+            - github.com/sidelock/sidelock/lease$
+            - github.com/sidelock/sidelock/raftnode/internal/peers$
+            - github.com/sidelock/sidelock/raftnode/internal/replica$
+            - github.com/hashicorp/raft$
+        raftnode/internal/health:
+          files: ["${config-path}/raftnode/internal/health/*.go"]
+          allow:
+            - $gostd
+            - github.com/sidelock/sidelock/internal/alarm$
+            - github.com/sidelock/sidelock/internal/peer$
+            - github.com/sidelock/sidelock/raftnode/internal/peers$
+        raftnode/internal/recovery:
+          files: ["${config-path}/raftnode/internal/recovery/*.go"]
+          allow:
+            - $gostd
+            - github.com/sidelock/sidelock/internal/store$
+            - github.com/sidelock/sidelock/lease$
+            - github.com/sidelock/sidelock/raftnode/internal/peers$
+            - github.com/sidelock/sidelock/raftnode/internal/replica$
+            - github.com/hashicorp/raft$
+        raftnode/internal/peers:
+          files: ["${config-path}/raftnode/internal/peers/*.go"]
+          allow:
+            - $gostd
+            - github.com/sidelock/sidelock/internal/alarm$
+            - github.com/sidelock/sidelock/internal/peer$
+            - github.com/sidelock/sidelock/internal/probe$
+            - github.com/sidelock/sidelock/internal/store$
+            - github.com/sidelock/sidelock/raftnode/internal/autopilot$
+            - github.com/sidelock/sidelock/raftnode/internal/replica$
+            - github.com/sidelock/sidelock/raftnode/internal/splitbrain$
+            - github.com/hashicorp/raft$
+        raftnode/internal/replica:
+          files: ["${config-path}/raftnode/internal/replica/*.go"]
+          allow:
+            - $gostd
+            - github.com/sidelock/sidelock/internal/peer$
+            - github.com/sidelock/sidelock/internal/store$
+            - github.com/sidelock/sidelock/lease$
+            - github.com/hashicorp/go-hclog$
+            - github.com/hashicorp/raft$
+            - golang.org/x/sys/
+        raftnode/internal/splitbrain:
+          files: ["${config-path}/raftnode/internal/splitbrain/*.go"]
+          allow: [$gostd, github.com/sidelock/sidelock/internal/peer$]
         # Every replica must compute the same state from the same log, so the state machine has no access to
         # I/O, randomness or concurrency.
         state-machine:
-          files: ["${config-path}/lease/**", "!$test"]
-          list-mode: strict
+          files: ["${config-path}/lease/**"]
           allow: [bufio$, bytes$, cmp$, crypto/sha256$, encoding/, errors$, fmt$, hash$, hash/crc32$, io$, iter$, maps$,
             math$, math/bits$, slices$, sort$, strconv$, strings$, time$, unicode, github.com/tidwall/btree$]
+        metrics:
+          files: ["${config-path}/metrics/*.go"]
+          allow: [$gostd, github.com/prometheus/client_golang/]
+        client:
+          files: ["${config-path}/client/**"]
+          allow:
+            - $gostd
+            - github.com/sidelock/sidelock/api$
+            - github.com/sidelock/sidelock/client$
+            - github.com/sidelock/sidelock/client/
+        internal/store:
+          files: ["${config-path}/internal/store/*.go"]
+          allow:
+            - $gostd
+            - github.com/sidelock/sidelock/internal/bootstrap$
+            - github.com/sidelock/sidelock/internal/peer$
+            - github.com/sidelock/sidelock/internal/store/wal$
+            - github.com/go-json-experiment/json$
+            - github.com/go-json-experiment/json/
+            - github.com/hashicorp/raft$
+            - github.com/hashicorp/raft-boltdb/v2$
+            - go.etcd.io/bbolt$
+            - golang.org/x/sys/
+        internal/store/wal:
+          files: ["${config-path}/internal/store/wal/*.go"]
+          allow: [$gostd, github.com/hashicorp/raft$]
+        internal/probe:
+          files: ["${config-path}/internal/probe/*.go"]
+          allow:
+            - $gostd
+            - github.com/sidelock/sidelock/internal/bootstrap$
+            - github.com/sidelock/sidelock/internal/peer$
+        internal/peer/mtls:
+          files: ["${config-path}/internal/peer/mtls/*.go"]
+          allow:
+            - $gostd
+            - github.com/sidelock/sidelock/internal/alarm$
+            - github.com/sidelock/sidelock/internal/peer$
+            - github.com/sidelock/sidelock/internal/reload$
+        internal/peer:
+          files: ["${config-path}/internal/peer/*.go"]
+          allow:
+            - $gostd
+            - github.com/sidelock/sidelock/internal/alarm$
+            - github.com/sidelock/sidelock/internal/discover$
+            - github.com/hashicorp/go-hclog$
+            - github.com/hashicorp/raft$
+        internal/timerslack:
+          files: ["${config-path}/internal/timerslack/*.go"]
+          allow: [$gostd, golang.org/x/sys/]
+        test/kubernetes/probe:
+          files: ["${config-path}/test/kubernetes/probe/*.go"]
+          allow:
+            - $gostd
+            - github.com/sidelock/sidelock/client$
+            - github.com/sidelock/sidelock/test/kubernetes/work$
+        test/kubernetes/work:
+          files: ["${config-path}/test/kubernetes/work/*.go"]
+          allow: [$gostd, github.com/sidelock/sidelock/test/support/history$]
+        test/support/linearizability:
+          files: ["${config-path}/test/support/linearizability/*.go"]
+          allow:
+            - $gostd
+            - github.com/sidelock/sidelock/api$
+            - github.com/anishathalye/porcupine$
+        test/support/pipelinecall:
+          files: ["${config-path}/test/support/pipelinecall/*.go"]
+          allow: [$gostd, github.com/sidelock/sidelock/api$]
+        test/standard-library-only:
+          files: ["${config-path}/test/lint/*.go", "${config-path}/test/support/history/*.go"]
+          allow: [$gostd]
+        test:
+          files:
+            - "${config-path}/test/**"
+            - "!${config-path}/test/lint/*.go"
+            - "!${config-path}/test/kubernetes/{probe,work}/*.go"
+            - "!${config-path}/test/support/{history,linearizability,pipelinecall}/*.go"
+          allow:
+            - $gostd
+            - github.com/sidelock/sidelock/api$
+            - github.com/sidelock/sidelock/cli$
+            - github.com/sidelock/sidelock/cli/
+            - github.com/sidelock/sidelock/client$
+            - github.com/sidelock/sidelock/client/
+            - github.com/sidelock/sidelock/httpapi$
+            - github.com/sidelock/sidelock/httpapi/
+            - github.com/sidelock/sidelock/internal/
+            - github.com/sidelock/sidelock/lease$
+            - github.com/sidelock/sidelock/lease/
+            - github.com/sidelock/sidelock/metrics$
+            - github.com/sidelock/sidelock/raftnode$
+            - github.com/sidelock/sidelock/raftnode/
+            - github.com/sidelock/sidelock/test/
+            - github.com/santhosh-tekuri/jsonschema/v6$
+            - go.yaml.in/yaml/v3$
+            - golang.org/x/sys/
+        # A package without a rule above may import only the standard library. When you add a rule, exclude its files
+        # here.
+        standard-library-only:
+          files:
+            - "!${config-path}/*.go"
+            - "!${config-path}/{cli,client,examples,lease,server,test,tools}/**"
+            - "!${config-path}/{bench,httpapi,metrics,raftnode}/*.go"
+            - "!${config-path}/httpapi/{admission,consul,keys}/*.go"
+            - "!${config-path}/raftnode/{events,locks}/*.go"
+            - "!${config-path}/raftnode/internal/{forward,health,membership,peers,recovery,replica,splitbrain}/*.go"
+            - "!${config-path}/internal/{peer,peer/mtls,probe,store,store/wal,timerslack}/*.go"
+          allow: [$gostd]
 
     forbidigo:
       analyze-types: true
@@ -53,7 +379,8 @@ linters:
 
   exclusions:
     rules:
-      - {path: _test\.go$, linters: [funlen, revive]}
+      - {path: _test\.go$, linters: [depguard, funlen, revive]}
+      - {path: ^test/(compat|manifests|ui)/, linters: [depguard]} # separate modules
       - {path: _test\.go$, linters: [forbidigo], text: outside tests}
       - {path-except: ^lease/, linters: [forbidigo], text: the state machine}
       # The client compares the wall clock with the monotonic clock to detect a suspended machine.

@@ -19,13 +19,11 @@ var testNamePattern = regexp.MustCompile(`\bTest[A-Z]\w*`)
 // checkDocumentedTests reports Markdown pages that mention a test that does not exist. It also reports go test commands
 // whose -run, -fuzz or -bench pattern matches no test. Such a command would run nothing and still report success.
 func checkDocumentedTests(t *sourceTree, report reportFunc) {
-	for p, text := range t.textFiles {
-		if !strings.HasSuffix(p, ".md") {
-			continue
-		}
+	declared := t.sortedTestNames()
+	for p, text := range t.pages {
 		for n, line := range strings.Split(string(text), "\n") {
 			for _, name := range testNamePattern.FindAllString(line, -1) {
-				if !t.hasTest(".", []string{"./..."}, testBuildTags, "Test", "^"+name) {
+				if i, _ := slices.BinarySearch(declared, name); i == len(declared) || !strings.HasPrefix(declared[i], name) {
 					report(fmt.Sprintf("%s:%d", p, n+1), "there is no test %s", name)
 				}
 			}
@@ -36,6 +34,17 @@ func checkDocumentedTests(t *sourceTree, report reportFunc) {
 			}
 		}
 	}
+}
+
+// sortedTestNames returns the names of the tests that some suite runs.
+func (t *sourceTree) sortedTestNames() (names []string) {
+	for _, f := range t.tests {
+		if f.builtWith(testBuildTags) {
+			names = append(names, f.names...)
+		}
+	}
+	slices.Sort(names)
+	return names
 }
 
 // unmatchedTestPatterns checks the test patterns of a go test command that is run in dir. It returns a message for each
@@ -118,7 +127,7 @@ func (t *sourceTree) hasTest(dir string, packages, tags []string, kind, pattern 
 }
 
 // testDeclPattern matches the declaration of a test, example, fuzz test or benchmark.
-var testDeclPattern = regexp.MustCompile(`(?m)^func ((?:Test|Example|Fuzz|Benchmark)\w*)\(`)
+var testDeclPattern = regexp.MustCompile(`^func ((?:Test|Example|Fuzz|Benchmark)\w*)\(`)
 
 // testBuildTags are the build tags that enable tests.
 var testBuildTags = []string{"e2e", "long", "knownfault", "nextrelease"}
@@ -133,8 +142,10 @@ type testFile struct {
 }
 
 func parseTestFile(src []byte) (f testFile) {
-	for _, m := range testDeclPattern.FindAllSubmatch(src, -1) {
-		f.names = append(f.names, string(m[1]))
+	for line := range bytes.Lines(src) {
+		if m := testDeclPattern.FindSubmatch(line); m != nil {
+			f.names = append(f.names, string(m[1]))
+		}
 	}
 	first, _, _ := bytes.Cut(src, []byte("\n"))
 	f.constraint, _ = constraint.Parse(string(first)) // nil for any other line

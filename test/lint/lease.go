@@ -3,6 +3,7 @@ package lint
 import (
 	"go/ast"
 	"go/token"
+	"strings"
 )
 
 // stateMachineDir contains the replicated state machine. Every replica must compute the same state from the same log, so
@@ -10,11 +11,11 @@ import (
 const stateMachineDir = "lease"
 
 func (t *sourceTree) forEachStateMachineFile(visit func(*goFile)) {
-	t.forEachNonTestFile(func(f *goFile) {
-		if f.inDir(stateMachineDir) {
+	for _, f := range t.goFiles {
+		if !f.isTest && strings.HasPrefix(f.path, stateMachineDir+"/") {
 			visit(f)
 		}
-	})
+	}
 }
 
 func checkStateMachineConcurrency(t *sourceTree, report reportFunc) {

@@ -17,10 +17,7 @@ var (
 
 // checkMarkdownLinks reports Markdown links to files or headings that do not exist.
 func checkMarkdownLinks(t *sourceTree, report reportFunc) {
-	for p, text := range t.textFiles {
-		if !strings.HasSuffix(p, ".md") {
-			continue
-		}
+	for p, text := range t.pages {
 		for n, line := range strings.Split(string(text), "\n") {
 			for _, m := range markdownLink.FindAllStringSubmatch(line, -1) {
 				if problem := t.linkProblem(p, m[1]); problem != "" {
@@ -55,7 +52,7 @@ func (t *sourceTree) linkProblem(page, link string) string {
 func (t *sourceTree) anchorsOf(page string) []string {
 	ids, ok := t.anchors[page]
 	if !ok {
-		ids = pageAnchors(string(t.textFiles[page]))
+		ids = pageAnchors(string(t.pages[page]))
 		t.anchors[page] = ids
 	}
 	return ids

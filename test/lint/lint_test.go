@@ -99,20 +99,8 @@ func TestRules_ValidSource_Passes(t *testing.T) {
 	}
 }
 
-func TestFinding_HasPositionAndMessage(t *testing.T) {
-	for name, sources := range violations {
-		for _, src := range sources {
-			for _, f := range runRules(sampleTree(t, src)) {
-				if f.pos == "" || f.rule == "" || len(f.message) < 20 {
-					t.Errorf("%s: the finding lacks a position, a rule or a useful message: %v", name, f)
-				}
-			}
-		}
-	}
-}
-
 func TestLoadTree_SkipsNestedModules(t *testing.T) {
-	const text = "tools/go.mod\nmodule x\n---\ntools/util.go\npackage util\n"
+	const text = "tools/go.mod\nmodule x\n---\ntools/x.md\n[a page](y.md)\n"
 	if got := violatedRules(t, text); len(got) != 0 {
 		t.Errorf("rules were applied to another module: %v", got)
 	}

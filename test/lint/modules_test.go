@@ -3,15 +3,10 @@
 package lint
 
 import (
-	"fmt"
 	"go/ast"
-	"go/importer"
 	"go/parser"
 	"go/token"
 	"go/types"
-	"io"
-	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -26,32 +21,22 @@ var uncompiledPackages = []string{"bench/orders", "bench/peers", "test/compat/va
 // the main module.
 func TestUncompiledPackages_TypeCheck(t *testing.T) {
 	fset := token.NewFileSet()
-	imports := importer.ForCompiler(fset, "gc", func(path string) (io.ReadCloser, error) {
-		if isThirdParty(path) {
-			return nil, fmt.Errorf("%s is not compiled", path)
-		}
-		list := exec.Command("go", "list", "-tags=nomsgpack", "-export", "-f", "{{.Export}}", path)
-		list.Dir, list.Stderr = root, os.Stderr
-		out, err := list.Output()
-		if err != nil {
-			t.Errorf("go list %s: %v", path, err)
-			return nil, err
-		}
-		return os.Open(strings.TrimSpace(string(out)))
-	})
+	sources := map[string][]*ast.File{}
+	var imported []string
 	for _, dir := range uncompiledPackages {
-		names, err := filepath.Glob(filepath.Join(root, dir, "*.go"))
-		if err != nil || len(names) == 0 {
-			t.Fatalf("no Go files in %s: %v", dir, err)
-		}
-		var files []*ast.File
-		for _, name := range names {
-			file, err := parser.ParseFile(fset, name, nil, 0)
-			if err != nil {
-				t.Fatal(err)
+		sources[dir] = parseDir(t, fset, dir)
+		for _, file := range sources[dir] {
+			for _, spec := range file.Imports {
+				imported = append(imported, importPath(spec))
 			}
-			files = append(files, file)
 		}
+	}
+	exports, err := buildExportFiles(root, slices.DeleteFunc(imported, isThirdParty)...)
+	if err != nil {
+		t.Fatal(err)
+	}
+	imports := exports.importer(fset)
+	for dir, files := range sources {
 		var errs []error
 		config := types.Config{Importer: imports, Error: func(err error) { errs = append(errs, err) }}
 		pkg, _ := config.Check(dir, fset, files, nil) // the first error is also in errs
@@ -63,6 +48,23 @@ func TestUncompiledPackages_TypeCheck(t *testing.T) {
 			}
 		}
 	}
+}
+
+// parseDir parses the Go files in a directory, which is relative to the module root.
+func parseDir(t *testing.T, fset *token.FileSet, dir string) (files []*ast.File) {
+	t.Helper()
+	names, err := filepath.Glob(filepath.Join(root, dir, "*.go"))
+	if err != nil || len(names) == 0 {
+		t.Fatalf("no Go files in %s: %v", dir, err)
+	}
+	for _, name := range names {
+		file, err := parser.ParseFile(fset, name, nil, 0)
+		if err != nil {
+			t.Fatal(err)
+		}
+		files = append(files, file)
+	}
+	return files
 }
 
 // isThirdParty reports whether an import path is neither in the standard library nor in the main module.

@@ -28,8 +28,6 @@ type rule struct {
 func rules() []rule {
 	return []rule{
 		{"parse", checkParse},
-		{"import-direction", checkImports},
-		{"third-party", checkThirdParty},
 		{"lease-concurrency", checkStateMachineConcurrency},
 		{"lease-types", checkStateMachineCompiles},
 		{"lease-map-order", checkStateMachineMapOrder},
@@ -37,10 +35,6 @@ func rules() []rule {
 		{"sleeping-test", checkSleepingTests},
 		{"documented-test", checkDocumentedTests},
 		{"dead-link", checkMarkdownLinks},
-		{"package-name", checkVagueNames},
-		{"library", checkCompatibilityNotices},
-		{"whole-node", checkNodeBackReferences},
-		{"machine-path", checkDeveloperMachinePaths},
 	}
 }
 

@@ -1,7 +1,6 @@
 package lint
 
 import (
-	"bytes"
 	"fmt"
 	"go/ast"
 	"go/parser"
@@ -13,9 +12,6 @@ import (
 	"strings"
 )
 
-// maxTextSize is the size of the largest file that is read as text. Larger files are treated as data.
-const maxTextSize = 1 << 20
-
 // modulePath is the prefix of the project's own import paths.
 const modulePath = "github.com/sidelock/sidelock"
 
@@ -24,7 +20,6 @@ type goFile struct {
 	path    string // slash-separated, relative to the module root
 	dir     string // directory of path; "." for the root package
 	isTest  bool   // the name ends in _test.go
-	src     []byte
 	fset    *token.FileSet
 	ast     *ast.File         // an empty placeholder if err is set
 	imports map[string]string // local name → import path
@@ -34,8 +29,8 @@ type goFile struct {
 // sourceTree holds the project's source files.
 type sourceTree struct {
 	fset                      *token.FileSet
-	goFiles                   []*goFile
-	textFiles                 map[string][]byte   // every text file, Go or not
+	goFiles                   []*goFile           // the tests and the state machine; no rule inspects other Go files
+	pages                     map[string][]byte   // every Markdown file
 	tests                     map[string]testFile // every test file, including those of other modules
 	paths                     map[string]bool     // every file and directory, including those of other modules
 	importer                  types.Importer      // for rules that need types; if nil, imports are not resolved
@@ -46,7 +41,7 @@ type sourceTree struct {
 // loadTree reads the source tree from fsys. It skips .git, records only the paths and tests of nested modules, and
 // does not parse Go files in testdata.
 func loadTree(fsys fs.FS) (*sourceTree, error) {
-	t := &sourceTree{fset: token.NewFileSet(), textFiles: map[string][]byte{}, tests: map[string]testFile{},
+	t := &sourceTree{fset: token.NewFileSet(), pages: map[string][]byte{}, tests: map[string]testFile{},
 		paths: map[string]bool{}, anchors: map[string][]string{}}
 	err := fs.WalkDir(fsys, ".", func(p string, d fs.DirEntry, err error) error {
 		if err != nil {
@@ -63,9 +58,6 @@ func loadTree(fsys fs.FS) (*sourceTree, error) {
 				}
 				return fs.SkipDir
 			}
-			return nil
-		}
-		if p == ".git" { // in a linked worktree, a file containing the repository's path
 			return nil
 		}
 		return t.addFile(fsys, p, d)
@@ -94,33 +86,33 @@ func hasGoMod(fsys fs.FS, dir string) bool {
 	return err == nil
 }
 
+// addFile reads a file if a rule inspects it.
 func (t *sourceTree) addFile(fsys fs.FS, p string, d fs.DirEntry) error {
-	info, err := d.Info()
-	if err != nil {
-		return err
-	}
-	if !info.Mode().IsRegular() || info.Size() > maxTextSize {
+	isPage := strings.HasSuffix(p, ".md")
+	isTest := strings.HasSuffix(p, "_test.go")
+	isStateMachine := strings.HasSuffix(p, ".go") && strings.HasPrefix(p, stateMachineDir+"/")
+	if !d.Type().IsRegular() || !isPage && !isTest && !isStateMachine {
 		return nil
 	}
 	src, err := fs.ReadFile(fsys, p)
 	if err != nil {
 		return err
 	}
-	if bytes.IndexByte(src, 0) >= 0 {
-		return nil // binary
+	if isPage {
+		t.pages[p] = src
+		return nil
 	}
-	t.textFiles[p] = src
-	if strings.HasSuffix(p, "_test.go") {
+	if isTest {
 		t.tests[p] = parseTestFile(src)
 	}
-	if strings.HasSuffix(p, ".go") && !strings.Contains("/"+p, "/testdata/") {
+	if !strings.Contains("/"+p, "/testdata/") {
 		t.goFiles = append(t.goFiles, parseGoFile(t.fset, p, src))
 	}
 	return nil
 }
 
 func parseGoFile(fset *token.FileSet, p string, src []byte) *goFile {
-	f := &goFile{path: p, dir: path.Dir(p), isTest: strings.HasSuffix(p, "_test.go"), src: src, fset: fset,
+	f := &goFile{path: p, dir: path.Dir(p), isTest: strings.HasSuffix(p, "_test.go"), fset: fset,
 		imports: map[string]string{}}
 	f.ast, f.err = parser.ParseFile(fset, p, src, parser.ParseComments|parser.SkipObjectResolution)
 	if f.err != nil {
@@ -154,20 +146,6 @@ func importLocalName(spec *ast.ImportSpec) string {
 	}
 	base, _, _ = strings.Cut(base, ".") // gopkg.in/yaml.v3
 	return base
-}
-
-// inDir reports whether the file is in dir or one of its subdirectories.
-func (f *goFile) inDir(dir string) bool {
-	return f.dir == dir || strings.HasPrefix(f.dir, dir+"/")
-}
-
-// forEachNonTestFile calls visit for every Go file that is not a test.
-func (t *sourceTree) forEachNonTestFile(visit func(*goFile)) {
-	for _, f := range t.goFiles {
-		if !f.isTest {
-			visit(f)
-		}
-	}
 }
 
 // pkgSelector resolves x.Name where x is an import of this file.
