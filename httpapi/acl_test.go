@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/sidelock/sidelock/httpapi"
@@ -167,54 +168,56 @@ func TestACL_PageAcrossManyRanges_IsBoundedInBytes(t *testing.T) {
 }
 
 func TestACL_Events_ShowOnlyAllowedNames(t *testing.T) {
-	event := func(ordinal uint32, name string) events.Event {
-		return events.Event{ID: events.ID{Index: 915, Ordinal: ordinal},
-			Event: lease.Event{Type: lease.EventGranted, Kind: lease.KindLock, Name: name, Owner: "o", Token: 5}}
-	}
-	var filter events.Filter
-	deliveries := []events.Delivery{
-		{Snapshot: snapshotWithNames(everyName...), Position: events.ID{Index: 914}},
-		{Events: []events.Event{event(1, "team-b"), event(2, "team-a-x")}},
-		{Events: []events.Event{event(3, "team-b"), event(4, "team-a.9"), event(5, "z"), event(6, "team-a")}},
-	}
-	follow := func(key, query string, through func(*testing.T, *fakeNode) *fakeNode) string {
-		node := nodeWithDeliveries(deliveries...)
-		inner := node.subscribe
-		node.subscribe = func(ctx context.Context, after *events.ID, f events.Filter) (events.Subscription, error) {
-			filter = f
-			return inner(ctx, after, f)
+	synctest.Test(t, func(t *testing.T) {
+		event := func(ordinal uint32, name string) events.Event {
+			return events.Event{ID: events.ID{Index: 915, Ordinal: ordinal},
+				Event: lease.Event{Type: lease.EventGranted, Kind: lease.KindLock, Name: name, Owner: "o", Token: 5}}
 		}
-		w := httptest.NewRecorder()
-		httpapi.New(httpapi.Config{Node: through(t, node), Keys: newKeyring(t, apitest.AuthFile)}).Handler().ServeHTTP(w,
-			withKey(formRequest("GET", "/v1/events?"+query, ""), key))
-		return w.Body.String()
-	}
-	for _, c := range []struct {
-		key, query, filter string
-		seen               []string
-		not                []string
-	}{
-		{apitest.ReadKey, "", "team-a", []string{`"team-a"`, `"team-a:1"`, `"id":"915.4"`, `"id":"915.6"`}, []string{"team-b", "team-a-x", "team-ab", `"z"`, "shared", `"id":"915.3"`}},
-		{apitest.TeamReadWriteKey, "", "", []string{`"shared.config:y"`, `"team-a.3"`, `"team-a.9"`}, []string{"team-b", "shared.config-b", `"shared"`, "team-a_x", `"z"`}},
-		{apitest.ReadKey, "prefix=team-a.", "team-a.", []string{`"team-a.1"`}, []string{`"team-a:1"`, "team-b"}},
-		{apitest.AllPermissionsKey, "", "", []string{`"team-b"`, `"z"`, "team-a-x", `"id":"915.2"`}, nil},
-	} {
-		text := follow(c.key, c.query, func(_ *testing.T, member *fakeNode) *fakeNode { return member })
-		if relayed := follow(c.key, c.query, proxyFor); relayed != text {
-			t.Errorf("%q: got %s from a proxy\nwant %s as from a member", c.query, relayed, text)
+		var filter events.Filter
+		deliveries := []events.Delivery{
+			{Snapshot: snapshotWithNames(everyName...), Position: events.ID{Index: 914}},
+			{Events: []events.Event{event(1, "team-b"), event(2, "team-a-x")}},
+			{Events: []events.Event{event(3, "team-b"), event(4, "team-a.9"), event(5, "z"), event(6, "team-a")}},
 		}
-		if filter.Prefix != c.filter {
-			t.Errorf("%s: the node filters by %q, want %q", c.query, filter.Prefix, c.filter)
+		follow := func(key, query string, through func(*testing.T, *fakeNode) *fakeNode) string {
+			node := nodeWithDeliveries(deliveries...)
+			inner := node.subscribe
+			node.subscribe = func(ctx context.Context, after *events.ID, f events.Filter) (events.Subscription, error) {
+				filter = f
+				return inner(ctx, after, f)
+			}
+			w := httptest.NewRecorder()
+			httpapi.New(httpapi.Config{Node: through(t, node), Keys: newKeyring(t, apitest.AuthFile)}).Handler().ServeHTTP(w,
+				withKey(formRequest("GET", "/v1/events?"+query, ""), key))
+			return w.Body.String()
 		}
-		for _, part := range c.seen {
-			if !strings.Contains(text, part) {
-				t.Errorf("%q: %s is missing in %s", c.query, part, text)
+		for _, c := range []struct {
+			key, query, filter string
+			seen               []string
+			not                []string
+		}{
+			{apitest.ReadKey, "", "team-a", []string{`"team-a"`, `"team-a:1"`, `"id":"915.4"`, `"id":"915.6"`}, []string{"team-b", "team-a-x", "team-ab", `"z"`, "shared", `"id":"915.3"`}},
+			{apitest.TeamReadWriteKey, "", "", []string{`"shared.config:y"`, `"team-a.3"`, `"team-a.9"`}, []string{"team-b", "shared.config-b", `"shared"`, "team-a_x", `"z"`}},
+			{apitest.ReadKey, "prefix=team-a.", "team-a.", []string{`"team-a.1"`}, []string{`"team-a:1"`, "team-b"}},
+			{apitest.AllPermissionsKey, "", "", []string{`"team-b"`, `"z"`, "team-a-x", `"id":"915.2"`}, nil},
+		} {
+			text := follow(c.key, c.query, func(_ *testing.T, member *fakeNode) *fakeNode { return member })
+			if relayed := follow(c.key, c.query, proxyFor); relayed != text {
+				t.Errorf("%q: got %s from a proxy\nwant %s as from a member", c.query, relayed, text)
+			}
+			if filter.Prefix != c.filter {
+				t.Errorf("%s: the node filters by %q, want %q", c.query, filter.Prefix, c.filter)
+			}
+			for _, part := range c.seen {
+				if !strings.Contains(text, part) {
+					t.Errorf("%q: %s is missing in %s", c.query, part, text)
+				}
+			}
+			for _, part := range c.not {
+				if strings.Contains(text, part) {
+					t.Errorf("%q: response discloses %s: %s", c.query, part, text)
+				}
 			}
 		}
-		for _, part := range c.not {
-			if strings.Contains(text, part) {
-				t.Errorf("%q: response discloses %s: %s", c.query, part, text)
-			}
-		}
-	}
+	})
 }

@@ -5,6 +5,7 @@ import (
 	"log/slog"
 	"regexp"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/sidelock/sidelock/httpapi"
@@ -28,24 +29,26 @@ func auditEvents(t *testing.T, log *safeBuffer, key string) (all string) {
 }
 
 func TestAudit_QueuedHold_RecordsGrantAndDisconnect(t *testing.T) {
-	h, log := newFakeHold(waiting), &safeBuffer{}
-	addr := serve(t, httpapi.Config{Node: nodeWithHold(h), Keys: newKeyring(t, apitest.AuthFile),
-		AuditLogger: slog.New(slog.NewTextHandler(log, nil))})
-	s := dialStream(t, addr, rawPost("/v1/locks/team-a/hold", "Authorization: Bearer "+apitest.TeamReadWriteKey))
-	s.line()
-	if got := auditEvents(t, log, "team"); got != "" {
-		t.Errorf("while it waits: %s", got)
-	}
-	h.update(func(now *locks.HoldState) { *now = holding })
-	s.line()
-	if got := auditEvents(t, log, "team"); got != "granted " {
-		t.Errorf("when it holds: %s", got)
-	}
-	_ = s.conn.Close()
-	receive(t, h.ended)
-	if got := auditEvents(t, log, "team"); got != "granted released " {
-		t.Errorf("in the end: %s", got)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		h, log := newFakeHold(waiting), &safeBuffer{}
+		dial := serve(t, httpapi.Config{Node: nodeWithHold(h), Keys: newKeyring(t, apitest.AuthFile),
+			AuditLogger: slog.New(slog.NewTextHandler(log, nil))})
+		s := dialStream(t, dial, rawPost("/v1/locks/team-a/hold", "Authorization: Bearer "+apitest.TeamReadWriteKey))
+		s.line()
+		if got := auditEvents(t, log, "team"); got != "" {
+			t.Errorf("while it waits: %s", got)
+		}
+		h.update(func(now *locks.HoldState) { *now = holding })
+		s.line()
+		if got := auditEvents(t, log, "team"); got != "granted " {
+			t.Errorf("when it holds: %s", got)
+		}
+		_ = s.conn.Close()
+		receive(t, h.ended)
+		if got := auditEvents(t, log, "team"); got != "granted released " {
+			t.Errorf("in the end: %s", got)
+		}
+	})
 }
 
 func TestAudit_PollingCandidate_RecordsLeadershipOnce(t *testing.T) {

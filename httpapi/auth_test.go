@@ -79,13 +79,10 @@ func TestAuth_AccessMatrix_ReturnsExpectedResponses(t *testing.T) {
 			logger := slog.New(slog.NewTextHandler(log, &slog.HandlerOptions{Level: slog.LevelDebug}))
 			api := httpapi.New(httpapi.Config{Node: node, Keys: newKeyring(t, apitest.AuthFile), Logger: logger,
 				MetricsHandler: scrape})
-			l, err := httpapi.Listen(t.Context(), "tcp", "127.0.0.1:0")
-			if err != nil {
-				t.Fatal(err)
-			}
-			server := httpapi.NewServer(api.Handler(), logger, nil)
-			go func() { _ = server.Serve(door.listen(l, logger)) }()
-			defer server.Close()
+			l := listenTCP(t)
+			server := newRealTimeServer(api.Handler())
+			server.ErrorLog = slog.NewLogLogger(logger.Handler(), slog.LevelDebug)
+			startServer(t, server, door.listen(l, logger))
 			apitest.RunAuthCases(t, door.dial(l.Addr().String()), openAPIChecker(t))
 			accepted := 0
 			for _, c := range apitest.AuthCases() {

@@ -27,7 +27,11 @@ func BenchmarkCycle(b *testing.B) {
 	meters := metrics.New(prometheus.NewRegistry(), nil, nil)
 	api := httpapi.New(httpapi.Config{Node: &benchNode{newFakeNode()}, Recorder: meters}).Handler()
 	limit := admission.NewConnLimiter(100, slog.New(slog.DiscardHandler))
-	b.Run("sidelock", func(b *testing.B) { runCycles(b, serveHandler(b, api, limit)) })
+	b.Run("sidelock", func(b *testing.B) {
+		l := listenTCP(b)
+		startServer(b, httpapi.NewServer(api, nil, limit), l)
+		runCycles(b, l.Addr().String())
+	})
 	empty := gin.New()
 	empty.Any("/v1/locks/:name", func(c *gin.Context) { c.Status(http.StatusOK) })
 	plain := httptest.NewServer(empty)

@@ -8,6 +8,7 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/sidelock/sidelock/httpapi"
@@ -83,35 +84,37 @@ func TestRequests_MapToCommands(t *testing.T) {
 }
 
 func TestRequestDeadline_IsTimeoutPlusWait(t *testing.T) {
-	node := newFakeNode()
-	var left, wait time.Duration
-	see := func(ctx context.Context) {
-		deadline, ok := ctx.Deadline()
-		if !ok {
-			t.Error("no deadline")
+	synctest.Test(t, func(t *testing.T) {
+		node := newFakeNode()
+		var left, wait time.Duration
+		see := func(ctx context.Context) {
+			deadline, ok := ctx.Deadline()
+			if !ok {
+				t.Error("no deadline")
+			}
+			left = time.Until(deadline)
 		}
-		left = time.Until(deadline)
-	}
-	node.do = func(ctx context.Context, c lease.Command) (locks.TimedResult, error) {
-		see(ctx)
-		return grantedResult(c), nil
-	}
-	node.acquire = func(ctx context.Context, c lease.Command, w time.Duration) (locks.TimedResult, error) {
-		see(ctx)
-		wait = max(wait, w)
-		return grantedResult(c), nil
-	}
-	h := httpapi.New(httpapi.Config{Node: node}).Handler()
-	for body, want := range map[string]time.Duration{"": 5 * time.Second, "wait=0": 5 * time.Second,
-		"wait=1m": 65 * time.Second} {
-		doRequest(t, h, formRequest("POST", "/v1/locks/a", body))
-		if left > want || left < want-4*time.Second {
-			t.Errorf("%q: %v left, want %v", body, left, want)
+		node.do = func(ctx context.Context, c lease.Command) (locks.TimedResult, error) {
+			see(ctx)
+			return grantedResult(c), nil
 		}
-	}
-	if wait != time.Minute {
-		t.Errorf("node got wait = %v, want 1m", wait)
-	}
+		node.acquire = func(ctx context.Context, c lease.Command, w time.Duration) (locks.TimedResult, error) {
+			see(ctx)
+			wait = max(wait, w)
+			return grantedResult(c), nil
+		}
+		h := httpapi.New(httpapi.Config{Node: node}).Handler()
+		for body, want := range map[string]time.Duration{"": 5 * time.Second, "wait=0": 5 * time.Second,
+			"wait=1m": 65 * time.Second} {
+			doRequest(t, h, formRequest("POST", "/v1/locks/a", body))
+			if left != want {
+				t.Errorf("%q: %v left, want %v", body, left, want)
+			}
+		}
+		if wait != time.Minute {
+			t.Errorf("node got wait = %v, want 1m", wait)
+		}
+	})
 }
 
 func TestRequests_MapToQueries(t *testing.T) {

@@ -27,59 +27,40 @@ import (
 
 // An application that leaks connections must not exhaust the sidecar's file descriptors or lock other clients out.
 func TestConnectionLimit_IdleConnections_AreEvicted(t *testing.T) {
-	const most = 3
-	l, err := httpapi.Listen(t.Context(), "tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	node, waiting := newFakeNode(), make(chan struct{})
-	node.acquire = func(ctx context.Context, c lease.Command, wait time.Duration) (locks.TimedResult, error) {
-		waiting <- struct{}{}
-		<-ctx.Done()
-		return locks.TimedResult{}, ctx.Err()
-	}
-	h := httpapi.New(httpapi.Config{Node: node}).Handler()
-	s, done := httpapi.NewServer(h, nil, admission.NewConnLimiter(most, slog.New(slog.DiscardHandler))), make(chan struct{})
-	follow, rests := s.ConnState, make(chan struct{}, most) // the server sees a connection go idle slightly after its client does
-	s.ConnState = func(c net.Conn, now http.ConnState) {
-		if follow(c, now); now == http.StateIdle {
-			rests <- struct{}{}
+	synctest.Test(t, func(t *testing.T) {
+		const most = 3
+		node, waiting := newFakeNode(), make(chan struct{})
+		node.acquire = func(ctx context.Context, c lease.Command, wait time.Duration) (locks.TimedResult, error) {
+			waiting <- struct{}{}
+			<-ctx.Done()
+			return locks.TimedResult{}, ctx.Err()
 		}
-	}
-	go func() { defer close(done); _ = s.Serve(l) }()
-	t.Cleanup(func() { _ = s.Close(); <-done })
-
-	var busy, idle []net.Conn
-	for range most {
-		idle = append(idle, dialAndRequest(t, l.Addr()))
-		<-rests
-	}
-	for i := range most { // each evicts the connection that has been idle longest
-		c, err := net.Dial("tcp", l.Addr().String())
-		if err != nil {
-			t.Fatal(err)
+		limit := admission.NewConnLimiter(most, slog.New(slog.DiscardHandler))
+		dial := serveHandler(t, newAPI(httpapi.Config{Node: node}).Handler(), limit)
+		var busy, idle []net.Conn
+		for range most {
+			idle = append(idle, dialStream(t, dial, "GET /livez HTTP/1.1\r\nHost: localhost\r\n\r\n").conn)
+			time.Sleep(time.Millisecond)
 		}
-		defer c.Close()
-		if _, err := io.WriteString(c, "POST /v1/locks/a?wait=1h HTTP/1.1\r\nHost: localhost\r\n\r\n"); err != nil {
-			t.Fatal(err)
+		for i := range most { // each evicts the connection that has been idle longest
+			c := dial()
+			if _, err := io.WriteString(c, rawPost("/v1/locks/a?wait=1h")); err != nil {
+				t.Fatal(err)
+			}
+			receive(t, waiting)
+			busy = append(busy, c)
+			wantEvicted(t, idle[i])
 		}
-		<-waiting
-		busy = append(busy, c)
-		wantClosed(t, idle[i])
-	}
-	late, err := net.Dial("tcp", l.Addr().String())
-	if err != nil {
-		t.Fatal(err)
-	}
-	wantClosed(t, late)
-	for _, c := range busy {
-		if err := c.SetReadDeadline(time.Now().Add(10 * time.Millisecond)); err != nil {
-			t.Fatal(err)
+		wantEvicted(t, dial())
+		for _, c := range busy {
+			if err := c.SetReadDeadline(time.Now().Add(time.Second)); err != nil {
+				t.Fatal(err)
+			}
+			if _, err := c.Read(make([]byte, 1)); !errors.Is(err, os.ErrDeadlineExceeded) {
+				t.Errorf("a connection with a request was closed: %v", err)
+			}
 		}
-		if _, err := c.Read(make([]byte, 1)); !errors.Is(err, os.ErrDeadlineExceeded) {
-			t.Errorf("a connection with a request was closed: %v", err)
-		}
-	}
+	})
 }
 
 // Acquires beyond the limit are rejected with an explanation, while renewals and releases are still served.
@@ -135,54 +116,27 @@ func TestConnectionLimit_PartialRequests_AreEvicted(t *testing.T) {
 		"half a body":   "POST /v1/locks/a HTTP/1.1\r\nHost: localhost\r\nContent-Length: 10\r\n\r\nttl=",
 		"rejected body": "POST /v1/locks/a HTTP/1.1\r\nHost: evil.example\r\nContent-Length: 10\r\n\r\n",
 	} {
-		t.Run(what, func(t *testing.T) { testPartialRequestsEvicted(t, half) })
+		t.Run(what, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) { testPartialRequestsEvicted(t, half) })
+		})
 	}
 }
 
 func testPartialRequestsEvicted(t *testing.T, half string) {
 	const most = 3
-	l, err := httpapi.Listen(t.Context(), "tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	handled := make(fakeRecorder, most+1)
-	api := httpapi.New(httpapi.Config{Node: newFakeNode(), Recorder: handled}).Handler()
-	s, done := httpapi.NewServer(api, nil, admission.NewConnLimiter(most, slog.New(slog.DiscardHandler))), make(chan struct{})
-	s.ReadHeaderTimeout, s.ReadTimeout = 0, 0 // only the connection limit may close a connection
-	counts := http.StateNew                   // the state from which the connection counts as idle
-	if strings.Contains(half, "\r\n\r\n") {
-		counts = http.StateActive
-	}
-	begun, state := make(chan struct{}, most+1), s.ConnState
-	s.ConnState = func(c net.Conn, now http.ConnState) {
-		if state(c, now); now == counts {
-			begun <- struct{}{}
-		}
-	}
-	go func() { defer close(done); _ = s.Serve(l) }()
-	t.Cleanup(func() { _ = s.Close(); <-done })
-	dial := func() net.Conn {
-		c, err := net.Dial("tcp", l.Addr().String())
-		if err != nil {
-			t.Fatal(err)
-		}
-		t.Cleanup(func() { c.Close() })
-		return c
-	}
+	limit := admission.NewConnLimiter(most, slog.New(slog.DiscardHandler))
+	dial := serveHandler(t, newAPI(httpapi.Config{Node: newFakeNode()}).Handler(), limit)
 	var halves []net.Conn
 	for range most {
 		c := dial()
 		if _, err := io.WriteString(c, half); err != nil {
 			t.Fatal(err)
 		}
-		<-begun
-		if strings.Contains(half, "evil") {
-			receive(t, handled) // the connection is idle once its request has been rejected
-		}
+		time.Sleep(time.Millisecond)
 		halves = append(halves, c)
 	}
 	late := dial()
-	wantClosed(t, halves[0])
+	wantEvicted(t, halves[0])
 	if _, err := io.WriteString(late, "GET /livez HTTP/1.1\r\nHost: localhost\r\n\r\n"); err != nil {
 		t.Fatal(err)
 	}
@@ -191,30 +145,10 @@ func testPartialRequestsEvicted(t *testing.T, half string) {
 	}
 }
 
-// dialAndRequest sends one request over a new connection and reads the response.
-func dialAndRequest(t *testing.T, to net.Addr) net.Conn {
+// wantEvicted checks that the server closes c within a second of fake time, which is before any of its timeouts.
+func wantEvicted(t *testing.T, c net.Conn) {
 	t.Helper()
-	conn, err := net.Dial("tcp", to.String())
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { conn.Close() })
-	if _, err := io.WriteString(conn, "GET /livez HTTP/1.1\r\nHost: localhost\r\n\r\n"); err != nil {
-		t.Fatal(err)
-	}
-	resp, err := http.ReadResponse(bufio.NewReader(conn), nil)
-	if err != nil {
-		t.Fatal(err)
-	}
-	_, _ = io.Copy(io.Discard, resp.Body)
-	return conn
-}
-
-func wantClosed(t *testing.T, c net.Conn) {
-	t.Helper()
-	if err := c.SetReadDeadline(time.Now().Add(10 * time.Second)); err != nil {
-		t.Fatal(err)
-	}
+	_ = c.SetReadDeadline(time.Now().Add(time.Second)) // fails if c is already closed
 	if _, err := io.Copy(io.Discard, c); errors.Is(err, os.ErrDeadlineExceeded) {
 		t.Fatal("the connection is open")
 	}
@@ -223,38 +157,24 @@ func wantClosed(t *testing.T, c net.Conn) {
 // This also applies to routes that ignore the body, because net/http would wait for it either before or after sending
 // the response.
 func TestRequest_BodyNeverArrives_RespondsAndCloses(t *testing.T) {
-	t.Parallel()
-	l, err := httpapi.Listen(t.Context(), "tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	s := httpapi.NewServer(httpapi.New(httpapi.Config{Node: newFakeNode()}).Handler(), nil, nil)
-	s.ReadTimeout /= 10 // the test runs in real time
-	done := make(chan struct{})
-	go func() { defer close(done); _ = s.Serve(l) }()
-	t.Cleanup(func() { _ = s.Close(); <-done })
-	addr := l.Addr().String()
 	for name, request := range map[string]string{
 		"a probe":        "GET /livez HTTP/1.1\r\nHost: localhost\r\nContent-Length: 10\r\n\r\n",
 		"a foreign host": "POST /v1/locks/a HTTP/1.1\r\nHost: evil.example\r\nContent-Length: 10\r\n\r\n",
 		"half of it":     "POST /v1/locks/a HTTP/1.1\r\nHost: localhost\r\nContent-Type: application/x-www-form-urlencoded\r\nContent-Length: 10\r\n\r\nttl=",
 	} {
 		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			conn, err := net.Dial("tcp", addr)
-			if err != nil {
-				t.Fatal(err)
-			}
-			defer conn.Close()
-			if _, err := io.WriteString(conn, request); err != nil {
-				t.Fatal(err)
-			}
-			if err := conn.SetReadDeadline(time.Now().Add(2 * httpapi.ReadTimeout)); err != nil {
-				t.Fatal(err)
-			}
-			if all, err := io.ReadAll(conn); err != nil || len(all) == 0 {
-				t.Errorf("%q, %v", all, err)
-			}
+			synctest.Test(t, func(t *testing.T) {
+				conn := serve(t, httpapi.Config{Node: newFakeNode()})()
+				if _, err := io.WriteString(conn, request); err != nil {
+					t.Fatal(err)
+				}
+				if err := conn.SetReadDeadline(time.Now().Add(2 * httpapi.ReadTimeout)); err != nil {
+					t.Fatal(err)
+				}
+				if all, err := io.ReadAll(conn); err != nil || len(all) == 0 {
+					t.Errorf("%q, %v", all, err)
+				}
+			})
 		})
 	}
 }
@@ -466,21 +386,15 @@ func TestConnectionLimit_Unauthenticated_EvictedFirst(t *testing.T) {
 
 // Further requests that an unauthenticated caller has sent ahead get no response.
 func TestUnauthenticated_MoreRequests_AreDropped(t *testing.T) {
-	addr := serve(t, httpapi.Config{Node: newFakeNode(), Keys: newKeyring(t, apitest.AuthFile)})
-	c, err := net.Dial("tcp", addr)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer c.Close()
-	if err := c.SetDeadline(time.Now().Add(10 * time.Second)); err != nil {
-		t.Fatal(err)
-	}
-	if _, err := io.WriteString(c, strings.Repeat("GET /v1/cluster HTTP/1.1\r\nHost: localhost\r\n\r\n", 3)); err != nil {
-		t.Fatal(err)
-	}
-	if all, _ := io.ReadAll(c); strings.Count(string(all), "HTTP/1.1 401") != 1 {
-		t.Errorf("%s", all)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		c := serve(t, httpapi.Config{Node: newFakeNode(), Keys: newKeyring(t, apitest.AuthFile)})()
+		if _, err := io.WriteString(c, strings.Repeat("GET /v1/cluster HTTP/1.1\r\nHost: localhost\r\n\r\n", 3)); err != nil {
+			t.Fatal(err)
+		}
+		if all, _ := io.ReadAll(c); strings.Count(string(all), "HTTP/1.1 401") != 1 {
+			t.Errorf("%s", all)
+		}
+	})
 }
 
 // A client that reads slowly must not delay the work of the sidecar.

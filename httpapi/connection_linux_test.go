@@ -11,6 +11,7 @@ import (
 	"github.com/sidelock/sidelock/httpapi"
 	"github.com/sidelock/sidelock/lease"
 	"github.com/sidelock/sidelock/raftnode/locks"
+	"github.com/sidelock/sidelock/test/support/testenv"
 )
 
 // Kernel buffers count toward the memory limit of the sidecar's container.
@@ -81,7 +82,7 @@ func TestAcquire_ClientSendsTooMuchAhead_IsCanceled(t *testing.T) {
 		close(gaveUp)
 		return locks.TimedResult{}, ctx.Err()
 	}
-	client, err := net.Dial("tcp", serve(t, httpapi.Config{Node: node}))
+	client, err := net.Dial("tcp", serveTCP(t, httpapi.Config{Node: node}))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -92,7 +93,7 @@ func TestAcquire_ClientSendsTooMuchAhead_IsCanceled(t *testing.T) {
 	}
 	select {
 	case <-gaveUp:
-	case <-time.After(10 * time.Second):
+	case <-time.After(testenv.Timeout):
 		t.Error("the request still waits")
 	}
 }

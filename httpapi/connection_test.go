@@ -16,6 +16,7 @@ import (
 	"github.com/sidelock/sidelock/lease"
 	"github.com/sidelock/sidelock/raftnode"
 	"github.com/sidelock/sidelock/raftnode/locks"
+	"github.com/sidelock/sidelock/test/support/testenv"
 )
 
 func TestWait_ClientDisconnects_IsCanceled(t *testing.T) {
@@ -32,6 +33,7 @@ func TestWait_ClientDisconnects_IsCanceled(t *testing.T) {
 		"second request":   "GET /livez HTTP/1.1\r\nHost: localhost\r\n\r\n|POST " + path + "?wait=24h HTTP/1.1\r\nHost: localhost\r\n\r\n",
 	} {
 		t.Run(name, func(t *testing.T) {
+			t.Parallel()
 			node, recorded := newFakeNode(), make(fakeRecorder, 10)
 			waiting, left := make(chan struct{}), make(chan error, 1)
 			node.acquire = func(ctx context.Context, c lease.Command, wait time.Duration) (locks.TimedResult, error) {
@@ -40,7 +42,7 @@ func TestWait_ClientDisconnects_IsCanceled(t *testing.T) {
 				left <- ctx.Err()
 				return locks.TimedResult{}, &raftnode.Error{Code: raftnode.CodeOutcomeUnknown, Err: ctx.Err()}
 			}
-			conn, err := net.Dial("tcp", serve(t, httpapi.Config{Node: node, Recorder: recorded}))
+			conn, err := net.Dial("tcp", serveTCP(t, httpapi.Config{Node: node, Recorder: recorded}))
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -97,7 +99,7 @@ func receive[T any](t *testing.T, c <-chan T) T {
 	select {
 	case v := <-c:
 		return v
-	case <-time.After(20 * time.Second):
+	case <-time.After(testenv.Timeout):
 		t.Fatal("it did not happen")
 		panic("unreachable")
 	}
@@ -150,7 +152,7 @@ func TestConnection_SurvivesLargeResponsesAndLongWaits(t *testing.T) {
 	node.query = func(context.Context, lease.Query, locks.Consistency) (lease.QueryResult, locks.ReadInfo, error) {
 		return lease.QueryResult{Resources: infos}, locks.ReadInfo{Index: 1}, nil
 	}
-	conn, err := net.Dial("tcp", serve(t, httpapi.Config{Node: node}))
+	conn, err := net.Dial("tcp", serveTCP(t, httpapi.Config{Node: node}))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -203,7 +205,7 @@ func TestLargeResponse_SetsAndClearsWriteDeadline(t *testing.T) {
 
 func TestPath_EscapedName_IsAccepted(t *testing.T) {
 	node := newFakeNode()
-	addr := serve(t, httpapi.Config{Node: node})
+	addr := serveTCP(t, httpapi.Config{Node: node})
 	resp, err := http.Post("http://"+addr+"/v1/locks/app%3A%61", "", nil)
 	if err != nil {
 		t.Fatal(err)

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/sidelock/sidelock/test/support/testca"
+	"github.com/sidelock/sidelock/test/support/testenv"
 	"golang.org/x/sys/unix"
 )
 
@@ -44,6 +45,19 @@ func controlSocket(t *testing.T, c *net.TCPConn, do func(fd int) error) {
 	if err := raw.Control(func(fd uintptr) { failed = do(int(fd)) }); err != nil || failed != nil {
 		t.Fatal(err, failed)
 	}
+}
+
+// awaitPollEvent waits until the kernel reports an event for c. It consumes nothing from the socket.
+func awaitPollEvent(t *testing.T, what string, c *net.TCPConn, event int16) {
+	t.Helper()
+	testenv.Eventually(t, what, func() (reported bool) {
+		withSocketFD(c, func(fd int) {
+			poll := []unix.PollFd{{Fd: int32(fd), Events: event}}
+			_, err := unix.Poll(poll, 0)
+			reported = err == nil && poll[0].Revents&event != 0
+		})
+		return reported
+	})
 }
 
 // blackhole makes the kernel drop all packets for c, as if its host had failed, and makes the server side time out
@@ -86,16 +100,12 @@ func TestConnection_UnreadData_CloseCauseIsDetected(t *testing.T) {
 			if err := tc.end(t, server, client); err != nil {
 				t.Fatal(err)
 			}
-			ticker := time.NewTicker(5 * time.Millisecond)
-			defer ticker.Stop()
-			for begin := time.Now(); c.firstErr.Load() == nil; <-ticker.C {
-				if closed := closedByClient(ctx, true); closed && !tc.closed {
+			testenv.Eventually(t, "the close to be detected", func() bool {
+				if closedByClient(ctx, true) && !tc.closed {
 					t.Fatal("the connection is wrongly reported as closed by the client")
 				}
-				if time.Since(begin) > 20*time.Second {
-					t.Fatal("timed out waiting for the close to be detected")
-				}
-			}
+				return c.firstErr.Load() != nil
+			})
 			if why := *c.firstErr.Load(); closedByClient(ctx, true) != tc.closed || tc.why != nil && !errors.Is(why, tc.why) {
 				t.Errorf("got close error %v and closedByClient = %v", why, closedByClient(ctx, true))
 			}
@@ -181,17 +191,11 @@ func TestTLS_ResetAfterCloseNotify_IsClientClose(t *testing.T) {
 	if _, err := server.Write([]byte("unread")); err != nil {
 		t.Fatal(err)
 	}
-	controlSocket(t, clientSocket, func(fd int) error { // wait for the data
-		_, err := unix.Poll([]unix.PollFd{{Fd: int32(fd), Events: unix.POLLIN}}, 10_000)
-		return err
-	})
+	awaitPollEvent(t, "the data", clientSocket, unix.POLLIN)
 	if err := client.Close(); err != nil {
 		t.Fatal(err)
 	}
-	controlSocket(t, socket, func(fd int) error { // wait for the reset
-		_, err := unix.Poll([]unix.PollFd{{Fd: int32(fd)}}, 10_000)
-		return err
-	})
+	awaitPollEvent(t, "the reset", socket, unix.POLLHUP)
 	if _, err := server.Read(b); err != io.EOF {
 		t.Fatalf("read: %v", err)
 	}

@@ -92,47 +92,49 @@ func TestEventStream_StartsWithFullStateInFrames(t *testing.T) {
 }
 
 func wantStateInFrames(t *testing.T, locks int, metadata ...lease.MetadataPair) {
-	state := events.Delivery{Snapshot: snapshotWithLocks(t, locks, metadata...), Position: events.ID{Index: 914}}
-	s := dialStream(t, serve(t, httpapi.Config{Node: nodeWithDeliveries(state)}), "GET /v1/events HTTP/1.1\r\nHost: localhost\r\n\r\n")
-	var names []string
-	parts, queued, elections := 0, 0, 0
-	for {
-		line := s.line()
-		var f struct {
-			Event, ID string
-			Index     uint64
-			More      bool
-			Locks     []struct {
-				Name  string
-				Queue []json.RawMessage
+	synctest.Test(t, func(t *testing.T) {
+		state := events.Delivery{Snapshot: snapshotWithLocks(t, locks, metadata...), Position: events.ID{Index: 914}}
+		s := dialStream(t, serve(t, httpapi.Config{Node: nodeWithDeliveries(state)}), "GET /v1/events HTTP/1.1\r\nHost: localhost\r\n\r\n")
+		var names []string
+		parts, queued, elections := 0, 0, 0
+		for {
+			line := s.line()
+			var f struct {
+				Event, ID string
+				Index     uint64
+				More      bool
+				Locks     []struct {
+					Name  string
+					Queue []json.RawMessage
+				}
+				Elections []struct{ Leader struct{ Value string } }
 			}
-			Elections []struct{ Leader struct{ Value string } }
-		}
-		if err := json.Unmarshal([]byte(line), &f); err != nil || f.Event != "state" || f.Index != 913 {
-			t.Fatalf("%v: %.200s", err, line)
-		}
-		if len(line) > 1<<20 {
-			t.Errorf("a part of %d bytes", len(line))
-		}
-		parts++
-		for _, l := range f.Locks {
-			names, queued = append(names, l.Name), queued+len(l.Queue)
-		}
-		elections += len(f.Elections)
-		if f.More != (f.ID == "") {
-			t.Errorf("got more=%v with ID %q, want an ID only on the last part, so that an interrupted client starts over", f.More, f.ID)
-		}
-		if !f.More {
-			if f.ID != "914.0" || len(f.Elections) != 1 || f.Elections[0].Leader.Value != "10.0.0.1:80" {
-				t.Errorf("the last part: %.200s", line)
+			if err := json.Unmarshal([]byte(line), &f); err != nil || f.Event != "state" || f.Index != 913 {
+				t.Fatalf("%v: %.200s", err, line)
 			}
-			break
+			if len(line) > 1<<20 {
+				t.Errorf("a part of %d bytes", len(line))
+			}
+			parts++
+			for _, l := range f.Locks {
+				names, queued = append(names, l.Name), queued+len(l.Queue)
+			}
+			elections += len(f.Elections)
+			if f.More != (f.ID == "") {
+				t.Errorf("got more=%v with ID %q, want an ID only on the last part, so that an interrupted client starts over", f.More, f.ID)
+			}
+			if !f.More {
+				if f.ID != "914.0" || len(f.Elections) != 1 || f.Elections[0].Leader.Value != "10.0.0.1:80" {
+					t.Errorf("the last part: %.200s", line)
+				}
+				break
+			}
 		}
-	}
-	if len(names) != locks || !slices.IsSorted(names) || len(slices.Compact(names)) != locks || queued != 1 ||
-		elections != 1 || parts < 2 {
-		t.Errorf("%d names in %d parts, %d waiters, %d elections", len(names), parts, queued, elections)
-	}
+		if len(names) != locks || !slices.IsSorted(names) || len(slices.Compact(names)) != locks || queued != 1 ||
+			elections != 1 || parts < 2 {
+			t.Errorf("%d names in %d parts, %d waiters, %d elections", len(names), parts, queued, elections)
+		}
+	})
 }
 
 // slowWriter accepts each frame only just within its deadline.
@@ -161,64 +163,68 @@ func TestEventStream_SlowStateReader_TimesOut(t *testing.T) {
 }
 
 func TestEventStream_DeliversEvents(t *testing.T) {
-	at := time.Date(2026, 11, 24, 9, 30, 0, 0, time.UTC).UnixMicro()
-	event := func(ordinal uint32, e lease.Event) events.Event {
-		e.Owner, e.WallMicros, e.ViaNode, e.Lease = "web-0", at, "n1", clientLeaseID
-		return events.Event{Event: e, ID: events.ID{Index: 915, Ordinal: ordinal}}
-	}
-	d := events.Delivery{Events: []events.Event{
-		event(1, lease.Event{Type: lease.EventGranted, Kind: lease.KindLock, Name: "a", Token: 17,
-			WaitedFor: 1200 * time.Millisecond}),
-		event(2, lease.Event{Type: lease.EventForceReleased, Kind: lease.KindElection, Name: "b", Token: 16, ClaimValue: "v",
-			Message: "stuck"}),
-		event(3, lease.Event{Type: lease.EventExpired, Kind: lease.KindLock, Name: "c", Token: 15,
-			ExpiryDelay: 30 * time.Millisecond}),
-		event(4, lease.Event{Type: lease.EventDequeued, Kind: lease.KindLock, Name: "a", EndReason: lease.ReasonDisconnected}),
-	}}
-	common := func(kind, name string) string {
-		return `"kind":"` + kind + `","name":"` + name + `","owner":"web-0","token":`
-	}
-	const tail = `,"at":"2026-11-24T09:30:00.000Z","via_node":"n1"`
-	lines := []string{
-		`{"event":"granted","id":"915.1",` + common("lock", "a") + `17` + tail + `,"waited_ms":1200}`,
-		`{"event":"force_released","id":"915.2",` + common("election", "b") + `16` + tail + `,"value":"v","message":"stuck"}`,
-		`{"event":"expired","id":"915.3",` + common("lock", "c") + `15` + tail + `,"expiry_delay_ms":30}`,
-		`{"event":"dequeued","id":"915.4",` + common("lock", "a") + `null` + tail + `,"reason":"disconnected"}`,
-	}
-	addr := serve(t, httpapi.Config{Node: nodeWithDeliveries(d)})
-	s := dialStream(t, addr, "GET /v1/events HTTP/1.1\r\nHost: localhost\r\n\r\n")
-	s.want(lines...)
-	if rest, err := io.ReadAll(s.in); err != nil || len(rest) > 0 {
-		t.Errorf("got %q, %v, want the stream of a slow subscriber to be closed", rest, err)
-	}
-	s = dialStream(t, addr, "GET /v1/events HTTP/1.1\r\nHost: localhost\r\nAccept: text/event-stream\r\n\r\n")
-	for i, line := range lines {
-		id := fmt.Sprintf("915.%d", i+1)
-		var f struct{ Event string }
-		if err := json.Unmarshal([]byte(line), &f); err != nil {
-			t.Fatal(err)
+	synctest.Test(t, func(t *testing.T) {
+		at := time.Date(2026, 11, 24, 9, 30, 0, 0, time.UTC).UnixMicro()
+		event := func(ordinal uint32, e lease.Event) events.Event {
+			e.Owner, e.WallMicros, e.ViaNode, e.Lease = "web-0", at, "n1", clientLeaseID
+			return events.Event{Event: e, ID: events.ID{Index: 915, Ordinal: ordinal}}
 		}
-		s.want("id: "+id, "event: "+f.Event, "data: "+line, "")
-	}
+		d := events.Delivery{Events: []events.Event{
+			event(1, lease.Event{Type: lease.EventGranted, Kind: lease.KindLock, Name: "a", Token: 17,
+				WaitedFor: 1200 * time.Millisecond}),
+			event(2, lease.Event{Type: lease.EventForceReleased, Kind: lease.KindElection, Name: "b", Token: 16, ClaimValue: "v",
+				Message: "stuck"}),
+			event(3, lease.Event{Type: lease.EventExpired, Kind: lease.KindLock, Name: "c", Token: 15,
+				ExpiryDelay: 30 * time.Millisecond}),
+			event(4, lease.Event{Type: lease.EventDequeued, Kind: lease.KindLock, Name: "a", EndReason: lease.ReasonDisconnected}),
+		}}
+		common := func(kind, name string) string {
+			return `"kind":"` + kind + `","name":"` + name + `","owner":"web-0","token":`
+		}
+		const tail = `,"at":"2026-11-24T09:30:00.000Z","via_node":"n1"`
+		lines := []string{
+			`{"event":"granted","id":"915.1",` + common("lock", "a") + `17` + tail + `,"waited_ms":1200}`,
+			`{"event":"force_released","id":"915.2",` + common("election", "b") + `16` + tail + `,"value":"v","message":"stuck"}`,
+			`{"event":"expired","id":"915.3",` + common("lock", "c") + `15` + tail + `,"expiry_delay_ms":30}`,
+			`{"event":"dequeued","id":"915.4",` + common("lock", "a") + `null` + tail + `,"reason":"disconnected"}`,
+		}
+		dial := serve(t, httpapi.Config{Node: nodeWithDeliveries(d)})
+		s := dialStream(t, dial, "GET /v1/events HTTP/1.1\r\nHost: localhost\r\n\r\n")
+		s.want(lines...)
+		if rest, err := io.ReadAll(s.in); err != nil || len(rest) > 0 {
+			t.Errorf("got %q, %v, want the stream of a slow subscriber to be closed", rest, err)
+		}
+		s = dialStream(t, dial, "GET /v1/events HTTP/1.1\r\nHost: localhost\r\nAccept: text/event-stream\r\n\r\n")
+		for i, line := range lines {
+			id := fmt.Sprintf("915.%d", i+1)
+			var f struct{ Event string }
+			if err := json.Unmarshal([]byte(line), &f); err != nil {
+				t.Fatal(err)
+			}
+			s.want("id: "+id, "event: "+f.Event, "data: "+line, "")
+		}
+	})
 }
 
 // The subscription delivers the state a second time, as it does when the sidecar has missed events.
 func TestEventStream_SnapshotInstalled_SendsStateAgain(t *testing.T) {
-	state := func(index uint64) events.Delivery {
-		return events.Delivery{Snapshot: snapshotWithLocks(t, 1), Position: events.ID{Index: index}}
-	}
-	granted := events.Delivery{Events: []events.Event{{
-		Event: lease.Event{Type: lease.EventGranted, Kind: lease.KindLock, Name: "a", Token: 17},
-		ID:    events.ID{Index: 915, Ordinal: 1},
-	}}}
-	node := nodeWithDeliveries(state(914), granted, state(9000))
-	s := dialStream(t, serve(t, httpapi.Config{Node: node}), "GET /v1/events HTTP/1.1\r\nHost: localhost\r\n\r\n")
-	for _, want := range []string{"state 914.0", "granted 915.1", "state 9000.0"} {
-		var f struct{ Event, ID string }
-		if err := json.Unmarshal([]byte(s.line()), &f); err != nil || f.Event+" "+f.ID != want {
-			t.Errorf("%s %s (%v), want %s", f.Event, f.ID, err, want)
+	synctest.Test(t, func(t *testing.T) {
+		state := func(index uint64) events.Delivery {
+			return events.Delivery{Snapshot: snapshotWithLocks(t, 1), Position: events.ID{Index: index}}
 		}
-	}
+		granted := events.Delivery{Events: []events.Event{{
+			Event: lease.Event{Type: lease.EventGranted, Kind: lease.KindLock, Name: "a", Token: 17},
+			ID:    events.ID{Index: 915, Ordinal: 1},
+		}}}
+		node := nodeWithDeliveries(state(914), granted, state(9000))
+		s := dialStream(t, serve(t, httpapi.Config{Node: node}), "GET /v1/events HTTP/1.1\r\nHost: localhost\r\n\r\n")
+		for _, want := range []string{"state 914.0", "granted 915.1", "state 9000.0"} {
+			var f struct{ Event, ID string }
+			if err := json.Unmarshal([]byte(s.line()), &f); err != nil || f.Event+" "+f.ID != want {
+				t.Errorf("%s %s (%v), want %s", f.Event, f.ID, err, want)
+			}
+		}
+	})
 }
 
 func TestEventStream_ResumesFromRequestedPosition(t *testing.T) {
@@ -258,16 +264,18 @@ func TestEventStream_ResumesFromRequestedPosition(t *testing.T) {
 }
 
 func TestEventStream_Shutdown_ClosesStream(t *testing.T) {
-	n := newFakeNode()
-	n.shutdown = make(chan struct{})
-	n.subscribe = func(context.Context, *events.ID, events.Filter) (events.Subscription, error) {
-		return fakeSubscription{make(chan events.Delivery)}, nil
-	}
-	s := dialStream(t, serve(t, httpapi.Config{Node: n}), "GET /v1/events HTTP/1.1\r\nHost: localhost\r\n\r\n")
-	close(n.shutdown)
-	if rest, err := io.ReadAll(s.in); err != nil || len(rest) > 0 {
-		t.Errorf("%q %v", rest, err)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		n := newFakeNode()
+		n.shutdown = make(chan struct{})
+		n.subscribe = func(context.Context, *events.ID, events.Filter) (events.Subscription, error) {
+			return fakeSubscription{make(chan events.Delivery)}, nil
+		}
+		s := dialStream(t, serve(t, httpapi.Config{Node: n}), "GET /v1/events HTTP/1.1\r\nHost: localhost\r\n\r\n")
+		close(n.shutdown)
+		if rest, err := io.ReadAll(s.in); err != nil || len(rest) > 0 {
+			t.Errorf("%q %v", rest, err)
+		}
+	})
 }
 
 func TestEventStream_HEAD_DoesNotBlock(t *testing.T) {
@@ -282,36 +290,39 @@ func TestEventStream_HEAD_DoesNotBlock(t *testing.T) {
 }
 
 func TestHistory_ReportsOwnerTimeAndReason(t *testing.T) {
-	n := newFakeNode()
-	n.query = func(_ context.Context, q lease.Query, _ locks.Consistency) (lease.QueryResult, locks.ReadInfo, error) {
-		past := []lease.Event{
-			{Type: lease.EventGranted, Owner: "web-0", Token: 17, ViaNode: "n1", WallMicros: time.Now().Add(-time.Hour).UnixMicro()},
-			{Type: lease.EventForceReleased, Owner: "web-0", Token: 17, ViaNode: "n1", WaitedFor: 2 * time.Second, HeldFor: 59 * time.Second, LastRenewedAgo: 4 * time.Second, Message: "stuck"},
+	synctest.Test(t, func(t *testing.T) {
+		n := newFakeNode()
+		n.query = func(_ context.Context, q lease.Query,
+			_ locks.Consistency) (lease.QueryResult, locks.ReadInfo, error) {
+			past := []lease.Event{
+				{Type: lease.EventGranted, Owner: "web-0", Token: 17, ViaNode: "n1", WallMicros: time.Now().Add(-time.Hour).UnixMicro()},
+				{Type: lease.EventForceReleased, Owner: "web-0", Token: 17, ViaNode: "n1", WaitedFor: 2 * time.Second, HeldFor: 59 * time.Second, LastRenewedAgo: 4 * time.Second, Message: "stuck"},
+			}
+			if q.Type != lease.QueryHistory || q.Kind != lease.KindElection || q.Name != "boss" {
+				t.Errorf("asked %+v", q)
+			}
+			return lease.QueryResult{Index: 913, Resource: &lease.ResourceInfo{Name: q.Name, Index: 912}, History: past, AbnormalEvents: past[1:]},
+				locks.ReadInfo{Index: 913}, nil
 		}
-		if q.Type != lease.QueryHistory || q.Kind != lease.KindElection || q.Name != "boss" {
-			t.Errorf("asked %+v", q)
+		resp := doRequest(t, httpapi.New(httpapi.Config{Node: n}).Handler(), formRequest("GET", "/v1/elections/boss/history", ""))
+		body, _ := io.ReadAll(resp.Body)
+		var first struct {
+			Events []struct {
+				Ago int64 `json:"ago_ms"`
+			}
 		}
-		return lease.QueryResult{Index: 913, Resource: &lease.ResourceInfo{Name: q.Name, Index: 912}, History: past, AbnormalEvents: past[1:]},
-			locks.ReadInfo{Index: 913}, nil
-	}
-	resp := doRequest(t, httpapi.New(httpapi.Config{Node: n}).Handler(), formRequest("GET", "/v1/elections/boss/history", ""))
-	body, _ := io.ReadAll(resp.Body)
-	var first struct {
-		Events []struct {
-			Ago int64 `json:"ago_ms"`
+		// The event was an hour ago, although cluster time has stood still since then.
+		if err := json.Unmarshal(body, &first); err != nil || len(first.Events) != 2 ||
+			first.Events[0].Ago != 3_600_000 {
+			t.Errorf("%v %s", err, body)
 		}
-	}
-	// The event was an hour ago, although cluster time has stood still since then.
-	if err := json.Unmarshal(body, &first); err != nil || len(first.Events) != 2 || first.Events[0].Ago < 3_600_000 ||
-		first.Events[0].Ago > 3_700_000 {
-		t.Errorf("%v %s", err, body)
-	}
-	for _, part := range []string{`"name":"boss"`, `"waited_ms":2000,"held_ms":59000,"last_renewed_ago_ms":4000,"message":"stuck"`,
-		`"abnormal_events":[{"event":"force_released"`, `"index":912`} {
-		if !strings.Contains(string(body), part) {
-			t.Errorf("%s is not in %s", part, body)
+		for _, part := range []string{`"name":"boss"`, `"waited_ms":2000,"held_ms":59000,"last_renewed_ago_ms":4000,"message":"stuck"`,
+			`"abnormal_events":[{"event":"force_released"`, `"index":912`} {
+			if !strings.Contains(string(body), part) {
+				t.Errorf("%s is not in %s", part, body)
+			}
 		}
-	}
+	})
 }
 
 func TestForceRelease_RequiresAdmin(t *testing.T) {

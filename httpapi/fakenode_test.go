@@ -12,7 +12,6 @@ import (
 
 	"github.com/sidelock/sidelock/api"
 	"github.com/sidelock/sidelock/httpapi"
-	"github.com/sidelock/sidelock/httpapi/admission"
 	"github.com/sidelock/sidelock/lease"
 	"github.com/sidelock/sidelock/raftnode"
 	"github.com/sidelock/sidelock/raftnode/events"
@@ -131,11 +130,7 @@ func (n *fakeNode) StartHold(ctx context.Context, c lease.Command, wait time.Dur
 	go func() {
 		h, out, err := n.Hold(ctx, c, wait)
 		if fake, ok := h.(*fakeHold); ok {
-			go func() {
-				for range fake.changed {
-					changed()
-				}
-			}()
+			fake.setOnChange(changed)
 		}
 		done(h, out, err)
 	}()
@@ -263,25 +258,6 @@ func openAPIChecker(t testing.TB) *openapicheck.Checker {
 		t.Fatal(err)
 	}
 	return c
-}
-
-// serve runs the API on a real listener, with the server that the program uses.
-func serve(t testing.TB, c httpapi.Config) (addr string) {
-	t.Helper()
-	return serveHandler(t, httpapi.New(c).Handler(), nil)
-}
-
-func serveHandler(t testing.TB, h http.Handler, limit *admission.ConnLimiter) string {
-	t.Helper()
-	l, err := httpapi.Listen(context.Background(), "tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	s := httpapi.NewServer(h, nil, limit)
-	done := make(chan struct{})
-	go func() { defer close(done); _ = s.Serve(l) }()
-	t.Cleanup(func() { _ = s.Close(); <-done })
-	return l.Addr().String()
 }
 
 // doRequest sends one request directly to a handler and validates the response against openapi.yaml.

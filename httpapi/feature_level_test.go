@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	"github.com/sidelock/sidelock/api"
 	"github.com/sidelock/sidelock/httpapi"
@@ -47,47 +48,50 @@ func TestFeatureLevel_EndpointsAndParameters_MatchGolden(t *testing.T) {
 
 // Older nodes would exit when they reach the log entry.
 func TestFeatureLevel_NewerParameterOrEndpoint_IsRejected(t *testing.T) {
-	httpapi.RequiredLevel["round"], httpapi.RequiredLevel["lock_renew"] = 2, 2
-	defer func() {
-		delete(httpapi.RequiredLevel, "round")
-		delete(httpapi.RequiredLevel, "lock_renew")
-	}()
-	node := newFakeNode()
-	handler := httpapi.New(httpapi.Config{Node: node}).Handler()
-	pipe := openPipeline(t, serve(t, httpapi.Config{Node: node}))
-	defer pipe.closeBody()
-	const line = `{"id":1,"op":"acquire","name":"a","round":"x"}`
-	later := func(want int) {
-		t.Helper()
-		for param, r := range map[string]struct{ method, body string }{
-			"round": {"POST", "round=x"}, "lock_renew": {"PUT", "lease=" + clientLeaseID}} {
-			resp := doRequest(t, handler, formRequest(r.method, "/v1/locks/a", r.body))
-			if resp.StatusCode/100 != want/100 || want == 400 && decodeProblem(t, resp).Param != param {
-				t.Errorf("%s: %d", param, resp.StatusCode)
+	synctest.Test(t, func(t *testing.T) {
+		httpapi.RequiredLevel["round"], httpapi.RequiredLevel["lock_renew"] = 2, 2
+		defer func() {
+			delete(httpapi.RequiredLevel, "round")
+			delete(httpapi.RequiredLevel, "lock_renew")
+		}()
+		node := newFakeNode()
+		handler := httpapi.New(httpapi.Config{Node: node}).Handler()
+		pipe := openPipeline(t, serve(t, httpapi.Config{Node: node}))
+		defer pipe.closeBody()
+		const line = `{"id":1,"op":"acquire","name":"a","round":"x"}`
+		later := func(want int) {
+			t.Helper()
+			for param, r := range map[string]struct{ method, body string }{
+				"round": {"POST", "round=x"}, "lock_renew": {"PUT", "lease=" + clientLeaseID}} {
+				resp := doRequest(t, handler, formRequest(r.method, "/v1/locks/a", r.body))
+				if resp.StatusCode/100 != want/100 || want == 400 && decodeProblem(t, resp).Param != param {
+					t.Errorf("%s: %d", param, resp.StatusCode)
+				}
+			}
+			calls := listedEndpoints(t, handler)
+			lists := func(method, param string) bool {
+				return slices.ContainsFunc(calls, func(c api.Endpoint) bool {
+					return c.Method == method && c.Path == "/v1/locks/{name}" && slices.Contains(c.Params, param)
+				})
+			}
+			if !lists("POST", "ttl") || lists("POST", "round") != (want == 200) ||
+				lists("PUT", "lease") != (want == 200) {
+				t.Errorf("%d, and the index lists %+v", want, calls)
 			}
 		}
-		calls := listedEndpoints(t, handler)
-		lists := func(method, param string) bool {
-			return slices.ContainsFunc(calls, func(c api.Endpoint) bool {
-				return c.Method == method && c.Path == "/v1/locks/{name}" && slices.Contains(c.Params, param)
-			})
+		node.status.FeatureLevel = 1
+		later(400)
+		pipe.send(line)
+		pipe.wantResponse(1, 400, "code", "invalid_request", "param", "round")
+		if node.proposed() != 0 {
+			t.Error("a rejected request was proposed")
 		}
-		if !lists("POST", "ttl") || lists("POST", "round") != (want == 200) || lists("PUT", "lease") != (want == 200) {
-			t.Errorf("%d, and the index lists %+v", want, calls)
+		if resp := doRequest(t, handler, formRequest("POST", "/v1/locks/a", "")); resp.StatusCode != 201 {
+			t.Errorf("without the parameter: %d", resp.StatusCode)
 		}
-	}
-	node.status.FeatureLevel = 1
-	later(400)
-	pipe.send(line)
-	pipe.wantResponse(1, 400, "code", "invalid_request", "param", "round")
-	if node.proposed() != 0 {
-		t.Error("a rejected request was proposed")
-	}
-	if resp := doRequest(t, handler, formRequest("POST", "/v1/locks/a", "")); resp.StatusCode != 201 {
-		t.Errorf("without the parameter: %d", resp.StatusCode)
-	}
-	node.status.FeatureLevel = 2
-	later(200)
-	pipe.send(line)
-	pipe.wantResponse(1, 201)
+		node.status.FeatureLevel = 2
+		later(200)
+		pipe.send(line)
+		pipe.wantResponse(1, 201)
+	})
 }

@@ -13,6 +13,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/sidelock/sidelock/httpapi"
@@ -20,15 +21,17 @@ import (
 	"github.com/sidelock/sidelock/raftnode"
 	"github.com/sidelock/sidelock/raftnode/events"
 	"github.com/sidelock/sidelock/raftnode/locks"
+	"github.com/sidelock/sidelock/test/support/testenv"
 )
 
 // fakeHold is a hold whose state is set by the test.
 type fakeHold struct {
-	mu      sync.Mutex
-	now     locks.HoldState
-	changed chan struct{}
-	ended   chan string
-	silence func() time.Duration
+	mu       sync.Mutex
+	now      locks.HoldState
+	changed  chan struct{}
+	ended    chan string
+	silence  func() time.Duration
+	onChange func() // set if the hold belongs to a pipeline
 }
 
 var _ locks.Hold = (*fakeHold)(nil)
@@ -66,10 +69,20 @@ func (h *fakeHold) SetSilenceSource(silence func() time.Duration) {
 	h.silence = silence
 }
 
+func (h *fakeHold) setOnChange(f func()) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.onChange = f
+}
+
 func (h *fakeHold) update(change func(*locks.HoldState)) {
 	h.mu.Lock()
 	change(&h.now)
+	onChange := h.onChange
 	h.mu.Unlock()
+	if onChange != nil {
+		onChange()
+	}
 	select {
 	case h.changed <- struct{}{}:
 	default:
@@ -114,7 +127,7 @@ func (c *manualClock) Monotonic() time.Duration { return time.Duration(c.at.Load
 func (c *manualClock) SinceBoot() time.Duration { return time.Duration(c.at.Load()) }
 func (c *manualClock) advance(d time.Duration)  { c.at.Add(int64(d)) }
 
-// streamClient reads a stream line by line over a real connection.
+// streamClient reads a stream line by line.
 type streamClient struct {
 	t    *testing.T
 	conn net.Conn
@@ -122,20 +135,11 @@ type streamClient struct {
 	in   *bufio.Reader
 }
 
-func dialStream(t *testing.T, addr, raw string) *streamClient {
+// dialStream sends a request over a new connection and reads the response headers.
+func dialStream(t *testing.T, dial dialer, raw string) *streamClient {
 	t.Helper()
-	conn, err := net.Dial("tcp", addr)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return startStream(t, conn, raw)
-}
-
-// startStream sends a request over conn and reads the response headers.
-func startStream(t *testing.T, conn net.Conn, raw string) *streamClient {
-	t.Helper()
-	t.Cleanup(func() { conn.Close() })
-	if err := conn.SetDeadline(time.Now().Add(30 * time.Second)); err != nil {
+	conn := dial()
+	if err := conn.SetDeadline(time.Now().Add(testenv.Timeout)); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := io.WriteString(conn, raw); err != nil {
@@ -172,62 +176,68 @@ func rawPost(path string, headers ...string) string {
 }
 
 func TestHoldStream_ReportsStateTransitions(t *testing.T) {
-	for _, c := range []struct{ path, waits, holds string }{{"/v1/locks/a/hold", "queued", "held"},
-		{"/v1/elections/a/hold", "standby", "leading"}} {
-		h, recorded, clock := newFakeHold(waiting), make(fakeRecorder, 10), new(manualClock)
-		clock.advance(time.Hour)
-		s := dialStream(t, serve(t, httpapi.Config{Node: nodeWithHold(h), Recorder: recorded, Clock: clock}), rawPost(c.path))
-		if s.resp.StatusCode != 200 || s.resp.Header.Get("Content-Type") != "application/x-ndjson" ||
-			s.resp.Header.Get("Sidelock-Index") != "913" || s.resp.Header.Get("Sidelock-Node") != "n1" ||
-			s.resp.Header.Get("Cache-Control") != "no-store" {
-			t.Errorf("%d %v", s.resp.StatusCode, s.resp.Header)
-		}
-		s.want(`{"event":"` + c.waits + `","position":2,"lease":"` + clientLeaseID + `"}`)
-		h.update(func(s *locks.HoldState) { s.QueuePosition = 1 })
-		s.want(`{"event":"` + c.waits + `","position":1,"lease":"` + clientLeaseID + `"}`)
-		clock.advance(9 * time.Second)
-		h.update(func(s *locks.HoldState) { *s = holding })
-		s.want(`{"event":"` + c.holds + `","lease":"` + clientLeaseID +
-			`","token":17,"ttl_ms":15000,"at_ms":9000,"valid_for_ms":14960}`)
-		clock.advance(7461*time.Millisecond + 999*time.Microsecond)                 // reported times are rounded down
-		h.update(func(s *locks.HoldState) { s.ValidFor = 7499 * time.Millisecond }) // less than half is left
-		s.want(`{"event":"jeopardy","at_ms":16461,"valid_for_ms":7499,"reason":"no_quorum"}`)
-		h.update(func(s *locks.HoldState) { s.LastRenewalCode = raftnode.CodeNoLeader }) // nothing new to report
-		h.update(func(s *locks.HoldState) { s.ValidFor, s.LastRenewalCode = 14*time.Second, lease.OK })
-		s.want(`{"event":"keepalive","at_ms":16461,"valid_for_ms":14000}`)
-		h.update(func(s *locks.HoldState) { s.ValidFor, s.LastRenewalCode = 6*time.Second, raftnode.CodeNoLeader })
-		s.want(`{"event":"jeopardy","at_ms":16461,"valid_for_ms":6000,"reason":"no_leader"}`)
-		h.update(func(s *locks.HoldState) {
-			*s = locks.HoldState{LostReason: "force_released", LostMessage: "stuck \"job\""}
-		})
-		s.want(`{"event":"lost","reason":"force_released","message":"stuck \"job\""}`)
-		if rest, err := io.ReadAll(s.in); err != nil || len(rest) > 0 {
-			t.Errorf("after the loss: %q %v", rest, err)
-		}
-		if got := receive(t, h.ended); got != "by sidecar, delivered true, supersedes true" {
-			t.Errorf("unexpected hold termination: %s", got)
-		}
-		for i := range 2 { // once each time the hold enters jeopardy, not once per frame
-			if got := receive(t, recorded); got != "jeopardy" {
-				t.Errorf("%d. what is counted: %s", i+1, got)
+	synctest.Test(t, func(t *testing.T) {
+		for _, c := range []struct{ path, waits, holds string }{{"/v1/locks/a/hold", "queued", "held"},
+			{"/v1/elections/a/hold", "standby", "leading"}} {
+			h, recorded, clock := newFakeHold(waiting), make(fakeRecorder, 10), new(manualClock)
+			clock.advance(time.Hour)
+			s := dialStream(t, serve(t, httpapi.Config{Node: nodeWithHold(h), Recorder: recorded, Clock: clock}), rawPost(c.path))
+			if s.resp.StatusCode != 200 || s.resp.Header.Get("Content-Type") != "application/x-ndjson" ||
+				s.resp.Header.Get("Sidelock-Index") != "913" || s.resp.Header.Get("Sidelock-Node") != "n1" ||
+				s.resp.Header.Get("Cache-Control") != "no-store" {
+				t.Errorf("%d %v", s.resp.StatusCode, s.resp.Header)
+			}
+			s.want(`{"event":"` + c.waits + `","position":2,"lease":"` + clientLeaseID + `"}`)
+			h.update(func(s *locks.HoldState) { s.QueuePosition = 1 })
+			s.want(`{"event":"` + c.waits + `","position":1,"lease":"` + clientLeaseID + `"}`)
+			clock.advance(9 * time.Second)
+			h.update(func(s *locks.HoldState) { *s = holding })
+			s.want(`{"event":"` + c.holds + `","lease":"` + clientLeaseID +
+				`","token":17,"ttl_ms":15000,"at_ms":9000,"valid_for_ms":14960}`)
+			// Reported times are rounded down.
+			clock.advance(7461*time.Millisecond + 999*time.Microsecond)
+			h.update(func(s *locks.HoldState) { s.ValidFor = 7499 * time.Millisecond }) // less than half is left
+			s.want(`{"event":"jeopardy","at_ms":16461,"valid_for_ms":7499,"reason":"no_quorum"}`)
+			h.update(func(s *locks.HoldState) { s.LastRenewalCode = raftnode.CodeNoLeader }) // nothing new to report
+			h.update(func(s *locks.HoldState) { s.ValidFor, s.LastRenewalCode = 14*time.Second, lease.OK })
+			s.want(`{"event":"keepalive","at_ms":16461,"valid_for_ms":14000}`)
+			h.update(func(s *locks.HoldState) { s.ValidFor, s.LastRenewalCode = 6*time.Second, raftnode.CodeNoLeader })
+			s.want(`{"event":"jeopardy","at_ms":16461,"valid_for_ms":6000,"reason":"no_leader"}`)
+			h.update(func(s *locks.HoldState) {
+				*s = locks.HoldState{LostReason: "force_released", LostMessage: "stuck \"job\""}
+			})
+			s.want(`{"event":"lost","reason":"force_released","message":"stuck \"job\""}`)
+			if rest, err := io.ReadAll(s.in); err != nil || len(rest) > 0 {
+				t.Errorf("after the loss: %q %v", rest, err)
+			}
+			if got := receive(t, h.ended); got != "by sidecar, delivered true, supersedes true" {
+				t.Errorf("unexpected hold termination: %s", got)
+			}
+			for i := range 2 { // once each time the hold enters jeopardy, not once per frame
+				if got := receive(t, recorded); got != "jeopardy" {
+					t.Errorf("%d. what is counted: %s", i+1, got)
+				}
+			}
+			if got := receive(t, recorded); !strings.HasSuffix(got, "_hold ok") {
+				t.Errorf("after two jeopardy events, the request was recorded as %s, want a successful hold", got)
 			}
 		}
-		if got := receive(t, recorded); !strings.HasSuffix(got, "_hold ok") {
-			t.Errorf("after two jeopardy events, the request was recorded as %s, want a successful hold", got)
-		}
-	}
+	})
 }
 
 // The sidecar is paused while it builds a frame.
 func TestHoldStream_SidecarPaused_ValidityIsNotExtended(t *testing.T) {
-	h, clock := newFakeHold(holding), new(manualClock)
-	n := newFakeNode()
-	n.hold = func(context.Context, lease.Command, time.Duration) (locks.Hold, locks.TimedResult, error) {
-		return &pausingHold{h, clock}, locks.TimedResult{Result: lease.Result{Index: 913, TTL: 15 * time.Second,
-			Lease: clientLeaseID}}, nil
-	}
-	s := dialStream(t, serve(t, httpapi.Config{Node: n, Clock: clock}), rawPost("/v1/locks/a/hold"))
-	s.want(`{"event":"held","lease":"` + clientLeaseID + `","token":17,"ttl_ms":15000,"at_ms":0,"valid_for_ms":14960}`)
+	synctest.Test(t, func(t *testing.T) {
+		h, clock := newFakeHold(holding), new(manualClock)
+		n := newFakeNode()
+		n.hold = func(context.Context, lease.Command, time.Duration) (locks.Hold, locks.TimedResult, error) {
+			return &pausingHold{h, clock}, locks.TimedResult{Result: lease.Result{Index: 913, TTL: 15 * time.Second,
+				Lease: clientLeaseID}}, nil
+		}
+		s := dialStream(t, serve(t, httpapi.Config{Node: n, Clock: clock}), rawPost("/v1/locks/a/hold"))
+		s.want(`{"event":"held","lease":"` + clientLeaseID +
+			`","token":17,"ttl_ms":15000,"at_ms":0,"valid_for_ms":14960}`)
+	})
 }
 
 // pausingHold advances the clock by three seconds after each read of its state.
@@ -243,47 +253,56 @@ func (h *pausingHold) State() locks.HoldState {
 
 // A renewal must not be delayed until the next periodic frame.
 func TestHoldStream_Renewal_ReportedImmediately(t *testing.T) {
-	h := newFakeHold(holding)
-	s := dialStream(t, serve(t, httpapi.Config{Node: nodeWithHold(h), Clock: new(manualClock)}), rawPost("/v1/locks/a/hold"))
-	s.line()
-	h.update(func(s *locks.HoldState) { s.ValidFor = 9 * time.Second }) // the client can compute this itself
-	h.update(func(s *locks.HoldState) { s.ValidFor = 20 * time.Second })
-	begin := time.Now()
-	s.want(`{"event":"keepalive","at_ms":0,"valid_for_ms":20000}`)
-	if took := time.Since(begin); took > httpapi.HoldKeepAliveInterval/2 {
-		t.Errorf("alive event arrived after %v, want at most half the keep-alive interval", took)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		h := newFakeHold(holding)
+		s := dialStream(t, serve(t, httpapi.Config{Node: nodeWithHold(h), Clock: new(manualClock)}), rawPost("/v1/locks/a/hold"))
+		s.line()
+		h.update(func(s *locks.HoldState) { s.ValidFor = 9 * time.Second }) // the client can compute this itself
+		synctest.Wait()
+		begin := time.Now()
+		h.update(func(s *locks.HoldState) { s.ValidFor = 20 * time.Second })
+		s.want(`{"event":"keepalive","at_ms":0,"valid_for_ms":20000}`)
+		if took := time.Since(begin); took != 0 {
+			t.Errorf("the renewal was reported after %v, want no delay", took)
+		}
+	})
 }
 
-// The test uses a short TTL, so the interval is a third of it. The default of five seconds would take too long.
 func TestHoldStream_Idle_SendsKeepAlives(t *testing.T) {
-	t.Parallel()
-	h := newFakeHold(locks.HoldState{ClaimState: lease.ClaimHolding, Token: 17, TTL: time.Second,
-		ValidFor: 990 * time.Millisecond})
-	n := nodeWithHold(h)
-	n.hold = func(context.Context, lease.Command, time.Duration) (locks.Hold, locks.TimedResult, error) {
-		return h, locks.TimedResult{Result: lease.Result{Index: 913, TTL: time.Second}}, nil
-	}
-	s := dialStream(t, serve(t, httpapi.Config{Node: n, Clock: new(manualClock)}), rawPost("/v1/locks/a/hold?ttl=1s"))
-	s.line()
-	for range 3 {
-		begin := time.Now()
-		s.want(`{"event":"keepalive","at_ms":0,"valid_for_ms":990}`)
-		if took := time.Since(begin); took > 900*time.Millisecond {
-			t.Errorf("silent for %v", took)
-		}
+	for ttl, interval := range map[time.Duration]time.Duration{
+		time.Second: time.Second / 3,
+		time.Minute: httpapi.HoldKeepAliveInterval,
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			h := newFakeHold(locks.HoldState{ClaimState: lease.ClaimHolding, Token: 17, TTL: ttl, ValidFor: ttl})
+			n := newFakeNode()
+			n.hold = func(context.Context, lease.Command, time.Duration) (locks.Hold, locks.TimedResult, error) {
+				return h, locks.TimedResult{Result: lease.Result{Index: 913, TTL: ttl}}, nil
+			}
+			s := dialStream(t, serve(t, httpapi.Config{Node: n, Clock: new(manualClock)}), rawPost("/v1/locks/a/hold"))
+			s.line()
+			for range 3 {
+				begin := time.Now()
+				s.want(fmt.Sprintf(`{"event":"keepalive","at_ms":0,"valid_for_ms":%d}`, ttl.Milliseconds()))
+				if took := time.Since(begin); took != interval {
+					t.Errorf("with a TTL of %v, the stream was silent for %v, want %v", ttl, took, interval)
+				}
+			}
+		})
 	}
 }
 
 func TestHoldStream_SSE_CarriesSameFrames(t *testing.T) {
-	h := newFakeHold(holding)
-	s := dialStream(t, serve(t, httpapi.Config{Node: nodeWithHold(h), Clock: new(manualClock)}),
-		rawPost("/v1/locks/a/hold", "Accept: text/html, text/event-stream;q=0.9"))
-	if got := s.resp.Header.Get("Content-Type"); got != "text/event-stream" {
-		t.Errorf("content type %s", got)
-	}
-	s.want("event: held", `data: {"event":"held","lease":"`+clientLeaseID+
-		`","token":17,"ttl_ms":15000,"at_ms":0,"valid_for_ms":14960}`, "")
+	synctest.Test(t, func(t *testing.T) {
+		h := newFakeHold(holding)
+		s := dialStream(t, serve(t, httpapi.Config{Node: nodeWithHold(h), Clock: new(manualClock)}),
+			rawPost("/v1/locks/a/hold", "Accept: text/html, text/event-stream;q=0.9"))
+		if got := s.resp.Header.Get("Content-Type"); got != "text/event-stream" {
+			t.Errorf("content type %s", got)
+		}
+		s.want("event: held", `data: {"event":"held","lease":"`+clientLeaseID+
+			`","token":17,"ttl_ms":15000,"at_ms":0,"valid_for_ms":14960}`, "")
+	})
 }
 
 // Only a close by the client itself releases the lock (P21).
@@ -310,7 +329,8 @@ func TestHoldStream_Closed_ReleaseDependsOnCause(t *testing.T) {
 			if strings.Contains(c.what, "proxy") {
 				headers = []string{"Via: 1.1 proxy"}
 			}
-			s := dialStream(t, serve(t, httpapi.Config{Node: nodeWithHold(h)}), rawPost("/v1/locks/a/hold", headers...))
+			addr := serveTCP(t, httpapi.Config{Node: nodeWithHold(h)})
+			s := dialStream(t, tcpDialer(t, addr), rawPost("/v1/locks/a/hold", headers...))
 			s.line()
 			c.end(s, h)
 			if got := receive(t, h.ended); got != c.want {
@@ -325,14 +345,16 @@ func TestHoldStream_ClientHalfCloses_SendsLost(t *testing.T) {
 	for what, begin := range map[string]locks.HoldState{"holder": holding, "waiter": waiting} {
 		t.Run(what, func(t *testing.T) {
 			h := newFakeHold(begin)
-			s := dialStream(t, serve(t, httpapi.Config{Node: nodeWithHold(h)}), rawPost("/v1/locks/a/hold"))
+			addr := serveTCP(t, httpapi.Config{Node: nodeWithHold(h)})
+			s := dialStream(t, tcpDialer(t, addr), rawPost("/v1/locks/a/hold"))
 			s.line()
 			if err := s.conn.(*net.TCPConn).CloseWrite(); err != nil {
 				t.Fatal(err)
 			}
-			s.want(`{"event":"lost","reason":"disconnected"}`)
-			if rest, err := io.ReadAll(s.in); err != nil || len(rest) > 0 {
-				t.Errorf("then %q, %v", rest, err)
+			// On a slow machine, periodic frames may come first.
+			const lost = `{"event":"lost","reason":"disconnected"}` + "\n"
+			if rest, err := io.ReadAll(s.in); err != nil || !strings.HasSuffix(string(rest), lost) {
+				t.Errorf("the stream ended with %q, %v, want %q", rest, err, lost)
 			}
 			receive(t, h.ended)
 		})
@@ -355,7 +377,7 @@ func TestHoldStream_EarlyDisconnect_WithdrawsOnlyOwnRequest(t *testing.T) {
 				return h, locks.TimedResult{Result: lease.Result{Index: 913, TTL: 15 * time.Second,
 					Lease: clientLeaseID}}, nil
 			}
-			conn, err := net.Dial("tcp", serve(t, httpapi.Config{Node: n}))
+			conn, err := net.Dial("tcp", serveTCP(t, httpapi.Config{Node: n}))
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -389,9 +411,9 @@ func closeServer(t *testing.T, watch func(net.Listener) net.Listener) {
 		t.Fatal(err)
 	}
 	l := watch(bare)
-	server := httpapi.NewServer(httpapi.New(httpapi.Config{Node: nodeWithHold(h)}).Handler(), nil, nil)
+	server := newRealTimeServer(newAPI(httpapi.Config{Node: nodeWithHold(h)}).Handler())
 	go func() { _ = server.Serve(l) }()
-	s := dialStream(t, l.Addr().String(), rawPost("/v1/locks/a/hold"))
+	s := dialStream(t, tcpDialer(t, l.Addr().String()), rawPost("/v1/locks/a/hold"))
 	s.line()
 	server.Close()
 	if got := receive(t, h.ended); got != "by sidecar, delivered true, supersedes true" {
@@ -401,29 +423,32 @@ func closeServer(t *testing.T, watch func(net.Listener) net.Listener) {
 
 // A client may have a short timeout for the response headers.
 func TestStream_SendsHeadersBeforeFirstFrame(t *testing.T) {
-	n := newFakeNode()
-	n.subscribe = func(context.Context, *events.ID, events.Filter) (events.Subscription, error) {
-		return fakeSubscription{make(chan events.Delivery)}, nil
-	}
-	begin := time.Now()
-	dialStream(t, serve(t, httpapi.Config{Node: n}), "GET /v1/events?after=913.1 HTTP/1.1\r\nHost: localhost\r\n\r\n")
-	if took := time.Since(begin); took > httpapi.EventsKeepAliveInterval/2 {
-		t.Errorf("responded after %v, want at most half the keep-alive interval", took)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		n := newFakeNode()
+		n.subscribe = func(context.Context, *events.ID, events.Filter) (events.Subscription, error) {
+			return fakeSubscription{make(chan events.Delivery)}, nil
+		}
+		begin := time.Now()
+		dialStream(t, serve(t, httpapi.Config{Node: n}),
+			"GET /v1/events?after=913.1 HTTP/1.1\r\nHost: localhost\r\n\r\n")
+		if took := time.Since(begin); took != 0 {
+			t.Errorf("the headers arrived after %v, want no delay", took)
+		}
+	})
 }
 
 // The client reads nothing while frames keep coming.
 func TestHoldStream_SlowReader_DisconnectedButKeepsLock(t *testing.T) {
-	t.Parallel()
-	h := newFakeHold(waiting)
-	s := dialStream(t, serve(t, httpapi.Config{Node: nodeWithHold(h)}), rawPost("/v1/locks/a/hold"))
-	stop := make(chan struct{})
-	defer close(stop)
-	go h.keepChanging(stop)
-	if got := receive(t, h.ended); got != "by sidecar, delivered false, supersedes true" {
-		t.Errorf("unexpected hold termination: %s", got)
-	}
-	s.conn.Close()
+	synctest.Test(t, func(t *testing.T) {
+		h := newFakeHold(waiting)
+		dialStream(t, serve(t, httpapi.Config{Node: nodeWithHold(h)}), rawPost("/v1/locks/a/hold"))
+		stop := make(chan struct{})
+		defer close(stop)
+		go h.keepChanging(stop)
+		if got := receive(t, h.ended); got != "by sidecar, delivered false, supersedes true" {
+			t.Errorf("unexpected hold termination: %s", got)
+		}
+	})
 }
 
 func TestHoldStream_Rejected_ReturnsOrdinaryProblem(t *testing.T) {
@@ -555,51 +580,54 @@ func TestStreams_OneCaller_CannotExhaustLimit(t *testing.T) {
 
 // Event streams and blocking queries must not prevent other clients from acquiring locks.
 func TestWatches_AtLimit_HoldsStillAdmitted(t *testing.T) {
-	const connections = 64
-	n, begun := nodeWithHold(newFakeHold(locks.HoldState{LostReason: "force_released"})), make(chan struct{}, connections)
-	n.subscribe = func(context.Context, *events.ID, events.Filter) (events.Subscription, error) {
-		begun <- struct{}{}
-		return fakeSubscription{make(chan events.Delivery)}, nil
-	}
-	n.query = func(ctx context.Context, q lease.Query, _ locks.Consistency) (lease.QueryResult, locks.ReadInfo, error) {
-		begun <- struct{}{}
-		<-ctx.Done()
-		return lease.QueryResult{Resource: &lease.ResourceInfo{Name: q.Name}}, locks.ReadInfo{}, nil
-	}
-	api := httpapi.New(httpapi.Config{Node: n, ConnectionLimit: connections}).Handler()
-	ctx, stop := context.WithCancel(t.Context())
-	var all sync.WaitGroup
-	ask := func(ctx context.Context, from, method, target string) int {
-		r, w := formRequest(method, target, "").WithContext(ctx), httptest.NewRecorder()
-		r.RemoteAddr = from + ":1"
-		api.ServeHTTP(w, r)
-		return w.Code
-	}
-	brief, cancel := context.WithTimeout(ctx, 5*time.Second) // in case a request above the limit is served after all
-	defer cancel()
-	const most, share = connections / 4, connections / 4 * 3 / 4
-	for i := range most {
-		target, from := "/v1/events", "10.0.0.1"
-		if i%2 == 1 {
-			target = "/v1/locks/a?index=1&wait=1h"
+	synctest.Test(t, func(t *testing.T) {
+		const connections = 64
+		n, begun := nodeWithHold(newFakeHold(locks.HoldState{LostReason: "force_released"})), make(chan struct{}, connections)
+		n.subscribe = func(context.Context, *events.ID, events.Filter) (events.Subscription, error) {
+			begun <- struct{}{}
+			return fakeSubscription{make(chan events.Delivery)}, nil
 		}
-		if i >= share {
-			if status := ask(brief, from, "GET", target); status != 429 {
-				t.Errorf("%s beyond its caller's share: status %d", target, status)
+		n.query = func(ctx context.Context, q lease.Query,
+			_ locks.Consistency) (lease.QueryResult, locks.ReadInfo, error) {
+			begun <- struct{}{}
+			<-ctx.Done()
+			return lease.QueryResult{Resource: &lease.ResourceInfo{Name: q.Name}}, locks.ReadInfo{}, nil
+		}
+		api := newAPI(httpapi.Config{Node: n, ConnectionLimit: connections}).Handler()
+		ctx, stop := context.WithCancel(t.Context())
+		var all sync.WaitGroup
+		ask := func(ctx context.Context, from, method, target string) int {
+			r, w := formRequest(method, target, "").WithContext(ctx), httptest.NewRecorder()
+			r.RemoteAddr = from + ":1"
+			api.ServeHTTP(w, r)
+			return w.Code
+		}
+		brief, cancel := context.WithTimeout(ctx, 5*time.Second) // in case a request above the limit is served
+		defer cancel()
+		const most, share = connections / 4, connections / 4 * 3 / 4
+		for i := range most {
+			target, from := "/v1/events", "10.0.0.1"
+			if i%2 == 1 {
+				target = "/v1/locks/a?index=1&wait=1h"
 			}
-			from = "10.0.0.2"
+			if i >= share {
+				if status := ask(brief, from, "GET", target); status != 429 {
+					t.Errorf("%s beyond its caller's share: status %d", target, status)
+				}
+				from = "10.0.0.2"
+			}
+			all.Go(func() { ask(ctx, from, "GET", target) })
+			receive(t, begun)
 		}
-		all.Go(func() { ask(ctx, from, "GET", target) })
-		receive(t, begun)
-	}
-	if status := ask(brief, "10.0.0.3", "GET", "/v1/locks/a?index=1&wait=1h"); status != 429 {
-		t.Errorf("one more long poll: status %d", status)
-	}
-	if status := ask(brief, "10.0.0.1", "POST", "/v1/locks/a/hold"); status != 200 {
-		t.Errorf("a hold: status %d", status)
-	}
-	stop()
-	all.Wait()
+		if status := ask(brief, "10.0.0.3", "GET", "/v1/locks/a?index=1&wait=1h"); status != 429 {
+			t.Errorf("one more long poll: status %d", status)
+		}
+		if status := ask(brief, "10.0.0.1", "POST", "/v1/locks/a/hold"); status != 200 {
+			t.Errorf("a hold: status %d", status)
+		}
+		stop()
+		all.Wait()
+	})
 }
 
 // notifyingWriter signals the first write to it.

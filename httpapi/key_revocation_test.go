@@ -60,36 +60,39 @@ func TestKeyRevoked_Streams_CloseWithoutRelease(t *testing.T) {
 		},
 	} {
 		t.Run(what, func(t *testing.T) {
-			ring := newKeyring(t, apitest.AuthFile)
-			h := newFakeHold(holding)
-			node := nodeWithHold(h)
-			node.subscribe = func(context.Context, *events.ID, events.Filter) (events.Subscription, error) {
-				return fakeSubscription{make(chan events.Delivery)}, nil
-			}
-			addr := serve(t, httpapi.Config{Node: node, Keys: ring})
-			events := dialStream(t, addr, rawGet("/v1/events", apitest.TeamReadWriteKey))
-			others := dialStream(t, addr, rawGet("/v1/events", apitest.AllPermissionsKey))
-			s := dialStream(t, addr, rawPost("/v1/locks/team-a/hold", "Authorization: Bearer "+apitest.TeamReadWriteKey))
-			s.line()
-			loadKeys(t, ring, []byte(apitest.AuthFile+"# nothing else\n"))
-			loadKeys(t, ring, after(t))
-			if got := receive(t, h.ended); got != "by sidecar, delivered true, supersedes true" {
-				t.Errorf("unexpected hold termination: %s", got)
-			}
-			for _, ended := range []*streamClient{s, events} {
-				if rest, err := io.ReadAll(ended.in); err != nil || len(rest) > 0 {
-					t.Errorf("after its key was gone: %q %v", rest, err)
+			synctest.Test(t, func(t *testing.T) {
+				ring := newKeyring(t, apitest.AuthFile)
+				h := newFakeHold(holding)
+				node := nodeWithHold(h)
+				node.subscribe = func(context.Context, *events.ID, events.Filter) (events.Subscription, error) {
+					return fakeSubscription{make(chan events.Delivery)}, nil
 				}
-			}
-			again := dialStream(t, addr, rawPost("/v1/locks/team-a/hold", "Authorization: Bearer "+apitest.TeamReadWriteKey))
-			if status := again.resp.StatusCode; status != 401 && status != 403 {
-				t.Errorf("reconnect: got status %d, want 401 or 403", status)
-			}
-			select {
-			case err := <-readAsync(others):
-				t.Errorf("another key's stream was also closed: %v", err)
-			case <-time.After(50 * time.Millisecond):
-			}
+				dial := serve(t, httpapi.Config{Node: node, Keys: ring})
+				events := dialStream(t, dial, rawGet("/v1/events", apitest.TeamReadWriteKey))
+				others := dialStream(t, dial, rawGet("/v1/events", apitest.AllPermissionsKey))
+				hold := rawPost("/v1/locks/team-a/hold", "Authorization: Bearer "+apitest.TeamReadWriteKey)
+				s := dialStream(t, dial, hold)
+				s.line()
+				loadKeys(t, ring, []byte(apitest.AuthFile+"# nothing else\n"))
+				loadKeys(t, ring, after(t))
+				if got := receive(t, h.ended); got != "by sidecar, delivered true, supersedes true" {
+					t.Errorf("unexpected hold termination: %s", got)
+				}
+				for _, ended := range []*streamClient{s, events} {
+					if rest, err := io.ReadAll(ended.in); err != nil || len(rest) > 0 {
+						t.Errorf("after its key was gone: %q %v", rest, err)
+					}
+				}
+				again := dialStream(t, dial, hold)
+				if status := again.resp.StatusCode; status != 401 && status != 403 {
+					t.Errorf("reconnect: got status %d, want 401 or 403", status)
+				}
+				select {
+				case err := <-readAsync(others):
+					t.Errorf("another key's stream was also closed: %v", err)
+				case <-time.After(50 * time.Millisecond):
+				}
+			})
 		})
 	}
 }
@@ -125,56 +128,59 @@ func TestKeyRevoked_BlockingRequests_AreCanceled(t *testing.T) {
 		{"a local long poll, which gets a response", "GET", "/v1/locks/team-a?index=5&wait=24h&consistency=local", true, 401, "unauthenticated"},
 	} {
 		t.Run(c.what, func(t *testing.T) {
-			ring := newKeyring(t, apitest.AuthFile)
-			waits, causes := make(chan struct{}), make(chan error, 1)
-			wait := func(ctx context.Context) error {
-				close(waits)
-				<-ctx.Done()
-				causes <- context.Cause(ctx)
-				return &raftnode.Error{Code: raftnode.CodeOutcomeUnknown, Detail: "client disconnected", Err: ctx.Err()}
-			}
-			node := newFakeNode()
-			node.acquire = func(ctx context.Context, command lease.Command, _ time.Duration) (locks.TimedResult, error) {
-				err := wait(ctx)
-				if c.granted {
-					return grantedResult(command), nil
+			synctest.Test(t, func(t *testing.T) {
+				ring := newKeyring(t, apitest.AuthFile)
+				waits, causes := make(chan struct{}), make(chan error, 1)
+				wait := func(ctx context.Context) error {
+					close(waits)
+					<-ctx.Done()
+					causes <- context.Cause(ctx)
+					return &raftnode.Error{Code: raftnode.CodeOutcomeUnknown, Detail: "client disconnected",
+						Err: ctx.Err()}
 				}
-				return locks.TimedResult{}, err
-			}
-			node.do = func(ctx context.Context, _ lease.Command) (locks.TimedResult, error) {
-				return locks.TimedResult{}, wait(ctx)
-			}
-			node.query = func(ctx context.Context, _ lease.Query, _ locks.Consistency) (lease.QueryResult, locks.ReadInfo,
-				error) {
-				err := wait(ctx)
-				if c.granted {
-					err = nil
+				node := newFakeNode()
+				node.acquire = func(ctx context.Context, command lease.Command, _ time.Duration) (locks.TimedResult, error) {
+					err := wait(ctx)
+					if c.granted {
+						return grantedResult(command), nil
+					}
+					return locks.TimedResult{}, err
 				}
-				return lease.QueryResult{Index: 9, Resource: &lease.ResourceInfo{Name: "team-a"}}, locks.ReadInfo{Index: 9}, err
-			}
-			h := httpapi.New(httpapi.Config{Node: node, Keys: ring}).Handler()
-			w, done := httptest.NewRecorder(), make(chan struct{})
-			r := withKey(formRequest(c.method, c.target, ""), apitest.TeamReadWriteKey)
-			go func() { defer close(done); h.ServeHTTP(w, r) }()
-			receive(t, waits)
-			loadKeys(t, ring, keysFileWithout(t, "reader")) // revoke an unrelated key
-			select {
-			case err := <-causes:
-				t.Fatalf("revoking an unrelated key canceled the wait: %v", err)
-			case <-time.After(30 * time.Millisecond):
-			}
-			loadKeys(t, ring, keysFileWithout(t, "team"))
-			if err := receive(t, causes); err != context.Canceled {
-				t.Errorf("wait error = %v, want context.Canceled, as for a client disconnect", err)
-			}
-			receive(t, done)
-			resp := w.Result()
-			openAPIChecker(t).Validate(t, r, resp)
-			d := decodeProblem(t, resp)
-			if resp.StatusCode != c.status || d.Code != c.code ||
-				!strings.Contains(d.Detail, "was removed, or had its permissions changed") || c.status == 504 && d.Lease == "" {
-				t.Errorf("%d %+v", resp.StatusCode, d)
-			}
+				node.do = func(ctx context.Context, _ lease.Command) (locks.TimedResult, error) {
+					return locks.TimedResult{}, wait(ctx)
+				}
+				node.query = func(ctx context.Context, _ lease.Query, _ locks.Consistency) (lease.QueryResult, locks.ReadInfo,
+					error) {
+					err := wait(ctx)
+					if c.granted {
+						err = nil
+					}
+					return lease.QueryResult{Index: 9, Resource: &lease.ResourceInfo{Name: "team-a"}}, locks.ReadInfo{Index: 9}, err
+				}
+				h := httpapi.New(httpapi.Config{Node: node, Keys: ring}).Handler()
+				w, done := httptest.NewRecorder(), make(chan struct{})
+				r := withKey(formRequest(c.method, c.target, ""), apitest.TeamReadWriteKey)
+				go func() { defer close(done); h.ServeHTTP(w, r) }()
+				receive(t, waits)
+				loadKeys(t, ring, keysFileWithout(t, "reader")) // revoke an unrelated key
+				select {
+				case err := <-causes:
+					t.Fatalf("revoking an unrelated key canceled the wait: %v", err)
+				case <-time.After(30 * time.Millisecond):
+				}
+				loadKeys(t, ring, keysFileWithout(t, "team"))
+				if err := receive(t, causes); err != context.Canceled {
+					t.Errorf("wait error = %v, want context.Canceled, as for a client disconnect", err)
+				}
+				receive(t, done)
+				resp := w.Result()
+				openAPIChecker(t).Validate(t, r, resp)
+				d := decodeProblem(t, resp)
+				if resp.StatusCode != c.status || d.Code != c.code ||
+					!strings.Contains(d.Detail, "was removed, or had its permissions changed") || c.status == 504 && d.Lease == "" {
+					t.Errorf("%d %+v", resp.StatusCode, d)
+				}
+			})
 		})
 	}
 }

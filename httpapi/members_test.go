@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/sidelock/sidelock/httpapi"
@@ -35,39 +36,41 @@ func wantRejection(t *testing.T, resp *http.Response, status int, code string) {
 }
 
 func TestRemoveMember_Admin_Succeeds(t *testing.T) {
-	node := newFakeNode()
-	var removed []string
-	node.remove = func(ctx context.Context, id string) error {
-		if deadline, _ := ctx.Deadline(); time.Until(deadline) < 10*time.Second {
-			t.Errorf("the removal has %v to replace the member, want at least 10s", time.Until(deadline))
+	synctest.Test(t, func(t *testing.T) {
+		node := newFakeNode()
+		var removed []string
+		node.remove = func(ctx context.Context, id string) error {
+			if deadline, _ := ctx.Deadline(); time.Until(deadline) < 10*time.Second {
+				t.Errorf("the removal has %v to replace the member, want at least 10s", time.Until(deadline))
+			}
+			removed = append(removed, id)
+			return nil
 		}
-		removed = append(removed, id)
-		return nil
-	}
-	var log bytes.Buffer
-	api := httpapi.New(httpapi.Config{Node: node, Logger: slog.New(slog.NewTextHandler(&log, nil))})
-	resp := doRequest(t, api.AdminHandler(), formRequest("DELETE", "/v1/cluster/members/id-2", ""))
-	want := `{"state":"removed","name":"n2","id":"id-2","address":null,"role":"voter","healthy":false}` + "\n"
-	if got := bodyOf(t, resp); resp.StatusCode != 200 || got != want {
-		t.Errorf("%d %s\nwant %s", resp.StatusCode, got, want)
-	}
-	if !strings.Contains(log.String(), "member removed") || !strings.Contains(log.String(), "name=n2") {
-		t.Errorf("log does not record the removal: %s", log.String())
-	}
-	resp = doRequest(t, api.AdminHandler(), formRequest("DELETE", "/v1/cluster/members/n_unknown.here", ""))
-	if got := bodyOf(t, resp); resp.StatusCode != 200 || !strings.Contains(got, `"name":"n_unknown.here"`) ||
-		!strings.Contains(got, `"role":null`) {
-		t.Errorf("removing a member that this node does not know: %d %s", resp.StatusCode, got)
-	}
-	if strings.Join(removed, " ") != "id-2 n_unknown.here" {
-		t.Errorf("removed %v", removed)
-	}
-	for _, h := range []http.Handler{api.Handler(), api.UnixSocketHandler()} {
-		wantRejection(t, doRequest(t, h, formRequest("DELETE", "/v1/cluster/members/id-2", "")), 403, "forbidden")
-	}
-	if len(removed) != 2 {
-		t.Errorf("removed although it was forbidden: %v", removed)
-	}
+		var log bytes.Buffer
+		api := httpapi.New(httpapi.Config{Node: node, Logger: slog.New(slog.NewTextHandler(&log, nil))})
+		resp := doRequest(t, api.AdminHandler(), formRequest("DELETE", "/v1/cluster/members/id-2", ""))
+		want := `{"state":"removed","name":"n2","id":"id-2","address":null,"role":"voter","healthy":false}` + "\n"
+		if got := bodyOf(t, resp); resp.StatusCode != 200 || got != want {
+			t.Errorf("%d %s\nwant %s", resp.StatusCode, got, want)
+		}
+		if !strings.Contains(log.String(), "member removed") || !strings.Contains(log.String(), "name=n2") {
+			t.Errorf("log does not record the removal: %s", log.String())
+		}
+		resp = doRequest(t, api.AdminHandler(), formRequest("DELETE", "/v1/cluster/members/n_unknown.here", ""))
+		if got := bodyOf(t, resp); resp.StatusCode != 200 || !strings.Contains(got, `"name":"n_unknown.here"`) ||
+			!strings.Contains(got, `"role":null`) {
+			t.Errorf("removing a member that this node does not know: %d %s", resp.StatusCode, got)
+		}
+		if strings.Join(removed, " ") != "id-2 n_unknown.here" {
+			t.Errorf("removed %v", removed)
+		}
+		for _, h := range []http.Handler{api.Handler(), api.UnixSocketHandler()} {
+			wantRejection(t, doRequest(t, h, formRequest("DELETE", "/v1/cluster/members/id-2", "")), 403, "forbidden")
+		}
+		if len(removed) != 2 {
+			t.Errorf("removed although it was forbidden: %v", removed)
+		}
+	})
 }
 
 func TestRemoveMember_Rejected_ReportsReason(t *testing.T) {

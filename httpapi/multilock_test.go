@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/sidelock/sidelock/api"
@@ -29,20 +30,23 @@ func TestMultiLock_Names_AreSortedAndReturned(t *testing.T) {
 }
 
 func TestMultiLock_HoldWithoutWait_WaitsOneMinute(t *testing.T) {
-	node := newFakeNode()
-	waits := make(chan time.Duration, 3)
-	node.hold = func(_ context.Context, _ lease.Command, wait time.Duration) (locks.Hold, locks.TimedResult, error) {
-		waits <- wait
-		return nil, locks.TimedResult{Result: lease.Result{Code: lease.LockHeld}}, nil
-	}
-	c := openPipeline(t, serve(t, httpapi.Config{Node: node}))
-	for wait, want := range map[string]time.Duration{"": time.Minute, `,"wait":"0s"`: 0, `,"wait":"5s"`: 5 * time.Second} {
-		c.send(`{"id":1,"op":"hold","names":["a","b"]` + wait + `}`)
-		c.wantResponse(1, 423)
-		if got := receive(t, waits); got != want {
-			t.Errorf("%s: waits for %v", wait, got)
+	synctest.Test(t, func(t *testing.T) {
+		node := newFakeNode()
+		waits := make(chan time.Duration, 3)
+		node.hold = func(_ context.Context, _ lease.Command,
+			wait time.Duration) (locks.Hold, locks.TimedResult, error) {
+			waits <- wait
+			return nil, locks.TimedResult{Result: lease.Result{Code: lease.LockHeld}}, nil
 		}
-	}
+		c := openPipeline(t, serve(t, httpapi.Config{Node: node}))
+		for wait, want := range map[string]time.Duration{"": time.Minute, `,"wait":"0s"`: 0, `,"wait":"5s"`: 5 * time.Second} {
+			c.send(`{"id":1,"op":"hold","names":["a","b"]` + wait + `}`)
+			c.wantResponse(1, 423)
+			if got := receive(t, waits); got != want {
+				t.Errorf("%s: waits for %v", wait, got)
+			}
+		}
+	})
 }
 
 func TestMultiLock_OneNameOutOfScope_IsForbidden(t *testing.T) {
@@ -55,23 +59,25 @@ func TestMultiLock_OneNameOutOfScope_IsForbidden(t *testing.T) {
 }
 
 func TestMultiLock_Pipeline_AcceptsNames(t *testing.T) {
-	n := newFakeNode()
-	c := openPipeline(t, serve(t, httpapi.Config{Node: n}))
-	c.send(`{"id":1,"op":"acquire","names":["b","a"],"lease":"` + clientLeaseID + `"}`)
-	c.wantResponse(1, 201, "name", "a", "names", "[a b]")
-	if got := n.lastCommand(t); !slices.Equal(got.Names(), []string{"a", "b"}) {
-		t.Errorf("%v", got)
-	}
-	for line, code := range map[string]string{
-		`{"id":2,"op":"hold","names":["b","a"],"name":"a"}`:  "invalid_request",
-		`{"id":2,"op":"hold","names":["b","a"],"wait":"2m"}`: "invalid_wait",
-		`{"id":2,"op":"acquire","names":["a","a"]}`:          "invalid_name",
-		`{"id":2,"op":"renew","names":["a","b"]}`:            "invalid_request",
-		`{"id":2,"op":"hold","names":"a,b"}`:                 "invalid_name",
-		`{"id":2,"op":"hold","names":["a",5]}`:               "invalid_name",
-		`{"id":2,"op":"hold","names":["a\n","c"]}`:           "invalid_name",
-	} {
-		c.send(line)
-		c.wantResponse(2, 400, "code", code)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		n := newFakeNode()
+		c := openPipeline(t, serve(t, httpapi.Config{Node: n}))
+		c.send(`{"id":1,"op":"acquire","names":["b","a"],"lease":"` + clientLeaseID + `"}`)
+		c.wantResponse(1, 201, "name", "a", "names", "[a b]")
+		if got := n.lastCommand(t); !slices.Equal(got.Names(), []string{"a", "b"}) {
+			t.Errorf("%v", got)
+		}
+		for line, code := range map[string]string{
+			`{"id":2,"op":"hold","names":["b","a"],"name":"a"}`:  "invalid_request",
+			`{"id":2,"op":"hold","names":["b","a"],"wait":"2m"}`: "invalid_wait",
+			`{"id":2,"op":"acquire","names":["a","a"]}`:          "invalid_name",
+			`{"id":2,"op":"renew","names":["a","b"]}`:            "invalid_request",
+			`{"id":2,"op":"hold","names":"a,b"}`:                 "invalid_name",
+			`{"id":2,"op":"hold","names":["a",5]}`:               "invalid_name",
+			`{"id":2,"op":"hold","names":["a\n","c"]}`:           "invalid_name",
+		} {
+			c.send(line)
+			c.wantResponse(2, 400, "code", code)
+		}
+	})
 }

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"unicode"
 
 	"github.com/sidelock/sidelock/api"
@@ -83,15 +84,17 @@ func TestMultiLock_NamesWithCommas_AreNotSplit(t *testing.T) {
 
 // JSON needs two bytes for a backslash, which is the most that it needs for any byte of a name.
 func TestPipeline_LongestNames_FitInOneLine(t *testing.T) {
-	node := newFakeNode()
-	c := openPipeline(t, serve(t, httpapi.Config{Node: node}))
-	var names []string
-	for i := range lease.MaxLocksPerAcquire {
-		names = append(names, `"`+string(rune('a'+i))+strings.Repeat(`\\`, lease.MaxNameLen-1)+`"`)
-	}
-	c.send(`{"id":1,"op":"acquire","names":[` + strings.Join(names, ",") + `],"metadata":{"k":"` +
-		strings.Repeat("v", lease.MaxMetadataBytes-1) + `"}}`)
-	c.wantResponse(1, 201)
+	synctest.Test(t, func(t *testing.T) {
+		node := newFakeNode()
+		c := openPipeline(t, serve(t, httpapi.Config{Node: node}))
+		var names []string
+		for i := range lease.MaxLocksPerAcquire {
+			names = append(names, `"`+string(rune('a'+i))+strings.Repeat(`\\`, lease.MaxNameLen-1)+`"`)
+		}
+		c.send(`{"id":1,"op":"acquire","names":[` + strings.Join(names, ",") + `],"metadata":{"k":"` +
+			strings.Repeat("v", lease.MaxMetadataBytes-1) + `"}}`)
+		c.wantResponse(1, 201)
+	})
 }
 
 // The Go client cannot import the state machine, so it has its own implementation of the rule.

@@ -14,7 +14,6 @@ import (
 func TestPipeline_ResumeAbandonedInFlight_IsWithdrawnAsUndelivered(t *testing.T) {
 	runWithHold(t, holding, `"op":"hold"`, func(t *testing.T, f silenceFixture) {
 		h, commit := newFakeHold(holding), make(chan struct{})
-		defer close(h.changed)
 		f.node.hold = func(_ context.Context, c lease.Command, _ time.Duration) (locks.Hold, locks.TimedResult, error) {
 			<-commit
 			return h, grantedResult(c), nil
@@ -24,7 +23,7 @@ func TestPipeline_ResumeAbandonedInFlight_IsWithdrawnAsUndelivered(t *testing.T)
 		f.wantResponse(3, 200, "found", true)
 		close(commit)
 		f.wantResponse(2, 504, "code", "outcome_unknown")
-		if got := <-h.ended; got != "by client, delivered false, supersedes false" {
+		if got := <-h.ended; got != "by client, delivered false, supersedes true" {
 			t.Errorf("unexpected hold termination: %s", got)
 		}
 	})

@@ -13,7 +13,6 @@ import (
 	"github.com/sidelock/sidelock/httpapi"
 	"github.com/sidelock/sidelock/lease"
 	"github.com/sidelock/sidelock/raftnode/locks"
-	"github.com/sidelock/sidelock/test/support/simnet"
 )
 
 // silenceFixture is a pipeline with one hold, in fake time. The hold's TTL is 15 s.
@@ -27,26 +26,11 @@ type silenceFixture struct {
 // runWithHold opens a hold with the given JSON fields, reads the first response, and calls test.
 func runWithHold(t *testing.T, state locks.HoldState, fields string, test func(*testing.T, silenceFixture)) {
 	synctest.Test(t, func(t *testing.T) {
-		network := simnet.New()
-		defer network.Close()
-		l, err := network.Host("sidecar").Listen("sidecar:1")
-		if err != nil {
-			t.Fatal(err)
-		}
 		f := silenceFixture{hold: newFakeHold(state), audit: &safeBuffer{}}
-		defer close(f.hold.changed)
 		f.node = nodeWithHold(f.hold)
-		s := httpapi.NewServer(httpapi.New(httpapi.Config{Node: f.node, Clock: synctestClock{time.Now()},
-			AuditLogger: slog.New(slog.NewTextHandler(f.audit, nil))}).Handler(), nil, nil)
-		go func() { _ = s.Serve(l) }()
-		defer s.Close()
-		conn, err := network.Host("client").Dial(t.Context(), "sidecar:1")
-		if err != nil {
-			t.Fatal(err)
-		}
-		f.pipelineClient = pipelineClient{startStream(t, conn,
-			"POST /v1/pipeline HTTP/1.1\r\nHost: localhost\r\nTransfer-Encoding: chunked\r\n\r\n")}
-		if err := conn.SetDeadline(time.Now().Add(time.Hour)); err != nil {
+		audit := slog.New(slog.NewTextHandler(f.audit, nil))
+		f.pipelineClient = openPipeline(t, serve(t, httpapi.Config{Node: f.node, AuditLogger: audit}))
+		if err := f.conn.SetDeadline(time.Now().Add(time.Hour)); err != nil {
 			t.Fatal(err)
 		}
 		f.send(`{"id":1,"name":"a","lease":"` + clientLeaseID + `",` + fields + `}`)
@@ -200,11 +184,14 @@ func TestPipeline_KeepAliveReadJustAfterLimit_KeepsHold(t *testing.T) {
 }
 
 func TestPipeline_InvalidMaxSilence_IsRejected(t *testing.T) {
-	c := openPipeline(t, serve(t, httpapi.Config{Node: newFakeNode()}))
-	for _, value := range []string{`"14s"`, `"20s","ttl":"30s"`, `"0s"`, `"-20s"`, `"25h"`, `"20"`, `"never"`, `20`} {
-		c.send(`{"id":1,"op":"hold","name":"a","max_silence":` + value + `}`)
-		c.wantResponse(1, 400, "code", "invalid_ttl", "param", "max_silence")
-	}
-	c.send(`{"id":1,"op":"acquire","name":"a","max_silence":"1m"}`)
-	c.wantResponse(1, 400, "code", "invalid_request")
+	synctest.Test(t, func(t *testing.T) {
+		c := openPipeline(t, serve(t, httpapi.Config{Node: newFakeNode()}))
+		for _, value := range []string{`"14s"`, `"20s","ttl":"30s"`, `"0s"`, `"-20s"`, `"25h"`,
+			`"20"`, `"never"`, `20`} {
+			c.send(`{"id":1,"op":"hold","name":"a","max_silence":` + value + `}`)
+			c.wantResponse(1, 400, "code", "invalid_ttl", "param", "max_silence")
+		}
+		c.send(`{"id":1,"op":"acquire","name":"a","max_silence":"1m"}`)
+		c.wantResponse(1, 400, "code", "invalid_request")
+	})
 }

@@ -25,16 +25,15 @@ import (
 	"github.com/sidelock/sidelock/raftnode"
 	"github.com/sidelock/sidelock/raftnode/locks"
 	"github.com/sidelock/sidelock/test/support/apitest"
-	"github.com/sidelock/sidelock/test/support/simnet"
 )
 
 // pipelineClient sends requests and reads responses over one connection.
 type pipelineClient struct{ *streamClient }
 
-func openPipeline(t *testing.T, addr string, header ...string) pipelineClient {
+func openPipeline(t *testing.T, dial dialer, header ...string) pipelineClient {
 	t.Helper()
-	return pipelineClient{dialStream(t, addr, "POST /v1/pipeline HTTP/1.1\r\nHost: localhost\r\nTransfer-Encoding: chunked\r\n"+
-		strings.Join(append(header, ""), "\r\n")+"\r\n")}
+	header = append(header, "Transfer-Encoding: chunked")
+	return pipelineClient{dialStream(t, dial, rawPost("/v1/pipeline", header...))}
 }
 
 func (c pipelineClient) send(lines ...string) {
@@ -81,328 +80,348 @@ func (c pipelineClient) wantResponse(id int, outcome any, fields ...any) {
 }
 
 func TestPipeline_EachOperation_MatchesUnaryResponse(t *testing.T) {
-	n := newFakeNode()
-	c := openPipeline(t, serve(t, httpapi.Config{Node: n}))
-	c.send(`{"id":1,"op":"acquire","name":"order-7","ttl":"30s","lease":"` + clientLeaseID + `","metadata":{"a":"b"}}`)
-	c.wantResponse(1, 201, "name", "order-7", "state", "held", "lease", clientLeaseID, "ttl_ms", 30000)
-	if got := n.lastCommand(t); got.Op != lease.OpAcquire || got.TTL != 30*time.Second || len(got.Metadata) != 1 {
-		t.Errorf("%+v", got)
-	}
-	c.send(`{"name":"order-7","lease":"` + clientLeaseID + `","op":"renew","id":2}`)
-	c.wantResponse(2, 200, "state", "held")
-	c.send(`{"id":3,"op":"release","name":"order-7","lease":"` + clientLeaseID + `","not_started":true}`)
-	c.wantResponse(3, 200, "state", "released")
-	if got := n.lastCommand(t); got.Op != lease.OpRelease || !got.JobNotStarted {
-		t.Errorf("%+v", got)
-	}
-	c.send(`{"id":4,"op":"cancel","request_id":1}`)
-	c.wantResponse(4, 200, "found", false)
-	c.closeBody()
-	if rest, err := io.ReadAll(c.in); err != nil || len(rest) > 0 {
-		t.Errorf("after the end: %q %v", rest, err)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		n := newFakeNode()
+		c := openPipeline(t, serve(t, httpapi.Config{Node: n}))
+		c.send(`{"id":1,"op":"acquire","name":"order-7","ttl":"30s","lease":"` + clientLeaseID +
+			`","metadata":{"a":"b"}}`)
+		c.wantResponse(1, 201, "name", "order-7", "state", "held", "lease", clientLeaseID, "ttl_ms", 30000)
+		if got := n.lastCommand(t); got.Op != lease.OpAcquire || got.TTL != 30*time.Second || len(got.Metadata) != 1 {
+			t.Errorf("%+v", got)
+		}
+		c.send(`{"name":"order-7","lease":"` + clientLeaseID + `","op":"renew","id":2}`)
+		c.wantResponse(2, 200, "state", "held")
+		c.send(`{"id":3,"op":"release","name":"order-7","lease":"` + clientLeaseID + `","not_started":true}`)
+		c.wantResponse(3, 200, "state", "released")
+		if got := n.lastCommand(t); got.Op != lease.OpRelease || !got.JobNotStarted {
+			t.Errorf("%+v", got)
+		}
+		c.send(`{"id":4,"op":"cancel","request_id":1}`)
+		c.wantResponse(4, 200, "found", false)
+		c.closeBody()
+		if rest, err := io.ReadAll(c.in); err != nil || len(rest) > 0 {
+			t.Errorf("after the end: %q %v", rest, err)
+		}
+	})
 }
 
 func TestPipeline_InvalidLine_RejectsOnlyThatRequest(t *testing.T) {
-	c := openPipeline(t, serve(t, httpapi.Config{Node: newFakeNode()}))
-	for _, tc := range []struct {
-		line, code, param string
-		id                int
-	}{
-		{`nonsense`, "invalid_request", "", 0},
-		{`[]`, "invalid_request", "", 0},
-		{`{"id":5,"op":"acquire","name":"a"} x`, "invalid_request", "", 0},
-		{`{"op":"acquire","name":"a"}`, "invalid_request", "id", 0},
-		{`{"id":"5","op":"acquire","name":"a"}`, "invalid_request", "id", 0},
-		{`{"id":5,"op":"steal","name":"a"}`, "invalid_request", "op", 5},
-		{`{"id":5,"op":"acquire"}`, "invalid_request", "name", 5},
-		{`{"id":5,"op":"acquire","name":".."}`, "invalid_name", "name", 5},
-		{`{"ttl":"15","id":5,"op":"acquire","name":"a"}`, "invalid_ttl", "ttl", 5},
-		{`{"id":5,"op":"acquire","name":"a","token":7}`, "invalid_request", "", 5},
-		{`{"id":5,"op":"acquire","name":"a","reason":"x"}`, "invalid_request", "reason", 5},
-		{`{"id":5,"op":"renew","name":"a"}`, "invalid_lease", "lease", 5},
-		{`{"id":5,"op":"acquire","name":"a","owner":"` + strings.Repeat("x", 20<<10) + `"}`, "body_too_large", "", 0},
-	} {
-		c.send(tc.line)
-		want := []any{"code", tc.code}
-		if tc.param != "" {
-			want = append(want, "param", tc.param)
+	synctest.Test(t, func(t *testing.T) {
+		c := openPipeline(t, serve(t, httpapi.Config{Node: newFakeNode()}))
+		for _, tc := range []struct {
+			line, code, param string
+			id                int
+		}{
+			{`nonsense`, "invalid_request", "", 0},
+			{`[]`, "invalid_request", "", 0},
+			{`{"id":5,"op":"acquire","name":"a"} x`, "invalid_request", "", 0},
+			{`{"op":"acquire","name":"a"}`, "invalid_request", "id", 0},
+			{`{"id":"5","op":"acquire","name":"a"}`, "invalid_request", "id", 0},
+			{`{"id":5,"op":"steal","name":"a"}`, "invalid_request", "op", 5},
+			{`{"id":5,"op":"acquire"}`, "invalid_request", "name", 5},
+			{`{"id":5,"op":"acquire","name":".."}`, "invalid_name", "name", 5},
+			{`{"ttl":"15","id":5,"op":"acquire","name":"a"}`, "invalid_ttl", "ttl", 5},
+			{`{"id":5,"op":"acquire","name":"a","token":7}`, "invalid_request", "", 5},
+			{`{"id":5,"op":"acquire","name":"a","reason":"x"}`, "invalid_request", "reason", 5},
+			{`{"id":5,"op":"renew","name":"a"}`, "invalid_lease", "lease", 5},
+			{`{"id":5,"op":"acquire","name":"a","owner":"` + strings.Repeat("x", 20<<10) + `"}`,
+				"body_too_large", "", 0},
+		} {
+			c.send(tc.line)
+			want := []any{"code", tc.code}
+			if tc.param != "" {
+				want = append(want, "param", tc.param)
+			}
+			status := 400
+			if tc.code == "body_too_large" {
+				status = 413
+			}
+			c.wantResponse(tc.id, status, want...)
 		}
-		status := 400
-		if tc.code == "body_too_large" {
-			status = 413
-		}
-		c.wantResponse(tc.id, status, want...)
-	}
-	c.send(`{"id":6,"op":"acquire","name":"a"}`)
-	c.wantResponse(6, 201)
+		c.send(`{"id":6,"op":"acquire","name":"a"}`)
+		c.wantResponse(6, 201)
+	})
 }
 
 // Requests that wait for or hold a lock do not use up the slots of other requests.
 func TestPipeline_FullOfWaiters_StillReleases(t *testing.T) {
-	n := newFakeNode()
-	n.acquireUntil = func(ctx context.Context, over <-chan struct{}) (locks.TimedResult, error) {
-		select {
-		case <-over:
-			return locks.TimedResult{Result: lease.Result{Code: lease.WaitTimeout}}, nil
-		case <-ctx.Done():
-			return locks.TimedResult{}, ctx.Err()
-		}
-	}
-	counted := make(fakeRecorder, 100_000)
-	api := httpapi.New(httpapi.Config{Node: n, Recorder: counted})
-	c := openPipeline(t, serveHandler(t, api.Handler(), nil))
-	go func() {
-		for i := range httpapi.MaxPipelineWaitingRequests + 1 {
-			line := fmt.Sprintf(`{"id":%d,"op":"acquire","name":"a","wait":"1h"}`, i+1)
-			if _, err := fmt.Fprintf(c.conn, "%x\r\n%s\n\r\n", len(line)+1, line); err != nil {
-				t.Error(err)
-				return
+	synctest.Test(t, func(t *testing.T) {
+		n := newFakeNode()
+		n.acquireUntil = func(ctx context.Context, over <-chan struct{}) (locks.TimedResult, error) {
+			select {
+			case <-over:
+				return locks.TimedResult{Result: lease.Result{Code: lease.WaitTimeout}}, nil
+			case <-ctx.Done():
+				return locks.TimedResult{}, ctx.Err()
 			}
 		}
-	}()
-	c.wantResponse(httpapi.MaxPipelineWaitingRequests+1, 429, "code", "too_many_requests", "retry_after", 1)
-	if _, waiting, held := api.PipelineStats(); waiting != httpapi.MaxPipelineWaitingRequests || held != 0 {
-		t.Errorf("%d calls wait, and %d locks are held", waiting, held)
-	}
-	c.send(`{"id":99999,"op":"release","name":"b","lease":"` + clientLeaseID + `"}`)
-	c.wantResponse(99999, 200)
-	c.send(`{"id":7,"op":"acquire","name":"a","wait":"1h"}`)
-	c.wantResponse(7, 429)
-	c.send(`{"id":99998,"op":"cancel","request_id":7}`)
-	answers := []map[string]any{c.readFields(), c.readFields()} // in any order
-	slices.SortFunc(answers, func(a, b map[string]any) int { return int(a["id"].(float64) - b["id"].(float64)) })
-	if answers[0]["code"] != "wait_timeout" || answers[1]["found"] != true {
-		t.Errorf("%v", answers)
-	}
-	c.send(`{"id":7,"op":"acquire","name":"a","wait":"1h"}`, `{"id":7,"op":"acquire","name":"a","wait":"1h"}`)
-	c.wantResponse(7, 429) // the limit is checked first
-	c.conn.Close()
-	refusals := 0
-	for refusals < 3 {
-		if receive(t, counted) == "rejection" {
-			refusals++
+		counted := make(fakeRecorder, 100_000)
+		api := newAPI(httpapi.Config{Node: n, Recorder: counted})
+		c := openPipeline(t, serveHandler(t, api.Handler(), nil))
+		go func() {
+			for i := range httpapi.MaxPipelineWaitingRequests + 1 {
+				line := fmt.Sprintf(`{"id":%d,"op":"acquire","name":"a","wait":"1h"}`, i+1)
+				if _, err := fmt.Fprintf(c.conn, "%x\r\n%s\n\r\n", len(line)+1, line); err != nil {
+					t.Error(err)
+					return
+				}
+			}
+		}()
+		c.wantResponse(httpapi.MaxPipelineWaitingRequests+1, 429, "code", "too_many_requests", "retry_after", 1)
+		if _, waiting, held := api.PipelineStats(); waiting != httpapi.MaxPipelineWaitingRequests || held != 0 {
+			t.Errorf("%d calls wait, and %d locks are held", waiting, held)
 		}
-	}
-	for {
-		if running, waiting, _ := api.PipelineStats(); running == 0 && waiting == 0 && api.OpenStreams() == 0 {
-			return
+		c.send(`{"id":99999,"op":"release","name":"b","lease":"` + clientLeaseID + `"}`)
+		c.wantResponse(99999, 200)
+		c.send(`{"id":7,"op":"acquire","name":"a","wait":"1h"}`)
+		c.wantResponse(7, 429)
+		c.send(`{"id":99998,"op":"cancel","request_id":7}`)
+		answers := []map[string]any{c.readFields(), c.readFields()} // in any order
+		slices.SortFunc(answers, func(a, b map[string]any) int { return int(a["id"].(float64) - b["id"].(float64)) })
+		if answers[0]["code"] != "wait_timeout" || answers[1]["found"] != true {
+			t.Errorf("%v", answers)
 		}
-		receive(t, counted)
-	}
+		c.send(`{"id":7,"op":"acquire","name":"a","wait":"1h"}`, `{"id":7,"op":"acquire","name":"a","wait":"1h"}`)
+		c.wantResponse(7, 429) // the limit is checked first
+		c.conn.Close()
+		refusals := 0
+		for refusals < 3 {
+			if receive(t, counted) == "rejection" {
+				refusals++
+			}
+		}
+		for {
+			if running, waiting, _ := api.PipelineStats(); running == 0 && waiting == 0 && api.OpenStreams() == 0 {
+				return
+			}
+			receive(t, counted)
+		}
+	})
 }
 
 // Reading pauses at the limit, and resumes when the running requests complete.
 func TestPipeline_TooManyRunning_AppliesBackpressure(t *testing.T) {
-	const calls = 3000
-	n, begun, goOn := newFakeNode(), make(chan struct{}, calls), make(chan struct{})
-	n.do = func(_ context.Context, c lease.Command) (locks.TimedResult, error) {
-		begun <- struct{}{}
-		<-goOn
-		return grantedResult(c), nil
-	}
-	c := openPipeline(t, serve(t, httpapi.Config{Node: n}))
-	go func() {
-		for i := range calls {
-			c.send(fmt.Sprintf(`{"id":%d,"op":"renew","name":"a","lease":"%s"}`, i+1, clientLeaseID))
+	synctest.Test(t, func(t *testing.T) {
+		const calls = 3000
+		n, begun, goOn := newFakeNode(), make(chan struct{}, calls), make(chan struct{})
+		n.do = func(_ context.Context, c lease.Command) (locks.TimedResult, error) {
+			begun <- struct{}{}
+			<-goOn
+			return grantedResult(c), nil
 		}
-		c.closeBody()
-	}()
-	for range httpapi.MaxRunningPerPipeline {
-		receive(t, begun)
-	}
-	if len(begun) > 0 {
-		t.Error("more calls run than the limit allows")
-	}
-	close(goOn)
-	seen := map[any]bool{}
-	for range calls {
-		f := c.readFields()
-		if f["status"] != 200.0 || seen[f["id"]] {
-			t.Fatalf("%v", f)
+		c := openPipeline(t, serve(t, httpapi.Config{Node: n}))
+		go func() {
+			for i := range calls {
+				c.send(fmt.Sprintf(`{"id":%d,"op":"renew","name":"a","lease":"%s"}`, i+1, clientLeaseID))
+			}
+			c.closeBody()
+		}()
+		for range httpapi.MaxRunningPerPipeline {
+			receive(t, begun)
 		}
-		seen[f["id"]] = true
-	}
-	if _, err := c.in.ReadByte(); err != io.EOF {
-		t.Errorf("read after the last response: got %v, want EOF", err)
-	}
+		synctest.Wait()
+		if len(begun) > 0 {
+			t.Error("more calls run than the limit allows")
+		}
+		close(goOn)
+		seen := map[any]bool{}
+		for range calls {
+			f := c.readFields()
+			if f["status"] != 200.0 || seen[f["id"]] {
+				t.Fatalf("%v", f)
+			}
+			seen[f["id"]] = true
+		}
+		if _, err := c.in.ReadByte(); err != io.EOF {
+			t.Errorf("read after the last response: got %v, want EOF", err)
+		}
+	})
 }
 
 // A client with many slow requests must still be able to keep the locks that it holds.
 func TestPipeline_TooManyAcquires_StillReadsOtherRequests(t *testing.T) {
-	n, goOn := newFakeNode(), make(chan struct{})
-	n.do = func(_ context.Context, c lease.Command) (locks.TimedResult, error) {
-		if c.Op == lease.OpAcquire {
-			<-goOn
+	synctest.Test(t, func(t *testing.T) {
+		n, goOn := newFakeNode(), make(chan struct{})
+		n.do = func(_ context.Context, c lease.Command) (locks.TimedResult, error) {
+			if c.Op == lease.OpAcquire {
+				<-goOn
+			}
+			return grantedResult(c), nil
 		}
-		return grantedResult(c), nil
-	}
-	c := openPipeline(t, serve(t, httpapi.Config{Node: n}))
-	defer close(goOn)
-	for i := range httpapi.MaxRunningPerPipeline {
-		c.send(fmt.Sprintf(`{"id":%d,"op":"acquire","name":"a"}`, i+1))
-	}
-	c.send(`{"id":1001,"op":"acquire","name":"a"}`)
-	c.wantResponse(1001, 429, "code", "overloaded")
-	c.send(`{"id":1002,"op":"hold","name":"a"}`)
-	c.wantResponse(1002, 429, "code", "overloaded")
-	c.send(`{"id":1003,"op":"keepalive"}`)
-	c.wantResponse(1003, 200)
-	c.send(`{"id":1004,"op":"cancel","request_id":1}`)
-	c.wantResponse(1004, 200)
-	c.send(`{"id":1005,"op":"renew","name":"b","lease":"` + clientLeaseID + `"}`)
-	c.wantResponse(1005, 200)
-	c.send(`{"id":1006,"op":"release","name":"b","lease":"` + clientLeaseID + `"}`)
-	c.wantResponse(1006, 200)
+		n.withdrawn = make(chan lease.Command, httpapi.MaxRunningPerPipeline)
+		c := openPipeline(t, serve(t, httpapi.Config{Node: n}))
+		defer close(goOn)
+		for i := range httpapi.MaxRunningPerPipeline {
+			c.send(fmt.Sprintf(`{"id":%d,"op":"acquire","name":"a"}`, i+1))
+		}
+		c.send(`{"id":1001,"op":"acquire","name":"a"}`)
+		c.wantResponse(1001, 429, "code", "overloaded")
+		c.send(`{"id":1002,"op":"hold","name":"a"}`)
+		c.wantResponse(1002, 429, "code", "overloaded")
+		c.send(`{"id":1003,"op":"keepalive"}`)
+		c.wantResponse(1003, 200)
+		c.send(`{"id":1004,"op":"cancel","request_id":1}`)
+		c.wantResponse(1004, 200)
+		c.send(`{"id":1005,"op":"renew","name":"b","lease":"` + clientLeaseID + `"}`)
+		c.wantResponse(1005, 200)
+		c.send(`{"id":1006,"op":"release","name":"b","lease":"` + clientLeaseID + `"}`)
+		c.wantResponse(1006, 200)
+	})
 }
 
 // The client disconnects before the response is sent.
 func TestPipeline_GrantNotSent_IsWithdrawn(t *testing.T) {
-	n, begun := newFakeNode(), make(chan lease.Command, 1)
-	n.do = func(ctx context.Context, c lease.Command) (locks.TimedResult, error) {
-		begun <- c
-		<-ctx.Done()
-		return grantedResult(c), nil
-	}
-	api := httpapi.New(httpapi.Config{Node: n})
-	c := openPipeline(t, serveHandler(t, api.Handler(), nil))
-	c.send(`{"id":1,"op":"acquire","name":"a","ttl":"1h"}`)
-	want := receive(t, begun)
-	c.conn.Close()
-	if got := receive(t, n.withdrawn); got.Name != "a" || got.Lease != want.Lease || got.AcquireAttemptID != want.AcquireAttemptID ||
-		got.TTL != time.Hour {
-		t.Errorf("%+v, not %+v", got, want)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		n, begun := newFakeNode(), make(chan lease.Command, 1)
+		n.do = func(ctx context.Context, c lease.Command) (locks.TimedResult, error) {
+			begun <- c
+			<-ctx.Done()
+			return grantedResult(c), nil
+		}
+		api := newAPI(httpapi.Config{Node: n})
+		c := openPipeline(t, serveHandler(t, api.Handler(), nil))
+		c.send(`{"id":1,"op":"acquire","name":"a","ttl":"1h"}`)
+		want := receive(t, begun)
+		synctest.Wait()
+		c.conn.Close()
+		if got := receive(t, n.withdrawn); got.Name != "a" || got.Lease != want.Lease || got.AcquireAttemptID != want.AcquireAttemptID ||
+			got.TTL != time.Hour {
+			t.Errorf("%+v, not %+v", got, want)
+		}
+	})
 }
 
 func TestPipeline_GrantPastItsDeadline_IsNotSent(t *testing.T) {
-	n, clock := newFakeNode(), new(manualClock)
-	n.do = func(_ context.Context, c lease.Command) (locks.TimedResult, error) {
-		out := grantedResult(c)
-		out.ValidFor = 0
-		return out, nil
-	}
-	c := openPipeline(t, serve(t, httpapi.Config{Node: n, Clock: clock}))
-	c.send(`{"id":1,"op":"acquire","name":"a","lease":"` + clientLeaseID + `"}`)
-	c.wantResponse(1, 504, "code", "outcome_unknown", "lease", clientLeaseID)
+	synctest.Test(t, func(t *testing.T) {
+		n, clock := newFakeNode(), new(manualClock)
+		n.do = func(_ context.Context, c lease.Command) (locks.TimedResult, error) {
+			out := grantedResult(c)
+			out.ValidFor = 0
+			return out, nil
+		}
+		c := openPipeline(t, serve(t, httpapi.Config{Node: n, Clock: clock}))
+		c.send(`{"id":1,"op":"acquire","name":"a","lease":"` + clientLeaseID + `"}`)
+		c.wantResponse(1, 504, "code", "outcome_unknown", "lease", clientLeaseID)
+	})
 }
 
 func TestPipeline_HeldLock_FollowsItsLease(t *testing.T) {
-	h, clock := newFakeHold(waiting), new(manualClock)
-	c := openPipeline(t, serve(t, httpapi.Config{Node: nodeWithHold(h), Clock: clock}))
-	c.send(`{"id":1,"op":"hold","name":"a","lease":"` + clientLeaseID + `"}`)
-	c.wantResponse(1, "queued", "position", 2)
-	h.update(func(s *locks.HoldState) { s.QueuePosition = 1 })
-	c.wantResponse(1, "queued", "position", 1)
-	h.update(func(s *locks.HoldState) { *s = holding })
-	c.wantResponse(1, 201, "token", 17, "valid_for_ms", 14960)
-	c.send(`{"id":2,"op":"keepalive"}`)
-	c.wantResponse(2, 200, "holds", []any{map[string]any{"request_ids": []any{1}, "valid_for_ms": 14960}})
-	clock.advance(time.Second)
-	c.send(`{"id":3,"op":"keepalive"}`)
-	c.wantResponse(3, 200, "holds", []any{})
-	h.update(func(s *locks.HoldState) { s.ValidFor, s.LastRenewalCode = 7*time.Second, raftnode.CodeNoQuorum })
-	c.wantResponse(1, "jeopardy", "reason", "no_quorum")
-	h.update(func(s *locks.HoldState) { s.ValidFor, s.LastRenewalCode = 14*time.Second, lease.OK })
-	h.update(func(s *locks.HoldState) {
-		s.ClaimState, s.LostReason, s.LostMessage = lease.ClaimAbsent, "force_released", "repairs"
+	synctest.Test(t, func(t *testing.T) {
+		h, clock := newFakeHold(waiting), new(manualClock)
+		c := openPipeline(t, serve(t, httpapi.Config{Node: nodeWithHold(h), Clock: clock}))
+		c.send(`{"id":1,"op":"hold","name":"a","lease":"` + clientLeaseID + `"}`)
+		c.wantResponse(1, "queued", "position", 2)
+		h.update(func(s *locks.HoldState) { s.QueuePosition = 1 })
+		c.wantResponse(1, "queued", "position", 1)
+		h.update(func(s *locks.HoldState) { *s = holding })
+		c.wantResponse(1, 201, "token", 17, "valid_for_ms", 14960)
+		c.send(`{"id":2,"op":"keepalive"}`)
+		c.wantResponse(2, 200, "holds", []any{map[string]any{"request_ids": []any{1}, "valid_for_ms": 14960}})
+		clock.advance(time.Second)
+		c.send(`{"id":3,"op":"keepalive"}`)
+		c.wantResponse(3, 200, "holds", []any{})
+		h.update(func(s *locks.HoldState) { s.ValidFor, s.LastRenewalCode = 7*time.Second, raftnode.CodeNoQuorum })
+		c.wantResponse(1, "jeopardy", "reason", "no_quorum")
+		h.update(func(s *locks.HoldState) { s.ValidFor, s.LastRenewalCode = 14*time.Second, lease.OK })
+		h.update(func(s *locks.HoldState) {
+			s.ClaimState, s.LostReason, s.LostMessage = lease.ClaimAbsent, "force_released", "repairs"
+		})
+		c.wantResponse(1, "lost", "reason", "force_released", "message", "repairs")
+		c.send(`{"id":4,"op":"cancel","request_id":1}`)
+		c.wantResponse(4, 200, "found", false)
 	})
-	c.wantResponse(1, "lost", "reason", "force_released", "message", "repairs")
-	c.send(`{"id":4,"op":"cancel","request_id":1}`)
-	c.wantResponse(4, 200, "found", false)
 }
 
 func TestPipeline_Candidate_BehavesLikeLockHold(t *testing.T) {
-	h := newFakeHold(waiting)
-	n := nodeWithHold(h)
-	c := openPipeline(t, serve(t, httpapi.Config{Node: n}))
-	c.send(`{"id":1,"op":"hold","kind":"election","name":"boss","value":"10.0.0.1:80","lease":"` + clientLeaseID + `"}`)
-	c.wantResponse(1, "queued", "position", 2)
-	if got := n.lastCommand(t); got.Kind != lease.KindElection || got.Name != "boss" || got.ClaimValue != "10.0.0.1:80" {
-		t.Errorf("%+v", got)
-	}
-	h.update(func(s *locks.HoldState) { *s = holding })
-	c.wantResponse(1, 201, "state", "leading", "token", 17)
-	c.send(`{"id":4,"op":"renew","kind":"election","name":"boss","lease":"` + clientLeaseID + `"}`) // as when there is no capacity to resume it
-	c.wantResponse(4, 200, "state", "leading")
-	if got := n.lastCommand(t); got.Kind != lease.KindElection || got.Op != lease.OpRenew {
-		t.Errorf("%+v", got)
-	}
-	c.send(`{"id":2,"op":"release","kind":"election","name":"boss","lease":"` + clientLeaseID + `"}`)
-	c.wantResponse(2, 200, "state", "released")
-	if got := n.lastCommand(t); got.Kind != lease.KindElection || got.Op != lease.OpRelease {
-		t.Errorf("%+v", got)
-	}
-	receive(t, h.ended)
-	for _, wrong := range []string{`"hold","kind":"election","names":["a"]`, `"acquire","kind":"election","name":"boss"`, `"hold","kind":"election","name":"boss","limit":2`,
-		`"hold","name":"a","value":"v"`, `"renew","kind":"election","name":"boss","value":"v"`, `"resume","name":"a"`} {
-		c.send(`{"id":3,"op":` + wrong + `}`)
-		c.wantResponse(3, 400)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		h := newFakeHold(waiting)
+		n := nodeWithHold(h)
+		c := openPipeline(t, serve(t, httpapi.Config{Node: n}))
+		c.send(`{"id":1,"op":"hold","kind":"election","name":"boss","value":"10.0.0.1:80","lease":"` +
+			clientLeaseID + `"}`)
+		c.wantResponse(1, "queued", "position", 2)
+		if got := n.lastCommand(t); got.Kind != lease.KindElection || got.Name != "boss" || got.ClaimValue != "10.0.0.1:80" {
+			t.Errorf("%+v", got)
+		}
+		h.update(func(s *locks.HoldState) { *s = holding })
+		c.wantResponse(1, 201, "state", "leading", "token", 17)
+		c.send(`{"id":4,"op":"renew","kind":"election","name":"boss","lease":"` + clientLeaseID + `"}`) // as when there is no capacity to resume it
+		c.wantResponse(4, 200, "state", "leading")
+		if got := n.lastCommand(t); got.Kind != lease.KindElection || got.Op != lease.OpRenew {
+			t.Errorf("%+v", got)
+		}
+		c.send(`{"id":2,"op":"release","kind":"election","name":"boss","lease":"` + clientLeaseID + `"}`)
+		c.wantResponse(2, 200, "state", "released")
+		if got := n.lastCommand(t); got.Kind != lease.KindElection || got.Op != lease.OpRelease {
+			t.Errorf("%+v", got)
+		}
+		receive(t, h.ended)
+		for _, wrong := range []string{`"hold","kind":"election","names":["a"]`, `"acquire","kind":"election","name":"boss"`, `"hold","kind":"election","name":"boss","limit":2`,
+			`"hold","name":"a","value":"v"`, `"renew","kind":"election","name":"boss","value":"v"`,
+			`"resume","name":"a"`} {
+			c.send(`{"id":3,"op":` + wrong + `}`)
+			c.wantResponse(3, 400)
+		}
+	})
 }
 
 // After the sidecar restarts, clients resume thousands of locks.
 func TestPipeline_Resumes_AreBatched(t *testing.T) {
-	n := nodeWithHold(newFakeHold(holding))
-	c := openPipeline(t, serve(t, httpapi.Config{Node: n}))
-	var lines []string
-	for i := range 10 {
-		lines = append(lines, fmt.Sprintf(`{"id":%d,"op":"resume","name":"a","owner":"me","lease":"%s%d"}`, i+1, clientLeaseID, i))
-	}
-	c.send(strings.Join(lines, "\n"))
-	for i := range lines {
-		if got := c.readFields(); got["status"] != 201.0 || got["token"] != 17.0 {
-			t.Errorf("response %d = %v, want status 201 and token 17", i, got)
+	synctest.Test(t, func(t *testing.T) {
+		h := newFakeHold(holding)
+		h.ended = make(chan string, 10)
+		n := nodeWithHold(h)
+		c := openPipeline(t, serve(t, httpapi.Config{Node: n}))
+		var lines []string
+		for i := range 10 {
+			lines = append(lines, fmt.Sprintf(`{"id":%d,"op":"resume","name":"a","owner":"me","lease":"%s%d"}`, i+1, clientLeaseID, i))
 		}
-	}
-	if got := n.resumed.Load(); got != 1 {
-		t.Errorf("%d commands", got)
-	}
+		c.send(strings.Join(lines, "\n"))
+		for i := range lines {
+			if got := c.readFields(); got["status"] != 201.0 || got["token"] != 17.0 {
+				t.Errorf("response %d = %v, want status 201 and token 17", i, got)
+			}
+		}
+		if got := n.resumed.Load(); got != 1 {
+			t.Errorf("%d commands", got)
+		}
+	})
 }
 
 // The client retries until it can resume its locks.
 func TestPipeline_NotJoinedYet_IsRejected(t *testing.T) {
-	n := newFakeNode()
-	n.status = raftnode.Status{NotReadyReason: "starting"}
-	if c := openPipeline(t, serve(t, httpapi.Config{Node: n})); c.resp.StatusCode != http.StatusServiceUnavailable {
-		t.Errorf("status %d", c.resp.StatusCode)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		n := newFakeNode()
+		n.status = raftnode.Status{NotReadyReason: "starting"}
+		if c := openPipeline(t, serve(t, httpapi.Config{Node: n})); c.resp.StatusCode != http.StatusServiceUnavailable {
+			t.Errorf("status %d", c.resp.StatusCode)
+		}
+	})
 }
 
 // A client that knows other sidecars resumes its holds on one of them.
 func TestPipeline_Draining_ReportedInKeepAlive(t *testing.T) {
-	n := newFakeNode()
-	n.status.Draining = true
-	c := openPipeline(t, serve(t, httpapi.Config{Node: n}))
-	c.send(`{"id":1,"op":"keepalive"}`)
-	c.wantResponse(1, 200, "draining", true)
+	synctest.Test(t, func(t *testing.T) {
+		n := newFakeNode()
+		n.status.Draining = true
+		c := openPipeline(t, serve(t, httpapi.Config{Node: n}))
+		c.send(`{"id":1,"op":"keepalive"}`)
+		c.wantResponse(1, 200, "draining", true)
+	})
 }
 
 // A load balancer would close an idle connection.
 func TestPipeline_RequestWaits_SendsKeepAlives(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		network := simnet.New()
-		defer network.Close()
-		l, err := network.Host("sidecar").Listen("sidecar:1")
-		if err != nil {
-			t.Fatal(err)
-		}
 		n := newFakeNode()
 		n.acquireUntil = func(ctx context.Context, _ <-chan struct{}) (locks.TimedResult, error) {
 			<-ctx.Done()
 			return locks.TimedResult{}, ctx.Err()
 		}
-		s := httpapi.NewServer(httpapi.New(httpapi.Config{Node: n}).Handler(), nil, nil)
-		go func() { _ = s.Serve(l) }()
-		defer s.Close()
-		conn, err := network.Host("client").Dial(t.Context(), "sidecar:1")
-		if err != nil {
-			t.Fatal(err)
-		}
-		c := pipelineClient{startStream(t, conn, "POST /v1/pipeline HTTP/1.1\r\nHost: localhost\r\nTransfer-Encoding: chunked\r\n\r\n")}
+		c := openPipeline(t, serve(t, httpapi.Config{Node: n}))
 		c.send(`{"id":1,"op":"acquire","name":"a","wait":"10m"}`)
 		for range 10 {
-			if err := conn.SetReadDeadline(time.Now().Add(16 * time.Second)); err != nil {
+			if err := c.conn.SetReadDeadline(time.Now().Add(16 * time.Second)); err != nil {
 				t.Fatal(err)
 			}
 			c.wantResponse(0, "keepalive")
@@ -412,26 +431,28 @@ func TestPipeline_RequestWaits_SendsKeepAlives(t *testing.T) {
 
 // The holder of a lock with thousands of waiters may need to acquire another lock.
 func TestPipeline_WaitLimitReached_FreeLockIsGranted(t *testing.T) {
-	n := newFakeNode()
-	n.hold = func(_ context.Context, c lease.Command, wait time.Duration) (locks.Hold, locks.TimedResult, error) {
-		switch {
-		case c.Name == "free":
-			return newFakeHold(holding), grantedResult(c), nil
-		case wait == 0:
-			return nil, locks.TimedResult{Result: lease.Result{Code: lease.LockHeld}}, nil
+	synctest.Test(t, func(t *testing.T) {
+		n := newFakeNode()
+		n.hold = func(_ context.Context, c lease.Command, wait time.Duration) (locks.Hold, locks.TimedResult, error) {
+			switch {
+			case c.Name == "free":
+				return newFakeHold(holding), grantedResult(c), nil
+			case wait == 0:
+				return nil, locks.TimedResult{Result: lease.Result{Code: lease.LockHeld}}, nil
+			}
+			return newFakeHold(waiting), grantedResult(c), nil
 		}
-		return newFakeHold(waiting), grantedResult(c), nil
-	}
-	addr := serve(t, httpapi.Config{Node: n})
-	c := openPipeline(t, addr)
-	for i := range httpapi.MaxPipelineWaitingRequests {
-		c.send(fmt.Sprintf(`{"id":%d,"op":"hold","name":"hot","lease":"%s%d"}`, i+1, clientLeaseID, i))
-		c.wantResponse(i+1, "queued")
-	}
-	c.send(`{"id":9001,"op":"hold","name":"free","lease":"` + clientLeaseID + `free"}`)
-	c.wantResponse(9001, 201)
-	c.send(`{"id":9002,"op":"hold","name":"hot","lease":"` + clientLeaseID + `hot"}`)
-	c.wantResponse(9002, 429, "code", "too_many_requests")
+		dial := serve(t, httpapi.Config{Node: n})
+		c := openPipeline(t, dial)
+		for i := range httpapi.MaxPipelineWaitingRequests {
+			c.send(fmt.Sprintf(`{"id":%d,"op":"hold","name":"hot","lease":"%s%d"}`, i+1, clientLeaseID, i))
+			c.wantResponse(i+1, "queued")
+		}
+		c.send(`{"id":9001,"op":"hold","name":"free","lease":"` + clientLeaseID + `free"}`)
+		c.wantResponse(9001, 201)
+		c.send(`{"id":9002,"op":"hold","name":"hot","lease":"` + clientLeaseID + `hot"}`)
+		c.wantResponse(9002, 429, "code", "too_many_requests")
+	})
 }
 
 // This test covers the rules of ADR 10.
@@ -468,7 +489,7 @@ func TestPipeline_HoldClosed_ReleaseDependsOnCause(t *testing.T) {
 			h := newFakeHold(holding)
 			n := nodeWithHold(h)
 			n.shutdown = make(chan struct{})
-			c := openPipeline(t, serve(t, httpapi.Config{Node: n}))
+			c := openPipeline(t, tcpDialer(t, serveTCP(t, httpapi.Config{Node: n})))
 			c.send(`{"id":1,"op":"hold","name":"a","lease":"` + clientLeaseID + `"}`)
 			c.wantResponse(1, 201)
 			tc.end(t, c, n)
@@ -481,33 +502,39 @@ func TestPipeline_HoldClosed_ReleaseDependsOnCause(t *testing.T) {
 
 // The client retries the request with the same lease.
 func TestPipeline_ClosedByLoadBalancer_WaiterStaysQueued(t *testing.T) {
-	h := newFakeHold(waiting)
-	c := openPipeline(t, serve(t, httpapi.Config{Node: nodeWithHold(h)}), "X-Forwarded-For: 10.0.0.7")
-	c.send(`{"id":1,"op":"hold","name":"a","lease":"` + clientLeaseID + `"}`)
-	c.wantResponse(1, "queued")
-	c.conn.Close()
-	if got, want := receive(t, h.ended), "by sidecar, delivered false, supersedes false"; got != want {
-		t.Errorf("hold termination = %s, want %s", got, want)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		h := newFakeHold(waiting)
+		c := openPipeline(t, serve(t, httpapi.Config{Node: nodeWithHold(h)}), "X-Forwarded-For: 10.0.0.7")
+		c.send(`{"id":1,"op":"hold","name":"a","lease":"` + clientLeaseID + `"}`)
+		c.wantResponse(1, "queued")
+		c.conn.Close()
+		if got, want := receive(t, h.ended), "by sidecar, delivered false, supersedes false"; got != want {
+			t.Errorf("hold termination = %s, want %s", got, want)
+		}
+	})
 }
 
 // The client may have retried in the meantime, and the retry may precede this request in the log.
 func TestPipeline_DisconnectBeforeGrant_WithdrawsOnlyOwnRequest(t *testing.T) {
-	for _, state := range []locks.HoldState{waiting, holding} {
-		n, h, begun := newFakeNode(), newFakeHold(state), make(chan lease.Command, 1)
-		n.hold = func(ctx context.Context, c lease.Command, _ time.Duration) (locks.Hold, locks.TimedResult, error) {
-			begun <- c
-			<-ctx.Done()
-			return h, grantedResult(c), nil
+	synctest.Test(t, func(t *testing.T) {
+		for _, state := range []locks.HoldState{waiting, holding} {
+			n, h, begun := newFakeNode(), newFakeHold(state), make(chan lease.Command, 1)
+			n.hold = func(ctx context.Context, c lease.Command,
+				_ time.Duration) (locks.Hold, locks.TimedResult, error) {
+				begun <- c
+				<-ctx.Done()
+				return h, grantedResult(c), nil
+			}
+			c := openPipeline(t, serve(t, httpapi.Config{Node: n}))
+			c.send(`{"id":1,"op":"hold","name":"a","lease":"` + clientLeaseID + `"}`)
+			receive(t, begun)
+			synctest.Wait()
+			c.conn.Close()
+			if got, want := receive(t, h.ended), "by client, delivered false, supersedes false"; got != want {
+				t.Errorf("hold termination = %s, want %s", got, want)
+			}
 		}
-		c := openPipeline(t, serve(t, httpapi.Config{Node: n}))
-		c.send(`{"id":1,"op":"hold","name":"a","lease":"` + clientLeaseID + `"}`)
-		receive(t, begun)
-		c.conn.Close()
-		if got, want := receive(t, h.ended), "by client, delivered false, supersedes false"; got != want {
-			t.Errorf("hold termination = %s, want %s", got, want)
-		}
-	}
+	})
 }
 
 // slowHold is a hold that takes as long to close as it would without a Raft leader.
@@ -522,185 +549,196 @@ func (h slowHold) MarkReleased()            { h.ended.Add(1) }
 
 // The slots for held locks are also freed immediately, for the pipeline that resumes them.
 func TestPipeline_ShutdownWithoutLeader_ClosesQuickly(t *testing.T) {
-	const holds = 1000
-	n, ended := newFakeNode(), new(atomic.Int64)
-	n.shutdown = make(chan struct{})
-	n.hold = func(_ context.Context, c lease.Command, _ time.Duration) (locks.Hold, locks.TimedResult, error) {
-		return slowHold{newFakeHold(holding), ended}, grantedResult(c), nil
-	}
-	api := httpapi.New(httpapi.Config{Node: n})
-	c := openPipeline(t, serveHandler(t, api.Handler(), nil))
-	for i := range holds {
-		c.send(fmt.Sprintf(`{"id":%d,"op":"hold","name":"order-%[1]d"}`, i+1))
-		c.wantResponse(i+1, 201)
-	}
-	began := time.Now()
-	close(n.shutdown)
-	for {
-		if _, _, held := api.PipelineStats(); held == 0 {
-			break
+	synctest.Test(t, func(t *testing.T) {
+		const holds = 1000
+		n, ended := newFakeNode(), new(atomic.Int64)
+		n.shutdown = make(chan struct{})
+		n.hold = func(_ context.Context, c lease.Command, _ time.Duration) (locks.Hold, locks.TimedResult, error) {
+			return slowHold{newFakeHold(holding), ended}, grantedResult(c), nil
 		}
-		runtime.Gosched()
-	}
-	if took := time.Since(began); took > time.Second/2 {
-		t.Errorf("hold capacity was freed after %v, want at most 500ms", took)
-	}
-	if _, err := io.ReadAll(c.in); err != nil {
-		t.Error(err)
-	}
-	if took := time.Since(began); took > 5*time.Second || ended.Load() != holds {
-		t.Errorf("%d of %d holds terminated after %v, want all within 5s", ended.Load(), holds, took)
-	}
+		api := newAPI(httpapi.Config{Node: n})
+		c := openPipeline(t, serveHandler(t, api.Handler(), nil))
+		for i := range holds {
+			c.send(fmt.Sprintf(`{"id":%d,"op":"hold","name":"order-%[1]d"}`, i+1))
+			c.wantResponse(i+1, 201)
+		}
+		began := time.Now()
+		close(n.shutdown)
+		synctest.Wait()
+		if _, _, held := api.PipelineStats(); held != 0 {
+			t.Errorf("%d slots for held locks are still in use while the holds close, want 0", held)
+		}
+		if _, err := io.ReadAll(c.in); err != nil {
+			t.Error(err)
+		}
+		if took := time.Since(began); took > 5*time.Second || ended.Load() != holds {
+			t.Errorf("%d of %d holds terminated after %v, want all within 5s", ended.Load(), holds, took)
+		}
+	})
 }
 
 func TestPipeline_Shutdown_WaiterStaysQueued(t *testing.T) {
-	h := newFakeHold(waiting)
-	n := nodeWithHold(h)
-	n.shutdown = make(chan struct{})
-	c := openPipeline(t, serve(t, httpapi.Config{Node: n}))
-	c.send(`{"id":1,"op":"hold","name":"a"}`)
-	c.wantResponse(1, "queued")
-	close(n.shutdown)
-	if got := receive(t, h.ended); got != "by sidecar, delivered false, supersedes true" {
-		t.Errorf("unexpected hold termination: %s", got)
-	}
-	if rest, err := io.ReadAll(c.in); err != nil || len(rest) > 0 {
-		t.Errorf("at the end: %q %v", rest, err)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		h := newFakeHold(waiting)
+		n := nodeWithHold(h)
+		n.shutdown = make(chan struct{})
+		c := openPipeline(t, serve(t, httpapi.Config{Node: n}))
+		c.send(`{"id":1,"op":"hold","name":"a"}`)
+		c.wantResponse(1, "queued")
+		close(n.shutdown)
+		if got := receive(t, h.ended); got != "by sidecar, delivered false, supersedes true" {
+			t.Errorf("unexpected hold termination: %s", got)
+		}
+		if rest, err := io.ReadAll(c.in); err != nil || len(rest) > 0 {
+			t.Errorf("at the end: %q %v", rest, err)
+		}
+	})
 }
 
 // A pipeline does not count as idle, even though its request body is incomplete.
 func TestPipeline_TooManyConnections_StaysOpen(t *testing.T) {
-	api := httpapi.New(httpapi.Config{Node: newFakeNode()})
-	addr := serveHandler(t, api.Handler(), admission.NewConnLimiter(2, slog.New(slog.DiscardHandler)))
-	c := openPipeline(t, addr)
-	for range 4 {
-		other, err := net.Dial("tcp", addr)
-		if err != nil {
-			t.Fatal(err)
+	synctest.Test(t, func(t *testing.T) {
+		api := newAPI(httpapi.Config{Node: newFakeNode()})
+		dial := serveHandler(t, api.Handler(), admission.NewConnLimiter(2, slog.New(slog.DiscardHandler)))
+		c := openPipeline(t, dial)
+		for range 4 {
+			other := dial()
+			_, _ = io.WriteString(other, "GET /livez HTTP/1.1\r\nHost: localhost\r\n\r\n")
+			_, _ = other.Read(make([]byte, 1)) // it either gets a response or is evicted
 		}
-		defer other.Close()
-		_, _ = io.WriteString(other, "GET /livez HTTP/1.1\r\nHost: localhost\r\n\r\n")
-		_, _ = other.Read(make([]byte, 1)) // it either gets a response or is evicted
-	}
-	c.send(`{"id":1,"op":"acquire","name":"a"}`)
-	c.wantResponse(1, 201)
+		c.send(`{"id":1,"op":"acquire","name":"a"}`)
+		c.wantResponse(1, 201)
+	})
 }
 
 func TestPipeline_KeyRevoked_ClosesWithoutRelease(t *testing.T) {
-	ring, h := newKeyring(t, apitest.AuthFile), newFakeHold(holding)
-	addr := serve(t, httpapi.Config{Node: nodeWithHold(h), Keys: ring})
-	c := openPipeline(t, addr, "Authorization: Bearer "+apitest.TeamReadWriteKey)
-	c.send(`{"id":1,"op":"hold","name":"team-a"}`, `{"id":2,"op":"acquire","name":"another"}`)
-	answers := []string{c.line(), c.line()}
-	if all := strings.Join(answers, "\n"); !strings.Contains(all, `"id":1,"status":201`) ||
-		!strings.Contains(all, `"id":2,"status":403`) {
-		t.Errorf("%s", all)
-	}
-	loadKeys(t, ring, keysFileWithout(t, "team"))
-	if got := receive(t, h.ended); got != "by sidecar, delivered true, supersedes true" {
-		t.Errorf("unexpected hold termination: %s", got)
-	}
-	if rest, err := io.ReadAll(c.in); err != nil || len(rest) > 0 {
-		t.Errorf("after its key was gone: %q %v", rest, err)
-	}
-	again := openPipeline(t, addr, "Authorization: Bearer "+apitest.TeamReadWriteKey)
-	if again.resp.StatusCode != http.StatusUnauthorized {
-		t.Errorf("%s", again.resp.Status)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		ring, h := newKeyring(t, apitest.AuthFile), newFakeHold(holding)
+		dial := serve(t, httpapi.Config{Node: nodeWithHold(h), Keys: ring})
+		c := openPipeline(t, dial, "Authorization: Bearer "+apitest.TeamReadWriteKey)
+		c.send(`{"id":1,"op":"hold","name":"team-a"}`, `{"id":2,"op":"acquire","name":"another"}`)
+		answers := []string{c.line(), c.line()}
+		if all := strings.Join(answers, "\n"); !strings.Contains(all, `"id":1,"status":201`) ||
+			!strings.Contains(all, `"id":2,"status":403`) {
+			t.Errorf("%s", all)
+		}
+		loadKeys(t, ring, keysFileWithout(t, "team"))
+		if got := receive(t, h.ended); got != "by sidecar, delivered true, supersedes true" {
+			t.Errorf("unexpected hold termination: %s", got)
+		}
+		if rest, err := io.ReadAll(c.in); err != nil || len(rest) > 0 {
+			t.Errorf("after its key was gone: %q %v", rest, err)
+		}
+		again := openPipeline(t, dial, "Authorization: Bearer "+apitest.TeamReadWriteKey)
+		if again.resp.StatusCode != http.StatusUnauthorized {
+			t.Errorf("%s", again.resp.Status)
+		}
+	})
 }
 
 // Closing the first request must not release the lock.
 func TestPipeline_SameLeaseAgain_LatestRequestHolds(t *testing.T) {
-	first, second := newFakeHold(waiting), newFakeHold(waiting)
-	n, holds := newFakeNode(), make(chan *fakeHold, 2)
-	holds <- first
-	holds <- second
-	n.hold = func(_ context.Context, c lease.Command, _ time.Duration) (locks.Hold, locks.TimedResult, error) {
-		return <-holds, grantedResult(c), nil
-	}
-	c := openPipeline(t, serve(t, httpapi.Config{Node: n, Clock: new(manualClock)}))
-	c.send(`{"id":1,"op":"hold","name":"a","lease":"` + clientLeaseID + `"}`)
-	c.wantResponse(1, "queued")
-	c.send(`{"id":2,"op":"hold","name":"a","lease":"` + clientLeaseID + `"}`)
-	c.wantResponse(2, "queued")
-	c.wantResponse(1, 504, "code", "outcome_unknown")
-	if got := receive(t, first.ended); got != "by client, delivered false, supersedes true" {
-		t.Errorf("unexpected termination of the first hold: %s", got)
-	}
-	first.update(func(s *locks.HoldState) { *s = holding })
-	second.update(func(s *locks.HoldState) { *s = holding })
-	c.wantResponse(2, 201)
-	c.send(`{"id":3,"op":"keepalive"}`)
-	c.wantResponse(3, 200, "holds", []any{map[string]any{"request_ids": []any{2}, "valid_for_ms": 14960}})
-	if len(second.ended) > 0 {
-		t.Errorf("unexpected termination of the second hold: %s", <-second.ended)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		first, second := newFakeHold(waiting), newFakeHold(waiting)
+		n, holds := newFakeNode(), make(chan *fakeHold, 2)
+		holds <- first
+		holds <- second
+		n.hold = func(_ context.Context, c lease.Command, _ time.Duration) (locks.Hold, locks.TimedResult, error) {
+			return <-holds, grantedResult(c), nil
+		}
+		c := openPipeline(t, serve(t, httpapi.Config{Node: n, Clock: new(manualClock)}))
+		c.send(`{"id":1,"op":"hold","name":"a","lease":"` + clientLeaseID + `"}`)
+		c.wantResponse(1, "queued")
+		c.send(`{"id":2,"op":"hold","name":"a","lease":"` + clientLeaseID + `"}`)
+		c.wantResponse(2, "queued")
+		c.wantResponse(1, 504, "code", "outcome_unknown")
+		if got := receive(t, first.ended); got != "by client, delivered false, supersedes true" {
+			t.Errorf("unexpected termination of the first hold: %s", got)
+		}
+		first.update(func(s *locks.HoldState) { *s = holding })
+		second.update(func(s *locks.HoldState) { *s = holding })
+		c.wantResponse(2, 201)
+		c.send(`{"id":3,"op":"keepalive"}`)
+		c.wantResponse(3, 200, "holds", []any{map[string]any{"request_ids": []any{2}, "valid_for_ms": 14960}})
+		synctest.Wait()
+		if len(second.ended) > 0 {
+			t.Errorf("unexpected termination of the second hold: %s", <-second.ended)
+		}
+	})
 }
 
 // The cluster may complete the requests out of order.
 func TestPipeline_OutOfOrderCompletion_LatestRequestHolds(t *testing.T) {
-	first, second := newFakeHold(holding), newFakeHold(holding)
-	n, goOn := newFakeNode(), make(chan struct{})
-	n.hold = func(_ context.Context, c lease.Command, wait time.Duration) (locks.Hold, locks.TimedResult, error) {
-		if wait == time.Minute {
-			<-goOn
-			return first, grantedResult(c), nil
+	synctest.Test(t, func(t *testing.T) {
+		first, second := newFakeHold(holding), newFakeHold(holding)
+		n, goOn := newFakeNode(), make(chan struct{})
+		n.hold = func(_ context.Context, c lease.Command, wait time.Duration) (locks.Hold, locks.TimedResult, error) {
+			if wait == time.Minute {
+				<-goOn
+				return first, grantedResult(c), nil
+			}
+			return second, grantedResult(c), nil
 		}
-		return second, grantedResult(c), nil
-	}
-	c := openPipeline(t, serve(t, httpapi.Config{Node: n}))
-	c.send(`{"id":1,"op":"hold","name":"a","wait":"1m","lease":"`+clientLeaseID+`"}`,
-		`{"id":2,"op":"hold","name":"a","lease":"`+clientLeaseID+`"}`)
-	c.wantResponse(2, 201)
-	close(goOn)
-	c.wantResponse(1, 504, "code", "outcome_unknown")
-	receive(t, first.ended)
-	if len(second.ended) > 0 {
-		t.Errorf("unexpected termination of the second hold: %s", <-second.ended)
-	}
+		c := openPipeline(t, serve(t, httpapi.Config{Node: n}))
+		c.send(`{"id":1,"op":"hold","name":"a","wait":"1m","lease":"`+clientLeaseID+`"}`,
+			`{"id":2,"op":"hold","name":"a","lease":"`+clientLeaseID+`"}`)
+		c.wantResponse(2, 201)
+		close(goOn)
+		c.wantResponse(1, 504, "code", "outcome_unknown")
+		receive(t, first.ended)
+		synctest.Wait()
+		if len(second.ended) > 0 {
+			t.Errorf("unexpected termination of the second hold: %s", <-second.ended)
+		}
+	})
 }
 
 // Once it has the response, the client may use the lease for another lock.
 func TestPipeline_HoldCanceled_RespondsAfterDequeue(t *testing.T) {
-	h := newFakeHold(waiting)
-	c := openPipeline(t, serve(t, httpapi.Config{Node: nodeWithHold(h)}))
-	c.send(`{"id":1,"op":"hold","name":"a","lease":"` + clientLeaseID + `"}`)
-	c.wantResponse(1, "queued")
-	c.send(`{"id":2,"op":"cancel","request_id":1}`)
-	c.wantResponse(2, 200, "found", true) // the next response for request 1 is checked below
-	if got := receive(t, h.ended); got != "no longer waiting" {
-		t.Errorf("unexpected hold termination: %s", got)
-	}
-	h.update(func(s *locks.HoldState) { s.ClaimState, s.LostReason = lease.ClaimAbsent, locks.LostWaitTimeout })
-	c.wantResponse(1, 423, "code", "wait_timeout")
+	synctest.Test(t, func(t *testing.T) {
+		h := newFakeHold(waiting)
+		c := openPipeline(t, serve(t, httpapi.Config{Node: nodeWithHold(h)}))
+		c.send(`{"id":1,"op":"hold","name":"a","lease":"` + clientLeaseID + `"}`)
+		c.wantResponse(1, "queued")
+		c.send(`{"id":2,"op":"cancel","request_id":1}`)
+		c.wantResponse(2, 200, "found", true) // the next response for request 1 is checked below
+		if got := receive(t, h.ended); got != "no longer waiting" {
+			t.Errorf("unexpected hold termination: %s", got)
+		}
+		h.update(func(s *locks.HoldState) { s.ClaimState, s.LostReason = lease.ClaimAbsent, locks.LostWaitTimeout })
+		c.wantResponse(1, 423, "code", "wait_timeout")
+	})
 }
 
 func TestPipeline_HoldAbandoned_StopsWithoutRelease(t *testing.T) {
-	h := newFakeHold(holding)
-	c := openPipeline(t, serve(t, httpapi.Config{Node: nodeWithHold(h)}))
-	c.send(`{"id":1,"op":"hold","name":"a","lease":"` + clientLeaseID + `"}`)
-	c.wantResponse(1, 201)
-	c.send(`{"id":2,"op":"abandon","request_id":1}`)
-	c.wantResponse(2, 200, "found", true)
-	if got := receive(t, h.ended); got != "released" { // MarkReleased, which sends nothing to the cluster
-		t.Errorf("unexpected hold termination: %s", got)
-	}
-	c.send(`{"id":3,"op":"cancel","request_id":1}`)
-	c.wantResponse(3, 200, "found", false)
+	synctest.Test(t, func(t *testing.T) {
+		h := newFakeHold(holding)
+		c := openPipeline(t, serve(t, httpapi.Config{Node: nodeWithHold(h)}))
+		c.send(`{"id":1,"op":"hold","name":"a","lease":"` + clientLeaseID + `"}`)
+		c.wantResponse(1, 201)
+		c.send(`{"id":2,"op":"abandon","request_id":1}`)
+		c.wantResponse(2, 200, "found", true)
+		if got := receive(t, h.ended); got != "released" { // MarkReleased, which sends nothing to the cluster
+			t.Errorf("unexpected hold termination: %s", got)
+		}
+		c.send(`{"id":3,"op":"cancel","request_id":1}`)
+		c.wantResponse(3, 200, "found", false)
+	})
 }
 
 // This request stops waiting, but its lease stays in the queue.
 func TestPipeline_SupersededByOtherConnection_Responds(t *testing.T) {
-	h := newFakeHold(waiting)
-	c := openPipeline(t, serve(t, httpapi.Config{Node: nodeWithHold(h)}))
-	c.send(`{"id":1,"op":"hold","name":"a","lease":"` + clientLeaseID + `"}`)
-	c.wantResponse(1, "queued")
-	h.update(func(s *locks.HoldState) { s.SidecarClosing = true })
-	c.wantResponse(1, 504, "code", "outcome_unknown", "lease", clientLeaseID)
-	if got := receive(t, h.ended); !strings.HasPrefix(got, "by sidecar, delivered false") {
-		t.Errorf("unexpected hold termination: %s", got)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		h := newFakeHold(waiting)
+		c := openPipeline(t, serve(t, httpapi.Config{Node: nodeWithHold(h)}))
+		c.send(`{"id":1,"op":"hold","name":"a","lease":"` + clientLeaseID + `"}`)
+		c.wantResponse(1, "queued")
+		h.update(func(s *locks.HoldState) { s.SidecarClosing = true })
+		c.wantResponse(1, 504, "code", "outcome_unknown", "lease", clientLeaseID)
+		if got := receive(t, h.ended); !strings.HasPrefix(got, "by sidecar, delivered false") {
+			t.Errorf("unexpected hold termination: %s", got)
+		}
+	})
 }
 
 // pausedHold is a hold whose State method blocks for a while.
@@ -717,62 +755,67 @@ func (h pausedHold) State() locks.HoldState {
 
 // The sidecar is paused while it checks its holds, and the client sends a keepalive during the pause.
 func TestPipeline_KeepAliveDuringPause_CountsFromRequest(t *testing.T) {
-	const pause, left = 5 * time.Second, 7400 * time.Millisecond
-	clock, n := new(manualClock), newFakeNode()
-	paused, goOn, read := make(chan struct{}), make(chan struct{}), make(chan struct{}, 1)
-	h := newFakeHold(holding)
-	h.now.ValidFor = h.now.TTL/2 + time.Millisecond // so that the sidecar checks it soon
-	var once sync.Once
-	n.hold = func(_ context.Context, c lease.Command, _ time.Duration) (locks.Hold, locks.TimedResult, error) {
-		return pausedHold{h, func(now locks.HoldState) {
-			if now.ValidFor == left {
-				once.Do(func() { close(paused); <-goOn })
-			}
-		}}, grantedResult(c), nil
-	}
-	n.do = func(_ context.Context, c lease.Command) (locks.TimedResult, error) {
-		read <- struct{}{}
-		return grantedResult(c), nil
-	}
-	c := openPipeline(t, serve(t, httpapi.Config{Node: n, Clock: clock}))
-	c.send(`{"id":1,"op":"hold","name":"a"}`)
-	c.wantResponse(1, 201)
-	h.mu.Lock()
-	h.now.ValidFor = left
-	h.mu.Unlock()
-	receive(t, paused)
-	clock.advance(pause)
-	c.send(`{"id":2,"op":"keepalive"}`, `{"id":3,"op":"renew","name":"b","lease":"`+clientLeaseID+`"}`)
-	receive(t, read) // so the preceding line has been read too
-	close(goOn)
-	c.wantResponse(1, "jeopardy")
-	c.wantResponse(2, 200, "holds", []any{map[string]any{"request_ids": []any{1}, "valid_for_ms": (left - pause).Milliseconds()}})
+	synctest.Test(t, func(t *testing.T) {
+		const pause, left = 5 * time.Second, 7400 * time.Millisecond
+		clock, n := new(manualClock), newFakeNode()
+		paused, goOn, read := make(chan struct{}), make(chan struct{}), make(chan struct{}, 1)
+		h := newFakeHold(holding)
+		h.now.ValidFor = h.now.TTL/2 + time.Millisecond // so that the sidecar checks it soon
+		var once sync.Once
+		n.hold = func(_ context.Context, c lease.Command, _ time.Duration) (locks.Hold, locks.TimedResult, error) {
+			return pausedHold{h, func(now locks.HoldState) {
+				if now.ValidFor == left {
+					once.Do(func() { close(paused); <-goOn })
+				}
+			}}, grantedResult(c), nil
+		}
+		n.do = func(_ context.Context, c lease.Command) (locks.TimedResult, error) {
+			read <- struct{}{}
+			return grantedResult(c), nil
+		}
+		c := openPipeline(t, serve(t, httpapi.Config{Node: n, Clock: clock}))
+		c.send(`{"id":1,"op":"hold","name":"a"}`)
+		c.wantResponse(1, 201)
+		h.mu.Lock()
+		h.now.ValidFor = left
+		h.mu.Unlock()
+		receive(t, paused)
+		clock.advance(pause)
+		c.send(`{"id":2,"op":"keepalive"}`, `{"id":3,"op":"renew","name":"b","lease":"`+clientLeaseID+`"}`)
+		receive(t, read) // so the preceding line has been read too
+		close(goOn)
+		c.wantResponse(1, "jeopardy")
+		c.wantResponse(2, 200, "holds", []any{map[string]any{"request_ids": []any{1}, "valid_for_ms": (left - pause).Milliseconds()}})
+	})
 }
 
 // A client that holds locks only briefly does not need to send keepalives.
 func TestPipeline_NoKeepAlives_ForgetsClosedHolds(t *testing.T) {
-	const calls = 200
-	n, made := newFakeNode(), make(chan weak.Pointer[fakeHold], calls)
-	n.hold = func(_ context.Context, c lease.Command, _ time.Duration) (locks.Hold, locks.TimedResult, error) {
-		h := newFakeHold(holding)
-		made <- weak.Make(h)
-		return pausedHold{h, func(locks.HoldState) {}}, grantedResult(c), nil
-	}
-	c := openPipeline(t, serve(t, httpapi.Config{Node: n}))
-	for i := range calls {
-		c.send(fmt.Sprintf(`{"id":%d,"op":"hold","name":"a","lease":"%s"}`, 2*i+1, clientLeaseID))
-		c.wantResponse(2*i+1, 201)
-		c.send(fmt.Sprintf(`{"id":%d,"op":"release","name":"a","lease":"%s"}`, 2*i+2, clientLeaseID))
-		c.wantResponse(2*i+2, 200)
-	}
-	runtime.GC()
-	left := 0
-	for range calls {
-		if h := <-made; h.Value() != nil {
-			left++
+	synctest.Test(t, func(t *testing.T) {
+		const calls = 200
+		n, made := newFakeNode(), make(chan weak.Pointer[fakeHold], calls)
+		n.hold = func(_ context.Context, c lease.Command, _ time.Duration) (locks.Hold, locks.TimedResult, error) {
+			h := newFakeHold(holding)
+			made <- weak.Make(h)
+			return pausedHold{h, func(locks.HoldState) {}}, grantedResult(c), nil
 		}
-	}
-	if left > calls/10 {
-		t.Errorf("%d of %d terminated holds are still in memory", left, calls)
-	}
+		c := openPipeline(t, serve(t, httpapi.Config{Node: n}))
+		for i := range calls {
+			c.send(fmt.Sprintf(`{"id":%d,"op":"hold","name":"a","lease":"%s"}`, 2*i+1, clientLeaseID))
+			c.wantResponse(2*i+1, 201)
+			c.send(fmt.Sprintf(`{"id":%d,"op":"release","name":"a","lease":"%s"}`, 2*i+2, clientLeaseID))
+			c.wantResponse(2*i+2, 200)
+		}
+		synctest.Wait()
+		runtime.GC()
+		left := 0
+		for range calls {
+			if h := <-made; h.Value() != nil {
+				left++
+			}
+		}
+		if left > calls/10 {
+			t.Errorf("%d of %d terminated holds are still in memory", left, calls)
+		}
+	})
 }

@@ -30,16 +30,20 @@ func newProxyNode(dial func(ctx context.Context, member string) (net.Conn, error
 	return n
 }
 
-// proxyFor returns a proxy node that relays a member's events over a real connection.
-func proxyFor(t *testing.T, member *fakeNode) *fakeNode {
-	s := httptest.NewServer(httpapi.New(httpapi.Config{Node: member}).EventRelayHandler())
-	t.Cleanup(s.Close)
-	return newProxyNode(func(ctx context.Context, member string) (net.Conn, error) {
+// dialMembers returns a dial function for a proxy node. The member "gone" is unreachable, and h serves all others.
+func dialMembers(t *testing.T, h http.Handler) func(context.Context, string) (net.Conn, error) {
+	dial := serveHandler(t, h, nil)
+	return func(_ context.Context, member string) (net.Conn, error) {
 		if member == "gone" {
 			return nil, errors.New("no route to host")
 		}
-		return new(net.Dialer).DialContext(ctx, "tcp", s.Listener.Addr().String())
-	}, "gone", "member")
+		return dial(), nil
+	}
+}
+
+// proxyFor returns a proxy node that relays a member's events. Call it in a synctest bubble.
+func proxyFor(t *testing.T, member *fakeNode) *fakeNode {
+	return newProxyNode(dialMembers(t, newAPI(httpapi.Config{Node: member}).EventRelayHandler()), "gone", "member")
 }
 
 func getEvents(n *fakeNode, header ...string) *httptest.ResponseRecorder {
@@ -52,61 +56,58 @@ func getEvents(n *fakeNode, header ...string) *httptest.ResponseRecorder {
 }
 
 func TestEvents_Proxy_RespondsLikeMember(t *testing.T) {
-	for _, accept := range []string{"*/*", "text/event-stream"} {
-		var after atomic.Pointer[events.ID]
-		event := events.Event{ID: events.ID{Index: 915, Ordinal: 1},
-			Event: lease.Event{Type: lease.EventGranted, Kind: lease.KindLock, Name: "a", Owner: "o", Token: 5}}
-		member := nodeWithDeliveries(events.Delivery{Snapshot: snapshotWithLocks(t, 3000), Position: events.ID{Index: 914}},
-			events.Delivery{Events: []events.Event{event}})
-		inner := member.subscribe
-		member.subscribe = func(ctx context.Context, id *events.ID, f events.Filter) (events.Subscription, error) {
-			after.Store(id)
-			return inner(ctx, id, f)
-		}
-		got := getEvents(proxyFor(t, member), "Accept", accept, "Last-Event-Id", "913.1")
-		if id := after.Load(); id == nil || id.String() != "913.1" {
-			t.Errorf("the member resumes after %v", id)
-		}
-		want := getEvents(nodeWithDeliveries(events.Delivery{Snapshot: snapshotWithLocks(t, 3000), Position: events.ID{Index: 914}},
-			events.Delivery{Events: []events.Event{event}}), "Accept", accept)
-		if got.Code != 200 || got.Body.String() != want.Body.String() || !strings.Contains(got.Body.String(), `"915.1"`) {
-			t.Errorf("%s: proxy responded %d with %d bytes, want the member's %d bytes", accept, got.Code, got.Body.Len(),
-				want.Body.Len())
-		}
-		for _, name := range []string{"Content-Type", "Sidelock-Index", "Sidelock-Node"} {
-			if g, w := got.Header().Get(name), want.Header().Get(name); g != w || g == "" {
-				t.Errorf("%s: %s is %q at the proxy and %q at the member", accept, name, g, w)
+	synctest.Test(t, func(t *testing.T) {
+		for _, accept := range []string{"*/*", "text/event-stream"} {
+			var after atomic.Pointer[events.ID]
+			event := events.Event{ID: events.ID{Index: 915, Ordinal: 1},
+				Event: lease.Event{Type: lease.EventGranted, Kind: lease.KindLock, Name: "a", Owner: "o", Token: 5}}
+			member := nodeWithDeliveries(events.Delivery{Snapshot: snapshotWithLocks(t, 3000), Position: events.ID{Index: 914}},
+				events.Delivery{Events: []events.Event{event}})
+			inner := member.subscribe
+			member.subscribe = func(ctx context.Context, id *events.ID, f events.Filter) (events.Subscription, error) {
+				after.Store(id)
+				return inner(ctx, id, f)
+			}
+			got := getEvents(proxyFor(t, member), "Accept", accept, "Last-Event-Id", "913.1")
+			if id := after.Load(); id == nil || id.String() != "913.1" {
+				t.Errorf("the member resumes after %v", id)
+			}
+			want := getEvents(nodeWithDeliveries(events.Delivery{Snapshot: snapshotWithLocks(t, 3000), Position: events.ID{Index: 914}},
+				events.Delivery{Events: []events.Event{event}}), "Accept", accept)
+			if got.Code != 200 || got.Body.String() != want.Body.String() || !strings.Contains(got.Body.String(), `"915.1"`) {
+				t.Errorf("%s: proxy responded %d with %d bytes, want the member's %d bytes", accept, got.Code, got.Body.Len(),
+					want.Body.Len())
+			}
+			for _, name := range []string{"Content-Type", "Sidelock-Index", "Sidelock-Node"} {
+				if g, w := got.Header().Get(name), want.Header().Get(name); g != w || g == "" {
+					t.Errorf("%s: %s is %q at the proxy and %q at the member", accept, name, g, w)
+				}
 			}
 		}
-	}
+	})
 }
 
 func TestEvents_ProxyWithoutMember_ReturnsHint(t *testing.T) {
-	full := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-		w.WriteHeader(http.StatusTooManyRequests)
-	}))
-	defer full.Close()
-	dial := func(ctx context.Context, member string) (net.Conn, error) {
-		if member == "gone" {
-			return nil, errors.New("no route to host")
+	synctest.Test(t, func(t *testing.T) {
+		dial := dialMembers(t, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+			w.WriteHeader(http.StatusTooManyRequests)
+		}))
+		for _, c := range []struct {
+			members []string
+			status  int
+			code    string
+		}{
+			{nil, 503, "not_ready"},
+			{[]string{"gone"}, 503, "not_ready"},
+			{[]string{"full", "gone"}, 429, "overloaded"},
+		} {
+			w := getEvents(newProxyNode(dial, c.members...))
+			if w.Code != c.status || !strings.Contains(w.Body.String(), `"`+c.code+`"`) ||
+				!strings.Contains(w.Body.String(), "retry shortly") {
+				t.Errorf("%v: %d %s", c.members, w.Code, w.Body)
+			}
 		}
-		return new(net.Dialer).DialContext(ctx, "tcp", full.Listener.Addr().String())
-	}
-	for _, c := range []struct {
-		members []string
-		status  int
-		code    string
-	}{
-		{nil, 503, "not_ready"},
-		{[]string{"gone"}, 503, "not_ready"},
-		{[]string{"full", "gone"}, 429, "overloaded"},
-	} {
-		w := getEvents(newProxyNode(dial, c.members...))
-		if w.Code != c.status || !strings.Contains(w.Body.String(), `"`+c.code+`"`) ||
-			!strings.Contains(w.Body.String(), "retry shortly") {
-			t.Errorf("%v: %d %s", c.members, w.Code, w.Body)
-		}
-	}
+	})
 }
 
 // withSimulatedProxy calls f with a proxy node that relays a member's events over a simulated network, in fake time.

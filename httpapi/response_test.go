@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/sidelock/sidelock/api"
@@ -184,18 +185,20 @@ func TestOpenAPI_IsServed(t *testing.T) {
 
 // Cluster time stands still while there is no Raft leader.
 func TestHeldFor_AfterOutage_UsesWallClock(t *testing.T) {
-	h := lease.Holder{Owner: "web-0", Token: 17, HeldFor: time.Second, GrantedAtMicros: time.Now().Add(-time.Hour).UnixMicro()}
-	node := newFakeNode()
-	node.query = func(_ context.Context, q lease.Query, _ locks.Consistency) (lease.QueryResult, locks.ReadInfo, error) {
-		return lease.QueryResult{Resource: &lease.ResourceInfo{Kind: q.Kind, Name: q.Name, Holders: []lease.Holder{h}}}, locks.ReadInfo{},
-			nil
-	}
-	for _, path := range []string{"/v1/locks/a", "/v1/elections/a"} {
-		_, got := responseTo(t, node, formRequest("GET", path, ""))
-		for _, field := range []string{`"held_ms":36`} {
-			if !strings.Contains(got, field) {
-				t.Errorf("%s is not in %s", field, got)
+	synctest.Test(t, func(t *testing.T) {
+		h := lease.Holder{Owner: "web-0", Token: 17, HeldFor: time.Second, GrantedAtMicros: time.Now().Add(-time.Hour).UnixMicro()}
+		node := newFakeNode()
+		node.query = func(_ context.Context, q lease.Query, _ locks.Consistency) (lease.QueryResult, locks.ReadInfo, error) {
+			return lease.QueryResult{Resource: &lease.ResourceInfo{Kind: q.Kind, Name: q.Name, Holders: []lease.Holder{h}}}, locks.ReadInfo{},
+				nil
+		}
+		for _, path := range []string{"/v1/locks/a", "/v1/elections/a"} {
+			_, got := responseTo(t, node, formRequest("GET", path, ""))
+			for _, field := range []string{`"held_ms":3600000`} {
+				if !strings.Contains(got, field) {
+					t.Errorf("%s is not in %s", field, got)
+				}
 			}
 		}
-	}
+	})
 }

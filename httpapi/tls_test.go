@@ -15,6 +15,7 @@ import (
 	"sync/atomic"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/sidelock/sidelock/httpapi"
@@ -22,31 +23,41 @@ import (
 	"github.com/sidelock/sidelock/raftnode/locks"
 	"github.com/sidelock/sidelock/test/support/apitest"
 	"github.com/sidelock/sidelock/test/support/testca"
+	"github.com/sidelock/sidelock/test/support/testenv"
 )
 
 // tlsServer serves an API over TLS.
 type tlsServer struct {
 	addr string
+	dial dialer // opens a connection without TLS
 	cert *httpapi.Certificate
 	ca   *testca.CA
 	log  *safeBuffer
 }
 
+// serveTLS is like serveTCP, with TLS.
 func serveTLS(t *testing.T, c httpapi.Config) *tlsServer {
 	t.Helper()
-	s := &tlsServer{ca: testca.New(t), cert: new(httpapi.Certificate), log: &safeBuffer{}}
+	l := listenTCP(t)
+	return startTLSServer(t, newRealTimeServer(newAPI(c).Handler()), l, tcpDialer(t, l.Addr().String()))
+}
+
+// serveTLSInMemory is like serve, with TLS.
+func serveTLSInMemory(t *testing.T, c httpapi.Config) *tlsServer {
+	t.Helper()
+	l, dial := listenInMemory(t)
+	return startTLSServer(t, httpapi.NewServer(newAPI(c).Handler(), nil, nil), l, dial)
+}
+
+func startTLSServer(t *testing.T, server *http.Server, l net.Listener, dial dialer) *tlsServer {
+	t.Helper()
+	s := &tlsServer{addr: l.Addr().String(), dial: dial, ca: testca.New(t), cert: new(httpapi.Certificate),
+		log: &safeBuffer{}}
 	if err := s.cert.Load(s.ca.IssueServerCert(t)); err != nil {
 		t.Fatal(err)
 	}
-	l, err := httpapi.Listen(t.Context(), "tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
 	log := slog.New(slog.NewTextHandler(s.log, &slog.HandlerOptions{Level: slog.LevelDebug}))
-	server, done := httpapi.NewServer(httpapi.New(c).Handler(), log, nil), make(chan struct{})
-	go func() { defer close(done); _ = server.Serve(s.cert.WrapListener(l, log)) }()
-	t.Cleanup(func() { _ = server.Close(); <-done })
-	s.addr = l.Addr().String()
+	startServer(t, server, s.cert.WrapListener(l, log))
 	return s
 }
 
@@ -58,11 +69,7 @@ func (s *tlsServer) config(version uint16) *tls.Config {
 // open sends a request over TLS and reads the response headers.
 func (s *tlsServer) open(t *testing.T, version uint16, raw string) *streamClient {
 	t.Helper()
-	conn, err := tls.Dial("tcp", s.addr, s.config(version))
-	if err != nil {
-		t.Fatal(err)
-	}
-	return startStream(t, conn, raw)
+	return dialStream(t, func() net.Conn { return tls.Client(s.dial(), s.config(version)) }, raw)
 }
 
 var versions = map[string]uint16{"TLS 1.2": tls.VersionTLS12, "TLS 1.3": tls.VersionTLS13}
@@ -94,9 +101,7 @@ func TestTLS_ClientClose_DetectedImmediately(t *testing.T) {
 				if got := receive(t, h.ended); got != "by client, delivered true, supersedes true" {
 					t.Errorf("unexpected hold termination: %s", got)
 				}
-				if took := time.Since(begin); took > time.Second {
-					t.Errorf("noticed after %s", took)
-				}
+				testenv.CheckDuration(t, "detecting the close", time.Since(begin), time.Second)
 			})
 		}
 	}
@@ -167,20 +172,14 @@ func (c *failingConn) Read(b []byte) (int, error) {
 
 // An unreachable client may still be alive and acting on the last deadline that it received.
 func TestTLS_UnreachableClient_IsNotClientClose(t *testing.T) {
-	ca := testca.New(t)
-	cert := new(httpapi.Certificate)
-	if err := cert.Load(ca.IssueServerCert(t)); err != nil {
-		t.Fatal(err)
-	}
 	bare, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
 	h, l := newFakeHold(holding), failingListener{bare, make(chan *failingConn, 1)}
-	server := httpapi.NewServer(httpapi.New(httpapi.Config{Node: nodeWithHold(h)}).Handler(), nil, nil)
-	go func() { _ = server.Serve(cert.WrapListener(httpapi.NewCloseTrackingListener(l), nil)) }()
-	defer server.Close()
-	s := (&tlsServer{addr: bare.Addr().String(), ca: ca}).open(t, tls.VersionTLS13, rawPost("/v1/locks/a/hold"))
+	server := startTLSServer(t, newRealTimeServer(newAPI(httpapi.Config{Node: nodeWithHold(h)}).Handler()),
+		httpapi.NewCloseTrackingListener(l), tcpDialer(t, bare.Addr().String()))
+	s := server.open(t, tls.VersionTLS13, rawPost("/v1/locks/a/hold"))
 	s.line()
 	c := <-l.conns
 	c.dead.Store(true)
@@ -204,16 +203,17 @@ func TestTLS_StreamClosedBySidecar_ReleasesNothing(t *testing.T) {
 
 // The client reads nothing while frames keep coming.
 func TestTLS_SlowReader_DisconnectedButKeepsLock(t *testing.T) {
-	t.Parallel()
-	h := newFakeHold(waiting)
-	s := serveTLS(t, httpapi.Config{Node: nodeWithHold(h)}).open(t, tls.VersionTLS13, rawPost("/v1/locks/a/hold"))
-	stop := make(chan struct{})
-	defer close(stop)
-	go h.keepChanging(stop)
-	if got := receive(t, h.ended); got != "by sidecar, delivered false, supersedes true" {
-		t.Errorf("unexpected hold termination: %s", got)
-	}
-	tcpOf(s.conn).Close()
+	synctest.Test(t, func(t *testing.T) {
+		h := newFakeHold(waiting)
+		server := serveTLSInMemory(t, httpapi.Config{Node: nodeWithHold(h)})
+		server.open(t, tls.VersionTLS13, rawPost("/v1/locks/a/hold"))
+		stop := make(chan struct{})
+		defer close(stop)
+		go h.keepChanging(stop)
+		if got := receive(t, h.ended); got != "by sidecar, delivered false, supersedes true" {
+			t.Errorf("unexpected hold termination: %s", got)
+		}
+	})
 }
 
 func TestTLS_RequiresTLS12AndHTTP1(t *testing.T) {
@@ -250,9 +250,9 @@ func TestTLS_RequiresTLS12AndHTTP1(t *testing.T) {
 	if _, err := dial(func(c *tls.Config) { c.RootCAs = x509.NewCertPool() }); err == nil {
 		t.Error("client accepted an untrusted certificate")
 	}
-	if !strings.Contains(server.log.String(), "TLS handshake failed") {
-		t.Errorf("failed handshakes are not logged: %s", server.log)
-	}
+	testenv.Eventually(t, "a failed handshake to be logged", func() bool {
+		return strings.Contains(server.log.String(), "TLS handshake failed")
+	})
 }
 
 func TestTLS_PlainHTTPClient_GetsHint(t *testing.T) {
@@ -282,21 +282,18 @@ func TestTLS_PlainHTTPClient_GetsHint(t *testing.T) {
 
 // The header timeout also limits the handshake.
 func TestTLS_StalledHandshake_TimesOut(t *testing.T) {
-	t.Parallel()
-	server := serveTLS(t, httpapi.Config{Node: newFakeNode()})
-	conn, err := net.Dial("tcp", server.addr)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer conn.Close()
-	if _, err := conn.Write([]byte{22, 3, 1, 2, 0}); err != nil { // a record header without a payload
-		t.Fatal(err)
-	}
-	begin := time.Now()
-	_ = conn.SetReadDeadline(begin.Add(4 * httpapi.ReadHeaderTimeout))
-	if _, err := io.ReadAll(conn); err != nil {
-		t.Errorf("still open after %s: %v", time.Since(begin), err)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		conn := serveTLSInMemory(t, httpapi.Config{Node: newFakeNode()}).dial()
+		if _, err := conn.Write([]byte{22, 3, 1, 2, 0}); err != nil { // a record header without a payload
+			t.Fatal(err)
+		}
+		begin := time.Now()
+		_ = conn.SetReadDeadline(begin.Add(4 * httpapi.ReadHeaderTimeout))
+		if _, err := io.ReadAll(conn); err != nil || time.Since(begin) != httpapi.ReadHeaderTimeout {
+			t.Errorf("read returned %v after %v, want a close after %v",
+				err, time.Since(begin), httpapi.ReadHeaderTimeout)
+		}
+	})
 }
 
 // withIndex adds the headers that only a handler can set.

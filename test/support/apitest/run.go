@@ -14,10 +14,8 @@ import (
 
 	"github.com/sidelock/sidelock/api"
 	"github.com/sidelock/sidelock/test/support/openapicheck"
+	"github.com/sidelock/sidelock/test/support/testenv"
 )
-
-// responseTimeout limits each case. No case should block, so reaching it indicates a bug.
-const responseTimeout = 20 * time.Second
 
 // Case is a request and its expected response.
 type Case struct {
@@ -51,7 +49,7 @@ func runCase(t *testing.T, dial DialFunc, c Case, check *openapicheck.Checker) {
 		t.Fatal(err)
 	}
 	defer conn.Close()
-	if err := conn.SetDeadline(time.Now().Add(responseTimeout)); err != nil {
+	if err := conn.SetDeadline(time.Now().Add(testenv.Timeout)); err != nil {
 		t.Fatal(err)
 	}
 	// A server that rejects a large request early may close the connection while we are still sending. Its response
