@@ -40,7 +40,7 @@ type fakeSidecar struct {
 
 func newFakeSidecar(t *testing.T) *fakeSidecar {
 	s := &fakeSidecar{t: t, requests: make(chan *fakeRequest, 100), conns: make(chan net.Conn), closed: make(chan struct{}),
-		now: fakeNow}
+		now: now}
 	s.server = &http.Server{Handler: s}
 	go func() { _ = s.server.Serve(s) }()
 	t.Cleanup(func() {
@@ -68,12 +68,6 @@ func (s *fakeSidecar) Addr() net.Addr { return &net.UnixAddr{Name: "pipe"} }
 
 var errRefused = errors.New("connection refused by the test")
 
-// fakeNow reads both clocks from synctest's fake time, which the kernel's boot clock does not follow.
-func fakeNow() dualClockInstant {
-	t := time.Now()
-	return dualClockInstant{mono: t, boot: time.Duration(t.UnixNano())}
-}
-
 func (s *fakeSidecar) dial(ctx context.Context, _, _ string) (net.Conn, error) {
 	if s.down.Load() {
 		return nil, &net.OpError{Op: "dial", Net: "pipe", Err: errRefused}
@@ -99,7 +93,6 @@ func (s *fakeSidecar) newClient(options ...Option) *Client {
 		s.t.Fatal(err)
 	}
 	s.t.Cleanup(func() { _ = c.Close() })
-	c.now = fakeNow
 	return c
 }
 
