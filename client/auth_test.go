@@ -15,6 +15,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/sidelock/sidelock/test/support/testenv"
 )
 
 const (
@@ -67,78 +69,72 @@ func certificatePEM(s *httptest.Server) []byte {
 
 func TestWithAPIKey_SendsKeyWithEveryRequest(t *testing.T) {
 	t.Parallel()
-	g := &authServer{key: testAPIKey}
-	s := httptest.NewServer(g)
-	defer s.Close()
-	c, err := New(s.URL, WithAPIKey(testAPIKey+"\n"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer c.Close()
-	if _, err := getLock(t.Context(), c, "nightly"); err != nil {
-		t.Error(err)
-	}
-	hold, err := c.Lock(t.Context(), "nightly", LockOptions{})
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := hold.Release(t.Context()); err != nil {
-		t.Error(err)
-	}
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	if len(g.requests) != 3 {
-		t.Errorf("asked %v", g.requests)
-	}
-	for _, one := range g.requests {
-		if !strings.HasSuffix(one, "Bearer "+testAPIKey) {
-			t.Errorf("without the key: %s", one)
+	runWithFakeSidecar(t, func(t *testing.T, s *fakeSidecar) {
+		g := &authServer{key: testAPIKey}
+		s.server.Handler = g
+		c := s.newClient(WithAPIKey(testAPIKey + "\n"))
+		if _, err := getLock(t.Context(), c, "nightly"); err != nil {
+			t.Error(err)
 		}
-	}
+		hold, err := c.Lock(t.Context(), "nightly", LockOptions{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if err := hold.Release(t.Context()); err != nil {
+			t.Error(err)
+		}
+		g.mu.Lock()
+		defer g.mu.Unlock()
+		if len(g.requests) != 3 {
+			t.Errorf("asked %v", g.requests)
+		}
+		for _, one := range g.requests {
+			if !strings.HasSuffix(one, "Bearer "+testAPIKey) {
+				t.Errorf("without the key: %s", one)
+			}
+		}
+	})
 }
 
 func TestWithAPIKeyFile_RereadsFileForEveryRequest(t *testing.T) {
 	t.Parallel()
-	g := &authServer{key: testAPIKey}
-	s := httptest.NewServer(g)
-	defer s.Close()
-	path := filepath.Join(t.TempDir(), "key")
-	write := func(text string) {
-		t.Helper()
-		if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
+	runWithFakeSidecar(t, func(t *testing.T, s *fakeSidecar) {
+		g := &authServer{key: testAPIKey}
+		s.server.Handler = g
+		path := filepath.Join(t.TempDir(), "key")
+		write := func(text string) {
+			t.Helper()
+			if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
+				t.Fatal(err)
+			}
+		}
+		write(testAPIKey + "\n")
+		c := s.newClient(WithAPIKeyFile(path))
+		if _, err := getLock(t.Context(), c, "nightly"); err != nil {
+			t.Error(err)
+		}
+		g.setKey(otherAPIKey)
+		if _, err := getLock(t.Context(), c, "nightly"); !errors.Is(err, ErrForbidden) {
+			t.Errorf("request with the old key returned %v, want ErrForbidden", err)
+		}
+		write("  " + otherAPIKey)
+		if _, err := getLock(t.Context(), c, "nightly"); err != nil {
+			t.Error(err)
+		}
+		for _, broken := range []string{"", "\n", testAPIKey + "\n" + otherAPIKey, strings.Repeat("k", 2000)} {
+			write(broken)
+			if _, err := getLock(t.Context(), c, "nightly"); err == nil ||
+				!strings.Contains(err.Error(), "must contain exactly one API key") || strings.Contains(err.Error(), testAPIKey) {
+				t.Errorf("%.20q: %v", broken, err)
+			}
+		}
+		if err := os.Remove(path); err != nil {
 			t.Fatal(err)
 		}
-	}
-	write(testAPIKey + "\n")
-	c, err := New(s.URL, WithAPIKeyFile(path))
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer c.Close()
-	if _, err := getLock(t.Context(), c, "nightly"); err != nil {
-		t.Error(err)
-	}
-	g.setKey(otherAPIKey)
-	if _, err := getLock(t.Context(), c, "nightly"); !errors.Is(err, ErrForbidden) {
-		t.Errorf("request with the old key returned %v, want ErrForbidden", err)
-	}
-	write("  " + otherAPIKey)
-	if _, err := getLock(t.Context(), c, "nightly"); err != nil {
-		t.Error(err)
-	}
-	for _, broken := range []string{"", "\n", testAPIKey + "\n" + otherAPIKey, strings.Repeat("k", 2000)} {
-		write(broken)
-		if _, err := getLock(t.Context(), c, "nightly"); err == nil ||
-			!strings.Contains(err.Error(), "must contain exactly one API key") || strings.Contains(err.Error(), testAPIKey) {
-			t.Errorf("%.20q: %v", broken, err)
+		if _, err := getLock(t.Context(), c, "nightly"); !errors.Is(err, os.ErrNotExist) {
+			t.Errorf("without the file: %v", err)
 		}
-	}
-	if err := os.Remove(path); err != nil {
-		t.Fatal(err)
-	}
-	if _, err := getLock(t.Context(), c, "nightly"); !errors.Is(err, os.ErrNotExist) {
-		t.Errorf("without the file: %v", err)
-	}
+	})
 }
 
 func TestNew_InvalidOptions_ReturnsError(t *testing.T) {
@@ -173,7 +169,7 @@ func TestTLS_CustomCAOrTransport_Connects(t *testing.T) {
 		"the authority":         WithCA(certificatePEM(s)),
 		"skipping verification": WithTransport(&http.Transport{TLSClientConfig: &tls.Config{InsecureSkipVerify: true}}),
 	} {
-		c, err := New(s.URL, option, WithAPIKey(testAPIKey))
+		c, err := New(s.URL, option, WithAPIKey(testAPIKey), WithRetryTimeout(testenv.Timeout))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -218,7 +214,7 @@ func TestWithAPIKey_Redirect_IsNotFollowed(t *testing.T) {
 	defer elsewhere.Close()
 	s := httptest.NewServer(http.RedirectHandler(elsewhere.URL, http.StatusTemporaryRedirect))
 	defer s.Close()
-	c, err := New(s.URL, WithAPIKey(testAPIKey))
+	c, err := New(s.URL, WithAPIKey(testAPIKey), WithRetryTimeout(testenv.Timeout))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -232,23 +228,21 @@ func TestWithAPIKey_Redirect_IsNotFollowed(t *testing.T) {
 
 func TestLock_MissingAPIKey_FailsFastWithHint(t *testing.T) {
 	t.Parallel()
-	g := &authServer{key: testAPIKey}
-	s := httptest.NewServer(g)
-	defer s.Close()
-	c, err := New(s.URL, WithRetryTimeout(time.Hour))
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer c.Close()
-	_, err = c.Lock(t.Context(), "nightly", LockOptions{})
-	const want = "sidelock: acquire lock nightly: API key is missing or not known (unauthenticated): give an API key"
-	if !errors.Is(err, ErrForbidden) || err.Error() != want {
-		t.Errorf("\n got %v\nwant %s", err, want)
-	}
-	if _, err = c.TryLock(t.Context(), "nightly", LockOptions{}); !errors.Is(err, ErrForbidden) {
-		t.Error(err)
-	}
-	if len(g.requests) != 2 {
-		t.Errorf("asked %v", g.requests)
-	}
+	runWithFakeSidecar(t, func(t *testing.T, s *fakeSidecar) {
+		g := &authServer{key: testAPIKey}
+		s.server.Handler = g
+		c := s.newClient(WithRetryTimeout(time.Hour))
+		_, err := c.Lock(t.Context(), "nightly", LockOptions{})
+		const want = "sidelock: acquire lock nightly: API key is missing or not known (unauthenticated): " +
+			"give an API key"
+		if !errors.Is(err, ErrForbidden) || err.Error() != want {
+			t.Errorf("\n got %v\nwant %s", err, want)
+		}
+		if _, err = c.TryLock(t.Context(), "nightly", LockOptions{}); !errors.Is(err, ErrForbidden) {
+			t.Error(err)
+		}
+		if len(g.requests) != 2 {
+			t.Errorf("asked %v", g.requests)
+		}
+	})
 }

@@ -30,6 +30,7 @@ type balancer struct {
 	transport  http.Transport
 	socketPath string // path of the Unix socket, if any
 	lookupHost func(ctx context.Context, host string) ([]string, error)
+	dialAddr   func(ctx context.Context, network, address string) (net.Conn, error)
 	addrs      atomic.Pointer[[]string] // resolved addresses, current one first; empty if unknown
 }
 
@@ -40,6 +41,7 @@ type balancer struct {
 // connection closes, and an HTTP proxy may close connections at any time.
 func newBalancer(socket string) *balancer {
 	lb := &balancer{socketPath: socket, lookupHost: net.DefaultResolver.LookupHost}
+	lb.dialAddr = lb.DialContext
 	lb.addrs.Store(new([]string))
 	lb.Timeout = dialTimeout
 	lb.KeepAliveConfig = net.KeepAliveConfig{Enable: true, Idle: tcpKeepAliveInterval, Interval: tcpKeepAliveInterval, Count: 3}
@@ -58,7 +60,7 @@ func newBalancer(socket string) *balancer {
 // when an attempt fails or has not connected within dialFallbackDelay.
 func (lb *balancer) dial(ctx context.Context, network, address string) (net.Conn, error) {
 	if lb.socketPath != "" {
-		return lb.DialContext(ctx, "unix", lb.socketPath)
+		return lb.dialAddr(ctx, "unix", lb.socketPath)
 	}
 	host, port, _ := net.SplitHostPort(address) // net/http always includes the port
 	addresses, err := lb.resolve(ctx, host)
@@ -68,7 +70,7 @@ func (lb *balancer) dial(ctx context.Context, network, address string) (net.Conn
 	for i, failed := 0, 0; failed < len(addresses); i++ {
 		if i < len(addresses) {
 			go func() {
-				conn, err := lb.DialContext(ctx, network, net.JoinHostPort(addresses[i], port))
+				conn, err := lb.dialAddr(ctx, network, net.JoinHostPort(addresses[i], port))
 				if err != nil {
 					failures <- err
 					return

@@ -9,18 +9,66 @@ import (
 	"net/http"
 	"net/url"
 	"path/filepath"
+	"slices"
+	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/sidelock/sidelock/api"
 	"github.com/sidelock/sidelock/test/chaos"
+	"github.com/sidelock/sidelock/test/support/testenv"
 )
+
+// longTTL is the TTL of leases that must not expire during a test, however slow the machine is.
+const longTTL = time.Hour
+
+// retryOnSlowMachine runs a scenario that succeeds only if its processes run promptly, such as keeping a lock with a
+// short TTL. It repeats the scenario until it returns nil, and fails the test if that has not happened within
+// testenv.Timeout. With -timing, the first attempt must succeed. A scenario must report a violation of safety to the
+// test directly, because a slow machine does not excuse that.
+func retryOnSlowMachine(t *testing.T, scenario func() error) {
+	t.Helper()
+	for deadline := time.Now().Add(testenv.Timeout); ; {
+		last := testenv.Timing() || time.Now().After(deadline)
+		err := scenario()
+		if err == nil {
+			return
+		}
+		if last || t.Failed() {
+			t.Fatal(err)
+		}
+		t.Logf("retrying: %v", err)
+	}
+}
+
+// isHeldThrough reports whether a sidecar holds a lock for one of its clients.
+func isHeldThrough(n *chaos.Node, name string) bool {
+	return strings.Contains(n.Get("/v1/clients", "prefix", name).RawBody, `"state":"held"`)
+}
+
+// awaitResumed waits until the client has resumed a lock on a sidecar that was started at the given time.
+func awaitResumed(t *testing.T, n *chaos.Node, l *Lock, started time.Time) {
+	t.Helper()
+	chaos.Eventually(t, testenv.Timeout, l.Name()+" to be resumed", func() error {
+		if l.Context().Err() != nil {
+			t.Fatal(context.Cause(l.Context()))
+		}
+		if !isHeldThrough(n, l.Name()) {
+			return errors.New("the sidecar does not hold it")
+		}
+		if !l.validUntil.Load().requestSentAt.mono.After(started) {
+			return errors.New("its deadline has not been extended")
+		}
+		return nil
+	})
+}
 
 // newNodeClient returns a client for a real sidecar.
 func newNodeClient(t *testing.T, n *chaos.Node, options ...Option) *Client {
 	t.Helper()
-	c, err := New("http://"+n.API, options...)
+	c, err := New("http://"+n.API, append([]Option{WithRetryTimeout(testenv.Timeout)}, options...)...)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -37,16 +85,12 @@ func TestLock_SidecarRestarts_StaysHeld(t *testing.T) {
 	} {
 		n := g.Leader()
 		lock := "outlives-" + name
-		h := mustHold(t, newNodeClient(t, n), lock, LockOptions{TTL: 15 * time.Second})
+		h := mustHold(t, newNodeClient(t, n), lock, LockOptions{TTL: longTTL})
 		stop(n)
+		restarted := time.Now()
 		n.Start()
 		n.AwaitReady()
-		chaos.Eventually(t, 10*time.Second, "the hold to be resumed", func() error {
-			if v := h.validFor(); v < 13*time.Second {
-				return fmt.Errorf("valid for %s, %v", v, context.Cause(h.Context()))
-			}
-			return nil
-		})
+		awaitResumed(t, n, h, restarted)
 		state, err := getLock(t.Context(), newNodeClient(t, g.NodesExcept(n)[0]), lock)
 		if err != nil || len(state.Holders) != 1 || state.Holders[0].Token != h.Token() {
 			t.Errorf("%s: %+v, %v; want token %d", name, state, err, h.Token())
@@ -54,7 +98,9 @@ func TestLock_SidecarRestarts_StaysHeld(t *testing.T) {
 		mustRelease(t, h)
 		var past api.History
 		err = newNodeClient(t, n).Do(t.Context(), http.MethodGet, "/v1/locks/"+lock+"/history", nil, &past)
-		if err != nil || len(past.Events) == 0 || past.Events[len(past.Events)-1].Event != "released" {
+		// If a release takes longer than a second, the client also cancels the hold, which may take effect first.
+		if err != nil || len(past.Events) == 0 ||
+			!slices.Contains([]string{"released", "disconnected"}, past.Events[len(past.Events)-1].Event) {
 			t.Errorf("%s: %+v, %v", name, past, err)
 		}
 	}
@@ -64,7 +110,7 @@ func TestLock_ForceReleased_CancelsContext(t *testing.T) {
 	t.Parallel()
 	n := chaos.Start(t, 1).Nodes[0]
 	c := newNodeClient(t, n)
-	h := mustHold(t, c, "nightly", LockOptions{TTL: time.Minute, Owner: "web-0"})
+	h := mustHold(t, c, "nightly", LockOptions{TTL: longTTL, Owner: "web-0"})
 	path := fmt.Sprintf("/v1/locks/nightly/holders/%d", h.Token())
 	if err := c.Do(t.Context(), http.MethodDelete, path, url.Values{"message": {"stuck"}}, new(api.ForceReleaseResponse)); !errors.Is(err,
 		ErrForbidden) {
@@ -74,7 +120,7 @@ func TestLock_ForceReleased_CancelsContext(t *testing.T) {
 		t.Errorf("another token: %v", err)
 	}
 	forced, err := forceRelease(t, n, "nightly", h.Token())
-	if err != nil || forced.Owner != "web-0" || forced.Token != h.Token() || forced.FreeIn < 50_000 {
+	if err != nil || forced.Owner != "web-0" || forced.Token != h.Token() || forced.FreeIn.Duration() < longTTL/2 {
 		t.Fatalf("%+v, %v", forced, err)
 	}
 	<-h.Context().Done()
@@ -101,7 +147,7 @@ func TestLock_ForceReleased_CancelsContext(t *testing.T) {
 // forceRelease force-releases a grant through the admin socket.
 func forceRelease(t *testing.T, n *chaos.Node, lock string, token uint64) (forced api.ForceReleaseResponse, err error) {
 	t.Helper()
-	admin, err := New("unix://" + filepath.Join(n.Dir, "admin.sock"))
+	admin, err := New("unix://"+filepath.Join(n.Dir, "admin.sock"), WithRetryTimeout(testenv.Timeout))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -119,23 +165,19 @@ func TestLockGroup_SidecarRestarts_KeepsLocks(t *testing.T) {
 	group := newNodeClient(t, n).NewLockGroup(t.Context())
 	var locks []*Lock
 	for _, name := range []string{"disk-a", "disk-b"} {
-		l, err := group.Lock(t.Context(), name, LockOptions{TTL: 9 * time.Second})
+		l, err := group.Lock(t.Context(), name, LockOptions{TTL: longTTL})
 		if err != nil {
 			t.Fatal(err)
 		}
 		locks = append(locks, l)
 	}
 	n.Kill()
+	restarted := time.Now()
 	n.Start()
 	n.AwaitReady()
 	other := newNodeClient(t, g.NodesExcept(n)[0])
 	for _, l := range locks {
-		chaos.Eventually(t, 9*time.Second, "the lock to be resumed", func() error {
-			if v := l.validFor(); v < 7*time.Second {
-				return fmt.Errorf("valid for %s, %v", v, context.Cause(l.Context()))
-			}
-			return nil
-		})
+		awaitResumed(t, n, l, restarted)
 		state, err := getLock(t.Context(), other, l.Name())
 		if err != nil || len(state.Holders) != 1 || state.Holders[0].Token != l.Token() {
 			t.Fatalf("%s: %+v, %v", l, state, err)
@@ -171,7 +213,7 @@ func TestLock_Contended_IsExclusiveWithIncreasingTokens(t *testing.T) {
 	for i := range 9 {
 		c := newNodeClient(t, g.Nodes[i%3])
 		wg.Go(func() {
-			h, err := c.Lock(t.Context(), "turns", LockOptions{TTL: 5 * time.Second})
+			h, err := c.Lock(t.Context(), "turns", LockOptions{TTL: longTTL})
 			if err != nil {
 				t.Error(err)
 				return
@@ -200,49 +242,47 @@ func TestLock_Contended_IsExclusiveWithIncreasingTokens(t *testing.T) {
 func TestLock_QuorumLost_CancelsBeforeNextGrant(t *testing.T) {
 	t.Parallel()
 	g := chaos.Start(t, 3)
-	n := g.NodesExcept(g.Leader())[0]
-	others := g.NodesExcept(n)
-	jeopardy := make(chan string, 100)
-	h := mustHold(t, newNodeClient(t, n), "cut", LockOptions{TTL: 4 * time.Second, OnJeopardy: func(_ time.Duration, reason string) {
-		jeopardy <- reason
-	}})
-	// The holder's sidecar keeps running but cannot reach any other node.
-	for _, o := range others {
-		o.Pause()
-	}
-	select {
-	case <-jeopardy:
-	case <-h.Context().Done():
-		t.Error("lost without a warning")
-	}
-	<-h.Context().Done()
-	ended := time.Now()
-	if err := context.Cause(h.Context()); !errors.Is(err, ErrLost) {
-		t.Errorf("%v", err)
-	}
-	for _, o := range others {
-		o.Resume()
-	}
-	released := make(chan error, 1)
-	go func() { released <- h.Release(t.Context()) }() // the lease may be renewed again until it is released
-	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
-	defer cancel()
-	l, err := newNodeClient(t, others[0]).Lock(ctx, "cut", LockOptions{})
-	if err != nil {
-		t.Fatal(err)
-	}
-	if time.Now().Before(ended) || l.Token() <= h.Token() {
-		t.Errorf("token %d after %d", l.Token(), h.Token())
-	}
-	if err := <-released; !errors.Is(err, ErrLost) {
-		t.Errorf("release: %v", err)
-	}
+	retryOnSlowMachine(t, func() error {
+		n := g.NodesExcept(g.Leader())[0]
+		others := g.NodesExcept(n)
+		var warned atomic.Bool
+		h := mustHold(t, newNodeClient(t, n), "cut", LockOptions{TTL: 4 * time.Second,
+			OnJeopardy: func(time.Duration, string) { warned.Store(true) }})
+		// The holder's sidecar keeps running but cannot reach any other node.
+		for _, o := range others {
+			o.Pause()
+		}
+		select {
+		case <-h.Context().Done():
+		case <-time.After(testenv.Timeout):
+		}
+		if err := context.Cause(h.Context()); !errors.Is(err, ErrLost) {
+			t.Errorf("without a quorum, the context's cause is %v, want ErrLost", err)
+		}
+		for _, o := range others {
+			o.Resume()
+		}
+		released := make(chan error, 1)
+		go func() { released <- h.Release(t.Context()) }() // the lease may be renewed again until it is released
+		l := mustHold(t, newNodeClient(t, others[0]), "cut", LockOptions{})
+		if l.Token() <= h.Token() {
+			t.Errorf("token %d after %d", l.Token(), h.Token())
+		}
+		if err := <-released; !errors.Is(err, ErrLost) {
+			t.Errorf("release: %v", err)
+		}
+		_ = l.Release(t.Context()) // for the next attempt; after an error, the release continues in the background
+		if !warned.Load() {
+			return errors.New("the lock was lost without a warning")
+		}
+		return nil
+	})
 }
 
 func TestCampaign_LeaderResigns_StandbyTakesOver(t *testing.T) {
 	t.Parallel()
 	g := chaos.Start(t, 3)
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	ctx, cancel := context.WithTimeout(t.Context(), testenv.Timeout)
 	defer cancel()
 	seen := make(chan string, 100)
 	observer := newNodeClient(t, g.Nodes[2])
@@ -269,7 +309,8 @@ func TestCampaign_LeaderResigns_StandbyTakesOver(t *testing.T) {
 			}
 		}
 	}
-	first, err := newNodeClient(t, g.Nodes[0]).Campaign(ctx, "scheduler", "one", LeaseOptions{Owner: "web-0"})
+	first, err := newNodeClient(t, g.Nodes[0]).Campaign(ctx, "scheduler", "one",
+		LeaseOptions{TTL: longTTL, Owner: "web-0"})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -279,7 +320,7 @@ func TestCampaign_LeaderResigns_StandbyTakesOver(t *testing.T) {
 	second := newNodeClient(t, g.Nodes[1])
 	wg.Go(func() {
 		l, err := second.Campaign(ctx, "scheduler", "two",
-			LeaseOptions{Owner: "web-1", OnQueued: func(p int) { standby <- p }})
+			LeaseOptions{TTL: longTTL, Owner: "web-1", OnQueued: func(p int) { standby <- p }})
 		if err != nil {
 			t.Error(err)
 		}
@@ -311,7 +352,8 @@ func TestRead_QuorumLost_OnlyLocalReadsSucceed(t *testing.T) {
 	t.Parallel()
 	g := chaos.Start(t, 3)
 	c := newNodeClient(t, g.Nodes[0])
-	h := mustHold(t, c, "nightly", LockOptions{Owner: "me", Limit: NoLimit, Metadata: map[string]string{"build": "7"}})
+	h := mustHold(t, c, "nightly", LockOptions{TTL: longTTL, Owner: "me", Limit: NoLimit,
+		Metadata: map[string]string{"build": "7"}})
 	got, err := getLock(t.Context(), c, "nightly")
 	if err != nil || got.Holders[0].Metadata["build"] != "7" || got.Holders[0].Owner != "me" {
 		t.Errorf("%+v, %v", got, err)
@@ -326,7 +368,7 @@ func TestRead_QuorumLost_OnlyLocalReadsSucceed(t *testing.T) {
 		l := new(api.Lock)
 		return l, c.Do(t.Context(), http.MethodGet, "/v1/locks/nightly", url.Values{"consistency": {"local"}}, l)
 	}
-	chaos.Eventually(t, 10*time.Second, "the replica to catch up", func() error {
+	chaos.Eventually(t, testenv.Timeout, "the replica to catch up", func() error {
 		if l, err := readLocal(); err != nil || len(l.Holders) == 0 {
 			return fmt.Errorf("%+v, %v", l, err)
 		}
@@ -345,7 +387,8 @@ func TestRead_QuorumLost_OnlyLocalReadsSucceed(t *testing.T) {
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
 	defer cancel()
-	if err := h.Release(ctx); !errors.Is(err, context.DeadlineExceeded) {
+	// Release ignores a context that is already done, and then waits for its own timeout.
+	if err := h.Release(ctx); !errors.Is(err, context.DeadlineExceeded) && !errors.Is(err, ErrUnavailable) {
 		t.Errorf("%v", err)
 	}
 }
@@ -365,20 +408,13 @@ func TestLock_DelayedResponses_CancelsBeforeNextGrant(t *testing.T) {
 	link.Cut()
 	<-time.After(ttl / 2) // the sidecar renews the lease and reports it during this time
 	n.Kill()
-	granted := make(chan time.Time, 1)
-	go func() {
-		next := mustHold(t, newNodeClient(t, g.Leader()), "late", LockOptions{})
-		at := time.Now()
-		mustRelease(t, next)
-		granted <- at
-	}()
 	<-time.After(ttl / 4)
 	link.Heal()
-	<-h.Context().Done()
-	ended := time.Now()
-	if at := <-granted; !ended.Before(at) {
-		t.Errorf("context was canceled %s after the lock was granted to another client", ended.Sub(at))
+	next := mustHold(t, newNodeClient(t, g.Leader()), "late", LockOptions{TTL: longTTL})
+	if h.UntilDeadline() > 0 || h.Context().Err() == nil {
+		t.Error("the lock was granted to another client before the first holder's deadline")
 	}
+	mustRelease(t, next)
 }
 
 // Clients on different sidecars acquire the same locks in opposite orders.
@@ -390,10 +426,10 @@ func TestLockAll_OppositeOrder_NeverDeadlocks(t *testing.T) {
 	for i, names := range [][]string{{"a", "b"}, {"b", "a"}, {"c", "b"}, {"b"}} {
 		c := newNodeClient(t, g.Nodes[i%3])
 		wg.Go(func() {
-			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-			defer cancel()
 			for range 20 {
-				l, err := c.LockAll(ctx, names, LeaseOptions{})
+				ctx, cancel := context.WithTimeout(t.Context(), testenv.Timeout)
+				l, err := c.LockAll(ctx, names, LeaseOptions{TTL: longTTL})
+				cancel()
 				if err != nil {
 					t.Error(err)
 					return
@@ -409,7 +445,7 @@ func TestLockAll_OppositeOrder_NeverDeadlocks(t *testing.T) {
 	}
 	wg.Wait()
 	c := newNodeClient(t, g.Nodes[0])
-	l := mustHold(t, c, "b", LockOptions{})
+	l := mustHold(t, c, "b", LockOptions{TTL: longTTL})
 	if _, err := c.TryLockAll(t.Context(), []string{"a", "b"}, LeaseOptions{}); !errors.Is(err, ErrHeld) {
 		t.Errorf("without waiting: %v", err)
 	}

@@ -7,7 +7,6 @@ import (
 	"io"
 	"net"
 	"net/http"
-	"net/http/httptrace"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -16,6 +15,7 @@ import (
 	"time"
 
 	"github.com/sidelock/sidelock/api"
+	"github.com/sidelock/sidelock/test/support/testenv"
 )
 
 func TestNew_ValidatesAddress(t *testing.T) {
@@ -76,30 +76,6 @@ func TestTransport_ProxyInEnvironment_IsNotUsed(t *testing.T) {
 	}
 }
 
-// Without /etc/hosts, a lookup would query DNS, which may not resolve localhost or may resolve it to another machine.
-func TestTransport_Localhost_IsNotLookedUp(t *testing.T) {
-	lookups := 0
-	ctx := httptrace.WithClientTrace(t.Context(), &httptrace.ClientTrace{DNSStart: func(httptrace.DNSStartInfo) { lookups++ }})
-	for _, host := range []string{"127.0.0.1", "::1"} {
-		l, err := net.Listen("tcp", net.JoinHostPort(host, "0"))
-		if err != nil {
-			t.Log("loopback address is unavailable:", err)
-			continue
-		}
-		defer l.Close()
-		_, port, _ := net.SplitHostPort(l.Addr().String())
-		conn, err := newBalancer("").dial(ctx, "tcp", "localhost:"+port)
-		if err != nil || conn.RemoteAddr().String() != l.Addr().String() {
-			t.Errorf("dialled %v, %v, want %s", conn, err, l.Addr())
-			continue
-		}
-		conn.Close()
-	}
-	if lookups != 0 {
-		t.Errorf("%d lookups", lookups)
-	}
-}
-
 func TestNew_Address_DeterminesWhetherSidecarIsRemote(t *testing.T) {
 	for base, want := range map[string]bool{
 		"": false, "http://localhost:5625": false, "http://127.0.0.1:1": false, "http://127.8.9.1": false, "http://[::1]:1": false,
@@ -126,7 +102,7 @@ func TestUnixSocket_Connects(t *testing.T) {
 	})}
 	go func() { _ = server.Serve(l) }()
 	defer server.Close()
-	c, err := New("unix://" + path)
+	c, err := New("unix://"+path, WithRetryTimeout(testenv.Timeout))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -251,7 +227,7 @@ func TestLock_PeerPort_ErrorHasHint(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), testenv.Timeout)
 	defer cancel()
 	_, err = c.Lock(ctx, "nightly", LockOptions{}) // does not wait for a sidecar
 	if !errors.Is(err, ErrUnexpectedResponse) || !strings.Contains(fmt.Sprint(err), "peer port") {

@@ -7,11 +7,11 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"strings"
 	"testing"
 	"time"
 
 	"github.com/sidelock/sidelock/test/chaos"
+	"github.com/sidelock/sidelock/test/support/testenv"
 )
 
 // startCentralCluster starts three sidecars on the same port, and returns a client for a host name that resolves to
@@ -42,7 +42,7 @@ func startCentralCluster(t *testing.T) (*chaos.Cluster, *Client) {
 // findHoldingSidecar returns the only sidecar that holds the lock for a client.
 func findHoldingSidecar(g *chaos.Cluster, name string) (keeper *chaos.Node, err error) {
 	for _, n := range g.Nodes {
-		if !n.RunningUnpaused() || !strings.Contains(n.Get("/v1/clients", "prefix", name).RawBody, `"state":"held"`) {
+		if !n.RunningUnpaused() || !isHeldThrough(n, name) {
 			continue
 		}
 		if keeper != nil {
@@ -56,12 +56,30 @@ func findHoldingSidecar(g *chaos.Cluster, name string) (keeper *chaos.Node, err 
 	return keeper, nil
 }
 
+// awaitHoldingSidecar waits until exactly one sidecar holds the lock and accept returns true for it. It returns an
+// error if the lock is lost first.
+func awaitHoldingSidecar(t *testing.T, g *chaos.Cluster, l *Lock, accept func(*chaos.Node) bool) (*chaos.Node, error) {
+	t.Helper()
+	var keeper *chaos.Node
+	chaos.Eventually(t, testenv.Timeout, "one sidecar to hold the lock", func() (err error) {
+		if l.Context().Err() != nil {
+			return nil
+		}
+		if keeper, err = findHoldingSidecar(g, l.Name()); err == nil && !accept(keeper) {
+			return fmt.Errorf("%s holds it, and it is valid for %v", keeper.Name, l.UntilDeadline())
+		}
+		return err
+	})
+	return keeper, context.Cause(l.Context())
+}
+
 // The lock uses the same grace period as `sidelock run`.
 func TestFailover_CentralSidecarFails_LockMovesBeforeDeadline(t *testing.T) {
 	t.Parallel()
 	g, c := startCentralCluster(t)
 	const ttl = 10 * time.Second
-	lock := mustHold(t, c, "job", LockOptions{TTL: ttl, Grace: ttl/5 + defaultGrace(ttl)})
+	options := LockOptions{TTL: ttl, Grace: ttl/5 + defaultGrace(ttl)}
+	lock := mustHold(t, c, "job", options)
 	for _, fault := range []struct {
 		what         string
 		begin, after func(*chaos.Node)
@@ -71,29 +89,29 @@ func TestFailover_CentralSidecarFails_LockMovesBeforeDeadline(t *testing.T) {
 		{"stops", (*chaos.Node).Terminate, func(n *chaos.Node) { n.Wait(); n.Start() }},
 		{"is cut off", func(n *chaos.Node) { g.Links.Isolate(n.Name) }, func(*chaos.Node) { g.Links.HealAll() }},
 	} {
-		var first *chaos.Node
-		chaos.Eventually(t, ttl, "one sidecar to keep the lock", func() (err error) {
-			first, err = findHoldingSidecar(g, "job")
-			return err
-		})
-		fault.begin(first)
-		began := time.Now()
-		chaos.Eventually(t, ttl, "another sidecar to renew", func() error {
-			if n, err := findHoldingSidecar(g, "job"); err != nil || n == first {
-				return fmt.Errorf("%v, %v", n, err)
-			}
+		retryOnSlowMachine(t, func() error {
 			if lock.Context().Err() != nil {
-				t.Fatalf("a sidecar %s: %v", fault.what, context.Cause(lock.Context()))
+				_ = lock.Release(t.Context()) // it returns the loss
+				lock = mustHold(t, c, "job", options)
 			}
-			if time.Now().Add(lock.UntilDeadline()).Before(began.Add(ttl)) {
-				return errors.New("the lock has the deadline that it had")
+			first, err := awaitHoldingSidecar(t, g, lock, func(*chaos.Node) bool { return true })
+			if err != nil {
+				return err
 			}
-			return nil
+			fault.begin(first)
+			defer g.AwaitReady()
+			defer fault.after(first)
+			began := time.Now()
+			if _, err := awaitHoldingSidecar(t, g, lock, func(n *chaos.Node) bool {
+				return n != first && !time.Now().Add(lock.UntilDeadline()).Before(began.Add(ttl))
+			}); err != nil {
+				return fmt.Errorf("a sidecar %s: %w", fault.what, err)
+			}
+			t.Logf("a sidecar %s: all is renewed after %v", fault.what, time.Since(began))
+			return mustHold(t, c, "new", LockOptions{}).Release(t.Context())
 		})
-		t.Logf("a sidecar %s: all is renewed after %v", fault.what, time.Since(began))
-		mustRelease(t, mustHold(t, c, "new", LockOptions{}))
-		fault.after(first)
-		g.AwaitReady()
 	}
-	mustRelease(t, lock)
+	if err := lock.Release(t.Context()); err != nil && (testenv.Timing() || !errors.Is(err, ErrLost)) {
+		t.Error(err)
+	}
 }

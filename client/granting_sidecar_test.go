@@ -1,6 +1,8 @@
 package client
 
 import (
+	"cmp"
+	"context"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -13,6 +15,7 @@ import (
 	"time"
 
 	"github.com/sidelock/sidelock/api"
+	"github.com/sidelock/sidelock/test/support/testenv"
 )
 
 // grantingSidecar is a fake sidecar for synctest tests. It grants every lock, and rejects all requests other than
@@ -135,6 +138,23 @@ func holdMany(t *testing.T, c *Client, n int, ttl time.Duration) []*Lock {
 	held := make([]*Lock, n)
 	for i := range held {
 		held[i] = mustHold(t, c, fmt.Sprint("order-", i), LockOptions{TTL: ttl})
+	}
+	return held
+}
+
+// holdConcurrently is like holdMany, but acquires all locks at the same time.
+func holdConcurrently(t *testing.T, c *Client, n int, ttl time.Duration) []*Lock {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(t.Context(), testenv.Timeout)
+	defer cancel()
+	held, errs := make([]*Lock, n), make([]error, n)
+	var wg sync.WaitGroup
+	for i := range held {
+		wg.Go(func() { held[i], errs[i] = c.Lock(ctx, fmt.Sprint("order-", i), LockOptions{TTL: ttl}) })
+	}
+	wg.Wait()
+	if err := cmp.Or(errs...); err != nil {
+		t.Fatal(err)
 	}
 	return held
 }

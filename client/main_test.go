@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"os"
 	"testing"
-	"time"
 
 	"github.com/sidelock/sidelock/test/chaos"
 	"github.com/sidelock/sidelock/test/support/testenv"
@@ -69,7 +68,7 @@ func (s *suiteTB) runCleanups() {
 
 func mustHold(t *testing.T, c *Client, name string, o LockOptions) *Lock {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), testenv.Timeout)
 	defer cancel()
 	h, err := c.Lock(ctx, name, o)
 	if err != nil {

@@ -7,18 +7,18 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net"
 	"net/http"
 	"net/http/httptest"
 	"net/http/httputil"
 	"net/url"
+	"slices"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/sidelock/sidelock/test/chaos"
+	"github.com/sidelock/sidelock/test/support/testenv"
 )
 
 // readMetric returns the value of a series without labels.
@@ -38,123 +38,87 @@ func readMetric(t *testing.T, n *chaos.Node, name string) string {
 	return value
 }
 
+// awaitMetric waits until a series without labels has the given value.
+func awaitMetric(t *testing.T, n *chaos.Node, name string, want int) {
+	t.Helper()
+	chaos.Eventually(t, testenv.Timeout, fmt.Sprint(name, " to be ", want), func() error {
+		if got := readMetric(t, n, name); got != fmt.Sprint(want) {
+			return fmt.Errorf("it is %s", got)
+		}
+		return nil
+	})
+}
+
 func TestLock_ManyLocks_ShareOneStream(t *testing.T) {
 	t.Parallel()
 	n := chaos.Start(t, 1).Nodes[0]
-	c := newNodeClient(t, n)
-	const locks, ttl = 1500, 3 * time.Second // more than a sidecar's stream limit
-	began := time.Now()
-	held := holdMany(t, c, locks, ttl)
-	chaos.Eventually(t, time.Minute, "all locks to be held beyond their TTL", func() error {
+	const locks = 1500           // more than a sidecar's stream limit
+	const ttl = 24 * time.Second // the first renewal is due after a third of it
+	held := holdConcurrently(t, newNodeClient(t, n), locks, ttl)
+	latestFirstDeadline := time.Now().Add(ttl)
+	chaos.Eventually(t, testenv.Timeout, "all locks to be renewed", func() error {
 		for _, l := range held {
-			if err := l.Context().Err(); err != nil {
-				t.Fatalf("%v: %v", l, err)
+			if l.Context().Err() != nil {
+				t.Fatal(context.Cause(l.Context()))
 			}
-			if l.validFor() < ttl/4 || time.Since(began) < 3*ttl {
-				return fmt.Errorf("%v is valid for %v", l, l.validFor())
+			if !time.Now().Add(l.UntilDeadline()).After(latestFirstDeadline) {
+				return fmt.Errorf("%v is valid for %v", l, l.UntilDeadline())
 			}
 		}
 		return nil
 	})
-	if streams, kept := readMetric(t, n, "sidelock_streams"), readMetric(t, n, "sidelock_pipeline_locks_held"); streams != "1" ||
-		kept != fmt.Sprint(locks) {
-		t.Errorf("%s streams, %s locks", streams, kept)
+	awaitMetric(t, n, "sidelock_pipeline_locks_held", locks)
+	awaitMetric(t, n, "sidelock_streams", 1)
+	var releases sync.WaitGroup
+	for batch := range slices.Chunk(held, 100) {
+		releases.Go(func() { wantAllHeld(t, batch) })
 	}
-	for _, l := range held {
-		mustRelease(t, l)
-	}
-	if kept := readMetric(t, n, "sidelock_pipeline_locks_held"); kept != "0" {
-		t.Errorf("%s locks are left", kept)
-	}
-}
-
-func TestLock_PipelineNeverResponds_FallsBackToUnary(t *testing.T) {
-	t.Parallel()
-	n := chaos.Start(t, 1).Nodes[0]
-	forward := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: n.API})
-	forward.FlushInterval = -1
-	over := make(chan struct{})
-	var pipelines atomic.Int32
-	proxy := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if r.URL.Path == "/v1/pipeline" {
-			pipelines.Add(1)
-			<-over
-			return
-		}
-		forward.ServeHTTP(w, r)
-	}))
-	defer proxy.Close()
-	defer close(over)
-	c, err := New(proxy.URL)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer c.Close()
-	for range 3 {
-		mustRelease(t, mustHold(t, c, "nightly", LockOptions{}))
-	}
-	if got := pipelines.Load(); got != 1 {
-		t.Errorf("the client opened %d pipelines for three locks, want 1", got)
-	}
+	releases.Wait()
+	awaitMetric(t, n, "sidelock_pipeline_locks_held", 0)
 }
 
 func TestLock_ProcessKilled_IsReleasedImmediately(t *testing.T) {
 	t.Parallel()
 	n := chaos.Start(t, 1).Nodes[0]
-	holder, lines := startPausedHolder(t, "http://"+n.API)
-	if !lines.Scan() || lines.Text() != "held" {
-		t.Fatalf("holder printed %q, want held", lines.Text())
-	}
+	holder, _ := startHolder(t, longHolderRole, n)
+	awaitMetric(t, n, "sidelock_pipeline_locks_held", 1) // a slow sidecar makes the client use unary requests at first
 	c := newNodeClient(t, n)
 	if _, err := c.TryLock(t.Context(), "nightly", LockOptions{}); !errors.Is(err, ErrHeld) {
 		t.Fatal(err)
 	}
+	killed := time.Now()
 	if err := holder.Kill(); err != nil {
 		t.Fatal(err)
 	}
-	killed := time.Now()
-	mustRelease(t, mustHold(t, c, "nightly", LockOptions{}))
-	if took := time.Since(killed); took > 2*time.Second { // the TTL is 4 s
-		t.Errorf("free after %v", took)
-	}
+	l := mustHold(t, c, "nightly", LockOptions{TTL: longTTL})
+	testenv.CheckDuration(t, "the release", time.Since(killed), 2*time.Second)
+	mustRelease(t, l)
 }
 
 // The sidecar renews the lock during the pause, and the program learns of that before it gives up. It gives up if the
-// response takes longer than 50 ms, which can happen on a busy machine, so the test makes up to three attempts.
+// response takes longer than maxPauseResyncTimeout. The test then revokes the lock to see whether it was still held.
 func TestLock_ProcessPausedBeyondTTL_StaysHeld(t *testing.T) {
 	t.Parallel()
 	n := chaos.Start(t, 1).Nodes[0]
-	why := ""
-	for range 3 {
-		if why = stopBeyondTTL(t, n); strings.Contains(why, "force_released: a test") {
-			return
+	retryOnSlowMachine(t, func() error {
+		holder, lines := startHolder(t, shortHolderRole, n)
+		pauseBeyondTTL(t, holder)
+		<-time.After(time.Second) // enough time for the client to give up
+		l, err := getLock(t.Context(), newNodeClient(t, n), "nightly")
+		if err != nil {
+			t.Fatal(err)
 		}
-	}
-	t.Errorf("holder printed an unexpected reason: %q", why)
-}
-
-// stopBeyondTTL pauses a program that holds a lock, and then revokes the lock. It returns the reason that the program
-// reports for the loss.
-func stopBeyondTTL(t *testing.T, n *chaos.Node) string {
-	holder, lines := startPausedHolder(t, "http://"+n.API)
-	if !lines.Scan() || lines.Text() != "held" {
-		t.Fatalf("holder printed %q, want held", lines.Text())
-	}
-	pauseBeyondTTL(t, holder)
-	<-time.After(time.Second) // enough time for the client to give up
-	l, err := getLock(t.Context(), newNodeClient(t, n), "nightly")
-	if err != nil {
-		t.Fatal(err)
-	}
-	for _, h := range l.Holders {
-		if a := n.AdminRequest("DELETE", fmt.Sprintf("/v1/locks/nightly/holders/%d", h.Token), "message", "a test"); a.Status != 200 {
-			t.Fatalf("%+v", a)
+		for _, h := range l.Holders {
+			if _, err := forceRelease(t, n, "nightly", h.Token); err != nil {
+				_ = holder.Kill()
+				return err
+			}
 		}
-	}
-	for range 2 { // the time, and the reason
-		lines.Scan()
-	}
-	return lines.Text()
+		if lines.Scan(); !strings.Contains(lines.Text(), reasonForceReleased) {
+			return fmt.Errorf("holder printed an unexpected reason: %q", lines.Text())
+		}
+		return nil
+	})
 }
 
 func TestLock_HalfDuplexProxy_IsRenewed(t *testing.T) {
@@ -189,7 +153,7 @@ func TestLock_HalfDuplexProxy_IsRenewed(t *testing.T) {
 func TestLock_ManyWaiters_OtherLocksAreGranted(t *testing.T) {
 	t.Parallel()
 	c := newNodeClient(t, chaos.Start(t, 1).Nodes[0])
-	first := mustHold(t, c, "nightly", LockOptions{})
+	first := mustHold(t, c, "nightly", LockOptions{TTL: longTTL})
 	ctx, cancel := context.WithCancel(t.Context())
 	var waiters sync.WaitGroup
 	queued := make(chan int, 2*maxInFlightRequests)
@@ -205,7 +169,7 @@ func TestLock_ManyWaiters_OtherLocksAreGranted(t *testing.T) {
 	for range cap(queued) {
 		select {
 		case <-queued:
-		case <-time.After(30 * time.Second):
+		case <-time.After(testenv.Timeout):
 			t.Fatal("some calls do not enter the queue")
 		}
 	}
@@ -215,41 +179,12 @@ func TestLock_ManyWaiters_OtherLocksAreGranted(t *testing.T) {
 	mustRelease(t, first)
 }
 
-// A separate stream for each call would exhaust the sidecar's capacity for other programs.
-func TestTryLock_ConcurrentOnNewClient_ShareOnePipeline(t *testing.T) {
-	t.Parallel()
-	n := chaos.Start(t, 1).Nodes[0]
-	c := newNodeClient(t, n)
-	var dials atomic.Int32
-	transport := c.httpClient.Transport.(*http.Transport)
-	dial := transport.DialContext
-	transport.DialContext = func(ctx context.Context, network, address string) (net.Conn, error) {
-		dials.Add(1)
-		return dial(ctx, network, address)
-	}
-	began := time.Now()
-	held := make([]*Lock, 1000)
-	var all sync.WaitGroup
-	for i := range held {
-		all.Go(func() { held[i] = mustHold(t, c, fmt.Sprint("order-", i), LockOptions{}) })
-	}
-	all.Wait()
-	t.Logf("%d locks took %v", len(held), time.Since(began))
-	if dials := dials.Load(); dials != 1 {
-		t.Errorf("%d connections, want one", dials)
-	}
-	for _, l := range held {
-		all.Go(func() { mustRelease(t, l) })
-	}
-	all.Wait()
-}
-
 // The metadata has the maximum size, and would exceed the line length limit if it were HTML-escaped.
 func TestLock_MetadataWithMarkup_IsGranted(t *testing.T) {
 	t.Parallel()
 	c := newNodeClient(t, chaos.Start(t, 1).Nodes[0])
 	for range 2 {
-		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+		ctx, cancel := context.WithTimeout(t.Context(), testenv.Timeout)
 		l, err := c.Lock(ctx, "nightly", LockOptions{Metadata: map[string]string{"query": strings.Repeat("a=1&", 1000)[:1000],
 			"page": strings.Repeat("<b>", 340), "link": strings.Repeat("<>&", 340), "more": strings.Repeat("<>&", 330)}})
 		cancel()

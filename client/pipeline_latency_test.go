@@ -2,7 +2,6 @@ package client
 
 import (
 	"net/http"
-	"net/http/httptest"
 	"testing"
 	"time"
 
@@ -11,25 +10,22 @@ import (
 
 func TestLock_SlowPipelineResponse_DeadlineCountsFromRequest(t *testing.T) {
 	t.Parallel()
-	const ttl, late = 10 * time.Second, 500 * time.Millisecond
-	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		servePipeline(w, r, func(call *api.PipelineRequest) any {
-			if call.Op != "hold" {
-				return okResponse(call)
-			}
-			<-time.After(late)
-			return grantResponse(call, ttl)
+	runWithFakeSidecar(t, func(t *testing.T, s *fakeSidecar) {
+		const ttl, late = 10 * time.Second, 500 * time.Millisecond
+		s.server.Handler = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			servePipeline(w, r, func(call *api.PipelineRequest) any {
+				if call.Op != "hold" {
+					return okResponse(call)
+				}
+				<-time.After(late)
+				return grantResponse(call, ttl)
+			})
 		})
-	}))
-	defer s.Close()
-	c, err := New(s.URL)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer c.Close()
-	l := mustHold(t, c, "nightly", LockOptions{})
-	if left := l.UntilDeadline(); left > ttl-late {
-		t.Errorf("valid for %v, with a TTL of %v and a response latency of %v", left, ttl, late)
-	}
-	mustRelease(t, l)
+		c := s.newClient()
+		l := mustHold(t, c, "nightly", LockOptions{})
+		if left := l.UntilDeadline(); left != ttl-late {
+			t.Errorf("valid for %v, with a TTL of %v and a response latency of %v", left, ttl, late)
+		}
+		mustRelease(t, l)
+	})
 }

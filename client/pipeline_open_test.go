@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 	"errors"
+	"io"
 	"net/http"
 	"sync/atomic"
 	"testing"
@@ -69,5 +70,51 @@ func TestRelease_WhilePipelineOpens_ReturnsWithinTimeout(t *testing.T) {
 			t.Errorf("%d releases took %v, and one of them %v", len(held), took, longest)
 		}
 		hangs.Store(false)
+	})
+}
+
+// A proxy that does not support full duplex waits for the end of the request body. Only the first lock may have to wait
+// for the client to find that out.
+func TestLock_PipelineNeverResponds_FallsBackToUnary(t *testing.T) {
+	t.Parallel()
+	runWithFakeSidecar(t, func(t *testing.T, s *fakeSidecar) {
+		sidecar := &authServer{key: testAPIKey}
+		var pipelines atomic.Int32
+		s.server.Handler = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			if r.URL.Path == "/v1/pipeline" {
+				pipelines.Add(1)
+				_, _ = io.Copy(io.Discard, r.Body)
+				return
+			}
+			sidecar.ServeHTTP(w, r)
+		})
+		c := s.newClient(WithAPIKey(testAPIKey))
+		for range 3 {
+			mustRelease(t, mustHold(t, c, "nightly", LockOptions{}))
+			time.Sleep(200 * time.Millisecond)
+		}
+		if got := pipelines.Load(); got != 1 {
+			t.Errorf("the client opened %d pipelines for three locks, want 1", got)
+		}
+	})
+}
+
+// A separate stream for each call would exhaust the sidecar's capacity for other programs.
+func TestTryLock_ConcurrentOnNewClient_ShareOnePipeline(t *testing.T) {
+	t.Parallel()
+	runWithFakeSidecar(t, func(t *testing.T, s *fakeSidecar) {
+		f := &grantingSidecar{t: t}
+		c := f.newClient(s)
+		var requests atomic.Int32
+		s.server.Handler = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			requests.Add(1)
+			f.ServeHTTP(w, r)
+		})
+		f.openDelay.Store(int64(100 * time.Millisecond))
+		held := holdConcurrently(t, c, 1000, time.Minute)
+		if got := requests.Load(); got != 1 {
+			t.Errorf("the client made %d HTTP requests for %d locks, want 1", got, len(held))
+		}
+		wantAllHeld(t, held)
 	})
 }

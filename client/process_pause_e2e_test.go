@@ -19,33 +19,37 @@ import (
 	"time"
 
 	"github.com/sidelock/sidelock/test/chaos"
+	"github.com/sidelock/sidelock/test/support/testenv"
 )
 
 func init() {
-	helperPrograms[pausedRole] = pausedMain
+	helperPrograms[shortHolderRole] = func() { holderMain(os.Getenv(shortHolderRole), 4*time.Second) }
+	helperPrograms[longHolderRole] = func() { holderMain(os.Getenv(longHolderRole), longTTL) }
 	helperPrograms[manyLocksRole] = manyLocksMain
 	helperPrograms[pendingRequestsRole] = pendingRequestsMain
 }
 
-// pausedRole is the environment variable that selects [pausedMain]. Its value is the sidecar's address.
-const pausedRole = "SIDELOCK_TEST_PAUSED"
+// These environment variables select [holderMain] with a short or a long TTL. Their value is the sidecar's address.
+const (
+	shortHolderRole = "SIDELOCK_TEST_SHORT_HOLDER"
+	longHolderRole  = "SIDELOCK_TEST_LONG_HOLDER"
+)
 
-// pausedMain acquires a lock, prints "held", and then prints when and why the lock was lost.
-func pausedMain() {
-	c, err := New(os.Getenv(pausedRole))
+// holderMain acquires a lock, prints "held", and then prints why the lock was lost.
+func holderMain(address string, ttl time.Duration) {
+	c, err := New(address)
 	if err != nil {
 		fmt.Println(err)
 		return
 	}
 	// The grace period allows for a busy machine.
-	h, err := c.Lock(context.Background(), "nightly", LockOptions{TTL: 4 * time.Second, Grace: time.Second})
+	h, err := c.Lock(context.Background(), "nightly", LockOptions{TTL: ttl, Grace: time.Second})
 	if err != nil {
 		fmt.Println(err)
 		return
 	}
 	fmt.Println("held")
 	<-h.Context().Done()
-	fmt.Println(time.Now().UnixMilli())
 	fmt.Println(context.Cause(h.Context()))
 }
 
@@ -88,17 +92,21 @@ func manyLocksMain() {
 func TestLock_ProcessPausedWithManyLocks_AllStayHeld(t *testing.T) {
 	t.Parallel()
 	n := chaos.Start(t, 1).Nodes[0]
-	holder, lines := startRole(t, manyLocksRole, "http://"+n.API)
-	if !lines.Scan() || lines.Text() != "0" {
-		t.Fatalf("holder printed %q, want 0", lines.Text())
-	}
-	pauseBeyondTTL(t, holder)
-	for range 8 { // two seconds, enough for the client to give up
-		lines.Scan()
-	}
-	if lines.Text() != "0" {
-		t.Errorf("%s of %d locks are lost", lines.Text(), manyLocks)
-	}
+	retryOnSlowMachine(t, func() error {
+		holder, lines := startRole(t, manyLocksRole, "http://"+n.API)
+		defer holder.Kill()
+		if !lines.Scan() || lines.Text() != "0" {
+			return fmt.Errorf("holder printed %q, want 0", lines.Text())
+		}
+		pauseBeyondTTL(t, holder)
+		for range 8 { // two seconds, enough for the client to give up
+			lines.Scan()
+		}
+		if lines.Text() != "0" {
+			return fmt.Errorf("%s of %d locks are lost", lines.Text(), manyLocks)
+		}
+		return nil
+	})
 }
 
 // pendingRequestsRole is the environment variable that selects [pendingRequestsMain]. Its value is the sidecar's
@@ -132,6 +140,11 @@ func pendingRequestsMain() {
 // delays the responses slightly so that the timers always run first.
 func TestRequest_ProcessPausedBeyondTimeout_ReturnsResponse(t *testing.T) {
 	t.Parallel()
+	retryOnSlowMachine(t, func() error { return pauseDuringRequests(t) })
+}
+
+// pauseDuringRequests runs [pendingRequestsMain], pauses it, and returns an error if one of its requests fails.
+func pauseDuringRequests(t *testing.T) error {
 	proxy := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: chaos.Start(t, 1).Nodes[0].API})
 	arrived, resumed := make(chan struct{}, 100), make(chan struct{})
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -155,7 +168,7 @@ func TestRequest_ProcessPausedBeyondTimeout_ReturnsResponse(t *testing.T) {
 	for range 2 {
 		select {
 		case <-arrived:
-		case <-time.After(time.Minute):
+		case <-time.After(testenv.Timeout):
 			t.Fatal("timed out waiting for the requests")
 		}
 	}
@@ -163,14 +176,21 @@ func TestRequest_ProcessPausedBeyondTimeout_ReturnsResponse(t *testing.T) {
 	time.AfterFunc(300*time.Millisecond, func() { close(resumed) })
 	for range 2 {
 		if !lines.Scan() || lines.Text() != "<nil>" {
-			t.Errorf("a request returned %q, want no error", lines.Text())
+			return fmt.Errorf("a request returned %q, want no error", lines.Text())
 		}
 	}
+	return nil
 }
 
-// startPausedHolder starts [pausedMain] in a subprocess and returns the process and its output.
-func startPausedHolder(t *testing.T, url string) (*os.Process, *bufio.Scanner) {
-	return startRole(t, pausedRole, url)
+// startHolder starts [holderMain] in a subprocess and waits until it holds its lock. It returns the process and the
+// rest of its output.
+func startHolder(t *testing.T, role string, n *chaos.Node) (*os.Process, *bufio.Scanner) {
+	t.Helper()
+	holder, lines := startRole(t, role, "http://"+n.API)
+	if !lines.Scan() || lines.Text() != "held" {
+		t.Fatalf("holder printed %q, want held", lines.Text())
+	}
+	return holder, lines
 }
 
 func startRole(t *testing.T, role, url string) (*os.Process, *bufio.Scanner) {
@@ -200,20 +220,12 @@ func pauseBeyondTTL(t *testing.T, p *os.Process) {
 	}
 }
 
-// awaitStopped waits until the process is stopped. It returns immediately if /proc is unavailable.
+// awaitStopped waits until the process is stopped or has exited. It returns immediately if /proc is unavailable.
 func awaitStopped(t *testing.T, pid int) {
 	t.Helper()
-	ticker := time.NewTicker(time.Millisecond)
-	defer ticker.Stop()
-	for range 5000 {
+	testenv.Eventually(t, "the process to stop", func() bool {
 		stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
-		if errors.Is(err, os.ErrNotExist) {
-			return
-		}
-		if _, rest, ok := strings.Cut(string(stat), ") "); ok && strings.HasPrefix(rest, "T") {
-			return
-		}
-		<-ticker.C
-	}
-	t.Fatal("the process does not stop")
+		_, state, _ := strings.Cut(string(stat), ") ")
+		return errors.Is(err, os.ErrNotExist) || strings.HasPrefix(state, "T") || strings.HasPrefix(state, "Z")
+	})
 }

@@ -5,6 +5,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/sidelock/sidelock/test/support/testenv"
 )
 
 // A unary acquire may block for hours. If the sidecar's machine dies, only TCP keepalives can detect it.
@@ -14,7 +16,9 @@ func TestTransport_DeadPeer_IsDetectedByTCPKeepAlive(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer l.Close()
-	conn, err := newBalancer("").dial(t.Context(), "tcp", l.Addr().String())
+	lb := newBalancer("")
+	lb.Timeout = testenv.Timeout
+	conn, err := lb.dial(t.Context(), "tcp", l.Addr().String())
 	if err != nil {
 		t.Fatal(err)
 	}

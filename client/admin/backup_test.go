@@ -13,6 +13,7 @@ import (
 	"github.com/sidelock/sidelock/api"
 	"github.com/sidelock/sidelock/client"
 	"github.com/sidelock/sidelock/client/admin"
+	"github.com/sidelock/sidelock/test/support/testenv"
 )
 
 func TestReadBackup_DamagedOrForeignFile_IsRejected(t *testing.T) {
@@ -62,7 +63,7 @@ func TestBackup_SecondPage_IsMergedOrFailsTheBackup(t *testing.T) {
 			}
 		}))
 		defer s.Close()
-		c, err := client.New(s.URL)
+		c, err := client.New(s.URL, client.WithRetryTimeout(testenv.Timeout))
 		if err != nil {
 			t.Fatal(err)
 		}

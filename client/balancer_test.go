@@ -1,0 +1,108 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"net"
+	"syscall"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+// dialedConn is a connection that only records the address that it leads to.
+type dialedConn struct {
+	net.Conn
+	address string
+}
+
+func (dialedConn) Close() error { return nil }
+
+// newTestBalancer returns a balancer for which every host name resolves to three addresses. Dials to the address
+// unreachable get no response, and all others succeed.
+func newTestBalancer(unreachable string) *balancer {
+	lb := newBalancer("")
+	lb.lookupHost = func(context.Context, string) ([]string, error) {
+		return []string{"10.0.0.1", "10.0.0.2", "10.0.0.3"}, nil
+	}
+	lb.dialAddr = func(ctx context.Context, _, address string) (net.Conn, error) {
+		if address == unreachable {
+			<-ctx.Done()
+			return nil, ctx.Err()
+		}
+		return dialedConn{address: address}, nil
+	}
+	return lb
+}
+
+// dialedAddress dials port 1 of a host and returns the address that it connected to.
+func (lb *balancer) dialedAddress(t *testing.T, host string) string {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	conn, err := lb.dial(ctx, "tcp", host+":1")
+	if err != nil {
+		t.Fatal(err)
+	}
+	return conn.(dialedConn).address
+}
+
+func TestDial_MultipleAddresses_SpreadsClients(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		used := map[string]bool{}
+		for range 100 {
+			lb := newTestBalancer("")
+			first := lb.dialedAddress(t, "locks.example.com")
+			if again := lb.dialedAddress(t, "locks.example.com"); again != first {
+				t.Fatalf("one client uses %s and then %s", first, again)
+			}
+			used[first] = true
+		}
+		if len(used) != 3 { // chance leaves an address unused in fewer than 1 of 10^17 runs
+			t.Errorf("100 clients use %v", used)
+		}
+	})
+}
+
+// Failover must also work if DNS is unreachable, as happens when it ran on the same machine as the sidecar.
+func TestDial_AddressUnreachable_FailsOverQuickly(t *testing.T) {
+	for dnsWorks, want := range map[bool]time.Duration{true: dialFallbackDelay, false: 2 * dialFallbackDelay} {
+		synctest.Test(t, func(t *testing.T) {
+			lb := newTestBalancer("10.0.0.2:1")
+			lb.addrs.Store(&[]string{"10.0.0.2", "10.0.0.3", "10.0.0.1"})
+			if !dnsWorks {
+				lb.lookupHost = func(ctx context.Context, _ string) ([]string, error) {
+					<-ctx.Done()
+					return nil, ctx.Err()
+				}
+			}
+			began := time.Now()
+			got := lb.dialedAddress(t, "locks.example.com")
+			if took := time.Since(began); got != "10.0.0.3:1" || took != want {
+				t.Errorf("DNS works: %v; connected to %s after %v, want 10.0.0.3:1 after %v", dnsWorks, got, took, want)
+			}
+		})
+	}
+}
+
+func TestDial_AllAddressesFail_ReturnsCause(t *testing.T) {
+	lb := newTestBalancer("")
+	lb.dialAddr = func(context.Context, string, string) (net.Conn, error) {
+		return nil, &net.OpError{Op: "dial", Err: syscall.ECONNREFUSED}
+	}
+	_, err := lb.dial(t.Context(), "tcp", "locks.example.com:1")
+	if !errors.Is(err, syscall.ECONNREFUSED) || !isDialError(err) {
+		t.Error(err)
+	}
+}
+
+// Without /etc/hosts, a lookup would query DNS, which may not resolve localhost or may resolve it to another machine.
+func TestTransport_Localhost_IsNotLookedUp(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		for unreachable, want := range map[string]string{"[::1]:1": "127.0.0.1:1", "127.0.0.1:1": "[::1]:1"} {
+			if got := newTestBalancer(unreachable).dialedAddress(t, "localhost"); got != want {
+				t.Errorf("with %s unreachable, localhost leads to %s, want %s", unreachable, got, want)
+			}
+		}
+	})
+}
