@@ -16,6 +16,7 @@ import (
 
 	"github.com/sidelock/sidelock/internal/alarm"
 	"github.com/sidelock/sidelock/test/support/simnet"
+	"github.com/sidelock/sidelock/test/support/testenv"
 )
 
 // runSimulated runs f with fake time and its own simulated network.
@@ -351,7 +352,7 @@ func TestMux_Close_ClosesConnectionsAndWaitsForHandlers(t *testing.T) {
 
 func TestMux_WorksOverTCP(t *testing.T) {
 	open := func(id string) *Mux {
-		p, err := Listen(Config{ListenAddr: "127.0.0.1:0",
+		p, err := Listen(Config{ListenAddr: "127.0.0.1:0", RTTAllowance: testenv.Timeout,
 			Identity: func() Identity { return Identity{ClusterID: "c", NodeID: id} }})
 		if err != nil {
 			t.Fatal(err)
@@ -362,7 +363,7 @@ func TestMux_WorksOverTCP(t *testing.T) {
 	a, b := open("a"), open("b")
 	b.Handle(KindForward, echo)
 	a.Registry().SetEndpoint("b", Endpoint{Address: b.Addr().String()})
-	c, _, err := a.Dial(timeoutContext(t, 10*time.Second), KindForward, "b")
+	c, _, err := a.Dial(timeoutContext(t, testenv.Timeout), KindForward, "b")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -375,7 +376,7 @@ func TestMux_WorksOverTCP(t *testing.T) {
 	if _, err := c.Read(buf); err == nil {
 		t.Fatal("open after Close")
 	}
-	if _, _, err := a.Dial(timeoutContext(t, 10*time.Second), KindForward, "b"); err == nil {
+	if _, _, err := a.Dial(timeoutContext(t, testenv.Timeout), KindForward, "b"); err == nil {
 		t.Fatal("dialed a closed port")
 	}
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/sidelock/sidelock/test/support/simnet"
+	"github.com/sidelock/sidelock/test/support/testenv"
 )
 
 // respond handles every request that nd receives by calling f, until the transport is closed.
@@ -449,13 +450,13 @@ func TestTransport_OverTCP_SurvivesPeerRestart(t *testing.T) {
 		nd := newTestNode(id)
 		nd.id = raft.ServerID(id)
 		var err error
-		nd.port, err = Listen(Config{ListenAddr: "127.0.0.1:0",
+		nd.port, err = Listen(Config{ListenAddr: "127.0.0.1:0", RTTAllowance: testenv.Timeout,
 			Identity: func() Identity { return Identity{ClusterID: "c", NodeID: id} }})
 		if err != nil {
 			t.Fatal(err)
 		}
-		if nd.trans, err = NewTransport(TransportConfig{Mux: nd.port, ID: nd.id, Store: nd.store, ConnectTimeout: 10 * time.Second,
-			IOTimeout: 10 * time.Second}); err != nil {
+		if nd.trans, err = NewTransport(TransportConfig{Mux: nd.port, ID: nd.id, Store: nd.store,
+			ConnectTimeout: testenv.Timeout}); err != nil {
 			t.Fatal(err)
 		}
 		return nd

@@ -11,39 +11,46 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/sidelock/sidelock/test/support/simnet"
 )
 
 // A snapshot is an example of such a transfer.
 func TestConn_LargeFullDuplexTransfer_Succeeds(t *testing.T) {
-	a, b := startNode(t, "a", managerFromSecrets(t, oldSecret)), startNode(t, "b", managerFromSecrets(t, oldSecret))
-	c := a.mustDial(b)
-	c.SetDeadline(time.Now().Add(3 * waitTimeout))
-	sent, got := make([]byte, 8<<20), make([]byte, 8<<20)
-	rand.Read(sent)
-	failed := make(chan error, 1)
-	go func() { _, err := c.Write(sent); failed <- err }()
-	_, err := io.ReadFull(c, got)
-	must(t, err)
-	must(t, <-failed)
-	if !bytes.Equal(sent, got) {
-		t.Fatal("other bytes came back")
-	}
+	runSimulated(t, func(t *testing.T, network *simnet.Net) {
+		a := startNode(t, network, "a", managerFromSecrets(t, oldSecret))
+		b := startNode(t, network, "b", managerFromSecrets(t, oldSecret))
+		c := a.mustDial(b)
+		c.SetDeadline(time.Now().Add(3 * waitTimeout))
+		sent, got := make([]byte, 8<<20), make([]byte, 8<<20)
+		rand.Read(sent)
+		failed := make(chan error, 1)
+		go func() { _, err := c.Write(sent); failed <- err }()
+		_, err := io.ReadFull(c, got)
+		must(t, err)
+		must(t, <-failed)
+		if !bytes.Equal(sent, got) {
+			t.Fatal("other bytes came back")
+		}
+	})
 }
 
 // Over a pipe, a close_notify would block until the other side read it.
 func TestConn_Close_DoesNotWaitForHungPeer(t *testing.T) {
-	s := managerFromSecrets(t, oldSecret)
-	left, right := net.Pipe()
-	accepted := make(chan net.Conn, 1)
-	go func() { c, _ := s.Server(t.Context(), right); accepted <- c }()
-	c, err := s.Client(t.Context(), left, "right")
-	must(t, err)
-	<-accepted // and never reads
-	began := time.Now()
-	must(t, c.Close())
-	if took := time.Since(began); took > time.Second {
-		t.Fatalf("took %v", took)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		s := managerFromSecrets(t, oldSecret)
+		left, right := net.Pipe()
+		accepted := make(chan net.Conn, 1)
+		go func() { c, _ := s.Server(t.Context(), right); accepted <- c }()
+		c, err := s.Client(t.Context(), left, "right")
+		must(t, err)
+		<-accepted // and never reads
+		began := time.Now()
+		must(t, c.Close())
+		if took := time.Since(began); took != 0 {
+			t.Fatalf("took %v", took)
+		}
+	})
 }
 
 // The context aborts a handshake even if the connection has no deadline, but does not affect a connection whose
@@ -87,32 +94,32 @@ func TestHandshake_ContextDone_Aborts(t *testing.T) {
 }
 
 func TestConn_TrafficIsEncrypted(t *testing.T) {
-	s := managerFromSecrets(t, oldSecret)
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	must(t, err)
-	defer l.Close()
-	b := startNode(t, "recognizable-name", s)
-	seen := make(chan []byte, 1)
-	go func() { // an eavesdropping proxy
-		from, err := l.Accept()
-		if err != nil {
-			return
+	runSimulated(t, func(t *testing.T, network *simnet.Net) {
+		s := managerFromSecrets(t, oldSecret)
+		l := listen(t, network)
+		b := startNode(t, network, "recognizable-name", s)
+		seen := make(chan []byte, 1)
+		go func() { // an eavesdropping proxy
+			from, err := l.Accept()
+			if err != nil {
+				return
+			}
+			to, err := network.Host("other").Dial(t.Context(), b.addr())
+			if err != nil {
+				return
+			}
+			var captured bytes.Buffer
+			go func() { io.Copy(to, from); to.Close() }()
+			io.Copy(io.MultiWriter(from, &captured), to)
+			seen <- captured.Bytes()
+		}()
+		a := startNode(t, network, "a", s)
+		c, err := a.dialAt(b, l.Addr().String())
+		must(t, err)
+		c.Close()
+		captured := <-seen
+		if len(captured) < 500 || bytes.Contains(captured, []byte("ping")) || bytes.Contains(captured, []byte("recognizable")) {
+			t.Fatalf("%d bytes: %q", len(captured), captured)
 		}
-		to, err := net.Dial("tcp", b.addr())
-		if err != nil {
-			return
-		}
-		var captured bytes.Buffer
-		go func() { io.Copy(to, from); to.(*net.TCPConn).CloseWrite() }()
-		io.Copy(io.MultiWriter(from, &captured), to)
-		seen <- captured.Bytes()
-	}()
-	a := startNode(t, "a", s)
-	c, err := a.dialAt(b, l.Addr().String())
-	must(t, err)
-	c.Close()
-	captured := <-seen
-	if len(captured) < 500 || bytes.Contains(captured, []byte("ping")) || bytes.Contains(captured, []byte("recognizable")) {
-		t.Fatalf("%d bytes: %q", len(captured), captured)
-	}
+	})
 }

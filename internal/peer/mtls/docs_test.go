@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/sidelock/sidelock/test/support/simnet"
 	"github.com/sidelock/sidelock/test/support/testenv"
 )
 
@@ -37,13 +38,18 @@ func TestSecurityDocs_Scripts_ProduceWorkingCredentials(t *testing.T) {
 	if gap := missingSubstrings(output, []string{"URI:sidelock://prod/web-0", "notAfter="}); len(gap) > 0 {
 		t.Errorf("%q is missing from the output:\n%s", gap, output)
 	}
+	runSimulated(t, func(t *testing.T, network *simnet.Net) { checkCredentials(t, network, dir) })
+}
+
+// checkCredentials connects nodes that use the files that the scripts have written to dir.
+func checkCredentials(t *testing.T, network *simnet.Net, dir string) {
 	in := func(name string) string { return filepath.Join(dir, name) }
 
 	steps := []string{"peer.secret", "step1.secret", "step2.secret", "step3.secret"}
 	for i, file := range steps[1:] {
 		a, log := openManagerWithLog(t, func(log *slog.Logger) (*Manager, error) { return FromSecret(t.Context(), in(file), log) })
 		b, _ := openManagerWithLog(t, func(log *slog.Logger) (*Manager, error) { return FromSecret(t.Context(), in(steps[i]), log) })
-		must(t, ping(startNode(t, "a", a).mustDial(startNode(t, "b", b))))
+		must(t, ping(startNode(t, network, "a", a).mustDial(startNode(t, network, "b", b))))
 		if strings.Contains(log.text(), "WARN") { // checks the umask set by the scripts
 			t.Errorf("%s:\n%s", file, log.text())
 		}
@@ -57,8 +63,9 @@ func TestSecurityDocs_Scripts_ProduceWorkingCredentials(t *testing.T) {
 		}
 		return tr
 	}
-	must(t, ping(startNode(t, "web-0", certified("web-0")).mustDial(startNode(t, "web-1", certified("web-1")))))
-	if _, err := startNode(t, "web-1", certified("web-2")).dial(startNode(t, "web-0", certified("web-0"))); err == nil {
+	web0 := startNode(t, network, "web-0", certified("web-0"))
+	must(t, ping(web0.mustDial(startNode(t, network, "web-1", certified("web-1")))))
+	if _, err := startNode(t, network, "web-1", certified("web-2")).dial(web0); err == nil {
 		t.Error("web-1 connected with the certificate of web-2, want a rejection")
 	}
 }

@@ -1,6 +1,7 @@
 package mtls
 
 import (
+	"bufio"
 	"context"
 	"errors"
 	"fmt"
@@ -12,9 +13,11 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/sidelock/sidelock/internal/peer"
+	"github.com/sidelock/sidelock/test/support/simnet"
 )
 
 // Secrets in the format produced by openssl rand -base64 32.
@@ -23,7 +26,7 @@ const (
 	newSecret   = "Zk3Jw9uTt0cPpV2yLx7hRg5dMe1sAb8oNi4fQq6XzUE="
 	otherSecret = "V7h2Bn5xQw9eRt1yUi3oPa6sDf8gHj0kLz4cXv2bNm0="
 
-	waitTimeout      = 10 * time.Second // limit for things that should happen immediately
+	waitTimeout      = 10 * time.Second // limit in fake time for things that should happen immediately
 	fastPollInterval = 5 * time.Millisecond
 )
 
@@ -97,20 +100,61 @@ func missingSubstrings(text string, pieces []string) []string {
 	return out
 }
 
-// testNode is a peer port on loopback that echoes forwarded connections.
-type testNode struct {
-	t    *testing.T
-	name string
-	mux  *peer.Mux
-	log  *logRecorder
+// runSimulated calls f in a synctest bubble with an in-memory network. Fake time starts at the real time, so that
+// certificates that were issued outside the bubble are valid in it.
+func runSimulated(t *testing.T, f func(*testing.T, *simnet.Net)) {
+	t.Helper()
+	now := time.Now()
+	synctest.Test(t, func(t *testing.T) {
+		time.Sleep(time.Until(now))
+		network := simnet.New()
+		t.Cleanup(network.Close)
+		f(t, network)
+	})
 }
 
-func startNode(t *testing.T, name string, s peer.Security) *testNode {
+// bufferedHost gives the connections that it dials a receive buffer. Without one, a dialer that rejects a certificate
+// closes its connection in the middle of the other side's write, and the resulting reset may overtake its TLS alert.
+type bufferedHost struct{ *simnet.Host }
+
+func (h bufferedHost) Dial(ctx context.Context, addr string) (net.Conn, error) {
+	c, err := h.Host.Dial(ctx, addr)
+	if err != nil {
+		return nil, err
+	}
+	return bufferedConn{c, bufio.NewReaderSize(c, 64<<10)}, nil
+}
+
+type bufferedConn struct {
+	net.Conn
+	in *bufio.Reader
+}
+
+func (c bufferedConn) Read(b []byte) (int, error) { return c.in.Read(b) }
+
+// listen returns a listener for a program that is not a node.
+func listen(t *testing.T, network *simnet.Net) net.Listener {
 	t.Helper()
-	n := &testNode{t: t, name: name, log: newLogRecorder()}
+	l, err := network.Host("other").Listen(":0")
+	must(t, err)
+	return l
+}
+
+// testNode is a peer port that echoes forwarded connections.
+type testNode struct {
+	t       *testing.T
+	name    string
+	network *simnet.Net
+	mux     *peer.Mux
+	log     *logRecorder
+}
+
+func startNode(t *testing.T, network *simnet.Net, name string, s peer.Security) *testNode {
+	t.Helper()
+	n := &testNode{t: t, name: name, network: network, log: newLogRecorder()}
 	id := peer.Identity{ClusterID: "c", NodeID: "id-" + name, Name: name}
-	port, err := peer.Listen(peer.Config{ListenAddr: "127.0.0.1:0", Identity: func() peer.Identity { return id },
-		Log: slog.New(n.log), Security: s})
+	port, err := peer.Listen(peer.Config{ListenAddr: name + ":0", Identity: func() peer.Identity { return id },
+		Log: slog.New(n.log), Security: s, Network: bufferedHost{network.Host(name)}})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -16,11 +16,12 @@ import (
 	"time"
 
 	"github.com/sidelock/sidelock/internal/peer"
+	"github.com/sidelock/sidelock/test/support/simnet"
 )
 
 func dialRaw(t *testing.T, to *testNode) net.Conn {
 	t.Helper()
-	c, err := net.Dial("tcp", to.addr())
+	c, err := to.network.Host("other").Dial(t.Context(), to.addr())
 	must(t, err)
 	t.Cleanup(func() { c.Close() })
 	return c
@@ -34,45 +35,53 @@ func TestServer_NonTLSBytes_AreRejectedAndLogged(t *testing.T) {
 		"hello of nothing": "\x00\x00\x00\x00\x00",
 	} {
 		t.Run(name, func(t *testing.T) {
-			b := startNode(t, "b", managerFromSecrets(t, oldSecret))
-			c := dialRaw(t, b)
-			c.Write([]byte(sent))
-			mustBeClosed(t, c)
-			b.log.await(t, "WARN", "the TLS handshake with the caller failed", "not a sidelock node")
+			runSimulated(t, func(t *testing.T, network *simnet.Net) {
+				b := startNode(t, network, "b", managerFromSecrets(t, oldSecret))
+				c := dialRaw(t, b)
+				c.Write([]byte(sent))
+				mustBeClosed(t, c)
+				b.log.await(t, "WARN", "the TLS handshake with the caller failed", "not a sidelock node")
+			})
 		})
 	}
 }
 
 func TestServer_MalformedHandshake_IsRejected(t *testing.T) {
-	b := startNode(t, "b", managerFromSecrets(t, oldSecret))
-	c := dialRaw(t, b)
-	c.Write([]byte("\x16\x03\x01\x00\x05\x01\x00\x00\x01\x00")) // a ClientHello of one byte
-	mustBeClosed(t, c)
-	b.log.await(t, "WARN", "the TLS handshake with the caller failed", "not a sidelock node")
+	runSimulated(t, func(t *testing.T, network *simnet.Net) {
+		b := startNode(t, network, "b", managerFromSecrets(t, oldSecret))
+		c := dialRaw(t, b)
+		c.Write([]byte("\x16\x03\x01\x00\x05\x01\x00\x00\x01\x00")) // a ClientHello of one byte
+		mustBeClosed(t, c)
+		b.log.await(t, "WARN", "the TLS handshake with the caller failed", "not a sidelock node")
+	})
 }
 
 func TestServer_CallerClosesImmediately_IsLogged(t *testing.T) {
-	b := startNode(t, "b", managerFromSecrets(t, oldSecret))
-	dialRaw(t, b).Close()
-	b.log.await(t, "the TLS handshake with the caller failed", "EOF")
+	runSimulated(t, func(t *testing.T, network *simnet.Net) {
+		b := startNode(t, network, "b", managerFromSecrets(t, oldSecret))
+		dialRaw(t, b).Close()
+		b.log.await(t, "the TLS handshake with the caller failed", "EOF")
+	})
 }
 
 // The handshake times out whether the caller sends nothing or a partial record, and other callers can connect in the
 // meantime.
 func TestServer_StalledHandshake_TimesOut(t *testing.T) {
-	t.Parallel()
-	s := managerFromSecrets(t, oldSecret)
-	a, b := startNode(t, "a", s), startNode(t, "b", s)
-	began := time.Now()
-	silent, half := dialRaw(t, b), dialRaw(t, b)
-	half.Write([]byte("\x16\x03\x01\x02\x00\x01\x00"))
-	must(t, ping(a.mustDial(b)))
-	mustBeClosed(t, silent)
-	mustBeClosed(t, half)
-	if took := time.Since(began); took < peer.HelloTimeout-100*time.Millisecond || took > peer.HelloTimeout+waitTimeout/2 {
-		t.Errorf("closed after %v, not %v", took, peer.HelloTimeout)
-	}
-	b.log.await(t, "WARN", "the TLS handshake with the caller failed", "it is unresponsive")
+	runSimulated(t, func(t *testing.T, network *simnet.Net) {
+		s := managerFromSecrets(t, oldSecret)
+		a, b := startNode(t, network, "a", s), startNode(t, network, "b", s)
+		began := time.Now()
+		silent, half := dialRaw(t, b), dialRaw(t, b)
+		half.Write([]byte("\x16\x03\x01\x02\x00\x01\x00"))
+		must(t, ping(a.mustDial(b)))
+		mustBeClosed(t, silent)
+		mustBeClosed(t, half)
+		// The server may drain each connection briefly before it closes it.
+		if took := time.Since(began); took < peer.HelloTimeout || took > peer.HelloTimeout+time.Second/2 {
+			t.Errorf("closed after %v, not %v", took, peer.HelloTimeout)
+		}
+		b.log.await(t, "WARN", "the TLS handshake with the caller failed", "it is unresponsive")
+	})
 }
 
 // dialWithTLSConfig connects to b like another TLS program, using a configuration modified by change.
@@ -91,7 +100,6 @@ func dialWithTLSConfig(t *testing.T, b *testNode, change func(*tls.Config)) erro
 }
 
 func TestServer_OtherTLSClients_AreRejected(t *testing.T) {
-	t.Parallel()
 	for name, m := range map[string]struct {
 		change func(*tls.Config)
 		alert  string
@@ -107,17 +115,21 @@ func TestServer_OtherTLSClients_AreRejected(t *testing.T) {
 			[]string{"did not negotiate the peer protocol"}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			b := startNode(t, "b", managerFromSecrets(t, oldSecret))
-			if err := dialWithTLSConfig(t, b, m.change); err == nil || !strings.Contains(err.Error(), m.alert) {
-				t.Errorf("the caller got %v, not %q", err, m.alert)
-			}
-			b.log.await(t, append([]string{"WARN"}, m.sees...)...)
+			runSimulated(t, func(t *testing.T, network *simnet.Net) {
+				b := startNode(t, network, "b", managerFromSecrets(t, oldSecret))
+				if err := dialWithTLSConfig(t, b, m.change); err == nil || !strings.Contains(err.Error(), m.alert) {
+					t.Errorf("the caller got %v, not %q", err, m.alert)
+				}
+				b.log.await(t, append([]string{"WARN"}, m.sees...)...)
+			})
 		})
 	}
-	b := startNode(t, "b", managerFromSecrets(t, oldSecret))
-	if err := dialWithTLSConfig(t, b, func(*tls.Config) {}); err != io.EOF && !strings.Contains(err.Error(), "reset") {
-		t.Errorf("a client with an unmodified TLS configuration got %v, want EOF or a reset", err)
-	}
+	runSimulated(t, func(t *testing.T, network *simnet.Net) {
+		b := startNode(t, network, "b", managerFromSecrets(t, oldSecret))
+		if err := dialWithTLSConfig(t, b, func(*tls.Config) {}); err != io.EOF {
+			t.Errorf("a client with an unmodified TLS configuration got %v, want EOF", err)
+		}
+	})
 }
 
 // eofTrackingConn records whether the connection was read to EOF.
@@ -136,88 +148,83 @@ func (c *eofTrackingConn) Read(b []byte) (int, error) {
 
 // Closing a connection with unread data resets it, and some systems and proxies then drop the alert.
 func TestServer_RejectedCaller_IsDrained(t *testing.T) {
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	must(t, err)
-	defer l.Close()
-	caller, called := managerFromSecrets(t, newSecret, oldSecret), managerFromSecrets(t, oldSecret)
-	go func() {
-		bare, err := net.Dial("tcp", l.Addr().String())
-		if err != nil {
-			return
-		}
+	runSimulated(t, func(t *testing.T, network *simnet.Net) {
+		l := listen(t, network)
+		caller, called := managerFromSecrets(t, newSecret, oldSecret), managerFromSecrets(t, oldSecret)
+		go func() {
+			bare, err := network.Host("caller").Dial(t.Context(), l.Addr().String())
+			if err != nil {
+				return
+			}
+			defer bare.Close()
+			if c, err := caller.Client(t.Context(), bare, "called"); err == nil { // the client does not know yet that it was rejected
+				c.Write(make([]byte, 32<<10))
+				c.Read(make([]byte, 1))
+			}
+		}()
+		bare, err := l.Accept()
+		must(t, err)
 		defer bare.Close()
-		if c, err := caller.Client(t.Context(), bare, "called"); err == nil { // the client does not know yet that it was rejected
-			c.Write(make([]byte, 32<<10))
-			bare.(*net.TCPConn).CloseWrite()
-			io.Copy(io.Discard, bare)
+		c := &eofTrackingConn{Conn: bare}
+		if _, err := called.Server(t.Context(), c); err == nil {
+			t.Fatal("let in")
 		}
-	}()
-	bare, err := l.Accept()
-	must(t, err)
-	defer bare.Close()
-	c := &eofTrackingConn{Conn: bare}
-	if _, err := called.Server(t.Context(), c); err == nil {
-		t.Fatal("let in")
-	}
-	if !c.seen.Load() {
-		t.Error("not read to the end")
-	}
+		if !c.seen.Load() {
+			t.Error("not read to the end")
+		}
+	})
 }
 
 // These are the errors for wrong addresses in --join.
 func TestClient_NotAPeerPort_IsExplained(t *testing.T) {
-	a := startNode(t, "a", managerFromSecrets(t, oldSecret))
-	probe := func(t *testing.T, addr string, limit time.Duration, want ...string) {
-		t.Helper()
-		ctx, cancel := context.WithTimeout(t.Context(), limit)
-		defer cancel()
-		_, _, err := a.mux.DialAddr(ctx, peer.KindProbe, addr)
-		if err == nil {
-			t.Fatal("taken for a peer")
-		}
-		if gap := missingSubstrings(err.Error(), append(want, addr)); len(gap) > 0 {
-			t.Errorf("%q is missing from the error: %v", gap, err)
+	web := func(start func(*httptest.Server)) func(*testing.T, net.Listener) {
+		return func(t *testing.T, l net.Listener) {
+			s := &httptest.Server{Listener: l, Config: &http.Server{Handler: http.NotFoundHandler()}}
+			s.Config.ErrorLog = slog.NewLogLogger(slog.DiscardHandler, 0)
+			start(s)
+			t.Cleanup(s.Close)
 		}
 	}
-	t.Run("HTTP", func(t *testing.T) {
-		s := httptest.NewServer(http.NotFoundHandler())
-		defer s.Close()
-		probe(t, s.Listener.Addr().String(), waitTimeout, "not a sidelock peer port")
-	})
-	t.Run("HTTPS", func(t *testing.T) {
-		s := httptest.NewUnstartedServer(http.NotFoundHandler())
-		s.Config.ErrorLog = slog.NewLogLogger(slog.DiscardHandler, 0)
-		s.StartTLS()
-		defer s.Close()
-		probe(t, s.Listener.Addr().String(), waitTimeout, "uses TLS but is not a sidelock peer port", "correct --join")
-	})
-	raw := func(serve func(net.Conn)) string {
-		l, err := net.Listen("tcp", "127.0.0.1:0")
-		must(t, err)
-		t.Cleanup(func() { l.Close() })
-		go func() {
-			if c, err := l.Accept(); err == nil {
-				serve(c)
-			}
-		}()
-		return l.Addr().String()
-	}
-	t.Run("greets first", func(t *testing.T) {
-		probe(t, raw(func(c net.Conn) { c.Write([]byte("220 mail ready\r\n")); io.Copy(io.Discard, c) }), waitTimeout,
-			"not a sidelock peer port")
-	})
-	t.Run("closes", func(t *testing.T) {
-		probe(t, raw(func(c net.Conn) { io.ReadFull(c, make([]byte, 50)); c.Close() }), waitTimeout,
-			"at its connection limit")
-	})
-	t.Run("sends nothing", func(t *testing.T) {
-		began := time.Now()
-		probe(t, raw(func(c net.Conn) { io.Copy(io.Discard, c) }), 200*time.Millisecond,
-			"it is unresponsive", "not a sidelock peer port")
-		if took := time.Since(began); took > waitTimeout/2 {
-			t.Errorf("only after %v", took)
+	raw := func(serve func(net.Conn)) func(*testing.T, net.Listener) {
+		return func(_ *testing.T, l net.Listener) {
+			go func() {
+				if c, err := l.Accept(); err == nil {
+					serve(c)
+				}
+			}()
 		}
-	})
+	}
+	const notPeerPort = "not a sidelock peer port"
+	for name, c := range map[string]struct {
+		start func(*testing.T, net.Listener)
+		want  []string
+	}{
+		"HTTP":  {web((*httptest.Server).Start), []string{notPeerPort}},
+		"HTTPS": {web((*httptest.Server).StartTLS), []string{"uses TLS but is " + notPeerPort, "correct --join"}},
+		"greets first": {raw(func(c net.Conn) { c.Write([]byte("220 mail ready\r\n")); io.Copy(io.Discard, c) }),
+			[]string{notPeerPort}},
+		"closes": {raw(func(c net.Conn) { io.ReadFull(c, make([]byte, 50)); c.Close() }),
+			[]string{"at its connection limit"}},
+		"sends nothing": {raw(func(c net.Conn) { io.Copy(io.Discard, c) }),
+			[]string{"it is unresponsive", notPeerPort}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			runSimulated(t, func(t *testing.T, network *simnet.Net) {
+				a, l := startNode(t, network, "a", managerFromSecrets(t, oldSecret)), listen(t, network)
+				c.start(t, l)
+				ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+				defer cancel()
+				began := time.Now()
+				_, _, err := a.mux.DialAddr(ctx, peer.KindProbe, l.Addr().String())
+				if took := time.Since(began); err == nil || took > time.Second {
+					t.Fatalf("dial returned %v after %v, want an error by its context's deadline", err, took)
+				}
+				if gap := missingSubstrings(err.Error(), append(c.want, l.Addr().String())); len(gap) > 0 {
+					t.Errorf("%q is missing from the error: %v", gap, err)
+				}
+			})
+		})
+	}
 }
 
 func TestExplainError_WrapsErrorWithLikelyCauses(t *testing.T) {

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/sidelock/sidelock/internal/peer"
+	"github.com/sidelock/sidelock/test/support/simnet"
 )
 
 // withPollInterval sets how often the files are checked for changes.
@@ -22,7 +23,7 @@ type reloadingNode struct {
 }
 
 // startSecretNodes starts three nodes with a secret file each.
-func startSecretNodes(t *testing.T) ([]*reloadingNode, []string) {
+func startSecretNodes(t *testing.T, network *simnet.Net) ([]*reloadingNode, []string) {
 	var nodes []*reloadingNode
 	var paths []string
 	for _, name := range []string{"a", "b", "c"} {
@@ -30,19 +31,19 @@ func startSecretNodes(t *testing.T) ([]*reloadingNode, []string) {
 		tr, log, changes := openManager(t, func(log *slog.Logger) (*Manager, error) {
 			return FromSecret(t.Context(), file, log, withPollInterval(fastPollInterval))
 		})
-		nodes = append(nodes, &reloadingNode{startNode(t, name, tr), tr, log, changes})
+		nodes = append(nodes, &reloadingNode{startNode(t, network, name, tr), tr, log, changes})
 		paths = append(paths, file)
 	}
 	return nodes, paths
 }
 
-func startCertificateNodes(t *testing.T, ca *testCA) ([]*reloadingNode, []certFiles) {
+func startCertificateNodes(t *testing.T, network *simnet.Net, ca *testCA) ([]*reloadingNode, []certFiles) {
 	var nodes []*reloadingNode
 	var nodeFiles []certFiles
 	for _, name := range []string{"a", "b", "c"} {
 		f := newCertFiles(t, ca.issue("sidelock://prod/"+name, nil), ca)
 		tr, log, changes := f.open(t, withPollInterval(fastPollInterval))
-		nodes = append(nodes, &reloadingNode{startNode(t, name, tr), tr, log, changes})
+		nodes = append(nodes, &reloadingNode{startNode(t, network, name, tr), tr, log, changes})
 		nodeFiles = append(nodeFiles, f)
 	}
 	return nodes, nodeFiles
@@ -83,65 +84,71 @@ func mustAllBeClosed(t *testing.T, conns []net.Conn) {
 }
 
 func TestRotation_SecretInThreeSteps_RejectsNoPeer(t *testing.T) {
-	nodes, paths := startSecretNodes(t)
-	first := dialRing(nodes)
-	put := func(secrets ...string) func(int) {
-		return func(i int) { writeFile(t, paths[i], "# rotated\n\n"+strings.Join(secrets, "\n")) }
-	}
-	rotate(t, nodes, put(oldSecret, newSecret))
-	rotate(t, nodes, put(newSecret, oldSecret))
-	mustAllWork(t, first) // they stay open until the secret that they used is removed
-	second := dialRing(nodes)
-	rotate(t, nodes, put(newSecret))
-	mustAllBeClosed(t, first)
-	mustAllWork(t, second)
-	mustAllWork(t, dialRing(nodes))
-	for _, n := range nodes {
-		n.log.await(t, "INFO reloaded peer secret", "issuing="+fingerprint(t, newSecret), "accepted=["+
-			fingerprint(t, newSecret)+"]")
-		if text := n.log.text() + n.testNode.log.text(); strings.Contains(text, "WARN") || strings.Contains(text, "ERROR") ||
-			strings.Contains(text, oldSecret[:12]) || strings.Contains(text, newSecret[:12]) {
-			t.Errorf("the log of %s:\n%s", n.name, text)
+	runSimulated(t, func(t *testing.T, network *simnet.Net) {
+		nodes, paths := startSecretNodes(t, network)
+		first := dialRing(nodes)
+		put := func(secrets ...string) func(int) {
+			return func(i int) { writeFile(t, paths[i], "# rotated\n\n"+strings.Join(secrets, "\n")) }
 		}
-	}
+		rotate(t, nodes, put(oldSecret, newSecret))
+		rotate(t, nodes, put(newSecret, oldSecret))
+		mustAllWork(t, first) // they stay open until the secret that they used is removed
+		second := dialRing(nodes)
+		rotate(t, nodes, put(newSecret))
+		mustAllBeClosed(t, first)
+		mustAllWork(t, second)
+		mustAllWork(t, dialRing(nodes))
+		for _, n := range nodes {
+			n.log.await(t, "INFO reloaded peer secret", "issuing="+fingerprint(t, newSecret), "accepted=["+
+				fingerprint(t, newSecret)+"]")
+			if text := n.log.text() + n.testNode.log.text(); strings.Contains(text, "WARN") || strings.Contains(text, "ERROR") ||
+				strings.Contains(text, oldSecret[:12]) || strings.Contains(text, newSecret[:12]) {
+				t.Errorf("the log of %s:\n%s", n.name, text)
+			}
+		}
+	})
 }
 
 // A node that has only the removed secret is locked out and loses its existing connections.
 func TestRotation_RemovedSecret_IsRevoked(t *testing.T) {
-	nodes, paths := startSecretNodes(t)
-	left := nodes[2]
-	in, out := left.mustDial(nodes[0].testNode), nodes[0].mustDial(left.testNode)
-	for i := range 2 {
-		writeFile(t, paths[i], newSecret+"\n")
-		awaitChange(t, nodes[i].changes)
-	}
-	mustBeClosed(t, in)
-	mustBeClosed(t, out)
-	if _, err := left.dial(nodes[0].testNode); err == nil {
-		t.Error("a node with only the removed secret was accepted")
-	}
-	if _, err := nodes[0].dial(left.testNode); err == nil {
-		t.Error("dialing a node with only the removed secret succeeded")
-	}
-	mustAllWork(t, []net.Conn{nodes[0].mustDial(nodes[1].testNode)})
-	nodes[0].testNode.log.await(t, "peer connection closed", "no longer accepted")
+	runSimulated(t, func(t *testing.T, network *simnet.Net) {
+		nodes, paths := startSecretNodes(t, network)
+		left := nodes[2]
+		in, out := left.mustDial(nodes[0].testNode), nodes[0].mustDial(left.testNode)
+		for i := range 2 {
+			writeFile(t, paths[i], newSecret+"\n")
+			awaitChange(t, nodes[i].changes)
+		}
+		mustBeClosed(t, in)
+		mustBeClosed(t, out)
+		if _, err := left.dial(nodes[0].testNode); err == nil {
+			t.Error("a node with only the removed secret was accepted")
+		}
+		if _, err := nodes[0].dial(left.testNode); err == nil {
+			t.Error("dialing a node with only the removed secret succeeded")
+		}
+		mustAllWork(t, []net.Conn{nodes[0].mustDial(nodes[1].testNode)})
+		nodes[0].testNode.log.await(t, "peer connection closed", "no longer accepted")
+	})
 }
 
 func TestRotation_CAInThreeSteps_RejectsNoPeer(t *testing.T) {
-	ca, next := newTestCA(t, "old CA", nil, nil), newTestCA(t, "new CA", nil, nil)
-	nodes, nodeFiles := startCertificateNodes(t, ca)
-	first := dialRing(nodes)
-	rotate(t, nodes, func(i int) { nodeFiles[i].writeCAs(t, ca, next) })
-	rotate(t, nodes, func(i int) {
-		node := next.issue("sidelock://prod/"+nodes[i].name, nil)
-		nodeFiles[i].writeKeyPair(t, node)
+	runSimulated(t, func(t *testing.T, network *simnet.Net) {
+		ca, next := newTestCA(t, "old CA", nil, nil), newTestCA(t, "new CA", nil, nil)
+		nodes, nodeFiles := startCertificateNodes(t, network, ca)
+		first := dialRing(nodes)
+		rotate(t, nodes, func(i int) { nodeFiles[i].writeCAs(t, ca, next) })
+		rotate(t, nodes, func(i int) {
+			node := next.issue("sidelock://prod/"+nodes[i].name, nil)
+			nodeFiles[i].writeKeyPair(t, node)
+		})
+		mustAllWork(t, first)
+		second := dialRing(nodes)
+		rotate(t, nodes, func(i int) { nodeFiles[i].writeCAs(t, next) })
+		mustAllBeClosed(t, first)
+		mustAllWork(t, second)
+		mustAllWork(t, dialRing(nodes))
 	})
-	mustAllWork(t, first)
-	second := dialRing(nodes)
-	rotate(t, nodes, func(i int) { nodeFiles[i].writeCAs(t, next) })
-	mustAllBeClosed(t, first)
-	mustAllWork(t, second)
-	mustAllWork(t, dialRing(nodes))
 }
 
 // The handshake finishes before the change, but the peer.Mux registers the connection only after it was notified of

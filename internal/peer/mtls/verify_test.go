@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/sidelock/sidelock/internal/peer"
+	"github.com/sidelock/sidelock/test/support/simnet"
 )
 
 // handshakeCase describes a caller and a callee. If no text is expected, the handshake must succeed. Otherwise the
@@ -17,11 +18,13 @@ type handshakeCase struct {
 	wantCallerErr, wantCalleeLog []string // expected substrings
 }
 
-func (m handshakeCase) run(t *testing.T) {
+func (m handshakeCase) run(t *testing.T) { runSimulated(t, m.check) }
+
+func (m handshakeCase) check(t *testing.T, network *simnet.Net) {
 	if m.callerName == "" {
 		m.callerName = "caller"
 	}
-	a, b := startNode(t, m.callerName, m.caller), startNode(t, "called", m.callee)
+	a, b := startNode(t, network, m.callerName, m.caller), startNode(t, network, "called", m.callee)
 	c, err := a.dial(b)
 	if len(m.wantCallerErr) == 0 {
 		if err != nil {
@@ -50,23 +53,26 @@ func (m handshakeCase) run(t *testing.T) {
 
 // Nodes with different secrets dial each other indefinitely, but each warns only once.
 func TestHandshake_DifferentSecret_WarnsOnce(t *testing.T) {
-	a, b := startNode(t, "a", managerFromSecrets(t, oldSecret)), startNode(t, "b", managerFromSecrets(t, otherSecret))
-	for _, first := range []bool{true, false, true} {
-		from, to := a, b
-		if !first {
-			from, to = b, a
+	runSimulated(t, func(t *testing.T, network *simnet.Net) {
+		a := startNode(t, network, "a", managerFromSecrets(t, oldSecret))
+		b := startNode(t, network, "b", managerFromSecrets(t, otherSecret))
+		for _, first := range []bool{true, false, true} {
+			from, to := a, b
+			if !first {
+				from, to = b, a
+			}
+			if _, err := from.dial(to); err == nil {
+				t.Fatal("let in")
+			}
 		}
-		if _, err := from.dial(to); err == nil {
-			t.Fatal("let in")
+		a.mux.Close() // waits until all connections are served
+		b.mux.Close()
+		for _, n := range []*testNode{a, b} {
+			if all, useful := n.log.count("WARN"), n.log.count("WARN", "different secret", "--peer-secret-file"); all != 1 || useful != 1 {
+				t.Errorf("%s has %d warnings, %d with the cause, want 1:\n%s", n.name, all, useful, n.log.text())
+			}
 		}
-	}
-	a.mux.Close() // waits until all connections are served
-	b.mux.Close()
-	for _, n := range []*testNode{a, b} {
-		if all, useful := n.log.count("WARN"), n.log.count("WARN", "different secret", "--peer-secret-file"); all != 1 || useful != 1 {
-			t.Errorf("%s has %d warnings, %d with the cause, want 1:\n%s", n.name, all, useful, n.log.text())
-		}
-	}
+	})
 }
 
 func TestHandshake_Secrets_AuthenticatePeers(t *testing.T) {
