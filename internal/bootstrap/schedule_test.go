@@ -1,12 +1,10 @@
 package bootstrap
 
 import (
-	"flag"
 	"fmt"
 	"os"
 	"runtime/debug"
 	"slices"
-	"strconv"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -15,9 +13,6 @@ import (
 	"github.com/sidelock/sidelock/test/support/testenv"
 	"pgregory.net/rapid"
 )
-
-// rapidChecksSet reports whether -rapid.checks was set on the command line.
-var rapidChecksSet bool
 
 // These are the numbers of random cases per property, for small and for ten-node simulations. -rapid.checks overrides
 // them.
@@ -28,17 +23,13 @@ var (
 
 func TestMain(m *testing.M) {
 	debug.SetGCPercent(800) // the simulations are small
-	flag.Parse()
-	flag.Visit(func(f *flag.Flag) { rapidChecksSet = rapidChecksSet || f.Name == "rapid.checks" })
 	os.Exit(m.Run())
 }
 
 // checkProperty checks a property against n random cases.
 func checkProperty(t *testing.T, n int, property func(*rapid.T)) {
 	t.Helper()
-	if !rapidChecksSet {
-		_ = flag.Set("rapid.checks", strconv.Itoa(n))
-	}
+	testenv.ConfigureRapid(t, n)
 	rapid.Check(t, property)
 }
 

@@ -44,6 +44,7 @@ type simNode struct {
 	err          error
 }
 
+// newSimNetwork returns a network whose delays are drawn from seed. A scripted test passes a constant.
 func newSimNetwork(seed uint64) *simNetwork {
 	w := &simNetwork{ctx: context.Background(), rng: rand.New(rand.NewPCG(seed, 1)), alias: map[string]*simNode{},
 		cut: map[[2]int]bool{}}

@@ -222,15 +222,12 @@ func TestTenNodes_FlakyDiscovery_OneCluster(t *testing.T) {
 func TestTenNodes_MajorityClusterSize_NoSplitBrain(t *testing.T) {
 	for _, size := range []int{6, 10} {
 		t.Run(fmt.Sprint("of ", size), func(t *testing.T) {
-			formed := 0
 			checkProperty(t, numTenNodeRuns, func(rt *rapid.T) {
 				h := drawTenNodeScenario(rt, size, noFixedLinks, true)
 				check := expectSingleCluster(size)
 				if len(h.faults) > 0 {
 					check = func(w *simNetwork) error {
-						if w.awaitBootstrapped(size, time.Minute) {
-							formed++
-						}
+						w.awaitBootstrapped(size, time.Minute) // a crash may leave the nodes waiting for an operator
 						return nil
 					}
 				}
@@ -238,10 +235,27 @@ func TestTenNodes_MajorityClusterSize_NoSplitBrain(t *testing.T) {
 					rt.Fatal(err)
 				}
 			})
-			if formed == 0 {
-				t.Error("no history with crashes bootstrapped a cluster")
-			}
 		})
+	}
+}
+
+// The random scenarios above need not bootstrap a cluster after a crash. These do, because discovery is complete from
+// the start, so that a node finds the same peers again. The node crashes before or after it has promised.
+func TestTenNodes_CrashWithCompleteDiscovery_OneCluster(t *testing.T) {
+	all := []int{0, 1, 2, 3, 4, 5, 6, 7, 8, 9}
+	for _, size := range []int{6, 10} {
+		for _, at := range []time.Duration{DefaultStabilityWindow / 2, 2 * DefaultStabilityWindow} {
+			t.Run(fmt.Sprintf("of %d, crash after %v", size, at), func(t *testing.T) {
+				h := tenNodeScenario{size: size, order: all, ids: all}
+				h.faults = []fault{{at: at, until: at + time.Second, crash: true}}
+				for range numNodes {
+					h.finds = append(h.finds, &flakyDiscovery{at: make([]time.Duration, numNodes)})
+				}
+				if err := h.run(t, expectSingleCluster(size)); err != nil {
+					t.Error(err)
+				}
+			})
+		}
 	}
 }
 
