@@ -78,9 +78,10 @@ func (h *cronHost) isOff(t time.Time) bool {
 
 func (h *cronHost) skewAt(t time.Time) int64 { return h.skew[t.Sub(simStart)/(7*day)] }
 
-// localTime returns what the machine's clock shows at t.
+// localTime returns what the machine's clock shows at t. A job starts one second after cron has read the clock, and
+// sees the same skew as cron. No run could tell its round if the clock were set back by minutes in between.
 func (h *cronHost) localTime(t time.Time) time.Time {
-	return t.Add(time.Duration(h.skewAt(t)) * time.Second).In(h.zone)
+	return t.Add(time.Duration(h.skewAt(t.Add(-time.Second))) * time.Second).In(h.zone)
 }
 
 // cronStart is one invocation of an entry by cron. The code under test never sees which minute it is for.

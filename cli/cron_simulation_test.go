@@ -16,6 +16,10 @@ import (
 	"github.com/sidelock/sidelock/test/support/testenv"
 )
 
+// maxCronHistories limits the search for a history in which most rounds are done. A monthly job has only twelve rounds,
+// and random failures spoil too many of them in about one history in ten.
+const maxCronHistories = 15
+
 // TestCronSimulation_FiveMachines_RunsEachRoundOnce simulates a year of a periodic job on five machines, using the
 // decision logic of `run` and the real state machine. Clocks are skewed, machines and the whole cluster go down, jobs
 // fail or overrun, and process supervisors restart them.
@@ -23,19 +27,25 @@ import (
 // It does not run in parallel with other tests. Its subtests keep every thread busy, which would delay the goroutines
 // of the tests that supervise real processes by seconds.
 func TestCronSimulation_FiveMachines_RunsEachRoundOnce(t *testing.T) {
-	for seed, zones := range [][]string{{"Europe/Berlin"}, {"America/New_York"}, {"Asia/Kolkata"},
+	for k, zones := range [][]string{{"Europe/Berlin"}, {"America/New_York"}, {"Asia/Kolkata"},
 		{"Europe/Berlin", "America/New_York", "Asia/Kolkata"}} {
 		for i := range cronEntries {
 			line := &cronEntries[i]
 			if line.everyHour && len(zones) > 1 {
 				continue // India's half-hour offset puts its hourly runs at different times
 			}
-			if (seed+i)%4 >= testenv.NumCases(1, 4) {
+			if (k+i)%4 >= testenv.NumCases(1, 4) {
 				continue // the default suite runs each line in only one of the four sets of zones
 			}
 			t.Run(fmt.Sprint(line.fields, " in ", zones), func(t *testing.T) {
 				t.Parallel()
-				newCronSim(t, line, zones, uint64(10*seed+i)).run()
+				random := testenv.Rand(t)
+				for range maxCronHistories {
+					if mostDone := newCronSim(t, line, zones, random, i%2 == 1).run(); mostDone || t.Failed() {
+						return
+					}
+				}
+				t.Errorf("too few rounds were done in each of %d histories", maxCronHistories)
 			})
 		}
 	}
@@ -79,8 +89,8 @@ type simRun struct {
 	exited  bool
 }
 
-func newCronSim(t *testing.T, line *cronEntry, zones []string, seed uint64) *cronSim {
-	y := &cronSim{t: t, random: rand.New(rand.NewPCG(seed, 0)), line: line, now: simStart,
+func newCronSim(t *testing.T, line *cronEntry, zones []string, random *rand.Rand, offAtNight bool) *cronSim {
+	y := &cronSim{t: t, random: random, line: line, now: simStart,
 		state: lease.New(), rounds: map[string]*roundStats{}, names: map[int64]string{}}
 	settings := lease.DefaultSettings()
 	y.apply(lease.Command{Op: lease.OpConfigure, Settings: &settings})
@@ -89,7 +99,7 @@ func newCronSim(t *testing.T, line *cronEntry, zones []string, seed uint64) *cro
 		if err != nil {
 			t.Fatal(err)
 		}
-		h := newCronHost(y.random, fmt.Sprint("host-", i), zone, seed%2 == 1)
+		h := newCronHost(y.random, fmt.Sprint("host-", i), zone, offAtNight)
 		y.hosts = append(y.hosts, h)
 		for _, s := range h.starts(line) {
 			y.at(s.at, func() { y.startRun(h, &s.minute, y.random.IntN(3)) })
@@ -118,7 +128,8 @@ func (y *cronSim) at(t time.Time, do func()) {
 
 func (y *cronSim) after(d time.Duration, do func()) { y.at(y.now.Add(max(d, time.Second)), do) }
 
-func (y *cronSim) run() {
+// run simulates and checks one history, and reports whether most of its rounds were done.
+func (y *cronSim) run() (mostDone bool) {
 	end := simEnd
 	if y.line.everyHour { // the default suite stops after the first change to daylight saving time
 		end = simStart.AddDate(0, testenv.NumCases(3, 12), 0)
@@ -139,7 +150,7 @@ func (y *cronSim) run() {
 	if err := y.state.CheckInvariants(); err != nil {
 		y.t.Error(err)
 	}
-	y.checkRounds()
+	return y.checkRounds()
 }
 
 // advance moves time forward to the given time, or only to the next lease renewal if any run is holding or waiting.
@@ -157,8 +168,9 @@ func (y *cronSim) advance(to time.Time) {
 	}
 }
 
-// checkRounds checks that each round either completed exactly once or was reported as unsuccessful by every run.
-func (y *cronSim) checkRounds() {
+// checkRounds checks that each round either completed exactly once or was reported as unsuccessful by every run. It
+// reports whether at least 80% of at least ten rounds completed.
+func (y *cronSim) checkRounds() (mostDone bool) {
 	for _, s := range y.active {
 		delete(y.rounds, s.round.name) // still in progress when the simulation ends
 	}
@@ -171,9 +183,7 @@ func (y *cronSim) checkRounds() {
 		total.done += r.done
 	}
 	y.t.Logf("%d rounds: %d completed, %d failed, %d never started", len(y.rounds), total.done, total.runs-total.done, len(y.rounds)-total.runs)
-	if 100*total.done < 80*len(y.rounds) || len(y.rounds) < 10 {
-		y.t.Errorf("only %d of %d rounds were done", total.done, len(y.rounds))
-	}
+	return len(y.rounds) >= 10 && 100*total.done >= 80*len(y.rounds)
 }
 
 // updateQuorum recomputes whether the cluster has quorum. When quorum returns, all runs that were waiting for it

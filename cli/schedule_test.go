@@ -1,9 +1,10 @@
 package cli
 
 import (
-	"math/rand/v2"
 	"testing"
 	"time"
+
+	"github.com/sidelock/sidelock/test/support/testenv"
 )
 
 func parseInZone(t *testing.T, zone, text string) time.Time {
@@ -79,7 +80,7 @@ func TestSchedule_MapsStartTimeToRound(t *testing.T) {
 // TestSchedule_NearestMatch_AgreesWithLinearSearch compares the search that skips whole days with one that checks
 // every minute.
 func TestSchedule_NearestMatch_AgreesWithLinearSearch(t *testing.T) {
-	r := rand.New(rand.NewPCG(1, 2))
+	r := testenv.Rand(t)
 	for range 300 {
 		s, err := parseSchedule([]string{"30 2 * * *", "59 23 * * *", "0 0 * * *", "15 0 * * 0", "0 3 1 * *", "*/7 1-5 * * 1-5"}[r.IntN(6)])
 		if err != nil {
@@ -131,7 +132,7 @@ func TestRound_WaitDeadline_PrecedesNextRound(t *testing.T) {
 
 // An invocation waits until the next round, so the name must change at exactly that time, even across clock changes.
 func TestSchedule_RoundNameChangesAtNextTime(t *testing.T) {
-	r := rand.New(rand.NewPCG(3, 4))
+	r := testenv.Rand(t)
 	for _, zone := range []string{"Europe/Berlin", "America/New_York", "America/Havana", "Australia/Lord_Howe", "Asia/Kolkata"} {
 		location, err := time.LoadLocation(zone)
 		if err != nil {

@@ -106,9 +106,9 @@ func (m *modelSidecar) handlePipeline(w http.ResponseWriter, r *http.Request) {
 		}
 		delay := time.Duration(0)
 		if m.chance(10) {
-			delay = time.Duration(m.rnd.Intn(300)) * time.Millisecond
+			delay = time.Duration(m.rnd.IntN(300)) * time.Millisecond
 		}
-		garbage := m.rnd.Intn(500) == 0
+		garbage := m.rnd.IntN(500) == 0
 		m.mu.Unlock()
 		if garbage {
 			c.writes <- struct{}{}
@@ -149,7 +149,7 @@ func (m *modelSidecar) grantWhenFree(c *modelConn, call *api.PipelineRequest, tt
 			c.attachHold(l, call.Lease, call.ID, attempt)
 			valid, delay := l.until-m.now(), time.Duration(0)
 			if m.chance(20) {
-				delay = time.Duration(m.rnd.Intn(2000)) * time.Millisecond
+				delay = time.Duration(m.rnd.IntN(2000)) * time.Millisecond
 			}
 			m.mu.Unlock()
 			time.Sleep(delay)

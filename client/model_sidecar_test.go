@@ -3,7 +3,7 @@ package client
 import (
 	"encoding/json"
 	"io"
-	"math/rand"
+	"math/rand/v2"
 	"net/http"
 	"strings"
 	"sync"
@@ -75,10 +75,10 @@ func (m *modelSidecar) state(lease string) (time.Duration, modelLease) {
 func (m *modelSidecar) randomDuration(d time.Duration) time.Duration {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return time.Duration(m.rnd.Int63n(int64(d)))
+	return time.Duration(m.rnd.Int64N(int64(d)))
 }
 
-func (m *modelSidecar) chance(percent int) bool { return m.rnd.Intn(100) < percent }
+func (m *modelSidecar) chance(percent int) bool { return m.rnd.IntN(100) < percent }
 
 func (m *modelSidecar) awaitRunning() {
 	for {
@@ -197,7 +197,7 @@ func (m *modelSidecar) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	lease := r.Header.Get(leaseHeader)
 	name := strings.TrimPrefix(r.URL.Path, "/v1/locks/")
 	m.mu.Lock()
-	delay := time.Duration(m.rnd.Intn(20)) * time.Millisecond
+	delay := time.Duration(m.rnd.IntN(20)) * time.Millisecond
 	m.mu.Unlock()
 	switch {
 	case r.URL.Path == "/livez":

@@ -4,18 +4,20 @@ import (
 	"context"
 	"flag"
 	"fmt"
-	"math/rand"
+	"math/rand/v2"
 	"net/http"
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/sidelock/sidelock/test/support/testenv"
 )
 
 // injectFault injects a random fault.
 func (m *modelSidecar) injectFault(c *Client) {
 	m.mu.Lock()
 	d := time.Duration(m.rnd.ExpFloat64() * float64(3*time.Second))
-	kind := m.rnd.Intn(9)
+	kind := m.rnd.IntN(9)
 	m.debug("%v fault %d for %v, %d connections", m.now(), kind, d, len(m.conns))
 	switch kind {
 	case 0:
@@ -29,7 +31,7 @@ func (m *modelSidecar) injectFault(c *Client) {
 			}
 		}
 	case 3:
-		m.rejectPipelinesUntil, m.status = time.Now().Add(d), []int{429, 503, 404, 401}[m.rnd.Intn(4)]
+		m.rejectPipelinesUntil, m.status = time.Now().Add(d), []int{429, 503, 404, 401}[m.rnd.IntN(4)]
 	case 4:
 		m.fullUntil = time.Now().Add(2 * d)
 	case 5:
@@ -55,22 +57,21 @@ func (m *modelSidecar) injectFault(c *Client) {
 
 var (
 	searchRounds = flag.Int("simulate", 1, "rounds of TestLock_RandomFaults_ActiveContextImpliesHeldLock")
-	searchSeed   = flag.Int("simulate-seed", 1, "the seed of its first round")
 	searchLog    = flag.Bool("simulate-log", false, "log its faults")
 )
 
 // TestLock_RandomFaults_ActiveContextImpliesHeldLock checks that whenever the client reports a lock as held, the
 // cluster agrees.
 func TestLock_RandomFaults_ActiveContextImpliesHeldLock(t *testing.T) {
-	for seed := *searchSeed; seed < *searchSeed+*searchRounds && !t.Failed(); seed++ {
+	for _, seed := range testenv.Seeds(t, *searchRounds) {
 		runWithFakeSidecar(t, func(t *testing.T, s *fakeSidecar) { runSimulation(t, s, seed) })
 	}
 }
 
 // runSimulation runs eight goroutines that contend for four locks for five minutes while faults are injected.
-func runSimulation(t *testing.T, s *fakeSidecar, seed int) {
+func runSimulation(t *testing.T, s *fakeSidecar, seed uint64) {
 	clock := &skewedClock{}
-	m := &modelSidecar{clock: clock, rnd: rand.New(rand.NewSource(int64(seed))), leases: map[string]*modelLease{},
+	m := &modelSidecar{clock: clock, rnd: rand.New(rand.NewPCG(seed, 0)), leases: map[string]*modelLease{},
 		holders: map[string]string{}, conns: map[*modelConn]bool{}, token: 100, debug: func(string, ...any) {}}
 	if *searchLog {
 		m.debug = t.Logf
@@ -81,7 +82,7 @@ func runSimulation(t *testing.T, s *fakeSidecar, seed int) {
 	done, end := make(chan struct{}), time.Now().Add(5*time.Minute)
 	var workers, others sync.WaitGroup
 	for i := range 8 {
-		rnd := rand.New(rand.NewSource(int64(seed*100 + i)))
+		rnd := rand.New(rand.NewPCG(seed, uint64(i+1)))
 		workers.Go(func() {
 			for time.Now().Before(end) {
 				useLock(t, m, c, rnd, fmt.Sprint("order-", i%4))
@@ -116,8 +117,8 @@ func runSimulation(t *testing.T, s *fakeSidecar, seed int) {
 
 // useLock acquires a lock, works for a while and releases it.
 func useLock(t *testing.T, m *modelSidecar, c *Client, rnd *rand.Rand, name string) {
-	ttl := []time.Duration{time.Second, 3 * time.Second, 15 * time.Second, time.Minute, time.Hour}[rnd.Intn(5)]
-	ctx, cancel := context.WithTimeout(t.Context(), time.Duration(rnd.Intn(60))*time.Second)
+	ttl := []time.Duration{time.Second, 3 * time.Second, 15 * time.Second, time.Minute, time.Hour}[rnd.IntN(5)]
+	ctx, cancel := context.WithTimeout(t.Context(), time.Duration(rnd.IntN(60))*time.Second)
 	defer cancel()
 	l, err := c.Lock(ctx, name, LockOptions{TTL: ttl})
 	if err != nil {
@@ -125,7 +126,7 @@ func useLock(t *testing.T, m *modelSidecar, c *Client, rnd *rand.Rand, name stri
 		return
 	}
 	m.acquired.Add(1)
-	for until := time.Now().Add(time.Duration(rnd.Intn(20_000)) * time.Millisecond); time.Now().Before(until); {
+	for until := time.Now().Add(time.Duration(rnd.IntN(20_000)) * time.Millisecond); time.Now().Before(until); {
 		epoch := m.epoch.Load()
 		if l.Context().Err() != nil {
 			m.lost.Add(1)
@@ -138,7 +139,7 @@ func useLock(t *testing.T, m *modelSidecar, c *Client, rnd *rand.Rand, name stri
 				l.UntilDeadline(), actual)
 			break
 		}
-		time.Sleep(time.Duration(rnd.Intn(200)) * time.Millisecond)
+		time.Sleep(time.Duration(rnd.IntN(200)) * time.Millisecond)
 	}
 	err = l.Release(t.Context())
 	if _, actual := m.state(l.leaseID); err == nil && actual.endReason == "" {

@@ -2,7 +2,6 @@ package lease
 
 import (
 	"bytes"
-	"flag"
 	"fmt"
 	"slices"
 	"strings"
@@ -13,36 +12,22 @@ import (
 	"pgregory.net/rapid"
 )
 
-// defaultChecks is the number of histories that each half of the test runs by default. For a long run:
-//
-//	go test ./lease -run TestStateMachine_RandomHistory_MatchesReferenceModel -rapid.checks=1000000
-var defaultChecks = testenv.NumCases(1_000, 3_000)
-
 // This test applies random histories to a State and to the reference model. It compares every result and, after every
 // entry, their entire contents. With the same history it shows that batching, duplicating commands and restarting
 // from a snapshot at any point make no difference (properties P1, P2, P5 to P9, P13, P18).
+//
+// For a long run:
+//
+//	go test ./lease -run TestStateMachine_RandomHistory_MatchesReferenceModel -rapid.checks=1000000
 func TestStateMachine_RandomHistory_MatchesReferenceModel(t *testing.T) {
-	asked := false
-	flag.Visit(func(f *flag.Flag) { asked = asked || f.Name == "rapid.checks" })
-	if checks := flag.Lookup("rapid.checks"); !asked {
-		before := checks.Value.String()
-		if err := checks.Value.Set(fmt.Sprint(defaultChecks)); err != nil {
-			t.Fatal(err)
+	testenv.ConfigureRapid(t, testenv.NumCases(2_000, 6_000))
+	rapid.Check(t, func(t *rapid.T) {
+		g := newModelRunner(t)
+		for range 1 + draw(t, "steps", 24) {
+			g.step()
 		}
-		t.Cleanup(func() { _ = checks.Value.Set(before) })
-	}
-	for half := range 2 {
-		t.Run(fmt.Sprint(half), func(t *testing.T) {
-			t.Parallel()
-			rapid.Check(t, func(t *rapid.T) {
-				g := newModelRunner(t)
-				for range 1 + draw(t, "steps", 24) {
-					g.step()
-				}
-				g.finish()
-			})
-		})
-	}
+		g.finish()
+	})
 }
 
 // modelRunner generates and runs one history.

@@ -255,7 +255,7 @@ func TestMultiLock_ContendedLocks_IsNotStarved(t *testing.T) {
 // a lock before an earlier one that needs it.
 func TestMultiLock_RandomRequests_GrantedInFIFOOrder(t *testing.T) {
 	const requests = 150
-	for seed := range uint64(testenv.NumCases(10, 30)) {
+	for _, seed := range testenv.Seeds(t, testenv.NumCases(10, 30)) {
 		r, random := newFixture(t), rand.New(rand.NewPCG(seed, 0))
 		names := map[string][]string{}
 		var open []string // leases in the order of their requests

@@ -15,8 +15,7 @@ import (
 // receive. Unlike the reference model of [TestStateMachine_RandomHistory_MatchesReferenceModel], it knows nothing
 // about how the state machine works, so the two cannot share a misconception.
 func TestMutualExclusion_RandomHistory_HoldsForCallers(t *testing.T) {
-	for range testenv.NumCases(200, 3000) {
-		seed := rand.Uint64()
+	for _, seed := range testenv.Seeds(t, testenv.NumCases(200, 3000)) {
 		if b := newExclusionChecker(t, seed); !b.run() {
 			for _, line := range b.log {
 				t.Log(line)

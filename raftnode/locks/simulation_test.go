@@ -16,10 +16,7 @@ import (
 	"github.com/sidelock/sidelock/test/support/testenv"
 )
 
-var (
-	searchCount = flag.Uint64("simulate", uint64(testenv.NumCases(50, 200)), "how many random histories to run")
-	searchSeed  = flag.Uint64("simulate-seed", 1, "the seed of the first history")
-)
+var searchCount = flag.Int("simulate", testenv.NumCases(50, 200), "how many random histories to run")
 
 // TestService_RandomFaults_KeepsGuarantees runs randomized simulations of three sidecars. Clients use locks,
 // elections and explicit leases, and often switch sidecars. The network drops, delays and duplicates commands. In
@@ -31,10 +28,13 @@ var (
 //   - A command that fails with any error but outcome_unknown is never applied (P10).
 //   - No lease remains after all clients have exited (P4).
 func TestService_RandomFaults_KeepsGuarantees(t *testing.T) {
-	for seed := *searchSeed; seed < *searchSeed+*searchCount && !t.Failed(); seed++ {
+	for _, seed := range testenv.Seeds(t, *searchCount) {
 		t.Run(fmt.Sprint("seed", seed), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) { newSimulation(t, seed).run() })
 		})
+		if t.Failed() {
+			return
+		}
 	}
 }
 
@@ -103,7 +103,7 @@ func (s *simulation) run() {
 	clients.Wait()
 	s.checkFinalState()
 	if s.t.Failed() {
-		s.t.Logf("repeat this with -simulate-seed %d -simulate 1\n%s", s.seed, strings.Join(s.trace, "\n"))
+		s.t.Logf("repeat this with TEST_SEED=%d and -simulate 1\n%s", s.seed, strings.Join(s.trace, "\n"))
 	}
 }
 

@@ -125,8 +125,17 @@ func applyRandomOp(rng *rand.Rand, l *Log, m model) (_ model, later bool, _ erro
 func TestOpen_AfterCrash_HasEveryStoredBatch(t *testing.T) {
 	t.Parallel()
 	seen := map[string]int{}
-	for seed := range *crashes {
-		rng := rand.New(rand.NewPCG(uint64(seed), 1))
+	covered := func() bool {
+		return *crashes < 1000 ||
+			seen["after"] >= *crashes/10 && seen["before"] >= *crashes/10 && seen["durable"] >= *crashes/100
+	}
+	// The rarest outcome, "durable", occurs about 17 times in 1,000 histories. The test adds histories until it has
+	// seen enough. By chance, four times as many would be too few in fewer than 1 of 10^15 runs.
+	for i, seed := range testenv.Seeds(t, 4**crashes) {
+		if i >= *crashes && covered() {
+			break
+		}
+		rng := rand.New(rand.NewPCG(seed, 1))
 		d := newSimDisk(rng)
 		if err := create(d, testOwner, smallSegmentBytes); err != nil {
 			t.Fatal(err)
@@ -168,13 +177,13 @@ func TestOpen_AfterCrash_HasEveryStoredBatch(t *testing.T) {
 			m = got
 		}
 	}
-	if *crashes >= 1000 && (seen["after"] < *crashes/10 || seen["before"] < *crashes/10 ||
-		seen["durable"] < *crashes/100) {
+	if !covered() {
 		t.Errorf("the crashes covered too few cases: %v", seen)
 	}
 }
 
-// newFilledLog returns a closed log of several segments and its content.
+// newFilledLog returns a closed log of several segments and its content. The seed is fixed, because this is a fixture
+// whose size and layout the tests rely on.
 func newFilledLog(t *testing.T) (*simDisk, model) {
 	t.Helper()
 	rng := rand.New(rand.NewPCG(3, 3))
@@ -397,7 +406,8 @@ func TestOpen_EmptyDirectory_IsErrNoLog(t *testing.T) {
 	}
 }
 
-// newLogWithEntries returns a new log with the entries 1 to last, each a batch of one sector.
+// newLogWithEntries returns a new log with the entries 1 to last, each a batch of one sector. It is a fixture, so its
+// seed is fixed.
 func newLogWithEntries(t *testing.T, last uint64) (*simDisk, *Log) {
 	t.Helper()
 	d := newSimDisk(rand.New(rand.NewPCG(1, 1)))

@@ -59,7 +59,8 @@ func (d *simDisk) restart() *simDisk {
 		}
 		next.durable = maps.Clone(next.files)
 	}
-	for _, f := range next.files {
+	for _, name := range slices.Sorted(maps.Keys(next.files)) { // in order, so that a seed repeats the damage
+		f := next.files[name]
 		f.disk = next
 		if d.crashKind == powerCut {
 			f.losePower(d.rng)
@@ -150,7 +151,7 @@ func (m *simFile) losePower(rng *rand.Rand) {
 		size = len(m.content)
 	}
 	left, likely := resize(m.durable, size), rng.Float64()
-	for s := range m.dirty {
+	for _, s := range slices.Sorted(maps.Keys(m.dirty)) {
 		if rng.Float64() < likely {
 			m.flush(left, s)
 		}

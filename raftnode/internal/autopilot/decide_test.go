@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sidelock/sidelock/test/support/testenv"
 	"pgregory.net/rapid"
 )
 
@@ -163,6 +164,7 @@ func TestDecide_Scenarios(t *testing.T) {
 // For any cluster with a healthy quorum, every step preserves that quorum. The leader is never demoted or removed,
 // and a voter is never removed without being demoted first.
 func TestDecide_AnyCluster_PreservesQuorum(t *testing.T) {
+	testenv.ConfigureRapid(t, 100)
 	rapid.Check(t, func(t *rapid.T) {
 		members := drawMembers(t)
 		if !hasHealthyQuorum(members) {
@@ -197,6 +199,7 @@ func TestDecide_AnyCluster_PreservesQuorum(t *testing.T) {
 // possible and no voter is waiting to leave. Once all healthy members are StableEnoughToSwap it converges again, and
 // then no swap would improve its voters.
 func TestDecide_AnyCluster_Converges(t *testing.T) {
+	testenv.ConfigureRapid(t, 100)
 	rapid.Check(t, func(t *rapid.T) {
 		w := drawConfig(t)
 		members := slices.DeleteFunc(drawMembers(t), func(m Member) bool { return m.Leader && (m.Leaving || m.ProxyOnly) })

@@ -3,13 +3,14 @@ package peers
 import (
 	"encoding/json"
 	"fmt"
-	"math/rand/v2"
 	"reflect"
 	"testing"
+
+	"github.com/sidelock/sidelock/test/support/testenv"
 )
 
 func TestViewDelta_RandomViews_RoundTrip(t *testing.T) {
-	rng := rand.New(rand.NewPCG(1, 2))
+	rng := testenv.Rand(t)
 	var base *ClusterView
 	for term := range uint64(200) {
 		next := ClusterView{Term: term, Nodes: []*Node{{ID: "leader", Role: Voter}}}

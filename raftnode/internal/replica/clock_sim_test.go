@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/sidelock/sidelock/lease"
+	"github.com/sidelock/sidelock/test/support/testenv"
 )
 
 // simNode is a node in a simulated cluster that models only terms, logs and cluster time.
@@ -253,14 +254,14 @@ func (g *simCluster) run(length int) error {
 // If cluster time ran fast, leases would expire early.
 func TestClusterTime_AnyHistory_NeverRunsFast(t *testing.T) {
 	committed := 0
-	for seed := range uint64(20_000) {
+	for _, seed := range testenv.Seeds(t, 20_000) {
 		g := &simCluster{rng: rand.New(rand.NewPCG(seed, 0))}
 		if err := g.run(200); err != nil {
 			t.Fatalf("seed %d: %v", seed, err)
 		}
 		committed += g.committed
 	}
-	if committed < 50_000 {
+	if committed < 50_000 { // the mean is 110,000, and the standard deviation 330
 		t.Errorf("only %d entries were committed", committed)
 	}
 }

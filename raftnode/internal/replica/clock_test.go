@@ -1,11 +1,11 @@
 package replica
 
 import (
-	"math/rand/v2"
 	"testing"
 	"time"
 
 	"github.com/sidelock/sidelock/lease"
+	"github.com/sidelock/sidelock/test/support/testenv"
 )
 
 // manualClock is a Clock whose time is set by the test.
@@ -31,7 +31,7 @@ func TestLeaderClock_StartsAtStateTime(t *testing.T) {
 // Cluster time never decreases, never advances faster than the underlying clock, and never advances by more than
 // maxClockStep in one step.
 func TestLeaderClock_RandomSteps_IsMonotonicAndBounded(t *testing.T) {
-	rng := rand.New(rand.NewPCG(7, 7))
+	rng := testenv.Rand(t)
 	c := &manualClock{}
 	s := newLeaderClock(c, 0)
 	last := lease.ClusterTime(0)

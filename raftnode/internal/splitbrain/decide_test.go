@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/sidelock/sidelock/internal/peer"
+	"github.com/sidelock/sidelock/test/support/testenv"
 	"pgregory.net/rapid"
 )
 
@@ -153,6 +154,7 @@ func TestDecide_NeitherHasName_OperatorDecides(t *testing.T) {
 }
 
 func TestDecide_SplitBrainOfClones_ExactlyOneStops(t *testing.T) {
+	testenv.ConfigureRapid(t, 100)
 	rapid.Check(t, func(t *rapid.T) {
 		run := func(id string) peer.Identity {
 			return peer.Identity{ClusterID: "own", UptimeEpoch: peer.UptimeEpoch{ID: id, StartedAt: rapid.Int64Range(0, 3).Draw(t, id), HasLeader: true}}

@@ -9,6 +9,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/sidelock/sidelock/test/support/testenv"
 )
 
 // connPair returns both endpoints of a connection between hosts a and b.
@@ -98,15 +100,16 @@ func TestPause_HoldsBackBothDirections(t *testing.T) {
 func TestSetLoss_DelaysSomeWrites(t *testing.T) {
 	runWithNet(t, func(t *testing.T, n *Net) {
 		a, b := connPair(t, n)
-		n.SetLoss("a", "b", 0.1, 1)
+		n.SetLoss("a", "b", 0.1, testenv.Seed(t))
 		retransmitted := 0
-		for range 1000 {
+		for range 10_000 {
 			if timeToDeliver(t, a, b) >= initialRTO {
 				retransmitted++
 			}
 		}
-		if retransmitted < 70 || retransmitted > 130 {
-			t.Errorf("%d of 1000 writes were retransmitted, want about 100", retransmitted)
+		// The standard deviation is 30, so chance exceeds these bounds in fewer than 1 of 10^10 runs.
+		if retransmitted < 790 || retransmitted > 1210 {
+			t.Errorf("%d of 10,000 writes were retransmitted, want about 1,000", retransmitted)
 		}
 	})
 }
