@@ -53,6 +53,12 @@ func (b *consulHolderTracker) recordGrant(c *consulClient) {
 	b.grants++
 }
 
+func (b *consulHolderTracker) grantCount() int {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.grants
+}
+
 // checkToken checks the fencing token that the holder reads.
 func (b *consulHolderTracker) checkToken(token uint64) {
 	b.mu.Lock()

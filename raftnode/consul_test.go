@@ -16,25 +16,34 @@ func withHTTPAPI(tc *testCluster) { tc.servesAPI = true }
 // TestConsulLock_RandomFaults_HasOneHolder runs Consul-style lock clients while nodes are partitioned, killed and
 // restarted, clocks run at different rates, and machines are suspended.
 func TestConsulLock_RandomFaults_HasOneHolder(t *testing.T) {
-	seeds, length := uint64(testenv.NumCases(1, 2)), 4*time.Minute
+	runs, length := testenv.NumCases(1, 2), 4*time.Minute
 	if *long {
-		seeds, length = 12, 20*time.Minute
+		runs, length = 12, 20*time.Minute
 	}
-	for seed := range seeds {
+	for _, seed := range testenv.Seeds(t, runs) {
 		t.Run(fmt.Sprintf("seed %d", seed), func(t *testing.T) {
 			runCluster(t, 3, func(tc *testCluster) { runConsulClients(tc, seed, length) }, withHTTPAPI)
 		})
 	}
 }
 
+// runConsulClients injects faults for the given time, or for longer until the lock has been granted a few times.
 func runConsulClients(tc *testCluster, seed uint64, length time.Duration) {
+	const minGrants = 4
 	for i, h := range tc.hosts {
 		h.clock.setRate(1 + 0.001*float64(i-1))
 	}
 	b := &consulHolderTracker{cluster: tc}
-	ctx, cancel := context.WithTimeout(context.Background(), length)
+	ctx, cancel := context.WithTimeout(context.Background(), maxRounds*length)
 	defer cancel()
 	var clients sync.WaitGroup
+	clients.Go(func() {
+		time.Sleep(length)
+		for ctx.Err() == nil && b.grantCount() < minGrants {
+			time.Sleep(time.Second)
+		}
+		cancel()
+	})
 	for i := range 5 {
 		c := newConsulClient(tc, b, i, seed)
 		clients.Go(func() { c.run(ctx) })
@@ -76,7 +85,7 @@ func runConsulClients(tc *testCluster, seed uint64, length time.Duration) {
 	}
 	clients.Wait()
 	tc.t.Logf("%d grants, %d of them lost", b.grants, b.losses)
-	if b.grants < 4 {
+	if b.grants < minGrants {
 		tc.t.Errorf("%d grants are too few to show anything", b.grants)
 	}
 }

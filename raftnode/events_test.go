@@ -11,6 +11,7 @@ import (
 
 	"github.com/sidelock/sidelock/lease"
 	"github.com/sidelock/sidelock/raftnode/events"
+	"github.com/sidelock/sidelock/test/support/testenv"
 )
 
 // eventWatcher subscribes to events on a random node and resumes on another random node when the subscription fails.
@@ -75,35 +76,36 @@ func (f *eventWatcher) recordDelivery(d events.Delivery) {
 // node they resume on (P12).
 func TestSubscribe_RandomFaults_NoGapsOrDuplicates(t *testing.T) {
 	runCluster(t, 3, func(tc *testCluster) {
-		checkWatchers(tc, watchUnderNemesis(tc, 7))
+		rng := testenv.Rand(tc.t)
+		w := newNemesisWorkload(tc, rng)
+		var watchers []*eventWatcher
+		for range 6 {
+			watchers = append(watchers, &eventWatcher{cluster: tc, rng: splitRand(rng), stats: map[string]int{}})
+		}
+		for range maxRounds {
+			watchUnderNemesis(w, watchers)
+			if enough := checkWatchers(tc, watchers); enough || tc.t.Failed() {
+				return
+			}
+		}
+		tc.t.Error("too little activity for a meaningful test")
 	}, func(tc *testCluster) { tc.tune = frequentSnapshots })
 }
 
-// watchUnderNemesis runs clients and watchers while the nemesis injects faults.
-func watchUnderNemesis(tc *testCluster, seed uint64) []*eventWatcher {
-	until := time.Now().Add(40 * time.Second)
+// watchUnderNemesis runs the watchers during the workload and for a while afterward.
+func watchUnderNemesis(w *nemesisWorkload, watchers []*eventWatcher) {
+	until := time.Now().Add(time.Minute)
 	var all sync.WaitGroup
-	h := newHistory()
-	for i := range 8 {
-		c := &testClient{cluster: tc, history: h, name: fmt.Sprintf("client%d", i), rng: rand.New(rand.NewPCG(seed, uint64(i)))}
-		all.Go(func() { c.run(until) })
+	for _, f := range watchers {
+		all.Go(func() { f.run(until) })
 	}
-	var watchers []*eventWatcher
-	for i := range 6 {
-		f := &eventWatcher{cluster: tc, rng: rand.New(rand.NewPCG(seed+1, uint64(i))), stats: map[string]int{}}
-		watchers = append(watchers, f)
-		all.Go(func() { f.run(until.Add(20 * time.Second)) })
-	}
-	nem := &nemesis{cluster: tc, rng: rand.New(rand.NewPCG(seed+2, 9)), faultCounts: map[string]int{}}
-	nem.run(until)
-	nem.heal()
+	w.run(40 * time.Second)
 	all.Wait()
-	tc.t.Logf("faults %v", nem.faultCounts)
-	return watchers
+	w.cluster.t.Logf("faults %v", w.nemesis.faultCounts)
 }
 
-// checkWatchers compares what watchers saw with the log.
-func checkWatchers(tc *testCluster, watchers []*eventWatcher) {
+// checkWatchers compares what watchers saw with the log, and reports whether they saw enough for a meaningful test.
+func checkWatchers(tc *testCluster, watchers []*eventWatcher) (enough bool) {
 	t := tc.t
 	t.Helper()
 	asked := map[uint64][]*eventSpan{}
@@ -135,9 +137,8 @@ func checkWatchers(tc *testCluster, watchers []*eventWatcher) {
 	}
 	t.Logf("%d watchers, %d spans, %d states, %d events, %d in the log, %d restores", len(watchers), spans, states, events,
 		len(replayed.events), tc.restores)
-	if events < len(watchers)*len(replayed.events)/10 || len(replayed.events) < 100 || tc.restores == 0 || states <= len(watchers) {
-		t.Error("too little activity for a meaningful test")
-	}
+	return events >= len(watchers)*len(replayed.events)/10 && len(replayed.events) >= 100 && tc.restores > 0 &&
+		states > len(watchers)
 }
 
 // checkSpan compares the events that a watcher saw with those in the log between the same two positions.

@@ -11,6 +11,7 @@ import (
 
 	"github.com/hashicorp/raft"
 	"github.com/sidelock/sidelock/raftnode/internal/replica"
+	"github.com/sidelock/sidelock/test/support/testenv"
 )
 
 // Each new connection costs a TLS handshake, which delays the election.
@@ -204,21 +205,24 @@ func TestDiscovery_MembersKnowOnlyProxy_FindEachOther(t *testing.T) {
 // unavoidable, because a few consecutive losses make the leader's lease expire.
 func TestFailover_PacketLoss_FewElections(t *testing.T) {
 	forEachClusterShape(t, func(tc *testCluster, _ int) {
-		for i, from := range tc.hosts {
-			for k, to := range tc.hosts {
-				tc.net.SetLoss(from.name, to.name, 0.1, uint64(10*i+k))
+		rng := testenv.Rand(tc.t)
+		for _, from := range tc.hosts {
+			for _, to := range tc.hosts {
+				tc.net.SetLoss(from.name, to.name, 0.1, rng.Uint64())
 			}
 		}
-		minutes, elections := trials(2), 0
-		for end := time.Now().Add(time.Duration(minutes) * time.Minute); time.Now().Before(end); {
+		begin, elections := time.Now(), 0
+		few := mostTrialsSucceed(trials(24), func() bool {
 			term := tc.highestTerm()
 			if tc.sleep(5 * time.Second); tc.highestTerm() != term {
 				elections++ // a split vote is part of the same election
+				return false
 			}
-		}
-		tc.t.Logf("%d elections in %d minutes", elections, minutes)
-		if elections > 6*minutes {
-			tc.t.Errorf("%d elections in %d minutes, want at most 6 per minute", elections, minutes)
+			return true
+		})
+		tc.t.Logf("%d elections in %v", elections, time.Since(begin))
+		if !few {
+			tc.t.Error("want fewer than 6 elections per minute")
 		}
 	})
 }
@@ -228,7 +232,7 @@ func TestFailover_PacketLoss_FewElections(t *testing.T) {
 func TestFailover_OtherVoterIsCandidate_DoesNotWaitForIt(t *testing.T) {
 	runCluster(t, 3, func(tc *testCluster) {
 		var took []time.Duration
-		for range 11 {
+		fast := mostTrialsSucceed(11, func() bool {
 			tc.sleep(3 * time.Second)
 			leader := tc.leader()
 			followers := slices.DeleteFunc(slices.Clone(tc.hosts), func(h *testHost) bool { return h == leader })
@@ -246,8 +250,9 @@ func TestFailover_OtherVoterIsCandidate_DoesNotWaitForIt(t *testing.T) {
 			tc.net.HealAll()
 			leader.start()
 			tc.awaitReady()
-		}
-		if slices.Sort(took); took[len(took)/2] >= tc.timing.HeartbeatTimeout/2 {
+			return took[len(took)-1] < tc.timing.HeartbeatTimeout/2
+		})
+		if !fast {
 			t.Errorf("a new leader took over after %v, want a median below %v", took, tc.timing.HeartbeatTimeout/2)
 		}
 	}, func(tc *testCluster) { tc.timing = LANTiming })

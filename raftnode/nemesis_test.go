@@ -6,7 +6,13 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/sidelock/sidelock/test/support/testenv"
 )
+
+// maxRounds limits how often a randomized test repeats its workload until the run has had enough activity to be
+// meaningful. No seed can guarantee that activity, because Raft's timers and the scheduler are random too.
+const maxRounds = 10
 
 // TestNemesis_RandomFaults_PreservesGuarantees runs clients against all nodes while links are cut, delayed and reset,
 // nodes restart and lose power, leadership moves, and snapshots are installed. It then checks every response against
@@ -14,43 +20,80 @@ import (
 func TestNemesis_RandomFaults_PreservesGuarantees(t *testing.T) {
 	type storm struct {
 		size   int
-		seed   uint64
 		length time.Duration
 		link   bool // one link is permanently cut
 	}
-	storms := []storm{{3, 1, 25 * time.Second, false}, {3, 2, 25 * time.Second, false}, {5, 3, 20 * time.Second, false},
-		{5, 4, 25 * time.Second, true}}
+	storms := []storm{{3, 25 * time.Second, false}, {3, 25 * time.Second, false}, {5, 20 * time.Second, false},
+		{5, 25 * time.Second, true}}
 	if *long {
-		for seed := range uint64(40) {
-			storms = append(storms, storm{3 + 2*int(seed%2), 100 + seed, 3 * time.Minute, seed%4 == 1})
+		for i := range 40 {
+			storms = append(storms, storm{3 + 2*(i%2), 3 * time.Minute, i%4 == 1})
 		}
 	}
-	for _, s := range selectCases(storms) {
-		t.Run(fmt.Sprintf("%d nodes, seed %d", s.size, s.seed), func(t *testing.T) {
-			runCluster(t, s.size, func(tc *testCluster) { runNemesis(tc, s.seed, s.length) },
+	for i, s := range selectCases(storms) {
+		t.Run(fmt.Sprintf("run %d, %d nodes", i, s.size), func(t *testing.T) {
+			runCluster(t, s.size, func(tc *testCluster) { runNemesis(tc, s.length) },
 				func(tc *testCluster) { tc.tune, tc.brokenLink = frequentSnapshots, s.link })
 		})
 	}
 }
 
-func runNemesis(tc *testCluster, seed uint64, length time.Duration) {
-	h := newHistory()
+// runNemesis runs clients under faults for the given time and checks their history. It repeats that until there has
+// been enough activity.
+func runNemesis(tc *testCluster, length time.Duration) {
+	rng := testenv.Rand(tc.t)
 	for i, host := range tc.hosts {
 		host.clock.setRate(1 + 0.001*float64(i%3-1))
 		host.stop()
-		host.disk = newSimDisk(seed + uint64(i))
+		host.disk = newSimDisk(rng.Uint64())
 		host.start()
 	}
+	w := newNemesisWorkload(tc, rng)
+	for range maxRounds {
+		w.run(length)
+		if enough := w.check(length); enough || tc.t.Failed() {
+			return
+		}
+	}
+	tc.t.Error("too little activity for a meaningful test")
+}
+
+// nemesisWorkload is a group of clients, and a nemesis that injects faults while they run.
+type nemesisWorkload struct {
+	cluster *testCluster
+	history *clientHistory
+	clients []*testClient
+	nemesis *nemesis
+}
+
+func newNemesisWorkload(tc *testCluster, rng *rand.Rand) *nemesisWorkload {
+	w := &nemesisWorkload{cluster: tc, history: newHistory()}
+	w.nemesis = &nemesis{cluster: tc, rng: splitRand(rng), faultCounts: map[string]int{}}
+	for i := range 8 {
+		c := &testClient{cluster: tc, history: w.history, name: fmt.Sprintf("client%d", i), rng: splitRand(rng)}
+		w.clients = append(w.clients, c)
+	}
+	return w
+}
+
+// splitRand returns a generator for another goroutine, seeded by rng.
+func splitRand(rng *rand.Rand) *rand.Rand { return rand.New(rand.NewPCG(rng.Uint64(), rng.Uint64())) }
+
+// run runs the workload for the given time, and then heals all faults.
+func (w *nemesisWorkload) run(length time.Duration) {
 	until := time.Now().Add(length)
 	var clients sync.WaitGroup
-	for i := range 8 {
-		c := &testClient{cluster: tc, history: h, name: fmt.Sprintf("client%d", i), rng: rand.New(rand.NewPCG(seed, uint64(i)))}
+	for _, c := range w.clients {
 		clients.Go(func() { c.run(until) })
 	}
-	nem := &nemesis{cluster: tc, rng: rand.New(rand.NewPCG(seed, 1000)), faultCounts: map[string]int{}}
-	nem.run(until)
-	nem.heal()
+	w.nemesis.run(until)
+	w.nemesis.heal()
 	clients.Wait()
+}
+
+// check checks the history so far, and reports whether it has enough activity for a run of the given length.
+func (w *nemesisWorkload) check(length time.Duration) (enough bool) {
+	tc, h, nem := w.cluster, w.history, w.nemesis
 	tc.awaitReady()
 	// All remaining holders and waiters must now expire (P4, P7).
 	tc.eventually(15*time.Second, "all leases end", func() bool {
@@ -74,11 +117,10 @@ func runNemesis(tc *testCluster, seed uint64, length time.Duration) {
 		"%d calls (%d failed, %d unknown), %d holds, %d reads, %d handovers, %d expiries, %d terms, %d snapshots loaded, %d entries ignored, %d faults: %v",
 		len(h.calls), v.failed, v.unknown, h.grantedHolds, len(h.reads), v.handovers, v.expiries, len(terms), tc.restores,
 		v.replay.ignored, faults, nem.faultCounts)
-	long := int(length.Seconds())
-	if len(h.calls) < 5*long || len(h.reads) < long/3 || h.grantedHolds < long/10 || v.handovers < long/4 ||
-		v.expiries < long/10 || len(terms) < 2+long/20 || tc.restores < 1 || faults < long/4 {
-		tc.t.Error("too little activity for a meaningful test")
-	}
+	seconds := int(length.Seconds())
+	return len(h.calls) >= 5*seconds && len(h.reads) >= seconds/3 && h.grantedHolds >= seconds/10 &&
+		v.handovers >= seconds/4 && v.expiries >= seconds/10 && len(terms) >= 2+seconds/20 && tc.restores >= 1 &&
+		faults >= seconds/4
 }
 
 // nemesis injects one fault at a time. It never disrupts a quorum for long.

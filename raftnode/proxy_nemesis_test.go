@@ -11,21 +11,20 @@ import (
 func TestNemesis_WithProxies_PreservesGuarantees(t *testing.T) {
 	type storm struct {
 		size, spares int
-		seed         uint64
 		length       time.Duration
 	}
-	storms := []storm{{6, 1, 11, 20 * time.Second}, {5, 0, 12, 20 * time.Second}}
+	storms := []storm{{6, 1, 20 * time.Second}, {5, 0, 20 * time.Second}}
 	if *long {
-		for seed := range uint64(20) {
-			storms = append(storms, storm{5 + int(seed%3), int(seed % 2), 200 + seed, 2 * time.Minute})
+		for i := range 20 {
+			storms = append(storms, storm{5 + i%3, i % 2, 2 * time.Minute})
 		}
 	}
-	for _, s := range selectCases(storms) {
-		t.Run(fmt.Sprintf("%d nodes, %d non-voters, seed %d", s.size, s.spares, s.seed), func(t *testing.T) {
+	for i, s := range selectCases(storms) {
+		t.Run(fmt.Sprintf("run %d, %d nodes, %d non-voters", i, s.size, s.spares), func(t *testing.T) {
 			runCluster(t, s.size, func(tc *testCluster) {
 				tc.awaitRoles(20*time.Second, 3, s.spares, s.size-3-s.spares)
 				tc.restartVoterFromSnapshot()
-				runNemesis(tc, s.seed, s.length)
+				runNemesis(tc, s.length)
 			}, withThreeVoters(s.spares), func(tc *testCluster) { tc.tune = frequentSnapshots })
 		})
 	}

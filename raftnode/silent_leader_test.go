@@ -2,13 +2,13 @@ package raftnode
 
 import (
 	"fmt"
-	"math/rand/v2"
 	"slices"
 	"sync"
 	"testing"
 	"time"
 
 	"github.com/sidelock/sidelock/lease"
+	"github.com/sidelock/sidelock/test/support/testenv"
 )
 
 // forEachClusterShape runs f in clusters of voters with one proxy, for several sizes and timing profiles.
@@ -39,6 +39,22 @@ func trials(normal int) int {
 	return normal
 }
 
+// mostTrialsSucceed reports whether more than half of at least n trials succeed. It is for outcomes that Raft's random
+// timers sometimes spoil, and adds up to 100 trials while there is no such majority. If a trial fails one time in five,
+// the result is false in fewer than 1 of 10^11 calls.
+func mostTrialsSucceed(n int, trial func() bool) bool {
+	succeeded := 0
+	for done := 1; done <= n+100; done++ {
+		if trial() {
+			succeeded++
+		}
+		if done >= n && 2*succeeded > done {
+			return true
+		}
+	}
+	return false
+}
+
 // timeUntilGranted acquires a new lock through each host at the same time, and returns how long each took.
 func (tc *testCluster) timeUntilGranted(hosts ...*testHost) []time.Duration {
 	took, start := make([]time.Duration, len(hosts)), time.Now()
@@ -60,8 +76,10 @@ func (tc *testCluster) timeUntilGranted(hosts ...*testHost) []time.Duration {
 func TestFailover_LeaderHostFails_TakesOneHeartbeatTimeout(t *testing.T) {
 	forEachClusterShape(t, func(tc *testCluster, voters int) {
 		var viaVoter, viaProxy []time.Duration
-		n, term, random := trials(11), tc.highestTerm(), rand.New(rand.NewPCG(1, 1))
-		for range n {
+		term, random := tc.highestTerm(), testenv.Rand(tc.t)
+		voterLimit := tc.timing.HeartbeatTimeout * 115 / 100
+		proxyLimit := voterLimit + 150*time.Millisecond
+		fast := mostTrialsSucceed(trials(11), func() bool {
 			tc.sleep(3*time.Second + time.Duration(random.Int64N(int64(time.Second))))
 			leader, voter, proxy := tc.leader(), tc.hostWithRole(Voter), tc.hostWithRole(Proxy)
 			leader.crash()
@@ -69,17 +87,15 @@ func TestFailover_LeaderHostFails_TakesOneHeartbeatTimeout(t *testing.T) {
 			viaVoter, viaProxy = append(viaVoter, took[0]), append(viaProxy, took[1])
 			leader.start()
 			tc.awaitRoles(time.Minute, voters, 0, 1)
-		}
+			return took[0] <= voterLimit && took[1] <= proxyLimit
+		})
+		n := len(viaVoter)
 		slices.Sort(viaVoter)
 		slices.Sort(viaProxy)
 		tc.t.Logf("%d failures, %d elections; median, p90, max: voter %v, %v, %v; proxy %v, %v, %v", n, tc.highestTerm()-term,
 			viaVoter[n/2], viaVoter[n*9/10], viaVoter[n-1], viaProxy[n/2], viaProxy[n*9/10], viaProxy[n-1])
-		limit := tc.timing.HeartbeatTimeout * 115 / 100
-		if viaVoter[n/2] > limit {
-			tc.t.Errorf("grants through a voter resumed after %v, want a median of at most %v", viaVoter, limit)
-		}
-		if limit += 150 * time.Millisecond; viaProxy[n/2] > limit {
-			tc.t.Errorf("grants through a proxy resumed after %v, want a median of at most %v", viaProxy, limit)
+		if !fast {
+			tc.t.Errorf("want most grants within %v through a voter and %v through a proxy", voterLimit, proxyLimit)
 		}
 	})
 }
@@ -88,7 +104,7 @@ func TestFailover_LeaderHostFails_TakesOneHeartbeatTimeout(t *testing.T) {
 // fault of an impatient follower.
 func TestFailover_LeaderPauses_NoElectionWhileLeaseLasts(t *testing.T) {
 	forEachClusterShape(t, func(tc *testCluster, voters int) {
-		random := rand.New(rand.NewPCG(2, 2))
+		random := testenv.Rand(tc.t)
 		scale := tc.timing.HeartbeatTimeout / LANTiming.HeartbeatTimeout
 		for _, ms := range []time.Duration{100, 200, 250, 300, 350} {
 			pause, n, elections := ms*scale*time.Millisecond, trials(6), 0

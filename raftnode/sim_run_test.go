@@ -15,6 +15,7 @@ import (
 	"github.com/hashicorp/raft"
 	"github.com/sidelock/sidelock/lease"
 	"github.com/sidelock/sidelock/test/support/simnet"
+	"github.com/sidelock/sidelock/test/support/testenv"
 )
 
 // simulation is one randomized run of a cluster under faults, determined by a seed.
@@ -91,7 +92,9 @@ func newSimulation(t *testing.T, root string, seed uint64, sum *simStats) *simul
 		startedAt: time.Now(), done: make(chan struct{}),
 		configOrigins: map[string]configOrigin{}, latestConfigs: map[string]raft.Configuration{}, wipedAt: map[raft.ServerID]time.Time{}}
 	size := simVoters + nonVoters + rng.IntN(2)
+	diskSeed := seed
 	for i := range size + simExtraHosts {
+		diskSeed = testenv.NextSeed(diskSeed)
 		name := fmt.Sprintf("n%d", i+1)
 		b := &simHost{sim: s, appliedLog: tc.appliedLog, downSince: time.Now()}
 		b.testHost = &testHost{cluster: tc, name: name, clock: newSkewedClock(1 + 0.001*float64(i%3-1)), dir: filepath.Join(root, name),
@@ -105,7 +108,7 @@ func newSimulation(t *testing.T, root string, seed uint64, sum *simStats) *simul
 				c.instanceID = b.backup.instance
 			}
 		}
-		b.configureDeps, b.serve, b.disk = b.installHooks, b.serveAPI, newSimDisk(seed+uint64(i))
+		b.configureDeps, b.serve, b.disk = b.installHooks, b.serveAPI, newSimDisk(diskSeed)
 		tc.hosts = append(tc.hosts, b.testHost)
 		s.hosts = append(s.hosts, b)
 	}
@@ -209,8 +212,7 @@ func (s *simulation) shutdown() {
 	s.adminOps.Wait()
 	if s.cluster.t.Failed() || *simOnceFlag {
 		s.mu.Lock()
-		s.cluster.t.Logf("seed %d; repeat it with: go test ./raftnode -run 'TestSimulation$' -simulate-once -simulate-seed %d\n%s", s.seed,
-			s.seed, strings.Join(s.trace, "\n"))
+		s.cluster.t.Logf("trace:\n%s", strings.Join(s.trace, "\n"))
 		s.mu.Unlock()
 	}
 	s.cluster.shutdown()

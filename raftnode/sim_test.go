@@ -6,7 +6,6 @@ import (
 	"maps"
 	"slices"
 	"sync"
-	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -17,54 +16,71 @@ import (
 
 var (
 	simDurationFlag = flag.Duration("simulate", 0, "how long TestSimulation runs new histories; 0: only a few")
-	simSeedFlag     = flag.Uint64("simulate-seed", 1, "the first seed of TestSimulation")
 	simContinueFlag = flag.Bool("simulate-keep-going", false, "continue TestSimulation after a failure")
 	simScenarioFlag = flag.String("simulate-scenario", "", "TestSimulation plays only the scenes with this in their name")
 	simOnceFlag     = flag.Bool("simulate-once", false, "TestSimulation runs the first seed only, and shows its trace")
 )
 
 // defaultSimSeeds is the number of simulations that TestSimulation runs without flags.
-var defaultSimSeeds = uint64(testenv.NumCases(1, 3))
+var defaultSimSeeds = testenv.NumCases(1, 3)
+
+// maxExtraSimSeeds limits the simulations that TestSimulation adds until it has enough coverage. The phases of a
+// simulation are random, and about a third of all simulations have no clients.
+const maxExtraSimSeeds = 30
 
 // TestSimulation runs randomized simulations of a cluster, one per seed. Each has clients, faults that are injected at
 // the moment of an event, and heal phases in which the cluster must serve again.
 func TestSimulation(t *testing.T) {
 	t.Parallel()
-	var next atomic.Uint64
-	next.Store(*simSeedFlag)
 	begin, sum := time.Now(), newSimStats()
-	more := func(seed uint64) bool {
+	var mu sync.Mutex
+	next, started, extra := testenv.Seed(t), 0, 0
+	takeSeed := func() (seed uint64, ok bool) {
+		mu.Lock()
+		defer mu.Unlock()
 		switch {
 		case *simOnceFlag:
-			return seed == *simSeedFlag
-		case *simDurationFlag > 0:
-			return time.Since(begin) < *simDurationFlag
+			ok = started == 0
+		case *simDurationFlag == 0 && started < defaultSimSeeds, time.Since(begin) < *simDurationFlag:
+			ok = true
+		case *simScenarioFlag == "" && len(sum.missingCoverage()) > 0:
+			extra++
+			ok = extra <= maxExtraSimSeeds
 		}
-		// The phases of a simulation are random and may include no clients. In that case, run a few more seeds.
-		return seed < *simSeedFlag+defaultSimSeeds || seed < *simSeedFlag+15 && !sum.hasEnoughCoverage()
+		seed, next = next, testenv.NextSeed(next)
+		started++
+		return seed, ok
 	}
 	workers := 2
 	if *simDurationFlag == 0 { // a spare worker would keep starting seeds until the first one has added its coverage
-		workers = min(workers, int(defaultSimSeeds))
+		workers = min(workers, defaultSimSeeds)
 	}
 	t.Run("all", func(t *testing.T) {
 		for i := range workers {
 			t.Run(fmt.Sprint("worker", i), func(t *testing.T) {
 				t.Parallel()
-				for seed := next.Add(1) - 1; more(seed) && (*simContinueFlag || !t.Failed()); seed = next.Add(1) - 1 {
+				for seed, ok := takeSeed(); ok && (*simContinueFlag || !t.Failed()); seed, ok = takeSeed() {
 					t.Run(fmt.Sprint("seed", seed), func(t *testing.T) { simulateSeed(t, seed, sum) })
 				}
 			})
 		}
 	})
 	if !*simOnceFlag && *simScenarioFlag == "" && !t.Failed() {
-		sum.checkCoverage(t)
+		for _, missing := range sum.missingCoverage() {
+			t.Error(missing)
+		}
 	}
 	t.Logf("%v: %s", time.Since(begin).Round(time.Second), sum)
 }
 
 // simulateSeed runs the simulation for one seed in fake time.
 func simulateSeed(t *testing.T, seed uint64, sum *simStats) {
+	defer func() {
+		if t.Failed() {
+			t.Logf("seed %d; repeat it with: TEST_SEED=%[1]d go test ./raftnode -run 'TestSimulation$' -simulate-once",
+				seed)
+		}
+	}()
 	root := dataRoot(t)
 	synctest.Test(t, func(t *testing.T) {
 		time.Sleep(time.Until(replica.MinWallClock.AddDate(0, 1, 0)))
@@ -92,30 +108,27 @@ func (s *simStats) add(what string, n int) {
 	s.counts[what] += n
 }
 
-// hasEnoughCoverage reports whether the simulations did enough for a pass to be meaningful.
-func (s *simStats) hasEnoughCoverage() bool {
+// missingCoverage describes what the simulations must still do for a pass to be meaningful. A long run must also have
+// injected every fault.
+func (s *simStats) missingCoverage() (missing []string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	n := s.counts["histories"]
-	return n > 0 && s.counts["calls"] >= 20*n && s.counts["snapshots loaded"] >= n
-}
-
-// checkCoverage fails the test if the simulations did too little, or if a long run never injected one of the faults.
-func (s *simStats) checkCoverage(t *testing.T) {
-	if !s.hasEnoughCoverage() {
-		t.Errorf("too little: %s", s)
+	if calls, snapshots := s.counts["calls"], s.counts["snapshots loaded"]; n == 0 || calls < 20*n || snapshots < n {
+		missing = append(missing, fmt.Sprintf("only %d calls and %d snapshots in %d histories", calls, snapshots, n))
 	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	n := s.counts["histories"]
-	if n >= 100 && s.counts["silent holders replaced"] == 0 {
-		t.Errorf("no silent holder was replaced in %d histories", n)
+	if n < 100 {
+		return missing
 	}
-	for i := range simFaults {
-		if n >= 100 && s.counts["fault: "+simFaults[i].name] == 0 {
-			t.Errorf("the fault %q was never injected in %d histories", simFaults[i].name, n)
+	if s.counts["silent holders replaced"] == 0 {
+		missing = append(missing, fmt.Sprintf("no silent holder was replaced in %d histories", n))
+	}
+	for _, fault := range simFaults {
+		if s.counts["fault: "+fault.name] == 0 {
+			missing = append(missing, fmt.Sprintf("the fault %q was never injected in %d histories", fault.name, n))
 		}
 	}
+	return missing
 }
 
 func (s *simStats) String() (text string) {

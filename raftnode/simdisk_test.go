@@ -26,7 +26,8 @@ type simDisk struct {
 	files           map[string]*unsyncedWrites
 }
 
-// newSimDisk returns a disk whose syncs take up to 100ms, and usually much less.
+// newSimDisk returns a disk whose syncs take up to 100ms, and usually much less. A test that is not randomized
+// passes a constant seed, which fixes the latencies.
 func newSimDisk(seed uint64) *simDisk {
 	rng := rand.New(rand.NewPCG(seed, 77))
 	return &simDisk{files: map[string]*unsyncedWrites{}, syncLatency: func() time.Duration {
