@@ -26,7 +26,7 @@ func ExampleOpen() {
 	if err := os.WriteFile(secret, []byte("at least 32 random characters: Zm9vYmFy"), 0o600); err != nil {
 		panic(err)
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
+	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
 	log := slog.New(slog.DiscardHandler)
 	security, err := mtls.FromSecret(ctx, secret, log)

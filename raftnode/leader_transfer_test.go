@@ -9,10 +9,10 @@ import (
 )
 
 // When hashicorp/raft transfers leadership to an unreachable follower, it remains the leader but rejects every entry
-// for as long as the follower is unreachable. This tests the workaround, which restarts Raft. The test runs in real
-// time because the library leaks goroutines in this case.
+// for as long as the follower is unreachable. This tests the workaround, which restarts Raft. The library leaks
+// goroutines in this case.
 func TestLeadershipTransfer_Hangs_ClusterKeepsServing(t *testing.T) {
-	runClusterRealTime(t, 3, func(tc *testCluster) {
+	runClusterIgnoringLeaks(t, 3, func(tc *testCluster) {
 		tc.awaitRoles(20*time.Second, 3, 0, 0)
 		leader, target := tc.leader(), tc.follower()
 		tc.isolate(target)

@@ -204,7 +204,7 @@ func TestRecover_OldMember_IsRejected(t *testing.T) {
 		survivor.crash()
 		if n, err := Open(Config{DataDir: old.dir, Name: old.name, PeerAddr: old.addr(), JoinAddrs: []string{survivor.addr()},
 			BootstrapExpect: 3},
-			Deps{Logger: tc.logger(), Recorder: nopRecorder{}, Network: tc.net.Host(old.name),
+			Deps{Logger: tc.logger(), Recorder: nopRecorder{}, Clock: old.clock, Network: tc.net.Host(old.name),
 				Fatal: func(error) {}}); err == nil || !strings.Contains(err.Error(), "was replaced by cluster "+done.ClusterID) {
 			t.Errorf("opened again: %v", err)
 			if n != nil {

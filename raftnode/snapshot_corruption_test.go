@@ -76,12 +76,13 @@ func mustFailToStart(t *testing.T, dir, want string) {
 	defer net.Close()
 	fatalErrs := make(chan error, 1)
 	n, err := Open(Config{DataDir: dir, Name: "n1", PeerAddr: "n1:1", AdvertiseAddr: "n1:1", BootstrapExpect: 1, MaxVoters: 1},
-		Deps{Logger: slog.New(slog.DiscardHandler), Recorder: nopRecorder{}, Network: net.Host("n1"), Fatal: func(err error) {
-			select {
-			case fatalErrs <- err:
-			default:
-			}
-		}})
+		Deps{Logger: slog.New(slog.DiscardHandler), Recorder: nopRecorder{}, Clock: fakeClock{},
+			Network: net.Host("n1"), Fatal: func(err error) {
+				select {
+				case fatalErrs <- err:
+				default:
+				}
+			}})
 	if err == nil {
 		select {
 		case err = <-fatalErrs:

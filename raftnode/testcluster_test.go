@@ -10,6 +10,7 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -100,11 +101,16 @@ func runCluster(t *testing.T, size int, f func(*testCluster), options ...func(*t
 	})
 }
 
-// runClusterRealTime is like runCluster, for tests that would never let a bubble finish.
-func runClusterRealTime(t *testing.T, size int, f func(*testCluster), options ...func(*testCluster)) {
+// runClusterIgnoringLeaks is like runCluster, for tests that leave goroutines of hashicorp/raft blocked forever.
+// synctest reports those by panicking after the test has finished.
+func runClusterIgnoringLeaks(t *testing.T, size int, f func(*testCluster), options ...func(*testCluster)) {
 	t.Helper()
-	t.Parallel()
-	runClusterIn(t, dataRoot(t), size, f, options)
+	defer func() {
+		if p := recover(); p != nil && !strings.Contains(fmt.Sprint(p), "blocked goroutines remain") {
+			panic(p)
+		}
+	}()
+	runCluster(t, size, f, options...)
 }
 
 func runClusterIn(t *testing.T, root string, size int, f func(*testCluster), options []func(*testCluster)) {

@@ -3,23 +3,30 @@ package events
 import (
 	"fmt"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/sidelock/sidelock/lease"
 )
 
 // A client that is receiving a large snapshot needs the events of the last few seconds (ADR 11).
 func TestFeed_TenThousandLocksASecond_KeepsFiveSeconds(t *testing.T) {
-	var f Feed
-	f.Reset(0)
-	start, _ := f.endCursor()
-	for i := range uint64(50_000) {
-		e := lease.Event{Type: lease.EventGranted, Kind: lease.KindLock, Name: fmt.Sprint("order-", i), Owner: "web-7f9c4d-x2x7k:1",
-			Lease: lease.ID(fmt.Sprintf("sl_%026d", i)), Token: lease.Token(1797907853552374 + i), WallMicros: 1797907853552374, ViaNode: "web-0"}
-		released := e
-		released.Type = lease.EventReleased
-		f.Add(i+1, []lease.Event{e, released})
-	}
-	if _, _, _, result := f.readBatch(start); result != readOK {
-		t.Errorf("the oldest events are forgotten: %d of 100,000 are left, with %d bytes each", len(f.entries), f.totalBytes/len(f.entries))
-	}
+	synctest.Test(t, func(t *testing.T) {
+		var f Feed
+		f.Reset(0)
+		start, _ := f.endCursor()
+		for i := range uint64(50_000) {
+			e := lease.Event{Type: lease.EventGranted, Kind: lease.KindLock, Name: fmt.Sprint("order-", i),
+				Owner: "web-7f9c4d-x2x7k:1", Lease: lease.ID(fmt.Sprintf("sl_%026d", i)),
+				Token: lease.Token(1797907853552374 + i), WallMicros: 1797907853552374, ViaNode: "web-0"}
+			released := e
+			released.Type = lease.EventReleased
+			f.Add(i+1, []lease.Event{e, released})
+			time.Sleep(time.Second / 10_000)
+		}
+		if _, _, _, result := f.readBatch(start); result != readOK {
+			t.Errorf("the oldest events are forgotten: %d of 100,000 are left, with %d bytes each",
+				len(f.entries), f.totalBytes/len(f.entries))
+		}
+	})
 }

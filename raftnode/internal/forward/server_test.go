@@ -38,36 +38,38 @@ func startTestServer(t *testing.T) (local net.Conn, done <-chan struct{}) {
 }
 
 func TestServer_MalformedRequest_IsRejected(t *testing.T) {
-	local, done := startTestServer(t)
-	c := &Conn{writer: newFrameWriter(local), pending: map[uint64]func([]byte, error){}}
-	c.wg.Go(c.writer.run)
-	c.wg.Go(c.readLoop)
-	good := lease.Command{Op: lease.OpRelease, Kind: lease.KindLock, Name: "l", Lease: "3q2-7wEjRWeJqrvM3e7_AA"}
-	encoded := lease.AppendMessage(nil, &good)
-	for what, sent := range map[string]struct {
-		kind    byte
-		payload []byte
-		want    error
-	}{
-		"a command of garbage":  {frameCommand, []byte{0xff, 0xff, 0xff}, errUnknownRequest},
-		"a command with a tail": {frameCommand, append(bytes.Clone(encoded), 0), errUnknownRequest},
-		"a command cut short":   {frameCommand, encoded[:len(encoded)-1], errUnknownRequest},
-		"no command":            {frameCommand, nil, errUnknownRequest},
-		"a query of garbage":    {frameQuery, []byte{0xff}, errUnknownRequest},
-		"a watch cut short":     {frameWatch, []byte(`{"space":1,"name":"l"`), errUnknownRequest},
-		"a watch of no lock":    {frameWatch, []byte(`{"space":77,"name":"l"}`), errUnknownRequest},
-		"a ping of garbage":     {framePing, []byte{0xff}, errUnknownRequest},
-		"an unknown kind":       {77, nil, errUnknownRequest},
-		"a command":             {frameCommand, encoded, replica.ErrNotLeader},
-		"a query":               {frameQuery, lease.AppendMessage(nil, &lease.Query{Type: lease.QueryClaimsViaNode}), replica.ErrNotLeader},
-	} {
-		if _, err := c.roundTrip(t.Context(), sent.kind, sent.payload); err != sent.want {
-			t.Errorf("%s: got %v, want %v", what, err, sent.want)
+	synctest.Test(t, func(t *testing.T) {
+		local, done := startTestServer(t)
+		c := &Conn{writer: newFrameWriter(local), pending: map[uint64]func([]byte, error){}}
+		c.wg.Go(c.writer.run)
+		c.wg.Go(c.readLoop)
+		good := lease.Command{Op: lease.OpRelease, Kind: lease.KindLock, Name: "l", Lease: "3q2-7wEjRWeJqrvM3e7_AA"}
+		encoded := lease.AppendMessage(nil, &good)
+		for what, sent := range map[string]struct {
+			kind    byte
+			payload []byte
+			want    error
+		}{
+			"a command of garbage":  {frameCommand, []byte{0xff, 0xff, 0xff}, errUnknownRequest},
+			"a command with a tail": {frameCommand, append(bytes.Clone(encoded), 0), errUnknownRequest},
+			"a command cut short":   {frameCommand, encoded[:len(encoded)-1], errUnknownRequest},
+			"no command":            {frameCommand, nil, errUnknownRequest},
+			"a query of garbage":    {frameQuery, []byte{0xff}, errUnknownRequest},
+			"a watch cut short":     {frameWatch, []byte(`{"space":1,"name":"l"`), errUnknownRequest},
+			"a watch of no lock":    {frameWatch, []byte(`{"space":77,"name":"l"}`), errUnknownRequest},
+			"a ping of garbage":     {framePing, []byte{0xff}, errUnknownRequest},
+			"an unknown kind":       {77, nil, errUnknownRequest},
+			"a command":             {frameCommand, encoded, replica.ErrNotLeader},
+			"a query":               {frameQuery, lease.AppendMessage(nil, &lease.Query{Type: lease.QueryClaimsViaNode}), replica.ErrNotLeader},
+		} {
+			if _, err := c.roundTrip(t.Context(), sent.kind, sent.payload); err != sent.want {
+				t.Errorf("%s: got %v, want %v", what, err, sent.want)
+			}
 		}
-	}
-	c.close(replica.ErrClosing)
-	c.wg.Wait()
-	<-done
+		c.close(replica.ErrClosing)
+		c.wg.Wait()
+		<-done
+	})
 }
 
 // A busy connection may never be idle exactly between two frames. It must stay open, while an idle one is closed.
@@ -137,37 +139,39 @@ func (nopObserver) Reset(uint64)                          {}
 
 // The node may have connected before the level was raised, or before the new leader was ready.
 func TestPing_ReleaseTooOld_IsDisconnected(t *testing.T) {
-	s, h := &Server{Peers: peers.NewTable(&peers.Self{}, peer.NewRegistry(nil), time.Second),
-		Replica: replica.New(replica.Config{Clock: replica.SystemClock{}, Log: slog.New(slog.DiscardHandler),
-			Observer: nopObserver{}, Feed: nopObserver{}})}, peer.Hello{Identity: peer.Identity{NodeID: "old"}}
-	local, remote := net.Pipe()
-	served := make(chan struct{})
-	go func() {
-		defer close(served)
-		s.Serve(t.Context(), remote, h)
-	}()
-	c := &Conn{writer: newFrameWriter(local), pending: map[uint64]func([]byte, error){}}
-	c.wg.Go(c.writer.run)
-	c.wg.Go(c.readLoop)
-	defer c.closeAndWait(replica.ErrClosing)
-	if _, err := c.roundTrip(t.Context(), framePing, []byte("{}")); err != replica.ErrNotLeader {
-		t.Fatalf("a ping before: %v", err)
-	}
-	state, settings, snapshot := lease.New(), lease.DefaultSettings(), bytes.Buffer{}
-	state.Apply(1, 1, lease.Entry{Term: 1, Commands: []lease.Command{{Op: lease.OpConfigure, Settings: &settings}}})
-	if _, err := state.Snapshot().WriteTo(&snapshot); err != nil {
-		t.Fatal(err)
-	}
-	if err := s.Replica.Restore(io.NopCloser(&snapshot)); err != nil {
-		t.Fatal(err)
-	}
-	if _, err := c.roundTrip(t.Context(), framePing, []byte("{}")); !errors.Is(err, errConnLost) {
-		t.Fatalf("a ping afterwards: %v", err)
-	}
-	<-served
-	if code, _ := s.AdmitPeer(h); code != peer.CodeVersionMismatch {
-		t.Errorf("when it connects again: %q", code)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		s, h := &Server{Peers: peers.NewTable(&peers.Self{}, peer.NewRegistry(nil), time.Second),
+			Replica: replica.New(replica.Config{Clock: replica.SystemClock{}, Log: slog.New(slog.DiscardHandler),
+				Observer: nopObserver{}, Feed: nopObserver{}})}, peer.Hello{Identity: peer.Identity{NodeID: "old"}}
+		local, remote := net.Pipe()
+		served := make(chan struct{})
+		go func() {
+			defer close(served)
+			s.Serve(t.Context(), remote, h)
+		}()
+		c := &Conn{writer: newFrameWriter(local), pending: map[uint64]func([]byte, error){}}
+		c.wg.Go(c.writer.run)
+		c.wg.Go(c.readLoop)
+		defer c.closeAndWait(replica.ErrClosing)
+		if _, err := c.roundTrip(t.Context(), framePing, []byte("{}")); err != replica.ErrNotLeader {
+			t.Fatalf("a ping before: %v", err)
+		}
+		state, settings, snapshot := lease.New(), lease.DefaultSettings(), bytes.Buffer{}
+		state.Apply(1, 1, lease.Entry{Term: 1, Commands: []lease.Command{{Op: lease.OpConfigure, Settings: &settings}}})
+		if _, err := state.Snapshot().WriteTo(&snapshot); err != nil {
+			t.Fatal(err)
+		}
+		if err := s.Replica.Restore(io.NopCloser(&snapshot)); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := c.roundTrip(t.Context(), framePing, []byte("{}")); !errors.Is(err, errConnLost) {
+			t.Fatalf("a ping afterwards: %v", err)
+		}
+		<-served
+		if code, _ := s.AdmitPeer(h); code != peer.CodeVersionMismatch {
+			t.Errorf("when it connects again: %q", code)
+		}
+	})
 }
 
 // Beyond the limit, new nodes would use up the sessions and connections that the existing nodes need.
