@@ -229,17 +229,19 @@ func TestDiscovery_RunReturns_StopsLookups(t *testing.T) {
 
 // Addresses that do not fit into the union must not be dropped silently.
 func TestDiscovery_TooManyAddresses_ReportsIncomplete(t *testing.T) {
-	f, err := New(Config{ID: "a", Address: "a:1", ExpectedNodes: 3, Voters: 3, DiscoverAddresses: staticFind()}, &recordingStore{}, stubProber{})
-	if err != nil {
-		t.Fatal(err)
-	}
-	f.addrs.recordLookup(time.Now(), nil, nil)
-	for i := range MaxKnownAddresses - 1 {
-		if why := f.HandleProbe(freshStatus(fmt.Sprintf("n%d", i))).AddressesIncompleteReason; why != "" {
-			t.Fatalf("after %d: %s", i, why)
+	synctest.Test(t, func(t *testing.T) {
+		f, err := New(Config{ID: "a", Address: "a:1", ExpectedNodes: 3, Voters: 3, DiscoverAddresses: staticFind()}, &recordingStore{}, stubProber{})
+		if err != nil {
+			t.Fatal(err)
 		}
-	}
-	if s := f.HandleProbe(freshStatus("late")); !strings.Contains(s.AddressesIncompleteReason, "256") || s.Validate() != nil {
-		t.Errorf("%q, %v", s.AddressesIncompleteReason, s.Validate())
-	}
+		f.addrs.recordLookup(time.Now(), nil, nil)
+		for i := range MaxKnownAddresses - 1 {
+			if why := f.HandleProbe(freshStatus(fmt.Sprintf("n%d", i))).AddressesIncompleteReason; why != "" {
+				t.Fatalf("after %d: %s", i, why)
+			}
+		}
+		if s := f.HandleProbe(freshStatus("late")); !strings.Contains(s.AddressesIncompleteReason, "256") || s.Validate() != nil {
+			t.Errorf("%q, %v", s.AddressesIncompleteReason, s.Validate())
+		}
+	})
 }

@@ -183,12 +183,17 @@ func TestFind_RealDNSServer_ResolvesNames(t *testing.T) {
 		})
 	}
 	t.Run("a server that keeps quiet", func(t *testing.T) {
-		ctx, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
-		defer cancel()
-		got, faults := newFinder(t, r, "dns:hang.test.:1", "dns:web.test.:5626").Find(ctx)
-		if len(got) != 3 || len(faults) == 0 || !strings.Contains(faults[0].Error(), "dns:hang.test.:1") {
-			t.Errorf("%v, %v", got, faults)
-		}
+		f := newFinder(t, r, "dns:hang.test.:1", "dns:web.test.:5626")
+		// On a slow machine, both lookups may time out. They continue in the background, for a later call to use.
+		testenv.Eventually(t, "the addresses of the name that resolves", func() bool {
+			ctx, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
+			defer cancel()
+			got, faults := f.Find(ctx)
+			if len(faults) == 0 || !strings.Contains(faults[0].Error(), "dns:hang.test.:1") {
+				t.Fatalf("%v, %v", got, faults)
+			}
+			return len(got) == 3
+		})
 	})
 }
 

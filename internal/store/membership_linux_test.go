@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/sidelock/sidelock/internal/peer"
+	"github.com/sidelock/sidelock/test/support/testenv"
 )
 
 // Every ping reads the membership, so that must not wait for the disk. A named pipe without a reader simulates a
@@ -30,7 +31,7 @@ func TestMembership_SavePeersHangs_DoesNotBlock(t *testing.T) {
 	go func() { read <- d.Membership() }()
 	select {
 	case <-read:
-	case <-time.After(10 * time.Second):
+	case <-time.After(testenv.Timeout):
 		t.Error("the membership waits for the disk")
 	}
 	end, err := os.Open(pipe)

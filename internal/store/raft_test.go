@@ -9,6 +9,8 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
+
+	"github.com/sidelock/sidelock/test/support/testenv"
 )
 
 // counterFSM is a state machine that counts what it applied.
@@ -121,7 +123,7 @@ func TestSnapshots_OlderFinishesAfterInstall_RaftKeepsNewer(t *testing.T) {
 	conf := raft.DefaultConfig()
 	conf.LocalID, conf.Logger = raft.ServerID(d.NodeID()), hclog.NewNullLogger()
 	at, trans := raft.NewInmemTransport(raft.ServerAddress(d.NodeID()))
-	_, leader := raft.NewInmemTransport("leader")
+	_, leader := raft.NewInmemTransportWithTimeout("leader", testenv.Timeout)
 	leader.Connect(at, trans)
 	conf.HeartbeatTimeout, conf.ElectionTimeout = time.Hour, time.Hour // no election on a busy machine
 	fsm := &blockingSnapshotFSM{applied: make(chan struct{}), writing: make(chan struct{}), proceed: make(chan struct{})}

@@ -9,7 +9,6 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/sidelock/sidelock/test/chaos"
 	"github.com/sidelock/sidelock/test/support/testenv"
@@ -72,7 +71,7 @@ func TestCompletion_Zsh_OffersWords(t *testing.T) {
 			if how != "sourced" && want != "status" {
 				continue // both methods load the same function
 			}
-			ctx, cancel := context.WithTimeout(t.Context(), zshTimeout)
+			ctx, cancel := context.WithTimeout(t.Context(), testenv.Timeout)
 			out, err := exec.CommandContext(ctx, "zsh", "-f", "-c", typeIntoZsh, "zsh", load, typed, want).CombinedOutput()
 			cancel()
 			if err != nil {
@@ -81,9 +80,6 @@ func TestCompletion_Zsh_OffersWords(t *testing.T) {
 		}
 	}
 }
-
-// zshTimeout is how long zsh may take to complete a line.
-const zshTimeout = 30 * time.Second
 
 // typeIntoZsh is a script that loads the completion ($1), types a line ($2) and a tab, and waits for the completed
 // word ($3) to appear.
