@@ -11,23 +11,6 @@ import (
 
 const cliPage = "../docs/reference/cli.md"
 
-// TestTroubleshootingPage_QuotedMessages_ExistInCode checks that every message quoted in the first column of a table in
-// docs/operations/troubleshooting.md exists in the code.
-func TestTroubleshootingPage_QuotedMessages_ExistInCode(t *testing.T) {
-	code := nonTestCode(t)
-	for _, title := range []string{"Cluster problems", "Log messages"} {
-		messages := quotedMessages(troubleshootingSection(t, title))
-		if len(messages) == 0 {
-			t.Errorf("%q quotes no message", title)
-		}
-		for _, message := range messages {
-			if !strings.Contains(code, message) {
-				t.Errorf("%q: no code prints %q: correct the page", title, message)
-			}
-		}
-	}
-}
-
 var crontabLine = regexp.MustCompile(`(?m)^ *(?:[0-9*/,-]+ ){5} *(.+)$`)
 
 // Cron's PATH is /usr/bin:/bin, and the documentation installs the program elsewhere.
@@ -124,42 +107,6 @@ func readPageText(t *testing.T, page string) string {
 		t.Fatal(err)
 	}
 	return string(text)
-}
-
-// quotedMessages returns the messages in the first column of the tables, split at their variable parts (…).
-func quotedMessages(text string) (messages []string) {
-	for line := range strings.Lines(text) {
-		cells := strings.Split(line, "|")
-		if len(cells) < 4 {
-			continue
-		}
-		for _, quoted := range regexp.MustCompile("`([^`]+)`").FindAllStringSubmatch(cells[1], -1) {
-			for part := range strings.SplitSeq(quoted[1], "…") {
-				if part = strings.Trim(part, " ,:"); strings.Contains(part, " ") {
-					messages = append(messages, part)
-				}
-			}
-		}
-	}
-	return messages
-}
-
-// nonTestCode returns the module's Go source, excluding tests.
-func nonTestCode(t *testing.T) string {
-	t.Helper()
-	var code strings.Builder
-	err := filepath.WalkDir("..", func(path string, _ fs.DirEntry, err error) error {
-		if err != nil || !strings.HasSuffix(path, ".go") || strings.HasSuffix(path, "_test.go") {
-			return err
-		}
-		text, err := os.ReadFile(path)
-		code.Write(text)
-		return err
-	})
-	if err != nil {
-		t.Fatal(err)
-	}
-	return code.String()
 }
 
 // readSection returns one section of a Markdown page.

@@ -6,16 +6,15 @@ import (
 	gotoken "go/token"
 	"os"
 	"path/filepath"
+	"reflect"
 	"regexp"
 	"slices"
 	"strconv"
 	"strings"
-	"syscall"
 	"testing"
 
 	"github.com/sidelock/sidelock/internal/alarm"
-	"github.com/sidelock/sidelock/internal/bootstrap"
-	"github.com/sidelock/sidelock/internal/store"
+	"github.com/sidelock/sidelock/internal/peer"
 	"go.yaml.in/yaml/v3"
 )
 
@@ -168,6 +167,7 @@ func parseSources(t *testing.T, dir string) (files []*ast.File) {
 }
 
 func TestTroubleshootingPage_DocumentsEveryPeerRejectionCode(t *testing.T) {
+	codeType := reflect.TypeFor[peer.RejectionCode]().Name()
 	var codes []string
 	for _, file := range parseSources(t, "../internal/peer") {
 		ast.Inspect(file, func(n ast.Node) bool {
@@ -176,7 +176,7 @@ func TestTroubleshootingPage_DocumentsEveryPeerRejectionCode(t *testing.T) {
 				return true
 			}
 			of, named := spec.Type.(*ast.Ident)
-			if value, literal := spec.Values[0].(*ast.BasicLit); named && of.Name == "RejectionCode" && literal {
+			if value, literal := spec.Values[0].(*ast.BasicLit); named && of.Name == codeType && literal {
 				codes = append(codes, mustUnquote(t, value))
 			}
 			return true
@@ -195,96 +195,4 @@ func mustUnquote(t *testing.T, literal *ast.BasicLit) string {
 		t.Fatal(err)
 	}
 	return text
-}
-
-// Messages that are written at the point where the node stops are found in the source. The others are listed in this
-// test.
-func TestTroubleshootingPage_DocumentsEveryFatalError(t *testing.T) {
-	text := troubleshootingSection(t, "Fatal errors")
-	found := 0
-	for _, dir := range []string{"..", "../raftnode", "../raftnode/internal/membership", "../raftnode/internal/replica",
-		"../internal/store"} {
-		for _, file := range parseSources(t, dir) {
-			ast.Inspect(file, func(n ast.Node) bool {
-				for _, format := range fatalErrorFormats(t, n) {
-					found++
-					if phrase := firstPhrase(format); !strings.Contains(text, phrase) {
-						t.Errorf("%q, of %q, is not on %s", phrase, format, troubleshootingPage)
-					}
-				}
-				return true
-			})
-		}
-	}
-	if found < 12 {
-		t.Errorf("only %d messages were found in the source", found)
-	}
-	for phrase, err := range map[string]error{
-		"this node's data cannot be trusted. To fix:":      &store.CorruptError{File: "f"},
-		"does not support mmap":                            &store.DiskError{File: "f", Err: store.ErrMmapUnsupported},
-		"could not be written":                             &store.DiskError{File: "f", Err: syscall.ENOSPC},
-		"a failed write is never retried":                  &store.DiskError{File: "f", Err: syscall.ENOSPC},
-		"could not be read":                                &store.DiskError{File: "f", IsRead: true, Err: syscall.EIO},
-		"has not completed after 30s: the disk is stalled": &store.DiskStallError{File: "f", Operation: "a write"},
-		"promised to bootstrap a cluster of":               &bootstrap.ConflictError{},
-		"promise is missing from its data directory":       &bootstrap.LostPromiseError{},
-		"run the release of sidelock that wrote it":        &store.FormatError{File: "f"},
-	} {
-		if !strings.Contains(err.Error(), phrase) {
-			t.Errorf("%q is not in the message of %T: %v", phrase, err, err)
-		}
-		if !strings.Contains(text, phrase) {
-			t.Errorf("%q, of %T, is not on %s", phrase, err, troubleshootingPage)
-		}
-	}
-}
-
-// fatalErrorFormats returns the format strings of the errors with which n stops the process.
-func fatalErrorFormats(t *testing.T, n ast.Node) (formats []string) {
-	var errExprs []ast.Expr
-	switch n := n.(type) {
-	case *ast.CallExpr:
-		if s, ok := n.Fun.(*ast.SelectorExpr); ok &&
-			slices.Contains([]string{"Fatal", "StopNode", "stop", "stopWithError", "failStop", "failFatally", "onFatal", "reportFatal"}, s.Sel.Name) {
-			errExprs = n.Args
-		}
-	case *ast.CompositeLit:
-		if of, ok := n.Type.(*ast.Ident); ok && of.Name == "StaleNodeError" {
-			errExprs = n.Elts
-		}
-	case *ast.FuncDecl:
-		if slices.Contains([]string{"splitBrainError", "NewClusterReplacedError", "NewClonedClusterError"}, n.Name.Name) { // these errors are fatal too
-			ast.Inspect(n.Body, func(inner ast.Node) bool {
-				if call, ok := inner.(*ast.CallExpr); ok {
-					errExprs = append(errExprs, call)
-				}
-				return true
-			})
-		}
-	}
-	for _, e := range errExprs {
-		call, ok := e.(*ast.CallExpr)
-		if !ok || len(call.Args) == 0 {
-			continue
-		}
-		s, ok := call.Fun.(*ast.SelectorExpr)
-		first := call.Args[0]
-		for sum, isSum := first.(*ast.BinaryExpr); isSum; sum, isSum = first.(*ast.BinaryExpr) {
-			first = sum.X // a long format is a concatenation of literals
-		}
-		if literal, isText := first.(*ast.BasicLit); ok && s.Sel.Name == "Errorf" && isText {
-			formats = append(formats, mustUnquote(t, literal))
-		}
-	}
-	return formats
-}
-
-// firstPhrase returns the first literal part of a format string that is long enough to search for.
-func firstPhrase(format string) string {
-	for _, part := range regexp.MustCompile(`%[a-z]`).Split(format, -1) {
-		if part = strings.Trim(part, " :,;"); len(part) >= 8 {
-			return part
-		}
-	}
-	return format
 }

@@ -1,8 +1,7 @@
 package httpapi
 
 import (
-	"os"
-	"regexp"
+	"math"
 	"slices"
 	"testing"
 
@@ -12,24 +11,15 @@ import (
 // This test fails when an operation is added, to force a decision: either it is audited, or it has no effect on other
 // clients.
 func TestAudit_EveryOperation_IsClassified(t *testing.T) {
-	silent := []string{"OpOpenSession", "OpCreateLease", "OpRenewLease", "OpKeepAlive", "OpResume", "OpEndWait", "OpDisconnect", "OpDetach",
-		"OpEndSilentHold"}
-	source, err := os.ReadFile("../lease/command.go")
-	if err != nil {
-		t.Fatal(err)
-	}
-	operations := regexp.MustCompile(`(?m)^\t(Op\w+) +Op = \d+`).FindAllSubmatch(source, -1)
-	if len(operations) < int(lease.OpDetach) {
-		t.Fatalf("found %d operations", len(operations))
-	}
-	recorded := 0
-	for _, found := range operations {
-		if !slices.Contains(silent, string(found[1])) {
-			recorded++
+	silent := []lease.Op{lease.OpOpenSession, lease.OpCreateLease, lease.OpRenewLease, lease.OpKeepAlive,
+		lease.OpResume, lease.OpEndWait, lease.OpDisconnect, lease.OpDetach, lease.OpEndSilentHold}
+	for i := range math.MaxUint8 + 1 {
+		op := lease.Op(i)
+		// The decoder rejects the operations that do not exist.
+		_, err := lease.DecodeEntry(lease.AppendEntry(nil, &lease.Entry{Commands: []lease.Command{{Op: op}}}))
+		exists := err == nil
+		if classified := auditEventByOp[op] != "" || slices.Contains(silent, op); classified != exists {
+			t.Errorf("operation %d: exists is %v, but audited or silent is %v", op, exists, classified)
 		}
-	}
-	if recorded != len(auditEventByOp) {
-		t.Errorf("%d operations are recorded, not %d: add the new one to audited, or to those that are silent", len(auditEventByOp),
-			recorded)
 	}
 }

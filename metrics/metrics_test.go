@@ -186,13 +186,15 @@ func TestHelp_DescribesAggregation(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	want := map[string]string{
-		"leases": "take max", "locks_held": "take max", "elections_with_leader": "take max", "waiters": "take max",
-		"raft_term": "take max", "cluster_info": "take max", "raft_healthy_voters": "take max",
-		"raft_failure_tolerance": "take max",
-		"state_bytes":            "take max", "value_bytes": "take max", "leases_limit": "take max", "resource_holders": "take max", "resource_waiters": "take max",
-		"grants_ended_total": "sum over nodes", "grants_total": "sum over nodes", "resource_grants_total": "sum over nodes", "grant_wait_seconds": "sum over nodes",
-		"renewal_margin_ratio": "sum over nodes", "expiry_delay_seconds": "sum over nodes",
+	want := map[string]string{}
+	for _, name := range []string{"leases", "locks_held", "elections_with_leader", "waiters", "raft_term",
+		"cluster_info", "raft_healthy_voters", "raft_failure_tolerance", "state_bytes", "value_bytes", "leases_limit",
+		"resource_holders", "resource_waiters"} {
+		want[name] = helpSuffixMax
+	}
+	for _, name := range []string{"grants_ended_total", "grants_total", "resource_grants_total", "grant_wait_seconds",
+		"renewal_margin_ratio", "expiry_delay_seconds"} {
+		want[name] = helpSuffixSum
 	}
 	for _, f := range families {
 		name := strings.TrimPrefix(f.GetName(), "sidelock_")

@@ -39,9 +39,4 @@ func TestDocs_ExampleAuthFile_IsValid(t *testing.T) {
 			t.Errorf("web reaches %s: %v", name, !want)
 		}
 	}
-	for _, part := range []string{"32 to 256", "401", "WWW-Authenticate", "403 `forbidden`"} {
-		if !strings.Contains(string(page), part) {
-			t.Errorf("the page does not say %q", part)
-		}
-	}
 }

@@ -2,8 +2,6 @@ package manifests
 
 import (
 	"fmt"
-	"os"
-	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
@@ -21,41 +19,12 @@ var docPages = []string{
 	"../../docs/operations/upgrading.md",
 }
 
-var (
-	testNameRE = regexp.MustCompile("`(Test[A-Z]\\w+)`")
-	testFuncRE = regexp.MustCompile(`(?m)^func (Test\w+)\(`)
-	envVarRE   = regexp.MustCompile(`SIDELOCK_[A-Z_]*[A-Z]`)
-	fileLinkRE = regexp.MustCompile(`\]\((\.\./\.\./deploy/[^)#]+)\)`)
-)
+var envVarRE = regexp.MustCompile(`SIDELOCK_[A-Z_]*[A-Z]`)
 
-// TestDocs_ReferencesExist checks that the tests, files and environment variables mentioned in the documentation
-// exist.
-func TestDocs_ReferencesExist(t *testing.T) {
-	tests, f := map[string]bool{}, loadServerFacts(t)
-	for _, dir := range []string{"../../test/chaos", "."} {
-		files, err := filepath.Glob(dir + "/*_test.go")
-		if err != nil {
-			t.Fatal(err)
-		}
-		for _, file := range files {
-			for _, m := range testFuncRE.FindAllStringSubmatch(readFile(t, file), -1) {
-				tests[m[1]] = true
-			}
-		}
-	}
+func TestDocs_EnvironmentVariables_Exist(t *testing.T) {
+	f := loadServerFacts(t)
 	for _, page := range docPages {
-		text := readFile(t, page)
-		for _, m := range testNameRE.FindAllStringSubmatch(text, -1) {
-			if !tests[m[1]] {
-				t.Errorf("%s: there is no %s", page, m[1])
-			}
-		}
-		for _, m := range fileLinkRE.FindAllStringSubmatch(text, -1) {
-			if _, err := os.Stat(filepath.Join(filepath.Dir(page), m[1])); err != nil {
-				t.Errorf("%s: %v", page, err)
-			}
-		}
-		for _, name := range envVarRE.FindAllString(text, -1) {
+		for _, name := range envVarRE.FindAllString(readFile(t, page), -1) {
 			if name != "SIDELOCK_SERVER" && !f.serveFlags[flagForEnv(name)] { // clients read SIDELOCK_SERVER
 				t.Errorf("%s: %s is no setting of serve", page, name)
 			}

@@ -102,7 +102,7 @@ var mutations = []mutation{
 	{"mesh", "cronjob", "sidecar/job.yaml", `skip-outbound-ports: "5626"`, `skip-outbound-ports: "5627"`},
 	{"mesh", "statefulset", "sidecar/pod.yaml", `excludeInboundPorts: "5626,5627"`, `excludeInboundPorts: "5626"`},
 	{"policy", "statefulset", networkPolicyFile, "port: 5626", "port: 5625"},
-	{"policy", "statefulset", networkPolicyFile, "    - podSelector:\n        matchLabels:\n          sidelock-cluster: web # includes the sidecars of jobs", "    - namespaceSelector: {}"},
+	{"policy", "statefulset", networkPolicyFile, "    - podSelector:\n        matchLabels:\n          sidelock-cluster: web", "    - namespaceSelector: {}"},
 	{"policy", "statefulset", networkPolicyFile, "matchLabels:\n          kubernetes.io/metadata.name: monitoring", "matchLabels: {} "},
 	{"policy", "statefulset", networkPolicyFile, "namespaceSelector:\n        matchLabels:\n          kubernetes.io/metadata.name: monitoring", "ipBlock: {cidr: 0.0.0.0/0} "},
 	{"budget", "deployment", "base/pdb.yaml", "maxUnavailable: 1", "maxUnavailable: 2"},

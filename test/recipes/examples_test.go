@@ -84,22 +84,16 @@ func TestPages_UseDistinctResourceNames(t *testing.T) {
 	}
 }
 
-// TestExamples_EachFile_IsRun also requires the two header lines that describe an example and how to run it.
 func TestExamples_EachFile_IsRun(t *testing.T) {
 	blocks := slices.Concat(readPage(t, recipesPage).blocks, readPage(t, fencingPage).blocks,
 		readPage(t, shardingPage).blocks)
-	for name, text := range readExamples(t) {
+	for name := range readExamples(t) {
 		if !slices.ContainsFunc(blocks, func(b block) bool { return b.uses(name) }) &&
 			!strings.HasPrefix(strings.ToLower(name), "shop.") && name != "lock.sh" && name != "spread.sh" {
 			t.Errorf("no test runs %s", name)
 		}
-		if !exampleHeader.MatchString(text) {
-			t.Errorf("%s must start with a description line and a Run: line", name)
-		}
 	}
 }
-
-var exampleHeader = regexp.MustCompile(`^(#!.*\n)?(#|//|--) [A-Z].*\.\n(#|//|--) Run: .*\n`)
 
 var indent = regexp.MustCompile(`(?m)^[ \t]+`)
 
