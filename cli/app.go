@@ -76,19 +76,39 @@ type hostEnv struct {
 	timeZone      *time.Location        // time zone of this process, used for output
 	timeZoneFile  string                // defines the machine's time zone, which $TZ does not affect
 	clientOptions []client.Option       // test overrides applied to every client
+	// timeoutOverride, if not zero, is the result of timeout. It lets tests pass on a machine of any speed.
+	timeoutOverride time.Duration
 }
+
+// systemHost returns the hostEnv of this machine.
+func systemHost() hostEnv {
+	return hostEnv{
+		hostname:     os.Hostname,
+		outgoingAddr: outgoingAddr,
+		isLocalAddr:  isAssignedToMachine,
+		isTerminal:   isTerminal,
+		timeZone:     time.Local,
+		timeZoneFile: "/etc/localtime",
+	}
+}
+
+// timeout returns how long to wait for something that is normally quick. That is d, unless a test overrides it.
+func (h *hostEnv) timeout(d time.Duration) time.Duration { return cmp.Or(h.timeoutOverride, d) }
 
 // Main runs the command line args, which exclude the program name, and returns the exit code. env is the environment
 // in the format of os.Environ. The first SIGINT or SIGTERM stops the running command gracefully; a second one exits
 // the process immediately.
 func Main(args, env []string, stdout, stderr io.Writer, app App) int {
+	return runProgram(args, env, stdout, stderr, app, systemHost())
+}
+
+// runProgram implements [Main] on the given host.
+func runProgram(args, env []string, stdout, stderr io.Writer, app App, host hostEnv) int {
 	cobra.EnableCommandSorting = false // --help lists the most useful commands first
 	signals, stopDelivery := notifyShutdownSignals()
 	defer stopDelivery()
 	return runCommandLine(args, &invocation{
-		app: app, env: newEnvironment(env), stdin: os.Stdin,
-		host: hostEnv{hostname: os.Hostname, outgoingAddr: outgoingAddr, isLocalAddr: isAssignedToMachine, isTerminal: isTerminal,
-			timeZone: time.Local, timeZoneFile: "/etc/localtime"},
+		app: app, env: newEnvironment(env), stdin: os.Stdin, host: host,
 		stdout: stdout, stderr: stderr, shutdownSignals: signals, exit: os.Exit,
 	})
 }

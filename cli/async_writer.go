@@ -21,14 +21,20 @@ type asyncWriter struct {
 	dst                io.Writer
 	reportDropped      func(dropped int) // called in the background once writes succeed again
 	onDrop             func()            // if set before the first write, called for each dropped write; must not block
+	flushTimeout       time.Duration
 	pendingWrites      chan func()
 	writing            atomic.Bool  // the writing goroutine is running
 	droppedSinceReport atomic.Int64 // since the last report
 	totalDropped       atomic.Int64 // never reset
 }
 
-func newAsyncWriter(to io.Writer, capacity int, report func(dropped int)) *asyncWriter {
-	return &asyncWriter{dst: to, reportDropped: report, pendingWrites: make(chan func(), capacity)}
+func (c *invocation) newAsyncWriter(to io.Writer, capacity int, report func(dropped int)) *asyncWriter {
+	return &asyncWriter{
+		dst:           to,
+		reportDropped: report,
+		flushTimeout:  c.host.timeout(flushTimeout),
+		pendingWrites: make(chan func(), capacity),
+	}
 }
 
 // startWriting starts the writing goroutine unless it is running. The goroutine exits when no writes are pending.
@@ -77,7 +83,7 @@ func (w *asyncWriter) write(line []byte) {
 
 // flush waits until all pending writes are done or flushTimeout has passed.
 func (w *asyncWriter) flush() {
-	ctx, cancel := context.WithTimeout(context.Background(), flushTimeout)
+	ctx, cancel := context.WithTimeout(context.Background(), w.flushTimeout)
 	defer cancel()
 	w.runInOrder(ctx.Done(), func() {})
 }

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
 )
 
 // gatedWriter is a writer that blocks until open is closed.
@@ -31,7 +33,7 @@ func (g *gatedWriter) Write(b []byte) (int, error) {
 func TestAsyncWriter_BlockedReader_DropsAndCounts(t *testing.T) {
 	to := &gatedWriter{started: make(chan struct{}, 1), open: make(chan struct{}), got: make(chan string, maxPendingLogLines+10)}
 	lost := make(chan int, 1)
-	q := newAsyncWriter(to, maxPendingLogLines, func(n int) { lost <- n })
+	q := (&invocation{host: newFakeHost()}).newAsyncWriter(to, maxPendingLogLines, func(n int) { lost <- n })
 	fmt.Fprint(q, "first\n")
 	<-to.started
 	const written = maxPendingLogLines + 100
@@ -50,10 +52,23 @@ func TestAsyncWriter_BlockedReader_DropsAndCounts(t *testing.T) {
 	}
 }
 
-func TestAsyncWriter_ReaderGone_FlushReturns(t *testing.T) {
-	to := &gatedWriter{open: make(chan struct{}), err: errors.New("broken pipe")}
-	close(to.open)
-	q := newAsyncWriter(to, maxPendingLogLines, func(int) { t.Error("drop callback was called after the log's reader had gone") })
-	newLogger(q, "info", LogFormatJSON).Info("last")
-	q.flush()
+func TestAsyncWriter_ReaderBlockedOrGone_FlushReturns(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		to := &gatedWriter{open: make(chan struct{}), err: errors.New("broken pipe")}
+		q := new(invocation).newAsyncWriter(to, maxPendingLogLines, func(int) {
+			t.Error("drop callback was called after the log's reader had gone")
+		})
+		wantFlushTime := func(want time.Duration) {
+			t.Helper()
+			start := time.Now()
+			q.flush()
+			if took := time.Since(start); took != want {
+				t.Errorf("flush took %s, want %s", took, want)
+			}
+		}
+		fmt.Fprint(q, "last\n")
+		wantFlushTime(flushTimeout)
+		close(to.open)
+		wantFlushTime(0)
+	})
 }

@@ -45,7 +45,7 @@ func (s *serveCommand) openAuditLog(c *invocation, log *slog.Logger) (close func
 			return nil, c.flagError("audit-log", "%v: specify a writable file, or - for standard output", err)
 		}
 	}
-	lines := newAsyncWriter(f, maxPendingAuditRecords, func(lost int) {
+	lines := c.newAsyncWriter(f, maxPendingAuditRecords, func(lost int) {
 		log.Error("dropped audit log lines", "lines", lost)
 		s.AuditLogger.Error("records_dropped", "count", lost)
 	})

@@ -20,7 +20,7 @@ func TestAuditLog_Rotated_ContinuesInNewFile(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "audit")
 	s := serveCommand{Serve: config.Serve{AuditLog: path, Node: "n1"}}
 	var log bytes.Buffer
-	flush, err := s.openAuditLog(&invocation{}, newLogger(&log, "info", LogFormatText))
+	flush, err := s.openAuditLog(&invocation{host: newFakeHost()}, newLogger(&log, "info", LogFormatText))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -46,7 +46,7 @@ func TestAuditLog_Rotated_ContinuesInNewFile(t *testing.T) {
 func TestAuditLog_PartialLastLine_StartsNewLine(t *testing.T) {
 	path := writeTempFile(t, "audit", `{"msg":"gra`)
 	s := serveCommand{Serve: config.Serve{AuditLog: path}}
-	flush, err := s.openAuditLog(&invocation{}, newLogger(io.Discard, "info", LogFormatText))
+	flush, err := s.openAuditLog(&invocation{host: newFakeHost()}, newLogger(io.Discard, "info", LogFormatText))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -63,7 +63,7 @@ func TestAuditLog_PartialLastLine_StartsNewLine(t *testing.T) {
 func TestAuditLog_WriteFails_IsLoggedAndCounted(t *testing.T) {
 	s := serveCommand{Serve: config.Serve{AuditLog: "/dev/full"}}
 	var log bytes.Buffer
-	flush, err := s.openAuditLog(&invocation{}, newLogger(&log, "info", LogFormatText))
+	flush, err := s.openAuditLog(&invocation{host: newFakeHost()}, newLogger(&log, "info", LogFormatText))
 	if err != nil {
 		t.Fatal(err)
 	}

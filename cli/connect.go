@@ -159,7 +159,7 @@ var errUnresponsive = errors.New("is not responding: it is paused (`kill -CONT P
 // getCluster returns the sidecar's view of the cluster. It returns [errUnresponsive] if there is no response within
 // localReadTimeout.
 func (c *invocation) getCluster(ctx context.Context, sidecar *admin.Admin) (*api.Cluster, error) {
-	reqCtx, cancel := context.WithTimeout(ctx, localReadTimeout)
+	reqCtx, cancel := context.WithTimeout(ctx, c.host.timeout(localReadTimeout))
 	defer cancel()
 	cluster, err := sidecar.Cluster(reqCtx)
 	if err != nil && reqCtx.Err() != nil && ctx.Err() == nil && !dialFailed(err) {

@@ -59,6 +59,7 @@ func (d *devCommand) Run(c *invocation) error {
 		env:                   withoutSidecarEnvVars(c.env),
 		stdout:                c.stdout,
 		stderr:                c.stderr,
+		stopTimeout:           c.host.timeout(devStopTimeout),
 	}
 	for i, p := range ports {
 		g.nodes = append(g.nodes, &devNode{name: "n" + strconv.Itoa(i+1), ports: p})
@@ -94,6 +95,7 @@ type devCluster struct {
 	listenOnAllInterfaces bool // the API listens on all interfaces, for `docker run -p`
 	env                   []string
 	stdout, stderr        io.Writer
+	stopTimeout           time.Duration // see devStopTimeout
 	bootstrapped          atomic.Bool
 	quorumReportMu        sync.Mutex // prevents printing a Raft leader after printing that the quorum is lost
 }

@@ -61,7 +61,7 @@ func (g *devCluster) runNode(ctx context.Context, n *devNode) error {
 	cmd.Env = g.env
 	cmd.SysProcAttr = childSysProcAttr()
 	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) }
-	cmd.WaitDelay = devStopTimeout
+	cmd.WaitDelay = g.stopTimeout
 	output, err := cmd.StderrPipe()
 	if err != nil {
 		return err

@@ -13,15 +13,9 @@ func healthyDoctorArgs(t *testing.T) (args []string, dir string) {
 	t.Helper()
 	dir = t.TempDir()
 	args = []string{"doctor", "--data-dir", dir + "/d"}
-	for _, flag := range []string{"--api-addr", "--peer-addr"} {
-		l, err := net.Listen("tcp", "127.0.0.1:0")
-		if err != nil {
-			t.Fatal(err)
-		}
-		args = append(args, flag, l.Addr().String())
-		l.Close()
-	}
-	return args, dir
+	base := freeBasePort(t)
+	ports := nodePorts{api: base, peer: base + 1}
+	return append(args, "--api-addr", ports.apiAddr(), "--peer-addr", ports.peerAddr()), dir
 }
 
 func TestDoctor_HealthyMachine_PrintsFindings(t *testing.T) {

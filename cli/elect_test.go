@@ -10,6 +10,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/sidelock/sidelock/test/support/testenv"
 )
 
 // grantLeadership makes the candidate the leader.
@@ -132,17 +134,16 @@ func TestElect_PrintsLossBeforeReleasing(t *testing.T) {
 	}
 	s := newFakeSidecar(t)
 	p := startSidelockWith(t, &exec.Cmd{Stdout: out}, s, "elect", "boss", "--ttl", longTTL.String())
-	s.nextStream(t).grantLeadership(17, longTTL, 2*time.Second)
+	h := s.nextStream(t)
+	h.grantLeadership(17, longTTL, longTTL)
+	h.send(`{"event":"lost","reason":"force_released"}`)
 	d := s.nextRelease(t)
 	if !said("  lost      boss  token 17") {
 		t.Error("leadership was released before the lost event was printed")
 	}
 	close(d.proceed)
 	s.nextStream(t).grantLeadership(18, longTTL, longTTL)
-	for ticker, late := time.NewTicker(5*time.Millisecond), time.Now().Add(testTimeout); !said("leading   boss  token 18") &&
-		time.Now().Before(late); {
-		<-ticker.C
-	}
+	testenv.Eventually(t, "the second leadership", func() bool { return said("leading   boss  token 18") })
 	p.signal(syscall.SIGTERM)
 	d = s.nextRelease(t)
 	if !said("  released  boss  token 18") {

@@ -4,6 +4,7 @@ package cli
 
 import (
 	"context"
+	"fmt"
 	"io"
 	"net"
 	"net/http"
@@ -15,9 +16,10 @@ import (
 	"time"
 
 	"github.com/sidelock/sidelock/httpapi"
+	"github.com/sidelock/sidelock/test/support/testenv"
 )
 
-const exampleLed = `{"name":"default.example","state":"leading","ttl_ms":2000,"valid_for_ms":2000}`
+const exampleLed = `{"name":"default.example","state":"leading","ttl_ms":3600000,"valid_for_ms":3600000}`
 
 // newLeaderServer starts a server that always reports the given leader.
 func newLeaderServer(t *testing.T, leader string) *httptest.Server {
@@ -90,14 +92,20 @@ func TestElector_SIGTERM_ReportsNoLeaderThenResigns(t *testing.T) {
 	s.on("PUT /v1/elections/default.example", 200, exampleLed)
 	p := startSidelock(t, s, "kubernetes-elector", "--election=example", "--id=web-0", "--http=127.0.0.1:0", "--ttl=2s")
 	url := "http://" + p.log.await(t, `listening on (127\.0\.0\.1:\d+)`)[1]
-	for name := ""; name != `{"name":"web-0"}`; {
-		_, name = doRequest(t, "GET", url)
+	awaitResponse := func(want string) {
+		t.Helper()
+		testenv.Eventually(t, "the response "+want, func() bool {
+			_, got := doRequest(t, "GET", url)
+			return got == want
+		})
 	}
-	began := time.Now()
+	awaitResponse(`{"name":"web-0"}`)
+	withdrawn := make(chan time.Time)
+	s.onDelayed("PUT /v1/elections/default.example", withdrawn, exampleLed)
 	p.signal(syscall.SIGTERM)
-	for name := ""; name != `{"name":""}`; {
-		_, name = doRequest(t, "GET", url)
-	}
+	awaitResponse(`{"name":""}`) // before the sidecar has responded
+	began := time.Now()
+	close(withdrawn)
 	d := s.nextRelease(t)
 	if d.path != "/v1/elections/default.example" {
 		t.Fatalf("got a release of %s, want the election", d.path)
@@ -141,14 +149,23 @@ func TestElector_ManyIdleConnections_AreBounded(t *testing.T) {
 	s.on("PUT /v1/elections/default.example", 200, exampleLed)
 	p := startSidelock(t, s, "kubernetes-elector", "--election=example", "--id=web-0", "--http=127.0.0.1:0")
 	addr := p.log.await(t, `listening on (127\.0\.0\.1:\d+)`)[1]
-	for range httpapi.MaxOpsConnections + 1 {
+	connect := func() {
 		c, err := net.Dial("tcp", addr)
 		if err != nil {
 			t.Fatal(err)
 		}
-		defer c.Close()
+		t.Cleanup(func() { c.Close() })
+		// The server keeps an idle connection for much longer after its first request.
+		fmt.Fprint(c, "GET / HTTP/1.1\r\nHost: localhost\r\n\r\n")
 	}
-	p.log.await(t, "too many client connections")
+	for range httpapi.MaxOpsConnections {
+		connect()
+	}
+	testenv.Eventually(t, "a warning about the limit", func() bool {
+		connect() // more than one is needed if the server has timed out a connection
+		return strings.Contains(p.log.String(), "too many client connections")
+	})
+	mustContain(t, p.log.String(), fmt.Sprintf(" limit=%d ", httpapi.MaxOpsConnections))
 	if response, _ := doRequest(t, "GET", "http://"+addr); response.StatusCode != http.StatusOK {
 		t.Errorf("the next client gets %d", response.StatusCode)
 	}

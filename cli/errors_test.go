@@ -70,12 +70,13 @@ func TestServerFlag_SecretInURL_IsNotEchoed(t *testing.T) {
 
 // A member that has just joined or restarted briefly appears unreachable.
 func TestStatus_MemberBrieflyUnreachable_PollsAgain(t *testing.T) {
-	s := newFakeSidecar(t)
-	late := strings.NewReplacer(`"healthy":false`, `"healthy":true`).Replace(voterDown)
-	s.overrideFirst("GET /v1/cluster", 2, strings.Replace(clusterJSON(leaderOne, "0", voterOne, voterTwo, voterDown), "healthy: all is well",
-		"too early", 1))
-	s.on("GET /v1/cluster", 200, clusterJSON(leaderOne, "1", voterOne, voterTwo, late))
-	mustContain(t, invokeOn(t, s, ExitOK, "status").stdout, "healthy: all is well")
+	simulate(t, func(t *testing.T, s *fakeSidecar) {
+		late := strings.NewReplacer(`"healthy":false`, `"healthy":true`).Replace(voterDown)
+		early := clusterJSON(leaderOne, "0", voterOne, voterTwo, voterDown)
+		s.overrideFirst("GET /v1/cluster", 2, strings.Replace(early, "healthy: all is well", "too early", 1))
+		s.on("GET /v1/cluster", 200, clusterJSON(leaderOne, "1", voterOne, voterTwo, late))
+		mustContain(t, invokeOn(t, s, ExitOK, "status").stdout, "healthy: all is well")
+	})
 }
 
 func TestShorthand_MatchesLongForm(t *testing.T) {

@@ -1,9 +1,9 @@
 package cli
 
 import (
+	"context"
 	"encoding/json"
 	"net/http"
-	"strings"
 	"sync"
 	"time"
 
@@ -13,23 +13,23 @@ import (
 
 // fakePipeline is one pipeline connection to a [fakeSidecar]. It presents each hold to the test as a [fakeStream].
 type fakePipeline struct {
-	s *fakeSidecar
-	w http.ResponseWriter
+	s        *fakeSidecar
+	w        http.ResponseWriter
+	openedAt time.Time
 
 	mu         sync.Mutex
-	holds      map[uint64]func()    // cancel functions, by request ID
-	validUntil map[uint64]time.Time // deadlines of the holds renewed since the last keepalive
+	validUntil map[uint64]time.Time // deadlines of the holds, by request ID
+	finished   bool                 // the handler has returned, so w must not be used
 }
 
 // pipeline serves POST /v1/pipeline.
 func (s *fakeSidecar) pipeline(w http.ResponseWriter, r *http.Request) {
-	p := &fakePipeline{s: s, w: w, holds: map[uint64]func(){}, validUntil: map[uint64]time.Time{}}
+	p := &fakePipeline{s: s, w: w, openedAt: time.Now(), validUntil: map[uint64]time.Time{}}
 	control := http.NewResponseController(w)
 	_ = control.EnableFullDuplex()
 	w.Header().Set("Content-Type", "application/x-ndjson")
 	_ = control.Flush()
-	var wg sync.WaitGroup
-	defer wg.Wait() // these goroutines write to the connection
+	holds := map[uint64]*fakeStream{} // by request ID
 	for lines := json.NewDecoder(r.Body); ; {
 		var c api.PipelineRequest
 		if lines.Decode(&c) != nil {
@@ -42,51 +42,45 @@ func (s *fakeSidecar) pipeline(w http.ResponseWriter, r *http.Request) {
 			s.abandons.Add(1)
 			fallthrough
 		case "cancel":
-			p.cancelHold(c.RequestID)
+			if h := holds[c.RequestID]; h != nil {
+				h.detach(p, c.RequestID)
+			}
 			p.write(&api.PipelineCancelResponse{ID: c.ID, Status: http.StatusOK, Found: true})
 		case "release":
-			wg.Go(func() { p.release(r, &c) })
+			p.release(r.Context(), &c)
 		default:
-			h, gone := newFakeStream(&c), make(chan struct{})
-			h.closed = gone
-			p.mu.Lock()
-			p.holds[c.ID] = sync.OnceFunc(func() { close(gone) })
-			p.mu.Unlock()
-			s.streams <- h
-			wg.Go(func() { p.forward(c.ID, h) })
+			holds[c.ID] = p.hold(&c)
 		}
+	}
+	for id, h := range holds {
+		h.detach(p, id)
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	for _, end := range p.holds {
-		end()
+	p.finished = true
+}
+
+// hold passes a request for a hold to the test, unless it repeats or resumes an earlier one.
+func (p *fakePipeline) hold(c *api.PipelineRequest) *fakeStream {
+	p.s.mu.Lock()
+	h, repeated := p.s.holds[c.Lease]
+	if !repeated {
+		req := pipelinecall.ToHTTPRequest(c)
+		// A client sends holds only on a pipeline that has responded.
+		h = &fakeStream{path: req.Path, lease: c.Lease, form: req.Form, sentAfter: p.openedAt}
+		h.closed = make(chan struct{})
+		h.close = sync.OnceFunc(func() { close(h.closed) })
+		p.s.holds[c.Lease] = h
 	}
-}
-
-// newFakeStream returns the hold stream that is equivalent to a pipeline request.
-func newFakeStream(c *api.PipelineRequest) *fakeStream {
-	req := pipelinecall.ToHTTPRequest(c)
-	return &fakeStream{path: req.Path, lease: c.Lease, form: req.Form, arrived: time.Now(), lines: make(chan string)}
-}
-
-// forward relays the lines of a hold stream in the pipeline's format.
-func (p *fakePipeline) forward(id uint64, h *fakeStream) {
-	for {
-		select {
-		case <-h.closed:
-			return
-		case line, more := <-h.lines:
-			if !more {
-				return
-			}
-			if refusal, ok := strings.CutPrefix(line, "423 "); ok {
-				line = refusal
-			}
-			p.sendEvent(id, line)
-		}
+	p.s.mu.Unlock()
+	h.attach(p, c.ID)
+	if !repeated {
+		p.s.streams <- h
 	}
+	return h
 }
 
+// sendEvent sends a line of a hold stream in the pipeline's format.
 func (p *fakePipeline) sendEvent(id uint64, line string) {
 	fields := map[string]any{}
 	if json.Unmarshal([]byte(line), &fields) != nil {
@@ -118,33 +112,29 @@ func (p *fakePipeline) validity(id uint64) *api.PipelineKeepAlive {
 	for call, until := range p.validUntil {
 		a.Holds = append(a.Holds, api.LeaseValidity{RequestIDs: []uint64{call}, ValidFor: api.MillisecondsOf(time.Until(until))})
 	}
-	clear(p.validUntil)
 	return a
 }
 
-// release passes a release request to the test, and responds once the test allows it.
-func (p *fakePipeline) release(r *http.Request, c *api.PipelineRequest) {
+// release passes a release request to the test, and responds in the background once the test allows it.
+func (p *fakePipeline) release(ctx context.Context, c *api.PipelineRequest) {
 	req := pipelinecall.ToHTTPRequest(c)
-	d := fakeRelease{path: req.Path, lease: c.Lease, form: req.Query, proceed: make(chan struct{})}
-	p.s.deletes <- d
-	select {
-	case <-d.proceed:
-		p.write(&api.PipelineReleaseResponse{ID: c.ID, Status: http.StatusOK, ReleaseResponse: api.ReleaseResponse{Name: "x", State: "released"}})
-	case <-r.Context().Done():
-	}
-}
-
-func (p *fakePipeline) cancelHold(call uint64) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if end := p.holds[call]; end != nil {
-		end()
-	}
+	proceed := p.s.receiveRelease(req.Path, c.Lease, req.Query)
+	go func() {
+		select {
+		case <-proceed:
+			released := api.ReleaseResponse{Name: "x", State: "released"}
+			p.write(&api.PipelineReleaseResponse{ID: c.ID, Status: http.StatusOK, ReleaseResponse: released})
+		case <-ctx.Done():
+		}
+	}()
 }
 
 func (p *fakePipeline) write(line any) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	if p.finished {
+		return
+	}
 	_ = json.NewEncoder(p.w).Encode(line)
 	_ = http.NewResponseController(p.w).Flush()
 }

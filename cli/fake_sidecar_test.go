@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"context"
 	"fmt"
 	"io"
 	"math/rand/v2"
@@ -12,20 +13,30 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
+
+	"github.com/sidelock/sidelock/client"
+	"github.com/sidelock/sidelock/test/support/simnet"
 )
 
 // fakeSidecar is a sidecar whose responses are scripted by the test.
+//
+// A client repeats a hold or a release if the test is slow to respond. Like a real sidecar, the fake recognizes the
+// repetition by its lease ID, so the test sees each hold and each release once.
 type fakeSidecar struct {
 	*httptest.Server
 	streams  chan *fakeStream // hold streams, as they are opened
 	deletes  chan fakeRelease // releases that are waiting for a response
 	abandons atomic.Int32     // number of holds that were abandoned
+	host     hostEnv          // where invokeOn runs the commands that use this sidecar
 
 	mu         sync.Mutex
 	responses  map[string]fakeResponse     // keyed like "GET /v1/locks/nightly", with or without a query
 	requestLog []string                    // includes the query, or the form of a PUT
 	overrides  map[string]responseOverride // take precedence over responses
+	holds      map[string]*fakeStream      // by lease ID
+	releases   map[string]fakeRelease      // by lease ID
 }
 
 // responseOverride replaces the response body for a limited number of requests.
@@ -48,15 +59,67 @@ type fakeRelease struct {
 
 func newFakeSidecar(t *testing.T) *fakeSidecar {
 	t.Helper()
-	s := &fakeSidecar{streams: make(chan *fakeStream, 10), deletes: make(chan fakeRelease, 10),
-		responses: map[string]fakeResponse{}, overrides: map[string]responseOverride{}}
-	s.Server = &httptest.Server{Listener: listenOnOwnAddress(t), Config: &http.Server{Handler: s}}
+	return serveFakeSidecar(t, listenOnOwnAddress(t), newFakeHost())
+}
+
+func serveFakeSidecar(t *testing.T, l net.Listener, host hostEnv) *fakeSidecar {
+	s := &fakeSidecar{
+		streams:   make(chan *fakeStream, 10),
+		deletes:   make(chan fakeRelease, 10),
+		host:      host,
+		responses: map[string]fakeResponse{},
+		overrides: map[string]responseOverride{},
+		holds:     map[string]*fakeStream{},
+		releases:  map[string]fakeRelease{},
+	}
+	s.Server = &httptest.Server{Listener: l, Config: &http.Server{Handler: s}}
 	s.Start()
 	t.Cleanup(func() {
 		s.Server.CloseClientConnections()
 		s.Server.Close()
 	})
 	return s
+}
+
+// simulate runs f on a fake clock, with a sidecar on an in-memory network. Commands that f invokes on that sidecar have
+// their real timeouts. They must not start a child process.
+func simulate(t *testing.T, f func(t *testing.T, s *fakeSidecar)) {
+	t.Helper()
+	flushSignals() // the first use of os/signal starts goroutines that must not belong to the bubble
+	synctest.Test(t, func(t *testing.T) {
+		network := simnet.New()
+		machine := network.Host("127.0.0.1")
+		l, err := machine.Listen(":5625")
+		if err != nil {
+			t.Fatal(err)
+		}
+		dial := func(ctx context.Context, _, addr string) (net.Conn, error) { return machine.Dial(ctx, addr) }
+		host := newFakeHost()
+		host.timeoutOverride = 0
+		host.clientOptions = []client.Option{client.WithTransport(&http.Transport{DialContext: dial})}
+		defer time.Sleep(2 * time.Hour) // a client retries the release of a failed acquire for an hour
+		defer network.Close()
+		f(t, serveFakeSidecar(t, l, host))
+	})
+}
+
+// start invokes a command in the background. The returned function waits for it and checks its exit code.
+func (s *fakeSidecar) start(t *testing.T, args ...string) (wantExit func(code int) invocationResult) {
+	done := make(chan invocationResult, 1)
+	go func() { done <- invokeOnHost(t, s.host, []string{"SIDELOCK_SERVER=" + s.URL}, args...) }()
+	return func(code int) invocationResult {
+		t.Helper()
+		var out invocationResult
+		select {
+		case out = <-done:
+		case <-time.After(testTimeout):
+			t.Fatalf("%v: timed out waiting for the command to exit", args)
+		}
+		if out.code != code {
+			t.Fatalf("%v: exit code %d, want %d\n%s%s", args, out.code, code, out.stdout, out.stderr)
+		}
+		return out
+	}
 }
 
 // listenOnOwnAddress listens on a random loopback address, or on 127.0.0.1 if the system has no others. Clients keep
@@ -155,11 +218,8 @@ func (s *fakeSidecar) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case known:
 		respond(w, resp.status, resp.body)
 	case r.Method == http.MethodDelete:
-		d := fakeRelease{path: r.URL.Path, lease: r.Header.Get("Sidelock-Lease"), form: r.URL.Query(),
-			proceed: make(chan struct{})}
-		s.deletes <- d
 		select {
-		case <-d.proceed:
+		case <-s.receiveRelease(r.URL.Path, r.Header.Get("Sidelock-Lease"), r.URL.Query()):
 		case <-r.Context().Done():
 		}
 		respond(w, http.StatusOK, `{"name":"nightly","state":"released"}`)
@@ -168,6 +228,22 @@ func (s *fakeSidecar) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	default:
 		respond(w, http.StatusNotFound, `{"code":"not_found","title":"No such page","status":404}`)
 	}
+}
+
+// receiveRelease passes a release request to the test, unless it is a repetition. The returned channel is closed when
+// the response may be sent.
+func (s *fakeSidecar) receiveRelease(path, lease string, form url.Values) <-chan struct{} {
+	s.mu.Lock()
+	d, repeated := s.releases[lease]
+	if !repeated {
+		d = fakeRelease{path: path, lease: lease, form: form, proceed: make(chan struct{})}
+		s.releases[lease] = d
+	}
+	s.mu.Unlock()
+	if !repeated {
+		s.deletes <- d
+	}
+	return d.proceed
 }
 
 func respond(w http.ResponseWriter, status int, body string) {
@@ -180,22 +256,57 @@ func respond(w http.ResponseWriter, status int, body string) {
 	_, _ = io.WriteString(w, body)
 }
 
-// fakeStream is a hold stream.
+// fakeStream is a hold. It moves to another pipeline if the client repeats it there.
 type fakeStream struct {
 	path, lease string
 	form        url.Values
-	arrived     time.Time
-	lines       chan string
-	closed      <-chan struct{} // closed when the client cancels the hold or disconnects
+	sentAfter   time.Time     // the client sent its request after this time
+	closed      chan struct{} // closed when the client cancels the hold or disconnects
+	close       func()
+
+	mu        sync.Mutex
+	pipeline  *fakePipeline
+	requestID uint64
+	lastLine  string
 }
 
-// send sends a line. If the line has valid_for_ms, the matching at_ms is added.
+// send sends a line.
 func (h *fakeStream) send(format string, args ...any) {
-	at := fmt.Sprintf(`"at_ms":%d,"valid_for_ms"`, time.Since(h.arrived).Milliseconds())
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.lastLine = fmt.Sprintf(format, args...)
+	h.pipeline.sendEvent(h.requestID, h.lastLine)
+}
+
+// attach makes the given request the hold's current one, and repeats the last line there.
+func (h *fakeStream) attach(p *fakePipeline, requestID uint64) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.pipeline = p
+	h.requestID = requestID
+	if h.lastLine != "" {
+		p.sendEvent(requestID, h.lastLine)
+	}
+}
+
+// detach closes the hold, unless it has moved away from the given request.
+func (h *fakeStream) detach(p *fakePipeline, requestID uint64) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if h.pipeline == p && h.requestID == requestID {
+		h.close()
+	}
+}
+
+// isClosed reports whether the client has canceled the hold or disconnected.
+func (h *fakeStream) isClosed() bool { return isClosed(h.closed) }
+
+func isClosed(ch <-chan struct{}) bool {
 	select {
-	case h.lines <- strings.ReplaceAll(fmt.Sprintf(format, args...), `"valid_for_ms"`, at):
-	case <-h.closed:
-	case <-time.After(testTimeout):
+	case <-ch:
+		return true
+	default:
+		return false
 	}
 }
 

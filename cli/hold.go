@@ -167,7 +167,7 @@ func (h *holdRunner) describeFirstHolder(ctx context.Context) string {
 // lookupResource returns the state of a resource. The state is empty if the sidecar does not respond within
 // holderLookupTimeout.
 func (h *holdRunner) lookupResource(ctx context.Context, name string) *resourceView {
-	ctx, cancel := context.WithTimeout(ctx, holderLookupTimeout)
+	ctx, cancel := context.WithTimeout(ctx, h.invocation.host.timeout(holderLookupTimeout))
 	defer cancel()
 	e, _ := getResource(ctx, admin.New(h.client), h.kind, name)
 	return e
@@ -285,7 +285,7 @@ func (h *holdRunner) runAndRelease(held grant) (runResult, error) {
 // letGrantExpire lets g expire instead of releasing it, so that work that could not be stopped has as long as possible to
 // finish before the next holder starts.
 func (h *holdRunner) letGrantExpire(g grant) {
-	ctx, cancel := context.WithTimeout(context.Background(), releaseAfterSignalTimeout)
+	ctx, cancel := context.WithTimeout(context.Background(), h.invocation.host.timeout(releaseAfterSignalTimeout))
 	defer cancel()
 	switch err := g.Abandon(ctx); {
 	case err != nil:
@@ -317,7 +317,7 @@ func (h *holdRunner) release(g grant, v runResult) {
 		}
 	}
 	if lost != nil {
-		timeout = lostOrInterruptedReleaseTimeout
+		timeout = h.invocation.host.timeout(lostOrInterruptedReleaseTimeout)
 	} else if v.stopRequested {
 		timeout = releaseAfterSignalTimeout
 	}

@@ -2,12 +2,13 @@ package cli
 
 import (
 	"context"
-	"errors"
 	"io"
+	"net"
 	"regexp"
 	"slices"
 	"strings"
 	"sync/atomic"
+	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -15,36 +16,32 @@ import (
 	"github.com/sidelock/sidelock/client"
 )
 
-// connectWait is long enough for a few connection attempts.
-const connectWait = 200 * time.Millisecond
-
 // A script must not hang because of a wrong address.
 func TestRun_NoSidecarInTime_Fails(t *testing.T) {
-	t.Parallel()
-	for _, tc := range []struct {
-		reached bool          // a sidecar has responded before
-		within  time.Duration // --wait can extend it
-		gaveUp  bool
-	}{{false, sidecarWaitTimeout, true}, {true, sidecarWaitTimeout, false}, {false, 2 * sidecarWaitTimeout, false}} {
-		s := newFakeSidecar(t)
-		s.Close()
-		c := &invocation{commandPath: "sidelock run", stderr: io.Discard, host: hostEnv{isTerminal: func(io.Writer) bool { return false }}}
-		flags := holdFlags{TTL: 15 * time.Second, clientFlags: clientFlags{Server: s.URL}}
-		h, err := flags.newHoldRunner(c, client.KindLock, []string{"nightly"}, client.LockOptions{})
-		if err != nil {
-			t.Fatal(err)
-		}
-		h.progress.start = time.Now().Add(-sidecarWaitTimeout)
-		h.progress.sidecarReached, h.progress.sidecarTimeout = tc.reached, tc.within
-		_, err = h.acquire(func(ctx context.Context) (grant, error) {
-			ctx, cancel := context.WithTimeoutCause(ctx, connectWait, waitTimeoutError(connectWait))
-			defer cancel()
-			return h.client.Lock(ctx, "nightly", h.options)
+	const maxBackoff = 2 * time.Second // the command gives up at the first failed attempt after the timeout
+	for flag, want := range map[string]time.Duration{
+		"--no-wait=false": sidecarWaitTimeout,
+		"--wait=50s":      50 * time.Second,
+	} {
+		simulate(t, func(t *testing.T, s *fakeSidecar) {
+			s.Close()
+			start := time.Now()
+			mustContain(t, invokeOn(t, s, ExitFailed, "run", "nightly", flag, "--", "true").stderr, "connection refused")
+			if took := time.Since(start); took < want || took > want+maxBackoff {
+				t.Errorf("%s: gave up after %s, want %s", flag, took, want)
+			}
 		})
-		if waited := errors.As(err, new(waitTimeoutError)); waited == tc.gaveUp || !dialFailed(err) {
-			t.Errorf("%+v: %v", tc, err)
-		}
 	}
+}
+
+// A sidecar that has responded before is presumably restarting.
+func TestProgress_SidecarReachedBefore_KeepsWaiting(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := newProgressReporter(&invocation{stderr: io.Discard}, func(err error) { t.Errorf("gave up: %v", err) })
+		m.recordSuccess()
+		time.Sleep(2 * sidecarWaitTimeout)
+		m.reportFailure(&net.OpError{Op: "dial", Err: syscall.ECONNREFUSED})
+	})
 }
 
 // renewableGrant is a grant whose deadline the test controls.

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"io"
 	"log/slog"
+	"math/rand/v2"
 	"net"
 	"net/http"
 	"net/netip"
@@ -27,14 +28,16 @@ const fakeServeVar = "CLI_TEST_FAKE_SERVE"
 
 func TestMain(m *testing.M) {
 	if mode := os.Getenv(fakeServeVar); mode != "" {
-		os.Exit(Main(os.Args[1:], os.Environ(), os.Stdout, os.Stderr, App{Serve: fakeServe(mode)}))
+		os.Exit(runAsProgram(App{Serve: fakeServe(mode)}))
 	}
 	if os.Getenv(asProgramVar) != "" {
 		os.Unsetenv(asProgramVar)
-		os.Exit(Main(os.Args[1:], os.Environ(), os.Stdout, os.Stderr, App{}))
+		os.Exit(runAsProgram(App{}))
 	}
 	// The jobs in these tests are shell scripts that use sh, sleep and timeout.
 	os.Setenv("PATH", os.Getenv("PATH")+":/usr/bin:/bin")
+	// With the race detector, each process that a test starts would otherwise sleep for a second before it exits.
+	os.Setenv("GORACE", "atexit_sleep_ms=0 "+os.Getenv("GORACE"))
 	testenv.RestoreIgnoredSignals()
 	cobra.EnableCommandSorting = false // as Main does
 	testenv.SetDefaultParallelism(10)
@@ -43,6 +46,14 @@ func TestMain(m *testing.M) {
 
 // asProgramVar makes the test binary act as the sidelock program.
 const asProgramVar = "CLI_TEST_AS_PROGRAM"
+
+// runAsProgram is like [Main], but does not give up on a sidecar or a reader that is merely slow.
+func runAsProgram(app App) int {
+	host := systemHost()
+	host.timeoutOverride = never
+	host.clientOptions = []client.Option{client.WithRetryTimeout(never)}
+	return runProgram(os.Args[1:], os.Environ(), os.Stdout, os.Stderr, app, host)
+}
 
 // fakeServe returns an App.Serve that implements just enough of the API for dev. Node n2 is the leader.
 func fakeServe(mode string) func(context.Context, config.Serve, *slog.Logger) error {
@@ -90,19 +101,27 @@ type invocationResult struct {
 // full second.
 const testRetryTimeout = 100 * time.Millisecond
 
+// newFakeHost returns a host on which commands wait for as long as a response takes. Tests of the timeouts themselves
+// use [simulate].
 func newFakeHost() hostEnv {
 	return hostEnv{
-		hostname:      func() (string, error) { return "box", nil },
-		isLocalAddr:   func(netip.Addr) bool { return true },
-		outgoingAddr:  func([]string) (netip.Addr, error) { return netip.MustParseAddr("10.1.2.3"), nil },
-		isTerminal:    func(io.Writer) bool { return false },
-		timeZone:      time.UTC,
-		clientOptions: []client.Option{client.WithRetryTimeout(testRetryTimeout)},
+		hostname:        func() (string, error) { return "box", nil },
+		isLocalAddr:     func(netip.Addr) bool { return true },
+		outgoingAddr:    func([]string) (netip.Addr, error) { return netip.MustParseAddr("10.1.2.3"), nil },
+		isTerminal:      func(io.Writer) bool { return false },
+		timeZone:        time.UTC,
+		clientOptions:   []client.Option{client.WithRetryTimeout(testRetryTimeout)},
+		timeoutOverride: never,
 	}
 }
 
 // invoke runs the command line in this process, on a fake host.
 func invoke(t *testing.T, env []string, args ...string) invocationResult {
+	t.Helper()
+	return invokeOnHost(t, newFakeHost(), env, args...)
+}
+
+func invokeOnHost(t *testing.T, host hostEnv, env []string, args ...string) invocationResult {
 	t.Helper()
 	var out invocationResult
 	var stdout, stderr bytes.Buffer
@@ -112,7 +131,7 @@ func invoke(t *testing.T, env []string, args ...string) invocationResult {
 			return nil
 		}},
 		env:    newEnvironment(append([]string{"HOME=/h"}, env...)),
-		host:   newFakeHost(),
+		host:   host,
 		stdout: &stdout, stderr: &stderr, shutdownSignals: make(chan os.Signal),
 		exit: func(code int) { t.Errorf("unexpected call to exit(%d)", code) },
 	}
@@ -150,8 +169,24 @@ func writeConfigFile(t *testing.T, content string) string {
 	return path
 }
 
-// testTimeout bounds how long a test waits when something is broken.
-const testTimeout = 20 * time.Second
+const (
+	// testTimeout bounds how long a test waits when something is broken.
+	testTimeout = testenv.Timeout
+	// never is a timeout that does not expire during a test.
+	never = time.Hour
+)
+
+// freeBasePort returns a --base-port with which the ports of three nodes are free. They are below the ephemeral range,
+// so the kernel does not give them to another program before the test uses them.
+func freeBasePort(t *testing.T) (base int) {
+	t.Helper()
+	testenv.Eventually(t, "free ports", func() bool {
+		base = 10_000 + rand.IntN(20_000)
+		_, err := allocateDevPorts(base, 3)
+		return err == nil
+	})
+	return base
+}
 
 func newVoter(name string) api.Member {
 	return api.Member{MemberRef: api.MemberRef{Name: name}, Role: "voter"}

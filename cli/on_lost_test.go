@@ -15,7 +15,7 @@ import (
 func TestRun_LockLost_OnLostFinishesBeforeRelease(t *testing.T) {
 	t.Parallel()
 	stopped := t.TempDir() + "/stopped"
-	s, p, h, _ := runNightly(t, longTTL, longTTL,
+	s, p, h := runNightly(t,
 		append([]string{"--on-lost", "sleep 0.5; echo $$ >" + stopped}, shellArgs("exec sleep 1000")...)...)
 	h.send(`{"event":"lost","reason":"force_released"}`)
 	d := s.nextRelease(t)
@@ -28,11 +28,12 @@ func TestRun_LockLost_OnLostFinishesBeforeRelease(t *testing.T) {
 
 func TestRun_OnLostHangs_IsKilled(t *testing.T) {
 	t.Parallel()
-	_, p, h, _ := runNightly(t, 2*time.Second, 2*time.Second,
-		append([]string{"--on-lost", "sleep 1000 & wait"}, shellArgs("exec sleep 1000")...)...)
+	_, p, h := runNightly(t,
+		append([]string{"--on-lost", "sleep 1000 & wait"}, killAfterArgs(100*time.Millisecond, "exec sleep 1000")...)...)
 	h.send(`{"event":"lost","reason":"expired"}`)
 	p.wantExit(ExitLockLost)
-	mustContain(t, p.log.String(), "--on-lost was killed after")
+	// On a busy machine, the time may be up before the hook has started.
+	p.log.await(t, `--on-lost (was killed after 100ms|could not be started \(context deadline exceeded)`)
 }
 
 func TestRun_CommandIsStopped_RunsOnLostOnce(t *testing.T) {
@@ -78,7 +79,7 @@ func TestRun_CommandIsStopped_RunsOnLostOnce(t *testing.T) {
 func TestRun_OnLostFails_LetsLockExpire(t *testing.T) {
 	t.Parallel()
 	for hook, want := range map[string]string{"exit 3": "exit code 3", "/no/such/program": "exit code 127", "kill -9 0": "killed by a signal"} {
-		s, p, _, _ := runNightly(t, longTTL, longTTL,
+		s, p, _ := runNightly(t,
 			append([]string{"--on-lost", hook}, shellArgs("trap 'exit 0' TERM; echo ready; while :; do sleep 0.1; done")...)...)
 		p.out.await(t, "ready")
 		p.signal(syscall.SIGTERM)
@@ -93,7 +94,7 @@ func TestRun_OnLostFails_LetsLockExpire(t *testing.T) {
 
 func TestRun_OnLostFailsAfterForceRelease_DoesNotRelease(t *testing.T) {
 	t.Parallel()
-	s, p, h, _ := runNightly(t, longTTL, longTTL, append([]string{"--on-lost", "exit 1"}, shellArgs("exec sleep 1000")...)...)
+	s, p, h := runNightly(t, append([]string{"--on-lost", "exit 1"}, shellArgs("exec sleep 1000")...)...)
 	h.send(`{"event":"lost","reason":"force_released"}`)
 	p.wantExit(ExitLockLost)
 	mustContain(t, p.log.String(), "--on-lost failed with exit code 1")
@@ -137,12 +138,12 @@ func TestRunOncePer_Advice_IsPrintedOnlyWhereJobRuns(t *testing.T) {
 	p := startSidelock(t, s, args...)
 	s.nextStream(t).send(`{"code":"round_done","title":"Round is done","status":409}`)
 	p.wantExit(0)
-	if p.log.String() != "" {
+	if p.messages() != "" {
 		t.Errorf("a machine that skipped the round said %q", p.log)
 	}
 
 	p = startSidelock(t, s, args...)
-	s.nextStream(t).grantLock(17, 5*time.Minute, 5*time.Minute)
+	s.nextStream(t).grantLock(17, longTTL, longTTL)
 	close(s.nextRelease(t).proceed)
 	p.wantExit(0)
 	mustContain(t, p.log.String(), "--on-lost", "schedulers disagree")

@@ -46,11 +46,7 @@ const (
 // invokeOn runs a command against a fake sidecar and checks its exit code.
 func invokeOn(t *testing.T, s *fakeSidecar, code int, args ...string) invocationResult {
 	t.Helper()
-	out := invoke(t, []string{"SIDELOCK_SERVER=" + s.URL}, args...)
-	if out.code != code {
-		t.Fatalf("%v: exit code %d, want %d\n%s%s", args, out.code, code, out.stdout, out.stderr)
-	}
-	return out
+	return s.start(t, args...)(code)
 }
 
 // wantText compares got with want, ignoring the tabs that indent the lines of want.
@@ -226,7 +222,7 @@ func TestIsTerminal_DevNull_IsFalse(t *testing.T) {
 
 func TestProgress_NewFailureKind_IsReported(t *testing.T) {
 	var log strings.Builder
-	m := newProgressReporter(&invocation{stderr: &log, commandPath: "run"}, nil)
+	m := newProgressReporter(&invocation{stderr: &log, commandPath: "run", host: newFakeHost()}, nil)
 	refusal := func(code string) error { return &client.Error{Code: code} }
 	dial := &net.OpError{Op: "dial", Err: syscall.ECONNREFUSED}
 	for i := range 10 {
@@ -320,68 +316,68 @@ func TestCommand_SidecarDown_ExitsWithOne(t *testing.T) {
 
 // The client's usual timeout of 10 s is too long for interactive use.
 func TestCommand_SidecarHangs_FailsFast(t *testing.T) {
-	t.Parallel()
-	l, err := net.Listen("tcp", "127.0.0.1:0") // the kernel accepts connections, but nothing responds
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { l.Close() })
 	for _, command := range []string{
 		"status", "status --ready", "members", "show x", "show x --output json", "locks --output json", "elections",
 		"release x --force", "release x --force --token 1 --message stuck", "remove n1",
 	} {
 		t.Run(command, func(t *testing.T) {
-			t.Parallel()
-			began := time.Now()
-			out := invoke(t, nil, strings.Fields(command+" --server "+l.Addr().String())...)
-			mustContain(t, out.stderr, l.Addr().String()+" is not responding: it is paused")
-			if took := time.Since(began); out.code != ExitFailed || took > 3*localReadTimeout {
-				t.Errorf("exit code %d after %s", out.code, took)
-			}
+			simulate(t, func(t *testing.T, s *fakeSidecar) {
+				s.onDelayed("GET /v1/cluster", nil, "")
+				began := time.Now()
+				out := invokeOn(t, s, ExitFailed, strings.Fields(command)...)
+				mustContain(t, out.stderr, s.URL+" is not responding: it is paused")
+				if took := time.Since(began); took != localReadTimeout {
+					t.Errorf("failed after %s, want %s", took, localReadTimeout)
+				}
+			})
 		})
 	}
 }
 
 // Without quorum, an operator still wants to see the last known state.
 func TestShow_NoQuorum_PrintsLocalState(t *testing.T) {
-	t.Parallel()
-	s := newFakeSidecar(t)
-	for path, local := range map[string]string{
-		"/v1/locks/nightly": nightlyHeld, "/v1/locks/nightly/history": nightlyHistory,
-		"/v1/elections/nightly/history": bossHistory,
-	} {
-		s.onDelayed("GET "+path, nil, "")
-		s.on("GET "+path+"?consistency=local", 200, local)
-	}
-	s.on("GET /v1/cluster", 200, strings.Replace(clusterJSON("null", "-1"), healthyJSON,
-		`{"state":"unavailable","message":"unavailable: no majority","available":false,"causes":[],"notes":[]}`, 1))
-	began := time.Now()
-	mustContain(t, invokeOn(t, s, ExitOK, "show", "nightly").stdout, "lock nightly is held, exclusive\n",
-		"web-0", "showing the sidecar's last known state because the cluster is unavailable: unavailable: no majority; run `sidelock status` for details")
-	if took := time.Since(began); took > 3*stableClusterTimeout {
-		t.Errorf("it took %s", took)
-	}
-	s.onDelayed("GET /v1/locks", nil, "")
-	s.onDelayed("GET /v1/elections", nil, "")
-	s.on("GET /v1/locks?consistency=local&page_size=200", 200, `{"locks":[`+nightlyHeld+`],"next":null}`)
-	mustContain(t, invokeOn(t, s, ExitOK, "locks").stdout, "web-0", "showing the sidecar's last known state")
+	simulate(t, func(t *testing.T, s *fakeSidecar) {
+		for path, local := range map[string]string{
+			"/v1/locks/nightly": nightlyHeld, "/v1/locks/nightly/history": nightlyHistory,
+			"/v1/elections/nightly/history": bossHistory,
+		} {
+			s.onDelayed("GET "+path, nil, "")
+			s.on("GET "+path+"?consistency=local", 200, local)
+		}
+		s.on("GET /v1/cluster", 200, strings.Replace(clusterJSON("null", "-1"), healthyJSON,
+			`{"state":"unavailable","message":"unavailable: no majority","available":false,"causes":[],"notes":[]}`, 1))
+		began := time.Now()
+		mustContain(t, invokeOn(t, s, ExitOK, "show", "nightly").stdout, "lock nightly is held, exclusive\n",
+			"web-0", "showing the sidecar's last known state because the cluster is unavailable: "+
+				"unavailable: no majority; run `sidelock status` for details")
+		if took := time.Since(began); took > 3*stableClusterTimeout {
+			t.Errorf("it took %s", took)
+		}
+		s.onDelayed("GET /v1/locks", nil, "")
+		s.onDelayed("GET /v1/elections", nil, "")
+		s.on("GET /v1/locks?consistency=local&page_size=200", 200, `{"locks":[`+nightlyHeld+`],"next":null}`)
+		mustContain(t, invokeOn(t, s, ExitOK, "locks").stdout, "web-0", "showing the sidecar's last known state")
 
-	// A proxy has no local state.
-	s.on("GET /v1/elections?consistency=local&page_size=200", 503, `{"code":"not_ready","title":"Not ready yet","status":503}`)
-	if got, want := invokeOn(t, s, ExitFailed, "elections").stderr,
-		"sidelock elections: GET /v1/elections: Not ready yet (not_ready); `sidelock status` shows what is wrong with the cluster\n"; got != want {
-		t.Errorf("got %q, want %q", got, want)
-	}
+		// A proxy has no local state.
+		s.on("GET /v1/elections?consistency=local&page_size=200", 503,
+			`{"code":"not_ready","title":"Not ready yet","status":503}`)
+		want := "sidelock elections: GET /v1/elections: Not ready yet (not_ready); " +
+			"`sidelock status` shows what is wrong with the cluster\n"
+		if got := invokeOn(t, s, ExitFailed, "elections").stderr; got != want {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	})
 }
 
 // A new or slow Raft leader is worth waiting for.
 func TestShow_SlowHealthyCluster_WaitsForLinearizableRead(t *testing.T) {
-	t.Parallel()
-	s := newFakeSidecar(t)
-	s.on("GET /v1/locks/nightly", 200, nightlyHeld)
-	s.onDelayed("GET /v1/locks/nightly/history", time.After(stableClusterTimeout), nightlyHistory)
-	s.on("GET /v1/cluster", 200, clusterJSON("null", "1"))
-	mustContain(t, invokeOn(t, s, ExitOK, "show", "nightly").stdout, "lock nightly is held, exclusive\n")
+	simulate(t, func(t *testing.T, s *fakeSidecar) {
+		s.on("GET /v1/locks/nightly", 200, nightlyHeld)
+		s.onDelayed("GET /v1/locks/nightly/history", time.After(3*stableClusterTimeout), nightlyHistory)
+		s.on("GET /v1/cluster", 200, clusterJSON("null", "1"))
+		mustContain(t, invokeOn(t, s, ExitOK, "show", "nightly").stdout, "lock nightly is held, exclusive\n")
+		mustNotContain(t, strings.Join(s.requests(), "\n"), "consistency=local")
+	})
 }
 
 // wantDetail checks the last column of a history row.

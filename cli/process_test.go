@@ -12,6 +12,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/sidelock/sidelock/test/support/testenv"
 )
 
 // testProcess is a sidelock command running as a separate process.
@@ -24,7 +26,6 @@ type testProcess struct {
 	alive    *os.File      // read end of fifo; opened before any writer so that EOF is not missed
 	jobPID   int           // the program's PID if a shell started it, in which case cmd is the shell
 	dead     chan struct{} // closed when all processes of a shellArgs command have exited
-	deadAt   time.Time     // when dead was closed
 }
 
 // startSidelock runs the program against a fake sidecar.
@@ -71,17 +72,53 @@ func startSidelockWith(t *testing.T, cmd *exec.Cmd, s *fakeSidecar, args ...stri
 	}()
 	t.Cleanup(func() {
 		_ = cmd.Process.Kill()
-		<-p.exited
-		for _, m := range pidLine.FindAllStringSubmatch(p.out.String(), -1) { // kill what a failed test left behind
+		// Kill what the test left behind. It would keep the output open, and cmd.Wait would not return.
+		for _, m := range pidLine.FindAllStringSubmatch(p.out.String(), -1) {
 			if group, err := strconv.Atoi(m[1]); err == nil {
 				_ = syscall.Kill(-group, syscall.SIGKILL)
 			}
 		}
+		<-p.exited
 	})
 	return p
 }
 
 var pidLine = regexp.MustCompile(`pid (\d+)\n`)
+
+// slowSidecarLine matches the lines with which the program reports that its sidecar was slow to respond.
+var slowSidecarLine = regexp.MustCompile(`.*(request timed out|no response received in time|renewed again).*\n`)
+
+// messages returns the program's log without the lines about a slow sidecar, which a busy machine may cause.
+func (p *testProcess) messages() string {
+	if testenv.Timing() {
+		return p.log.String()
+	}
+	return slowSidecarLine.ReplaceAllString(p.log.String(), "")
+}
+
+// retryIfSlow runs a scenario in which something has to happen before a timer of the program expires, which a busy
+// machine cannot promise. The scenario allows the given window for that, and returns an error if it missed the window.
+// It is then repeated with a window twice as long, except with -timing. Any other failure must be reported through t.
+func retryIfSlow(t *testing.T, scenario func(window time.Duration) error) {
+	t.Helper()
+	for window := time.Second; ; window *= 2 {
+		err := scenario(window)
+		if err == nil {
+			return
+		}
+		if testenv.Timing() || window > testTimeout/2 {
+			t.Fatalf("with a window of %s: %v", window, err)
+		}
+		t.Logf("repeating after a missed window of %s: %v", window, err)
+	}
+}
+
+// happensBefore polls cond until the deadline, and reports whether it was true before then.
+func happensBefore(t *testing.T, deadline time.Time, cond func() bool) bool {
+	t.Helper()
+	testenv.Eventually(t, "a condition or its deadline", func() bool { return cond() || time.Now().After(deadline) })
+	return time.Now().Before(deadline)
+}
 
 // programPID returns the PID of sidelock itself.
 func (p *testProcess) programPID() int {
@@ -133,7 +170,6 @@ func (p *testProcess) watchCommand() {
 		if _, err := io.Copy(io.Discard, p.alive); err != nil {
 			return // the test has finished
 		}
-		p.deadAt = time.Now()
 		close(p.dead)
 	}()
 }

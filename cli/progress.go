@@ -41,7 +41,7 @@ type failureKind struct {
 func newProgressReporter(c *invocation, giveUp context.CancelCauseFunc) *progressReporter {
 	return &progressReporter{
 		invocation:     c,
-		out:            newAsyncWriter(c.stderr, maxPendingLogLines, func(int) {}),
+		out:            c.newAsyncWriter(c.stderr, maxPendingLogLines, func(int) {}),
 		start:          time.Now(),
 		abortCommand:   giveUp,
 		sidecarTimeout: sidecarWaitTimeout,

@@ -30,30 +30,29 @@ func TestRound_DoneButNotVerified_IsNotReportedAsDone(t *testing.T) {
 }
 
 func TestRunOncePer_Conflict_SendsScheduleAndFails(t *testing.T) {
-	t.Parallel()
-	s := newFakeSidecar(t)
-	p := startSidelock(t, s, "run", "nightly", "--once-per", "CRON_TZ=UTC @daily", "--rerun",
-		"--previous-schedule", "CRON_TZ=Asia/Tokyo @weekly", "--", "sh", "-c", ":")
-	h := s.nextStream(t)
-	for name, want := range map[string]string{"schedule": "CRON_TZ=UTC 0 0 * * *", "retry_window": "5m0s", "rerun": "true",
-		"previous_schedule": "CRON_TZ=Asia/Tokyo 0 0 * * 0"} {
-		if got := h.form.Get(name); got != want {
-			t.Errorf("%s is %q, want %q", name, got, want)
+	simulate(t, func(t *testing.T, s *fakeSidecar) {
+		time.Sleep(3 * time.Hour) // the fake clock starts at midnight
+		wantExit := s.start(t, "run", "nightly", "--once-per", "CRON_TZ=UTC @daily", "--rerun",
+			"--previous-schedule", "CRON_TZ=Asia/Tokyo @weekly", "--", "sh", "-c", ":")
+		h := s.nextStream(t)
+		for name, want := range map[string]string{"schedule": "CRON_TZ=UTC 0 0 * * *", "retry_window": "5m0s",
+			"rerun": "true", "previous_schedule": "CRON_TZ=Asia/Tokyo 0 0 * * 0"} {
+			if got := h.form.Get(name); got != want {
+				t.Errorf("%s is %q, want %q", name, got, want)
+			}
 		}
-	}
-	delay, _ := time.ParseDuration(h.form.Get("start_delay"))
-	next, _ := time.ParseDuration(h.form.Get("next_run_in"))
-	if (delay + next).Round(time.Minute) != 24*time.Hour {
-		t.Errorf("start_delay is %v and next_run_in is %v", delay, next)
-	}
-	h.send(`{"code":"round_conflict","title":"Round conflict","status":422}`)
-	p.wantExit(ExitRoundConflict)
-	mustContain(t, p.log.String(), "was not run")
+		delay, _ := time.ParseDuration(h.form.Get("start_delay"))
+		next, _ := time.ParseDuration(h.form.Get("next_run_in"))
+		if delay.Round(time.Hour) != 3*time.Hour || next.Round(time.Hour) != 21*time.Hour {
+			t.Errorf("start_delay is %v and next_run_in is %v", delay, next)
+		}
+		h.send(`{"code":"round_conflict","title":"Round conflict","status":422}`)
+		mustContain(t, wantExit(ExitRoundConflict).stderr, "was not run")
+	})
 }
 
 // The message about a conflict tells the user to pass the stored schedule as --previous-schedule.
 func TestValidateSchedules_StoredSchedule_IsAcceptedAsPrevious(t *testing.T) {
-	t.Parallel()
 	longest := "CRON_TZ=America/Argentina/ComodRivadavia"
 	for _, field := range cronFields[:weekdayField] {
 		var set uint64
@@ -66,9 +65,8 @@ func TestValidateSchedules_StoredSchedule_IsAcceptedAsPrevious(t *testing.T) {
 	}
 	longest += " 0-1,3-4,6"
 	for _, stored := range []string{longest, "CRON_TZ=+0100/+0200 0 3 * * *", "CRON_TZ=-0330/-0230 0 3 * * *"} {
-		s := newFakeSidecar(t)
-		startSidelock(t, s, "run", "nightly", "--once-per", longest, "--previous-schedule", stored, "--", "true")
-		if form := s.nextStream(t).form; form.Get("schedule") != longest || form.Get("previous_schedule") != stored {
+		form := requestOfRun(t, "--once-per", longest, "--previous-schedule", stored)
+		if form.Get("schedule") != longest || form.Get("previous_schedule") != stored {
 			t.Errorf("%s: sent %v", stored, form)
 		}
 	}

@@ -3,6 +3,8 @@ package cli
 import (
 	"errors"
 	"fmt"
+	"net/url"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -56,7 +58,8 @@ func TestOwnerHost_StripsPID(t *testing.T) {
 
 func TestProgress_RoundWaitsForQuorum_ReportsOnce(t *testing.T) {
 	log := newOutputBuffer()
-	m := newProgressReporter(&invocation{commandPath: "sidelock run", stderr: log}, func(error) { t.Error("given up") })
+	m := newProgressReporter(&invocation{commandPath: "sidelock run", stderr: log, host: newFakeHost()},
+		func(error) { t.Error("given up") })
 	m.sidecarTimeout = time.Hour
 	m.setWaitDeadline("02:59")
 	for range 3 {
@@ -96,13 +99,24 @@ func TestRunOncePer_Granted_SendsRoundAndExitCode(t *testing.T) {
 	}
 }
 
+// requestOfRun returns the parameters with which `sidelock run nightly` requests its lock. It runs the command on a
+// fake clock, because a command that starts just before its next round gives up within a second.
+func requestOfRun(t *testing.T, flags ...string) (form url.Values) {
+	t.Helper()
+	simulate(t, func(t *testing.T, s *fakeSidecar) {
+		wantExit := s.start(t, slices.Concat([]string{"run", "nightly"}, flags, []string{"--", "true"})...)
+		h := s.nextStream(t)
+		form = h.form
+		h.send(`{"code":"round_done","title":"Round is done","status":409}`)
+		wantExit(ExitOK)
+	})
+	return form
+}
+
 // The job must survive a restart of its sidecar.
 func TestRunOncePer_NoTTLFlag_UsesLongTTL(t *testing.T) {
-	t.Parallel()
-	s := newFakeSidecar(t)
 	for flags, want := range map[string]string{"0 0 * * *": "5m0s", "*/20 * * * *": "2m0s", "* * * * *": "15s"} {
-		startSidelock(t, s, "run", "nightly", "--once-per", flags, "--", "sh", "-c", ":")
-		if got := s.nextStream(t).form.Get("ttl"); got != want {
+		if got := requestOfRun(t, "--once-per", flags).Get("ttl"); got != want {
 			t.Errorf("--once-per %s: TTL %s, want %s", flags, got, want)
 		}
 	}
@@ -119,7 +133,7 @@ func TestRunOncePer_DoneByAnother_IsSilentUnlessVerbose(t *testing.T) {
 		if verbose {
 			want = "sidelock run: nightly: " + h.form.Get("round") + " is done\n"
 		}
-		if p.log.String() != want || p.out.String() != "" {
+		if p.messages() != want || p.out.String() != "" {
 			t.Errorf("got %q, want %q; output %q", p.log, want, p.out)
 		}
 	}
@@ -151,7 +165,7 @@ func TestRunOncePer_LostWhileJobRuns_OmitsExitCode(t *testing.T) {
 	s := newFakeSidecar(t)
 	p := startSidelock(t, s, oncePerArgs("--", "sh", "-c", "trap 'exit 0' TERM; echo ready; while :; do sleep 0.1; done")...)
 	h := s.nextStream(t)
-	h.grantLock(17, 5*time.Minute, 5*time.Minute)
+	h.grantLock(17, longTTL, longTTL)
 	p.out.await(t, "ready")
 	h.send(`{"event":"lost","reason":"force_released","message":"stuck"}`)
 	d := s.nextRelease(t)
@@ -166,7 +180,7 @@ func TestRunOncePer_SignalDuringOutage_CancelsRelease(t *testing.T) {
 	t.Parallel()
 	s := newFakeSidecar(t)
 	p := startSidelock(t, s, oncePerArgs("--", "sh", "-c", "exit 0")...)
-	s.nextStream(t).grantLock(17, 5*time.Minute, 5*time.Minute)
+	s.nextStream(t).grantLock(17, longTTL, longTTL)
 	s.nextRelease(t) // never gets a response
 	p.signal(syscall.SIGTERM)
 	p.wantExit(0)
@@ -177,7 +191,7 @@ func TestRunOncePer_StoppedDuringOutage_ExitsAfterOneSignal(t *testing.T) {
 	t.Parallel()
 	s := newFakeSidecar(t)
 	p := startSidelock(t, s, oncePerArgs("--", "sh", "-c", "echo ready; exec sleep 1000")...)
-	s.nextStream(t).grantLock(17, 5*time.Minute, 5*time.Minute)
+	s.nextStream(t).grantLock(17, longTTL, longTTL)
 	p.out.await(t, "ready")
 	p.signal(syscall.SIGTERM)
 	s.nextRelease(t) // never gets a response
@@ -202,7 +216,7 @@ func TestRunOncePer_WorkIsStopped_RoundFails(t *testing.T) {
 			t.Parallel()
 			s := newFakeSidecar(t)
 			p := startSidelock(t, s, oncePerArgs(c.flag, "--", "sh", "-c", "trap 'exit 0' HUP TERM; echo ready; while :; do sleep 0.1; done")...)
-			s.nextStream(t).grantLock(17, 5*time.Minute, 5*time.Minute)
+			s.nextStream(t).grantLock(17, longTTL, longTTL)
 			if c.signal != 0 {
 				p.out.await(t, "ready")
 				p.signal(c.signal)

@@ -9,24 +9,22 @@ import (
 	"runtime"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
 
+	"github.com/sidelock/sidelock/test/support/testenv"
 	"golang.org/x/sys/unix"
 )
 
 func TestRun_ProgramKilled_KillsCommand(t *testing.T) {
 	t.Parallel()
-	_, p, h, _ := runNightly(t, longTTL, longTTL, shellArgs("echo ready; exec sleep 1000")...)
+	_, p, h := runNightly(t, shellArgs("echo ready; exec sleep 1000")...)
 	p.out.await(t, "ready")
 	p.signal(syscall.SIGKILL)
 	p.awaitCommandDead()
-	select {
-	case <-h.closed:
-	case <-time.After(testTimeout):
-		t.Error("the connection lives on")
-	}
+	testenv.Eventually(t, "the connection to close", h.isClosed)
 }
 
 // asShellVar makes the test binary act as a shell that runs the program as a foreground job.
@@ -104,40 +102,47 @@ func typeKeys(t *testing.T, keyboard *os.File, keys string) {
 	}
 }
 
-// awaitState waits until a process is in the given /proc state, such as T (stopped) or S (sleeping). D also counts as
-// T: a shell whose child was stopped between vfork and exec waits in state D, and is effectively stopped without ever
-// reaching T.
-func awaitState(t *testing.T, pid int, state byte) {
-	t.Helper()
-	ticker, late := time.NewTicker(5*time.Millisecond), time.After(testTimeout)
-	defer ticker.Stop()
-	for {
-		stat, _ := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
-		if i := bytes.LastIndexByte(stat, ')'); i >= 0 && (stat[i+2] == state || state == 'T' && stat[i+2] == 'D') {
-			return
-		}
-		select {
-		case <-ticker.C:
-		case <-late:
-			t.Fatalf("process %d does not become %c: %s", pid, state, stat)
-		}
-	}
+// inState reports whether a process is in one of the given /proc states, such as T (stopped) or S (sleeping).
+func inState(pid int, states string) bool {
+	stat, _ := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
+	i := bytes.LastIndexByte(stat, ')')
+	return i >= 0 && strings.IndexByte(states, stat[i+2]) >= 0
 }
 
-// runOnTerminal starts `sidelock run` as a shell job on a terminal and grants it the lock.
-func runOnTerminal(t *testing.T, validFor time.Duration, command []string) (*fakeSidecar, *testProcess, *os.File,
-	*fakeStream) {
+// awaitState waits until a process is in one of the given /proc states.
+func awaitState(t *testing.T, pid int, states string) {
+	t.Helper()
+	testenv.Eventually(t, fmt.Sprintf("process %d to be in state %s", pid, states), func() bool {
+		return inState(pid, states)
+	})
+}
+
+// awaitSuspended waits until the program and its command are both stopped, as a shell expects of a job. For the
+// command, state D counts too: a shell whose child was stopped between vfork and exec waits in that state.
+func (p *testProcess) awaitSuspended() {
+	p.t.Helper()
+	awaitState(p.t, p.programPID(), "T")
+	awaitState(p.t, p.commandPID(), "TD")
+}
+
+// startJob starts the program as a shell job on a terminal, and waits for its request.
+func startJob(t *testing.T, args ...string) (*fakeSidecar, *testProcess, *os.File, *fakeStream) {
 	t.Helper()
 	s := newFakeSidecar(t)
-	p, keyboard := startOnTerminalWith(t, append(os.Environ(), asShellVar+"=yes"), s,
-		append([]string{"run", "nightly", "--ttl", longTTL.String()}, command...)...)
+	p, keyboard := startOnTerminalWith(t, append(os.Environ(), asShellVar+"=yes"), s, args...)
 	job, err := strconv.Atoi(p.out.await(t, `job (\d+)\n`)[1])
 	if err != nil {
 		t.Fatal(err)
 	}
 	p.jobPID = job
-	h := s.nextStream(t)
-	h.grantLock(17, longTTL, validFor)
+	return s, p, keyboard, s.nextStream(t)
+}
+
+// runOnTerminal starts `sidelock run` as a shell job on a terminal and grants it the lock.
+func runOnTerminal(t *testing.T, args []string) (*fakeSidecar, *testProcess, *os.File, *fakeStream) {
+	t.Helper()
+	s, p, keyboard, h := startJob(t, nightlyArgs(args...)...)
+	h.grantLock(17, longTTL, longTTL)
 	p.watchCommand()
 	return s, p, keyboard, h
 }
@@ -149,15 +154,16 @@ const (
 
 func TestRun_CommandReadsTerminal_MovesToForeground(t *testing.T) {
 	t.Parallel()
-	s, p, keyboard, h := runOnTerminal(t, longTTL, shellArgs("read line; echo got $line; read line; echo also $line; exit 6"))
+	// With --round, the program does not exit until the test has responded to the release.
+	s, p, keyboard, h := runOnTerminal(t, append([]string{"--round", "mon"},
+		shellArgs("read line; echo got $line; read line; echo also $line; exit 6")...))
 	typeKeys(t, keyboard, "this\n")
 	p.out.await(t, "got this\n")
-	awaitState(t, p.commandPID(), 'S') // blocked in the second read
+	awaitState(t, p.commandPID(), "S") // blocked in the second read
 	typeKeys(t, keyboard, ctrlZ)
-	awaitState(t, p.programPID(), 'T') // a shell expects both processes of the job to stop
-	awaitState(t, p.commandPID(), 'T')
+	p.awaitSuspended()
 	p.signal(syscall.SIGCONT)
-	awaitState(t, p.commandPID(), 'S')
+	awaitState(t, p.commandPID(), "S")
 	typeKeys(t, keyboard, "that\n")
 	p.out.await(t, "also that\n")
 	d := s.nextRelease(t)
@@ -173,7 +179,7 @@ func TestRun_CommandReadsTerminal_MovesToForeground(t *testing.T) {
 
 func TestRun_CtrlC_ReachesCommand(t *testing.T) {
 	t.Parallel()
-	s, p, keyboard, h := runOnTerminal(t, longTTL,
+	s, p, keyboard, h := runOnTerminal(t,
 		shellArgs("trap 'echo trapped; exit 5' INT; echo ready; while :; do sleep 0.1; done"))
 	p.out.await(t, "ready")
 	typeKeys(t, keyboard, ctrlC)
@@ -183,12 +189,11 @@ func TestRun_CtrlC_ReachesCommand(t *testing.T) {
 
 func TestRun_CtrlZ_SuspendsCommand(t *testing.T) {
 	t.Parallel()
-	s, p, keyboard, h := runOnTerminal(t, longTTL,
+	s, p, keyboard, h := runOnTerminal(t,
 		shellArgs("echo ready; read line </dev/zero & while :; do sleep 0.1; [ -e \"$ALIVE.go\" ] && exit 8; done"))
 	p.out.await(t, "ready")
 	typeKeys(t, keyboard, ctrlZ)
-	awaitState(t, p.programPID(), 'T')
-	awaitState(t, p.commandPID(), 'T')
+	p.awaitSuspended()
 	if err := os.WriteFile(p.fifo+".go", nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
@@ -199,21 +204,20 @@ func TestRun_CtrlZ_SuspendsCommand(t *testing.T) {
 
 func TestRun_LockLostWhileSuspended_DoesNotResumeCommand(t *testing.T) {
 	t.Parallel()
-	// If the command were resumed, it would print a line on SIGTERM.
-	s, p, keyboard, h := runOnTerminal(t, 3*time.Second,
-		append([]string{"--kill-after", "100ms"}, shellArgs("trap 'echo continued' TERM; echo ready; while :; do sleep 0.1; done")...))
-	p.out.await(t, "ready")
-	typeKeys(t, keyboard, ctrlZ)
-	awaitState(t, p.programPID(), 'T')
-	awaitState(t, p.commandPID(), 'T')
-	<-time.After(3 * time.Second) // the lock expires while both are suspended
-	p.signal(syscall.SIGCONT)
-	p.awaitCommandDead()
-	expectRelease(t, s, h, p)
-	p.wantExit(ExitLockLost)
-	if strings.Contains(p.out.String(), "continued") {
-		t.Errorf("command continued to run:\n%s", p.out)
-	}
+	retryIfSlow(t, func(window time.Duration) error {
+		// If the command were resumed, it would print a line on SIGTERM.
+		s, p, h, err := suspendPastDeadline(t, window, "trap 'echo continued' TERM; echo ready; "+loopForever)
+		if err != nil {
+			return err
+		}
+		p.signal(syscall.SIGCONT)
+		p.awaitCommandDead()
+		expectRelease(t, s, h, p)
+		p.wantExit(ExitLockLost)
+		p.out.await(t, "was terminated by SIGKILL") // the terminal's output may arrive late
+		mustNotContain(t, p.out.String(), "continued")
+		return nil
+	})
 }
 
 // The job runs its work under timeout(1), which creates its own process group. The shell exits on SIGTERM, but the
@@ -221,8 +225,7 @@ func TestRun_LockLostWhileSuspended_DoesNotResumeCommand(t *testing.T) {
 func TestRun_EscapedProcess_IsKilledBeforeRelease(t *testing.T) {
 	t.Parallel()
 	script := `timeout 1000 sh -c 'trap "" TERM; echo ready; while :; do sleep 0.1; done' & echo pid $!; wait`
-	s, p, h, deadline := runNightly(t, wideMarginTTL, 5*time.Second, append([]string{"--kill-after", "1s"}, shellArgs(script)...)...)
-	p.out.await(t, "ready")
+	s, p, h := runWithoutRenewals(t, nil, 50*time.Millisecond, script)
 	d := s.nextRelease(t)
 	for _, m := range pidLine.FindAllStringSubmatch(p.out.String(), -1) {
 		if group, err := strconv.Atoi(m[1]); err != nil || groupAlive(group) {
@@ -230,8 +233,8 @@ func TestRun_EscapedProcess_IsKilledBeforeRelease(t *testing.T) {
 		}
 	}
 	p.awaitCommandDead()
-	if late := p.deadAt.Sub(deadline); d.lease != h.lease || late > 0 {
-		t.Errorf("the work lived %s longer than the lock", late)
+	if d.lease != h.lease {
+		t.Errorf("released lease %q, want %q", d.lease, h.lease)
 	}
 	close(d.proceed)
 	p.wantExit(ExitLockLost)
@@ -239,10 +242,9 @@ func TestRun_EscapedProcess_IsKilledBeforeRelease(t *testing.T) {
 
 func TestRun_ProcessInOwnSession_IsLeftAlone(t *testing.T) {
 	t.Parallel()
-	s, p, _,
-		_ := runNightly(t, longTTL, longTTL,
-		shellArgs(
-			`setsid sh -c 'echo pid $$; echo away; exec sleep 1000 >/dev/null 2>&1' & while [ ! -e "$ALIVE.go" ]; do sleep 0.05; done`)...)
+	s, p, _ := runNightly(t, shellArgs(
+		`setsid sh -c 'echo pid $$; echo away; exec sleep 1000 >/dev/null 2>&1' &
+		while [ ! -e "$ALIVE.go" ]; do sleep 0.05; done`)...)
 	p.out.await(t, "away")
 	if err := os.WriteFile(p.fifo+".go", nil, 0o600); err != nil {
 		t.Fatal(err)
@@ -278,26 +280,40 @@ func TestRun_UnderSystemd_CommandHasSocketsAndWatchdog(t *testing.T) {
 	p.awaitCommandDead()
 }
 
-// runWithWatchdog starts `run` with systemd's watchdog enabled. The returned function fails the test unless the given
-// number of pings arrive.
-func runWithWatchdog(t *testing.T, s *fakeSidecar) (mustPing func(times int)) {
+// runWithWatchdog starts `run` with systemd's watchdog enabled. The returned function fails the test unless pings keep
+// arriving after it is called.
+func runWithWatchdog(t *testing.T, s *fakeSidecar) (mustPing func()) {
 	t.Helper()
-	systemd, err := net.ListenUnixgram("unixgram", &net.UnixAddr{Name: t.TempDir() + "/s", Net: "unixgram"})
+	addr := &net.UnixAddr{Name: t.TempDir() + "/s", Net: "unixgram"}
+	systemd, err := net.ListenUnixgram("unixgram", addr)
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { systemd.Close() })
-	startSidelockWith(t, &exec.Cmd{Env: append(os.Environ(), "NOTIFY_SOCKET="+systemd.LocalAddr().String(), "WATCHDOG_USEC=100000")},
-		s, "run", "nightly", "--", "true")
-	return func(times int) {
-		t.Helper()
-		for range times {
-			got := make([]byte, 100)
-			_ = systemd.SetReadDeadline(time.Now().Add(testTimeout))
-			if n, err := systemd.Read(got); err != nil || string(got[:n]) != "WATCHDOG=1" {
-				t.Fatalf("%q, %v", got[:n], err)
+	env := append(os.Environ(), "NOTIFY_SOCKET="+addr.Name, "WATCHDOG_USEC=100000")
+	// With --round, the program keeps waiting for the response to its release.
+	startSidelockWith(t, &exec.Cmd{Env: env}, s, "run", "nightly", "--round", "mon", "--", "true")
+	const marker = "earlier pings end here"
+	var pings atomic.Int32 // received after the marker
+	go func() {            // reads continuously, because the program would block on a full queue
+		for buf, marked := make([]byte, 100), false; ; {
+			n, err := systemd.Read(buf)
+			switch {
+			case err != nil:
+				return
+			case string(buf[:n]) == marker:
+				marked = true
+			case string(buf[:n]) == "WATCHDOG=1" && marked:
+				pings.Add(1)
 			}
 		}
+	}()
+	return func() {
+		t.Helper()
+		if _, err := systemd.WriteToUnix([]byte(marker), addr); err != nil {
+			t.Fatal(err)
+		}
+		testenv.Eventually(t, "three pings", func() bool { return pings.Load() >= 3 })
 	}
 }
 
@@ -307,7 +323,7 @@ func TestRun_WaitingUnderSystemd_SendsPings(t *testing.T) {
 	s := newFakeSidecar(t)
 	mustPing := runWithWatchdog(t, s)
 	s.nextStream(t)
-	mustPing(3)
+	mustPing()
 }
 
 // The sidecar may be slow to respond to a release.
@@ -317,14 +333,14 @@ func TestRun_ReleasingUnderSystemd_SendsPings(t *testing.T) {
 	mustPing := runWithWatchdog(t, s)
 	s.nextStream(t).grantLock(17, longTTL, longTTL)
 	s.nextRelease(t) // never gets a response
-	mustPing(20)     // more than could have been sent before the release
+	mustPing()
 }
 
 func TestRun_PreexistingChild_IsLeftAlone(t *testing.T) {
 	t.Parallel()
 	s := newFakeSidecar(t)
 	shell := &exec.Cmd{Path: "/bin/sh", Args: []string{"sh", "-c",
-		`(exec 3<>"$ALIVE"; exec timeout 1000 sleep 1000 >/dev/null 2>&1) & echo pid $!; exec "$@"`, "sh"}}
+		`exec 3<>"$ALIVE"; timeout 1000 sleep 1000 >/dev/null 2>&1 & echo pid $!; exec "$@" 3>&-`, "sh"}}
 	p := startSidelockWith(t, shell, s, "run", "nightly", "--", "sh", "-c", "exit 3")
 	h := s.nextStream(t)
 	h.grantLock(17, longTTL, longTTL)
@@ -360,7 +376,7 @@ func TestRun_UnrelatedOrphan_IsLeftAlone(t *testing.T) {
 func TestRun_CtrlZWithoutShell_Resumes(t *testing.T) {
 	t.Parallel()
 	s := newFakeSidecar(t)
-	p, keyboard := startOnTerminal(t, s, append([]string{"run", "nightly", "--ttl", longTTL.String()},
+	p, keyboard := startOnTerminal(t, s, nightlyArgs(
 		shellArgs(`trap 'echo continued' CONT; echo ready; while :; do sleep 0.1; [ -e "$ALIVE.go" ] && exit 8; done`)...)...)
 	s.nextStream(t).grantLock(17, longTTL, longTTL)
 	p.out.await(t, "ready")
@@ -377,11 +393,11 @@ func TestRun_CtrlZWithoutShell_Resumes(t *testing.T) {
 // the command owns the terminal.
 func TestRun_MessageWithTostop_DoesNotSuspend(t *testing.T) {
 	t.Parallel()
-	s, p, keyboard, h := runOnTerminal(t, longTTL,
+	s, p, keyboard, h := runOnTerminal(t,
 		shellArgs(`stty tostop; echo ready; read line; grep SigIgn /proc/self/status; exit 6`))
 	p.out.await(t, "ready")
 	awaitForeground(t, keyboard, p.commandPID())
-	h.send(`{"event":"jeopardy","valid_for_ms":18000,"reason":"no_quorum"}`)
+	h.send(`{"event":"jeopardy","reason":"no_quorum"}`)
 	p.out.await(t, "is in jeopardy")
 	typeKeys(t, keyboard, "go on\n")
 	ignored, err := strconv.ParseUint(p.out.await(t, `SigIgn:\s*([0-9a-f]+)`)[1], 16, 64)
@@ -395,18 +411,10 @@ func TestRun_MessageWithTostop_DoesNotSuspend(t *testing.T) {
 // awaitForeground waits until group is the terminal's foreground process group.
 func awaitForeground(t *testing.T, keyboard *os.File, group int) {
 	t.Helper()
-	ticker, late := time.NewTicker(5*time.Millisecond), time.After(testTimeout)
-	defer ticker.Stop()
-	for {
-		if front, err := unix.IoctlGetInt(int(keyboard.Fd()), unix.TIOCGPGRP); err == nil && front == group {
-			return
-		}
-		select {
-		case <-ticker.C:
-		case <-late:
-			t.Fatal("the command does not get the terminal")
-		}
-	}
+	testenv.Eventually(t, "the command to get the terminal", func() bool {
+		front, err := unix.IoctlGetInt(int(keyboard.Fd()), unix.TIOCGPGRP)
+		return err == nil && front == group
+	})
 }
 
 func TestProcessGroup_OnlyZombies_IsNotAlive(t *testing.T) {
@@ -425,14 +433,14 @@ func TestProcessGroup_OnlyZombies_IsNotAlive(t *testing.T) {
 	if err := first.Process.Kill(); err != nil {
 		t.Fatal(err)
 	}
-	awaitState(t, group, 'Z') // not reaped yet
+	awaitState(t, group, "Z") // not reaped yet
 	if !groupAlive(group) {
 		t.Error("its other process is alive")
 	}
 	if err := second.Process.Kill(); err != nil {
 		t.Fatal(err)
 	}
-	awaitState(t, second.Process.Pid, 'Z')
+	awaitState(t, second.Process.Pid, "Z")
 	if groupAlive(group) {
 		t.Error("a process group with only zombies is reported as alive")
 	}

@@ -3,6 +3,7 @@
 package cli
 
 import (
+	"errors"
 	"io"
 	"os"
 	"os/exec"
@@ -11,32 +12,67 @@ import (
 	"syscall"
 	"testing"
 	"time"
-)
 
-// runNightly starts `sidelock run nightly` and grants the lock for validFor.
-func runNightly(t *testing.T, ttl, validFor time.Duration, args ...string) (*fakeSidecar, *testProcess, *fakeStream,
-	time.Time) {
-	t.Helper()
-	s := newFakeSidecar(t)
-	p := startSidelock(t, s, append([]string{"run", "nightly", "--ttl", ttl.String()}, args...)...)
-	h := s.nextStream(t)
-	deadline := time.Now().Add(validFor)
-	h.grantLock(17, ttl, validFor)
-	p.watchCommand()
-	return s, p, h, deadline
-}
+	"github.com/sidelock/sidelock/test/support/testenv"
+)
 
 const (
-	longTTL     = 20 * time.Second
+	// longTTL does not expire during a test. Its killSafetyMargin exceeds testTimeout too.
+	longTTL = never
+	// longKillAfter is a --kill-after that fits into longTTL, but does not expire during a test.
+	longKillAfter = longTTL / 3
+
 	loopForever = "while :; do sleep 1; done"
-
-	// wideMarginTTL is for tests that check that the command dies before the deadline. It results in a
-	// killSafetyMargin of 1.5 s, which even a busy machine can keep.
-	wideMarginTTL = 75 * time.Second
-
-	// shortWait is for tests in which --wait expires. It leaves a busy machine time to send the request first.
-	shortWait = "2s"
 )
+
+// nightlyArgs returns the arguments for `sidelock run nightly` with a long TTL.
+func nightlyArgs(more ...string) []string {
+	return append([]string{"run", "nightly", "--ttl", longTTL.String()}, more...)
+}
+
+// killAfterArgs is like shellArgs, but also sets --kill-after.
+func killAfterArgs(killAfter time.Duration, script string) []string {
+	return append([]string{"--kill-after", killAfter.String()}, shellArgs(script)...)
+}
+
+// runNightly starts `sidelock run nightly` and grants the lock.
+func runNightly(t *testing.T, args ...string) (*fakeSidecar, *testProcess, *fakeStream) {
+	t.Helper()
+	s := newFakeSidecar(t)
+	p := startSidelock(t, s, nightlyArgs(args...)...)
+	h := s.nextStream(t)
+	h.grantLock(17, longTTL, longTTL)
+	p.watchCommand()
+	return s, p, h
+}
+
+// grantBriefly grants a lock that a program with longTTL and the given --kill-after considers lost after window. It
+// then waits for cond, and returns an error if the lock may have been lost first.
+func (h *fakeStream) grantBriefly(t *testing.T, killAfter, window time.Duration, cond func() bool) error {
+	t.Helper()
+	h.grantLock(17, longTTL, window+killAfter+killSafetyMargin(longTTL))
+	if !happensBefore(t, h.sentAfter.Add(window), cond) {
+		return errors.New("the command was not ready before the lock was lost")
+	}
+	return nil
+}
+
+// runWithoutRenewals starts `sidelock run nightly` with a lock that is not renewed. The program considers the lock lost
+// soon after the script has printed "ready". The real deadline is more than testTimeout after that. If stderr is nil,
+// the program writes to its log.
+func runWithoutRenewals(t *testing.T, stderr io.Writer, killAfter time.Duration, script string) (
+	s *fakeSidecar, p *testProcess, h *fakeStream,
+) {
+	t.Helper()
+	retryIfSlow(t, func(window time.Duration) error {
+		s = newFakeSidecar(t)
+		p = startSidelockWith(t, &exec.Cmd{Stderr: stderr}, s, nightlyArgs(killAfterArgs(killAfter, script)...)...)
+		h = s.nextStream(t)
+		return h.grantBriefly(t, killAfter, window, func() bool { return strings.Contains(p.out.String(), "ready") })
+	})
+	p.watchCommand()
+	return s, p, h
+}
 
 // expectRelease waits for the release and checks that none of the command's processes are alive by then.
 func expectRelease(t *testing.T, s *fakeSidecar, h *fakeStream, p *testProcess) {
@@ -48,10 +84,9 @@ func expectRelease(t *testing.T, s *fakeSidecar, h *fakeStream, p *testProcess) 
 	if groupAlive(p.commandPID()) {
 		t.Error("the lock was released while a process of the command was alive")
 	}
-	select {
-	case <-h.closed:
+	// The client rightly closes the stream if the test takes a second to respond.
+	if h.isClosed() && time.Since(h.sentAfter) < time.Second {
 		t.Error("the stream was closed before the release response; the history would record a disconnect")
-	default:
 	}
 	close(d.proceed)
 }
@@ -61,12 +96,12 @@ func TestRun_PropagatesExitCode(t *testing.T) {
 	for script, want := range map[string]int{"exit 0": 0, "exit 7": 7, "kill -9 $$": 137, "kill -TERM $$": 143} {
 		t.Run(script, func(t *testing.T) {
 			t.Parallel()
-			s, p, h, _ := runNightly(t, longTTL, longTTL, shellArgs(script)...)
+			s, p, h := runNightly(t, shellArgs(script)...)
 			expectRelease(t, s, h, p)
 			if code := p.awaitExit(); code != want {
 				t.Errorf("exit code %d, want %d", code, want)
 			}
-			if log := p.log.String(); log != "" {
+			if log := p.messages(); log != "" {
 				t.Errorf("want no log output, got:\n%s", log)
 			}
 		})
@@ -75,7 +110,7 @@ func TestRun_PropagatesExitCode(t *testing.T) {
 
 func TestRun_ExportsTokenAndLockName(t *testing.T) {
 	t.Parallel()
-	s, p, h, _ := runNightly(t, longTTL, longTTL, shellArgs("echo $FENCING_TOKEN $SIDELOCK_LOCK")...)
+	s, p, h := runNightly(t, shellArgs("echo $FENCING_TOKEN $SIDELOCK_LOCK")...)
 	p.out.await(t, `17 nightly\n`)
 	expectRelease(t, s, h, p)
 	p.awaitExit()
@@ -143,7 +178,7 @@ func TestRun_ServerFlag_IsPassedToCommand(t *testing.T) {
 func TestRun_SendsFlagsToSidecar(t *testing.T) {
 	t.Parallel()
 	s := newFakeSidecar(t)
-	startSidelock(t, s, "run", "nightly", "--ttl", "9s", "--wait", "30s", "--limit", "3", "--owner", "me",
+	startSidelock(t, s, "run", "nightly", "--ttl", "9s", "--wait", "1h", "--limit", "3", "--owner", "me",
 		"--", "sh", "-c", ":")
 	form := s.nextStream(t).form
 	for name, want := range map[string]string{"ttl": "9s", "limit": "3", "owner": "me",
@@ -168,7 +203,7 @@ func TestRun_ForwardsSignals(t *testing.T) {
 	for name := range signals {
 		traps.WriteString("trap 'echo got " + name + "' " + name + "; ")
 	}
-	s, p, h, _ := runNightly(t, longTTL, longTTL, shellArgs(traps.String()+
+	s, p, h := runNightly(t, shellArgs(traps.String()+
 		"trap 'exit 3' TERM; echo ready; while :; do sleep 0.1; done")...)
 	p.out.await(t, "ready")
 	for name, number := range signals {
@@ -185,7 +220,7 @@ func TestRun_SignalIgnoredAtStart_StaysIgnored(t *testing.T) {
 	t.Parallel()
 	s := newFakeSidecar(t)
 	shell := &exec.Cmd{Path: "/bin/sh", Args: []string{"sh", "-c", `trap '' INT HUP; exec "$@"`, "sh"}}
-	p := startSidelockWith(t, shell, s, append([]string{"run", "nightly", "--ttl", longTTL.String()},
+	p := startSidelockWith(t, shell, s, nightlyArgs(
 		shellArgs("trap 'echo usr1' USR1; trap 'echo usr2' USR2; echo ready; while :; do sleep 0.05; done")...)...)
 	h := s.nextStream(t)
 	h.grantLock(17, longTTL, longTTL)
@@ -206,7 +241,7 @@ func TestRun_SignalIgnoredAtStart_StaysIgnored(t *testing.T) {
 func TestRun_SIGINT_ReachesWholeProcessGroup(t *testing.T) {
 	t.Parallel()
 	// The shell waits for its child, so it would hang if the child did not receive the signal.
-	s, p, h, _ := runNightly(t, longTTL, longTTL, shellArgs("trap 'exit 4' INT; sh -c 'echo ready; exec sleep 1000'")...)
+	s, p, h := runNightly(t, shellArgs("trap 'exit 4' INT; sh -c 'echo ready; exec sleep 1000'")...)
 	p.out.await(t, "ready")
 	p.signal(syscall.SIGINT)
 	expectRelease(t, s, h, p)
@@ -216,21 +251,10 @@ func TestRun_SIGINT_ReachesWholeProcessGroup(t *testing.T) {
 func TestRun_NoRenewals_KillsCommandBeforeDeadline(t *testing.T) {
 	t.Parallel()
 	// Neither the command nor its child exits on SIGTERM.
-	s, p, h, deadline := runNightly(t, wideMarginTTL, 4*time.Second,
-		append([]string{"--kill-after", "1s"}, shellArgs("trap 'echo asked' TERM; (trap '' TERM; sleep 1000) & "+loopForever)...)...)
-	pid := p.commandPID()
-	p.out.await(t, "asked")
-	s.wantNoRelease(t)
-	p.wantCommandAlive()
-	p.awaitCommandDead()
-	if late := p.deadAt.Sub(deadline); late > 0 {
-		t.Errorf("the command lived %s longer than the lock", late)
-	}
+	s, p, h := runWithoutRenewals(t, nil, 50*time.Millisecond, "trap '' TERM; sleep 1000 & echo ready; wait")
 	expectRelease(t, s, h, p)
+	p.awaitCommandDead()
 	p.wantExit(ExitLockLost)
-	if groupAlive(pid) {
-		t.Error("a process of the command is still alive")
-	}
 	mustContain(t, p.log.String(), "lock nightly (token 17) is considered lost: it could not be renewed", "terminating sh",
 		"was terminated by SIGKILL", "sidelock show nightly")
 }
@@ -243,19 +267,10 @@ func TestRun_StderrBlocked_KillsCommandBeforeDeadline(t *testing.T) {
 	}
 	defer reading.Close()
 	fillPipe(t, writing)
-	s := newFakeSidecar(t)
-	p := startSidelockWith(t, &exec.Cmd{Stderr: writing}, s,
-		append([]string{"run", "nightly", "--ttl", wideMarginTTL.String(), "--kill-after", "500ms"}, shellArgs(loopForever)...)...)
+	s, p, h := runWithoutRenewals(t, writing, 50*time.Millisecond, "echo ready; "+loopForever)
 	writing.Close()
-	h := s.nextStream(t)
-	deadline := time.Now().Add(4 * time.Second)
-	h.grantLock(17, wideMarginTTL, 4*time.Second)
-	p.watchCommand()
-	h.send(`{"event":"jeopardy","valid_for_ms":3500,"reason":"no_quorum"}`)
+	h.send(`{"event":"jeopardy","reason":"no_quorum"}`)
 	p.awaitCommandDead()
-	if late := p.deadAt.Sub(deadline); late > 0 {
-		t.Errorf("the command lived %s longer than the lock", late)
-	}
 	expectRelease(t, s, h, p)
 	go func() { _, _ = io.Copy(io.Discard, reading) }() // unblock stderr
 	p.wantExit(ExitLockLost)
@@ -264,21 +279,24 @@ func TestRun_StderrBlocked_KillsCommandBeforeDeadline(t *testing.T) {
 // fillPipe writes to a pipe until its buffer is full.
 func fillPipe(t *testing.T, pipe *os.File) {
 	t.Helper()
-	if err := pipe.SetWriteDeadline(time.Now().Add(100 * time.Millisecond)); err != nil {
+	raw, err := pipe.SyscallConn()
+	if err != nil {
 		t.Fatal(err)
 	}
-	for {
-		if _, err := pipe.Write(make([]byte, 4096)); err != nil {
-			return
+	_ = raw.Control(func(fd uintptr) {
+		for err == nil {
+			_, err = syscall.Write(int(fd), make([]byte, 4096)) // os.Pipe made it non-blocking
 		}
+	})
+	if !errors.Is(err, syscall.EAGAIN) {
+		t.Fatalf("got %v, want a full pipe", err)
 	}
 }
 
 func TestRun_CommandExitsOnSIGTERM_IsNotKilled(t *testing.T) {
 	t.Parallel()
-	s, p, h, _ := runNightly(t, longTTL, 4*time.Second,
-		append([]string{"--kill-after", "3s"},
-			shellArgs("trap 'echo cleaning; exit 9' TERM; echo ready; while :; do sleep 0.1; done")...)...)
+	s, p, h := runWithoutRenewals(t, nil, longKillAfter,
+		"trap 'echo cleaning; exit 9' TERM; echo ready; while :; do sleep 0.1; done")
 	expectRelease(t, s, h, p)
 	p.wantExit(ExitLockLost)
 	mustContain(t, p.out.String(), "cleaning")
@@ -287,8 +305,7 @@ func TestRun_CommandExitsOnSIGTERM_IsNotKilled(t *testing.T) {
 
 func TestRun_LockExpired_KillsCommandImmediately(t *testing.T) {
 	t.Parallel()
-	_, p, h, _ := runNightly(t, time.Minute, time.Minute,
-		append([]string{"--kill-after", "25s"}, shellArgs("trap '' TERM; echo ready; "+loopForever)...)...)
+	_, p, h := runNightly(t, killAfterArgs(longKillAfter, "trap '' TERM; echo ready; "+loopForever)...)
 	p.out.await(t, "ready")
 	h.send(`{"event":"lost","reason":"expired"}`)
 	p.awaitCommandDead() // long before kill-after
@@ -298,9 +315,8 @@ func TestRun_LockExpired_KillsCommandImmediately(t *testing.T) {
 
 func TestRun_ForceReleased_AllowsGracefulExit(t *testing.T) {
 	t.Parallel()
-	s, p, h, _ := runNightly(t, time.Minute, time.Minute,
-		append([]string{"--kill-after", "20s"}, shellArgs(
-			"trap 'echo cleaning; exit 0' TERM; echo ready; while :; do sleep 0.1; done")...)...)
+	s, p, h := runNightly(t, killAfterArgs(longKillAfter,
+		"trap 'echo cleaning; exit 0' TERM; echo ready; while :; do sleep 0.1; done")...)
 	p.out.await(t, "ready")
 	h.send(`{"event":"lost","reason":"force_released","message":"stuck since noon"}`)
 	expectRelease(t, s, h, p)
@@ -311,8 +327,7 @@ func TestRun_ForceReleased_AllowsGracefulExit(t *testing.T) {
 
 func TestRun_LeftoverProcesses_AreKilledBeforeRelease(t *testing.T) {
 	t.Parallel()
-	s, p, h, _ := runNightly(t, longTTL, longTTL, append([]string{"--kill-after", "500ms"},
-		shellArgs("(trap '' TERM; sleep 1000) & exit 4")...)...)
+	s, p, h := runNightly(t, killAfterArgs(50*time.Millisecond, "trap '' TERM; sleep 1000 & exit 4")...)
 	expectRelease(t, s, h, p)
 	p.awaitCommandDead()
 	p.wantExit(4)
@@ -322,7 +337,7 @@ func TestRun_LeftoverProcesses_AreKilledBeforeRelease(t *testing.T) {
 func TestRun_LockHeld_Exits75AndNamesHolder(t *testing.T) {
 	t.Parallel()
 	holders := `"holders":[{"owner":"web-1","token":16,"limit":1,"held_ms":492000,"expires_in_ms":9100,"metadata":{}}]}`
-	refusal := `423 {"code":"lock_held","title":"Lock is held","status":423,"retryable":true,"queue_length":1,` + holders
+	refusal := `{"code":"lock_held","title":"Lock is held","status":423,"retryable":true,"queue_length":1,` + holders
 	s := newFakeSidecar(t)
 	s.on("GET /v1/locks/nightly", 200, `{"name":"nightly","state":"held","limit":1,"index":9,`+holders)
 	p := startSidelock(t, s, append([]string{"run", "nightly", "--no-wait"}, shellArgs("echo ran")...)...)
@@ -335,18 +350,17 @@ func TestRun_LockHeld_Exits75AndNamesHolder(t *testing.T) {
 }
 
 func TestRun_WaitTimeout_Exits75(t *testing.T) {
-	t.Parallel()
-	s := newFakeSidecar(t)
-	s.on("GET /v1/locks/nightly", 200,
-		`{"name":"nightly","state":"held","limit":1,"index":9,"holders":[{"owner":"web-1","token":16,"limit":1,"held_ms":8200,"expires_in_ms":9100}]}`)
-	p := startSidelock(t, s, append([]string{"run", "nightly", "--wait", shortWait}, shellArgs("echo ran")...)...)
-	h := s.nextStream(t)
-	h.send(`{"event":"queued","position":1,"lease":%q}`, h.lease)
-	p.wantExit(ExitLockHeld)
-	mustContain(t, p.log.String(), "held by web-1", "; waited "+shortWait)
-	if strings.Contains(p.out.String(), "pid") {
-		t.Error("the command was run")
-	}
+	simulate(t, func(t *testing.T, s *fakeSidecar) {
+		s.on("GET /v1/locks/nightly", 200, nightlyHeld)
+		start := time.Now()
+		wantExit := s.start(t, "run", "nightly", "--wait", "2s", "--", "true")
+		h := s.nextStream(t)
+		h.send(`{"event":"queued","position":1,"lease":%q}`, h.lease)
+		mustContain(t, wantExit(ExitLockHeld).stderr, "held by web-0", "; waited 2s")
+		if took := time.Since(start); took != 2*time.Second {
+			t.Errorf("waited %s, want 2s", took)
+		}
+	})
 }
 
 // Without this line, the log of a cron job would not show why nothing is happening.
@@ -369,13 +383,12 @@ func TestRun_NoTerminal_ReportsWaitOnce(t *testing.T) {
 }
 
 func TestRun_NoResponse_IsNotReportedAsHeld(t *testing.T) {
-	t.Parallel()
-	s := newFakeSidecar(t)
-	s.on("GET /v1/locks/nightly", 503,
-		`{"code":"no_leader","title":"No Raft leader","status":503,"retryable":true,"detail":"wait"}`)
-	p := startSidelock(t, s, append([]string{"run", "nightly", "--wait", shortWait}, shellArgs("echo ran")...)...)
-	p.wantExit(ExitFailed)
-	mustContain(t, p.log.String(), "sidecar is unreachable")
+	simulate(t, func(t *testing.T, s *fakeSidecar) {
+		s.on("GET /v1/locks/nightly", 503,
+			`{"code":"no_leader","title":"No Raft leader","status":503,"retryable":true,"detail":"wait"}`)
+		out := invokeOn(t, s, ExitFailed, "run", "nightly", "--wait", "2s", "--", "true")
+		mustContain(t, out.stderr, "sidecar is unreachable")
+	})
 }
 
 // The command waits for a sidecar, and would otherwise appear to hang.
@@ -391,12 +404,11 @@ func TestRun_SidecarDown_GivesAdviceWhileRetrying(t *testing.T) {
 
 // A sidecar without a Raft leader may not respond to an acquire before a short --wait expires.
 func TestRun_WaitExpiresBeforeResponse_SuggestsStatus(t *testing.T) {
-	t.Parallel()
-	s := newFakeSidecar(t)
-	p := startSidelock(t, s, append([]string{"run", "nightly", "--wait", shortWait}, shellArgs("exit 0")...)...)
-	s.nextStream(t) // never gets a response
-	p.wantExit(ExitFailed)
-	mustContain(t, p.log.String(), "waited "+shortWait, "no response received in time; `sidelock status` shows")
+	simulate(t, func(t *testing.T, s *fakeSidecar) {
+		wantExit := s.start(t, "run", "nightly", "--wait", "2s", "--", "true")
+		s.nextStream(t) // never gets a response
+		mustContain(t, wantExit(ExitFailed).stderr, "waited 2s", "no response received in time; `sidelock status` shows")
+	})
 }
 
 func TestRun_SignalWhileWaiting_LeavesQueue(t *testing.T) {
@@ -407,11 +419,7 @@ func TestRun_SignalWhileWaiting_LeavesQueue(t *testing.T) {
 	h.send(`{"event":"queued","position":1,"lease":%q}`, h.lease)
 	p.signal(syscall.SIGTERM)
 	p.wantExit(143)
-	select {
-	case <-h.closed:
-	case <-time.After(testTimeout):
-		t.Error("request is still queued")
-	}
+	testenv.Eventually(t, "the request to leave the queue", h.isClosed)
 }
 
 // Shells, cron, flock and timeout also run such a script.

@@ -48,7 +48,7 @@ func (s *serveCommand) Run(c *invocation) error {
 		return err
 	}
 	var log *slog.Logger
-	lines := newAsyncWriter(c.stderr, maxPendingLogLines, func(lost int) {
+	lines := c.newAsyncWriter(c.stderr, maxPendingLogLines, func(lost int) {
 		log.Warn("dropped log lines because the log output was blocked", "lines", lost)
 	})
 	s.Alarms = new(alarm.Set)

@@ -3,8 +3,13 @@
 package cli
 
 import (
+	"errors"
+	"fmt"
+	"strings"
 	"testing"
 	"time"
+
+	"github.com/sidelock/sidelock/test/support/testenv"
 )
 
 func TestStopWatchdog_FiresOnlyForOneUninterruptedStop(t *testing.T) {
@@ -69,11 +74,25 @@ func TestRun_MaxSilenceBelowTTL_IsUsageError(t *testing.T) {
 // A command that is resumed must not count as stopped, however long it then runs.
 func TestElect_CommandResumed_KeepsRunning(t *testing.T) {
 	t.Parallel()
-	s := newFakeSidecar(t)
-	p := startSidelock(t, s, append([]string{"elect", "boss", "--ttl", "3s"},
-		shellArgs(`(while sleep 0.1; do kill -CONT $$ || exit; done) & kill -STOP $$; kill $!; wait; sleep 4; exit 5`)...)...)
-	h := s.nextStream(t)
-	h.grantLeadership(17, longTTL, longTTL)
-	expectResign(t, s, h)
-	p.wantExit(5)
+	// The script has a TTL to resume itself, and then runs for longer than that.
+	retryIfSlow(t, func(ttl time.Duration) error {
+		script := fmt.Sprintf(`(while sleep 0.1; do kill -CONT $$ || exit; done) & kill -STOP $$; kill $!; wait
+			echo resumed; sleep %g; exit 5`, (ttl + 3*superviseInterval).Seconds())
+		s := newFakeSidecar(t)
+		p := startSidelock(t, s, append([]string{"elect", "boss", "--ttl", ttl.String()}, shellArgs(script)...)...)
+		h := s.nextStream(t)
+		h.grantLeadership(17, longTTL, longTTL)
+		expectResign(t, s, h)
+		testenv.Eventually(t, "the program to exit or campaign again", func() bool {
+			return isClosed(p.exited) || len(s.streams) > 0
+		})
+		if !strings.Contains(p.out.String(), "resumed") {
+			return errors.New("the command was killed before it was resumed")
+		}
+		if len(s.streams) > 0 {
+			t.Fatalf("the command was killed after it was resumed:\n%s", p.log)
+		}
+		p.wantExit(5)
+		return nil
+	})
 }

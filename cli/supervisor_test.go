@@ -7,10 +7,16 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"os/exec"
 	"runtime"
+	"slices"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
+
+	"github.com/sidelock/sidelock/client"
+	"golang.org/x/sys/unix"
 )
 
 // permanentGrant is a grant that is never lost.
@@ -56,5 +62,45 @@ func TestSupervisor_SignalBeforeStart_StartsNothing(t *testing.T) {
 	v, err := g.run(resolvedCommand{path: "/bin/sh", args: []string{"sh", "-c", "exit 7"}}, nil)
 	if exit, ok := errors.AsType[*exitError](err); !ok || exit.code != ExitSignalBase+int(syscall.SIGTERM) || v.commandStarted {
 		t.Errorf("%+v, %v", v, err)
+	}
+}
+
+// TestSupervisor_GrantLost_SignalsOnSchedule supervises a command that only SIGKILL ends.
+func TestSupervisor_GrantLost_SignalsOnSchedule(t *testing.T) {
+	const margin = time.Second
+	for name, tc := range map[string]struct {
+		untilDeadline time.Duration
+		reason        string
+		want          []string
+	}{
+		"far":      {time.Minute, lossReasonForceReleased, []string{"SIGTERM 0s", "SIGCONT 0s", "SIGKILL 10s"}},
+		"near":     {4 * time.Second, lossReasonDeadline, []string{"SIGTERM 0s", "SIGCONT 0s", "SIGKILL 3s"}},
+		"imminent": {margin, lossReasonDeadline, []string{"SIGKILL 0s"}},
+		"transfer": {12 * time.Second, lossReasonTransferred, []string{"SIGTERM 0s", "SIGCONT 0s", "SIGKILL 11s"}},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			start := time.Now()
+			ctx, lose := context.WithCancelCause(t.Context())
+			lose(&client.LostError{Reason: tc.reason})
+			lost := &renewableGrant{ctx: ctx}
+			lost.deadline.Store(new(start.Add(tc.untilDeadline)))
+			var got []string
+			ch := &childProcess{cmd: &exec.Cmd{}, pgid: 1 << 30, exited: make(chan exitStatus, 1)}
+			ch.sendSignal = func(_ int, s syscall.Signal) error {
+				if s != 0 {
+					got = append(got, fmt.Sprint(unix.SignalName(s), " ", time.Since(start)))
+				}
+				if s == syscall.SIGKILL {
+					ch.exited <- exitStatus{signal: "SIGKILL"}
+				}
+				return syscall.ESRCH
+			}
+			g := supervisor{invocation: &invocation{}, grant: lost, killAfter: 10 * time.Second,
+				killSafetyMargin: margin, printf: func(string, ...any) {}}
+			g.supervise(ch, "job")
+			if !slices.Equal(got, tc.want) {
+				t.Errorf("%s: got %q, want %q", name, got, tc.want)
+			}
+		})
 	}
 }

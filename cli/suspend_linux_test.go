@@ -1,52 +1,45 @@
 package cli
 
 import (
+	"errors"
+	"fmt"
 	"os"
-	"strconv"
+	"regexp"
 	"strings"
+	"sync"
 	"syscall"
 	"testing"
 	"time"
 )
 
-// queueOnTerminal starts the program as a shell job on a terminal and queues its request.
+// queueOnTerminal starts the program as a shell job on a terminal, and waits until it knows that it is queued.
 func queueOnTerminal(t *testing.T, args ...string) (*fakeSidecar, *testProcess, *os.File, *fakeStream) {
 	t.Helper()
-	s := newFakeSidecar(t)
-	p, keyboard := startOnTerminalWith(t, append(os.Environ(), asShellVar+"=yes"), s, args...)
-	job, err := strconv.Atoi(p.out.await(t, `job (\d+)\n`)[1])
-	if err != nil {
-		t.Fatal(err)
-	}
-	p.jobPID = job
-	h := s.nextStream(t)
+	s, p, keyboard, h := startJob(t, args...)
 	h.send(`{"event":"queued","position":1,"lease":%q}`, h.lease)
+	p.out.await(t, "queue position 1")
 	return s, p, keyboard, h
-}
-
-// awaitClosed waits until the client has closed the stream.
-func (h *fakeStream) awaitClosed(t *testing.T) {
-	t.Helper()
-	select {
-	case <-h.closed:
-	case <-time.After(testTimeout):
-		t.Fatal("program is still queued")
-	}
 }
 
 func TestRun_WaiterSuspended_LeavesQueue(t *testing.T) {
 	t.Parallel()
-	s, p, keyboard, h := queueOnTerminal(t, append([]string{"run", "nightly"}, shellArgs("exit 6")...)...)
-	typeKeys(t, keyboard, ctrlZ)
-	h.awaitClosed(t)
-	awaitState(t, p.programPID(), 'T')
-	if len(s.streams) > 0 {
-		t.Error("program is queued while it is suspended")
-	}
-	p.signal(syscall.SIGCONT)
-	s.nextStream(t).grantLock(17, longTTL, longTTL)
-	close(s.nextRelease(t).proceed)
-	p.wantExit(6)
+	// The program has only leaveQueueGracePeriod to send its cancellation.
+	retryIfSlow(t, func(window time.Duration) error {
+		s, p, keyboard, h := queueOnTerminal(t, nightlyArgs(shellArgs("exit 6")...)...)
+		typeKeys(t, keyboard, ctrlZ)
+		awaitState(t, p.programPID(), "T")
+		if !happensBefore(t, time.Now().Add(window), h.isClosed) {
+			return errors.New("the suspended program did not leave the queue")
+		}
+		if len(s.streams) > 0 {
+			t.Error("program is queued while it is suspended")
+		}
+		p.signal(syscall.SIGCONT)
+		s.nextStream(t).grantLock(17, longTTL, longTTL)
+		close(s.nextRelease(t).proceed)
+		p.wantExit(6)
+		return nil
+	})
 }
 
 func TestElect_LeaderSuspended_Resigns(t *testing.T) {
@@ -56,58 +49,88 @@ func TestElect_LeaderSuspended_Resigns(t *testing.T) {
 	p.out.await(t, "leading   boss  token 17")
 	typeKeys(t, keyboard, ctrlZ)
 	expectResign(t, s, h)
-	awaitState(t, p.programPID(), 'T')
+	awaitState(t, p.programPID(), "T")
 	p.signal(syscall.SIGCONT)
 	s.nextStream(t).grantLeadership(18, longTTL, longTTL)
 	p.out.await(t, "leading   boss  token 18")
 }
 
-// suspendPastDeadline suspends a job until its lock's initial deadline has passed. If event is not empty, the sidecar
-// sends it before the job is resumed.
-func suspendPastDeadline(t *testing.T, event string) (*fakeSidecar, *testProcess, *fakeStream) {
+// suspendPastDeadline runs a script as a job, suspends the job once it has printed "ready", and waits until the program
+// would consider its lock lost. It returns an error if that may have happened before the job was suspended.
+func suspendPastDeadline(t *testing.T, window time.Duration, script string) (
+	*fakeSidecar, *testProcess, *fakeStream, error,
+) {
 	t.Helper()
-	const validFor = 3 * time.Second
-	s, p, keyboard, h := runOnTerminal(t, validFor,
-		append([]string{"--kill-after", "100ms"}, shellArgs(
-			`echo ready; while :; do sleep 0.1; [ -e "$ALIVE.go" ] && exit 8; done`)...))
-	p.out.await(t, "ready")
-	typeKeys(t, keyboard, ctrlZ)
-	awaitState(t, p.programPID(), 'T')
-	awaitState(t, p.commandPID(), 'T')
-	<-time.After(validFor)
-	if event != "" {
-		h.send("%s", event)
-		h.send("") // returns only after the previous line has been written
+	s, p, keyboard, h := startJob(t, nightlyArgs(killAfterArgs(0, script)...)...)
+	pressCtrlZ := sync.OnceFunc(func() { typeKeys(t, keyboard, ctrlZ) })
+	err := h.grantBriefly(t, 0, window, func() bool {
+		if strings.Contains(p.out.String(), "ready") {
+			pressCtrlZ()
+		}
+		return inState(p.programPID(), "T")
+	})
+	if err != nil {
+		return nil, nil, nil, err
 	}
-	if err := os.WriteFile(p.fifo+".go", nil, 0o600); err != nil {
-		t.Fatal(err)
-	}
-	p.signal(syscall.SIGCONT)
-	return s, p, h
+	p.watchCommand()
+	p.awaitSuspended()
+	<-time.After(window)
+	return s, p, h, nil
 }
 
+// A resumed program waits only briefly for news from its sidecar, so the next two tests may have to try again.
 func TestSuspendedJob_LockRenewed_Resumes(t *testing.T) {
 	t.Parallel()
-	s, p, h := suspendPastDeadline(t, `{"event":"keepalive","valid_for_ms":20000}`)
-	expectRelease(t, s, h, p)
-	p.wantExit(8)
+	retryIfSlow(t, func(window time.Duration) error {
+		s, p, h, err := suspendPastDeadline(t, window,
+			`echo ready; until [ -e "$ALIVE.go" ]; do sleep 0.1; done; exit 8`)
+		if err != nil {
+			return err
+		}
+		h.send(`{"event":"keepalive","valid_for_ms":%d}`, longTTL.Milliseconds())
+		if err := os.WriteFile(p.fifo+".go", nil, 0o600); err != nil {
+			t.Fatal(err)
+		}
+		p.signal(syscall.SIGCONT)
+		expectRelease(t, s, h, p)
+		if code := p.awaitExit(); code != 8 {
+			return fmt.Errorf("exit code %d, want 8:\n%s", code, p.out)
+		}
+		return nil
+	})
 }
 
 func TestSuspendedJob_LockLost_PrintsReason(t *testing.T) {
 	t.Parallel()
-	for name, tc := range map[string]struct{ said, why string }{
-		"force_released": {`{"event":"lost","reason":"force_released","message":"stuck since noon"}`, "is lost: force_released: stuck since noon"},
-		"no event":       {"", "it was not renewed while this job was suspended for ([3-9]|[1-9][0-9])(\\.[1-9])?s"},
-		"disconnected":   {`{"event":"lost","reason":"disconnected"}`, "is lost: disconnected"},
+	for name, tc := range map[string]struct{ event, want string }{
+		"force_released": {
+			`{"event":"lost","reason":"force_released","message":"stuck since noon"}`,
+			"is lost: force_released: stuck since noon",
+		},
+		"no event":     {"", `it was not renewed while this job was suspended for [1-9][0-9.m]*s`},
+		"disconnected": {`{"event":"lost","reason":"disconnected"}`, "is lost: disconnected"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			s, p, _ := suspendPastDeadline(t, tc.said)
-			if tc.said == "" || strings.Contains(tc.said, "force_released") {
-				close(s.nextRelease(t).proceed)
-			}
-			p.wantExit(ExitLockLost)
-			p.out.await(t, tc.why) // the terminal's output may arrive late
+			retryIfSlow(t, func(window time.Duration) error {
+				s, p, h, err := suspendPastDeadline(t, window, "echo ready; "+loopForever)
+				if err != nil {
+					return err
+				}
+				if tc.event != "" {
+					h.send("%s", tc.event)
+				}
+				p.signal(syscall.SIGCONT)
+				line := p.out.await(t, ".*; terminating sh")[0]
+				if matched, _ := regexp.MatchString(tc.want, line); !matched {
+					return fmt.Errorf("got %q, want %q", line, tc.want)
+				}
+				if name != "disconnected" {
+					close(s.nextRelease(t).proceed)
+				}
+				p.wantExit(ExitLockLost)
+				return nil
+			})
 		})
 	}
 }
@@ -117,11 +140,11 @@ func TestRunOncePer_JobExitsBeforeSignalIsHandled_RoundFails(t *testing.T) {
 	t.Parallel()
 	s := newFakeSidecar(t)
 	p := startSidelock(t, s, oncePerArgs(shellArgs("trap 'exit 0' TERM; echo ready; while :; do sleep 0.1; done")...)...)
-	s.nextStream(t).grantLock(17, 5*time.Minute, 5*time.Minute)
+	s.nextStream(t).grantLock(17, longTTL, longTTL)
 	p.watchCommand()
 	p.out.await(t, "ready")
 	p.signal(syscall.SIGSTOP)
-	awaitState(t, p.programPID(), 'T')
+	awaitState(t, p.programPID(), "T")
 	p.signal(syscall.SIGTERM)
 	_ = syscall.Kill(p.commandPID(), syscall.SIGTERM) // awaitCommandDead fails if this does
 	p.awaitCommandDead()

@@ -63,7 +63,7 @@ func (v *valueFixture) wantOutput(stdout string, words ...string) {
 func TestValue_UnderLock_UsesEnclosingToken(t *testing.T) {
 	t.Parallel()
 	v := newValueFixture(t)
-	l, err := v.Client().Lock(t.Context(), "import", client.LockOptions{})
+	l, err := v.Client().Lock(t.Context(), "import", client.LockOptions{TTL: longTTL})
 	if err != nil {
 		t.Fatal(err)
 	}
