@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/sidelock/sidelock/server/config"
+	"github.com/sidelock/sidelock/test/support/testenv"
 )
 
 // Clients that connect to localhost try both loopback addresses, so another program listening on either could capture
@@ -36,7 +37,11 @@ func TestListenAPI_OneLoopbackAddress_BindsBoth(t *testing.T) {
 		t.Errorf("listen with another listener at %s: got %v, want EADDRINUSE", squatter.Addr(), err)
 	}
 	for _, addr := range []string{"127.0.0.1:0", "[::1]:0"} {
-		open, err := listen(addr)
+		var open []net.Listener
+		testenv.Eventually(t, "a port that is free on both addresses", func() bool {
+			open, err = listen(addr)
+			return !errors.Is(err, syscall.EADDRINUSE)
+		})
 		if err != nil || len(open) != 2 || open[0].Addr().(*net.TCPAddr).Port != open[1].Addr().(*net.TCPAddr).Port {
 			t.Errorf("%s: %v, %v", addr, open, err)
 		}

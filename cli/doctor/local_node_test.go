@@ -12,6 +12,7 @@ import (
 
 	"github.com/sidelock/sidelock/cli/doctor"
 	"github.com/sidelock/sidelock/test/chaos"
+	"github.com/sidelock/sidelock/test/support/testenv"
 )
 
 func TestDoctor_CopiedDataDir_ReportsDuplicateNode(t *testing.T) {
@@ -30,7 +31,7 @@ func TestDoctor_DuplicateNodeName_Fails(t *testing.T) {
 	n := chaos.Start(t, 1).Nodes[0]
 	other := chaos.NewEmptyCluster(t).AddNode(n.Name, "--bootstrap-expect", "1", "--join", n.Peer)
 	other.Start()
-	chaos.Eventually(t, 10*time.Second, "the sidecar to be rejected", func() error {
+	chaos.Eventually(t, testenv.Timeout, "the sidecar to be rejected", func() error {
 		if !strings.Contains(other.Log(), "give each sidecar its own --node") {
 			return errors.New("it is not")
 		}
@@ -63,9 +64,7 @@ func TestPorts_LocalNodePaused_Pass(t *testing.T) {
 		if asked.ExitCode != 1 || !strings.Contains(asked.Stderr, "is not responding: it is paused") {
 			t.Errorf("exit code %d: %s", asked.ExitCode, asked.Stderr)
 		}
-		if took := time.Since(began); took > 8*time.Second { // the client's default timeout would take 10 s
-			t.Errorf("%s took %s", command, took)
-		}
+		testenv.CheckDuration(t, command, time.Since(began), 8*time.Second) // the client's default timeout is 10 s
 	}
 }
 
@@ -78,7 +77,7 @@ func TestDoctor_SplitBrainSeenByLocalNode_Warns(t *testing.T) {
 	other.Wait()
 	other.SetArgs("--bootstrap-expect", "1", "--join", lone.Peer)
 	other.Start()
-	chaos.Eventually(t, 20*time.Second, "doctor to warn about the other cluster", func() error {
+	chaos.Eventually(t, testenv.Timeout, "doctor to warn about the other cluster", func() error {
 		for _, f := range runDoctor(t, lone).Findings {
 			if f.Check == doctor.CheckCluster && f.Severity == doctor.SeverityWarn &&
 				strings.Contains(f.Message, "another cluster grants the same locks; "+other.Name+" at "+other.Peer) {

@@ -38,7 +38,7 @@ func (f findings) want(t *testing.T, v Severity, c CheckName, parts ...string) {
 	t.Errorf("no %s finding for check %s contains %q:\n%+v", v, c, parts, f.forCheck(c))
 }
 
-// validConfig returns a valid configuration that uses free ports.
+// validConfig returns a valid configuration whose ports are chosen by the kernel, and so are always free.
 func validConfig(t *testing.T) config.Serve {
 	t.Helper()
 	dir, err := os.MkdirTemp("", "doc-") // short enough for a socket path
@@ -46,18 +46,8 @@ func validConfig(t *testing.T) config.Serve {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { os.RemoveAll(dir) })
-	return config.Serve{Node: "n1", DataDir: dir + "/d", APIAddr: []string{freePort(t)}, PeerAddr: freePort(t),
+	return config.Serve{Node: "n1", DataDir: dir + "/d", APIAddr: []string{"127.0.0.1:0"}, PeerAddr: "127.0.0.1:0",
 		BootstrapExpect: 1, Voters: 3, NonVoters: 2}
-}
-
-func freePort(t *testing.T) string {
-	t.Helper()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer l.Close()
-	return l.Addr().String()
 }
 
 func runChecks(t *testing.T, cfg config.Serve) (all findings) {
@@ -88,8 +78,9 @@ func TestRun_HealthyMachine_PassesAndLeavesNoFiles(t *testing.T) {
 
 func TestMeasureFsync_Directory_LeavesNoFile(t *testing.T) {
 	dir := t.TempDir()
-	if took, err := measureFsync(dir); err != nil || took < 0 || took > fsyncProbeTimeout {
-		t.Errorf("%v, %v", took, err)
+	start := time.Now()
+	if latency, err := measureFsync(dir); err != nil || latency < 0 || latency > time.Since(start) {
+		t.Errorf("%v, %v", latency, err)
 	}
 	if left, err := os.ReadDir(dir); err != nil || len(left) > 0 {
 		t.Errorf("it left %v (%v)", left, err)

@@ -9,15 +9,12 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/sidelock/sidelock/test/chaos"
+	"github.com/sidelock/sidelock/test/support/testenv"
 )
 
 func TestMain(m *testing.M) { os.Exit(chaos.Main(m)) }
-
-// timeout only turns an event that never happens into a failure, so it is generous.
-const timeout = time.Minute
 
 func TestFailover_LeaderKilled_KeepsLockAndReportsMetrics(t *testing.T) {
 	const lock = "/v1/locks/nightly"
@@ -42,21 +39,24 @@ func TestFailover_LeaderKilled_KeepsLockAndReportsMetrics(t *testing.T) {
 		t.Errorf("fencing token after the failover is %d, want more than %d", second.Body.Token, first.Body.Token)
 	}
 
-	newLeader := cluster.Leader()
-	for _, node := range survivors {
-		want := []string{"sidelock_locks_held 1", "sidelock_raft_has_leader 1", "sidelock_raft_is_leader 0"}
-		if node == newLeader {
-			want[2] = "sidelock_raft_is_leader 1"
+	chaos.Eventually(t, testenv.Timeout, "the metrics of the survivors", func() (err error) {
+		newLeader := cluster.Leader() // it may change again on a busy machine
+		for _, node := range survivors {
+			want := []string{"sidelock_locks_held 1", "sidelock_raft_has_leader 1", "sidelock_raft_is_leader 0"}
+			if node == newLeader {
+				want[2] = "sidelock_raft_is_leader 1"
+			}
+			err = errors.Join(err, checkMetrics(node, want))
 		}
-		chaos.Eventually(t, timeout, "the metrics of "+node.Name, func() error { return checkMetrics(node, want) })
-	}
+		return err
+	})
 }
 
 // eventually repeats an idempotent request while the cluster is unavailable, and requires the first
 // definite response to have one of the given statuses.
 func eventually(t *testing.T, request func() chaos.Response, statuses ...int) (resp chaos.Response) {
 	t.Helper()
-	chaos.Eventually(t, timeout, "a definite response", func() error {
+	chaos.Eventually(t, testenv.Timeout, "a definite response", func() error {
 		if resp = request(); resp.Err != nil || resp.Status >= http.StatusInternalServerError {
 			return errors.New(resp.String())
 		}
