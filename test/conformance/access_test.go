@@ -8,9 +8,11 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -18,6 +20,7 @@ import (
 	"github.com/sidelock/sidelock/client"
 	"github.com/sidelock/sidelock/test/chaos"
 	"github.com/sidelock/sidelock/test/support/testca"
+	"github.com/sidelock/sidelock/test/support/testenv"
 )
 
 // TestClient_TLSAndAPIKey_Authenticates covers a key in a file, a key in the environment, and an invalid key.
@@ -41,11 +44,17 @@ func TestClient_TLSAndAPIKey_Authenticates(t *testing.T) {
 	n.SetArgs("--api-tls-cert", file("cert", cert), "--api-tls-key", file("key", secret), "--api-auth-file",
 		file("access", []byte("keys:\n  - {name: test, key: "+key+", verbs: [read, write], prefixes: ['*']}\n")))
 	n.Start()
+	chaos.Eventually(t, testenv.Timeout, "the sidecar to be ready", func() error {
+		if a := n.AdminRequest("GET", "/readyz"); a.Status != http.StatusOK { // AwaitReady does not use TLS
+			return errors.New(a.String())
+		}
+		return nil
+	})
 	env := []string{"SIDELOCK_API_CA=" + file("ca", ca.PEM()), "SIDELOCK_API_KEY="}
 	inFile := append(env, "SIDELOCK_API_KEY_FILE="+file("api-key", []byte(key+"\n")))
 	for _, p := range append(startAll(t, "https://"+n.API, inFile...),
 		startAll(t, "https://"+n.API, append(env, "SIDELOCK_API_KEY="+key+"\n")...)...) {
-		p.acquire("a", p.lockName("secured"), ttl)
+		p.acquire("a", p.lockName("secured"), longTTL)
 		p.send("finish", "a")
 		p.await("a", "done")
 	}
@@ -73,6 +82,7 @@ func TestClient_APIKeyRotated_KeepsLock(t *testing.T) {
 	n := chaos.NewUnstarted(t, 1).Nodes[0]
 	n.SetArgs("--api-auth-file", authFile)
 	n.Start()
+	n.AwaitReady()
 	url := "http://" + n.API
 	f := newFixture(t, nil, url, url, client.WithAPIKey(newKey))
 	programs := startAll(t, url, "SIDELOCK_API_KEY_FILE="+keyFile)
@@ -85,7 +95,7 @@ func TestClient_APIKeyRotated_KeepsLock(t *testing.T) {
 	replaceFile(t, keyFile, newKey)
 	accept(newKey)
 	revoked := newFixture(t, nil, url, url, client.WithAPIKey(oldKey)).competitor
-	chaos.Eventually(t, eventTimeout, "the revocation of the old key", func() error {
+	chaos.Eventually(t, testenv.Timeout, "the revocation of the old key", func() error {
 		if _, err := revoked.GetElection(t.Context(), "any"); !errors.Is(err, client.ErrForbidden) {
 			return fmt.Errorf("a request with the old key returned %v", err) //nolint:errorlint // err may be nil
 		}
@@ -117,7 +127,7 @@ func TestClient_UnixSocket_WorksOrIsRejected(t *testing.T) {
 	t.Parallel()
 	n := chaos.Start(t, 1).Nodes[0]
 	for _, p := range startAll(t, "unix://"+filepath.Join(n.Dir, "admin.sock")) {
-		p.send("lock", "a", p.lockName("socket"), "-", ttl)
+		p.send("lock", "a", p.lockName("socket"), "-", longTTL)
 		if p.name == "java" { // Java has no timeouts for Unix sockets
 			p.await("a", "invalid")
 			continue
@@ -131,13 +141,14 @@ func TestClient_UnixSocket_WorksOrIsRejected(t *testing.T) {
 // TestClient_NativeTestSuites_Pass runs the tests that each client has in its own language.
 func TestClient_NativeTestSuites_Pass(t *testing.T) {
 	t.Parallel()
-	n := chaos.Start(t, 1).Nodes[0]
 	for dir, command := range map[string][]string{
 		"python":     {"python3", "-m", "unittest", "discover", "-s", "tests"},
 		"javascript": {"node", "--test", "test/client.test.mjs", "test/faults.test.mjs", "test/package.test.mjs"},
 	} {
 		t.Run(dir, func(t *testing.T) {
+			t.Parallel()
 			requireLanguage(t, dir, command[0])
+			n := chaos.Start(t, 1).Nodes[0]
 			run := exec.Command(command[0], command[1:]...)
 			run.Dir, run.Env = filepath.Join("..", "..", "sdk", dir), append(os.Environ(), "SIDELOCK_SERVER=http://"+n.API)
 			out, err := run.CombinedOutput()
@@ -160,15 +171,14 @@ func TestJava_SidecarHangsAtEndOfRound_FailsOver(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	const other = "127.0.0.253"
+	other, _, _ := strings.Cut(chaos.FreeAddresses(t, 1)[0], ":")
 	startTCPProxy(t, net.JoinHostPort(other, port), nodes[1].API)
 	hosts := filepath.Join(t.TempDir(), "hosts")
 	if err := os.WriteFile(hosts, []byte(host+" localhost\n"+other+" localhost\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	command := []string{"java", "-Djdk.net.hosts.file=" + hosts, "-cp", javaClassDir, "Program"}
-	p := start(t, language{"java", command}, []string{"SIDELOCK_SERVER=http://localhost:" + port})
-	p.send("lock", "a", "nightly", "-", 60, "round=monday")
+	p := start(t, javaProgram("-Djdk.net.hosts.file="+hosts), []string{"SIDELOCK_SERVER=http://localhost:" + port})
+	p.send("lock", "a", "nightly", "-", longTTL, "round=monday")
 	p.await("a", "acquired")
 	t.Cleanup(nodes[0].Resume)
 	nodes[0].Pause()

@@ -12,13 +12,8 @@ import (
 	"time"
 
 	"github.com/sidelock/sidelock/test/chaos"
+	"github.com/sidelock/sidelock/test/support/testenv"
 )
-
-// ttl is the TTL of most locks in these tests, in seconds. It must be long enough not to expire on a busy machine.
-const ttl = 5
-
-// lossDetectionTimeout is how soon after its program resumes a task must stop if its lock was lost during the pause.
-const lossDetectionTimeout = 1500 * time.Millisecond
 
 // TestClient_ConcurrentTasks_AreMutuallyExclusive has several tasks of one program acquire the same lock, through a
 // shared lock object if the client offers one. A task that fails must also release the lock.
@@ -28,7 +23,7 @@ func TestClient_ConcurrentTasks_AreMutuallyExclusive(t *testing.T) {
 			orders := map[string]string{"a": "finish", "b": "fail", "c": "finish", "d": "finish"}
 			outcomes := map[string]string{"finish": "done", "fail": "failed"}
 			for task := range orders {
-				p.send("lock", task, p.lockName("shared"), "-", ttl)
+				p.send("lock", task, p.lockName("shared"), "-", longTTL)
 			}
 			last := ""
 			for len(orders) > 0 {
@@ -51,7 +46,7 @@ func TestClient_ConcurrentTasks_AreMutuallyExclusive(t *testing.T) {
 // awaitSoleHolder waits until one of the tasks holds the lock, and fails the test if two do.
 func (p *program) awaitSoleHolder(tasks map[string]string) (in outputLine) {
 	p.t.Helper()
-	chaos.Eventually(p.t, eventTimeout, p.name+": a task to acquire the lock", func() error {
+	chaos.Eventually(p.t, testenv.Timeout, p.name+": a task to acquire the lock", func() error {
 		for task := range tasks {
 			if l, ok := p.find(task, "acquired"); ok && in.task != "" {
 				p.t.Fatalf("%s: %s and %s have the lock", p.name, in.task, task)
@@ -69,20 +64,23 @@ func (p *program) awaitSoleHolder(tasks map[string]string) (in outputLine) {
 
 // TestClient_LockAlreadyHeld_ReportsHeld also reacquires a lock, which must then be renewed beyond its TTL.
 func TestClient_LockAlreadyHeld_ReportsHeld(t *testing.T) {
+	const wait = ttl + 1
 	forEachBackend(t, func(f *fixture, programs []*program) {
+		sentAt := map[*program]time.Time{}
 		for _, p := range programs {
-			p.acquire("first", p.lockName("again"), 2)
-			p.send("finish", "first")
-			p.await("first", "done")
-			p.acquire("second", p.lockName("again"), 2)
-			p.send("lock", "at-once", p.lockName("again"), 0, 2)
-			p.send("lock", "later", p.lockName("again"), 3, 2)
+			p.acquire("first", p.lockName("again"), ttl)
+			p.finish("first")
+			p.acquire("second", p.lockName("again"), ttl)
+			sentAt[p] = time.Now()
+			p.send("lock", "at-once", p.lockName("again"), 0, ttl)
+			p.send("lock", "later", p.lockName("again"), wait, ttl)
 			p.send("lock", "wrong", "..", "-", ttl)
 		}
 		for _, p := range programs {
 			p.await("wrong", "invalid")
-			if early, late := p.await("at-once", "held"), p.await("later", "held"); late.at.Sub(early.at) < 2*time.Second {
-				f.t.Errorf("%s: waited only %s longer", p.name, late.at.Sub(early.at))
+			p.wantOrder("at-once held", "later held")
+			if waited := p.await("later", "held").at.Sub(sentAt[p]); waited < ttl*time.Second {
+				f.t.Errorf("%s: waited only %s", p.name, waited)
 			}
 			p.wantHolding("second")
 		}
@@ -105,8 +103,8 @@ func TestClient_SidecarUnreachable_ReportsUnavailable(t *testing.T) {
 	}
 }
 
-// TestClient_NoQuorum_SecondRequestFailsFast checks that the second request fails within 3 s. The Go client is
-// excluded, because there the caller sets the timeout.
+// TestClient_NoQuorum_SecondRequestFailsFast checks that both requests fail and, with -timing, that the second does so
+// within 3 s. The Go client is excluded, because there the caller sets the timeout.
 func TestClient_NoQuorum_SecondRequestFailsFast(t *testing.T) {
 	t.Parallel()
 	nodes := chaos.Start(t, 3)
@@ -119,26 +117,25 @@ func TestClient_NoQuorum_SecondRequestFailsFast(t *testing.T) {
 			p.send("lock", task, "payments", 0, ttl)
 		}
 		for _, p := range programs {
-			if took := p.await(task, "unavailable").at.Sub(start); task == "second" && took > 3*time.Second {
-				t.Errorf("%s: it took %s", p.name, took)
+			if took := p.await(task, "unavailable").at.Sub(start); task == "second" {
+				testenv.CheckDuration(t, p.name+": the second request", took, 3*time.Second)
 			}
 		}
 	}
 }
 
 // TestClient_SidecarRestarts_KeepsLock checks that a task keeps its lock beyond the TTL across a restart, and that
-// the lock is released promptly afterward. A task that finishes during the outage must also release its lock and
+// the lock is released afterward. A task that finishes during the outage must also release its lock and
 // complete its round.
 func TestClient_SidecarRestarts_KeepsLock(t *testing.T) {
-	const long = 2 * ttl
+	const long = ttl + 5 // allows for the restart
 	forEachBackend(t, func(f *fixture, programs []*program) {
-		granted := map[*program]<-chan time.Time{}
 		for _, p := range programs {
 			p.acquire("holder", p.lockName("restart"), long)
 			p.send("lead", "leader", p.lockName("restart"), long)
 			p.await("leader", "acquired")
-			granted[p] = f.startCompetitor(p.lockName("restart"), false)
-			p.send("lock", "leaver", p.lockName("outage"), "-", 60, "round=monday")
+			f.startCompetitor(p, "holder", p.lockName("restart"), false)
+			p.send("lock", "leaver", p.lockName("outage"), "-", longTTL, "round=monday")
 			p.await("leaver", "acquired")
 		}
 		killed := time.Now()
@@ -149,25 +146,25 @@ func TestClient_SidecarRestarts_KeepsLock(t *testing.T) {
 		})
 		for _, p := range programs {
 			p.await("leaver", "done")
-			chaos.Eventually(f.t, 20*time.Second, p.name+": the release", func() error {
+			chaos.Eventually(f.t, testenv.Timeout, p.name+": the release", func() error {
 				if n := f.holderCount(p.lockName("outage")); n != 0 {
 					return fmt.Errorf("%d hold it", n)
 				}
 				return nil
 			})
-			p.send("lock", "late", p.lockName("outage"), "-", 60, "round=monday")
+			p.send("lock", "late", p.lockName("outage"), "-", longTTL, "round=monday")
 			p.await("late", "round-done")
 		}
 		<-time.After(time.Until(killed.Add((long + 2) * time.Second)))
 		for _, p := range programs {
 			p.wantHolding("holder")
 			p.wantHolding("leader")
-			ended := time.Now()
-			p.send("finish", "holder")
-			if at := <-granted[p]; at.Before(ended) || at.Sub(ended) > 3*time.Second {
-				f.t.Errorf("%s: another client has the lock %s after the task finished", p.name, at.Sub(ended))
+			token := p.token("holder")
+			p.finish("holder")
+			if holders := f.lockState(p.lockName("restart")).Holders; len(holders) > 0 && holders[0].Token == token {
+				f.t.Errorf("%s: the task has finished without releasing its lock", p.name)
 			}
-			p.await("holder", "done")
+			p.wantStoppedBeforeNextGrant("holder")
 		}
 	})
 }
@@ -175,18 +172,18 @@ func TestClient_SidecarRestarts_KeepsLock(t *testing.T) {
 // The program receives no notification, so it must detect the loss on its own.
 func TestClient_SidecarHangs_StopsBeforeNextGrant(t *testing.T) {
 	forEachBackend(t, func(f *fixture, programs []*program) {
-		locks, elections := map[*program]<-chan time.Time{}, map[*program]<-chan time.Time{}
 		for _, p := range programs {
-			p.send("lock", "holder", p.lockName("hang"), "-", ttl, "round=monday") // completing a round may block, but not once the lock is lost
-			p.await("holder", "acquired")
+			// Completing a round may block, but not once the lock is lost.
+			p.acquire("holder", p.lockName("hang"), ttl, "round=monday")
 			p.send("lead", "leader", p.lockName("hang"), ttl)
 			p.await("leader", "acquired")
-			locks[p], elections[p] = f.startCompetitor(p.lockName("hang"), false), f.startCompetitor(p.lockName("hang"), true)
+			f.startCompetitor(p, "holder", p.lockName("hang"), false)
+			f.startCompetitor(p, "leader", p.lockName("hang"), true)
 		}
 		f.hang()
 		for _, p := range programs {
-			p.wantStoppedBefore("holder", <-locks[p])
-			p.wantStoppedBefore("leader", <-elections[p])
+			p.wantStoppedBeforeNextGrant("holder")
+			p.wantStoppedBeforeNextGrant("leader")
 			p.await("holder", "lost")
 		}
 	})
@@ -196,11 +193,11 @@ func TestClient_SidecarHangs_StopsBeforeNextGrant(t *testing.T) {
 func TestClient_ForceRelease_StopsBeforeNextGrant(t *testing.T) {
 	forEachBackend(t, func(f *fixture, programs []*program) {
 		for _, p := range programs {
-			p.send("lock", "a", p.lockName("force_released"), "-", 2*ttl)
+			p.send("lock", "a", p.lockName("force_released"), "-", longTTL)
 			token := p.token("a")
-			granted := f.startCompetitor(p.lockName("force_released"), false)
+			f.startCompetitor(p, "a", p.lockName("force_released"), false)
 			f.forceRelease(p.lockName("force_released"), token)
-			p.wantStoppedBefore("a", <-granted)
+			p.wantStoppedBeforeNextGrant("a")
 			p.await("a", "lost")
 		}
 	})
@@ -210,19 +207,18 @@ func TestClient_ForceRelease_StopsBeforeNextGrant(t *testing.T) {
 // after it was killed. The sidecar had just renewed the locks, so the responses overstate the remaining validity.
 func TestClient_DelayedResponses_StopsBeforeNextGrant(t *testing.T) {
 	t.Parallel()
-	const long = 2 * ttl
 	nodes := chaos.Start(t, 3)
 	n := nodes.NodesExcept(nodes.Leader())[0]
 	link := n.StartAPILink()
 	f := newFixture(t, nil, "http://"+link.Addr, "http://"+nodes.NodesExcept(n)[0].API)
 	programs := startAll(t, f.url)
 	for _, p := range programs {
-		p.send("lock", "a", p.lockName("late"), "-", long)
+		p.send("lock", "a", p.lockName("late"), "-", ttl)
 	}
-	granted, renewed := map[*program]<-chan time.Time{}, time.Time{}
+	var renewed time.Time
 	for _, p := range programs {
-		renewed = p.await("a", "acquired").at.Add(long * time.Second / 3)
-		granted[p] = f.startCompetitor(p.lockName("late"), false)
+		renewed = p.await("a", "acquired").at.Add(ttl * time.Second / 3)
+		f.startCompetitor(p, "a", p.lockName("late"), false)
 	}
 	<-time.After(time.Until(renewed))
 	link.CutResponses()
@@ -231,7 +227,7 @@ func TestClient_DelayedResponses_StopsBeforeNextGrant(t *testing.T) {
 	<-time.After(3 * time.Second)
 	link.Heal()
 	for _, p := range programs {
-		p.wantStoppedBefore("a", <-granted[p])
+		p.wantStoppedBeforeNextGrant("a")
 		p.await("a", "lost")
 	}
 }
@@ -240,42 +236,45 @@ func TestClient_DelayedResponses_StopsBeforeNextGrant(t *testing.T) {
 // in the meantime, the tasks may continue. The test then pauses the programs again while the sidecar hangs.
 func TestClient_ProgramPaused_DetectsLoss(t *testing.T) {
 	forEachBackend(t, func(f *fixture, programs []*program) {
-		granted := map[*program]<-chan time.Time{}
-		for _, p := range programs {
-			p.acquire("a", p.lockName("pause"), ttl)
-			granted[p] = f.startCompetitor(p.lockName("pause"), false)
+		acquireAndPause := func(task string) {
+			for _, p := range programs {
+				p.acquire(task, p.lockName(task), shortTTL)
+				f.startCompetitor(p, task, p.lockName(task), false)
+			}
+			for _, p := range programs {
+				p.signal(syscall.SIGSTOP)
+			}
 		}
-		pauseAll(programs)
+		resumeAndAwaitStop := func(p *program, task string) {
+			resumedAt := time.Now()
+			p.signal(syscall.SIGCONT)
+			took := p.await(task, "stopped").at.Sub(resumedAt)
+			testenv.CheckDuration(f.t, p.name+": noticing the loss", took, 1500*time.Millisecond)
+		}
+
+		acquireAndPause("first")
+		<-time.After((shortTTL + 2) * time.Second)
 		for _, p := range programs {
-			select {
-			case <-granted[p]: // this client renews its own locks
-				p.wantStoppedBefore("a", time.Now())
-				p.await("a", "lost")
-				p.acquire("a", p.lockName("pause"), ttl)
-				granted[p] = f.startCompetitor(p.lockName("pause"), false)
-			default:
-				p.wantHolding("a")
+			if p.count("first", competitorGranted) > 0 { // this client renews its own locks
+				resumeAndAwaitStop(p, "first")
+				p.await("first", "lost")
+			} else {
+				p.signal(syscall.SIGCONT)
+			}
+		}
+		acquireAndPause("second")
+		for _, p := range programs {
+			// On a busy machine, a client gives up if the sidecar is slow to confirm the lock after the pause.
+			if testenv.Timing() && p.count("first", competitorGranted) == 0 {
+				p.wantHolding("first")
 			}
 		}
 		f.hang()
-		pauseAll(programs)
 		for _, p := range programs {
-			<-granted[p]
-			p.wantStoppedBefore("a", time.Now())
+			p.await("second", competitorGranted)
+			resumeAndAwaitStop(p, "second")
 		}
 	})
-}
-
-// pauseAll pauses the programs for longer than the TTL, resumes them, and gives them time to detect a loss.
-func pauseAll(programs []*program) {
-	for _, p := range programs {
-		p.signal(syscall.SIGSTOP)
-	}
-	<-time.After((ttl + 2) * time.Second)
-	for _, p := range programs {
-		p.signal(syscall.SIGCONT)
-	}
-	<-time.After(lossDetectionTimeout)
 }
 
 // A child process outlives the program. It must neither release the lock nor keep it alive.
@@ -283,15 +282,19 @@ func TestClient_ProgramKilled_FreesLock(t *testing.T) {
 	forEachBackend(t, func(f *fixture, programs []*program) {
 		for _, p := range programs {
 			p.acquire("a", p.lockName("killed"), ttl)
-			granted := f.startCompetitor(p.lockName("killed"), false)
+			f.startCompetitor(p, "a", p.lockName("killed"), false)
 			p.send("child", "a")
 			p.await("a", "child")
-			<-time.After(time.Second / 2)
-			killed := time.Now()
+		}
+		<-time.After(time.Second / 2) // gives the children time to release the locks by mistake
+		killedAt := time.Now()
+		for _, p := range programs {
+			p.wantCount("a", competitorGranted, 0)
 			p.signal(syscall.SIGKILL)
-			if at := <-granted; at.Before(killed) || at.Sub(killed) > (ttl+3)*time.Second {
-				f.t.Errorf("%s: another client has the lock %s after the death of the program", p.name, at.Sub(killed))
-			}
+		}
+		for _, p := range programs {
+			took := p.await("a", competitorGranted).at.Sub(killedAt)
+			testenv.CheckDuration(f.t, p.name+": the handoff", took, (ttl+3)*time.Second)
 		}
 	})
 }

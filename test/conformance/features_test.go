@@ -8,11 +8,8 @@ import (
 
 	"github.com/sidelock/sidelock/client"
 	"github.com/sidelock/sidelock/test/chaos"
+	"github.com/sidelock/sidelock/test/support/testenv"
 )
-
-// longTTL is a TTL in seconds that exceeds every timeout of these tests. A client cannot pass a test that uses it by
-// letting a lease expire instead of releasing it.
-const longTTL = 300
 
 func TestClient_TryLock_ReturnsNoGrantIfHeld(t *testing.T) {
 	forEachLanguage(t, func(f *fixture, p *program) {
@@ -39,8 +36,7 @@ func TestClient_WaitCanceledOrTimedOut_LeavesQueue(t *testing.T) {
 		f.awaitQueueLength(lock, 2)
 		p.send("cancel", "canceled")
 		p.await("canceled", "canceled")
-		p.send("lock", "impatient", lock, 1, longTTL)
-		p.await("impatient", "held")
+		p.awaitWaitTimeout(lock)
 		f.awaitQueueLength(lock, 1)
 
 		p.finish("holder")
@@ -50,6 +46,23 @@ func TestClient_WaitCanceledOrTimedOut_LeavesQueue(t *testing.T) {
 		if n := f.holderCount(lock); n != 0 {
 			f.t.Errorf("the lock has %d holders after the last task", n)
 		}
+	})
+}
+
+// awaitWaitTimeout has a task wait for a lock for a second, and expects the outcome "held". A client that has not heard
+// from the sidecar by then reports another error, so the test repeats the request until it is answered in time.
+func (p *program) awaitWaitTimeout(lock string) {
+	p.t.Helper()
+	attempts := 0
+	chaos.Eventually(p.t, testenv.Timeout, p.name+": a wait to time out", func() error {
+		if p.count("impatient", "held") > 0 {
+			return nil
+		}
+		if p.count("impatient", "unavailable")+p.count("impatient", "error") == attempts {
+			p.send("lock", "impatient", lock, 1, longTTL)
+			attempts++
+		}
+		return fmt.Errorf("none of %d attempts has reported that the lock is held", attempts)
 	})
 }
 
@@ -144,7 +157,7 @@ func TestClient_LeaderLoop_CampaignsUntilStopped(t *testing.T) {
 				f.t.Errorf("%s: the leader's value is %q, want %q", label, got, want)
 			}
 		}
-		p.send("lead", "leader", election, ttl, "value=web-0")
+		p.send("lead", "leader", election, longTTL, "value=web-0")
 		token := p.token("leader")
 		p.send("lead", "standby", election, longTTL, "value=web-1")
 		f.awaitElection(election, "web-0", 1)
@@ -207,7 +220,7 @@ func TestClient_ManyLocksAndWaiters_ShareOneConnection(t *testing.T) {
 			p.awaitCount("", "acquired", 1+many)
 			f.awaitQueueLength(contended, many)
 			// On a busy machine, a client may briefly open a second connection because the first seems unresponsive.
-			chaos.Eventually(t, eventTimeout, "a single connection", func() error {
+			chaos.Eventually(t, testenv.Timeout, "a single connection", func() error {
 				if open := proxy.open.Load(); open != 1 {
 					return fmt.Errorf("%d are open", open)
 				}

@@ -21,6 +21,7 @@ import (
 	"github.com/sidelock/sidelock/client/admin"
 	"github.com/sidelock/sidelock/client/clienttest"
 	"github.com/sidelock/sidelock/test/chaos"
+	"github.com/sidelock/sidelock/test/support/testenv"
 )
 
 // faultInjector injects faults into the sidecar that the programs use.
@@ -90,21 +91,27 @@ func forEachLanguage(t *testing.T, test func(f *fixture, p *program)) {
 }
 
 func newFixture(t *testing.T, s faultInjector, url, other string, options ...client.Option) *fixture {
-	c, err := client.New(other, append(options, client.WithOwner("competitor"))...)
+	options = append(options, client.WithOwner("competitor"), client.WithRetryTimeout(testenv.Timeout))
+	c, err := client.New(other, options...)
 	if err != nil {
 		t.Fatal(err)
 	}
 	return &fixture{s, t, url, c}
 }
 
-// startCompetitor queues for a lock or, if lead is set, campaigns in an election. The returned channel receives the
-// time of the grant, which is then released immediately.
-func (f *fixture) startCompetitor(name string, lead bool) <-chan time.Time {
+// competitorGranted is the event that [fixture.startCompetitor] adds to the output of a program.
+const competitorGranted = "competitor-granted"
+
+// startCompetitor queues for the lock that a task holds or, if lead is set, campaigns in its election. It releases the
+// grant as soon as it has recorded it.
+//
+// It records the grant by writing the event [competitorGranted] to the pipe that carries the program's output. The
+// grant and the program's own events are therefore in order, no matter how late the test reads them.
+func (f *fixture) startCompetitor(p *program, task, name string, lead bool) {
 	f.t.Helper()
-	granted, queued := make(chan time.Time, 1), make(chan struct{})
+	ctx, queued := f.t.Context(), make(chan struct{})
 	signalQueued := sync.OnceFunc(func() { close(queued) })
-	o := client.LeaseOptions{OnQueued: func(int) { signalQueued() }}
-	ctx, cancel := context.WithTimeout(f.t.Context(), time.Minute+startupTimeout) // other programs may be starting
+	o := client.LeaseOptions{TTL: longTTL * time.Second, OnQueued: func(int) { signalQueued() }}
 	type held interface {
 		Release(ctx context.Context) error
 	}
@@ -112,29 +119,27 @@ func (f *fixture) startCompetitor(name string, lead bool) <-chan time.Time {
 	f.t.Cleanup(func() { <-finished }) // reporting an error after the test has completed would panic
 	go func() {
 		defer close(finished)
-		defer cancel()
 		var l held
 		var err error
 		if lead {
 			l, err = f.competitor.Campaign(ctx, name, "", o)
 		} else {
-			l, err = f.competitor.Lock(ctx, name, client.LockOptions{OnQueued: o.OnQueued})
+			l, err = f.competitor.Lock(ctx, name, client.LockOptions{TTL: o.TTL, OnQueued: o.OnQueued})
 		}
-		granted <- time.Now()
-		if err != nil {
-			if f.t.Context().Err() == nil {
-				f.t.Errorf("the competitor for %s: %v", name, err)
-			}
-			return
+		if err == nil {
+			_, err = fmt.Fprintln(p.output, task, competitorGranted)
+			_ = l.Release(ctx)
 		}
-		_ = l.Release(ctx)
+		if err != nil && ctx.Err() == nil {
+			f.t.Errorf("the competitor for %s: %v", name, err)
+		}
 	}()
 	select {
 	case <-queued:
-	case <-ctx.Done():
+	case <-finished:
+	case <-time.After(testenv.Timeout):
 		f.t.Fatalf("the competitor is not queued for %s", name)
 	}
-	return granted
 }
 
 // lockState returns the state of a lock.
@@ -150,7 +155,7 @@ func (f *fixture) lockState(lock string) *api.Lock {
 // awaitEvent waits until the history of a lock or an election has the given event.
 func (f *fixture) awaitEvent(kind client.Kind, name, event string) {
 	f.t.Helper()
-	chaos.Eventually(f.t, eventTimeout, fmt.Sprintf("%s %s: %s", kind, name, event), func() error {
+	chaos.Eventually(f.t, testenv.Timeout, fmt.Sprintf("%s %s: %s", kind, name, event), func() error {
 		history, err := admin.New(f.competitor).History(f.t.Context(), kind, name)
 		if err == nil && !slices.ContainsFunc(history.Events, func(e api.HistoryEvent) bool { return e.Event == event }) {
 			return fmt.Errorf("its history is %+v", history.Events)
@@ -168,7 +173,7 @@ func (f *fixture) holderCount(lock string) int {
 // awaitQueueLength waits until a lock has exactly want waiters.
 func (f *fixture) awaitQueueLength(lock string, want int) {
 	f.t.Helper()
-	chaos.Eventually(f.t, 2*eventTimeout, "the queue of "+lock, func() error {
+	chaos.Eventually(f.t, testenv.Timeout, "the queue of "+lock, func() error {
 		if n := len(f.lockState(lock).Queue); n != want {
 			return fmt.Errorf("it has %d waiters, want %d", n, want)
 		}
@@ -180,7 +185,7 @@ func (f *fixture) awaitQueueLength(lock string, want int) {
 // means that there is no leader.
 func (f *fixture) awaitElection(name, value string, waiting int) {
 	f.t.Helper()
-	chaos.Eventually(f.t, eventTimeout, "election "+name, func() error {
+	chaos.Eventually(f.t, testenv.Timeout, "election "+name, func() error {
 		state, err := f.competitor.GetElection(f.t.Context(), name)
 		if err == nil && (state.Value != value || state.Waiting != waiting || (state.Leader == nil) != (value == "")) {
 			return fmt.Errorf("its state is %+v, want value %q and %d waiting", state, value, waiting)
@@ -245,7 +250,7 @@ func (r *realSidecar) forceReleaseResource(kind client.Kind, name string, token 
 
 // transferLeadership asks the leader with the given token to hand over, and waits for its successor.
 func (r *realSidecar) transferLeadership(election string, token uint64) {
-	ctx, cancel := context.WithTimeout(r.t.Context(), eventTimeout)
+	ctx, cancel := context.WithTimeout(r.t.Context(), testenv.Timeout)
 	defer cancel()
 	if _, err := r.admin().TransferLeadership(ctx, election, token, ""); err != nil {
 		r.t.Fatal(err)

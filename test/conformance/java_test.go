@@ -22,11 +22,10 @@ func TestJava_HeapExhausted_StillReportsLoss(t *testing.T) {
 	t.Parallel()
 	requireLanguage(t, "java", "java")
 	n := chaos.Start(t, 1).Nodes[0]
-	command := []string{"java", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Xmx16m", "-cp", javaClassDir, "Program"}
-	p := start(t, language{"java", command}, []string{"SIDELOCK_SERVER=http://" + n.API})
-	p.acquire("a", "before", ttl)
+	p := start(t, javaProgram("-Xmx16m"), []string{"SIDELOCK_SERVER=http://" + n.API})
+	p.acquire("a", "before", longTTL)
 	p.send("exhaust-heap")
-	p.send("lead", "b", "after", ttl) // unlike a lock, it tries again if the recovery fails its first request
+	p.send("lead", "b", "after", shortTTL) // unlike a lock, it tries again if the recovery fails its first request
 	p.await("b", "acquired")
 	t.Cleanup(n.Resume)
 	n.Pause()
@@ -49,8 +48,8 @@ func TestJava_NativeTestSuite_Passes(t *testing.T) {
 		t.Fatal(err)
 	}
 	classes := t.TempDir()
-	compile := append([]string{"javac", "-J-XX:TieredStopAtLevel=1", "-Xlint:all,-try,-path", "-Werror",
-		"-cp", junitJar, "-d", classes}, sources...)
+	compile := append([]string{"javac", "-J-XX:TieredStopAtLevel=1", "-J-XX:+UseSerialGC",
+		"-Xlint:all,-try,-path", "-Werror", "-cp", junitJar, "-d", classes}, sources...)
 	test := []string{"java", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-cp", classes + ":" + junitJar,
 		"org.junit.runner.JUnitCore"}
 	for _, source := range sources {

@@ -39,10 +39,9 @@ func TestClient_CheckAfterDeadline_Fails(t *testing.T) {
 	n := nodes.NodesExcept(nodes.Leader())[0]
 	f := newFixture(t, &realSidecar{t, n}, "http://"+n.API, "http://"+nodes.Leader().API)
 	programs := startAll(t, f.url)
-	granted := map[*program]<-chan time.Time{}
 	for _, p := range programs {
 		p.acquire("a", p.lockName("check"), ttl)
-		granted[p] = f.startCompetitor(p.lockName("check"), false)
+		f.startCompetitor(p, "a", p.lockName("check"), false)
 	}
 	for _, p := range programs {
 		p.send("spin", "a")
@@ -54,7 +53,7 @@ func TestClient_CheckAfterDeadline_Fails(t *testing.T) {
 	}
 	f.hang()
 	for _, p := range programs {
-		grantedAt := <-granted[p]
+		grantedAt := p.await("a", competitorGranted).at
 		p.signal(syscall.SIGCONT)
 		millis, err := strconv.ParseInt(p.await("a", "last-check").arg, 10, 64)
 		if err != nil {

@@ -17,7 +17,7 @@ func TestMain(m *testing.M) {
 		runGoProgram()
 		return
 	}
-	testenv.SetDefaultParallelism(3)
+	testenv.SetDefaultParallelism(8) // most tests wait for a TTL to pass
 	os.Exit(chaos.BuildAndRun(func() int {
 		defer func() { _ = os.RemoveAll(javaClassDir) }()
 		if err := compileJava(); err != nil {
@@ -38,8 +38,9 @@ func compileJava() (err error) {
 	if _, err := exec.LookPath("javac"); err != nil || !isSelected("java") {
 		return nil // the tests that need Java report that it is missing
 	}
-	out, err := exec.Command("javac", "-d", javaClassDir, "-sourcepath", "../../sdk/java/src/main/java", "Program.java").CombinedOutput()
-	if err != nil {
+	javac := exec.Command("javac", "-J-XX:TieredStopAtLevel=1", "-J-XX:+UseSerialGC", "-d", javaClassDir,
+		"-sourcepath", "../../sdk/java/src/main/java", "Program.java")
+	if out, err := javac.CombinedOutput(); err != nil {
 		return fmt.Errorf("javac: %w\n%s", err, out)
 	}
 	return nil

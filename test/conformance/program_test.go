@@ -22,10 +22,15 @@ import (
 	"github.com/sidelock/sidelock/test/support/testenv"
 )
 
-const eventTimeout = 30 * time.Second // for a program's output on a busy machine
-
-// startupTimeout is the additional time allowed for a program's first event, while its runtime starts.
-const startupTimeout = time.Minute
+// These are the TTLs of the tests' locks, in seconds.
+const (
+	// longTTL never passes during a test, so a client cannot succeed by letting a lease expire instead of releasing it.
+	longTTL = 600
+	// ttl is for a lock that must be renewed at first, even on a busy machine, and then outlive its TTL or expire.
+	ttl = 10
+	// shortTTL is for a lock that is meant to expire, in a test that also passes if that happens early.
+	shortTTL = 5
+)
 
 var customProgram = flag.String("program", "", "test only this program; a command, such as 'ruby program.rb'")
 
@@ -75,6 +80,12 @@ type language struct {
 	command []string
 }
 
+// javaProgram returns the Java program, with options for a JVM that starts quickly and the additional ones in flags.
+func javaProgram(flags ...string) language {
+	java := []string{"java", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-cp", javaClassDir}
+	return language{"java", slices.Concat(java, flags, []string{"Program"})}
+}
+
 func languages(t *testing.T) []language {
 	t.Helper()
 	if *customProgram != "" {
@@ -85,7 +96,7 @@ func languages(t *testing.T) []language {
 		{"go", []string{os.Args[0]}},
 		{"python", []string{"python3", "program.py"}},
 		{"javascript", []string{"node", "program.mjs"}},
-		{"java", []string{"java", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-cp", javaClassDir, "Program"}},
+		javaProgram(),
 	} {
 		if !isSelected(l.name) {
 			continue
@@ -105,10 +116,11 @@ func languages(t *testing.T) []language {
 // program is a running conformance program. Its lock names include its own name, so that programs do not contend with
 // each other.
 type program struct {
-	t     *testing.T
-	name  string
-	cmd   *exec.Cmd
-	input io.WriteCloser
+	t      *testing.T
+	name   string
+	cmd    *exec.Cmd
+	input  io.WriteCloser
+	output *os.File // the write end of the program's standard output; see [fixture.startCompetitor]
 
 	mu    sync.Mutex
 	lines []outputLine
@@ -117,7 +129,8 @@ type program struct {
 // outputLine is a line that a program has printed.
 type outputLine struct {
 	task, event, arg string
-	at               time.Time
+	index            int       // the position in the output
+	at               time.Time // when the test read the line, which may be much later than it was printed
 }
 
 func (l outputLine) String() string { return fmt.Sprintf("(%s %s %.200s)", l.task, l.event, l.arg) }
@@ -142,10 +155,11 @@ func start(t *testing.T, l language, env []string) *program {
 	if p.input, err = p.cmd.StdinPipe(); err != nil {
 		t.Fatal(err)
 	}
-	output, err := p.cmd.StdoutPipe()
+	output, printed, err := os.Pipe()
 	if err != nil {
 		t.Fatal(err)
 	}
+	p.output, p.cmd.Stdout = printed, printed
 	if err := p.cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
@@ -156,7 +170,9 @@ func start(t *testing.T, l language, env []string) *program {
 	}()
 	t.Cleanup(func() {
 		p.kill()
+		printed.Close()
 		<-read
+		output.Close()
 		_ = p.cmd.Wait() // it was killed
 	})
 	return p
@@ -167,7 +183,7 @@ func (p *program) read(output io.Reader) {
 		task, event, _ := strings.Cut(lines.Text(), " ")
 		event, arg, _ := strings.Cut(event, " ")
 		p.mu.Lock()
-		p.lines = append(p.lines, outputLine{task, event, arg, time.Now()})
+		p.lines = append(p.lines, outputLine{task, event, arg, len(p.lines), time.Now()})
 		p.mu.Unlock()
 	}
 }
@@ -240,13 +256,7 @@ func (p *program) find(task, event string) (outputLine, bool) {
 // await waits for the given event of a task and returns its line.
 func (p *program) await(task, event string) (found outputLine) {
 	p.t.Helper()
-	timeout := eventTimeout
-	p.mu.Lock()
-	if len(p.lines) == 0 {
-		timeout += startupTimeout
-	}
-	p.mu.Unlock()
-	chaos.Eventually(p.t, timeout, fmt.Sprintf("%s: %s %s", p.name, task, event), func() error {
+	chaos.Eventually(p.t, testenv.Timeout, fmt.Sprintf("%s: %s %s", p.name, task, event), func() error {
 		var ok bool
 		if found, ok = p.find(task, event); ok {
 			return nil
@@ -273,7 +283,7 @@ func (p *program) count(task, event string) (n int) {
 // awaitCount waits until [program.count] returns want.
 func (p *program) awaitCount(task, event string, want int) {
 	p.t.Helper()
-	chaos.Eventually(p.t, 2*eventTimeout, fmt.Sprintf("%s: %s %s", p.name, task, event), func() error {
+	chaos.Eventually(p.t, testenv.Timeout, fmt.Sprintf("%s: %s %s", p.name, task, event), func() error {
 		if n := p.count(task, event); n != want {
 			return fmt.Errorf("reported %d times, want %d", n, want)
 		}
@@ -305,10 +315,26 @@ func (p *program) wantHolding(task string) {
 	}
 }
 
-// wantStoppedBefore fails the test unless the task stopped before its lock was granted to another client.
-func (p *program) wantStoppedBefore(task string, granted time.Time) {
+// wantOrder waits for the events first and second, each given as "TASK EVENT", and fails the test unless they are in
+// that order.
+func (p *program) wantOrder(first, second string) {
 	p.t.Helper()
-	if l, ok := p.find(task, "stopped"); !ok || l.at.After(granted) {
+	index := func(line string) int {
+		p.t.Helper()
+		task, event, _ := strings.Cut(line, " ")
+		return p.await(task, event).index
+	}
+	if index(first) > index(second) {
+		p.t.Errorf("%s: %q came before %q", p.name, second, first)
+	}
+}
+
+// wantStoppedBeforeNextGrant waits until the task's competitor has been granted the lock, and fails the test unless the
+// task had stopped by then.
+func (p *program) wantStoppedBeforeNextGrant(task string) {
+	p.t.Helper()
+	granted := p.await(task, competitorGranted)
+	if l, ok := p.find(task, "stopped"); !ok || l.index > granted.index {
 		p.t.Errorf("%s: task %s is still running while another client has the lock", p.name, task)
 	}
 }

@@ -24,6 +24,7 @@ import (
 	"github.com/sidelock/sidelock/client"
 	"github.com/sidelock/sidelock/client/admin"
 	"github.com/sidelock/sidelock/test/chaos"
+	"github.com/sidelock/sidelock/test/support/testenv"
 )
 
 // TestClient_Save_IsVisibleToNextHolder saves binary data, a large value, an empty value, and finally no value.
@@ -33,7 +34,7 @@ func TestClient_Save_IsVisibleToNextHolder(t *testing.T) {
 			saved := "-"
 			for i, data := range []string{"00ff0a", strings.Repeat("ff", 31<<10), "", "-"} {
 				task := fmt.Sprint("work", i)
-				p.acquire(task, p.lockName("saved"), ttl)
+				p.acquire(task, p.lockName("saved"), longTTL)
 				p.send("load", task)
 				if l := p.await(task, "loaded"); l.arg != saved {
 					f.t.Errorf("%s: holder %d loads %.20q, want %.20q", p.name, i, l.arg, saved)
@@ -57,7 +58,7 @@ func TestClient_Save_IsVisibleToNextHolder(t *testing.T) {
 func TestClient_SaveAfterLockLost_IsRejected(t *testing.T) {
 	forEachBackend(t, func(f *fixture, programs []*program) {
 		for _, p := range programs {
-			p.acquire("a", p.lockName("stale"), ttl)
+			p.acquire("a", p.lockName("stale"), longTTL)
 			p.send("save", "a", "04")
 			p.await("a", "saved")
 			token := p.token("a")
@@ -96,10 +97,10 @@ func TestClient_SaveResponseLost_ReportsUnknownOutcome(t *testing.T) {
 
 	for _, p := range startAll(t, relay) {
 		lock := p.lockName("unknown")
-		p.acquire("a", lock, ttl)
+		p.acquire("a", lock, longTTL)
 		token := p.token("a")
 		p.send("save", "a", "04")
-		chaos.Eventually(t, eventTimeout, "the value is written", func() error {
+		chaos.Eventually(t, testenv.Timeout, "the value is written", func() error {
 			if _, ok := dropped.Load(lock); !ok {
 				return errors.New("no write has succeeded")
 			}

@@ -4,6 +4,7 @@ package conformance
 
 import (
 	"context"
+	"fmt"
 	"syscall"
 	"testing"
 	"time"
@@ -18,7 +19,7 @@ func TestClient_ProgramFrozen_LosesOnlyGrantsWithMaxSilence(t *testing.T) {
 	f, programs := startWithSingleNode(t)
 	for _, p := range programs {
 		p.acquire("default", p.lockName("default"), ttl)
-		p.acquire("bounded", p.lockName("bounded"), ttl, "max_silence=6")
+		p.acquire("bounded", p.lockName("bounded"), ttl, fmt.Sprint("max_silence=", ttl+1))
 		p.send("lead", "exempt", p.lockName("exempt"), ttl, "value=exempt", "max_silence=off")
 		p.send("lead", "leader", p.lockName("mailer"), ttl, "value=leader")
 		p.await("exempt", "acquired")
@@ -63,7 +64,7 @@ func TestClient_IdleStandby_KeepsItsPosition(t *testing.T) {
 		p.await("started", "leader")
 		p.send("lead", "standby", election, ttl, "value=first")
 		f.awaitElection(election, "leader", 1)
-		f.startCompetitor(election, true)
+		f.startCompetitor(p, "standby", election, true)
 	}
 	<-time.After((ttl + 1) * time.Second) // the limit on silence must pass
 	for _, p := range programs {
@@ -78,7 +79,7 @@ func TestClient_IdleStandby_KeepsItsPosition(t *testing.T) {
 func TestClient_MaxHoldExceeded_ExpiresUnlessWorkStops(t *testing.T) {
 	f, programs := startWithSingleNode(t)
 	for _, p := range programs {
-		p.acquire("stuck", p.lockName("stuck"), ttl, "max_hold=2", "ignore_loss=true")
+		p.acquire("stuck", p.lockName("stuck"), shortTTL, "max_hold=2", "ignore_loss=true")
 		p.acquire("slow", p.lockName("slow"), longTTL, "max_hold=2", "ignore_loss=true", "round=monday")
 	}
 	for _, p := range programs {

@@ -33,7 +33,7 @@ func TestClient_LeadershipTransferred_StopsWorkAndCampaignsAgain(t *testing.T) {
 
 		f.faultInjector.(*realSidecar).transferLeadership(election, token)
 		p.awaitLoss("old", "transferred")
-		p.wantStoppedBefore("old", p.await("new", "acquired").at)
+		p.wantOrder("old stopped", "new acquired")
 		f.awaitElection(election, "new", 1)
 		p.send("cancel", "new")
 		p.awaitCount("old", "acquired", 2)
