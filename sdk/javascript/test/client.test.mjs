@@ -7,7 +7,7 @@ import net from "node:net";
 import test from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { Client, InvalidRequestError, LockHeldError, LockLostError, RoundDoneError } from "sidelock";
-import { aborted, blockEventLoop, eventually, getLock, newClient, uniqueName } from "./support.mjs";
+import { TIMEOUT_MS, aborted, eventually, getLock, newClient, stopClock, uniqueName } from "./support.mjs";
 
 const fail = () => {
   throw new TypeError("boom");
@@ -18,7 +18,7 @@ test("withLock returns the result or the error of its callback, and aborts lefto
   assert.equal(await client.withLock(uniqueName(), () => 7), 7);
   let leftover;
   await assert.rejects(client.withLock(uniqueName(), ({ signal }) => {
-    leftover = assert.rejects(sleep(20_000, null, { signal }), { name: "AbortError" });
+    leftover = assert.rejects(sleep(TIMEOUT_MS, null, { signal }), { name: "AbortError" });
     fail();
   }), /boom/);
   await leftover;
@@ -53,10 +53,11 @@ test("the caller's signal aborts the callback of withLock, which can still save"
 });
 
 test("a lock survives an event loop that is blocked for longer than the TTL", async (t) => {
+  const advanceClock = stopClock(t);
   const { client } = newClient(t);
-  const options = { ttl: "5s" };
+  const options = { ttl: "5m" };
   const [confirmed, released, checked] = await Promise.all([1, 2, 3].map(() => client.lock(uniqueName(), options)));
-  blockEventLoop(5200);
+  advanceClock(301_000);
   assert.throws(() => checked.check(), { name: "LockLostError", reason: "deadline" });
   await Promise.all([confirmed.confirm(), released.release()]);
   assert.equal(confirmed.signal.aborted, false);
@@ -132,7 +133,7 @@ test("a leader publishes its value, and resigns when its loop is stopped", async
     await leadership.setValue("b");
     assert.equal((await client.getLeader(name)).value, "b");
     stop.abort();
-    await sleep(20_000, null, { signal: leadership.signal });
+    await sleep(TIMEOUT_MS, null, { signal: leadership.signal });
   });
   assert.equal(await client.getLeader(name), null);
   await assert.rejects(client.lead(name, fail), /boom/);
@@ -232,6 +233,6 @@ test("a lock is kept and released without free file descriptors, and an idle cli
     }).then(console.log);
     process.stdout;`;
   const limited = ["-c", 'ulimit -n 60 && exec "$0" -e "$1"', process.execPath, program];
-  const options = { cwd: new URL("..", import.meta.url), encoding: "utf8", timeout: 20_000 };
+  const options = { cwd: new URL("..", import.meta.url), encoding: "utf8", timeout: TIMEOUT_MS };
   assert.equal(execFileSync("sh", limited, options), "done\n");
 });

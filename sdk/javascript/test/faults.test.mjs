@@ -3,9 +3,8 @@ import assert from "node:assert/strict";
 import fs from "node:fs";
 import { createRequire } from "node:module";
 import test from "node:test";
-import { setImmediate, setTimeout as sleep } from "node:timers/promises";
 import { LockLostError } from "sidelock";
-import { blockEventLoop, eventually, grantFor, startFakeSidecar } from "./support.mjs";
+import { blockEventLoop, eventually, grantFor, startFakeSidecar, stopClock } from "./support.mjs";
 
 const forceReleased = { event: "lost", reason: "force_released", message: "stuck" };
 
@@ -160,17 +159,14 @@ test("a blocked event loop is not blamed on the sidecar", async (t) => {
 });
 
 test("a short pause does not postpone the deadline", async (t) => {
+  const advanceClock = stopClock(t);
   const { client, received } = await startFakeSidecar(t, {
-    hold: (request) => [grantFor(request, { valid_for_ms: 3000 })],
+    hold: (request) => [grantFor(request, { valid_for_ms: 2300 })],
     keepalive: () => (received("hold").length > 0 ? [] : undefined),
   });
   const lock = await client.lock("a", { grace: "2s" });
-  const deadline = performance.now() + 1000; // at the latest
-  await eventually(() => performance.now() > deadline - 300);
-  blockEventLoop(350);
-  await sleep(20); // expires after the client's overdue timer
-  await setImmediate();
-  assert.equal(lock.signal.aborted, true);
+  advanceClock(350); // the clock then stands still, so any postponement would last forever
+  await eventually(() => lock.signal.aborted);
   await assert.rejects(lock.release(), LockLostError);
 });
 

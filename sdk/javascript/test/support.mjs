@@ -1,18 +1,38 @@
 import { randomUUID } from "node:crypto";
 import { once } from "node:events";
+import fs from "node:fs";
 import http from "node:http";
 import { createInterface } from "node:readline";
 import { setTimeout as sleep } from "node:timers/promises";
 import { Client } from "sidelock";
 
+/** How long a test waits for something that must happen. It only keeps a broken test from hanging. */
+export const TIMEOUT_MS = 60_000;
+
 export const uniqueName = () => `js-${randomUUID()}`;
 
 export const blockEventLoop = (ms) => Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, ms);
 
+/**
+ * Stops the clients' clock for the rest of a test, and returns a function that advances it. To a client, such a jump
+ * looks like a blocked event loop. Its timers keep running in real time.
+ */
+export function stopClock(t) {
+  const running = performance.now.bind(performance);
+  let time = running();
+  performance.now = () => time;
+  t.mock.method(fs, "readSync", () => 0); // the clock ignores an empty /proc/uptime
+  t.after(() => {
+    const skew = time - running(); // the clock must not go back
+    performance.now = () => running() + skew;
+  });
+  return (ms) => (time += ms);
+}
+
 export const aborted = (signal) => (signal.aborted ? Promise.resolve() : once(signal, "abort"));
 
 export async function eventually(condition) {
-  for (const deadline = Date.now() + 20_000; !(await condition()); await sleep(5)) {
+  for (const deadline = Date.now() + TIMEOUT_MS; !(await condition()); await sleep(5)) {
     if (Date.now() > deadline) throw new Error(`timed out waiting for ${condition}`);
   }
 }
@@ -21,7 +41,7 @@ export async function eventually(condition) {
 export function newClient(t, options) {
   const warnings = [];
   const logger = { warn: (message) => warnings.push(message) };
-  const client = new Client({ logger, retryTimeout: "30s", ...options }); // long enough for a busy machine
+  const client = new Client({ logger, retryTimeout: `${TIMEOUT_MS}ms`, ...options });
   t.after(() => client.close());
   return { client, warnings };
 }

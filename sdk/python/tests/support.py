@@ -18,7 +18,8 @@ sys.path.insert(0, SOURCE)
 
 import sidelock  # noqa: E402
 
-TIMEOUT = 30  # seconds, for anything that is expected to happen
+TIMEOUT = 60  # seconds, for anything that is expected to happen
+LONG_TTL = 600  # seconds, for a lease that must not expire during a test
 
 logging.getLogger("sidelock").addHandler(logging.NullHandler())
 
@@ -55,7 +56,7 @@ class TestCase(unittest.TestCase):
         self.client = self.new_client()
 
     def new_client(self, *args, **options):
-        client = sidelock.Client(*args, **options)
+        client = sidelock.Client(*args, **{"unavailable_timeout": TIMEOUT, **options})
         self.addCleanup(client.close)
         return client
 

@@ -6,7 +6,7 @@ import sys
 import unittest
 from unittest import mock
 
-from support import TIMEOUT, TestCase, eventually, lock_state, revoke
+from support import LONG_TTL, TIMEOUT, TestCase, eventually, lock_state, revoke
 
 from sidelock import InvalidRequestError, LockLostError
 from sidelock._watchdog import LoopWatchdog
@@ -76,11 +76,11 @@ class AsyncClientTest(TestCase):
 
     @async_test
     async def test_blocked_loop_loses_leadership_and_place_in_queue(self):
-        lock = await self.aio.lock(self.name, ttl=300)
-        waiter = asyncio.ensure_future(self.aio.lock(self.name, ttl=4, max_silence=4))
+        lock = await self.aio.lock(self.name, ttl=LONG_TTL)
+        waiter = asyncio.ensure_future(self.aio.lock(self.name, ttl=10, max_silence=10))
         await asyncio.to_thread(self.await_queue, 1)
         with self.assertRaises(LockLostError) as raised:
-            async with self.aio.campaign(self.name, ttl=4) as leadership:
+            async with self.aio.campaign(self.name, ttl=10) as leadership:
                 eventually(lambda: self.client.leader(self.name) is None)  # blocks the loop
                 self.assertRaises(LockLostError, leadership.check)
                 self.await_queue(0)
@@ -108,7 +108,7 @@ class AsyncClientTest(TestCase):
 
     @async_test
     async def test_cancellation_that_races_with_grant_does_not_use_up_round(self):
-        waiter = asyncio.ensure_future(self.aio.lock(self.name, round="monday", ttl=60))
+        waiter = asyncio.ensure_future(self.aio.lock(self.name, round="monday", ttl=LONG_TTL))
         await asyncio.sleep(0)
         while lock_state(self.name)["state"] == "free":  # blocks the loop, so the waiter cannot resume
             pass

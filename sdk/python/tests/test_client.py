@@ -10,7 +10,7 @@ import queue
 import threading
 from unittest import mock
 
-from support import TIMEOUT, TestCase, call, eventually, lock_state, revoke
+from support import LONG_TTL, TIMEOUT, TestCase, call, eventually, lock_state, revoke
 
 import sidelock
 from sidelock import InvalidRequestError, LockHeldError, LockLostError
@@ -239,7 +239,7 @@ class LossTest(TestCase):
         self.assertRaisesRegex(LockLostError, "deadline", grant.check)
 
     def test_check_enforces_max_hold_if_io_thread_hangs(self):
-        grant, resume = self.client.lock(self.name, ttl=300, max_hold=0.5), threading.Event()
+        grant, resume = self.client.lock(self.name, ttl=LONG_TTL, max_hold=0.5), threading.Event()
         self.addCleanup(resume.set)
         grant._hold.manager.post(resume.wait)
         eventually(lambda: grant.wait(0))
@@ -262,7 +262,7 @@ class LossTest(TestCase):
                 self.assertGreater(grant.token, lost[0])
 
     def test_close_fails_waiters_and_loses_grants(self):
-        grant = self.client.lock(self.name, ttl=60)
+        grant = self.client.lock(self.name, ttl=LONG_TTL)
         waiter = self.pool.submit(self.client.lock, self.name)
         self.await_queue(1)
         closed = self.pool.submit(self.client.close)

@@ -5,11 +5,10 @@ import http.server
 import os
 import socket
 import threading
-import time
 import urllib.parse
 from unittest import mock
 
-from support import TIMEOUT, TestCase, lock_state
+from support import LONG_TTL, TIMEOUT, TestCase, eventually, lock_state
 
 from sidelock import LockLostError, UnavailableError
 from sidelock._hold import Hold
@@ -54,18 +53,19 @@ class ConnectionTest(TestCase):
 
     def test_round_completion_fails_over_to_another_address(self):
         client, first = self.client_with_two_addresses()
-        with client.lock(self.name, round="monday", ttl=60):
+        with client.lock(self.name, round="monday", ttl=LONG_TTL):
             first.hung = True
         self.assertEqual(lock_state(self.name)["round"]["state"], "done")
 
     def test_holder_and_waiter_fail_over_without_dns(self):
         client, first = self.client_with_two_addresses()
-        with client.lock(self.name, ttl=4) as grant:
+        with client.lock(self.name, ttl=LONG_TTL) as grant:
             waiter = self.pool.submit(client.lock, self.name)
             self.await_queue(1)
             client._core.endpoint._resolve.side_effect = socket.gaierror("no DNS")
             first.hung = True
-            self.assertFalse(grant.wait(4))
+            eventually(lambda: any(r.granted and r.pipeline.address != first.address for r in grant._hold._requests))
+            grant.check()
         waiter.result(TIMEOUT).release()
 
     def test_silence_on_superseded_request_is_not_a_loss(self):
@@ -78,15 +78,16 @@ class ConnectionTest(TestCase):
                 silenced.set()
             handle(hold, request, message)
 
-        with mock.patch.object(Hold, "handle_message", silence_first), client.lock(self.name, ttl=60):
+        with mock.patch.object(Hold, "handle_message", silence_first), client.lock(self.name, ttl=LONG_TTL):
             first.hung = True
             self.assertTrue(silenced.wait(TIMEOUT))
 
     def test_release_without_response_raises_only_outside_block(self):
         proxy = Proxy(self)
-        client = self.new_client("%s:%d" % proxy.address[1], unavailable_timeout=0.5)
-        grant = client.lock(self.name + "-2", ttl=60)
-        with self.assertLogs("sidelock", "WARNING"), client.lock(self.name, ttl=60):
+        client = self.new_client("%s:%d" % proxy.address[1])
+        grant = client.lock(self.name + "-2", ttl=LONG_TTL)
+        with self.assertLogs("sidelock", "WARNING"), client.lock(self.name, ttl=LONG_TTL):
+            grant._hold.manager._unavailable_timeout = 0.5  # only now, so that the acquires may be slow
             proxy.hung = True
         self.assertRaises(UnavailableError, grant.release)
         proxy.hung = False
@@ -120,9 +121,9 @@ class ConnectionTest(TestCase):
             self.assertRaises(UnavailableError, client.leader, self.name)
 
     def test_known_outage_fails_fast(self):
-        client, durations = self.new_client("127.0.0.1:1", unavailable_timeout=2.5), []
-        for _ in range(2):
-            started = time.monotonic()
-            self.assertRaisesRegex(UnavailableError, "refused", client.lock, self.name)
-            durations.append(time.monotonic() - started)
-        self.assertLess(durations[1], durations[0] * 0.8)
+        client = self.new_client("127.0.0.1:1", unavailable_timeout=0.1)
+        self.assertRaises(UnavailableError, client.lock, self.name)
+        client._core._current_manager()._unavailable_timeout = 3600
+        error = self.pool.submit(client.lock, self.name).exception(TIMEOUT)
+        self.assertIsInstance(error, UnavailableError)
+        self.assertIn("refused", str(error))

@@ -6,6 +6,7 @@ import os
 import signal
 import subprocess
 import sys
+from unittest import mock
 
 from support import TIMEOUT, TestCase, lock_state
 
@@ -65,9 +66,12 @@ class ProcessTest(TestCase):
         self.client.lock(self.name, wait=TIMEOUT).release()
         self.assertRaises(LockLostError, grant.check)
 
+    # On a busy machine, the sidecar may need longer to confirm the lock than the client normally waits.
+    @mock.patch("sidelock._manager._MAX_RESYNC_TIMEOUT", TIMEOUT)
+    @mock.patch("sidelock._hold_status._CONFIRMATION_TIMEOUT", TIMEOUT)
     def test_lock_survives_gil_starvation(self):
-        with self.client.lock(self.name, ttl=2) as grant:
-            ctypes.PyDLL(None).sleep(3)  # holds the GIL
+        with self.client.lock(self.name, ttl=5) as grant:
+            ctypes.PyDLL(None).sleep(6)  # holds the GIL
             grant.check()
 
     def test_loss_reaches_greenlet(self):

@@ -277,7 +277,7 @@ public class SidelockClientTest {
         lock.awaitLoss();
         // A real force release needs the admin socket. Request 2 is the hold, which follows the first keepalive.
         relay.inject(Map.of("id", 2, "event", "lost", "reason", "force_released"));
-        lost.await(10, TimeUnit.SECONDS);
+        lost.await();
         relay.gate.complete(null);
         assertTrue(assertThrows(ExecutionException.class, release::get).getCause() instanceof LockLostException);
     }
