@@ -4,6 +4,7 @@ package recipes_test
 
 import (
 	"context"
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -15,6 +16,7 @@ import (
 	"time"
 
 	"github.com/sidelock/sidelock/test/chaos"
+	"github.com/sidelock/sidelock/test/support/testenv"
 )
 
 // These are commands for the scripts to run. Each writes its process ID to the file pid, and termIgnoringJob also
@@ -73,7 +75,7 @@ func TestScripts_SidecarHangs_StopBeforeNextGrant(t *testing.T) {
 	}
 	cluster.Nodes[0].Pause()
 	for _, s := range scripts {
-		if a := <-s.granted; a.Status != 201 {
+		if a := <-s.granted; !isGrant(a) {
 			t.Errorf("queued contender was not granted the lock while this runs: %s: %s", s.command, a)
 		} else if s.on.jobRunning() {
 			t.Errorf("the command is still running after another client acquired the lock: %s", s.command)
@@ -88,16 +90,26 @@ func (term *terminal) await(want ...string) {
 	term.expect(step{at: "here"}, want, false)
 }
 
-// acquireAsync has a competing client queue for a lock, and returns a channel for the response.
-func acquireAsync(n *chaos.Node, path string) <-chan chaos.Response {
+// acquireAsync has a competing client queue for a lock, and returns a channel for the final response. params are
+// additional parameters. It retries with the same lease if the request fails during a Raft election.
+func acquireAsync(n *chaos.Node, path string, params ...string) <-chan chaos.Response {
 	resp := make(chan chaos.Response, 1)
+	params = append(params, "wait", "3m", "owner", "another", "lease", rand.Text())
 	go func() {
 		ctx, cancel := context.WithTimeout(context.Background(), 4*time.Minute)
 		defer cancel()
-		resp <- n.Do(ctx, "POST", path, "wait", "3m", "owner", "another")
+		a := n.Do(ctx, "POST", path, params...)
+		for a.Status >= 500 {
+			<-time.After(100 * time.Millisecond)
+			a = n.Do(ctx, "POST", path, params...)
+		}
+		resp <- a
 	}()
 	return resp
 }
+
+// isGrant reports whether a response from [acquireAsync] grants the lock. The status is 200 if a retry finds the grant.
+func isGrant(a chaos.Response) bool { return a.Status/100 == 2 && a.Body.State == "held" }
 
 // The script reconnects with the same lease, and its command keeps running.
 func TestHoldScript_SidecarRestarts_KeepsLock(t *testing.T) {
@@ -107,20 +119,13 @@ func TestHoldScript_SidecarRestarts_KeepsLock(t *testing.T) {
 	term := openTerminal(t, cluster)
 	term.do(fmt.Sprintf("./hold.sh restarted ttl=%s -- %s 2>/dev/null &", ttl, job), "working")
 	before := cluster.Nodes[1].Get("/v1/locks/restarted").Want(t, 200).Body.Holders
-	killed := time.Now()
 	cluster.Nodes[0].Kill()
 	cluster.Nodes[0].Start()
-	chaos.Eventually(t, 30*time.Second, "the first lease to outlive its original TTL", func() error {
-		after := cluster.Nodes[1].Get("/v1/locks/restarted").Want(t, 200).Body.Holders
-		if len(after) != 1 || after[0].Token != before[0].Token || !term.jobRunning() {
-			t.Fatalf("%s after the kill: held by %v, as before by %v; the command runs: %v", time.Since(killed), after, before,
-				term.jobRunning())
-		}
-		if time.Since(killed) < ttl+2*time.Second {
-			return errors.New("not yet")
-		}
-		return nil
-	})
+	<-time.After(ttl + 2*time.Second) // a lease that is no longer renewed has now expired
+	after := cluster.Nodes[1].Get("/v1/locks/restarted").Want(t, 200).Body.Holders
+	if len(after) != 1 || after[0].Token != before[0].Token || !term.jobRunning() {
+		t.Fatalf("held by %v, and before the kill by %v; the command runs: %v", after, before, term.jobRunning())
+	}
 	term.do("kill %1")
 	term.do("wait")
 	if term.jobRunning() {
@@ -145,7 +150,8 @@ func TestComposeApp_SidecarRestarts_KeepsLeadership(t *testing.T) {
 	term.do(`NAME=web-1 SIDELOCK_SERVER=http://localhost:5635 sh "$APP" &`)
 	cluster.Nodes[0].Kill()
 	cluster.Nodes[0].Start()
-	term.await("web-0 is disconnected from the sidecar and is not leading", leads)
+	// The application also prints the errors of a sidecar that is not ready yet. The token must be the same.
+	term.await(anyLines, "web-0 is disconnected from the sidecar and is not leading", anyLines, leads)
 }
 
 // A script that receives SIGKILL cannot stop its command, but the command must still exit.
@@ -156,15 +162,10 @@ func TestHoldScript_Killed_CommandExits(t *testing.T) {
 	term.do("./hold.sh killed -- "+job+" &", "working")
 	granted := acquireAsync(cluster.Nodes[0], "/v1/locks/killed")
 	term.do("kill -9 $!")
-	if a := <-granted; a.Status != 201 {
+	if a := <-granted; !isGrant(a) {
 		t.Fatalf("%s", a)
 	}
-	chaos.Eventually(t, 10*time.Second, "the command to end", func() error {
-		if term.jobRunning() {
-			return errors.New("still there")
-		}
-		return nil
-	})
+	testenv.Eventually(t, "the command to exit", func() bool { return !term.jobRunning() })
 }
 
 // TestHoldScript_DelayedKeepalives_StopsBeforeNextGrant has the network deliver a sidecar's last keepalives several
@@ -182,7 +183,7 @@ func TestHoldScript_DelayedKeepalives_StopsBeforeNextGrant(t *testing.T) {
 	granted := acquireAsync(cluster.Nodes[1], "/v1/locks/late")
 	<-time.After(ttl / 5) // while the command still runs
 	link.Heal()
-	if a := <-granted; a.Status != 201 {
+	if a := <-granted; !isGrant(a) {
 		t.Errorf("queued contender was not granted the lock: %s", a)
 	} else if term.jobRunning() {
 		t.Error("the command still runs when another has the lock")

@@ -4,6 +4,7 @@ package recipes_test
 
 import (
 	"bytes"
+	"cmp"
 	"fmt"
 	"io"
 	"net/http"
@@ -39,11 +40,8 @@ func TestLockScript_SidecarHangs_StopsBeforeNextGrant(t *testing.T) {
 	election.do("SIDELOCK_SERVER=http://localhost:5635 " + run + "elections/bash" + quiet)
 	election.run(step{at: "here", command: "curl -s localhost:5635/v1/elections/bash | jq '.candidates | length'",
 		status: "200", want: []string{"1"}})
-	granted := make(chan chaos.Response, 1)
-	go func() {
-		granted <- cluster.Nodes[1].Post("/v1/locks/bash", "wait", "50s", "ttl", "1s", "owner", "another")
-	}()
-	chaos.Eventually(t, pollTimeout, "another to wait", func() error {
+	granted := acquireAsync(cluster.Nodes[1], "/v1/locks/bash", "ttl", "1s")
+	chaos.Eventually(t, testenv.Timeout, "another to wait", func() error {
 		if a := cluster.Nodes[1].Get("/v1/locks/bash"); len(a.Body.Queue) != 1 {
 			return fmt.Errorf("%s", a)
 		}
@@ -51,7 +49,7 @@ func TestLockScript_SidecarHangs_StopsBeforeNextGrant(t *testing.T) {
 	})
 	t.Cleanup(cluster.Nodes[0].Resume) // before the terminals close and their programs release
 	cluster.Nodes[0].Pause()
-	if a := <-granted; a.Status != 201 {
+	if a := <-granted; !isGrant(a) {
 		t.Fatal(a)
 	}
 	if locks.lastLine() != "stopped" {
@@ -66,12 +64,12 @@ func TestLockScript_SidecarHangs_StopsBeforeNextGrant(t *testing.T) {
 func TestLockScript_SIGTERM_FinishesStepBeforeRelease(t *testing.T) {
 	t.Parallel()
 	const step, long = "    sleep 1 & # a step",
-		"    (trap '' TERM; echo the step begins; sleep 2; echo the step has ended) & # a step"
+		"    (trap '' TERM; echo the step begins; until [ -e finish ]; do sleep 0.1; done; " +
+			"echo the step has ended) & # a step"
 	term := openTerminal(t, chaos.Start(t, 1))
 	term.edit("lock.sh", step, long)
 	term.do("./lock.sh locks/asked-to-stop &", "working, token 1763846400000041", "the step begins")
-	term.do("kill $!")
-	term.await("the step has ended", "stopped")
+	term.do("kill $!; sleep 1; touch finish", "the step has ended", "stopped")
 }
 
 func TestLockScript_InvalidName_PrintsReason(t *testing.T) {
@@ -80,20 +78,17 @@ func TestLockScript_InvalidName_PrintsReason(t *testing.T) {
 	term.do("./lock.sh locks/$'a\\tb' &", "…must not contain control characters…")
 }
 
-// lastLine consumes all available output and returns the last line. Earlier lines are ignored because a program on a
-// busy machine may stop and resume.
+// lastLine consumes everything that has been printed so far, and returns the last line. Earlier lines are ignored
+// because a program on a busy machine may stop and resume.
 func (term *terminal) lastLine() (last string) {
-	for {
-		select {
-		case line, more := <-term.lines:
-			if !more {
-				return last
-			}
-			last = line
-		default:
-			return last
-		}
+	term.t.Helper()
+	term.send("true", "")
+	term.awaitDone(step{at: "here", command: "true"})
+	for _, line := range term.pending {
+		last = cmp.Or(line, last)
 	}
+	term.pending = nil
+	return last
 }
 
 // A program that sent a new request would move to the back of the queue, so the script must use a long wait.
@@ -138,6 +133,7 @@ func TestShop_EachLanguage_WorksAsDocumented(t *testing.T) {
 	}
 	for program, source := range shopExamples {
 		t.Run(program, func(t *testing.T) {
+			t.Parallel()
 			testenv.Require(t, program)
 			cluster := chaos.Start(t, 1)
 			term := openTerminal(t, cluster, "CLIENTS="+clients)
@@ -151,7 +147,7 @@ func TestShop_EachLanguage_WorksAsDocumented(t *testing.T) {
 			term.do(run+" pay", "paying order 17 token 1763846400000041")
 			term.do(run+" report; echo $?", "reporting", "0")
 			term.do(run+" report; echo $?", "not started: lock report: …", "0")
-			if a := cluster.Nodes[0].Post("/v1/locks/order-17"); a.Status != 201 {
+			if a := cluster.Nodes[0].Post("/v1/locks/order-17", "ttl", "1h"); a.Status != 201 {
 				t.Fatal(a)
 			}
 			term.do(run+" pay; echo $?", "not started: lock order-17 is held by n1", "75")

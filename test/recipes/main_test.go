@@ -12,6 +12,6 @@ import (
 
 func TestMain(m *testing.M) {
 	testenv.RestoreIgnoredSignals()
-	testenv.SetDefaultParallelism(3)
+	testenv.SetDefaultParallelism(8) // most tests wait for a TTL to pass
 	os.Exit(chaos.Main(m))
 }

@@ -7,6 +7,9 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+	"time"
+
+	"github.com/sidelock/sidelock/test/support/testenv"
 )
 
 // bindings maps the sample values on a page to actual ones. Tokens and lease IDs are bound when they first appear,
@@ -39,7 +42,7 @@ func (b *bindings) substitute(command string) string {
 	return command
 }
 
-const durationToleranceMs = 5000 // allowed difference between durations
+const durationTolerance = 5 * time.Second // allowed difference between durations
 
 // variableParts lists the patterns on a page that are not compared literally, each with the pattern that the actual
 // output must match instead. Captured groups are checked further by bind.
@@ -52,6 +55,7 @@ var variableParts = []struct{ page, came string }{
 	{`"id":"\d+\.\d+"`, `("id":"\d+\.\d+")`},
 	{`^id: \d+\.\d+$`, `id: \d+\.\d+`},
 	{`"[a-z_]+_ms":\d+`, `("[a-z_]+_ms":\d+)`},
+	{`\b\d+\.\d{3} s\b`, `([\d.]+ s)`},
 }
 
 var anyVariablePart = func() *regexp.Regexp {
@@ -114,7 +118,14 @@ func (b *bindings) bind(page, got string) error {
 		b.cursors[strings.Trim(page[len(`"id":`):], `"`)] = strings.Trim(got[len(`"id":`):], `"`)
 		return nil
 	case strings.HasPrefix(page, `"`):
-		return compareDurations(page, got)
+		return compareMembers(page, got)
+	case strings.HasSuffix(page, " s"):
+		p, err1 := time.ParseDuration(strings.ReplaceAll(page, " ", ""))
+		r, err2 := time.ParseDuration(strings.ReplaceAll(got, " ", ""))
+		if err1 != nil || err2 != nil || !isPlausibleDelay(r-p) {
+			return fmt.Errorf("%s, on the page %s", got, page)
+		}
+		return nil
 	}
 	p, r := mustParse(page), mustParse(got)
 	for p2, r2 := range b.tokens { // actual tokens must be ordered like those on the page
@@ -126,16 +137,29 @@ func (b *bindings) bind(page, got string) error {
 	return nil
 }
 
-// compareDurations compares two JSON members whose names end in _ms. A TTL must match exactly, and other durations
+// compareMembers compares two JSON members whose names end in _ms. A TTL must match exactly, and other durations
 // approximately.
-func compareDurations(page, got string) error {
+func compareMembers(page, got string) error {
 	key, value, _ := strings.Cut(page, ":")
 	key2, value2, _ := strings.Cut(got, ":")
-	p, r := mustParse(value), mustParse(value2)
-	if key != key2 || max(p, r)-min(p, r) >= durationToleranceMs || key == `"ttl_ms"` && p != r {
+	delay := (time.Duration(mustParse(value2)) - time.Duration(mustParse(value))) * time.Millisecond
+	if strings.HasSuffix(key, `_for_ms"`) || strings.HasSuffix(key, `_in_ms"`) { // these count down
+		delay = -delay
+	}
+	if key != key2 || !isPlausibleDelay(delay) || key == `"ttl_ms"` && delay != 0 {
 		return fmt.Errorf("%s, on the page %s", got, page)
 	}
 	return nil
+}
+
+// isPlausibleDelay reports whether the output may be that much later than the page shows. A busy machine can make it
+// much later, but not earlier.
+func isPlausibleDelay(delay time.Duration) bool {
+	limit := testenv.Timeout
+	if testenv.Timing() {
+		limit = durationTolerance
+	}
+	return -durationTolerance < delay && delay < limit
 }
 
 // mustParse parses a string that is known to consist of digits.
@@ -190,6 +214,10 @@ func TestBindings_Match_IsStrict(t *testing.T) {
 		{`{"at": "2026-01-05T09:30:00.491Z"}`, `{"at":"2027-11-24"}`, false},
 		{`{"held_ms": 10}`, `{"held_ms":900}`, true},
 		{`{"held_ms": 10}`, `{"held_ms":90000}`, false},
+		{`{"held_ms": 9000}`, `{"held_ms":10}`, false},
+		{`{"valid_for_ms": 10}`, `{"valid_for_ms":9000}`, false},
+		{"held 1.011 s", "held 1.5 s", true},
+		{"held 1.011 s", "held 1011 s", false},
 		{`{"ttl_ms": 1000}`, `{"ttl_ms":1001}`, false},
 		{`data: {"valid_for_ms": 10}`, `data: {"valid_for_ms":11}`, true},
 		{`1763846400000041 1763846400000042`, `1763846400000091 1763846400000099`, true},

@@ -9,6 +9,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -49,7 +50,7 @@ func runPage(t *testing.T, p page, atLeast int) {
 		t.Fatalf("%s: only %d terminals: are the blocks still marked with %s?", p.path, len(p.blocks), terminalBlock)
 	}
 	checkUniqueLockNames(t, p.blocks)
-	cluster := chaos.Start(t, 3)
+	cluster := startWithOneVoter(t)
 	chaos.RunConcurrentSubtests(t, p.blocks, block.name, func(t *testing.T, b block) {
 		var env []string
 		if b.uses("psql") {
@@ -60,6 +61,23 @@ func runPage(t *testing.T, p page, atLeast int) {
 		}
 		openTerminal(t, cluster, env...).runBlock(b)
 	})
+}
+
+// startWithOneVoter starts three nodes whose Raft leader cannot change. A request that is in flight during an election
+// may fail, and the commands on a page do not retry.
+func startWithOneVoter(t *testing.T) *chaos.Cluster {
+	t.Helper()
+	cluster := chaos.NewEmptyCluster(t)
+	args := []string{"--bootstrap-expect", "1", "--voters", "1"}
+	voter := cluster.AddNode("n1", args...)
+	args = slices.Concat(args, []string{"--cluster-state", "existing"}, chaos.JoinArgs(voter))
+	cluster.AddNode("n2", args...)
+	cluster.AddNode("n3", args...)
+	for _, n := range cluster.Nodes {
+		n.Start()
+		n.AwaitReady()
+	}
+	return cluster
 }
 
 // checkUniqueLockNames fails the test if two blocks use the same lock, because all blocks of a page run concurrently.

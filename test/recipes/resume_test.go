@@ -17,7 +17,7 @@ func TestResumeScript_HolderPaused_NextHolderResumes(t *testing.T) {
 		`export FENCING_TOKEN=$(jq .token grant) SIDELOCK_LOCK=paused; }`)
 	term.do(`lose() { curl -sS -X DELETE -d lease="$(jq -r .lease grant)" "$SIDELOCK_SERVER/v1/locks/paused" | jq -r .state; }`)
 	term.do("take")
-	term.do(`./resume.sh 6 sh -c '[ $0 != 4 ] || { echo pausing; kill -STOP $PPID; exit; }; echo "first: row $0"' & first=$!`,
+	term.do(`./resume.sh 6 sh -c '[ $0 != 4 ] || { kill -STOP $PPID; echo pausing; exit; }; echo "first: row $0"' & first=$!`,
 		"first: row 1", "first: row 2", "first: row 3", "pausing")
 	term.do("lose", "released")
 	term.do("take")

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/sidelock/sidelock/test/chaos"
+	"github.com/sidelock/sidelock/test/support/testenv"
 )
 
 // startProxy starts a reverse proxy to a sidecar and returns its URL. If intercept returns true, it has handled the
@@ -59,12 +60,12 @@ func TestHoldScript_RequestDelayedByTTL_RunsCommand(t *testing.T) {
 	var requests atomic.Int32
 	sidecar := startProxy(t, cluster.Nodes[0], func(_ http.ResponseWriter, r *http.Request) bool {
 		if r.Method == http.MethodPost && requests.Add(1) == 1 {
-			<-time.After(4 * time.Second)
+			<-time.After(10 * time.Second)
 		}
 		return false
 	})
 	term := openTerminal(t, cluster, "SIDELOCK_SERVER="+sidecar)
-	term.do("./hold.sh paused ttl=4s -- sh -c 'sleep 0.3; echo working'", "working")
+	term.do("./hold.sh paused ttl=10s -- sh -c 'sleep 0.3; echo working'", "working")
 }
 
 func TestHoldScript_Command_InheritsNoStream(t *testing.T) {
@@ -79,7 +80,7 @@ func TestHoldScript_Command_InheritsNoStream(t *testing.T) {
 func TestLockScript_SIGHUPOrFailure_ReleasesLock(t *testing.T) {
 	t.Parallel()
 	cluster := chaos.Start(t, 1)
-	term := openTerminal(t, cluster, "TTL=60") // so that the lock does not expire within the test
+	term := openTerminal(t, cluster, "TTL=600") // so that the lock does not expire within the test
 	term.do("./lock.sh locks/hang-up 2>/dev/null &", "working, token 1763846400000041")
 	term.do("kill -HUP $!; wait", "stopped")
 	awaitFree(t, cluster, "hang-up")
@@ -90,7 +91,7 @@ func TestLockScript_SIGHUPOrFailure_ReleasesLock(t *testing.T) {
 
 func awaitFree(t *testing.T, cluster *chaos.Cluster, lock string) {
 	t.Helper()
-	chaos.Eventually(t, 15*time.Second, lock+" to be free", func() error {
+	chaos.Eventually(t, testenv.Timeout, lock+" to be free", func() error {
 		if a := cluster.Nodes[0].Get("/v1/locks/" + lock); a.Body.State != "free" {
 			return errors.New(a.Body.State)
 		}
@@ -153,9 +154,10 @@ func TestScripts_OldCurl_RetryBrokenRequests(t *testing.T) {
 	esac
 done`)
 	term := openTerminal(t, cluster, "PATH="+bin+":"+os.Getenv("PATH"), "SIDELOCK_SERVER="+sidecar)
-	term.do("./with-lock.sh old-curl 0 -- echo working 2>/dev/null", "working")
-	term.do("./hold.sh old-curl -- echo working 2>/dev/null", "working") // curl reports every broken stream on stderr
-	term.do("./lock.sh locks/old-curl 1 | cut -d, -f1", "working", "stopped")
+	term.do("./with-lock.sh old-curl 0 ttl=10m -- echo working 2>/dev/null", "working")
+	// curl reports every broken stream on stderr.
+	term.do("./hold.sh old-curl ttl=10m -- echo working 2>/dev/null", "working")
+	term.do("TTL=600 ./lock.sh locks/old-curl 1 | cut -d, -f1", "working", "stopped")
 	awaitFree(t, cluster, "old-curl")
 }
 

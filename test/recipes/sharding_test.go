@@ -4,7 +4,6 @@ package recipes_test
 
 import (
 	"bytes"
-	"flag"
 	"fmt"
 	"io"
 	"maps"
@@ -23,14 +22,12 @@ import (
 	"time"
 
 	"github.com/sidelock/sidelock/test/chaos"
+	"github.com/sidelock/sidelock/test/support/testenv"
 )
 
-var timing = flag.Bool("timing", false, "require partitions to recover within TTL + 2 s; needs an idle machine")
-
 const (
-	partitionCount  = 32
-	workerTTL       = 4 * time.Second
-	recoveryTimeout = time.Minute // generous, because only -timing asserts the speed
+	partitionCount = 32
+	workerTTL      = 4 * time.Second // a worker that loses its locks early rejoins
 )
 
 // TestShardingGuide builds the Go examples once for all tests that run them.
@@ -80,7 +77,7 @@ func testKilledAndFrozenWorkers(t *testing.T, program string) {
 	if err := workers["web-2"].Signal(syscall.SIGCONT); err != nil {
 		t.Fatal(err)
 	}
-	chaos.Eventually(t, recoveryTimeout, "the woken worker to write with its stale token", func() error {
+	chaos.Eventually(t, testenv.Timeout, "the woken worker to write with its stale token", func() error {
 		for _, r := range g.requests() {
 			if r.method == http.MethodPut && r.token == lastRead.token && r.at.After(lastRead.at) {
 				if r.status != http.StatusPreconditionFailed {
@@ -99,10 +96,7 @@ func testKilledAndFrozenWorkers(t *testing.T, program string) {
 func checkRecoveryTime(t *testing.T, fault string, faultAt, recoveredAt time.Time) {
 	t.Helper()
 	elapsed := recoveredAt.Sub(faultAt).Round(time.Millisecond)
-	t.Logf("every partition had a working owner %s after %s, with a TTL of %s", elapsed, fault, workerTTL)
-	if limit := workerTTL + 2*time.Second; *timing && elapsed > limit {
-		t.Errorf("the recovery from %s took longer than %s", fault, limit)
-	}
+	testenv.CheckDuration(t, "the recovery from "+fault, elapsed, workerTTL+2*time.Second)
 }
 
 // checkFencing checks that the store accepted nothing from an owner of a partition after it had seen a later owner, and
@@ -156,7 +150,7 @@ func startWorkerGroup(t *testing.T, program string) *workerGroup {
 	g := &workerGroup{t: t, program: program, sidecar: chaos.Start(t, 1).Nodes[0],
 		storeAddr: chaos.FreeAddresses(t, 1)[0], afterRead: map[string]func(storeRequest){}}
 	g.startProcess(g.storeAddr, "store")
-	chaos.Eventually(t, recoveryTimeout, "the store to listen", func() error {
+	chaos.Eventually(t, testenv.Timeout, "the store to listen", func() error {
 		conn, err := net.Dial("tcp", g.storeAddr)
 		if err != nil {
 			return err
@@ -250,8 +244,8 @@ func (g *workerGroup) freezeAfterRead(worker string, process *os.Process) storeR
 	select {
 	case read := <-frozen:
 		return read
-	case <-time.After(recoveryTimeout):
-		g.t.Fatalf("%s has read nothing for %s", worker, recoveryTimeout)
+	case <-time.After(testenv.Timeout):
+		g.t.Fatalf("%s has read nothing for %s", worker, testenv.Timeout)
 		return storeRequest{}
 	}
 }
@@ -260,7 +254,7 @@ func (g *workerGroup) freezeAfterRead(worker string, process *os.Process) storeR
 // It returns when the last of the partitions' current owners made its first write.
 func (g *workerGroup) awaitWorking(workers ...string) (recoveredAt time.Time) {
 	g.t.Helper()
-	chaos.Eventually(g.t, recoveryTimeout, fmt.Sprint("the members to be ", workers), func() error {
+	chaos.Eventually(g.t, testenv.Timeout, fmt.Sprint("the members to be ", workers), func() error {
 		var members []string
 		for _, h := range g.sidecar.Get("/v1/locks/orders.members").Body.Holders {
 			members = append(members, h.Owner)
@@ -271,7 +265,7 @@ func (g *workerGroup) awaitWorking(workers ...string) (recoveredAt time.Time) {
 		return nil
 	})
 	settledAt := time.Now()
-	chaos.Eventually(g.t, recoveryTimeout, fmt.Sprint(workers, " to write to every partition"), func() error {
+	chaos.Eventually(g.t, testenv.Timeout, fmt.Sprint(workers, " to write to every partition"), func() error {
 		owners, firstWrites := map[string]string{}, map[string]storeRequest{} // by partition
 		for _, r := range g.requests() {
 			if r.method != http.MethodPut || r.status != http.StatusOK {

@@ -12,6 +12,7 @@ import (
 
 	"github.com/sidelock/sidelock/client"
 	"github.com/sidelock/sidelock/test/chaos"
+	"github.com/sidelock/sidelock/test/support/testenv"
 )
 
 // runCandidate repeatedly campaigns in an election through node n until ctx is done.
@@ -23,7 +24,7 @@ func runCandidate(ctx context.Context, t *testing.T, n *chaos.Node, election str
 	}
 	defer c.Close()
 	for ctx.Err() == nil {
-		l, err := c.Campaign(ctx, election, "", client.LeaseOptions{})
+		l, err := c.Campaign(ctx, election, "", client.LeaseOptions{TTL: time.Hour})
 		if err != nil {
 			continue
 		}
@@ -58,7 +59,7 @@ func TestSpreadScript_OneLeadsAll_BalancesLeaders(t *testing.T) {
 		for i := range elections {
 			candidates.Go(func() { runCandidate(ctx, t, n, fmt.Sprintf("shard-%d", i)) })
 		}
-		chaos.Eventually(t, 30*time.Second, n.Name+" to stand for all elections", func() error {
+		chaos.Eventually(t, testenv.Timeout, n.Name+" to stand for all elections", func() error {
 			if count, waiting := leaders(); count["n1"] != elections || waiting != nodes*elections {
 				return fmt.Errorf("leaders %v, %d waiting", count, waiting)
 			}

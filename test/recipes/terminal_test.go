@@ -22,7 +22,6 @@ import (
 
 const (
 	commandTimeout = 2 * time.Minute  // for a command and all of its expected output
-	pollTimeout    = 45 * time.Second // for a read request to return what the page shows
 	closeTimeout   = 10 * time.Second // for a terminal's remaining processes to exit
 )
 
@@ -190,7 +189,7 @@ func (term *terminal) run(s step) {
 		term.expect(s, want, true)
 		return
 	case isReadOnlyCurl.MatchString(command):
-		chaos.EventuallyWithSlowPoll(term.t, pollTimeout, s.at+": "+command, func() error {
+		chaos.EventuallyWithSlowPoll(term.t, testenv.Timeout, s.at+": "+command, func() error {
 			rest, err := term.runCurl(s, command)
 			if err == nil && len(rest) > 0 {
 				err = fmt.Errorf("the page has still %q", rest)
