@@ -46,6 +46,7 @@ func (p *page) awaitUnknownStatus() {
 }
 
 func TestAccess_PrefixOutsideKey_ShowsError(t *testing.T) {
+	t.Parallel()
 	n, _ := startWithAPIKey(t)
 	n.AdminRequest("POST", "/v1/locks/web.a", "owner", "web-0", "ttl", "10m").Want(t, 201)
 	job := n.AdminRequest("POST", "/v1/locks/backup%2Fdb", "owner", "cron", "round", "1").Want(t, 201)
@@ -64,6 +65,7 @@ func TestAccess_PrefixOutsideKey_ShowsError(t *testing.T) {
 }
 
 func TestAccess_KeyRevoked_StatusIsUnknown(t *testing.T) {
+	t.Parallel()
 	n, setKey := startWithAPIKey(t)
 	n.AdminRequest("POST", "/v1/locks/web.a", "owner", "web-0", "ttl", "10m").Want(t, 201)
 	p := openPage(t, n, "401", "net::ERR_")
@@ -90,6 +92,7 @@ func TestAccess_KeyRevoked_StatusIsUnknown(t *testing.T) {
 }
 
 func TestAccess_ClusterStatusRejected_StatusIsUnknown(t *testing.T) {
+	t.Parallel()
 	p := openPage(t, chaos.Start(t, 1).Nodes[0], "status of 400")
 	p.awaitText("#headline", "Healthy")
 	mustEvaluate[any](p, `{

@@ -3,14 +3,13 @@ package ui
 import (
 	"context"
 	"errors"
-	"flag"
 	"fmt"
 	"net/url"
 	"os"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
-	"time"
 
 	"github.com/chromedp/cdproto/cdp"
 	"github.com/chromedp/cdproto/input"
@@ -20,19 +19,25 @@ import (
 	"github.com/chromedp/chromedp"
 
 	"github.com/sidelock/sidelock/test/chaos"
+	"github.com/sidelock/sidelock/test/support/testenv"
 )
 
 // renderTimeout is how long the page may take to show a change. It is generous, since it only serves to fail a test
 // whose change never appears.
-const renderTimeout = time.Minute
+const renderTimeout = testenv.Timeout
+
+const errNetworkChanged = "net::ERR_NETWORK_CHANGED"
 
 // browser is the context of the browser that all tests share.
 var browser context.Context
 
 func TestMain(m *testing.M) {
-	flag.Parse()
+	testenv.SetDefaultParallelism(4) // the tests mostly wait for the page to poll
 	os.Exit(chaos.BuildAndRun(func() int {
-		ctx, cancel := chromedp.NewContext(context.Background())
+		options := append(chromedp.DefaultExecAllocatorOptions[:], chromedp.WSURLReadTimeout(testenv.Timeout))
+		allocator, stop := chromedp.NewExecAllocator(context.Background(), options...)
+		defer stop()
+		ctx, cancel := chromedp.NewContext(allocator)
 		defer cancel()
 		if err := chromedp.Do(ctx); err != nil {
 			fmt.Fprintf(os.Stderr, "no browser could be started; Debian's package is called chromium: %v\n", err)
@@ -48,6 +53,8 @@ type page struct {
 	t      *testing.T
 	ctx    context.Context
 	origin string
+
+	networkChanges atomic.Int64 // requests that the browser aborted because a local IP address changed
 
 	mu             sync.Mutex
 	faults         []string
@@ -90,7 +97,8 @@ func openPageInContext(t *testing.T, ctx context.Context, n *chaos.Node, expecte
 	if err := errors.Join(err0, err1, err2); err != nil {
 		t.Fatal(err)
 	}
-	p.do(chromedp.EmulateViewport(1440, 900), chromedp.Navigate(p.origin+"/ui"))
+	p.do(chromedp.EmulateViewport(1440, 900))
+	p.visit("")
 	t.Cleanup(p.judge)
 	return p
 }
@@ -113,8 +121,9 @@ func (p *page) recordBrowserEvent(event any) {
 	default:
 		return
 	}
-	if strings.Contains(fault, "net::ERR_NETWORK_CHANGED") {
-		return // a local IP address was added or removed; the browser retries
+	if strings.Contains(fault, errNetworkChanged) {
+		p.networkChanges.Add(1) // the page retries its own requests, and load retries the others
+		return
 	}
 	for _, b := range p.expectedErrors {
 		if strings.Contains(fault, b) {
@@ -233,7 +242,25 @@ func (p *page) showView(name string) {
 // visit loads the UI with a URL query, as if the user had followed a link from elsewhere.
 func (p *page) visit(query string) {
 	p.t.Helper()
-	p.do(chromedp.Navigate(p.origin + "/ui" + query))
+	p.load(chromedp.Navigate(p.origin + "/ui" + query))
+}
+
+// load runs an action that loads the page. It repeats the action if the browser has aborted a request because a local
+// IP address was added or removed, which happens whenever a container starts.
+func (p *page) load(action chromedp.Action[chromedp.Void]) {
+	p.t.Helper()
+	ctx, cancel := context.WithTimeout(p.ctx, renderTimeout)
+	defer cancel()
+	for {
+		before := p.networkChanges.Load()
+		err := chromedp.Do(ctx, action)
+		if err != nil && !strings.Contains(err.Error(), errNetworkChanged) {
+			p.t.Fatal(err)
+		}
+		if err == nil && p.networkChanges.Load() == before {
+			return
+		}
+	}
 }
 
 // search replaces the text of the search box by typing.

@@ -23,6 +23,7 @@ func runJob(t *testing.T, n *chaos.Node, name, owner, nextRunIn string, exitCode
 }
 
 func TestJobs_FailedOrOverdue_StandOut(t *testing.T) {
+	t.Parallel()
 	n := chaos.Start(t, 1).Nodes[0]
 	runJob(t, n, "a-done", "cron", "1h", 0)
 	startJob(t, n, "b-running", "cron", "1h")
@@ -49,7 +50,8 @@ func TestJobs_FailedOrOverdue_StandOut(t *testing.T) {
 	p.click(rowSelector("job", "d-failed") + " a")
 	p.awaitText("#detail .job", "Failed", "exit code 3", "Failing since", "2026-12-22T03:00")
 
-	next := n.Post("/v1/locks/d-failed", "owner", "cron", "round", "2026-12-23T03:00", "next_run_in", "1h").Want(t, 201)
+	next := n.Post("/v1/locks/d-failed", "owner", "cron", "ttl", "10m", "round", "2026-12-23T03:00",
+		"next_run_in", "1h").Want(t, 201)
 	p.awaitText("#detail .job", "Overdue", "running now")                      // it has not succeeded yet
 	p.awaitText(rowSelector("job", "d-failed"), "running now after a failure") // it still matches the filter
 	n.Delete("/v1/locks/d-failed", "lease", next.Body.Lease, "exit_code", "0").Want(t, 200)
@@ -58,6 +60,7 @@ func TestJobs_FailedOrOverdue_StandOut(t *testing.T) {
 }
 
 func TestJobs_BrowserClockIsAhead_AreNotOverdue(t *testing.T) {
+	t.Parallel()
 	n := chaos.Start(t, 1).Nodes[0]
 	p := openPage(t, n)
 	mustEvaluate[any](p, "{const now = Date.now; Date.now = () => now() + 24 * 3600 * 1000}")
@@ -67,6 +70,7 @@ func TestJobs_BrowserClockIsAhead_AreNotOverdue(t *testing.T) {
 }
 
 func TestJobs_FailureAfterClosingDetails_RisesToTop(t *testing.T) {
+	t.Parallel()
 	n := chaos.Start(t, 1).Nodes[0]
 	runJob(t, n, "a", "cron", "1h", 0)
 	p := openPage(t, n)

@@ -21,6 +21,7 @@ func acquire(t *testing.T, n *chaos.Node, names ...string) {
 }
 
 func TestNavigation_EachView_ShowsCountAndContents(t *testing.T) {
+	t.Parallel()
 	n := chaos.Start(t, 1).Nodes[0]
 	p := openPage(t, n)
 	p.awaitTexts("#navigation a", "Locks 0", "Elections 0", "Jobs 0", "Values 0", "Cluster 1", "Timeline")
@@ -49,6 +50,7 @@ func TestNavigation_EachView_ShowsCountAndContents(t *testing.T) {
 }
 
 func TestNavigation_SidecarDown_CountsAreUnknown(t *testing.T) {
+	t.Parallel()
 	n := chaos.Start(t, 1).Nodes[0]
 	p := openPage(t, n, sidecarDownErrors...)
 	p.awaitTexts("#nav-locks", "Locks 0")
@@ -59,6 +61,7 @@ func TestNavigation_SidecarDown_CountsAreUnknown(t *testing.T) {
 }
 
 func TestLinks_ReloadAndHistory_RestoreSelection(t *testing.T) {
+	t.Parallel()
 	n := chaos.Start(t, 1).Nodes[0]
 	runJob(t, n, "db/backup", "cron", "1h", 1)
 	runJob(t, n, "db/dump", "cron", "1h", 1)
@@ -88,7 +91,7 @@ func TestLinks_ReloadAndHistory_RestoreSelection(t *testing.T) {
 	p.awaitEqual("document.querySelector('#job-rows a').search", link) // a copied link includes the selection
 
 	last := len(steps) - 1
-	p.do(chromedp.Reload())
+	p.load(chromedp.Reload())
 	p.awaitEqual(selection, steps[last].want)
 	p.awaitText("#detail", "db/backup", "exit code 1")
 	for i := last - 1; i >= 0; i-- {
@@ -106,6 +109,7 @@ func TestLinks_ReloadAndHistory_RestoreSelection(t *testing.T) {
 }
 
 func TestLinks_InvalidParameters_AreReported(t *testing.T) {
+	t.Parallel()
 	n := chaos.Start(t, 1).Nodes[0]
 	acquire(t, n, "a")
 	p := openPage(t, n)
@@ -116,6 +120,7 @@ func TestLinks_InvalidParameters_AreReported(t *testing.T) {
 }
 
 func TestGroups_CommonPrefix_GroupsNames(t *testing.T) {
+	t.Parallel()
 	n := chaos.Start(t, 1).Nodes[0]
 	acquire(t, n, "alone", "only/one", "db/eu/1", "db/eu/2", "db/us/1", "https://a.example/x", "https://a.example/y",
 		"shop:cart", "shop:pay")
@@ -143,6 +148,7 @@ func TestGroups_CommonPrefix_GroupsNames(t *testing.T) {
 }
 
 func TestGroups_NewGroup_KeepsFocus(t *testing.T) {
+	t.Parallel()
 	n := chaos.Start(t, 1).Nodes[0]
 	acquire(t, n, "a/1", "b")
 	p := openPage(t, n)
@@ -154,6 +160,7 @@ func TestGroups_NewGroup_KeepsFocus(t *testing.T) {
 }
 
 func TestTokens_AppearOnlyInDetail(t *testing.T) {
+	t.Parallel()
 	n := chaos.Start(t, 1).Nodes[0]
 	p := openPage(t, n)
 	p.do(chromedp.EmulateViewport(2560, 1200)) // there is enough space for any column
@@ -184,6 +191,7 @@ func currentToken(t *testing.T, n *chaos.Node, path string) uint64 {
 }
 
 func TestTransfer_Planned_IsNotShownAsFailure(t *testing.T) {
+	t.Parallel()
 	n := chaos.Start(t, 1).Nodes[0]
 	const path = "/v1/elections/scheduler"
 	leader := n.Hold(path, "owner", "web-0", "value", "a", "ttl", "10m")

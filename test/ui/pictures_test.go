@@ -41,6 +41,7 @@ type screenshot struct {
 // TestPictures renders a busy cluster in light mode, in dark mode and on a phone, then its timeline, and then the
 // cluster after a node has been killed. Nothing may overflow the viewport horizontally.
 func TestPictures(t *testing.T) {
+	t.Parallel()
 	g := chaos.Start(t, 3, "--bootstrap-immediately") // as in `sidelock dev`, which omits the note about new clusters
 	victim := g.NodesExcept(g.Leader())[0]
 	n, other := g.NodesExcept(victim)[0], g.NodesExcept(victim)[1]
@@ -87,8 +88,8 @@ func (v screenshot) take(t *testing.T, p *page) {
 	}); err != nil {
 		t.Fatal(err)
 	}
-	p.do(chromedp.EmulateViewport(v.width, v.height, chromedp.EmulateScale(v.scale)),
-		chromedp.Navigate(p.origin+"/ui"+v.query))
+	p.do(chromedp.EmulateViewport(v.width, v.height, chromedp.EmulateScale(v.scale)))
+	p.visit(v.query)
 	p.awaitText("body", v.shows)
 	p.awaitText("#connection", "live")
 	p.awaitText("#nav-jobs", "1 failed, 2 overdue")

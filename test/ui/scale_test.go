@@ -26,6 +26,7 @@ func acquireBatch(t *testing.T, n *chaos.Node, format string, count int, extraPa
 
 // TestLists_ManyLocks_StayUsable checks a list that the page can load in full, and then one that it cannot.
 func TestLists_ManyLocks_StayUsable(t *testing.T) {
+	t.Parallel()
 	n := chaos.Start(t, 1).Nodes[0]
 	acquireBatch(t, n, "orders/%04d", 9000)
 	acquireBatch(t, n, "users/%03d", 999)
@@ -43,7 +44,7 @@ func TestLists_ManyLocks_StayUsable(t *testing.T) {
 	p.awaitCondition(boundedDOM)
 	p.click("#lock-rows .more")
 	p.click("#next-page")
-	p.do(chromedp.Reload())
+	p.load(chromedp.Reload())
 	p.awaitTexts("#view-count, #page-label", "999 of 10,000", "Page 2 of 20")
 	p.awaitTexts("#lock-rows tr:first-child th", "users/049")
 	p.showView("locks")
@@ -70,6 +71,7 @@ func TestLists_ManyLocks_StayUsable(t *testing.T) {
 }
 
 func TestLists_RenewalBetweenReloads_IsNotShownAsDue(t *testing.T) {
+	t.Parallel()
 	n := chaos.Start(t, 1).Nodes[0]
 	acquireBatch(t, n, "pad/%d", 2560, "metadata.pad", strings.Repeat("x", 4000)) // reloaded about every 15 s
 	n.Hold("/v1/locks/healthy", "owner", "web-0", "ttl", "10s").Await(renderTimeout, "held")
@@ -89,6 +91,7 @@ func TestLists_RenewalBetweenReloads_IsNotShownAsDue(t *testing.T) {
 }
 
 func TestEvents_OutsideClusterView_DoNotRequestClients(t *testing.T) {
+	t.Parallel()
 	n := chaos.Start(t, 1).Nodes[0]
 	p := openPage(t, n)
 	p.awaitTexts("#nav-locks", "Locks 0")

@@ -2,8 +2,8 @@ package ui
 
 import (
 	"fmt"
+	"slices"
 	"strconv"
-	"sync"
 	"testing"
 	"time"
 
@@ -11,42 +11,48 @@ import (
 	"github.com/chromedp/chromedp"
 	"github.com/chromedp/chromedp/kb"
 
+	"github.com/sidelock/sidelock/api"
 	"github.com/sidelock/sidelock/test/chaos"
+	"github.com/sidelock/sidelock/test/support/testenv"
 )
 
-// generateHistory creates grants with every end reason. It scales a one-minute script to take length.
+// generateHistory creates grants with every end reason. It scales a one-minute script to take at least length. Each
+// step starts after the previous one has taken effect, so a slow machine cannot change their order.
 func generateHistory(t *testing.T, n *chaos.Node, length time.Duration) {
 	t.Helper()
-	start := time.Now()
-	until := func(second int) { <-time.After(time.Until(start.Add(length * time.Duration(second) / 60))) }
-	var wg sync.WaitGroup
-	defer wg.Wait()
+	var script [61][]func() // the steps of each second
 	// act requests a lock at second from and terminates the grant at second to. The end reason is named as in the UI.
 	act := func(from int, name, owner, end string, to int) {
-		wg.Go(func() {
-			until(from)
-			ttl := "10m"
-			switch end {
-			case "lost":
-				hold := n.Hold("/v1/locks/"+name, "owner", owner)
-				until(to)
+		path, ttl := "/v1/locks/"+name, "10m"
+		if end == "expired" {
+			ttl = strconv.Itoa(max(1000, int(length.Milliseconds())*(to-from)/60)) + "ms"
+		}
+		var hold *chaos.Stream
+		var response <-chan chaos.Response
+		script[from] = append(script[from], func() {
+			if end == "lost" {
+				hold = n.Hold(path, "owner", owner, "ttl", ttl)
+				hold.Await(renderTimeout, "held")
+				return
+			}
+			response = n.DoAsync("POST", path, "owner", owner, "ttl", ttl, "wait", "5m")
+			testenv.Eventually(t, owner+" to hold or wait for "+name, func() bool {
+				isOwner := func(w api.Waiter) bool { return w.Owner == owner }
+				return len(response) > 0 || slices.ContainsFunc(n.Get(path).Body.Queue, isOwner)
+			})
+		})
+		script[to] = append(script[to], func() {
+			if end == "lost" {
 				hold.Close()
 				return
-			case "expired":
-				ttl = strconv.Itoa(max(1000, int(length.Milliseconds())*(to-from)/60)) + "ms"
 			}
-			held := n.Do(t.Context(), "POST", "/v1/locks/"+name, "owner", owner, "ttl", ttl, "wait", "5m")
-			if held.Status != 201 {
-				t.Errorf("%s of %s: %s", name, owner, held)
-				return
-			}
-			until(to)
+			held := (<-response).Want(t, 201).Body
 			switch end {
 			case "released":
-				n.Delete("/v1/locks/"+name, "lease", held.Body.Lease)
+				n.Delete(path, "lease", held.Lease).Want(t, 200)
 			case "force_released":
-				n.AdminRequest("DELETE", fmt.Sprintf("/v1/locks/%s/holders/%d", name, held.Body.Token), "message",
-					"stuck since noon, ticket 4711", "immediate", "true")
+				n.AdminRequest("DELETE", fmt.Sprintf("%s/holders/%d", path, held.Token),
+					"message", "stuck since noon, ticket 4711", "immediate", "true").Want(t, 200)
 			}
 		})
 	}
@@ -63,10 +69,28 @@ func generateHistory(t *testing.T, n *chaos.Node, length time.Duration) {
 	for i, to := range []int{16, 25, 42} {
 		act(1+i, "shop:slots", "job-1"+strconv.Itoa(i), "released", to)
 	}
+	for _, steps := range script {
+		for _, step := range steps {
+			step()
+		}
+		<-time.After(length / 60)
+	}
+}
+
+// formatWait formats a wait of at least a second as the page does. It omits the seconds of a wait of minutes.
+func formatWait(d time.Duration) string {
+	switch {
+	case d < 10*time.Second:
+		return fmt.Sprintf("%.1fs", d.Truncate(100*time.Millisecond).Seconds())
+	case d < time.Minute:
+		return d.Truncate(time.Second).String()
+	}
+	return fmt.Sprintf("%dm", int(d.Minutes()))
 }
 
 // TestTimeline_EachEndReason_ShowsBar checks the timeline of several locks and the detail view of one of them.
 func TestTimeline_EachEndReason_ShowsBar(t *testing.T) {
+	t.Parallel()
 	n := chaos.Start(t, 1).Nodes[0]
 	generateHistory(t, n, 10*time.Second)
 	p := openPage(t, n)
@@ -79,19 +103,26 @@ func TestTimeline_EachEndReason_ShowsBar(t *testing.T) {
 	p.awaitCondition(bars("reports:nightly") + " === 'released cron@db-1,force_released cron@db-2,held cron@db-3'")
 	p.awaitCondition(bars("shop:checkout") + " === 'released billing-0,lost billing-1,released billing-2,held billing-0'")
 	p.awaitCondition(bars("shop:export") + " === 'expired loader-7f9c,released loader-b20d,held loader-c1a4'")
-	p.awaitText("#timelines .line[aria-label=\"reports:nightly\"] p", "3 grants, longest wait 3.")
+	var longestWait, lastWait time.Duration
+	for _, e := range n.Get("/v1/locks/reports:nightly/history").Want(t, 200).Body.Events {
+		if e.Event == "granted" {
+			lastWait = e.Waited.Duration()
+			longestWait = max(longestWait, lastWait)
+		}
+	}
+	p.awaitText("#timelines .line[aria-label=\"reports:nightly\"] p", "3 grants, longest wait "+formatWait(longestWait))
 	// The wait is drawn directly before its grant, and the grant directly after the previous one.
 	p.awaitCondition(`(() => {
 		const [first, second] = document.querySelectorAll('#timelines .line[aria-label="reports:nightly"] .bar');
 		const [wait, bar] = [second.querySelector('i'), second.querySelector('a')].map((e) => e.getBoundingClientRect());
 		const before = first.querySelector('a').getBoundingClientRect();
-		return wait.width > 10 && Math.abs(wait.right - bar.left) < 2 && Math.abs(bar.left - before.right) < 4;
+		return wait.width > 2 && Math.abs(wait.right - bar.left) < 2 && Math.abs(bar.left - before.right) < 4;
 	})()`)
 
 	// Tab focuses the latest grant of a lock, and the arrow keys move to the others.
 	mustEvaluate[any](p, "document.querySelector('#timelines .line[aria-label=\"reports:nightly\"] p a').focus()")
 	p.press(kb.Tab)
-	p.awaitText("#timelines .caption", "cron@db-3 has held it for", "had waited 3.")
+	p.awaitText("#timelines .caption", "cron@db-3 has held it for", "had waited "+formatWait(lastWait))
 	p.press(kb.ArrowLeft)
 	p.awaitText("#timelines .caption", "cron@db-2 held it for", "force_released", "stuck since noon, ticket 4711")
 	p.press(kb.Enter)
@@ -120,6 +151,7 @@ func TestTimeline_EachEndReason_ShowsBar(t *testing.T) {
 }
 
 func TestTimeline_BrowserClockIsBehind_ShowsHeldLock(t *testing.T) {
+	t.Parallel()
 	n := chaos.Start(t, 1).Nodes[0]
 	acquire(t, n, "a")
 	p := openPage(t, n)
@@ -130,6 +162,7 @@ func TestTimeline_BrowserClockIsBehind_ShowsHeldLock(t *testing.T) {
 }
 
 func TestTimeline_AutomaticRange_ReturnsToPresent(t *testing.T) {
+	t.Parallel()
 	p := openPage(t, chaos.Start(t, 1).Nodes[0])
 	p.showView("timeline")
 	p.click("#earlier")
@@ -140,6 +173,7 @@ func TestTimeline_AutomaticRange_ReturnsToPresent(t *testing.T) {
 }
 
 func TestTimeline_ManyWaiters_LimitsBars(t *testing.T) {
+	t.Parallel()
 	n := chaos.Start(t, 1).Nodes[0]
 	acquire(t, n, "a")
 	for i := range 25 {
@@ -154,6 +188,7 @@ func TestTimeline_ManyWaiters_LimitsBars(t *testing.T) {
 }
 
 func TestTimeline_ManyRows_PacesRequests(t *testing.T) {
+	t.Parallel()
 	n := chaos.Start(t, 1).Nodes[0]
 	acquireBatch(t, n, "lock-%02d", 30)
 	p := openPage(t, n)

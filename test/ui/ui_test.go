@@ -27,7 +27,8 @@ var sidecarDownErrors = []string{"net::ERR_", "status of 503"}
 // TestPage_ClusterChanges_UpdatesLive checks that the page shows grants, waiters, handoffs and lost locks, then the
 // failure of the Raft leader, and then the failure of the page's own node.
 func TestPage_ClusterChanges_UpdatesLive(t *testing.T) {
-	g := chaos.Start(t, 3)
+	t.Parallel()
+	g := chaos.Start(t, 3, "--raft-timing", "wan") // so that a busy machine does not change the Raft leader
 	leader := g.Leader()
 	here, other := g.NodesExcept(leader)[0], g.NodesExcept(leader)[1]
 	p := openPage(t, here, sidecarDownErrors...)
@@ -39,7 +40,7 @@ func TestPage_ClusterChanges_UpdatesLive(t *testing.T) {
 	p.awaitText("#member-rows", leader.Name, "Voter, Raft leader", "healthy", "this sidecar")
 	p.showView("locks")
 
-	held := other.Post("/v1/locks/deploy", "owner", "web-0", "ttl", "60s").Want(t, 201)
+	held := other.Post("/v1/locks/deploy", "owner", "web-0", "ttl", "10m").Want(t, 201)
 	p.awaitText(rowSelector("lock", "deploy"), "web-0")
 	left := p.text(rowSelector("lock", "deploy") + " .time-left")
 	chaos.Eventually(t, renderTimeout, "the time that is left to run down", func() error {
@@ -51,7 +52,7 @@ func TestPage_ClusterChanges_UpdatesLive(t *testing.T) {
 
 	var wait sync.WaitGroup
 	var next chaos.Response
-	wait.Go(func() { next = here.Post("/v1/locks/deploy", "owner", "web-1", "wait", "60s", "ttl", "60s") })
+	wait.Go(func() { next = here.Post("/v1/locks/deploy", "owner", "web-1", "wait", "60s", "ttl", "10m") })
 	p.awaitCondition(`document.querySelector("` + rowSelector("lock", "deploy") + `").lastChild.textContent === '1'`)
 	p.showView("cluster")
 	p.awaitText("#client-rows", "deploy", "web-1", "queued at position 1")
@@ -70,7 +71,7 @@ func TestPage_ClusterChanges_UpdatesLive(t *testing.T) {
 	p.awaitText("#feed", "released\ndeploy web-0", "granted\ndeploy web-1")
 	p.awaitText("#detail .history:last-child", "released", "granted")
 
-	hold := here.Hold("/v1/locks/import", "owner", "loader", "ttl", "5s")
+	hold := here.Hold("/v1/locks/import", "owner", "loader", "ttl", "10m")
 	hold.Await(renderTimeout, "held")
 	p.showView("cluster")
 	p.awaitText("#client-rows", "import", "loader", "held")
@@ -80,8 +81,8 @@ func TestPage_ClusterChanges_UpdatesLive(t *testing.T) {
 	here.AdminRequest("DELETE", fmt.Sprintf("/v1/locks/import/holders/%d", forced), "message", "stuck since noon").Want(t, 200)
 	p.awaitText("#detail", "Recent losses", "force released", "stuck since noon")
 	p.awaitText("#clients-lost", "force_released import loader", "stuck since noon")
-	here.Post("/v1/elections/scheduler", "owner", "web-0", "value", "10.0.0.1:8080", "ttl", "60s").Want(t, 201)
-	other.Post("/v1/elections/scheduler", "owner", "web-1", "value", "10.0.0.2:8080", "ttl", "60s").Want(t, 201)
+	here.Post("/v1/elections/scheduler", "owner", "web-0", "value", "10.0.0.1:8080", "ttl", "10m").Want(t, 201)
+	other.Post("/v1/elections/scheduler", "owner", "web-1", "value", "10.0.0.2:8080", "ttl", "10m").Want(t, 201)
 	p.showView("elections")
 	p.awaitText(rowSelector("election", "scheduler"), "web-0", "10.0.0.1:8080", "1")
 
@@ -95,7 +96,7 @@ func TestPage_ClusterChanges_UpdatesLive(t *testing.T) {
 	p.awaitText("#nav-cluster .alert", "1 unreachable")
 	p.awaitText("#feed", "cluster\n"+leader.Name+" is unreachable", "cluster\n"+g.Leader().Name+" is the Raft leader")
 	p.awaitText("#announce", "Degraded: one more voter failure will cause quorum loss")
-	other.Post("/v1/locks/after", "owner", "web-2", "ttl", "60s").Want(t, 201)
+	other.Post("/v1/locks/after", "owner", "web-2", "ttl", "10m").Want(t, 201)
 	p.showView("locks")
 	p.awaitText(rowSelector("lock", "after"), "web-2")
 	p.showView("cluster")
@@ -112,15 +113,15 @@ func TestPage_ClusterChanges_UpdatesLive(t *testing.T) {
 	here.Start()
 	p.awaitText("#connection", "live")
 	p.awaitText("#headline", "Degraded: one more voter failure will cause quorum loss")
-	other.Post("/v1/locks/again", "owner", "web-3", "ttl", "60s").Want(t, 201)
+	other.Post("/v1/locks/again", "owner", "web-3", "ttl", "10m").Want(t, 201)
 	p.awaitText("#feed", "granted\nagain web-3")
 
-	here.Hold("/v1/locks/backup", "owner", "db-1", "ttl", "8s").Await(renderTimeout, "held")
+	here.Hold("/v1/locks/backup", "owner", "db-1", "ttl", "20s").Await(renderTimeout, "held")
 	p.awaitText("#client-rows", "backup", "held")
 	other.Kill()
-	p.awaitText("#headline", "Unavailable: 1 of 3 voters reachable; quorum requires 2")
 	p.awaitText("#client-rows", "backup", "in jeopardy: ")
 	p.awaitText("#clients-count", "1 in jeopardy")
+	p.awaitText("#headline", "Unavailable: 1 of 3 voters reachable; quorum requires 2")
 	p.showView("locks")
 	p.awaitText("#lock-rows", "again", "web-3")
 
@@ -146,10 +147,11 @@ const xssPayload = `<img src=x onerror="window.hostile=1"><script>window.hostile
 // TestPage_UntrustedText_IsEscaped injects HTML into owners, values, metadata and reasons, all of which any client
 // can set.
 func TestPage_UntrustedText_IsEscaped(t *testing.T) {
+	t.Parallel()
 	n := chaos.Start(t, 1).Nodes[0]
-	held := n.Post("/v1/locks/a", "owner", xssPayload, "ttl", "60s", "metadata."+xssPayload, xssPayload).Want(t, 201)
-	n.Post("/v1/elections/b", "owner", xssPayload, "value", xssPayload, "ttl", "60s", "metadata.k", xssPayload).Want(t, 201)
-	n.Post("/v1/elections/b", "owner", xssPayload+"2", "value", xssPayload, "ttl", "60s").Want(t, 201)
+	held := n.Post("/v1/locks/a", "owner", xssPayload, "ttl", "10m", "metadata."+xssPayload, xssPayload).Want(t, 201)
+	n.Post("/v1/elections/b", "owner", xssPayload, "value", xssPayload, "ttl", "10m", "metadata.k", xssPayload).Want(t, 201)
+	n.Post("/v1/elections/b", "owner", xssPayload+"2", "value", xssPayload, "ttl", "10m").Want(t, 201)
 	n.Hold("/v1/locks/c", "owner", xssPayload)
 	p := openPage(t, n)
 	elements := mustEvaluate[int](p, "document.querySelectorAll('img, script').length")
@@ -176,6 +178,7 @@ func TestPage_UntrustedText_IsEscaped(t *testing.T) {
 }
 
 func TestPage_UnusualNames_OpenAndReleaseThatLock(t *testing.T) {
+	t.Parallel()
 	n := chaos.Start(t, 1).Nodes[0]
 	names := []string{"a/history", "-it's  $(false) \\ a+b%2F?#", xssPayload}
 	for _, name := range names {
@@ -205,9 +208,10 @@ func TestPage_UnusualNames_OpenAndReleaseThatLock(t *testing.T) {
 const apiKey = "a-key-of-the-on-call-team-0123456789abcdef"
 
 func TestPage_APIKeyRequired_KeepsKeyInSessionStorage(t *testing.T) {
+	t.Parallel()
 	n, _ := startWithAPIKey(t)
-	n.AdminRequest("POST", "/v1/locks/web.a", "owner", "web-0", "ttl", "60s").Want(t, 201)
-	n.AdminRequest("POST", "/v1/locks/other", "owner", "web-0", "ttl", "60s").Want(t, 201)
+	n.AdminRequest("POST", "/v1/locks/web.a", "owner", "web-0", "ttl", "10m").Want(t, 201)
+	n.AdminRequest("POST", "/v1/locks/other", "owner", "web-0", "ttl", "10m").Want(t, 201)
 	p := openPage(t, n, "401", "403")
 	p.awaitCondition("document.querySelector('#key-dialog').open")
 	p.awaitText("#connection", "needs an API key")
@@ -225,7 +229,7 @@ func TestPage_APIKeyRequired_KeepsKeyInSessionStorage(t *testing.T) {
 		"') || localStorage.length > 0 || document.cookie !== '' || location.href.includes('"+apiKey+"')") {
 		t.Error("the API key leaked into the page, local storage, a cookie or the URL")
 	}
-	p.do(chromedp.Reload())
+	p.load(chromedp.Reload())
 	p.awaitText(rowSelector("lock", "web.a"), "web-0")
 
 	// A late 401 response to a request with a different key must not invalidate the current key.
@@ -242,7 +246,7 @@ func TestPage_APIKeyRequired_KeepsKeyInSessionStorage(t *testing.T) {
 		};
 	}`)
 	p.awaitCondition("late.includes(401)")
-	n.AdminRequest("POST", "/v1/locks/web.b", "owner", "web-1", "ttl", "60s").Want(t, 201)
+	n.AdminRequest("POST", "/v1/locks/web.b", "owner", "web-1", "ttl", "10m").Want(t, 201)
 	p.awaitText(rowSelector("lock", "web.b"), "web-1")
 	if mustEvaluate[bool](p, "document.querySelector('#key-dialog').open") {
 		t.Error("the page asks for a key although it has one")
@@ -254,6 +258,7 @@ func TestPage_APIKeyRequired_KeepsKeyInSessionStorage(t *testing.T) {
 
 // TestPage_KeyboardOnly_IsUsable also checks that pagination and search keep the page usable with thousands of locks.
 func TestPage_KeyboardOnly_IsUsable(t *testing.T) {
+	t.Parallel()
 	n := chaos.Start(t, 1).Nodes[0]
 	acquireMany(t, n, 2000)
 	p := openPage(t, n)
@@ -311,6 +316,7 @@ func TestPage_KeyboardOnly_IsUsable(t *testing.T) {
 // TestPage_HiddenTabs_ReleaseConnections checks that hidden tabs close their event streams. A browser allows six
 // connections per host, and each open stream occupies one.
 func TestPage_HiddenTabs_ReleaseConnections(t *testing.T) {
+	t.Parallel()
 	n := chaos.Start(t, 1).Nodes[0]
 	first := openPage(t, n)
 	first.awaitText("#connection", "live")
@@ -333,6 +339,7 @@ func TestPage_HiddenTabs_ReleaseConnections(t *testing.T) {
 // TestFeed_StreamErrorOrGap_IsReported checks that the feed explains why no events arrive from a reachable node, and
 // marks where events are missing.
 func TestFeed_StreamErrorOrGap_IsReported(t *testing.T) {
+	t.Parallel()
 	n := chaos.Start(t, 1).Nodes[0]
 	p := openPage(t, n)
 	n.Post("/v1/locks/a", "owner", "web-0", "ttl", "10m").Want(t, 201)
@@ -373,6 +380,7 @@ func TestFeed_StreamErrorOrGap_IsReported(t *testing.T) {
 
 // TestFeed_HoveredOrFocused_Pauses checks that entries do not move while the user is about to click one.
 func TestFeed_HoveredOrFocused_Pauses(t *testing.T) {
+	t.Parallel()
 	n := chaos.Start(t, 1).Nodes[0]
 	p := openPage(t, n)
 	n.Post("/v1/locks/a", "owner", "web-0", "ttl", "10m").Want(t, 201)
@@ -395,6 +403,7 @@ func TestFeed_HoveredOrFocused_Pauses(t *testing.T) {
 
 // TestPage_ServerVersionChanges_Reloads covers a page that stays open while its node is upgraded.
 func TestPage_ServerVersionChanges_Reloads(t *testing.T) {
+	t.Parallel()
 	n := chaos.Start(t, 1).Nodes[0]
 	p := openPage(t, n)
 	p.awaitText("#connection", "live")
@@ -415,6 +424,7 @@ func TestPage_ServerVersionChanges_Reloads(t *testing.T) {
 
 // TestEmptyPage_CurlExample_AcquiresLock runs the command that the page shows when there are no locks.
 func TestEmptyPage_CurlExample_AcquiresLock(t *testing.T) {
+	t.Parallel()
 	testenv.Require(t, "curl")
 	n := chaos.Start(t, 1).Nodes[0]
 	p := openPage(t, n)
@@ -427,6 +437,7 @@ func TestEmptyPage_CurlExample_AcquiresLock(t *testing.T) {
 }
 
 func TestDetail_LockHasValue_ShowsVersionAndSize(t *testing.T) {
+	t.Parallel()
 	n := chaos.Start(t, 1).Nodes[0]
 	held := n.Post("/v1/locks/import", "owner", "web-0", "ttl", "1h").Want(t, 201)
 	p := openPage(t, n)
@@ -442,6 +453,7 @@ func TestDetail_LockHasValue_ShowsVersionAndSize(t *testing.T) {
 }
 
 func TestForceRelease_DisplayedCommands_FreeLock(t *testing.T) {
+	t.Parallel()
 	n := chaos.Start(t, 1).Nodes[0]
 	n.Post("/v1/locks/nightly", "owner", "web-0", "ttl", "1h").Want(t, 201)
 	n.Post("/v1/elections/boss", "owner", "web-0", "value", "x", "ttl", "1h").Want(t, 201)
@@ -481,6 +493,7 @@ func TestForceRelease_DisplayedCommands_FreeLock(t *testing.T) {
 }
 
 func TestForceRelease_HolderIsProcess_ShowsKill(t *testing.T) {
+	t.Parallel()
 	n := chaos.Start(t, 1).Nodes[0]
 	n.Post("/v1/locks/nightly", "owner", "web-2:30728", "ttl", "1h").Want(t, 201)
 	n.Post("/v1/locks/report", "owner", "web-2:30729", "ttl", "1h", "metadata.command", "report.sh").Want(t, 201)
@@ -502,6 +515,7 @@ func TestForceRelease_HolderIsProcess_ShowsKill(t *testing.T) {
 // TestDetail_ManyHoldersAndWaiters_TruncatesLists checks that long lists do not push the other lock details or the
 // cluster status out of view.
 func TestDetail_ManyHoldersAndWaiters_TruncatesLists(t *testing.T) {
+	t.Parallel()
 	n := chaos.Start(t, 1).Nodes[0]
 	for i := range 120 {
 		n.Post("/v1/locks/a", "owner", fmt.Sprintf("reader-%d", i), "mode", "shared", "ttl", "10m").Want(t, 201)
@@ -520,6 +534,7 @@ func TestDetail_ManyHoldersAndWaiters_TruncatesLists(t *testing.T) {
 }
 
 func TestDetail_ResponseOmitsHolders_ShowsTotal(t *testing.T) {
+	t.Parallel()
 	n := chaos.Start(t, 1).Nodes[0]
 	for i := range 120 { // the metadata makes the response reach its size limit
 		n.Post("/v1/locks/a", "owner", fmt.Sprintf("reader-%03d", i), "limit", "120", "ttl", "10m",
@@ -534,6 +549,7 @@ func TestDetail_ResponseOmitsHolders_ShowsTotal(t *testing.T) {
 // TestPage_OnProxy_ShowsClusterState checks the page of a proxy. Having no replica is normal and must not be reported
 // as a problem, but an unreachable cluster must be.
 func TestPage_OnProxy_ShowsClusterState(t *testing.T) {
+	t.Parallel()
 	g := chaos.Start(t, 1)
 	n := g.Nodes[0]
 	proxy := g.AddNode("web-7", append([]string{"--role", "proxy", "--bootstrap-expect", "1"}, chaos.JoinArgs(n)...)...)
@@ -580,6 +596,7 @@ func acquireMany(t *testing.T, n *chaos.Node, count int) {
 }
 
 func TestSearch_ListOmitsHolders_CountIsLowerBound(t *testing.T) {
+	t.Parallel()
 	n := chaos.Start(t, 1).Nodes[0]
 	for i := range 17 {
 		n.Post("/v1/locks/a", "owner", fmt.Sprintf("reader-%02d", i), "mode", "shared", "ttl", "10m").Want(t, 201)
@@ -595,6 +612,7 @@ func TestSearch_ListOmitsHolders_CountIsLowerBound(t *testing.T) {
 // TestSearch_ManyLocks_FindsPartOfNameOrOwner also checks that all locks are counted and that those with waiters are
 // listed first.
 func TestSearch_ManyLocks_FindsPartOfNameOrOwner(t *testing.T) {
+	t.Parallel()
 	n := chaos.Start(t, 1).Nodes[0]
 	acquireMany(t, n, 300)
 	n.Post("/v1/locks/zebra", "owner", "stripes@web-7", "ttl", "10m").Want(t, 201)
