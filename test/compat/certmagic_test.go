@@ -18,6 +18,7 @@ import (
 	"github.com/sidelock/sidelock/client"
 	"github.com/sidelock/sidelock/client/locker"
 	"github.com/sidelock/sidelock/test/chaos"
+	"github.com/sidelock/sidelock/test/support/testenv"
 )
 
 // fakeIssuer is a certificate authority that blocks each request until the test lets it proceed.
@@ -87,7 +88,7 @@ func TestStorage_ConcurrentObtain_IssuesOneCertificate(t *testing.T) {
 		go func() { obtained <- program.ObtainCertAsync(t.Context(), name) }()
 	}
 	<-ca.asked
-	chaos.Eventually(t, 20*time.Second, "the other program to wait", func() error {
+	chaos.Eventually(t, testenv.Timeout, "the other program to wait", func() error {
 		a := g.Nodes[2].Get("/v1/locks/certs.issue_cert_*.example.com")
 		if a.Status != 200 || len(a.Body.Queue) != 1 {
 			return errors.New(a.String())

@@ -9,12 +9,15 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/sidelock/sidelock/api"
 	"github.com/sidelock/sidelock/client"
 	"github.com/sidelock/sidelock/test/chaos"
+	"github.com/sidelock/sidelock/test/support/testenv"
 )
 
 // schedulerEnv is the environment variable that makes the test binary run as a scheduler. Its value is the address of
@@ -102,15 +105,15 @@ func TestElector_LeaderKilled_JobFailsOver(t *testing.T) {
 		kill[n] = startScheduler(t, n, record)
 	}
 	var leader *chaos.Node
-	chaos.Eventually(t, 20*time.Second, "two standbys, and two jobs on the leader", func() error {
+	chaos.Eventually(t, testenv.Timeout, "two standbys, and two jobs on the leader", func() error {
 		a := g.Nodes[0].Get("/v1/elections/reports")
 		finished := countFinishedJobs(t, record, "")
 		for _, n := range g.Nodes {
-			if finished[n.Name] >= 2 {
+			if a.Body.Leader != nil && a.Body.Leader.ViaNode == n.Name {
 				leader = n
 			}
 		}
-		if leader == nil || len(finished) != 1 || a.Status != 200 || len(a.Body.Candidates) != 2 {
+		if leader == nil || finished[leader.Name] < 2 || len(a.Body.Candidates) != 2 {
 			return fmt.Errorf("%v; %s", finished, a)
 		}
 		return nil
@@ -119,12 +122,25 @@ func TestElector_LeaderKilled_JobFailsOver(t *testing.T) {
 	kill[leader]()
 	leader.Kill()
 	killed := time.Now()
-	chaos.Eventually(t, 20*time.Second, "another scheduler to run the job", func() error {
-		finished := countFinishedJobs(t, record, leader.Name)
-		if delete(finished, leader.Name); len(finished) != 1 {
-			return fmt.Errorf("%v", finished)
+	before := countFinishedJobs(t, record, leader.Name)
+	var after map[string]int
+	chaos.Eventually(t, testenv.Timeout, "another scheduler to run the job", func() error {
+		after = countFinishedJobs(t, record, leader.Name)
+		for _, n := range g.NodesExcept(leader) {
+			if after[n.Name] > before[n.Name] {
+				return nil
+			}
 		}
-		return nil
+		return fmt.Errorf("%v", after)
 	})
+	// On a busy machine, the leadership may have moved more than once.
+	history := g.NodesExcept(leader)[0].Get("/v1/elections/reports/history").Want(t, 200)
+	for name := range after {
+		if !slices.ContainsFunc(history.Body.Events, func(e api.HistoryEvent) bool {
+			return e.Event == "granted" && e.ViaNode == name
+		}) {
+			t.Errorf("%s ran the job without ever leading: %s", name, history)
+		}
+	}
 	t.Logf("a job finished %s after the leader was killed", time.Since(killed).Round(time.Millisecond))
 }

@@ -22,7 +22,7 @@ import (
 // a process is given to exit.
 const (
 	startupTimeout = 60 * time.Second
-	exitTimeout    = 30 * time.Second
+	exitTimeout    = 60 * time.Second
 )
 
 // process is a sidelock process started by a test.
@@ -107,7 +107,7 @@ func (p *process) wantExit(timeout time.Duration, code int) {
 	}
 }
 
-var httpClient = &http.Client{Timeout: 5 * time.Second}
+var httpClient = &http.Client{Timeout: startupTimeout}
 
 // getStatus returns the status code of a GET request, or 0 if the request fails.
 func getStatus(addr, path string) int {

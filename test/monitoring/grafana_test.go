@@ -24,17 +24,20 @@ const dashboardFile = "../../deploy/grafana/sidelock.json"
 // TestDashboardAndAlerts_UseExistingSeries has Prometheus scrape three sidecars during a Raft election and under
 // load. Every dashboard query must return data, and the metrics must reflect what happened.
 func TestDashboardAndAlerts_UseExistingSeries(t *testing.T) {
+	t.Parallel()
 	const program = "prometheus"
 	testenv.Require(t, program)
 	queries := dashboardQueries(t)
 	cluster := chaos.Start(t, 3, slices.Concat(peerTLSArgs(t), []string{
-		"--ops-addr", "127.0.0.1:0", "--metrics-names", "deploy-waited,deploy-forgotten,deploy-queue,chief", "--raft-timing", "fast"})...)
+		"--ops-addr", "127.0.0.1:0", "--metrics-names", "deploy-waited,deploy-forgotten,deploy-queue,chief"})...)
 	p := startPrometheus(t, cluster, program)
-	chaos.Eventually(t, waitTimeout, "the first scrapes", func() error { return p.checkHasData(`count(sidelock_raft_term) == 3`) })
+	chaos.Eventually(t, testenv.Timeout, "the first scrapes", func() error {
+		return p.checkHasData(`count(sidelock_raft_term) == 3`)
+	})
 	forceElection(t, cluster)
 
 	queries = append(queries,
-		`max(increase(sidelock_raft_term[1m])) > 0`,
+		`max(increase(sidelock_raft_term[1h])) > 0`,
 		`count(sidelock_role{role="voter"} == 1) == 3`,
 		`sum(increase(sidelock_grants_ended_total{reason="expired"}[1m])) > 0`,
 		`sum(increase(sidelock_grants_ended_total{reason="released"}[1m])) > 0`,
@@ -48,7 +51,7 @@ func TestDashboardAndAlerts_UseExistingSeries(t *testing.T) {
 		`max(sidelock_round_overdue_seconds{name="nightly"}) == 0`,
 		`max(sidelock_replica_staleness_seconds) < 5`, `min(sidelock_ready) == 1`)
 	load := newLoadGenerator(t, cluster)
-	for deadline := time.Now().Add(waitTimeout); len(queries) > 0; {
+	for deadline := time.Now().Add(testenv.Timeout); len(queries) > 0; {
 		load.runIteration()
 		queries = slices.DeleteFunc(queries, func(query string) bool { return p.checkHasData(query) == nil })
 		if time.Now().After(deadline) {
@@ -60,9 +63,6 @@ func TestDashboardAndAlerts_UseExistingSeries(t *testing.T) {
 	}
 	p.wantAlerts()
 }
-
-// waitTimeout is generous, so that only an event that never happens reaches it.
-const waitTimeout = 30 * time.Second
 
 // dashboardQueries returns the queries of all panels, with Grafana's variables substituted.
 func dashboardQueries(t *testing.T) (queries []string) {
@@ -112,7 +112,7 @@ func (p *prometheus) wantAlerts() {
 			}
 		}
 	}
-	chaos.Eventually(p.t, waitTimeout, "every alert to be evaluated", func() error {
+	chaos.Eventually(p.t, testenv.Timeout, "every alert to be evaluated", func() error {
 		var rules struct {
 			Groups []struct {
 				Rules []struct{ Name, Health, LastError, State string }

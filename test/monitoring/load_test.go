@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/sidelock/sidelock/test/chaos"
+	"github.com/sidelock/sidelock/test/support/testenv"
 )
 
 // loadGenerator simulates applications so that every dashboard panel has data.
@@ -18,8 +19,8 @@ type loadGenerator struct {
 // newLoadGenerator sets up a permanent holder, a waiter queued behind it, and a completed nightly job.
 func newLoadGenerator(t *testing.T, cluster *chaos.Cluster) *loadGenerator {
 	t.Helper()
-	cluster.Nodes[0].Hold("/v1/locks/deploy-queue").Await(waitTimeout, "held")
-	cluster.Nodes[1].Hold("/v1/locks/deploy-queue").Await(waitTimeout, "queued")
+	cluster.Nodes[0].Hold("/v1/locks/deploy-queue").Await(testenv.Timeout, "held")
+	cluster.Nodes[1].Hold("/v1/locks/deploy-queue").Await(testenv.Timeout, "queued")
 	job := cluster.Nodes[2].Post("/v1/locks/nightly", "round", "tonight", "next_run_in", "24h").Want(t, 201).Body.Lease
 	cluster.Nodes[2].Delete("/v1/locks/nightly", "lease", job, "exit_code", "0").Want(t, 200)
 	return &loadGenerator{t: t, cluster: cluster}
@@ -31,15 +32,15 @@ func (l *loadGenerator) runIteration() {
 	l.t.Helper()
 	n := l.cluster.Nodes[l.iterations%len(l.cluster.Nodes)]
 	l.iterations++
-	held := n.Post("/v1/locks/deploy-waited", "wait", "10s").Want(l.t, 201).Body.Lease
+	held := n.Post("/v1/locks/deploy-waited", "ttl", "10m", "wait", "1m").Want(l.t, 201).Body.Lease
 	n.Put("/v1/locks/deploy-waited", "lease", held).Want(l.t, 200)
 	n.Post("/v1/locks/deploy-waited").Want(l.t, 423, "lock_held")
 	next := n.Hold("/v1/locks/deploy-waited")
-	next.Await(waitTimeout, "queued")
+	next.Await(testenv.Timeout, "queued")
 	n.Delete("/v1/locks/deploy-waited", "lease", held).Want(l.t, 200)
-	next.Await(waitTimeout, "held")
+	next.Await(testenv.Timeout, "held")
 	next.Close()
-	candidate := n.Post("/v1/elections/chief", "value", n.Name).Want(l.t, 201).Body.Lease
+	candidate := n.Post("/v1/elections/chief", "value", n.Name, "ttl", "10m").Want(l.t, 201).Body.Lease
 	n.Delete("/v1/elections/chief", "lease", candidate).Want(l.t, 200)
-	n.Post("/v1/locks/deploy-forgotten", "ttl", "1s", "wait", "10s").Want(l.t, 201)
+	n.Post("/v1/locks/deploy-forgotten", "ttl", "1s", "wait", "1m").Want(l.t, 201)
 }

@@ -23,6 +23,7 @@ const (
 )
 
 func TestPromtool_AlertRules_PassUnitTests(t *testing.T) {
+	t.Parallel()
 	const promtool = "promtool"
 	testenv.Require(t, promtool)
 	for _, args := range [][]string{{"check", "rules", rulesFile}, {"test", "rules", rulesTestFile}} {
@@ -34,6 +35,7 @@ func TestPromtool_AlertRules_PassUnitTests(t *testing.T) {
 
 // If all rules are changed so that they never fire, a promtool test case must fail for each of them.
 func TestAlerts_EachHasFiringTestCase(t *testing.T) {
+	t.Parallel()
 	const promtool = "promtool"
 	testenv.Require(t, promtool)
 	tree := parseYAML(t, rulesFile)
@@ -67,6 +69,7 @@ func TestAlerts_EachHasFiringTestCase(t *testing.T) {
 }
 
 func TestPromtool_Config_IsValid(t *testing.T) {
+	t.Parallel()
 	const promtool = "promtool"
 	testenv.Require(t, promtool)
 	dir := t.TempDir()

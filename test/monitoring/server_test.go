@@ -13,6 +13,7 @@ import (
 	"testing"
 
 	"github.com/sidelock/sidelock/test/chaos"
+	"github.com/sidelock/sidelock/test/support/testenv"
 )
 
 // prometheus is a Prometheus server started for one test.
@@ -51,7 +52,7 @@ scrape_configs: [{job_name: sidelock, static_configs: [{targets: [%s]}]}]
 func awaitLogMatch(t *testing.T, who string, log func() string, line string) (part string) {
 	t.Helper()
 	pattern := regexp.MustCompile(line)
-	chaos.Eventually(t, waitTimeout, who+" to log "+line, func() error {
+	chaos.Eventually(t, testenv.Timeout, who+" to log "+line, func() error {
 		m := pattern.FindStringSubmatch(log())
 		if m == nil {
 			return fmt.Errorf("the log is\n%s", log())

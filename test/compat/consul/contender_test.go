@@ -10,6 +10,7 @@ import (
 	"github.com/hashicorp/consul/api"
 	"github.com/sidelock/sidelock/test/chaos"
 	"github.com/sidelock/sidelock/test/support/history"
+	"github.com/sidelock/sidelock/test/support/testenv"
 )
 
 const (
@@ -17,24 +18,29 @@ const (
 	ttl = 10 * time.Second // the shortest that Consul allows
 	// A session expires ttl after its last renewal, and its keys cannot be acquired for another five seconds. A
 	// waiting client then retries within five seconds.
-	takeoverTimeout = ttl + 15*time.Second
+	maxTakeoverTime = ttl + 15*time.Second
+	// longTTL is for a session that must not expire during a test.
+	longTTL = "600s"
 )
 
 // contest is a set of clients that contend for one lock.
 type contest struct {
 	t        *testing.T
+	nodes    []*chaos.Node // the contenders' sidecars
 	recorder history.Recorder
 	grants   chan *contender
 }
 
 // next returns the next client that is granted the lock.
-func (b *contest) next(timeout time.Duration) *contender {
+func (b *contest) next() *contender {
 	b.t.Helper()
+	start := time.Now()
 	select {
 	case c := <-b.grants:
+		testenv.CheckDuration(b.t, "the next grant", time.Since(start), maxTakeoverTime)
 		return c
-	case <-time.After(timeout):
-		b.t.Fatalf("no contender acquired the lock within %v", timeout)
+	case <-time.After(testenv.Timeout):
+		b.t.Fatalf("no contender acquired the lock within %v", testenv.Timeout)
 		return nil
 	}
 }
@@ -66,7 +72,7 @@ func (c *contender) RoundTrip(r *http.Request) (*http.Response, error) {
 // startContest starts one contender on each node. The test fails if two of them ever hold the lock at the same time.
 func startContest(t *testing.T, nodes []*chaos.Node, options api.LockOptions) *contest {
 	t.Helper()
-	b := &contest{t: t, grants: make(chan *contender, 100)}
+	b := &contest{t: t, nodes: nodes, grants: make(chan *contender, 100)}
 	t.Cleanup(func() { // runs after the cleanups below have stopped the contenders
 		for _, violation := range history.CheckHolderLimit(b.recorder.Intervals()) {
 			t.Error(violation)
@@ -123,12 +129,14 @@ func (c *contender) run(lock *api.Lock) {
 	}
 }
 
-// hears waits until the client reports that the lock is lost.
-func (c *contender) hears(timeout time.Duration) {
-	c.contest.t.Helper()
+// awaitLoss waits until the client reports that the lock is lost, which should take at most limit.
+func (c *contender) awaitLoss(limit time.Duration) {
+	t, start := c.contest.t, time.Now()
+	t.Helper()
 	select {
 	case <-c.lost:
-	case <-time.After(timeout):
-		c.contest.t.Fatalf("the holder was not notified within %v that the lock is lost", timeout)
+		testenv.CheckDuration(t, "reporting the loss", time.Since(start), limit)
+	case <-time.After(testenv.Timeout):
+		t.Fatalf("the holder was not notified within %v that the lock is lost", testenv.Timeout)
 	}
 }

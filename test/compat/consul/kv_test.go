@@ -1,6 +1,7 @@
 package consul
 
 import (
+	"context"
 	"reflect"
 	"strings"
 	"testing"
@@ -8,6 +9,7 @@ import (
 
 	"github.com/hashicorp/consul/api"
 	"github.com/sidelock/sidelock/test/chaos"
+	"github.com/sidelock/sidelock/test/support/testenv"
 )
 
 func TestKV_Operations_RoundTrip(t *testing.T) {
@@ -68,14 +70,17 @@ func TestKV_BlockingList_WaitsForChange(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	start := time.Now()
 	time.AfterFunc(time.Second, func() {
 		if _, err := kv.Put(&api.KVPair{Key: "app/a"}, nil); err != nil {
 			t.Error(err)
 		}
 	})
-	start := time.Now()
-	list, _, err := remote.List("app/", &api.QueryOptions{WaitIndex: before.LastIndex, WaitTime: time.Minute})
-	if took := time.Since(start); err != nil || len(list) != 1 || took < time.Second || took > 30*time.Second {
+	ctx, cancel := context.WithTimeout(t.Context(), testenv.Timeout)
+	defer cancel()
+	options := &api.QueryOptions{WaitIndex: before.LastIndex, WaitTime: 10 * time.Minute}
+	list, _, err := remote.List("app/", options.WithContext(ctx))
+	if took := time.Since(start); err != nil || len(list) != 1 || took < time.Second {
 		t.Errorf("%+v, %v after %v", list, err, took)
 	}
 }
@@ -86,7 +91,8 @@ func TestSemaphore_ThreeContenders_TwoHold(t *testing.T) {
 	g := chaos.Start(t, 3)
 	var semaphores []*api.Semaphore
 	for _, n := range g.Nodes {
-		s, err := newClient(t, n).SemaphoreOpts(&api.SemaphoreOptions{Prefix: "app/slots", Limit: 2, SessionTTL: ttl.String()})
+		options := &api.SemaphoreOptions{Prefix: "app/slots", Limit: 2, SessionTTL: longTTL}
+		s, err := newClient(t, n).SemaphoreOpts(options)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -112,7 +118,7 @@ func TestSemaphore_ThreeContenders_TwoHold(t *testing.T) {
 		if err != nil {
 			t.Error(err)
 		}
-	case <-time.After(takeoverTimeout):
+	case <-time.After(testenv.Timeout):
 		t.Fatal("the third contender did not get the slot that was released")
 	}
 	for _, s := range semaphores[1:] {

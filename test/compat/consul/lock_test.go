@@ -19,35 +19,36 @@ func TestLock_Faults_KeepsMutualExclusion(t *testing.T) {
 	for name, test := range map[string]func(*testing.T, *chaos.Cluster, *contest){
 		"released": func(t *testing.T, _ *chaos.Cluster, b *contest) {
 			for range 3 {
-				close(b.next(takeoverTimeout).release)
+				close(b.next().release)
 			}
 		},
 		"holder killed": func(t *testing.T, _ *chaos.Cluster, b *contest) {
-			b.next(takeoverTimeout).kill()
-			b.next(takeoverTimeout)
+			b.next().kill()
+			b.next()
 		},
 		"its sidecar killed": func(t *testing.T, _ *chaos.Cluster, b *contest) {
-			c := b.next(takeoverTimeout)
+			c := b.next()
 			c.node.Kill()
-			c.hears(time.Second)
-			b.next(takeoverTimeout)
+			c.awaitLoss(time.Second)
+			b.next()
 		},
 		"Raft leader killed": func(t *testing.T, g *chaos.Cluster, b *contest) {
-			c := b.next(takeoverTimeout)
-			g.Leader().Kill()
+			c := b.next()
+			// The node without a contender led when the test began. Asking again might return the holder's sidecar.
+			g.NodesExcept(b.nodes...)[0].Kill()
 			select {
 			case <-c.lost:
 				t.Error("the holder lost the lock with the Raft leader")
 			case <-time.After(ttl + 2*time.Second):
 			}
 			close(c.release)
-			b.next(takeoverTimeout)
+			b.next()
 		},
 		"network cut": func(t *testing.T, g *chaos.Cluster, b *contest) {
-			c := b.next(takeoverTimeout)
+			c := b.next()
 			g.Links.Isolate(c.node.Name)
-			c.hears(ttl + time.Second)
-			b.next(takeoverTimeout)
+			c.awaitLoss(ttl + time.Second)
+			b.next()
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -69,7 +70,7 @@ func TestLock_SidecarRestarts_VaultKeepsLock(t *testing.T) {
 	vault := api.LockOptions{Key: "vault/core/lock", Value: []byte("some-uuid"),
 		SessionName: "Vault Lock", SessionTTL: "15s", LockWaitTime: 15 * time.Second, MonitorRetries: 5}
 	b := startContest(t, g.Nodes[:1], vault)
-	c := b.next(takeoverTimeout)
+	c := b.next()
 	c.node.Kill()
 	c.node.Start()
 	select {
@@ -96,7 +97,7 @@ func TestSession_RenewedOnAnotherNode_IsUnchanged(t *testing.T) {
 	t.Parallel()
 	g := chaos.Start(t, 2)
 	local, remote := newClient(t, g.Nodes[0]), newClient(t, g.Nodes[1])
-	want := api.SessionEntry{Name: "a name", TTL: "10s", Behavior: "delete", LockDelay: 3 * time.Second}
+	want := api.SessionEntry{Name: "a name", TTL: longTTL, Behavior: "delete", LockDelay: 3 * time.Second}
 	id, _, err := local.Session().Create(&want, nil)
 	if err != nil {
 		t.Fatal(err)

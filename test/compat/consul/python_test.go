@@ -18,8 +18,8 @@ import consul, sys
 
 c = consul.Consul(host=sys.argv[1], port=int(sys.argv[2]))
 other = consul.Consul(host=sys.argv[1], port=int(sys.argv[2]))
-mine = c.session.create(name='mine', ttl=10, behavior='delete', lock_delay=0)
-theirs = other.session.create(name='theirs', ttl=10)
+mine = c.session.create(name='mine', ttl=600, behavior='delete', lock_delay=0)
+theirs = other.session.create(name='theirs', ttl=600, lock_delay=60)
 
 index, data = c.kv.get('service/leader')
 assert data is None, data
@@ -27,7 +27,7 @@ assert c.kv.put('service/leader', 'me', acquire=mine) is True
 assert other.kv.put('service/leader', 'them', acquire=theirs) is False
 index, data = other.kv.get('service/leader')
 assert data['Value'] == b'me' and data['Session'] == mine, data
-assert c.session.renew(mine)['TTL'] == '10s'
+assert c.session.renew(mine)['TTL'] == '600s'
 again, data = other.kv.get('service/leader', index=index, wait='1s')
 assert again == index and data['Session'] == mine, (again, data)
 

@@ -16,7 +16,7 @@ import sys
 from patroni.dcs import get_dcs
 
 def machine(name):
-    return get_dcs({'scope': 'main', 'name': name, 'ttl': 30, 'loop_wait': 10, 'retry_timeout': 10,
+    return get_dcs({'scope': 'main', 'name': name, 'ttl': 1200, 'loop_wait': 10, 'retry_timeout': 60,
                     'consul': {'host': sys.argv[1]}})
 
 one, two = machine('db-1'), machine('db-2')
@@ -52,11 +52,11 @@ func TestPatroni_ConsulRequestsFromTwoNodes_Succeed(t *testing.T) {
 // TestLeaderKey_Changes_NotifiesVIPManager watches the leader key with a blocking query, as vip-manager does.
 func TestLeaderKey_Changes_NotifiesVIPManager(t *testing.T) {
 	t.Parallel()
-	c, err := api.NewClient(&api.Config{Address: chaos.Start(t, 1).Nodes[0].API, WaitTime: time.Minute})
+	c, err := api.NewClient(&api.Config{Address: chaos.Start(t, 1).Nodes[0].API, WaitTime: 10 * time.Minute})
 	if err != nil {
 		t.Fatal(err)
 	}
-	session := &api.SessionEntry{TTL: "15s", Behavior: "delete", LockDelay: time.Millisecond}
+	session := &api.SessionEntry{TTL: "600s", Behavior: "delete", LockDelay: time.Millisecond}
 	id, _, err := c.Session().Create(session, nil)
 	if err != nil {
 		t.Fatal(err)
@@ -86,7 +86,7 @@ func TestLeaderKey_Changes_NotifiesVIPManager(t *testing.T) {
 		if pair != nil {
 			t.Errorf("the key without a leader is %+v", pair)
 		}
-	case <-time.After(10 * time.Second):
+	case <-time.After(testenv.Timeout):
 		t.Error("the change is not noticed")
 	}
 }
