@@ -51,6 +51,8 @@ func BuildAndRun(run func() int) int {
 		return 1
 	}
 	defer os.RemoveAll(dir)
+	// Parse the specification during the build, so that the first requests of the tests do not have to wait for it.
+	go func() { _, _ = loadOpenAPIChecker() }()
 	if binaryPath, err = build(dir, modulePath, ""); err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		return 1

@@ -19,9 +19,9 @@ import (
 )
 
 const (
-	requestTimeout      = testenv.Timeout // default timeout of a request
-	quickRequestTimeout = 2 * time.Second // timeout of one poll of a process that may be paused or hung
-	maxResponseBytes    = 16 << 20        // maximum size of a response body
+	requestTimeout       = testenv.Timeout // default timeout of a request
+	pausedRequestTimeout = 2 * time.Second // timeout of a poll of a paused process
+	maxResponseBytes     = 16 << 20        // maximum size of a response body
 )
 
 // Response is the response to one request, or the error that prevented a response.
@@ -110,8 +110,12 @@ func (n *Node) doWithTimeout(method, path string, pairs []string) Response {
 	return n.Do(ctx, method, path, pairs...)
 }
 
-func (n *Node) quickGet(path string) Response {
-	ctx, cancel := context.WithTimeout(context.Background(), quickRequestTimeout)
+// pollGet is like Get, but does not wait long for a node that is paused.
+func (n *Node) pollGet(path string) Response {
+	if n.RunningUnpaused() {
+		return n.Get(path)
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), pausedRequestTimeout)
 	defer cancel()
 	return n.Do(ctx, "GET", path)
 }

@@ -115,7 +115,7 @@ func (n *Node) AwaitReady() {
 		if !n.Running() {
 			n.t.Fatalf("%s has exited: %v", n.Name, n.lastProcess().err)
 		}
-		return n.quickGet("/readyz").statusError()
+		return n.pollGet("/readyz").statusError()
 	})
 }
 
@@ -141,7 +141,7 @@ func (c *Cluster) LeaderAndTerm() (leader *Node, term uint64) {
 			if !n.RunningUnpaused() {
 				continue
 			}
-			a := n.quickGet("/v1/cluster")
+			a := n.pollGet("/v1/cluster")
 			if l := a.Body.RaftLeader; a.Status == 200 && l != nil && l.Name == n.Name && a.Body.Term > term {
 				leader, term = n, a.Body.Term
 			}

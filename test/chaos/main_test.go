@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"log"
 	"os"
+	"runtime"
 	"runtime/debug"
 	"syscall"
 	"testing"
@@ -31,13 +32,15 @@ func TestMain(m *testing.M) {
 		return
 	}
 	testenv.SetDefaultParallelism(1000) // see parallel
-	// The proxies between the nodes run in this process, so its pauses for garbage collection delay Raft traffic.
+	// This process runs all clients and the proxies between the nodes, and competes with dozens of nodes for the CPUs.
+	// More threads give it a larger share, and fewer garbage collections pause it less often.
+	runtime.GOMAXPROCS(max(8, runtime.NumCPU()))
 	debug.SetGCPercent(400)
 	os.Exit(chaos.Main(m))
 }
 
 // slots limits how many tests that call parallel run at the same time.
-var slots = make(chan struct{}, 10)
+var slots = make(chan struct{}, 8)
 
 // parallel is like t.Parallel, but then waits for one of the slots. Most tests call it. Two kinds call t.Parallel
 // instead: tests that take long or mostly wait, so that they start first, and tests whose subtests call parallel.

@@ -166,7 +166,7 @@ func (r Roles) String() string {
 // Roles returns the roles as the node sees them, or the zero Roles if the node does not respond.
 func (n *Node) Roles() (r Roles) {
 	n.t.Helper()
-	a := n.quickGet("/v1/cluster")
+	a := n.pollGet("/v1/cluster")
 	r.FailureTolerance = a.Body.FailureTolerance
 	for _, m := range a.Body.Members {
 		switch m.Role {
@@ -187,10 +187,10 @@ func (n *Node) Roles() (r Roles) {
 	return r
 }
 
-// Members returns the node's list of cluster members, or nil if the node is down. The node must not be paused.
+// Members returns the node's list of cluster members, or nil if the node does not respond.
 func (n *Node) Members() []api.Member {
 	n.t.Helper()
-	return n.Get("/v1/cluster").Body.Members
+	return n.pollGet("/v1/cluster").Body.Members
 }
 
 // MatchesMember reports whether m is this node.
