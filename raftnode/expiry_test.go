@@ -120,6 +120,25 @@ func TestExpiry_StableLeader_ExpiresAtTTL(t *testing.T) {
 	})
 }
 
+// While leases exist, an idle Raft leader reads its clock only a few times per second. A TTL must not be counted from
+// the last of those readings.
+func TestExpiry_AcquiredBetweenClockReadings_IsNotEarly(t *testing.T) {
+	runCluster(t, 3, func(tc *testCluster) {
+		const ttl = 5 * time.Second
+		tc.mustAcquire(tc.follower(), lockCommand("other", "other", time.Minute, 1))
+		for i, pause := range []time.Duration{100 * time.Millisecond, 200 * time.Millisecond} {
+			tc.sleep(pause)
+			who := fmt.Sprintf("holder%d", i)
+			sent := time.Now()
+			tc.mustAcquire(tc.follower(), lockCommand(who, who, ttl, 1))
+			tc.sleep(ttl + time.Second)
+			if at, ok := tc.expiredAt(leaseIDFor(who)); !ok || at.Sub(sent) < ttl {
+				t.Errorf("lease expired (%v) after %v, want at least %v", ok, at.Sub(sent), ttl)
+			}
+		}
+	})
+}
+
 // Leases that are being renewed survive a leader stall of any length (P20).
 func TestExpiry_LeaderStalls_KeepsRenewedLeases(t *testing.T) {
 	runCluster(t, 3, func(tc *testCluster) {
