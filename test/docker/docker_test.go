@@ -22,16 +22,25 @@ import (
 
 const maxImageSize = 25 << 20 // bytes
 
+func TestMain(m *testing.M) {
+	testenv.SetDefaultParallelism(4) // the tests that run containers mostly wait for health checks and TTLs
+	os.Exit(m.Run())
+}
+
 // TestDocker_ImageAndCompose builds and inspects the image, then runs it as a single node and with Docker Compose.
 func TestDocker_ImageAndCompose(t *testing.T) {
 	if _, err := runCommand(t, "", nil, "docker", "version", "--format", "{{.Server.Version}}"); err != nil {
 		testenv.Unavailable(t, "no Docker engine is running: %v", err)
 	}
-	buildImage(t)
+	source := copySource(t)
+	buildImage(t, source)
+	ensureCurlImage(t)
+	ensurePrometheusImage(t)
 	t.Run("image", testImage)
 	t.Run("prebuilt", testPrebuiltImage)
 	t.Run("alone", testSingleNode)
 	t.Run("dev", testDev)
+	t.Run("readme", func(t *testing.T) { testReadme(t, source) })
 	t.Run("compose", testCompose)
 	t.Run("scale", testScale)
 }
@@ -54,7 +63,7 @@ func testImage(t *testing.T) {
 		Size   int64
 		Config imageConfig
 	}
-	if err := json.Unmarshal([]byte(mustRun(t, "docker", "image", "inspect", *image)), &found); err != nil ||
+	if err := json.Unmarshal([]byte(mustRun(t, "docker", "image", "inspect", image)), &found); err != nil ||
 		len(found) != 1 {
 		t.Fatalf("%d images: %v", len(found), err)
 	}
@@ -75,11 +84,11 @@ func testImage(t *testing.T) {
 	if !reflect.DeepEqual(built.Config, released.Config) {
 		t.Errorf("Dockerfile config = %+v\ntools/image.json config = %+v", built.Config, released.Config)
 	}
-	if out := mustRun(t, "docker", "run", "--rm", *image, "version"); !strings.Contains(out, "sidelock "+version) ||
+	if out := mustRun(t, "docker", "run", "--rm", image, "version"); !strings.Contains(out, "sidelock "+version) ||
 		!strings.Contains(out, commit) {
 		t.Errorf("unexpected output: %q", out)
 	}
-	created := mustRun(t, "docker", "create", *image)
+	created := mustRun(t, "docker", "create", image)
 	defer mustRun(t, "docker", "rm", created)
 	for _, name := range []string{"LICENSE", "THIRD_PARTY_NOTICES"} { // the licenses require shipping these with the binary
 		copied := filepath.Join(t.TempDir(), name)
@@ -95,7 +104,7 @@ func testImage(t *testing.T) {
 // testPrebuiltImage builds the Dockerfile's target "prebuilt" from a directory that has no source code.
 func testPrebuiltImage(t *testing.T) {
 	dir := t.TempDir()
-	created := mustRun(t, "docker", "create", *image)
+	created := mustRun(t, "docker", "create", image)
 	defer mustRun(t, "docker", "rm", created)
 	for _, name := range []string{"sidelock", "LICENSE", "THIRD_PARTY_NOTICES"} {
 		mustRun(t, "docker", "cp", created+":/"+name, filepath.Join(dir, name))
@@ -136,12 +145,13 @@ func TestDocker_PrebuiltWithoutBinary_FailsToBuild(t *testing.T) {
 // testSingleNode runs a single-node cluster with minimal privileges, and checks that its data survives replacing the
 // container.
 func testSingleNode(t *testing.T) {
+	t.Parallel()
 	volume := mustRun(t, "docker", "volume", "create")
 	defer mustRun(t, "docker", "volume", "rm", volume)
 	start := func() string {
 		id := mustRun(t, "docker", "run", "--detach", "--network", "none", "--read-only", "--cap-drop", "ALL", "--security-opt",
-			"no-new-privileges", "--volume", volume+":/data", "--env", "SIDELOCK_BOOTSTRAP_EXPECT=1", *image)
-		chaos.Eventually(t, time.Minute, "the container to be healthy", func() error {
+			"no-new-privileges", "--volume", volume+":/data", "--env", "SIDELOCK_BOOTSTRAP_EXPECT=1", image)
+		chaos.EventuallyWithSlowPoll(t, testenv.Timeout, "the container to be healthy", func() error {
 			if state := mustRun(t, "docker", "inspect", "--format", "{{.State.Health.Status}}", id); state != "healthy" {
 				return fmt.Errorf("it is %s", state)
 			}
@@ -175,16 +185,17 @@ func testSingleNode(t *testing.T) {
 // testDev runs the documented command for systems other than Linux, and sends requests to its sidecars from outside the
 // container.
 func testDev(t *testing.T) {
-	id := mustRun(t, "docker", "run", "--detach", "--publish", "127.0.0.1::5625", "--publish", "127.0.0.1::5635", *image, "dev")
+	t.Parallel()
+	id := mustRun(t, "docker", "run", "--detach", "--publish", "127.0.0.1::5625", "--publish", "127.0.0.1::5635", image, "dev")
 	defer func() { mustRun(t, "docker", "rm", "--force", "--volumes", id) }()
-	chaos.Eventually(t, time.Minute, "a three-node cluster", func() error {
+	chaos.EventuallyWithSlowPoll(t, testenv.Timeout, "a three-node cluster", func() error {
 		if out := mustRun(t, "docker", "logs", id); !strings.Contains(out, "Started a 3-node cluster") || !strings.Contains(out, "--pid host") {
 			return fmt.Errorf("unexpected output: %q", out)
 		}
 		return nil
 	})
 	call := func(port string, args ...string) string {
-		return mustRun(t, "curl", append([]string{"-sS", "--max-time", "10", mustRun(t, "docker", "port", id, port) + "/v1/locks/nightly"},
+		return mustRun(t, "curl", append([]string{"-sS", "--max-time", "60", mustRun(t, "docker", "port", id, port) + "/v1/locks/nightly"},
 			args...)...)
 	}
 	if out := call("5625", "-d", "owner=web-0"); !strings.Contains(out, `"state":"held"`) {
@@ -194,6 +205,9 @@ func testDev(t *testing.T) {
 		t.Errorf("the lock, through another sidecar: %s", out)
 	}
 }
+
+// composeTimeout is how long a test waits for containers, which may first have to sit out a TTL and a backoff.
+const composeTimeout = 2 * testenv.Timeout
 
 // composeProject is a Docker Compose project.
 type composeProject struct {
@@ -209,7 +223,7 @@ func (p *composeProject) compose(args ...string) (string, error) {
 	for _, file := range p.files {
 		all = append(all, "--file", file)
 	}
-	return runCommand(p.t, "../../deploy", []string{"SIDELOCK_IMAGE=" + *image, "PROMETHEUS_PORT=0", "UI_PORT=0"}, p.command[0],
+	return runCommand(p.t, "../../deploy", []string{"SIDELOCK_IMAGE=" + image, "PROMETHEUS_PORT=0", "UI_PORT=0"}, p.command[0],
 		append(all, args...)...)
 }
 
@@ -222,17 +236,41 @@ func (p *composeProject) mustCompose(args ...string) string {
 	return out
 }
 
+// containers returns the IDs of a service's containers. The methods that are polled use it to call docker directly,
+// because each start of Compose 1 takes about half a second of CPU time.
+func (p *composeProject) containers(service string) []string {
+	p.t.Helper()
+	ids := strings.Fields(mustRun(p.t, "docker", "ps", "--all", "--quiet",
+		"--filter", "label=com.docker.compose.project="+p.project,
+		"--filter", "label=com.docker.compose.service="+service))
+	if len(ids) == 0 {
+		p.t.Fatalf("the service %s has no container", service)
+	}
+	return ids
+}
+
+// logs returns the standard output of all containers of a service.
+func (p *composeProject) logs(service string) string {
+	p.t.Helper()
+	var logs []string
+	for _, id := range p.containers(service) {
+		logs = append(logs, mustRun(p.t, "docker", "logs", id))
+	}
+	return strings.Join(logs, "\n")
+}
+
 // curl runs curl in an application's container, as the application would.
 func (p *composeProject) curl(app string, args ...string) (string, error) {
 	p.t.Helper()
-	return p.compose(append([]string{"exec", "-T", app, "curl", "-s", "--max-time", "10"}, args...)...)
+	command := []string{"exec", p.containers(app)[0], "curl", "-s", "--max-time", "60"}
+	return runCommand(p.t, "", nil, "docker", append(command, args...)...)
 }
 
 // awaitHealthy waits until every application's sidecar reports three healthy voters and a Raft leader.
 func (p *composeProject) awaitHealthy() {
 	p.t.Helper()
 	for _, app := range []string{"app-1", "app-2", "app-3"} {
-		chaos.Eventually(p.t, 90*time.Second, app+" to report three healthy voters", func() error {
+		chaos.EventuallyWithSlowPoll(p.t, composeTimeout, app+" to report three healthy voters", func() error {
 			out, err := p.curl(app, "localhost:5625/v1/cluster")
 			if err != nil {
 				return err
@@ -258,7 +296,7 @@ func (p *composeProject) awaitHealthy() {
 // awaitLeader waits until the application via sees an election leader other than except, and returns its name.
 func (p *composeProject) awaitLeader(via, except string) (name string) {
 	p.t.Helper()
-	chaos.Eventually(p.t, 60*time.Second, "an application to be in charge", func() error {
+	chaos.EventuallyWithSlowPoll(p.t, composeTimeout, "an application to be in charge", func() error {
 		out, err := p.curl(via, "localhost:5625/v1/elections/scheduler")
 		var e struct{ Leader *struct{ Value string } }
 		if err == nil {
@@ -278,8 +316,8 @@ func (p *composeProject) awaitLeader(via, except string) (name string) {
 // awaitLog waits until an application's log contains what.
 func (p *composeProject) awaitLog(app, what string) {
 	p.t.Helper()
-	chaos.Eventually(p.t, 30*time.Second, app+" to say "+what, func() error {
-		if out := p.mustCompose("logs", "--no-color", app); !strings.Contains(out, what) {
+	chaos.EventuallyWithSlowPoll(p.t, composeTimeout, app+" to say "+what, func() error {
+		if out := p.logs(app); !strings.Contains(out, what) {
 			return fmt.Errorf("unexpected output: %s", out)
 		}
 		return nil
@@ -289,7 +327,7 @@ func (p *composeProject) awaitLog(app, what string) {
 // awaitQueryResult waits until the project's Prometheus returns want for a query.
 func (p *composeProject) awaitQueryResult(query, want string) {
 	p.t.Helper()
-	chaos.Eventually(p.t, 60*time.Second, query+" to be "+want, func() error {
+	chaos.EventuallyWithSlowPoll(p.t, composeTimeout, query+" to be "+want, func() error {
 		out, err := p.curl("app-1", "--get", "--data-urlencode", "query="+query, "prometheus:9090/api/v1/query")
 		if err != nil {
 			return err
@@ -319,8 +357,8 @@ func composeCommand(t *testing.T) []string {
 
 // testScale runs three replicas of an application that share one sidecar, and replaces the sidecar.
 func testScale(t *testing.T) {
+	t.Parallel()
 	p := &composeProject{t, composeCommand(t), fmt.Sprintf("sidelockscale%d", os.Getpid()), []string{"compose/scale.yaml"}}
-	ensureCurlImage(t)
 	defer func() { p.mustCompose("down", "--volumes", "--timeout", "5") }()
 	p.mustCompose("up", "--detach", "--no-build", "--scale", "app=3")
 	p.awaitLog("app", "is the leader")
@@ -338,8 +376,8 @@ func testScale(t *testing.T) {
 	before := leader()
 	p.mustCompose("up", "--detach", "--no-build", "--no-deps", "--force-recreate", "sidelock")
 	p.awaitLog("app", "is disconnected from the sidecar")
-	chaos.Eventually(t, 30*time.Second, "a leader again", func() error {
-		out := p.mustCompose("logs", "--no-color", "app")
+	chaos.EventuallyWithSlowPoll(t, testenv.Timeout, "a leader again", func() error {
+		out := p.logs("app")
 		if strings.Count(out, "is the leader") < 2 {
 			return errors.New(out)
 		}
@@ -352,9 +390,8 @@ func testScale(t *testing.T) {
 
 // testCompose runs the cluster of compose.yaml, kills one sidecar, and then disconnects another from the network.
 func testCompose(t *testing.T) {
+	t.Parallel()
 	p := &composeProject{t, composeCommand(t), fmt.Sprintf("sidelocktest%d", os.Getpid()), []string{"compose.yaml", "compose/ui.yaml"}}
-	ensureCurlImage(t)
-	ensurePrometheusImage(t)
 	defer func() {
 		if t.Failed() {
 			out, err := p.compose("logs", "--no-color", "--tail", "30")
@@ -369,7 +406,7 @@ func testCompose(t *testing.T) {
 		t.Fatalf("the first curl: %s %v", out, err)
 	}
 	page := "http://" + strings.TrimSpace(p.mustCompose("port", "pod-1", "5625")) + "/ui"
-	if out := mustRun(t, "curl", "-s", "--max-time", "10", page); !strings.Contains(out, "<html") {
+	if out := mustRun(t, "curl", "-s", "--max-time", "60", page); !strings.Contains(out, "<html") {
 		t.Errorf("%s, from this machine: %s", page, out)
 	}
 	p.awaitQueryResult(`sum(up{job="sidelock"})`, "3")
@@ -397,7 +434,7 @@ func testCompose(t *testing.T) {
 	// Partition the new leader, then heal the partition.
 	n = strings.TrimPrefix(second, "web-")
 	witness = "app-" + map[string]string{"1": "2", "2": "3", "3": "1"}[n]
-	container, network := strings.TrimSpace(p.mustCompose("ps", "--quiet", "pod-"+n)), p.project+"_default"
+	container, network := p.containers("pod-" + n)[0], p.project+"_default"
 	mustRun(t, "docker", "network", "disconnect", network, container)
 	third := p.awaitLeader(witness, second)
 	t.Logf("then %s", third)

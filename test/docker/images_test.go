@@ -7,7 +7,6 @@ import (
 	"bytes"
 	"context"
 	"errors"
-	"flag"
 	"fmt"
 	"io"
 	"io/fs"
@@ -19,8 +18,6 @@ import (
 	"testing"
 	"time"
 )
-
-var image = flag.String("image", "", "test this image instead of building one")
 
 // runCommand runs a program to completion and returns its standard output.
 func runCommand(t testing.TB, dir string, env []string, name string, args ...string) (string, error) {
@@ -260,26 +257,19 @@ func copySource(t *testing.T) string {
 const (
 	version       = "v0.0.0-test"
 	commit        = "0123456789abcdef"
+	image         = "sidelock:test"
 	buildStageTag = "sidelock:test-build"
 )
 
-// buildImage builds the image from the current source, unless -image is set.
-func buildImage(t *testing.T) {
+// buildImage builds the image from source, a directory that copySource returned.
+func buildImage(t *testing.T, source string) {
 	t.Helper()
-	if *image != "" {
-		return
-	}
-	*image = "sidelock:test"
 	ensureGoImage(t)
-	t.Cleanup(func() {
-		mustRun(t, "docker", "image", "rm", "--force", *image, buildStageTag)
-		*image = ""
-	})
-	dir := copySource(t)
+	t.Cleanup(func() { mustRun(t, "docker", "image", "rm", "--force", image, buildStageTag) })
 	// Tag the build stage, or every run would leave a dangling image behind.
-	for _, args := range [][]string{{"--target", "build", "--tag", buildStageTag}, {"--tag", *image}} {
+	for _, args := range [][]string{{"--target", "build", "--tag", buildStageTag}, {"--tag", image}} {
 		args = append([]string{"build", "--build-arg", "VERSION=" + version, "--build-arg", "COMMIT=" + commit},
-			append(args, dir)...)
+			append(args, source)...)
 		out, err := runCommand(t, "", []string{"DOCKER_BUILDKIT=0"}, "docker", args...)
 		if err != nil {
 			t.Fatal(err)
