@@ -7,12 +7,18 @@ STAMP   := -X github.com/sidelock/sidelock/internal/version.stampedVersion=$(VER
 # These test suites are separate modules, so that sidelock does not inherit their dependencies.
 TEST_MODULES := test/manifests test/compat test/ui
 
+# The build tag e2e affects only the packages that have end-to-end or randomized tests. Running the others again would
+# merely repeat the default suite.
+E2E_PATTERN  := ^//go:build.*e2e|testenv\.(NumCases|Seeds?|Rand|ConfigureRapid)\(
+E2E_DIRS      = $(shell grep -rlE --include='*_test.go' '$(E2E_PATTERN)' . | xargs dirname | sort -u)
+E2E_PACKAGES  = $(filter-out $(TEST_MODULES:%=./%%),$(E2E_DIRS))
+
 # The end-to-end tests build sidelock the way a release does.
 E2E_TEST  := CGO_ENABLED=0 GOFLAGS="-trimpath -buildvcs=false" go test -count=1 -tags=e2e,nomsgpack -timeout=30m
 RACE_TEST := go test -count=1 -tags=nomsgpack -race
 LINT      := "$$(go tool -modfile=tools/mod/go.mod -n golangci-lint)"
 
-.PHONY: build help test e2e race lint check bench release clean
+.PHONY: build help test e2e e2e-cluster e2e-deploy e2e-rest race lint check bench release clean
 
 # Without CGO_ENABLED=0, the binary links against this machine's C library and fails on older systems and on Alpine.
 build: ## build ./sidelock as a static binary
@@ -24,16 +30,25 @@ help: ## list the targets
 test: ## run the default test suite, which needs only Go
 	go test ./...
 
-# test/chaos asserts that leaders keep their term, and test/hostile measures memory and latency. Both run alone, because
-# the compilers and JVMs of the other suites can starve a node for longer than its Raft timeouts. test/packages runs
-# alone for the opposite reason: it compiles nfpm.
-e2e: ## run the end-to-end suite; .ci/install installs what it needs
-	$(E2E_TEST) $$(go list ./... | grep -v -e /test/chaos -e /test/hostile -e /test/packages)
-	$(E2E_TEST) ./test/chaos
+# The prerequisites are independent, and `make -j3 e2e` overlaps them. test/hostile runs last and alone, because it
+# measures memory while it saturates the machine.
+e2e: e2e-cluster e2e-deploy e2e-rest ## run the end-to-end suite; .ci/install installs what it needs
 	$(E2E_TEST) ./test/hostile
-	$(E2E_TEST) ./test/packages
+
+e2e-cluster:
+	$(E2E_TEST) ./test/chaos
+	$(E2E_TEST) ./test/conformance
+	$(E2E_TEST) ./test/recipes
+
+# Chromium aborts its requests when Docker adds a network interface, so test/ui must not overlap with test/docker.
+e2e-deploy:
+	$(E2E_TEST) ./test/docker
+	for module in $(TEST_MODULES); do (cd $$module && $(E2E_TEST) ./...) || exit; done
+
+# `make race` runs all tests of ./client.
+e2e-rest:
+	$(E2E_TEST) $(filter-out ./client $(addprefix ./test/,chaos conformance docker hostile recipes),$(E2E_PACKAGES))
 	$(E2E_TEST) -tags=nextrelease -run FixedHistory ./lease
-	for module in $(TEST_MODULES); do (cd $$module && $(E2E_TEST) -parallel=4 ./...) || exit; done
 
 # The race detector slows tests down several times. In raftnode and wal, it runs only the randomized tests that
 # exercise the whole package.

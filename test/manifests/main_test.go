@@ -8,12 +8,17 @@ import (
 	"regexp"
 	"testing"
 	"time"
+
+	"github.com/sidelock/sidelock/test/support/testenv"
 )
 
 // binaryPath is the path of the sidelock binary that TestMain builds.
 var binaryPath string
 
-func TestMain(m *testing.M) { os.Exit(buildAndRun(m)) }
+func TestMain(m *testing.M) {
+	testenv.SetDefaultParallelism(4) // the tests that run pods mostly wait for them
+	os.Exit(buildAndRun(m))
+}
 
 func buildAndRun(m *testing.M) int {
 	dir, err := os.MkdirTemp("", "sidelock-deploy-")
