@@ -6,19 +6,15 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"strconv"
 	"testing"
 	"time"
-
-	"github.com/sidelock/sidelock/test/support/testenv"
 )
 
 // binaryPath is the path of the sidelock binary that TestMain builds.
 var binaryPath string
 
-func TestMain(m *testing.M) {
-	testenv.SetDefaultParallelism(4) // the tests that run pods mostly wait for them
-	os.Exit(buildAndRun(m))
-}
+func TestMain(m *testing.M) { os.Exit(buildAndRun(m)) }
 
 func buildAndRun(m *testing.M) int {
 	dir, err := os.MkdirTemp("", "sidelock-deploy-")
@@ -43,8 +39,8 @@ var (
 	drainDefaultRE = regexp.MustCompile(`(?s)--drain-timeout .*?\(default\s+(\w+)\)`)
 )
 
-// loadServerFacts reads the flags from the help text of serve. The binary does not expose its shutdown timeouts, so
-// TestShutdownTimeouts_FitGracePeriods in package server checks that they do not exceed the values here.
+// loadServerFacts reads the flags from the help text of serve. It reads the shutdown timeouts from the source code,
+// because the binary does not expose them.
 func loadServerFacts(t *testing.T) serverFacts {
 	t.Helper()
 	help, err := exec.Command(binaryPath, "serve", "--help").Output()
@@ -65,7 +61,25 @@ func loadServerFacts(t *testing.T) serverFacts {
 	if f.drainTimeout, err = time.ParseDuration(string(m[1])); err != nil {
 		t.Fatal(err)
 	}
-	f.leaveTimeout = 15 * time.Second
-	f.closeTimeout = 7 * time.Second
+	source, err := os.ReadFile("../../server/shutdown.go")
+	if err != nil {
+		t.Fatal(err)
+	}
+	f.leaveTimeout = durationConstant(t, source, "leaveTimeout")
+	f.closeTimeout = durationConstant(t, source, "httpShutdownTimeout") + durationConstant(t, source, "closeTimeout")
 	return f
+}
+
+// durationConstant returns the value of a constant that source defines as a whole number of seconds.
+func durationConstant(t *testing.T, source []byte, name string) time.Duration {
+	t.Helper()
+	m := regexp.MustCompile(name + `\s+= (\d+) \* time\.Second`).FindSubmatch(source)
+	if m == nil {
+		t.Fatalf("server/shutdown.go has no constant %s", name)
+	}
+	seconds, err := strconv.Atoi(string(m[1]))
+	if err != nil {
+		t.Fatal(err)
+	}
+	return time.Duration(seconds) * time.Second
 }
