@@ -36,7 +36,8 @@ func (a *attempt) Fatalf(format string, args ...any) {
 func (a *attempt) scale(d time.Duration) time.Duration { return a.factor * d }
 
 // runAttempts runs a scenario until an attempt completes, each time with three times the TTL. A broken feature fails
-// with every TTL, whereas a stall affects only those that are too short. With -timing, there is only one attempt.
+// with every TTL, whereas a stall affects only those that are too short. An intermittent bug can also pass in a later
+// attempt, so checks of safety must report to the test. With -timing, there is only one attempt.
 func runAttempts(t *testing.T, scenario func(t *testing.T, try *attempt)) {
 	t.Helper()
 	const maxAttempts = 3

@@ -206,7 +206,7 @@ func testDev(t *testing.T) {
 	}
 }
 
-// composeTimeout is how long a test waits for containers, which may first have to sit out a TTL and a backoff.
+// composeTimeout is how long a test waits for containers, which may first have to wait for a TTL and a backoff.
 const composeTimeout = 2 * testenv.Timeout
 
 // composeProject is a Docker Compose project.
