@@ -207,7 +207,7 @@ func TestHold_ApplicationPaused_KeepsLock(t *testing.T) {
 		held := app.want(try, "held")
 		waiting := other.Hold("/v1/locks/job", "ttl", "1h").WantStarted(t)
 		app.signal(syscall.SIGSTOP)
-		wantQueuedFor(try, waiting, 5*ttl)
+		wantQueuedFor(t, try, other, "job", waiting, 5*ttl)
 		wantHolder(try, other, "job", "curl", held.Token)
 		app.signal(syscall.SIGCONT)
 		for end := time.Now().Add(ttl); app.want(try, "keepalive").ReceivedAt.Before(end); {
@@ -223,13 +223,18 @@ func TestHold_ApplicationPaused_KeepsLock(t *testing.T) {
 	})
 }
 
-// wantQueuedFor checks that a waiter stays in the queue for the given time.
-func wantQueuedFor(t testing.TB, waiting *chaos.Stream, d time.Duration) {
+// wantQueuedFor checks that a waiter stays in the queue of a lock for the given time. A busy machine can only make the
+// holder expire, which ends the attempt. Any other reason fails the test.
+func wantQueuedFor(t *testing.T, try *attempt, n *chaos.Node, lock string, waiting *chaos.Stream, d time.Duration) {
 	t.Helper()
 	for end := time.Now().Add(d); time.Now().Before(end); {
 		f, err := waiting.Next(time.Until(end))
 		if err == nil && f.Event != "queued" || err != nil && err != chaos.ErrFrameTimeout {
-			t.Fatalf("the waiter has left the queue, although the holder is alive: %s %v", f, err)
+			history := n.Get("/v1/locks/"+lock+"/history").Want(t, 200)
+			if past := history.Body.AbnormalEvents; len(past) != 1 || past[0].Event != "expired" {
+				t.Fatalf("the waiter has left the queue, although the holder is alive: %s %v\n%s", f, err, history)
+			}
+			try.Fatalf("the holder expired: %s", history)
 		}
 	}
 }

@@ -8,7 +8,6 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -73,17 +72,6 @@ func (n *Node) LimitFileSize(size uint64) {
 		nil); err != nil {
 		n.t.Fatal(err)
 	}
-}
-
-// WaitWithTimeout is like Wait, but with the given timeout.
-func (n *Node) WaitWithTimeout(within time.Duration) int {
-	n.t.Helper()
-	select {
-	case <-n.lastProcess().done:
-	case <-time.After(within):
-		n.t.Fatalf("%s is still running after %s", n.Name, within)
-	}
-	return n.lastProcess().cmd.ProcessState.ExitCode()
 }
 
 // RunUnderStrace runs the program to completion under strace with the given rules. It returns the traced system calls,

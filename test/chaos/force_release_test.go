@@ -106,7 +106,7 @@ func TestForceRelease_NotifiesHolderAndAppliesLockDelay(t *testing.T) {
 			if forced.Body.FreeIn <= 0 || lost.Reason != "force_released" || lost.Message != forceReason {
 				try.Fatalf("got %s after %s, want a forced release with a lock-delay and its reason", lost, forced)
 			}
-			wantPrompt(t, g, highestTerm(g), forced.SentAt, lost.ReceivedAt, "the word to a holder that was forced out")
+			wantPrompt(t, g, highestTerm(g), forced.SentAt, lost.ReceivedAt, "notifying a holder that was forced out")
 			_, err := hold.AwaitEnd(testenv.Timeout)
 			chaos.WantEOF(t, err)
 			wantForceReleased(t, third, path, "old", held.Token)

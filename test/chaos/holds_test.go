@@ -4,6 +4,7 @@ package chaos_test
 
 import (
 	"fmt"
+	"slices"
 	"testing"
 	"time"
 
@@ -153,16 +154,30 @@ func TestHold_SidecarKilled_LastsForTTLAndResumes(t *testing.T) {
 		lost.AwaitReady()
 		// The first command opens the node's session and closes that of its previous incarnation.
 		lost.Post("/v1/locks/its-first-command", "ttl", "5m").Want(t, 201)
-		f := returned.TakeBufferedFrames()
-		if hasEvent(f, "lost") || hasEvent(places["returned"].waiting.TakeBufferedFrames(), "held") {
-			try.Fatalf("a resumed hold was lost: %v", f)
-		}
+		wantNotGranted(t, try, places["returned"].waiting, returned, places["returned"].before)
 		wantHolder(try, lost, places["returned"].path[len("/v1/locks/"):], "returned", places["returned"].held.Token)
 		term, released := highestTerm(g), time.Now()
 		other.Delete(places["returned"].path, "lease", places["returned"].lease).Want(try, 200)
 		next = places["returned"].waiting.Await(ttl+testenv.Timeout, "held")
 		wantPrompt(t, g, term, released, next.ReceivedAt, "the grant after a resumed hold was released")
 	})
+}
+
+// wantNotGranted checks that a holder, which has already read the given frames, has not lost its lock to a waiter. An
+// expiry only ends the attempt, but a grant before the holder's deadline fails the test.
+func wantNotGranted(t *testing.T, try *attempt, waiting, holder *chaos.Stream, read []chaos.Frame) {
+	t.Helper()
+	frames := slices.Concat(read, holder.TakeBufferedFrames())
+	for _, f := range waiting.TakeBufferedFrames() {
+		if f.Event == "held" {
+			wantAfterDeadline(t, holder.Response.String(), lastDeadline(frames), f.ReceivedAt)
+			try.Fatalf("the lock was granted to the waiter: %s", f)
+		}
+	}
+	if hasEvent(frames, "lost") {
+		try.Fatalf("the hold was lost: %v", frames)
+	}
+	holder.WantOpen()
 }
 
 func hasEvent(frames []chaos.Frame, event string) bool {
@@ -219,10 +234,8 @@ func TestDrain_OpenHolds_AreNotReleased(t *testing.T) {
 			t.Errorf("resumed as %s, held before as %s", f, held)
 		}
 		wantCleanExit(t, stops)
+		wantNotGranted(t, try, waiting, again, append([]chaos.Frame{held}, frames...))
 		wantHolder(try, other, "job", "worker", held.Token)
-		if hasEvent(waiting.TakeBufferedFrames(), "held") {
-			try.Fatalf("granted to another while it was held")
-		}
 		term, closed := highestTerm(g), time.Now()
 		again.Close()
 		next := waiting.Await(ttl+testenv.Timeout, "held")

@@ -63,7 +63,7 @@ func TestLongPoll_StandbyElected_ReturnsImmediately(t *testing.T) {
 		term, from := highestTerm(g), time.Now()
 		g.Nodes[(i+1)%3].Delete(path, "lease", leads.Lease).Want(t, 200)
 		a := awaitResponse(t, "the standby", waits).Want(t, 200)
-		wantPrompt(t, g, term, from, a.ReceivedAt, "the word to a standby that it leads")
+		wantPrompt(t, g, term, from, a.ReceivedAt, "notifying a standby that it leads")
 		if a.Body.State != "leading" || a.Body.Token <= leads.Token || a.Body.ValidFor <= 0 {
 			t.Fatalf("%s", a)
 		}
@@ -202,7 +202,7 @@ func TestLongPoll_AnySidecar_MissesNoChange(t *testing.T) {
 		if p.err != nil {
 			t.Errorf("a watcher failed with %v after seeing %v", p.err, p.owners)
 		}
-		testenv.CheckDuration(t, "the word to a watcher about the last change", time.Since(done), 5*time.Second)
+		testenv.CheckDuration(t, "notifying a watcher about the last change", time.Since(done), 5*time.Second)
 		before := 0
 		for _, o := range p.owners {
 			var n int

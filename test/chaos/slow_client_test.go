@@ -144,7 +144,7 @@ func TestHold_HalfOpenConnection_KeepsLock(t *testing.T) {
 		held := wantFrame(try, hold, "held")
 		waiting := other.Hold("/v1/locks/job", "ttl", "1h", "owner", "next").WantStarted(t)
 		wire.Cut()
-		wantQueuedFor(try, waiting, 4*ttl)
+		wantQueuedFor(t, try, other, "job", waiting, 4*ttl)
 		told := lastDeadline(append([]chaos.Frame{held}, hold.TakeBufferedFrames()...))
 		if !told.Before(time.Now()) {
 			t.Fatalf("the client received data over a cut link; its deadline is in %s", time.Until(told))
