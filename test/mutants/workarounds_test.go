@@ -221,10 +221,7 @@ var workaroundMutants = []mutant{
 			"m.isBootstrapVoter(d.nodeID)):\n",
 		New:     "\tcase false && last == 0 && m.LogInitialized:\n",
 		Package: "./internal/store",
-		Tests: []string{
-			"TestOpen_JoinedMemberLostRaftDB_IsRejected",
-			"TestOpen_BootstrapVoterWithEmptyRaftDB_IsRejected",
-		},
+		Tests:   []string{"TestMembership_PromiseAndCluster_AreImmutable"},
 	},
 	{
 		Workaround: "Disk rollback",
