@@ -316,7 +316,17 @@ func (w *refModel) roundConflicts(k resourceKey, req RoundRequest) bool {
 		}
 		last.schedule = req.Schedule
 	}
-	return !slices.Contains([]string{"", req.Schedule, req.PreviousSchedule}, last.schedule) || ranAsOtherJob(runs, req)
+	if !slices.Contains([]string{"", req.Schedule, req.PreviousSchedule}, last.schedule) {
+		return true
+	}
+	// While another round is running, a change of the schedule is postponed, but it still permits a change of the job.
+	if finished := w.rounds[k.name]; last.name != req.Name && len(finished) > 0 {
+		r := finished[len(finished)-1]
+		if r.name == req.Name && r.schedule != "" && r.schedule == req.PreviousSchedule && r.schedule != req.Schedule {
+			return false
+		}
+	}
+	return ranAsOtherJob(runs, req)
 }
 
 // ranAsOtherJob reports whether the last run of the requested round had a job other than that of the request.
