@@ -62,6 +62,8 @@ lint: ## check formatting and go.mod files, and run actionlint and golangci-lint
 	for module in . $(TEST_MODULES) test/kubernetes/lease tools/mod tools/mod/*/; do go -C $$module mod tidy -diff || exit; done
 	go tool -modfile=tools/mod/actionlint/go.mod actionlint -shellcheck= -pyflakes=
 	lint=$(LINT) && for module in . $(TEST_MODULES); do (cd $$module && "$$lint" run) || exit; done
+	lint=$(LINT) && for os in darwin windows; do \
+		GOOS=$$os "$$lint" run --enable-only depguard --tests=false --build-tags nextrelease || exit; done
 
 check: ## run everything that CI runs
 	bash .ci/run
