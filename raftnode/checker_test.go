@@ -117,6 +117,10 @@ func (c *testClient) send(cmd lease.Command, wait, cancelAfter time.Duration) *c
 	return c.sendVia(h, n, cmd, wait, cancelAfter)
 }
 
+// errHostDied replaces the response of a node that was killed during the call. A test client calls the node directly,
+// and the cleanup of a dead node can complete a write that its disk has lost. No real client would get that response.
+var errHostDied = &Error{Code: CodeOutcomeUnknown, Detail: "the process died"}
+
 // sendVia is like send but uses the given node.
 func (c *testClient) sendVia(h *testHost, n *Node, cmd lease.Command, wait, cancelAfter time.Duration) *clientOp {
 	if n == nil {
@@ -143,10 +147,14 @@ func (c *testClient) sendVia(h *testHost, n *Node, cmd lease.Command, wait, canc
 		})
 		defer stop.Stop()
 	}
+	deaths := h.deaths.Load()
 	if cmd.Op == lease.OpAcquire && cmd.Kind == lease.KindLock {
 		op.out, op.err = n.Acquire(ctx, cmd, wait)
 	} else {
 		op.out, op.err = n.Do(ctx, cmd)
+	}
+	if op.err == nil && h.deaths.Load() != deaths {
+		op.err = errHostDied
 	}
 	op.returnedAt, op.disconnected = time.Now(), errors.Is(ctx.Err(), context.Canceled)
 	if cmd.Op == lease.OpRelease {
@@ -172,7 +180,11 @@ func (c *testClient) query(name string, local bool) {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), 3*time.Second)
 	defer cancel()
+	deaths := h.deaths.Load()
 	r.result, r.info, r.err = n.Query(ctx, r.query, how)
+	if r.err == nil && h.deaths.Load() != deaths {
+		r.err = errHostDied
+	}
 	r.returnedAt = time.Now()
 	c.history.mu.Lock()
 	c.history.reads = append(c.history.reads, r)

@@ -82,6 +82,7 @@ type testHost struct {
 	serve         func(*Node) (stop func()) // serves the API of its nodes; may be nil
 	fatalErrs     chan error                // if not nil, receives fatal errors, which then do not fail the test
 	dead          atomic.Bool               // the process was killed, and its node is being cleaned up
+	deaths        atomic.Int64              // how often dead has been set
 }
 
 // frequentSnapshots configures Raft to take and install snapshots frequently.
@@ -292,6 +293,7 @@ func (h *testHost) terminate(disconnect func(string), power bool) {
 	tc := h.cluster
 	disconnect(h.name)
 	synctest.Wait() // wait until no write is in progress
+	h.deaths.Add(1)
 	h.dead.Store(true)
 	defer h.dead.Store(false)
 	tc.mu.Lock()
