@@ -95,12 +95,15 @@ func TestLock_SidecarRestarts_StaysHeld(t *testing.T) {
 		if err != nil || len(state.Holders) != 1 || state.Holders[0].Token != h.Token() {
 			t.Errorf("%s: %+v, %v; want token %d", name, state, err, h.Token())
 		}
+		began := time.Now()
 		mustRelease(t, h)
+		want := []string{"released"}
+		if time.Since(began) >= time.Second { // the client has also canceled the hold, which may take effect first
+			want = append(want, "disconnected")
+		}
 		var past api.History
 		err = newNodeClient(t, n).Do(t.Context(), http.MethodGet, "/v1/locks/"+lock+"/history", nil, &past)
-		// If a release takes longer than a second, the client also cancels the hold, which may take effect first.
-		if err != nil || len(past.Events) == 0 ||
-			!slices.Contains([]string{"released", "disconnected"}, past.Events[len(past.Events)-1].Event) {
+		if err != nil || len(past.Events) == 0 || !slices.Contains(want, past.Events[len(past.Events)-1].Event) {
 			t.Errorf("%s: %+v, %v", name, past, err)
 		}
 	}
