@@ -121,6 +121,12 @@ func (c *testClient) send(cmd lease.Command, wait, cancelAfter time.Duration) *c
 // and the cleanup of a dead node can complete a write that its disk has lost. No real client would get that response.
 var errHostDied = &Error{Code: CodeOutcomeUnknown, Detail: "the process died"}
 
+// watchDeath returns a function that reports whether the host's process has been killed since this call.
+func (h *testHost) watchDeath() func() bool {
+	deaths := h.deaths.Load()
+	return func() bool { return h.deaths.Load() != deaths }
+}
+
 // sendVia is like send but uses the given node.
 func (c *testClient) sendVia(h *testHost, n *Node, cmd lease.Command, wait, cancelAfter time.Duration) *clientOp {
 	if n == nil {
@@ -147,13 +153,13 @@ func (c *testClient) sendVia(h *testHost, n *Node, cmd lease.Command, wait, canc
 		})
 		defer stop.Stop()
 	}
-	deaths := h.deaths.Load()
+	died := h.watchDeath()
 	if cmd.Op == lease.OpAcquire && cmd.Kind == lease.KindLock {
 		op.out, op.err = n.Acquire(ctx, cmd, wait)
 	} else {
 		op.out, op.err = n.Do(ctx, cmd)
 	}
-	if op.err == nil && h.deaths.Load() != deaths {
+	if op.err == nil && died() {
 		op.err = errHostDied
 	}
 	op.returnedAt, op.disconnected = time.Now(), errors.Is(ctx.Err(), context.Canceled)
@@ -180,9 +186,9 @@ func (c *testClient) query(name string, local bool) {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), 3*time.Second)
 	defer cancel()
-	deaths := h.deaths.Load()
+	died := h.watchDeath()
 	r.result, r.info, r.err = n.Query(ctx, r.query, how)
-	if r.err == nil && h.deaths.Load() != deaths {
+	if r.err == nil && died() {
 		r.err = errHostDied
 	}
 	r.returnedAt = time.Now()
@@ -286,12 +292,13 @@ func (c *testClient) runHold() {
 		}
 		cmd.AcquireAttemptID = c.history.nextMarker.Add(1)
 		ctx, cancel := context.WithTimeout(context.Background(), 4*time.Second)
+		died := on.watchDeath()
 		h, _, err := n.Hold(ctx, cmd, time.Duration(c.rng.IntN(8000)-1000)*time.Millisecond)
 		cancel()
 		if err != nil || h == nil {
 			return
 		}
-		lost := c.trackHold(h, &interval, cmd, time.Duration(c.rng.IntN(5000))*time.Millisecond)
+		lost := c.trackHold(h, died, &interval, cmd, time.Duration(c.rng.IntN(5000))*time.Millisecond)
 		if lost || c.rng.IntN(2) == 0 {
 			if interval != nil && h.State().LostReason == locks.LostReason(lease.ReasonTransferred.String()) {
 				c.stopAndResign(cmd, interval)
@@ -309,10 +316,14 @@ func (c *testClient) runHold() {
 	}
 }
 
-// trackHold records the interval during which a hold is reported as valid.
-func (c *testClient) trackHold(h locks.Hold, interval **history.Interval, cmd lease.Command, length time.Duration) (lost bool) {
+// trackHold records the interval during which a hold is reported as valid. It stops when the node has died.
+func (c *testClient) trackHold(h locks.Hold, died func() bool, interval **history.Interval, cmd lease.Command,
+	length time.Duration) (lost bool) {
 	for until := time.Now().Add(length); time.Now().Before(until); {
 		now := h.State()
+		if died() {
+			return false
+		}
 		safe := time.Now().Add(now.ValidFor)
 		c.history.mu.Lock()
 		switch {
