@@ -18,7 +18,7 @@ E2E_TEST  := CGO_ENABLED=0 GOFLAGS="-trimpath -buildvcs=false" go test -count=1 
 RACE_TEST := go test -count=1 -tags=nomsgpack -race -timeout=30m
 LINT      := "$$(go tool -modfile=tools/mod/go.mod -n golangci-lint)"
 
-.PHONY: build help test e2e e2e-cluster e2e-deploy e2e-rest race lint check bench release clean
+.PHONY: build help test e2e e2e-cluster e2e-deploy e2e-rest race lint reproduce check bench release clean
 
 # Without CGO_ENABLED=0, the binary links against this machine's C library and fails on older systems and on Alpine.
 build: ## build ./sidelock as a static binary
@@ -64,6 +64,9 @@ lint: ## check formatting and go.mod files, and run actionlint and golangci-lint
 	lint=$(LINT) && for module in . $(TEST_MODULES); do (cd $$module && "$$lint" run) || exit; done
 	lint=$(LINT) && for os in darwin windows; do \
 		GOOS=$$os "$$lint" run --enable-only depguard --tests=false --build-tags nextrelease || exit; done
+
+reproduce: ## check that two builds of the checked-out commit are identical
+	VERSION=v0.0.0 bash tools/reproduce.sh linux/amd64
 
 check: ## run everything that CI runs
 	bash .ci/run
