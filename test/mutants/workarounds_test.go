@@ -209,7 +209,7 @@ var workaroundMutants = []mutant{
 		Name:       "the checksum is not verified",
 		File:       "internal/store/record.go",
 		Old:        "\tcase sum != rec.Checksum:",
-		New:        "\tcase sum != rec.Checksum && rec.File != raftFile:",
+		New:        "\tcase sum != rec.Checksum && false:",
 		Package:    "./internal/store",
 		Tests:      []string{"TestFindState_BitFlipped_NeverReturnsWrongTerm"},
 	},
