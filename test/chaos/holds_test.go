@@ -138,7 +138,8 @@ func TestHold_SidecarKilled_LastsForTTLAndResumes(t *testing.T) {
 		resume := func(name string) *chaos.Stream {
 			t.Helper()
 			p := places[name]
-			s := other.Hold(p.path, "ttl", ttl.String(), "owner", name, "lease", p.lease).WantStarted(try)
+			s := other.Hold(p.path, "ttl", ttl.String(), "owner", name, "lease", p.lease)
+			s = wantResumed(t, try, s, p.waiting, p.before)
 			if again := wantFrame(try, s, "held"); again.Token != p.held.Token || again.Lease != p.lease {
 				t.Fatalf("%s: resumed as %s, held before as %s", name, again, p.held)
 			}
@@ -161,6 +162,17 @@ func TestHold_SidecarKilled_LastsForTTLAndResumes(t *testing.T) {
 		next = places["returned"].waiting.Await(ttl+testenv.Timeout, "held")
 		wantPrompt(t, g, term, released, next.ReceivedAt, "the grant after a resumed hold was released")
 	})
+}
+
+// wantResumed is like [chaos.Stream.WantStarted] for a holder that resumes after it has read the given frames. If its
+// lease is gone, the test fails unless the waiter was granted the lock only after the holder's deadline.
+func wantResumed(t *testing.T, try *attempt, holder, waiting *chaos.Stream, read []chaos.Frame) *chaos.Stream {
+	t.Helper()
+	if holder.Body.Code == "lease_ended" {
+		next := waiting.Await(testenv.Timeout, "held")
+		wantAfterDeadline(t, holder.Response.String(), lastDeadline(read), next.ReceivedAt)
+	}
+	return holder.WantStarted(try)
 }
 
 // wantNotGranted checks that a holder, which has already read the given frames, has not lost its lock to a waiter. An
@@ -226,15 +238,17 @@ func TestDrain_OpenHolds_AreNotReleased(t *testing.T) {
 		if took := time.Since(asked); took < 2*time.Second {
 			t.Errorf("the stream of a holder closed %s after shutdown was requested, before its drain timeout", took)
 		}
-		if last := lastDeadline(append([]chaos.Frame{held}, frames...)); !last.After(time.Now()) {
+		frames = append([]chaos.Frame{held}, frames...)
+		if last := lastDeadline(frames); !last.After(time.Now()) {
 			try.Fatalf("the last reported deadline had passed %s ago when the stream closed", time.Since(last))
 		}
-		again := other.Hold(path, "ttl", ttl.String(), "owner", "worker", "lease", lease).WantStarted(try)
+		again := other.Hold(path, "ttl", ttl.String(), "owner", "worker", "lease", lease)
+		again = wantResumed(t, try, again, waiting, frames)
 		if f := wantFrame(try, again, "held"); f.Token != held.Token {
 			t.Errorf("resumed as %s, held before as %s", f, held)
 		}
 		wantCleanExit(t, stops)
-		wantNotGranted(t, try, waiting, again, append([]chaos.Frame{held}, frames...))
+		wantNotGranted(t, try, waiting, again, frames)
 		wantHolder(try, other, "job", "worker", held.Token)
 		term, closed := highestTerm(g), time.Now()
 		again.Close()
