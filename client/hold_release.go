@@ -207,38 +207,22 @@ func (h *hold) releaseAndClose() {
 	})
 }
 
-// abandonRequests asks the sidecars to stop renewing the lease without releasing it. It returns the number of requests
-// sent, and a channel that receives their responses and need not be read. The caller must hold connManager.mu.
-func (h *hold) abandonRequests() (<-chan *pipelineMessage, int) {
-	responses, sent := make(chan *pipelineMessage, len(h.requests)), 0
-	h.dropRequests(func(p *pipeline, req *pipelineRequest) {
-		if p.requests[req.id] != req || !req.written || p.unaryMode {
-			p.removeRequest(req)
-			return
-		}
-		sent++
-		p.enqueue(&pipelineRequest{payload: api.PipelineRequest{Op: "abandon", RequestID: req.id},
-			onResponse: func(msg *pipelineMessage) {
-				p.removeRequest(req) // not earlier, because this may close the connection
-				responses <- msg
-			}})
-	})
-	return responses, sent
-}
-
 // closeWithoutRelease closes all of the hold's requests in a way that does not release the lease, and waits for the
 // sidecars to confirm that.
 func (h *hold) closeWithoutRelease(ctx context.Context) error {
 	h.connManager.mu.Lock()
 	h.phase = phaseDone
 	delete(h.connManager.holds, h)
-	responses, sent := h.abandonRequests()
+	responses := make(chan *pipelineMessage, len(h.requests))
+	h.dropRequests(func(p *pipeline, req *pipelineRequest) {
+		p.endRequest(req, "abandon", func(msg *pipelineMessage) { responses <- msg })
+	})
 	h.connManager.mu.Unlock()
 	op := fmt.Sprintf("abandon %s %s", h.kind, h.name)
-	for range sent {
+	for range cap(responses) {
 		select {
 		case msg := <-responses:
-			// If there is no message, the sidecar has closed the connection, which does not release anything.
+			// Without a message, the sidecar has no such request or has closed the connection. Neither releases anything.
 			if msg != nil && msg.Status >= 400 {
 				return msg.toError(op)
 			}

@@ -42,7 +42,7 @@ type pipeline struct {
 	inFlight         int // sent requests that count toward maxInFlightRequests
 	requests         map[uint64]*pipelineRequest
 	lastRequestID    uint64 // most recently assigned request ID
-	holdCount        int    // number of requests that belong to holds
+	holdCount        int    // number of requests for which carriesHold is true
 	openedAt         dualClockInstant
 	needsReplacement bool // to be replaced as soon as another pipeline responds
 
@@ -74,6 +74,12 @@ type pipelineRequest struct {
 	gotResponse        bool // a message for this request has arrived
 	waitedInLockQueue  bool // the request waited in the lock's queue
 	granted            bool // the request was granted and the hold knows the token
+}
+
+// carriesHold reports whether closing the pipeline could release a grant while req is open. That includes an abandon,
+// because the sidecar may not have received it until it responds (issue 65).
+func (req *pipelineRequest) carriesHold() bool {
+	return req.hold != nil || req.payload.Op == "abandon"
 }
 
 // sendPriority determines the order in which requests are sent, so that new acquires never delay the requests for locks
@@ -184,7 +190,7 @@ func (p *pipeline) enqueue(req *pipelineRequest) *pipelineRequest {
 	p.lastRequestID++
 	req.pipeline, req.id, req.payload.ID, req.createdAt = p, p.lastRequestID, p.lastRequestID, p.connManager.client.now()
 	p.requests[req.id] = req
-	if req.hold != nil {
+	if req.carriesHold() {
 		p.holdCount++
 	}
 	p.sendQueues[req.priority] = append(p.sendQueues[req.priority], req)
@@ -222,7 +228,7 @@ func (p *pipeline) removeRequest(req *pipelineRequest) {
 	if req.cancelUnaryRequest != nil {
 		req.cancelUnaryRequest()
 	}
-	if req.hold != nil {
+	if req.carriesHold() {
 		p.holdCount--
 		if p.holdCount == 0 && p != p.connManager.activePipeline && p != p.connManager.pendingPipeline {
 			p.close()
@@ -230,18 +236,24 @@ func (p *pipeline) removeRequest(req *pipelineRequest) {
 	}
 }
 
-// cancelRequest cancels a hold's request, which withdraws it or releases its grant. The caller must hold
-// connManager.mu.
-func (p *pipeline) cancelRequest(req *pipelineRequest) { p.endRequest(req, "cancel") }
+// cancelRequest cancels a hold's request, which withdraws it or releases its grant. It must not be used if the work may
+// still run under the same lease. The caller must hold connManager.mu.
+func (p *pipeline) cancelRequest(req *pipelineRequest) {
+	p.endRequest(req, "cancel", func(*pipelineMessage) {})
+}
 
-// endRequest ends a hold's request with the operation "cancel" or "abandon", and does not wait for the response. The
-// caller must hold connManager.mu.
-func (p *pipeline) endRequest(req *pipelineRequest, op string) {
+// abandonRequest ends a hold's request without releasing its grant. The caller must hold connManager.mu.
+func (p *pipeline) abandonRequest(req *pipelineRequest) {
+	p.endRequest(req, "abandon", func(*pipelineMessage) {})
+}
+
+// endRequest ends a hold's request with the operation "cancel" or "abandon". onResponse gets nil if the sidecar has no
+// such request, or if the pipeline closes first. The caller must hold connManager.mu.
+func (p *pipeline) endRequest(req *pipelineRequest, op string, onResponse func(*pipelineMessage)) {
 	if p.requests[req.id] == req && req.written && !p.unaryMode {
-		p.enqueue(&pipelineRequest{
-			payload:    api.PipelineRequest{Op: op, RequestID: req.id},
-			onResponse: func(*pipelineMessage) {},
-		})
+		p.enqueue(&pipelineRequest{payload: api.PipelineRequest{Op: op, RequestID: req.id}, onResponse: onResponse})
+	} else {
+		onResponse(nil)
 	}
 	p.removeRequest(req)
 }

@@ -1,0 +1,44 @@
+package client
+
+import (
+	"testing"
+	"time"
+)
+
+// A close that overtakes the abandon would release a grant that the sidecar has just sent.
+func TestLock_NoResponseOnReplacedPipeline_AbandonsBeforeClosing(t *testing.T) {
+	runWithFakeSidecar(t, func(t *testing.T, s *fakeSidecar) {
+		a := s.startLock(s.newClient(), LockOptions{})
+		first := s.expect("POST /v1/locks/nightly/hold")
+		first.mute(true)
+		second := s.expect("POST /v1/locks/nightly/hold")
+		s.down.Store(true)
+		second.abort()
+
+		time.Sleep(firstAcquireResponseTimeout)
+		if got := s.abandoned.Load(); got != 1 {
+			t.Errorf("the sidecar received %d abandon requests, want 1", got)
+		}
+		if first.r.Context().Err() == nil {
+			t.Error("the replaced pipeline is still open")
+		}
+		s.testDone.Store(true)
+		a.cancel(nil)
+		<-a.done
+	})
+}
+
+// The work is still running, and canceling the resume would release its lock.
+func TestResume_InvalidResponse_AbandonsRequest(t *testing.T) {
+	runWithFakeSidecar(t, func(t *testing.T, s *fakeSidecar) {
+		lock, first := s.acquireLock(background, s.newClient(), LockOptions{})
+		first.abort()
+		s.nextRequest().sendHeld(0, 15000)
+		s.nextRequest().sendHeld(7, 15000)
+
+		wantNotCanceled(t, lock.Context())
+		if got := s.abandoned.Load(); got != 1 {
+			t.Errorf("the sidecar received %d abandon requests, want 1", got)
+		}
+	})
+}
