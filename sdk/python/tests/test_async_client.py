@@ -89,6 +89,16 @@ class AsyncClientTest(TestCase):
         await (await waiter).release()
 
     @async_test
+    async def test_blocked_loop_that_is_noticed_late_still_gets_grace_period(self):
+        leadership = await self.aio.campaign(self.name, ttl=LONG_TTL, grace=2 * TIMEOUT)
+        with mock.patch.object(LoopWatchdog, "time_left", return_value=0) as time_left:
+            eventually(lambda: time_left.call_count > 5 or self.client.leader(self.name) is None)
+        self.assertRaises(LockLostError, leadership.check)
+        self.assertIsNotNone(self.client.leader(self.name))
+        with self.assertRaises(LockLostError):
+            await leadership.release()
+
+    @async_test
     async def test_watchdog_is_reset_only_by_running_loop(self):
         with mock.patch("sidelock._watchdog.now", return_value=0) as now:
             watchdog = LoopWatchdog(asyncio.get_running_loop(), 12)

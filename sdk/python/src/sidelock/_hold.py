@@ -322,7 +322,10 @@ class Hold(HoldStatus):
             self._requests = [r.pipeline.abandon(r) if r.granted else r for r in self._requests]
         elif self.phase is Phase.HELD and time_left <= self.spec.grace:
             self.lose("client_silent", "the event loop was blocked")
-            if time_left <= 0 and self.ended.values[0]:  # otherwise the caller's own release is in flight
+            # A check may have succeeded just now, so the grace period starts here even if this tick is late.
+            self.stop_at = min(self.stop_at, now())
+            grace_elapsed = at >= self.stop_at + self.spec.grace
+            if grace_elapsed and self.ended.values[0]:  # without a loss, the caller's own release is in flight
                 self.release()
 
     def _tick_waiting(self, at: float, run_time: float) -> None:
