@@ -55,6 +55,7 @@ final class ConnectionManager {
     private final Condition tickDue = lock.newCondition();
     private final Condition holdChanged = lock.newCondition();
     private final Set<Hold> holds = new LinkedHashSet<>();
+    private final Set<Pipeline> retired = new LinkedHashSet<>(); // replaced, but still carrying holds
     private Pipeline pending; // opened but not yet active
     private Thread monitor;
     private boolean closed;
@@ -179,7 +180,7 @@ final class ConnectionManager {
         try {
             long last = BootClock.now();
             nextTickAt = last;
-            while (!holds.isEmpty() || active != null || pending != null) {
+            while (!holds.isEmpty() || active != null || pending != null || !retired.isEmpty()) {
                 long now = BootClock.now();
                 long runTime = Math.min(now - last, MAX_TICK_INTERVAL);
                 long pauseTime = now - last - runTime;
@@ -221,6 +222,20 @@ final class ConnectionManager {
         progressed = false;
         tickActive(now, runTime);
         tickPending(now, runTime);
+        closeRetired(now);
+    }
+
+    /**
+     * Closes the retired pipelines that nothing depends on. If the threads of one have died, its abandons never get a
+     * response. The sidecar would renew those locks forever, or the garbage collector would close it early (issue 65).
+     */
+    private void closeRetired(long now) {
+        for (var pipeline : List.copyOf(retired)) {
+            if (!pipeline.mustStayOpen(now)) {
+                pipeline.close();
+                retired.remove(pipeline);
+            }
+        }
     }
 
     private void tickActive(long now, long runTime) {
@@ -300,11 +315,13 @@ final class ConnectionManager {
         if (pipeline == null) {
             return;
         }
-        active = active == pipeline ? null : active;
-        pending = pending == pipeline ? null : pending;
         if (pipeline.holdRequests() == 0) {
             pipeline.close();
+        } else {
+            retired.add(pipeline);
         }
+        active = active == pipeline ? null : active;
+        pending = pending == pipeline ? null : pending;
     }
 
     /** Starts moving the holds away from a sidecar that is draining, overloaded or cut off from its cluster. */

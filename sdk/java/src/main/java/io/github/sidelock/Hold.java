@@ -161,7 +161,7 @@ final class Hold {
         if (!response.string("lease").equals(lease) || response.number("token") == 0
                 || response.number("ttl_ms") <= 0) {
             requests.forget(request);
-            request.pipeline().cancel(request);
+            request.pipeline().abandon(request);
             retryLater("the grant does not match the request");
             return;
         } else if (phase == Phase.HELD && response.number("token") != token) {

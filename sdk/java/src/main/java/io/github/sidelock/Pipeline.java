@@ -99,6 +99,13 @@ final class Pipeline {
         return holdRequests;
     }
 
+    /** Reports whether closing the connection could release a grant that is in use, or whose work may still run. */
+    boolean mustStayOpen(long now) {
+        return requests.values().stream()
+            .filter(request -> request.hold != null)
+            .anyMatch(request -> !request.op.equals("abandon") || now < request.hold.stopAt + request.hold.grace());
+    }
+
     /** Returns an open request, or null. */
     Request find(long id) {
         return requests.get(id);

@@ -258,6 +258,23 @@ public class SidelockClientTest {
         assertEquals(Optional.empty(), client.tryLock(name, brief));
     }
 
+    /** The abandon is never written, so the sidecar renews the lock for as long as the connection is open. */
+    @Test
+    public void pipelineWithoutWriterClosesAtDeadline() throws Exception {
+        var options = LockOptions.builder().ttl(Duration.ofSeconds(5)).grace(Duration.ofMillis(10)).build();
+        var manager = new ConnectionManager(sidecar, Duration.ofSeconds(30).toNanos());
+        var hold = new Hold(manager, new Resource("lock", List.of(name)), options, 0, Map.of());
+        manager.locked(() -> manager.add(hold));
+        assertEquals(null, hold.acquired.get());
+        clientThreads().stream()
+            .filter(thread -> thread.getName().equals("sidelock-writer"))
+            .forEach(Thread::interrupt);
+        hold.signal.ended.await();
+        manager.close();
+        client.lock(name).close();
+        assertTrue("the lock was freed before its deadline", BootClock.now() >= hold.stopAt + hold.grace());
+    }
+
     @Test
     public void resumeRepeatsMaxSilence() throws Exception {
         try (var leadership = client.campaign(name, "", LockOptions.builder().noMaxSilence().build())) {
