@@ -131,7 +131,7 @@ func (c *invariantChecker) verifyLease(r *leaseRecord) {
 	c.rowName, c.rowID = r.owner, 0
 	c.require(r.ttl > 0 && r.ttl <= MaxTTL && r.renewedAt <= s.clock && r.deadline > s.clock &&
 		r.deadline <= s.clock.Add(r.ttl), "lease deadline is out of range")
-	c.require(r.clientSilence >= unknownSilence && min(r.previousDeadline, r.deadlineBeforeHolds) >= 0,
+	c.require(r.clientSilence >= unknownSilence && min(r.previousDeadline, r.deadlineOutsideHolds) >= 0,
 		"renewal source is out of range")
 	c.require(r.lockDelay == 0 || r.explicit && r.lockDelay > 0 && r.lockDelay < r.ttl, "lock delay is out of range")
 	c.require(r.explicit || r.claims != "", "an implicit lease has no claim")

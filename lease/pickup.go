@@ -21,16 +21,16 @@ package lease
 // limitPickup cuts the lease of a standby that has just been granted the leadership.
 func (s *stateWriter) limitPickup(cl *claim) {
 	r, _ := s.leases.Get(cl.lease)
-	if until := max(s.clock.Add(WaiterTTL), r.clientRenewalDeadline()); until < r.deadline {
+	if until := max(s.clock.Add(WaiterTTL), r.protectedDeadline()); until < r.deadline {
 		s.moveDeadline(&r, until)
 	}
 }
 
-// clientRenewalDeadline returns the deadline that was set by the latest request other than a hold, or 0 if there was no
-// such request.
-func (r *leaseRecord) clientRenewalDeadline() ClusterTime {
+// protectedDeadline returns the deadline that neither a pickup nor a disconnect may undercut, or 0 if there is none. The
+// client may have learned it from a plain request, or from a hold that later attempts have displaced from its claim.
+func (r *leaseRecord) protectedDeadline() ClusterTime {
 	if r.renewedByHold == 0 {
 		return r.deadline
 	}
-	return r.deadlineBeforeHolds
+	return r.deadlineOutsideHolds
 }

@@ -208,7 +208,7 @@ func (s *stateReader) isGrantUsedElsewhere(c *Command, r *leaseRecord, cl *claim
 	if !c.GrantDelivered {
 		return cl.grantReported
 	}
-	return !r.explicit && r.clientRenewalDeadline() > s.clock
+	return !r.explicit && r.protectedDeadline() > s.clock
 }
 
 // supersedesAttempt reports whether the OpDisconnect command c also withdraws an attempt that is earlier in the log.
