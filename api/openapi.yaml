@@ -45,6 +45,9 @@ info:
     The key must have the permission (verb) that the endpoint requires, and its prefixes must cover the name of the
     lock or election. Without an auth file, no key is needed, and endpoints that require `admin` are available only
     on the admin socket, `admin.sock` in the data directory. See [Security](../docs/operations/security.md).
+
+    With `--api-client-ca`, a [client certificate](../docs/guides/http-api.md#client-certificates) can take the place of
+    the key on every endpoint. Any such request can fail with 503 `stale_connection`.
 servers:
   - url: http://localhost:5625
     description: The default address of the local sidecar.
@@ -111,7 +114,7 @@ x-error-codes:
   invalid_token: The fencing token is not an integer in the valid range.
   invalid_message: The message of a forced release is missing or invalid.
   invalid_consistency: The endpoint does not support the requested consistency level.
-  unauthenticated: The request has no valid API key.
+  unauthenticated: The request has no valid API key or client certificate.
   forbidden: The API key does not have the required verb or prefix, or the operation is only for administrators.
   host_not_allowed: The `Host` header is not `localhost`, an IP address, or a name listed in `--allow-host`.
   cross_origin: A browser sent the request on behalf of a page from another origin.
@@ -148,6 +151,7 @@ x-error-codes:
   no_leader: The cluster has no Raft leader, or this sidecar cannot reach it.
   no_quorum: The Raft leader could not reach a quorum.
   not_ready: The sidecar has not joined the cluster or caught up yet, or it has no replica for a local read.
+  stale_connection: The client certificate of this connection has expired, or its CA was removed. Retry on a new connection.
   draining: The sidecar is shutting down and does not accept new work. Try another sidecar.
   not_leader: Another candidate is the leader, there is no leader, or the sidecar cannot confirm leadership.
   outcome_unknown: The sidecar could not determine whether the request was applied.
@@ -2449,7 +2453,7 @@ components:
                   code: {x-extensible-enum: [invalid_request, invalid_name, invalid_ttl, invalid_wait, invalid_lease, invalid_limit, invalid_mode, invalid_owner, invalid_round, invalid_metadata, invalid_value, invalid_token, invalid_message, invalid_consistency]}
                   status: {const: 400}
     Unauthenticated:
-      description: The API key is missing, unknown or expired.
+      description: The API key or client certificate is missing, unknown or expired.
       x-common-error: true
       headers:
         WWW-Authenticate: {$ref: '#/components/headers/Challenge'}
@@ -2726,7 +2730,7 @@ components:
             allOf:
               - $ref: '#/components/schemas/Problem'
               - properties:
-                  code: {x-extensible-enum: [no_leader, no_quorum, not_ready, draining]}
+                  code: {x-extensible-enum: [no_leader, no_quorum, not_ready, draining, stale_connection]}
                   status: {const: 503}
     NotLeader:
       description: No candidate on this sidecar is known to be the leader.

@@ -45,6 +45,7 @@ const (
 	CodeInvalidConsistency   = "invalid_consistency"
 	CodeUnauthenticated      = "unauthenticated"
 	CodeForbidden            = "forbidden"
+	CodeStaleConnection      = "stale_connection"
 	CodeHostNotAllowed       = "host_not_allowed"
 	CodeCrossOrigin          = "cross_origin"
 	CodeNotFound             = "not_found"

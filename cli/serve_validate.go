@@ -258,6 +258,10 @@ func reasonToExpectCluster(env environment, peer netip.AddrPort) string {
 
 func (s *serveCommand) validateAPIFilePaths(c *invocation) error {
 	errs := []error{c.requireFlagsTogether("api-tls-cert", "api-tls-key")}
+	if s.APIClientCA != "" && (s.APITLSCert == "" || s.APIAuthFile == "") {
+		errs = append(errs, c.flagError("api-client-ca",
+			"requires --api-tls-cert, and an --api-auth-file that says what each certificate may do"))
+	}
 	if _, err := os.Stat(filepath.Dir(s.AuditLog)); err != nil {
 		errs = append(errs, c.flagError("audit-log", "%v: create the directory, or choose another file", err))
 	}

@@ -54,7 +54,7 @@ func (a *permissions) apiKeyRevoked() bool { return a.key.Context.Err() != nil }
 // IP address. If the API requires no keys, all local clients share the zero Caller.
 func (a *permissions) callerForLimits(r *http.Request) admission.Caller {
 	if a.key != keys.Unrestricted {
-		return admission.Caller{Key: a.key}
+		return admission.Caller{KeyName: a.key.Name}
 	}
 	from, _ := netip.ParseAddrPort(r.RemoteAddr) // fails for a Unix socket
 	if addr := from.Addr().Unmap(); a.apiKeyRequired || !addr.IsLoopback() {
@@ -63,21 +63,14 @@ func (a *permissions) callerForLimits(r *http.Request) admission.Caller {
 	return admission.Caller{}
 }
 
-// authorize authenticates the request's API key and checks that the key may use this route. It runs before the body
+// authorize authenticates the request and checks that its API key may use this route. It runs before the body
 // is read. Permissions that depend on parameters are checked by the handlers.
 func (req *request) authorize(ring *keys.Keyring) *problem {
 	dialect := req.route.dialect()
-	sent, p := dialect.apiKey(req.httpReq)
-	if p != nil {
+	if p := req.authenticate(ring); p != nil {
 		return p
 	}
-	key := ring.Find(sent)
-	if key == nil {
-		req.api.log.Debug("rejected request with unknown API key", "op", req.route.operationID, "from", req.httpReq.RemoteAddr)
-		return &problem{code: api.CodeUnauthenticated,
-			detail: "unknown API key: it is mistyped or no longer in this sidecar's auth file"}
-	}
-	req.key = key // set first, so that the audit log also names an expired key
+	key := req.key
 	if expires := key.Expires; !expires.IsZero() && !time.Now().Before(expires) {
 		return &problem{code: api.CodeUnauthenticated, detail: fmt.Sprintf("API key %s expired at %s; use another key, "+
 			"or change `expires` in the sidecar's auth file", key.Name, expires.UTC().Format(time.RFC3339))}
@@ -92,10 +85,30 @@ func (req *request) authorize(ring *keys.Keyring) *problem {
 	return nil
 }
 
+// authenticate sets req.key, even if that key has expired, so that the audit log can name it. A request that has an API
+// key is judged by that key alone, whether or not its connection has a client certificate.
+func (req *request) authenticate(ring *keys.Keyring) *problem {
+	sent, p := req.route.dialect().apiKey(req.httpReq)
+	if p != nil {
+		return p
+	}
+	if sent == "" {
+		return req.authenticateByCertificate(ring)
+	}
+	key := ring.Find(sent)
+	if key == nil {
+		req.api.log.Debug("rejected request with unknown API key", "op", req.route.operationID, "from", req.httpReq.RemoteAddr)
+		return &problem{code: api.CodeUnauthenticated,
+			detail: "unknown API key: it is mistyped or no longer in this sidecar's auth file"}
+	}
+	req.key = key
+	return nil
+}
+
 func bearerToken(r *http.Request) (string, *problem) {
 	values := r.Header["Authorization"]
 	if len(values) == 0 {
-		return "", &problem{code: api.CodeUnauthenticated}
+		return "", nil
 	}
 	scheme, key, _ := strings.Cut(values[0], " ")
 	key = strings.Trim(key, " ")

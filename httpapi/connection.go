@@ -94,7 +94,7 @@ func (l closeTrackingListener) Accept() (net.Conn, error) {
 	if l.cert == nil {
 		return c, nil
 	}
-	return &tlsConn{tls.Server(c, l.cert.tlsConfig()), c, l.log}, nil
+	return &tlsConn{Conn: tls.Server(c, l.cert.tlsConfig()), socket: c, log: l.log, clientCAs: l.cert.ClientCAs}, nil
 }
 
 // closeTrackingConn is a connection that records how it was closed.

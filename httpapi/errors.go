@@ -51,6 +51,7 @@ var errorCodeTable = map[lease.Code]errorCodeInfo{
 	api.CodeInvalidMode:        {400, ""},
 	api.CodeInvalidConsistency: {400, ""},
 	api.CodeUnauthenticated:    {401, "missing API key; send the header Authorization: Bearer KEY"},
+	api.CodeStaleConnection:    {503, "the client certificate of this connection has expired, or its CA was removed; retry on a new connection"},
 	api.CodeForbidden:          {403, "this operation is not allowed here"},
 	api.CodeHostNotAllowed:     {403, "the Host header must be localhost, an IP address, or a name listed in --allow-host"},
 	api.CodeCrossOrigin:        {403, "cross-origin browser requests are not allowed"},

@@ -154,8 +154,12 @@ func (req *request) setReadHeaders(info locks.ReadInfo) {
 	}
 }
 
-// keyRevokedProblem returns the problem for a blocking request whose API key was revoked or changed.
+// keyRevokedProblem returns the problem for a blocking request whose API key was revoked or changed, or whose
+// client certificate became stale.
 func (req *request) keyRevokedProblem() *problem {
+	if errors.Is(context.Cause(req.key.Context), keys.ErrCertificateStale) {
+		return req.problemOrOutcomeUnknown(api.CodeStaleConnection)
+	}
 	p := req.problemOrOutcomeUnknown(api.CodeUnauthenticated)
 	p.detail = "the API key expired, was removed, or had its permissions changed while the request was waiting"
 	return p

@@ -58,6 +58,17 @@ var crossOriginProtection = http.NewCrossOriginProtection()
 // normally exempts GET and HEAD requests. isCrossOrigin does not exempt them under /v1, because even a read would leak
 // data to a foreign page.
 func isCrossOrigin(r *http.Request) bool {
+	if strings.HasPrefix(r.URL.Path, "/v1/") {
+		return isFromForeignPage(r)
+	}
+	return failsOriginCheck(r, r.Method)
+}
+
+// isFromForeignPage reports whether r is a cross-origin browser request, whatever its method and path.
+func isFromForeignPage(r *http.Request) bool { return failsOriginCheck(r, http.MethodPost) }
+
+// failsOriginCheck checks r as if it had the given method.
+func failsOriginCheck(r *http.Request, method string) bool {
 	site, origin := r.Header["Sec-Fetch-Site"], r.Header["Origin"]
 	if len(site) == 0 && len(origin) == 0 {
 		return false // not a browser
@@ -66,8 +77,6 @@ func isCrossOrigin(r *http.Request) bool {
 		return true // net/http looks at the first value only
 	}
 	checked := *r
-	if strings.HasPrefix(r.URL.Path, "/v1/") {
-		checked.Method = http.MethodPost
-	}
+	checked.Method = method
 	return crossOriginProtection.Check(&checked) != nil
 }

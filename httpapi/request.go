@@ -41,6 +41,7 @@ type request struct {
 	auditLog        *slog.Logger // carries the caller's attributes; nil if auditing is disabled
 
 	permissions
+	releaseKey    func()    // set if the key was found by a client certificate
 	resourceName  string    // resource name in the path, if any
 	fromProxyNode bool      // the caller is a proxy node acting for its client
 	direct        bool      // the client owns the other end of the connection; set by detectDirectConn
@@ -83,6 +84,11 @@ func (req *request) serve(policy *listenerPolicy) (code lease.Code) {
 	defer func() {
 		if cause := recover(); cause != nil {
 			code = req.handlePanic(cause)
+		}
+	}()
+	defer func() {
+		if req.releaseKey != nil {
+			req.releaseKey()
 		}
 	}()
 	h := req.ginCtx.Writer.Header()

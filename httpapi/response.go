@@ -64,6 +64,8 @@ func (req *request) sendErrorResponse(p *problem) {
 	case api.CodeUnauthenticated:
 		h["Www-Authenticate"] = bearerChallenge
 		h["Connection"] = []string{"close"} // do not spend time on anything else that the caller has sent
+	case api.CodeStaleConnection:
+		h["Connection"] = []string{"close"}
 	case api.CodeForbidden:
 		req.api.log.Debug("rejected unauthorized request", "op", req.route.operationID, "key", req.key.Name,
 			"from", req.httpReq.RemoteAddr)

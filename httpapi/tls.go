@@ -15,6 +15,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/sidelock/sidelock/httpapi/keys"
 	"github.com/sidelock/sidelock/lease"
 )
 
@@ -22,6 +23,9 @@ import (
 // the certificate: open connections are unaffected, and new connections use the new one. It is safe for concurrent
 // use.
 type Certificate struct {
+	// ClientCAs, if not nil, lets clients authenticate with a certificate. Set it before calling WrapListener.
+	ClientCAs *keys.ClientCAs
+
 	current atomic.Pointer[tls.Certificate]
 }
 
@@ -58,13 +62,20 @@ func (c *Certificate) Lifetime() time.Duration {
 // tlsConfig returns the TLS configuration for a listener. It allows only HTTP/1.1. HTTP/2 would multiplex requests over
 // one connection, so closing the connection would not show which hold the client gave up.
 func (c *Certificate) tlsConfig() *tls.Config {
-	return &tls.Config{
+	config := &tls.Config{
 		MinVersion: tls.VersionTLS12,
 		NextProtos: []string{"http/1.1"},
 		GetCertificate: func(*tls.ClientHelloInfo) (*tls.Certificate, error) {
 			return c.current.Load(), nil
 		},
 	}
+	if c.ClientCAs != nil {
+		config.ClientAuth = tls.RequestClientCert // see authenticateByCertificate
+		config.ClientCAs = c.ClientCAs.Pool()     // keeps browsers from offering unrelated certificates
+		config.VerifyConnection = checkClientChainSize
+		config.SessionTicketsDisabled = true // a resumed session would keep the certificate from before a renewal
+	}
+	return config
 }
 
 // WrapListener returns a listener that serves TLS on the connections of l, which must come from Listen or
@@ -89,6 +100,13 @@ type tlsConn struct {
 	*tls.Conn
 	socket *closeTrackingConn
 	log    *slog.Logger
+
+	// Only the handler of the connection's current request uses these fields.
+	clientCAs  *keys.ClientCAs         // nil if client certificates are not accepted
+	clientCert *keys.ClientCertificate // nil until a request has verified it
+	// reuseUntil is halfway from the verification of clientCert to its expiry. A later request is the connection's last,
+	// so that any HTTP client presents its renewed certificate in time.
+	reuseUntil time.Time
 }
 
 func (s *tlsConn) Read(b []byte) (int, error) {

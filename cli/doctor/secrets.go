@@ -43,7 +43,7 @@ func (d *checker) checkAPICertificate(ctx context.Context) {
 	cert, err := d.cfg.LoadAPICertificate(ctx, slog.New(slog.DiscardHandler))
 	switch {
 	case err != nil:
-		d.reportFailure(CheckAPICertificate, "", "correct --api-tls-cert and --api-tls-key",
+		d.reportFailure(CheckAPICertificate, "", "correct --api-tls-cert and --api-tls-key, or --api-client-ca",
 			"the certificate cannot be used: %v", err)
 	case cert != nil:
 		d.warnWorldReadable(CheckAPICertificate, d.cfg.APITLSKey)

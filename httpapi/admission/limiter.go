@@ -3,16 +3,14 @@ package admission
 import (
 	"net/netip"
 	"sync"
-
-	"github.com/sidelock/sidelock/httpapi/keys"
 )
 
 // Caller identifies a client for per-caller limits: by its API key or, if it has none, by its address. The zero value
 // represents all local clients of an API that requires no keys. Those clients cannot be distinguished, so no
 // per-caller limit applies to them.
 type Caller struct {
-	Key  *keys.Key
-	Addr netip.Addr
+	KeyName string
+	Addr    netip.Addr
 }
 
 // Limiter limits the number of concurrent requests of one kind. A single caller may use up to three quarters of

@@ -8,9 +8,15 @@
 //	    prefixes: [web, shared.config] # web, web.7 and web:7, but not web-7; "*" is every name
 //	    max_leases: 500                # concurrent leases; unlimited if omitted
 //	    expires: 2027-01-31            # rejected from this day on (UTC); never if omitted
+//	  - name: billing
+//	    uri_san: spiffe://example.org/billing # or dns_san; a client certificate takes the place of the secret
+//	    verbs: [read, write]
+//	    prefixes: [billing]
 //
 // [Keyring.Load] loads a file and may be called while requests are being served. [Keyring.Find] looks up the key that
 // a request presents. A file with an error is rejected as a whole, and the previous keys stay in effect.
+//
+// [ClientCAs.Verify] and [Keyring.FindByCertificate] look up the key for a client certificate.
 //
 // Streams and blocking requests must not outlive the permissions of their key. Each [Key] therefore has a Context,
 // which is canceled when the key expires or when a new file omits it or changes its permissions.

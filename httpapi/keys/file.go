@@ -8,10 +8,12 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net/url"
 	"regexp"
 	"slices"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/sidelock/sidelock/internal/peer/mtls"
@@ -25,6 +27,8 @@ type authFileEntry struct {
 	Name      string
 	Key       string
 	SHA256    string
+	URISAN    string `yaml:"uri_san"`
+	DNSSAN    string `yaml:"dns_san"`
 	Verbs     []string
 	Prefixes  []string
 	MaxLeases yaml.Node `yaml:"max_leases"`
@@ -70,13 +74,17 @@ func parseAuthFile(file []byte) ([]*Key, error) {
 func redactYAMLError(err error) error {
 	line := regexp.MustCompile(`line \d+`).FindString(err.Error())
 	return fmt.Errorf("%s: invalid YAML, an unknown or duplicate field, or a value of the wrong type; "+
-		"valid fields are name, key or sha256, verbs, prefixes, max_leases and expires", cmp.Or(line, "the file"))
+		"valid fields are name, key, sha256, uri_san, dns_san, verbs, prefixes, max_leases and expires",
+		cmp.Or(line, "the file"))
 }
 
-// checkUnique returns an error if another key has the same name or the same secret.
+// checkUnique returns an error if another key has the same name or the same credential.
 func checkUnique(k *Key, others []*Key) error {
 	for _, other := range others {
-		if k.Name == other.Name || k.digest == other.digest {
+		if k.san != "" && k.san == other.san {
+			return fmt.Errorf("has the same `uri_san` or `dns_san` as another key%s", quoteUnlessSecret(other.Name))
+		}
+		if k.Name == other.Name || k.credential == other.credential {
 			return fmt.Errorf("has the same name or secret as another key%s", quoteUnlessSecret(other.Name))
 		}
 	}
@@ -84,12 +92,12 @@ func checkUnique(k *Key, others []*Key) error {
 }
 
 func (e *authFileEntry) toKey() (k *Key, err error) {
-	k = &Key{Name: e.Name}
+	k = &Key{Name: e.Name, maxLeases: new(atomic.Uint32)}
 	if len(e.Name) > MaxKeyNameBytes || lease.ValidateIdentifier(e.Name) != nil {
 		return nil, fmt.Errorf("`name` must be 1 to %d characters from A-Z a-z 0-9 . _ : - and start with a letter or digit",
 			MaxKeyNameBytes)
 	}
-	if k.digest, err = e.digest(); err != nil {
+	if k.credential, err = e.credential(); err != nil {
 		return nil, err
 	}
 	if k.Verbs, err = parseVerbs(e.Verbs); err != nil {
@@ -111,13 +119,36 @@ func (e *authFileEntry) toKey() (k *Key, err error) {
 	return k, err
 }
 
+// dnsNamePattern matches a DNS name without a wildcard or a trailing dot.
+var dnsNamePattern = regexp.MustCompile(`^[\w-]+(\.[\w-]+)*$`)
+
+func (e *authFileEntry) credential() (c credential, err error) {
+	given := slices.DeleteFunc([]string{e.Key, e.SHA256, e.URISAN, e.DNSSAN}, func(s string) bool { return s == "" })
+	switch {
+	case len(given) != 1:
+		return c, errors.New("specify exactly one of `key` and `sha256` (its hex-encoded SHA-256), " +
+			"or instead one of `uri_san` and `dns_san` (a name in a client certificate)")
+	case e.URISAN != "":
+		uri, err := url.Parse(e.URISAN)
+		if err != nil || !uri.IsAbs() || strings.ContainsAny(e.URISAN, "* ") {
+			return c, errors.New("`uri_san` must be a complete URI without wildcards, such as spiffe://example.org/web")
+		}
+		c.san = uriSAN(uri.String())
+	case e.DNSSAN != "":
+		if !dnsNamePattern.MatchString(e.DNSSAN) {
+			return c, errors.New("`dns_san` must be a DNS name without wildcards, such as web.example.org")
+		}
+		c.san = dnsSAN(e.DNSSAN)
+	default:
+		c.digest, err = e.digest()
+	}
+	return c, err
+}
+
 // bearerTokenPattern matches a valid bearer token (RFC 6750).
 var bearerTokenPattern = regexp.MustCompile(`^[A-Za-z0-9._~+/-]+=*$`)
 
 func (e *authFileEntry) digest() (sum [sha256.Size]byte, err error) {
-	if (e.Key == "") == (e.SHA256 == "") {
-		return sum, errors.New("specify exactly one of `key` and `sha256` (its hex-encoded SHA-256)")
-	}
 	if e.Key == "" {
 		raw, err := hex.DecodeString(e.SHA256)
 		if err != nil || len(raw) != sha256.Size {

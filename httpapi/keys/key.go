@@ -44,8 +44,8 @@ const wildcardPrefix = "*"
 // prefixDelimiters are the characters that may follow a prefix in a name.
 const prefixDelimiters = "./:"
 
-// Key is one API key, as defined in the auth file. It is immutable except for its quota, and safe for concurrent
-// use.
+// Key is one entry of the auth file, for which a caller presents either a secret or a client certificate. It is
+// immutable except for its quota, and safe for concurrent use. Compare keys by Name, because they may be copies.
 type Key struct {
 	Name    string    // for logs; not secret
 	Verbs   Verb      // all permissions
@@ -53,10 +53,16 @@ type Key struct {
 	// Context is canceled when the key expires, or when a new file omits it or changes its permissions.
 	Context context.Context
 
-	maxLeases     atomic.Uint32 // concurrent leases; 0 means unlimited
-	digest        [sha256.Size]byte
+	maxLeases *atomic.Uint32 // concurrent leases, shared with all copies; 0 means unlimited
+	credential
 	prefixes      []string // sorted, with none covering another; nil means every name
 	cancelContext context.CancelFunc
+}
+
+// credential is what a caller must present to use a key. Only one of its fields is set.
+type credential struct {
+	digest [sha256.Size]byte // of the secret
+	san    string            // subject alternative name of a client certificate
 }
 
 // Unrestricted is the key of a caller that does not need one. It has every verb and covers every name.
@@ -78,6 +84,9 @@ func (k *Key) HasAnyVerb(oneOf Verb) bool { return k.Verbs&oneOf != 0 }
 // LeaseQuota returns the name under which the cluster counts this key's leases, and the maximum number of them. If the
 // key has no lease quota, both results are zero values.
 func (k *Key) LeaseQuota() (account string, leases uint32) {
+	if k.maxLeases == nil { // not from an auth file
+		return "", 0
+	}
 	if leases = k.maxLeases.Load(); leases > 0 {
 		account = k.Name
 	}
@@ -163,8 +172,9 @@ func CommonPrefixOfRanges(ranges []NameRange) string {
 	return common
 }
 
-// sameSecretAndPermissions reports whether two entries are the same key with the same name and permissions.
-func (k *Key) sameSecretAndPermissions(other *Key) bool {
-	return k.Name == other.Name && k.digest == other.digest && k.Verbs == other.Verbs && k.Expires.Equal(other.Expires) &&
+// sameCredentialAndPermissions reports whether two entries are the same key with the same name and permissions.
+func (k *Key) sameCredentialAndPermissions(other *Key) bool {
+	return k.Name == other.Name && k.credential == other.credential && k.Verbs == other.Verbs &&
+		k.Expires.Equal(other.Expires) &&
 		slices.Equal(k.prefixes, other.prefixes) && k.AllowsAllNames() == other.AllowsAllNames()
 }

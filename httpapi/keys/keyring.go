@@ -35,7 +35,7 @@ func (r *Keyring) Load(file []byte) error {
 	previous := r.currentKeys()
 	retained, removed, added := map[*Key]bool{}, []string{}, []string{}
 	for i, k := range loaded {
-		if at := slices.IndexFunc(previous, k.sameSecretAndPermissions); at >= 0 {
+		if at := slices.IndexFunc(previous, k.sameCredentialAndPermissions); at >= 0 {
 			old := previous[at]
 			quota := k.maxLeases.Load()
 			if old.maxLeases.Swap(quota) != quota { // update in place, so that open pipelines see it too

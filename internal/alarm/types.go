@@ -9,6 +9,7 @@ type Type string
 // These alarms make the cluster's health "degraded".
 const (
 	APICertificateReloadFailed  Type = "api_certificate_reload_failed"
+	APIClientCAReloadFailed     Type = "api_client_ca_reload_failed"
 	AuditLogUnwritable          Type = "audit_log_unwritable"
 	AuthFileReloadFailed        Type = "auth_file_reload_failed"
 	CertificateExpired          Type = "certificate_expired"
@@ -38,8 +39,9 @@ const (
 )
 
 var (
-	degradingTypes = []Type{APICertificateReloadFailed, AuditLogUnwritable, AuthFileReloadFailed, CertificateExpired,
-		DataDirMissing, DiskStalled, LeaderInitFailed, PeerCredentialsReloadFailed, RoundsFull, SplitBrain, ValuesFull}
+	degradingTypes = []Type{APICertificateReloadFailed, APIClientCAReloadFailed, AuditLogUnwritable, AuthFileReloadFailed,
+		CertificateExpired, DataDirMissing, DiskStalled, LeaderInitFailed, PeerCredentialsReloadFailed,
+		RoundsFull, SplitBrain, ValuesFull}
 	advisoryTypes = []Type{AdminSocketUnavailable, APIKeyExpiring, AuditRecordsDropped, CertificateExpiring,
 		ClientConnLimitReached, IncompatibleLeader, JoinLookupFailed, LogLinesDropped, MemberUnhealthy,
 		PeerPortOverloaded, ProxyUnreachable, ReconfigurationFailed}

@@ -24,6 +24,7 @@ type Serve struct {
 	APISocket         string   `flag:"api-socket" placeholder:"PATH" help:"Unix socket that also serves the API."`
 	APITLSCert        string   `flag:"api-tls-cert" placeholder:"FILE" secure:"" help:"TLS certificate chain for the API (PEM). Reloaded on change."`
 	APITLSKey         string   `flag:"api-tls-key" placeholder:"FILE" secure:"" help:"Private key for --api-tls-cert (PEM)."`
+	APIClientCA       string   `flag:"api-client-ca" placeholder:"FILE" secure:"" help:"CAs whose client certificates can match an entry of --api-auth-file (PEM). Reloaded on change."`
 	APIAuthFile       string   `flag:"api-auth-file" placeholder:"FILE" secure:"" help:"File of API keys and their permissions. Reloaded on change."`
 	APIInsecureNoTLS  bool     `flag:"api-insecure-no-tls" help:"Allow plain HTTP on non-loopback addresses. This exposes API keys and lease IDs to the network."`
 	APIInsecureNoAuth bool     `flag:"api-insecure-no-auth" help:"Serve the API on non-loopback addresses without keys. Anyone who can reach it can acquire and release any lock."`

@@ -46,27 +46,25 @@ func (cfg *Serve) LoadAPIKeys(ctx context.Context, log *slog.Logger) (ring *keys
 			cfg.AuditLogger.Info("keys_changed", "removed", removed, "added", added)
 		}
 	}}
-	load := func() error {
-		content, err := reload.ReadFile(file)
-		if err != nil {
-			return err
-		}
-		return ring.Load(content)
-	}
 	report := func(loadErr error) {
 		cfg.Alarms.ReportReload(alarm.AuthFileReloadFailed, loadErr, file, "the previous API keys, including any removed ones,")
 		if soon := ring.ExpiryWarning(time.Now()); soon != "" {
 			log.Warn(soon)
 		}
+		if cfg.APIClientCA == "" && ring.AcceptsCertificates() {
+			log.Warn("auth file has entries for client certificates, but there is no client CA", "file", file,
+				"hint", "set --api-client-ca")
+		}
 	}
-	if err := watchFiles(ctx, log, load, report, file); err != nil {
+	warnIfWorldReadable(log, file)
+	if err := watchFiles(ctx, log, fileLoader(file, ring.Load), report, file); err != nil {
 		return nil, fmt.Errorf("--api-auth-file %s: %w", file, err)
 	}
 	return ring, nil
 }
 
-// LoadAPICertificate loads the API's certificate and reloads it on change until ctx is done. It returns nil if the API
-// does not use TLS.
+// LoadAPICertificate loads the API's certificate and client CAs, and reloads them on change until ctx is done. It
+// returns nil if the API does not use TLS.
 func (cfg *Serve) LoadAPICertificate(ctx context.Context, log *slog.Logger) (cert *httpapi.Certificate, err error) {
 	if cfg.APITLSCert == "" {
 		return nil, nil
@@ -88,10 +86,41 @@ func (cfg *Serve) LoadAPICertificate(ctx context.Context, log *slog.Logger) (cer
 			"the previous certificate and key")
 		mtls.LogExpiryWarnings(log, time.Now(), cfg.APICertExpiry(cert))
 	}
+	warnIfWorldReadable(log, cfg.APITLSKey)
 	if err := watchFiles(ctx, log, load, report, cfg.APITLSCert, cfg.APITLSKey); err != nil {
 		return nil, fmt.Errorf("--api-tls-cert %s and --api-tls-key %s: %w", cfg.APITLSCert, cfg.APITLSKey, err)
 	}
+	if cert.ClientCAs, err = cfg.loadClientCAs(ctx, log); err != nil {
+		return nil, err
+	}
 	return cert, nil
+}
+
+// loadClientCAs returns nil if the API does not accept client certificates.
+func (cfg *Serve) loadClientCAs(ctx context.Context, log *slog.Logger) (*keys.ClientCAs, error) {
+	file := cfg.APIClientCA
+	if file == "" {
+		return nil, nil
+	}
+	cas := new(keys.ClientCAs)
+	report := func(loadErr error) {
+		cfg.Alarms.ReportReload(alarm.APIClientCAReloadFailed, loadErr, file, "the previous CAs, including any removed ones,")
+	}
+	if err := watchFiles(ctx, log, fileLoader(file, cas.Load), report, file); err != nil {
+		return nil, fmt.Errorf("--api-client-ca %s: %w", file, err)
+	}
+	return cas, nil
+}
+
+// fileLoader returns a function that passes the current content of file to load.
+func fileLoader(file string, load func(content []byte) error) func() error {
+	return func() error {
+		content, err := reload.ReadFile(file)
+		if err != nil {
+			return err
+		}
+		return load(content)
+	}
 }
 
 // APICertExpiry returns the expiry of the API's certificate, or nil if there is none.
@@ -120,8 +149,11 @@ func watchFiles(ctx context.Context, log *slog.Logger, load func() error, report
 		}
 		report(loadErr)
 	})
-	for _, file := range mtls.WorldReadableFiles(files[len(files)-1]) { // the last file holds the secret
+	return err
+}
+
+func warnIfWorldReadable(log *slog.Logger, secretFile string) {
+	for _, file := range mtls.WorldReadableFiles(secretFile) {
 		log.Warn("file is world-readable", "file", file, "hint", "run chmod 600")
 	}
-	return err
 }

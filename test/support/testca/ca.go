@@ -16,8 +16,9 @@ import (
 
 // CA is a certificate authority.
 type CA struct {
-	cert *x509.Certificate
-	key  *ecdsa.PrivateKey
+	cert  *x509.Certificate
+	key   *ecdsa.PrivateKey
+	chain []byte // the intermediate CAs up to the root, in PEM format
 }
 
 // New creates a CA that is valid for a day.
@@ -41,7 +42,7 @@ func New(t testing.TB) *CA {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return &CA{cert, key}
+	return &CA{cert: cert, key: key}
 }
 
 // PEM returns the CA's certificate in PEM format.
