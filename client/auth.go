@@ -1,8 +1,6 @@
 package client
 
 import (
-	"crypto/tls"
-	"crypto/x509"
 	"errors"
 	"fmt"
 	"net/http"
@@ -36,19 +34,6 @@ func WithAPIKeyFile(path string) Option {
 	}
 }
 
-// WithCA verifies the sidecar's certificate against the given PEM-encoded CA certificates instead of the system
-// roots. It requires an https:// address. For any other TLS configuration, use [WithTransport].
-func WithCA(pem []byte) Option {
-	return func(c *Client) {
-		pool := x509.NewCertPool()
-		if !pool.AppendCertsFromPEM(pem) {
-			c.optionErr = errors.Join(c.optionErr, errors.New("no PEM-encoded CA certificate found"))
-			return
-		}
-		c.tlsConfig = &tls.Config{RootCAs: pool}
-	}
-}
-
 // apiKeyPattern matches a valid bearer token.
 var apiKeyPattern = regexp.MustCompile(`^[A-Za-z0-9._~+/-]+=*$`)
 
@@ -72,7 +57,12 @@ func readAPIKey(path string) (string, error) {
 	return key, nil
 }
 
+// setAuthHeader adds the API key to req. If the client certificate has been renewed, it also closes the idle connections,
+// so that req is sent with the new one. A pipeline is never idle.
 func (c *Client) setAuthHeader(req *http.Request) error {
+	if c.clientCert != nil && c.clientCert.reload() {
+		c.httpClient.CloseIdleConnections()
+	}
 	if c.apiKey == nil {
 		return nil
 	}

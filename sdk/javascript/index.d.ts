@@ -9,14 +9,27 @@ declare global {
 export type Duration = `${number}${"ms" | "s" | "m" | "h"}`;
 
 export interface ClientOptions {
-  /** HOST:PORT, or an http://, https:// or unix:/// URL. Default: $SIDELOCK_SERVER, or http://localhost:5625. */
+  /** HOST:PORT, or an http://, https:// or unix:/// URL. Default: $SIDELOCK_SERVER, or localhost:5625. */
   server?: string | undefined;
   /** The API key. Default: $SIDELOCK_API_KEY. */
   apiKey?: string | undefined;
   /** A file with the API key, which is read again for each connection. Default: $SIDELOCK_API_KEY_FILE. */
   apiKeyFile?: string | undefined;
-  /** A PEM file with the CA certificate for an https:// server. Default: $SIDELOCK_API_CA, or Node's own CAs. */
+  /**
+   * A PEM file with the CA certificates. It implies TLS: HOST:PORT means https://, and any other scheme is an error.
+   * Default: $SIDELOCK_API_CA, or Node's own CAs.
+   */
   caFile?: string | undefined;
+  /**
+   * A PEM file with a certificate chain to present instead of an API key. It implies TLS, and is read again for each
+   * connection. Default: $SIDELOCK_API_CLIENT_CERT.
+   */
+  clientCertFile?: string | undefined;
+  /**
+   * A PEM file with the unencrypted private key of clientCertFile. While the two do not match, the previous pair is
+   * used. Default: $SIDELOCK_API_CLIENT_KEY.
+   */
+  clientKeyFile?: string | undefined;
   /** The name under which others see this client's locks. Default: "HOSTNAME:PID". */
   owner?: string | undefined;
   /**

@@ -3,7 +3,6 @@
 package conformance
 
 import (
-	"crypto/x509"
 	"errors"
 	"fmt"
 	"net"
@@ -23,28 +22,11 @@ import (
 // TestClient_TLSAndAPIKey_Authenticates covers a key in a file, a key in the environment, and an invalid key.
 func TestClient_TLSAndAPIKey_Authenticates(t *testing.T) {
 	t.Parallel()
-	const key = "a-key-0a9b8c7d6e5f4a3b2c1d0e9f8a7b"
-	dir, ca := t.TempDir(), testca.New(t)
-	file := func(name string, content []byte) string {
-		path := filepath.Join(dir, name)
-		if err := os.WriteFile(path, content, 0o600); err != nil {
-			t.Fatal(err)
-		}
-		return path
-	}
-	n := chaos.NewUnstarted(t, 1).Nodes[0]
-	host, _, err := net.SplitHostPort(n.API)
-	if err != nil {
-		t.Fatal(err)
-	}
-	cert, secret := ca.IssueServerCert(t, func(c *x509.Certificate) { c.IPAddresses = append(c.IPAddresses, net.ParseIP(host)) })
-	n.SetArgs("--api-tls-cert", file("cert", cert), "--api-tls-key", file("key", secret), "--api-auth-file",
-		file("access", []byte("keys:\n  - {name: test, key: "+key+", verbs: [read, write], prefixes: ['*']}\n")))
-	n.Start()
-	awaitReadyOnAdminSocket(t, n)
-	env := []string{"SIDELOCK_API_CA=" + file("ca", ca.PEM()), "SIDELOCK_API_KEY="}
-	inFile := append(env, "SIDELOCK_API_KEY_FILE="+file("api-key", []byte(key+"\n")))
-	for _, p := range append(startAll(t, "https://"+n.API, inFile...),
+	const key = tlsNodeAPIKey
+	n := startTLSNode(t)
+	env := []string{n.caEnv, "SIDELOCK_API_KEY="}
+	inFile := append(env, "SIDELOCK_API_KEY_FILE="+testca.WriteFile(t, []byte(key+"\n")))
+	for _, p := range append(startAll(t, n.API, inFile...), // the CA implies https://
 		startAll(t, "https://"+n.API, append(env, "SIDELOCK_API_KEY="+key+"\n")...)...) {
 		p.acquire("a", p.lockName("secured"), longTTL)
 		p.send("finish", "a")

@@ -49,9 +49,15 @@ func runGoProgram() {
 	} else if key := os.Getenv("SIDELOCK_API_KEY"); key != "" {
 		options = append(options, client.WithAPIKey(key))
 	}
+	if cert, key := os.Getenv("SIDELOCK_API_CLIENT_CERT"), os.Getenv("SIDELOCK_API_CLIENT_KEY"); cert != "" || key != "" {
+		options = append(options, client.WithClientCertificate(cert, key))
+	}
 	c, err := client.New("", options...)
 	if err != nil {
-		panic(err)
+		for lines := bufio.NewScanner(os.Stdin); lines.Scan(); {
+			fmt.Println(strings.Fields(lines.Text())[1], "invalid")
+		}
+		return
 	}
 	w := &worker{c: c, tasks: map[string]*task{}}
 	for lines := bufio.NewScanner(os.Stdin); lines.Scan(); {

@@ -6,7 +6,14 @@ import { writeSync } from "node:fs";
 import { createInterface } from "node:readline";
 import * as sidelock from "../../sdk/javascript/index.mjs";
 
-const client = new sidelock.Client();
+let client;
+try {
+  client = new sidelock.Client();
+} catch (error) {
+  if (!(error instanceof sidelock.InvalidRequestError)) throw error;
+  for await (const line of createInterface({ input: process.stdin })) console.log(line.split(" ")[1], "invalid");
+  process.exit();
+}
 const inbox = new EventEmitter(); // emits the commands for a running task under the task's name
 const cancelers = new Map(); // the AbortController of each task
 

@@ -39,7 +39,12 @@ OPTION_TYPES = {
     "max_silence": lambda value: value if value == "off" else float(value),
 }
 
-client = sidelock.Client()
+try:
+    client = sidelock.Client()
+except sidelock.InvalidRequestError:
+    for request in sys.stdin:
+        print(request.split()[1], "invalid", flush=True)
+    sys.exit()
 loop = asyncio.new_event_loop()
 tasks = {}
 

@@ -82,6 +82,8 @@ const schemas = {
     apiKey: secret,
     apiKeyFile: nonEmptyString,
     caFile: nonEmptyString,
+    clientCertFile: nonEmptyString,
+    clientKeyFile: nonEmptyString,
     owner: string,
     retryTimeout: duration,
     logger,

@@ -14,6 +14,7 @@ from support import LONG_TTL, TIMEOUT, TestCase, eventually, lock_state
 from sidelock import LockLostError, UnavailableError
 from sidelock._endpoint import Endpoint
 from sidelock._hold import Hold
+from sidelock._tls import TLSFiles
 
 
 class Proxy:
@@ -131,7 +132,7 @@ class ConnectionTest(TestCase):
             self.addCleanup(listener.close)
             listener.bind(name)
             listener.listen()
-        endpoint = Endpoint("unix://" + path, None, None, None)
+        endpoint = Endpoint("unix://" + path, None, None, TLSFiles())
         dial = endpoint.dial
 
         def describe():

@@ -9,11 +9,11 @@ from collections.abc import Awaitable, Callable, Generator, Iterable, Mapping
 from typing import Any, TypeVar
 
 from ._core import CLOSE_TIMEOUT, Core, raise_if_failed
-from ._endpoint import Path
 from ._errors import InvalidRequestError, LockHeldError, LockLostError, UnavailableError
 from ._grant import AsyncGrant, run_blocking
 from ._options import DEFAULT_TTL, Duration, MaxSilence, Spec, to_names
 from ._sync import log
+from ._tls import Path, TLSFiles
 from ._unary import Leader, read_leader
 from ._watchdog import LoopWatchdog
 
@@ -35,10 +35,13 @@ class AsyncClient:
         api_key: str | None = None,
         api_key_file: Path | None = None,
         ca_file: Path | None = None,
+        client_cert_file: Path | None = None,
+        client_key_file: Path | None = None,
         owner: str | None = None,
         unavailable_timeout: Duration = 5,
     ) -> None:
-        self._core = Core(server, api_key, api_key_file, ca_file, owner, unavailable_timeout)
+        tls = TLSFiles(ca_file, client_cert_file, client_key_file)
+        self._core = Core(server, api_key, api_key_file, tls, owner, unavailable_timeout)
 
     @classmethod
     def _from_core(cls, core: Core) -> AsyncClient:

@@ -11,12 +11,12 @@ from typing import Generic, TypeVar
 
 from ._async_client import AsyncClient
 from ._core import CLOSE_TIMEOUT, Core, raise_if_failed
-from ._endpoint import Path
 from ._errors import InvalidRequestError, LockHeldError, LockLostError, UnavailableError
 from ._grant import Grant
 from ._hold import Hold
 from ._options import DEFAULT_TTL, Duration, MaxSilence, Spec, to_names
 from ._sync import Latch, log
+from ._tls import Path, TLSFiles
 from ._unary import Leader, read_leader
 
 T = TypeVar("T")
@@ -33,7 +33,12 @@ class Client:
         api_key: Defaults to SIDELOCK_API_KEY.
         api_key_file: A file with the API key, which is read for each connection. It is used if there
             is no api_key, and defaults to SIDELOCK_API_KEY_FILE.
-        ca_file: The CA certificates for an https:// URL. Defaults to SIDELOCK_API_CA.
+        ca_file: A PEM file with the CA certificates. It implies TLS: HOST:PORT means https://, and any
+            other scheme raises InvalidRequestError. Defaults to SIDELOCK_API_CA.
+        client_cert_file: A PEM file with a certificate chain to present instead of an API key. It
+            implies TLS, and is read for each connection. Defaults to SIDELOCK_API_CLIENT_CERT.
+        client_key_file: A PEM file with its unencrypted private key. While the two do not match, the
+            previous pair is used. Defaults to SIDELOCK_API_CLIENT_KEY.
         owner: How others see this client. Defaults to the host name and process ID.
         unavailable_timeout: How long a call waits for an unavailable sidecar before it raises
             UnavailableError. For the rest of that outage, acquires and releases wait at most 1 s.
@@ -46,10 +51,13 @@ class Client:
         api_key: str | None = None,
         api_key_file: Path | None = None,
         ca_file: Path | None = None,
+        client_cert_file: Path | None = None,
+        client_key_file: Path | None = None,
         owner: str | None = None,
         unavailable_timeout: Duration = 5,
     ) -> None:
-        self._core = Core(server, api_key, api_key_file, ca_file, owner, unavailable_timeout)
+        tls = TLSFiles(ca_file, client_cert_file, client_key_file)
+        self._core = Core(server, api_key, api_key_file, tls, owner, unavailable_timeout)
 
     @property
     def aio(self) -> AsyncClient:

@@ -7,12 +7,13 @@ import os
 import socket
 import weakref
 
-from ._endpoint import Endpoint, Path, fork_lock
+from ._endpoint import Endpoint, fork_lock
 from ._errors import InvalidRequestError
 from ._grant import reject_nested_acquire
 from ._hold import Hold
 from ._manager import Manager
 from ._options import Duration, Spec, to_seconds
+from ._tls import Path, TLSFiles
 
 CLOSE_TIMEOUT = 2  # seconds for which close waits for releases
 
@@ -32,11 +33,11 @@ class Core:
         server: str | None,
         api_key: str | None,
         api_key_file: Path | None,
-        ca_file: Path | None,
+        tls: TLSFiles,
         owner: str | None,
         unavailable_timeout: Duration,
     ) -> None:
-        self.endpoint = Endpoint(server, api_key, api_key_file, ca_file)
+        self.endpoint = Endpoint(server, api_key, api_key_file, tls)
         self.unavailable_timeout = to_seconds("unavailable_timeout", unavailable_timeout)
         self._owner, self._hostname = owner, socket.gethostname()
         self.closed = False

@@ -8,47 +8,47 @@ import java.net.UnknownHostException;
 import java.nio.file.Files;
 import java.nio.file.Path;
 import java.security.GeneralSecurityException;
-import java.security.KeyStore;
-import java.security.cert.CertificateFactory;
 import java.util.ArrayList;
 import java.util.Collections;
 import java.util.List;
 import javax.net.ssl.SSLContext;
-import javax.net.ssl.SSLSocketFactory;
-import javax.net.ssl.TrustManagerFactory;
 
 /** The address and credentials of a sidecar. It is safe for concurrent use. */
 final class Endpoint {
     final URI url;
     /** Null unless the URL starts with https. */
-    final SSLSocketFactory tls;
+    final TlsConfig tls;
 
     private final String apiKey;
     private final Path apiKeyFile;
     private volatile List<InetAddress> addresses = List.of();
     private volatile InetAddress lastFailed;
 
-    /** All parameters but {@code server} may be null. */
-    Endpoint(String server, String apiKey, Path apiKeyFile, Path caFile, SSLContext sslContext) {
-        url = parseUrl(server);
+    /** All parameters but {@code server} may be null. A TLS configuration implies https. */
+    Endpoint(String server, String apiKey, Path apiKeyFile, TlsConfig tls) {
+        url = parseUrl(server, tls == null ? "http://" : "https://");
+        boolean isHttps = url.getScheme().equals("https");
+        if (tls != null && !isHttps) {
+            throw new InvalidRequestException("invalid_config",
+                "a CA, client certificate or SSLContext requires an https:// URL, but the server is " + server, null);
+        }
         this.apiKey = apiKey;
         this.apiKeyFile = apiKeyFile;
         try {
             readApiKey();
-            tls = !url.getScheme().equals("https") ? null
-                : (sslContext != null ? sslContext : newSslContext(caFile)).getSocketFactory();
+            this.tls = tls == null && isHttps ? new TlsConfig(SSLContext.getDefault()) : tls;
         } catch (IOException | GeneralSecurityException e) {
-            throw new InvalidRequestException("invalid_config", "failed to load the API key or the CA file: " + e, e);
+            throw new InvalidRequestException("invalid_config", "failed to load the API key or trust store: " + e, e);
         }
     }
 
-    private static URI parseUrl(String server) {
+    private static URI parseUrl(String server, String defaultScheme) {
         if (server.contains("@")) { // errors quote the URL, so it must have no secret
             throw new InvalidRequestException("invalid_config",
                 "server address must not contain credentials; set an API key instead", null);
         }
         try {
-            var url = new URI((server.contains("://") ? server : "http://" + server).replaceAll("/+$", ""));
+            var url = new URI((server.contains("://") ? server : defaultScheme + server).replaceAll("/+$", ""));
             if (url.getHost() != null && url.getPort() <= 65535
                     && ("http".equals(url.getScheme()) || "https".equals(url.getScheme()))) {
                 return url;
@@ -58,27 +58,6 @@ final class Endpoint {
         }
         throw new InvalidRequestException("invalid_config",
             "server address " + server + " is not supported; use http://HOST:PORT or https://HOST:PORT", null);
-    }
-
-    private static SSLContext newSslContext(Path caFile) throws IOException, GeneralSecurityException {
-        if (caFile == null) {
-            return SSLContext.getDefault();
-        }
-        var trusted = KeyStore.getInstance(KeyStore.getDefaultType());
-        trusted.load(null, null);
-        try (var file = Files.newInputStream(caFile)) {
-            for (var certificate : CertificateFactory.getInstance("X.509").generateCertificates(file)) {
-                trusted.setCertificateEntry("ca" + trusted.size(), certificate);
-            }
-        }
-        if (trusted.size() == 0) {
-            throw new IOException(caFile + " contains no certificate");
-        }
-        var managers = TrustManagerFactory.getInstance(TrustManagerFactory.getDefaultAlgorithm());
-        managers.init(trusted);
-        var context = SSLContext.getInstance("TLS");
-        context.init(null, managers.getTrustManagers(), null);
-        return context;
     }
 
     int port() {

@@ -229,10 +229,12 @@ public final class SidelockClient implements AutoCloseable {
 
     /** Builds a {@link SidelockClient}. Each setting overrides the environment variable that it names. */
     public static final class Builder {
-        private String server = Objects.requireNonNullElse(env("SIDELOCK_SERVER"), "http://localhost:5625");
+        private String server = Objects.requireNonNullElse(env("SIDELOCK_SERVER"), "localhost:5625");
         private String apiKey = env("SIDELOCK_API_KEY");
         private Path apiKeyFile = envPath("SIDELOCK_API_KEY_FILE");
         private Path caFile = envPath("SIDELOCK_API_CA");
+        private Path clientCertFile = envPath("SIDELOCK_API_CLIENT_CERT");
+        private Path clientKeyFile = envPath("SIDELOCK_API_CLIENT_KEY");
         private SSLContext sslContext;
         private String owner;
         private Duration retryTimeout = Duration.ofSeconds(5);
@@ -271,13 +273,27 @@ public final class SidelockClient implements AutoCloseable {
             return this;
         }
 
-        /** Sets a PEM file with the certificates to trust instead of the JVM's ({@code SIDELOCK_API_CA}). */
+        /**
+         * Sets a PEM file with the certificates to trust instead of the JVM's ({@code SIDELOCK_API_CA}). It implies
+         * TLS: {@code HOST:PORT} means https, and {@link #build} rejects an http URL.
+         */
         public Builder caFile(Path caFile) {
             this.caFile = Objects.requireNonNull(caFile);
             return this;
         }
 
-        /** Sets the TLS configuration, which takes precedence over {@link #caFile}. */
+        /**
+         * Sets PEM files with a certificate chain to present instead of an API key, and with its unencrypted private
+         * key ({@code SIDELOCK_API_CLIENT_CERT}, {@code SIDELOCK_API_CLIENT_KEY}). This implies TLS. The files are read
+         * for each connection. While they do not match, as in the middle of a renewal, the previous pair is used.
+         */
+        public Builder clientCertificate(Path certFile, Path keyFile) {
+            clientCertFile = Objects.requireNonNull(certFile);
+            clientKeyFile = Objects.requireNonNull(keyFile);
+            return this;
+        }
+
+        /** Sets a context that replaces {@link #caFile} and {@link #clientCertificate}. It implies TLS. */
         public Builder sslContext(SSLContext sslContext) {
             this.sslContext = Objects.requireNonNull(sslContext);
             return this;
@@ -305,9 +321,18 @@ public final class SidelockClient implements AutoCloseable {
          * @throws InvalidRequestException if the address is invalid or a file cannot be read
          */
         public SidelockClient build() {
-            var endpoint = new Endpoint(server, apiKey, apiKeyFile, caFile, sslContext);
+            var endpoint = new Endpoint(server, apiKey, apiKeyFile, tlsConfig());
             var name = owner != null ? owner : hostname() + ":" + ProcessHandle.current().pid();
             return new SidelockClient(endpoint, name, retryTimeout);
+        }
+
+        /** Returns null if nothing is configured. */
+        private TlsConfig tlsConfig() {
+            if (sslContext != null) {
+                return new TlsConfig(sslContext);
+            }
+            boolean hasFiles = caFile != null || clientCertFile != null || clientKeyFile != null;
+            return hasFiles ? new TlsConfig(caFile, clientCertFile, clientKeyFile) : null;
         }
 
         private static String hostname() {

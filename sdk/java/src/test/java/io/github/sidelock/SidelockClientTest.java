@@ -59,7 +59,7 @@ public class SidelockClientTest {
     public void connect() throws IOException {
         var server = System.getenv("SIDELOCK_SERVER");
         assumeNotNull(server);
-        sidecar = new Endpoint(server, null, null, null, null);
+        sidecar = new Endpoint(server, null, null, null);
         relay = new Relay(sidecar);
         client = SidelockClient.builder().server(relay.address()).retryTimeout(Duration.ofSeconds(30)).build();
     }
@@ -332,7 +332,7 @@ public class SidelockClientTest {
 
     @Test
     public void acquireThatIsAbandonedBeforeItIsSentDoesNotUseUpTheRound() throws Exception {
-        var manager = new ConnectionManager(new Endpoint(relay.address(), null, null, null, null), BootClock.FOREVER);
+        var manager = new ConnectionManager(new Endpoint(relay.address(), null, null, null), BootClock.FOREVER);
         var first = new Hold(manager, new Resource("lock", List.of(name + "-other")), LockOptions.DEFAULT, 0, Map.of());
         manager.locked(() -> manager.add(first));
         first.acquired.get();
