@@ -17,7 +17,7 @@ import (
 	"github.com/sidelock/sidelock/server/config"
 )
 
-// defaultServer is the default of --server.
+// defaultServer is the URL that the default of --server stands for without TLS.
 const defaultServer = "http://localhost:5625"
 
 const (
@@ -34,9 +34,12 @@ const (
 
 // clientFlags holds the flags shared by all commands that talk to a sidecar.
 type clientFlags struct {
-	Server     string `flag:"server" env:"" placeholder:"URL" default:"http://localhost:5625" help:"Sidecar to connect to: http://host:port, https://host:port or unix:///path/to/socket."`
+	Server     string `flag:"server" env:"" placeholder:"URL" default:"localhost:5625" help:"Sidecar to connect to: http://host:port, https://host:port or unix:///path/to/socket."`
 	APIKeyFile string `flag:"api-key-file" env:"" placeholder:"FILE" help:"File with the API key. $SIDELOCK_API_KEY can hold the key itself instead."`
 	APICA      string `flag:"api-ca" env:"" placeholder:"FILE" help:"CA certificates for https, in PEM. Default: the system's trusted CAs."`
+
+	APIClientCert string `flag:"api-client-cert" env:"" placeholder:"FILE" help:"Client certificate to use instead of an API key, in PEM. Reloaded on change."`
+	APIClientKey  string `flag:"api-client-key" env:"" placeholder:"FILE" help:"Private key for --api-client-cert, in PEM."`
 }
 
 // apiKeyEnvVar names the variable that holds the API key itself. There is no corresponding flag, because every user on
@@ -52,7 +55,7 @@ func (s *clientFlags) serverURL() string {
 	if _, _, err := net.SplitHostPort(address); err != nil {
 		address += ":5625"
 	}
-	if s.APICA != "" {
+	if s.APICA != "" || s.APIClientCert != "" {
 		return "https://" + address
 	}
 	return "http://" + address
@@ -76,14 +79,20 @@ func (s *clientFlags) newClient(c *invocation, options ...client.Option) (*clien
 		}
 		options = append(options, client.WithCA(pem))
 	}
-	if u, err := url.Parse(s.serverURL()); err == nil && u.Scheme == "http" && !isLoopback(u.Hostname()) && s.hasAPIKey(c) {
-		c.pendingWarnings = append(c.pendingWarnings, fmt.Sprintf(
-			"the API key is sent to %s in plain text: use https://, or a sidecar on this machine", u.Host))
-		c.flushWarnings()
+	if err := c.requireFlagsTogether("api-client-cert", "api-client-key"); err != nil {
+		return nil, err
+	}
+	if s.APIClientCert != "" {
+		options = append(options, client.WithClientCertificate(s.APIClientCert, s.APIClientKey))
 	}
 	cl, err := client.New(s.serverURL(), append(options, c.host.clientOptions...)...)
 	if err != nil {
 		return nil, usageError(errorText(err))
+	}
+	if u, err := url.Parse(s.serverURL()); err == nil && u.Scheme == "http" && !isLoopback(u.Hostname()) && s.hasAPIKey(c) {
+		c.pendingWarnings = append(c.pendingWarnings, fmt.Sprintf(
+			"the API key is sent to %s in plain text: use https://, or a sidecar on this machine", u.Host))
+		c.flushWarnings()
 	}
 	return cl, nil
 }
@@ -198,11 +207,13 @@ type adminFlags struct {
 // adminClient returns a client for administrative requests, which connects either to the API or to the admin
 // socket in the data directory.
 //
-// It uses the API if --api-key-file is on the command line. It also uses the API if a key comes from the
-// environment and --data-dir is not set. In all other cases it uses the admin socket, which must belong to the
-// same cluster as --server.
+// It uses the API if --api-key-file or --api-client-cert is on the command line. It also uses the API if a key or
+// certificate comes from the environment and --data-dir is not set. In all other cases it uses the admin socket, which
+// must belong to the same cluster as --server.
 func (a *adminFlags) adminClient(ctx context.Context, c *invocation) (*admin.Admin, error) {
-	if a.hasAPIKey(c) && (c.isFlagOnCommandLine("api-key-file") || !c.isFlagSet("data-dir")) {
+	hasCredentials := a.hasAPIKey(c) || a.APIClientCert != ""
+	onCommandLine := c.isFlagOnCommandLine("api-key-file") || c.isFlagOnCommandLine("api-client-cert")
+	if hasCredentials && (onCommandLine || !c.isFlagSet("data-dir")) {
 		return a.connectAndPing(ctx, c)
 	}
 	dir := a.DataDir

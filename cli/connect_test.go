@@ -153,7 +153,7 @@ func TestCredentials_Invalid_IsUsageError(t *testing.T) {
 		"two keys":          {[]string{"SIDELOCK_API_KEY=" + testKey, "SIDELOCK_API_KEY_FILE=" + key}, nil, []string{"SIDELOCK_API_KEY is set too"}},
 		"no authority":      {nil, []string{"--api-ca", ca + ".none", "--server", "https://localhost"}, []string{"--api-ca: open"}},
 		"no certificate":    {nil, []string{"--api-ca", junk, "--server", "https://localhost"}, []string{"no PEM-encoded CA certificate"}},
-		"plain http":        {nil, []string{"--api-ca", ca}, []string{`require an https:// address, got "http://localhost:5625"`}},
+		"plain http":        {nil, []string{"--server", defaultServer, "--api-ca", ca}, []string{`require an https:// address, got "http://localhost:5625"`}},
 		"a socket":          {nil, []string{"--api-ca", ca, "--server", "unix:///run/x"}, []string{"require an https:// address"}},
 		"the key as a flag": {nil, []string{"--api-key", testKey}, []string{"unknown flag: --api-key"}},
 	} {

@@ -191,10 +191,12 @@ func (c *invocation) describeError(err error) string {
 
 // adviceForError returns advice for a client error, or "" if the error needs none.
 func (c *invocation) adviceForError(err error) string {
-	_, responded := errors.AsType[*client.Error](err)
+	apiErr, responded := errors.AsType[*client.Error](err)
 	_, untrusted := errors.AsType[*tls.CertificateVerificationError](err)
 	unavailable := errors.Is(err, client.ErrUnavailable)
 	switch {
+	case errorCode(err) == api.CodeUnauthenticated && c.isFlagSet("api-client-cert"):
+		return apiErr.Detail // only the sidecar knows what is wrong with the certificate
 	case errorCode(err) == api.CodeUnauthenticated:
 		return "pass a key file with --api-key-file (also to any enclosing `sidelock run`), or set $" +
 			apiKeyEnvVar

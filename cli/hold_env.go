@@ -73,8 +73,13 @@ func (h *holdRunner) childEnv(token uint64) (list []string) {
 	if h.options.Round != "" {
 		env[roundEnvVar] = h.options.Round
 	}
-	for flag, value := range map[string]string{"server": h.clientFlags.serverURL(), "api-key-file": h.clientFlags.APIKeyFile,
-		"api-ca": h.clientFlags.APICA} {
+	for flag, value := range map[string]string{
+		"server":          h.clientFlags.serverURL(),
+		"api-key-file":    h.clientFlags.APIKeyFile,
+		"api-ca":          h.clientFlags.APICA,
+		"api-client-cert": h.clientFlags.APIClientCert,
+		"api-client-key":  h.clientFlags.APIClientKey,
+	} {
 		if h.invocation.isFlagOnCommandLine(flag) {
 			env[envName(flag)] = value
 		}
