@@ -3,6 +3,7 @@ package manifests
 import (
 	"bytes"
 	"crypto/x509"
+	"encoding/base64"
 	"encoding/pem"
 	"fmt"
 	"os"
@@ -142,6 +143,7 @@ func TestChart_Variants_PassLintAndAllRules(t *testing.T) {
 	}{
 		{"central", copyChart(t, "sidelock"), ""},
 		{"monitored", copyChart(t, "sidelock"), monitoringValues},
+		{"client certificates", copyChart(t, "sidelock"), clientCertificateValues},
 		{"five voters", copyChart(t, "sidelock"), "{replicaCount: 5, cluster: {voters: 5}, service: {headless: true}}"},
 		{"larger", copyChart(t, "sidelock"), "{drainTimeoutSeconds: 120, resources: {limits: {memory: 1.5Gi}}}"},
 		{"Deployment and CronJob", copyChart(t, "example"), "sidelock: {" + monitoringValues + "}"},
@@ -193,6 +195,7 @@ func TestChart_InvalidValues_Fails(t *testing.T) {
 		"auth: {keys: {web: {verbs: [read]}}}":      "missing property 'prefixes'",
 		"auth: {keys: {admin: {verbs: [delete]}}}":  "/auth/keys/admin/verbs/0",
 		"auth: {keys: {admin: {prefixes: [a.*]}}}":  "/auth/keys/admin/prefixes/0",
+		"auth: {keys: {admin: {dnsSAN: a}}}":        "set tls.clientCASecret",
 		"replicaCount: 7":                           "already running, set cluster.state=existing",
 		"resources: {limits: {memory: 268435456}}":  "memory is 268435456; use the unit Mi",
 		"tls: {extraHosts: ['locks.example:5625']}": "remove the port",
@@ -221,9 +224,15 @@ func TestChart_InvalidKeys_Fails(t *testing.T) {
 		{"admin: {expires: '2027-02-01T25:00:00Z'}", "not a valid date"},
 		{"admin: {" + digest + "}, web: {" + fields + ", " + digest + "}", "same sha256 as auth.keys.admin"},
 		{strings.Repeat("a", 32) + ": {" + fields + "}", "invalid propertyName"},
+		{"admin: {dnsSAN: a}, web: {" + fields + ", dnsSAN: a}", "same dnsSAN as auth.keys.admin"},
+		{"admin: {dnsSAN: a, " + digest + "}", "only one of"},
+		{"admin: {dnsSAN: '*.a'}", "/auth/keys/admin/dnsSAN"},
+		{"admin: {uriSAN: 'spiffe://a/*'}", "/auth/keys/admin/uriSAN"},
+		{"admin: {uriSAN: 'spiffe://a:b'}", "invalid port"},
 		{manyKeys.String(), "at most 256"},
 	} {
-		if _, err := c.preview("auth: {keys: {" + tt.keys + "}}"); err == nil || !strings.Contains(err.Error(), tt.want) {
+		_, err := c.preview("{tls: {clientCASecret: ca}, auth: {keys: {" + tt.keys + "}}}")
+		if err == nil || !strings.Contains(err.Error(), tt.want) {
 			t.Errorf("%.60s: got %v, want an error that contains %q", tt.keys, err, tt.want)
 		}
 	}
@@ -359,6 +368,51 @@ func TestChart_GeneratedCertificate_CoversAllowedHosts(t *testing.T) {
 		}
 		if !slices.Contains(allowed, host) {
 			t.Errorf("--allow-host does not include %s", host)
+		}
+	}
+}
+
+const clientCertificateValues = `
+tls: {clientCASecret: workload-ca}
+auth:
+  keys:
+    app: {uriSAN: "spiffe://example.org/app", verbs: [read, write], prefixes: [app]}
+    job: {dnsSAN: job.example.org, verbs: [read, write], prefixes: [job]}
+`
+
+func TestChart_CentralPods_AcceptClientCertificates(t *testing.T) {
+	dir := t.TempDir()
+	sanByLock := map[string]string{"app": "URI:spiffe://example.org/app", "job": "DNS:job.example.org"}
+	var selfSigned []byte
+	for lock, san := range sanByLock {
+		cert, err := exec.Command("openssl", "req", "-x509", "-newkey", "ed25519", "-nodes", "-subj", "/CN="+lock,
+			"-addext", "subjectAltName="+san, "-keyout", filepath.Join(dir, lock+".key")).Output()
+		if err != nil {
+			t.Fatalf("openssl: %v", err)
+		}
+		writeFile(t, filepath.Join(dir, lock+".crt"), string(cert))
+		selfSigned = append(selfSigned, cert...)
+	}
+	m := copyChart(t, "sidelock").render(clientCertificateValues + fmt.Sprintf(
+		"extraObjects: [{apiVersion: v1, kind: Secret, metadata: {name: workload-ca}, data: {ca.crt: %s}}]",
+		base64.StdEncoding.EncodeToString(selfSigned)))
+	t.Parallel()
+	if len(m.secretData("web-sidelock-key-app")) > 0 {
+		t.Error("the chart generated a key for an entry that matches a certificate")
+	}
+	c := &cluster{t: t, dir: t.TempDir(), objects: m}
+	pods := c.start(m.workloads()[0])
+	for _, p := range pods {
+		p.awaitStarted() // the probe has no certificate
+	}
+	serverCA := filepath.Join(c.dir, "ca.crt")
+	writeFile(t, serverCA, string(m.secretData("web-sidelock-tls")["ca.crt"]))
+	for lock, san := range sanByLock {
+		cmd := exec.Command(binaryPath, "run", lock, "--server", pods[0].api(), "--api-ca", serverCA,
+			"--api-client-cert", lock+".crt", "--api-client-key", lock+".key", "--", "true")
+		cmd.Dir = dir
+		if out, err := cmd.CombinedOutput(); err != nil {
+			t.Errorf("%s: %v: %s", san, err, out)
 		}
 	}
 }

@@ -66,7 +66,8 @@ func (c *cluster) variables(w workload, name, peer string) []string {
 	if err != nil {
 		c.t.Fatal(err)
 	}
-	for _, flag := range []string{"data-dir", "peer-secret-file", "api-tls-cert", "api-tls-key", "api-auth-file"} {
+	for _, flag := range []string{"data-dir", "peer-secret-file", "api-tls-cert", "api-tls-key", "api-auth-file",
+		"api-client-ca"} {
 		path, set := own[envForFlag(flag)]
 		if !set {
 			continue

@@ -156,6 +156,8 @@ tls:
   existingSecret: ""
   # Host names and IP addresses, without ports, under which clients reach the API besides the names of the Service.
   extraHosts: []
+  # A Secret whose key "ca.crt" has the CAs that issue client certificates. See uriSAN and dnsSAN in auth.keys.
+  clientCASecret: ""
 clusterDomain: cluster.local
 
 auth:
@@ -173,6 +175,10 @@ auth:
     #   maxLeases: 500          # optional
     #   expires: "2099-12-31"   # optional
     #   sha256: …               # optional; the output of: printf %s "$KEY" | sha256sum
+    # billing:                  # has no key, but presents a certificate; requires tls.clientCASecret
+    #   uriSAN: spiffe://example.org/billing   # or dnsSAN: billing.example.org
+    #   verbs: [read, write]
+    #   prefixes: [billing]
 
 service:
   # Behind a load balancer that terminates connections, set max_silence on the clients; see README.md.

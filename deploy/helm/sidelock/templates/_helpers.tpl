@@ -57,7 +57,7 @@ https://{{ include "sidelock.fullname" . }}.{{ .Release.Namespace }}.svc:5625
 {{/* Returns "true" if the chart generates an API key named admin. */}}
 {{- define "sidelock.generatesAdminKey" -}}
 {{- with .Values.auth }}
-{{- if and (not .existingSecret) .keys .keys.admin (not .keys.admin.sha256) }}true{{ end }}
+{{- if and (not .existingSecret) .keys .keys.admin (include "sidelock.generatesKey" .keys.admin) }}true{{ end }}
 {{- end }}
 {{- end }}
 

@@ -34,6 +34,9 @@ volumeMounts:
   {{- if $central }}
   - {name: sidelock-tls, mountPath: /etc/sidelock/tls, readOnly: true}
   - {name: sidelock-auth, mountPath: /etc/sidelock/auth, readOnly: true}
+  {{- if $.Values.tls.clientCASecret }}
+  - {name: sidelock-client-ca, mountPath: /etc/sidelock/client-ca, readOnly: true}
+  {{- end }}
   {{- end }}
   {{- with $.Values.extraVolumeMounts }}
   {{- toYaml . | nindent 2 }}
@@ -73,6 +76,9 @@ volumeMounts:
 - {name: SIDELOCK_API_TLS_CERT, value: /etc/sidelock/tls/tls.crt}
 - {name: SIDELOCK_API_TLS_KEY, value: /etc/sidelock/tls/tls.key}
 - {name: SIDELOCK_API_AUTH_FILE, value: /etc/sidelock/auth/keys.yaml}
+{{- if $.Values.tls.clientCASecret }}
+- {name: SIDELOCK_API_CLIENT_CA, value: /etc/sidelock/client-ca/ca.crt}
+{{- end }}
 - {name: SIDELOCK_ALLOW_HOST, value: {{ include "sidelock.hosts" $ | quote }}}
 {{- /* Commands that run through `kubectl exec` use the admin socket, so they need no key. */}}
 - {name: SIDELOCK_SERVER, value: "unix:///var/lib/sidelock/node/admin.sock"}

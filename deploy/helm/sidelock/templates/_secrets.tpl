@@ -50,12 +50,19 @@ Running pods ignore such a file, so the upgrade would succeed without revoking a
 {{- else if gt (len .) 256 }}
   {{- fail (printf "auth.keys has %d keys; the server accepts at most 256" (len .)) }}
 {{- end }}
-{{- $nameByDigest := dict }}
+{{- $nameByCredential := dict }}
 {{- range $key := . }}
-  {{- with get $nameByDigest $key.sha256 }}
-    {{- fail (printf "auth.keys.%s has the same sha256 as auth.keys.%s; use a different key for each" $key.name .) }}
+  {{- $credential := pick $key "sha256" "uri_san" "dns_san" }}
+  {{- if gt (len $credential) 1 }}
+    {{- fail (printf "auth.keys.%s: set only one of sha256, uriSAN and dnsSAN" $key.name) }}
   {{- end }}
-  {{- $_ := set $nameByDigest $key.sha256 $key.name }}
+  {{- with get $nameByCredential (toJson $credential) }}
+    {{- fail (printf "auth.keys.%s has the same %s as auth.keys.%s; use a different one for each"
+      $key.name (keys $credential | first | replace "_san" "SAN") .) }}
+  {{- end }}
+  {{- $_ := set $nameByCredential (toJson $credential) $key.name }}
+  {{- /* urlParse fails for an invalid URI. */}}
+  {{- with $key.uri_san }}{{ $_ := urlParse . }}{{ end }}
   {{- if and (has "*" $key.prefixes) (gt (len $key.prefixes) 1) }}
     {{- fail (printf `auth.keys.%s.prefixes: "*" matches every name, so it must be the only prefix` $key.name) }}
   {{- end }}
@@ -73,4 +80,9 @@ Running pods ignore such a file, so the upgrade would succeed without revoking a
     {{- end }}
   {{- end }}
 {{- end }}
+{{- end }}
+
+{{/* Returns "true" if the chart generates a secret for the given entry of auth.keys. */}}
+{{- define "sidelock.generatesKey" -}}
+{{- if not (or .sha256 .uriSAN .dnsSAN) }}true{{ end }}
 {{- end }}

@@ -21,7 +21,7 @@
   {{- $keys := .Values.auth.keys | default dict }}
   {{- $changesAdminKey := and $keys.admin (not (deepEqual $keys.admin $defaultKey)) }}
   {{- $addsKeys := omit $keys "admin" | values | compact }}
-  {{- if or $changesAdminKey $addsKeys .Values.auth.existingSecret .Values.tls.existingSecret .Values.tls.extraHosts }}
+  {{- if or $changesAdminKey $addsKeys .Values.auth.existingSecret (values .Values.tls | compact) }}
     {{- fail "auth and tls apply only in central mode, because a sidecar's API listens on localhost; remove them" }}
   {{- end }}
 {{- end }}

@@ -10,7 +10,7 @@
 {{- if $generatePeer }}{{ $alternatives = append $alternatives "peerSecret.existingSecret" }}{{ end }}
 {{- if $generateTLS }}{{ $alternatives = append $alternatives "tls.existingSecret" }}{{ end }}
 {{- range $keyName, $key := .Values.auth.keys }}
-  {{- if and $generateAuth $key (not $key.sha256) }}
+  {{- if and $generateAuth $key (include "sidelock.generatesKey" $key) }}
     {{- $alternatives = append $alternatives (printf "auth.keys.%s.sha256" $keyName) }}
   {{- end }}
 {{- end }}
@@ -80,8 +80,13 @@ data:
 {{- if $key }}
 {{- $entry := merge (dict "name" $keyName) (pick $key "verbs" "prefixes" "expires" "sha256") }}
 {{- with $key.maxLeases }}{{ $_ := set $entry "max_leases" (int .) }}{{ end }}
+{{- with $key.uriSAN }}{{ $_ := set $entry "uri_san" . }}{{ end }}
+{{- with $key.dnsSAN }}{{ $_ := set $entry "dns_san" . }}{{ end }}
+{{- if and (or $key.uriSAN $key.dnsSAN) (not $.Values.tls.clientCASecret) }}
+  {{- fail (printf "auth.keys.%s matches a client certificate; set tls.clientCASecret" $keyName) }}
+{{- end }}
 {{- $entries = append $entries $entry }}
-{{- if not $key.sha256 }}
+{{- if include "sidelock.generatesKey" $key }}
 {{- $secretName := printf "%s-key-%s" $name $keyName }}
 {{- $value := lookup "v1" "Secret" $namespace $secretName | dig "data" "key" "" | b64dec | default (randAlphaNum 48) }}
 {{- $_ := set $entry "sha256" (trim $value | sha256sum) }}

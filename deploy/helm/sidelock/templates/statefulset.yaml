@@ -63,6 +63,9 @@ spec:
           (list "sidelock-auth" (include "sidelock.authSecretName" .) "keys.yaml") }}
         - {{ include "sidelock.secretVolume" . | indent 10 | trim }}
         {{- end }}
+        {{- with .Values.tls.clientCASecret }}
+        - {{ include "sidelock.secretVolume" (list "sidelock-client-ca" . "ca.crt") | indent 10 | trim }}
+        {{- end }}
         {{- with .Values.extraVolumes }}
         {{- toYaml . | nindent 8 }}
         {{- end }}
