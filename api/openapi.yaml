@@ -393,6 +393,7 @@ paths:
       description: >-
         Revokes the grant that has this fencing token, without requiring its lease ID. The holder is notified
         immediately. The lock becomes available when the holder releases it, or after `free_in_ms` at the latest.
+        A grant of several locks is revoked as a whole, so the API key's prefixes must cover all of them.
       requestBody:
         content:
           application/x-www-form-urlencoded: {schema: {$ref: '#/components/schemas/ForceReleaseRequest'}}

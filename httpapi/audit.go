@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"net/http"
 	"net/netip"
+	"slices"
 
 	"github.com/sidelock/sidelock/lease"
 	"github.com/sidelock/sidelock/raftnode"
@@ -64,7 +65,9 @@ func (req *request) auditDenial(op, name string, p *problem) {
 type auditEntry struct {
 	log     *slog.Logger // carries the caller's attributes
 	command lease.Command
-	claims  []lease.Claim // claims that the command affects
+	// claimsBeforeRevocation are the claims that the lease of an OpRevokeLease had shortly before the command. They are
+	// recorded if its outcome is unknown.
+	claimsBeforeRevocation []lease.Claim
 	// tokenBeforeRenewal is set only for renewals. It is the fencing token that the leader on this sidecar
 	// had before the renewal. If the renewal returns the same token, the leader has not changed and no grant is logged.
 	tokenBeforeRenewal lease.Token
@@ -76,8 +79,7 @@ func (req *request) newAuditEntry(c *lease.Command) *auditEntry {
 		c.Op == lease.OpConfigure && *c.Settings == (lease.Settings{}) { // the caller only reads the limits
 		return nil
 	}
-	e := &auditEntry{log: req.auditLog, command: *c,
-		claims: []lease.Claim{{Kind: c.Kind, Name: c.Name, Token: c.Token}}}
+	e := &auditEntry{log: req.auditLog, command: *c}
 	switch c.Op {
 	case lease.OpRenew:
 		e.tokenBeforeRenewal, _, _ = req.api.node.IsLeader(c.Name)
@@ -85,8 +87,10 @@ func (req *request) newAuditEntry(c *lease.Command) *auditEntry {
 		ctx, cancel := req.newTimeoutContext()
 		defer cancel()
 		held, _, err := req.api.node.Query(ctx, lease.Query{Type: lease.QueryLease, Lease: c.Lease}, locks.Linearizable)
-		if err == nil { // on error, the record omits the resource names
-			e.claims = cmp.Or(held.Lease, &lease.Result{}).Claims
+		if err == nil {
+			e.claimsBeforeRevocation = cmp.Or(held.Lease, &lease.Result{}).Claims
+		} else {
+			e.claimsBeforeRevocation = []lease.Claim{{}} // one record without a name
 		}
 	}
 	return e
@@ -104,38 +108,49 @@ func (e *auditEntry) logResult(out *locks.TimedResult, err error) {
 		c.Op == lease.OpRenew && (err != nil || out.Token == e.tokenBeforeRenewal) {
 		return
 	}
-	write := func(event string, space lease.ResourceKind, name, owner string, token lease.Token, attrs ...any) {
+	write := func(event string, resource slog.Attr, owner string, token lease.Token, attrs ...any) {
 		log := e.log
 		if err != nil {
 			log, event = log.With("possible_event", event), string(raftnode.CodeOutcomeUnknown)
 		}
-		log.With(e.resourceAttr(space, name), "owner", owner, "token", uint64(token)).Info(event, attrs...)
+		log.With(resource, "owner", owner, "token", uint64(token)).Info(event, attrs...)
 	}
-	if c.Op == lease.OpRestore {
-		write(auditEventByOp[c.Op], lease.KindLock, c.Name, "", c.Restore.LastToken,
-			"value", restoreOutcomeNames[out.ValueOutcome], "rounds", restoreOutcomeNames[out.RoundsOutcome])
-		return
-	}
+	event := auditEventByOp[c.Op]
+	resource := resourceAttr(c, &out.Result)
 	owner := cmp.Or(out.Owner, c.Owner)
-	if c.Op == lease.OpTransfer {
-		write(auditEventByOp[c.Op], c.Kind, c.Name, owner, c.Token, "successor", cmp.Or(out.Successor, c.Successor))
-		return
-	}
-	for i := range e.claims {
-		if p := &e.claims[i]; p.State != lease.ClaimWaiting && c.Op != lease.OpStoreLockValue {
-			write(auditEventByOp[c.Op], p.Kind, p.Name, owner, cmp.Or(out.Token, p.Token), "message", c.Message)
+	switch c.Op {
+	case lease.OpStoreLockValue: // recorded below
+	case lease.OpRestore:
+		write(event, resource, "", c.Restore.LastToken,
+			"value", restoreOutcomeNames[out.ValueOutcome], "rounds", restoreOutcomeNames[out.RoundsOutcome])
+	case lease.OpTransfer:
+		write(event, resource, owner, c.Token, "successor", cmp.Or(out.Successor, c.Successor))
+	case lease.OpRevokeLease:
+		for _, cl := range e.revokedGrants(out, err) {
+			write(event, nameAttr(cl.Kind, cl.Name), owner, cl.Token, "message", c.Message)
 		}
+	default:
+		write(event, resource, owner, cmp.Or(out.Token, c.Token), "message", c.Message)
 	}
-	switch {
+	switch lock := nameAttr(c.Kind, c.Name); {
 	case c.NewLockValue != nil:
-		write(auditEventByOp[lease.OpStoreLockValue], c.Kind, c.Name, owner, cmp.Or(out.Token, c.Token),
+		write(auditEventByOp[lease.OpStoreLockValue], lock, owner, cmp.Or(out.Token, c.Token),
 			"version", uint64(out.ValueVersion))
 	case err == nil && !out.ValueDeleted:
 	case c.Op == lease.OpStoreLockValue:
-		write("value_deleted", c.Kind, c.Name, "", c.Token)
+		write("value_deleted", lock, "", c.Token)
 	case c.DeleteLockValue: // the caller is not the holder
-		write("value_deleted", c.Kind, c.Name, "", 0)
+		write("value_deleted", lock, "", 0)
 	}
+}
+
+// revokedGrants returns the grants that an OpRevokeLease has ended or, if err is not nil, may have ended.
+func (e *auditEntry) revokedGrants(out *locks.TimedResult, err error) []lease.Claim {
+	claims := out.ReleasedClaims
+	if err != nil {
+		claims = e.claimsBeforeRevocation
+	}
+	return slices.DeleteFunc(slices.Clone(claims), func(cl lease.Claim) bool { return cl.State == lease.ClaimWaiting })
 }
 
 // loggerForHold returns the audit logger for a hold that the command created, or nil if e is nil. The hold uses the
@@ -144,17 +159,23 @@ func (e *auditEntry) loggerForHold(out *locks.TimedResult) *slog.Logger {
 	if e == nil {
 		return nil
 	}
-	return e.log.With(e.resourceAttr(e.command.Kind, e.command.Name), "owner", out.Owner)
+	return e.log.With(resourceAttr(&e.command, &out.Result), "owner", out.Owner)
 }
 
 // resourceAttr returns the attribute that identifies the subject of a record. A list of locks and a prefix have
 // attributes of their own, because any notation for them could also be the name of a single lock.
-func (e *auditEntry) resourceAttr(kind lease.ResourceKind, name string) slog.Attr {
-	switch c := &e.command; {
+func resourceAttr(c *lease.Command, result *lease.Result) slog.Attr {
+	switch {
 	case len(c.ExtraNames) > 0:
 		return slog.Any("locks", c.Names())
+	case len(result.ReleasedClaims) > 0:
+		return slog.Any("locks", mapSlice(result.ReleasedClaims, func(cl *lease.Claim) string { return cl.Name }))
 	case c.Prefix != "":
 		return slog.String("prefix", c.Prefix)
 	}
+	return nameAttr(c.Kind, c.Name)
+}
+
+func nameAttr(kind lease.ResourceKind, name string) slog.Attr {
 	return slog.String(resourceKindOf(kind).name, name)
 }

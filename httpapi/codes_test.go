@@ -11,7 +11,7 @@ import (
 
 func allCodes() []lease.Code {
 	own := []lease.Code{
-		api.CodeInvalidWait, api.CodeInvalidMode, api.CodeInvalidConsistency, api.CodeUnauthenticated, api.CodeForbidden, api.CodeHostNotAllowed,
+		api.CodeInvalidWait, api.CodeInvalidMode, api.CodeInvalidConsistency, api.CodeUnauthenticated, api.CodeHostNotAllowed,
 		api.CodeStaleConnection,
 		api.CodeCrossOrigin, api.CodeNotFound, api.CodeMethodNotAllowed, api.CodeBodyTooLarge, api.CodeUnsupportedMediaType, api.CodeTooManyRequests,
 		api.CodeNotLeader, api.CodeInternal, api.CodeNoValue, api.CodeNoSuchMember, api.CodeNotAMember, api.CodeLastVoter,

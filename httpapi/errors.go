@@ -249,6 +249,9 @@ func (p *problem) rejectionCodeMessage() string {
 		return name + " is free, but an earlier multi-lock request is queued for it"
 	case r.Code == lease.LockHeld && len(p.lockNames) > 1:
 		return name + " is held, and the request must acquire all of its locks atomically"
+	case r.Code == lease.Forbidden: // the caller may not learn the other names
+		return "nothing was released, because the same grant or lease includes names outside the API key's prefixes; " +
+			"use a key that covers all of them"
 	case r.Code == lease.NotHolder && r.State == lease.ClaimWaiting:
 		return "this lease is still queued"
 	case r.Code == lease.StaleToken && r.Token != 0:

@@ -65,6 +65,9 @@ func (req *request) authorizeCommand(c *lease.Command) *problem {
 	if p := req.requireVerb(needs); p != nil {
 		return p
 	}
+	if c.Op == lease.OpRelease || c.Op == lease.OpForceRelease || c.Op == lease.OpRevokeLease {
+		c.APIKeyPrefixes = req.key.Prefixes() // the state machine checks the names that are not in the request
+	}
 	req.commandProposed, req.proposedLeaseID, req.pendingAudit = true, c.Lease, req.newAuditEntry(c)
 	return nil
 }
@@ -79,12 +82,17 @@ func (req *request) proposeCommand(ctx context.Context, c lease.Command) (out lo
 		out, err = req.api.node.AcquireUntil(ctx, c, req.params.wait, nil)
 	case c.Op == lease.OpRenew && req.params.wait > 0:
 		out, err = req.api.node.RenewCampaignUntilChange(ctx, c, req.params.wait)
+	case c.Op == lease.OpForceRelease || c.ForceRelease:
+		// Only the result names all locks that were freed, so a caller must not keep it from the audit log by disconnecting.
+		detached, cancel := context.WithTimeout(context.WithoutCancel(ctx), RequestTimeout)
+		defer cancel()
+		out, err = req.api.node.Do(detached, c)
 	default:
 		out, err = req.api.node.Do(ctx, c)
 	}
 	req.pendingAudit.logResult(&out, err)
 	if c.Op == lease.OpForceRelease && err == nil && out.Code == lease.OK {
-		req.api.log.Info("grant force-released", resourceKindOf(c.Kind).name, c.Name,
+		req.api.log.Info("grant force-released", resourceAttr(&c, &out.Result),
 			"owner", out.Owner, "fencing_token", uint64(out.Token),
 			"message", c.Message, "immediate", c.FreeImmediately, "key", req.key.Name)
 	}

@@ -85,9 +85,14 @@ func (c *codec) result(r *Result) {
 		codecUvarint(c, &k.HolderLimit)
 		c.extensionFields()
 	})
-	if c.extensionFields(r.ValueOutcome != RestoreAbsent || r.RoundsOutcome != RestoreAbsent) != 0 {
+	restored := r.ValueOutcome != RestoreAbsent || r.RoundsOutcome != RestoreAbsent
+	has := c.extensionFields(restored, len(r.ReleasedClaims) > 0)
+	if has&1 != 0 {
 		codecByte(c, &r.ValueOutcome)
 		codecByte(c, &r.RoundsOutcome)
+	}
+	if has&2 != 0 {
+		c.claimList(&r.ReleasedClaims)
 	}
 }
 

@@ -23,6 +23,10 @@ func (s *commandExecutor) release(c *Command) Result {
 	if r.explicit && c.Token == 0 && cl.state() == ClaimHolding {
 		return Result{Code: TokenRequired, InvalidParam: "token"}
 	}
+	released := s.multiLockClaims(&cl)
+	if !c.mayRelease(released) {
+		return Result{Code: Forbidden}
+	}
 	if c.JobNotStarted || c.ExitCode != nil {
 		if c.JobNotStarted {
 			cl.acquireAttempts, cl.grantReported = nil, false // the client confirms that no work ran under the grant
@@ -32,6 +36,7 @@ func (s *commandExecutor) release(c *Command) Result {
 	}
 	result := s.claimResult(&r, &cl)
 	result.State, result.RemainingTTL, result.QueuePosition = ClaimAbsent, 0, 0
+	result.ReleasedClaims = released
 	s.endClaimOrLease(r, cl, ReasonReleased, "")
 	return result
 }
@@ -69,6 +74,10 @@ func (s *commandExecutor) releaseEarlierGrant(r *leaseRecord, cl *claim, c *Comm
 // was revoked, and success would tell the holder that its exit code has been recorded.
 func (s *commandExecutor) releaseAfterLeaseEnd(c *Command, e *leaseEndInfo) Result {
 	if revoked, found := s.findRevokedClaim(c); found {
+		released := s.multiLockClaims(&revoked)
+		if !c.mayRelease(released) {
+			return Result{Code: Forbidden}
+		}
 		if c.ExitCode != nil && e.reason != ReasonReleased {
 			s.freeWithSiblings(&revoked)
 			return s.leaseEndedResult(e)
@@ -77,7 +86,8 @@ func (s *commandExecutor) releaseAfterLeaseEnd(c *Command, e *leaseEndInfo) Resu
 			s.addTombstone(hashLease(c.Lease), ReasonReleased, revoked.token, revoked.apiKeyName)
 		}
 		s.freeWithSiblings(&revoked)
-		return Result{Lease: c.Lease, Owner: revoked.owner, Token: revoked.token, EndReason: ReasonReleased}
+		return Result{Lease: c.Lease, Owner: revoked.owner, Token: revoked.token, EndReason: ReasonReleased,
+			ReleasedClaims: released}
 	}
 	if e.reason == ReasonReleased {
 		return Result{Lease: c.Lease, Token: e.token, EndReason: ReasonReleased}
@@ -98,6 +108,10 @@ func (s *commandExecutor) forceRelease(c *Command) Result {
 	if c.IfIndex != nil && *c.IfIndex != s.LastChangeIndex(c.Kind, c.Name) {
 		return Result{Code: VersionMismatch, InvalidParam: "index"}
 	}
+	released := s.multiLockClaims(&cl)
+	if !c.mayRelease(released) {
+		return Result{Code: Forbidden}
+	}
 	_, hadValue := s.lockValues.rows.Get(c.Name)
 	until := cl.expiresAt
 	if cl.endReason == NotEnded {
@@ -113,7 +127,7 @@ func (s *commandExecutor) forceRelease(c *Command) Result {
 		s.freeWithSiblings(&cl)
 	}
 	return Result{Owner: cl.owner, Token: cl.token, MaxTimeUntilFree: max(0, until.Sub(s.clock)),
-		ValueDeleted: hadValue && c.DeleteLockValue}
+		ValueDeleted: hadValue && c.DeleteLockValue, ReleasedClaims: released}
 }
 
 // freeOwnRevokedClaim lets a lease reacquire a lock after a forced release. If the lease's own revoked claim is all

@@ -203,7 +203,7 @@ func parsePrefixes(list []string) ([]string, error) {
 // is most likely meant as a wildcard. Surrounding spaces would be lost in the HTTP header that carries the prefixes from
 // a proxy node to a member, which would then apply a different prefix.
 func isValidPrefix(p string) bool {
-	return lease.ValidateName(p) == nil && strings.IndexByte(prefixDelimiters, p[len(p)-1]) < 0 &&
+	return lease.ValidateName(p) == nil && strings.IndexByte(lease.PrefixDelimiters, p[len(p)-1]) < 0 &&
 		!strings.Contains(p, wildcardPrefix) && strings.TrimSpace(p) == p
 }
 
@@ -212,7 +212,7 @@ func removeRedundantPrefixes(prefixes []string) []string {
 	slices.Sort(prefixes)
 	prefixes = slices.Compact(prefixes)
 	return slices.DeleteFunc(slices.Clone(prefixes), func(p string) bool {
-		return slices.ContainsFunc(prefixes, func(other string) bool { return other != p && prefixCovers(other, p) })
+		return slices.ContainsFunc(prefixes, func(other string) bool { return other != p && lease.PrefixCovers(other, p) })
 	})
 }
 

@@ -8,6 +8,8 @@ import (
 	"strings"
 	"sync/atomic"
 	"time"
+
+	"github.com/sidelock/sidelock/lease"
 )
 
 // Verb is a bit set of the permissions (read, write and admin) that an API key can have.
@@ -40,9 +42,6 @@ func (v Verb) String() string {
 
 // wildcardPrefix is the prefix that covers every name.
 const wildcardPrefix = "*"
-
-// prefixDelimiters are the characters that may follow a prefix in a name.
-const prefixDelimiters = "./:"
 
 // Key is one entry of the auth file, for which a caller presents either a secret or a client certificate. It is
 // immutable except for its quota, and safe for concurrent use. Compare keys by Name, because they may be copies.
@@ -102,17 +101,12 @@ func (k *Key) AllowsName(name string) bool {
 	if k.prefixes == nil {
 		return true
 	}
-	return slices.ContainsFunc(k.prefixes, func(prefix string) bool { return prefixCovers(prefix, name) })
+	return slices.ContainsFunc(k.prefixes, func(prefix string) bool { return lease.PrefixCovers(prefix, name) })
 }
 
 // AllowsPrefix reports whether the key may access every name that starts with prefix.
 func (k *Key) AllowsPrefix(prefix string) bool {
 	return k.AllowsName(prefix + "\x00") // stands for any continuation, because no key's prefix contains it
-}
-
-func prefixCovers(prefix, name string) bool {
-	rest, ok := strings.CutPrefix(name, prefix)
-	return ok && (rest == "" || strings.IndexByte(prefixDelimiters, rest[0]) >= 0)
 }
 
 // maxPrefixesShown is the number of prefixes that an error message lists. The rest are only counted.
@@ -147,10 +141,10 @@ func (k *Key) NameRanges(prefix string) []NameRange {
 		switch {
 		case strings.HasPrefix(own, prefix):
 			ranges = append(ranges, NameRange{Prefix: own, Exact: true})
-			for i := range len(prefixDelimiters) {
-				ranges = append(ranges, NameRange{Prefix: own + prefixDelimiters[i:i+1]})
+			for i := range len(lease.PrefixDelimiters) {
+				ranges = append(ranges, NameRange{Prefix: own + lease.PrefixDelimiters[i:i+1]})
 			}
-		case prefixCovers(own, prefix):
+		case lease.PrefixCovers(own, prefix):
 			ranges = append(ranges, NameRange{Prefix: prefix})
 		}
 	}

@@ -1,0 +1,112 @@
+package httpapi_test
+
+import (
+	"context"
+	"log/slog"
+	"net/http"
+	"net/http/httptest"
+	"regexp"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/sidelock/sidelock/httpapi"
+	"github.com/sidelock/sidelock/lease"
+	"github.com/sidelock/sidelock/raftnode/locks"
+)
+
+const (
+	webAdminKey  = "web-admin-5c1d8e0f3a7b4926d1c8e5f2a9b3"
+	bothAdminKey = "both-admin-5c1d8e0f3a7b4926d1c8e5f2a9b3"
+
+	forceReleaseWeb = "/v1/locks/web.shared/holders/1001?message=stuck"
+)
+
+// sharedGrantFixture is an API backed by a real state machine, in which one grant holds the locks of two teams.
+type sharedGrantFixture struct {
+	state   *lease.State
+	index   uint64
+	handler http.Handler
+	audit   safeBuffer
+}
+
+func newSharedGrantFixture(t *testing.T) *sharedGrantFixture {
+	f := &sharedGrantFixture{state: lease.New()}
+	f.apply(lease.Command{Op: lease.OpConfigure, MinToken: 1000, Settings: new(lease.DefaultSettings())})
+	session := f.apply(lease.Command{Op: lease.OpOpenSession, NodeName: "n1"}).Session
+	node := newFakeNode()
+	node.do = func(ctx context.Context, c lease.Command) (locks.TimedResult, error) {
+		c.CommandID = lease.CommandID{Session: session, Seq: f.index}
+		result := f.apply(c)
+		if ctx.Err() != nil {
+			return locks.TimedResult{}, ctx.Err()
+		}
+		return locks.TimedResult{Result: result}, nil
+	}
+	_, _ = node.do(t.Context(), lease.Command{Op: lease.OpAcquire, Kind: lease.KindLock, Name: "pay.ledger",
+		ExtraNames: []string{"web.shared"}, Lease: clientLeaseID, Owner: "first", TTL: time.Hour, HolderLimit: 1})
+	f.handler = httpapi.New(httpapi.Config{Node: node, AuditLogger: slog.New(slog.NewTextHandler(&f.audit, nil)),
+		Keys: newKeyring(t, `keys:
+  - {name: web, key: `+webAdminKey+`, verbs: [write, admin], prefixes: [web, pay.led]}
+  - {name: both, key: `+bothAdminKey+`, verbs: [write, admin], prefixes: [web, pay]}
+`)}).Handler()
+	return f
+}
+
+func (f *sharedGrantFixture) apply(c lease.Command) lease.Result {
+	f.index++
+	results, _ := f.state.Apply(f.index, 1, lease.Entry{Term: 1, Now: 1, WallMicros: wall, Commands: []lease.Command{c}})
+	return results[0]
+}
+
+func TestRelease_GrantSpansPrefixes_AuthorizesAndAuditsEveryLock(t *testing.T) {
+	const (
+		release  = "/v1/locks/web.shared?lease=" + clientLeaseID
+		forced   = `msg=force_released .*locks="\[pay.ledger web.shared\]"`
+		released = `msg=released .*locks="\[pay.ledger web.shared\]"`
+	)
+	for name, c := range map[string]struct {
+		alreadyRevoked bool
+		target, record string
+	}{
+		"force release":                 {false, forceReleaseWeb, forced},
+		"immediate":                     {false, forceReleaseWeb + "&immediate=true", forced},
+		"immediate after force release": {true, forceReleaseWeb + "&immediate=true", forced},
+		"release":                       {false, release, released},
+		"release after force release":   {true, release, released},
+		"release of the lease": {false, "/v1/leases/" + clientLeaseID,
+			`msg=released .*lock=pay.ledger .*\n.*msg=released .*lock=web.shared `},
+	} {
+		t.Run(name, func(t *testing.T) {
+			f := newSharedGrantFixture(t)
+			send := func(target, key string) *http.Response {
+				return doRequest(t, f.handler, withKey(formRequest("DELETE", target, ""), key))
+			}
+			if c.alreadyRevoked {
+				send(forceReleaseWeb, bothAdminKey)
+			}
+			before := f.state.LastChangeIndex(lease.KindLock, "pay.ledger")
+			wantRejection(t, send(c.target, webAdminKey), 403, "forbidden")
+			if f.state.LastChangeIndex(lease.KindLock, "pay.ledger") != before {
+				t.Error("a key without access has changed the lock")
+			}
+			if resp := send(c.target, bothAdminKey); resp.StatusCode != 200 {
+				t.Errorf("a key for both locks got status %d", resp.StatusCode)
+			}
+			if want := `msg=rejected key=web .*\n.*` + c.record; !regexp.MustCompile(want).MatchString(f.audit.String()) {
+				t.Errorf("no records match %s in:\n%s", want, &f.audit)
+			}
+		})
+	}
+}
+
+func TestForceRelease_CallerDisconnects_AuditsEveryLock(t *testing.T) {
+	f := newSharedGrantFixture(t)
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel()
+	request := withKey(formRequest("DELETE", forceReleaseWeb, ""), bothAdminKey)
+	f.handler.ServeHTTP(httptest.NewRecorder(), request.WithContext(ctx))
+	if !strings.Contains(f.audit.String(), "pay.ledger") {
+		t.Errorf("the other lock is missing from:\n%s", &f.audit)
+	}
+}

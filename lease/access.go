@@ -1,0 +1,50 @@
+package lease
+
+import (
+	"slices"
+	"strings"
+)
+
+// A sidecar checks that the caller's API key covers the names in a request. A release can also end claims that the
+// request does not name: the other locks of a multi-lock grant, or all claims of a lease. Only the state machine knows
+// these at the moment of the release, so it checks them itself, against [Command.APIKeyPrefixes].
+
+// PrefixDelimiters are the characters that may follow an API key's prefix in a name.
+const PrefixDelimiters = "./:"
+
+// PrefixCovers reports whether an API key's prefix gives access to a name. The name must equal the prefix, or continue
+// with one of [PrefixDelimiters].
+func PrefixCovers(prefix, name string) bool {
+	rest, ok := strings.CutPrefix(name, prefix)
+	return ok && (rest == "" || strings.IndexByte(PrefixDelimiters, rest[0]) >= 0)
+}
+
+// mayRelease reports whether the command's API key covers all of the claims.
+func (c *Command) mayRelease(claims []Claim) bool {
+	if len(c.APIKeyPrefixes) == 0 {
+		return true
+	}
+	for _, cl := range claims {
+		covers := func(prefix string) bool { return PrefixCovers(prefix, cl.Name) }
+		if !slices.ContainsFunc(c.APIKeyPrefixes, covers) {
+			return false
+		}
+	}
+	return true
+}
+
+// multiLockClaims returns the claims that end together with cl, including cl itself, sorted by name. It returns nil
+// if cl is not part of a multi-lock request.
+func (s *stateReader) multiLockClaims(cl *claim) (list []Claim) {
+	if !cl.multiLock {
+		return nil
+	}
+	siblings := s.siblingClaims
+	if cl.endReason != NotEnded {
+		siblings = s.revokedSiblingClaims
+	}
+	for _, sibling := range siblings(cl) {
+		list = append(list, Claim{Kind: sibling.kind, Name: sibling.name, State: sibling.state(), Token: sibling.token})
+	}
+	return list
+}
