@@ -4350,6 +4350,11 @@ components:
           $ref: '#/components/schemas/BackupRecord'
           description: The record to restore. In a form, pass it as JSON text. Without it, only the token counter is restored.
         overwrite: {type: boolean, description: Replace an existing value even if it may be newer.}
+        force:
+          type: boolean
+          description: >-
+            Raise the token counter even if `last_token`, read as Unix microseconds, is more than a day ahead of the
+            Raft leader's clock. Otherwise that fails with `invalid_token`.
     RestoreResponse:
       description: What a restore did with a record.
       type: object

@@ -33,6 +33,7 @@ type restoreCommand struct {
 	File      string
 	Prefix    string `flag:"prefix" placeholder:"TEXT" help:"Restore only names with this prefix."`
 	Overwrite bool   `flag:"overwrite" help:"Also replace values that may be newer than those in the backup."`
+	Force     bool   `flag:"force" help:"Accept a backup whose fencing tokens are more than a day ahead of the clock."`
 	adminFlags
 }
 
@@ -55,9 +56,8 @@ func (r *restoreCommand) Run(ctx context.Context, c *invocation) error {
 	if err != nil {
 		return fmt.Errorf("nothing was restored: %w", err)
 	}
-	// The token counter is restored on its own, because a backup may have no records.
-	if _, err := cl.Restore(ctx, backup.LastToken, nil, false); err != nil {
-		return incompleteRestoreError("the fencing token counter", err)
+	if err := r.restoreTokenCounter(ctx, cl, backup.LastToken); err != nil {
+		return err
 	}
 	values, rounds := map[string]int{}, map[string]int{} // counts by outcome
 	for batch := range slices.Chunk(records, restoreConcurrency) {
@@ -75,6 +75,21 @@ func (r *restoreCommand) Run(ctx context.Context, c *invocation) error {
 		values[api.RestoreKept]+values[api.RestoreInUse])
 	c.out.printLine("jobs: %d restored, %d unchanged", rounds[api.RestoreWritten], rounds[api.RestoreUnchanged])
 	c.out.printLine("new fencing tokens and versions are greater than %d", backup.LastToken)
+	return nil
+}
+
+// restoreTokenCounter restores the counter on its own, because a backup may have no records.
+func (r *restoreCommand) restoreTokenCounter(ctx context.Context, cl *admin.Admin, lastToken uint64) error {
+	_, err := cl.Restore(ctx, lastToken, nil, admin.RestoreOptions{Force: r.Force})
+	switch {
+	case errorCode(err) == api.CodeInvalidToken:
+		return fmt.Errorf("nothing was restored: the backup's last fencing token corresponds to %s, more than a day "+
+			"ahead of the cluster's clock, and tokens can never be lowered again. "+
+			"Check the clock and the file's origin, then pass --force",
+			time.UnixMicro(int64(lastToken)).UTC().Format(time.DateOnly))
+	case err != nil:
+		return incompleteRestoreError("the fencing token counter", err)
+	}
 	return nil
 }
 
@@ -111,7 +126,7 @@ func (r *restoreCommand) restoreBatch(ctx context.Context, cl *admin.Admin, last
 	var wg sync.WaitGroup
 	for i := range batch {
 		wg.Go(func() {
-			outcome, err := cl.Restore(ctx, lastToken, &batch[i], r.Overwrite)
+			outcome, err := cl.Restore(ctx, lastToken, &batch[i], admin.RestoreOptions{Overwrite: r.Overwrite})
 			if outcomes[i] = orZero(outcome); err != nil {
 				errs[i] = incompleteRestoreError(formatName(batch[i].Name), err)
 			}

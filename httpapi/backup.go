@@ -47,6 +47,7 @@ func restoreBackup(req *request) *problem {
 		return invalidParam(paramRecord, err.Error())
 	}
 	c.Restore.Overwrite = req.params.trueBooleans.has(paramOverwrite)
+	c.Restore.Force = req.params.trueBooleans.has(paramForce)
 	out, p := req.executeCommand(c)
 	if p != nil {
 		return p

@@ -40,3 +40,26 @@ func TestRestore_InvalidRecord_IsRejected(t *testing.T) {
 		wantRejection(t, doRequest(t, h, formRequest("POST", "/v1/restore", body)), 400, "invalid_request")
 	}
 }
+
+func TestRestore_TimeOutOfRange_IsRejected(t *testing.T) {
+	h := httpapi.New(httpapi.Config{Node: newFakeNode()}).AdminHandler()
+	records := []string{`{"name":"a","value":{"value_base64":"","version":1,"written_at":"TIME"}}`}
+	for _, field := range []string{"started_at", "ended_at", "next_run_at", "scheduled_at", "last_success_at", "failing_since"} {
+		records = append(records,
+			`{"name":"a","rounds":{"latest":{"name":"mon","owner":"a","attempt":1,"state":"failed","`+field+`":"TIME"}}}`)
+	}
+	for at, want := range map[string]int{
+		"2026-12-22T02:00:00Z":      200,
+		"9999-12-31T23:59:59-23:00": 400, // the year 10000 in UTC
+		"9990-01-01T00:00:00Z":      400, // a start delay can move the deadline beyond the year 9999
+		"0000-01-01T00:00:00+23:00": 400,
+	} {
+		for _, record := range records {
+			record = strings.Replace(record, "TIME", at, 1)
+			resp := doRequest(t, h, formRequest("POST", "/v1/restore", "last_token=9&record="+url.QueryEscape(record)))
+			if resp.StatusCode != want {
+				t.Errorf("%s: status %d, want %d", record, resp.StatusCode, want)
+			}
+		}
+	}
+}

@@ -198,6 +198,9 @@ func (p *problem) rejectionMessage() string {
 // rejectionDetailMessage explains r.Detail. It returns "" if the detail has no message of its own.
 func rejectionDetailMessage(r *lease.Result) string {
 	switch r.Detail {
+	case lease.DetailTokenAheadOfClock:
+		return "last_token is more than a day ahead of the Raft leader's clock, and the token counter can never be " +
+			"lowered again; check the clock and the backup's origin, then pass force=true"
 	case lease.DetailLeaseForOtherResource:
 		return "this lease belongs to another name; to hold several names, create a lease with POST /v1/leases"
 	case lease.DetailImplicitLeaseRequired:

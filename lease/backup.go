@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"time"
 )
 
 // A backup consists of the token counter and one record for each lock that has a persistent value or a finished round.
@@ -19,6 +20,15 @@ const (
 	// RestoreTokenMargin is how far a restore raises the token counter beyond that of the backup if both the cluster's
 	// counter and its wall clock are lower. It covers the tokens that the original cluster issued after the backup.
 	RestoreTokenMargin = Token(1) << 32
+
+	// MaxRestoreClockSkew is how far ahead of the wall clock a backup may move the token counter without
+	// [RestoreRequest.Force]. It allows for a clock that was set in the wrong time zone.
+	MaxRestoreClockSkew = 24 * time.Hour
+
+	// The times in a backup must be in this range of Unix microseconds. RFC 3339 can then represent them, even after a
+	// round's start delay has been added. The range is wide, so that a wrong clock does not invalidate a genuine backup.
+	minBackupMicros = -2_208_988_800_000_000  // the start of the year 1900
+	maxBackupMicros = 221_845_392_000_000_000 // the start of the year 9000
 )
 
 // BackupRecord is the data of one lock that outlives its grants.
@@ -40,6 +50,7 @@ type RestoreRequest struct {
 	LastToken Token        // token counter of the backup
 	Record    BackupRecord // data for the lock [Command.Name]; empty if the command only restores the token counter
 	Overwrite bool         // replace an existing value even if it may be newer
+	Force     bool         // accept a LastToken that is more than MaxRestoreClockSkew ahead of the clock
 }
 
 // RestoreOutcome reports what OpRestore did with the value or with the rounds of a record.
@@ -97,6 +108,11 @@ func (s *stateReader) ascendLocksWithValueOrRounds(from string, yield func(lock,
 // record does not fit within the cluster's limits, nothing changes.
 func (s *commandExecutor) restoreBackup(c *Command) Result {
 	req, result := c.Restore, Result{}
+	// The counter never decreases, so a forged token cannot be undone.
+	plausible := max(s.lastToken, ClockToken(s.wallMicros)+Token(MaxRestoreClockSkew.Microseconds()))
+	if req.LastToken > plausible && !req.Force {
+		return Result{Code: InvalidToken, InvalidParam: "last_token", Detail: DetailTokenAheadOfClock}
+	}
 	value, rounds := req.Record.Value, req.Record.Rounds
 	var write Command
 	if value != nil {
@@ -184,7 +200,14 @@ func (v *BackupValue) validate(lastToken Token) *ValidationError {
 	case v.Version == 0 || v.Version > ValueVersion(lastToken):
 		return invalidRecord("record has a value whose version is not between 1 and last_token")
 	}
-	return ValidateLockValue(v.Data)
+	return cmp.Or(ValidateLockValue(v.Data), validateBackupTimes(v.WrittenAtMicros))
+}
+
+func validateBackupTimes(unixMicros ...int64) *ValidationError {
+	if slices.Min(unixMicros) < minBackupMicros || slices.Max(unixMicros) >= maxBackupMicros {
+		return invalidRecord("record has a time outside the years 1900 to 8999")
+	}
+	return nil
 }
 
 func invalidRecord(detail string) *ValidationError {

@@ -155,5 +155,6 @@ func (b *BackupRounds) validate() *ValidationError {
 	return cmp.Or(roundNameRule.validate(r.Name, isControlFreeUTF8), ownerRule.validate(r.Owner, isControlFreeUTF8),
 		ownerRule.validate(cmp.Or(r.PreviousOwner, r.Owner), isControlFreeUTF8),
 		nodeNameRule.validate(r.ViaNode, isControlFreeUTF8), scheduleRule.validate(r.Schedule, isControlFreeUTF8),
-		jobRule.validate(r.Job, isControlFreeUTF8))
+		jobRule.validate(r.Job, isControlFreeUTF8),
+		validateBackupTimes(r.StartedAt, r.EndedAt, r.NextRunAtMicros, r.ScheduledAtMicros, r.LastSuccessAt, r.FailingSince))
 }

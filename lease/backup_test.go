@@ -90,7 +90,7 @@ func TestRestore_IntoOlderCluster_TokensFollowTheClock(t *testing.T) {
 func TestRestore_ClockFarAhead_IsIgnored(t *testing.T) {
 	r := newFixture(t)
 	r.wall = time.Date(2255, 1, 1, 0, 0, 0, 0, time.UTC).UnixMicro()
-	r.want(r.do(Command{Op: OpRestore, Restore: &RestoreRequest{LastToken: 1 << 40}}), OK)
+	r.want(r.do(Command{Op: OpRestore, Restore: &RestoreRequest{LastToken: 1 << 40, Force: true}}), OK)
 	if got, want := r.s.LastToken(), 1<<40+RestoreTokenMargin; got != want {
 		t.Errorf("got last token %d, want %d", got, want)
 	}
@@ -114,14 +114,30 @@ func TestRestore_ClockBehindBackup_RaisesTokensAndVersionsOnce(t *testing.T) {
 	}
 }
 
+func TestRestore_CounterFarAheadOfClock_NeedsForce(t *testing.T) {
+	r := newFixture(t)
+	restore := func(ahead time.Duration, force bool) Result {
+		token := Token(r.wall + ahead.Microseconds())
+		return r.do(Command{Op: OpRestore, Restore: &RestoreRequest{LastToken: token, Force: force}})
+	}
+	r.want(restore(MaxRestoreClockSkew+time.Second, false), InvalidToken)
+	if r.s.LastToken() != firstToken {
+		t.Errorf("a rejected restore raised the counter to %d", r.s.LastToken())
+	}
+	r.want(restore(MaxRestoreClockSkew, false), OK)
+	r.want(restore(2*MaxRestoreClockSkew, false), InvalidToken) // small steps do not add up
+	r.want(restore(2*MaxRestoreClockSkew, true), OK)
+	r.want(restore(2*MaxRestoreClockSkew, false), OK) // the counter is already there
+}
+
 func TestRestore_CounterNearEndOfTokenSpace_IsRejected(t *testing.T) {
 	r := newFixture(t)
-	r.want(r.do(Command{Op: OpRestore, Restore: &RestoreRequest{LastToken: MaxRestoredToken + 1}}), InvalidToken)
+	r.want(r.do(Command{Op: OpRestore, Restore: &RestoreRequest{LastToken: MaxRestoredToken + 1, Force: true}}), InvalidToken)
 	r.want(r.do(Command{Op: OpRestore}), InvalidRequest)
 	if r.s.LastToken() != firstToken {
 		t.Errorf("a rejected restore raised the counter to %d", r.s.LastToken())
 	}
-	r.want(r.do(Command{Op: OpRestore, Restore: &RestoreRequest{LastToken: MaxRestoredToken}}), OK)
+	r.want(r.do(Command{Op: OpRestore, Restore: &RestoreRequest{LastToken: MaxRestoredToken, Force: true}}), OK)
 	if left := maxToken - r.s.LastToken(); left < 1<<51 {
 		t.Errorf("only %d tokens are left", left)
 	}

@@ -4,7 +4,7 @@ func (c *codec) restoreRequest(r *RestoreRequest) {
 	codecUvarint(c, &r.LastToken)
 	c.backupRecord(&r.Record)
 	c.boolean(&r.Overwrite)
-	c.extensionFields()
+	c.extensionFlag(&r.Force)
 }
 
 func (c *codec) backupRecord(r *BackupRecord) {

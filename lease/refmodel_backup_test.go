@@ -1,12 +1,15 @@
 package lease
 
-import "slices"
+import (
+	"cmp"
+	"slices"
+)
 
 // restoreCommand returns a command that restores a random record. Its rounds started long before or long after all
 // rounds of the model.
 func (g *modelRunner) restoreCommand(lock string) Command {
 	req := &RestoreRequest{LastToken: pick(g, "last token", []Token{3, g.twin.token, g.twin.token + 1}),
-		Overwrite: g.oneIn("overwrite", 4)}
+		Overwrite: g.oneIn("overwrite", 4), Force: !g.oneIn("not forced", 4)}
 	if g.oneIn("has value", 2) {
 		req.Record.Value = &BackupValue{Data: pick(g, "data", []string{"", "1", "2"}),
 			Version: pick(g, "version in backup", []ValueVersion{1, 2, 3})}
@@ -17,7 +20,7 @@ func (g *modelRunner) restoreCommand(lock string) Command {
 		rounds := &BackupRounds{Latest: Round{State: pick(g, "state", states), Attempt: 1 + draw(g.t, "attempt", 2), Owner: "o",
 			RoundRequest: RoundRequest{Name: names[len(names)-1], Schedule: pick(g, "schedule", allSchedules),
 				Job: pick(g, "job", allJobs)},
-			StartedAt: pick(g, "started", []int64{-1 << 60, 1 << 60})}}
+			StartedAt: pick(g, "started", []int64{-1 << 50, 1 << 55})}}
 		for _, name := range names[:len(names)-1] {
 			rounds.Earlier = append(rounds.Earlier,
 				EarlierRound{hashRoundName(name), pick(g, "state", states), hashJob(pick(g, "job", allJobs))})
@@ -31,6 +34,9 @@ func (g *modelRunner) restoreCommand(lock string) Command {
 }
 
 func (w *refModel) restore(lock string, req *RestoreRequest) (out Result) {
+	if !req.Force && req.LastToken > w.token && int64(req.LastToken)-max(w.wallMicros, 0) > 24*3600e6 {
+		return Result{Code: InvalidToken}
+	}
 	w.token = max(w.token, Token(max(w.wallMicros, 0)))
 	if w.token < req.LastToken {
 		w.token = req.LastToken + 1<<32
@@ -67,7 +73,7 @@ func (w *refModel) restoreRounds(lock string, b *BackupRounds) {
 		restored = append(restored, modelRound{name: allRounds[i], how: e.State, job: allJobs[j]})
 	}
 	latest := modelRound{name: b.Latest.Name, how: b.Latest.State, schedule: b.Latest.Schedule, job: b.Latest.Job,
-		age: -int(b.Latest.StartedAt >> 60)}
+		age: -cmp.Compare(b.Latest.StartedAt, 0)}
 	restored = append(restored, slices.Repeat([]modelRound{latest}, b.Latest.Attempt)...)
 
 	own, backupIsNewer := w.rounds[lock], true

@@ -66,14 +66,24 @@ func (a *Admin) Backup(ctx context.Context, prefix string) (*Backup, error) {
 	}
 }
 
+// RestoreOptions are the options of [Admin.Restore].
+type RestoreOptions struct {
+	// Overwrite replaces an existing value even if it may be newer.
+	Overwrite bool
+	// Force raises the token counter even if that puts it more than a day ahead of the cluster's clock, which cannot be
+	// undone. Otherwise such a restore fails with [api.CodeInvalidToken].
+	Force bool
+}
+
 // Restore makes all future fencing tokens and versions greater than lastToken, which is [Backup.LastToken]. If record
-// is not nil, it then merges that record into the cluster. An existing value that may be newer is replaced only if
-// overwrite is true. Restore is idempotent, so it can be repeated after any error.
+// is not nil, it then merges that record into the cluster. Restore is idempotent, so it can be repeated after
+// any error.
 //
 // Like [Admin.ForceRelease], it requires administrator access. An API key also needs the verb write and the prefix "*".
 func (a *Admin) Restore(ctx context.Context, lastToken uint64, record *api.BackupRecord,
-	overwrite bool) (*api.RestoreResponse, error) {
-	p := buildParams("last_token", strconv.FormatUint(lastToken, 10), "overwrite", strconv.FormatBool(overwrite))
+	opts RestoreOptions) (*api.RestoreResponse, error) {
+	p := buildParams("last_token", strconv.FormatUint(lastToken, 10),
+		"overwrite", strconv.FormatBool(opts.Overwrite), "force", strconv.FormatBool(opts.Force))
 	if record != nil {
 		encoded, err := json.Marshal(record)
 		if err != nil {

@@ -61,7 +61,8 @@ func TestRestore_NewClusterWithClockBehind_KeepsValuesRoundsAndTokenOrder(t *tes
 	old, fresh := chaos.Start(t, 1).Nodes[0], chaos.Start(t, 1).Nodes[0]
 	file := filepath.Join(t.TempDir(), "nightly backup")
 	// The old cluster's tokens are a year ahead, as if its clock had been.
-	old.AdminRequest("POST", "/v1/restore", "last_token", fmt.Sprint(time.Now().AddDate(1, 0, 0).UnixMicro())).Want(t, 200)
+	old.AdminRequest("POST", "/v1/restore", "last_token", fmt.Sprint(time.Now().AddDate(1, 0, 0).UnixMicro()),
+		"force", "true").Want(t, 200)
 	for _, round := range []string{"mon", "tue"} {
 		runAgainst(t, old, []string{"run", "job", "--round", round, "--", "true"}, 0)
 	}
@@ -79,7 +80,8 @@ func TestRestore_NewClusterWithClockBehind_KeepsValuesRoundsAndTokenOrder(t *tes
 
 	fresh.Put("/v1/values/newer", "value", "new").Want(t, 200)
 	runAgainst(t, fresh, []string{"restore", file, "--data-dir", old.Dir}, 1, "belongs to a different cluster")
-	runAgainst(t, fresh, []string{"restore", file}, 0, "(2d1h ago)", "newer: kept", "values: 1 restored, 0 unchanged, 1 kept",
+	runAgainst(t, fresh, []string{"restore", file}, 1, "nothing was restored", "--force")
+	runAgainst(t, fresh, []string{"restore", file, "--force"}, 0, "(2d1h ago)", "newer: kept", "values: 1 restored, 0 unchanged, 1 kept",
 		"jobs: 1 restored")
 	fresh.Kill()
 	fresh.Start()
@@ -106,7 +108,7 @@ func TestRestore_InvalidThenInterrupted_CanBeRepeated(t *testing.T) {
 	file, lastToken := filepath.Join(t.TempDir(), "backup"), uint64(time.Now().AddDate(1, 0, 0).UnixMicro())
 	runAgainst(t, n, []string{"backup", file}, 0, "saved 0 values")
 	editBackup(t, file, func(b *admin.Backup) { b.LastToken = lastToken })
-	runAgainst(t, n, []string{"restore", file}, 0, "greater than "+strconv.FormatUint(lastToken, 10))
+	runAgainst(t, n, []string{"restore", file, "--force"}, 0, "greater than "+strconv.FormatUint(lastToken, 10))
 	if got := n.Post("/v1/locks/db").Want(t, 201).Body.Token; got <= lastToken {
 		t.Errorf("got token %d after restoring an empty backup with the last token %d", got, lastToken)
 	}
