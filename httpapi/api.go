@@ -124,9 +124,10 @@ func (a *API) AdminHandler() http.Handler {
 }
 
 // OpsHandler returns the handler for --ops-addr. It only serves /livez, /readyz, /health/leader and
-// /metrics, and does not check the Host header.
+// /metrics.
 func (a *API) OpsHandler() http.Handler {
-	return a.newRouter(func(r *route) bool { return r.hasFlag(servedOnOpsAddr) }, listenerPolicy{opsOnly: true})
+	return a.newRouter(func(r *route) bool { return r.hasFlag(servedOnOpsAddr) },
+		listenerPolicy{checkOrigin: a.originChecker.checkOpsHost, opsOnly: true})
 }
 
 // EventRelayHandler returns the handler that serves event streams to proxy nodes. Use it with raftnode's EventListener.

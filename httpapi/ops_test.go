@@ -116,7 +116,7 @@ func TestOpsListener_ServesOnlyProbesForAnyHost(t *testing.T) {
 	})
 	api := httpapi.New(httpapi.Config{Node: newFakeNode(), MetricsHandler: metrics})
 	for target, want := range map[string]int{
-		"/livez": 200, "/readyz": 200, "/metrics": 200, "/": 404, "/openapi.yaml": 404, "/v1/cluster": 404, "/v1/locks/a": 404, "/v1/locks": 404,
+		"/livez": 200, "/readyz": 200, "/metrics": 403, "/": 404, "/openapi.yaml": 404, "/v1/cluster": 404, "/v1/locks/a": 404, "/v1/locks": 404,
 	} {
 		r := httptest.NewRequest("GET", target, nil)
 		r.Host = "10-1-2-3.pods.example"
@@ -132,7 +132,7 @@ func TestOpsListener_ServesOnlyProbesForAnyHost(t *testing.T) {
 	for _, call := range []string{"POST /v1/locks/a", "DELETE /v1/locks/a", "PUT /livez", "POST /metrics"} {
 		method, target, _ := strings.Cut(call, " ")
 		w := httptest.NewRecorder()
-		api.OpsHandler().ServeHTTP(w, httptest.NewRequest(method, target, nil))
+		api.OpsHandler().ServeHTTP(w, httptest.NewRequest(method, "http://localhost"+target, nil))
 		if w.Code != 404 && w.Code != 405 {
 			t.Errorf("%s: %d", call, w.Code)
 		}
@@ -151,5 +151,27 @@ func TestNotFound_OnAPIAddress_DoesNotPointAtIt(t *testing.T) {
 	p := decodeProblem(t, doRequest(t, h, formRequest("GET", "/v1/lock/a", "")))
 	if p.Code != "not_found" || strings.Contains(p.Detail, "--api-addr") || !strings.Contains(p.Detail, "GET /") {
 		t.Errorf("got %s: %q, want not_found with a pointer to GET /", p.Code, p.Detail)
+	}
+}
+
+func TestOpsListener_Metrics_RejectDNSRebinding(t *testing.T) {
+	h := httpapi.New(httpapi.Config{Node: newFakeNode(), AllowHosts: []string{"pod-1"},
+		MetricsHandler: http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})}).OpsHandler()
+	for target, want := range map[string]int{
+		"10.0.0.1:5627/metrics":  200,
+		"localhost/metrics":      200,
+		"pod-1:5627/metrics":     200,
+		"evil.example/metrics":   403,
+		"evil.example/%6detrics": 403,
+		"evil.example//metrics":  404,
+		"evil.example/metrics/":  404,
+	} {
+		for _, method := range []string{"GET", "OPTIONS"} {
+			w := httptest.NewRecorder()
+			h.ServeHTTP(w, httptest.NewRequest(method, "http://"+target, nil))
+			if w.Code != want {
+				t.Errorf("%s %s: status %d, want %d", method, target, w.Code, want)
+			}
+		}
 	}
 }

@@ -35,6 +35,15 @@ func (g originChecker) checkHostAndOrigin(r *http.Request) *problem {
 	return checkSameOrigin(r)
 }
 
+// checkOpsHost is the check for --ops-addr. It protects the metrics, which list the names of locks and jobs. The health
+// checks are exempt, because load balancers send them with the application's host name or without a Host header.
+func (g originChecker) checkOpsHost(r *http.Request) *problem {
+	if r.URL.Path != "/metrics" {
+		return nil
+	}
+	return g.checkHostAndOrigin(r)
+}
+
 func checkSameOrigin(r *http.Request) *problem {
 	if isCrossOrigin(r) {
 		return &problem{code: api.CodeCrossOrigin}

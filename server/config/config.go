@@ -28,7 +28,7 @@ type Serve struct {
 	APIAuthFile       string   `flag:"api-auth-file" placeholder:"FILE" secure:"" help:"File of API keys and their permissions. Reloaded on change."`
 	APIInsecureNoTLS  bool     `flag:"api-insecure-no-tls" help:"Allow plain HTTP on non-loopback addresses. This exposes API keys and lease IDs to the network."`
 	APIInsecureNoAuth bool     `flag:"api-insecure-no-auth" help:"Serve the API on non-loopback addresses without keys. Anyone who can reach it can acquire and release any lock."`
-	AllowHost         []string `flag:"allow-host" placeholder:"NAME" help:"Additional host name allowed in API URLs; repeatable. localhost and IP addresses are always allowed."`
+	AllowHost         []string `flag:"allow-host" placeholder:"NAME" help:"Additional host name allowed in API and metrics URLs; repeatable. localhost and IP addresses are always allowed."`
 	OpsAddr           string   `flag:"ops-addr" placeholder:"HOST:PORT" help:"Address for probes and metrics: read-only, without authentication. Default: off."`
 
 	DisableConsulAPI bool `flag:"disable-consul-api" help:"Disable the Consul-compatible API for locks and small values."`
