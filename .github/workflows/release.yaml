@@ -9,13 +9,12 @@ on:
 permissions: {}
 
 jobs:
-  release:
+  # The build runs code from dependencies, so it may neither sign nor publish.
+  build:
     runs-on: ubuntu-24.04
     timeout-minutes: 60
     permissions:
-      contents: write # create the release
-      id-token: write # sign the attestation
-      attestations: write # store the attestation
+      contents: read
     steps:
       - uses: actions/checkout@v5
         with:
@@ -28,9 +27,45 @@ jobs:
           cache: false # a release must not depend on files that another run has written
       - run: VERSION="$GITHUB_REF_NAME" COMMIT="$(git rev-parse HEAD)" bash tools/release.sh
       - run: sudo bash tools/try.sh
+      - uses: actions/upload-artifact@v4
+        with:
+          name: dist
+          path: dist/
+          if-no-files-found: error
+
+  # Only this job can sign. It does not check out the repository, and runs nothing that the build has produced.
+  sign:
+    needs: build
+    runs-on: ubuntu-24.04
+    timeout-minutes: 10
+    permissions:
+      id-token: write # sign the attestation
+      attestations: write # store the attestation
+    steps:
+      - uses: actions/download-artifact@v5
+        with:
+          name: dist
+          path: dist
+      - run: sha256sum --check --strict SHA256SUMS
+        working-directory: dist
       - uses: actions/attest-build-provenance@v3
         with:
           subject-checksums: dist/SHA256SUMS
+
+  draft:
+    needs: sign
+    runs-on: ubuntu-24.04
+    timeout-minutes: 10
+    permissions:
+      contents: write # create the release
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - uses: actions/download-artifact@v5
+        with:
+          name: dist
+          path: dist
       - run: bash tools/draft-release.sh "$GITHUB_REF_NAME"
         env:
           GH_TOKEN: ${{ github.token }}
