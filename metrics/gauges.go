@@ -75,7 +75,9 @@ type Gauges struct {
 	Certificates   map[string]Certificate // by use: "peer", "ca" or "api"
 	Holds          HoldCounts             // holds open on this node
 	Resources      []Resource             // resources selected for their own series
-	Rounds         []Round                // every overdue job, and up to MaxOnTimeJobs others
+	Rounds         []Round                // up to MaxOverdueJobs overdue jobs, and MaxOnTimeJobs others
+	// OmittedOverdueJobs counts the overdue jobs that are not in Rounds, by API key prefix.
+	OmittedOverdueJobs map[string]int
 }
 
 // Certificate holds the times at which a certificate expires and should be renewed, in Unix seconds.
@@ -170,6 +172,11 @@ func (gc gaugeCollector) Collect(ch chan<- prometheus.Metric) {
 			"Open hold streams, by state: waiting, holding, or jeopardy (not renewed for half of the TTL).")
 	}
 	emitRounds(emit, g.Rounds)
+	for prefix, count := range g.OmittedOverdueJobs {
+		emit("round_overdue_omitted_jobs", float64(count), prometheus.Labels{"prefix": prefix},
+			"Overdue jobs that have no round series because there are too many, by the longest API key prefix that "+
+				"covers them."+helpSuffixMax)
+	}
 	for _, n := range g.Resources {
 		labels := prometheus.Labels{"kind": n.Kind, "name": n.Name}
 		emit("resource_holders", float64(n.Holders), labels,
@@ -188,7 +195,7 @@ func emitRounds(emit func(name string, v float64, labels prometheus.Labels, help
 		emit("round_duration_seconds", r.DurationSeconds, lock, "Duration of a job's last or running round, in seconds."+helpSuffixMax)
 		emit("round_overdue_seconds", r.OverdueSeconds, lock,
 			"Seconds since a job's first failure after its last success, or since it missed a round. Otherwise 0. "+
-				"Every overdue job has the round series, and up to 1,000 other jobs do."+helpSuffixMax)
+				"Up to 1,000 overdue jobs and 1,000 other jobs have the round series."+helpSuffixMax)
 		emit("round_last_success_timestamp_seconds", r.LastSuccessAt, lock,
 			"Unix time when a round of a job last succeeded. 0 if none has."+helpSuffixMax)
 		if r.NextStartDeadline != 0 {

@@ -41,9 +41,11 @@ type Metrics struct {
 // this many resources for their own series.
 const MaxLabeledResources = 100
 
-// MaxOnTimeJobs bounds the number of jobs that have the round series although they are not overdue. Overdue jobs always
-// have them, and are bounded only by the cluster's limit on locks with rounds.
-const MaxOnTimeJobs = 1000
+// These limits bound the number of jobs that have the round series, because clients choose the names of jobs.
+const (
+	MaxOverdueJobs = 1000 // further ones are counted in [Gauges.OmittedOverdueJobs]
+	MaxOnTimeJobs  = 1000
+)
 
 // New creates the metrics and registers them with reg, along with the Go runtime and process collectors. The versions
 // map provides the labels of sidelock_build_info. The names argument lists the locks and elections that get their own

@@ -30,6 +30,8 @@ var sampleGauges = Gauges{
 	DataDirBytes: 4096, FilesystemFreeBytes: 8192, FilesystemSizeBytes: 16384,
 	Resources: []Resource{{Kind: "lock", Name: "nightly", Holders: 1, Waiters: 3}},
 	Rounds:    []Round{{LockName: "nightly", ViaNode: "n1", StartedAt: 1.7e9, DurationSeconds: 720, NextStartDeadline: 1.8e9, LastSuccessAt: 1.6e9, OverdueSeconds: 60}},
+
+	OmittedOverdueJobs: map[string]int{"web": 2},
 }
 
 func setGauges(m *Metrics, g Gauges) { m.SetGaugeSource(func() Gauges { return g }) }

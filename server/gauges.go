@@ -7,6 +7,7 @@ import (
 
 	"github.com/sidelock/sidelock/httpapi"
 	"github.com/sidelock/sidelock/httpapi/admission"
+	"github.com/sidelock/sidelock/httpapi/keys"
 	"github.com/sidelock/sidelock/internal/alarm"
 	"github.com/sidelock/sidelock/internal/peer/mtls"
 	"github.com/sidelock/sidelock/internal/store"
@@ -25,6 +26,7 @@ type gaugeSource struct {
 	maxConns        int // limit on client connections
 	cfg             config.Serve
 	certExpiries    func() []mtls.CertExpiry
+	keyring         *keys.Keyring // nil without API keys
 }
 
 func (g gaugeSource) read() metrics.Gauges {
@@ -66,7 +68,6 @@ func (g gaugeSource) read() metrics.Gauges {
 		Waiters:                     counts.Waiters,
 		StateBytes:                  counts.StateBytes,
 		Resources:                   g.resourceGauges(),
-		Rounds:                      g.lockRoundGauges(time.Now()),
 		MaxLeases:                   limits.MaxLeases,
 		MaxStateBytes:               limits.MaxStateBytes,
 		LockValues:                  counts.LockValues,
@@ -79,6 +80,7 @@ func (g gaugeSource) read() metrics.Gauges {
 		FilesystemSizeBytes:         metrics.UnknownValue,
 		AuditRecordsDropped:         metrics.UnknownValue,
 	}
+	out.Rounds, out.OmittedOverdueJobs = selectRoundGauges(g.lockRoundGauges(time.Now()), g.keyring.Prefixes())
 	if age := g.node.ReplicaStaleness(); age >= 0 {
 		out.ReplicaStaleness = age.Seconds()
 	}

@@ -92,7 +92,7 @@ func Serve(ctx context.Context, cfg config.Serve, log *slog.Logger) error {
 		ConnectionLimit: budget.ClientConns, DisableConsul: cfg.DisableConsulAPI, EnablePprof: cfg.EnablePprof})
 	clients := admission.NewConnLimiter(budget.ClientConns, log)
 	clients.Alarms = cfg.Alarms
-	recorder.SetGaugeSource(gaugeSource{node, api, clients, budget.ClientConns, cfg, expiries}.read)
+	recorder.SetGaugeSource(gaugeSource{node, api, clients, budget.ClientConns, cfg, expiries, keys}.read)
 	f := httpFrontend{cfg: cfg, log: log, api: api, keys: keys, cert: cert, stopNode: stop}
 	url, err := f.listenAndServe(node.ProxyEventListener(), clients, budget.OpsConns)
 	if err == nil {

@@ -113,6 +113,15 @@ groups:
           description: "This job has been failing, or has missed a round. `sidelock jobs` shows its last result and its last success."
           runbook_url: https://github.com/sidelock/sidelock/blob/main/docs/operations/troubleshooting.md#sidelockroundoverdue
 
+      - alert: SidelockTooManyOverdueJobs
+        expr: max by (job, prefix) (sidelock_round_overdue_omitted_jobs) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.job }}: {{ $value }} more jobs with the prefix {{ $labels.prefix }} are overdue"
+          description: "Too many jobs are overdue for each to have an alert. `sidelock jobs` lists them all."
+          runbook_url: https://github.com/sidelock/sidelock/blob/main/docs/operations/troubleshooting.md#sidelocktoomanyoverduejobs
+
       - alert: SidelockSlowFsync
         expr: histogram_quantile(0.99, sum by (job, instance, le) (rate(sidelock_fsync_duration_seconds_bucket[5m]))) > 0.1
         for: 5m
