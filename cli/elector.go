@@ -111,7 +111,7 @@ func (e *electorCommand) validate(c *invocation) error {
 		}
 		e.ID = host
 	}
-	if len(e.ID) > lease.MaxOwnerLen || e.ID != replaceUnprintable(e.ID) {
+	if e.ID != "" && lease.ValidateOwner(e.ID) != nil {
 		return c.flagError("id", "must be at most %d bytes of printable characters", lease.MaxOwnerLen)
 	}
 	return nil

@@ -255,7 +255,7 @@ func errorText(err error) string {
 		short.Detail = ""
 		err = &short
 	}
-	return programPrefixPattern.ReplaceAllString(err.Error(), "$1")
+	return escapeUnprintable(programPrefixPattern.ReplaceAllString(err.Error(), "$1"))
 }
 
 // programPrefixPattern matches "sidelock: " at the start of an error message, or of a message nested in it.

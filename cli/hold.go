@@ -45,7 +45,7 @@ func killSafetyMargin(ttl time.Duration) time.Duration { return max(50*time.Mill
 
 // validate returns an error if a flag is out of range, and fills in the defaults that depend on other flags.
 func (f *holdFlags) validate(c *invocation) error {
-	if len(f.Owner) > lease.MaxOwnerLen || f.Owner != replaceUnprintable(f.Owner) {
+	if f.Owner != "" && lease.ValidateOwner(f.Owner) != nil {
 		return c.flagError("owner", "must be at most %d bytes of printable characters", lease.MaxOwnerLen)
 	}
 	if err := validateRange(c, "ttl", f.TTL, lease.MinTTL, lease.MaxTTL); err != nil {

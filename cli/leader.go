@@ -40,7 +40,7 @@ func (l *electionLeaderCommand) Run(ctx context.Context, c *invocation) error {
 		return &exitError{code: ExitNoLeader, message: fmt.Sprintf("election %s has no leader", formatName(l.Name))}
 	}
 	if !l.wantsJSON() {
-		c.out.write(replaceUnprintable(leader.Owner) + "\t" + replaceUnprintable(leader.Value) + "\n")
+		c.writeData(leader.Owner + "\t" + leader.Value + "\n")
 	}
 	return nil
 }

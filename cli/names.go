@@ -11,8 +11,8 @@ import (
 // formatName formats the name of a lock or an election for a terminal. It quotes a name that has spaces, commas,
 // quotes or invisible characters, so that the reader can tell where the name ends and how it differs from similar ones.
 func formatName(name string) string {
-	if strings.ContainsFunc(name, func(r rune) bool { return r == ' ' || r == ',' || r == '"' || !strconv.IsPrint(r) }) {
-		return strconv.Quote(name)
+	if strings.ContainsFunc(name, func(r rune) bool { return r == ' ' || r == ',' || r == '"' || isUnprintable(r) }) {
+		return escapeUnprintable(strconv.Quote(name))
 	}
 	return name
 }
@@ -27,9 +27,16 @@ func formatNames(names []string) string {
 }
 
 // quoteForShell puts text in single quotes. Backslashes go outside the quotes, because fish, unlike other shells,
-// treats them as escapes inside.
+// treats them as escapes inside. Unprintable characters are produced by printf, so that the reader can see them.
 func quoteForShell(text string) string {
-	return "'" + strings.NewReplacer(`'`, `'\''`, `\`, `'\\'`).Replace(text) + "'"
+	quoted := "'" + strings.NewReplacer(`'`, `'\''`, `\`, `'\\'`).Replace(text) + "'"
+	return escapeWith(quoted, func(char string) string {
+		octal := ""
+		for _, b := range []byte(char) {
+			octal += fmt.Sprintf(`\%03o`, b)
+		}
+		return `'"$(printf '` + octal + `')"'`
+	})
 }
 
 var shellSafePattern = regexp.MustCompile(`^[\w/.:@+,-]+$`)

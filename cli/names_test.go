@@ -15,6 +15,8 @@ func TestFormatName_AmbiguousOrInvisible_IsQuoted(t *testing.T) {
 	for name, want := range map[string]string{
 		`App\Jobs/zürich:42`: `App\Jobs/zürich:42`, "a ": `"a "`, "a,b": `"a,b"`, `"a"`: `"\"a\""`,
 		"a\u200bb": `"a\u200bb"`, "a\u00a0b": `"a\u00a0b"`, "\x1b[2J": `"\x1b[2J"`,
+		"a\u034f": `"a\u034f"`, "a\u3164": `"a\u3164"`, "a\ufe0f": `"a\ufe0f"`, "a\u2800": `"a\u2800"`,
+		"a\U000e0100": `"a\U000e0100"`,
 	} {
 		if got := formatName(name); got != want {
 			t.Errorf("formatName(%q) = %s, want %s", name, got, want)
@@ -24,7 +26,7 @@ func TestFormatName_AmbiguousOrInvisible_IsQuoted(t *testing.T) {
 
 func TestNameAsArgument_InShell_YieldsName(t *testing.T) {
 	script, want := `last() { [ "$1" != -- ] || shift; printf '%s\n' "$#:$1"; }`, ""
-	for _, name := range apitest.UnusualNames {
+	for _, name := range append([]string{"a\u200b1\u3164"}, apitest.UnusualNames...) {
 		script, want = script+"; last "+nameAsArgument(name), want+"1:"+name+"\n"
 	}
 	if got, err := exec.CommandContext(t.Context(), "sh", "-c", script).CombinedOutput(); err != nil || string(got) != want {

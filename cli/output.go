@@ -13,7 +13,6 @@ import (
 	"strings"
 	"text/tabwriter"
 	"time"
-	"unicode"
 )
 
 // outputFlag is the --output flag of the commands that can print JSON.
@@ -48,12 +47,14 @@ func (p *printer) write(s string) {
 
 // printJSON prints one document, indented.
 func (p *printer) printJSON(document any) {
-	encoder := json.NewEncoder(p.w)
+	var text strings.Builder
+	encoder := json.NewEncoder(&text)
 	encoder.SetIndent("", "  ")
 	encoder.SetEscapeHTML(false)
 	if p.firstWriteErr == nil {
 		p.firstWriteErr = encoder.Encode(document)
 	}
+	p.write(escapeJSON(text.String()))
 }
 
 func (p *printer) printLine(format string, args ...any) { p.write(fmt.Sprintf(format, args...) + "\n") }
@@ -76,15 +77,12 @@ func (p *printer) printTable(rows [][]string) {
 	p.write(text.String())
 }
 
-// replaceUnprintable replaces unprintable characters so that owners, reasons and metadata cannot inject terminal control
-// sequences.
-func replaceUnprintable(text string) string {
-	return strings.Map(func(r rune) rune {
-		if unicode.IsPrint(r) {
-			return r
-		}
-		return '\uFFFD'
-	}, text)
+// writeData writes data that a script may need byte for byte. It is escaped only on a terminal.
+func (c *invocation) writeData(data string) {
+	if c.host.isTerminal(c.stdout) {
+		data = escapeUnprintable(data)
+	}
+	c.out.write(data)
 }
 
 // confirm prompts the user at the terminal and returns nil if the reply is one of accept.

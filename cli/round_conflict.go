@@ -90,12 +90,12 @@ func (r *runCommand) hasOtherJob(latest *api.Round) bool {
 // describeRoundConflict explains why the cluster rejected this invocation's round as a conflict. latest is the lock's
 // running or most recent round, and is empty if it could not be read.
 func (r *runCommand) describeRoundConflict(latest *api.Round, clock func(time.Time) string) string {
-	where, stored := printableOwnerHost(latest.Owner), quoteForShell(replaceUnprintable(latest.Schedule))
+	where, stored := printableOwnerHost(latest.Owner), quoteForShell(latest.Schedule)
 	switch {
 	case r.hasOtherJob(latest) && (r.round.schedule == "" || !r.hasOtherSchedule(latest)):
 		return fmt.Sprintf("was not run: %s started that round with another command or --job (%s, but this start has "+
 			"%s). Give each job its own lock. If both are the same job, add --job %[2]s to this start, or give every "+
-			"machine the same --job", where, quoteForShell(replaceUnprintable(latest.Job)), quoteForShell(r.Job))
+			"machine the same --job", where, quoteForShell(latest.Job), quoteForShell(r.Job))
 	case r.Rerun && r.round.schedule == "":
 		return "was not run: the lock has had no such round of this job; `sidelock jobs` shows its last one"
 	case r.hasOtherSchedule(latest):

@@ -56,7 +56,7 @@ type getValueCommand struct {
 	outputFlag
 }
 
-// Run prints the raw value, or nothing if there is none.
+// Run prints the value, or nothing if there is none. Only a terminal gets it escaped.
 func (g *getValueCommand) Run(ctx context.Context, c *invocation) error {
 	m := newProgressReporter(c, nil)
 	defer m.out.flush()
@@ -71,7 +71,7 @@ func (g *getValueCommand) Run(ctx context.Context, c *invocation) error {
 	case g.wantsJSON():
 		c.out.printJSON(v)
 	case v != nil:
-		c.out.write(string(v.Data()))
+		c.writeData(string(v.Data()))
 		if c.host.isTerminal(c.stdout) {
 			c.out.write("\n")
 		}

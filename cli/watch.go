@@ -38,7 +38,7 @@ func (w *watchCommand) Run(ctx context.Context, c *invocation) error {
 		m.recordSuccess()
 		switch {
 		case w.wantsJSON():
-			c.out.write(string(e.Raw) + "\n")
+			c.out.write(escapeJSON(string(e.Raw)) + "\n")
 		case e.Event == "state":
 			printStateEvent(c.out, e)
 		default:
