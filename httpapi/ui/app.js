@@ -7,7 +7,7 @@ import { createCollection } from './collection.js';
 import { detailPoller, showDetail } from './detail.js';
 import { byID, setText, setVisible } from './dom.js';
 import { createFeed } from './feed.js';
-import { capitalize, describeProblem, diffCluster } from './format.js';
+import { capitalize, describeProblem, diffCluster, escapeInvisible } from './format.js';
 import { initKeyPrompt, needsKey, promptForKey } from './keyprompt.js';
 import { renderList } from './lists.js';
 import { renderCurrentTab, renderTab, summarizeList } from './navigation.js';
@@ -102,7 +102,7 @@ function renderHeader() {
 
 function renderTitle() {
   document.title = [route.detail?.name ?? route.prefix, capitalize(route.view), cluster?.node.name, 'sidelock']
-    .filter(Boolean).join(' · ');
+    .filter(Boolean).map(escapeInvisible).join(' · ');
 }
 
 // Navigation and focus.

@@ -7,8 +7,8 @@ import {
   byID, countUp, el, keyedList, numberDuplicates, ownerElement, setBadge, setName, setStaticText, setText, setVisible,
 } from './dom.js';
 import {
-  countHolders, countWaiters, formatNumber, formatPreciseDuration, formatTime, holdersOf, isFailure, isTerminalEvent,
-  parseOwnerProcess, pluralize, resourcePath, waitersOf,
+  countHolders, countWaiters, formatNumber, formatPreciseDuration, formatTime, holdersOf, invisibleCharacter,
+  isFailure, isTerminalEvent, parseOwnerProcess, pluralize, resourcePath, waitersOf,
 } from './format.js';
 import { describeJob, explainJobStatus, setJobBadge } from './jobs.js';
 import { createPoller } from './poller.js';
@@ -39,8 +39,15 @@ export function showDetail(resource) {
   detailPoller.request();
 }
 
-/** Quotes a word for the shell if necessary. Backslashes go outside the quotes, because fish interprets them inside. */
-const shellQuote = (word) => (/^[\w/.:@+,-]+$/.test(word) ? word : `'${word.replace(/['\\]/g, "'\\$&'")}'`);
+/**
+ * Quotes a word for the shell if necessary. Backslashes go outside the quotes, because fish interprets them inside.
+ * Invisible characters are produced by printf, so that the command works exactly as it is displayed.
+ */
+function shellQuote(word) {
+  if (/^[\w/.:@+,-]+$/.test(word)) return word;
+  const octal = (char) => [...new TextEncoder().encode(char)].map((byte) => `\\${byte.toString(8)}`).join('');
+  return `'${word.replace(/['\\]/g, "'\\$&'").replace(invisibleCharacter, (c) => `'"$(printf '${octal(c)}')"'`)}'`;
+}
 
 /** Returns the command that force-releases a grant. The page itself is read-only. */
 function forceReleaseCommand({ kind, name }, token, extraFlag) {

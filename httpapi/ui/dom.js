@@ -1,8 +1,14 @@
 // DOM helpers. API data is untrusted, so it is only ever inserted as text; nothing here can turn it into markup.
 
-import { formatDuration, splitAtSeparators } from './format.js';
+import { escapeInvisible, formatCodePoint, formatDuration, invisibleCharacter, splitAtSeparators } from './format.js';
 
 export const byID = (id) => document.getElementById(id);
+
+const codePointElement = (char) => el('span', { class: 'code-point' }, formatCodePoint(char));
+
+/** Splits a text into child nodes that show its invisible characters, so that different texts do not look alike. */
+const markInvisible = (text) =>
+  text.split(invisibleCharacter).map((part, i) => (i % 2 ? codePointElement(part) : part)).filter(Boolean);
 
 /**
  * Creates an element. Attributes that are null or false are omitted. Children are nodes or strings.
@@ -14,21 +20,30 @@ export function el(tag, attributes = {}, ...children) {
   for (const [name, value] of Object.entries(attributes)) {
     if (value !== null && value !== false) node.setAttribute(name, value === true ? '' : value);
   }
-  node.append(...children.filter((c) => c !== null && c !== undefined));
+  node.append(...children.flatMap((c) => (typeof c === 'string' ? markInvisible(c) : c ?? [])));
   return node;
 }
 
 /** Sets the text only if it changed, which preserves the selection and avoids repeated screen reader announcements. */
 export function setText(node, value) {
-  if (node.textContent !== value) node.textContent = value;
+  const text = String(value ?? '');
+  if (node.textContent !== escapeInvisible(text)) node.replaceChildren(...markInvisible(text));
 }
 
-/** Splits a name into child nodes so that it wraps after separators rather than inside words. */
-export const withBreakPoints = (name) => splitAtSeparators(name).flatMap((part, i) => (i ? [el('wbr'), part] : [part]));
+/**
+ * Splits a name into child nodes so that it wraps after separators rather than inside words. A space at either end is
+ * invisible, so it is marked too.
+ */
+export function withBreakPoints(name) {
+  const [, leading, inner, trailing] = /^( ?)(.*?)( ?)$/s.exec(name);
+  const parts = splitAtSeparators(inner).flatMap((part, i) => [i > 0 && el('wbr'), ...markInvisible(part)]);
+  return [leading && codePointElement(leading), ...parts, trailing && codePointElement(trailing)].filter(Boolean);
+}
 
 /** Sets a name only if it changed. */
 export function setName(node, name) {
-  if (node.textContent !== name) node.replaceChildren(...withBreakPoints(name));
+  const shown = escapeInvisible(name).replace(/^ | $/g, formatCodePoint);
+  if (node.textContent !== shown) node.replaceChildren(...withBreakPoints(name));
 }
 
 /** Returns an element that shows the owner of a grant or of a waiting request. */

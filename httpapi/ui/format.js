@@ -133,3 +133,11 @@ export function diffCluster(previous, current) {
 
 /** Splits a name after each separator, where a line may wrap. */
 export const splitAtSeparators = (name) => name.split(/(?<=[._:@/,=-])(?=[^._:@/,=-])/);
+
+/** Matches a character that is drawn as nothing, or that could be mistaken for a space. */
+export const invisibleCharacter = /(?![ \n\t])([\p{C}\p{Z}\p{Default_Ignorable_Code_Point}\u2800])/gu;
+
+export const formatCodePoint = (char) => `<U+${char.codePointAt(0).toString(16).toUpperCase().padStart(4, '0')}>`;
+
+/** Replaces invisible characters with their code points. */
+export const escapeInvisible = (text) => text.replace(invisibleCharacter, formatCodePoint);

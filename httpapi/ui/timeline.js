@@ -3,8 +3,8 @@
 import { serverNow } from './api.js';
 import { el, keyedList, setText, setVisible, withBreakPoints } from './dom.js';
 import {
-  countHolders, countWaiters, formatDuration, formatPreciseDuration, formatTime, holdersOf, isTerminalEvent,
-  pluralize, waitersOf,
+  countHolders, countWaiters, escapeInvisible, formatDuration, formatPreciseDuration, formatTime, holdersOf,
+  isTerminalEvent, pluralize, waitersOf,
 } from './format.js';
 import { resourceLink } from './route.js';
 
@@ -138,7 +138,8 @@ export function createChart({ showNames }) {
       [wait.style.left, wait.style.width] = [percent(since), percent(g.from ? start - since : 0)];
       [link.style.left, link.style.width] = [percent(g.from ? start : since),
         percent(g.from ? end - start : 1 - since)];
-      if (link.title !== describeGrant(g)) link.title = describeGrant(g);
+      const title = escapeInvisible(describeGrant(g));
+      if (link.title !== title) link.title = title;
     }];
   };
 

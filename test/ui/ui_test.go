@@ -180,7 +180,7 @@ func TestPage_UntrustedText_IsEscaped(t *testing.T) {
 func TestPage_UnusualNames_OpenAndReleaseThatLock(t *testing.T) {
 	t.Parallel()
 	n := chaos.Start(t, 1).Nodes[0]
-	names := []string{"a/history", "-it's  $(false) \\ a+b%2F?#", xssPayload}
+	names := []string{"a/history", "-it's  $(false) \\ a+b%2F?#", xssPayload, "pay\u200b1"}
 	for _, name := range names {
 		n.Post("/v1/locks/"+url.PathEscape(name), "owner", "web-0", "ttl", "1h").Want(t, 201)
 	}
@@ -189,7 +189,7 @@ func TestPage_UnusualNames_OpenAndReleaseThatLock(t *testing.T) {
 		link := fmt.Sprintf("[...document.querySelectorAll('th a[data-open=lock]')].find(a => a.dataset.name === %q)", name)
 		p.awaitCondition(link + " !== undefined")
 		mustEvaluate[any](p, link+".click()")
-		p.awaitText("#detail-title", name)
+		p.awaitText("#detail-title", strings.ReplaceAll(name, "\u200b", "<U+200B>"))
 		p.awaitCondition("document.querySelectorAll('#detail .force').length === 1")
 		mustEvaluate[any](p, "document.querySelector('.force summary').click()")
 		line := mustEvaluate[string](p, "document.querySelectorAll('#detail .force code')[1].innerText")
@@ -202,6 +202,26 @@ func TestPage_UnusualNames_OpenAndReleaseThatLock(t *testing.T) {
 	}
 	if mustEvaluate[bool](p, "'hostile' in window") {
 		t.Error("a name was executed as a script")
+	}
+}
+
+func TestPage_InvisibleCharacters_AreMarked(t *testing.T) {
+	t.Parallel()
+	n := chaos.Start(t, 1).Nodes[0]
+	p := openPage(t, n)
+	const invisible = "\u200b\u034f\u3164\ufe0f\u00a0\u2800\U000e0100"
+	for _, r := range invisible + " " {
+		n.Post("/v1/locks/"+url.PathEscape("pay"+string(r)), "owner", "web\u3164", "ttl", "1h",
+			"metadata.k\u034f", "v\ufe0f", "round", "mon\u3164").Want(t, 201)
+		p.awaitText("#lock-rows", fmt.Sprintf("pay<%U>", r), "web<U+3164>")
+	}
+	for _, view := range []string{"locks", "jobs", "timeline"} {
+		p.visit("?view=" + view + "&lock=" + url.QueryEscape("pay\u200b"))
+		p.awaitText("#detail", "pay<U+200B>", "v<U+FE0F>")
+		p.awaitText("body", "pay<U+034F>")
+		if shown := mustEvaluate[string](p, "document.title + document.body.textContent"); strings.ContainsAny(shown, invisible) {
+			t.Errorf("the view %s has unmarked characters: %+q", view, shown)
+		}
 	}
 }
 
