@@ -103,6 +103,7 @@ func (ec *ElectionCache) invalidateIf(now time.Duration, match func(candidate, e
 // removeLocked removes a leadership, if present, and adds a tombstone so that delayed responses cannot restore it.
 // The caller must hold ec.mu.
 func (ec *ElectionCache) removeLocked(c candidate, t leadershipTombstone, now time.Duration) {
+	ec.removeExpired(now) // a node without a local leader never calls recordLeadership
 	delete(ec.leaderships, c)
 	old := ec.tombstones[c]
 	ec.tombstones[c] = leadershipTombstone{

@@ -182,3 +182,23 @@ func TestWatchLeadership_ClusterLost_BacksOff(t *testing.T) {
 		}
 	})
 }
+
+func TestElectionCache_NoLocalLeader_TombstonesExpire(t *testing.T) {
+	for name, end := range map[string]func(*ElectionCache, lease.ID, time.Duration){
+		"leadership on another node": func(cache *ElectionCache, id lease.ID, now time.Duration) {
+			cache.OnApply([]lease.Event{{Type: lease.EventReleased, Kind: lease.KindElection, Name: "e", Lease: id}}, now)
+		},
+		"lease revocation": func(cache *ElectionCache, id lease.ID, now time.Duration) {
+			cache.beginResign(&lease.Command{Op: lease.OpRevokeLease, Lease: id}, func() time.Duration { return now })()
+		},
+	} {
+		cache := NewElectionCache()
+		for now := time.Second; now < time.Hour; now += time.Second {
+			end(cache, lease.ID(now.String()), now)
+		}
+		kept := time.Duration(len(cache.tombstones)) * time.Second
+		if kept < maxResponseDelay || kept > maxResponseDelay+cacheSweepInterval {
+			t.Errorf("%s: the cache has the tombstones of %v, want about %v", name, kept, maxResponseDelay)
+		}
+	}
+}
