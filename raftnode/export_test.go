@@ -50,6 +50,9 @@ type SimSidecar struct {
 // APIPort is the port of each sidecar's API.
 const APIPort = ":5625"
 
+// AdminHost is the Host header with which a request reaches the handler of the admin socket.
+const AdminHost = "admin"
+
 // serveAPI serves the HTTP API of the host's node on the simulated network.
 func (h *testHost) serveAPI(n *Node) (stop func()) {
 	l, err := h.cluster.net.Host(h.name).Listen(APIPort)

@@ -23,7 +23,8 @@ func serveHTTPAPI(n *raftnode.Node, clock raftnode.Clock, l net.Listener) (stop 
 	process := &processListener{Listener: l}
 	ordinary, admin := api.Handler(), api.AdminHandler()
 	server := httpapi.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if strings.HasSuffix(r.URL.Path, "/transfer") { // the simulated network has no admin socket
+		// The simulated network has no admin socket.
+		if r.Host == raftnode.AdminHost || strings.HasSuffix(r.URL.Path, "/transfer") {
 			admin.ServeHTTP(w, r)
 		} else {
 			ordinary.ServeHTTP(w, r)
