@@ -39,11 +39,13 @@ func (s *stateReader) multiLockClaims(cl *claim) (list []Claim) {
 	if !cl.multiLock {
 		return nil
 	}
-	siblings := s.siblingClaims
-	if cl.endReason != NotEnded {
-		siblings = s.revokedSiblingClaims
+	var siblings []claim
+	if cl.endReason == NotEnded {
+		siblings = s.siblingClaims(cl)
+	} else {
+		siblings = s.revokedSiblingClaims(cl)
 	}
-	for _, sibling := range siblings(cl) {
+	for _, sibling := range siblings {
 		list = append(list, Claim{Kind: sibling.kind, Name: sibling.name, State: sibling.state(), Token: sibling.token})
 	}
 	return list
