@@ -110,6 +110,7 @@ linters:
             - github.com/sidelock/sidelock/api$
             - github.com/sidelock/sidelock/httpapi/
             - github.com/sidelock/sidelock/internal/alarm$
+            - github.com/sidelock/sidelock/internal/budget$
             - github.com/sidelock/sidelock/internal/reload$
             - github.com/sidelock/sidelock/internal/socketid$
             - github.com/sidelock/sidelock/lease$
@@ -124,8 +125,8 @@ linters:
           files: ["${config-path}/httpapi/admission/*.go"]
           allow:
             - $gostd
-            - github.com/sidelock/sidelock/httpapi/keys$
             - github.com/sidelock/sidelock/internal/alarm$
+            - github.com/sidelock/sidelock/internal/budget$
         httpapi/consul:
           files: ["${config-path}/httpapi/consul/*.go"]
           allow:
@@ -160,6 +161,7 @@ linters:
           files: ["${config-path}/raftnode/events/*.go", "${config-path}/raftnode/locks/*.go"]
           allow:
             - $gostd
+            - github.com/sidelock/sidelock/internal/budget$
             - github.com/sidelock/sidelock/lease$
             - github.com/sidelock/sidelock/raftnode/internal/replica$
         raftnode/internal/membership:
@@ -185,6 +187,7 @@ linters:
           allow:
             - $gostd
             - github.com/sidelock/sidelock/internal/alarm$
+            - github.com/sidelock/sidelock/internal/budget$
             - github.com/sidelock/sidelock/internal/peer$
             - github.com/sidelock/sidelock/internal/store$
             - github.com/sidelock/sidelock/lease$
@@ -223,6 +226,7 @@ linters:
           files: ["${config-path}/raftnode/internal/replica/*.go"]
           allow:
             - $gostd
+            - github.com/sidelock/sidelock/internal/budget$
             - github.com/sidelock/sidelock/internal/peer$
             - github.com/sidelock/sidelock/internal/store$
             - github.com/sidelock/sidelock/lease$

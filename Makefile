@@ -54,7 +54,7 @@ e2e-rest:
 # The race detector slows tests down several times. In raftnode and wal, it runs only the randomized tests that
 # exercise the whole package.
 race: ## run the concurrent packages under the race detector
-	$(RACE_TEST) ./cli ./httpapi ./server ./internal/reload
+	$(RACE_TEST) ./cli ./httpapi ./server ./internal/budget ./internal/reload
 	$(RACE_TEST) -tags=e2e,nomsgpack ./client ./raftnode/internal/...
 	$(RACE_TEST) -tags=e2e,nomsgpack -run 'TestNemesis|TestSimulation$$|TestLog_ConcurrentUse' ./raftnode ./internal/store/wal
 
