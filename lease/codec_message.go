@@ -143,6 +143,7 @@ func (c *codec) query(q *Query) {
 	c.boolean(&q.WithLockValues)
 	c.boolean(&q.WithTaggedHolders)
 	c.boolean(&q.ForBackup)
+	codecUvarint(c, &q.MaxBytes)
 	c.extensionFields()
 }
 
@@ -159,6 +160,7 @@ func (c *codec) queryResult(r *QueryResult) {
 	codecUvarint(c, &r.ClaimCount)
 	codecUvarint(c, &r.LockValuesChangeIndex)
 	codecUvarint(c, &r.LastToken)
+	c.boolean(&r.TooLarge)
 	c.extensionFields()
 }
 

@@ -30,7 +30,7 @@ func (s *stateReader) queryList(q Query, result *QueryResult) {
 			return key < q.Prefix
 		case q.OnlyInUse && !res.inUse():
 			return true
-		case len(result.Resources) == q.PageSize || size > MaxPageBytes:
+		case len(result.Resources) == q.PageSize || size > MaxPageBytes || q.MaxBytes > 0 && size > q.MaxBytes:
 			result.NextPageCursor = result.Resources[len(result.Resources)-1].Name
 			return false
 		}

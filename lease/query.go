@@ -18,6 +18,9 @@ const (
 	MaxReturnedClaimBytes = 256 << 10 // approximate
 )
 
+// itemOverheadBytes is the approximate size of a resource, claim or event in a query result, without its strings.
+const itemOverheadBytes = 64
+
 // claimResult returns the state of a lease and its claim as a result for the caller.
 func (s *stateReader) claimResult(r *leaseRecord, cl *claim) Result {
 	result := Result{State: cl.state(), Lease: r.id, Owner: cl.owner, Token: cl.token, HolderLimit: cl.holderLimit,
@@ -166,6 +169,9 @@ func (s *stateReader) Query(q Query) QueryResult {
 	default:
 		out.Code = InvalidRequest
 	}
+	if q.MaxBytes > 0 && out.Size() > q.MaxBytes {
+		return out.withoutData()
+	}
 	return out
 }
 
@@ -184,8 +190,12 @@ func (s *stateReader) queryResource(q Query, out *QueryResult) {
 	}
 	k := resourceKey{q.Kind, q.Name}
 	res := s.resource(k)
-	info := s.resourceInfo(k, &res, MaxReturnedClaims, q.WithLockValues)
-	info.Queue = s.describeClaims(s.waiters.forResource(k), MaxReturnedClaims)
+	limit := MaxReturnedClaims
+	if q.MaxBytes > 0 {
+		limit = min(limit, q.MaxBytes/itemOverheadBytes+1) // enough to find that the result is too large
+	}
+	info := s.resourceInfo(k, &res, limit, q.WithLockValues)
+	info.Queue = s.describeClaims(s.waiters.forResource(k), limit)
 	out.Resource = &info
 	if q.Token == 0 {
 		return
@@ -223,7 +233,7 @@ func (s *stateReader) resourceInfo(k resourceKey, res *resource, limit int, with
 
 // Size returns the approximate size of the resource in a query result, in bytes.
 func (in *ResourceInfo) Size() int {
-	n := 64 + len(in.Name)
+	n := itemOverheadBytes + len(in.Name)
 	for i := range in.Holders {
 		n += in.Holders[i].size()
 	}
@@ -231,7 +241,7 @@ func (in *ResourceInfo) Size() int {
 		n += in.Queue[i].size()
 	}
 	if r := in.Round; r != nil {
-		n += 64 + len(r.Name) + len(r.Job) + len(r.Schedule) + len(r.Owner) + len(r.PreviousOwner) + len(r.ViaNode)
+		n += itemOverheadBytes + len(r.Name) + len(r.Job) + len(r.Schedule) + len(r.Owner) + len(r.PreviousOwner) + len(r.ViaNode)
 	}
 	if in.LockValue != nil {
 		n += len(in.LockValue.Data)
@@ -243,7 +253,7 @@ func (in *ResourceInfo) Size() int {
 }
 
 func (h *Holder) size() int {
-	return 64 + len(h.Owner) + len(h.ViaNode) + len(h.ClaimValue) + metadataBytes(h.Metadata)
+	return itemOverheadBytes + len(h.Owner) + len(h.ViaNode) + len(h.ClaimValue) + metadataBytes(h.Metadata)
 }
 
 // describeClaims describes the given claims in order, stopping after limit claims or about MaxReturnedClaimBytes.

@@ -36,6 +36,8 @@ type Query struct {
 	WithTaggedHolders bool
 	// ForBackup makes a QueryList return the locks that have data to back up, with only their Kind, Name and Backup set.
 	ForBackup bool
+	// MaxBytes limits the [QueryResult.Size] of the result; see [QueryResult.TooLarge]. 0 means no limit.
+	MaxBytes int
 }
 
 // QueryResult is the result of a Query as of log index Index.
@@ -53,6 +55,45 @@ type QueryResult struct {
 	ClaimCount            int     // QueryClaimsViaNode: number of holding or waiting claims
 	LockValuesChangeIndex uint64  // QueryList: log index of the last change to any lock with a value
 	LastToken             Token   // QueryList with ForBackup: the token counter
+
+	// TooLarge reports that the data was left out because of [Query.MaxBytes]. Only Index, Now and LastChangeIndex
+	// are meaningful then.
+	TooLarge bool
+}
+
+// SmallResultBytes is the size of the largest query result for which a node does not reserve memory.
+const SmallResultBytes = 8 << 10
+
+// Size returns the approximate size of the result's data, in bytes.
+func (r *QueryResult) Size() (n int) {
+	if r.Resource != nil {
+		n += r.Resource.Size()
+	}
+	for i := range r.Resources {
+		n += r.Resources[i].Size()
+	}
+	if r.Lease != nil {
+		n += metadataBytes(r.Lease.Metadata)
+		for i := range r.Lease.Claims {
+			n += itemOverheadBytes + len(r.Lease.Claims[i].Name)
+		}
+	}
+	for _, events := range [...][]Event{r.History, r.AbnormalEvents} {
+		for i := range events {
+			e := &events[i]
+			n += itemOverheadBytes + len(e.Name) + len(e.Owner) + len(e.ViaNode) + len(e.ClaimValue) + len(e.Message)
+		}
+	}
+	return n
+}
+
+// withoutData returns the result to send instead of r if r is too large.
+func (r *QueryResult) withoutData() QueryResult {
+	out := QueryResult{TooLarge: true, Index: r.Index, Now: r.Now, LockValuesChangeIndex: r.LockValuesChangeIndex}
+	if r.Resource != nil {
+		out.Resource = &ResourceInfo{Index: r.Resource.Index}
+	}
+	return out
 }
 
 // LastChangeIndex returns the log index of the last change to the data in the result. It returns false if that data

@@ -48,3 +48,25 @@ func TestSession_LargeResults_AreBounded(t *testing.T) {
 		t.Errorf("%d results take %d bytes", live.results.Len(), live.resultBytes)
 	}
 }
+
+func TestQuery_MaxBytes_ReturnsWholeResultOrOnlyItsIndex(t *testing.T) {
+	r := newFixture(t)
+	for i := range 10 {
+		r.wantHeld(r.do(acquire("slots", fmt.Sprint("h", i), limit(16))))
+		r.wantHeld(r.do(acquire(fmt.Sprint("l", i), fmt.Sprint("o", i))))
+	}
+	for _, queryType := range []QueryType{QueryResource, QueryHistory, QueryList} {
+		q := Query{Type: queryType, Kind: KindLock, Name: "slots", PageSize: MaxListLimit}
+		whole := r.s.Query(q)
+		wantIndex, _ := whole.LastChangeIndex()
+		for q.MaxBytes = 1; q.MaxBytes < whole.Size(); q.MaxBytes++ {
+			got := r.s.Query(q)
+			if index, _ := got.LastChangeIndex(); !got.TooLarge || got.Size() > itemOverheadBytes || index != wantIndex {
+				t.Fatalf("%+v returned %+v", q, got)
+			}
+		}
+		if got := r.s.Query(q); got.TooLarge || got.Size() != whole.Size() {
+			t.Errorf("%+v returned %+v", q, got)
+		}
+	}
+}

@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sidelock/sidelock/internal/budget"
 	"github.com/sidelock/sidelock/lease"
 	"github.com/sidelock/sidelock/raftnode/internal/replica"
 )
@@ -42,6 +43,29 @@ func TestBackpressure_QueueFull_RejectsAsOverloaded(t *testing.T) {
 		l.clock.thaw()
 		if err := <-back; err != nil {
 			t.Errorf("a renewal under load: %v", err)
+		}
+	})
+}
+
+func TestBackpressure_ForwardedCommands_AreChargedToTheirCaller(t *testing.T) {
+	runCluster(t, 3, func(tc *testCluster) {
+		l, f := tc.leader(), tc.follower()
+		tc.mustAcquire(f, lockCommand("m", "other", time.Hour, 1))
+		term := l.runningNode().replica.ActiveLeaderTerm()
+		l.clock.freeze() // stall the batcher
+		defer l.clock.thaw()
+		tc.sleep(500 * time.Millisecond)
+		for full := false; !full; {
+			p := &replica.Proposal{Caller: "greedy"}
+			p.TryTakeOwnership() // it is not a valid command
+			full = term.Push(p, replica.QueueOptions{}) != nil
+		}
+		for _, caller := range []budget.Caller{"greedy", "modest"} {
+			ctx := budget.WithCaller(timeoutCtx(200*time.Millisecond), caller)
+			_, err := f.runningNode().Do(ctx, lease.Command{Op: lease.OpStoreLockValue, Name: "v"})
+			if (errorCode(err) == CodeOverloaded) != (caller == "greedy") {
+				t.Errorf("%s: %v", caller, err)
+			}
 		}
 	})
 }

@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/sidelock/sidelock/internal/budget"
 	"github.com/sidelock/sidelock/lease"
 	"github.com/sidelock/sidelock/raftnode/internal/replica"
 )
@@ -115,6 +116,7 @@ func (p *asyncProposal) send() bool {
 	p.timeoutTimer = time.AfterFunc(asyncSubmitTimeout, func() {
 		p.onResult(lease.Result{}, p.proposal.Abandon(context.DeadlineExceeded))
 	})
+	p.proposal.Caller = budget.CallerFrom(p.ctx)
 	if s.cfg.State.Propose(id.clusterID, &p.proposal, replica.QueueOptionsFor(&p.submission.command)) != nil {
 		p.timeoutTimer.Stop()
 		s.dedupSession.completeCommand(id)

@@ -25,6 +25,9 @@ type ReadInfo struct {
 	SentAt    time.Duration // Linearizable only: when the query was sent, in boot time
 }
 
+// QueryFunc is the signature of [Service.Query].
+type QueryFunc func(context.Context, lease.Query, Consistency) (lease.QueryResult, ReadInfo, error)
+
 // Query reads from the replicated state. Errors are of type *replica.Error.
 //
 // If c is Linearizable, the query goes to the Raft leader, which confirms its leadership with a quorum before it
@@ -44,7 +47,8 @@ func (s *Service) Query(ctx context.Context, q lease.Query, c Consistency) (leas
 		if err == nil {
 			return a, ReadInfo{Index: a.Index, SentAt: sentAt}, nil
 		}
-		if ctx.Err() != nil || errors.Is(err, replica.ErrQueueFull) {
+		// Renewing a Consul session and resuming a hold both read a lease, so overload must not fail that query.
+		if ctx.Err() != nil || errors.Is(err, replica.ErrQueueFull) && q.Type != lease.QueryLease {
 			return lease.QueryResult{}, ReadInfo{}, t.toCallerError(err)
 		}
 		t.lastErr = err

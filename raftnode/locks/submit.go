@@ -7,6 +7,7 @@ import (
 	"math/rand/v2"
 	"time"
 
+	"github.com/sidelock/sidelock/internal/budget"
 	"github.com/sidelock/sidelock/lease"
 	"github.com/sidelock/sidelock/raftnode/internal/replica"
 )
@@ -132,7 +133,7 @@ func (r *retrier) proposeOnce(ctx context.Context, cluster string, c *lease.Comm
 		r.firstAttempt = nil
 		return first.result, first.err
 	}
-	p := replica.Proposal{Command: encodeCommand(c)}
+	p := replica.Proposal{Command: encodeCommand(c), Caller: budget.CallerFrom(ctx)}
 	return p.SubmitAndWait(ctx, func(p *replica.Proposal) error {
 		return r.service.cfg.State.Propose(cluster, p, replica.QueueOptionsFor(c))
 	})
@@ -186,7 +187,7 @@ func (r *retrier) toCallerError(err error) error {
 		return replica.NewDrainingError(err)
 	case errors.Is(err, replica.ErrQueueFull):
 		return &replica.Error{Code: replica.CodeOverloaded,
-			Detail: "too many requests are waiting to be written to the Raft log; retry shortly", Err: err}
+			Detail: "too many requests are waiting for the Raft leader; retry shortly", Err: err}
 	case errors.Is(r.lastErr, replica.ErrNoQuorum):
 		return &replica.Error{Code: replica.CodeNoQuorum,
 			Detail: "the Raft leader cannot reach a quorum of voters; see GET /v1/cluster", Err: r.lastErr}

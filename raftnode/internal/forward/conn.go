@@ -8,6 +8,7 @@ import (
 	"net"
 	"sync"
 
+	"github.com/sidelock/sidelock/internal/budget"
 	"github.com/sidelock/sidelock/internal/peer"
 	"github.com/sidelock/sidelock/lease"
 	"github.com/sidelock/sidelock/raftnode/internal/replica"
@@ -144,7 +145,7 @@ func (c *Conn) Propose(p *replica.Proposal) error {
 		c.client.cfg.OnRelayed()
 	}
 	p.TryTakeOwnership()
-	_, err := c.send(frameCommand, p.Command, func(payload []byte, err error) {
+	_, err := c.send(frameCommand, prependCaller(p.Caller, p.Command), func(payload []byte, err error) {
 		var res lease.Result
 		if err == nil {
 			err = lease.DecodeMessage(payload, &res)
@@ -156,7 +157,7 @@ func (c *Conn) Propose(p *replica.Proposal) error {
 
 // Query sends a query to the leader and returns the result. Errors from the round trip wrap replica.ErrNotApplied.
 func (c *Conn) Query(ctx context.Context, q lease.Query) (a lease.QueryResult, err error) {
-	payload, err := c.roundTrip(ctx, frameQuery, lease.AppendMessage(nil, &q))
+	payload, err := c.roundTrip(ctx, frameQuery, prependCaller(budget.CallerFrom(ctx), lease.AppendMessage(nil, &q)))
 	if err != nil {
 		return a, fmt.Errorf("%w: %w", replica.ErrNotApplied, err)
 	}

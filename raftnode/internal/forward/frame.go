@@ -8,9 +8,11 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"slices"
 	"sync"
 	"time"
 
+	"github.com/sidelock/sidelock/internal/budget"
 	"github.com/sidelock/sidelock/raftnode/internal/replica"
 )
 
@@ -29,13 +31,14 @@ const (
 	// The buffers are small because the leader allocates them for every connected node.
 	readBufferSize      = 16 << 10
 	maxReusedBufferSize = 32 << 10 // larger write buffers are not reused
+	resultBytesPerWrite = 16 << 10
 )
 
 // Frame kinds. The numbers are shared by all releases and must never change. A node rejects an unknown request kind
 // with errUnknownRequest, and treats an unknown response kind as an unknown outcome.
 const (
-	frameCommand            byte = 1 // a lease.Command; the response is a lease.Result
-	frameQuery              byte = 2 // a lease.Query; the response is a linearizable lease.QueryResult
+	frameCommand            byte = 1 // a caller and a lease.Command; the response is a lease.Result
+	frameQuery              byte = 2 // a caller and a lease.Query; the response is a linearizable lease.QueryResult
 	frameWatch              byte = 3 // a replica.Watch as JSON; the response is sent when it is outdated
 	frameUnwatch            byte = 4 // cancels the watch with this request ID; has no response
 	framePing               byte = 5 // a ping as JSON; the response is a pong
@@ -51,6 +54,21 @@ const (
 	frameNoQuorum       byte = 133 // not applied: no quorum responded
 	frameTooLarge       byte = 134 // the response exceeds maxFrameSize; a command was still applied
 )
+
+// prependCaller returns the payload of a command or query: the length of the caller in one byte, the caller, and the
+// encoded message.
+func prependCaller(c budget.Caller, message []byte) []byte {
+	return slices.Concat([]byte{byte(len(c))}, []byte(c), message)
+}
+
+// cutCaller is the inverse of [prependCaller]. For a truncated payload it returns no message, which fails to decode.
+func cutCaller(payload []byte) (c budget.Caller, message []byte) {
+	if len(payload) == 0 || len(payload) <= int(payload[0]) {
+		return budget.Local, nil
+	}
+	end := 1 + int(payload[0])
+	return budget.Caller(payload[1:end]), payload[end:]
+}
 
 // RequestRejectedError is the error for a request that the leader rejected, and that therefore had no effect. It wraps
 // [replica.ErrNotApplied]. It is a string so that it can be sent to another node and still be compared with a
@@ -99,14 +117,30 @@ func errorFromFrame(kind byte, payload []byte) error {
 // errSlowReader means that a peer does not read fast enough.
 var errSlowReader = errors.New("closed the forwarding connection because the peer reads too slowly")
 
-// frameWriter writes frames from a single goroutine, coalescing all queued frames into one write.
+// frameWriter writes frames from a single goroutine, coalescing queued frames into one write.
+//
+// Query results have the lowest priority, so that they cannot delay renewals, releases and pings by more than one write.
+// All other frames keep their order.
 type frameWriter struct {
 	conn       net.Conn
 	mu         sync.Mutex
 	buf        []byte
+	results    []resultQueue // in the order in which their callers get a turn
 	err        error
 	dataQueued replica.Notifier
 	closed     chan struct{} // closed by closeWithError
+}
+
+// resultQueue holds the unsent query results of one caller, oldest first. It is never empty.
+type resultQueue struct {
+	caller budget.Caller
+	frames []resultFrame
+}
+
+type resultFrame struct {
+	id       uint64
+	payload  []byte
+	dequeued func()
 }
 
 func newFrameWriter(c net.Conn) *frameWriter {
@@ -132,6 +166,42 @@ func (w *frameWriter) send(id uint64, kind byte, payload []byte) error {
 	return nil
 }
 
+// sendResult queues the result of a query without blocking. f.dequeued is called when the result is about to be written,
+// or when the connection has failed. The caller must limit the memory of the results until then.
+func (w *frameWriter) sendResult(c budget.Caller, f resultFrame) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.err != nil {
+		f.dequeued()
+		return
+	}
+	i := slices.IndexFunc(w.results, func(q resultQueue) bool { return q.caller == c })
+	if i < 0 {
+		i = len(w.results)
+		w.results = append(w.results, resultQueue{caller: c})
+	}
+	w.results[i].frames = append(w.results[i].frames, f)
+	w.dataQueued.Notify()
+}
+
+// appendResultsLocked appends about resultBytesPerWrite of query results to b, taking one from each caller in turn.
+func (w *frameWriter) appendResultsLocked(b []byte) []byte {
+	for end := len(b) + resultBytesPerWrite; len(b) < end && len(w.results) > 0; {
+		q := w.results[0]
+		w.results = slices.Delete(w.results, 0, 1)
+		b = appendFrame(b, q.frames[0].id, frameOK, q.frames[0].payload)
+		q.frames[0].dequeued()
+		q.frames[0] = resultFrame{} // frees the payload
+		if q.frames = q.frames[1:]; len(q.frames) > 0 {
+			w.results = append(w.results, q)
+		}
+	}
+	if len(w.results) > 0 {
+		w.dataQueued.Notify()
+	}
+	return b
+}
+
 func appendFrame(b []byte, id uint64, kind byte, payload []byte) []byte {
 	b = binary.BigEndian.AppendUint32(b, uint32(frameHeaderSize-4+len(payload)))
 	b = binary.BigEndian.AppendUint64(b, id)
@@ -150,6 +220,12 @@ func (w *frameWriter) closeWithErrorLocked(err error) {
 		w.err = err
 		close(w.closed)
 		w.conn.Close()
+		for _, q := range w.results {
+			for _, f := range q.frames {
+				f.dequeued()
+			}
+		}
+		w.results = nil
 	}
 }
 
@@ -162,7 +238,7 @@ func (w *frameWriter) run() {
 		case <-w.dataQueued:
 		}
 		w.mu.Lock()
-		out := w.buf
+		out := w.appendResultsLocked(w.buf)
 		w.buf = reuse[:0]
 		w.mu.Unlock()
 		if _, err := w.conn.Write(out); err != nil {

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"testing/synctest"
 
+	"github.com/sidelock/sidelock/internal/budget"
 	"github.com/sidelock/sidelock/raftnode/internal/replica"
 )
 
@@ -156,4 +157,30 @@ func TestFrameWriter_OversizedResponse_KeepsConnectionOpen(t *testing.T) {
 			t.Fatalf("frame %d: call %d, kind %d, %d bytes, %v", i, id, kind, len(payload), err)
 		}
 	}
+}
+
+func TestFrameWriter_QueuedResults_AreOvertakenByCommandsAndOtherCallers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		local, remote := net.Pipe()
+		w := newFrameWriter(local)
+		go w.run()
+		callers := []budget.Caller{"a", "a", "a", "a", "a", "b"}
+		dequeued := make(chan struct{}, len(callers))
+		for id, caller := range callers {
+			w.sendResult(caller, resultFrame{uint64(id), make([]byte, 100<<10), func() { dequeued <- struct{}{} }})
+			synctest.Wait()
+		}
+		w.send(10, frameOK, nil)
+		w.send(11, frameOK, nil)
+		in := bufio.NewReader(remote)
+		for _, want := range []uint64{0, 10, 11, 1, 5} {
+			if id, _, _, err := readFrame(in); err != nil || id != want {
+				t.Errorf("got frame %d, want %d: %v", id, want, err)
+			}
+		}
+		w.closeWithError(io.EOF)
+		if len(dequeued) != len(callers) {
+			t.Errorf("%d of %d results were freed", len(dequeued), len(callers))
+		}
+	})
 }

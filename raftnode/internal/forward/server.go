@@ -2,6 +2,7 @@ package forward
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -10,6 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/sidelock/sidelock/internal/budget"
 	"github.com/sidelock/sidelock/internal/peer"
 	"github.com/sidelock/sidelock/lease"
 	"github.com/sidelock/sidelock/raftnode/internal/peers"
@@ -23,6 +25,10 @@ const (
 
 	maxAsyncRequestsPerConn = 1 << 15                // limit on the slow requests in progress on one connection
 	leaderReadyTimeout      = 100 * time.Millisecond // how long a request waits for a new leader to become ready
+
+	// These limits apply to all connections together.
+	maxForwardedQueries = 8192
+	resultBudgetBytes   = 32 << 20
 )
 
 // Server handles requests forwarded by other nodes while this node is the leader. All exported fields are required.
@@ -34,6 +40,10 @@ type Server struct {
 	RemoveMember func(ctx context.Context, id string) error
 
 	cache pongCache
+
+	initBudgets  sync.Once
+	querySlots   *budget.Budget // forwarded queries, until their results are written
+	resultMemory *budget.Budget // those results that are not small
 }
 
 // serverConn is the leader's side of one forwarding connection.
@@ -51,6 +61,10 @@ type serverConn struct {
 // Serve handles the requests on one connection until the connection fails. Canceling ctx cancels the requests in
 // progress.
 func (s *Server) Serve(ctx context.Context, conn net.Conn, h peer.Hello) {
+	s.initBudgets.Do(func() {
+		s.querySlots = budget.NewSlots("forwarded_queries", maxForwardedQueries)
+		s.resultMemory = budget.New("forwarded_results", resultBudgetBytes)
+	})
 	ctx, cancel := context.WithCancel(ctx)
 	s.Peers.RecordConnOpened(h)
 	defer s.Peers.RecordConnClosed(h)
@@ -79,7 +93,7 @@ func (c *serverConn) dispatch(id uint64, kind byte, payload []byte) {
 	case frameCommand:
 		c.handleCommand(id, payload)
 	case frameQuery:
-		c.serveAsync(id, func() ([]byte, error) { return c.handleQuery(payload) })
+		c.handleQuery(id, payload)
 	case frameWatch:
 		c.handleWatch(id, payload)
 	case frameUnwatch:
@@ -136,12 +150,13 @@ func (c *serverConn) serveAsync(id uint64, serve func() ([]byte, error)) {
 // It rejects a command that it cannot decode, because such an entry would stop every node that tried to apply
 // it. It also rejects an OpConfigure command without a session, which only the leader itself may propose.
 func (c *serverConn) handleCommand(id uint64, payload []byte) {
+	caller, payload := cutCaller(payload)
 	var cmd lease.Command
 	if lease.DecodeMessage(payload, &cmd) != nil || cmd.Op == lease.OpConfigure && cmd.Session == 0 {
 		c.respond(id, nil, errUnknownRequest)
 		return
 	}
-	p := &replica.Proposal{Command: payload, OnResult: func(res lease.Result, err error) {
+	p := &replica.Proposal{Command: payload, Caller: caller, OnResult: func(res lease.Result, err error) {
 		c.respond(id, lease.AppendMessage(nil, &res), err)
 	}}
 	push := func(l *replica.LeaderTerm) {
@@ -178,17 +193,60 @@ func (c *serverConn) awaitLeaderTerm() *replica.LeaderTerm {
 	}
 }
 
-func (c *serverConn) handleQuery(payload []byte) ([]byte, error) {
+// handleQuery serves a forwarded query in its own goroutine. The query is charged to its caller until its result is
+// written, even if the other node has stopped waiting for it.
+func (c *serverConn) handleQuery(id uint64, payload []byte) {
+	caller, payload := cutCaller(payload)
 	var q lease.Query
 	if lease.DecodeMessage(payload, &q) != nil {
-		return nil, errUnknownRequest
+		c.respond(id, nil, errUnknownRequest)
+		return
 	}
+	slot := c.querySlots.TryReserve(caller, 1)
+	if slot == nil {
+		c.respond(id, nil, replica.ErrQueueFull)
+		return
+	}
+	c.wg.Go(func() {
+		result, memory, err := c.evaluateQuery(caller, q)
+		release := func() {
+			memory.Release()
+			slot.Release()
+		}
+		if err != nil {
+			release()
+			c.respond(id, nil, err)
+			return
+		}
+		encoded := lease.AppendMessage(make([]byte, 0, result.Size()), &result)
+		c.writer.sendResult(caller, resultFrame{id: id, payload: encoded, dequeued: release})
+	})
+}
+
+// evaluateQuery returns the result of a linearizable query. Unless the result is small, it first waits for memory, which
+// must be released even after an error.
+func (c *serverConn) evaluateQuery(caller budget.Caller, q lease.Query) (
+	result lease.QueryResult, memory *budget.Reservation, err error) {
 	l := c.awaitLeaderTerm()
 	if l == nil {
-		return nil, replica.ErrNotLeader
+		return result, nil, replica.ErrNotLeader
 	}
-	a, err := l.Query(c.ctx, q)
-	return lease.AppendMessage(nil, &a), err
+	read, err := l.VerifyRead(c.ctx)
+	if err != nil {
+		return result, nil, err
+	}
+	expectedBytes := min(cmp.Or(q.MaxBytes, lease.MaxPageBytes), lease.MaxPageBytes)
+	small := q
+	small.MaxBytes = min(expectedBytes, lease.SmallResultBytes)
+	if result, err = read.Query(small); !result.TooLarge || small == q {
+		return result, nil, err
+	}
+	memory = c.resultMemory.Reserve(c.ctx, caller, 2*expectedBytes) // for the result and its encoding
+	if memory == nil {
+		return result, nil, replica.ErrQueueFull
+	}
+	result, err = read.Query(q)
+	return result, memory, err
 }
 
 // handleWatch registers a watch and responds when the watched state changes. The watch stays registered until

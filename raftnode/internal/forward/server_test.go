@@ -44,7 +44,7 @@ func TestServer_MalformedRequest_IsRejected(t *testing.T) {
 		c.wg.Go(c.writer.run)
 		c.wg.Go(c.readLoop)
 		good := lease.Command{Op: lease.OpRelease, Kind: lease.KindLock, Name: "l", Lease: "3q2-7wEjRWeJqrvM3e7_AA"}
-		encoded := lease.AppendMessage(nil, &good)
+		encoded := prependCaller("web", lease.AppendMessage(nil, &good))
 		for what, sent := range map[string]struct {
 			kind    byte
 			payload []byte
@@ -60,7 +60,7 @@ func TestServer_MalformedRequest_IsRejected(t *testing.T) {
 			"a ping of garbage":     {framePing, []byte{0xff}, errUnknownRequest},
 			"an unknown kind":       {77, nil, errUnknownRequest},
 			"a command":             {frameCommand, encoded, replica.ErrNotLeader},
-			"a query":               {frameQuery, lease.AppendMessage(nil, &lease.Query{Type: lease.QueryClaimsViaNode}), replica.ErrNotLeader},
+			"a query":               {frameQuery, prependCaller("", lease.AppendMessage(nil, &lease.Query{})), replica.ErrNotLeader},
 		} {
 			if _, err := c.roundTrip(t.Context(), sent.kind, sent.payload); err != sent.want {
 				t.Errorf("%s: got %v, want %v", what, err, sent.want)

@@ -1,13 +1,17 @@
 package replica
 
-import "github.com/sidelock/sidelock/lease"
+import (
+	"slices"
+
+	"github.com/sidelock/sidelock/lease"
+)
 
 const (
 	// largeValueThresholdBytes is the size above which a value write waits in the large-write queue.
 	largeValueThresholdBytes = 1 << 10
 	// maxLargeWriteSkips is the number of consecutive batches that may leave out a waiting large write.
 	maxLargeWriteSkips = 3
-	// maxLargeWriteQueueBytes limits the total size of the commands in the large-write queue.
+	// maxLargeWriteQueueBytes limits the total size of the large writes in the large-write queue.
 	maxLargeWriteQueueBytes = 4 << 20
 )
 
@@ -47,20 +51,30 @@ func QueueOptionsFor(c *lease.Command) QueueOptions {
 }
 
 // largeWriteQueue holds writes of large values, so that they do not delay lock operations. It also holds later commands
-// for the same locks, which must stay behind those writes. Commands leave it in FIFO order. Each log entry carries at
+// for the same locks, which must stay behind those writes. Callers take turns in it. Each log entry carries at
 // most one large value. While ordinary commands are waiting, this queue is skipped for up to maxLargeWriteSkips entries
 // in a row.
 type largeWriteQueue struct {
 	proposals    []*Proposal
-	queuedBytes  int
 	countByLock  map[string]int // number of queued commands per lock; later ones must queue behind them
 	timesSkipped int            // number of batches that have left out the first write
 }
 
+// push adds a command. The queue is sorted by round, and a caller has at most one command in each round, as in fair
+// queuing. The command goes behind all earlier ones of its caller and of its lock.
 func (l *largeWriteQueue) push(p *Proposal) {
-	l.proposals = append(l.proposals, p)
+	for _, earlier := range slices.Backward(l.proposals) {
+		p.round = earlier.round + 1
+		if earlier.Caller == p.Caller || earlier.opts.LockName == p.opts.LockName {
+			break
+		}
+	}
+	at := len(l.proposals)
+	for at > 0 && l.proposals[at-1].round > p.round {
+		at--
+	}
+	l.proposals = slices.Insert(l.proposals, at, p)
 	l.countByLock[p.opts.LockName]++
-	l.queuedBytes += len(p.Command)
 }
 
 // takeBatch removes and returns the commands to include in the next batch: at most one large write, and the small
@@ -80,11 +94,10 @@ func (l *largeWriteQueue) takeBatch(othersWaiting bool) (batch []*Proposal) {
 		len(batch) < maxBatchCommands/2 && size < maxBatchBytes/2 {
 		p := l.proposals[0]
 		l.proposals = l.proposals[1:]
-		l.queuedBytes -= len(p.Command)
 		if l.countByLock[p.opts.LockName]--; l.countByLock[p.opts.LockName] == 0 {
 			delete(l.countByLock, p.opts.LockName)
 		}
-		if p.TryTakeOwnership() {
+		if p.dequeue() {
 			batch, size = append(batch, p), size+len(p.Command)
 			hasLarge = hasLarge || p.opts.IsLargeWrite
 		}

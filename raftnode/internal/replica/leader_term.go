@@ -167,12 +167,29 @@ func (l *LeaderTerm) IsCurrent() bool {
 //
 // The remaining time of each lease in the result is measured from when Query was called, not from when it returns.
 // A caller that counts from the time of its request therefore never overestimates a lease.
-func (l *LeaderTerm) Query(ctx context.Context, q lease.Query) (a lease.QueryResult, err error) {
-	now := l.leaderClock.peek()
-	if err := l.verifier.verify(ctx); err != nil {
-		return a, err
+func (l *LeaderTerm) Query(ctx context.Context, q lease.Query) (lease.QueryResult, error) {
+	read, err := l.VerifyRead(ctx)
+	if err != nil {
+		return lease.QueryResult{}, err
 	}
-	if !l.fsm.ReadStateUnlessDone(l.raftShutdownCh, func(s *lease.State) { a = s.QueryAt(q, now) }) {
+	return read.Query(q)
+}
+
+// VerifiedRead is a read for which a quorum has confirmed this node's leadership.
+type VerifiedRead struct {
+	term      *LeaderTerm
+	arrivedAt lease.ClusterTime
+}
+
+// VerifyRead is the first half of [LeaderTerm.Query], for a request that may have to evaluate its query twice.
+func (l *LeaderTerm) VerifyRead(ctx context.Context) (VerifiedRead, error) {
+	read := VerifiedRead{term: l, arrivedAt: l.leaderClock.peek()}
+	return read, l.verifier.verify(ctx)
+}
+
+// Query evaluates a query that arrived before the call to VerifyRead. The only error is ErrNotLeader.
+func (r VerifiedRead) Query(q lease.Query) (a lease.QueryResult, err error) {
+	if !r.term.fsm.ReadStateUnlessDone(r.term.raftShutdownCh, func(s *lease.State) { a = s.QueryAt(q, r.arrivedAt) }) {
 		return a, ErrNotLeader
 	}
 	return a, nil

@@ -6,6 +6,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/sidelock/sidelock/internal/budget"
 	"github.com/sidelock/sidelock/lease"
 )
 
@@ -18,13 +19,26 @@ const (
 
 // Proposal is a command that waits to be written to the log.
 type Proposal struct {
-	Command []byte // encoded
+	Command []byte        // encoded
+	Caller  budget.Caller // whom the Raft leader charges for the command
 	// OnResult is called once with the result and must not block. If the error does not wrap ErrNotApplied, the outcome
 	// is unknown.
 	OnResult func(lease.Result, error)
 
 	opts           QueueOptions
 	ownershipTaken atomic.Bool
+
+	// These fields are set while the proposal is in a [Queue].
+	slot   *budget.Reservation
+	memory *budget.Reservation // only for a large write
+	round  uint64              // see largeWriteQueue.push
+}
+
+// dequeue frees the proposal's place in the queue, and reports whether the proposal has not been canceled.
+func (p *Proposal) dequeue() bool {
+	p.slot.Release()
+	p.memory.Release()
+	return p.TryTakeOwnership()
 }
 
 // TryTakeOwnership takes ownership of the proposal. Only the first call succeeds, which settles the race between
@@ -63,10 +77,14 @@ func (p *Proposal) Abandon(cause error) error {
 
 // Queue is a bounded queue of commands waiting for the next batch. It reserves extra capacity for priority commands,
 // so that overload never costs a client its lease. Large value writes wait in a separate queue, so that they barely
-// delay lock operations.
+// delay lock operations. Each caller gets only its share of the capacity.
 //
 // All methods are safe for concurrent use.
 type Queue struct {
+	slots            *budget.Budget
+	prioritySlots    *budget.Budget
+	largeWriteMemory *budget.Budget
+
 	mu               sync.Mutex
 	proposals        []*Proposal
 	largeWrites      largeWriteQueue
@@ -78,7 +96,13 @@ type Queue struct {
 
 // NewQueue returns an empty queue.
 func NewQueue() *Queue {
-	return &Queue{largeWrites: largeWriteQueue{countByLock: map[string]int{}}, ready: NewNotifier()}
+	return &Queue{
+		slots:            budget.NewSlots("commands", maxQueuedCommands),
+		prioritySlots:    budget.NewSlots("priority_commands", priorityQueueReserve),
+		largeWriteMemory: budget.New("large_writes", maxLargeWriteQueueBytes),
+		largeWrites:      largeWriteQueue{countByLock: map[string]int{}},
+		ready:            NewNotifier(),
+	}
 }
 
 // Ready returns a channel that is signaled when proposals are waiting.
@@ -93,8 +117,7 @@ func (q *Queue) Push(p *Proposal, r QueueOptions) error {
 	switch {
 	case q.closeErr != nil:
 		return q.closeErr
-	case q.len() >= maxQueuedCommands+priorityQueueReserve, !r.MayUseReservedCapacity && q.len() >= maxQueuedCommands,
-		r.IsLargeWrite && q.largeWrites.queuedBytes+len(p.Command) > maxLargeWriteQueueBytes:
+	case !q.reserve(p):
 		return ErrQueueFull
 	case r.IsLargeWrite || q.largeWrites.countByLock[r.LockName] > 0:
 		q.largeWrites.push(p)
@@ -104,6 +127,22 @@ func (q *Queue) Push(p *Proposal, r QueueOptions) error {
 	q.ready.Notify()
 	q.notifyIfAtTargetLenLocked()
 	return nil
+}
+
+// reserve charges a proposal to its caller, and returns false if the caller has used up its share of the queue.
+func (q *Queue) reserve(p *Proposal) bool {
+	p.slot = q.slots.TryReserve(p.Caller, 1)
+	if p.slot == nil && p.opts.MayUseReservedCapacity {
+		p.slot = q.prioritySlots.TryReserve(p.Caller, 1)
+	}
+	if p.slot == nil || !p.opts.IsLargeWrite {
+		return p.slot != nil
+	}
+	p.memory = q.largeWriteMemory.TryReserve(p.Caller, len(p.Command))
+	if p.memory == nil {
+		p.slot.Release()
+	}
+	return p.memory != nil
 }
 
 // NotifyAtLen returns a channel that is signaled once n commands are waiting. Channels returned by earlier calls are
@@ -143,7 +182,7 @@ func (q *Queue) TakeBatch() []*Proposal {
 			break
 		}
 		n++
-		if p.TryTakeOwnership() {
+		if p.dequeue() {
 			batch = append(batch, p)
 			bytes += len(p.Command)
 		}
@@ -174,7 +213,7 @@ func (q *Queue) Close(err error) {
 	q.proposals, q.largeWrites = nil, largeWriteQueue{}
 	q.mu.Unlock()
 	for _, p := range pending {
-		if p.TryTakeOwnership() {
+		if p.dequeue() {
 			p.OnResult(lease.Result{}, err)
 		}
 	}

@@ -2,8 +2,10 @@ package replica
 
 import (
 	"errors"
+	"strings"
 	"testing"
 
+	"github.com/sidelock/sidelock/internal/budget"
 	"github.com/sidelock/sidelock/lease"
 )
 
@@ -147,4 +149,35 @@ func TestNotifyAtLen_EnoughCommands_IsSignaled(t *testing.T) {
 	q.Push(newTestProposal(1), QueueOptions{MayUseReservedCapacity: true})
 	<-reached
 	<-q.NotifyAtLen(3) // the commands are still queued
+}
+
+func TestQueue_FilledByTwoCallers_AcceptsAnother(t *testing.T) {
+	for _, opts := range []QueueOptions{{}, {MayUseReservedCapacity: true}, {IsLargeWrite: true, LockName: "a"}} {
+		q := NewQueue()
+		command := make([]byte, 2000)
+		for _, caller := range []budget.Caller{"a", "b", "c"} {
+			accepted := 0
+			for q.Push(&Proposal{Caller: caller, Command: command}, opts) == nil {
+				accepted++
+			}
+			if accepted < 50 {
+				t.Errorf("%+v: accepted %d commands of caller %s", opts, accepted, caller)
+			}
+		}
+	}
+}
+
+func TestQueue_LargeWrites_CallersTakeTurnsWithoutReorderingALock(t *testing.T) {
+	q := NewQueue()
+	for _, write := range strings.Fields("a:1 a:2 a:3 a:4 b:5 b:6 c:4") { // caller and lock
+		p := &Proposal{Caller: budget.Caller(write[:1]), Command: []byte(write)}
+		q.Push(p, QueueOptions{IsLargeWrite: true, LockName: write[2:]})
+	}
+	var order []string
+	for batch := q.TakeBatch(); len(batch) > 0; batch = q.TakeBatch() {
+		order = append(order, string(batch[0].Command))
+	}
+	if got, want := strings.Join(order, " "), "a:1 a:2 b:5 a:3 b:6 a:4 c:4"; got != want {
+		t.Errorf("got %s, want %s", got, want)
+	}
 }
