@@ -56,21 +56,22 @@ type Config struct {
 // API serves the HTTP API of one sidecar. It is safe for concurrent use. It starts no goroutines
 // that outlive their request.
 type API struct {
-	config              Config
-	node                Node
-	recorder            Recorder
-	log                 *slog.Logger
-	clock               raftnode.Clock
-	originChecker       originChecker
-	routes              []route
-	nodeName            []string // value of the Sidelock-Node header, and the default owner
-	admissionController *admission.Controller
+	config        Config
+	node          Node
+	recorder      Recorder
+	log           *slog.Logger
+	clock         raftnode.Clock
+	originChecker originChecker
+	routes        []route
+	nodeName      []string // value of the Sidelock-Node header, and the default owner
+	budgets       *budgets
+	garbage       admission.GarbageLimiter
 }
 
 // New returns an API. It reads the name of the node once, because the name can only change with a
 // restart.
 func New(c Config) *API {
-	a := &API{
+	return &API{
 		config: c, node: c.Node,
 		recorder:      cmp.Or[Recorder](c.Recorder, nopRecorder{}),
 		log:           cmp.Or(c.Logger, slog.New(slog.DiscardHandler)),
@@ -78,24 +79,8 @@ func New(c Config) *API {
 		originChecker: newOriginChecker(c.AllowHosts),
 		routes:        enabledRoutes(!c.DisableConsul),
 		nodeName:      []string{c.Node.Status().Name},
+		budgets:       newBudgets(cmp.Or(c.ConnectionLimit, MaxConnections)),
 	}
-	// The request limit is lower than the connection limit, so that some connections always remain for renewals,
-	// releases and probes.
-	connections := cmp.Or(c.ConnectionLimit, MaxConnections)
-	a.admissionController = admission.New(admission.Config{
-		MaxRequests:            connections - connections/reservedSlotsDivisor,
-		MaxWatches:             min(MaxWatches, connections/4),
-		MaxStreams:             MaxStreams - MaxStreams/reservedSlotsDivisor,
-		ReservedStreams:        MaxStreams / reservedSlotsDivisor,
-		MaxPipelineRunning:     MaxPipelineRunningRequests,
-		MaxPipelineWaiting:     MaxPipelineWaitingRequests,
-		MaxPipelineHolds:       MaxPipelineHolds,
-		ResponseBudgetBytes:    ResponseBudgetBytes,
-		RequestBodyBudgetBytes: RequestBodyBudgetBytes,
-		ValueWriteBudgetBytes:  ValueWriteBudgetBytes,
-		Logger:                 a.log,
-	})
-	return a
 }
 
 // Handler returns the handler of the whole API for the API listener.
@@ -138,14 +123,15 @@ func (a *API) EventRelayHandler() http.Handler {
 func includeAllRoutes(*route) bool { return true }
 
 // OpenStreams returns the number of open streams.
-func (a *API) OpenStreams() int { return a.admissionController.StreamLimiter.InUse() }
+func (a *API) OpenStreams() int {
+	return a.budgets.streams.Used() + a.budgets.resumedStreams.Used() + a.budgets.resumedPipelines.Used()
+}
 
 // PipelineStats returns three counts of pipelined requests: those that are running, those that are waiting for a lock,
 // and those that hold a lock.
 func (a *API) PipelineStats() (running, waiting, held int) {
-	return a.admissionController.PipelineRunningLimiter.InUse(),
-		a.admissionController.PipelineWaitingLimiter.InUse(),
-		a.admissionController.PipelineHoldLimiter.InUse()
+	b := a.budgets
+	return b.pipelineRunning.Used(), b.pipelineWaiting.Used(), b.pipelineHolds.Used() + b.resumedPipelineHolds.Used()
 }
 
 // listenerPolicy holds the rules that apply to all requests on one listener.
@@ -185,12 +171,14 @@ func (a *API) newRouter(include func(*route) bool, policy listenerPolicy) *gin.E
 	e.NoRoute(a.routeHandler(&route{
 		operationID:   opUnmatchedRoute,
 		requiredVerbs: needsAnyVerb,
+		cost:          costRequest,
 		flags:         ignoreParams,
 		handler:       noRoute,
 	}, policy))
 	e.NoMethod(a.routeHandler(&route{
 		operationID:   opUnmatchedRoute,
 		requiredVerbs: needsAnyVerb,
+		cost:          costRequest,
 		flags:         ignoreParams,
 		handler:       methodNotAllowed,
 	}, policy))
@@ -237,6 +225,9 @@ type Recorder interface {
 	// RecordPipelineRejection records that a pipelined request was rejected because the node or the caller was at a
 	// limit.
 	RecordPipelineRejection()
+	// RecordBudgetRejection records that a request was rejected, or its client disconnected, because of the named budget.
+	// key is the name of the caller's API key, or "". It must not block.
+	RecordBudgetRejection(budget, key string)
 }
 
 type nopRecorder struct{}
@@ -245,5 +236,6 @@ func (nopRecorder) RecordRequest(string, string, float64) {}
 func (nopRecorder) RecordJeopardy()                       {}
 func (nopRecorder) RecordPipelineRequest()                {}
 func (nopRecorder) RecordPipelineRejection()              {}
+func (nopRecorder) RecordBudgetRejection(string, string)  {}
 
 var _ Recorder = nopRecorder{}

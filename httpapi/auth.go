@@ -3,12 +3,10 @@ package httpapi
 import (
 	"fmt"
 	"net/http"
-	"net/netip"
 	"strings"
 	"time"
 
 	"github.com/sidelock/sidelock/api"
-	"github.com/sidelock/sidelock/httpapi/admission"
 	"github.com/sidelock/sidelock/httpapi/keys"
 )
 
@@ -49,19 +47,6 @@ func (a *permissions) visibleNameRanges(prefix string) ([]keys.NameRange, *probl
 }
 
 func (a *permissions) apiKeyRevoked() bool { return a.key.Context.Err() != nil }
-
-// callerForLimits returns the identity to which per-caller limits apply: the API key if there is one, and otherwise the
-// IP address. If the API requires no keys, all local clients share the zero Caller.
-func (a *permissions) callerForLimits(r *http.Request) admission.Caller {
-	if a.key != keys.Unrestricted {
-		return admission.Caller{KeyName: a.key.Name}
-	}
-	from, _ := netip.ParseAddrPort(r.RemoteAddr) // fails for a Unix socket
-	if addr := from.Addr().Unmap(); a.apiKeyRequired || !addr.IsLoopback() {
-		return admission.Caller{Addr: addr}
-	}
-	return admission.Caller{}
-}
 
 // authorize authenticates the request and checks that its API key may use this route. It runs before the body
 // is read. Permissions that depend on parameters are checked by the handlers.

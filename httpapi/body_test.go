@@ -15,7 +15,7 @@ func TestReadBody_ExactlyAtLimit_IsAccepted(t *testing.T) {
 		for _, length := range []int64{-1, int64(size)} {
 			r := httptest.NewRequest(http.MethodPost, "/", strings.NewReader(strings.Repeat("a", size)))
 			r.ContentLength = length
-			if body, p := readBodyLimited(httptest.NewRecorder(), r, MaxBodyBytes); (p == nil) != ok || ok && len(body) != size {
+			if body, p := readBodyLimited(httptest.NewRecorder(), r, nil, MaxBodyBytes); (p == nil) != ok || ok && len(body) != size {
 				t.Errorf("%d bytes, announced %d: %d, %+v", size, length, len(body), p)
 			}
 		}
@@ -37,7 +37,7 @@ func TestReadBody_OverLimit_StopsReading(t *testing.T) {
 	e := &endlessReader{}
 	r := httptest.NewRequest(http.MethodPost, "/", e)
 	r.ContentLength = -1
-	if _, p := readBodyLimited(httptest.NewRecorder(), r, MaxBodyBytes); p == nil || p.code != api.CodeBodyTooLarge {
+	if _, p := readBodyLimited(httptest.NewRecorder(), r, nil, MaxBodyBytes); p == nil || p.code != api.CodeBodyTooLarge {
 		t.Errorf("%+v", p)
 	}
 	if e.bytesRead > 2*MaxBodyBytes {

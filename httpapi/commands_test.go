@@ -137,6 +137,7 @@ func TestRequests_MapToQueries(t *testing.T) {
 			node.query = func(ctx context.Context, q lease.Query, c locks.Consistency) (lease.QueryResult, locks.ReadInfo,
 				error) {
 				got, how = q, c
+				got.MaxBytes = 0 // depends on the free memory
 				return (&fakeNode{status: status}).Query(ctx, q, c)
 			}
 			full := target

@@ -290,3 +290,15 @@ func (req *request) setConnActive(active bool) {
 		limit.SetActive(c, active)
 	}
 }
+
+// chargeConn charges the request's connection to its caller, if the server has a connection limiter.
+func (req *request) chargeConn() {
+	ctx := req.httpReq.Context()
+	limit, limited := ctx.Value(connLimiterContextKey{}).(*admission.ConnLimiter)
+	c, _ := ctx.Value(connContextKey{}).(net.Conn)
+	if limited && !limit.SetCaller(c, req.caller) {
+		req.closeConnAfterResponse()
+	}
+}
+
+func (req *request) closeConnAfterResponse() { req.ginCtx.Writer.Header().Set("Connection", "close") }

@@ -121,6 +121,8 @@ func (r fakeRecorder) RecordJeopardy() { r <- "jeopardy" }
 
 func (r fakeRecorder) RecordPipelineRequest() { r <- "line" }
 
+func (fakeRecorder) RecordBudgetRejection(_, _ string) {}
+
 func (r fakeRecorder) RecordPipelineRejection() { r <- "rejection" }
 
 func TestMetrics_CountRequestsByOpAndCode(t *testing.T) {

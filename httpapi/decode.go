@@ -3,6 +3,7 @@ package httpapi
 import (
 	"bytes"
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -19,10 +20,8 @@ import (
 
 	"github.com/go-json-experiment/json"
 	"github.com/go-json-experiment/json/jsontext"
-
 	"github.com/sidelock/sidelock/api"
 	"github.com/sidelock/sidelock/lease"
-	"github.com/sidelock/sidelock/raftnode"
 )
 
 const (
@@ -44,35 +43,51 @@ const (
 // readBody reads the whole request body. A large body must first reserve memory. If the body carries a lock's value,
 // the reservation is kept until the value is stored.
 func (req *request) readBody() ([]byte, *problem) {
-	maxBytes, budget := int64(MaxBodyBytes), req.api.admissionController.RequestBodyBudget
+	r := req.httpReq
+	if req.route.ignoresBody() {
+		return nil, nil
+	}
+	maxBytes := int64(MaxBodyBytes)
+	memory := req.api.budgets.bodies
 	if req.route.hasFlag(allowsLargeBody) {
-		maxBytes, budget = MaxValueBodyBytes, req.api.admissionController.ValueWriteBudget
+		maxBytes = MaxValueBodyBytes
+		memory = req.api.budgets.valueWrites
 	}
-	if size := req.httpReq.ContentLength; size > maxSmallBodyBytes && size <= maxBytes || size < 0 {
-		if size < 0 {
-			size = maxBytes
+	size := r.ContentLength
+	var start []byte
+	if size < 0 { // a chunked body is usually small too, and may be a renewal
+		var err error
+		if start, err = io.ReadAll(io.LimitReader(r.Body, maxSmallBodyBytes+1)); err != nil {
+			req.closeConnAfterResponse()
+			return nil, bodyErrToProblem(err)
 		}
-		abort := func() { _ = req.responseController().SetReadDeadline(time.Now()) }
-		reservation := budget.Reserve(req.httpReq.Context(), int(max(size, MaxBodyBytes)), abort)
-		if reservation == nil {
-			req.ginCtx.Writer.Header().Set("Connection", "close")
-			return nil, &problem{code: raftnode.CodeOverloaded,
-				detail: "request was not applied: this sidecar has reached its memory limit for large requests; " +
-					"retry later"}
+		if len(start) <= maxSmallBodyBytes {
+			return start, nil
 		}
+		size = maxBytes
+	}
+	if size > maxSmallBodyBytes && size <= maxBytes {
+		var p *problem
+		ctx, cancel := context.WithTimeout(r.Context(), ReadTimeout) // a disconnect goes unnoticed until the body is read
+		defer cancel()
+		if req.bodyMemory, p = req.reserve(ctx, memory, int(max(size, MaxBodyBytes))); p != nil {
+			req.closeConnAfterResponse()
+			return nil, p
+		}
+		req.allowEviction(req.bodyMemory, func() { _ = req.responseController().SetReadDeadline(time.Now()) })
 		if req.route.hasFlag(allowsLargeBody) {
-			req.memoryReservation = reservation
-			defer reservation.DisableEviction()
+			defer req.bodyMemory.DisableEviction()
 		} else {
-			defer reservation.Release()
+			defer req.bodyMemory.Release()
 		}
 	}
-	return readBodyLimited(req.ginCtx.Writer, req.httpReq, maxBytes)
+	return readBodyLimited(req.ginCtx.Writer, r, start, maxBytes)
 }
 
 // readBodyLimited reads a body of at most maxBytes. It always reads to EOF, because net/http watches a connection for
-// a disconnect only after the whole body has been read. Blocking requests depend on that.
-func readBodyLimited(w http.ResponseWriter, r *http.Request, maxBytes int64) ([]byte, *problem) {
+// a disconnect only after the whole body has been read. Blocking requests depend on that. start is the part that has
+// already been read.
+func readBodyLimited(w http.ResponseWriter, r *http.Request, start []byte, maxBytes int64) ([]byte, *problem) {
 	if r.ContentLength == 0 {
 		return nil, nil
 	}
@@ -80,7 +95,11 @@ func readBodyLimited(w http.ResponseWriter, r *http.Request, maxBytes int64) ([]
 		w.Header().Set("Connection", "close")
 		return nil, bodyTooLargeProblem(maxBytes)
 	}
-	body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, maxBytes))
+	whole := r.Body
+	if start != nil {
+		whole = io.NopCloser(io.MultiReader(bytes.NewReader(start), r.Body))
+	}
+	body, err := io.ReadAll(http.MaxBytesReader(w, whole, maxBytes))
 	if err != nil {
 		w.Header().Set("Connection", "close")
 		return nil, bodyErrToProblem(err)

@@ -124,6 +124,9 @@ type problem struct {
 	consulStatus int // overrides the status in Consul's API; 0 keeps the default
 }
 
+// Error lets a problem pass through code that returns errors. errToProblem recovers it.
+func (p *problem) Error() string { return string(p.code) + ": " + p.detail }
+
 func (p *problem) toResponseBody(c errorCodeInfo) *api.Problem {
 	out := &api.Problem{
 		Type: api.ProblemTypePrefix + string(p.code), Code: string(p.code), Title: errorCodeTitle(p.code), Status: c.status,

@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/sidelock/sidelock/api"
-	"github.com/sidelock/sidelock/httpapi/admission"
 	"github.com/sidelock/sidelock/httpapi/keys"
+	"github.com/sidelock/sidelock/internal/budget"
 	"github.com/sidelock/sidelock/lease"
 	"github.com/sidelock/sidelock/raftnode"
 	"github.com/sidelock/sidelock/raftnode/events"
@@ -40,16 +40,6 @@ func streamEvents(req *request) *problem {
 	if p != nil {
 		return p
 	}
-	watch, p := req.acquireLimiterSlot(req.api.admissionController.WatchLimiter, detailTooManyWatches)
-	if p != nil {
-		return p
-	}
-	defer watch.Release()
-	slot, p := req.acquireLimiterSlot(req.api.admissionController.StreamLimiter, "")
-	if p != nil {
-		return p
-	}
-	defer slot.Release()
 	ctx, cancel := newStreamContext(req)
 	defer cancel()
 	f := events.Filter{ResourceKind: req.params.kind, Prefix: keys.CommonPrefixOfRanges(spans), AllowsName: req.key.AllowsName}
@@ -139,8 +129,8 @@ func (s *responseStream) sendNextEvents(ctx context.Context, sub events.Subscrip
 // sendFullState sends the full state of the matching locks and elections as a sequence of frames. Only the last frame
 // has an event ID, so a client that reconnects midway receives the whole state again.
 //
-// The client must receive all frames within FullStateWriteTimeout. Time spent waiting for the shared encoder or for
-// memory does not count.
+// The client must receive all frames within FullStateWriteTimeout. Time spent waiting for the shared encoder
+// does not count.
 func (s *responseStream) sendFullState(ctx context.Context, d events.Delivery, f events.Filter) error {
 	next, stop := iter.Pull(s.req.splitStateIntoFrames(d, f))
 	defer stop()
@@ -159,34 +149,24 @@ func (s *responseStream) sendFullState(ctx context.Context, d events.Delivery, f
 }
 
 // sendAndReleaseReservation sends a frame whose memory has already been reserved, and then releases the reservation.
-func (s *responseStream) sendAndReleaseReservation(frame []byte, inFlight *admission.Reservation) error {
+func (s *responseStream) sendAndReleaseReservation(frame []byte, inFlight *budget.Reservation) error {
 	defer inFlight.Release()
 	return s.req.writeAndFlush(frame, StreamWriteTimeout)
 }
 
-// errMemoryBudgetExhausted terminates an event stream whose state cannot be sent within the memory budget.
-var errMemoryBudgetExhausted = errors.New("no memory available for the state of an event stream")
-
 // encodeStateFrame encodes the next frame of a full state. All streams share one encoder, so it first waits for that
-// encoder and for free memory. It reserves memory for the frame before releasing the encoder, so that the next stream
+// encoder. It reserves memory for the frame before releasing the encoder, so that the next stream
 // sees how much memory is really in use.
 //
 // The caller must pass the frame and its reservation to sendAndReleaseReservation.
 func (s *responseStream) encodeStateFrame(ctx context.Context, next func() (*api.StateEvent, bool)) (
-	frame []byte, inFlight *admission.Reservation, more bool, err error) {
+	frame []byte, inFlight *budget.Reservation, more bool, err error) {
 	a := s.req.api
-	done, err := a.admissionController.AcquireStateEncoder(ctx)
-	if err != nil {
+	s.req.building = a.budgets.stateEncoder.Await(ctx, s.req.caller, 1)
+	if err := ctx.Err(); err != nil {
 		return nil, nil, false, err
 	}
-	defer done()
-	if !a.admissionController.AwaitResponseMemory(ctx) {
-		if ctx.Err() == nil {
-			a.log.Warn("closing event stream because unsent responses exceed the memory budget",
-				"limit_bytes", ResponseBudgetBytes)
-		}
-		return nil, nil, false, errMemoryBudgetExhausted
-	}
+	a.garbage.CollectIfNeeded()
 	event, _ := next() // cannot be exhausted: the caller stops at the frame whose More is false
 	s.encodeFrame("state", event.ID, event)
 	more, *event = event.More, api.StateEvent{} // do not retain the names while the client reads

@@ -115,21 +115,21 @@ func (req *request) resultToProblem(out *locks.TimedResult, err error) *problem 
 // executeQuery runs a query. If the request has an index parameter, it blocks until there is a change. A rejection is
 // returned as a problem.
 func (req *request) executeQuery(query lease.Query) (lease.QueryResult, *problem) {
-	ctx, cancel := req.newTimeoutContext()
-	defer cancel()
 	var result lease.QueryResult
 	var info locks.ReadInfo
 	var err error
 	if req.params.given.has(paramIndex) {
-		watch, p := req.acquireLimiterSlot(req.api.admissionController.WatchLimiter, detailTooManyWatches)
+		watch, p := req.takeSlot(req.api.budgets.watches)
 		if p != nil {
 			return result, p
 		}
 		defer watch.Release()
-		result, info, err = req.api.node.BlockingQuery(ctx, query,
+		ctx, cancel := req.newTimeoutContext()
+		defer cancel()
+		result, info, err = req.blockingQuery(ctx, query,
 			req.params.consistency, req.params.blockingQueryIndex, req.params.wait)
 	} else {
-		result, info, err = req.api.node.Query(ctx, query, req.params.consistency)
+		result, info, err = req.query(req.httpReq.Context(), query, req.params.consistency)
 	}
 	if err != nil {
 		return result, req.errToProblem(err)
@@ -180,7 +180,13 @@ func (req *request) errToProblem(err error) *problem {
 	case req.params.wait > 0 && req.apiKeyRevoked():
 		return req.keyRevokedProblem()
 	}
+	if p, ok := errors.AsType[*problem](err); ok {
+		return p
+	}
 	if e, ok := errors.AsType[*raftnode.Error](err); ok {
+		if e.Code == raftnode.CodeOverloaded {
+			req.api.recorder.RecordBudgetRejection(raftLeaderBudget, req.caller.KeyName())
+		}
 		if _, known := errorCodeTable[e.Code]; known {
 			p := &problem{code: e.Code, detail: e.Detail}
 			if e.Code == raftnode.CodeOutcomeUnknown {

@@ -4,6 +4,7 @@ import (
 	"net"
 	"os"
 	"regexp"
+	"slices"
 
 	"github.com/sidelock/sidelock/lease"
 )
@@ -13,6 +14,18 @@ var RequiredLevel = requiredFeatureLevel
 
 // Routes exposes the route table to tests.
 var Routes = routes
+
+// NopRecorder lets a test implement only some methods of [Recorder].
+var NopRecorder Recorder = nopRecorder{}
+
+// ExhaustBudgets makes another caller take all of the named budgets.
+func (a *API) ExhaustBudgets(names ...string) {
+	for _, b := range a.budgets.all {
+		if slices.Contains(names, b.Name()) {
+			b.ForceReserve("other", b.Limit())
+		}
+	}
+}
 
 // SocketOf returns the socket of a connection that a listener from [Listen] has accepted.
 func SocketOf(c net.Conn) net.Conn { return c.(*closeTrackingConn).Conn }

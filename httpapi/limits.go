@@ -16,6 +16,11 @@ const (
 	MaxPipelineWaitingRequests = 2048
 	// MaxPipelineHolds is the maximum number of locks held across all pipelines.
 	MaxPipelineHolds = 16384
+	// maxLeaseRequests is the maximum number of explicit leases that are being created, renewed or released.
+	// Further requests wait.
+	maxLeaseRequests = 512
+	// maxScrapes is the maximum number of requests for which metrics are being rendered.
+	maxScrapes = 8
 	// reservedSlotsDivisor sets the fraction of slots that are reserved. One eighth of the connections is reserved for
 	// renewals, releases and probes, and one eighth of the streams for clients that resume a hold.
 	reservedSlotsDivisor = 8
@@ -23,8 +28,10 @@ const (
 
 // Limits on the memory that one sidecar spends on large requests and responses.
 const (
+	// ReadBudgetBytes limits the memory of the large results that are being read and encoded.
+	ReadBudgetBytes = 32 << 20
 	// ResponseBudgetBytes limits the total size of the large responses and stream frames that are being sent. When it
-	// is exceeded, the slowest client is disconnected.
+	// is exceeded, the slowest client of the caller that uses most is disconnected.
 	ResponseBudgetBytes = 16 << 20
 	// RequestBodyBudgetBytes limits the total size of the large request bodies that are being read.
 	RequestBodyBudgetBytes = 8 << 20

@@ -217,9 +217,18 @@ func (req *request) queryPage(query lease.Query) (page lease.QueryResult, p *pro
 	if p != nil {
 		return page, p
 	}
-	if p := req.reserveListMemory(); p != nil {
-		return page, p
+	err := req.read(req.httpReq.Context(), func(run locks.QueryFunc) (err error) {
+		page, err = req.assemblePage(run, query, spans)
+		return err
+	})
+	if err != nil {
+		return page, req.errToProblem(err)
 	}
+	return page, nil
+}
+
+func (req *request) assemblePage(run locks.QueryFunc, query lease.Query, spans []keys.NameRange) (lease.QueryResult, error) {
+	var page lease.QueryResult
 	limit, bytesLeft := cmp.Or(req.params.pageSize, lease.DefaultListLimit), lease.MaxPageBytes
 	for _, span := range spans {
 		query.Type, query.StartAfter, query.PageSize = lease.QueryList, req.params.afterName, limit-len(page.Resources)
@@ -230,9 +239,13 @@ func (req *request) queryPage(query lease.Query) (page lease.QueryResult, p *pro
 			page.NextPageCursor = page.Resources[len(page.Resources)-1].Name // later ranges may contain more names
 			break
 		}
-		result, p := req.executeQuery(query)
-		if p != nil {
-			return page, p
+		result, info, err := run(req.httpReq.Context(), query, req.params.consistency)
+		if err != nil {
+			return lease.QueryResult{}, err
+		}
+		req.setReadHeaders(info)
+		if result.Code != lease.OK {
+			return lease.QueryResult{}, &problem{code: result.Code}
 		}
 		page.LastToken = max(page.LastToken, result.LastToken)
 		for i := range result.Resources {

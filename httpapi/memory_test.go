@@ -135,9 +135,8 @@ func TestInFlight_SlowReaders_EvictsSlowest(t *testing.T) {
 	})
 }
 
-// A response stays in memory until its write has failed. Other responses must not wait for that, because they have
-// already been built and would pile up.
-func TestInFlight_EvictedResponsesLinger_ListsWait(t *testing.T) {
+// A response stays in memory until its write has failed. Further large reads must wait for that.
+func TestInFlight_EvictedResponsesLinger_ReadsWait(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const size = 1 << 20
 		large := holder
@@ -159,17 +158,10 @@ func TestInFlight_EvictedResponsesLinger_ListsWait(t *testing.T) {
 			return <-w.started
 		}
 		const enough = 3 * httpapi.ResponseBudgetBytes / size
-		for range enough {
-			if now := read("/v1/locks"); now > 2*httpapi.ResponseBudgetBytes+2*size {
-				t.Errorf("lists take %d bytes", now)
+		for i := range enough {
+			if now := read([]string{"/v1/locks", "/v1/locks/a"}[i%2]); now > 2*httpapi.ResponseBudgetBytes+2*size {
+				t.Errorf("responses take %d bytes", now)
 			}
-		}
-		began := time.Now()
-		for range enough {
-			read("/v1/locks/a")
-		}
-		if waited := time.Since(began); waited > 0 {
-			t.Errorf("responses were delayed by %v, want no delay", waited)
 		}
 		disconnectAll(clients)
 		done.Wait()
@@ -281,38 +273,6 @@ func TestBody_BlockingRequest_IsNotRetained(t *testing.T) {
 	done.Wait()
 }
 
-// In a full cluster, lists use a lot of memory before they are sent.
-func TestList_TooManyConcurrent_RejectedQuickly(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		node, goOn := newFakeNode(), make(chan struct{})
-		var asked atomic.Int64
-		node.query = func(context.Context, lease.Query, locks.Consistency) (lease.QueryResult, locks.ReadInfo, error) {
-			asked.Add(1)
-			<-goOn
-			return lease.QueryResult{}, locks.ReadInfo{Index: 1}, nil
-		}
-		h := httpapi.New(httpapi.Config{Node: node}).Handler()
-		codes := make(chan int, 100)
-		for range cap(codes) {
-			go func() { codes <- doRequest(t, h, formRequest("GET", "/v1/locks", "")).StatusCode }()
-		}
-		synctest.Wait()
-		building := int(asked.Load())
-		if building != 4 || len(codes) > 0 {
-			t.Errorf("got %d lists built concurrently and %d rejected immediately, want 4 and 0", building, len(codes))
-		}
-		time.Sleep(3 * time.Second)
-		close(goOn)
-		got := map[int]int{}
-		for range cap(codes) {
-			got[<-codes]++
-		}
-		if got[200] != building || got[429] != cap(codes)-building {
-			t.Errorf("unexpected response counts by status: %v", got)
-		}
-	})
-}
-
 // Lists that are waiting for the cluster must not evict clients that are receiving their responses.
 func TestInFlight_PendingLists_EvictNoClients(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
@@ -370,12 +330,12 @@ func TestBody_StalledLargeUploads_AreEvicted(t *testing.T) {
 		h := httpapi.New(httpapi.Config{Node: newFakeNode()}).Handler()
 		var all sync.WaitGroup
 		defer all.Wait()
-		for range httpapi.RequestBodyBudgetBytes / httpapi.MaxBodyBytes {
+		for i := range httpapi.RequestBodyBudgetBytes / httpapi.MaxBodyBytes {
 			body, client := io.Pipe()
 			defer client.Close()
 			r := httptest.NewRequest("POST", "http://localhost/v1/locks/a", body)
 			r.ContentLength = httpapi.MaxBodyBytes
-			all.Go(func() { h.ServeHTTP(stalledBodyWriter{httptest.NewRecorder(), body}, r) })
+			all.Go(func() { h.ServeHTTP(stalledBodyWriter{httptest.NewRecorder(), body}, fromAddress(i, r)) })
 		}
 		synctest.Wait()
 		began := time.Now()

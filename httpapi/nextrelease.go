@@ -7,7 +7,7 @@ import "github.com/sidelock/sidelock/lease"
 func init() {
 	requiredFeatureLevel["next"] = lease.NewestLevel()
 	routes = append(routes, route{
-		"PUT", "/v1/next/:lease", "next", "the operation of the next release", needsWrite, 0, 0, serveNextReleaseOp,
+		"PUT", "/v1/next/:lease", "next", "the operation of the next release", needsWrite, costRequest, 0, 0, serveNextReleaseOp,
 	})
 }
 

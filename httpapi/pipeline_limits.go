@@ -1,7 +1,8 @@
 package httpapi
 
 import (
-	"github.com/sidelock/sidelock/httpapi/admission"
+	"github.com/sidelock/sidelock/api"
+	"github.com/sidelock/sidelock/internal/budget"
 	"github.com/sidelock/sidelock/raftnode"
 )
 
@@ -22,11 +23,6 @@ const (
 const detailTooManyAcquires = "request was not applied: too many acquire requests are in flight; " +
 	"wait for some responses before sending more"
 
-// detailTooManyPipelineLocks is the error detail for a pipelined request that exceeds the sidecar's limit on waiting
-// requests or on held locks.
-const detailTooManyPipelineLocks = "request was not applied: this sidecar has reached its total or per-caller limit on " +
-	"locks held or queued through pipelines"
-
 // acquireRunningSlot counts a request against the limits on running requests.
 //
 // If the pipeline is at its limit, acquireRunningSlot blocks until a slot is free, unless the request is a lock
@@ -38,21 +34,24 @@ const detailTooManyPipelineLocks = "request was not applied: this sidecar has re
 func (p *pipeline) acquireRunningSlot(pr *pipelineRequest) (prob *problem) {
 	pr.concurrencyClass = pr.operation.concurrencyClass
 	limit, limitNew := MaxRunningPerPipeline, MaxRunningPerPipeline
-	ticket, withinLimit := p.req.api.admissionController.PipelineRunningLimiter.ForceAcquire(p.req.caller)
-	if !withinLimit {
+	running := p.req.api.budgets.pipelineRunning
+	slot := running.TryReserve(p.req.caller, 1)
+	if slot == nil {
 		limit, limitNew = guaranteedRenewOrReleaseSlots, 1
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if pr.concurrencyClass == classAcquire && p.runningByClass[classAcquire] >= limitNew {
-		prob = p.recordLimitRejection(&problem{code: raftnode.CodeOverloaded, detail: detailTooManyAcquires})
+		prob = p.recordLimitRejection(pr.reject(running, raftnode.CodeOverloaded))
+		prob.detail = detailTooManyAcquires
 		pr.concurrencyClass = classNoCommand
 	}
 	for pr.concurrencyClass != classAcquire && p.runningByClass[pr.concurrencyClass] >= limit && !p.rejectsNewRequests {
 		p.slotFreed.Wait()
 	}
 	p.runningByClass[pr.concurrencyClass]++
-	pr.limiterTicket = ticket
+	pr.running = true
+	pr.requestSlot = slot
 	return prob
 }
 
@@ -61,8 +60,9 @@ func (p *pipeline) releaseRunningSlots(reqs []*pipelineRequest) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for _, pr := range reqs {
-		if pr.limiterTicket.Limiter() != nil {
-			pr.limiterTicket.Release()
+		if pr.running {
+			pr.running = false
+			pr.requestSlot.Release()
 			p.runningByClass[pr.concurrencyClass]--
 		}
 	}
@@ -70,31 +70,34 @@ func (p *pipeline) releaseRunningSlots(reqs []*pipelineRequest) {
 }
 
 // trackWaitingOrHolding registers a request that may wait in a queue or hold a lock, and counts it against limit.
-func (p *pipeline) trackWaitingOrHolding(pr *pipelineRequest, limit *admission.Limiter) *problem {
-	ticket, prob := pr.acquireLimiterSlot(limit, detailTooManyPipelineLocks)
-	if prob != nil {
-		return p.recordLimitRejection(prob)
+func (p *pipeline) trackWaitingOrHolding(pr *pipelineRequest, limit *budget.Budget) *problem {
+	slot := limit.TryReserve(pr.caller, 1)
+	if slot == nil && pr.operation.concurrencyClass == classResume {
+		slot = pr.api.budgets.resumedPipelineHolds.TryReserve(pr.caller, 1)
+	}
+	if slot == nil {
+		return p.recordLimitRejection(pr.reject(limit, api.CodeTooManyRequests))
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.waitingOrHoldingByID[pr.params.pipelineRequestID] != nil {
-		ticket.Release()
+		slot.Release()
 		return invalidRequest("id",
 			"a request with this id is still queued or holding its lock; use a unique id for each request")
 	}
 	p.waitingOrHoldingByID[pr.params.pipelineRequestID] = pr
-	pr.waitingOrHeldTicket = ticket
+	pr.waitingOrHeldSlot = slot
 	return nil
 }
 
-// moveToHoldLimiter is called when a waiting request is granted its lock. From then on, the request counts against the
+// moveToHoldBudget is called when a waiting request is granted its lock. From then on, the request counts against the
 // limit on held locks instead of the limit on waiting requests.
-func (p *pipeline) moveToHoldLimiter(pr *pipelineRequest) {
+func (p *pipeline) moveToHoldBudget(pr *pipelineRequest) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if held := p.req.api.admissionController.PipelineHoldLimiter; pr.waitingOrHeldTicket.Limiter() != held {
-		pr.waitingOrHeldTicket.Release()
-		pr.waitingOrHeldTicket, _ = held.ForceAcquire(p.req.caller) // even above the limit, because it already has the lock
+	if b := p.req.api.budgets; pr.waitingOrHeldSlot.Budget() == b.pipelineWaiting {
+		pr.waitingOrHeldSlot.Release()
+		pr.waitingOrHeldSlot = b.pipelineHolds.ForceReserve(p.req.caller, 1) // it already has the lock
 	}
 }
 
@@ -102,10 +105,10 @@ func (p *pipeline) moveToHoldLimiter(pr *pipelineRequest) {
 func (p *pipeline) untrackWaitingOrHolding(pr *pipelineRequest) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if pr.waitingOrHeldTicket.Limiter() == nil {
+	if pr.waitingOrHeldSlot.Budget() == nil {
 		return
 	}
-	pr.waitingOrHeldTicket.Release()
+	pr.waitingOrHeldSlot.Release()
 	delete(p.waitingOrHoldingByID, pr.params.pipelineRequestID)
 	delete(p.renewedHolds, pr)
 	delete(p.unconfirmedLeaders, pr)

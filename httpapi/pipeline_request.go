@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"github.com/sidelock/sidelock/api"
-	"github.com/sidelock/sidelock/httpapi/admission"
+	"github.com/sidelock/sidelock/internal/budget"
 	"github.com/sidelock/sidelock/lease"
 	"github.com/sidelock/sidelock/raftnode"
 	"github.com/sidelock/sidelock/raftnode/locks"
@@ -44,10 +44,11 @@ type pipelineRequest struct {
 	cancelWait       chan struct{} // closed to cancel a blocking acquire; nil for other requests
 	abandoned        atomic.Bool   // the client has sent "abandon", so the lock must not be released
 
-	// These fields, like the embedded request's limiter ticket, are guarded by pipeline.mu.
-	waitingOrHeldTicket admission.Ticket // empty unless the request waits for or holds a lock
-	inReadyList         bool             // the request is in the pipeline's ready list
-	hasResult           bool             // the fields result, problem and hold have been set
+	// These fields, like the embedded request's slot, are guarded by pipeline.mu.
+	waitingOrHeldSlot *budget.Reservation // held while the request waits for or holds a lock
+	running           bool                // the request counts in runningByClass
+	inReadyList       bool                // the request is in the pipeline's ready list
+	hasResult         bool                // the fields result, problem and hold have been set
 
 	// These fields apply to holds and are owned by the handler goroutine.
 	hold             *clientHold
@@ -271,7 +272,7 @@ func (p *pipeline) startAcquire(pr *pipelineRequest) *problem {
 		return p.startCommand(pr, lockKind.newAcquireCommand(&pr.request))
 	}
 	pr.cancelWait = make(chan struct{})
-	if prob := p.trackWaitingOrHolding(pr, pr.api.admissionController.PipelineWaitingLimiter); prob != nil {
+	if prob := p.trackWaitingOrHolding(pr, pr.api.budgets.pipelineWaiting); prob != nil {
 		return prob
 	}
 	p.releaseRunningSlots([]*pipelineRequest{pr}) // let other requests run while this one waits
@@ -335,14 +336,20 @@ func (p *pipeline) startHold(pr *pipelineRequest) *problem {
 	if prob := pr.validateMaxSilence(); prob != nil {
 		return prob
 	}
-	wait, limit := pr.holdWaitTimeout(), pr.api.admissionController.PipelineWaitingLimiter
-	if wait == 0 {
-		limit = pr.api.admissionController.PipelineHoldLimiter
+	// A waiter that is granted its lock cannot be rejected, so check now that the caller may hold another one.
+	room, prob := pr.takeSlot(pr.api.budgets.pipelineHolds)
+	if prob != nil {
+		return p.recordLimitRejection(prob)
 	}
-	prob := p.trackWaitingOrHolding(pr, limit)
+	room.Release()
+	wait, limit := pr.holdWaitTimeout(), pr.api.budgets.pipelineWaiting
+	if wait == 0 {
+		limit = pr.api.budgets.pipelineHolds
+	}
+	prob = p.trackWaitingOrHolding(pr, limit)
 	if prob != nil && prob.code == api.CodeTooManyRequests && wait != 0 { // a free lock can be acquired without queueing
 		pr.waitLimitProblem, wait = prob, 0
-		prob = p.trackWaitingOrHolding(pr, pr.api.admissionController.PipelineHoldLimiter)
+		prob = p.trackWaitingOrHolding(pr, pr.api.budgets.pipelineHolds)
 	}
 	if prob != nil {
 		return prob
@@ -370,7 +377,7 @@ func (p *pipeline) addToResumeBatch(pr *pipelineRequest) *problem {
 	if prob := pr.authorizeCommand(&c); prob != nil {
 		return prob
 	}
-	if prob := p.trackWaitingOrHolding(pr, pr.api.admissionController.PipelineHoldLimiter); prob != nil {
+	if prob := p.trackWaitingOrHolding(pr, pr.api.budgets.pipelineHolds); prob != nil {
 		return prob
 	}
 	p.pendingResumes, p.pendingResumeCommands = append(p.pendingResumes, pr), append(p.pendingResumeCommands, c)

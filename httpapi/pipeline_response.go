@@ -120,7 +120,7 @@ func (p *pipeline) writeEvent(pr *pipelineRequest, event string, position int, r
 // If several hold requests use the same lease, only the latest one stays open, and the others are canceled. Canceling
 // them does not release the lock, because the latest request still holds it.
 func (p *pipeline) writeHoldUpdates(pr *pipelineRequest) {
-	if pr.waitingOrHeldTicket.Limiter() == nil { // already released or canceled
+	if pr.waitingOrHeldSlot.Budget() == nil { // already released or canceled
 		return
 	}
 	state, latest := pr.hold.State(), p.latestHoldByLease[pr.params.lease]
@@ -176,7 +176,7 @@ func (p *pipeline) writeHoldTransitions(pr *pipelineRequest, state *locks.HoldSt
 			p.writeEvent(pr, "offered", 0, "", "")
 			p.unconfirmedLeaders[pr] = time.Now()
 		case holdGranted:
-			p.moveToHoldLimiter(pr)
+			p.moveToHoldBudget(pr)
 			pr.result.Token, pr.result.TTL = state.Token, state.TTL
 			pr.result.Created = pr.result.Created || pr.hold.reportedQueuePosition > 0
 			p.writeGrant(pr, state.ValidFor)

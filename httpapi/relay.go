@@ -33,6 +33,11 @@ const (
 // and send events for every name.
 const keyPrefixesHeader = "Sidelock-Scope"
 
+// callerHeader carries the client's [budget.Caller] from a proxy node to a member, so that a caller has one share of the
+// member however many proxies it uses. It is empty for the proxy's local clients, which the member identifies by the
+// proxy's address.
+const callerHeader = "Sidelock-Caller"
+
 // relayEvents relays a member's event stream to the client. It tries the members in turn for at most RequestTimeout.
 func relayEvents(req *request, ctx context.Context) *problem {
 	p := &problem{code: raftnode.CodeNodeNotReady,
@@ -74,6 +79,7 @@ func relayFromMember(req *request, ctx context.Context, member string, deadline 
 	_ = conn.SetDeadline(deadline) // if it fails, so does what follows
 	r := &http.Request{Method: req.httpReq.Method, URL: req.httpReq.URL, Host: "member", Header: http.Header{
 		"Accept": req.httpReq.Header["Accept"], lastEventIDHeader: req.httpReq.Header[lastEventIDHeader], keyPrefixesHeader: req.key.Prefixes()}}
+	r.Header.Set(callerHeader, string(req.caller))
 	if err := r.Write(conn); err != nil {
 		return 0, err
 	}

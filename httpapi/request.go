@@ -8,15 +8,13 @@ import (
 
 	"github.com/gin-gonic/gin"
 	"github.com/sidelock/sidelock/api"
-	"github.com/sidelock/sidelock/httpapi/admission"
 	"github.com/sidelock/sidelock/httpapi/keys"
+	"github.com/sidelock/sidelock/internal/budget"
 	"github.com/sidelock/sidelock/lease"
 	"github.com/sidelock/sidelock/raftnode"
 )
 
 const (
-	// listReservationBytes is the memory reserved for a response whose size is not known in advance, such as a list.
-	listReservationBytes = 4 << 20
 	// maxWaitWhenOverloaded is the longest that a request may block if it was admitted although the request limit was
 	// reached. Blocking renewals are an example. The cap keeps such requests from occupying the reserved connections
 	// for long.
@@ -47,12 +45,10 @@ type request struct {
 	direct        bool      // the client owns the other end of the connection; set by detectDirectConn
 	startTime     time.Time // when the request arrived
 
-	caller           admission.Caller
-	limiterTicket    admission.Ticket // the request's slot in the limit on concurrent requests
-	overRequestLimit bool             // that limit had been reached when the request arrived
-	latency          time.Duration    // for metrics; a stream sets it when it sends its headers
-
-	memoryReservation *admission.Reservation // held until a list is sent or a value is stored; may be nil
+	caller budget.Caller
+	charges
+	overRequestLimit bool          // the request is served although its caller got no slot for it
+	latency          time.Duration // for metrics; a stream sets it when it sends its headers
 
 	worstReadStaleness time.Duration // highest staleness among the local reads for this response
 }
@@ -68,13 +64,12 @@ func (a *API) routeHandler(r *route, policy listenerPolicy) gin.HandlerFunc {
 				isAdmin:        policy.callersAreAdmins,
 			},
 		}
+		defer req.charges.release()
 		code := req.serve(&policy)
 		req.setConnActive(false) // net/http may still block on a client that does not read the rest of its response
 		if req.latency == 0 {
 			req.latency = time.Since(req.startTime)
 		}
-		req.limiterTicket.Release()
-		req.memoryReservation.Release()
 		a.recorder.RecordRequest(r.operationID, codeMetricLabel(code), req.latency.Seconds())
 	}
 }
@@ -94,23 +89,27 @@ func (req *request) serve(policy *listenerPolicy) (code lease.Code) {
 	h := req.ginCtx.Writer.Header()
 	h["Cache-Control"] = cacheControlNoStore
 	h["X-Content-Type-Options"] = noSniffHeaderValue
-	if req.route.hasFlag(hasStreamingBody) {
-		h["Connection"] = []string{"close"} // otherwise a rejection would wait for the whole body
+	if req.route.hasFlag(hasStreamingBody) || req.route.ignoresBody() && req.httpReq.ContentLength != 0 {
+		req.closeConnAfterResponse() // otherwise net/http would wait for the whole body before it responds
 	}
 	p := req.checkAccess(policy)
 	if p == nil {
 		p = checkPathUnchanged(req.httpReq)
 	}
 	if p == nil && !req.route.hasFlag(ignoreParams) {
-		p = req.readParams(policy)
+		p = req.readParams()
 	}
 	if p == nil {
 		p = req.parsePathParams()
 	}
 	if p == nil {
-		// Marking the connection as active protects it from eviction. If API keys are required, do not extend that
-		// protection to routes that anyone can call without a key.
-		if !req.apiKeyRequired || req.route.requiredVerbs != needsNoKey {
+		p = req.admit(policy)
+	}
+	if p == nil {
+		if req.overRequestLimit {
+			req.params.wait = min(req.params.wait, maxWaitWhenOverloaded)
+		} else if !req.lacksRequiredKey() {
+			// This protects the connection from eviction. No caller gets that protection for more than its share.
 			req.setConnActive(true)
 		}
 		p = req.route.handler(req)
@@ -125,7 +124,7 @@ func (req *request) serve(policy *listenerPolicy) (code lease.Code) {
 }
 
 // checkAccess runs the origin and API key checks, which do not need the parameters, and identifies the caller for the
-// limiters and the audit log.
+// budgets and the audit log.
 func (req *request) checkAccess(policy *listenerPolicy) (p *problem) {
 	if policy.checkOrigin != nil {
 		if p = policy.checkOrigin(req.httpReq); p != nil {
@@ -139,11 +138,14 @@ func (req *request) checkAccess(policy *listenerPolicy) (p *problem) {
 	}
 	req.ginCtx.Writer.Header()[nodeHeader] = req.api.nodeName
 	if policy.callersAreProxyNodes {
-		req.fromProxyNode, req.caller, req.key =
-			true, req.callerForLimits(req.httpReq), keys.NewReadOnlyKey(req.httpReq.Header[keyPrefixesHeader])
+		req.fromProxyNode = true
+		req.key = keys.NewReadOnlyKey(req.httpReq.Header[keyPrefixesHeader])
 	}
-	if policy.enforceRequestLimit {
-		req.caller = req.callerForLimits(req.httpReq)
+	if req.caller = req.identifyCaller(policy); req.caller != budget.Local {
+		req.httpReq = req.httpReq.WithContext(budget.WithCaller(req.httpReq.Context(), req.caller))
+	}
+	if !req.lacksRequiredKey() {
+		req.chargeConn()
 	}
 	if req.api.config.AuditLogger != nil {
 		req.auditLog = req.api.config.AuditLogger.With(req.callerLogAttrs()...)
@@ -151,61 +153,18 @@ func (req *request) checkAccess(policy *listenerPolicy) (p *problem) {
 	return nil
 }
 
-// admitRequest counts the request against the limit on concurrent requests, and rejects it if the limit is reached and
-// the route is not exempt.
-//
-// It must be called only after the whole request has arrived. Otherwise clients that stall midway could occupy all
-// slots.
-func (req *request) admitRequest() *problem {
-	var withinLimit bool
-	req.limiterTicket, withinLimit = req.api.admissionController.RequestLimiter.ForceAcquire(req.caller)
-	if req.overRequestLimit = !withinLimit; req.overRequestLimit && !req.route.exemptFromRequestLimit() {
-		req.ginCtx.Writer.Header().Set("Connection", "close")
-		return &problem{code: api.CodeTooManyRequests}
-	}
-	return nil
+// lacksRequiredKey reports whether the request is for a public route of a listener that otherwise requires an API key.
+func (req *request) lacksRequiredKey() bool {
+	return req.apiKeyRequired && req.route.requiredVerbs == needsNoKey
 }
-
-// reserveListMemory reserves memory for a list response before it is built. It returns a problem if no memory becomes
-// available within [admission.ReserveTimeout].
-func (req *request) reserveListMemory() *problem {
-	ctx := req.httpReq.Context()
-	if req.memoryReservation = req.api.admissionController.ListBudget.Reserve(
-		ctx, listReservationBytes, nil,
-	); req.memoryReservation == nil || !req.api.admissionController.AwaitResponseMemory(ctx) {
-		return &problem{code: raftnode.CodeOverloaded,
-			detail: "request was not applied: this sidecar has reached its memory limit for list responses; retry later"}
-	}
-	return nil
-}
-
-// acquireLimiterSlot acquires a slot in l for the caller. If none is available, it returns a problem with the given
-// detail.
-func (req *request) acquireLimiterSlot(l *admission.Limiter, detail string) (admission.Ticket, *problem) {
-	ticket, ok := l.Acquire(req.caller)
-	if !ok {
-		return ticket, &problem{code: api.CodeTooManyRequests, detail: detail}
-	}
-	return ticket, nil
-}
-
-// detailTooManyWatches is the error detail for a request that exceeds the limit on event streams and blocking queries.
-const detailTooManyWatches = "this sidecar has reached its total or per-caller limit on event streams and blocking queries; " +
-	"close some, or try another sidecar"
 
 // readParams decodes and validates the parameters. For a blocking request, it also starts watching for a client
 // disconnect.
-func (req *request) readParams(policy *listenerPolicy) *problem {
+func (req *request) readParams() *problem {
 	if req.route.hasFlag(hasStreamingBody) { // the handler reads the body
-		if p := decodeParams(req.httpReq, nil, 0, &req.params); p != nil || !policy.enforceRequestLimit {
-			return p
-		}
-		return req.admitRequest()
+		return decodeParams(req.httpReq, nil, 0, &req.params)
 	}
 	body, p := req.readBody()
-	if p == nil && policy.enforceRequestLimit {
-		p = req.admitRequest()
-	}
 	if p != nil {
 		return p
 	}
@@ -214,9 +173,6 @@ func (req *request) readParams(policy *listenerPolicy) *problem {
 	}
 	if p = req.api.requireFeatureLevel(req.route.operationID, req.params.given); p != nil {
 		return p
-	}
-	if req.overRequestLimit {
-		req.params.wait = min(req.params.wait, maxWaitWhenOverloaded)
 	}
 	if req.params.wait > 0 {
 		req.cancelOnDisconnect()

@@ -8,9 +8,8 @@ import (
 
 	"github.com/go-json-experiment/json"
 	"github.com/go-json-experiment/json/jsontext"
-
 	"github.com/sidelock/sidelock/api"
-	"github.com/sidelock/sidelock/httpapi/admission"
+	"github.com/sidelock/sidelock/internal/budget"
 	"github.com/sidelock/sidelock/raftnode"
 )
 
@@ -20,6 +19,9 @@ const (
 	LargeResponseBytes = 32 << 10
 	// LargeResponseWriteTimeout is the time allowed for a client to receive a large response.
 	LargeResponseWriteTimeout = 30 * time.Second
+	// maxResponseBytesWithEvicted limits how far responses may exceed their budget. The response of an evicted client stays
+	// in memory until its write has failed, which can take a while on a busy machine.
+	maxResponseBytesWithEvicted = ResponseBudgetBytes * 3 / 2
 	// maxRetainedBufferBytes is the capacity of the largest buffer that a stream reuses for its next frame.
 	maxRetainedBufferBytes = 64 << 10
 )
@@ -96,23 +98,27 @@ func (req *request) sendBufferedJSON(status int) *problem {
 	return nil
 }
 
-// sendResponse sends the content of the response buffer with the given status and content type.
-func (req *request) sendResponse(status int, contentType []string) {
+// startResponse sets the headers of a response. From here on, the request depends on its client.
+func (req *request) startResponse(contentType []string) {
 	req.setConnActive(false)
-	// Charge the response to the memory budget before releasing the reservation that was made for building it. In the
-	// opposite order, its memory would briefly be unaccounted for, and any number of responses could pile up.
-	defer req.chargeResponseBudget(req.responseBuf.data).Release()
-	req.memoryReservation.Release()
-	w := req.ginCtx.Writer
-	h := w.Header()
+	req.leaseSlot.Release()
+	req.bodyMemory.Release()
+	h := req.ginCtx.Writer.Header()
 	h["Content-Type"] = contentType
 	if _, named := h[nodeHeader]; named {
 		if _, indexed := h[indexHeader]; !indexed {
 			req.setIndexHeader(req.api.node.AppliedIndex())
 		}
 	}
+}
+
+// sendResponse sends the content of the response buffer with the given status and content type.
+func (req *request) sendResponse(status int, contentType []string) {
+	req.startResponse(contentType)
+	defer req.chargeResponseBudget(req.responseBuf.data).Release()
+	w := req.ginCtx.Writer
 	if len(req.responseBuf.data) > LargeResponseBytes {
-		h["Content-Length"] = []string{strconv.Itoa(len(req.responseBuf.data))}
+		w.Header()["Content-Length"] = []string{strconv.Itoa(len(req.responseBuf.data))}
 		w.WriteHeader(status)
 		_ = req.writeAndFlush(req.responseBuf.data, LargeResponseWriteTimeout)
 		return
@@ -122,13 +128,29 @@ func (req *request) sendResponse(status int, contentType []string) {
 }
 
 // chargeResponseBudget counts a large response or frame against ResponseBudgetBytes, which may disconnect the slowest
-// clients. It returns nil for a small one. The caller must call Release on the result after the write.
-func (req *request) chargeResponseBudget(b []byte) *admission.Reservation {
+// clients. It returns nil for a small one. The result replaces the reservation for building b, and the caller must
+// release it after the write.
+func (req *request) chargeResponseBudget(b []byte) *budget.Reservation {
+	building := req.building
+	req.building = nil
 	if len(b) <= LargeResponseBytes {
+		building.Release()
 		return nil
 	}
+	if building.Budget() != nil && req.api.budgets.responses.Used() >= maxResponseBytesWithEvicted {
+		req.disconnectIfSlow(building)
+		return building // keeping it makes further large responses wait
+	}
+	defer building.Release() // only afterward, so that the memory is always accounted for
+	r := req.api.budgets.responses.ForceReserve(req.caller, len(b))
+	req.disconnectIfSlow(r)
+	return r
+}
+
+// disconnectIfSlow lets the budget of r close the client's connection if it needs the memory.
+func (req *request) disconnectIfSlow(r *budget.Reservation) {
 	ctx := req.httpReq.Context()
-	return req.api.admissionController.ResponseBudget.ForceReserve(len(b), func() { disconnectClient(ctx) })
+	req.allowEviction(r, func() { disconnectClient(ctx) })
 }
 
 // writeWithinBudget is like [request.writeAndFlush], but counts b against ResponseBudgetBytes while it is being

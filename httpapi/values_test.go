@@ -135,15 +135,16 @@ func testManyValues(t *testing.T, path, parameter string, rejectStatus int) {
 			return grantedResult(c), nil
 		}
 		h := httpapi.New(httpapi.Config{Node: node}).Handler()
-		codes := make(chan int, 2*httpapi.ValueWriteBudgetBytes/httpapi.MaxBodyBytes)
+		const share = httpapi.ValueWriteBudgetBytes / httpapi.MaxBodyBytes * 3 / 4
+		codes := make(chan int, 2*share)
 		for range cap(codes) {
 			go func() {
 				codes <- doRequest(t, h, formRequest("PUT", path, parameter+strings.Repeat("x", lease.MaxLockValueBytes))).StatusCode
 			}()
 		}
 		time.Sleep(3 * time.Second)
-		if rejected := len(codes); rejected != cap(codes)/2 {
-			t.Errorf("%s: %d of %d values were rejected, want half", path, rejected, cap(codes))
+		if rejected := len(codes); rejected != cap(codes)-share {
+			t.Errorf("%s: %d of %d values were rejected, want all but %d", path, rejected, cap(codes), share)
 		}
 		large := formRequest("POST", "/v1/locks/b", "metadata.k="+strings.Repeat("x", 4000)+strings.Repeat("&", 1000))
 		if resp := doRequest(t, h, large); resp.StatusCode != 201 {
@@ -154,7 +155,7 @@ func testManyValues(t *testing.T, path, parameter string, rejectStatus int) {
 		for range cap(codes) {
 			got[<-codes]++
 		}
-		if want := map[int]int{200: cap(codes) / 2, rejectStatus: cap(codes) / 2}; !reflect.DeepEqual(got, want) {
+		if want := map[int]int{200: share, rejectStatus: cap(codes) - share}; !reflect.DeepEqual(got, want) {
 			t.Errorf("%s: unexpected response counts by status: %v", path, got)
 		}
 	})

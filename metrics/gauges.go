@@ -67,6 +67,9 @@ type Gauges struct {
 
 	AuditRecordsDropped int64 `gauge:"audit_records_dropped_total" help:"Audit log records dropped because they could not be written. Absent without --audit-log."`
 
+	// BudgetUsage is the fraction of each budget that is in use, by budget and then by API key.
+	BudgetUsage map[string]map[string]float64
+
 	// The remaining fields are exported as labeled series.
 	ClusterID      string                 // empty until the node has a cluster; the series is omitted until then
 	MembershipRole string                 // "voter", "non-voter" or "proxy"; empty until the node has joined
@@ -155,6 +158,7 @@ func (gc gaugeCollector) Collect(ch chan<- prometheus.Metric) {
 		emit("alarm", gaugeValue(reflect.ValueOf(active)), prometheus.Labels{"type": alarmType},
 			"1 while this node has a lasting problem of this type, otherwise 0. sidelock status shows the details.")
 	}
+	emitBudgetUsage(emit, g.BudgetUsage)
 	for role, count := range g.NodesByRole {
 		emit("nodes", float64(count), prometheus.Labels{"role": role},
 			"Nodes in the cluster, by role. Absent if unknown."+helpSuffixMax)
@@ -202,6 +206,15 @@ func emitRounds(emit func(name string, v float64, labels prometheus.Labels, help
 			emit("round_next_timestamp_seconds", r.NextStartDeadline, lock,
 				"Unix time by which the next round of a job should start: its scheduled time, or later if the last round "+
 					"started late."+helpSuffixMax)
+		}
+	}
+}
+
+func emitBudgetUsage(emit func(string, float64, prometheus.Labels, string), usage map[string]map[string]float64) {
+	for budget, byKey := range usage {
+		for key, ratio := range byKey {
+			emit("budget_usage_ratio", ratio, prometheus.Labels{"budget": budget, "key": key},
+				"Fraction of a budget that an API key uses. The key is empty for callers without one.")
 		}
 	}
 }

@@ -33,6 +33,7 @@ type Metrics struct {
 	relayedRequests     prometheus.Counter
 	pipelineRequests    prometheus.Counter
 	pipelineRejections  prometheus.Counter
+	budgetRejections    *prometheus.CounterVec
 	resourceGrants      *prometheus.CounterVec
 	resourceGrantsEnded *prometheus.CounterVec
 }
@@ -157,6 +158,9 @@ func newEventMetrics(reg *prometheus.Registry) *Metrics {
 			"Requests that clients sent through pipelines.")),
 		pipelineRejections: factory.NewCounter(counterOpts("pipeline_requests_rejected_total",
 			"Pipelined requests rejected because this node or the caller had too many outstanding.")),
+		budgetRejections: factory.NewCounterVec(counterOpts("budget_rejections_total",
+			"Requests rejected or cut short, and slow clients disconnected, because an API key exceeded its share of a "+
+				"budget. The key is empty for callers without one."), []string{"budget", "key"}),
 		relayedRequests: factory.NewCounter(counterOpts("relayed_requests_total",
 			"Requests relayed through another member because the Raft leader was unreachable from this node.")),
 		resourceGrants: factory.NewCounterVec(counterOpts("resource_grants_total",

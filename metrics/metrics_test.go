@@ -17,7 +17,8 @@ import (
 )
 
 var sampleGauges = Gauges{
-	ClusterID: "5f0c", HasRaftLeader: true, IsRaftLeader: true, HealthyVoters: 3, FailureTolerance: 1,
+	BudgetUsage: map[string]map[string]float64{"reads": {"web": 0.75}},
+	ClusterID:   "5f0c", HasRaftLeader: true, IsRaftLeader: true, HealthyVoters: 3, FailureTolerance: 1,
 	Term: 7, LastIndex: 120, CommitIndex: 119, AppliedIndex: 118, ReplicaStaleness: 0.25,
 	Ready: true, MembershipRole: "voter", NodesByRole: map[string]int{"voter": 3, "non-voter": 2, "proxy": 7},
 	Certificates: map[string]Certificate{"peer": {ExpiresAt: 1.8e9, RenewAt: 1.7e9}},
@@ -98,6 +99,7 @@ func recordAllEvents(m *Metrics) {
 	m.RecordJeopardy()
 	m.RecordPipelineRequest()
 	m.RecordPipelineRejection()
+	m.RecordBudgetRejection("reads", "web")
 	m.RecordRelayedRequest()
 	m.RecordRenewalMargin(0.66)
 	m.RecordExpiryDelay(0.2)

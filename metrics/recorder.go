@@ -56,6 +56,11 @@ func (m *Metrics) RecordPipelineRequest() { m.pipelineRequests.Inc() }
 // RecordPipelineRejection counts a pipelined request that was rejected because this node or the caller reached a limit.
 func (m *Metrics) RecordPipelineRejection() { m.pipelineRejections.Inc() }
 
+// RecordBudgetRejection counts a request for which the named API key had too small a share of the named budget.
+func (m *Metrics) RecordBudgetRejection(budget, key string) {
+	m.budgetRejections.WithLabelValues(budget, key).Inc()
+}
+
 // RecordRelayedRequest counts a request that is relayed to the Raft leader through another member.
 func (m *Metrics) RecordRelayedRequest() { m.relayedRequests.Inc() }
 

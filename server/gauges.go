@@ -51,6 +51,7 @@ func (g gaugeSource) read() metrics.Gauges {
 		NodesByRole:                 countNodesByRole(st),
 		Certificates:                g.certificateGauges(),
 		Holds:                       metrics.HoldCounts(g.node.HoldCounts()),
+		BudgetUsage:                 g.api.BudgetUsage(),
 		OpenStreams:                 g.api.OpenStreams(),
 		MaxStreams:                  httpapi.MaxStreams,
 		PipelineRequestsInFlight:    running,

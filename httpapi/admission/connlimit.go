@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/sidelock/sidelock/internal/alarm"
+	"github.com/sidelock/sidelock/internal/budget"
 )
 
 // minIdleBeforeEviction is how long a connection must have been idle before it may be evicted. Without this minimum,
@@ -17,8 +18,8 @@ const minIdleBeforeEviction = 200 * time.Millisecond
 // ConnLimiter limits the total number of open connections of several HTTP servers, so that the process does not run
 // out of file descriptors.
 //
-// At the limit, accepting a new connection closes an idle one. Connections that have never completed an authorized
-// request are closed first, and then the least recently used.
+// At the limit, accepting a new connection closes an idle one. Connections whose caller is unknown are closed
+// first, and then the least recently used of the caller that has the most connections.
 type ConnLimiter struct {
 	// Alarms, if set before the first connection, receives an alarm while the limit is being reached.
 	Alarms *alarm.Set
@@ -26,21 +27,23 @@ type ConnLimiter struct {
 	limit int
 	log   *slog.Logger
 
-	mu          sync.Mutex
-	openCount   int
-	idleConns   map[net.Conn]idleConn // connections that may be evicted
-	connRemoved chan struct{}         // closed when a connection is closed or evicted; nil if there are no waiters
-}
-
-// idleConn describes a connection that may be evicted.
-type idleConn struct {
-	idleSince       time.Time
-	neverAuthorized bool // it has never sent a complete, authorized request
+	mu            sync.Mutex
+	openCount     int
+	idleSince     map[net.Conn]time.Time     // connections that may be evicted
+	callers       map[net.Conn]budget.Caller // connections that have sent an authorized request
+	countByCaller map[budget.Caller]int
+	connRemoved   chan struct{} // closed when a connection is closed or evicted; nil if there are no waiters
 }
 
 // NewConnLimiter returns a ConnLimiter that allows limit open connections.
 func NewConnLimiter(limit int, log *slog.Logger) *ConnLimiter {
-	return &ConnLimiter{limit: limit, log: log, idleConns: map[net.Conn]idleConn{}}
+	return &ConnLimiter{
+		limit:         limit,
+		log:           log,
+		idleSince:     map[net.Conn]time.Time{},
+		callers:       map[net.Conn]budget.Caller{},
+		countByCaller: map[budget.Caller]int{},
+	}
 }
 
 // OpenCount returns the number of open connections.
@@ -58,13 +61,41 @@ func (l *ConnLimiter) ConnState(c net.Conn, state http.ConnState) {
 	switch state {
 	case http.StateNew:
 		l.openCount++
-		l.idleConns[c] = idleConn{time.Now(), true}
+		l.idleSince[c] = time.Now()
 		if l.openCount > l.limit {
 			l.evictUntilSlotFreeLocked(c)
 		}
 	case http.StateClosed:
 		l.openCount--
+		l.forgetCallerLocked(c)
 		l.forgetConnLocked(c)
+	}
+}
+
+// SetCaller charges c to the caller of its current request. It returns false if c should be closed after the response,
+// because connections are scarce and the caller has more than its share. Eviction alone would not stop a caller that
+// keeps all connections busy.
+func (l *ConnLimiter) SetCaller(c net.Conn, caller budget.Caller) (keepAlive bool) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if previous, known := l.callers[c]; !known || previous != caller {
+		l.forgetCallerLocked(c)
+		l.callers[c] = caller
+		l.countByCaller[caller]++
+	}
+	own := l.countByCaller[caller]
+	free := l.limit - l.openCount
+	return free > l.limit/16 || own <= budget.GuaranteedSlots || budget.WithinShare(own, free)
+}
+
+func (l *ConnLimiter) forgetCallerLocked(c net.Conn) {
+	caller, known := l.callers[c]
+	if !known {
+		return
+	}
+	delete(l.callers, c)
+	if l.countByCaller[caller]--; l.countByCaller[caller] == 0 {
+		delete(l.countByCaller, caller)
 	}
 }
 
@@ -76,20 +107,20 @@ func (l *ConnLimiter) SetActive(c net.Conn, active bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if active {
-		delete(l.idleConns, c)
+		delete(l.idleSince, c)
 	} else if !l.isIdle(c) {
-		l.idleConns[c] = idleConn{idleSince: time.Now()}
+		l.idleSince[c] = time.Now()
 	}
 }
 
 func (l *ConnLimiter) isIdle(c net.Conn) bool {
-	_, idle := l.idleConns[c]
+	_, idle := l.idleSince[c]
 	return idle
 }
 
 // forgetConnLocked stops tracking a connection and wakes any blocked accept loops. l.mu must be held.
 func (l *ConnLimiter) forgetConnLocked(c net.Conn) {
-	delete(l.idleConns, c)
+	delete(l.idleSince, c)
 	if l.connRemoved != nil {
 		close(l.connRemoved)
 		l.connRemoved = nil
@@ -123,7 +154,7 @@ func (l *ConnLimiter) evictUntilSlotFreeLocked(c net.Conn) {
 		l.mu.Lock()
 	}
 	if l.isIdle(c) {
-		l.idleConns[c] = idleConn{time.Now(), true} // restart the idle time: the server has not read from c yet
+		l.idleSince[c] = time.Now() // restart the idle time: the server has not read from c yet
 	}
 }
 
@@ -131,12 +162,24 @@ func (l *ConnLimiter) evictUntilSlotFreeLocked(c net.Conn) {
 // connection is idle, it chooses c itself. It also returns how long the caller must wait before evicting that
 // connection. l.mu must be held.
 func (l *ConnLimiter) chooseConnToEvictLocked(c net.Conn) (victim net.Conn, grace time.Duration) {
-	victim, oldest := c, idleConn{idleSince: l.idleConns[c].idleSince}
-	for conn, idle := range l.idleConns {
-		idle.neverAuthorized = idle.neverAuthorized && time.Since(idle.idleSince) >= minIdleBeforeEviction
-		if conn != c && (idle.neverAuthorized && !oldest.neverAuthorized || idle.neverAuthorized == oldest.neverAuthorized && !idle.idleSince.After(oldest.idleSince)) {
-			victim, oldest = conn, idle
+	victim = c
+	unknownCount := l.openCount - len(l.callers) - 1 // without c
+	highest := -1
+	now := time.Now()
+	for conn, since := range l.idleSince {
+		if conn == c || since.After(l.idleSince[c]) {
+			continue
+		}
+		rank := unknownCount
+		if caller, known := l.callers[conn]; known {
+			rank = l.countByCaller[caller]
+		} else if now.Sub(since) >= minIdleBeforeEviction {
+			rank = l.openCount // above every caller
+		}
+		if rank > highest || rank == highest && since.Before(l.idleSince[victim]) {
+			victim = conn
+			highest = rank
 		}
 	}
-	return victim, minIdleBeforeEviction - time.Since(oldest.idleSince)
+	return victim, minIdleBeforeEviction - now.Sub(l.idleSince[victim])
 }

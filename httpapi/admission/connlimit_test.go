@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/sidelock/sidelock/internal/alarm"
+	"github.com/sidelock/sidelock/internal/budget"
 )
 
 func TestConnLimiter_LimitExceeded_RaisesAlarmTemporarily(t *testing.T) {
@@ -31,4 +32,22 @@ func TestConnLimiter_LimitExceeded_RaisesAlarmTemporarily(t *testing.T) {
 			}
 		}
 	})
+}
+
+func TestConnLimiter_CallerKeepsAllConnectionsBusy_LosesKeepAlive(t *testing.T) {
+	const limit = 64
+	l := NewConnLimiter(limit, slog.New(slog.DiscardHandler))
+	connect := func(caller budget.Caller) (keepAlive bool) {
+		c, _ := net.Pipe()
+		l.ConnState(c, http.StateNew)
+		return l.SetCaller(c, caller)
+	}
+	for open := 1; open < limit; open++ {
+		if got := connect("greedy"); got != (open < 60) {
+			t.Errorf("connection %d: keep-alive is %v", open, got)
+		}
+	}
+	if !connect("other") {
+		t.Error("another caller lost keep-alive")
+	}
 }

@@ -9,7 +9,7 @@ import (
 // minGarbageBytesBeforeGC is the heap growth, in bytes, below which a garbage collection is never forced.
 const minGarbageBytesBeforeGC = 32 << 20
 
-// garbageLimiter applies backpressure to bulk responses (lists, and the initial state of an event stream), to bound the
+// GarbageLimiter applies backpressure to bulk responses (large reads, and the initial state of an event stream), to bound the
 // garbage that they produce even if the collector falls behind.
 //
 // Building such a response allocates several times its size, so a few clients can produce hundreds of
@@ -18,16 +18,16 @@ const minGarbageBytesBeforeGC = 32 << 20
 // https://go.dev/doc/gc-guide). In a container, that gets the process killed.
 //
 // The zero value is ready to use, and it is safe for concurrent use.
-type garbageLimiter struct {
+type GarbageLimiter struct {
 	mu sync.Mutex // lets concurrent callers share one collection
 }
 
-// collectIfNeeded runs a garbage collection if the heap has grown too much since the last one. The growth must exceed
+// CollectIfNeeded runs a garbage collection if the heap has grown too much since the last one. The growth must exceed
 // both minGarbageBytesBeforeGC and 50% of the live heap. That threshold is deliberately below the server's GOGC of
 // 75%, so that a node of a full cluster stays within its memory limit.
 //
 // Concurrent callers block until the collection is done. Requests that do not call this method are not delayed.
-func (g *garbageLimiter) collectIfNeeded() {
+func (g *GarbageLimiter) CollectIfNeeded() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	samples := []metrics.Sample{{Name: "/memory/classes/heap/objects:bytes"}, {Name: "/gc/heap/live:bytes"}}

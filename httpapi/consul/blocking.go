@@ -97,13 +97,21 @@ func (s *keyState) expireSessionIfDue(now time.Duration) {
 // blockUntil calls step repeatedly until step returns true or an error, the wait times out, or this sidecar shuts down.
 // Each call receives the boot clock time at which the wait times out. While blockUntil runs, the request counts against
 // the limit on blocking queries.
-func (c *RequestContext) blockUntil(wait time.Duration, step func(deadline time.Duration) (bool, error)) error {
-	ctx, done, err := c.AdmitBlockingQuery()
-	if err != nil {
+//
+// Consul's clients give up a lock if the query that monitors it fails. If monitorsSession is set, a request above the
+// limit is therefore not rejected. It returns early instead, as a blocking query always may.
+func (c *RequestContext) blockUntil(wait time.Duration, monitorsSession bool,
+	step func(deadline time.Duration) (bool, error)) error {
+	switch ctx, done, err := c.AdmitBlockingQuery(); {
+	case err == nil:
+		defer done()
+		c.Request = c.Request.WithContext(ctx)
+	case monitorsSession:
+		wait = min(wait, sessionPollInterval)
+	default:
 		return err
 	}
-	defer done()
-	c.Request = c.Request.WithContext(ctx)
+	var err error
 	deadline, finished := c.SinceBoot()+wait, false
 	for !finished && err == nil && c.SinceBoot() < deadline {
 		select {
@@ -124,7 +132,7 @@ func (c *RequestContext) readKeyBlocking(r *kvRequest) (keyState, error) {
 	if err != nil || r.Index == 0 || r.Index != s.modifyIndex {
 		return s, err
 	}
-	err = c.blockUntil(r.Wait, func(deadline time.Duration) (bool, error) {
+	err = c.blockUntil(r.Wait, s.held, func(deadline time.Duration) (bool, error) {
 		s, err = c.waitForKeyChange(query, s, deadline)
 		return r.Index != s.modifyIndex, err
 	})
@@ -151,7 +159,7 @@ func (c *RequestContext) readSessionBlocking(w blockingOptions) (sessionState, e
 	if err != nil || w.Index != found.ModifyIndex {
 		return found, err
 	}
-	err = c.blockUntil(w.Wait, func(deadline time.Duration) (bool, error) {
+	err = c.blockUntil(w.Wait, found.active, func(deadline time.Duration) (bool, error) {
 		now := c.SinceBoot()
 		pause := min(sessionPollInterval, deadline-now)
 		if found.active {

@@ -28,7 +28,6 @@ type fakeCluster struct {
 	unreachable bool // simulates an unreachable cluster
 	state       *lease.State
 	index       uint64
-	lists       int // number of lists in memory
 }
 
 func newFakeCluster(t *testing.T) *fakeCluster {
@@ -50,9 +49,9 @@ func (g *fakeCluster) ShutdownCh() <-chan struct{}  { return nil }
 func (g *fakeCluster) AdmitBlockingQuery() (context.Context, func(), error) {
 	return context.Background(), func() {}, nil
 }
-func (g *fakeCluster) ReserveListMemory() (func(), error) {
-	g.lists++
-	return func() { g.lists-- }, nil
+func (g *fakeCluster) ReleaseResults() {}
+func (g *fakeCluster) ReadList(_ context.Context, read func(locks.QueryFunc) error) error {
+	return read(g.Query)
 }
 func (g *fakeCluster) Do(ctx context.Context, c lease.Command) (locks.TimedResult, error) {
 	if f := g.beforeNextCommand; f != nil {

@@ -292,10 +292,10 @@ func TestAcquireKey_Abandoned_DoesNotOverwriteLaterValue(t *testing.T) {
 func TestListKeys_ManyLargeValues_OnlyNames(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := newFakeCluster(t)
-		for i := range maxListBytes/lease.MaxLockValueBytes + 1 {
+		for i := range MaxListBytes/lease.MaxLockValueBytes + 1 {
 			g.doKV("PUT", fmt.Sprintf("app/%03d", i), strings.Repeat("x", lease.MaxLockValueBytes))
 		}
-		if got := g.doKV("GET", "app/?recurse", ""); !strings.Contains(got, "more than 8 MiB") {
+		if got := g.doKV("GET", "app/?recurse", ""); !strings.Contains(got, "more than 12 MiB") {
 			t.Errorf("all: %.80s", got)
 		}
 		for _, c := range [][3]string{{"GET", "app/?keys&separator=/0", "[app/0"}, {"GET", "app/00?recurse", "app/000=xx"},

@@ -1,18 +1,25 @@
 package consul
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 	"time"
 
+	"github.com/sidelock/sidelock/httpapi/keys"
 	"github.com/sidelock/sidelock/lease"
 	"github.com/sidelock/sidelock/raftnode/locks"
 )
 
 const (
-	// maxListBytes limits the total size of the values in one list response. It equals a cluster's default quota for
-	// values.
-	maxListBytes = 8 << 20
+	// MaxListBytes limits the memory of one list. It is well above a cluster's default quota for values, 8 MiB.
+	MaxListBytes = 12 << 20
+	// keyEntryBytes is the memory of a [KeyEntry] without its key and value.
+	keyEntryBytes = 96
+	// deletePageSize is the number of names that a recursive delete keeps in memory.
+	deletePageSize = 32
+	// prefixOfNoKey is for queries that need only the index of the last change. No name contains a control character.
+	prefixOfNoKey = "\x00"
 	// listPollInterval is the minimum time between two reads of a list by a blocking query. It applies when changes to
 	// unrelated keys keep waking up the query.
 	listPollInterval = 250 * time.Millisecond
@@ -26,7 +33,7 @@ const (
 // keyList holds the keys that start with a prefix.
 type keyList struct {
 	entries     []KeyEntry // sorted by key
-	valueBytes  int        // total bytes of the values
+	bytes       int        // memory of the entries
 	consulIndex uint64     // Consul index of the last change to any key, see [IndexFromLogIndex]
 	logIndex    uint64     // log index of that change
 	listFingerprint
@@ -62,16 +69,22 @@ func (c *RequestContext) listKeys(r *kvRequest) (*Response, error) {
 
 // deleteKeysWithPrefix deletes all keys with a prefix, one at a time.
 func (c *RequestContext) deleteKeysWithPrefix(r *kvRequest) (*Response, error) {
-	release, err := c.ReserveListMemory()
-	if err != nil {
-		return nil, err
-	}
-	l, err := c.readList(r.lockName, false)
-	release()
-	for i := 0; i < len(l.entries) && err == nil; i++ {
-		_, err = c.deleteKey(&kvRequest{lockName: l.entries[i].Key})
-	}
-	return &Response{Index: l.consulIndex, Body: true}, err
+	resp := &Response{Body: true}
+	err := c.forEachPage(c.Query, r.lockName, deletePageSize, func(page *lease.QueryResult, _ locks.ReadInfo) error {
+		resp.Index = cmp.Or(resp.Index, IndexFromLogIndex(page.LockValuesChangeIndex))
+		var names []string
+		for i := range page.Resources {
+			names = append(names, strings.Clone(page.Resources[i].Name))
+		}
+		page.Resources = nil // free the values, because the deletes may take long
+		for _, name := range names {
+			if _, err := c.deleteKey(&kvRequest{lockName: name}); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+	return resp, err
 }
 
 // readListBlocking returns the keys with a prefix. If the request has an index, it first blocks until one of those
@@ -82,10 +95,6 @@ func (c *RequestContext) deleteKeysWithPrefix(r *kvRequest) (*Response, error) {
 // cannot be distinguished, so the list is returned in both, after a short delay. Without the delay, clients would poll
 // in a tight loop while others are writing.
 func (c *RequestContext) readListBlocking(r *kvRequest) (keyList, error) {
-	release, err := c.ReserveListMemory()
-	if err != nil {
-		return keyList{}, err
-	}
 	l, err := c.readList(r.lockName, !r.KeysOnly)
 	if err != nil || r.Index == 0 || r.Index != l.consulIndex && l.maxIndex > r.Index {
 		return l, err
@@ -94,15 +103,12 @@ func (c *RequestContext) readListBlocking(r *kvRequest) (keyList, error) {
 	if r.Index != l.consulIndex {
 		wait = min(wait, listPollInterval)
 	}
-	err = c.blockUntil(wait, func(deadline time.Duration) (bool, error) {
+	err = c.blockUntil(wait, l.earliestSessionExpiry != 0, func(deadline time.Duration) (bool, error) {
 		l.entries = nil // free the memory, because the wait may be long
-		release()
+		c.ReleaseResults()
 		c.sleep(min(pause, deadline-c.SinceBoot()))
 		pause = listPollInterval
-		if err := c.waitForAnyKeyChange(r.lockName, &l, deadline); err != nil {
-			return true, err
-		}
-		if release, err = c.ReserveListMemory(); err != nil {
+		if err := c.waitForAnyKeyChange(&l, deadline); err != nil {
 			return true, err
 		}
 		l, err = c.readList(r.lockName, !r.KeysOnly)
@@ -115,7 +121,7 @@ func (c *RequestContext) readListBlocking(r *kvRequest) (keyList, error) {
 // the earliest of their sessions is due to expire, so that the caller can check whether the sessions were renewed.
 //
 // If the cluster is unreachable, it returns an error before other sessions can take over those keys.
-func (c *RequestContext) waitForAnyKeyChange(prefix string, l *keyList, deadline time.Duration) error {
+func (c *RequestContext) waitForAnyKeyChange(l *keyList, deadline time.Duration) error {
 	now := c.SinceBoot()
 	wait, readDeadline := deadline-now, deadline+keyReadTimeout
 	if l.earliestSessionExpiry != 0 {
@@ -124,9 +130,7 @@ func (c *RequestContext) waitForAnyKeyChange(prefix string, l *keyList, deadline
 	}
 	ctx, cancel := c.withBootClockDeadline(readDeadline)
 	defer cancel()
-	query := keysWithPrefixQuery(prefix)
-	query.PageSize = 1 // the result is not used
-	_, _, err := c.BlockingQuery(ctx, query, locks.Linearizable, l.logIndex, wait)
+	_, _, err := c.BlockingQuery(ctx, keysWithPrefixQuery(prefixOfNoKey, 1), locks.Linearizable, l.logIndex, wait)
 	if c.APIKey.Context.Err() != nil {
 		return ErrAPIKeyRevoked
 	}
@@ -138,43 +142,75 @@ func (c *RequestContext) waitForAnyKeyChange(prefix string, l *keyList, deadline
 // A long list is read in several pages. Its index is that of the first page, although later pages may contain newer
 // changes. A client that blocks on that index may thus see a change twice, but never misses one.
 func (c *RequestContext) readList(prefix string, values bool) (l keyList, err error) {
-	for query := keysWithPrefixQuery(prefix); ; {
-		result, info, err := c.Query(c.Request.Context(), query, locks.Linearizable)
-		if err != nil {
-			return l, err
+	addPage := func(page *lease.QueryResult, info locks.ReadInfo) error {
+		if l.consulIndex == 0 {
+			l.logIndex = page.LockValuesChangeIndex
+			l.consulIndex = IndexFromLogIndex(l.logIndex)
 		}
-		if query.StartAfter == "" {
-			l.consulIndex, l.logIndex = IndexFromLogIndex(result.LockValuesChangeIndex), result.LockValuesChangeIndex
-		}
-		for i := range result.Resources {
-			if in := &result.Resources[i]; c.APIKey.AllowsName(in.Name) {
-				if !values && in.LockValue != nil {
-					in.LockValue.Data = ""
-				}
-				l.addKey(in.Name, keyStateOf(in, info.SentAt), c.SinceBoot())
+		for i := range page.Resources {
+			in := &page.Resources[i]
+			if !values && in.LockValue != nil {
+				in.LockValue.Data = ""
 			}
+			l.addKey(in.Name, keyStateOf(in, info.SentAt), c.SinceBoot())
 		}
-		if l.valueBytes > maxListBytes {
-			return l, invalidRequest("values under this prefix total more than %d MiB; use a longer prefix or ?keys",
-				maxListBytes>>20)
+		if l.bytes > MaxListBytes {
+			return invalidRequest("keys and values under this prefix total more than %d MiB; use a longer prefix or ?keys",
+				MaxListBytes>>20)
 		}
-		if query.StartAfter = result.NextPageCursor; query.StartAfter == "" {
-			return l, nil
+		return nil
+	}
+	err = c.ReadList(c.Request.Context(), func(run locks.QueryFunc) error {
+		err := c.forEachPage(run, prefix, lease.MaxListLimit, addPage)
+		if err != nil {
+			l = keyList{}
+		}
+		return err
+	})
+	return l, err
+}
+
+// forEachPage reads the keys with a prefix that the caller may see, in order. It queries only the ranges of names that
+// the API key covers, and calls visit at least once.
+func (c *RequestContext) forEachPage(run locks.QueryFunc, prefix string, pageSize int,
+	visit func(*lease.QueryResult, locks.ReadInfo) error) error {
+	spans := c.APIKey.NameRanges(prefix)
+	if len(spans) == 0 {
+		spans = []keys.NameRange{{Prefix: prefixOfNoKey}}
+	}
+	for _, span := range spans {
+		query := keysWithPrefixQuery(span.Prefix, pageSize)
+		if span.Exact {
+			query.PageSize = 1
+		}
+		for more := true; more; more = query.StartAfter != "" && !span.Exact {
+			page, info, err := run(c.Request.Context(), query, locks.Linearizable)
+			if err != nil {
+				return err
+			}
+			if span.Exact && len(page.Resources) > 0 && page.Resources[0].Name != span.Prefix {
+				page.Resources = nil
+			}
+			if err := visit(&page, info); err != nil {
+				return err
+			}
+			query.StartAfter = page.NextPageCursor
 		}
 	}
+	return nil
 }
 
 func (l *keyList) addKey(lock string, s keyState, now time.Duration) {
 	l.entries = append(l.entries, s.toKeyEntry(lock))
 	l.count, l.maxIndex = len(l.entries), max(l.maxIndex, s.modifyIndex)
-	l.valueBytes += len(l.entries[l.count-1].Value)
+	l.bytes += keyEntryBytes + len(lock) + len(l.entries[l.count-1].Value)
 	if s.held && s.sessionExpiresAt > now && (l.earliestSessionExpiry == 0 || s.sessionExpiresAt < l.earliestSessionExpiry) {
 		l.earliestSessionExpiry = s.sessionExpiresAt
 	}
 }
 
 // keysWithPrefixQuery returns a query for the locks with the given prefix that have a value or a session.
-func keysWithPrefixQuery(prefix string) lease.Query {
+func keysWithPrefixQuery(prefix string, pageSize int) lease.Query {
 	return lease.Query{Type: lease.QueryList, Kind: lease.KindLock, Prefix: prefix, WithLockValues: true, WithTaggedHolders: true,
-		PageSize: lease.MaxListLimit}
+		PageSize: pageSize}
 }

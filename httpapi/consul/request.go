@@ -34,9 +34,11 @@ type Backend interface {
 	// AdmitBlockingQuery admits a blocking request, unless there are too many already. ctx is canceled when the client
 	// disconnects. The caller must call done after the wait.
 	AdmitBlockingQuery() (ctx context.Context, done func(), err error)
-	// ReserveListMemory reserves memory for a list of keys before the list is read. The caller must call release if it
-	// does not send the list as its response.
-	ReserveListMemory() (release func(), err error)
+	// ReadList calls read with a function for the queries of one list, and reserves memory for their results. If the list
+	// needs more memory, a query fails; read must return that error, and is then called again.
+	ReadList(ctx context.Context, read func(locks.QueryFunc) error) error
+	// ReleaseResults frees that memory before the response is sent.
+	ReleaseResults()
 	SinceBoot() time.Duration // see raftnode.Clock
 
 	// These methods behave like those of *raftnode.Node.

@@ -1,5 +1,5 @@
 // Package budget shares a limited resource, such as memory or request slots, among callers so that none can starve
-// another. See docs/adr/0024-charge-every-request-to-its-caller.md.
+// another. See docs/adr/0025-charge-every-request-to-its-caller.md.
 package budget
 
 import (

@@ -1,0 +1,4 @@
+// Package admission limits what cannot be reserved in advance: the open connections of a sidecar ([ConnLimiter]) and the
+// garbage of large responses ([GarbageLimiter]). Everything else is charged to a budget; see httpapi/budgets.go. The
+// package is not intended for use by other modules, and any release may change it.
+package admission
