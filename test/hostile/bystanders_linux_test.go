@@ -11,7 +11,6 @@ import (
 	"net"
 	"net/http"
 	"slices"
-	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -52,7 +51,7 @@ func newBystanders(t *testing.T, attacked, another *chaos.Node, ops string) (all
 	for _, n := range []*chaos.Node{attacked, another} {
 		path := "/v1/locks/of-a-client-of-" + n.Name
 		a := n.Post(path, "ttl", bystanderTTL()).Want(t, 201)
-		renewal := strings.Replace(post(path, "lease="+a.Body.Lease), "POST", "PUT", 1)
+		renewal := put(path, "lease="+a.Body.Lease)
 		all = append(all, &bystander{name: "renewal through " + n.Name, addr: n.API, request: renewal, renews: true})
 	}
 	for _, path := range []string{"/livez", "/readyz", "/metrics"} {
@@ -122,7 +121,7 @@ func (b *bystander) sendRequest() error {
 	}
 	defer resp.Body.Close()
 	body, err := io.ReadAll(resp.Body)
-	if err == nil && resp.StatusCode != http.StatusOK {
+	if err == nil && resp.StatusCode != http.StatusOK && resp.StatusCode != http.StatusCreated {
 		err = fmt.Errorf("status %d: %s", resp.StatusCode, body)
 	}
 	return err

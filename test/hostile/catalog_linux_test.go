@@ -71,8 +71,7 @@ var catalog = []behavior{
 	// Expensive or frequent requests.
 	{"long metadata", heavyClients, false, numbered("/v1/locks/long-%d", "ttl=1s&metadata.k="+filler(lease.MaxMetadataBytes-1)), readAll},
 	{"leases that nobody renews", heavyClients, false, numbered("/v1/leases", "ttl=1s"), readAll},
-	{"renewals of unknown leases", overLimitClients, false, always(strings.Replace(post("/v1/locks/"+heldLock,
-		"lease=unknown-lease-000000000"), "POST", "PUT", 1)), readAll},
+	{"renewals of unknown leases", overLimitClients, false, always(put("/v1/locks/"+heldLock, "lease=unknown-lease-000000000")), readAll},
 	{"reconnects", heavyClients, false, always(get("/v1/locks/" + heldLock)), disconnect},
 	{"metrics", heavyClients, true, always(get("/metrics")), readAll},
 }
@@ -87,6 +86,8 @@ func post(path, form string) string {
 	return fmt.Sprintf("POST %s HTTP/1.1\r\nHost: localhost\r\n%sContent-Type: application/x-www-form-urlencoded\r\n"+
 		"Content-Length: %d\r\n\r\n%s", path, connectionClose, len(form), form)
 }
+
+func put(path, form string) string { return "PUT" + strings.TrimPrefix(post(path, form), "POST") }
 
 // pipeline returns the start of a pipeline that contains the given number of requests.
 func pipeline(calls int, call string) string {

@@ -51,7 +51,18 @@ func TestCatalog_HostileClients_OthersKeepLocks(t *testing.T) {
 	hold := attacked.Hold("/v1/locks/of-a-stream", "ttl", bystanderTTL()).WantStarted(t)
 	hold.Await(testenv.Timeout, "held")
 	all := newBystanders(t, attacked, another, ops)
+	runCatalog(t, cluster, catalog, all, []*chaos.Stream{hold}, func(b *behavior) []string {
+		if b.ops {
+			return []string{ops}
+		}
+		return []string{attacked.API}
+	})
+}
 
+// runCatalog runs each behavior against the addresses that targets returns for it. It checks the bystanders, their holds
+// and the memory of all nodes.
+func runCatalog(t *testing.T, cluster *chaos.Cluster, catalog []behavior, all []*bystander, holds []*chaos.Stream,
+	targets func(*behavior) []string) {
 	var table strings.Builder
 	fmt.Fprintf(&table, "\n| behaviour | clients | slowest renewal of others | peak memory |\n|---|---|---|---|\n")
 	for i := range catalog {
@@ -60,13 +71,12 @@ func TestCatalog_HostileClients_OthersKeepLocks(t *testing.T) {
 			for _, n := range cluster.Nodes {
 				n.ResetPeakMemory()
 			}
-			addr := attacked.API
-			if b.ops {
-				addr = ops
-			}
-			stop := b.attack(t, addr)
+			stop := b.attack(t, targets(b))
 			slowest := checkBystanders(t, all, *attackDuration)
-			unread := socketBufferBytes(t, addr)
+			var unread int64
+			for _, addr := range targets(b) {
+				unread = max(unread, socketBufferBytes(t, addr))
+			}
 			stop()
 			var peak int64
 			for _, n := range cluster.Nodes {
@@ -75,12 +85,14 @@ func TestCatalog_HostileClients_OthersKeepLocks(t *testing.T) {
 			if peak += unread; peak > memoryLimit {
 				t.Errorf("a sidecar took %d MiB, with %d MiB in the kernel", peak>>20, unread>>20)
 			}
-			for _, f := range hold.TakeBufferedFrames() {
-				if f.Event == "lost" {
-					t.Errorf("the hold of another client: %s", f)
+			for _, hold := range holds {
+				for _, f := range hold.TakeBufferedFrames() {
+					if f.Event == "lost" {
+						t.Errorf("the hold of another client: %s", f)
+					}
 				}
+				hold.WantOpen()
 			}
-			hold.WantOpen()
 			fmt.Fprintf(&table, "| %s | %d | %d ms | %d MiB |\n", b.name, b.clients, slowest.Milliseconds(), peak>>20)
 		})
 	}

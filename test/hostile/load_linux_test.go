@@ -19,16 +19,16 @@ const (
 	slowReadBytes  = 100
 )
 
-// loadEnv names the environment variable that passes the address and the behavior to the load process. The load runs
+// loadEnv names the environment variable that passes the addresses and the behavior to the load process. The load runs
 // in a separate process so that its goroutines cannot delay the well-behaved clients.
 const loadEnv = "TEST_HOSTILE_LOAD"
 
 // attack starts a process that runs the behavior's clients, and returns a function that stops it.
-func (b *behavior) attack(t *testing.T, addr string) (stop func()) {
+func (b *behavior) attack(t *testing.T, addrs []string) (stop func()) {
 	t.Helper()
 	c := exec.Command(os.Args[0])
 	// Leave a CPU for the sidecars.
-	c.Env = append(os.Environ(), loadEnv+"="+addr+" "+b.name, "GOMAXPROCS=1")
+	c.Env = append(os.Environ(), loadEnv+"="+strings.Join(addrs, ",")+" "+b.name, "GOMAXPROCS=1")
 	c.Stdout, c.Stderr = os.Stderr, os.Stderr
 	in, err := c.StdinPipe() // closed when this process exits for any reason
 	if err != nil {
@@ -47,15 +47,17 @@ func (b *behavior) attack(t *testing.T, addr string) (stop func()) {
 
 // runLoad runs the load specified by loadEnv, if any, and exits when standard input is closed.
 func runLoad() {
-	addr, name, given := strings.Cut(os.Getenv(loadEnv), " ")
+	list, name, given := strings.Cut(os.Getenv(loadEnv), " ")
 	if !given {
 		return
 	}
-	b := &catalog[slices.IndexFunc(catalog, func(b behavior) bool { return b.name == name })]
+	addrs := strings.Split(list, ",")
+	all := slices.Concat(catalog, keyCatalog)
+	b := &all[slices.IndexFunc(all, func(b behavior) bool { return b.name == name })]
 	for n := range b.clients {
 		go func() {
 			for ; ; n += b.clients {
-				b.runOnce(addr, n)
+				b.runOnce(addrs[n%len(addrs)], n)
 			}
 		}()
 	}
