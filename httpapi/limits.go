@@ -17,8 +17,8 @@ const (
 	// MaxPipelineHolds is the maximum number of locks held across all pipelines.
 	MaxPipelineHolds = 16384
 	// maxLeaseRequests is the maximum number of explicit leases that are being created, renewed or released.
-	// Further requests wait.
-	maxLeaseRequests = 512
+	// Further requests wait. Their results, of up to 70 KiB each, must fit in lease.MaxSessionResultBytes.
+	maxLeaseRequests = 192
 	// maxScrapes is the maximum number of requests for which metrics are being rendered.
 	maxScrapes = 8
 	// reservedSlotsDivisor sets the fraction of slots that are reserved. One eighth of the connections is reserved for

@@ -115,7 +115,8 @@ func (b *Budget) TryReserve(c Caller, size int) *Reservation {
 	defer b.mu.Unlock()
 	a := b.accountLocked(c)
 	defer b.forgetIfUnusedLocked(a)
-	if next := b.nextInLineLocked(); next != nil && next.used <= a.used || !b.fitsLocked(a, size) {
+	next := b.nextInLineLocked()
+	if a.waiters.Len() > 0 || a.used > 0 && next != nil && next.used <= a.used || !b.fitsLocked(a, size) {
 		return nil
 	}
 	b.chargeLocked(a, size)
@@ -212,14 +213,24 @@ func (b *Budget) fits(c Caller, size, own, total int) bool {
 	return WithinShare(own+size, free)
 }
 
-// nextInLineLocked returns the waiting caller that uses least, or nil if none waits.
+// nextInLineLocked returns the waiting caller that uses least, or nil if none waits. A caller that uses nothing
+// and whose request fits goes before all others.
 func (b *Budget) nextInLineLocked() (next *account) {
 	if b.waiterCount == 0 {
 		return nil
 	}
+	lowest := 0
 	for _, a := range b.accounts {
-		if a.waiters.Len() > 0 && (next == nil || a.used < next.used || a.used == next.used && a.turn < next.turn) {
+		if a.waiters.Len() == 0 {
+			continue
+		}
+		rank := a.used
+		if a.used == 0 && b.fitsLocked(a, a.oldestWaiter().size) {
+			rank = -1
+		}
+		if next == nil || rank < lowest || rank == lowest && a.turn < next.turn {
 			next = a
+			lowest = rank
 		}
 	}
 	return next
@@ -233,7 +244,7 @@ func (b *Budget) admitWaitersLocked() {
 		b.evictionTimer = nil
 	}
 	for a := b.nextInLineLocked(); a != nil; a = b.nextInLineLocked() {
-		r := a.waiters.Front().Value.(*Reservation)
+		r := a.oldestWaiter()
 		if !b.fitsLocked(a, r.size) {
 			b.evictForWaiterLocked(r)
 			return
@@ -258,6 +269,8 @@ func (b *Budget) evictForWaiterLocked(r *Reservation) {
 		})
 	}
 }
+
+func (a *account) oldestWaiter() *Reservation { return a.waiters.Front().Value.(*Reservation) }
 
 // retained returns what the caller will use once its evicted clients are gone.
 func (a *account) retained() int { return a.used - a.evicted }

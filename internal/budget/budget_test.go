@@ -116,3 +116,16 @@ func TestBudget_Exceeded_EvictsOldestClientsOfHeaviestCaller(t *testing.T) {
 		t.Errorf("evicted %v, want %v", evicted, want)
 	}
 }
+
+func TestBudget_ManyCallersWaitForMuch_SmallRequestPasses(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := New("test", 32)
+		for i := range 10 {
+			go b.Await(t.Context(), Caller(fmt.Sprint("greedy-", i)), 12)
+		}
+		synctest.Wait()
+		if b.Reserve(t.Context(), "other", 4) == nil {
+			t.Error("the small request timed out")
+		}
+	})
+}
