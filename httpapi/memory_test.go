@@ -152,7 +152,7 @@ func TestInFlight_EvictedResponsesLinger_ReadsWait(t *testing.T) {
 		var done sync.WaitGroup
 		read := func(target string) (inMemory int64) {
 			w := &stuckWriter{ResponseRecorder: httptest.NewRecorder(), pendingBytes: &untaken, started: make(chan int64),
-				cut: make(chan struct{}), lingerTime: time.Second}
+				cut: make(chan struct{}), lingerTime: time.Second / 2}
 			clients = append(clients, w)
 			done.Go(func() { h.ServeHTTP(w, w.get(target)) })
 			return <-w.started
