@@ -90,6 +90,17 @@ func (p *pipeline) trackWaitingOrHolding(pr *pipelineRequest, limit *budget.Budg
 	return nil
 }
 
+// checkHoldLimit rejects a new hold if its caller may not hold another lock. This also applies to a hold that starts as
+// a waiter, because it can no longer be rejected once it is granted its lock.
+func (p *pipeline) checkHoldLimit(pr *pipelineRequest) *problem {
+	slot, prob := pr.takeSlot(pr.api.budgets.pipelineHolds)
+	if prob != nil {
+		return p.recordLimitRejection(prob)
+	}
+	slot.Release()
+	return nil
+}
+
 // moveToHoldBudget is called when a waiting request is granted its lock. From then on, the request counts against the
 // limit on held locks instead of the limit on waiting requests.
 func (p *pipeline) moveToHoldBudget(pr *pipelineRequest) {

@@ -336,17 +336,14 @@ func (p *pipeline) startHold(pr *pipelineRequest) *problem {
 	if prob := pr.validateMaxSilence(); prob != nil {
 		return prob
 	}
-	// A waiter that is granted its lock cannot be rejected, so check now that the caller may hold another one.
-	room, prob := pr.takeSlot(pr.api.budgets.pipelineHolds)
-	if prob != nil {
-		return p.recordLimitRejection(prob)
+	if prob := p.checkHoldLimit(pr); prob != nil {
+		return prob
 	}
-	room.Release()
 	wait, limit := pr.holdWaitTimeout(), pr.api.budgets.pipelineWaiting
 	if wait == 0 {
 		limit = pr.api.budgets.pipelineHolds
 	}
-	prob = p.trackWaitingOrHolding(pr, limit)
+	prob := p.trackWaitingOrHolding(pr, limit)
 	if prob != nil && prob.code == api.CodeTooManyRequests && wait != 0 { // a free lock can be acquired without queueing
 		pr.waitLimitProblem, wait = prob, 0
 		prob = p.trackWaitingOrHolding(pr, pr.api.budgets.pipelineHolds)
