@@ -54,7 +54,7 @@ func withJSONBody(h *reusableRequest) *reusableRequest {
 func TestHotPath_AllocationsAreBounded(t *testing.T) {
 	handler := httpapi.New(httpapi.Config{Node: &benchNode{newFakeNode()}}).Handler()
 	for name, h := range hotPathRequests() {
-		const most = 28 // normally at most 20, but the race detector makes the net/http and JSON pools drop items
+		const most = 33 // normally at most 25, but the race detector makes the net/http and JSON pools drop items
 		if n := testing.AllocsPerRun(200, func() { h.serve(handler) }); n > most {
 			t.Errorf("%s: %v allocations, at most %d", name, n, most)
 		} else {

@@ -39,6 +39,7 @@ type Budget struct {
 	mu            sync.Mutex
 	used          int
 	accounts      map[Caller]*account // callers that have reservations or waiters
+	spare         *account            // saves an allocation per request of a caller that sends one at a time
 	waiterCount   int
 	lastTurn      uint64
 	evictionTimer *time.Timer // fires when the next slow client may be evicted; nil if not armed
@@ -180,7 +181,11 @@ func (b *Budget) accountLocked(c Caller) *account {
 	a := b.accounts[c]
 	if a == nil {
 		b.lastTurn++
-		a = &account{caller: c, turn: b.lastTurn}
+		if a = b.spare; a == nil {
+			a = new(account)
+		}
+		b.spare = nil
+		*a = account{caller: c, turn: b.lastTurn}
 		b.accounts[c] = a
 	}
 	return a
@@ -189,6 +194,7 @@ func (b *Budget) accountLocked(c Caller) *account {
 func (b *Budget) forgetIfUnusedLocked(a *account) {
 	if a.used == 0 && a.waiters.Len() == 0 {
 		delete(b.accounts, a.caller)
+		b.spare = a
 	}
 }
 

@@ -22,7 +22,10 @@ const (
 )
 
 // CallerAt returns the caller for a remote client of an API that requires no keys.
-func CallerAt(addr netip.Addr) Caller { return Caller("@" + addr.WithZone("").String()) }
+func CallerAt(addr netip.Addr) Caller {
+	text := append(make([]byte, 0, 64), '@')
+	return Caller(addr.WithZone("").AppendTo(text))
+}
 
 // KeyName returns the name of the caller's API key, or "" if it has none.
 func (c Caller) KeyName() string {
