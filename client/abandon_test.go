@@ -1,6 +1,8 @@
 package client
 
 import (
+	"context"
+	"errors"
 	"testing"
 	"time"
 )
@@ -40,5 +42,21 @@ func TestResume_InvalidResponse_AbandonsRequest(t *testing.T) {
 		if got := s.abandoned.Load(); got != 1 {
 			t.Errorf("the sidecar received %d abandon requests, want 1", got)
 		}
+	})
+}
+
+// The program may exit when Abandon returns, and that releases the lock unless the sidecar has received the abandon.
+func TestAbandon_AfterMaxHold_WaitsForSidecar(t *testing.T) {
+	runWithFakeSidecar(t, func(t *testing.T, s *fakeSidecar) {
+		lock, stream := s.acquireLock(background, s.newClient(), LockOptions{MaxHold: time.Second})
+		s.dropAbandons.Store(true)
+		<-lock.Context().Done()
+
+		ctx, cancel := context.WithTimeout(background, time.Second)
+		defer cancel()
+		if err := lock.Abandon(ctx); !errors.Is(err, ErrUnavailable) {
+			t.Errorf("Abandon() = %v, want ErrUnavailable", err)
+		}
+		stream.abort()
 	})
 }

@@ -40,8 +40,8 @@ func (cm *connManager) runMonitor() {
 //
 // The process or its machine may have been paused for longer than a TTL. The client's deadlines have then passed,
 // although the sidecar may have kept renewing the locks. After a pause, tick therefore resynchronizes: it sends a
-// keepalive and waits for the response before it checks the deadlines. It waits no longer than the pause lasted, so
-// that a short pause does not use up the grace period.
+// keepalive and waits for the response before it checks the deadlines. It waits no longer than the pause lasted, and
+// never past a deadline that was still ahead when the pause ended; see [connManager.enforceDeadlinesDuringResync].
 //
 // It is safe to trust that response. Its validity counts from when the keepalive was sent, on a clock that keeps
 // running during a pause.
@@ -70,13 +70,40 @@ func (cm *connManager) tick(now dualClockInstant, runTime, pauseTime time.Durati
 		wait = min(wait, time.Until(cm.reconnectAt))
 	}
 	if remaining := cm.pauseResyncTimeout - now.since(cm.processPauseEndedAt); cm.resyncingAfterPause && remaining > 0 {
-		return min(wait, remaining)
+		return min(wait, remaining, cm.enforceDeadlinesDuringResync(now))
 	}
 	if cm.resyncingAfterPause || now.since(cm.deadlinesCheckedAt) >= cm.deadlineCheckInterval {
 		cm.resyncingAfterPause = false
 		cm.enforceDeadlines(now)
 	}
 	return min(wait, cm.deadlineCheckInterval-now.since(cm.deadlinesCheckedAt))
+}
+
+// enforceDeadlinesDuringResync cancels the grants that cannot wait for the keepalive response any longer, and returns the
+// time until the next one is due. If the process woke before a grant's deadline, the work can still stop in time, so
+// it must be told in time (issue 65). The caller must hold mu.
+func (cm *connManager) enforceDeadlinesDuringResync(now dualClockInstant) time.Duration {
+	nearest := forever
+	for h := range cm.holds {
+		if h.phase != phaseHeld {
+			continue
+		}
+		validity := h.remainingValidity(now)
+		validityOnWaking := validity + now.since(cm.processPauseEndedAt)
+		if validityOnWaking <= 0 {
+			continue
+		}
+		grace := h.gracePeriod
+		if validityOnWaking <= grace { // the sidecar and the work share what is left of the grace period
+			grace = validityOnWaking / 2
+		}
+		if validity > grace {
+			nearest = min(nearest, validity-grace)
+		} else {
+			h.cancelAsLost(h.newLostError(reasonDeadline, ""))
+		}
+	}
+	return nearest
 }
 
 // enforceDeadlines checks the deadline of every hold. The caller must hold mu.

@@ -84,6 +84,9 @@ func (p *fakePipeline) handleRequest(l *api.PipelineRequest) {
 	case "cancel", "abandon":
 		if l.Op == "abandon" {
 			p.s.abandoned.Add(1)
+			if p.s.dropAbandons.Load() {
+				return
+			}
 		}
 		p.mu.Lock()
 		delete(p.requests, l.RequestID)

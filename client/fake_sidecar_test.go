@@ -34,6 +34,7 @@ type fakeSidecar struct {
 
 	rejectPipelines atomic.Bool // reject new pipelines
 	dropKeepAlives  atomic.Bool // do not respond to keepalives
+	dropAbandons    atomic.Bool // do not respond to "abandon" requests
 
 	abandoned atomic.Int32 // number of "abandon" requests received
 

@@ -207,21 +207,29 @@ func (h *hold) releaseAndClose() {
 	})
 }
 
+// abandonRequests asks the sidecars to stop renewing the lease without releasing it. The caller must hold
+// connManager.mu.
+func (h *hold) abandonRequests() {
+	h.dropRequests(func(p *pipeline, req *pipelineRequest) {
+		response := make(chan *pipelineMessage, 1)
+		h.abandonResponses = append(h.abandonResponses, response)
+		p.endRequest(req, "abandon", func(msg *pipelineMessage) { response <- msg })
+	})
+}
+
 // closeWithoutRelease closes all of the hold's requests in a way that does not release the lease, and waits for the
 // sidecars to confirm that.
 func (h *hold) closeWithoutRelease(ctx context.Context) error {
 	h.connManager.mu.Lock()
 	h.phase = phaseDone
 	delete(h.connManager.holds, h)
-	responses := make(chan *pipelineMessage, len(h.requests))
-	h.dropRequests(func(p *pipeline, req *pipelineRequest) {
-		p.endRequest(req, "abandon", func(msg *pipelineMessage) { responses <- msg })
-	})
+	h.abandonRequests()
+	responses := h.abandonResponses // includes those that MaxHold has caused
 	h.connManager.mu.Unlock()
 	op := fmt.Sprintf("abandon %s %s", h.kind, h.name)
-	for range cap(responses) {
+	for _, response := range responses {
 		select {
-		case msg := <-responses:
+		case msg := <-response:
 			// Without a message, the sidecar has no such request or has closed the connection. Neither releases anything.
 			if msg != nil && msg.Status >= 400 {
 				return msg.toError(op)

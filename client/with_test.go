@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"testing"
+	"time"
 )
 
 // startWith calls With in the background. It returns the function's context and a channel that makes the function
@@ -75,5 +76,29 @@ func TestWith_Panic_LockIsReleased(t *testing.T) {
 		if got := <-done; got != "a fault" {
 			t.Errorf("recovered %v", got)
 		}
+	})
+}
+
+func TestWith_DisconnectedWhileWorkStops_ResumesHold(t *testing.T) {
+	runWithFakeSidecar(t, func(t *testing.T, s *fakeSidecar) {
+		ctx, cancel := context.WithCancel(background)
+		stopped := make(chan struct{})
+		defer close(stopped)
+		c := s.newClient()
+		go func() {
+			_ = c.With(ctx, "nightly", LockOptions{}, func(context.Context, *Lock) error {
+				<-stopped
+				return nil
+			})
+		}()
+		stream := s.expect("POST /v1/locks/nightly/hold")
+		stream.sendHeld(7, 15000)
+		cancel()
+		time.Sleep(5 * time.Second)
+		stream.abort()
+		if got := s.nextRequest().op; got != "resume" {
+			t.Errorf("the client sent %q, want a resume", got)
+		}
+		s.testDone.Store(true)
 	})
 }
