@@ -206,8 +206,8 @@ class Hold {
       this.#tickWaiting(tick);
       dueAt = this.#waitDeadline;
     } else if (this.isHeld) {
-      dueAt = this.validUntil - this.grace;
-      if (tick.enforceUntil >= dueAt) this.loseToDeadline();
+      dueAt = this.#session.lossTime(this);
+      if (time >= dueAt) this.loseToDeadline();
     } else {
       this.#release?.tick(tick);
     }

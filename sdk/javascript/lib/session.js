@@ -164,6 +164,19 @@ class Session {
     this.tickWithin(delay);
   }
 
+  /**
+   * Returns when to declare a hold lost unless a response extends its deadline. If the process woke before the lease can
+   * expire, the work can still stop in time, so it must be told in time (issue 65).
+   */
+  lossTime({ validUntil, grace }) {
+    const stopAt = validUntil - grace;
+    // A deadline that the sidecar did not extend when it was asked afterward is final, even during a resync.
+    if (!this.#resync || this.#resync.since < stopAt || this.active.confirmedAt >= stopAt) return stopAt;
+    const { since, until } = this.#resync;
+    // The sidecar and the work share what is left of the grace period.
+    return since < validUntil ? Math.min(until, (since + validUntil) / 2) : until;
+  }
+
   /** Ensures that the next tick is at most delay milliseconds away. */
   tickWithin(delay) {
     if (this.closed) return;
@@ -215,9 +228,7 @@ class Session {
 
     let delay = Math.min(TICK_INTERVAL_MS, this.#keepAliveInterval);
     let shortestTTL = Infinity;
-    // A deadline that the sidecar did not extend when it was asked afterward is final, even during a resync.
-    const enforceUntil = this.#resync ? this.active.confirmedAt : time;
-    const tick = { time, runTime, previousTickAt, enforceUntil };
+    const tick = { time, runTime, previousTickAt };
     for (const hold of this.holds) {
       shortestTTL = Math.min(shortestTTL, hold.ttl);
       delay = Math.min(delay, hold.tick(tick));

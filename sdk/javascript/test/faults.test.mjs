@@ -183,6 +183,22 @@ test("a short pause does not postpone the deadline", async (t) => {
   await assert.rejects(lock.release(), LockLostError);
 });
 
+for (const [validityOnWaking, validityAtLoss] of [[350, 299], [200, 99]]) {
+  test(`a pause that ends ${validityOnWaking} ms before the deadline does not delay the loss past it`, async (t) => {
+    const advanceClock = stopClock(t);
+    const { client, received } = await startFakeSidecar(t, {
+      keepalive: () => (received("hold").length > 0 ? [] : undefined),
+    });
+    const lock = await client.lock("a", { grace: "300ms" });
+    advanceClock(15_000 - validityOnWaking);
+    await eventually(() => received("keepalive").length > 1);
+    assert.equal(lock.signal.aborted, false);
+    advanceClock(validityOnWaking - validityAtLoss);
+    await eventually(() => lock.signal.aborted);
+    await assert.rejects(lock.release(), LockLostError);
+  });
+}
+
 test("unanswered acquires do not delay a release", async (t) => {
   const { client, received } = await startFakeSidecar(t, { hold: ({ name }) => (name === "a" ? undefined : []) });
   const lock = await client.lock("a");

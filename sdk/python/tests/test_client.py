@@ -232,13 +232,42 @@ class LossTest(TestCase):
         self.client.lock(self.name, wait=TIMEOUT).release()
 
     def test_failure_of_logging_keeps_locks_reserved(self):
-        grant, other = self.client.lock(self.name, ttl=LONG_TTL), self.client.lock(self.name + "-other")
+        grant = self.client.lock(self.name, ttl=LONG_TTL)
         with mock.patch.object(sidelock._sync.log, "filter", side_effect=LookupError):
-            revoke(other)  # the I/O thread logs this loss
+            grant._hold.manager.post(mock.Mock(side_effect=MemoryError))  # the I/O thread logs its own failure
             self.assertTrue(grant.wait(TIMEOUT))
             self.assertRaises(LockHeldError, self.new_client().lock, self.name, wait=0.5)
         self.assertRaises(LockLostError, grant.release)
         self.await_free()
+
+    def test_blocked_log_handler_does_not_delay_other_losses(self):
+        first, second = (self.client.lock(self.name + suffix, ttl=LONG_TTL) for suffix in "ab")
+        resume = threading.Event()
+        self.addCleanup(resume.set)
+        with mock.patch.object(sidelock._sync.log, "handle", side_effect=lambda _: resume.wait()) as handle:
+            revoke(first)
+            eventually(lambda: handle.called)
+            revoke(second)
+            self.assertTrue(second.wait(TIMEOUT))
+            resume.set()
+            eventually(lambda: handle.call_count >= 2)
+
+    def test_pause_that_ends_before_deadline_does_not_delay_loss_past_it(self):
+        # The grace period starts at 0, and the lease can expire at 0.2.
+        for woke_at, ticked_at, want_loss in (-0.05, 0, True), (0.1, 0.1, False), (0.1, 0.16, True), (1, 1.1, False):
+            hold = self.new_client().lock(f"{self.name}{ticked_at}", ttl=LONG_TTL, grace=0.2)._hold
+            lost = sidelock._sync.Latch()
+
+            def tick_after_pause():
+                hold.manager._pause, hold.manager._since_pause = 1, ticked_at - woke_at
+                hold.manager.active.silence = 0
+                hold.tick(hold.stop_at + ticked_at, 0)
+                lost.set(hold.was_lost())
+                hold.abandon()
+
+            hold.manager.post(tick_after_pause)
+            lost.wait(TIMEOUT)
+            self.assertEqual(lost.values, [want_loss], (woke_at, ticked_at))
 
     def test_check_reads_the_clock_if_io_thread_hangs(self):
         grant, resume = self.client.lock(self.name, ttl=2, grace=1), threading.Event()

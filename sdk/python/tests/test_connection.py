@@ -71,6 +71,17 @@ class ConnectionTest(TestCase):
             grant.check()
         waiter.result(TIMEOUT).release()
 
+    def test_stopped_leader_fails_over_until_its_work_returns(self):
+        client, first = self.client_with_two_addresses()
+
+        def work(grant):
+            loop.stop()
+            first.hung = True
+            eventually(lambda: any(r.granted and r.pipeline.address != first.address for r in grant._hold._requests))
+
+        loop = client.leader_loop(self.name, work, ttl=LONG_TTL)
+        loop.run()
+
     def test_silence_on_superseded_request_is_not_a_loss(self):
         client, first = self.client_with_two_addresses()
         handle, silenced = Hold.handle_message, threading.Event()

@@ -114,13 +114,20 @@ class Hold(HoldStatus):
                 self._release_repeated = True
             fields = lease + self.spec.release_fields + self._release_fields
             self._release_request = pipeline.send("release", fields, self)
-        elif self.ended.values or self._requests and self._requests[-1].pipeline is pipeline:
+        elif not self._needs_lease() or self._requests and self._requests[-1].pipeline is pipeline:
             pass
         elif self.phase is Phase.WAITING:
             fields = lease + self.spec.acquire_fields(now() - self._started_at)
             self._requests.append(pipeline.send("hold", fields, self))
         elif self.phase is Phase.HELD:
             self._requests.append(pipeline.send("resume", lease + self.spec.resume_fields, self))
+
+    def _needs_lease(self) -> bool:
+        """Reports whether to resume and extend the lease. A stopped leader needs it until its work has returned."""
+        if not self.ended.values:
+            return True
+        loss = self.ended.values[0]
+        return loss is not None and loss.reason == "stopped" and not self.manager.closing and now() < self.max_hold_at
 
     def _retry_later(self, problem: Message) -> None:
         self._problem = problem
@@ -199,7 +206,7 @@ class Hold(HoldStatus):
 
     def confirm(self, sent_at: float, valid_for_ms: float) -> None:
         """Extends the deadline with the response to a request that was sent at sent_at."""
-        if self.ended.values:
+        if not self._needs_lease():
             return
         self.stop_at = max(self.stop_at, sent_at + min(valid_for_ms / 1000, self.spec.ttl) - self.spec.grace)
         if self.phase is Phase.WAITING:
@@ -362,9 +369,9 @@ class Hold(HoldStatus):
             self._resync_budget = None
             self.manager.tick_by(self.stop_at)
         else:
-            self._enforce_deadline(run_time)
+            self._enforce_deadline(at, run_time)
 
-    def _enforce_deadline(self, run_time: float) -> None:
+    def _enforce_deadline(self, at: float, run_time: float) -> None:
         """Reports the loss, unless the sidecar may have renewed the lease while this process was paused.
 
         In that case a keepalive gets a short time to extend the deadline. The budget is not refilled,
@@ -372,7 +379,7 @@ class Hold(HoldStatus):
         """
         pipeline = self.manager.active
         if self._resync_budget is None:
-            self._resync_budget = self.manager.resync_timeout()
+            self._resync_budget = self.manager.resync_timeout(self.stop_at + self.spec.grace - at, self.spec.grace)
             if pipeline:
                 pipeline.send_keepalive()
         else:
@@ -380,7 +387,7 @@ class Hold(HoldStatus):
         if not pipeline or self._resync_budget <= 0 or pipeline.confirmed_at >= self.stop_at:
             self.lose("deadline")
         else:
-            self.manager.tick_by(now() + 0.02)
+            self.manager.tick_by(at + min(0.02, self._resync_budget))
 
     def _tick_releasing(self, run_time: float) -> None:
         self._stalled += run_time

@@ -63,6 +63,7 @@ class Manager:
         self._warnings: deque[tuple[str, object]] = deque()
         self._throttled_until = 0.0
         self._thread: threading.Thread | None = None
+        self._log_thread: threading.Thread | None = None
 
         self._commands: deque[tuple[Callable[[], object], Hold | None]] = deque()
         self._sleeping = False
@@ -96,7 +97,7 @@ class Manager:
                 pass
 
     def warn(self, template: str, argument: object) -> None:
-        """Logs a warning. The I/O thread defers it, so that a slow handler cannot delay other losses."""
+        """Logs a warning. The I/O thread leaves that to another, so that a slow handler cannot delay losses."""
         if threading.current_thread() is self._thread:
             self._warnings.append((template, argument))
         else:
@@ -129,6 +130,7 @@ class Manager:
                 pipeline.flush()
             self.failure = UnavailableError("the client was closed")
             self._abort_commands(self.failure)
+            self._log_warnings()
         except BaseException as error:
             if os.getpid() == self.pid:  # with gevent, the thread survives a fork
                 self._fail(error)
@@ -177,7 +179,8 @@ class Manager:
         if now() >= self._next_tick:
             self._tick()
         self._flush()
-        self._log_warnings()
+        if self._warnings:
+            self._start_log_thread()
 
     def _connect_at_or_tick(self) -> float:
         return min(self._last_tick + _TICK_INTERVAL, math.inf if self._candidate else self._connect_at)
@@ -193,9 +196,18 @@ class Manager:
                 self._selector.unregister(pipeline.socket)
                 self._selector.register(pipeline.socket, events, pipeline)
 
+    def _start_log_thread(self) -> None:
+        self.tick_by(now() + _TICK_INTERVAL)  # tries again if the thread is about to exit, or cannot start
+        if not self._log_thread or not self._log_thread.is_alive():
+            # It is no daemon, so that a program that exits because of a loss still logs it.
+            self._log_thread = threading.Thread(target=self._log_warnings, name="sidelock-log", daemon=False)
+            with contextlib.suppress(RuntimeError):
+                self._log_thread.start()
+
     def _log_warnings(self) -> None:
-        while self._warnings:
-            log.warning(*self._warnings.popleft())
+        with contextlib.suppress(IndexError):
+            while True:
+                log.warning(*self._warnings.popleft())
 
     def _tick(self) -> None:
         at = now()
@@ -223,11 +235,21 @@ class Manager:
         if deadline < self._next_tick:
             self._next_tick = deadline
 
-    def resync_timeout(self) -> float:
-        """Returns how long a passed deadline may wait for a keepalive: zero unless a pause can explain it."""
+    def resync_timeout(self, validity: float, grace: float) -> float:
+        """Returns how long an overdue grant may wait for a keepalive: zero unless a pause can explain it.
+
+        validity is the time until its lease can expire. If the process woke before that, the work can
+        still stop in time, so it must be told in time (issue 65).
+        """
         if self._since_pause > _MAX_RESYNC_TIMEOUT or not self.active or self.active.silence > _MAX_RESYNC_TIMEOUT:
             return 0
-        return min(self._pause, _MAX_RESYNC_TIMEOUT)
+        timeout = min(self._pause, _MAX_RESYNC_TIMEOUT)
+        validity_on_waking = validity + self._since_pause
+        if validity_on_waking > grace:
+            return 0
+        if validity_on_waking > 0:  # the sidecar and the work share what is left of the grace period
+            return min(timeout, validity - validity_on_waking / 2)
+        return timeout
 
     def in_outage(self, at: float) -> bool:
         return at - self.outage_seen_at < _OUTAGE_MEMORY

@@ -203,7 +203,7 @@ final class ConnectionManager {
      * manager therefore waits briefly for a keepalive response before it declares them lost. {@link Grant#check} does
      * not succeed in the meantime.
      */
-    private void tick(long now, long runTime, long pauseTime) {
+    void tick(long now, long runTime, long pauseTime) {
         if (pauseTime > keepaliveInterval && resyncUntil == 0 && active != null) {
             pauseEndedAt = now;
             resyncUntil = now + Math.min(pauseTime, MAX_RESYNC_TIMEOUT);
@@ -217,7 +217,7 @@ final class ConnectionManager {
         keepaliveInterval = MAX_KEEPALIVE_INTERVAL;
         for (var hold : new ArrayList<>(holds)) {
             keepaliveInterval = Math.min(keepaliveInterval, hold.ttl / KEEPALIVES_PER_TTL);
-            hold.tick(now, connecting ? 0 : runTime, progressed, resyncUntil == 0);
+            hold.tick(now, connecting ? 0 : runTime, progressed);
         }
         progressed = false;
         tickActive(now, runTime);
@@ -236,6 +236,19 @@ final class ConnectionManager {
                 retired.remove(pipeline);
             }
         }
+    }
+
+    /**
+     * Returns when to declare a hold lost unless a response extends its deadline. If the process woke before the lease
+     * can expire, the work can still stop in time, so it must be told in time (issue 65).
+     */
+    long lossTime(Hold hold) {
+        if (resyncUntil == 0 || pauseEndedAt < hold.stopAt) {
+            return hold.stopAt;
+        }
+        long validityOnWaking = hold.stopAt + hold.grace() - pauseEndedAt;
+        // The sidecar and the work share what is left of the grace period.
+        return validityOnWaking > 0 ? Math.min(resyncUntil, pauseEndedAt + validityOnWaking / 2) : resyncUntil;
     }
 
     private void tickActive(long now, long runTime) {

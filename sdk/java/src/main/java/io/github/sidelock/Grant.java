@@ -99,7 +99,9 @@ public final class Grant implements AutoCloseable {
     void revoke(String reason, String detail) {
         manager.locked(() -> {
             hold.signal.suppressLog();
-            hold.lose(reason, detail, null);
+            if (hold.isHeld()) { // it stays in that phase, so that it is resumed after a disconnect (issue 65)
+                hold.signal.raise(hold.newLoss(reason, detail, null));
+            }
         });
     }
 
@@ -114,6 +116,7 @@ public final class Grant implements AutoCloseable {
     /** Blocks until the grant is lost or released. */
     public void awaitLoss() throws InterruptedException {
         hold.signal.ended.await();
+        Reference.reachabilityFence(this); // a grant that a thread waits on has not leaked
     }
 
     /**

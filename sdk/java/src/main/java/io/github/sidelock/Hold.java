@@ -262,7 +262,7 @@ final class Hold {
      * @param waitedTime how long the client has been waiting for the sidecar since the previous tick
      * @param progressed whether the cluster has responded to any request since the previous tick
      */
-    void tick(long now, long waitedTime, boolean progressed, boolean enforceDeadline) {
+    void tick(long now, long waitedTime, boolean progressed) {
         if (now >= retryAt) {
             sendRequest();
         }
@@ -275,9 +275,9 @@ final class Hold {
         } else if (thread != null && !thread.isAlive() && grant.refersTo(null) && !signal.hasCallbacks()) {
             lose("leaked", "its thread ended without closing the grant; use try-with-resources", null);
             startRelease(null);
-        } else if (phase == Phase.HELD && now < stopAt) {
-            manager.scheduleTick(stopAt);
-        } else if (enforceDeadline) {
+        } else if (phase == Phase.HELD && now < manager.lossTime(this)) {
+            manager.scheduleTick(manager.lossTime(this));
+        } else {
             loseIfExpired();
         }
     }

@@ -276,6 +276,41 @@ public class SidelockClientTest {
     }
 
     @Test
+    public void pauseThatEndsBeforeDeadlineDoesNotDelayLossPastIt() throws Exception {
+        // In milliseconds. The grace period starts at 0, and the lease can expire at 200.
+        record Case(long wokeAt, long tickedAt, boolean lost) {}
+        var options = LockOptions.builder().ttl(Duration.ofMinutes(5)).grace(Duration.ofMillis(200)).build();
+        for (var c : List.of(new Case(-50, 0, true), new Case(100, 140, false), new Case(100, 150, true),
+                new Case(1000, 1400, false))) {
+            var manager = new ConnectionManager(sidecar, Duration.ofSeconds(30).toNanos());
+            var hold = new Hold(manager, new Resource("lock", List.of(name + c.tickedAt())), options, 0, Map.of());
+            manager.locked(() -> manager.add(hold));
+            assertEquals(null, hold.acquired.get());
+            manager.locked(() -> {
+                manager.tick(BootClock.now() + BootClock.SECOND, 0, 0); // ends the resync after a real pause
+                hold.stopAt = BootClock.now();
+                manager.tick(hold.stopAt + c.wokeAt() * BootClock.MILLISECOND, 0, 10 * BootClock.SECOND);
+                manager.tick(hold.stopAt + c.tickedAt() * BootClock.MILLISECOND, 0, 0);
+                assertEquals(c.toString(), c.lost(), !hold.isHeld());
+            });
+            manager.close();
+        }
+    }
+
+    @Test
+    public void closedLeaderLoopResumesUntilItsTaskReturns() throws Exception {
+        var loop = new CompletableFuture<LeaderLoop>();
+        loop.complete(client.lead(name, "", leadership -> {
+            loop.get().close();
+            Thread.interrupted();
+            relay.inject(Map.of("id", 2, "status", 503)); // request 2 is the hold
+            eventually(() -> relay.hasSeen("\"op\":\"resume\""));
+        }));
+        loop.get().await();
+        assertTrue(relay.hasSeen("\"op\":\"resume\""));
+    }
+
+    @Test
     public void resumeRepeatsMaxSilence() throws Exception {
         try (var leadership = client.campaign(name, "", LockOptions.builder().noMaxSilence().build())) {
             relay.inject(Map.of("id", 2, "status", 503)); // request 2 is the hold
