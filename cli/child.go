@@ -90,6 +90,8 @@ func (p resolvedCommand) asShellScript() (shell resolvedCommand, ok bool) {
 type childProcess struct {
 	cmd  *exec.Cmd
 	pgid int // process group ID, equal to the command's PID
+	// preexisting holds the start times, by PID, of processes that must not be mistaken for the command's.
+	preexisting map[int]string
 	// exited receives one value when the command itself exits. Its descendants may still be running.
 	exited            chan exitStatus
 	suspendedBySignal chan syscall.Signal // signaled each time job control stops the command

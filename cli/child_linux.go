@@ -2,11 +2,8 @@ package cli
 
 import (
 	"bytes"
-	"fmt"
 	"os"
-	"slices"
 	"strconv"
-	"strings"
 	"syscall"
 
 	"golang.org/x/sys/unix"
@@ -23,6 +20,23 @@ func waitPIDArgument(*childProcess) int { return -1 }
 // instead of init. That lets pidsOutsideGroup find all of the command's processes. If the kernel rejects the request,
 // pidsOutsideGroup finds only the processes whose parent is still running.
 func adoptOrphans() { _ = unix.Prctl(unix.PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0) }
+
+// hasChildren reports whether this process may have a child, either running or a zombie.
+func hasChildren() bool {
+	return unix.Waitid(unix.P_ALL, 0, nil, unix.WEXITED|unix.WNOHANG|unix.WNOWAIT, nil) != unix.ECHILD
+}
+
+// listPreexisting returns the value for [childProcess.preexisting]. It must be called before the command starts.
+func listPreexisting() map[int]string {
+	if !hasChildren() {
+		return nil // every future descendant is the command's
+	}
+	startTimes := map[int]string{}
+	for pid, p := range listProcesses() {
+		startTimes[pid] = p.startTime
+	}
+	return startTimes
+}
 
 // pidsOutsideGroup returns the running descendants of the command that have left its process group. A signal to the group
 // does not reach them. timeout(1) and shells with set -m create such processes. Processes that have started their own
@@ -44,9 +58,9 @@ func (ch *childProcess) pidsOutsideGroup() []int {
 
 // isSelfOrDescendant reports whether pid is the command or one of its descendants, by following the chain of parents.
 //
-// Two kinds of process descend from this process without descending from the command. One is an orphan of the command
-// that this process has adopted. The other is an unrelated child that a container's entry point started before it
-// execed sidelock. processInheritedGrantEnv tells them apart.
+// The chain of an orphan leads straight to this process, and the kernel does not record where the orphan came from. It
+// counts as the command's unless its process group predates the command, like that of a helper that a container's entry
+// point started before it execed sidelock. The environment is no evidence, because a process can replace it (issue 65).
 func (ch *childProcess) isSelfOrDescendant(pid int, procs map[int]procInfo) bool {
 	for range procs { // bounded, because reused PIDs can form a cycle
 		switch parent := procs[pid].parentPID; {
@@ -55,7 +69,7 @@ func (ch *childProcess) isSelfOrDescendant(pid int, procs map[int]procInfo) bool
 		case parent == 0:
 			return false
 		case parent == os.Getpid():
-			return ch.processInheritedGrantEnv(pid)
+			return !ch.groupHasPreexisting(procs[pid].pgid, procs)
 		default:
 			pid = parent
 		}
@@ -63,21 +77,21 @@ func (ch *childProcess) isSelfOrDescendant(pid int, procs map[int]procInfo) bool
 	return false
 }
 
-// processInheritedGrantEnv reports whether the process was started with the same value of [heldGrantsEnvVar] as the
-// command. The value includes the grant's fencing token, so a process that has it must have inherited it from the
-// command.
-func (ch *childProcess) processInheritedGrantEnv(pid int) bool {
-	environ, err := os.ReadFile(fmt.Sprintf("/proc/%d/environ", pid))
-	return err == nil && slices.ContainsFunc(ch.cmd.Env, func(pair string) bool {
-		return strings.HasPrefix(pair, heldGrantsEnvVar+"=") && bytes.Contains(environ, []byte(pair))
-	})
+// groupHasPreexisting reports whether a process group contains a process that was running before the command started.
+func (ch *childProcess) groupHasPreexisting(pgid int, procs map[int]procInfo) bool {
+	for pid, startTime := range ch.preexisting {
+		if p := procs[pid]; p.pgid == pgid && p.startTime == startTime {
+			return true
+		}
+	}
+	return false
 }
 
 // escapedProcessesExited reports whether pidsOutsideGroup finds no process, and reaps any zombies that the command left
 // behind. It must be called only after the command has exited, when ch.wait is no longer running.
 func (ch *childProcess) escapedProcessesExited() bool {
-	if unix.Waitid(unix.P_ALL, 0, nil, unix.WEXITED|unix.WNOHANG|unix.WNOWAIT, nil) == unix.ECHILD {
-		return true // no children at all, the usual case
+	if !hasChildren() {
+		return true // the usual case
 	}
 	for range 2 { // scan twice, as in groupHasOnlyZombies
 		if len(ch.pidsOutsideGroup()) > 0 {
@@ -112,7 +126,8 @@ func groupHasOnlyZombies(pgid int) bool {
 // procInfo holds the parent, process group and session of a process.
 type procInfo struct {
 	parentPID, pgid, sessionID int
-	alive                      bool // not a zombie
+	alive                      bool   // not a zombie
+	startTime                  string // distinguishes processes that have had the same PID
 }
 
 // listProcesses returns all visible processes by PID, or nil if /proc cannot be read.
@@ -143,14 +158,17 @@ func listProcesses() map[int]procInfo {
 	return procs
 }
 
-// procStatThreadsIndex is the index of the thread count in /proc/PID/stat, counting from the state field.
-const procStatThreadsIndex = 17
+// Indexes of fields in /proc/PID/stat, counting from the state field.
+const (
+	procStatThreadsIndex   = 17
+	procStatStartTimeIndex = 19
+)
 
 // parseProcStat parses the contents of /proc/PID/stat, which have the form "pid (name) state ppid pgrp session …".
 // The name may contain any character.
 func parseProcStat(stat []byte) (procInfo, bool) {
 	fields := bytes.Fields(stat[bytes.LastIndexByte(stat, ')')+1:])
-	if len(fields) <= procStatThreadsIndex {
+	if len(fields) <= procStatStartTimeIndex {
 		return procInfo{}, false
 	}
 	number := func(i int) int {
@@ -159,7 +177,8 @@ func parseProcStat(stat []byte) (procInfo, bool) {
 	}
 	// The state is that of the main thread, which may have exited before the other threads.
 	exited := (fields[0][0] == 'Z' || fields[0][0] == 'X') && number(procStatThreadsIndex) <= 1
-	return procInfo{parentPID: number(1), pgid: number(2), sessionID: number(3), alive: !exited}, true
+	return procInfo{parentPID: number(1), pgid: number(2), sessionID: number(3), alive: !exited,
+		startTime: string(fields[procStatStartTimeIndex])}, true
 }
 
 // childSysProcAttr returns the attributes that start a child in its own process group. The child and its

@@ -11,6 +11,8 @@ func waitPIDArgument(ch *childProcess) int { return ch.pgid }
 
 func adoptOrphans() {}
 
+func listPreexisting() map[int]string { return nil }
+
 func (*childProcess) pidsOutsideGroup() []int { return nil }
 
 func (*childProcess) escapedProcessesExited() bool { return true }

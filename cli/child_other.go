@@ -39,6 +39,8 @@ func (ch *childProcess) describeRemainingProcesses() string {
 
 func childSysProcAttr() *syscall.SysProcAttr { return nil }
 
+func hookSysProcAttr() *syscall.SysProcAttr { return nil }
+
 // notifyForwardedSignals returns no signals on this system.
 func notifyForwardedSignals() (<-chan os.Signal, func()) { return nil, func() {} }
 
@@ -59,11 +61,6 @@ type jobControl struct{}
 func openJobControl() jobControl { return jobControl{} }
 
 func (*jobControl) close() {}
-
-func (*supervisor) forwardSignal(ch *childProcess, s os.Signal) (suspend bool) {
-	ch.signal(s)
-	return false
-}
 
 func (*supervisor) handleCommandStop(*childProcess, syscall.Signal) (suspend bool) { return false }
 

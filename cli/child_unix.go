@@ -19,6 +19,16 @@ func killProcessGroup(leader *os.Process) error { return syscall.Kill(-leader.Pi
 func (ch *childProcess) initProcessTracking() {
 	ch.sendSignal = syscall.Kill
 	adoptOrphans()
+	ch.preexisting = listPreexisting()
+}
+
+// hookSysProcAttr is like childSysProcAttr, but starts the --on-lost hook in its own session. That keeps the hook and
+// its descendants from being terminated along with the command's.
+func hookSysProcAttr() *syscall.SysProcAttr {
+	attr := childSysProcAttr()
+	attr.Setpgid = false // a new session includes a new process group
+	attr.Setsid = true
+	return attr
 }
 
 // wait waits for the command to exit and returns its status. Each time a signal suspends the command in the
@@ -77,6 +87,27 @@ func (ch *childProcess) signalAll(s syscall.Signal) {
 	ch.signalGroup(s)
 	for _, pid := range ch.pidsOutsideGroup() {
 		ch.recordSignalError(ch.sendSignal(pid, s))
+	}
+}
+
+// stop sends SIGSTOP to the process group and to the processes that listEscaped returns. Those may fork before the signal
+// arrives, so stop repeats until two scans in a row find nothing new to stop.
+func (ch *childProcess) stop(listEscaped func() []int) {
+	ch.signalGroup(syscall.SIGSTOP)
+	stopped := map[int]bool{}
+	for emptyScans := 0; emptyScans < 2; {
+		emptyScans++
+		for _, pid := range listEscaped() {
+			if stopped[pid] {
+				continue
+			}
+			err := ch.sendSignal(pid, syscall.SIGSTOP)
+			ch.recordSignalError(err)
+			if err == nil {
+				stopped[pid] = true
+				emptyScans = 0
+			}
+		}
 	}
 }
 

@@ -25,8 +25,7 @@ import (
 // remains ignored, both here and in the command.
 func notifyForwardedSignals() (<-chan os.Signal, func()) {
 	ch := make(chan os.Signal, 16)
-	for _, s := range []os.Signal{syscall.SIGHUP, syscall.SIGQUIT, syscall.SIGUSR1, syscall.SIGUSR2, syscall.SIGWINCH,
-		syscall.SIGTSTP} {
+	for _, s := range []os.Signal{syscall.SIGHUP, syscall.SIGQUIT, syscall.SIGUSR1, syscall.SIGUSR2, syscall.SIGWINCH} {
 		if !signal.Ignored(s) {
 			signal.Notify(ch, s)
 		}
@@ -41,12 +40,15 @@ func notifyForwardedSignals() (<-chan os.Signal, func()) {
 // canSuspend reports whether job control can suspend this process. It cannot suspend a container's init process.
 func canSuspend() bool { return os.Getpid() != 1 }
 
-// notifySuspendSignals returns a channel that receives Ctrl-Z, and a function that stops the delivery. The channel
-// receives nothing if this process cannot be suspended.
+// notifySuspendSignals returns a channel that receives the signals that suspend a job, and a function that stops the
+// delivery. They are SIGTSTP for Ctrl-Z, and SIGTTIN if another process of a background pipeline reads from the terminal.
+// The channel receives nothing if this process cannot be suspended.
 func notifySuspendSignals() (<-chan os.Signal, func()) {
 	ch := make(chan os.Signal, 1)
-	if canSuspend() && !signal.Ignored(syscall.SIGTSTP) {
-		signal.Notify(ch, syscall.SIGTSTP)
+	for _, s := range []os.Signal{syscall.SIGTSTP, syscall.SIGTTIN} {
+		if canSuspend() && !signal.Ignored(s) {
+			signal.Notify(ch, s)
+		}
 	}
 	return ch, func() { signal.Stop(ch) }
 }
@@ -61,11 +63,8 @@ func ignoreSIGTTOU() { signal.Ignore(syscall.SIGTTOU) }
 // catchSIGTTOU undoes ignoreSIGTTOU, so that the next child starts with the default action for SIGTTOU. A child
 // inherits an ignored signal, and signal.Reset does not change that. A caught signal, however, reverts to its
 // default action in the child, so catchSIGTTOU installs a handler.
-func catchSIGTTOU() {
-	if signal.Ignored(syscall.SIGTTOU) {
-		signal.Notify(make(chan os.Signal, 1), syscall.SIGTTOU)
-	}
-}
+// The handler also keeps SIGTTOU from stopping this process just as the command starts.
+func catchSIGTTOU() { signal.Notify(make(chan os.Signal, 1), syscall.SIGTTOU) }
 
 // jobControl manages this process's controlling terminal, if it has one.
 type jobControl struct {
@@ -121,15 +120,6 @@ func (j *jobControl) setForeground(pgid int) bool {
 	return unix.IoctlSetPointerInt(int(j.tty.Fd()), unix.TIOCSPGRP, pgid) == nil
 }
 
-// forwardSignal forwards a signal to the command. For Ctrl-Z, it reports instead that the job must be suspended.
-func (*supervisor) forwardSignal(ch *childProcess, s os.Signal) (suspend bool) {
-	if s == syscall.SIGTSTP {
-		return true
-	}
-	ch.signal(s)
-	return false
-}
-
 // handleCommandStop is called when the signal s has stopped the command. If the command tried to use the terminal, it
 // is moved to the foreground and resumed. If that is impossible, or if the user pressed Ctrl-Z, handleCommandStop
 // reports that the job must be suspended, so that the shell sees that it has stopped.
@@ -151,11 +141,16 @@ func (g *supervisor) handleCommandStop(ch *childProcess, s syscall.Signal) (susp
 // There may be no shell to resume the job, as under ssh -t. Both processes then continue after a second, because
 // the lock would otherwise be held forever.
 func (g *supervisor) suspend(ch *childProcess) {
-	ch.signalAll(syscall.SIGSTOP)
+	ch.stop(ch.pidsOutsideGroup)
 	wasForeground := g.jobControl.childInForeground
 	g.jobControl.reclaimTerminal()
 	start := time.Now()
 	suspendOwnProcessGroup()
+	flushSignals()
+	select {
+	case <-g.suspendSignals: // resuming a job cancels its pending stop signals
+	default:
+	}
 	// lossCause first processes what the sidecar sent during the suspension, so its result is up to date.
 	if g.lossCause() != nil {
 		g.suspendedFor = time.Since(start)
@@ -174,14 +169,12 @@ const suspendTimeout = time.Second
 //
 // It sends a job control signal rather than SIGSTOP. The kernel discards job control signals for an orphaned
 // process group, which no shell could resume. In that case suspendOwnProcessGroup returns after suspendTimeout.
-//
-// The signal is SIGTTIN rather than SIGTSTP, because the Go runtime keeps catching SIGTSTP once signal.Notify has
-// been called for it.
 func suspendOwnProcessGroup() {
 	resumed := make(chan os.Signal, 1)
 	signal.Notify(resumed, syscall.SIGCONT)
 	defer signal.Stop(resumed)
-	_ = syscall.Kill(0, syscall.SIGTTIN)
+	restoreHandler := stopOwnProcessGroup()
+	defer restoreHandler()
 	select {
 	case <-resumed:
 	case <-time.After(suspendTimeout): // the stop takes effect asynchronously, if at all

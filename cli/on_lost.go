@@ -99,7 +99,7 @@ func (k *onLostHook) run(limit time.Duration) error {
 	}
 	defer r.Close()
 	cmd := exec.CommandContext(ctx, "/bin/sh", "-c", `/bin/sh -c "$1" >&2; echo $?`, "sh", k.command)
-	cmd.Env, cmd.Stdout, cmd.Stderr, cmd.SysProcAttr = k.env, w, k.output, childSysProcAttr()
+	cmd.Env, cmd.Stdout, cmd.Stderr, cmd.SysProcAttr = k.env, w, k.output, hookSysProcAttr()
 	cmd.Cancel = func() error { return killProcessGroup(cmd.Process) }
 	cmd.WaitDelay = exitPollInterval
 	err = cmd.Start()

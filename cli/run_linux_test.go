@@ -221,10 +221,10 @@ func TestRun_LockLostWhileSuspended_DoesNotResumeCommand(t *testing.T) {
 }
 
 // The job runs its work under timeout(1), which creates its own process group. The shell exits on SIGTERM, but the
-// work ignores it.
+// work ignores it. Nothing in the environment of the resulting orphan links it to the job.
 func TestRun_EscapedProcess_IsKilledBeforeRelease(t *testing.T) {
 	t.Parallel()
-	script := `timeout 1000 sh -c 'trap "" TERM; echo ready; while :; do sleep 0.1; done' & echo pid $!; wait`
+	script := `env -i timeout 1000 sh -c 'trap "" TERM; echo ready; while :; do sleep 0.1; done' & echo pid $!; wait`
 	s, p, h := runWithoutRenewals(t, nil, 50*time.Millisecond, script)
 	d := s.nextRelease(t)
 	for _, m := range pidLine.FindAllStringSubmatch(p.out.String(), -1) {
@@ -238,6 +238,24 @@ func TestRun_EscapedProcess_IsKilledBeforeRelease(t *testing.T) {
 	}
 	close(d.proceed)
 	p.wantExit(ExitLockLost)
+}
+
+// A process can fork between the scan that finds it and the signal that stops it.
+func TestStop_ProcessAppearsAfterScan_IsStopped(t *testing.T) {
+	t.Parallel()
+	pids := []int{101}
+	stopped := map[int]bool{}
+	ch := &childProcess{pgid: 100, sendSignal: func(pid int, s syscall.Signal) error {
+		stopped[pid] = s == syscall.SIGSTOP
+		if pid == 101 || pid == 102 {
+			pids = append(pids, pid+1)
+		}
+		return nil
+	}}
+	ch.stop(func() []int { return pids })
+	if !stopped[-100] || !stopped[103] {
+		t.Errorf("stopped %v, want group 100 and processes 101 to 103", stopped)
+	}
 }
 
 func TestRun_ProcessInOwnSession_IsLeftAlone(t *testing.T) {
@@ -354,8 +372,9 @@ func TestRun_PreexistingChild_IsLeftAlone(t *testing.T) {
 func TestRun_UnrelatedOrphan_IsLeftAlone(t *testing.T) {
 	t.Parallel()
 	s := newFakeSidecar(t)
-	helper := `exec 3<>"$ALIVE"; until [ -e "$ALIVE.go" ]; do sleep 0.05; done; (timeout 1000 sleep 1000 >/dev/null 2>&1 & echo pid $!); echo left`
-	shell := &exec.Cmd{Path: "/bin/sh", Args: []string{"sh", "-c", "(" + helper + `) & exec "$@"`, "sh"}}
+	helper := `exec 3<>"$ALIVE"; until [ -e "$ALIVE.go" ]; do sleep 0.05; done; (sleep 1000 >/dev/null 2>&1 &); echo left`
+	shell := &exec.Cmd{Path: "/bin/sh", Args: []string{"sh", "-c", "echo pid $$; (" + helper + `) & exec "$@"`, "sh"},
+		SysProcAttr: &syscall.SysProcAttr{Setsid: true}}
 	p := startSidelockWith(t, shell, s, "run", "nightly", "--", "sh", "-c",
 		`echo ready; until [ -e "$ALIVE.end" ]; do sleep 0.05; done; exit 3`)
 	s.nextStream(t).grantLock(17, longTTL, longTTL)

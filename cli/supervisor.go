@@ -67,6 +67,7 @@ type supervisor struct {
 	signalsToForward <-chan os.Signal // signals to forward, in addition to SIGINT and SIGTERM
 
 	jobControl         jobControl
+	suspendSignals     <-chan os.Signal
 	stopRequested      bool          // SIGINT or SIGTERM was received
 	forwardedHupOrQuit bool          // SIGHUP or SIGQUIT was forwarded, which stops some commands but not others
 	warnedCannotSignal bool          // the failure to signal the command has been reported
@@ -89,6 +90,9 @@ type runResult struct {
 func (g *supervisor) run(p resolvedCommand, env []string) (runResult, error) {
 	g.jobControl = openJobControl()
 	defer g.jobControl.close()
+	suspendSignals, stopDelivery := notifySuspendSignals()
+	defer stopDelivery()
+	g.suspendSignals = suspendSignals
 	if lost := g.lossCause(); lost != nil {
 		return runResult{lossCause: lost}, nil
 	}
@@ -155,7 +159,9 @@ func (g *supervisor) supervise(ch *childProcess, name string) runResult {
 			return g.cleanUpAfterExit(ch, status, name)
 		case s := <-g.signalsToForward:
 			g.forwardedHupOrQuit = g.forwardedHupOrQuit || s == syscall.SIGHUP || s == syscall.SIGQUIT
-			suspend = g.forwardSignal(ch, s)
+			ch.signal(s)
+		case <-g.suspendSignals:
+			suspend = true
 		case <-ticker.C:
 			g.warnIfCannotSignal(ch, name)
 			if g.stopped.tick(ch.currentStop.Load(), superviseInterval) {

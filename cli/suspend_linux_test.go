@@ -75,6 +75,7 @@ func TestElect_JobSuspended_KillsCommandBeforeResigning(t *testing.T) {
 	for name, tc := range map[string]struct{ line, script, keys string }{
 		"Ctrl-Z":                          {`"$@"`, "echo ready; wait", ctrlZ},
 		"Ctrl-Z, command owns terminal":   {`"$@"`, "stty sane; echo ready; wait", ctrlZ},
+		"SIGTTIN for the job":             {`"$@"`, "echo ready; kill -TTIN -$PPID; wait", ""},
 		"read in background":              {`"$@" &`, "echo ready; read line", ""},
 		"terminal settings in background": {`"$@" &`, "echo ready; stty sane; wait", ""},
 	} {
@@ -111,6 +112,21 @@ func TestElect_JobSuspended_KillsCommandBeforeResigning(t *testing.T) {
 			close(s.nextRelease(t).proceed)
 			p.out.await(t, "status 0")
 		})
+	}
+}
+
+// The terminal sends SIGTTIN to a whole background job if any process in its pipeline reads.
+func TestRun_SIGTTIN_SuspendsCommand(t *testing.T) {
+	t.Parallel()
+	_, p, _, _ := runOnTerminal(t, shellArgs("echo ready; exec sleep 1000"))
+	p.out.await(t, "ready")
+	for range 2 { // the signal must be caught again after a suspension
+		if err := syscall.Kill(-p.programPID(), syscall.SIGTTIN); err != nil {
+			t.Fatal(err)
+		}
+		p.awaitSuspended()
+		p.signal(syscall.SIGCONT)
+		awaitState(t, p.commandPID(), "S")
 	}
 }
 
