@@ -45,24 +45,42 @@ update_deadline() {
   deadline=$((sent_at + $(jq '.at_ms + .valid_for_ms' <<<"$line")))
 }
 
+# Sends signal $1 to every process group in the command's session. Fails if no process is running there.
+signal_job() {
+  local file stat group groups=()
+  for file in /proc/[0-9]*/stat; do
+    stat=''
+    read -r -d '' stat 2>/dev/null <"$file" || true
+    [[ $stat = *" $job "* ]] || continue
+    local fields=(${stat##*) }) # 0 is the state, 2 the group, 3 the session, and 17 the thread count
+    if [[ ${fields[3]} = "$job" && (${fields[0]} != Z || ${fields[17]} -gt 1) ]]; then
+      groups[fields[2]]=1
+    fi
+  done
+  for group in "${!groups[@]}"; do
+    kill "-$1" -- "-$group" 2>/dev/null || true
+  done
+  ((${#groups[@]} > 0))
+}
+
 # Terminates the command and every process that it started.
 stop_job() {
   [ "${!:-}" = "$curl_pid" ] || job=$! # a signal arrived right after the command started
   [ -n "$job" ] || return 0
-  kill -TERM -- "-$job" 2>/dev/null || kill -TERM "$job" 2>/dev/null || return 0
+  signal_job TERM || kill -TERM "$job" 2>/dev/null || return 0
   read_clock
   local kill_at=$((now + margin / 2 < deadline - 100 ? now + margin / 2 : deadline - 100))
   while ((now < kill_at)); do
-    kill -0 -- "-$job" 2>/dev/null || return 0
+    signal_job 0 || return 0
     sleep 0.05
     read_clock
   done
-  kill -KILL -- "-$job" 2>/dev/null || true
+  while signal_job KILL; do sleep 0.05; done
 }
 
 # Terminates the command, then releases the lock.
 cleanup() {
-  trap '' TERM INT HUP
+  trap '' TERM INT HUP QUIT PIPE
   stop_job
   kill -STOP "$curl_pid" $old_curl_pid 2>/dev/null || true # keeps curl from reporting the closed stream
   # With -o /dev/null, curl 7.88 does not retry.
@@ -71,7 +89,8 @@ cleanup() {
   kill -KILL "$curl_pid" $old_curl_pid 2>/dev/null || true
 }
 trap cleanup EXIT
-trap 'exit 143' TERM INT HUP
+trap 'exit 143' TERM INT HUP QUIT
+trap '' TSTP TTIN TTOU # a suspended script could not stop its command
 
 connect
 while :; do
@@ -84,13 +103,18 @@ while :; do
     wait "$job" || exit_code=$?
     exit $exit_code
   elif [ -n "$job" ] && ((now > deadline - margin)); then
+    stop_job # before the message, which blocks after Ctrl-S or on a full pipe
     echo "$1 stopped: the lock may expire in $((deadline - now)) ms" >&2
     exit 76
   elif ((read_status > 128)); then # the read timed out without a new event
     continue
   elif ((read_status > 0)); then # the stream broke, which does not release the lock; resume the lease
     exec {stream}<&-
-    sleep 0.5
+    if [ -n "$job" ] && ((now + 500 > deadline - margin)); then
+      sleep 0.05 # the command may have to be stopped soon
+    else
+      sleep 0.5
+    fi
     line=''
     connect
     continue
@@ -126,14 +150,19 @@ while :; do
       fi
       ;;
     lost | lock_held | round_done | round_failed | lease_ended)
+      stop_job
       echo "$1 stopped: $(jq -r '[.reason // .code, .message // empty] | join(", ")' <<<"$line")" >&2
       [ -z "$job" ] || exit 76
       [[ $line != *round_done* ]] || exit 0
       exit 75
       ;;
     *) # an error response, which closes the stream
-      echo "$1: $(jq -r .detail <<<"$line")" >&2
-      [ "$(jq .retryable <<<"$line")" = true ] || exit 69
+      if [ "$(jq .retryable <<<"$line")" != true ]; then
+        stop_job
+        echo "$1: $(jq -r .detail <<<"$line")" >&2
+        exit 69
+      fi
+      (echo "$1: $(jq -r .detail <<<"$line")" >&2 &) # must not block while the command runs
       ;;
   esac
   line=''

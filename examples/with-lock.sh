@@ -47,27 +47,49 @@ request() {
 
 field() { jq -r "$1" "$response"; }
 
+# Sends signal $1 to every process group in the command's session. Fails if no process is running there.
+signal_job() {
+  local file stat group groups=()
+  for file in /proc/[0-9]*/stat; do
+    stat=''
+    read -r -d '' stat 2>/dev/null <"$file" || true
+    [[ $stat = *" $job "* ]] || continue
+    local fields=(${stat##*) }) # 0 is the state, 2 the group, 3 the session, and 17 the thread count
+    if [[ ${fields[3]} = "$job" && (${fields[0]} != Z || ${fields[17]} -gt 1) ]]; then
+      groups[fields[2]]=1
+    fi
+  done
+  for group in "${!groups[@]}"; do
+    kill "-$1" -- "-$group" 2>/dev/null || true
+  done
+  ((${#groups[@]} > 0))
+}
+
 # Terminates the command's remaining processes with SIGTERM, followed by SIGKILL.
 stop_job() {
-  local job=${!:-} # the most recent job; only the command leads a process group
-  [ -n "$job" ] && kill -TERM -- "-$job" 2>/dev/null || return 0
-  for ((i = 0; i < valid_ms / 2000; i++)); do
-    kill -0 -- "-$job" 2>/dev/null || return 0
-    sleep 0.1
+  local job=${!:-} # the most recent job; only the command leads a session
+  [ -n "$job" ] && signal_job TERM || return 0
+  read_clock
+  local kill_at=$((now + valid_ms / 20 - 100))
+  while ((now < kill_at)); do
+    signal_job 0 || return 0
+    sleep 0.05
+    read_clock
   done
-  kill -KILL -- "-$job" 2>/dev/null || true
+  while signal_job KILL; do sleep 0.05; done
 }
 
 # Terminates the command, then releases the lock.
 cleanup() {
-  trap '' TERM INT HUP
+  trap '' TERM INT HUP QUIT PIPE
   kill $(jobs -p) 2>/dev/null && wait
   stop_job
   request -m 5 -X DELETE ${exit_code:+-d "exit_code=$exit_code"}
   rm -f "$response" "$response.code"
 }
 trap cleanup EXIT
-trap 'exit 143' TERM INT HUP
+trap 'exit 143' TERM INT HUP QUIT
+trap '' TSTP TTIN TTOU # a suspended script could not stop its command
 
 request -m $((wait + 10)) "${form[@]}"
 if [ "$code" = 201 ] || [ "$code" = 200 ]; then
@@ -92,6 +114,6 @@ if ((valid_ms <= 0)); then
   exit 69
 fi
 FENCING_TOKEN=$(field .token) \
-  timeout -k "$((valid_ms / 10 + 1))e-3" "$((valid_ms * 8 / 10 + 1))e-3" "$@" <&0 &
+  setsid timeout -k "$((valid_ms / 10 + 1))e-3" "$((valid_ms * 8 / 10 + 1))e-3" "$@" <&0 &
 wait $! && exit_code=0 || exit_code=$?
 exit $exit_code

@@ -26,6 +26,8 @@ const (
 	termIgnoringJob = `sh -c 'trap "" TERM; echo $$ >pid; echo working; while :; do sleep 0.1; done'`
 	// wrappedJob ignores SIGTERM, but runs under a shell that does not.
 	wrappedJob = `sh -c "sh -c 'trap \"\" TERM; echo \$\$ >pid; echo working; while :; do sleep 0.1; done'; true"`
+	// escapedJob ignores SIGTERM, and timeout(1) moves it to another process group.
+	escapedJob = `sh -c 'env -i timeout 600 "$@"; true' sh ` + termIgnoringJob
 )
 
 // jobRunning reports whether the terminal's job is running. A zombie process does not count.
@@ -58,6 +60,7 @@ func TestScripts_SidecarHangs_StopBeforeNextGrant(t *testing.T) {
 	cluster := chaos.Start(t, 3)
 	scripts := []struct {
 		command string
+		suspend bool // the script receives the stop signals of job control
 		on      *terminal
 		granted <-chan chaos.Response // response to the competing client
 	}{
@@ -66,11 +69,20 @@ func TestScripts_SidecarHangs_StopBeforeNextGrant(t *testing.T) {
 		{command: `./with-lock.sh locked 0 ttl=15s -- ` + job},
 		{command: `./with-lock.sh locked-stubbornly 0 ttl=15s -- ` + termIgnoringJob},
 		{command: `./with-lock.sh locked-by-a-script 0 ttl=15s -- ` + wrappedJob},
+		{command: `./hold.sh held-escaped ttl=15s -- ` + escapedJob},
+		{command: `./with-lock.sh locked-escaped 0 ttl=15s -- ` + escapedJob},
+		// The command fills the pipe to which the script writes its messages.
+		{command: `./hold.sh held-blocked ttl=15s -- sh -c 'echo $$ >pid; echo working; exec yes >&2' 2> >(sleep 600)`},
+		{command: `./hold.sh held-suspended ttl=15s -- ` + job, suspend: true},
+		{command: `./with-lock.sh locked-suspended 0 ttl=15s -- ` + wrappedJob, suspend: true},
 	}
 	for i := range scripts {
 		s := &scripts[i]
 		s.on = openTerminal(t, cluster)
 		s.on.do(s.command+" &", "working")
+		if s.suspend {
+			s.on.do("kill -TSTP $!; kill -TTIN $!; kill -TTOU $!")
+		}
 		s.granted = acquireAsync(cluster.Nodes[1], "/v1/locks/"+strings.Fields(s.command)[1])
 	}
 	cluster.Nodes[0].Pause()
