@@ -26,9 +26,10 @@ type budgets struct {
 	scrapes       *budget.Budget
 	stateEncoder  *budget.Budget // one slot, because hundreds of streams encoding at once would delay all requests
 
-	pipelineRunning *budget.Budget // non-blocking pipelined requests
-	pipelineWaiting *budget.Budget // pipelined requests that wait for a lock
-	pipelineHolds   *budget.Budget // locks held through pipelines
+	pipelineRunning  *budget.Budget // non-blocking pipelined requests
+	pipelineRenewals *budget.Budget // renewals and releases that exceed their share of pipelineRunning
+	pipelineWaiting  *budget.Budget // pipelined requests that wait for a lock
+	pipelineHolds    *budget.Budget // locks held through pipelines
 
 	// A caller's share can shrink while it holds locks. These budgets let it reconnect anyway.
 	resumedStreams       *budget.Budget
@@ -60,6 +61,7 @@ func newBudgets(connections int) *budgets {
 	b.scrapes = add(budget.New("scrapes", maxScrapes))
 	b.stateEncoder = add(budget.New("state_encoder", 1))
 	b.pipelineRunning = add(budget.NewSlots("pipeline_requests", MaxPipelineRunningRequests))
+	b.pipelineRenewals = add(budget.NewSlots("pipeline_renewals", MaxPipelineRunningRequests/4))
 	b.pipelineWaiting = add(budget.NewSlots("pipeline_waiters", MaxPipelineWaitingRequests))
 	b.pipelineHolds = add(budget.NewSlots("pipeline_holds", MaxPipelineHolds))
 	b.resumedStreams = add(budget.NewSlots("resumed_streams", min(reservedStreams, reservedConns/2)))

@@ -316,3 +316,53 @@ func TestBudgets_NoWatchLeft_ConsulLockMonitorReturnsEarly(t *testing.T) {
 		}
 	})
 }
+
+// Each response waits in memory until the client reads it.
+func TestBudgets_RejectionsNotRead_PipelineStopsReading(t *testing.T) {
+	for _, fields := range []string{`"op":"renew"`, `"op":"hold"`, `"op":"resume"`, `"op":"resume","name":"team-a"`} {
+		synctest.Test(t, func(t *testing.T) {
+			s := newSharedSidecar(t, newFakeNode(), 0)
+			body := strings.NewReader(strings.Repeat(`{"id":1,`+fields+"}\n", 5000))
+			w := fullDuplexWriter{writeObserver{httptest.NewRecorder(), func(int) { <-t.Context().Done() }}}
+			go s.handler.ServeHTTP(w, withKey(httptest.NewRequest("POST", "http://localhost/v1/pipeline", body), greedyKey))
+			synctest.Wait()
+			if unread := int64(body.Len()); unread == 0 || unread == body.Size() {
+				t.Errorf("%s: %d of %d bytes are unread", fields, unread, body.Size())
+			}
+		})
+	}
+}
+
+type fullDuplexWriter struct{ writeObserver }
+
+func (fullDuplexWriter) EnableFullDuplex() error { return nil }
+
+func TestBudgets_RenewalsOnManyPipelines_AreLimitedPerKey(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const pipelines, renewals = 100, 16
+		var inFlight atomic.Int64
+		node := newFakeNode()
+		node.do = func(_ context.Context, c lease.Command) (locks.TimedResult, error) {
+			inFlight.Add(1)
+			<-t.Context().Done()
+			return grantedResult(c), nil
+		}
+		s := newSharedSidecar(t, node, 0)
+		dial := serveHandler(t, s.handler, nil)
+		renew := func(key string) (started int64) {
+			line := `{"id":1,"op":"renew","name":"team-a","lease":"` + clientLeaseID + "\"}\n"
+			openPipeline(t, dial, "Authorization: Bearer "+key).send(strings.Repeat(line, renewals))
+			synctest.Wait()
+			return inFlight.Swap(0)
+		}
+		for range pipelines {
+			renew(greedyKey)
+		}
+		if got := renew(greedyKey); got != 1 {
+			t.Errorf("a further pipeline started %d renewals, want 1", got)
+		}
+		if got := renew(victimKey); got != renewals {
+			t.Errorf("another key started %d of %d renewals", got, renewals)
+		}
+	})
+}

@@ -10,9 +10,9 @@ const (
 	// MaxRunningPerPipeline is the number of non-blocking requests of each concurrency class that one pipeline may
 	// have in progress.
 	MaxRunningPerPipeline = 512
-	// guaranteedRenewOrReleaseSlots is the number of renewals and releases that a pipeline may have in progress even if
-	// the sidecar has reached MaxPipelineRunningRequests.
-	guaranteedRenewOrReleaseSlots = 16
+	// maxRunningAboveShare replaces MaxRunningPerPipeline while the caller exceeds its share of
+	// MaxPipelineRunningRequests.
+	maxRunningAboveShare = 16
 )
 
 // A pipelined request is "running" from when it is read until its response is written. It is "tracked" for as long as
@@ -29,15 +29,20 @@ const detailTooManyAcquires = "request was not applied: too many acquire request
 // acquisition. Those are rejected instead, because blocking would stop the reader goroutine from reading later renewals
 // in time.
 //
-// Each pipeline gets only a few slots while the sidecar exceeds MaxPipelineRunningRequests, or while the caller exceeds
-// its share of that limit.
-func (p *pipeline) acquireRunningSlot(pr *pipelineRequest) (prob *problem) {
-	pr.concurrencyClass = pr.operation.concurrencyClass
+// While the caller exceeds its share of MaxPipelineRunningRequests, its renewals and releases draw on a small reserve.
+// Beyond that, a pipeline runs one command of each class at a time, like an ordinary connection.
+func (p *pipeline) acquireRunningSlot(pr *pipelineRequest, class concurrencyClass) (prob *problem) {
+	pr.concurrencyClass = class
 	limit, limitNew := MaxRunningPerPipeline, MaxRunningPerPipeline
 	running := p.req.api.budgets.pipelineRunning
 	slot := running.TryReserve(p.req.caller, 1)
 	if slot == nil {
-		limit, limitNew = guaranteedRenewOrReleaseSlots, 1
+		limit, limitNew = maxRunningAboveShare, 1
+	}
+	if slot == nil && class == classRenewOrRelease {
+		if slot = p.req.api.budgets.pipelineRenewals.TryReserve(p.req.caller, 1); slot == nil {
+			limit = 1
+		}
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()

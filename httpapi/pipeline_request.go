@@ -181,7 +181,7 @@ func (p *pipeline) startRequest(seq int, line []byte, tooLong bool) bool {
 		p.markAbandoned(pr.params.requestIDToCancel)
 	}
 	if pr.operation.concurrencyClass != classResume {
-		if limitProb := p.acquireRunningSlot(pr); prob == nil {
+		if limitProb := p.acquireRunningSlot(pr, pr.operation.concurrencyClass); prob == nil {
 			prob = limitProb
 		}
 	}
@@ -195,6 +195,9 @@ func (p *pipeline) startRequest(seq int, line []byte, tooLong bool) bool {
 		if prob = pr.operation.start(p, pr); prob == nil {
 			return true
 		}
+	}
+	if pr.operation.concurrencyClass == classResume { // it was rejected, so the limit on held locks does not cover it
+		_ = p.acquireRunningSlot(pr, classNoCommand) // only classAcquire can fail
 	}
 	pr.problem = prob
 	p.enqueueCompleted(pr)
