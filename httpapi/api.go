@@ -207,6 +207,7 @@ func NewServer(h http.Handler, log *slog.Logger, limit *admission.ConnLimiter) *
 		limited := context.WithValue(context.Background(), connLimiterContextKey{}, limit)
 		s.BaseContext = func(net.Listener) context.Context { return limited }
 	}
+	limitHeaderLines(s)
 	if log != nil {
 		s.ErrorLog = slog.NewLogLogger(log.Handler(), slog.LevelDebug)
 	}

@@ -105,6 +105,7 @@ type closeTrackingConn struct {
 	hasWriteDeadline atomic.Bool // set by SetWriteDeadline
 	writeFailed      atomic.Bool
 	keepReadable     atomic.Bool // see keepConnReadable
+	headers          headerLimiter
 }
 
 // SetWriteDeadline overrides the default deadline that Write sets for each call.
@@ -114,7 +115,7 @@ func (c *closeTrackingConn) SetWriteDeadline(t time.Time) error {
 }
 
 func (c *closeTrackingConn) Read(b []byte) (int, error) {
-	n, err := c.Conn.Read(b)
+	n, err := c.headers.read(c.Conn, b)
 	if errors.Is(err, io.EOF) {
 		c.pollClientClosed() // the EOF may have been caused by a reset
 	}

@@ -98,8 +98,9 @@ func (c *Certificate) WrapListener(l net.Listener, log *slog.Logger) net.Listene
 // performs the handshake, within the timeout for the request headers.
 type tlsConn struct {
 	*tls.Conn
-	socket *closeTrackingConn
-	log    *slog.Logger
+	socket  *closeTrackingConn
+	headers headerLimiter
+	log     *slog.Logger
 
 	// Only the handler of the connection's current request uses these fields.
 	clientCAs  *keys.ClientCAs         // nil if client certificates are not accepted
@@ -110,7 +111,7 @@ type tlsConn struct {
 }
 
 func (s *tlsConn) Read(b []byte) (int, error) {
-	n, err := s.Conn.Read(b)
+	n, err := s.headers.read(s.Conn, b)
 	s.socket.recordFirstErr(err)
 	if err != nil && !s.ConnectionState().HandshakeComplete {
 		s.reportHandshakeFailure(err)
