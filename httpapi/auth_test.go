@@ -241,7 +241,7 @@ func TestQuota_KeyWithMaxLeases_IsSentWithCommand(t *testing.T) {
 			t.Errorf("%s: a quota of %d for %q", path, c.APIKeyQuota, c.APIKeyName)
 		}
 		doRequest(t, h, withKey(formRequest(method, path, ""), apitest.AdminKey))
-		if c := node.lastCommand(t); c.APIKeyName != "" || c.APIKeyQuota != 0 {
+		if c := node.lastCommand(t); c.APIKeyName != "free" || c.APIKeyQuota != 0 {
 			t.Errorf("%s without a quota: %d for %q", path, c.APIKeyQuota, c.APIKeyName)
 		}
 	}

@@ -218,6 +218,9 @@ func rejectionDetailMessage(r *lease.Result) string {
 	case lease.DetailAPIKeyTombstoneQuota:
 		return "too many leases of this API key were released or expired in the last minute; " +
 			"retry later, or use one lease for many locks"
+	case lease.DetailAPIKeyLeaseShare:
+		return "this API key has used up its share of the cluster's capacity for leases; " +
+			"release some, give the key a max_leases, or raise the capacity with `sidelock limits`"
 	case lease.DetailAPIKeyRoundQuota:
 		return "this API key has used too many locks for rounds, which are retained for 400 days each; " +
 			"use one lock for all rounds of a job, and free the others with `sidelock jobs forget`"
@@ -238,7 +241,7 @@ func rejectionDetailMessage(r *lease.Result) string {
 		return fmt.Sprintf("the value was deleted during this grant, so this write was rejected as a possible "+
 			"delayed duplicate; to write a new value, pass version=%d", r.ValueVersion)
 	case lease.DetailAPIKeyValueQuota:
-		return "this API key's values use as much space as remains for all other keys; delete unused values"
+		return "this API key's values have used up its share of the storage; delete unused values"
 	}
 	return ""
 }

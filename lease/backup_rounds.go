@@ -54,7 +54,7 @@ func (b *BackupRounds) history() roundHistory {
 
 // checkRestoredRoundsFit rejects a restore that needs a new round history if there is no capacity for one.
 func (s *commandExecutor) checkRestoredRoundsFit(lock string) Result {
-	extraBytes, rejected := s.checkRoundCapacity(lock, "")
+	extraBytes, rejected := s.checkRoundCapacity(&Command{Name: lock})
 	if extraBytes > 0 && s.totals.stateBytes+extraBytes > s.settings.MaxStateBytes {
 		return Result{Code: TooManyLeases, Detail: DetailMaxBytes, ExceededLimit: s.settings.MaxStateBytes}
 	}

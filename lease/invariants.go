@@ -223,6 +223,8 @@ func (c *invariantChecker) verifyDerivedData() {
 		"usage per API key is claims %v, rounds %v, value bytes %v; want %v, %v, %v",
 		s.quotaUsageByAPIKey, s.roundHistoriesByAPIKey, s.valueBytesByAPIKey,
 		want.quotaUsageByAPIKey, want.roundHistoriesByAPIKey, want.valueBytesByAPIKey)
+	c.require(maps.Equal(s.stateBytesByAPIKey, want.stateBytesByAPIKey),
+		"bytes per API key are %v, want %v", s.stateBytesByAPIKey, want.stateBytesByAPIKey)
 	requireSameItems(c, "deadlines", s.deadlines, want.deadlines)
 	requireSameItems(c, "queues", s.waiters.BTreeG, want.waiters.BTreeG)
 	requireSameItems(c, "holders", s.holdersAfterFirst.BTreeG, want.holdersAfterFirst.BTreeG)

@@ -1,6 +1,8 @@
 package lease
 
 import (
+	"fmt"
+	"strings"
 	"testing"
 	"time"
 )
@@ -28,5 +30,58 @@ func TestQuota_LeaseOrClaimEnds_FreesQuota(t *testing.T) {
 	r.tick(time.Minute) // all leases expire
 	if len(r.s.quotaUsageByAPIKey) != 0 {
 		t.Errorf("%v is still counted", r.s.quotaUsageByAPIKey)
+	}
+}
+
+func TestQuota_KeyWithoutQuota_LeavesAQuarterOfEachLimit(t *testing.T) {
+	large := strings.Repeat("x", 4000)
+	for name, tc := range map[string]struct {
+		limitTo40 func(*Settings)
+		use       func(r *fixture, name string, key option) Result
+	}{
+		"leases": {
+			func(s *Settings) { s.MaxLeases = 40 },
+			func(r *fixture, name string, key option) Result { return r.do(acquire(name, name, key)) },
+		},
+		"bytes": {
+			func(s *Settings) { s.MaxStateBytes = 40 * 4450 },
+			func(r *fixture, name string, key option) Result {
+				return r.do(acquire(name, name, key, metadata(MetadataPair{"k", large})))
+			},
+		},
+		"tombstones": {
+			func(s *Settings) { s.MaxTombstones = 40 },
+			func(r *fixture, name string, key option) Result {
+				defer r.do(release(name, name))
+				return r.do(acquire(name, name, key))
+			},
+		},
+		"rounds": {
+			func(s *Settings) { s.MaxStateBytes = 2 * 40 * roundHistoryBytes },
+			func(r *fixture, name string, key option) Result {
+				return r.do(acquire(name, name, key, round("mon")))
+			},
+		},
+		"values": {
+			func(s *Settings) { s.MaxStateBytes = 4 * 40 * 4210 },
+			func(r *fixture, name string, key option) Result { return r.do(store(name, large, key)) },
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			r := newFixture(t, tc.limitTo40)
+			fill := func(key string) (n int) {
+				for tc.use(r, fmt.Sprint(key, n), func(c *Command) { c.APIKeyName = key }).Code == OK {
+					n++
+					r.restore()
+				}
+				return n
+			}
+			if got := fill("busy"); got < 30 || got > 31 {
+				t.Errorf("the first key got %d of 40", got)
+			}
+			if got := fill("next"); got < 7 || got > 8 {
+				t.Errorf("the second key got %d of 40", got)
+			}
+		})
 	}
 }

@@ -116,7 +116,7 @@ type roundHistory struct {
 	latestRound   Round       // the round whose attempt finished most recently
 	earlierRounds uint64List  // oldest first; each is a packed EarlierRound
 	expiresAt     ClusterTime // when the history is evicted
-	apiKeyName    string      // API key that is charged for the history, or "" if it has no quota
+	apiKeyName    string      // API key that is charged for the history, or ""
 }
 
 // finalStateOf returns the final state of the requested round. If the round is unknown or has attempts left, it returns
@@ -193,7 +193,7 @@ func (r *roundHistory) currentAttempt(cl *claim) *Round {
 // exit code, or nil if it is unknown. Nothing is recorded if the job cannot have started, because the lock was not
 // granted or the grant was never reported to a client. The caller must store the claim.
 func (s *stateWriter) recordRoundOutcome(cl *claim, exit *uint8) {
-	s.totals.stateBytes -= cl.round.accountedBytes()
+	s.addStateBytes(cl.apiKeyName, -int(cl.round.accountedBytes()))
 	if cl.token == 0 || exit == nil && !cl.grantReportedToAny() {
 		cl.round = nil
 	}
@@ -264,8 +264,7 @@ func (s *State) RoundsFull() bool {
 // checkRoundAdmission rejects a request whose round is done, has no attempts left or conflicts with the lock's rounds.
 //
 // If the lock has no round history yet, it also checks that there is capacity for one and returns its size. The cluster
-// limits the number of round histories. In addition, an API key with a quota is rejected once it has as many histories
-// as the cluster has free slots; see checkQuota.
+// limits the number of round histories. In addition, an API key gets only its share of them; see [Command.share].
 func (s *commandExecutor) checkRoundAdmission(c *Command, owner string) (extraBytes uint64, rejected Result) {
 	if reason, detail := s.decideRound(c.Name, c.Round, owner); reason != NotEnded {
 		return 0, Result{Code: Code(reason.String()), Detail: detail}
@@ -273,20 +272,20 @@ func (s *commandExecutor) checkRoundAdmission(c *Command, owner string) (extraBy
 	if c.Round == nil {
 		return 0, Result{}
 	}
-	return s.checkRoundCapacity(c.Name, c.APIKeyName)
+	return s.checkRoundCapacity(c)
 }
 
 // checkRoundCapacity checks that a lock has a round history or that there is capacity for one, and returns the number
 // of bytes that it would add.
-func (s *commandExecutor) checkRoundCapacity(lock, apiKeyName string) (extraBytes uint64, rejected Result) {
-	if _, known := s.roundHistories.rows.Get(lock); known {
+func (s *commandExecutor) checkRoundCapacity(c *Command) (extraBytes uint64, rejected Result) {
+	if _, known := s.roundHistories.rows.Get(c.Name); known {
 		return 0, Result{}
 	}
 	limit, used := s.settings.MaxRoundHistories(), uint64(s.roundHistories.Len())
 	switch {
 	case used >= limit:
 		return 0, Result{Code: TooManyLeases, Detail: DetailMaxRoundHistories, ExceededLimit: limit}
-	case uint64(s.roundHistoriesByAPIKey[apiKeyName]) >= limit-used:
+	case s.roundHistoriesByAPIKey[c.APIKeyName] >= c.share(limit-used):
 		return 0, Result{Code: QuotaExceeded, Detail: DetailAPIKeyRoundQuota}
 	}
 	return roundHistoryBytes, Result{}

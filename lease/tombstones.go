@@ -27,7 +27,7 @@ type tombstoneTable struct {
 	addedCount    uint64                  // number of the newest tombstone
 	buckets       []uint64                // head of each chain; the length is a power of 2; nil in snapshots
 	salt          uint64                  // prevents clients from choosing lease IDs that share a chain
-	countByAPIKey apiKeyUsage[apiKeyHash] // number of tombstones per API key that has a quota
+	countByAPIKey apiKeyUsage[apiKeyHash] // number of tombstones per API key
 }
 
 const tombstonesPerChunk = 64
@@ -63,7 +63,7 @@ func releasedGrantTombstoneKey(id ID, name string, token Token) leaseHash {
 	return hashLease(id + ID("/"+name+"/"+strconv.FormatUint(uint64(token), 10)))
 }
 
-// apiKeyHash is the hash of the name of an API key that has a quota. It is 0 for a request without such a key.
+// apiKeyHash is the hash of [Command.APIKeyName]. It is 0 if that name is empty.
 type apiKeyHash uint32
 
 func hashAPIKeyName(keyName string) apiKeyHash {

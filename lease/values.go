@@ -26,7 +26,7 @@ type lockValueRecord struct {
 	createIndex     uint64       // see [LockValue.CreateIndex]
 	writtenAtMicros int64
 	ephemeralToken  Token  // the grant that an ephemeral value is tied to; 0 if persistent
-	apiKeyName      string // API key with a quota that wrote it, or ""
+	apiKeyName      string // API key that is charged for it, or ""
 	// backupVersion is the version that the value had in the backup from which it was restored. Any other write resets
 	// it to 0.
 	backupVersion ValueVersion
@@ -166,8 +166,8 @@ func (s *stateReader) currentHolderByToken(name string, token Token) claim {
 }
 
 // checkValueQuota rejects a write that would exceed the byte limit for lock values. A small ephemeral value is checked
-// against the limit for leases and claims instead; see countsAsStateBytes. In addition, the values of an API key with a
-// quota may not take more bytes than are still free for values. This keeps one key from using up the whole budget.
+// against the limit for leases and claims instead; see countsAsStateBytes. In addition, an API key gets only its
+// share of the limit for values; see [Command.share].
 func (s *commandExecutor) checkValueQuota(c *Command, ephemeral bool) Result {
 	next := lockValueRecord{data: c.NewLockValue.Data}
 	if ephemeral {
@@ -191,7 +191,7 @@ func (s *commandExecutor) checkValueQuota(c *Command, ephemeral bool) Result {
 		}
 	case size > limit-used:
 		return Result{Code: ValueQuotaExceeded, ExceededLimit: uint64(limit)}
-	case c.APIKeyName != "" && usedByKey+size > limit-used:
+	case c.APIKeyName != "" && usedByKey+size > c.share(uint64(limit-used)):
 		// Do not use QuotaExceeded, which suggests a retry. Unlike leases, values do not expire, so a retry would
 		// not help.
 		return Result{Code: ValueQuotaExceeded, Detail: DetailAPIKeyValueQuota}

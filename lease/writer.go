@@ -14,6 +14,7 @@ type stateWriter struct {
 	// whether holding, waiting or revoked. An implicit lease counts only through its claims.
 	quotaUsageByAPIKey     apiKeyUsage[string]
 	roundHistoriesByAPIKey apiKeyUsage[string] // number of locks with a round history
+	stateBytesByAPIKey     apiKeyUsage[string] // bytes of explicit leases and of claims
 	valueBytesByAPIKey     apiKeyUsage[string] // bytes of lock values
 	holderLimits           holderLimitIndex
 	roundExpiries          *btree.BTreeG[deadline] // when each lock's round history is evicted
@@ -37,7 +38,7 @@ func (u *usageTotals) addResource(kind ResourceKind, res *resource, sign int) {
 	u.historyBytes += uint64(sign) * uint64(len(res.recentHistory)) // a negative sign wraps around, which subtracts
 }
 
-// apiKeyUsage counts how much of something each API key uses. Only keys that have a quota are counted. The counts are
+// apiKeyUsage counts how much of something each API key uses. See [Command.APIKeyName]. The counts are
 // derived from the tables and are not part of a snapshot.
 type apiKeyUsage[K string | apiKeyHash] map[K]int
 
@@ -51,10 +52,16 @@ func (a apiKeyUsage[K]) add(keyName K, n int) {
 	}
 }
 
+// addStateBytes adds the size of a lease or a claim to the total and to an API key's usage.
+func (s *stateWriter) addStateBytes(keyName string, size int) {
+	s.totals.stateBytes += uint64(size) // a negative size wraps around, which subtracts
+	s.stateBytesByAPIKey.add(keyName, size)
+}
+
 // addClaim adds a new claim to a lease. The caller must store the claim and the lease.
 func (s *stateWriter) addClaim(r *leaseRecord, cl *claim) {
 	cl.id, cl.lease, cl.enqueuedAt = s.nextSerial(), r.id, s.clock
-	s.totals.stateBytes += cl.accountedBytes()
+	s.addStateBytes(cl.apiKeyName, int(cl.accountedBytes()))
 	s.quotaUsageByAPIKey.add(cl.apiKeyName, +1)
 	r.claims = r.claims.with(cl.id)
 }
@@ -100,7 +107,7 @@ func (s *stateWriter) deleteClaim(cl claim) {
 		s.blockingRevokedClaims.Delete(cl.revokedIndexKey())
 	}
 	s.claims.Delete(cl.id)
-	s.totals.stateBytes -= cl.accountedBytes()
+	s.addStateBytes(cl.apiKeyName, -int(cl.accountedBytes()))
 	s.quotaUsageByAPIKey.add(cl.apiKeyName, -1)
 }
 
@@ -108,7 +115,7 @@ func (s *stateWriter) deleteClaim(cl claim) {
 func (s *stateWriter) deleteLease(r *leaseRecord) {
 	s.leases.Delete(r.id)
 	s.clearDeadlines(r)
-	s.totals.stateBytes -= r.accountedBytes()
+	s.addStateBytes(r.apiKeyName, -int(r.accountedBytes()))
 	s.quotaUsageByAPIKey.add(r.apiKeyName, -1)
 }
 

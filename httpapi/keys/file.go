@@ -92,7 +92,7 @@ func checkUnique(k *Key, others []*Key) error {
 }
 
 func (e *authFileEntry) toKey() (k *Key, err error) {
-	k = &Key{Name: e.Name, maxLeases: new(atomic.Uint32)}
+	k = &Key{Name: e.Name, maxLeases: new(atomic.Uint32), hasOtherWriters: new(atomic.Bool)}
 	if len(e.Name) > MaxKeyNameBytes || lease.ValidateIdentifier(e.Name) != nil {
 		return nil, fmt.Errorf("`name` must be 1 to %d characters from A-Z a-z 0-9 . _ : - and start with a letter or digit",
 			MaxKeyNameBytes)

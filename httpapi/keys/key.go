@@ -52,7 +52,8 @@ type Key struct {
 	// Context is canceled when the key expires, or when a new file omits it or changes its permissions.
 	Context context.Context
 
-	maxLeases *atomic.Uint32 // concurrent leases, shared with all copies; 0 means unlimited
+	maxLeases       *atomic.Uint32 // concurrent leases, shared with all copies; 0 means unlimited
+	hasOtherWriters *atomic.Bool   // whether a key with another name can write; shared with all copies
 	credential
 	prefixes      []string // sorted, with none covering another; nil means every name
 	cancelContext context.CancelFunc
@@ -80,13 +81,14 @@ func (k *Key) Prefixes() []string { return k.prefixes }
 // HasAnyVerb reports whether the key has at least one of the verbs.
 func (k *Key) HasAnyVerb(oneOf Verb) bool { return k.Verbs&oneOf != 0 }
 
-// LeaseQuota returns the name under which the cluster counts this key's leases, and the maximum number of them. If the
-// key has no lease quota, both results are zero values.
+// LeaseQuota returns the name under which the cluster counts this key's leases, and the maximum number of them, or 0 if
+// there is none. The name is empty if the key has no quota and no other key can write, so that it may use the whole
+// capacity of the cluster.
 func (k *Key) LeaseQuota() (account string, leases uint32) {
 	if k.maxLeases == nil { // not from an auth file
 		return "", 0
 	}
-	if leases = k.maxLeases.Load(); leases > 0 {
+	if leases = k.maxLeases.Load(); leases > 0 || k.hasOtherWriters.Load() {
 		account = k.Name
 	}
 	return account, leases

@@ -47,6 +47,10 @@ func (r *Keyring) Load(file []byte) error {
 		k.initContext()
 		added = append(added, k.Name)
 	}
+	for _, k := range loaded {
+		isOtherWriter := func(other *Key) bool { return other.Name != k.Name && other.HasAnyVerb(Write) }
+		k.hasOtherWriters.Store(slices.ContainsFunc(loaded, isOtherWriter))
+	}
 	// Store the new keys first: a client that reconnects because its key's Context was canceled must be checked
 	// against the new file.
 	r.keys.Store(loaded)

@@ -170,3 +170,20 @@ func TestFind_IsConstantTime(t *testing.T) {
 		t.Errorf("%d loops with %d comparisons, want one of each", loops, compares)
 	}
 }
+
+func TestLeaseQuota_NoQuota_IsChargedWhileAnotherKeyCanWrite(t *testing.T) {
+	file := "keys:\n" + authFileEntry("web", webKey, "[write]", "[web]")
+	ring, err := load([]byte(file))
+	if err != nil {
+		t.Fatal(err)
+	}
+	key := ring.Find(webKey)
+	for _, step := range []struct{ verbs, want string }{{"[write]", "web"}, {"[read, admin]", ""}} {
+		if err := ring.Load([]byte(file + authFileEntry("ops", opsKey, step.verbs, "[ops]"))); err != nil {
+			t.Fatal(err)
+		}
+		if account, _ := key.LeaseQuota(); account != step.want {
+			t.Errorf("next to a key with %s: account %q, want %q", step.verbs, account, step.want)
+		}
+	}
+}
