@@ -18,6 +18,18 @@ const (
 // A pipelined request is "running" from when it is read until its response is written. It is "tracked" for as long as
 // it waits for or holds a lock. Each of these two states has its own limits, and a request can be in both.
 
+// concurrencyClass is a category of pipelined requests that has its own concurrency limit.
+type concurrencyClass int
+
+const (
+	classNoCommand        concurrencyClass = iota // sends no command to the cluster
+	classRenewOrRelease                           // renews or releases a lock
+	classAcquire                                  // acquires a lock
+	numConcurrencyClasses int              = iota
+
+	classResume concurrencyClass = -1 // resumes a hold; only the limit on held locks applies
+)
+
 // detailTooManyAcquires is the error detail for an acquire that exceeds the limit on running requests, either of its
 // pipeline or of the whole sidecar.
 const detailTooManyAcquires = "request was not applied: too many acquire requests are in flight; " +

@@ -58,18 +58,6 @@ type pipelineRequest struct {
 	silenceNoticedAt time.Duration // boot clock time at which the silence limit was found exceeded, or 0
 }
 
-// concurrencyClass is a category of pipelined requests that has its own concurrency limit.
-type concurrencyClass int
-
-const (
-	classNoCommand        concurrencyClass = iota // sends no command to the cluster
-	classRenewOrRelease                           // renews or releases a lock
-	classAcquire                                  // acquires a lock
-	numConcurrencyClasses int              = iota
-
-	classResume concurrencyClass = -1 // resumes a hold; only the limit on held locks applies
-)
-
 // pipelineOperation describes an operation that a pipelined request can name in its "op" field.
 type pipelineOperation struct {
 	concurrencyClass concurrencyClass
