@@ -260,7 +260,7 @@ class Hold {
     const message = `${this.label} was lost (token ${token}): ${reason}${detail ? `: ${detail}` : ""}`;
     this.lostError = new LockLostError(message, { reason, token, cause });
     if (this.isHeld) this.#phase = LOST;
-    this.#session.warn(message);
+    setImmediate(() => this.#session.warn(message)); // a logger may block, so the work must be stopped first
     this.onLost(this.lostError);
   }
 

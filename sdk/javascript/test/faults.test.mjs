@@ -29,8 +29,19 @@ test("a loss reaches every observer, and the lock stays reserved until it is rel
   assert.deepEqual([received("release"), received("cancel"), pipeline.closed], [[], [], false]);
   await assert.rejects(lock.release(), error);
   assert.deepEqual(calls, ["before", "after"]);
-  assert.equal(warnings.length, 2);
-  assert.match(warnings.join(), /was lost.*listener failed/);
+  await eventually(() => warnings.length === 2);
+  assert.match(warnings.join(), /listener failed.*was lost/s);
+});
+
+// Writing to a stopped terminal or a full pipe blocks the event loop.
+test("a loss is signaled before it is logged", async (t) => {
+  const { client, warnings, received } = await startFakeSidecar(t);
+  const lock = await client.lock("a");
+  const [{ id, pipeline }] = received("hold");
+  pipeline.write({ id, ...forceReleased });
+  await lock.lost;
+  assert.deepEqual(warnings, []);
+  await eventually(() => warnings.length === 1);
 });
 
 test("a loss that is still unread when the callback ends is reported, with the callback's error", async (t) => {
@@ -53,7 +64,7 @@ test("lead campaigns again after a loss, and logs the error of the interrupted w
     throw new Error("boom");
   });
   assert.equal(result, "second term");
-  assert.match(warnings[1], /failed after the loss: Error: boom/);
+  assert.match(warnings.join(), /failed after the loss: Error: boom/);
 });
 
 test("the callback does not start under a grant that arrives together with its loss", async (t) => {

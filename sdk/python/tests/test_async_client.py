@@ -51,6 +51,19 @@ class AsyncClientTest(TestCase):
                     await asyncio.Event().wait()
 
     @async_test
+    async def test_swallowed_cancellation_is_repeated_after_deadline(self):
+        with self.assertRaises(LockLostError):
+            async with self.aio.lock(self.name, ttl=LONG_TTL, grace=0.1) as grant:
+                revoke(grant)
+                grant._hold.ended.wait(TIMEOUT)
+                grant._hold.stop_at = 0
+                with self.assertRaises(asyncio.CancelledError):
+                    await asyncio.Event().wait()
+                await asyncio.Event().wait()
+        if sys.version_info >= (3, 11):
+            self.assertEqual(asyncio.current_task().cancelling(), 0)
+
+    @async_test
     async def test_loss_does_not_cancel_task_after_block(self):
         with self.assertRaises(LockLostError):
             async with self.aio.lock(self.name) as grant:

@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 from ._errors import InvalidRequestError, LockHeldError, LockLostError, UnavailableError
 from ._hold import Hold
 from ._options import Duration, Spec, to_seconds
-from ._sync import call_in_loop, log
+from ._sync import call_in_loop, log, now
 from ._unary import Check, ValueStore
 
 T = TypeVar("T")
@@ -265,12 +265,14 @@ class AsyncGrant(_BaseGrant):
     """A held lock or leadership, for asyncio. Its methods are those of Grant.
 
     If it is lost inside `async with`, the task that entered the block is canceled, and the statement
-    raises LockLostError in place of the CancelledError.
+    raises LockLostError in place of the CancelledError. If the block is still running when the lease
+    can expire, the task is canceled again until it exits.
     """
 
     _task: asyncio.Task[Any] | None = None  # the task to cancel; None outside the block
     _canceled_task: asyncio.Task[Any] | None = None
     _prior_cancellations = 0
+    _own_cancellations = 0
 
     async def wait(self, timeout: Duration | None = None) -> bool:
         """Waits until the grant is lost or released, and returns True. Returns False after timeout."""
@@ -320,6 +322,11 @@ class AsyncGrant(_BaseGrant):
     def _cancel_task(self, error: LockLostError) -> None:
         if self._task and self._task.cancel(str(error)):
             self._canceled_task = self._task
+            self._own_cancellations += 1
+            # A cancellation can be dropped, for example by asyncio.wait_for before Python 3.12 (issue 65).
+            grace = self._hold.spec.grace
+            delay = max(self._hold.stop_at + grace - now(), grace / 2)
+            asyncio.get_running_loop().call_later(delay, self._cancel_task, error)
 
     async def __aexit__(self, exc_type: object, error: BaseException | None, traceback: object) -> None:
         self._task = None
@@ -331,7 +338,9 @@ class AsyncGrant(_BaseGrant):
         if task := self._canceled_task:
             also_canceled_by_others = False
             if sys.version_info >= (3, 11):
-                also_canceled_by_others = task.uncancel() > self._prior_cancellations
+                for _ in range(self._own_cancellations):
+                    task.uncancel()
+                also_canceled_by_others = task.cancelling() > self._prior_cancellations
             if isinstance(error, asyncio.CancelledError) and not also_canceled_by_others:
                 error = None
         await self._hold.released.wait_async()

@@ -139,7 +139,7 @@ public final class Grant implements AutoCloseable {
 
     /**
      * Runs a task on the current thread, and interrupts it if the grant is lost. The interrupt is cleared before this
-     * method returns, so it never reaches other work of the thread.
+     * method returns, so it never reaches other work of the thread, unless the grant of an enclosing call is lost.
      *
      * @throws LockLostException if the grant was lost. Whatever the task threw is a suppressed exception.
      * @throws InterruptedException if the task was interrupted for another reason

@@ -26,6 +26,9 @@ final class LossSignal {
         }
     }
 
+    /** The signals that interrupt the current thread, outermost first. They may belong to several clients. */
+    private static final ThreadLocal<List<LossSignal>> INTERRUPTING = ThreadLocal.withInitial(ArrayList::new);
+
     /** Opens when the grant is lost or released. */
     final CountDownLatch ended = new CountDownLatch(1);
     volatile Loss loss;
@@ -81,12 +84,23 @@ final class LossSignal {
             throw loss.toException();
         }
         threadsToInterrupt.add(Thread.currentThread());
+        INTERRUPTING.get().add(this);
     }
 
-    /** Also clears the interrupt that a loss has caused, so that it cannot reach the thread's next task. */
+    /**
+     * Also clears the interrupt that a loss has caused, so that it cannot reach the thread's next task. A thread has
+     * only one interrupt flag, so that is set again if an enclosing grant is lost too (issue 65).
+     */
     void stopInterrupting() {
+        var enclosing = INTERRUPTING.get();
+        enclosing.remove(enclosing.size() - 1);
         if (!threadsToInterrupt.remove(Thread.currentThread())) {
             Thread.interrupted();
+        }
+        for (var signal : enclosing) {
+            if (signal.loss != null) {
+                Thread.currentThread().interrupt();
+            }
         }
     }
 }

@@ -311,6 +311,21 @@ public class SidelockClientTest {
     }
 
     @Test
+    public void nestedTaskKeepsInterruptOfEnclosingGrant() throws Exception {
+        var outer = client.lock(name);
+        var inner = client.lock(name + "-inner");
+        assertThrows(LockLostException.class, () -> outer.runInterruptibly(() -> {
+            assertThrows(LockLostException.class, () -> inner.runInterruptibly(() -> {
+                outer.revoke("expired", "");
+                inner.revoke("expired", "");
+                new CountDownLatch(1).await();
+            }));
+            assertTrue(Thread.currentThread().isInterrupted());
+        }));
+        assertFalse(Thread.interrupted());
+    }
+
+    @Test
     public void resumeRepeatsMaxSilence() throws Exception {
         try (var leadership = client.campaign(name, "", LockOptions.builder().noMaxSilence().build())) {
             relay.inject(Map.of("id", 2, "status", 503)); // request 2 is the hold
