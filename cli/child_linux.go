@@ -98,7 +98,21 @@ func (ch *childProcess) escapedProcessesExited() bool {
 			return false
 		}
 	}
-	for pid, p := range listProcesses() {
+	procs := listProcesses()
+	zombieGroups := map[int]bool{}
+	for pid, p := range procs {
+		if !p.alive && p.sessionID == procs[os.Getpid()].sessionID && ch.isSelfOrDescendant(pid, procs) {
+			zombieGroups[p.pgid] = true
+		}
+	}
+	for pgid := range zombieGroups {
+		_, hasLeader := procs[pgid]
+		foreign := pgid == syscall.Getpgrp() || hasLeader && !ch.isSelfOrDescendant(pgid, procs)
+		if !foreign && !ch.finishGroup(pgid) {
+			return false
+		}
+	}
+	for pid, p := range procs {
 		if !p.alive && p.parentPID == os.Getpid() {
 			_, _ = syscall.Wait4(pid, nil, syscall.WNOHANG, nil)
 		}

@@ -129,13 +129,32 @@ func (ch *childProcess) terminate() {
 	ch.signalAll(syscall.SIGCONT)
 }
 
-// kill sends SIGKILL to all processes of the command.
-func (ch *childProcess) kill() { ch.signalAll(syscall.SIGKILL) }
+// kill sends SIGKILL to all processes of the command. It stops them first, because one may be a nested `sidelock run`,
+// whose death releases the lock under which others work (issue 65).
+func (ch *childProcess) kill() {
+	ch.stop(ch.pidsOutsideGroup)
+	ch.signalAll(syscall.SIGKILL)
+}
 
 // allExited reports whether the command and all of its descendants have exited. Descendants that have started
 // their own session (setsid) are ignored. It must be called only after receiving from ch.exited.
+//
+// A scan can miss a chain of short-lived processes, but a signal to their group cannot. allExited therefore kills the
+// groups that appear to have only zombies (issue 65).
 func (ch *childProcess) allExited() bool {
-	return (errors.Is(ch.sendSignal(-ch.pgid, 0), syscall.ESRCH) || groupHasOnlyZombies(ch.pgid)) && ch.escapedProcessesExited()
+	if !errors.Is(ch.sendSignal(-ch.pgid, 0), syscall.ESRCH) && !ch.finishGroup(ch.pgid) {
+		return false
+	}
+	return ch.escapedProcessesExited()
+}
+
+// finishGroup kills a process group if it appears to have only zombies, and reports whether nothing runs in it anymore.
+func (ch *childProcess) finishGroup(pgid int) bool {
+	if !groupHasOnlyZombies(pgid) {
+		return false
+	}
+	_ = ch.sendSignal(-pgid, syscall.SIGKILL) // the zombies may be gone, or belong to another user
+	return groupHasOnlyZombies(pgid)
 }
 
 // describeRemainingProcesses lists the command's remaining processes.

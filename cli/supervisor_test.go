@@ -87,7 +87,7 @@ func TestSupervisor_GrantLost_SignalsOnSchedule(t *testing.T) {
 			var got []string
 			ch := &childProcess{cmd: &exec.Cmd{}, pgid: 1 << 30, exited: make(chan exitStatus, 1)}
 			ch.sendSignal = func(_ int, s syscall.Signal) error {
-				if s != 0 {
+				if s != 0 && s != syscall.SIGSTOP { // SIGSTOP is the first step of a kill
 					got = append(got, fmt.Sprint(unix.SignalName(s), " ", time.Since(start)))
 				}
 				if s == syscall.SIGKILL {
