@@ -48,6 +48,7 @@ update_deadline() {
 # Sends signal $1 to every process group in the command's session. Fails if no process is running there.
 signal_job() {
   local file stat group groups=()
+  kill "-$1" -- "-$job" 2>/dev/null || true # first, because the scan is slow and misses short-lived processes
   for file in /proc/[0-9]*/stat; do
     stat=''
     read -r -d '' stat 2>/dev/null <"$file" || true
@@ -58,7 +59,7 @@ signal_job() {
     fi
   done
   for group in "${!groups[@]}"; do
-    kill "-$1" -- "-$group" 2>/dev/null || true
+    ((group == job)) || kill "-$1" -- "-$group" 2>/dev/null || true
   done
   ((${#groups[@]} > 0))
 }
@@ -67,11 +68,11 @@ signal_job() {
 stop_job() {
   [ "${!:-}" = "$curl_pid" ] || job=$! # a signal arrived right after the command started
   [ -n "$job" ] || return 0
-  signal_job TERM || kill -TERM "$job" 2>/dev/null || return 0
+  signal_job TERM || kill -TERM "$job" 2>/dev/null || true
   read_clock
   local kill_at=$((now + margin / 2 < deadline - 100 ? now + margin / 2 : deadline - 100))
   while ((now < kill_at)); do
-    signal_job 0 || return 0
+    signal_job 0 || break
     sleep 0.05
     read_clock
   done

@@ -50,6 +50,7 @@ field() { jq -r "$1" "$response"; }
 # Sends signal $1 to every process group in the command's session. Fails if no process is running there.
 signal_job() {
   local file stat group groups=()
+  kill "-$1" -- "-$job" 2>/dev/null || true # first, because the scan is slow and misses short-lived processes
   for file in /proc/[0-9]*/stat; do
     stat=''
     read -r -d '' stat 2>/dev/null <"$file" || true
@@ -60,7 +61,7 @@ signal_job() {
     fi
   done
   for group in "${!groups[@]}"; do
-    kill "-$1" -- "-$group" 2>/dev/null || true
+    ((group == job)) || kill "-$1" -- "-$group" 2>/dev/null || true
   done
   ((${#groups[@]} > 0))
 }
@@ -68,11 +69,12 @@ signal_job() {
 # Terminates the command's remaining processes with SIGTERM, followed by SIGKILL.
 stop_job() {
   local job=${!:-} # the most recent job; only the command leads a session
-  [ -n "$job" ] && signal_job TERM || return 0
+  [ -n "$job" ] || return 0
   read_clock
+  signal_job TERM || true
   local kill_at=$((now + valid_ms / 20 - 100))
   while ((now < kill_at)); do
-    signal_job 0 || return 0
+    signal_job 0 || break
     sleep 0.05
     read_clock
   done
@@ -107,13 +109,15 @@ case $code in
     exit 69
     ;;
 esac
+token=$(field .token)
+deadline=$((sent_at + $(field .valid_for_ms))) # measured from when the request was sent
 read_clock
-valid_ms=$((sent_at + $(field .valid_for_ms) - now)) # measured from when the request was sent
+valid_ms=$((deadline - now))
 if ((valid_ms <= 0)); then
   echo "$1 not started: the lease expired before the response arrived" >&2
   exit 69
 fi
-FENCING_TOKEN=$(field .token) \
+FENCING_TOKEN=$token \
   setsid timeout -k "$((valid_ms / 10 + 1))e-3" "$((valid_ms * 8 / 10 + 1))e-3" "$@" <&0 &
 wait $! && exit_code=0 || exit_code=$?
 exit $exit_code
