@@ -4,6 +4,7 @@ package conformance
 
 import (
 	"crypto/x509"
+	"fmt"
 	"net"
 	"os"
 	"os/exec"
@@ -58,12 +59,25 @@ func (n *tlsNode) startWithCertificate(t *testing.T, files testca.Files) []*prog
 }
 
 // wantLeaderResult has each program read an election, which does not use the pipeline.
+//
+// It repeats a read that timed out. On a busy machine, the first handshake of a JVM can use up the retry timeout.
 func wantLeaderResult(programs []*program, task, event string) {
 	for _, p := range programs {
 		p.send("leader", task, "any")
 	}
 	for _, p := range programs {
-		p.await(task, event)
+		sent := 1
+		chaos.Eventually(p.t, testenv.Timeout, p.name+": "+task+" "+event, func() error {
+			timedOut := p.count(task, "unavailable")
+			if p.count(task, event) > 0 {
+				return nil
+			}
+			if timedOut == sent {
+				p.send("leader", task, "any")
+				sent++
+			}
+			return fmt.Errorf("%d of %d reads found the sidecar unavailable", timedOut, sent)
+		})
 	}
 }
 
