@@ -184,8 +184,8 @@ func (d *duplex) deliverLoop(from, to string, queue <-chan *chunk, dst net.Conn)
 		}
 		if _, err := dst.Write(c.data); err != nil {
 			// The receiver has closed, or lost the connection in a crash. The sender gets a reset as soon as the
-			// reverse link works.
-			if d.waitForLink(to, from, 0) {
+			// reverse link works, but only after the data that is already on its way.
+			if d.waitForLink(to, from, 0) && d.sleepUnlessClosed(time.Until(d.deliveryTime(to, from))+time.Nanosecond) {
 				d.reset()
 			}
 			return

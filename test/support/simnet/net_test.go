@@ -251,3 +251,18 @@ func TestAbort_BothEndsSeeReset(t *testing.T) {
 		}
 	})
 }
+
+func TestConn_ClosedWithUnreadData_DeliversResponseBeforeReset(t *testing.T) {
+	runWithNet(t, func(t *testing.T, n *Net) {
+		a, b := connPair(t, n)
+		if _, err := a.Write([]byte("unread")); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := b.Write([]byte("rejected")); err != nil {
+			t.Fatal(err)
+		}
+		b.Close()
+		synctest.Wait()
+		mustRead(t, a, "rejected")
+	})
+}
