@@ -3,12 +3,10 @@ package raftnode
 import (
 	"fmt"
 	"sync"
-	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/sidelock/sidelock/lease"
-	"github.com/sidelock/sidelock/test/support/simnet"
 )
 
 // expiredAt returns the time, on the test's clock, at which the first replica applied the expiry of a lease.
@@ -291,11 +289,11 @@ func TestApply_WallClockJumps_DoNotAffectResults(t *testing.T) {
 
 // Cluster time stops while the Raft leader's disk is stalled, but reads continue.
 func TestQuery_LeaderDiskStalls_DoesNotOverstateValidity(t *testing.T) {
-	slow := map[string]*atomic.Bool{}
+	var stall leaderDiskStall
 	runCluster(t, 3, func(tc *testCluster) {
 		l := tc.leader()
 		tc.mustAcquire(l, lockCommand("a", "a", 5*time.Second, 1))
-		slow[l.name].Store(true)
+		stall.next.Store(true)
 		var latest time.Time
 		for start := time.Now(); time.Since(start) < 8*time.Second; tc.sleep(10 * time.Millisecond) {
 			sent := time.Now()
@@ -308,10 +306,5 @@ func TestQuery_LeaderDiskStalls_DoesNotOverstateValidity(t *testing.T) {
 		if end, ok := tc.expiredAt(leaseIDFor("a")); !ok || end.Before(latest) {
 			t.Errorf("the lease expired %s earlier than a read reported", latest.Sub(end))
 		}
-	}, func(tc *testCluster) {
-		tc.configureDeps = func(d *Deps) {
-			next := &atomic.Bool{}
-			slow[d.Network.(*simnet.Host).Name()], d.Recorder = next, stallRecorder{stallNext: next}
-		}
-	})
+	}, stall.install)
 }

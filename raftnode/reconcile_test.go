@@ -3,19 +3,21 @@ package raftnode
 import (
 	"fmt"
 	"path/filepath"
-	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/sidelock/sidelock/lease"
 	"github.com/sidelock/sidelock/raftnode/internal/membership"
 	"github.com/sidelock/sidelock/raftnode/internal/replica"
-	"github.com/sidelock/sidelock/test/support/simnet"
 )
 
 // The Raft leader's view of member health is always slightly out of date. These tests crash a voter at various
 // moments during a membership change. If the nodes that stayed alive throughout could elect a leader before the
 // change, they must be able to do so afterward.
+//
+// No check can help if a node fails between its acknowledgment and the write of the change. Both happen at the same
+// instant of fake time, so a test whose fault may fall on that instant calls synctest.Wait first.
 
 // checkGrantsLock fails the test unless the host grants a free lock.
 func (tc *testCluster) checkGrantsLock(h *testHost, after string) {
@@ -47,6 +49,7 @@ func TestReconcile_NonVoterLostBeforePromotion_IsNotPromoted(t *testing.T) {
 			nonVoter := tc.hostWithRole(NonVoter)
 			tc.hostWithRole(Voter).crash()
 			tc.sleep(delay)
+			synctest.Wait()
 			tc.isolate(nonVoter) // a lost machine does not close its connections
 			tc.sleep(time.Minute)
 			if tc.leader() == nil {
@@ -57,41 +60,23 @@ func TestReconcile_NonVoterLostBeforePromotion_IsNotPromoted(t *testing.T) {
 	})
 }
 
-// stallRecorder stalls one log write, which blocks everything in that node's Raft instance except heartbeats.
-type stallRecorder struct {
-	nopRecorder
-	stallNext *atomic.Bool
-}
-
-func (s stallRecorder) RecordFsyncDuration(float64) {
-	if s.stallNext.Swap(false) {
-		time.Sleep(2500 * time.Millisecond)
-	}
-}
-
-// The Raft leader has confirmed that all future voters are alive, and its disk stalls before it writes the change.
-// Meanwhile the non-voter becomes unreachable.
+// The Raft leader's disk stalls shortly before a promotion is due. The non-voter still responds at that time, but
+// becomes unreachable before the leader can write the change.
 func TestReconcile_NonVoterLostWhileLeaderStalls_IsNotPromoted(t *testing.T) {
-	forEachDelay(t, 4*time.Second, 5*time.Second, 200*time.Millisecond, func(t *testing.T, delay time.Duration) {
-		slow := map[string]*atomic.Bool{}
+	forEachDelay(t, 4200*time.Millisecond, 4800*time.Millisecond, 200*time.Millisecond, func(t *testing.T, delay time.Duration) {
+		var stall leaderDiskStall
 		runCluster(t, 4, func(tc *testCluster) {
 			tc.awaitRoles(20*time.Second, 3, 1, 0)
 			nonVoter, leader := tc.hostWithRole(NonVoter), tc.leader()
 			tc.hostWithRole(Voter).crash()
 			tc.sleep(delay)
-			slow[leader.name].Store(true)
+			stall.next.Store(true)
 			leader.acquireAsync(timeoutCtx(10*time.Second), lockCommand("a", "slow", time.Hour, 1), 0)
-			tc.sleep(1500 * time.Millisecond)
+			tc.sleep(2 * time.Second)
 			tc.isolate(nonVoter)
 			tc.sleep(time.Minute)
 			tc.checkGrantsLock(leader, "a minute after the non-voter vanished")
-		}, withThreeVoters(1), func(tc *testCluster) {
-			tc.timing = LANTiming
-			tc.configureDeps = func(d *Deps) {
-				next := &atomic.Bool{}
-				slow[d.Network.(*simnet.Host).Name()], d.Recorder = next, stallRecorder{stallNext: next}
-			}
-		})
+		}, withThreeVoters(1), stall.install, func(tc *testCluster) { tc.timing = LANTiming })
 	})
 }
 
@@ -135,6 +120,7 @@ func TestReconcile_NewMemberDies_ClusterSurvives(t *testing.T) {
 				dies = tc.hosts[2]
 			}
 			tc.sleep(delay)
+			synctest.Wait()
 			dies.crash()
 			tc.sleep(time.Minute)
 			tc.checkGrantsLock(first, "a minute after a new sidecar died")

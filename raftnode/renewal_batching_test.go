@@ -8,11 +8,11 @@ import (
 	"github.com/sidelock/sidelock/lease"
 )
 
-// slowSyncRecorder makes each sync take a millisecond. In fake time, that is enough for all concurrent requests to
+// withSlowSyncs makes each sync take a millisecond. In fake time, that is enough for all concurrent requests to
 // queue up behind it.
-type slowSyncRecorder struct{ nopRecorder }
-
-func (slowSyncRecorder) RecordFsyncDuration(float64) { time.Sleep(time.Millisecond) }
+func withSlowSyncs(tc *testCluster) {
+	tc.beforeEachSync(func(bool) { time.Sleep(time.Millisecond) })
+}
 
 // The disk cost of a renewal falls as the load rises.
 func TestRenewals_Concurrent_ShareLogEntries(t *testing.T) {
@@ -35,5 +35,5 @@ func TestRenewals_Concurrent_ShareLogEntries(t *testing.T) {
 		if n := l.runningNode().AppliedIndex() - before; n > maxEntries {
 			t.Errorf("%d renewals took %d log entries, at most %d are expected", renewals, n, maxEntries)
 		}
-	}, func(tc *testCluster) { tc.configureDeps = func(d *Deps) { d.Recorder = slowSyncRecorder{} } })
+	}, withSlowSyncs)
 }

@@ -154,3 +154,24 @@ func (f simDiskFile) Sync() error {
 	f.disk.mu.Unlock()
 	return err
 }
+
+// leaderDiskStall stalls one background sync for 2.5 s. Only the Raft leader syncs in the background.
+type leaderDiskStall struct {
+	next atomic.Bool // set it to stall the next sync
+}
+
+// install is an option for runCluster.
+func (s *leaderDiskStall) install(tc *testCluster) {
+	tc.beforeEachSync(func(deferred bool) {
+		if deferred && s.next.Swap(false) {
+			time.Sleep(2500 * time.Millisecond)
+		}
+	})
+}
+
+// beforeEachSync makes every node call f before it syncs its log. Call it from an option of runCluster.
+func (tc *testCluster) beforeEachSync(f func(deferred bool)) {
+	tc.configureDeps = func(d *Deps) {
+		d.tuneStore = func(o *store.Options) { o.BeforeSync = f }
+	}
+}

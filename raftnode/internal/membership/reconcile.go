@@ -243,7 +243,7 @@ func (r *reconciler) applyConfigChange(ctx context.Context, c raft.Configuration
 		return false
 	}
 	log := r.Log.With("change", next.Kind, "id", next.ID, "name", r.Peers.NameOf(string(next.ID)))
-	if !r.verifyQuorumAfterChange(next, c.Servers) {
+	if !r.canStartChange(ctx, next, c.Servers) {
 		log.Debug("postponing membership change because too few voters would be reachable afterward")
 		return false
 	}
@@ -310,6 +310,20 @@ func (r *reconciler) canDial(ctx context.Context, id string) bool {
 	}
 	r.failedDials[id] = failedDial{time.Now(), min(max(minDialBackoff, 2*last), maxDialBackoff)}
 	return false
+}
+
+// canStartChange reports whether a change that starts now would keep a quorum. If the leader's disk is stalled, it waits
+// for the disk and verifies the quorum again. It does so only once, so that a disk that is always slow and busy does not
+// prevent all changes.
+func (r *reconciler) canStartChange(ctx context.Context, next replica.ConfigChange, servers []raft.Server) bool {
+	if !r.verifyQuorumAfterChange(next, servers) {
+		return false
+	}
+	stalled, err := r.leaderTerm.AwaitLogSync(ctx)
+	if err != nil {
+		return false
+	}
+	return !stalled || r.verifyQuorumAfterChange(next, servers)
 }
 
 // verifyQuorumAfterChange reports whether a quorum of the voters that would result from a change is responding right

@@ -2,6 +2,7 @@ package replica
 
 import (
 	"context"
+	"math"
 	"slices"
 	"time"
 
@@ -51,6 +52,15 @@ func (l *LeaderTerm) ChangeConfig(ctx context.Context, c ConfigChange, index uin
 		l.entryApplied.Notify()
 	}
 	return err
+}
+
+// AwaitLogSync waits for the sync that is running in the background, if there is one. Raft accepts a configuration
+// change during such a sync, but writes it only afterward. AwaitLogSync reports whether the wait was longer than a
+// change may take to start. It fails if ctx is done or the disk has failed.
+func (l *LeaderTerm) AwaitLogSync(ctx context.Context) (stalled bool, err error) {
+	start := time.Now()
+	err = awaitFuture(ctx, futureFunc(func() error { return l.Instance.log.AwaitDurable(math.MaxUint64) }))
+	return time.Since(start) > configChangeStartTimeout, err
 }
 
 // VerifyQuorum reports whether a quorum of the voters in servers is reachable. A voter counts if it acknowledges,

@@ -7,6 +7,11 @@ import (
 	"github.com/hashicorp/raft"
 )
 
+// futureFunc adapts a blocking function to raft.Future.
+type futureFunc func() error
+
+func (f futureFunc) Error() error { return f() }
+
 // awaitFuture waits until f completes or ctx is done. The goroutine that it starts exits when f completes.
 func awaitFuture(ctx context.Context, f raft.Future) error {
 	done := make(chan error, 1)
