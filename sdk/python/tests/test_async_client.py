@@ -1,6 +1,7 @@
 """Tests of the client for asyncio."""
 
 import asyncio
+import contextlib
 import functools
 import sys
 import unittest
@@ -41,6 +42,25 @@ class AsyncClientTest(TestCase):
         self.assertEqual(len(errors), 1)
         if sys.version_info >= (3, 11):
             self.assertEqual(asyncio.current_task().cancelling(), 0)
+
+    @async_test
+    async def test_entering_in_helper_task_is_rejected(self):
+        async with contextlib.AsyncExitStack() as stack:
+            with self.assertRaisesRegex(InvalidRequestError, "helper task"):
+                await asyncio.gather(stack.enter_async_context(self.aio.lock(self.name)))
+            self.assertEqual(lock_state(self.name)["state"], "free")
+
+    @async_test
+    async def test_block_that_outlives_its_task_fails_but_keeps_lock(self):
+        stack = contextlib.AsyncExitStack()
+        grant = await self.aio.lock(self.name, ttl=LONG_TTL)
+        with self.assertLogs("sidelock", "ERROR"):
+            await asyncio.gather(stack.enter_async_context(grant))
+        self.assertRaises(InvalidRequestError, grant.check)
+        self.assertEqual(lock_state(self.name)["state"], "held")
+        with self.assertRaisesRegex(InvalidRequestError, "helper task"):
+            await stack.aclose()
+        self.await_free()
 
     @async_test
     async def test_swallowed_cancellation_still_raises(self):

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import functools
 import math
 from collections.abc import Awaitable, Callable, Generator, Iterable, Mapping
@@ -10,7 +11,7 @@ from typing import Any, TypeVar
 
 from ._core import CLOSE_TIMEOUT, Core, raise_if_failed
 from ._errors import InvalidRequestError, LockHeldError, LockLostError, UnavailableError
-from ._grant import AsyncGrant, run_blocking
+from ._grant import AsyncGrant, helper_task_error, run_blocking
 from ._options import DEFAULT_TTL, Duration, MaxSilence, Spec, to_names
 from ._sync import log
 from ._tls import Path, TLSFiles
@@ -210,6 +211,9 @@ class PendingGrant:
     def __init__(self, core: Core, spec: Spec) -> None:
         self._core, self._spec = core, spec
         self._used = False
+        self._creator: asyncio.Task[Any] | None = None
+        with contextlib.suppress(RuntimeError):  # no event loop is running
+            self._creator = asyncio.current_task()
         self._grant: AsyncGrant
 
     def __await__(self) -> Generator[Any, None, AsyncGrant]:
@@ -219,6 +223,9 @@ class PendingGrant:
         return _acquire(self._core, self._spec).__await__()
 
     async def __aenter__(self) -> AsyncGrant:
+        if self._creator not in (None, asyncio.current_task()):
+            self._used = True
+            raise helper_task_error(self._spec)
         self._grant = await self
         return await self._grant.__aenter__()
 

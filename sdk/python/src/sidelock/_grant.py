@@ -41,6 +41,14 @@ def reject_nested_acquire(spec: Spec, url: str, caller: object) -> None:
             raise LockHeldError(message)
 
 
+def helper_task_error(spec: Spec) -> InvalidRequestError:
+    """Returns the error for an `async with` block that one task enters and another one runs."""
+    return InvalidRequestError(
+        f"{spec.label}: the block was entered in a helper task, so a loss could not cancel the work; call the "
+        "client and enter the block in the task that does the work, and pass `wait` to limit the wait"
+    )
+
+
 async def run_blocking(function: Callable[[Check], T]) -> T:
     """Runs a retry loop in a thread, and keeps it from making another attempt after a cancellation."""
     abandoned = False
@@ -274,6 +282,24 @@ class AsyncGrant(_BaseGrant):
     _prior_cancellations = 0
     _own_cancellations = 0
 
+    def check(self) -> None:
+        """See Grant.check. It raises InvalidRequestError if a block has outlived the task that entered it."""
+        super().check()
+        if self._is_orphaned():
+            raise helper_task_error(self._hold.spec)
+
+    def _is_orphaned(self) -> bool:
+        task = self._task
+        return task is not None and task.done()
+
+    def _report_orphaned(self, _: object) -> None:
+        log.error("%s", helper_task_error(self._hold.spec))
+
+    def _forget_task(self) -> None:
+        if self._task:
+            self._task.remove_done_callback(self._report_orphaned)
+        self._task = None
+
     async def wait(self, timeout: Duration | None = None) -> bool:
         """Waits until the grant is lost or released, and returns True. Returns False after timeout."""
         if not self._has_ended():
@@ -305,7 +331,7 @@ class AsyncGrant(_BaseGrant):
         """See Grant.release. If the call is canceled, the release continues in the background."""
         if not self._is_inherited():
             self._start_release(exit_code)
-            self._task = None
+            self._forget_task()
             await self._hold.released.wait_async()
             self._finish_release()
 
@@ -315,6 +341,8 @@ class AsyncGrant(_BaseGrant):
         self._task = task = asyncio.current_task()
         if task and sys.version_info >= (3, 11):
             self._prior_cancellations = task.cancelling()
+        if task:
+            task.add_done_callback(self._report_orphaned)
         self._enter(task)
         self._add_loss_listener(self._cancel_task, functools.partial(call_in_loop, asyncio.get_running_loop()))
         return self
@@ -329,7 +357,8 @@ class AsyncGrant(_BaseGrant):
             asyncio.get_running_loop().call_later(delay, self._cancel_task, error)
 
     async def __aexit__(self, exc_type: object, error: BaseException | None, traceback: object) -> None:
-        self._task = None
+        orphaned = self._is_orphaned()
+        self._forget_task()
         if self._is_inherited():
             return
         self._start_release(_exit_code(error))
@@ -345,3 +374,5 @@ class AsyncGrant(_BaseGrant):
                 error = None
         await self._hold.released.wait_async()
         self._finish_block(error)
+        if orphaned and error is None:
+            raise helper_task_error(self._hold.spec)
