@@ -11,6 +11,11 @@ import (
 	"github.com/sidelock/sidelock/internal/socketid"
 )
 
+// WithExpireOnDisconnect keeps the client's locks and leaderships held until their TTL expires if the program exits
+// without releasing them. By default, a sidecar on the same machine releases them at once. Use it if the work can
+// outlive the program, as a container or a command on another machine does.
+func WithExpireOnDisconnect() Option { return func(c *Client) { c.expireOnDisconnect = true } }
+
 // unixConn is a connection to a Unix socket whose file is known.
 type unixConn struct {
 	net.Conn
@@ -45,7 +50,7 @@ func describeConn(conn net.Conn) string {
 // It does nothing if the program has supplied the transport. That may close a connection while the program keeps
 // working, for example because its dialer sets a deadline.
 func (c *Client) withSocketHeader(req *http.Request) *http.Request {
-	if c.httpClient.Transport != &c.balancer.transport {
+	if c.expireOnDisconnect || c.httpClient.Transport != &c.balancer.transport {
 		return req
 	}
 	return req.WithContext(httptrace.WithClientTrace(req.Context(), &httptrace.ClientTrace{
