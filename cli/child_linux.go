@@ -161,15 +161,20 @@ func listProcesses() map[int]procInfo {
 		if err != nil {
 			continue
 		}
-		stat, err := os.ReadFile("/proc/" + name + "/stat")
-		if err != nil {
-			continue // the process has exited
-		}
-		if p, ok := parseProcStat(stat); ok {
+		if p, ok := readProcess(pid); ok {
 			procs[pid] = p
 		}
 	}
 	return procs
+}
+
+// readProcess returns information about a process, or false if it is gone.
+func readProcess(pid int) (procInfo, bool) {
+	stat, err := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/stat")
+	if err != nil {
+		return procInfo{}, false
+	}
+	return parseProcStat(stat)
 }
 
 // Indexes of fields in /proc/PID/stat, counting from the state field.

@@ -11,6 +11,12 @@ func waitPIDArgument(ch *childProcess) int { return ch.pgid }
 
 func adoptOrphans() {}
 
+func markAsSupervisor() (unmark func()) { return func() {} }
+
+func (*childProcess) hasNestedSupervisor() bool { return false }
+
+func isUnderNestedSupervisor(int) bool { return false }
+
 func listPreexisting() map[int]string { return nil }
 
 func (*childProcess) pidsOutsideGroup() []int { return nil }

@@ -47,6 +47,8 @@ func notifyForwardedSignals() (<-chan os.Signal, func()) { return nil, func() {}
 // notifySuspendSignals returns no signals on this system.
 func notifySuspendSignals() (<-chan os.Signal, func()) { return nil, func() {} }
 
+func markAsSupervisor() (unmark func()) { return func() {} }
+
 func canSuspend() bool { return false }
 
 func suspendOwnProcessGroup() {}
@@ -58,10 +60,20 @@ func ignoreSIGTTOU() {}
 // jobControl is empty because this system has no job control.
 type jobControl struct{}
 
-func openJobControl() jobControl { return jobControl{} }
+func openJobControl(environment) jobControl { return jobControl{} }
+
+func (*jobControl) extendEnv(env []string) []string { return env }
+
+func (*supervisor) resumeIfTerminalAvailable(*childProcess) {}
+
+func (*jobControl) noteNestedForeground() {}
 
 func (*jobControl) close() {}
 
 func (*supervisor) handleCommandStop(*childProcess, syscall.Signal) (suspend bool) { return false }
 
 func (*supervisor) suspend(*childProcess) {}
+
+func (*supervisor) forwardSignal(ch *childProcess, s os.Signal) { ch.signal(s) }
+
+func (*childProcess) hasNestedSupervisor() bool { return false }

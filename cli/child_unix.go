@@ -22,14 +22,9 @@ func (ch *childProcess) initProcessTracking() {
 	ch.preexisting = listPreexisting()
 }
 
-// hookSysProcAttr is like childSysProcAttr, but starts the --on-lost hook in its own session. That keeps the hook and
-// its descendants from being terminated along with the command's.
-func hookSysProcAttr() *syscall.SysProcAttr {
-	attr := childSysProcAttr()
-	attr.Setpgid = false // a new session includes a new process group
-	attr.Setsid = true
-	return attr
-}
+// hookSysProcAttr returns the attributes that start the --on-lost hook in its own session. That keeps the hook and its
+// descendants from being terminated along with the command's, by this supervisor or an enclosing one.
+func hookSysProcAttr() *syscall.SysProcAttr { return &syscall.SysProcAttr{Setsid: true} }
 
 // wait waits for the command to exit and returns its status. Each time a signal suspends the command in the
 // meantime, wait sends that signal on [childProcess.suspendedBySignal]. It calls wait4 directly because os/exec cannot
@@ -123,10 +118,16 @@ func (ch *childProcess) lacksSignalPermission() bool {
 	return ch.signalDenied
 }
 
-// terminate sends SIGTERM to all of the command's processes, followed by SIGCONT so that stopped ones can handle it.
+// terminate sends SIGTERM to all of the command's processes, followed by SIGCONT so that stopped ones can handle it. It
+// leaves it to a nested supervisor to resume its own command, whose lock may have been lost.
 func (ch *childProcess) terminate() {
 	ch.signalAll(syscall.SIGTERM)
-	ch.signalAll(syscall.SIGCONT)
+	ch.signalGroup(syscall.SIGCONT)
+	for _, pid := range ch.pidsOutsideGroup() {
+		if !isUnderNestedSupervisor(pid) {
+			ch.recordSignalError(ch.sendSignal(pid, syscall.SIGCONT))
+		}
+	}
 }
 
 // kill sends SIGKILL to all processes of the command. It stops them first, because one may be a nested `sidelock run`,

@@ -25,6 +25,9 @@ type fakePipeline struct {
 // pipeline serves POST /v1/pipeline.
 func (s *fakeSidecar) pipeline(w http.ResponseWriter, r *http.Request) {
 	p := &fakePipeline{s: s, w: w, openedAt: time.Now(), validUntil: map[uint64]time.Time{}}
+	if r.Header.Get(api.SocketHeader) != "" {
+		s.sawSocketHeader.Store(true)
+	}
 	control := http.NewResponseController(w)
 	_ = control.EnableFullDuplex()
 	w.Header().Set("Content-Type", "application/x-ndjson")
@@ -40,9 +43,6 @@ func (s *fakeSidecar) pipeline(w http.ResponseWriter, r *http.Request) {
 			p.write(p.validity(c.ID))
 		case "abandon":
 			s.abandons.Add(1)
-			if s.ignoreAbandons.Load() {
-				continue
-			}
 			fallthrough
 		case "cancel":
 			if h := holds[c.RequestID]; h != nil {

@@ -31,7 +31,7 @@ type fakeSidecar struct {
 	abandons atomic.Int32     // number of holds that were abandoned
 	host     hostEnv          // where invokeOn runs the commands that use this sidecar
 
-	ignoreAbandons atomic.Bool // do not respond to "abandon"
+	sawSocketHeader atomic.Bool // a pipeline described its connection
 
 	mu         sync.Mutex
 	responses  map[string]fakeResponse     // keyed like "GET /v1/locks/nightly", with or without a query

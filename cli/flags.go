@@ -270,7 +270,7 @@ func readConfigFile(path string, flags *pflag.FlagSet) (map[string]flagSetting, 
 // because other programs or releases may read the variable. SIDELOCK_SERVICE_* and SIDELOCK_PORT* are exempt, because
 // Kubernetes sets them for a service named sidelock.
 func unknownEnvVarWarnings(root *cobra.Command, env environment) (warnings []string) {
-	known := []string{lockEnvVar, electionEnvVar, heldGrantsEnvVar, roundEnvVar, apiKeyEnvVar}
+	known := []string{lockEnvVar, electionEnvVar, heldGrantsEnvVar, supervisorGroupsEnvVar, roundEnvVar, apiKeyEnvVar}
 	for _, command := range root.Commands() {
 		command.Flags().VisitAll(func(f *pflag.Flag) {
 			if isSettableFromEnv(f) {

@@ -35,7 +35,7 @@ type holdFlags struct {
 	TTL           time.Duration `flag:"ttl" placeholder:"TIME" default:"15s" help:"Time until others can take over if this machine fails, plus up to 20s if the sidecar is on another machine. A longer TTL lets CMD survive a longer outage of its sidecar."`
 	Owner         string        `flag:"owner" placeholder:"TEXT" help:"Owner name shown to other clients. Default: host name and process ID."`
 	KillAfter     time.Duration `flag:"kill-after" placeholder:"TIME" help:"Time from SIGTERM to SIGKILL for CMD. Default: a fifth of the TTL, at most 10s."`
-	OnLostCommand string        `flag:"on-lost" placeholder:"LINE" help:"Shell command that stops work that CMD started elsewhere, such as 'docker rm -f NAME' if CMD is docker run. It runs if the lock is lost or CMD is told to stop. If it fails, the lock expires instead of being released."`
+	OnLostCommand string        `flag:"on-lost" placeholder:"LINE" help:"Shell command that stops work that CMD started elsewhere, such as 'docker rm -f NAME' if CMD is docker run. It runs if the lock is lost, or CMD fails or is told to stop. If it fails, the lock expires instead of being released."`
 	clientFlags
 }
 
@@ -105,7 +105,11 @@ func (f *holdFlags) newHoldRunner(
 		h.options.Metadata = map[string]string{commandMetadataKey: h.command.name()}
 		h.options.Grace = f.KillAfter + killSafetyMargin(f.TTL)
 	}
-	if h.client, err = f.retryingClient(h.progress, client.WithRetryTimeout(sidecarWaitTimeout)); err != nil {
+	options := []client.Option{client.WithRetryTimeout(sidecarWaitTimeout)}
+	if f.OnLostCommand != "" {
+		options = append(options, client.WithExpireOnDisconnect())
+	}
+	if h.client, err = f.retryingClient(h.progress, options...); err != nil {
 		return nil, err
 	}
 	return h, h.checkNestedDeadlock()
@@ -268,18 +272,17 @@ func (h *holdRunner) runAndRelease(held grant) (runResult, error) {
 		killSafetyMargin: killSafetyMargin(h.options.TTL), printf: h.progress.print, runsRound: h.options.Round != "",
 		stopped: stopWatchdog{timeout: h.stoppedTimeout}, killOnSuspend: h.kind == client.KindElection,
 		onLost: onLostHook{command: h.onLostCommand, env: h.onLostEnv(held.Token()), output: h.invocation.stderr,
-			printf: h.progress.print}, signalsToForward: forwarded}
+			ttl: h.options.TTL, printf: h.progress.print}, signalsToForward: forwarded}
 	v, err := g.run(h.command, h.childEnv(held.Token()))
 	if h.options.Round != "" && (v.stopRequested || v.forwardedHupOrQuit) && v.lossCause == nil && v.status.code == ExitOK {
 		h.progress.print("%s exited with code 0 after a signal to stop, so its work may be incomplete; "+
 			"the round counts as failed", h.command.name())
 		v.status.code = ExitFailed
 	}
+	stopDelivery()
 	if v.onLostFailed {
 		h.letGrantExpire(held)
-		stopDelivery() // not earlier, because dying of SIGHUP or SIGPIPE would release the grant (issue 65)
 	} else {
-		stopDelivery()
 		h.release(held, v)
 	}
 	return v, err

@@ -18,6 +18,10 @@ import (
 // secret.
 const heldGrantsEnvVar = envPrefix + "HELD"
 
+// supervisorGroupsEnvVar names the environment variable that lists the process groups of the enclosing `run` and
+// `elect` commands, if they have a terminal.
+const supervisorGroupsEnvVar = envPrefix + "SUPERVISOR_GROUPS"
+
 // nameSeparator separates the names in [lockEnvVar]. No name can contain it.
 const nameSeparator = "\n"
 

@@ -5,6 +5,9 @@ package cli
 import (
 	"os"
 	"os/signal"
+	"slices"
+	"strconv"
+	"strings"
 	"syscall"
 	"time"
 
@@ -18,7 +21,8 @@ import (
 // SIGTTOU. This process then moves the command's process group to the foreground and resumes it.
 //
 // Whenever the terminal suspends this process, the command is suspended too. A suspended supervisor could not
-// terminate the command before the lock expires. `elect` kills its command instead, and resigns before it is suspended.
+// terminate the command before the lock expires. `elect` kills its command instead, and resigns before it is
+// suspended. `run` refuses to be suspended if it cannot suspend and resume all of the work safely.
 
 // notifyForwardedSignals returns a channel that receives the signals to forward to the command, and a function that
 // stops their delivery. SIGINT and SIGTERM are not included. A signal that was ignored when this process started
@@ -68,19 +72,31 @@ func catchSIGTTOU() { signal.Notify(make(chan os.Signal, 1), syscall.SIGTTOU) }
 
 // jobControl manages this process's controlling terminal, if it has one.
 type jobControl struct {
-	tty               *os.File
-	childInForeground bool // the command's group owns the terminal
+	tty                *os.File
+	groups             []string // the process groups of this supervisor and the enclosing ones
+	childInForeground  bool     // the command's group owns the terminal
+	childNeedsTerminal bool     // the command is stopped until it gets the terminal
+	previousForeground int      // the group from which the command got the terminal
 }
 
-func openJobControl() jobControl {
+func openJobControl(env environment) jobControl {
 	tty, err := os.OpenFile("/dev/tty", os.O_RDWR|unix.O_NOCTTY, 0)
 	if err != nil {
 		return jobControl{}
 	}
-	return jobControl{tty: tty}
+	groups := append(strings.Fields(env[supervisorGroupsEnvVar]), strconv.Itoa(unix.Getpgrp()))
+	return jobControl{tty: tty, groups: groups}
 }
 
-// close makes this process's group the foreground group again.
+// extendEnv adds [supervisorGroupsEnvVar] to the command's environment.
+func (j *jobControl) extendEnv(env []string) []string {
+	if j.tty == nil {
+		return env
+	}
+	return append(env, supervisorGroupsEnvVar+"="+strings.Join(j.groups, " ")) // the last value wins
+}
+
+// close takes the terminal back from the command.
 func (j *jobControl) close() {
 	if j.tty != nil {
 		j.reclaimTerminal()
@@ -88,28 +104,44 @@ func (j *jobControl) close() {
 	}
 }
 
+// noteNestedForeground must be called before the command is terminated. If the command of a nested supervisor owns the
+// terminal, it makes reclaimTerminal take that back, because the nested supervisor may be killed before it can.
+func (j *jobControl) noteNestedForeground() {
+	if j.tty == nil || j.childInForeground {
+		return
+	}
+	foreground, err := unix.IoctlGetInt(int(j.tty.Fd()), unix.TIOCGPGRP)
+	if err == nil && isUnderNestedSupervisor(foreground) {
+		j.childInForeground = true
+		j.previousForeground = unix.Getpgrp()
+	}
+}
+
 // moveToForeground moves the process group pgid to the terminal's foreground, and reports whether it is there now. It
-// does so only if this process is in the foreground, so it never takes the terminal from another job.
+// does so only if this supervisor or an enclosing one is in the foreground, so it never takes the terminal from
+// another job.
 func (j *jobControl) moveToForeground(pgid int) bool {
 	if j.tty == nil {
 		return false
 	}
-	switch foreground, err := unix.IoctlGetInt(int(j.tty.Fd()), unix.TIOCGPGRP); {
+	foreground, err := unix.IoctlGetInt(int(j.tty.Fd()), unix.TIOCGPGRP)
+	switch {
 	case err != nil:
 		return false
 	case foreground == pgid:
 		return true
-	case foreground != unix.Getpgrp():
+	case !slices.Contains(j.groups, strconv.Itoa(foreground)):
 		return false
 	}
+	j.previousForeground = foreground
 	j.childInForeground = j.setForeground(pgid)
 	return j.childInForeground
 }
 
-// reclaimTerminal makes this process's group the foreground group again.
+// reclaimTerminal undoes moveToForeground.
 func (j *jobControl) reclaimTerminal() {
 	if j.childInForeground {
-		j.setForeground(unix.Getpgrp())
+		j.setForeground(j.previousForeground)
 		j.childInForeground = false
 	}
 }
@@ -128,11 +160,35 @@ func (g *supervisor) handleCommandStop(ch *childProcess, s syscall.Signal) (susp
 		// Any stop signal other than Ctrl-Z was sent to the command alone, and its sender will resume it.
 		return s == syscall.SIGTSTP && g.jobControl.childInForeground
 	}
-	if !g.jobControl.moveToForeground(ch.pgid) {
-		return true // until the shell moves this job to the foreground
+	g.jobControl.childNeedsTerminal = true
+	g.resumeIfTerminalAvailable(ch)
+	return g.jobControl.childNeedsTerminal // until the shell moves this job to the foreground
+}
+
+// resumeIfTerminalAvailable resumes a command that is waiting for the terminal, if the job is in the foreground.
+func (g *supervisor) resumeIfTerminalAvailable(ch *childProcess) {
+	if g.jobControl.childNeedsTerminal && g.jobControl.moveToForeground(ch.pgid) {
+		g.jobControl.childNeedsTerminal = false
+		ch.signalGroup(syscall.SIGCONT)
 	}
-	ch.signalGroup(syscall.SIGCONT)
-	return false
+}
+
+// forwardSignal forwards s, and resumes a command that is waiting for the terminal so that it can handle the signal.
+func (g *supervisor) forwardSignal(ch *childProcess, s os.Signal) {
+	ch.signal(s)
+	if g.jobControl.childNeedsTerminal {
+		ch.signalGroup(syscall.SIGCONT)
+	}
+}
+
+// refuseSuspension keeps the job running, and tells the user why.
+func (g *supervisor) refuseSuspension(ch *childProcess, reason string) {
+	if g.jobControl.childNeedsTerminal {
+		g.printf("the command is waiting for the terminal; use fg to resume it")
+		return
+	}
+	g.printf("this job cannot be suspended, because %s; use Ctrl-C to stop it", reason)
+	ch.signalGroup(syscall.SIGCONT) // a command that owns the terminal has been stopped already
 }
 
 // suspend stops the command and then this process's own process group, as Ctrl-Z does. When the shell resumes
@@ -141,7 +197,20 @@ func (g *supervisor) handleCommandStop(ch *childProcess, s syscall.Signal) (susp
 // There may be no shell to resume the job, as under ssh -t. Both processes then continue after a second, because
 // the lock would otherwise be held forever.
 func (g *supervisor) suspend(ch *childProcess) {
+	if g.onLost.command != "" {
+		g.refuseSuspension(ch, "the work that --on-lost stops would keep running")
+		return
+	}
+	if ch.hasNestedSupervisor() {
+		g.refuseSuspension(ch, "a nested sidelock command has to watch its own lock")
+		return
+	}
 	ch.stop(ch.pidsOutsideGroup)
+	if ch.hasNestedSupervisor() { // it has only just started
+		ch.signalAll(syscall.SIGCONT)
+		return
+	}
+	g.jobControl.childNeedsTerminal = false // it asks again when it is resumed
 	wasForeground := g.jobControl.childInForeground
 	g.jobControl.reclaimTerminal()
 	start := time.Now()

@@ -8,8 +8,8 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"runtime"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 )
@@ -44,11 +44,45 @@ func (h *holdRunner) warnAboutRemoteWork() {
 type onLostHook struct {
 	command string // a shell command line; empty if there is no hook
 	env     []string
+	ttl     time.Duration // limits a run after the death of this process
 	output  io.Writer
 	printf  func(format string, args ...any)
 
 	done chan struct{} // closed when the command has exited; nil until it is started
 	err  error         // set before done is closed
+}
+
+// standbyScript runs the hook $1 for at most $2 seconds if its input ends without a line.
+const standbyScript = `trap '' HUP INT QUIT TERM
+read -r line && exit
+trap - HUP INT QUIT TERM
+sleep "$2" &
+timer=$!
+{ /bin/sh -c "$1" 2>&1; kill $timer; } &
+wait $timer && kill -KILL 0`
+
+// startStandby starts a process that runs the command if this process dies before it has called dismiss, as when an
+// enclosing supervisor kills it (issue 65).
+func (k *onLostHook) startStandby() (dismiss func(), err error) {
+	if k.command == "" {
+		return func() {}, nil
+	}
+	seconds := strconv.Itoa(int(k.ttl.Seconds()))
+	cmd := exec.CommandContext(context.Background(), "/bin/sh", "-c", standbyScript, "sh", k.command, seconds)
+	cmd.Env = k.env
+	cmd.Stdout = k.output
+	cmd.SysProcAttr = hookSysProcAttr()
+	input, err := cmd.StdinPipe()
+	if err != nil {
+		return nil, err
+	}
+	if err := cmd.Start(); err != nil {
+		return nil, err
+	}
+	return func() {
+		_, _ = io.WriteString(input, "\n") // fails only if the process is gone
+		go func() { _ = cmd.Wait() }()
+	}, nil
 }
 
 // start starts the command in the background, unless it has been started already. The command is killed after limit.
@@ -86,8 +120,6 @@ func (k *onLostHook) wait() bool {
 
 // run runs the command. The text of its error follows "--on-lost" in a message.
 func (k *onLostHook) run(limit time.Duration) error {
-	runtime.LockOSThread() // see childSysProcAttr
-	defer runtime.UnlockOSThread()
 	ctx, cancel := context.WithTimeout(context.Background(), limit)
 	defer cancel()
 

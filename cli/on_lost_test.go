@@ -9,8 +9,6 @@ import (
 	"syscall"
 	"testing"
 	"time"
-
-	"github.com/sidelock/sidelock/test/support/testenv"
 )
 
 // The container of `docker run` keeps running after the client exits.
@@ -38,22 +36,24 @@ func TestRun_OnLostHangs_IsKilled(t *testing.T) {
 	p.log.await(t, `--on-lost (was killed after 100ms|could not be started \(context deadline exceeded)`)
 }
 
-func TestRun_CommandIsStopped_RunsOnLostOnce(t *testing.T) {
+func TestRun_CommandIsStoppedOrFails_RunsOnLost(t *testing.T) {
 	t.Parallel()
 	const traps = "trap 'exit 7' HUP TERM; echo ready; while :; do sleep 0.1; done"
 	for name, c := range map[string]struct {
 		flag, script string
 		signal       syscall.Signal
-		code, runs   int
+		code         int
+		runs         bool
 	}{
-		"SIGTERM":            {script: traps, signal: syscall.SIGTERM, code: 7, runs: 1},
-		"SIGINT":             {script: "echo ready; exec sleep 1000", signal: syscall.SIGINT, code: 130, runs: 1},
-		"SIGHUP":             {script: traps, signal: syscall.SIGHUP, code: 7, runs: 1},
-		"SIGTERM is ignored": {script: `trap '' TERM; echo ready; until [ -e "$ALIVE.stop" ]; do sleep 0.1; done`, signal: syscall.SIGTERM, runs: 1},
-		"timeout":            {flag: "--timeout=100ms", script: "exec sleep 1000", code: ExitTimedOut, runs: 1},
-		"command is killed":  {script: "kill -9 $$", code: 137, runs: 1},
-		"leftover process":   {script: "sleep 1000 &", runs: 1},
-		"command fails":      {flag: "--timeout=1h", script: "exit 3", code: 3},
+		"SIGTERM":            {script: traps, signal: syscall.SIGTERM, code: 7, runs: true},
+		"SIGINT":             {script: "echo ready; exec sleep 1000", signal: syscall.SIGINT, code: 130, runs: true},
+		"SIGHUP":             {script: traps, signal: syscall.SIGHUP, code: 7, runs: true},
+		"SIGTERM is ignored": {script: `trap '' TERM; echo ready; until [ -e "$ALIVE.stop" ]; do sleep 0.1; done`, signal: syscall.SIGTERM, runs: true},
+		"timeout":            {flag: "--timeout=100ms", script: "exec sleep 1000", code: ExitTimedOut, runs: true},
+		"command is killed":  {script: "kill -9 $$", code: 137, runs: true},
+		"leftover process":   {script: "sleep 1000 &", runs: true},
+		"command fails":      {flag: "--timeout=1h", script: "exit 3", code: 3, runs: true},
+		"command succeeds":   {script: "exit 0"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -66,13 +66,13 @@ func TestRun_CommandIsStopped_RunsOnLostOnce(t *testing.T) {
 				p.signal(c.signal)
 			}
 			d := s.nextRelease(t)
-			if _, err := os.Stat(p.fifo + ".done"); err != nil && c.runs > 0 {
+			if _, err := os.Stat(p.fifo + ".done"); err != nil && c.runs {
 				t.Errorf("lock was released before --on-lost finished: %v", err)
 			}
 			close(d.proceed)
 			p.wantExit(c.code)
-			if runs := strings.Count(p.log.String(), "stopped nightly 17\n"); runs != c.runs {
-				t.Errorf("--on-lost ran %d times, want %d:\n%s", runs, c.runs, p.log)
+			if runs := strings.Contains(p.log.String(), "stopped nightly 17\n"); runs != c.runs {
+				t.Errorf("--on-lost ran: %t, want %t:\n%s", runs, c.runs, p.log)
 			}
 		})
 	}
@@ -94,22 +94,29 @@ func TestRun_OnLostFails_LetsLockExpire(t *testing.T) {
 	}
 }
 
-// If SIGHUP, or SIGPIPE from a closed stderr, killed the program before the sidecar has the "abandon", the closed
-// connection would release the lock (issue 65).
-func TestRun_SignalWhileAbandoning_IsIgnored(t *testing.T) {
+// A command that survives the hook may start more work.
+func TestRun_CommandOutlivesOnLost_RunsItAgain(t *testing.T) {
 	t.Parallel()
-	s, p, _ := runNightly(t, append([]string{"--on-lost", "exit 1"},
-		shellArgs("trap 'exit 0' TERM; echo ready; while :; do sleep 0.1; done")...)...)
-	s.ignoreAbandons.Store(true)
+	s, p, _ := runNightly(t, append([]string{"--on-lost", `test -e "$ALIVE.go"`},
+		shellArgs(`trap '' TERM; echo ready; until [ -e "$ALIVE.go" ]; do sleep 0.1; done; exit 255`)...)...)
 	p.out.await(t, "ready")
 	p.signal(syscall.SIGTERM)
-	testenv.Eventually(t, "the abandon", func() bool { return s.abandons.Load() > 0 })
-	p.signal(syscall.SIGHUP)
-	select {
-	case <-p.exited:
-		t.Errorf("the program exited before the sidecar had responded: %v", p.cmd.ProcessState)
-	case <-time.After(500 * time.Millisecond):
+	p.log.await(t, "--on-lost failed")
+	if err := os.WriteFile(p.fifo+".go", nil, 0o600); err != nil {
+		t.Fatal(err)
 	}
+	close(s.nextRelease(t).proceed) // only after a successful run
+	p.wantExit(255)
+}
+
+func TestRun_ProgramKilled_RunsOnLostAndKeepsLock(t *testing.T) {
+	t.Parallel()
+	s, p, _ := runNightly(t, append([]string{"--on-lost", "echo stopped $FENCING_TOKEN"}, shellArgs("exec sleep 1000")...)...)
+	if s.sawSocketHeader.Load() {
+		t.Error("the program described its connection, so closing that releases the lock")
+	}
+	p.signal(syscall.SIGKILL)
+	p.log.await(t, "stopped 17")
 }
 
 func TestRun_OnLostFailsAfterForceRelease_DoesNotRelease(t *testing.T) {

@@ -67,8 +67,8 @@ never notice, so set --max-silence.
 sidelock forwards signals to CMD. It cannot terminate another user's process, so
 use sudo sidelock run …, not sidelock run … sudo. If sidelock is killed with
 SIGKILL, the lock is freed immediately if the connection to the sidecar is
-direct (see sidelock show), and otherwise after the TTL. CMD is then killed only
-on Linux, and its child processes keep running.`
+direct (see sidelock show) and there is no --on-lost, and otherwise after the
+TTL. CMD is then killed only on Linux, and its child processes keep running.`
 
 func (r *runCommand) setArguments(args []string) { r.LockNames = args }
 

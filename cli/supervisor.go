@@ -88,7 +88,20 @@ type runResult struct {
 // run starts the command and returns once all of its processes have exited. It returns an error if the command could
 // not be started.
 func (g *supervisor) run(p resolvedCommand, env []string) (runResult, error) {
-	g.jobControl = openJobControl()
+	unmark := markAsSupervisor()
+	defer unmark()
+	dismissStandby, err := g.onLost.startStandby()
+	if err != nil {
+		return runResult{}, fmt.Errorf("failed to start a shell for --on-lost: %w", err)
+	}
+	v, err := g.startAndSupervise(p, env)
+	dismissStandby() // not deferred, because the hook must run after a panic
+	return v, err
+}
+
+// startAndSupervise is the part of run during which the hook's standby process is needed.
+func (g *supervisor) startAndSupervise(p resolvedCommand, env []string) (runResult, error) {
+	g.jobControl = openJobControl(g.invocation.env)
 	defer g.jobControl.close()
 	suspendSignals, stopDelivery := notifySuspendSignals()
 	defer stopDelivery()
@@ -102,7 +115,7 @@ func (g *supervisor) run(p resolvedCommand, env []string) (runResult, error) {
 	default:
 	}
 	catchSIGTTOU()
-	ch, err := startChild(p, env, g.invocation)
+	ch, err := startChild(p, g.jobControl.extendEnv(env), g.invocation)
 	ignoreSIGTTOU()
 	if err != nil {
 		return runResult{}, err
@@ -130,12 +143,7 @@ func (g *supervisor) supervise(ch *childProcess, name string) runResult {
 	for {
 		if lost := g.lossCause(); lost != nil {
 			g.printf("%s; terminating %s", g.describeLoss(lost), name)
-			g.onLost.forgetFinishedRun()
-			g.startOnLostHook()
-			if !g.withinKillSafetyMargin() {
-				ch.terminate()
-			}
-			status := g.awaitExit(ch, nil, name)
+			status := g.terminateCommand(ch, nil, name)
 			return runResult{status: status, lossCause: lost, commandStarted: true}
 		}
 		suspend := false
@@ -148,22 +156,20 @@ func (g *supervisor) supervise(ch *childProcess, name string) runResult {
 		case s := <-g.invocation.shutdownSignals:
 			g.stopRequested = true
 			g.startOnLostHook() // without waiting for the command, which may not exit until its remote work has stopped
-			ch.signal(s)
+			g.forwardSignal(ch, s)
 		case <-timedOut:
 			g.printf("%s is still running after %s (--timeout); terminating it", name, formatFlagValue(g.commandTimeout))
-			g.onLost.forgetFinishedRun()
-			g.startOnLostHook()
-			ch.terminate()
-			status := g.awaitExit(ch, nil, name)
+			status := g.terminateCommand(ch, nil, name)
 			status.code = ExitTimedOut // even if the command handled SIGTERM by exiting with 0
 			return g.cleanUpAfterExit(ch, status, name)
 		case s := <-g.signalsToForward:
 			g.forwardedHupOrQuit = g.forwardedHupOrQuit || s == syscall.SIGHUP || s == syscall.SIGQUIT
-			ch.signal(s)
+			g.forwardSignal(ch, s)
 		case <-g.suspendSignals:
 			suspend = true
 		case <-ticker.C:
 			g.warnIfCannotSignal(ch, name)
+			g.resumeIfTerminalAvailable(ch)
 			if g.stopped.tick(ch.currentStop.Load(), superviseInterval) {
 				return g.killStoppedCommand(ch, name)
 			}
@@ -185,12 +191,28 @@ func (g *supervisor) killSuspendedCommand(ch *childProcess, name string) runResu
 	return runResult{status: status, lossCause: g.lossCause(), commandStarted: true, killedToSuspend: true}
 }
 
-// killCommand kills the command without a grace period, and returns once all of its processes have exited.
+// killCommand kills the command, and returns once all of its processes have exited. There is a grace period only if one
+// of them is a supervisor, which may have a hook to run.
 func (g *supervisor) killCommand(ch *childProcess, name string) exitStatus {
-	g.onLost.forgetFinishedRun()
-	g.startOnLostHook()
+	if ch.hasNestedSupervisor() {
+		return g.terminateCommand(ch, nil, name)
+	}
 	ch.kill()
+	g.restartOnLostHook()
 	return g.awaitExit(ch, nil, name)
+}
+
+// terminateCommand terminates the command's processes, and waits for them as awaitExit does. They get a grace period if
+// the deadline allows it.
+func (g *supervisor) terminateCommand(ch *childProcess, status *exitStatus, name string) exitStatus {
+	g.jobControl.noteNestedForeground()
+	g.restartOnLostHook()
+	if !g.withinKillSafetyMargin() {
+		ch.terminate()
+	}
+	result := g.awaitExit(ch, status, name)
+	g.restartOnLostHook()
+	return result
 }
 
 // awaitLateSignal waits briefly for a stop signal after the command has exited. A service manager signals all processes
@@ -230,14 +252,12 @@ func (g *supervisor) warnIfCannotSignal(ch *childProcess, name string) {
 // because the command may have finished its work just after the lock was lost.
 func (g *supervisor) cleanUpAfterExit(ch *childProcess, status exitStatus, name string) runResult {
 	v := runResult{status: status, commandStarted: true}
-	if status.signal != "" || g.forwardedHupOrQuit {
-		g.startOnLostHook()
+	if status.code != ExitOK || g.stopRequested || g.forwardedHupOrQuit {
+		g.restartOnLostHook() // ssh, for example, fails when its connection breaks, and the remote work continues
 	}
 	if !ch.allExited() {
 		g.printf("%s exited and left processes behind; terminating them", name)
-		g.startOnLostHook()
-		ch.terminate()
-		g.awaitExit(ch, &status, name)
+		g.terminateCommand(ch, &status, name)
 	}
 	if v.lossCause = g.lossCause(); v.lossCause != nil {
 		g.printf("%s, just as %s exited", g.describeLoss(v.lossCause), name)
@@ -250,6 +270,12 @@ func (g *supervisor) cleanUpAfterExit(ch *childProcess, status exitStatus, name 
 // current deadline or for killAfter, whichever is longer.
 func (g *supervisor) startOnLostHook() {
 	g.onLost.start(max(g.killAfter, g.grant.UntilDeadline()))
+}
+
+// restartOnLostHook is like startOnLostHook, but also starts the command if an earlier run has finished.
+func (g *supervisor) restartOnLostHook() {
+	g.onLost.forgetFinishedRun()
+	g.startOnLostHook()
 }
 
 // awaitExit waits until the command and all of its descendants have exited, and returns the command's exit

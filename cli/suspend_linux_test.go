@@ -253,3 +253,34 @@ func TestRunOncePer_JobExitsBeforeSignalIsHandled_RoundFails(t *testing.T) {
 	close(release.proceed)
 	p.wantExit(ExitFailed)
 }
+
+func TestRun_CtrlZWithOnLost_KeepsSupervising(t *testing.T) {
+	t.Parallel()
+	for name, prefix := range map[string]string{"program owns terminal": "", "command owns terminal": "stty sane; "} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			_, p, keyboard, h := runOnTerminal(t,
+				append([]string{"--on-lost", "echo hook ran"}, shellArgs(prefix+"echo ready; exec sleep 1000")...))
+			p.out.await(t, "ready")
+			typeKeys(t, keyboard, ctrlZ)
+			p.out.await(t, "cannot be suspended")
+			awaitState(t, p.commandPID(), "S")
+			h.send(`{"event":"lost","reason":"expired"}`)
+			p.out.await(t, "hook ran")
+		})
+	}
+}
+
+func TestRun_BackgroundReadWithOnLost_KeepsSupervising(t *testing.T) {
+	t.Parallel()
+	for keys, want := range map[string]string{"fg\nthis\n": "got this", "kill %1\n": "hook 17"} {
+		args := append([]string{"run", "nightly", "--on-lost", "echo hook $FENCING_TOKEN"},
+			shellArgs(`echo "pid $PPID"; read line; echo "got $line"`)...)
+		s, p, keyboard := startInShell(t, `"$@" &`, args...)
+		s.nextStream(t).grantLock(17, longTTL, longTTL)
+		p.out.await(t, "waiting for the terminal")
+		typeKeys(t, keyboard, keys)
+		p.out.await(t, want)
+		close(s.nextRelease(t).proceed)
+	}
+}
