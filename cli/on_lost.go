@@ -53,7 +53,7 @@ type onLostHook struct {
 }
 
 // standbyScript runs the hook $1 for at most $2 seconds if its input ends without a line.
-const standbyScript = `trap '' HUP INT QUIT TERM
+const standbyScript = `trap '' HUP INT QUIT TERM PIPE
 read -r line && exit
 trap - HUP INT QUIT TERM
 sleep "$2" &
@@ -124,13 +124,13 @@ func (k *onLostHook) run(limit time.Duration) error {
 	defer cancel()
 
 	// The supervisor reaps every child of this process (see waitPIDArgument), so os/exec may never see the exit code.
-	// An outer shell writes it to a pipe instead.
+	// An outer shell writes it to a pipe instead. SIGPIPE is ignored, because the reader of the output may be gone.
 	r, w, err := os.Pipe()
 	if err != nil {
 		return fmt.Errorf("could not be started (%w)", err)
 	}
 	defer r.Close()
-	cmd := exec.CommandContext(ctx, "/bin/sh", "-c", `/bin/sh -c "$1" >&2; echo $?`, "sh", k.command)
+	cmd := exec.CommandContext(ctx, "/bin/sh", "-c", `trap '' PIPE; /bin/sh -c "$1" >&2; echo $?`, "sh", k.command)
 	cmd.Env, cmd.Stdout, cmd.Stderr, cmd.SysProcAttr = k.env, w, k.output, hookSysProcAttr()
 	cmd.Cancel = func() error { return killProcessGroup(cmd.Process) }
 	cmd.WaitDelay = exitPollInterval

@@ -57,7 +57,7 @@ func TestRun_CommandIsStoppedOrFails_RunsOnLost(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			hook := `touch "$ALIVE.stop"; sleep 0.2; echo "stopped $SIDELOCK_LOCK $FENCING_TOKEN" | tee "$ALIVE.done"`
+			hook := `kill -PIPE $$; touch "$ALIVE.stop"; sleep 0.2; echo "stopped $SIDELOCK_LOCK $FENCING_TOKEN" | tee "$ALIVE.done"`
 			s := newFakeSidecar(t)
 			p := startSidelock(t, s, append(append(strings.Fields("run nightly "+c.flag), "--on-lost", hook), shellArgs(c.script)...)...)
 			s.nextStream(t).grantLock(17, longTTL, longTTL)
@@ -111,7 +111,8 @@ func TestRun_CommandOutlivesOnLost_RunsItAgain(t *testing.T) {
 
 func TestRun_ProgramKilled_RunsOnLostAndKeepsLock(t *testing.T) {
 	t.Parallel()
-	s, p, _ := runNightly(t, append([]string{"--on-lost", "echo stopped $FENCING_TOKEN"}, shellArgs("exec sleep 1000")...)...)
+	s, p, _ := runNightly(t, append([]string{"--on-lost", "kill -PIPE $$; echo stopped $FENCING_TOKEN"},
+		shellArgs("exec sleep 1000")...)...)
 	if s.sawSocketHeader.Load() {
 		t.Error("the program described its connection, so closing that releases the lock")
 	}
