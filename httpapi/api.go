@@ -124,14 +124,14 @@ func includeAllRoutes(*route) bool { return true }
 
 // OpenStreams returns the number of open streams.
 func (a *API) OpenStreams() int {
-	return a.budgets.streams.Used() + a.budgets.resumedStreams.Used() + a.budgets.resumedPipelines.Used()
+	return a.budgets.streams.Used()
 }
 
 // PipelineStats returns three counts of pipelined requests: those that are running, those that are waiting for a lock,
 // and those that hold a lock.
 func (a *API) PipelineStats() (running, waiting, held int) {
 	b := a.budgets
-	return b.pipelineRunning.Used(), b.pipelineWaiting.Used(), b.pipelineHolds.Used() + b.resumedPipelineHolds.Used()
+	return b.pipelineRunning.Used(), b.pipelineWaiting.Used(), b.pipelineHolds.Used()
 }
 
 // listenerPolicy holds the rules that apply to all requests on one listener.

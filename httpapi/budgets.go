@@ -31,11 +31,6 @@ type budgets struct {
 	pipelineWaiting  *budget.Budget // pipelined requests that wait for a lock
 	pipelineHolds    *budget.Budget // locks held through pipelines
 
-	// A caller's share can shrink while it holds locks. These budgets let it reconnect anyway.
-	resumedStreams       *budget.Budget
-	resumedPipelines     *budget.Budget
-	resumedPipelineHolds *budget.Budget
-
 	bodies      *budget.Budget // bytes of large request bodies, while they arrive
 	valueWrites *budget.Budget // bytes of large values, until they are stored
 	reads       *budget.Budget // bytes of large results, until they are encoded
@@ -52,21 +47,20 @@ func newBudgets(connections int) *budgets {
 		b.all = append(b.all, one)
 		return one
 	}
-	reservedConns := connections / reservedSlotsDivisor
-	reservedStreams := MaxStreams / reservedSlotsDivisor
-	b.requests = add(budget.NewSlots("requests", connections-reservedConns))
+	// One caller's requests, including its margin, leave room for all the streams that another may have to resume.
+	b.requests = add(budget.NewSlotsWithOverdraft("requests", connections-connections*3/16,
+		budget.Overdraft{Margin: connections / 32, HardLimit: connections * 31 / 32}))
 	b.watches = add(budget.NewSlots("watches", min(MaxWatches, connections/4)))
-	b.streams = add(budget.NewSlots("streams", MaxStreams-reservedStreams))
+	b.streams = add(budget.NewSlotsWithOverdraft("streams", MaxStreams-reservedStreams,
+		budget.Overdraft{Margin: reservedStreams, HardLimit: maxStreamsWithResumed}))
 	b.leaseRequests = add(budget.NewSlots("lease_requests", maxLeaseRequests))
 	b.scrapes = add(budget.New("scrapes", maxScrapes))
 	b.stateEncoder = add(budget.New("state_encoder", 1))
 	b.pipelineRunning = add(budget.NewSlots("pipeline_requests", MaxPipelineRunningRequests))
 	b.pipelineRenewals = add(budget.NewSlots("pipeline_renewals", MaxPipelineRunningRequests/4))
 	b.pipelineWaiting = add(budget.NewSlots("pipeline_waiters", MaxPipelineWaitingRequests))
-	b.pipelineHolds = add(budget.NewSlots("pipeline_holds", MaxPipelineHolds))
-	b.resumedStreams = add(budget.NewSlots("resumed_streams", min(reservedStreams, reservedConns/2)))
-	b.resumedPipelines = add(budget.NewSlots("resumed_pipelines", min(reservedStreams, reservedConns/2)))
-	b.resumedPipelineHolds = add(budget.NewSlots("resumed_pipeline_holds", MaxPipelineHolds/4))
+	b.pipelineHolds = add(budget.NewSlotsWithOverdraft("pipeline_holds", MaxPipelineHolds,
+		budget.Overdraft{Margin: MaxPipelineWaitingRequests, HardLimit: maxPipelineHoldsWithResumed}))
 	b.bodies = add(budget.New("request_bodies", RequestBodyBudgetBytes))
 	b.valueWrites = add(budget.New("value_writes", ValueWriteBudgetBytes))
 	b.reads = add(budget.New("reads", ReadBudgetBytes))
@@ -176,9 +170,9 @@ func (req *request) admit(policy *listenerPolicy) (p *problem) {
 	}
 	switch c := req.route.cost; {
 	case c == costHold:
-		return req.admitResumable(b.resumedStreams, req.leaseHoldsResource)
+		return req.admitResumable(req.leaseHoldsResource)
 	case c == costPipeline:
-		return req.admitResumable(b.resumedPipelines, req.mayHaveLostPipeline)
+		return req.admitResumable(req.mayHaveLostPipeline)
 	case c == costScrape:
 		req.building, p = req.takeSlot(b.scrapes)
 	case req.overRequestLimit && !req.isEssential():
@@ -210,23 +204,30 @@ func (req *request) admitLeaseRequest() (p *problem) {
 	return p
 }
 
-// admitResumable takes a stream slot for a hold or a pipeline. If there is none, a client that is reconnecting gets a
-// slot of the fallback budget, because rejecting it could make it lose its locks.
-func (req *request) admitResumable(fallback *budget.Budget, isReconnecting func() bool) *problem {
-	ordinary := req.api.budgets.requests
+// admitResumable takes a stream slot for a hold or a pipeline. A client that is reconnecting may overdraw the budgets,
+// because rejecting it could make it lose its locks.
+func (req *request) admitResumable(isReconnecting func() bool) *problem {
+	b := req.api.budgets
 	if !req.overRequestLimit {
-		ordinary = req.api.budgets.streams
-		req.streamSlot = ordinary.TryReserve(req.caller, 1)
+		req.streamSlot = b.streams.TryReserve(req.caller, 1)
 	}
 	if req.streamSlot == nil && isReconnecting() {
-		req.streamSlot = fallback.TryReserve(req.caller, 1)
+		if req.overRequestLimit {
+			req.requestSlot = b.requests.TryOverdraw(req.caller)
+			req.overRequestLimit = req.requestSlot == nil
+		}
+		if !req.overRequestLimit {
+			req.streamSlot = b.streams.TryOverdraw(req.caller)
+		}
 	}
-	if req.streamSlot == nil {
-		req.closeConnAfterResponse()
-		return req.reject(ordinary, api.CodeTooManyRequests)
+	if req.streamSlot != nil {
+		return nil
 	}
-	req.overRequestLimit = false
-	return nil
+	req.closeConnAfterResponse()
+	if req.overRequestLimit {
+		return req.reject(b.requests, api.CodeTooManyRequests)
+	}
+	return req.reject(b.streams, api.CodeTooManyRequests)
 }
 
 // mayHaveLostPipeline reports whether the caller can have had one more stream before others took its slot. A pipeline

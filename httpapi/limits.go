@@ -21,9 +21,11 @@ const (
 	maxLeaseRequests = 192
 	// maxScrapes is the maximum number of requests for which metrics are being rendered.
 	maxScrapes = 8
-	// reservedSlotsDivisor sets the fraction of slots that are reserved. One eighth of the connections is reserved for
-	// renewals, releases and probes, and one eighth of the streams for clients that resume a hold.
-	reservedSlotsDivisor = 8
+	// reservedStreams is the part of MaxStreams that is only for clients that resume a hold.
+	reservedStreams = MaxStreams / 8
+	// Clients that resume may exceed MaxStreams and MaxPipelineHolds by what another caller can have taken from them.
+	maxStreamsWithResumed       = MaxStreams + (MaxStreams-reservedStreams)*3/4
+	maxPipelineHoldsWithResumed = MaxPipelineHolds + MaxPipelineHolds*3/4 + MaxPipelineWaitingRequests
 )
 
 // Limits on the memory that one sidecar spends on large requests and responses.

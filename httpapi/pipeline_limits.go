@@ -90,7 +90,7 @@ func (p *pipeline) releaseRunningSlots(reqs []*pipelineRequest) {
 func (p *pipeline) trackWaitingOrHolding(pr *pipelineRequest, limit *budget.Budget) *problem {
 	slot := limit.TryReserve(pr.caller, 1)
 	if slot == nil && pr.operation.concurrencyClass == classResume {
-		slot = pr.api.budgets.resumedPipelineHolds.TryReserve(pr.caller, 1)
+		slot = limit.TryOverdraw(pr.caller)
 	}
 	if slot == nil {
 		return p.recordLimitRejection(pr.reject(limit, api.CodeTooManyRequests))

@@ -34,10 +34,12 @@ func WithinShare(used, free int) bool { return used <= 3*free }
 type Budget struct {
 	name       string
 	limit      int
-	guaranteed int // what each API key gets regardless of the limit
+	guaranteed int        // what each API key gets regardless of the limit
+	overdraft  *Overdraft // may be nil
 
 	mu            sync.Mutex
 	used          int
+	overdrawn     int                 // part of used that is from TryOverdraw
 	accounts      map[Caller]*account // callers that have reservations or waiters
 	spare         *account            // saves an allocation per request of a caller that sends one at a time
 	waiterCount   int
@@ -58,11 +60,12 @@ type account struct {
 // Reservation is the part of a [Budget] that one request occupies. A nil Reservation occupies nothing. Its methods must
 // not be called concurrently.
 type Reservation struct {
-	budget   *Budget // nil after Release
-	account  *account
-	size     int
-	admitted chan struct{} // closed when the wait is over; nil if there was none
-	transfer *transfer     // nil unless AllowEviction was called
+	budget    *Budget // nil after Release
+	account   *account
+	size      int
+	overdrawn bool
+	admitted  chan struct{} // closed when the wait is over; nil if there was none
+	transfer  *transfer     // nil unless AllowEviction was called
 }
 
 // transfer describes a reservation that lasts until a client has sent or received data.
@@ -209,10 +212,12 @@ func (b *Budget) fitsLocked(a *account, size int) bool { return b.fits(a.caller,
 
 // fits reports whether c may reserve size, given what it uses and what all callers use together.
 func (b *Budget) fits(c Caller, size, own, total int) bool {
-	free := b.limit - total - size
+	free := b.limit + b.overdrawn - total - size
 	switch {
 	case own+size <= b.guaranteed && c.KeyName() != "":
 		return true
+	case b.overdraft != nil && (own+size > b.maxShare(c) || total+size > b.overdraft.HardLimit):
+		return false
 	case own == 0 || c == Local:
 		return free >= 0
 	}
@@ -349,6 +354,9 @@ func (r *Reservation) Release() {
 		if r.transfer.evicted {
 			a.evicted -= r.size
 		}
+	}
+	if r.overdrawn {
+		b.overdrawn--
 	}
 	a.used -= r.size
 	b.used -= r.size

@@ -129,3 +129,37 @@ func TestBudget_ManyCallersWaitForMuch_SmallRequestPasses(t *testing.T) {
 		}
 	})
 }
+
+func TestTryOverdraw_IsBoundedAndTakesNothingFromOthers(t *testing.T) {
+	b := NewSlotsWithOverdraft("slots", 400, Overdraft{Margin: 10, HardLimit: 700})
+	reserve := func(c Caller) *Reservation { return b.TryReserve(c, 1) }
+	for range 2 {
+		var all []*Reservation
+		for i, step := range []struct {
+			caller Caller
+			take   func(Caller) *Reservation
+			want   int
+		}{
+			{"a", b.TryOverdraw, 310},
+			{"a", reserve, 0},
+			{"b", reserve, 300},
+			{"b", b.TryOverdraw, 10},
+			{"c", b.TryOverdraw, 80},
+			{"d", reserve, GuaranteedSlots},
+		} {
+			before := len(all)
+			for r := step.take(step.caller); r != nil; r = step.take(step.caller) {
+				all = append(all, r)
+			}
+			if got := len(all) - before; got != step.want {
+				t.Errorf("step %d: got %d slots, want %d", i, got, step.want)
+			}
+		}
+		for _, r := range all {
+			r.Release()
+		}
+	}
+	if b.overdrawn != 0 {
+		t.Errorf("%d slots are still overdrawn", b.overdrawn)
+	}
+}

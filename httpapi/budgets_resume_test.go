@@ -1,0 +1,78 @@
+package httpapi_test
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"net/http/httptest"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/sidelock/sidelock/httpapi"
+	"github.com/sidelock/sidelock/lease"
+	"github.com/sidelock/sidelock/raftnode/locks"
+)
+
+// newRestartedSidecar returns a sidecar on which every lease holds team-a, and counts the holds that are opened. Other
+// reads block.
+func newRestartedSidecar(t *testing.T) (*sharedSidecar, *atomic.Int64) {
+	opened := new(atomic.Int64)
+	node := newFakeNode()
+	node.hold = func(_ context.Context, c lease.Command, _ time.Duration) (locks.Hold, locks.TimedResult, error) {
+		opened.Add(1)
+		return newFakeHold(holding), grantedResult(c), nil
+	}
+	node.query = func(ctx context.Context, q lease.Query, _ locks.Consistency) (lease.QueryResult, locks.ReadInfo, error) {
+		if q.Type != lease.QueryLease {
+			<-ctx.Done()
+		}
+		claims := []lease.Claim{{Name: "team-a", State: lease.ClaimHolding}}
+		return lease.QueryResult{Lease: &lease.Result{Claims: claims}}, locks.ReadInfo{}, ctx.Err()
+	}
+	return newSharedSidecar(t, node, 0), opened
+}
+
+func TestResume_AnotherKeyCameFirst_AllHoldStreamsResume(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const share = httpapi.MaxStreams * 7 / 8 * 3 / 4
+		const resume = "/v1/locks/team-a/hold?lease=" + clientLeaseID
+		s, opened := newRestartedSidecar(t)
+		s.flood(share, greedyKey, "POST", resume)
+		s.flood(httpapi.MaxConnections/2, greedyKey, "GET", "/v1/locks/team-a")
+		s.flood(httpapi.MaxStreams-share, greedyKey, "POST", resume)
+		opened.Store(0)
+		s.flood(share, victimKey, "POST", resume)
+		if got := opened.Load(); got != share {
+			t.Errorf("resumed %d of %d holds", got, share)
+		}
+	})
+}
+
+func TestResume_AnotherKeyCameFirst_AllPipelinedHoldsResume(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const share = httpapi.MaxPipelineHolds * 3 / 4
+		s, opened := newRestartedSidecar(t)
+		resume := func(key string, count int) int64 {
+			var lines strings.Builder
+			for i := range count {
+				fmt.Fprintf(&lines, `{"id":%d,"op":"resume","name":"team-a","lease":"%022d"}`+"\n", i+1, i)
+			}
+			rest, client := io.Pipe()
+			t.Cleanup(func() { client.Close() })
+			body := io.MultiReader(strings.NewReader(lines.String()), rest)
+			r := httptest.NewRequestWithContext(t.Context(), "POST", "http://localhost/v1/pipeline", body)
+			go s.handler.ServeHTTP(fullDuplexWriter{writeObserver{httptest.NewRecorder(), func(int) {}}}, withKey(r, key))
+			synctest.Wait()
+			return opened.Swap(0)
+		}
+		if got := resume(greedyKey, httpapi.MaxPipelineHolds); got == httpapi.MaxPipelineHolds {
+			t.Error("one key got the whole budget")
+		}
+		if got := resume(victimKey, share); got != share {
+			t.Errorf("resumed %d of %d holds", got, share)
+		}
+	})
+}
