@@ -220,7 +220,7 @@ func rejectionDetailMessage(r *lease.Result) string {
 			"retry later, or use one lease for many locks"
 	case lease.DetailAPIKeyLeaseShare:
 		return "this API key has used up its share of the cluster's capacity for leases; " +
-			"release some, give the key a max_leases, or raise the capacity with `sidelock limits`"
+			"release some, or raise the capacity with `sidelock limits`"
 	case lease.DetailAPIKeyRoundQuota:
 		return "this API key has used too many locks for rounds, which are retained for 400 days each; " +
 			"use one lock for all rounds of a job, and free the others with `sidelock jobs forget`"

@@ -501,10 +501,10 @@ func (g *modelRunner) store(k resourceKey) Command {
 	return c
 }
 
-// charge assigns some commands to an API key with a quota. Different nodes may be configured with different quotas.
+// charge assigns some commands to an API key. Different nodes may be configured with different quotas, or none.
 func (g *modelRunner) charge(c *Command) {
 	if g.oneIn("quota", 3) {
-		c.APIKeyName, c.APIKeyQuota = pick(g, "key", []string{"web", "jobs"}), uint32(rapid.IntRange(1, 3).Draw(g.t, "quota of it"))
+		c.APIKeyName, c.APIKeyQuota = pick(g, "key", []string{"web", "jobs"}), uint32(rapid.IntRange(0, 3).Draw(g.t, "quota of it"))
 	}
 }
 

@@ -85,3 +85,45 @@ func TestQuota_KeyWithoutQuota_LeavesAQuarterOfEachLimit(t *testing.T) {
 		})
 	}
 }
+
+func TestQuota_LargeQuota_LeavesRoomForOthers(t *testing.T) {
+	large := strings.Repeat("x", MaxClaimValueBytes)
+	key := func(c *Command) { c.APIKeyName, c.APIKeyQuota = "busy", 1000 }
+	election := func(c *Command) { c.Kind = KindElection }
+	for name, grow := range map[string]func(name string) Command{
+		"leases": func(name string) Command { return create("more"+name, key) },
+		"metadata": func(name string) Command {
+			return acquire("more"+name, "more"+name, key, metadata(MetadataPair{"k", large + large}))
+		},
+		"candidate values": func(name string) Command {
+			return renew(name, "candidate"+name, election, func(c *Command) {
+				c.ClaimValue = large
+				c.SpecifiedFields |= FieldClaimValue
+			})
+		},
+		"ephemeral values": func(name string) Command {
+			return acquire(name, name, key, func(c *Command) { c.NewLockValue = &LockValueWrite{Data: large, Ephemeral: true} })
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			r := newFixture(t, func(s *Settings) {
+				s.MaxLeases = 120
+				s.MaxStateBytes = 70_000
+			})
+			for i := range 40 {
+				r.wantHeld(r.do(acquire(fmt.Sprint(i, "n"), fmt.Sprint(i, "n"), key)))
+				r.wantHeld(r.do(acquire(fmt.Sprint(i, "n"), fmt.Sprint("candidate", i, "n"), key, election)))
+			}
+			var last Result
+			for i := range 40 {
+				last = r.do(grow(fmt.Sprint(i, "n")))
+			}
+			r.want(last, QuotaExceeded)
+			r.restore()
+			for i := range 15 {
+				name := fmt.Sprint(i, "other")
+				r.wantHeld(r.do(acquire(name, name, func(c *Command) { c.APIKeyName = "other" })))
+			}
+		})
+	}
+}

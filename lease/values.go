@@ -186,9 +186,7 @@ func (s *commandExecutor) checkValueQuota(c *Command, ephemeral bool) Result {
 	switch {
 	case size <= replaced && (next.countsAsStateBytes() || before.apiKeyName == c.APIKeyName):
 	case next.countsAsStateBytes():
-		if s.totals.stateBytes+uint64(size-replaced) > s.settings.MaxStateBytes {
-			return Result{Code: TooManyLeases, Detail: DetailMaxBytes, ExceededLimit: s.settings.MaxStateBytes}
-		}
+		return s.checkStateBytes(c.APIKeyName, uint64(size-replaced))
 	case size > limit-used:
 		return Result{Code: ValueQuotaExceeded, ExceededLimit: uint64(limit)}
 	case c.APIKeyName != "" && usedByKey+size > c.share(uint64(limit-used)):
@@ -209,7 +207,7 @@ func (s *admissionController) writeLockValue(c *Command, by *claim, v *lockValue
 	v.data, v.flags, v.apiKeyName = c.NewLockValue.Data, c.NewLockValue.Flags, c.APIKeyName
 	v.version, v.lastChangeIndex, v.writtenAtMicros = ValueVersion(s.lastToken), s.appliedIndex, s.wallMicros
 	s.lockValues.Set(c.Name, *v)
-	s.totals.addLockValue(c.Name, v, s.valueBytesByAPIKey, +1)
+	s.addLockValue(c.Name, v, +1)
 	s.emitLockValueEvent(EventLockValueStored, by)
 }
 
@@ -251,20 +249,20 @@ func (s *admissionController) emitLockValueEvent(eventType EventType, by *claim)
 func (s *stateWriter) removeLockValueRow(name string) (v lockValueRecord) {
 	if row := s.lockValues.Delete(name); row != "" {
 		v = s.lockValues.decodeRow(name, row)
-		s.totals.addLockValue(name, &v, s.valueBytesByAPIKey, -1)
+		s.addLockValue(name, &v, -1)
 	}
 	return v
 }
 
 // addLockValue adds a value to the totals and to its API key's usage, or subtracts it if sign is -1.
-func (u *usageTotals) addLockValue(name string, v *lockValueRecord, byKey apiKeyUsage[string], sign int) {
+func (s *stateWriter) addLockValue(name string, v *lockValueRecord, sign int) {
 	size := sign * v.accountedBytes(name)
 	if v.countsAsStateBytes() {
-		u.stateBytes += uint64(size) // a negative size wraps around, which subtracts
+		s.addStateBytes(v.apiKeyName, size)
 		return
 	}
-	u.valueBytes += size
-	byKey.add(v.apiKeyName, size)
+	s.totals.valueBytes += size
+	s.valueBytesByAPIKey.add(v.apiKeyName, size)
 }
 
 // LockValue describes the value of a lock.

@@ -14,7 +14,7 @@ type stateWriter struct {
 	// whether holding, waiting or revoked. An implicit lease counts only through its claims.
 	quotaUsageByAPIKey     apiKeyUsage[string]
 	roundHistoriesByAPIKey apiKeyUsage[string] // number of locks with a round history
-	stateBytesByAPIKey     apiKeyUsage[string] // bytes of explicit leases and of claims
+	stateBytesByAPIKey     apiKeyUsage[string] // bytes of explicit leases, claims and small ephemeral values
 	valueBytesByAPIKey     apiKeyUsage[string] // bytes of lock values
 	holderLimits           holderLimitIndex
 	roundExpiries          *btree.BTreeG[deadline] // when each lock's round history is evicted
