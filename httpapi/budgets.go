@@ -101,6 +101,8 @@ const (
 	costLeaseUpdate
 	// costConsulWrite is costEssential if the request releases a key, and otherwise costRequest.
 	costConsulWrite
+	// costConsulRead is costRequest, except that it is served without a slot if it may be monitoring a lock.
+	costConsulRead
 	// costHold and costPipeline take a stream slot.
 	costHold
 	costPipeline
@@ -158,6 +160,15 @@ func (req *request) isEssential() bool {
 		c == costConsulWrite && req.httpReq.URL.Query().Get("release") != ""
 }
 
+// mayMonitorConsulLock reports whether a Consul client may take a rejection as the loss of its lock. A monitor starts
+// with a consistent read, and continues with blocking queries.
+//
+// Unlike an essential request, it must not wait for memory indefinitely, because its client would miss a real loss.
+func (req *request) mayMonitorConsulLock() bool {
+	query := req.httpReq.URL.Query()
+	return req.route.cost == costConsulRead && (query.Has("consistent") || query.Has("index"))
+}
+
 // admit charges the cost of the route to the caller.
 //
 // It must be called only after the whole request has arrived. Otherwise clients that stall midway could occupy all
@@ -175,7 +186,7 @@ func (req *request) admit(policy *listenerPolicy) (p *problem) {
 		return req.admitResumable(req.mayHaveLostPipeline)
 	case c == costScrape:
 		req.building, p = req.takeSlot(b.scrapes)
-	case req.overRequestLimit && !req.isEssential():
+	case req.overRequestLimit && !req.isEssential() && !req.mayMonitorConsulLock():
 		req.closeConnAfterResponse()
 		return req.reject(b.requests, api.CodeTooManyRequests)
 	case c == costEventStream:

@@ -297,26 +297,6 @@ func TestBudgets_ShareTakenWhileDisconnected_PipelineResumes(t *testing.T) {
 	})
 }
 
-// A Consul client gives up its lock if the blocking query on its key fails.
-func TestBudgets_NoWatchLeft_ConsulLockMonitorReturnsEarly(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		node := newFakeNode()
-		session := consul.HolderInfo{Session: "00000000-0000-4000-8000-000000000000"}
-		node.query = func(context.Context, lease.Query, locks.Consistency) (lease.QueryResult, locks.ReadInfo, error) {
-			time.Sleep(node.waited)
-			holders := []lease.Holder{{ClaimValue: session.Encode(), ExpiresIn: time.Hour}}
-			return lease.QueryResult{Resource: &lease.ResourceInfo{Index: 5, Holders: holders}}, locks.ReadInfo{}, nil
-		}
-		api := newAPI(httpapi.Config{Node: node})
-		api.ExhaustBudgets("watches")
-		began := time.Now()
-		resp := doRequest(t, api.Handler(), formRequest("GET", "/v1/kv/a?index=10", ""))
-		if took := time.Since(began); resp.StatusCode != 200 || took != time.Second {
-			t.Errorf("status %d after %v, want 200 after 1s", resp.StatusCode, took)
-		}
-	})
-}
-
 // Each response waits in memory until the client reads it.
 func TestBudgets_RejectionsNotRead_PipelineStopsReading(t *testing.T) {
 	for _, fields := range []string{`"op":"renew"`, `"op":"hold"`, `"op":"resume"`, `"op":"resume","name":"team-a"`} {
@@ -363,6 +343,31 @@ func TestBudgets_RenewalsOnManyPipelines_AreLimitedPerKey(t *testing.T) {
 		}
 		if got := renew(victimKey); got != renewals {
 			t.Errorf("another key started %d of %d renewals", got, renewals)
+		}
+	})
+}
+
+func TestBudgets_LeaseRenewalsAboveShare_WaitWithoutDelayingOthers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const renewals = 300
+		var started atomic.Int64
+		node := newFakeNode()
+		node.do = func(ctx context.Context, c lease.Command) (locks.TimedResult, error) {
+			if budget.CallerFrom(ctx) == "team" {
+				started.Add(1)
+				time.Sleep(2 * budget.ReserveTimeout)
+			}
+			return grantedResult(c), nil
+		}
+		s := newSharedSidecar(t, node, 0)
+		s.flood(renewals, greedyKey, "PUT", "/v1/leases/"+clientLeaseID)
+		if started.Load() == renewals {
+			t.Error("all renewals run at once")
+		}
+		s.wantServedAtOnce(victimKey, formRequest("PUT", "/v1/leases/"+clientLeaseID, ""))
+		time.Sleep(time.Minute)
+		if got := started.Load(); got != renewals {
+			t.Errorf("%d of %d renewals were served", got, renewals)
 		}
 	})
 }

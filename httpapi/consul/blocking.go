@@ -99,7 +99,8 @@ func (s *keyState) expireSessionIfDue(now time.Duration) {
 // the limit on blocking queries.
 //
 // Consul's clients give up a lock if the query that monitors it fails. If monitorsSession is set, a request above the
-// limit is therefore not rejected. It returns early instead, as a blocking query always may.
+// limit is therefore not rejected. It returns early instead, as a blocking query always may. It also returns well
+// before its client certificate expires, so that the client can reconnect with a renewed one.
 func (c *RequestContext) blockUntil(wait time.Duration, monitorsSession bool,
 	step func(deadline time.Duration) (bool, error)) error {
 	switch ctx, done, err := c.AdmitBlockingQuery(); {
@@ -110,6 +111,9 @@ func (c *RequestContext) blockUntil(wait time.Duration, monitorsSession bool,
 		wait = min(wait, sessionPollInterval)
 	default:
 		return err
+	}
+	if expires := c.APIKey.CertificateExpires; !expires.IsZero() {
+		wait = min(wait, time.Until(expires)/2)
 	}
 	var err error
 	deadline, finished := c.SinceBoot()+wait, false
