@@ -8,8 +8,10 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"runtime"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/sidelock/sidelock/internal/budget"
@@ -128,6 +130,7 @@ type frameWriter struct {
 	results    []resultQueue // in the order in which their callers get a turn
 	err        error
 	dataQueued replica.Notifier
+	yielding   atomic.Bool   // a call to notifyAfterYield is about to signal dataQueued
 	closed     chan struct{} // closed by closeWithError
 }
 
@@ -149,6 +152,11 @@ func newFrameWriter(c net.Conn) *frameWriter {
 
 // send queues a frame without blocking. It fails the connection if more than maxUnsentBytes are queued.
 func (w *frameWriter) send(id uint64, kind byte, payload []byte) error {
+	if kind == frameQuery {
+		defer w.notifyAfterYield()
+	} else {
+		defer w.dataQueued.Notify()
+	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.err != nil {
@@ -162,13 +170,25 @@ func (w *frameWriter) send(id uint64, kind byte, payload []byte) error {
 		w.closeWithErrorLocked(errSlowReader)
 		return w.err
 	}
-	w.dataQueued.Notify()
 	return nil
+}
+
+// notifyAfterYield wakes the writer once other runnable goroutines have had a chance to queue their frames. Otherwise the
+// writer would run next, and make a system call for almost every read. gRPC's writer yields for the same reason; here the
+// sender does, so that a renewal never waits for it.
+func (w *frameWriter) notifyAfterYield() {
+	if w.yielding.Swap(true) {
+		return
+	}
+	runtime.Gosched()
+	w.yielding.Store(false)
+	w.dataQueued.Notify()
 }
 
 // sendResult queues the result of a query without blocking. f.dequeued is called when the result is about to be written,
 // or when the connection has failed. The caller must limit the memory of the results until then.
 func (w *frameWriter) sendResult(c budget.Caller, f resultFrame) {
+	defer w.notifyAfterYield()
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.err != nil {
@@ -181,7 +201,6 @@ func (w *frameWriter) sendResult(c budget.Caller, f resultFrame) {
 		w.results = append(w.results, resultQueue{caller: c})
 	}
 	w.results[i].frames = append(w.results[i].frames, f)
-	w.dataQueued.Notify()
 }
 
 // appendResultsLocked appends about resultBytesPerWrite of query results to b, taking one from each caller in turn.
