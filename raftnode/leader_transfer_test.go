@@ -12,7 +12,7 @@ import (
 // for as long as the follower is unreachable. This tests the workaround, which restarts Raft. The library leaks
 // goroutines in this case.
 func TestLeadershipTransfer_Hangs_ClusterKeepsServing(t *testing.T) {
-	runClusterIgnoringLeaks(t, 3, func(tc *testCluster) {
+	runCluster(t, 3, func(tc *testCluster) {
 		tc.awaitRoles(20*time.Second, 3, 0, 0)
 		leader, target := tc.leader(), tc.follower()
 		tc.isolate(target)

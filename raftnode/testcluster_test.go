@@ -10,7 +10,6 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -95,23 +94,11 @@ func runCluster(t *testing.T, size int, f func(*testCluster), options ...func(*t
 	t.Helper()
 	t.Parallel()
 	root := dataRoot(t)
-	synctest.Test(t, func(t *testing.T) {
+	runBubble(t, func(t *testing.T) {
 		// A bubble starts in the year 2000, which is not a plausible time for a real cluster.
 		time.Sleep(time.Until(replica.MinWallClock.AddDate(0, 1, 0)))
 		runClusterIn(t, root, size, f, options)
 	})
-}
-
-// runClusterIgnoringLeaks is like runCluster, for tests that leave goroutines of hashicorp/raft blocked forever.
-// synctest reports those by panicking after the test has finished.
-func runClusterIgnoringLeaks(t *testing.T, size int, f func(*testCluster), options ...func(*testCluster)) {
-	t.Helper()
-	defer func() {
-		if p := recover(); p != nil && !strings.Contains(fmt.Sprint(p), "blocked goroutines remain") {
-			panic(p)
-		}
-	}()
-	runCluster(t, size, f, options...)
 }
 
 func runClusterIn(t *testing.T, root string, size int, f func(*testCluster), options []func(*testCluster)) {
