@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/sidelock/sidelock/internal/store"
@@ -18,7 +17,7 @@ import (
 // Raft stores its first term and its first entry in two writes, and power can fail between them.
 func TestBootstrap_PowerLossMidway_Restarts(t *testing.T) {
 	root := dataRoot(t)
-	synctest.Test(t, func(t *testing.T) {
+	runBubble(t, func(t *testing.T) {
 		time.Sleep(time.Until(replica.MinWallClock.AddDate(0, 1, 0)))
 		dir, err := store.Open(root, store.Options{Fatal: func(err error) { t.Errorf("fatal: %v", err) }})
 		if err != nil {
@@ -50,7 +49,7 @@ func TestBootstrap_PowerLossMidway_Restarts(t *testing.T) {
 // bootstrap vote.
 func TestBootstrap_DowngradeBeforeFirstLeader_Serves(t *testing.T) {
 	root := dataRoot(t)
-	synctest.Test(t, func(t *testing.T) {
+	runBubble(t, func(t *testing.T) {
 		time.Sleep(time.Until(replica.MinWallClock.AddDate(0, 1, 0)))
 		dir, err := store.Open(root, store.Options{Fatal: func(err error) { t.Errorf("fatal: %v", err) }})
 		if err != nil {

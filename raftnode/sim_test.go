@@ -7,7 +7,6 @@ import (
 	"slices"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/sidelock/sidelock/raftnode/internal/replica"
@@ -85,7 +84,7 @@ func simulateSeed(t *testing.T, seed uint64, sum *simStats) {
 		}
 	}()
 	root := dataRoot(t)
-	synctest.Test(t, func(t *testing.T) {
+	runBubble(t, func(t *testing.T) {
 		time.Sleep(time.Until(replica.MinWallClock.AddDate(0, 1, 0)))
 		if seed%5 == 3 && *simScenarioFlag == "" || *simScenarioFlag == "pods" {
 			simulatePods(t, root, seed, sum)

@@ -41,7 +41,7 @@ const (
 // The nodes share this process, so the limit applies to the sum of their heaps, and the test cannot be parallel.
 func TestSoak_EverNewNames_HeapLevelsOff(t *testing.T) {
 	root := dataRoot(t)
-	synctest.Test(t, func(t *testing.T) {
+	runBubble(t, func(t *testing.T) {
 		time.Sleep(time.Until(replica.MinWallClock.AddDate(0, 1, 0)))
 		s := &soak{}
 		runClusterIn(t, root, 5, s.run, []func(*testCluster){withHTTPAPI, s.configure})
