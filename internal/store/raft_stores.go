@@ -245,7 +245,19 @@ func (d *Dir) RaftStores() (raft.LogStore, raft.StableStore, *Log) {
 	if err != nil {
 		panic(err) // only if LogCacheEntries is not positive
 	}
-	return failStopLog{cached}, failStopStableStore{d.stable}, d.log
+	return failStopLog{copyingLogCache{cached}}, failStopStableStore{d.stable}, d.log
+}
+
+// copyingLogCache caches shallow copies of the entries. This is the "Retained responses" workaround: the leader passes
+// pointers into its futures, so the originals would keep the results of all their commands in memory.
+type copyingLogCache struct{ *raft.LogCache }
+
+func (c copyingLogCache) StoreLogs(entries []*raft.Log) error {
+	copies := make([]*raft.Log, len(entries))
+	for i, entry := range entries {
+		copies[i] = new(*entry)
+	}
+	return c.LogCache.StoreLogs(copies)
 }
 
 // failStopLog and failStopStableStore keep raft from panicking after a disk error. Raft panics if it cannot read an
@@ -253,7 +265,7 @@ func (d *Dir) RaftStores() (raft.LogStore, raft.StableStore, *Log) {
 // reported to Fatal, and the process is already shutting down. A panic would add a stack trace and change the exit
 // code.
 type (
-	failStopLog         struct{ *raft.LogCache }
+	failStopLog         struct{ copyingLogCache }
 	failStopStableStore struct{ *StableStore }
 )
 
@@ -265,7 +277,7 @@ var (
 
 // GetLog reads an entry. On any error other than raft.ErrLogNotFound, it terminates the calling goroutine.
 func (s failStopLog) GetLog(index uint64, out *raft.Log) error {
-	err := s.LogCache.GetLog(index, out)
+	err := s.copyingLogCache.GetLog(index, out)
 	if err != nil && !errors.Is(err, raft.ErrLogNotFound) {
 		runtime.Goexit()
 	}

@@ -2,7 +2,9 @@ package store
 
 import (
 	"errors"
+	"runtime"
 	"testing"
+	"weak"
 
 	"github.com/hashicorp/raft"
 )
@@ -52,5 +54,28 @@ func TestRaftStores_AfterFailure_ExitGoroutineInsteadOfPanic(t *testing.T) {
 			returned == nil || len(rec.errs) != 1 {
 			t.Errorf("%s: returned %v, exited quietly: %v; fatal errors %v", what, returned, quiet, rec.errs)
 		}
+	}
+}
+
+func TestRaftStores_CachedEntry_DoesNotRetainFuture(t *testing.T) {
+	path := t.TempDir()
+	bootstrapDir(t, path, 3)
+	d, _ := mustOpen(t, path)
+	logs, _, _ := d.RaftStores()
+	future := &struct { // like raft's logFuture
+		log      raft.Log
+		response *[1024]byte
+	}{*testEntry(4), new([1024]byte)}
+	response := weak.Make(future.response)
+	if err := logs.StoreLogs([]*raft.Log{&future.log}); err != nil {
+		t.Fatal(err)
+	}
+	runtime.GC()
+	if response.Value() != nil {
+		t.Error("the log store keeps the state machine's response in memory")
+	}
+	var got raft.Log
+	if err := logs.GetLog(4, &got); err != nil || got.Index != 4 {
+		t.Errorf("got entry %d, %v; want entry 4", got.Index, err)
 	}
 }

@@ -123,6 +123,15 @@ var workaroundMutants = []mutant{
 		Tests:      []string{"TestCluster_PeerReturns_CatchesUpWithinElectionTimeout"},
 	},
 	{
+		Workaround: "Retained responses",
+		Name:       "the cache keeps the original entries",
+		File:       "internal/store/raft_stores.go",
+		Old:        "new(*entry)",
+		New:        "entry",
+		Package:    "./internal/store",
+		Tests:      []string{"TestRaftStores_CachedEntry_DoesNotRetainFuture"},
+	},
+	{
 		Workaround: "Stale log",
 		Name:       "entries that precede an installed snapshot are kept",
 		File:       "internal/store/log.go",
