@@ -2372,7 +2372,7 @@ components:
         `tcp CLIENT_ADDR SERVER_ADDR BOOT_ID NETNS`, with addresses such as `127.0.0.1:5625` or `[::1]:5625`. For a Unix
         socket, it is `unix BOOT_ID DEV INODE`, with the decimal device and inode numbers of the socket file, which must
         be the same before and after you connect. `BOOT_ID` is the content of `/proc/sys/kernel/random/boot_id`, and
-        `NETNS` is the target of the link `/proc/self/ns/net`. Omit either if it is not available. Alternatively, send
+        `NETNS` is the target of the link `/proc/self/ns/net`. Both are required, so this needs Linux. Alternatively, send
         `direct` to vouch that no proxy or tunnel is in between. If that is wrong, a lock can be released while you
         still use it. Any other value is ignored.
       schema: {type: string}

@@ -4,6 +4,7 @@ import (
 	"flag"
 	"fmt"
 	"maps"
+	"runtime"
 	"slices"
 	"sync"
 	"testing"
@@ -119,7 +120,11 @@ func (s *simStats) missingCoverage() (missing []string) {
 	if calls, snapshots := s.counts["calls"], s.counts["snapshots loaded"]; n == 0 || calls < 20*n || snapshots < n {
 		missing = append(missing, fmt.Sprintf("only %d calls and %d snapshots in %d histories", calls, snapshots, n))
 	}
-	for _, what := range []string{StatHolderClosed, StatHolderReset, StatProvenDirect} {
+	required := []string{StatHolderClosed, StatHolderReset}
+	if runtime.GOOS == "linux" { // the proof needs /proc
+		required = append(required, StatProvenDirect)
+	}
+	for _, what := range required {
 		if s.counts[what] < minIntermediaryEvents {
 			missing = append(missing, fmt.Sprintf("only %d %s in %d histories", s.counts[what], what, n))
 		}

@@ -57,7 +57,7 @@ func probeOnDisconnect(ctx context.Context, network, addr string, useTLS bool) F
 			f.Message += ", unless it had unread data"
 		}
 	case description == "" && network == "tcp":
-		f.Message = "expire: this is not a loopback address, so " + waitsForTTL
+		f.Message = "expire: this is not a loopback address, or there is no /proc, so " + waitsForTTL
 	default:
 		f.Severity = SeverityWarn
 		f.Message = "expire: the sidecar cannot confirm that the connection is direct, so " + waitsForTTL

@@ -45,3 +45,16 @@ func TestUnix_DescribesFile(t *testing.T) {
 		t.Errorf("a missing file is described as %q", got)
 	}
 }
+
+// Two machines can choose the same ports or inode numbers for the two ends of a tunnel.
+func TestWithoutProc_DescribesNothing(t *testing.T) {
+	defer func(dir string) { procDir = dir }(procDir)
+	procDir = t.TempDir()
+	addr := &net.TCPAddr{IP: net.IPv6loopback, Port: 5625}
+	if got := TCP(addr, addr); got != "" {
+		t.Errorf("a TCP connection is described as %q", got)
+	}
+	if got := Unix(t.TempDir()); got != "" {
+		t.Errorf("a Unix socket is described as %q", got)
+	}
+}
