@@ -93,6 +93,8 @@ func (s *Service) submit(ctx context.Context, sub commandSubmission) (TimedResul
 			}
 			// The outcome is unknown, because an earlier attempt may have been applied before the session expired.
 			return TimedResult{}, id, r.outcomeUnknownError(errors.New("the sidecar's deduplication session expired"))
+		case res.Code == lease.StaleCommand && !r.maybeApplied:
+			continue // later commands overtook the only copy of this one, and their results overflowed the session
 		case res.Code == lease.StaleCommand:
 			return TimedResult{}, id, r.outcomeUnknownError(errors.New("the cluster no longer has the result of the command"))
 		}
