@@ -2,6 +2,7 @@ package locks
 
 import (
 	"maps"
+	"slices"
 	"sync"
 	"time"
 
@@ -13,6 +14,9 @@ const (
 
 	// maxResponseDelay is the longest that the response to a command is assumed to take. A tombstone is kept this long.
 	maxResponseDelay = time.Minute
+
+	// maxLeadershipTombstones bounds the cache. No quota does, because even a failed release leaves a tombstone.
+	maxLeadershipTombstones = 1 << 15
 )
 
 // ElectionCache tracks the elections led by this sidecar's candidates, each with the safe deadline of its lease on the
@@ -26,6 +30,7 @@ type ElectionCache struct {
 	tombstones          map[candidate]leadershipTombstone
 	pendingResignations map[candidate]int // number of in-flight resignations
 	lastSweep           time.Duration     // when expired entries were last removed
+	evictedBefore       time.Duration     // tombstones created before this time may have been evicted early
 }
 
 // electionLeadership describes a lease that leads an election.
@@ -73,6 +78,9 @@ func (ec *ElectionCache) recordLeadership(name string, id lease.ID, token lease.
 		}
 	}
 	old := ec.leaderships[cand]
+	if old.token != token && sent < ec.evictedBefore {
+		return // it may have had a tombstone; if not, its next renewal records it
+	}
 	if old.token == token && until < old.safeDeadline {
 		return
 	}
@@ -109,8 +117,23 @@ func (ec *ElectionCache) removeLocked(c candidate, t leadershipTombstone, now ti
 	ec.tombstones[c] = leadershipTombstone{
 		max(old.invalidatedAt, t.invalidatedAt),
 		max(old.token, t.token),
-		now + maxResponseDelay,
+		max(old.expiresAt, now+maxResponseDelay),
 	}
+	if len(ec.tombstones) > maxLeadershipTombstones {
+		ec.evictTombstonesLocked()
+	}
+}
+
+// evictTombstonesLocked removes the older half of the tombstones. The caller must hold ec.mu.
+func (ec *ElectionCache) evictTombstonesLocked() {
+	expiries := make([]time.Duration, 0, len(ec.tombstones))
+	for _, t := range ec.tombstones {
+		expiries = append(expiries, t.expiresAt)
+	}
+	slices.Sort(expiries)
+	median := expiries[len(expiries)/2]
+	maps.DeleteFunc(ec.tombstones, func(_ candidate, t leadershipTombstone) bool { return t.expiresAt <= median })
+	ec.evictedBefore = max(ec.evictedBefore, median-maxResponseDelay+1)
 }
 
 // invalidateGrant records that the grant with the given token is over. A newer grant to the same lease is not

@@ -202,3 +202,27 @@ func TestElectionCache_NoLocalLeader_TombstonesExpire(t *testing.T) {
 		}
 	}
 }
+
+func TestElectionCache_FloodOfResignations_IsBoundedAndSafe(t *testing.T) {
+	const s = time.Second
+	cache := NewElectionCache()
+	cache.recordLeadership("kept", "lease", 1, 1*s, 10*s)
+	cache.invalidate("resigned", "lease", 3*s)
+	cache.invalidateGrant(candidate{"expired", "lease"}, 1, 3*s)
+	for i := range maxLeadershipTombstones {
+		cache.invalidate("flood", lease.ID(fmt.Sprint(i)), 4*s+time.Duration(i))
+	}
+	if n := len(cache.tombstones); n > maxLeadershipTombstones {
+		t.Errorf("the cache has %d tombstones", n)
+	}
+	for election, want := range map[string]bool{"kept": true, "resigned": false, "expired": false} {
+		cache.recordLeadership(election, "lease", 1, 2*s, 20*s)
+		if _, leads := cache.lookup(election, 15*s); leads != want {
+			t.Errorf("%s: leads = %v after a delayed response, want %v", election, leads, want)
+		}
+	}
+	cache.recordLeadership("new", "lease", 2, 5*s, 20*s)
+	if _, leads := cache.lookup("new", 15*s); !leads {
+		t.Error("a later leadership was ignored")
+	}
+}
