@@ -30,8 +30,9 @@ type budgets struct {
 	pipelineRenewals *budget.Budget // renewals and releases that exceed their share of pipelineRunning
 	pipelineWaiting  *budget.Budget // pipelined requests that wait for a lock
 	pipelineHolds    *budget.Budget // locks held through pipelines
+	pipelineResumes  *budget.Budget // bytes of the commands that resume them
 
-	bodies      *budget.Budget // bytes of large request bodies, while they arrive
+	bodies      *budget.Budget // bytes of large request bodies, until they are decoded
 	valueWrites *budget.Budget // bytes of large values, until they are stored
 	reads       *budget.Budget // bytes of large results, until they are encoded
 	responses   *budget.Budget // bytes of large responses and frames, while clients receive them
@@ -61,6 +62,7 @@ func newBudgets(connections int) *budgets {
 	b.pipelineWaiting = add(budget.NewSlots("pipeline_waiters", MaxPipelineWaitingRequests))
 	b.pipelineHolds = add(budget.NewSlotsWithOverdraft("pipeline_holds", MaxPipelineHolds,
 		budget.Overdraft{Margin: MaxPipelineWaitingRequests, HardLimit: maxPipelineHoldsWithResumed}))
+	b.pipelineResumes = add(budget.New("pipeline_resumes", resumeBudgetBytes))
 	b.bodies = add(budget.New("request_bodies", RequestBodyBudgetBytes))
 	b.valueWrites = add(budget.New("value_writes", ValueWriteBudgetBytes))
 	b.reads = add(budget.New("reads", ReadBudgetBytes))

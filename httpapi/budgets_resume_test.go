@@ -76,3 +76,42 @@ func TestResume_AnotherKeyCameFirst_AllPipelinedHoldsResume(t *testing.T) {
 		}
 	})
 }
+
+// Resumes share the Raft leader's queue with everyone's renewals, and need not name leases that exist.
+func TestResume_SlowCluster_LimitsBytesInFlightPerKey(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const count = 4000
+		name := "team-a." + strings.Repeat("x", 240)
+		var started atomic.Int64
+		commit := make(chan struct{})
+		node := newFakeNode()
+		node.hold = func(context.Context, lease.Command, time.Duration) (locks.Hold, locks.TimedResult, error) {
+			started.Add(1)
+			<-commit
+			return nil, locks.TimedResult{Result: lease.Result{Code: lease.LeaseEnded}}, nil
+		}
+		s := newSharedSidecar(t, node, 0)
+		resume := func(key string, count int) int64 {
+			var lines strings.Builder
+			for i := range count {
+				fmt.Fprintf(&lines, `{"id":%d,"op":"resume","name":%q,"lease":"%064d"}`+"\n", i+1, name, i)
+			}
+			r := httptest.NewRequest("POST", "http://localhost/v1/pipeline", strings.NewReader(lines.String()))
+			go s.handler.ServeHTTP(fullDuplexWriter{writeObserver{httptest.NewRecorder(), func(int) {}}}, withKey(r, key))
+			synctest.Wait()
+			return started.Swap(0)
+		}
+		first := resume(greedyKey, count)
+		if first == count {
+			t.Error("all resumes are in flight at once")
+		}
+		if got := resume(victimKey, 100); got != 100 {
+			t.Errorf("another key started %d of 100 resumes", got)
+		}
+		close(commit)
+		synctest.Wait()
+		if got := first + started.Load(); got != count {
+			t.Errorf("%d of %d resumes were started in the end", got, count)
+		}
+	})
+}

@@ -1,8 +1,11 @@
 package httpapi
 
 import (
+	"sync/atomic"
+
 	"github.com/sidelock/sidelock/api"
 	"github.com/sidelock/sidelock/internal/budget"
+	"github.com/sidelock/sidelock/lease"
 	"github.com/sidelock/sidelock/raftnode"
 )
 
@@ -27,7 +30,7 @@ const (
 	classAcquire                                  // acquires a lock
 	numConcurrencyClasses int              = iota
 
-	classResume concurrencyClass = -1 // resumes a hold; only the limit on held locks applies
+	classResume concurrencyClass = -1 // resumes a hold; see reserveResumeBatch
 )
 
 // detailTooManyAcquires is the error detail for an acquire that exceeds the limit on running requests, either of its
@@ -70,6 +73,27 @@ func (p *pipeline) acquireRunningSlot(pr *pipelineRequest, class concurrencyClas
 	pr.running = true
 	pr.requestSlot = slot
 	return prob
+}
+
+// reserveResumeBatch waits until the caller may submit a batch of resumes, or the pipeline is closed. The returned
+// function must be called once for each resume, when it has its result.
+func (p *pipeline) reserveResumeBatch(commands []lease.Command) (finishOne func()) {
+	const overheadBytes = 16
+	size := 0
+	for i := range commands {
+		size += overheadBytes + len(commands[i].Lease)
+		for _, name := range commands[i].Names() {
+			size += len(name)
+		}
+	}
+	size = min(size, resumeBudgetBytes) // a larger reservation would never be granted
+	reservation := p.req.api.budgets.pipelineResumes.Await(p.ctx, p.req.caller, size)
+	var finished atomic.Int64
+	return func() {
+		if finished.Add(1) == int64(len(commands)) {
+			reservation.Release()
+		}
+	}
 }
 
 // releaseRunningSlots releases the slots of requests that are no longer running.

@@ -381,8 +381,10 @@ func (p *pipeline) submitResumeBatch() {
 	reqs, commands := p.pendingResumes, p.pendingResumeCommands
 	p.pendingResumes, p.pendingResumeCommands = nil, nil
 	if len(commands) > 0 {
+		finishOne := p.reserveResumeBatch(commands)
 		p.req.api.node.ResumeHolds(p.ctx, commands, func(i int) { p.enqueueChangedHold(reqs[i]) },
 			func(i int, h locks.Hold, out locks.TimedResult, err error) {
+				finishOne()
 				p.recordHoldOutcome(reqs[i], h, &out, err)
 			})
 	}
