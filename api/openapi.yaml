@@ -2843,7 +2843,7 @@ components:
       minimum: 0
       maximum: 9007199254740991
     Metadata:
-      description: Arbitrary key-value pairs. Keys and values together can be up to 4 KiB.
+      description: Up to 64 arbitrary key-value pairs. Keys and values together can be up to 4 KiB.
       type: object
       additionalProperties: {type: string}
     LastHeardAgo:

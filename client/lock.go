@@ -80,7 +80,7 @@ type LockOptions struct {
 	MaxHold time.Duration
 
 	Owner    string            // human-readable; defaults to the client's owner (see [WithOwner])
-	Metadata map[string]string // informational; at most 4 KiB
+	Metadata map[string]string // informational; at most 64 keys and 4 KiB
 
 	// OnQueued is called with the 1-based position in the queue whenever that position changes. Lock does not return
 	// until OnQueued has returned.

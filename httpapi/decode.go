@@ -40,8 +40,8 @@ const (
 	jsonMediaType = "application/json"
 )
 
-// readBody reads the whole request body. A large body must first reserve memory. If the body carries a lock's value,
-// the reservation is kept until the value is stored.
+// readBody reads the whole request body. A large body must first reserve memory. The reservation is kept until the
+// body is decoded or, if it carries a lock's value, until the value is stored.
 func (req *request) readBody() ([]byte, *problem) {
 	r := req.httpReq
 	if req.route.ignoresBody() {
@@ -75,11 +75,7 @@ func (req *request) readBody() ([]byte, *problem) {
 			return nil, p
 		}
 		req.allowEviction(req.bodyMemory, func() { _ = req.responseController().SetReadDeadline(time.Now()) })
-		if req.route.hasFlag(allowsLargeBody) {
-			defer req.bodyMemory.DisableEviction()
-		} else {
-			defer req.bodyMemory.Release()
-		}
+		defer req.bodyMemory.DisableEviction()
 	}
 	return readBodyLimited(req.ginCtx.Writer, r, start, maxBytes)
 }
@@ -141,7 +137,6 @@ type paramDecoder struct {
 	allowedParams paramSet
 	params        *paramValues
 	seenParams    paramSet // parameters found so far; metadata keys are checked separately
-	metadataBytes int
 }
 
 func decodeParams(r *http.Request, body []byte, allowed paramSet, v *paramValues) *problem {
@@ -173,7 +168,11 @@ func (d *paramDecoder) decodeBody(h http.Header, body []byte) *problem {
 	if bytes.HasPrefix(bytes.TrimSpace(body), []byte("{")) { // curl -d labels every body as a form
 		return invalidRequest("", "request body is JSON but was sent as a form; add the header Content-Type: %s", jsonMediaType)
 	}
-	return d.decodeForm(string(body), "form")
+	form := string(body)
+	if p := checkParamCount(form); p != nil {
+		return p
+	}
+	return d.decodeForm(form, "form")
 }
 
 // lookupAndMarkSeen returns the definition of the named parameter and marks it as given. It returns a problem if the
@@ -210,13 +209,10 @@ func (d *paramDecoder) addMetadata(key, value string) *problem {
 			return invalidRequest("metadata", "duplicate parameter metadata.%s", quoteInput(key))
 		}
 	}
-	// ValidateMetadata checks the total size again later. Checking it here bounds the number of keys, and thus the
-	// cost of the duplicate search above.
-	if d.metadataBytes += len(key) + len(value); d.metadataBytes > lease.MaxMetadataBytes {
-		return invalidParam(paramMetadata,
-			fmt.Sprintf("keys and values must not exceed %d bytes in total", lease.MaxMetadataBytes))
-	}
 	d.params.metadata = append(d.params.metadata, lease.MetadataPair{Key: key, Value: value})
+	if len(d.params.metadata) > lease.MaxMetadataPairs { // failing early bounds the cost of the search above
+		return invalidParam(paramMetadata, lease.ValidateMetadata(d.params.metadata).Detail)
+	}
 	return nil
 }
 

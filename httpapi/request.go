@@ -4,6 +4,7 @@ import (
 	"log/slog"
 	"net/http"
 	"runtime/debug"
+	"strings"
 	"time"
 
 	"github.com/gin-gonic/gin"
@@ -19,6 +20,8 @@ const (
 	// reached. Blocking renewals are an example. The cap keeps such requests from occupying the reserved connections
 	// for long.
 	maxWaitWhenOverloaded = 1 * time.Second
+	// maxParams is the maximum number of parameters in a query string or form. It exceeds what any route accepts.
+	maxParams = 128
 )
 
 // request holds the state of one API request while it is being handled.
@@ -92,7 +95,10 @@ func (req *request) serve(policy *listenerPolicy) (code lease.Code) {
 	if req.route.hasFlag(hasStreamingBody) || req.route.ignoresBody() && req.httpReq.ContentLength != 0 {
 		req.closeConnAfterResponse() // otherwise net/http would wait for the whole body before it responds
 	}
-	p := req.checkAccess(policy)
+	p := checkParamCount(req.httpReq.URL.RawQuery) // first, because a Consul token may be in the query string
+	if p == nil {
+		p = req.checkAccess(policy)
+	}
 	if p == nil {
 		p = checkPathUnchanged(req.httpReq)
 	}
@@ -121,6 +127,21 @@ func (req *request) serve(policy *listenerPolicy) (code lease.Code) {
 	req.auditDenial(req.route.operationID, name, p)
 	req.sendErrorResponse(p)
 	return p.code
+}
+
+// checkParamCount must be called before a query string or form is parsed. Thousands of short parameters would take many
+// times their size in memory, which no budget covers.
+func checkParamCount(encoded string) *problem {
+	count := 0
+	for param := range strings.SplitSeq(encoded, "&") {
+		if param != "" {
+			count++
+		}
+	}
+	if count > maxParams {
+		return invalidRequest("", "a query string or form must not have more than %d parameters", maxParams)
+	}
+	return nil
 }
 
 // checkAccess runs the origin and API key checks, which do not need the parameters, and identifies the caller for the
@@ -170,6 +191,9 @@ func (req *request) readParams() *problem {
 	}
 	if p = req.route.dialect().decodeParams(req, body); p != nil {
 		return p
+	}
+	if !req.route.hasFlag(allowsLargeBody) {
+		req.bodyMemory.Release()
 	}
 	if p = req.api.requireFeatureLevel(req.route.operationID, req.params.given); p != nil {
 		return p

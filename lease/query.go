@@ -253,7 +253,13 @@ func (in *ResourceInfo) Size() int {
 }
 
 func (h *Holder) size() int {
-	return itemOverheadBytes + len(h.Owner) + len(h.ViaNode) + len(h.ClaimValue) + metadataBytes(h.Metadata)
+	return itemOverheadBytes + len(h.Owner) + len(h.ViaNode) + len(h.ClaimValue) + decodedMetadataBytes(h.Metadata)
+}
+
+// decodedMetadataBytes returns the size of metadata in a query result. A short pair takes far more memory than its text.
+func decodedMetadataBytes(pairs []MetadataPair) int {
+	const pairOverheadBytes = 64 // its string headers, in the result and in the response
+	return metadataBytes(pairs) + len(pairs)*pairOverheadBytes
 }
 
 // describeClaims describes the given claims in order, stopping after limit claims or about MaxReturnedClaimBytes.

@@ -73,7 +73,7 @@ func (r *QueryResult) Size() (n int) {
 		n += r.Resources[i].Size()
 	}
 	if r.Lease != nil {
-		n += metadataBytes(r.Lease.Metadata)
+		n += decodedMetadataBytes(r.Lease.Metadata)
 		for i := range r.Lease.Claims {
 			n += itemOverheadBytes + len(r.Lease.Claims[i].Name)
 		}

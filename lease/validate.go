@@ -105,6 +105,9 @@ func ValidateSchedule(schedule string) *ValidationError {
 
 // ValidateMetadata checks that the pairs are sorted, unique, printable and within MaxMetadataBytes.
 func ValidateMetadata(pairs []MetadataPair) *ValidationError {
+	if len(pairs) > MaxMetadataPairs {
+		return &ValidationError{InvalidMetadata, "metadata", fmt.Sprintf("must have at most %d keys", MaxMetadataPairs)}
+	}
 	return validateMetadata(pairs, isPrintableUTF8)
 }
 
