@@ -183,13 +183,14 @@ func (req *request) splitStateIntoFrames(d events.Delivery, f events.Filter) ite
 	}
 	return func(yield func(*api.StateEvent) bool) {
 		event, size := newEvent(), 0
-		for space, info := range req.resourcesInUse(d.Snapshot, f) {
+		for space, name := range req.resourcesInUse(d.Snapshot, f) {
 			if size >= maxStateFrameBytes {
 				if !yield(event) {
 					return
 				}
 				event, size = newEvent(), 0
 			}
+			info := d.Snapshot.Query(lease.Query{Type: lease.QueryResource, Kind: space, Name: name}).Resource
 			size += info.Size()
 			if space == lease.KindLock {
 				event.Locks = append(event.Locks, toLock(info))
@@ -202,23 +203,20 @@ func (req *request) splitStateIntoFrames(d events.Delivery, f events.Filter) ite
 	}
 }
 
-// resourcesInUse iterates over the locks and elections in state that match the filter and are visible to the caller.
-func (req *request) resourcesInUse(state *lease.Snapshot, f events.Filter) iter.Seq2[lease.ResourceKind, *lease.ResourceInfo] {
-	return func(yield func(lease.ResourceKind, *lease.ResourceInfo) bool) {
+// resourcesInUse iterates over the locks and elections in state that match the filter and are visible to the caller. It
+// retains only their names, because no budget covers an iterator that is paused for a slow client.
+func (req *request) resourcesInUse(state *lease.Snapshot, f events.Filter) iter.Seq2[lease.ResourceKind, string] {
+	return func(yield func(lease.ResourceKind, string) bool) {
 		for _, space := range []lease.ResourceKind{lease.KindLock, lease.KindElection} {
-			var page lease.QueryResult
-			for more := f.ResourceKind == 0 || f.ResourceKind == space; more; more = page.NextPageCursor != "" {
-				page = state.Query(lease.Query{
-					Type: lease.QueryList, Kind: space, Prefix: f.Prefix, StartAfter: page.NextPageCursor,
+			cursor := ""
+			for more := f.ResourceKind == 0 || f.ResourceKind == space; more; more = cursor != "" {
+				page := state.Query(lease.Query{
+					Type: lease.QueryList, Kind: space, Prefix: f.Prefix, StartAfter: cursor,
 					PageSize: lease.DefaultListLimit, OnlyInUse: true,
 				})
-				for i := range page.Resources {
-					name := page.Resources[i].Name
-					if !f.AllowsName(name) {
-						continue
-					}
-					whole := state.Query(lease.Query{Type: lease.QueryResource, Kind: space, Name: name})
-					if !yield(space, whole.Resource) {
+				cursor = page.NextPageCursor
+				for _, name := range mapSlice(page.Resources, func(in *lease.ResourceInfo) string { return in.Name }) {
+					if f.AllowsName(name) && !yield(space, name) {
 						return
 					}
 				}
