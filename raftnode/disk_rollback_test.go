@@ -163,3 +163,56 @@ func TestDiskRollback_CopyOfStoppedLeader_IsRejected(t *testing.T) {
 		}
 	})
 }
+
+// Two restored voters form a quorum while the third is cut off. By the time it returns, they have passed the progress
+// that it remembers. If it followed them with its state intact, it would later issue lower tokens as the Raft leader.
+func TestDiskRollback_MajorityRestored_SurvivorDoesNotDiverge(t *testing.T) {
+	t.Run("conflict in the log", func(t *testing.T) { testMajorityRestored(t, false) })
+	t.Run("conflict in a snapshot", func(t *testing.T) { testMajorityRestored(t, true) })
+}
+
+func testMajorityRestored(t *testing.T, snapshot bool) {
+	runCluster(t, 3, func(tc *testCluster) {
+		survivor := tc.follower()
+		backups := map[*testHost]string{}
+		for _, h := range tc.hosts {
+			if h != survivor {
+				backups[h] = tc.copyDisk(h, "backup-"+h.name)
+			}
+		}
+		tc.acquireAndRelease(tc.leader(), 3)
+		tc.sleep(2 * time.Second)
+		if snapshot {
+			if err := survivor.runningNode().replica.Instance().Raft.Snapshot().Error(); err != nil {
+				tc.t.Fatal(err)
+			}
+		}
+		for h := range backups {
+			h.crash()
+		}
+		tc.appliedLog = newAppliedLog(tc.t) // the restored voters reuse log indexes
+		tc.isolate(survivor)
+		for h, dir := range backups {
+			h.dir = dir
+			h.start()
+		}
+		highest := tc.acquireAndRelease(tc.awaitNewLeader(survivor), 20)
+		tc.sleep(2 * time.Second)
+		survivor.fatalErrs = make(chan error, 1)
+		tc.net.HealAll()
+		survivor.wantRollbackError()
+
+		survivor.stop()
+		survivor.start()
+		if snapshot { // raft can replace log entries after a restart, but not a snapshot
+			survivor.wantRollbackError()
+			survivor.stop()
+			return
+		}
+		tc.awaitReady()
+		tc.makeLeader(survivor)
+		if next := tc.acquireAndRelease(survivor, 1); next <= highest {
+			tc.t.Errorf("got token %d, but %d has been issued", next, highest)
+		}
+	}, withThreeVoters(0))
+}

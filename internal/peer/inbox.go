@@ -171,7 +171,7 @@ func (in *rpcInbox) rewriteRequest(command any) any {
 	view := in.raftView()
 	switch req := command.(type) {
 	case *raft.AppendEntriesRequest:
-		return dropCommittedEntries(req, knownCommitIndex(view))
+		return dropCommittedEntries(in.checkLogConflict(req), knownCommitIndex(view))
 	case *raft.RequestVoteRequest, *raft.RequestPreVoteRequest:
 		return rewriteVoteRequest(command, view, in.isLeaderDown())
 	}

@@ -110,6 +110,11 @@ type TransportConfig struct {
 	// directory. The callback must not block.
 	OnRaftRestartNeeded func(reason string)
 
+	// LastApplied, if not nil, returns an entry that this node has recently applied, or the zero value. OnLogConflict is
+	// called if the Raft leader's log lacks that entry, and must stop the node. Neither function may block.
+	LastApplied   func() EntryID
+	OnLogConflict func()
+
 	// OnLeaderDown, if not nil, is called when LeaderDown becomes true. It must not block.
 	OnLeaderDown func()
 

@@ -144,7 +144,7 @@ var workaroundMutants = []mutant{
 		Workaround: "Snapshot boundary",
 		Name:       "committed entries are compared again",
 		File:       "internal/peer/inbox.go",
-		Old:        "\t\treturn dropCommittedEntries(req, knownCommitIndex(view))\n",
+		Old:        "\t\treturn dropCommittedEntries(in.checkLogConflict(req), knownCommitIndex(view))\n",
 		New:        "\t\treturn req\n",
 		Package:    "./internal/peer",
 		Tests:      []string{"TestInstallSnapshot_KnownEntries_AreKept"},

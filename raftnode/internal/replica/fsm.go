@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+	"github.com/sidelock/sidelock/internal/peer"
 	"github.com/sidelock/sidelock/lease"
 )
 
@@ -23,6 +24,8 @@ type fsm struct {
 	nextDeadlineTime atomic.Int64  // the earliest pending deadline, in cluster time; 0 if there is none
 	nextCleanupTime  atomic.Int64  // when retained data next expires, in cluster time; 0 if there is none
 	leaderTerm       atomic.Uint64 // the term in which this node is serving as leader, or 0
+
+	lastApplied atomic.Pointer[peer.EntryID] // the last command applied, or the snapshot from which raft started
 
 	fatalErr        atomic.Pointer[error] // set once no more entries can be applied
 	featureLevel    atomic.Uint32         // the cluster's feature level; 0 until it is known
@@ -97,6 +100,7 @@ func (m *fsm) Apply(l *raft.Log) any {
 	if m.testHooks.BeforeApply != nil {
 		m.testHooks.BeforeApply(l)
 	}
+	m.lastApplied.Store(&peer.EntryID{Index: l.Index, Term: l.Term})
 	m.mu.Lock()
 	results, events := m.state.Apply(l.Index, l.Term, entry)
 	m.feed.Add(l.Index, events)

@@ -104,6 +104,9 @@ func (r *Replica) Start(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	if err := r.resetLastApplied(snapshots); err != nil {
+		return err
+	}
 	m := &Instance{id: r.cfg.ID, config: r.raftConfig(), log: log, fsm: r.fsm,
 		shutdownCh: make(chan struct{}), transferSem: make(chan struct{}, 1)}
 	m.leaderTime.term, m.lastIndexAtStart = r.cfg.Dir.StoredTermAndIndex()
@@ -114,6 +117,8 @@ func (r *Replica) Start(ctx context.Context) error {
 		Log:                  r.raftLog,
 		ConnectTimeout:       r.cfg.Timing.ElectionTimeout / 2,
 		OnRaftRestartNeeded:  r.hooks.RequestRaftRestart,
+		LastApplied:          func() peer.EntryID { return *r.fsm.lastApplied.Load() },
+		OnLogConflict:        sync.OnceFunc(func() { r.cfg.Fatal(errLogConflict) }),
 		OnLeaderDown:         r.raftStateChanged.Notify,
 		LeaderSilenceTimeout: r.cfg.Timing.leaderSilenceTimeout(),
 		LeaderProbeTimeout:   r.cfg.Timing.leaderProbeTimeout(),
@@ -153,6 +158,24 @@ func (r *Replica) Start(ctx context.Context) error {
 		m.wg.Go(m.Transport.StartElection) // no other node can lead, so do not wait for the heartbeat timeout
 	}
 	r.cfg.Log.Info("started Raft as a cluster member", "id", r.cfg.ID, "last_index", m.Raft.LastIndex())
+	return nil
+}
+
+var errLogConflict = errors.New("the Raft leader's log lacks an entry that this node has applied: " +
+	"the data directories of a quorum were copied or rolled back, and committed changes are lost; " +
+	"move this node's data directory away, and restart the clients")
+
+// resetLastApplied starts from the newest snapshot, so that a restart does not hide a conflict with its entries.
+func (r *Replica) resetLastApplied(snapshots raft.SnapshotStore) error {
+	list, err := snapshots.List()
+	if err != nil {
+		return fmt.Errorf("list snapshots: %w", err)
+	}
+	var last peer.EntryID
+	if len(list) > 0 {
+		last = peer.EntryID{Index: list[0].Index, Term: list[0].Term}
+	}
+	r.fsm.lastApplied.Store(&last)
 	return nil
 }
 
