@@ -128,8 +128,8 @@ func (c *closeTrackingConn) Write(b []byte) (int, error) {
 		_ = c.Conn.SetWriteDeadline(time.Now().Add(ResponseWriteTimeout)) // if it fails, so does Write
 	}
 	n, err := c.Conn.Write(b)
-	c.recordFirstErr(err)
 	if err != nil {
+		c.firstErr.CompareAndSwap(nil, new(err)) // even a timeout, because the client may close in reaction to it
 		c.writeFailed.Store(true)
 		c.discardUnsentOnClose()
 	}
@@ -184,7 +184,7 @@ func (c *closeTrackingConn) CloseWrite() error {
 // wake up its own reader.
 func (c *closeTrackingConn) recordFirstErr(err error) {
 	if err != nil && !errors.Is(err, os.ErrDeadlineExceeded) {
-		first := err // taking the address of err would allocate on every Read and Write
+		first := err // taking the address of err would allocate on every Read
 		c.firstErr.CompareAndSwap(nil, &first)
 	}
 }

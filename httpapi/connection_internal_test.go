@@ -9,6 +9,7 @@ import (
 	"os"
 	"syscall"
 	"testing"
+	"time"
 )
 
 // An unreachable client may still be alive and acting on the last deadline that it received.
@@ -87,5 +88,23 @@ func TestConnection_ReadWithoutError_AllocatesNothing(t *testing.T) {
 	c := &closeTrackingConn{}
 	if n := testing.AllocsPerRun(100, func() { c.recordFirstErr(nil) }); n > 0 {
 		t.Errorf("each Read and Write allocates %v times", n)
+	}
+}
+
+// After a write has timed out, TLS sends close_notify. A client that closes in response may still be working.
+func TestClosedByPeer_AfterWriteTimeout_IsFalse(t *testing.T) {
+	near, far := net.Pipe()
+	c := &closeTrackingConn{Conn: near}
+	defer c.Close()
+	_ = c.SetWriteDeadline(time.Unix(1, 0))
+	if _, err := c.Write([]byte("x")); err == nil {
+		t.Fatal("the write did not time out")
+	}
+	far.Close()
+	if _, err := c.Read(make([]byte, 1)); err == nil {
+		t.Fatal("the read did not see the close")
+	}
+	if closedByPeer(contextWithConn(t.Context(), c), true) {
+		t.Error("the close counts as the client's, although the sidecar gave up first")
 	}
 }
