@@ -61,7 +61,7 @@ func TestReadme_Election_CanBeTransferred(t *testing.T) {
 	run("(" + awaitLeadership + ") >/dev/null 2>&1 &")
 	run("curl -s localhost:5625/v1/clients | jq .total", "1")
 	run(transfer + " >result 2>hint & transfer=$!")
-	run("until grep -q 'curl -X DELETE .*/v1/elections/mail' hint; do sleep 0.1; done")
+	run("until grep -qs 'curl -X DELETE .*/v1/elections/mail' hint; do sleep 0.1; done") // hint may not exist yet
 	run("curl -s localhost:5625/v1/elections/mail | jq -r .leader.end_reason", "transferred")
 	run(resign, `{"name": "mail", "state": "released"}`)
 	run("wait $transfer; echo $?", "0")
