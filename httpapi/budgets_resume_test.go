@@ -103,7 +103,7 @@ func TestResume_SlowCluster_LimitsBytesInFlightPerKey(t *testing.T) {
 		}
 		first := resume(greedyKey, count)
 		if first == count {
-			t.Error("all resumes are in flight at once")
+			t.Error("all resumes are in flight concurrently")
 		}
 		if got := resume(victimKey, 100); got != 100 {
 			t.Errorf("another key started %d of 100 resumes", got)

@@ -18,8 +18,8 @@ func (e EntryID) conflictsWith(other EntryID) bool {
 	return e.Index <= other.Index && e.Term > other.Term || e.Index >= other.Index && e.Term < other.Term
 }
 
-// leaderLacksEntry reports whether req proves that the current leader's log lacks a committed entry. A deposed leader
-// may lack it, so currentTerm must be read after the entry was committed.
+// leaderLacksEntry reports whether req proves that the current leader's log is missing a committed entry. A deposed leader
+// may be missing it, so currentTerm must be read after the entry was committed.
 func leaderLacksEntry(req *raft.AppendEntriesRequest, committed EntryID, currentTerm uint64) bool {
 	if req.Term < currentTerm {
 		return false

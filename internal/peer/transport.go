@@ -111,7 +111,7 @@ type TransportConfig struct {
 	OnRaftRestartNeeded func(reason string)
 
 	// LastApplied, if not nil, returns an entry that this node has recently applied, or the zero value. OnLogConflict is
-	// called if the Raft leader's log lacks that entry, and must stop the node. Neither function may block.
+	// called if the Raft leader's log is missing that entry, and must stop the node. Neither function may block.
 	LastApplied   func() EntryID
 	OnLogConflict func()
 

@@ -2,7 +2,7 @@
 //
 // A client and a sidecar compute the same description only if they own the two ends of one connection, with no proxy
 // or tunnel in between. An empty description proves nothing, and must never count as a match. Without /proc, as on
-// macOS and Windows, every description is empty, because the two ends of a tunnel could not be told apart.
+// macOS and Windows, every description is empty, because the two ends of a tunnel could look identical.
 package socketid
 
 import (

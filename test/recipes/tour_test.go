@@ -96,7 +96,7 @@ func startDev(t *testing.T, p page) (*chaos.Cluster, devNode) {
 	dev := exec.Command(chaos.Binary(), "dev", "--base-port", "0", "--log-level", "error", "--restart-after", "1h")
 	dev.Env = []string{"PATH=" + os.Getenv("PATH"), "HOME=" + t.TempDir()}
 	dev.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
-	dev.Stderr = os.Stderr // says why dev failed to start
+	dev.Stderr = os.Stderr // reports why dev failed to start
 	out, err := dev.StdoutPipe()
 	if err != nil {
 		t.Fatal(err)

@@ -161,7 +161,7 @@ func (r *Replica) Start(ctx context.Context) error {
 	return nil
 }
 
-var errLogConflict = errors.New("the Raft leader's log lacks an entry that this node has applied: " +
+var errLogConflict = errors.New("the Raft leader's log is missing an entry that this node has applied: " +
 	"the data directories of a quorum were copied or rolled back, and committed changes are lost; " +
 	"move this node's data directory away, and restart the clients")
 
