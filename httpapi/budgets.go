@@ -73,6 +73,9 @@ func newBudgets(connections int) *budgets {
 // raftLeaderBudget stands for all budgets of the Raft leader in the metric of rejections.
 const raftLeaderBudget = "raft_leader"
 
+// snapshotsBudget stands for the event feed's limit on snapshots in the metric of rejections.
+const snapshotsBudget = "state_snapshots"
+
 // BudgetUsage returns the fraction of each budget that each API key uses, by the names of the budget and the key.
 // Callers without a key are combined under "".
 func (a *API) BudgetUsage() map[string]map[string]float64 {

@@ -74,7 +74,7 @@ func streamEvents(req *request) *problem {
 // newStreamContext returns a context that is canceled when the request completes, the caller's key is revoked, or this
 // sidecar shuts down its streams.
 func newStreamContext(req *request) (context.Context, context.CancelFunc) {
-	ctx, cancel := context.WithCancel(req.httpReq.Context())
+	ctx, cancel := context.WithCancel(budget.WithCaller(req.httpReq.Context(), req.caller))
 	go func() {
 		defer cancel()
 		select {
@@ -109,7 +109,12 @@ func (s *responseStream) sendNextEvents(ctx context.Context, sub events.Subscrip
 	wait, cancel := context.WithDeadline(ctx, s.lastFrameAt.Add(EventsKeepAliveInterval))
 	defer cancel()
 	d, err := sub.Next(wait)
+	defer sub.Release()
 	switch {
+	case errors.Is(err, events.ErrTooManySnapshots) && ctx.Err() == nil:
+		// A keepalive is due, but its ID would let the client resume without ever having received the state.
+		s.req.api.recorder.RecordBudgetRejection(snapshotsBudget, s.req.caller.KeyName())
+		return err
 	case err != nil && (ctx.Err() != nil || !errors.Is(err, context.DeadlineExceeded)):
 		return err
 	case d.Snapshot != nil:
@@ -123,6 +128,7 @@ func (s *responseStream) sendNextEvents(ctx context.Context, sub events.Subscrip
 		s.replicaStaleness = sub.Staleness()
 		s.encodeFrame("keepalive", id, &api.KeepAliveEvent{Event: "keepalive", ID: id, Staleness: millis(s.replicaStaleness)})
 	}
+	sub.Release() // other streams must not wait for this client
 	return s.flushFrames()
 }
 

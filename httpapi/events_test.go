@@ -36,6 +36,7 @@ func (s fakeSubscription) Next(ctx context.Context) (events.Delivery, error) {
 	}
 }
 
+func (fakeSubscription) Release()                 {}
 func (fakeSubscription) Position() events.ID      { return events.ID{Index: 930} }
 func (fakeSubscription) StartIndex() uint64       { return 928 }
 func (fakeSubscription) Staleness() time.Duration { return 7 * time.Millisecond }
@@ -47,7 +48,7 @@ func nodeWithDeliveries(deliveries ...events.Delivery) *fakeNode {
 	n.subscribe = func(_ context.Context, _ *events.ID, f events.Filter) (events.Subscription, error) {
 		s := fakeSubscription{make(chan events.Delivery, len(deliveries))}
 		for _, d := range deliveries {
-			excluded := func(e events.Event) bool { return !f.Matches(&e.Event) }
+			excluded := func(e events.Event) bool { return !f.Matches(e.Kind, e.Name) }
 			d.Events = slices.DeleteFunc(slices.Clone(d.Events), excluded)
 			if d.Snapshot != nil || len(d.Events) > 0 {
 				s.deliveries <- d

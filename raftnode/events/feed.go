@@ -12,8 +12,8 @@ import (
 	"strings"
 	"sync"
 	"time"
-	"unsafe"
 
+	"github.com/sidelock/sidelock/internal/budget"
 	"github.com/sidelock/sidelock/lease"
 	"github.com/sidelock/sidelock/raftnode/internal/replica"
 )
@@ -29,6 +29,10 @@ const (
 	maxBatchBytes = 16 << 10
 	// after this many filtered-out events, a subscriber is sent its position
 	filteredEventsPerPositionUpdate = minRetainedEvents / 4
+	// number of subscribers that may filter, decode and encode events at a time
+	maxReaders = 4
+	// a subscriber yields the processor after it has examined this many events in one read
+	minEventsToYield = 1024
 )
 
 // ID is the position of an event in the cluster's history. It consists of the log index of the event's entry and the
@@ -65,30 +69,25 @@ type Event struct {
 	ID ID
 }
 
-// storedEvent is an event stored in a feed. It is kept encoded, which takes a third of the memory.
-type storedEvent struct {
-	id      ID
-	addedAt time.Duration // relative to the time when the feed got its first event
-	encoded string
-}
-
-// size returns the memory used by the entry, in bytes.
-func (e *storedEvent) size() int { return int(unsafe.Sizeof(*e)) + len(e.encoded) }
-
 // Feed stores the most recent events that this node's replica has applied. The zero value is an empty feed. All
 // methods are safe for concurrent use.
 //
-// The feed keeps no state for its subscribers. Each subscriber has its own cursor into the feed. If the event at
+// The feed keeps no queues for its subscribers. Each subscriber has its own cursor into the feed. If the event at
 // that cursor has been evicted, the subscription fails with ErrTooSlow.
 type Feed struct {
+	snapshots snapshotPool
+	// readers shares CPU time by caller. The Go scheduler shares it by goroutine, so hundreds of busy subscribers
+	// would delay another caller's subscriber until its events were evicted.
+	readers     *budget.Budget
+	readersOnce sync.Once
+
 	mu              sync.Mutex
-	entries         []storedEvent // oldest first
-	firstAddAt      time.Time     // when the first event was added
-	firstSeq        uint64        // sequence number of entries[0]
-	totalBytes      int           // total size of entries
-	stateGeneration uint64        // incremented when the state is replaced, which leaves a gap in the events
-	discardedUpTo   ID            // events up to this position have been evicted or discarded
-	appliedPosition ID            // position after all applied entries
+	entries         eventBuffer
+	firstAddAt      time.Time // when the first event was added
+	totalBytes      int       // total size of entries
+	stateGeneration uint64    // incremented when the state is replaced, which leaves a gap in the events
+	discardedUpTo   ID        // events up to this position have been evicted or discarded
+	appliedPosition ID        // position after all applied entries
 	updates         replica.Broadcast
 	encodeBuf       []byte // scratch space for Add
 }
@@ -102,11 +101,15 @@ func (f *Feed) Add(index uint64, events []lease.Event) {
 	now := time.Since(f.firstAddAt)
 	for i := range events {
 		f.encodeBuf = lease.AppendMessage(f.encodeBuf[:0], &events[i])
-		e := storedEvent{ID{index, uint32(i + 1)}, now, string(f.encodeBuf)}
+		encoded := string(f.encodeBuf)
+		e := storedEvent{
+			id: ID{index, uint32(i + 1)}, addedAt: now, encoded: encoded, kind: events[i].Kind,
+			nameOffset: uint32(strings.Index(encoded, events[i].Name)), nameLength: uint16(len(events[i].Name)),
+		}
 		f.totalBytes += e.size()
-		f.entries = append(f.entries, e)
+		f.entries.add(e)
 	}
-	for f.totalBytes > maxFeedBytes || len(f.entries) > minRetainedEvents && now-f.entries[0].addedAt > minRetentionTime {
+	for f.totalBytes > maxFeedBytes || f.entries.len() > minRetainedEvents && now-f.entries.oldest().addedAt > minRetentionTime {
 		f.evictOldest()
 	}
 	f.appliedPosition = ID{index + 1, 0}
@@ -117,22 +120,17 @@ func (f *Feed) Add(index uint64, events []lease.Event) {
 }
 
 func (f *Feed) evictOldest() {
-	oldest := &f.entries[0]
+	oldest := f.entries.oldest()
 	f.discardedUpTo = oldest.id
 	f.totalBytes -= oldest.size()
-	*oldest = storedEvent{} // frees the encoded event without waiting for the slice to be reallocated
-	f.entries = f.entries[1:]
-	f.firstSeq++
+	f.entries.removeOldest()
 }
-
-// nextSeq returns the sequence number of the next event. The caller must hold f.mu.
-func (f *Feed) nextSeq() uint64 { return f.firstSeq + uint64(len(f.entries)) }
 
 // Reset discards all events. It is called when the replica's whole state has been replaced, for example by a
 // Raft snapshot. index is the log index of the new state.
 func (f *Feed) Reset(index uint64) {
 	f.mu.Lock()
-	f.entries, f.firstSeq, f.totalBytes = nil, 0, 0
+	f.entries, f.totalBytes = eventBuffer{}, 0
 	f.stateGeneration++
 	f.appliedPosition = ID{index + 1, 0}
 	f.discardedUpTo = f.appliedPosition
@@ -156,7 +154,7 @@ type cursor struct {
 func (f *Feed) endCursor() (cursor, ID) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return cursor{f.stateGeneration, f.nextSeq()}, f.appliedPosition
+	return cursor{f.stateGeneration, f.entries.nextSeq}, f.appliedPosition
 }
 
 // seek returns the cursor after the given position. It returns false if the feed is missing any event after that
@@ -167,8 +165,9 @@ func (f *Feed) seek(after ID) (cursor, bool) {
 	if after.Before(f.discardedUpTo) {
 		return cursor{}, false
 	}
-	i := sort.Search(len(f.entries), func(i int) bool { return after.Before(f.entries[i].id) })
-	return cursor{f.stateGeneration, f.firstSeq + uint64(i)}, true
+	first := f.entries.firstSeq
+	i := sort.Search(f.entries.len(), func(i int) bool { return after.Before(f.entries.at(first + uint64(i)).id) })
+	return cursor{f.stateGeneration, first + uint64(i)}, true
 }
 
 // readStatus is the outcome of reading a batch of events from a feed.
@@ -180,28 +179,35 @@ const (
 	readTooSlow                         // the next event has been evicted
 )
 
-// readBatch returns the batch of events that starts at c. It also returns a cursor that points past the batch, and
-// the event position that corresponds to that cursor. A batch is limited by maxBatchEvents and maxBatchBytes.
-func (f *Feed) readBatch(c cursor) ([]Event, cursor, ID, readStatus) {
+// readBatch returns the next events from c on that pass the filter. It also returns a cursor that points past the events
+// that it examined, and the event position that corresponds to that cursor. A batch is limited by maxBatchEvents,
+// maxBatchBytes and filteredEventsPerPositionUpdate.
+func (f *Feed) readBatch(c cursor, filter Filter) ([]Event, cursor, ID, readStatus) {
 	f.mu.Lock()
-	defer f.mu.Unlock()
+	entries := f.entries
+	generation := f.stateGeneration
+	position := f.appliedPosition
+	f.mu.Unlock()
 	switch {
-	case c.generation != f.stateGeneration:
+	case c.generation != generation:
 		return nil, c, ID{}, readStateReplaced
-	case c.nextSeq < f.firstSeq:
+	case c.nextSeq < entries.firstSeq:
 		return nil, c, ID{}, readTooSlow
 	}
-	unread := f.entries[c.nextSeq-f.firstSeq:]
-	unread = unread[:min(len(unread), maxBatchEvents)]
-	events := make([]Event, 0, len(unread))
-	for i, size := 0, 0; i < len(unread) && size < maxBatchBytes; i++ {
-		events = append(events, Event{lease.DecodeEvent(unread[i].encoded), unread[i].id})
-		size += len(unread[i].encoded)
+	matched := make([]*storedEvent, 0, maxBatchEvents)
+	end := min(entries.nextSeq, c.nextSeq+filteredEventsPerPositionUpdate)
+	for size := 0; c.nextSeq < end && len(matched) < maxBatchEvents && size < maxBatchBytes; c.nextSeq++ {
+		if e := entries.at(c.nextSeq); filter.Matches(e.kind, e.name()) {
+			matched = append(matched, e)
+			size += len(e.encoded)
+		}
 	}
-	c.nextSeq += uint64(len(events))
-	at := f.appliedPosition
-	if c.nextSeq < f.nextSeq() {
-		at = events[len(events)-1].ID
+	events := make([]Event, len(matched))
+	for i, e := range matched {
+		events[i] = Event{lease.DecodeEvent(e.encoded), e.id}
 	}
-	return events, c, at, readOK
+	if c.nextSeq < entries.nextSeq {
+		position = entries.at(c.nextSeq - 1).id
+	}
+	return events, c, position, readOK
 }

@@ -24,9 +24,9 @@ func TestFeed_TenThousandLocksASecond_KeepsFiveSeconds(t *testing.T) {
 			f.Add(i+1, []lease.Event{e, released})
 			time.Sleep(time.Second / 10_000)
 		}
-		if _, _, _, result := f.readBatch(start); result != readOK {
+		if _, _, _, result := f.readBatch(start, Filter{}); result != readOK {
 			t.Errorf("the oldest events are forgotten: %d of 100,000 are left, with %d bytes each",
-				len(f.entries), f.totalBytes/len(f.entries))
+				f.entries.len(), f.totalBytes/f.entries.len())
 		}
 	})
 }

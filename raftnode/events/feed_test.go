@@ -42,13 +42,13 @@ func testFeedOverflow(t *testing.T) {
 	for i := range uint64(minRetainedEvents/2 + 10) {
 		f.Add(11+i, []lease.Event{grantedEvent("a"), grantedEvent("b")})
 	}
-	if events, _, _, result := f.readBatch(start); result != readOK || events[0].ID != (ID{11, 1}) {
+	if events, _, _, result := f.readBatch(start, Filter{}); result != readOK || events[0].ID != (ID{11, 1}) {
 		t.Errorf("recent events were evicted: result %d", result)
 	}
 	time.Sleep(minRetentionTime + time.Nanosecond)
 	last := uint64(11 + minRetainedEvents/2 + 10)
 	f.Add(last, []lease.Event{grantedEvent("a"), grantedEvent("b")})
-	if _, _, _, result := f.readBatch(start); result != readTooSlow {
+	if _, _, _, result := f.readBatch(start, Filter{}); result != readTooSlow {
 		t.Errorf("a reader that fell behind got result %d, want readTooSlow", result)
 	}
 	for _, c := range []struct {
@@ -67,17 +67,17 @@ func testFeedOverflow(t *testing.T) {
 			t.Errorf("after %v: %v", c.after, ok)
 			continue
 		}
-		if events, _, _, result := f.readBatch(at); ok && (result != readOK || len(events) != maxBatchEvents ||
+		if events, _, _, result := f.readBatch(at, Filter{}); ok && (result != readOK || len(events) != maxBatchEvents ||
 			events[0].ID != c.next) {
 			t.Errorf("after %v: %d events, the first %v", c.after, len(events), events[0].ID)
 		}
 	}
 	end, head := f.endCursor()
-	if events, _, id, result := f.readBatch(end); len(events) != 0 || id != head || result != readOK {
+	if events, _, id, result := f.readBatch(end, Filter{}); len(events) != 0 || id != head || result != readOK {
 		t.Errorf("at the end: %d events, %v", len(events), id)
 	}
 	f.Reset(100_000)
-	if _, _, _, result := f.readBatch(end); result != readStateReplaced {
+	if _, _, _, result := f.readBatch(end, Filter{}); result != readStateReplaced {
 		t.Errorf("after a restored state: %d", result)
 	}
 }
@@ -92,17 +92,19 @@ func TestFeed_LargeEvents_BoundsBytes(t *testing.T) {
 		f.Add(i, []lease.Event{e})
 	}
 	kept := 0
-	for i := range f.entries {
-		kept += len(f.entries[i].encoded)
+	for _, chunk := range f.entries.chunks {
+		for i := range chunk {
+			kept += len(chunk[i].encoded)
+		}
 	}
-	if kept > maxFeedBytes || kept < maxFeedBytes/2 {
+	if kept > maxFeedBytes+eventsPerChunk*len(value) || kept < maxFeedBytes/2 {
 		t.Errorf("%d bytes of values are remembered", kept)
 	}
 	if _, ok := f.seek(ID{events / 2, 0}); ok {
 		t.Error("seek found an evicted event")
 	}
 	at, ok := f.seek(ID{2*events - 10, 1})
-	if events, _, _, result := f.readBatch(at); !ok || result != readOK || len(events) != 9 {
+	if events, _, _, result := f.readBatch(at, Filter{}); !ok || result != readOK || len(events) != 9 {
 		t.Errorf("%d of the last 9 events, %d", len(events), result)
 	}
 }
@@ -119,7 +121,7 @@ func TestFeed_LargeEvents_ReadsSmallBatches(t *testing.T) {
 	}
 	for read := 0; read < total; {
 		var events []Event
-		events, at, _, _ = f.readBatch(at)
+		events, at, _, _ = f.readBatch(at, Filter{})
 		if len(events) == 0 || len(events)*valueBytes > maxBatchBytes {
 			t.Fatalf("got a batch of %d events of %d bytes each", len(events), valueBytes)
 		}

@@ -3,15 +3,20 @@ package events
 import (
 	"context"
 	"errors"
+	"runtime"
 	"strings"
 	"time"
 
+	"github.com/sidelock/sidelock/internal/budget"
 	"github.com/sidelock/sidelock/lease"
 )
 
 var (
 	// ErrTooSlow is returned when the subscriber has fallen so far behind that its next event has been evicted.
 	ErrTooSlow = errors.New("subscriber is too slow: unread events have been discarded")
+	// ErrTooManySnapshots is returned when the context is done while the subscriber waits for others to release their
+	// snapshots. It has no position to resume from.
+	ErrTooManySnapshots = errors.New("too many snapshots are in use by other subscribers")
 	// ErrReplicaStopped is returned when this node's replica has stopped because the node is closing, restarting Raft
 	// or becoming a proxy.
 	ErrReplicaStopped = errors.New("this node's replica has stopped; subscribe again, starting after the last event received")
@@ -24,10 +29,10 @@ type Filter struct {
 	AllowsName   func(name string) bool // nil allows all names
 }
 
-// Matches reports whether e passes the filter.
-func (f Filter) Matches(e *lease.Event) bool {
-	return (f.ResourceKind == 0 || f.ResourceKind == e.Kind) && strings.HasPrefix(e.Name, f.Prefix) &&
-		(f.AllowsName == nil || f.AllowsName(e.Name))
+// Matches reports whether the events of a resource pass the filter.
+func (f Filter) Matches(kind lease.ResourceKind, name string) bool {
+	return (f.ResourceKind == 0 || f.ResourceKind == kind) && strings.HasPrefix(name, f.Prefix) &&
+		(f.AllowsName == nil || f.AllowsName(name))
 }
 
 // Replica is the local copy of the replicated state, whose changes a feed records. It must not be used after it
@@ -49,15 +54,19 @@ type Delivery struct {
 	Position ID              // the position to resume from after this delivery
 }
 
-// Subscription is a stream of events from this node's replica. It is not safe for concurrent use and does not need to
-// be closed.
+// Subscription is a stream of events from this node's replica. It is not safe for concurrent use.
 type Subscription interface {
-	// Next waits for the next delivery and returns it. The error is ErrTooSlow, ErrReplicaStopped or ctx.Err(). After
-	// a context error, Next can be called again.
+	// Next waits for the next delivery and returns it. The error is ErrTooSlow, ErrTooManySnapshots,
+	// ErrReplicaStopped or ctx.Err(). After a context error, Next can be called again.
+	//
+	// The delivery is charged to the [budget.Caller] of ctx until Release or Next is called.
 	//
 	// When the filter excludes many events in a row, Next returns a delivery that has only a new position. Otherwise
 	// the subscriber's last position would be evicted from the feed, and it could not resume from there.
 	Next(ctx context.Context) (Delivery, error)
+	// Release ends the charge for the last delivery, if any. Other subscribers may be waiting for that, so call it before
+	// sending events to a client. A snapshot must not be retained afterward.
+	Release()
 	// Position returns the position after all events that were delivered or excluded by the filter.
 	Position() ID
 	// StartIndex returns the log index of the state at the time the subscription was created.
@@ -77,11 +86,15 @@ type subscription struct {
 	needsSnapshot         bool      // the next delivery is a snapshot
 	filteredSinceDelivery int       // events filtered out since the last delivery
 	caughtUpAt            time.Time // all entries committed by this time have been delivered or filtered out
+
+	readerSlot      *budget.Reservation // for the last delivery of events; may be nil
+	snapshotRequest *snapshotRequest    // for the last delivery of a snapshot; may be nil
 }
 
 // Subscribe returns a subscription to the events after the given position. If the position is nil, or the feed is
 // missing any later event, the first delivery is a snapshot of the whole state.
 func (f *Feed) Subscribe(r Replica, after *ID, filter Filter) Subscription {
+	f.readersOnce.Do(func() { f.readers = budget.New("event_readers", maxReaders) })
 	s := &subscription{feed: f, replica: r, filter: filter, needsSnapshot: true}
 	_, head := f.endCursor()
 	s.startIndex, s.position = max(head.Index, 1)-1, head
@@ -95,36 +108,23 @@ func (f *Feed) Subscribe(r Replica, after *ID, filter Filter) Subscription {
 
 // Next implements [Subscription].
 func (s *subscription) Next(ctx context.Context) (Delivery, error) {
-	for {
+	s.Release()
+	for !s.needsSnapshot {
+		if s.readerSlot = s.feed.readers.Await(ctx, budget.CallerFrom(ctx), 1); s.readerSlot == nil {
+			return Delivery{}, ctx.Err()
+		}
 		updated := s.feed.updates.Changed()
-		if s.needsSnapshot {
-			d := s.takeSnapshot()
-			select {
-			case <-s.replica.Down():
-				return Delivery{}, ErrReplicaStopped
-			default:
-				return d, nil
-			}
-		}
-		committed := s.replica.LastCaughtUp()
-		events, at, id, result := s.feed.readBatch(s.cursor)
-		switch result {
-		case readStateReplaced:
-			s.needsSnapshot = true
-			continue
-		case readTooSlow:
-			return Delivery{}, ErrTooSlow
-		}
-		caughtUp := len(events) == 0
-		s.cursor, s.position = at, id
-		s.updateCaughtUpAt(committed)
-		matched := s.filterEvents(events)
-		if s.filteredSinceDelivery += len(events); len(matched) > 0 || s.filteredSinceDelivery >= filteredEventsPerPositionUpdate {
+		d, err := s.readEvents()
+		if len(d.Events) > 0 || s.filteredSinceDelivery >= filteredEventsPerPositionUpdate {
 			s.filteredSinceDelivery = 0
-			return Delivery{Events: matched, Position: id}, nil
+			return d, nil
 		}
-		if !caughtUp && ctx.Err() == nil {
-			continue
+		s.Release()
+		if err != nil {
+			return Delivery{}, err
+		}
+		if s.needsSnapshot {
+			break
 		}
 		select {
 		case <-updated:
@@ -134,24 +134,61 @@ func (s *subscription) Next(ctx context.Context) (Delivery, error) {
 			return Delivery{}, ctx.Err()
 		}
 	}
+	return s.takeSnapshot(ctx)
 }
 
-// takeSnapshot atomically captures the whole state and the position that follows it.
-func (s *subscription) takeSnapshot() Delivery {
-	s.caughtUpAt = s.replica.LastCaughtUp()
-	state := s.replica.Snapshot(func() { s.cursor, s.position = s.feed.endCursor() })
-	s.needsSnapshot = false
-	return Delivery{Snapshot: &state, Position: s.position}
-}
-
-func (s *subscription) filterEvents(events []Event) []Event {
-	matched := events[:0]
-	for i := range events {
-		if s.filter.Matches(&events[i].Event) {
-			matched = append(matched, events[i])
-		}
+// readEvents reads one batch and advances the subscription. It sets needsSnapshot if the state was replaced.
+func (s *subscription) readEvents() (Delivery, error) {
+	committed := s.replica.LastCaughtUp()
+	events, next, position, status := s.feed.readBatch(s.cursor, s.filter)
+	switch status {
+	case readStateReplaced:
+		s.needsSnapshot = true
+		return Delivery{}, nil
+	case readTooSlow:
+		return Delivery{}, ErrTooSlow
 	}
-	return matched
+	examined := int(next.nextSeq - s.cursor.nextSeq)
+	if examined >= minEventsToYield {
+		// With few processors, the slots would never all be taken, because a read does not block. Yielding with a slot
+		// makes busy subscribers wait for the budget, instead of in the run queue ahead of all other goroutines.
+		runtime.Gosched()
+	}
+	s.filteredSinceDelivery += examined
+	s.cursor, s.position = next, position
+	s.updateCaughtUpAt(committed)
+	return Delivery{Events: events, Position: position}, nil
+}
+
+// takeSnapshot waits until the caller may use a snapshot. It then atomically captures the whole state and the position
+// that follows it.
+func (s *subscription) takeSnapshot(ctx context.Context) (Delivery, error) {
+	if s.snapshotRequest = s.feed.snapshots.acquire(ctx); s.snapshotRequest == nil {
+		return Delivery{}, ErrTooManySnapshots
+	}
+	shared := s.snapshotRequest.snapshot
+	shared.once.Do(func() {
+		shared.caughtUpAt = s.replica.LastCaughtUp()
+		shared.state = s.replica.Snapshot(func() { shared.cursor, shared.position = s.feed.endCursor() })
+	})
+	select {
+	case <-s.replica.Down():
+		s.Release()
+		return Delivery{}, ErrReplicaStopped
+	default:
+	}
+	s.cursor, s.position = shared.cursor, shared.position
+	s.caughtUpAt = shared.caughtUpAt
+	s.needsSnapshot = false
+	return Delivery{Snapshot: &shared.state, Position: s.position}, nil
+}
+
+func (s *subscription) Release() {
+	s.readerSlot.Release()
+	if s.snapshotRequest != nil {
+		s.feed.snapshots.release(s.snapshotRequest)
+		s.snapshotRequest = nil
+	}
 }
 
 func (s *subscription) Position() ID { return s.position }
