@@ -1,11 +1,13 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
 	"io/fs"
+	"math/rand/v2"
 	"net"
 	"os"
 	"path/filepath"
@@ -274,42 +276,44 @@ func inContainerNetwork() bool {
 	return (os.Getpid() == 1 || dockerErr == nil) && settingsErr == nil && errors.Is(hostOnlyErr, fs.ErrNotExist)
 }
 
-// allocateDevPorts chooses the ports for count nodes. If base is 0, the kernel chooses them. The ports are released
-// before returning, so another program could still take one.
-func allocateDevPorts(base, count int) ([]nodePorts, error) {
-	var reserved []net.Listener // held together so that the kernel does not offer a port twice
-	defer func() {
-		for _, l := range reserved {
-			l.Close()
-		}
-	}()
-	reserve := func(host string, port int) (int, error) {
-		l, err := net.Listen("tcp", net.JoinHostPort(host, strconv.Itoa(port)))
-		if err != nil {
-			return 0, fmt.Errorf("nothing was started: %w; choose other ports with --base-port", err)
-		}
-		reserved = append(reserved, l)
-		return l.Addr().(*net.TCPAddr).Port, nil
+// allocateDevPorts returns the ports of count nodes, starting at base, or an error if one is in use.
+//
+// If base is 0, it searches below the ephemeral range. The kernel could give an ephemeral port to any other program
+// before the node listens on it, or while a killed node waits for its restart.
+func allocateDevPorts(base, count int) (ports []nodePorts, err error) {
+	if base != 0 {
+		return probeDevPorts(base, count)
 	}
-	ports := make([]nodePorts, count)
-	for i := range ports {
-		p := &ports[i]
-		if base != 0 {
-			p.api = base + i*devPortStep
-			p.peer = p.api + 1
+	const lowest, highest, attempts = 10_000, 29_900, 100
+	for range attempts {
+		if ports, err = probeDevPorts(lowest+rand.IntN(highest-lowest), count); err == nil {
+			break
 		}
-		var err error
-		if p.api, err = reserve("127.0.0.1", p.api); err != nil {
-			return nil, err
+	}
+	return ports, err
+}
+
+// probeDevPorts returns the ports of count nodes, starting at base, if all of them are free. It does not reserve them.
+func probeDevPorts(base, count int) ([]nodePorts, error) {
+	probe := func(addr string) error {
+		l, err := net.Listen("tcp", addr)
+		if err != nil {
+			return fmt.Errorf("nothing was started: %w; choose other ports with --base-port", err)
 		}
-		if p.peer, err = reserve("127.0.0.1", p.peer); err != nil {
+		return l.Close()
+	}
+	var ports []nodePorts
+	for i := range count {
+		p := nodePorts{api: base + i*devPortStep, peer: base + i*devPortStep + 1}
+		if err := cmp.Or(probe(p.apiAddr()), probe(p.peerAddr())); err != nil {
 			return nil, err
 		}
 		// `serve` also listens on ::1, so the API port must be free there too. Errors other than EADDRINUSE are
 		// ignored, because they mean that this machine has no IPv6.
-		if _, err := reserve("::1", p.api); errors.Is(err, syscall.EADDRINUSE) {
+		if err := probe("[::1]:" + strconv.Itoa(p.api)); errors.Is(err, syscall.EADDRINUSE) {
 			return nil, err
 		}
+		ports = append(ports, p)
 	}
 	return ports, nil
 }

@@ -6,7 +6,6 @@ import (
 	"net"
 	"os"
 	"os/exec"
-	"strconv"
 	"testing"
 	"time"
 )
@@ -17,7 +16,7 @@ func TestDev_Killed_NodesExit(t *testing.T) {
 		t.Fatal(err)
 	}
 	out := newOutputBuffer()
-	dev := exec.Command(executable, "dev", "--base-port", strconv.Itoa(freeBasePort(t)), "--data-dir", t.TempDir())
+	dev := exec.Command(executable, "dev", "--base-port", "0", "--data-dir", t.TempDir())
 	dev.Env = append(os.Environ(), fakeServeVar+"=ok")
 	dev.Stdout = out
 	dev.WaitDelay = testTimeout

@@ -6,7 +6,6 @@ import (
 	"bytes"
 	"context"
 	"fmt"
-	"math/rand/v2"
 	"net"
 	"net/http"
 	"net/http/httptest"
@@ -21,7 +20,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/sidelock/sidelock/test/support/testenv"
 )
 
 // outputBuffer collects output and lets a test wait for a pattern to appear in it.
@@ -81,7 +79,7 @@ func startDev(t *testing.T, mode string, args ...string) *devRun {
 		"SIDELOCK_JOIN=10.0.0.1:1", "SIDELOCK_VOTERS=x", "KUBERNETES_SERVICE_HOST=10.96.0.1"}
 	c := &invocation{env: newEnvironment(env), stdout: d.out, stderr: d.log, shutdownSignals: d.signals, exit: os.Exit,
 		host: newFakeHost()}
-	args = append([]string{"dev", "--base-port", strconv.Itoa(freeBasePort(t))}, args...)
+	args = append([]string{"dev", "--base-port", "0"}, args...)
 	go func() { d.code <- runCommandLine(args, c) }()
 	return d
 }
@@ -238,32 +236,18 @@ func TestDev_PortInUse_StartsNothing(t *testing.T) {
 	mustContain(t, out.stderr, fmt.Sprintf("nothing was started: listen tcp 127.0.0.1:%d: bind: address already in use", port), "--base-port")
 }
 
-func TestAllocateDevPorts_AreTenApart(t *testing.T) {
-	var ports []nodePorts
-	var err error
-	for range 20 { // stay below the ephemeral port range, which is crowded on a busy machine
-		base := 10_000 + rand.IntN(20_000)
-		if ports, err = allocateDevPorts(base, 3); err != nil {
-			continue
-		}
-		if want := []nodePorts{{base, base + 1}, {base + 10, base + 11}, {base + 20, base + 21}}; !slices.Equal(ports, want) {
-			t.Errorf("%v, want %v", ports, want)
-		}
-		return
+// The kernel can give an ephemeral port to any other program before the node listens on it.
+func TestAllocateDevPorts_BaseZero_AvoidsEphemeralPorts(t *testing.T) {
+	ports, err := allocateDevPorts(0, 3)
+	if err != nil {
+		t.Fatal(err)
 	}
-	t.Fatal(err)
-}
-
-func TestAllocateDevPorts_BaseZero_ChoosesDistinctPorts(t *testing.T) {
-	var ports []nodePorts
-	testenv.Eventually(t, "ports that are free on ::1 too", func() bool {
-		ports, _ = allocateDevPorts(0, 2)
-		return ports != nil
-	})
-	all := []int{ports[0].api, ports[0].peer, ports[1].api, ports[1].peer}
-	slices.Sort(all)
-	if all[0] < 1024 || len(slices.Compact(all)) != 4 {
-		t.Errorf("got %v, want distinct unprivileged ports", ports)
+	base := ports[0].api
+	if base < 1024 || ports[2].peer >= 32768 {
+		t.Errorf("got %v, want ports that are neither privileged nor ephemeral", ports)
+	}
+	if want := []nodePorts{{base, base + 1}, {base + 10, base + 11}, {base + 20, base + 21}}; !slices.Equal(ports, want) {
+		t.Errorf("got %v, want %v", ports, want)
 	}
 }
 

@@ -13,9 +13,11 @@ func healthyDoctorArgs(t *testing.T) (args []string, dir string) {
 	t.Helper()
 	dir = t.TempDir()
 	args = []string{"doctor", "--data-dir", dir + "/d"}
-	base := freeBasePort(t)
-	ports := nodePorts{api: base, peer: base + 1}
-	return append(args, "--api-addr", ports.apiAddr(), "--peer-addr", ports.peerAddr()), dir
+	ports, err := allocateDevPorts(0, 1)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return append(args, "--api-addr", ports[0].apiAddr(), "--peer-addr", ports[0].peerAddr()), dir
 }
 
 func TestDoctor_HealthyMachine_PrintsFindings(t *testing.T) {

@@ -7,7 +7,6 @@ import (
 	"errors"
 	"io"
 	"log/slog"
-	"math/rand/v2"
 	"net"
 	"net/http"
 	"net/netip"
@@ -175,18 +174,6 @@ const (
 	// never is a timeout that does not expire during a test.
 	never = time.Hour
 )
-
-// freeBasePort returns a --base-port with which the ports of three nodes are free. They are below the ephemeral range,
-// so the kernel does not give them to another program before the test uses them.
-func freeBasePort(t *testing.T) (base int) {
-	t.Helper()
-	testenv.Eventually(t, "free ports", func() bool {
-		base = 10_000 + rand.IntN(20_000)
-		_, err := allocateDevPorts(base, 3)
-		return err == nil
-	})
-	return base
-}
 
 func newVoter(name string) api.Member {
 	return api.Member{MemberRef: api.MemberRef{Name: name}, Role: "voter"}

@@ -27,6 +27,8 @@ const (
 	apiSocketMode = 0o660
 	// adminSocketMode lets only the sidecar's user connect to the admin socket.
 	adminSocketMode = 0o600
+	// maxBindAttempts bounds the search for a port that is free on both loopback addresses.
+	maxBindAttempts = 20
 )
 
 // httpFrontend runs the HTTP servers for the API and the admin, ops and peer endpoints.
@@ -50,10 +52,10 @@ func (f *httpFrontend) listenAndServe(
 	events net.Listener, clients *admission.ConnLimiter, maxOpsConns int,
 ) (url string, err error) {
 	addresses, err := f.listenAPI()
-	f.serve(f.api.Handler(), clients, addresses...)
 	if err != nil {
 		return "", err
 	}
+	f.serve(f.api.Handler(), clients, addresses...)
 	if socket := f.cfg.APISocket; socket != "" {
 		l, err := listenUnixSocket(socket, apiSocketMode)
 		if err != nil {
@@ -109,24 +111,47 @@ func displayURL(addr net.Addr, secure bool) string {
 	return "http://" + net.JoinHostPort(host, port)
 }
 
-// listenAPI opens a listener on each API address. If an address covers only one of 127.0.0.1 and ::1, it also listens
-// on the other. On error, it still returns the listeners opened so far, so that the caller can close them.
-func (f *httpFrontend) listenAPI() (listeners []net.Listener, err error) {
+// listenAPI opens the API's TCP listeners.
+func (f *httpFrontend) listenAPI() ([]net.Listener, error) {
+	listeners, err := bindAPI(f.cfg.APIAddr)
+	// For port 0, the kernel can choose a port that is in use on the other loopback address.
+	for attempt := 1; attempt < maxBindAttempts && errors.Is(err, syscall.EADDRINUSE); attempt++ {
+		listeners, err = bindAPI(f.cfg.APIAddr)
+	}
+	if err != nil {
+		return nil, err
+	}
+	for i, l := range listeners {
+		f.log.Info("serving the API", "addr", l.Addr().String(), "tls", f.cert != nil, "keys", f.keys.Len())
+		if f.cert != nil {
+			listeners[i] = f.cert.WrapListener(l, f.log)
+		}
+	}
+	return listeners, nil
+}
+
+// bindAPI opens a listener on each address, or on none if it fails. If an address covers only one of 127.0.0.1 and
+// ::1, it also listens on the other.
+func bindAPI(addrs []string) (_ []net.Listener, err error) {
+	var listeners []net.Listener
+	defer func() {
+		if err != nil {
+			for _, l := range listeners {
+				l.Close()
+			}
+		}
+	}()
 	listen := func(addr string) error {
 		l, err := httpapi.Listen(context.Background(), peer.ListenNetworkType(addr), addr)
 		if err != nil {
 			return fmt.Errorf("failed to listen on the API address: %w. To fix: choose another with --api-addr", err)
 		}
-		f.log.Info("serving the API", "addr", l.Addr().String(), "tls", f.cert != nil, "keys", f.keys.Len())
-		if f.cert != nil {
-			l = f.cert.WrapListener(l, f.log)
-		}
 		listeners = append(listeners, l)
 		return nil
 	}
-	for _, addr := range f.cfg.APIAddr {
+	for _, addr := range addrs {
 		if err := listen(addr); err != nil {
-			return listeners, err
+			return nil, err
 		}
 	}
 	var bound []netip.AddrPort
@@ -140,7 +165,7 @@ func (f *httpFrontend) listenAPI() (listeners []net.Listener, err error) {
 			continue // a host without IPv6 has no ::1
 		}
 		if err != nil {
-			return listeners, fmt.Errorf(
+			return nil, fmt.Errorf(
 				"%w (the API must listen on both 127.0.0.1 and ::1, because localhost can resolve to either)", err)
 		}
 	}

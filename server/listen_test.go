@@ -8,7 +8,6 @@ import (
 	"testing"
 
 	"github.com/sidelock/sidelock/server/config"
-	"github.com/sidelock/sidelock/test/support/testenv"
 )
 
 // Clients that connect to localhost try both loopback addresses, so another program listening on either could capture
@@ -37,13 +36,30 @@ func TestListenAPI_OneLoopbackAddress_BindsBoth(t *testing.T) {
 		t.Errorf("listen with another listener at %s: got %v, want EADDRINUSE", squatter.Addr(), err)
 	}
 	for _, addr := range []string{"127.0.0.1:0", "[::1]:0"} {
-		var open []net.Listener
-		testenv.Eventually(t, "a port that is free on both addresses", func() bool {
-			open, err = listen(addr)
-			return !errors.Is(err, syscall.EADDRINUSE)
-		})
+		open, err := listen(addr)
 		if err != nil || len(open) != 2 || open[0].Addr().(*net.TCPAddr).Port != open[1].Addr().(*net.TCPAddr).Port {
 			t.Errorf("%s: %v, %v", addr, open, err)
+		}
+	}
+}
+
+// The kernel chooses a port that is free on 127.0.0.1, without regard to ::1.
+func TestListenAPI_PortZero_SkipsPortsInUseOnOtherLoopback(t *testing.T) {
+	for range 200 {
+		l, err := net.Listen("tcp", "[::1]:0")
+		if err != nil {
+			t.Skipf("no IPv6: %v", err)
+		}
+		defer l.Close()
+	}
+	f := httpFrontend{cfg: config.Serve{APIAddr: []string{"127.0.0.1:0"}}, log: slog.New(slog.DiscardHandler)}
+	for range 500 {
+		open, err := f.listenAPI()
+		for _, l := range open {
+			l.Close()
+		}
+		if err != nil {
+			t.Fatal(err)
 		}
 	}
 }
