@@ -1,8 +1,11 @@
 package httpapi
 
 import (
+	"net/http/httptest"
 	"strings"
 	"testing"
+
+	"github.com/gin-gonic/gin"
 )
 
 func TestRoutes_EachDeclaresItsCost(t *testing.T) {
@@ -13,6 +16,21 @@ func TestRoutes_EachDeclaresItsCost(t *testing.T) {
 			t.Errorf("%s %s declares no cost", r.method, r.path)
 		case keepsLock && !(&request{route: &r}).isEssential():
 			t.Errorf("%s %s can be rejected under overload", r.method, r.path)
+		}
+	}
+}
+
+// An invalid body stops readParams in the decoder, which shows what is charged at that point.
+func TestReadParams_LargeBody_IsChargedUntilDecoded(t *testing.T) {
+	for body, wantDecoded := range map[string]bool{"{": false, "{}": true} {
+		c, _ := gin.CreateTestContext(httptest.NewRecorder())
+		r := httptest.NewRequest("POST", "/", strings.NewReader(body+strings.Repeat(" ", maxSmallBodyBytes)))
+		r.Header.Set("Content-Type", jsonMediaType)
+		b := newBudgets(MaxConnections)
+		req := &request{api: &API{budgets: b}, route: &route{requiredVerbs: needsAnyVerb}, ginCtx: c, httpReq: r, caller: "team"}
+		p := req.readParams()
+		if charged := b.bodies.UsedByCaller()["team"]; (p == nil) != wantDecoded || (charged == 0) != wantDecoded {
+			t.Errorf("body %s: %d bytes are charged, problem %v", body, charged, p)
 		}
 	}
 }
