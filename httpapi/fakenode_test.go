@@ -123,7 +123,7 @@ func (n *fakeNode) Start(ctx context.Context, c lease.Command, done func(locks.T
 	go func() { done(n.Acquire(ctx, c, 0)) }()
 }
 
-func (n *fakeNode) UndoAcquire(c lease.Command) { n.withdrawn <- c }
+func (n *fakeNode) UndoAcquire(_ context.Context, c lease.Command) { n.withdrawn <- c }
 
 func (n *fakeNode) StartHold(ctx context.Context, c lease.Command, wait time.Duration, changed func(),
 	done func(locks.Hold, locks.TimedResult, error)) {

@@ -38,7 +38,7 @@ type LockService interface {
 		done func(locks.Hold, locks.TimedResult, error))
 	ResumeHolds(ctx context.Context, list []lease.Command, changed func(i int),
 		done func(i int, h locks.Hold, out locks.TimedResult, err error))
-	UndoAcquire(c lease.Command)
+	UndoAcquire(ctx context.Context, c lease.Command)
 
 	// These methods use only local state.
 	IsLeader(election string) (token lease.Token, validFor time.Duration, ok bool)

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/sidelock/sidelock/internal/budget"
 	"github.com/sidelock/sidelock/lease"
 	"github.com/sidelock/sidelock/raftnode/internal/replica"
 )
@@ -35,7 +36,7 @@ func (s *Service) acquire(ctx context.Context, c lease.Command, wait time.Durati
 		return TimedResult{}, err
 	}
 	c.Wait = wait > 0
-	a := s.newAcquisition(&c, wait)
+	a := s.newAcquisition(ctx, &c, wait)
 	a.waitAborted, a.firstAttempt = abortWait, first
 	out, err := a.acquireOrWait(ctx)
 	if callerDisconnected(ctx) && s.withdrawInBackground(a, a.withdrawalCommand(withdrawalOp(ctx)), c.TTL) {
@@ -84,6 +85,7 @@ func errDisconnected(ctx context.Context) error {
 // acquisition tracks a single request to acquire a lock.
 type acquisition struct {
 	service       *Service
+	caller        budget.Caller // also charged for the commands that outlive the request
 	command       lease.Command
 	claimKey      replica.WatchKey
 	waitDeadline  time.Time       // when to stop waiting in the queue
@@ -95,12 +97,12 @@ type acquisition struct {
 }
 
 // newAcquisition returns an acquisition for c that waits for at most wait, or indefinitely if wait is not positive.
-func (s *Service) newAcquisition(c *lease.Command, wait time.Duration) *acquisition {
+func (s *Service) newAcquisition(ctx context.Context, c *lease.Command, wait time.Duration) *acquisition {
 	if wait <= 0 {
 		wait = unlimitedWait
 	}
 	return &acquisition{service: s, command: *c, claimKey: replica.WatchKey{ResourceKind: c.Kind, Name: c.Name, Lease: c.Lease},
-		waitDeadline: time.Now().Add(wait)}
+		caller: budget.CallerFrom(ctx), waitDeadline: time.Now().Add(wait)}
 }
 
 // acquireOrWait sends the acquire command and waits until its result is final. While the request is queued, it resends
@@ -267,21 +269,23 @@ func (s *Service) withdrawInBackground(a *acquisition, withdrawal lease.Command,
 	if a.lastCommandID == (commandID{}) {
 		return false // nothing was applied
 	}
-	s.startWithdrawal(commandSubmission{command: withdrawal, commandToCancel: a.lastCommandID}, ttl)
+	s.startWithdrawal(a.caller, commandSubmission{command: withdrawal, commandToCancel: a.lastCommandID}, ttl)
 	return true
 }
 
-// UndoAcquire undoes a successful acquire whose result cannot be delivered to the caller. c is the command that was
-// passed to Start or AcquireUntil. Withdraw does not block.
-func (s *Service) UndoAcquire(c lease.Command) {
+// UndoAcquire undoes a successful acquire whose result cannot be delivered to the caller. The arguments are those that
+// were passed to Start or AcquireUntil. It does not block, and works even if ctx is done.
+func (s *Service) UndoAcquire(ctx context.Context, c lease.Command) {
 	s.addNodeIDToAttempt(&c)
-	s.startWithdrawal(commandSubmission{command: s.newAcquisition(&c, 0).withdrawalCommand(lease.OpDisconnect)}, c.TTL)
+	a := s.newAcquisition(ctx, &c, 0)
+	s.startWithdrawal(a.caller, commandSubmission{command: a.withdrawalCommand(lease.OpDisconnect)}, c.TTL)
 }
 
 // startWithdrawal submits, in the background, a command that cancels an acquire request. It keeps retrying for
 // withdrawTimeout plus ttl, and logs a warning if it does not succeed.
-func (s *Service) startWithdrawal(sub commandSubmission, ttl time.Duration) {
-	s.submitAsync(s.ctx, sub, withdrawTimeout+ttl, func(TimedResult, commandID) {}, func(ctx context.Context, first *firstAttempt) {
+func (s *Service) startWithdrawal(caller budget.Caller, sub commandSubmission, ttl time.Duration) {
+	ctx := budget.WithCaller(s.ctx, caller)
+	s.submitAsync(ctx, sub, withdrawTimeout+ttl, func(TimedResult, commandID) {}, func(ctx context.Context, first *firstAttempt) {
 		sub.firstAttempt = first
 		if _, _, err := s.submit(ctx, sub); err != nil {
 			s.cfg.Log.Warn("failed to cancel an abandoned acquire request; its lease will expire", "name", sub.command.Name,

@@ -46,7 +46,7 @@ func (s *Service) StartHold(ctx context.Context, c lease.Command, wait time.Dura
 			done(nil, out, nil)
 			return
 		}
-		a := s.newAcquisition(&c, wait)
+		a := s.newAcquisition(ctx, &c, wait)
 		a.lastCommandID = id
 		done(s.newHold(a, &out, changed), out, nil)
 	}, func(ctx context.Context, first *firstAttempt) {

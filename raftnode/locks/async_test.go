@@ -99,12 +99,12 @@ func TestWithdraw_GrantNotDelivered_ReleasesLock(t *testing.T) {
 		if _, err := startAndWait(t.Context(), s, repeated); err != nil {
 			t.Fatal(err)
 		}
-		s.UndoAcquire(c)
+		s.UndoAcquire(t.Context(), c)
 		synctest.Wait()
 		if standing, _ := g.state.ClaimStateOf(lease.KindLock, "l", c.Lease); standing != lease.ClaimHolding {
 			t.Errorf("got claim state %v, although another request of the client holds the lock", standing)
 		}
-		s.UndoAcquire(repeated)
+		s.UndoAcquire(t.Context(), repeated)
 		synctest.Wait()
 		if standing, _ := g.state.ClaimStateOf(lease.KindLock, "l", c.Lease); standing != lease.ClaimAbsent {
 			t.Errorf("got claim state %v after the last withdrawal, want ClaimAbsent", standing)

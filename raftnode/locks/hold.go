@@ -5,6 +5,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/sidelock/sidelock/internal/budget"
 	"github.com/sidelock/sidelock/lease"
 	"github.com/sidelock/sidelock/raftnode/internal/replica"
 )
@@ -116,7 +117,7 @@ func (s *Service) openHold(ctx context.Context, c lease.Command, wait time.Durat
 		return nil, TimedResult{}, err
 	}
 	c.IsHold, c.Wait = true, wait != 0
-	a := s.newAcquisition(&c, wait)
+	a := s.newAcquisition(ctx, &c, wait)
 	out, id, err := s.submit(ctx, commandSubmission{command: c, firstAttempt: first})
 	a.lastCommandID = id
 	if err == nil && out.Code != lease.OK && out.State == lease.ClaimWaiting {
@@ -151,7 +152,7 @@ func (s *Service) newHold(a *acquisition, out *TimedResult, onChange func()) *ho
 		h.askCallerToClose()
 	}
 	if out.State == lease.ClaimWaiting {
-		h.ctx, h.cancel = context.WithCancel(s.ctx)
+		h.ctx, h.cancel = context.WithCancel(budget.WithCaller(s.ctx, a.caller))
 		waitCtx, cancelWait := context.WithCancel(h.ctx)
 		a.waitAborted, h.cancelWait = waitCtx.Done(), cancelWait
 		h.queueWaitDone = make(chan struct{})

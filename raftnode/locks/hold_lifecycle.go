@@ -5,6 +5,7 @@ import (
 	"errors"
 	"time"
 
+	"github.com/sidelock/sidelock/internal/budget"
 	"github.com/sidelock/sidelock/lease"
 	"github.com/sidelock/sidelock/raftnode/internal/replica"
 )
@@ -202,7 +203,7 @@ func (h *hold) Close(opts CloseOptions) {
 		s.withdrawInBackground(a, c, h.state.TTL)
 		return
 	}
-	ctx, cancel := context.WithTimeout(s.ctx, holdDetachTimeout)
+	ctx, cancel := context.WithTimeout(budget.WithCaller(s.ctx, a.caller), holdDetachTimeout)
 	defer cancel()
 	if _, _, err := s.submit(ctx, commandSubmission{command: a.withdrawalCommand(lease.OpDetach)}); err != nil {
 		s.cfg.Log.Debug("failed to tell the cluster that a hold was closed", "name", a.claimKey.Name, "err", err)

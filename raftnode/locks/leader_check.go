@@ -5,6 +5,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/sidelock/sidelock/internal/budget"
 	"github.com/sidelock/sidelock/lease"
 	"github.com/sidelock/sidelock/raftnode/internal/replica"
 )
@@ -39,7 +40,7 @@ func (s *Service) invalidateElectionCacheFor(c *lease.Command, now time.Duration
 
 // watchElectionLeadership asks the Raft leader to report changes to a candidate's leadership, and invalidates the
 // cached entry when the leadership ends. Only proxies need this; a node with a replica finds out by applying the log.
-func (s *Service) watchElectionLeadership(c candidate, token lease.Token) {
+func (s *Service) watchElectionLeadership(caller budget.Caller, c candidate, token lease.Token) {
 	cache := s.cfg.ElectionCache
 	if s.cfg.State.HasReplica() || !cache.setWatched(c, token, true) {
 		return
@@ -49,8 +50,8 @@ func (s *Service) watchElectionLeadership(c candidate, token lease.Token) {
 	changed := func() {
 		<-watching
 		stop()
-		if cache.setWatched(c, token, false) && s.verifyElectionLeadership(c, token) {
-			s.watchElectionLeadership(c, token)
+		if cache.setWatched(c, token, false) && s.verifyElectionLeadership(caller, c, token) {
+			s.watchElectionLeadership(caller, c, token)
 		}
 	}
 	w := replica.Watch{
@@ -64,8 +65,8 @@ func (s *Service) watchElectionLeadership(c candidate, token lease.Token) {
 // verifyElectionLeadership asks the Raft leader whether a candidate still leads its election, and reports the result.
 // If the candidate does not, the cached entry is invalidated. If no Raft leader responds, the entry stays valid until
 // its safe deadline.
-func (s *Service) verifyElectionLeadership(c candidate, token lease.Token) bool {
-	ctx, cancel := context.WithTimeout(s.ctx, renewTimeout)
+func (s *Service) verifyElectionLeadership(caller budget.Caller, c candidate, token lease.Token) bool {
+	ctx, cancel := context.WithTimeout(budget.WithCaller(s.ctx, caller), renewTimeout)
 	defer cancel()
 	q := lease.Query{Type: lease.QueryResource, Kind: lease.KindElection, Name: c.election, Token: token}
 	a, _, err := s.Query(ctx, q, Linearizable)

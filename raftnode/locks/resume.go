@@ -31,7 +31,7 @@ func (s *Service) ResumeHolds(ctx context.Context, acquires []lease.Command, cha
 				done(i, nil, out, err)
 				continue
 			}
-			a := s.newAcquisition(&acquires[i], 0)
+			a := s.newAcquisition(ctx, &acquires[i], 0)
 			a.lastCommandID = id
 			done(i, s.newHold(a, &out, func() { changed(i) }), out, nil)
 		}

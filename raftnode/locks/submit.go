@@ -33,7 +33,7 @@ func (s *Service) executeCommand(ctx context.Context, c lease.Command, first *fi
 	}
 	out, id, err := s.submit(ctx, commandSubmission{command: c, firstAttempt: first})
 	if c.Op == lease.OpAcquire && callerDisconnected(ctx) { // the caller would never learn that it is a candidate
-		a := s.newAcquisition(&c, 0)
+		a := s.newAcquisition(ctx, &c, 0)
 		a.lastCommandID = id
 		if s.withdrawInBackground(a, a.withdrawalCommand(lease.OpDisconnect), c.TTL) {
 			return TimedResult{}, errDisconnected(ctx)
@@ -104,7 +104,9 @@ func (s *Service) submit(ctx context.Context, sub commandSubmission) (TimedResul
 			r.maybeApplied, r.lastErr = true, errLateResponse
 			continue
 		}
-		s.cfg.ElectionCache.updateFromResult(c, &out, s.cfg.BootTime, s.watchElectionLeadership)
+		s.cfg.ElectionCache.updateFromResult(c, &out, s.cfg.BootTime, func(leader candidate, token lease.Token) {
+			s.watchElectionLeadership(budget.CallerFrom(ctx), leader, token)
+		})
 		return out, id, nil
 	}
 }

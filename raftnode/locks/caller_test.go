@@ -1,0 +1,72 @@
+package locks
+
+import (
+	"context"
+	"fmt"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/sidelock/sidelock/internal/budget"
+	"github.com/sidelock/sidelock/lease"
+	"github.com/sidelock/sidelock/raftnode/internal/replica"
+)
+
+// callerRecorder records who was charged for the last command of each lease.Op and the last query of each type.
+type callerRecorder struct {
+	*fakeCluster
+	callers sync.Map
+}
+
+func (r *callerRecorder) Propose(cluster string, p *replica.Proposal, opts replica.QueueOptions) error {
+	var c lease.Command
+	if err := lease.DecodeMessage(p.Command, &c); err != nil {
+		return err
+	}
+	r.callers.Store(c.Op, p.Caller)
+	return r.fakeCluster.Propose(cluster, p, opts)
+}
+
+func (r *callerRecorder) ReadLinearizable(ctx context.Context, q lease.Query) (lease.QueryResult, error) {
+	r.callers.Store(q.Type, budget.CallerFrom(ctx))
+	return r.fakeCluster.ReadLinearizable(ctx, q)
+}
+
+func TestService_BackgroundWork_IsChargedToCaller(t *testing.T) {
+	withService(t, func(t *testing.T, g *fakeCluster, s *Service) {
+		recorder := &callerRecorder{fakeCluster: g}
+		s.cfg.State = recorder
+		wantCharged := func(work string, kind any) {
+			synctest.Wait()
+			if got, _ := recorder.callers.LoadAndDelete(kind); got != budget.Caller("team") {
+				t.Errorf("%s was charged to %q", work, got)
+			}
+		}
+		ctx := budget.WithCaller(t.Context(), "team")
+		c := lease.Command{Op: lease.OpAcquire, Kind: lease.KindElection, Name: "e", Owner: "o", TTL: time.Hour,
+			HolderLimit: 1, AcquireAttemptID: 1}
+		var holds [3]Hold
+		for i := range holds {
+			c.Lease = lease.ID(fmt.Sprintf("candidate-%016d", i))
+			h, out, err := s.Hold(ctx, c, time.Second)
+			if h == nil {
+				t.Fatal(out.Code, err)
+			}
+			holds[i] = h
+		}
+		holds[2].Close(CloseOptions{})
+		wantCharged("detaching a hold", lease.OpDetach)
+		time.Sleep(time.Second)
+		wantCharged("ending a wait", lease.OpEndWait)
+		s.UndoAcquire(ctx, c)
+		wantCharged("undoing an acquire", lease.OpDisconnect)
+		c.Name = "other"
+		c.Lease += "-other"
+		if out, err := s.Do(ctx, c); out.State != lease.ClaimHolding {
+			t.Fatal(out.Code, err)
+		}
+		g.watchers.Notify([]lease.Event{{Type: lease.EventClaimValueChanged, Kind: c.Kind, Name: c.Name, Lease: c.Lease}})
+		wantCharged("verifying a leadership", lease.QueryResource)
+	})
+}
