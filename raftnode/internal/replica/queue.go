@@ -15,6 +15,8 @@ const (
 	maxBatchBytes        = 256 << 10 // maximum total size of the commands in one log entry
 	maxQueuedCommands    = 8192      // queue length at which commands without priority are rejected
 	priorityQueueReserve = 8192      // additional queue capacity for priority commands
+	// queueSlotBytes bounds the memory of the queue. A command counts once more for each multiple of this size.
+	queueSlotBytes = 2 << 10
 )
 
 // Proposal is a command that waits to be written to the log.
@@ -131,9 +133,10 @@ func (q *Queue) Push(p *Proposal, r QueueOptions) error {
 
 // reserve charges a proposal to its caller, and returns false if the caller has used up its share of the queue.
 func (q *Queue) reserve(p *Proposal) bool {
-	p.slot = q.slots.TryReserve(p.Caller, 1)
+	slots := 1 + len(p.Command)/queueSlotBytes
+	p.slot = q.slots.TryReserve(p.Caller, slots)
 	if p.slot == nil && p.opts.MayUseReservedCapacity {
-		p.slot = q.prioritySlots.TryReserve(p.Caller, 1)
+		p.slot = q.prioritySlots.TryReserve(p.Caller, slots)
 	}
 	if p.slot == nil || !p.opts.IsLargeWrite {
 		return p.slot != nil
@@ -167,7 +170,10 @@ func (q *Queue) notifyIfAtTargetLenLocked() {
 func (q *Queue) len() int { return len(q.proposals) + len(q.largeWrites.proposals) }
 
 // TakeBatch removes and returns the next batch, limited to what fits in one log entry. The proposals in it can no
-// longer be canceled. They are in FIFO order, except for large writes; see largeWriteQueue.
+// longer be canceled. Those of one caller are in FIFO order, except for large writes; see largeWriteQueue.
+//
+// If not all proposals fit, the caller that was first goes to the back of the queue. Its backlog therefore delays other
+// callers by one entry, however long it is.
 func (q *Queue) TakeBatch() []*Proposal {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -189,11 +195,27 @@ func (q *Queue) TakeBatch() []*Proposal {
 	}
 	if q.proposals = q.proposals[n:]; len(q.proposals) == 0 {
 		q.proposals = nil
+	} else if len(batch) > 0 {
+		moveToBack(q.proposals, batch[0].Caller)
 	}
 	if q.len() > 0 {
 		q.ready.Notify()
 	}
 	return append(batch, bulk...)
+}
+
+// moveToBack moves the proposals of a caller behind all others, and otherwise preserves the order.
+func moveToBack(proposals []*Proposal, c budget.Caller) {
+	var moved []*Proposal
+	others := proposals[:0]
+	for _, p := range proposals {
+		if p.Caller == c {
+			moved = append(moved, p)
+		} else {
+			others = append(others, p)
+		}
+	}
+	copy(proposals[len(others):], moved)
 }
 
 // ShouldDelayLargeWrite reports whether it is worth delaying a large write briefly. That is the case if no ordinary

@@ -181,3 +181,34 @@ func TestQueue_LargeWrites_CallersTakeTurnsWithoutReorderingALock(t *testing.T) 
 		t.Errorf("got %s, want %s", got, want)
 	}
 }
+
+func TestQueue_LargeCommands_AreBoundedByBytes(t *testing.T) {
+	q := NewQueue()
+	command := make([]byte, 10<<10)
+	queuedBytes := 0
+	for q.Push(&Proposal{Command: command}, QueueOptions{MayUseReservedCapacity: true}) == nil {
+		queuedBytes += len(command)
+	}
+	if queuedBytes > 32<<20 {
+		t.Errorf("the queue holds %d MiB", queuedBytes>>20)
+	}
+}
+
+func TestQueue_Backlog_CallersTakeTurns(t *testing.T) {
+	q := NewQueue()
+	for _, name := range strings.Fields("a1 b1 a2 b2 a3 b3 a4 b4 a5 b5 c1 c2") { // caller and sequence number
+		p := newTestProposal(maxBatchBytes / 2)
+		p.Caller = budget.Caller(name[:1])
+		copy(p.Command, name)
+		q.Push(p, QueueOptions{})
+	}
+	var order []string
+	for batch := q.TakeBatch(); len(batch) > 0; batch = q.TakeBatch() {
+		for _, p := range batch {
+			order = append(order, string(p.Command[:2]))
+		}
+	}
+	if got, want := strings.Join(order, " "), "a1 b1 b2 b3 c1 c2 a2 a3 b4 b5 a4 a5"; got != want {
+		t.Errorf("got %s, want %s", got, want)
+	}
+}
