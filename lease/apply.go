@@ -83,7 +83,7 @@ func (s *State) applyDeduplicated(c *Command) Result {
 		return result
 	}
 	sess.lastUsed = s.clock
-	sess.evictResultsBelow(c.MinPendingSeq)
+	s.evictResultsBelow(sess, c.MinPendingSeq)
 	if c.AbandonedSeq != 0 {
 		s.blockAbandonedCommand(sess, c.AbandonedSeq)
 	}

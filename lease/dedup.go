@@ -15,6 +15,9 @@ const (
 	// MaxSessionResultBytes limits the total size of a session's cached results. The limit exceeds the total size of
 	// the results that one node's clients can be waiting for at once.
 	MaxSessionResultBytes = 16 << 20
+	// While the results of all sessions take maxCachedResultBytes, only those of up to maxAlwaysCachedBytes are cached.
+	maxCachedResultBytes = 32 << 20
+	maxAlwaysCachedBytes = 512
 )
 
 // dedupSession holds the deduplication state for the commands of one node.
@@ -42,7 +45,8 @@ func copySessions(sessions *btree.Map[SessionID, *dedupSession]) *btree.Map[Sess
 // that duplicate commands have no effect. It implements the sessions of the Raft dissertation, section 6.3.
 type deduplicator struct {
 	stateReader
-	scratch codec
+	scratch           codec
+	cachedResultBytes int // sum of resultBytes over all sessions
 }
 
 // blockAbandonedCommand prevents an abandoned command from being executed if it reaches the log later. It caches a
@@ -54,21 +58,37 @@ func (s *deduplicator) blockAbandonedCommand(sess *dedupSession, seq uint64) {
 	}
 }
 
+// cacheResult caches the result of a command. If there is no space for a large result, it caches StaleCommand instead. A
+// duplicate then still has no effect, but its outcome is unknown. Evicting older results would affect other callers.
 func (s *deduplicator) cacheResult(sess *dedupSession, seq uint64, result *Result) {
 	s.scratch.out = s.scratch.out[:0]
 	s.scratch.result(result)
-	sess.results.Set(seq, string(s.scratch.out))
-	sess.resultBytes += len(s.scratch.out)
+	if size := len(s.scratch.out); size > maxAlwaysCachedBytes && s.cachedResultBytes+size > maxCachedResultBytes {
+		s.scratch.out = s.scratch.out[:0]
+		s.scratch.result(&Result{Code: StaleCommand, Index: result.Index})
+	}
+	replaced, _ := sess.results.Set(seq, string(s.scratch.out))
+	s.addResultBytes(sess, len(s.scratch.out)-len(replaced))
 	for sess.results.Len() > MaxSessionResults || sess.resultBytes > MaxSessionResultBytes {
 		first, encoded, _ := sess.results.PopMin()
-		sess.resultBytes -= len(encoded)
+		s.addResultBytes(sess, -len(encoded))
 		// Never lower minPendingSeq. The evicted result may be from a delayed command with a lower sequence number.
 		sess.minPendingSeq = max(sess.minPendingSeq, first+1)
 	}
 }
 
+func (s *deduplicator) addResultBytes(sess *dedupSession, size int) {
+	sess.resultBytes += size
+	s.cachedResultBytes += size
+}
+
+func (s *deduplicator) deleteSession(id SessionID) {
+	sess, _ := s.sessions.Delete(id)
+	s.cachedResultBytes -= sess.resultBytes
+}
+
 // evictResultsBelow deletes the cached results of all commands with a sequence number below seq.
-func (sess *dedupSession) evictResultsBelow(seq uint64) {
+func (s *deduplicator) evictResultsBelow(sess *dedupSession, seq uint64) {
 	if seq <= sess.minPendingSeq {
 		return
 	}
@@ -79,7 +99,7 @@ func (sess *dedupSession) evictResultsBelow(seq uint64) {
 			return
 		}
 		sess.results.Delete(first)
-		sess.resultBytes -= len(encoded)
+		s.addResultBytes(sess, -len(encoded))
 	}
 }
 
@@ -116,7 +136,7 @@ func (s *deduplicator) evictOldestSession() {
 			oldest, lastUsed = id, sess.lastUsed
 		}
 	}
-	s.sessions.Delete(oldest)
+	s.deleteSession(oldest)
 }
 
 // expireIdleSessions deletes the sessions that have been idle for longer than SessionIdleTimeout. It scans the sessions
@@ -135,6 +155,6 @@ func (s *deduplicator) expireIdleSessions() {
 		}
 	}
 	for _, id := range idle {
-		s.sessions.Delete(id)
+		s.deleteSession(id)
 	}
 }

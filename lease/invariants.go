@@ -93,10 +93,13 @@ func (c *invariantChecker) verifyTables() {
 		c.require(v.ephemeralToken == 0 || s.currentHolderByToken(name, v.ephemeralToken).id != 0,
 			"ephemeral lock value still exists although its grant is no longer held")
 	}
+	resultBytes := 0
 	for id, sess := range s.sessions.Scan {
+		resultBytes += sess.resultBytes
 		c.require(id <= s.lastSessionID && sess.lastUsed <= s.clock,
 			"session %d has an unassigned ID or was last used in the future", id)
 	}
+	c.require(s.cachedResultBytes == resultBytes, "total size of cached results is inconsistent")
 }
 
 func (c *invariantChecker) verifyClaim(cl *claim) {

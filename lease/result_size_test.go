@@ -49,6 +49,35 @@ func TestSession_LargeResults_AreBounded(t *testing.T) {
 	}
 }
 
+func TestSession_LargeResultsOfManyNodes_AreBoundedTogether(t *testing.T) {
+	r := newFixture(t)
+	r.want(r.do(Command{Op: OpCreateLease, Lease: id("a"), Owner: "a", TTL: time.Hour}), OK)
+	for i := range MaxClaimsPerLease {
+		c := acquire(fmt.Sprintf("%0*d", MaxNameLen, i), "a", ttl(time.Hour))
+		r.wantHeld(r.applyUnchecked(r.assignID(c))[0])
+	}
+	renew := Command{Op: OpRenewLease, Lease: id("a")}
+	cachedBytes := 0
+	for _, session := range []SessionID{r.openSession("n2"), r.openSession("n3"), r.openSession("n4")} {
+		for seq := range uint64(192) {
+			renew.CommandID = CommandID{Session: session, Seq: seq + 1}
+			r.want(r.applyUnchecked(renew)[0], OK)
+		}
+		sess, _ := r.s.sessions.Get(session)
+		cachedBytes += sess.resultBytes
+	}
+	if cachedBytes > 33<<20 {
+		t.Fatalf("cached results take %d MiB", cachedBytes>>20)
+	}
+	r.want(r.applyUnchecked(renew)[0], StaleCommand)
+
+	for i := range 2000 { // more than fit in the remaining space
+		small := r.assignID(acquire(fmt.Sprint("l", i), fmt.Sprint("o", i)))
+		small.MinPendingSeq = 0
+		r.wantHeld(r.applyUnchecked(small, small)[1])
+	}
+}
+
 func TestQuery_MaxBytes_ReturnsWholeResultOrOnlyItsIndex(t *testing.T) {
 	r := newFixture(t)
 	for i := range 10 {
