@@ -57,6 +57,9 @@ func restoreBackup(req *request) *problem {
 }
 
 func (v *paramValues) parseBackupRecord(s string) string {
+	if p := checkJSONLimits([]byte(s)); p != nil {
+		return p.detail
+	}
 	v.backupRecord = new(api.BackupRecord)
 	if err := json.Unmarshal([]byte(s), v.backupRecord, json.RejectUnknownMembers(true)); err != nil {
 		return fmt.Sprintf("must be one of the records of a backup, in JSON: %.200v", err)

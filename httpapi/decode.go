@@ -302,6 +302,9 @@ func (d *paramDecoder) decodeJSON(body []byte) *problem {
 	if object.Kind() != '{' {
 		return invalidRequest("", "the JSON body must be an object")
 	}
+	if p := checkJSONLimits(body); p != nil {
+		return p
+	}
 	if !object.IsValid() {
 		err := json.Unmarshal(body, new(any))
 		return invalidRequest("", "the body is not valid JSON: %.200v", err)
