@@ -123,8 +123,8 @@ func (c *RequestContext) releaseKey(r *kvRequest) (*Response, error) {
 	if err != nil {
 		return nil, err
 	}
-	token := session.fencingTokenFor(r.lockName)
-	if token == 0 {
+	token := session.keyToken
+	if !session.active || token == 0 {
 		return &Response{Index: session.ModifyIndex, Body: false}, nil
 	}
 	var out locks.TimedResult

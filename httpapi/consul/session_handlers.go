@@ -117,7 +117,7 @@ func DestroySession(c *RequestContext) (*Response, error) {
 type sessionState struct {
 	Session
 	lease     lease.ID
-	heldLocks []lease.Claim // locks that it holds
+	keyToken  lease.Token   // with which it holds the KV key in the request path; 0 if it does not
 	expiresAt time.Duration // boot time at which it expires for its client
 	active    bool          // it exists and has not expired for its client
 	creator   sessionCreator
@@ -135,16 +135,6 @@ func (s *sessionState) expireIfDue(now time.Duration) {
 	if s.active = s.expiresAt > now; !s.active {
 		s.ModifyIndex = invalidatedSessionIndex
 	}
-}
-
-// fencingTokenFor returns the fencing token with which the session holds the named lock, or 0 if it does not hold it.
-func (s *sessionState) fencingTokenFor(name string) lease.Token {
-	for _, p := range s.heldLocks {
-		if s.active && p.Name == name {
-			return p.Token
-		}
-	}
-	return 0
 }
 
 // authorizeSession looks up a session that the request is about to modify or use for locking. It returns an error if
@@ -169,7 +159,12 @@ func (c *RequestContext) findSession(ctx context.Context, session string) (found
 	query := lease.Query{Type: lease.QueryLease, Lease: id}
 	result, info, err := c.Query(ctx, query, locks.Linearizable)
 	if in := result.Lease; in != nil && in.Code == lease.OK {
-		found = sessionState{lease: id, heldLocks: in.Claims}
+		found = sessionState{lease: id}
+		for _, claim := range in.Claims { // not retained, because no budget covers them while the request blocks
+			if claim.Name == c.KVKey {
+				found.keyToken = claim.Token
+			}
+		}
 		found.Session, found.creator = sessionFromMetadata(in.Metadata)
 		found.CreateIndex, found.ModifyIndex = activeSessionIndex, activeSessionIndex
 		found.expiresAt = info.SentAt + remainingClientTTL(in.RemainingTTL, found.EffectiveLockDelay())
