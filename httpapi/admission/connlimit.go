@@ -19,7 +19,7 @@ const minIdleBeforeEviction = 200 * time.Millisecond
 // out of file descriptors.
 //
 // At the limit, accepting a new connection closes an idle one. Connections whose caller is unknown are closed
-// first, and then the least recently used of the caller that has the most connections.
+// first, unless one caller has more than its share, and then the least recently used of the caller that has the most.
 type ConnLimiter struct {
 	// Alarms, if set before the first connection, receives an alarm while the limit is being reached.
 	Alarms *alarm.Set
@@ -174,7 +174,8 @@ func (l *ConnLimiter) chooseConnToEvictLocked(c net.Conn) (victim net.Conn, grac
 		if caller, known := l.callers[conn]; known {
 			rank = l.countByCaller[caller]
 		} else if now.Sub(since) >= minIdleBeforeEviction {
-			rank = l.openCount // above every caller
+			// Above every caller within its share. A caller beyond it may be the reason why the request is still unread.
+			rank = max(rank, l.limit*3/4+1)
 		}
 		if rank > highest || rank == highest && since.Before(l.idleSince[victim]) {
 			victim = conn

@@ -51,3 +51,24 @@ func TestConnLimiter_CallerKeepsAllConnectionsBusy_LosesKeepAlive(t *testing.T) 
 		t.Error("another caller lost keep-alive")
 	}
 }
+
+func TestConnLimiter_CallerAboveShare_IsEvictedBeforeUnreadConnection(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const limit = 64
+		l := NewConnLimiter(limit, slog.New(slog.DiscardHandler))
+		connect := func() net.Conn {
+			c, _ := net.Pipe()
+			l.ConnState(c, http.StateNew)
+			return c
+		}
+		unread := connect()
+		for range limit - 1 {
+			l.SetCaller(connect(), "greedy")
+		}
+		time.Sleep(minIdleBeforeEviction)
+		connect()
+		if !l.isIdle(unread) {
+			t.Error("the connection whose request is unread was evicted")
+		}
+	})
+}
