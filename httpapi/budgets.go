@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"net/netip"
+	"runtime"
 	"strings"
 
 	"github.com/sidelock/sidelock/api"
@@ -25,6 +26,7 @@ type budgets struct {
 	leaseRequests *budget.Budget // requests whose result lists the claims of a lease
 	scrapes       *budget.Budget
 	stateEncoder  *budget.Budget // one slot, because hundreds of streams encoding at once would delay all requests
+	runQueue      *budget.Budget // goroutines that have yielded the processor; see yield
 
 	pipelineRunning  *budget.Budget // non-blocking pipelined requests
 	pipelineRenewals *budget.Budget // renewals and releases that exceed their share of pipelineRunning
@@ -57,6 +59,7 @@ func newBudgets(connections int) *budgets {
 	b.leaseRequests = add(budget.NewSlots("lease_requests", maxLeaseRequests))
 	b.scrapes = add(budget.New("scrapes", maxScrapes))
 	b.stateEncoder = add(budget.New("state_encoder", 1))
+	b.runQueue = add(budget.New("run_queue", maxYielding))
 	b.pipelineRunning = add(budget.NewSlots("pipeline_requests", MaxPipelineRunningRequests))
 	b.pipelineRenewals = add(budget.NewSlots("pipeline_renewals", MaxPipelineRunningRequests/4))
 	b.pipelineWaiting = add(budget.NewSlots("pipeline_waiters", MaxPipelineWaitingRequests))
@@ -68,6 +71,14 @@ func newBudgets(connections int) *budgets {
 	b.reads = add(budget.New("reads", ReadBudgetBytes))
 	b.responses = add(budget.New("responses", ResponseBudgetBytes))
 	return b
+}
+
+// yield lets other goroutines run, and shares CPU time by caller. The Go scheduler shares it by goroutine, so hundreds
+// of busy connections would delay every step of a renewal. Here they wait for a slot instead of in the run queue. No slot
+// is held while blocking, so the wait needs no timeout.
+func (b *budgets) yield(c budget.Caller) {
+	defer b.runQueue.Await(context.Background(), c, 1).Release()
+	runtime.Gosched()
 }
 
 // raftLeaderBudget stands for all budgets of the Raft leader in the metric of rejections.

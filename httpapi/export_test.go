@@ -6,6 +6,7 @@ import (
 	"regexp"
 	"slices"
 
+	"github.com/sidelock/sidelock/internal/budget"
 	"github.com/sidelock/sidelock/lease"
 )
 
@@ -25,6 +26,11 @@ func (a *API) ExhaustBudgets(names ...string) {
 			b.ForceReserve("other", b.Limit())
 		}
 	}
+}
+
+// FillRunQueue takes the caller's share of the slots for yielding the processor.
+func (a *API) FillRunQueue(c budget.Caller) *budget.Reservation {
+	return a.budgets.runQueue.ForceReserve(c, maxYielding*3/4)
 }
 
 // SocketOf returns the socket of a connection that a listener from [Listen] has accepted.

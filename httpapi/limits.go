@@ -21,6 +21,8 @@ const (
 	maxLeaseRequests = 192
 	// maxScrapes is the maximum number of requests for which metrics are being rendered.
 	maxScrapes = 8
+	// maxYielding is the maximum number of connections that have yielded the processor and are ready to continue.
+	maxYielding = 8
 	// reservedStreams is the part of MaxStreams that is only for clients that resume a hold.
 	reservedStreams = MaxStreams / 8
 	// Clients that resume may exceed MaxStreams and MaxPipelineHolds by what another caller can have taken from them.

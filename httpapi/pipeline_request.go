@@ -8,7 +8,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"runtime"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -23,9 +22,9 @@ import (
 const (
 	// maxPipelineLineBytes is the maximum size of one pipelined request.
 	maxPipelineLineBytes = 16 << 10
-	// pipelineLinesPerYield is the number of requests that a pipeline starts before it yields the CPU to other
-	// goroutines.
+	// A pipeline yields the CPU to other goroutines whenever it has read this many lines or bytes.
 	pipelineLinesPerYield = 16
+	pipelineBytesPerYield = 4 << 10
 )
 
 // pipelineRequest is one request within a pipeline, decoded from one line of the body.
@@ -110,13 +109,15 @@ func (p *pipeline) readRequests(body io.Reader) error {
 	in := bufio.NewReaderSize(body, maxPipelineLineBytes)
 	defer p.submitResumeBatch()
 	stopped := false
-	for count := 1; ; count++ {
-		if count%pipelineLinesPerYield == 0 {
-			runtime.Gosched() // otherwise many busy pipelines would delay all other requests
-		}
+	for count, size := 1, 0; ; count++ {
 		line, err := in.ReadSlice('\n')
+		if size += len(line); count%pipelineLinesPerYield == 0 || size >= pipelineBytesPerYield {
+			p.req.api.budgets.yield(p.req.caller)
+			size = 0
+		}
 		tooLong := errors.Is(err, bufio.ErrBufferFull)
 		for errors.Is(err, bufio.ErrBufferFull) {
+			p.req.api.budgets.yield(p.req.caller)
 			_, err = in.ReadSlice('\n')
 		}
 		if err != nil && err != io.EOF {

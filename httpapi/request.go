@@ -9,6 +9,7 @@ import (
 
 	"github.com/gin-gonic/gin"
 	"github.com/sidelock/sidelock/api"
+	"github.com/sidelock/sidelock/httpapi/admission"
 	"github.com/sidelock/sidelock/httpapi/keys"
 	"github.com/sidelock/sidelock/internal/budget"
 	"github.com/sidelock/sidelock/lease"
@@ -22,6 +23,8 @@ const (
 	maxWaitWhenOverloaded = 1 * time.Second
 	// maxParams is the maximum number of parameters in a query string or form. It exceeds what any route accepts.
 	maxParams = 128
+	// maxConnsWithoutYielding is the number of connections above which each request yields the processor.
+	maxConnsWithoutYielding = 128
 )
 
 // request holds the state of one API request while it is being handled.
@@ -99,6 +102,7 @@ func (req *request) serve(policy *listenerPolicy) (code lease.Code) {
 	if p == nil {
 		p = req.checkAccess(policy)
 	}
+	req.yieldIfManyConns(p == nil)
 	if p == nil {
 		p = checkPathUnchanged(req.httpReq)
 	}
@@ -127,6 +131,22 @@ func (req *request) serve(policy *listenerPolicy) (code lease.Code) {
 	req.auditDenial(req.route.operationID, name, p)
 	req.sendErrorResponse(p)
 	return p.code
+}
+
+// yieldIfManyConns makes the request take turns with those of other callers. With few connections, that would only cost
+// throughput.
+func (req *request) yieldIfManyConns(authorized bool) {
+	caller := budget.Anonymous
+	if authorized {
+		caller = req.caller
+	}
+	if caller == budget.Local {
+		return
+	}
+	limiter, counted := req.httpReq.Context().Value(connLimiterContextKey{}).(*admission.ConnLimiter)
+	if !counted || limiter.OpenCount() > maxConnsWithoutYielding {
+		req.api.budgets.yield(caller)
+	}
 }
 
 // checkParamCount must be called before a query string or form is parsed. Thousands of short parameters would take many
