@@ -19,7 +19,6 @@ import (
 	"syscall"
 	"testing"
 	"time"
-
 )
 
 // outputBuffer collects output and lets a test wait for a pattern to appear in it.
