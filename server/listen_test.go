@@ -48,7 +48,7 @@ func TestListenAPI_PortZero_SkipsPortsInUseOnOtherLoopback(t *testing.T) {
 	for range 200 {
 		l, err := net.Listen("tcp", "[::1]:0")
 		if err != nil {
-			t.Skipf("no IPv6: %v", err)
+			break // without IPv6, the API needs only 127.0.0.1
 		}
 		defer l.Close()
 	}
