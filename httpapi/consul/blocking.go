@@ -4,7 +4,9 @@ import (
 	"context"
 	"errors"
 	"net/http"
+	"runtime"
 	"time"
+	"unique"
 
 	"github.com/sidelock/sidelock/lease"
 	"github.com/sidelock/sidelock/raftnode"
@@ -227,6 +229,13 @@ func (c *RequestContext) readKey(ctx context.Context, query lease.Query) (keySta
 // learns whether the session was renewed. Without a quorum, it returns errReadUnconfirmed when the session is due to
 // expire.
 func (c *RequestContext) waitForKeyChange(query lease.Query, s keyState, deadline time.Duration) (keyState, error) {
+	if s.storedValue != nil {
+		// No budget covers the value during the wait, so all requests share one copy. It cannot be dropped, because it
+		// is the response if no quorum is available at the deadline.
+		shared := unique.Make(s.storedValue.Data)
+		defer runtime.KeepAlive(shared)
+		s.storedValue.Data = shared.Value()
+	}
 	now := c.SinceBoot()
 	wait, readDeadline := deadline-now, deadline+keyReadTimeout
 	if s.held {
