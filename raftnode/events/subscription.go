@@ -64,7 +64,7 @@ type Subscription interface {
 	// When the filter excludes many events in a row, Next returns a delivery that has only a new position. Otherwise
 	// the subscriber's last position would be evicted from the feed, and it could not resume from there.
 	Next(ctx context.Context) (Delivery, error)
-	// Release ends the charge for the last delivery, if any. Other subscribers may be waiting for that, so call it before
+	// Release frees the slot of the last delivery, if any. Other subscribers may be waiting for that, so call it before
 	// sending events to a client. A snapshot must not be retained afterward.
 	Release()
 	// Position returns the position after all events that were delivered or excluded by the filter.
