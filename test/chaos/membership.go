@@ -1,6 +1,7 @@
 package chaos
 
 import (
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -155,6 +156,7 @@ func (c *Cluster) ReassignAddresses(n *Node) *Node {
 type Roles struct {
 	Voters, NonVoters, Proxies []string
 	Unhealthy                  []string // unhealthy nodes
+	IDs                        []string // of all nodes
 	FailureTolerance           int
 }
 
@@ -169,6 +171,7 @@ func (n *Node) Roles() (r Roles) {
 	a := n.pollGet("/v1/cluster")
 	r.FailureTolerance = a.Body.FailureTolerance
 	for _, m := range a.Body.Members {
+		r.IDs = append(r.IDs, m.ID)
 		switch m.Role {
 		case "voter":
 			r.Voters = append(r.Voters, m.Name)
@@ -181,7 +184,7 @@ func (n *Node) Roles() (r Roles) {
 			r.Unhealthy = append(r.Unhealthy, m.Name)
 		}
 	}
-	for _, names := range [][]string{r.Voters, r.NonVoters, r.Proxies, r.Unhealthy} {
+	for _, names := range [][]string{r.Voters, r.NonVoters, r.Proxies, r.Unhealthy, r.IDs} {
 		slices.Sort(names)
 	}
 	return r
@@ -193,7 +196,19 @@ func (n *Node) Members() []api.Member {
 	return n.pollGet("/v1/cluster").Body.Members
 }
 
-// MatchesMember reports whether m is this node.
+// ID waits until the node is ready, and returns its ID. Unlike the name and the address, the ID changes when the data
+// directory is wiped.
+func (n *Node) ID() string {
+	n.t.Helper()
+	n.AwaitReady()
+	var cluster api.Cluster
+	if err := json.Unmarshal([]byte(n.Get("/v1/cluster").Want(n.t, 200).RawBody), &cluster); err != nil {
+		n.t.Fatal(err)
+	}
+	return cluster.Node.ID
+}
+
+// MatchesMember reports whether m has this node's address. After a wipe, m may be the node's predecessor.
 func (n *Node) MatchesMember(m api.Member) bool { return m.Address != nil && *m.Address == n.Peer }
 
 // SortedNames returns the names of nodes, sorted.

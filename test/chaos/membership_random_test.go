@@ -195,7 +195,7 @@ func (c *membershipNemesis) removePermanently(n *chaos.Node) {
 
 // removeRunning removes a member that keeps running.
 func (c *membershipNemesis) removeRunning(n *chaos.Node) {
-	if id := memberID(c.t, c.g, n); slices.Contains(awaitNodesWithRole(c.t, c.g, "proxy", 1), n) {
+	if id := n.ID(); slices.Contains(awaitNodesWithRole(c.t, c.g, "proxy", 1), n) {
 		n.AdminRequest("DELETE", "/v1/cluster/members/"+id).Want(c.t, 409)
 	} else {
 		removeMember(c.t, n, id)

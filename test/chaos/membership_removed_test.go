@@ -34,15 +34,18 @@ func TestMembership_RemovedMember_ContinuesAsProxy(t *testing.T) {
 	if *long {
 		who = []bool{false, true}
 	}
-	for i, leads := range who {
-		if i > 0 {
-			sleep(t.Context(), readmissionBackoff) // four nodes are too few for two recent removals
+	var lost *chaos.Node
+	for _, leads := range who {
+		if lost != nil { // let it become a member again
+			stopGracefully(t, lost)
+			lost.Start()
+			awaitRoles(t, full, g.Nodes...)
 		}
 		out := g.Leader()
 		if !leads {
 			out = withoutNode(awaitNodesWithRole(t, g, "voter", 3), out)[0]
 		}
-		id := memberID(t, g, out)
+		id := out.ID()
 		removeMember(t, out, id)
 		awaitRoles(t, full, g.Nodes...)
 		wantProxy(t, g, out, id)
@@ -51,12 +54,11 @@ func TestMembership_RemovedMember_ContinuesAsProxy(t *testing.T) {
 		out.AwaitReady()
 		awaitRoles(t, full, g.Nodes...)
 		wantProxy(t, g, out, id)
-		// A member is lost permanently, and the removed node replaces it.
-		lost := withoutNode(awaitNodesWithRole(t, g, "voter", 3), g.Leader())[0]
+		// A member is lost permanently, and the removed node replaces it. Its restart has made it eligible again.
+		lost = withoutNode(awaitNodesWithRole(t, g, "voter", 3), g.Leader())[0]
 		lost.Kill()
 		lost.WipeDataDir()
-		lost.Start()
-		lost.AwaitReady()
+		lost.Start("--role", "proxy") // otherwise the cluster could choose either node
 		awaitRoles(t, full, g.Nodes...)
 	}
 	tr.finish(g, fmt.Sprintf("%d times a voter put out by an administrator", len(who)))

@@ -37,30 +37,36 @@ func (r *logReplay) addViolation(format string, args ...any) {
 // and replays the committed entries.
 func replayClusterLog(t *testing.T, g *chaos.Cluster) *logReplay {
 	t.Helper()
-	leader := g.Leader()
-	upTo := leader.Get("/v1/cluster").Want(t, 200).Body.AppliedIndex
-	var members []*chaos.Node
-	for _, m := range leader.Members() {
-		for _, n := range runningNodes(g) {
-			if m.Role != "proxy" && n.MatchesMember(m) {
-				members = append(members, n)
-			}
-		}
-	}
-	for _, n := range members {
-		chaos.Eventually(t, testenv.Timeout, n.Name+" to apply what the Raft leader has", func() error {
-			if a := n.Get("/v1/cluster"); a.Status != 200 || a.Body.AppliedIndex < upTo {
-				return fmt.Errorf("want index %d: %s", upTo, a)
-			}
-			return nil
-		})
-	}
+	upTo := g.Leader().Get("/v1/cluster").Want(t, 200).Body.AppliedIndex
+	members := awaitMembersApplied(t, g, upTo)
 	for _, n := range runningNodes(g) {
 		n.Kill()
 	}
 	r := &logReplay{replicas: len(members), granted: map[lease.Token]lease.Event{}, ended: map[lease.Token]lease.Event{}}
 	r.apply(t, r.longestLog(t, members, upTo), upTo)
 	return r
+}
+
+// awaitMembersApplied waits until all running members have applied the log up to index, and returns them. It lists the
+// members anew on each try, because the cluster may turn one into a proxy at any time.
+func awaitMembersApplied(t *testing.T, g *chaos.Cluster, index uint64) (members []*chaos.Node) {
+	t.Helper()
+	chaos.Eventually(t, testenv.Timeout, "the members to apply what the Raft leader has", func() error {
+		members = nil
+		for _, m := range g.Leader().Members() {
+			for _, n := range runningNodes(g) {
+				if m.Role == "proxy" || !n.MatchesMember(m) {
+					continue
+				}
+				if a := n.Get("/v1/cluster"); a.Status != 200 || a.Body.AppliedIndex < index {
+					return fmt.Errorf("want index %d: %s", index, a)
+				}
+				members = append(members, n)
+			}
+		}
+		return nil
+	})
+	return members
 }
 
 // diskLog holds the snapshot and log entries read from one member's disk.

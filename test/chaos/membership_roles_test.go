@@ -26,19 +26,24 @@ func (w roleCounts) check(r chaos.Roles) error {
 	return nil
 }
 
-// awaitRoles waits until each of the nodes reports that the cluster consists of exactly these nodes, with the
-// expected roles.
+// awaitRoles waits until each of the nodes is ready and reports that the cluster consists of exactly these nodes, with
+// the expected roles. It compares IDs, because a wiped node can be ready while its predecessor of the same name is
+// still listed as healthy.
 func awaitRoles(t *testing.T, w roleCounts, nodes ...*chaos.Node) {
 	t.Helper()
-	names := chaos.SortedNames(nodes...)
+	var ids []string
+	for _, n := range nodes {
+		ids = append(ids, n.ID())
+	}
+	slices.Sort(ids)
 	for _, n := range nodes {
 		chaos.Eventually(t, testenv.Timeout, n.Name+" to see the expected membership", func() error {
 			r := n.Roles()
 			if err := w.check(r); err != nil {
 				return err
 			}
-			if all := slices.Sorted(slices.Values(slices.Concat(r.Voters, r.NonVoters, r.Proxies))); !slices.Equal(all, names) {
-				return fmt.Errorf("%s; want %v", r, names)
+			if !slices.Equal(r.IDs, ids) {
+				return fmt.Errorf("%s; the IDs are %v, want %v", r, r.IDs, ids)
 			}
 			return nil
 		})

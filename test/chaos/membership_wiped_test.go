@@ -44,7 +44,7 @@ func TestMembership_VoterWiped_PromotesNonVoter(t *testing.T) {
 	}
 	var slowest time.Duration
 	for i, lost := range voters {
-		old := memberID(t, g, lost)
+		old := lost.ID()
 		lost.Kill()
 		at := time.Now()
 		lost.WipeDataDir()
@@ -66,26 +66,11 @@ func TestMembership_VoterWiped_PromotesNonVoter(t *testing.T) {
 			lost.Start()
 		}
 		lost.AwaitReady()
-		awaitRoles(t, full, g.Nodes...) // each name appears once, so the old ID is gone
-		if now := memberID(t, g, lost); now == old {
+		awaitRoles(t, full, g.Nodes...) // the old ID is gone
+		if now := lost.ID(); now == old {
 			t.Errorf("%s is still %s after its disk was lost", lost.Name, old)
 		}
 	}
 	tr.finish(g, fmt.Sprintf("%d voters killed and wiped, replaced within %s", len(voters),
 		slowest.Round(100*time.Millisecond)))
-}
-
-// memberID waits until the Raft leader lists a node, and returns the node's ID.
-func memberID(t *testing.T, g *chaos.Cluster, n *chaos.Node) (id string) {
-	t.Helper()
-	chaos.Eventually(t, testenv.Timeout, "the Raft leader to list "+n.Name, func() error {
-		members := g.Leader().Members()
-		i := slices.IndexFunc(members, n.MatchesMember)
-		if i < 0 {
-			return fmt.Errorf("no member at %s: %v", n.Peer, members)
-		}
-		id = members[i].ID
-		return nil
-	})
-	return id
 }
