@@ -149,6 +149,7 @@ linters:
             - $gostd
             - github.com/sidelock/sidelock/internal/alarm$
             - github.com/sidelock/sidelock/internal/bootstrap$
+            - github.com/sidelock/sidelock/internal/budget$
             - github.com/sidelock/sidelock/internal/discover$
             - github.com/sidelock/sidelock/internal/peer$
             - github.com/sidelock/sidelock/internal/peer/

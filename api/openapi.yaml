@@ -1485,7 +1485,7 @@ paths:
         several parts if it is large. Each subsequent event is delivered once and in order. Events come from this
         sidecar's replica; a proxy relays them from a member. To resume a stream, pass the last event ID as `after` or
         in the `Last-Event-ID` header. If the sidecar no longer has the events since that ID, the stream starts with a
-        new `state` event. The stream is closed if it has waited 15s for other streams to receive their state.
+        new `state` event. The request gets 429 if it has waited 2s for other streams to receive their state.
       parameters:
         - $ref: '#/components/parameters/kind'
         - $ref: '#/components/parameters/prefix'

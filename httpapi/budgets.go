@@ -40,6 +40,8 @@ type budgets struct {
 	responses   *budget.Budget // bytes of large responses and frames, while clients receive them
 
 	all []*budget.Budget
+
+	relayDials relayDials
 }
 
 // newBudgets returns the budgets of an API with the given connection limit. The request limit is lower, so that some
@@ -84,19 +86,23 @@ func (b *budgets) yield(c budget.Caller) {
 // raftLeaderBudget stands for all budgets of the Raft leader in the metric of rejections.
 const raftLeaderBudget = "raft_leader"
 
-// snapshotsBudget stands for the event feed's limit on snapshots in the metric of rejections.
-const snapshotsBudget = "state_snapshots"
+// relayMembersBudget stands for all budgets of the members in a proxy's metric of rejections.
+const relayMembersBudget = "relay_members"
 
 // BudgetUsage returns the fraction of each budget that each API key uses, by the names of the budget and the key.
 // Callers without a key are combined under "".
 func (a *API) BudgetUsage() map[string]map[string]float64 {
-	usage := map[string]map[string]float64{}
+	all := append(a.node.EventBudgetUsage(), a.budgets.relayDials.usage())
 	for _, b := range a.budgets.all {
+		all = append(all, b.Usage())
+	}
+	usage := map[string]map[string]float64{}
+	for _, u := range all {
 		byKey := map[string]float64{"": 0}
-		for c, used := range b.UsedByCaller() {
-			byKey[c.KeyName()] += float64(used) / float64(b.Limit())
+		for c, used := range u.ByCaller {
+			byKey[c.KeyName()] += float64(used) / float64(u.Limit)
 		}
-		usage[b.Name()] = byKey
+		usage[u.Name] = byKey
 	}
 	return usage
 }
@@ -287,9 +293,14 @@ func (req *request) reserve(ctx context.Context, b *budget.Budget, size int) (*b
 
 // reject counts a request for which the caller's share of b was too small, and returns its problem.
 func (req *request) reject(b *budget.Budget, code lease.Code) *problem {
-	req.api.recorder.RecordBudgetRejection(b.Name(), req.caller.KeyName())
+	return req.rejectByName(b.Name(), code)
+}
+
+// rejectByName is like reject, for a limit that is not one of the API's own budgets.
+func (req *request) rejectByName(name string, code lease.Code) *problem {
+	req.api.recorder.RecordBudgetRejection(name, req.caller.KeyName())
 	return &problem{code: code, detail: "request was not applied: this sidecar has reached its total or per-caller limit on " +
-		strings.ReplaceAll(b.Name(), "_", " ") + "; retry later, use fewer at a time, or try another sidecar"}
+		strings.ReplaceAll(name, "_", " ") + "; retry later, use fewer at a time, or try another sidecar"}
 }
 
 // allowEviction lets the budget of r call abort, which must make the client's transfer fail, if it needs the memory.

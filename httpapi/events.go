@@ -54,9 +54,15 @@ func streamEvents(req *request) *problem {
 	case err != nil:
 		return req.errToProblem(err)
 	}
-	s := req.openStream(sub.StartIndex())
 	if req.httpReq.Method == http.MethodHead {
+		req.openStream(sub.StartIndex())
 		return nil
+	}
+	stop := sub.ReadAhead(ctx)
+	defer stop()
+	s, p := req.startEventStream(ctx, sub, f)
+	if s == nil {
+		return p
 	}
 	s.lastFrameAt = time.Now()
 	for s.sendNextEvents(ctx, sub, f) == nil {
@@ -69,6 +75,35 @@ func streamEvents(req *request) *problem {
 		}
 	}
 	return nil
+}
+
+// startEventStream sends the response headers, and the full state if the stream starts with one. It first waits for the
+// snapshot, so that it can still reject the request. It returns no stream if the request is over.
+func (req *request) startEventStream(ctx context.Context, sub events.Subscription, f events.Filter) (*responseStream, *problem) {
+	if !sub.NeedsSnapshot() {
+		return req.openStream(sub.StartIndex()), nil
+	}
+	wait, cancel := context.WithTimeout(ctx, budget.ReserveTimeout)
+	defer cancel()
+	d, err := sub.Next(wait)
+	defer sub.Release()
+	switch {
+	case err == nil:
+	case req.httpReq.Context().Err() != nil:
+		return nil, &problem{code: codeClientGone}
+	case req.apiKeyRevoked():
+		return nil, req.keyRevokedProblem()
+	case errors.Is(err, events.ErrTooManySnapshots) && ctx.Err() == nil:
+		return nil, req.rejectByName(events.SnapshotsBudget, raftnode.CodeOverloaded)
+	default:
+		return nil, &problem{code: raftnode.CodeNodeNotReady,
+			detail: "this sidecar's replica is stopping; retry shortly or use another sidecar"}
+	}
+	s := req.openStream(sub.StartIndex())
+	if s.sendFullState(ctx, d, f) != nil {
+		return nil, nil
+	}
+	return s, nil
 }
 
 // newStreamContext returns a context that is canceled when the request completes, the caller's key is revoked, or this
@@ -112,8 +147,11 @@ func (s *responseStream) sendNextEvents(ctx context.Context, sub events.Subscrip
 	defer sub.Release()
 	switch {
 	case errors.Is(err, events.ErrTooManySnapshots) && ctx.Err() == nil:
-		// A keepalive is due, but its ID would let the client resume without ever having received the state.
-		s.req.api.recorder.RecordBudgetRejection(snapshotsBudget, s.req.caller.KeyName())
+		// The replica has replaced its state during the stream. The client gets the state or a 429 when it resumes.
+		s.req.api.recorder.RecordBudgetRejection(events.SnapshotsBudget, s.req.caller.KeyName())
+		return err
+	case errors.Is(err, events.ErrTooSlow):
+		s.req.api.recorder.RecordBudgetRejection(events.BacklogsBudget, s.req.caller.KeyName())
 		return err
 	case err != nil && (ctx.Err() != nil || !errors.Is(err, context.DeadlineExceeded)):
 		return err

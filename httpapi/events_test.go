@@ -36,6 +36,9 @@ func (s fakeSubscription) Next(ctx context.Context) (events.Delivery, error) {
 	}
 }
 
+func (fakeSubscription) ReadAhead(context.Context) func() { return func() {} }
+
+func (fakeSubscription) NeedsSnapshot() bool      { return false }
 func (fakeSubscription) Release()                 {}
 func (fakeSubscription) Position() events.ID      { return events.ID{Index: 930} }
 func (fakeSubscription) StartIndex() uint64       { return 928 }

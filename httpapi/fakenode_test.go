@@ -12,6 +12,7 @@ import (
 
 	"github.com/sidelock/sidelock/api"
 	"github.com/sidelock/sidelock/httpapi"
+	"github.com/sidelock/sidelock/internal/budget"
 	"github.com/sidelock/sidelock/lease"
 	"github.com/sidelock/sidelock/raftnode"
 	"github.com/sidelock/sidelock/raftnode/events"
@@ -33,6 +34,7 @@ type fakeNode struct {
 	minTTL       time.Duration // returned by MinTTL
 
 	hold      func(context.Context, lease.Command, time.Duration) (locks.Hold, locks.TimedResult, error)
+	feed      events.Feed
 	subscribe func(context.Context, *events.ID, events.Filter) (events.Subscription, error)
 	members   []string // members that send events to this proxy
 	dial      func(ctx context.Context, member string) (net.Conn, error)
@@ -62,6 +64,8 @@ func newFakeNode() *fakeNode {
 		Health: raftnode.Health{State: raftnode.Degraded, Message: "at risk", Available: true, Problems: []string{"n2 is away"}},
 	}}
 }
+
+func (n *fakeNode) EventBudgetUsage() []budget.Usage { return n.feed.BudgetUsage() }
 
 func (n *fakeNode) MembersToRelayEventsFrom() []string { return n.members }
 

@@ -5,6 +5,7 @@ import (
 	"net"
 	"time"
 
+	"github.com/sidelock/sidelock/internal/budget"
 	"github.com/sidelock/sidelock/lease"
 	"github.com/sidelock/sidelock/raftnode"
 	"github.com/sidelock/sidelock/raftnode/events"
@@ -51,6 +52,7 @@ type LockService interface {
 // EventSource provides event streams, from the local replica or from another member.
 type EventSource interface {
 	Subscribe(ctx context.Context, after *events.ID, f events.Filter) (events.Subscription, error)
+	EventBudgetUsage() []budget.Usage
 	MembersToRelayEventsFrom() []string
 	DialEvents(ctx context.Context, member string) (net.Conn, error)
 }

@@ -3,16 +3,22 @@ package httpapi
 import (
 	"bufio"
 	"context"
+	"errors"
+	"net"
 	"net/http"
 	"strconv"
 	"time"
 
+	"github.com/sidelock/sidelock/internal/budget"
 	"github.com/sidelock/sidelock/raftnode"
 )
 
 const (
-	// relayResponseTimeout is how long a proxy node waits for a member to start an event stream.
-	relayResponseTimeout = 3 * time.Second
+	// relayResponseTimeout is how long a proxy node waits for a member to start an event stream. The member may itself
+	// wait for a snapshot before it responds.
+	relayResponseTimeout = budget.ReserveTimeout + minRelayDialTimeout
+	// minRelayDialTimeout is the time that must remain for a dial to start.
+	minRelayDialTimeout = time.Second
 	// relayIdleTimeout is how long a relayed stream may be idle before the member is considered to have failed.
 	relayIdleTimeout = EventsKeepAliveInterval + 5*time.Second
 	// maxStalenessToServeRelay is how stale a member's replica may become before it closes its event streams, so that
@@ -40,43 +46,69 @@ const callerHeader = "Sidelock-Caller"
 
 // relayEvents relays a member's event stream to the client. It tries the members in turn for at most RequestTimeout.
 func relayEvents(req *request, ctx context.Context) *problem {
-	p := &problem{code: raftnode.CodeNodeNotReady,
-		detail: "this sidecar is a proxy and could not reach a cluster member to relay events from; " +
-			"try another sidecar, or retry shortly"}
 	deadline := time.Now().Add(RequestTimeout)
+	dialing, cancel := context.WithDeadline(ctx, deadline.Add(-minRelayDialTimeout))
+	defer cancel()
+	exceeded := "" // name of a budget
 	for _, member := range req.api.node.MembersToRelayEventsFrom() {
-		timeout := min(relayResponseTimeout, time.Until(deadline))
-		if timeout <= 0 {
+		if dialing.Err() != nil {
 			break
 		}
-		status, err := relayFromMember(req, ctx, member, time.Now().Add(timeout))
+		status := 0
+		conn, err := dialMember(req, dialing, member, deadline)
+		if err == nil {
+			status, err = relayFromMember(req, ctx, conn)
+		}
 		switch {
+		case errors.Is(err, errTooManyDials):
+			exceeded = relayDialsBudget
 		case err != nil:
 			req.api.log.Debug("failed to relay events from member", "member", member, "err", err)
 		case status == http.StatusOK:
 			return nil
 		case status == http.StatusTooManyRequests:
-			p = &problem{code: raftnode.CodeOverloaded,
-				detail: "the cluster members have reached their limit on event streams for proxies; " +
-					"connect to a member directly, or retry shortly"}
+			exceeded = relayMembersBudget
 		}
 	}
-	return p
+	if exceeded == "" || ctx.Err() != nil {
+		return &problem{code: raftnode.CodeNodeNotReady,
+			detail: "this sidecar is a proxy and could not reach a cluster member to relay events from; " +
+				"try another sidecar, or retry shortly"}
+	}
+	req.api.recorder.RecordBudgetRejection(exceeded, req.caller.KeyName())
+	return &problem{code: raftnode.CodeOverloaded,
+		detail: "this proxy or the cluster members have reached a total or per-caller limit on event streams; " +
+			"open fewer at a time, or retry shortly"}
 }
 
-// relayFromMember forwards the client's request to a member, which must start responding before deadline. If the response
-// is a stream, relayFromMember copies it to the client until either side closes it, ctx is done, or the stream is idle
-// for too long.
-func relayFromMember(req *request, ctx context.Context, member string, deadline time.Time) (status int, err error) {
-	dialCtx, cancel := context.WithDeadline(ctx, deadline)
-	defer cancel()
-	conn, err := req.api.node.DialEvents(dialCtx, member)
-	if err != nil {
-		return 0, err
+var errTooManyDials = errors.New("too many dials to this member are in progress")
+
+// dialMember waits for the caller's turn and connects to a member. The deadline of the connection is the time by which
+// the member must start to respond.
+//
+// ctx ends only the wait. An abandoned handshake would free its slot here while it is still pending on the member.
+func dialMember(req *request, ctx context.Context, member string, deadline time.Time) (net.Conn, error) {
+	release := req.api.budgets.relayDials.reserve(ctx, req.caller, member)
+	if release == nil {
+		return nil, errTooManyDials
 	}
+	defer release()
+	respondBy := time.Now().Add(min(relayResponseTimeout, time.Until(deadline)))
+	ctx, cancel := context.WithDeadline(context.WithoutCancel(ctx), respondBy)
+	defer cancel()
+	conn, err := req.api.node.DialEvents(ctx, member)
+	if err != nil {
+		return nil, err
+	}
+	_ = conn.SetDeadline(respondBy) // if it fails, so does what follows
+	return conn, nil
+}
+
+// relayFromMember forwards the client's request to a member. If the response is a stream, relayFromMember copies it to
+// the client until either side closes it, ctx is done, or the stream is idle for too long. It closes conn.
+func relayFromMember(req *request, ctx context.Context, conn net.Conn) (status int, err error) {
 	defer conn.Close()
 	defer context.AfterFunc(ctx, func() { conn.Close() })()
-	_ = conn.SetDeadline(deadline) // if it fails, so does what follows
 	r := &http.Request{Method: req.httpReq.Method, URL: req.httpReq.URL, Host: "member", Header: http.Header{
 		"Accept": req.httpReq.Header["Accept"], lastEventIDHeader: req.httpReq.Header[lastEventIDHeader], keyPrefixesHeader: req.key.Prefixes()}}
 	r.Header.Set(callerHeader, string(req.caller))

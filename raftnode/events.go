@@ -7,6 +7,7 @@ import (
 	"net"
 	"slices"
 
+	"github.com/sidelock/sidelock/internal/budget"
 	"github.com/sidelock/sidelock/internal/peer"
 	"github.com/sidelock/sidelock/lease"
 	"github.com/sidelock/sidelock/raftnode/events"
@@ -44,6 +45,9 @@ func (n *Node) Subscribe(ctx context.Context, after *events.ID, f events.Filter)
 	}
 	return n.eventFeed.Subscribe(memberReplica{n.replica, m}, after, f), nil
 }
+
+// EventBudgetUsage returns the usage of everything that this node's subscribers compete for.
+func (n *Node) EventBudgetUsage() []budget.Usage { return n.eventFeed.BudgetUsage() }
 
 // awaitEventPosition waits until this node's replica has applied the event with the given ID. It returns an error if
 // ctx is done first.

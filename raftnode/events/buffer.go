@@ -25,6 +25,14 @@ func (e *storedEvent) name() string { return e.encoded[e.nameOffset:][:e.nameLen
 // size returns the memory used by the event, in bytes.
 func (e *storedEvent) size() int { return int(unsafe.Sizeof(*e)) + len(e.encoded) }
 
+func decodeEvents(stored []storedEvent) []Event {
+	events := make([]Event, len(stored))
+	for i, e := range stored {
+		events[i] = Event{lease.DecodeEvent(e.encoded), e.id}
+	}
+	return events
+}
+
 const eventsPerChunk = 256
 
 // eventBuffer is a queue of events with consecutive sequence numbers. It never overwrites anything, so a copy can be

@@ -35,6 +35,13 @@ const (
 	minEventsToYield = 1024
 )
 
+// These are the names of a feed's limits in metrics.
+const (
+	SnapshotsBudget = "state_snapshots"
+	BacklogsBudget  = "event_backlogs"
+	readersBudget   = "event_readers"
+)
+
 // ID is the position of an event in the cluster's history. It consists of the log index of the event's entry and the
 // event's 1-based ordinal within that entry, and is the same on every node. Ordinal 0 denotes the position before all
 // events at that index.
@@ -72,14 +79,15 @@ type Event struct {
 // Feed stores the most recent events that this node's replica has applied. The zero value is an empty feed. All
 // methods are safe for concurrent use.
 //
-// The feed keeps no queues for its subscribers. Each subscriber has its own cursor into the feed. If the event at
+// Adding an event does not touch the subscribers. Each subscriber has its own cursor into the feed. If the event at
 // that cursor has been evicted, the subscription fails with ErrTooSlow.
 type Feed struct {
 	snapshots snapshotPool
 	// readers shares CPU time by caller. The Go scheduler shares it by goroutine, so hundreds of busy subscribers
 	// would delay another caller's subscriber until its events were evicted.
 	readers     *budget.Budget
-	readersOnce sync.Once
+	backlogs    *budget.Budget // bytes of the events that subscribers have read ahead
+	budgetsOnce sync.Once
 
 	mu              sync.Mutex
 	entries         eventBuffer
@@ -90,6 +98,22 @@ type Feed struct {
 	appliedPosition ID        // position after all applied entries
 	updates         replica.Broadcast
 	encodeBuf       []byte // scratch space for Add
+
+	readAheadDue        replica.Broadcast
+	bytesSinceReadAhead int
+}
+
+func (f *Feed) initBudgets() {
+	f.budgetsOnce.Do(func() {
+		f.readers = budget.New(readersBudget, maxReaders)
+		f.backlogs = budget.New(BacklogsBudget, maxBacklogBytes)
+	})
+}
+
+// BudgetUsage returns the usage of everything that subscribers compete for.
+func (f *Feed) BudgetUsage() []budget.Usage {
+	f.initBudgets()
+	return []budget.Usage{f.snapshots.usage(), f.readers.Usage(), f.backlogs.Usage()}
 }
 
 // Add appends the events of one log entry.
@@ -107,7 +131,12 @@ func (f *Feed) Add(index uint64, events []lease.Event) {
 			nameOffset: uint32(strings.Index(encoded, events[i].Name)), nameLength: uint16(len(events[i].Name)),
 		}
 		f.totalBytes += e.size()
+		f.bytesSinceReadAhead += e.size()
 		f.entries.add(e)
+	}
+	if f.bytesSinceReadAhead >= readAheadBytes {
+		f.bytesSinceReadAhead = 0
+		defer f.readAheadDue.NotifyAll()
 	}
 	for f.totalBytes > maxFeedBytes || f.entries.len() > minRetainedEvents && now-f.entries.oldest().addedAt > minRetentionTime {
 		f.evictOldest()
@@ -183,6 +212,12 @@ const (
 // that it examined, and the event position that corresponds to that cursor. A batch is limited by maxBatchEvents,
 // maxBatchBytes and filteredEventsPerPositionUpdate.
 func (f *Feed) readBatch(c cursor, filter Filter) ([]Event, cursor, ID, readStatus) {
+	matched, next, position, status := f.scan(make([]storedEvent, 0, maxBatchEvents), c, filter)
+	return decodeEvents(matched), next, position, status
+}
+
+// scan is like readBatch, but appends the events to the empty slice matched without decoding them.
+func (f *Feed) scan(matched []storedEvent, c cursor, filter Filter) ([]storedEvent, cursor, ID, readStatus) {
 	f.mu.Lock()
 	entries := f.entries
 	generation := f.stateGeneration
@@ -194,20 +229,15 @@ func (f *Feed) readBatch(c cursor, filter Filter) ([]Event, cursor, ID, readStat
 	case c.nextSeq < entries.firstSeq:
 		return nil, c, ID{}, readTooSlow
 	}
-	matched := make([]*storedEvent, 0, maxBatchEvents)
 	end := min(entries.nextSeq, c.nextSeq+filteredEventsPerPositionUpdate)
 	for size := 0; c.nextSeq < end && len(matched) < maxBatchEvents && size < maxBatchBytes; c.nextSeq++ {
 		if e := entries.at(c.nextSeq); filter.Matches(e.kind, e.name()) {
-			matched = append(matched, e)
+			matched = append(matched, *e)
 			size += len(e.encoded)
 		}
-	}
-	events := make([]Event, len(matched))
-	for i, e := range matched {
-		events[i] = Event{lease.DecodeEvent(e.encoded), e.id}
 	}
 	if c.nextSeq < entries.nextSeq {
 		position = entries.at(c.nextSeq - 1).id
 	}
-	return events, c, position, readOK
+	return matched, c, position, readOK
 }

@@ -2,6 +2,7 @@ package events
 
 import (
 	"context"
+	"maps"
 	"slices"
 	"sync"
 	"time"
@@ -21,7 +22,7 @@ const (
 // sharedSnapshot is a snapshot for subscribers that were admitted together. The first of them to run takes it, so it is
 // never older than any of their requests.
 type sharedSnapshot struct {
-	users int // guarded by snapshotPool.mu
+	users map[budget.Caller]int // number of subscribers; guarded by snapshotPool.mu
 
 	once       sync.Once // sets the fields below
 	state      lease.Snapshot
@@ -42,7 +43,7 @@ type snapshotRequest struct {
 type snapshotPool struct {
 	mu            sync.Mutex
 	inUse         int
-	usersByCaller map[budget.Caller]int
+	inUseByCaller map[budget.Caller]int // a shared snapshot counts once for each of its callers
 	waiters       []*snapshotRequest
 }
 
@@ -72,10 +73,15 @@ func (p *snapshotPool) acquire(ctx context.Context) *snapshotRequest {
 func (p *snapshotPool) release(r *snapshotRequest) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.usersByCaller[r.caller]--; p.usersByCaller[r.caller] == 0 {
-		delete(p.usersByCaller, r.caller)
+	users := r.snapshot.users
+	if users[r.caller]--; users[r.caller] > 0 {
+		return
 	}
-	if r.snapshot.users--; r.snapshot.users == 0 {
+	delete(users, r.caller)
+	if p.inUseByCaller[r.caller]--; p.inUseByCaller[r.caller] == 0 {
+		delete(p.inUseByCaller, r.caller)
+	}
+	if len(users) == 0 {
 		p.inUse--
 	}
 	p.admitWaitersLocked()
@@ -86,7 +92,7 @@ func (p *snapshotPool) admitWaitersLocked() {
 	free := maxSnapshots - p.inUse
 	var admitted, waiting []*snapshotRequest
 	for _, r := range p.waiters {
-		if free > reservedSnapshots || free > 0 && p.usersByCaller[r.caller] == 0 {
+		if free > reservedSnapshots || free > 0 && p.inUseByCaller[r.caller] == 0 {
 			admitted = append(admitted, r)
 		} else {
 			waiting = append(waiting, r)
@@ -95,15 +101,23 @@ func (p *snapshotPool) admitWaitersLocked() {
 	if len(admitted) == 0 {
 		return
 	}
-	if p.usersByCaller == nil {
-		p.usersByCaller = map[budget.Caller]int{}
+	if p.inUseByCaller == nil {
+		p.inUseByCaller = map[budget.Caller]int{}
 	}
 	p.waiters = waiting
 	p.inUse++
-	snapshot := &sharedSnapshot{users: len(admitted)}
+	snapshot := &sharedSnapshot{users: map[budget.Caller]int{}}
 	for _, r := range admitted {
-		p.usersByCaller[r.caller]++
+		if snapshot.users[r.caller]++; snapshot.users[r.caller] == 1 {
+			p.inUseByCaller[r.caller]++
+		}
 		r.snapshot = snapshot
 		close(r.admitted)
 	}
+}
+
+func (p *snapshotPool) usage() budget.Usage {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return budget.Usage{Name: SnapshotsBudget, Limit: maxSnapshots, ByCaller: maps.Clone(p.inUseByCaller)}
 }

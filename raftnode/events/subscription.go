@@ -5,6 +5,7 @@ import (
 	"errors"
 	"runtime"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/sidelock/sidelock/internal/budget"
@@ -67,6 +68,11 @@ type Subscription interface {
 	// Release frees the slot of the last delivery, if any. Other subscribers may be waiting for that, so call it before
 	// sending events to a client. A snapshot must not be retained afterward.
 	Release()
+	// ReadAhead keeps the subscription's events from being displaced by events that the filter excludes. It retains them
+	// within the share of the [budget.Caller] of ctx. The subscription must not be used after stop has been called.
+	ReadAhead(ctx context.Context) (stop func())
+	// NeedsSnapshot reports whether the next delivery is known to be a snapshot.
+	NeedsSnapshot() bool
 	// Position returns the position after all events that were delivered or excluded by the filter.
 	Position() ID
 	// StartIndex returns the log index of the state at the time the subscription was created.
@@ -81,20 +87,22 @@ type subscription struct {
 	filter     Filter
 	startIndex uint64
 
-	cursor                cursor
-	position              ID
-	needsSnapshot         bool      // the next delivery is a snapshot
-	filteredSinceDelivery int       // events filtered out since the last delivery
-	caughtUpAt            time.Time // all entries committed by this time have been delivered or filtered out
-
+	position        ID
+	caughtUpAt      time.Time           // all entries committed by this time have been delivered or filtered out
 	readerSlot      *budget.Reservation // for the last delivery of events; may be nil
 	snapshotRequest *snapshotRequest    // for the last delivery of a snapshot; may be nil
+
+	mu                    sync.Mutex // guards the fields below against the goroutine of ReadAhead
+	cursor                cursor
+	backlog               []backlogBatch // undelivered events before the cursor, oldest first
+	needsSnapshot         bool           // the next delivery is a snapshot; only Next changes it
+	filteredSinceDelivery int            // events examined since the last delivery from the feed
 }
 
 // Subscribe returns a subscription to the events after the given position. If the position is nil, or the feed is
 // missing any later event, the first delivery is a snapshot of the whole state.
 func (f *Feed) Subscribe(r Replica, after *ID, filter Filter) Subscription {
-	f.readersOnce.Do(func() { f.readers = budget.New("event_readers", maxReaders) })
+	f.initBudgets()
 	s := &subscription{feed: f, replica: r, filter: filter, needsSnapshot: true}
 	_, head := f.endCursor()
 	s.startIndex, s.position = max(head.Index, 1)-1, head
@@ -114,10 +122,10 @@ func (s *subscription) Next(ctx context.Context) (Delivery, error) {
 			return Delivery{}, ctx.Err()
 		}
 		updated := s.feed.updates.Changed()
-		d, err := s.readEvents()
-		if len(d.Events) > 0 || s.filteredSinceDelivery >= filteredEventsPerPositionUpdate {
-			s.filteredSinceDelivery = 0
-			return d, nil
+		d, examined, err := s.readEvents()
+		yieldAfterLongRead(examined)
+		if d != nil {
+			return *d, nil
 		}
 		s.Release()
 		if err != nil {
@@ -137,27 +145,50 @@ func (s *subscription) Next(ctx context.Context) (Delivery, error) {
 	return s.takeSnapshot(ctx)
 }
 
-// readEvents reads one batch and advances the subscription. It sets needsSnapshot if the state was replaced.
-func (s *subscription) readEvents() (Delivery, error) {
+// readEvents reads one batch and advances the subscription. It returns nil if there is nothing to deliver, and sets
+// needsSnapshot if the state was replaced.
+func (s *subscription) readEvents() (d *Delivery, examined int, err error) {
 	committed := s.replica.LastCaughtUp()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if len(s.backlog) > 0 {
+		events := s.popBacklogLocked()
+		s.position = events[len(events)-1].ID
+		return &Delivery{Events: events, Position: s.position}, 0, nil
+	}
 	events, next, position, status := s.feed.readBatch(s.cursor, s.filter)
 	switch status {
 	case readStateReplaced:
 		s.needsSnapshot = true
-		return Delivery{}, nil
+		return nil, 0, nil
 	case readTooSlow:
-		return Delivery{}, ErrTooSlow
+		return nil, 0, ErrTooSlow
 	}
+	examined = s.advanceLocked(next)
+	s.position = position
+	s.updateCaughtUpAtLocked(committed)
+	if len(events) == 0 && s.filteredSinceDelivery < filteredEventsPerPositionUpdate {
+		return nil, examined, nil
+	}
+	s.filteredSinceDelivery = 0
+	return &Delivery{Events: events, Position: position}, examined, nil
+}
+
+// advanceLocked moves the cursor forward, and returns the number of events that it has passed.
+func (s *subscription) advanceLocked(next cursor) int {
 	examined := int(next.nextSeq - s.cursor.nextSeq)
+	s.filteredSinceDelivery += examined
+	s.cursor = next
+	return examined
+}
+
+// yieldAfterLongRead must be called with a reader slot. With few processors, the slots would never all be taken, because
+// a read does not block. Yielding makes busy subscribers wait for the budget, instead of in the run queue ahead of all
+// other goroutines.
+func yieldAfterLongRead(examined int) {
 	if examined >= minEventsToYield {
-		// With few processors, the slots would never all be taken, because a read does not block. Yielding with a slot
-		// makes busy subscribers wait for the budget, instead of in the run queue ahead of all other goroutines.
 		runtime.Gosched()
 	}
-	s.filteredSinceDelivery += examined
-	s.cursor, s.position = next, position
-	s.updateCaughtUpAt(committed)
-	return Delivery{Events: events, Position: position}, nil
 }
 
 // takeSnapshot waits until the caller may use a snapshot. It then atomically captures the whole state and the position
@@ -177,6 +208,8 @@ func (s *subscription) takeSnapshot(ctx context.Context) (Delivery, error) {
 		return Delivery{}, ErrReplicaStopped
 	default:
 	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
 	s.cursor, s.position = shared.cursor, shared.position
 	s.caughtUpAt = shared.caughtUpAt
 	s.needsSnapshot = false
@@ -191,19 +224,23 @@ func (s *subscription) Release() {
 	}
 }
 
+func (s *subscription) NeedsSnapshot() bool { return s.needsSnapshot }
+
 func (s *subscription) Position() ID { return s.position }
 
 func (s *subscription) StartIndex() uint64 { return s.startIndex }
 
 func (s *subscription) Staleness() time.Duration {
-	s.updateCaughtUpAt(s.replica.LastCaughtUp())
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.updateCaughtUpAtLocked(s.replica.LastCaughtUp())
 	return max(0, time.Since(s.caughtUpAt))
 }
 
-// updateCaughtUpAt records that the subscription was up to date at the given time. It does nothing if the feed still
-// has unread events.
-func (s *subscription) updateCaughtUpAt(committed time.Time) {
-	if end, _ := s.feed.endCursor(); end == s.cursor {
+// updateCaughtUpAtLocked records that the subscription was up to date at the given time. It does nothing if there are
+// unread events.
+func (s *subscription) updateCaughtUpAtLocked(committed time.Time) {
+	if end, _ := s.feed.endCursor(); end == s.cursor && len(s.backlog) == 0 {
 		s.caughtUpAt = committed
 	}
 }
