@@ -28,6 +28,10 @@ const renderTimeout = testenv.Timeout
 
 const errNetworkChanged = "net::ERR_NETWORK_CHANGED"
 
+// headlessShell is where Debian installs Chromium without its windows and toolbars, which would take most of these
+// tests' CPU time. The script of that name in /usr/bin does not pass on signals. Any other Chrome works too.
+const headlessShell = "/usr/lib/chromium/chromium-headless-shell"
+
 // browser is the context of the browser that all tests share.
 var browser context.Context
 
@@ -35,12 +39,15 @@ func TestMain(m *testing.M) {
 	testenv.SetDefaultParallelism(4) // the tests mostly wait for the page to poll
 	os.Exit(chaos.BuildAndRun(func() int {
 		options := append(chromedp.DefaultExecAllocatorOptions[:], chromedp.WSURLReadTimeout(testenv.Timeout))
+		if _, err := os.Stat(headlessShell); err == nil {
+			options = append(options, chromedp.ExecPath(headlessShell))
+		}
 		allocator, stop := chromedp.NewExecAllocator(context.Background(), options...)
 		defer stop()
 		ctx, cancel := chromedp.NewContext(allocator)
 		defer cancel()
 		if err := chromedp.Do(ctx); err != nil {
-			fmt.Fprintf(os.Stderr, "no browser could be started; Debian's package is called chromium: %v\n", err)
+			fmt.Fprintf(os.Stderr, "no browser could be started; on Debian, install chromium-headless-shell: %v\n", err)
 			return 1
 		}
 		browser = ctx
