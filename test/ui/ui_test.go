@@ -367,6 +367,7 @@ func TestFeed_StreamErrorOrGap_IsReported(t *testing.T) {
 
 	streams := func(status int, body string) {
 		t.Helper()
+		p.setVisible(false) // first, so that a retry of the previous stream cannot get the new response
 		mustEvaluate[any](p, fmt.Sprintf(`{
 			window.real ??= fetch;
 			window.asked = [];
@@ -376,7 +377,6 @@ func TestFeed_StreamErrorOrGap_IsReported(t *testing.T) {
 				return Promise.resolve(new Response(%q, {status: %d}));
 			};
 		}`, body, status))
-		p.setVisible(false)
 		p.setVisible(true)
 	}
 	streams(429, `{"status": 429, "code": "too_many_requests", "detail": "this sidecar has its limit of open streams"}`)
