@@ -69,10 +69,10 @@ func TestLock_CanceledAfterPipelineSwitch_IsReleased(t *testing.T) {
 	})
 }
 
-// The pipeline closes while the client holds thousands of locks with a TTL of one minute and ten with a TTL of 5 s.
-// The next sidecar resumes 500 locks per second, as a small one does.
+// The pipeline closes while the client holds many locks with a TTL of one minute and ten with a TTL of 5 s.
+// The next sidecar resumes 100 locks per second, so resuming all of them takes twice the short TTL.
 func TestResume_ManyLocks_NearestDeadlineFirst(t *testing.T) {
-	for _, others := range []int{10, 5000} {
+	for _, others := range []int{10, 1000} {
 		t.Run(fmt.Sprint(others), func(t *testing.T) {
 			runWithFakeSidecar(t, func(t *testing.T, s *fakeSidecar) {
 				f := &grantingSidecar{t: t}
@@ -87,7 +87,7 @@ func TestResume_ManyLocks_NearestDeadlineFirst(t *testing.T) {
 					servePipeline(w, r, func(call *api.PipelineRequest) any {
 						switch call.Op {
 						case "hold", "resume":
-							time.Sleep(2 * time.Millisecond)
+							time.Sleep(10 * time.Millisecond)
 							ttl := f.ttls.lookup(call)
 							held[call.Lease] = api.LeaseValidity{RequestIDs: []uint64{call.ID}, ValidFor: api.MillisecondsOf(ttl)}
 							return grantResponse(call, ttl)

@@ -40,6 +40,7 @@ const (
 //
 // The nodes share this process, so the limit applies to the sum of their heaps, and the test cannot be parallel.
 func TestSoak_EverNewNames_HeapLevelsOff(t *testing.T) {
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1)) // more threads mostly contend for the fake clock
 	root := dataRoot(t)
 	runBubble(t, func(t *testing.T) {
 		time.Sleep(time.Until(replica.MinWallClock.AddDate(0, 1, 0)))

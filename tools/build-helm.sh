@@ -5,6 +5,7 @@
 set -euo pipefail
 
 output=$(realpath -m "${1:?usage: tools/build-helm.sh FILE}")
+mkdir -p "$(dirname "$output")"
 
 # Helm's speed does not matter here, but the time to compile its 850 packages does. The patterns leave out the standard
 # library, which is in the build cache already.
@@ -12,5 +13,6 @@ flags=()
 for pattern in {github.com,helm.sh,k8s.io,sigs.k8s.io,oras.land,google.golang.org}/...; do
   flags+=("-gcflags=$pattern=-N -l -dwarf=false")
 done
+# Unlike `go build`, `go run` keeps the linked program in the build cache.
 CGO_ENABLED=0 GOGC=400 GOFLAGS="-trimpath -buildvcs=false" \
-  go -C "$(dirname "$0")/mod/helm" build "${flags[@]}" -ldflags="-s -w" -o "$output" helm.sh/helm/v4/cmd/helm
+  go -C "$(dirname "$0")/mod/helm" run "${flags[@]}" -exec install helm.sh/helm/v4/cmd/helm "$output"

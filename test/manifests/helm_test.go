@@ -78,7 +78,7 @@ func (c chart) helm(values string, command ...string) (string, error) {
 	}
 	cmd := exec.Command(path, append(command, c.dir, "--kube-version=1.29.0", "--values=-")...)
 	var stderr bytes.Buffer
-	cmd.Env = []string{"HOME=" + c.t.TempDir(), "HELM_NAMESPACE=locks"}
+	cmd.Env = []string{"HOME=" + c.t.TempDir(), "HELM_NAMESPACE=locks", "GOGC=off"} // a quarter less CPU time
 	cmd.Stdin, cmd.Stderr = strings.NewReader(values), &stderr
 	out, err := cmd.Output()
 	if err != nil {
