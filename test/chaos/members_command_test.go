@@ -38,7 +38,12 @@ func TestCLI_MembersAndRemove_ManageRealCluster(t *testing.T) {
 		}
 		return nil
 	})
-	want(remove(leader.Name), 1, "would_lose_quorum", "nothing was done")
+	var rejected chaos.CommandResult
+	testenv.Eventually(t, "a removal that no election interrupts", func() bool {
+		rejected = remove(leader.Name)
+		return !strings.Contains(rejected.Stderr, "outcome_unknown") && !strings.Contains(rejected.Stderr, "no_leader")
+	})
+	want(rejected, 1, "would_lose_quorum", "nothing was done")
 	want(remove(lost.Name), 0, lost.Name+" (", "was removed from the cluster")
 	want(remove(lost.Name), 1, "nothing was done") // the node may learn of the removal slightly later
 	want(remove(leader.Name), 0, "If still running, it is now a proxy")

@@ -177,9 +177,14 @@ func (c *membershipNemesis) replace(old ...*chaos.Node) {
 	for _, n := range old {
 		wantCleanExit(c.t, n)
 	}
+	for _, n := range old {
+		if !slices.Contains(c.ephemeral, n) { // it may have been made a member while it was shutting down
+			c.removePermanently(n)
+		}
+	}
 }
 
-// removePermanently removes a member through the admin API before it is stopped permanently.
+// removePermanently removes a node through the admin API if it is a member.
 func (c *membershipNemesis) removePermanently(n *chaos.Node) {
 	chaos.Eventually(c.t, testenv.Timeout, n.Name+" to be put out", func() error {
 		for _, m := range c.g.Leader().Members() {

@@ -4,9 +4,11 @@ package chaos_test
 
 import (
 	"fmt"
+	"slices"
 	"testing"
 
 	"github.com/sidelock/sidelock/test/chaos"
+	"github.com/sidelock/sidelock/test/support/testenv"
 )
 
 // TestMembership_RemovedMember_ContinuesAsProxy removes running voters: the Raft leader and, with -long, also a
@@ -46,8 +48,7 @@ func TestMembership_RemovedMember_ContinuesAsProxy(t *testing.T) {
 			out = withoutNode(awaitNodesWithRole(t, g, "voter", 3), out)[0]
 		}
 		id := out.ID()
-		removeMember(t, out, id)
-		awaitRoles(t, full, g.Nodes...)
+		removeVoter(t, g, out, full)
 		wantProxy(t, g, out, id)
 		stopGracefully(t, out)
 		out.Start()
@@ -62,6 +63,26 @@ func TestMembership_RemovedMember_ContinuesAsProxy(t *testing.T) {
 		awaitRoles(t, full, g.Nodes...)
 	}
 	tr.finish(g, fmt.Sprintf("%d times a voter put out by an administrator", len(who)))
+}
+
+// removeVoter removes a running voter and waits for the given roles. Only the Raft leader that removed a node keeps it
+// from rejoining, so the removal is repeated if an unplanned election has undone it.
+func removeVoter(t *testing.T, g *chaos.Cluster, out *chaos.Node, want roleCounts) {
+	t.Helper()
+	id := out.ID()
+	chaos.Eventually(t, testenv.Timeout, "a removal that no election undoes", func() error {
+		leader, plannedTerm := g.LeaderAndTerm()
+		if leader == out {
+			plannedTerm++ // it transfers its leadership
+		}
+		removeMember(t, out, id)
+		awaitRoles(t, want, g.Nodes...)
+		leader, term := g.LeaderAndTerm()
+		if term > plannedTerm && slices.Contains(leader.Roles().Voters, out.Name) {
+			return fmt.Errorf("%s is a voter again in term %d", out.Name, term)
+		}
+		return nil
+	})
 }
 
 func wantProxy(t *testing.T, g *chaos.Cluster, n *chaos.Node, id string) {
