@@ -5,6 +5,7 @@ package chaos_test
 import (
 	"context"
 	"fmt"
+	"strings"
 	"testing"
 	"time"
 
@@ -65,6 +66,18 @@ func (r *retryClient) sendSecond() {
 	r.secondResponse = r.second.DoAsync("POST", r.path(), r.params()...)
 }
 
+// awaitSecond waits until the second sidecar has taken over the claim. The queue does not show that, because both
+// attempts have the same entry.
+func (r *retryClient) awaitSecond() {
+	r.t.Helper()
+	chaos.Eventually(r.t, testenv.Timeout, "the second attempt to wait", func() error {
+		if a := r.second.Get("/v1/clients", "prefix", r.lock); !strings.Contains(a.RawBody, `"owner":"client"`) {
+			return fmt.Errorf("%s", a)
+		}
+		return nil
+	})
+}
+
 func (r *retryClient) awaitQueued() { r.t.Helper(); awaitQueue(r.t, r.second, r.lock, "client") }
 
 // grant releases the initial holder's lock and waits for the second attempt to be granted.
@@ -95,6 +108,7 @@ func (clients retryClients) sendFirst() {
 func (clients retryClients) abandonFirst() { clients.each((*retryClient).abandonFirst) }
 func (clients retryClients) sendSecond() {
 	clients.each((*retryClient).sendSecond)
+	clients.each((*retryClient).awaitSecond)
 	clients.each((*retryClient).awaitQueued)
 }
 func (clients retryClients) pause()  { clients[0].first.Pause() }
