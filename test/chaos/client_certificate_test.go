@@ -115,7 +115,8 @@ func TestClientCertificate_CLI_Authenticates(t *testing.T) {
 		"locks --api-client-key " + c.serverCAFile:                                           "--api-client-cert",
 		"doctor --api-client-ca " + c.clientCAFile:                                           "requires --api-tls-cert",
 	} {
-		if out, _ := chaos.RunProgram(t, strings.Fields(command)...); !strings.Contains(out, want) {
+		ran := c.proxy.Run(strings.Fields(command)...)
+		if out := ran.Stdout + ran.Stderr; !strings.Contains(out, want) {
 			t.Errorf("%s: got %q, want %q", command, out, want)
 		}
 	}

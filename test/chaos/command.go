@@ -4,10 +4,14 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"slices"
+	"strings"
+	"syscall"
+	"testing"
 
 	"github.com/sidelock/sidelock/test/support/testenv"
 )
@@ -31,7 +35,55 @@ func (n *Node) Run(args ...string) CommandResult {
 	return n.runProgram(args)
 }
 
-func (n *Node) runProgram(args []string) CommandResult {
+// A one-shot command first pings its sidecar, and gives up with unresponsiveMessage after 1.5 s. A busy machine can
+// stall either process for that long, so tests try such a command up to maxCommandAttempts times.
+const (
+	unresponsiveMessage = "is not responding: it is paused"
+	maxCommandAttempts  = 5
+)
+
+// retryScript stands in for the program, and repeats the one-shot commands. It forwards standard error line by line.
+const retryScript = `#!/usr/bin/env bash
+case $1 in
+elections | leader | release | show | status | transfer-leader | value)
+  for ((attempt = 1; attempt < %[3]d; attempt++)); do
+    { %[1]q "$@" 2>&1 >&3 | while IFS= read -r line; do
+      [[ $line != *%[2]q* ]] || exit 1
+      printf '%%s\n' "$line" >&2
+    done; codes=("${PIPESTATUS[@]}"); } 3>&1
+    ((codes[1])) || exit "${codes[0]}"
+  done
+esac
+exec %[1]q "$@"
+`
+
+// PathWithSidelock returns a PATH setting for shell commands that call sidelock. Like [Node.Run], that sidelock repeats
+// a one-shot command whose sidecar was too slow to answer the ping.
+func PathWithSidelock(t testing.TB) string {
+	t.Helper()
+	dir := t.TempDir()
+	script := fmt.Appendf(nil, retryScript, Binary(), unresponsiveMessage, maxCommandAttempts)
+	syscall.ForkLock.RLock() // a file cannot be executed while a forked child has it open for writing
+	defer syscall.ForkLock.RUnlock()
+	if err := os.WriteFile(filepath.Join(dir, "sidelock"), script, 0o700); err != nil {
+		t.Fatal(err)
+	}
+	return "PATH=" + dir + string(os.PathListSeparator) + os.Getenv("PATH")
+}
+
+// runProgram repeats a command that finds the node unresponsive, unless the test has paused the node.
+func (n *Node) runProgram(args []string) (result CommandResult) {
+	n.t.Helper()
+	for range maxCommandAttempts {
+		result = n.runProgramOnce(args)
+		if !n.RunningUnpaused() || !strings.Contains(result.Stderr, unresponsiveMessage) {
+			break
+		}
+	}
+	return result
+}
+
+func (n *Node) runProgramOnce(args []string) CommandResult {
 	n.t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), testenv.Timeout)
 	defer cancel()

@@ -5,7 +5,6 @@ package recipes_test
 import (
 	"errors"
 	"fmt"
-	"os"
 	"os/exec"
 	"path/filepath"
 	"regexp"
@@ -57,7 +56,7 @@ func runPage(t *testing.T, p page, atLeast int) {
 			env = startPostgres(t)
 		}
 		if b.uses("sidelock ") {
-			env = append(env, pathWithSidelock())
+			env = append(env, chaos.PathWithSidelock(t))
 		}
 		openTerminal(t, cluster, env...).runBlock(b)
 	})
@@ -96,11 +95,6 @@ func checkUniqueLockNames(t *testing.T, blocks []block) {
 	}
 }
 
-// pathWithSidelock returns a PATH setting that includes the sidelock binary.
-func pathWithSidelock() string {
-	return "PATH=" + filepath.Dir(chaos.Binary()) + string(os.PathListSeparator) + os.Getenv("PATH")
-}
-
 func TestScripts_WrongArguments_PrintUsage(t *testing.T) {
 	t.Parallel()
 	for _, call := range []string{
@@ -123,7 +117,7 @@ func TestMigrationPage_Crontabs_AreMutuallyExclusive(t *testing.T) {
 	t.Parallel()
 	testenv.Require(t, "flock")
 	cluster := chaos.Start(t, 1)
-	term := openTerminal(t, cluster, pathWithSidelock())
+	term := openTerminal(t, cluster, chaos.PathWithSidelock(t))
 	const job = "/opt/report/nightly.sh"
 	lines := regexp.MustCompile(`(?m)^0 3 \* \* \*  (.*`+job+`) +# `).FindAllStringSubmatch(
 		readText(t, "docs/guides/migration.md"), -1)

@@ -66,7 +66,7 @@ func TestSpreadScript_OneLeadsAll_BalancesLeaders(t *testing.T) {
 			return nil
 		})
 	}
-	term := openTerminal(t, cluster, pathWithSidelock())
+	term := openTerminal(t, cluster, chaos.PathWithSidelock(t))
 	term.do("./spread.sh shard- | grep -c ' took over from ' >handovers; cat handovers", "6")
 	if count, _ := leaders(); !maps.Equal(count, map[string]int{"n1": 2, "n2": 2, "n3": 2}) {
 		t.Errorf("leaders after that: %v", count)

@@ -7,7 +7,6 @@ import (
 	"os"
 	"os/exec"
 	"os/signal"
-	"path/filepath"
 	"regexp"
 	"strings"
 	"syscall"
@@ -33,8 +32,7 @@ func TestTourPage_OutputMatches(t *testing.T) {
 		t.Fatalf("only %d terminals on %s", len(p.blocks), tourPage)
 	}
 	cluster, leader := startDev(t, p)
-	term := openTerminal(t, cluster, "SIDELOCK_SERVER=http://"+cluster.Nodes[0].API, "PATH="+filepath.Dir(chaos.Binary())+
-		string(os.PathListSeparator)+os.Getenv("PATH"))
+	term := openTerminal(t, cluster, "SIDELOCK_SERVER=http://"+cluster.Nodes[0].API, chaos.PathWithSidelock(t))
 	term.replacer = strings.NewReplacer(
 		"--server localhost:5635", "--server http://"+cluster.Nodes[1].API,
 		"kill -9 "+devLeaderPID(t, devOutputOnPage(t, p)), "kill -9 "+leader.pid)

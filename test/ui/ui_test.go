@@ -4,9 +4,7 @@ import (
 	"fmt"
 	"net/http"
 	"net/url"
-	"os"
 	"os/exec"
-	"path/filepath"
 	"strconv"
 	"strings"
 	"sync"
@@ -194,7 +192,7 @@ func TestPage_UnusualNames_OpenAndReleaseThatLock(t *testing.T) {
 		mustEvaluate[any](p, "document.querySelector('.force summary').click()")
 		line := mustEvaluate[string](p, "document.querySelectorAll('#detail .force code')[1].innerText")
 		cmd := exec.Command("sh", "-c", line)
-		cmd.Env = []string{"PATH=" + filepath.Dir(chaos.Binary()) + ":" + os.Getenv("PATH"), "HOME=" + t.TempDir()}
+		cmd.Env = []string{chaos.PathWithSidelock(t), "HOME=" + t.TempDir()}
 		if out, err := cmd.CombinedOutput(); err != nil {
 			t.Fatalf("%s\n%v: %s", line, err, out)
 		}
@@ -480,7 +478,7 @@ func TestForceRelease_DisplayedCommands_FreeLock(t *testing.T) {
 	run := func(line string) string {
 		t.Helper()
 		cmd := exec.Command("sh", "-c", line)
-		cmd.Env = []string{"PATH=" + filepath.Dir(chaos.Binary()) + ":" + os.Getenv("PATH"), "HOME=" + t.TempDir()}
+		cmd.Env = []string{chaos.PathWithSidelock(t), "HOME=" + t.TempDir()}
 		out, err := cmd.CombinedOutput()
 		if err != nil {
 			t.Fatalf("%s\n%v: %s", line, err, out)
