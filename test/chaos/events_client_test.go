@@ -17,7 +17,7 @@ import (
 
 func newGoClient(t *testing.T, n *chaos.Node) *client.Client {
 	t.Helper()
-	c, err := client.New("http://" + n.API)
+	c, err := client.New("http://"+n.API, client.WithRetryTimeout(testenv.Timeout))
 	if err != nil {
 		t.Fatal(err)
 	}

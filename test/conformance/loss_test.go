@@ -37,7 +37,7 @@ func TestClient_CheckAfterDeadline_Fails(t *testing.T) {
 	t.Parallel()
 	nodes := chaos.Start(t, 3)
 	n := nodes.NodesExcept(nodes.Leader())[0]
-	f := newFixture(t, &realSidecar{t, n}, "http://"+n.API, "http://"+nodes.Leader().API)
+	f := newFixture(t, &realSidecar{t, n}, "http://"+n.API, "http://"+nodes.NodesExcept(n)[0].API)
 	programs := startAll(t, f.url)
 	for _, p := range programs {
 		p.acquire("a", p.lockName("check"), ttl)

@@ -19,8 +19,8 @@ type loadGenerator struct {
 // newLoadGenerator sets up a permanent holder, a waiter queued behind it, and a completed nightly job.
 func newLoadGenerator(t *testing.T, cluster *chaos.Cluster) *loadGenerator {
 	t.Helper()
-	cluster.Nodes[0].Hold("/v1/locks/deploy-queue").Await(testenv.Timeout, "held")
-	cluster.Nodes[1].Hold("/v1/locks/deploy-queue").Await(testenv.Timeout, "queued")
+	cluster.Nodes[0].Hold("/v1/locks/deploy-queue", "ttl", "1h").WantStarted(t).Await(testenv.Timeout, "held")
+	cluster.Nodes[1].Hold("/v1/locks/deploy-queue", "ttl", "1h").WantStarted(t).Await(testenv.Timeout, "queued")
 	job := cluster.Nodes[2].Post("/v1/locks/nightly", "round", "tonight", "next_run_in", "24h").Want(t, 201).Body.Lease
 	cluster.Nodes[2].Delete("/v1/locks/nightly", "lease", job, "exit_code", "0").Want(t, 200)
 	return &loadGenerator{t: t, cluster: cluster}
@@ -35,7 +35,7 @@ func (l *loadGenerator) runIteration() {
 	held := n.Post("/v1/locks/deploy-waited", "ttl", "10m", "wait", "1m").Want(l.t, 201).Body.Lease
 	n.Put("/v1/locks/deploy-waited", "lease", held).Want(l.t, 200)
 	n.Post("/v1/locks/deploy-waited").Want(l.t, 423, "lock_held")
-	next := n.Hold("/v1/locks/deploy-waited")
+	next := n.Hold("/v1/locks/deploy-waited").WantStarted(l.t)
 	next.Await(testenv.Timeout, "queued")
 	n.Delete("/v1/locks/deploy-waited", "lease", held).Want(l.t, 200)
 	next.Await(testenv.Timeout, "held")
