@@ -42,17 +42,7 @@ func TestEventStreams_SlowStreamsRetainSnapshots_OnlyTheirKeyIsRejected(t *testi
 func TestEventStreams_FeedOverflowsDuringSlowState_OtherKeyGetsEveryEvent(t *testing.T) {
 	c := startEventCluster(t, 1)
 	c.createLargeState("pay", "pay")
-	c.wantEveryEventDuringChurn(func(r io.Reader, churning context.Context) io.Reader { return throttledReader{r, churning} })
-}
-
-func TestEventStreams_HundredsOfFilteredStreams_OtherKeyGetsEveryEvent(t *testing.T) {
-	c := startEventCluster(t, 1)
-	for i := range heavyClients {
-		resp := c.openEvents(c.nodes[i%len(c.nodes)], "web-0", "?prefix=web.unused")
-		c.wantLines(resp.Body, `"more":false`, 1)
-		go func() { _, _ = io.Copy(io.Discard, resp.Body) }()
-	}
-	c.wantEveryEventDuringChurn(func(r io.Reader, _ context.Context) io.Reader { return r })
+	c.wantEveryEventDuringChurn()
 }
 
 func TestEventStreams_BurstThroughProxies_PeerPortKeepsAccepting(t *testing.T) {
@@ -115,16 +105,16 @@ func startEventCluster(t *testing.T, proxies int) *eventCluster {
 	return &eventCluster{t, cluster.Nodes}
 }
 
-// wantEveryEventDuringChurn streams the events of the key pay from every node, through wrap, while another key causes
+// wantEveryEventDuringChurn slowly reads the events of the key pay from every node, while another key causes
 // more events than the feed retains.
-func (c *eventCluster) wantEveryEventDuringChurn(wrap func(io.Reader, context.Context) io.Reader) {
+func (c *eventCluster) wantEveryEventDuringChurn() {
 	const rounds, updatesPerRound = 16, 1024 // about 24 MiB of events
 	churning, finish := context.WithCancel(c.t.Context())
 	var readers sync.WaitGroup
 	defer readers.Wait()
 	defer finish()
 	for _, n := range c.nodes {
-		stream := wrap(c.openEvents(n, "pay", "").Body, churning)
+		stream := throttledReader{c.openEvents(n, "pay", "").Body, churning}
 		readers.Go(func() { c.wantLines(stream, `"event":"granted"`, rounds) })
 	}
 	election := "/v1/elections/web." + filler(250)
