@@ -99,3 +99,25 @@ func TestQuery_MaxBytes_ReturnsWholeResultOrOnlyItsIndex(t *testing.T) {
 		}
 	}
 }
+
+func TestMaxLeaseResultBytes_LargestLease_CoversResults(t *testing.T) {
+	r := newFixture(t)
+	check := func(c Command) {
+		bound := r.s.MaxLeaseResultBytes(c.Lease)
+		result := r.do(c)
+		r.want(result, OK)
+		if size := len(AppendMessage(nil, &result)); size > bound || size < bound/2 || !c.Op.ListsLeaseClaims() {
+			t.Errorf("operation %v: result has %d bytes, and its bound is %d", c.Op, size, bound)
+		}
+	}
+	create := Command{Op: OpCreateLease, Lease: id("a"), Owner: "a", TTL: time.Hour,
+		Metadata: []MetadataPair{{"k", strings.Repeat("x", MaxMetadataBytes-1)}}}
+	check(create)
+	for i := range MaxClaimsPerLease {
+		c := acquire(fmt.Sprintf("%0*d", MaxNameLen, i), "a", ttl(time.Hour))
+		r.wantHeld(r.applyUnchecked(r.assignID(c))[0])
+	}
+	check(create)
+	check(Command{Op: OpRenewLease, Lease: id("a")})
+	check(Command{Op: OpRevokeLease, Lease: id("a")})
+}

@@ -121,8 +121,8 @@ var errSlowReader = errors.New("closed the forwarding connection because the pee
 
 // frameWriter writes frames from a single goroutine, coalescing queued frames into one write.
 //
-// Query results have the lowest priority, so that they cannot delay renewals, releases and pings by more than one write.
-// All other frames keep their order.
+// Query results and large lists of a lease's claims have the lowest priority, so that they cannot delay other renewals,
+// releases and pings by more than one write. All other frames keep their order.
 type frameWriter struct {
 	conn       net.Conn
 	mu         sync.Mutex
@@ -134,16 +134,18 @@ type frameWriter struct {
 	closed     chan struct{} // closed by closeWithError
 }
 
-// resultQueue holds the unsent query results of one caller, oldest first. It is never empty.
+// resultQueue holds the unsent results of one caller, oldest first. It is never empty. Commands and queries have
+// separate queues, so that a renewal does not wait for all of its caller's reads.
 type resultQueue struct {
 	caller budget.Caller
 	frames []resultFrame
 }
 
 type resultFrame struct {
-	id       uint64
-	payload  []byte
-	dequeued func()
+	id        uint64
+	payload   []byte
+	dequeued  func()
+	ofCommand bool
 }
 
 func newFrameWriter(c net.Conn) *frameWriter {
@@ -185,7 +187,7 @@ func (w *frameWriter) notifyAfterYield() {
 	w.dataQueued.Notify()
 }
 
-// sendResult queues the result of a query without blocking. f.dequeued is called when the result is about to be written,
+// sendResult queues a low-priority result without blocking. f.dequeued is called when the result is about to be written,
 // or when the connection has failed. The caller must limit the memory of the results until then.
 func (w *frameWriter) sendResult(c budget.Caller, f resultFrame) {
 	defer w.notifyAfterYield()
@@ -195,7 +197,9 @@ func (w *frameWriter) sendResult(c budget.Caller, f resultFrame) {
 		f.dequeued()
 		return
 	}
-	i := slices.IndexFunc(w.results, func(q resultQueue) bool { return q.caller == c })
+	i := slices.IndexFunc(w.results, func(q resultQueue) bool {
+		return q.caller == c && q.frames[0].ofCommand == f.ofCommand
+	})
 	if i < 0 {
 		i = len(w.results)
 		w.results = append(w.results, resultQueue{caller: c})
@@ -203,7 +207,7 @@ func (w *frameWriter) sendResult(c budget.Caller, f resultFrame) {
 	w.results[i].frames = append(w.results[i].frames, f)
 }
 
-// appendResultsLocked appends about resultBytesPerWrite of query results to b, taking one from each caller in turn.
+// appendResultsLocked appends about resultBytesPerWrite of results to b, taking one from each queue in turn.
 func (w *frameWriter) appendResultsLocked(b []byte) []byte {
 	for end := len(b) + resultBytesPerWrite; len(b) < end && len(w.results) > 0; {
 		q := w.results[0]

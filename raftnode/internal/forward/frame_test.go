@@ -167,7 +167,7 @@ func TestFrameWriter_QueuedResults_AreOvertakenByCommandsAndOtherCallers(t *test
 		callers := []budget.Caller{"a", "a", "a", "a", "a", "b"}
 		dequeued := make(chan struct{}, len(callers))
 		for id, caller := range callers {
-			w.sendResult(caller, resultFrame{uint64(id), make([]byte, 100<<10), func() { dequeued <- struct{}{} }})
+			w.sendResult(caller, resultFrame{id: uint64(id), payload: make([]byte, 100<<10), dequeued: func() { dequeued <- struct{}{} }})
 			synctest.Wait()
 		}
 		w.send(10, frameOK, nil)

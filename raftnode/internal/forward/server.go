@@ -44,6 +44,16 @@ type Server struct {
 	initBudgets  sync.Once
 	querySlots   *budget.Budget // forwarded queries, until their results are written
 	resultMemory *budget.Budget // those results that are not small
+
+	leaseResultMemory *budget.Budget // results of commands for a whole lease
+	leaseWaitSlots    *budget.Budget // commands that wait for that memory
+}
+
+func (s *Server) createBudgets() {
+	s.querySlots = budget.NewSlots("forwarded_queries", maxForwardedQueries)
+	s.resultMemory = budget.New("forwarded_results", resultBudgetBytes)
+	s.leaseResultMemory = budget.New("lease_results", leaseResultBudgetBytes)
+	s.leaseWaitSlots = budget.NewSlots("waiting_lease_commands", maxWaitingLeaseCommands)
 }
 
 // serverConn is the leader's side of one forwarding connection.
@@ -61,10 +71,7 @@ type serverConn struct {
 // Serve handles the requests on one connection until the connection fails. Canceling ctx cancels the requests in
 // progress.
 func (s *Server) Serve(ctx context.Context, conn net.Conn, h peer.Hello) {
-	s.initBudgets.Do(func() {
-		s.querySlots = budget.NewSlots("forwarded_queries", maxForwardedQueries)
-		s.resultMemory = budget.New("forwarded_results", resultBudgetBytes)
-	})
+	s.initBudgets.Do(s.createBudgets)
 	ctx, cancel := context.WithCancel(ctx)
 	s.Peers.RecordConnOpened(h)
 	defer s.Peers.RecordConnClosed(h)
@@ -156,16 +163,27 @@ func (c *serverConn) handleCommand(id uint64, payload []byte) {
 		c.respond(id, nil, errUnknownRequest)
 		return
 	}
-	p := &replica.Proposal{Command: payload, Caller: caller, OnResult: func(res lease.Result, err error) {
-		c.respond(id, lease.AppendMessage(nil, &res), err)
-	}}
+	p := &replica.Proposal{Command: payload, Caller: caller}
+	opts := replica.QueueOptionsFor(&cmd)
+	if cmd.Op.ListsLeaseClaims() {
+		var resultBytes int
+		c.Replica.ReadState(func(s *lease.State) { resultBytes = s.MaxLeaseResultBytes(cmd.Lease) })
+		c.submitLeaseCommand(id, p, resultBytes, func() { c.queueProposal(p, opts) })
+		return
+	}
+	p.OnResult = func(res lease.Result, err error) { c.respond(id, lease.AppendMessage(nil, &res), err) }
+	c.queueProposal(p, opts)
+}
+
+// queueProposal adds p to the leader's queue without blocking, and passes any error to p.OnResult.
+func (c *serverConn) queueProposal(p *replica.Proposal, opts replica.QueueOptions) {
 	push := func(l *replica.LeaderTerm) {
 		err := replica.ErrNotLeader
 		if l != nil {
-			err = l.Push(p, replica.QueueOptionsFor(&cmd))
+			err = l.Push(p, opts)
 		}
 		if err != nil {
-			c.respond(id, nil, err)
+			p.OnResult(lease.Result{}, err)
 		}
 	}
 	if l := c.Replica.ActiveLeaderTerm(); l != nil {
