@@ -1,6 +1,7 @@
 package admission
 
 import (
+	"container/list"
 	"log/slog"
 	"net"
 	"net/http"
@@ -15,6 +16,14 @@ import (
 // clients that connect in quick succession would evict each other before any of them could send a request.
 const minIdleBeforeEviction = 200 * time.Millisecond
 
+// minIdleOfMajorityCaller replaces minIdleBeforeEviction for a caller that has over half of the connections. The wait
+// limits the rate at which the connections of all callers are accepted.
+const minIdleOfMajorityCaller = 20 * time.Millisecond
+
+// acceptBackoff is the longest pause of an accept loop while many evicted connections still have a handler. Without
+// it, a flood would add handlers faster than they can finish.
+const acceptBackoff = time.Millisecond
+
 // ConnLimiter limits the total number of open connections of several HTTP servers, so that the process does not run
 // out of file descriptors.
 //
@@ -27,22 +36,68 @@ type ConnLimiter struct {
 	limit int
 	log   *slog.Logger
 
-	mu            sync.Mutex
-	openCount     int
-	idleSince     map[net.Conn]time.Time     // connections that may be evicted
-	callers       map[net.Conn]budget.Caller // connections that have sent an authorized request
-	countByCaller map[budget.Caller]int
-	connRemoved   chan struct{} // closed when a connection is closed or evicted; nil if there are no waiters
+	mu          sync.Mutex
+	conns       map[net.Conn]*trackedConn // all open connections
+	unknown     connGroup                 // connections that have not sent an authorized request
+	byCaller    map[budget.Caller]*connGroup
+	connRemoved chan struct{} // closed when a connection is closed or evicted; nil if there are no waiters
+}
+
+// connGroup holds the connections of one caller. It keeps them in order, because new connections of all callers wait in
+// the kernel's backlog while the accept loop looks for one to evict.
+type connGroup struct {
+	caller budget.Caller
+	count  int
+	idle   list.List // of *trackedConn, least recently used first
+}
+
+// add adds c as an idle connection.
+func (g *connGroup) add(c *trackedConn) {
+	g.count++
+	c.group = g
+	c.setIdle(true)
+}
+
+// oldestIdleBefore returns the group's least recently used connection, or nil if none became idle before c.
+func (g *connGroup) oldestIdleBefore(c *trackedConn) *trackedConn {
+	if g.idle.Len() == 0 {
+		return nil
+	}
+	oldest := g.idle.Front().Value.(*trackedConn)
+	if oldest == c || oldest.idleSince.After(c.idleSince) {
+		return nil
+	}
+	return oldest
+}
+
+type trackedConn struct {
+	conn      net.Conn
+	group     *connGroup
+	element   *list.Element // in group.idle; nil if the connection is active or evicted
+	idleSince time.Time
+	evicted   bool
+}
+
+func (c *trackedConn) isIdle() bool { return c.element != nil }
+
+func (c *trackedConn) setIdle(idle bool) {
+	switch {
+	case idle && !c.isIdle() && !c.evicted:
+		c.idleSince = time.Now()
+		c.element = c.group.idle.PushBack(c)
+	case !idle && c.isIdle():
+		c.group.idle.Remove(c.element)
+		c.element = nil
+	}
 }
 
 // NewConnLimiter returns a ConnLimiter that allows limit open connections.
 func NewConnLimiter(limit int, log *slog.Logger) *ConnLimiter {
 	return &ConnLimiter{
-		limit:         limit,
-		log:           log,
-		idleSince:     map[net.Conn]time.Time{},
-		callers:       map[net.Conn]budget.Caller{},
-		countByCaller: map[budget.Caller]int{},
+		limit:    limit,
+		log:      log,
+		conns:    map[net.Conn]*trackedConn{},
+		byCaller: map[budget.Caller]*connGroup{},
 	}
 }
 
@@ -50,52 +105,53 @@ func NewConnLimiter(limit int, log *slog.Logger) *ConnLimiter {
 func (l *ConnLimiter) OpenCount() int {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.openCount
+	return len(l.conns)
 }
 
 // ConnState is the [http.Server.ConnState] hook of a server. At the limit it blocks the server's accept loop until
 // a connection has been evicted.
-func (l *ConnLimiter) ConnState(c net.Conn, state http.ConnState) {
+func (l *ConnLimiter) ConnState(conn net.Conn, state http.ConnState) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	switch state {
 	case http.StateNew:
-		l.openCount++
-		l.idleSince[c] = time.Now()
-		if l.openCount > l.limit {
+		c := &trackedConn{conn: conn}
+		l.conns[conn] = c
+		l.unknown.add(c)
+		if len(l.conns) > l.limit {
 			l.evictUntilSlotFreeLocked(c)
 		}
 	case http.StateClosed:
-		l.openCount--
-		l.forgetCallerLocked(c)
-		l.forgetConnLocked(c)
+		l.leaveGroupLocked(l.conns[conn])
+		delete(l.conns, conn)
+		l.wakeAcceptLoopsLocked()
 	}
 }
 
-// SetCaller charges c to the caller of its current request. It returns false if c should be closed after the response,
+// SetCaller charges conn to the caller of its current request. It returns false if it should be closed after the response,
 // because connections are scarce and the caller has more than its share. Eviction alone would not stop a caller that
 // keeps all connections busy.
-func (l *ConnLimiter) SetCaller(c net.Conn, caller budget.Caller) (keepAlive bool) {
+func (l *ConnLimiter) SetCaller(conn net.Conn, caller budget.Caller) (keepAlive bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if previous, known := l.callers[c]; !known || previous != caller {
-		l.forgetCallerLocked(c)
-		l.callers[c] = caller
-		l.countByCaller[caller]++
+	c := l.conns[conn]
+	group := l.byCaller[caller]
+	if group == nil {
+		group = &connGroup{caller: caller}
+		l.byCaller[caller] = group
 	}
-	own := l.countByCaller[caller]
-	free := l.limit - l.openCount
-	return free > l.limit/16 || own <= budget.GuaranteedSlots || budget.WithinShare(own, free)
+	if c.group != group {
+		l.leaveGroupLocked(c)
+		group.add(c)
+	}
+	free := l.limit - len(l.conns)
+	return free > l.limit/16 || group.count <= budget.GuaranteedSlots || budget.WithinShare(group.count, free)
 }
 
-func (l *ConnLimiter) forgetCallerLocked(c net.Conn) {
-	caller, known := l.callers[c]
-	if !known {
-		return
-	}
-	delete(l.callers, c)
-	if l.countByCaller[caller]--; l.countByCaller[caller] == 0 {
-		delete(l.countByCaller, caller)
+func (l *ConnLimiter) leaveGroupLocked(c *trackedConn) {
+	c.setIdle(false)
+	if c.group.count--; c.group.count == 0 && c.group != &l.unknown {
+		delete(l.byCaller, c.group.caller)
 	}
 }
 
@@ -106,21 +162,10 @@ func (l *ConnLimiter) forgetCallerLocked(c net.Conn) {
 func (l *ConnLimiter) SetActive(c net.Conn, active bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if active {
-		delete(l.idleSince, c)
-	} else if !l.isIdle(c) {
-		l.idleSince[c] = time.Now()
-	}
+	l.conns[c].setIdle(!active)
 }
 
-func (l *ConnLimiter) isIdle(c net.Conn) bool {
-	_, idle := l.idleSince[c]
-	return idle
-}
-
-// forgetConnLocked stops tracking a connection and wakes any blocked accept loops. l.mu must be held.
-func (l *ConnLimiter) forgetConnLocked(c net.Conn) {
-	delete(l.idleSince, c)
+func (l *ConnLimiter) wakeAcceptLoopsLocked() {
 	if l.connRemoved != nil {
 		close(l.connRemoved)
 		l.connRemoved = nil
@@ -130,57 +175,67 @@ func (l *ConnLimiter) forgetConnLocked(c net.Conn) {
 // evictUntilSlotFreeLocked blocks until there is a slot for the new connection c, or until c itself is evicted. An
 // evicted connection counts as open until net/http notices that it is closed. l.mu must be held, and is released while
 // waiting.
-func (l *ConnLimiter) evictUntilSlotFreeLocked(c net.Conn) {
+func (l *ConnLimiter) evictUntilSlotFreeLocked(c *trackedConn) {
 	l.log.Warn("too many client connections; closing idle connections", "limit", l.limit,
 		"hint", "check that clients reuse their connections")
 	l.Alarms.RaiseFor(alarm.ClientConnLimitReached, alarm.RecurrenceWindow, "the limit on client connections was "+
 		"recently reached; check that clients reuse their connections, or raise the limit on open files")
-	for l.openCount > l.limit && l.isIdle(c) { // otherwise another listener has evicted c
+	for len(l.conns) > l.limit && !c.evicted { // otherwise another listener has evicted c
 		victim, grace := l.chooseConnToEvictLocked(c)
 		if grace <= 0 {
-			l.forgetConnLocked(victim)
-			go victim.Close() // TLS sends a close message, which may take a while
+			victim.evicted = true
+			victim.setIdle(false)
+			l.wakeAcceptLoopsLocked()
+			go victim.conn.Close() // TLS sends a close message, which may take a while
 			break
 		}
-		if l.connRemoved == nil {
-			l.connRemoved = make(chan struct{})
-		}
-		changed := l.connRemoved
-		l.mu.Unlock()
-		select {
-		case <-changed:
-		case <-time.After(grace):
-		}
-		l.mu.Lock()
+		l.awaitRemovalLocked(grace)
 	}
-	if l.isIdle(c) {
-		l.idleSince[c] = time.Now() // restart the idle time: the server has not read from c yet
+	if len(l.conns)-1 > l.limit+l.limit/16 {
+		l.awaitRemovalLocked(acceptBackoff)
+	}
+	// Restart the idle time, because the server has not read from c yet.
+	c.setIdle(false)
+	c.setIdle(true)
+}
+
+// awaitRemovalLocked releases l.mu until a connection is closed or evicted, or the timeout has passed.
+func (l *ConnLimiter) awaitRemovalLocked(timeout time.Duration) {
+	if l.connRemoved == nil {
+		l.connRemoved = make(chan struct{})
+	}
+	removed := l.connRemoved
+	l.mu.Unlock()
+	defer l.mu.Lock()
+	select {
+	case <-removed:
+	case <-time.After(timeout):
 	}
 }
 
 // chooseConnToEvictLocked chooses the connection to evict so that the new connection c can be served. If no other
 // connection is idle, it chooses c itself. It also returns how long the caller must wait before evicting that
 // connection. l.mu must be held.
-func (l *ConnLimiter) chooseConnToEvictLocked(c net.Conn) (victim net.Conn, grace time.Duration) {
+func (l *ConnLimiter) chooseConnToEvictLocked(c *trackedConn) (victim *trackedConn, grace time.Duration) {
 	victim = c
-	unknownCount := l.openCount - len(l.callers) - 1 // without c
 	highest := -1
-	now := time.Now()
-	for conn, since := range l.idleSince {
-		if conn == c || since.After(l.idleSince[c]) {
-			continue
-		}
-		rank := unknownCount
-		if caller, known := l.callers[conn]; known {
-			rank = l.countByCaller[caller]
-		} else if now.Sub(since) >= minIdleBeforeEviction {
+	if oldest := l.unknown.oldestIdleBefore(c); oldest != nil {
+		victim = oldest
+		highest = l.unknown.count - 1 // without c
+		if time.Since(oldest.idleSince) >= minIdleBeforeEviction {
 			// Above every caller within its share. A caller beyond it may be the reason why the request is still unread.
-			rank = max(rank, l.limit*3/4+1)
-		}
-		if rank > highest || rank == highest && since.Before(l.idleSince[victim]) {
-			victim = conn
-			highest = rank
+			highest = max(highest, l.limit*3/4+1)
 		}
 	}
-	return victim, minIdleBeforeEviction - now.Sub(l.idleSince[victim])
+	for _, group := range l.byCaller {
+		oldest := group.oldestIdleBefore(c)
+		if oldest != nil && (group.count > highest || group.count == highest && oldest.idleSince.Before(victim.idleSince)) {
+			victim = oldest
+			highest = group.count
+		}
+	}
+	if victim.group != &l.unknown && victim.group.count > l.limit/2 {
+		return victim, minIdleOfMajorityCaller - time.Since(victim.idleSince)
+	}
+	return victim, minIdleBeforeEviction - time.Since(victim.idleSince)
 }

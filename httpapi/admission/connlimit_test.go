@@ -67,8 +67,63 @@ func TestConnLimiter_CallerAboveShare_IsEvictedBeforeUnreadConnection(t *testing
 		}
 		time.Sleep(minIdleBeforeEviction)
 		connect()
-		if !l.isIdle(unread) {
+		if l.conns[unread].evicted {
 			t.Error("the connection whose request is unread was evicted")
 		}
 	})
+}
+
+// closeCounter is a connection whose handler never notices that it was closed.
+type closeCounter struct {
+	net.Conn
+	closes int
+}
+
+func (c *closeCounter) Close() error {
+	c.closes++
+	return nil
+}
+
+func TestConnLimiter_EvictedConnectionsLinger_SlowsDownAccepting(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const limit = 64
+		l := NewConnLimiter(limit, slog.New(slog.DiscardHandler))
+		conns := make([]closeCounter, limit)
+		for i := range conns {
+			l.ConnState(&conns[i], http.StateNew)
+		}
+		time.Sleep(minIdleBeforeEviction)
+		for i := range conns {
+			start := time.Now()
+			l.ConnState(new(closeCounter), http.StateNew)
+			synctest.Wait()
+			if paused := time.Since(start) > 0; paused != (i > limit/16) || conns[i].closes != 1 {
+				t.Fatalf("eviction %d: paused: %v, and the oldest connection was closed %d times", i, paused, conns[i].closes)
+			}
+			if l.SetActive(&conns[i], false); l.conns[&conns[i]].isIdle() {
+				t.Fatal("an evicted connection can be evicted again")
+			}
+		}
+	})
+}
+
+func TestConnLimiter_CallerHasMostConnections_GetsShortGracePeriod(t *testing.T) {
+	for own, want := range map[int]time.Duration{32: minIdleBeforeEviction, 33: minIdleOfMajorityCaller} {
+		synctest.Test(t, func(t *testing.T) {
+			const limit = 64
+			l := NewConnLimiter(limit, slog.New(slog.DiscardHandler))
+			for i := range limit {
+				c := new(closeCounter)
+				l.ConnState(c, http.StateNew)
+				if i < own {
+					l.SetCaller(c, "greedy")
+				}
+			}
+			start := time.Now()
+			l.ConnState(new(closeCounter), http.StateNew)
+			if waited := time.Since(start); waited != want {
+				t.Errorf("caller with %d connections: the next one waited %v, want %v", own, waited, want)
+			}
+		})
+	}
 }
