@@ -16,7 +16,7 @@ import (
 
 // Every request is charged to its caller before it uses memory or a slot (docs/adr/0025). Its route declares what it
 // costs up front. Whatever depends on the size of the data is charged by the only functions that provide the data:
-// readBody, read and sendResponse.
+// readBody, read and sendResponse. Headers are charged as soon as they have identified the caller.
 
 // budgets holds everything that the callers of one API share.
 type budgets struct {
@@ -34,6 +34,7 @@ type budgets struct {
 	pipelineHolds    *budget.Budget // locks held through pipelines
 	pipelineResumes  *budget.Budget // bytes of the commands that resume them
 
+	headers     *budget.Budget // bytes of large request headers, until the request ends
 	bodies      *budget.Budget // bytes of large request bodies, until they are decoded
 	valueWrites *budget.Budget // bytes of large values, until they are stored
 	reads       *budget.Budget // bytes of large results, until they are encoded
@@ -68,6 +69,7 @@ func newBudgets(connections int) *budgets {
 	b.pipelineHolds = add(budget.NewSlotsWithOverdraft("pipeline_holds", MaxPipelineHolds,
 		budget.Overdraft{Margin: MaxPipelineWaitingRequests, HardLimit: maxPipelineHoldsWithResumed}))
 	b.pipelineResumes = add(budget.New("pipeline_resumes", resumeBudgetBytes))
+	b.headers = add(budget.New("request_headers", headerBudgetBytes))
 	b.bodies = add(budget.New("request_bodies", RequestBodyBudgetBytes))
 	b.valueWrites = add(budget.New("value_writes", ValueWriteBudgetBytes))
 	b.reads = add(budget.New("reads", ReadBudgetBytes))
@@ -139,18 +141,20 @@ const (
 
 // charges holds the reservations of a request. Each may be nil.
 type charges struct {
-	requestSlot *budget.Reservation
-	streamSlot  *budget.Reservation
-	watchSlot   *budget.Reservation
-	leaseSlot   *budget.Reservation // held until the response is encoded
-	bodyMemory  *budget.Reservation // held until a value is stored
-	building    *budget.Reservation // for the work of building the response; held until it is encoded
+	requestSlot  *budget.Reservation
+	streamSlot   *budget.Reservation
+	watchSlot    *budget.Reservation
+	headerMemory *budget.Reservation
+	leaseSlot    *budget.Reservation // held until the response is encoded
+	bodyMemory   *budget.Reservation // held until a value is stored
+	building     *budget.Reservation // for the work of building the response; held until it is encoded
 }
 
 func (c *charges) release() {
 	c.requestSlot.Release()
 	c.streamSlot.Release()
 	c.watchSlot.Release()
+	c.headerMemory.Release()
 	c.leaseSlot.Release()
 	c.bodyMemory.Release()
 	c.building.Release()

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/sidelock/sidelock/httpapi/admission"
+	"github.com/sidelock/sidelock/internal/poll"
 	"github.com/sidelock/sidelock/internal/socketid"
 )
 
@@ -94,7 +95,9 @@ func (l closeTrackingListener) Accept() (net.Conn, error) {
 	if l.cert == nil {
 		return c, nil
 	}
-	return &tlsConn{Conn: tls.Server(c, l.cert.tlsConfig()), socket: c, log: l.log, clientCAs: l.cert.ClientCAs}, nil
+	secure := &tlsConn{socket: c, handshake: handshakeLimiter{Conn: c}, log: l.log, clientCAs: l.cert.ClientCAs}
+	secure.Conn = tls.Server(&secure.handshake, l.cert.tlsConfig())
+	return secure, nil
 }
 
 // closeTrackingConn is a connection that records how it was closed.
@@ -228,7 +231,7 @@ func hasClientHungUp(ctx context.Context) bool {
 }
 
 // cancelOnDisconnect cancels the context of a blocking request when the client closes the connection. It polls the
-// socket in a goroutine, which exits when the request completes.
+// socket until the request completes.
 //
 // net/http usually cancels the context first. However, it stops watching the connection once the client has sent any
 // data after its request.
@@ -236,26 +239,15 @@ func hasClientHungUp(ctx context.Context) bool {
 // The request is also canceled if the client sends more than maxUnreadBytesWhileBlocking after it. Otherwise the client
 // could fill the receive buffer, and TCP could then no longer deliver the client's close.
 func (req *request) cancelOnDisconnect() {
-	if connFromContext(req.httpReq.Context()) == nil {
+	parent := req.httpReq.Context()
+	c := connFromContext(parent)
+	if c == nil {
 		return
 	}
-	ctx, cancel := context.WithCancel(req.httpReq.Context())
+	ctx, _ := poll.CancelWhen(parent, disconnectPollInterval, func() bool { // net/http cancels the parent
+		return hasClientHungUp(parent) || socketUnreadBytes(c.Conn) > maxUnreadBytesWhileBlocking
+	})
 	req.httpReq = req.httpReq.WithContext(ctx)
-	go func() {
-		defer cancel()
-		ticker := time.NewTicker(disconnectPollInterval)
-		defer ticker.Stop()
-		for {
-			select {
-			case <-ctx.Done():
-				return
-			case <-ticker.C:
-				if hasClientHungUp(ctx) || socketUnreadBytes(connFromContext(ctx).Conn) > maxUnreadBytesWhileBlocking {
-					return
-				}
-			}
-		}
-	}()
 }
 
 // pollClientClosed reports whether the peer has closed the connection, even if unread data remains, and records the

@@ -37,6 +37,8 @@ const (
 	// ResponseBudgetBytes limits the total size of the large responses and stream frames that are being sent. When it
 	// is exceeded, the slowest client of the caller that uses most is disconnected.
 	ResponseBudgetBytes = 16 << 20
+	// headerBudgetBytes limits the total memory by which the headers of requests in progress exceed smallHeaderBytes.
+	headerBudgetBytes = 4 << 20
 	// RequestBodyBudgetBytes limits the total size of the large request bodies that are being read.
 	RequestBodyBudgetBytes = 8 << 20
 	// ValueWriteBudgetBytes limits the total size of the lock values that are waiting to be stored.

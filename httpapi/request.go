@@ -102,7 +102,14 @@ func (req *request) serve(policy *listenerPolicy) (code lease.Code) {
 	if p == nil {
 		p = req.checkAccess(policy)
 	}
-	req.yieldIfManyConns(p == nil)
+	if p == nil {
+		p = req.chargeHeaders()
+	}
+	if p == nil || headerBytes(req.httpReq) <= smallHeaderBytes {
+		req.yieldIfManyConns(p == nil)
+	} else {
+		req.closeConnAfterResponse() // no budget covers the headers, so they must not wait for a turn
+	}
 	if p == nil {
 		p = checkPathUnchanged(req.httpReq)
 	}

@@ -98,9 +98,10 @@ func (c *Certificate) WrapListener(l net.Listener, log *slog.Logger) net.Listene
 // performs the handshake, within the timeout for the request headers.
 type tlsConn struct {
 	*tls.Conn
-	socket  *closeTrackingConn
-	headers headerLimiter
-	log     *slog.Logger
+	socket    *closeTrackingConn
+	handshake handshakeLimiter
+	headers   headerLimiter
+	log       *slog.Logger
 
 	// Only the handler of the connection's current request uses these fields.
 	clientCAs  *keys.ClientCAs         // nil if client certificates are not accepted
@@ -111,6 +112,9 @@ type tlsConn struct {
 }
 
 func (s *tlsConn) Read(b []byte) (int, error) {
+	if !s.handshake.done.Load() && s.Handshake() == nil { // the read below repeats an error
+		s.handshake.done.Store(true)
+	}
 	n, err := s.headers.read(s.Conn, b)
 	s.socket.recordFirstErr(err)
 	if err != nil && !s.ConnectionState().HandshakeComplete {
@@ -145,4 +149,29 @@ func writeTLSRequired(client io.Writer) {
 		ContentLength: int64(len(e.data)), Body: io.NopCloser(bytes.NewReader(e.data)),
 	}
 	_ = resp.Write(client)
+}
+
+// maxHandshakeBytes limits what a client may send during the handshake. Its caller is still unknown, and the connection
+// keeps the buffer of the largest handshake message.
+const maxHandshakeBytes = maxClientChainBytes + 8<<10
+
+var errHandshakeTooLarge = errors.New("handshake is too large")
+
+// handshakeLimiter is the connection beneath TLS. It enforces maxHandshakeBytes.
+type handshakeLimiter struct {
+	net.Conn
+	done      atomic.Bool
+	readBytes int
+}
+
+func (l *handshakeLimiter) Read(b []byte) (int, error) {
+	if l.done.Load() {
+		return l.Conn.Read(b)
+	}
+	if l.readBytes >= maxHandshakeBytes {
+		return 0, errHandshakeTooLarge
+	}
+	n, err := l.Conn.Read(b[:min(len(b), maxHandshakeBytes-l.readBytes)])
+	l.readBytes += n
+	return n, err
 }

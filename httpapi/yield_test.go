@@ -1,12 +1,17 @@
 package httpapi_test
 
 import (
+	"errors"
 	"io"
+	"log/slog"
 	"net/http/httptest"
+	"os"
 	"strings"
 	"testing"
 	"testing/synctest"
+	"time"
 
+	"github.com/sidelock/sidelock/httpapi/admission"
 	"github.com/sidelock/sidelock/internal/budget"
 )
 
@@ -54,6 +59,26 @@ func TestPipeline_CallerFillsRunQueue_StopsReading(t *testing.T) {
 			}
 			busy.Release()
 			<-done
+		})
+	}
+}
+
+func TestRequest_YieldsOnlyAbove128Connections(t *testing.T) {
+	for conns, wantWait := range map[int]bool{128: false, 129: true} {
+		synctest.Test(t, func(t *testing.T) {
+			s := newSharedSidecar(t, newFakeNode(), 0)
+			dial := serveHandler(t, s.handler, admission.NewConnLimiter(1000, slog.New(slog.DiscardHandler)))
+			for range conns - 1 {
+				dial()
+				synctest.Wait()
+			}
+			defer s.api.FillRunQueue("team").Release()
+			conn := dial()
+			_, _ = io.WriteString(conn, rawPost("/v1/locks/team-a", "Authorization: Bearer "+greedyKey))
+			_ = conn.SetReadDeadline(time.Now().Add(time.Second))
+			if _, err := conn.Read(make([]byte, 1)); errors.Is(err, os.ErrDeadlineExceeded) != wantWait {
+				t.Errorf("%d connections: read returned %v, want a timeout: %v", conns, err, wantWait)
+			}
 		})
 	}
 }

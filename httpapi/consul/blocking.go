@@ -8,6 +8,7 @@ import (
 	"time"
 	"unique"
 
+	"github.com/sidelock/sidelock/internal/poll"
 	"github.com/sidelock/sidelock/lease"
 	"github.com/sidelock/sidelock/raftnode"
 	"github.com/sidelock/sidelock/raftnode/locks"
@@ -277,20 +278,14 @@ func quorumReadDeadline(expiresAt, delay time.Duration) time.Duration {
 // withBootClockDeadline returns a context that is canceled at the given boot clock time, or when the caller's API key
 // is revoked. It polls the clock, because Go's timers do not advance while the machine is suspended.
 func (c *RequestContext) withBootClockDeadline(deadline time.Duration) (context.Context, context.CancelFunc) {
-	ctx, cancel := context.WithCancel(c.Request.Context())
-	go func() {
-		defer cancel()
-		ticker := time.NewTicker(clockPollInterval)
-		defer ticker.Stop()
-		for c.SinceBoot() < deadline {
-			select {
-			case <-ticker.C:
-			case <-c.APIKey.Context.Done():
-				return
-			case <-ctx.Done():
-				return
-			}
-		}
-	}()
-	return ctx, cancel
+	expired := func() bool { return c.SinceBoot() >= deadline }
+	ctx, cancel := poll.CancelWhen(c.Request.Context(), clockPollInterval, expired)
+	if expired() {
+		cancel()
+	}
+	stop := context.AfterFunc(c.APIKey.Context, cancel)
+	return ctx, func() {
+		stop()
+		cancel()
+	}
 }
