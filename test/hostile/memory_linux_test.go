@@ -1,0 +1,198 @@
+//go:build e2e && long
+
+package hostile_test
+
+import (
+	"encoding/json"
+	"fmt"
+	"io"
+	"net/http"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/sidelock/sidelock/lease"
+	"github.com/sidelock/sidelock/test/chaos"
+	"github.com/sidelock/sidelock/test/support/testca"
+	"github.com/sidelock/sidelock/test/support/testenv"
+)
+
+const (
+	crowdDuration = 10 * time.Second
+	// maxDelayByCrowd applies to a renewal of another key on a new connection. It is enforced only with -timing.
+	maxDelayByCrowd = 2 * time.Second
+)
+
+func TestCrowd_ProxiesRenewLargeLease_LeaderMemoryIsBounded(t *testing.T) {
+	n := startSharedNode(t, false)
+	n.send("web-0", "POST", "/v1/leases", "ttl=1h&lease="+largeLease)
+	for i := range lease.MaxClaimsPerLease {
+		n.send("web-0", "POST", fmt.Sprint("/v1/locks/web.", i, filler(245)), "lease="+largeLease)
+	}
+	var crowds []crowd
+	for _, name := range chaos.NumberedNames("proxy", 24) {
+		proxy := n.cluster.AddNode(name, n.flags...)
+		proxy.Start(append(chaos.JoinArgs(n.Node), "--role", "proxy", "--bootstrap-expect", "1")...)
+		proxy.AwaitReady()
+		crowds = append(crowds, crowd{Addr: proxy.API, Clients: 144, Request: put("/v1/leases/"+largeLease, ""), Repeat: true})
+	}
+	n.checkUnderLoad(150<<20, crowds...)
+}
+
+func TestCrowd_FullStateAndAllConnections_MemoryIsBounded(t *testing.T) {
+	for _, tt := range []struct {
+		name                   string
+		useTLS                 bool
+		headerBytes, bodyBytes int
+		maxMemory              int64
+	}{
+		{"large headers", false, 14000, 0, 215 << 20},
+		{"large headers with TLS", true, 14000, 0, 230 << 20},
+		{"uncharged headers with TLS", true, 3500, 0, memoryLimit},
+		{"large TLS records", true, 3500, 13000, 275 << 20}, // not charged; see docs/operations/planning.md
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			n := startSharedNode(t, tt.useTLS)
+			var session struct{ ID string }
+			body, _ := n.send("web-0", "PUT", "/v1/session/create", `{"TTL":"1h"}`)
+			if err := json.Unmarshal(body, &session); err != nil {
+				t.Fatal(err)
+			}
+			n.send("web-0", "PUT", "/v1/kv/web/k?acquire="+session.ID, filler(lease.MaxLockValueBytes))
+			n.fillState()
+			_, header := n.send("web-0", "GET", "/v1/kv/web/k", "")
+			monitor := get("/v1/kv/web/k?wait=5m&index=" + header.Get("X-Consul-Index"))
+			stalled := pipeline(20, `"op":"acquire","name":"web.1"`) + "ffff\r\n" + filler(16000)
+			pad := func(request, more string) string {
+				return strings.Replace(request, "\r\n", "\r\n"+more+"X-Padding: "+filler(tt.headerBytes)+"\r\n", 1)
+			}
+			monitor = pad(monitor, fmt.Sprintf("Content-Length: %d\r\n", tt.bodyBytes)) + filler(tt.bodyBytes)
+			n.checkUnderLoad(tt.maxMemory,
+				crowd{Addr: n.API, TLS: tt.useTLS, Clients: 660, Request: pad(stalled, ""), Stall: true},
+				crowd{Addr: n.API, TLS: tt.useTLS, Clients: 1300, Request: monitor, Repeat: true})
+		})
+	}
+}
+
+func TestCrowd_ConnectionFlood_OtherKeyConnects(t *testing.T) {
+	n := startSharedNode(t, false)
+	n.checkUnderLoad(160<<20, crowd{Addr: n.API, Clients: 5000, Request: get("/v1/locks/web.a")})
+}
+
+func TestCrowd_DeepAndWideJSON_MemoryIsBounded(t *testing.T) {
+	n := startSharedNode(t, false)
+	var crowds []crowd
+	for _, value := range []string{strings.Repeat("[", 2000) + strings.Repeat("]", 2000), "[" + strings.Repeat("{},", 1300) + "{}]"} {
+		native := strings.Replace(post("/v1/locks/web.a", `{"metadata":`+value+"}"), "x-www-form-urlencoded", "json", 1)
+		for _, request := range []string{
+			native,
+			put("/v1/txn", value),
+			put("/v1/session/create", `{"Checks":`+value+"}"),
+			pipeline(4, `"op":"acquire","metadata":`+value) + "0\r\n\r\n",
+		} {
+			crowds = append(crowds, crowd{Addr: n.API, Clients: 230, Request: request, Repeat: true})
+		}
+	}
+	n.checkUnderLoad(180<<20, crowds...)
+}
+
+// sharedNode is the only voter of a cluster with the keys of authFile.
+type sharedNode struct {
+	*chaos.Node
+	t       *testing.T
+	cluster *chaos.Cluster
+	flags   []string
+	url     string
+	client  http.Client
+}
+
+func startSharedNode(t *testing.T, useTLS bool) *sharedNode {
+	write := func(content []byte) string {
+		path := filepath.Join(t.TempDir(), "file")
+		if err := os.WriteFile(path, content, 0o600); err != nil {
+			t.Fatal(err)
+		}
+		return path
+	}
+	n := &sharedNode{t: t, url: "http://"}
+	n.flags = []string{"--api-auth-file", write([]byte(authFile)), "--peer-insecure", chaos.StableLeaderFlag}
+	if useTLS {
+		cert, key := testca.New(t).IssueServerCert(t)
+		n.flags = append(n.flags, "--api-tls-cert", write(cert), "--api-tls-key", write(key))
+		n.url = "https://"
+	}
+	n.cluster = chaos.NewEmptyCluster(t)
+	n.Node = n.cluster.AddNode("n1", n.flags...)
+	n.Env = []string{goMemLimitEnv}
+	n.Start("--bootstrap-expect", "1")
+	n.url += n.API
+	n.client.Timeout = testenv.Timeout
+	n.client.Transport = &http.Transport{TLSClientConfig: crowdTLS, MaxIdleConnsPerHost: 64}
+	t.Cleanup(n.client.CloseIdleConnections)
+	n.send("pay", "GET", "/readyz", "")
+	return n
+}
+
+// send retries a request until it succeeds.
+func (n *sharedNode) send(key, method, path, form string) (body []byte, header http.Header) {
+	for start := time.Now(); !n.t.Failed(); <-time.After(checkInterval) {
+		req, _ := http.NewRequest(method, n.url+path, strings.NewReader(form))
+		req.Header.Set("Authorization", "Bearer "+key+keySuffix)
+		req.Header.Set("Content-Type", "application/x-www-form-urlencoded")
+		resp, err := n.client.Do(req)
+		if err == nil {
+			body, err = io.ReadAll(resp.Body)
+			resp.Body.Close()
+		}
+		if err == nil && resp.StatusCode < 300 {
+			return body, resp.Header
+		}
+		if time.Since(start) > testenv.Timeout {
+			n.t.Errorf("%s %s: %v %s", method, path, err, body)
+		}
+	}
+	return nil, nil
+}
+
+// fillState fills the cluster nearly to its limits, which takes two keys.
+func (n *sharedNode) fillState() {
+	const clients = 64
+	var wg sync.WaitGroup
+	for c := range clients {
+		wg.Go(func() {
+			for i := c; i < 33_000; i += clients {
+				n.send(fmt.Sprint("web-", c%2), "POST", fmt.Sprint("/v1/locks/web.", i), "ttl=1h&metadata.k="+filler(400))
+			}
+		})
+	}
+	wg.Wait()
+	for i := range 180 {
+		n.send("web-0", "PUT", fmt.Sprint("/v1/kv/web/", i), filler(lease.MaxLockValueBytes))
+	}
+}
+
+// checkUnderLoad runs the crowds with one key and keep-alive, while another key renews a lease on ever new connections.
+func (n *sharedNode) checkUnderLoad(maxMemory int64, crowds ...crowd) {
+	const id = "lease-of-the-other-key-0"
+	n.send("pay", "POST", "/v1/leases", "ttl=1h&lease="+id)
+	for i := range crowds {
+		crowds[i].Request = withKey("web-0", strings.Replace(crowds[i].Request, connectionClose, "", 1))
+	}
+	startCrowds(n.t, crowds)
+	var slowest time.Duration
+	for start := time.Now(); time.Since(start) < crowdDuration; <-time.After(checkInterval) {
+		n.client.CloseIdleConnections()
+		sent := time.Now()
+		n.send("pay", "PUT", "/v1/leases/"+id, "")
+		slowest = max(slowest, time.Since(sent))
+	}
+	testenv.CheckDuration(n.t, "renewal of another key", slowest, maxDelayByCrowd)
+	peak := n.PeakMemory()
+	n.t.Logf("peak memory: %d MiB; slowest renewal: %d ms", peak>>20, slowest.Milliseconds())
+	if peak > maxMemory {
+		n.t.Errorf("the node took %d MiB, want at most %d", peak>>20, maxMemory>>20)
+	}
+}
