@@ -111,6 +111,7 @@ linters:
             - github.com/sidelock/sidelock/httpapi/
             - github.com/sidelock/sidelock/internal/alarm$
             - github.com/sidelock/sidelock/internal/budget$
+            - github.com/sidelock/sidelock/internal/poll$
             - github.com/sidelock/sidelock/internal/reload$
             - github.com/sidelock/sidelock/internal/socketid$
             - github.com/sidelock/sidelock/lease$
@@ -133,6 +134,7 @@ linters:
             - $gostd
             - github.com/sidelock/sidelock/api$
             - github.com/sidelock/sidelock/httpapi/keys$
+            - github.com/sidelock/sidelock/internal/poll$
             - github.com/sidelock/sidelock/lease$
             - github.com/sidelock/sidelock/raftnode$
             - github.com/sidelock/sidelock/raftnode/locks$
