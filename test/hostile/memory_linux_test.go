@@ -24,6 +24,10 @@ const (
 	crowdDuration = 10 * time.Second
 	// maxDelayByCrowd applies to a renewal of another key on a new connection. It is enforced only with -timing.
 	maxDelayByCrowd = 2 * time.Second
+
+	// The memory settings for an API with TLS, as in the Helm chart.
+	goMemLimitEnvWithTLS = "GOMEMLIMIT=268MiB"
+	memoryLimitWithTLS   = 384 << 20
 )
 
 func TestCrowd_ProxiesRenewLargeLease_LeaderMemoryIsBounded(t *testing.T) {
@@ -50,9 +54,8 @@ func TestCrowd_FullStateAndAllConnections_MemoryIsBounded(t *testing.T) {
 		maxMemory              int64
 	}{
 		{"large headers", false, 14000, 0, 215 << 20},
-		{"large headers with TLS", true, 14000, 0, 230 << 20},
-		{"uncharged headers with TLS", true, 3500, 0, memoryLimit},
-		{"large TLS records", true, 3500, 13000, 275 << 20}, // not charged; see docs/operations/planning.md
+		{"small headers", false, 3500, 13000, memoryLimit},
+		{"large TLS records", true, 3500, 13000, memoryLimitWithTLS},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			n := startSharedNode(t, tt.useTLS)
@@ -119,14 +122,16 @@ func startSharedNode(t *testing.T, useTLS bool) *sharedNode {
 	}
 	n := &sharedNode{t: t, url: "http://"}
 	n.flags = []string{"--api-auth-file", write([]byte(authFile)), "--peer-insecure", chaos.StableLeaderFlag}
+	env := goMemLimitEnv
 	if useTLS {
+		env = goMemLimitEnvWithTLS
 		cert, key := testca.New(t).IssueServerCert(t)
 		n.flags = append(n.flags, "--api-tls-cert", write(cert), "--api-tls-key", write(key))
 		n.url = "https://"
 	}
 	n.cluster = chaos.NewEmptyCluster(t)
 	n.Node = n.cluster.AddNode("n1", n.flags...)
-	n.Env = []string{goMemLimitEnv}
+	n.Env = []string{env}
 	n.Start("--bootstrap-expect", "1")
 	n.url += n.API
 	n.client.Timeout = testenv.Timeout

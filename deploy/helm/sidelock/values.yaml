@@ -50,14 +50,14 @@ persistence:
   accessModes: [ReadWriteOnce]
   annotations: {}
 
-# The memory limit covers the default cluster limits, and GOMEMLIMIT is set to 70% of it. Do not set a CPU limit,
-# because a throttled node misses heartbeats.
+# The memory limit covers the default cluster limits with TLS on all connections, and GOMEMLIMIT is set to 70% of it.
+# Do not set a CPU limit, because a throttled node misses heartbeats.
 resources:
   requests:
     cpu: 100m
     memory: 64Mi
   limits:
-    memory: 256Mi
+    memory: 384Mi
 
 # How long a terminating pod waits for its clients to release their locks or to move to another pod. The termination
 # grace period is derived from it.
