@@ -154,7 +154,11 @@ func TestClientCertificate_WrongKeyOrOversizedChain_FailsHandshake(t *testing.T)
 		long := s.issue(webURI)
 		long.Certificate = slices.Repeat(long.Certificate, 7)
 		large := s.issue(webURI, func(c *x509.Certificate) { c.DNSNames = slices.Repeat([]string{"example.org"}, 1500) })
-		for name, cert := range map[string]*tls.Certificate{"copied": copied, "long": long, "large": large} {
+		manyURIs := s.issue(webURI, func(c *x509.Certificate) { c.URIs = slices.Repeat(c.URIs, 200) })
+		manyNames := s.issue(webURI, func(c *x509.Certificate) { c.DNSNames = slices.Repeat([]string{"web"}, 1000) })
+		for name, cert := range map[string]*tls.Certificate{
+			"copied": copied, "long": long, "large": large, "many URIs": manyURIs, "many names": manyNames,
+		} {
 			conn := s.dialerWith(cert)()
 			if conn.(*tls.Conn).Handshake() == nil {
 				t.Errorf("%s: the handshake succeeded", name)

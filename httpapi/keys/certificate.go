@@ -93,14 +93,11 @@ func (c *ClientCAs) Verify(chain []*x509.Certificate) (*ClientCertificate, error
 		return nil, fmt.Errorf("client certificate has expired or is not yet valid: it is valid from %s to %s; renew it",
 			leaf.NotBefore.Format(time.RFC3339), leaf.NotAfter.Format(time.RFC3339))
 	}
-	intermediates := x509.NewCertPool()
-	for _, cert := range chain[1:] {
-		intermediates.AddCert(cert)
-	}
+	verifyAt := now.Add(time.Nanosecond) // unlike IsStale, package x509 accepts the instant of expiry
 	paths, err := leaf.Verify(x509.VerifyOptions{
 		Roots:         bundle.pool,
-		Intermediates: intermediates,
-		CurrentTime:   now.Add(time.Nanosecond), // unlike IsStale, package x509 accepts the instant of expiry
+		Intermediates: bundle.trustedIntermediates(chain[1:], verifyAt),
+		CurrentTime:   verifyAt,
 		KeyUsages:     []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth},
 	})
 	if invalid, ok := errors.AsType[x509.CertificateInvalidError](err); ok && invalid.Reason == x509.IncompatibleUsage {
@@ -115,6 +112,31 @@ func (c *ClientCAs) Verify(chain []*x509.Certificate) (*ClientCertificate, error
 		sans:      subjectAltNames(leaf),
 		caContext: bundle.trustByDER[string(path[len(path)-1].Raw)].ctx,
 	}, nil
+}
+
+// trustedIntermediates returns those of a client's intermediate CAs that descend from the bundle. It works downward
+// from the roots, so that the client cannot choose the keys with which signatures are checked, and with them the cost.
+func (b *caBundle) trustedIntermediates(certs []*x509.Certificate, at time.Time) *x509.CertPool {
+	trusted := x509.NewCertPool()
+	opts := x509.VerifyOptions{Roots: b.pool, CurrentTime: at, KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageAny}}
+	for len(certs) > 0 {
+		children := x509.NewCertPool()
+		var remaining []*x509.Certificate
+		for _, cert := range certs {
+			if _, err := cert.Verify(opts); err != nil {
+				remaining = append(remaining, cert)
+				continue
+			}
+			children.AddCert(cert)
+			trusted.AddCert(cert)
+		}
+		if len(remaining) == len(certs) {
+			break
+		}
+		opts.Roots = children
+		certs = remaining
+	}
+	return trusted
 }
 
 func chainExpiry(chain []*x509.Certificate) time.Time {

@@ -75,3 +75,50 @@ func TestFindByCertificate_QuotaChanged_AppliesToKeyInUse(t *testing.T) {
 		t.Errorf("got account %q, quota %d and context error %v", account, quota, key.Context.Err())
 	}
 }
+
+// The number of allocations stands for the number of signatures that are checked.
+func TestVerify_UntrustedIntermediates_AreNotUsedToCheckSignatures(t *testing.T) {
+	cas := new(keys.ClientCAs)
+	verifyNewCertificate(t, cas)
+	chain := newLongChain(t, testca.New(t))
+	verify := func() {
+		if _, err := cas.Verify(chain); err == nil {
+			t.Fatal("the chain was accepted")
+		}
+	}
+	withKeys := testing.AllocsPerRun(3, verify)
+	for _, cert := range chain {
+		cert.PublicKey = nil
+	}
+	if withoutKeys := testing.AllocsPerRun(3, verify); withKeys > withoutKeys+20 {
+		t.Errorf("got %v allocations, but only %v without the chain's own keys", withKeys, withoutKeys)
+	}
+}
+
+func TestVerify_IntermediatesInAnyOrder_AreAccepted(t *testing.T) {
+	root := testca.New(t)
+	cas := new(keys.ClientCAs)
+	if err := cas.Load(root.PEM()); err != nil {
+		t.Fatal(err)
+	}
+	chain := newLongChain(t, root)
+	for range 2 {
+		if _, err := cas.Verify(chain); err != nil {
+			t.Error(err)
+		}
+		slices.Reverse(chain[1:])
+	}
+}
+
+// newLongChain returns a leaf and its five intermediate CAs.
+func newLongChain(t *testing.T, ca *testca.CA) []*x509.Certificate {
+	t.Helper()
+	for range 5 {
+		ca = ca.NewIntermediate(t)
+	}
+	chain, err := x509.ParseCertificates(slices.Concat(ca.IssueClientCert(t, "web").Parse(t).Certificate...))
+	if err != nil || len(chain) != 6 {
+		t.Fatalf("got %d certificates and error %v", len(chain), err)
+	}
+	return chain
+}
