@@ -127,3 +127,20 @@ func TestQuota_LargeQuota_LeavesRoomForOthers(t *testing.T) {
 		})
 	}
 }
+
+// A release is never rejected, so the tombstone that it leaves must be counted when the lock is acquired.
+func TestQuota_ExplicitLeaseReleasesManyLocks_LeavesTombstonesForOthers(t *testing.T) {
+	r := newFixture(t, func(s *Settings) { s.MaxTombstones = 40 })
+	busy := func(c *Command) { c.APIKeyName = "busy" }
+	r.want(r.do(create("explicit", busy)), OK)
+	releases := makeCommands(13, func(i int) Command {
+		c := release(fmt.Sprint("lock", i), "explicit")
+		c.Token = r.wantHeld(r.do(acquire(c.Name, "explicit", busy))).Token
+		return c
+	})
+	for i := 0; r.do(acquire("db", fmt.Sprint(i, "n"), busy)).Code == OK; i++ {
+		r.want(r.do(release("db", fmt.Sprint(i, "n"))), OK)
+	}
+	r.doBatch(releases...)
+	r.wantHeld(r.do(acquire("other", "other", func(c *Command) { c.APIKeyName = "other" })))
+}

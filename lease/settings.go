@@ -15,7 +15,7 @@ type Settings struct {
 	MaxWaiters       uint64 // waiters in the queue of one resource
 	MaxIdleResources uint64 // idle resources retained for their history
 	// MaxTombstones limits the number of tombstones. Live leases count toward it too, because each of them will leave a
-	// tombstone.
+	// tombstone. If there are more claims than leases, the claims count instead.
 	MaxTombstones uint64
 }
 
