@@ -92,6 +92,17 @@ func TestApply_ManyHoldersOfOneResource_ConstantCostEach(t *testing.T) {
 		{name: "the same at the election with the name of the lock", before: kept, entry: func(n int) []Command {
 			return makeCommands(n, func(int) Command { return disconnect("db", "s", 1, election) })
 		}},
+		{name: "renewals of an ended lease whose grants were force-released", before: func(n int) []Command {
+			return append(kept(n), onLease(OpRevokeLease, "s"))
+		}, entry: func(n int) []Command {
+			return makeCommands(n, func(int) Command { return onLease(OpRenewLease, "s") })
+		}},
+		{name: "value deletions while all holders are force-released", before: kept, entry: func(n int) (all []Command) {
+			for range n {
+				all = append(all, store("db", "v"), Command{Op: OpStoreLockValue, Kind: KindLock, Name: "db"})
+			}
+			return all
+		}},
 		{name: "candidates with different priorities join", before: standbys, entry: func(n int) []Command {
 			return makeCommands(n, func(i int) Command { return campaign("db", numbered("late", i), priority(uint32(i%7))) })
 		}},

@@ -24,12 +24,7 @@ func (t *tables) holdersOf(k resourceKey, res *resource) iter.Seq[uint64] {
 
 // hasCurrentGrant reports whether a resource has a holder whose grant has not ended.
 func (t *tables) hasCurrentGrant(k resourceKey, res *resource) bool {
-	for id := range t.holdersOf(k, res) {
-		if cl, _ := t.claims.Get(id); cl.endReason == NotEnded {
-			return true
-		}
-	}
-	return false
+	return res.holderCount > t.blockingRevokedClaims.count(k)
 }
 
 // holderByToken returns the claim that holds resource k with the given token, or the zero value if there is none.

@@ -233,7 +233,8 @@ func (c *invariantChecker) verifyDerivedData() {
 	requireSameItems(c, "holders", s.holdersAfterFirst.BTreeG, want.holdersAfterFirst.BTreeG)
 	requireSameItems(c, "tagged holders", s.taggedHolders.BTreeG, want.taggedHolders.BTreeG)
 	requireSameItems(c, "limits", s.holderLimits.BTreeG, want.holderLimits.BTreeG)
-	requireSameItems(c, "revoked claims", s.blockingRevokedClaims, want.blockingRevokedClaims)
+	requireSameItems(c, "revoked claims", s.blockingRevokedClaims.byResource, want.blockingRevokedClaims.byResource)
+	requireSameItems(c, "revocations", s.blockingRevokedClaims.byLease, want.blockingRevokedClaims.byLease)
 	requireSameItems(c, "rounds", s.roundExpiries, want.roundExpiries)
 	c.require(slices.Equal(s.idleResources.Keys(), want.idleResources.Keys()) &&
 		slices.Equal(s.idleResources.Values(), want.idleResources.Values()),

@@ -81,7 +81,7 @@ func TestCheckInvariants_DetectsEachViolation(t *testing.T) {
 		}},
 		{"strictest limit forgotten", func(s *State) { n := s.resource(doc); n.minHolderLimit = 0; s.storeResource(doc, n) }},
 		{"looser limit forgotten", func(s *State) { s.holderLimits.PopMin() }},
-		{"kept place forgotten", func(s *State) { s.blockingRevokedClaims.PopMin() }},
+		{"kept place forgotten", func(s *State) { s.blockingRevokedClaims.byResource.PopMin() }},
 		{"waiter lost", func(s *State) { n := s.resource(doc); n.waiterCount = 0; s.storeResource(doc, n) }},
 		{"waiter that could hold", func(s *State) {
 			p := s.nextWaiter(doc)

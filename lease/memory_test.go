@@ -38,7 +38,7 @@ func TestRevokedClaim_TakesLittleMemory(t *testing.T) {
 		apply(s, 2*i+2, forceRelease(name, s.lastToken))
 	}
 	s.Apply(s.Index()+1, 1, Entry{Term: 1, Now: s.Now() + ClusterTime(2*TombstoneTTL)})
-	if n := s.blockingRevokedClaims.Len(); n != count {
+	if n := s.blockingRevokedClaims.byLease.Len(); n != count {
 		t.Fatalf("%d places are kept", n)
 	}
 	if each := (memoryInUse() - before) / count; each > most {

@@ -1,13 +1,5 @@
 package lease
 
-import (
-	"cmp"
-	"encoding/binary"
-	"math"
-
-	"github.com/tidwall/btree"
-)
-
 // release releases a lock, resigns from an election, or leaves the queue. It is idempotent: a repeated release
 // returns the same result and has no effect. A release never affects a newer grant, because the request specifies the
 // lease and, for an explicit lease, the token.
@@ -147,69 +139,6 @@ func (s *commandExecutor) freeOwnRevokedClaim(c *Command, r *leaseRecord) Result
 	}
 	s.freeRevokedClaim(revoked.id)
 	return Result{}
-}
-
-// revokedClaimKey is an index entry for a claim that still blocks its resource after a forced release. The index is
-// derived from the claims. It can be large, so it stores only hashes of the lease ID and of the resource key.
-type revokedClaimKey struct {
-	leaseIDHash, resourceHash uint64
-	claimID                   uint64
-}
-
-func newRevokedClaimIndex() *btree.BTreeG[revokedClaimKey] {
-	less := func(a, b revokedClaimKey) bool {
-		return cmp.Or(
-			cmp.Compare(a.leaseIDHash, b.leaseIDHash),
-			cmp.Compare(a.resourceHash, b.resourceHash),
-			cmp.Compare(a.claimID, b.claimID),
-		) < 0
-	}
-	return btree.NewBTreeGOptions(less, btree.Options{NoLocks: true})
-}
-
-// revokedIndexKey returns the claim's entry in the index of revoked claims. The hashes are taken from SHA-256, so that
-// clients cannot choose lease IDs or names that collide.
-func (cl *claim) revokedIndexKey() revokedClaimKey {
-	hash := func(id ID) uint64 {
-		sum := hashLease(id)
-		return binary.BigEndian.Uint64(sum[:])
-	}
-	return revokedClaimKey{hash(cl.lease), hash(ID(cl.name)) + uint64(cl.kind), cl.id}
-}
-
-// findRevokedClaim returns a revoked claim of the command's lease on the command's resource, if one remains. It
-// returns the claim with the command's token or, if the command has no token, the most recent one.
-func (s *stateWriter) findRevokedClaim(c *Command) (cl claim, found bool) {
-	if c.Token != 0 {
-		cl = s.holderByToken(resourceKey{c.Kind, c.Name}, c.Token)
-		return cl, cl.lease == c.Lease && cl.endReason != NotEnded
-	}
-	last := (&claim{lease: c.Lease, kind: c.Kind, name: c.Name, id: math.MaxUint64}).revokedIndexKey()
-	s.blockingRevokedClaims.Descend(last, func(next revokedClaimKey) bool {
-		cl, _ = s.claims.Get(next.claimID)
-		found = cl.lease == c.Lease && cl.name == c.Name && cl.kind == c.Kind
-		return !found && next.leaseIDHash == last.leaseIDHash && next.resourceHash == last.resourceHash
-	})
-	return cl, found
-}
-
-// lastRevokedClaim returns the most recently revoked claim of a lease, if any remains.
-func (t *tables) lastRevokedClaim(id ID) (cl claim, found bool) {
-	if t.blockingRevokedClaims.Len() == 0 {
-		return cl, false
-	}
-	first := revokedClaimKey{leaseIDHash: (&claim{lease: id}).revokedIndexKey().leaseIDHash}
-	t.blockingRevokedClaims.Ascend(first, func(next revokedClaimKey) bool {
-		if next.leaseIDHash != first.leaseIDHash {
-			return false
-		}
-		other, _ := t.claims.Get(next.claimID)
-		if other.lease == id && cmp.Or(cmp.Compare(other.endedAt, cl.endedAt), cmp.Compare(other.id, cl.id)) > 0 {
-			cl, found = other, true
-		}
-		return true
-	})
-	return cl, found
 }
 
 // notHolderResult returns the result for a command about a resource on which the lease has no claim.

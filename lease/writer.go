@@ -74,7 +74,7 @@ func (s *stateWriter) setClaimDeadline(cl *claim, until ClusterTime) {
 		s.deadlines.Set(deadline{at: until, claimID: cl.id})
 	}
 	if cl.endReason != NotEnded {
-		s.blockingRevokedClaims.Set(cl.revokedIndexKey())
+		s.blockingRevokedClaims.add(cl)
 	}
 	s.claims.Set(cl.id, *cl)
 }
@@ -104,7 +104,7 @@ func (s *stateWriter) clearClaimDeadline(cl *claim) {
 func (s *stateWriter) deleteClaim(cl claim) {
 	if cl.expiresAt > 0 {
 		s.clearClaimDeadline(&cl)
-		s.blockingRevokedClaims.Delete(cl.revokedIndexKey())
+		s.blockingRevokedClaims.remove(&cl)
 	}
 	s.claims.Delete(cl.id)
 	s.addStateBytes(cl.apiKeyName, -int(cl.accountedBytes()))

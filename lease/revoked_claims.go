@@ -1,0 +1,119 @@
+package lease
+
+import (
+	"cmp"
+	"encoding/binary"
+	"math"
+
+	"github.com/tidwall/btree"
+)
+
+// revokedClaimIndex holds the claims that still block their resource after a forced release. It is derived from the
+// claims. One lease or resource can have thousands of them, so no command may scan them, and the index stores only hashes
+// of lease IDs and resource keys.
+type revokedClaimIndex struct {
+	byResource *btree.BTreeG[revokedClaimKey]
+	byLease    *btree.BTreeG[revocationKey]
+}
+
+type revokedClaimKey struct {
+	resourceHash uint64
+	leaseIDHash  uint64
+	claimID      uint64
+}
+
+func (a revokedClaimKey) less(b revokedClaimKey) bool {
+	return cmp.Or(
+		cmp.Compare(a.resourceHash, b.resourceHash),
+		cmp.Compare(a.leaseIDHash, b.leaseIDHash),
+		cmp.Compare(a.claimID, b.claimID),
+	) < 0
+}
+
+// revocationKey orders the claims of a lease by the time at which they were revoked.
+type revocationKey struct {
+	leaseIDHash uint64
+	endedAt     ClusterTime
+	claimID     uint64
+}
+
+func (a revocationKey) less(b revocationKey) bool {
+	return cmp.Or(
+		cmp.Compare(a.leaseIDHash, b.leaseIDHash),
+		cmp.Compare(a.endedAt, b.endedAt),
+		cmp.Compare(a.claimID, b.claimID),
+	) < 0
+}
+
+func newRevokedClaimIndex() revokedClaimIndex {
+	return revokedClaimIndex{
+		btree.NewBTreeGOptions(revokedClaimKey.less, btree.Options{NoLocks: true}),
+		btree.NewBTreeGOptions(revocationKey.less, btree.Options{NoLocks: true}),
+	}
+}
+
+// shortHash is taken from SHA-256, so that a client cannot choose a lease ID or name that collides with another's.
+func shortHash(id ID) uint64 {
+	sum := hashLease(id)
+	return binary.BigEndian.Uint64(sum[:])
+}
+
+func (k resourceKey) hash() uint64 { return shortHash(ID(k.name)) + uint64(k.kind) }
+
+func (x revokedClaimIndex) add(cl *claim) {
+	lease := shortHash(cl.lease)
+	x.byResource.Set(revokedClaimKey{resourceKey{cl.kind, cl.name}.hash(), lease, cl.id})
+	x.byLease.Set(revocationKey{lease, cl.endedAt, cl.id})
+}
+
+func (x revokedClaimIndex) remove(cl *claim) {
+	lease := shortHash(cl.lease)
+	x.byResource.Delete(revokedClaimKey{resourceKey{cl.kind, cl.name}.hash(), lease, cl.id})
+	x.byLease.Delete(revocationKey{lease, cl.endedAt, cl.id})
+}
+
+func (x revokedClaimIndex) clone() revokedClaimIndex {
+	return revokedClaimIndex{x.byResource.Copy(), x.byLease.Copy()}
+}
+
+// count returns the number of revoked claims on a resource.
+func (x revokedClaimIndex) count(k resourceKey) int {
+	first := revokedClaimKey{resourceHash: k.hash()}
+	last := revokedClaimKey{first.resourceHash, math.MaxUint64, math.MaxUint64}
+	return rank(x.byResource, last) - rank(x.byResource, first)
+}
+
+// findRevokedClaim returns a revoked claim of the command's lease on the command's resource, if one remains. It
+// returns the claim with the command's token or, if the command has no token, the most recent one.
+func (s *stateWriter) findRevokedClaim(c *Command) (cl claim, found bool) {
+	k := resourceKey{c.Kind, c.Name}
+	if c.Token != 0 {
+		cl = s.holderByToken(k, c.Token)
+		return cl, cl.lease == c.Lease && cl.endReason != NotEnded
+	}
+	last := revokedClaimKey{k.hash(), shortHash(c.Lease), math.MaxUint64}
+	s.blockingRevokedClaims.byResource.Descend(last, func(next revokedClaimKey) bool {
+		cl, _ = s.claims.Get(next.claimID)
+		found = cl.lease == c.Lease && cl.name == c.Name && cl.kind == c.Kind
+		return !found && next.leaseIDHash == last.leaseIDHash && next.resourceHash == last.resourceHash
+	})
+	return cl, found
+}
+
+// lastRevokedClaim returns the most recently revoked claim of a lease, if any remains.
+func (t *tables) lastRevokedClaim(id ID) (cl claim, found bool) {
+	index := t.blockingRevokedClaims.byLease
+	if index.Len() == 0 {
+		return cl, false
+	}
+	last := revocationKey{shortHash(id), maxClock, math.MaxUint64}
+	index.Descend(last, func(next revocationKey) bool {
+		if next.leaseIDHash != last.leaseIDHash {
+			return false
+		}
+		cl, _ = t.claims.Get(next.claimID)
+		found = cl.lease == id
+		return !found
+	})
+	return cl, found
+}
