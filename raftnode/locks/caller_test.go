@@ -70,3 +70,38 @@ func TestService_BackgroundWork_IsChargedToCaller(t *testing.T) {
 		wantCharged("verifying a leadership", lease.QueryResource)
 	})
 }
+
+func TestIsLeader_ProxyWithManyLeaderships_LimitsWatchesPerCaller(t *testing.T) {
+	withService(t, func(t *testing.T, g *fakeCluster, s *Service) {
+		leads := func(caller budget.Caller, name string) bool {
+			ctx := budget.WithCaller(t.Context(), caller)
+			if out, err := s.Do(ctx, acquireCmd(lease.KindElection, name, name)); out.State != lease.ClaimHolding {
+				t.Fatal(out.Code, err)
+			}
+			_, _, leading := s.IsLeader(name)
+			return leading
+		}
+		const share = 3072 // docs/guides/leader-election.md
+		for i := range share {
+			leads("busy", fmt.Sprint("e", i))
+		}
+		if leading := leads("busy", "excess"); leading || g.watches != share {
+			t.Errorf("got leading=%t with %d watches, want false with %d", leading, g.watches, share)
+		}
+		if _, err := s.Do(t.Context(), releaseCmd(acquireCmd(lease.KindElection, "e0", "e0"))); err != nil {
+			t.Fatal(err)
+		}
+		synctest.Wait()
+		if !leads("busy", "excess") {
+			t.Error("a resignation did not free its watch")
+		}
+		if !leads("other", "other") {
+			t.Error("the leadership of another caller is not reported")
+		}
+		g.watchers.NotifyAll() // as in a failover
+		synctest.Wait()
+		if g.watches != share+1 {
+			t.Errorf("%d of %d watches were restarted", g.watches, share+1)
+		}
+	})
+}

@@ -97,6 +97,13 @@ func (ec *ElectionCache) invalidate(name string, id lease.ID, now time.Duration)
 	}
 }
 
+// forget removes a leadership without a tombstone, so that any later response can record it again.
+func (ec *ElectionCache) forget(c candidate) {
+	ec.mu.Lock()
+	defer ec.mu.Unlock()
+	delete(ec.leaderships, c)
+}
+
 // invalidateIf invalidates every leadership for which match returns true.
 func (ec *ElectionCache) invalidateIf(now time.Duration, match func(candidate, electionLeadership) bool) {
 	ec.mu.Lock()

@@ -38,20 +38,39 @@ func (s *Service) invalidateElectionCacheFor(c *lease.Command, now time.Duration
 	return s.cfg.ElectionCache.beginResign(c, s.cfg.BootTime)
 }
 
+// maxLeadershipWatches limits the leaderships that a proxy watches. Each takes memory on the Raft leader, and a goroutine
+// and a query after a failover.
+const maxLeadershipWatches = 4096
+
 // watchElectionLeadership asks the Raft leader to report changes to a candidate's leadership, and invalidates the
 // cached entry when the leadership ends. Only proxies need this; a node with a replica finds out by applying the log.
+//
+// A leadership above the caller's share of watches is removed from the cache, because its end would go unnoticed.
 func (s *Service) watchElectionLeadership(caller budget.Caller, c candidate, token lease.Token) {
 	cache := s.cfg.ElectionCache
 	if s.cfg.State.HasReplica() || !cache.setWatched(c, token, true) {
 		return
 	}
+	if slot := s.leadershipWatches.TryReserve(caller, 1); slot != nil {
+		s.runLeadershipWatch(caller, slot, c, token)
+	} else {
+		cache.forget(c)
+	}
+}
+
+// runLeadershipWatch starts a watch, restarts it for as long as the leadership lasts, and then releases slot.
+func (s *Service) runLeadershipWatch(caller budget.Caller, slot *budget.Reservation, c candidate, token lease.Token) {
+	cache := s.cfg.ElectionCache
 	watching := make(chan struct{})
 	var stop func()
 	changed := func() {
 		<-watching
 		stop()
-		if cache.setWatched(c, token, false) && s.verifyElectionLeadership(caller, c, token) {
-			s.watchElectionLeadership(caller, c, token)
+		if cache.setWatched(c, token, false) && s.verifyElectionLeadership(caller, c, token) &&
+			!s.cfg.State.HasReplica() && cache.setWatched(c, token, true) {
+			s.runLeadershipWatch(caller, slot, c, token)
+		} else {
+			slot.Release()
 		}
 	}
 	w := replica.Watch{

@@ -13,6 +13,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/sidelock/sidelock/internal/budget"
 	"github.com/sidelock/sidelock/lease"
 	"github.com/sidelock/sidelock/raftnode/internal/replica"
 )
@@ -72,6 +73,8 @@ type Service struct {
 	renewer      *renewer
 	holds        holdSet
 
+	leadershipWatches *budget.Budget
+
 	draining      atomic.Bool
 	shutdownCtx   context.Context // canceled by CancelWaits
 	beginShutdown func()
@@ -82,6 +85,7 @@ func New(ctx context.Context, cfg Config) *Service {
 	s := &Service{cfg: cfg, ctx: ctx, dedupSession: dedupSession{openSemaphore: make(chan struct{}, 1)},
 		holds: holdSet{byKey: map[replica.WatchKey][]*hold{}}}
 	s.shutdownCtx, s.beginShutdown = context.WithCancel(context.Background())
+	s.leadershipWatches = budget.NewSlots("leadership_watches", maxLeadershipWatches)
 	s.renewer = &renewer{service: s, wake: replica.NewNotifier(), trackedLeases: map[*trackedLease]struct{}{}}
 	return s
 }
