@@ -31,6 +31,19 @@ type ElectionCache struct {
 	pendingResignations map[candidate]int // number of in-flight resignations
 	lastSweep           time.Duration     // when expired entries were last removed
 	evictedBefore       time.Duration     // tombstones created before this time may have been evicted early
+
+	// These index leaderships. A request must not scan them all, because renewals and the state machine wait for mu.
+	byElection candidateIndex[string]
+	byLease    candidateIndex[lease.ID]
+}
+
+// candidateIndex groups candidates by a key. The groups are small.
+type candidateIndex[K comparable] map[K][]candidate
+
+func (x candidateIndex[K]) remove(key K, c candidate) {
+	if x[key] = slices.DeleteFunc(x[key], func(other candidate) bool { return other == c }); len(x[key]) == 0 {
+		delete(x, key)
+	}
 }
 
 // electionLeadership describes a lease that leads an election.
@@ -61,7 +74,7 @@ type leadershipTombstone struct {
 // NewElectionCache returns an empty cache.
 func NewElectionCache() *ElectionCache {
 	return &ElectionCache{leaderships: map[candidate]electionLeadership{}, tombstones: map[candidate]leadershipTombstone{},
-		pendingResignations: map[candidate]int{}}
+		pendingResignations: map[candidate]int{}, byElection: candidateIndex[string]{}, byLease: candidateIndex[lease.ID]{}}
 }
 
 // recordLeadership records that a lease leads an election until the given deadline. sent is the time at which this
@@ -77,7 +90,7 @@ func (ec *ElectionCache) recordLeadership(name string, id lease.ID, token lease.
 			return
 		}
 	}
-	old := ec.leaderships[cand]
+	old, known := ec.leaderships[cand]
 	if old.token != token && sent < ec.evictedBefore {
 		return // it may have had a tombstone; if not, its next renewal records it
 	}
@@ -85,15 +98,28 @@ func (ec *ElectionCache) recordLeadership(name string, id lease.ID, token lease.
 		return
 	}
 	ec.leaderships[cand] = electionLeadership{token, until, old.watched && old.token == token}
+	if !known {
+		ec.byElection[name] = append(ec.byElection[name], cand)
+		ec.byLease[id] = append(ec.byLease[id], cand)
+	}
+}
+
+// deleteLocked deletes a leadership, if present. The caller must hold ec.mu.
+func (ec *ElectionCache) deleteLocked(c candidate) {
+	delete(ec.leaderships, c)
+	ec.byElection.remove(c.election, c)
+	ec.byLease.remove(c.leaseID, c)
 }
 
 // invalidate records that a lease may no longer lead the named election. An empty name matches every election.
 func (ec *ElectionCache) invalidate(name string, id lease.ID, now time.Duration) {
 	ec.mu.Lock()
+	defer ec.mu.Unlock()
 	ec.removeLocked(candidate{name, id}, leadershipTombstone{invalidatedAt: now}, now)
-	ec.mu.Unlock()
 	if name == "" {
-		ec.invalidateIf(now, func(c candidate, _ electionLeadership) bool { return c.leaseID == id })
+		for _, c := range slices.Clone(ec.byLease[id]) {
+			ec.removeLocked(c, leadershipTombstone{invalidatedAt: now}, now)
+		}
 	}
 }
 
@@ -101,7 +127,7 @@ func (ec *ElectionCache) invalidate(name string, id lease.ID, now time.Duration)
 func (ec *ElectionCache) forget(c candidate) {
 	ec.mu.Lock()
 	defer ec.mu.Unlock()
-	delete(ec.leaderships, c)
+	ec.deleteLocked(c)
 }
 
 // invalidateIf invalidates every leadership for which match returns true.
@@ -119,7 +145,7 @@ func (ec *ElectionCache) invalidateIf(now time.Duration, match func(candidate, e
 // The caller must hold ec.mu.
 func (ec *ElectionCache) removeLocked(c candidate, t leadershipTombstone, now time.Duration) {
 	ec.removeExpired(now) // a node without a local leader never calls recordLeadership
-	delete(ec.leaderships, c)
+	ec.deleteLocked(c)
 	old := ec.tombstones[c]
 	ec.tombstones[c] = leadershipTombstone{
 		max(old.invalidatedAt, t.invalidatedAt),
@@ -161,9 +187,13 @@ func (ec *ElectionCache) invalidateBeforeSubmit(c *lease.Command, now time.Durat
 	case closesHold(c.Op):
 		ec.invalidate(c.Name, c.Lease, now)
 	case c.Op == lease.OpForceRelease && c.FreeImmediately:
-		ec.invalidateIf(now, func(cand candidate, lead electionLeadership) bool {
-			return cand.election == c.Name && lead.token == c.Token
-		})
+		ec.mu.Lock()
+		defer ec.mu.Unlock()
+		for _, cand := range slices.Clone(ec.byElection[c.Name]) {
+			if ec.leaderships[cand].token == c.Token {
+				ec.removeLocked(cand, leadershipTombstone{invalidatedAt: now}, now)
+			}
+		}
 	}
 }
 
@@ -259,8 +289,8 @@ func (ec *ElectionCache) setWatched(c candidate, token lease.Token, watched bool
 func (ec *ElectionCache) lookup(name string, now time.Duration) (found electionLeadership, ok bool) {
 	ec.mu.Lock()
 	defer ec.mu.Unlock()
-	for c, lead := range ec.leaderships {
-		if c.election == name && lead.safeDeadline > now && lead.safeDeadline > found.safeDeadline {
+	for _, c := range ec.byElection[name] {
+		if lead := ec.leaderships[c]; lead.safeDeadline > now && lead.safeDeadline > found.safeDeadline {
 			found, ok = lead, true
 		}
 	}
@@ -274,6 +304,10 @@ func (ec *ElectionCache) removeExpired(now time.Duration) {
 		return
 	}
 	ec.lastSweep = now
-	maps.DeleteFunc(ec.leaderships, func(_ candidate, lead electionLeadership) bool { return lead.safeDeadline <= now })
+	for c, lead := range ec.leaderships {
+		if lead.safeDeadline <= now {
+			ec.deleteLocked(c)
+		}
+	}
 	maps.DeleteFunc(ec.tombstones, func(_ candidate, t leadershipTombstone) bool { return t.expiresAt <= now })
 }

@@ -38,7 +38,7 @@ func TestElectionCache_DelayedResponse_DoesNotRestoreLeadership(t *testing.T) {
 		t.Error("a lead outlives its deadline")
 	}
 	l.removeExpired(170 * s)
-	if len(l.leaderships)+len(l.tombstones) != 0 {
+	if len(l.leaderships)+len(l.tombstones)+len(l.byElection)+len(l.byLease) != 0 {
 		t.Errorf("%d leaderships and %d tombstones remain, want none", len(l.leaderships), len(l.tombstones))
 	}
 }
@@ -224,5 +224,18 @@ func TestElectionCache_FloodOfResignations_IsBoundedAndSafe(t *testing.T) {
 	cache.recordLeadership("new", "lease", 2, 5*s, 20*s)
 	if _, leads := cache.lookup("new", 15*s); !leads {
 		t.Error("a later leadership was ignored")
+	}
+}
+
+// Only a scan can find a leadership that is missing from the indexes.
+func TestElectionCache_Requests_DoNotScanAllLeaderships(t *testing.T) {
+	cache := NewElectionCache()
+	cache.leaderships[candidate{"e", "lease"}] = electionLeadership{token: 7, safeDeadline: time.Hour}
+	_, found := cache.lookup("e", 0)
+	cache.invalidate("", "lease", 0)
+	cache.invalidateBeforeSubmit(
+		&lease.Command{Op: lease.OpForceRelease, Kind: lease.KindElection, Name: "e", Token: 7, FreeImmediately: true}, 0)
+	if found || len(cache.leaderships) != 1 {
+		t.Error("a request scanned all leaderships")
 	}
 }
