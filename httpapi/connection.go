@@ -84,6 +84,8 @@ type closeTrackingListener struct {
 	unixSocketID string       // identifies the file of a Unix socket; "" for TCP
 	cert         *Certificate // nil disables TLS
 	log          *slog.Logger // for failed TLS handshakes
+
+	handshakeTurns chan struct{} // see handshakeLimiter
 }
 
 func (l closeTrackingListener) Accept() (net.Conn, error) {
@@ -95,7 +97,12 @@ func (l closeTrackingListener) Accept() (net.Conn, error) {
 	if l.cert == nil {
 		return c, nil
 	}
+	// Let earlier handshakes go first. A flood then waits in the kernel's backlog, instead of evicting connections before
+	// their handshakes can finish.
+	l.handshakeTurns <- struct{}{}
+	<-l.handshakeTurns
 	secure := &tlsConn{socket: c, handshake: handshakeLimiter{Conn: c}, log: l.log, clientCAs: l.cert.ClientCAs}
+	secure.handshake.turns = l.handshakeTurns
 	secure.Conn = tls.Server(&secure.handshake, l.cert.tlsConfig())
 	return secure, nil
 }

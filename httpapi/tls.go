@@ -11,6 +11,7 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
+	"runtime"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -83,6 +84,7 @@ func (c *Certificate) tlsConfig() *tls.Config {
 func (c *Certificate) WrapListener(l net.Listener, log *slog.Logger) net.Listener {
 	tracking := l.(closeTrackingListener)
 	tracking.cert = c
+	tracking.handshakeTurns = make(chan struct{}, maxYieldingHandshakes)
 	tracking.log = cmp.Or(log, slog.New(slog.DiscardHandler))
 	return tracking
 }
@@ -155,13 +157,18 @@ func writeTLSRequired(client io.Writer) {
 // keeps the buffer of the largest handshake message.
 const maxHandshakeBytes = maxClientChainBytes + 8<<10
 
+// maxYieldingHandshakes is like maxYielding, for the handshakes of one listener.
+const maxYieldingHandshakes = 2
+
 var errHandshakeTooLarge = errors.New("handshake is too large")
 
-// handshakeLimiter is the connection beneath TLS. It enforces maxHandshakeBytes.
+// handshakeLimiter is the connection beneath TLS. It enforces maxHandshakeBytes, and makes handshakes take turns.
 type handshakeLimiter struct {
 	net.Conn
 	done      atomic.Bool
+	closed    atomic.Bool
 	readBytes int
+	turns     chan struct{} // semaphore shared by the connections of a listener
 }
 
 func (l *handshakeLimiter) Read(b []byte) (int, error) {
@@ -173,5 +180,21 @@ func (l *handshakeLimiter) Read(b []byte) (int, error) {
 	}
 	n, err := l.Conn.Read(b[:min(len(b), maxHandshakeBytes-l.readBytes)])
 	l.readBytes += n
-	return n, err
+	if err != nil {
+		return n, err
+	}
+	// Public-key operations follow. Without this wait, thousands of them would precede heartbeats and renewals in the
+	// run queue; see [budgets.yield].
+	l.turns <- struct{}{}
+	runtime.Gosched()
+	<-l.turns
+	if l.closed.Load() { // evicted in the meantime
+		return 0, net.ErrClosed
+	}
+	return n, nil
+}
+
+func (l *handshakeLimiter) Close() error {
+	l.closed.Store(true)
+	return l.Conn.Close()
 }
