@@ -74,3 +74,23 @@ func TestReadAhead_UnreadBacklog_IsStaleAndChargedUntilStop(t *testing.T) {
 		}
 	})
 }
+
+func TestFeed_EntryExceedsLimit_IsRetainedUntilSubscribersCanRead(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var f Feed
+		s := f.Subscribe(&fakeReplica{}, &ID{}, Filter{Prefix: "small"})
+		defer s.ReadAhead(t.Context())()
+		large := grantedEvent("large")
+		large.ClaimValue = strings.Repeat("v", maxFeedBytes/2)
+		f.Add(1, []lease.Event{grantedEvent("small"), large, large, large})
+		f.Add(2, nil)
+		time.Sleep(minRetentionTime + time.Second)
+		f.Add(3, nil)
+		if f.totalBytes > maxFeedBytes {
+			t.Errorf("the feed still has %d bytes", f.totalBytes)
+		}
+		if d, err := s.Next(t.Context()); err != nil || len(d.Events) != 1 {
+			t.Errorf("got %d events and error %v, want one event", len(d.Events), err)
+		}
+	})
+}

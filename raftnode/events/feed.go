@@ -101,6 +101,21 @@ type Feed struct {
 
 	readAheadDue        replica.Broadcast
 	bytesSinceReadAhead int
+	burst               burst
+}
+
+// burst is the largest recent log entry. Subscribers cannot read while an entry is being added, so its events do not
+// count toward maxFeedBytes until they have had time to. Only a mass expiry has a significant size, which the limit on the
+// state bounds.
+type burst struct {
+	bytes   int
+	addedAt time.Duration
+}
+
+func (b *burst) recordEntry(bytes int, now time.Duration) {
+	if bytes > b.bytes || now-b.addedAt > minRetentionTime {
+		*b = burst{bytes, now}
+	}
 }
 
 func (f *Feed) initBudgets() {
@@ -123,6 +138,7 @@ func (f *Feed) Add(index uint64, events []lease.Event) {
 		f.firstAddAt = time.Now()
 	}
 	now := time.Since(f.firstAddAt)
+	bytesBefore := f.totalBytes
 	for i := range events {
 		f.encodeBuf = lease.AppendMessage(f.encodeBuf[:0], &events[i])
 		encoded := string(f.encodeBuf)
@@ -138,7 +154,9 @@ func (f *Feed) Add(index uint64, events []lease.Event) {
 		f.bytesSinceReadAhead = 0
 		defer f.readAheadDue.NotifyAll()
 	}
-	for f.totalBytes > maxFeedBytes || f.entries.len() > minRetainedEvents && now-f.entries.oldest().addedAt > minRetentionTime {
+	f.burst.recordEntry(f.totalBytes-bytesBefore, now)
+	for f.totalBytes > maxFeedBytes+f.burst.bytes ||
+		f.entries.len() > minRetainedEvents && now-f.entries.oldest().addedAt > minRetentionTime {
 		f.evictOldest()
 	}
 	f.appliedPosition = ID{index + 1, 0}
