@@ -7,7 +7,7 @@ import (
 )
 
 // Caller identifies whom a request is charged to. It is the name of an API key, one of the constants below, or the
-// result of [CallerAt]. It has the same meaning on every node, and is shorter than 256 bytes.
+// result of [CallerAt] or [Caller.ForRenewals]. It has the same meaning on every node, and is shorter than 256 bytes.
 type Caller string
 
 // The callers that are not API keys. The name of a key cannot be empty or start with "@".
@@ -25,6 +25,15 @@ const (
 func CallerAt(addr netip.Addr) Caller {
 	text := append(make([]byte, 0, 64), '@')
 	return Caller(addr.WithZone("").AppendTo(text))
+}
+
+// ForRenewals returns the caller that is charged for the renewals that a node sends for c. It differs from c, so that
+// they do not wait behind c's own requests. All callers without a key have the same one.
+func (c Caller) ForRenewals() Caller {
+	if c.KeyName() == "" {
+		return Local
+	}
+	return "@renewals:" + c
 }
 
 // KeyName returns the name of the caller's API key, or "" if it has none.

@@ -138,7 +138,7 @@ func (a *acquisition) acquireOrWait(ctx context.Context) (TimedResult, error) {
 		case !a.wasQueued:
 			a.wasQueued = true
 			l := newTrackedLease(&a.command, false, out.TTL, nil, s.newRequestDescriber(&a.command, out))
-			s.renewer.add(l)
+			s.renewer.add(a.caller, l)
 			defer s.renewer.remove(l)
 		}
 		switch reason := a.awaitClaimChange(ctx); reason {

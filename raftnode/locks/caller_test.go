@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -68,6 +69,38 @@ func TestService_BackgroundWork_IsChargedToCaller(t *testing.T) {
 		}
 		g.watchers.Notify([]lease.Event{{Type: lease.EventClaimValueChanged, Kind: c.Kind, Name: c.Name, Lease: c.Lease}})
 		wantCharged("verifying a leadership", lease.QueryResource)
+	})
+}
+
+func TestRenewer_OneKeyIsSlow_RenewsOtherKeyOnTime(t *testing.T) {
+	withService(t, func(t *testing.T, g *fakeCluster, s *Service) {
+		recorder := &callerRecorder{fakeCluster: g}
+		s.cfg.State = recorder
+		var renewals atomic.Int32
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		g.beforeApply = func(c *lease.Command) {
+			for _, r := range c.Renewals {
+				if r.Name == "slow" {
+					<-ctx.Done()
+				}
+				renewals.Add(1)
+			}
+		}
+		for _, key := range []string{"slow", "other"} {
+			c := acquireCmd(lease.KindLock, key, key)
+			c.TTL = 15 * time.Second
+			if h, out, err := s.Hold(budget.WithCaller(ctx, budget.Caller(key)), c, 0); h == nil {
+				t.Fatal(out.Code, err)
+			}
+		}
+		time.Sleep(21 * time.Second)
+		if got := renewals.Load(); got != 4 {
+			t.Errorf("the other key's hold was renewed %d times, want 4", got)
+		}
+		if got, _ := recorder.callers.Load(lease.OpKeepAlive); got != budget.Caller("@renewals:other") {
+			t.Errorf("its last renewal was charged to %q", got)
+		}
 	})
 }
 

@@ -140,7 +140,7 @@ func (s *Service) newHold(a *acquisition, out *TimedResult, onChange func()) *ho
 	h.lease = newTrackedLease(&a.command, true, out.TTL, h.onRenewal, h.asActiveClient)
 	h.lease.startWatch = h.startWatch
 	h.lease.deferPickup.Store(a.command.DeferPickup && out.State == lease.ClaimWaiting)
-	s.renewer.add(h.lease)
+	s.renewer.add(a.caller, h.lease)
 	s.holds.add(h)
 	h.applyRenewalResult(toRenewalResult(out), out.sentAt)
 	// MarkAllHoldsLost or CancelWaits may have run just before this hold was added to the set, and missed it. Apply

@@ -91,11 +91,7 @@ type ActiveClient struct {
 }
 
 // HasActiveClients reports whether ActiveClients would return any entries.
-func (s *Service) HasActiveClients() bool {
-	s.renewer.mu.Lock()
-	defer s.renewer.mu.Unlock()
-	return len(s.renewer.trackedLeases) > 0
-}
+func (s *Service) HasActiveClients() bool { return s.renewer.hasLeases() }
 
 // ActiveClients returns the connected clients that hold or wait for something through this sidecar, sorted by resource
 // name. It does not contact the cluster.

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"time"
 
+	"github.com/sidelock/sidelock/internal/budget"
 	"github.com/sidelock/sidelock/lease"
 	"github.com/sidelock/sidelock/raftnode/internal/replica"
 )
@@ -126,7 +127,7 @@ func (s *Service) RenewCampaignUntilChange(ctx context.Context, c lease.Command,
 				computeSafeDeadline(r.RemainingTTL, ttl, r.sentAt))
 		}
 	}, s.newRequestDescriber(&c, out))
-	s.renewer.add(l)
+	s.renewer.add(budget.CallerFrom(ctx), l)
 	defer s.renewer.remove(l)
 	state := out.State
 	c.ClaimValue, c.SpecifiedFields = "", 0 // the first renewal has set the value

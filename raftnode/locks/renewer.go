@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/sidelock/sidelock/internal/budget"
 	"github.com/sidelock/sidelock/lease"
 	"github.com/sidelock/sidelock/raftnode/internal/replica"
 )
@@ -25,22 +26,29 @@ const (
 // errResultCountMismatch reports a response to a batch of renewals that has the wrong number of results.
 var errResultCountMismatch = errors.New("the Raft leader's response does not have one result for each renewed lease")
 
-// renewer keeps the leases of waiting requests and holds alive. It batches all due leases into one command, so
-// that traffic grows with the number of sidecars rather than the number of leases.
+// renewer keeps the leases of waiting requests and holds alive. It batches the due leases of each API key, so
+// that traffic grows with the number of sidecars and keys rather than the number of leases.
 //
 // All other leases must be renewed by their clients. If the sidecar renewed those too, a candidate that had
 // crashed would remain leader forever.
 type renewer struct {
 	service *Service
-	wake    replica.Notifier // signaled when a lease needs an early renewal
 
-	mu            sync.Mutex
-	trackedLeases map[*trackedLease]struct{}
-	running       bool // run is active and has not decided to return
+	mu     sync.Mutex
+	groups map[budget.Caller]*renewalGroup
+}
+
+// renewalGroup holds the leases of one API key. Each group has its own goroutine, so that a key with thousands of leases
+// cannot delay the renewals of another.
+type renewalGroup struct {
+	caller budget.Caller
+	wake   replica.Notifier           // signaled when a lease needs an early renewal
+	leases map[*trackedLease]struct{} // guarded by renewer.mu
 }
 
 // trackedLease is a lease that the renewer keeps alive for one request or hold.
 type trackedLease struct {
+	group          *renewalGroup // set by add
 	renewal        lease.Renewal
 	resourceNames  []string // resources that the lease holds or waits for
 	interval       time.Duration
@@ -88,14 +96,19 @@ func newTrackedLease(c *lease.Command, hold bool, ttl time.Duration, onResult fu
 }
 
 // add starts renewing l at its interval until remove is called.
-func (r *renewer) add(l *trackedLease) {
+func (r *renewer) add(caller budget.Caller, l *trackedLease) {
+	caller = caller.ForRenewals()
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	l.nextRenewalAt = time.Now().Add(l.interval)
-	r.trackedLeases[l] = struct{}{}
-	if !r.running {
-		r.running = r.service.cfg.StartGoroutine(r.run)
+	g := r.groups[caller]
+	if g == nil {
+		g = &renewalGroup{caller: caller, wake: replica.NewNotifier(), leases: map[*trackedLease]struct{}{}}
+		r.groups[caller] = g
+		r.service.cfg.StartGoroutine(func() { r.run(g) })
 	}
+	g.leases[l] = struct{}{}
+	l.group = g
+	l.nextRenewalAt = time.Now().Add(l.interval)
 }
 
 // renewInterval returns how often to renew a lease that is waiting in a queue. The interval is a third of the
@@ -131,7 +144,7 @@ func (r *renewer) renewNow(l *trackedLease) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	l.nextRenewalAt, l.watchFired = time.Time{}, true
-	r.wake.Notify()
+	l.group.wake.Notify()
 }
 
 // confirmGrant makes all further renewals of a lease confirm its grant, and schedules a renewal for the next check.
@@ -145,22 +158,22 @@ func (r *renewer) confirmGrant(l *trackedLease) {
 func (r *renewer) remove(l *trackedLease) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	delete(r.trackedLeases, l)
+	delete(l.group.leases, l)
 }
 
-// run renews leases until none are left or the node closes.
-func (r *renewer) run() {
-	ctx := r.service.ctx
+// run renews a group's leases until none are left or the node closes.
+func (r *renewer) run(g *renewalGroup) {
+	ctx := budget.WithCaller(r.service.ctx, g.caller)
 	ticker := time.NewTicker(renewCheckInterval)
 	defer ticker.Stop()
-	for !r.stopIfIdle() {
+	for !r.removeIfEmpty(g) {
 		select {
 		case <-ctx.Done():
 			return
 		case <-ticker.C:
-		case <-r.wake:
+		case <-g.wake:
 		}
-		due, unwatched := r.takeDueLeases(time.Now())
+		due, unwatched := r.takeDueLeases(g, time.Now())
 		for _, l := range unwatched {
 			l.startWatch()
 		}
@@ -172,20 +185,23 @@ func (r *renewer) run() {
 	}
 }
 
-// stopIfIdle reports whether run should return because there are no leases. The next call to add restarts it.
-func (r *renewer) stopIfIdle() bool {
+// removeIfEmpty removes a group that has no leases, and reports whether it did.
+func (r *renewer) removeIfEmpty(g *renewalGroup) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.running = len(r.trackedLeases) > 0
-	return !r.running
+	if len(g.leases) > 0 {
+		return false
+	}
+	delete(r.groups, g.caller)
+	return true
 }
 
 // takeDueLeases returns the leases that are due before the next check and schedules their next renewal. It also returns
 // the leases whose watch should be started.
-func (r *renewer) takeDueLeases(now time.Time) (due, unwatched []*trackedLease) {
+func (r *renewer) takeDueLeases(g *renewalGroup, now time.Time) (due, unwatched []*trackedLease) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	for l := range r.trackedLeases {
+	for l := range g.leases {
 		if l.nextRenewalAt.Before(now.Add(renewCheckInterval)) {
 			due = append(due, l)
 			l.nextRenewalAt = now.Add(l.interval)
@@ -254,8 +270,22 @@ func (r *renewer) reschedule(batch []*trackedLease, renewed bool) {
 
 // leases returns all tracked leases. Their describe functions must be called without holding r.mu, because a hold may
 // acquire r.mu while holding its own mutex.
-func (r *renewer) leases() []*trackedLease {
+func (r *renewer) leases() (all []*trackedLease) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return slices.Collect(maps.Keys(r.trackedLeases))
+	for _, g := range r.groups {
+		all = slices.AppendSeq(all, maps.Keys(g.leases))
+	}
+	return all
+}
+
+func (r *renewer) hasLeases() bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for _, g := range r.groups {
+		if len(g.leases) > 0 {
+			return true
+		}
+	}
+	return false
 }

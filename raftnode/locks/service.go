@@ -86,7 +86,7 @@ func New(ctx context.Context, cfg Config) *Service {
 		holds: holdSet{byKey: map[replica.WatchKey][]*hold{}}}
 	s.shutdownCtx, s.beginShutdown = context.WithCancel(context.Background())
 	s.leadershipWatches = budget.NewSlots("leadership_watches", maxLeadershipWatches)
-	s.renewer = &renewer{service: s, wake: replica.NewNotifier(), trackedLeases: map[*trackedLease]struct{}{}}
+	s.renewer = &renewer{service: s, groups: map[budget.Caller]*renewalGroup{}}
 	return s
 }
 
