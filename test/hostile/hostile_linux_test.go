@@ -24,7 +24,7 @@ import (
 
 var attackDuration = flag.Duration("hostile", time.Second, "how long each behaviour lasts")
 
-// The memory settings of a sidecar, as in the manifests in deploy/.
+// The memory settings of a sidecar. They are lower than those in deploy/, which also cover TLS and combined loads.
 const (
 	goMemLimitEnv = "GOMEMLIMIT=180MiB"
 	memoryLimit   = 256 << 20
