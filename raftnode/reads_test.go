@@ -154,11 +154,12 @@ func TestLocalRead_ReportsStalenessAndIsMonotonic(t *testing.T) {
 			case 1: // a partitioned node keeps serving and reports its staleness
 				tc.isolate(f)
 				cut := time.Now()
+				before, _ := readLocal(f) // its staleness depends on the time of the last ping
 				tc.sleep(3 * time.Second)
 				info, err := readLocal(f)
-				if age := time.Since(cut); err != nil || info.Staleness < age-300*time.Millisecond || info.Staleness > age+
-					300*time.Millisecond {
-					t.Errorf("partitioned for %v: got staleness %v, error %v", age, info.Staleness, err)
+				if age := time.Since(cut); err != nil || info.Staleness < age-300*time.Millisecond ||
+					info.Staleness > before.Staleness+age+time.Millisecond {
+					t.Errorf("partitioned for %v: staleness went from %v to %v, error %v", age, before.Staleness, info.Staleness, err)
 				}
 				tc.net.HealAll()
 			case 3: // a restarted node serves only after it has caught up
