@@ -16,8 +16,11 @@ func (tc *testCluster) fillWithLargeLocks(n int, ttl time.Duration) uint64 {
 	tc.t.Helper()
 	leader, now := tc.leader(), time.Now().UnixNano()
 	var wg sync.WaitGroup
+	inFlight := make(chan struct{}, 1000) // the leader's queue rejects a few thousand such commands
 	for i := range n {
+		inFlight <- struct{}{}
 		wg.Go(func() {
+			defer func() { <-inFlight }()
 			name := fmt.Sprintf("big-%d-%d", now, i)
 			c := lockCommand(name, name, ttl, 1)
 			c.Metadata = []lease.MetadataPair{{Key: "k", Value: strings.Repeat("x", 4000)}}
