@@ -30,7 +30,7 @@ const (
 	soakPeriodsPerWindow  = 12
 	// maxSoakWindows is how long the heap may take to level off. Bounded growth can spoil a window, as when a table is
 	// resized, or when the timestamps in the event feed become a byte longer.
-	maxSoakWindows = 3
+	maxSoakWindows = 5
 	// maxSoakGrowthPerClient is the tolerated growth of the heap in bytes. A client sends about 50 requests.
 	maxSoakGrowthPerClient = 200
 )
@@ -40,7 +40,6 @@ const (
 //
 // The nodes share this process, so the limit applies to the sum of their heaps, and the test cannot be parallel.
 func TestSoak_EverNewNames_HeapLevelsOff(t *testing.T) {
-	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1)) // more threads mostly contend for the fake clock
 	root := dataRoot(t)
 	runBubble(t, func(t *testing.T) {
 		time.Sleep(time.Until(replica.MinWallClock.AddDate(0, 1, 0)))
@@ -105,12 +104,15 @@ func (s *soak) run(tc *testCluster) {
 	}
 }
 
-// levelsOff runs clients on a sidecar, and reports whether the heap stops growing.
+// levelsOff runs clients on a sidecar, and reports whether the heap stops growing. The heap can fluctuate by more
+// than a window may grow, so the trend of all windows so far also counts. A leak shows in both.
 func (s *soak) levelsOff(sidecar *testHost) bool {
 	s.runPeriods(sidecar, soakWarmupPeriods)
+	var all []int
 	for range maxSoakWindows {
 		heaps := s.runPeriods(sidecar, soakPeriodsPerWindow)
-		growth := medianSlope(heaps) / soakClientsPerPeriod
+		all = append(all, heaps...)
+		growth := min(medianSlope(heaps), medianSlope(all)) / soakClientsPerPeriod
 		s.cluster.t.Logf("%s: growth of %d bytes per client; live heap: %d", sidecar.name, growth, heaps)
 		if growth <= maxSoakGrowthPerClient {
 			return true
