@@ -34,7 +34,7 @@ type budgets struct {
 	pipelineHolds    *budget.Budget // locks held through pipelines
 	pipelineResumes  *budget.Budget // bytes of the commands that resume them
 
-	headers     *budget.Budget // bytes of large request headers, until the request ends
+	headers     *budget.Budget // bytes of large request headers, until the request completes
 	bodies      *budget.Budget // bytes of large request bodies, until they are decoded
 	valueWrites *budget.Budget // bytes of large values, until they are stored
 	reads       *budget.Budget // bytes of large results, until they are encoded

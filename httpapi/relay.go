@@ -86,7 +86,7 @@ var errTooManyDials = errors.New("too many dials to this member are in progress"
 // dialMember waits for the caller's turn and connects to a member. The deadline of the connection is the time by which
 // the member must start to respond.
 //
-// ctx ends only the wait. An abandoned handshake would free its slot here while it is still pending on the member.
+// ctx cancels only the wait. An abandoned handshake would free its slot here while it is still pending on the member.
 func dialMember(req *request, ctx context.Context, member string, deadline time.Time) (net.Conn, error) {
 	release := req.api.budgets.relayDials.reserve(ctx, req.caller, member)
 	if release == nil {

@@ -49,7 +49,7 @@ func (s *subscription) ReadAhead(ctx context.Context) (stop func()) {
 	}
 }
 
-// readAheadOnce waits for the caller's turn and reads one batch. It reports whether to read another at once.
+// readAheadOnce waits for the caller's turn and reads one batch. It reports whether to read another immediately.
 func (s *subscription) readAheadOnce(ctx context.Context) bool {
 	caller := budget.CallerFrom(ctx)
 	slot := s.feed.readers.Await(ctx, caller, 1)

@@ -58,7 +58,7 @@ exec %[1]q "$@"
 `
 
 // PathWithSidelock returns a PATH setting for shell commands that call sidelock. Like [Node.Run], that sidelock repeats
-// a one-shot command whose sidecar was too slow to answer the ping.
+// a one-shot command whose sidecar was too slow to respond to the ping.
 func PathWithSidelock(t testing.TB) string {
 	t.Helper()
 	dir := t.TempDir()

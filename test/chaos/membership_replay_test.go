@@ -48,7 +48,7 @@ func replayClusterLog(t *testing.T, g *chaos.Cluster) *logReplay {
 }
 
 // awaitMembersApplied waits until all running members have applied the log up to index, and returns them. It lists the
-// members anew on each try, because the cluster may turn one into a proxy at any time.
+// members again on each try, because the cluster may turn one into a proxy at any time.
 func awaitMembersApplied(t *testing.T, g *chaos.Cluster, index uint64) (members []*chaos.Node) {
 	t.Helper()
 	chaos.Eventually(t, testenv.Timeout, "the members to apply what the Raft leader has", func() error {

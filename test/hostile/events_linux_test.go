@@ -49,7 +49,7 @@ func TestEventStreams_BurstThroughProxies_PeerPortKeepsAccepting(t *testing.T) {
 	c := startEventCluster(t, 3)
 	member, proxies := c.nodes[0], c.nodes[1:]
 	var burst []net.Conn
-	member.Pause() // so that it gets all handshakes at once
+	member.Pause() // so that it gets all handshakes concurrently
 	for i := range len(proxies) * heavyClients {
 		burst = append(burst, c.dial(proxies[i%len(proxies)], withKey("web-0", get("/v1/events"))))
 	}
@@ -73,7 +73,7 @@ type eventCluster struct {
 	nodes []*chaos.Node
 }
 
-// startEventCluster starts a cluster with TLS between its nodes, and checks their peak memory when the test ends.
+// startEventCluster starts a cluster with TLS between its nodes, and checks their peak memory during cleanup.
 func startEventCluster(t *testing.T, proxies int) *eventCluster {
 	t.Helper()
 	flags := []string{"--cluster-name", "events"}
@@ -150,7 +150,7 @@ func (c *eventCluster) send(count int, key string, request func(int) string) {
 	running.Wait()
 }
 
-// dial sends a request on a connection that stays open until the test ends.
+// dial sends a request on a connection that stays open until cleanup.
 func (c *eventCluster) dial(n *chaos.Node, request string) net.Conn {
 	conn, err := net.Dial("tcp", n.API)
 	if err != nil {
