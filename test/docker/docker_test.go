@@ -111,6 +111,7 @@ func testPrebuiltImage(t *testing.T) {
 	}
 	const tag = "sidelock:test-prebuilt"
 	if _, err := runCommand(t, "", []string{"DOCKER_BUILDKIT=0"}, "docker", "build", "--target", "prebuilt", "--tag", tag,
+		"--build-arg", "VERSION="+version, "--build-arg", "COMMIT="+commit, // reuses the first stages of buildImage
 		"--file", "../../Dockerfile", dir); err != nil {
 		t.Fatal(err)
 	}

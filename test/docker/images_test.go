@@ -13,7 +13,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"runtime"
 	"strings"
 	"testing"
 	"time"
@@ -145,22 +144,27 @@ func (l *layer) write(h *tar.Header, content io.Reader) {
 	}
 }
 
-// addTree adds a directory, omitting what builds do not read: tests, test data and the source of Go's own commands.
-// This saves time, because the engine compares all files of the image after each build step.
-func (l *layer) addTree(from, name string) {
-	l.t.Helper()
-	err := filepath.WalkDir(from, func(path string, e fs.DirEntry, err error) error {
-		if err == nil && e.IsDir() && (e.Name() == "testdata" || strings.HasSuffix(path, "/src/cmd")) {
-			return fs.SkipDir
-		}
-		if err == nil && e.Type().IsRegular() && !strings.HasSuffix(path, "_test.go") {
-			l.addFile(path, name+strings.TrimPrefix(path, from))
-		}
-		return err
-	})
-	if err != nil {
-		l.t.Fatal(err)
+// releaseEnv has the Dockerfile's build settings.
+var releaseEnv = []string{"CGO_ENABLED=0", "GOFLAGS=-trimpath -buildvcs=false -tags=nomsgpack"}
+
+// sourceFiles returns the paths of the files that a build of the program in dir reads, including the standard library.
+// The tests leave out the dependencies' other files, because the engine compares all files after each build step.
+func sourceFiles(t *testing.T, dir string) map[string]bool {
+	t.Helper()
+	var format string
+	for _, list := range []string{"GoFiles", "SFiles", "HFiles", "SysoFiles", "EmbedFiles"} {
+		format += "{{range ." + list + "}}{{$.Dir}}/{{.}}\n{{end}}"
 	}
+	// The assembly files of the runtime include headers of runtime/cgo.
+	out, err := runCommand(t, dir, releaseEnv, "go", "list", "-deps", "-f", format, ".", "runtime/cgo")
+	if err != nil {
+		t.Fatal(err)
+	}
+	files := map[string]bool{}
+	for line := range strings.Lines(out) {
+		files[strings.TrimSpace(line)] = true
+	}
+	return files
 }
 
 // ensureGoImage provides the image that the Dockerfile's build stage uses.
@@ -170,12 +174,17 @@ func ensureGoImage(t *testing.T) {
 		"ENV HOME=/root GOPATH=/go GOCACHE=/go/cache GOTOOLCHAIN=local"}, func(l *layer) {
 		l.addDir("/tmp", 0o1777)
 		root := strings.TrimSpace(mustRun(t, "go", "env", "GOROOT"))
-		for _, name := range []string{"VERSION", "go.env"} {
-			l.addFile(filepath.Join(root, name), "/usr/local/go/"+name)
+		files := sourceFiles(t, "../..")
+		for _, pattern := range []string{"VERSION", "go.env", "bin/go", "src/go.mod", "src/vendor/modules.txt",
+			"pkg/include/*", "pkg/tool/*/asm", "pkg/tool/*/compile", "pkg/tool/*/link"} {
+			paths, _ := filepath.Glob(filepath.Join(root, pattern)) // the patterns are valid
+			for _, path := range paths {
+				files[path] = true
+			}
 		}
-		for _, name := range []string{"bin", "src", "pkg/include", "pkg/tool/" + runtime.GOOS + "_" + runtime.GOARCH} {
-			if _, err := os.Stat(filepath.Join(root, name)); err == nil {
-				l.addTree(filepath.Join(root, name), "/usr/local/go/"+name)
+		for path := range files {
+			if name, ok := strings.CutPrefix(path, root+"/"); ok {
+				l.addFile(path, "/usr/local/go/"+name)
 			}
 		}
 		addBuildCache(t, l)
@@ -186,8 +195,7 @@ func ensureGoImage(t *testing.T) {
 // to the layer as its Go build cache. Otherwise every run would compile them again in the container.
 func addBuildCache(t *testing.T, l *layer) {
 	t.Helper()
-	env := []string{"CGO_ENABLED=0", "GOFLAGS=-trimpath -buildvcs=false -tags=nomsgpack"}
-	packages, err := runCommand(t, "../..", env, "go", "list", "-export", "-deps", "-f", "{{.Export}}", ".")
+	packages, err := runCommand(t, "../..", releaseEnv, "go", "list", "-export", "-deps", "-f", "{{.Export}}", ".")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -231,7 +239,10 @@ func ensurePrometheusImage(t *testing.T) {
 func copySource(t *testing.T) string {
 	t.Helper()
 	root := mustRun(t, "git", "rev-parse", "--show-toplevel")
-	dir := t.TempDir()
+	dir, err := filepath.EvalSymlinks(t.TempDir()) // as in the output of go list
+	if err != nil {
+		t.Fatal(err)
+	}
 	for name := range strings.SplitSeq(mustRun(t, "git", "-C", root, "ls-files", "--cached", "--others",
 		"--exclude-standard"), "\n") {
 		content, err := os.ReadFile(filepath.Join(root, name))
@@ -251,7 +262,23 @@ func copySource(t *testing.T) string {
 	if _, err := runCommand(t, dir, nil, "go", "mod", "vendor"); err != nil {
 		t.Fatal(err)
 	}
+	pruneVendor(t, dir)
 	return dir
+}
+
+// pruneVendor removes the vendored files that only tests and other platforms need.
+func pruneVendor(t *testing.T, dir string) {
+	t.Helper()
+	needed := sourceFiles(t, dir)
+	err := filepath.WalkDir(filepath.Join(dir, "vendor"), func(path string, e fs.DirEntry, err error) error {
+		if err != nil || e.IsDir() || needed[path] || e.Name() == "modules.txt" {
+			return err
+		}
+		return os.Remove(path)
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
 }
 
 const (
