@@ -6,12 +6,12 @@ import (
 	"flag"
 	"fmt"
 	"io"
+	"net"
 	"net/http"
-	"net/netip"
 	"net/url"
 	"os"
+	"os/exec"
 	"regexp"
-	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -51,7 +51,7 @@ func TestCatalog_HostileClients_OthersKeepLocks(t *testing.T) {
 	hold := attacked.Hold("/v1/locks/of-a-stream", "ttl", bystanderTTL()).WantStarted(t)
 	hold.Await(testenv.Timeout, "held")
 	all := newBystanders(t, attacked, another, ops)
-	runCatalog(t, cluster, catalog, all, []*chaos.Stream{hold}, func(b *behavior) []string {
+	runCatalog(t, cluster, catalog, all, []*chaos.Stream{hold}, *attackDuration, func(b *behavior) []string {
 		if b.ops {
 			return []string{ops}
 		}
@@ -62,7 +62,8 @@ func TestCatalog_HostileClients_OthersKeepLocks(t *testing.T) {
 // runCatalog runs each behavior against the addresses that targets returns for it. It checks the bystanders, their holds
 // and the memory of all nodes.
 func runCatalog(t *testing.T, cluster *chaos.Cluster, catalog []behavior, all []*bystander, holds []*chaos.Stream,
-	targets func(*behavior) []string) {
+	duration time.Duration, targets func(*behavior) []string) {
+	testenv.Require(t, "ss")
 	var table strings.Builder
 	fmt.Fprintf(&table, "\n| behaviour | clients | slowest renewal of others | peak memory |\n|---|---|---|---|\n")
 	for i := range catalog {
@@ -72,7 +73,7 @@ func runCatalog(t *testing.T, cluster *chaos.Cluster, catalog []behavior, all []
 				n.ResetPeakMemory()
 			}
 			stop := b.attack(t, targets(b))
-			slowest := checkBystanders(t, all, *attackDuration)
+			slowest := checkBystanders(t, all, duration)
 			var unread int64
 			for _, addr := range targets(b) {
 				unread = max(unread, socketBufferBytes(t, addr))
@@ -148,29 +149,44 @@ func acquireFiller(client *http.Client, n *chaos.Node, i int) error {
 
 // socketBufferBytes returns the bytes in the kernel's send and receive queues for all connections to addr. They count
 // toward a container's memory limit.
+//
+// Unlike /proc/net/tcp, ss does not take seconds to list the closed connections of earlier attacks.
 func socketBufferBytes(t *testing.T, addr string) (sum int64) {
 	t.Helper()
-	ip, err := netip.ParseAddrPort(addr)
-	if err != nil {
-		t.Fatal(err)
-	}
-	b := ip.Addr().As4()
-	slices.Reverse(b[:])
-	local := fmt.Sprintf("%X:%04X", b, ip.Port())
-	sockets, err := os.ReadFile("/proc/net/tcp")
+	sockets, err := exec.Command("ss", "--no-header", "--tcp", "--numeric", "src", addr).Output()
 	if err != nil {
 		t.Fatal(err)
 	}
 	for line := range strings.Lines(string(sockets)) {
-		if f := strings.Fields(line); f[1] == local && f[3] != tcpListenState {
-			var sent, received int64
-			if _, err := fmt.Sscanf(f[4], "%X:%X", &sent, &received); err != nil {
-				t.Fatalf("%s: %v", line, err)
-			}
-			sum += sent + received
+		var state string
+		var received, sent int64
+		if _, err := fmt.Sscan(line, &state, &received, &sent); err != nil {
+			t.Fatalf("%s: %v", line, err)
 		}
+		sum += received + sent
 	}
 	return sum
 }
 
-const tcpListenState = "0A" // socket state in /proc/net/tcp
+func TestSocketBufferBytes_CountsUnreadData(t *testing.T) {
+	testenv.Require(t, "ss")
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer l.Close()
+	c, err := net.Dial("tcp", l.Addr().String())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer c.Close()
+	if _, err := io.WriteString(c, filler(1000)); err != nil {
+		t.Fatal(err)
+	}
+	chaos.Eventually(t, testenv.Timeout, "1000 unread bytes", func() error {
+		if got := socketBufferBytes(t, l.Addr().String()); got != 1000 {
+			return fmt.Errorf("got %d", got)
+		}
+		return nil
+	})
+}

@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/sidelock/sidelock/lease"
 	"github.com/sidelock/sidelock/test/chaos"
@@ -67,7 +68,8 @@ func TestKeyCatalog_ThroughFollowerAndProxy_OtherKeyIsServed(t *testing.T) {
 				renews: name == "renewal"})
 		}
 	}
-	runCatalog(t, cluster, keyCatalog, all, holds, func(*behavior) []string { return []string{follower.API, proxy.API} })
+	duration := max(*attackDuration, 3*time.Second) // longer than a request waits for a budget
+	runCatalog(t, cluster, keyCatalog, all, holds, duration, func(*behavior) []string { return []string{follower.API, proxy.API} })
 }
 
 func startClusterWithKeys(t *testing.T) (cluster *chaos.Cluster, follower, proxy *chaos.Node) {

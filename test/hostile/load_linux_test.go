@@ -38,9 +38,10 @@ func (b *behavior) attack(t *testing.T, addrs []string) (stop func()) {
 		t.Fatal(err)
 	}
 	return func() {
-		in.Close()
-		if err := c.Wait(); err != nil {
-			t.Errorf("load generator failed: %v", err)
+		defer in.Close()
+		_ = c.Process.Kill() // during a flood, it would take seconds to notice that its input is closed
+		if err := c.Wait(); c.ProcessState.Exited() {
+			t.Errorf("the load generator exited early: %v", err)
 		}
 	}
 }
