@@ -94,7 +94,7 @@ func languages(t *testing.T) []language {
 	var result []language
 	for _, l := range []language{
 		{"go", []string{os.Args[0]}},
-		{"python", []string{"python3", "program.py"}},
+		{"python", []string{testenv.Python(), "program.py"}},
 		{"javascript", []string{"node", "program.mjs"}},
 		javaProgram(),
 	} {

@@ -108,7 +108,7 @@ func (l *lab) startHolder(c clientKind, e endpoint, o outcome) *holder {
 		testenv.Require(l.t, "curl", "jq", "setpriv")
 		args = slices.Concat([]string{"bash", "../../examples/hold.sh", h.name, "ttl=" + o.ttl.String()}, task)
 	case python:
-		args = []string{"python3", "../conformance/program.py"}
+		args = []string{testenv.Python(), "../conformance/program.py"}
 	case javaScript:
 		args = []string{"node", "../conformance/program.mjs"}
 	case java:

@@ -12,6 +12,7 @@ import (
 	"os/exec"
 	"os/signal"
 	"strconv"
+	"sync"
 	"syscall"
 	"testing"
 )
@@ -29,6 +30,16 @@ func Require(t testing.TB, programs ...string) {
 		}
 	}
 }
+
+// Python returns the path of the interpreter that the command python3 runs, or "python3" if that command fails. Version
+// managers such as pyenv install a wrapper script, which takes longer to start than the interpreter.
+var Python = sync.OnceValue(func() string {
+	path, err := exec.Command("python3", "-c", "import sys; print(sys.executable, end='')").Output()
+	if err != nil {
+		return "python3"
+	}
+	return string(path)
+})
 
 // Unavailable stops a test that cannot run on this machine, with a message that explains what is missing. It skips
 // the test, or fails it if TEST_NO_SKIP is set.
