@@ -61,7 +61,7 @@ for target in "${targets[@]}"; do
   echo "building $name"
   cp -r dist/common "dist/$name"
   GOOS=$os GOARCH=$arch go build -ldflags "$ldflags" -o "dist/$name/$binary" .
-  reproducible_tar -C dist -c "$name" | gzip -n9 >"dist/$name.tar.gz"
+  reproducible_tar -C dist -c "$name" | gzip -n >"dist/$name.tar.gz"
   if [ "$os" = linux ]; then
     build_image "$name" "$arch"
     SOURCE_DATE_EPOCH=$mtime GOARCH=$arch bash tools/packages/build.sh "dist/$name" dist
