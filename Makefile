@@ -13,9 +13,13 @@ E2E_PATTERN  := ^//go:build.*e2e|testenv\.(NumCases|Seeds?|Rand|ConfigureRapid)\
 E2E_DIRS      = $(shell grep -rlE --include='*_test.go' '$(E2E_PATTERN)' . | xargs dirname | sort -u)
 E2E_PACKAGES  = $(filter-out $(TEST_MODULES:%=./%%),$(E2E_DIRS))
 # The default tests of these packages take long, so select the affected files. Two helpers of raftnode call testenv.
-E2E_PARTIAL  := ./raftnode ./cli
+E2E_PARTIAL  := ./raftnode ./cli ./lease
 E2E_FILES     = $(shell grep -lE '$(E2E_PATTERN)|selectCases|runNemesis' $(E2E_PARTIAL:%=%/*_test.go))
 E2E_SELECTED  = $(shell sed -nE 's/^func (Test[A-Za-z0-9_]*).*/\1/p' $(E2E_FILES) | paste -sd '|' -)
+
+# `make race` runs these with the build tag e2e, so `make e2e` leaves them out.
+RACE_E2E_PACKAGES := ./client ./raftnode/internal/...
+RACE_E2E_TESTS    := TestNemesis|TestSimulation$$|TestLog_ConcurrentUse
 
 # The end-to-end tests build sidelock the way a release does.
 E2E_TEST  := CGO_ENABLED=0 GOFLAGS="-trimpath -buildvcs=false" go test -count=1 -tags=e2e,nomsgpack -timeout=30m
@@ -50,18 +54,18 @@ e2e-deploy:
 	$(E2E_TEST) ./test/docker
 	for module in $(TEST_MODULES); do (cd $$module && $(E2E_TEST) ./...) || exit; done
 
-# `make race` runs all tests of ./client.
 e2e-rest:
-	$(E2E_TEST) -run '$(E2E_SELECTED)' $(E2E_PARTIAL)
-	$(E2E_TEST) $(filter-out $(E2E_PARTIAL) ./client $(addprefix ./test/,chaos conformance docker hostile proxies recipes),$(E2E_PACKAGES))
+	$(E2E_TEST) -run '$(E2E_SELECTED)' -skip '$(RACE_E2E_TESTS)' $(E2E_PARTIAL)
+	$(E2E_TEST) $(filter-out $(E2E_PARTIAL) $(subst ...,%,$(RACE_E2E_PACKAGES)) \
+		$(addprefix ./test/,chaos conformance docker hostile proxies recipes),$(E2E_PACKAGES))
 	$(E2E_TEST) -tags=nextrelease -run FixedHistory ./lease
 
 # The race detector slows tests down several times. In raftnode and wal, it runs only the randomized tests that
 # exercise the whole package. The cron simulation has no goroutines.
 race: ## run the concurrent packages under the race detector
 	$(RACE_TEST) -skip TestCronSimulation ./cli ./httpapi ./server ./internal/budget ./internal/reload
-	$(RACE_TEST) -tags=e2e,nomsgpack ./client ./raftnode/internal/...
-	$(RACE_TEST) -tags=e2e,nomsgpack -run 'TestNemesis|TestSimulation$$|TestLog_ConcurrentUse' ./raftnode ./internal/store/wal
+	$(RACE_TEST) -tags=e2e,nomsgpack $(RACE_E2E_PACKAGES)
+	$(RACE_TEST) -tags=e2e,nomsgpack -run '$(RACE_E2E_TESTS)' ./raftnode ./internal/store/wal
 
 lint: ## check formatting and go.mod files, and run actionlint and golangci-lint
 	@files=$$(gofmt -l .) && test -z "$$files" || { echo "run gofmt on: $$files"; exit 1; }
