@@ -511,6 +511,7 @@ func (nopRecorder) RecordBatchSize(int)                   {}
 func (nopRecorder) RecordFsyncDuration(float64)           {}
 func (nopRecorder) RecordLeaderChange()                   {}
 func (nopRecorder) RecordMembershipChange(string)         {}
+func (nopRecorder) RecordBudgetRejection(_, _ string)     {}
 func (nopRecorder) RecordRelayedRequest()                 {}
 func (nopRecorder) RecordGrant(string, string, float64)   {}
 func (nopRecorder) RecordGrantEnd(string, string, string) {}

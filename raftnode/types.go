@@ -76,6 +76,7 @@ func Recover(dir, release string, confirm func(RecoverySourceDir) error) (Recove
 // Recorder records metrics. Its methods are safe for concurrent use and do not block.
 type Recorder interface {
 	replica.Recorder
+	RecordBudgetRejection(budget, key string)
 	RecordFsyncDuration(seconds float64)
 	RecordMembershipChange(kind string) // this node, as Raft leader, added, promoted, demoted or removed a member
 	RecordRelayedRequest()              // a request to the Raft leader was relayed through another member

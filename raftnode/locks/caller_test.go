@@ -106,6 +106,8 @@ func TestRenewer_OneKeyIsSlow_RenewsOtherKeyOnTime(t *testing.T) {
 
 func TestIsLeader_ProxyWithManyLeaderships_LimitsWatchesPerCaller(t *testing.T) {
 	withService(t, func(t *testing.T, g *fakeCluster, s *Service) {
+		var rejections []string
+		s.cfg.OnBudgetExceeded = func(name, key string) { rejections = append(rejections, name+" "+key) }
 		leads := func(caller budget.Caller, name string) bool {
 			ctx := budget.WithCaller(t.Context(), caller)
 			if out, err := s.Do(ctx, acquireCmd(lease.KindElection, name, name)); out.State != lease.ClaimHolding {
@@ -130,6 +132,9 @@ func TestIsLeader_ProxyWithManyLeaderships_LimitsWatchesPerCaller(t *testing.T) 
 		}
 		if !leads("other", "other") {
 			t.Error("the leadership of another caller is not reported")
+		}
+		if len(rejections) != 1 || rejections[0] != "leadership_watches busy" {
+			t.Errorf("recorded the rejections %q, want one of the busy key", rejections)
 		}
 		g.watchers.NotifyAll() // as in a failover
 		synctest.Wait()

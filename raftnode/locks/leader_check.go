@@ -55,6 +55,7 @@ func (s *Service) watchElectionLeadership(caller budget.Caller, c candidate, tok
 		s.runLeadershipWatch(caller, slot, c, token)
 	} else {
 		cache.forget(c)
+		s.cfg.OnBudgetExceeded(s.leadershipWatches.Name(), caller.KeyName())
 	}
 }
 
