@@ -65,6 +65,7 @@ type API struct {
 	routes        []route
 	nodeName      []string // value of the Sidelock-Node header, and the default owner
 	budgets       *budgets
+	throttle      lagThrottle
 	garbage       admission.GarbageLimiter
 }
 
@@ -80,6 +81,7 @@ func New(c Config) *API {
 		routes:        enabledRoutes(!c.DisableConsul),
 		nodeName:      []string{c.Node.Status().Name},
 		budgets:       newBudgets(cmp.Or(c.ConnectionLimit, MaxConnections)),
+		throttle:      lagThrottle{node: c.Node},
 	}
 }
 

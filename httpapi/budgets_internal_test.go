@@ -20,6 +20,10 @@ func TestRoutes_EachDeclaresItsCost(t *testing.T) {
 	}
 }
 
+type caughtUpNode struct{ EventSource }
+
+func (caughtUpNode) IsReplicaLagging() bool { return false }
+
 // An invalid body stops readParams in the decoder, which shows what is charged at that point.
 func TestReadParams_LargeBody_IsChargedUntilDecoded(t *testing.T) {
 	for body, wantDecoded := range map[string]bool{"{": false, "{}": true} {
@@ -27,7 +31,8 @@ func TestReadParams_LargeBody_IsChargedUntilDecoded(t *testing.T) {
 		r := httptest.NewRequest("POST", "/", strings.NewReader(body+strings.Repeat(" ", maxSmallBodyBytes)))
 		r.Header.Set("Content-Type", jsonMediaType)
 		b := newBudgets(MaxConnections)
-		req := &request{api: &API{budgets: b}, route: &route{requiredVerbs: needsAnyVerb}, ginCtx: c, httpReq: r, caller: "team"}
+		a := &API{budgets: b, throttle: lagThrottle{node: caughtUpNode{}}}
+		req := &request{api: a, route: &route{requiredVerbs: needsAnyVerb}, ginCtx: c, httpReq: r, caller: "team"}
 		p := req.readParams()
 		if charged := b.bodies.UsedByCaller()["team"]; (p == nil) != wantDecoded || (charged == 0) != wantDecoded {
 			t.Errorf("body %s: %d bytes are charged, problem %v", body, charged, p)

@@ -77,7 +77,9 @@ func (req *request) readBody() ([]byte, *problem) {
 		req.allowEviction(req.bodyMemory, func() { _ = req.responseController().SetReadDeadline(time.Now()) })
 		defer req.bodyMemory.DisableEviction()
 	}
-	return readBodyLimited(req.ginCtx.Writer, r, start, maxBytes)
+	body, p := readBodyLimited(req.ginCtx.Writer, r, start, maxBytes)
+	req.api.throttle.chargeBytes(req.caller, len(body))
+	return body, p
 }
 
 // readBodyLimited reads a body of at most maxBytes. It always reads to EOF, because net/http watches a connection for

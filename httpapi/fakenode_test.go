@@ -49,6 +49,8 @@ type fakeNode struct {
 
 	mu       sync.Mutex
 	commands []lease.Command
+
+	lagging atomic.Bool
 }
 
 var _ httpapi.Node = (*fakeNode)(nil)
@@ -64,6 +66,8 @@ func newFakeNode() *fakeNode {
 		Health: raftnode.Health{State: raftnode.Degraded, Message: "at risk", Available: true, Problems: []string{"n2 is away"}},
 	}}
 }
+
+func (n *fakeNode) IsReplicaLagging() bool { return n.lagging.Load() }
 
 func (n *fakeNode) EventBudgetUsage() []budget.Usage { return n.feed.BudgetUsage() }
 

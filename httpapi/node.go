@@ -52,6 +52,7 @@ type LockService interface {
 // EventSource provides event streams, from the local replica or from another member.
 type EventSource interface {
 	Subscribe(ctx context.Context, after *events.ID, f events.Filter) (events.Subscription, error)
+	IsReplicaLagging() bool
 	EventBudgetUsage() []budget.Usage
 	MembersToRelayEventsFrom() []string
 	DialEvents(ctx context.Context, member string) (net.Conn, error)

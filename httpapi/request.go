@@ -111,6 +111,9 @@ func (req *request) serve(policy *listenerPolicy) (code lease.Code) {
 		req.closeConnAfterResponse() // no budget covers the headers, so they must not wait for a turn
 	}
 	if p == nil {
+		p = req.throttleIfLagging()
+	}
+	if p == nil {
 		p = checkPathUnchanged(req.httpReq)
 	}
 	if p == nil && !req.route.hasFlag(ignoreParams) {

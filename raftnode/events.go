@@ -46,6 +46,9 @@ func (n *Node) Subscribe(ctx context.Context, after *events.ID, f events.Filter)
 	return n.eventFeed.Subscribe(memberReplica{n.replica, m}, after, f), nil
 }
 
+// IsReplicaLagging reports whether this node fails to keep up with the log, which delays its events and local reads.
+func (n *Node) IsReplicaLagging() bool { return n.replica.IsLagging() }
+
 // EventBudgetUsage returns the usage of everything that this node's subscribers compete for.
 func (n *Node) EventBudgetUsage() []budget.Usage { return n.eventFeed.BudgetUsage() }
 

@@ -38,6 +38,9 @@ type fsm struct {
 	onConfigCommitted func(index uint64, c raft.Configuration) // called for each committed configuration; may be nil
 	awaitDurable      func(index uint64) error                 // blocks until the entry is on this node's disk
 
+	lag        lagDetector
+	leaderTime func() lease.ClusterTime // see [Replica.ClusterTime]
+
 	Watchers  *Watchers // watches on this replica's resources and claims
 	feed      EventFeed
 	observer  Observer
@@ -77,6 +80,8 @@ func newFSM(c *Config) *fsm {
 	m := &fsm{state: lease.New(), Watchers: NewWatchers(), feed: c.Feed, observer: c.Observer, bootClock: c.Clock.SinceBoot,
 		recorder: c.Recorder, onFatal: c.Fatal, testHooks: c.TestHooks,
 		awaitDurable: func(uint64) error { return nil }, snapshotDue: NewNotifier()}
+	m.lag.maxAge = c.Timing.maxReplicaLag()
+	m.leaderTime = func() lease.ClusterTime { return 0 }
 	m.updateLockFreeFields()
 	return m
 }
@@ -109,7 +114,9 @@ func (m *fsm) Apply(l *raft.Log) any {
 		m.testHooks.AfterApply(l, m.state)
 	}
 	m.mu.Unlock()
-	m.observer.OnApply(events, m.bootClock())
+	now := m.bootClock()
+	m.lag.recordEntry(m.leaderTime().Sub(entry.Now), now)
+	m.observer.OnApply(events, now)
 	m.Watchers.Notify(events)
 	if m.leaderTerm.Load() == l.Term { // only the leader counts events, so that each counts once
 		m.recordMetrics(events)

@@ -76,6 +76,7 @@ func New(cfg Config) *Replica {
 	r := &Replica{cfg: cfg, raftStateChanged: NewNotifier(), raftLog: newRaftLogger(cfg.Log)}
 	r.fsm = newFSM(&cfg)
 	r.fsm.setTrailingLogs = r.reloadTrailingLogs
+	r.fsm.leaderTime = r.ClusterTime
 	return r
 }
 

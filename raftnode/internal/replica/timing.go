@@ -49,6 +49,9 @@ func (t Timing) leaderProbeTimeout() time.Duration {
 	return max(t.HeartbeatTimeout/5, t.RTTAllowance/4)
 }
 
+// maxReplicaLag returns the age of an entry above which the follower that applies it counts as lagging.
+func (t Timing) maxReplicaLag() time.Duration { return 2 * t.HeartbeatTimeout }
+
 // TimingByName returns the profile fast, lan or wan.
 func TimingByName(name string) (Timing, error) {
 	for _, t := range []Timing{FastTiming, LANTiming, WANTiming} {

@@ -1,0 +1,124 @@
+package httpapi
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"github.com/sidelock/sidelock/internal/budget"
+	"github.com/sidelock/sidelock/raftnode"
+)
+
+// A throttled key pays for its requests with time, which it must wait before its next request.
+const (
+	throttledRequestsPerSecond = 500     // a write to an event stream counts as a request
+	throttledBytesPerSecond    = 2 << 20 // of request and response bodies
+
+	maxThrottleCredit = 20 * time.Millisecond // allows a small burst
+	maxThrottleDebt   = 5 * time.Second
+	// throttlePollInterval is how often a key that waits checks whether the replica has caught up.
+	throttlePollInterval = 50 * time.Millisecond
+)
+
+// replicaLagBudget stands for the throttle in the metric of rejections.
+const replicaLagBudget = "requests_during_replica_lag"
+
+// lagThrottle limits the rate of each API key's requests and events while this node's replica lags.
+//
+// A follower receives and applies entries in sequence, and each step waits behind the requests in the run queue. The Raft
+// leader needs only a quorum and does not slow down, so a busy follower would fall ever further behind.
+type lagThrottle struct {
+	node    EventSource
+	buckets sync.Map // from the budget.Caller of a key to its *tokenBucket
+}
+
+// bucket returns nil if the caller is not being throttled.
+func (t *lagThrottle) bucket(c budget.Caller) *tokenBucket {
+	if c.KeyName() == "" || !t.node.IsReplicaLagging() {
+		return nil
+	}
+	b, ok := t.buckets.Load(c)
+	if !ok {
+		b, _ = t.buckets.LoadOrStore(c, &tokenBucket{turn: make(chan struct{}, 1)})
+	}
+	return b.(*tokenBucket)
+}
+
+// chargeBytes makes the caller's later requests wait for a body of the given size.
+func (t *lagThrottle) chargeBytes(c budget.Caller, size int) {
+	if b := t.bucket(c); b != nil {
+		b.charge(time.Duration(size) * time.Second / throttledBytesPerSecond)
+	}
+}
+
+// admit waits until the caller has no debt or the replica has caught up. It returns false if ctx is done first.
+func (t *lagThrottle) admit(ctx context.Context, c budget.Caller) bool {
+	b := t.bucket(c)
+	if b == nil {
+		return true
+	}
+	select {
+	case b.turn <- struct{}{}:
+		defer func() { <-b.turn }()
+	case <-ctx.Done():
+		return false
+	}
+	for t.node.IsReplicaLagging() {
+		debt := b.debt()
+		if debt <= 0 {
+			b.charge(time.Second / throttledRequestsPerSecond)
+			break
+		}
+		select {
+		case <-time.After(min(debt, throttlePollInterval)):
+		case <-ctx.Done():
+			return false
+		}
+	}
+	return true
+}
+
+// tokenBucket is a rate limit that can go into debt, because the size of a response is not known in advance.
+type tokenBucket struct {
+	turn chan struct{} // held by the request that goes next
+
+	mu        sync.Mutex
+	paidOffAt time.Time
+}
+
+func (b *tokenBucket) debt() time.Duration {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return time.Until(b.paidOffAt)
+}
+
+func (b *tokenBucket) charge(cost time.Duration) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	now := time.Now()
+	debt := max(b.paidOffAt.Sub(now), -maxThrottleCredit)
+	b.paidOffAt = now.Add(min(debt+cost, maxThrottleDebt))
+}
+
+// throttleIfLagging waits for the [lagThrottle], and rejects the request after [budget.ReserveTimeout].
+func (req *request) throttleIfLagging() *problem {
+	throttle := &req.api.throttle
+	if throttle.bucket(req.caller) == nil || req.isExemptFromThrottle() {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(req.httpReq.Context(), budget.ReserveTimeout)
+	defer cancel()
+	if throttle.admit(ctx, req.caller) {
+		return nil
+	}
+	if req.httpReq.ContentLength != 0 {
+		req.closeConnAfterResponse() // the body has not been read
+	}
+	return req.rejectByName(replicaLagBudget, raftnode.CodeOverloaded)
+}
+
+// isExemptFromThrottle reports whether the request is a scrape, or a client may need it to keep a lock.
+func (req *request) isExemptFromThrottle() bool {
+	c := req.route.cost
+	return c == costScrape || c == costHold || c == costPipeline || req.isEssential() || req.mayMonitorConsulLock()
+}
