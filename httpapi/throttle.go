@@ -3,6 +3,7 @@ package httpapi
 import (
 	"context"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/sidelock/sidelock/internal/budget"
@@ -16,8 +17,11 @@ const (
 
 	maxThrottleCredit = 20 * time.Millisecond // allows a small burst
 	maxThrottleDebt   = 5 * time.Second
-	// throttlePollInterval is how often a key that waits checks whether the replica has caught up.
-	throttlePollInterval = 50 * time.Millisecond
+
+	// Once the replica has caught up, the rates double at intervals before the throttle ends, as in TCP's slow start.
+	// Otherwise everything that has waited would start at once, and could no longer be held back if the lag returns.
+	throttleDoublingInterval = 2 * time.Second
+	throttleDoublings        = 5
 )
 
 // replicaLagBudget stands for the throttle in the metric of rejections.
@@ -28,13 +32,40 @@ const replicaLagBudget = "requests_during_replica_lag"
 // A follower receives and applies entries in sequence, and each step waits behind the requests in the run queue. The Raft
 // leader needs only a quorum and does not slow down, so a busy follower would fall ever further behind.
 type lagThrottle struct {
-	node    EventSource
-	buckets sync.Map // from the budget.Caller of a key to its *tokenBucket
+	node     EventSource
+	buckets  sync.Map                  // from the budget.Caller of a key to its *tokenBucket
+	laggedAt atomic.Pointer[time.Time] // nil unless the throttle is active
+}
+
+// rateFactor returns the number by which the rates are multiplied, or 0 if they are unlimited.
+func (t *lagThrottle) rateFactor() int {
+	if t.node.IsReplicaLagging() {
+		t.laggedAt.Store(new(time.Now()))
+		return 1
+	}
+	at := t.laggedAt.Load()
+	if at == nil {
+		return 0
+	}
+	if doublings := time.Since(*at) / throttleDoublingInterval; doublings < throttleDoublings {
+		return 1 << doublings
+	}
+	t.laggedAt.CompareAndSwap(at, nil)
+	return 0
+}
+
+// timeFor returns how long an amount takes at the current multiple of a rate.
+func (t *lagThrottle) timeFor(amount, perSecond int) time.Duration {
+	factor := t.rateFactor()
+	if factor == 0 {
+		return 0
+	}
+	return time.Duration(amount) * time.Second / time.Duration(perSecond*factor)
 }
 
 // bucket returns nil if the caller is not being throttled.
 func (t *lagThrottle) bucket(c budget.Caller) *tokenBucket {
-	if c.KeyName() == "" || !t.node.IsReplicaLagging() {
+	if c.KeyName() == "" || t.rateFactor() == 0 {
 		return nil
 	}
 	b, ok := t.buckets.Load(c)
@@ -47,11 +78,11 @@ func (t *lagThrottle) bucket(c budget.Caller) *tokenBucket {
 // chargeBytes makes the caller's later requests wait for a body of the given size.
 func (t *lagThrottle) chargeBytes(c budget.Caller, size int) {
 	if b := t.bucket(c); b != nil {
-		b.charge(time.Duration(size) * time.Second / throttledBytesPerSecond)
+		b.charge(t.timeFor(size, throttledBytesPerSecond))
 	}
 }
 
-// admit waits until the caller has no debt or the replica has caught up. It returns false if ctx is done first.
+// admit waits until the caller has no debt or the throttle has ended. It returns false if ctx is done first.
 func (t *lagThrottle) admit(ctx context.Context, c budget.Caller) bool {
 	b := t.bucket(c)
 	if b == nil {
@@ -63,14 +94,14 @@ func (t *lagThrottle) admit(ctx context.Context, c budget.Caller) bool {
 	case <-ctx.Done():
 		return false
 	}
-	for t.node.IsReplicaLagging() {
+	for t.rateFactor() > 0 {
 		debt := b.debt()
 		if debt <= 0 {
-			b.charge(time.Second / throttledRequestsPerSecond)
+			b.charge(t.timeFor(1, throttledRequestsPerSecond))
 			break
 		}
 		select {
-		case <-time.After(min(debt, throttlePollInterval)):
+		case <-time.After(debt):
 		case <-ctx.Done():
 			return false
 		}

@@ -45,7 +45,7 @@ func TestThrottle_ReplicaLags_LimitsRequestsAndBytes(t *testing.T) {
 
 func TestThrottle_KeyExceedsRate_KeepsItsLocksAndDelaysNoOtherKey(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s, node := newLaggingSidecar(t)
+		s, _ := newLaggingSidecar(t)
 		const lock = "/v1/locks/team-a"
 		s.flood(1100, greedyKey, "GET", lock) // more than two seconds' worth
 		s.wantServedAtOnce(victimKey, formRequest("GET", lock, ""))
@@ -59,8 +59,29 @@ func TestThrottle_KeyExceedsRate_KeepsItsLocksAndDelaysNoOtherKey(t *testing.T) 
 		if w.Code != http.StatusTooManyRequests || w.Header().Get("Retry-After") == "" || !counted {
 			t.Errorf("got %d %v and counted=%t, want a counted 429 with Retry-After", w.Code, w.Header(), counted)
 		}
+	})
+}
+
+func TestThrottle_ReplicaCatchesUp_EndsGradually(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, node := newLaggingSidecar(t)
+		timeReads := func() time.Duration {
+			start := time.Now()
+			for range 24 {
+				s.do(greedyKey, formRequest("GET", "/v1/values/team-a%2F0", ""))
+			}
+			return time.Since(start)
+		}
+		lagging := timeReads()
 		node.lagging.Store(false)
-		s.wantServedAtOnce(greedyKey, formRequest("GET", lock, ""))
+		time.Sleep(2 * time.Second)
+		if took := timeReads(); took < lagging/3 || took > lagging/2 {
+			t.Errorf("the reads took %v after 2 s, want about half of %v", took, lagging)
+		}
+		time.Sleep(8 * time.Second)
+		if took := timeReads(); took > 0 {
+			t.Errorf("the reads still took %v after 10 s", took)
+		}
 	})
 }
 
@@ -79,7 +100,7 @@ func TestThrottle_NoKeys_DoesNotApply(t *testing.T) {
 	})
 }
 
-func TestThrottle_EventsExceedRate_OnlyTheirKeyWaitsUntilReplicaCatchesUp(t *testing.T) {
+func TestThrottle_EventsExceedRate_OnlyTheirKeyWaits(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		node := nodeWithFeed()
 		s := newSharedSidecar(t, node, 0)
@@ -103,8 +124,7 @@ func TestThrottle_EventsExceedRate_OnlyTheirKeyWaitsUntilReplicaCatchesUp(t *tes
 		}
 		wantEvents(greedy, 1)
 		wantEvents(victim, 2)
-		node.lagging.Store(false)
-		time.Sleep(100 * time.Millisecond)
+		time.Sleep(time.Second)
 		synctest.Wait()
 		wantEvents(greedy, 2)
 	})
