@@ -124,6 +124,7 @@ func TestThrottle_EventsExceedRate_OnlyTheirKeyWaits(t *testing.T) {
 		}
 		wantEvents(greedy, 1)
 		wantEvents(victim, 2)
+		node.lagging.Store(true) // the stream loads this, which orders its next write after the reads above
 		time.Sleep(time.Second)
 		synctest.Wait()
 		wantEvents(greedy, 2)
