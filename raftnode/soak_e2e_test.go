@@ -57,6 +57,7 @@ type soak struct {
 // configure lowers the limits on retained data, so that the warm-up reaches them.
 func (s *soak) configure(tc *testCluster) {
 	s.cluster = tc
+	tc.timing = LANTiming // fewer heartbeats to simulate
 	withThreeVoters(1)(tc)
 	tc.tune = func(c *raft.Config) {
 		frequentSnapshots(c)
