@@ -24,6 +24,7 @@ type budgets struct {
 	watches       *budget.Budget // event streams and blocking queries
 	streams       *budget.Budget // hold streams, event streams and pipelines
 	leaseRequests *budget.Budget // requests whose result lists the claims of a lease
+	roundDeletion *budget.Budget // one slot; see executeForgetRounds
 	scrapes       *budget.Budget
 	stateEncoder  *budget.Budget // one slot, because hundreds of streams encoding at once would delay all requests
 	runQueue      *budget.Budget // goroutines that have yielded the processor; see yield
@@ -60,6 +61,7 @@ func newBudgets(connections int) *budgets {
 	b.streams = add(budget.NewSlotsWithOverdraft("streams", MaxStreams-reservedStreams,
 		budget.Overdraft{Margin: reservedStreams, HardLimit: maxStreamsWithResumed}))
 	b.leaseRequests = add(budget.NewSlots("lease_requests", maxLeaseRequests))
+	b.roundDeletion = add(budget.New("round_deletions", 1))
 	b.scrapes = add(budget.New("scrapes", maxScrapes))
 	b.stateEncoder = add(budget.New("state_encoder", 1))
 	b.runQueue = add(budget.New("run_queue", maxYielding))

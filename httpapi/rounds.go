@@ -1,10 +1,12 @@
 package httpapi
 
 import (
+	"context"
 	"time"
 
 	"github.com/sidelock/sidelock/api"
 	"github.com/sidelock/sidelock/lease"
+	"github.com/sidelock/sidelock/raftnode/locks"
 )
 
 // roundRequest returns the round that an acquire asks for.
@@ -43,7 +45,7 @@ func forgetRounds(req *request) *problem {
 	}
 	var response api.ForgetRoundsResponse
 	for more := true; more; {
-		out, p := req.executeCommand(lease.Command{Op: lease.OpForgetRounds, Kind: lease.KindLock, Name: name, Prefix: prefix})
+		out, p := req.executeForgetRounds(name, prefix)
 		if p != nil && response.Forgotten > 0 && p.code != codeClientGone {
 			// Any other code would claim that the request had no effect.
 			return &problem{code: api.CodeOutcomeUnknown, detail: "only some of the rounds were forgotten; repeat the request"}
@@ -56,4 +58,22 @@ func forgetRounds(req *request) *problem {
 		more = out.RoundHistoriesForgotten == lease.MaxHistoriesForgottenPerCommand
 	}
 	return req.sendOK(&response)
+}
+
+// executeForgetRounds runs one command, and waits for its turn first. The command examines every held lock with rounds
+// under the prefix, so a log entry with hundreds of them would block all replicas for seconds.
+func (req *request) executeForgetRounds(name, prefix string) (locks.TimedResult, *problem) {
+	original := req.httpReq
+	slot, p := req.reserve(original.Context(), req.api.budgets.roundDeletion, 1)
+	defer slot.Release()
+	if original.Context().Err() != nil {
+		p = &problem{code: codeClientGone}
+	}
+	if p != nil {
+		return locks.TimedResult{}, p
+	}
+	// A disconnect must not free the slot, because a forwarded command cannot be canceled.
+	req.httpReq = original.WithContext(context.WithoutCancel(original.Context()))
+	defer func() { req.httpReq = original }()
+	return req.executeCommand(lease.Command{Op: lease.OpForgetRounds, Kind: lease.KindLock, Name: name, Prefix: prefix})
 }
