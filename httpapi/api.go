@@ -66,6 +66,7 @@ type API struct {
 	nodeName      []string // value of the Sidelock-Node header, and the default owner
 	budgets       *budgets
 	throttle      lagThrottle
+	eventThrottle lagThrottle // separate, so that a key's event streams cannot starve its requests
 	garbage       admission.GarbageLimiter
 }
 
@@ -82,6 +83,7 @@ func New(c Config) *API {
 		nodeName:      []string{c.Node.Status().Name},
 		budgets:       newBudgets(cmp.Or(c.ConnectionLimit, MaxConnections)),
 		throttle:      lagThrottle{node: c.Node},
+		eventThrottle: lagThrottle{node: c.Node},
 	}
 }
 

@@ -2,6 +2,7 @@ package httpapi
 
 import (
 	"net/http/httptest"
+	"slices"
 	"strings"
 	"testing"
 
@@ -36,6 +37,28 @@ func TestReadParams_LargeBody_IsChargedUntilDecoded(t *testing.T) {
 		p := req.readParams()
 		if charged := b.bodies.UsedByCaller()["team"]; (p == nil) != wantDecoded || (charged == 0) != wantDecoded {
 			t.Errorf("body %s: %d bytes are charged, problem %v", body, charged, p)
+		}
+	}
+}
+
+func TestRoutes_ThrottleExemptsOnlyListedRequests(t *testing.T) {
+	always := strings.Fields(`lock_renew lock_release lock_force_release lock_hold lease_renew lease_release
+		election_renew election_release election_force_release election_hold pipeline consul_session_renew
+		consul_session_destroy limits_change member_remove livez readyz health_leader metrics`)
+	for query, also := range map[string][]string{
+		"":           nil,
+		"acquire=s":  nil,
+		"release=":   nil,
+		"release=s":  {"consul_key_put"},
+		"consistent": {"consul_key_get", "consul_session_get"},
+		"index=1":    {"consul_key_get", "consul_session_get"},
+	} {
+		for _, r := range routes {
+			req := &request{route: &r, httpReq: httptest.NewRequest(r.method, "/?"+query, nil)}
+			want := slices.Contains(always, r.operationID) || slices.Contains(also, r.operationID)
+			if got := req.isExemptFromThrottle(); got != want {
+				t.Errorf("%s %s?%s: got exempt=%t", r.method, r.path, query, got)
+			}
 		}
 	}
 }

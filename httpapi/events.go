@@ -141,7 +141,7 @@ func parseResumeEventID(req *request) (*events.ID, *problem) {
 // time, it sends a keepalive frame. It returns an error if the client has disconnected or is too slow, or if this
 // sidecar is shutting down. The caller must then close the stream.
 func (s *responseStream) sendNextEvents(ctx context.Context, sub events.Subscription, f events.Filter) error {
-	throttle := &s.req.api.throttle
+	throttle := &s.req.api.eventThrottle
 	if !throttle.admit(ctx, s.req.caller) {
 		return ctx.Err()
 	}
@@ -211,7 +211,7 @@ func (s *responseStream) sendAndReleaseReservation(frame []byte, inFlight *budge
 func (s *responseStream) encodeStateFrame(ctx context.Context, next func() (*api.StateEvent, bool)) (
 	frame []byte, inFlight *budget.Reservation, more bool, err error) {
 	a := s.req.api
-	if !a.throttle.admit(ctx, s.req.caller) {
+	if !a.eventThrottle.admit(ctx, s.req.caller) {
 		return nil, nil, false, ctx.Err()
 	}
 	s.req.building = a.budgets.stateEncoder.Await(ctx, s.req.caller, 1)
@@ -223,7 +223,7 @@ func (s *responseStream) encodeStateFrame(ctx context.Context, next func() (*api
 	s.encodeFrame("state", event.ID, event)
 	more, *event = event.More, api.StateEvent{} // do not retain the names while the client reads
 	frame = s.req.responseBuf.takeBytes()
-	a.throttle.chargeBytes(s.req.caller, len(frame))
+	a.eventThrottle.chargeBytes(s.req.caller, len(frame))
 	return frame, s.req.chargeResponseBudget(frame), more, nil
 }
 

@@ -27,7 +27,7 @@ const (
 // replicaLagBudget stands for the throttle in the metric of rejections.
 const replicaLagBudget = "requests_during_replica_lag"
 
-// lagThrottle limits the rate of each API key's requests and events while this node's replica lags.
+// lagThrottle limits the rate of each API key's requests or events while this node's replica lags.
 //
 // A follower receives and applies entries in sequence, and each step waits behind the requests in the run queue. The Raft
 // leader needs only a quorum and does not slow down, so a busy follower would fall ever further behind.

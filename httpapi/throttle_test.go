@@ -130,3 +130,21 @@ func TestThrottle_EventsExceedRate_OnlyTheirKeyWaits(t *testing.T) {
 		wantEvents(greedy, 2)
 	})
 }
+
+func TestThrottle_EventsExceedRate_TheirKeyCanStillAcquire(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		node := nodeWithFeed()
+		s := newSharedSidecar(t, node, 0)
+		reading := make(chan struct{})
+		close(reading)
+		for range 10 {
+			s.stallEvents(victimKey, "/v1/events", reading)
+		}
+		node.lagging.Store(true)
+		node.feed.Add(1, []lease.Event{
+			{Type: lease.EventGranted, Kind: lease.KindElection, Name: "pay", ClaimValue: strings.Repeat("v", 1<<19)},
+		})
+		synctest.Wait()
+		s.wantServedAtOnce(victimKey, formRequest("POST", "/v1/locks/pay", ""))
+	})
+}
