@@ -30,3 +30,19 @@ func TestIsReplicaLagging_SlowFollower_IsTrueUntilItCatchesUp(t *testing.T) {
 		}
 	}, func(tc *testCluster) { tc.timing = LANTiming })
 }
+
+func TestIsReplicaLagging_RestartReplaysOldEntries_IsFalse(t *testing.T) {
+	runCluster(t, 3, func(tc *testCluster) {
+		follower := tc.follower()
+		tc.acquireLocks("a", 1) // cluster time advances only while a lease exists
+		follower.kill()
+		tc.sleep(2 * time.Second)
+		n := follower.start()
+		tc.eventually(time.Minute, "the follower has caught up", func() bool {
+			return n.replica.LastCommandIndex() == tc.leader().runningNode().replica.LastCommandIndex()
+		})
+		if n.IsReplicaLagging() {
+			t.Error("the follower reports that it lags")
+		}
+	})
+}

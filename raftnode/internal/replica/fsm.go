@@ -115,7 +115,7 @@ func (m *fsm) Apply(l *raft.Log) any {
 	}
 	m.mu.Unlock()
 	now := m.bootClock()
-	m.lag.recordEntry(m.leaderTime().Sub(entry.Now), now)
+	m.lag.recordEntry(m.lag.entryAge(entry.Now, m.leaderTime()), now)
 	m.observer.OnApply(events, now)
 	m.Watchers.Notify(events)
 	if m.leaderTerm.Load() == l.Term { // only the leader counts events, so that each counts once

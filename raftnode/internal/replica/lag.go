@@ -3,6 +3,8 @@ package replica
 import (
 	"sync/atomic"
 	"time"
+
+	"github.com/sidelock/sidelock/lease"
 )
 
 // lagSampleTTL is how long a replica counts as lagging after a late entry, if no other entry follows.
@@ -14,7 +16,17 @@ const lagSampleTTL = 5 * time.Second
 // A follower that receives no entries does not count as lagging, because more CPU time would not help it.
 type lagDetector struct {
 	maxAge       time.Duration
-	laggingUntil atomic.Int64 // a boot clock reading, or 0
+	laggingUntil atomic.Int64      // a boot clock reading, or 0
+	startedAt    lease.ClusterTime // when this process applied its first entry; used only by the FSM goroutine
+}
+
+// entryAge returns how long an entry has waited for this process. The log that a node replays after a restart is old,
+// but that does not mean that the node is too slow.
+func (d *lagDetector) entryAge(proposedAt, now lease.ClusterTime) time.Duration {
+	if d.startedAt == 0 {
+		d.startedAt = now
+	}
+	return now.Sub(max(proposedAt, d.startedAt))
 }
 
 // recordEntry records the age of an entry that was just applied. Lag starts above maxAge and ends at half of it.
