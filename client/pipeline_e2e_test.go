@@ -49,8 +49,9 @@ func awaitMetric(t *testing.T, n *chaos.Node, name string, want int) {
 	})
 }
 
+// This test is not parallel, because it would have to meet real deadlines while the tests on fake time keep thousands
+// of this process's goroutines busy.
 func TestLock_ManyLocks_ShareOneStream(t *testing.T) {
-	t.Parallel()
 	n := chaos.Start(t, 1).Nodes[0]
 	const locks = 1500           // more than a sidecar's stream limit
 	const ttl = 24 * time.Second // the first renewal is due after a third of it
@@ -71,7 +72,14 @@ func TestLock_ManyLocks_ShareOneStream(t *testing.T) {
 	awaitMetric(t, n, "sidelock_streams", 1)
 	var releases sync.WaitGroup
 	for batch := range slices.Chunk(held, 100) {
-		releases.Go(func() { wantAllHeld(t, batch) })
+		releases.Go(func() {
+			for _, l := range batch {
+				// After a timeout, the release continues in the background.
+				if err := l.Release(t.Context()); err != nil && (testenv.Timing() || !errors.Is(err, errTimeout)) {
+					t.Error(err)
+				}
+			}
+		})
 	}
 	releases.Wait()
 	awaitMetric(t, n, "sidelock_pipeline_locks_held", 0)
