@@ -18,8 +18,8 @@ const (
 	maxThrottleCredit = 20 * time.Millisecond // allows a small burst
 	maxThrottleDebt   = 5 * time.Second
 
-	// Once the replica has caught up, the rates double at intervals before the throttle ends, as in TCP's slow start.
-	// Otherwise everything that has waited would start at once, and could no longer be held back if the lag returns.
+	// Once the replica has caught up, the rates double at intervals before the throttle expires, as in TCP's slow start.
+	// Otherwise everything that has waited would start concurrently, and could no longer be held back if the lag returns.
 	throttleDoublingInterval = 2 * time.Second
 	throttleDoublings        = 5
 )
@@ -82,7 +82,7 @@ func (t *lagThrottle) chargeBytes(c budget.Caller, size int) {
 	}
 }
 
-// admit waits until the caller has no debt or the throttle has ended. It returns false if ctx is done first.
+// admit waits until the caller has no debt or the throttle has expired. It returns false if ctx is done first.
 func (t *lagThrottle) admit(ctx context.Context, c budget.Caller) bool {
 	b := t.bucket(c)
 	if b == nil {

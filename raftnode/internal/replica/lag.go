@@ -10,7 +10,7 @@ import (
 // lagSampleTTL is how long a replica counts as lagging after a late entry, if no other entry follows.
 const lagSampleTTL = 5 * time.Second
 
-// lagDetector decides whether a follower fails to keep up with the log. It judges by the age of the entries that it
+// lagDetector decides whether a follower fails to keep up with the log. It checks the age of the entries that it
 // applies, in cluster time. Heartbeats carry that time, so it is current even if the entries are not.
 //
 // A follower that receives no entries does not count as lagging, because more CPU time would not help it.
@@ -29,7 +29,7 @@ func (d *lagDetector) entryAge(proposedAt, now lease.ClusterTime) time.Duration 
 	return now.Sub(max(proposedAt, d.startedAt))
 }
 
-// recordEntry records the age of an entry that was just applied. Lag starts above maxAge and ends at half of it.
+// recordEntry records the age of an entry that was just applied. Lag starts above maxAge and clears at half of it.
 func (d *lagDetector) recordEntry(age, now time.Duration) {
 	if age > d.maxAge {
 		d.laggingUntil.Store(int64(now + lagSampleTTL))
