@@ -72,14 +72,7 @@ func TestLock_ManyLocks_ShareOneStream(t *testing.T) {
 	awaitMetric(t, n, "sidelock_streams", 1)
 	var releases sync.WaitGroup
 	for batch := range slices.Chunk(held, 100) {
-		releases.Go(func() {
-			for _, l := range batch {
-				// After a timeout, the release continues in the background.
-				if err := l.Release(t.Context()); err != nil && (testenv.Timing() || !errors.Is(err, errTimeout)) {
-					t.Error(err)
-				}
-			}
-		})
+		releases.Go(func() { wantAllHeld(t, batch) })
 	}
 	releases.Wait()
 	awaitMetric(t, n, "sidelock_pipeline_locks_held", 0)
