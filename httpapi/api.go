@@ -82,8 +82,8 @@ func New(c Config) *API {
 		routes:        enabledRoutes(!c.DisableConsul),
 		nodeName:      []string{c.Node.Status().Name},
 		budgets:       newBudgets(cmp.Or(c.ConnectionLimit, MaxConnections)),
-		throttle:      lagThrottle{node: c.Node},
-		eventThrottle: lagThrottle{node: c.Node},
+		throttle:      lagThrottle{node: c.Node, keyring: c.Keys},
+		eventThrottle: lagThrottle{node: c.Node, keyring: c.Keys},
 	}
 }
 

@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/sidelock/sidelock/httpapi/keys"
 	"github.com/sidelock/sidelock/internal/budget"
 	"github.com/sidelock/sidelock/raftnode"
 )
@@ -33,6 +34,7 @@ const replicaLagBudget = "requests_during_replica_lag"
 // leader needs only a quorum and does not slow down, so a busy follower would fall ever further behind.
 type lagThrottle struct {
 	node     EventSource
+	keyring  *keys.Keyring
 	buckets  sync.Map                  // from the budget.Caller of a key to its *tokenBucket
 	laggedAt atomic.Pointer[time.Time] // nil unless the throttle is active
 }
@@ -63,9 +65,9 @@ func (t *lagThrottle) timeFor(amount, perSecond int) time.Duration {
 	return time.Duration(amount) * time.Second / time.Duration(perSecond*factor)
 }
 
-// bucket returns nil if the caller is not being throttled.
+// bucket returns nil if the caller is not being throttled. A single key never is, because there is no other to protect.
 func (t *lagThrottle) bucket(c budget.Caller) *tokenBucket {
-	if c.KeyName() == "" || t.rateFactor() == 0 {
+	if c.KeyName() == "" || t.keyring.Len() == 1 || t.rateFactor() == 0 {
 		return nil
 	}
 	b, ok := t.buckets.Load(c)

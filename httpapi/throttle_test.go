@@ -100,6 +100,17 @@ func TestThrottle_NoKeys_DoesNotApply(t *testing.T) {
 	})
 }
 
+func TestThrottle_SingleKey_DoesNotApply(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, node := newLaggingSidecar(t)
+		keyring := newKeyring(t, `keys: [{name: team, key: `+greedyKey+`, verbs: [read], prefixes: ["*"]}]`)
+		s.handler = newAPI(httpapi.Config{Node: node, Keys: keyring}).Handler()
+		for range 20 {
+			s.wantServedAtOnce(greedyKey, formRequest("GET", "/v1/locks/a", ""))
+		}
+	})
+}
+
 func TestThrottle_EventsExceedRate_OnlyTheirKeyWaits(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		node := nodeWithFeed()
