@@ -231,7 +231,7 @@ func (h *hold) applyRenewalResult(k lease.RenewalResult, sent time.Duration) {
 		return // stale response from before an outage; waitInQueue retries
 	}
 	if k.State == lease.ClaimHolding && h.state.ClaimState != lease.ClaimHolding {
-		h.service.renewer.scheduleAfterGrant(h.lease, h.state.TTL)
+		h.service.renewer.scheduleAfterGrant(h.lease, h.state.TTL, sent)
 	}
 	h.state.ClaimState, h.state.QueuePosition, h.state.Token = k.State, k.QueuePosition, k.Token
 	if k.State != lease.ClaimHolding {

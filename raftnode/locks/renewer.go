@@ -16,7 +16,7 @@ import (
 
 const (
 	renewCheckInterval = 250 * time.Millisecond // how often the renewer checks for leases that are due
-	renewTimeout       = 3 * time.Second        // timeout for one batch of renewals
+	renewTimeout       = 3 * time.Second        // how long a batch of renewals is retried before its holds get an error
 
 	// maxRenewInterval is the longest time between two renewals of a hold. Each renewal also keeps the sidecar's
 	// deduplication session alive, which could otherwise expire when all leases have long TTLs.
@@ -121,15 +121,16 @@ func renewInterval(ttl time.Duration, hold bool) time.Duration {
 }
 
 // scheduleAfterGrant updates the schedule of a hold that has just been granted. From now on, its lease is renewed at a
-// third of its own TTL.
+// third of its own TTL. Like its validity, that counts from when the command was sent, in boot time.
 //
 // It also arranges for the renewer to start watching the lease at its next check. The watch is not started right away
 // because most locks are released before that check and never need one.
-func (r *renewer) scheduleAfterGrant(l *trackedLease, ttl time.Duration) {
+func (r *renewer) scheduleAfterGrant(l *trackedLease, ttl, sent time.Duration) {
+	age := r.service.cfg.BootTime() - sent
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	l.interval = min(ttl/3, maxRenewInterval)
-	l.nextRenewalAt, l.startWatchAt = time.Now().Add(l.interval), time.Now()
+	l.nextRenewalAt, l.startWatchAt = time.Now().Add(l.interval-age), time.Now()
 }
 
 // cancelScheduledWatch tells the renewer not to start a watch on the lease, because one is already running.
@@ -216,13 +217,15 @@ func (r *renewer) takeDueLeases(g *renewalGroup, now time.Time) (due, unwatched 
 
 // renewBatch sends one batch and reports the results.
 func (r *renewer) renewBatch(ctx context.Context, batch []*trackedLease) {
-	ctx, cancel := context.WithTimeout(ctx, renewTimeout)
+	ctx, cancel := context.WithTimeout(ctx, r.responseTimeout(batch))
 	defer cancel()
 	c := lease.Command{Op: lease.OpKeepAlive, Renewals: make([]lease.Renewal, len(batch))}
 	for i, l := range batch {
 		c.Renewals[i] = l.nextRenewal()
 	}
-	out, _, err := r.service.submit(ctx, commandSubmission{command: c, retryWhenOverloaded: true})
+	out, _, err := r.service.submit(ctx, commandSubmission{
+		command: c, retryWhenOverloaded: true, retryUntil: time.Now().Add(renewTimeout),
+	})
 	if err == nil && len(out.Renewals) != len(batch) {
 		err = errResultCountMismatch
 	}
@@ -239,6 +242,18 @@ func (r *renewer) renewBatch(ctx context.Context, batch []*trackedLease) {
 			l.onResult(renewalResult{RenewalResult: out.Renewals[i], sentAt: out.sentAt})
 		}
 	}
+}
+
+// responseTimeout returns how long to wait for a batch that is on its way through the Raft log. It grows with the TTLs:
+// with a fixed timeout, a cluster that is slightly slower would confirm no renewal, and lose every hold (issue 66).
+func (r *renewer) responseTimeout(batch []*trackedLease) time.Duration {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	timeout := renewTimeout
+	for _, l := range batch {
+		timeout = max(timeout, l.interval)
+	}
+	return timeout
 }
 
 // renewErrCode returns the error code reported to a holder whose lease could not be renewed. An unknown outcome is

@@ -47,6 +47,7 @@ type commandSubmission struct {
 	command             lease.Command
 	commandToCancel     commandID     // earlier command that must not be applied after this one
 	retryWhenOverloaded bool          // retry if the proposal queue is full; set for commands on existing claims
+	retryUntil          time.Time     // if set, an attempt that fails after this time is the last
 	firstAttempt        *firstAttempt // set if the command has already been sent
 }
 
@@ -72,6 +73,7 @@ func (s *Service) submit(ctx context.Context, sub commandSubmission) (TimedResul
 	r := retrier{
 		service:             s,
 		retryWhenOverloaded: sub.retryWhenOverloaded || replica.HasPriority(c.Op),
+		retryUntil:          sub.retryUntil,
 		firstAttempt:        sub.firstAttempt,
 	}
 	for {
@@ -118,6 +120,7 @@ var errLateResponse = errors.New("lease may have expired before the response arr
 type retrier struct {
 	service             *Service
 	retryWhenOverloaded bool
+	retryUntil          time.Time
 	maybeApplied        bool  // the command may have been applied
 	lastErr             error // error of the last attempt
 	firstAttempt        *firstAttempt
@@ -165,6 +168,9 @@ func (r *retrier) proposeWithRetries(ctx context.Context, cluster string, c *lea
 			return lease.Result{}, r.toCallerError(err)
 		}
 		r.lastErr = err
+		if !r.retryUntil.IsZero() && !time.Now().Before(r.retryUntil) {
+			return lease.Result{}, r.toCallerError(context.DeadlineExceeded)
+		}
 		if err := replica.AwaitRetry(ctx, s.ctx, changed); err != nil {
 			return lease.Result{}, r.toCallerError(err)
 		}
