@@ -9,7 +9,6 @@ import (
 
 // The callback never returns, like log.Print when its output is not being read.
 func TestOnRetry_Blocks_LockIsResumed(t *testing.T) {
-	t.Parallel()
 	runWithFakeSidecar(t, func(t *testing.T, s *fakeSidecar) {
 		proceed := make(chan struct{})
 		defer close(proceed)
@@ -30,7 +29,6 @@ func TestOnRetry_Blocks_LockIsResumed(t *testing.T) {
 
 // Once Lock returns, the program may close resources that the callback uses.
 func TestOnQueued_Slow_LockWaitsForCallback(t *testing.T) {
-	t.Parallel()
 	runWithFakeSidecar(t, func(t *testing.T, s *fakeSidecar) {
 		var told []int
 		a := s.startLock(s.newClient(), LockOptions{OnQueued: func(n int) {
@@ -57,7 +55,6 @@ func TestOnQueued_Slow_LockWaitsForCallback(t *testing.T) {
 
 // Otherwise the lock could be granted to a call that has been canceled.
 func TestOnQueued_Blocks_CanceledLockLeavesQueue(t *testing.T) {
-	t.Parallel()
 	runWithFakeSidecar(t, func(t *testing.T, s *fakeSidecar) {
 		proceed := make(chan struct{})
 		a := s.startLock(s.newClient(), LockOptions{OnQueued: func(int) { <-proceed }})

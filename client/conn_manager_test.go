@@ -14,7 +14,6 @@ import (
 )
 
 func TestLock_ManyPendingRequests_HeldLockSurvives(t *testing.T) {
-	t.Parallel()
 	runWithFakeSidecar(t, func(t *testing.T, s *fakeSidecar) {
 		c := (&grantingSidecar{t: t, slowOwner: "slow"}).newClient(s)
 		l := mustHold(t, c, "nightly", LockOptions{TTL: 3 * time.Second})
@@ -31,7 +30,6 @@ func TestLock_ManyPendingRequests_HeldLockSurvives(t *testing.T) {
 }
 
 func TestLock_PipelineWasIdle_ShortTTLStaysHeld(t *testing.T) {
-	t.Parallel()
 	runWithFakeSidecar(t, func(t *testing.T, s *fakeSidecar) {
 		c := (&grantingSidecar{t: t}).newClient(s)
 		for i := range 100 {
@@ -46,7 +44,6 @@ func TestLock_PipelineWasIdle_ShortTTLStaysHeld(t *testing.T) {
 
 // The locks with longer TTLs can wait for the next response.
 func TestLock_SidecarStalls_OnlyShortTTLResumes(t *testing.T) {
-	t.Parallel()
 	runWithFakeSidecar(t, func(t *testing.T, s *fakeSidecar) {
 		f := &grantingSidecar{t: t}
 		c := f.newClient(s)
@@ -74,7 +71,6 @@ func TestLock_SidecarStalls_OnlyShortTTLResumes(t *testing.T) {
 
 // The deadline has passed, and no response extends it.
 func TestLock_PausedAndPipelineUnresponsive_CancelsPromptly(t *testing.T) {
-	t.Parallel()
 	runWithFakeSidecar(t, func(t *testing.T, s *fakeSidecar) {
 		f, clock := &grantingSidecar{t: t}, &skewedClock{}
 		c := f.newClient(s)
@@ -99,7 +95,6 @@ func TestLock_PausedAndPipelineUnresponsive_CancelsPromptly(t *testing.T) {
 
 // Reaching a sidecar limit must not cost a lock that is already held.
 func TestLock_SidecarOverloadedOnResume_IsRenewed(t *testing.T) {
-	t.Parallel()
 	for _, names := range [][]string{{"nightly"}, {"a", "b"}} {
 		runWithFakeSidecar(t, func(t *testing.T, s *fakeSidecar) {
 			f := &grantingSidecar{t: t}
@@ -126,7 +121,6 @@ func TestLock_SidecarOverloadedOnResume_IsRenewed(t *testing.T) {
 
 // A program that is shutting down releases its locks sequentially.
 func TestRelease_ManyLocksAndNoResponse_OnlyFirstWaits(t *testing.T) {
-	t.Parallel()
 	runWithFakeSidecar(t, func(t *testing.T, s *fakeSidecar) {
 		f := &grantingSidecar{t: t}
 		c := f.newClient(s)
@@ -149,7 +143,6 @@ func TestRelease_ManyLocksAndNoResponse_OnlyFirstWaits(t *testing.T) {
 
 // A sidecar cannot serve a separate stream for each of thousands of locks.
 func TestLock_SidecarSlowAfterDisconnect_ReopensPipeline(t *testing.T) {
-	t.Parallel()
 	runWithFakeSidecar(t, func(t *testing.T, s *fakeSidecar) {
 		f := &grantingSidecar{t: t}
 		c := f.newClient(s)
@@ -166,7 +159,6 @@ func TestLock_SidecarSlowAfterDisconnect_ReopensPipeline(t *testing.T) {
 
 // The first sidecar has no capacity for a pipeline, and the second has none for another lock.
 func TestFailover_CentralSidecarsOverloaded_TriesNext(t *testing.T) {
-	t.Parallel()
 	runWithFakeSidecar(t, func(t *testing.T, s *fakeSidecar) {
 		f := &grantingSidecar{t: t}
 		c := f.newClient(s)

@@ -387,6 +387,9 @@ func wantNotCanceled(t *testing.T, ctx context.Context) {
 
 // runWithFakeSidecar runs f in fake time and then releases every lock that it acquired. Background goroutines have a
 // minute to exit; synctest reports any that leak as a deadlock.
+//
+// The test must not be parallel. Fake time can keep a thousand goroutines runnable, and the parallel tests with real
+// sidecars would miss their deadlines behind them.
 func runWithFakeSidecar(t *testing.T, f func(t *testing.T, s *fakeSidecar)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {

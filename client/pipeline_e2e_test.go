@@ -49,8 +49,7 @@ func awaitMetric(t *testing.T, n *chaos.Node, name string, want int) {
 	})
 }
 
-// This test is not parallel, because it would have to meet real deadlines while the tests on fake time keep thousands
-// of this process's goroutines busy.
+// This test is not parallel, because its goroutines would delay other tests that have to meet real deadlines.
 func TestLock_ManyLocks_ShareOneStream(t *testing.T) {
 	n := chaos.Start(t, 1).Nodes[0]
 	const locks = 1500           // more than a sidecar's stream limit

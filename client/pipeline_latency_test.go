@@ -9,7 +9,6 @@ import (
 )
 
 func TestLock_SlowPipelineResponse_DeadlineCountsFromRequest(t *testing.T) {
-	t.Parallel()
 	runWithFakeSidecar(t, func(t *testing.T, s *fakeSidecar) {
 		const ttl, late = 10 * time.Second, 500 * time.Millisecond
 		s.server.Handler = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

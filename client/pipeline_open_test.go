@@ -23,7 +23,6 @@ func untilTestDone(s *fakeSidecar, h http.Handler) http.Handler {
 
 // The sidecar accepts connections but does not respond.
 func TestLock_CanceledWhilePipelineOpens_ReturnsPromptly(t *testing.T) {
-	t.Parallel()
 	runWithFakeSidecar(t, func(t *testing.T, s *fakeSidecar) {
 		f := &grantingSidecar{t: t}
 		c := f.newClient(s)
@@ -42,7 +41,6 @@ func TestLock_CanceledWhilePipelineOpens_ReturnsPromptly(t *testing.T) {
 // The locks are released while they are waiting for a new pipeline. The sidecar accepts connections but does not
 // respond.
 func TestRelease_WhilePipelineOpens_ReturnsWithinTimeout(t *testing.T) {
-	t.Parallel()
 	runWithFakeSidecar(t, func(t *testing.T, s *fakeSidecar) {
 		f := &grantingSidecar{t: t}
 		c := f.newClient(s)
@@ -76,7 +74,6 @@ func TestRelease_WhilePipelineOpens_ReturnsWithinTimeout(t *testing.T) {
 // A proxy that does not support full duplex waits for the end of the request body. Only the first lock may have to wait
 // for the client to find that out.
 func TestLock_PipelineNeverResponds_FallsBackToUnary(t *testing.T) {
-	t.Parallel()
 	runWithFakeSidecar(t, func(t *testing.T, s *fakeSidecar) {
 		sidecar := &authServer{key: testAPIKey}
 		var pipelines atomic.Int32
@@ -101,7 +98,6 @@ func TestLock_PipelineNeverResponds_FallsBackToUnary(t *testing.T) {
 
 // A separate stream for each call would exhaust the sidecar's capacity for other programs.
 func TestTryLock_ConcurrentOnNewClient_ShareOnePipeline(t *testing.T) {
-	t.Parallel()
 	runWithFakeSidecar(t, func(t *testing.T, s *fakeSidecar) {
 		f := &grantingSidecar{t: t}
 		c := f.newClient(s)

@@ -13,7 +13,6 @@ import (
 
 // A lock that is not renewed for half of its TTL is not lost yet.
 func TestLock_JeopardyOnPipeline_StaysHeldUntilDeadline(t *testing.T) {
-	t.Parallel()
 	runWithFakeSidecar(t, func(t *testing.T, s *fakeSidecar) {
 		s.server.Handler = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			var granted time.Time
@@ -55,7 +54,6 @@ func TestLock_JeopardyOnPipeline_StaysHeldUntilDeadline(t *testing.T) {
 // An API key is rotated, and the client's key file is updated a second later. The client must return to a pipeline,
 // because a sidecar cannot serve a separate stream for each of thousands of locks.
 func TestLock_APIKeyBrieflyRejected_ReturnsToPipeline(t *testing.T) {
-	t.Parallel()
 	runWithFakeSidecar(t, func(t *testing.T, s *fakeSidecar) {
 		f := &grantingSidecar{t: t}
 		c := f.newClient(s)

@@ -95,7 +95,6 @@ func (f *renewingSidecar) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 
 // The pipeline stops responding at various times after a renewal, while new connections keep working.
 func TestLock_PipelineUnresponsive_ResumesBeforeDeadline(t *testing.T) {
-	t.Parallel()
 	for _, ttl := range []time.Duration{time.Second, 3 * time.Second, 15 * time.Second, time.Minute} {
 		lost, astray, phases := 0, 0, 0
 		for after := time.Duration(0); after < ttl/3; after += ttl / 30 { // since a renewal
@@ -128,7 +127,6 @@ func TestLock_PipelineUnresponsive_ResumesBeforeDeadline(t *testing.T) {
 
 // The lock's pipeline has stopped responding, and the sidecar renews the lock until it is released.
 func TestRelease_PipelineDead_UsesAnotherConnection(t *testing.T) {
-	t.Parallel()
 	for _, ttl := range []time.Duration{time.Second, 15 * time.Second, time.Hour} {
 		var err error
 		var took time.Duration
@@ -152,7 +150,6 @@ func TestRelease_PipelineDead_UsesAnotherConnection(t *testing.T) {
 
 // Requests that never get a response must not keep a pipeline open.
 func TestPipeline_DeadAndUnused_IsClosed(t *testing.T) {
-	t.Parallel()
 	runWithFakeSidecar(t, func(t *testing.T, s *fakeSidecar) {
 		f := &renewingSidecar{}
 		c := f.newClient(s)
@@ -171,7 +168,6 @@ func TestPipeline_DeadAndUnused_IsClosed(t *testing.T) {
 // The sidecar must learn that the client gave up. Otherwise it would acquire the lock for this client and renew it
 // for as long as the connection lasts.
 func TestLock_CanceledOnDeadPipeline_LeavesQueue(t *testing.T) {
-	t.Parallel()
 	runWithFakeSidecar(t, func(t *testing.T, s *fakeSidecar) {
 		f := &renewingSidecar{}
 		c := f.newClient(s)
@@ -192,7 +188,6 @@ func TestLock_CanceledOnDeadPipeline_LeavesQueue(t *testing.T) {
 
 // The pipeline must be closed eventually, but not while it carries locks, because closing it would release them.
 func TestPipeline_MalformedResponse_StaysOpenWhileLocksHeld(t *testing.T) {
-	t.Parallel()
 	runWithFakeSidecar(t, func(t *testing.T, s *fakeSidecar) {
 		f := &renewingSidecar{}
 		c := f.newClient(s)

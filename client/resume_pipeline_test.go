@@ -13,7 +13,6 @@ import (
 
 // A unary renewal does not take over the hold, so closing the unresponsive pipeline would release the lock.
 func TestPipeline_UnresponsiveAndSidecarOverloaded_StaysOpen(t *testing.T) {
-	t.Parallel()
 	runWithFakeSidecar(t, func(t *testing.T, s *fakeSidecar) {
 		h, first := s.acquireLock(background, s.newClient(), LockOptions{})
 		s.rejectPipelines.Store(true)
@@ -42,7 +41,6 @@ func TestPipeline_UnresponsiveAndSidecarOverloaded_StaysOpen(t *testing.T) {
 // The unresponsive pipeline stays open for another lock, so its sidecar would keep renewing a grant that is in
 // flight.
 func TestLock_CanceledAfterPipelineSwitch_IsReleased(t *testing.T) {
-	t.Parallel()
 	runWithFakeSidecar(t, func(t *testing.T, s *fakeSidecar) {
 		c := s.newClient()
 		h, first := s.acquireLock(background, c, LockOptions{})
