@@ -78,10 +78,10 @@ func TestResume_AnotherKeyCameFirst_AllPipelinedHoldsResume(t *testing.T) {
 }
 
 // Resumes share the Raft leader's queue with everyone's renewals, and need not name leases that exist.
-func TestResume_SlowCluster_LimitsBytesInFlightPerKey(t *testing.T) {
+func TestResume_SlowCluster_LimitsResumesInFlightPerKey(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const count = 4000
-		name := "team-a." + strings.Repeat("x", 240)
+		const name = "team-a" // a short name takes as long to apply as a long one
 		var started atomic.Int64
 		commit := make(chan struct{})
 		node := newFakeNode()

@@ -43,7 +43,7 @@ const (
 	RequestBodyBudgetBytes = 8 << 20
 	// ValueWriteBudgetBytes limits the total size of the lock values that are waiting to be stored.
 	ValueWriteBudgetBytes = 8 << 20
-	// resumeBudgetBytes limits the total size of the commands in flight that resume pipelined holds. It is a few log
-	// entries, because renewals wait behind them.
+	// resumeBudgetBytes limits the total size of the commands in flight that resume pipelined holds. It allows about
+	// 2,000 resumes, because renewals wait behind them, and each can displace a hold that must then be withdrawn.
 	resumeBudgetBytes = 1 << 20
 )

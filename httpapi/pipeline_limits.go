@@ -78,12 +78,13 @@ func (p *pipeline) acquireRunningSlot(pr *pipelineRequest, class concurrencyClas
 // reserveResumeBatch waits until the caller may submit a batch of resumes, or the pipeline is closed. The returned
 // function must be called once for each resume, when it has its result.
 func (p *pipeline) reserveResumeBatch(commands []lease.Command) (finishOne func()) {
-	const overheadBytes = 16
+	// These exceed the encoded size, because the time to apply a resume does not depend on the length of its names.
+	const bytesPerResume, bytesPerName = 384, 128
 	size := 0
 	for i := range commands {
-		size += overheadBytes + len(commands[i].Lease)
+		size += bytesPerResume + len(commands[i].Lease)
 		for _, name := range commands[i].Names() {
-			size += len(name)
+			size += max(bytesPerName, len(name))
 		}
 	}
 	size = min(size, resumeBudgetBytes) // a larger reservation would never be granted

@@ -2,6 +2,7 @@ package locks
 
 import (
 	"cmp"
+	"maps"
 	"slices"
 	"sync"
 	"time"
@@ -13,24 +14,26 @@ import (
 // holdSet is the set of a sidecar's open holds. It is safe for concurrent use.
 type holdSet struct {
 	mu               sync.Mutex
-	byKey            map[replica.WatchKey][]*hold
-	recentLostGrants []LostGrant // recent losses, oldest first; here, SinceLoss holds the boot time of the loss
+	all              map[*hold]struct{}
+	countByKey       map[replica.WatchKey]int // a client can open thousands of holds with one lease
+	recentLostGrants []LostGrant              // recent losses, oldest first; here, SinceLoss holds the boot time of the loss
 }
 
 func (s *holdSet) add(h *hold) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	key := h.acquisition.claimKey
-	s.byKey[key] = append(s.byKey[key], h)
+	s.all[h] = struct{}{}
+	s.countByKey[h.acquisition.claimKey]++
 }
 
+// remove must be called only once for each hold.
 func (s *holdSet) remove(h *hold) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	key := h.acquisition.claimKey
-	rest := slices.DeleteFunc(s.byKey[key], func(other *hold) bool { return other == h })
-	if s.byKey[key] = rest; len(rest) == 0 {
-		delete(s.byKey, key)
+	delete(s.all, h)
+	if s.countByKey[key]--; s.countByKey[key] == 0 {
+		delete(s.countByKey, key)
 	}
 }
 
@@ -38,16 +41,13 @@ func (s *holdSet) remove(h *hold) {
 func (s *holdSet) has(key replica.WatchKey) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return len(s.byKey[key]) > 0
+	return s.countByKey[key] > 0
 }
 
-func (s *holdSet) list() (holds []*hold) {
+func (s *holdSet) list() []*hold {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for _, forKey := range s.byKey {
-		holds = append(holds, forKey...)
-	}
-	return holds
+	return slices.Collect(maps.Keys(s.all))
 }
 
 // MarkAllHoldsLost marks all leaderships and holds of this sidecar as lost without contacting the cluster.

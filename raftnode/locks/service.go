@@ -85,7 +85,7 @@ type Service struct {
 // New returns a Service that runs until ctx is done.
 func New(ctx context.Context, cfg Config) *Service {
 	s := &Service{cfg: cfg, ctx: ctx, dedupSession: dedupSession{openSemaphore: make(chan struct{}, 1)},
-		holds: holdSet{byKey: map[replica.WatchKey][]*hold{}}}
+		holds: holdSet{all: map[*hold]struct{}{}, countByKey: map[replica.WatchKey]int{}}}
 	s.shutdownCtx, s.beginShutdown = context.WithCancel(context.Background())
 	s.leadershipWatches = budget.NewSlots("leadership_watches", maxLeadershipWatches)
 	s.renewer = &renewer{service: s, groups: map[budget.Caller]*renewalGroup{}}
