@@ -23,6 +23,7 @@ type fsm struct {
 	lastCommandIndex atomic.Uint64 // index of the last command applied
 	nextDeadlineTime atomic.Int64  // the earliest pending deadline, in cluster time; 0 if there is none
 	nextCleanupTime  atomic.Int64  // when retained data next expires, in cluster time; 0 if there is none
+	lastApplyTime    atomic.Int64  // how long the last entry took to apply
 	leaderTerm       atomic.Uint64 // the term in which this node is serving as leader, or 0
 
 	lastApplied atomic.Pointer[peer.EntryID] // the last command applied, or the snapshot from which raft started
@@ -107,12 +108,14 @@ func (m *fsm) Apply(l *raft.Log) any {
 	}
 	m.lastApplied.Store(&peer.EntryID{Index: l.Index, Term: l.Term})
 	m.mu.Lock()
+	start := time.Now()
 	results, events := m.state.Apply(l.Index, l.Term, entry)
 	m.feed.Add(l.Index, events)
 	m.updateLockFreeFields() // after feed.Add, so that the events are available once the new index is visible
 	if m.testHooks.AfterApply != nil {
 		m.testHooks.AfterApply(l, m.state)
 	}
+	m.lastApplyTime.Store(int64(time.Since(start)))
 	m.mu.Unlock()
 	now := m.bootClock()
 	m.lag.recordEntry(m.lag.entryAge(entry.Now, m.leaderTime()), now)

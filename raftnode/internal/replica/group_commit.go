@@ -214,16 +214,18 @@ func (l *LeaderTerm) proposeBatch(batch []*Proposal) {
 	l.deliveryWG.Add(1)
 	go func() {
 		defer l.deliveryWG.Done()
-		l.deliverResults(batch, future)
+		l.deliverResults(batch, future, start)
 		l.recorder.RecordBatchSize(len(batch))
 		l.recorder.RecordCommitDuration(time.Since(start).Seconds())
 	}()
 }
 
 // deliverResults waits for an entry to be applied and passes each command's result to its proposal.
-func (l *LeaderTerm) deliverResults(batch []*Proposal, future raft.ApplyFuture) {
+func (l *LeaderTerm) deliverResults(batch []*Proposal, future raft.ApplyFuture, proposedAt time.Time) {
 	err := failOnShutdown(future, l.raftShutdownCh).Error() // after a shutdown the outcome is unknown
 	l.Instance.entryInFlightSince.Store(nil)
+	applyTime := time.Duration(l.fsm.lastApplyTime.Load())
+	l.queue.adaptBatchLimit(time.Since(proposedAt)-applyTime, applyTime)
 	<-l.inFlightSem
 	var results []lease.Result
 	if err == nil {

@@ -90,6 +90,7 @@ type Queue struct {
 	mu               sync.Mutex
 	proposals        []*Proposal
 	largeWrites      largeWriteQueue
+	batchLimit       int // maximum number of commands in the next batch; see adaptBatchLimit
 	closeErr         error
 	ready            Notifier
 	targetLen        int      // queue length that the last NotifyAtLen call asked for
@@ -103,6 +104,7 @@ func NewQueue() *Queue {
 		prioritySlots:    budget.NewSlots("priority_commands", priorityQueueReserve),
 		largeWriteMemory: budget.New("large_writes", maxLargeWriteQueueBytes),
 		largeWrites:      largeWriteQueue{countByLock: map[string]int{}},
+		batchLimit:       maxBatchCommands,
 		ready:            NewNotifier(),
 	}
 }
@@ -184,7 +186,8 @@ func (q *Queue) TakeBatch() []*Proposal {
 		bytes += len(p.Command)
 	}
 	for _, p := range q.proposals {
-		if len(batch)+len(bulk) >= maxBatchCommands || len(batch)+len(bulk) > 0 && bytes+len(p.Command) > maxBatchBytes {
+		if len(batch) >= min(q.batchLimit, maxBatchCommands-len(bulk)) ||
+			len(batch)+len(bulk) > 0 && bytes+len(p.Command) > maxBatchBytes {
 			break
 		}
 		n++
