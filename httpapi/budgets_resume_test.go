@@ -105,6 +105,9 @@ func TestResume_SlowCluster_LimitsResumesInFlightPerKey(t *testing.T) {
 		if first == count {
 			t.Error("all resumes are in flight concurrently")
 		}
+		if read := int64(s.api.BudgetUsage()["pipeline_holds"]["team"] * httpapi.MaxPipelineHolds); read != first+1 {
+			t.Errorf("%d resumes wait in memory, want 1", read-first)
+		}
 		if got := resume(victimKey, 100); got != 100 {
 			t.Errorf("another key started %d of 100 resumes", got)
 		}

@@ -1,8 +1,6 @@
 package httpapi
 
 import (
-	"sync/atomic"
-
 	"github.com/sidelock/sidelock/api"
 	"github.com/sidelock/sidelock/internal/budget"
 	"github.com/sidelock/sidelock/lease"
@@ -30,7 +28,7 @@ const (
 	classAcquire                                  // acquires a lock
 	numConcurrencyClasses int              = iota
 
-	classResume concurrencyClass = -1 // resumes a hold; see reserveResumeBatch
+	classResume concurrencyClass = -1 // resumes a hold; see reserveResume
 )
 
 // detailTooManyAcquires is the error detail for an acquire that exceeds the limit on running requests, either of its
@@ -75,26 +73,21 @@ func (p *pipeline) acquireRunningSlot(pr *pipelineRequest, class concurrencyClas
 	return prob
 }
 
-// reserveResumeBatch waits until the caller may submit a batch of resumes, or the pipeline is closed. The returned
-// function must be called once for each resume, when it has its result.
-func (p *pipeline) reserveResumeBatch(commands []lease.Command) (finishOne func()) {
+// reserveResume waits until the caller may have another resume in progress, or the pipeline is closed. Each resume is
+// charged before it joins a batch, because hundreds of waiting pipelines would otherwise each keep a batch in memory.
+func (p *pipeline) reserveResume(c *lease.Command) *budget.Reservation {
 	// These exceed the encoded size, because the time to apply a resume does not depend on the length of its names.
 	const bytesPerResume, bytesPerName = 384, 128
-	size := 0
-	for i := range commands {
-		size += bytesPerResume + len(commands[i].Lease)
-		for _, name := range commands[i].Names() {
-			size += max(bytesPerName, len(name))
-		}
+	size := bytesPerResume + len(c.Lease)
+	for _, name := range c.Names() {
+		size += max(bytesPerName, len(name))
 	}
-	size = min(size, resumeBudgetBytes) // a larger reservation would never be granted
-	reservation := p.req.api.budgets.pipelineResumes.Await(p.ctx, p.req.caller, size)
-	var finished atomic.Int64
-	return func() {
-		if finished.Add(1) == int64(len(commands)) {
-			reservation.Release()
-		}
+	resumes := p.req.api.budgets.pipelineResumes
+	if r := resumes.TryReserve(p.req.caller, size); r != nil {
+		return r
 	}
+	p.submitResumeBatch() // its reservations may be the ones to wait for
+	return resumes.Await(p.ctx, p.req.caller, size)
 }
 
 // releaseRunningSlots releases the slots of requests that are no longer running.

@@ -369,6 +369,7 @@ func (p *pipeline) addToResumeBatch(pr *pipelineRequest) *problem {
 	if prob := p.trackWaitingOrHolding(pr, pr.api.budgets.pipelineHolds); prob != nil {
 		return prob
 	}
+	pr.building = p.reserveResume(&c)
 	p.pendingResumes, p.pendingResumeCommands = append(p.pendingResumes, pr), append(p.pendingResumeCommands, c)
 	if len(p.pendingResumes) == lease.MaxRenewalsPerCommand {
 		p.submitResumeBatch()
@@ -382,10 +383,9 @@ func (p *pipeline) submitResumeBatch() {
 	reqs, commands := p.pendingResumes, p.pendingResumeCommands
 	p.pendingResumes, p.pendingResumeCommands = nil, nil
 	if len(commands) > 0 {
-		finishOne := p.reserveResumeBatch(commands)
 		p.req.api.node.ResumeHolds(p.ctx, commands, func(i int) { p.enqueueChangedHold(reqs[i]) },
 			func(i int, h locks.Hold, out locks.TimedResult, err error) {
-				finishOne()
+				reqs[i].building.Release()
 				p.recordHoldOutcome(reqs[i], h, &out, err)
 			})
 	}
