@@ -56,18 +56,19 @@ type Config struct {
 // API serves the HTTP API of one sidecar. It is safe for concurrent use. It starts no goroutines
 // that outlive their request.
 type API struct {
-	config        Config
-	node          Node
-	recorder      Recorder
-	log           *slog.Logger
-	clock         raftnode.Clock
-	originChecker originChecker
-	routes        []route
-	nodeName      []string // value of the Sidelock-Node header, and the default owner
-	budgets       *budgets
-	throttle      lagThrottle
-	eventThrottle lagThrottle // separate, so that a key's event streams cannot starve its requests
-	garbage       admission.GarbageLimiter
+	config         Config
+	node           Node
+	recorder       Recorder
+	log            *slog.Logger
+	clock          raftnode.Clock
+	originChecker  originChecker
+	routes         []route
+	nodeName       []string // value of the Sidelock-Node header, and the default owner
+	budgets        *budgets
+	throttle       lagThrottle
+	eventThrottle  lagThrottle // separate, so that a key's event streams cannot starve its requests
+	holderThrottle lagThrottle // separate, so that neither delays the requests that keep its locks
+	garbage        admission.GarbageLimiter
 }
 
 // New returns an API. It reads the name of the node once, because the name can only change with a
@@ -75,15 +76,16 @@ type API struct {
 func New(c Config) *API {
 	return &API{
 		config: c, node: c.Node,
-		recorder:      cmp.Or[Recorder](c.Recorder, nopRecorder{}),
-		log:           cmp.Or(c.Logger, slog.New(slog.DiscardHandler)),
-		clock:         cmp.Or[raftnode.Clock](c.Clock, raftnode.SystemClock{}),
-		originChecker: newOriginChecker(c.AllowHosts),
-		routes:        enabledRoutes(!c.DisableConsul),
-		nodeName:      []string{c.Node.Status().Name},
-		budgets:       newBudgets(cmp.Or(c.ConnectionLimit, MaxConnections)),
-		throttle:      lagThrottle{node: c.Node, keyring: c.Keys},
-		eventThrottle: lagThrottle{node: c.Node, keyring: c.Keys},
+		recorder:       cmp.Or[Recorder](c.Recorder, nopRecorder{}),
+		log:            cmp.Or(c.Logger, slog.New(slog.DiscardHandler)),
+		clock:          cmp.Or[raftnode.Clock](c.Clock, raftnode.SystemClock{}),
+		originChecker:  newOriginChecker(c.AllowHosts),
+		routes:         enabledRoutes(!c.DisableConsul),
+		nodeName:       []string{c.Node.Status().Name},
+		budgets:        newBudgets(cmp.Or(c.ConnectionLimit, MaxConnections)),
+		throttle:       lagThrottle{node: c.Node, keyring: c.Keys, rate: ordinaryRate},
+		eventThrottle:  lagThrottle{node: c.Node, keyring: c.Keys, rate: ordinaryRate},
+		holderThrottle: lagThrottle{node: c.Node, keyring: c.Keys, rate: holderRate},
 	}
 }
 

@@ -32,7 +32,7 @@ func TestReadParams_LargeBody_IsChargedUntilDecoded(t *testing.T) {
 		r := httptest.NewRequest("POST", "/", strings.NewReader(body+strings.Repeat(" ", maxSmallBodyBytes)))
 		r.Header.Set("Content-Type", jsonMediaType)
 		b := newBudgets(MaxConnections)
-		a := &API{budgets: b, throttle: lagThrottle{node: caughtUpNode{}}}
+		a := &API{budgets: b, throttle: lagThrottle{node: caughtUpNode{}}, holderThrottle: lagThrottle{node: caughtUpNode{}}}
 		req := &request{api: a, route: &route{requiredVerbs: needsAnyVerb}, ginCtx: c, httpReq: r, caller: "team"}
 		p := req.readParams()
 		if charged := b.bodies.UsedByCaller()["team"]; (p == nil) != wantDecoded || (charged == 0) != wantDecoded {
@@ -41,10 +41,10 @@ func TestReadParams_LargeBody_IsChargedUntilDecoded(t *testing.T) {
 	}
 }
 
-func TestRoutes_ThrottleExemptsOnlyListedRequests(t *testing.T) {
+func TestRoutes_OnlyListedRequestsMayKeepLocks(t *testing.T) {
 	always := strings.Fields(`lock_renew lock_release lock_force_release lock_hold lease_renew lease_release
 		election_renew election_release election_force_release election_hold pipeline consul_session_renew
-		consul_session_destroy limits_change member_remove livez readyz health_leader metrics`)
+		consul_session_destroy limits_change member_remove livez readyz health_leader`)
 	for query, also := range map[string][]string{
 		"":           nil,
 		"acquire=s":  nil,
@@ -56,8 +56,8 @@ func TestRoutes_ThrottleExemptsOnlyListedRequests(t *testing.T) {
 		for _, r := range routes {
 			req := &request{route: &r, httpReq: httptest.NewRequest(r.method, "/?"+query, nil)}
 			want := slices.Contains(always, r.operationID) || slices.Contains(also, r.operationID)
-			if got := req.isExemptFromThrottle(); got != want {
-				t.Errorf("%s %s?%s: got exempt=%t", r.method, r.path, query, got)
+			if got := req.mayKeepLock(); got != want {
+				t.Errorf("%s %s?%s: got %t", r.method, r.path, query, got)
 			}
 		}
 	}

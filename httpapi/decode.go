@@ -78,7 +78,7 @@ func (req *request) readBody() ([]byte, *problem) {
 		defer req.bodyMemory.DisableEviction()
 	}
 	body, p := readBodyLimited(req.ginCtx.Writer, r, start, maxBytes)
-	req.api.throttle.chargeBytes(req.caller, len(body))
+	req.chargeThrottle(len(body))
 	return body, p
 }
 

@@ -129,6 +129,8 @@ func (p *pipeline) readRequests(body io.Reader) error {
 				p.markAbandoned(late.RequestID)
 			}
 		} else if len(line) > 0 {
+			p.req.api.holderThrottle.admit(p.ctx, p.req.caller)
+			p.req.chargeThrottle(len(line))
 			stopped = !p.startRequest(count, line, tooLong)
 		}
 		if ahead, _ := in.Peek(in.Buffered()); !bytes.Contains(ahead, []byte("\n")) {

@@ -132,6 +132,7 @@ func (req *request) serve(policy *listenerPolicy) (code lease.Code) {
 			// This protects the connection from eviction. No caller gets that protection for more than its share.
 			req.setConnActive(true)
 		}
+		req.throttleHolderIfLagging()
 		p = req.route.handler(req)
 	}
 	if p == nil {

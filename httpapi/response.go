@@ -115,7 +115,7 @@ func (req *request) startResponse(contentType []string) {
 // sendResponse sends the content of the response buffer with the given status and content type.
 func (req *request) sendResponse(status int, contentType []string) {
 	req.startResponse(contentType)
-	req.api.throttle.chargeBytes(req.caller, len(req.responseBuf.data))
+	req.chargeThrottle(len(req.responseBuf.data))
 	defer req.chargeResponseBudget(req.responseBuf.data).Release()
 	w := req.ginCtx.Writer
 	if len(req.responseBuf.data) > LargeResponseBytes {

@@ -11,11 +11,20 @@ import (
 	"github.com/sidelock/sidelock/raftnode"
 )
 
-// A throttled key pays for its requests with time, which it must wait before its next request.
-const (
-	throttledRequestsPerSecond = 500     // a write to an event stream counts as a request
-	throttledBytesPerSecond    = 2 << 20 // of request and response bodies
+// throttleRate is what a throttled key may use per second. It pays for a request with time, which it must wait before its
+// next one.
+type throttleRate struct {
+	requests int // a write to an event stream and a line of a pipeline each count as a request
+	bytes    int // of request and response bodies
+}
 
+var (
+	ordinaryRate = throttleRate{requests: 500, bytes: 2 << 20}
+	// holderRate lets a key resume its whole share of MaxPipelineHolds in less than a third of the default TTL.
+	holderRate = throttleRate{requests: 4000, bytes: 4 << 20}
+)
+
+const (
 	maxThrottleCredit = 20 * time.Millisecond // allows a small burst
 	maxThrottleDebt   = 5 * time.Second
 
@@ -35,6 +44,7 @@ const replicaLagBudget = "requests_during_replica_lag"
 type lagThrottle struct {
 	node     EventSource
 	keyring  *keys.Keyring
+	rate     throttleRate
 	buckets  sync.Map                  // from the budget.Caller of a key to its *tokenBucket
 	laggedAt atomic.Pointer[time.Time] // nil unless the throttle is active
 }
@@ -80,7 +90,7 @@ func (t *lagThrottle) bucket(c budget.Caller) *tokenBucket {
 // chargeBytes makes the caller's later requests wait for a body of the given size.
 func (t *lagThrottle) chargeBytes(c budget.Caller, size int) {
 	if b := t.bucket(c); b != nil {
-		b.charge(t.timeFor(size, throttledBytesPerSecond))
+		b.charge(t.timeFor(size, t.rate.bytes))
 	}
 }
 
@@ -99,7 +109,7 @@ func (t *lagThrottle) admit(ctx context.Context, c budget.Caller) bool {
 	for t.rateFactor() > 0 {
 		debt := b.debt()
 		if debt <= 0 {
-			b.charge(t.timeFor(1, throttledRequestsPerSecond))
+			b.charge(t.timeFor(1, t.rate.requests))
 			break
 		}
 		select {
@@ -133,10 +143,10 @@ func (b *tokenBucket) charge(cost time.Duration) {
 	b.paidOffAt = now.Add(min(debt+cost, maxThrottleDebt))
 }
 
-// throttleIfLagging waits for the [lagThrottle], and rejects the request after [budget.ReserveTimeout].
+// throttleIfLagging makes an ordinary request wait for the [lagThrottle], and rejects it after [budget.ReserveTimeout].
 func (req *request) throttleIfLagging() *problem {
 	throttle := &req.api.throttle
-	if throttle.bucket(req.caller) == nil || req.isExemptFromThrottle() {
+	if throttle.bucket(req.caller) == nil || req.route.cost == costScrape || req.mayKeepLock() {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(req.httpReq.Context(), budget.ReserveTimeout)
@@ -150,8 +160,33 @@ func (req *request) throttleIfLagging() *problem {
 	return req.rejectByName(replicaLagBudget, raftnode.CodeOverloaded)
 }
 
-// isExemptFromThrottle reports whether the request is a scrape, or a client may need it to keep a lock.
-func (req *request) isExemptFromThrottle() bool {
+// throttleHolderIfLagging delays a request that may keep a lock, but never rejects it. It must be called after
+// [request.admit], whose slots limit how many large responses a caller gets before the first is charged.
+func (req *request) throttleHolderIfLagging() {
+	throttle := &req.api.holderThrottle
+	if throttle.bucket(req.caller) == nil || !req.mayKeepLock() {
+		return
+	}
+	ctx := req.httpReq.Context()
+	if req.mayMonitorConsulLock() { // its client must not miss a real loss
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, maxWaitWhenOverloaded)
+		defer cancel()
+	}
+	throttle.admit(ctx, req.caller)
+}
+
+// chargeThrottle charges a request or response body to the throttle that applies to the request.
+func (req *request) chargeThrottle(size int) {
+	if a := req.api; a.holderThrottle.bucket(req.caller) != nil && req.mayKeepLock() {
+		a.holderThrottle.chargeBytes(req.caller, size)
+	} else {
+		a.throttle.chargeBytes(req.caller, size)
+	}
+}
+
+// mayKeepLock reports whether a client may need the request to keep a lock.
+func (req *request) mayKeepLock() bool {
 	c := req.route.cost
-	return c == costScrape || c == costHold || c == costPipeline || req.isEssential() || req.mayMonitorConsulLock()
+	return c == costHold || c == costPipeline || req.isEssential() || req.mayMonitorConsulLock()
 }
