@@ -21,6 +21,10 @@ const (
 	// maxRenewInterval is the longest time between two renewals of a hold. Each renewal also keeps the sidecar's
 	// deduplication session alive, which could otherwise expire when all leases have long TTLs.
 	maxRenewInterval = 15 * time.Second
+
+	// maxRenewalsInFlight applies to each API key. With one batch at a time, commits that take a second would cost a key with
+	// thousands of holds its locks. Without a limit, its batches would delay other keys on the forwarding connection.
+	maxRenewalsInFlight = 4 * lease.MaxRenewalsPerCommand
 )
 
 // errResultCountMismatch reports a response to a batch of renewals that has the wrong number of results.
@@ -178,10 +182,12 @@ func (r *renewer) run(g *renewalGroup) {
 		for _, l := range unwatched {
 			l.startWatch()
 		}
-		for len(due) > 0 {
-			batch := due[:min(len(due), lease.MaxRenewalsPerCommand)]
-			due = due[len(batch):]
-			r.renewBatch(ctx, batch)
+		for inFlight := range slices.Chunk(due, maxRenewalsInFlight) {
+			var wg sync.WaitGroup
+			for batch := range slices.Chunk(inFlight, lease.MaxRenewalsPerCommand) {
+				wg.Go(func() { r.renewBatch(ctx, batch) })
+			}
+			wg.Wait()
 		}
 	}
 }

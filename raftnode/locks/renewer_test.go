@@ -1,6 +1,9 @@
 package locks
 
 import (
+	"fmt"
+	"slices"
+	"sync"
 	"testing"
 	"time"
 
@@ -59,6 +62,36 @@ func TestRenewer_NoLeader_ReportsCauseBeforeJeopardy(t *testing.T) {
 		time.Sleep(ttl / 2)
 		if got := h.State().LastRenewalCode; got != replica.CodeNoLeader {
 			t.Errorf("got the code %q, want %q", got, replica.CodeNoLeader)
+		}
+	})
+}
+
+func TestRenewer_SeveralBatchesAndSlowCommits_KeepsAllHolds(t *testing.T) {
+	withService(t, func(t *testing.T, g *fakeCluster, s *Service) {
+		const ttl = 15 * time.Second
+		if _, err := s.Do(t.Context(), acquireCmd(lease.KindLock, "opens-the-session", "other")); err != nil {
+			t.Fatal(err)
+		}
+		s.cfg.State = slowCluster{g, 4 * time.Second}
+		var acquires sync.WaitGroup
+		holds := make([]Hold, 3*lease.MaxRenewalsPerCommand)
+		for i := range holds {
+			c := acquireCmd(lease.KindLock, fmt.Sprint("l", i), "holder")
+			c.Lease = lease.ID(fmt.Sprintf("%022d", i))
+			c.TTL = ttl
+			acquires.Go(func() { holds[i], _, _ = s.Hold(t.Context(), c, 0) })
+		}
+		acquires.Wait()
+		if slices.Contains(holds, nil) {
+			t.Fatal("an acquire failed")
+		}
+		for range 2 * ttl / time.Second {
+			time.Sleep(time.Second)
+			for i, h := range holds {
+				if reason := h.State().LostReason; reason != "" {
+					t.Fatalf("hold %d was lost: %s", i, reason)
+				}
+			}
 		}
 	})
 }
