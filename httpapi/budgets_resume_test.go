@@ -118,3 +118,28 @@ func TestResume_SlowCluster_LimitsResumesInFlightPerKey(t *testing.T) {
 		}
 	})
 }
+
+// Each turn can take over 10 ms on a busy node, and thousands of holds must be resumed within their TTL.
+func TestResume_BusyProcessor_OnlyPaddedResumesWaitForTurn(t *testing.T) {
+	for padding, wantAll := range map[int]bool{0: true, 1 << 10: false} {
+		synctest.Test(t, func(t *testing.T) {
+			const count = 100
+			s, opened := newRestartedSidecar(t)
+			var lines strings.Builder
+			for i := range count {
+				fmt.Fprintf(&lines, `{"id":%d,%*s"op":"resume","name":"team-a","lease":"%022d"}`+"\n", i+1, padding, "", i)
+			}
+			body, client := io.Pipe()
+			defer client.Close()
+			r := httptest.NewRequestWithContext(t.Context(), "POST", "http://localhost/v1/pipeline", body)
+			go s.handler.ServeHTTP(fullDuplexWriter{writeObserver{httptest.NewRecorder(), func(int) {}}}, withKey(r, greedyKey))
+			synctest.Wait()
+			defer s.api.FillRunQueue("team").Release()
+			go func() { _, _ = io.WriteString(client, lines.String()) }()
+			synctest.Wait()
+			if got := opened.Load(); (got == count) != wantAll {
+				t.Errorf("with %d bytes of padding, resumed %d of %d holds", padding, got, count)
+			}
+		})
+	}
+}

@@ -82,6 +82,9 @@ func (p *pipeline) reserveResume(c *lease.Command) *budget.Reservation {
 	for _, name := range c.Names() {
 		size += max(bytesPerName, len(name))
 	}
+	// This budget already makes callers take turns. On a busy node, yielding as well would take so long that a client with
+	// thousands of holds would lose them (issue 66).
+	p.bytesSinceYield = max(p.bytesSinceYield-size, 0)
 	resumes := p.req.api.budgets.pipelineResumes
 	if r := resumes.TryReserve(p.req.caller, size); r != nil {
 		return r

@@ -22,9 +22,9 @@ import (
 const (
 	// maxPipelineLineBytes is the maximum size of one pipelined request.
 	maxPipelineLineBytes = 16 << 10
-	// A pipeline yields the CPU to other goroutines whenever it has read this many lines or bytes.
-	pipelineLinesPerYield = 16
+	// A pipeline yields the CPU to other goroutines whenever it has read this many bytes, with a minimum for each line.
 	pipelineBytesPerYield = 4 << 10
+	minYieldBytesPerLine  = pipelineBytesPerYield / 16
 )
 
 // pipelineRequest is one request within a pipeline, decoded from one line of the body.
@@ -109,11 +109,11 @@ func (p *pipeline) readRequests(body io.Reader) error {
 	in := bufio.NewReaderSize(body, maxPipelineLineBytes)
 	defer p.submitResumeBatch()
 	stopped := false
-	for count, size := 1, 0; ; count++ {
+	for count := 1; ; count++ {
 		line, err := in.ReadSlice('\n')
-		if size += len(line); count%pipelineLinesPerYield == 0 || size >= pipelineBytesPerYield {
+		if p.bytesSinceYield += max(len(line), minYieldBytesPerLine); p.bytesSinceYield >= pipelineBytesPerYield {
 			p.req.api.budgets.yield(p.req.caller)
-			size = 0
+			p.bytesSinceYield = 0
 		}
 		tooLong := errors.Is(err, bufio.ErrBufferFull)
 		for errors.Is(err, bufio.ErrBufferFull) {
