@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"io"
+	"math"
 	"runtime"
 	"strconv"
 	"strings"
@@ -19,6 +20,9 @@ const (
 	// limits of 512 per pipeline and 768 per user. At those limits the sidecar stops reading from the pipeline, so it
 	// would not see keepalives either.
 	maxInFlightRequests = 128
+	// maxInFlightWithResumes replaces that limit for resumes, which the sidecar commits in batches. Without a limit,
+	// keepalives would wait behind thousands of them, and the client would start over on a new pipeline (issue 66).
+	maxInFlightWithResumes = 1024
 	// pipelineIdleTimeout is how long a pipeline stays open while it is not in use.
 	pipelineIdleTimeout = 30 * time.Second
 )
@@ -39,7 +43,7 @@ type pipeline struct {
 
 	// The remaining fields are guarded by connManager.mu.
 	sendQueues       [numPriorities][]*pipelineRequest
-	inFlight         int // sent requests that count toward maxInFlightRequests
+	inFlight         int // sent requests that count toward inFlightLimits
 	requests         map[uint64]*pipelineRequest
 	lastRequestID    uint64 // most recently assigned request ID
 	holdCount        int    // number of requests for which carriesHold is true
@@ -87,11 +91,20 @@ func (req *pipelineRequest) carriesHold() bool {
 type sendPriority int
 
 const (
-	priorityHigh   sendPriority = iota // keepalive, cancel and resume; exempt from maxInFlightRequests
+	priorityHigh   sendPriority = iota // keepalive, cancel and abandon; not counted as in flight
+	priorityResume                     // resume
 	priorityNormal                     // release and renew
 	priorityLow                        // acquire
 	numPriorities
 )
+
+// inFlightLimits holds, for each priority, the number of requests in flight at which its requests must wait.
+var inFlightLimits = [numPriorities]int{
+	priorityHigh:   math.MaxInt,
+	priorityResume: maxInFlightWithResumes,
+	priorityNormal: maxInFlightRequests,
+	priorityLow:    maxInFlightRequests,
+}
 
 // pipelineMessage is any line that a sidecar sends on a pipeline.
 type pipelineMessage struct {
@@ -167,7 +180,7 @@ func (p *pipeline) nextBatch() ([]*pipelineRequest, bool) {
 func (p *pipeline) dequeueBatch() (reqs []*pipelineRequest) {
 	now := p.connManager.client.now()
 	for prio := range p.sendQueues {
-		for len(p.sendQueues[prio]) > 0 && (sendPriority(prio) == priorityHigh || p.inFlight < maxInFlightRequests) {
+		for len(p.sendQueues[prio]) > 0 && p.inFlight < inFlightLimits[prio] {
 			req := p.sendQueues[prio][0]
 			p.sendQueues[prio] = p.sendQueues[prio][1:]
 			if p.requests[req.id] != req { // canceled before it was sent

@@ -103,7 +103,7 @@ final class Hold {
             release.send(pipeline);
         } else if (phase == Phase.HELD && requests.latestOn(manager.active) == null) {
             var fields = options.withMaxSilence(resource.newRequest("resume", lease));
-            requests.add(pipeline.send(this, Priority.CONTROL, fields));
+            requests.add(pipeline.send(this, Priority.RESUME, fields));
         } else if (phase == Phase.WAITING && requests.latestOn(manager.active) == null) {
             long now = BootClock.now();
             var fields = options.withMaxSilence(resource.newRequest("hold", lease));

@@ -20,11 +20,20 @@ final class Pipeline {
      */
     private static final int MAX_IN_FLIGHT = 128;
 
+    /** Behind thousands of resumes, a keepalive would time out, and the client would start over (issue 66). */
+    private static final int MAX_RESUMES_IN_FLIGHT = 1024;
+
     /** The longest time that the client's own work on a new connection does not count toward timeouts. */
     private static final long MAX_SETUP_TIME = 30 * BootClock.SECOND;
 
     /** The order in which requests are sent, so that new acquires never delay the locks that are already held. */
-    enum Priority { CONTROL, RELEASE, ACQUIRE }
+    enum Priority {
+        CONTROL, RESUME, RELEASE, ACQUIRE;
+
+        int maxInFlight() {
+            return this == RESUME ? MAX_RESUMES_IN_FLIGHT : MAX_IN_FLIGHT;
+        }
+    }
 
     /** A request on a pipeline. That of a hold stays open for as long as the resource is awaited or held. */
     final class Request {
@@ -64,7 +73,7 @@ final class Pipeline {
     private final Condition writable;
     private final Map<Long, Request> requests = new HashMap<>();
     private final List<ArrayDeque<Request>> sendQueues =
-        List.of(new ArrayDeque<>(), new ArrayDeque<>(), new ArrayDeque<>());
+        List.of(new ArrayDeque<>(), new ArrayDeque<>(), new ArrayDeque<>(), new ArrayDeque<>());
     private final int[] inFlight = new int[sendQueues.size()];
     private Request lastKeepalive;
     private long lastId;
@@ -160,7 +169,7 @@ final class Pipeline {
     private void freeSlot(Request request) {
         if (request.inFlight) {
             request.inFlight = false;
-            if (inFlight[request.priority.ordinal()]-- == MAX_IN_FLIGHT) {
+            if (inFlight[request.priority.ordinal()]-- == request.priority.maxInFlight()) {
                 writable.signal();
             }
         }
@@ -251,7 +260,7 @@ final class Pipeline {
                 long now = BootClock.now();
                 for (int i = 0; i < sendQueues.size(); i++) {
                     var queue = sendQueues.get(i);
-                    while (!queue.isEmpty() && inFlight[i] < MAX_IN_FLIGHT) {
+                    while (!queue.isEmpty() && inFlight[i] < queue.element().priority.maxInFlight()) {
                         var request = queue.remove();
                         if (find(request.id) != null) {
                             request.sent = true;
