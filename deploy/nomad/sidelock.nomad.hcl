@@ -86,7 +86,7 @@ job "web" {
         SIDELOCK_JOIN             = "file:${NOMAD_TASK_DIR}/peers"
         SIDELOCK_DRAIN_TIMEOUT    = "5s" # the application has already exited
         SIDELOCK_LOG_FORMAT       = "json"
-        GOMEMLIMIT                = "268MiB"
+        GOMEMLIMIT                = "358MiB"
       }
 
       # The addresses of all sidecars, reloaded without a restart. With Consul, set provider = "consul" above, and use
@@ -112,12 +112,12 @@ EOF
 EOF
       }
 
-      # memory_max requires memory oversubscription. Without it, set memory to 384: at 64, a sidecar with 10,000 locks
+      # memory_max requires memory oversubscription. Without it, set memory to 512: at 64, a sidecar with 10,000 locks
       # runs out of memory.
       resources {
         cpu        = 100
         memory     = 64
-        memory_max = 384
+        memory_max = 512
       }
     }
 

@@ -25,7 +25,7 @@ const (
 	// maxDelayByCrowd applies to a renewal of another key on a new connection. It is enforced only with -timing.
 	maxDelayByCrowd = 2 * time.Second
 
-	// The memory settings for an API with TLS, as in the Helm chart.
+	// The memory settings for an API with TLS. The Helm chart allows more, for a second key with many holds.
 	goMemLimitEnvWithTLS = "GOMEMLIMIT=268MiB"
 	memoryLimitWithTLS   = 384 << 20
 )

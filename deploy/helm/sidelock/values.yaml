@@ -57,7 +57,7 @@ resources:
     cpu: 100m
     memory: 64Mi
   limits:
-    memory: 384Mi
+    memory: 512Mi
 
 # How long a terminating pod waits for its clients to release their locks or to move to another pod. The termination
 # grace period is derived from it.

@@ -53,7 +53,7 @@ template:
       - name: SIDELOCK_LOG_FORMAT
         value: json
       - name: GOMEMLIMIT # collect garbage before reaching the memory limit below
-        value: 268MiB
+        value: 358MiB
       ports:
       - {name: peer, containerPort: 5626}
       - {name: ops, containerPort: 5627}
@@ -80,7 +80,7 @@ template:
           memory: 64Mi
         # This covers the default cluster limits. Do not set a CPU limit: a throttled sidecar misses heartbeats.
         limits:
-          memory: 384Mi
+          memory: 512Mi
       securityContext:
         runAsNonRoot: true
         runAsUser: 65532
