@@ -67,7 +67,7 @@ type API struct {
 	budgets        *budgets
 	throttle       lagThrottle
 	eventThrottle  lagThrottle // separate, so that a key's event streams cannot starve its requests
-	holderThrottle lagThrottle // separate, so that neither delays the requests that keep its locks
+	holderThrottle lagThrottle // separate, so that reads and events cannot delay renewals
 	garbage        admission.GarbageLimiter
 }
 
