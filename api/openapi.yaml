@@ -3176,6 +3176,12 @@ components:
         job: {$ref: '#/components/schemas/Job', description: The identity of the job.}
         schedule: {$ref: '#/components/schemas/Schedule', description: The job's schedule.}
         previous_schedule: {$ref: '#/components/schemas/Schedule', description: The schedule that `schedule` may replace.}
+        max_hold:
+          $ref: '#/components/schemas/Duration'
+          description: >-
+            For `hold` and `resume`, how long the sidecar renews the lease. It must be positive, and counts from the
+            grant for `hold`, and from the request for `resume`. At the limit, the sidecar sends `lost` with the reason
+            `max_hold_exceeded`. The lock stays held until it is released or its lease expires. The default is no limit.
         max_silence:
           type: string
           description: >-

@@ -159,6 +159,9 @@ func (p *pipeline) untrackWaitingOrHolding(pr *pipelineRequest) {
 	}
 	pr.waitingOrHeldSlot.Release()
 	delete(p.waitingOrHoldingByID, pr.params.pipelineRequestID)
+	if pr.maxHoldTimer != nil {
+		pr.maxHoldTimer.Stop()
+	}
 	delete(p.renewedHolds, pr)
 	delete(p.unconfirmedLeaders, pr)
 	if p.latestHoldByLease[pr.params.lease] == pr {

@@ -42,6 +42,7 @@ type pipelineRequest struct {
 	result           locks.TimedResult
 	cancelWait       chan struct{} // closed to cancel a blocking acquire; nil for other requests
 	abandoned        atomic.Bool   // the client has sent "abandon", so the lock must not be released
+	maxHoldExceeded  atomic.Bool   // maxHoldTimer has fired
 
 	// These fields, like the embedded request's slot, are guarded by pipeline.mu.
 	waitingOrHeldSlot *budget.Reservation // held while the request waits for or holds a lock
@@ -55,6 +56,7 @@ type pipelineRequest struct {
 	validUntil       time.Duration // boot clock time until which the client may rely on the lock
 	validityReported bool          // a keepalive response has listed the hold
 	silenceNoticedAt time.Duration // boot clock time at which the silence limit was found exceeded, or 0
+	maxHoldTimer     *time.Timer   // nil until a hold with max_hold is granted
 }
 
 // pipelineOperation describes an operation that a pipelined request can name in its "op" field.
@@ -73,11 +75,12 @@ var pipelineOperations = map[string]*pipelineOperation{
 	},
 	"hold": {
 		classAcquire, "lock_hold", acquireParams | newParamSet(paramKind, paramName, paramNames, paramCandidateValue, paramPriority,
-			paramMaxSilence),
+			paramMaxSilence, paramMaxHold),
 		(*pipeline).startHold, nil,
 	},
 	"resume": {
-		classResume, "lock_hold", newParamSet(paramKind, paramName, paramNames, paramLease, paramOwner, paramMaxSilence),
+		classResume, "lock_hold", newParamSet(paramKind, paramName, paramNames, paramLease, paramOwner, paramMaxSilence,
+			paramMaxHold),
 		(*pipeline).addToResumeBatch, nil,
 	},
 	"renew": {
@@ -98,7 +101,7 @@ const opPipeline = "pipeline"
 // pipelineParams is the union of the parameters of all pipeline operations.
 var pipelineParams = acquireParams | renewParams | releaseParams |
 	newParamSet(paramID, paramOp, paramKind, paramName, paramNames, paramRequestID, paramCandidateValue, paramPriority,
-		paramMaxSilence)
+		paramMaxSilence, paramMaxHold)
 
 // unknownOperation is the placeholder for a request that does not name a valid operation.
 var unknownOperation = &pipelineOperation{operationID: opPipeline}

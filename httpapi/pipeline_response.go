@@ -133,6 +133,8 @@ func (p *pipeline) writeHoldUpdates(pr *pipelineRequest) {
 		pr.hold.CancelWait() // the response will report that the lease has left the queue
 	case pr.canceled, latest != nil && latest.lineNumber > pr.lineNumber:
 		p.cancelHold(pr)
+	case pr.maxHoldExceeded.Load():
+		p.closeHoldAtMaxHold(pr)
 	case p.checkSilence(pr, &state):
 		p.closeSilentHold(pr, &state)
 	default:
@@ -180,6 +182,7 @@ func (p *pipeline) writeHoldTransitions(pr *pipelineRequest, state *locks.HoldSt
 			pr.result.Token, pr.result.TTL = state.Token, state.TTL
 			pr.result.Created = pr.result.Created || pr.hold.reportedQueuePosition > 0
 			p.writeGrant(pr, state.ValidFor)
+			p.startMaxHoldTimer(pr)
 			if pr.resourceKind == electionKind {
 				p.unconfirmedLeaders[pr] = time.Now()
 			}

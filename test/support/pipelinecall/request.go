@@ -38,7 +38,7 @@ func ToHTTPRequest(c *api.PipelineRequest) Request {
 	for name, value := range map[string]string{"owner": c.Owner, "ttl": c.TTL, "wait": c.Wait, "mode": c.Mode,
 		"round": c.Round, "next_run_in": c.NextRunIn, "value": c.Value,
 		"schedule": c.Schedule, "previous_schedule": c.PreviousSchedule, "start_delay": c.StartDelay,
-		"retry_window": c.RetryWindow, "max_silence": c.MaxSilence, "job": c.Job} {
+		"retry_window": c.RetryWindow, "max_silence": c.MaxSilence, "max_hold": c.MaxHold, "job": c.Job} {
 		if value != "" {
 			r.Form.Set(name, value)
 		}
