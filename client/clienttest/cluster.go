@@ -37,6 +37,7 @@ type claim struct {
 	grantedAt     time.Time
 	conn          *pipelineConn // receives the claim's messages; nil if detached
 	expiresAt     time.Time     // zero while a sidecar is renewing the claim
+	renewUntil    time.Time     // when the claim reaches its max_hold; zero if there is no limit
 	endReason     string        // set if the grant was revoked but still blocks its resources
 	isSuccessor   bool          // a transfer has moved the claim ahead of all priorities
 	queuePosition int
@@ -77,12 +78,14 @@ func (cl *cluster) mutateAndSettle(f func()) {
 		if i := slices.Index(cl.claims, p); p.token == 0 && cl.canGrant(i) {
 			cl.lastToken++
 			p.token, p.grantedAt = cl.lastToken, time.Now()
+			p.startMaxHold()
 			cl.startRound(p)
 			cl.bumpIndex(p)
 			p.send(p.grantMessage(201))
 		} else if p.token == 0 {
 			cl.sendQueuePosition(i)
 		}
+		next = min(next, p.enforceMaxHold())
 		if !p.expiresAt.IsZero() {
 			next = min(next, time.Until(p.expiresAt))
 		}

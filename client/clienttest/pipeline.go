@@ -157,10 +157,12 @@ func (c *pipelineConn) renewClaim(p *claim, req *api.PipelineRequest) {
 		return
 	}
 	p.conn, p.req.ID, p.req.MaxSilence, p.queuePosition = c, req.ID, req.MaxSilence, 0
+	p.req.MaxHold = req.MaxHold
 	if p.endReason == "" {
 		p.expiresAt = time.Time{}
 	}
 	if p.token != 0 {
+		p.startMaxHold()
 		c.send(p.grantMessage(http.StatusOK))
 	}
 }
