@@ -13,7 +13,7 @@ import (
 
 // Leadership represents a won election. It is renewed automatically until [Leadership.Release] is called. It is safe
 // for concurrent use by multiple goroutines.
-type Leadership struct{ *grant }
+type Leadership struct{ *handle }
 
 // Campaign enters an election and blocks until this program is the leader. As with [Client.Lock], ctx bounds only the
 // wait. The given value, typically the leader's address, is published to observers and may be up to 1 KiB long. Run the
@@ -33,7 +33,7 @@ func (c *Client) Campaign(ctx context.Context, election, value string, o LeaseOp
 	if err != nil {
 		return nil, err
 	}
-	return &Leadership{g}, nil
+	return &Leadership{newHandle(g)}, nil
 }
 
 // MaxPriority is the highest priority of a candidate; see [LeaseOptions].
@@ -58,6 +58,7 @@ func (l *Leadership) SetValue(ctx context.Context, value string) error {
 	ctx, cancel := contextCanceledByEither(ctx, l.ctx)
 	defer cancel()
 	r := newRequest("set value of", http.MethodPut, KindElection, l.name)
+	r.validationErr = validateSize(r.op, api.CodeInvalidValue, "value", len(value), maxCandidateValueBytes)
 	r.leaseID, r.form = l.leaseID, url.Values{"value": {value}}
 	return l.client.doWithRetries(ctx, &r, new(api.Candidacy), forever)
 }

@@ -48,6 +48,10 @@ func (h *hold) reportLostAndRelease() {
 func (h *hold) handleLostEvent(msg *pipelineMessage) {
 	switch h.phase {
 	case phaseWaiting:
+		if msg.Reason == reasonMaxHoldExceeded { // a retry would wait behind this lease, and might fail in the same way
+			h.failAcquire(h.newLostError(msg.Reason, msg.Message))
+			return
+		}
 		h.retryOrFail(nil, errorFromProblem(h.describeOperation(), api.Problem{
 			Status:  http.StatusGone,
 			Code:    api.CodeLeaseEnded,
@@ -64,17 +68,17 @@ func (h *hold) handleLostEvent(msg *pipelineMessage) {
 	}
 }
 
-// blocksUntilRelease reports whether a grant that the cluster has revoked for this reason keeps others waiting until
+// blocksUntilRelease reports whether a grant that was lost for this reason keeps others waiting until
 // Release is called or the deadline passes.
 func blocksUntilRelease(reason string) bool {
-	return reason == reasonForceReleased || reason == reasonTransferred
+	return reason == reasonForceReleased || reason == reasonTransferred || reason == reasonMaxHoldExceeded
 }
 
 // cancelAsLost cancels the grant's context with lost as the cause. It does not release the lease, which may still be
 // valid, and it leaves the hold's requests open until Release. If the program notices the cancellation late, it thus
 // still has time to finish its current step.
 func (h *hold) cancelAsLost(lost *LostError) {
-	if lost.Reason != reasonDeadline && lost.Reason != reasonMaxHoldExceeded && !blocksUntilRelease(lost.Reason) {
+	if lost.Reason != reasonDeadline && !blocksUntilRelease(lost.Reason) {
 		h.resourceFreed.Store(true)
 	}
 	h.cancel(lost)

@@ -76,7 +76,8 @@ type LockOptions struct {
 	// MaxHold limits how long the resource is held, counted from the grant. It bounds the effect of work that hangs.
 	// When it is reached, the context is canceled with the reason "max_hold_exceeded" and the lease is no longer
 	// renewed. The resource becomes available when the program calls Release, or else when the lease expires, at most
-	// one TTL later. Zero means no limit.
+	// one TTL later. The sidecar enforces the limit too, so it applies to a frozen process. If it passes before the
+	// acquire has returned, the acquire fails with [ErrLost]. Zero means no limit.
 	MaxHold time.Duration
 
 	Owner    string            // human-readable; defaults to the client's owner (see [WithOwner])
@@ -112,7 +113,7 @@ type LeaseOptions struct {
 // params returns the options as HTTP API parameters. The owner argument is the default for o.Owner.
 func (o *LeaseOptions) params(owner string) url.Values {
 	form := buildParams("ttl", o.TTL, "owner", cmp.Or(o.Owner, owner), "metadata", o.Metadata, "priority", o.Priority,
-		"max_silence", o.MaxSilence)
+		"max_silence", o.MaxSilence, "max_hold", o.MaxHold)
 	if o.MaxSilence == NoMaxSilence {
 		form.Set("max_silence", "off")
 	}
@@ -138,7 +139,7 @@ func defaultGrace(ttl time.Duration) time.Duration { return max(50*time.Millisec
 
 // Lock is a held lock. It is renewed automatically until [Lock.Release] is called. It is safe for concurrent use by
 // multiple goroutines.
-type Lock struct{ *grant }
+type Lock struct{ *handle }
 
 // ReleaseNotStarted is like Release, but also reports that the work never started, for example because a program could
 // not be executed. If the lock was acquired for a round, this attempt does not count toward MaxAttempts.
@@ -155,7 +156,8 @@ func (l *Lock) ReleaseNotStarted(ctx context.Context) error {
 // If the lock has already been lost, the work was probably interrupted. ReleaseWithExitCode then ignores code and
 // behaves like Release, so that the round is recorded as lost and not as done.
 func (l *Lock) ReleaseWithExitCode(ctx context.Context, code uint8) error {
-	if held := l.Context(); held.Err() != nil && errors.Is(context.Cause(held), ErrLost) {
+	l.checkDeadline()
+	if errors.Is(l.errIfNotHeld(), ErrLost) {
 		return l.Release(ctx)
 	}
 	return l.releaseWithParams(ctx, url.Values{"exit_code": {strconv.Itoa(int(code))}})
@@ -172,6 +174,9 @@ func (l *Lock) ReleaseWithExitCode(ctx context.Context, code uint8) error {
 // Lock.Context inherits the values of ctx but not its cancellation, so a shutdown signal that cancels ctx does not stop
 // the work. If the work must also stop when ctx is done, use [Client.With] or acquire the lock through
 // [Client.NewLockGroup].
+//
+// Locks are not reentrant. If ctx derives from the context of a lock with the same name that this Client holds, waiting
+// could deadlock, so Lock behaves like [Client.TryLock] (issue 67). It cannot detect nested use with any other context.
 //
 // If a program never calls Release, other clients wait for as long as it runs; [Client.With] releases the lock
 // automatically. When the program exits or crashes, a sidecar on the same machine normally releases the lock
@@ -196,9 +201,14 @@ func (c *Client) lock(ctx context.Context, name string, o LockOptions, noWait bo
 }
 
 // With acquires a lock as [Client.Lock] does, calls f, and then releases the lock. The context passed to f is
-// canceled when ctx is done or the lock is lost, at which point f must return.
+// canceled when ctx is done or the lock is lost, at which point f must return. Until it does, the lock is renewed. The
+// context of l is not canceled by ctx, so f can use it for the work that remains, and to detect a loss.
 //
 // With returns the error from f. If the lock was lost before f returned, the error also matches [ErrLost].
+//
+// If o names a round, With records it as done if f returns nil, and as failed if f returns an error or panics (issue
+// 67). f must therefore return an error if it stops early. With also returns an error if it cannot record the result;
+// see [Lock.ReleaseWithExitCode].
 func (c *Client) With(
 	ctx context.Context, name string, o LockOptions, f func(ctx context.Context, l *Lock) error,
 ) (err error) {
@@ -206,13 +216,20 @@ func (c *Client) With(
 	if err != nil {
 		return err
 	}
-	l.cancelWhenDone(ctx)
+	exitCode := uint8(1)
 	defer func() { // runs even if f panics
-		if releaseErr := l.Release(ctx); errors.Is(releaseErr, ErrLost) {
+		if o.Round != "" {
+			if releaseErr := l.ReleaseWithExitCode(ctx, exitCode); releaseErr != nil {
+				err = errors.Join(err, releaseErr)
+			}
+		} else if releaseErr := l.Release(ctx); errors.Is(releaseErr, ErrLost) {
 			err = errors.Join(err, releaseErr)
 		}
 	}()
-	return f(l.Context(), l)
+	if err = f(l.stoppableContext(ctx), l); err == nil {
+		exitCode = 0
+	}
+	return err
 }
 
 // LockAll is like [Client.Lock] but acquires up to 16 locks atomically: it gets all of them or none. It holds no lock
@@ -238,7 +255,7 @@ func asLock(g *grant, err error) (*Lock, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Lock{g}, nil
+	return &Lock{newHandle(g)}, nil
 }
 
 // validate returns an error if a duration appears to be missing its unit, or if it is out of range. The grace

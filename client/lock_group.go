@@ -25,7 +25,7 @@ type LockGroup struct {
 // NewLockGroup returns an empty lock group. It does not contact the sidecar. When ctx is done, the contexts of the
 // group and of all its locks are canceled.
 //
-// Always call [LockGroup.Release]. Until then, ctx refers to the group and keeps it from being garbage collected.
+// Always call [LockGroup.Release]. Until then, ctx refers to the group's context and keeps it from being garbage collected.
 func (c *Client) NewLockGroup(ctx context.Context) *LockGroup {
 	g := &LockGroup{client: c}
 	g.ctx, g.cancel = context.WithCancelCause(ctx)
@@ -51,11 +51,13 @@ func (g *LockGroup) lock(ctx context.Context, name string, o LockOptions, noWait
 	if err != nil {
 		return nil, err
 	}
+	l.workCtx = l.stoppableContext(g.ctx)
 	g.mu.Lock()
 	g.locks = append(slices.DeleteFunc(g.locks, isReleased), l)
 	g.mu.Unlock()
-	l.cancelWhenDone(g.ctx)
-	context.AfterFunc(l.ctx, func() { g.cancelIfLost(l) })
+	// The callback must refer to neither g nor l, or a group that the program has dropped would never be collected.
+	held, cancelGroup := l.grant, g.cancel
+	context.AfterFunc(l.ctx, func() { held.propagateLoss(cancelGroup) })
 	if g.ctx.Err() != nil { // a concurrent Release may have run before l was added
 		_ = l.ReleaseNotStarted(ctx)
 		return nil, contextError(g.ctx, "acquire lock "+name, nil)
@@ -63,10 +65,10 @@ func (g *LockGroup) lock(ctx context.Context, name string, o LockOptions, noWait
 	return l, nil
 }
 
-// cancelIfLost cancels the group if l has been lost.
-func (g *LockGroup) cancelIfLost(l *Lock) {
-	if cause := context.Cause(l.ctx); errors.Is(cause, ErrLost) {
-		g.cancel(cause)
+// propagateLoss calls cancel if the grant has been lost.
+func (g *grant) propagateLoss(cancel context.CancelCauseFunc) {
+	if cause := context.Cause(g.ctx); errors.Is(cause, ErrLost) {
+		cancel(cause)
 	}
 }
 
@@ -95,7 +97,7 @@ type lockGroupContext struct {
 func (gc lockGroupContext) Err() error {
 	for _, l := range gc.group.heldLocks() {
 		if l.Context().Err() != nil {
-			gc.group.cancelIfLost(l)
+			l.propagateLoss(gc.group.cancel)
 		}
 	}
 	return gc.Context.Err()

@@ -3,7 +3,6 @@ package client
 import (
 	"bytes"
 	"context"
-	"encoding/json"
 	"errors"
 	"io"
 	"math"
@@ -147,7 +146,7 @@ func (p *pipeline) Read(b []byte) (int, error) {
 			return 0, io.EOF
 		}
 		var buf bytes.Buffer
-		enc := json.NewEncoder(&buf)
+		enc := newPipelineEncoder(&buf)
 		enc.SetEscapeHTML(false) // escaping could exceed the sidecar's line length limit
 		for _, req := range reqs {
 			_ = enc.Encode(&req.payload) // cannot fail for these field types
@@ -348,6 +347,7 @@ func (r *request) pipelinePayload() api.PipelineRequest {
 		Schedule: r.form.Get("schedule"), PreviousSchedule: r.form.Get("previous_schedule"), Rerun: r.form.Has("rerun"),
 		StartDelay: r.form.Get("start_delay"), RetryWindow: r.form.Get("retry_window"), Job: r.form.Get("job"),
 		MaxSilence: r.form.Get("max_silence"),
+		MaxHold:    r.form.Get("max_hold"),
 		NotStarted: r.query.Has("not_started"),
 		Value:      r.form.Get("value")}
 	if payload.Names = r.form["names"]; payload.Names == nil {

@@ -14,7 +14,7 @@ func TestPipelinePayload_IncludesEveryOption(t *testing.T) {
 	o, sent := LockOptions{Metadata: map[string]string{"k": "v"}}, []string{}
 	for field, v := range reflect.ValueOf(&o).Elem().Fields() {
 		switch {
-		case v.Kind() == reflect.Func, field.Name == "Grace", field.Name == "MaxHold": // client-side only
+		case v.Kind() == reflect.Func, field.Name == "Grace": // client-side only
 			continue
 		case v.Kind() == reflect.Bool:
 			v.SetBool(true)

@@ -26,16 +26,16 @@ func TestLock_MaxSilence_IsSentWithHoldAndResume(t *testing.T) {
 	}
 }
 
-func TestLock_MaxSilenceInUnaryMode_IsNotSent(t *testing.T) {
+func TestLock_LimitsInUnaryMode_AreNotSent(t *testing.T) {
 	runWithFakeSidecar(t, func(t *testing.T, s *fakeSidecar) {
 		s.rejectPipelines.Store(true)
 		c, done := s.newClient(), make(chan struct{})
 		go func() {
 			defer close(done)
-			_, _ = c.TryLock(background, "nightly", LockOptions{MaxSilence: time.Minute})
+			_, _ = c.TryLock(background, "nightly", LockOptions{MaxSilence: time.Minute, MaxHold: time.Minute})
 		}()
 		req := s.expect("POST /v1/locks/nightly")
-		if req.form.Has("max_silence") {
+		if req.form.Has("max_silence") || req.form.Has("max_hold") {
 			t.Errorf("unary acquire has parameters %v, which the sidecar rejects", req.form)
 		}
 		req.reject(423, "lock_held")

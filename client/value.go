@@ -26,7 +26,7 @@ func (g *grant) Load(ctx context.Context) ([]byte, error) {
 }
 
 // Save stores up to 32 KiB of data for the next holder of this lock or election, replacing any previous value. If
-// data is nil, Save deletes the value.
+// data is nil, Save deletes the value. Larger data is rejected with [ErrInvalid].
 //
 // The cluster accepts the write only while this grant is held. Save returns a [*LostError] after the grant is lost,
 // and [ErrReleased] after Release. During an outage it retries until ctx is done or the grant is lost. If the lock's
@@ -35,6 +35,10 @@ func (g *grant) Load(ctx context.Context) ([]byte, error) {
 // If Save returns an error, the value is unchanged unless the error also matches [ErrOutcomeUnknown]. In that case,
 // an attempt whose response was lost may have written the value while the grant was still held.
 func (g *grant) Save(ctx context.Context, data []byte) error {
+	op := "save value of " + string(g.kind) + " " + g.name
+	if err := validateSize(op, api.CodeInvalidValue, "value", len(data), maxValueBytes); err != nil {
+		return err
+	}
 	for unknown := false; ; {
 		// Every write is a compare-and-swap on the version, so a delayed duplicate cannot overwrite a later write.
 		version := g.valueVersion.Load()
@@ -61,19 +65,14 @@ func (g *grant) Save(ctx context.Context, data []byte) error {
 
 // doValueRequest sends a request for the resource's value. It retries until ctx is done or the grant is lost.
 func (g *grant) doValueRequest(ctx context.Context, verb, method string, params url.Values, result any) error {
-	_ = g.Context().Err() // detect a missed deadline
+	g.checkDeadline()
 	if err := g.errIfNotHeld(); err != nil {
 		return err
 	}
-	ctx, cancel := context.WithCancelCause(ctx)
-	defer cancel(nil)
-	defer context.AfterFunc(g.ctx, func() {
-		if err := g.errIfNotHeld(); err != nil {
-			cancel(err)
-		}
-	})()
+	ctx, cancel := contextCanceledByEither(ctx, g.ctx)
+	defer cancel()
 	r := newRequest(verb+" value of", method, g.kind, g.name)
-	if g.multiLock {
+	if len(g.names) > 1 {
 		r.validationErr = newInvalidError(r.op, api.CodeInvalidName,
 			"Save and Load require a single lock, not several acquired together")
 	}
@@ -99,8 +98,5 @@ func (g *grant) doValueRequest(ctx context.Context, verb, method string, params 
 
 // errIfNotHeld returns a [*LostError] or [ErrReleased] if the grant is no longer held, and nil otherwise.
 func (g *grant) errIfNotHeld() error {
-	if cause := context.Cause(g.ctx); errors.Is(cause, ErrLost) || errors.Is(cause, ErrReleased) {
-		return cause
-	}
-	return nil
+	return context.Cause(g.ctx)
 }
