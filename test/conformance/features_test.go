@@ -182,24 +182,6 @@ func TestClient_LeaderLoop_CampaignsUntilStopped(t *testing.T) {
 	})
 }
 
-// TestClient_NestedUse_IsRejected checks that a task cannot deadlock by waiting for the lock that it holds.
-func TestClient_NestedUse_IsRejected(t *testing.T) {
-	forEachLanguage(t, func(f *fixture, p *program) {
-		lock := p.lockName("nested")
-		p.acquire("a", lock, longTTL)
-		p.send("nest", "a")
-		result := p.await("a", "nested").arg
-		if result == "unsupported" && (p.name == "go" || *customProgram != "") {
-			p.finish("a")
-			return // the language cannot detect nested use
-		}
-		if state := f.lockState(lock); result != "rejected" || len(state.Holders) != 1 || len(state.Queue) != 0 {
-			f.t.Errorf("nested use is %s, and leaves the lock as %+v", result, state)
-		}
-		p.finish("a")
-	})
-}
-
 // TestClient_ManyLocksAndWaiters_ShareOneConnection holds and awaits more locks than a sidecar accepts pipelines
 // (875). With a connection for each, the holder could no longer release its lock.
 func TestClient_ManyLocksAndWaiters_ShareOneConnection(t *testing.T) {

@@ -71,11 +71,11 @@ func forEachBackend(t *testing.T, test func(f *fixture, all []*program)) {
 
 // startWithSingleNode starts the programs of all languages against a single-node cluster. It suits a test that has to
 // wait, because the programs can do so together.
-func startWithSingleNode(t *testing.T) (*fixture, []*program) {
+func startWithSingleNode(t *testing.T, env ...string) (*fixture, []*program) {
 	t.Parallel()
 	n := chaos.Start(t, 1).Nodes[0]
 	url := "http://" + n.API
-	return newFixture(t, &realSidecar{t, n}, url, url), startAll(t, url)
+	return newFixture(t, &realSidecar{t, n}, url, url), startAll(t, url, env...)
 }
 
 // forEachLanguage runs test as a subtest for each language. The subtests share a single-node cluster.

@@ -14,6 +14,7 @@ import (
 	"os/exec"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/sidelock/sidelock/client"
@@ -37,6 +38,9 @@ type task struct {
 	commands chan []string
 	ctx      context.Context // done after the cancel command
 	cancel   context.CancelFunc
+
+	acquire func(ctx context.Context, wait string) (*client.Lock, error) // set for a lock task
+	lock    atomic.Pointer[client.Lock]
 }
 
 func runGoProgram() {
@@ -60,7 +64,9 @@ func runGoProgram() {
 		return
 	}
 	w := &worker{c: c, tasks: map[string]*task{}}
-	for lines := bufio.NewScanner(os.Stdin); lines.Scan(); {
+	lines := bufio.NewScanner(os.Stdin)
+	lines.Buffer(nil, 1<<20)
+	for lines.Scan() {
 		words := strings.Fields(lines.Text())
 		switch command, name, args := words[0], words[1], words[2:]; command {
 		case "lock":
@@ -71,6 +77,14 @@ func runGoProgram() {
 			go w.lead(w.newTask(name, args[2:]), args[0], parseSeconds(args[1]))
 		case "leader":
 			go w.printLeader(name, args[0])
+		case "observe":
+			go w.observe(w.newTask(name, nil), args[0])
+		case "drop":
+			go w.drop(w.newTask(name, args[2:]), args[0], parseSeconds(args[1]))
+		case "check":
+			w.tasks[name].check()
+		case "close":
+			w.close(name)
 		case "cancel":
 			w.tasks[name].cancel()
 		default:
@@ -115,6 +129,9 @@ func parseNames(list string) (names []string) {
 func (t *task) leaseOptions(ttl time.Duration) client.LeaseOptions {
 	o := client.LeaseOptions{TTL: ttl, MaxHold: parseSeconds(cmp.Or(t.options["max_hold"], "0"))}
 	o.Priority, _ = strconv.Atoi(t.options["priority"]) // zero if the option is not set
+	if text := t.options["metadata"]; text != "" {
+		o.Metadata = map[string]string{"key": text}
+	}
 	if limit := t.options["max_silence"]; limit == "off" {
 		o.MaxSilence = client.NoMaxSilence
 	} else if limit != "" {
@@ -126,7 +143,7 @@ func (t *task) leaseOptions(ttl time.Duration) client.LeaseOptions {
 func (t *task) lockOptions(ttl time.Duration) client.LockOptions {
 	lease := t.leaseOptions(ttl)
 	o := client.LockOptions{TTL: ttl, MaxSilence: lease.MaxSilence, MaxHold: lease.MaxHold, Round: t.options["round"],
-		Job: t.options["job"]}
+		Job: t.options["job"], Metadata: lease.Metadata}
 	o.Limit, _ = strconv.Atoi(t.options["limit"]) // zero if the option is not set
 	o.MaxAttempts, _ = strconv.Atoi(t.options["max_attempts"])
 	if t.options["shared"] == "true" {
@@ -136,20 +153,27 @@ func (t *task) lockOptions(ttl time.Duration) client.LockOptions {
 }
 
 func (w *worker) lock(t *task, name, wait string, ttl time.Duration) {
-	ctx, lock, lockAll := t.ctx, w.c.Lock, w.c.LockAll
-	if wait == "0" {
-		lock, lockAll = w.c.TryLock, w.c.TryLockAll
-	} else if wait != "-" {
-		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, parseSeconds(wait))
-		defer cancel()
-	}
 	names := parseNames(name)
-	if len(names) > 1 {
-		t.complete(lockAll(ctx, names, t.leaseOptions(ttl)))
+	t.acquire = func(ctx context.Context, wait string) (*client.Lock, error) {
+		lock, lockAll := w.c.Lock, w.c.LockAll
+		if wait == "0" {
+			lock, lockAll = w.c.TryLock, w.c.TryLockAll
+		} else if wait != "-" {
+			var cancel context.CancelFunc
+			ctx, cancel = context.WithTimeout(ctx, parseSeconds(wait))
+			defer cancel()
+		}
+		if len(names) > 1 {
+			return lockAll(ctx, names, t.leaseOptions(ttl))
+		}
+		return lock(ctx, names[0], t.lockOptions(ttl))
+	}
+	if t.options["round"] != "" && wait == "-" { // With must record the result of the round
+		work := func(_ context.Context, l *client.Lock) error { return t.run(l) }
+		t.emit(outcome(w.c.With(t.ctx, names[0], t.lockOptions(ttl), work)))
 		return
 	}
-	t.complete(lock(ctx, names[0], t.lockOptions(ttl)))
+	t.complete(t.acquire(t.ctx, wait))
 }
 
 func (w *worker) tryLock(t *task, name string, ttl time.Duration) {
@@ -165,6 +189,7 @@ func (w *worker) tryLock(t *task, name string, ttl time.Duration) {
 // reports the outcome.
 func (t *task) complete(l *client.Lock, err error) {
 	if err == nil {
+		t.lock.Store(l)
 		err = t.run(l)
 		err = cmp.Or(t.release(l, err), err)
 	}
@@ -205,8 +230,13 @@ func (w *worker) lead(t *task, name string, ttl time.Duration) {
 	for {
 		l, err := w.c.Campaign(t.ctx, parseNames(name)[0], t.options["value"], t.leaseOptions(ttl))
 		if err == nil {
+			t.reportInterrupt(l)
 			err = t.run(l)
-			_ = l.Release(context.Background()) // run has already returned any loss
+			if lost := l.Release(context.Background()); errors.Is(lost, client.ErrLost) {
+				fmt.Fprintln(os.Stderr, "the work ended after a loss:", err)
+				continue
+			}
+			err = cmp.Or(err, t.ctx.Err())
 		}
 		if !errors.Is(err, client.ErrLost) {
 			t.emit(outcome(err))
@@ -241,9 +271,9 @@ func (t *task) run(g grant) error {
 			t.emit("on-lost", lost.Reason)
 		}
 	})
-	lost := ctx.Done()
+	lost, canceled := ctx.Done(), t.ctx.Done()
 	if t.options["ignore_loss"] == "true" {
-		lost = nil
+		lost, canceled = nil, nil
 	}
 	t.emit("acquired", g.Token())
 	defer t.emit("stopped")
@@ -251,7 +281,7 @@ func (t *task) run(g grant) error {
 		select {
 		case <-lost:
 			return context.Cause(ctx)
-		case <-t.ctx.Done():
+		case <-canceled:
 			return t.ctx.Err()
 		case words := <-t.commands:
 			if words[0] == "finish" {
@@ -300,7 +330,7 @@ func (t *task) execute(g grant, command, arg string) error {
 		t.emit("last-check", last)
 		return context.Cause(ctx)
 	case "nest":
-		t.emit("nested", "unsupported") // goroutines have no identity
+		t.nest(ctx, arg)
 	case "child":
 		child := exec.Command("sleep", "600")
 		if err := child.Start(); err != nil {

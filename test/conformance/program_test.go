@@ -124,6 +124,38 @@ type program struct {
 
 	mu    sync.Mutex
 	lines []outputLine
+	log   []byte // the standard error
+}
+
+// Write records the program's standard error.
+func (p *program) Write(data []byte) (int, error) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.log = append(p.log, data...)
+	return len(data), nil
+}
+
+// hasLogged reports whether one line of the program's standard error contains all of the given texts.
+func (p *program) hasLogged(texts ...string) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for line := range strings.Lines(string(p.log)) {
+		if !slices.ContainsFunc(texts, func(text string) bool { return !strings.Contains(line, text) }) {
+			return true
+		}
+	}
+	return false
+}
+
+// awaitLog waits until [program.hasLogged] returns true.
+func (p *program) awaitLog(texts ...string) {
+	p.t.Helper()
+	chaos.Eventually(p.t, testenv.Timeout, p.name+": a log message", func() error {
+		if !p.hasLogged(texts...) {
+			return fmt.Errorf("no line contains %q", texts)
+		}
+		return nil
+	})
 }
 
 // outputLine is a line that a program has printed.
@@ -150,7 +182,8 @@ func start(t *testing.T, l language, env []string) *program {
 	t.Helper()
 	p := &program{t: t, name: l.name, cmd: exec.Command(l.command[0], l.command[1:]...)}
 	p.cmd.Env = append(append(os.Environ(), goProgramEnv+"=yes"), env...)
-	p.cmd.Stderr = os.Stderr
+	p.cmd.Stderr = io.MultiWriter(os.Stderr, p)
+	p.cmd.WaitDelay = time.Second // a child process may keep the standard error open
 	var err error
 	if p.input, err = p.cmd.StdinPipe(); err != nil {
 		t.Fatal(err)
