@@ -53,6 +53,9 @@ func (e *electCommand) Run(c *invocation) error {
 	}
 	for {
 		leadership, err := h.acquire(func(ctx context.Context) (grant, error) {
+			if err := h.checkNestedWait(ctx); err != nil {
+				return nil, err
+			}
 			o := h.leaseOptions()
 			o.Priority = e.Priority
 			return h.client.Campaign(ctx, e.Name, e.Value, o)

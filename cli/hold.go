@@ -85,8 +85,7 @@ type holdRunner struct {
 const commandMetadataKey = "command"
 
 // newHoldRunner returns a holdRunner for the named resources. It looks up the command's executable and creates the
-// client. It fails if an enclosing command already holds one of the resources, because waiting would then
-// deadlock.
+// client.
 func (f *holdFlags) newHoldRunner(
 	c *invocation, kind client.Kind, names []string, o client.LockOptions,
 ) (h *holdRunner, err error) {
@@ -112,7 +111,7 @@ func (f *holdFlags) newHoldRunner(
 	if h.client, err = f.retryingClient(h.progress, options...); err != nil {
 		return nil, err
 	}
-	return h, h.checkNestedDeadlock()
+	return h, nil
 }
 
 // leaseOptions returns the options for a multi-lock request or an election.

@@ -5,11 +5,14 @@ import (
 	"fmt"
 	"maps"
 	"net/url"
+	"path"
 	"slices"
 	"strconv"
 	"strings"
 
+	"github.com/sidelock/sidelock/api"
 	"github.com/sidelock/sidelock/client"
+	"github.com/sidelock/sidelock/client/admin"
 )
 
 // heldGrantsEnvVar names the environment variable that lists every grant under which a command runs, including those of
@@ -30,25 +33,43 @@ func (h *holdRunner) heldGrantEntry(name string, token uint64) string {
 	return fmt.Sprintf("%s/%s/%d", h.kind, url.PathEscape(name), token)
 }
 
-// checkNestedDeadlock returns an error if an enclosing `run` or `elect` holds a grant that conflicts with the
-// requested one, as in `sidelock run a -- sidelock run a -- job`. The inner command would wait for the lock, and
-// the outer one would not release it until the inner one exits.
-func (h *holdRunner) checkNestedDeadlock() error {
-	enclosing := strings.Fields(h.invocation.env[heldGrantsEnvVar])
-	if len(enclosing) == 0 {
-		return nil
+// enclosingTokens returns the fencing tokens with which enclosing `run` or `elect` commands have acquired name. These
+// grants may have ended, because a daemon inherits the environment too.
+func (h *holdRunner) enclosingTokens(name string) (tokens []uint64) {
+	for entry := range strings.FieldsSeq(h.invocation.env[heldGrantsEnvVar]) {
+		token, err := strconv.ParseUint(path.Base(entry), 10, 64)
+		if err == nil && entry == h.heldGrantEntry(name, token) {
+			tokens = append(tokens, token)
+		}
 	}
+	return tokens
+}
+
+// isNested reports whether an enclosing command has acquired one of the names.
+func (h *holdRunner) isNested() bool {
+	return slices.ContainsFunc(h.names, func(name string) bool { return len(h.enclosingTokens(name)) > 0 })
+}
+
+// checkNestedWait returns an error unless the sidecar confirms that no enclosing command still holds one of the names,
+// as in `sidelock run a -- sidelock run a -- job`. The outer command does not release its grant until the inner one
+// exits, so the inner one must not wait. Even for a shared lock, it could end up behind a writer (issue 67).
+func (h *holdRunner) checkNestedWait(ctx context.Context) error {
 	for _, name := range h.names {
-		// If the lookup fails, a deadlock goes undetected. The user can still spot it, because the message printed
-		// while waiting names the holder.
-		for _, other := range h.lookupResource(context.Background(), name).Holders {
-			exclusive := orZero(other.Limit) == 1 || h.options.Limit == 0 || h.options.Limit == 1
-			if exclusive && slices.Contains(enclosing, h.heldGrantEntry(name, other.Token)) {
-				text := fmt.Sprintf(
-					"%s %s is held by an enclosing command (token %d), so waiting for it would deadlock; "+
-						"use another name, or omit this %s", h.kind, formatName(name), other.Token, h.invocation.commandPath)
-				return &exitError{code: ExitUsage, message: text}
+		for _, token := range h.enclosingTokens(name) {
+			state, err := getResource(ctx, admin.New(h.client), h.kind, name)
+			listed := slices.ContainsFunc(state.Holders, func(other api.Holder) bool { return other.Token == token })
+			verb := "may still be"
+			if listed {
+				verb = "is"
+			} else if err == nil && len(state.Holders) == state.holderCount {
+				continue
 			}
+			text := fmt.Sprintf("%s %s %s held by an enclosing command (token %d), so waiting for it could deadlock; "+
+				"use another name, or omit this %s", h.kind, formatName(name), verb, token, h.invocation.commandPath)
+			if err != nil {
+				text += " (" + errorText(err) + ")"
+			}
+			return &exitError{code: ExitLockHeld, message: text}
 		}
 	}
 	return nil

@@ -96,23 +96,7 @@ func (r *runCommand) Run(c *invocation) error {
 		h.progress.setWaitDeadline(c.formatTimeOfDay(now.Add(maxWait)))
 	}
 	r.warnScheduleMismatch(h, now)
-	lock, err := h.acquire(func(ctx context.Context) (grant, error) {
-		if r.NoWait || c.isFlagSet("wait") && r.Wait == 0 {
-			if len(r.LockNames) > 1 {
-				return h.client.TryLockAll(ctx, r.LockNames, h.leaseOptions())
-			}
-			return h.client.TryLock(ctx, r.LockNames[0], h.options)
-		}
-		if maxWait > 0 {
-			var cancel context.CancelFunc
-			ctx, cancel = context.WithTimeoutCause(ctx, maxWait, waitTimeoutError(maxWait))
-			defer cancel()
-		}
-		if len(r.LockNames) > 1 {
-			return h.client.LockAll(ctx, r.LockNames, h.leaseOptions())
-		}
-		return h.client.Lock(ctx, r.LockNames[0], h.options)
-	})
+	lock, err := h.acquire(func(ctx context.Context) (grant, error) { return r.requestLocks(ctx, h, maxWait) })
 	if err != nil {
 		return r.acquireError(h, err)
 	}
@@ -126,6 +110,36 @@ func (r *runCommand) Run(c *invocation) error {
 		return r.lockLostError(v, h.command.name())
 	}
 	return silentExitError(v.status.code)
+}
+
+// requestLocks acquires the locks. A maxWait of 0 means no limit.
+func (r *runCommand) requestLocks(ctx context.Context, h *holdRunner, maxWait time.Duration) (*client.Lock, error) {
+	noWait := r.NoWait || h.invocation.isFlagSet("wait") && r.Wait == 0
+	if maxWait > 0 && !noWait {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeoutCause(ctx, maxWait, waitTimeoutError(maxWait))
+		defer cancel()
+	}
+	if noWait || h.isNested() {
+		lock, err := r.tryLocks(ctx, h)
+		if !errors.Is(err, client.ErrHeld) {
+			return lock, err
+		}
+		if nestedErr := h.checkNestedWait(ctx); nestedErr != nil || noWait {
+			return nil, cmp.Or(nestedErr, err)
+		}
+	}
+	if len(r.LockNames) > 1 {
+		return h.client.LockAll(ctx, r.LockNames, h.leaseOptions())
+	}
+	return h.client.Lock(ctx, r.LockNames[0], h.options)
+}
+
+func (r *runCommand) tryLocks(ctx context.Context, h *holdRunner) (*client.Lock, error) {
+	if len(r.LockNames) > 1 {
+		return h.client.TryLockAll(ctx, r.LockNames, h.leaseOptions())
+	}
+	return h.client.TryLock(ctx, r.LockNames[0], h.options)
 }
 
 // validate returns an error if the flags contradict each other or are out of range.
@@ -177,6 +191,9 @@ func (w waitTimeoutError) Error() string { return "waited " + formatDuration(tim
 func (r *runCommand) acquireError(h *holdRunner, err error) error {
 	if by, ok := errors.AsType[*signalError](err); ok {
 		return by.toExitError()
+	}
+	if errors.As(err, new(*exitError)) {
+		return err
 	}
 	if r.round.name != "" {
 		return r.skippedRoundError(h, err)

@@ -7,36 +7,70 @@ import (
 	"testing"
 )
 
-func TestRun_NestedUnderSameLock_IsRejected(t *testing.T) {
-	t.Parallel()
+// startNested runs `sidelock run ARGS -- echo ran` under `sidelock run nightly`, which holds token 17, with another lock in
+// between.
+func startNested(t *testing.T, s *fakeSidecar, args string) *testProcess {
+	t.Helper()
 	executable, err := os.Executable()
 	if err != nil {
 		t.Fatal(err)
 	}
-	inner := asProgramVar + "=yes " + executable + " run "
-	for name, tc := range map[string]struct{ outer, flags string }{
-		"exclusive":           {outer: "1"},
-		"exclusive in shared": {outer: "0"},
-		"shared in exclusive": {outer: "1", flags: " --shared"},
+	run := asProgramVar + "=yes " + executable + " run "
+	script := run + `between -- sh -c '` + run + args + ` -- echo ran; echo nested: $?'`
+	p := startSidelock(t, s, append([]string{"run", "nightly"}, shellArgs(script)...)...)
+	s.nextStream(t).grantLock(17, longTTL, longTTL)
+	s.nextStream(t).grantLock(18, longTTL, longTTL)
+	return p
+}
+
+func TestRun_NestedUnderSameLock_NeverQueues(t *testing.T) {
+	t.Parallel()
+	const (
+		enclosing = `{"name":"nightly","state":"held","holders":[{"owner":"me","token":17,"limit":0}]}`
+		other     = `{"name":"nightly","state":"held","holders":[{"owner":"other","token":30,"limit":1}]}`
+		truncated = `{"name":"nightly","state":"held","holder_count":2,"holders":[{"owner":"other","token":3,"limit":0}]}`
+	)
+	for name, tc := range map[string]struct {
+		args, state         string
+		available, wantWait bool
+	}{
+		"exclusive":              {args: "nightly", state: enclosing},
+		"shared":                 {args: "nightly --shared", state: enclosing, available: true},
+		"shared behind a writer": {args: "nightly --shared", state: enclosing},
+		"full semaphore":         {args: "nightly --limit 2 --wait 1h", state: enclosing},
+		"multi-lock":             {args: "another nightly", state: enclosing},
+		"holders truncated":      {args: "nightly --shared", state: truncated},
+		"holders unknown":        {args: "nightly", state: "invalid"},
+		"enclosing grant ended":  {args: "nightly", state: other, wantWait: true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			s := newFakeSidecar(t)
-			s.on("GET /v1/locks/nightly", 200,
-				`{"name":"nightly","state":"held","limit":1,"index":9,"holders":[{"owner":"me","token":17,"limit":`+tc.outer+`,"held_ms":8200}]}`)
-			script := inner + `between -- sh -c '` + inner + `nightly` + tc.flags + ` -- echo ran'; echo nested: $?`
-			p := startSidelock(t, s, append([]string{"run", "nightly"}, shellArgs(script)...)...)
-			s.nextStream(t).grantLock(17, longTTL, longTTL)
-			s.nextStream(t).grantLock(18, longTTL, longTTL)
-			d := s.nextRelease(t)
-			if d.path != "/v1/locks/between" {
-				t.Errorf("released %s first", d.path)
+			s.on("GET /v1/locks/nightly", 200, tc.state)
+			p := startNested(t, s, tc.args)
+			inner := s.nextStream(t)
+			if wait := inner.form.Get("wait"); wait != "0s" {
+				t.Fatalf("wait = %q, want 0s", wait)
 			}
-			close(d.proceed)
-			p.out.await(t, `nested: 2\n`)
+			if !tc.available {
+				inner.send(`{"status":423,"code":"lock_held","title":"Lock is held"}`)
+			}
+			if tc.wantWait {
+				if inner = s.nextStream(t); inner.form.Has("wait") {
+					t.Errorf("the second request has a limit on its wait: %v", inner.form)
+				}
+			}
+			if tc.available || tc.wantWait {
+				inner.grantLock(31, longTTL, longTTL)
+				close(s.nextRelease(t).proceed)
+				p.out.await(t, `ran\nnested: 0\n`)
+			} else {
+				p.out.await(t, `nested: 75\n`)
+				p.log.await(t, `lock nightly (is|may still be) held by an enclosing command \(token 17\)`)
+			}
+			close(s.nextRelease(t).proceed)
 			close(s.nextRelease(t).proceed)
 			p.awaitExit()
-			mustContain(t, p.log.String(), "lock nightly is held by an enclosing command (token 17)")
 		})
 	}
 }
