@@ -87,3 +87,25 @@ func TestSidecar_SilentLeader_IsReplacedAfterTTL(t *testing.T) {
 		}
 	})
 }
+
+func TestSidecar_FrozenHolder_ExpiresAfterMaxHold(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := clienttest.New(t)
+		body, frozen := io.Pipe()
+		defer frozen.Close()
+		go s.ServeHTTP(httptest.NewRecorder(), httptest.NewRequest(http.MethodPost, "/v1/pipeline", body))
+		fmt.Fprintln(frozen, `{"id":1,"op":"hold","name":"job","lease":"frozen","ttl":"5s","max_hold":"20s"}`)
+		synctest.Wait()
+		start := time.Now()
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		l, err := s.Client().Lock(ctx, "job", client.LockOptions{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer l.Release(ctx)
+		if waited := time.Since(start); waited != 25*time.Second {
+			t.Errorf("successor waited %v, want max_hold plus the TTL", waited)
+		}
+	})
+}
