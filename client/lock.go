@@ -202,7 +202,7 @@ func (c *Client) lock(ctx context.Context, name string, o LockOptions, noWait bo
 
 // With acquires a lock as [Client.Lock] does, calls f, and then releases the lock. The context passed to f is
 // canceled when ctx is done or the lock is lost, at which point f must return. Until it does, the lock is renewed. The
-// context of l is not canceled by ctx, so f can use it for the work that remains, and to detect a loss.
+// context of l is canceled only by a loss, so f can use it for the work that remains.
 //
 // With returns the error from f. If the lock was lost before f returned, the error also matches [ErrLost].
 //

@@ -113,3 +113,22 @@ func TestLock_OversizedOptions_NameTheLimit(t *testing.T) {
 		}
 	})
 }
+
+func TestWith_EnclosingLockLost_DoesNotCompleteRound(t *testing.T) {
+	runWithFakeSidecar(t, func(t *testing.T, s *fakeSidecar) {
+		enclosing, lose := context.WithCancelCause(background)
+		c, done := s.newClient(), make(chan error)
+		go func() {
+			done <- c.With(enclosing, "nightly", LockOptions{Round: "monday"}, func(ctx context.Context, _ *Lock) error {
+				lose(&LostError{Name: "outer", Reason: reasonExpired})
+				<-ctx.Done()
+				return nil
+			})
+		}()
+		s.expect("POST /v1/locks/nightly/hold").sendHeld(7, 15000)
+		s.expect("DELETE /v1/locks/nightly").respondReleased()
+		if err := <-done; !errors.Is(err, ErrLost) {
+			t.Errorf("With returned %v, want a loss", err)
+		}
+	})
+}
