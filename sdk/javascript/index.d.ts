@@ -30,13 +30,19 @@ export interface ClientOptions {
    * used. Default: $SIDELOCK_API_CLIENT_KEY.
    */
   clientKeyFile?: string | undefined;
-  /** The name under which others see this client's locks. Default: "HOSTNAME:PID". */
+  /** The name under which others see this client's locks, at most 256 bytes. Default: "HOSTNAME:PID". */
   owner?: string | undefined;
   /**
    * How long a call retries while the sidecar is unreachable or the cluster has no quorum, before it rejects with
-   * UnavailableError. For the rest of that outage, calls retry for at most 1 s. Default: "5s".
+   * UnavailableError. For the rest of that outage, calls retry for at most 1 s. It does not apply to an acquire that
+   * has entered the queue, which retries until its wait is over. Default: "5s".
    */
   retryTimeout?: Duration | undefined;
+  /**
+   * How long close, and a leader loop that is stopped, wait for your callbacks. After that, their locks are lost and
+   * left to expire (issue 67). Default: "30s".
+   */
+  closeTimeout?: Duration | undefined;
   /** Receives a warning for each lost lock and each failure that no caller sees. Default: console. */
   logger?: { warn(message: string): void } | undefined;
 }
@@ -59,12 +65,13 @@ export interface LeaseOptions {
   maxSilence?: Duration | "off" | undefined;
   /**
    * How long the work may take. The grant is then lost with the reason "max_hold_exceeded" and no longer renewed, so it
-   * expires within the TTL unless it is released. It needs a running event loop; see maxSilence. Default: no limit.
+   * expires within the TTL unless it is released. The sidecar enforces it even if the event loop is blocked.
+   * Default: no limit.
    */
   maxHold?: Duration | undefined;
   /** Overrides the client's owner. */
   owner?: string | undefined;
-  /** Information for people and tools, at most 4 KiB. */
+  /** Information for people and tools, at most 4 KiB and 64 keys. */
   metadata?: Readonly<Record<string, string>> | undefined;
   /**
    * Cancels the wait: the call leaves the queue and rejects with the signal's reason. With withLock and lead, it also
@@ -142,14 +149,19 @@ export interface Grant {
   onLost(listener: (error: LockLostError) => unknown): () => void;
   /**
    * Reads the clock, and throws LockLostError if the lock is lost or its deadline has passed. The deadline advances
-   * only while the event loop runs. After a release, it throws InvalidRequestError.
+   * only while the event loop runs. After a release, the reason is "released".
    */
   check(): void;
   /**
-   * Like check, but if the deadline has passed while the event loop was blocked, it first gives the sidecar about half
-   * a second to confirm that it has kept renewing the lock.
+   * Like check, for work that blocks the event loop. It first lets the client send a keepalive if one is due. If the
+   * deadline has passed, it gives the sidecar about half a second to confirm that it has kept renewing the lock.
    */
   confirm(): Promise<void>;
+  /**
+   * Declares that the grant is meant to last until the client is closed, which turns off the warning for a grant that
+   * is garbage collected without a release. The lock stays held in either case (issue 67).
+   */
+  detach(): void;
   /** Returns what this or an earlier holder has saved, or undefined. It retries for as long as the lock is held. */
   load(): Promise<Buffer | undefined>;
   /**
@@ -178,7 +190,7 @@ export interface Leadership extends Grant {
 
 /**
  * A connection to a sidelock sidecar. Create one for the whole process, or one for each worker thread. It connects on
- * first use, and keeps the process alive only while it waits for or holds a lock.
+ * first use, and keeps the process alive only while it waits for or holds a lock, or observes an election.
  *
  * Every method rejects with InvalidRequestError for an invalid argument, with ForbiddenError if the API key is
  * rejected, and with UnavailableError if the cluster cannot be reached. A name is 1 to 255 bytes of UTF-8 without
@@ -192,8 +204,8 @@ export class Client {
    * Acquires a lock, calls work, releases the lock, and returns the result of work. An array of names is acquired as by
    * lockAll. A round is done if work returns, and failed if it throws.
    *
-   * If the lock was lost, it rejects with LockLostError, whatever work did. If work waits for the same lock again, that
-   * call rejects with InvalidRequestError (code "deadlock").
+   * If the lock was lost, it rejects with LockLostError, whatever work did. If work awaits the same lock again, that
+   * call ignores its wait: it is granted at once, or rejects with LockHeldError.
    */
   withLock<T>(name: string | readonly string[], work: (grant: Grant) => T): Promise<Awaited<T>>;
   withLock<T>(name: string, options: LockOptions, work: (grant: Grant) => T): Promise<Awaited<T>>;
@@ -216,15 +228,24 @@ export class Client {
    *
    * To stop the loop, abort options.signal or close the client. That aborts the leadership's signal, and lead resolves
    * after work has stopped: with undefined, unless work still returned a result.
+   * The leadership is kept until then. If that takes longer than closeTimeout, the leadership is left to expire, and
+   * lead rejects with LockLostError (reason "close_timeout"). An error of work after a loss is logged.
    */
   lead<T>(name: string, work: (leadership: Leadership) => T): Promise<Awaited<T> | undefined>;
   lead<T>(name: string, options: LeadOptions, work: (leadership: Leadership) => T): Promise<Awaited<T> | undefined>;
   /** Returns the current leader of an election, or null if there is none. */
   getLeader(name: string, options?: { signal?: AbortSignal | undefined }): Promise<Leader | null>;
+  /**
+   * Yields the current leader of an election, or null if there is none, and then each change of the leader or its
+   * value. Changes in quick succession may be merged. During an outage, it yields nothing and keeps retrying. The
+   * iteration ends without an error when the signal is aborted or the client is closed (issue 67).
+   */
+  observe(name: string, options?: { signal?: AbortSignal | undefined }): AsyncGenerator<Leader | null, void, void>;
 
   /**
-   * Cancels all waits, reports all grants as lost, and disconnects. It waits for the callbacks of withLock and lead to
-   * finish. Any other grant that is not released within its grace period is left to expire, because work may run on.
+   * Cancels all waits, stops the leader loops and observers, reports all other grants as lost, and disconnects. It waits
+   * up to closeTimeout for the callbacks of withLock and lead, and up to its grace period for any other grant. A lock
+   * that has not been released by then is left to expire, because its work may still be running.
    */
   close(): Promise<void>;
   /** Calls close, for `await using`. */
@@ -233,7 +254,7 @@ export class Client {
 
 /** The base class of all errors of this package. */
 export class SidelockError extends Error {
-  /** The error code of the HTTP API, or "unreachable", "lock_lost", "released", "deadlock" or "client_closed". */
+  /** The error code of the HTTP API, or "unreachable", "lock_lost" or "client_closed". */
   readonly code: string;
   readonly cause?: unknown;
 }
@@ -248,7 +269,7 @@ export class LockLostError extends SidelockError {
   readonly name: "LockLostError";
   /**
    * For example "deadline", "expired", "force_released", "transferred", "client_silent", "max_hold_exceeded",
-   * "client_closed" or "client_failed".
+   * "client_closed", "close_timeout", "client_failed" or "released".
    */
   readonly reason: string;
   readonly token: number;

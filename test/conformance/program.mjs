@@ -4,11 +4,14 @@ import { spawn } from "node:child_process";
 import { on, EventEmitter } from "node:events";
 import { writeSync } from "node:fs";
 import { createInterface } from "node:readline";
+import { setFlagsFromString } from "node:v8";
+import { runInNewContext } from "node:vm";
 import * as sidelock from "../../sdk/javascript/index.mjs";
 
 let client;
 try {
-  client = new sidelock.Client();
+  const seconds = process.env.CONFORMANCE_CLOSE_TIMEOUT;
+  client = new sidelock.Client(seconds ? { closeTimeout: `${seconds}s` } : {});
 } catch (error) {
   if (!(error instanceof sidelock.InvalidRequestError)) throw error;
   for await (const line of createInterface({ input: process.stdin })) console.log(line.split(" ")[1], "invalid");
@@ -16,6 +19,7 @@ try {
 }
 const inbox = new EventEmitter(); // emits the commands for a running task under the task's name
 const cancelers = new Map(); // the AbortController of each task
+const started = new Map(); // the grant and the options of each task that has started
 
 class TaskError extends Error {}
 class Canceled extends Error {}
@@ -36,7 +40,7 @@ function emit(...words) {
 
 const taskCommands = {
   fail() {
-    throw new TaskError();
+    throw new TaskError("task failed");
   },
   async save(task, grant, data = "") {
     try {
@@ -64,11 +68,15 @@ const taskCommands = {
       emit(task, "last-check", lastCheck);
     }
   },
-  async nest(task, grant) {
+  async nest(task, { names }, wait) {
+    const { ttl, limit, shared } = started.get(task).options;
+    const options = { ttl, wait: wait === "-" ? undefined : `${wait}s` };
     try {
-      await client.withLock(grant.name, () => emit(task, "nested", "acquired"));
+      if (names.length > 1) await client.withLock(names, options, () => {});
+      else await client.withLock(names[0], { ...options, limit, shared }, () => {});
+      emit(task, "nested", "acquired");
     } catch (error) {
-      emit(task, "nested", error.code === "deadlock" ? "rejected" : error.message);
+      emit(task, "nested", outcomeOf(error));
     }
   },
   child(task) {
@@ -76,7 +84,8 @@ const taskCommands = {
   },
 };
 
-const work = (task, ignoreLoss) => async (grant) => {
+const work = (task, options, ignoreLoss) => async (grant) => {
+  started.set(task, { grant, options });
   grant.onLost(({ reason }) => emit(task, "on-lost", reason));
   emit(task, "acquired", grant.token);
   try {
@@ -100,6 +109,7 @@ const outcomes = [
   [sidelock.ForbiddenError, "forbidden"],
   [sidelock.InvalidRequestError, "invalid"],
 ];
+const outcomeOf = (error) => outcomes.find(([type]) => error instanceof type)?.[1] ?? `error ${error.message}`;
 
 /** Returns the options for the client, and whether the task ignores a loss. */
 function parseOptions(task, ttl, words) {
@@ -109,6 +119,7 @@ function parseOptions(task, ttl, words) {
   if (given.round) options.round = given.round;
   if (given.job) options.job = given.job;
   if (given.value) options.value = given.value;
+  if (given.metadata) options.metadata = { key: given.metadata };
   if (given.max_attempts) options.maxAttempts = Number(given.max_attempts);
   if (given.limit) options.limit = Number(given.limit);
   if (given.shared) options.shared = true;
@@ -124,7 +135,7 @@ const commands = {
     const [options, ignoreLoss] = parseOptions(task, ttl, words);
     if (wait !== "-") options.wait = `${wait}s`;
     const names = name.split(",").map(decodeURIComponent);
-    await client.withLock(names.length > 1 ? names : names[0], options, work(task, ignoreLoss));
+    await client.withLock(names.length > 1 ? names : names[0], options, work(task, options, ignoreLoss));
     return "done";
   },
   async trylock(task, name, ttl, ...words) {
@@ -134,7 +145,7 @@ const commands = {
     if (!grant) return "not-acquired";
     let exitCode = 1;
     try {
-      await work(task, ignoreLoss)(grant);
+      await work(task, options, ignoreLoss)(grant);
       exitCode = 0;
     } finally {
       await grant.release(options.round ? { exitCode } : {});
@@ -142,9 +153,42 @@ const commands = {
     return "done";
   },
   async lead(task, name, ttl, ...words) {
-    const [options] = parseOptions(task, ttl, words);
-    await client.lead(decodeURIComponent(name), options, work(task, false));
+    const [options, ignoreLoss] = parseOptions(task, ttl, words);
+    await client.lead(decodeURIComponent(name), options, async (grant) => {
+      if (ignoreLoss) grant.signal.onabort = () => emit(task, "interrupted");
+      try {
+        await work(task, options, ignoreLoss)(grant);
+      } finally {
+        grant.signal.onabort = null; // the release aborts the signal too
+      }
+    });
     return options.signal.aborted ? "canceled" : "done";
+  },
+  async observe(task, name) {
+    cancelers.set(task, new AbortController());
+    for await (const leader of client.observe(decodeURIComponent(name), { signal: cancelers.get(task).signal })) {
+      emit(task, "leader", leader?.value ?? "-");
+    }
+    return "canceled";
+  },
+  async drop(task, name, ttl, ...words) {
+    const grant = await client.lock(decodeURIComponent(name), { ttl: `${ttl}s` });
+    if (words.includes("detach=true")) grant.detach();
+    setFlagsFromString("--expose-gc");
+    setInterval(runInNewContext("gc"), 200);
+    return `acquired ${grant.token}`;
+  },
+  async check(task) {
+    try {
+      started.get(task).grant.check();
+    } catch (error) {
+      if (error instanceof sidelock.LockLostError) return `checked ${error.reason}`;
+    }
+    return "checked -";
+  },
+  async close() {
+    await client.close();
+    return "closed";
   },
   async leader(task, name) {
     return `leader ${(await client.getLeader(decodeURIComponent(name)))?.value ?? "-"}`;
@@ -157,7 +201,7 @@ for await (const line of createInterface({ input: process.stdin })) {
     cancelers.get(task).abort(new Canceled());
   } else if (command in commands) {
     commands[command](task, ...args)
-      .catch((error) => outcomes.find(([type]) => error instanceof type)?.[1] ?? `error ${error.message}`)
+      .catch(outcomeOf)
       .then((outcome) => emit(task, outcome));
   } else {
     inbox.emit(task, command, ...args);

@@ -1,35 +1,45 @@
 "use strict";
 
 const os = require("node:os");
-const { setTimeout: sleep } = require("node:timers/promises");
 const { inspect } = require("node:util");
-const { Block } = require("./block.js");
+const { anySignal, isAbortError, onAbort, sleepUnlessAborted } = require("./abort.js");
+const { Block, Blocks, resourceKeys } = require("./block.js");
+const { now } = require("./clock.js");
 const { LockHeldError, LockLostError, UnavailableError, errorFromProblem, invalidRequest } = require("./errors.js");
 const { Grant, releaseAfterBlock } = require("./grant.js");
 const { Hold } = require("./hold.js");
-const { callback, parseOptions, resourceName, resourceNames, schemas, string } = require("./options.js");
+const {
+  callback, candidateValue, checkAcquireSize, parseOptions, resourceName, resourceNames, schemas,
+} = require("./options.js");
 const { Session } = require("./session.js");
 const { Transport } = require("./transport.js");
 
 const DEFAULT_RETRY_TIMEOUT_MS = 5000;
+const DEFAULT_CLOSE_TIMEOUT_MS = 30_000;
 const CAMPAIGN_BACKOFF_MS = 1000;
+const OBSERVE_WAIT_MS = 30_000;
+const OBSERVE_BACKOFF_MS = 1000;
 
-const isExclusive = ({ limit = 1, shared }) => limit === 1 && !shared;
+/** The key of an internal option that replaces process.env. */
+const ENVIRONMENT = Symbol("environment");
+
 const ignore = () => {};
 
 /** A connection to a sidelock sidecar. index.d.ts documents the public members. */
 class Client {
   #session;
   #owner;
-  #blockEnds = new Map(); // maps the hold of each running block to a promise for its end
-  #blocksByName = new Map(); // maps the name of a lock to the set of blocks that run under it
+  #closeTimeout;
+  #blocks = new Blocks();
+  #closing = new AbortController(); // stops the leader loops and the observers
   #closed; // the result of close, once it has been called
 
   constructor(options) {
     const parsed = parseOptions(schemas.client, options);
     const { owner, retryTimeout = DEFAULT_RETRY_TIMEOUT_MS, logger = console } = parsed;
     this.#owner = owner ?? `${os.hostname()}:${process.pid}`;
-    this.#session = new Session(new Transport(parsed), retryTimeout, logger);
+    this.#closeTimeout = parsed.closeTimeout ?? DEFAULT_CLOSE_TIMEOUT_MS;
+    this.#session = new Session(new Transport(parsed, options?.[ENVIRONMENT]), retryTimeout, logger);
   }
 
   async lock(name, options) {
@@ -54,11 +64,11 @@ class Client {
     const isSeveral = Array.isArray(name);
     const names = isSeveral ? resourceNames("names", name) : [resourceName("name", name)];
     const parsed = parseOptions(isSeveral ? schemas.lockAll : schemas.lock, options);
-    return await this.#runBlock(await this.#acquire("lock", names, parsed), parsed, work);
+    return await this.#runBlock(new Block(await this.#acquire("lock", names, parsed)), parsed.signal, work);
   }
 
   async campaign(name, value, options) {
-    const parsed = { ...parseOptions(schemas.campaign, options), value: string("value", value) };
+    const parsed = { ...parseOptions(schemas.campaign, options), value: candidateValue("value", value) };
     return await this.#grant("election", [resourceName("name", name)], parsed);
   }
 
@@ -67,27 +77,13 @@ class Client {
     callback("the last argument", work);
     const names = [resourceName("name", name)];
     const parsed = parseOptions(schemas.lead, options);
-    const { signal } = parsed;
     this.#checkOpen();
-    let lastOutage;
-    while (!signal?.aborted && !this.#closed) {
-      let hold;
-      try {
-        hold = await this.#acquire("election", names, parsed);
-        lastOutage = undefined;
-        return await this.#runBlock(hold, parsed, work);
-      } catch (error) {
-        if (signal?.aborted && (error === signal.reason || error?.cause === signal.reason)) break;
-        if (!hold && this.#closed) break;
-        if (hold ? !hold.lostError : !(error instanceof UnavailableError)) throw error;
-        if (!hold && error.message !== lastOutage) this.#session.warn(`${(lastOutage = error.message)}; retrying`);
-        if (hold && error.cause !== undefined && error.cause?.name !== "AbortError") {
-          this.#session.warn(`${hold.label}: the leader's work failed after the loss: ${inspect(error.cause)}`);
-        }
-      }
-      if (!this.#closed) await sleep(CAMPAIGN_BACKOFF_MS, undefined, { signal }).catch(ignore);
+    const [stop, disconnect] = anySignal(parsed.signal, this.#closing.signal);
+    try {
+      return await this.#runLeaderLoop(names, parsed, stop, work);
+    } finally {
+      disconnect();
     }
-    return undefined;
   }
 
   async getLeader(name, options) {
@@ -99,16 +95,41 @@ class Client {
     const { result, problem } = await transport.call("GET", path, { signal, timeout: retryTimeout });
     signal?.throwIfAborted();
     if (problem) throw errorFromProblem(`election ${name}`, problem);
-    if (!result.leader || result.leader.end_reason) return null;
-    const { owner, value, token, metadata } = result.leader;
-    return { owner, value, token, metadata: metadata ?? {} };
+    return leaderOf(result);
+  }
+
+  async *observe(name, options) {
+    const path = `/v1/elections/${encodeURIComponent(resourceName("name", name))}`;
+    const parsed = parseOptions(schemas.observe, options);
+    this.#checkOpen();
+    const [signal, disconnect] = anySignal(parsed.signal, this.#closing.signal);
+    try {
+      let index;
+      let lastState;
+      while (!signal.aborted) {
+        const sentAt = now();
+        const wait = index === undefined ? 0 : OBSERVE_WAIT_MS;
+        const query = wait ? `?index=${index}&wait=${wait}ms` : "";
+        const { result, problem } = await this.#session.transport.call("GET", path + query, { signal, wait });
+        if (signal.aborted) return;
+        if (problem) throw errorFromProblem(`election ${name}`, problem);
+        const leader = leaderOf(result);
+        const state = JSON.stringify(leader);
+        if (state !== lastState) yield leader;
+        // A proxy may respond without blocking.
+        if (result.index === index) await sleepUnlessAborted(Math.max(0, sentAt + OBSERVE_BACKOFF_MS - now()), signal);
+        lastState = state;
+        index = result.index;
+      }
+    } finally {
+      disconnect();
+    }
   }
 
   async close() {
     this.#closed ??= this.#close();
     // A block that closes the client cannot wait for its own end.
-    const blocks = [...this.#blocksByName.values()].flatMap((set) => [...set]);
-    if (blocks.length === 0 || (await Block.awaitingCaller(blocks)).length === 0) await this.#closed;
+    if ((await this.#blocks.awaitingCaller()).length === 0) await this.#closed;
   }
 
   async [Symbol.asyncDispose]() {
@@ -118,11 +139,15 @@ class Client {
   async #close() {
     await undefined; // the listeners of the grants must find the client closed
     const session = this.#session;
+    this.#closing.abort(invalidRequest("the client was closed", "client_closed"));
+    const blocks = new Map([...this.#blocks].map((block) => [block.hold, block]));
     await Promise.allSettled([...session.holds].map(async (hold) => {
-      hold.abandon("client_closed", "the client was closed");
-      if (this.#blockEnds.has(hold)) await this.#blockEnds.get(hold);
-      else if (hold.isLost) await sleep(hold.grace); // the work has this long to stop
-      await (hold.isLost ? hold.leaveToExpire() : hold.release({})); // unless it was released, its work may still run
+      const block = blocks.get(hold);
+      const isLeaderLoop = block && hold.kind === "election"; // it has been asked to stop, which is not a loss
+      if (!isLeaderLoop) hold.abandon("client_closed", "the client was closed");
+      if (block) return await block.drain(this.#closeTimeout);
+      if (hold.isLost) await sleepUnlessAborted(Math.min(hold.grace, this.#closeTimeout)); // lets the work stop
+      return await (hold.isLost ? hold.leaveToExpire() : hold.release({})); // the work of a lost hold may still run
     }));
     session.close();
   }
@@ -132,12 +157,15 @@ class Client {
   }
 
   async #grant(kind, names, options) {
-    return new Grant(this.#session, await this.#acquire(kind, names, options));
+    const hold = await this.#acquire(kind, names, options);
+    const grant = new Grant(this.#session, hold);
+    this.#session.unreleasedGrants.register(grant, hold.label, grant);
+    return grant;
   }
 
   async #tryGrant(names, options) {
     try {
-      return await this.#grant("lock", names, { ...options, wait: 0 });
+      return await this.#grant("lock", names, { ...options, wait: 0, isTry: true });
     } catch (error) {
       if (error instanceof LockHeldError) return null;
       throw error;
@@ -148,42 +176,86 @@ class Client {
   async #acquire(kind, names, options) {
     const { signal } = options;
     options.owner ??= this.#owner;
+    checkAcquireSize(names, options);
+    const keys = resourceKeys(kind, names);
+    const holdsAnyKey = (block) => block.hold.isInUse && block.keys.some((key) => keys.includes(key));
+    const mayBeNested = !options.isTry && this.#blocks.hasAny(keys);
+    const isNested = mayBeNested && (await this.#blocks.awaitingCaller()).some(holdsAnyKey);
     for (;;) {
       this.#checkOpen();
       signal?.throwIfAborted();
-      const hold = new Hold(this.#session, kind, names, options);
-      const cancel = () => hold.cancel(signal.reason);
-      signal?.addEventListener("abort", cancel);
+      const hold = new Hold(this.#session, kind, names, isNested ? { ...options, wait: 0 } : options);
+      const removeListener = onAbort(signal, () => hold.cancel(signal.reason));
       try {
-        const rivals = options.wait === undefined ? this.#conflictingBlocks(hold, options) : [];
-        if (rivals.length > 0) {
-          hold.acquired.catch(ignore); // it is awaited below
-          if ((await Block.awaitingCaller(rivals)).length > 0) {
-            const message = `${hold.label} is already held by the caller; waiting for it would deadlock`;
-            hold.cancel(invalidRequest(message, "deadlock"));
-          }
-        }
         await hold.acquired;
+      } catch (error) {
+        if (!isNested || !(error instanceof LockHeldError)) throw error;
+        throw new LockHeldError(`${hold.label} is already held by the caller, and a nested acquire never waits, ` +
+          "because it could deadlock; pass the grant instead of acquiring again", error);
       } finally {
-        signal?.removeEventListener("abort", cancel);
+        removeListener();
       }
       // Other code has run since the grant arrived, and a loss may have arrived together with it.
       if (hold.isHeld && !hold.isOverdue && !signal?.aborted && !this.#closed) return hold;
       await hold.release({ not_started: true }).catch(ignore);
+      if (hold.lostError?.reason === "max_hold_exceeded") throw hold.lostError; // another attempt would end the same way
     }
   }
 
-  #conflictingBlocks({ kind, names }, options) {
-    return names
-      .flatMap((name) => [...(this.#blocksByName.get(`${kind} ${name}`) ?? [])])
-      .filter((block) => block.exclusive || isExclusive(options));
+  async #runLeaderLoop(names, options, stop, work) {
+    let lastOutage;
+    while (!stop.aborted) {
+      let block;
+      try {
+        block = new Block(await this.#acquire("election", names, options));
+        lastOutage = undefined;
+        return await this.#runTerm(block, stop, work);
+      } catch (error) {
+        if (block?.isWorking) throw error; // the close timeout has passed
+        if (isAbortError(error, stop.reason) || (!block && this.#closed)) break;
+        if (block) {
+          if (!block.hold.lostError) throw error;
+          this.#logFailureAfterLoss(block.hold, stop, error);
+        } else if (error instanceof UnavailableError) {
+          if (error.message !== lastOutage) this.#session.warn(`${error.message}; retrying`);
+          lastOutage = error.message;
+        } else if (!(error instanceof LockLostError)) {
+          throw error;
+        }
+      }
+      await sleepUnlessAborted(CAMPAIGN_BACKOFF_MS, stop);
+    }
+    return undefined;
+  }
+
+  /** Like runBlock, but once stop is aborted, it waits for the work only until the close timeout. */
+  #runTerm(block, stop, work) {
+    return new Promise((resolve, reject) => {
+      const term = this.#runBlock(block, stop, work);
+      const removeListener = onAbort(stop, async () => {
+        if (await block.drain(this.#closeTimeout)) return;
+        const { label, token } = block.hold;
+        const message = `${label}: the work is still running ${this.#closeTimeout}ms after it was asked to stop; ` +
+          "make it watch its signal, or raise closeTimeout";
+        reject(new LockLostError(message, { reason: "close_timeout", token }));
+        term.catch((error) => this.#logFailureAfterLoss(block.hold, stop, error));
+      });
+      term.then(resolve, reject).then(removeListener);
+    });
+  }
+
+  /** Logs the work's own failure, if there is one in an error of runBlock. The loss has been logged already. */
+  #logFailureAfterLoss({ label, lostError }, stop, error) {
+    const failure = lostError && error !== lostError ? error.cause : error;
+    if (isAbortError(failure, lostError) || isAbortError(failure, stop.reason)) return;
+    this.#session.warn(`${label}: the leader's work failed after the loss: ${inspect(failure)}`);
   }
 
   /** Calls work, and then releases the hold. A loss takes precedence over the result of work. */
-  async #runBlock(hold, options, work) {
-    const grant = new Grant(this.#session, hold, options.signal);
-    const block = new Block(hold, isExclusive(options));
-    const unregister = this.#register(block);
+  async #runBlock(block, stopSignal, work) {
+    const { hold } = block;
+    const grant = new Grant(this.#session, hold, stopSignal);
+    this.#blocks.add(block);
     let result;
     let failure;
     try {
@@ -192,6 +264,7 @@ class Client {
     } catch (error) {
       failure = { error };
     }
+    block.isWorking = false;
     try {
       const exitCode = failure ? 1 : 0;
       await releaseAfterBlock(this.#session, grant, hold.round === undefined ? undefined : { exitCode });
@@ -200,27 +273,19 @@ class Client {
       if (error instanceof LockLostError) throw new LockLostError(error.message, { ...error, cause: failure.error });
       this.#session.warn(error.message);
     } finally {
-      unregister();
+      this.#blocks.delete(block);
+      block.end();
     }
     if (failure) throw failure.error;
     return result;
   }
-
-  /** Records a running block, and returns the function to call at its end. */
-  #register(block) {
-    const keys = block.hold.names.map((name) => `${block.hold.kind} ${name}`);
-    let resolve;
-    this.#blockEnds.set(block.hold, new Promise((resolveEnd) => (resolve = resolveEnd)));
-    for (const key of keys) this.#blocksByName.set(key, (this.#blocksByName.get(key) ?? new Set()).add(block));
-    return () => {
-      this.#blockEnds.delete(block.hold);
-      for (const key of keys) {
-        const blocks = this.#blocksByName.get(key);
-        if (blocks?.delete(block) && blocks.size === 0) this.#blocksByName.delete(key);
-      }
-      resolve();
-    };
-  }
 }
 
-module.exports = { Client };
+/** Returns the leader in the state of an election. A deposed leader is still listed until its work has stopped. */
+function leaderOf({ leader }) {
+  if (!leader || leader.end_reason) return null;
+  const { owner, value, token, metadata } = leader;
+  return { owner, value, token, metadata: metadata ?? {} };
+}
+
+module.exports = { Client, ENVIRONMENT };

@@ -2,48 +2,44 @@
 
 const { setTimeout: sleep } = require("node:timers/promises");
 const { inspect } = require("node:util");
+const { now } = require("./clock.js");
 const { OutcomeUnknownError, UnavailableError, errorFromProblem, invalidRequest } = require("./errors.js");
-const { callback, isWellFormed, parseOptions, schemas, string } = require("./options.js");
+const { Notifier } = require("./notifier.js");
+const { callback, candidateValue, checkSize, isWellFormed, parseOptions, schemas } = require("./options.js");
 
 const CONFIRM_POLL_INTERVAL_MS = 2;
+const CONFIRM_RECONNECT_TIMEOUT_MS = 250;
+const MAX_VALUE_BYTES = 32_768;
+
+/** Returns the hold of a grant. */
+let holdOf;
 
 /** A lock that has been granted. index.d.ts documents the public members. */
 class Grant {
   #session;
   #hold;
-  #stopSignal;
-  #controller; // created on demand, because many short critical sections never ask for a signal
+  #notifier;
   #lost;
-  #lostCallbacks = new Set();
-  #calls = new Set(); // the AbortControllers of the HTTP requests in progress
   #released; // the result of release, once it has been called
   #lastWrite = Promise.resolve();
   #valueVersion = 0;
-  #forwardStop = () => this.#controller.abort(this.#stopSignal.reason);
+
+  static {
+    holdOf = (grant) => grant.#hold;
+  }
 
   /** stopSignal, if any, also aborts the grant's signal. */
   constructor(session, hold, stopSignal) {
     this.#session = session;
     this.#hold = hold;
-    this.#stopSignal = stopSignal;
+    this.#notifier = new Notifier(session, hold, stopSignal);
     this.name = hold.names.join(",");
     this.names = Object.freeze([...hold.names]);
     this.token = hold.token;
-    hold.onLost = (error) => {
-      this.#abort();
-      for (const listener of this.#lostCallbacks) this.#notify(listener, error);
-      this.#lostCallbacks.clear();
-    };
   }
 
   get signal() {
-    if (!this.#controller) {
-      this.#controller = new AbortController();
-      if (!this.#hold.isHeld) this.#controller.abort(this.#endError());
-      else if (this.#stopSignal?.aborted) this.#forwardStop();
-      else this.#stopSignal?.addEventListener("abort", this.#forwardStop);
-    }
-    return this.#controller.signal;
+    return this.#notifier.signal;
   }
 
   get lost() {
@@ -51,22 +47,28 @@ class Grant {
   }
 
   onLost(listener) {
-    callback("listener", listener);
-    const entry = (error) => listener(error); // the same function may be registered twice
-    if (this.#hold.lostError) this.#notify(entry, this.#hold.lostError);
-    else this.#lostCallbacks.add(entry);
-    return () => void this.#lostCallbacks.delete(entry);
+    return this.#notifier.onLost(callback("listener", listener));
+  }
+
+  detach() {
+    this.#session.unreleasedGrants.unregister(this);
   }
 
   check() {
     const hold = this.#hold;
     hold.enforceMaxHold();
     if (hold.isHeld && hold.isOverdue) hold.loseToDeadline();
-    if (!hold.isHeld) throw this.#endError();
+    if (!hold.isHeld) throw this.#notifier.endError();
   }
 
   async confirm() {
     const hold = this.#hold;
+    if (this.#session.isTickOverdue) {
+      // The caller may block the event loop again, so this is the session's only chance to send a keepalive.
+      await this.#session.nextTick();
+      const deadline = now() + CONFIRM_RECONNECT_TIMEOUT_MS;
+      while (hold.isHeld && !this.#session.active && now() < deadline) await sleep(CONFIRM_POLL_INTERVAL_MS);
+    }
     // The session either extends the deadline or declares the loss, shortly after the event loop runs again.
     while (hold.isHeld && hold.isOverdue) await sleep(CONFIRM_POLL_INTERVAL_MS);
     this.check();
@@ -85,6 +87,7 @@ class Grant {
     if (data !== null && !isWellFormed(data) && !(data instanceof Uint8Array)) {
       throw invalidRequest(`data must be a well-formed string, a Uint8Array, or null to delete, not ${inspect(data)}`);
     }
+    if (data !== null) checkSize("data", Buffer.byteLength(data), MAX_VALUE_BYTES, "invalid_value");
     const path = this.#valuePath();
     const body = data === null ? undefined : { value_base64: Buffer.from(data).toString("base64") };
     // Every write is a compare-and-swap, so a delayed duplicate cannot overwrite a later write.
@@ -101,7 +104,7 @@ class Grant {
 
   async setValue(value) {
     if (this.#hold.kind !== "election") throw invalidRequest("only a leader publishes a value; use save for a lock");
-    const body = { lease: this.#hold.lease, value: string("value", value) };
+    const body = { lease: this.#hold.lease, value: candidateValue("value", value) };
     const path = `/v1/elections/${encodeURIComponent(this.name)}`;
     await this.#write(async (call) => (await call("PUT", path, body)).problem);
   }
@@ -123,34 +126,18 @@ class Grant {
   }
 
   async #release(exitCode) {
+    this.detach();
     const hold = this.#hold;
     hold.enforceMaxHold();
     // Work that was told to stop may have returned early, so it must not complete its round.
     const released = hold.release(hold.lostError ? {} : { exit_code: exitCode });
-    this.#abort(); // runs before the request is written, so leftover work stops before anyone else can start
+    this.#notifier.abort(); // runs before the request is written, so leftover work stops before others can start
     try {
       await released;
     } catch (error) {
       if (!hold.lostError) throw error;
     }
     if (hold.lostError) throw hold.lostError;
-  }
-
-  #endError() {
-    return this.#hold.lostError ?? invalidRequest(`${this.#hold.label} has been released`, "released");
-  }
-
-  #abort() {
-    this.#stopSignal?.removeEventListener("abort", this.#forwardStop);
-    this.#controller?.abort(this.#endError());
-    for (const controller of this.#calls) controller.abort();
-  }
-
-  /** Calls a listener outside the client's own state changes. Its failure must not affect other listeners. */
-  #notify(listener, error) {
-    Promise.resolve(error).then(listener).catch((failure) => {
-      this.#session.warn(`${this.#hold.label}: an onLost listener failed: ${inspect(failure)}`);
-    });
   }
 
   #valuePath() {
@@ -162,12 +149,12 @@ class Grant {
   async #call(method, path, body) {
     await this.confirm();
     const controller = new AbortController();
-    this.#calls.add(controller);
+    this.#notifier.calls.add(controller);
     try {
       this.check();
       return await this.#session.transport.call(method, path, { body, signal: controller.signal });
     } finally {
-      this.#calls.delete(controller);
+      this.#notifier.calls.delete(controller);
     }
   }
 
@@ -197,7 +184,7 @@ class Grant {
     if (hold.isHeld && ["stale_token", "not_holder", "lease_ended"].includes(problem.code)) {
       hold.lose(problem.reason ?? "expired", problem.message);
     }
-    return hold.isHeld ? errorFromProblem(hold.label, problem) : this.#endError();
+    return hold.isHeld ? errorFromProblem(hold.label, problem) : this.#notifier.endError();
   }
 }
 
@@ -214,4 +201,4 @@ async function releaseAfterBlock(session, grant, options) {
   }
 }
 
-module.exports = { Grant, releaseAfterBlock };
+module.exports = { Grant, holdOf, releaseAfterBlock };

@@ -25,6 +25,9 @@ class Hold {
   /** A lease ID chosen by the client makes every request idempotent. */
   lease = randomUUID();
   token;
+  startedAt = now();
+  /** When the work was allowed to start. */
+  grantedAt;
   /** The time until which nobody else can be granted the lock. */
   validUntil = 0;
   /** The LockLostError, once the lock is lost. */
@@ -37,7 +40,6 @@ class Hold {
   #session;
   #options;
   #phase = WAITING;
-  #startedAt = now();
   #waitDeadline;
   #renewUntil = Infinity; // when the grant reaches maxHold, or is left to expire
   #resolve;
@@ -51,13 +53,15 @@ class Hold {
   #retryAt = Infinity;
   #lastProblem;
   #stalledFor = 0; // how long the process has run since the acquire last made progress
+  #wasQueued = false; // from then on, only the end of the wait limits the retries
+  #leftToExpire = false;
   #throttled = false; // the latest response was a rejection at one of the sidecar's limits
 
   constructor(session, kind, names, options) {
     const { ttl, grace } = leaseTiming(options);
     this.#session = session;
     this.#options = options;
-    this.#waitDeadline = this.#startedAt + (options.wait ?? Infinity);
+    this.#waitDeadline = this.startedAt + (options.wait ?? Infinity);
     this.kind = kind;
     this.names = names;
     this.label = `${kind} ${names.join(",")}`;
@@ -84,13 +88,18 @@ class Hold {
     return this.#phase === LOST;
   }
 
+  /** Whether the lock has been granted, and the work has not released it yet. */
+  get isInUse() {
+    return this.isHeld || this.isLost;
+  }
+
   /** Whether the time at which the work must stop has passed. */
   get isOverdue() {
     return now() >= this.validUntil - this.grace;
   }
 
   get inBackground() {
-    return this.#release?.inBackground ?? false;
+    return this.#release?.inBackground ?? this.#leftToExpire;
   }
 
   /** Sends the request that the phase calls for on the active pipeline, unless it is already open there. */
@@ -113,6 +122,9 @@ class Hold {
     const { owner, maxSilence, metadata, value, limit, shared, round, maxAttempts, nextRunIn, job } = this.#options;
     Object.assign(line, names.length > 1 ? { names, owner } : { name: names[0], owner });
     if (maxSilence !== undefined) line.max_silence = maxSilence === "off" ? maxSilence : `${maxSilence}ms`;
+    if (this.#options.maxHold !== undefined) {
+      line.max_hold = `${Math.max(1, Math.min(this.#options.maxHold, Math.ceil(this.#renewUntil - sentAt)))}ms`;
+    }
     if (op === "resume") return line;
     this.#attempts++;
     Object.assign(line, { ttl: `${this.ttl}ms`, metadata, value, limit, round, max_attempts: maxAttempts, job });
@@ -120,7 +132,7 @@ class Hold {
     if (this.#options.priority) line.priority = this.#options.priority;
     if (sentAt >= this.#waitDeadline) line.wait = "0s"; // otherwise the client times the wait itself
     if (nextRunIn !== undefined) {
-      line.next_run_in = `${Math.max(Math.min(1000, nextRunIn), Math.round(nextRunIn - (sentAt - this.#startedAt)))}ms`;
+      line.next_run_in = `${Math.max(Math.min(1000, nextRunIn), Math.round(nextRunIn - (sentAt - this.startedAt)))}ms`;
     }
     return line;
   }
@@ -191,7 +203,8 @@ class Hold {
     this.validUntil = Math.max(this.validUntil, sentAt + Math.min(validFor, this.ttl));
     if (!this.isWaiting || this.isOverdue) return;
     this.#phase = HELD;
-    this.#renewUntil = now() + (this.#options.maxHold ?? Infinity);
+    this.grantedAt = now();
+    this.#renewUntil = this.grantedAt + (this.#options.maxHold ?? Infinity);
     this.#session.tickWithin(this.validUntil - this.grace - now());
     this.#resolve();
   }
@@ -242,6 +255,10 @@ class Hold {
     this.enforceMaxHold();
     const deadline = now() + ABANDON_TIMEOUT_MS;
     while (this.#requests.length > 0 && now() < deadline) await sleep(ABANDON_POLL_INTERVAL_MS);
+    if (!this.isLost || this.#leftToExpire) return;
+    this.#leftToExpire = true; // work that never returns must not keep the process alive
+    this.#session.backgroundCount++;
+    this.#session.updateRef();
   }
 
   handleSessionClosed() {
@@ -267,6 +284,10 @@ class Hold {
   /** Releases the lease, with parameters that describe the outcome of the work. See Release for the result. */
   release(params) {
     if (this.#release) return this.#release.settled;
+    if (this.#leftToExpire) {
+      this.#session.backgroundCount--;
+      this.#session.updateRef();
+    }
     this.#phase = RELEASING;
     this.#release = new Release(this.#session, this, params);
     for (const request of this.#requests) {
@@ -286,6 +307,7 @@ class Hold {
 
   #handleQueued(request) {
     request.queued = true;
+    this.#wasQueued = true;
     if (this.isHeld) this.lose("expired"); // the cluster took the request for a new acquire
     else this.#cancelIfWaitElapsed(request, now());
   }
@@ -308,9 +330,21 @@ class Hold {
   }
 
   #handleLostEvent({ reason, message }) {
-    if (this.isWaiting) this.#startOver(0);
+    if (reason === "max_hold_exceeded" && !this.#release) this.#handleMaxHoldExceeded();
+    else if (this.isWaiting) this.#startOver(0);
     else if (this.isHeld) this.lose(reason, message);
     else this.#release?.handleLostEvent(reason, message);
+  }
+
+  /** The sidecar's timer was first. The lease is still alive, so a waiter that started over would queue behind it. */
+  #handleMaxHoldExceeded() {
+    if (this.isWaiting) {
+      this.lose("max_hold_exceeded", "the limit passed before the work could start");
+      this.cancel(this.lostError);
+    } else {
+      this.#renewUntil = now();
+      this.enforceMaxHold();
+    }
   }
 
   #handleProblem(request, problem) {
@@ -369,13 +403,18 @@ class Hold {
     const isThrottled = this.#throttled && time < this.#waitDeadline;
     if (isQueued) this.#stalledFor = request.pipeline.silence;
     else if (isBacklogged || (isThrottled && !session.active?.silence)) this.#stalledFor = 0;
-    else this.#stalledFor += Math.min(runTime, time - this.#startedAt);
+    else this.#stalledFor += Math.min(runTime, time - this.startedAt);
 
     const problem = this.#lastProblem ?? session.connectProblem;
-    if (this.#stalledFor > Math.max(session.retryTimeout, problem ? 0 : MIN_RESPONSE_TIMEOUT_MS)) {
-      if (!this.#throttled) session.recordOutage();
+    const isFailing = problem && isRetryable(problem);
+    const isWaitOver = time >= this.#waitDeadline;
+    const isStalled = this.#stalledFor > Math.max(session.retryTimeout, problem ? 0 : MIN_RESPONSE_TIMEOUT_MS);
+    if (this.#wasQueued && !isWaitOver) {
+      if (isStalled) session.warnThrottled(`${this.label}: ${problem?.detail ?? "no response"}`);
+    } else if (isStalled || (this.#wasQueued && !isQueued && isFailing)) {
+      if (isStalled && !this.#throttled) session.recordOutage();
       const timeout = new Error("no response; the sidecar is hung, or the cluster has no quorum");
-      const cause = problem && isRetryable(problem) ? problem : session.transport.problemFromError(timeout);
+      const cause = isFailing ? problem : session.transport.problemFromError(timeout);
       this.cancel(errorFromProblem(this.label, cause), { waitForRelease: false });
     } else if (isQueued) {
       this.#cancelIfWaitElapsed(request, time);

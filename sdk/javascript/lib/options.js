@@ -7,6 +7,11 @@ const DEFAULT_TTL_MS = 15_000;
 const MIN_TTL_MS = 1000;
 const MIN_GRACE_MS = 50;
 const MAX_NAME_BYTES = 255;
+const MAX_NAMES = 16;
+const MAX_METADATA_KEYS = 64;
+const MAX_METADATA_BYTES = 4096;
+const MAX_LINE_BYTES = 16_384;
+const LINE_OVERHEAD_BYTES = 300; // the lease ID, the numbers and the durations of an acquire, with their keys
 const UNIT_MS = { ms: 1, s: 1000, m: 60_000, h: 3_600_000 };
 const UNPAIRED_SURROGATE = /\p{Surrogate}/u; // UTF-8 cannot encode it, and Node would silently replace it
 // Control characters, bidirectional controls, line separators, and the marks of a failed decoding.
@@ -46,12 +51,40 @@ const exitCode = expect("an integer from 0 to 255", (value) => Number.isInteger(
 const priority = expect("an integer from 0 to 1000", (value) => Number.isInteger(value) && value >= 0 && value <= 1000);
 const signal = expect("an AbortSignal", (value) => typeof value?.throwIfAborted === "function");
 const logger = expect("an object with a warn method", (value) => typeof value?.warn === "function");
-const metadata = expect("a plain object of well-formed strings",
+const stringMap = expect("a plain object of well-formed strings",
   (value) => isObject(value) && !(Symbol.iterator in value) && Object.entries(value).flat().every(isWellFormed));
 const resourceName = expect('1 to 255 bytes of UTF-8 without control characters, other than "." and ".."',
   (value) => isWellFormed(value) && !["", ".", ".."].includes(value) && !FORBIDDEN_IN_NAME.test(value) &&
     Buffer.byteLength(value) <= MAX_NAME_BYTES,
   "invalid_name");
+
+function checkSize(name, size, limit, code) {
+  if (size > limit) throw invalidRequest(`${name} must be at most ${limit} bytes, not ${size}`, code);
+}
+
+const limited = (parse, limit, code) => (name, value) => {
+  checkSize(name, Buffer.byteLength(parse(name, value)), limit, code);
+  return value;
+};
+
+const owner = limited(string, 256, "invalid_owner");
+const candidateValue = limited(string, 1024, "invalid_value");
+
+function metadata(name, value) {
+  const entries = Object.entries(stringMap(name, value));
+  if (entries.length > MAX_METADATA_KEYS) {
+    throw invalidRequest(`${name} must have at most ${MAX_METADATA_KEYS} keys, not ${entries.length}`, "invalid_metadata");
+  }
+  checkSize(name, Buffer.byteLength(entries.flat().join("")), MAX_METADATA_BYTES, "invalid_metadata");
+  return Object.fromEntries(entries); // the caller may change the original while the request waits
+}
+
+/** Rejects an acquire that would not fit in a line of a pipeline. The sidecar's response to it would have no ID. */
+function checkAcquireSize(names, { metadata, owner, value, round, job }) {
+  if (!metadata) return; // the other fields fit even if every character is escaped
+  const size = Buffer.byteLength(JSON.stringify({ names, metadata, owner, value, round, job }));
+  checkSize("the encoded request", size + LINE_OVERHEAD_BYTES, MAX_LINE_BYTES);
+}
 
 function secret(name, value) {
   if (!isWellFormed(value)) throw invalidRequest(`${name} must be a string`); // the value must not appear in a log
@@ -60,6 +93,7 @@ function secret(name, value) {
 
 function resourceNames(name, value) {
   expect("a non-empty array", (names) => Array.isArray(names) && names.length > 0)(name, value);
+  if (value.length > MAX_NAMES) throw invalidRequest(`${name} must list at most ${MAX_NAMES} locks`, "invalid_name");
   return value.map((element) => resourceName("name", element));
 }
 
@@ -68,11 +102,16 @@ const lease = {
   grace: duration,
   maxSilence: durationOrOff,
   maxHold: positiveDuration,
-  owner: string,
+  owner,
   metadata,
   signal,
 };
-const round = { round: nonEmptyString, maxAttempts: count, nextRunIn: duration, job: nonEmptyString };
+const round = {
+  round: limited(nonEmptyString, 128, "invalid_round"),
+  maxAttempts: count,
+  nextRunIn: duration,
+  job: limited(nonEmptyString, 64, "invalid_round"),
+};
 const single = { limit: count, shared: boolean, ...round };
 
 /** The options that each method accepts. */
@@ -84,8 +123,9 @@ const schemas = {
     caFile: nonEmptyString,
     clientCertFile: nonEmptyString,
     clientKeyFile: nonEmptyString,
-    owner: string,
+    owner,
     retryTimeout: duration,
+    closeTimeout: duration,
     logger,
   },
   lock: { ...lease, ...single, wait: duration },
@@ -93,8 +133,9 @@ const schemas = {
   lockAll: { ...lease, wait: duration },
   tryLockAll: lease,
   campaign: { ...lease, priority, wait: duration },
-  lead: { ...lease, priority, value: string },
+  lead: { ...lease, priority, value: candidateValue },
   getLeader: { signal },
+  observe: { signal },
   release: { exitCode },
 };
 
@@ -121,4 +162,15 @@ function leaseTiming({ ttl = DEFAULT_TTL_MS, grace = Math.max(MIN_GRACE_MS, ttl 
   return { ttl, grace };
 }
 
-module.exports = { callback, isWellFormed, leaseTiming, parseOptions, resourceName, resourceNames, schemas, string };
+module.exports = {
+  callback,
+  candidateValue,
+  checkAcquireSize,
+  checkSize,
+  isWellFormed,
+  leaseTiming,
+  parseOptions,
+  resourceName,
+  resourceNames,
+  schemas,
+};

@@ -1,5 +1,6 @@
 "use strict";
 
+const { resourceKeys } = require("./block.js");
 const { backoff, now } = require("./clock.js");
 const { Pipeline } = require("./pipeline.js");
 const { responseTimeout } = require("./transport.js");
@@ -19,6 +20,7 @@ const MAX_RESYNC_TIMEOUT_MS = 500;
 const OUTAGE_MEMORY_MS = 30_000;
 const OUTAGE_RETRY_TIMEOUT_MS = 1000;
 const THROTTLE_LOG_INTERVAL_MS = 30_000;
+const NESTING_WARNING_DELAY_MS = 10_000;
 
 /**
  * Runs all holds of a client over one pipeline, driven by one timer. If the pipeline closes or goes silent, the session
@@ -34,9 +36,15 @@ class Session {
   progressAt = -Infinity;
   /** When a release last timed out. */
   releaseTimedOutAt = -Infinity;
-  /** The number of holds that nobody waits for, because they only retry a release. */
+  /** The number of holds that nobody waits for, because they only retry a release or are left to expire. */
   backgroundCount = 0;
   closed = false;
+  /** Warns about a grant that nobody can release. It stays held, because its work may still be running (issue 67). */
+  unreleasedGrants = new FinalizationRegistry((label) => {
+    if (this.closed) return;
+    this.warn(`${label} was garbage collected without a release, and may stay held until the client is closed; ` +
+      "release it, or call detach() if this is intended");
+  });
 
   #retryTimeout;
   #logger;
@@ -51,6 +59,8 @@ class Session {
   #timer;
   #tickedAt;
   #tickDueAt;
+  #tickWaiters = [];
+  #warnedHolders = new WeakSet(); // the holds that a warning about nesting has named
   #resync; // { since, until } while waiting for the keepalive response that follows a pause
 
   constructor(transport, retryTimeout, logger) {
@@ -65,6 +75,16 @@ class Session {
     return inOutage ? Math.min(this.#retryTimeout, OUTAGE_RETRY_TIMEOUT_MS) : this.#retryTimeout;
   }
 
+  /** Whether the event loop has been blocked past the time of the next tick. */
+  get isTickOverdue() {
+    return this.#timer !== undefined && now() > this.#tickDueAt;
+  }
+
+  /** Resolves when the scheduled tick has run, or the session is closed. */
+  nextTick() {
+    return new Promise((resolve) => this.#tickWaiters.push(resolve));
+  }
+
   recordOutage() {
     this.#outageAt = now();
   }
@@ -77,11 +97,11 @@ class Session {
     }
   }
 
-  /** Logs that an acquire was rejected at a limit. Thousands may be, so it logs only once in a while. */
+  /** Logs why an acquire is being retried. Thousands may be, so it logs only once in a while. */
   warnThrottled(message) {
     if (now() - this.#throttleLoggedAt < THROTTLE_LOG_INTERVAL_MS) return;
     this.#throttleLoggedAt = now();
-    this.warn(`${message}; retrying`);
+    setImmediate(() => this.warn(`${message}; retrying`)); // a logger may block, which must not delay a loss
   }
 
   add(hold) {
@@ -112,6 +132,7 @@ class Session {
     for (const pipeline of [this.active, this.#pending, ...this.#retired]) pipeline?.closeAfterAbandons();
     this.active = this.#pending = this.#timer = undefined;
     for (const hold of this.holds) hold.handleSessionClosed();
+    for (const resolve of this.#tickWaiters.splice(0)) resolve();
   }
 
   /** Runs one of the session's own callbacks. If it throws, no deadline can be trusted, so every grant is lost. */
@@ -208,6 +229,7 @@ class Session {
     if (this.closed) return;
     let delay = TICK_INTERVAL_MS;
     this.guard(() => (delay = Math.max(1, this.#tick(now()))));
+    for (const resolve of this.#tickWaiters.splice(0)) resolve();
     if (this.holds.size > 0 || this.active || this.#pending) {
       this.#startTimer(this.#tickedAt + delay, delay);
     } else {
@@ -229,14 +251,36 @@ class Session {
     let delay = Math.min(TICK_INTERVAL_MS, this.#keepAliveInterval);
     let shortestTTL = Infinity;
     const tick = { time, runTime, previousTickAt };
+    const longWaiters = [];
     for (const hold of this.holds) {
       shortestTTL = Math.min(shortestTTL, hold.ttl);
       delay = Math.min(delay, hold.tick(tick));
+      const warnAt = hold.startedAt + NESTING_WARNING_DELAY_MS;
+      if (hold.isWaiting && previousTickAt < warnAt && warnAt <= time) longWaiters.push(hold);
     }
+    if (longWaiters.length > 0) setImmediate(() => this.#warnAboutNesting(longWaiters)); // a logger may block
     this.#keepAliveInterval = Math.min(MAX_KEEPALIVE_INTERVAL_MS, shortestTTL / KEEPALIVES_PER_TTL);
     this.#maintainPipelines(time, runTime);
     if (this.#resync) delay = Math.min(delay, this.#resync.until - time);
     return this.#reconnectAt > time ? Math.min(delay, this.#reconnectAt - time) : delay;
+  }
+
+  /**
+   * Warns about waiters whose lock this client has held ever since they started. They may be nested acquires that no
+   * stack trace reveals, or merely concurrent ones (issue 67).
+   */
+  #warnAboutNesting(waiters) {
+    const waitingSince = new Map();
+    for (const { kind, names, startedAt } of waiters) {
+      for (const key of resourceKeys(kind, names)) waitingSince.set(key, startedAt);
+    }
+    for (const hold of this.holds) {
+      if (!hold.isInUse || this.#warnedHolders.has(hold)) continue;
+      if (!resourceKeys(hold.kind, hold.names).some((key) => hold.grantedAt <= waitingSince.get(key))) continue;
+      this.#warnedHolders.add(hold);
+      this.warn(`an acquire is still waiting for ${hold.label}, which this client holds; ` +
+        "if it is nested in the holder's work, this is a deadlock: pass the grant instead of acquiring again");
+    }
   }
 
   /**

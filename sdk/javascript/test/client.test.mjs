@@ -38,7 +38,7 @@ test("a held lock is reported, and a wait that is over leaves the queue", async 
   assert.deepEqual((await getLock(name)).holders[0].metadata, { job: "17" });
   await lock.release();
   await lock.release();
-  assert.throws(() => lock.check(), { code: "released" });
+  assert.throws(() => lock.check(), { name: "LockLostError", reason: "released" });
 });
 
 test("the caller's signal aborts the callback of withLock, which can still save", async (t) => {
@@ -75,7 +75,7 @@ test("a callback that awaits its own lock is rejected, but other callers queue",
       return client.withLock([uniqueName(), name], fail);
     };
     for (const nested of [() => client.lock(name), helper, () => Promise.all([client.lock(name, { shared: true })])]) {
-      await assert.rejects(nested(), { code: "deadlock" });
+      await assert.rejects(nested(), { name: "LockHeldError", message: /nested/ });
     }
     detached.push(client.withLock(name, () => "not awaited"));
     setImmediate(() => detached.push(client.withLock(name, () => "from a timer")));

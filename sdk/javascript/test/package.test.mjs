@@ -5,16 +5,15 @@ import { readFileSync } from "node:fs";
 import { createRequire } from "node:module";
 import test from "node:test";
 import * as sidelock from "sidelock";
-import { uniqueName } from "./support.mjs";
+import { lowerSyntax, runProgram, uniqueName } from "./support.mjs";
 
 const require = createRequire(import.meta.url);
 const root = new URL("..", import.meta.url);
 
-function run(command, args, options) {
-  const { error, status, stdout, stderr } = spawnSync(command, args, { cwd: root, encoding: "utf8", ...options });
+function run(command, args) {
+  const { error, status, stdout, stderr } = spawnSync(command, args, { cwd: root, encoding: "utf8" });
   assert.ifError(error);
   assert.equal(status, 0, stdout + stderr);
-  return stdout;
 }
 
 test("import and require return the same classes", () => {
@@ -56,9 +55,7 @@ test("the declarations accept correct programs and reject mistakes", () => {
   run("tsc", [...flags, "test/fixtures/types.mts", "test/fixtures/types.cts"]);
 });
 
-test("await using releases the lock", () => {
-  const esbuild = ["tool", "-modfile=../../tools/mod/go.mod", "esbuild"];
-  const input = run("go", [...esbuild, "--target=node18", "test/fixtures/using.mjs"]);
-  const env = { ...process.env, LOCK_NAME: uniqueName() };
-  assert.equal(run(process.execPath, ["--input-type=module"], { input, env }), "during: false\nafter: true\n");
+test("await using releases the lock", async () => {
+  const program = await lowerSyntax(readFileSync(new URL("test/fixtures/using.mjs", root)));
+  assert.equal(await runProgram(program, { LOCK_NAME: uniqueName() }), "during: false\nafter: true\n");
 });

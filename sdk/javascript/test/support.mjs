@@ -1,9 +1,11 @@
+import { execFile } from "node:child_process";
 import { randomUUID } from "node:crypto";
 import { once } from "node:events";
 import fs from "node:fs";
 import http from "node:http";
 import { createInterface } from "node:readline";
 import { setTimeout as sleep } from "node:timers/promises";
+import { promisify } from "node:util";
 import { Client } from "sidelock";
 
 /** How long a test waits for something that must happen. It only keeps a broken test from hanging. */
@@ -37,6 +39,21 @@ export async function eventually(condition) {
   }
 }
 
+async function runFilter(command, args, input, options) {
+  const result = promisify(execFile)(command, args, { cwd: new URL("..", import.meta.url), ...options });
+  result.child.stdin.end(input);
+  return (await result).stdout;
+}
+
+/** Runs an ES module in a new process, and returns its output. */
+export const runProgram = (source, env) => runFilter(process.execPath, ["--input-type=module"], source, {
+  env: { ...process.env, NODE_TEST_CONTEXT: undefined, ...env }, timeout: TIMEOUT_MS, killSignal: "SIGKILL",
+});
+
+/** Translates `await using` for the versions of Node.js that lack it. */
+export const lowerSyntax = (source) =>
+  runFilter("go", ["tool", "-modfile=../../tools/mod/go.mod", "esbuild", "--target=node18"], source);
+
 /** Returns a client that is closed after the test, and the warnings that it logs. */
 export function newClient(t, options) {
   const warnings = [];
@@ -58,7 +75,7 @@ export const grantFor = ({ lease }, fields) => ({
  * Starts a fake sidecar, for message sequences that a real one produces only by chance. handlers maps an operation to a
  * function that returns the lines of the response. By default, every request succeeds, and nothing is renewed.
  */
-export async function startFakeSidecar(t, handlers = {}) {
+export async function startFakeSidecar(t, handlers = {}, options = {}) {
   const defaults = {
     hold: (request) => [grantFor(request)],
     resume: (request) => [grantFor(request)],
@@ -87,7 +104,8 @@ export async function startFakeSidecar(t, handlers = {}) {
     });
   });
   await once(server.listen(0, "127.0.0.1"), "listening");
-  const { client, warnings } = newClient(t, { server: `127.0.0.1:${server.address().port}`, retryTimeout: "5s" });
+  const address = `127.0.0.1:${server.address().port}`;
+  const { client, warnings } = newClient(t, { server: address, retryTimeout: "5s", ...options });
   t.after(() => {
     server.close();
     server.closeAllConnections();
