@@ -117,7 +117,7 @@ func TestClient_NativeTestSuites_Pass(t *testing.T) {
 	t.Parallel()
 	for dir, command := range map[string][]string{
 		"python":     {"python3", "-m", "unittest", "discover", "-s", "tests"},
-		"javascript": {"node", "--test", "test/client.test.mjs", "test/faults.test.mjs", "test/package.test.mjs"},
+		"javascript": {"npm", "test", "--offline", "--no-update-notifier"},
 	} {
 		t.Run(dir, func(t *testing.T) {
 			t.Parallel()
@@ -125,6 +125,7 @@ func TestClient_NativeTestSuites_Pass(t *testing.T) {
 			n := chaos.Start(t, 1).Nodes[0]
 			run := exec.Command(command[0], command[1:]...)
 			run.Dir, run.Env = filepath.Join("..", "..", "sdk", dir), append(os.Environ(), "SIDELOCK_SERVER=http://"+n.API)
+			run.Env = append(run.Env, "SIDELOCK_BINARY="+chaos.Binary())
 			out, err := run.CombinedOutput()
 			if errors.As(err, new(*exec.ExitError)) {
 				t.Fatalf("%v\n%s", err, out)
