@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
-# Builds a release in dist/: an archive for each platform, Linux images and packages, the Helm chart, the SBOM and
-# checksums. The output depends only on the commit, the version and the Go release; tools/reproduce.sh verifies this.
+# Builds a release in dist/: an archive for each platform, Linux images and packages, the Helm chart, the client
+# packages, the SBOM and checksums. The output depends only on the commit, the version, the Go release and the tools that
+# build-clients.sh lists; tools/reproduce.sh verifies this.
 # The images are not built with Docker, because it embeds the build time and Debian's version labels arm64 images as
 # amd64.
 #
@@ -70,6 +71,7 @@ for target in "${targets[@]}"; do
 done
 
 package_chart
+bash tools/build-clients.sh dist
 go tool -modfile=tools/mod/go.mod cyclonedx-gomod app -json -std -licenses=false -noserial -notimestamp -output "dist/sidelock_$number.cdx.json" -main . .
 rm -r dist/common
 (cd dist && sha256sum -- * >SHA256SUMS)

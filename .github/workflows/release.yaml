@@ -20,12 +20,14 @@ jobs:
         with:
           fetch-depth: 0
           persist-credentials: false
-      - uses: actions/setup-go@v6
-        with:
-          go-version: "1.26"
-          check-latest: true
-          cache: false # a release must not depend on files that another run has written
-      - run: VERSION="$GITHUB_REF_NAME" COMMIT="$(git rev-parse HEAD)" bash tools/release.sh
+      # The wheel and the jar depend on the versions of setuptools and javac, and users verify a release on Debian 12.
+      - run: |
+          docker run --rm --pull always -v "$PWD:/src" -w /src \
+            -e VERSION="$GITHUB_REF_NAME" -e COMMIT="$(git rev-parse HEAD)" golang:1.26-bookworm bash -ec '
+              apt-get -qq update
+              apt-get -qq install --no-install-recommends junit4 openjdk-17-jdk-headless python3-setuptools python3-wheel
+              git config --global --add safe.directory /src
+              bash tools/release.sh'
       - run: sudo bash tools/try.sh
       - uses: actions/upload-artifact@v4
         with:

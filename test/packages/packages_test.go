@@ -1,6 +1,7 @@
 //go:build e2e
 
-// Package packages_test builds the .deb and .rpm packages and installs them into a temporary root directory.
+// Package packages_test builds the .deb and .rpm packages and those of the clients, and installs them into temporary
+// directories.
 package packages_test
 
 import (
