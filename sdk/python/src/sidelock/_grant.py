@@ -251,6 +251,11 @@ class Grant(_BaseGrant):
             self._hold.released.wait()
             self._finish_release()
 
+    def _release_unstarted(self) -> None:
+        """Releases the grant without recording an attempt at its round."""
+        self._hold.manager.post(self._hold.abandon, self._hold)
+        self._hold.released.wait()
+
     def __enter__(self) -> Grant:
         if self._has_ended():  # it was lost between the acquire and the block
             self._refuse_block()

@@ -1,0 +1,1 @@
+"""What sidelock.celery and sidelock.apscheduler have in common (issue 67)."""

@@ -1,0 +1,345 @@
+"""Runs each tick of a job on one replica.
+
+Every replica queues every tick, and requests the job's lock for that tick's round. The holder records the
+start in the job's History, does the work, and reports the outcome with the release. A tick stays in the
+queue until the replica knows that it has started somewhere, so an outage only delays it.
+"""
+
+from __future__ import annotations
+
+import atexit
+import collections
+import contextlib
+import copy
+import hashlib
+import os
+import threading
+from collections.abc import Callable
+from dataclasses import dataclass, field
+from datetime import datetime
+
+from .._client import Client
+from .._errors import InvalidRequestError, LockHeldError, RoundDoneError, RoundFailedError, SidelockError
+from .._grant import Grant
+from .._options import DEFAULT_TTL, Duration, check_name, to_seconds
+from .._sync import log
+from .history import History, Start
+from .schedules import Schedule, current_time, format_time, to_datetime
+
+_MAX_ROUND_ATTEMPTS = 100  # the cluster's limit; History enforces max_attempts
+_MIN_BACKLOG_WARNING = 8  # ticks
+
+# These durations are in seconds.
+_MAX_DEFAULT_TTL = 300
+_LOCK_WAIT = 60
+_RETRY_INTERVAL = 0.5
+_IDLE_TIMEOUT = 90  # after which a job's thread exits
+_RELEASE_TIMEOUT = 5  # for which a shutdown waits until outcomes are recorded
+
+
+@dataclass(frozen=True)
+class Tick:
+    """One scheduled run of a job.
+
+    Attributes:
+        scheduled_at: When the tick was due, in UTC and without jitter.
+        grant: The job's lock, for check, wait, on_lost and token. Do not release it or save a value.
+    """
+
+    scheduled_at: datetime
+    grant: Grant
+
+
+Work = Callable[[Tick], object]
+
+
+@dataclass(frozen=True)
+class Job:
+    """What to run, and when. Durations are in seconds."""
+
+    name: str
+    function_name: str
+    schedule: Schedule
+    # Provides the work. An error on entry does not count as an attempt, and leaves the tick to any replica.
+    prepare: Callable[[], contextlib.AbstractContextManager[Work]]
+    jitter: float = 0
+    coalesce: bool = False
+    max_delay: float | None = None
+    on_missed: Callable[[datetime], object] | None = None
+
+    def start_time(self, due: int) -> int:
+        """Adds the jitter. It is the same on all replicas, or the shortest of their delays would apply."""
+        if not self.jitter:
+            return due
+        limit = round(1000 * self.jitter)
+        if following := self.schedule.next_tick(due):
+            limit = min(limit, following - due - 1)
+        return due + int(_digest(f"{self.name} {due}"), 16) % (limit + 1)
+
+
+def _digest(text: str) -> str:
+    return hashlib.sha256(text.encode()).hexdigest()[:8]
+
+
+@dataclass(eq=False)
+class _QueuedTick:
+    job: Job
+    due: int
+    only_if_missed: bool  # it was due before this replica had the job
+    failed_rounds: int = 0
+    unused_tokens: set[int] = field(default_factory=set)  # may have recorded a start, but did not run the work
+
+    @property
+    def id(self) -> int:
+        return self.job.schedule.tick_id(self.due)
+
+    @property
+    def round(self) -> str:
+        return format_time(self.id) + (f"/{self.failed_rounds + 1}" if self.failed_rounds else "")
+
+
+class Runner:
+    """Runs the ticks of each job in order, in one thread per job. It is safe for concurrent use.
+
+    After max_hold seconds, the other replicas and stop no longer wait for a tick.
+    """
+
+    def __init__(
+        self, prefix: str, client: Client | None, max_attempts: int, ttl: Duration | None, max_hold: float | None = None
+    ) -> None:
+        check_name(prefix)
+        if client is not None and not isinstance(client, Client):
+            raise InvalidRequestError(f"client must be a sidelock.Client, not {client!r}")
+        if type(max_attempts) is not int or not 1 <= max_attempts <= _MAX_ROUND_ATTEMPTS:
+            raise InvalidRequestError(f"max_attempts must be from 1 to {_MAX_ROUND_ATTEMPTS}, not {max_attempts!r}")
+        self.ttl = None if ttl is None else to_seconds("ttl", ttl)
+        if self.ttl is not None and self.ttl < 1:
+            raise InvalidRequestError(f"ttl must be at least 1 s, not {ttl!r}")
+        self.client = client or Client()
+        self.max_attempts = max_attempts
+        self.max_hold = max_hold
+        self.changed = threading.Condition()  # guards workers, and their queues and flags
+        self.workers: dict[str, _Worker] = {}
+        self.replica = ""
+        self._prefix = prefix
+        self._accepting = False
+        self._pid = 0
+
+    def lock_name(self, job_name: str) -> str:
+        name = f"{self._prefix}/{job_name}"
+        check_name(name)
+        return name
+
+    def start(self) -> None:
+        self._pid = os.getpid()
+        self.replica = os.urandom(8).hex()
+        self._accepting = True
+        atexit.register(self.stop)
+
+    def submit(self, job: Job, due: int) -> None:
+        """Queues a tick. It does not block."""
+        self._enqueue(_QueuedTick(job, due, only_if_missed=False))
+
+    def catch_up(self, job: Job, at: int) -> None:
+        """Queues the latest tick up to the given time, in case no replica was running when it was due."""
+        if due := job.schedule.latest_tick(at):
+            self._enqueue(_QueuedTick(job, due, only_if_missed=True))
+
+    def _enqueue(self, tick: _QueuedTick) -> None:
+        name = tick.job.name
+        with self.changed:
+            if not self._accepting:
+                return
+            if not (worker := self.workers.get(name)):
+                worker = _Worker(self, name)
+                worker.start()
+                self.workers[name] = worker
+            if tick.job.coalesce:
+                worker.queue.clear()
+            worker.queue.append(tick)
+            backlog = len(worker.queue)
+            self.changed.notify_all()
+        if backlog >= _MIN_BACKLOG_WARNING and backlog & (backlog - 1) == 0:  # each time that it doubles
+            log.warning("job %s is %d ticks behind its schedule", worker.lock_name, backlog)
+
+    def discard(self, job_name: str | None = None) -> None:
+        """Leaves the queued ticks of one job, or of all jobs, to the other replicas."""
+        with self.changed:
+            for name, worker in self.workers.items():
+                if job_name in (None, name):
+                    worker.queue.clear()
+            self.changed.notify_all()
+
+    def stop(self, wait: bool = True) -> None:
+        """Starts no more ticks, and optionally waits for those that are running. It is idempotent."""
+        if self._pid != os.getpid():  # a forked child has none of the threads
+            return
+        with self.changed:
+            self._accepting = False
+            self.discard()
+            if not wait:
+                return
+            others = [worker for worker in self.workers.values() if worker is not threading.current_thread()]
+            self.changed.wait_for(lambda: not any(worker.running for worker in others), self.max_hold)
+            self.changed.wait_for(lambda: not any(worker.holding for worker in others), _RELEASE_TIMEOUT)
+            if threading.current_thread() not in self.workers.values():
+                atexit.unregister(self.stop)
+
+
+class _Worker(threading.Thread):
+    """The thread of one job. It is a daemon, so that a wait for the lock does not delay the process's exit."""
+
+    def __init__(self, runner: Runner, job_name: str) -> None:
+        super().__init__(name=f"sidelock-job-{job_name}", daemon=True)
+        self.lock_name = runner.lock_name(job_name)
+        self.queue: collections.deque[_QueuedTick] = collections.deque()
+        self.holding = False
+        self.running = False
+        self._runner = runner
+        self._job_name = job_name
+        self._history = History()  # as last read from the cluster
+
+    def run(self) -> None:
+        last_message = None
+        while tick := self._await_tick():
+            try:
+                if self._attempt(tick):
+                    with self._runner.changed:
+                        if self._is_next(tick):
+                            self.queue.popleft()
+                last_message = None
+            except Exception as error:
+                if str(error) != last_message:  # log once per outage
+                    last_message = str(error)
+                    log.warning("job %s: failed to start tick %s; retrying: %r", self.lock_name, tick.round, error)
+                self._sleep(tick, _RETRY_INTERVAL)
+
+    def _await_tick(self) -> _QueuedTick | None:
+        with self._runner.changed:
+            if self._runner.changed.wait_for(lambda: self.queue, _IDLE_TIMEOUT):
+                return self.queue[0]
+            del self._runner.workers[self._job_name]
+            return None
+
+    def _is_next(self, tick: _QueuedTick) -> bool:
+        return bool(self.queue) and self.queue[0] is tick
+
+    def _sleep(self, tick: _QueuedTick, seconds: float) -> bool:
+        """Returns True as soon as the tick is discarded."""
+        with self._runner.changed:
+            return self._runner.changed.wait_for(lambda: not self._is_next(tick), max(0, seconds))
+
+    def _set_flags(self, *, holding: bool, running: bool = False) -> None:
+        with self._runner.changed:
+            self.holding = holding
+            self.running = running
+            self._runner.changed.notify_all()
+
+    def _attempt(self, tick: _QueuedTick) -> bool:
+        """Requests the lock once, and reports whether this replica is finished with the tick."""
+        if not tick.unused_tokens and not self._history.may_start(tick.id, self._runner.max_attempts):
+            return True
+        if tick.job.jitter and self._sleep(tick, (tick.job.start_time(tick.due) - current_time()) / 1000):
+            return True
+        try:
+            grant = self._acquire(tick)
+        except RoundDoneError:
+            return True
+        except RoundFailedError:  # a later round has closed this one, which does not prove that the work started
+            tick.failed_rounds += 1
+            return False
+        except LockHeldError:
+            return False
+        except InvalidRequestError as error:
+            if error.code != "round_conflict":
+                raise
+            if not tick.only_if_missed:  # otherwise a deployment may have renamed the function since
+                log.error("tick %s was not run: %s; give each application its own prefix", tick.round, error)
+            return True
+        exit_code = None
+        self._set_flags(holding=True)
+        try:
+            exit_code = self._run_if_needed(tick, grant)
+        finally:
+            self._set_flags(holding=True, running=False)
+            self._release(tick, grant, exit_code)
+            self._set_flags(holding=False)
+        return not exit_code or self._runner.max_attempts == 1
+
+    def _acquire(self, tick: _QueuedTick) -> Grant:
+        job = tick.job
+        now = current_time()
+        period = ((job.schedule.next_tick(tick.due) or tick.due) - tick.due) / 1000
+        ttl = self._runner.ttl or max(DEFAULT_TTL, min(_MAX_DEFAULT_TTL, period / 10))  # as in `sidelock run`
+        upcoming = job.schedule.next_tick(max(now, tick.due))
+        return self._runner.client.lock(
+            self.lock_name,
+            ttl=ttl,
+            wait=_LOCK_WAIT,
+            max_hold=self._runner.max_hold,
+            round=tick.round,
+            max_attempts=_MAX_ROUND_ATTEMPTS,
+            next_run_in=(job.start_time(upcoming) - now) / 1000 if upcoming else None,
+            job=f"py-{_digest(job.function_name)}",
+        )
+
+    def _release(self, tick: _QueuedTick, grant: Grant, exit_code: int | None) -> None:
+        try:
+            if exit_code is None:
+                grant._release_unstarted()
+            else:
+                grant.release(exit_code)
+        except SidelockError as error:
+            log.warning("job %s: the outcome of tick %s may not be recorded: %s", self.lock_name, tick.round, error)
+
+    def _run_if_needed(self, tick: _QueuedTick, grant: Grant) -> int | None:
+        """Returns the work's exit code, or None if it did not start."""
+        self._history = History.decode(grant.load())
+        recorded = any(start.token in tick.unused_tokens for start in self._history.starts.values())
+        if not recorded and not self._may_start(tick) or self._skip_if_late(tick):
+            return None
+        with tick.job.prepare() as work:
+            with self._runner.changed:
+                if not self._is_next(tick):
+                    return None
+                self.running = True
+            if not recorded:
+                tick.unused_tokens.add(grant.token)
+                self._record_start(tick, grant)
+            grant.check()
+            tick.unused_tokens.clear()
+            try:
+                work(Tick(to_datetime(tick.due), grant))
+            except BaseException:  # including SystemExit, which would end this thread
+                log.exception("job %s: tick %s failed", self.lock_name, tick.round)
+                return 1
+            return 0
+
+    def _may_start(self, tick: _QueuedTick) -> bool:
+        if tick.only_if_missed and tick.id != self._history.last_started:
+            return self._history.was_missed(tick.id, tick.job.schedule.description)
+        return self._history.may_start(tick.id, self._runner.max_attempts)
+
+    def _skip_if_late(self, tick: _QueuedTick) -> bool:
+        job = tick.job
+        delay = (current_time() - job.start_time(tick.due)) / 1000
+        if job.max_delay is None or delay <= job.max_delay:
+            return False
+        log.warning("job %s: skipping tick %s, which is %.1f s late", self.lock_name, tick.round, delay)
+        if job.on_missed:
+            job.on_missed(to_datetime(tick.due))
+        return True
+
+    def _record_start(self, tick: _QueuedTick, grant: Grant) -> None:
+        schedule = tick.job.schedule
+        history = copy.deepcopy(self._history)  # the write may fail
+        if history.schedule not in ("", schedule.description):
+            log.warning(
+                "job %s: the schedule changed from %r to %r; check that all replicas have the same one",
+                self.lock_name, history.schedule, schedule.description,
+            )
+        history.schedule = schedule.description
+        following = schedule.next_tick(tick.due)
+        start = Start(tick.id, grant.token)
+        history.record_start(self._runner.replica, start, following and schedule.tick_id(following))
+        grant.save(history.encode())

@@ -1,0 +1,273 @@
+"""Schedulers for APScheduler 3 that run on several replicas, and run each tick once (issue 67).
+
+    scheduler = sidelock.apscheduler.BackgroundScheduler(prefix="shop", timezone="UTC")
+    scheduler.add_job(send_report, "cron", hour=3, id="report")
+
+See docs/guides/python-schedulers.md for the guarantees.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import concurrent.futures
+import contextlib
+import contextvars
+import functools
+import inspect
+import threading
+import traceback
+from datetime import datetime
+from typing import Any
+
+from apscheduler import events
+from apscheduler.executors.base import BaseExecutor
+from apscheduler.jobstores.memory import MemoryJobStore
+from apscheduler.schedulers import asyncio as asyncio_scheduler
+from apscheduler.schedulers import background, base, blocking
+from apscheduler.util import undefined
+
+from ._client import Client
+from ._errors import InvalidRequestError
+from ._options import Duration
+from ._scheduling.runner import Job, Runner, Tick, Work
+from ._scheduling.schedules import current_time, to_millis
+from ._scheduling.triggers import Trigger
+
+__all__ = ["AsyncIOScheduler", "BackgroundScheduler", "BlockingScheduler", "Tick", "current_tick"]
+
+_current_tick: contextvars.ContextVar[Tick] = contextvars.ContextVar("sidelock_tick")
+
+
+def current_tick() -> Tick:
+    """Returns the tick that the calling job runs. Outside a job, it raises InvalidRequestError."""
+    if tick := _current_tick.get(None):
+        return tick
+    raise InvalidRequestError("current_tick must be called from a job of a sidelock scheduler")
+
+
+class _Executor(BaseExecutor):
+    """Passes ticks to a Runner, and reports their outcomes as APScheduler's events."""
+
+    def __init__(self, runner: Runner) -> None:
+        super().__init__()
+        self._runner = runner
+
+    def start(self, scheduler: Any, alias: str) -> None:
+        super().start(scheduler, alias)
+        self._loop: asyncio.AbstractEventLoop | None = getattr(scheduler, "_eventloop", None)
+        self._runner.start()
+
+    def shutdown(self, wait: bool = True) -> None:
+        # The caller holds locks that a job may need, so the scheduler waits afterward.
+        self._runner.stop(wait=False)
+
+    def submit_job(self, job: Any, run_times: list[datetime]) -> None:
+        self._do_submit_job(job, run_times)  # the base class would drop ticks while an earlier one is queued
+
+    def _do_submit_job(self, job: Any, run_times: list[datetime]) -> None:
+        if self._scheduler.state != base.STATE_RUNNING:  # it was paused after it found the job due
+            return
+        converted = self.convert(job)
+        for run_time in run_times:
+            self._runner.submit(converted, to_millis(run_time))
+
+    def convert(self, job: Any) -> Job:
+        return Job(
+            job.id,
+            getattr(job.func, "__qualname__", ""),
+            job.trigger.schedule,
+            functools.partial(self._prepare, job),
+            jitter=job.trigger.jitter,
+            coalesce=job.coalesce,
+            max_delay=job.misfire_grace_time,
+            on_missed=functools.partial(self._dispatch, events.EVENT_JOB_MISSED, job),
+        )
+
+    def _dispatch(self, code: int, job: Any, scheduled_at: datetime, **details: object) -> None:
+        self._scheduler._dispatch_event(events.JobExecutionEvent(code, job.id, "default", scheduled_at, **details))
+
+    def _prepare(self, job: Any) -> contextlib.AbstractContextManager[Work]:
+        if self._loop and not self._loop.is_running():
+            raise RuntimeError("the event loop is not running")
+        return contextlib.nullcontext(functools.partial(self._run, job))
+
+    def _run(self, job: Any, tick: Tick) -> None:
+        self._logger.info("running job %s, which was due at %s", job.id, tick.scheduled_at)
+        previous = _current_tick.set(tick)
+        try:
+            result = job.func(*job.args, **job.kwargs)
+            if inspect.iscoroutine(result):
+                result = self._run_coroutine(result)
+        except BaseException as error:
+            frames = "".join(traceback.format_tb(error.__traceback__))
+            self._dispatch(events.EVENT_JOB_ERROR, job, tick.scheduled_at, exception=error, traceback=frames)
+            raise
+        finally:
+            _current_tick.reset(previous)
+        self._dispatch(events.EVENT_JOB_EXECUTED, job, tick.scheduled_at, retval=result)
+
+    def _run_coroutine(self, coroutine: Any) -> object:
+        if not self._loop:
+            coroutine.close()
+            raise InvalidRequestError("the job is a coroutine; use AsyncIOScheduler")
+        future = asyncio.run_coroutine_threadsafe(coroutine, self._loop)
+        while not concurrent.futures.wait([future], 1).done and not future.cancelled():
+            # A loop that has only stopped can run again, unless the process is exiting.
+            exiting = not threading.main_thread().is_alive()
+            if (self._loop.is_closed() or exiting and not self._loop.is_running()) and future.cancel():
+                raise RuntimeError("the event loop ended before the job did")
+        return future.result()
+
+
+class _Scheduler(base.BaseScheduler):
+    def __init__(
+        self,
+        gconfig: dict[str, Any] | None = None,
+        *,
+        prefix: str,
+        client: Client | None = None,
+        max_attempts: int = 1,
+        ttl: Duration | None = None,
+        **options: Any,
+    ) -> None:
+        """Takes APScheduler's options, of which timezone is required, and the following.
+
+        Args:
+            prefix: A name that only this application uses. The lock of a job is named PREFIX/ID.
+            client: Defaults to a Client that is configured by the environment. It is not closed.
+            max_attempts: How many times a tick may start until it succeeds.
+            ttl: For how many seconds a job's lock stays held after its machine or sidecar fails.
+                Defaults to a tenth of the period, from 15 s to 5 minutes.
+
+        Raises:
+            InvalidRequestError: An option is invalid, or cannot be used with several replicas.
+                The methods that add or change a job raise it for the same reasons.
+        """
+        self._runner = Runner(prefix, client, max_attempts, ttl)
+        self._executor = _Executor(self._runner)
+        self._new_job_ids: set[str] = set()
+        super().__init__(gconfig or {}, **options)
+
+    def _configure(self, config: dict[str, Any]) -> None:
+        if not config.setdefault("timezone", getattr(self, "timezone", None)):
+            raise InvalidRequestError('pass a timezone, such as "UTC", so that all replicas use the same one')
+        # APScheduler's own defaults would drop every tick that a failover delays by a second.
+        config["job_defaults"] = {"coalesce": False, "misfire_grace_time": None, **config.get("job_defaults", {})}
+        super()._configure(config)
+        _check_options(self._job_defaults, None)
+
+    def _create_default_executor(self) -> _Executor:
+        return self._executor
+
+    def _create_trigger(self, trigger: Any, trigger_args: dict[str, Any]) -> Trigger:
+        return trigger if isinstance(trigger, Trigger) else Trigger(super()._create_trigger(trigger, trigger_args))
+
+    def add_executor(self, executor: Any, alias: str = "default", **options: Any) -> None:
+        if executor is not self._executor:
+            raise InvalidRequestError("another executor would run its jobs on every replica; remove it")
+        super().add_executor(executor, alias, **options)
+
+    def add_jobstore(self, jobstore: Any, alias: str = "default", **options: Any) -> None:
+        if alias != "default" or jobstore != "memory" and type(jobstore) is not MemoryJobStore:
+            raise InvalidRequestError(
+                "replicas that share a job store hide ticks from each other; use only the default store in "
+                "memory, and add the jobs at startup"
+            )
+        super().add_jobstore(jobstore, alias, **options)
+
+    def add_job(self, *args: Any, **kwargs: Any) -> Any:
+        options = inspect.signature(super().add_job).bind(*args, **kwargs).arguments
+        if not options.get("id"):
+            raise InvalidRequestError("pass an id that is the same on every replica; the default is random")
+        self._runner.lock_name(options["id"])
+        _check_options(options, None)
+        with self._jobstores_lock:
+            job = super().add_job(*args, **kwargs)
+            self._new_job_ids.add(job.id)
+        return job
+
+    def modify_job(self, job_id: str, jobstore: str | None = None, **changes: Any) -> Any:
+        with self._jobstores_lock:
+            job, _ = self._lookup_job(job_id, jobstore)
+            if "trigger" in changes:
+                changes["trigger"] = trigger = self._create_trigger(changes["trigger"], {})
+                if getattr(job, "next_run_time", None):  # it may not be a tick of the new trigger
+                    changes.setdefault("next_run_time", trigger.get_next_fire_time(None, datetime.now(self.timezone)))
+            _check_options(changes, changes.get("trigger", job.trigger))
+            job = super().modify_job(job_id, jobstore, **changes)
+            if changes.get("next_run_time", undefined) is None:  # paused
+                self._runner.discard(job_id)
+        return job
+
+    def remove_job(self, job_id: str, jobstore: str | None = None) -> None:
+        with self._jobstores_lock:
+            job, _ = self._lookup_job(job_id, jobstore)
+            super().remove_job(job_id, jobstore)
+            # APScheduler itself removes a job as soon as it has submitted the last tick.
+            if job.trigger.schedule.next_tick(current_time()):
+                self._runner.discard(job_id)
+
+    def remove_all_jobs(self, jobstore: str | None = None) -> None:
+        super().remove_all_jobs(jobstore)
+        self._runner.discard()
+
+    def pause(self) -> None:
+        super().pause()
+        with self._jobstores_lock:  # which the scheduler holds while it submits ticks
+            self._runner.discard()
+
+    def resume(self) -> None:
+        with self._jobstores_lock:
+            for job in self.get_jobs() if self.state == base.STATE_PAUSED else ():
+                if job.next_run_time:
+                    job.resume()  # skips the ticks that were due during the pause
+        super().resume()
+
+    def _process_jobs(self) -> Any:
+        with self._jobstores_lock:
+            while self._new_job_ids and self.state == base.STATE_RUNNING:
+                job = self.get_job(self._new_job_ids.pop())
+                if job and job.next_run_time:
+                    self._runner.catch_up(self._executor.convert(job), to_millis(job.next_run_time) - 1)
+        return super()._process_jobs()
+
+
+def _check_options(options: dict[str, Any], trigger: Trigger | None) -> None:
+    if options.get("executor", "default") != "default":
+        raise InvalidRequestError("another executor would run the job on every replica; remove the option")
+    if options.get("max_instances", 1) not in (1, undefined):
+        raise InvalidRequestError("the ticks of a job run one at a time; remove max_instances")
+    at = options.get("next_run_time")
+    if at is None or at is undefined:
+        return
+    millis = to_millis(at) if isinstance(at, datetime) and at.tzinfo else 0
+    if not trigger or trigger.schedule.next_tick(millis - 1) != millis or not millis:
+        raise InvalidRequestError("next_run_time would add a tick that only this replica has; remove it")
+
+
+class _ThreadScheduler(_Scheduler):
+    def shutdown(self, wait: bool = True) -> None:
+        """Leaves the queued ticks to the other replicas. With wait, it blocks until running jobs have returned."""
+        super().shutdown(wait)
+        self._runner.stop(wait)
+
+
+class BackgroundScheduler(_ThreadScheduler, background.BackgroundScheduler):
+    """APScheduler's BackgroundScheduler, except that each tick runs on only one replica."""
+
+
+class BlockingScheduler(_ThreadScheduler, blocking.BlockingScheduler):
+    """APScheduler's BlockingScheduler, except that each tick runs on only one replica."""
+
+
+class AsyncIOScheduler(_Scheduler, asyncio_scheduler.AsyncIOScheduler):
+    """APScheduler's AsyncIOScheduler, except that each tick runs on only one replica.
+
+    Coroutines run in the event loop, and other functions in threads. shutdown neither waits for them nor
+    cancels them.
+    """
+
+    async def aclose(self) -> None:
+        """Shuts down, and waits until running jobs have returned. A job must not await it."""
+        self.shutdown()
+        await asyncio.to_thread(self._runner.stop)

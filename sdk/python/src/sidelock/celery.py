@@ -1,0 +1,159 @@
+"""A Celery beat scheduler that runs on several replicas, and sends each due task once (issue 67).
+
+    app.conf.beat_scheduler = "sidelock.celery:Scheduler"
+    app.conf.sidelock_prefix = "shop"
+
+See docs/guides/python-schedulers.md for the guarantees.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import copy
+import functools
+from collections.abc import Iterator
+from datetime import datetime, timedelta
+from typing import Any
+
+from celery import beat, schedules
+
+from ._errors import InvalidRequestError
+from ._scheduling.runner import Job, Runner, Tick, Work
+from ._scheduling.schedules import CronSchedule, IntervalSchedule, Schedule, current_time
+
+__all__ = ["Scheduler"]
+
+_SEND_TIMEOUT = 30  # seconds, so that a replica whose broker connection hangs does not block the others
+_MAX_SLEEP = 5.0  # seconds, so that a step of the clock is noticed
+_MAX_DAYS_BETWEEN_MATCHES = 40 * 366  # for February 29 on a given weekday
+
+
+class Scheduler(beat.Scheduler):
+    """Sends the tasks of beat_schedule. It keeps its state in the cluster, and writes no schedule file.
+
+    It reads these settings of the Celery app:
+        sidelock_prefix: Required. The lock of an entry is named PREFIX/ENTRY.
+        sidelock_client: A Client. The default is configured by the environment.
+        sidelock_max_attempts: How many times a tick may be sent until that succeeds. Defaults to 1.
+        sidelock_ttl: For how many seconds a failed machine can delay an entry. Defaults to a tenth of
+            the period, from 15 s to 5 minutes.
+
+    Raises:
+        InvalidRequestError: A setting is invalid, or the replicas could disagree about an entry's ticks.
+    """
+
+    def __init__(self, app: Any, *args: Any, **kwargs: Any) -> None:
+        setting = app.conf.get
+        if not (prefix := setting("sidelock_prefix")):
+            raise InvalidRequestError("set app.conf.sidelock_prefix to a name that only this application uses")
+        max_attempts = setting("sidelock_max_attempts", 1)
+        self._runner = Runner(prefix, setting("sidelock_client"), max_attempts, setting("sidelock_ttl"), _SEND_TIMEOUT)
+        self._entries: dict[str, Any] = {}  # from which the jobs were made
+        self._jobs: dict[str, Job] = {}
+        self._next_ticks: dict[str, int | None] = {}
+        super().__init__(app, *args, **kwargs)
+
+    def setup_schedule(self) -> None:
+        self.merge_inplace(self.app.conf.beat_schedule)
+        self.install_default_entries(self.schedule)
+        for entry in self.schedule.values():
+            self._to_job(entry)  # fail before any task is sent
+        self._runner.start()
+
+    def tick(self, *args: Any, **kwargs: Any) -> float:
+        """Queues the ticks that are due, and returns the seconds until the next one. It does not block."""
+        now = current_time()
+        self._update_jobs(now)
+        delay: float = min(self.max_interval, _MAX_SLEEP)
+        for name, job in self._jobs.items():
+            while (due := self._next_ticks[name]) and due <= now:
+                self._runner.submit(job, due)
+                self._next_ticks[name] = job.schedule.next_tick(due)
+            if due:
+                delay = min(delay, (due - current_time()) / 1000)
+        return max(0, delay)
+
+    def close(self) -> None:
+        """Waits for the tasks that are being sent, and leaves the other ticks to the other replicas."""
+        self._runner.stop()
+        super().close()
+
+    def _update_jobs(self, now: int) -> None:
+        for name in self._jobs.keys() - self.schedule.keys():
+            self._runner.discard(name)
+            del self._entries[name], self._jobs[name], self._next_ticks[name]
+        for name, entry in self.schedule.items():
+            if name not in self._entries or entry != self._entries[name]:
+                self._entries[name] = copy.copy(entry)
+                self._jobs[name] = job = self._to_job(entry)
+                self._next_ticks[name] = job.schedule.next_tick(now)
+                self._runner.catch_up(job, now)
+
+    def _to_job(self, entry: Any) -> Job:
+        self._runner.lock_name(entry.name)
+        expires = entry.options.get("expires")
+        return Job(
+            entry.name,
+            entry.task,
+            self._to_schedule(entry),
+            functools.partial(self._connect, entry),
+            max_delay=expires if isinstance(expires, (int, float)) else None,
+        )
+
+    def _to_schedule(self, entry: Any) -> Schedule:
+        source = entry.schedule
+        if type(source) not in (schedules.schedule, schedules.crontab) or source.nowfun:
+            raise InvalidRequestError(
+                f"entry {entry.name!r}: replicas could disagree about when {source!r} is due; "
+                "use an interval or a crontab, without nowfun"
+            )
+        if type(source) is schedules.schedule:
+            return IntervalSchedule(source.run_every)
+        if not self.app.conf.timezone and not self.app.conf.enable_utc:
+            raise InvalidRequestError(f"entry {entry.name!r} depends on the machine's time zone; set app.conf.timezone")
+        next_match = functools.partial(_next_match, source)
+        if not next_match(datetime(2000, 1, 1)):
+            raise InvalidRequestError(f"entry {entry.name!r} is never due; check its day and month")
+        return CronSchedule(_format_crontab(source), self.app.timezone, next_match, hourly=len(source.hour) == 24)
+
+    @contextlib.contextmanager
+    def _connect(self, entry: Any) -> Iterator[Work]:
+        """Opens a connection for one tick. An idle one could turn out to be broken only after the tick has started."""
+        self.app.set_current()
+        connection = self.app.connection_for_write()
+        try:
+            connection.ensure_connection(max_retries=1, interval_start=0)
+            yield functools.partial(self._send, entry, self.Producer(connection.default_channel, auto_declare=False))
+        finally:
+            with contextlib.suppress(Exception):  # the outcome of the tick is already decided
+                connection.release()
+
+    def _send(self, entry: Any, producer: Any, tick: Tick) -> None:
+        entry = copy.copy(entry)
+        headers = {**(entry.options.get("headers") or {}), "sidelock_scheduled_at": tick.scheduled_at.isoformat()}
+        # By default, Celery repeats a publish whose outcome is unknown, which can deliver the task twice.
+        entry.options = {"retry": False, **entry.options, "headers": headers}
+        self.logger.info("Scheduler: Sending due task %s (%s)", entry.name, entry.task)
+        self.apply_async(entry, producer=producer, advance=False)
+
+
+def _format_crontab(crontab: Any) -> str:
+    sizes = {"minute": 60, "hour": 24, "day_of_month": 31, "month_of_year": 12, "day_of_week": 7}
+    fields = []
+    for name, size in sizes.items():
+        values = sorted(getattr(crontab, name))
+        fields.append("*" if len(values) == size else ",".join(map(str, values)))
+    return " ".join(fields)
+
+
+def _next_match(crontab: Any, after: datetime) -> datetime | None:
+    """Returns the next time that matches. Unlike cron, Celery requires both the day and the weekday to match."""
+    times = [(hour, minute) for hour in sorted(crontab.hour) for minute in sorted(crontab.minute)]
+    for days in range(_MAX_DAYS_BETWEEN_MATCHES):
+        day = after + timedelta(days)
+        date_matches = day.month in crontab.month_of_year and day.day in crontab.day_of_month
+        if date_matches and day.isoweekday() % 7 in crontab.day_of_week:
+            for hour, minute in times:
+                if days or (hour, minute) > (after.hour, after.minute):
+                    return day.replace(hour=hour, minute=minute, second=0, microsecond=0)
+    return None

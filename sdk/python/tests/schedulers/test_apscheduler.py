@@ -1,0 +1,154 @@
+import asyncio
+import queue
+import threading
+from datetime import datetime, timedelta, timezone
+from unittest import mock
+
+import support
+from apscheduler import events
+from apscheduler.jobstores.memory import MemoryJobStore
+from support import TIMEOUT, eventually
+
+import sidelock
+from sidelock.apscheduler import AsyncIOScheduler, BackgroundScheduler, current_tick
+
+OFTEN = {"trigger": "interval", "seconds": 0.05, "id": "job"}
+PAST = datetime(2020, 1, 1, tzinfo=timezone.utc)
+
+
+class APSchedulerTest(support.TestCase):
+    def scheduler(self, kind=BackgroundScheduler, **options):
+        scheduler = kind(**{"prefix": self.name, "client": self.client, "timezone": "UTC", **options})
+        self.addCleanup(lambda: scheduler.running and scheduler.shutdown())
+        self.events = queue.Queue()
+        mask = events.EVENT_JOB_EXECUTED | events.EVENT_JOB_ERROR | events.EVENT_JOB_MISSED
+        scheduler.add_listener(self.events.put, mask)
+        return scheduler
+
+    def await_round(self, state):
+        eventually(lambda: support.lock_state(f"{self.name}%2Fjob")["round"]["state"] == state)
+
+    def start_with_past_ticks(self, function, **options):
+        """Starts a job whose only two ticks are long overdue."""
+        scheduler = self.scheduler()
+        scheduler.add_job(function, "cron", year=2020, month=1, day="1,2", id="job", **options)
+        scheduler.modify_job("job", next_run_time=PAST)
+        scheduler.start()
+
+    def test_late_ticks_run_and_report_events(self):
+        self.start_with_past_ticks(lambda: 1 / (2 - current_tick().scheduled_at.day))
+        self.assertEqual(self.events.get(timeout=TIMEOUT).retval, 1)
+        self.assertIsInstance(self.events.get(timeout=TIMEOUT).exception, ZeroDivisionError)
+        self.await_round("failed")
+
+    def test_explicit_coalesce_and_misfire_grace_time_apply(self):
+        self.start_with_past_ticks(lambda: None, coalesce=True, misfire_grace_time=1)
+        event = self.events.get(timeout=TIMEOUT)
+        self.assertEqual((event.code, event.scheduled_run_time.day), (events.EVENT_JOB_MISSED, 2))
+
+    def test_restart_runs_the_missed_tick(self):
+        for end_date in PAST, None:
+            scheduler = self.scheduler()
+            job = scheduler.add_job(lambda: None, "cron", hour=0, end_date=end_date, id="job")
+            if end_date:
+                job.modify(next_run_time=PAST)
+            scheduler.start()
+            ran_at = self.events.get(timeout=TIMEOUT).scheduled_run_time
+        self.assertGreater(ran_at, PAST + timedelta(days=1))
+
+    def test_pause_and_remove_discard_queued_ticks(self):
+        scheduler = self.scheduler()
+        with self.client.lock(f"{self.name}/job"):
+            job = scheduler.add_job(lambda: None, **OFTEN)
+            scheduler.start()
+            eventually(lambda: scheduler._runner.workers)
+            queued = scheduler._runner.workers["job"].queue
+            for stop, resume in (job.pause, job.resume), (scheduler.pause, scheduler.resume), (job.remove, mock.Mock()):
+                eventually(lambda: len(queued) > 1)
+                stop()
+                self.assertFalse(queued)
+                resume()
+
+    def test_shutdown_waits_for_a_job_that_uses_the_scheduler(self):
+        scheduler = self.scheduler()
+        started = threading.Event()
+
+        @scheduler.scheduled_job(**OFTEN)
+        def job():
+            started.set()
+            eventually(lambda: not scheduler.running)
+            scheduler.get_jobs()
+
+        scheduler.start()
+        started.wait(TIMEOUT)
+        scheduler.shutdown()
+        self.assertEqual(self.events.get_nowait().code, events.EVENT_JOB_EXECUTED)
+
+    def test_exit_waits_for_a_running_job(self):
+        output = self.run_script("""
+            import logging, sys, threading, time, warnings
+            warnings.simplefilter("ignore")
+            logging.disable(logging.WARNING)
+            from sidelock.apscheduler import BackgroundScheduler
+            scheduler = BackgroundScheduler(prefix=sys.argv[1], timezone="UTC")
+            started = threading.Event()
+
+            @scheduler.scheduled_job("interval", seconds=0.05, id="job")
+            def job():
+                started.set()
+                threading.main_thread().join()
+                time.sleep(0.2)
+                print("finished")
+
+            scheduler.start()
+            started.wait()
+        """)
+        self.assertIn("finished", output)
+        self.await_round("done")
+
+    def run_coroutine_job(self, close):
+        async def main():
+            scheduler = self.scheduler(AsyncIOScheduler)
+            started = asyncio.Event()
+
+            @scheduler.scheduled_job(**OFTEN)
+            async def job():
+                started.set()
+                while scheduler.running or not close:
+                    await asyncio.sleep(0.01)
+                current_tick().grant.check()
+
+            scheduler.start()
+            await started.wait()
+            if close:
+                await scheduler.aclose()
+            else:
+                scheduler.shutdown()
+
+        asyncio.run(main())
+
+    def test_aclose_waits_for_a_coroutine(self):
+        self.run_coroutine_job(close=True)
+        self.assertEqual(self.events.get_nowait().code, events.EVENT_JOB_EXECUTED)
+
+    def test_canceled_coroutine_fails_its_round(self):
+        self.run_coroutine_job(close=False)
+        self.await_round("failed")
+
+    def test_unsafe_configuration_is_rejected(self):
+        for options in (
+            {"timezone": None},
+            {"executors": {"default": {"type": "threadpool"}}},
+            {"jobstores": {"default": type("SharedStore", (MemoryJobStore,), {})()}},
+            {"job_defaults": {"max_instances": 2}},
+        ):
+            with self.subTest(options), self.assertRaises(sidelock.InvalidRequestError):
+                self.scheduler(**options)
+        scheduler = self.scheduler()
+        job = scheduler.add_job(lambda: None, "cron", hour=3, id="job")
+        for options in {"executor": "other"}, {"max_instances": 2}, {"next_run_time": PAST}, {"trigger": "date"}:
+            with self.subTest(options):
+                self.assertRaises(sidelock.InvalidRequestError, job.modify, **options)
+                with self.assertRaises(sidelock.InvalidRequestError):
+                    scheduler.add_job(job.func, **{"trigger": "cron", "id": "other", **options})
+        self.assertRaises(sidelock.InvalidRequestError, scheduler.add_job, job.func, "cron")

@@ -1,0 +1,77 @@
+import threading
+from datetime import datetime
+from unittest import mock
+
+import kombu
+import support
+from celery import Celery
+from celery.schedules import crontab, schedule
+from kombu.transport import memory
+from support import eventually
+
+import sidelock
+from sidelock.celery import Scheduler
+
+
+class CeleryTest(support.TestCase):
+    def scheduler(self, source=1, options=(), **settings):
+        app = Celery(broker="memory://", set_as_current=False)
+        settings = {
+            "sidelock_prefix": self.name,
+            "sidelock_client": self.client,
+            "beat_schedule": {"job": {"task": "task", "schedule": source, "options": dict(options)}},
+            "result_expires": None,
+            **settings,
+        }
+        app.config_from_object({f"CELERY_{key.upper()}": value for key, value in settings.items()}, namespace="CELERY")
+        scheduler = Scheduler(app)
+        self.addCleanup(scheduler.close)
+        return scheduler
+
+    def run_ticks(self, scheduler, count, publish_error=None):
+        """Makes ticks of 1970 due all at once, and returns the number of publishes."""
+        with mock.patch.object(memory.Channel, "basic_publish", side_effect=publish_error) as publish:
+            for now in 1000, 1000 + 1000 * count:
+                with mock.patch("sidelock.celery.current_time", return_value=now):
+                    scheduler.tick()
+            eventually(lambda: not scheduler._runner.workers["job"].queue)
+        return publish.call_count
+
+    def test_unreachable_broker_delays_ticks(self):
+        errors = [OSError("connection refused"), *[None] * 10]
+        with mock.patch.object(kombu.Connection, "ensure_connection", side_effect=errors):
+            self.assertEqual(self.run_ticks(self.scheduler(), 3), 3)
+
+    def test_failed_publish_fails_the_round_and_is_not_repeated(self):
+        error = kombu.Connection("memory://").connection_errors[0]()
+        self.assertEqual(self.run_ticks(self.scheduler(), 1, error), 1)
+        self.assertEqual(support.lock_state(f"{self.name}%2Fjob")["round"]["state"], "failed")
+
+    def test_hung_connection_does_not_block_other_replicas(self):
+        unblock = threading.Event()
+        with mock.patch("sidelock.celery._SEND_TIMEOUT", 0.5):
+            hung = self.scheduler(sidelock_ttl=1)
+        hung._connect = mock.Mock(side_effect=lambda entry: unblock.wait())
+        self.addCleanup(unblock.set)
+        hung._runner.submit(hung._to_job(hung.schedule["job"]), 2000)
+        eventually(lambda: hung._connect.called)
+        self.assertEqual(self.run_ticks(self.scheduler(), 1), 1)
+
+    def test_expired_ticks_are_not_sent(self):
+        self.assertEqual(self.run_ticks(self.scheduler(options={"expires": 60}), 2), 0)
+
+    def test_default_entries_are_kept(self):
+        self.assertIn("celery.backend_cleanup", self.scheduler(result_expires=60).schedule)
+
+    def test_unsafe_configuration_is_rejected(self):
+        for settings in (
+            {"sidelock_prefix": None},
+            {"sidelock_max_attempts": 0},
+            {"source": 0},
+            {"source": type("custom", (schedule,), {})(1)},
+            {"source": crontab(nowfun=datetime.now)},
+            {"source": crontab(day_of_month=30, month_of_year=2)},
+            {"source": crontab(), "enable_utc": False},
+        ):
+            with self.subTest(settings), self.assertRaises(sidelock.InvalidRequestError):
+                self.scheduler(**settings)
