@@ -159,7 +159,7 @@ class Client {
   async #grant(kind, names, options) {
     const hold = await this.#acquire(kind, names, options);
     const grant = new Grant(this.#session, hold);
-    this.#session.unreleasedGrants.register(grant, hold.label, grant);
+    this.#session.leakDetector.add(grant, hold.label);
     return grant;
   }
 

@@ -51,7 +51,7 @@ class Grant {
   }
 
   detach() {
-    this.#session.unreleasedGrants.unregister(this);
+    this.#session.leakDetector.delete(this);
   }
 
   check() {

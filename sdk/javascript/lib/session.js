@@ -2,6 +2,7 @@
 
 const { resourceKeys } = require("./block.js");
 const { backoff, now } = require("./clock.js");
+const { LeakDetector } = require("./leaks.js");
 const { Pipeline } = require("./pipeline.js");
 const { responseTimeout } = require("./transport.js");
 
@@ -39,12 +40,7 @@ class Session {
   /** The number of holds that nobody waits for, because they only retry a release or are left to expire. */
   backgroundCount = 0;
   closed = false;
-  /** Warns about a grant that nobody can release. It stays held, because its work may still be running (issue 67). */
-  unreleasedGrants = new FinalizationRegistry((label) => {
-    if (this.closed) return;
-    this.warn(`${label} was garbage collected without a release, and may stay held until the client is closed; ` +
-      "release it, or call detach() if this is intended");
-  });
+  leakDetector = new LeakDetector(this);
 
   #retryTimeout;
   #logger;
@@ -261,6 +257,7 @@ class Session {
     if (longWaiters.length > 0) setImmediate(() => this.#warnAboutNesting(longWaiters)); // a logger may block
     this.#keepAliveInterval = Math.min(MAX_KEEPALIVE_INTERVAL_MS, shortestTTL / KEEPALIVES_PER_TTL);
     this.#maintainPipelines(time, runTime);
+    this.leakDetector.tick();
     if (this.#resync) delay = Math.min(delay, this.#resync.until - time);
     return this.#reconnectAt > time ? Math.min(delay, this.#reconnectAt - time) : delay;
   }

@@ -51,7 +51,7 @@ test("close stops a leader without a loss, and lead reports an error of the drai
 
 test("a collected grant stays held, and its signal still reports a loss", async (t) => {
   const { client, received, warnings } = await startFakeSidecar(t, {}, { closeTimeout: "0s" });
-  await client.lock("released").then((lock) => lock.release());
+  await client.lock("released").then((lock) => sleep(150).then(() => lock.release())); // after a tick
   await client.lock("detached").then((lock) => lock.detach());
   const signal = await client.lock("dropped").then((lock) => lock.signal);
   setFlagsFromString("--expose-gc");
