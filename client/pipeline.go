@@ -147,7 +147,6 @@ func (p *pipeline) Read(b []byte) (int, error) {
 		}
 		var buf bytes.Buffer
 		enc := newPipelineEncoder(&buf)
-		enc.SetEscapeHTML(false) // escaping could exceed the sidecar's line length limit
 		for _, req := range reqs {
 			_ = enc.Encode(&req.payload) // cannot fail for these field types
 		}
