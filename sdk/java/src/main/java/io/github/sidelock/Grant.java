@@ -8,9 +8,6 @@ import java.time.Duration;
 import java.util.List;
 import java.util.Objects;
 import java.util.Optional;
-import java.util.concurrent.ExecutionException;
-import java.util.concurrent.TimeUnit;
-import java.util.concurrent.TimeoutException;
 import java.util.concurrent.atomic.AtomicReference;
 import java.util.concurrent.locks.LockSupport;
 import java.util.function.Consumer;
@@ -115,8 +112,7 @@ public final class Grant implements AutoCloseable {
 
     /** Blocks until the grant is lost or released. */
     public void awaitLoss() throws InterruptedException {
-        hold.signal.ended.await();
-        Reference.reachabilityFence(this); // a grant that a thread waits on has not leaked
+        awaitEnd(BootClock.FOREVER);
     }
 
     /**
@@ -125,7 +121,16 @@ public final class Grant implements AutoCloseable {
      * @return true if the grant is no longer held
      */
     public boolean awaitLoss(Duration timeout) throws InterruptedException {
-        return hold.signal.ended.await(BootClock.nanos(timeout), TimeUnit.NANOSECONDS) || !isHeld();
+        return awaitEnd(BootClock.nanos(timeout)) || !isHeld();
+    }
+
+    private boolean awaitEnd(long timeout) throws InterruptedException {
+        boolean ended = hold.signal.ended.await(timeout);
+        Reference.reachabilityFence(this); // a grant that a thread waits on has not leaked
+        if (Thread.interrupted()) { // a pending interrupt would hit the caller's cleanup
+            throw new InterruptedException();
+        }
+        return ended;
     }
 
     /**
@@ -282,23 +287,16 @@ public final class Grant implements AutoCloseable {
 
     /** Returns the response to the release, or null. It preserves the thread's interrupt status. */
     private Message awaitRelease(long timeout, boolean interruptible) {
-        boolean interrupted = false;
         try {
-            for (long deadline = BootClock.now() + timeout; !(interrupted && interruptible); ) {
-                try {
-                    return hold.released.get(deadline - BootClock.now(), TimeUnit.NANOSECONDS);
-                } catch (InterruptedException e) {
-                    interrupted = true;
-                }
+            if (interruptible) {
+                hold.released.await(timeout);
+            } else {
+                hold.released.awaitUninterruptibly(timeout);
             }
-            return null;
-        } catch (ExecutionException | TimeoutException e) {
-            return null;
-        } finally {
-            if (interrupted) {
-                Thread.currentThread().interrupt();
-            }
+        } catch (InterruptedException e) {
+            Thread.currentThread().interrupt();
         }
+        return hold.released.peek();
     }
 
     @Override

@@ -9,7 +9,6 @@ import io.github.sidelock.Pipeline.Request;
 import java.lang.ref.WeakReference;
 import java.util.Map;
 import java.util.UUID;
-import java.util.concurrent.CompletableFuture;
 import java.util.function.Supplier;
 
 /**
@@ -28,9 +27,9 @@ final class Hold {
     final LossSignal signal = new LossSignal();
     final OpenRequests requests = new OpenRequests();
     /** Yields null once the work may start, or else the error, which the caller creates for its stack trace. */
-    final CompletableFuture<Supplier<SidelockException>> acquired = new CompletableFuture<>();
+    final Promise<Supplier<SidelockException>> acquired = new Promise<>();
     /** Yields the cluster's response to the release, or null if there is none. */
-    final CompletableFuture<Message> released = new CompletableFuture<>();
+    final Promise<Message> released = new Promise<>();
     long ttl;
     volatile long token;
     /** When the work must stop, which is a grace period before the lease can expire. */
@@ -382,7 +381,7 @@ final class Hold {
         phase = Phase.RELEASING;
         failures = 0;
         detach();
-        signal.ended.countDown();
+        signal.ended.complete(null);
         sendRequest();
     }
 

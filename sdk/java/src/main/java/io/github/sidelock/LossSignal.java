@@ -5,7 +5,6 @@ import java.util.ArrayDeque;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.Queue;
-import java.util.concurrent.CountDownLatch;
 import java.util.function.Consumer;
 
 /**
@@ -29,8 +28,8 @@ final class LossSignal {
     /** The signals that interrupt the current thread, outermost first. They may belong to several clients. */
     private static final ThreadLocal<List<LossSignal>> INTERRUPTING = ThreadLocal.withInitial(ArrayList::new);
 
-    /** Opens when the grant is lost or released. */
-    final CountDownLatch ended = new CountDownLatch(1);
+    /** Completes when the grant is lost or released. */
+    final Promise<Void> ended = new Promise<>();
     volatile Loss loss;
 
     private final Queue<Runnable> callbacks = new ArrayDeque<>(1);
@@ -43,7 +42,7 @@ final class LossSignal {
         if (loss == null) {
             loss = newLoss;
         }
-        ended.countDown();
+        ended.complete(null);
         while (!threadsToInterrupt.isEmpty()) {
             threadsToInterrupt.remove(threadsToInterrupt.size() - 1).interrupt();
         }

@@ -13,7 +13,6 @@ import java.util.Objects;
 import java.util.Optional;
 import java.util.Set;
 import java.util.concurrent.ConcurrentHashMap;
-import java.util.concurrent.ExecutionException;
 import java.util.function.Supplier;
 import javax.net.ssl.SSLContext;
 
@@ -192,8 +191,6 @@ public final class SidelockClient implements AutoCloseable {
                 grant.check(); // the process may have been paused since the grant arrived
                 return grant;
             }
-        } catch (ExecutionException e) {
-            throw new AssertionError(e); // the future never fails
         } catch (LockLostException e) {
             manager.locked(hold::abandon);
             throw new UnavailableException(e.code(), e.getMessage() + "; the work has not started", e);

@@ -269,7 +269,7 @@ public class SidelockClientTest {
         clientThreads().stream()
             .filter(thread -> thread.getName().equals("sidelock-writer"))
             .forEach(Thread::interrupt);
-        hold.signal.ended.await();
+        hold.signal.ended.get();
         manager.close();
         client.lock(name).close();
         assertTrue("the lock was freed before its deadline", BootClock.now() >= hold.stopAt + hold.grace());
