@@ -388,13 +388,18 @@ final class ConnectionManager {
         }
     }
 
-    /** Declares all grants lost, gives their work the grace period to stop, and abandons the rest. Takes the lock. */
-    void close() {
+    /**
+     * Declares all grants lost, gives their work the grace period to stop, but no more than {@code timeout}, and
+     * abandons the rest. It takes the lock.
+     */
+    void close(long timeout) {
         locked(() -> {
             closed = true;
             long grace = holds.stream().filter(Hold::isHeldOrLost).mapToLong(Hold::grace).max().orElse(0);
             List.copyOf(holds).forEach(hold -> hold.abort("client_closed", "the client was closed", null));
-            awaitHolds(hold -> true, grace);
+            // A leader loop has already given up on the work of a hold that has timed out.
+            awaitHolds(hold -> hold.signal.loss == null || !hold.signal.loss.reason().equals("close_timeout"),
+                Math.min(grace, timeout));
             holds.forEach(Hold::leaveToExpire);
             awaitHolds(hold -> !hold.isHeldOrLost() || !hold.requests.isEmpty(),
                 Math.min(2 * SECOND, currentRetryTimeout()));

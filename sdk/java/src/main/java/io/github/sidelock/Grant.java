@@ -35,8 +35,8 @@ public final class Grant implements AutoCloseable {
         void run() throws E, InterruptedException;
     }
 
-    private final ConnectionManager manager;
-    private final Hold hold;
+    final ConnectionManager manager;
+    final Hold hold;
     private final ValueStore values;
     private final AtomicReference<Integer> releasedWith = new AtomicReference<>(); // the first release's exit code
 
@@ -90,16 +90,6 @@ public final class Grant implements AutoCloseable {
             throw loss != null ? loss.toException()
                 : new LockLostException("released", hold.resource + " has already been released", null);
         }
-    }
-
-    /** Signals the work to stop as if the grant were lost. The resource stays reserved until the release. */
-    void revoke(String reason, String detail) {
-        manager.locked(() -> {
-            hold.signal.suppressLog();
-            if (hold.isHeld()) { // it stays in that phase, so that it is resumed after a disconnect (issue 65)
-                hold.signal.raise(hold.newLoss(reason, detail, null));
-            }
-        });
     }
 
     private boolean isReleased() {

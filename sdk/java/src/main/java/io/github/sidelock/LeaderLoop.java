@@ -1,16 +1,19 @@
 package io.github.sidelock;
 
 import java.lang.System.Logger.Level;
-import java.util.concurrent.CompletableFuture;
+import java.nio.channels.ClosedByInterruptException;
+import java.util.Arrays;
 import java.util.concurrent.ExecutionException;
 import java.util.concurrent.TimeUnit;
+import java.util.function.Consumer;
 
 /**
  * Runs a task whenever this process leads an election; see {@link SidelockClient#lead}. The loop has a thread of its
- * own, which keeps the JVM running. That thread is interrupted when the leadership is lost or the loop is closed.
+ * own, which keeps the JVM running. The task is interrupted once, when the leadership is lost or the loop is closed.
  *
  * <p>The loop campaigns again after a loss or a transfer, and during an outage. It exits when it is closed, when the
- * task returns or throws while it still leads, or when the cluster rejects the candidacy.
+ * task returns or throws while it still leads, or when the cluster rejects the candidacy. An exception that the task
+ * throws after a loss is logged (issue 67). The loop is safe for concurrent use.
  */
 public final class LeaderLoop implements AutoCloseable {
     /** The work of a leader. */
@@ -26,16 +29,27 @@ public final class LeaderLoop implements AutoCloseable {
     }
 
     private static final long RETRY_BACKOFF_MILLIS = 500;
+    private static final long EXIT_POLL_INTERVAL = 100 * BootClock.MILLISECOND;
 
-    final CompletableFuture<Void> finished = new CompletableFuture<>();
+    private final ConnectionManager manager;
     private final String election;
+    private final long closeTimeout;
     private final Thread thread;
-    private volatile Grant current; // the latest leadership
+    private final Promise<Throwable> finished = new Promise<>(); // yields the failure, or null
+    // Changes to the following fields require the manager's lock.
+    private Hold current; // the leadership that the task runs under, or null
+    private volatile long closeDeadline;
     private volatile boolean closed;
 
-    LeaderLoop(String election, Campaign campaign, Task task) {
+    LeaderLoop(ConnectionManager manager, String election, long closeTimeout, Campaign campaign, Task task,
+            Consumer<LeaderLoop> onExit) {
+        this.manager = manager;
         this.election = election;
-        thread = new Thread(() -> run(campaign, task), "leader-" + election);
+        this.closeTimeout = closeTimeout;
+        thread = new Thread(() -> {
+            run(campaign, task);
+            onExit.accept(this);
+        }, "leader-" + election);
         thread.setDaemon(false);
     }
 
@@ -44,17 +58,18 @@ public final class LeaderLoop implements AutoCloseable {
     }
 
     private void run(Campaign campaign, Task task) {
+        Throwable failure = null;
         try {
             while (!closed && runTerm(campaign, task)) {
                 TimeUnit.MILLISECONDS.sleep(RETRY_BACKOFF_MILLIS);
             }
         } catch (Throwable e) {
-            if (!closed || !(e instanceof InterruptedException)) {
+            if (!closed || !isInterrupt(e)) {
+                failure = e;
                 Notifier.logger().log(Level.ERROR, "election " + election + ": the leader loop failed", e);
-                finished.completeExceptionally(e);
             }
         } finally {
-            finished.complete(null);
+            finished.complete(failure);
         }
     }
 
@@ -63,47 +78,135 @@ public final class LeaderLoop implements AutoCloseable {
         Grant leadership;
         try {
             leadership = campaign.run();
-        } catch (UnavailableException | LockHeldException e) {
+        } catch (UnavailableException | LockHeldException | LockLostException e) {
             Notifier.warn(e.getMessage() + "; campaigning again");
             return true;
         }
-        current = leadership;
+        Exception failure = null;
         try (leadership) {
-            if (!closed) {
-                leadership.runInterruptibly(() -> task.run(leadership));
+            failure = runTask(task, leadership);
+        } catch (SidelockException e) {
+            if (failure == null) {
+                failure = e;
+            } else if (!leadership.wasLost()) {
+                failure.addSuppressed(e);
             }
-            return false;
-        } catch (Exception e) {
-            if (!leadership.wasLost()) {
-                throw e;
-            }
-            Thread.interrupted(); // the task may have restored the interrupt that the loss caused
-            return !closed;
         }
+        var loss = leadership.hold.signal.loss;
+        if (failure != null && (loss == null || !isNoticeOf(loss, failure))) {
+            if (loss == null || closed) {
+                throw failure;
+            }
+            Notifier.logger().log(Level.WARNING,
+                "election " + election + ": the task failed after a loss; campaigning again", failure);
+        }
+        return loss != null && !closed;
+    }
+
+    /** Runs the task unless the loop is closed, and returns what it threw, or null. */
+    private Exception runTask(Task task, Grant leadership) {
+        var signal = leadership.hold.signal;
+        manager.locked(() -> {
+            signal.startInterrupting();
+            current = leadership.hold;
+        });
+        try {
+            if (!closed) {
+                task.run(leadership);
+            }
+            return null;
+        } catch (Exception e) {
+            return e;
+        } finally {
+            manager.locked(() -> {
+                current = null;
+                signal.stopInterrupting();
+                Thread.interrupted(); // the interrupt was meant for the task
+            });
+        }
+    }
+
+    private static boolean isInterrupt(Throwable e) {
+        return (e instanceof InterruptedException || e instanceof ClosedByInterruptException)
+            && e.getSuppressed().length == 0;
+    }
+
+    /** Reports whether an exception says nothing more than the loss, which has been logged. */
+    private static boolean isNoticeOf(LossSignal.Loss loss, Exception e) {
+        return isInterrupt(e) || e instanceof LockLostException && loss.message().equals(e.getMessage())
+            && Arrays.stream(e.getSuppressed()).allMatch(LeaderLoop::isInterrupt);
     }
 
     /**
      * Blocks until the loop has exited.
      *
-     * @throws ExecutionException if the task failed or the cluster rejected the candidacy
+     * @throws ExecutionException if the task failed or the cluster rejected the candidacy. If {@link #close} gave up
+     *     on the task, the cause is a {@link LockLostException}.
      */
     public void await() throws InterruptedException, ExecutionException {
-        finished.get();
+        var failure = finished.get();
+        if (failure != null) {
+            throw new ExecutionException(failure);
+        }
     }
 
     /**
-     * Stops the loop. The task is notified as if the leadership were lost, and the loop resigns once the task has
-     * returned. The method waits for that, unless the task itself calls it.
+     * Stops the loop. The task is interrupted, and keeps the leadership until it returns. The method waits for that,
+     * unless the task itself calls it.
+     *
+     * <p>If the task outlasts {@link SidelockClient.Builder#closeTimeout} or has called {@code System.exit}, the
+     * leadership is lost with the code {@code close_timeout} and left to expire (issue 67).
      */
     @Override
     public void close() {
-        closed = true;
-        if (current != null) {
-            current.revoke("loop_closed", "the leader loop was closed");
+        requestStop();
+        if (Thread.currentThread() == thread) {
+            Notifier.CALLBACKS.execute(this::enforceCloseTimeout);
+        } else {
+            enforceCloseTimeout();
         }
-        if (Thread.currentThread() != thread) {
-            thread.interrupt();
-            finished.exceptionally(logged -> null).join();
+    }
+
+    void requestStop() {
+        manager.locked(() -> {
+            if (closed) {
+                return;
+            }
+            closeDeadline = BootClock.now() + closeTimeout;
+            closed = true;
+            if (current != null) {
+                current.signal.requestStop(thread);
+            } else {
+                thread.interrupt();
+            }
+        });
+    }
+
+    private void enforceCloseTimeout() {
+        while (!finished.awaitUninterruptibly(Math.min(EXIT_POLL_INTERVAL, closeDeadline - BootClock.now()))) {
+            if (isInSystemExit()) {
+                abandonTask("the task has called System.exit");
+                return;
+            } else if (BootClock.now() >= closeDeadline) {
+                abandonTask("the task did not return within closeTimeout; make it stop when it is interrupted");
+                return;
+            }
         }
+    }
+
+    /** That call never returns, and waits for the shutdown hooks, one of which may be closing the loop. */
+    private boolean isInSystemExit() {
+        return Arrays.stream(thread.getStackTrace())
+            .anyMatch(frame -> frame.getClassName().equals("java.lang.Runtime") && frame.getMethodName().equals("exit"));
+    }
+
+    private void abandonTask(String detail) {
+        manager.locked(() -> {
+            if (current != null) {
+                current.lose("close_timeout", detail, null);
+                current.leaveToExpire();
+                finished.complete(current.newLoss("close_timeout", detail, null).toException());
+            }
+        });
     }
 }

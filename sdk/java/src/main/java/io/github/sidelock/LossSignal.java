@@ -35,6 +35,7 @@ final class LossSignal {
     private final Queue<Runnable> callbacks = new ArrayDeque<>(1);
     private final List<Thread> threadsToInterrupt = new ArrayList<>();
     private final Runnable logLoss = () -> Notifier.warn(loss.message());
+    private volatile Thread stoppedThread; // the thread that was asked to stop, if any
     private boolean logged;
 
     /** Records the first loss and notifies everyone. If it fails for lack of memory, it can be called again. */
@@ -42,10 +43,10 @@ final class LossSignal {
         if (loss == null) {
             loss = newLoss;
         }
-        ended.complete(null);
         while (!threadsToInterrupt.isEmpty()) {
-            threadsToInterrupt.remove(threadsToInterrupt.size() - 1).interrupt();
+            interruptOnce(threadsToInterrupt.get(0));
         }
+        ended.complete(null); // after the interrupts, so that awaitLoss consumes them
         for (; !callbacks.isEmpty(); callbacks.remove()) {
             Notifier.CALLBACKS.execute(callbacks.element());
         }
@@ -55,9 +56,20 @@ final class LossSignal {
         }
     }
 
-    /** Keeps a loss out of the log, because the application has asked for it. */
-    void suppressLog() {
-        logged = true;
+    /** Interrupts the work on a thread without a loss. A later loss does not interrupt it again (issue 67). */
+    void requestStop(Thread thread) {
+        stoppedThread = thread;
+        interruptOnce(thread);
+    }
+
+    private void interruptOnce(Thread thread) {
+        boolean registered = false;
+        while (threadsToInterrupt.remove(thread)) { // nested calls register a thread several times
+            registered = true;
+        }
+        if (registered) {
+            thread.interrupt();
+        }
     }
 
     void addCallback(Consumer<? super LockLostException> callback) {
@@ -88,16 +100,17 @@ final class LossSignal {
 
     /**
      * Also clears the interrupt that a loss has caused, so that it cannot reach the thread's next task. A thread has
-     * only one interrupt flag, so that is set again if an enclosing grant is lost too (issue 65).
+     * only one interrupt flag, so that is set again if an enclosing grant is lost or stopped too (issue 65).
      */
     void stopInterrupting() {
         var enclosing = INTERRUPTING.get();
         enclosing.remove(enclosing.size() - 1);
-        if (!threadsToInterrupt.remove(Thread.currentThread())) {
-            Thread.interrupted();
+        if (threadsToInterrupt.remove(Thread.currentThread()) || loss == null) {
+            return;
         }
+        Thread.interrupted();
         for (var signal : enclosing) {
-            if (signal.loss != null) {
+            if (signal.loss != null || signal.stoppedThread == Thread.currentThread()) {
                 Thread.currentThread().interrupt();
             }
         }

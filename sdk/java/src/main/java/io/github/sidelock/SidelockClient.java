@@ -44,12 +44,14 @@ public final class SidelockClient implements AutoCloseable {
 
     private final ConnectionManager manager;
     private final String owner;
+    private final long closeTimeout;
     private final Set<LeaderLoop> loops = ConcurrentHashMap.newKeySet();
     private volatile boolean closed;
 
-    private SidelockClient(Endpoint endpoint, String owner, Duration retryTimeout) {
+    private SidelockClient(Endpoint endpoint, String owner, Duration retryTimeout, Duration closeTimeout) {
         manager = new ConnectionManager(endpoint, BootClock.nanos(retryTimeout));
         this.owner = owner;
+        this.closeTimeout = BootClock.nanos(closeTimeout);
     }
 
     /** Returns a client that is configured by the environment; see {@link Builder}. */
@@ -132,9 +134,9 @@ public final class SidelockClient implements AutoCloseable {
     /** Like {@link #lead(String, String, LeaderLoop.Task)}, with options for each candidacy. */
     public LeaderLoop lead(String election, String value, LockOptions options, LeaderLoop.Task task) {
         requireOpen();
-        var loop = new LeaderLoop(election, () -> campaign(election, value, options), Objects.requireNonNull(task));
+        var loop = new LeaderLoop(manager, election, closeTimeout, () -> campaign(election, value, options),
+            Objects.requireNonNull(task), loops::remove);
         loops.add(loop);
-        loop.finished.whenComplete((result, error) -> loops.remove(loop));
         loop.start();
         return loop;
     }
@@ -156,12 +158,15 @@ public final class SidelockClient implements AutoCloseable {
     /**
      * Stops the leader loops, fails the pending acquires and closes the connection. Grants that are still held are
      * lost. One that is not released within its grace period is left to expire, because its work may still be running.
+     * The method waits for application code for at most {@link Builder#closeTimeout} in total.
      */
     @Override
     public void close() {
+        long deadline = BootClock.now() + closeTimeout;
+        loops.forEach(LeaderLoop::requestStop);
         loops.forEach(LeaderLoop::close);
         closed = true;
-        manager.close();
+        manager.close(deadline - BootClock.now());
     }
 
     private void requireOpen() {
@@ -235,6 +240,7 @@ public final class SidelockClient implements AutoCloseable {
         private SSLContext sslContext;
         private String owner;
         private Duration retryTimeout = Duration.ofSeconds(5);
+        private Duration closeTimeout = Duration.ofSeconds(30);
 
         private Builder() {}
 
@@ -313,6 +319,16 @@ public final class SidelockClient implements AutoCloseable {
         }
 
         /**
+         * Sets how long closing the client or a {@link LeaderLoop} waits for the work to stop. The default is 30
+         * seconds. A grant that is still in use by then is lost and left to expire (issue 67).
+         */
+        public Builder closeTimeout(Duration closeTimeout) {
+            LockOptions.require(!closeTimeout.isNegative(), "closeTimeout must not be negative");
+            this.closeTimeout = closeTimeout;
+            return this;
+        }
+
+        /**
          * Returns the client, which connects when it is first used.
          *
          * @throws InvalidRequestException if the address is invalid or a file cannot be read
@@ -320,7 +336,7 @@ public final class SidelockClient implements AutoCloseable {
         public SidelockClient build() {
             var endpoint = new Endpoint(server, apiKey, apiKeyFile, tlsConfig());
             var name = owner != null ? owner : hostname() + ":" + ProcessHandle.current().pid();
-            return new SidelockClient(endpoint, name, retryTimeout);
+            return new SidelockClient(endpoint, name, retryTimeout, closeTimeout);
         }
 
         /** Returns null if nothing is configured. */

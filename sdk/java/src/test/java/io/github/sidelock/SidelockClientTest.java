@@ -85,6 +85,11 @@ public class SidelockClientTest {
         assertEquals(200, request("DELETE", "/v1/" + collection + "/" + name + "?lease=" + relay.lastLease()).status());
     }
 
+    /** Reports a loss that the sidecar does not know about. */
+    private static void lose(Grant grant) {
+        grant.manager.locked(() -> grant.hold.lose("expired", "", null));
+    }
+
     private int count(String field) throws IOException {
         return request("GET", "/v1/locks/" + name).list(field).size();
     }
@@ -252,7 +257,7 @@ public class SidelockClientTest {
             hold.lose("client_closed", "the client was closed", null);
             hold.leaveToExpire();
             hold.finish(null); // as close does if it times out before the writer thread has run
-            manager.close();
+            manager.close(BootClock.FOREVER);
         });
         var brief = LockOptions.builder().maxWait(Duration.ofMillis(500)).build();
         assertEquals(Optional.empty(), client.tryLock(name, brief));
@@ -270,7 +275,7 @@ public class SidelockClientTest {
             .filter(thread -> thread.getName().equals("sidelock-writer"))
             .forEach(Thread::interrupt);
         hold.signal.ended.get();
-        manager.close();
+        manager.close(BootClock.FOREVER);
         client.lock(name).close();
         assertTrue("the lock was freed before its deadline", BootClock.now() >= hold.stopAt + hold.grace());
     }
@@ -293,7 +298,7 @@ public class SidelockClientTest {
                 manager.tick(hold.stopAt + c.tickedAt() * BootClock.MILLISECOND, 0, 0);
                 assertEquals(c.toString(), c.lost(), !hold.isHeld());
             });
-            manager.close();
+            manager.close(BootClock.FOREVER);
         }
     }
 
@@ -316,8 +321,8 @@ public class SidelockClientTest {
         var inner = client.lock(name + "-inner");
         assertThrows(LockLostException.class, () -> outer.runInterruptibly(() -> {
             assertThrows(LockLostException.class, () -> inner.runInterruptibly(() -> {
-                outer.revoke("expired", "");
-                inner.revoke("expired", "");
+                lose(outer);
+                lose(inner);
                 new CountDownLatch(1).await();
             }));
             assertTrue(Thread.currentThread().isInterrupted());
@@ -393,7 +398,7 @@ public class SidelockClientTest {
             hold.abandon();
         });
         hold.released.get();
-        manager.close();
+        manager.close(BootClock.FOREVER);
         client.lock(name, monday).release(0);
     }
 
@@ -401,7 +406,7 @@ public class SidelockClientTest {
     public void closeGivesLostGrantsTheirGracePeriod() throws Exception {
         var options = LockOptions.builder().ttl(Duration.ofMinutes(2)).grace(Duration.ofMinutes(1)).build();
         var lock = client.lock(name, options);
-        lock.revoke("force_released", "test");
+        lose(lock);
         var closer = new Thread(client::close);
         closer.start();
         eventually(() -> closer.getState() == Thread.State.TIMED_WAITING || !closer.isAlive());
@@ -434,20 +439,6 @@ public class SidelockClientTest {
             assertEquals("disk full", assertThrows(ExecutionException.class, loop::await).getCause().getMessage());
             assertEquals(Optional.empty(), client.leader(name));
         }
-    }
-
-    @Test
-    public void closingALeaderLoopStopsATaskThatIgnoresInterrupts() throws Exception {
-        var leading = new CountDownLatch(1);
-        var loop = client.lead(name, "", leadership -> {
-            for (leading.countDown(); ; Thread.yield()) {
-                leadership.check();
-            }
-        });
-        leading.await();
-        loop.close();
-        loop.await();
-        assertEquals(Optional.empty(), client.leader(name));
     }
 
     /** The first handshake of a JVM can take seconds. A slow trust manager has the same effect. */
