@@ -40,7 +40,8 @@ final class Hold {
     private final ConnectionManager manager;
     private final Map<String, Object> extraFields;
     private final long startedAt = BootClock.now();
-    private final long waitDeadline;
+    private long waitDeadline;
+    private boolean nested; // the acquiring thread already holds one of the names
     private Phase phase = Phase.WAITING;
     private String lease = UUID.randomUUID().toString(); // makes all requests idempotent
     private boolean leaseMayExist;
@@ -73,6 +74,12 @@ final class Hold {
 
     boolean isHeldOrLost() {
         return phase == Phase.HELD || phase == Phase.LOST;
+    }
+
+    /** Keeps the acquire out of the queue, where it could wait for its own thread (issue 67). */
+    void markNested() {
+        nested = true;
+        waitDeadline = startedAt;
     }
 
     /** Associates the hold with the grant that the current thread is about to return. */
@@ -230,8 +237,16 @@ final class Hold {
                 manager.recordProgress();
             }
             leaseMayExist = !requests.isEmpty() || failures > 0 && !problem.isLoss();
-            failAcquire(() -> problem.toException(resource.toString()));
+            failAcquire(() -> explainNesting(problem.toException(resource.toString())));
         }
+    }
+
+    private SidelockException explainNesting(SidelockException error) {
+        if (!nested || !(error instanceof LockHeldException)) {
+            return error;
+        }
+        return new LockHeldException(error.code(), resource + " is already held by this thread, and a nested acquire"
+            + " never waits; pass the grant to the nested code, or call Grant.detach() if another thread has taken it");
     }
 
     /** Handles the rejection of a whole pipeline. A held lock keeps trying, because the key may be replaced. */

@@ -78,10 +78,6 @@ public final class LockOptions {
         return priority != 0;
     }
 
-    int holderLimit() {
-        return shared ? Integer.MAX_VALUE : Math.max(1, limit);
-    }
-
     boolean hasRound() {
         return round != null;
     }

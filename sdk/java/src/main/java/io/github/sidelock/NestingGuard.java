@@ -11,16 +11,14 @@ final class NestingGuard {
 
     private final Map<Key, List<Hold>> holds = new HashMap<>();
 
-    /** Throws if the thread's own grants keep the resource from being granted to it with the given limit. */
-    void check(Thread thread, Resource resource, int limit) {
+    /** Reports whether the thread holds any of the resource's names. */
+    boolean holdsAny(Thread thread, Resource resource) {
         for (var name : resource.names()) {
-            var own = holds.getOrDefault(new Key(thread, resource.kind(), name), List.of());
-            if (own.size() >= limit || own.stream().anyMatch(hold -> own.size() >= hold.options.holderLimit())) {
-                throw new InvalidRequestException("nested_lock", resource.kind() + " " + name
-                    + " is already held by this thread and is not reentrant; pass the grant to the nested code,"
-                    + " or call Grant.detach() if another thread has taken it over", null);
+            if (holds.containsKey(new Key(thread, resource.kind(), name))) {
+                return true;
             }
         }
+        return false;
     }
 
     void add(Thread thread, Hold hold) {

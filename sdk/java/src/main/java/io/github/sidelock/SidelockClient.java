@@ -70,8 +70,8 @@ public final class SidelockClient implements AutoCloseable {
     }
 
     /**
-     * Acquires a lock. Waiters are served in order. Locks are not reentrant: if the thread would wait for its own
-     * grant, the method throws {@link InvalidRequestException}.
+     * Acquires a lock. Waiters are served in order. Locks are not reentrant: if the thread already holds the lock,
+     * the method does not wait, and succeeds only if there is a free slot and no queue (issue 67).
      *
      * @throws LockHeldException if the lock is still held after {@link LockOptions.Builder#maxWait}
      * @throws RoundDoneException if the round has already succeeded
@@ -185,8 +185,8 @@ public final class SidelockClient implements AutoCloseable {
         Supplier<SidelockException> error;
         try {
             manager.locked(() -> {
-                if (wait > 0) {
-                    manager.nestingGuard.check(Thread.currentThread(), resource, options.holderLimit());
+                if (manager.nestingGuard.holdsAny(Thread.currentThread(), resource)) {
+                    hold.markNested();
                 }
                 manager.add(hold);
             });

@@ -107,18 +107,18 @@ public class SidelockClientTest {
     }
 
     @Test
-    public void nestedLockIsRejectedOnlyIfItWouldDeadlock() throws Exception {
+    public void nestedLockNeverWaits() throws Exception {
         try (var outer = client.lock(name)) {
-            assertEquals("nested_lock", assertThrows(InvalidRequestException.class, () -> client.lock(name)).code());
-            assertThrows(InvalidRequestException.class, () -> client.lockAll(List.of(name + "-other", name)));
+            assertTrue(assertThrows(LockHeldException.class, () -> client.lock(name)).getMessage().contains("nested"));
+            assertThrows(LockHeldException.class, () -> client.lockAll(List.of(name + "-other", name)));
             assertEquals(Optional.empty(), client.tryLock(name));
             outer.detach();
             var brief = LockOptions.builder().maxWait(Duration.ofMillis(10)).build();
-            assertThrows(LockHeldException.class, () -> client.lock(name, brief));
+            assertEquals("wait_timeout", assertThrows(LockHeldException.class, () -> client.lock(name, brief)).code());
         }
         var two = LockOptions.builder().limit(2).build();
         try (var first = client.lock(name, two); var second = client.lock(name, two)) {
-            assertThrows(InvalidRequestException.class, () -> client.lock(name, two));
+            assertThrows(LockHeldException.class, () -> client.lock(name, two));
         }
     }
 
