@@ -20,8 +20,9 @@ import java.util.function.Consumer;
  * {@link #check}, {@link #awaitLoss(Duration)}, {@link #onLost} and {@link #runInterruptibly}, and send the
  * {@link #token} with every write. A loss is also logged, and {@link #close} throws it.
  *
- * <p>A grant that is never closed is released once its thread has ended and it has been garbage collected, unless it
- * is {@linkplain #detach detached} or has an {@code onLost} callback.
+ * <p>If a grant is garbage collected without being closed or {@linkplain #detach detached}, the client logs a warning.
+ * It releases the grant once its thread has ended, unless another thread has used it or it has an {@code onLost}
+ * callback (issue 67).
  */
 public final class Grant implements AutoCloseable {
     /**
@@ -38,6 +39,7 @@ public final class Grant implements AutoCloseable {
     final ConnectionManager manager;
     final Hold hold;
     private final ValueStore values;
+    private final Thread acquirer = Thread.currentThread();
     private final AtomicReference<Integer> releasedWith = new AtomicReference<>(); // the first release's exit code
 
     Grant(ConnectionManager manager, Hold hold) {
@@ -48,12 +50,21 @@ public final class Grant implements AutoCloseable {
 
     /** Returns the names of the locks, or the name of the election. */
     public List<String> names() {
+        recordUse();
         return hold.resource.names();
     }
 
     /** Returns the fencing token, which increases with every grant. Send it with every write. */
     public long token() {
+        recordUse();
         return hold.token;
+    }
+
+    private void recordUse() {
+        if (Thread.currentThread() != acquirer && !hold.handedOver) {
+            hold.handedOver = true;
+            Reference.reachabilityFence(this);
+        }
     }
 
     /**
@@ -61,6 +72,7 @@ public final class Grant implements AutoCloseable {
      * the process was paused past the deadline, it waits up to a second to learn whether the lease was renewed.
      */
     public boolean isHeld() {
+        recordUse();
         long giveUpAt = 0;
         while (!isReleased() && hold.signal.loss == null) {
             long now = BootClock.now();
@@ -115,6 +127,7 @@ public final class Grant implements AutoCloseable {
     }
 
     private boolean awaitEnd(long timeout) throws InterruptedException {
+        recordUse();
         boolean ended = hold.signal.ended.await(timeout);
         Reference.reachabilityFence(this); // a grant that a thread waits on has not leaked
         if (Thread.interrupted()) { // a pending interrupt would hit the caller's cleanup

@@ -36,6 +36,8 @@ final class Hold {
     volatile long stopAt;
     /** When the grant reaches its maximum hold time, or is left to expire. */
     volatile long renewUntil = FOREVER;
+    /** Whether a thread other than the acquiring one has used the grant. */
+    volatile boolean handedOver;
 
     private final ConnectionManager manager;
     private final Map<String, Object> extraFields;
@@ -52,6 +54,7 @@ final class Hold {
     private long retryAt = FOREVER;
     private Thread thread; // the thread that acquired the grant; null once it is detached
     private WeakReference<Grant> grant;
+    private boolean leakLogged;
     private Release release;
     private boolean abandoned; // the application never saw a grant
 
@@ -282,17 +285,30 @@ final class Hold {
         }
         manager.scheduleTick(retryAt);
         enforceMaxHold();
+        if (thread != null && grant.refersTo(null)) {
+            handleLeak();
+        }
         if (phase == Phase.WAITING) {
             tickWaiting(now, waitedTime, progressed);
         } else if (phase == Phase.RELEASING) {
             release.tick(now);
-        } else if (thread != null && !thread.isAlive() && grant.refersTo(null) && !signal.hasCallbacks()) {
-            lose("leaked", "its thread ended without closing the grant; use try-with-resources", null);
-            startRelease(null);
         } else if (phase == Phase.HELD && now < manager.lossTime(this)) {
             manager.scheduleTick(manager.lossTime(this));
         } else {
             loseIfExpired();
+        }
+    }
+
+    /** Handles a grant that nobody can close. It stays held if its work may still be running (issue 67). */
+    private void handleLeak() {
+        if (!leakLogged) {
+            leakLogged = true;
+            Notifier.LOGGING.execute(() -> Notifier.warn(resource + ": the grant was garbage collected without being"
+                + " closed; use try-with-resources, or call detach() to keep it on purpose"));
+        }
+        if (!thread.isAlive() && !handedOver && !signal.hasCallbacks()) {
+            lose("leaked", "its thread ended without closing the grant", null);
+            startRelease(null);
         }
     }
 
