@@ -16,6 +16,8 @@ import java.util.function.Supplier;
  * with messages and ticks. All methods require the manager's lock.
  */
 final class Hold {
+    static final String MAX_HOLD_EXCEEDED = "max_hold_exceeded";
+
     /** The longest wait that a sidecar accepts for several locks. After that, the hold enters the queues again. */
     private static final long MAX_MULTI_LOCK_WAIT = 60 * SECOND;
     private static final int MAX_ABANDONED_ACQUIRES = 1000;
@@ -112,6 +114,9 @@ final class Hold {
             release.send(pipeline);
         } else if (phase == Phase.HELD && requests.latestOn(manager.active) == null) {
             var fields = options.withMaxSilence(resource.newRequest("resume", lease));
+            if (options.hasMaxHold()) {
+                fields.put("max_hold", LockOptions.format(Math.max(MILLISECOND, renewUntil - BootClock.now())));
+            }
             requests.add(pipeline.send(this, Priority.RESUME, fields));
         } else if (phase == Phase.WAITING && requests.latestOn(manager.active) == null) {
             long now = BootClock.now();
@@ -207,7 +212,11 @@ final class Hold {
     private void handleLostEvent(Message event) {
         var reason = event.string("reason");
         var detail = event.string("message").isEmpty() ? reason : String.join(": ", reason, event.string("message"));
-        if (phase == Phase.WAITING) {
+        if (phase == Phase.WAITING && reason.equals(MAX_HOLD_EXCEEDED)) {
+            failAcquire(newLoss(reason, detail, null)::toException); // a new lease would wait behind this one
+        } else if (isHeldOrLost() && reason.equals(MAX_HOLD_EXCEEDED)) {
+            leaveToExpire();
+        } else if (phase == Phase.WAITING) {
             startOver(reason);
         } else if (phase == Phase.HELD) {
             lose(reason, detail, null);
@@ -320,7 +329,8 @@ final class Hold {
         } else {
             stalledTime = progressed && request != null && !request.sent ? 0 : stalledTime + waitedTime;
         }
-        if (stalledTime > (wasQueued ? manager.retryTimeout : manager.currentRetryTimeout())) {
+        // A waiter that has been queued waits through an outage, for as long as it would wait for the lock (issue 67).
+        if (wasQueued ? now >= waitDeadline && stalledTime > SECOND : stalledTime > manager.currentRetryTimeout()) {
             var cause = !manager.lastFailure.isEmpty() ? manager.lastFailure
                 : !lastError.isEmpty() ? lastError : "no response; the sidecar is hung or the cluster has no quorum";
             manager.recordOutage();
@@ -366,7 +376,7 @@ final class Hold {
     void enforceMaxHold() {
         if (isHeldOrLost() && BootClock.now() >= renewUntil) {
             if (phase == Phase.HELD) {
-                lose("max_hold_exceeded", "it was held for longer than maxHold", null);
+                lose(MAX_HOLD_EXCEEDED, "it was held for longer than maxHold", null);
             }
             requests.abandonAll();
         }

@@ -74,6 +74,10 @@ public final class LockOptions {
         return maxHold == null ? BootClock.FOREVER : BootClock.nanos(maxHold);
     }
 
+    boolean hasMaxHold() {
+        return maxHold != null;
+    }
+
     boolean hasPriority() {
         return priority != 0;
     }
@@ -93,6 +97,9 @@ public final class LockOptions {
     /** Adds the other options to a request that is sent {@code elapsed} nanoseconds after the acquire started. */
     void addTo(Map<String, Object> fields, long elapsed) {
         fields.put("ttl", format(ttl.toNanos()));
+        if (maxHold != null) {
+            fields.put("max_hold", format(maxHoldNanos()));
+        }
         if (priority != 0) {
             fields.put("priority", priority);
         }
@@ -207,7 +214,8 @@ public final class LockOptions {
 
         /**
          * Sets how long the work may take. The grant is then lost with the code {@code max_hold_exceeded} and no
-         * longer renewed, so it expires within the TTL unless it is released. The default is no limit.
+         * longer renewed, so it expires within the TTL unless it is released. The sidecar enforces this too, in case
+         * the process is frozen. The default is no limit.
          */
         public Builder maxHold(Duration maxHold) {
             require(!maxHold.isNegative() && !maxHold.isZero(), "maxHold must be positive");

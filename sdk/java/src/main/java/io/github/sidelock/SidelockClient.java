@@ -74,6 +74,7 @@ public final class SidelockClient implements AutoCloseable {
      * the method does not wait, and succeeds only if there is a free slot and no queue (issue 67).
      *
      * @throws LockHeldException if the lock is still held after {@link LockOptions.Builder#maxWait}
+     * @throws LockLostException if {@link LockOptions.Builder#maxHold} passed before the work could start
      * @throws RoundDoneException if the round has already succeeded
      * @throws RoundFailedException if the round has no attempts left
      * @throws InterruptedException if the thread is interrupted, in which case it leaves the queue
@@ -198,6 +199,9 @@ public final class SidelockClient implements AutoCloseable {
             }
         } catch (LockLostException e) {
             manager.locked(hold::abandon);
+            if (e.code().equals(Hold.MAX_HOLD_EXCEEDED)) {
+                throw e;
+            }
             throw new UnavailableException(e.code(), e.getMessage() + "; the work has not started", e);
         } catch (InterruptedException | RuntimeException | Error e) {
             manager.locked(hold::abandon);
@@ -310,7 +314,8 @@ public final class SidelockClient implements AutoCloseable {
 
         /**
          * Sets how long a call retries during an outage before it throws {@link UnavailableException}. The default is
-         * 5 seconds. Later calls during the same outage fail after a second. It does not affect held locks.
+         * 5 seconds. Later calls during the same outage fail after a second. It affects neither held locks nor waiters
+         * that have entered the queue.
          */
         public Builder retryTimeout(Duration retryTimeout) {
             LockOptions.require(!retryTimeout.isNegative() && !retryTimeout.isZero(), "retryTimeout must be positive");
