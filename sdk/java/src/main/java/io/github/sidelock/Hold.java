@@ -67,6 +67,9 @@ final class Hold {
         extraFields = fields;
         waitDeadline = Math.min(FOREVER, startedAt + wait);
         ttl = options.ttlNanos();
+        if (options.hasMetadata() || resource.names().size() > 1) { // the other fields always fit
+            Limits.checkLine(newAcquireRequest(startedAt));
+        }
     }
 
     long grace() {
@@ -120,15 +123,20 @@ final class Hold {
             requests.add(pipeline.send(this, Priority.RESUME, fields));
         } else if (phase == Phase.WAITING && requests.latestOn(manager.active) == null) {
             long now = BootClock.now();
-            var fields = options.withMaxSilence(resource.newRequest("hold", lease));
-            fields.putAll(extraFields);
-            options.addTo(fields, now - startedAt);
+            var fields = newAcquireRequest(now);
             if (waitDeadline - now <= MAX_MULTI_LOCK_WAIT) { // a longer wait is timed by tickWaiting
                 fields.put("wait", LockOptions.format(Math.max(0, waitDeadline - now)));
             }
             leaseMayExist = true;
             requests.add(pipeline.send(this, Priority.ACQUIRE, fields));
         }
+    }
+
+    private Map<String, Object> newAcquireRequest(long now) {
+        var fields = options.withMaxSilence(resource.newRequest("hold", lease));
+        fields.putAll(extraFields);
+        options.addTo(fields, now - startedAt);
+        return fields;
     }
 
     void handleMessage(Request request, Message message) {

@@ -54,6 +54,8 @@ final class Json {
             char c = string.charAt(i);
             if (c == '"' || c == '\\') {
                 out.append('\\').append(c);
+            } else if (c < ' ' && "\b\f\n\r\t".indexOf(c) >= 0) { // the long form could overflow a line
+                out.append('\\').append("bfnrt".charAt("\b\f\n\r\t".indexOf(c)));
             } else if (c < ' ') {
                 out.append(c < 16 ? "\\u000" : "\\u00").append(Integer.toHexString(c));
             } else {

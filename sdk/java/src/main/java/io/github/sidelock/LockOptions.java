@@ -1,6 +1,5 @@
 package io.github.sidelock;
 
-import java.nio.charset.StandardCharsets;
 import java.time.Duration;
 import java.util.Map;
 
@@ -78,6 +77,10 @@ public final class LockOptions {
         return maxHold != null;
     }
 
+    boolean hasMetadata() {
+        return !metadata.isEmpty();
+    }
+
     boolean hasPriority() {
         return priority != 0;
     }
@@ -138,12 +141,6 @@ public final class LockOptions {
         if (!condition) {
             throw new InvalidRequestException("invalid_request", message, null);
         }
-    }
-
-    /** Returns the text, unless it has an unpaired surrogate, which the JDK would silently encode as "?". */
-    static String requireWellFormed(String parameter, String text) {
-        require(StandardCharsets.UTF_8.newEncoder().canEncode(text), parameter + " contains an unpaired surrogate");
-        return text;
     }
 
     /** Builds {@link LockOptions}. Its methods throw {@link InvalidRequestException} for invalid values. */
@@ -248,14 +245,13 @@ public final class LockOptions {
 
         /** Sets the name under which others see this holder. The default is the client's owner. */
         public Builder owner(String owner) {
-            this.owner = requireWellFormed("owner", owner);
+            this.owner = Limits.checkOwner(owner);
             return this;
         }
 
-        /** Attaches up to 4 KiB of information that others can read. */
+        /** Attaches up to 64 keys and 4 KiB of information that others can read. */
         public Builder metadata(Map<String, String> metadata) {
-            metadata.forEach((key, value) -> requireWellFormed("metadata", key + "=" + value));
-            this.metadata = Map.copyOf(metadata);
+            this.metadata = Limits.checkMetadata(Map.copyOf(metadata));
             return this;
         }
 
@@ -265,7 +261,7 @@ public final class LockOptions {
          */
         public Builder round(String round) {
             require(!round.isEmpty(), "round must not be empty");
-            this.round = requireWellFormed("round", round);
+            this.round = Limits.checkRound(round);
             return this;
         }
 
@@ -289,7 +285,7 @@ public final class LockOptions {
          */
         public Builder job(String job) {
             require(!job.isEmpty(), "job must not be empty");
-            this.job = requireWellFormed("job", job);
+            this.job = Limits.checkJob(job);
             return this;
         }
 

@@ -124,7 +124,7 @@ public final class SidelockClient implements AutoCloseable {
     /** Like {@link #campaign(String, String)}, with the exceptions of {@link #lock(String, LockOptions)}. */
     public Grant campaign(String election, String value, LockOptions options) throws InterruptedException {
         return acquire(new Resource("election", List.of(election)), options, options.maxWaitNanos(BootClock.FOREVER),
-            Map.of("owner", owner, "value", LockOptions.requireWellFormed("value", value)));
+            Map.of("owner", owner, "value", Limits.checkCandidateValue(value)));
     }
 
     /** Starts a {@link LeaderLoop} that runs the task whenever this process leads the election. */
@@ -135,6 +135,7 @@ public final class SidelockClient implements AutoCloseable {
     /** Like {@link #lead(String, String, LeaderLoop.Task)}, with options for each candidacy. */
     public LeaderLoop lead(String election, String value, LockOptions options, LeaderLoop.Task task) {
         requireOpen();
+        Limits.checkCandidateValue(value);
         var loop = new LeaderLoop(manager, election, closeTimeout, () -> campaign(election, value, options),
             Objects.requireNonNull(task), loops::remove);
         loops.add(loop);
@@ -308,7 +309,7 @@ public final class SidelockClient implements AutoCloseable {
 
         /** Sets the name under which others see this client's grants. The default is {@code HOSTNAME:PID}. */
         public Builder owner(String owner) {
-            this.owner = LockOptions.requireWellFormed("owner", owner);
+            this.owner = Limits.checkOwner(owner);
             return this;
         }
 
