@@ -1,6 +1,8 @@
 package io.github.sidelock;
 
+import java.util.HashMap;
 import java.util.Map;
+import java.util.Optional;
 
 /**
  * The leader of an election at the time it was read.
@@ -10,4 +12,16 @@ import java.util.Map;
  * @param token the fencing token of the leadership
  * @param metadata the leader's metadata
  */
-public record Leader(String owner, String value, long token, Map<String, String> metadata) {}
+public record Leader(String owner, String value, long token, Map<String, String> metadata) {
+    /** Returns the leader in the state of an election, unless it has been deposed. */
+    static Optional<Leader> fromElection(Message election) {
+        var leader = election.object("leader");
+        if (leader.fields().isEmpty() || !leader.string("end_reason").isEmpty()) {
+            return Optional.empty();
+        }
+        var metadata = new HashMap<String, String>();
+        leader.object("metadata").fields().forEach((key, value) -> metadata.put((String) key, String.valueOf(value)));
+        return Optional.of(
+            new Leader(leader.string("owner"), leader.string("value"), leader.number("token"), Map.copyOf(metadata)));
+    }
+}

@@ -6,13 +6,13 @@ import java.nio.file.Files;
 import java.nio.file.Path;
 import java.time.Duration;
 import java.util.Collection;
-import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.Objects;
 import java.util.Optional;
 import java.util.Set;
 import java.util.concurrent.ConcurrentHashMap;
+import java.util.function.Consumer;
 import java.util.function.Supplier;
 import javax.net.ssl.SSLContext;
 
@@ -46,6 +46,7 @@ public final class SidelockClient implements AutoCloseable {
     private final String owner;
     private final long closeTimeout;
     private final Set<LeaderLoop> loops = ConcurrentHashMap.newKeySet();
+    private final Set<ElectionObserver> observers = ConcurrentHashMap.newKeySet();
     private volatile boolean closed;
 
     private SidelockClient(Endpoint endpoint, String owner, Duration retryTimeout, Duration closeTimeout) {
@@ -147,14 +148,24 @@ public final class SidelockClient implements AutoCloseable {
     public Optional<Leader> leader(String election) throws InterruptedException {
         requireOpen();
         var resource = new Resource("election", List.of(election));
-        var leader = get(resource, "/v1/elections/" + resource.pathSegment()).object("leader");
-        if (leader.fields().isEmpty() || !leader.string("end_reason").isEmpty()) {
-            return Optional.empty();
+        return Leader.fromElection(get(resource, "/v1/elections/" + resource.pathSegment()));
+    }
+
+    /**
+     * Calls the listener with the current {@linkplain #leader leader}, and then with each change, until the observer or
+     * the client is closed (issue 67). The calls come from one thread, and may skip a brief term. An outage causes no
+     * call, so the last leader may be out of date. An exception from the listener is logged.
+     */
+    public ElectionObserver observe(String election, Consumer<? super Optional<Leader>> listener) {
+        requireOpen();
+        var resource = new Resource("election", List.of(election));
+        var observer = new ElectionObserver(manager.endpoint, resource, Objects.requireNonNull(listener));
+        observers.add(observer);
+        if (closed) { // a concurrent close may have missed it
+            observer.close();
         }
-        var metadata = new HashMap<String, String>();
-        leader.object("metadata").fields().forEach((key, value) -> metadata.put((String) key, String.valueOf(value)));
-        return Optional.of(
-            new Leader(leader.string("owner"), leader.string("value"), leader.number("token"), Map.copyOf(metadata)));
+        observer.start(() -> observers.remove(observer));
+        return observer;
     }
 
     /**
@@ -168,6 +179,7 @@ public final class SidelockClient implements AutoCloseable {
         loops.forEach(LeaderLoop::requestStop);
         loops.forEach(LeaderLoop::close);
         closed = true;
+        observers.forEach(ElectionObserver::close);
         manager.close(deadline - BootClock.now());
     }
 
