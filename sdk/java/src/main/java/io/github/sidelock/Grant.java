@@ -23,8 +23,10 @@ import java.util.function.Consumer;
  * <p>If a grant is garbage collected without being closed or {@linkplain #detach detached}, the client logs a warning.
  * It releases the grant once its thread has ended, unless another thread has used it or it has an {@code onLost}
  * callback (issue 67).
+ *
+ * <p>The class is not final, so that tests can mock it.
  */
-public final class Grant implements AutoCloseable {
+public class Grant implements AutoCloseable {
     /**
      * Work that runs under a grant.
      *

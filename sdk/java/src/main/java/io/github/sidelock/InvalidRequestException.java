@@ -4,7 +4,13 @@ package io.github.sidelock;
 public final class InvalidRequestException extends SidelockException {
     private static final long serialVersionUID = 1;
 
-    InvalidRequestException(String code, String message, Throwable cause) {
+    /** Creates an exception with the given {@link #code}. */
+    public InvalidRequestException(String code, String message) {
+        this(code, message, null);
+    }
+
+    /** Creates an exception with a cause, which may be null. */
+    public InvalidRequestException(String code, String message, Throwable cause) {
         super(code, message, cause);
     }
 }

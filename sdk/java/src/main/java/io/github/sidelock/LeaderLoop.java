@@ -14,8 +14,10 @@ import java.util.function.Consumer;
  * <p>The loop campaigns again after a loss or a transfer, and during an outage. It exits when it is closed, when the
  * task returns or throws while it still leads, or when the cluster rejects the candidacy. An exception that the task
  * throws after a loss is logged (issue 67). The loop is safe for concurrent use.
+ *
+ * <p>The class is not final, so that tests can mock it.
  */
-public final class LeaderLoop implements AutoCloseable {
+public class LeaderLoop implements AutoCloseable {
     /** The work of a leader. */
     @FunctionalInterface
     public interface Task {

@@ -4,7 +4,8 @@ package io.github.sidelock;
 public final class RoundDoneException extends SidelockException {
     private static final long serialVersionUID = 1;
 
-    RoundDoneException(String code, String message) {
+    /** Creates an exception with the given {@link #code}. */
+    public RoundDoneException(String code, String message) {
         super(code, message, null);
     }
 }

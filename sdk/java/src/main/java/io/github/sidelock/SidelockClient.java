@@ -34,8 +34,10 @@ import javax.net.ssl.SSLContext;
  *
  * <p>A name is 1 to 255 bytes of UTF-8 without control characters, other than "." and "..". A string with an unpaired
  * surrogate is invalid everywhere.
+ *
+ * <p>The class is not final, so that tests can mock it.
  */
-public final class SidelockClient implements AutoCloseable {
+public class SidelockClient implements AutoCloseable {
     /** The version of this library. */
     public static final String VERSION = "1.0.0";
 
@@ -62,7 +64,7 @@ public final class SidelockClient implements AutoCloseable {
 
     /** Returns a builder whose defaults come from the environment. */
     public static Builder builder() {
-        return new Builder();
+        return new Builder(System.getenv());
     }
 
     /** Acquires an exclusive lock, waiting for as long as it takes. */
@@ -248,26 +250,28 @@ public final class SidelockClient implements AutoCloseable {
 
     /** Builds a {@link SidelockClient}. Each setting overrides the environment variable that it names. */
     public static final class Builder {
-        private String server = Objects.requireNonNullElse(env("SIDELOCK_SERVER"), "localhost:5625");
-        private String apiKey = env("SIDELOCK_API_KEY");
-        private Path apiKeyFile = envPath("SIDELOCK_API_KEY_FILE");
-        private Path caFile = envPath("SIDELOCK_API_CA");
-        private Path clientCertFile = envPath("SIDELOCK_API_CLIENT_CERT");
-        private Path clientKeyFile = envPath("SIDELOCK_API_CLIENT_KEY");
+        private String server;
+        private String apiKey;
+        private Path apiKeyFile;
+        private Path caFile;
+        private Path clientCertFile;
+        private Path clientKeyFile;
         private SSLContext sslContext;
         private String owner;
         private Duration retryTimeout = Duration.ofSeconds(5);
         private Duration closeTimeout = Duration.ofSeconds(30);
 
-        private Builder() {}
-
-        private static String env(String name) {
-            var value = System.getenv(name);
-            return value == null || value.isBlank() ? null : value;
+        Builder(Map<String, String> env) {
+            server = lookUp(env, "SIDELOCK_SERVER").orElse("localhost:5625");
+            apiKey = lookUp(env, "SIDELOCK_API_KEY").orElse(null);
+            apiKeyFile = lookUp(env, "SIDELOCK_API_KEY_FILE").map(Path::of).orElse(null);
+            caFile = lookUp(env, "SIDELOCK_API_CA").map(Path::of).orElse(null);
+            clientCertFile = lookUp(env, "SIDELOCK_API_CLIENT_CERT").map(Path::of).orElse(null);
+            clientKeyFile = lookUp(env, "SIDELOCK_API_CLIENT_KEY").map(Path::of).orElse(null);
         }
 
-        private static Path envPath(String name) {
-            return env(name) == null ? null : Path.of(env(name));
+        private static Optional<String> lookUp(Map<String, String> env, String name) {
+            return Optional.ofNullable(env.get(name)).filter(value -> !value.isBlank());
         }
 
         /**

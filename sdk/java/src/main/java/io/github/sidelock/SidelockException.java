@@ -6,7 +6,13 @@ public class SidelockException extends RuntimeException {
 
     private final String code;
 
-    SidelockException(String code, String message, Throwable cause) {
+    /** Creates an exception with the given {@link #code}. */
+    public SidelockException(String code, String message) {
+        this(code, message, null);
+    }
+
+    /** Creates an exception with a cause, which may be null. */
+    public SidelockException(String code, String message, Throwable cause) {
         super(message, cause);
         this.code = code;
     }

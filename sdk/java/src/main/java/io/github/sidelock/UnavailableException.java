@@ -7,7 +7,13 @@ package io.github.sidelock;
 public final class UnavailableException extends SidelockException {
     private static final long serialVersionUID = 1;
 
-    UnavailableException(String code, String message, Throwable cause) {
+    /** Creates an exception with the given {@link #code}. */
+    public UnavailableException(String code, String message) {
+        this(code, message, null);
+    }
+
+    /** Creates an exception with a cause, which may be null. */
+    public UnavailableException(String code, String message, Throwable cause) {
         super(code, message, cause);
     }
 }
