@@ -22,11 +22,16 @@ import java.util.HexFormat;
 import java.util.List;
 import java.util.Map;
 import java.util.concurrent.BlockingQueue;
+import java.util.concurrent.ExecutionException;
 import java.util.concurrent.LinkedBlockingQueue;
 
 /** The Java conformance test driver. sdk/README.md describes its input and output. Each instance is a task. */
 class Program {
-    static class TaskException extends RuntimeException {}
+    static class TaskException extends RuntimeException {
+        TaskException() {
+            super("task failed");
+        }
+    }
 
     private static SidelockClient client;
     private static Object ballast;
@@ -35,6 +40,7 @@ class Program {
     private final Map<String, String> options = new HashMap<>();
     private final BlockingQueue<String[]> commands = new LinkedBlockingQueue<>();
     private final Thread thread = new Thread(this::run);
+    private volatile Grant released;
 
     Program(String[] words) {
         this.words = words;
@@ -45,7 +51,12 @@ class Program {
 
     /** Creates the client on first use, so that a task can report an invalid configuration. */
     static synchronized SidelockClient client() {
-        if (client == null) client = SidelockClient.create();
+        if (client == null) {
+            var builder = SidelockClient.builder();
+            var closeTimeout = System.getenv("CONFORMANCE_CLOSE_TIMEOUT");
+            if (closeTimeout != null) builder.closeTimeout(seconds(closeTimeout));
+            client = builder.build();
+        }
         return client;
     }
 
@@ -58,6 +69,12 @@ class Program {
             emit(switch (words[0]) {
                 case "lead" -> lead();
                 case "leader" -> "leader " + client().leader(names().get(0)).map(Leader::value).orElse("-");
+                case "observe" -> observe();
+                case "drop" -> drop();
+                case "close" -> {
+                    client().close();
+                    yield "closed";
+                }
                 default -> lock();
             });
         } catch (Exception e) {
@@ -65,7 +82,8 @@ class Program {
         }
     }
 
-    static String outcome(Exception e) {
+    static String outcome(Throwable e) {
+        if (e instanceof ExecutionException) return outcome(e.getCause());
         if (e instanceof TaskException) return "failed";
         if (e instanceof LockLostException || e.getCause() instanceof LockLostException) return "lost";
         if (e instanceof InterruptedException) return "canceled";
@@ -85,6 +103,7 @@ class Program {
     LockOptions.Builder parseOptions(String ttl) {
         var builder = LockOptions.builder().ttl(seconds(ttl));
         if (options.containsKey("round")) builder.round(options.get("round"));
+        if (options.containsKey("metadata")) builder.metadata(Map.of("key", options.get("metadata")));
         if (options.containsKey("job")) builder.job(options.get("job"));
         if (options.containsKey("max_attempts")) builder.maxAttempts(Integer.parseInt(options.get("max_attempts")));
         if (options.containsKey("limit")) builder.limit(Integer.parseInt(options.get("limit")));
@@ -109,6 +128,7 @@ class Program {
                 grant.runInterruptibly(() -> work(grant));
             }
             grant.release(0);
+            released = grant;
             return "done";
         }
     }
@@ -116,9 +136,55 @@ class Program {
     /** Runs the leader loop until the thread is interrupted. */
     String lead() throws Exception {
         var candidacy = parseOptions(words[3]).build();
-        try (var loop = client().lead(names().get(0), options.getOrDefault("value", ""), candidacy, this::work)) {
+        var loop = client().lead(names().get(0), options.getOrDefault("value", ""), candidacy, this::work);
+        try (loop) {
             loop.await();
             return "done";
+        } catch (InterruptedException e) {
+            loop.await();
+            return "canceled";
+        }
+    }
+
+    String observe() throws Exception {
+        try (var observer = client().observe(names().get(0),
+                leader -> emit("leader " + leader.map(Leader::value).orElse("-")))) {
+            observer.await();
+            return "canceled";
+        }
+    }
+
+    String drop() throws InterruptedException {
+        emit("acquired " + acquireAndDiscard());
+        while (true) {
+            System.gc();
+            Thread.sleep(200);
+        }
+    }
+
+    long acquireAndDiscard() throws InterruptedException {
+        var grant = client().lock(names().get(0), parseOptions(words[3]).build());
+        if (options.containsKey("detach")) grant.detach();
+        return grant.token();
+    }
+
+    void check() {
+        try {
+            released.check();
+            emit("checked -");
+        } catch (LockLostException e) {
+            emit("checked " + e.code());
+        }
+    }
+
+    String[] nextCommand() throws InterruptedException {
+        while (true) {
+            try {
+                return commands.take();
+            } catch (InterruptedException e) {
+                if (!words[0].equals("lead") || !options.containsKey("ignore_loss")) throw e;
+                emit("interrupted");
+            }
         }
     }
 
@@ -126,13 +192,13 @@ class Program {
         grant.onLost(e -> emit("on-lost " + e.code()));
         emit("acquired " + grant.token());
         try {
-            for (String[] command; !(command = commands.take())[0].equals("finish"); ) {
+            for (String[] command; !(command = nextCommand())[0].equals("finish"); ) {
                 switch (command[0]) {
                     case "fail" -> throw new TaskException();
                     case "save" -> save(grant, command.length > 2 ? command[2] : "");
                     case "load" -> emit("loaded " + grant.load().map(HexFormat.of()::formatHex).orElse("-"));
                     case "spin" -> spin(grant);
-                    case "nest" -> nest(grant);
+                    case "nest" -> nest(command[2]);
                     case "child" -> emit("child " + new ProcessBuilder("sleep", "600").start().pid());
                     default -> throw new IllegalArgumentException(command[0]);
                 }
@@ -176,11 +242,14 @@ class Program {
         }
     }
 
-    void nest(Grant grant) throws InterruptedException {
-        try (var inner = client().lockAll(grant.names())) {
-            emit("nested " + inner);
-        } catch (InvalidRequestException e) {
-            emit("nested " + (e.code().equals("nested_lock") ? "rejected" : e));
+    void nest(String wait) throws InterruptedException {
+        var builder = parseOptions(words[words[0].equals("lock") ? 4 : 3]);
+        if (!wait.equals("-")) builder.maxWait(seconds(wait));
+        try {
+            client().lockAll(names(), builder.build()).close();
+            emit("nested acquired");
+        } catch (SidelockException e) {
+            emit("nested " + outcome(e));
         }
     }
 
@@ -208,15 +277,16 @@ class Program {
 
     public static void main(String[] args) throws IOException, InterruptedException {
         var tasks = new HashMap<String, Program>();
-        var input = new BufferedReader(new InputStreamReader(System.in));
+        var input = new BufferedReader(new InputStreamReader(System.in, StandardCharsets.UTF_8));
         for (String line; (line = input.readLine()) != null; ) {
             var words = line.split(" ");
             switch (words[0]) {
-                case "lock", "trylock", "lead", "leader" -> {
+                case "lock", "trylock", "lead", "leader", "observe", "drop", "close" -> {
                     tasks.put(words[1], new Program(words));
                     tasks.get(words[1]).thread.start();
                 }
                 case "exhaust-heap" -> exhaustHeap();
+                case "check" -> tasks.get(words[1]).check();
                 case "cancel" -> tasks.get(words[1]).thread.interrupt();
                 default -> tasks.get(words[1]).commands.add(words);
             }
