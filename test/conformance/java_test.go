@@ -51,16 +51,15 @@ func TestJava_NativeTestSuite_Passes(t *testing.T) {
 	compile := append([]string{"javac", "-J-XX:TieredStopAtLevel=1", "-J-XX:+UseSerialGC",
 		"-Xlint:all,-try,-path", "-Werror", "-cp", junitJar, "-d", classes}, sources...)
 	test := []string{"java", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-cp", classes + ":" + junitJar,
-		"org.junit.runner.JUnitCore"}
+		"-Djava.util.concurrent.ForkJoinPool.common.parallelism=3", "org.junit.runner.JUnitCore"}
 	for _, source := range sources {
 		if class, ok := strings.CutSuffix(filepath.Base(source), "Test.java"); ok {
 			test = append(test, "io.github.sidelock."+class+"Test")
 		}
 	}
-	n := chaos.Start(t, 1).Nodes[0]
 	for _, command := range [][]string{compile, test} {
 		run := exec.Command(command[0], command[1:]...)
-		run.Dir, run.Env = root, append(os.Environ(), "SIDELOCK_SERVER=http://"+n.API)
+		run.Dir, run.Env = root, append(os.Environ(), "SIDELOCK_BINARY="+chaos.Binary())
 		if out, err := run.CombinedOutput(); err != nil {
 			t.Fatalf("%s: %v\n%s", command[0], err, out)
 		}

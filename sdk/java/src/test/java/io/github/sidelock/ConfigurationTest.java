@@ -10,6 +10,8 @@ import java.nio.file.Path;
 import java.time.Duration;
 import java.util.List;
 import java.util.Map;
+import java.util.stream.Collectors;
+import java.util.stream.IntStream;
 import org.junit.Test;
 import org.junit.function.ThrowingRunnable;
 
@@ -47,6 +49,24 @@ public class ConfigurationTest {
             assertEquals("invalid_name", assertThrows(InvalidRequestException.class, () -> client.lock(name)).code());
             assertEquals("invalid_name", assertThrows(InvalidRequestException.class, () -> client.leader(name)).code());
         }
+    }
+
+    @Test
+    public void oversizedInputIsRejectedWithItsLimit() {
+        var client = SidelockClient.builder().server("127.0.0.1:1").build();
+        var manyKeys = IntStream.range(0, 65).boxed().collect(Collectors.toMap(String::valueOf, String::valueOf));
+        var escaped = LockOptions.builder().metadata(Map.of("a", "\1".repeat(4000))).build();
+        Map.<String, ThrowingRunnable>of(
+            "256 bytes", () -> SidelockClient.builder().owner("\u00e9".repeat(129)),
+            "1024 bytes", () -> client.campaign("a", "x".repeat(1025)),
+            "4096 bytes", () -> LockOptions.builder().metadata(Map.of("a", "x".repeat(4096))),
+            "64 keys", () -> LockOptions.builder().metadata(manyKeys),
+            "64 bytes", () -> LockOptions.builder().job("x".repeat(65)),
+            "16384 bytes", () -> client.lock("a", escaped),
+            "encoded request", () -> client.lockAll(IntStream.range(0, 5000).mapToObj(String::valueOf).toList())
+        ).forEach((limit, call) ->
+            assertTrue(limit, assertThrows(InvalidRequestException.class, call).getMessage().contains(limit)));
+        Limits.checkLine(Map.of("metadata", Map.of("a", "\n".repeat(4095))));
     }
 
     @Test

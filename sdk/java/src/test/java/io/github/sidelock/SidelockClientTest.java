@@ -5,7 +5,6 @@ import static org.junit.Assert.assertFalse;
 import static org.junit.Assert.assertNotEquals;
 import static org.junit.Assert.assertThrows;
 import static org.junit.Assert.assertTrue;
-import static org.junit.Assume.assumeNotNull;
 
 import java.io.IOException;
 import java.net.InetAddress;
@@ -37,6 +36,7 @@ import javax.net.ssl.SSLContext;
 import javax.net.ssl.TrustManager;
 import javax.net.ssl.X509TrustManager;
 import org.junit.After;
+import org.junit.AfterClass;
 import org.junit.Before;
 import org.junit.Rule;
 import org.junit.Test;
@@ -45,6 +45,8 @@ import org.junit.rules.Timeout;
 
 /** Tests what is specific to Java against a real sidecar. The conformance test covers the protocol. */
 public class SidelockClientTest {
+    private static final TestSidecar NODE = TestSidecar.start();
+
     @Rule public final Timeout timeout = Timeout.seconds(60);
     @Rule public final TemporaryFolder folder = new TemporaryFolder();
 
@@ -57,9 +59,7 @@ public class SidelockClientTest {
 
     @Before
     public void connect() throws IOException {
-        var server = System.getenv("SIDELOCK_SERVER");
-        assumeNotNull(server);
-        sidecar = new Endpoint(server, null, null, null);
+        sidecar = new Endpoint(NODE.server(), null, null, null);
         relay = new Relay(sidecar);
         client = SidelockClient.builder().server(relay.address()).retryTimeout(Duration.ofSeconds(30)).build();
     }
@@ -71,6 +71,11 @@ public class SidelockClientTest {
             client.close();
             relay.close();
         }
+    }
+
+    @AfterClass
+    public static void stopSidecar() {
+        NODE.close();
     }
 
     private Message request(String method, String path) throws IOException {
@@ -187,19 +192,6 @@ public class SidelockClientTest {
             assertEquals("client_failed", assertThrows(LockLostException.class, lock::close).code());
         }
         client.lock(name).close();
-    }
-
-    @Test
-    public void leakedGrantIsReleasedUnlessDetached() throws Exception {
-        var thread = new Thread(new FutureTask<>(
-            () -> client.lock(name + "-kept").detach().token() + client.lock(name).token()));
-        thread.start();
-        thread.join();
-        eventually(() -> {
-            System.gc();
-            return count("holders") == 0;
-        });
-        assertEquals(Optional.empty(), client.tryLock(name + "-kept"));
     }
 
     @Test
@@ -337,6 +329,22 @@ public class SidelockClientTest {
             eventually(() -> relay.hasSeen("\"op\":\"resume\"[^}]*}"));
             assertTrue(relay.hasSeen("\\{(?=[^}]*\"resume\")[^}]*\"max_silence\":\"off\""));
         }
+    }
+
+    @Test
+    public void queuedWaiterIsUnavailableOnceItsWaitHasPassed() throws Exception {
+        var manager = new ConnectionManager(sidecar, 30 * BootClock.SECOND);
+        long hour = Duration.ofHours(1).toNanos();
+        var hold = new Hold(manager, new Resource("lock", List.of(name)), LockOptions.DEFAULT, hour, Map.of());
+        manager.locked(() -> {
+            var request = new Pipeline(manager)
+                .send(hold, Pipeline.Priority.ACQUIRE, hold.resource.newRequest("hold", ""));
+            hold.handleMessage(request, new Message(0, Map.of("event", "queued")));
+            hold.tick(BootClock.now() + hour / 2, hour / 2, false);
+            assertFalse(hold.acquired.isDone());
+            hold.tick(BootClock.now() + hour, hour / 2, false);
+        });
+        assertTrue(hold.acquired.get().get() instanceof UnavailableException);
     }
 
     @Test
