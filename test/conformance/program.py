@@ -4,6 +4,7 @@ Run: SIDELOCK_SERVER=URL python3 program.py
 """
 import asyncio
 import functools
+import gc
 import os
 import queue
 import sys
@@ -34,13 +35,14 @@ OPTION_TYPES = {
     "max_attempts": int,
     "limit": int,
     "shared": bool,
+    "metadata": lambda value: {"key": value},
     "priority": int,
     "max_hold": float,
     "max_silence": lambda value: value if value == "off" else float(value),
 }
 
 try:
-    client = sidelock.Client()
+    client = sidelock.Client(close_timeout=float(os.environ.get("CONFORMANCE_CLOSE_TIMEOUT", 30)))
 except sidelock.InvalidRequestError:
     for request in sys.stdin:
         print(request.split()[1], "invalid", flush=True)
@@ -51,6 +53,14 @@ tasks = {}
 
 def outcome_of(error):
     return next((outcome for kind, outcome in OUTCOMES.items() if isinstance(error, kind)), f"error {error!r}")
+
+
+def reason_of(grant):
+    try:
+        grant.check()
+    except sidelock.LockLostError as error:
+        return error.reason
+    return "-"
 
 
 def spawn(function, *args):
@@ -71,13 +81,16 @@ class Task:
 
 
 class ThreadTask(Task):
-    def __init__(self, label, name, ignore_loss=False):
+    def __init__(self, label, name, options=None, ignore_loss=False):
         super().__init__(label, name)
-        self.ignore_loss, self.commands, self.leader_loop = ignore_loss, queue.SimpleQueue(), None
+        self.options, self.ignore_loss, self.commands = options, ignore_loss, queue.SimpleQueue()
+        self.grant = self.cancel = None
 
     def send(self, command, *args):
         if command == "cancel":
-            self.leader_loop.stop()
+            self.cancel()
+        elif command == "check":
+            self.emit("checked", reason_of(self.grant))
         else:
             self.commands.put((command, *args))
 
@@ -95,9 +108,50 @@ class ThreadTask(Task):
             time.sleep(600)  # keep the child alive
         self.emit(outcome)
 
-    def lead(self):
-        self.leader_loop.run()
-        self.emit("canceled")
+    def start_loop(self):
+        try:
+            leader_loop = client.leader_loop(unquote(self.name), self.lead, **self.options)
+        except sidelock.SidelockError as error:
+            self.emit(outcome_of(error))
+            return
+        self.cancel = leader_loop.stop
+        spawn(self.run_until_canceled, leader_loop.run)
+
+    def run_until_canceled(self, function, *args):
+        try:
+            function(*args)
+            self.emit("canceled")
+        except Exception as error:
+            self.emit(outcome_of(error))
+
+    def lead(self, grant):
+        if self.ignore_loss:
+            spawn(lambda: grant.wait() and reason_of(grant) != "released" and self.emit("interrupted"))
+        self.work(grant)
+
+    def start_observer(self):
+        observer = client.observe(unquote(self.name))
+        self.cancel = observer.close
+        spawn(self.run_until_canceled, self.observe, observer)
+
+    def observe(self, observer):
+        for leader in observer:
+            self.emit("leader", leader.value if leader else "-")
+
+    def drop(self, ttl, detach=False):
+        grant = client.lock(unquote(self.name), ttl=float(ttl))
+        if detach:
+            grant.detach()
+        token = grant.token
+        del grant
+        self.emit("acquired", token)
+        while True:
+            gc.collect()
+            time.sleep(0.2)
+
+    def close(self):
+        client.close()
+        self.emit("closed")
 
     def read_leader(self):
         try:
@@ -107,6 +161,7 @@ class ThreadTask(Task):
             self.emit(outcome_of(error))
 
     def work(self, grant):
+        self.grant = grant
         grant.on_lost(lambda error: self.emit("on-lost", error.reason))
         self.emit("acquired", grant.token)
         try:
@@ -123,7 +178,7 @@ class ThreadTask(Task):
             self.emit("stopped")
 
     def do_fail(self, grant):
-        raise TaskError
+        raise TaskError("task failed")
 
     def do_save(self, grant, data=""):
         try:
@@ -149,12 +204,13 @@ class ThreadTask(Task):
         finally:
             self.emit("last-check", int(last * 1000))
 
-    def do_nest(self, grant):
+    def do_nest(self, grant, wait):
+        options = {key: value for key, value in self.options.items() if key in ("limit", "shared")}
         try:
-            acquire(client, self.name)
+            acquire(client, self.name, wait=None if wait == "-" else float(wait), **options).release()
             self.emit("nested", "acquired")
-        except sidelock.InvalidRequestError:
-            self.emit("nested", "rejected")
+        except sidelock.SidelockError as error:
+            self.emit("nested", outcome_of(error))
 
     def do_child(self, grant):
         if child := os.fork():
@@ -200,10 +256,9 @@ def start(command, label, name, *args):
         task = AsyncTask(label, name)
         loop.call_soon_threadsafe(task.start, options)
         return task
-    task = ThreadTask(label, name, options.pop("ignore_loss", False))
+    task = ThreadTask(label, name, options, options.pop("ignore_loss", False))
     if command == "lead":
-        task.leader_loop = client.leader_loop(unquote(name), task.work, **options)
-        spawn(task.lead)
+        task.start_loop()
     elif command == "trylock":
         spawn(task.run, functools.partial(client.try_lock, unquote(name), **options))
     else:
@@ -218,5 +273,12 @@ for line in sys.stdin:
         tasks[label] = start(command, label, *args)
     elif command == "leader":
         spawn(ThreadTask(label, *args).read_leader)
+    elif command == "observe":
+        tasks[label] = ThreadTask(label, *args)
+        tasks[label].start_observer()
+    elif command == "drop":
+        spawn(ThreadTask(label, args[0]).drop, *args[1:])
+    elif command == "close":
+        spawn(ThreadTask(label, None).close)
     else:
         tasks[label].send(command, *args)

@@ -162,7 +162,7 @@ class AsyncClientTest(TestCase):
     @async_test
     async def test_nested_acquire_raises(self):
         async with self.aio.lock(self.name):
-            with self.assertRaisesRegex(InvalidRequestError, "deadlock"):
+            with self.assertRaisesRegex(sidelock.LockHeldError, "deadlock"):
                 await self.use_lock()
 
     @async_test

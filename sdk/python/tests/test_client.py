@@ -69,9 +69,9 @@ class LockTest(TestCase):
 
     def test_nested_acquire_raises(self):
         with self.client.lock(self.name):
-            with self.assertRaisesRegex(InvalidRequestError, "deadlock"):
+            with self.assertRaisesRegex(LockHeldError, "deadlock"):
                 self.client.lock_all([self.name + "-2", self.name])
-            with self.assertRaisesRegex(LockHeldError, "enclosing block"):
+            with self.assertRaisesRegex(LockHeldError, "nested"):
                 self.client.lock(self.name, wait=TIMEOUT)
             self.assertIsNone(self.client.try_lock(self.name))
         with self.client.lock(self.name, shared=True), self.client.lock(self.name, shared=True):

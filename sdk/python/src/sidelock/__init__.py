@@ -23,6 +23,7 @@ from ._errors import (
     UnavailableError,
 )
 from ._grant import AsyncGrant, Grant
+from ._observer import AsyncObserver, Observer
 from ._unary import Leader
 
 __version__ = "1.0.0"
@@ -30,6 +31,7 @@ __version__ = "1.0.0"
 __all__ = [
     "AsyncClient",
     "AsyncGrant",
+    "AsyncObserver",
     "Client",
     "ForbiddenError",
     "Grant",
@@ -38,6 +40,7 @@ __all__ = [
     "LeaderLoop",
     "LockHeldError",
     "LockLostError",
+    "Observer",
     "OutcomeUnknownError",
     "PendingGrant",
     "RoundDoneError",

@@ -3,17 +3,22 @@
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import functools
 import math
-from collections.abc import Awaitable, Callable, Generator, Iterable, Mapping
+import sys
+import threading
+import weakref
+from collections.abc import Awaitable, Callable, Coroutine, Generator, Iterable, Mapping
 from typing import Any, TypeVar
 
-from ._core import CLOSE_TIMEOUT, Core, raise_if_failed
-from ._errors import InvalidRequestError, LockHeldError, LockLostError, UnavailableError
+from ._callers import CallerRef, current_caller
+from ._core import RELEASE_TIMEOUT, Core, raise_if_failed
+from ._errors import InvalidRequestError, LockHeldError
 from ._grant import AsyncGrant, helper_task_error, run_blocking
+from ._leader_errors import LeaderErrors
+from ._observer import AsyncObserver
 from ._options import DEFAULT_TTL, Duration, MaxSilence, Spec, to_names
-from ._sync import log
+from ._sync import log, now
 from ._tls import Path, TLSFiles
 from ._unary import Leader, read_leader
 from ._watchdog import LoopWatchdog
@@ -40,9 +45,10 @@ class AsyncClient:
         client_key_file: Path | None = None,
         owner: str | None = None,
         unavailable_timeout: Duration = 5,
+        close_timeout: Duration = 30,
     ) -> None:
         tls = TLSFiles(ca_file, client_cert_file, client_key_file)
-        self._core = Core(server, api_key, api_key_file, tls, owner, unavailable_timeout)
+        self._core = Core(server, api_key, api_key_file, tls, owner, unavailable_timeout, close_timeout)
 
     @classmethod
     def _from_core(cls, core: Core) -> AsyncClient:
@@ -76,7 +82,7 @@ class AsyncClient:
         )
         return PendingGrant(self._core, spec)
 
-    async def try_lock(
+    def try_lock(
         self,
         name: str,
         *,
@@ -92,17 +98,14 @@ class AsyncClient:
         max_attempts: int | None = None,
         next_run_in: Duration | None = None,
         job: str | None = None,
-    ) -> AsyncGrant | None:
+    ) -> Coroutine[Any, Any, AsyncGrant | None]:
         """Is like lock, but returns None instead of waiting if the lock is held."""
         spec = Spec(
             "lock", (name,), self._core.owner(owner), ttl=ttl, wait=0, limit=limit, shared=shared,
             metadata=metadata, grace=grace, round=round, max_attempts=max_attempts, next_run_in=next_run_in,
             job=job, max_silence=max_silence, max_hold=max_hold,
         )
-        try:
-            return await _acquire(self._core, spec)
-        except LockHeldError:
-            return None
+        return _try_acquire(self._core, spec, weakref.ref(current_caller()))
 
     def lock_all(
         self,
@@ -163,28 +166,25 @@ class AsyncClient:
         """Awaits work each time this process becomes the leader. Cancel the task to stop.
 
         A loss or a transfer cancels the work, and lead campaigns again, as it does after an outage. If the
-        work returns or raises, lead resigns and does the same. It returns None once the client is closed.
+        work returns or raises while it leads, lead resigns and does the same. An error after a loss is only
+        logged. It returns None once the client is closed.
         """
         owner = self._core.owner(owner)
         spec = Spec(
             "election", (name,), owner, ttl=ttl, wait=None, metadata=metadata, grace=grace, value=value,
             max_silence=max_silence, max_hold=max_hold, priority=priority,
         )
-        last_message = None
+        errors, cancellations = LeaderErrors(), _pending_cancellations()
         while not self._core.closed:
-            grant = None
+            term = None
             try:
-                async with PendingGrant(self._core, spec) as grant:
-                    last_message = None
+                async with await _acquire(self._core, spec, loop_thread=threading.get_ident()) as grant:
+                    term = grant._hold
                     return await work(grant)
-            except (LockLostError, UnavailableError) as error:
-                if grant and not grant._hold.was_lost():  # the work raised it about something else
+            except Exception as error:
+                if _pending_cancellations() > cancellations or not errors.handle(error, term, self._core.closed):
                     raise
-                if not self._core.closed:
-                    if str(error) != last_message:  # log once per outage
-                        last_message = str(error)
-                        log.warning("%s; campaigning again", error)
-                    await asyncio.sleep(1)
+            await self._core.closing.wait_async(1)
         return None
 
     async def leader(self, name: str) -> Leader | None:
@@ -193,10 +193,18 @@ class AsyncClient:
         core.check_open()
         return await run_blocking(functools.partial(read_leader, core.endpoint, name, core.unavailable_timeout))
 
+    def observe(self, name: str) -> AsyncObserver:
+        """See Client.observe. Use the result in `async for`."""
+        return AsyncObserver(self._core, name)
+
     async def aclose(self) -> None:
         """See Client.close."""
         if manager := self._core.close():
-            await manager.stopped.wait_async(CLOSE_TIMEOUT)
+            deadline = now() + manager.close_timeout
+            for hold in manager.holds.copy():
+                if hold.loop_thread is not None and hold.callers[0]() is not asyncio.current_task():
+                    await hold.released.wait_async(deadline - now())
+            await manager.stopped.wait_async(RELEASE_TIMEOUT)
 
     async def __aenter__(self) -> AsyncClient:
         return self
@@ -211,19 +219,17 @@ class PendingGrant:
     def __init__(self, core: Core, spec: Spec) -> None:
         self._core, self._spec = core, spec
         self._used = False
-        self._creator: asyncio.Task[Any] | None = None
-        with contextlib.suppress(RuntimeError):  # no event loop is running
-            self._creator = asyncio.current_task()
+        self._creator = current_caller()
         self._grant: AsyncGrant
 
     def __await__(self) -> Generator[Any, None, AsyncGrant]:
         if self._used:
             raise InvalidRequestError(f"{self._spec.label}: call the client again for each acquire")
         self._used = True
-        return _acquire(self._core, self._spec).__await__()
+        return _acquire(self._core, self._spec, weakref.ref(self._creator)).__await__()
 
     async def __aenter__(self) -> AsyncGrant:
-        if self._creator not in (None, asyncio.current_task()):
+        if self._creator is not asyncio.current_task() and asyncio.isfuture(self._creator):
             self._used = True
             raise helper_task_error(self._spec)
         self._grant = await self
@@ -237,15 +243,34 @@ class PendingGrant:
             log.warning("%s was never acquired; use `async with` or `await`", self._spec.label)
 
 
-async def _acquire(core: Core, spec: Spec) -> AsyncGrant:
-    hold = core.new_hold(spec, asyncio.current_task())
+def _pending_cancellations() -> int:
+    if sys.version_info >= (3, 11):
+        if task := asyncio.current_task():
+            return task.cancelling()
+    return 0
+
+
+async def _try_acquire(core: Core, spec: Spec, creator: CallerRef) -> AsyncGrant | None:
+    try:
+        return await _acquire(core, spec, creator)
+    except LockHeldError:
+        return None
+
+
+async def _acquire(
+    core: Core, spec: Spec, creator: CallerRef | None = None, loop_thread: int | None = None
+) -> AsyncGrant:
+    hold = core.new_hold(spec, blocking=False)
+    hold.loop_thread = loop_thread
+    if creator:  # gather and wait_for acquire in a helper task, which ends before the work starts
+        hold.callers.append(creator)
     if spec.max_silence < math.inf:
         hold.watchdog = LoopWatchdog(asyncio.get_running_loop(), spec.max_silence)
     try:
         hold.manager.post(hold.start, hold)
         await hold.acquired.wait_async()
         raise_if_failed(hold)
-        return AsyncGrant(hold, core)
+        return AsyncGrant(hold)
     except BaseException:  # including a cancellation that races with the grant
         hold.manager.post(hold.abandon, hold)
         raise

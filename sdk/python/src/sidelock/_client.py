@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import functools
 import inspect
 import sys
 import threading
@@ -10,12 +9,14 @@ from collections.abc import Callable, Iterable, Mapping
 from typing import Generic, TypeVar
 
 from ._async_client import AsyncClient
-from ._core import CLOSE_TIMEOUT, Core, raise_if_failed
-from ._errors import InvalidRequestError, LockHeldError, LockLostError, UnavailableError
+from ._core import RELEASE_TIMEOUT, Core, raise_if_failed
+from ._errors import InvalidRequestError, LockHeldError
 from ._grant import Grant
 from ._hold import Hold
+from ._leader_errors import LeaderErrors
+from ._observer import Observer
 from ._options import DEFAULT_TTL, Duration, MaxSilence, Spec, to_names
-from ._sync import Latch, log
+from ._sync import Latch, now
 from ._tls import Path, TLSFiles
 from ._unary import Leader, read_leader
 
@@ -42,6 +43,9 @@ class Client:
         owner: How others see this client. Defaults to the host name and process ID.
         unavailable_timeout: How long a call waits for an unavailable sidecar before it raises
             UnavailableError. For the rest of that outage, acquires and releases wait at most 1 s.
+            It does not apply to an acquire that has entered the queue.
+        close_timeout: How long the work may take to stop after close or LeaderLoop.stop. Its lease is
+            then left to expire, and a leader is lost with the reason "close_timeout" (issue 67).
     """
 
     def __init__(
@@ -55,9 +59,10 @@ class Client:
         client_key_file: Path | None = None,
         owner: str | None = None,
         unavailable_timeout: Duration = 5,
+        close_timeout: Duration = 30,
     ) -> None:
         tls = TLSFiles(ca_file, client_cert_file, client_key_file)
-        self._core = Core(server, api_key, api_key_file, tls, owner, unavailable_timeout)
+        self._core = Core(server, api_key, api_key_file, tls, owner, unavailable_timeout, close_timeout)
 
     @property
     def aio(self) -> AsyncClient:
@@ -107,11 +112,12 @@ class Client:
                 raises InvalidRequestError with the code "round_conflict".
 
         Raises:
-            LockHeldError: The lock did not become available within wait.
+            LockHeldError: The lock did not become available within wait. A caller that already holds
+                the lock does not wait.
             RoundDoneError, RoundFailedError: The round is over.
             UnavailableError: No sidecar responded, or the cluster has no quorum.
             ForbiddenError: The API key was rejected.
-            InvalidRequestError: An argument is invalid, or an enclosing block holds the lock.
+            InvalidRequestError: An argument is invalid or too large.
         """
         spec = Spec(
             "lock", (name,), self._core.owner(owner), ttl=ttl, wait=wait, limit=limit, shared=shared,
@@ -222,14 +228,26 @@ class Client:
         """Returns the leader of an election, or None if it has none. It raises if that is unknown."""
         return read_leader(self._core.endpoint, name, self._core.unavailable_timeout, self._core.check_open)
 
-    def close(self) -> None:
-        """Fails all waiting calls, and closes the connection. It blocks for up to 2 s, and is idempotent.
+    def observe(self, name: str) -> Observer:
+        """Returns an iterator that yields the leader of an election, or None, and then each change (issue 67).
 
-        Grants that are still held are reported as lost. Each lock is freed when its grant is released,
-        or at its deadline, so that the work has time to stop.
+        It yields nothing during an outage, and may skip a state that is soon replaced. It ends when it or
+        the client is closed, and raises errors that a retry cannot fix, such as ForbiddenError.
         """
-        if manager := self._core.close():
-            manager.stopped.wait(CLOSE_TIMEOUT)
+        return Observer(self._core, name)
+
+    def close(self) -> None:
+        """Fails all waiting calls, stops the leader loops, and reports other grants as lost. It is idempotent.
+
+        It blocks for up to close_timeout for the leader loops of other threads, and 2 s for releases.
+        Each lock is renewed until its grant is released or close_timeout passes, and then expires.
+        """
+        if (manager := self._core.close()) and manager.can_respond():
+            deadline = now() + manager.close_timeout
+            for hold in manager.holds.copy():
+                if hold.loop_thread not in (None, threading.get_ident()):
+                    hold.released.wait(deadline - now())
+            manager.stopped.wait(RELEASE_TIMEOUT)
 
     def __enter__(self) -> Client:
         return self
@@ -238,9 +256,10 @@ class Client:
         self.close()
 
     def _acquire(self, spec: Spec) -> Grant:
-        if sys._getframe(2).f_code.co_flags & (inspect.CO_COROUTINE | inspect.CO_ASYNC_GENERATOR):
+        frame = sys._getframe(1).f_back  # None if a greenlet runs the method directly
+        if frame and frame.f_code.co_flags & (inspect.CO_COROUTINE | inspect.CO_ASYNC_GENERATOR):
             raise InvalidRequestError(f"{spec.label}: Client would block the event loop; use client.aio or AsyncClient")
-        return _acquire(self._core, self._core.new_hold(spec, threading.get_ident()))
+        return _acquire(self._core, self._core.new_hold(spec, blocking=True))
 
 
 def _acquire(core: Core, hold: Hold) -> Grant:
@@ -248,7 +267,7 @@ def _acquire(core: Core, hold: Hold) -> Grant:
         hold.manager.post(hold.start, hold)
         hold.acquired.wait()
         raise_if_failed(hold)
-        return Grant(hold, core)
+        return Grant(hold)
     except BaseException:  # including KeyboardInterrupt, and timeouts from gevent or Celery
         hold.manager.post(hold.abandon, hold)
         raise
@@ -267,38 +286,35 @@ class LeaderLoop(Generic[T]):
     def run(self) -> T | None:
         """Blocks until the loop is stopped or the client is closed, and then returns None.
 
-        If the work returns or raises while it still leads, run resigns and does the same.
+        If the work returns or raises while it still leads, run resigns and does the same. An error
+        after a loss is only logged.
         """
-        last_message = None
-        while not self._stopped.values and not self._core.closed:
-            hold = self._core.new_hold(self._spec, threading.get_ident())
-            interrupt = functools.partial(self._interrupt, hold)
-            self._stopped.add_listener(interrupt)
-            grant = None
+        errors = LeaderErrors()
+        while not self._is_stopping():
+            hold = self._core.new_hold(self._spec, blocking=True)
+            hold.loop_thread = threading.get_ident()
+            self._stopped.add_listener(hold.request_stop)
+            term = None
             try:
                 with _acquire(self._core, hold) as grant:
-                    last_message = None
+                    term = hold
                     return self._work(grant)
-            except (LockLostError, UnavailableError) as error:
-                if grant and not hold.was_lost():  # the work raised it about something else
+            except Exception as error:
+                if not errors.handle(error, term, self._is_stopping()):
                     raise
-                if not self._stopped.values and not self._core.closed:
-                    if str(error) != last_message:  # log once per outage
-                        last_message = str(error)
-                        log.warning("%s; campaigning again", error)
-                    self._stopped.wait(1)
             finally:
-                self._stopped.remove_listener(interrupt)
+                self._stopped.remove_listener(hold.request_stop)
+            if not self._is_stopping():
+                self._stopped.wait(1)
         return None
 
     def stop(self) -> None:
         """Cancels the campaign, or signals the work to stop. It does not block.
 
-        Any thread or a signal handler may call it. The leadership is kept until the work has returned.
+        Any thread or a signal handler may call it. The leadership is kept until the work has returned,
+        or the client's close_timeout has passed. A stop is not a loss, and does not call on_lost callbacks.
         """
         self._stopped.set(None)
 
-    @staticmethod
-    def _interrupt(hold: Hold) -> None:
-        if not hold.acquired.set(UnavailableError("the leader loop was stopped")):
-            hold.ended.set(hold.lost_error("stopped"))
+    def _is_stopping(self) -> bool:
+        return bool(self._stopped.values) or self._core.closed

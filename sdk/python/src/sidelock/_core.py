@@ -7,15 +7,17 @@ import os
 import socket
 import weakref
 
+from ._callers import current_caller
 from ._endpoint import Endpoint, fork_lock
-from ._errors import InvalidRequestError
-from ._grant import reject_nested_acquire
+from ._errors import InvalidRequestError, LockHeldError
 from ._hold import Hold
 from ._manager import Manager
+from ._nesting import is_nested
 from ._options import Duration, Spec, to_seconds
+from ._sync import Latch
 from ._tls import Path, TLSFiles
 
-CLOSE_TIMEOUT = 2  # seconds for which close waits for releases
+RELEASE_TIMEOUT = 2  # seconds for which close waits for releases
 
 
 def _close_manager(managers: list[Manager]) -> Manager | None:
@@ -36,13 +38,19 @@ class Core:
         tls: TLSFiles,
         owner: str | None,
         unavailable_timeout: Duration,
+        close_timeout: Duration,
     ) -> None:
         self.endpoint = Endpoint(server, api_key, api_key_file, tls)
         self.unavailable_timeout = to_seconds("unavailable_timeout", unavailable_timeout)
+        self.close_timeout = to_seconds("close_timeout", close_timeout)
         self._owner, self._hostname = owner, socket.gethostname()
-        self.closed = False
+        self.closing: Latch[None] = Latch()
         self._managers: list[Manager] = []  # at most one; a list, so that the finalizer can share it
         weakref.finalize(self, _close_manager, self._managers).atexit = False
+
+    @property
+    def closed(self) -> bool:
+        return bool(self.closing.values)
 
     def owner(self, override: str | None) -> str:
         return override or self._owner or f"{self._hostname}:{os.getpid()}"
@@ -51,11 +59,14 @@ class Core:
         if self.closed:
             raise InvalidRequestError("the client is closed")
 
-    def new_hold(self, spec: Spec, caller: object) -> Hold:
+    def new_hold(self, spec: Spec, *, blocking: bool) -> Hold:
         """Returns a hold that has not been started."""
         self.check_open()
-        reject_nested_acquire(spec, self.endpoint.url, caller)
-        return Hold(self._current_manager() or self._start_manager(), spec)
+        manager, caller = self._current_manager() or self._start_manager(), current_caller()
+        hold = Hold(manager, spec.as_nested() if is_nested(spec, manager, caller, blocking) else spec)
+        hold.client = self
+        hold.callers.append(weakref.ref(caller))
+        return hold
 
     def _current_manager(self) -> Manager | None:
         for manager in self._managers:
@@ -72,7 +83,7 @@ class Core:
             for inherited in self._managers:
                 if inherited.pid != os.getpid():  # servers that fork from C skip Python's fork handlers
                     inherited.close_descriptors()
-            manager = Manager(self.endpoint, self.unavailable_timeout)
+            manager = Manager(self.endpoint, self.unavailable_timeout, self.close_timeout)
             self._managers[:] = [manager]
         manager.start()
         return manager
@@ -80,10 +91,15 @@ class Core:
     def close(self) -> Manager | None:
         """Starts closing, and returns the manager to wait for."""
         with fork_lock:
-            self.closed = True
+            self.closing.set(None)
         return _close_manager(self._managers)
 
 
 def raise_if_failed(hold: Hold) -> None:
     if error := hold.acquired.values[0]:
+        if hold.spec.is_nested and isinstance(error, LockHeldError):
+            raise LockHeldError(
+                f"{hold.spec.label} is already held by this thread or task, and a nested acquire does not wait "
+                "because it could deadlock; use the existing grant", error.code,
+            )
         raise copy.copy(error)

@@ -29,7 +29,7 @@ class LockLostError(SidelockError):
     Attributes:
         reason: A reason from the sidecar, such as "expired", "force_released", "transferred" or
             "client_silent", or one from the client: "deadline", "max_hold_exceeded", "released",
-            "stopped", "closed", "client_failed" or "forked".
+            "stopped", "closed", "close_timeout", "client_failed" or "forked".
     """
 
     def __init__(self, message: str, code: str | None = None, reason: str = "") -> None:

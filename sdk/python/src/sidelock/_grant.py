@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import contextvars
 import copy
 import functools
 import os
@@ -14,31 +13,15 @@ import weakref
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, TypeVar
 
-from ._errors import InvalidRequestError, LockHeldError, LockLostError, UnavailableError
+from ._callers import current_caller, in_loop_callback
+from ._errors import InvalidRequestError, LockLostError, UnavailableError
 from ._hold import Hold
+from ._nesting import enter_block
 from ._options import Duration, Spec, to_seconds
-from ._sync import call_in_loop, log, now
+from ._sync import call_in_loop, first_of, log, now
 from ._unary import Check, ValueStore
 
 T = TypeVar("T")
-
-# The holds of the enclosing blocks, each with the thread or task that entered it. Unlike a
-# thread-local, a context variable does not leak between the requests that share a pool thread.
-_enclosing: contextvars.ContextVar[tuple[tuple[Hold, object], ...]] = contextvars.ContextVar("sidelock", default=())
-
-
-def reject_nested_acquire(spec: Spec, url: str, caller: object) -> None:
-    """Raises an error if the caller would wait for a lock that an enclosing block of its own holds."""
-    for hold, holder in _enclosing.get():
-        if holder != caller or hold.ended.values or hold.manager.pid != os.getpid():
-            continue
-        if hold.has_left_block() or hold.manager.endpoint.url != url or hold.spec.kind != spec.kind:
-            continue
-        if set(hold.spec.names) & set(spec.names) and (spec.is_exclusive or hold.spec.is_exclusive):
-            message = f"{spec.label} is already held by an enclosing block"
-            if spec.wait is None:
-                raise InvalidRequestError(f"{message}; waiting for it would deadlock")
-            raise LockHeldError(message)
 
 
 def helper_task_error(spec: Spec) -> InvalidRequestError:
@@ -64,13 +47,35 @@ async def run_blocking(function: Callable[[Check], T]) -> T:
 
 
 class _BaseGrant:
-    def __init__(self, hold: Hold, client: object) -> None:
+    def __init__(self, hold: Hold) -> None:
         self._hold = hold
-        self._client = client  # a client that is garbage collected closes itself
         self._values = ValueStore(hold)
 
+    def __del__(self) -> None:
+        # This can run anywhere, so the I/O thread logs and releases. A signal can interrupt __init__.
+        hold = self.__dict__.get("_hold")
+        if hold and not hold.released.values and not hold.detached:
+            if hold.manager.can_respond() and not in_loop_callback():
+                hold.callers.append(weakref.ref(current_caller()))  # it may have been handed the grant
+            hold.collected = True
+
+    def detach(self) -> None:
+        """Declares that the lock outlives this object, or the thread or task that acquired it (issue 67).
+
+        Garbage collection then neither logs a warning nor releases the lock. Outside a `with` block,
+        another acquire by the same caller no longer counts as nested.
+        """
+        self._hold.detached = True
+
+    def _record_use(self) -> None:
+        hold = self._hold
+        if not hold.entered and not hold.handed_over:
+            caller = current_caller()
+            if all(reference() is not caller for reference in hold.callers):
+                hold.handed_over = True
+
     def __repr__(self) -> str:
-        return f"<{type(self).__name__} of {self._hold.spec.label}, token {self.token}>"
+        return f"<{type(self).__name__} of {self._hold.spec.label}, token {self._hold.token}>"
 
     @property
     def name(self) -> str:
@@ -85,6 +90,7 @@ class _BaseGrant:
     @property
     def token(self) -> int:
         """The fencing token. Send it with every write to the system that the lock protects."""
+        self._record_use()
         return self._hold.token
 
     def check(self) -> None:
@@ -92,7 +98,15 @@ class _BaseGrant:
 
         It reads the clock and sends no request, so it is cheap enough for a tight loop. Right after a
         process pause, it blocks for up to 1.5 s while the sidecar confirms the lock.
+
+        In a leader loop that was stopped, the reason is "stopped" for as long as the leadership is held.
         """
+        self._record_use()
+        self._check_held()
+        if self._hold.stop_requested.values:
+            raise self._hold.lost_error("stopped")
+
+    def _check_held(self) -> None:
         hold = self._hold
         if self._is_inherited():
             raise hold.lost_error("forked")
@@ -108,7 +122,7 @@ class _BaseGrant:
         return copy.copy(ended[0]) if ended and ended[0] else None
 
     def _has_ended(self) -> bool:
-        return self._is_inherited() or not self._hold.is_valid()
+        return self._is_inherited() or not self._hold.is_valid() or bool(self._hold.stop_requested.values)
 
     def _add_loss_listener(
         self, callback: Callable[[LockLostError], object], schedule: Callable[[Callable[[], None]], None]
@@ -131,10 +145,6 @@ class _BaseGrant:
         if not self._is_inherited():
             self._hold.manager.post(self._hold.abandon, self._hold)
         self.check()
-
-    def _enter(self, caller: object) -> None:
-        active = [entry for entry in _enclosing.get() if not entry[0].ended.values]
-        _enclosing.set((*active, (self._hold, caller)))
 
     def _start_release(self, exit_code: int | None) -> None:
         hold = self._hold
@@ -165,6 +175,8 @@ class _BaseGrant:
                 return  # the work was protected, and the release is retried in the background
         if error is None or isinstance(error, SystemExit) and not error.code:  # either would report success
             self._finish_release()
+        if error is None and self._hold.stop_requested.values:  # the work may have returned early
+            raise self._hold.lost_error("stopped")
 
 
 def _exit_code(error: BaseException | None) -> int:
@@ -208,12 +220,14 @@ class Grant(_BaseGrant):
     _exit_ref: Callable[[], object] | None = None
 
     def wait(self, timeout: Duration | None = None) -> bool:
-        """Blocks until the grant is lost or released, and returns True. Returns False after timeout.
+        """Blocks until the grant is lost, released or stopped, and returns True. Returns False after timeout.
 
         Use it in place of time.sleep: `while not grant.wait(1): step()`.
         """
+        self._record_use()
         if not self._has_ended():
-            self._hold.ended.wait(None if timeout is None else to_seconds("timeout", timeout))
+            with first_of(self._hold.ended, self._hold.stop_requested) as done:
+                done.wait(None if timeout is None else to_seconds("timeout", timeout))
         return self._has_ended()
 
     def on_lost(self, callback: Callable[[LockLostError], object]) -> None:
@@ -222,7 +236,8 @@ class Grant(_BaseGrant):
 
     def load(self) -> bytes | None:
         """Returns what this or an earlier holder saved, or None. It retries until the grant is lost."""
-        return self._values.load(self.check)
+        self._record_use()
+        return self._values.load(self._check_held)
 
     def save(self, data: bytes | str | None) -> None:
         """Saves up to 32 KiB for the next holder. None deletes the value.
@@ -232,7 +247,8 @@ class Grant(_BaseGrant):
             OutcomeUnknownError: An attempt got no response, and may have saved the value. If the
                 grant was lost too, the exception is an instance of both classes.
         """
-        self._values.save(data, self.check)
+        self._record_use()
+        self._values.save(data, self._check_held)
 
     def release(self, exit_code: int | None = None) -> None:
         """Releases the grant. Stop the work first. It is idempotent, and does nothing in a forked child.
@@ -248,8 +264,9 @@ class Grant(_BaseGrant):
         """
         if not self._is_inherited():
             self._start_release(exit_code)
-            self._hold.released.wait()
-            self._finish_release()
+            if self._hold.manager.can_respond():
+                self._hold.released.wait()
+                self._finish_release()
 
     def _release_unstarted(self) -> None:
         """Releases the grant without recording an attempt at its round."""
@@ -259,7 +276,7 @@ class Grant(_BaseGrant):
     def __enter__(self) -> Grant:
         if self._has_ended():  # it was lost between the acquire and the block
             self._refuse_block()
-        self._enter(threading.get_ident())
+        enter_block(self._hold, None)
         if self._exit_ref and self._exit_ref():
             self._hold.block_ref = self._exit_ref
         return self
@@ -267,8 +284,9 @@ class Grant(_BaseGrant):
     def __exit__(self, exc_type: object, error: BaseException | None, traceback: object) -> None:
         if not self._is_inherited():
             self._start_release(_exit_code(error))
-            self._hold.released.wait()
-            self._finish_block(error)
+            if self._hold.manager.can_respond():
+                self._hold.released.wait()
+                self._finish_block(error)
 
     if not TYPE_CHECKING:
         __exit__ = _TrackedExit(__exit__)
@@ -287,9 +305,8 @@ class AsyncGrant(_BaseGrant):
     _prior_cancellations = 0
     _own_cancellations = 0
 
-    def check(self) -> None:
-        """See Grant.check. It raises InvalidRequestError if a block has outlived the task that entered it."""
-        super().check()
+    def _check_held(self) -> None:
+        super()._check_held()
         if self._is_orphaned():
             raise helper_task_error(self._hold.spec)
 
@@ -306,9 +323,11 @@ class AsyncGrant(_BaseGrant):
         self._task = None
 
     async def wait(self, timeout: Duration | None = None) -> bool:
-        """Waits until the grant is lost or released, and returns True. Returns False after timeout."""
+        """Waits until the grant is lost, released or stopped, and returns True. Returns False after timeout."""
+        self._record_use()
         if not self._has_ended():
-            await self._hold.ended.wait_async(None if timeout is None else to_seconds("timeout", timeout))
+            with first_of(self._hold.ended, self._hold.stop_requested) as done:
+                await done.wait_async(None if timeout is None else to_seconds("timeout", timeout))
         return self._has_ended()
 
     def on_lost(self, callback: Callable[[LockLostError], object]) -> None:
@@ -319,16 +338,18 @@ class AsyncGrant(_BaseGrant):
 
     async def load(self) -> bytes | None:
         """See Grant.load."""
+        self._record_use()
         return await run_blocking(lambda check: self._values.load(self._with_check(check)))
 
     async def save(self, data: bytes | str | None) -> None:
         """See Grant.save. If the call is canceled, an attempt that is in flight may still succeed."""
+        self._record_use()
         await run_blocking(lambda check: self._values.save(data, self._with_check(check)))
 
     def _with_check(self, other: Check) -> Check:
         def check() -> None:
             other()
-            self.check()
+            self._check_held()
 
         return check
 
@@ -348,18 +369,30 @@ class AsyncGrant(_BaseGrant):
             self._prior_cancellations = task.cancelling()
         if task:
             task.add_done_callback(self._report_orphaned)
-        self._enter(task)
-        self._add_loss_listener(self._cancel_task, functools.partial(call_in_loop, asyncio.get_running_loop()))
+        enter_block(self._hold, task)
+        schedule = functools.partial(call_in_loop, asyncio.get_running_loop())
+        self._add_loss_listener(self._handle_loss, schedule)
+        if self._hold.loop_thread is not None:
+            self._hold.stop_requested.add_listener(lambda: schedule(self._handle_stop))
         return self
+
+    def _handle_stop(self) -> None:
+        if not self._own_cancellations:
+            self._cancel_task(self._hold.lost_error("stopped"))
+
+    def _handle_loss(self, error: LockLostError) -> None:
+        hold = self._hold
+        time_left = hold.stop_at + hold.spec.grace - now()
+        # A cancellation can be dropped, for example by asyncio.wait_for before Python 3.12 (issue 65).
+        if not self._own_cancellations or time_left <= 0:
+            self._cancel_task(error)
+        if self._task and not self._task.done():
+            asyncio.get_running_loop().call_later(max(time_left, hold.spec.grace / 2), self._handle_loss, error)
 
     def _cancel_task(self, error: LockLostError) -> None:
         if self._task and self._task.cancel(str(error)):
             self._canceled_task = self._task
             self._own_cancellations += 1
-            # A cancellation can be dropped, for example by asyncio.wait_for before Python 3.12 (issue 65).
-            grace = self._hold.spec.grace
-            delay = max(self._hold.stop_at + grace - now(), grace / 2)
-            asyncio.get_running_loop().call_later(delay, self._cancel_task, error)
 
     async def __aexit__(self, exc_type: object, error: BaseException | None, traceback: object) -> None:
         orphaned = self._is_orphaned()

@@ -8,6 +8,7 @@ import os
 import random
 from typing import TYPE_CHECKING
 
+from ._callers import has_ended
 from ._errors import (
     LockHeldError,
     Message,
@@ -18,7 +19,7 @@ from ._errors import (
     is_retryable,
 )
 from ._hold_status import HoldStatus
-from ._options import Spec
+from ._options import Spec, max_hold_field
 from ._pipeline import Request
 from ._sync import now
 from ._watchdog import LoopWatchdog
@@ -62,6 +63,9 @@ class Hold(HoldStatus):
         self._release_repeated = False  # an earlier release or cancellation may have taken effect
         self._late_loss: SidelockError | None = None  # a force release that overtook the release
         self._lease_may_exist = False  # apart from what the open requests may have created
+        self._was_queued = False  # by any request, with any lease
+        self._revoked = False  # the sidecar has ended the hold, but the lease remains until the release
+        self._collection_logged = False
         self._retry_at = 0.0
         self._failures = 0
         self._problem: Message | None = None  # the latest retryable error response
@@ -95,7 +99,10 @@ class Hold(HoldStatus):
     def close(self) -> None:
         if self.phase is Phase.WAITING:
             self._fail(UnavailableError(f"{self.spec.label}: the client was closed"))
+        elif self.phase is Phase.HELD and self.loop_thread is not None:
+            self.request_stop()
         elif self.phase is Phase.HELD:
+            self.start_close_timeout()
             self.lose("closed")
 
     # Requests.
@@ -120,14 +127,17 @@ class Hold(HoldStatus):
             fields = lease + self.spec.acquire_fields(now() - self._started_at)
             self._requests.append(pipeline.send("hold", fields, self))
         elif self.phase is Phase.HELD:
-            self._requests.append(pipeline.send("resume", lease + self.spec.resume_fields, self))
+            fields = lease + self.spec.resume_fields + max_hold_field(self.max_hold_at - now())
+            self._requests.append(pipeline.send("resume", fields, self))
 
     def _needs_lease(self) -> bool:
-        """Reports whether to resume and extend the lease. A stopped leader needs it until its work has returned."""
+        """Reports whether to resume and extend the lease. After a close, the work needs it while it stops."""
         if not self.ended.values:
             return True
         loss = self.ended.values[0]
-        return loss is not None and loss.reason == "stopped" and not self.manager.closing and now() < self.max_hold_at
+        if loss is None or loss.reason != "closed" or self._revoked:
+            return False
+        return now() < min(self.max_hold_at, self.drain_until)
 
     def _retry_later(self, problem: Message) -> None:
         self._problem = problem
@@ -195,6 +205,7 @@ class Hold(HoldStatus):
             self.release()
         elif not token:
             request.queued, self.token, self.stop_at = True, 0, 0.0
+            self._was_queued = True
         elif message["lease"] != self.lease:
             raise ValueError("grant does not match the request")
         else:
@@ -209,6 +220,8 @@ class Hold(HoldStatus):
         if not self._needs_lease():
             return
         self.stop_at = max(self.stop_at, sent_at + min(valid_for_ms / 1000, self.spec.ttl) - self.spec.grace)
+        if self._resync_budget is not None and now() < self.stop_at:
+            self._resync_budget = None  # the work may take the GIL again before the next tick
         if self.phase is Phase.WAITING:
             self.manager.confirmed.append(self)
 
@@ -217,6 +230,7 @@ class Hold(HoldStatus):
         if self.phase is Phase.WAITING and now() < self.stop_at:
             self.phase, self._stalled, self.max_hold_at = Phase.HELD, 0.0, now() + self.spec.max_hold
             self.manager.tick_by(self.stop_at)
+            self.manager.add_grant(self)
             self.acquired.set(None)
 
     def _handle_acquire_failure(self, problem: Message) -> None:
@@ -224,7 +238,10 @@ class Hold(HoldStatus):
         if code == "outcome_unknown" and self._requests:
             return  # a newer request has superseded this one
         requeue = code == "wait_timeout" and len(self.spec.names) > 1 and now() + 1 < self._wait_until
-        if status == 410 or requeue:
+        if problem.get("reason") == "max_hold_exceeded":  # a new lease would wait behind this one
+            self._lease_may_exist = True
+            self._fail(self.lost_error("max_hold_exceeded"))
+        elif status == 410 or requeue:
             self._start_over(1 if requeue else 0.05)  # a second lets others take the free locks
         elif is_retryable(problem):
             if status == 429 and not self._failures:
@@ -254,7 +271,8 @@ class Hold(HoldStatus):
             return
         reason = message.get("reason") or "expired"
         self.lose(reason, message.get("message"))
-        if reason not in _REVOKED:
+        self._revoked = reason in _REVOKED or reason == "max_hold_exceeded"
+        if not self._revoked:
             self._finish(None)
 
     # Release.
@@ -298,7 +316,8 @@ class Hold(HoldStatus):
         if self._release_request:
             self._release_request.pipeline.forget(self._release_request)
             self._release_request = None
-        self.phase = Phase.DONE
+        self.phase, self.client = Phase.DONE, None
+        self.manager.remove_grant(self)
         self.manager.holds.pop(self, None)
         self.manager.cleanups.discard(self)
         self.released.set(error)
@@ -319,12 +338,12 @@ class Hold(HoldStatus):
             self.send()
 
     def _enforce_limits(self, at: float) -> None:
-        """Enforces max_hold, and max_silence for an event loop."""
+        """Enforces max_hold, the close timeout, and max_silence for an event loop."""
         time_left = self.watchdog.time_left(at) if self.watchdog else math.inf
         if self.phase is Phase.WAITING and time_left <= 0:
             self._start_over(0.05)  # every tick postpones the retry, until the loop runs again
-        elif self.phase is Phase.HELD and at >= self.max_hold_at:
-            self.lose("max_hold_exceeded")
+        elif self.phase is Phase.HELD and at >= min(self.max_hold_at, self.drain_until):
+            self.lose("max_hold_exceeded" if at >= self.max_hold_at else "close_timeout")
             # A later tick abandons a resume that has had no response yet. Its pipeline stays open until then.
             self._requests = [r.pipeline.abandon(r) if r.granted else r for r in self._requests]
         elif self.phase is Phase.HELD and time_left <= self.spec.grace:
@@ -340,14 +359,14 @@ class Hold(HoldStatus):
         responsive = manager.active is not None and manager.active.silence < 1
         queued = request is not None and request.queued and not request.granted
         throttled = self._problem is not None and self._problem["status"] == 429
-        if responsive and (queued or throttled) and at < self._wait_until:
+        if (self._was_queued or responsive and throttled) and at < self._wait_until:
             self._stalled = 0.0
             return
         self._stalled += run_time
         timeout = manager.outage_timeout(at)
         if responsive and not queued and not self._problem and not manager.in_outage(at):
             timeout += _SLOW_RESPONSE_TIMEOUT
-        if self._stalled <= timeout:
+        if self._stalled <= timeout and (responsive or not self._was_queued):
             return
         if responsive and queued:
             self._fail(LockHeldError(f"{self.spec.label} did not become available in time", "wait_timeout"))
@@ -357,14 +376,23 @@ class Hold(HoldStatus):
         self._fail(manager.unavailable_error(self.spec.label, self._problem))
 
     def _tick_held(self, at: float, run_time: float) -> None:
-        if self.has_left_block():  # an exception from a signal handler skipped __exit__
+        if self.collected and not self._collection_logged and self.ended.values[:1] != [None]:
+            self._collection_logged = True
+            self.manager.warn(
+                "%s: the grant was garbage collected without a release, and stays held while its work may be "
+                "running; use `with`, or call release or detach", self.spec.label,
+            )
+        if self._collection_logged and not self.handed_over and all(map(has_ended, self.callers)):
+            self.ended.set(None)
+            self.release()
+        elif self.has_left_block():  # an exception from a signal handler skipped __exit__
             self._stalled += run_time
             if self._stalled > _SKIPPED_EXIT_TIMEOUT:
                 self.ended.set(None)
                 self.release()
         elif self.ended.values:
-            if self.manager.closing and at >= self.stop_at + self.spec.grace:
-                self.release()
+            if self.manager.closing and not self._requests and at >= self.stop_at + self.spec.grace:
+                self._finish(None)  # the work may still be running, so the lease is left to expire
         elif at < self.stop_at:
             self._resync_budget = None
             self.manager.tick_by(self.stop_at)
@@ -374,8 +402,8 @@ class Hold(HoldStatus):
     def _enforce_deadline(self, at: float, run_time: float) -> None:
         """Reports the loss, unless the sidecar may have renewed the lease while this process was paused.
 
-        In that case a keepalive gets a short time to extend the deadline. The budget is not refilled,
-        so repeated pauses cannot postpone the loss forever.
+        In that case a keepalive gets a short time to extend the deadline. Only a confirmation refills
+        the budget, so repeated pauses cannot postpone the loss forever.
         """
         pipeline = self.manager.active
         if self._resync_budget is None:

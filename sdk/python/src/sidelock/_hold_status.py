@@ -7,7 +7,8 @@ import time
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
-from ._errors import LockLostError, SidelockError
+from ._callers import CallerRef
+from ._errors import LockLostError, SidelockError, UnavailableError
 from ._options import Spec
 from ._sync import Latch, now
 
@@ -20,6 +21,7 @@ _REASON_TEXT = {
     "deadline": "no sidecar confirmed the lease before its deadline",
     "max_hold_exceeded": "it was held for longer than max_hold",
     "closed": "the client was closed",
+    "close_timeout": "the work did not stop within close_timeout",
     "client_failed": "the client's I/O thread failed",
     "forked": "it belongs to the parent of this forked process",
     "stopped": "the leader loop was stopped",
@@ -38,6 +40,29 @@ class HoldStatus:
         self.stop_at = 0.0  # when the work must stop: one grace period before the lease can expire
         self.max_hold_at = math.inf  # when the grant reaches max_hold
         self.block_ref: Callable[[], object] | None = None  # returns None once the `with` block is over
+        self.client: object = None  # keeps the client from being garbage collected, which would close it
+        self.loop_thread: int | None = None  # the thread of the leader loop, if this is a term of one
+        self.stop_requested: Latch[None] = Latch()  # only a leader loop is stopped; this is not a loss
+        self.drain_until = math.inf  # when the close timeout passes
+        self.callers: list[CallerRef] = []  # those that acquired the grant, and the one that dropped it
+        self.entered = False  # the grant has been used in a `with` statement
+        self.handed_over = False  # another thread or task has used the grant
+        self.detached = False
+        self.collected = False  # the grant was garbage collected before its release
+
+    def start_close_timeout(self) -> None:
+        self.drain_until = min(self.drain_until, now() + self.manager.close_timeout)
+
+    def request_stop(self) -> None:
+        """Cancels a campaign, or asks the leader's work to return. A signal handler may call it."""
+        if not self.acquired.set(UnavailableError("the leader loop was stopped")):
+            self.start_close_timeout()
+            self.stop_requested.set(None)
+
+    def is_own_error(self, error: Exception) -> bool:
+        """Reports whether the error says no more than that this grant was stopped or lost."""
+        own = (self.lost_error("stopped"), *self.ended.values, *self.released.values)
+        return isinstance(error, LockLostError) and str(error) in map(str, own)
 
     def lost_error(self, reason: str, message: str | None = None) -> LockLostError:
         text = _REASON_TEXT.get(reason, reason) + (f": {message}" if message else "")
@@ -62,7 +87,7 @@ class HoldStatus:
                 self.lose("max_hold_exceeded")
             elif start < self.stop_at:
                 return True
-            elif budget <= 0:
+            elif budget <= 0 or not self.manager.can_respond():
                 self.lose("deadline")
             time.sleep(0.002)
             budget -= min(now() - start, 0.1)

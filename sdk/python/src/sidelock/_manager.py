@@ -9,6 +9,7 @@ import os
 import random
 import selectors
 import socket
+import sys
 import threading
 import time
 from collections import deque
@@ -39,11 +40,13 @@ class Manager:
     command queue, so there is no mutex that an exception from a signal handler could leave locked.
     """
 
-    def __init__(self, endpoint: Endpoint, unavailable_timeout: float) -> None:
+    def __init__(self, endpoint: Endpoint, unavailable_timeout: float, close_timeout: float) -> None:
         """Creates the descriptors. The caller must hold fork_lock."""
         self.endpoint, self._unavailable_timeout = endpoint, unavailable_timeout
+        self.close_timeout = close_timeout
         self.pid = os.getpid()
         self.holds: dict[Hold, None] = {}  # in the order of their start
+        self.granted: dict[tuple[str, str], list[Hold]] = {}  # by kind and name; see add_grant
         self.cleanups: set[Hold] = set()  # failed acquires that are being released
         self.confirmed: list[Hold] = []  # waiting holds that may start after this batch of messages
         self.active: Pipeline | None = None  # carries all new requests
@@ -95,6 +98,10 @@ class Manager:
                 self._wake_writer.send(b"\0")
             except OSError:  # the thread has been woken already, or has exited
                 pass
+
+    def can_respond(self) -> bool:
+        """Reports whether the caller may wait for the I/O thread. A finalizer can run in it, or after it is gone."""
+        return not sys.is_finalizing() and threading.current_thread() is not self._thread
 
     def warn(self, template: str, argument: object) -> None:
         """Logs a warning. The I/O thread leaves that to another, so that a slow handler cannot delay losses."""
@@ -230,6 +237,19 @@ class Manager:
             hold.tick(at, run_time)
 
     # Methods for holds.
+
+    def add_grant(self, hold: Hold) -> None:
+        """Indexes a hold. Callers iterate over the lists concurrently, so nothing is removed in place."""
+        for name in hold.spec.names:
+            self.granted.setdefault((hold.spec.kind, name), []).append(hold)
+
+    def remove_grant(self, hold: Hold) -> None:
+        for name in hold.spec.names:
+            key = hold.spec.kind, name
+            if others := [other for other in self.granted.get(key, ()) if other is not hold]:
+                self.granted[key] = others
+            else:
+                self.granted.pop(key, None)
 
     def tick_by(self, deadline: float) -> None:
         if deadline < self._next_tick:

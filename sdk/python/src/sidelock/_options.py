@@ -5,10 +5,11 @@ This runs in the caller's thread, so that an invalid argument cannot disturb the
 
 from __future__ import annotations
 
+import copy
 import json
 import math
 import re
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from datetime import timedelta
 from typing import Literal, Union
 
@@ -20,7 +21,13 @@ MaxSilence = Union[Duration, Literal["off"]]
 DEFAULT_TTL = 15.0
 _MAX_REQUEST_BYTES = 16 * 1024 - 256  # the sidecar's limit on a line, less the fields that are added later
 _MAX_NAME_BYTES = 255
+_MAX_OWNER_BYTES = 256
+_MAX_CANDIDATE_VALUE_BYTES = 1024
+_MAX_METADATA_BYTES = 4096
+_MAX_METADATA_KEYS = 64
 _MAX_PRIORITY = 1000
+_MAX_WAIT = 24 * 3600  # the sidecar's limit in seconds; the client times a longer wait itself
+_MAX_DURATION = 9e9  # seconds; the sidecar cannot parse much more
 _MAX_MULTI_LOCK_WAIT = 60  # the sidecar's limit in seconds; the hold queues again afterward
 
 # Control characters, bidirectional controls, line separators, surrogates, and the marks of a failed decoding.
@@ -55,6 +62,21 @@ def to_seconds(parameter: str, value: Duration) -> float:
 
 def format_duration(seconds: float) -> str:
     return f"{round(1000 * seconds)}ms"
+
+
+def max_hold_field(seconds: float) -> str:
+    return f',"max_hold":"{max(1, math.ceil(1000 * seconds))}ms"' if seconds < _MAX_DURATION else ""
+
+
+def _check_sizes(label: str, owner: object, value: object, metadata: object) -> None:
+    if len(str(owner).encode()) > _MAX_OWNER_BYTES:
+        raise InvalidRequestError(f"{label}: owner must be at most 256 bytes")
+    if value and len(str(value).encode()) > _MAX_CANDIDATE_VALUE_BYTES:
+        raise InvalidRequestError(f"{label}: value must be at most 1 KiB")
+    if metadata and isinstance(metadata, Mapping):
+        size = sum(len(f"{key}{text}".encode()) for key, text in metadata.items())
+        if size > _MAX_METADATA_BYTES or len(metadata) > _MAX_METADATA_KEYS:
+            raise InvalidRequestError(f"{label}: metadata must be at most 4 KiB and 64 keys")
 
 
 def to_names(names: Iterable[str]) -> tuple[str, ...]:
@@ -99,7 +121,7 @@ class Spec:
         self.kind, self.names, self.name = kind, names, ",".join(names)
         self.label = f"{kind} {self.name}"
         self.ttl = to_seconds("ttl", ttl)
-        self.wait = None if wait is None else to_seconds("wait", wait)
+        self.wait = None if wait is None or wait == math.inf else to_seconds("wait", wait)
         self.next_run_in = None if next_run_in is None else to_seconds("next_run_in", next_run_in)
         self.grace = max(0.05, self.ttl / 20) if grace is None else to_seconds("grace", grace)
         if grace is not None and self.grace > self.ttl / 2:
@@ -111,7 +133,7 @@ class Spec:
         if type(priority) is not int or not 0 <= priority <= _MAX_PRIORITY:
             raise InvalidRequestError(f"priority must be an integer from 0 to {_MAX_PRIORITY}, not {priority!r}")
         self.has_round = parameters.get("round") is not None
-        self.is_exclusive = not shared and parameters.get("limit") in (None, 1)
+        self.is_nested = False
 
         given = {key: value for key, value in parameters.items() if value is not None}
         if shared:
@@ -130,16 +152,24 @@ class Spec:
                 self._acquire_fields += "," + _encode(given)[1:-1]
         except (TypeError, ValueError) as error:
             raise InvalidRequestError(f"{self.label}: an argument has the wrong type: {given!r}") from error
-        if len(to_utf8(f"{self.label}: an argument", self._acquire_fields)) > _MAX_REQUEST_BYTES:
+        size = len(to_utf8(f"{self.label}: an argument", self._acquire_fields))
+        _check_sizes(self.label, owner, given.get("value"), given.get("metadata"))
+        if size > _MAX_REQUEST_BYTES:
             raise InvalidRequestError(f"{kind} request exceeds 16 KiB; pass fewer names or less metadata")
+
+    def as_nested(self) -> Spec:
+        """Returns a copy that does not wait, for a caller that already holds one of the names."""
+        spec = copy.copy(self)
+        spec.wait, spec.is_nested = 0, True
+        return spec
 
     def acquire_fields(self, elapsed: float) -> str:
         """Returns the fields of a request that is sent elapsed seconds after the call, as after an outage."""
-        fields = self._acquire_fields
+        fields = self._acquire_fields + max_hold_field(self.max_hold)
         wait = math.inf if self.wait is None else max(0, self.wait - elapsed)
         if len(self.names) > 1:
             wait = min(wait, _MAX_MULTI_LOCK_WAIT)
-        if wait < math.inf:
+        if wait <= _MAX_WAIT:
             fields += f',"wait":"{format_duration(wait)}"'
         if self.next_run_in is not None:
             remaining = max(min(1, self.next_run_in), self.next_run_in - elapsed)

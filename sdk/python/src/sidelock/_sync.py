@@ -9,8 +9,8 @@ import logging
 import sys
 import threading
 import time
-from collections.abc import Callable
-from typing import Generic, TypeVar
+from collections.abc import Callable, Iterator
+from typing import Any, Generic, TypeVar
 
 T = TypeVar("T")
 
@@ -73,7 +73,7 @@ class Latch(Generic[T]):
             gate.acquire()
             self.add_listener(gate.release)
             try:
-                gate.acquire(timeout=-1 if timeout is None else max(0, timeout))
+                gate.acquire(timeout=-1 if timeout is None else min(max(0, timeout), threading.TIMEOUT_MAX))
             finally:
                 self.remove_listener(gate.release)
         return bool(self.values)
@@ -93,6 +93,21 @@ class Latch(Generic[T]):
                 if timer:
                     timer.cancel()
         return bool(self.values)
+
+
+@contextlib.contextmanager
+def first_of(*latches: Latch[Any]) -> Iterator[Latch[None]]:
+    """Yields a latch that is set when one of the given ones is, or when the block exits."""
+    first: Latch[None] = Latch()
+    listener = functools.partial(first.set, None)
+    try:
+        for latch in latches:
+            latch.add_listener(listener)
+        yield first
+    finally:
+        first.set(None)
+        for latch in latches:
+            latch.remove_listener(listener)
 
 
 def _resolve(future: asyncio.Future[None]) -> None:

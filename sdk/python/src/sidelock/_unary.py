@@ -28,6 +28,8 @@ from ._sync import now
 
 _RESPONSE_TIMEOUT = 3
 _RETRY_INTERVAL = 0.2
+_POLL_WAIT = 10
+_MAX_VALUE_BYTES = 32 * 1024
 
 Check = Callable[[], None]  # called before each attempt; raises to stop the retries
 
@@ -46,7 +48,9 @@ def _path(collection: str, name: str) -> str:
     return f"/v1/{collection}/{urllib.parse.quote(name, safe='')}"
 
 
-def _request(endpoint: Endpoint, method: str, path: str, body: Message | None = None) -> tuple[int, Message]:
+def _request(
+    endpoint: Endpoint, method: str, path: str, body: Message | None = None, wait: float = 0
+) -> tuple[int, Message]:
     """Makes one attempt. A failure to connect is returned as status 503, and a missing response as 504."""
     try:
         authorization = endpoint.authorization()
@@ -61,6 +65,7 @@ def _request(endpoint: Endpoint, method: str, path: str, body: Message | None = 
     if "%" in path:  # lets the sidecar detect a proxy that has decoded the name into another
         headers["Sidelock-Path"] = path.partition("?")[0]
     try:
+        sock.settimeout(_RESPONSE_TIMEOUT + wait)
         connection.request(method, endpoint.path_prefix + path, json.dumps(body) if body else None, headers)
         with connection.getresponse() as response:
             status, data = response.status, response.read()
@@ -76,6 +81,25 @@ def _request(endpoint: Endpoint, method: str, path: str, body: Message | None = 
         return status, {"status": status, "detail": f"unexpected response with HTTP status {response.status}"}
 
 
+def force_release(endpoint: Endpoint, hold: Hold, message: str) -> tuple[int, Message]:
+    path = _path(hold.spec.kind + "s", hold.spec.names[0])
+    return _request(endpoint, "DELETE", f"{path}/holders/{hold.token}", {"message": message})
+
+
+def poll_election(endpoint: Endpoint, name: str, index: int | None) -> tuple[int, Message]:
+    """Reads an election. With an index, the sidecar first waits a while for a change."""
+    if index is None:
+        return _request(endpoint, "GET", _path("elections", name))
+    return _request(endpoint, "GET", f"{_path('elections', name)}?index={index}&wait={_POLL_WAIT}s", wait=_POLL_WAIT)
+
+
+def leader_of(election: Message) -> Leader | None:
+    leader = election["leader"]
+    if not leader or leader.get("end_reason"):  # a deposed leader is listed until it has stopped
+        return None
+    return Leader(leader["owner"], leader["value"], leader["token"], leader["metadata"] or {})
+
+
 def read_leader(endpoint: Endpoint, name: str, timeout: float, check: Check) -> Leader | None:
     check_name(name)
     deadline = now() + timeout
@@ -83,10 +107,7 @@ def read_leader(endpoint: Endpoint, name: str, timeout: float, check: Check) -> 
         check()
         status, response = _request(endpoint, "GET", _path("elections", name))
         if status == 200:
-            leader = response["leader"]
-            if not leader or leader.get("end_reason"):  # a deposed leader is listed until it has stopped
-                return None
-            return Leader(leader["owner"], leader["value"], leader["token"], leader["metadata"] or {})
+            return leader_of(response)
         if not is_retryable(response):
             raise error_from_problem(f"election {name}", response)
         if now() >= deadline:
@@ -133,6 +154,8 @@ class ValueStore:
         data = to_utf8(f"{self._hold.spec.label}: value", data) if isinstance(data, str) else data
         if not isinstance(data, (bytes, bytearray, memoryview, type(None))):
             raise InvalidRequestError(f"{self._hold.spec.label}: value must be str, bytes or None, not {data!r}")
+        if data is not None and memoryview(data).nbytes > _MAX_VALUE_BYTES:
+            raise InvalidRequestError(f"{self._hold.spec.label}: value exceeds 32 KiB; save a reference to it instead")
         body = None if data is None else {"value_base64": base64.b64encode(data).decode()}
         in_doubt = False
         try:

@@ -1,0 +1,35 @@
+"""The threads, greenlets and tasks that use a grant."""
+
+from __future__ import annotations
+
+import asyncio
+import sys
+import threading
+from collections.abc import Callable
+from typing import Any
+
+CallerRef = Callable[[], Any]  # a weak reference, because the result of a task may be the grant
+
+
+def current_caller() -> object:
+    """Returns the running task, greenlet or thread."""
+    if (loop := asyncio._get_running_loop()) and (task := asyncio.current_task(loop)):
+        return task
+    if getcurrent := getattr(sys.modules.get("gevent"), "getcurrent", None):
+        if (greenlet := getcurrent()).parent is not None:
+            return greenlet
+    return threading.current_thread()
+
+
+def in_loop_callback() -> bool:
+    """Reports whether an event loop is running in this thread, but none of its tasks is."""
+    return asyncio._get_running_loop() is not None and asyncio.current_task() is None
+
+
+def has_ended(reference: CallerRef) -> bool:
+    caller = reference()
+    if caller is None:
+        return True
+    if isinstance(caller, threading.Thread):
+        return caller not in threading.enumerate()  # is_alive can raise for a thread that Python did not start
+    return bool(caller.done() if asyncio.isfuture(caller) else caller.dead)
