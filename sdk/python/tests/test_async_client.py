@@ -9,7 +9,7 @@ from unittest import mock
 
 from support import LONG_TTL, TIMEOUT, TestCase, eventually, lock_state, revoke
 
-from sidelock import InvalidRequestError, LockLostError
+from sidelock import InvalidRequestError, LockHeldError, LockLostError
 from sidelock._watchdog import LoopWatchdog
 
 
@@ -162,7 +162,7 @@ class AsyncClientTest(TestCase):
     @async_test
     async def test_nested_acquire_raises(self):
         async with self.aio.lock(self.name):
-            with self.assertRaisesRegex(sidelock.LockHeldError, "deadlock"):
+            with self.assertRaisesRegex(LockHeldError, "deadlock"):
                 await self.use_lock()
 
     @async_test

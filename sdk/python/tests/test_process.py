@@ -49,7 +49,7 @@ class ProcessTest(TestCase):
             raise TimeoutError("from handler")
 
         self.addCleanup(signal.signal, signal.SIGALRM, signal.signal(signal.SIGALRM, stop))
-        holder = self.client.lock(self.name)
+        holder = self.new_client().lock(self.name)
         self.pool.submit(lambda: (self.await_queue(1), os.kill(os.getpid(), signal.SIGALRM)))
         with self.assertRaisesRegex(TimeoutError, "from handler"):
             self.client.lock(self.name)

@@ -304,6 +304,27 @@ class AsyncGrant(_BaseGrant):
     _canceled_task: asyncio.Task[Any] | None = None
     _prior_cancellations = 0
     _own_cancellations = 0
+    _result_watcher: Callable[[object], None] | None = None
+
+    def __init__(self, hold: Hold) -> None:
+        super().__init__(hold)
+        self._watch_result()
+
+    def _watch_result(self) -> None:
+        """Treats the grant as handed over if the task that asked for it may have returned it.
+
+        The event loop drops a task's result outside any task, so __del__ cannot tell who received it.
+        """
+        hold = self._hold
+
+        def watcher(task: object) -> None:
+            # Unlike result(), this does not keep asyncio from logging an exception that nobody retrieves.
+            if not hold.collected and getattr(task, "_result", True) is not None:
+                hold.handed_over = True
+
+        if asyncio.isfuture(creator := hold.callers[-1]()):
+            self._result_watcher = watcher
+            creator.add_done_callback(watcher)
 
     def _check_held(self) -> None:
         super()._check_held()
@@ -318,6 +339,8 @@ class AsyncGrant(_BaseGrant):
         log.error("%s", helper_task_error(self._hold.spec))
 
     def _forget_task(self) -> None:
+        if self._result_watcher and asyncio.isfuture(creator := self._hold.callers[-1]()):
+            creator.remove_done_callback(self._result_watcher)
         if self._task:
             self._task.remove_done_callback(self._report_orphaned)
         self._task = None
@@ -377,7 +400,12 @@ class AsyncGrant(_BaseGrant):
         return self
 
     def _handle_stop(self) -> None:
-        if not self._own_cancellations:
+        if not self._task or self._task.done() or self._own_cancellations:
+            return
+        if sys.version_info >= (3, 11) and self._task.cancelling() > self._prior_cancellations:
+            # The work is already stopping, unless the cancellation belongs to a timeout within it.
+            asyncio.get_running_loop().call_later(0.1, self._handle_stop)
+        else:
             self._cancel_task(self._hold.lost_error("stopped"))
 
     def _handle_loss(self, error: LockLostError) -> None:
