@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Builds the Python wheel, the npm tarball and the jar in a directory, each with the release's version and the license.
 # It needs no network. The output depends only on the sources, the version, the commit time and the versions of the
-# Debian packages python3-setuptools, python3-wheel and openjdk-17-jdk-headless. It also needs junit4.
+# Debian packages python3-setuptools, python3-wheel and openjdk-17-jdk-headless.
 #
 #     VERSION=v1.0.0 bash tools/build-clients.sh dist
 set -euo pipefail
@@ -59,8 +59,7 @@ build_jar() {
   stamp pom.xml '^  <version>'
   stamp main/java/io/github/sidelock/SidelockClient.java 'String VERSION = "'
   find main/java -name '*.java' | sort >sources
-  javac -J-XX:TieredStopAtLevel=1 -J-XX:+UseSerialGC --release 17 -g -encoding UTF-8 -cp /usr/share/java/junit4.jar \
-    -d classes @sources
+  javac -J-XX:TieredStopAtLevel=1 -J-XX:+UseSerialGC --release 17 -g -encoding UTF-8 -d classes @sources
   install -D -t classes/META-INF LICENSE
   install -D -t classes/META-INF/maven/io.github.sidelock/sidelock-client pom.xml
   # By default, Created-By has the patch level of the JDK.

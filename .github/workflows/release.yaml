@@ -25,7 +25,7 @@ jobs:
           docker run --rm --pull always -v "$PWD:/src" -w /src \
             -e VERSION="$GITHUB_REF_NAME" -e COMMIT="$(git rev-parse HEAD)" golang:1.26-bookworm bash -ec '
               apt-get -qq update
-              apt-get -qq install --no-install-recommends junit4 openjdk-17-jdk-headless python3-setuptools python3-wheel
+              apt-get -qq install --no-install-recommends openjdk-17-jdk-headless python3-setuptools python3-wheel
               git config --global --add safe.directory /src
               bash tools/release.sh'
       - run: sudo bash tools/try.sh
