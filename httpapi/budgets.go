@@ -252,11 +252,11 @@ func (req *request) admitResumable(isReconnecting func() bool) *problem {
 	}
 	if req.streamSlot == nil && isReconnecting() {
 		if req.overRequestLimit {
-			req.requestSlot = b.requests.TryOverdraw(req.caller)
+			req.requestSlot = b.requests.TryOverdraw(req.caller, 1)
 			req.overRequestLimit = req.requestSlot == nil
 		}
 		if !req.overRequestLimit {
-			req.streamSlot = b.streams.TryOverdraw(req.caller)
+			req.streamSlot = b.streams.TryOverdraw(req.caller, 1)
 		}
 	}
 	if req.streamSlot != nil {

@@ -60,12 +60,7 @@ func TestResume_AnotherKeyCameFirst_AllPipelinedHoldsResume(t *testing.T) {
 			for i := range count {
 				fmt.Fprintf(&lines, `{"id":%d,"op":"resume","name":"team-a","lease":"%022d"}`+"\n", i+1, i)
 			}
-			rest, client := io.Pipe()
-			t.Cleanup(func() { client.Close() })
-			body := io.MultiReader(strings.NewReader(lines.String()), rest)
-			r := httptest.NewRequestWithContext(t.Context(), "POST", "http://localhost/v1/pipeline", body)
-			go s.handler.ServeHTTP(fullDuplexWriter{writeObserver{httptest.NewRecorder(), func(int) {}}}, withKey(r, key))
-			synctest.Wait()
+			s.keepPipelineOpen(t, key, lines.String())
 			return opened.Swap(0)
 		}
 		if got := resume(greedyKey, httpapi.MaxPipelineHolds); got == httpapi.MaxPipelineHolds {
@@ -75,6 +70,39 @@ func TestResume_AnotherKeyCameFirst_AllPipelinedHoldsResume(t *testing.T) {
 			t.Errorf("resumed %d of %d holds", got, share)
 		}
 	})
+}
+
+// keepPipelineOpen sends the lines on a pipeline that stays open for the rest of the test.
+func (s *sharedSidecar) keepPipelineOpen(t *testing.T, key, lines string) {
+	rest, client := io.Pipe()
+	t.Cleanup(func() { client.Close() })
+	body := io.MultiReader(strings.NewReader(lines), rest)
+	r := httptest.NewRequestWithContext(t.Context(), "POST", "http://localhost/v1/pipeline", body)
+	go s.handler.ServeHTTP(fullDuplexWriter{writeObserver{httptest.NewRecorder(), func(int) {}}}, withKey(r, key))
+	synctest.Wait()
+}
+
+func TestPipeline_LargeHold_CountsSeveralTimes(t *testing.T) {
+	var names []string
+	for i := range 16 {
+		names = append(names, fmt.Sprintf(`"team-a.%0248d"`, i))
+	}
+	for _, tt := range []struct {
+		name, fields string
+		want         int
+	}{
+		{"small", `"op":"hold","name":"team-a","metadata":{"k":"v"}`, 1},
+		{"metadata", `"op":"hold","name":"team-a","metadata":{"k":"` + strings.Repeat("v", 3000) + `"}`, 3},
+		{"multi-lock", `"op":"resume","names":[` + strings.Join(names, ",") + `]`, 4},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			s, _ := newRestartedSidecar(t)
+			s.keepPipelineOpen(t, greedyKey, `{"id":1,"lease":"`+clientLeaseID+`",`+tt.fields+"}\n")
+			if got := int(s.api.BudgetUsage()["pipeline_holds"]["team"] * httpapi.MaxPipelineHolds); got != tt.want {
+				t.Errorf("%s: the hold counts %d times, want %d", tt.name, got, tt.want)
+			}
+		})
+	}
 }
 
 // Resumes share the Raft leader's queue with everyone's renewals, and need not name leases that exist.

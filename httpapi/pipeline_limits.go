@@ -107,11 +107,25 @@ func (p *pipeline) releaseRunningSlots(reqs []*pipelineRequest) {
 	p.slotFreed.Signal()
 }
 
+// slotCount returns how much a request counts toward the limits on waiting requests and held locks. It keeps its
+// parameters in memory all that time, so a large request counts several times.
+func (pr *pipelineRequest) slotCount() int {
+	const bytesPerSlot, bytesPerMetadataPair = 1 << 10, 32
+	size := len(pr.params.candidateValue)
+	for _, name := range pr.params.lockNames {
+		size += len(name)
+	}
+	for _, pair := range pr.params.metadata {
+		size += bytesPerMetadataPair + len(pair.Key) + len(pair.Value)
+	}
+	return 1 + size/bytesPerSlot
+}
+
 // trackWaitingOrHolding registers a request that may wait in a queue or hold a lock, and counts it against limit.
 func (p *pipeline) trackWaitingOrHolding(pr *pipelineRequest, limit *budget.Budget) *problem {
-	slot := limit.TryReserve(pr.caller, 1)
+	slot := limit.TryReserve(pr.caller, pr.slotCount())
 	if slot == nil && pr.operation.concurrencyClass == classResume {
-		slot = limit.TryOverdraw(pr.caller)
+		slot = limit.TryOverdraw(pr.caller, pr.slotCount())
 	}
 	if slot == nil {
 		return p.recordLimitRejection(pr.reject(limit, api.CodeTooManyRequests))
@@ -146,7 +160,7 @@ func (p *pipeline) moveToHoldBudget(pr *pipelineRequest) {
 	defer p.mu.Unlock()
 	if b := p.req.api.budgets; pr.waitingOrHeldSlot.Budget() == b.pipelineWaiting {
 		pr.waitingOrHeldSlot.Release()
-		pr.waitingOrHeldSlot = b.pipelineHolds.ForceReserve(p.req.caller, 1) // it already has the lock
+		pr.waitingOrHeldSlot = b.pipelineHolds.ForceReserve(p.req.caller, pr.slotCount()) // it already has the lock
 	}
 }
 

@@ -356,7 +356,7 @@ func (r *Reservation) Release() {
 		}
 	}
 	if r.overdrawn {
-		b.overdrawn--
+		b.overdrawn -= r.size
 	}
 	a.used -= r.size
 	b.used -= r.size

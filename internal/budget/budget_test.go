@@ -133,6 +133,9 @@ func TestBudget_ManyCallersWaitForMuch_SmallRequestPasses(t *testing.T) {
 func TestTryOverdraw_IsBoundedAndTakesNothingFromOthers(t *testing.T) {
 	b := NewSlotsWithOverdraft("slots", 400, Overdraft{Margin: 10, HardLimit: 700})
 	reserve := func(c Caller) *Reservation { return b.TryReserve(c, 1) }
+	overdraw := func(size int) func(Caller) *Reservation {
+		return func(c Caller) *Reservation { return b.TryOverdraw(c, size) }
+	}
 	for range 2 {
 		var all []*Reservation
 		for i, step := range []struct {
@@ -140,11 +143,11 @@ func TestTryOverdraw_IsBoundedAndTakesNothingFromOthers(t *testing.T) {
 			take   func(Caller) *Reservation
 			want   int
 		}{
-			{"a", b.TryOverdraw, 310},
+			{"a", overdraw(1), 310},
 			{"a", reserve, 0},
 			{"b", reserve, 300},
-			{"b", b.TryOverdraw, 10},
-			{"c", b.TryOverdraw, 80},
+			{"b", overdraw(3), 3},
+			{"c", overdraw(2), 40},
 			{"d", reserve, GuaranteedSlots},
 		} {
 			before := len(all)
@@ -152,7 +155,7 @@ func TestTryOverdraw_IsBoundedAndTakesNothingFromOthers(t *testing.T) {
 				all = append(all, r)
 			}
 			if got := len(all) - before; got != step.want {
-				t.Errorf("step %d: got %d slots, want %d", i, got, step.want)
+				t.Errorf("step %d: got %d reservations, want %d", i, got, step.want)
 			}
 		}
 		for _, r := range all {

@@ -22,18 +22,18 @@ func NewSlotsWithOverdraft(name string, limit int, o Overdraft) *Budget {
 	return b
 }
 
-// TryOverdraw returns one slot beyond the caller's share, or nil. The budget must be from [NewSlotsWithOverdraft].
-func (b *Budget) TryOverdraw(c Caller) *Reservation {
+// TryOverdraw returns slots beyond the caller's share, or nil. The budget must be from [NewSlotsWithOverdraft].
+func (b *Budget) TryOverdraw(c Caller, size int) *Reservation {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	a := b.accountLocked(c)
 	defer b.forgetIfUnusedLocked(a)
-	if a.used >= b.maxShare(c)+b.overdraft.Margin || b.used >= b.overdraft.HardLimit {
+	if a.used+size > b.maxShare(c)+b.overdraft.Margin || b.used+size > b.overdraft.HardLimit {
 		return nil
 	}
-	b.chargeLocked(a, 1)
-	b.overdrawn++
-	return &Reservation{budget: b, account: a, size: 1, overdrawn: true}
+	b.chargeLocked(a, size)
+	b.overdrawn += size
+	return &Reservation{budget: b, account: a, size: size, overdrawn: true}
 }
 
 // maxShare returns what c may reserve if there is no other caller.
