@@ -53,6 +53,7 @@ type connManager struct {
 	monitorRunning  bool      // the monitor goroutine is running
 
 	consecutiveFailures   int           // consecutive pipeline failures
+	handshakeTimedOut     bool          // the latest pipeline to close failed with errHandshakeTimeout
 	reconnectAt           time.Time     // earliest time to open another pipeline
 	unaryFallbackDuration time.Duration // length of the latest unary fallback period
 	unaryFallbackUntil    time.Time     // use unary requests until this time
@@ -171,6 +172,7 @@ func (cm *connManager) handlePipelineClosed(p *pipeline, err error) {
 	cm.mu.Lock()
 	defer cm.mu.Unlock()
 	unused := context.Cause(p.ctx) == errPipelineUnused
+	cm.handshakeTimedOut = errors.Is(err, errHandshakeTimeout)
 	p.close()
 	reqs := p.requests
 	p.requests, p.holdCount = map[uint64]*pipelineRequest{}, 0

@@ -41,6 +41,8 @@ type pipeline struct {
 	unsentBytes   []byte   // encoded requests not yet written; used only by Read
 	requestsReady notifier // signaled when there are requests to send
 
+	followsHandshakeTimeout bool // the previous pipeline failed with errHandshakeTimeout
+
 	// The remaining fields are guarded by connManager.mu.
 	sendQueues       [numPriorities][]*pipelineRequest
 	inFlight         int // sent requests that count toward inFlightLimits

@@ -36,6 +36,15 @@ func withResponseTimeout(ctx context.Context, wait, timeout time.Duration) (cont
 	return ctx, func() { first.Stop(); cancel(nil) }
 }
 
+// timesOut waits until ctx is done or the timeout has passed, and reports whether the timeout came first. Like
+// [withResponseTimeout], it disregards a pause of the process.
+func timesOut(ctx context.Context, timeout time.Duration) bool {
+	limited, cancel := withResponseTimeout(ctx, 0, timeout)
+	defer cancel()
+	<-limited.Done()
+	return ctx.Err() == nil
+}
+
 // excludePause extends the response timeouts of the pipeline's requests by the duration of a process pause. The caller
 // must hold connManager.mu.
 func (p *pipeline) excludePause(now dualClockInstant, pause time.Duration) {

@@ -60,6 +60,7 @@ final class ConnectionManager {
     private Thread monitor;
     private boolean closed;
     private int failures; // consecutive pipeline failures
+    private int openTimeouts; // pending pipelines that have timed out since one responded
     private long reconnectAt;
     private long nextTickAt;
     private long lastUsedAt;
@@ -290,8 +291,11 @@ final class ConnectionManager {
             maybeSwitch(now);
         } else if (!pending.isBusyConnecting(now)) {
             pending.unresponsiveTime += runTime;
-            // Give up early only if another sidecar might respond sooner.
-            if (pending.unresponsiveTime > SECOND * (endpoint.hasAlternatives() ? Math.min(1 + failures, 4) : 4)) {
+            // Give up early only if another sidecar might respond sooner. A busy sidecar queues TLS handshakes, so each
+            // timeout doubles the next one (issue 66).
+            long timeout = (endpoint.hasAlternatives() ? SECOND : 4 * SECOND) << Math.min(openTimeouts, 3);
+            if (pending.unresponsiveTime > Math.min(timeout, 8 * SECOND)) {
+                openTimeouts++;
                 handleFailure(pending, null, "timed out; the sidecar is hung or a proxy is buffering responses");
             }
         }
@@ -377,6 +381,7 @@ final class ConnectionManager {
         }
         if (pipeline == pending && !pipeline.hasResponded()) {
             pipeline.respondedAt = BootClock.now();
+            openTimeouts = 0;
             maybeSwitch(pipeline.respondedAt);
         }
         if (response.flag("draining")) {
