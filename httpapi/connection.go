@@ -7,12 +7,14 @@ import (
 	"io"
 	"log/slog"
 	"net"
+	"net/netip"
 	"os"
 	"sync/atomic"
 	"syscall"
 	"time"
 
 	"github.com/sidelock/sidelock/httpapi/admission"
+	"github.com/sidelock/sidelock/internal/budget"
 	"github.com/sidelock/sidelock/internal/poll"
 	"github.com/sidelock/sidelock/internal/socketid"
 )
@@ -79,13 +81,28 @@ func NewCloseTrackingListener(l net.Listener) net.Listener {
 	return tracking
 }
 
+// WithFairQueueing lets source addresses take turns on l, which must come from Listen, with up to limit connections waiting.
+// See [admission.NewFairListener].
+func (a *API) WithFairQueueing(l net.Listener, limit int) net.Listener {
+	tracking := l.(closeTrackingListener)
+	tracking.Listener = admission.NewFairListener(tracking.Listener, limit, func(source netip.Addr) {
+		a.recorder.RecordBudgetRejection(acceptQueueBudget, "")
+		a.log.Warn("too many connections are waiting for a TLS handshake; closing some", "from", source,
+			"hint", "check that clients reuse their connections")
+	})
+	return tracking
+}
+
+// acceptQueueBudget stands for the limit of [API.WithFairQueueing] in the metric of rejections.
+const acceptQueueBudget = "accept_queue"
+
 type closeTrackingListener struct {
 	net.Listener
 	unixSocketID string       // identifies the file of a Unix socket; "" for TCP
 	cert         *Certificate // nil disables TLS
 	log          *slog.Logger // for failed TLS handshakes
 
-	handshakeTurns chan struct{} // see handshakeLimiter
+	handshakeTurns *budget.Budget // see awaitHandshakeTurn
 }
 
 func (l closeTrackingListener) Accept() (net.Conn, error) {
@@ -97,12 +114,12 @@ func (l closeTrackingListener) Accept() (net.Conn, error) {
 	if l.cert == nil {
 		return c, nil
 	}
-	// Let earlier handshakes go first. A flood then waits in the kernel's backlog, instead of evicting connections before
+	// Let earlier handshakes go first. A flood then waits in the accept queue, instead of evicting connections before
 	// their handshakes can finish.
-	l.handshakeTurns <- struct{}{}
-	<-l.handshakeTurns
+	source := admission.SourceOf(socket)
+	l.handshakeTurns.Await(context.Background(), budget.CallerAt(source), 1).Release()
 	secure := &tlsConn{socket: c, handshake: handshakeLimiter{Conn: c}, log: l.log, clientCAs: l.cert.ClientCAs}
-	secure.handshake.turns = l.handshakeTurns
+	secure.handshake.awaitTurn = func() { l.awaitHandshakeTurn(source) }
 	secure.Conn = tls.Server(&secure.handshake, l.cert.tlsConfig())
 	return secure, nil
 }

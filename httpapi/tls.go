@@ -3,6 +3,7 @@ package httpapi
 import (
 	"bytes"
 	"cmp"
+	"context"
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
@@ -11,12 +12,15 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
+	"net/netip"
 	"runtime"
 	"slices"
 	"sync/atomic"
 	"time"
 
+	"github.com/sidelock/sidelock/httpapi/admission"
 	"github.com/sidelock/sidelock/httpapi/keys"
+	"github.com/sidelock/sidelock/internal/budget"
 	"github.com/sidelock/sidelock/lease"
 )
 
@@ -86,7 +90,7 @@ func (c *Certificate) tlsConfig() *tls.Config {
 func (c *Certificate) WrapListener(l net.Listener, log *slog.Logger) net.Listener {
 	tracking := l.(closeTrackingListener)
 	tracking.cert = c
-	tracking.handshakeTurns = make(chan struct{}, maxYieldingHandshakes)
+	tracking.handshakeTurns = budget.New("handshakes", maxYieldingHandshakes)
 	tracking.log = cmp.Or(log, slog.New(slog.DiscardHandler))
 	return tracking
 }
@@ -159,8 +163,19 @@ func writeTLSRequired(client io.Writer) {
 // keeps the buffer of the largest handshake message.
 const maxHandshakeBytes = maxClientChainBytes + 8<<10
 
-// maxYieldingHandshakes is like maxYielding, for the handshakes of one listener.
-const maxYieldingHandshakes = 2
+// maxYieldingHandshakes is like maxYielding, for the handshakes of one listener. One source address gets two.
+const maxYieldingHandshakes = 3
+
+// awaitHandshakeTurn shares the CPU time for handshakes by source address. Without it, thousands of public-key operations
+// would precede heartbeats and renewals in the run queue; see [budgets.yield].
+func (l closeTrackingListener) awaitHandshakeTurn(source netip.Addr) {
+	if fair, ok := l.Listener.(*admission.FairListener); ok {
+		resume := fair.Pause(source) // or Accept would wait behind this source, and delay the others
+		defer resume()
+	}
+	defer l.handshakeTurns.Await(context.Background(), budget.CallerAt(source), 1).Release()
+	runtime.Gosched()
+}
 
 var errHandshakeTooLarge = errors.New("handshake is too large")
 
@@ -170,7 +185,7 @@ type handshakeLimiter struct {
 	done      atomic.Bool
 	closed    atomic.Bool
 	readBytes int
-	turns     chan struct{} // semaphore shared by the connections of a listener
+	awaitTurn func()
 }
 
 func (l *handshakeLimiter) Read(b []byte) (int, error) {
@@ -185,11 +200,7 @@ func (l *handshakeLimiter) Read(b []byte) (int, error) {
 	if err != nil {
 		return n, err
 	}
-	// Public-key operations follow. Without this wait, thousands of them would precede heartbeats and renewals in the
-	// run queue; see [budgets.yield].
-	l.turns <- struct{}{}
-	runtime.Gosched()
-	<-l.turns
+	l.awaitTurn()        // public-key operations follow
 	if l.closed.Load() { // evicted in the meantime
 		return 0, net.ErrClosed
 	}

@@ -20,6 +20,7 @@ import (
 	"github.com/sidelock/sidelock/internal/alarm"
 	"github.com/sidelock/sidelock/internal/peer"
 	"github.com/sidelock/sidelock/server/config"
+	"github.com/sidelock/sidelock/server/fdlimit"
 )
 
 const (
@@ -46,12 +47,12 @@ type httpFrontend struct {
 // addresses, the API socket, the admin socket and the ops address. A further server accepts connections from other
 // nodes on the events listener, and relays events to them.
 //
-// The clients limiter caps the connections to the API, and maxOpsConns caps the connections to the ops address. After
-// an error, the caller must shut down the servers that have already started.
+// The clients limiter caps the connections to the API, and budget has the other limits on connections. After an
+// error, the caller must shut down the servers that have already started.
 func (f *httpFrontend) listenAndServe(
-	events net.Listener, clients *admission.ConnLimiter, maxOpsConns int,
+	events net.Listener, clients *admission.ConnLimiter, budget fdlimit.Budget,
 ) (url string, err error) {
-	addresses, err := f.listenAPI()
+	addresses, err := f.listenAPI(budget)
 	if err != nil {
 		return "", err
 	}
@@ -80,7 +81,7 @@ func (f *httpFrontend) listenAndServe(
 				"failed to listen on the address for probes and metrics: %w. To fix: choose another with --ops-addr", err)
 		}
 		f.log.Info("serving probes and metrics", "addr", l.Addr().String())
-		f.serve(f.api.OpsHandler(), admission.NewConnLimiter(maxOpsConns, f.log), l)
+		f.serve(f.api.OpsHandler(), admission.NewConnLimiter(budget.OpsConns, f.log), l)
 	}
 	return displayURL(addresses[0].Addr(), f.cert != nil), nil
 }
@@ -112,7 +113,7 @@ func displayURL(addr net.Addr, secure bool) string {
 }
 
 // listenAPI opens the API's TCP listeners.
-func (f *httpFrontend) listenAPI() ([]net.Listener, error) {
+func (f *httpFrontend) listenAPI(budget fdlimit.Budget) ([]net.Listener, error) {
 	listeners, err := bindAPI(f.cfg.APIAddr)
 	// For port 0, the kernel can choose a port that is in use on the other loopback address.
 	for attempt := 1; attempt < maxBindAttempts && errors.Is(err, syscall.EADDRINUSE); attempt++ {
@@ -124,6 +125,9 @@ func (f *httpFrontend) listenAPI() ([]net.Listener, error) {
 	for i, l := range listeners {
 		f.log.Info("serving the API", "addr", l.Addr().String(), "tls", f.cert != nil, "keys", f.keys.Len())
 		if f.cert != nil {
+			if limit := budget.QueuedPerListener(len(listeners)); limit > 0 {
+				l = f.api.WithFairQueueing(l, limit)
+			}
 			listeners[i] = f.cert.WrapListener(l, f.log)
 		}
 	}

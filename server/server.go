@@ -94,7 +94,7 @@ func Serve(ctx context.Context, cfg config.Serve, log *slog.Logger) error {
 	clients.Alarms = cfg.Alarms
 	recorder.SetGaugeSource(gaugeSource{node, api, clients, budget.ClientConns, cfg, expiries, keys}.read)
 	f := httpFrontend{cfg: cfg, log: log, api: api, keys: keys, cert: cert, stopNode: stop}
-	url, err := f.listenAndServe(node.ProxyEventListener(), clients, budget.OpsConns)
+	url, err := f.listenAndServe(node.ProxyEventListener(), clients, budget)
 	if err == nil {
 		reportReadiness(ctx, log, url, node.Status)
 		log.Info("stopping", "cause", context.Cause(ctx))

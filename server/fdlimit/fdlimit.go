@@ -23,6 +23,22 @@ type Budget struct {
 	ClientConns int // API connections
 	OpsConns    int // connections to --ops-addr
 	PeerConns   int // connections from other nodes
+	QueuedConns int // API connections that wait for their TLS handshake, on all listeners
+}
+
+// Bounds of [Budget.QueuedPerListener]. The upper one is Linux's default backlog. Below the lower one, an ordinary burst
+// would overflow the queue, so the connections are better left in the kernel's backlog.
+const (
+	minQueuedPerListener = 1024
+	maxQueuedPerListener = 4096
+)
+
+// QueuedPerListener divides QueuedConns among the listeners. It returns 0 if they should have no queue.
+func (b Budget) QueuedPerListener(listeners int) int {
+	if each := b.QueuedConns / listeners; each >= minQueuedPerListener {
+		return min(each, maxQueuedPerListener)
+	}
+	return 0
 }
 
 // AllocateBudget returns the connection budget for a file descriptor limit. A limit of 0 means unlimited.
@@ -33,5 +49,6 @@ func AllocateBudget(limit int) Budget {
 	rest := max(limit-ReservedFDs, limit/2)
 	s := Budget{OpsConns: min(httpapi.MaxOpsConnections, rest/8), PeerConns: min(peer.DefaultMaxConns, rest/4)}
 	s.ClientConns = min(httpapi.MaxConnections, rest-s.OpsConns-s.PeerConns)
+	s.QueuedConns = (rest - s.OpsConns - s.PeerConns - s.ClientConns) * 3 / 4 // a large cluster needs more than ReservedFDs
 	return s
 }

@@ -23,6 +23,7 @@ import (
 // can depend on the state of the cluster. Each reconnects when the sidecar closes its connection.
 type crowd struct {
 	Addr    string
+	Source  net.IP // nil spreads the clients over 200 addresses
 	TLS     bool
 	Clients int
 	Request string
@@ -44,9 +45,13 @@ func init() {
 	for _, c := range crowds {
 		request := []byte(c.Request)
 		for n := range c.Clients {
+			source := c.Source
+			if source == nil {
+				source = net.IPv4(127, 200, 0, byte(1+n%200))
+			}
 			go func() {
 				for {
-					c.runConn(net.IPv4(127, 200, 0, byte(1+n%200)), request)
+					c.runConn(source, request)
 				}
 			}()
 		}

@@ -32,10 +32,7 @@ const (
 
 func TestCrowd_ProxiesRenewLargeLease_LeaderMemoryIsBounded(t *testing.T) {
 	n := startSharedNode(t, false)
-	n.send("web-0", "POST", "/v1/leases", "ttl=1h&lease="+largeLease)
-	for i := range lease.MaxClaimsPerLease {
-		n.send("web-0", "POST", fmt.Sprint("/v1/locks/web.", i, filler(245)), "lease="+largeLease)
-	}
+	n.createLargeLease()
 	var crowds []crowd
 	for _, name := range chaos.NumberedNames("proxy", 24) {
 		proxy := n.cluster.AddNode(name, n.flags...)
@@ -102,7 +99,7 @@ func TestCrowd_DeepAndWideJSON_MemoryIsBounded(t *testing.T) {
 	n.checkUnderLoad(180<<20, crowds...)
 }
 
-// sharedNode is the only voter of a cluster with the keys of authFile.
+// sharedNode is a voter of a cluster with the keys of authFile.
 type sharedNode struct {
 	*chaos.Node
 	t       *testing.T
@@ -134,11 +131,16 @@ func startSharedNode(t *testing.T, useTLS bool) *sharedNode {
 	n.Env = []string{env}
 	n.Start("--bootstrap-expect", "1")
 	n.url += n.API
+	n.connect()
+	return n
+}
+
+// connect sets up the client, and waits until the node is ready.
+func (n *sharedNode) connect() {
 	n.client.Timeout = testenv.Timeout
 	n.client.Transport = &http.Transport{TLSClientConfig: crowdTLS, MaxIdleConnsPerHost: 64}
-	t.Cleanup(n.client.CloseIdleConnections)
+	n.t.Cleanup(n.client.CloseIdleConnections)
 	n.send("pay", "GET", "/readyz", "")
-	return n
 }
 
 // send retries a request until it succeeds.
@@ -160,6 +162,13 @@ func (n *sharedNode) send(key, method, path, form string) (body []byte, header h
 		}
 	}
 	return nil, nil
+}
+
+func (n *sharedNode) createLargeLease() {
+	n.send("web-0", "POST", "/v1/leases", "ttl=1h&lease="+largeLease)
+	for i := range lease.MaxClaimsPerLease {
+		n.send("web-0", "POST", fmt.Sprint("/v1/locks/web.", i, filler(245)), "lease="+largeLease)
+	}
 }
 
 // fillState fills the cluster nearly to its limits, which takes two keys.
