@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/sidelock/sidelock/server/config"
+	"github.com/sidelock/sidelock/server/fdlimit"
 )
 
 // Clients that connect to localhost try both loopback addresses, so another program listening on either could capture
@@ -15,7 +16,7 @@ import (
 func TestListenAPI_OneLoopbackAddress_BindsBoth(t *testing.T) {
 	listen := func(addr string) ([]net.Listener, error) {
 		f := httpFrontend{cfg: config.Serve{APIAddr: []string{addr}}, log: slog.New(slog.DiscardHandler)}
-		open, err := f.listenAPI()
+		open, err := f.listenAPI(fdlimit.AllocateBudget(0))
 		t.Cleanup(func() {
 			for _, l := range open {
 				l.Close()
@@ -54,7 +55,7 @@ func TestListenAPI_PortZero_SkipsPortsInUseOnOtherLoopback(t *testing.T) {
 	}
 	f := httpFrontend{cfg: config.Serve{APIAddr: []string{"127.0.0.1:0"}}, log: slog.New(slog.DiscardHandler)}
 	for range 500 {
-		open, err := f.listenAPI()
+		open, err := f.listenAPI(fdlimit.AllocateBudget(0))
 		for _, l := range open {
 			l.Close()
 		}
