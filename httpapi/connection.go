@@ -87,7 +87,7 @@ func (a *API) WithFairQueueing(l net.Listener, limit int) net.Listener {
 	tracking := l.(closeTrackingListener)
 	tracking.Listener = admission.NewFairListener(tracking.Listener, limit, func(source netip.Addr) {
 		a.recorder.RecordBudgetRejection(acceptQueueBudget, "")
-		a.log.Warn("too many connections are waiting for a TLS handshake; closing some", "from", source,
+		a.log.Warn("too many connections are waiting to be served; closing some", "from", source,
 			"hint", "check that clients reuse their connections")
 	})
 	return tracking

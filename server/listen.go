@@ -124,12 +124,13 @@ func (f *httpFrontend) listenAPI(budget fdlimit.Budget) ([]net.Listener, error) 
 	}
 	for i, l := range listeners {
 		f.log.Info("serving the API", "addr", l.Addr().String(), "tls", f.cert != nil, "keys", f.keys.Len())
-		if f.cert != nil {
-			if limit := budget.QueuedPerListener(len(listeners)); limit > 0 {
-				l = f.api.WithFairQueueing(l, limit)
-			}
-			listeners[i] = f.cert.WrapListener(l, f.log)
+		if limit := budget.QueuedPerListener(len(listeners)); limit > 0 {
+			l = f.api.WithFairQueueing(l, limit)
 		}
+		if f.cert != nil {
+			l = f.cert.WrapListener(l, f.log)
+		}
+		listeners[i] = l
 	}
 	return listeners, nil
 }

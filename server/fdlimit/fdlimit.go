@@ -23,7 +23,7 @@ type Budget struct {
 	ClientConns int // API connections
 	OpsConns    int // connections to --ops-addr
 	PeerConns   int // connections from other nodes
-	QueuedConns int // API connections that wait for their TLS handshake, on all listeners
+	QueuedConns int // API connections that wait to be served, on all listeners
 }
 
 // Bounds of [Budget.QueuedPerListener]. The upper one is Linux's default backlog. Below the lower one, an ordinary burst
