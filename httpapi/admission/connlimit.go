@@ -5,6 +5,7 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
+	"net/netip"
 	"sync"
 	"time"
 
@@ -28,7 +29,8 @@ const acceptBackoff = time.Millisecond
 // out of file descriptors.
 //
 // At the limit, accepting a new connection closes an idle one. Connections whose caller is unknown are closed
-// first, unless one caller has more than its share, and then the least recently used of the caller that has the most.
+// first, unless they are few or one caller has more than its share, and then the least recently used of the caller that
+// has the most.
 type ConnLimiter struct {
 	// Alarms, if set before the first connection, receives an alarm while the limit is being reached.
 	Alarms *alarm.Set
@@ -39,6 +41,7 @@ type ConnLimiter struct {
 	mu          sync.Mutex
 	conns       map[net.Conn]*trackedConn // all open connections
 	unknown     connGroup                 // connections that have not sent an authorized request
+	unknownFrom map[netip.Addr]int        // the number of those from each source address
 	byCaller    map[budget.Caller]*connGroup
 	connRemoved chan struct{} // closed when a connection is closed or evicted; nil if there are no waiters
 }
@@ -72,6 +75,7 @@ func (g *connGroup) oldestIdleBefore(c *trackedConn) *trackedConn {
 
 type trackedConn struct {
 	conn      net.Conn
+	source    netip.Addr
 	group     *connGroup
 	element   *list.Element // in group.idle; nil if the connection is active or evicted
 	idleSince time.Time
@@ -94,10 +98,11 @@ func (c *trackedConn) setIdle(idle bool) {
 // NewConnLimiter returns a ConnLimiter that allows limit open connections.
 func NewConnLimiter(limit int, log *slog.Logger) *ConnLimiter {
 	return &ConnLimiter{
-		limit:    limit,
-		log:      log,
-		conns:    map[net.Conn]*trackedConn{},
-		byCaller: map[budget.Caller]*connGroup{},
+		limit:       limit,
+		log:         log,
+		conns:       map[net.Conn]*trackedConn{},
+		unknownFrom: map[netip.Addr]int{},
+		byCaller:    map[budget.Caller]*connGroup{},
 	}
 }
 
@@ -115,9 +120,10 @@ func (l *ConnLimiter) ConnState(conn net.Conn, state http.ConnState) {
 	defer l.mu.Unlock()
 	switch state {
 	case http.StateNew:
-		c := &trackedConn{conn: conn}
+		c := &trackedConn{conn: conn, source: SourceOf(conn)}
 		l.conns[conn] = c
 		l.unknown.add(c)
+		l.unknownFrom[c.source]++
 		if len(l.conns) > l.limit {
 			l.evictUntilSlotFreeLocked(c)
 		}
@@ -150,7 +156,12 @@ func (l *ConnLimiter) SetCaller(conn net.Conn, caller budget.Caller) (keepAlive 
 
 func (l *ConnLimiter) leaveGroupLocked(c *trackedConn) {
 	c.setIdle(false)
-	if c.group.count--; c.group.count == 0 && c.group != &l.unknown {
+	c.group.count--
+	if c.group == &l.unknown {
+		if l.unknownFrom[c.source]--; l.unknownFrom[c.source] == 0 {
+			delete(l.unknownFrom, c.source)
+		}
+	} else if c.group.count == 0 {
 		delete(l.byCaller, c.group.caller)
 	}
 }
@@ -219,10 +230,10 @@ func (l *ConnLimiter) awaitRemovalLocked(timeout time.Duration) {
 func (l *ConnLimiter) chooseConnToEvictLocked(c *trackedConn) (victim *trackedConn, grace time.Duration) {
 	victim = c
 	highest := -1
-	if oldest := l.unknown.oldestIdleBefore(c); oldest != nil {
-		victim = oldest
+	if unknown := l.chooseUnknownLocked(c); unknown != nil {
+		victim = unknown
 		highest = l.unknown.count - 1 // without c
-		if time.Since(oldest.idleSince) >= minIdleBeforeEviction {
+		if l.unknown.idle.Len() > l.spareUnknown() && time.Since(unknown.idleSince) >= minIdleBeforeEviction {
 			// Above every caller within its share. A caller beyond it may be the reason why the request is still unread.
 			highest = max(highest, l.limit*3/4+1)
 		}
@@ -238,4 +249,32 @@ func (l *ConnLimiter) chooseConnToEvictLocked(c *trackedConn) (victim *trackedCo
 		return victim, minIdleOfMajorityCaller - time.Since(victim.idleSince)
 	}
 	return victim, minIdleBeforeEviction - time.Since(victim.idleSince)
+}
+
+// spareUnknown returns how many connections of unknown callers eviction may pass over. The TLS handshake of a distant or
+// busy client takes longer than minIdleBeforeEviction, so a flood would otherwise evict every attempt (issue 66).
+func (l *ConnLimiter) spareUnknown() int { return l.limit / 16 }
+
+// chooseUnknownLocked returns one of the oldest connections of unknown callers, or nil if none became idle before c. It
+// prefers the source address that has the most. It ignores the newer half, because waiting for those would stall the
+// accept loop.
+func (l *ConnLimiter) chooseUnknownLocked(c *trackedConn) *trackedConn {
+	victim := l.unknown.oldestIdleBefore(c)
+	if victim == nil {
+		return nil
+	}
+	element := victim.element
+	most := l.unknownFrom[victim.source]
+	for range min(l.spareUnknown(), l.unknown.idle.Len()/2) {
+		element = element.Next()
+		next := element.Value.(*trackedConn)
+		if next == c {
+			break
+		}
+		if count := l.unknownFrom[next.source]; count > most {
+			victim = next
+			most = count
+		}
+	}
+	return victim
 }

@@ -76,8 +76,11 @@ func TestConnLimiter_CallerAboveShare_IsEvictedBeforeUnreadConnection(t *testing
 // closeCounter is a connection whose handler never notices that it was closed.
 type closeCounter struct {
 	net.Conn
+	host   byte
 	closes int
 }
+
+func (c *closeCounter) RemoteAddr() net.Addr { return &net.TCPAddr{IP: net.IPv4(192, 0, 2, c.host)} }
 
 func (c *closeCounter) Close() error {
 	c.closes++
@@ -123,6 +126,39 @@ func TestConnLimiter_CallerHasMostConnections_GetsShortGracePeriod(t *testing.T)
 			l.ConnState(new(closeCounter), http.StateNew)
 			if waited := time.Since(start); waited != want {
 				t.Errorf("caller with %d connections: the next one waited %v, want %v", own, waited, want)
+			}
+		})
+	}
+}
+
+func TestConnLimiter_FloodFromAnotherHost_SparesSlowHandshake(t *testing.T) {
+	for _, floodHasKey := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			const limit = 64
+			l := NewConnLimiter(limit, slog.New(slog.DiscardHandler))
+			connect := func(host byte) net.Conn {
+				c := &closeCounter{host: host}
+				l.ConnState(c, http.StateNew)
+				for conn, tracked := range l.conns {
+					if tracked.evicted {
+						l.ConnState(conn, http.StateClosed)
+					}
+				}
+				return c
+			}
+			for range limit / 3 {
+				c := connect(1)
+				l.SetCaller(c, "bystander")
+				l.SetActive(c, true)
+			}
+			slow := connect(2)
+			for start := time.Now(); time.Since(start) < 5*minIdleBeforeEviction; {
+				if c := connect(3); floodHasKey {
+					l.SetCaller(c, "greedy")
+				}
+			}
+			if l.conns[slow] == nil {
+				t.Errorf("the slow handshake was evicted; the flood has a key: %v", floodHasKey)
 			}
 		})
 	}
