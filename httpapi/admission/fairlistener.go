@@ -78,11 +78,14 @@ func (f *FairListener) deliverError(err error) (closed bool) {
 func (f *FairListener) enqueue(conn net.Conn) (dropped net.Conn) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
+	source := SourceOf(conn)
+	for f.isFilledByLocalhostLocked(source) && !f.closed {
+		f.changed.Wait()
+	}
 	if f.closed {
 		conn.Close()
 		return nil
 	}
-	source := SourceOf(conn)
 	own := f.bySource[source]
 	if own == nil {
 		own = &acceptQueue{source: source}
@@ -105,6 +108,14 @@ func (f *FairListener) enqueue(conn net.Conn) (dropped net.Conn) {
 	f.count++
 	f.changed.Broadcast()
 	return dropped
+}
+
+// isFilledByLocalhostLocked reports whether source is localhost and has filled the listener on its own. That is a burst from
+// the sidecar's own application, whose connections should wait in the kernel's backlog instead of being closed.
+func (f *FairListener) isFilledByLocalhostLocked(source netip.Addr) bool {
+	isLocalhost := source == netip.AddrFrom4([4]byte{127, 0, 0, 1}) || source == netip.IPv6Loopback()
+	queue := f.bySource[source]
+	return isLocalhost && queue != nil && len(queue.conns) >= f.limit
 }
 
 // Pause makes Accept skip a source until resume is called. Pauses may overlap.
@@ -145,6 +156,7 @@ func (f *FairListener) dequeueLocked(turn int) net.Conn {
 	conn := queue.conns[0]
 	queue.conns = queue.conns[1:]
 	f.count--
+	f.changed.Broadcast()
 	if len(queue.conns) > 0 {
 		f.turns = append(f.turns, queue)
 	} else {

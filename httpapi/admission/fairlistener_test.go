@@ -10,14 +10,19 @@ import (
 	"testing/synctest"
 )
 
-// namedConn has a name such as "a1", whose letter selects its source address.
+// namedConn has a name such as "a1", whose letter selects its source address. "l" is localhost.
 type namedConn struct {
 	net.Conn
 	name     string
 	listener *scriptedListener
 }
 
-func (c namedConn) RemoteAddr() net.Addr { return &net.TCPAddr{IP: net.IPv4(192, 0, 2, c.name[0])} }
+func (c namedConn) RemoteAddr() net.Addr {
+	if c.name[0] == 'l' {
+		return &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)}
+	}
+	return &net.TCPAddr{IP: net.IPv4(192, 0, 2, c.name[0])}
+}
 
 func (c namedConn) Close() error {
 	c.listener.closedConns = append(c.listener.closedConns, c.name)
@@ -63,6 +68,7 @@ func TestFairListener_SourcesTakeTurns(t *testing.T) {
 		{"within the limit", 6, "a1 a2 a3 b1 b2 c1", "a1 b1 c1 a2 b2 a3", ""},
 		{"the longest queue shrinks", 4, "a1 a2 a3 a4 a5 b1 b2 b3", "a1 b1 a2 b2", "a5 a4 a3 b3"},
 		{"more sources than the limit", 2, "a1 b1 c1", "a1 b1", "c1"},
+		{"a local burst waits", 2, "l1 l2 l3 l4", "l1 l2 l3 l4", ""},
 		{"an error pauses the accept loop", 4, "a1 error b1", "a1 error b1", ""},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
