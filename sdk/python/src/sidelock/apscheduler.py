@@ -228,7 +228,8 @@ class _Scheduler(base.BaseScheduler):
             while self._new_job_ids and self.state == base.STATE_RUNNING:
                 job = self.get_job(self._new_job_ids.pop())
                 if job and job.next_run_time:
-                    self._runner.catch_up(self._executor.convert(job), to_millis(job.next_run_time) - 1)
+                    until = min(current_time(), to_millis(job.next_run_time) - 1)
+                    self._runner.catch_up(self._executor.convert(job), until)
         return super()._process_jobs()
 
 

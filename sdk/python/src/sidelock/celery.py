@@ -11,11 +11,12 @@ from __future__ import annotations
 import contextlib
 import copy
 import functools
+import signal
 from collections.abc import Iterator
 from datetime import datetime, timedelta
 from typing import Any
 
-from celery import beat, schedules
+from celery import beat, schedules, signals
 
 from ._errors import InvalidRequestError
 from ._scheduling.runner import Job, Runner, Tick, Work
@@ -135,6 +136,23 @@ class Scheduler(beat.Scheduler):
         entry.options = {"retry": False, **entry.options, "headers": headers}
         self.logger.info("Scheduler: Sending due task %s (%s)", entry.name, entry.task)
         self.apply_async(entry, producer=producer, advance=False)
+
+
+def _exit_on_first_sigterm(sender: Any, **_: Any) -> None:
+    """Keeps a second SIGTERM from killing the beat process of a worker while it sends a task.
+
+    It receives two if the whole service is signaled, as by systemd, because the worker sends its own.
+    """
+
+    def handle(*_: object) -> None:
+        signal.signal(signal.SIGTERM, signal.SIG_IGN)
+        raise SystemExit
+
+    if isinstance(sender.scheduler, Scheduler):
+        signal.signal(signal.SIGTERM, handle)
+
+
+signals.beat_embedded_init.connect(_exit_on_first_sigterm)
 
 
 def _format_crontab(crontab: Any) -> str:

@@ -56,6 +56,16 @@ class APSchedulerTest(support.TestCase):
             ran_at = self.events.get(timeout=TIMEOUT).scheduled_run_time
         self.assertGreater(ran_at, PAST + timedelta(days=1))
 
+    def test_postponed_job_does_not_catch_up_on_a_future_tick(self):
+        scheduler = self.scheduler()
+        scheduler.add_job(lambda: None, "cron", hour=0, end_date=PAST, id="job").modify(next_run_time=PAST)
+        scheduler.start()
+        self.events.get(timeout=TIMEOUT)
+        scheduler = self.scheduler()
+        scheduler.add_job(lambda: None, "cron", hour=0, id="job").modify(next_run_time=PAST.replace(year=2100))
+        scheduler.start()
+        self.assertLess(self.events.get(timeout=TIMEOUT).scheduled_run_time, datetime.now(timezone.utc))
+
     def test_pause_and_remove_discard_queued_ticks(self):
         scheduler = self.scheduler()
         with self.client.lock(f"{self.name}/job"):
@@ -105,6 +115,26 @@ class APSchedulerTest(support.TestCase):
         """)
         self.assertIn("finished", output)
         self.await_round("done")
+
+    def test_exit_of_a_multiprocessing_child_waits_for_a_running_job(self):
+        output = self.run_script("""
+            import multiprocessing, support, sys, threading, warnings
+            warnings.simplefilter("ignore")
+            from sidelock.apscheduler import BackgroundScheduler
+            scheduler = BackgroundScheduler(prefix=sys.argv[1], timezone="UTC")
+            started = threading.Event()
+
+            @scheduler.scheduled_job("interval", seconds=0.05, id="job")
+            def job():
+                started.set()
+                support.eventually(lambda: not scheduler._runner._accepting)
+                print("finished")
+
+            child = multiprocessing.get_context("fork").Process(target=lambda: (scheduler.start(), started.wait()))
+            child.start()
+            child.join()
+        """)
+        self.assertEqual(output, ["finished"])
 
     def run_coroutine_job(self, close):
         async def main():

@@ -57,6 +57,29 @@ class CeleryTest(support.TestCase):
         eventually(lambda: hung._connect.called)
         self.assertEqual(self.run_ticks(self.scheduler(), 1), 1)
 
+    def test_embedded_beat_finishes_sending_after_a_second_sigterm(self):
+        output = self.run_script("""
+            import os, signal, support, sys
+            from celery import Celery, beat, signals
+            app = Celery(broker="memory://")
+            app.conf.sidelock_prefix = sys.argv[1]
+            app.conf.result_expires = None
+            app.conf.beat_schedule = {"job": {"task": "task", "schedule": 0.05}}
+            child = beat.EmbeddedService(app, scheduler_cls="sidelock.celery:Scheduler")
+
+            @signals.before_task_publish.connect
+            def terminate_twice(**_):
+                os.kill(os.getpid(), signal.SIGTERM)
+                support.eventually(lambda: not child.service.scheduler._runner._accepting)
+                os.kill(os.getpid(), signal.SIGTERM)
+                print("finished", flush=True)
+
+            child.start()
+            os.waitpid(child.pid, 0)
+            os._exit(0)
+        """)
+        self.assertEqual(output, ["finished"])
+
     def test_expired_ticks_are_not_sent(self):
         self.assertEqual(self.run_ticks(self.scheduler(options={"expires": 60}), 2), 0)
 

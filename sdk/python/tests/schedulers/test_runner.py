@@ -120,6 +120,9 @@ class RunnerTest(support.TestCase):
         restart(5)
         restart(8, schedule=IntervalSchedule(timedelta(hours=2)))
         self.assertEqual(self.ran, [2, 5])
+        self.run_ticks([1000, 6])  # one clock was far ahead
+        restart(9)
+        self.assertEqual(self.ran, [2, 5, 1000, 6, 9])
 
     def start_slow_tick(self, **options):
         finish = threading.Event()
@@ -130,10 +133,17 @@ class RunnerTest(support.TestCase):
             eventually(lambda: self.ran)
         return runner, finish
 
+    def start_waiting_replica(self):
+        runner = self.replica()
+        with mock.patch.object(self.client, "lock", wraps=self.client.lock) as lock:
+            runner.submit(self.job(), 2 * HOUR)
+            eventually(lambda: lock.call_count > 1 or support.lock_state(self.path)["queue"])
+        return runner
+
     def test_slow_tick_delays_the_next_on_all_replicas(self):
         runner, finish = self.start_slow_tick()
-        self.replica().submit(self.job(), 2 * HOUR)
-        eventually(lambda: support.lock_state(self.path)["queue"])
+        self.start_waiting_replica()
+        self.assertFalse(support.lock_state(self.path)["queue"], "a frozen waiter would be granted the lock")
         self.assertEqual(self.ran, [1])
         finish.set()
         self.drain(runner)
@@ -147,10 +157,7 @@ class RunnerTest(support.TestCase):
 
     def test_stop_waits_only_for_the_running_tick(self):
         runner, finish = self.start_slow_tick()
-        waiting = self.replica()
-        waiting.submit(self.job(), 2 * HOUR)
-        eventually(lambda: support.lock_state(self.path)["queue"])
-        waiting.stop()
+        self.start_waiting_replica().stop()
         stopped = self.pool.submit(runner.stop)
         eventually(lambda: not runner.workers["job"].queue)
         self.assertFalse(stopped.done())
@@ -169,6 +176,12 @@ class RunnerTest(support.TestCase):
         self.run_ticks([1])
         with self.assertLogs("sidelock", "ERROR"):
             self.run_ticks([1], function_name="g")
+        self.assertEqual(self.ran, [1])
+
+    def test_renamed_function_runs_a_tick_that_the_old_one_did_not_start(self):
+        self.client.lock(f"{self.name}/job", round="1970-01-01T01:00Z", job="old").release()
+        self.run_ticks([1])
+        self.assertEqual(self.ran, [1])
 
     def test_jitter_is_repeatable_and_shorter_than_the_period(self):
         def delays():

@@ -68,8 +68,8 @@ class History:
         return not self._has_started(tick) or tick == self.last_started and self.attempts < max_attempts
 
     def was_missed(self, tick: int, schedule: str) -> bool:
-        """Reports whether the job has run on this schedule, but only before the tick."""
-        return self.schedule == schedule and self.ranges[-1].last < tick
+        """Reports whether the job last ran on this schedule and before the tick, which has not started."""
+        return self.schedule == schedule and (self.last_started or 0) < tick and not self._has_started(tick)
 
     def record_start(self, replica: str, start: Start, following: int | None) -> None:
         self.attempts = self.attempts + 1 if start.tick == self.last_started else 1

@@ -12,7 +12,9 @@ import collections
 import contextlib
 import copy
 import hashlib
+import multiprocessing.util
 import os
+import random
 import threading
 from collections.abc import Callable
 from dataclasses import dataclass, field
@@ -28,10 +30,12 @@ from .schedules import Schedule, current_time, format_time, to_datetime
 
 _MAX_ROUND_ATTEMPTS = 100  # the cluster's limit; History enforces max_attempts
 _MIN_BACKLOG_WARNING = 8  # ticks
+_EXIT_PRIORITY = 100  # before multiprocessing closes the pools and queues that a job may use
 
 # These durations are in seconds.
 _MAX_DEFAULT_TTL = 300
-_LOCK_WAIT = 60
+_MIN_POLL_INTERVAL = 0.05
+_MAX_POLL_INTERVAL = 2
 _RETRY_INTERVAL = 0.5
 _IDLE_TIMEOUT = 90  # after which a job's thread exits
 _RELEASE_TIMEOUT = 5  # for which a shutdown waits until outcomes are recorded
@@ -87,6 +91,8 @@ class _QueuedTick:
     due: int
     only_if_missed: bool  # it was due before this replica had the job
     failed_rounds: int = 0
+    has_conflict: bool = False  # another function has requested its round
+    poll_interval: float = _MIN_POLL_INTERVAL
     unused_tokens: set[int] = field(default_factory=set)  # may have recorded a start, but did not run the work
 
     @property
@@ -135,6 +141,8 @@ class Runner:
         self.replica = os.urandom(8).hex()
         self._accepting = True
         atexit.register(self.stop)
+        # A process that multiprocessing has forked skips atexit.
+        self._finalizer = multiprocessing.util.Finalize(None, self.stop, exitpriority=_EXIT_PRIORITY)
 
     def submit(self, job: Job, due: int) -> None:
         """Queues a tick. It does not block."""
@@ -184,6 +192,7 @@ class Runner:
             self.changed.wait_for(lambda: not any(worker.holding for worker in others), _RELEASE_TIMEOUT)
             if threading.current_thread() not in self.workers.values():
                 atexit.unregister(self.stop)
+                self._finalizer.cancel()
 
 
 class _Worker(threading.Thread):
@@ -249,13 +258,17 @@ class _Worker(threading.Thread):
             tick.failed_rounds += 1
             return False
         except LockHeldError:
+            # A fixed interval could match the job's period, and find the lock held every time.
+            self._sleep(tick, random.SystemRandom().uniform(0, tick.poll_interval))
+            tick.poll_interval = min(2 * tick.poll_interval, _MAX_POLL_INTERVAL)
             return False
         except InvalidRequestError as error:
-            if error.code != "round_conflict":
+            if error.code != "round_conflict" or tick.has_conflict:
                 raise
             if not tick.only_if_missed:  # otherwise a deployment may have renamed the function since
-                log.error("tick %s was not run: %s; give each application its own prefix", tick.round, error)
-            return True
+                log.error("%s; unless the function was renamed, give each application its own prefix", error)
+            tick.has_conflict = True  # which does not prove that the work started
+            return False
         exit_code = None
         self._set_flags(holding=True)
         try:
@@ -275,12 +288,13 @@ class _Worker(threading.Thread):
         return self._runner.client.lock(
             self.lock_name,
             ttl=ttl,
-            wait=_LOCK_WAIT,
+            # A replica that froze in the lock's queue would be granted the lock, and only max_hold would free it.
+            wait=self._runner.max_hold or 0,
             max_hold=self._runner.max_hold,
             round=tick.round,
             max_attempts=_MAX_ROUND_ATTEMPTS,
             next_run_in=(job.start_time(upcoming) - now) / 1000 if upcoming else None,
-            job=f"py-{_digest(job.function_name)}",
+            job=None if tick.has_conflict else f"py-{_digest(job.function_name)}",
         )
 
     def _release(self, tick: _QueuedTick, grant: Grant, exit_code: int | None) -> None:
