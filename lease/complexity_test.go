@@ -212,21 +212,21 @@ func TestRenew_StandbyInManyElections_ReadsFewBytes(t *testing.T) {
 	}
 }
 
-// A client chooses lease IDs whose hashes have the same low bits. Anyone can compute the hashes, so the choice of
-// chain must not depend on them alone.
+// A client chooses lease IDs whose hashes have the same low bits. It does not know the salt.
 func TestTombstones_AdversarialLeaseIDs_ChainsStayShort(t *testing.T) {
 	const alike = 1<<10 - 1
 	list := tombstoneTable{salt: 0x9e3779b97f4a7c15}
 	for i := 0; list.len() < 512; i++ {
-		if lease := hashLease(ID(fmt.Sprintf("chosen-%017d", i))); binary.BigEndian.Uint64(lease[:])&alike == 0 {
-			list.add(tombstone{lease: lease, reason: ReasonReleased})
+		chosen := ID(fmt.Sprintf("chosen-%017d", i))
+		if lease := new(tombstoneTable).hashLease(chosen); binary.BigEndian.Uint64(lease[:])&alike == 0 {
+			list.add(tombstone{lease: list.hashLease(chosen), reason: ReasonReleased})
 		}
 	}
 	for _, number := range list.buckets {
 		length := 0
 		for ; number > 0; length++ {
-			_, older := list.at(number)
-			number = *older
+			chunk, i := list.locate(uint64(number))
+			number -= chunk.entries[i].link
 		}
 		if length > 32 {
 			t.Fatalf("a chain has %d of %d tombstones, want at most 32", length, list.len())

@@ -217,7 +217,7 @@ func (c *invariantChecker) verifyDerivedData() {
 	b.addDeadlines()
 	want := b.state
 	for e := range s.tombstones.all() {
-		c.require(s.tombstones.find(e.lease) != nil, "a tombstone is missing from the index")
+		c.require(s.tombstones.contains(e.lease), "a tombstone is missing from the index")
 	}
 	c.require(s.totals == want.totals, "usage totals are %+v, want %+v", s.totals, want.totals)
 	c.require(maps.Equal(s.quotaUsageByAPIKey, want.quotaUsageByAPIKey) &&

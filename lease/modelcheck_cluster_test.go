@@ -152,9 +152,12 @@ func postponeEvictions(s *State) {
 	for _, session := range s.sessions.Scan {
 		session.lastUsed = s.clock
 	}
+	postponed := tombstoneTable{salt: s.tombstones.salt}
 	for e := range s.tombstones.all() {
 		e.endedAt = s.clock
+		postponed.add(e)
 	}
+	s.tombstones = postponed
 }
 
 // newCommand returns the command that a sidecar sends for a proposal.

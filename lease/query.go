@@ -143,8 +143,7 @@ func (s *State) NextCleanup() (at ClusterTime, ok bool) {
 		at, ok = oldest.at, true
 	}
 	if s.tombstones.len() > 0 {
-		newest, _ := s.tombstones.at(s.tombstones.addedCount)
-		if expiry := newest.endedAt.Add(TombstoneTTL) + 1; !ok || expiry < at {
+		if expiry := s.tombstones.newest.endedAt.Add(TombstoneTTL) + 1; !ok || expiry < at {
 			at, ok = expiry, true
 		}
 	}

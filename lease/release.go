@@ -46,11 +46,11 @@ func (s *commandExecutor) releaseEarlierGrant(r *leaseRecord, cl *claim, c *Comm
 		s.freeWithSiblings(&revoked)
 		return rejected
 	case found: // by releasing, the former holder confirms that it has stopped its work
-		s.addTombstone(releasedGrantTombstoneKey(r.id, revoked.name, revoked.token), ReasonReleased, revoked.token,
+		s.addTombstone(s.tombstones.hashGrant(r.id, revoked.name, revoked.token), ReasonReleased, revoked.token,
 			revoked.apiKeyName)
 		s.freeWithSiblings(&revoked)
 		return Result{Lease: r.id, Owner: revoked.owner, Token: revoked.token}
-	case c.Token != 0 && s.tombstones.find(releasedGrantTombstoneKey(r.id, c.Name, c.Token)) != nil:
+	case c.Token != 0 && s.tombstones.contains(s.tombstones.hashGrant(r.id, c.Name, c.Token)):
 		return Result{Lease: r.id, Owner: r.owner, Token: c.Token}
 	case cl.id != 0:
 		return Result{Code: StaleToken, InvalidParam: "token", Token: cl.token}
@@ -75,7 +75,7 @@ func (s *commandExecutor) releaseAfterLeaseEnd(c *Command, e *leaseEndInfo) Resu
 			return s.leaseEndedResult(e)
 		}
 		if e.reason != ReasonReleased { // make repeated releases succeed, whatever ended the lease
-			s.addTombstone(hashLease(c.Lease), ReasonReleased, revoked.token, revoked.apiKeyName)
+			s.addTombstone(s.tombstones.hashLease(c.Lease), ReasonReleased, revoked.token, revoked.apiKeyName)
 		}
 		s.freeWithSiblings(&revoked)
 		return Result{Lease: c.Lease, Owner: revoked.owner, Token: revoked.token, EndReason: ReasonReleased,

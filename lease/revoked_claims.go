@@ -2,6 +2,7 @@ package lease
 
 import (
 	"cmp"
+	"crypto/sha256"
 	"encoding/binary"
 	"math"
 
@@ -54,7 +55,8 @@ func newRevokedClaimIndex() revokedClaimIndex {
 
 // shortHash is taken from SHA-256, so that a client cannot choose a lease ID or name that collides with another's.
 func shortHash(id ID) uint64 {
-	sum := hashLease(id)
+	var buffer [MaxLeaseIDLen]byte
+	sum := sha256.Sum256(append(buffer[:0], id...))
 	return binary.BigEndian.Uint64(sum[:])
 }
 

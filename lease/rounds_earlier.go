@@ -1,7 +1,5 @@
 package lease
 
-import "encoding/binary"
-
 // The layout of an [EarlierRound] in a uint64, from the most significant bit: the hash of the name, the hash of the job
 // and the state.
 const (
@@ -18,16 +16,14 @@ type EarlierRound struct {
 }
 
 func hashRoundName(name string) uint64 {
-	sum := hashLease(ID(name))
-	return binary.BigEndian.Uint64(sum[:]) & nameHashMask
+	return shortHash(ID(name)) & nameHashMask
 }
 
 func hashJob(job string) uint32 {
 	if job == "" {
 		return 0
 	}
-	sum := hashLease(ID(job))
-	return uint32(1 + binary.BigEndian.Uint64(sum[:])%maxJobHash)
+	return uint32(1 + shortHash(ID(job))%maxJobHash)
 }
 
 func (r *Round) asEarlierRound() EarlierRound {

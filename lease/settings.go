@@ -15,7 +15,8 @@ type Settings struct {
 	MaxWaiters       uint64 // waiters in the queue of one resource
 	MaxIdleResources uint64 // idle resources retained for their history
 	// MaxTombstones limits the number of tombstones. Live leases count toward it too, because each of them will leave a
-	// tombstone. If there are more claims than leases, the claims count instead.
+	// tombstone. If there are more claims than leases, the claims count instead. Tombstones that compress poorly count
+	// more than once, so that this also limits their memory.
 	MaxTombstones uint64
 }
 
@@ -42,5 +43,5 @@ const (
 func DefaultSettings() Settings {
 	return Settings{MinTTL: MinTTL, MaxLeases: MaxLeasesUpperBound, MaxStateBytes: MaxStateMiB << 20,
 		MaxWaiters:       10_000,
-		MaxIdleResources: 10_000, MaxTombstones: 10_000_000}
+		MaxIdleResources: 10_000, MaxTombstones: MaxStateMiB << 20 / 2 / tombstoneBytes}
 }

@@ -5,7 +5,6 @@ import (
 	"encoding/binary"
 	"hash/crc32"
 	"iter"
-	"math/bits"
 	"slices"
 	"strconv"
 	"time"
@@ -23,18 +22,14 @@ const TombstoneTTL = 60 * time.Second
 // at the first evicted one. Evicting a tombstone therefore does not need to modify any chain.
 type tombstoneTable struct {
 	chunks        []*tombstoneChunk
-	evictedCount  uint64                  // tombstones are numbered from 1; those up to this number are gone
-	addedCount    uint64                  // number of the newest tombstone
-	buckets       []uint64                // head of each chain; the length is a power of 2; nil in snapshots
-	salt          uint64                  // prevents clients from choosing lease IDs that share a chain
+	evictedCount  uint64          // tombstones are numbered from 1; those up to this number are gone
+	addedCount    uint64          // number of the newest tombstone
+	oldest        tombstoneReader // has read the oldest tombstone, unless the table is empty
+	newest        tombstone
+	detailBytes   int                     // size of the details of all tombstones but the oldest, whose size a restore changes
+	buckets       []uint32                // low bits of the number of each chain's head; the length is a power of 2; nil in snapshots
+	salt          uint64                  // prevents clients from choosing lease IDs that share a hash or a chain
 	countByAPIKey apiKeyUsage[apiKeyHash] // number of tombstones per API key
-}
-
-const tombstonesPerChunk = 64
-
-type tombstoneChunk struct {
-	entries     [tombstonesPerChunk]tombstone // immutable once written, so snapshots share them
-	nextInChain [tombstonesPerChunk]uint64    // number of the next older tombstone in the chain
 }
 
 // tombstone records how a lease or a grant ended.
@@ -46,21 +41,31 @@ type tombstone struct {
 	reason  EndReason
 }
 
-// tombstoneBytes is the maximum memory used by one tombstone, including its share of the hash table.
-const tombstoneBytes = 40 + 8 + 8
+const (
+	// tombstoneBytes is the memory that one slot of [Settings.MaxTombstones] stands for.
+	tombstoneBytes = 21
+	// tombstoneFixedBytes is the memory of a tombstone without its details: 12.4 in its chunk, and up to 2 in buckets.
+	tombstoneFixedBytes = 15
+	// maxTombstonesPerBucket is the mean length of a chain at which the hash table doubles.
+	maxTombstonesPerBucket = 4
+)
 
-// leaseHash identifies a lease by 128 bits of SHA-256, which makes collisions impossible in practice.
-type leaseHash [16]byte
+// leaseHash identifies an ended lease by 64 bits of a salted SHA-256 (issue 68).
+//
+// At the highest rate that the default limits allow, a new ID collides with a tombstone about once in 50 years. Its
+// acquire is then rejected with LeaseEnded. A collision cannot grant or end anything, because live leases are looked up
+// first, by their full IDs.
+type leaseHash [8]byte
 
-func hashLease(id ID) leaseHash {
-	var buffer [MaxLeaseIDLen]byte
-	sum := sha256.Sum256(append(buffer[:0], id...))
+func (t *tombstoneTable) hashLease(id ID) leaseHash {
+	var buffer [8 + MaxLeaseIDLen]byte
+	sum := sha256.Sum256(append(binary.BigEndian.AppendUint64(buffer[:0], t.salt), id...))
 	return leaseHash(sum[:len(leaseHash{})])
 }
 
-// releasedGrantTombstoneKey returns the key of the tombstone that records the release of one grant of an explicit lease.
-func releasedGrantTombstoneKey(id ID, name string, token Token) leaseHash {
-	return hashLease(id + ID("/"+name+"/"+strconv.FormatUint(uint64(token), 10)))
+// hashGrant returns the key of the tombstone that records the release of one grant of an explicit lease.
+func (t *tombstoneTable) hashGrant(id ID, name string, token Token) leaseHash {
+	return t.hashLease(id + ID("/"+name+"/"+strconv.FormatUint(uint64(token), 10)))
 }
 
 // apiKeyHash is the hash of [Command.APIKeyName]. It is 0 if that name is empty.
@@ -72,60 +77,102 @@ func hashAPIKeyName(keyName string) apiKeyHash {
 
 func (t *tombstoneTable) len() int { return int(t.addedCount - t.evictedCount) }
 
-// at returns the tombstone with sequence number seq, and a pointer to its link in the hash chain.
-func (t *tombstoneTable) at(seq uint64) (*tombstone, *uint64) {
-	chunk := t.chunks[(seq-1)/tombstonesPerChunk-t.evictedCount/tombstonesPerChunk]
-	i := (seq - 1) % tombstonesPerChunk
-	return &chunk.entries[i], &chunk.nextInChain[i]
+// usedSlots returns how much of [Settings.MaxTombstones] the table uses. That is one slot per tombstone, and more, in
+// whole chunks, if they take over tombstoneBytes on average. The result depends only on the sequence of tombstones, so
+// it is the same on a replica that has restored a snapshot.
+func (t *tombstoneTable) usedSlots() int {
+	bytes := t.len()*tombstoneFixedBytes + t.detailBytes + t.detailBytes/8 // the allocator rounds sizes up
+	extra := max(0, bytes/tombstoneBytes-t.len())
+	return t.len() + extra - extra%tombstonesPerChunk
+}
+
+// locate returns the chunk of the tombstone with sequence number seq, and its index there.
+func (t *tombstoneTable) locate(seq uint64) (*tombstoneChunk, int) {
+	return t.chunks[(seq-1)/tombstonesPerChunk-t.evictedCount/tombstonesPerChunk], int((seq - 1) % tombstonesPerChunk)
 }
 
 // all iterates over the tombstones, oldest first.
-func (t *tombstoneTable) all() iter.Seq[*tombstone] {
-	return func(yield func(*tombstone) bool) {
+func (t *tombstoneTable) all() iter.Seq[tombstone] {
+	return func(yield func(tombstone) bool) {
+		r := t.oldest
 		for seq := t.evictedCount + 1; seq <= t.addedCount; seq++ {
-			if e, _ := t.at(seq); !yield(e) {
+			if seq > t.evictedCount+1 {
+				chunk, _ := t.locate(seq)
+				r.next(chunk)
+			}
+			if !yield(r.tombstone) {
 				return
 			}
 		}
 	}
 }
 
-// find returns the newest tombstone of a lease, or nil.
-func (t *tombstoneTable) find(lease leaseHash) *tombstone {
-	if len(t.buckets) == 0 {
-		return nil
+// find returns the newest tombstone of a lease.
+func (t *tombstoneTable) find(lease leaseHash) (e tombstone, found bool) {
+	chunk, i := t.search(lease)
+	if chunk == nil {
+		return tombstone{}, false
 	}
-	for seq := *t.bucket(lease); seq > t.evictedCount; {
-		e, next := t.at(seq)
-		if e.lease == lease {
-			return e
-		}
-		seq = *next
+	var r tombstoneReader
+	for range i + 1 {
+		r.next(chunk)
 	}
-	return nil
+	return r.tombstone, true
 }
 
-func (t *tombstoneTable) bucket(lease leaseHash) *uint64 {
-	h := binary.BigEndian.Uint64(lease[:]) * (t.salt | 1) // multiply-shift hashing (Dietzfelbinger et al., 1997)
-	return &t.buckets[h>>(65-bits.Len(uint(len(t.buckets))))]
+func (t *tombstoneTable) contains(lease leaseHash) bool {
+	chunk, _ := t.search(lease)
+	return chunk != nil
+}
+
+// search returns the chunk and the index of the newest tombstone of a lease. The chunk is nil if there is none.
+func (t *tombstoneTable) search(lease leaseHash) (*tombstoneChunk, int) {
+	if len(t.buckets) == 0 {
+		return nil, 0
+	}
+	// A bucket that has been unused for 2^32 tombstones leads into another chain, where nothing matches.
+	for age := uint64(uint32(t.addedCount) - *t.bucket(lease)); age < uint64(t.len()); {
+		chunk, i := t.locate(t.addedCount - age)
+		e := &chunk.entries[i]
+		if e.lease == lease {
+			return chunk, i
+		}
+		if e.link == 0 {
+			break
+		}
+		age += uint64(e.link)
+	}
+	return nil, 0
+}
+
+func (t *tombstoneTable) bucket(lease leaseHash) *uint32 {
+	return &t.buckets[binary.BigEndian.Uint64(lease[:])&uint64(len(t.buckets)-1)]
 }
 
 func (t *tombstoneTable) add(e tombstone) {
 	if t.addedCount%tombstonesPerChunk == 0 {
-		t.chunks = append(t.chunks, new(tombstoneChunk))
+		t.chunks = append(t.chunks, &tombstoneChunk{previous: t.newest})
 	}
 	t.addedCount++
-	added, _ := t.at(t.addedCount)
-	*added = e
-	if t.countByAPIKey == nil {
+	chunk, i := t.locate(t.addedCount)
+	before := len(chunk.details)
+	chunk.entries[i].lease = e.lease
+	chunk.details = appendTombstoneDetails(chunk.details, &t.newest, &e)
+	if i == tombstonesPerChunk-1 {
+		chunk.details = slices.Clone(chunk.details) // drop the spare capacity
+	}
+	t.newest = e
+	t.detailBytes += len(chunk.details) - before
+	if t.len() == 1 {
+		t.detailBytes -= t.oldest.next(chunk)
 		t.countByAPIKey = apiKeyUsage[apiKeyHash]{}
 	}
 	t.countByAPIKey.add(e.apiKey, +1)
-	if t.len() <= 2*len(t.buckets) {
+	if t.len() <= maxTombstonesPerBucket*len(t.buckets) {
 		t.linkIntoChain(t.addedCount)
 		return
 	}
-	t.buckets = make([]uint64, max(tombstonesPerChunk, 2*len(t.buckets)))
+	t.buckets = slices.Repeat([]uint32{uint32(t.evictedCount)}, max(64, 2*len(t.buckets)))
 	for seq := t.evictedCount + 1; seq <= t.addedCount; seq++ {
 		t.linkIntoChain(seq)
 	}
@@ -133,28 +180,39 @@ func (t *tombstoneTable) add(e tombstone) {
 
 // linkIntoChain inserts a tombstone at the head of its chain.
 func (t *tombstoneTable) linkIntoChain(seq uint64) {
-	e, next := t.at(seq)
-	head := t.bucket(e.lease)
-	*next, *head = *head, seq
+	chunk, i := t.locate(seq)
+	head := t.bucket(chunk.entries[i].lease)
+	chunk.entries[i].link = uint32(seq) - *head
+	*head = uint32(seq)
 }
 
 // evictBefore deletes the tombstones that were created before the given time.
 func (t *tombstoneTable) evictBefore(at ClusterTime) {
-	for t.evictedCount < t.addedCount {
-		oldest, _ := t.at(t.evictedCount + 1)
-		if oldest.endedAt >= at {
+	for t.len() > 0 {
+		if t.oldest.endedAt >= at {
 			return
 		}
-		t.countByAPIKey.add(oldest.apiKey, -1)
+		t.countByAPIKey.add(t.oldest.apiKey, -1)
 		if t.evictedCount++; t.evictedCount%tombstonesPerChunk == 0 {
 			t.chunks[0] = nil
 			t.chunks = t.chunks[1:]
+		}
+		if t.len() > 0 {
+			t.detailBytes -= t.oldest.next(t.chunks[0])
 		}
 	}
 	*t = tombstoneTable{salt: t.salt} // free the memory
 }
 
-// clone returns a copy for a snapshot. The copy has no hash table, so [tombstoneTable.find] always returns nil on it.
+// clone returns a read-only copy for a snapshot, which shares all chunks but the last. The copy has no hash table, so
+// lookups in it find nothing.
 func (t *tombstoneTable) clone() tombstoneTable {
-	return tombstoneTable{chunks: slices.Clone(t.chunks), evictedCount: t.evictedCount, addedCount: t.addedCount}
+	c := *t
+	c.buckets = nil
+	c.countByAPIKey = nil
+	c.chunks = slices.Clone(t.chunks)
+	if last := len(c.chunks) - 1; last >= 0 {
+		c.chunks[last] = new(*c.chunks[last])
+	}
+	return c
 }

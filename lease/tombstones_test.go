@@ -1,8 +1,12 @@
 package lease
 
 import (
+	"encoding/binary"
 	"fmt"
+	"maps"
+	"math/rand/v2"
 	"runtime"
+	"slices"
 	"testing"
 	"time"
 )
@@ -37,38 +41,98 @@ func TestTombstones_HighLoad_RetainsEveryLease(t *testing.T) {
 	}
 }
 
-func TestTombstones_TakeLittleMemory(t *testing.T) {
-	var list tombstoneTable
-	fill := func(from, to int) {
-		for i := from; i < to; i++ {
-			list.add(tombstone{lease: hashLease(id(fmt.Sprint(i))), endedAt: ClusterTime(i), reason: ReasonReleased})
+// randomTombstone returns a tombstone that compresses as poorly as possible.
+func randomTombstone(random *rand.Rand, at ClusterTime) tombstone {
+	e := tombstone{endedAt: at, token: Token(random.Uint64()), apiKey: apiKeyHash(random.IntN(256)), reason: ReasonExpired}
+	binary.BigEndian.PutUint64(e.lease[:], random.Uint64())
+	return e
+}
+
+// Each case offers 13,300 tombstones per second, and adds those that the default limit admits. The rates are quoted in
+// docs/operations/planning.md.
+func TestTombstones_DefaultLimit_SustainsRateIn16MiB(t *testing.T) {
+	const offered, perEntry = 13_300, 20
+	limit := int(DefaultSettings().WithOverrides(Settings{MaxStateBytes: 32 << 20}).MaxTombstones)
+	for _, c := range []struct {
+		name        string
+		keys        apiKeyHash
+		tokenSpread Token
+		wantRate    int
+	}{{"one key", 1, 10_000, offered}, {"many keys", 256, 64, 12_500}, {"unrelated tokens", 256, 1 << 63, 8_500}} {
+		random := rand.New(rand.NewPCG(1, 2))
+		var list tombstoneTable
+		before := memoryInUse()
+		for i := range 65 * offered {
+			e := randomTombstone(random, ClusterTime(i-i%perEntry)*ClusterTime(time.Second)/offered)
+			e.apiKey %= c.keys
+			e.token = 1<<50 + Token(i) + e.token%c.tokenSpread
+			if list.evictBefore(e.endedAt - ClusterTime(TombstoneTTL)); list.usedSlots() < limit {
+				list.add(e)
+			}
+		}
+		used, rate := memoryInUse()-before, list.len()/60
+		t.Logf("%s: %d per second in %d bytes", c.name, rate, used)
+		if rate < c.wantRate || used > 16<<20 {
+			t.Errorf("%s: want at least %d per second in 16 MiB", c.name, c.wantRate)
+		}
+		list.evictBefore(ClusterTime(time.Hour))
+		if left := memoryInUse() - before; int64(left) > 100_000 {
+			t.Errorf("%d bytes are left", left)
+		}
+		runtime.KeepAlive(&list)
+	}
+}
+
+// The sequence numbers pass 2^32, where the buckets wrap around.
+func TestTombstones_RandomOperations_MatchSlice(t *testing.T) {
+	const first = (1<<32/tombstonesPerChunk - 4) * tombstonesPerChunk
+	random := rand.New(rand.NewPCG(1, 2))
+	list := tombstoneTable{addedCount: first, evictedCount: first}
+	var want []tombstone
+	for now := range ClusterTime(40) {
+		snapshot, wantInSnapshot := list.clone(), want
+		for range 1 + random.IntN(300) {
+			e := randomTombstone(random, now)
+			e.token *= Token(random.IntN(2))
+			e.reason = EndReason(random.Uint32())
+			list.add(e)
+			want = append(want, e)
+		}
+		for list.evictBefore(now - 10); want[0].endedAt < now-10; want = want[1:] {
+			if list.contains(want[0].lease) {
+				t.Fatalf("%+v was not evicted", want[0])
+			}
+		}
+		var restored tombstoneTable
+		for _, e := range want {
+			if got, _ := list.find(e.lease); got != e {
+				t.Fatalf("got %+v, want %+v", got, e)
+			}
+			restored.add(e)
+		}
+		if restored.detailBytes != list.detailBytes || !maps.Equal(restored.countByAPIKey, list.countByAPIKey) {
+			t.Fatal("a restored table has a different usage")
+		}
+		if !slices.Equal(slices.Collect(snapshot.all()), wantInSnapshot) {
+			t.Fatal("a snapshot has changed")
 		}
 	}
-	if a := DefaultSettings().WithOverrides(Settings{MaxStateBytes: 32 << 20}).MaxTombstones / uint64(TombstoneTTL/time.Second); a < 4900 { // docs/operations/planning.md
-		t.Errorf("a cluster sustains %d leases per second, want at least 4900", a)
+}
+
+func TestTombstones_PoorCompression_CountsTowardLimit(t *testing.T) {
+	r := newFixture(t, func(s *Settings) { s.MaxTombstones = 1200 })
+	random := rand.New(rand.NewPCG(1, 2))
+	for range 1000 {
+		r.s.tombstones.add(randomTombstone(random, r.s.clock))
 	}
-	before := memoryInUse()
-	for _, count := range []int{100_000, 262_144, 262_400, 500_000} {
-		fill(list.len(), count)
-		if each := (memoryInUse() - before) / uint64(count); each > tombstoneBytes {
-			t.Errorf("each of %d tombstones takes %d bytes, want at most %d", count, each, tombstoneBytes)
-		} else {
-			t.Logf("each of %d tombstones takes %d bytes", count, each)
-		}
+	r.restore()
+	r.want(r.do(acquire("db", "a")), TooManyLeases)
+}
+
+func TestTombstones_HashesCollide_SnapshotIsRestored(t *testing.T) {
+	r := newFixture(t)
+	for token := range Token(2) {
+		r.s.tombstones.add(tombstone{endedAt: r.s.clock, token: token, reason: ReasonReleased})
 	}
-	for i := 500_000; i < 1_500_000; i++ { // as in a busy cluster
-		fill(i, i+1)
-		list.evictBefore(ClusterTime(i - 499_999))
-	}
-	if each := (memoryInUse() - before) / uint64(list.len()); list.len() != 500_000 || each > tombstoneBytes {
-		t.Errorf("each of %d tombstones takes %d bytes", list.len(), each)
-	}
-	if list.find(hashLease(id("1000000"))) == nil || list.find(hashLease(id("999999"))) != nil {
-		t.Error("the wrong tombstones were evicted")
-	}
-	list.evictBefore(ClusterTime(time.Hour))
-	if left := memoryInUse() - before; int64(left) > 100_000 {
-		t.Errorf("%d bytes are left", left)
-	}
-	runtime.KeepAlive(&list)
+	r.restore()
 }

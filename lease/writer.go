@@ -125,9 +125,9 @@ func (s *stateWriter) deleteLease(r *leaseRecord) {
 func (s *stateWriter) tombstoneLease(r *leaseRecord, last *claim, reason EndReason) {
 	s.deleteLease(r)
 	if r.explicit {
-		s.addTombstone(hashLease(r.id), reason, 0, r.apiKeyName)
+		s.addTombstone(s.tombstones.hashLease(r.id), reason, 0, r.apiKeyName)
 	} else {
-		s.addTombstone(hashLease(r.id), reason, last.token, last.apiKeyName)
+		s.addTombstone(s.tombstones.hashLease(r.id), reason, last.token, last.apiKeyName)
 	}
 }
 
