@@ -10,8 +10,9 @@ import (
 
 const (
 	// MaxKnownAddresses is the maximum number of addresses that a node tracks during bootstrap. A node that learns of
-	// more reports its candidates as incomplete, which blocks the bootstrap.
-	MaxKnownAddresses = 256
+	// more reports its candidates as incomplete, which blocks the bootstrap. Discovery returns up to 1,024 addresses,
+	// and the node at each of them may advertise a different one.
+	MaxKnownAddresses = 2 * 1024
 
 	// AddressTTL is how long a node remembers an address after the address was last reported. An address that this node
 	// passes on to other nodes can thus survive there for one more AddressTTL.

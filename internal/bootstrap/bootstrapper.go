@@ -77,12 +77,15 @@ type Bootstrapper struct {
 
 	lastLoggedReason string    // last wait reason logged; used only by Run
 	lastLoggedAt     time.Time // used only by Run
+	pacerOverdue     bool      // the last wait for the pacer timed out; used only by Run
+	probedLargeUnion bool      // the last round covered more than SmallUnionSize addresses; used only by Run
 
 	mu            sync.Mutex
 	status        Status              // without the address lists and members, which are filled in on demand
 	addrs         addressSet          // where to look for peers
 	nodeInfo      map[string]NodeInfo // latest name and address, by node ID
 	lastAgreement addressAgreement    // as of the last round of probes
+	pacing        pacingState         // reset at the start of each round
 	waitReason    string              // why there is no cluster yet
 }
 
@@ -130,6 +133,7 @@ func New(cfg Config, store Store, prober Prober) (*Bootstrapper, error) {
 			Phase:           PhaseFresh,
 		},
 	}
+	b.pacing.pacer = b.status
 	b.addrs.addUntil(cfg.Address, sourceDirectContact, neverExpires)
 	if promise != nil {
 		b.setPromise(*promise)
@@ -202,14 +206,17 @@ func (b *Bootstrapper) statusLocked() Status {
 // Once this node has promised a member list, it ignores the candidates of nodes that are not on the list. Their
 // addresses could otherwise lead the listed nodes to a different cluster. The caller must hold b.mu.
 func (b *Bootstrapper) recordPeerStatus(s Status, inbound bool) {
-	if _, known := b.nodeInfo[s.ID]; known || len(b.nodeInfo) < MaxStatusMembers {
+	// A caller that only waits for a cluster contributes its candidates, but does not become one.
+	onlyWaits := inbound && s.JoinOnly && s.Phase == PhaseFresh && s.AddressesIncompleteReason == ""
+	b.pacing.record(s)
+	if _, known := b.nodeInfo[s.ID]; known || !onlyWaits && len(b.nodeInfo) < MaxStatusMembers {
 		b.nodeInfo[s.ID] = NodeInfo{Name: s.Name, Address: s.Address}
 	}
 	if b.status.Phase == PhaseJoining || b.status.Phase == PhaseJoined ||
 		b.status.Promise != nil && !b.status.Promise.HasNode(s.ID) {
 		return
 	}
-	if s.ID != b.cfg.ID && (inbound || s.Phase != PhaseJoined) {
+	if s.ID != b.cfg.ID && !onlyWaits && (inbound || s.Phase != PhaseJoined) {
 		b.addrs.add(s.Address, sourceDirectContact)
 	}
 	if s.Phase == PhaseJoined {
@@ -218,6 +225,8 @@ func (b *Bootstrapper) recordPeerStatus(s Status, inbound bool) {
 		return
 	}
 	for _, a := range s.CandidateAddresses {
-		b.addrs.add(a, sourcePeerReport)
+		if !onlyWaits || a != s.Address {
+			b.addrs.add(a, sourcePeerReport)
+		}
 	}
 }

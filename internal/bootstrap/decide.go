@@ -268,7 +268,7 @@ func (o *observations) joinOnlyWaitReason() string {
 		problems = append(problems, "this node "+o.self.AddressesIncompleteReason)
 	}
 	if len(problems) > 0 {
-		reason += "; " + strings.Join(problems, "; ")
+		reason += "; " + joinFirst(problems, "; ")
 	}
 	if len(o.respondedNodes) > 1 {
 		reason += "; if all of the cluster's data is lost, and no disk is merely unmounted, wait for the longest TTL in use, " +
@@ -322,7 +322,7 @@ func (o *observations) noAgreementReason() string {
 		if reason := UnreachableIPFamilyHint(reachable); reason != "" {
 			problems = slices.Insert(problems, 0, reason)
 		}
-		return "not all candidates agree: " + strings.Join(problems, "; ")
+		return "not all candidates agree: " + joinFirst(problems, "; ")
 	}
 	if eligible < o.self.ExpectedNodes {
 		advice := "add the remaining nodes to --join"
@@ -353,7 +353,7 @@ func (o *observations) disagreementReason(n Status) string {
 	case n.Phase == PhaseSavingPromise:
 		return "is writing a promise"
 	case !slices.Equal(n.AddressUnion, o.self.AddressUnion):
-		return "has a different candidate list: " + strings.Join(n.AddressUnion, ", ")
+		return "has a different candidate list: " + joinFirst(n.AddressUnion, ", ")
 	}
 	return ""
 }
@@ -368,4 +368,13 @@ func (o *observations) describeNode(id string) string {
 		return id
 	}
 	return fmt.Sprintf("%s (%s at %s)", id, l.Name, l.Address)
+}
+
+// joinFirst is like strings.Join, but abbreviates a list that is too long for a message.
+func joinFirst(items []string, separator string) string {
+	const limit = 16
+	if len(items) <= limit {
+		return strings.Join(items, separator)
+	}
+	return fmt.Sprintf("%s%sand %d more", strings.Join(items[:limit], separator), separator, len(items)-limit)
 }

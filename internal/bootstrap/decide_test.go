@@ -47,6 +47,15 @@ func freshStatus(id string, union ...string) Status {
 		Phase: PhaseFresh, CandidateAddresses: []string{id + ":1"}, AddressUnion: union}
 }
 
+// statusWithCandidates returns the status of a fresh node that has count candidates, including itself.
+func statusWithCandidates(id string, count int) Status {
+	s := freshStatus(id)
+	for i := range count - 1 {
+		s.CandidateAddresses = append(s.CandidateAddresses, fmt.Sprintf("%s-%d:1", id, i))
+	}
+	return s
+}
+
 func withPromise(s Status, nodes ...string) Status {
 	p := Promise{NodeIDs: nodes, Voters: 3}
 	s.Phase, s.Promise = PhasePromised, &p
@@ -148,8 +157,8 @@ func TestUnion_ManyPeers_IsBounded(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for i := range 3 * MaxKnownAddresses {
-		s := f.HandleProbe(freshStatus(fmt.Sprintf("n%d", i)))
+	for i := range 6 {
+		s := f.HandleProbe(statusWithCandidates(fmt.Sprintf("n%d", i), MaxKnownAddresses/2))
 		if err := s.Validate(); err != nil || len(s.AddressUnion) > MaxKnownAddresses {
 			t.Fatalf("after %d: %v, union of %d", i, err, len(s.AddressUnion))
 		}

@@ -235,12 +235,10 @@ func TestDiscovery_TooManyAddresses_ReportsIncomplete(t *testing.T) {
 			t.Fatal(err)
 		}
 		f.addrs.recordLookup(time.Now(), nil, nil)
-		for i := range MaxKnownAddresses - 1 {
-			if why := f.HandleProbe(freshStatus(fmt.Sprintf("n%d", i))).AddressesIncompleteReason; why != "" {
-				t.Fatalf("after %d: %s", i, why)
-			}
+		if why := f.HandleProbe(statusWithCandidates("n", MaxKnownAddresses-1)).AddressesIncompleteReason; why != "" {
+			t.Fatal(why)
 		}
-		if s := f.HandleProbe(freshStatus("late")); !strings.Contains(s.AddressesIncompleteReason, "256") || s.Validate() != nil {
+		if s := f.HandleProbe(freshStatus("late")); !strings.Contains(s.AddressesIncompleteReason, fmt.Sprint(MaxKnownAddresses)) || s.Validate() != nil {
 			t.Errorf("%q, %v", s.AddressesIncompleteReason, s.Validate())
 		}
 	})

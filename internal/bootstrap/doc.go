@@ -6,7 +6,10 @@
 //
 //   - A node's candidates are the addresses that it knows first-hand: its discovery results, its own address, and the
 //     addresses of nodes that have contacted it.
-//   - Its union consists of its own candidates and those of every node that it has received a status from. A node
+//   - A fresh node that may only join (Config.JoinOnly) and whose discovery has succeeded does not become a candidate
+//     by contacting a node, so any number of them can wait. Its other candidates still enter that node's union. The
+//     safety argument needs a caller to be recorded only if it can propose a list.
+//   - A node's union consists of its own candidates and those of every node that it has received a status from. It
 //     does not forward the candidates of others; otherwise an address could keep circulating after its node is gone.
 //   - Discovery runs repeatedly, and an address that drops out of the results is retained for AddressTTL. Unions
 //     therefore rarely shrink during bootstrap.
@@ -67,6 +70,16 @@
 //     bootstrapped, a *ConflictError explains why.
 //
 // The tests in schedule_test.go and ten_nodes_test.go check both conditions with randomized schedules.
+//
+// # Pacing
+//
+// In a union of more than SmallUnionSize addresses, only the node with the lowest ID, the pacer, keeps probing all of
+// them. The others probe only the pacer, which thereby learns their candidates. They run a round of their own when the
+// pacer fails, finds a cluster or promises a list that includes them, and at least every 10 s.
+//
+// The pacer has no authority, and nodes need not agree on it. A node still proposes, adopts or joins only after a
+// complete round of its own, and time spent following does not count toward StabilityWindow. A node that has promised,
+// or has heard from one that is not fresh, follows for no longer than MaxProbeInterval, as in a small union.
 //
 // # Existing clusters
 //

@@ -25,8 +25,10 @@ const (
 	// WaitReasonLogInterval is the minimum time between two log messages that explain why the node is still waiting.
 	WaitReasonLogInterval = time.Second
 
-	// maxConcurrentProbes is the maximum number of probes that are in flight at the same time.
-	maxConcurrentProbes = 32
+	// minProbeConcurrency is the number of probes that may be in flight at the same time. It is raised if a round could
+	// otherwise take more than maxTimeoutsPerRound probe timeouts.
+	minProbeConcurrency = 32
+	maxTimeoutsPerRound = 8
 )
 
 // Run runs the bootstrap protocol until this node has a cluster, and returns that cluster. It returns immediately if
@@ -65,7 +67,8 @@ func (b *Bootstrapper) Run(ctx context.Context) (Result, error) {
 				return Result{}, err
 			}
 			changed = time.Now()
-			continue // no delay: other nodes are waiting for this promise
+			b.followPacer(ctx, changed)
+			continue // no further delay: other nodes are waiting for this promise
 		case next.retractPromise:
 			b.cfg.Logger.Info("a proposed member joined another cluster; retracting bootstrap promise")
 			if err := b.RetractPromise(); err != nil {
@@ -166,19 +169,6 @@ func (b *Bootstrapper) logWaitReason(reason string) {
 	b.cfg.Logger.Info("waiting to bootstrap or join a cluster", "reason", reason)
 }
 
-// waitForNextRound sleeps until the next round of probes. The delay is normally ProbeInterval. The argument is how long
-// the node's situation has stayed the same. Once that exceeds ProbeBackoffThreshold, the delay is MaxProbeInterval.
-//
-// The normal delay is capped at the stability window. A node that needs no peers has a very short window, and the
-// cap lets it start quickly.
-func (b *Bootstrapper) waitForNextRound(ctx context.Context, unchanged time.Duration) {
-	d := min(ProbeInterval, b.cfg.StabilityWindow)
-	if unchanged > ProbeBackoffThreshold {
-		d = MaxProbeInterval
-	}
-	sleep(ctx, d)
-}
-
 func sleep(ctx context.Context, d time.Duration) {
 	select {
 	case <-time.After(d):
@@ -216,8 +206,15 @@ func (b *Bootstrapper) completeBootstrap() (Result, error) {
 
 // probeRound probes all addresses and records the responses.
 func (b *Bootstrapper) probeRound(ctx context.Context) map[string]probeResult {
-	self := b.Status()
-	probes := b.probeAll(ctx, self)
+	b.mu.Lock()
+	self, pacer := b.statusLocked(), b.pacing.pacer
+	b.pacing = pacingState{pacer: self}
+	b.mu.Unlock()
+	b.probedLargeUnion = self.hasLargeUnion()
+	probes := b.probeForCompletion(ctx, self, pacer)
+	if probes == nil {
+		probes = b.probeAll(ctx, self)
+	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	for _, addr := range slices.Sorted(maps.Keys(probes)) {
@@ -241,13 +238,13 @@ type probeResult struct {
 func (b *Bootstrapper) probeAll(ctx context.Context, self Status) map[string]probeResult {
 	addrs := slices.DeleteFunc(slices.Clone(self.AddressUnion), func(a string) bool { return a == self.Address })
 	results := make([]probeResult, len(addrs))
-	slots := make(chan struct{}, maxConcurrentProbes)
+	slots := make(chan struct{}, max(minProbeConcurrency, 1+len(addrs)/maxTimeoutsPerRound))
 	var wg sync.WaitGroup
 	for i, addr := range addrs {
 		slots <- struct{}{}
 		wg.Go(func() {
 			defer func() { <-slots }()
-			results[i] = b.probe(ctx, addr, self)
+			results[i] = b.probeWithRetry(ctx, addr, self)
 		})
 	}
 	wg.Wait()
@@ -278,5 +275,5 @@ func (b *Bootstrapper) probe(ctx context.Context, addr string, self Status) prob
 // maxRoundDuration returns the longest time that a round of n probes can take. A longer round means that the process
 // was suspended.
 func (b *Bootstrapper) maxRoundDuration(n int) time.Duration {
-	return 2 * b.cfg.ProbeTimeout * time.Duration(1+n/maxConcurrentProbes)
+	return 2 * b.cfg.ProbeTimeout * time.Duration(1+min(n/minProbeConcurrency, maxTimeoutsPerRound))
 }

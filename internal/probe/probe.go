@@ -17,7 +17,7 @@ import (
 // Timeout limits one probe and its response. It is extended by the round-trip allowance; see [peer.Mux.WithRTTAllowance].
 const Timeout = 2 * time.Second
 
-const maxMessageBytes = 256 << 10 // maximum size of a probe or its response
+const maxMessageBytes = 1 << 20 // maximum size of a probe or its response, which lists each address twice
 
 // Report is the response to a probe. It contains the node's bootstrap status, Raft leader and health.
 type Report struct {

@@ -116,6 +116,7 @@ func (d *discovery) Probe(ctx context.Context, addr string, status bootstrap.Sta
 	if a.Err == nil && (lists(status.Promise) || lists(a.Report.Status.Promise)) {
 		d.Peers.RecordHelloMeta(a.Hello)
 	}
+	d.recordBootstrapContact(a)
 	return a.Report.Status, a.Err
 }
 

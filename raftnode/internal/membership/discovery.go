@@ -6,6 +6,7 @@ import (
 	"maps"
 	"net"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/sidelock/sidelock/internal/alarm"
@@ -37,7 +38,7 @@ const (
 // fastDiscoveryInterval. Their frequent probes tell newly started nodes about this cluster before those nodes bootstrap
 // a second one (see package bootstrap). A large cluster probes less; see pacing.go.
 //
-// All fields except dialFailed and inboundProbes are owned by the run goroutine.
+// All fields except dialFailed, inboundProbes and bootstrapContact are owned by the run goroutine.
 type discovery struct {
 	*Manager
 	dialFailed          replica.Notifier // signaled when a peer is unreachable
@@ -53,6 +54,9 @@ type discovery struct {
 	conflictSeenAt        time.Time                  // when it was last seen
 	lastLookupErr         string                     // the last lookup error that was logged
 	reportedMemberAddrs   []string                   // member addresses from the responses to the last search
+
+	bootstrapContact  atomic.Pointer[bootstrapContact] // nil if the bootstrapper has met no member
+	joinAddrsProbedAt time.Time                        // when startupAddrs last returned all --join addresses
 }
 
 func (d *discovery) run(ctx context.Context) {
@@ -186,13 +190,16 @@ func (d *discovery) addrsToProbe(ctx context.Context, leaderless bool, foreignAd
 		}
 	}
 	addrs, errs := d.lookupJoinAddrs(ctx)
+	if ctx.Err() == nil {
+		d.reportJoinLookupResult(errors.Join(errs...))
+	}
+	if few := d.startupAddrs(addrs); few != nil {
+		return append(few, foreignAddrs...)
+	}
 	if leaderless {
 		addrs = d.limitJoinAddrs(addrs)
 	}
 	addrs = append(addrs, foreignAddrs...)
-	if ctx.Err() == nil {
-		d.reportJoinLookupResult(errors.Join(errs...))
-	}
 	members := d.Peers.MemberAddresses()
 	if len(members) == 0 {
 		members = d.Peers.Addresses() // fall back to the nodes of the cluster that this one was recovered from

@@ -6,12 +6,15 @@ import (
 	"slices"
 	"time"
 
+	"github.com/sidelock/sidelock/internal/bootstrap"
+	"github.com/sidelock/sidelock/internal/probe"
 	"github.com/sidelock/sidelock/raftnode/internal/peers"
 )
 
 // All proxies lose the leader at the same moment, and each probe costs a TLS handshake. If hundreds of proxies probed
 // every address ten times a second, the voters would be too busy to elect a leader. This file limits when and what the
-// nodes of a large cluster probe. A cluster of up to peers.SmallClusterSize nodes searches at full speed.
+// nodes of a large cluster probe. A cluster of up to peers.SmallClusterSize nodes searches at full speed,
+// except when it starts.
 
 const (
 	// singleProbeRounds is the number of rounds at the start of a search in which a proxy asks only one member. The
@@ -22,6 +25,8 @@ const (
 	maxUnknownJoinProbes = 8
 	// maxViewlessSearchDelay limits the backoff of a proxy that does not know the size of its cluster.
 	maxViewlessSearchDelay = time.Second
+	// bootstrapContactTTL is how long a new node relies on one member to name the leader.
+	bootstrapContactTTL = 5 * time.Second
 )
 
 // awaitSearchTurn delays the next probe round of a proxy that is searching for a leader, and counts the rounds of the
@@ -118,4 +123,49 @@ func (d *discovery) scaleDiscoveryInterval(interval time.Duration) time.Duration
 	}
 	mean := interval * time.Duration(len(view.Nodes)) / peers.SmallClusterSize
 	return mean/2 + rand.N(mean)
+}
+
+// bootstrapContact is a member that responded to the bootstrapper.
+type bootstrapContact struct {
+	addr        string
+	knowsLeader bool
+	respondedAt time.Time
+}
+
+func (c *bootstrapContact) isRecent() bool {
+	return c != nil && time.Since(c.respondedAt) < bootstrapContactTTL
+}
+
+// recordBootstrapContact remembers a node that knows the leader or, failing that, an initial voter.
+func (d *discovery) recordBootstrapContact(a probe.Result) {
+	if a.Err != nil || a.Report.Validate() != nil {
+		return
+	}
+	if a.Report.Leader == nil {
+		p, known := a.Report.Promise, d.bootstrapContact.Load()
+		if p == nil || !slices.Contains(p.NodeIDs[:p.Voters], a.Report.ID) || known.isRecent() && known.knowsLeader {
+			return
+		}
+	}
+	d.bootstrapContact.Store(&bootstrapContact{a.Addr, a.Report.Leader != nil, time.Now()})
+}
+
+// startupAddrs returns the addresses to probe while many nodes wait for their first cluster view, or nil at any other
+// time. The bootstrapper has just probed all of them, and only a member can name the leader.
+//
+// To prevent a second bootstrap, members still probe all of joinAddrs once per fastDiscoveryInterval. So do other nodes
+// if the list is short.
+func (d *discovery) startupAddrs(joinAddrs []string) []string {
+	contact := d.bootstrapContact.Load()
+	if !contact.isRecent() || d.Peers.View() != nil && time.Since(d.joinedAt) >= fastDiscoveryInterval ||
+		max(len(joinAddrs), len(d.Peers.Addresses())) <= bootstrap.SmallUnionSize {
+		return nil
+	}
+	probesAll := d.Replica.Instance() != nil || len(joinAddrs) <= bootstrap.SmallUnionSize
+	nextRoundIsSoon := d.Forwarder.TimeUntilLeaderSearch() <= 0
+	if probesAll && (!nextRoundIsSoon || time.Since(d.joinAddrsProbedAt) >= fastDiscoveryInterval) {
+		d.joinAddrsProbedAt = time.Now()
+		return append(slices.Clone(joinAddrs), contact.addr)
+	}
+	return append(sampleAddrs(joinAddrs, 1), contact.addr)
 }
