@@ -19,6 +19,7 @@
 //   - renew: renew leases that were created in advance
 //   - read: linearizable GET of held locks
 //   - handover: all clients contend for one lock
+//   - lock-handover: the same with Lock and Release of the Go client
 //   - idle: CPU time per second and memory of an idle cluster
 //   - hold: memory per held lock
 //

@@ -3,10 +3,13 @@ package main
 import (
 	"bufio"
 	"bytes"
+	"encoding/json"
 	"fmt"
 	"io"
 	"net"
+	"net/http"
 	"strconv"
+	"strings"
 )
 
 // conn is a client's HTTP/1.1 connection. It parses only what it needs, because the load generator shares the machine
@@ -17,6 +20,7 @@ type conn struct {
 	host         string
 	out          []byte
 	responseBody []byte
+	httpClient   *http.Client // if not nil, sends the requests instead of Conn
 }
 
 func dial(addr string) (*conn, error) {
@@ -30,6 +34,9 @@ func dial(addr string) (*conn, error) {
 // do sends a request with a form body and returns the status code. The response body remains in c.body until the next
 // call.
 func (c *conn) do(method, path, form string) (int, error) {
+	if c.httpClient != nil {
+		return c.doWithNetHTTP(method, path, form)
+	}
 	c.out = append(c.out[:0], method...)
 	c.out = append(append(append(c.out, ' '), path...), " HTTP/1.1\r\nHost: "...)
 	c.out = append(append(c.out, c.host...), "\r\n"...)
@@ -42,6 +49,27 @@ func (c *conn) do(method, path, form string) (int, error) {
 		return 0, err
 	}
 	return c.readResponse()
+}
+
+// doWithNetHTTP is like do, but costs what it would cost an application, which includes decoding the response.
+func (c *conn) doWithNetHTTP(method, path, form string) (int, error) {
+	req, err := http.NewRequest(method, "http://"+c.host+path, strings.NewReader(form))
+	if err != nil {
+		return 0, err
+	}
+	if form != "" {
+		req.Header.Set("Content-Type", "application/x-www-form-urlencoded")
+	}
+	resp, err := c.httpClient.Do(req)
+	if err != nil {
+		return 0, err
+	}
+	defer resp.Body.Close()
+	if c.responseBody, err = io.ReadAll(resp.Body); err != nil {
+		return 0, err
+	}
+	var decoded struct{ Lease string }
+	return resp.StatusCode, json.Unmarshal(c.responseBody, &decoded)
 }
 
 func (c *conn) readResponse() (int, error) {

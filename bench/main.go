@@ -24,6 +24,7 @@ type options struct {
 	targetNodes    string
 	timing         string
 	json           bool
+	netHTTP        bool
 	growth         bool
 	failoverTrials int
 	fault          string
@@ -55,7 +56,7 @@ func main() {
 func parseFlags() (options, error) {
 	var o options
 	clients := flag.String("clients", "1,64,256", "comma-separated client counts, one run for each")
-	flag.StringVar(&o.workloadName, "work", "acquire", "workload: acquire, pipeline, lock, renew, read, handover, idle or hold")
+	flag.StringVar(&o.workloadName, "work", "acquire", "workload: acquire, pipeline, lock, renew, read, handover, lock-handover, idle or hold")
 	flag.IntVar(&o.nodes, "nodes", 3, "number of nodes")
 	flag.DurationVar(&o.duration, "for", 10*time.Second, "duration of each run")
 	flag.DurationVar(&o.warmup, "warmup", 2*time.Second, "duration of the unmeasured warmup before each run")
@@ -69,6 +70,7 @@ func parseFlags() (options, error) {
 	flag.BoolVar(&o.growth, "growth", false,
 		"measure how costs scale with the number of locks, nodes and waiters instead of a workload (about 10 minutes)")
 	flag.BoolVar(&o.json, "json", false, "print JSON lines instead of a table")
+	flag.BoolVar(&o.netHTTP, "net-http", false, "send plain HTTP requests with net/http instead of a minimal client")
 	flag.Parse()
 	set := map[string]bool{}
 	flag.Visit(func(f *flag.Flag) { set[f.Name] = true })
@@ -87,7 +89,7 @@ func parseFlags() (options, error) {
 		o.clientCounts = append(o.clientCounts, n)
 	}
 	if workloads[o.workloadName] == nil && o.workloadName != "idle" && o.workloadName != "hold" {
-		return o, fmt.Errorf("invalid -work %q: must be acquire, pipeline, lock, renew, read, handover, idle or hold",
+		return o, fmt.Errorf("invalid -work %q: must be acquire, pipeline, lock, renew, read, handover, lock-handover, idle or hold",
 			o.workloadName)
 	}
 	if o.fault != faultKill && o.fault != faultFreeze {

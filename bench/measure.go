@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/http"
 	"os"
 	"slices"
 	"sync"
@@ -69,6 +70,10 @@ func measure(ctx context.Context, cl *cluster, o options, clients int) (result, 
 			return result{}, err
 		}
 		defer c.Close()
+		if o.netHTTP {
+			c.httpClient = &http.Client{Transport: &http.Transport{}}
+			defer c.httpClient.CloseIdleConnections()
+		}
 		l.clients = append(l.clients, &client{conn: c, number: i, addr: addrs[i%len(addrs)],
 			sharedConns: &shared[i%len(addrs)]})
 	}

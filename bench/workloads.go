@@ -29,12 +29,13 @@ type workload struct {
 }
 
 var workloads = map[string]*workload{
-	"acquire":  {step: acquireRelease},
-	"renew":    {prepare: acquireAssignedLocks, step: renew},
-	"read":     {prepare: acquireAssignedLocks, step: read},
-	"handover": {step: acquireContended},
-	"pipeline": {prepare: preparePipeline, step: acquireReleasePipelined},
-	"lock":     {prepare: prepareGoClient, step: tryLock},
+	"acquire":       {step: acquireRelease},
+	"renew":         {prepare: acquireAssignedLocks, step: renew},
+	"read":          {prepare: acquireAssignedLocks, step: read},
+	"handover":      {step: acquireContended},
+	"pipeline":      {prepare: preparePipeline, step: acquireReleasePipelined},
+	"lock":          {prepare: prepareGoClient, step: tryLock},
+	"lock-handover": {prepare: prepareGoClient, step: lockContended},
 }
 
 // sharedConns holds the connections that all clients of one node share.
@@ -42,7 +43,7 @@ type sharedConns struct {
 	once     sync.Once
 	err      error
 	pipeline *pipelineConn
-	lock     func(name string) (release func() error, err error)
+	goClient *sidelock.Client
 }
 
 func preparePipeline(c *client, _ options, _ int) error {
@@ -66,34 +67,31 @@ func acquireReleasePipelined(c *client) (time.Duration, error) {
 
 // prepareGoClient creates one Go client per node, as an application would.
 func prepareGoClient(c *client, _ options, _ int) error {
-	c.sharedConns.once.Do(func() { c.sharedConns.lock, c.sharedConns.err = newLockFunc(c.addr) })
+	c.sharedConns.once.Do(func() { c.sharedConns.goClient, c.sharedConns.err = sidelock.New("http://" + c.addr) })
 	return c.sharedConns.err
-}
-
-func newLockFunc(addr string) (func(string) (func() error, error), error) {
-	sidecar, err := sidelock.New("http://" + addr)
-	if err != nil {
-		return nil, err
-	}
-	return func(name string) (func() error, error) {
-		lock, err := sidecar.TryLock(context.Background(), name, sidelock.LockOptions{})
-		if err != nil {
-			return nil, err
-		}
-		return func() error { return lock.Release(context.Background()) }, nil
-	}, nil
 }
 
 // tryLock calls TryLock and Release on the Go client. The client renews the lock automatically, and the sidecar
 // releases it if the program dies.
 func tryLock(c *client) (time.Duration, error) {
+	return lockAndRelease(c.sharedConns.goClient.TryLock, fmt.Sprintf("own-%d", c.number))
+}
+
+// lockContended is like acquireContended, but uses the Go client.
+func lockContended(c *client) (time.Duration, error) {
+	return lockAndRelease(c.sharedConns.goClient.Lock, "contended")
+}
+
+type lockFunc func(context.Context, string, sidelock.LockOptions) (*sidelock.Lock, error)
+
+func lockAndRelease(acquire lockFunc, name string) (time.Duration, error) {
 	start := time.Now()
-	release, err := c.sharedConns.lock(fmt.Sprintf("own-%d", c.number))
+	lock, err := acquire(context.Background(), name, sidelock.LockOptions{})
 	if err != nil {
 		return 0, &responseError{op: err.Error()}
 	}
 	took := time.Since(start)
-	return took, release()
+	return took, lock.Release(context.Background())
 }
 
 type responseError struct {

@@ -4,7 +4,9 @@
 // The following flags each regenerate a part of bench/RESULTS.md, and can be combined:
 //
 //	cd bench/peers && go run . -failover     # failover time after a process kill and after a host failure
-//	cd bench/peers && go run . -results      # throughput, latency, memory and idle CPU time
+//	cd bench/peers && go run . -results      # throughput and latency of locks (about 13 minutes)
+//	cd bench/peers && go run . -renewals     # the same for renewals and reads (about 5 minutes)
+//	cd bench/peers && go run . -resources    # memory and idle CPU time
 //	cd bench/peers && go run . -short-locks  # the Go client, pipelining and plain HTTP
 //	cd bench/peers && go run . -orders       # runs bench/orders; requires root, PostgreSQL and Redis
 //	cd bench/peers && go run . -growth       # sidelock only; draws bench/growth.svg

@@ -13,6 +13,8 @@ import (
 	"sync/atomic"
 	"syscall"
 	"time"
+
+	clientv3 "go.etcd.io/etcd/client/v3"
 )
 
 func main() {
@@ -21,8 +23,10 @@ func main() {
 	work := flag.String("work", "acquire", "etcd workload: acquire, fresh, renew, read, handover, idle, hold, kill or freeze")
 	clients := flag.Int("clients", 64, "number of clients for -work")
 	s := &suite{}
-	flag.DurationVar(&s.runDuration, "for", 5*time.Second, "duration of each run")
-	flag.IntVar(&s.runsPerRow, "rounds", 3, "number of runs for each row of -short-locks and -orders")
+	flag.DurationVar(&s.runDuration, "for", 10*time.Second, "duration of each run")
+	flag.IntVar(&s.runsPerRow, "rounds", 5, "number of runs for each row of -results, -renewals, -short-locks and -orders")
+	flag.StringVar(&s.program, "program", "", "path of the sidelock binary to measure, except for -orders; by default it is built")
+	flag.BoolVar(&s.printOnly, "print", false, "print the tables without changing the Markdown pages")
 	flag.StringVar(&s.onlyFault, "fault", "",
 		"with -failover, print only the rows for this fault (kill or freeze) and change no file")
 	enabled := make([]*bool, len(reports))
@@ -44,6 +48,9 @@ func main() {
 
 // run writes the selected reports. If there are none, it runs one workload against etcd and prints the result.
 func (s *suite) run(ctx context.Context, selected []report, work string, clients int) (err error) {
+	if s.runsPerRow < 1 {
+		return fmt.Errorf("invalid -rounds %d: must be at least 1", s.runsPerRow)
+	}
 	if s.onlyFault != "" && faultTitles[s.onlyFault] == "" {
 		return fmt.Errorf("invalid -fault %q: must be kill or freeze", s.onlyFault)
 	}
@@ -72,7 +79,7 @@ func (s *suite) run(ctx context.Context, selected []report, work string, clients
 	var errs []error
 	for _, r := range selected {
 		err := r.write(s, ctx)
-		if err == nil {
+		if err == nil && !s.printOnly {
 			err = recordReportDate(r.flag)
 		}
 		if err != nil {
@@ -92,27 +99,31 @@ type measurement struct {
 	Median    float64 `json:"median_ms"`    // failover
 	Worst     float64 `json:"worst_ms"`     // failover
 
-	// The following fields are set only for sidelock, not for etcd.
 	Count      int    `json:"count"`
 	Errors     int    `json:"errors"`
-	FirstError string `json:"first_error"`
+	FirstError string `json:"first_error"` // sidelock only
 }
 
 const (
-	warmup         = 2 * time.Second
+	warmup         = time.Second
 	heldLocks      = 100_000
 	failoverTrials = 12
 )
 
 func (c *cluster) measure(ctx context.Context, name string, n int, length time.Duration) (measurement, error) {
-	clients := make([]*client, n)
-	for i := range clients {
+	// As in an application, and as with sidelock's Go client, all callers of one member share a client.
+	conns := make([]*clientv3.Client, min(n, nodes))
+	for i := range conns {
 		conn, err := connect(i)
 		if err != nil {
 			return measurement{}, err
 		}
 		defer conn.Close()
-		clients[i] = &client{Client: conn, number: i, clientCount: n}
+		conns[i] = conn
+	}
+	clients := make([]*client, n)
+	for i := range clients {
+		clients[i] = &client{Client: conns[i%nodes], number: i, clientCount: n}
 	}
 	switch w, ok := workloads[name]; {
 	case ok:
@@ -172,12 +183,17 @@ func (c *cluster) measureLoad(ctx context.Context, w workload, clients []*client
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	var counting atomic.Bool
+	var failed atomic.Int64
 	samples := make([][]time.Duration, len(clients))
 	var wg sync.WaitGroup
 	for i, cl := range clients {
 		wg.Go(func() {
 			for ctx.Err() == nil {
-				if took, err := w.step(ctx, cl); err == nil && counting.Load() {
+				switch took, err := w.step(ctx, cl); {
+				case !counting.Load():
+				case err != nil:
+					failed.Add(1)
+				default:
 					samples[i] = append(samples[i], took)
 				}
 			}
@@ -194,13 +210,13 @@ func (c *cluster) measureLoad(ctx context.Context, w workload, clients []*client
 	cancel()
 	wg.Wait()
 	latencies := slices.Concat(samples...)
-	if len(latencies) == 0 {
-		return measurement{}, errors.New("no request succeeded")
+	if len(latencies) == 0 || int(failed.Load())*100 > len(latencies) {
+		return measurement{}, fmt.Errorf("%d requests succeeded and %d failed", len(latencies), failed.Load())
 	}
 	slices.Sort(latencies)
 	n := len(latencies)
 	return measurement{PerSecond: float64(n) / took.Seconds(), P50: millis(latencies[n/2]), P99: millis(latencies[n*99/100]),
-		CPU: float64((after - before).Microseconds()) / float64(n)}, nil
+		CPU: float64((after - before).Microseconds()) / float64(n), Count: n, Errors: int(failed.Load())}, nil
 }
 
 func millis(d time.Duration) float64 { return float64(d.Microseconds()) / 1000 }

@@ -22,7 +22,9 @@ type table struct{ strings.Builder }
 func newTable(textColumns int, headers ...string) *table {
 	t := &table{}
 	t.addRow(headers...)
-	t.WriteString("|" + strings.Repeat("---|", textColumns) + strings.Repeat("--:|", len(headers)-textColumns) + "\n")
+	rule := "|" + strings.Repeat("---|", textColumns) + strings.Repeat("--:|", len(headers)-textColumns) + "\n"
+	fmt.Print(rule)
+	t.WriteString(rule)
 	return t
 }
 
@@ -45,7 +47,10 @@ func formatWithUnit(f float64, unit string) string {
 }
 
 // replaceResultsBlock replaces the text between the comments "begin NAME" and "end NAME" in RESULTS.md.
-func replaceResultsBlock(name, text string) error {
+func (s *suite) replaceResultsBlock(name, text string) error {
+	if s.printOnly {
+		return nil
+	}
 	begin, end := "<!-- begin "+name+" -->\n", "<!-- end "+name+" -->"
 	return replaceInFile(resultsPage, "(?s)"+begin+".*?"+end, begin+"\n"+text+"\n"+end)
 }

@@ -18,7 +18,9 @@ type report struct {
 
 var reports = []report{
 	{"failover", "regenerate the failover table of bench/RESULTS.md", (*suite).writeFailoverReport},
-	{"results", "regenerate the throughput and resource usage tables of bench/RESULTS.md", (*suite).writeEtcdComparison},
+	{"results", "regenerate the table of lock throughput in bench/RESULTS.md", (*suite).writeLockComparison},
+	{"renewals", "regenerate the table of renewals and reads in bench/RESULTS.md", (*suite).writeRenewalComparison},
+	{"resources", "regenerate the resource usage table of bench/RESULTS.md", (*suite).writeResourceUsage},
 	{"short-locks", "regenerate the table of client types in bench/RESULTS.md", (*suite).writeShortLocksReport},
 	{"orders", "regenerate the orders table of bench/RESULTS.md", (*suite).writeOrdersReport},
 	{"growth", "measure how sidelock's costs scale and draw bench/growth.svg", (*suite).writeGrowthReport},
@@ -33,7 +35,7 @@ func (s *suite) writeFailoverReport(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	return replaceResultsBlock("failover", fmt.Sprintf("%s\nEach row is based on %d failovers.\n", t, failoverTrials))
+	return s.replaceResultsBlock("failover", fmt.Sprintf("%s\nEach row is based on %d failovers.\n", t, failoverTrials))
 }
 
 // measureFailovers returns a table with the failover times through a voter, a proxy and an etcd member for each fault.
@@ -57,37 +59,6 @@ func (s *suite) measureFailovers(ctx context.Context, faults ...string) (*table,
 	return t, nil
 }
 
-// throughputWorkloads are the workloads of the throughput table.
-var throughputWorkloads = []struct {
-	title, work string
-	clients     int
-}{
-	{"Acquire and release, 1 client", "acquire", 1},
-	{"Acquire and release, 64 clients", "acquire", 64},
-	{"Acquire and release, 256 clients", "acquire", 256},
-	{"Renew 10,000 leases, 64 clients", "renew", 64},
-	{"Linearizable read, 64 clients", "read", 64},
-	{"One contended lock, 50 clients", "handover", 50},
-}
-
-// writeEtcdComparison compares the throughput, latency and resource usage of sidelock and etcd.
-func (s *suite) writeEtcdComparison(ctx context.Context) error {
-	t := newTable(2, "Workload", "System", "Operations/s", "p50", "p99", "CPU time per operation")
-	for _, r := range throughputWorkloads {
-		sidelock, etcd, err := s.measureBoth(ctx, r.work, r.clients)
-		if err != nil {
-			return err
-		}
-		t.addRow(loadCells(r.title, "sidelock", sidelock)...)
-		t.addRow(loadCells("", "etcd", etcd)...)
-	}
-	text := fmt.Sprintf("%s\nEach row is one run of %v. The version of etcd is %s.\n", t, s.runDuration, etcdVersion())
-	if err := replaceResultsBlock("throughput", text); err != nil {
-		return err
-	}
-	return s.writeResourceUsage(ctx)
-}
-
 func loadCells(title, detail string, m measurement) []string {
 	return []string{title, detail, strconv.FormatFloat(m.PerSecond, 'f', 0, 64),
 		formatWithUnit(m.P50, "ms"), formatWithUnit(m.P99, "ms"),
@@ -108,7 +79,7 @@ func (s *suite) writeResourceUsage(ctx context.Context) error {
 	}
 	t.addRow("Resident memory per lock, with 100,000 locks held", formatWithUnit(sidelock.Memory, "bytes"),
 		formatWithUnit(etcd.Memory, "bytes"))
-	return replaceResultsBlock("resources", t.String())
+	return s.replaceResultsBlock("resources", t.String())
 }
 
 // shortLockRows are the ways of acquiring short-lived locks that writeShortLocksReport compares.
@@ -141,7 +112,7 @@ func (s *suite) writeShortLocksReport(ctx context.Context) error {
 		slices.SortFunc(results[i], func(a, b measurement) int { return cmp.Compare(a.PerSecond, b.PerSecond) })
 		t.addRow(loadCells(r.title, strconv.Itoa(r.clients), results[i][s.runsPerRow/2])...)
 	}
-	return replaceResultsBlock("short-locks", t.String()+s.runsPerRowNote())
+	return s.replaceResultsBlock("short-locks", t.String()+s.runsPerRowNote())
 }
 
 // writeOrdersReport runs bench/orders, which is a separate module, and stores the table that it prints.
@@ -153,7 +124,7 @@ func (s *suite) writeOrdersReport(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	return replaceResultsBlock("orders", string(out)+s.runsPerRowNote())
+	return s.replaceResultsBlock("orders", string(out)+s.runsPerRowNote())
 }
 
 // runsPerRowNote returns a paragraph that tells the reader of a table how many runs each row is based on, and how long

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -16,6 +17,8 @@ type suite struct {
 	binDir      string        // contains the binaries
 	runDuration time.Duration // of each run
 	runsPerRow  int
+	program     string // if not empty, the sidelock binary to use instead of building one
+	printOnly   bool   // leave the Markdown pages unchanged
 	onlyFault   string // if not empty, only the failover rows for this fault are measured
 }
 
@@ -26,6 +29,9 @@ func (s *suite) build(ctx context.Context) error {
 		{"bench", "../..", "./bench"},
 		{"etcd", ".", "go.etcd.io/etcd/server/v3"},
 	} {
+		if b.name == "sidelock" && s.program != "" {
+			continue
+		}
 		cmd := exec.CommandContext(ctx, "go", "build", "-o", filepath.Join(s.binDir, b.name), b.pkg)
 		cmd.Dir, cmd.Env = b.module, append(os.Environ(), "CGO_ENABLED=0") // as in both projects' release builds
 		if out, err := cmd.CombinedOutput(); err != nil {
@@ -37,7 +43,7 @@ func (s *suite) build(ctx context.Context) error {
 
 // benchCommand returns a command that runs sidelock's benchmark with JSON output.
 func (s *suite) benchCommand(ctx context.Context, args ...string) *exec.Cmd {
-	args = append([]string{"-json", "-program", filepath.Join(s.binDir, "sidelock")}, args...)
+	args = append([]string{"-json", "-program", cmp.Or(s.program, filepath.Join(s.binDir, "sidelock"))}, args...)
 	cmd := exec.CommandContext(ctx, filepath.Join(s.binDir, "bench"), args...)
 	cmd.Cancel = func() error { return cmd.Process.Signal(os.Interrupt) } // lets it stop its nodes
 	cmd.Stderr = os.Stderr

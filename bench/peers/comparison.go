@@ -1,0 +1,117 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"slices"
+)
+
+// contender is a system together with the client that drives it.
+type contender struct {
+	title   string
+	measure func(s *suite, ctx context.Context, clients int) (measurement, error)
+}
+
+func viaGoClient(work string) contender {
+	return contender{"sidelock, Go client", func(s *suite, ctx context.Context, clients int) (measurement, error) {
+		return s.measureSidelock(ctx, work, clients)
+	}}
+}
+
+func viaNetHTTP(work string) contender {
+	return contender{"sidelock, `net/http`", func(s *suite, ctx context.Context, clients int) (measurement, error) {
+		return s.measureSidelock(ctx, work, clients, "-net-http")
+	}}
+}
+
+func viaEtcd(work string) contender {
+	return contender{"etcd, Go client", func(s *suite, ctx context.Context, clients int) (measurement, error) {
+		return s.measureEtcd(ctx, work, clients)
+	}}
+}
+
+// comparison is one workload of a table. Its last contender is etcd.
+type comparison struct {
+	title      string
+	clients    int
+	contenders []contender
+}
+
+// writeLockComparison compares how fast sidelock and etcd grant locks.
+func (s *suite) writeLockComparison(ctx context.Context) error {
+	uncontended := []contender{viaGoClient("lock"), viaNetHTTP("acquire"), viaEtcd("acquire")}
+	return s.writeComparison(ctx, "throughput", []comparison{
+		{"Acquire and release, 1 client", 1, []contender{viaGoClient("lock"), viaEtcd("acquire")}},
+		{"Acquire and release, 64 clients", 64, uncontended},
+		{"Acquire and release, 256 clients", 256, uncontended},
+		{"One contended lock, 50 clients", 50, []contender{viaGoClient("lock-handover"), viaNetHTTP("handover"), viaEtcd("handover")}},
+	})
+}
+
+// writeRenewalComparison compares renewals and reads. sidelock's Go client has no method for either of these requests.
+func (s *suite) writeRenewalComparison(ctx context.Context) error {
+	return s.writeComparison(ctx, "renewals", []comparison{
+		{"Renew 10,000 leases, 64 clients", 64, []contender{viaNetHTTP("renew"), viaEtcd("renew")}},
+		{"Linearizable read, 64 clients", 64, []contender{viaNetHTTP("read"), viaEtcd("read")}},
+	})
+}
+
+// writeComparison measures the workloads and stores their table in the given block of RESULTS.md.
+func (s *suite) writeComparison(ctx context.Context, block string, comparisons []comparison) error {
+	t := newTable(2, "Workload", "System and client", "Operations/s", "Ratio to etcd", "p50", "p99", "CPU time per operation")
+	for _, c := range comparisons {
+		results, err := s.alternate(ctx, c)
+		if err != nil {
+			return err
+		}
+		title, etcd := c.title, results[len(results)-1]
+		for i, runs := range results {
+			var rates, ratios, p50, p99, cpu []float64
+			for round, m := range runs {
+				rates = append(rates, m.PerSecond)
+				ratios = append(ratios, m.PerSecond/etcd[round].PerSecond)
+				p50 = append(p50, m.P50)
+				p99 = append(p99, m.P99)
+				cpu = append(cpu, m.CPU)
+			}
+			ratio := ""
+			if i < len(results)-1 {
+				ratio = formatMedianAndRange(2, ratios)
+			}
+			t.addRow(title, c.contenders[i].title, formatMedianAndRange(0, rates), ratio,
+				formatWithUnit(median(p50), "ms"), formatWithUnit(median(p99), "ms"), formatWithUnit(median(cpu), "µs"))
+			title = ""
+		}
+	}
+	return s.replaceResultsBlock(block, fmt.Sprintf(
+		"%s\nEach figure is the median of %d runs of %v, with the range in parentheses. Ratios compare runs of the same round.\n"+
+			"The version of etcd is %s.\n", t, s.runsPerRow, s.runDuration, etcdVersion()))
+}
+
+// alternate returns the measurements of a workload by contender and round. The contenders take turns, and a different
+// one goes first in each round, so that a change in the machine's speed affects all of them alike.
+func (s *suite) alternate(ctx context.Context, c comparison) ([][]measurement, error) {
+	results := make([][]measurement, len(c.contenders))
+	for round := range s.runsPerRow {
+		for turn := range c.contenders {
+			i := (round + turn) % len(c.contenders)
+			m, err := c.contenders[i].measure(s, ctx, c.clients)
+			if err != nil {
+				return nil, err
+			}
+			fmt.Fprintf(os.Stderr, "%s; round %d; %s: %.0f/s, %d errors\n", c.title, round+1, c.contenders[i].title, m.PerSecond, m.Errors)
+			results[i] = append(results[i], m)
+		}
+	}
+	return results, nil
+}
+
+func median(values []float64) float64 {
+	sorted := slices.Sorted(slices.Values(values))
+	return (sorted[(len(sorted)-1)/2] + sorted[len(sorted)/2]) / 2
+}
+
+func formatMedianAndRange(decimals int, values []float64) string {
+	return fmt.Sprintf("%.*f (%.*f to %.*f)", decimals, median(values), decimals, slices.Min(values), decimals, slices.Max(values))
+}
