@@ -116,7 +116,7 @@ func TestDisconnect_DuringGrant_IsNotReportedAsHeld(t *testing.T) {
 		n := tc.leader().runningNode()
 		for _, space := range []lease.ResourceKind{lease.KindLock, lease.KindElection} {
 			closed := new(atomic.Bool)
-			n.replica.Watchers.Add(replica.Watch{WatchKey: replica.WatchKey{ResourceKind: space, Name: "l"}}, func() { closed.Store(true) })
+			n.replica.Watchers.Add(replica.Watch{WatchKey: replica.WatchKey{ResourceKind: space, Name: "l"}}, func(replica.Notification) { closed.Store(true) })
 			ctx := halfClosedContext{timeoutCtx(5 * time.Second), closed}
 			c := lockCommand("l", "first-"+space.String(), time.Minute, 1)
 			c.Kind, c.Wait = space, space == lease.KindElection

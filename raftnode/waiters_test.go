@@ -443,7 +443,7 @@ func TestWatch_GrantBeforeRegistration_IsNotMissed(t *testing.T) {
 			tc.sleep(time.Second) // all nodes apply the grant before the watch is registered
 			granted := replica.NewNotifier()
 			waiting := replica.Watch{WatchKey: replica.WatchKey{ResourceKind: lease.KindLock, Name: name, Lease: c.Lease}, LastSeenClaimState: lease.ClaimWaiting}
-			stop := h.runningNode().replicatedState().Watch(waiting, locks.Linearizable, granted.Notify)
+			stop := h.runningNode().replicatedState().Watch(waiting, locks.Linearizable, func(replica.Notification) { granted.Notify() })
 			select {
 			case <-granted:
 			case <-time.After(time.Second):

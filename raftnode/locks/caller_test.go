@@ -136,7 +136,7 @@ func TestIsLeader_ProxyWithManyLeaderships_LimitsWatchesPerCaller(t *testing.T) 
 		if len(rejections) != 1 || rejections[0] != "leadership_watches busy" {
 			t.Errorf("recorded the rejections %q, want one of the busy key", rejections)
 		}
-		g.watchers.NotifyAll() // as in a failover
+		g.watchers.InterruptAll() // as in a failover
 		synctest.Wait()
 		if g.watches != share+1 {
 			t.Errorf("%d of %d watches were restarted", g.watches, share+1)

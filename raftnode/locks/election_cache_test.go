@@ -161,9 +161,9 @@ type lostCluster struct {
 
 func (g *lostCluster) RequireJoined() error { return &replica.Error{Code: replica.CodeNodeNotReady} }
 
-func (g *lostCluster) Watch(_ replica.Watch, _ Consistency, notify func()) (stop func()) {
+func (g *lostCluster) Watch(_ replica.Watch, _ Consistency, notify func(replica.Notification)) (stop func()) {
 	if g.watched.Add(1) < 1000 {
-		notify()
+		notify(replica.Notification{Interrupted: true})
 	}
 	return func() {}
 }
@@ -175,7 +175,7 @@ func TestWatchLeadership_ClusterLost_BacksOff(t *testing.T) {
 		}
 		gone := &lostCluster{fakeCluster: g}
 		s.cfg.State = gone
-		g.watchers.NotifyAll()
+		g.watchers.InterruptAll()
 		time.Sleep(time.Minute)
 		if n := gone.watched.Load(); n == 0 || n > 60 {
 			t.Errorf("%d watches in a minute", n)

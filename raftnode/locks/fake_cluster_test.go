@@ -102,13 +102,13 @@ func (g *fakeCluster) ReadLocal(q lease.Query) (lease.QueryResult, ReadInfo, err
 	return a, ReadInfo{Index: a.Index}, err
 }
 
-func (g *fakeCluster) Watch(w replica.Watch, _ Consistency, notify func()) (stop func()) {
+func (g *fakeCluster) Watch(w replica.Watch, _ Consistency, notify func(replica.Notification)) (stop func()) {
 	watcher := g.watchers.Add(w, notify)
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.watches++
 	if w.IsOutdated(g.state) {
-		notify()
+		notify(replica.Notification{})
 	}
 	return func() {
 		g.watchers.Remove(watcher)

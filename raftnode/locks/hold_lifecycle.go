@@ -81,7 +81,7 @@ func (h *hold) CancelWait() {
 func (h *hold) startWatch() {
 	stop := h.service.cfg.State.Watch(
 		replica.Watch{WatchKey: h.acquisition.claimKey, LastSeenClaimState: lease.ClaimHolding}, Linearizable,
-		func() { h.service.renewer.renewNow(h.lease) })
+		func(replica.Notification) { h.service.renewer.renewNow(h.lease) })
 	h.mu.Lock()
 	stopPrevious, finished := h.stopWatch, h.closed || h.state.LostReason != ""
 	h.stopWatch = stop

@@ -27,7 +27,7 @@ func TestHold_GrantedAfterLongOutage_Holds(t *testing.T) {
 		defer h.Close(CloseOptions{})
 		synctest.Wait()
 		g.down.Store(true)
-		g.watchers.NotifyAll()
+		g.watchers.Notify([]lease.Event{{Kind: waiter.Kind, Name: waiter.Name, Lease: waiter.Lease}}) // spurious
 		const outage = 20 * time.Second
 		time.Sleep(outage)
 		g.mu.Lock()

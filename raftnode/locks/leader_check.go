@@ -78,7 +78,8 @@ func (s *Service) runLeadershipWatch(caller budget.Caller, slot *budget.Reservat
 		WatchKey:           replica.WatchKey{ResourceKind: lease.KindElection, Name: c.election, Lease: c.leaseID},
 		LastSeenClaimState: lease.ClaimHolding,
 	}
-	stop = s.cfg.State.Watch(w, Linearizable, sync.OnceFunc(func() { s.cfg.StartGoroutine(changed) }))
+	verifyOnce := sync.OnceFunc(func() { s.cfg.StartGoroutine(changed) })
+	stop = s.cfg.State.Watch(w, Linearizable, func(replica.Notification) { verifyOnce() })
 	close(watching)
 }
 

@@ -53,7 +53,7 @@ func (s *Service) Query(ctx context.Context, q lease.Query, c Consistency) (leas
 			return lease.QueryResult{}, ReadInfo{}, t.toCallerError(err)
 		}
 		t.lastErr = err
-		if err := replica.AwaitRetry(ctx, s.ctx, changed); err != nil {
+		if err := t.awaitRetry(ctx, changed); err != nil {
 			return lease.QueryResult{}, ReadInfo{}, t.toCallerError(err)
 		}
 	}
@@ -89,21 +89,6 @@ func (s *Service) BlockingQuery(ctx context.Context, q lease.Query, c Consistenc
 		w := replica.Watch{WatchKey: replica.WatchKey{ResourceKind: q.Kind, Name: q.Name}, LastSeenIndex: after}
 		timedOut = !s.awaitChange(waitCtx, w, c, nil)
 	}
-}
-
-// awaitChange blocks and returns true when the watched state may have changed. It returns false if ctx is done,
-// waitAborted is closed, or this sidecar is shutting down.
-func (s *Service) awaitChange(ctx context.Context, w replica.Watch, c Consistency, abortWait <-chan struct{}) bool {
-	wake := replica.NewNotifier()
-	defer s.cfg.State.Watch(w, c, wake.Notify)()
-	select {
-	case <-wake:
-		return true
-	case <-abortWait:
-	case <-s.shutdownCtx.Done():
-	case <-ctx.Done():
-	}
-	return false
 }
 
 // RenewCampaignUntilChange implements the long-polling renewal of a candidate. It renews the campaign, and then waits

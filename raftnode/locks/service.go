@@ -36,10 +36,10 @@ type ReplicatedState interface {
 	ReadLinearizable(ctx context.Context, q lease.Query) (lease.QueryResult, error)
 	// ReadLocal serves a query from this node's replica.
 	ReadLocal(q lease.Query) (lease.QueryResult, ReadInfo, error)
-	// Watch calls notify once, when the state no longer matches the expected state described by w. It watches
-	// the Raft leader's state, or this node's replica if c is Local. Spurious notifications are possible, and
-	// notify must not block. Calling stop cancels the watch.
-	Watch(w replica.Watch, c Consistency, notify func()) (stop func())
+	// Watch calls notify when the state no longer matches the expected state described by w, or when the watch is
+	// interrupted. It watches the Raft leader's state, or this node's replica if c is Local. Spurious and repeated
+	// notifications are possible, and notify must not block. Calling stop cancels the watch.
+	Watch(w replica.Watch, c Consistency, notify func(replica.Notification)) (stop func())
 	// CountSidecarClaims returns the number of claims, held or queued, that clients have made through this sidecar. The
 	// known result is false if neither the Raft leader nor the local replica can provide the number.
 	CountSidecarClaims(ctx context.Context) (count int, known bool)

@@ -124,6 +124,25 @@ type retrier struct {
 	maybeApplied        bool  // the command may have been applied
 	lastErr             error // error of the last attempt
 	firstAttempt        *firstAttempt
+	backoff             leaderBackoff
+}
+
+// awaitRetry is like [replica.AwaitRetry], but backs off while there is no Raft leader. A command with retryUntil set
+// does not back off, so that it fails on time.
+func (r *retrier) awaitRetry(ctx context.Context, leaderChanged <-chan struct{}) error {
+	if !errors.Is(r.lastErr, replica.ErrNotLeader) || !r.retryUntil.IsZero() {
+		return replica.AwaitRetry(ctx, r.service.ctx, leaderChanged)
+	}
+	select {
+	case <-leaderChanged:
+		r.backoff.reset()
+	case <-time.After(r.backoff.next()):
+	case <-ctx.Done():
+		return ctx.Err()
+	case <-r.service.ctx.Done():
+		return replica.ErrClosing
+	}
+	return nil
 }
 
 // nextCommandID returns the ID to send the command with.
@@ -135,12 +154,12 @@ func (r *retrier) nextCommandID(ctx context.Context) (commandID, error) {
 }
 
 // proposeOnce sends the command once. If Start has already sent it, the result of that attempt is returned instead.
-func (r *retrier) proposeOnce(ctx context.Context, cluster string, c *lease.Command) (lease.Result, error) {
+func (r *retrier) proposeOnce(ctx context.Context, cluster string, c *lease.Command, encoded []byte) (lease.Result, error) {
 	if first := r.firstAttempt; first != nil {
 		r.firstAttempt = nil
 		return first.result, first.err
 	}
-	p := replica.Proposal{Command: encodeCommand(c), Caller: budget.CallerFrom(ctx)}
+	p := replica.Proposal{Command: encoded, Caller: budget.CallerFrom(ctx)}
 	return p.SubmitAndWait(ctx, func(p *replica.Proposal) error {
 		return r.service.cfg.State.Propose(cluster, p, replica.QueueOptionsFor(c))
 	})
@@ -152,9 +171,10 @@ func encodeCommand(c *lease.Command) []byte { return lease.AppendMessage(make([]
 // to a cluster other than the given one.
 func (r *retrier) proposeWithRetries(ctx context.Context, cluster string, c *lease.Command) (lease.Result, error) {
 	s := r.service
+	encoded := encodeCommand(c) // only once, because a batch of renewals is large and is retried often
 	for {
 		changed := s.cfg.State.LeaderChanged()
-		res, err := r.proposeOnce(ctx, cluster, c)
+		res, err := r.proposeOnce(ctx, cluster, c, encoded)
 		if err == nil {
 			return res, nil
 		}
@@ -171,7 +191,7 @@ func (r *retrier) proposeWithRetries(ctx context.Context, cluster string, c *lea
 		if !r.retryUntil.IsZero() && !time.Now().Before(r.retryUntil) {
 			return lease.Result{}, r.toCallerError(context.DeadlineExceeded)
 		}
-		if err := replica.AwaitRetry(ctx, s.ctx, changed); err != nil {
+		if err := r.awaitRetry(ctx, changed); err != nil {
 			return lease.Result{}, r.toCallerError(err)
 		}
 	}

@@ -165,12 +165,14 @@ func (c *Conn) Query(ctx context.Context, q lease.Query) (a lease.QueryResult, e
 	return a, err
 }
 
-// Watch registers a watch on the leader. It calls notify when the leader's state no longer matches w, or when
-// the connection fails. The caller must call stop.
-func (c *Conn) Watch(w replica.Watch, notify func()) (stop func()) {
-	id, err := c.send(frameWatch, toJSON(w), func([]byte, error) { notify() })
+// Watch registers a watch on the leader. It calls notify when the leader's state no longer matches w. The watch is
+// interrupted if the connection fails or the other node does not lead. The caller must call stop.
+func (c *Conn) Watch(w replica.Watch, notify func(replica.Notification)) (stop func()) {
+	id, err := c.send(frameWatch, toJSON(w), func(_ []byte, err error) {
+		notify(replica.Notification{Interrupted: err != nil})
+	})
 	if err != nil {
-		notify()
+		notify(replica.Notification{Interrupted: true})
 		return func() {}
 	}
 	return func() {

@@ -278,11 +278,13 @@ func (c *serverConn) handleWatch(id uint64, payload []byte) {
 		c.respond(id, nil, errUnknownRequest)
 		return
 	}
-	notify := func() { c.respond(id, nil, nil) }
-	c.watches[id] = c.Replica.Watchers.Add(w, notify)
-	if c.Replica.ActiveLeaderTerm() == nil || c.Replica.IsWatchOutdated(w) {
-		notify()
-	}
+	c.watches[id] = c.Replica.WatchAsLeader(w, func(n replica.Notification) {
+		if n.Interrupted {
+			c.respond(id, nil, replica.ErrNotLeader)
+		} else {
+			c.respond(id, nil, nil)
+		}
+	})
 }
 
 // AdmitPeer decides whether to accept a connection from another node. It returns a rejection code and a message, or

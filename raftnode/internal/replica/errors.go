@@ -53,14 +53,14 @@ func NewDrainingError(cause error) *Error {
 	return &Error{CodeDraining, "this sidecar is shutting down; use another sidecar, or retry after it restarts", cause}
 }
 
-// retryBackoff is the delay before a failed request is retried, unless the Raft leader changes sooner.
-const retryBackoff = 20 * time.Millisecond
+// RetryBackoff is the delay before a failed request is retried, unless the Raft leader changes sooner.
+const RetryBackoff = 20 * time.Millisecond
 
-// AwaitRetry waits before a failed request is retried. It returns nil after retryBackoff, or as soon as
+// AwaitRetry waits before a failed request is retried. It returns nil after RetryBackoff, or as soon as
 // leaderChanged is closed. It returns ctx.Err() if ctx is done first, and ErrClosing if the closing context is done
 // first.
 func AwaitRetry(ctx, closing context.Context, leaderChanged <-chan struct{}) error {
-	timer := time.NewTimer(retryBackoff)
+	timer := time.NewTimer(RetryBackoff)
 	defer timer.Stop()
 	select {
 	case <-leaderChanged:

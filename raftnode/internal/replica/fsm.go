@@ -247,7 +247,7 @@ func (m *fsm) replaceState(state *lease.State, hook func(*lease.State)) {
 		hook(state)
 	}
 	m.mu.Unlock()
-	m.Watchers.NotifyAll()
+	m.Watchers.InterruptAll()
 }
 
 // gcMu guards the garbage collector setting, which is process-wide.

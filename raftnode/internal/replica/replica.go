@@ -275,7 +275,7 @@ func (r *Replica) startLeaderTerm(ctx context.Context, l *LeaderTerm) (stop func
 		cancel()
 		<-done
 		retire()                   // the term may have started serving in the meantime
-		r.fsm.Watchers.NotifyAll() // watchers must register with the next leader
+		r.fsm.Watchers.InterruptAll() // watchers must register with the next leader
 		r.hooks.LeaderChanged()
 	}
 }

@@ -10,7 +10,7 @@ func TestWatchers_MatchingEvent_NotifiesOnce(t *testing.T) {
 	w := NewWatchers()
 	count := map[string]int{}
 	add := func(who string, at WatchKey) *Watcher {
-		return w.Add(Watch{WatchKey: at, LastSeenClaimState: lease.ClaimWaiting}, func() { count[who]++ })
+		return w.Add(Watch{WatchKey: at, LastSeenClaimState: lease.ClaimWaiting}, func(Notification) { count[who]++ })
 	}
 	key := WatchKey{lease.KindLock, "l", "lease-1"}
 	add("mine", key)
@@ -31,8 +31,8 @@ func TestWatchers_MatchingEvent_NotifiesOnce(t *testing.T) {
 	if len(count) != 2 || count["mine"] != 1 || count["also mine"] != 1 {
 		t.Errorf("woken: %v", count)
 	}
-	w.NotifyAll()
-	w.NotifyAll()
+	w.InterruptAll()
+	w.InterruptAll()
 	for _, who := range []string{"other name", "other lease", "election", "mine"} {
 		if count[who] != 1 {
 			t.Errorf("%s was woken %d times", who, count[who])
@@ -60,7 +60,7 @@ func TestWatchers_AlreadySeenEvent_DoesNotNotify(t *testing.T) {
 		{"the name is granted", Watch{WatchKey: WatchKey{lease.KindLock, "l", ""}}, lease.EventGranted, true},
 	} {
 		w, woken := NewWatchers(), false
-		watcher := w.Add(c.i, func() { woken = true })
+		watcher := w.Add(c.i, func(Notification) { woken = true })
 		w.Notify([]lease.Event{{Type: c.kind, Kind: lease.KindLock, Name: "l", Lease: "lease-1"}})
 		if woken != c.want {
 			t.Errorf("%s: woken %v", c.what, woken)
