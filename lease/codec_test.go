@@ -17,7 +17,9 @@ func fill(v reflect.Value, name string) {
 	switch v.Kind() {
 	case reflect.Struct:
 		for i := range v.NumField() {
-			fill(v.Field(i), v.Type().Field(i).Name)
+			if v.Field(i).Type() != reflect.TypeFor[*Handoff]() { // only watches carry it
+				fill(v.Field(i), v.Type().Field(i).Name)
+			}
 		}
 	case reflect.Pointer:
 		v.Set(reflect.New(v.Type().Elem()))

@@ -67,6 +67,11 @@ func newWorkload(t *rapid.T) workload {
 		return workload{[]Op{OpAcquire, OpAcquire, OpKeepAlive, OpKeepAlive, OpRenew, OpEndSilentHold, OpEndSilentHold, OpDetach},
 			allIDs[2:5], allNames[2:], together, allTTLs[:1], []time.Duration{time.Second, 6 * time.Second}, allRounds[:3]}
 	}
+	if draw(t, "handoffs", 8) == 7 { // one lock passes from waiter to waiter
+		ops := []Op{OpAcquire, OpAcquire, OpAcquire, OpAcquire, OpRelease, OpRelease, OpKeepAlive, OpDisconnect, OpDetach, OpEndSilentHold}
+		return workload{ops, allIDs, allNames[:1], together[:1], []time.Duration{5 * time.Second, time.Minute},
+			[]time.Duration{1, time.Second, 3 * time.Second}, allRounds[:3]}
+	}
 	if draw(t, "long terms", 12) == 11 { // leaders come and go, and some of their terms are stable
 		return workload{[]Op{OpAcquire, OpAcquire, OpAcquire, OpRelease, OpRenew, OpForceRelease}, allIDs, allNames[3:], together,
 			[]time.Duration{time.Hour, MaxTTL}, []time.Duration{2 * time.Minute, StableTermDuration}, allRounds[:1]}
@@ -187,6 +192,7 @@ func (g *modelRunner) applyEntry(commands []Command) {
 	if err := g.s.CheckInvariants(); err != nil {
 		g.fatalf("at %v: %v", g.now, err)
 	}
+	g.compareHandoffs(events)
 	g.compareState()
 }
 
@@ -475,6 +481,7 @@ func (g *modelRunner) newCommand() Command {
 	case OpEndWait, OpDisconnect, OpDetach, OpEndSilentHold:
 		c.AcquireAttemptID = pick(g, "attempt", tries)
 		c.DeferPickup = c.Op == OpEndWait && g.oneIn("defers pickup", 3)
+		c.GrantWithheld = c.Op == OpDetach && g.oneIn("grant withheld", 2)
 		if c.Op == OpDisconnect {
 			c.GrantDelivered, c.SupersedesEarlierAttempts = rapid.Bool().Draw(g.t, "grant delivered"), rapid.Bool().Draw(g.t, "latest")
 		}

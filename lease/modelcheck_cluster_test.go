@@ -39,7 +39,9 @@ type proposal struct {
 	isHold             bool
 	deferPickup        bool
 	grantDelivered     bool
+	grantWithheld      bool
 	supersedesAttempts bool
+	sidecarsIdle       bool // no sidecar has sent another command lately
 }
 
 // proposalResult is the part of a Result that the model's sidecars and clients act on.
@@ -75,8 +77,9 @@ type clusterTransition struct {
 }
 
 type clusterOutcome struct {
-	to     clusterID
-	result proposalResult
+	to       clusterID
+	result   proposalResult
+	handoffs [numClients]uint8 // the attempt to which the lock was handed off, or 0
 }
 
 // clusterGraph applies proposals to the real state machine. It remembers each transition, because many states of the
@@ -129,10 +132,21 @@ func (g *clusterGraph) execute(from clusterID, p proposal) clusterOutcome {
 		entry.Commands = []Command{g.newCommand(s, p)}
 		history = slices.Concat(history, entry.Commands)
 	}
+	for _, session := range s.sessions.Scan { // each proposal sets the ages, so they need not be in the canonical form
+		session.lastUsed = entry.Now
+		if p.sidecarsIdle {
+			session.lastUsed = entry.Now.Add(-WaiterTTL)
+		}
+	}
 	results, events := s.Apply(s.appliedIndex+1, 1, entry)
 	outcome := clusterOutcome{to: g.intern(s, history)}
 	if len(results) > 0 {
 		outcome.result = summarizeResult(&results[0])
+	}
+	for _, e := range events {
+		if e.Handoff != nil {
+			outcome.handoffs[slices.Index(clientNames[:], e.Owner)] = uint8(e.Handoff.AcquireAttemptID)
+		}
 	}
 	g.recordOutcomes(from, p, outcome, events)
 	return outcome
@@ -147,11 +161,8 @@ func (g *clusterGraph) restore(id clusterID) *State {
 	return s
 }
 
-// postponeEvictions keeps sessions and tombstones from aging, so that their ages need not be part of the canonical form.
+// postponeEvictions keeps tombstones from aging, so that their ages need not be part of the canonical form.
 func postponeEvictions(s *State) {
-	for _, session := range s.sessions.Scan {
-		session.lastUsed = s.clock
-	}
 	postponed := tombstoneTable{salt: s.tombstones.salt}
 	for e := range s.tombstones.all() {
 		e.endedAt = s.clock
@@ -186,6 +197,7 @@ func (g *clusterGraph) newCommand(s *State, p proposal) Command {
 	c.AcquireAttemptID = attempt
 	c.DeferPickup = p.deferPickup
 	c.GrantDelivered = p.grantDelivered
+	c.GrantWithheld = p.grantWithheld
 	c.SupersedesEarlierAttempts = p.supersedesAttempts
 	if p.op == OpAcquire {
 		c.Owner = clientNames[p.client]

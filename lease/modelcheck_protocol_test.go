@@ -64,6 +64,7 @@ type connection struct {
 	phase      holdPhase
 	resumes    bool     // the first command is OpResume rather than OpAcquire; cleared once it is applied
 	validFor   ticks    // time until the safe deadline of the grant
+	handoffFor ticks    // time until the latest deadline that a handoff notification on its way could yield
 	withdrawal proposal // sent when the hold was closed, and not applied yet
 
 	clientView
@@ -81,12 +82,13 @@ type clientView struct {
 // mover is the context of one action: a copy of the world to modify, and the client and connection that act.
 type mover struct {
 	world
-	bounds      *searchBounds
-	graph       *clusterGraph
-	clientIndex uint8
-	connIndex   uint8
-	client      *clientState // points into world
-	conn        *connection  // points into client
+	bounds       *searchBounds
+	graph        *clusterGraph
+	sidecarsIdle bool // see action
+	clientIndex  uint8
+	connIndex    uint8
+	client       *clientState // points into world
+	conn         *connection  // points into client
 }
 
 // actionKind is one kind of step. Its function returns false if the step is not possible in the given state.
@@ -99,6 +101,7 @@ type actionKind struct {
 func withUnary(b *searchBounds) bool     { return b.unary }
 func withRestarts(b *searchBounds) bool  { return b.restarts }
 func inElections(b *searchBounds) bool   { return b.kind == KindElection }
+func inLocks(b *searchBounds) bool       { return b.kind == KindLock }
 func withFaultless(b *searchBounds) bool { return slices.Contains(b.connections[:], 0) }
 func withRetries(b *searchBounds) bool   { return slices.Max(b.connections[:]) > 1 }
 
@@ -124,6 +127,7 @@ var connectionActions = []actionKind{
 	{"the resume of %s is applied", func(m *mover) bool { return m.applyFirstCommand(OpResume) }, withRetries},
 	{"the sidecar sends the acquire of %s again", (*mover).repeatAcquire, withUnary},
 	{"the sidecar renews %s", (*mover).renewHold, nil},
+	{"the notification of the handoff to %s arrives", (*mover).receiveHandoff, inLocks},
 	{"the client accepts the offer on %s", (*mover).pickUpGrant, inElections},
 	{"a renewal of %s is applied after the hold was closed", (*mover).applyLateRenewal, nil},
 	{"the wait of %s times out in the sidecar", (*mover).endWait, nil},
@@ -169,6 +173,7 @@ func (c *clientState) forgetIrrelevant() {
 		case conn.phase == holdClosed:
 			conn.resumes = false
 			conn.validFor = 0
+			conn.handoffFor = 0
 			conn.clientView = clientView{answered: conn.unary && conn.answered && !conn.givenUp} // see renewOwnLease
 		case conn.givenUp && !conn.answered: // see readResponse
 			conn.validFor = 0
@@ -179,9 +184,13 @@ func (c *clientState) forgetIrrelevant() {
 
 // commit applies a proposal to the cluster.
 func (m *mover) commit(p proposal) proposalResult {
+	p.sidecarsIdle = m.sidecarsIdle
 	outcome := m.graph.apply(m.cluster, p)
 	m.cluster = outcome.to
 	for i := range m.clients {
+		if attempt := outcome.handoffs[i]; attempt != 0 && m.clients[i].connections[attempt-1].phase != holdClosed {
+			m.clients[i].connections[attempt-1].handoffFor = ttlTicks
+		}
 		// A standby has no grant to rely on. Its deadline means nothing once it has left the queue.
 		if m.clients[i].phase == clientAcquiring && m.graph.states[m.cluster].claims[i].state == ClaimAbsent {
 			m.clients[i].validFor = 0
@@ -198,6 +207,7 @@ func (m *mover) passTime() bool {
 		for j := range client.opened {
 			countDown(&client.connections[j].validFor)
 			countDown(&client.connections[j].toldFor)
+			countDown(&client.connections[j].handoffFor)
 		}
 	}
 	m.commit(proposal{})
@@ -424,6 +434,15 @@ func (m *mover) renewHold() bool {
 	return true
 }
 
+// receiveHandoff reports a grant without a command (acceptHandoff). The notification may arrive again later.
+func (m *mover) receiveHandoff() bool {
+	if m.conn.handoffFor == 0 {
+		return false
+	}
+	m.conn.handleResult(proposalResult{state: ClaimHolding, validFor: m.conn.handoffFor})
+	return true
+}
+
 // pickUpGrant is the renewal that follows AcceptOffer.
 func (m *mover) pickUpGrant() bool {
 	if m.conn.phase != holdOffered {
@@ -486,7 +505,9 @@ func (m *mover) detach() bool {
 	if m.conn.phase < holdWaiting {
 		return false
 	}
-	m.conn.close(m.newProposal(OpDetach))
+	p := m.newProposal(OpDetach)
+	p.grantWithheld = m.graph.kind == KindLock && (m.conn.unary || m.conn.phase == holdWaiting)
+	m.conn.close(p)
 	return true
 }
 

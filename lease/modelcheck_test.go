@@ -39,6 +39,8 @@ type searchBounds struct {
 //     step, which yields the latest deadline that it could. It may also be applied after its hold was closed.
 //   - Any command may be duplicated. In each state of the cluster, the test applies all commands of the first trace to
 //     that state again, and requires that nothing changes. Sessions and tombstones do not expire.
+//   - In any step, the sidecars may or may not count as active for a handoff. Its notification may be lost, delayed for any
+//     time, or repeated. The sidecar counts the TTL from the grant, which is later than any time that a real one uses.
 //   - A client reads the current state of a hold, at any time before the sidecar closes it, or never.
 //   - A client that is still working closes a connection only if a newer hold has responded, or if its acquire has had
 //     no response. Only these closes are disconnects. A close by the sidecar or an intermediary is a detach.
@@ -47,11 +49,15 @@ type searchBounds struct {
 //   - Each client uses one implicit lease for an exclusive grant. A hold stream counts as a pipeline whose client accepts
 //     every offer.
 func TestHoldProtocol_EveryOrder_HasOneHolder(t *testing.T) {
-	searches := map[string]searchBounds{"election": {kind: KindElection, connections: [...]uint8{2, 0}}}
+	searches := map[string]searchBounds{
+		"election": {kind: KindElection, connections: [...]uint8{2, 0}},
+		"lock":     {kind: KindLock, connections: [...]uint8{2, 0}, unary: true, maxSteps: 11},
+	}
 	if *largeBounds {
 		searches = map[string]searchBounds{
 			"election 2+0": {kind: KindElection, connections: [...]uint8{2, 0}, unary: true, restarts: true},
 			"lock 2+0":     {kind: KindLock, connections: [...]uint8{2, 0}, unary: true, restarts: true},
+			"lock 1+1":     {kind: KindLock, connections: [...]uint8{1, 1}, unary: true},
 			"election 1+1": {kind: KindElection, connections: [...]uint8{1, 1}, unary: true},
 			"election 3+0": {kind: KindElection, connections: [...]uint8{3, 0}, unary: true, restarts: true, maxSteps: 12},
 			"election 2+2": {kind: KindElection, connections: [...]uint8{2, 2}, unary: true, restarts: true, maxSteps: 11},
@@ -113,10 +119,17 @@ type action struct {
 	subject            string // name of the client or connection, if any
 	client, connection uint8
 	needsConnection    bool
+	sidecarsIdle       bool // only the sidecar that acts is active enough for a handoff
 	taken              bool // it has changed at least one state
 }
 
-func (a *action) String() string { return strings.ReplaceAll(a.description, "%s", a.subject) }
+func (a *action) String() string {
+	text := strings.ReplaceAll(a.description, "%s", a.subject)
+	if a.sidecarsIdle {
+		text += ", after the sidecars were idle"
+	}
+	return text
+}
 
 func listActions(bounds *searchBounds) []action {
 	var actions []action
@@ -133,6 +146,12 @@ func listActions(bounds *searchBounds) []action {
 				actions = append(actions, action{actionKind: &connectionActions[i], subject: fmt.Sprint(name, conn+1),
 					client: client, connection: conn, needsConnection: true})
 			}
+		}
+	}
+	if inLocks(bounds) {
+		for _, a := range actions {
+			a.sidecarsIdle = true
+			actions = append(actions, a)
 		}
 	}
 	return slices.DeleteFunc(actions, func(a action) bool { return a.allowedBy != nil && !a.allowedBy(bounds) })
@@ -200,6 +219,7 @@ func (s *search) expand(index uint32) {
 			continue
 		}
 		m.world = from
+		m.sidecarsIdle = a.sidecarsIdle
 		m.clientIndex = a.client
 		m.connIndex = a.connection
 		m.client = &m.clients[a.client]

@@ -28,10 +28,12 @@ func NewAcquireAttemptID(nodeID string, bootCount, random uint64) uint64 {
 // acquireAttempt is one acquire request that is attached to a claim. A claim has several if its client retried the
 // request. An attempt remains attached until it is withdrawn.
 type acquireAttempt struct {
-	id            uint64 // see NewAcquireAttemptID
-	grantReported bool   // a response to this attempt may have reported the grant
-	detached      bool   // a placeholder: the sidecar has ended the attempt, but the client may rely on the grant
-	directConn    bool   // a hold on a direct connection; see Command.DirectConn
+	id            uint64    // see NewAcquireAttemptID
+	grantReported bool      // a response to this attempt may have reported the grant
+	detached      bool      // a placeholder: the sidecar has ended the attempt, but the client may rely on the grant
+	directConn    bool      // a hold on a direct connection; see Command.DirectConn
+	isHold        bool      // see Command.IsHold
+	session       SessionID // of the sidecar that attached the attempt
 }
 
 func (cl *claim) indexOfAcquireAttempt(id uint64) int {
@@ -58,7 +60,7 @@ func (cl *claim) attachAcquireAttempt(c *Command, granted bool) (droppedReported
 		cl.acquireAttempts = cl.acquireAttempts[1:]
 	}
 	cl.acquireAttempts = append(cl.acquireAttempts[:len(cl.acquireAttempts):len(cl.acquireAttempts)],
-		acquireAttempt{id: id, grantReported: granted, directConn: c.IsHold && c.DirectConn})
+		acquireAttempt{id: id, grantReported: granted, directConn: c.IsHold && c.DirectConn, isHold: c.IsHold, session: c.Session})
 	return droppedReported
 }
 
@@ -265,6 +267,9 @@ func (s *commandExecutor) withdrawOnDetach(c *Command) Result {
 	i := cl.indexOfAcquireAttempt(c.AcquireAttemptID)
 	if i < 0 {
 		return rejected
+	}
+	if c.GrantWithheld { // a handoff may have overtaken this command
+		cl.acquireAttempts[i].grantReported = false
 	}
 	cl.detachAcquireAttempt(i)
 	s.claims.Set(cl.id, cl)

@@ -480,10 +480,21 @@ func (v *historyChecker) checkResponsesMatchLog() {
 			v.t.Errorf("%v of %s on %s at %s: reported as held when its lease could have expired\n%s", c.op, c.lease, c.name,
 				c.host, v.describeLease(c.lease))
 		}
-		if err := v.replay.checkResponse(c); err != nil {
+		if err := v.replay.checkResponse(c); err != nil && !v.matchesHandoff(c) {
 			v.t.Errorf("%v of %s on %s at %s: %v", c.op, c.lease, c.name, c.host, err)
 		}
 	}
+}
+
+// matchesHandoff reports whether a response describes a grant that the entry at its index handed to its lease.
+func (v *historyChecker) matchesHandoff(c *clientOp) bool {
+	for _, e := range v.replay.events {
+		if e.Handoff != nil && e.index == c.out.Index && e.Lease == c.lease && e.Name == c.name {
+			return c.waits && c.out.Code == lease.OK && c.out.State == lease.ClaimHolding &&
+				c.out.Token == e.Token && c.out.Owner == e.Owner
+		}
+	}
+	return false
 }
 
 // checkFailedOpsHadNoEffect checks that a request whose error promises that nothing happened has no effect in the log

@@ -252,8 +252,9 @@ func TestWaiter_DisconnectDuringGrant_ReleasesLock(t *testing.T) {
 		tc.awaitQueueLength("l", 1)
 		tc.net.Delay(l.name, f.name, 100*time.Millisecond) // delay the grant notification
 		tc.mustRelease(l, "l", "holder")
-		if out := tc.lockInfo("l"); out.HolderCount != 1 {
-			t.Fatalf("the waiter was not granted: %+v", out)
+		q := lease.Query{Type: lease.QueryResource, Kind: lease.KindLock, Name: "l"}
+		if out, _, err := l.runningNode().Query(ctx, q, locks.Local); err != nil || out.Resource.HolderCount != 1 {
+			t.Fatalf("the waiter was not granted: %+v %v", out, err)
 		}
 		cancel()
 		<-back
@@ -329,6 +330,7 @@ func TestWaiter_SidecarCrashes_ExpiresAfterWaitingTTL(t *testing.T) {
 		f.acquireAsync(context.Background(), lockCommand("l", "waiter", 24*time.Hour, 2), time.Hour)
 		tc.awaitQueueLength("l", 1)
 		f.crash()
+		tc.sleep(1100 * time.Millisecond) // too long for a handoff
 		tc.mustRelease(l, "l", "holder")
 		begin := time.Now()
 		out, err := l.runningNode().Acquire(timeoutCtx(time.Minute), lockCommand("l", "next", time.Minute, 3), 30*time.Second)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync/atomic"
 	"time"
 
 	"github.com/sidelock/sidelock/internal/budget"
@@ -39,13 +40,23 @@ func (s *Service) acquire(ctx context.Context, c lease.Command, wait time.Durati
 	a := s.newAcquisition(ctx, &c, wait)
 	a.waitAborted, a.firstAttempt = abortWait, first
 	out, err := a.acquireOrWait(ctx)
-	if callerDisconnected(ctx) && s.withdrawInBackground(a, a.withdrawalCommand(withdrawalOp(ctx)), c.TTL) {
+	if callerDisconnected(ctx) && a.abandon(withdrawalOp(ctx)) {
 		return TimedResult{}, errDisconnected(ctx)
+	}
+	if failure, ok := errors.AsType[*replica.Error](err); ok && failure.Code == replica.CodeOutcomeUnknown && a.wasQueued {
+		a.abandon(lease.OpDetach) // the claim may still be queued, and must not keep a handoff that nobody receives
 	}
 	if err == nil && out.Code == lease.OK && a.wasQueued {
 		out.Created = true // this request caused the grant, though its last command only observed it
 	}
 	return out, err
+}
+
+// abandon withdraws a request that will never report a grant. It returns the result of withdrawInBackground.
+func (a *acquisition) abandon(op lease.Op) bool {
+	c := a.withdrawalCommand(op)
+	c.GrantWithheld = op == lease.OpDetach && a.wasQueued
+	return a.service.withdrawInBackground(a, c, a.command.TTL)
 }
 
 // ErrRetryableCancel is a context cancellation cause. It means that the caller's connection broke, and that the caller
@@ -94,6 +105,7 @@ type acquisition struct {
 	wasQueued     bool            // the request has been queued
 	zeroWait      bool            // the caller did not ask to wait; see switchToZeroWait
 	firstAttempt  *firstAttempt   // set if Start has already sent the command
+	lastWaitingAt atomic.Int64    // see recordIfWaiting
 }
 
 // newAcquisition returns an acquisition for c that waits for at most wait, or indefinitely if wait is not positive.
@@ -106,7 +118,7 @@ func (s *Service) newAcquisition(ctx context.Context, c *lease.Command, wait tim
 }
 
 // acquireOrWait sends the acquire command and waits until its result is final. While the request is queued, it resends
-// the command whenever the claim may have changed.
+// the command whenever the claim may have changed, unless the notification hands it the lock.
 //
 // Normally the resent command finds the lease still in the queue. If it queues the lease again, then the client has
 // left the queue in the meantime, through another request with the same lease. That client believes that it is no
@@ -137,12 +149,17 @@ func (a *acquisition) acquireOrWait(ctx context.Context) (TimedResult, error) {
 			return out, a.asOutcomeUnknownIfQueued(err)
 		case !a.wasQueued:
 			a.wasQueued = true
-			l := newTrackedLease(&a.command, false, out.TTL, nil, s.newRequestDescriber(&a.command, out))
+			onRenewal := func(r renewalResult) { a.recordIfWaiting(r.RenewalResult, r.sentAt) }
+			l := newTrackedLease(&a.command, false, out.TTL, onRenewal, s.newRequestDescriber(&a.command, out))
 			s.renewer.add(a.caller, l)
 			defer s.renewer.remove(l)
 		}
-		switch reason := a.awaitClaimChange(ctx); reason {
+		a.recordIfWaiting(toRenewalResult(&out), out.sentAt)
+		switch reason, handoff := a.awaitClaimChange(ctx); reason {
 		case wakeClaimChanged:
+			if granted, ok := a.acceptHandoff(handoff, out.Result); ok {
+				return granted, nil
+			}
 		case wakeDisconnected:
 			return TimedResult{}, errDisconnected(ctx)
 		default:
@@ -211,23 +228,23 @@ const (
 
 // awaitClaimChange blocks until the queued claim may have changed or the wait is over, and returns the reason.
 //
-// It does not report what changed. To find out, the caller sends another command for the claim. If the lock has
+// Unless it returns a handoff, the caller sends another command for the claim to find out what changed. If the lock has
 // been granted, that command also extends the lease to its full TTL.
-func (a *acquisition) awaitClaimChange(ctx context.Context) wakeReason {
+func (a *acquisition) awaitClaimChange(ctx context.Context) (wakeReason, *lease.Handoff) {
 	s := a.service
 	waitCtx, cancel := context.WithDeadline(ctx, a.waitDeadline)
 	defer cancel()
-	changed := s.awaitChange(waitCtx, replica.Watch{WatchKey: a.claimKey, LastSeenClaimState: lease.ClaimWaiting},
+	handoff, changed := s.awaitChange(waitCtx, replica.Watch{WatchKey: a.claimKey, LastSeenClaimState: lease.ClaimWaiting},
 		Linearizable, a.waitAborted)
 	switch {
 	case callerDisconnected(ctx): // checked first: a timeout would also withdraw earlier requests with this lease
-		return wakeDisconnected
+		return wakeDisconnected, nil
 	case changed:
-		return wakeClaimChanged
+		return wakeClaimChanged, handoff
 	case s.shutdownCtx.Err() != nil:
-		return wakeShutdown
+		return wakeShutdown, nil
 	}
-	return wakeTimeout
+	return wakeTimeout, nil
 }
 
 // withdraw cancels the acquire request by submitting a command with the given operation, and returns that

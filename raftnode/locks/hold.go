@@ -205,6 +205,7 @@ func (h *hold) onRenewal(r renewalResult) {
 // applyRenewalResult updates the hold from the lease state that the cluster has reported. sent is the time at which the
 // command that returned this state was first sent.
 func (h *hold) applyRenewalResult(k lease.RenewalResult, sent time.Duration) {
+	h.acquisition.recordIfWaiting(k, sent)
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.closed || h.state.LostReason != "" {

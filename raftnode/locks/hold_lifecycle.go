@@ -21,14 +21,21 @@ func (h *hold) waitInQueue() {
 			h.awaitGrant()
 		}
 	}
-	h.startWatchIfHolding()
+	// The renewer starts the watch of a lock at its next check. Until then, the client's own release causes no renewal.
+	if h.acquisition.claimKey.ResourceKind == lease.KindElection {
+		h.startWatchIfHolding()
+	}
 }
 
-// awaitGrant blocks until the queued claim may have changed, and then fetches its state.
+// awaitGrant blocks until the queued claim may have changed, and then updates the hold.
 func (h *hold) awaitGrant() {
-	switch h.acquisition.awaitClaimChange(h.ctx) {
+	switch reason, handoff := h.acquisition.awaitClaimChange(h.ctx); reason {
 	case wakeClaimChanged:
-		h.renew()
+		if out, ok := h.acquisition.acceptHandoff(handoff, lease.Result{TTL: h.State().TTL}); ok {
+			h.applyRenewalResult(toRenewalResult(&out), out.sentAt)
+		} else {
+			h.renew()
+		}
 	case wakeTimeout:
 		h.acquisition.wasQueued = true
 		h.acquisition.command.DeferPickup = h.lease.deferPickup.Load()
@@ -205,8 +212,15 @@ func (h *hold) Close(opts CloseOptions) {
 	}
 	ctx, cancel := context.WithTimeout(budget.WithCaller(s.ctx, a.caller), holdDetachTimeout)
 	defer cancel()
-	if _, _, err := s.submit(ctx, commandSubmission{command: a.withdrawalCommand(lease.OpDetach)}); err != nil {
+	c := a.withdrawalCommand(lease.OpDetach)
+	h.mu.Lock()
+	c.GrantWithheld = c.Kind == lease.KindLock && h.state.ClaimState == lease.ClaimWaiting
+	h.mu.Unlock()
+	if _, _, err := s.submit(ctx, commandSubmission{command: c}); err != nil {
 		s.cfg.Log.Debug("failed to tell the cluster that a hold was closed", "name", a.claimKey.Name, "err", err)
+		if c.GrantWithheld { // the claim must not keep a handoff that nobody receives
+			s.withdrawInBackground(a, c, h.state.TTL)
+		}
 	}
 }
 

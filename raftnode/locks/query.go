@@ -87,7 +87,8 @@ func (s *Service) BlockingQuery(ctx context.Context, q lease.Query, c Consistenc
 			return a, info, err
 		}
 		w := replica.Watch{WatchKey: replica.WatchKey{ResourceKind: q.Kind, Name: q.Name}, LastSeenIndex: after}
-		timedOut = !s.awaitChange(waitCtx, w, c, nil)
+		_, changed := s.awaitChange(waitCtx, w, c, nil)
+		timedOut = !changed
 	}
 }
 
@@ -122,7 +123,8 @@ func (s *Service) RenewCampaignUntilChange(ctx context.Context, c lease.Command,
 	waitCtx, cancel := context.WithTimeout(ctx, wait)
 	defer cancel()
 	for timedOut := false; !timedOut && out.State == state; {
-		timedOut = !s.awaitChange(waitCtx, replica.Watch{WatchKey: key, LastSeenClaimState: state}, Linearizable, nil)
+		_, changed := s.awaitChange(waitCtx, replica.Watch{WatchKey: key, LastSeenClaimState: state}, Linearizable, nil)
+		timedOut = !changed
 		if ctx.Err() != nil {
 			break
 		}

@@ -38,8 +38,10 @@ func (s *simulation) recordHeld(c *lease.Command, token lease.Token, valid time.
 	s.tracefLocked("%.12s is notified that it holds %v by token %d for %v", c.Lease, c.Names(), token, valid)
 	for _, name := range c.Names() {
 		info := s.state.Query(lease.Query{Type: lease.QueryResource, Kind: c.Kind, Name: name}).Resource
-		if !slices.ContainsFunc(info.Holders, func(h lease.Holder) bool { return h.Token == token }) {
-			s.fail("%.12s was notified that it holds %s with token %d, but the cluster reports %+v", c.Lease, name, token, info.Holders)
+		promised := time.Since(s.startedAt) + valid - time.Duration(s.state.Now())
+		if !slices.ContainsFunc(info.Holders, func(h lease.Holder) bool { return h.Token == token && h.ExpiresIn >= promised }) {
+			s.fail("%.12s was notified that it holds %s with token %d for %v, but the cluster reports %+v",
+				c.Lease, name, token, promised, info.Holders)
 		}
 		b, until := s.observed[resourceKey{c.Kind, name}], time.Now().Add(valid)
 		if b.token == token && b.until.After(until) {

@@ -37,7 +37,12 @@ func (c *simClient) freshID() lease.ID {
 	return lease.ID(fmt.Sprintf("%s-%03d-0123456789abcdefghijklmn", c.name, c.count))
 }
 
-func (c *simClient) ttl() time.Duration { return time.Second + c.upTo(9*time.Second) }
+func (c *simClient) ttl() time.Duration {
+	if c.chance(15) { // longer than the lease lasts while it waits
+		return lease.WaiterTTL + c.upTo(10*time.Second)
+	}
+	return time.Second + c.upTo(9*time.Second)
+}
 
 // do sends a command other than an acquire.
 func (c *simClient) do(cmd lease.Command) (TimedResult, error) {

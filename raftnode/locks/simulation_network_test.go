@@ -8,7 +8,8 @@ import (
 	"github.com/sidelock/sidelock/raftnode/internal/replica"
 )
 
-// faultyLink connects a sidecar to the cluster. It drops, delays and duplicates commands and responses.
+// faultyLink connects a sidecar to the cluster. It drops, delays and duplicates commands, responses and
+// notifications.
 type faultyLink struct{ *simulation }
 
 var errConnLost = errors.New("the connection was lost")
@@ -53,6 +54,28 @@ func (l faultyLink) deliver(cluster string, sent lease.Command) (lease.Result, e
 		return lease.Result{}, errConnLost
 	}
 	return res, err
+}
+
+// Watch injects a fault into every other notification. A notification may arrive after its watch was stopped.
+func (l faultyLink) Watch(w replica.Watch, c Consistency, notify func(replica.Notification)) (stop func()) {
+	return l.fakeCluster.Watch(w, c, func(n replica.Notification) {
+		go func() {
+			switch fault := l.drawFault(); {
+			case fault < 15:
+			case fault < 19: // lost with its connection
+				time.Sleep(l.upTo(time.Second))
+				n = replica.Notification{Interrupted: true}
+			case fault < 23: // repeated
+				notify(n)
+				time.Sleep(l.upTo(10 * time.Second))
+			case fault < 28:
+				time.Sleep(l.upTo(time.Second))
+			default:
+				time.Sleep(l.upTo(15 * time.Second))
+			}
+			notify(n)
+		}()
+	})
 }
 
 func (l faultyLink) sendLate(cluster string, c lease.Command, delay time.Duration) {

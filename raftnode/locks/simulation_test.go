@@ -19,11 +19,12 @@ import (
 var searchCount = flag.Int("simulate", testenv.NumCases(50, 200), "how many random histories to run")
 
 // TestService_RandomFaults_KeepsGuarantees runs randomized simulations of three sidecars. Clients use locks,
-// elections and explicit leases, and often switch sidecars. The network drops, delays and duplicates commands. In
-// some runs, sidecars crash or an administrator force-releases locks. The test checks these guarantees from
-// docs/concepts/guarantees.md:
+// elections and explicit leases, and often switch sidecars. The network drops, delays and duplicates commands and
+// notifications. In some runs, sidecars crash or an administrator force-releases locks. The test checks these guarantees
+// from docs/concepts/guarantees.md:
 //
 //   - No client is granted a resource while another may rely on holding it (P1, P3, P13).
+//   - No client is given a deadline that is later than the cluster's (P3).
 //   - A client that received wait_timeout or lock_held is granted the resource only if it requests it again (P8).
 //   - A command that fails with any error but outcome_unknown is never applied (P10).
 //   - No lease remains after all clients have exited (P4).

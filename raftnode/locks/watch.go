@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/sidelock/sidelock/lease"
 	"github.com/sidelock/sidelock/raftnode/internal/replica"
 )
 
@@ -24,31 +25,32 @@ func (b *leaderBackoff) next() time.Duration {
 func (b *leaderBackoff) reset() { b.delay = 0 }
 
 // awaitChange blocks and returns true when the watched state may have changed. It returns false if ctx is done,
-// abortWait is closed, or this sidecar is shutting down.
+// abortWait is closed, or this sidecar is shutting down. If the change is a handoff, it returns that too.
 //
 // The loss of the Raft leader is not a change. awaitChange registers the watch with the next leader, which reports what
 // has happened in between. If this node closes or leaves its cluster, awaitChange returns true, so that the caller's
 // next request reports the error.
-func (s *Service) awaitChange(ctx context.Context, w replica.Watch, c Consistency, abortWait <-chan struct{}) bool {
+func (s *Service) awaitChange(ctx context.Context, w replica.Watch, c Consistency,
+	abortWait <-chan struct{}) (handoff *lease.Handoff, changed bool) {
 	var backoff leaderBackoff
 	for {
 		leaderChanged := s.cfg.State.LeaderChanged()
 		n, notified := s.awaitNotification(ctx, w, c, abortWait)
 		if !n.Interrupted || c == Local || s.cfg.State.RequireJoined() != nil {
-			return notified
+			return n.Handoff, notified
 		}
 		select {
 		case <-leaderChanged:
 			backoff.reset()
 		case <-time.After(backoff.next()):
 		case <-s.ctx.Done():
-			return true
+			return nil, true
 		case <-abortWait:
-			return false
+			return nil, false
 		case <-s.shutdownCtx.Done():
-			return false
+			return nil, false
 		case <-ctx.Done():
-			return false
+			return nil, false
 		}
 	}
 }

@@ -3,6 +3,7 @@ package forward
 import (
 	"bufio"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"net"
@@ -168,8 +169,13 @@ func (c *Conn) Query(ctx context.Context, q lease.Query) (a lease.QueryResult, e
 // Watch registers a watch on the leader. It calls notify when the leader's state no longer matches w. The watch is
 // interrupted if the connection fails or the other node does not lead. The caller must call stop.
 func (c *Conn) Watch(w replica.Watch, notify func(replica.Notification)) (stop func()) {
-	id, err := c.send(frameWatch, toJSON(w), func(_ []byte, err error) {
-		notify(replica.Notification{Interrupted: err != nil})
+	id, err := c.send(frameWatch, toJSON(w), func(payload []byte, err error) {
+		n := replica.Notification{Interrupted: err != nil}
+		var handoff lease.Handoff
+		if err == nil && len(payload) > 0 && json.Unmarshal(payload, &handoff) == nil {
+			n.Handoff = &handoff
+		}
+		notify(n)
 	})
 	if err != nil {
 		notify(replica.Notification{Interrupted: true})

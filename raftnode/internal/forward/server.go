@@ -279,9 +279,12 @@ func (c *serverConn) handleWatch(id uint64, payload []byte) {
 		return
 	}
 	c.watches[id] = c.Replica.WatchAsLeader(w, func(n replica.Notification) {
-		if n.Interrupted {
+		switch {
+		case n.Interrupted:
 			c.respond(id, nil, replica.ErrNotLeader)
-		} else {
+		case n.Handoff != nil:
+			c.respond(id, toJSON(n.Handoff), nil)
+		default:
 			c.respond(id, nil, nil)
 		}
 	})

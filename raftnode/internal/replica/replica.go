@@ -274,7 +274,7 @@ func (r *Replica) startLeaderTerm(ctx context.Context, l *LeaderTerm) (stop func
 		retire()
 		cancel()
 		<-done
-		retire()                   // the term may have started serving in the meantime
+		retire()                      // the term may have started serving in the meantime
 		r.fsm.Watchers.InterruptAll() // watchers must register with the next leader
 		r.hooks.LeaderChanged()
 	}

@@ -1,0 +1,56 @@
+package lease
+
+import (
+	"slices"
+	"testing"
+	"time"
+)
+
+func TestHandoff_ExtendsLeaseOnlyIfWaiterIsLikelyAlive(t *testing.T) {
+	waiter := func(options ...option) Command {
+		return with(acquire("l", "w", wait, ttl(time.Hour), attempt(1)), options)
+	}
+	twoLocks := func(c *Command) { c.ExtraNames = []string{"m"} }
+	for name, tt := range map[string]struct {
+		commands []Command
+		idle     time.Duration
+		want     bool
+	}{
+		"active sidecar": {[]Command{waiter()}, time.Second, true},
+		"several locks":  {[]Command{waiter(twoLocks)}, 0, true},
+		"idle sidecar":   {[]Command{waiter()}, time.Second + 1, false},
+		"retried":        {[]Command{waiter(), waiter(attempt(2))}, 0, false},
+		"detached":       {[]Command{waiter(), detach("l", "w", 1)}, 0, false},
+		"round":          {[]Command{waiter(round("mon"))}, 0, false},
+		"explicit lease": {[]Command{create("w", ttl(time.Hour)), waiter()}, 0, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			r := newFixture(t)
+			r.do(acquire("l", "holder"))
+			r.doBatch(tt.commands...)
+			r.restore()
+			r.advance(tt.idle)
+			r.do(release("l", "holder", from(r.openSession("n1")))) // the same name, as after a restart
+			r.wantHolders("l", "w")
+			if got := slices.ContainsFunc(r.events, func(e Event) bool { return e.Name == "l" && e.Handoff != nil }); got != tt.want {
+				t.Fatalf("handed off: %t, want %t", got, tt.want)
+			}
+			remaining := WaiterTTL - tt.idle
+			if tt.want {
+				remaining = time.Hour
+			}
+			r.tick(remaining - 1)
+			r.wantHolders("l", "w")
+			r.tick(1)
+			r.wantHolders("l")
+		})
+	}
+}
+
+func TestHandoff_HoldDisconnects_ReleasesImmediately(t *testing.T) {
+	r := newFixture(t)
+	r.doBatch(acquire("l", "holder"), acquire("l", "w", wait, attempt(1), func(c *Command) { c.IsHold = true }))
+	r.do(release("l", "holder"))
+	r.do(disconnect("l", "w", 1, func(c *Command) { c.GrantDelivered = true }))
+	r.wantHolders("l")
+}
