@@ -68,3 +68,41 @@ func TestHandoff_SidecarHasJustCrashed_BlocksForTTL(t *testing.T) {
 		}
 	})
 }
+
+// The next acquire of the former holder shares an entry with the release of the new one.
+func TestHandoff_ClientsQueueAgain_TakeOneEntryEach(t *testing.T) {
+	runCluster(t, 3, func(tc *testCluster) {
+		const clients, turns = 6, 20
+		l := tc.leader().runningNode()
+		before := l.AppliedIndex()
+		var all sync.WaitGroup
+		for i := range clients {
+			all.Go(func() {
+				for turn := range turns {
+					c := lockCommand("l", fmt.Sprintf("c%d-%d", i, turn), time.Minute, 1)
+					tc.useLock(tc.hosts[i%3], c, i%2 == 0, 500*time.Microsecond)
+				}
+			})
+		}
+		all.Wait()
+		const limit = clients*turns + 3*clients // for opening the sessions and filling the queue
+		if entries := l.AppliedIndex() - before; entries > limit {
+			t.Errorf("%d grants took %d entries, want at most %d", clients*turns, entries, limit)
+		}
+	})
+}
+
+func TestHandoff_FollowedByUnrelatedAcquire_DoesNotDelayIt(t *testing.T) {
+	runCluster(t, 1, func(tc *testCluster) {
+		l := tc.leader()
+		tc.mustAcquire(l, lockCommand("l", "holder", time.Hour, 1))
+		for _, who := range []string{"first", "second"} {
+			c := lockCommand("l", who, time.Minute, 1)
+			c.Wait = true
+			tc.mustSubmit(l, c)
+		}
+		tc.mustRelease(l, "l", "holder")
+		unrelated := l.acquireAsync(timeoutCtx(time.Minute), lockCommand("m", "other", time.Minute, 1), time.Second)
+		tc.wantGrant(unrelated, time.Millisecond, "the unrelated acquire")
+	})
+}

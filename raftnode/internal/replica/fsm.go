@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"io"
 	"runtime/debug"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -32,6 +33,7 @@ type fsm struct {
 	featureLevel    atomic.Uint32         // the cluster's feature level; 0 until it is known
 	roundsFull      atomic.Bool           // see [lease.State.RoundsFull]
 	valuesFull      atomic.Bool           // see [lease.State.ValuesFull]
+	handedOff       atomic.Bool           // the last entry made a [lease.Handoff]
 	snapshotPolicy  snapshotPolicy
 	setTrailingLogs func(keep uint64) // called before a snapshot
 	snapshotDue     Notifier          // signaled when the log has grown enough to need a snapshot
@@ -120,6 +122,7 @@ func (m *fsm) Apply(l *raft.Log) any {
 	now := m.bootClock()
 	m.lag.recordEntry(m.lag.entryAge(entry.Now, m.leaderTime()), now)
 	m.observer.OnApply(events, now)
+	m.handedOff.Store(slices.ContainsFunc(events, func(e lease.Event) bool { return e.Handoff != nil }))
 	m.Watchers.Notify(events)
 	if m.leaderTerm.Load() == l.Term { // only the leader counts events, so that each counts once
 		m.recordMetrics(events)

@@ -21,6 +21,8 @@ const (
 	lingerTimeout = 400 * time.Microsecond
 	// largeWriteLingerTimeout is how long the leader delays a large write in case an ordinary command arrives.
 	largeWriteLingerTimeout = 3 * time.Millisecond
+	// handoffLingerTimeout is how long the leader delays a new waiter after a handoff, in case another command arrives.
+	handoffLingerTimeout = 2 * time.Millisecond
 	// raftEnqueueTimeout is how long the leader waits for raft to accept an entry.
 	raftEnqueueTimeout = 2 * time.Second
 	// commitIndexBroadcastDelay is how long the leader waits for another entry to carry the commit index to the
@@ -131,11 +133,13 @@ func (l *LeaderTerm) acquireInFlightSlot(ctx context.Context) bool {
 //
 // It behaves differently if the queue holds only large writes, which were left out of the previous batch. It then waits
 // up to largeWriteLingerTimeout for one ordinary command. That command would otherwise have to wait until the large
-// write is committed.
+// write is committed. It delays a new waiter for the same reason; see shouldDelayWaiter.
 func (l *LeaderTerm) waitForFullerBatch(ctx context.Context) {
 	wanted, timeout := l.targetBatchSize, lingerTimeout
 	if l.queue.ShouldDelayLargeWrite() {
 		wanted, timeout = 1, largeWriteLingerTimeout
+	} else if l.shouldDelayWaiter() {
+		wanted, timeout = 2, handoffLingerTimeout
 	} else if l.targetBatchSize <= noLingerBatchSize {
 		return
 	}
@@ -146,6 +150,20 @@ func (l *LeaderTerm) waitForFullerBatch(ctx context.Context) {
 	case <-timer.C:
 	case <-ctx.Done():
 	}
+}
+
+// shouldDelayWaiter reports whether the only queued command follows a handoff and would merely join a queue behind other
+// waiters. It usually comes from the former holder. In an entry of its own, it would delay the release of the new holder.
+func (l *LeaderTerm) shouldDelayWaiter() (delay bool) {
+	if !l.fsm.handedOff.Load() {
+		return false
+	}
+	var c lease.Command
+	if encoded := l.queue.soleCommand(); encoded == nil || lease.DecodeMessage(encoded, &c) != nil {
+		return false
+	}
+	l.fsm.ReadState(func(s *lease.State) { delay = s.WouldQueueBehindWaiter(&c) })
+	return delay
 }
 
 // broadcastCommitIndex sends the commit index to all other members. On its own, raft sends it only with the next entry

@@ -168,6 +168,16 @@ func (q *Queue) notifyIfAtTargetLenLocked() {
 	}
 }
 
+// soleCommand returns the encoded command if exactly one is queued, and nil otherwise.
+func (q *Queue) soleCommand() []byte {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if len(q.proposals) != 1 || q.len() != 1 {
+		return nil
+	}
+	return q.proposals[0].Command
+}
+
 // len returns the number of queued commands. q.mu must be held.
 func (q *Queue) len() int { return len(q.proposals) + len(q.largeWrites.proposals) }
 
