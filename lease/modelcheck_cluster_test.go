@@ -276,9 +276,8 @@ func canonicalForm(s *State) string {
 		r.deadlineOutsideHolds = remaining(r.deadlineOutsideHolds)
 		r.renewedAt = min(s.clock-r.renewedAt, ClusterTime(MaxSuccessorSilence+1))
 		r.clientSilence = 0                          // the model's sidecars report none
-		if s.claimHeader(r.claims.at(0)).token > 0 { // these matter only to a standby
+		if s.claimHeader(r.claims.at(0)).token > 0 { // this matters only to a standby
 			r.renewedAt = 0
-			r.deadlineOutsideHolds = 0
 		}
 		r.claims = ""
 		c.leaseRecord(&r)
