@@ -53,7 +53,7 @@ func (s *Service) Query(ctx context.Context, q lease.Query, c Consistency) (leas
 			return lease.QueryResult{}, ReadInfo{}, t.toCallerError(err)
 		}
 		t.lastErr = err
-		if err := replica.AwaitRetry(ctx, s.ctx, changed); err != nil {
+		if err := t.awaitRetry(ctx, changed); err != nil {
 			return lease.QueryResult{}, ReadInfo{}, t.toCallerError(err)
 		}
 	}
@@ -87,23 +87,9 @@ func (s *Service) BlockingQuery(ctx context.Context, q lease.Query, c Consistenc
 			return a, info, err
 		}
 		w := replica.Watch{WatchKey: replica.WatchKey{ResourceKind: q.Kind, Name: q.Name}, LastSeenIndex: after}
-		timedOut = !s.awaitChange(waitCtx, w, c, nil)
+		_, changed := s.awaitChange(waitCtx, w, c, nil)
+		timedOut = !changed
 	}
-}
-
-// awaitChange blocks and returns true when the watched state may have changed. It returns false if ctx is done,
-// waitAborted is closed, or this sidecar is shutting down.
-func (s *Service) awaitChange(ctx context.Context, w replica.Watch, c Consistency, abortWait <-chan struct{}) bool {
-	wake := replica.NewNotifier()
-	defer s.cfg.State.Watch(w, c, wake.Notify)()
-	select {
-	case <-wake:
-		return true
-	case <-abortWait:
-	case <-s.shutdownCtx.Done():
-	case <-ctx.Done():
-	}
-	return false
 }
 
 // RenewCampaignUntilChange implements the long-polling renewal of a candidate. It renews the campaign, and then waits
@@ -137,7 +123,8 @@ func (s *Service) RenewCampaignUntilChange(ctx context.Context, c lease.Command,
 	waitCtx, cancel := context.WithTimeout(ctx, wait)
 	defer cancel()
 	for timedOut := false; !timedOut && out.State == state; {
-		timedOut = !s.awaitChange(waitCtx, replica.Watch{WatchKey: key, LastSeenClaimState: state}, Linearizable, nil)
+		_, changed := s.awaitChange(waitCtx, replica.Watch{WatchKey: key, LastSeenClaimState: state}, Linearizable, nil)
+		timedOut = !changed
 		if ctx.Err() != nil {
 			break
 		}

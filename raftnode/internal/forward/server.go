@@ -278,11 +278,16 @@ func (c *serverConn) handleWatch(id uint64, payload []byte) {
 		c.respond(id, nil, errUnknownRequest)
 		return
 	}
-	notify := func() { c.respond(id, nil, nil) }
-	c.watches[id] = c.Replica.Watchers.Add(w, notify)
-	if c.Replica.ActiveLeaderTerm() == nil || c.Replica.IsWatchOutdated(w) {
-		notify()
-	}
+	c.watches[id] = c.Replica.WatchAsLeader(w, func(n replica.Notification) {
+		switch {
+		case n.Interrupted:
+			c.respond(id, nil, replica.ErrNotLeader)
+		case n.Handoff != nil:
+			c.respond(id, toJSON(n.Handoff), nil)
+		default:
+			c.respond(id, nil, nil)
+		}
+	})
 }
 
 // AdmitPeer decides whether to accept a connection from another node. It returns a rejection code and a message, or
