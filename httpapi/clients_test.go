@@ -1,12 +1,17 @@
 package httpapi_test
 
 import (
+	"encoding/json"
+	"fmt"
 	"io"
 	"net/http"
+	"net/http/httptest"
+	"runtime"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/sidelock/sidelock/api"
 	"github.com/sidelock/sidelock/httpapi"
 	"github.com/sidelock/sidelock/lease"
 	"github.com/sidelock/sidelock/raftnode"
@@ -71,6 +76,34 @@ func TestListClients_SortsJeopardyFirst(t *testing.T) {
 	} {
 		if !strings.Contains(string(body), part) {
 			t.Errorf("%s\nis not in\n%s", part, body)
+		}
+	}
+}
+
+// This test is not parallel, because it counts the allocations of the whole process.
+func TestListClients_ManyClients_StaysWithinReservation(t *testing.T) {
+	const count, reservedBytes = 50_000, 4 << 20
+	node := newFakeNode()
+	for i := range count {
+		name := fmt.Sprintf("%05d", i*7919%count) // a permutation
+		node.clients = append(node.clients, locks.ActiveClient{ResourceKind: lease.KindLock, Name: name})
+	}
+	handler := httpapi.New(httpapi.Config{Node: node}).Handler()
+	resp := httptest.NewRecorder()
+	var before, after runtime.MemStats
+	runtime.ReadMemStats(&before)
+	handler.ServeHTTP(resp, formRequest(http.MethodGet, "/v1/clients?page_size=10", ""))
+	runtime.ReadMemStats(&after)
+	if got := after.TotalAlloc - before.TotalAlloc; got > reservedBytes {
+		t.Errorf("the request allocated %d bytes, want at most %d", got, reservedBytes)
+	}
+	var list api.ClientList
+	if err := json.Unmarshal(resp.Body.Bytes(), &list); err != nil || list.Total != count || len(list.Clients) != 10 {
+		t.Fatalf("got %s, %v; want 10 of %d clients", resp.Body, err, count)
+	}
+	for i, c := range list.Clients {
+		if want := fmt.Sprintf("%05d", i); c.Name != want {
+			t.Errorf("client %d is %s, want %s", i, c.Name, want)
 		}
 	}
 }

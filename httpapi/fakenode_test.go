@@ -2,9 +2,11 @@ package httpapi_test
 
 import (
 	"context"
+	"iter"
 	"net"
 	"net/http"
 	"net/http/httptest"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -209,8 +211,8 @@ func (n *fakeNode) IsLeader(election string) (lease.Token, time.Duration, bool) 
 	return 1763846400000042, 14960 * time.Millisecond, true
 }
 
-func (n *fakeNode) ActiveClients() []locks.ActiveClient { return n.clients }
-func (n *fakeNode) RecentLostGrants() []locks.LostGrant { return n.losses }
+func (n *fakeNode) ActiveClients() iter.Seq[locks.ActiveClient] { return slices.Values(n.clients) }
+func (n *fakeNode) RecentLostGrants() []locks.LostGrant         { return n.losses }
 
 func (n *fakeNode) ShutdownCh() <-chan struct{} { return n.shutdown }
 

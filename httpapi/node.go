@@ -2,6 +2,7 @@ package httpapi
 
 import (
 	"context"
+	"iter"
 	"net"
 	"time"
 
@@ -43,7 +44,7 @@ type LockService interface {
 
 	// These methods use only local state.
 	IsLeader(election string) (token lease.Token, validFor time.Duration, ok bool)
-	ActiveClients() []locks.ActiveClient
+	ActiveClients() iter.Seq[locks.ActiveClient]
 	RecentLostGrants() []locks.LostGrant
 	Draining() bool
 	ShutdownCh() <-chan struct{}

@@ -10,6 +10,10 @@ import (
 	"github.com/sidelock/sidelock/raftnode/locks"
 )
 
+func (h *testHost) activeClients() []locks.ActiveClient {
+	return slices.SortedFunc(h.runningNode().ActiveClients(), locks.CompareClients)
+}
+
 // The list includes holds, queued requests and polling standbys, but not leases that clients renew themselves.
 func TestActiveClients_ListsClaimsRenewedBySidecar(t *testing.T) {
 	runCluster(t, 3, func(tc *testCluster) {
@@ -20,7 +24,7 @@ func TestActiveClients_ListsClaimsRenewedBySidecar(t *testing.T) {
 		ctx, hangUp := context.WithCancel(context.Background())
 		waits := h.acquireAsync(ctx, lockCommand("own", "waiting", time.Minute, 4), time.Hour)
 		chief := tc.mustOpenHold(h, candidateCommand("a", "chief", 10*time.Second, 5), -1)
-		tc.eventually(time.Second, "four are kept", func() bool { return len(h.runningNode().ActiveClients()) == 4 })
+		tc.eventually(time.Second, "four are kept", func() bool { return len(h.activeClients()) == 4 })
 
 		type seen struct {
 			name, owner string
@@ -31,7 +35,7 @@ func TestActiveClients_ListsClaimsRenewedBySidecar(t *testing.T) {
 			jeopardy    bool
 		}
 		var got []seen
-		for _, k := range h.runningNode().ActiveClients() {
+		for _, k := range h.activeClients() {
 			got = append(got, seen{k.Name, k.Owner, k.ResourceKind, k.ClaimState, k.IsWaitingRequest, k.QueuePosition, k.InJeopardy()})
 			if holding := k.ClaimState == lease.ClaimHolding; holding != (k.Token > 0) || holding != (k.ValidFor > 9*time.Second) {
 				t.Errorf("%+v", k)
@@ -57,7 +61,7 @@ func TestActiveClients_ListsClaimsRenewedBySidecar(t *testing.T) {
 		}
 		tc.isolate(h)
 		tc.eventually(10*time.Second, "what is held is in jeopardy", func() bool {
-			keeps := h.runningNode().ActiveClients()
+			keeps := h.activeClients()
 			return len(keeps) > 1 && keeps[0].InJeopardy() && keeps[1].InJeopardy() && keeps[0].LastRenewalCode != lease.OK
 		})
 		tc.eventually(10*time.Second, "what was held is lost", func() bool { return len(h.runningNode().RecentLostGrants()) == 2 })
@@ -76,7 +80,7 @@ func TestActiveClients_ListsClaimsRenewedBySidecar(t *testing.T) {
 		for _, one := range []locks.Hold{queued, held, chief} {
 			one.Close(disconnectWhileHolding)
 		}
-		tc.eventually(5*time.Second, "nothing is kept", func() bool { return len(h.runningNode().ActiveClients()) == 0 })
+		tc.eventually(5*time.Second, "nothing is kept", func() bool { return len(h.activeClients()) == 0 })
 		if lost := h.runningNode().RecentLostGrants(); len(lost) != 2 {
 			t.Errorf("a grant that the client released is listed as lost: %+v", lost)
 		}

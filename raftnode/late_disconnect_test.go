@@ -140,10 +140,10 @@ func TestElection_OvertakenAcquireDisconnects_OnlyOneLeader(t *testing.T) {
 
 		// The first sidecar applies the acquire and writes the grant. Only then does it see that the client has closed.
 		tc.eventually(8*time.Second, "the first sidecar has the hold", func() bool {
-			return len(first.runningNode().ActiveClients()) == 1
+			return len(first.activeClients()) == 1
 		})
 		tc.eventually(8*time.Second, "the first sidecar has closed the hold", func() bool {
-			return len(first.runningNode().ActiveClients()) == 0
+			return len(first.activeClients()) == 0
 		})
 
 		rival, _ := tc.newRemoteClient("192.0.2.2", tc.leader())

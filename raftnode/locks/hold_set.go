@@ -2,6 +2,7 @@ package locks
 
 import (
 	"cmp"
+	"iter"
 	"maps"
 	"slices"
 	"sync"
@@ -93,31 +94,36 @@ type ActiveClient struct {
 // HasActiveClients reports whether ActiveClients would return any entries.
 func (s *Service) HasActiveClients() bool { return s.renewer.hasLeases() }
 
-// ActiveClients returns the connected clients that hold or wait for something through this sidecar, sorted by resource
-// name. It does not contact the cluster.
-func (s *Service) ActiveClients() []ActiveClient {
-	var clients []ActiveClient
-	for _, l := range s.renewer.leases() {
-		k := l.describeClient()
-		if k.ClaimState == lease.ClaimAbsent { // the hold has been lost
-			continue
-		}
-		for _, name := range l.resourceNames {
-			k.Name = name
-			clients = append(clients, k)
+// ActiveClients iterates over the connected clients that hold or wait for something through this sidecar, in no particular
+// order. It does not contact the cluster. A hold appears once for each of its locks, so there can be hundreds of
+// thousands of entries (issue 66).
+func (s *Service) ActiveClients() iter.Seq[ActiveClient] {
+	return func(yield func(ActiveClient) bool) {
+		for _, l := range s.renewer.leases() {
+			k := l.describeClient()
+			if k.ClaimState == lease.ClaimAbsent { // the hold has been lost
+				continue
+			}
+			for _, name := range l.resourceNames {
+				k.Name = name
+				if !yield(k) {
+					return
+				}
+			}
 		}
 	}
-	slices.SortFunc(clients, func(a, b ActiveClient) int {
-		return cmp.Or(
-			cmp.Compare(a.Name, b.Name),
-			cmp.Compare(a.ResourceKind, b.ResourceKind),
-			-cmp.Compare(a.ClaimState, b.ClaimState),
-			cmp.Compare(a.QueuePosition, b.QueuePosition),
-			cmp.Compare(a.Token, b.Token),
-			cmp.Compare(a.Owner, b.Owner),
-		)
-	})
-	return clients
+}
+
+// CompareClients orders clients by resource name, with the holders of a resource before its queue.
+func CompareClients(a, b ActiveClient) int {
+	return cmp.Or(
+		cmp.Compare(a.Name, b.Name),
+		cmp.Compare(a.ResourceKind, b.ResourceKind),
+		-cmp.Compare(a.ClaimState, b.ClaimState),
+		cmp.Compare(a.QueuePosition, b.QueuePosition),
+		cmp.Compare(a.Token, b.Token),
+		cmp.Compare(a.Owner, b.Owner),
+	)
 }
 
 // newRequestDescriber returns a function that describes a waiting request for ActiveClients. The description is based
@@ -160,7 +166,7 @@ func (s *holdSet) addLostGrant(l LostGrant) {
 
 // RecentLostGrants returns the recent losses of this sidecar's holds, newest first. It does not contact the cluster.
 func (s *Service) RecentLostGrants() []LostGrant {
-	s.ActiveClients() // reading an overdue hold's state records its loss
+	s.HoldCounts() // reading an overdue hold's state records its loss
 	s.holds.mu.Lock()
 	losses := slices.Clone(s.holds.recentLostGrants)
 	s.holds.mu.Unlock()
