@@ -111,11 +111,12 @@ func (f *FairListener) enqueue(conn net.Conn) (dropped net.Conn) {
 }
 
 // isFilledByLocalhostLocked reports whether source is localhost and has filled the listener on its own. That is a burst from
-// the sidecar's own application, whose connections should wait in the kernel's backlog instead of being closed.
+// the sidecar's own application, whose connections should wait in the kernel's backlog instead of being closed. That
+// applies only to a loopback listener, because other hosts would have to wait behind them.
 func (f *FairListener) isFilledByLocalhostLocked(source netip.Addr) bool {
 	isLocalhost := source == netip.AddrFrom4([4]byte{127, 0, 0, 1}) || source == netip.IPv6Loopback()
 	queue := f.bySource[source]
-	return isLocalhost && queue != nil && len(queue.conns) >= f.limit
+	return isLocalhost && queue != nil && len(queue.conns) >= f.limit && f.Addr().(*net.TCPAddr).IP.IsLoopback()
 }
 
 // Pause makes Accept skip a source until resume is called. Pauses may overlap.

@@ -32,13 +32,14 @@ func (c namedConn) Close() error {
 // scriptedListener returns a connection for each name, or an error for the name "error". It then blocks until it is closed.
 type scriptedListener struct {
 	net.Listener
+	ip          net.IP
 	names       []string
 	closed      chan struct{}
 	closedConns []string
 }
 
 func newScriptedListener(names string) *scriptedListener {
-	return &scriptedListener{names: strings.Fields(names), closed: make(chan struct{})}
+	return &scriptedListener{ip: net.IPv6loopback, names: strings.Fields(names), closed: make(chan struct{})}
 }
 
 func (l *scriptedListener) Accept() (net.Conn, error) {
@@ -53,6 +54,8 @@ func (l *scriptedListener) Accept() (net.Conn, error) {
 	}
 	return namedConn{name: name, listener: l}, nil
 }
+
+func (l *scriptedListener) Addr() net.Addr { return &net.TCPAddr{IP: l.ip} }
 
 func (l *scriptedListener) Close() error {
 	close(l.closed)
@@ -108,6 +111,19 @@ func TestFairListener_Close_ClosesWaitingConnections(t *testing.T) {
 		l.Close()
 		if _, err := l.Accept(); !errors.Is(err, net.ErrClosed) || len(inner.closedConns) != 3 {
 			t.Errorf("Accept() = %v, with %v closed", err, inner.closedConns)
+		}
+	})
+}
+
+func TestFairListener_LocalBurstOnPublicAddress_DoesNotBlockOtherHosts(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		inner := newScriptedListener("l1 l2 l3 b1")
+		inner.ip = net.IPv4zero
+		l := NewFairListener(inner, 2, func(netip.Addr) {})
+		defer l.Close()
+		synctest.Wait()
+		if len(inner.names) > 0 {
+			t.Errorf("%v is still in the kernel's backlog", inner.names)
 		}
 	})
 }
