@@ -15,10 +15,11 @@ from ._callers import CallerRef, current_caller
 from ._core import RELEASE_TIMEOUT, Core, raise_if_failed
 from ._errors import InvalidRequestError, LockHeldError
 from ._grant import AsyncGrant, helper_task_error, run_blocking
+from ._hold import Hold
 from ._leader_errors import LeaderErrors
 from ._observer import AsyncObserver
 from ._options import DEFAULT_TTL, Duration, MaxSilence, Spec, to_names
-from ._sync import log, now
+from ._sync import Latch, log, now
 from ._tls import Path, TLSFiles
 from ._unary import Leader, read_leader
 from ._watchdog import LoopWatchdog
@@ -175,15 +176,25 @@ class AsyncClient:
             max_silence=max_silence, max_hold=max_hold, priority=priority,
         )
         errors, cancellations = LeaderErrors(), _pending_cancellations()
+        term: Hold | None
+        canceled: Latch[None] = Latch()
+
+        async def run_term() -> T:
+            nonlocal term
+            async with await _acquire(self._core, spec, loop_thread=threading.get_ident()) as grant:
+                term = grant._hold
+                return await work(grant)
+
         while not self._core.closed:
             term = None
             try:
-                async with await _acquire(self._core, spec, loop_thread=threading.get_ident()) as grant:
-                    term = grant._hold
-                    return await work(grant)
+                return await (run_term() if sys.version_info >= (3, 11) else _run_in_child(run_term(), canceled))
             except Exception as error:
-                if _pending_cancellations() > cancellations or not errors.handle(error, term, self._core.closed):
+                stopping = self._core.closed or bool(canceled.values)
+                if _pending_cancellations() > cancellations or not errors.handle(error, term, stopping):
                     raise
+            if canceled.values:
+                raise asyncio.CancelledError
             await self._core.closing.wait_async(1)
         return None
 
@@ -248,6 +259,16 @@ def _pending_cancellations() -> int:
         if task := asyncio.current_task():
             return task.cancelling()
     return 0
+
+
+async def _run_in_child(work: Awaitable[T], canceled: Latch[None]) -> T:
+    """Tells the caller's cancellation from that of a loss before Python 3.11, whose tasks do not count them."""
+    child = asyncio.ensure_future(work)
+    try:
+        await asyncio.gather(child, return_exceptions=True)  # forwards a cancellation, and raises it afterward
+    except asyncio.CancelledError:
+        canceled.set(None)
+    return await child
 
 
 async def _try_acquire(core: Core, spec: Spec, creator: CallerRef) -> AsyncGrant | None:

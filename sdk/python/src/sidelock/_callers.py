@@ -30,6 +30,8 @@ def has_ended(reference: CallerRef) -> bool:
     caller = reference()
     if caller is None:
         return True
-    if isinstance(caller, threading.Thread):
-        return caller not in threading.enumerate()  # is_alive can raise for a thread that Python did not start
-    return bool(caller.done() if asyncio.isfuture(caller) else caller.dead)
+    if asyncio.isfuture(caller):
+        return caller.done()
+    if hasattr(caller, "gr_frame"):  # a greenlet; gevent replaces the class Thread, so isinstance cannot tell
+        return bool(caller.dead)
+    return caller not in threading.enumerate()  # is_alive can raise for a thread that Python did not start

@@ -14,6 +14,7 @@ from ._errors import InvalidRequestError, LockHeldError
 from ._grant import Grant
 from ._hold import Hold
 from ._leader_errors import LeaderErrors
+from ._nesting import run_in_call
 from ._observer import Observer
 from ._options import DEFAULT_TTL, Duration, MaxSilence, Spec, to_names
 from ._sync import Latch, now
@@ -263,9 +264,13 @@ class Client:
 
 
 def _acquire(core: Core, hold: Hold) -> Grant:
-    try:
+    def wait() -> None:
         hold.manager.post(hold.start, hold)
-        hold.acquired.wait()
+        if not hold.manager.wait_for(hold.acquired):
+            hold.acquired.set(hold.stall_error())
+
+    try:
+        run_in_call(hold, wait)
         raise_if_failed(hold)
         return Grant(hold)
     except BaseException:  # including KeyboardInterrupt, and timeouts from gevent or Celery

@@ -5,6 +5,7 @@ from __future__ import annotations
 import copy
 import os
 import socket
+import sys
 import weakref
 
 from ._callers import current_caller
@@ -12,7 +13,7 @@ from ._endpoint import Endpoint, fork_lock
 from ._errors import InvalidRequestError, LockHeldError
 from ._hold import Hold
 from ._manager import Manager
-from ._nesting import is_nested
+from ._nesting import current_context, is_nested
 from ._options import Duration, Spec, to_seconds
 from ._sync import Latch
 from ._tls import Path, TLSFiles
@@ -62,9 +63,13 @@ class Core:
     def new_hold(self, spec: Spec, *, blocking: bool) -> Hold:
         """Returns a hold that has not been started."""
         self.check_open()
-        manager, caller = self._current_manager() or self._start_manager(), current_caller()
+        manager = self._current_manager()
+        if sys.is_finalizing() or manager and not manager.can_respond():
+            raise InvalidRequestError(f"{spec.label} cannot be acquired in a finalizer; clean up explicitly instead")
+        manager, caller = manager or self._start_manager(), current_caller()
         hold = Hold(manager, spec.as_nested() if is_nested(spec, manager, caller, blocking) else spec)
         hold.client = self
+        hold.context = current_context() if blocking else None
         hold.callers.append(weakref.ref(caller))
         return hold
 
@@ -100,6 +105,6 @@ def raise_if_failed(hold: Hold) -> None:
         if hold.spec.is_nested and isinstance(error, LockHeldError):
             raise LockHeldError(
                 f"{hold.spec.label} is already held by this thread or task, and a nested acquire does not wait "
-                "because it could deadlock; use the existing grant", error.code,
+                "because it could deadlock; use the existing grant, or detach it before you pass it on", error.code,
             )
         raise copy.copy(error)

@@ -14,14 +14,17 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from ._callers import current_caller, in_loop_callback
-from ._errors import InvalidRequestError, LockLostError, UnavailableError
+from ._errors import InvalidRequestError, LockLostError, OutcomeUnknownError, UnavailableError
 from ._hold import Hold
-from ._nesting import enter_block
+from ._nesting import enter_block, run_in_call
 from ._options import Duration, Spec, to_seconds
-from ._sync import call_in_loop, first_of, log, now
+from ._sync import Latch, call_in_loop, first_of, log, now
 from ._unary import Check, ValueStore
 
 T = TypeVar("T")
+
+_MAX_REQUESTS = 16  # per event loop; each takes a thread and a connection
+_slots: weakref.WeakValueDictionary[object, asyncio.Semaphore] = weakref.WeakValueDictionary()
 
 
 def helper_task_error(spec: Spec) -> InvalidRequestError:
@@ -32,18 +35,40 @@ def helper_task_error(spec: Spec) -> InvalidRequestError:
     )
 
 
+def _request_slots() -> asyncio.Semaphore:
+    return _slots.setdefault(asyncio.get_running_loop(), asyncio.Semaphore(_MAX_REQUESTS))
+
+
 async def run_blocking(function: Callable[[Check], T]) -> T:
-    """Runs a retry loop in a thread, and keeps it from making another attempt after a cancellation."""
+    """Runs a retry loop in a thread, and keeps it from making another attempt after a cancellation.
+
+    It avoids the loop's executor, whose threads may all be waiting for the caller's lock (issue 67).
+    """
     abandoned = False
+    results: list[T] = []
+    done: Latch[BaseException | None] = Latch()
 
     def check() -> None:
         if abandoned:
             raise UnavailableError("the call was canceled")
 
+    def run() -> None:
+        try:
+            results.append(function(check))
+        except BaseException as error:
+            done.set(error)
+        else:
+            done.set(None)
+
     try:
-        return await asyncio.to_thread(function, check)
+        async with _request_slots():
+            threading.Thread(target=run, name="sidelock-request", daemon=True).start()
+            await done.wait_async()
     finally:
         abandoned = True
+    if error := done.values[0]:
+        raise error
+    return results[0]
 
 
 class _BaseGrant:
@@ -146,7 +171,20 @@ class _BaseGrant:
             self._hold.manager.post(self._hold.abandon, self._hold)
         self.check()
 
-    def _start_release(self, exit_code: int | None) -> None:
+    def _start_release(self, exit_code: int | None) -> bool:
+        """Reports whether the caller may wait for the outcome."""
+        run_in_call(self._hold, lambda: self._post_release(exit_code))
+        if self._hold.manager.can_respond():
+            return True
+        self._fail_unconfirmed_round(exit_code)
+        return bool(self._hold.released.values)
+
+    def _fail_unconfirmed_round(self, exit_code: int | None) -> None:
+        hold = self._hold
+        if hold.spec.has_round and exit_code == 0:
+            hold.released.set(OutcomeUnknownError(f"{hold.stall_error()}; the round may not have been recorded"))
+
+    def _post_release(self, exit_code: int | None) -> None:
         hold = self._hold
         if exit_code is not None and (type(exit_code) is not int or not 0 <= exit_code <= 255):
             raise InvalidRequestError(f"exit_code must be an integer from 0 to 255, not {exit_code!r}")
@@ -262,16 +300,20 @@ class Grant(_BaseGrant):
             UnavailableError: No sidecar responded. The release is retried in the background.
             OutcomeUnknownError: The cluster never confirmed that the round is done.
         """
-        if not self._is_inherited():
-            self._start_release(exit_code)
-            if self._hold.manager.can_respond():
-                self._hold.released.wait()
-                self._finish_release()
+        if not self._is_inherited() and self._start_release(exit_code):
+            self._await_release(exit_code)
+            self._finish_release()
+
+    def _await_release(self, exit_code: int | None) -> None:
+        hold = self._hold
+        if not hold.manager.wait_for(hold.released):
+            self._fail_unconfirmed_round(exit_code)
+            hold.released.set(hold.stall_error())
 
     def _release_unstarted(self) -> None:
         """Releases the grant without recording an attempt at its round."""
         self._hold.manager.post(self._hold.abandon, self._hold)
-        self._hold.released.wait()
+        self._await_release(None)
 
     def __enter__(self) -> Grant:
         if self._has_ended():  # it was lost between the acquire and the block
@@ -282,11 +324,9 @@ class Grant(_BaseGrant):
         return self
 
     def __exit__(self, exc_type: object, error: BaseException | None, traceback: object) -> None:
-        if not self._is_inherited():
-            self._start_release(_exit_code(error))
-            if self._hold.manager.can_respond():
-                self._hold.released.wait()
-                self._finish_block(error)
+        if not self._is_inherited() and self._start_release(_exit_code(error)):
+            self._await_release(_exit_code(error))
+            self._finish_block(error)
 
     if not TYPE_CHECKING:
         __exit__ = _TrackedExit(__exit__)
@@ -379,10 +419,11 @@ class AsyncGrant(_BaseGrant):
     async def release(self, exit_code: int | None = None) -> None:
         """See Grant.release. If the call is canceled, the release continues in the background."""
         if not self._is_inherited():
-            self._start_release(exit_code)
+            may_wait = self._start_release(exit_code)
             self._forget_task()
-            await self._hold.released.wait_async()
-            self._finish_release()
+            if may_wait:
+                await self._hold.released.wait_async()
+                self._finish_release()
 
     async def __aenter__(self) -> AsyncGrant:
         if self._has_ended():
@@ -427,8 +468,8 @@ class AsyncGrant(_BaseGrant):
         self._forget_task()
         if self._is_inherited():
             return
-        self._start_release(_exit_code(error))
-        if isinstance(error, GeneratorExit):  # a coroutine that is being closed must not suspend
+        may_wait = self._start_release(_exit_code(error))
+        if not may_wait or isinstance(error, GeneratorExit):  # a coroutine that is being closed must not suspend
             return
         if task := self._canceled_task:
             also_canceled_by_others = False

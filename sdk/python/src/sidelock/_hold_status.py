@@ -45,6 +45,7 @@ class HoldStatus:
         self.stop_requested: Latch[None] = Latch()  # only a leader loop is stopped; this is not a loss
         self.drain_until = math.inf  # when the close timeout passes
         self.callers: list[CallerRef] = []  # those that acquired the grant, and the one that dropped it
+        self.context: object = None  # identifies the request that a pool thread acquired it for
         self.entered = False  # the grant has been used in a `with` statement
         self.handed_over = False  # another thread or task has used the grant
         self.detached = False
@@ -67,6 +68,12 @@ class HoldStatus:
     def lost_error(self, reason: str, message: str | None = None) -> LockLostError:
         text = _REASON_TEXT.get(reason, reason) + (f": {message}" if message else "")
         return LockLostError(f"{self.spec.label} was lost (token {self.token}): {text}", reason=reason)
+
+    def stall_error(self) -> UnavailableError:
+        return UnavailableError(
+            f"{self.spec.label}: the client's I/O thread is not running; look for a finalizer that blocks, "
+            "or a use of the client in gevent's thread pool"
+        )
 
     def lose(self, reason: str, message: str | None = None) -> None:
         """Signals the caller to stop. The lease is kept until the release, so the current step can finish."""

@@ -14,6 +14,7 @@ import threading
 import time
 from collections import deque
 from collections.abc import Callable
+from typing import Any
 
 from ._endpoint import Endpoint, descriptors, fork_lock
 from ._errors import Message, UnavailableError, is_retryable
@@ -30,6 +31,8 @@ _MAX_KEEPALIVE_INTERVAL = 0.5
 _CONNECT_TIMEOUT = 2  # after this long without a response, another connection is tried
 _IDLE_TIMEOUT = 30  # how long an unused pipeline stays open
 _OUTAGE_MEMORY = 30  # how long calls fail fast after one has timed out
+_STALL_CHECK_INTERVAL = 2
+_MAX_STALL_CHECKS = 5  # a count, so that a pause of the whole process is not a stall of the I/O thread
 _MAX_CLEANUPS = 1000  # failed acquires beyond this are canceled, but not explicitly released
 
 
@@ -102,6 +105,19 @@ class Manager:
     def can_respond(self) -> bool:
         """Reports whether the caller may wait for the I/O thread. A finalizer can run in it, or after it is gone."""
         return not sys.is_finalizing() and threading.current_thread() is not self._thread
+
+    def wait_for(self, outcome: Latch[Any]) -> bool:
+        """Waits for the outcome of a hold, and returns False if the I/O thread stops making progress.
+
+        A finalizer can run in any thread, so the I/O thread may itself be waiting for the caller (issue 67).
+        """
+        stalls = 0
+        while stalls < _MAX_STALL_CHECKS:
+            tick = self._last_tick
+            if outcome.wait(_STALL_CHECK_INTERVAL):
+                return True
+            stalls = stalls + 1 if tick == self._last_tick else 0
+        return False
 
     def warn(self, template: str, argument: object) -> None:
         """Logs a warning. The I/O thread leaves that to another, so that a slow handler cannot delay losses."""

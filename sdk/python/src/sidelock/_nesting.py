@@ -4,7 +4,10 @@ from __future__ import annotations
 
 import contextvars
 import threading
+from collections.abc import Callable
+from typing import TypeVar
 
+from ._callers import current_caller
 from ._hold import Hold
 from ._manager import Manager
 from ._options import Spec
@@ -14,29 +17,61 @@ from ._sync import log
 # thread-local, a context variable does not leak between the requests that share a pool thread.
 _enclosing: contextvars.ContextVar[tuple[tuple[Hold, int, object], ...]]
 _enclosing = contextvars.ContextVar("sidelock", default=())
+_context: contextvars.ContextVar[list[int]] = contextvars.ContextVar("sidelock context")
+_calls = threading.local()  # see run_in_call
+
+T = TypeVar("T")
+
+
+def current_context() -> object:
+    """Returns an object whose identity differs for each call that asyncio.to_thread runs in this thread."""
+    thread = [threading.get_ident()]
+    if _context.get(None) != thread:
+        _context.set(thread)
+    return _context.get()
+
+
+def run_in_call(hold: Hold, function: Callable[[], T]) -> T:
+    """Runs an acquire or a release. A signal handler or finalizer that interrupts it must not queue behind hold."""
+    outer = getattr(_calls, "holds", ())
+    try:
+        _calls.holds = (*outer, (hold, current_caller()))
+        return function()
+    finally:
+        _calls.holds = outer
 
 
 def enter_block(hold: Hold, task: object) -> None:
-    hold.entered = True
     active = [entry for entry in _enclosing.get() if not entry[0].released.values]
     _enclosing.set((*active, (hold, threading.get_ident(), task)))
+    hold.entered = True
+
+
+def _overlaps(hold: Hold, spec: Spec, manager: Manager) -> bool:
+    if hold.released.values or hold.manager.pid != manager.pid or hold.manager.endpoint.url != manager.endpoint.url:
+        return False
+    return hold.spec.kind == spec.kind and not set(hold.spec.names).isdisjoint(spec.names)
 
 
 def is_nested(spec: Spec, manager: Manager, caller: object, blocking: bool) -> bool:
-    """Reports whether the caller holds one of the names. It logs a warning if the caller's parent does."""
+    """Reports whether the caller holds one of the names. It logs a warning if that is uncertain."""
+    for hold, interrupted in getattr(_calls, "holds", ()):
+        if interrupted is caller and _overlaps(hold, spec, manager):
+            return True
+    passed_on = False
     for name in spec.names:
         for hold in manager.granted.get((spec.kind, name), ()):
-            if hold.entered or hold.detached or hold.handed_over or hold.ended.values:
+            if hold.entered or hold.detached or hold.ended.values:
                 continue
             if any(reference() is caller for reference in hold.callers):
-                return True
+                if not hold.handed_over and (hold.context is None or hold.context is current_context()):
+                    return True
+                passed_on = True
     held_by_parent = False
     for hold, thread, task in _enclosing.get():
-        if hold.released.values or hold.ended.values[:1] == [None] or hold.has_left_block():
+        if hold.ended.values[:1] == [None] or hold.has_left_block():
             continue
-        if hold.manager.pid != manager.pid or hold.manager.endpoint.url != manager.endpoint.url:
-            continue
-        if hold.spec.kind == spec.kind and not set(hold.spec.names).isdisjoint(spec.names):
+        if _overlaps(hold, spec, manager):
             if task is caller or thread == threading.get_ident() and (blocking or task is None):
                 return True
             held_by_parent = True
@@ -44,5 +79,10 @@ def is_nested(spec: Spec, manager: Manager, caller: object, blocking: bool) -> b
         log.warning(
             "%s is held by the block that started this task, and can deadlock if that block waits for the task; "
             "pass the grant to the task instead", spec.label,
+        )
+    elif passed_on and spec.wait != 0:
+        log.warning(
+            "%s was already acquired by this thread or task, and can deadlock unless another one releases it; "
+            "use the existing grant, or detach it before you pass it on", spec.label,
         )
     return False
