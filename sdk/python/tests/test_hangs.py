@@ -103,6 +103,18 @@ class NestingTest(TestCase):
         """)
         self.assertEqual(output, ["held"])
 
+    def test_retry_after_a_timeout_that_races_with_the_grant(self):
+        def time_out(hold):
+            holds.append(hold)
+            hold.manager.post(lambda: retried.wait(TIMEOUT))  # the I/O thread is late
+            raise TimeoutError
+
+        holds, retried = [], threading.Event()
+        self.addCleanup(retried.set)
+        with mock.patch("sidelock._client.Grant", time_out):
+            self.assertRaises(TimeoutError, self.client.lock, self.name)
+        self.assertFalse(self.client._core.new_hold(holds[0].spec, blocking=True).spec.is_nested)
+
     def assert_warns_and_waits(self, grant, acquire):
         self.pool.submit(lambda: (self.await_queue(1), grant.release()))
         with self.assertLogs("sidelock") as logs:

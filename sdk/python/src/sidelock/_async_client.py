@@ -283,15 +283,15 @@ async def _acquire(
 ) -> AsyncGrant:
     hold = core.new_hold(spec, blocking=False)
     hold.loop_thread = loop_thread
-    if creator:  # gather and wait_for acquire in a helper task, which ends before the work starts
-        hold.callers.append(creator)
     if spec.max_silence < math.inf:
         hold.watchdog = LoopWatchdog(asyncio.get_running_loop(), spec.max_silence)
     try:
         hold.manager.post(hold.start, hold)
         await hold.acquired.wait_async()
         raise_if_failed(hold)
+        if creator:  # gather and wait_for acquire in a helper task, which ends before the work starts
+            hold.callers.append(creator)
         return AsyncGrant(hold)
     except BaseException:  # including a cancellation that races with the grant
-        hold.manager.post(hold.abandon, hold)
+        hold.give_up()
         raise

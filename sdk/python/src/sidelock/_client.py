@@ -274,7 +274,7 @@ def _acquire(core: Core, hold: Hold) -> Grant:
         raise_if_failed(hold)
         return Grant(hold)
     except BaseException:  # including KeyboardInterrupt, and timeouts from gevent or Celery
-        hold.manager.post(hold.abandon, hold)
+        hold.give_up()
         raise
 
 

@@ -72,6 +72,11 @@ class Hold(HoldStatus):
         self._stalled = 0.0  # time without progress in this phase, excluding process pauses
         self._resync_budget: float | None = None  # see _enforce_deadline
 
+    def give_up(self) -> None:
+        """Abandons the acquire from the caller's thread, so that an immediate retry does not count as nested."""
+        self.manager.post(self.abandon, self)
+        self.ended.set(None)
+
     # Commands from callers.
 
     def start(self) -> None:
