@@ -220,6 +220,7 @@ final class ConnectionManager {
             keepaliveInterval = Math.min(keepaliveInterval, hold.ttl / KEEPALIVES_PER_TTL);
             hold.tick(now, connecting ? 0 : runTime, progressed);
         }
+        nestingGuard.warnAboutLongWaiters();
         progressed = false;
         tickActive(now, runTime);
         tickPending(now, runTime);

@@ -34,7 +34,7 @@ public class ElectionObserver implements AutoCloseable {
                 run();
             } catch (Throwable e) {
                 finished.complete(e);
-                Notifier.logger().log(Level.ERROR, election + ": the observer failed", e);
+                Notifier.log(Level.ERROR, election + ": the observer failed", e);
             } finally {
                 onExit.run();
             }
@@ -95,7 +95,7 @@ public class ElectionObserver implements AutoCloseable {
         try {
             listener.accept(leader);
         } catch (RuntimeException e) {
-            Notifier.logger().log(Level.ERROR, election + ": the observer's listener failed", e);
+            Notifier.log(Level.ERROR, election + ": the observer's listener failed", e);
         }
     }
 

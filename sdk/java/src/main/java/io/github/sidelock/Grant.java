@@ -21,8 +21,8 @@ import java.util.function.Consumer;
  * {@link #token} with every write. A loss is also logged, and {@link #close} throws it.
  *
  * <p>If a grant is garbage collected without being closed or {@linkplain #detach detached}, the client logs a warning.
- * It releases the grant once its thread has ended, unless another thread has used it or it has an {@code onLost}
- * callback (issue 67).
+ * It releases the grant once its thread has ended, unless that is the main thread, another thread has used the grant,
+ * or it has an {@code onLost} callback (issue 67).
  *
  * <p>The class is not final, so that tests can mock it.
  */

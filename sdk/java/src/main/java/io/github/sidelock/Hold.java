@@ -32,6 +32,8 @@ final class Hold {
     final Promise<Supplier<SidelockException>> acquired = new Promise<>();
     /** Yields the cluster's response to the release, or null if there is none. */
     final Promise<Message> released = new Promise<>();
+    final long startedAt = BootClock.now();
+    long grantedAt;
     long ttl;
     volatile long token;
     /** When the work must stop, which is a grace period before the lease can expire. */
@@ -43,7 +45,6 @@ final class Hold {
 
     private final ConnectionManager manager;
     private final Map<String, Object> extraFields;
-    private final long startedAt = BootClock.now();
     private long waitDeadline;
     private boolean nested; // the acquiring thread already holds one of the names
     private Phase phase = Phase.WAITING;
@@ -57,6 +58,7 @@ final class Hold {
     private Thread thread; // the thread that acquired the grant; null once it is detached
     private WeakReference<Grant> grant;
     private boolean leakLogged;
+    private boolean longWaitReported;
     private Release release;
     private boolean abandoned; // the application never saw a grant
 
@@ -210,7 +212,8 @@ final class Hold {
             stopAt = Math.max(stopAt, deadline);
         } else if (phase == Phase.WAITING && deadline > BootClock.now()) {
             stopAt = deadline;
-            renewUntil = BootClock.now() + options.maxHoldNanos();
+            grantedAt = BootClock.now();
+            renewUntil = grantedAt + options.maxHoldNanos();
             phase = Phase.HELD;
             manager.scheduleTick(deadline);
             acquired.complete(null);
@@ -323,13 +326,18 @@ final class Hold {
             Notifier.LOGGING.execute(() -> Notifier.warn(resource + ": the grant was garbage collected without being"
                 + " closed; use try-with-resources, or call detach() to keep it on purpose"));
         }
-        if (!thread.isAlive() && !handedOver && !signal.hasCallbacks()) {
+        // The main thread of a server returns as soon as it has started the threads that do the work.
+        if (!thread.isAlive() && !thread.getName().equals("main") && !handedOver && !signal.hasCallbacks()) {
             lose("leaked", "its thread ended without closing the grant", null);
             startRelease(null);
         }
     }
 
     private void tickWaiting(long now, long waitedTime, boolean progressed) {
+        if (!longWaitReported && now - startedAt > NestingGuard.WARNING_DELAY) {
+            longWaitReported = true;
+            manager.nestingGuard.addLongWaiter(this);
+        }
         var request = requests.latestOn(manager.active);
         boolean acknowledged = request != null && (request.queued || request.granted);
         if (acknowledged) {

@@ -68,7 +68,7 @@ public class LeaderLoop implements AutoCloseable {
         } catch (Throwable e) {
             if (!closed || !isInterrupt(e)) {
                 failure = e;
-                Notifier.logger().log(Level.ERROR, "election " + election + ": the leader loop failed", e);
+                Notifier.log(Level.ERROR, "election " + election + ": the leader loop failed", e);
             }
         } finally {
             finished.complete(failure);
@@ -99,7 +99,7 @@ public class LeaderLoop implements AutoCloseable {
             if (loss == null || closed) {
                 throw failure;
             }
-            Notifier.logger().log(Level.WARNING,
+            Notifier.log(Level.WARNING,
                 "election " + election + ": the task failed after a loss; campaigning again", failure);
         }
         return loss != null && !closed;

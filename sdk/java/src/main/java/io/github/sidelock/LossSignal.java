@@ -77,7 +77,7 @@ final class LossSignal {
             try {
                 callback.accept(loss.toException());
             } catch (RuntimeException e) {
-                Notifier.logger().log(Level.ERROR, "onLost callback failed", e);
+                Notifier.log(Level.ERROR, "onLost callback failed", e);
             }
         });
         if (loss != null) {

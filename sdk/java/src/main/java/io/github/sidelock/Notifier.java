@@ -26,10 +26,29 @@ final class Notifier {
     }
 
     static void warn(String message) {
-        logger().log(Level.WARNING, message);
+        log(Level.WARNING, message, null);
     }
 
-    static System.Logger logger() {
-        return System.getLogger("io.github.sidelock");
+    /**
+     * Logs a message and its cause, which may be null. While the JVM shuts down, it also writes to standard error,
+     * because logging frameworks remove their handlers in shutdown hooks of their own (issue 67).
+     */
+    static void log(Level level, String message, Throwable cause) {
+        System.getLogger("io.github.sidelock").log(level, message, cause);
+        if (isShuttingDown()) {
+            System.err.println("sidelock: " + message);
+            if (cause != null) {
+                cause.printStackTrace();
+            }
+        }
+    }
+
+    private static boolean isShuttingDown() {
+        try {
+            Runtime.getRuntime().removeShutdownHook(Thread.currentThread()); // a running thread is not a pending hook
+            return false;
+        } catch (IllegalStateException e) {
+            return true;
+        }
     }
 }

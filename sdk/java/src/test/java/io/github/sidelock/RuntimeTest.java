@@ -21,6 +21,7 @@ import java.util.concurrent.FutureTask;
 import java.util.concurrent.LinkedBlockingQueue;
 import java.util.concurrent.Semaphore;
 import java.util.concurrent.TimeUnit;
+import java.util.logging.LogManager;
 import java.util.logging.LogRecord;
 import java.util.logging.Logger;
 import java.util.stream.Stream;
@@ -211,6 +212,65 @@ public class RuntimeTest {
         assertEquals(Optional.empty(), client.tryLock(name + "-handed-over"));
         assertEquals(0, countLeakWarnings(name + "-detached"));
         assertEquals(1, countLeakWarnings(name + "-handed-over"));
+    }
+
+    @Test
+    public void collectedGrantOutlivesTheMainThread() throws Exception {
+        var kept = callOnNewThread(() -> {
+            Thread.currentThread().setName("main");
+            return client.lock(name, LONG_TTL).hold;
+        });
+        awaitLeakWarning(name);
+        try (var other = client.lock(name + "-other", LONG_TTL)) {
+            other.manager.locked(() -> {
+                other.manager.tick(BootClock.now(), 0, 0);
+                assertTrue(kept.isHeld());
+            });
+        }
+    }
+
+    @Test
+    public void longWaitForALockOfAnotherThreadIsLogged() throws Exception {
+        var child = new FutureTask<>(() -> client.lock(name, LONG_TTL));
+        try (var lock = client.lock(name, LONG_TTL)) {
+            new Thread(child).start();
+            while (log.stream().noneMatch(entry -> entry.getMessage().matches(".*" + name + ".*deadlock.*"))) {
+                lock.manager.locked(() -> lock.manager.tick(BootClock.now() + 11 * BootClock.SECOND, 0, 0));
+                Thread.sleep(20);
+            }
+        }
+        child.get().close();
+    }
+
+    /** A program whose leader fails while a shutdown hook closes the client. */
+    static final class FailureAtShutdown {
+        public static void main(String[] args) throws Exception {
+            var client = SidelockClient.builder().server(args[0]).build();
+            var leading = new CountDownLatch(1);
+            client.lead(args[1], "", leadership -> {
+                leading.countDown();
+                assertThrows(InterruptedException.class, leadership::awaitLoss);
+                throw new IOException("failed to flush");
+            });
+            Runtime.getRuntime().addShutdownHook(new Thread(() -> {
+                LogManager.getLogManager().reset(); // the JDK's own hook does this concurrently
+                client.close();
+            }));
+            leading.await();
+            System.exit(0);
+        }
+    }
+
+    @Test
+    public void failureIsReportedAfterLoggingHasShutDown() throws Exception {
+        var process = new ProcessBuilder(System.getProperty("java.home") + "/bin/java", "-XX:TieredStopAtLevel=1", "-cp",
+            System.getProperty("java.class.path"), FailureAtShutdown.class.getName(), SIDECAR.server(), name).start();
+        try {
+            process.waitFor();
+            assertTrue(process.errorReader().lines().anyMatch(line -> line.contains("failed to flush")));
+        } finally {
+            process.destroyForcibly();
+        }
     }
 
     @Test
