@@ -9,6 +9,7 @@ const { pathToFileURL } = require("node:url");
 const { Client, ENVIRONMENT } = require("./lib/client.js");
 const { UnavailableError, errorFromProblem } = require("./lib/errors.js");
 const { holdOf } = require("./lib/grant.js");
+const { clearTimeout, setTimeout } = require("./lib/timers.js");
 const { Transport, parseObject } = require("./lib/transport.js");
 
 const TIMEOUT_MS = 60_000;

@@ -1,5 +1,7 @@
 "use strict";
 
+const { clearTimeout, setTimeout } = require("./timers.js");
+
 const MAX_TIMER_MS = 2 ** 31 - 1; // Node runs a longer timer at once
 
 const listenersBySignal = new WeakMap();

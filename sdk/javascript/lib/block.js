@@ -1,6 +1,7 @@
 "use strict";
 
 const { startTimer } = require("./abort.js");
+const { clearTimeout } = require("./timers.js");
 
 const MAX_STACK_DEPTH = 200;
 const FRAME_NAME = /sidelockBlock\$\d+\$/g;

@@ -139,6 +139,7 @@ class Client {
   async #close() {
     await undefined; // the listeners of the grants must find the client closed
     const session = this.#session;
+    session.closeDeadline = now() + this.#closeTimeout;
     this.#closing.abort(invalidRequest("the client was closed", "client_closed"));
     const blocks = new Map([...this.#blocks].map((block) => [block.hold, block]));
     await Promise.allSettled([...session.holds].map(async (hold) => {
@@ -157,10 +158,7 @@ class Client {
   }
 
   async #grant(kind, names, options) {
-    const hold = await this.#acquire(kind, names, options);
-    const grant = new Grant(this.#session, hold);
-    this.#session.leakDetector.add(grant, hold.label);
-    return grant;
+    return new Grant(this.#session, await this.#acquire(kind, names, options));
   }
 
   async #tryGrant(names, options) {

@@ -36,6 +36,7 @@ class Grant {
     this.name = hold.names.join(",");
     this.names = Object.freeze([...hold.names]);
     this.token = hold.token;
+    session.leakDetector.add(this, hold.label);
   }
 
   get signal() {

@@ -6,6 +6,7 @@ const { backoff, now } = require("./clock.js");
 const { LockHeldError, LockLostError, SidelockError, errorFromProblem, isRetryable } = require("./errors.js");
 const { leaseTiming } = require("./options.js");
 const { Release } = require("./release.js");
+const { setImmediate } = require("./timers.js");
 
 const MIN_RESPONSE_TIMEOUT_MS = 1000; // applies even if the retry timeout is shorter
 const REQUEUE_BACKOFF_MS = 1000; // lets others acquire those of several locks that are free

@@ -94,7 +94,7 @@ class Release {
     if (reason === "force_released" || reason === "transferred" || this.#wasOverdue) this.#reportLoss(reason, message);
   }
 
-  tick({ runTime }) {
+  tick({ time, runTime }) {
     const hold = this.#hold;
     this.#elapsed += runTime;
     // Canceling the hold also frees the lock, but would record a round as lost.
@@ -106,6 +106,7 @@ class Release {
       this.#warned = true;
       this.#session.warn(`${hold.label}: failed to report the result of round ${hold.round}; retrying`);
     }
+    if (this.#timeout === MAX_OUTAGE_MS && time >= this.#session.closeDeadline) this.#timeout = RELEASE_TIMEOUT_MS;
     if (!this.inBackground && this.#elapsed > this.#timeout) this.#continueInBackground();
     else if (this.#elapsed > MAX_OUTAGE_MS + hold.ttl) this.finish();
   }

@@ -4,6 +4,7 @@ const { resourceKeys } = require("./block.js");
 const { backoff, now } = require("./clock.js");
 const { LeakDetector } = require("./leaks.js");
 const { Pipeline } = require("./pipeline.js");
+const { clearTimeout, setImmediate, setTimeout } = require("./timers.js");
 const { responseTimeout } = require("./transport.js");
 
 const TICK_INTERVAL_MS = 100;
@@ -39,6 +40,8 @@ class Session {
   releaseTimedOutAt = -Infinity;
   /** The number of holds that nobody waits for, because they only retry a release or are left to expire. */
   backgroundCount = 0;
+  /** When the close timeout passes, once the client is closing. */
+  closeDeadline = Infinity;
   closed = false;
   leakDetector = new LeakDetector(this);
 

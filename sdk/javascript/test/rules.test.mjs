@@ -7,7 +7,7 @@ import { setImmediate as nextTurn, setTimeout as sleep } from "node:timers/promi
 import { setFlagsFromString } from "node:v8";
 import { runInNewContext } from "node:vm";
 import {
-  aborted, eventually, getLock, grantFor, newClient, runProgram, startFakeSidecar, stopClock, uniqueName,
+  TIMEOUT_MS, aborted, eventually, getLock, grantFor, newClient, runProgram, startFakeSidecar, stopClock, uniqueName,
 } from "./support.mjs";
 
 test("a stopped leader that outlasts closeTimeout is left to expire, and its late error is logged", async (t) => {
@@ -61,6 +61,37 @@ test("a collected grant stays held, and its signal still reports a loss", async 
   const { id, pipeline } = received("hold").at(-1);
   pipeline.write({ id, event: "lost", reason: "force_released" });
   await aborted(signal);
+});
+
+test("a callback that can never finish is logged when its grant is collected", async (t) => {
+  const { client, received, warnings } = await startFakeSidecar(t, {}, { closeTimeout: "0s" });
+  client.withLock("a", () => new Promise(() => {}));
+  setFlagsFromString("--expose-gc");
+  await eventually(() => sleep(100).then(() => runInNewContext("gc")() ?? warnings.length > 0));
+  assert.match(warnings[0], /lock a was garbage collected/);
+  assert.deepEqual(received("release"), []);
+});
+
+test("close does not wait out an outage for the result of a round", { timeout: TIMEOUT_MS }, async (t) => {
+  const { client, received } = await startFakeSidecar(t, { release: () => [] }, { closeTimeout: "0s" });
+  const rounds = [
+    client.withLock("a", { round: "1" }, () => {}),
+    client.lock("b", { round: "1" }).then((lock) => lock.release({ exitCode: 0 })),
+  ].map((round) => assert.rejects(round, { name: "OutcomeUnknownError" }));
+  await eventually(() => received("release").length >= 2);
+  await Promise.all([client.close(), ...rounds]);
+});
+
+test("the client keeps working after a test has replaced the timers", async () => {
+  const output = await runProgram(`
+    import { Client } from "sidelock";
+    for (const name of ["setTimeout", "clearTimeout", "setImmediate"]) globalThis[name] = () => console.log(name);
+    const client = new Client({ closeTimeout: "1ms", retryTimeout: "1m" });
+    const lock = await client.lock("${uniqueName()}", { ttl: "1h" });
+    await client.withLock("${uniqueName()}", (other) => other.save("a"));
+    await client.lock(lock.name, { wait: "50ms" }).catch(({ name }) => console.log(name));
+    await client.close();`);
+  assert.equal(output, "LockHeldError\n");
 });
 
 test("a nested acquire is sent without a wait, unless the outer lock has been released", async (t) => {
