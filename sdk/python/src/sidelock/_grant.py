@@ -80,7 +80,9 @@ class _BaseGrant:
         # This can run anywhere, so the I/O thread logs and releases. A signal can interrupt __init__.
         hold = self.__dict__.get("_hold")
         if hold and not hold.released.values and not hold.detached:
-            if hold.manager.can_respond() and not in_loop_callback():
+            if in_loop_callback():  # the loop has dropped the result of a future, which any task may have received
+                hold.handed_over = True
+            elif hold.manager.can_respond():
                 hold.callers.append(weakref.ref(current_caller()))  # it may have been handed the grant
             hold.collected = True
 
