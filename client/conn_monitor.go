@@ -123,6 +123,7 @@ func (cm *connManager) enforceDeadlines(now dualClockInstant) {
 			nearest = min(nearest, remaining)
 		}
 	}
+	cm.warnAboutNesting(now)
 	cm.deadlinesCheckedAt, cm.deadlineCheckInterval = now, min(nearest, cm.keepAliveInterval)
 	close(cm.deadlineCheckDone)
 	cm.deadlineCheckDone = make(chan struct{})

@@ -1,8 +1,11 @@
 package client
 
 import (
+	"cmp"
 	"context"
+	"log"
 	"slices"
+	"time"
 )
 
 // enclosingGrantKey is the context key for the grant of a resource under which the caller runs. Goroutines have no
@@ -36,4 +39,34 @@ func (c *Client) enclosingGrant(ctx context.Context, kind Kind, names []string) 
 		}
 	}
 	return nil
+}
+
+// nestingWarningDelay is how long an acquire waits for a grant of its own client before that is logged.
+const nestingWarningDelay = 10 * time.Second
+
+// warnAboutNesting logs, once for each, the grants that this client has held throughout a long wait for the same name. With
+// an unrelated context, the client cannot tell whether the holder is waiting for that acquire. The caller must hold mu.
+func (cm *connManager) warnAboutNesting(now dualClockInstant) {
+	waited := map[enclosingGrantKey]time.Duration{} // the shortest of the long waits
+	for h := range cm.holds {
+		if wait := now.since(h.startedAt); h.phase == phaseWaiting && wait >= nestingWarningDelay {
+			for _, name := range h.names {
+				key := enclosingGrantKey{kind: h.kind, name: name}
+				waited[key] = min(wait, cmp.Or(waited[key], forever))
+			}
+		}
+	}
+	if len(waited) == 0 {
+		return
+	}
+	for h := range cm.holds {
+		for _, name := range h.names {
+			wait, found := waited[enclosingGrantKey{kind: h.kind, name: name}]
+			if found && h.phase == phaseHeld && !h.nestingLogged && now.since(h.grantedAt) >= wait {
+				h.nestingLogged = true
+				go log.Printf("sidelock: an acquire is still waiting for %s %s, which this client holds; if it is nested in the "+
+					"holder's work, this is a deadlock: pass the lock instead of acquiring it again", h.kind, name)
+			}
+		}
+	}
 }

@@ -59,7 +59,9 @@ class FinalizerTest(TestCase):
     def test_dropped_grant_is_released_after_its_task_and_not_its_helper(self):
         async def handle(acquire):
             with self.assertLogs("sidelock") as logs:
-                await asyncio.gather(acquire(self.name, ttl=LONG_TTL))
+                grants = await asyncio.gather(acquire(self.name, ttl=LONG_TTL))
+                await asyncio.sleep(0)  # the event loop drops its references
+                grants.clear()
                 await asyncio.to_thread(self.assert_warned_and_held, logs)
 
         for acquire in self.client.aio.lock, self.client.aio.try_lock:
@@ -76,6 +78,30 @@ class FinalizerTest(TestCase):
                 await asyncio.to_thread(self.assert_warned_and_held, logs)
 
         run(handle())
+
+    def test_grant_passed_through_a_future_stays_held(self):
+        async def acquire(future):
+            future.set_result(await self.client.aio.lock(self.name, ttl=LONG_TTL))
+
+        def start():
+            future = asyncio.Future()
+            self.task = asyncio.create_task(acquire(future))
+            return future
+
+        async def handle():
+            with self.assertLogs("sidelock") as logs:
+                await start()
+                await asyncio.to_thread(self.assert_warned_and_held, logs)
+
+        run(handle())
+
+    def test_thread_that_waits_for_its_parent_warns(self):
+        child = threading.Thread(target=lambda: self.client.lock(self.name).release())
+        with self.client.lock(self.name, ttl=LONG_TTL), mock.patch("sidelock._hold._NESTING_WARNING_DELAY", 0):
+            with self.assertLogs("sidelock") as logs:
+                child.start()
+                eventually(lambda: "this is a deadlock" in "".join(logs.output))
+        child.join()
 
     def test_grant_dropped_by_running_thread_stays_held(self):
         grants = []

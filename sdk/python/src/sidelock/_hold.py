@@ -32,6 +32,7 @@ _SLOW_RESPONSE_TIMEOUT = 15  # extra time for a sidecar that responds to keepali
 _MAX_OUTAGE = 3600  # how long a release is retried; leases do not expire while there is no quorum
 _SKIPPED_EXIT_TIMEOUT = 2
 
+_NESTING_WARNING_DELAY = 10
 _REVOKED = ("force_released", "transferred")  # such a claim blocks the lock until it is released
 
 
@@ -66,6 +67,9 @@ class Hold(HoldStatus):
         self._was_queued = False  # by any request, with any lease
         self._revoked = False  # the sidecar has ended the hold, but the lease remains until the release
         self._collection_logged = False
+        self._nesting_logged = False
+        self._nesting_check_at = self._started_at + _NESTING_WARNING_DELAY
+        self._granted_at = math.inf
         self._retry_at = 0.0
         self._failures = 0
         self._problem: Message | None = None  # the latest retryable error response
@@ -234,6 +238,7 @@ class Hold(HoldStatus):
         """Lets the work start, unless a message that arrived with the grant has revoked it."""
         if self.phase is Phase.WAITING and now() < self.stop_at:
             self.phase, self._stalled, self.max_hold_at = Phase.HELD, 0.0, now() + self.spec.max_hold
+            self._granted_at = now()
             self.manager.tick_by(self.stop_at)
             self.manager.add_grant(self)
             self.acquired.set(None)
@@ -359,7 +364,21 @@ class Hold(HoldStatus):
             if grace_elapsed and self.ended.values[0]:  # without a loss, the caller's own release is in flight
                 self.release()
 
+    def _warn_if_possibly_nested(self) -> None:
+        """Warns once about a grant of this client that has been held throughout this wait (issue 67)."""
+        for name in self.spec.names:
+            for holder in self.manager.granted.get((self.spec.kind, name), ()):
+                if holder._granted_at <= self._started_at and not holder._nesting_logged:
+                    holder._nesting_logged = True
+                    self.manager.warn(
+                        "an acquire is still waiting for %s, which this client holds; if it is nested in the holder's "
+                        "work, this is a deadlock: pass the grant instead of acquiring again", holder.spec.label,
+                    )
+
     def _tick_waiting(self, at: float, run_time: float) -> None:
+        if at >= self._nesting_check_at:
+            self._nesting_check_at = math.inf
+            self._warn_if_possibly_nested()
         manager, request = self.manager, self._requests[-1] if self._requests else None
         responsive = manager.active is not None and manager.active.silence < 1
         queued = request is not None and request.queued and not request.granted
