@@ -59,9 +59,7 @@ class FinalizerTest(TestCase):
     def test_dropped_grant_is_released_after_its_task_and_not_its_helper(self):
         async def handle(acquire):
             with self.assertLogs("sidelock") as logs:
-                grants = await asyncio.gather(acquire(self.name, ttl=LONG_TTL))
-                await asyncio.sleep(0)  # the event loop drops its references
-                grants.clear()
+                await asyncio.gather(acquire(self.name, ttl=LONG_TTL))
                 await asyncio.to_thread(self.assert_warned_and_held, logs)
 
         for acquire in self.client.aio.lock, self.client.aio.try_lock:

@@ -80,8 +80,10 @@ class _BaseGrant:
         # This can run anywhere, so the I/O thread logs and releases. A signal can interrupt __init__.
         hold = self.__dict__.get("_hold")
         if hold and not hold.released.values and not hold.detached:
-            if in_loop_callback():  # the loop has dropped the result of a future, which any task may have received
-                hold.handed_over = True
+            if in_loop_callback():
+                # The loop has dropped the result of a future. Unless that belongs to a helper task, as with gather,
+                # any task may have received it.
+                hold.handed_over |= hold.callers[0] is hold.callers[-1]
             elif hold.manager.can_respond():
                 hold.callers.append(weakref.ref(current_caller()))  # it may have been handed the grant
             hold.collected = True
