@@ -77,6 +77,30 @@ class FinalizerTest(TestCase):
 
         run(handle())
 
+    def test_grant_passed_through_a_future_stays_held(self):
+        async def acquire(future):
+            future.set_result(await self.client.aio.lock(self.name, ttl=LONG_TTL))
+
+        def start():
+            future = asyncio.Future()
+            self.task = asyncio.create_task(acquire(future))
+            return future
+
+        async def handle():
+            with self.assertLogs("sidelock") as logs:
+                await start()
+                await asyncio.to_thread(self.assert_warned_and_held, logs)
+
+        run(handle())
+
+    def test_thread_that_waits_for_its_parent_warns(self):
+        child = threading.Thread(target=lambda: self.client.lock(self.name).release())
+        with self.client.lock(self.name, ttl=LONG_TTL), mock.patch("sidelock._hold._NESTING_WARNING_DELAY", 0):
+            with self.assertLogs("sidelock") as logs:
+                child.start()
+                eventually(lambda: "this is a deadlock" in "".join(logs.output))
+        child.join()
+
     def test_grant_dropped_by_running_thread_stays_held(self):
         grants = []
         run_thread(lambda: grants.append(self.client.lock(self.name)))
