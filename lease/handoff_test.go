@@ -54,3 +54,16 @@ func TestHandoff_HoldDisconnects_ReleasesImmediately(t *testing.T) {
 	r.do(disconnect("l", "w", 1, func(c *Command) { c.GrantDelivered = true }))
 	r.wantHolders("l")
 }
+
+// A sidecar shuts down as its waiter gets the lock. The client reconnects to another one, and is done a moment later.
+func TestHandoff_OvertakesDetach_NextHoldStillReleasesOnDisconnect(t *testing.T) {
+	r := newFixture(t)
+	r.doBatch(acquire("l", "holder"), acquire("l", "w", wait, ttl(time.Hour), heldBy(1)))
+	r.do(release("l", "holder"))
+	withheld := detach("l", "w", 1)
+	withheld.GrantWithheld = true
+	r.do(withheld)
+	r.wantHeld(r.do(acquire("l", "w", wait, ttl(time.Hour), heldBy(2))))
+	r.do(disconnect("l", "w", 2, func(c *Command) { c.GrantDelivered = true }))
+	r.wantHolders("l")
+}

@@ -286,7 +286,8 @@ func (s *commandExecutor) shortenUndeliveredGrant(r *leaseRecord, cl *claim) {
 	case r.explicit && cl.grantReportedToAny() == (cl.expiresAt > 0): // the claim's own deadline is out of date
 		s.refreshClaimDeadline(r, cl)
 	case !r.explicit && !cl.grantReportedToAny() && r.deadline.Sub(s.clock) > d:
-		s.extendLeaseFor(r, d, renewalSource{clientSilence: unknownSilence})
+		// No client learns this deadline, so it must not keep a later hold from releasing the lock by disconnecting.
+		s.extendLeaseFor(r, d, renewalSource{hold: r.renewedByHold, clientSilence: unknownSilence})
 	}
 }
 
