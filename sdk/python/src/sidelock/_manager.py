@@ -20,7 +20,7 @@ from ._endpoint import Endpoint, descriptors, fork_lock
 from ._errors import Message, UnavailableError, is_retryable
 from ._hold import Hold, Phase
 from ._pipeline import Pipeline, RejectedError
-from ._sync import Latch, log, now
+from ._sync import Latch, batched_wakeups, log, now
 
 # All durations are in seconds.
 _TICK_INTERVAL = 0.1
@@ -189,8 +189,10 @@ class Manager:
                     self._wake_reader.recv(4096)
             elif mask & selectors.EVENT_READ:
                 self._read(key.data)
-        while self.confirmed:
-            self.confirmed.pop().complete_acquire()
+        if self.confirmed:
+            with batched_wakeups():
+                while self.confirmed:
+                    self.confirmed.pop().complete_acquire()
         if not self.holds:  # time without holds is neither a pause nor a stall
             self._last_tick = now()
         for _ in range(len(self._commands)):
@@ -414,6 +416,13 @@ class Manager:
                 raise
             self._handle_disconnect(pipeline, ValueError(f"the server is not a sidecar: {error}"))
             return
+        if len(messages) > 1:
+            with batched_wakeups():
+                self._dispatch(pipeline, messages)
+        else:
+            self._dispatch(pipeline, messages)
+
+    def _dispatch(self, pipeline: Pipeline, messages: list[Message]) -> None:
         for message in messages:
             request_id = message.get("id", 0) if isinstance(message, dict) else 0
             if request := pipeline.requests.get(request_id):

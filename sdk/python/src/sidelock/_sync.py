@@ -83,7 +83,7 @@ class Latch(Generic[T]):
         if not self.values:
             loop = asyncio.get_running_loop()
             future: asyncio.Future[None] = loop.create_future()
-            listener = functools.partial(call_in_loop, loop, functools.partial(_resolve, future))
+            listener = functools.partial(_wake, future)
             timer = None if timeout is None else loop.call_later(timeout, _resolve, future)
             self.add_listener(listener)
             try:
@@ -110,9 +110,36 @@ def first_of(*latches: Latch[Any]) -> Iterator[Latch[None]]:
             latch.remove_listener(listener)
 
 
-def _resolve(future: asyncio.Future[None]) -> None:
-    if not future.done():
-        future.set_result(None)
+class _Wakeups(threading.local):
+    batch: dict[asyncio.AbstractEventLoop, list[asyncio.Future[None]]] | None = None
+
+
+_wakeups = _Wakeups()
+
+
+@contextlib.contextmanager
+def batched_wakeups() -> Iterator[None]:
+    """Wakes each event loop once for all latches that the block sets, because a wakeup takes a system call."""
+    _wakeups.batch = {}
+    try:
+        yield
+    finally:
+        batch, _wakeups.batch = _wakeups.batch, None
+        for loop, futures in batch.items():
+            call_in_loop(loop, functools.partial(_resolve, *futures))
+
+
+def _wake(future: asyncio.Future[None]) -> None:
+    if _wakeups.batch is None:
+        call_in_loop(future.get_loop(), functools.partial(_resolve, future))
+    else:
+        _wakeups.batch.setdefault(future.get_loop(), []).append(future)
+
+
+def _resolve(*futures: asyncio.Future[None]) -> None:
+    for future in futures:
+        if not future.done():
+            future.set_result(None)
 
 
 def call_in_loop(loop: asyncio.AbstractEventLoop, callback: Callable[[], object]) -> None:
