@@ -71,6 +71,28 @@ class FinalizerTest(TestCase):
         self.assertEqual(output, ["False"])
 
 
+class GeventTest(TestCase):
+    def test_exit_signal_in_a_greenlet_of_the_client(self):
+        output = self.run_script("""
+            from gevent import monkey
+            monkey.patch_all()
+            import signal, sys, gevent, support, sidelock
+            from unittest import mock
+            signal.signal(signal.SIGINT, signal.default_int_handler)
+            signal.signal(signal.SIGTERM, lambda *_: sys.exit())
+            for number in signal.SIGINT, signal.SIGTERM:
+                for target in "_manager.Manager._tick", "_manager.Pipeline", "_observer.poll_election":
+                    interrupt = mock.patch("sidelock." + target, lambda *_: signal.raise_signal(number))
+                    with sidelock.Client(unavailable_timeout=60) as client:
+                        try:
+                            with interrupt, gevent.Timeout(support.TIMEOUT / 2):
+                                next(client.observe(sys.argv[1])) if "observer" in target else client.lock(sys.argv[1])
+                        except (KeyboardInterrupt, SystemExit) as error:
+                            print(type(error).__name__)
+        """, "/usr/bin/python3")
+        self.assertEqual(output, 3 * ["KeyboardInterrupt"] + 3 * ["SystemExit"])
+
+
 class NestingTest(TestCase):
     def test_handler_that_interrupts_the_client(self):
         def handler():

@@ -26,6 +26,16 @@ def in_loop_callback() -> bool:
     return asyncio._get_running_loop() is not None and asyncio.current_task() is None
 
 
+def forward_exit(error: BaseException) -> None:
+    """Raises a request to exit in gevent's main greenlet, and ignores other errors.
+
+    With gevent, a signal handler can run in one of the client's threads, which would drop its exception (issue 67).
+    """
+    if isinstance(error, (KeyboardInterrupt, SystemExit)) and (gevent := sys.modules.get("gevent")):
+        if gevent.getcurrent().parent is not None:
+            gevent.get_hub().handle_system_error(type(error), error)
+
+
 def has_ended(reference: CallerRef) -> bool:
     caller = reference()
     if caller is None:

@@ -16,6 +16,7 @@ from collections import deque
 from collections.abc import Callable
 from typing import Any
 
+from ._callers import forward_exit
 from ._endpoint import Endpoint, descriptors, fork_lock
 from ._errors import Message, UnavailableError, is_retryable
 from ._hold import Hold, Phase
@@ -156,6 +157,7 @@ class Manager:
             self._log_warnings()
         except BaseException as error:
             if os.getpid() == self.pid:  # with gevent, the thread survives a fork
+                forward_exit(error)
                 self._fail(error)
         finally:
             if os.getpid() == self.pid:
@@ -352,6 +354,8 @@ class Manager:
                 pipeline = Pipeline(self.endpoint, skip_lookup)
             except (OSError, ValueError) as error:
                 self.post(functools.partial(self._schedule_reconnect, str(error)))
+            except (KeyboardInterrupt, SystemExit) as error:
+                forward_exit(error)
             else:
                 self.post(functools.partial(self._add_candidate, pipeline))
 

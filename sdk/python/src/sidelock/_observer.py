@@ -5,8 +5,9 @@ from __future__ import annotations
 import threading
 import time
 
+from ._callers import forward_exit
 from ._core import Core
-from ._errors import error_from_problem, is_retryable
+from ._errors import UnavailableError, error_from_problem, is_retryable
 from ._options import check_name
 from ._sync import Latch, first_of, log, now
 from ._unary import Leader, leader_of, poll_election
@@ -37,6 +38,9 @@ class _BaseObserver:
                 result.set(self._poll(done))
             except Exception as error:
                 result.set(error)
+            except (KeyboardInterrupt, SystemExit) as error:
+                forward_exit(error)
+                result.set(UnavailableError(f"election {self._name}: a signal interrupted the observer; try again"))
 
         threading.Thread(target=run, name="sidelock-observe", daemon=True).start()
 
