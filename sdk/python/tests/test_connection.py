@@ -11,7 +11,7 @@ from unittest import mock
 
 from support import LONG_TTL, TIMEOUT, TestCase, eventually, lock_state
 
-from sidelock import LockLostError, UnavailableError
+from sidelock import LockLostError, OutcomeUnknownError, UnavailableError
 from sidelock._endpoint import Endpoint
 from sidelock._hold import Hold
 from sidelock._tls import TLSFiles
@@ -59,6 +59,19 @@ class ConnectionTest(TestCase):
         with client.lock(self.name, round="monday", ttl=LONG_TTL):
             first.hung = True
         self.assertEqual(lock_state(self.name)["round"]["state"], "done")
+
+    @mock.patch("sidelock._hold._MIN_COMPLETION_TIMEOUT", 0, create=True)
+    @mock.patch("sidelock._client.RELEASE_TIMEOUT", 0)
+    def test_close_bounds_the_completion_of_a_round(self):
+        proxy = Proxy(self)
+        client = self.new_client(f"127.0.0.1:{proxy.address[1][1]}", close_timeout=0)
+        grant = client.lock(self.name, round="monday", ttl=LONG_TTL)
+        hold, proxy.hung = grant._hold, True
+        self.addCleanup(hold.manager.post, lambda: hold._finish(None))  # ends the retries
+        release = self.pool.submit(grant.release, 0)
+        eventually(hold._reports_exit_code)
+        client.close()
+        self.assertRaises(OutcomeUnknownError, release.result, TIMEOUT)
 
     def test_holder_and_waiter_fail_over_without_dns(self):
         client, first = self.client_with_two_addresses()

@@ -297,7 +297,8 @@ class Grant(_BaseGrant):
 
         Args:
             exit_code: The outcome of the round, if there is one. 0 completes it, and blocks for up to
-                an hour until the cluster has recorded that. None records the round as lost.
+                an hour until the cluster has recorded that, or for close_timeout once the client is
+                closed. None records the round as lost.
 
         Raises:
             LockLostError: The grant had been lost.

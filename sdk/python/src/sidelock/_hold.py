@@ -30,6 +30,7 @@ if TYPE_CHECKING:
 # All durations are in seconds.
 _SLOW_RESPONSE_TIMEOUT = 15  # extra time for a sidecar that responds to keepalives
 _MAX_OUTAGE = 3600  # how long a release is retried; leases do not expire while there is no quorum
+_MIN_COMPLETION_TIMEOUT = 5  # how long the completion of a round may take even if the close timeout has passed
 _SKIPPED_EXIT_TIMEOUT = 2
 
 _NESTING_WARNING_DELAY = 10
@@ -113,6 +114,8 @@ class Hold(HoldStatus):
         elif self.phase is Phase.HELD:
             self.start_close_timeout()
             self.lose("closed")
+        elif self.phase is Phase.RELEASING:
+            self.start_close_timeout()
 
     # Requests.
 
@@ -452,7 +455,10 @@ class Hold(HoldStatus):
         elif self.released.values:
             pass
         elif must_arrive and self._release_fields.endswith(":0"):  # a completed round must not run again
-            if self._stalled > 2:
+            if self._stalled > _MIN_COMPLETION_TIMEOUT and now() >= self.drain_until:
+                message = f"{label}: no response to the release within close_timeout; the round may have been recorded"
+                self.released.set(OutcomeUnknownError(message))
+            elif self._stalled > 2:
                 self.manager.warn_throttled("%s: failed to report the completed round; retrying", label)
         elif self._stalled > (1 if self.ended.values[0] else self.manager.outage_timeout(now())):
             self.manager.outage_seen_at = now()
