@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/sidelock/sidelock/internal/budget"
 	"github.com/sidelock/sidelock/lease"
 	"github.com/sidelock/sidelock/raftnode/internal/replica"
 )
@@ -97,7 +98,7 @@ func (g *fakeCluster) ReadLinearizable(_ context.Context, q lease.Query) (lease.
 	return g.state.Query(q), nil
 }
 
-func (g *fakeCluster) ReadLocal(q lease.Query) (lease.QueryResult, ReadInfo, error) {
+func (g *fakeCluster) ReadLocal(_ budget.Caller, q lease.Query) (lease.QueryResult, ReadInfo, error) {
 	a, err := g.ReadLinearizable(context.Background(), q)
 	return a, ReadInfo{Index: a.Index}, err
 }

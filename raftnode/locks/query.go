@@ -38,7 +38,7 @@ func (s *Service) Query(ctx context.Context, q lease.Query, c Consistency) (leas
 		return lease.QueryResult{}, ReadInfo{}, err
 	}
 	if c == Local {
-		return s.cfg.State.ReadLocal(q)
+		return s.cfg.State.ReadLocal(budget.CallerFrom(ctx), q)
 	}
 	t := retrier{service: s}
 	for {

@@ -35,7 +35,7 @@ type ReplicatedState interface {
 	// leadership with a quorum before it responds.
 	ReadLinearizable(ctx context.Context, q lease.Query) (lease.QueryResult, error)
 	// ReadLocal serves a query from this node's replica.
-	ReadLocal(q lease.Query) (lease.QueryResult, ReadInfo, error)
+	ReadLocal(caller budget.Caller, q lease.Query) (lease.QueryResult, ReadInfo, error)
 	// Watch calls notify when the state no longer matches the expected state described by w, or when the watch is
 	// interrupted. It watches the Raft leader's state, or this node's replica if c is Local. Spurious and repeated
 	// notifications are possible, and notify must not block. Calling stop cancels the watch.

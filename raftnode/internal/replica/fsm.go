@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+	"github.com/sidelock/sidelock/internal/budget"
 	"github.com/sidelock/sidelock/internal/peer"
 	"github.com/sidelock/sidelock/lease"
 )
@@ -20,6 +21,8 @@ import (
 type fsm struct {
 	mu    sync.RWMutex
 	state *lease.State
+
+	runningQueries *budget.Budget // see QueryUnlessDone
 
 	lastCommandIndex atomic.Uint64 // index of the last command applied
 	nextDeadlineTime atomic.Int64  // the earliest pending deadline, in cluster time; 0 if there is none
@@ -83,6 +86,7 @@ func newFSM(c *Config) *fsm {
 	m := &fsm{state: lease.New(), Watchers: NewWatchers(), feed: c.Feed, observer: c.Observer, bootClock: c.Clock.SinceBoot,
 		recorder: c.Recorder, onFatal: c.Fatal, testHooks: c.TestHooks,
 		awaitDurable: func(uint64) error { return nil }, snapshotDue: NewNotifier()}
+	m.runningQueries = budget.New("running_queries", maxRunningQueries)
 	m.lag.maxAge = c.Timing.maxReplicaLag()
 	m.leaderTime = func() lease.ClusterTime { return 0 }
 	m.updateLockFreeFields()

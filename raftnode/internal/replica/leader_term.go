@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+	"github.com/sidelock/sidelock/internal/budget"
 	"github.com/sidelock/sidelock/lease"
 )
 
@@ -172,7 +173,7 @@ func (l *LeaderTerm) Query(ctx context.Context, q lease.Query) (lease.QueryResul
 	if err != nil {
 		return lease.QueryResult{}, err
 	}
-	return read.Query(q)
+	return read.Query(budget.CallerFrom(ctx), q)
 }
 
 // VerifiedRead is a read for which a quorum has confirmed this node's leadership.
@@ -188,8 +189,9 @@ func (l *LeaderTerm) VerifyRead(ctx context.Context) (VerifiedRead, error) {
 }
 
 // Query evaluates a query that arrived before the call to VerifyRead. The only error is ErrNotLeader.
-func (r VerifiedRead) Query(q lease.Query) (a lease.QueryResult, err error) {
-	if !r.term.fsm.ReadStateUnlessDone(r.term.raftShutdownCh, func(s *lease.State) { a = s.QueryAt(q, r.arrivedAt) }) {
+func (r VerifiedRead) Query(caller budget.Caller, q lease.Query) (lease.QueryResult, error) {
+	a, ok := r.term.fsm.QueryUnlessDone(r.term.raftShutdownCh, caller, q, r.arrivedAt)
+	if !ok {
 		return a, ErrNotLeader
 	}
 	return a, nil

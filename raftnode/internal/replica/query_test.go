@@ -1,0 +1,35 @@
+package replica
+
+import (
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+
+	"github.com/sidelock/sidelock/internal/budget"
+	"github.com/sidelock/sidelock/lease"
+)
+
+func TestQueryUnlessDone_CallerAtItsShare_DelaysOnlyThatCaller(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := newTestFSM(nil)
+		var results atomic.Int32
+		query := func(c budget.Caller) {
+			if _, ok := m.QueryUnlessDone(nil, c, lease.Query{Type: lease.QueryBarrier}, 0); ok {
+				results.Add(1)
+			}
+		}
+		wantResults := func(when string, want int32) {
+			synctest.Wait()
+			if got := results.Swap(0); got != want {
+				t.Errorf("%s: got %d results, want %d", when, got, want)
+			}
+		}
+		running := m.runningQueries.TryReserve("busy", maxRunningQueries*3/4)
+		go query("busy")
+		wantResults("above the share", 0)
+		go query("other")
+		wantResults("another caller", 1)
+		running.Release()
+		wantResults("after the earlier queries", 1)
+	})
+}
