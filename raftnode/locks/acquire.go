@@ -302,7 +302,10 @@ func (s *Service) UndoAcquire(ctx context.Context, c lease.Command) {
 // withdrawTimeout plus ttl, and logs a warning if it does not succeed.
 func (s *Service) startWithdrawal(caller budget.Caller, sub commandSubmission, ttl time.Duration) {
 	ctx := budget.WithCaller(s.ctx, caller)
-	s.submitAsync(ctx, sub, withdrawTimeout+ttl, func(TimedResult, commandID) {}, func(ctx context.Context, first *firstAttempt) {
+	s.withdrawals.add(caller)
+	onComplete := func(TimedResult, commandID) { s.withdrawals.remove(caller) }
+	s.submitAsync(ctx, sub, withdrawTimeout+ttl, onComplete, func(ctx context.Context, first *firstAttempt) {
+		defer s.withdrawals.remove(caller)
 		sub.firstAttempt = first
 		if _, _, err := s.submit(ctx, sub); err != nil {
 			s.cfg.Log.Warn("failed to cancel an abandoned acquire request; its lease will expire", "name", sub.command.Name,

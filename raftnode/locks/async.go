@@ -94,7 +94,7 @@ func (s *Service) submitAsync(
 	p := &asyncProposal{service: s, ctx: ctx, submission: sub, onComplete: onComplete, slowPath: slowPath,
 		slowPathDeadline: time.Now().Add(timeout),
 		finishResign:     s.invalidateElectionCacheFor(&sub.command, s.cfg.BootTime())}
-	admitted := sub.command.Op != lease.OpAcquire || !s.draining.Load()
+	admitted := sub.command.Op != lease.OpAcquire || !s.draining.Load() && !s.withdrawals.isFull(ctx)
 	if !admitted || s.cfg.State.RequireJoined() != nil || !p.send() {
 		p.finishResign()
 		p.runSlowPath(nil)

@@ -74,6 +74,7 @@ type Service struct {
 	dedupSession dedupSession
 	renewer      *renewer
 	holds        holdSet
+	withdrawals  withdrawalBacklog
 
 	leadershipWatches *budget.Budget
 
@@ -88,6 +89,7 @@ func New(ctx context.Context, cfg Config) *Service {
 		holds: holdSet{all: map[*hold]struct{}{}, countByKey: map[replica.WatchKey]int{}}}
 	s.shutdownCtx, s.beginShutdown = context.WithCancel(context.Background())
 	s.leadershipWatches = budget.NewSlots("leadership_watches", maxLeadershipWatches)
+	s.withdrawals.counts = map[budget.Caller]int{}
 	s.renewer = &renewer{service: s, groups: map[budget.Caller]*renewalGroup{}}
 	return s
 }
@@ -143,7 +145,8 @@ func (s *Service) ShutdownCh() <-chan struct{} { return s.shutdownCtx.Done() }
 
 // admitCommand decides whether this sidecar accepts a new command. It returns an error if the node has not
 // joined a cluster yet, or if the sidecar is draining and the command would create a lease or claim. If it
-// accepts an acquire command, it adds this node's ID to the command's attempt ID.
+// accepts an acquire command, it adds this node's ID to the command's attempt ID. An acquire command first waits
+// while its caller's [withdrawalBacklog] is full.
 //
 // If first is not nil, the command has already been accepted and sent, and admitCommand does nothing.
 func (s *Service) admitCommand(ctx context.Context, c *lease.Command, first *firstAttempt) error {
@@ -152,6 +155,11 @@ func (s *Service) admitCommand(ctx context.Context, c *lease.Command, first *fir
 	}
 	if err := s.cfg.State.RequireJoined(); err != nil {
 		return err
+	}
+	if c.Op == lease.OpAcquire {
+		if err := s.withdrawals.awaitCapacity(ctx); err != nil {
+			return err
+		}
 	}
 	createsState := c.Op == lease.OpCreateLease || c.Op == lease.OpAcquire
 	if createsState && s.draining.Load() && !s.hasClaim(ctx, c) {

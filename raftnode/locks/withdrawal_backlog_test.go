@@ -1,0 +1,61 @@
+package locks
+
+import (
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/sidelock/sidelock/internal/budget"
+	"github.com/sidelock/sidelock/lease"
+	"github.com/sidelock/sidelock/raftnode/internal/replica"
+)
+
+// withdrawalRejecter is a cluster whose queue has no room for withdrawals until accept is set.
+type withdrawalRejecter struct {
+	*fakeCluster
+	accept atomic.Bool
+}
+
+func (r *withdrawalRejecter) Propose(cluster string, p *replica.Proposal, opts replica.QueueOptions) error {
+	var c lease.Command
+	if lease.DecodeMessage(p.Command, &c) == nil && c.Op == lease.OpDisconnect && !r.accept.Load() {
+		return replica.ErrQueueFull
+	}
+	return r.fakeCluster.Propose(cluster, p, opts)
+}
+
+func TestAcquire_ManyUnfinishedWithdrawals_DelaysOnlyTheirCaller(t *testing.T) {
+	withService(t, func(t *testing.T, g *fakeCluster, s *Service) {
+		cluster := &withdrawalRejecter{fakeCluster: g}
+		s.cfg.State = cluster
+		var grants atomic.Int32
+		acquire := func(caller budget.Caller, name string) {
+			s.Start(budget.WithCaller(t.Context(), caller), acquireCmd(lease.KindLock, name, name), func(out TimedResult, _ error) {
+				if out.State == lease.ClaimHolding {
+					grants.Add(1)
+				}
+			})
+		}
+		wantGrants := func(when string, want int32) {
+			time.Sleep(3 * replica.RetryBackoff)
+			if got := grants.Swap(0); got != want {
+				t.Errorf("%s: got %d grants, want %d", when, got, want)
+			}
+		}
+		abandonMany := func() {
+			for range maxWithdrawalBacklog {
+				s.UndoAcquire(budget.WithCaller(t.Context(), "busy"), acquireCmd(lease.KindLock, "gone", "gone"))
+			}
+		}
+		abandonMany()
+		acquire("other", "a")
+		wantGrants("another caller", 1)
+		acquire("busy", "b")
+		wantGrants("with a full backlog", 0)
+		cluster.accept.Store(true)
+		wantGrants("after the backlog has drained", 1)
+		abandonMany()
+		acquire("busy", "c")
+		wantGrants("after withdrawals that needed no retry", 1)
+	})
+}
