@@ -92,6 +92,56 @@ class GeventTest(TestCase):
         """, "/usr/bin/python3")
         self.assertEqual(output, 3 * ["KeyboardInterrupt"] + 3 * ["SystemExit"])
 
+    def test_exit_signal_in_code_that_the_client_calls(self):
+        output = self.run_script("""
+            from gevent import monkey
+            monkey.patch_all()
+            import contextlib, datetime, logging, signal, sys, gevent, support, sidelock
+            from sidelock._scheduling.runner import Job, Runner
+            from sidelock._scheduling.schedules import IntervalSchedule
+            signal.signal(signal.SIGINT, signal.default_int_handler)
+            signal.signal(signal.SIGTERM, lambda *_: sys.exit())
+            client = sidelock.Client(unavailable_timeout=60)
+            runner = Runner(sys.argv[1], client, 1, support.LONG_TTL)
+            runner.start()
+
+            def interrupt(*_):
+                if pending:
+                    signal.raise_signal(pending.pop())
+                return contextlib.nullcontext(id)
+
+            def submit(name, prepare):
+                runner.submit(Job(name, "f", IntervalSchedule(datetime.timedelta(seconds=1)), prepare), 1000)
+                support.eventually(lambda: not runner.workers[name].queue)
+
+            def lose(callback):
+                with contextlib.suppress(sidelock.LockLostError), client.lock(sys.argv[1], ttl=600) as grant:
+                    grant.on_lost(callback)
+                    support.revoke(grant)
+                    grant.wait()
+
+            def log_filter(record):
+                return record.threadName == "sidelock-log" and place == "log" and interrupt()
+
+            logging.getLogger("sidelock").addFilter(log_filter)
+            for number in signal.SIGINT, signal.SIGTERM:
+                for place, start in {
+                    "log": lambda: lose(id),
+                    "on_lost": lambda: lose(interrupt),
+                    "job": lambda: submit(f"job{number}", lambda: contextlib.nullcontext(interrupt)),
+                    "prepare": lambda: submit(f"prepare{number}", interrupt),
+                }.items():
+                    pending, task = [number], gevent.spawn(start)
+                    try:
+                        gevent.sleep(support.TIMEOUT / 2)
+                        raise AssertionError(place + " dropped the signal")
+                    except (KeyboardInterrupt, SystemExit) as error:
+                        print(type(error).__name__)
+                        task.get()
+            submit("exit", lambda: contextlib.nullcontext(sys.exit))  # only fails the tick
+        """, "/usr/bin/python3")
+        self.assertEqual(output, 4 * ["KeyboardInterrupt"] + 4 * ["SystemExit"])
+
 
 class NestingTest(TestCase):
     def test_handler_that_interrupts_the_client(self):

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import sys
 import threading
+import traceback
 from collections.abc import Callable
 from typing import Any
 
@@ -34,6 +35,28 @@ def forward_exit(error: BaseException) -> None:
     if isinstance(error, (KeyboardInterrupt, SystemExit)) and (gevent := sys.modules.get("gevent")):
         if gevent.getcurrent().parent is not None:
             gevent.get_hub().handle_system_error(type(error), error)
+
+
+def new_thread(name: str, target: Callable[[], object], *, daemon: bool = True) -> threading.Thread:
+    """Returns a thread that forwards a request to exit. The caller starts it."""
+
+    def run() -> None:
+        try:
+            target()
+        except (KeyboardInterrupt, SystemExit) as error:
+            forward_exit(error)
+
+    return threading.Thread(target=run, name=name, daemon=daemon)
+
+
+def is_from_signal(error: BaseException) -> bool:
+    """Reports whether a signal handler raised the error. A handler receives its caller's frame as an argument."""
+    frames = [frame for frame, _ in traceback.walk_tb(error.__traceback__)]
+    for caller, frame in zip(frames, frames[1:]):
+        for value in list(frame.f_locals.values()):
+            if value is caller or type(value) is tuple and value and value[-1] is caller:
+                return True
+    return isinstance(error, KeyboardInterrupt)  # the default handler has no frame
 
 
 def has_ended(reference: CallerRef) -> bool:

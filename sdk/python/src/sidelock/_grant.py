@@ -7,13 +7,12 @@ import copy
 import functools
 import os
 import sys
-import threading
 import types
 import weakref
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, TypeVar
 
-from ._callers import current_caller, in_loop_callback
+from ._callers import current_caller, in_loop_callback, new_thread
 from ._errors import InvalidRequestError, LockLostError, OutcomeUnknownError, UnavailableError
 from ._hold import Hold
 from ._nesting import enter_block, run_in_call
@@ -62,7 +61,7 @@ async def run_blocking(function: Callable[[Check], T]) -> T:
 
     try:
         async with _request_slots():
-            threading.Thread(target=run, name="sidelock-request", daemon=True).start()
+            new_thread("sidelock-request", run).start()
             await done.wait_async()
     finally:
         abandoned = True
@@ -228,7 +227,7 @@ def _exit_code(error: BaseException | None) -> int:
 
 def _start_callback_thread(run: Callable[[], None]) -> None:
     try:
-        threading.Thread(target=run, name="sidelock-on-lost", daemon=True).start()
+        new_thread("sidelock-on-lost", run).start()
     except RuntimeError:  # no thread is available, but the loss must not be missed
         run()
 

@@ -16,7 +16,7 @@ from collections import deque
 from collections.abc import Callable
 from typing import Any
 
-from ._callers import forward_exit
+from ._callers import forward_exit, new_thread
 from ._endpoint import Endpoint, descriptors, fork_lock
 from ._errors import Message, UnavailableError, is_retryable
 from ._hold import Hold, Phase
@@ -84,7 +84,7 @@ class Manager:
     # Methods for any thread.
 
     def start(self) -> None:
-        self._thread = threading.Thread(target=self._run, name="sidelock", daemon=True)
+        self._thread = new_thread("sidelock", self._run)
         try:
             self._thread.start()
         except RuntimeError as error:
@@ -227,7 +227,7 @@ class Manager:
         self.tick_by(now() + _TICK_INTERVAL)  # tries again if the thread is about to exit, or cannot start
         if not self._log_thread or not self._log_thread.is_alive():
             # It is no daemon, so that a program that exits because of a loss still logs it.
-            self._log_thread = threading.Thread(target=self._log_warnings, name="sidelock-log", daemon=False)
+            self._log_thread = new_thread("sidelock-log", self._log_warnings, daemon=False)
             with contextlib.suppress(RuntimeError):
                 self._log_thread.start()
 
@@ -356,13 +356,11 @@ class Manager:
                 pipeline = Pipeline(self.endpoint, skip_lookup)
             except (OSError, ValueError) as error:
                 self.post(functools.partial(self._schedule_reconnect, str(error)))
-            except (KeyboardInterrupt, SystemExit) as error:
-                forward_exit(error)
             else:
                 self.post(functools.partial(self._add_candidate, pipeline))
 
         try:
-            threading.Thread(target=dial, name="sidelock-dial", daemon=True).start()
+            new_thread("sidelock-dial", dial).start()
         except RuntimeError as error:
             self._schedule_reconnect(str(error))
 

@@ -2,10 +2,9 @@
 
 from __future__ import annotations
 
-import threading
 import time
 
-from ._callers import forward_exit
+from ._callers import forward_exit, new_thread
 from ._core import Core
 from ._errors import UnavailableError, error_from_problem, is_retryable
 from ._options import check_name
@@ -42,7 +41,7 @@ class _BaseObserver:
                 forward_exit(error)
                 result.set(UnavailableError(f"election {self._name}: a signal interrupted the observer; try again"))
 
-        threading.Thread(target=run, name="sidelock-observe", daemon=True).start()
+        new_thread("sidelock-observe", run).start()
 
     def _poll(self, done: Latch[None]) -> Leader | None:
         index, in_outage = None, False

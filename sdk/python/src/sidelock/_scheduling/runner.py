@@ -16,10 +16,12 @@ import multiprocessing.util
 import os
 import random
 import threading
+import time
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from datetime import datetime
 
+from .._callers import forward_exit, is_from_signal
 from .._client import Client
 from .._errors import InvalidRequestError, LockHeldError, RoundDoneError, RoundFailedError, SidelockError
 from .._grant import Grant
@@ -209,6 +211,14 @@ class _Worker(threading.Thread):
         self._history = History()  # as last read from the cluster
 
     def run(self) -> None:
+        while True:
+            try:
+                return self._run_ticks()
+            except (KeyboardInterrupt, SystemExit) as error:
+                forward_exit(error)
+                time.sleep(_RETRY_INTERVAL)  # the program may handle it and continue
+
+    def _run_ticks(self) -> None:
         last_message = None
         while tick := self._await_tick():
             try:
@@ -324,8 +334,10 @@ class _Worker(threading.Thread):
             tick.unused_tokens.clear()
             try:
                 work(Tick(to_datetime(tick.due), grant))
-            except BaseException:  # including SystemExit, which would end this thread
+            except BaseException as error:  # a job that calls sys.exit must not end every replica in turn
                 log.exception("job %s: tick %s failed", self.lock_name, tick.round)
+                if is_from_signal(error):
+                    forward_exit(error)
                 return 1
             return 0
 
