@@ -206,8 +206,8 @@ class LossTest(TestCase):
             revoke(grant)
             raise KeyError
 
-    def test_loss_replaces_successful_system_exit(self):
-        with self.assertRaises(LockLostError), self.client.lock(self.name) as grant:
+    def test_exit_after_a_loss_still_exits_but_reports_failure(self):
+        with self.assertRaisesRegex(SystemExit, "was lost"), self.client.lock(self.name) as grant:
             revoke(grant)
             grant.wait(TIMEOUT)
             raise SystemExit(0)

@@ -229,7 +229,7 @@ class LeaderTest(TestCase):
             grant.wait()
             sys.exit(len(terms) - 1)
 
-        self.assertRaises((SystemExit, sidelock.LockLostError), self.client.leader_loop(self.name, work).run)
+        self.assertRaises(SystemExit, self.client.leader_loop(self.name, work).run)
         self.assertEqual(len(terms), 1)
 
     def test_cancellation_after_loss_ends_the_loop(self):

@@ -56,7 +56,9 @@ def is_from_signal(error: BaseException) -> bool:
         for value in list(frame.f_locals.values()):
             if value is caller or type(value) is tuple and value and value[-1] is caller:
                 return True
-    return isinstance(error, KeyboardInterrupt)  # the default handler has no frame
+    if isinstance(error, KeyboardInterrupt):  # the default handler has no frame
+        return True
+    return error.__context__ is not None and is_from_signal(error.__context__)  # a lost block replaces the exit
 
 
 def has_ended(reference: CallerRef) -> bool:

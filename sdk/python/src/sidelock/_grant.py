@@ -13,7 +13,7 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from ._callers import current_caller, in_loop_callback, new_thread
-from ._errors import InvalidRequestError, LockLostError, OutcomeUnknownError, UnavailableError
+from ._errors import InvalidRequestError, LockLostError, OutcomeUnknownError, SidelockError, UnavailableError
 from ._hold import Hold
 from ._nesting import enter_block, run_in_call
 from ._options import Duration, Spec, to_seconds
@@ -214,8 +214,13 @@ class _BaseGrant:
             log.warning("%s", outcome)
             if isinstance(outcome, UnavailableError) and not (self._hold.spec.has_round and error is None):
                 return  # the work was protected, and the release is retried in the background
-        if error is None or isinstance(error, SystemExit) and not error.code:  # either would report success
+        if error is None:
             self._finish_release()
+        elif isinstance(error, SystemExit) and not error.code:  # it would report success
+            try:
+                self._finish_release()
+            except SidelockError as failure:  # a caller that retries after it would ignore SIGTERM (issue 67)
+                raise SystemExit(str(failure)) from failure
         if error is None and self._hold.stop_requested.values:  # the work may have returned early
             raise self._hold.lost_error("stopped")
 

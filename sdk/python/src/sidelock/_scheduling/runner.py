@@ -336,7 +336,7 @@ class _Worker(threading.Thread):
                 work(Tick(to_datetime(tick.due), grant))
             except BaseException as error:  # a job that calls sys.exit must not end every replica in turn
                 log.exception("job %s: tick %s failed", self.lock_name, tick.round)
-                if is_from_signal(error):
+                if not isinstance(error, Exception) and is_from_signal(error):
                     forward_exit(error)
                 return 1
             return 0
