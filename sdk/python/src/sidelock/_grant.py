@@ -7,14 +7,13 @@ import copy
 import functools
 import os
 import sys
-import threading
 import types
 import weakref
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, TypeVar
 
-from ._callers import current_caller, in_loop_callback
-from ._errors import InvalidRequestError, LockLostError, OutcomeUnknownError, UnavailableError
+from ._callers import current_caller, in_loop_callback, new_thread
+from ._errors import InvalidRequestError, LockLostError, OutcomeUnknownError, SidelockError, UnavailableError
 from ._hold import Hold
 from ._nesting import enter_block, run_in_call
 from ._options import Duration, Spec, to_seconds
@@ -62,7 +61,7 @@ async def run_blocking(function: Callable[[Check], T]) -> T:
 
     try:
         async with _request_slots():
-            threading.Thread(target=run, name="sidelock-request", daemon=True).start()
+            new_thread("sidelock-request", run).start()
             await done.wait_async()
     finally:
         abandoned = True
@@ -215,8 +214,13 @@ class _BaseGrant:
             log.warning("%s", outcome)
             if isinstance(outcome, UnavailableError) and not (self._hold.spec.has_round and error is None):
                 return  # the work was protected, and the release is retried in the background
-        if error is None or isinstance(error, SystemExit) and not error.code:  # either would report success
+        if error is None:
             self._finish_release()
+        elif isinstance(error, SystemExit) and not error.code:  # it would report success
+            try:
+                self._finish_release()
+            except SidelockError as failure:  # a caller that retries after it would ignore SIGTERM (issue 67)
+                raise SystemExit(str(failure)) from failure
         if error is None and self._hold.stop_requested.values:  # the work may have returned early
             raise self._hold.lost_error("stopped")
 
@@ -228,7 +232,7 @@ def _exit_code(error: BaseException | None) -> int:
 
 def _start_callback_thread(run: Callable[[], None]) -> None:
     try:
-        threading.Thread(target=run, name="sidelock-on-lost", daemon=True).start()
+        new_thread("sidelock-on-lost", run).start()
     except RuntimeError:  # no thread is available, but the loss must not be missed
         run()
 
