@@ -177,6 +177,7 @@ func TestProxy_Waiter_IsGrantedPromptly(t *testing.T) {
 		for i, pair := range [][2]*testHost{{proxy, other}, {proxy, tc.leader()}, {tc.hostWithRole(Voter), proxy}, {proxy, proxy}} {
 			name := fmt.Sprintf("l%d", i)
 			tc.mustAcquire(pair[0], lockCommand(name, "holder"+name, time.Minute, 1))
+			sent := time.Now() // the validity of a handoff counts from before the grant (docs/adr/0026)
 			first := pair[1].acquireAsync(context.Background(), lockCommand(name, "first"+name, time.Minute, 2), time.Minute)
 			tc.awaitQueueLength(name, 1)
 			ctx, hangUp := context.WithCancel(context.Background())
@@ -189,7 +190,7 @@ func TestProxy_Waiter_IsGrantedPromptly(t *testing.T) {
 			tc.mustRelease(pair[0], name, "holder"+name)
 			released := time.Now()
 			if out := tc.wantGrant(first, time.Second, "a waiter"); time.Since(released) > 100*time.Millisecond ||
-				out.ValidFor < 59*time.Second {
+				out.ValidFor < 59*time.Second-time.Since(sent) {
 				t.Errorf("responded after %v, valid for %v", time.Since(released), out.ValidFor)
 			}
 			hangUp()
@@ -218,9 +219,11 @@ func TestProxy_Hold_ReportsStateChanges(t *testing.T) {
 		}
 		first.Close(disconnectWhileHolding)
 		now := tc.awaitHoldState(second, lease.ClaimHolding, 200*time.Millisecond, "its turn")
-		if now.ValidFor < 4*time.Second {
+		// A handoff leaves at least two thirds of the TTL, and the hold starts its watch a moment later (docs/adr/0026).
+		if now.ValidFor < now.TTL*2/3-200*time.Millisecond {
 			t.Errorf("%+v", now)
 		}
+		tc.sleep(250 * time.Millisecond)
 		// A forced release through any node notifies the holder immediately, and the next waiter is granted.
 		force := lease.Command{Op: lease.OpForceRelease, Kind: lease.KindLock, Name: "l", Token: now.Token, Message: "stuck"}
 		if out := tc.mustSubmit(other, force); out.Code != lease.OK {
