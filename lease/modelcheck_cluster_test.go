@@ -41,7 +41,7 @@ type proposal struct {
 	grantDelivered     bool
 	grantWithheld      bool
 	supersedesAttempts bool
-	sidecarsIdle       bool // no sidecar has sent another command lately
+	sidecarsIdle       bool // no sidecar has sent another command recently
 }
 
 // proposalResult is the part of a Result that the model's sidecars and clients act on.

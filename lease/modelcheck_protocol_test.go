@@ -64,7 +64,7 @@ type connection struct {
 	phase      holdPhase
 	resumes    bool     // the first command is OpResume rather than OpAcquire; cleared once it is applied
 	validFor   ticks    // time until the safe deadline of the grant
-	handoffFor ticks    // time until the latest deadline that a handoff notification on its way could yield
+	handoffFor ticks    // time until the latest deadline that a handoff notification in flight could yield
 	withdrawal proposal // sent when the hold was closed, and not applied yet
 
 	clientView

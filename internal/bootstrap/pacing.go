@@ -25,7 +25,7 @@ const (
 // pacingState is what a node knows about the progress of the others. It is guarded by Bootstrapper.mu.
 type pacingState struct {
 	pacer           Status    // of the nodes in contact, the one that precedes all others; may be this node
-	commitmentSince time.Time // first contact with a node that is not fresh, since the last round began; or zero
+	commitmentSince time.Time // first contact with a node that is not fresh, since the last round started; or zero
 }
 
 // record notes the status of another node.

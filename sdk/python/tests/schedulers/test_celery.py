@@ -29,7 +29,7 @@ class CeleryTest(support.TestCase):
         return scheduler
 
     def run_ticks(self, scheduler, count, publish_error=None):
-        """Makes ticks of 1970 due all at once, and returns the number of publishes."""
+        """Makes ticks of 1970 due at the same time, and returns the number of publishes."""
         with mock.patch.object(memory.Channel, "basic_publish", side_effect=publish_error) as publish:
             for now in 1000, 1000 + 1000 * count:
                 with mock.patch("sidelock.celery.current_time", return_value=now):
