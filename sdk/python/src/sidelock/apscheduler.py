@@ -16,6 +16,7 @@ import functools
 import inspect
 import threading
 import traceback
+from collections.abc import Callable
 from datetime import datetime
 from typing import Any
 
@@ -98,7 +99,7 @@ class _Executor(BaseExecutor):
         try:
             result = job.func(*job.args, **job.kwargs)
             if inspect.iscoroutine(result):
-                result = self._run_coroutine(result)
+                result = self._run_coroutine(result, functools.partial(self._runner.hold_until_exit, tick))
         except BaseException as error:
             frames = "".join(traceback.format_tb(error.__traceback__))
             self._dispatch(events.EVENT_JOB_ERROR, job, tick.scheduled_at, exception=error, traceback=frames)
@@ -107,15 +108,16 @@ class _Executor(BaseExecutor):
             _current_tick.reset(previous)
         self._dispatch(events.EVENT_JOB_EXECUTED, job, tick.scheduled_at, retval=result)
 
-    def _run_coroutine(self, coroutine: Any) -> object:
+    def _run_coroutine(self, coroutine: Any, on_interrupt: Callable[[], None]) -> object:
         if not self._loop:
             coroutine.close()
             raise InvalidRequestError("the job is a coroutine; use AsyncIOScheduler")
-        future = asyncio.run_coroutine_threadsafe(_catch_exit(coroutine), self._loop)
+        future = asyncio.run_coroutine_threadsafe(_await_job(coroutine, on_interrupt), self._loop)
         while not concurrent.futures.wait([future], 1).done and not future.cancelled():
             # A loop that has only stopped can run again, unless the process is exiting.
             exiting = not threading.main_thread().is_alive()
             if (self._loop.is_closed() or exiting and not self._loop.is_running()) and future.cancel():
+                on_interrupt()
                 raise RuntimeError("the event loop ended before the job did")
         result = future.result()
         if isinstance(result, SystemExit):
@@ -123,14 +125,27 @@ class _Executor(BaseExecutor):
         return result
 
 
-async def _catch_exit(coroutine: Any) -> object:
-    """Returns a job's own SystemExit, which would otherwise end the event loop of every replica in turn."""
+async def _await_job(coroutine: Any, on_interrupt: Callable[[], None]) -> object:
+    """Awaits a job, and calls on_interrupt if the program's shutdown has cut it short.
+
+    It returns a job's own SystemExit, which would otherwise end the event loop of every replica in turn.
+    """
+    # A shutdown cancels all tasks. Nothing else cancels this one, whereas a job may raise CancelledError by itself.
+    loop = asyncio.get_running_loop()
+    sentinel = loop.create_future()
+    task = loop.create_task(asyncio.wait_for(sentinel, None))
     try:
         return await coroutine
-    except SystemExit as error:
-        if is_from_signal(error):
-            raise
-        return error
+    except (KeyboardInterrupt, SystemExit) as error:
+        if isinstance(error, SystemExit) and not is_from_signal(error):
+            return error
+        on_interrupt()
+        raise
+    finally:
+        if sentinel.cancelled() or task.cancelled():  # the latter if it had not started yet
+            on_interrupt()
+        elif not loop.is_closed():
+            sentinel.set_result(None)
 
 
 class _Scheduler(base.BaseScheduler):

@@ -148,30 +148,84 @@ class APSchedulerTest(support.TestCase):
     def run_coroutine_job(self, close):
         async def main():
             scheduler = self.scheduler(AsyncIOScheduler)
-            started = asyncio.Event()
+            grants = asyncio.Queue()
 
             @scheduler.scheduled_job(**OFTEN)
             async def job():
-                started.set()
+                grants.put_nowait(current_tick().grant)
                 while scheduler.running or not close:
                     await asyncio.sleep(0.01)
                 current_tick().grant.check()
 
             scheduler.start()
-            await started.wait()
+            grant = await grants.get()
             if close:
                 await scheduler.aclose()
             else:
                 scheduler.shutdown()
+            return grant
 
-        asyncio.run(main())
+        return asyncio.run(main())
 
     def test_aclose_waits_for_a_coroutine(self):
         self.run_coroutine_job(close=True)
         self.assertEqual(self.events.get_nowait().code, events.EVENT_JOB_EXECUTED)
 
-    def test_canceled_coroutine_fails_its_round(self):
-        self.run_coroutine_job(close=False)
+    def test_canceled_coroutine_loses_its_lock_after_the_close_timeout(self):
+        self.client = self.new_client(close_timeout=0.1)
+        grant = self.run_coroutine_job(close=False)
+        grant.wait(TIMEOUT)
+        with self.assertRaises(sidelock.LockLostError) as caught:
+            grant.check()
+        self.assertEqual(caught.exception.reason, "close_timeout")
+
+    def test_thread_of_an_interrupted_coroutine_keeps_the_lock(self):
+        for index, ending in enumerate([
+            "asyncio.run(start())",
+            "asyncio.run(cancel_and_close())",
+            "loop = asyncio.new_event_loop(); loop.run_until_complete(start()); loop.close()",
+        ]):
+            with self.subTest(ending):
+                self.name += str(index)
+                output = self.run_script(f"""
+                    import asyncio, logging, sidelock, support, sys, warnings
+                    warnings.simplefilter("ignore")
+                    logging.disable()
+                    from sidelock.apscheduler import AsyncIOScheduler
+                    client = sidelock.Client(close_timeout=support.LONG_TTL)
+                    scheduler = AsyncIOScheduler(prefix=sys.argv[1], client=client, timezone="UTC")
+                    started = []
+
+                    def work():
+                        scheduler.pause()
+                        started.append(True)
+                        support.eventually(lambda: not scheduler._runner.workers["job"].holding)
+                        print(support.lock_state(sys.argv[1] + "%2Fjob")["state"])
+
+                    async def start():
+                        scheduler.add_job(asyncio.to_thread, "interval", [work], seconds=0.05, id="job")
+                        scheduler.start()
+                        while not started:
+                            await asyncio.sleep(0.01)
+
+                    async def cancel_and_close():
+                        await start()
+                        for task in asyncio.all_tasks().difference([asyncio.current_task()]):
+                            task.cancel()
+                        await scheduler.aclose()
+
+                    {ending}
+                """)
+                self.assertEqual(output, ["held"])
+                self.await_round("failed")
+
+    def test_coroutine_that_awaits_a_canceled_task_releases_its_lock(self):
+        async def job():
+            task = asyncio.create_task(asyncio.sleep(TIMEOUT))
+            task.cancel()
+            await task
+
+        self.run_one_tick(job)
         self.await_round("failed")
 
     def test_aclose_times_out_while_a_job_fills_the_default_executor(self):

@@ -11,6 +11,7 @@ import atexit
 import collections
 import contextlib
 import copy
+import functools
 import hashlib
 import multiprocessing.util
 import os
@@ -131,6 +132,8 @@ class Runner:
         self.changed = threading.Condition()  # guards workers, and their queues and flags
         self.workers: dict[str, _Worker] = {}
         self.replica = ""
+        self.interrupted: set[Grant] = set()  # see hold_until_exit
+        self.exit_releases: list[Callable[[], None]] = []
         self._prefix = prefix
         self._accepting = False
         self._pid = 0
@@ -144,7 +147,7 @@ class Runner:
         self._pid = os.getpid()
         self.replica = os.urandom(8).hex()
         self._accepting = True
-        atexit.register(self.stop)
+        atexit.register(self._exit)
         # A process that multiprocessing has forked skips atexit.
         self._finalizer = multiprocessing.util.Finalize(None, self.stop, exitpriority=_EXIT_PRIORITY)
 
@@ -197,9 +200,22 @@ class Runner:
                 return
             others = [worker for worker in self.workers.values() if worker is not threading.current_thread()]
             self._drain(others)
-            if threading.current_thread() not in self.workers.values():
-                atexit.unregister(self.stop)
+            if threading.current_thread() not in self.workers.values() and not self.interrupted:
+                atexit.unregister(self._exit)
                 self._finalizer.cancel()
+
+    def hold_until_exit(self, tick: Tick) -> None:
+        """Delays the release of a running tick's lock, because threads may continue its work (issue 67).
+
+        Python joins those threads before it exits. If that takes longer than close_timeout, the lock is lost.
+        """
+        self.interrupted.add(tick.grant)
+        tick.grant._hold.start_close_timeout()
+
+    def _exit(self) -> None:
+        self.stop()
+        while self.exit_releases and self._pid == os.getpid():
+            self.exit_releases.pop()()
 
     def _drain(self, workers: list[_Worker]) -> None:
         """Waits for running ticks. One that outlasts the close timeout loses its lock, which expires (issue 67)."""
@@ -302,7 +318,10 @@ class _Worker(threading.Thread):
             exit_code = self._run_if_needed(tick, grant)
         finally:
             self._set_flags(holding=True, running=False)
-            self._release(tick, grant, exit_code)
+            if grant in self._runner.interrupted:
+                self._runner.exit_releases.append(functools.partial(self._release, tick, grant, exit_code))
+            else:
+                self._release(tick, grant, exit_code)
             self._set_flags(holding=False)
         return not exit_code or self._runner.max_attempts == 1
 
