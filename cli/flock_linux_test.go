@@ -30,6 +30,7 @@ var shellIdioms = []struct{ name, script, flock, run string }{
 	{"compressor", `$LOCK bash -c 'echo a > >(sleep 0.2; gzip >a.gz)' && $LOCK gzip -dc a.gz`, "a", "a"},
 	{"background child keeps the lock", `$LOCK sh -c '(sleep 0.2; echo a) &' && $LOCK echo b`, "a b", "a b"},
 	{"child in its own group", `$LOCK bash -c 'set -m; (sleep 0.2; echo a) &' && $LOCK echo b`, "a b", "a b"},
+	{"zombie of a daemon", `$LOCK sh -c '(sleep 0.2 & exec setsid sleep 1000) >&- 2>&- & echo $! >pid'; echo $?; kill $(<pid)`, "0", "0"},
 	{"background job", `$LOCK sh -c 'exit 3' & wait $!; echo $?`, "3", "3"},
 	{"exec", `exec $LOCK echo a`, "a", "a"},
 	{"xargs", `seq 2 | xargs -n1 $LOCK echo`, "1 2", "1 2"},

@@ -369,7 +369,7 @@ func feedWatchdog(ctx context.Context, env environment) {
 func (s *supervisor) lingerAfterExit(ch *process.Child, status process.ExitStatus, name string, timedOut <-chan time.Time) runResult {
 	repeatHook := false
 	if status.Code != ExitOK || s.forwardedHupOrQuit {
-		repeatHook = ch.GroupExists() || !ch.AllExited() // leftover processes may start more remote work
+		repeatHook = ch.GroupIsAlive() || !ch.AllExited() // leftover processes may start more remote work
 		// ssh, for example, fails when its connection breaks, and the remote work continues.
 		s.restartOnLostHook()
 	}
@@ -400,7 +400,7 @@ func (s *supervisor) awaitLeftovers(ch *process.Child, timedOut <-chan time.Time
 	ctx, cancel := context.WithTimeout(context.Background(), s.linger)
 	defer cancel()
 	go feedWatchdog(ctx, s.invocation.env)
-	for delay := time.Millisecond; ch.GroupExists() || !ch.AllExited(); delay = min(2*delay, superviseInterval) {
+	for delay := time.Millisecond; ch.GroupIsAlive() || !ch.AllExited(); delay = min(2*delay, superviseInterval) {
 		if lost := s.lossCause(); lost != nil {
 			return errors.New(s.describeLoss(lost))
 		}

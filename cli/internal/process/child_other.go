@@ -82,7 +82,7 @@ func (*JobControl) ForwardSignal(ch *Child, s os.Signal) { ch.Signal(s) }
 
 func (*Child) HasNestedSupervisor() bool { return false }
 
-func (*Child) GroupExists() bool { return false }
+func (*Child) GroupIsAlive() bool { return false }
 
 func (*JobControl) ReclaimTerminal() {}
 

@@ -155,14 +155,25 @@ func (ch *Child) AllExited() bool {
 	return ch.escapedProcessesExited()
 }
 
-// GroupExists reaps the zombies of the command's process group, and reports whether the group still has a member. Unlike
+// GroupIsAlive reaps the zombies of the command's process group, and reports whether the group has a live member. Unlike
 // AllExited, it kills nothing. It must be called only after receiving from ch.Exited.
-func (ch *Child) GroupExists() bool {
+func (ch *Child) GroupIsAlive() bool {
 	for {
 		if pid, _ := syscall.Wait4(-ch.PGID, nil, syscall.WNOHANG, nil); pid <= 0 {
-			return !errors.Is(ch.SendSignal(-ch.PGID, 0), syscall.ESRCH)
+			break
 		}
 	}
+	if errors.Is(ch.SendSignal(-ch.PGID, 0), syscall.ESRCH) {
+		return false
+	}
+	if !GroupHasOnlyZombies(ch.PGID) {
+		return true
+	}
+	// Either a detached process has not reaped its child, or the scan has missed a chain of short-lived processes.
+	// Such a chain cannot hide while it is stopped.
+	ch.signalGroup(syscall.SIGSTOP)
+	defer ch.ResumeGroup()
+	return !GroupHasOnlyZombies(ch.PGID)
 }
 
 // finishGroup kills a process group if it appears to have only zombies, and reports whether nothing runs in it anymore.
