@@ -118,6 +118,8 @@ func (r *restoreCommand) restoreTokenCounter(ctx context.Context, cl *admin.Admi
 			"ahead of the cluster's clock, and tokens can never be lowered again. "+
 			"Check the clock and the file's origin, then pass --force",
 			time.UnixMicro(int64(backup.LastToken)).UTC().Format(time.DateOnly))
+	case errorCode(err) == api.CodeForbidden, errorCode(err) == api.CodeUnauthenticated:
+		return fmt.Errorf("nothing was restored: %w", err)
 	case err != nil:
 		return r.incompleteError("the fencing token counter", err)
 	}

@@ -177,7 +177,7 @@ func TestBackup_NarrowKey_SaysThatItIsPartial(t *testing.T) {
 	file := dir + "/backup"
 	runAgainst(t, n, []string{"backup", file, "--api-key-file", dir + "/all", "--prefix", "b"}, 0, "1 value", "is partial")
 	runAgainst(t, n, []string{"backup", file, "--api-key-file", dir + "/web"}, 0, "1 value", partial)
-	runAgainst(t, n, []string{"restore", file, "--api-key-file", dir + "/web"}, 1, "required verb admin")
+	runAgainst(t, n, []string{"restore", file, "--api-key-file", dir + "/web"}, 1, "nothing was restored", "required verb admin")
 	runAgainst(t, n, []string{"restore", file, "--api-key-file", dir + "/all"}, 0, partial, "1 unchanged")
 	testcluster.Eventually(t, testenv.Timeout, "the restore is audited", func() error {
 		if log, _ := os.ReadFile(dir + "/audit"); !bytes.Contains(log, []byte(`"msg":"restored"`)) {
