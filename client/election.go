@@ -99,10 +99,10 @@ func (c *Client) Observe(ctx context.Context, election string) iter.Seq2[Electio
 
 // ElectionState is the state of an election.
 type ElectionState struct {
-	Name    string
-	Leader  *Holder // nil if there is no leader
-	Value   string  // the leader's value
-	Waiting int     // number of other candidates
+	Name     string
+	Leader   *Holder // nil if there is no leader
+	Value    string  // the leader's value
+	Standbys int     // number of candidates other than the leader
 }
 
 // Holder is a holder of a lock, or the leader of an election.
@@ -131,9 +131,9 @@ func holderFromAPI(h api.Holder) Holder {
 }
 
 func electionStateFromAPI(e *api.Election) *ElectionState {
-	s := &ElectionState{Name: e.Name, Waiting: len(e.Standbys)}
+	s := &ElectionState{Name: e.Name, Standbys: len(e.Standbys)}
 	if e.StandbyCount != nil { // Standbys is truncated
-		s.Waiting = *e.StandbyCount
+		s.Standbys = *e.StandbyCount
 	}
 	if l := e.Leader; l != nil {
 		s.Value = l.Value

@@ -87,7 +87,7 @@ func errorCode(err error) string {
 func (e *Error) Error() string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "sidelock: %s: %s", e.op, e.title)
-	if e.Code != "" {
+	if e.Code != "" && e.Code != e.title {
 		fmt.Fprintf(&b, " (%s)", e.Code)
 	}
 	switch {

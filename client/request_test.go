@@ -62,7 +62,7 @@ func TestGetElection_TruncatedCandidates_CountsAll(t *testing.T) {
 		got, _ := runWithResponse(s, "GET /v1/elections/scheduler",
 			`{"name":"scheduler","leader":null,"standbys":[{"owner":"web-2"}],"standby_count":1500,"index":5}`,
 			func() (*ElectionState, error) { return s.newClient().GetElection(background, "scheduler") })
-		wantEqual(t, got, &ElectionState{Name: "scheduler", Waiting: 1500})
+		wantEqual(t, got, &ElectionState{Name: "scheduler", Standbys: 1500})
 	})
 }
 

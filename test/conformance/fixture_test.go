@@ -187,7 +187,7 @@ func (f *fixture) awaitElection(name, value string, waiting int) {
 	f.t.Helper()
 	testcluster.Eventually(f.t, testenv.Timeout, "election "+name, func() error {
 		state, err := f.competitor.GetElection(f.t.Context(), name)
-		if err == nil && (state.Value != value || state.Waiting != waiting || (state.Leader == nil) != (value == "")) {
+		if err == nil && (state.Value != value || state.Standbys != waiting || (state.Leader == nil) != (value == "")) {
 			return fmt.Errorf("its state is %+v, want value %q and %d waiting", state, value, waiting)
 		}
 		return err
