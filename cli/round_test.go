@@ -86,7 +86,7 @@ func TestRunOncePer_Granted_SendsRoundAndExitCode(t *testing.T) {
 	p := startSidelock(t, s, oncePerArgs("--max-attempts", "2", "--", "sh", "-c", `echo "round $SIDELOCK_ROUND"; exit 3`)...)
 	h := s.nextStream(t)
 	name := h.form.Get("round")
-	if _, err := time.Parse("2006-01-02T15:04", strings.TrimSuffix(name, "Z")); err != nil || h.form.Get("max_attempts") != "2" || h.form.Get("next_run_in") == "" {
+	if _, err := time.Parse("2006-01-02T15:04", name); err != nil || h.form.Get("max_attempts") != "2" || h.form.Get("next_run_in") == "" {
 		t.Errorf("%v, %v", err, h.form)
 	}
 	h.grantLock(17, longTTL, longTTL)

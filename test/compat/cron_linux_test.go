@@ -57,7 +57,7 @@ func TestCron_DaylightSavingStarts_JobsRunOnce(t *testing.T) {
 		return err
 	})
 	runs, codes := readFile(t, path("runs")), readFile(t, path("codes"))
-	nightly, hourly := date.Format("2006-01-02T")+"02:30\n", dstStart.Format("2006-01-02T15:04Z\n")
+	nightly, hourly := date.Format("2006-01-02T")+"02:30\n", dstStart.Format("2006-01-02T15:04\n")
 	if runs != nightly+hourly && runs != hourly+nightly || codes != strings.Repeat("0\n", 6) {
 		t.Errorf("rounds %q with exit codes %q, want %q and %q once each\n%s", runs, codes, nightly, hourly, readFile(t, path("said")))
 	}

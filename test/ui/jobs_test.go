@@ -11,7 +11,7 @@ import (
 // startJob starts a round of a job whose next round is due after nextRunIn.
 func startJob(t *testing.T, n *testcluster.Node, name, owner, nextRunIn string) testcluster.Response {
 	t.Helper()
-	return n.Post("/v1/locks/"+url.PathEscape(name), "owner", owner, "ttl", "10m", "round", "2026-12-22T03:00Z",
+	return n.Post("/v1/locks/"+url.PathEscape(name), "owner", owner, "ttl", "10m", "round", "2026-12-22T03:00",
 		"next_run_in", nextRunIn).Want(t, 201)
 }
 
@@ -48,9 +48,9 @@ func TestJobs_FailedOrOverdue_StandOut(t *testing.T) {
 	p.awaitTexts("#job-rows th a", "c-overdue")
 	p.click("#filters [data-filter=failed]")
 	p.click(rowSelector("job", "d-failed") + " a")
-	p.awaitText("#detail .job", "Failed", "exit code 3", "Failing since", "2026-12-22T03:00Z")
+	p.awaitText("#detail .job", "Failed", "exit code 3", "Failing since", "2026-12-22T03:00")
 
-	next := n.Post("/v1/locks/d-failed", "owner", "cron", "ttl", "10m", "round", "2026-12-23T03:00Z",
+	next := n.Post("/v1/locks/d-failed", "owner", "cron", "ttl", "10m", "round", "2026-12-23T03:00",
 		"next_run_in", "1h").Want(t, 201)
 	p.awaitText("#detail .job", "Failed", "running now")                       // it has not succeeded yet
 	p.awaitText(rowSelector("job", "d-failed"), "running now after a failure") // it still matches the filter

@@ -40,17 +40,11 @@ type Round struct {
 // job in the previous round.
 const earlyStartTolerance = 2 * time.Second
 
-// roundName formats a wall-clock time in the given zone as in ISO 8601, with the suffix Z if the zone is UTC.
+// roundNameLayout is the format of a round's name.
 //
-// A local time gets no UTC offset and is not converted to UTC. Hosts whose time zone data differs would otherwise give
-// one round different names, and run it twice.
-func roundName(t time.Time, zone *time.Location) string {
-	name := t.Format("2006-01-02T15:04")
-	if isUTC(zone) {
-		name += "Z"
-	}
-	return name
-}
+// A local time gets no UTC offset and is not converted to UTC. Hosts whose time zone data differs would otherwise give one
+// round different names, and run it twice.
+const roundNameLayout = "2006-01-02T15:04"
 
 // RoundAt returns the round of an invocation that starts at now. That round is the most recent scheduled time in
 // the time zone of now.
@@ -91,7 +85,7 @@ func (s *Schedule) fixedTimeRoundAt(now time.Time) Round {
 	last := s.nearestWallClockMatch(shown, -time.Minute)
 	next := s.nearestWallClockMatch(shown.Add(time.Minute), time.Minute)
 	return Round{
-		Name:      roundName(last, now.Location()),
+		Name:      last.Format(roundNameLayout),
 		DueAt:     fromWallClock(last, now.Location()),
 		NextDueAt: fromWallClock(next, now.Location()),
 		Period:    next.Sub(last),
@@ -101,10 +95,10 @@ func (s *Schedule) fixedTimeRoundAt(now time.Time) Round {
 func (s *Schedule) wildcardRoundAt(now time.Time) Round {
 	last := s.nearestMatchingInstant(now, -time.Minute)
 	next := s.nearestMatchingInstant(now.Add(time.Nanosecond), time.Minute)
-	name := roundName(last, now.Location())
+	name := last.Format(roundNameLayout)
 	switch {
 	case s.hour == allHoursMask:
-		name = roundName(last.UTC(), time.UTC)
+		name = last.UTC().Format(roundNameLayout)
 	case fromWallClock(wallClock(last), last.Location()).Before(last):
 		name += last.Format("-07:00")
 	}

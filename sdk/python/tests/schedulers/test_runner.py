@@ -56,7 +56,7 @@ class RunnerTest(support.TestCase):
         self.run_ticks(range(1, 21))
         self.run_ticks(range(1, 21), max_attempts=2)
         self.assertEqual(self.ran, list(range(1, 21)))
-        self.assertEqual((self.round()["name"], self.round()["state"]), ("1970-01-01T20:00Z", "done"))
+        self.assertEqual((self.round()["name"], self.round()["state"]), ("1970-01-01T20:00", "done"))
 
     def test_replica_that_is_ahead_does_not_suppress_earlier_ticks(self):
         self.run_ticks([1, 4])
@@ -78,7 +78,7 @@ class RunnerTest(support.TestCase):
         self.assertEqual(self.ran, [1, 2, 2, 2, 3, 3])
 
     def test_round_that_was_lost_before_the_start_still_runs(self):
-        self.client.lock(f"{self.name}/job", round="1970-01-01T01:00Z").release()
+        self.client.lock(f"{self.name}/job", round="1970-01-01T01:00").release()
         self.run_ticks([1])
         self.assertEqual((self.ran, self.round()["state"]), ([1], "done"))
 
@@ -179,7 +179,7 @@ class RunnerTest(support.TestCase):
         self.assertEqual(self.ran, [1])
 
     def test_renamed_function_runs_a_tick_that_the_old_one_did_not_start(self):
-        self.client.lock(f"{self.name}/job", round="1970-01-01T01:00Z", job="old").release()
+        self.client.lock(f"{self.name}/job", round="1970-01-01T01:00", job="old").release()
         self.run_ticks([1])
         self.assertEqual(self.ran, [1])
 

@@ -60,4 +60,4 @@ class SchedulesTest(unittest.TestCase):
         for source in IntervalTrigger(days=1, timezone="UTC", **options), CronTrigger(hour=3, timezone="UTC", **options):
             schedule = Trigger(source).schedule
             first = schedule.next_tick(0)
-            self.assertEqual((format_time(first), schedule.next_tick(first)), ("2030-01-01T03:00Z", None))
+            self.assertEqual((format_time(first), schedule.next_tick(first)), ("2030-01-01T03:00", None))

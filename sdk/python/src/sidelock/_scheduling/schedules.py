@@ -33,9 +33,9 @@ def to_datetime(millis: int) -> datetime:
 
 
 def format_time(millis: int) -> str:
-    """Formats a time like the rounds of `sidelock run`, with seconds only if they are needed."""
+    """Formats a time in UTC like the rounds of `sidelock run`, with seconds only if they are needed."""
     precision = "milliseconds" if millis % 1000 else "seconds" if millis % 60_000 else "minutes"
-    return to_datetime(millis).isoformat(timespec=precision).replace("+00:00", "Z")
+    return to_datetime(millis).replace(tzinfo=None).isoformat(timespec=precision)
 
 
 def _bisect(low: int, high: int, condition: Callable[[int], bool]) -> int:
