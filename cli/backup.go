@@ -16,9 +16,9 @@ import (
 )
 
 const backupHelp = `Save the cluster's values and the rounds of its jobs to FILE, or to standard
-output, which must not be a terminal. FILE is replaced atomically. If it holds a
-backup of another cluster, or if it is complete and the new backup is not,
---overwrite is required.
+output, which must not be a terminal. FILE is replaced atomically. If it holds
+anything but a backup of this cluster, or if it is complete and the new backup
+is not, --overwrite is required.
 
   sidelock backup sidelock.backup
   sidelock restore sidelock.backup
@@ -78,7 +78,7 @@ func (b *backupCommand) Run(ctx context.Context, inv *invocation) error {
 	return nil
 }
 
-// checkReplaceable returns an error if the file at path is a backup that may hold data that next lacks. Without this
+// checkReplaceable returns an error if the file at path may hold data that is missing from next. Without this
 // check, the first scheduled backup after a cluster has lost its data would destroy the only copy of that data.
 func checkReplaceable(path string, next *admin.Backup) error {
 	if info, err := os.Stat(path); err != nil || !info.Mode().IsRegular() {
@@ -90,7 +90,9 @@ func checkReplaceable(path string, next *admin.Backup) error {
 	}
 	complete := func(b *admin.Backup) bool { return b.Prefix == "" && b.KeyPrefixes == nil && b.Staleness == nil }
 	switch previous, err := admin.ReadBackup(bytes.NewReader(data)); {
-	case err != nil: // an empty or damaged file cannot be restored
+	case len(data) == 0: // as created by mktemp
+	case err != nil:
+		return fmt.Errorf("%s already exists, and is not a readable backup: %w", path, err)
 	case previous.ClusterID != next.ClusterID:
 		return fmt.Errorf("%s holds a backup of another cluster, %s, and may be the only copy of its data", path,
 			replaceUnprintable(previous.ClusterID))

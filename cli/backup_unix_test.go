@@ -31,3 +31,12 @@ func TestBackup_ToTerminal_IsUsageError(t *testing.T) {
 		mustContain(t, out.stderr, "terminal")
 	}
 }
+
+func TestBackup_FileIsNotABackup_IsReplacedOnlyIfEmpty(t *testing.T) {
+	for _, content := range []string{"", "node: web-0\n", `{"keys": []}`, `{"format": "sidel`} {
+		err := checkReplaceable(writeConfigFile(t, content), new(admin.Backup))
+		if (err == nil) != (content == "") {
+			t.Errorf("%q: got error %v", content, err)
+		}
+	}
+}
