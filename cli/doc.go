@@ -17,5 +17,5 @@
 //
 // `run` and `elect` wait for a lock or leadership in hold.go and run the child command under the supervisor in
 // supervisor.go. The supervisor terminates the command and its whole process group before another client can acquire
-// the lock. Code specific to an operating system is in package internal/process.
+// the lock. Code specific to an operating system is in package cli/internal/process.
 package cli

@@ -2,6 +2,7 @@ package cli
 
 import (
 	"crypto/tls"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -143,12 +144,12 @@ func takesChildCommand(cmd *cobra.Command) bool { return strings.Contains(cmd.Us
 // explainFlagError rewrites a pflag parse error into a more helpful message.
 func (inv *invocation) explainFlagError(cmd *cobra.Command, err error) error {
 	if unknown, ok := errors.AsType[*pflag.NotExistError](err); ok {
+		if name := unknown.GetSpecifiedName(); (name == "json" || name == "o") && cmd.Flags().Lookup("output") != nil {
+			return fmt.Errorf("%w; use --output json", err)
+		}
 		if unknown.GetSpecifiedShortnames() != "" {
 			return fmt.Errorf(
 				"%w: flags take two dashes; to pass an argument that starts with a dash, put -- before it", err)
-		}
-		if unknown.GetSpecifiedName() == "json" && cmd.Flags().Lookup("output") != nil {
-			return fmt.Errorf("%w; use --output json", err)
 		}
 		return fmt.Errorf("%w; usage: %s; see --help", err, cmd.UseLine())
 	}
@@ -211,6 +212,8 @@ func (inv *invocation) adviceForError(err error) string {
 		return "check --server, which is " + inv.serverURL
 	case unavailable && responded:
 		return "`sidelock status` shows what is wrong with the cluster"
+	case errors.As(err, new(x509.HostnameError)):
+		return "use one of the certificate's names in --server, which is " + inv.serverURL
 	case untrusted:
 		return "pass the CA certificate file with --api-ca"
 	case unavailable && !dialFailed(err) && errors.As(err, new(waitTimeoutError)):

@@ -1,6 +1,8 @@
 package cli
 
 import (
+	"crypto/tls"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"net"
@@ -41,6 +43,12 @@ func TestAdvise_SuggestsStartingSidecarOnlyIfLocalAndDown(t *testing.T) {
 	out := invoke(t, nil, "status", "--server", "https"+strings.TrimPrefix(s.URL, "http"))
 	mustContain(t, out.stderr, "does not support TLS", "use an http:// address")
 	mustNotContain(t, out.stderr, "no sidecar is running")
+}
+
+func TestAdvise_CertificateRejected_DependsOnCause(t *testing.T) {
+	for flag, cause := range map[string]error{"--api-ca": x509.UnknownAuthorityError{}, "--server": x509.HostnameError{}} {
+		mustContain(t, new(invocation).adviceForError(&tls.CertificateVerificationError{Err: cause}), flag)
+	}
 }
 
 // The default data directory is named sidelock, so its path resembles the error prefix.
@@ -108,7 +116,8 @@ func TestShow_ElectionName_NeedsNoKindFlag(t *testing.T) {
 	mustContain(t, invokeOn(t, s, ExitOK, "show", "boss", "--output", "json").stdout, `"election"`)
 
 	s.on("GET /v1/locks/boss/history", 200, nightlyHistory)
-	mustContain(t, invokeOn(t, s, ExitOK, "show", "boss").stdout, "lock boss is free")
+	mustContain(t, invokeOn(t, s, ExitOK, "show", "boss").stdout, "lock boss is free", "pass --kind election")
+	mustNotContain(t, invokeOn(t, s, ExitOK, "show", "boss", "--kind", "lock").stdout, "--kind")
 	mustNotContain(t, invokeOn(t, s, ExitOK, "show", "idle").stdout, "election")
 }
 

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/sidelock/sidelock/client"
@@ -15,7 +16,7 @@ import (
 type runCommand struct {
 	LockNames        []string      // the locks, which are acquired atomically
 	Wait             time.Duration `flag:"wait" placeholder:"TIME" help:"Maximum time to wait for the lock. Default: no limit."`
-	NoWait           bool          `flag:"no-wait" help:"Do not wait: exit with 75 if the lock is held."`
+	NoWait           bool          `flag:"no-wait" help:"Exit with 75 if the lock is held. An outage is still retried for about 30s."`
 	Timeout          time.Duration `flag:"timeout" placeholder:"TIME" help:"Terminate CMD and exit with 124 if it runs for longer than this. Default: no limit."`
 	MaxSilence       time.Duration `flag:"max-silence" placeholder:"TIME" help:"Give up the lock if sidelock is frozen or CMD stays stopped for this long; at least the TTL. A stopped CMD is killed first, but a CMD that runs on while only sidelock is frozen cannot be. Default: no limit."`
 	Shared           bool          `flag:"shared" help:"Hold the lock together with other shared holders."`
@@ -150,6 +151,9 @@ func (r *runCommand) tryLocks(ctx context.Context, h *holdRunner) (*client.Lock,
 
 // validate returns an error if the flags contradict each other or are out of range.
 func (r *runCommand) validate(inv *invocation) error {
+	if len(r.LockNames) > 1 && r.OncePer != "" && !strings.ContainsAny(r.OncePer, " @") {
+		return inv.flagError("once-per", "put the schedule in quotes, as in --once-per '0 3 * * *'")
+	}
 	for _, flag := range []string{"once-per", "round", "limit", "shared"} {
 		if len(r.LockNames) > 1 && inv.isFlagSet(flag) {
 			return inv.flagError(flag, "cannot be used with multiple locks")

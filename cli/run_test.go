@@ -379,7 +379,7 @@ func TestRun_NoResponse_IsNotReportedAsHeld(t *testing.T) {
 		s.on("GET /v1/locks/nightly", 503,
 			`{"code":"no_leader","title":"No Raft leader","status":503,"retryable":true,"detail":"wait"}`)
 		out := invokeOn(t, s, ExitFailed, "run", "nightly", "--wait", "2s", "--", "true")
-		mustContain(t, out.stderr, "sidecar is unreachable")
+		mustContain(t, out.stderr, "sidecar or cluster is unavailable")
 	})
 }
 

@@ -51,6 +51,11 @@ func (s *showCommand) Run(ctx context.Context, inv *invocation) error {
 	if e.Index > 0 || e.Round != nil {
 		inv.showHistory(addRenewalFailures(ctx, cl, e, mergeHistory(history)), now)
 	}
+	if s.Kind == "" && e.kind == client.KindLock {
+		if election, err := cl.History(ctx, client.KindElection, s.Name); err == nil && len(election.Events) > 0 {
+			inv.out.printLine("\nan election has the same name; pass --kind election to show it")
+		}
+	}
 	inv.warnIfStale(cluster)
 	return nil
 }

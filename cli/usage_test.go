@@ -40,6 +40,8 @@ func TestUsage_Mistake_FailsBeforeAnyRequest(t *testing.T) {
 		{"under another lock", []string{"SIDELOCK_LOCK=a", "FENCING_TOKEN=1"}, []string{"run", "--", "true"}, "NAME is missing; usage: sidelock run NAME… [flags] -- CMD…"},
 		{"round of several locks", nil, lock("other", "--round", "1", "--", "true"), "--round: cannot be used with multiple locks"},
 		{"several shared locks", nil, lock("other", "--shared", "--", "true"), "--shared: cannot be used with multiple locks"},
+		{"schedule without quotes", nil, lock("--once-per", "0", "3", "*", "*", "*", "--", "true"), "put the schedule in quotes"},
+		{"output flag of kubectl", nil, []string{"locks", "-o", "json"}, "use --output json"},
 		{"once-per of several locks", nil, lock("other", "--once-per", "@daily", "--", "true"), "--once-per: cannot be used with multiple locks"},
 		{"two ways to wait", nil, lock("--wait", "1s", "--no-wait", "--", "true"), "--no-wait: contradicts --wait"},
 		{"once per a length of time", nil, lock("--once-per", "24h", "--", "true"), "--once-per: 24h is a duration, not a cron schedule, so it cannot identify a round: use the same schedule as the crontab entry, such as --once-per '0 3 * * *', or @daily"},

@@ -192,6 +192,7 @@ func TestError_MessageIncludesDetails(t *testing.T) {
 		errTimeout:                               "accepts connections but is not responding",
 		os.ErrDeadlineExceeded:                   "accepts connections but is not responding",
 		io.EOF:                                   "sidecar closed the connection",
+		errNoResponse:                            "sidecar or cluster is unavailable",
 		&net.OpError{Op: "dial", Err: io.EOF}:    "sidecar is unreachable",
 		os.NewSyscallError("connect", io.EOF):    "sidecar closed the connection",
 		&net.DNSError{Err: "x", IsTimeout: true}: "sidecar is unreachable",

@@ -234,6 +234,8 @@ func (e *unreachableError) Error() string {
 	case tlsErrorHint(e.err) != "":
 		msg = tlsErrorHint(e.err)
 	case isDialError(e.err):
+	case errors.Is(e.err, errNoResponse): // the sidecar may be waiting for a Raft leader
+		msg = "sidecar or cluster is unavailable"
 	case isTimeout(e.err):
 		msg = "sidecar accepts connections but is not responding"
 	case errors.Is(e.err, io.EOF), errors.Is(e.err, io.ErrUnexpectedEOF), errors.Is(e.err, syscall.ECONNRESET):
