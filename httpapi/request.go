@@ -675,7 +675,7 @@ func (req *request) assemblePage(run locks.QueryFunc, query lease.Query, spans [
 	return page, nil
 }
 
-// restrictQueryToRange limits query to a range of names. It returns false if the whole range precedes query.After.
+// restrictQueryToRange limits query to a range of names. It returns false if the whole range precedes query.StartAfter.
 func restrictQueryToRange(query *lease.Query, span keys.NameRange) bool {
 	query.Prefix = span.Prefix
 	if span.Exact {

@@ -76,7 +76,7 @@ type NodeMeta struct {
 	ReleaseVersion string `json:"release_version"`      // human-readable build version
 	Zone           string `json:"zone,omitempty"`       // nodes in the same zone can fail together
 	ProxyOnly      bool   `json:"proxy_only,omitempty"` // the node never becomes a member (--role proxy)
-	Ephemeral      bool   `json:"ephemeral,omitempty"`  // the node keeps its state only in memory
+	Ephemeral      bool   `json:"ephemeral,omitempty"`  // the node's data is lost when it stops
 	MaxVoters      int    `json:"max_voters"`           // configured maximum number of voters
 	NonVoters      int    `json:"non_voters"`           // configured number of non-voters
 	FeatureLevel   uint32 `json:"feature_level"`        // highest feature level that the node supports
