@@ -72,8 +72,9 @@ type Child struct {
 	// which distinguishes one stop from the next.
 	currentStop atomic.Uint64
 
-	SendSignal   func(pid int, s syscall.Signal) error // syscall.Kill, except in tests
-	signalDenied bool                                  // signaling the command or a descendant failed with EPERM
+	SendSignal     func(pid int, s syscall.Signal) error // syscall.Kill, except in tests
+	signalDenied   bool                                  // signaling the command or a descendant failed with EPERM
+	stoppedForScan bool                                  // GroupIsAlive has sent SIGSTOP to the group
 }
 
 // CurrentStop returns 0 while the command runs, and otherwise a number that identifies the stop.

@@ -1,6 +1,7 @@
 package process
 
 import (
+	"math"
 	"slices"
 	"syscall"
 	"testing"
@@ -35,5 +36,21 @@ func TestStop_ProcessAppearsAfterScan_IsStopped(t *testing.T) {
 	ch.stop(func() []int { return pids })
 	if !stopped[-100] || !stopped[103] {
 		t.Errorf("stopped %v, want group 100 and processes 101 to 103", stopped)
+	}
+}
+
+// A process that is forked while its group is stopped and resumed can remain stopped.
+func TestGroupIsAlive_AfterStoppingGroup_ResumesItAgain(t *testing.T) {
+	t.Parallel()
+	var sent []syscall.Signal
+	ch := &Child{PGID: math.MaxInt32, SendSignal: func(_ int, s syscall.Signal) error {
+		sent = append(sent, s)
+		return nil
+	}}
+	ch.GroupIsAlive()
+	sent = nil
+	ch.GroupIsAlive()
+	if sent[0] != syscall.SIGCONT {
+		t.Errorf("sent %v, want SIGCONT first", sent)
 	}
 }

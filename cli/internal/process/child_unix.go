@@ -158,6 +158,9 @@ func (ch *Child) AllExited() bool {
 // GroupIsAlive reaps the zombies of the command's process group, and reports whether the group has a live member. Unlike
 // AllExited, it kills nothing. It must be called only after receiving from ch.Exited.
 func (ch *Child) GroupIsAlive() bool {
+	if ch.stoppedForScan {
+		ch.ResumeGroup() // if both signals below arrive during one fork, the new process gets only SIGSTOP
+	}
 	for {
 		if pid, _ := syscall.Wait4(-ch.PGID, nil, syscall.WNOHANG, nil); pid <= 0 {
 			break
@@ -171,6 +174,7 @@ func (ch *Child) GroupIsAlive() bool {
 	}
 	// Either a detached process has not reaped its child, or the scan has missed a chain of short-lived processes.
 	// Such a chain cannot hide while it is stopped.
+	ch.stoppedForScan = true
 	ch.signalGroup(syscall.SIGSTOP)
 	defer ch.ResumeGroup()
 	return !GroupHasOnlyZombies(ch.PGID)
