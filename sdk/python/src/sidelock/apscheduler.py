@@ -16,7 +16,6 @@ import functools
 import inspect
 import threading
 import traceback
-from collections.abc import Callable
 from datetime import datetime
 from typing import Any
 
@@ -99,7 +98,7 @@ class _Executor(BaseExecutor):
         try:
             result = job.func(*job.args, **job.kwargs)
             if inspect.iscoroutine(result):
-                result = self._run_coroutine(result, functools.partial(self._runner.hold_until_exit, tick))
+                result = self._run_coroutine(result, tick)
         except BaseException as error:
             frames = "".join(traceback.format_tb(error.__traceback__))
             self._dispatch(events.EVENT_JOB_ERROR, job, tick.scheduled_at, exception=error, traceback=frames)
@@ -108,44 +107,55 @@ class _Executor(BaseExecutor):
             _current_tick.reset(previous)
         self._dispatch(events.EVENT_JOB_EXECUTED, job, tick.scheduled_at, retval=result)
 
-    def _run_coroutine(self, coroutine: Any, on_interrupt: Callable[[], None]) -> object:
+    def _run_coroutine(self, coroutine: Any, tick: Tick) -> object:
         if not self._loop:
             coroutine.close()
             raise InvalidRequestError("the job is a coroutine; use AsyncIOScheduler")
-        future = asyncio.run_coroutine_threadsafe(_await_job(coroutine, on_interrupt), self._loop)
+        future = asyncio.run_coroutine_threadsafe(self._await_job(coroutine, tick), self._loop)
         while not concurrent.futures.wait([future], 1).done and not future.cancelled():
             # A loop that has only stopped can run again, unless the process is exiting.
-            exiting = not threading.main_thread().is_alive()
-            if (self._loop.is_closed() or exiting and not self._loop.is_running()) and future.cancel():
-                on_interrupt()
+            if (self._loop.is_closed() or _is_exiting() and not self._loop.is_running()) and future.cancel():
+                self._interrupt(tick)
                 raise RuntimeError("the event loop ended before the job did")
         result = future.result()
         if isinstance(result, SystemExit):
             raise result
         return result
 
+    async def _await_job(self, coroutine: Any, tick: Tick) -> object:
+        """Awaits a job. Its own SystemExit is returned, or it would stop the event loop of every replica in turn."""
+        # Only a shutdown, which cancels all tasks, cancels the sentinel.
+        loop = asyncio.get_running_loop()
+        sentinel = loop.create_future()
+        sentinel.add_done_callback(lambda _: self._interrupt(tick) if sentinel.cancelled() else None)
+        loop.create_task(asyncio.wait_for(sentinel, None))
+        try:
+            return await coroutine
+        except asyncio.CancelledError:
+            # The job may just have awaited another canceled task. Python 3.11 and later reveal the difference.
+            cancelling = getattr(asyncio.current_task(), "cancelling", None)
+            if not cancelling or cancelling():
+                self._runner.hold_until_exit(tick)
+            raise
+        except (KeyboardInterrupt, SystemExit) as error:
+            if isinstance(error, SystemExit) and not is_from_signal(error):
+                return error
+            self._interrupt(tick)
+            raise
+        finally:
+            if not sentinel.done() and not loop.is_closed():
+                sentinel.set_result(None)
 
-async def _await_job(coroutine: Any, on_interrupt: Callable[[], None]) -> object:
-    """Awaits a job, and calls on_interrupt if the program's shutdown has cut it short.
+    def _interrupt(self, tick: Tick) -> None:
+        """Handles an event loop that shuts down under a job. Further ticks would fail in that loop."""
+        self._logger.warning("the event loop is shutting down under a job; this replica starts no more ticks")
+        self._runner.hold_until_exit(tick)
+        self._runner.stop(wait=False)
 
-    It returns a job's own SystemExit, which would otherwise end the event loop of every replica in turn.
-    """
-    # A shutdown cancels all tasks. Nothing else cancels this one, whereas a job may raise CancelledError by itself.
-    loop = asyncio.get_running_loop()
-    sentinel = loop.create_future()
-    task = loop.create_task(asyncio.wait_for(sentinel, None))
-    try:
-        return await coroutine
-    except (KeyboardInterrupt, SystemExit) as error:
-        if isinstance(error, SystemExit) and not is_from_signal(error):
-            return error
-        on_interrupt()
-        raise
-    finally:
-        if sentinel.cancelled() or task.cancelled():  # the latter if it had not started yet
-            on_interrupt()
-        elif not loop.is_closed():
-            sentinel.set_result(None)
+
+def _is_exiting() -> bool:
+    # The main thread still counts as alive while Python joins the threads of executors.
+    return getattr(threading, "_SHUTTING_DOWN", False) or not threading.main_thread().is_alive()
 
 
 class _Scheduler(base.BaseScheduler):

@@ -1,4 +1,5 @@
 import asyncio
+import contextlib
 import queue
 import signal
 import sys
@@ -184,6 +185,8 @@ class APSchedulerTest(support.TestCase):
             "asyncio.run(start())",
             "asyncio.run(cancel_and_close())",
             "loop = asyncio.new_event_loop(); loop.run_until_complete(start()); loop.close()",
+            "asyncio.new_event_loop().run_until_complete(start())",
+            "asyncio.run(cancel_only_the_job())",
         ]):
             with self.subTest(ending):
                 self.name += str(index)
@@ -196,14 +199,17 @@ class APSchedulerTest(support.TestCase):
                     scheduler = AsyncIOScheduler(prefix=sys.argv[1], client=client, timezone="UTC")
                     started = []
 
-                    def work():
+                    def work(task):
                         scheduler.pause()
-                        started.append(True)
+                        started.append(task)
                         support.eventually(lambda: not scheduler._runner.workers["job"].holding)
                         print(support.lock_state(sys.argv[1] + "%2Fjob")["state"])
 
+                    @scheduler.scheduled_job("interval", seconds=0.05, id="job")
+                    async def job():
+                        await asyncio.to_thread(work, asyncio.current_task())
+
                     async def start():
-                        scheduler.add_job(asyncio.to_thread, "interval", [work], seconds=0.05, id="job")
                         scheduler.start()
                         while not started:
                             await asyncio.sleep(0.01)
@@ -214,10 +220,54 @@ class APSchedulerTest(support.TestCase):
                             task.cancel()
                         await scheduler.aclose()
 
+                    async def cancel_only_the_job():
+                        await start()
+                        started[0].cancel()
+                        await scheduler.aclose()
+
                     {ending}
                 """)
                 self.assertEqual(output, ["held"])
                 self.await_round("failed")
+
+    def test_coroutine_that_survives_a_shutdown_is_done_and_the_last_to_start(self):
+        async def main():
+            scheduler = AsyncIOScheduler(prefix=self.name, client=self.client, timezone="UTC")
+            started = asyncio.Event()
+
+            @scheduler.scheduled_job(**OFTEN)
+            async def job():
+                started.set()
+                with contextlib.suppress(asyncio.CancelledError):
+                    await asyncio.sleep(TIMEOUT)
+
+            scheduler.start()
+            await started.wait()
+            return scheduler
+
+        self.assertFalse(asyncio.run(main())._runner._accepting)
+        self.await_round("done")
+
+    def test_close_timeout_bounds_a_coroutine_that_defers_its_cancellation(self):
+        async def main():
+            scheduler = self.scheduler(AsyncIOScheduler, client=self.new_client(close_timeout=0.1))
+            started = asyncio.Event()
+
+            @scheduler.scheduled_job(**OFTEN)
+            async def job():
+                started.set()
+                with contextlib.suppress(asyncio.CancelledError):
+                    await asyncio.sleep(TIMEOUT)
+                try:
+                    await asyncio.to_thread(await_loss)
+                finally:
+                    scheduler.shutdown()
+
+            scheduler.start()
+            await started.wait()
+
+        asyncio.run(main())
+        self.assert_close_timeout()
 
     def test_coroutine_that_awaits_a_canceled_task_releases_its_lock(self):
         async def job():

@@ -205,7 +205,7 @@ class Runner:
                 self._finalizer.cancel()
 
     def hold_until_exit(self, tick: Tick) -> None:
-        """Delays the release of a running tick's lock, because threads may continue its work (issue 67).
+        """Delays the release if a running tick fails, because threads may continue its work (issue 67).
 
         Python joins those threads before it exits. If that takes longer than close_timeout, the lock is lost.
         """
@@ -318,7 +318,7 @@ class _Worker(threading.Thread):
             exit_code = self._run_if_needed(tick, grant)
         finally:
             self._set_flags(holding=True, running=False)
-            if grant in self._runner.interrupted:
+            if exit_code and grant in self._runner.interrupted:
                 self._runner.exit_releases.append(functools.partial(self._release, tick, grant, exit_code))
             else:
                 self._release(tick, grant, exit_code)
