@@ -15,7 +15,8 @@ import (
 // receive. Unlike the reference model of [TestStateMachine_RandomHistory_MatchesReferenceModel], it knows nothing
 // about how the state machine works, so the two cannot share a misconception.
 func TestMutualExclusion_RandomHistory_HoldsForCallers(t *testing.T) {
-	for _, seed := range testenv.Seeds(t, testenv.NumCases(200, 3000)) {
+	const regrantSeed = 960666656007554438 // a renewal reveals a second grant of one lock to one lease ID
+	for _, seed := range append(testenv.Seeds(t, testenv.NumCases(200, 3000)), regrantSeed) {
 		if b := newExclusionChecker(t, seed); !b.run() {
 			for _, line := range b.log {
 				t.Log(line)
@@ -176,7 +177,11 @@ func (ec *exclusionChecker) observe(c *Command, got *Result) {
 	case got.Code == OK && c.Op == OpRenewLease:
 		for _, p := range got.Claims {
 			if k := (grantKey{c.Lease, p.Name}); p.State == ClaimHolding && ec.held[k].token > 0 {
-				ec.held[k] = observedGrant{p.Token, ec.s.clock.Add(got.RemainingTTL), ec.held[k].limit}
+				limit := ec.held[k].limit
+				if p.Token != ec.held[k].token { // a new grant, which may have another limit
+					limit = ec.limitOf(p.Name, p.Token)
+				}
+				ec.held[k] = observedGrant{p.Token, ec.s.clock.Add(got.RemainingTTL), limit}
 			}
 		}
 	case c.Op == OpKeepAlive && c.Renewals[0].IsHold && got.Renewals[0].State == ClaimHolding: // the sidecar notifies its client
