@@ -203,6 +203,18 @@ func (s *simulation) runNemesisPhase(length time.Duration) {
 	clients.Wait()
 	finish()
 	s.adminOps.Wait()
+	s.restartHostsThatLeft()
+}
+
+// restartHostsThatLeft closes the nodes whose Leave returned after fault injection had stopped, as the server would. A last
+// voter that kept running would reject every other node, because it has dissolved the cluster.
+func (s *simulation) restartHostsThatLeft() {
+	for _, b := range s.hosts {
+		if n := b.testHost.runningNode(); n != nil && n.self.Leaving.Load() {
+			b.shutDown()
+			b.ensureRunning()
+		}
+	}
 }
 
 // shutdown stops every node and prints the trace if the simulation failed.
