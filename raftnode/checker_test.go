@@ -34,6 +34,7 @@ type clientOp struct {
 	ttl                time.Duration
 	waits              bool
 	disconnected       bool
+	hostDied           bool // during the call
 	sentAt, returnedAt time.Time
 	out                locks.TimedResult
 	err                error
@@ -159,7 +160,8 @@ func (c *testClient) sendVia(h *testHost, n *Node, cmd lease.Command, wait, canc
 	} else {
 		op.out, op.err = n.Do(ctx, cmd)
 	}
-	if op.err == nil && died() {
+	op.hostDied = died()
+	if op.err == nil && op.hostDied {
 		op.err = errHostDied
 	}
 	op.returnedAt, op.disconnected = time.Now(), errors.Is(ctx.Err(), context.Canceled)
@@ -753,15 +755,21 @@ func (hc *historyChecker) checkReleaseIsFinal() {
 }
 
 // checkNoGrantAfterTimeout checks that a caller that received wait_timeout is not granted later (P8), even if an
-// earlier attempt was waiting on a sidecar that crashed.
+// earlier attempt was waiting on a sidecar that crashed. If that attempt reaches the log only after the timeout, the
+// cluster cannot distinguish it from a new request, and it counts as a waiter that has died (guarantee 5).
 func (hc *historyChecker) checkNoGrantAfterTimeout() {
 	out := map[lease.ID]uint64{}
+	hostDied := map[string]bool{} // by marker
 	for _, c := range hc.history.calls {
+		hostDied[c.marker] = c.hostDied
 		if c.op == lease.OpAcquire && c.err == nil && c.out.Code == lease.WaitTimeout {
 			out[c.lease] = c.out.Index
 		}
 	}
 	for _, e := range hc.replay.events {
+		if e.Type == lease.EventQueued && e.index > out[e.Lease] && hostDied[e.Owner] {
+			delete(out, e.Lease)
+		}
 		if at, ok := out[e.Lease]; ok && at > 0 && e.index > at && e.Type == lease.EventGranted {
 			hc.t.Errorf("%s: wait was reported as over at index %d, but the lock was granted at %d\n%s", e.Lease, at, e.index,
 				hc.replay.describeLease(e.Lease))

@@ -256,7 +256,7 @@ func (s *simulation) abandonedWaitScenario() {
 			return
 		}
 		if got.code() == lease.WaitTimeout {
-			s.mustBeDequeued(c, waiter)
+			s.mustBeDequeued(c, waiter, b.name)
 		}
 		if got.code() != CodeOutcomeUnknown {
 			break
@@ -280,11 +280,22 @@ func (s *simulation) abandonedWaitScenario() {
 }
 
 // mustBeDequeued checks, by requesting the held lock with another lease, that the queue is empty after its only
-// waiter has received wait_timeout.
-func (s *simulation) mustBeDequeued(c *testClient, waiter lease.Command) {
+// waiter has received wait_timeout. The exception is a request through the crashed host that arrives even later.
+func (s *simulation) mustBeDequeued(c *testClient, waiter lease.Command, crashedHost string) {
 	other := waiter
 	other.Lease, other.Round = c.newLeaseID(), nil
-	if got := c.send(other, 0, 0); got.err == nil && got.out.State != lease.ClaimHolding && got.out.QueueLength > 0 {
+	got := c.send(other, 0, 0)
+	if got.err != nil || got.out.State == lease.ClaimHolding || got.out.QueueLength == 0 {
+		return
+	}
+	var timedOut, arrivedLate bool
+	for _, e := range s.cluster.appliedLog.replay(nil).events {
+		if e.Lease == waiter.Lease {
+			arrivedLate = timedOut && e.Type == lease.EventQueued && e.ViaNode == crashedHost
+			timedOut = e.EndReason == lease.ReasonWaitTimeout
+		}
+	}
+	if !arrivedLate {
 		s.errorf("STILL QUEUED: the wait for %s is over, and %d wait for it", waiter.Name, got.out.QueueLength)
 	}
 }

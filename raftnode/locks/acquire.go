@@ -19,7 +19,7 @@ const (
 
 // AcquireUntil acquires a lock, waiting in its queue until wait has elapsed or waitAborted is closed. It returns when the
 // lease holds the lock or can no longer get it. If the wait ends first, the lease is removed from the queue and the
-// result code is LostWaitTimeout. This node renews an implicit lease during the wait.
+// result code is lease.WaitTimeout. This node renews an implicit lease during the wait.
 //
 // The deadline of ctx must be later than wait, to leave time for a Raft election. Canceling ctx signals that the
 // caller has disconnected. The request is then withdrawn in the background, and the error is OutcomeUnknown even if
@@ -264,7 +264,7 @@ func (a *acquisition) awaitClaimChange(ctx context.Context) (wakeReason, *lease.
 // command's result. It keeps trying for up to withdrawTimeout, even if ctx is already done.
 //
 // If the lease turns out not to be in the queue, there was nothing left to cancel, and the result code is
-// LostWaitTimeout.
+// lease.WaitTimeout.
 func (a *acquisition) withdraw(ctx context.Context, op lease.Op) (TimedResult, error) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), withdrawTimeout)
 	defer cancel()
