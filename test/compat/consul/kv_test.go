@@ -71,7 +71,10 @@ func TestKV_BlockingList_WaitsForChange(t *testing.T) {
 		t.Fatal(err)
 	}
 	start := time.Now()
+	written := make(chan struct{})
+	defer func() { <-written }() // the list can return first, and the nodes are killed when the test returns
 	time.AfterFunc(time.Second, func() {
+		defer close(written)
 		if _, err := kv.Put(&api.KVPair{Key: "app/a"}, nil); err != nil {
 			t.Error(err)
 		}
