@@ -62,8 +62,8 @@ func runPage(t *testing.T, p page, atLeast int) {
 	})
 }
 
-// startWithOneVoter starts three nodes whose Raft leader cannot change. A request that is in flight during an election
-// may fail, and the commands on a page do not retry.
+// startWithOneVoter starts three nodes whose Raft leader and roles cannot change. A request may fail during such a
+// change, and the commands on a page do not retry.
 func startWithOneVoter(t *testing.T) *testcluster.Cluster {
 	t.Helper()
 	cluster := testcluster.NewEmptyCluster(t)
@@ -75,6 +75,16 @@ func startWithOneVoter(t *testing.T) *testcluster.Cluster {
 	for _, n := range cluster.Nodes {
 		n.Start()
 		n.AwaitReady()
+	}
+	// A node that joins is first ready as a proxy. It then becomes a non-voter, and rejects new event streams until its
+	// replica has caught up. A local read succeeds only after that.
+	for _, n := range cluster.Nodes {
+		testcluster.Eventually(t, testenv.Timeout, n.Name+" to serve local reads", func() error {
+			if resp := n.Get("/v1/locks", "consistency", "local"); resp.Status != 200 {
+				return errors.New(resp.String())
+			}
+			return nil
+		})
 	}
 	return cluster
 }
