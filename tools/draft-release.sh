@@ -11,4 +11,7 @@ if [ -z "$notes" ]; then
   echo "CHANGELOG.md has no section for $tag; add one with the heading '## $tag (DATE)'" >&2
   exit 1
 fi
-gh release create "$tag" --draft --verify-tag --title "$tag" --notes-file - dist/* <<<"$notes"
+# GitHub does not infer this from the tag, and would present a release candidate as the latest release.
+prerelease=false
+[[ $tag != *-* ]] || prerelease=true
+gh release create "$tag" --draft --prerelease=$prerelease --verify-tag --title "$tag" --notes-file - dist/* <<<"$notes"
