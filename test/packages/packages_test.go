@@ -32,9 +32,19 @@ func TestMain(m *testing.M) { os.Exit(testcluster.Main(m)) }
 
 func TestPackages_InstallUpgradeAndRemove(t *testing.T) {
 	testenv.Require(t, "dpkg", "rpm", "unshare")
-	dist := buildPackages(t)
+	dist := buildPackages(t, "v1.0.0", "v1.0.1")
 	t.Run("deb", func(t *testing.T) { testDeb(t, dist) })
 	t.Run("rpm", func(t *testing.T) { testRPM(t, dist) })
+}
+
+// A tilde sorts a prerelease before its release, but GitHub renames a release asset whose name contains one.
+func TestPackages_Prerelease_HasTildeInVersionButNotInFileName(t *testing.T) {
+	testenv.Require(t, "dpkg-deb", "rpm")
+	dist := buildPackages(t, "v1.0.0-rc.1")
+	deb := findPackage(t, dist, "sidelock_1.0.0-rc.1_*.deb")
+	wantSubstring(t, run(t, nil, "dpkg-deb", "--field", deb, "Version"), "1.0.0~rc.1")
+	rpm := findPackage(t, dist, "sidelock-1.0.0-rc.1-1.*.rpm")
+	wantSubstring(t, run(t, nil, "rpm", "-qp", "--queryformat", "%{VERSION}", rpm), "1.0.0~rc.1")
 }
 
 // A command with a fixed path works after only one of the two kinds of installation.
@@ -46,13 +56,13 @@ func TestDocs_Commands_DoNotDependOnInstallDirectory(t *testing.T) {
 	}
 }
 
-// buildPackages returns a directory with the packages of the versions 1.0.0 and 1.0.1.
-func buildPackages(t *testing.T) string {
+// buildPackages returns a directory with the packages of the given versions.
+func buildPackages(t *testing.T, versions ...string) string {
 	t.Helper()
 	archive, dist := t.TempDir(), t.TempDir()
 	run(t, nil, "go", "run", "../../tools/manpages", archive, "v1.0.0")
 	run(t, nil, "cp", testcluster.Binary(), "../../LICENSE", "../../THIRD_PARTY_NOTICES", archive)
-	for _, version := range []string{"v1.0.0", "v1.0.1"} {
+	for _, version := range versions {
 		run(t, []string{"VERSION=" + version, "GOARCH=" + runtime.GOARCH},
 			"bash", "../../tools/packages/build.sh", archive, dist)
 	}

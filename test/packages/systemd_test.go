@@ -18,7 +18,7 @@ import (
 // TestDeb_UnderSystemd follows the package through its life on a Debian machine. Each step builds on the previous ones.
 func TestDeb_UnderSystemd(t *testing.T) {
 	testenv.Require(t, "docker", "mmdebstrap", "apt-get")
-	m := startMachine(t, buildSystemdImage(t), buildPackages(t))
+	m := startMachine(t, buildSystemdImage(t), buildPackages(t, "v1.0.0", "v1.0.1"))
 
 	t.Log("install, next to a binary from a manual installation")
 	m.shell("cp /bin/false /usr/local/bin/sidelock && apt-get install -y /dist/*1.0.0*.deb")

@@ -20,5 +20,9 @@ sed -i -e 's|^ExecStart=sidelock |ExecStart=/usr/bin/sidelock |' -e '/^# systemd
 gzip -n9 man/*.1
 chmod -R u=rwX,go=rX . # do not depend on the umask
 for format in deb rpm; do
-  "$nfpm" package --config nfpm.yaml --packager $format --target "$output"
+  "$nfpm" package --config nfpm.yaml --packager $format --target .
+done
+# The version of a prerelease contains a tilde. GitHub would rename such a file, so that it no longer matches SHA256SUMS.
+for package in *.deb *.rpm; do
+  mv "$package" "$output/${package//\~/-}"
 done
