@@ -198,7 +198,7 @@ func TestRun_CtrlC_ReachesCommand(t *testing.T) {
 func TestRun_CtrlZ_SuspendsCommand(t *testing.T) {
 	t.Parallel()
 	s, p, keyboard, h := runOnTerminal(t,
-		shellArgs("echo ready; read line </dev/zero & while :; do sleep 0.1; [ -e \"$ALIVE.go\" ] && exit 8; done"))
+		shellArgs(`until [ -e "$ALIVE.go" ]; do sleep 0.1; done & echo ready; wait; exit 8`))
 	p.out.await(t, "ready")
 	typeKeys(t, keyboard, ctrlZ)
 	p.awaitSuspended()
