@@ -16,6 +16,20 @@ func TestWithdraw_LastAttempt_RemovesEarlierOnes(t *testing.T) {
 	r.wantHolders("db")
 }
 
+// Attempt 1 was made at a sidecar that crashed, and reaches the log only after the caller's retry has timed out. It looks
+// like a new request, but its sidecar stays silent, so it blocks the lock for WaiterTTL rather than for its own TTL.
+func TestWithdraw_EarlierAttemptArrivesAfterTimeout_ExpiresAsDeadWaiter(t *testing.T) {
+	r := newFixture(t)
+	r.wantHeld(r.do(acquire("db", "x", ttl(WaiterTTL/2))))
+	r.wantQueued(r.do(acquire("db", "a", wait, callerChosenID, ttl(time.Hour), attempt(2))), 1)
+	r.want(r.do(endWait("db", "a", 2)), WaitTimeout)
+	r.wantQueued(r.do(acquire("db", "a", wait, callerChosenID, ttl(time.Hour), attempt(1))), 1)
+	r.tick(WaiterTTL / 2)
+	r.wantHolders("db", "a")
+	r.tick(WaiterTTL / 2)
+	r.wantHolders("db")
+}
+
 // A candidate was on standby when its sidecar crashed. Its retry times out, so it must not be elected.
 func TestWithdraw_StandbyCandidate_IsNotElected(t *testing.T) {
 	r := newFixture(t)
