@@ -26,7 +26,7 @@ func Require(t testing.TB, programs ...string) {
 	t.Helper()
 	for _, name := range programs {
 		if _, err := exec.LookPath(name); err != nil {
-			Unavailable(t, "%s is not installed (.ci/install installs it)", name)
+			Unavailable(t, "%s is not installed (run .ci/install; .ci/long lists what the long tests also need)", name)
 		}
 	}
 }
