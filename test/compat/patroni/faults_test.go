@@ -118,6 +118,9 @@ func (c *cluster) strike(f fault, round int) faultOutcome {
 	}
 	time.Sleep(loopWait) // give a stale primary time to do harm
 	primary, _ := c.awaitHealthy()
+	if len(targets) == 1 && o.promoted == 0 && primary != old { // the loss of a member alone caused a failover
+		o.promoted = c.awaitPromotion(injectedAt).Sub(old.renewed(injectedAt))
+	}
 	o.gap = c.rows.gap(start)
 	lost, err := c.rows.lost(context.Background(), primary)
 	if err != nil {

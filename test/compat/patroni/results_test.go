@@ -12,7 +12,7 @@ import (
 type faultOutcome struct {
 	fault    string
 	gap      time.Duration // longest period without a successful write
-	promoted time.Duration // time since the old primary's last renewal; 0 without a failover
+	promoted time.Duration // time since the old primary's last renewal; 0 unless a fault on its machine alone caused a failover
 	lost     int           // number of acknowledged rows lost
 }
 
