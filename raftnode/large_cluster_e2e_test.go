@@ -81,10 +81,29 @@ func TestLargeCluster_SilentProxies_LastContactIsTruthful(t *testing.T) {
 						tc.t.Errorf("%s heard from %s %v ago, which has been silent for %v", o.name, h.name, m.LastContact, silence)
 					}
 				}
-				if m, _ := o.memberNamed(live.name); m.LastContact < 0 || len(silent) == 1 && m.LastContact >= silence {
-					tc.t.Errorf("%s reports that its last contact with the running node %s was %v ago", o.name, live.name, m.LastContact)
+				if m, _ := o.memberNamed(live.name); m.LastContact < 0 {
+					tc.t.Errorf("%s reports no contact with the running node %s", o.name, live.name)
 				}
 			}
+		}
+	})
+}
+
+// All proxies share one upper bound on their last contact, until the leader lists the silent one individually. When a
+// node learns of that depends on the phase of its pings, but it must be before the silent proxy leaves the view.
+func TestLargeCluster_OneSilentProxy_IsReportedIndividually(t *testing.T) {
+	runLargeCluster(t, largeClusterSize, func(tc *testCluster, proxies []*testHost, _ *peerTraffic) {
+		observers := []*testHost{tc.leader(), tc.follower(), proxies[0]}
+		live, silent := proxies[1], proxies[2]
+		tc.isolate(silent)
+		isolatedAt := time.Now()
+		for _, o := range observers {
+			tc.eventually(5*time.Second, o.name+" reports a new contact with the running proxy only", func() bool {
+				silence := time.Since(isolatedAt)
+				running, listed := o.memberNamed(live.name)
+				isolated, _ := o.memberNamed(silent.name)
+				return listed && running.LastContact >= 0 && running.LastContact < silence && isolated.LastContact >= silence
+			})
 		}
 	})
 }
