@@ -62,8 +62,13 @@ func (r *results) String() string {
 		var gaps, promoted []time.Duration
 		lost := 0
 		for _, o := range r.outcomes {
-			if o.fault == f.name {
-				gaps, promoted, lost = append(gaps, o.gap), append(promoted, o.promoted), lost+o.lost
+			if o.fault != f.name {
+				continue
+			}
+			gaps = append(gaps, o.gap)
+			lost += o.lost
+			if o.promoted > 0 {
+				promoted = append(promoted, o.promoted)
 			}
 		}
 		if len(gaps) > 0 {
@@ -78,8 +83,12 @@ func (r *results) String() string {
 	return b.String()
 }
 
-// formatMedianRange formats the median and the range of durations in seconds. It sorts its argument.
+// formatMedianRange formats the median and the range of durations in seconds, or "-" if there are none. It sorts its
+// argument.
 func formatMedianRange(durations []time.Duration) string {
+	if len(durations) == 0 {
+		return "-"
+	}
 	slices.Sort(durations)
 	return fmt.Sprintf("%.1f s (%.1f–%.1f)", durations[len(durations)/2].Seconds(), durations[0].Seconds(), durations[len(durations)-1].Seconds())
 }
