@@ -16,21 +16,28 @@ func TestStatus_PeerCertificatesExpired_ReportsUnhealthy(t *testing.T) {
 	t.Parallel()
 	runAttempts(t, func(t *testing.T, try *attempt) {
 		f := credentialFiles{t, t.TempDir()}
-		expiry := time.Now().Add(try.scale(15 * time.Second))
+		expiry := time.Now().Add(try.scale(25 * time.Second)) // bootstrap and the first election take about 14 s
 		own := f.certificate(testca.New(t), "own", "prod", testca.ExpiresAt(expiry))
 		g := testcluster.NewUnstarted(t, 3, append(own, testcluster.StableLeaderFlag)...)
 		for _, n := range g.Nodes {
 			n.Start()
 		}
-		first, file := g.Nodes[0], ": the certificate in "+f.dir+"/own.crt"
-		testcluster.EventuallyWithSlowPoll(t, time.Until(expiry)+testenv.Timeout, "the warning", func() error {
-			err := checkStatus(first, 0, "note: n1"+file+" expires on")
+		first := g.Nodes[0]
+		var expiring, expired []string
+		for _, n := range g.Nodes {
+			subject := n.Name + ": the certificate in " + f.dir + "/own.crt"
+			expiring = append(expiring, "note: "+subject+" expires on")
+			expired = append(expired, subject+" expired on")
+		}
+		// A node's warning shows that it has connected to the Raft leader, which is impossible after the expiry.
+		testcluster.EventuallyWithSlowPoll(t, time.Until(expiry)+testenv.Timeout, "the warnings", func() error {
+			err := checkStatus(first, 0, expiring...)
 			if err != nil && time.Now().After(expiry) {
 				try.Fatalf("before the certificate expired: %v", err)
 			}
 			return err
 		})
 		sleep(t.Context(), time.Until(expiry))
-		wantStatus(t, first, 3, "n1"+file+" expired on", "n2"+file+" expired on", "n3"+file+" expired on")
+		wantStatus(t, first, 3, expired...)
 	})
 }
