@@ -104,10 +104,10 @@ func (m *Mux) exchangeHellos(ctx context.Context, c net.Conn, k ConnKind, addr, 
 	hello := self.newHello(k, target)
 	hello.LastSeenReceiverIncarnation = m.cfg.Registry.Get(target).Incarnation
 	hello.RelayName = via
+	resp := helloResponse{Hello: Hello{HandshakeStartedAt: time.Now()}}
 	if err := writeFrame(conn, hello); err != nil {
 		return nil, Hello{}, m.cfg.Security.ExplainError(conn, addr, fmt.Errorf("sending the hello: %w", err))
 	}
-	var resp helloResponse
 	if err := readFrame(conn, &resp); err != nil {
 		return nil, Hello{}, m.cfg.Security.ExplainError(conn, addr, err)
 	}

@@ -1,6 +1,9 @@
 package peer
 
-import "fmt"
+import (
+	"fmt"
+	"time"
+)
 
 // This file detects clones of a whole cluster.
 //
@@ -10,15 +13,25 @@ import "fmt"
 // are lower.
 //
 // To prevent this, nodes also track the cluster's epoch, the period during which a quorum has been continuously
-// alive. If two running nodes have the same cluster ID but different epochs, one of them belongs to a clone. They
-// reject each other, and the side with the younger epoch shuts down (raftnode/internal/splitbrain).
+// alive. Two nodes that have the same cluster ID but follow leaders of different epochs reject each other.
+//
+// Different epochs alone do not prove a clone: a node that is elected right after a restart also starts an epoch. The
+// side with the younger epoch shuts down only if both leaders had a quorum at once (raftnode/internal/splitbrain).
 
 // An UptimeEpoch identifies a period in which the cluster has been running continuously. A Raft leader starts a new epoch
 // if it knows of none. Nodes keep the epoch only in memory, so it ends when all nodes have stopped.
 type UptimeEpoch struct {
 	ID        string `json:"id"`
-	StartedAt int64  `json:"started_at"` // Unix milliseconds on the clock of the leader that started it
-	HasLeader bool   `json:"has_leader"` // the node has a Raft leader now; if false, it had one recently
+	StartedAt int64  `json:"started_at"`      // Unix milliseconds on the clock of the leader that started it
+	HasLeader bool   `json:"has_leader"`      // the node has a Raft leader now; if false, it had one recently
+	Tenure    Tenure `json:"tenure,omitzero"` // of the node's latest Raft leader; set only in a hello
+}
+
+// A Tenure is a period in which a Raft leader is known to have had the highest term of any leader of its cluster. It is
+// relative to the present, so nodes can compare tenures without synchronized clocks. The zero value means unknown.
+type Tenure struct {
+	SinceElection      time.Duration `json:"since_election"`       // the leader was elected at least this long ago
+	SinceQuorumContact time.Duration `json:"since_quorum_contact"` // a quorum followed it at most this long ago
 }
 
 // Differs reports whether both epochs are known and differ.

@@ -278,6 +278,7 @@ func (m *Mux) verifyHello(conn net.Conn, self Identity, h Hello) (RejectionCode,
 // serverHandshake secures an accepted connection, reads the caller's hello and responds to it. It returns the secured
 // connection, the hello and the handler for the connection. If the handler is nil, the connection must be closed.
 func (m *Mux) serverHandshake(c net.Conn) (net.Conn, Hello, func(net.Conn, Hello)) {
+	h := Hello{HandshakeStartedAt: time.Now()}
 	ctx, cancel := context.WithTimeout(context.Background(), m.WithRTTAllowance(HelloTimeout))
 	defer cancel()
 	deadline, _ := ctx.Deadline()
@@ -287,7 +288,6 @@ func (m *Mux) serverHandshake(c net.Conn) (net.Conn, Hello, func(net.Conn, Hello
 		m.logHandshakeError(c.RemoteAddr(), err)
 		return nil, Hello{}, nil
 	}
-	var h Hello
 	if err := readFrame(conn, &h); err != nil {
 		if fe, ok := errors.AsType[*notHelloError](err); ok {
 			// Do not reveal this node's identity to a caller without a valid hello.

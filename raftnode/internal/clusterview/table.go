@@ -43,6 +43,8 @@ type Table struct {
 	clusterHealthFromPeer string          // another node's description of the cluster's health
 	uptimeEpochLearnedAt  time.Time       // when this node learned the current epoch
 	lastLeaderAt          time.Time       // when this node last led, or received a pong from the leader
+	termLearnedAt         time.Time       // when this node got its first view of the current view's term
+	lastQuorumContactAt   time.Time       // when a quorum last followed the leader of that term, or of an earlier one
 
 	saveMu sync.Mutex
 	saved  map[string]peer.PersistedPeer // what Save last wrote
@@ -58,7 +60,19 @@ func (t *Table) UptimeEpoch() peer.UptimeEpoch {
 	if t.view == nil {
 		return peer.UptimeEpoch{}
 	}
-	return splitbrain.AdvertisedUptimeEpoch(t.view.UptimeEpoch, time.Since(t.uptimeEpochLearnedAt), time.Since(t.lastLeaderAt))
+	epoch := t.view.UptimeEpoch
+	epoch.Tenure = peer.Tenure{SinceElection: time.Since(t.termLearnedAt), SinceQuorumContact: time.Since(t.lastQuorumContactAt)}
+	return splitbrain.AdvertisedUptimeEpoch(epoch, time.Since(t.uptimeEpochLearnedAt), time.Since(t.lastLeaderAt))
+}
+
+// RecordQuorumContact records that a quorum followed the leader at the given time, in the term of the view with the
+// given version. It does nothing if this node has a different view, which may be from another term.
+func (t *Table) RecordQuorumContact(viewVersion uint64, at time.Time) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.view != nil && t.view.Version == viewVersion && at.After(t.lastQuorumContactAt) {
+		t.lastQuorumContactAt = at
+	}
 }
 
 // maxNodesOutsideView is the maximum number of nodes in the address book that are not in the view.
@@ -158,6 +172,9 @@ func (t *Table) UpdateView(v *ClusterView) {
 	if t.view == nil || t.view.UptimeEpoch.ID != v.UptimeEpoch.ID {
 		t.uptimeEpochLearnedAt = time.Now()
 	}
+	if t.view == nil || t.view.Term != v.Term {
+		t.termLearnedAt = time.Now()
+	}
 	t.setViewLocked(v)
 	tracked := t.trackedNodesLocked()
 	t.mu.Unlock()
@@ -223,6 +240,7 @@ func (t *Table) Reset() {
 	t.view = nil
 	t.clusterHealthFromPeer = ""
 	t.lastPongAt = time.Time{}
+	t.lastQuorumContactAt = time.Time{}
 	t.lastAnsweredPingAt = time.Time{}
 	t.members = nil
 	t.viewHistory = nil

@@ -98,7 +98,7 @@ func (c *serverConn) handlePing(payload []byte) ([]byte, error) {
 	v := table.View()
 	at := c.Replica.LastQuorumContact()
 	leading := c.Replica.ActiveLeaderTerm()
-	if leading == nil || v == nil || v.LeaderID != table.Self.ID || at.IsZero() {
+	if leading == nil || v == nil || v.Term != leading.Term || at.IsZero() {
 		if c.Replica.IsRaftLeader() {
 			return nil, RequestRejectedError("the Raft leader was just elected and is not ready to serve yet")
 		}
@@ -209,6 +209,7 @@ func (c *Client) handlePong(sentAt time.Time, boot time.Duration, leader string,
 			table.UpdateView(v)
 		}
 	}
+	table.RecordQuorumContact(p.ViewVersion, sentAt.Add(-p.SinceQuorumContact))
 	table.RecordPong(sentAt, leader, p.ViewVersion, p.LivenessReport)
 }
 

@@ -75,6 +75,9 @@ func (r *reconciler) reconcile(ctx context.Context) bool {
 	members := r.updateAllMemberHealth(c)
 	if view := r.buildView(); view != nil {
 		r.Peers.UpdateView(view)
+		if at := r.Replica.LastQuorumContact(); r.leaderTerm.IsCurrent() { // otherwise it may be from a later term
+			r.Peers.RecordQuorumContact(view.Version, at)
+		}
 		r.raiseFeatureLevelIfDue(ctx)
 	}
 	if ctx.Err() != nil || !r.leaderTerm.IsCurrent() || index > r.leaderTerm.Instance.CommitIndex() {

@@ -40,7 +40,7 @@ func (c foreignCluster) merge(a probe.Result, self string) foreignCluster {
 
 // clusterSighting is what this node remembers about a foreign cluster, or about an epoch of its own cluster.
 type clusterSighting struct {
-	firstSeen, lastSeen time.Time // when it was first and last seen, without a long gap in between
+	firstSeen, lastSeen time.Time // when it was first and last seen to differ, without a long gap in between
 	relation            splitbrain.Relation
 }
 
@@ -77,10 +77,11 @@ func (d *discovery) classifyAndActOnCluster(
 	}
 	seen := d.sightings[key]
 	now := time.Now()
-	if now.Sub(seen.lastSeen) > 2*DiscoveryInterval {
+	if now.Sub(seen.lastSeen) > 2*DiscoveryInterval || seen.relation == splitbrain.SameCluster {
 		seen.firstSeen = now
 	}
 	f.SinceOtherFirstSeen = now.Sub(seen.firstSeen)
+	f.OtherHelloAge = now.Sub(o.HandshakeStartedAt)
 	f.PreviousRelation = seen.relation
 	v := splitbrain.Decide(own, o.Identity, f)
 	if v == splitbrain.NeedsRecoverySourceProbe {

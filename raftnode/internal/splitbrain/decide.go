@@ -62,9 +62,11 @@ const (
 	// CloneConfirmDelay is how long a node waits before it concludes that its own cluster is a clone, and shuts down.
 	// Throughout that time, it must keep seeing a peer with the same cluster ID and an older epoch.
 	//
-	// The delay rules out a harmless cause. A node of the same cluster may have been partitioned while a new
-	// epoch began. Such a node stops advertising the old epoch before the delay has passed.
+	// The delay lets the clone's other nodes notice the original while they still know their epoch. It also outlasts a
+	// peer whose machine was suspended, and which therefore believes for a moment that its old leader is alive.
 	CloneConfirmDelay = 4 * time.Second
+	// tenureMargin is the error that a comparison of two tenures tolerates, for example from different clock rates.
+	tenureMargin = 500 * time.Millisecond
 
 	leaderContactTTL = 1500 * time.Millisecond // how long a response proves that the leader is alive
 	// uptimeEpochAnnounceDelay is how long a node waits before it advertises a new epoch. During the delay, nodes that
@@ -103,6 +105,7 @@ type Observations struct {
 	OtherHasLeader      bool          // the other cluster has a Raft leader
 	NoThirdCluster      bool          // no third cluster responds
 	SinceOtherFirstSeen time.Duration // how long the other cluster has been seen continuously
+	OtherHelloAge       time.Duration // upper bound on the time since the other node described itself
 	PreviousRelation    Relation      // result of the previous decision
 
 	// The recovery source is the node whose data directory was recovered. If it is still alive in the replaced
@@ -120,7 +123,7 @@ func Decide(own, other peer.Identity, obs Observations) Relation {
 	case other.ClusterID == "":
 		return obs.classifyIsolated()
 	case other.ClusterID == own.ClusterID:
-		return relationFromUptimeEpochs(own.UptimeEpoch, other.UptimeEpoch, obs.SinceOtherFirstSeen)
+		return obs.classifyUptimeEpochs(own.UptimeEpoch, other.UptimeEpoch)
 	case obs.JustRecovered && obs.OtherHasLeader:
 		return NeedlessRecovery
 	case slices.Contains(other.ReplacedClusterIDs, own.ClusterID):
@@ -137,19 +140,31 @@ func Decide(own, other peer.Identity, obs Observations) Relation {
 	return OtherIsReplacement
 }
 
-// relationFromUptimeEpochs returns the relation between two nodes that have the same cluster ID. If their epochs differ
-// and both have a Raft leader, one cluster is a clone of the other. The cluster whose epoch started later is taken to
-// be the clone, and must stop.
-func relationFromUptimeEpochs(own, other peer.UptimeEpoch, sinceFirstSeen time.Duration) Relation {
+// classifyUptimeEpochs returns the relation between two nodes that have the same cluster ID. If their epochs differ
+// and their leaders' tenures overlap, one cluster is a clone of the other. The cluster whose epoch started later is
+// taken to be the clone, and must stop.
+//
+// This node need not have a leader any longer, because the last nodes of a clone lose theirs when the first ones stop.
+func (obs *Observations) classifyUptimeEpochs(own, other peer.UptimeEpoch) Relation {
 	switch {
 	case !own.Differs(other):
 		return SameCluster
-	case other.HasLeader && own.IsOlder(other):
+	case !other.HasLeader || !tenuresOverlap(own.Tenure, other.Tenure, obs.OtherHelloAge):
+		return Undecided
+	case own.IsOlder(other):
 		return OtherIsClone
-	case other.HasLeader && sinceFirstSeen >= CloneConfirmDelay:
+	case obs.SinceOtherFirstSeen >= CloneConfirmDelay:
 		return OtherIsOriginal
 	}
 	return Undecided
+}
+
+// tenuresOverlap reports whether each of two leaders was followed by a quorum after the other was elected. That cannot
+// happen in one cluster, whatever its timeouts: the quorum that elects a leader rejects all earlier terms from then on
+// (Raft thesis, section 3.3). The other tenure was measured up to otherAge ago.
+func tenuresOverlap(own, other peer.Tenure, otherAge time.Duration) bool {
+	return own.SinceQuorumContact < other.SinceElection-tenureMargin &&
+		other.SinceQuorumContact < max(own.SinceElection-otherAge, 0)-tenureMargin
 }
 
 // classifyReplacement classifies a cluster that claims to have replaced this one through a recovery.

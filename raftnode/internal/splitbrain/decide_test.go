@@ -10,17 +10,20 @@ import (
 	"pgregory.net/rapid"
 )
 
+// steady is the tenure of a leader that has had a quorum for a long time.
+var steady = peer.Tenure{SinceElection: time.Hour}
+
 // own is this node's identity. Its cluster has replaced the cluster "former" through a recovery.
-var own = peer.Identity{ClusterName: "web", ClusterID: "own", ReplacedClusterIDs: []string{"former"}, UptimeEpoch: peer.UptimeEpoch{ID: "r", StartedAt: 5}}
+var own = peer.Identity{ClusterName: "web", ClusterID: "own", ReplacedClusterIDs: []string{"former"}, UptimeEpoch: peer.UptimeEpoch{ID: "r", StartedAt: 5, Tenure: steady}}
 
 // others are the identities of other nodes.
 var others = map[string]peer.Identity{
 	"none":       {},
 	"starting":   {ClusterID: "own"},
-	"same epoch": {ClusterID: "own", UptimeEpoch: peer.UptimeEpoch{ID: "r", StartedAt: 5, HasLeader: true}},
-	"younger":    {ClusterID: "own", UptimeEpoch: peer.UptimeEpoch{ID: "s", StartedAt: 6, HasLeader: true}},
-	"older":      {ClusterID: "own", UptimeEpoch: peer.UptimeEpoch{ID: "q", StartedAt: 4, HasLeader: true}},
-	"leaderless": {ClusterID: "own", UptimeEpoch: peer.UptimeEpoch{ID: "q", StartedAt: 4}},
+	"same epoch": {ClusterID: "own", UptimeEpoch: peer.UptimeEpoch{ID: "r", StartedAt: 5, HasLeader: true, Tenure: steady}},
+	"younger":    {ClusterID: "own", UptimeEpoch: peer.UptimeEpoch{ID: "s", StartedAt: 6, HasLeader: true, Tenure: steady}},
+	"older":      {ClusterID: "own", UptimeEpoch: peer.UptimeEpoch{ID: "q", StartedAt: 4, HasLeader: true, Tenure: steady}},
+	"leaderless": {ClusterID: "own", UptimeEpoch: peer.UptimeEpoch{ID: "q", StartedAt: 4, Tenure: steady}},
 	"former":     {ClusterID: "former", ClusterName: "web"},
 	"successor":  {ClusterID: "successor", ClusterName: "web", ReplacedClusterIDs: []string{"between", "own", "former"}},
 	"same name":  {ClusterID: "other", ClusterName: "web"},
@@ -161,7 +164,7 @@ func TestDecide_SplitBrainOfClones_ExactlyOneStops(t *testing.T) {
 	testenv.ConfigureRapid(t, 100)
 	rapid.Check(t, func(t *rapid.T) {
 		run := func(id string) peer.Identity {
-			return peer.Identity{ClusterID: "own", UptimeEpoch: peer.UptimeEpoch{ID: id, StartedAt: rapid.Int64Range(0, 3).Draw(t, id), HasLeader: true}}
+			return peer.Identity{ClusterID: "own", UptimeEpoch: peer.UptimeEpoch{ID: id, StartedAt: rapid.Int64Range(0, 3).Draw(t, id), HasLeader: true, Tenure: steady}}
 		}
 		a, b, f := run("a"), run("b"), Observations{SinceOtherFirstSeen: CloneConfirmDelay}
 		if verdicts := [2]Relation{Decide(a, b, f), Decide(b, a, f)}; verdicts != [2]Relation{OtherIsOriginal, OtherIsClone} &&
@@ -210,17 +213,30 @@ func TestAdvertisedEpoch_NewEpoch_NeverTwoWithLeader(t *testing.T) {
 	}
 }
 
-// The new Raft leader's clock may be behind, which makes its epoch appear older.
-func TestDecide_PartitionedDuringNewEpoch_NodeStays(t *testing.T) {
-	old, next := peer.UptimeEpoch{ID: "old", StartedAt: 2}, peer.UptimeEpoch{ID: "new", StartedAt: 1}
-	const step = 100 * time.Millisecond
-	for met := uptimeEpochAnnounceDelay; met < 20*time.Second; met += step { // time since the partition
-		for now := met; now < met+2*CloneConfirmDelay; now += step {
-			own := peer.Identity{ClusterID: "own", UptimeEpoch: AdvertisedUptimeEpoch(old, time.Hour, now)}
-			other := peer.Identity{ClusterID: "own", UptimeEpoch: AdvertisedUptimeEpoch(next, now, 0)}
-			if got := Decide(own, other, Observations{SinceOtherFirstSeen: now - met}); got != SameCluster && got != Undecided {
-				t.Fatalf("%v after the node was cut off and %v after it saw the new epoch: got %s", now, now-met, got)
-			}
+// Two leaders of one cluster follow each other. Either epoch may be the older one, and either node may still believe
+// that it has a leader.
+func TestDecide_SuccessiveLeaders_NeitherIsClone(t *testing.T) {
+	testenv.ConfigureRapid(t, 2000)
+	rapid.Check(t, func(t *rapid.T) {
+		seconds := func(label string, limit time.Duration) time.Duration {
+			return time.Duration(rapid.Int64Range(0, int64(limit/time.Second)).Draw(t, label)) * time.Second
 		}
-	}
+		failover := seconds("since the failover", 20*time.Second)
+		own := peer.Tenure{SinceElection: time.Hour, SinceQuorumContact: failover}
+		other := peer.Tenure{SinceElection: failover, SinceQuorumContact: seconds("since quorum contact", failover)}
+		if rapid.Bool().Draw(t, "this node follows the new leader") {
+			own, other = other, own
+		}
+		age := seconds("age of the hello", other.SinceQuorumContact)
+		other.SinceElection -= age
+		other.SinceQuorumContact -= age
+		identity := func(id string, tenure peer.Tenure) peer.Identity {
+			epoch := peer.UptimeEpoch{ID: id, StartedAt: rapid.Int64Range(0, 1).Draw(t, id), HasLeader: true, Tenure: tenure}
+			return peer.Identity{ClusterID: "own", UptimeEpoch: epoch}
+		}
+		obs := Observations{SinceOtherFirstSeen: time.Hour, OtherHelloAge: age}
+		if got := Decide(identity("a", own), identity("b", other), obs); got != Undecided {
+			t.Errorf("tenures %+v and %+v: got %s, want %s", own, other, got, Undecided)
+		}
+	})
 }
