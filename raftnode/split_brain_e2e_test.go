@@ -73,6 +73,42 @@ func TestSplitBrain_CloneReachesOriginal_CloneExits(t *testing.T) {
 	}
 }
 
+// The tenure of the original's new leader does not overlap with that of the clone's last leader.
+func TestSplitBrain_OriginalElectsAfterCloneLostQuorum_LastCloneNodeExits(t *testing.T) {
+	dns := newPodDNS(t, 3)
+	runCluster(t, 3, func(tc *testCluster) {
+		tc.sleep(5 * time.Second)
+		clone := tc.cloneCluster(dns, tc.hosts)
+		defer clone.stopHosts()
+		for _, h := range clone.hosts {
+			dns.set(h.name, true)
+			tc.net.Partition(h.name, tc.otherHostNames(nil)...)
+		}
+		for _, h := range clone.hosts {
+			h.start()
+		}
+		tc.sleep(20 * time.Second)
+		last := clone.follower()
+		tc.net.HealAll()
+		tc.sleep(2500 * time.Millisecond) // long enough to meet, but less than splitbrain.CloneConfirmDelay
+		for _, h := range clone.hosts {
+			if h != last {
+				h.kill()
+			}
+		}
+		tc.sleep(500 * time.Millisecond)
+		tc.transferLeadership()
+		select {
+		case err := <-last.fatalErrs:
+			if !strings.Contains(err.Error(), "running longer") {
+				t.Error(err)
+			}
+		case <-time.After(time.Minute):
+			t.Error("the last clone node is still running")
+		}
+	}, withPodConfig(dns))
+}
+
 // A copy has been serving on a test machine. Then the partition heals while the original node restarts. The test
 // keeps the copy running after its fatal error, as if it could not reach the original.
 func TestSplitBrain_RecoveredCopyReachesCluster_CopyExits(t *testing.T) {

@@ -430,3 +430,23 @@ func TestListenNetwork_IPv4Wildcard_IsIPv4Only(t *testing.T) {
 		}
 	}
 }
+
+func TestHandshake_BothSides_RecordItsStart(t *testing.T) {
+	runSimulated(t, func(t *testing.T, n *simnet.Net) {
+		a, b := openMux(t, n, "a", nil), openMux(t, n, "b", nil)
+		got := make(chan Hello, 1)
+		b.Handle(KindForward, func(_ net.Conn, h Hello) { got <- h })
+		a.Registry().SetEndpoint("id-b", Endpoint{Address: "b:5626"})
+		start := time.Now()
+		c, h, err := a.Dial(timeoutContext(t, time.Second), KindForward, "id-b")
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer c.Close()
+		for _, h := range []Hello{h, <-got} {
+			if h.HandshakeStartedAt.Before(start) {
+				t.Errorf("the handshake with %s started at %v, before the dial at %v", h.Name, h.HandshakeStartedAt, start)
+			}
+		}
+	})
+}

@@ -189,3 +189,45 @@ func TestAdmit_ClusterFull_AdmitsOnlyKnownNodes(t *testing.T) {
 		t.Errorf("isFull = %v for a new node and %v for a known one, want true and false", isNodeLimitReached(table, view, "new"), isNodeLimitReached(table, view, "known"))
 	}
 }
+
+func TestHandlePong_QuorumContact_ExtendsOnlyItsOwnTenure(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		self := &clusterview.Self{ID: "me"}
+		self.SetCluster("c", nil)
+		table := clusterview.NewTable(self, peer.NewRegistry(nil), time.Second)
+		c := NewClient(Config{Peers: table, Replica: new(replica.Replica), Log: slog.New(slog.DiscardHandler)})
+		setView := func(term, version uint64) {
+			table.UpdateView(&clusterview.ClusterView{ClusterID: "c", Term: term, Version: version, UptimeEpoch: peer.UptimeEpoch{ID: "e"}})
+		}
+		receive := func(roundTrip time.Duration, p pong) {
+			c.handlePong(time.Now().Add(-roundTrip), 0, "leader", toJSON(p))
+		}
+		want := peer.Tenure{SinceElection: 5 * time.Second, SinceQuorumContact: 3 * time.Second}
+		check := func(after string) {
+			t.Helper()
+			if got := table.UptimeEpoch().Tenure; got != want {
+				t.Errorf("tenure after %s: got %+v, want %+v", after, got, want)
+			}
+		}
+		setView(1, 1)
+		time.Sleep(5 * time.Second)
+		receive(time.Second, pong{ViewVersion: 1, SinceQuorumContact: 2 * time.Second})
+		check("a slow pong")
+		receive(0, pong{ViewVersion: 9})
+		check("a pong for another view")
+		receive(0, pong{ViewVersion: 1, SinceQuorumContact: 4 * time.Second})
+		check("an older contact")
+		setView(1, 2)
+		check("a view of the same term")
+		setView(2, 3)
+		want.SinceElection = 0
+		check("a view of a new term")
+
+		table.Reset()
+		setView(1, 1)
+		time.Sleep(4 * time.Second)
+		receive(0, pong{ViewVersion: 1, SinceQuorumContact: time.Minute})
+		want = peer.Tenure{SinceElection: 4 * time.Second, SinceQuorumContact: time.Minute}
+		check("Reset")
+	})
+}

@@ -26,6 +26,9 @@ const (
 	Undecided Relation = "undecided"
 	// OtherIsClone means that the other cluster was started from copies of all of this cluster's disks, and must stop.
 	OtherIsClone Relation = "clone"
+	// PossibleOriginal means that the other cluster is older and had a Raft leader at the same time as this one. It
+	// becomes OtherIsOriginal after CloneConfirmDelay.
+	PossibleOriginal Relation = "possible_original"
 	// RecoveredFromCopy means that the other cluster was recovered from a copy of a member's data directory, while
 	// that member is still running in this cluster.
 	RecoveredFromCopy Relation = "recovered_from_copy"
@@ -145,18 +148,20 @@ func Decide(own, other peer.Identity, obs Observations) Relation {
 // taken to be the clone, and must stop.
 //
 // This node need not have a leader any longer, because the last nodes of a clone lose theirs when the first ones stop.
+// For their sake, an overlap also counts after the original has elected another leader.
 func (obs *Observations) classifyUptimeEpochs(own, other peer.UptimeEpoch) Relation {
+	overlapped := obs.PreviousRelation == PossibleOriginal || tenuresOverlap(own.Tenure, other.Tenure, obs.OtherHelloAge)
 	switch {
 	case !own.Differs(other):
 		return SameCluster
-	case !other.HasLeader || !tenuresOverlap(own.Tenure, other.Tenure, obs.OtherHelloAge):
+	case !overlapped, own.IsOlder(other) && !other.HasLeader:
 		return Undecided
 	case own.IsOlder(other):
 		return OtherIsClone
-	case obs.SinceOtherFirstSeen >= CloneConfirmDelay:
+	case other.HasLeader && obs.SinceOtherFirstSeen >= CloneConfirmDelay:
 		return OtherIsOriginal
 	}
-	return Undecided
+	return PossibleOriginal
 }
 
 // tenuresOverlap reports whether each of two leaders was followed by a quorum after the other was elected. That cannot

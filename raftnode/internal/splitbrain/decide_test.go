@@ -24,6 +24,7 @@ var others = map[string]peer.Identity{
 	"younger":    {ClusterID: "own", UptimeEpoch: peer.UptimeEpoch{ID: "s", StartedAt: 6, HasLeader: true, Tenure: steady}},
 	"older":      {ClusterID: "own", UptimeEpoch: peer.UptimeEpoch{ID: "q", StartedAt: 4, HasLeader: true, Tenure: steady}},
 	"leaderless": {ClusterID: "own", UptimeEpoch: peer.UptimeEpoch{ID: "q", StartedAt: 4, Tenure: steady}},
+	"elected":    {ClusterID: "own", UptimeEpoch: peer.UptimeEpoch{ID: "q", StartedAt: 4, HasLeader: true}},
 	"former":     {ClusterID: "former", ClusterName: "web"},
 	"successor":  {ClusterID: "successor", ClusterName: "web", ReplacedClusterIDs: []string{"between", "own", "former"}},
 	"same name":  {ClusterID: "other", ClusterName: "web"},
@@ -59,11 +60,12 @@ var observationSetters = map[string]func(*Observations){
 	"away": func(f *Observations) { f.SinceLastLeader, f.SinceMemberContact = time.Hour, time.Hour }, // its disks are persistent
 
 	// the other cluster
-	"leads": func(f *Observations) { f.OtherHasLeader = true },
-	"again": func(f *Observations) { f.OtherHasLeader, f.SinceOtherFirstSeen = true, CloneConfirmDelay },
-	"idle":  func(*Observations) {},
-	"third": func(f *Observations) { f.OtherHasLeader, f.NoThirdCluster = true, false },
-	"known": func(f *Observations) { f.OtherHasLeader, f.PreviousRelation = true, RecoveredFromCopy },
+	"leads":      func(f *Observations) { f.OtherHasLeader = true },
+	"again":      func(f *Observations) { f.OtherHasLeader, f.SinceOtherFirstSeen = true, CloneConfirmDelay },
+	"overlapped": func(f *Observations) { f.PreviousRelation, f.SinceOtherFirstSeen = PossibleOriginal, CloneConfirmDelay },
+	"idle":       func(*Observations) {},
+	"third":      func(f *Observations) { f.OtherHasLeader, f.NoThirdCluster = true, false },
+	"known":      func(f *Observations) { f.OtherHasLeader, f.PreviousRelation = true, RecoveredFromCopy },
 
 	// the recovery source
 	"running": func(f *Observations) { f.RecoverySourceNodeProbed, f.RecoverySourceNodeAlive = true, true },
@@ -87,10 +89,14 @@ func TestDecide_EachCase_ReturnsRelation(t *testing.T) {
 		{"starting", "member", "led", "idle", "-", SameCluster},
 		{"same epoch", "member", "led", "leads", "-", SameCluster},
 		{"same epoch", "proxy", "silent", "leads", "-", SameCluster},
-		{"leaderless", "member", "led", "idle", "-", Undecided},
+		{"leaderless", "member", "led", "idle", "-", PossibleOriginal},
+		{"leaderless", "member", "led", "overlapped", "-", PossibleOriginal},
+		{"elected", "member", "led", "again", "-", Undecided},
+		{"elected", "member", "led", "overlapped", "-", OtherIsOriginal},
+		{"same epoch", "member", "led", "overlapped", "-", SameCluster},
 		{"younger", "member", "led", "leads", "-", OtherIsClone},
 		{"younger", "member", "led", "again", "-", OtherIsClone},
-		{"older", "member", "led", "leads", "-", Undecided},
+		{"older", "member", "led", "leads", "-", PossibleOriginal},
 		{"older", "member", "led", "again", "-", OtherIsOriginal},
 		{"older", "proxy", "led", "again", "-", OtherIsOriginal},
 
