@@ -14,6 +14,19 @@ import (
 	"github.com/sidelock/sidelock/raftnode/internal/splitbrain"
 )
 
+// startPartitionedClone starts copies of all hosts, which cannot reach the originals until the network heals.
+func (tc *testCluster) startPartitionedClone(dns *podDNS) *testCluster {
+	clone := tc.cloneCluster(dns, tc.hosts)
+	for _, h := range clone.hosts {
+		dns.set(h.name, true)
+		tc.net.Partition(h.name, tc.otherHostNames(nil)...)
+	}
+	for _, h := range clone.hosts {
+		h.start()
+	}
+	return clone
+}
+
 // A restore drill starts copies of all disks in a separate network, which is later connected to the original one.
 func TestSplitBrain_CloneReachesOriginal_CloneExits(t *testing.T) {
 	for _, c := range []struct {
@@ -26,15 +39,8 @@ func TestSplitBrain_CloneReachesOriginal_CloneExits(t *testing.T) {
 			runCluster(t, 5, func(tc *testCluster) {
 				tc.awaitRoles(20*time.Second, 3, 0, 2)
 				tc.sleep(5 * time.Second)
-				other := tc.cloneCluster(dns, tc.hosts)
+				other := tc.startPartitionedClone(dns)
 				defer other.stopHosts()
-				for _, h := range other.hosts {
-					dns.set(h.name, true)
-					tc.net.Partition(h.name, tc.otherHostNames(nil)...)
-				}
-				for _, h := range other.hosts {
-					h.start()
-				}
 				other.eventually(time.Minute, "the copy has a Raft leader", func() bool { return other.leader() != nil })
 				tc.acquireLocks("original", c.originals)
 				other.acquireLocks("copy", c.copied)
@@ -78,15 +84,8 @@ func TestSplitBrain_OriginalElectsAfterCloneLostQuorum_LastCloneNodeExits(t *tes
 	dns := newPodDNS(t, 3)
 	runCluster(t, 3, func(tc *testCluster) {
 		tc.sleep(5 * time.Second)
-		clone := tc.cloneCluster(dns, tc.hosts)
+		clone := tc.startPartitionedClone(dns)
 		defer clone.stopHosts()
-		for _, h := range clone.hosts {
-			dns.set(h.name, true)
-			tc.net.Partition(h.name, tc.otherHostNames(nil)...)
-		}
-		for _, h := range clone.hosts {
-			h.start()
-		}
 		tc.sleep(20 * time.Second)
 		last := clone.follower()
 		tc.net.HealAll()
