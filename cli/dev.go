@@ -57,10 +57,11 @@ func (d *devCommand) Run(inv *invocation) error {
 	if err := validateRange(inv, "base-port", d.BasePort, 0, 65535-(d.Nodes-1)*devPortStep-1); err != nil {
 		return err
 	}
-	ports, err := allocateDevPorts(d.BasePort, d.Nodes)
+	ports, releasePorts, err := allocateDevPorts(d.BasePort, d.Nodes)
 	if err != nil {
 		return err
 	}
+	defer releasePorts()
 	dc := &devCluster{
 		devCommand:            *d,
 		listenOnAllInterfaces: inContainerNetwork(),
@@ -406,17 +407,28 @@ func inContainerNetwork() bool {
 //
 // If base is 0, it searches below the ephemeral range. The kernel could give an ephemeral port to any other program
 // before the node listens on it, or while a killed node waits for its restart.
-func allocateDevPorts(base, count int) (ports []nodePorts, err error) {
+//
+// To keep another `sidelock dev` from choosing the same ports, the search reserves a whole block by listening on its
+// last port until release is called.
+func allocateDevPorts(base, count int) (ports []nodePorts, release func(), err error) {
 	if base != 0 {
-		return probeDevPorts(base, count)
+		ports, err = probeDevPorts(base, count)
+		return ports, func() {}, err
 	}
-	const lowest, highest, attempts = 10_000, 29_900, 100
-	for range attempts {
-		if ports, err = probeDevPorts(lowest+rand.IntN(highest-lowest), count); err == nil {
-			break
+	const lowest, highest, blockSize = 10_000, 30_000, maxDevNodes * devPortStep
+	for _, block := range rand.Perm((highest - lowest) / blockSize) {
+		base = lowest + block*blockSize
+		var reservation net.Listener
+		if reservation, err = net.Listen("tcp", "127.0.0.1:"+strconv.Itoa(base+blockSize-1)); err != nil {
+			continue
 		}
+		release = func() { _ = reservation.Close() }
+		if ports, err = probeDevPorts(base, count); err == nil {
+			return ports, release, nil
+		}
+		release()
 	}
-	return ports, err
+	return nil, nil, fmt.Errorf("found no free ports from %d to %d: %w", lowest, highest, err)
 }
 
 // probeDevPorts returns the ports of count nodes, starting at base, if all of them are free. It does not reserve them.

@@ -235,12 +235,35 @@ func TestDev_PortInUse_StartsNothing(t *testing.T) {
 	mustContain(t, out.stderr, fmt.Sprintf("nothing was started: listen tcp 127.0.0.1:%d: bind: address already in use", port), "--base-port")
 }
 
-// The kernel can give an ephemeral port to any other program before the node listens on it.
-func TestAllocateDevPorts_BaseZero_AvoidsEphemeralPorts(t *testing.T) {
-	ports, err := allocateDevPorts(0, 3)
+// reserveDevPorts returns free ports for count nodes, and reserves them until the test ends.
+func reserveDevPorts(t *testing.T, count int) []nodePorts {
+	t.Helper()
+	ports, release, err := allocateDevPorts(0, count)
 	if err != nil {
 		t.Fatal(err)
 	}
+	t.Cleanup(release)
+	return ports
+}
+
+// Clusters that start together all choose their ports before any node listens.
+func TestAllocateDevPorts_NodesNotListeningYet_ClustersShareNoPort(t *testing.T) {
+	taken := map[int]bool{}
+	for range 60 {
+		for _, p := range reserveDevPorts(t, maxDevNodes) {
+			for _, port := range []int{p.api, p.peer} {
+				if taken[port] {
+					t.Fatalf("two clusters got port %d", port)
+				}
+				taken[port] = true
+			}
+		}
+	}
+}
+
+// The kernel can give an ephemeral port to any other program before the node listens on it.
+func TestAllocateDevPorts_BaseZero_AvoidsEphemeralPorts(t *testing.T) {
+	ports := reserveDevPorts(t, 3)
 	base := ports[0].api
 	if base < 1024 || ports[2].peer >= 32768 {
 		t.Errorf("got %v, want ports that are neither privileged nor ephemeral", ports)

@@ -13,10 +13,7 @@ func healthyDoctorArgs(t *testing.T) (args []string, dir string) {
 	t.Helper()
 	dir = t.TempDir()
 	args = []string{"doctor", "--data-dir", dir + "/d"}
-	ports, err := allocateDevPorts(0, 1)
-	if err != nil {
-		t.Fatal(err)
-	}
+	ports := reserveDevPorts(t, 1)
 	return append(args, "--api-addr", ports[0].apiAddr(), "--peer-addr", ports[0].peerAddr()), dir
 }
 
