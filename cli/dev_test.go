@@ -235,17 +235,6 @@ func TestDev_PortInUse_StartsNothing(t *testing.T) {
 	mustContain(t, out.stderr, fmt.Sprintf("nothing was started: listen tcp 127.0.0.1:%d: bind: address already in use", port), "--base-port")
 }
 
-// reserveDevPorts returns free ports for count nodes, and reserves them until the test ends.
-func reserveDevPorts(t *testing.T, count int) []nodePorts {
-	t.Helper()
-	ports, release, err := allocateDevPorts(0, count)
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(release)
-	return ports
-}
-
 // Clusters that start together all choose their ports before any node listens.
 func TestAllocateDevPorts_NodesNotListeningYet_ClustersShareNoPort(t *testing.T) {
 	taken := map[int]bool{}

@@ -17,6 +17,17 @@ func healthyDoctorArgs(t *testing.T) (args []string, dir string) {
 	return append(args, "--api-addr", ports[0].apiAddr(), "--peer-addr", ports[0].peerAddr()), dir
 }
 
+// reserveDevPorts returns free ports for count nodes, and reserves them until the test ends.
+func reserveDevPorts(t *testing.T, count int) []nodePorts {
+	t.Helper()
+	ports, release, err := allocateDevPorts(0, count)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(release)
+	return ports
+}
+
 func TestDoctor_HealthyMachine_PrintsFindings(t *testing.T) {
 	args, dir := healthyDoctorArgs(t)
 	out := invoke(t, nil, args...)
