@@ -17,7 +17,7 @@ func healthyDoctorArgs(t *testing.T) (args []string, dir string) {
 	return append(args, "--api-addr", ports[0].apiAddr(), "--peer-addr", ports[0].peerAddr()), dir
 }
 
-// reserveDevPorts returns free ports for count nodes, and reserves them until the test ends.
+// reserveDevPorts returns free ports for count nodes, and reserves them until the test completes.
 func reserveDevPorts(t *testing.T, count int) []nodePorts {
 	t.Helper()
 	ports, release, err := allocateDevPorts(0, count)
