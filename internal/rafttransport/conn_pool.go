@@ -8,11 +8,22 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 )
 
-// maxIdleConnsPerPeer is the maximum number of idle connections that raft's transport keeps to each peer.
-const maxIdleConnsPerPeer = 3
+const (
+	// maxIdleConnsPerPeer is the maximum number of idle connections that raft's transport keeps to each peer.
+	maxIdleConnsPerPeer = 3
+
+	// largeRequestBytes is the size from which the timeout of a request may be due to a lack of bandwidth.
+	largeRequestBytes = 16 << 10
+
+	// minExtraTimeout and maxExtraTimeout bound the additional time for large requests after one has timed out. See
+	// pooledConn.
+	minExtraTimeout = 2 * time.Second
+	maxExtraTimeout = 16 * time.Second
+)
 
 // connPool tracks the open connections that [streamLayer.Dial] has made to one address. Raft's transport keeps its
 // own pool of idle connections but cannot detect that they are broken. When one connection fails, connPool
@@ -20,6 +31,7 @@ const maxIdleConnsPerPeer = 3
 type connPool struct {
 	dialCount       atomic.Uint64 // number of dials started
 	brokenConnCount atomic.Uint64 // number of connections found to be broken
+	extraTimeout    atomic.Int64  // time.Duration that is added to the timeouts of large requests
 
 	mu    sync.Mutex
 	conns map[*pooledConn]struct{}
@@ -46,7 +58,7 @@ func (s *rpcSender) sendWithRedial(to raft.ServerAddress, request func() error) 
 }
 
 func (p *connPool) add(c net.Conn, cfg Config) net.Conn {
-	pc := &pooledConn{Conn: c, pool: p, responseTimeout: cfg.IOTimeout, beforeSend: cfg.BeforeSend}
+	pc := &pooledConn{Conn: c, pool: p, responseTimeout: cfg.IOTimeout, beforeSend: cfg.BeforeSend, log: cfg.Log}
 	pc.inUse.Store(true)
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -74,12 +86,19 @@ func (p *connPool) closeAll() { p.closeConnsMatching(func(*pooledConn) bool { re
 // pooledConn is an outbound connection for raft's transport. The transport sets the same timeout for every request,
 // however large. pooledConn replaces that timeout with one that grows with the request's size. Only one goroutine uses
 // the connection at a time.
+//
+// On a link that is slower than MinBandwidth, a large request would time out on every attempt, and the peer would never
+// catch up. Each such timeout therefore doubles the extra time for large requests to the same address, much as TCP backs
+// off its retransmission timer (RFC 6298, section 5.5). The extra time is dropped once a large request has not needed
+// it. Small requests, such as heartbeats and votes, never get it.
 type pooledConn struct {
 	net.Conn
 	pool            *connPool
+	log             hclog.Logger
 	beforeSend      func() error  // see Config.BeforeSend
 	responseTimeout time.Duration // response timeout for a small request
 	requestBytes    int           // bytes written of the current request
+	requestStart    time.Time     // when the current request began
 
 	inUse  atomic.Bool // a request is in flight, and its response has not yet arrived
 	failed atomic.Bool // a read or write has failed
@@ -89,30 +108,59 @@ func (pc *pooledConn) Read(b []byte) (int, error) {
 	n, err := pc.Conn.Read(b)
 	if n > 0 {
 		pc.inUse.Store(false)
+		if pc.isLargeRequest() && time.Since(pc.requestStart) < pc.baseTimeout() {
+			pc.pool.extraTimeout.Store(0)
+		}
 	}
-	pc.closeIdleConnsOnError(err)
+	pc.handleError(err)
 	return n, err
 }
 
 // SetDeadline implements net.Conn. Raft's transport calls it at the start of each request.
 func (pc *pooledConn) SetDeadline(t time.Time) error {
-	pc.requestBytes = 0
+	pc.requestBytes, pc.requestStart = 0, time.Now()
 	return pc.Conn.SetDeadline(t)
 }
 
 // Write implements net.Conn. Each write may take up to ioStallTimeout. The read deadline allows for sending the
-// whole request at MinBandwidth.
+// whole request at MinBandwidth. Both are extended by extraTimeout.
 func (pc *pooledConn) Write(b []byte) (int, error) {
 	pc.inUse.Store(true)
 	if err := pc.beforeSend(); err != nil {
 		return 0, err
 	}
 	pc.requestBytes += len(b)
-	pc.Conn.SetWriteDeadline(time.Now().Add(ioStallTimeout))
+	pc.Conn.SetWriteDeadline(time.Now().Add(ioStallTimeout + pc.extraTimeout()))
 	n, err := pc.Conn.Write(b)
-	pc.Conn.SetReadDeadline(time.Now().Add(pc.responseTimeout + time.Duration(pc.requestBytes)*time.Second/MinBandwidth))
-	pc.closeIdleConnsOnError(err)
+	pc.Conn.SetReadDeadline(time.Now().Add(pc.baseTimeout() + pc.extraTimeout()))
+	pc.handleError(err)
 	return n, err
+}
+
+func (pc *pooledConn) isLargeRequest() bool { return pc.requestBytes >= largeRequestBytes }
+
+// baseTimeout returns the time that the current request and its response may take at MinBandwidth.
+func (pc *pooledConn) baseTimeout() time.Duration {
+	return pc.responseTimeout + time.Duration(pc.requestBytes)*time.Second/MinBandwidth
+}
+
+// extraTimeout returns the additional time that the current request gets because earlier ones have timed out.
+func (pc *pooledConn) extraTimeout() time.Duration {
+	if !pc.isLargeRequest() {
+		return 0
+	}
+	return time.Duration(pc.pool.extraTimeout.Load())
+}
+
+// increaseExtraTimeout records that a large request has timed out. The first timeout is not logged, because any
+// partition or crash can cause one.
+func (pc *pooledConn) increaseExtraTimeout() {
+	extra := pc.extraTimeout()
+	if extra > 0 {
+		pc.log.Error("large requests to a peer keep timing out; check the bandwidth and MTU of the link, and the peer's disk",
+			"address", pc.RemoteAddr().String(), "bytes", pc.requestBytes)
+	}
+	pc.pool.extraTimeout.Store(int64(min(max(2*extra, minExtraTimeout), maxExtraTimeout)))
 }
 
 func (pc *pooledConn) Close() error {
@@ -122,15 +170,17 @@ func (pc *pooledConn) Close() error {
 	return pc.Conn.Close()
 }
 
-// closeIdleConnsOnError closes the pool's idle connections if err is the first error on this connection. The idle
+// handleError records the first error on this connection, and closes the pool's idle connections. The idle
 // connections lead to the same peer and are probably broken too. Closing them makes a request that picks one fail
 // immediately instead of timing out. Connections with a request in flight stay open.
-func (pc *pooledConn) closeIdleConnsOnError(err error) {
+func (pc *pooledConn) handleError(err error) {
 	if err == nil || pc.failed.Swap(true) {
 		return
 	}
 	pc.pool.closeConnsMatching(func(c *pooledConn) bool { return !c.inUse.Load() })
 	if !errors.Is(err, os.ErrDeadlineExceeded) {
 		pc.pool.brokenConnCount.Add(1)
+	} else if pc.isLargeRequest() {
+		pc.increaseExtraTimeout()
 	}
 }
