@@ -59,3 +59,17 @@ func TestInstallSnapshot_SlowLink_CatchesUp(t *testing.T) {
 		tc.tune = func(c *raft.Config) { c.SnapshotInterval, c.SnapshotThreshold, c.TrailingLogs = time.Second, 32, 100 }
 	})
 }
+
+// A large request may take longer to time out than the process has to shut down.
+func TestStop_RequestToFollowerHangs_DoesNotWaitForIt(t *testing.T) {
+	runCluster(t, 3, func(tc *testCluster) {
+		leader := tc.leader()
+		tc.net.LimitMTU(leader.name, tc.otherHostNames(leader)[0], 1400)
+		tc.fillWithLargeLocks(1, time.Hour)
+		begin := time.Now()
+		leader.stop()
+		if took := time.Since(begin); took > time.Second {
+			t.Errorf("the leader took %v to stop", took)
+		}
+	})
+}

@@ -77,7 +77,7 @@ func (m *commitStallMonitor) recordEntriesSent(id raft.ServerID, entries []*raft
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.timingForPeerLocked(id).entriesArrivalDeadline = time.Now().Add(2 * time.Duration(size) * time.Second / MinBandwidth)
+	m.timingForPeerLocked(id).entriesArrivalDeadline = time.Now().Add(2 * transferTime(size))
 }
 
 // recordHeartbeatResponse records that a peer has responded to a heartbeat. It reports whether this node must now step

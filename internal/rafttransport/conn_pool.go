@@ -19,10 +19,12 @@ const (
 	// largeRequestBytes is the size from which the timeout of a request may be due to a lack of bandwidth.
 	largeRequestBytes = 16 << 10
 
-	// minExtraTimeout and maxExtraTimeout bound the additional time for large requests after one has timed out. See
-	// pooledConn.
-	minExtraTimeout = 2 * time.Second
-	maxExtraTimeout = 16 * time.Second
+	// maxBackoff is the upper limit of connPool.backoff.
+	maxBackoff = 8
+
+	// maxBufferedBytes is how much of a request may still be unsent after its last write. It is Linux's default limit
+	// for a TCP send buffer.
+	maxBufferedBytes = 4 << 20
 )
 
 // connPool tracks the open connections that [streamLayer.Dial] has made to one address. Raft's transport keeps its
@@ -31,7 +33,7 @@ const (
 type connPool struct {
 	dialCount       atomic.Uint64 // number of dials started
 	brokenConnCount atomic.Uint64 // number of connections found to be broken
-	extraTimeout    atomic.Int64  // time.Duration that is added to the timeouts of large requests
+	backoff         atomic.Int64  // extra time for large requests, in multiples of their transferTime
 
 	mu    sync.Mutex
 	conns map[*pooledConn]struct{}
@@ -89,8 +91,8 @@ func (p *connPool) closeAll() { p.closeConnsMatching(func(*pooledConn) bool { re
 //
 // On a link that is slower than MinBandwidth, a large request would time out on every attempt, and the peer would never
 // catch up. Each such timeout therefore doubles the extra time for large requests to the same address, much as TCP backs
-// off its retransmission timer (RFC 6298, section 5.5). The extra time is dropped once a large request has not needed
-// it. Small requests, such as heartbeats and votes, never get it.
+// off its retransmission timer (RFC 6298, section 5.5). The extra time is dropped once a large request has completed
+// at MinBandwidth. Small requests, such as heartbeats and votes, never get it.
 type pooledConn struct {
 	net.Conn
 	pool            *connPool
@@ -108,8 +110,8 @@ func (pc *pooledConn) Read(b []byte) (int, error) {
 	n, err := pc.Conn.Read(b)
 	if n > 0 {
 		pc.inUse.Store(false)
-		if pc.isLargeRequest() && time.Since(pc.requestStart) < pc.baseTimeout() {
-			pc.pool.extraTimeout.Store(0)
+		if pc.isLargeRequest() && time.Since(pc.requestStart) < transferTime(pc.requestBytes) {
+			pc.pool.backoff.Store(0)
 		}
 	}
 	pc.handleError(err)
@@ -130,37 +132,35 @@ func (pc *pooledConn) Write(b []byte) (int, error) {
 		return 0, err
 	}
 	pc.requestBytes += len(b)
-	pc.Conn.SetWriteDeadline(time.Now().Add(ioStallTimeout + pc.extraTimeout()))
+	pc.Conn.SetWriteDeadline(time.Now().Add(ioStallTimeout + pc.extraTimeout(len(b))))
 	n, err := pc.Conn.Write(b)
-	pc.Conn.SetReadDeadline(time.Now().Add(pc.baseTimeout() + pc.extraTimeout()))
+	pc.Conn.SetReadDeadline(time.Now().Add(pc.responseTimeout + transferTime(pc.requestBytes) + pc.extraTimeout(pc.requestBytes)))
 	pc.handleError(err)
 	return n, err
 }
 
 func (pc *pooledConn) isLargeRequest() bool { return pc.requestBytes >= largeRequestBytes }
 
-// baseTimeout returns the time that the current request and its response may take at MinBandwidth.
-func (pc *pooledConn) baseTimeout() time.Duration {
-	return pc.responseTimeout + time.Duration(pc.requestBytes)*time.Second/MinBandwidth
-}
+// transferTime returns how long it takes to send size bytes at MinBandwidth.
+func transferTime(size int) time.Duration { return time.Duration(size) * time.Second / MinBandwidth }
 
-// extraTimeout returns the additional time that the current request gets because earlier ones have timed out.
-func (pc *pooledConn) extraTimeout() time.Duration {
+// extraTimeout returns the additional time for size bytes of the current request, if earlier ones have timed out.
+func (pc *pooledConn) extraTimeout(size int) time.Duration {
 	if !pc.isLargeRequest() {
 		return 0
 	}
-	return time.Duration(pc.pool.extraTimeout.Load())
+	return time.Duration(pc.pool.backoff.Load()) * transferTime(min(size, maxBufferedBytes))
 }
 
-// increaseExtraTimeout records that a large request has timed out. The first timeout is not logged, because any
+// increaseBackoff records that a large request has timed out. The first timeout is not logged, because any
 // partition or crash can cause one.
-func (pc *pooledConn) increaseExtraTimeout() {
-	extra := pc.extraTimeout()
-	if extra > 0 {
+func (pc *pooledConn) increaseBackoff() {
+	backoff := pc.pool.backoff.Load()
+	if backoff > 0 {
 		pc.log.Error("large requests to a peer keep timing out; check the bandwidth and MTU of the link, and the peer's disk",
 			"address", pc.RemoteAddr().String(), "bytes", pc.requestBytes)
 	}
-	pc.pool.extraTimeout.Store(int64(min(max(2*extra, minExtraTimeout), maxExtraTimeout)))
+	pc.pool.backoff.Store(min(max(2*backoff, 1), maxBackoff))
 }
 
 func (pc *pooledConn) Close() error {
@@ -181,6 +181,6 @@ func (pc *pooledConn) handleError(err error) {
 	if !errors.Is(err, os.ErrDeadlineExceeded) {
 		pc.pool.brokenConnCount.Add(1)
 	} else if pc.isLargeRequest() {
-		pc.increaseExtraTimeout()
+		pc.increaseBackoff()
 	}
 }

@@ -41,7 +41,7 @@ func TestTransport_LinkBelowMinBandwidth_LargeRequestsSucceed(t *testing.T) {
 						}
 					}
 					for range 3 {
-						if err := sendEntryOnce(a, b, 1); err != nil {
+						if err := send(a, b, largeRequestBytes); err != nil { // must not reset the backoff
 							t.Fatal(err)
 						}
 						if err := send(a, b, MaxAppendBytes); err != nil {
@@ -76,7 +76,7 @@ func TestTransport_LargeRequestsTimeOut_TimeoutGrowsUntilLinkRecovers(t *testing
 			}
 		}
 		wantTimeouts(small, 1, 1)
-		wantTimeouts(large, 2, 4, 6, 10, 18, 18)
+		wantTimeouts(large, 2, 3, 4, 6, 10, 10)
 		wantTimeouts(small, 1)
 		if err := sendEntryOnce(a, b, large); err != nil {
 			t.Fatal(err)

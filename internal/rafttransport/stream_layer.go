@@ -107,15 +107,20 @@ func (s *streamLayer) Accept() (net.Conn, error) {
 // Close implements net.Listener. raft's transport calls it once. It also closes the dialed
 // connections, because raft's transport does not close those in its pool.
 func (s *streamLayer) Close() error {
+	s.closeOutbound()
+	close(s.done)
+	return nil
+}
+
+// closeOutbound closes the dialed connections, and refuses new connections in both directions.
+func (s *streamLayer) closeOutbound() {
 	s.mu.Lock()
 	s.closed = true
 	pools := slices.Collect(maps.Values(s.pools))
 	s.mu.Unlock()
-	close(s.done)
 	for _, p := range pools {
 		p.closeAll()
 	}
-	return nil
 }
 
 func (s *streamLayer) wait() { s.wg.Wait() }

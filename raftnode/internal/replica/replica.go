@@ -199,7 +199,9 @@ func (r *Replica) Stop(keepState bool) error {
 	}
 	inst.cancel()
 	inst.awaitTransfer()
-	err := errors.Join(inst.Raft.Shutdown().Error(), inst.Transport.Close())
+	shutdown := inst.Raft.Shutdown()
+	inst.Transport.CancelRequests()
+	err := errors.Join(shutdown.Error(), inst.Transport.Close())
 	close(inst.shutdownCh)
 	inst.wg.Wait()
 	if !keepState {
