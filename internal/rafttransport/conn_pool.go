@@ -16,7 +16,7 @@ const (
 	// maxIdleConnsPerPeer is the maximum number of idle connections that raft's transport keeps to each peer.
 	maxIdleConnsPerPeer = 3
 
-	// largeRequestBytes is the size from which the timeout of a request may be due to a lack of bandwidth.
+	// largeRequestBytes is the size from which the timeout of a request may be caused by a slow link.
 	largeRequestBytes = 16 << 10
 
 	// maxBackoff is the upper limit of connPool.backoff.
@@ -100,7 +100,7 @@ type pooledConn struct {
 	beforeSend      func() error  // see Config.BeforeSend
 	responseTimeout time.Duration // response timeout for a small request
 	requestBytes    int           // bytes written of the current request
-	requestStart    time.Time     // when the current request began
+	requestStart    time.Time     // when the current request started
 
 	inUse  atomic.Bool // a request is in flight, and its response has not yet arrived
 	failed atomic.Bool // a read or write has failed

@@ -112,7 +112,7 @@ func (s *streamLayer) Close() error {
 	return nil
 }
 
-// closeOutbound closes the dialed connections, and refuses new connections in both directions.
+// closeOutbound closes the dialed connections, and rejects new connections in both directions.
 func (s *streamLayer) closeOutbound() {
 	s.mu.Lock()
 	s.closed = true
