@@ -36,6 +36,7 @@ info:
 
     - 503 means that the request was not applied.
     - 504 `outcome_unknown` means that the request may have been applied. Retry it with the same lease ID.
+      If an acquire then fails with 410, you do not hold the lock; start over with a new lease.
     - A renewal that fails with 409 `not_holder` or with 410 means that the lock is lost. After any other error,
       keep retrying until `valid_for_ms` has elapsed, and then stop the work that the lock protects.
 
@@ -2902,7 +2903,8 @@ components:
     LeaseID:
       description: >-
         The ID of a lease. Anyone who knows it can renew and release the lease, so keep it out of logs. The prefix `sl_`
-        is reserved for IDs that the sidecar generates.
+        is reserved for IDs that the sidecar generates. A request that passes such an ID never creates the lease, and fails
+        with 410 `lease_ended` if it does not exist.
       type: string
       pattern: '^[A-Za-z0-9_-]{22,64}$'
     Owner:

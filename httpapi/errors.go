@@ -297,7 +297,8 @@ func (p *problem) rejectionCodeMessage() string {
 	case r.Code == lease.LeaseMismatch && r.InvalidParam != "":
 		return "this lease was created with a different " + r.InvalidParam
 	case r.Code == lease.LeaseEnded && r.EndReason == lease.NotEnded:
-		return "lease not found; it never existed, or it expired or was released long ago"
+		return "lease not found; it never existed, or it expired or was released long ago; " +
+			errorCodeTable[lease.LeaseEnded].hint
 	}
 	return ""
 }

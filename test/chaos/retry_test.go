@@ -263,3 +263,38 @@ func (r *retryClient) wantHeldThenRelease() {
 	wantPrompt(r.t, r.cluster, term, closed, a.ReceivedAt, "the next grant after the second attempt had let go")
 	r.second.Delete(r.path(), "lease", a.Body.Lease).Want(r.t, 200)
 }
+
+// TestRetry_RequestWithGeneratedLeaseLost_StartsOver checks the retry procedure of the HTTP guide, which Want and
+// WantStarted follow. The lease in the outcome_unknown response was never created, and a retry cannot create it.
+func TestRetry_RequestWithGeneratedLeaseLost_StartsOver(t *testing.T) {
+	if testenv.Timing() {
+		t.Skip("-timing disables retries")
+	}
+	t.Parallel()
+	g := testcluster.Start(t, 3)
+
+	// loseRequest calls send with a follower whose peers crash before they read what it forwards.
+	loseRequest := func(t *testing.T, send func(*testcluster.Node)) {
+		follower := g.NodesExcept(g.Leader())[0]
+		follower.Post("/v1/leases").Want(t, 201) // connects to the Raft leader
+		for _, n := range g.NodesExcept(follower) {
+			n.Pause()
+		}
+		send(follower)
+		for _, n := range g.NodesExcept(follower) {
+			n.Kill()
+			n.Start()
+		}
+		g.AwaitReady()
+	}
+	t.Run("acquire", func(t *testing.T) {
+		var lost testcluster.Response
+		loseRequest(t, func(n *testcluster.Node) { lost = n.Post("/v1/locks/acquired", "ttl", "5m") })
+		lost.Want(t, 201)
+	})
+	t.Run("hold", func(t *testing.T) {
+		var lost *testcluster.Stream
+		loseRequest(t, func(n *testcluster.Node) { lost = n.Hold("/v1/locks/held", "ttl", "5m") })
+		lost.WantStarted(t).Await(testenv.Timeout, "held")
+	})
+}

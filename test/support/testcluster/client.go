@@ -2,6 +2,7 @@ package testcluster
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -230,9 +231,10 @@ func (r Response) Want(n interface {
 }, status int, code ...string) Response {
 	n.Helper()
 	maybeApplied := false
-	for start := time.Now(); status < 500 && r.resend != nil && r.shouldRetry(start); {
+	resend := r.resend
+	for retry := newRetrier(); status < 500 && resend != nil && retry.next(r); {
 		maybeApplied = maybeApplied || r.Status == http.StatusGatewayTimeout
-		r = r.resend(r.Body.Lease)
+		r = resend(retry.lease)
 	}
 	alreadyCreated := maybeApplied && status == http.StatusCreated && r.Status == http.StatusOK
 	if r.Err != nil || r.Status != status && !alreadyCreated || len(code) > 0 && r.Body.Code != code[0] {
@@ -244,9 +246,30 @@ func (r Response) Want(n interface {
 // sidecarRetryTimeout is how long a sidecar tries to reach a Raft leader before it fails a request.
 const sidecarRetryTimeout = 5 * time.Second
 
-// shouldRetry reports whether the sidecar waited in vain for a Raft leader, and there is time left for the retries that
-// began at start. A sidecar that gives up early has a bug, which a retry must not hide.
-func (r Response) shouldRetry(start time.Time) bool {
-	return slices.Contains([]string{"no_leader", "no_quorum", "outcome_unknown"}, r.Body.Code) &&
-		r.ReceivedAt.Sub(r.SentAt) >= sidecarRetryTimeout && time.Since(start) < testenv.Timeout && !testenv.Timing()
+// retrier decides whether to retry a request, and with which lease.
+type retrier struct {
+	deadline time.Time
+	lease    string // lease of the attempt whose outcome is unknown, if any
+}
+
+func newRetrier() *retrier { return &retrier{deadline: time.Now().Add(testenv.Timeout)} }
+
+// next reports whether to send the original request again, with r.lease, after the given response.
+//
+// A request is retried if the sidecar waited in vain for a Raft leader. A sidecar that gives up early has a bug, which a
+// retry must not hide.
+func (r *retrier) next(resp Response) bool {
+	if testenv.Timing() || time.Now().After(r.deadline) {
+		return false
+	}
+	switch resp.Body.Code {
+	case api.CodeNoLeader, api.CodeNoQuorum, api.CodeOutcomeUnknown:
+		r.lease = cmp.Or(resp.Body.Lease, r.lease)
+		return resp.ReceivedAt.Sub(resp.SentAt) >= sidecarRetryTimeout
+	case api.CodeLeaseEnded: // a retry cannot create a lease with a generated ID, so start over without one
+		startOver := r.lease != ""
+		r.lease = ""
+		return startOver
+	}
+	return false
 }

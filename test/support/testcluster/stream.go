@@ -365,8 +365,9 @@ func WantEOF(t interface {
 // returns the last stream.
 func (s *Stream) WantStarted(t testing.TB) *Stream {
 	t.Helper()
-	for start := time.Now(); s.shouldRetry(start); {
-		s = s.reopen(s.Body.Lease)
+	reopen := s.reopen
+	for retry := newRetrier(); retry.next(s.Response); {
+		s = reopen(retry.lease)
 	}
 	s.Want(t, 200)
 	return s
