@@ -1,10 +1,14 @@
 package rafttransport
 
 import (
+	"errors"
 	"fmt"
 	"io"
+	"net"
+	"os"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -86,6 +90,63 @@ func TestTransport_LargeRequestsTimeOut_TimeoutGrowsUntilLinkRecovers(t *testing
 		a.close()
 		if got := strings.Count(log.String(), "check the bandwidth"); got != 5 {
 			t.Errorf("got %d warnings, want one for each of the 5 repeated timeouts:\n%s", got, &log)
+		}
+	})
+}
+
+// Each write gets extra time in proportion to its own size, not to that of the whole request.
+func TestPooledConn_WriteBlocksAfterBackoff_TimeoutIsExtended(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		local, remote := net.Pipe()
+		defer remote.Close()
+		pool := &connPool{conns: make(map[*pooledConn]struct{})}
+		pool.backoff.Store(4)
+		conn := pool.add(local, Config{Log: hclog.NewNullLogger(), BeforeSend: func() error { return nil }})
+		defer conn.Close()
+		data := make([]byte, MinBandwidth)
+		go io.CopyN(io.Discard, remote, int64(len(data))) // reads only the first write
+		if _, err := conn.Write(data); err != nil {
+			t.Fatal(err)
+		}
+		begin := time.Now()
+		_, err := conn.Write(data)
+		if took, want := time.Since(begin), ioStallTimeout+4*time.Second; !errors.Is(err, os.ErrDeadlineExceeded) || took != want {
+			t.Errorf("got %v after %v, want a timeout after %v", err, took, want)
+		}
+	})
+}
+
+func TestTransport_SnapshotExceedsSendBuffer_ExtraTimeoutIsCapped(t *testing.T) {
+	runSimulated(t, func(t *testing.T, n *simnet.Net) {
+		a, b := newNodePair(t, n)
+		n.LimitMTU(a.host, b.host, 1400)
+		const size = 2 * maxBufferedBytes // fits in simnet's send buffer, so no write blocks
+		base := a.trans.cfg.IOTimeout + transferTime(size)
+		for _, want := range []time.Duration{base, base + transferTime(maxBufferedBytes)} {
+			begin := time.Now()
+			err := sendSnapshotOnce(a, b, size)
+			if took := time.Since(begin); err == nil || (took-want).Abs() > time.Second {
+				t.Errorf("got %v after %v, want a timeout after %v", err, took, want)
+			}
+		}
+	})
+}
+
+func TestCancelRequests_PeerAlreadyConnected_IsStillServed(t *testing.T) {
+	runSimulated(t, func(t *testing.T, n *simnet.Net) {
+		a, b := newNodePair(t, n)
+		respond(a, acceptAll)
+		respond(b, acceptAll)
+		if err := errors.Join(sendEntryOnce(a, b, 1), sendEntryOnce(b, a, 1)); err != nil {
+			t.Fatal(err)
+		}
+		a.trans.CancelRequests()
+		synctest.Wait()
+		if sendEntryOnce(a, b, 1) == nil {
+			t.Error("the node's own request succeeded")
+		}
+		if err := sendEntryOnce(b, a, 1); err != nil {
+			t.Errorf("the peer's request failed: %v", err)
 		}
 	})
 }
