@@ -150,3 +150,35 @@ func TestCancelRequests_PeerAlreadyConnected_IsStillServed(t *testing.T) {
 		}
 	})
 }
+
+func TestCancelRequests_DuringHandshake_CancelsDial(t *testing.T) {
+	runSimulated(t, func(t *testing.T, n *simnet.Net) {
+		a, b := newNodePair(t, n)
+		n.Pause(b.host, 5*time.Second)
+		const cancelAfter = 10 * time.Millisecond
+		time.AfterFunc(cancelAfter, a.trans.CancelRequests)
+		begin := time.Now()
+		err := sendEntryOnce(a, b, 1)
+		if took := time.Since(begin); err == nil || took != cancelAfter {
+			t.Errorf("got %v after %v, want an error after %v", err, took, cancelAfter)
+		}
+	})
+}
+
+func TestCancelRequests_OnLeader_FollowerDetectsExit(t *testing.T) {
+	runSimulated(t, func(t *testing.T, n *simnet.Net) {
+		leader, follower := newNodePair(t, n)
+		follower.trans.BindRaft(followerView{&fakeRaftView{peerRemoved: true}})
+		respond(follower, acceptAll)
+		if err := sendEntryOnce(leader, follower, 1); err != nil {
+			t.Fatal(err)
+		}
+		leader.trans.CancelRequests()
+		time.Sleep(5 * time.Millisecond) // the follower dials while raft shuts down
+		leader.close()
+		time.Sleep(100 * time.Millisecond)
+		if !follower.trans.LeaderDown() {
+			t.Error("the follower did not detect the leader's exit")
+		}
+	})
+}

@@ -28,7 +28,8 @@ const (
 
 // streamLayer provides raft.NetworkTransport with connections that are accepted or dialed by the Mux.
 type streamLayer struct {
-	ctx           context.Context
+	dialCtx       context.Context
+	cancelDials   context.CancelFunc
 	cfg           Config
 	acceptedConns chan net.Conn
 	done          chan struct{}
@@ -46,8 +47,10 @@ type streamLayer struct {
 var _ raft.StreamLayer = (*streamLayer)(nil)
 
 func newStreamLayer(ctx context.Context, cfg Config, onConnect, onDisconnect func(raft.ServerID)) *streamLayer {
+	ctx, cancel := context.WithCancel(ctx)
 	return &streamLayer{
-		ctx:           ctx,
+		dialCtx:       ctx,
+		cancelDials:   cancel,
 		cfg:           cfg,
 		onConnect:     onConnect,
 		onDisconnect:  onDisconnect,
@@ -112,8 +115,9 @@ func (s *streamLayer) Close() error {
 	return nil
 }
 
-// closeOutbound closes the dialed connections, and rejects new connections in both directions.
+// closeOutbound cancels dials, closes the dialed connections, and rejects new connections in both directions.
 func (s *streamLayer) closeOutbound() {
+	s.cancelDials()
 	s.mu.Lock()
 	s.closed = true
 	pools := slices.Collect(maps.Values(s.pools))
@@ -166,7 +170,7 @@ func (s *streamLayer) dial(address raft.ServerAddress) (net.Conn, error) {
 		return nil, err
 	}
 	p.dialCount.Add(1)
-	c, _, err := s.cfg.Mux.DialWithTimeout(s.ctx, s.cfg.ConnectTimeout, peer.KindRaft, string(peerFromAddress(address)))
+	c, _, err := s.cfg.Mux.DialWithTimeout(s.dialCtx, s.cfg.ConnectTimeout, peer.KindRaft, string(peerFromAddress(address)))
 	if err != nil {
 		return nil, err
 	}

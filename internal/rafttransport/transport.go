@@ -225,7 +225,10 @@ func (t *Transport) RemovePeer(id raft.ServerID) {
 // CancelRequests makes this node's requests in flight, and all later ones, fail. Requests from connected peers are still
 // served. Call it after raft.Raft.Shutdown, whose future would otherwise wait for a request to an unresponsive peer to
 // time out.
-func (t *Transport) CancelRequests() { t.streamLayer.closeOutbound() }
+func (t *Transport) CancelRequests() {
+	t.cfg.Mux.Handle(peer.KindRaft, nil) // an accepted dial would tell detectLeaderExit that this node is staying
+	t.streamLayer.closeOutbound()
+}
 
 // Close implements raft.WithClose. It cancels all requests, closes all Raft connections and waits for the transport's
 // goroutines. It does not close the Mux. Close the Mux only after the transport, because Mux.Close waits for Raft
