@@ -268,7 +268,7 @@ func (r *retryClient) wantHeldThenRelease() {
 // WantStarted follow. The lease in the outcome_unknown response was never created, and a retry cannot create it.
 func TestRetry_RequestWithGeneratedLeaseLost_StartsOver(t *testing.T) {
 	if testenv.Timing() {
-		t.Skip("-timing disables retries")
+		t.Skip("-timing disables retries") //nolint:forbidigo // .ci/run does not set -timing
 	}
 	t.Parallel()
 	g := testcluster.Start(t, 3)
