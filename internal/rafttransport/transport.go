@@ -226,7 +226,7 @@ func (t *Transport) RemovePeer(id raft.ServerID) {
 // served. Call it after raft.Raft.Shutdown, whose future would otherwise wait for a request to an unresponsive peer to
 // time out.
 func (t *Transport) CancelRequests() {
-	t.cfg.Mux.Handle(peer.KindRaft, nil) // an accepted dial would tell detectLeaderExit that this node is staying
+	t.cfg.Mux.Handle(peer.KindRaft, nil) // detectLeaderExit gives up if this node accepts its dial
 	t.streamLayer.closeOutbound()
 }
 
