@@ -64,7 +64,9 @@ func TestStatus_PeerPortClosed_ReportedByEveryNode(t *testing.T) {
 	odd := g.NodesExcept(g.Leader())[0]
 	odd.Terminate()
 	odd.Wait()
-	odd.Start("--peer-advertise", "127.0.0.1:1")
+	// The node must not listen at the address that the others know. If they connected there even once, they would not
+	// dial it again for a minute. TestPartialPartition_LeaderPortClosed_AllServe covers that case on a fake clock.
+	odd.Start("--peer-addr", testcluster.FreeAddresses(t, 1)[0], "--peer-advertise", odd.Peer)
 	for _, n := range g.Nodes {
 		wantStatus(t, n, 0, odd.Name+" is not accepting new connections from ")
 	}
