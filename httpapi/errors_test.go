@@ -131,6 +131,21 @@ func TestProblem_LeaseEnded_ReportsReasonAndTime(t *testing.T) {
 	}
 }
 
+func TestProblem_LeaseNotFound_SaysToAcquireAgain(t *testing.T) {
+	node := newFakeNode()
+	node.do = func(context.Context, lease.Command) (locks.TimedResult, error) {
+		return locks.TimedResult{Result: lease.Result{Code: lease.LeaseEnded}}, nil
+	}
+	h := httpapi.New(httpapi.Config{Node: node}).Handler()
+	resp := doRequest(t, h, formRequest("POST", "/v1/locks/a", "lease="+clientLeaseID))
+	detail := decodeProblem(t, resp).Detail
+	for _, want := range []string{"lease not found", "acquire again with a new lease ID or without one"} {
+		if resp.StatusCode != 410 || !strings.Contains(detail, want) {
+			t.Errorf("got %d %q, want 410 with %q", resp.StatusCode, detail, want)
+		}
+	}
+}
+
 func TestProblem_StaleTokenOnRead_Is412(t *testing.T) {
 	node := newFakeNode()
 	node.query = func(context.Context, lease.Query, locks.Consistency) (lease.QueryResult, locks.ReadInfo, error) {
