@@ -92,8 +92,8 @@ func (reg *Registry) verifyIncarnation(h Hello) (RejectionCode, string) {
 
 func duplicateNodeMessage(h Hello) string {
 	return fmt.Sprintf(
-		"another running process uses the same data (node %s, %s). To fix: stop the copy and move its data directory away; "+
-			"when restarted, it will join as a new node",
+		"another running process uses the same data (node %s, %s), unless that node has just restarted. "+
+			"To fix: if a copy is running, stop the copy and move its data directory away; when restarted, it will join as a new node",
 		h.NodeID, h.Name)
 }
 

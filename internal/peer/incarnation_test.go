@@ -2,6 +2,7 @@ package peer
 
 import (
 	"net"
+	"strings"
 	"testing"
 	"time"
 
@@ -75,6 +76,26 @@ func TestVerifyIncarnation_DuplicateLiveProcess_IsRejected(t *testing.T) {
 		viaLeader.SetConnectedToLeader("n")
 		if code, _ := viaLeader.verifyIncarnation(second); code != CodeDuplicateNode {
 			t.Errorf("duplicate of a node connected to others: got %q, want CodeDuplicateNode", code)
+		}
+	})
+}
+
+// The leader's last report may still list a node's previous process, so a quick restart looks like a duplicate. The
+// rejection must mention that case, and must end once the report is out of date.
+func TestVerifyIncarnation_QuickRestart_IsRejectedOnlyBriefly(t *testing.T) {
+	runSimulated(t, func(t *testing.T, _ *simnet.Net) {
+		stopped := Hello{Identity: Identity{NodeID: "n", Incarnation: Incarnation{InstanceID: "first", BootCount: 1}}}
+		restarted := Hello{Identity: Identity{NodeID: "n", Incarnation: Incarnation{InstanceID: "second", BootCount: 2}}}
+		reg := NewRegistry(nil)
+		reg.verifyIncarnation(stopped)
+		reg.SetConnectedToLeader("n")
+
+		if _, message := reg.verifyIncarnation(restarted); !strings.Contains(message, "has just restarted") {
+			t.Errorf("the rejection does not mention a restart: %q", message)
+		}
+		time.Sleep(pingLivenessTimeout)
+		if code, _ := reg.verifyIncarnation(restarted); code != "" {
+			t.Errorf("the restarted node is still rejected with %q", code)
 		}
 	})
 }
